@@ -5,13 +5,15 @@
  * Such a session takes a connection on its member and one on the leader.  If the leader has fewer,
  * it refuses clients that the member has let in.
  *
- * A standby knows max_connections of the leader from the WAL: pg_control keeps it.
+ * A standby knows max_connections of the leader from the WAL: pg_control keeps it.  A late member
+ * has the value of hours ago there, so it cannot tell.
  */
 #include "postgres.h"
 
 #include "catalog/pg_control.h"
 #include "miscadmin.h"
 
+#include "base/shmem.h"
 #include "relay.h"
 #include "wal/wal.h"
 
@@ -20,7 +22,7 @@ pgq_relay_check_room(PgqFound found, const QuorumView *view)
 {
 	ControlFileData control;
 
-	if (view->role == QUORUM_ROLE_LEADER || !pgq_relay_is_used() ||
+	if (view->role == QUORUM_ROLE_LEADER || pgq_shared->late || !pgq_relay_is_used() ||
 		!pgq_control_read(DataDir, &control) || control.MaxConnections >= MaxConnections)
 		return;
 	found("warning", "A session that this member passes on takes a connection on both.",
