@@ -15,7 +15,7 @@
 #                                   may be missing, and a majority serves
 #   bench                           cost beside plain PostgreSQL, 20 minutes: CLIENTS="1 8 16" PAIRS=n SECONDS=n of a turn, DISKS="0 0.5 1 2" ms an fsync, TMPDIR=where
 #                                   WAYS=1: a session by another member, by pgbouncer and by HAProxy, beside a direct one; TLS=1
-#   warm                            how fast a new leader reads in each of its first SECONDS=60, with TIMES="4 8" as much data as shared_buffers, ROUNDS of planned changes, HUGE_PAGES=1, UPDATED=1, MEMORY=megabytes of each server
+#   warm                            how fast a new leader reads in each of its first SECONDS=60, with TIMES="4 8" as much data as shared_buffers, ROUNDS of changes, HUGE_PAGES=1, UPDATED=1, MEMORY=megabytes of each server
 #   vacuums                         runs of autovacuum in 11 minutes with CHANGES=10 of the leader, beside a server that never changes; FAULT=kill
 #   releases                        RELEASES="15 16 17 18 19", or 15+18 for the tests of a major upgrade, each in a Debian of its own below ROOTS=directory: ONLY="sql 051" or all
 #   suites                          PostgreSQL's own tests, on a build with assertions: RELEASE=18, ONLY="regress compare", ROOTS=directory

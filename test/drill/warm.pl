@@ -16,7 +16,7 @@
 #
 # Most of that is mapping shared memory, page by page; with --huge-pages it falls away.  The system needs vm.nr_hugepages=400 for it.
 #
-# --rounds: so many planned changes of one cluster, and the median of each second.  One second says little on a shared machine.
+# --rounds: so many changes of one cluster, and the median of each second.  One second says little on a shared machine.
 #
 # --updated: all rows were updated once.  Who reads a row first then marks its writer as committed, and a standby cannot keep that.
 #
@@ -301,6 +301,20 @@ sub measure
 	return ($next, \@rates);
 }
 
+# The leader that was killed in the round before is a standby again.
+sub bring_back
+{
+	my ($cluster, $leader) = @_;
+
+	for my $node (grep { !$cluster->pids($_) } $cluster->nodes)
+	{
+		$cluster->start($node);
+		$cluster->wait_for(300, "$node->{name} is back", sub { return !$cluster->complaints($leader) });
+		confine($cluster, $node) if $option{memory};
+	}
+	return;
+}
+
 my $clusters = 0;
 
 sub round
@@ -318,8 +332,9 @@ sub round
 		if ($option{memory}) { confine($cluster, $_) for $cluster->nodes }
 		QuorumNodes::run_or_die($cluster->bin('pgbench'), '-i', '-q', '-s', $scale, '-h', $workspace, '-p', $leader->{port}, '-U', 'postgres', 'postgres');
 		$cluster->query($leader, $_) for 'CREATE EXTENSION pg_buffercache', $option{updated} ? 'UPDATE pgbench_accounts SET abalance = 1' : (), 'VACUUM ANALYZE', 'CHECKPOINT';
-		for my $change (0 .. ($extension && $fault eq 'planned' ? $option{rounds} - 1 : 0))
+		for my $change (0 .. ($extension ? $option{rounds} - 1 : 0))
 		{
+			bring_back($cluster, $leader);
 			($leader, $changes[$change]) = measure($cluster, $leader, $fault, $change == 0 ? WARM_UP : 1);
 		}
 		($unchanged{$extension}, @{ $rates{$extension} }) = map { my $second = $_; median(map { $_->[$second] } @changes) } 0 .. $option{seconds};

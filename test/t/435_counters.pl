@@ -62,9 +62,9 @@ ssize_t pread(int fd, void *text, size_t size, off_t at)
 }
 C
 
-my $cluster = QuorumCluster->new('counters', nodes => 3, conf => "autovacuum = off\nmax_locks_per_transaction = 512\n");
+my $cluster = QuorumCluster->new('counters', nodes => 4, conf => "autovacuum = off\nmax_locks_per_transaction = 512\n");
 my $first = $cluster->leader;
-my ($second, $third) = $cluster->followers;
+my ($second, $third, $fourth) = $cluster->followers;
 
 my $counters = q{SELECT concat_ws(' ', n_live_tup, n_dead_tup, n_mod_since_analyze, n_ins_since_vacuum, vacuum_count, last_analyze IS NOT NULL)
 	FROM pg_stat_user_tables WHERE relname = 't'};
@@ -123,7 +123,7 @@ my $gone = 'SELECT pg_stat_have_stats($$relation$$, (SELECT oid FROM pg_database
 is($cluster->ask($second, $gone), 't', '... and has an entry for it');
 $first->safe_psql('postgres', 'DROP TABLE gone');
 undef $session;
-$first->safe_psql('postgres', $_) for 'DELETE FROM t WHERE i <= 200', 'CREATE TABLE pages AS SELECT repeat($$x$$, 1000) FROM generate_series(1, 4000)';
+$first->safe_psql('postgres', $_) for 'DELETE FROM t WHERE i <= 200', 'CREATE TABLE pages AS SELECT repeat($$x$$, 1000) FROM generate_series(1, 12000)';
 
 # The names in the list of pages (pages.c).
 sub listed
@@ -181,7 +181,8 @@ pretend($first, 'slow');
 is($cluster->ask($first, "SELECT quorum.switchover('$second->{quorum_name}', '15 s')", timeout => 20),
 	$second->{quorum_name}, 'a planned change does not wait until all files have been looked at');
 forget($first, qw(limit most_pieces slow pieces_read));
-forget($third, 'pieces_read');
+forget($_, 'pieces_read') for $third, $fourth;
+pretend($_, 'limit', 600 * 131072 . "\n") for $first, $fourth;
 pretend($third, 'short', "some avg10=50.00 avg60=0.00 avg300=0.00 total=0\n");
 $cluster->wait_for_followers;
 
@@ -190,12 +191,18 @@ $cluster->wait_for_followers;
 $second->safe_psql('postgres', 'INSERT INTO t SELECT generate_series(1101, 1150)');
 knows($_, $counters, '950 200 350 150 1 t', "$_->{quorum_name} hears of new rows") for $first, $third;
 
+# A report reads more from files than half of the memory: a scan of a large table does not stay in PostgreSQL's buffers.
+$fourth->safe_psql('postgres', 'SELECT count(*) FROM pages;' x 20);
+
 # The first list for all comes a minute after the change.
-$cluster->wait_until('reads of a standby that could lead', sub { return pieces($first) >= 30 && -s $third->data_dir . '/short_read' }, 120);
-$cluster->wait_until('the end of the reads', sub { return !grep { $cluster->process($_, qr/pg_quorum warm/) } $first, $third });
+$cluster->wait_until('reads of a standby that could lead', sub { return pieces($first) >= 30 && pieces($fourth) >= 30 && -s $third->data_dir . '/short_read' }, 120);
+$cluster->wait_until('the end of the reads', sub { return !grep { $cluster->process($_, qr/pg_quorum warm/) } $first, $third, $fourth });
+cmp_ok(pieces($first), '>', 400, 'a standby without readers takes most of its memory');
+cmp_ok(pieces($first), '<=', 540, '... and leaves a tenth of it');
+cmp_ok(pieces($fourth), '<=', 300, 'one with readers leaves them half of it');
 is(pieces($third), 0, 'another one reads none while memory is short');
 $cluster->wait_until('a percentage', sub { return ($cluster->ask($second, 'SELECT what FROM quorum.check()') // '') =~ /^\S+ has \d+ % of the pages in memory/m });
-forget($_, 'pieces_read') for $first, $third;
+forget($_, 'pieces_read') for $first, $third, $fourth;
 $cluster->kill_all($second);
 my $next = $cluster->leader;
 is($next->safe_psql('postgres', $counters), '950 200 350 150 1 t', 'after a kill the new leader knows what was told');

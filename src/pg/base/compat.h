@@ -106,7 +106,7 @@
 #define pgq_have_free_procs(n)	HaveNFreeProcs(n)
 #endif
 
-/* Statistics of a table: 16 renamed them, and notes the last scan.  18 has room for larger keys. */
+/* Statistics: 16 renamed them, and notes the last scan of a table.  18 has room for larger keys. */
 #if PG_VERSION_NUM >= 160000
 #define PGQ_STAT_LIVE			live_tuples
 #define PGQ_STAT_DEAD			dead_tuples
@@ -119,6 +119,8 @@
 #define PGQ_STAT_ANALYZE_AT		last_analyze_time
 #define PGQ_STAT_AUTOANALYZE_AT last_autoanalyze_time
 #define PGQ_STAT_SCAN_AT		lastscan
+#define PGQ_STAT_FETCHED		blocks_fetched
+#define PGQ_STAT_HIT			blocks_hit
 #else
 #define PGQ_STAT_LIVE			n_live_tuples
 #define PGQ_STAT_DEAD			n_dead_tuples
@@ -130,6 +132,8 @@
 #define PGQ_STAT_AUTOVACUUM_AT	autovac_vacuum_timestamp
 #define PGQ_STAT_ANALYZE_AT		analyze_timestamp
 #define PGQ_STAT_AUTOANALYZE_AT autovac_analyze_timestamp
+#define PGQ_STAT_FETCHED		n_blocks_fetched
+#define PGQ_STAT_HIT			n_blocks_hit
 #endif
 #if PG_VERSION_NUM >= 180000
 #define PGQ_STAT_OBJECT			objid

@@ -7,9 +7,10 @@
  * that may be any of them.  No buffer of PostgreSQL is touched, and no file is made.
  *
  * Readers of this server come first: the reads have the lowest priority, and after each one this
- * process sleeps for three times as long as it took.  So a busy disk is asked less.  It takes half
- * of the memory that is left, and stops when somebody waits for some, as it would push out what
- * others need.  A server that leads, or is about to, needs these pages more than anything else.
+ * process sleeps for three times as long as it took.  So a busy disk is asked less.  It leaves
+ * them their share of the memory (readers.c), and stops when somebody waits for some, as it would
+ * push out what others need.  A server that leads, or is about to, needs these pages more than
+ * anything else.
  *
  * The system gives up first what was read only once.  So pieces that are there are read again.
  */
@@ -191,7 +192,8 @@ keep_once(const unsigned char *list, size_t length)
 	go_through(&round, list, list + length);
 
 	/* what is there counts as memory that could be had, too */
-	room = pgq_memory_for_files() / PGQ_PIECE_SIZE / (is_in_a_hurry() ? 1 : 2);
+	room = pgq_memory_for_files();
+	room = (room - (is_in_a_hurry() ? 0 : pgq_readers_share(room))) / PGQ_PIECE_SIZE;
 	there = round.wanted - round.missing;
 	if (round.missing > 0)
 		go_on(&round, READS, room > there ? room - there : 0, list, length);

@@ -29,6 +29,8 @@ typedef struct PgqWarm
 	pg_atomic_uint32 lists;		/* the number of the last one that is to be read */
 	pg_atomic_uint32 begun;		/* ... that a process has begun with */
 	pg_atomic_uint32 hurry;		/* ... with which this server was about to lead */
+	pg_atomic_uint64 readers_read;	/* bytes that its sessions had read at the last list */
+	pg_atomic_uint64 readers_lately;	/* ... and how many of them still count */
 } PgqWarm;
 
 extern PgqWarm *pgq_warm;
@@ -127,6 +129,11 @@ extern bool pgq_memory_is_short(void);
 
 /* So many bytes of files this server may read into the system's cache. */
 extern int64 pgq_memory_for_files(void);
+
+/* ---- readers.c --------------------------------------------------------- */
+
+/* So many of these bytes are left to the readers of this standby.  Once for each list. */
+extern uint64 pgq_readers_share(uint64 memory);
 
 /* ---- pages.c ----------------------------------------------------------- */
 
