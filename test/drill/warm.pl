@@ -329,9 +329,12 @@ sub round
 			prefix => 'warm' . ++$clusters . '-');
 		my $leader = $cluster->create;
 		my @changes;
-		if ($option{memory}) { confine($cluster, $_) for $cluster->nodes }
 		QuorumNodes::run_or_die($cluster->bin('pgbench'), '-i', '-q', '-s', $scale, '-h', $workspace, '-p', $leader->{port}, '-U', 'postgres', 'postgres');
 		$cluster->query($leader, $_) for 'CREATE EXTENSION pg_buffercache', $option{updated} ? 'UPDATE pgbench_accounts SET abalance = 1' : (), 'VACUUM ANALYZE', 'CHECKPOINT';
+
+		# To load so much through little memory stalls a server for longer than its lease.  What it has cached by now counts for no group.
+		wait_for_standbys($cluster, $leader);
+		for my $node ($option{memory} ? $cluster->nodes : ()) { make_cold($cluster, $node); confine($cluster, $node) }
 		for my $change (0 .. ($extension ? $option{rounds} - 1 : 0))
 		{
 			bring_back($cluster, $leader);

@@ -9,7 +9,7 @@ use QuorumPreload;
 use QuorumProcesses;
 
 # The system seems to have no page in memory, or what a file in the data directory says: three of four pages, or all but the first
-# piece of 128 kB of each file.  A server notes there each piece that it reads of a table, and finds there the limit of its
+# piece of 128 kB of each file.  A server notes there each piece and block that it reads of a table, and finds there the limit of its
 # group, and whether memory is short.
 local $ENV{LD_PRELOAD} = QuorumPreload::library('cold', <<'C') // plan skip_all => 'there is no compiler';
 #define _GNU_SOURCE
@@ -54,11 +54,15 @@ ssize_t pread(int fd, void *text, size_t size, off_t at)
 {
 	static ssize_t (*next)(int, void *, size_t, off_t);
 	char link[64], path[1024] = "";
+	ssize_t got;
 	if (next == NULL) next = dlsym(RTLD_NEXT, "pread");
 	snprintf(link, sizeof(link), "/proc/self/fd/%d", fd);
 	/* PostgreSQL 17 reads as much at once, from files that it could write */
-	if (size == 131072 && (fcntl(fd, F_GETFL) & O_ACCMODE) == O_RDONLY && readlink(link, path, sizeof(path) - 1) > 0 && strstr(path, "/base/")) note("pieces_read");
-	return next(fd, text, size, at);
+	if (size != 131072 || (fcntl(fd, F_GETFL) & O_ACCMODE) != O_RDONLY || readlink(link, path, sizeof(path) - 1) <= 0 || !strstr(path, "/base/")) return next(fd, text, size, at);
+	note("pieces_read");
+	got = next(fd, text, size, at);
+	for (ssize_t i = 0; i < got / 8192; i++) note("blocks_read");
+	return got;
 }
 C
 
@@ -151,6 +155,7 @@ sub listed
 }
 
 sub pieces { my ($node) = @_; return -s $node->data_dir . '/pieces_read' // 0 }
+sub blocks { my ($node) = @_; return -s $node->data_dir . '/blocks_read' // 0 }
 sub pretend { my ($node, $file, $text) = @_; append_to_file($node->data_dir . "/$file", $text // ''); return }
 sub forget { my ($node, @files) = @_; unlink map { $node->data_dir . "/$_" } @files; return }
 
@@ -159,30 +164,32 @@ forget($second, 'pieces_read');    # it may have had a list
 $cluster->let_lead($second);
 $cluster->wait_until('reads of pages', sub { return pieces($second) >= 30 });
 cmp_ok(pieces($second), '>=', 30, 'the next leader reads the pages that are in use, also of pieces that are there in part');
-my @sizes = map { -s $second->data_dir . "/$_" // 0 } listed($second);
-my ($small) = grep { $sizes[$_] <= 131072 } 0 .. $#sizes;
-cmp_ok($small, '>', 0, '... of large files first, as the list may have no room for all');
-is(scalar(grep { $_ > 131072 } @sizes[ $small .. $#sizes ]), 0, '... of all of them');
+my @names = listed($second);
+my @small = grep { (-s $second->data_dir . "/$names[$_]" // 131073) <= 131072 } 0 .. $#names;
+my ($often, $once) = map { $second->safe_psql('postgres', "SELECT pg_relation_filepath('$_')") } qw(pg_class_oid_index pages);
+ok(grep({ $_ eq $often } @names[ 0 .. $small[0] - 1 ]), '... of large files first, as the list may have no room for all');
+ok(grep({ $_ eq $once } @names[ $small[-1] + 1 .. $#names ]), '... and last what was used once');
 is($second->safe_psql('postgres', $counters), '900 200 300 100 1 t', 'after a planned change the new leader knows all that the old one did');
 is($second->safe_psql('postgres', $gone), 'f', '... and has no entry for a table that is gone');
 cmp_ok($second->safe_psql('postgres', $scans), '>=', $uses, '... and that the index is in use');
 is($cluster->ask($first, $counters), '900 200 300 100 1 t', 'so does the old one');
 
-# Of 20 pieces for which there is memory more are there.
+# Of the 20 pieces for which there is memory most are there.
+forget($first, 'blocks_read');
 pretend($first, 'limit', 20 * 131072 . "\n");
 pretend($first, 'most_pieces');
 $cluster->let_lead($first);
 is($first->safe_psql('postgres', $counters), '900 200 300 100 1 t', '... when it leads again');
 $cluster->wait_until('a look at the limit', sub { return -s $first->data_dir . '/limit_read' && !$cluster->process($first, qr/pg_quorum warm/) });
-is(pieces($first), 0, 'a server whose group has no memory left reads none');
+cmp_ok(blocks($first), '<', 10 * 16, 'a server reads no more than its group has memory for');
 
 # The system needs a minute to say what it has in memory.
 pretend($first, 'slow');
 is($cluster->ask($first, "SELECT quorum.switchover('$second->{quorum_name}', '15 s')", timeout => 20),
 	$second->{quorum_name}, 'a planned change does not wait until all files have been looked at');
-forget($first, qw(limit most_pieces slow pieces_read));
-forget($_, 'pieces_read') for $third, $fourth;
-pretend($_, 'limit', 600 * 131072 . "\n") for $first, $fourth;
+forget($first, qw(limit most_pieces slow));
+forget($_, qw(pieces_read blocks_read)) for $first, $third, $fourth;
+pretend($_, 'limit', 3000 * 8192 . "\n") for $first, $fourth;
 pretend($third, 'short', "some avg10=50.00 avg60=0.00 avg300=0.00 total=0\n");
 $cluster->wait_for_followers;
 
@@ -197,9 +204,9 @@ $fourth->safe_psql('postgres', 'SELECT count(*) FROM pages;' x 20);
 # The first list for all comes a minute after the change.
 $cluster->wait_until('reads of a standby that could lead', sub { return pieces($first) >= 30 && pieces($fourth) >= 30 && -s $third->data_dir . '/short_read' }, 120);
 $cluster->wait_until('the end of the reads', sub { return !grep { $cluster->process($_, qr/pg_quorum warm/) } $first, $third, $fourth });
-cmp_ok(pieces($first), '>', 400, 'a standby without readers takes most of its memory');
-cmp_ok(pieces($first), '<=', 540, '... and leaves a tenth of it');
-cmp_ok(pieces($fourth), '<=', 300, 'one with readers leaves them half of it');
+cmp_ok(blocks($first), '>', 1800, 'a standby without readers takes most of its memory');
+cmp_ok(blocks($first), '<=', 2700, '... and leaves a tenth of it');
+cmp_ok(blocks($fourth), '<=', 1500, 'one with readers leaves them half of it');
 is(pieces($third), 0, 'another one reads none while memory is short');
 $cluster->wait_until('a percentage', sub { return ($cluster->ask($second, 'SELECT what FROM quorum.check()') // '') =~ /^\S+ has \d+ % of the pages in memory/m });
 forget($_, 'pieces_read') for $first, $third, $fourth;

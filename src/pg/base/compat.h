@@ -480,6 +480,13 @@ typedef RelFileNode PgqFiles;
 #define pgq_buffer_fork(buffer)		((buffer)->tag.forkNum)
 #endif
 
+/* How often its page was used since the clock hand came by.  19 has a wider state. */
+#if PG_VERSION_NUM >= 190000
+#define pgq_buffer_uses(buffer)		BUF_STATE_GET_USAGECOUNT(pg_atomic_read_u64(&(buffer)->state))
+#else
+#define pgq_buffer_uses(buffer)		BUF_STATE_GET_USAGECOUNT(pg_atomic_read_u32(&(buffer)->state))
+#endif
+
 /* Who the client has proved to be; NULL = nobody asked.  16 put it into a structure of its own. */
 #if PG_VERSION_NUM >= 160000
 #define pgq_identity(port)			((void) (port), MyClientConnectionInfo.authn_id)

@@ -12,6 +12,7 @@
  * push out what others need.  A server that leads, or is about to, needs these pages more than
  * anything else.
  *
+ * The list begins with what is used most, so the standby keeps as much of its beginning as fits.
  * The system gives up first what was read only once.  So pieces that are there are read again.
  */
 #include "postgres.h"
@@ -41,6 +42,9 @@
 /* What is there takes a twentieth of the time: it is only a copy in memory. */
 #define PAUSES_THERE	20
 
+/* A leader needs a part of the memory for WAL.  Without it the pieces that came first would go. */
+#define LEADER_SHARE	16
+
 /* Every so many pieces it looks around. */
 #define LOOK_EACH		64
 
@@ -57,7 +61,9 @@ typedef struct Round
 	Pass		pass;
 	uint64		wanted;
 	uint64		missing;
-	uint64		budget;			/* so many pieces may be read in this pass */
+	uint64		size;			/* of all pieces, in bytes */
+	uint64		room;			/* so many bytes of them may be kept */
+	uint64		left;			/* ... and of these behind the pieces that this pass has come by */
 	uint64		tried;
 	bool		stopped;
 	char	   *piece;
@@ -104,13 +110,11 @@ read_piece(Round *round, const PgqPieces *pieces, int i)
 	uint64		took;
 	bool		again = round->pass == READS_AGAIN;
 
-	if (round->budget == 0 || (again && is_in_a_hurry()) ||
-		(round->tried++ % LOOK_EACH == 0 && !may_go_on()))
+	if ((again && is_in_a_hurry()) || (round->tried++ % LOOK_EACH == 0 && !may_go_on()))
 	{
 		round->stopped = true;
 		return;
 	}
-	round->budget--;
 
 	/* more may have gone since they were counted */
 	if (pread(pieces->fd, round->piece, PGQ_PIECE_SIZE, (off_t) i * PGQ_PIECE_SIZE) >= 0 &&
@@ -119,6 +123,29 @@ read_piece(Round *round, const PgqPieces *pieces, int i)
 	took = pgq_now_mono() - began;
 	if (!is_in_a_hurry())
 		pg_usleep(again ? took * PAUSES_THERE : Max(took * PAUSES, PIECE_US));
+}
+
+static void
+come_by(Round *round, const PgqPieces *pieces, int i)
+{
+	bool		there = pgq_pieces_cached(pieces, i) == 100;
+	uint64		size = pgq_pieces_size(pieces, i);
+
+	if (round->pass == COUNTS)
+	{
+		round->wanted++;
+		round->missing += !there;
+		round->size += size;
+		return;
+	}
+
+	/* what is there counts as memory that could be had, too */
+	round->stopped |= size > round->left;
+	if (round->stopped)
+		return;
+	round->left -= size;
+	if (there == (round->pass == READS_AGAIN))
+		read_piece(round, pieces, i);
 }
 
 static void
@@ -131,21 +158,14 @@ go_through_file(Round *round, const char *path, const unsigned char **next,
 	uint64		gap;
 	uint64		count;
 
+	/* What the system reads ahead is faster, but takes memory for pieces that nobody wants. */
+	if (is_open && round->pass != COUNTS && round->size > round->room / 2)
+		(void) posix_fadvise(pieces.fd, 0, 0, POSIX_FADV_RANDOM);
 	while (pgq_packed_get(next, end, &gap) && pgq_packed_get(next, end, &count) && count != 0)
 	{
 		at += gap;
 		for (uint64 i = at; is_open && i < at + count && i < (uint64) pieces.count; i++)
-		{
-			bool		there = pgq_pieces_whole(&pieces, (int) i);
-
-			if (round->pass == COUNTS)
-			{
-				round->wanted++;
-				round->missing += !there;
-			}
-			else if (there == (round->pass == READS_AGAIN) && !round->stopped)
-				read_piece(round, &pieces, (int) i);
-		}
+			come_by(round, &pieces, (int) i);
 		at += count;
 	}
 	if (is_open)
@@ -173,10 +193,10 @@ go_through(Round *round, const unsigned char *next, const unsigned char *end)
 }
 
 static void
-go_on(Round *round, Pass pass, uint64 budget, const unsigned char *list, size_t length)
+go_on(Round *round, Pass pass, const unsigned char *list, size_t length)
 {
 	round->pass = pass;
-	round->budget = budget;
+	round->left = round->room;
 	round->stopped = false;
 	say(round);
 	go_through(round, list, list + length);
@@ -186,18 +206,13 @@ static void
 keep_once(const unsigned char *list, size_t length)
 {
 	Round		round = {.pass = COUNTS,.piece = palloc(PGQ_PIECE_SIZE)};
-	uint64		room;
-	uint64		there;
+	uint64		memory = pgq_memory_for_files();
 
+	round.room = memory - (is_in_a_hurry() ? memory / LEADER_SHARE : pgq_readers_share(memory));
 	go_through(&round, list, list + length);
-
-	/* what is there counts as memory that could be had, too */
-	room = pgq_memory_for_files();
-	room = (room - (is_in_a_hurry() ? 0 : pgq_readers_share(room))) / PGQ_PIECE_SIZE;
-	there = round.wanted - round.missing;
 	if (round.missing > 0)
-		go_on(&round, READS, room > there ? room - there : 0, list, length);
-	go_on(&round, READS_AGAIN, room, list, length);
+		go_on(&round, READS, list, length);
+	go_on(&round, READS_AGAIN, list, length);
 	pfree(round.piece);
 }
 

@@ -9,8 +9,12 @@
  * The list is text and numbers (packed.c): for each file the length of its name and the name, then
  * how many pieces follow that are not in use, and how many that are, up to a 0 for the latter.
  *
- * Nearly all bytes are in few large files, so these come first: a hundred thousand small ones have
- * no room in the list.
+ * Nearly all bytes are in few large files, so these are looked at first: a hundred thousand small
+ * ones have no room in the list.
+ *
+ * A standby reads the beginning of the list, as far as its memory goes.  So the list begins with what
+ * is used most, such as indexes.  Then come the small files, of which each new session reads some,
+ * and last the other pieces of the large ones.  A file may be named twice.
  */
 #include "postgres.h"
 
@@ -34,6 +38,18 @@
 /* Of PostgreSQL's buffers so many are looked at: with more of them every second one, and so on. */
 #define BUFFERS_MAX 1000000
 
+/* So many percent of a piece are in the system's cache, if it is in use, and if it is used most. */
+#define CACHED_USED 50
+#define CACHED_MOST 75
+
+/* The parts of the list, in their order. */
+typedef enum Part
+{
+	USED_MOST,
+	USED,
+	UNUSED						/* in none of them */
+} Part;
+
 /* A page in shared buffers, by its file and its piece of that. */
 typedef struct Held
 {
@@ -42,11 +58,12 @@ typedef struct Held
 	uint32		relation;
 	uint32		fork;
 	uint32		piece;			/* of the whole relation */
+	uint32		part;			/* USED_MOST, if the page was asked for more than once */
 } Held;
 
 typedef struct Walk
 {
-	StringInfoData list;
+	StringInfoData parts[UNUSED];
 	Held	   *held;
 	int			held_count;
 	uint64		pieces;			/* in use */
@@ -79,7 +96,8 @@ collect_buffers(Walk *walk)
 			continue;
 		walk->held[walk->held_count++] = (Held) {
 			pgq_files_tablespace(&files), pgq_files_database(&files), pgq_files_relation(&files),
-			pgq_buffer_fork(buffer), buffer->tag.blockNum / PGQ_PIECE_BLOCKS
+			pgq_buffer_fork(buffer), buffer->tag.blockNum / PGQ_PIECE_BLOCKS,
+			pgq_buffer_uses(buffer) > 1 ? USED_MOST : USED
 		};
 	}
 	qsort(walk->held, walk->held_count, sizeof(Held), by_place);
@@ -117,26 +135,35 @@ append_number(StringInfo list, uint64 value)
 	list->len += pgq_packed_put((unsigned char *) list->data + list->len, value);
 }
 
-static void
-append_file(Walk *walk, const char *path, Held first)
+static bool
+is_held(const Walk *walk, Held piece, Part part)
 {
-	PgqPieces	pieces;
-	int			before = 0;		/* pieces that are not in use */
+	piece.part = part;
+	return bsearch(&piece, walk->held, walk->held_count, sizeof(Held), by_place) != NULL;
+}
+
+static Part
+part_of(const Walk *walk, Held piece, int cached)
+{
+	if (cached >= CACHED_MOST || is_held(walk, piece, USED_MOST))
+		return USED_MOST;
+	if (cached >= CACHED_USED || is_held(walk, piece, USED))
+		return walk->large ? USED : USED_MOST;
+	return UNUSED;
+}
+
+/* Those pieces of a file that belong to this part. */
+static void
+append_pieces(Walk *walk, Part part, const char *path, const char *parts, int count)
+{
+	StringInfo	list = &walk->parts[part];
+	int			before = 0;		/* pieces that do not */
 	int			used = 0;
 	bool		named = false;
 
-	if (!pgq_pieces_open(&pieces, path))
-		return;
-	for (int i = 0; i <= pieces.count; i++)
+	for (int i = 0; i <= count; i++)
 	{
-		Held		piece = first;
-		bool		in_use = false;
-
-		piece.piece += i;
-		if (i < pieces.count)
-			in_use = pgq_pieces_cached(&pieces, i) ||
-				bsearch(&piece, walk->held, walk->held_count, sizeof(Held), by_place) != NULL;
-		if (in_use)
+		if (i < count && parts[i] == (char) part)
 		{
 			used++;
 			walk->pieces++;
@@ -146,21 +173,37 @@ append_file(Walk *walk, const char *path, Held first)
 		{
 			if (!named)
 			{
-				append_number(&walk->list, strlen(path));
-				appendStringInfoString(&walk->list, path);
+				append_number(list, strlen(path));
+				appendStringInfoString(list, path);
 			}
 			named = true;
-			append_number(&walk->list, before);
-			append_number(&walk->list, used);
+			append_number(list, before);
+			append_number(list, used);
 			before = used = 0;
 		}
 		before++;
 	}
 	if (named)
 	{
-		append_number(&walk->list, 0);
-		append_number(&walk->list, 0);
+		append_number(list, 0);
+		append_number(list, 0);
 	}
+}
+
+static void
+append_file(Walk *walk, const char *path, Held piece)
+{
+	PgqPieces	pieces;
+	char	   *parts;
+
+	if (!pgq_pieces_open(&pieces, path))
+		return;
+	parts = palloc(pieces.count);
+	for (int i = 0; i < pieces.count; i++, piece.piece++)
+		parts[i] = (char) part_of(walk, piece, pgq_pieces_cached(&pieces, i));
+	append_pieces(walk, USED_MOST, path, parts, pieces.count);
+	append_pieces(walk, USED, path, parts, pieces.count);
+	pfree(parts);
 	pgq_pieces_close(&pieces);
 }
 
@@ -181,7 +224,8 @@ walk_directory(Walk *walk, const char *directory, Held first)
 			(file.st_size > PGQ_PIECE_SIZE) != walk->large)
 			continue;
 		append_file(walk, path, first);
-		walk->cut = walk->list.len >= PGQ_PAGES_MAX / 2 || QueryCancelPending || ProcDiePending ||
+		walk->cut = walk->parts[USED_MOST].len + walk->parts[USED].len >= PGQ_PAGES_MAX / 2 ||
+			QueryCancelPending || ProcDiePending ||
 			pgq_now_mono() >= walk->until;
 	}
 	if (dir != NULL)
@@ -198,7 +242,7 @@ walk_databases(Walk *walk, const char *directory, Oid tablespace)
 
 	while (dir != NULL && (entry = readdir(dir)) != NULL)
 	{
-		Held		first = {tablespace, (Oid) strtoul(entry->d_name, NULL, 10), 0, 0, 0};
+		Held		first = {tablespace, (Oid) strtoul(entry->d_name, NULL, 10), 0, 0, 0, 0};
 
 		snprintf(path, sizeof(path), "%s/%s", directory, entry->d_name);
 		if (first.database != 0)
@@ -234,24 +278,27 @@ pgq_pages_tell(uint32 whom, uint64 until, uint64 *bytes)
 	MemoryContext caller = MemoryContextSwitchTo(scratch);
 	uint64		began = pgq_now_mono();
 	Walk		walk = {.until = until};
+	StringInfo	list = &walk.parts[USED_MOST];
 	XLogRecPtr	end;
 
-	initStringInfo(&walk.list);
-	append_number(&walk.list, whom);
+	initStringInfo(list);
+	initStringInfo(&walk.parts[USED]);
+	append_number(list, whom);
 	collect_buffers(&walk);
 	for (int round = 0; round < 2; round++)
 	{
 		walk.large = round == 0;
-		walk_directory(&walk, "global", (Held) {GLOBALTABLESPACE_OID, 0, 0, 0, 0});
+		walk_directory(&walk, "global", (Held) {GLOBALTABLESPACE_OID, 0, 0, 0, 0, 0});
 		walk_databases(&walk, "base", DEFAULTTABLESPACE_OID);
 		walk_tablespaces(&walk);
 	}
-	end = pgq_warm_record(PGQ_WARM_PAGES, walk.list.data, walk.list.len, whom != 0);
+	appendBinaryStringInfo(list, walk.parts[USED].data, walk.parts[USED].len);
+	end = pgq_warm_record(PGQ_WARM_PAGES, list->data, list->len, whom != 0);
 	*bytes = walk.pieces * PGQ_PIECE_SIZE;
 	MemoryContextSwitchTo(caller);
 	MemoryContextDelete(scratch);
 	pg_atomic_write_u64(&pgq_warm->pages_end, end);
-	pg_atomic_write_u32(&pgq_warm->pages_size, walk.list.len);
+	pg_atomic_write_u32(&pgq_warm->pages_size, list->len);
 	if (whom == 0)
 		pg_atomic_write_u32(&pgq_warm->pages_cut, walk.cut);
 	pg_atomic_write_u32(&pgq_warm->pages_us, (uint32) (pgq_now_mono() - began));

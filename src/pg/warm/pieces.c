@@ -45,34 +45,28 @@ pgq_pieces_open(PgqPieces *pieces, const char *path)
 	return false;
 }
 
-/* Pages of a piece, and how many of them are in the cache. */
+/* The last piece of a file may have fewer. */
 static int
-count_pages(const PgqPieces *pieces, int piece, int *cached)
+count_pages(const PgqPieces *pieces, int piece)
 {
-	int			first = piece * pieces->each;
-	int			end = Min(first + pieces->each, pieces->pages);
-
-	*cached = 0;
-	for (int i = first; i < end; i++)
-		*cached += pieces->cached[i] & 1;
-	return end - first;
+	return Min(pieces->each, pieces->pages - piece * pieces->each);
 }
 
-bool
+int
+pgq_pieces_size(const PgqPieces *pieces, int piece)
+{
+	return count_pages(pieces, piece) * (PGQ_PIECE_SIZE / pieces->each);
+}
+
+int
 pgq_pieces_cached(const PgqPieces *pieces, int piece)
 {
-	int			cached;
-	int			count = count_pages(pieces, piece, &cached);
+	int			count = count_pages(pieces, piece);
+	int			cached = 0;
 
-	return cached * 2 >= count;
-}
-
-bool
-pgq_pieces_whole(const PgqPieces *pieces, int piece)
-{
-	int			cached;
-
-	return count_pages(pieces, piece, &cached) == cached;
+	for (int i = 0; i < count; i++)
+		cached += pieces->cached[piece * pieces->each + i] & 1;
+	return 100 * cached / count;
 }
 
 void

@@ -116,9 +116,9 @@ typedef struct PgqPieces
 /* False, and nothing to close, when there is nothing to read. */
 extern bool pgq_pieces_open(PgqPieces *pieces, const char *path);
 
-/* Half of it is in the cache; all of it is. */
-extern bool pgq_pieces_cached(const PgqPieces *pieces, int piece);
-extern bool pgq_pieces_whole(const PgqPieces *pieces, int piece);
+/* The bytes of memory that a piece takes, and how many percent of them are in the cache. */
+extern int	pgq_pieces_size(const PgqPieces *pieces, int piece);
+extern int	pgq_pieces_cached(const PgqPieces *pieces, int piece);
 
 extern void pgq_pieces_close(PgqPieces *pieces);
 
