@@ -54,7 +54,15 @@ leader() {
 
 start() { runs "$1" || pg_ctl -s -w -D "$1" -l "$1/server.log" start; }
 # stop n2 [smart], reboot n2 [immediate]
-stop() { pg_ctl -s -w -m "${2:-fast}" -D "$1" stop; }
+stop() {
+	# A smart stop waits for clients, and an application never leaves a member that passes its session on.
+	if [ "${2:-}" = smart ]; then
+		pg_ctl -s -w -t 5 -m smart -D "$1" stop 2>/dev/null || ! runs "$1" || pg_ctl -s -w -m "$(passes_on "$1" && echo fast || echo smart)" -D "$1" stop || ! runs "$1"
+	else
+		pg_ctl -s -w -m "${2:-fast}" -D "$1" stop
+	fi
+}
+passes_on() { pgrep -P "$(head -n 1 "$1/postmaster.pid")" -f ' app .* quorum: session on ' >/dev/null; }
 reboot() { stop "$@" && start "$1"; }
 
 processes() { local postmaster; postmaster=$(head -n 1 "$1/postmaster.pid") && echo "$postmaster" && pgrep -P "$postmaster"; }
