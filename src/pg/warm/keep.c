@@ -45,6 +45,9 @@
 /* A leader needs a part of the memory for WAL.  Without it the pieces that came first would go. */
 #define LEADER_SHARE	16
 
+/* A new leader reads at full speed until no more than a quarter is missing. */
+#define LACKS_LITTLE	4
+
 /* Every so many pieces it looks around. */
 #define LOOK_EACH		64
 
@@ -77,19 +80,31 @@ set_priority(bool low)
 }
 
 static bool
-is_in_a_hurry(void)
+is_about_to_lead(void)
 {
-	return pg_atomic_read_u32(&pgq_warm->hurry) == pg_atomic_read_u32(&pgq_warm->lists) ||
-		!RecoveryInProgress();
+	return pg_atomic_read_u32(&pgq_warm->hurry) == pg_atomic_read_u32(&pgq_warm->lists);
+}
+
+static bool
+leads(void)
+{
+	return is_about_to_lead() || !RecoveryInProgress();
+}
+
+/* Clients of a new leader that lacks little would lose more by these reads than they gain. */
+static bool
+is_in_a_hurry(const Round *round)
+{
+	return is_about_to_lead() || (leads() && round->missing > round->wanted / LACKS_LITTLE);
 }
 
 /* Also sets the priority: a change of the leader may come at any time. */
 static bool
-may_go_on(void)
+may_go_on(const Round *round)
 {
-	set_priority(!is_in_a_hurry());
+	set_priority(!is_in_a_hurry(round));
 	return !ShutdownRequestPending && PostmasterIsAlive() &&
-		(is_in_a_hurry() || !pgq_memory_is_short());
+		(is_in_a_hurry(round) || !pgq_memory_is_short());
 }
 
 static void
@@ -110,7 +125,7 @@ read_piece(Round *round, const PgqPieces *pieces, int i)
 	uint64		took;
 	bool		again = round->pass == READS_AGAIN;
 
-	if ((again && is_in_a_hurry()) || (round->tried++ % LOOK_EACH == 0 && !may_go_on()))
+	if ((again && leads()) || (round->tried++ % LOOK_EACH == 0 && !may_go_on(round)))
 	{
 		round->stopped = true;
 		return;
@@ -121,7 +136,7 @@ read_piece(Round *round, const PgqPieces *pieces, int i)
 		!again && round->missing > 0 && --round->missing % LOOK_EACH == 0)
 		say(round);
 	took = pgq_now_mono() - began;
-	if (!is_in_a_hurry())
+	if (!is_in_a_hurry(round))
 		pg_usleep(again ? took * PAUSES_THERE : Max(took * PAUSES, PIECE_US));
 }
 
@@ -208,7 +223,7 @@ keep_once(const unsigned char *list, size_t length)
 	Round		round = {.pass = COUNTS,.piece = palloc(PGQ_PIECE_SIZE)};
 	uint64		memory = pgq_memory_for_files();
 
-	round.room = memory - (is_in_a_hurry() ? memory / LEADER_SHARE : pgq_readers_share(memory));
+	round.room = memory - (leads() ? memory / LEADER_SHARE : pgq_readers_share(memory));
 	go_through(&round, list, list + length);
 	if (round.missing > 0)
 		go_on(&round, READS, list, length);
