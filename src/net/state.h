@@ -22,7 +22,8 @@ typedef enum PgqMembership
  * PGQ_NO_MEMBER: there is none.  PGQ_STATE_FOREIGN: it was written for another
  * instance (directory inode, device, path or machine differ).  PGQ_STATE_UNREADABLE:
  * both generations are damaged.  why (QUORUM_REASON_SIZE bytes) says what was found.
- * Usable in the postmaster: no shared memory, no ERROR.
+ * Usable in the postmaster: no shared memory, no ERROR.  Not while another process may write it:
+ * then it may seem to be a copy, or damaged.
  */
 extern PgqMembership pgq_state_read(QuorumHardState *hard, char *why);
 

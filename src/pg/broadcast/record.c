@@ -263,14 +263,17 @@ split(char **said, XLogRecPtr *end)
 	return source;
 }
 
-/* A server that is restored, or not yet added, keeps what it was given when it was made. */
+/*
+ * A server that is restored, or not yet added, keeps what it was given when it was made.  The worker
+ * of a member replaces its state at any time, and who reads the file just then takes it for a copy.
+ */
 static bool
 is_member(void)
 {
 	static QuorumHardState hard;
 	char		why[QUORUM_REASON_SIZE];
 
-	return pgq_state_read(&hard, why) == PGQ_MEMBER;
+	return pgq_is_member() || pgq_state_read(&hard, why) == PGQ_MEMBER;
 }
 
 /* The files of a new member have what it was given, whatever has ended while it was copied. */
