@@ -221,7 +221,10 @@ SELECT 'warning', 'settings', 'some settings are in force only after a restart',
 	string_agg(name, ', ' ORDER BY name),
 	coalesce((SELECT format('"pg_quorum restart -D %s --pending" restarts each member that has some.', current_setting('data_directory'))
 		FROM quorum.get_members() WHERE is_self AND NOT EXISTS (SELECT FROM quorum.get_late())), 'Restart this server.')
-FROM pending WHERE NOT EXISTS (SELECT FROM harmful) HAVING count(*) > 0
+FROM pending WHERE NOT EXISTS (SELECT FROM harmful)
+	-- PostgreSQL also marks a setting whose line is gone although that had the default.
+	AND name IN (SELECT string_to_table(quorum.get_restart_reason(), ', '))
+HAVING count(*) > 0
 UNION ALL
 SELECT 'warning', 'settings', format('line %s of "%s" cannot be used', sourceline, sourcefile),
 	error, 'Correct it, and reload.'
