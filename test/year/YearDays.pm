@@ -113,7 +113,7 @@ sub two
 	my $joins = rand() < 0.2 && !$year->{with}{pool} && may_grow() && next_server();    # a pool hears of it afterwards
 	my $one = one_of(@names);
 	my @both = map { join ' && ', __PACKAGE__->can($_)->() } $one, $joins ? () : one_of(grep { $_ ne $one } @names);
-	unshift @both, "is_voter $joins || join_from $joins " . host() if $joins;
+	unshift @both, "has_joined $joins || join_from $joins " . host() if $joins;
 	push @{ $year->{members} }, $joins || ();
 	return sprintf 'together %.1f %s %s', rand($joins ? 3 : 1.5), map { quoted($_) } @both;
 }
@@ -227,7 +227,7 @@ sub newcomer
 	push @{ $year->{members} }, $server;
 	return ("join_from $server $from", pool_again()) if rand() < 0.7;
 	# The same command again continues.
-	return (sprintf('(sleep %.1f; outage "$(leader)") & join_from %s %s; wait', rand(3), $server, $from), "is_voter $server || join_from $server $from", pool_again());
+	return (sprintf('(sleep %.1f; outage "$(leader)") & join_from %s %s; wait', rand(3), $server, $from), "has_joined $server || join_from $server $from", pool_again());
 }
 
 sub leaves

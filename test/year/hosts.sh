@@ -158,6 +158,9 @@ majority_lost() {
 }
 is_voter() { [ "$(sql "$(leader)" "SELECT kind FROM quorum.members WHERE name = '$1'")" = voter ]; }
 
+# A join that has failed says to run it again, also if its server has become a voter meanwhile.
+has_joined() { [ ! -e "$1/pg_quorum.joining" ] && is_voter "$1"; }
+
 is_unheard() { [ "$(sql "$(leader)" "SELECT reachable FROM quorum.members WHERE name = '$1'")" = f ]; }
 
 # soon COMMAND…: it succeeds before long
