@@ -84,11 +84,14 @@ typedef struct Answers
 	PGresult   *rows[MEMBERS_MAX];	/* NULL = it does not answer */
 } Answers;
 
-/* Asked again for up to wait_ms, until no member that answers differs. */
+/*
+ * Asked again for up to wait_ms, until no member that answers differs.  For one whose replay is
+ * held up it waits longer; a row that has not come there is in the state "behind".
+ */
 extern void answers_take(const Survey *survey, const char *question, int wait_ms, Answers *answers);
 
-/* A warning for each member that was not asked, or has not answered. */
-extern void answers_tell_missing(const Survey *survey, const Answers *answers);
+/* A warning for each member that was not asked, has not answered, or is behind; false in the last case. */
+extern bool answers_tell_missing(const Survey *survey, const Answers *answers);
 
 /* Those of the leader, if it answers; NULL = nobody does. */
 extern const PGresult *answers_newest(const Survey *survey, const Answers *answers);

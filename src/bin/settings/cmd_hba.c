@@ -37,12 +37,17 @@ show(const Survey *survey, const Answers *answers)
 	for (int i = 0; i < PQntuples(rows); i++)
 	{
 		const char *differs = answers_members_in(survey, answers, rows, i, "differs");
+		const char *behind = answers_members_in(survey, answers, rows, i, "behind");
 
-		printf(" %s%s%s\n", field(rows, i, "value"), differs != NULL ? "   is missing on " : "",
-			   differs != NULL ? differs : "");
+		printf(" %s", field(rows, i, "value"));
+		if (differs != NULL)
+			printf("   is missing on %s", differs);
+		if (behind != NULL)
+			printf("   not yet on %s", behind);
+		puts("");
 		everywhere &= differs == NULL;
 	}
-	answers_tell_missing(survey, answers);
+	everywhere &= answers_tell_missing(survey, answers);
 	return everywhere ? EXIT_FINE : EXIT_DEGRADED;
 }
 

@@ -37,7 +37,7 @@ static const char help[] =
 COMMON_HELP
 "\nWithout a change it shows them, and where one is not in force. To change them, be a\n"
 "superuser of the server in -D, or name one of the leader with -U.\n"
-"\nExit codes: 0 done, 1 refused, or a member has another value, 2 no leader,\n"
+"\nExit codes: 0 done, 1 refused, or not in force on a member, 2 no leader,\n"
 "3 no answer, 4 invalid options.\n";
 
 /* Some settings a member manages itself, whatever its files say (base/guc.c). */
@@ -60,6 +60,7 @@ show_row(const Survey *survey, const Answers *answers, const PGresult *rows, int
 	const char *member = field(rows, row, "member");
 	const char *restart = answers_members_in(survey, answers, rows, row, "needs restart");
 	const char *differs = answers_members_in(survey, answers, rows, row, "differs");
+	const char *behind = answers_members_in(survey, answers, rows, row, "behind");
 	const char *keeps = answers_state(survey, answers, rows, row, "keeps ");
 	char	   *setting = psprintf("%s = %s", name, field(rows, row, "value"));
 
@@ -68,6 +69,8 @@ show_row(const Survey *survey, const Answers *answers, const PGresult *rows, int
 		printf(restarted ? " not in force on %s" : " after a restart of %s", restart);
 	if (differs != NULL)
 		printf("%s differs on %s", restart != NULL ? ";" : "", differs);
+	if (behind != NULL)
+		printf("%s not yet on %s", restart != NULL || differs != NULL ? ";" : "", behind);
 	if (keeps != NULL)
 		printf(" %s on %s, as members manage it", keeps + strlen("keeps "),
 			   answers_members_in(survey, answers, rows, row, keeps));
@@ -111,7 +114,7 @@ show(const Survey *survey, const Answers *answers, bool restarted)
 		everywhere &= show_row(survey, answers, rows, i, width, restarted);
 	for (int i = 0; i < PQntuples(rows); i++)
 		tell_of_difference(survey, answers, rows, i);
-	answers_tell_missing(survey, answers);
+	everywhere &= answers_tell_missing(survey, answers);
 	return everywhere ? EXIT_FINE : EXIT_DEGRADED;
 }
 

@@ -4,35 +4,50 @@
  */
 #include "bin/cluster/leader.h"
 
+/* A query on a standby may hold its replay up for max_standby_streaming_delay, 30 s by default. */
+#define REPLAY_MS	30000
+
 static bool
 same(const char *one, const char *other)
 {
 	return one == other || (one != NULL && other != NULL && strcmp(one, other) == 0);
 }
 
-/* What has been removed is in force until the member has replayed that. */
-static bool
-have_as_many(const Survey *survey, const Answers *answers, const PGresult *rows)
+/* The place of that row among those of a member; -1 = it has not come there yet. */
+static int
+find_row(const PGresult *there, const PGresult *rows, int row)
 {
-	for (int i = 0; i < survey->count; i++)
+	/* the rows are sorted alike, so mostly it is the first one that is looked at */
+	for (int i = 0; i < PQntuples(there); i++)
 	{
-		if (answers->rows[i] != NULL && PQntuples(answers->rows[i]) != PQntuples(rows))
-			return false;
+		int			at = (row + i) % PQntuples(there);
+
+		if (same(field(there, at, "name"), field(rows, row, "name")) &&
+			same(field(there, at, "member"), field(rows, row, "member")) &&
+			same(field(there, at, "value"), field(rows, row, "value")))
+			return at;
 	}
-	return true;
+	return -1;
 }
 
-/* A row that has not come there yet differs; NULL: it is not for this member. */
+/* What has been changed or removed is in force until the member has replayed that. */
+static bool
+is_behind(const PGresult *there, const PGresult *rows)
+{
+	bool		behind = there != NULL && PQntuples(there) != PQntuples(rows);
+
+	for (int row = 0; there != NULL && !behind && row < PQntuples(rows); row++)
+		behind = find_row(there, rows, row) < 0;
+	return behind;
+}
+
+/* NULL: the row is not for this member. */
 static const char *
 state_on(const PGresult *there, const PGresult *rows, int row)
 {
-	for (int i = 0; i < PQntuples(there); i++)
-	{
-		if (same(field(there, i, "name"), field(rows, row, "name")) &&
-			same(field(there, i, "member"), field(rows, row, "member")))
-			return field(there, i, "state");
-	}
-	return "differs";
+	int			at = find_row(there, rows, row);
+
+	return at >= 0 ? field(there, at, "state") : "behind";
 }
 
 char *
@@ -63,9 +78,12 @@ answers_state(const Survey *survey, const Answers *answers, const PGresult *rows
 	return NULL;
 }
 
-void
+bool
 answers_tell_missing(const Survey *survey, const Answers *answers)
 {
+	const PGresult *rows = answers_newest(survey, answers);
+	bool		replayed = true;
+
 	for (int i = 0; i < survey->count; i++)
 	{
 		const Member *member = &survey->members[i];
@@ -74,7 +92,19 @@ answers_tell_missing(const Survey *survey, const Answers *answers)
 			!member_is_late(survey, member))
 			pg_log_warning("\"%s\" does not answer: what is in force there is not known",
 						   member->name);
+		if (!is_behind(answers->rows[i], rows))
+			continue;
+		replayed = false;
+		if (survey->leader == NULL)
+			pg_log_warning("\"%s\" has replayed more or less than another member", member->name);
+		else
+		{
+			pg_log_warning("\"%s\" has not replayed the last change yet", member->name);
+			pg_log_warning_hint("It takes the change when its replay comes to it. \"%s\" shows how far it is.",
+								typed_command("status"));
+		}
 	}
+	return replayed;
 }
 
 const PGresult *
@@ -96,6 +126,7 @@ answers_take(const Survey *survey, const char *question, int wait_ms, Answers *a
 	int64		give_up_at = clock_ms() + wait_ms;
 	PGconn	   *conns[MEMBERS_MAX];
 	Span		spans[MEMBERS_MAX];
+	bool		said = false;
 
 	/* a late member has the settings, and the tables of hours ago, which would say otherwise */
 	for (int i = 0; i < survey->count; i++)
@@ -108,16 +139,25 @@ answers_take(const Survey *survey, const char *question, int wait_ms, Answers *a
 	for (;;)
 	{
 		const PGresult *rows;
+		const char *behind = NULL;
 		bool		all;
 
 		query_all(conns, survey->count, question, survey->spec->timeout_ms, answers->rows, spans);
 		rows = answers_newest(survey, answers);
-		all = have_as_many(survey, answers, rows);
+		for (int i = 0; i < survey->count; i++)
+			behind = is_behind(answers->rows[i], rows) ? survey->members[i].name : behind;
+		all = behind == NULL;
 		for (int row = 0; rows != NULL && row < PQntuples(rows); row++)
 			all &= answers_members_in(survey, answers, rows, row, "differs") == NULL;
-		if (all || interrupted() || clock_ms() >= give_up_at)
+		if (all || interrupted() || clock_ms() >= give_up_at + (behind != NULL && wait_ms > 0 ? REPLAY_MS : 0))
 			return;
-		pg_usleep(50 * 1000);
+		if (behind != NULL && !said && clock_ms() >= give_up_at)
+		{
+			printf("waiting for \"%s\" to replay the change\n", behind);
+			fflush(stdout);
+			said = true;
+		}
+		pg_usleep((said ? 250 : 50) * 1000);
 	}
 }
 
