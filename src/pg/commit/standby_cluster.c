@@ -50,7 +50,7 @@ typedef struct StandbyCluster
 
 static StandbyCluster *shared = NULL;
 static bool writes_allowed = false;
-static bool read_only_left = false; /* the worker's: some have to end */
+static bool read_only_left = true;	/* the worker's: some may have to end */
 
 static void fill(void);
 static bool is_exempt(void) pg_attribute_hot;
@@ -139,7 +139,11 @@ pgq_standby_cluster_publish(const QuorumView *view)
 	else if (was && !view->standby_cluster)
 		pgq_standby_cluster_settled();
 	pg_atomic_write_u32(&shared->clients_commit, view->clients_commit);
-	read_only_left = view->clients_commit && (was || read_only_left) && end_read_only();
+
+	/* Clients may commit only when a majority has stored that the cluster is no standby any more. */
+	read_only_left |= was;
+	if (read_only_left && view->clients_commit)
+		read_only_left = end_read_only();
 }
 
 /*
@@ -238,8 +242,11 @@ pgq_standby_cluster_drain(int64 timeout_us)
 void
 pgq_standby_cluster_begin_session(bool (*is_needed) (void))
 {
+	pg_atomic_uint32 *mark;
+
 	if (!pgq_standby_cluster_is_one() || RecoveryInProgress() || writes_allowed)
 		return;
+	mark = &shared->read_only[MyProc - ProcGlobal->allProcs];
 	if (pg_atomic_read_u64(&shared->wait_until) > pgq_now_mono() && !is_needed())
 	{
 		ConditionVariablePrepareToSleep(&shared->settled);
@@ -247,8 +254,11 @@ pgq_standby_cluster_begin_session(bool (*is_needed) (void))
 			(void) ConditionVariableTimedSleep(&shared->settled, CHANGE_NAP_MS, PG_WAIT_EXTENSION);
 		ConditionVariableCancelSleep();
 	}
-	if (!pgq_standby_cluster_is_one())
-		return;
-	pg_atomic_write_u32(&shared->read_only[MyProc - ProcGlobal->allProcs], (uint32) MyProcPid);
-	SetConfigOption("default_transaction_read_only", "on", PGC_USERSET, PGC_S_OVERRIDE);
+
+	/* The mark comes first: the worker looks for marks only once, if it finds none. */
+	(void) pg_atomic_exchange_u32(mark, (uint32) MyProcPid);
+	if (pgq_standby_cluster_is_one())
+		SetConfigOption("default_transaction_read_only", "on", PGC_USERSET, PGC_S_OVERRIDE);
+	else
+		pg_atomic_write_u32(mark, 0);
 }
