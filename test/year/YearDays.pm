@@ -428,8 +428,9 @@ sub killed_meanwhile
 {
 	return quiet() if !may_lose_one();
 	my $command = one_of(\&switchover, \&setting, \&restart_setting, \&rule, \&restart, \&rotate)->();
-	# Who is told that a member was left out restarts it when it is back.
-	return (sprintf('(sleep %.1f; outage "$(leader)") & %s; wait', rand(4), $command), $command =~ / (?:settings|restart) / ? 'pg_quorum restart -D "$(leader)" -U dba --yes --pending' : ());
+	# Who is told that a member was left out restarts it when it is back. A rule that has failed is typed again: a later day removes it.
+	my $again = $command =~ /^pg_quorum hba / ? " || { wait; soon healthy && $command; }" : '';
+	return (sprintf('(sleep %.1f; outage "$(leader)") & %s%s; wait', rand(4), $command, $again), $command =~ / (?:settings|restart) / ? 'pg_quorum restart -D "$(leader)" -U dba --yes --pending' : ());
 }
 
 1;
