@@ -139,7 +139,8 @@ sub unset
 {
 	my $name = one_of(@{ $year->{set} }) // return setting();
 	$year->{set} = [ grep { $_ ne $name } @{ $year->{set} } ];
-	return typed('settings', '--yes', "--reset=$name");
+	# Logical slots need it, and the product refuses.
+	return typed('settings', '--yes', $name eq 'wal_level' && grep({ $year->{with}{$_} } qw(subscriber major)) ? 'wal_level=logical' : "--reset=$name");
 }
 sub wrong_setting { return typed('settings', '--yes', "'" . one_of(grep { !$year->{with}{encrypted} || $_ ne 'ssl=on' } @wrong_settings) . "' # wrong") }
 
