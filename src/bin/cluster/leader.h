@@ -90,7 +90,7 @@ typedef struct Answers
  */
 extern void answers_take(const Survey *survey, const char *question, int wait_ms, Answers *answers);
 
-/* A warning for each member that was not asked, has not answered, or is behind; false in the last case. */
+/* A warning for each member that has not answered or is behind; false if one is behind. */
 extern bool answers_tell_missing(const Survey *survey, const Answers *answers);
 
 /* Those of the leader, if it answers; NULL = nobody does. */

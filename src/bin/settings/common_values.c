@@ -78,6 +78,20 @@ answers_state(const Survey *survey, const Answers *answers, const PGresult *rows
 	return NULL;
 }
 
+/* The leader, or else the first member that answers; -1 = nobody does. */
+static int
+newest(const Survey *survey, const Answers *answers)
+{
+	int			found = -1;
+
+	for (int i = 0; i < survey->count; i++)
+	{
+		if (answers->rows[i] != NULL && (found < 0 || &survey->members[i] == survey->leader))
+			found = i;
+	}
+	return found;
+}
+
 bool
 answers_tell_missing(const Survey *survey, const Answers *answers)
 {
@@ -95,14 +109,10 @@ answers_tell_missing(const Survey *survey, const Answers *answers)
 		if (!is_behind(answers->rows[i], rows))
 			continue;
 		replayed = false;
-		if (survey->leader == NULL)
-			pg_log_warning("\"%s\" has replayed more or less than another member", member->name);
-		else
-		{
-			pg_log_warning("\"%s\" has not replayed the last change yet", member->name);
-			pg_log_warning_hint("It takes the change when its replay comes to it. \"%s\" shows how far it is.",
-								typed_command("status"));
-		}
+		pg_log_warning("\"%s\" has not replayed the same changes as \"%s\"", member->name,
+					   survey->members[newest(survey, answers)].name);
+		pg_log_warning_hint("A member takes a change when its replay comes to it. \"%s\" shows how far each one is.",
+							typed_command("status"));
 	}
 	return replayed;
 }
@@ -110,14 +120,9 @@ answers_tell_missing(const Survey *survey, const Answers *answers)
 const PGresult *
 answers_newest(const Survey *survey, const Answers *answers)
 {
-	const PGresult *rows = NULL;
+	int			member = newest(survey, answers);
 
-	for (int i = 0; i < survey->count; i++)
-	{
-		if (answers->rows[i] != NULL && (rows == NULL || &survey->members[i] == survey->leader))
-			rows = answers->rows[i];
-	}
-	return rows;
+	return member >= 0 ? answers->rows[member] : NULL;
 }
 
 void
@@ -149,7 +154,8 @@ answers_take(const Survey *survey, const char *question, int wait_ms, Answers *a
 		all = behind == NULL;
 		for (int row = 0; rows != NULL && row < PQntuples(rows); row++)
 			all &= answers_members_in(survey, answers, rows, row, "differs") == NULL;
-		if (all || interrupted() || clock_ms() >= give_up_at + (behind != NULL && wait_ms > 0 ? REPLAY_MS : 0))
+		if (all || interrupted() ||
+			clock_ms() >= give_up_at + (behind != NULL && wait_ms > 0 ? REPLAY_MS : 0))
 			return;
 		if (behind != NULL && !said && clock_ms() >= give_up_at)
 		{
