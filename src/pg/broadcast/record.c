@@ -264,8 +264,9 @@ split(char **said, XLogRecPtr *end)
 }
 
 /*
- * A server that is restored, or not yet added, keeps what it was given when it was made.  The worker
- * of a member replaces its state at any time, and who reads the file just then takes it for a copy.
+ * A server that is restored, or not yet added, keeps what it was given when it was made.
+ * The worker of a member replaces its state at any time, and who reads the file just then takes it
+ * for a copy.
  */
 static bool
 is_member(void)

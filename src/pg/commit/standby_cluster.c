@@ -140,7 +140,7 @@ pgq_standby_cluster_publish(const QuorumView *view)
 		pgq_standby_cluster_settled();
 	pg_atomic_write_u32(&shared->clients_commit, view->clients_commit);
 
-	/* Clients may commit only when a majority has stored that the cluster is no standby any more. */
+	/* Clients commit only when a majority has stored that the cluster is no standby any more. */
 	read_only_left |= was;
 	if (read_only_left && view->clients_commit)
 		read_only_left = end_read_only();

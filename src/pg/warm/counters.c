@@ -23,7 +23,7 @@
 #include "utils/pgstat_internal.h"
 
 #include "base/base.h"
-#include "base/compat.h"
+#include "compat_warm.h"
 #include "packed.h"
 #include "warm.h"
 

@@ -8,9 +8,9 @@
  *
  * Readers of this server come first: the reads have the lowest priority, and after each one this
  * process sleeps for three times as long as it took.  So a busy disk is asked less.  It leaves
- * them their share of the memory (readers.c), and stops when somebody waits for some, as it would
- * push out what others need.  A server that leads, or is about to, needs these pages more than
- * anything else.
+ * them their share of the memory (own_readers.c), and stops when somebody waits for some, as it
+ * would push out what others need.  A server that leads, or is about to, needs these pages more
+ * than anything else.
  *
  * The list begins with what is used most, so the standby keeps as much of its beginning as fits.
  * The system gives up first what was read only once.  So pieces that are there are read again.

@@ -1,5 +1,5 @@
 /*
- * readers.c
+ * own_readers.c
  *	  On a standby: how much of the system's cache its own readers need.
  *
  * They cannot need more of it than they have read from files lately, which PostgreSQL counts for
@@ -9,7 +9,7 @@
 
 #include "utils/pgstat_internal.h"
 
-#include "base/compat.h"
+#include "compat_warm.h"
 #include "warm.h"
 
 /* Readers that have only just begun find a tenth of the memory, and none get more than half. */

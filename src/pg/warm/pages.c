@@ -12,9 +12,9 @@
  * Nearly all bytes are in few large files, so these are looked at first: a hundred thousand small
  * ones have no room in the list.
  *
- * A standby reads the beginning of the list, as far as its memory goes.  So the list begins with what
- * is used most, such as indexes.  Then come the small files, of which each new session reads some,
- * and last the other pieces of the large ones.  A file may be named twice.
+ * A standby reads the beginning of the list, as far as its memory goes.  So the list begins with
+ * what is used most, such as indexes.  Then come the small files, of which each new session reads
+ * some, and last the other pieces of the large ones.  A file may be named twice.
  */
 #include "postgres.h"
 
@@ -31,7 +31,7 @@
 #include "utils/memutils.h"
 
 #include "base/base.h"
-#include "base/compat.h"
+#include "compat_warm.h"
 #include "packed.h"
 #include "warm.h"
 
@@ -225,8 +225,7 @@ walk_directory(Walk *walk, const char *directory, Held first)
 			continue;
 		append_file(walk, path, first);
 		walk->cut = walk->parts[USED_MOST].len + walk->parts[USED].len >= PGQ_PAGES_MAX / 2 ||
-			QueryCancelPending || ProcDiePending ||
-			pgq_now_mono() >= walk->until;
+			QueryCancelPending || ProcDiePending || pgq_now_mono() >= walk->until;
 	}
 	if (dir != NULL)
 		closedir(dir);

@@ -130,7 +130,7 @@ extern bool pgq_memory_is_short(void);
 /* So many bytes of files this server may read into the system's cache. */
 extern int64 pgq_memory_for_files(void);
 
-/* ---- readers.c --------------------------------------------------------- */
+/* ---- own_readers.c ----------------------------------------------------- */
 
 /* So many of these bytes are left to the readers of this standby.  Once for each list. */
 extern uint64 pgq_readers_share(uint64 memory);
