@@ -402,6 +402,9 @@ sub draw
 	my $end = time() * 1000;
 	my @moments = map { int $begin + rand $end - $begin } 1 .. $moments;
 	phase('archive');
+
+	# The process that checks the restores knows only the rows that were read before it began.
+	$cluster->wait_for(60, 'a row behind the last moment', sub { $last_event > $end }, \&idle);
 	archive_catches_up($wal);
 	link_whole_files($archive, $copy->{archive});
 	phase('restores before');
