@@ -227,8 +227,9 @@ sub newcomer
 	my ($from, $server) = (host(), next_server());
 	push @{ $year->{members} }, $server;
 	return ("join_from $server $from", pool_again()) if rand() < 0.7;
-	# The same command again continues.
-	return (sprintf('(sleep %.1f; outage "$(leader)") & join_from %s %s; wait', rand(3), $server, $from), "has_joined $server || join_from $server $from", pool_again());
+	# The same command again continues. The newcomer may lead by then, and a pool has to hear of it at once.
+	my ($pause, @pool) = (rand(3), pool_again());
+	return (join('; ', sprintf('(sleep %.1f; outage "$(leader)") & join_from %s %s; wait', $pause, $server, $from), @pool), "has_joined $server || join_from $server $from", @pool);
 }
 
 sub leaves
