@@ -107,7 +107,7 @@ sub serves
 {
 	my $now = time();
 
-	for my $writer (grep { file($_) ne '' } @writers)
+	for my $writer (grep { $_ eq 'writer' || file('pgbouncer.pid') ne '' } @writers)
 	{
 		next if within($silence, sub { last_acknowledged($writer) > $now });
 		my $number = (up())[0];
