@@ -157,11 +157,12 @@ encrypted() {
 # HAProxy leads to the leader, and pgbouncer stands before it. After a change of members they are told again.
 pool() {
 	local PATH=$PATH:/usr/sbin server before=()
-	if [ ! -s pgbouncer.ini ]; then
-		sql "$(leader)" 'CREATE ROLE haproxy LOGIN' || return
-		# before the line of initdb for this host
-		for server in $(servers); do sed -i '1i host postgres haproxy 127.0.0.0/8 trust' "$server/pg_hba.conf" && pg_ctl -s -D "$server" reload; done
-	fi
+	[ -s pgbouncer.ini ] || sql "$(leader)" 'CREATE ROLE haproxy LOGIN' || return
+	# It stands before the line of initdb for this host. A member that was made of an older backup lacks it, too.
+	for server in $(servers); do
+		grep -q '^host postgres haproxy ' "$server/pg_hba.conf" ||
+			{ sed -i '1i host postgres haproxy 127.0.0.0/8 trust' "$server/pg_hba.conf" && pg_ctl -s -D "$server" reload; }
+	done
 	pg_quorum uri -D "$1" -U dba --format=haproxy | sed "s/:5000/:$(quorum_port pool)/" >haproxy.cfg
 	[ ! -s haproxy.pid ] || before=(-sf "$(cat haproxy.pid)")
 	haproxy -D -f haproxy.cfg -p haproxy.pid "${before[@]}" >>pool.log 2>&1 || { cat haproxy.cfg pool.log; return 1; }
