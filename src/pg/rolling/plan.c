@@ -140,8 +140,10 @@ add_steps(RollingPlan *plan)
 	find_changes(&larger, &smaller);
 	if (self != NULL && smaller)
 	{
+		/* A late member would boot with the larger ones again, as its old WAL asks for them. */
 		for (int i = 0; i < plan->view->member_count; i++)
-			plan->has[i] = plan->view->members[i].member.kind != QUORUM_WITNESS;
+			plan->has[i] |= plan->view->members[i].member.kind != QUORUM_WITNESS &&
+				!plan->view->members[i].late;
 		successor = choose_successor(plan);
 		alone = pgq_plan_is_alone(plan->view);
 	}
