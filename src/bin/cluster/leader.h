@@ -82,13 +82,21 @@ extern PGconn *leader_database_with(const char *conninfo, const char *database,
 typedef struct Answers
 {
 	PGresult   *rows[MEMBERS_MAX];	/* NULL = it does not answer */
+	bool		late[MEMBERS_MAX];	/* its rows are those of another member, with its own states */
 } Answers;
+
+typedef struct CommonQuestion
+{
+	const char *of_own;			/* reads the tables of the member */
+	const char *of_given;		/* reads "common (name, member, value)": for a late member */
+} CommonQuestion;
 
 /*
  * Asked again for up to wait_ms, until no member that answers differs.  For one whose replay is
  * held up it waits longer; a row that has not come there is in the state "behind".
  */
-extern void answers_take(const Survey *survey, const char *question, int wait_ms, Answers *answers);
+extern void answers_take(const Survey *survey, const CommonQuestion *question, int wait_ms,
+						 Answers *answers);
 
 /* A warning for each member that has not answered or is behind; false if one is behind. */
 extern bool answers_tell_missing(const Survey *survey, const Answers *answers);

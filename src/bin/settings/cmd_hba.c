@@ -9,8 +9,10 @@
 
 #define WRITTEN_MS	5000		/* how long members may take to write them */
 
-static const char question[] =
-"SELECT place AS name, NULL AS member, rule AS value, state FROM quorum.hba ORDER BY place";
+static const CommonQuestion question = {
+	.of_own = "SELECT place AS name, NULL AS member, rule AS value, state FROM quorum.hba ORDER BY place",
+	.of_given = "SELECT name, member, value, quorum.get_hba_state(value) AS state FROM common"
+};
 
 static const char help[] =
 "pg_quorum hba: access rules that all members have in common.\n\n"
@@ -91,7 +93,7 @@ run(const Common *common, const char *action, const char *rule)
 		PQclear(result);
 		PQfinish(leader);
 	}
-	answers_take(survey, question, rule != NULL ? WRITTEN_MS : 0, &answers);
+	answers_take(survey, &question, rule != NULL ? WRITTEN_MS : 0, &answers);
 	code = show(survey, &answers);
 	if (adds && rule != NULL)
 		tell_where(survey, &answers, rule);

@@ -41,13 +41,28 @@ COMMON_HELP
 "3 no answer, 4 invalid options.\n";
 
 /* Some settings a member manages itself, whatever its files say (base/guc.c). */
-static const char question[] =
-"SELECT name, member, value, CASE WHEN state OPERATOR(pg_catalog.=) 'applied'"
-" AND kept OPERATOR(pg_catalog.<>) value THEN pg_catalog.concat('keeps ', kept) ELSE state END AS state"
-" FROM quorum.settings LEFT JOIN (SELECT name, pg_catalog.current_setting(name) AS kept"
-" FROM pg_catalog.pg_settings WHERE source OPERATOR(pg_catalog.=) 'override'"
-" AND context OPERATOR(pg_catalog.<>) 'postmaster') AS managed USING (name)"
-" ORDER BY name, member NULLS FIRST";
+#define WITH_KEPT(rows) \
+"SELECT name, member, value, CASE WHEN state OPERATOR(pg_catalog.=) 'applied'" \
+" AND kept OPERATOR(pg_catalog.<>) value THEN pg_catalog.concat('keeps ', kept) ELSE state END AS state" \
+" FROM " rows " LEFT JOIN (SELECT name, pg_catalog.current_setting(name) AS kept" \
+" FROM pg_catalog.pg_settings WHERE source OPERATOR(pg_catalog.=) 'override'" \
+" AND context OPERATOR(pg_catalog.<>) 'postmaster') AS managed USING (name)" \
+" ORDER BY name, member NULLS FIRST"
+
+/* Where a restart would change nothing, a late member has more for its old WAL (rolling/plan.c). */
+#define ON_LATE \
+"(SELECT name, member, value, CASE WHEN state = 'needs restart' AND source <> 'command line'" \
+" AND NOT name = ANY (string_to_array(coalesce(quorum.get_restart_reason(), ''), ', '))" \
+" THEN 'replays with ' || setting ELSE state END AS state" \
+" FROM (SELECT *, CASE WHEN member = current_setting('quorum.node_name') OR member IS NULL" \
+"  AND name NOT IN (SELECT name FROM common WHERE member = current_setting('quorum.node_name'))" \
+"  THEN quorum.get_setting_state(name, value) END AS state FROM common) AS given" \
+" LEFT JOIN pg_settings USING (name)) AS late"
+
+static const CommonQuestion question = {
+	.of_own = WITH_KEPT("quorum.settings"),
+	.of_given = WITH_KEPT(ON_LATE)
+};
 
 /* ---- what there is ---------------------------------------------------------------------- */
 
@@ -62,6 +77,7 @@ show_row(const Survey *survey, const Answers *answers, const PGresult *rows, int
 	const char *differs = answers_members_in(survey, answers, rows, row, "differs");
 	const char *behind = answers_members_in(survey, answers, rows, row, "behind");
 	const char *keeps = answers_state(survey, answers, rows, row, "keeps ");
+	const char *replays = answers_state(survey, answers, rows, row, "replays with ");
 	char	   *setting = psprintf("%s = %s", name, field(rows, row, "value"));
 
 	printf(" %-*s  %-12s", width, setting, member != NULL ? member : "all");
@@ -74,6 +90,9 @@ show_row(const Survey *survey, const Answers *answers, const PGresult *rows, int
 	if (keeps != NULL)
 		printf(" %s on %s, as members manage it", keeps + strlen("keeps "),
 			   answers_members_in(survey, answers, rows, row, keeps));
+	if (replays != NULL)
+		printf("%s %s on %s, for its old WAL", restart != NULL || differs != NULL || behind != NULL ? ";" : "",
+			   replays + strlen("replays with "), answers_members_in(survey, answers, rows, row, replays));
 	puts("");
 	return differs == NULL && (restart == NULL || !restarted);
 }
@@ -266,7 +285,7 @@ run(const Common *common, Change *change)
 
 	if (!changes)
 	{
-		answers_take(survey, question, 0, &answers);
+		answers_take(survey, &question, 0, &answers);
 		return show(survey, &answers, false);
 	}
 	change->restarts = change->restarts && wants_restart(survey, change);
@@ -278,14 +297,14 @@ run(const Common *common, Change *change)
 	if (!set_all(leader, change, survey->spec->timeout_ms * 3))
 		return EXIT_DEGRADED;
 	PQfinish(leader);
-	answers_take(survey, question, WRITTEN_MS, &answers);
+	answers_take(survey, &question, WRITTEN_MS, &answers);
 	if (change->restarts)
 	{
 		code = restart_members(common, survey);
 		if (code != EXIT_FINE)
 			return code;
 		survey = survey_again(survey);
-		answers_take(survey, question, WRITTEN_MS, &answers);
+		answers_take(survey, &question, WRITTEN_MS, &answers);
 	}
 	return show(survey, &answers, change->restarts);
 }

@@ -86,7 +86,8 @@ newest(const Survey *survey, const Answers *answers)
 
 	for (int i = 0; i < survey->count; i++)
 	{
-		if (answers->rows[i] != NULL && (found < 0 || &survey->members[i] == survey->leader))
+		if (answers->rows[i] != NULL && !answers->late[i] &&
+			(found < 0 || &survey->members[i] == survey->leader))
 			found = i;
 	}
 	return found;
@@ -102,8 +103,7 @@ answers_tell_missing(const Survey *survey, const Answers *answers)
 	{
 		const Member *member = &survey->members[i];
 
-		if (answers->rows[i] == NULL && strcmp(member->kind, "witness") != 0 &&
-			!member_is_late(survey, member))
+		if (answers->rows[i] == NULL && strcmp(member->kind, "witness") != 0 && !answers->late[i])
 			pg_log_warning("\"%s\" does not answer: what is in force there is not known",
 						   member->name);
 		if (!is_behind(answers->rows[i], rows))
@@ -125,21 +125,55 @@ answers_newest(const Survey *survey, const Answers *answers)
 	return member >= 0 ? answers->rows[member] : NULL;
 }
 
+/*
+ * A late member has the newest values in its files, and tables of hours ago.  So it is given the
+ * rows of another member.  While it receives no WAL, what it lacks has not come there yet.
+ */
+static PGresult *
+ask_late(const Survey *survey, PGconn *conn, const char *question, const PGresult *rows)
+{
+	static const char *const columns[] = {"name", "member", "value"};
+	PQExpBuffer sql = createPQExpBuffer();
+	PGresult   *result;
+
+	appendPQExpBufferStr(sql, "WITH common (name, member, value) AS (VALUES ");
+	for (int row = 0; row < PQntuples(rows); row++)
+	{
+		for (size_t i = 0; i < lengthof(columns); i++)
+		{
+			const char *text = field(rows, row, columns[i]);
+			char	   *literal = text != NULL ? PQescapeLiteral(conn, text, strlen(text)) : NULL;
+
+			appendPQExpBuffer(sql, "%s%s::text", i > 0 ? ", " : row > 0 ? "), (" : "(",
+							  literal != NULL ? literal : "NULL");
+			PQfreemem(literal);
+		}
+	}
+	appendPQExpBuffer(sql, ")) SELECT name, member, value, CASE WHEN state = 'differs' AND NOT EXISTS"
+					  " (SELECT FROM quorum.status WHERE reason ~ '^replays its WAL ') THEN 'behind'"
+					  " ELSE state END AS state FROM (%s) AS own", question);
+	result = query(conn, sql->data, 0, NULL, survey->spec->timeout_ms, NULL, NULL);
+	destroyPQExpBuffer(sql);
+	if (result != NULL && PQresultStatus(result) == PGRES_TUPLES_OK)
+		return result;
+	PQclear(result);
+	return NULL;
+}
+
 void
-answers_take(const Survey *survey, const char *question, int wait_ms, Answers *answers)
+answers_take(const Survey *survey, const CommonQuestion *question, int wait_ms, Answers *answers)
 {
 	int64		give_up_at = clock_ms() + wait_ms;
 	PGconn	   *conns[MEMBERS_MAX];
 	Span		spans[MEMBERS_MAX];
 	bool		said = false;
 
-	/* a late member has the settings, and the tables of hours ago, which would say otherwise */
 	for (int i = 0; i < survey->count; i++)
 	{
 		const Member *member = &survey->members[i];
-		bool		asked = member->own != NULL && !member_is_late(survey, member);
 
-		conns[i] = asked ? member->own->conn : NULL;
+		answers->late[i] = member_is_late(survey, member);
+		conns[i] = member->own != NULL && !answers->late[i] ? member->own->conn : NULL;
 	}
 	for (;;)
 	{
@@ -147,8 +181,15 @@ answers_take(const Survey *survey, const char *question, int wait_ms, Answers *a
 		const char *behind = NULL;
 		bool		all;
 
-		query_all(conns, survey->count, question, survey->spec->timeout_ms, answers->rows, spans);
+		query_all(conns, survey->count, question->of_own, survey->spec->timeout_ms, answers->rows,
+				  spans);
 		rows = answers_newest(survey, answers);
+		for (int i = 0; i < survey->count && rows != NULL && PQntuples(rows) > 0; i++)
+		{
+			if (answers->late[i])
+				answers->rows[i] = ask_late(survey, survey->members[i].own->conn,
+											question->of_given, rows);
+		}
 		for (int i = 0; i < survey->count; i++)
 			behind = is_behind(answers->rows[i], rows) ? survey->members[i].name : behind;
 		all = behind == NULL;
