@@ -88,8 +88,14 @@ sub promised
 	return [ 'it says done, and is not', "$said\n" . join "\n", @without ];
 }
 
-# With a witness, one that is away may be the only other one with data.
-sub is_excused { my ($said) = @_; return $said =~ $excuse || file('w.pid') ne '' && $said =~ /no other voter is ready to lead/ }
+# With a witness, one that is away may be the only other one with data. "history" ends with 1 without its part (command.md).
+sub is_excused
+{
+	my ($said) = @_;
+	my %up = map { $_ => 1 } up();
+	my @missing = $said =~ /the history of "n(\d)" is missing/g;
+	return $said =~ $excuse || file('w.pid') ne '' && $said =~ /no other voter is ready to lead/ || @missing && !grep { $up{$_} } @missing;
+}
 
 # Whose end nobody can promise: the leader dies meanwhile.
 sub ends_early { my ($line) = @_; return $line =~ /crash|outage/ }

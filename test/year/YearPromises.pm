@@ -15,6 +15,7 @@ use Text::ParseWords qw(shellwords);
 use YearHosts;
 
 my %managed = map { $_ => 1 } qw(wal_receiver_status_interval wal_sender_timeout);    # configuration.md: a member manages these itself
+my %for_replay = map { $_ => 1 } qw(max_connections max_worker_processes max_wal_senders max_prepared_transactions max_locks_per_transaction);
 my (%own, %common, %rules, %by_hand, @lost);    # settings of one member: "n2 work_mem"; of all, access rules; settings that some member has a line of its own for; tables
 
 sub parse
@@ -36,12 +37,20 @@ sub parse
 
 sub shown { my ($number, $name) = @_; return ask_anew($number, "SHOW $name") // 'no answer' }
 
+# A late member keeps a larger value that its old WAL asks for (operations.md).
+sub has_value
+{
+	my ($number, $name, $value) = @_;
+	my $shown = shown($number, $name);
+	return $shown eq $value || $for_replay{$name} && $shown =~ /^\d+$/ && $shown > $value && shown($number, 'quorum.replay_delay') =~ /^[1-9]/;
+}
+
 my %done = (
 	settings => sub {
 		my ($command, undef, @there) = @_;
 		my %values = map { $managed{$_} ? () : ($_ => $command->{values}{$_}) } keys %{ $command->{values} };
 		@there = grep { "n$_" eq $command->{member} } @there if $command->{member};
-		return map { my $name = $_; map { shown($_, $name) eq $values{$name} || !$command->{member} && $own{"n$_ $name"} ? () : "n$_ has $name = " . shown($_, $name) } @there } sort keys %values;
+		return map { my $name = $_; map { has_value($_, $name, $values{$name}) || !$command->{member} && $own{"n$_ $name"} ? () : "n$_ has $name = " . shown($_, $name) } @there } sort keys %values;
 	},
 	hba => sub {
 		my ($command, undef, @there) = @_;
