@@ -335,7 +335,8 @@ sub begun
 	my ($from, $server) = (host(), next_server());
 	push @{ $year->{members} }, $server;
 	my $late = $year->{with}{late} && $year->{with}{archive} && rand() < 0.5;
-	return ($late ? 'backup n5' : (), "begun $server $from", pool_again(), $late ? 'backup ' . host() : ());
+	$year->{zone}{$server} = 'd';
+	return ($late ? 'backup n5' : (), "begun $server $from" . ($year->{with}{zones} ? ' d' : ''), pool_again(), $late ? 'backup ' . host() : ());
 }
 sub from_archive { return one_of('backup ' . host(), 'restored', 'restored moment') }
 sub undone_by_backup { return 'undone_by_backup dropped' . ++$year->{made} }

@@ -88,12 +88,17 @@ restored() {
 }
 
 # begun n4 n1: a new host begins with the backup, and joins by n1; also if that is the backup of a late member, it is not late
+# Where zones count it is told to name one, the third word, and to type the command again.
 begun() {
+	local join=(join_from "$1" "$2" --restored)
 	if [ -s pgbackrest.conf ]; then
-		backrest "$1" restore && join_from "$1" "$2" --restored
+		backrest "$1" restore || return
 	else
-		cp -a backup "$1" && join_from "$1" "$2" --restored "--set=quorum.restore_command=cp $PWD/archive/%f %p"
-	fi && [ "$(sql "$1" 'SHOW quorum.replay_delay')" = 0 ]
+		cp -a backup "$1" || return
+		join+=("--set=quorum.restore_command=cp $PWD/archive/%f %p")
+	fi
+	"${join[@]}" || { [ $# = 3 ] && pg_quorum set "$1" --zone="$3" -D "$2" -U dba && "${join[@]}"; } || return
+	[ "$(sql "$1" 'SHOW quorum.replay_delay')" = 0 ]
 }
 
 # undone_by_backup TABLE: it is dropped, and comes back without a late member
