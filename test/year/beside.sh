@@ -98,7 +98,8 @@ begun() {
 		join+=("--set=quorum.restore_command=cp $PWD/archive/%f %p")
 	fi
 	"${join[@]}" || { [ $# = 3 ] && pg_quorum set "$1" --zone="$3" -D "$2" -U dba && "${join[@]}"; } || return
-	[ "$(sql "$1" 'SHOW quorum.replay_delay')" = 0 ]
+	# It has started with the settings of the backup: command.md.
+	pg_quorum restart -D "$2" -U dba --yes --pending && [ "$(sql "$1" 'SHOW quorum.replay_delay')" = 0 ]
 }
 
 # undone_by_backup TABLE: it is dropped, and comes back without a late member
