@@ -408,7 +408,7 @@ sub by_hand
 	return one_of("echo 'work_mem = 6MB' >>$server/postgresql.conf; pg_ctl -s -D $server reload",
 		"printf '\\n%s\\n' 'host all all 10.77.0.0/16 md5 # typed' >>$server/pg_hba.conf; pg_ctl -s -D $server reload",
 		"sql $server \"ALTER SYSTEM SET log_temp_files = '1MB'\" 'SELECT pg_reload_conf()'",
-		"truncate -s -1 $server/pg_hba.conf; pg_ctl -s -D $server reload");
+		"[ -n \"\$(tail -c 1 $server/pg_hba.conf)\" ] || truncate -s -1 $server/pg_hba.conf; pg_ctl -s -D $server reload");
 }
 
 sub maintenance { return on_leader(one_of('VACUUM FULL drill', 'REINDEX TABLE drill', 'ALTER TABLE drill ALTER id TYPE bigint', 'VACUUM ANALYZE')) }
