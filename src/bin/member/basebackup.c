@@ -17,10 +17,10 @@
 #include "bin/base/clean_environment.h"
 #include "bin/host/member_files.h"
 #include "copy_space.h"
+#include "net/join_mark.h"
 #include "unfinished.h"
 
 #define AUTO_CONF "postgresql.auto.conf"
-#define MARK_FILE "pg_quorum.joining"
 #define BAR_CELLS 30
 
 /* Of one node only: a copy must not have them. */
@@ -80,7 +80,7 @@ write_mark(const Clone *clone)
 {
 	char	   *copied = file_read(path_in(clone, AUTO_CONF));
 
-	file_write(path_in(clone, MARK_FILE),
+	file_write(path_in(clone, PGQ_JOIN_MARK),
 			   psprintf("%s\n%s", clone->name, copied != NULL ? copied : ""));
 }
 
@@ -88,7 +88,7 @@ write_mark(const Clone *clone)
 static char *
 copied_settings(const Clone *clone)
 {
-	char	   *mark = file_read(path_in(clone, MARK_FILE));
+	char	   *mark = file_read(path_in(clone, PGQ_JOIN_MARK));
 	char	   *name = mark != NULL ? strsep(&mark, "\n") : NULL;
 
 	return name != NULL && strcmp(name, clone->name) == 0 ? mark : NULL;
@@ -103,7 +103,7 @@ clone_is_there(const Clone *clone)
 void
 clone_forget_mark(const Clone *clone)
 {
-	(void) unlink(path_in(clone, MARK_FILE));
+	(void) unlink(path_in(clone, PGQ_JOIN_MARK));
 	unfinished_over(clone);		/* a run that was killed may have left that */
 }
 

@@ -24,6 +24,7 @@
 #include "base/base.h"
 #include "boot.h"
 #include "base/shmem.h"
+#include "net/join_mark.h"
 #include "next/next.h"
 #include "wal/wal.h"
 
@@ -32,6 +33,7 @@ const char *const pgq_recovery_settings[PGQ_RECOVERY_SETTINGS] = {
 	"max_locks_per_transaction"
 };
 
+static bool is_own_copy(void);
 static void on_replay_stopped(const char *message);
 static bool is_too_small(void);
 static bool read_needed(int *needed);
@@ -46,8 +48,7 @@ pgq_recovery_settings_init(void)
 
 	pgq_log_watch(PGQ_HEARD_REPLAY_STOPPED, on_replay_stopped);
 
-	if (!EnableHotStandby ||
-		(pgq_state_read(&hard, why) == PGQ_NO_MEMBER && access(PGQ_LATE_COPY, F_OK) != 0))
+	if (!EnableHotStandby || (pgq_state_read(&hard, why) == PGQ_NO_MEMBER && !is_own_copy()))
 		return;
 	(void) read_needed(needed);
 	for (int i = 0; i < PGQ_RECOVERY_SETTINGS; i++)
@@ -63,6 +64,14 @@ pgq_recovery_settings_init(void)
 		snprintf(value, sizeof(value), "%d", needed[i]);
 		SetConfigOption(pgq_recovery_settings[i], value, PGC_POSTMASTER, PGC_S_OVERRIDE);
 	}
+}
+
+/* A backup that joins may be from a time when the leader had more than it has now. */
+static bool
+is_own_copy(void)
+{
+	return access(PGQ_LATE_COPY, F_OK) == 0 ||
+		(access(PGQ_JOIN_MARK, F_OK) == 0 && access(STANDBY_SIGNAL_FILE, F_OK) == 0);
 }
 
 /* Recovery has paused, for whatever reason, or ends the server before it is consistent. */
