@@ -18,7 +18,6 @@
 #define DEFAULT_JOIN_SECONDS 600
 #define MEMBER_SECONDS 60		/* that it may take to answer as a member … */
 #define QUERIES_SECONDS 10		/* … or to show that it answers no queries */
-#define CHECK_MS 30000			/* it resolves the names of hosts */
 #define DELAY_DAYS_MAX 24L		/* of quorum.replay_delay */
 #define HOT_STANDBY_OFF "hot_standby is off"
 
@@ -383,28 +382,6 @@ prepare(Join *join, const Survey *survey, PGconn *leader)
 		room_make(&join->clone) && remove_old(join, survey, leader) && copy(join, survey);
 }
 
-/* What quorum.check() of a late member warns of matters on the day when a table is lost. */
-static void
-show_warnings(const Join *join)
-{
-	Survey	   *survey = survey_take(&join->common);
-	const Member *member = survey_member(survey, join->clone.name);
-	PGresult   *result = member == NULL || member->own == NULL ? NULL :
-		query(member->own->conn, "SELECT what, detail, hint FROM quorum.check()"
-			  " WHERE topic = 'replay' AND severity = 'warning'", 0, NULL, CHECK_MS, NULL, NULL);
-
-	for (int i = 0; i < (result != NULL ? PQntuples(result) : 0); i++)
-	{
-		pg_log_warning("%s", field(result, i, "what"));
-		if (field(result, i, "detail") != NULL)
-			pg_log_warning_detail("%s", field(result, i, "detail"));
-		if (field(result, i, "hint") != NULL)
-			pg_log_warning_hint("%s", field(result, i, "hint"));
-	}
-	PQclear(result);
-	survey_free(survey);
-}
-
 static int
 run(Join *join)
 {
@@ -442,7 +419,9 @@ run(Join *join)
 	printf("\"%s\" is a %s now\n", join->clone.name, join->kind);
 	fflush(stdout);
 	if (join->late)
-		show_warnings(join);
+		join_show_warnings(join, "replay");
+	if (join->clone.restored)
+		join_show_warnings(join, "settings");
 	return EXIT_FINE;
 }
 

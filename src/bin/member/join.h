@@ -34,6 +34,12 @@ typedef struct Join
 /* Can the join end well?  Asked before anything is copied; false with a message. */
 extern bool join_check(const Join *join, const Survey *survey, PGconn *leader);
 
+/*
+ * What quorum.check() of the new member warns of.  Of a late member that matters on the day when a
+ * table is lost, and a backup has started with the settings of its time.
+ */
+extern void join_show_warnings(const Join *join, const char *topic);
+
 /* With --site: is that where the voters are?  Another one has learners only. */
 extern bool join_is_at_home(const Join *join, const Survey *survey);
 

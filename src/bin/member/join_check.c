@@ -1,6 +1,6 @@
 /*
  * join_check.c
- *	  Looks whether a join can end well, before the leader is copied.
+ *	  Looks whether a join can end well, before the leader is copied, and whether it has.
  */
 #include "join.h"
 
@@ -8,6 +8,8 @@
 
 #include "core/quorum_types.h"
 #include "bin/host/setup.h"
+
+#define CHECK_MS 30000			/* it resolves the names of hosts */
 
 /* A server that does not find a library to preload does not start. */
 static bool
@@ -226,4 +228,25 @@ join_check(const Join *join, const Survey *survey, PGconn *leader)
 					  psprintf("Remove one first, or write \"%s replace NAME\" instead of \"%s join\".", progname, progname),
 					  QUORUM_MAX_NODES);
 	return check_streams(join, survey, leader) && check_way(survey);
+}
+
+void
+join_show_warnings(const Join *join, const char *topic)
+{
+	Survey	   *survey = survey_take(&join->common);
+	const Member *member = survey_member(survey, join->clone.name);
+	PGresult   *result = member == NULL || member->own == NULL ? NULL :
+		query(member->own->conn, "SELECT what, detail, hint FROM quorum.check()"
+			  " WHERE topic = $1 AND severity = 'warning'", 1, &topic, CHECK_MS, NULL, NULL);
+
+	for (int i = 0; i < (result != NULL ? PQntuples(result) : 0); i++)
+	{
+		pg_log_warning("%s", field(result, i, "what"));
+		if (field(result, i, "detail") != NULL)
+			pg_log_warning_detail("%s", field(result, i, "detail"));
+		if (field(result, i, "hint") != NULL)
+			pg_log_warning_hint("%s", field(result, i, "hint"));
+	}
+	PQclear(result);
+	survey_free(survey);
 }
