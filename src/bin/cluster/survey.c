@@ -379,6 +379,20 @@ collect_members(Survey *survey)
 		survey->leader = leader_by_hearsay(survey);
 }
 
+/*
+ * The session was ended, or the server could not answer for now.  That says nothing of the
+ * database, and the tables of the extension in the next one are not those of the cluster.
+ */
+static bool
+was_disturbed(const Endpoint *e)
+{
+	const char *code = e->result_count == 0 ? NULL :
+		PQresultErrorField(e->results[e->result_count - 1], PG_DIAG_SQLSTATE);
+
+	return PQstatus(e->conn) != CONNECTION_OK || (code != NULL &&
+		(strncmp(code, "57", 2) == 0 || strncmp(code, "53", 2) == 0 || strncmp(code, "40", 2) == 0));
+}
+
 /* The server answers, but the extension is not in this database, or the role may not look. */
 static bool
 is_elsewhere(const Survey *survey)
@@ -386,8 +400,9 @@ is_elsewhere(const Survey *survey)
 	const Endpoint *e = &survey->endpoints.list[0];
 
 	return survey->reference == NULL && e->error != NULL && !e->hangs &&
-		(e->result_count > 0 || e->step == STEP_SCHEMA || strcmp(e->sqlstate, "3D000") == 0 ||
-		 strcmp(e->sqlstate, "42501") == 0 || strcmp(e->sqlstate, "28000") == 0);
+		(((e->result_count > 0 || e->step == STEP_SCHEMA) && !was_disturbed(e)) ||
+		 strcmp(e->sqlstate, "3D000") == 0 || strcmp(e->sqlstate, "42501") == 0 ||
+		 strcmp(e->sqlstate, "28000") == 0);
 }
 
 /* Where the role of the members is locked out, the owner of the server still gets in. */
