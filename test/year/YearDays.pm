@@ -347,7 +347,7 @@ sub archive_away
 {
 	my $where = $year->{with}{archive} ? 'archive' : 'repo';
 	my @days = map { one_of('quiet', 'busy', may_lose_one() ? ('crash "$(leader)"; everybody', 'pg_quorum switchover -D ' . host() . ' -U dba') : ()) } 0 .. 1 + rand 3;
-	return ("mv $where $where.away", @days, "mv -T $where.away $where", 'restored');
+	return ("mv $where $where.away", @days, "reachable $where", 'restored');
 }
 
 # Two servers and a witness: one of them may be lost.

@@ -87,6 +87,9 @@ restored() {
 	return 1
 }
 
+# reachable repo: the archive is back.  pgBackRest makes its path again for a file that was under way when it went.
+reachable() { { [ ! -d "$1" ] || { cp -a "$1/." "$1.away" && rm -r "$1"; }; } && mv -T "$1.away" "$1"; }
+
 # begun n4 n1: a new host begins with the backup, and joins by n1; also if that is the backup of a late member, it is not late
 # Where zones count it is told to name one, the third word, and to type the command again.
 begun() {
