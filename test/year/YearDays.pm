@@ -138,6 +138,7 @@ sub own_setting { return typed('settings', '--yes', '--member=' . host(), 'work_
 sub unset
 {
 	my $name = one_of(@{ $year->{set} }) // return setting();
+	return setting() if $year->{away} && $needs_restart{$name};    # the restart would wait five minutes for who is away
 	$year->{set} = [ grep { $_ ne $name } @{ $year->{set} } ];
 	# Logical slots need it, and the product refuses.
 	return typed('settings', '--yes', $name eq 'wal_level' && grep({ $year->{with}{$_} } qw(subscriber major)) ? 'wal_level=logical' : "--reset=$name");
