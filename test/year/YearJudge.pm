@@ -48,8 +48,11 @@ sub judge
 	return [ 'a server has ended by itself', "@ended\n$done->{said}" ] if @ended;
 	compare_next($before->{next}) if $before->{next};
 	return promised($line, $before, $done) // serves() // whole() if $line =~ /^quiet\b/;    # most days are like this
-	return promised($line, $before, $done) // serves() // paused($before, $done) // whole() // pages() // smooth($before, $done) // kept() // left($done) // (rand() < 0.2 ? checked() : undef);
+	return promised($line, $before, $done) // serves() // paused($before, $done) // whole() // pages() // smooth($before, $done) // kept() // left($done) // (rand() < 0.2 && !leaves_restart($line) ? checked() : undef);
 }
+
+# The leader has died during a change of settings. The next line restarts what waits for that.
+sub leaves_restart { my ($line) = @_; return $line =~ /outage .* & pg_quorum settings / }
 
 # What the line has left behind.
 sub left
