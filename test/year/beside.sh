@@ -93,14 +93,17 @@ reachable() { { [ ! -d "$1" ] || { cp -a "$1/." "$1.away" && rm -r "$1"; }; } &&
 # begun n4 n1: a new host begins with the backup, and joins by n1; also if that is the backup of a late member, it is not late
 # Where zones count it is told to name one, the third word, and to type the command again.
 begun() {
-	local join=(join_from "$1" "$2" --restored)
+	local said join=(join_from "$1" "$2" --restored)
 	if [ -s pgbackrest.conf ]; then
 		backrest "$1" restore || return
 	else
 		cp -a backup "$1" || return
 		join+=("--set=quorum.restore_command=cp $PWD/archive/%f %p")
 	fi
-	"${join[@]}" || { [ $# = 3 ] && pg_quorum set "$1" --zone="$3" -D "$2" -U dba && "${join[@]}"; } || return
+	if ! said=$("${join[@]}" 2>&1); then
+		echo "$said"
+		[[ $# = 3 && $said = *'has no zone'* ]] && pg_quorum set "$1" --zone="$3" -D "$2" -U dba && "${join[@]}" || return
+	fi
 	# It has started with the settings of the backup: command.md.
 	pg_quorum restart -D "$2" -U dba --yes --pending && [ "$(sql "$1" 'SHOW quorum.replay_delay')" = 0 ]
 }
