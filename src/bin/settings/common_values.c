@@ -186,9 +186,10 @@ answers_take(const Survey *survey, const CommonQuestion *question, int wait_ms, 
 		rows = answers_newest(survey, answers);
 		for (int i = 0; i < survey->count && rows != NULL && PQntuples(rows) > 0; i++)
 		{
-			if (answers->late[i])
-				answers->rows[i] = ask_late(survey, survey->members[i].own->conn,
-											question->of_given, rows);
+			const Member *member = &survey->members[i];
+
+			if (answers->late[i] && member->own != NULL)
+				answers->rows[i] = ask_late(survey, member->own->conn, question->of_given, rows);
 		}
 		for (int i = 0; i < survey->count; i++)
 			behind = is_behind(answers->rows[i], rows) ? survey->members[i].name : behind;
