@@ -1,6 +1,7 @@
 # What "pg_quorum settings" and "hba" say holds for a late member, too, whose tables are those of hours ago.
 
 use QuorumTest;
+use POSIX ();
 use QuorumByCommand;
 
 my $late = 4;
@@ -55,7 +56,16 @@ wait_until('it receives no WAL', sub {
 	ask(leader(), q{SELECT pg_terminate_backend(pid) FROM pg_stat_replication WHERE application_name = 'quorum_4'});
 	return (ask($late, 'SELECT reason FROM quorum.status') // '') =~ /SSL/;
 });
-$said = (command('settings', @as_dba, '--yes', 'random_page_cost=2'))[1];
+($rc, $said) = command('settings', @as_dba, '--yes', 'random_page_cost=2');
 like($said, qr/^ random_page_cost = 2 +all +not yet on n4$/m, 'what cannot come to it is not blamed on its files');
+like($said, qr/warning: "n4" receives no WAL, so no change comes to it/, '... but on the WAL');
+is($rc, 1, '... and is not done');
+
+# ---- without an answer ----------------------------------------------------------------------------------------
+
+# Only the question about settings reads this view, whose query needs the files.
+append_to_file(directory($late) . '/postgresql.auto.conf', "include 'a_pipe'\n");
+POSIX::mkfifo(directory($late) . '/a_pipe', 0644) or die "mkfifo: $!";
+like((command('settings', @as_dba))[1], qr/warning: "n4" does not answer/, 'a late member whose answer does not come is named');
 
 done_testing();

@@ -41,6 +41,18 @@ is_behind(const PGresult *there, const PGresult *rows)
 	return behind;
 }
 
+/* A late member is given the rows, and says itself which of them have not come there. */
+static bool
+lacks_wal(const PGresult *there)
+{
+	for (int row = 0; there != NULL && row < PQntuples(there); row++)
+	{
+		if (same(field(there, row, "state"), "behind"))
+			return true;
+	}
+	return false;
+}
+
 /* NULL: the row is not for this member. */
 static const char *
 state_on(const PGresult *there, const PGresult *rows, int row)
@@ -97,15 +109,23 @@ bool
 answers_tell_missing(const Survey *survey, const Answers *answers)
 {
 	const PGresult *rows = answers_newest(survey, answers);
+	bool		late_asked = rows != NULL && PQntuples(rows) > 0;
 	bool		replayed = true;
 
 	for (int i = 0; i < survey->count; i++)
 	{
 		const Member *member = &survey->members[i];
 
-		if (answers->rows[i] == NULL && strcmp(member->kind, "witness") != 0 && !answers->late[i])
+		if (answers->rows[i] == NULL && strcmp(member->kind, "witness") != 0 &&
+			(late_asked || !answers->late[i]))
 			pg_log_warning("\"%s\" does not answer: what is in force there is not known",
 						   member->name);
+		if (lacks_wal(answers->rows[i]))
+		{
+			replayed = false;
+			pg_log_warning("\"%s\" receives no WAL, so no change comes to it", member->name);
+			pg_log_warning_hint("\"%s\" says why.", typed_command("status"));
+		}
 		if (!is_behind(answers->rows[i], rows))
 			continue;
 		replayed = false;
@@ -194,6 +214,8 @@ answers_take(const Survey *survey, const CommonQuestion *question, int wait_ms, 
 		for (int i = 0; i < survey->count; i++)
 			behind = is_behind(answers->rows[i], rows) ? survey->members[i].name : behind;
 		all = behind == NULL;
+		for (int i = 0; i < survey->count; i++)
+			all &= !lacks_wal(answers->rows[i]);
 		for (int row = 0; rows != NULL && row < PQntuples(rows); row++)
 			all &= answers_members_in(survey, answers, rows, row, "differs") == NULL;
 		if (all || interrupted() ||
