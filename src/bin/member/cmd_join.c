@@ -288,6 +288,18 @@ is_full_member(const Join *join, bool own_word)
 	return full;
 }
 
+/* Other refusals have nothing to do with the address. */
+static bool
+is_looked_for(const Join *join)
+{
+	Survey	   *survey = survey_take(&join->common);
+	const Member *member = survey_member(survey, join->clone.name);
+	bool		looked_for = member != NULL && is_only_invited(member) && has_address(join, member);
+
+	survey_free(survey);
+	return looked_for;
+}
+
 static bool
 add(const Join *join, const Survey *survey, PGconn *leader)
 {
@@ -319,8 +331,9 @@ add(const Join *join, const Survey *survey, PGconn *leader)
 	if (!added)
 	{
 		report_sql_error(result);
-		pg_log_error_detail("\"%s\" looks for this server at %s, its quorum port.",
-							survey->leader->name, join->clone.address);
+		if (is_looked_for(join))
+			pg_log_error_detail("\"%s\" looks for this server at %s, its quorum port.",
+								survey->leader->name, join->clone.address);
 	}
 	PQclear(result);
 	return added;

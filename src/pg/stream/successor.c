@@ -15,6 +15,7 @@
 #include "utils/guc.h"
 
 #include "ahead/ahead.h"
+#include "base/guc.h"
 #include "stream.h"
 #include "core/quorum_members.h"
 #include "core/quorum_words.h"
@@ -22,7 +23,11 @@
 /* How long a server that is to stop serves on for it. */
 #define STOP_LIMIT_US	UINT64CONST(3000000)
 
-#define SLOTS_POLL_MS	20
+#define POLL_MS			20
+
+/* A member that runs answers each heartbeat. */
+#define GONE_HEARTBEATS	3
+#define GONE_LIMIT_US	UINT64CONST(5000000)
 
 /* The command has a session of its own for each change. */
 #define WITHOUT_CHECK \
@@ -82,6 +87,25 @@ find_best(const QuorumView *view, const PgqTrial *trial, const char *name,
 	return best;
 }
 
+/* A member that has just died counts as heard for a lease, and refuses every connection. */
+static bool
+is_gone(QuorumNodeId id)
+{
+	static QuorumView view;
+	QuorumTime	heartbeat = pgq_guc_heartbeat_us();
+	uint64		until = pgq_now_mono() + Min((GONE_HEARTBEATS + 1) * heartbeat, GONE_LIMIT_US);
+
+	while (pgq_now_mono() < until && pgq_shmem_copy_view(&view))
+	{
+		const QuorumMemberView *member = quorum_view_find(&view, id);
+
+		if (member != NULL && member->heard_ago_us >= GONE_HEARTBEATS * heartbeat)
+			return true;
+		pgq_nap(POLL_MS);
+	}
+	return false;
+}
+
 static void
 choose_followed(const QuorumView *view, char *name)
 {
@@ -96,6 +120,12 @@ choose_followed(const QuorumView *view, char *name)
 	best = find_best(view, &trial, name, &refusal, &refused);
 	if (refusal == NULL)
 		return;
+	if (best == NULL && is_gone(refusal->id))
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("member \"%s\" does not answer, so it cannot lead", refused),
+				 errdetail("%s", refusal->reason),
+				 errhint("Switch over when it streams again: see quorum.members.")));
 	if (best == NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
@@ -150,7 +180,7 @@ pgq_successor_await_slots(const char *name, uint64 until)
 		}
 		else if (pgq_now_mono() >= until)
 			return true;
-		pgq_nap(SLOTS_POLL_MS);
+		pgq_nap(POLL_MS);
 	}
 	missing = pgq_logical_slots_missing(lacking->slots);
 	ereport(ERROR,

@@ -1,0 +1,27 @@
+# A refusal names its reason, and nothing that sends the reader elsewhere.
+
+use QuorumTest;
+use QuorumByCommand;
+
+sub command { my (@arguments) = @_; my ($rc, $out, $err) = run_it('pg_quorum', @arguments); return ($rc, "$out$err") }
+sub done { my (@arguments) = @_; my ($rc, $said) = command(@arguments); return $rc == 0 ? $said : BAIL_OUT("@arguments: $said") }
+
+# With such a lease a member counts as heard for longer than the switchover below takes.
+my @slow = (@settings, '--set=quorum.lease_duration=6000', '--set=quorum.heartbeat_interval=100');
+done('init', '--initdb', place(1), @slow, "--token-file=$token");
+done('join', place($_), @slow, "\@$token") for 2, 3;
+done('set', "n$_", "--zone=z$_", '-D', directory(1)) for 1 .. 3;
+done('survive', 'zone', '-D', directory(1));
+
+my ($rc, $said) = command('join', place(4), @slow, "\@$token");
+like($said, qr/member "n4" has no zone/, 'a join is refused for a missing zone');
+unlike($said, qr/looks for this server/, '... and does not blame the address');
+
+kill_node(3);
+($rc, $said) = command('switchover', '--to=n3', '-D', directory(1));
+is($rc, 1, 'a switchover to a member that has just died is refused');
+like($said, qr/member "n3" does not answer, so it cannot lead/, '... for that reason');
+unlike($said, qr/switchover_check/, '... and does not offer to skip the check');
+is(leader(), 1, '... and the leader serves on');
+
+done_testing();
