@@ -100,10 +100,13 @@ void
 pgq_follow_want_worker(void)
 {
 	static int	missing = 0;
+	static uint32 starts = 0;
 	bool		runs;
 
+	/* A worker that came and went between two looks was started, too. */
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
-	runs = pgq_shared->worker_pid != 0;
+	runs = pgq_shared->worker_pid != 0 || pgq_shared->worker_starts != starts;
+	starts = pgq_shared->worker_starts;
 	LWLockRelease(pgq_shared->lock);
 	missing = runs ? 0 : missing + 1;
 	if (missing > WORKER_MISSING_MAX)
