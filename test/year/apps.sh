@@ -107,7 +107,8 @@ prepared() {
 opened() {
 	local server pid pids=() code=0
 	for server in $(running); do
-		sql "$server" 'BEGIN ISOLATION LEVEL REPEATABLE READ' 'SELECT count(*) FROM drill' 'SELECT pg_sleep(20)' >/dev/null 2>&1 &
+		# The session has to end with its client: its snapshot may hold the replay up on later days.
+		sql "$server" 'SET client_connection_check_interval = 100' 'BEGIN ISOLATION LEVEL REPEATABLE READ' 'SELECT count(*) FROM drill' 'SELECT pg_sleep(20)' >/dev/null 2>&1 &
 		pids+=($!)
 	done
 	"$@" || code=$?
