@@ -66,19 +66,48 @@ cmd_pause(int argc, char **argv)
 	return EXIT_FINE;
 }
 
-/* Nobody leads: a voter that answers may take over. */
+/* So a member refuses that knows of a leader, or that is elected and does not serve yet. */
+static bool
+tells_of_leader(const PGresult *result)
+{
+	const char *message = PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY);
+
+	return message != NULL &&
+		(has_sqlstate(result, "25006") ||
+		 strcmp(message, "this node does not lead its cluster") == 0);
+}
+
 static int
-resume_without_leader(const Survey *survey)
+resume_on_leader(const Common *common, int wait_seconds)
+{
+	Survey	   *survey;
+	bool		lost;
+
+	if (admin_call(survey_leader(&survey, common, wait_seconds), "SELECT quorum.resume()", 0, NULL,
+				   ANSWER_MS, &lost) == NULL)
+		return EXIT_DEGRADED;
+	printf("automatic failover is on again\n");
+	return EXIT_FINE;
+}
+
+/* Nobody led at the survey: a voter that answers may take over, unless the last leader is back. */
+static int
+resume_without_leader(const Common *common, const Survey *survey)
 {
 	int			told = 0;
 
 	for (int i = 0; i < survey->count; i++)
 	{
 		const Member *member = &survey->members[i];
+		PGresult   *result;
 		bool		lost;
 
-		if (member->own == NULL ||
-			admin_call(member->own->conn, "SELECT quorum.resume()", 0, NULL, ANSWER_MS, &lost) == NULL)
+		if (member->own == NULL)
+			continue;
+		result = query(member->own->conn, "SELECT quorum.resume()", 0, NULL, ANSWER_MS, NULL, NULL);
+		if (tells_of_leader(result))
+			return resume_on_leader(common, ANSWER_MS / 1000);
+		if (admin_answer(member->own->conn, result, &lost) == NULL)
 			continue;
 		if (strcmp(member->kind, "voter") != 0)
 			continue;
@@ -95,7 +124,6 @@ cmd_resume(int argc, char **argv)
 {
 	Admin		admin = {0};
 	Survey	   *survey;
-	bool		lost;
 	const Option options[] = {COMMON_OPTIONS(&admin.common), END_OF_OPTIONS};
 
 	read_options(argc, argv, options, resume_help, 0);
@@ -103,12 +131,8 @@ cmd_resume(int argc, char **argv)
 	if (interrupted())
 		return EXIT_INTERRUPTED;
 	if (survey->reference != NULL && survey->leader == NULL)
-		return resume_without_leader(survey);
-	if (admin_call(survey_leader(&survey, &admin.common, 0), "SELECT quorum.resume()", 0, NULL,
-				   ANSWER_MS, &lost) == NULL)
-		return EXIT_DEGRADED;
-	printf("automatic failover is on again\n");
-	return EXIT_FINE;
+		return resume_without_leader(&admin.common, survey);
+	return resume_on_leader(&admin.common, 0);
 }
 
 /* ---- set ------------------------------------------------------------------------------------ */
