@@ -43,7 +43,8 @@ like(done('restart', @as_dba, '--yes', '--pending'), qr/^no member needs a resta
 
 # ---- a rule by hand ----------------------------------------------------------------------------------------------
 
-my $hba = directory($late) . '/pg_hba.conf';
+# From PostgreSQL 16 on, pg_hba.conf includes a file with them.
+my ($hba) = grep { -e } map { directory($late) . "/$_" } 'pg_quorum.hba', 'pg_hba.conf';
 my $rules = slurp_file($hba);
 unlink $hba;
 append_to_file($hba, $rules =~ s/^host "it's".*\n//mr);
