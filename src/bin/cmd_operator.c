@@ -90,7 +90,7 @@ resume_on_leader(const Common *common, int wait_seconds)
 	return EXIT_FINE;
 }
 
-/* Nobody led at the survey: a voter that answers may take over, unless the last leader is back. */
+/* Nobody led at the survey: a voter that answers may take over, unless one is elected by now. */
 static int
 resume_without_leader(const Common *common, const Survey *survey)
 {

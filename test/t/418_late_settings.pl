@@ -64,7 +64,7 @@ is($rc, 1, '... and is not done');
 
 # ---- without an answer ----------------------------------------------------------------------------------------
 
-# Only the question about settings reads this view, whose query needs the files.
+# Only the question about settings reads the configuration files, and waits at this pipe.
 append_to_file(directory($late) . '/postgresql.auto.conf', "include 'a_pipe'\n");
 POSIX::mkfifo(directory($late) . '/a_pipe', 0644) or die "mkfifo: $!";
 like((command('settings', @as_dba))[1], qr/warning: "n4" does not answer/, 'a late member whose answer does not come is named');
