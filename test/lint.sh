@@ -2,7 +2,7 @@
 # lint.sh
 #	  What clang-tidy, perlcritic and shellcheck find in the files that came after release 1.0.
 #
-# Files that release had are left alone, also where they have moved or were cut in two.
+# The files of that release are exempt; test/release-1.0-files lists them.
 # .clang-tidy and .perlcriticrc say what is looked for.  Prints TAP: a test for each file.
 #
 # usage: lint.sh [FILE …]     these files, whatever their age
@@ -10,7 +10,6 @@ set -u
 cd "$(dirname "$0")/.." || exit 1
 LC_ALL=C
 export LC_ALL
-release=da9ca04364c5060618240dedfb0e3631cf8c3c65
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
@@ -18,16 +17,11 @@ trap 'exit 1' INT TERM HUP
 
 no_list() { echo "1..0 # SKIP $*"; exit 0; }
 
-# Everything new in the worktree, committed or not: hence an index of its own.
+# Lists every file of the worktree, committed or not, except those of release 1.0.
 new_files()
 {
 	git rev-parse --git-dir >/dev/null 2>&1 || no_list "this is no clone that git can read, so new files are not known"
-	git cat-file -e "$release^{commit}" 2>/dev/null ||
-		no_list "the history does not reach back to release 1.0 (a shallow clone: git fetch --unshallow), so new files are not known"
-	cp "$(git rev-parse --git-path index)" "$work/index"
-	GIT_INDEX_FILE=$work/index git add -N . &&
-		GIT_INDEX_FILE=$work/index git diff --name-only --diff-filter=A -M -C -l0 "$release" -- >"$work/new" ||
-		{ echo "Bail out! git cannot tell which files are new"; exit 1; }
+	git ls-files --cached --others --exclude-standard | grep -vxFf test/release-1.0-files >"$work/new"
 }
 
 # The language of a file, by its name or by its first line.
