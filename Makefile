@@ -50,8 +50,8 @@ MODULE_big = pg_quorum
 CORE_SRC = $(sort $(wildcard src/core/*.c))
 NET_SRC = $(sort $(wildcard src/net/*.c))
 HTTP_SRC = $(sort $(wildcard src/http/*.c))
-PG_SRC = $(sort $(wildcard src/pg/*.c src/pg/*/*.c))
-SRC_HEADERS = $(sort $(wildcard src/core/*.h src/net/*.h src/http/*.h src/pg/*/*.h))
+PG_SRC = $(sort $(wildcard src/pg/*.c src/pg/*/*.c src/features/*/*.c))
+SRC_HEADERS = $(sort $(wildcard src/core/*.h src/net/*.h src/http/*.h src/pg/*.h src/pg/*/*.h src/features/*/*.h))
 OBJS = $(CORE_SRC:.c=.o) $(NET_SRC:.c=.o) $(HTTP_SRC:.c=.o) $(PG_SRC:.c=.o)
 
 EXTENSION = control/pg_quorum
@@ -102,11 +102,11 @@ BIN_OBJS = $(BIN_SRC:src/bin/%.c=build/bin/%.o)
 # The witness is a program of its own: with core and transport, without libpq.
 WITNESS_SRC = $(sort $(wildcard src/witness/*.c))
 WITNESS_OBJS = $(CORE_SRC:.c=.o) $(HTTP_SRC:.c=.o) $(patsubst src/%.c,build/frontend/%.o,$(NET_SRC) $(WITNESS_SRC)) \
-	$(addprefix build/bin/base/,options.o token.o small_files.o typed.o)
+	$(addprefix build/bin/base/,options.o token.o file_io.o text_input.o)
 WITNESS_LIBS = $(filter -lcrypto,$(LIBS))
 
 all: build/bin/pg_quorum build/bin/pg_quorum_witness
-build/bin/pg_quorum: $(BIN_OBJS) src/http/http_judge.o
+build/bin/pg_quorum: $(BIN_OBJS) src/http/http_cluster_health.o
 	$(CC) $(CFLAGS) $^ $(LDFLAGS) $(LDFLAGS_EX) -L$(pkglibdir) -lpgfeutils -lpgcommon -lpgport $(libpq) -lm -o $@
 build/bin/pg_quorum_witness: $(WITNESS_OBJS)
 	$(CC) $(CFLAGS) $^ $(LDFLAGS) $(LDFLAGS_EX) -L$(pkglibdir) -lpgcommon -lpgport $(WITNESS_LIBS) -lm -o $@
@@ -186,7 +186,7 @@ endif
 build/http/http_page_parts.h: src/http/page.pl src/http/page.css src/http/page.js
 	@mkdir -p $(@D)
 	perl $^ >$@
-src/http/http_page.o src/http/http_answer.o: build/http/http_page_parts.h
+src/http/http_page.o src/http/http_router.o: build/http/http_page_parts.h
 build/http/drill_report_style.h: src/http/page.pl src/bin/drill/report.css
 	@mkdir -p $(@D)
 	perl $^ >$@
@@ -226,7 +226,7 @@ build/core-tests/%: test/core/%.c $(UNIT_HELPERS) $(CORE_OBJS) $(SRC_HEADERS) $(
 build/core-tests/test_http: test/core/test_http.c $(UNIT_HELPERS) $(CORE_OBJS) $(HTTP_SRC) $(SRC_HEADERS) build/http/http_page_parts.h
 	@mkdir -p $(@D)
 	$(CC) $(TEST_CFLAGS) -Isrc -Ibuild/http -Itest/core -o $@ $(filter %.c %.o,$^)
-build/core-tests/test_names: test/core/test_names.c $(UNIT_HELPERS) $(CORE_OBJS) src/net/own_names.c src/net/own_names.h
+build/core-tests/test_names: test/core/test_names.c $(UNIT_HELPERS) $(CORE_OBJS) src/net/hardware_id.c src/net/hardware_id.h
 	@mkdir -p $(@D)
 	$(CC) $(TEST_CFLAGS) -Isrc -Itest/core -o $@ $(filter %.c %.o,$^)
 

@@ -9,7 +9,7 @@
 
 #include <math.h>
 
-#include "bin/base/findings.h"
+#include "bin/base/check_output.h"
 #include "bin/host/member_files.h"
 
 #define CHECK_TIMEOUT_MS	30000	/* it resolves the names of hosts */

@@ -4,7 +4,7 @@
  *
  * Each member keeps its own history (quorum.history) and tells it by its own clock.
  */
-#include "bin/base/when.h"
+#include "bin/base/parse_time.h"
 #include "bin/cluster/survey.h"
 
 #include <time.h>

@@ -5,7 +5,7 @@
  * It stops the pgbouncers whose connection strings are its arguments, writes a byte that says
  * whether all of them stand still, and lets them go on when its input ends.
  */
-#include "bin/cluster/one_call.h"
+#include "bin/cluster/admin_call.h"
 
 #include <unistd.h>
 

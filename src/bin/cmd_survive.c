@@ -2,7 +2,7 @@
  * cmd_survive.c
  *	  pg_quorum survive: may a whole zone be lost, or one server?
  */
-#include "bin/cluster/one_call.h"
+#include "bin/cluster/admin_call.h"
 
 static const char help[] =
 "pg_quorum survive: choose what the cluster is to survive, a whole zone or a server.\n\n"

@@ -14,7 +14,7 @@
 #include "quorum_walpos.h"
 #include "quorum_zones.h"
 
-/* ---- quorum_pace.c: how long a lease the leader asks for (L7) ------------ */
+/* ---- quorum_lease_duration.c: how long a lease the leader asks for (L7) ------------ */
 
 extern QuorumTime quorum_pace_length(const QuorumNode *node);
 extern QuorumPaceReason quorum_pace_reason(const QuorumNode *node);
@@ -57,7 +57,7 @@ extern void quorum_clock_agree(QuorumNode *node);
 
 extern void quorum_clock_told(QuorumNode *node, const QuorumMessage *beat);
 
-/* ---- quorum_lacks.c: what clients would miss with a member as their leader ---- */
+/* ---- quorum_degradation.c: what clients would miss with a member as their leader ---- */
 
 extern QuorumLacks quorum_lacks(const QuorumNode *node, int index);
 extern QuorumLacks quorum_lacks_handed(const QuorumNode *node, int index);
@@ -220,7 +220,7 @@ extern bool quorum_rewind_under_way(const QuorumNode *node);
 /* An answer to a heartbeat of this term: whose turn it was may be back. */
 extern void quorum_rewind_heard(QuorumNode *node, const QuorumMessage *ack);
 
-/* ---- quorum_recovery.c --------------------------------------------------- */
+/* ---- quorum_wal_loss.c --------------------------------------------------- */
 
 /* The end that a candidate's log is compared with; zero = this node cannot vote by its log. */
 extern QuorumWalPos quorum_claim(const QuorumNode *node);
@@ -231,16 +231,16 @@ extern void quorum_recovery_facts(QuorumNode *node);
 /* From before it loses the first byte, what is about to lose WAL is marked. */
 extern void quorum_rewind_if_granted(QuorumNode *node, QuorumUpdate *update);
 
-/* ---- quorum_trail.c: how far this node is behind its leader -------------- */
+/* ---- quorum_loss_estimate.c: how far this node is behind its leader -------------- */
 
 extern void quorum_trail_note(QuorumNode *node, const QuorumMessage *beat);
 extern void quorum_trail_loss(const QuorumNode *node, QuorumLoss *loss);
 
-/* ---- quorum_outlook.c: what would become of the cluster without its leader ---- */
+/* ---- quorum_forecast.c: what would become of the cluster without its leader ---- */
 
 extern void quorum_outlook(const QuorumNode *node, QuorumOutlook *outlook);
 
-/* ---- quorum_role.c: how a node leaves a role ----------------------------- */
+/* ---- quorum_stepdown.c: how a node leaves a role ----------------------------- */
 
 /* What a leader has told goes with it: it says nothing of the next one. */
 extern void quorum_follow_nobody(QuorumNode *node);
@@ -260,7 +260,7 @@ extern bool quorum_failed_lately(const QuorumNode *node);
 extern void quorum_step_down(QuorumNode *node, QuorumUpdate *update, QuorumLossReason why,
 							 QuorumResignReason resign);
 
-/* ---- quorum_change.c: the steps of one change of the member set ---------- */
+/* ---- quorum_reconfig.c: the steps of one change of the member set ---------- */
 
 /* First the rule of both sets, then the next one (M3). */
 extern void quorum_change_start(QuorumNode *node, const QuorumMemberSet *next);
@@ -340,7 +340,7 @@ extern QuorumTime quorum_transfer_deadline(const QuorumNode *node);
 extern void quorum_leave_primary(QuorumNode *node, QuorumUpdate *update);
 extern QuorumTime quorum_leave_deadline(const QuorumNode *node);
 
-/* ---- quorum_order.c: a switchover that an operator orders on another node than the leader ---- */
+/* ---- quorum_remote_switchover.c: a switchover that an operator orders on another node than the leader ---- */
 
 extern void quorum_order_give(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin *admin);
 extern void quorum_order_tick(QuorumNode *node);
@@ -349,7 +349,7 @@ extern QuorumTime quorum_order_deadline(const QuorumNode *node);
 /* Leader: true when it has given its term up for that. */
 extern bool quorum_order_obey(QuorumNode *node, QuorumUpdate *update);
 
-/* ---- quorum_turn.c: two clusters that follow each other ------------------ */
+/* ---- quorum_cutover.c: two clusters that follow each other ------------------ */
 
 extern bool quorum_clients_may_commit(const QuorumNode *node);
 
@@ -360,7 +360,7 @@ extern QuorumTime quorum_turn_deadline(const QuorumNode *node);
 /* Why the set cannot say yet what members of earlier releases would drop (Z3). */
 extern QuorumRefusal quorum_refuse_older(QuorumNode *node);
 
-/* ---- quorum_place.c: zones and preferred members, as an operator wants them ---- */
+/* ---- quorum_placement.c: zones and preferred members, as an operator wants them ---- */
 
 extern void quorum_place_ask(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin *admin);
 

@@ -30,7 +30,7 @@ typedef enum QuorumResignReason
 	QUORUM_RESIGN_UNFOLLOWED = 9,	/* the others hear it but cannot stream from it */
 	QUORUM_RESIGN_HANDED_OVER = 10, /* a switchover: the successor holds all of its WAL */
 
-	/* These are not sent: releases before would not know them (quorum_role.c). */
+	/* These are not sent: releases before would not know them (quorum_stepdown.c). */
 	QUORUM_RESIGN_POSTMASTER_HANGS = 11,
 	QUORUM_RESIGN_SAME_TERM = 12,
 	QUORUM_RESIGN_FAILS_CLIENTS = 13,	/* with another leader clients would miss less (G7) */

@@ -16,9 +16,9 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "quorum_bound.h"
-#include "quorum_lacks.h"
-#include "quorum_notes.h"
+#include "quorum_sitelag.h"
+#include "quorum_degradation.h"
+#include "quorum_logevents.h"
 #include "quorum_reasons.h"
 #include "quorum_refusals.h"
 

@@ -11,7 +11,7 @@
 #include <time.h>
 
 #include "core/quorum_types.h"
-#include "http_verdict.h"
+#include "http_health_input.h"
 
 /* ---- http_snapshot.h ---------------------------------------------------- */
 
@@ -137,7 +137,7 @@ typedef struct HttpSnapshot
 	HttpFinding findings[HTTP_FINDINGS_MAX];
 } HttpSnapshot;
 
-/* ---- http_text.c -------------------------------------------------------- */
+/* ---- http_buffer.c -------------------------------------------------------- */
 
 typedef struct HttpText
 {
@@ -214,7 +214,7 @@ extern int	http_request_parse(const char *bytes, size_t length, HttpRequest *req
 extern bool http_request_parameter(const HttpRequest *request, const char *name, char *value,
 								   size_t size);
 
-/* ---- http_answer.c ------------------------------------------------------ */
+/* ---- http_router.c ------------------------------------------------------ */
 
 /* The longest answer: a page about a full cluster and its history. */
 #define HTTP_ANSWER_MAX		(512 * 1024)
@@ -237,7 +237,7 @@ extern void http_answer(const HttpRequest *request, const HttpSnapshot *snapshot
 /* To what is no good request; the connection ends behind it. */
 extern void http_answer_refuse(int status, HttpMethod method, HttpText *answer);
 
-/* ---- http_port.c -------------------------------------------------------- */
+/* ---- http_server.c -------------------------------------------------------- */
 
 /* What the port needs of the process that it lives in. */
 typedef struct HttpHost
@@ -286,7 +286,7 @@ extern int	http_health_status(const HttpRequest *request, const HttpSnapshot *sn
 /* Can it be answered from `live` alone? */
 extern bool http_health_is_live(const HttpRequest *request);
 
-/* ---- http_verdict.c ----------------------------------------------------- */
+/* ---- http_health_input.c ----------------------------------------------------- */
 
 /* Of its names only the leader's lives as long as the snapshot: the texts are copies. */
 extern void http_verdict(const HttpSnapshot *snapshot, const HttpLive *live, HttpVerdict *verdict);

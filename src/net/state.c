@@ -18,7 +18,7 @@
  * which disks are found at boot, and a power cut must not take every node out.
  * Inode and time of birth of three places (data directory, pg_quorum, the state
  * file itself) tell a copy instead; a copying tool can set neither.  A copy of the whole
- * file system keeps them: machine-id, disk and network cards tell that one (state_disk.c).
+ * file system keeps them: machine-id, disk and network cards tell that one (state_host_id.c).
  */
 #include "state.h"
 
@@ -31,11 +31,11 @@
 #include "common/file_perm.h"
 #include "port/pg_crc32c.h"
 
-#include "core/quorum_bytes.h"
+#include "core/quorum_codec.h"
 #include "core/quorum_members.h"
 #include "core/quorum_message.h"
-#include "own_names.h"
-#include "state_disk.h"
+#include "hardware_id.h"
+#include "state_host_id.h"
 
 #define STATE_DIR		"pg_quorum"
 #define STATE_FILE		STATE_DIR "/state"

@@ -8,7 +8,7 @@
 #include "transport_handshake.h"
 
 #include "transport_log.h"
-#include "transport_twins.h"
+#include "transport_duplicate_id.h"
 
 /* ---- acceptor ----------------------------------------------------------- */
 

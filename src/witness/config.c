@@ -10,7 +10,7 @@
 
 #include <ctype.h>
 
-#include "bin/base/small_files.h"
+#include "bin/base/file_io.h"
 #include "http/http.h"
 
 #define LEASE_MS_MIN		100

@@ -14,7 +14,7 @@
 #include <unistd.h>
 
 #include "common/pg_prng.h"
-#include "bin/base/small_files.h"
+#include "bin/base/file_io.h"
 
 #define LOCK_FILE	"postmaster.pid"
 

@@ -13,7 +13,7 @@
 #include <unistd.h>
 
 #include "http/http.h"
-#include "net/changing.h"
+#include "net/seqlock.h"
 
 #define RESTART_US		INT64CONST(1000000)
 #define NODE_LATE_US	UINT64CONST(30000000)	/* as of the worker of a server */
@@ -21,7 +21,7 @@
 
 typedef struct Board
 {
-	uint32		changes;		/* of the snapshot (net/changing.h) */
+	uint32		changes;		/* of the snapshot (net/seqlock.h) */
 	uint64		turned;			/* monotonic clock: the last turn of the node; 0 = none yet */
 	HttpSnapshot snapshot;
 } Board;

@@ -17,7 +17,7 @@
 
 #include "lib/stringinfo.h"
 
-#include "bin/base/small_files.h"
+#include "bin/base/file_io.h"
 #include "core/quorum_members.h"
 
 #define LOCK_FILE			"witness.pid"

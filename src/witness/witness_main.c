@@ -12,7 +12,7 @@
 #include <unistd.h>
 
 #include "common/pg_prng.h"
-#include "bin/base/small_files.h"
+#include "bin/base/file_io.h"
 #include "bin/base/token.h"
 
 #define OPTIONS_MAX			32

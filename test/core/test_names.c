@@ -4,7 +4,7 @@
  */
 #include "harness.h"
 
-#include "net/own_names.h"
+#include "net/hardware_id.h"
 
 static void
 test_disks(void)

@@ -1,6 +1,6 @@
 /*
  * fuzz_conninfo.c
- *	  Fuzz target: connection strings (src/pg/base/conninfo.c, src/pg/rejoin/source.c).
+ *	  Fuzz target: connection strings (src/pg/base/conninfo.c, src/pg/rejoin/rejoin_source.c).
  *
  * libpq is asked, too: where it reads a value, and this server does, it is the same one; and
  * what is put together for client programs says what was put in.
@@ -9,7 +9,7 @@
 
 #include "../../src/pg/base/conninfo.c"
 #undef HINT
-#include "../../src/pg/rejoin/source.c"
+#include "../../src/pg/rejoin/rejoin_source.c"
 
 #include "libpq-fe.h"
 

@@ -1,7 +1,7 @@
 /*
  * fuzz_door.c
  *	  Fuzz target: what a server says to a session that is opened to see whether it lets clients in
- *	  (src/pg/worker/door.c).
+ *	  (src/pg/worker/health_probe.c).
  *
  * The answer is the same in whatever parts the bytes come, and nothing behind them counts.
  */
@@ -30,7 +30,7 @@ receive(char *into, size_t size)
 }
 
 #define recv(sock, into, size, flags) receive((into), (size))
-#include "../../src/pg/worker/door.c"	/* NOLINT(bugprone-suspicious-include) */
+#include "../../src/pg/worker/health_probe.c"	/* NOLINT(bugprone-suspicious-include) */
 
 int			PostPortNumber;
 char	   *Unix_socket_directories;

@@ -1,7 +1,7 @@
 /*
  * fuzz_hba.c
  *	  Fuzz target: common access rules in the pg_hba.conf that people edit
- *	  (src/pg/settings/hba_file.c).
+ *	  (src/features/settings/hba_file.c).
  *
  * Lines of people stay as they are, each rule is there once, and no removed one is left.  A file
  * in which nobody can tell which lines are common is refused.
@@ -26,7 +26,7 @@ take(const char *text)
 #define pstrdup(text) take(text)
 #undef ereport
 #define ereport(level, ...) ((void) (level), (void) sizeof(__typeof__((__VA_ARGS__, 0))), longjmp(refused, 1))
-#include "../../src/pg/settings/hba_file.c"	/* NOLINT(bugprone-suspicious-include) */
+#include "../../src/features/settings/hba_file.c"	/* NOLINT(bugprone-suspicious-include) */
 
 #define RULES "host shop app 10.1.0.0/16 scram-sha-256\nhost all all 10.2.0.0/16 reject\n"
 

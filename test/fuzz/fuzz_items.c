@@ -1,7 +1,7 @@
 /*
  * fuzz_items.c
  *	  Fuzz target: what all members hear, as a text of the WAL and of files
- *	  (src/pg/broadcast/items.c).
+ *	  (src/pg/broadcast/payload.c).
  *
  * What is read and written again is the same text, without the lines that make no sense.
  */
@@ -19,7 +19,7 @@ take(size_t size)
 }
 
 #define palloc(size) take(size)
-#include "../../src/pg/broadcast/items.c"	/* NOLINT(bugprone-suspicious-include) */
+#include "../../src/pg/broadcast/payload.c"	/* NOLINT(bugprone-suspicious-include) */
 #undef palloc
 
 /* nodes/list.c, as far as it is used */

@@ -40,7 +40,7 @@ on_proc_exit(pg_on_exit_callback function, Datum arg)
 static bool
 hides_nothing(const char *console)
 {
-	char	   *text = psprintf("dbname=pgbouncer %s", console);	/* as bin/cluster/pooler.c has it */
+	char	   *text = psprintf("dbname=pgbouncer %s", console);	/* as bin/cluster/pgbouncer_pause.c has it */
 	PQconninfoOption *options = PQconninfoParse(text, NULL);
 
 	for (PQconninfoOption *o = options; o != NULL && o->keyword != NULL; o++)

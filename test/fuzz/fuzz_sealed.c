@@ -1,6 +1,6 @@
 /*
  * fuzz_sealed.c
- *	  Fuzz target: texts that only members can read and write (src/pg/settings/sealed.c).
+ *	  Fuzz target: texts that only members can read and write (src/features/settings/encrypt.c).
  *
  * What can be opened was sealed with the secret of the cluster: sealed again with the same number
  * it is the same, letter by letter.  All else is refused.
@@ -38,7 +38,7 @@ from_digits(const char *digits, size_t size, char *bytes)
 #define hex_decode from_digits
 #define pg_strong_random(bytes, size) (memcpy((bytes), number_once, (size)), true)
 #define palloc(size) server_piece(size)
-#include "../../src/pg/settings/sealed.c"	/* NOLINT(bugprone-suspicious-include) */
+#include "../../src/features/settings/encrypt.c"	/* NOLINT(bugprone-suspicious-include) */
 
 char	   *pgq_secret_file = "secret";
 

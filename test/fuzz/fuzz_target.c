@@ -1,12 +1,12 @@
 /*
  * fuzz_target.c
- *	  Fuzz target: where a recovery is to end, as people write it (src/bin/restore/target.c, moment.c).
+ *	  Fuzz target: where a recovery is to end, as people write it (src/bin/restore/recovery_target.c, target_time.c).
  *
  * What is written for PostgreSQL means the same when it is read again.  At the very record that was
  * asked for recovery ends once: before it or behind it.  A shell sees a time as one word, and the
  * server that was asked for it says anything.
  */
-#include "../../src/bin/restore/target.c"	/* NOLINT(bugprone-suspicious-include) */
+#include "../../src/bin/restore/recovery_target.c"	/* NOLINT(bugprone-suspicious-include) */
 
 #include "fuzz.h"
 
@@ -14,7 +14,7 @@ static char *said;				/* by the server */
 
 #define popen(command, mode) ((void) (command), fmemopen(said, strlen(said) + 1, (mode)))
 #define pclose(file) fclose(file)
-#include "../../src/bin/restore/moment.c"	/* NOLINT(bugprone-suspicious-include) */
+#include "../../src/bin/restore/target_time.c"	/* NOLINT(bugprone-suspicious-include) */
 
 char *
 program(const char *name)

@@ -10,7 +10,7 @@ static const char *conf;		/* what witness.conf holds */
 static WitnessSettings settings;
 static bool configured;
 
-/* src/bin/base/small_files.c, and what it calls */
+/* src/bin/base/file_io.c, and what it calls */
 extern char *file_read_typed(const char *path);
 extern char *typed_text(const char *bytes, size_t length);
 

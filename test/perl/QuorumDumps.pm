@@ -1,7 +1,7 @@
 # QuorumDumps.pm
 #	  Holds what one pg_dump prints of two servers against each other, with a list of the differences that have a reason.
 #
-# pg_quorum upgrade compares schemas itself (src/bin/major/wording.c).  This list is independent of that one, and stricter:
+# pg_quorum upgrade compares schemas itself (src/bin/upgrade/dump_normalize.c).  This list is independent of that one, and stricter:
 # it also sees rows, sequences, large objects, each word of a query, and what belongs to the database itself.
 package QuorumDumps;
 

@@ -2,7 +2,7 @@
  * sites.c
  *	  Two sites: what happens to them, and the person who lets the other one take over.
  *
- * The steps are those of src/bin/sites/cmd_takeover.c.  What must be true of a takeover without the first
+ * The steps are those of src/bin/takeover/cmd_takeover.c.  What must be true of a takeover without the first
  * site is in takeover.c; one with it is a row of ordinary changes, so everything else in the oracle
  * holds, and nothing is lost.
  */

@@ -1,6 +1,6 @@
 /*
  * command.c
- *	  What src/bin/major/change.c does, statement by statement, for one database.
+ *	  What src/bin/upgrade/cutover.c does, statement by statement, for one database.
  *
  * It may be killed in any step, and what it has asked for goes on.  The next run, by somebody else,
  * finds what there is.

@@ -179,7 +179,7 @@ extern bool take_verbose(const Option *option, char *value);
  */
 extern void read_options(int argc, char **argv, const Option *options, const char *help, int most);
 
-/* ---- passed.c ----------------------------------------------------------- */
+/* ---- passthrough_options.c ----------------------------------------------------------- */
 
 #define PASSED_MAX 32
 
@@ -215,7 +215,7 @@ extern bool pass_compression(const Option *option, char *value);
 	TAKEN("max-rate", 0, pass_on, passed), \
 	TAKEN("compress", 0, pass_compression, passed)
 
-/* ---- rights.c ----------------------------------------------------------- */
+/* ---- privileges.c ----------------------------------------------------------- */
 
 /*
  * For root: goes on as the owner of the server, in another process, and returns -1 there.  In this
@@ -229,7 +229,7 @@ extern bool rights_systemctl(const char *action, const char *unit);
 /* Writes the token into a file that root has opened; false: it is no such file. */
 extern bool rights_write_token(const char *path, const char *text);
 
-/* ---- screen.c ----------------------------------------------------------- */
+/* ---- terminal_format.c ----------------------------------------------------------- */
 
 #define SCREEN_GOOD "32"
 #define SCREEN_WARNING "33"
@@ -240,7 +240,7 @@ extern int	screen_width(void);
 extern const char *screen_colour(const char *colour);
 extern void screen_text(int indent, const char *text);
 
-/* ---- terminal.c --------------------------------------------------------- */
+/* ---- terminal_escape.c --------------------------------------------------------- */
 
 /* From main(): a terminal gets text and colours from now on, whatever is printed. */
 extern void terminal_guard(void);

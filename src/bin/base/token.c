@@ -11,7 +11,7 @@
 #include <unistd.h>
 
 #include "common/base64.h"
-#include "small_files.h"
+#include "file_io.h"
 #include "lib/stringinfo.h"
 
 #define TOKEN_PREFIX "pgq1."

@@ -6,7 +6,7 @@
  * on the leader is the user's all the same, as that role may not do everything.
  *
  * A superuser of the server in that directory may be unknown on the leader's host.  Then that
- * server vouches for him (vouched.c).
+ * server vouches for him (delegated_session.c).
  */
 #include "leader.h"
 
@@ -16,7 +16,7 @@
 #include "bin/host/local.h"
 #include "bin/host/setup.h"
 #include "uri_format.h"
-#include "vouched.h"
+#include "delegated_session.h"
 
 bool
 role_needs_network(const Common *common)

@@ -58,7 +58,7 @@ extern PGresult *leader_change(PGconn *leader, const char *sql, int count,
 " -c client_min_messages=warning"
 
 /*
- * vouched.c: runs a program of PostgreSQL that connects to such databases; run: run_program() or
+ * delegated_session.c: runs a program of PostgreSQL that connects to such databases; run: run_program() or
  * the like.
  */
 typedef bool (*OnLine) (const char *line, void *arg);
@@ -76,7 +76,7 @@ extern PGconn *leader_database(const char *conninfo, const char *database, int t
 extern PGconn *leader_database_with(const char *conninfo, const char *database,
 									const char *options, int timeout_ms);
 
-/* ---- common_values.c ---------------------------------------------------- */
+/* ---- member_values.c ---------------------------------------------------- */
 
 /* Rows with name, member, value and state, of each member. */
 typedef struct Answers
@@ -119,7 +119,7 @@ extern const char *answers_state(const Survey *survey, const Answers *answers, c
 extern bool try_on_members(const Survey *survey, const char *only, const char *sql, int count,
 						   const char *const *values);
 
-/* ---- rolling.c ---------------------------------------------------------- */
+/* ---- restart_progress.c ---------------------------------------------------------- */
 
 typedef struct Restart
 {
@@ -143,7 +143,7 @@ extern int	restart_follow(const Survey *survey, bool with_end);
 /* If one is under way.  *survey is a new one then.  EXIT_INTERRUPTED: the user does not wait. */
 extern int	restart_let_end(Survey **survey);
 
-/* ---- upgrade.c ---------------------------------------------------------- */
+/* ---- extension_update.c ---------------------------------------------------------- */
 
 /* Are the SQL objects of a release that has no rolling restart? */
 extern bool upgrade_is_due(const Survey *survey);

@@ -3,12 +3,12 @@
  *	  Asks every member, also those that only other members know of, who is what.
  *
  * A node speaks for itself; for one that does not answer the leader speaks, or else the
- * node that heard it last.  Not here: what follows from it (verdict.c), how it is shown
+ * node that heard it last.  Not here: what follows from it (cluster_health.c), how it is shown
  * (cmd_status.c).
  */
 #include "survey.h"
 
-#include "bin/base/small_files.h"
+#include "bin/base/file_io.h"
 
 /* Two results: the node itself, then its members. */
 static const char question[] =

@@ -61,7 +61,7 @@ typedef struct Survey
 	ExitCode	code;			/* EXIT_FINE .. EXIT_NOBODY */
 } Survey;
 
-/* verdict.c: what follows from the answers, up to `code`. */
+/* cluster_health.c: what follows from the answers, up to `code`. */
 extern void survey_judge(Survey *survey);
 
 /* A voter that does not stream for some seconds is no redundancy; for a moment it may restart. */
@@ -83,7 +83,7 @@ extern Survey *survey_take_also(const Common *common, const char *hosts, const c
 extern Survey *survey_again(const Survey *known);
 extern void survey_free(Survey *survey);
 
-/* ---- no_answer.c -------------------------------------------------------- */
+/* ---- unreachable.c -------------------------------------------------------- */
 
 /* Say on standard error why no node could be asked, or that nobody leads, and why. */
 extern void survey_report_nobody(const Survey *survey);
@@ -127,7 +127,7 @@ extern bool member_has_old_password(const Member *member);
 /* Its state in the words of the status page.  JSON keeps those that programs know. */
 extern char *member_state_text(const Member *member);
 
-/* ---- serving.c ---------------------------------------------------------- */
+/* ---- find_primary.c ---------------------------------------------------------- */
 
 /*
  * One of the servers that the options name, or of the members that these have named since.  NULL:

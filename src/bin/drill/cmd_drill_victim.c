@@ -14,7 +14,7 @@
 #include <unistd.h>
 
 #include "bin/host/local.h"
-#include "bin/base/small_files.h"
+#include "bin/base/file_io.h"
 #include "bin/cluster/survey.h"
 
 #define SUPERVISOR_US	(5 * INT64CONST(1000000))	/* it gets that long to start another */

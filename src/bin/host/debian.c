@@ -11,7 +11,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "bin/base/small_files.h"
+#include "bin/base/file_io.h"
 
 /* The value of "name = 'value'  # comment"; NULL when the line sets something else. */
 static char *

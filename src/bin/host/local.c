@@ -15,7 +15,7 @@
 #include <unistd.h>
 
 #include "bin/base/connect.h"
-#include "bin/base/small_files.h"
+#include "bin/base/file_io.h"
 #include "member_files.h"
 
 #define OUTPUT_KEPT 16384

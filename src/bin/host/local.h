@@ -45,7 +45,7 @@ extern bool server_start(const LocalServer *server);
 extern bool server_restart(const LocalServer *server);
 extern bool server_stop(const LocalServer *server);
 
-/* unit.c: the unit of systemd that runs the server; NULL = it is none's. */
+/* systemd_unit.c: the unit of systemd that runs the server; NULL = it is none's. */
 extern char *server_unit(const LocalServer *server);
 
 /* The one that starts a server of Debian's with the host; NULL = none. */

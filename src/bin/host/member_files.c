@@ -271,7 +271,7 @@ append_regex(PQExpBuffer text, const char *name)
 	appendPQExpBufferChar(text, '$');
 }
 
-/* Noted by the server (src/pg/base/databases.c), one name a line. */
+/* Noted by the server (src/pg/base/database_list.c), one name a line. */
 char *
 databases_of(const char *directory)
 {

@@ -6,7 +6,7 @@
 #define PGQ_DATADIR_H
 
 #include "bin/base/command.h"
-#include "bin/base/small_files.h"
+#include "bin/base/file_io.h"
 #include "bin/host/local.h"
 
 /* ---- member_files.c ---------------------------------------------------------- */
@@ -15,7 +15,7 @@
 #define PASSWORD_FILE "pg_quorum.pgpass"
 #define STREAM_ROLE "quorum_replicator"	/* whose password that is */
 
-/* As which members log in with the session of a client: src/pg/settings/settings.h */
+/* As which members log in with the session of a client: src/features/settings/settings.h */
 #define SESSIONS_ROLE "quorum_members_log_in_by_this_name_with_the_session_of_a_client"
 
 /* A list of settings to be written. */
@@ -68,7 +68,7 @@ extern bool hba_allow(const char *path, const char *user, const char *dbname,
 /* Let the user who runs this become a role with another name, through the socket. */
 extern void hba_allow_owner(const char *directory, const char *role);
 
-/* ---- logs.c ------------------------------------------------------------- */
+/* ---- log_location.c ------------------------------------------------------------- */
 
 /* What pg_ctl gets as the log. */
 extern char *log_for_start(const LocalServer *server);
@@ -76,7 +76,7 @@ extern char *log_for_start(const LocalServer *server);
 /* --log names a directory: PostgreSQL has a file there for each day of the week. */
 extern void log_settings(const LocalServer *server, Settings *settings);
 
-/* ---- no_room.c --------------------------------------------------------- */
+/* ---- disk_full_hint.c --------------------------------------------------------- */
 
 /* Of the server in this directory, which may be NULL: a warning if a full disk keeps it down. */
 extern void full_disk_advise(const char *directory);

@@ -16,9 +16,9 @@
 #include "bin/base/connect.h"
 #include "bin/base/clean_environment.h"
 #include "bin/host/member_files.h"
-#include "copy_space.h"
-#include "net/join_mark.h"
-#include "unfinished.h"
+#include "target_directories.h"
+#include "net/join_marker.h"
+#include "interrupted_clone.h"
 
 #define AUTO_CONF "postgresql.auto.conf"
 #define BAR_CELLS 30

@@ -12,7 +12,7 @@
 #include <unistd.h>
 
 #include "bin/host/local.h"
-#include "copy_space.h"
+#include "target_directories.h"
 #include "bin/host/setup.h"
 
 #define DEFAULT_JOIN_SECONDS 600

@@ -9,9 +9,9 @@
  * Rules: F3, M8 (docs/internals/protocol.md).
  */
 #include "bin/cluster/leader.h"
-#include "bin/cluster/one_call.h"
+#include "bin/cluster/admin_call.h"
 #include "bin/host/local.h"
-#include "seat.h"
+#include "member_attributes.h"
 
 #define RESTART_MS		60000
 #define TWIN_MS			5000

@@ -7,7 +7,7 @@
 
 #include "basebackup.h"
 #include "bin/cluster/survey.h"
-#include "seat.h"
+#include "member_attributes.h"
 
 typedef struct Join
 {

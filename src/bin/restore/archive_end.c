@@ -4,8 +4,8 @@
  *
  * Each file is gone when it has been read.  What is in them pg_waldump says.
  *
- * Not here: how files are got (archive_files.c), where recovery begins (backup_begin.c), where it
- * is to end (target.c), the restore itself (cmd_restore.c).
+ * Not here: how files are got (archive_files.c), where recovery begins (backup_label.c), where it
+ * is to end (recovery_target.c), the restore itself (cmd_restore.c).
  */
 #include "archive_files.h"
 

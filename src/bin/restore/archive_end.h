@@ -7,7 +7,7 @@
 
 #include "bin/host/member_files.h"
 
-/* ---- target.c ----------------------------------------------------------- */
+/* ---- recovery_target.c ----------------------------------------------------------- */
 
 typedef enum TargetKind
 {
@@ -67,7 +67,7 @@ extern void target_write(const Target *target, Settings *settings);
 extern bool target_stops_before(const Target *target, const Record *record);
 extern bool target_stops_after(const Target *target, const Record *record);
 
-/* ---- backup_begin.c --------------------------------------------------------- */
+/* ---- backup_label.c --------------------------------------------------------- */
 
 /* What recovery begins with: backup_label or, when it has begun, pg_control. */
 typedef struct Backup

@@ -4,7 +4,7 @@
  *
  * Every step can be repeated: a run that broke off goes on from there.
  *
- * Not here: what the archive holds (archive.c), where recovery ends (target.c), how a server founds
+ * Not here: what the archive holds (archive_progress.c), where recovery ends (recovery_target.c), how a server founds
  * a cluster (cmd_init.c).
  */
 #include "bin/host/setup.h"
@@ -16,7 +16,7 @@
 
 #include "bin/base/clean_environment.h"
 #include "bin/host/local.h"
-#include "bin/member/copy_space.h"
+#include "bin/member/target_directories.h"
 #include "restore.h"
 
 #define LEADS_MS	60000

@@ -84,7 +84,7 @@ extern bool restore_may_take_first(const Restore *restore, const Found *found);
 /* Asks whether it may end at missing WAL. */
 extern bool restore_may_end_early(const Restore *restore, const Found *found);
 
-/* ---- lost_address.c ------------------------------------------------------ */
+/* ---- listen_address.c ------------------------------------------------------ */
 
 /*
  * Without the addresses that this host has not got, and with `host` (NULL = not known) instead;
@@ -92,7 +92,7 @@ extern bool restore_may_end_early(const Restore *restore, const Found *found);
  */
 extern char *restore_listen_addresses(const char *configured, const char *host);
 
-/* ---- beside.c ----------------------------------------------------------- */
+/* ---- isolate.c ----------------------------------------------------------- */
 
 /* Without these no subscription takes anything, also if the server goes on alone. */
 #define WORKERS "max_logical_replication_workers"
@@ -116,7 +116,7 @@ extern bool restore_end_subscriptions(const Restore *restore);
 /* What members have in common was restored, too: it would replace what this server was given. */
 extern bool restore_settle(const Restore *restore);
 
-/* ---- carried.c ---------------------------------------------------------- */
+/* ---- inherited_settings.c ---------------------------------------------------------- */
 
 /* The database with the tables of the extension, if none was named; false with a message. */
 extern bool restore_find_database(Restore *restore);

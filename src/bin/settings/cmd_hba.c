@@ -3,7 +3,7 @@
  *	  pg_quorum hba: access rules that all members have in common.
  *
  * Every member that answers tries a rule before it is added.  The servers write them into their
- * pg_hba.conf, also one that is down now: src/pg/settings.
+ * pg_hba.conf, also one that is down now: src/features/settings.
  */
 #include "bin/cluster/leader.h"
 

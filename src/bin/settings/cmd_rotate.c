@@ -3,7 +3,7 @@
  *	  pg_quorum rotate: a new secret of the quorum ports, and a new password of the members' role.
  *
  * Three steps, each of which waits for every member: the new ones are accepted, then in use, then
- * the only ones.  The members have them from the WAL (src/pg/settings/rotation.c).  One that is
+ * the only ones.  The members have them from the WAL (src/features/settings/rotation_apply.c).  One that is
  * away keeps the old ones in force: this command waits for it, or continues when it is run again.
  * Who runs it again may want new ones, months later, and gets them: others may know the first ones.
  */
@@ -78,7 +78,7 @@ end_of_wal(const Survey *survey)
 
 /*
  * A late member cannot be asked before it has replayed the last new password, hours later.  It
- * takes each step when the WAL with it comes (src/pg/undo/late_hear.c).
+ * takes each step when the WAL with it comes (src/features/delayed_standby/delayed_broadcast.c).
  */
 static bool
 took_it_from_wal(const Member *member, uint64 end)

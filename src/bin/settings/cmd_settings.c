@@ -3,10 +3,10 @@
  *	  pg_quorum settings: settings of PostgreSQL that all members have in common.
  *
  * Every member that answers tries new values before any of them is set.  The servers write them
- * into their configuration, also one that is down now: src/pg/settings.
+ * into their configuration, also one that is down now: src/features/settings.
  */
 #include "bin/cluster/leader.h"
-#include "own_settings.h"
+#include "local_override.h"
 #include "bin/host/member_files.h"
 
 #define RESETS_MAX	32
@@ -49,7 +49,7 @@ COMMON_HELP
 " AND context OPERATOR(pg_catalog.<>) 'postmaster') AS managed USING (name)" \
 " ORDER BY name, member NULLS FIRST"
 
-/* Where a restart would change nothing, a late member has more for its old WAL (rolling/plan.c). */
+/* Where a restart would change nothing, a late member has more for its old WAL (rolling_restart/restart_plan.c). */
 #define ON_LATE \
 "(SELECT name, member, value, CASE WHEN state = 'needs restart' AND source <> 'command line'" \
 " AND NOT name = ANY (string_to_array(coalesce(quorum.get_restart_reason(), ''), ', '))" \

@@ -2,8 +2,8 @@
  * cmd_undo.c
  *	  pg_quorum undo: what was dropped or deleted by accident, and data as they were before.
  *
- * It finds the late member, which still has them, or makes one of a backup (backup.c).  Not
- * here: the list (accident_list.c), and how data come back (back.c).
+ * It finds the late member, which still has them, or makes one of a backup (backup_source.c).  Not
+ * here: the list (accident_list.c), and how data come back (restore_objects.c).
  */
 #include "undo.h"
 

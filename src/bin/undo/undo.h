@@ -38,7 +38,7 @@ typedef struct Undo
 /* accident_list.c: prints what the late member knows; conn: any role there that may monitor. */
 extern int	undo_list(const Undo *undo, PGconn *conn);
 
-/* back.c: brings back what was asked for, beside what is there. */
+/* restore_objects.c: brings back what was asked for, beside what is there. */
 extern int	undo_bring_back(const Undo *undo);
 
 /* On the leader: the one of the table.  Any other may be gone. */
@@ -58,7 +58,7 @@ typedef struct Copy
 } Copy;
 
 /*
- * sources.c: sets columns and sources for a table of the late member.  recurse: with those that
+ * source_relations.c: sets columns and sources for a table of the late member.  recurse: with those that
  * inherit from it.  Warns of what stays out.  False with a message.
  */
 extern bool sources_find(Copy *copy, const char *oid, bool recurse);
@@ -69,13 +69,13 @@ extern bool sources_find(Copy *copy, const char *oid, bool recurse);
  */
 extern bool rows_copy(Copy *copy);
 
-/* published.c: before and after the rows, and when all is done.  False with a message. */
+/* skip_publication.c: before and after the rows, and when all is done.  False with a message. */
 extern bool published_begin(Copy *copy);
 extern bool published_end(const Copy *copy);
 extern void published_report(const Copy *copy);
 
 /*
- * backup.c: a session on the server of a restored backup, in the database of the extension, as on a
+ * backup_source.c: a session on the server of a restored backup, in the database of the extension, as on a
  * late member; NULL with a message.  Sets late_conninfo.  Always to be closed.
  */
 extern PGconn *undo_open_backup(Undo *undo, PGconn *leader);

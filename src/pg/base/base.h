@@ -84,7 +84,7 @@ extern bool pgq_because(char *why, const char *format,...) pg_attribute_printf(2
 /* Log what errno says: "could not <doing> <path>".  Returns false. */
 extern bool pgq_file_complain(const char *doing, const char *path);
 
-/* ---- positions_file.c --------------------------------------------------- */
+/* ---- peer_lsn_file.c --------------------------------------------------- */
 
 /* In the worker, while no majority is reachable or there is a leader.  Cheap if nothing is new. */
 extern void pgq_positions_note(const QuorumView *view);
@@ -122,7 +122,7 @@ typedef struct PgqProgramServer
 extern bool pgq_program_find(const char *name, char *path);
 
 /*
- * In the postmaster, before it has children, or in an errand (errand.c).  arguments:
+ * In the postmaster, before it has children, or in an errand (maintenance_worker.c).  arguments:
  * NULL-terminated, without the program's own name.  server: NULL for a program that needs none;
  * one that neither says anything nor has a server that answers is ended, and line is told an
  * error.  A shutdown signal ends the program, then this process; the next start finds the
@@ -162,7 +162,7 @@ extern void pgq_program_unlock(void);
 /* Signals each process of this host that is meant (0: none); returns how many those are. */
 extern int	pgq_program_signal(bool (*is_meant) (pid_t pid), int signal);
 
-/* ---- background.c ------------------------------------------------------- */
+/* ---- bgworker_start.c ------------------------------------------------------- */
 
 typedef struct PgqJob
 {
@@ -182,7 +182,7 @@ extern bool pgq_background_start(const PgqJob *job, BackgroundWorkerHandle **pro
 /* Does the one that was started last still run?  *process is NULL from then on when it does not. */
 extern bool pgq_background_runs(BackgroundWorkerHandle **process);
 
-/* ---- own_session.c ------------------------------------------------------ */
+/* ---- bgworker_session.c ------------------------------------------------------ */
 
 /*
  * By name or, where that is NULL, by number; with neither there are the shared catalogs alone.
@@ -256,7 +256,7 @@ extern void pgq_log_watch(PgqHeard heard, PgqLogWatcher watcher);
 /* Whatever is about to be logged. */
 extern void pgq_log_watch_tell(const ErrorData *edata);
 
-/* ---- caught.c ----------------------------------------------------------- */
+/* ---- try_catch.c ----------------------------------------------------------- */
 
 /*
  * NULL when the part has come to its end; else what went wrong, until the next call.  Locks that
@@ -264,7 +264,7 @@ extern void pgq_log_watch_tell(const ErrorData *edata);
  */
 extern const ErrorData *pgq_caught(void (*part) (void *argument), void *argument);
 
-/* ---- configured.c ------------------------------------------------------- */
+/* ---- config_file.c ------------------------------------------------------- */
 
 /* postgresql.conf and what it includes, then postgresql.auto.conf. */
 extern ConfigVariable *pgq_configured_read(void);
@@ -306,7 +306,7 @@ extern ConfigVariable *pgq_configured_pending(void);
  */
 extern void pgq_configured_change(const ConfigVariable *changes);
 
-/* ---- databases.c -------------------------------------------------------- */
+/* ---- database_list.c -------------------------------------------------------- */
 
 #define PGQ_DATABASES_MAX	16
 

@@ -2,7 +2,7 @@
  * compat.h
  *	  What differs between the PostgreSQL releases we build on.
  *
- * Only this and warm/compat_warm.h look at PG_VERSION_NUM.
+ * Only this and prewarm/compat_prewarm.h look at PG_VERSION_NUM.
  */
 #ifndef PGQ_COMPAT_H
 #define PGQ_COMPAT_H

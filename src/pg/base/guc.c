@@ -197,7 +197,7 @@ copy_logical_slots(void)
 	if (!pgq_keep_logical_slots || wal_level < PGQ_LOGICAL_WAL_LEVEL || pgq_replay_delay > 0)
 		return;
 	SetConfigOption("hot_standby_feedback", "on", PGC_POSTMASTER, PGC_S_DYNAMIC_DEFAULT);
-	if (hot_standby_feedback && wal_level >= WAL_LEVEL_LOGICAL)	/* else: logical_switch.c */
+	if (hot_standby_feedback && wal_level >= WAL_LEVEL_LOGICAL)	/* else: slotsync_enable.c */
 		SetConfigOption("sync_replication_slots", "on", PGC_POSTMASTER, PGC_S_DYNAMIC_DEFAULT);
 #endif
 }

@@ -72,7 +72,7 @@ static const Text texts[] = {
 	{PGQ_HEARD_CHECKPOINT_END, CHECKPOINTER, LOG, "checkpoint complete:"},
 	{PGQ_HEARD_CHECKPOINT_END, CHECKPOINTER, LOG, "restartpoint complete:"},
 
-	/* our own: copied_twice.c */
+	/* our own: redo_dbcopy_rewind.c */
 	{PGQ_HEARD_NO_RECOVERY, STARTUP, FATAL, "database %u was moved or copied by files since"}
 };
 

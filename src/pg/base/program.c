@@ -2,10 +2,10 @@
  * program.c
  *	  Runs one of PostgreSQL's own programs as a child of this process, to its end.
  *
- * It does not know what the programs are for (source.c, rejoin.c).
+ * It does not know what the programs are for (rejoin_source.c, rejoin.c).
  *
  * Before the server starts this process is the postmaster, later a background worker
- * (errand.c), which ends like any other one.
+ * (maintenance_worker.c), which ends like any other one.
  *
  * The postmaster is not in its loop yet: it is kept from its signals from lock to unlock,
  * so that a shutdown request waits to be found pending.  A postmaster that is killed takes

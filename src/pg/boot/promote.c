@@ -27,8 +27,8 @@
 
 #include "base/compat.h"
 #include "base/base.h"
-#include "guests.h"
-#include "next/next.h"
+#include "feature_hooks.h"
+#include "preflight/preflight.h"
 #include "wal/wal.h"
 #include "boot.h"
 

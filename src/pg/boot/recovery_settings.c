@@ -24,8 +24,8 @@
 #include "base/base.h"
 #include "boot.h"
 #include "base/shmem.h"
-#include "net/join_mark.h"
-#include "next/next.h"
+#include "net/join_marker.h"
+#include "preflight/preflight.h"
 #include "wal/wal.h"
 
 const char *const pgq_recovery_settings[PGQ_RECOVERY_SETTINGS] = {

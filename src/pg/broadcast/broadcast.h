@@ -17,7 +17,7 @@
 
 #define PGQ_BROADCAST_SIZE	65536	/* of the text with all items */
 
-/* ---- items.c ----------------------------------------------------------- */
+/* ---- payload.c ----------------------------------------------------------- */
 
 /* One thing that members hear.  Its name says of which kind it is. */
 typedef struct PgqItem
@@ -37,7 +37,7 @@ typedef struct PgqItem
 #define PGQ_ITEM_TURN		"(restart)" /* version: its number; value: seconds, whether it takes
 										 * smaller values */
 #define PGQ_ITEM_PLAN		"(plan)"	/* version: Oid of its database; value: how far it is */
-#define PGQ_ITEM_SECRETS	"(secrets)" /* value: as in settings/rotation.c */
+#define PGQ_ITEM_SECRETS	"(secrets)" /* value: as in settings/rotation_apply.c */
 #define PGQ_ITEM_DATABASE	"(database)"	/* version: Oid of the one with the tables */
 
 /* One line for each: the fields with tabs between.  None may have a line break. */
@@ -85,7 +85,7 @@ extern void pgq_broadcast_changed(void);
 extern bool pgq_broadcast_owns(const char *name);
 extern bool pgq_broadcast_is_changed(void);
 
-/* ---- database.c -------------------------------------------------------- */
+/* ---- home_database.c -------------------------------------------------------- */
 
 /*
  * Until this transaction has ended and its members have heard it no other one reads the tables for

@@ -17,7 +17,7 @@
  * that: whoever waits for another site can cancel that before the record, and nothing behind it.
  *
  * A late member hears it when the WAL comes, and again hours later, when it replays that
- * (undo/late_hear.c).
+ * (delayed_standby/delayed_broadcast.c).
  *
  * Releases before 1.2 take the record for an empty one.  So each leader repeats what was said
  * last, and a member that has a newer library since finds it.
@@ -44,9 +44,9 @@
 #include "boot/boot.h"
 #include "broadcast.h"
 #include "commit/commit.h"
-#include "guests.h"
+#include "feature_hooks.h"
 #include "net/state.h"
-#include "next/next.h"
+#include "preflight/preflight.h"
 
 /* two lines before them: the member in whose data it was written, and where that record ends */
 #define SAID_FILE		"pg_logical/quorum_settings"

@@ -27,7 +27,7 @@ extern void pgq_check_logical_slots(PgqFound found, const QuorumView *view);
 /* Topic certificates. */
 extern void pgq_check_certificates(PgqFound found);
 
-/* ---- check_clients.c --------------------------------------------------- */
+/* ---- check_degradation.c --------------------------------------------------- */
 
 /* Topic clients. */
 extern void pgq_check_clients(PgqFound found, const QuorumView *view);

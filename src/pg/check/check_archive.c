@@ -3,7 +3,7 @@
  *	  What quorum.check() finds out about the WAL archive, and about slots that keep WAL for nobody.
  *
  * The archiver of the leader says what fails there.  How far the archive has come is known to every
- * member (wal/archive.c).
+ * member (walarchive/archive_progress.c).
  */
 #include "postgres.h"
 

@@ -5,7 +5,7 @@
 #include "postgres.h"
 
 #include "base/shmem.h"
-#include "net/said.h"
+#include "net/shared_strings.h"
 #include "sql/sql.h"
 #include "check.h"
 

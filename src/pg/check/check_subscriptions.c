@@ -3,7 +3,7 @@
  *	  What quorum.check() finds out about subscriptions that no process serves.
  *
  * A server that is restored from a backup takes nothing from the publishers of its old cluster
- * (boot/restored.c).  If that cluster is gone and this server leads a new one, PostgreSQL does not
+ * (boot/restored_backup.c).  If that cluster is gone and this server leads a new one, PostgreSQL does not
  * tell that its subscriptions stand still, and publishers keep their WAL.
  */
 #include "postgres.h"

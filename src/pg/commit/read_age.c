@@ -19,7 +19,7 @@
 #include "utils/wait_event.h"
 
 #include "commit.h"
-#include "core/quorum_walclock.h"
+#include "core/quorum_walage.h"
 
 /* How long a read that waits sleeps before it asks the leader again. */
 #define ASK_AGAIN_MS	20

@@ -33,7 +33,7 @@
 #include "utils/wait_event.h"
 
 #include "base/compat.h"
-#include "serving/serving.h"
+#include "health/health.h"
 #include "commit.h"
 
 /* Port keeps its layout without the GSSAPI headers, which a build need not have. */

@@ -3,7 +3,7 @@
  *	  In a standby cluster only what comes from the other cluster commits.
  *
  * Two clusters that follow each other, as in a major upgrade, must not both take the writes of
- * clients.  Which one does is in its member set (src/core/quorum_turn.c).  The leader of the other
+ * clients.  Which one does is in its member set (src/core/quorum_cutover.c).  The leader of the other
  * one refuses their commits, and answers reads.  A session that begins there is read-only, so
  * libpq and other drivers go on to a server that takes writes (target_session_attrs).
  *

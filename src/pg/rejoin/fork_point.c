@@ -3,7 +3,7 @@
  *	  Where the log of this node left that of its leader.
  *
  * Told by the histories of both (timeline.c).  Not here: whether the leader still has the WAL
- * that comes next (source.c).
+ * that comes next (rejoin_source.c).
  *
  * Rules: W4 (what the data need counts, not only what is here).
  */

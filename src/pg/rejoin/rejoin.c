@@ -41,8 +41,8 @@
 #include "base/guc.h"
 #include "datadir/datadir.h"
 #include "net/state.h"
-#include "next/next.h"
-#include "replay/replay.h"
+#include "preflight/preflight.h"
+#include "redo/redo.h"
 #include "wal/wal.h"
 #include "rejoin.h"
 

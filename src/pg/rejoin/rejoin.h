@@ -65,7 +65,7 @@ typedef struct PgqRewindTold
 /* Durable when it returns true. */
 extern bool pgq_rewind_run(const PgqJournal *journal, PgqRewindTold *told);
 
-/* ---- common_wal.c ------------------------------------------------------ */
+/* ---- rewind_wal_fetch.c ------------------------------------------------------ */
 
 /*
  * With the data aside: is a segment there now that pg_rewind has not found?  If not, its error says
@@ -111,12 +111,12 @@ extern bool pgq_fork_point_is_none(const PgqJournal *journal);
 /* The timeline from whose file the leader sends what comes next; after pgq_fork_point_find(). */
 extern TimeLineID pgq_fork_point_sent_from(const PgqJournal *journal);
 
-/* ---- listing.c --------------------------------------------------------- */
+/* ---- rewind_file_list.c --------------------------------------------------------- */
 
 /* In the session of a member's pg_rewind: `query` becomes ours when `text` asks for all files. */
 extern bool pgq_listing_answers(const char *text, Query *query);
 
-/* ---- early_rewind.c ---------------------------------------------------- */
+/* ---- rewind_pg15.c ---------------------------------------------------- */
 
 /* In the session of a member's pg_rewind: `query` becomes ours when `text` asks for a file. */
 extern bool pgq_early_rewind_answers(const char *text, Query *query);
@@ -133,7 +133,7 @@ extern bool pgq_early_rewind_end(QuorumTerm term);
  */
 extern void pgq_rejoin_boot(void);
 
-/* ---- request.c --------------------------------------------------------- */
+/* ---- rejoin_request.c --------------------------------------------------------- */
 
 /*
  * From the worker, after "recovering" was made durable: write the journal and restart
@@ -165,7 +165,7 @@ extern void pgq_request_verified(QuorumTerm term);
 /* From the worker, now and then: the history tells of it when the list of what was lost is made. */
 extern void pgq_request_tell(void);
 
-/* ---- reserved.c -------------------------------------------------------- */
+/* ---- reserved_connection.c -------------------------------------------------------- */
 
 struct Port;
 
@@ -235,7 +235,7 @@ extern bool pgq_rollback_list_write(const char *path, PgqRollback *rollback);
 /* Put it in its place, path/list: a sign that it is whole, and that "about" tells of it. */
 extern bool pgq_rollback_list_place(const char *path);
 
-/* ---- source.c ---------------------------------------------------------- */
+/* ---- rejoin_source.c ---------------------------------------------------------- */
 
 typedef struct PgqSource
 {

@@ -3,13 +3,13 @@
  *	  Stops the pgbouncers of quorum.pgbouncer while the leader changes.
  *
  * This server restarts behind the hand-over, and somebody has to let them go on then.  So the
- * command pg_quorum does it, in a process that outlives the server (src/bin/cluster/pooler.c): it
+ * command pg_quorum does it, in a process that outlives the server (src/bin/cluster/pgbouncer_pause.c): it
  * stops them, says so, and lets them go on when its input ends.
  *
  * A service manager or a container kills what is left when the first process of a server has ended.
  * So a server that is told to end meanwhile waits for that process.
  *
- * Not here: what the leader does about clients that come another way (commit/rest.c).
+ * Not here: what the leader does about clients that come another way (commit/drain.c).
  */
 #include "postgres.h"
 

@@ -23,7 +23,7 @@
 #include "base/environment.h"
 #include "base/guc.h"
 #include "base/base.h"
-#include "next/next.h"
+#include "preflight/preflight.h"
 
 #define MISSING_RETRY_US	(10 * UINT64CONST(1000000))
 

@@ -3,7 +3,7 @@
  *	  Gets a whole segment that this server lacks from any member that has it.
  *
  * For the archive: a member that was copied a short while ago has no WAL from before its copy.
- * When it is elected while the archiver was behind, others still have what is missing (archive.c
+ * When it is elected while the archiver was behind, others still have what is missing (archive_progress.c
  * sees to that).  For a late member: the leader may have removed what others still have.
  *
  * It comes as a stream, which any member may send, and goes into pg_wal under its name.

@@ -3,7 +3,7 @@
  *	  How long the WAL that a member needs will still be there, and a warning before it goes.
  *
  * A slot keeps WAL for its member as long as max_slot_wal_keep_size allows, and the room on the
- * disk (slots_room.c); the checkpointer removes it without asking.  A member that comes back later
+ * disk (slots_disk_limit.c); the checkpointer removes it without asking.  A member that comes back later
  * needs a clone.
  *
  * Rules: H57 (a member too far behind is named before its WAL is lost).

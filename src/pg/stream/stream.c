@@ -6,7 +6,7 @@
  * it only.  The postmaster replaces it by a copy with our wrappers, so that the rules below hold.
  *
  * Not here: who the leader is (the core), which one may be followed (follow.c), what the position
- * of this node is (facts.c), whether its log fits (stream_fit.c), where a stream begins
+ * of this node is (local_state.c), whether its log fits (stream_fit.c), where a stream begins
  * (stream_gap.c), the deletion of histories that lead nowhere (restart.c).
  *
  * Rules:

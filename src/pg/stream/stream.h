@@ -17,7 +17,7 @@
 
 struct Port;
 
-/* ---- ask.c ------------------------------------------------------------- */
+/* ---- remote_query.c ------------------------------------------------------------- */
 
 struct pg_conn;
 struct pg_result;
@@ -29,7 +29,7 @@ extern struct pg_conn *pgq_ask_connect(const char *conninfo, uint64 until);
 extern struct pg_result *pgq_ask(struct pg_conn *conn, const char *sql, const char *value,
 								 uint64 until);
 
-/* ---- early.c ----------------------------------------------------------- */
+/* ---- early_send.c ----------------------------------------------------------- */
 
 /* From _PG_init in the postmaster, before the prefix of the settings is reserved. */
 extern void pgq_early_init(void);
@@ -112,7 +112,7 @@ extern char *pgq_follow_database_conninfo(const char *appname);
 /* Likewise, in a process that asks the leader something of the replication protocol. */
 extern char *pgq_follow_replication_conninfo(const char *appname);
 
-/* ---- kept_slots.c ------------------------------------------------------ */
+/* ---- external_slots.c ------------------------------------------------------ */
 
 /* From the worker, now and then: see that the process runs when there is something to keep. */
 extern void pgq_kept_slots_step(const QuorumView *view);
@@ -122,7 +122,7 @@ extern PGDLLEXPORT void pgq_kept_slots_main(Datum arg);
 /* The oldest segment that is in pg_wal. */
 extern XLogSegNo pgq_slots_oldest_segment(void);
 
-/* ---- logical_copy.c ---------------------------------------------------- */
+/* ---- slotsync_worker.c ---------------------------------------------------- */
 
 /* Postmaster only: what copies logical slots asks the leader by these functions. */
 extern void pgq_logical_copy_init(WalReceiverFunctionsType *functions);
@@ -136,12 +136,12 @@ extern void pgq_logical_copy_hurry(uint64 wanted);
 /* From the worker, before a promotion: PostgreSQL would wait for the leader that was lost. */
 extern void pgq_logical_copy_end(void);
 
-/* ---- logical_feedback.c ------------------------------------------------ */
+/* ---- slotsync_feedback.c ------------------------------------------------ */
 
 /* From the walreceiver: what to send instead of this message. */
 extern const char *pgq_logical_copy_feedback(const char *message, int length);
 
-/* ---- logical_switch.c -------------------------------------------------- */
+/* ---- slotsync_enable.c -------------------------------------------------- */
 
 /* Postmaster only, from 17 on. */
 extern void pgq_logical_switch_init(void);
@@ -149,7 +149,7 @@ extern void pgq_logical_switch_init(void);
 /* From the worker of a standby, from 17 on: is there something to copy? */
 extern void pgq_logical_switch_on(bool wanted);
 
-/* ---- logical_slots.c --------------------------------------------------- */
+/* ---- failover_slots.c --------------------------------------------------- */
 
 /* QuorumFacts.slots of a standby that its configuration keeps from copying any. */
 #define PGQ_SLOTS_NEVER	PG_UINT64_MAX
@@ -173,7 +173,7 @@ extern const char *pgq_logical_slots_missing(uint64 there);
 /* From the worker of a leader: slots shall survive it, whoever made them. */
 extern void pgq_logical_slots_keep(void);
 
-/* ---- password.c -------------------------------------------------------- */
+/* ---- protect_password.c -------------------------------------------------------- */
 
 /* From a session that is about to give `role` another password. */
 extern void pgq_password_check(const char *role, const char *given, PasswordType type);
@@ -190,13 +190,13 @@ extern void pgq_password_meet(struct Port *port);
  */
 extern bool pgq_password_differs(char *role, char *place);
 
-/* ---- role.c ------------------------------------------------------------ */
+/* ---- protect_role.c ------------------------------------------------------------ */
 
 /* From a session that has just altered a role. */
 extern void pgq_role_check(Oid role);
 extern void pgq_role_check_drop(Oid role);
 
-/* ---- stream_places.c --------------------------------------------------- */
+/* ---- walsender_reserve.c --------------------------------------------------- */
 
 /* From a walsender that begins, and is no member's: ends it when members need the places left. */
 struct Port;
@@ -243,7 +243,7 @@ extern const char *pgq_proof_of_owner(const char *text, QuorumNodeId *member);
 /* Has the walsender with this pid proved to be that of the member?  hint: any place, kept. */
 extern bool pgq_proof_is_owner(QuorumNodeId id, pid_t pid, int *hint) pg_attribute_hot;
 
-/* ---- owner.c ----------------------------------------------------------- */
+/* ---- delegated_auth.c ----------------------------------------------------------- */
 
 /* From _PG_init in the postmaster, before the prefix of the settings is reserved. */
 extern void pgq_owner_init(void);
@@ -256,7 +256,7 @@ extern void pgq_owner_meet(struct Port *port);
 /* Whole and durable in pg_wal when it returns true.  It may take as long as a segment does. */
 extern bool pgq_segment_fetch(const char *name, const char *purpose);
 
-/* ---- slot_origin.c ------------------------------------------------------ */
+/* ---- standby_slots.c ------------------------------------------------------ */
 
 /* Postmaster only. */
 extern void pgq_slot_origins_init(void);
@@ -298,7 +298,7 @@ extern pid_t pgq_member_slot_owner(struct ReplicationSlot *slot, const char *nam
 /* The slot that this process has acquired keeps no rows from VACUUM any more; not saved yet. */
 extern void pgq_slots_give_rows_free(void);
 
-/* ---- slots_room.c ------------------------------------------------------ */
+/* ---- slots_disk_limit.c ------------------------------------------------------ */
 
 /* From the worker, once a second: when room gets short, slots keep less. */
 extern void pgq_slots_make_room(const QuorumView *view);
@@ -453,7 +453,7 @@ extern bool pgq_stream_limit_hit(void);
 /* For a caller that waits for a socket when there is nothing to wait for. */
 extern pgsocket pgq_stream_always_readable(void);
 
-/* ---- successor.c ------------------------------------------------------- */
+/* ---- switchover_target.c ------------------------------------------------------- */
 
 /* Defines quorum.switchover_check; before the prefix of the settings is reserved. */
 extern void pgq_successor_init(void);

@@ -15,7 +15,7 @@
 
 #include "wal/wal.h"
 #include "base/shmem.h"
-#include "next/next.h"
+#include "preflight/preflight.h"
 #include "stream.h"
 
 static const char *diverged(QuorumTerm term, const char *what, TimeLineID tli, XLogRecPtr lsn);

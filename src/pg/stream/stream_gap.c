@@ -12,7 +12,7 @@
  * log lacks less than a segment, but waits: so it is not told how far that log goes (stream.c).
  *
  * So the stream begins where the record does.  Recovery is sent back there by a page on which the
- * record does not go on (endpage.c), and asks for that stream itself.  Where that does not help,
+ * record does not go on (abort_contrecord.c), and asks for that stream itself.  Where that does not help,
  * the server restarts in place as soon as there is something to read.
  *
  * Nor is it known what a power cut has left of the end of that record which is here: recovery can
@@ -34,7 +34,7 @@
 
 #include "wal/wal.h"
 #include "base/shmem.h"
-#include "next/next.h"
+#include "preflight/preflight.h"
 #include "stream.h"
 
 static XLogRecPtr stream_start = InvalidXLogRecPtr; /* invalid = what is before it is whole */

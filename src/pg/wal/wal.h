@@ -67,7 +67,7 @@ pgq_timeline_has_parent(const PgqTimelines *history)
 	return history->count > 1;
 }
 
-/* ---- archive.c --------------------------------------------------------- */
+/* ---- archive_progress.c --------------------------------------------------------- */
 
 /* In the startup process, behind each record of this kind. */
 extern void pgq_archive_after_xlog(XLogReaderState *record);
@@ -117,7 +117,7 @@ extern void pgq_archive_receives(bool segments);
  */
 extern void pgq_archive_unmark_end(QuorumWalPos end);
 
-/* ---- archive_fit.c ----------------------------------------------------- */
+/* ---- archive_validate.c ----------------------------------------------------- */
 
 /*
  * The open file has what a log with this history has in that segment, as far as its pages and the
@@ -147,7 +147,7 @@ extern bool pgq_archive_history_prepare(TimeLineID tli, TimeLineID own);
  */
 extern bool pgq_archive_restore(const PgqTimelines *history, XLogSegNo segno, const char *file);
 
-/* ---- archive_marks.c --------------------------------------------------- */
+/* ---- archive_status.c --------------------------------------------------- */
 
 /* In the startup process, right before the new timeline exists. */
 extern void pgq_archive_marks_make(void);
@@ -175,7 +175,7 @@ extern void pgq_archive_mark_as(const char *name, PgqArchiveMark mark);
 extern bool pgq_archive_segment(const PgqTimelines *history, XLogSegNo segno, XLogRecPtr log_end,
 								char *name);
 
-/* ---- archive_room.c ---------------------------------------------------- */
+/* ---- archive_backlog.c ---------------------------------------------------- */
 
 /* An archiver is always one segment behind, and a few more under load. */
 #define PGQ_BEHIND_SEGMENTS	16
@@ -200,7 +200,7 @@ extern bool pgq_data_consistent(void);
  */
 extern QuorumWalPos pgq_data_needed_log(void);
 
-/* ---- control.c --------------------------------------------------------- */
+/* ---- controlfile.c --------------------------------------------------------- */
 
 /*
  * Of this data directory.  False when the checksum is wrong: it is damaged, or was being
@@ -211,7 +211,7 @@ extern bool pgq_control_read(const char *data, ControlFileData *control);
 /* Was its server shut down cleanly, as a primary or as a standby? */
 extern bool pgq_control_shut_down(const char *data);
 
-/* ---- endpage.c --------------------------------------------------------- */
+/* ---- abort_contrecord.c --------------------------------------------------------- */
 
 /*
  * Recovery waits for the segment that begins at `start`, in which a record should go on that it has
@@ -238,7 +238,7 @@ extern bool pgq_logend_reached(void);
  */
 extern bool pgq_logend_keep(void);
 
-/* ---- old_histories.c --------------------------------------------------- */
+/* ---- history_trim.c --------------------------------------------------- */
 
 /* In a process that may wait for a disk. */
 extern void pgq_old_histories_shorten(void);
@@ -254,7 +254,7 @@ extern int	pgq_old_segments_remove(XLogSegNo keep, PgqSegmentWaits waits);
 /* The oldest one that is here. */
 extern XLogSegNo pgq_old_segments_first(void);
 
-/* ---- room.c ------------------------------------------------------------ */
+/* ---- wal_space.c ------------------------------------------------------------ */
 
 /* In bytes.  Below each mark something more is done, in this order (O2). */
 typedef struct PgqRoom
@@ -355,7 +355,7 @@ extern void pgq_walfiles_forget_above(TimeLineID keep);
 /* For a file that gets its name when it is whole; PostgreSQL removes such a one at its start. */
 #define PGQ_WALFILES_TEMP	XLOGDIR "/xlogtemp.quorum"
 
-/* ---- walhold.c --------------------------------------------------------- */
+/* ---- wal_write_block.c --------------------------------------------------------- */
 
 /* False when the log did not come to rest: to be tried again. */
 extern bool pgq_walhold_take(void);
@@ -395,7 +395,7 @@ extern int	pgq_walread_for_records(struct XLogReaderState *reader, XLogRecPtr pa
  */
 extern int	pgq_walread_open(const PgqTimelines *history, int part, XLogSegNo segno);
 
-/* ---- walshort.c -------------------------------------------------------- */
+/* ---- short_timeline.c -------------------------------------------------------- */
 
 /*
  * P8: see to it that the end of each timeline in our history can be sent, also when the next one

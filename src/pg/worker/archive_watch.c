@@ -230,7 +230,7 @@ begin_term(TimeLineID tli)
 
 /*
  * A standby that archives would send the segment in which a timeline ended as if it were whole,
- * when it is to be removed (see archive_marks.c).
+ * when it is to be removed (see archive_status.c).
  */
 static void
 spare_last_segments(void)

@@ -15,7 +15,7 @@
 #include "base/guc.h"
 #include "boot/boot.h"
 #include "commit/commit.h"
-#include "next/next.h"
+#include "preflight/preflight.h"
 #include "rejoin/rejoin.h"
 #include "stream/stream.h"
 

@@ -17,7 +17,7 @@
 #include "boot/boot.h"
 #include "net/state.h"
 #include "net/transport_log.h"
-#include "next/next.h"
+#include "preflight/preflight.h"
 
 static bool accepted;			/* the next life of this server is that of a member */
 

@@ -3,7 +3,7 @@
  *	  Names who holds most locks, when the table of locks is full and no new session gets in.
  *
  * Every role can fill it, and keep it full: advisory locks of a session outlive its transactions.
- * Another leader would have the same clients, so this is no reason to give up (door.c).
+ * Another leader would have the same clients, so this is no reason to give up (health_probe.c).
  *
  * A million locks take some time to count, so that a background process does it: the worker answers
  * for the lease.

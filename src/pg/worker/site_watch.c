@@ -17,7 +17,7 @@
 #include "commit/commit.h"
 #include "core/quorum_members.h"
 #include "core/quorum_upstream.h"
-#include "core/quorum_walclock.h"
+#include "core/quorum_walage.h"
 #include "stream/stream.h"
 #include "worker.h"
 

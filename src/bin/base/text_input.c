@@ -1,0 +1,73 @@
+/*
+ * text_input.c
+ *	  What people have typed or saved, as plain text.
+ *
+ * Without libpq: the witness uses it, too.
+ */
+#include "file_io.h"
+
+#include "lib/stringinfo.h"
+
+/* at: where the high byte of a pair is.  What is beyond 16 bits stays out: no name has it. */
+static char *
+from_utf16(const unsigned char *bytes, size_t length, int at)
+{
+	StringInfoData text;
+
+	initStringInfo(&text);
+	for (size_t i = 0; i < length; i += 2)
+	{
+		unsigned int low = i + 1 - at < length ? bytes[i + 1 - at] : 0;
+		unsigned int c = low | (i + at < length ? bytes[i + at] << 8 : 0);
+
+		if (c >= 0x800)
+			appendStringInfoChar(&text, (char) (0xe0 | c >> 12));
+		if (c >= 0x80)
+			appendStringInfoChar(&text, (char) ((c >= 0x800 ? 0x80 : 0xc0) | (c >> 6 & 0x3f)));
+		if (c != 0)
+			appendStringInfoChar(&text, (char) (c >= 0x80 ? 0x80 | (c & 0x3f) : c));
+	}
+	return text.data;
+}
+
+static char *
+decoded(const char *bytes, size_t length)
+{
+	const unsigned char *raw = (const unsigned char *) bytes;
+
+	if (length >= 2 && raw[0] == 0xff && raw[1] == 0xfe)
+		return from_utf16(raw + 2, length - 2, 1);
+	if (length >= 2 && raw[0] == 0xfe && raw[1] == 0xff)
+		return from_utf16(raw + 2, length - 2, 0);
+	/* no text has a NUL, plain letters in UTF-16 have one each */
+	if (length >= 2 && raw[0] != 0 && raw[1] == 0)
+		return from_utf16(raw, length, 1);
+	if (length >= 2 && raw[0] == 0 && raw[1] != 0)
+		return from_utf16(raw, length, 0);
+	if (length >= 3 && memcmp(bytes, "\xef\xbb\xbf", 3) == 0)
+		return pnstrdup(bytes + 3, length - 3);
+	return pnstrdup(bytes, length);
+}
+
+/* Lines end with \n, and a blank that does not break is a blank. */
+char *
+typed_text(const char *bytes, size_t length)
+{
+	char	   *text = decoded(bytes, length);
+	char	   *to = text;
+
+	for (const char *from = text; *from != '\0'; from++)
+	{
+		if (from[0] == '\r' && from[1] == '\n')
+			continue;
+		if (from[0] == '\xc2' && from[1] == '\xa0')
+		{
+			*to++ = ' ';
+			from++;
+			continue;
+		}
+		*to++ = *from == '\r' ? '\n' : *from;
+	}
+	*to = '\0';
+	return text;
+}

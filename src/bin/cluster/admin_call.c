@@ -1,0 +1,67 @@
+/*
+ * admin_call.c
+ *	  What the subcommands that call one function have in common.
+ */
+#include "admin_call.h"
+
+const char *
+admin_member(int argc, char **argv)
+{
+	if (optind < argc)
+		return argv[optind];
+	pg_log_error("no name of a member given");
+	exit(usage_error(argv[0]));
+}
+
+PGresult *
+admin_call(PGconn *conn, const char *sql, int count, const char *const *values, int timeout_ms,
+		   bool *lost)
+{
+	return admin_answer(conn, query(conn, sql, count, values, timeout_ms, NULL, NULL), lost);
+}
+
+PGconn *
+admin_session(const Survey *survey, const Member *member, const char *function, const char *command)
+{
+	const ConnSpec *spec = survey->spec;
+	const char *may = psprintf("SELECT pg_catalog.has_function_privilege('%s', 'EXECUTE') AS may", function);
+	PGresult   *result = query_ok(member->own->conn, may, 0, NULL, spec->timeout_ms);
+	Endpoints  *socket = pg_malloc0(sizeof(Endpoints));
+	const Endpoint *owner = &socket->list[0];
+
+	if (result != NULL && is_true(field(result, 0, "may")))
+		return member->own->conn;
+	if (member->own == &survey->endpoints.list[0] && spec_add_socket(spec, socket))
+		endpoints_ask(socket, spec->other, may);
+	if (socket->count > 0 && owner->error == NULL && is_true(field(owner->results[0], 0, "may")))
+		return owner->conn;
+	pg_log_error("role \"%s\" may not do that", PQuser(member->own->conn));
+	pg_log_error_hint("On the host of \"%s\", as the owner of its server: %s %s", member->name, progname,
+					  survey_command_there(survey, member, command));
+	return NULL;
+}
+
+PGresult *
+admin_answer(PGconn *conn, PGresult *result, bool *lost)
+{
+	*lost = PQstatus(conn) == CONNECTION_BAD;
+	if (result == NULL || *lost)
+		return NULL;
+	if (PQresultStatus(result) == PGRES_TUPLES_OK)
+		return result;
+	if (has_sqlstate(result, "42883"))
+	{
+		pg_log_error("the extension in this database cannot do that yet");
+		pg_log_error_hint("Install the newest release on every node, restart them, then run "
+						  "ALTER EXTENSION pg_quorum UPDATE.");
+	}
+	else if (has_sqlstate(result, "42501"))
+	{
+		pg_log_error("role \"%s\" may not do that", PQuser(conn));
+		pg_log_error_hint("Connect as a superuser with -U.");
+	}
+	else
+		report_sql_error(result);
+	PQclear(result);
+	return NULL;
+}

@@ -1,0 +1,95 @@
+/*
+ * connection_hints.c
+ *	  What to do about a server that does not answer, or does not let us in.
+ *
+ * The cause is told by the SQLSTATE, which every language has.  What libpq finds by itself has
+ * none: there its words decide, and in another language the hint is a general one.
+ */
+#include "bin/base/connect.h"
+
+#include "bin/host/member_files.h"
+
+static bool
+says(const Endpoint *e, const char *words)
+{
+	return strstr(e->error, words) != NULL;
+}
+
+static const char *
+hint_of_password(const ConnSpec *spec, const char *role)
+{
+	if (spec->source == FROM_TOKEN)
+		return psprintf("The password of role \"%s\" is another one since the token was made: print a "
+						"new token with \"%s token\" on a member.", role, progname);
+	if (spec->source == FROM_DIRECTORY)
+		return psprintf("The password in " PASSWORD_FILE " is not that of role \"%s\": copy the file "
+						"from a member that can stream.", role);
+	return psprintf("Look for the password of role \"%s\" in ~/.pgpass, PGPASSFILE or PGPASSWORD.",
+					role);
+}
+
+static const char *
+hint_of_role(const ConnSpec *spec, const Endpoint *e, const char *role, const char *dbname)
+{
+	if (says(e, "pg_hba.conf"))
+		return psprintf("Let this host in: add to pg_hba.conf of that server, and reload: "
+						"host %s %s ADDRESS scram-sha-256", dbname, role);
+	if (says(e, "certificate"))
+		return spec->source == FROM_OPTIONS ?
+			"Name a certificate that the server accepts with sslcert and sslkey in -d." :
+			"Name a certificate that the server accepts with sslcert and sslkey in quorum.conninfo.";
+	if (spec->source == FROM_OPTIONS)
+		return "Name a role that the server accepts with -U, or run this as another user.";
+	return psprintf("Role \"%s\" needs LOGIN and REPLICATION: \"%s init\" makes it.", role, progname);
+}
+
+/* The server has answered, and said why not. */
+static const char *
+hint_of_server(const ConnSpec *spec, const Endpoint *e, const char *role, const char *dbname)
+{
+	if (strcmp(e->sqlstate, "28P01") == 0)
+		return hint_of_password(spec, role);
+	if (strncmp(e->sqlstate, "28", 2) == 0)
+		return hint_of_role(spec, e, role, dbname);
+	if (strcmp(e->sqlstate, "3D000") == 0 && spec->source == FROM_TOKEN)
+		return psprintf("The token names a database that is gone: print a new one with \"%s token\" on "
+						"a member.", progname);
+	if (strcmp(e->sqlstate, "3D000") == 0)
+		return "Name the database where the extension is with -d.";
+	if (strcmp(e->sqlstate, "42501") == 0)
+		return psprintf("GRANT CONNECT ON DATABASE %s TO %s.", dbname, role);
+	if (strcmp(e->sqlstate, "53300") == 0)
+		return "All its connections are taken, and the places of walsenders as well: end some.";
+	if (strcmp(e->sqlstate, "57P03") == 0)
+		return "It starts or stops: try again in a moment.";
+	return "See the log of that server.";
+}
+
+const char *
+endpoint_hint(const ConnSpec *spec, const Endpoint *e)
+{
+	const char *role = spec_value(spec, "user");
+	const char *dbname = spec_value(spec, "dbname");
+
+	if (role == NULL)
+		role = e->conn != NULL && PQuser(e->conn) != NULL ? PQuser(e->conn) : "of this user";
+	if (dbname == NULL)
+		dbname = "postgres";
+	if (e->step == STEP_SCHEMA)
+		return "Name the database where the extension is with -d.";
+	if (e->sqlstate[0] != '\0')
+		return hint_of_server(spec, e, role, dbname);
+	if (e->conn != NULL && PQconnectionNeedsPassword(e->conn))
+		return hint_of_password(spec, role);
+	if (says(e, "negotiation") || says(e, "expected authentication") || says(e, "closed the connection"))
+		return "Is that the port of PostgreSQL? The quorum has another one.";
+	if (says(e, "certificate") || says(e, "SSL"))
+		return "This host must accept the certificate of the server: see sslrootcert and sslmode.";
+	if (spec->source == FROM_TOKEN)
+		return psprintf("Does a server run there? The token has the members as they were: \"%s token\" on "
+						"a member prints a new one.", progname);
+	if (spec->source == FROM_DIRECTORY)
+		return says(e, strerror(ECONNREFUSED)) ? "Start that server. Its log says why it stopped." :
+			"See the log of that server.";
+	return "Name the hosts with -h and the ports with -p, for example -h alpha,beta,gamma, or with -D the data directory of a member on this host.";
+}

@@ -1,0 +1,256 @@
+/*
+ * extension_update.c
+ *	  Behind new packages: members of an older release restart, and the SQL objects follow.
+ *
+ * Releases 1.0 and 1.1 have no rolling restart.  But each leader that hands over restarts in place,
+ * and that loads the files which are installed.  So every voter leads once, and has the new release
+ * behind it.
+ */
+#include "leader.h"
+
+#include "admin_call.h"
+
+#define HEALTHY_MS	120000
+#define BACK_MS		10000		/* a server that was restarted answers sooner */
+
+bool
+upgrade_is_due(const Survey *survey)
+{
+	PGresult   *result = query_ok(survey->reference->conn,
+								  "SELECT pg_catalog.to_regprocedure('quorum.restart_stop()') IS NULL AS due",
+								  0, NULL, survey->spec->timeout_ms);
+	bool		due = result != NULL && is_true(field(result, 0, "due"));
+
+	PQclear(result);
+	return due;
+}
+
+/* The release that runs there; "?" = it does not answer. */
+static const char *
+library_of(const Member *member, int timeout_ms)
+{
+	PGresult   *result = member->own == NULL ? NULL :
+		query_ok(member->own->conn, "SELECT pg_catalog.split_part(quorum.library_version(), ' ', 1) AS version",
+				 0, NULL, timeout_ms);
+	char	   *version = pg_strdup(result != NULL ? field(result, 0, "version") : "?");
+
+	PQclear(result);
+	return version;
+}
+
+static bool
+is_old(const Member *member, int timeout_ms)
+{
+	return strcmp(member->kind, "witness") != 0 &&
+		strcmp(library_of(member, timeout_ms), PGQ_VERSION) != 0;
+}
+
+/* A former leader streams again a moment before it answers. */
+static bool
+all_answer(const Survey *survey)
+{
+	for (int i = 0; i < survey->count; i++)
+	{
+		if (survey->members[i].own == NULL && strcmp(survey->members[i].kind, "witness") != 0)
+			return false;
+	}
+	return true;
+}
+
+/* Each member streams and answers.  One of two voters, which never is healthy, is ready as well. */
+static bool
+is_healthy(const Survey *survey, const Survey *known, int64 waited_ms)
+{
+	(void) known;
+	(void) waited_ms;
+	return survey->leader != NULL && survey->member_problems == 0 && all_answer(survey);
+}
+
+/*
+ * Whoever answered before does so again, or has failed meanwhile.  A member that was away may
+ * stay away, and a pause may last: there is mostly nothing to update.
+ */
+static bool
+is_back(const Survey *survey, const Survey *known, int64 waited_ms)
+{
+	if (survey->leader == NULL || survey->leader->own == NULL)
+		return false;
+	for (int i = 0; i < known->count && waited_ms < BACK_MS; i++)
+	{
+		const Member *member = survey_member(survey, known->members[i].name);
+
+		if (known->members[i].own != NULL && member != NULL && member->own == NULL)
+			return false;
+	}
+	return true;
+}
+
+/* The survey of a cluster that is ready; NULL with a message. */
+static Survey *
+wait_until(bool (*ready) (const Survey *survey, const Survey *known, int64 waited_ms),
+		   const Survey *known)
+{
+	int64		begun_at = clock_ms();
+
+	while (!interrupted())
+	{
+		Survey	   *survey = survey_again(known);
+
+		if (ready(survey, known, clock_ms() - begun_at))
+			return survey;
+		if (clock_ms() - begun_at >= HEALTHY_MS)
+		{
+			pg_log_error("the cluster is not healthy");
+			for (int i = 0; i < survey->problem_count; i++)
+				pg_log_error_detail("%s.", survey->problems[i]);
+			pg_log_error_hint("Run the same command again when it is.");
+			return NULL;
+		}
+		survey_free(survey);
+		pg_usleep(200 * 1000);
+	}
+	return NULL;
+}
+
+/* A voter that has to lead once; NULL = there is none but the leader. */
+static const Member *
+next_leader(const Survey *survey, const bool *left)
+{
+	for (int i = 0; i < survey->count; i++)
+	{
+		const Member *member = &survey->members[i];
+
+		if (!left[i] && member != survey->leader && strcmp(member->kind, "voter") == 0 &&
+			is_old(member, survey->spec->timeout_ms))
+			return member;
+	}
+	return NULL;
+}
+
+int
+upgrade_members(const Common *common, const Survey *known)
+{
+	bool		left[MEMBERS_MAX] = {false};	/* by index: members keep their order */
+	Survey	   *survey;
+
+	while ((survey = wait_until(is_healthy, known)) != NULL)
+	{
+		const Member *next = next_leader(survey, left);
+		Admin		admin = {.common = *common};
+
+		if (next == NULL && !is_old(survey->leader, survey->spec->timeout_ms))
+			break;
+		if (left[survey->leader - survey->members])
+			return refuse_exit("\"%s\" has restarted, and still runs another release than %s",
+							   "Install the new packages on its host, and run the same command again.",
+							   survey->leader->name, PGQ_VERSION);
+		left[survey->leader - survey->members] = is_old(survey->leader, survey->spec->timeout_ms);
+		admin.to = next != NULL ? next->name : NULL;
+		if (admin_switchover(&admin, 0) == NULL)
+			return EXIT_DEGRADED;
+	}
+	return survey != NULL ? EXIT_FINE : EXIT_DEGRADED;
+}
+
+/* ---- SQL objects ---------------------------------------------------------------------------- */
+
+static const char question[] =
+"SELECT installed_version, default_version FROM pg_catalog.pg_available_extensions"
+" WHERE name = 'pg_quorum' AND installed_version IS NOT NULL";
+
+/*
+ * All databases are updated together, so the one in which the members ask each other tells of all.
+ * Looking into the others takes a role that may need a password there.  The leader's host may be
+ * the one that has not got the new packages.
+ */
+static bool
+is_current(const Survey *survey, int timeout_ms)
+{
+	PGresult   *result = query_ok(survey->leader->own->conn, question, 0, NULL, timeout_ms);
+	const char *version = field(result, 0, "installed_version");
+	bool		current = result != NULL &&
+		(version == NULL || (strcmp(version, field(result, 0, "default_version")) == 0 &&
+							 strverscmp(version, PGQ_VERSION) >= 0));
+
+	PQclear(result);
+	return current;
+}
+
+static bool
+update_in(const char *conninfo, const char *database, int timeout_ms)
+{
+	PGconn	   *conn = leader_database(conninfo, database, timeout_ms);
+	PGresult   *result;
+	const char *version;
+	bool		done;
+
+	if (conn == NULL)
+		return false;
+	result = query_ok(conn, question, 0, NULL, timeout_ms);
+	version = field(result, 0, "installed_version");
+	done = result != NULL;
+	if (version != NULL && strcmp(version, PGQ_VERSION) != 0)
+	{
+		PGresult   *update = query_ok(conn, "ALTER EXTENSION pg_quorum UPDATE TO '" PGQ_VERSION "'", 0, NULL,
+									  timeout_ms * 10);
+
+		done = update != NULL;
+		if (done)
+			printf("database %s: extension pg_quorum %s is %s now\n", database, version, PGQ_VERSION);
+		PQclear(update);
+	}
+	PQclear(result);
+	PQfinish(conn);
+	return done;
+}
+
+int
+upgrade_objects(const Common *common, const Survey *known, bool some)
+{
+	Survey	   *survey = wait_until(is_back, known);
+	int			timeout_ms = known->spec->timeout_ms;
+	int			code = EXIT_DEGRADED;
+	const char *conninfo;
+	const char *own;
+	PGresult   *databases;
+	bool		done = true;
+
+	if (survey == NULL)
+		return EXIT_DEGRADED;
+	own = PQdb(survey->leader->own->conn);
+	if (is_current(survey, timeout_ms))
+		return EXIT_FINE;
+	for (int i = 0; i < survey->count; i++)
+	{
+		if (!is_old(&survey->members[i], timeout_ms))
+			continue;
+		if (survey->members[i].own == NULL)
+			return refuse_exit("\"%s\" does not answer: the SQL objects stay as they are",
+							   "Run the same command again when it is back.", survey->members[i].name);
+		if (!some)
+			return refuse_exit("\"%s\" runs another release than %s: the SQL objects stay as they are",
+							   "Install the same packages on every host, and run the same command again.",
+							   survey->members[i].name, PGQ_VERSION);
+		pg_log_warning("\"%s\" runs another release than %s: the SQL objects stay as they are",
+					   survey->members[i].name, PGQ_VERSION);
+		return EXIT_FINE;
+	}
+	databases = query_ok(survey->leader->own->conn, "SELECT datname FROM pg_catalog.pg_database WHERE datallowconn"
+						 " AND datname <> 'template0'", 0, NULL, timeout_ms);
+	conninfo = databases != NULL ? leader_conninfo_to_change(common, &code) : NULL;
+	if (conninfo == NULL)
+		return code;
+	for (int i = 0; i < PQntuples(databases); i++)
+	{
+		if (strcmp(PQgetvalue(databases, i, 0), own) != 0)
+			done &= update_in(conninfo, PQgetvalue(databases, i, 0), timeout_ms);
+	}
+	PQclear(databases);
+
+	/* last: is_current() then knows that there is nothing left to do */
+	if (done && update_in(conninfo, own, timeout_ms))
+		return EXIT_FINE;
+	return refuse_exit("extension pg_quorum is not updated in every database yet",
+					   psprintf("Run \"%s\" on the host of \"%s\", which leads: its superuser gets into each.",
+								typed_command("restart --pending"), survey->leader->name));
+}

@@ -1,0 +1,193 @@
+/*
+ * find_primary.c
+ *	  A connection to the server that takes writes, for roles that may not look at the cluster;
+ *	  or to one that knows who does.
+ *
+ * All servers are asked at once, so one that is frozen costs no more than its limit of time.
+ * Members that the options do not name are found for roles that may look at the cluster.  Others
+ * get a string with all of them from pg_quorum uri.
+ */
+#include "survey.h"
+
+#include <poll.h>
+#include <time.h>
+
+#include "bin/host/local.h"
+
+#define SAY_EVERY_US	(10 * INT64CONST(1000000))
+#define RESTART_US		(10 * UINT64CONST(1000000))
+
+uint64
+boot_clock(void)
+{
+	struct timespec now;
+
+	(void) clock_gettime(CLOCK_BOOTTIME, &now);
+	return (uint64) now.tv_sec * 1000000 + now.tv_nsec / 1000;
+}
+
+void
+nap_ms(int ms)
+{
+	(void) poll(NULL, 0, ms);
+}
+
+void
+await_own_server(const char *directory)
+{
+	uint64		begun = boot_clock();
+	char	   *host;
+	char	   *port;
+
+	while (directory != NULL && !server_address(directory, &host, &port) && !interrupted() &&
+		   boot_clock() - begun < RESTART_US)
+		nap_ms(50);
+}
+
+/* One line for each server, and not again for every try. */
+static void
+say_why(const Endpoints *endpoints, const char *what, const char *of_one)
+{
+	static uint64 said_at = 0;
+
+	if (interrupted() || (said_at != 0 && boot_clock() - said_at < SAY_EVERY_US))
+		return;
+	said_at = boot_clock();
+	pg_log_warning("%s; trying again", what);
+	for (int i = 0; i < endpoints->count; i++)
+		pg_log_warning_detail("%s: %s", endpoint_name(&endpoints->list[i]),
+							  endpoints->list[i].error != NULL ? endpoints->list[i].error : of_one);
+}
+
+/* All members that one has named; it may be down when the next leader is looked for. */
+static char *known_hosts = NULL;
+static char *known_ports = NULL;
+
+/* A role without that right would only leave errors in the server log. */
+static bool
+ask_for_members(PGconn *conn, const ConnSpec *spec)
+{
+	static const char *const questions[] = {
+		"SELECT pg_catalog.has_table_privilege(pg_catalog.to_regclass('quorum.members'), 'SELECT') AS may",
+		"SELECT pg_catalog.string_agg(host, ',') AS hosts, pg_catalog.string_agg(pg_port::text, ',') AS ports"
+		" FROM quorum.members WHERE pg_port > 0"
+	};
+	PGresult   *may = query(conn, questions[0], 0, NULL, spec->timeout_ms, NULL, NULL);
+	PGresult   *members = PQntuples(may) != 1 || !is_true(field(may, 0, "may")) ? NULL :
+		query(conn, questions[1], 0, NULL, spec->timeout_ms, NULL, NULL);
+	bool		told = PQntuples(members) == 1 && field(members, 0, "hosts") != NULL;
+
+	if (told)
+	{
+		free(known_hosts);
+		free(known_ports);
+		known_hosts = pg_strdup(field(members, 0, "hosts"));
+		known_ports = pg_strdup(field(members, 0, "ports"));
+	}
+	PQclear(may);
+	PQclear(members);
+	return told;
+}
+
+/* Which of the servers that have answered; the caller gets its connection.  NULL: none. */
+typedef Endpoint *(*Choose) (Endpoints *endpoints);
+
+/* Whoever is found is asked for the others at once: it may be the only one that was named. */
+static PGconn *
+ask_servers(Endpoints *endpoints, ConnSpec *spec, const char *question, Choose choose)
+{
+	Endpoint   *chosen;
+	PGconn	   *conn = NULL;
+
+	endpoints_ask(endpoints, spec, question);
+	chosen = choose(endpoints);
+	if (chosen != NULL)
+	{
+		conn = chosen->conn;
+		chosen->conn = NULL;
+		if (ask_for_members(conn, spec))
+			return conn;
+	}
+	for (int i = 0; i < endpoints->count; i++)
+	{
+		if (endpoints->list[i].error == NULL && endpoints->list[i].conn != NULL)
+			(void) ask_for_members(endpoints->list[i].conn, spec);
+	}
+	return conn;
+}
+
+/* what, of_one: what is said when there is none, and of each that has answered. */
+static PGconn *
+find_server(ConnSpec *spec, const char *question, Choose choose, const char *what,
+			const char *of_one)
+{
+	Endpoints  *endpoints = pg_malloc0(sizeof(Endpoints));
+	PGconn	   *conn;
+
+	endpoints_add(endpoints, spec_value(spec, spec_value(spec, "host") ? "host" : "hostaddr"),
+				  spec_value(spec, "port"));
+	conn = ask_servers(endpoints, spec, question, choose);
+	if (conn == NULL && known_hosts != NULL)
+	{
+		endpoints_close(endpoints);
+		endpoints_add(endpoints, known_hosts, known_ports);
+		conn = ask_servers(endpoints, spec, question, choose);
+	}
+	if (conn == NULL)
+		say_why(endpoints, what, of_one);
+	endpoints_close(endpoints);
+	free(endpoints);
+	return conn;
+}
+
+static bool
+has_answer(const Endpoint *e)
+{
+	return e->error == NULL && e->result_count > 0 && PQntuples(e->results[0]) == 1;
+}
+
+static Endpoint *
+choose_serving(Endpoints *endpoints)
+{
+	for (int i = 0; i < endpoints->count; i++)
+	{
+		Endpoint   *e = &endpoints->list[i];
+
+		if (has_answer(e) && !is_true(PQgetvalue(e->results[0], 0, 0)))
+			return e;
+	}
+	return NULL;
+}
+
+PGconn *
+serving_connect(ConnSpec *spec)
+{
+	/* a leader whose lease is over refuses to read */
+	return find_server(spec, "SELECT pg_is_in_recovery()", choose_serving,
+					   "no server takes writes now", "it is a standby");
+}
+
+static Endpoint *
+choose_informed(Endpoints *endpoints)
+{
+	Endpoint   *best = NULL;
+	long		newest = 0;
+
+	for (int i = 0; i < endpoints->count; i++)
+	{
+		Endpoint   *e = &endpoints->list[i];
+
+		if (!has_answer(e) || atol(field(e->results[0], 0, "term")) <= newest)
+			continue;
+		newest = atol(field(e->results[0], 0, "term"));
+		best = e;
+	}
+	return best;
+}
+
+PGconn *
+informed_connect(ConnSpec *spec, const char *who_leads)
+{
+	return find_server(spec, who_leads, choose_informed, "no server knows a leader now",
+					   "it knows none");
+}

@@ -1,0 +1,218 @@
+/*
+ * interrupted_clone.c
+ *	  A copy that broke off: its processes end, and what they have left goes, before another begins.
+ *
+ * While a copy is made, a file beside the data directory has the label of its backup.  Each
+ * process of the copy has that file open and locked: pg_basebackup has a second one, for WAL, which
+ * outlives it for seconds and would write into the next copy.  Where the file cannot be written,
+ * what a killed run leaves is in the way like anything else.
+ */
+#include "interrupted_clone.h"
+
+#include <ctype.h>
+#include <dirent.h>
+#include <fcntl.h>
+#include <signal.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "bin/base/connect.h"
+#include "target_directories.h"
+
+#define SUFFIX ".joining"
+#define COPIER "pg_basebackup"
+#define END_MS 15000			/* that processes which were told to end may take */
+
+static int	own_file = -1;
+
+static char *
+file_beside(const Clone *clone)
+{
+	char	   *real = realpath(clone->server.directory, NULL);
+
+	return psprintf("%s" SUFFIX, real != NULL ? real : clone->server.directory);
+}
+
+const char *
+unfinished_begin(const Clone *clone)
+{
+	const char *label = psprintf("pg_quorum %s %ld %d", clone->name, (long) time(NULL),
+								 (int) getpid());
+	char	   *text = psprintf("%s\n", label);
+	char	   *file = file_beside(clone);
+
+	/* the programs that are started have it, too */
+	own_file = open(file, O_RDWR | O_CREAT | O_TRUNC | O_NOFOLLOW, S_IRUSR | S_IWUSR);
+	if (own_file >= 0 && flock(own_file, LOCK_EX | LOCK_NB) != 0)
+		pg_fatal("could not lock file \"%s\": %m", file);
+	if (own_file >= 0 && write(own_file, text, strlen(text)) != (ssize_t) strlen(text))
+		unfinished_over(clone); /* the disk beside that of the data is full */
+	return label;
+}
+
+void
+unfinished_over(const Clone *clone)
+{
+	(void) unlink(file_beside(clone));
+	if (own_file >= 0)
+		close(own_file);
+	own_file = -1;
+}
+
+/* ---- its processes ---------------------------------------------------------------------- */
+
+static bool
+has_open(const char *process, const struct stat *file)
+{
+	char	   *files = psprintf("/proc/%s/fd", process);
+	DIR		   *dir = opendir(files);
+	struct dirent *entry;
+	struct stat status;
+	bool		found = false;
+
+	while (dir != NULL && !found && (entry = readdir(dir)) != NULL)
+		found = stat(psprintf("%s/%s", files, entry->d_name), &status) == 0 &&
+			status.st_dev == file->st_dev && status.st_ino == file->st_ino;
+	if (dir != NULL)
+		closedir(dir);
+	return found;
+}
+
+/* Tells them to end, unless the program that has started them still runs: then false. */
+static bool
+end_processes(int file)
+{
+	DIR		   *dir = opendir("/proc");
+	struct dirent *entry;
+	struct stat status;
+	pid_t		copiers[16];
+	int			count = 0;
+	bool		orphans = fstat(file, &status) == 0;
+
+	while (dir != NULL && orphans && (entry = readdir(dir)) != NULL)
+	{
+		char	   *name;
+
+		if (!isdigit((unsigned char) entry->d_name[0]) || atoi(entry->d_name) == (int) getpid() ||
+			!has_open(entry->d_name, &status))
+			continue;
+		name = file_read_if_possible(psprintf("/proc/%s/comm", entry->d_name));
+		if (name == NULL)
+			continue;			/* it has just ended */
+		orphans = strncmp(name, COPIER, strlen(COPIER)) == 0;
+		if (orphans && count < (int) lengthof(copiers))
+			copiers[count++] = (pid_t) atoi(entry->d_name);
+	}
+	if (dir != NULL)
+		closedir(dir);
+	for (int i = 0; i < count && orphans; i++)
+		(void) kill(copiers[i], SIGTERM);
+	return orphans;
+}
+
+static bool
+wait_for_end(int file)
+{
+	int64		give_up_at = clock_ms() + END_MS;
+
+	while (flock(file, LOCK_EX | LOCK_NB) != 0)
+	{
+		if (!end_processes(file) || clock_ms() > give_up_at)
+			return false;
+		pg_usleep(50 * 1000);
+	}
+	return true;
+}
+
+/* ---- its files -------------------------------------------------------------------------- */
+
+static bool
+is_log_directory(const char *name)
+{
+	return strcmp(name, "pg_wal") == 0;
+}
+
+static bool
+is_of_tablespace(const char *name)
+{
+	return strncmp(name, "PG_", 3) == 0;
+}
+
+static bool
+is_of_log(const char *name)
+{
+	return strspn(name, "0123456789ABCDEF") >= 8 || strcmp(name, "archive_status") == 0 ||
+		strcmp(name, "summaries") == 0;
+}
+
+static bool
+has_only(const char *directory, bool (*fits) (const char *name))
+{
+	DIR		   *dir = opendir(directory);
+	struct dirent *entry;
+	bool		only = true;
+
+	while (dir != NULL && only && (entry = readdir(dir)) != NULL)
+		only = strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0 ||
+			fits(entry->d_name);
+	if (dir != NULL)
+		closedir(dir);
+	return only;
+}
+
+/*
+ * Somebody may have put other files there since: then nothing is removed.  The label comes behind
+ * pg_wal and the tablespaces.
+ */
+static bool
+is_of_copy(const Clone *clone, const char *label)
+{
+	char	   *found = file_read_if_possible(psprintf("%s/backup_label", clone->server.directory));
+
+	if (found == NULL ? !has_only(clone->server.directory, is_log_directory) :
+		strstr(found, psprintf("LABEL: %s\n", label)) == NULL)
+		return false;
+	for (int i = 0; i < clone->place_count; i++)
+		if (clone->places[i].name != NULL && !has_only(clone->places[i].here, is_of_tablespace))
+			return false;
+	return clone->wal_directory == NULL || has_only(clone->wal_directory, is_of_log);
+}
+
+bool
+unfinished_clear(const Clone *clone)
+{
+	char	   *name = file_beside(clone);
+	int			file = open(name, O_RDWR | O_CLOEXEC | O_NOFOLLOW);
+	struct stat status;
+	char	   *text;
+	char	   *label;
+
+	if (own_file >= 0)
+		close(own_file);
+	own_file = -1;
+	if (file < 0)
+		return true;
+
+	/* Others may write to the directory that it is in. */
+	if (fstat(file, &status) != 0 || status.st_uid != geteuid() || !S_ISREG(status.st_mode))
+	{
+		close(file);
+		return true;
+	}
+	if (!wait_for_end(file))
+	{
+		pg_log_error("another run copies to \"%s\" right now", clone->server.directory);
+		pg_log_error_hint("Wait until it has ended, or end it.");
+		close(file);
+		return false;
+	}
+	text = file_read(name);
+	label = text != NULL ? strsep(&text, "\n") : NULL;
+	if (label != NULL && label[0] != '\0' && is_of_copy(clone, label))
+		room_clear(clone);
+	(void) unlink(name);
+	close(file);
+	return true;
+}

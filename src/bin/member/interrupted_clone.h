@@ -1,0 +1,22 @@
+/*
+ * interrupted_clone.h
+ *	  A copy that broke off, and what has to happen before another one begins.
+ */
+#ifndef PGQ_INTERRUPTED_CLONE_H
+#define PGQ_INTERRUPTED_CLONE_H
+
+#include "basebackup.h"
+
+/* A copy into empty directories begins: the label that its backup must have. */
+extern const char *unfinished_begin(const Clone *clone);
+
+/* It is whole. */
+extern void unfinished_over(const Clone *clone);
+
+/*
+ * Ends what still works on such a copy, and removes what it has left.  False with a message when
+ * another run is making it.
+ */
+extern bool unfinished_clear(const Clone *clone);
+
+#endif							/* PGQ_INTERRUPTED_CLONE_H */

@@ -1,0 +1,531 @@
+/*
+ * target_directories.c
+ *	  Makes room for a copy of the leader: what is in the way is kept under another name.
+ *
+ * A copy has a data directory, and outside of it the tablespaces and perhaps the WAL.  Nothing is
+ * moved that a server on this host works with.
+ */
+#include "target_directories.h"
+
+#include <ctype.h>
+#include <dirent.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "common/relpath.h"
+
+#include "bin/base/connect.h"
+#include "interrupted_clone.h"
+
+#define KEPT ".before-join"
+
+static char *
+real_path(const char *path)
+{
+	char	   *real = realpath(path, NULL);
+
+	return real != NULL ? real : pg_strdup(path);
+}
+
+/* Behind a symbolic link, so that what is moved stays on its file system. */
+static char *
+kept_name(const char *path)
+{
+	return psprintf("%s" KEPT, real_path(path));
+}
+
+static bool
+is_same(const char *a, const char *b)
+{
+	struct stat of_a;
+	struct stat of_b;
+
+	return stat(a, &of_a) == 0 && stat(b, &of_b) == 0 && of_a.st_dev == of_b.st_dev &&
+		of_a.st_ino == of_b.st_ino;
+}
+
+/* What the symbolic link names; NULL: it is none. */
+static char *
+link_target(const char *path)
+{
+	char		target[MAXPGPATH];
+	ssize_t		length = readlink(path, target, sizeof(target) - 1);
+
+	return length > 0 && target[0] == '/' ? pnstrdup(target, length) : NULL;
+}
+
+/* ---- what the leader has ---------------------------------------------------------------- */
+
+bool
+room_map(Clone *clone, const char *mapping)
+{
+	const char *equals = strchr(mapping, '=');
+
+	if (equals == NULL || mapping[0] != '/' || equals[1] != '/')
+		return refuse("\"%s\" does not say where a tablespace goes",
+					  "Write --tablespace-mapping=/ON/THE/LEADER=/ON/THIS/HOST.", mapping);
+	if (clone->place_count == PLACES_MAX)
+		pg_fatal("too many tablespaces");
+	clone->places[clone->place_count++] = (Place)
+	{
+		.there = pnstrdup(mapping, equals - mapping),.here = equals + 1
+	};
+	return true;
+}
+
+/* An equals sign in a path is escaped for pg_basebackup. */
+static char *
+mapped_path(const char *path)
+{
+	PQExpBuffer text = createPQExpBuffer();
+
+	for (; *path != '\0'; path++)
+		appendPQExpBuffer(text, *path == '=' ? "\\=" : "%c", *path);
+	return text->data;
+}
+
+const char *
+room_mapping(const char *there, const char *here)
+{
+	return psprintf("--tablespace-mapping=%s=%s", mapped_path(there), mapped_path(here));
+}
+
+static void
+add_place(Clone *clone, const char *name, const char *there)
+{
+	for (int i = 0; i < clone->place_count; i++)
+	{
+		if (strcmp(clone->places[i].there, there) != 0)
+			continue;
+		clone->places[i].name = name;
+		return;
+	}
+	if (clone->place_count == PLACES_MAX)
+		pg_fatal("too many tablespaces");
+	clone->places[clone->place_count++] = (Place)
+	{
+		.name = name,.there = there,.here = there
+	};
+}
+
+/* The WAL of a leader with release 1.0 is in a place that nobody can ask for. */
+static void
+read_wal_directory(Clone *clone, PGconn *leader)
+{
+	PGresult   *known = query_ok(leader, "SELECT pg_catalog.to_regprocedure("
+								 "'quorum.get_wal_directory()') IS NOT NULL AS known", 0, NULL,
+								 10000);
+	PGresult   *rows = is_true(field(known, 0, "known")) ?
+		query_ok(leader, "SELECT quorum.get_wal_directory() AS d", 0, NULL, 10000) : NULL;
+	char	   *own = link_target(psprintf("%s/pg_wal", clone->server.directory));
+	const char *there = field(rows, 0, "d");
+
+	if (own != NULL)
+		clone->wal_directory = own;
+	else if (there != NULL && directory_is_empty(there) &&
+			 access(pnstrdup(there, strrchr(there, '/') - there), W_OK) == 0)
+		clone->wal_directory = pg_strdup(there);
+	else if (there != NULL)
+		printf("the leader has its WAL in %s, which is not free here: --waldir names another place\n",
+			   there);
+	PQclear(known);
+	PQclear(rows);
+}
+
+/* Relative ones are within the data directory, where tests may put them. */
+static PGresult *
+read_tablespaces(PGconn *member)
+{
+	return query_ok(member, "SELECT spcname AS name, l AS location FROM pg_catalog.pg_tablespace,"
+					" pg_catalog.pg_tablespace_location(oid) l WHERE l LIKE '/%'", 0, NULL, 10000);
+}
+
+bool
+room_read(Clone *clone, PGconn *leader)
+{
+	PGresult   *rows = read_tablespaces(leader);
+
+	if (rows == NULL)
+		return false;
+	for (int i = 0; i < PQntuples(rows); i++)
+		add_place(clone, pg_strdup(field(rows, i, "name")), pg_strdup(field(rows, i, "location")));
+	PQclear(rows);
+	if (clone->wal_directory == NULL)
+		read_wal_directory(clone, leader);
+	return true;
+}
+
+bool
+room_map_member(Clone *clone, PGconn *member)
+{
+	PGresult   *rows = read_tablespaces(member);
+	int			count = rows != NULL ? PQntuples(rows) : 0;
+	Passed		passed = {.count = 0};
+
+	for (int i = 0; i < count; i++)
+	{
+		const char *there = field(rows, i, "location");
+		const Place *place = clone->places;
+
+		while (place < clone->places + clone->place_count &&
+			   (place->name == NULL || strcmp(place->name, field(rows, i, "name")) != 0))
+			place++;
+		if (place == clone->places + clone->place_count || strcmp(place->there, there) == 0)
+			continue;
+		if (passed.count + clone->passed.count == PASSED_MAX)
+			return refuse("too many tablespaces of that member have other paths", NULL);
+		passed.arguments[passed.count++] = room_mapping(there, place->here);
+	}
+
+	/* of two for one path the first one counts */
+	for (int i = 0; i < clone->passed.count; i++)
+		passed.arguments[passed.count++] = clone->passed.arguments[i];
+	clone->passed = passed;
+	PQclear(rows);
+	return rows != NULL;
+}
+
+/* ---- what is in the way ----------------------------------------------------------------- */
+
+/* Does one of the links in a directory lead there? */
+static bool
+links_to(const char *links, const char *path)
+{
+	DIR		   *dir = opendir(links);
+	struct dirent *entry;
+	bool		found = false;
+
+	while (dir != NULL && !found && (entry = readdir(dir)) != NULL)
+		found = entry->d_name[0] != '.' &&
+			is_same(psprintf("%s/%s", links, entry->d_name), path);
+	if (dir != NULL)
+		closedir(dir);
+	return found;
+}
+
+/* The data directory of a server that runs here, and has its tablespace or WAL there. */
+static char *
+user_of(const char *path)
+{
+	DIR		   *dir = opendir("/proc");
+	struct dirent *entry;
+	char	   *found = NULL;
+
+	while (dir != NULL && found == NULL && (entry = readdir(dir)) != NULL)
+	{
+		char	   *data = psprintf("/proc/%s/cwd", entry->d_name);
+
+		if (isdigit((unsigned char) entry->d_name[0]) &&
+			access(psprintf("%s/postmaster.pid", data), F_OK) == 0 &&
+			(is_same(psprintf("%s/pg_wal", data), path) ||
+			 links_to(psprintf("%s/pg_tblspc", data), path)))
+			found = real_path(data);
+		free(data);
+	}
+	if (dir != NULL)
+		closedir(dir);
+	return found;
+}
+
+/* "/srv/pg_fast" is not in "/srv/pg". */
+static bool
+is_within(const char *path, const char *directory)
+{
+	size_t		length = strlen(directory);
+
+	while (length > 1 && directory[length - 1] == '/')
+		length--;
+	return strncmp(path, directory, length) == 0 && (path[length] == '/' || path[length] == '\0');
+}
+
+/* What PostgreSQL makes links of when it starts: a number, a blank and a path on each line. */
+static bool
+check_link(const char *path, const char *directory)
+{
+	char	   *user = user_of(path);
+
+	if (is_within(path, directory))
+		return true;
+	if (user != NULL)
+		return refuse("tablespace \"%s\" of this backup is that of the server in \"%s\"",
+					  "Restore the backup again, with another place for the tablespace.", path, user);
+	printf("tablespace %s: the restored server writes there\n", path);
+	return true;
+}
+
+bool
+room_check_links(const char *directory)
+{
+	char	   *links = psprintf("%s/pg_tblspc", directory);
+	char	   *map = file_read(psprintf("%s/tablespace_map", directory));
+	DIR		   *dir = opendir(links);
+	struct dirent *entry;
+	char	   *line;
+	bool		free = true;
+
+	while (free && map != NULL && (line = strsep(&map, "\n")) != NULL)
+		free = strchr(line, ' ') == NULL || check_link(strchr(line, ' ') + 1, directory);
+	while (free && dir != NULL && (entry = readdir(dir)) != NULL)
+	{
+		char	   *target = link_target(psprintf("%s/%s", links, entry->d_name));
+
+		free = target == NULL || check_link(target, directory);
+	}
+	if (dir != NULL)
+		closedir(dir);
+	return free;
+}
+
+/* This user could make the directory. */
+static bool
+can_be_made(const char *directory)
+{
+	char	   *parent = pg_strdup(directory);
+
+	while (access(parent, F_OK) != 0 && strrchr(parent, '/') > parent)
+		*strrchr(parent, '/') = '\0';
+	return strcmp(parent, directory) != 0 && access(parent, W_OK | X_OK) == 0;
+}
+
+/* The backup has that one already: recovery leaves its link as it is. */
+static bool
+has_tablespace(const char *directory, uint32 oid)
+{
+	char	   *map = file_read(psprintf("%s/tablespace_map", directory));
+	char	   *line = psprintf("%u ", oid);
+	struct stat status;
+
+	if (lstat(psprintf("%s/pg_tblspc/%u", directory, oid), &status) == 0)
+		return true;
+	return map != NULL && (strncmp(map, line, strlen(line)) == 0 ||
+						   strstr(map, psprintf("\n%s", line)) != NULL);
+}
+
+/* What src/pg/redo/redo_tablespace.c does then. */
+bool
+room_check_made(const char *directory, uint32 oid, const char *path)
+{
+	struct stat status;
+
+	if (has_tablespace(directory, oid))
+		return true;
+	if (access(psprintf("%s/" TABLESPACE_VERSION_DIRECTORY, path), F_OK) == 0)
+		printf("tablespace %s, made after the backup, is in use here: the restored server has its own "
+			   "in %s/tablespaces/%u\n", path, directory, oid);
+	else if (stat(path, &status) == 0 ? status.st_uid == geteuid() : can_be_made(path))
+		printf("tablespace %s, made after the backup: the restored server writes there\n", path);
+	else
+		return refuse("directory \"%s\" cannot be used by this user, for a tablespace that was made after the backup",
+					  "Make it, and this user its owner.", path);
+	return true;
+}
+
+/* A mount point stays where it is, and beside it is another file system. */
+static bool
+is_mount_point(const char *directory)
+{
+	struct stat here;
+	struct stat above;
+
+	return stat(directory, &here) == 0 && stat(psprintf("%s/..", directory), &above) == 0 &&
+		here.st_dev != above.st_dev;
+}
+
+/* Something is there: may it be moved away? */
+static bool
+check_movable(const char *directory, const char *what, const char *other, bool overwrite)
+{
+	char	   *kept = kept_name(directory);
+	char	   *user = user_of(directory);
+
+	if (user != NULL)
+		return refuse("directory \"%s\"%s is that of the server in \"%s\"",
+					  psprintf("Name another one%s.", other), directory, what, user);
+	if (!overwrite)
+		return refuse("directory \"%s\"%s is not empty",
+					  psprintf("Name another one%s, or use --overwrite: it is then kept as \"%s\".", other, kept),
+					  directory, what);
+	if (is_mount_point(directory))
+		return refuse("directory \"%s\"%s is a mount point: what is in it cannot be kept as \"%s\"",
+					  psprintf("Move what is in it away, or name a directory in it%s.", other),
+					  directory, what, kept);
+	if (access(kept, F_OK) == 0)
+		return refuse("\"%s\" exists already", "Remove it, if it is not needed.", kept);
+	return true;
+}
+
+/* A directory outside of the data directory: it is there and ours, or can be made. */
+static bool
+check_place(const char *directory, const char *what, const char *other, bool overwrite)
+{
+	struct stat status;
+
+	if (stat(directory, &status) == 0 && status.st_uid == geteuid())
+		return directory_is_empty(directory) || check_movable(directory, what, other, overwrite);
+	if (can_be_made(directory))
+		return true;
+	pg_log_error("directory \"%s\"%s cannot be used by this user", directory, what);
+	pg_log_error_hint("Make it, and this user its owner, or name another one%s.", other);
+	return false;
+}
+
+bool
+room_check_owner(const Clone *clone, bool overwrite)
+{
+	const char *directory = clone->server.directory;
+	struct stat status;
+
+	if (stat(directory, &status) != 0 || status.st_uid == geteuid())
+		return true;
+	/* What is in it can be kept under another name. */
+	if (overwrite && access(directory, R_OK | X_OK) == 0 && !directory_is_empty(directory))
+		return true;
+	return refuse("directory \"%s\" belongs to another user",
+				  "Make this user its owner with chown, or name another directory.", directory);
+}
+
+bool
+room_check(Clone *clone, bool overwrite)
+{
+	const char *directory = clone->server.directory;
+	char	   *host;
+	char	   *port;
+
+	if (clone_is_there(clone))
+		return true;
+	if (!unfinished_clear(clone))
+		return false;
+	if (!directory_is_empty(directory))
+	{
+		if (overwrite && server_address(directory, &host, &port))
+			return refuse("a server runs in \"%s\"", "Stop it first.", directory);
+		if (!check_movable(directory, "", "", overwrite))
+			return false;
+	}
+	for (int i = 0; i < clone->place_count; i++)
+	{
+		const Place *place = &clone->places[i];
+
+		/* a mapping for what the leader has not got */
+		if (place->name != NULL &&
+			!check_place(place->here, psprintf(", for tablespace \"%s\",", place->name),
+						 psprintf(" with --tablespace-mapping=%s=DIRECTORY", place->there), overwrite))
+			return false;
+	}
+	return clone->wal_directory == NULL ||
+		check_place(clone->wal_directory, ", for the WAL,", " with --waldir", overwrite);
+}
+
+/* ---- making room ------------------------------------------------------------------------ */
+
+/*
+ * No server starts in a directory that others may read, and pg_basebackup leaves the mode of one
+ * that is there.  The group keeps its rights when it has them on the leader, and gets none.
+ */
+static void
+close_to_others(const Clone *clone, const char *directory)
+{
+	struct stat status;
+	mode_t		mode;
+
+	if (stat(directory, &status) != 0)
+		return;
+	mode = S_IRWXU | (status.st_mode & clone->leader_mode);
+	if ((status.st_mode & 0777) != mode && chmod(directory, mode) != 0)
+		pg_fatal("could not change permissions of directory \"%s\": %m", directory);
+}
+
+/* An image of a container has its directories on a layer that is not written to. */
+static void
+move_away(const char *directory, const char *kept)
+{
+	bool		image;
+
+	if (rename(directory, kept) == 0)
+		return;
+	image = errno == EXDEV;
+	pg_log_error("could not rename \"%s\": %m", directory);
+	if (image)
+		pg_log_error_hint("Its file system cannot move it, as when it comes with the image of a container. "
+						  "Copy it to \"%s\", remove it, and try again.", kept);
+	exit(1);
+}
+
+/* The old data directory goes on being whole: its links follow what is moved. */
+static void
+move_link(const char *path, const char *from, const char *to)
+{
+	if (link_target(path) != NULL && is_same(path, from) &&
+		(unlink(path) != 0 || symlink(to, path) != 0))
+		pg_fatal("could not change the symbolic link \"%s\": %m", path);
+}
+
+static void
+keep_place(const char *directory, const char *old_data)
+{
+	char	   *real = real_path(directory);
+	char	   *kept = kept_name(directory);
+	char	   *links = psprintf("%s/pg_tblspc", old_data);
+	DIR		   *dir;
+	struct dirent *entry;
+
+	if (directory_is_empty(directory))
+		return;
+	/* First the links, as long as they lead there. */
+	move_link(psprintf("%s/pg_wal", old_data), real, kept);
+	dir = opendir(links);
+	while (dir != NULL && (entry = readdir(dir)) != NULL)
+		move_link(psprintf("%s/%s", links, entry->d_name), real, kept);
+	if (dir != NULL)
+		closedir(dir);
+	move_away(real, kept);
+	if (mkdir(real, S_IRWXU) != 0)
+		pg_fatal("could not create directory \"%s\": %m", real);
+	printf("what was in %s is kept as %s\n", directory, kept);
+}
+
+bool
+room_make(const Clone *clone)
+{
+	char	   *directory = real_path(clone->server.directory);
+	char	   *kept = kept_name(directory);
+
+	if (clone_is_there(clone))
+		return true;
+	for (int i = 0; i < clone->place_count; i++)
+		if (clone->places[i].name != NULL)
+			keep_place(clone->places[i].here, directory);
+	if (clone->wal_directory != NULL)
+		keep_place(clone->wal_directory, directory);
+	if (directory_is_empty(directory))
+	{
+		close_to_others(clone, directory);
+		return true;
+	}
+	move_away(directory, kept);
+	if (mkdir(directory, clone->leader_mode) != 0)
+		pg_fatal("could not create directory \"%s\": %m", directory);
+	printf("the old data directory is kept as %s\n", kept);
+	return true;
+}
+
+void
+room_empty(const char *directory)
+{
+	const char *arguments[] = {"/usr/bin/find", directory, "-mindepth", "1", "-delete", NULL};
+
+	if (access(directory, F_OK) == 0)
+		(void) run_program(arguments, NULL, NULL);
+}
+
+/* The directories were empty, so whatever is in them is a part of the copy. */
+void
+room_clear(const Clone *clone)
+{
+	room_empty(clone->server.directory);
+	for (int i = 0; i < clone->place_count; i++)
+		if (clone->places[i].name != NULL)
+			room_empty(clone->places[i].here);
+	if (clone->wal_directory != NULL)
+		room_empty(clone->wal_directory);
+}

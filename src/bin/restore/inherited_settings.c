@@ -1,0 +1,79 @@
+/*
+ * inherited_settings.c
+ *	  What the members of the old cluster had in common, as the restored data bring it along.
+ *
+ * A server takes it at each start from the moment on when it is a member.  The tables behind it can
+ * be corrected by a leader only (isolate.c).  So it has to be out of the file before there is one:
+ * else a restart between the two would let this server archive as the old cluster does.
+ */
+#include "restore.h"
+
+/* src/pg/broadcast/record.c: two lines, then one for each thing, which payload.c describes. */
+#define SAID_FILE	"pg_logical/quorum_settings"
+#define DATABASE	"\t(database)\t"
+
+/* Does it set one of these to something else?  "member, name, version, value", with tabs. */
+static bool
+is_replaced(const char *line, const Settings *own)
+{
+	const char *name = strchr(line, '\t');
+	const char *version = name != NULL ? strchr(name + 1, '\t') : NULL;
+	const char *value = version != NULL ? strchr(version + 1, '\t') : NULL;
+
+	for (int i = 0; value != NULL && i < own->count; i++)
+	{
+		size_t		length = strlen(own->names[i]);
+
+		if (length == (size_t) (version - name - 1) &&
+			pg_strncasecmp(name + 1, own->names[i], length) == 0)
+			return own->values[i] == NULL || strcmp(value + 1, own->values[i]) != 0;
+	}
+	return false;
+}
+
+void
+restore_forget_carried(const Restore *restore, const Settings *own)
+{
+	char	   *said = file_read(restore_path(restore, SAID_FILE));
+	PQExpBuffer kept = createPQExpBuffer();
+	size_t		length = said != NULL ? strlen(said) : 0;
+	char	   *line;
+
+	while (said != NULL && (line = strsep(&said, "\n")) != NULL)
+	{
+		if (!is_replaced(line, own))
+			appendPQExpBuffer(kept, "%s%s", line, said != NULL ? "\n" : "");
+	}
+	if (kept->len < length)
+		file_write(restore_path(restore, SAID_FILE), kept->data);
+	destroyPQExpBuffer(kept);
+}
+
+/*
+ * With tables in another database than those that the old cluster had, this one would have two, of
+ * which nobody corrects the old ones.
+ */
+bool
+restore_find_database(Restore *restore)
+{
+	static const char question[] =
+		"SELECT datname FROM pg_catalog.pg_database WHERE datallowconn AND (oid = $1::pg_catalog.oid OR $2 = '')"
+		" ORDER BY oid = $1::pg_catalog.oid DESC, datname = 'postgres' DESC, datistemplate, oid LIMIT 1";
+	char	   *said = file_read(restore_path(restore, SAID_FILE));
+	char	   *place = said != NULL ? strstr(said, DATABASE) : NULL;
+	const char *given = restore->common.dbname;
+	unsigned long oid = place != NULL ? strtoul(place + strlen(DATABASE), NULL, 10) : 0;
+	const char *values[] = {psprintf("%lu", oid), given != NULL ? given : ""};
+	PGconn	   *conn = restore_connect(restore, "Name the database of the extension with -d.");
+	char	   *name = conn != NULL ? query_value(conn, question, 2, values, STATEMENT_MS) : NULL;
+	bool		fits = given == NULL ? name != NULL :
+		conn != NULL && (name == NULL || strcmp(name, PQdb(conn)) == 0);
+
+	if (given != NULL && name != NULL && !fits)
+		(void) refuse("what the members have in common is in database \"%s\"",
+					  psprintf("Run the same command again with -d %s.", typed_word(name)), name);
+	if (given == NULL)
+		restore->common.dbname = name;
+	PQfinish(conn);
+	return fits;
+}

@@ -1,0 +1,188 @@
+/*
+ * isolate.c
+ *	  What a restored cluster leaves alone while the old one runs: archive, pgbouncers, publishers.
+ *
+ * Its data say that it is the old one.  It would write files of the same names into the archive,
+ * stop the pgbouncers of the old one at each change of its own leader, and take changes from the
+ * slots of publishers, which the old one never gets then.
+ */
+#include "restore.h"
+
+/* ---- before recovery ------------------------------------------------------------------------ */
+
+static bool
+ask_for_old(const char *what)
+{
+	printf("The new cluster will %s. While the old one runs, use\n--no-archive instead.\n", what);
+	return ask_yes("Is the old cluster gone for good?");
+}
+
+static bool
+archives(const Restore *restore)
+{
+	return strcmp(restore_configured(restore, "archive_mode"), "off") != 0;
+}
+
+static bool
+has_poolers(const Restore *restore)
+{
+	const char *poolers = server_setting(&restore->setup.server, "quorum.pgbouncer");
+
+	return poolers != NULL && poolers[0] != '\0';
+}
+
+bool
+restore_may_replace(const Restore *restore)
+{
+	if (restore->no_archive || restore->setup.yes || restore->mark != NULL)
+		return true;
+	if (archives(restore))
+		return ask_for_old("write into the archive of the old one");
+	return !has_poolers(restore) || ask_for_old("stop the pgbouncers of the old one");
+}
+
+void
+restore_beside(const Restore *restore, Settings *settings)
+{
+	static const char *const of_old_cluster[] = {"quorum.pgbouncer", NULL};
+	const Settings none = {0};
+
+	if (!restore->no_archive)
+		return;
+	conf_change(restore_path(restore, "postgresql.auto.conf"), of_old_cluster, &none);
+	settings_add(settings, "archive_mode", "off");
+}
+
+/* ---- behind it ------------------------------------------------------------------------------ */
+
+static const Endpoint *
+connect_there(const Restore *restore, const char *database)
+{
+	Endpoints  *endpoints = pg_malloc0(sizeof(Endpoints));
+	Common		common = restore->common;
+
+	if (!server_address(restore->setup.server.directory, &common.host, &common.port))
+		return NULL;
+	common.timeout = 30;
+	if (common.dbname == NULL)
+		common.dbname = pg_strdup(database);
+	endpoints_ask(endpoints, spec_make(&common, endpoints), "SELECT 1");
+	return &endpoints->list[0];
+}
+
+PGconn *
+restore_connect(const Restore *restore, const char *hint)
+{
+	const Endpoint *there = connect_there(restore, "postgres");
+
+	/* which may be gone */
+	if (there != NULL && there->error != NULL && restore->common.dbname == NULL)
+		there = connect_there(restore, "template1");
+	if (there == NULL)
+		(void) refuse("no server runs in \"%s\"", hint, restore->setup.server.directory);
+	else if (there->error != NULL)
+		(void) refuse("could not connect to the restored server: %s", hint, there->error);
+	return there != NULL && there->error == NULL ? there->conn : NULL;
+}
+
+bool
+restore_takes_writes(const Restore *restore)
+{
+	const Endpoint *there = connect_there(restore, "postgres");
+	PGconn	   *conn = there != NULL && there->error == NULL ? there->conn : NULL;
+	bool		takes = conn != NULL && setup_takes_writes(conn);
+
+	PQfinish(conn);
+	return takes;
+}
+
+/* A server without an archive has asked nobody yet. */
+static bool
+may_subscribe(const Restore *restore, PGconn *conn)
+{
+	char	   *enabled = session_value(conn, "SELECT EXISTS (SELECT FROM pg_catalog.pg_subscription"
+										" WHERE subenabled)");
+
+	return enabled != NULL && (!is_true(enabled) || restore->setup.yes || archives(restore) ||
+							   has_poolers(restore) ||
+							   ask_for_old("take what publishers have for the old one"));
+}
+
+/* With the name of its slot, DROP SUBSCRIPTION here would drop that of the old cluster. */
+static bool
+disable_subscriptions(PGconn *conn)
+{
+	PGresult   *result = session_rows(conn, "UPDATE pg_catalog.pg_subscription s SET subenabled = false, subslotname = NULL"
+									  " FROM pg_catalog.pg_subscription o WHERE o.oid = s.oid"
+									  " AND (o.subenabled OR o.subslotname IS NOT NULL) RETURNING o.subname, o.subslotname");
+	bool		done = result != NULL;
+
+	for (int i = 0; done && i < PQntuples(result); i++)
+		printf("subscription \"%s\" is disabled: its publisher sends each change once, to the old cluster,\n"
+			   "which has the slot \"%s\" there\n",
+			   PQgetvalue(result, i, 0), PQgetvalue(result, i, 1));
+	PQclear(result);
+	return done;
+}
+
+bool
+restore_end_subscriptions(const Restore *restore)
+{
+	PGconn	   *conn = restore_connect(restore, "Its subscriptions are those of the old cluster. "
+										   "Run the same command again.");
+	bool		done = conn != NULL && (restore->no_archive ? disable_subscriptions(conn) :
+										may_subscribe(restore, conn));
+
+	PQfinish(conn);
+	return done;
+}
+
+/* value NULL: it has none any more.  A member of the old cluster may have had one of its own. */
+static bool
+settle(PGconn *conn, const char *name, const char *value)
+{
+	const char *values[] = {name, value};
+	PGresult   *own = query_ok(conn, "SELECT quorum.settings_set(name, NULL, member) FROM quorum.setting_values"
+							   " WHERE pg_catalog.lower(name) = pg_catalog.lower($1) AND member <> ''",
+							   1, values, STATEMENT_MS);
+	PGresult   *common = own == NULL ? NULL :
+		query_ok(conn, "SELECT quorum.settings_set(name, $2) FROM quorum.setting_values"
+				 " WHERE pg_catalog.lower(name) = pg_catalog.lower($1) AND member = ''"
+				 " AND value IS DISTINCT FROM $2", 2, values, STATEMENT_MS);
+	bool		done = common != NULL;
+
+	PQclear(own);
+	PQclear(common);
+	return done;
+}
+
+Settings
+restore_own_settings(const Restore *restore)
+{
+	Settings	own = restore->setup.extra;
+
+	if (restore->no_archive)
+	{
+		settings_add(&own, "archive_mode", "off");
+		settings_add(&own, "quorum.pgbouncer", NULL);
+	}
+	return own;
+}
+
+bool
+restore_settle(const Restore *restore)
+{
+	const Settings own = restore_own_settings(restore);
+	PGconn	   *conn = restore_connect(restore, "Run the same command again: common settings of the old "
+										   "cluster would replace those of this one.");
+	char	   *there = conn == NULL ? NULL :
+		session_value(conn, "SELECT pg_catalog.to_regclass('quorum.setting_values') IS NOT NULL");
+	bool		done = there != NULL && session_run(conn, "BEGIN");
+
+	/* each commit tells all that the tables have */
+	for (int i = 0; done && is_true(there) && i < own.count; i++)
+		done = settle(conn, own.names[i], own.values[i]);
+	done = done && session_run(conn, "COMMIT");
+	PQfinish(conn);
+	return done;
+}

@@ -1,0 +1,272 @@
+/*
+ * restart_progress.c
+ *	  Restarts members one after the other, and tells how far that is.
+ *
+ * The leader carries the plan out, and the next one after a failover (src/features/rolling_restart/plan_run.c).
+ * This program only looks, and may be ended.
+ */
+#include "bin/cluster/leader.h"
+
+#define LOOK_MS		300
+#define SILENT_MS	60000		/* nobody answers for so long: the user shall see why */
+#define UNBEGUN_MS	45000		/* longer than the leader takes to begin, or to say why not */
+
+static const char question[] =
+"SELECT member, state, reason, round(extract(epoch FROM ended_at - begun_at)::numeric, 1) AS seconds,"
+" begun_at IS NOT NULL AS begun FROM quorum.restarts";
+
+bool
+restart_add_pending(Restart *restart, const Survey *survey)
+{
+	for (int i = 0; i < survey->count; i++)
+	{
+		const Member *member = &survey->members[i];
+		PGresult   *result;
+
+		if (strcmp(member->kind, "witness") == 0)
+			continue;
+		if (member->own == NULL)
+		{
+			if (member->heard && !member->refuses && member->error != NULL)
+				pg_log_warning("\"%s\" could not be asked, and is left out: %s", member->name, member->error);
+			else
+				pg_log_warning("\"%s\" does not answer, and is left out", member->name);
+			continue;
+		}
+		result = query(member->own->conn, "SELECT quorum.get_restart_reason() AS reason", 0, NULL,
+					   survey->spec->timeout_ms, NULL, NULL);
+		if (result == NULL || PQresultStatus(result) != PGRES_TUPLES_OK)
+		{
+			if (result != NULL)
+				report_sql_error(result);
+			return false;
+		}
+		if (field(result, 0, "reason") != NULL)
+		{
+			printf("  %s: %s\n", member->name, field(result, 0, "reason"));
+			restart->names[restart->count++] = member->name;
+		}
+		PQclear(result);
+	}
+	return true;
+}
+
+/* ---- how far it is ------------------------------------------------------------------------ */
+
+/*
+ * The leader's rows, or else those of whoever answers; NULL = nobody does.  A late member has those
+ * of an old plan, or none.
+ */
+static PGresult *
+look(const Survey *survey)
+{
+	PGresult   *best = NULL;
+
+	for (int i = 0; i < survey->count; i++)
+	{
+		const Member *member = &survey->members[i];
+		PGresult   *result;
+
+		if (member->own == NULL || member_replays_late(member) ||
+			(best != NULL && member != survey->leader))
+			continue;
+		result = query(member->own->conn, question, 0, NULL, survey->spec->timeout_ms, NULL, NULL);
+		if (result == NULL || PQresultStatus(result) != PGRES_TUPLES_OK)
+		{
+			PQclear(result);
+			continue;
+		}
+		PQclear(best);
+		best = result;
+	}
+	return best;
+}
+
+static void
+print_step(const PGresult *rows, int row)
+{
+	const char *reason = field(rows, row, "reason");
+	const char *seconds = field(rows, row, "seconds");
+
+	printf(" %-12s %s", field(rows, row, "member"), field(rows, row, "state"));
+	if (seconds != NULL && is_true(field(rows, row, "begun")))
+		printf(" after %s s", seconds);
+	printf("%s%s\n", reason != NULL ? ": " : "", reason != NULL ? reason : "");
+}
+
+static bool
+same_step(const PGresult *one, const PGresult *other, int row)
+{
+	static const char *const columns[] = {"member", "state", "reason"};
+
+	for (size_t i = 0; i < lengthof(columns); i++)
+	{
+		const char *a = field(one, row, columns[i]);
+		const char *b = field(other, row, columns[i]);
+
+		if ((a == NULL) != (b == NULL) || (a != NULL && strcmp(a, b) != 0))
+			return false;
+	}
+	return true;
+}
+
+/* What is news; true when nothing is left to do. */
+static bool
+tell(const PGresult *rows, const PGresult *before, bool *failed)
+{
+	bool		ended = true;
+
+	*failed = false;
+	if (PQntuples(rows) == 0)
+		puts("members have not been restarted by this command yet");
+	for (int i = 0; i < PQntuples(rows); i++)
+	{
+		const char *state = field(rows, i, "state");
+		bool		waits = strcmp(state, "waiting") == 0;
+
+		ended &= !waits && strcmp(state, "restarting") != 0;
+		*failed |= strcmp(state, "failed") == 0 || strcmp(state, "canceled") == 0;
+		if (before != NULL ? !same_step(rows, before, i) : !waits)
+			print_step(rows, i);
+	}
+	return ended;
+}
+
+int
+restart_let_end(Survey **survey)
+{
+	PGresult   *rows = look(*survey);
+	bool		under_way = false;
+
+	for (int i = 0; rows != NULL && i < PQntuples(rows); i++)
+		under_way |= strcmp(field(rows, i, "state"), "waiting") == 0 ||
+			strcmp(field(rows, i, "state"), "restarting") == 0;
+	PQclear(rows);
+	if (!under_way)
+		return EXIT_FINE;
+	puts("Another rolling restart is under way, and ends first:");
+	(void) restart_follow(*survey, true);
+	*survey = survey_again(*survey);
+	return interrupted() ? EXIT_INTERRUPTED : EXIT_FINE;
+}
+
+/* Who waits for a process of the leader that cannot start would wait for ever. */
+static bool
+is_untouched(const PGresult *rows)
+{
+	for (int i = 0; i < PQntuples(rows); i++)
+	{
+		if (is_true(field(rows, i, "begun")) || field(rows, i, "reason") != NULL)
+			return false;
+	}
+	return true;
+}
+
+/* Each rolling restart moves the leader. */
+static void
+tell_who_leads(const Survey *before, const Survey *now)
+{
+	if (now != NULL && now->leader != NULL &&
+		(before->leader == NULL || strcmp(before->leader->name, now->leader->name) != 0))
+		printf("%s leads now\n", now->leader->name);
+}
+
+int
+restart_follow(const Survey *survey, bool with_end)
+{
+	int64		begun_at = clock_ms();
+	int64		seen_at = begun_at;
+	PGresult   *before = NULL;
+	Survey	   *now = NULL;
+	bool		failed = false;
+
+	while (!interrupted())
+	{
+		PGresult   *rows = look(now != NULL ? now : survey);
+
+		if (rows != NULL)
+		{
+			bool		ended = tell(rows, before, &failed);
+
+			if (ended && with_end)
+				tell_who_leads(survey, survey_again(survey));
+			if (ended || !with_end)
+				return failed ? EXIT_DEGRADED : EXIT_FINE;
+			if (is_untouched(rows) && clock_ms() - begun_at > UNBEGUN_MS)
+			{
+				pg_log_error("the leader has begun with no member");
+				pg_log_error_hint("Its server log says why. \"%s\" ends the plan.",
+								  typed_command("restart --stop"));
+				return EXIT_DEGRADED;
+			}
+			PQclear(before);
+			before = rows;
+			seen_at = clock_ms();
+		}
+		else if (clock_ms() - seen_at > SILENT_MS)
+		{
+			pg_log_error("no member says how far the restart is");
+			pg_log_error_hint("See \"%s\". The leader continues without this command.", typed_command("status"));
+			return EXIT_NOBODY;
+		}
+		pg_usleep(LOOK_MS * 1000);
+		if (now != NULL)
+			survey_free(now);
+		now = survey_again(survey);
+	}
+	pg_log_warning("the restart continues: \"%s\" shows it, \"%s\" ends it",
+				   typed_command("restart"), typed_command("restart --stop"));
+	return EXIT_INTERRUPTED;
+}
+
+/* ---- begin ---------------------------------------------------------------------------------- */
+
+static char *
+array_of_names(const Restart *restart)
+{
+	PQExpBuffer text = createPQExpBuffer();
+
+	/* names have lower case letters, digits, _ and - only */
+	for (int i = 0; i < restart->count; i++)
+		appendPQExpBuffer(text, "%s%s", i > 0 ? "," : "{", restart->names[i]);
+	appendPQExpBufferChar(text, '}');
+	return text->data;
+}
+
+int
+restart_run(const Common *common, const Survey *survey, const Restart *restart)
+{
+	int			code = EXIT_DEGRADED;
+	PGconn	   *leader = leader_connect(common, &code);
+	const char *values[] = {array_of_names(restart),
+		restart->seconds > 0 ? psprintf("%d seconds", restart->seconds) : "5 minutes"};
+	PGresult   *result;
+
+	if (leader == NULL)
+		return code;
+	result = leader_change(leader, "SELECT quorum.restart($1, $2)", 2, values,
+						   survey->spec->timeout_ms * 3);
+	PQfinish(leader);
+	if (result == NULL)
+		return EXIT_DEGRADED;
+	PQclear(result);
+	return restart_follow(survey, true);
+}
+
+/*
+ * When they were asked another member may have led, which alone could tell of a smaller value, or
+ * one may just have been starting.
+ */
+int
+restart_run_pending(const Common *common, const Survey *survey, const Restart *restart)
+{
+	Restart		rest = {.count = 0,.seconds = restart->seconds};
+	int			code = restart_run(common, survey, restart);
+
+	if (code != EXIT_FINE)
+		return code;
+	survey = survey_again(survey);
+	if (!restart_add_pending(&rest, survey))
+		return EXIT_DEGRADED;
+	return rest.count > 0 ? restart_run(common, survey, &rest) : EXIT_FINE;
+}

@@ -1,0 +1,343 @@
+/*
+ * cmd_takeover.c
+ *	  pg_quorum takeover: another site leads, and its members vote.
+ *
+ * Where the first site lives, this is a row of safe steps; what is left to do is seen in the member
+ * set, so a run that was cut short is finished by the next one.
+ */
+#include "bin/cluster/admin_call.h"
+#include "bin/host/setup.h"
+
+#include <time.h>
+
+#define FOLLOWS_SECONDS	10		/* until members follow a new leader */
+
+static const char help[] =
+"pg_quorum takeover: let another site (data centre) lead.\n\n"
+"Usage:\n  pg_quorum takeover --site=SITE [OPTION]... [connection options]\n\n"
+"      --site=SITE        the site that shall lead\n"
+"  -y, --yes              do not ask, also when commits may be lost\n"
+"      --wait=SECONDS     how long each step may take (default: 60)\n"
+"\nIf the leader lives, it hands over, and no commit is lost. If its site is lost, the command\n"
+"says what is lost at most, and asks. Run it on a member of the site that shall lead. It can be\n"
+"run again when it was interrupted.\n"
+"Exit codes: 0 done, 1 refused or failed, 2 no leader, 3 no answer, 4 invalid options.\n\n"
+COMMON_HELP;
+
+static bool
+is_at(const Member *member, const char *site)
+{
+	const char *own = member_row(member, "site");
+
+	return own != NULL && strcmp(own, site) == 0 && strcmp(member->kind, "witness") != 0;
+}
+
+/* By the end of its WAL, the timeline first (P1). */
+static bool
+has_more_wal(const Member *a, const Member *b)
+{
+	unsigned int high[2] = {0, 0};
+	unsigned int low[2] = {0, 0};
+	int			timelines[2] = {a->timeline != NULL ? atoi(a->timeline) : 0,
+	b->timeline != NULL ? atoi(b->timeline) : 0};
+
+	if (timelines[0] != timelines[1])
+		return timelines[0] > timelines[1];
+	if (a->lsn == NULL || sscanf(a->lsn, "%X/%X", &high[0], &low[0]) != 2)
+		return false;
+	if (b->lsn == NULL || sscanf(b->lsn, "%X/%X", &high[1], &low[1]) != 2)
+		return true;
+	return high[0] != high[1] ? high[0] > high[1] : low[0] > low[1];
+}
+
+/*
+ * A voter before a learner, then whoever has the most WAL; NULL with a message: none answers that
+ * could lead.  A late member would have to replay hours of WAL first.
+ */
+static const Member *
+best_of(const Survey *survey, const char *site, bool voters_first)
+{
+	const Member *best = NULL;
+	const Member *late = NULL;
+
+	for (int i = 0; i < survey->count; i++)
+	{
+		const Member *member = &survey->members[i];
+		bool		votes = strcmp(member->kind, "voter") == 0;
+
+		if (!is_at(member, site) || member->own == NULL)
+			continue;
+		if (member_is_late(survey, member))
+			late = member;
+		else if (best == NULL ||
+				 (voters_first && votes != (strcmp(best->kind, "voter") == 0) ? votes :
+				  has_more_wal(member, best)))
+			best = member;
+	}
+	if (best == NULL && late != NULL)
+	{
+		pg_log_error("only \"%s\" answers at site \"%s\", and it replays its WAL late", late->name, site);
+		pg_log_error_hint("Set quorum.replay_delay to 0 there, and restart it. Then run the command again.");
+	}
+	else if (best == NULL)
+	{
+		pg_log_error("no member at site \"%s\" answers", site);
+		pg_log_error_hint("Run the command there. \"%s\" shows the sites.", typed_command("status"));
+	}
+	return best;
+}
+
+/* ---- the first site lives ------------------------------------------------------------------- */
+
+static bool
+step(const Admin *admin, PGconn *leader, const char *sql, const char *name)
+{
+	int			seconds = admin->seconds > 0 ? admin->seconds : 60;
+	const char *values[] = {name, psprintf("%d s", seconds)};
+	time_t		give_up_at = time(NULL) + seconds;
+
+	for (;;)
+	{
+		PGresult   *result = query(leader, sql, 2, values, (seconds + 5) * 1000, NULL, NULL);
+		bool		lost;
+
+		/* the leader may be changing the set by itself */
+		if (!has_sqlstate(result, "55006") || interrupted() || time(NULL) >= give_up_at)
+			return admin_answer(leader, result, &lost) != NULL;
+		PQclear(result);
+		pg_usleep(100 * 1000);
+	}
+}
+
+static bool
+hand_over(Admin *admin, const Survey *survey, PGconn *leader)
+{
+	const Member *next = best_of(survey, admin->site, true);
+	const char *survives = field(survey->reference->results[0], 0, "survives");
+
+	if (next == NULL)
+		return false;
+	if (survives != NULL && strcmp(survives, "zone") == 0)
+	{
+		printf("the loss of a zone is not survived any more: see \"%s\" afterwards\n", typed_command("survive zone"));
+		if (!step(admin, leader, "SELECT quorum.survive($1, $2::interval)", "server"))
+			return false;
+	}
+	if (strcmp(next->kind, "voter") != 0)
+	{
+		printf("%s becomes a voter\n", next->name);
+		if (!step(admin, leader, "SELECT quorum.takeover_vote($1, true, $2::interval)", next->name))
+			return false;
+	}
+	admin->to = pg_strdup(next->name);
+	return admin_switchover(admin, 0) != NULL;
+}
+
+/* Late members never have a vote. */
+static bool
+lacks_vote(const Admin *admin, const Survey *survey, const Member *member)
+{
+	return is_at(member, admin->site) && strcmp(member->kind, "learner") == 0 &&
+		!member_is_late(survey, member) && !member_replays_late(member);
+}
+
+static void
+tell_votes(const Admin *admin, const Survey *survey)
+{
+	bool		all = true;
+
+	for (int i = 0; i < survey->count; i++)
+	{
+		if (!lacks_vote(admin, survey, &survey->members[i]))
+			continue;
+		pg_log_warning("\"%s\" does not follow the new leader, so it has no vote",
+					   survey->members[i].name);
+		pg_log_warning_hint("Run the same command again when it does.");
+		all = false;
+	}
+	printf(all ? "site %s leads, and its members vote; no commit was lost\n" :
+		   "site %s leads; no commit was lost\n", admin->site);
+}
+
+/* Those at the site get a vote.  Then the others lose theirs: first who is away. */
+static bool
+settle(const Admin *admin, const Survey *survey, PGconn *leader, bool *done)
+{
+	static time_t begun_at = 0;
+	const Member *next = NULL;
+	bool		comes = false;
+
+	if (begun_at == 0)
+		begun_at = time(NULL);
+
+	for (int i = 0; i < survey->count; i++)
+	{
+		const Member *member = &survey->members[i];
+
+		if (member->heard && lacks_vote(admin, survey, member) && !member->streams)
+			comes = true;
+		else if (member->heard && lacks_vote(admin, survey, member))
+		{
+			printf("%s becomes a voter\n", member->name);
+			return step(admin, leader, "SELECT quorum.set_member_kind($1, 'voter', $2::interval)",
+						member->name);
+		}
+		if (!is_at(member, admin->site) && strcmp(member->kind, "voter") == 0 &&
+			(next == NULL || (next->heard && !member->heard)))
+			next = member;
+	}
+	if (comes && time(NULL) < begun_at + FOLLOWS_SECONDS)
+	{
+		pg_usleep(200 * 1000);
+		return true;
+	}
+	*done = next == NULL;
+	if (*done)
+		tell_votes(admin, survey);
+	return *done ||
+		step(admin, leader, "SELECT quorum.takeover_vote($1, false, $2::interval)", next->name);
+}
+
+static int
+take_over_planned(Admin *admin)
+{
+	bool		done = false;
+
+	while (!done)
+	{
+		Survey	   *survey;
+		PGconn	   *leader = survey_leader(&survey, &admin->common, 30);
+		bool		fine = is_at(survey->leader, admin->site) ?
+			settle(admin, survey, leader, &done) : hand_over(admin, survey, leader);
+
+		survey_free(survey);
+		if (interrupted())
+			return EXIT_INTERRUPTED;
+		if (!fine)
+		{
+			pg_log_error_hint("The cluster serves as it is. Run the command again to finish.");
+			return EXIT_DEGRADED;
+		}
+	}
+	return EXIT_FINE;
+}
+
+/* ---- the first site is lost ----------------------------------------------------------------- */
+
+static void
+tell_loss(const PGresult *found, const Member *next)
+{
+	const char *seconds = field(found, 0, "lost_seconds");
+	const char *last = field(found, 0, "last_commit");
+
+	if (seconds != NULL)
+		printf("at most %s s of commits (%s) are lost", seconds, field(found, 0, "lost_size"));
+	else
+		printf("how much is lost is not known, as %s has not caught up with the last leader", next->name);
+	printf(last != NULL ? "; the last one there is of %s\n" : "\n", last);
+	if (seconds != NULL && !is_true(field(found, 0, "certain")))
+		printf("  if the leader failed when it was heard last, at %s; what it committed after that is\n"
+			   "  lost, too\n", field(found, 0, "heard"));
+}
+
+/* Of these names those with data: a witness serves no clients. */
+static const char *
+servers_of(const Survey *survey, const char *names)
+{
+	PQExpBuffer servers = createPQExpBuffer();
+	char	   *name;
+
+	while (names != NULL && (name = next_name(&names)) != NULL)
+	{
+		const Member *member = survey_member(survey, name);
+
+		if (member == NULL || strcmp(member->kind, "witness") != 0)
+			appendPQExpBuffer(servers, "%s%s", servers->len > 0 ? ", " : "", name);
+	}
+	return servers->data;
+}
+
+static void
+tell_who_knows(const Survey *survey, const PGresult *found)
+{
+	const char *answered = field(found, 0, "answered");
+	const char *silent = servers_of(survey, field(found, 0, "silent"));
+
+	if (answered != NULL)
+		printf("%s: reachable, and hears no leader either\n", answered);
+	else
+		printf("No voter and no witness is reachable. If a leader still runs, nothing can stop it:\n"
+			   "there would be two.\n");
+	if (silent[0] != '\0')
+		printf("Make sure that these servers are off, or stay cut off from all clients: %s\n", silent);
+}
+
+static int
+take_over_forced(const Admin *admin, const Survey *survey)
+{
+	const Member *next = best_of(survey, admin->site, false);
+	const char *values[] = {admin->site};
+	PGconn	   *session;
+	PGresult   *found;
+	char	   *answer;
+	bool		lost;
+
+	if (next == NULL)
+		return EXIT_DEGRADED;
+	session = admin_session(survey, next, "quorum.takeover(text, interval)",
+							psprintf("takeover --site=%s", admin->site));
+	if (session == NULL)
+		return EXIT_DEGRADED;
+	found = admin_call(session,
+					   "SELECT answered, silent, pg_catalog.to_char(last_heard, 'HH24:MI:SS') AS heard,"
+					   " pg_catalog.ceil(lost_seconds * 10) / 10 AS lost_seconds,"
+					   " pg_catalog.pg_size_pretty(lost_bytes) AS lost_size, certain, pg_catalog.to_char("
+					   "pg_catalog.pg_last_xact_replay_timestamp(), 'HH24:MI:SS') AS last_commit"
+					   " FROM quorum.check_takeover($1)", 1, values, 20000, &lost);
+	if (found == NULL)
+		return EXIT_DEGRADED;
+	printf("%s would lead, with WAL up to %s on timeline %s\n", next->name,
+		   next->lsn ? next->lsn : "?", next->timeline ? next->timeline : "?");
+	tell_loss(found, next);
+	tell_who_knows(survey, found);
+	answer = admin->yes ? NULL : ask_text("To continue, type the name of the site: ", true);
+	if (!admin->yes && (answer == NULL || strcmp(answer, admin->site) != 0))
+	{
+		pg_log_error("not confirmed, nothing was changed");
+		return EXIT_DEGRADED;
+	}
+	if (admin_call(session, "SELECT quorum.takeover($1)", 1, values, 70000, &lost) == NULL)
+		return EXIT_DEGRADED;
+	printf("%s leads and accepts writes; the other members of site %s vote when they have caught up\n",
+		   next->name, admin->site);
+	return EXIT_FINE;
+}
+
+/* --------------------------------------------------------------------------------------------- */
+
+int
+cmd_takeover(int argc, char **argv)
+{
+	Admin		admin = {0};
+	Survey	   *survey;
+	int			members = 0;
+	const Option options[] = {CHANGE_OPTIONS(&admin), TEXT("site", 0, &admin.site), END_OF_OPTIONS};
+
+	read_options(argc, argv, options, help, 0);
+	if (admin.site == NULL)
+	{
+		pg_log_error("no site given");
+		pg_log_error_hint("Use --site=SITE: the one that shall lead.");
+		return usage_error("takeover");
+	}
+	survey = survey_or_exit(&admin.common);
+	for (int i = 0; i < survey->count; i++)
+		members += is_at(&survey->members[i], admin.site);
+	if (members == 0)
+	{
+		pg_log_error("no member with data is at site \"%s\"", admin.site);
+		pg_log_error_hint("\"%s\" shows the sites.", typed_command("status"));
+		return EXIT_DEGRADED;
+	}
+	return survey->leader != NULL ? take_over_planned(&admin) : take_over_forced(&admin, survey);
+}

@@ -1,0 +1,294 @@
+/*
+ * backup_source.c
+ *	  Makes a late server of a restored backup, for an undo without a late member.
+ *
+ * It gets all WAL of the archive first, replays what makes the backup whole, and goes on as an undo
+ * asks for it (src/features/delayed_standby/delayed_replay.c). It has no clients but this command, belongs to no
+ * cluster, and never writes into an archive.
+ *
+ * Not here: what the archive holds (bin/restore/archive_end.c).
+ */
+#include "undo.h"
+
+#include <fcntl.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "bin/cluster/leader.h"
+#include "bin/cluster/uri_format.h"
+#include "bin/host/member_files.h"
+#include "bin/member/target_directories.h"
+#include "bin/restore/archive_end.h"
+
+#define ARCHIVE_MS		60000	/* until the last segment is there */
+#define FAILING_MS		5000	/* ... while archive_command fails */
+#define POLL_MS			200
+#define STATE_DIRECTORY "pg_quorum"
+#define COPY_MARK		STATE_DIRECTORY "/copy_for_undo"	/* src/features/delayed_standby/delayed.h */
+#define FROM			"quorum.restore_command"	/* keeps --from for the next run */
+
+static char *
+path_of(const Undo *undo, const char *name)
+{
+	return psprintf("%s/%s", undo->restored.directory, name);
+}
+
+/*
+ * Until this command ends: another one would take the server for one that a killed run has left,
+ * and stop it.
+ */
+static bool
+lock_directory(const Undo *undo)
+{
+	int			file = open(path_of(undo, "PG_VERSION"), O_RDWR | O_CLOEXEC);
+
+	return file < 0 || flock(file, LOCK_EX | LOCK_NB) == 0 || errno != EWOULDBLOCK ||
+		refuse("another \"%s undo\" uses \"%s\"",
+			   "Wait until it has ended, or restore the backup into a second directory.",
+			   progname, undo->restored.directory);
+}
+
+/* ---- the last WAL --------------------------------------------------------------------------- */
+
+/* What was written a minute ago is in no archive before its segment has ended. */
+static void
+archive_newest(PGconn *leader)
+{
+	static const char switch_wal[] =
+		"SELECT pg_catalog.pg_walfile_name(pg_catalog.pg_switch_wal())";
+	static const char is_there[] =
+		"SELECT pg_catalog.current_setting('archive_mode') = 'off' OR"
+		" pg_catalog.substr(last_archived_wal, 9, 16) >= pg_catalog.substr($1, 9) AS there,"
+		" last_failed_time > coalesce(last_archived_time, '-infinity') AS fails"
+		" FROM pg_catalog.pg_stat_archiver";
+	PGresult   *result = query(leader, switch_wal, 0, NULL, STATEMENT_MS, NULL, NULL);
+	const char *name[] = {NULL};
+	bool		there = false;
+
+	if (result != NULL && PQresultStatus(result) == PGRES_TUPLES_OK)
+		name[0] = PQgetvalue(result, 0, 0);
+	for (int waited = 0; name[0] != NULL && !there && waited < ARCHIVE_MS && !interrupted();
+		 waited += POLL_MS)
+	{
+		PGresult   *archived = query_ok(leader, is_there, 1, name, STATEMENT_MS);
+
+		there = archived == NULL || is_true(PQgetvalue(archived, 0, 0));
+		if (!there && waited >= FAILING_MS && is_true(field(archived, 0, "fails")))
+			waited = ARCHIVE_MS;
+		PQclear(archived);
+		if (!there)
+			pg_usleep(POLL_MS * 1000);
+	}
+	if (!there && !interrupted())
+		pg_log_warning("the newest WAL is not in the archive yet: what happened last is not known");
+	PQclear(result);
+}
+
+static bool
+bring_wal(Undo *undo, const char *from)
+{
+	Backup		backup = {0};
+	Found		found;
+	bool		begun = access(path_of(undo, COPY_MARK), F_OK) == 0;
+
+	if (!backup_read(&backup, undo->restored.directory, begun))
+		return false;
+	printf("backup     of %s\n", backup.started_at);
+	fflush(stdout);
+	if (!archive_keep(undo->restored.directory, from, &backup, &found))
+		return false;
+	if (found.silent)
+		return refuse("the archive does not answer any more", "Run the same command again.");
+	printf("WAL        %d segment%s of the archive\n", found.segments,
+		   found.segments == 1 ? "" : "s");
+	if (found.missing_count > 0)
+		pg_log_warning("%s is missing in the archive: nothing is known of what came later",
+					   found.missing);
+	if (found.segments > 0)
+		return true;
+	pg_log_error("the archive has no WAL for this backup");
+	pg_log_error_hint("Check the command: %s", from);
+	return false;
+}
+
+/* ---- the server ----------------------------------------------------------------------------- */
+
+/* A standby needs as much room for transactions as the server whose WAL it replays. */
+static bool
+add_sizes(Settings *settings, PGconn *leader)
+{
+	static const char question[] =
+		"SELECT name, setting FROM pg_catalog.pg_settings WHERE name IN ('max_connections',"
+		" 'max_worker_processes', 'max_wal_senders', 'max_prepared_transactions',"
+		" 'max_locks_per_transaction')";
+	PGresult   *result = session_rows(leader, question);
+
+	for (int i = 0; result != NULL && i < PQntuples(result); i++)
+		settings_add(settings, pg_strdup(PQgetvalue(result, i, 0)),
+					 pg_strdup(PQgetvalue(result, i, 1)));
+	PQclear(result);
+	return result != NULL;
+}
+
+/* Nothing of the member's configuration.  Only who owns the files reaches the socket. */
+static bool
+configure(const Undo *undo, const char *from, PGconn *leader)
+{
+	PQExpBuffer text = createPQExpBuffer();
+	Settings	settings = {0};
+
+	settings_add(&settings, "shared_preload_libraries", "pg_quorum");
+	settings_add(&settings, "listen_addresses", "");
+	settings_add(&settings, "port", DEF_PGPORT_STR);
+	settings_add(&settings, "unix_socket_directories", undo->sockets);
+	settings_add(&settings, "unix_socket_permissions", "0700");
+	settings_add(&settings, "archive_mode", "off");
+	settings_add(&settings, "wal_recycle", "off");
+	settings_add(&settings, FROM, from);
+	if (!add_sizes(&settings, leader))
+		return false;
+	conf_append(text, &settings);
+	file_write(path_of(undo, "postgresql.conf"), text->data);
+	file_write(path_of(undo, "postgresql.auto.conf"), "");
+	file_write(path_of(undo, "pg_hba.conf"), "local all all trust\n");
+	file_write(path_of(undo, "pg_ident.conf"), "");
+	destroyPQExpBuffer(text);
+	return true;
+}
+
+/* The state of the member goes: this server is none. */
+static void
+leave_cluster(const Undo *undo, const char *databases)
+{
+	const char *clean[] = {"/bin/rm", "-rf", path_of(undo, STATE_DIRECTORY),
+	path_of(undo, "recovery.signal"), path_of(undo, SECRET_FILE), NULL};
+
+	(void) run_program(clean, NULL, NULL);
+	if (mkdir(path_of(undo, STATE_DIRECTORY), S_IRWXU) != 0)
+		pg_fatal("could not create directory \"%s\": %m", path_of(undo, STATE_DIRECTORY));
+	file_write(path_of(undo, STATE_DIRECTORY "/databases"), databases);
+	file_write(path_of(undo, COPY_MARK), "");
+	file_write(path_of(undo, "standby.signal"), "");
+}
+
+/* The database with the extension, which was another one if it has moved since. */
+static PGconn *
+find_extension(Undo *undo, char *databases)
+{
+	static const char question[] =
+		"SELECT FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_depend d ON d.objid = p.oid"
+		" AND d.classid = 'pg_catalog.pg_proc'::pg_catalog.regclass AND d.deptype = 'e'"
+		" JOIN pg_catalog.pg_extension e ON e.oid = d.refobjid AND e.extname = 'pg_quorum'"
+		" WHERE p.proname = 'stop_replay'";
+	char	   *name;
+
+	while ((name = strsep(&databases, "\n")) != NULL)
+	{
+		PGconn	   *conn = name[0] != '\0' ?
+			leader_database(undo->late_conninfo, name, STATEMENT_MS) : NULL;
+		PGresult   *result = conn == NULL ? NULL :
+			session_rows(conn, question);
+		bool		there = result != NULL && PQntuples(result) > 0;
+
+		PQclear(result);
+		if (there)
+			return conn;
+		PQfinish(conn);
+	}
+	pg_log_error("the backup does not have version 1.2 of the extension pg_quorum");
+	pg_log_error_hint("Restore one that was made after ALTER EXTENSION pg_quorum UPDATE, or a copy beside "
+					  "the cluster: see docs/backup.md.");
+	return NULL;
+}
+
+/* Until replay stands where the backup is whole; NULL with a message. */
+static PGconn *
+start(Undo *undo, char *databases)
+{
+	char	   *host;
+	char	   *port;
+
+	printf("starting the server of the backup\n");
+	fflush(stdout);
+	(void) server_start(&undo->restored);	/* a large one may take longer than pg_ctl waits */
+	while (!interrupted() && server_address(undo->restored.directory, &host, &port))
+	{
+		const char *status = pid_file_line(undo->restored.directory, 8);
+
+		if (status != NULL && strncmp(status, "ready", 5) == 0)
+			return find_extension(undo, databases);
+		pg_usleep(POLL_MS * 1000);
+	}
+	if (!interrupted())
+		(void) refuse("the server of the backup has ended: see \"%s\"",
+					  "If the WAL asks for larger settings, run the same command again: it takes them.",
+					  undo->restored.log);
+	return NULL;
+}
+
+/* -------------------------------------------------------------------------------------- */
+
+PGconn *
+undo_open_backup(Undo *undo, PGconn *leader)
+{
+	static char sockets[] = "/tmp/pg_quorum-undo-XXXXXX";
+	bool		again = access(path_of(undo, COPY_MARK), F_OK) == 0;
+	char	   *databases = databases_of(undo->restored.directory);
+	char	   *host;
+	char	   *port;
+	PQExpBuffer conninfo;
+	PGresult   *owner;
+
+	if (!lock_directory(undo))
+		return NULL;
+
+	/* An earlier run was killed. */
+	if (again && server_address(undo->restored.directory, &host, &port))
+		(void) server_stop(&undo->restored);
+	if (server_address(undo->restored.directory, &host, &port))
+	{
+		pg_log_error("a server runs in \"%s\"", undo->restored.directory);
+		return NULL;
+	}
+	if (!room_check_links(undo->restored.directory))
+		return NULL;
+	undo->restored.log = path_of(undo, "server.log");
+	if (undo->from == NULL && access(path_of(undo, "postgresql.conf"), F_OK) == 0)
+		undo->from = server_setting(&undo->restored, again ? FROM : "restore_command");
+	if (undo->from == NULL || undo->from[0] == '\0')
+	{
+		pg_log_error("it is not known how to get WAL out of the archive");
+		pg_log_error_hint("Use --from=COMMAND, for example --from='cp /archive/%%f %%p'.");
+		return NULL;
+	}
+	archive_newest(leader);
+	owner = session_rows(leader, "SELECT rolname FROM pg_catalog.pg_roles WHERE oid = 10");
+	if (owner == NULL || !bring_wal(undo, undo->from))
+		return NULL;
+	if (mkdtemp(sockets) == NULL)
+		pg_fatal("could not create directory \"%s\": %m", sockets);
+	undo->sockets = sockets;
+	conninfo = createPQExpBuffer();
+	append_keyword(conninfo, "host", sockets);
+	append_keyword(conninfo, "port", DEF_PGPORT_STR);
+	append_keyword(conninfo, "user", PQgetvalue(owner, 0, 0));
+	undo->late_conninfo = conninfo->data;
+	if (!configure(undo, undo->from, leader))
+		return NULL;
+	leave_cluster(undo, databases);
+	return start(undo, databases);
+}
+
+void
+undo_close_backup(const Undo *undo)
+{
+	char	   *host;
+	char	   *port;
+
+	if (undo->sockets == NULL)
+		return;
+	if (server_address(undo->restored.directory, &host, &port))
+		(void) server_stop(&undo->restored);
+	(void) rmdir(undo->sockets);
+}

@@ -1,0 +1,561 @@
+/*
+ * restore_objects.c
+ *	  pg_quorum undo: brings back a table, a schema or the result of a query, as they were.
+ *
+ * Replay of the late member stops right before the accident, for as long as one session there
+ * lasts.  Meanwhile all is copied, in one transaction: it is there as a whole, or not at all.
+ *
+ * Not here: how a table is filled (rows.c).
+ */
+#include "undo.h"
+
+#include <time.h>
+
+#include "bin/base/parse_time.h"
+#include "bin/cluster/leader.h"
+
+/* ---- pg_quorum undo: makes a table as it was, and fills it ---------------------------------- */
+
+/*
+ * Whoever owned the table may have defined more than data: the superuser who runs this does not
+ * call functions of the owner, which could use his rights.  So generated columns come as plain ones
+ * with their values, checks are not tried on the rows, and no column is of a domain.
+ */
+
+/* ---- the new table -------------------------------------------------------------------------- */
+
+static const char description[] =
+"SELECT pg_catalog.quote_ident(n.nspname) AS schema, pg_catalog.quote_ident(c.relname) AS name,"
+" r.rolname AS owner, c.relkind IN ('r', 'p', 'm') AS is_table, c.relkind = 'p' AS is_partitioned,"
+" c.relpersistence = 'p' AS is_logged, c.oid, EXISTS (SELECT FROM pg_catalog.pg_attribute a"
+"  WHERE a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped) AS has_columns"
+" FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace"
+" JOIN pg_catalog.pg_roles r ON r.oid = c.relowner"
+" WHERE c.oid = pg_catalog.to_regclass($1)";
+
+/*
+ * From release 18 on a column may be NOT NULL for new rows only: old ones have NULLs.  So has a
+ * generated one whose values stay out (source_relations.c).
+ */
+static const char definition[] =
+"SELECT pg_catalog.format('CREATE TABLE %s (%s)', $2::pg_catalog.text, pg_catalog.string_agg("
+"  pg_catalog.format('%I %s', a.attname, pg_catalog.format_type(a.atttypid, a.atttypmod))"
+"  || CASE WHEN a.attcollation <> t.typcollation THEN (SELECT pg_catalog.format(' COLLATE %I.%I', n.nspname,"
+"   l.collname) FROM pg_catalog.pg_collation l JOIN pg_catalog.pg_namespace n ON n.oid = l.collnamespace"
+"   WHERE l.oid = a.attcollation) ELSE '' END"
+"  || CASE WHEN a.attnotnull AND a.attgenerated = '' AND NOT EXISTS ("
+"   SELECT FROM pg_catalog.pg_constraint n WHERE n.conrelid = a.attrelid AND n.contype = 'n' AND NOT n.convalidated AND a.attnum = ANY (n.conkey)) THEN ' NOT NULL' ELSE '' END,"
+"  ', ' ORDER BY a.attnum))"
+" FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_type t ON t.oid = a.atttypid"
+" WHERE a.attrelid = $1::pg_catalog.oid AND a.attnum > 0 AND NOT a.attisdropped";
+
+/*
+ * Constraints come without their names, which the present table has.  Defaults that draw from a
+ * sequence stay out: it may be gone, or serve the present table.  So do those of columns that
+ * become plain (rows.c).
+ */
+static const char additions[] =
+"SELECT pg_catalog.format('ALTER TABLE %s ADD %s%s', $2::pg_catalog.text, pg_catalog.pg_get_constraintdef(c.oid),"
+"  CASE WHEN c.contype = 'c' AND c.convalidated THEN ' NOT VALID' END)"
+" FROM pg_catalog.pg_constraint c WHERE c.conrelid = $1::pg_catalog.oid AND c.contype IN ('p', 'u', 'c')"
+" UNION ALL SELECT pg_catalog.format('ALTER TABLE %s ALTER %I SET DEFAULT %s', $2::pg_catalog.text, a.attname,"
+"  pg_catalog.pg_get_expr(d.adbin, d.adrelid))"
+" FROM pg_catalog.pg_attrdef d JOIN pg_catalog.pg_attribute a ON a.attrelid = d.adrelid AND a.attnum = d.adnum"
+"  JOIN pg_catalog.pg_type t ON t.oid = a.atttypid LEFT JOIN pg_catalog.pg_type e ON e.oid = t.typelem"
+" WHERE d.adrelid = $1::pg_catalog.oid AND a.attgenerated = '' AND t.typtype IN ('b', 'e')"
+"  AND (e.oid IS NULL OR e.typtype IN ('b', 'e')) AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend p"
+"   JOIN pg_catalog.pg_class s ON s.oid = p.refobjid AND s.relkind = 'S'"
+"   WHERE p.classid = 'pg_catalog.pg_attrdef'::pg_catalog.regclass AND p.objid = d.oid"
+"   AND p.refclassid = 'pg_catalog.pg_class'::pg_catalog.regclass)"
+" UNION ALL SELECT pg_catalog.format('ALTER TABLE %s REPLICA IDENTITY FULL', $2::pg_catalog.text)"
+" FROM pg_catalog.pg_class c WHERE c.oid = $1::pg_catalog.oid AND c.relreplident IN ('f', 'i')"
+" UNION ALL SELECT pg_catalog.format('COMMENT ON TABLE %s IS %L', $2::pg_catalog.text, d.description)"
+" FROM pg_catalog.pg_description d WHERE d.classoid = 'pg_catalog.pg_class'::pg_catalog.regclass"
+"  AND d.objoid = $1::pg_catalog.oid AND d.objsubid = 0"
+" UNION ALL SELECT pg_catalog.format('COMMENT ON COLUMN %s.%I IS %L', $2::pg_catalog.text, a.attname, d.description)"
+" FROM pg_catalog.pg_description d JOIN pg_catalog.pg_attribute a ON a.attrelid = d.objoid"
+"  AND a.attnum = d.objsubid WHERE d.classoid = 'pg_catalog.pg_class'::pg_catalog.regclass"
+"  AND d.objoid = $1::pg_catalog.oid AND d.objsubid > 0";
+
+/* What the table was; NULL with a message. */
+static PGresult *
+describe(const Copy *copy, const char *name)
+{
+	const char *values[] = {name};
+	PGresult   *result = query_ok(copy->from, description, 1, values, STATEMENT_MS);
+
+	if (result == NULL || (PQntuples(result) > 0 && is_true(field(result, 0, "is_table")) &&
+						   is_true(field(result, 0, "is_logged")) &&
+						   is_true(field(result, 0, "has_columns"))))
+		return result;
+	if (PQntuples(result) == 0)
+	{
+		pg_log_error("there was no table %s in database \"%s\" then", name, PQdb(copy->from));
+		pg_log_error_hint("Write names as in SQL, with capitals in quotes: 'shop.\"Orders\"'. -d names the database.");
+	}
+	else
+	{
+		pg_log_error("%s cannot come back: it has no rows in the WAL", name);
+		pg_log_error_hint("Unlogged tables and views are not on standbys.");
+	}
+	PQclear(result);
+	return NULL;
+}
+
+static bool
+make_table(const Copy *copy, const char *schema, const char *oid)
+{
+	const char *values[] = {oid, copy->target};
+	char	   *statement = query_value(copy->from, definition, 2, values, STATEMENT_MS);
+	char	   *there = query_value(copy->to, "SELECT pg_catalog.to_regnamespace($1) IS NOT NULL", 1,
+								   &schema, STATEMENT_MS);
+
+	return statement != NULL && there != NULL &&
+		(is_true(there) || session_run(copy->to, psprintf("CREATE SCHEMA %s", schema))) &&
+		session_run(copy->to, statement);
+}
+
+/* A role that is gone owns nothing. */
+static bool
+give_to_owner(const Copy *copy, const char *owner)
+{
+	const char *values[] = {owner};
+	PGresult   *role = query_ok(copy->to, "SELECT pg_catalog.quote_ident(rolname) FROM pg_catalog.pg_roles"
+								" WHERE rolname = $1", 1, values, STATEMENT_MS);
+	bool		done = role != NULL && (PQntuples(role) == 0 ||
+										session_run(copy->to, psprintf("ALTER TABLE %s OWNER TO %s", copy->target,
+																   PQgetvalue(role, 0, 0))));
+
+	PQclear(role);
+	return done;
+}
+
+/* One that does not fit any more, such as a check with a function that is gone, is left out. */
+static bool
+add_rest(const Copy *copy, const char *oid)
+{
+	const char *values[] = {oid, copy->target};
+	PGresult   *result = query_ok(copy->from, additions, 2, values, STATEMENT_MS);
+	bool		done = result != NULL;
+
+	for (int i = 0; done && i < PQntuples(result); i++)
+	{
+		const char *statement = PQgetvalue(result, i, 0);
+		PGresult   *added = session_run(copy->to, "SAVEPOINT addition") ?
+			query_ok(copy->to, statement, 0, NULL, WAL_MS) : NULL;
+
+		if (added == NULL && !interrupted() && session_run(copy->to, "ROLLBACK TO addition"))
+			pg_log_warning("left out: %s", statement);
+		else
+			done = added != NULL;
+		PQclear(added);
+	}
+	PQclear(result);
+	return done;
+}
+
+/*
+ * restore_objects.c: one that was there then; its schema is made if there is none.  as NULL: all tables of a
+ * schema come, each with its own name.  False with a message.
+ */
+static bool
+table_copy(Copy *copy, const char *name, const char *schema, const char *as)
+{
+	PGresult   *old = describe(copy, name);
+	const char *oid;
+	bool		done;
+
+	if (old == NULL)
+		return false;
+	oid = field(old, 0, "oid");
+	copy->target = psprintf("%s.%s", schema, as != NULL ? as : field(old, 0, "name"));
+	printf("copying %s to %s\n", name, copy->target);
+	fflush(stdout);
+
+	/* In a schema the tables that inherit from this one come by themselves. */
+	done = sources_find(copy, oid, as != NULL || is_true(field(old, 0, "is_partitioned"))) &&
+		make_table(copy, schema, oid) && rows_copy(copy) &&
+		give_to_owner(copy, field(old, 0, "owner")) && add_rest(copy, oid);
+	PQclear(old);
+	return done;
+}
+
+/* ---------------------------------------------------------------------------------------------- */
+
+#define POLL_MS		100
+#define PATIENCE_MS	30000		/* replay may have to wait for a query or a lock */
+#define RESTART_MS	120000		/* replay begins at the last restartpoint */
+#define CLOCKS_DIFFER_S	60
+
+/* What comes back, and where. */
+typedef struct Back
+{
+	PGconn	   *control;		/* its end lets replay go on */
+	Copy		copy;
+	char	   *schema;			/* of what is new, as PostgreSQL writes it */
+	char	   *name;			/* NULL = the schema is new */
+	char	   *moment;			/* seconds since 1970; NULL = a transaction is given */
+	bool		not_there;		/* the late member does not know the accident */
+	bool		unknown;		/* whether the leader has committed it */
+} Back;
+
+/*
+ * One session only waits while another one copies, and may do so for hours.  Values are written as
+ * pg_dump does it, whatever the database has been set to.
+ */
+static PGconn *
+connect_to(const char *conninfo, const char *database)
+{
+	static const char no_limits[] =
+		"SELECT pg_catalog.set_config(name, '0', false) FROM pg_catalog.pg_settings"
+		" WHERE name IN ('idle_session_timeout', 'transaction_timeout')";
+	PGconn	   *conn = leader_database_with(conninfo, database, "-c row_security=off -c DateStyle=ISO"
+											" -c IntervalStyle=postgres -c extra_float_digits=3 -c lc_monetary=C"
+											" -c tcp_keepalives_idle=30 -c tcp_keepalives_count=3"
+											" -c tcp_keepalives_interval=10", STATEMENT_MS);
+
+	if (conn != NULL &&
+		!(session_run(conn, no_limits) &&
+		  session_run(conn, "SELECT pg_catalog.set_config('client_encoding', pg_catalog.getdatabaseencoding(), false)")))
+		return NULL;
+	return conn;
+}
+
+/* ---- replay of the late member stops -------------------------------------------------------- */
+
+static PGresult *
+ask_point(const Back *back, const char *xid)
+{
+	const char *values[] = {back->moment, xid};
+
+	return query_ok(back->control, "SELECT quorum.undo_point(pg_catalog.to_timestamp($1::float8),"
+					" $2::int8) AS point", 2, values, WAL_MS);
+}
+
+/* Where replay has to stop, as text; NULL with a message. */
+static char *
+find_point(const Undo *undo, Back *back)
+{
+	bool		is_xid = strspn(undo->before, "0123456789") == strlen(undo->before);
+	double		at = 0;
+	PGresult   *result;
+	char	   *point;
+
+	/* "10 minutes" are minutes of the leader, whose clock the commits have */
+	if (!is_xid && (!when_read(back->copy.to, undo->before, STATEMENT_MS, &at) ||
+					!session_run(back->copy.to, "RESET TIME ZONE")))
+		return NULL;
+	if (!is_xid && at > (double) time(NULL) + CLOCKS_DIFFER_S)
+	{
+		pg_log_error("%s is in the future", undo->before);
+		pg_log_error_hint("For a time of yesterday use --before='yesterday 23:50'.");
+		return NULL;
+	}
+	if (!is_xid)
+		back->moment = psprintf("%.6f", at);
+	result = ask_point(back, is_xid ? undo->before : NULL);
+	if (result == NULL)
+		return NULL;
+	point = field(result, 0, "point") != NULL ? pg_strdup(field(result, 0, "point")) : NULL;
+	PQclear(result);
+	if (point != NULL)
+		return point;
+	back->not_there = true;
+	pg_log_error(is_xid ? "transaction %s is not in the WAL that \"%s\" has not replayed yet" :
+				 "nothing was committed since %s, as far as \"%s\" knows", undo->before, undo->late);
+	pg_log_error_hint("See \"%s\".", typed_command("undo --list"));
+	return NULL;
+}
+
+/* A query there, or a session that was left open, may hold it up for ever. */
+static void
+tell_what_waits(const Undo *undo, const Back *back)
+{
+	char	   *event = query_value(back->control, "SELECT coalesce((SELECT wait_event FROM pg_catalog.pg_stat_activity"
+									" WHERE backend_type = 'startup'), 'nothing')", 0, NULL, STATEMENT_MS);
+
+	pg_log_warning("replay on \"%s\" has not moved for %d s: it waits for %s", undo->late,
+				   PATIENCE_MS / 1000, event != NULL ? event : "something");
+	pg_log_warning_hint("If this is a lock or a conflict, end the sessions there that have been open for long: see pg_stat_activity.");
+}
+
+static const char life[] = "SELECT pg_catalog.pg_postmaster_start_time()";
+
+/*
+ * A late member restarts when its WAL asks for larger settings (src/pg/boot/recovery_settings.c),
+ * and knows no more where it has to stop.  Who has ended this session alone has meant it.
+ */
+static bool
+has_restarted(const Undo *undo, Back *back, const char *before)
+{
+	int64		give_up_at = clock_ms() + RESTART_MS;
+	char	   *now;
+
+	if (PQstatus(back->control) != CONNECTION_BAD)
+		return false;
+	pg_log_info("\"%s\" may be restarting: this goes on when it is back", undo->late);
+	do
+		pg_usleep(POLL_MS * 1000);
+	while (PQping(psprintf("%s connect_timeout=2", undo->late_conninfo)) != PQPING_OK &&
+		   clock_ms() < give_up_at && !interrupted());
+	PQfinish(back->control);
+	back->control = interrupted() ? NULL : connect_to(undo->late_conninfo, undo->extension);
+	now = back->control != NULL ? session_value(back->control, life) : NULL;
+	return now != NULL && strcmp(now, before) != 0;
+}
+
+static bool
+stop_replay(const Undo *undo, Back *back, const char *point)
+{
+	static const char position[] = "SELECT pg_catalog.pg_last_wal_replay_lsn()";
+	const char *values[] = {point};
+	char	   *begun = session_value(back->control, life);
+	char	   *last = NULL;
+	int			waited = 0;
+
+	printf("\"%s\" replays its WAL up to %s%s\n", undo->late, point,
+		   undo->sockets != NULL ? "" : ", and stays there for an hour after this undo");
+	while (begun != NULL && !interrupted())
+	{
+		char	   *there = query_value(back->control, "SELECT quorum.stop_replay($1::pg_catalog.pg_lsn)",
+										1, values, STATEMENT_MS);
+
+		if (there == NULL && !has_restarted(undo, back, begun))
+			return false;
+		if (there != NULL && is_true(there))
+			return true;
+		pg_usleep(POLL_MS * 1000);
+		waited += POLL_MS;
+		if (waited % PATIENCE_MS != 0)
+			continue;
+		there = query_value(back->control, position, 0, NULL, STATEMENT_MS);
+		if (there != NULL && last != NULL && strcmp(there, last) == 0)
+			tell_what_waits(undo, back);
+		last = there;
+	}
+	return false;
+}
+
+/*
+ * The late member reads all of its WAL for that, which may take longer than the accident has left.
+ * So replay stands still by now.
+ */
+static bool
+moment_comes_once(const Back *back)
+{
+	PGresult   *result = back->moment != NULL ? ask_point(back, NULL) : NULL;
+	bool		once = back->moment == NULL || result != NULL;
+
+	PQclear(result);
+	return once;
+}
+
+/* ---- what is new ---------------------------------------------------------------------------- */
+
+/* The default names end with _before, also where the old ones are as long as a name can be. */
+static const char of_table[] =
+"SELECT coalesce(a[pg_catalog.cardinality(a) - 1], p[n - 1]) AS schema,"
+" coalesce(a[pg_catalog.cardinality(a)], $2::pg_catalog.text, p[n] || '_before')::pg_catalog.name AS name,"
+" n = 2 OR (n = 3 AND p[1] = pg_catalog.current_database()) AS fits"
+" FROM pg_catalog.parse_ident($1) p, pg_catalog.cardinality(p) n,"
+" (SELECT CASE WHEN $2 ~ '[.]' THEN pg_catalog.parse_ident($2) END) o (a)";
+static const char of_schema[] =
+"SELECT coalesce($2::pg_catalog.text, p[1] || '_before')::pg_catalog.name AS schema,"
+" NULL::pg_catalog.name AS name, pg_catalog.cardinality(p) = 1 AS fits FROM pg_catalog.parse_ident($1) p";
+static const char of_query[] =
+"SELECT p[1] AS schema, p[2] AS name, pg_catalog.cardinality(p) = 2 AS fits"
+" FROM pg_catalog.parse_ident($2) p WHERE $1::pg_catalog.text IS NOT NULL";
+
+/* Before replay moves on: it cannot go back. */
+static bool
+choose_names(const Undo *undo, Back *back)
+{
+	const char *old = undo->table != NULL ? undo->table :
+		undo->schema != NULL ? undo->schema : undo->query;
+	const char *values[] = {old, undo->as};
+	const char *question =
+		psprintf("SELECT fits, schema, name, CASE WHEN name IS NULL THEN pg_catalog.to_regnamespace(schema)"
+				 " IS NOT NULL ELSE pg_catalog.to_regclass(schema || '.' || name) IS NOT NULL END AS taken"
+				 " FROM (SELECT fits, pg_catalog.quote_ident(schema::pg_catalog.text) AS schema,"
+				 " pg_catalog.quote_ident(name::pg_catalog.text) AS name FROM (%s) o) n",
+				 undo->table != NULL ? of_table : undo->schema != NULL ? of_schema : of_query);
+	PGresult   *result = query_ok(back->copy.to, question, 2, values, STATEMENT_MS);
+	bool		fits = result != NULL && is_true(field(result, 0, "fits"));
+	bool		taken = fits && is_true(field(result, 0, "taken"));
+
+	if (result == NULL)
+		pg_log_error_hint("Write names as in SQL, unusual ones in quotes: 'shop.\"My orders\"'.");
+	else if (!fits)
+	{
+		pg_log_error(undo->schema != NULL ? "%s is not the name of a schema" :
+					 field(result, 0, "schema") == NULL ? "%s has no schema" :
+					 "%s is no table of database \"%s\"", undo->query != NULL ? undo->as : old,
+					 PQdb(back->copy.to));
+		pg_log_error_hint("Write names as in SQL: shop, shop.orders, or 'shop.\"Orders\"'. -d names the database.");
+	}
+	else if (taken)
+	{
+		pg_log_error("the new %s exists already", undo->schema != NULL ? "schema" : "table");
+		pg_log_error_hint("Choose another name with --as, or rename the one that is there.");
+	}
+	else if (fits)
+	{
+		back->schema = pg_strdup(field(result, 0, "schema"));
+		back->name = field(result, 0, "name") != NULL ? pg_strdup(field(result, 0, "name")) : NULL;
+	}
+	PQclear(result);
+	return back->schema != NULL;
+}
+
+/* Partitions come with their table, if that is in the schema, too. */
+static bool
+bring_schema(const Undo *undo, Back *back)
+{
+	static const char tables[] =
+		"SELECT pg_catalog.quote_ident(n.nspname) || '.' || pg_catalog.quote_ident(c.relname)"
+		" FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace"
+		" WHERE n.oid = pg_catalog.to_regnamespace($1) AND c.relkind IN ('r', 'p', 'm')"
+		" AND c.relpersistence = 'p' AND NOT EXISTS (SELECT FROM pg_catalog.pg_partition_ancestors(c.oid) p"
+		" JOIN pg_catalog.pg_class a ON a.oid = p.relid AND a.oid <> c.oid"
+		" WHERE a.relnamespace = n.oid) AND EXISTS (SELECT FROM"
+		" pg_catalog.pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped)"
+		" ORDER BY c.relname";
+	PGresult   *result = query_ok(back->copy.from, tables, 1, &undo->schema, STATEMENT_MS);
+	bool		done = result != NULL && PQntuples(result) > 0;
+
+	if (result != NULL && !done)
+		pg_log_error("there was no table in schema %s of database \"%s\" then", undo->schema,
+					 PQdb(back->copy.from));
+	for (int i = 0; done && i < PQntuples(result); i++)
+		done = table_copy(&back->copy, PQgetvalue(result, i, 0), back->schema, NULL);
+	PQclear(result);
+	return done;
+}
+
+/* COPY takes no semicolon, which people end a query with. */
+static const char *
+without_end(const char *query)
+{
+	size_t		length = strlen(query);
+
+	while (length > 0 && strchr("; \t\r\n", query[length - 1]) != NULL)
+		length--;
+	return pnstrdup(query, length);
+}
+
+/* The columns are those that PostgreSQL would return. */
+static bool
+bring_query(const Undo *undo, Back *back)
+{
+	Copy	   *copy = &back->copy;
+	PQExpBuffer columns = createPQExpBuffer();
+	PQExpBuffer definition = createPQExpBuffer();
+	PGresult   *result = PQprepare(copy->from, "", undo->query, 0, NULL);
+	bool		done = PQresultStatus(result) == PGRES_COMMAND_OK;
+
+	if (!done)
+	{
+		report_sql_error(result);
+		pg_log_error_hint("The query names tables with their schemas: shop.orders.");
+	}
+	PQclear(result);
+	result = done ? PQdescribePrepared(copy->from, "") : NULL;
+	for (int i = 0; done && i < PQnfields(result); i++)
+	{
+		const char *values[] = {PQfname(result, i), psprintf("%u", PQftype(result, i)),
+		psprintf("%d", PQfmod(result, i))};
+		PGresult   *column = query_ok(copy->from, "SELECT pg_catalog.quote_ident($1), pg_catalog.format_type("
+									  "$2::pg_catalog.oid, $3::pg_catalog.int4)", 3, values, STATEMENT_MS);
+
+		done = column != NULL;
+		appendPQExpBuffer(columns, "%s%s", i > 0 ? ", " : "", done ? PQgetvalue(column, 0, 0) : "");
+		appendPQExpBuffer(definition, "%s%s %s", i > 0 ? ", " : "", done ? PQgetvalue(column, 0, 0) : "",
+						  done ? PQgetvalue(column, 0, 1) : "");
+		PQclear(column);
+	}
+	PQclear(result);
+	copy->query = psprintf("(%s\n)", without_end(undo->query));
+	copy->columns = columns->data;
+	copy->target = psprintf("%s.%s", back->schema, back->name);
+	return done && session_run(copy->to, psprintf("CREATE TABLE %s (%s)", copy->target, definition->data)) &&
+		rows_copy(copy);
+}
+
+/* ---- all of it ------------------------------------------------------------------------------ */
+
+/*
+ * The database may have been dropped, and made again with another encoding: the leader converts
+ * what comes, or says that it cannot.
+ */
+static bool
+speak_alike(const Copy *copy)
+{
+	return session_run(copy->to, psprintf("SET client_encoding = '%s'",
+										  PQparameterStatus(copy->from, "client_encoding")));
+}
+
+/* The standbys may still have to receive all of the copy. */
+static bool
+commit(Back *back)
+{
+	PGresult   *result = query(back->copy.to, "COMMIT", 0, NULL, WAL_MS, NULL, NULL);
+	bool		done = result != NULL && PQresultStatus(result) == PGRES_COMMAND_OK;
+
+	back->unknown = result == NULL || PQstatus(back->copy.to) != CONNECTION_OK;
+	if (result != NULL && !done)
+		report_sql_error(result);
+	PQclear(result);
+	return done;
+}
+
+static bool
+bring_back(const Undo *undo, Back *back, const char *database)
+{
+	char	   *point = choose_names(undo, back) ? find_point(undo, back) : NULL;
+
+	/* The database may have been made within the WAL that is replayed now. */
+	if (point != NULL && stop_replay(undo, back, point) && moment_comes_once(back))
+		back->copy.from = connect_to(undo->late_conninfo, database);
+	return back->copy.from != NULL && speak_alike(&back->copy) &&
+		session_run(back->copy.from, "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY") &&
+		session_run(back->copy.to, "BEGIN") &&
+		(undo->table != NULL ? table_copy(&back->copy, undo->table, back->schema, back->name) :
+		 undo->schema != NULL ? bring_schema(undo, back) : bring_query(undo, back)) &&
+		!interrupted() && commit(back);
+}
+
+const char *
+undo_database(const Undo *undo)
+{
+	PQconninfoOption *options = PQconninfoParse(undo->leader_conninfo, NULL);
+
+	for (PQconninfoOption *o = options; o != NULL && o->keyword != NULL; o++)
+	{
+		if (strcmp(o->keyword, "dbname") == 0 && o->val != NULL)
+			return o->val;
+	}
+	return "postgres";
+}
+
+int
+undo_bring_back(const Undo *undo)
+{
+	const char *database = undo_database(undo);
+	Back		back = {0};
+	bool		done;
+
+	back.control = connect_to(undo->late_conninfo, undo->extension);
+	back.copy.to = back.control != NULL ? connect_to(undo->leader_conninfo, database) : NULL;
+	done = back.copy.to != NULL && bring_back(undo, &back, database);
+	if (done)
+		published_report(&back.copy);
+	PQfinish(back.copy.to);
+	PQfinish(back.copy.from);
+	PQfinish(back.control);
+	if (back.unknown && !done)
+		pg_log_error_hint("It is not known whether the leader has committed it: look for %s there.",
+						  back.name != NULL ? back.copy.target : back.schema);
+	else if (!done && !interrupted())
+		pg_log_error_hint("Nothing has changed on the leader.");
+	return done ? EXIT_FINE : back.not_there ? UNDO_NOT_KNOWN : EXIT_DEGRADED;
+}

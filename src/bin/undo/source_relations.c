@@ -1,0 +1,75 @@
+/*
+ * source_relations.c
+ *	  From where pg_quorum undo reads the rows of a table, without a call of its owner's functions.
+ *
+ * PostgreSQL plans each SELECT, and looks at all indexes, statistics and keys of partitions for
+ * that.  If an expression there calls an immutable function with constants, it does so at once,
+ * with the rights of the superuser who runs this.  COPY of a table is not planned.  It takes no
+ * partitioned table, no materialized view and no generated column, though: so a table without such
+ * functions comes by a SELECT.  Those of a superuser may have these rights.
+ */
+#include "undo.h"
+
+/* $1: the table, $2: with those that inherit from it.  pg_depend has nothing that is built in. */
+static const char tree[] =
+"WITH RECURSIVE tree AS (SELECT $1::pg_catalog.oid AS oid UNION SELECT i.inhrelid FROM tree t"
+"  JOIN pg_catalog.pg_inherits i ON i.inhparent = t.oid WHERE $2::pg_catalog.bool),"
+" planned AS (SELECT 'pg_catalog.pg_class'::pg_catalog.regclass AS kind, oid FROM tree"
+"  UNION ALL SELECT 'pg_catalog.pg_class'::pg_catalog.regclass, i.indexrelid"
+"   FROM pg_catalog.pg_index i JOIN tree t ON i.indrelid = t.oid"
+"  UNION ALL SELECT 'pg_catalog.pg_statistic_ext'::pg_catalog.regclass, s.oid"
+"   FROM pg_catalog.pg_statistic_ext s JOIN tree t ON s.stxrelid = t.oid),"
+" calls AS (SELECT EXISTS (SELECT FROM planned p JOIN pg_catalog.pg_depend d ON d.classid = p.kind AND d.objid = p.oid"
+"  LEFT JOIN pg_catalog.pg_operator o ON d.refclassid = 'pg_catalog.pg_operator'::pg_catalog.regclass AND o.oid = d.refobjid"
+"  JOIN pg_catalog.pg_proc f ON f.oid = CASE d.refclassid WHEN 'pg_catalog.pg_proc'::pg_catalog.regclass THEN d.refobjid ELSE o.oprcode END"
+"  JOIN pg_catalog.pg_roles r ON r.oid = f.proowner WHERE NOT r.rolsuper)"
+"  AS found),"
+" own AS (SELECT pg_catalog.quote_ident(a.attname) AS name, a.attnum, calls.found AND EXISTS (SELECT FROM tree t"
+"  JOIN pg_catalog.pg_attribute g ON g.attrelid = t.oid AND g.attname = a.attname AND g.attgenerated <> '') AS stays_out"
+"  FROM calls, pg_catalog.pg_attribute a WHERE a.attrelid = $1::pg_catalog.oid AND a.attnum > 0 AND NOT a.attisdropped),"
+" named AS (SELECT c.oid, c.relkind, pg_catalog.format('%I.%I', n.nspname, c.relname) AS name"
+"  FROM tree t JOIN pg_catalog.pg_class c ON c.oid = t.oid JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace)";
+
+static const char columns[] =
+" SELECT pg_catalog.string_agg(name, ', ' ORDER BY attnum) FILTER (WHERE NOT stays_out) AS columns,"
+" pg_catalog.string_agg(name, ', ' ORDER BY attnum) FILTER (WHERE stays_out) AS stays_out,"
+" (SELECT name FROM named WHERE oid = $1::pg_catalog.oid) AS name,"
+" (SELECT pg_catalog.string_agg(name, ', ') FROM named, calls WHERE found AND relkind = 'f') AS elsewhere,"
+" (SELECT found FROM calls) AND 'm' = (SELECT relkind FROM named WHERE oid = $1::pg_catalog.oid) AS is_view FROM own";
+
+static const char sources[] =
+" SELECT pg_catalog.format('(SELECT %s FROM %s%s)', $3::pg_catalog.text, CASE WHEN NOT $2 THEN 'ONLY ' END, name)"
+" FROM named, calls WHERE NOT found AND oid = $1::pg_catalog.oid"
+" UNION ALL SELECT pg_catalog.format('%s (%s)', name, $3::pg_catalog.text) FROM named, calls WHERE found AND relkind = 'r'";
+
+static void
+tell(const char *what, const PGresult *table)
+{
+	pg_log_warning("left out: %s of %s", what, field(table, 0, "name"));
+	pg_log_warning_detail("To read it PostgreSQL would call functions of an index, of statistics or of a partition "
+						  "key with your rights.");
+	pg_log_warning_hint("If you trust the owner of the table, use --query='SELECT * FROM %s' --as=NAME.",
+						field(table, 0, "name"));
+}
+
+bool
+sources_find(Copy *copy, const char *oid, bool recurse)
+{
+	const char *values[] = {oid, recurse ? "true" : "false", NULL};
+	PGresult   *table = query_ok(copy->from, psprintf("%s%s", tree, columns), 2, values, STATEMENT_MS);
+
+	if (table == NULL)
+		return false;
+	copy->columns = values[2] = field(table, 0, "columns") != NULL ?
+		pg_strdup(field(table, 0, "columns")) : NULL;
+	if (is_true(field(table, 0, "is_view")))
+		tell("all rows", table);
+	else if (field(table, 0, "stays_out") != NULL)
+		tell(psprintf("the values of generated columns (%s)", field(table, 0, "stays_out")), table);
+	if (field(table, 0, "elsewhere") != NULL)
+		tell(psprintf("the rows in foreign tables (%s)", field(table, 0, "elsewhere")), table);
+	PQclear(table);
+	PQclear(copy->sources);
+	copy->sources = query_ok(copy->from, psprintf("%s%s", tree, sources), 3, values, STATEMENT_MS);
+	return copy->sources != NULL;
+}

@@ -1,0 +1,34 @@
+/*
+ * clustered_indexes.c
+ *	  By which index each table is clustered.
+ *
+ * CLUSTER notes that for the next time, and no event trigger hears of it.
+ */
+#include "prepare.h"
+
+static const char question[] =
+"SELECT coalesce(array_agg(c.oid::regclass), '{}'), coalesce(array_agg(x.relname), '{}') FROM pg_index i"
+" JOIN pg_class c ON c.oid = i.indrelid JOIN pg_class x ON x.oid = i.indexrelid WHERE i.indisclustered AND " OF_USERS;
+
+static const char differences[] =
+"SELECT format('ALTER TABLE %s CLUSTER ON %I', t.name, t.index)"
+" FROM ROWS FROM (unnest($1::text[]), unnest($2::name[])) AS t (name, index)"
+" JOIN pg_index i ON i.indrelid = to_regclass(t.name) JOIN pg_class x ON x.oid = i.indexrelid AND x.relname = t.index"
+" WHERE NOT i.indisclustered";
+
+bool
+clustered_take(PGconn *from, PGconn *to)
+{
+	PGresult   *row = session_rows(from, question);
+	const char *values[2];
+	bool		done = row != NULL;
+
+	if (done)
+	{
+		values[0] = PQgetvalue(row, 0, 0);
+		values[1] = PQgetvalue(row, 0, 1);
+		done = session_run_each(to, differences, 2, values, to);
+	}
+	PQclear(row);
+	return done;
+}

@@ -1,0 +1,286 @@
+/*
+ * dump_normalize.c
+ *	  What pg_dump says of each object of a schema, in words that releases have in common.
+ *
+ * The programs of the newer release read both clusters, and yet they say the same in different
+ * words.  A newer release knows more.  And PostgreSQL prints an expression as it has understood it:
+ * the copy has read each of them in the words of the older release, and may put them differently.
+ */
+#include "dump_normalize.h"
+
+#include <ctype.h>
+
+#define NAMES			"-- Name: "
+
+/* ---- one line ------------------------------------------------------------------------------- */
+
+static void
+drop(char *line, const char *words)
+{
+	for (char *place = line; (place = strstr(place, words)) != NULL;)
+		memmove(place, place + strlen(words), strlen(place + strlen(words)) + 1);
+}
+
+/* From 18 on NOT NULL has a name, which an older server cannot give. */
+static void
+drop_names_of_not_null(char *line)
+{
+	static const char before[] = "CONSTRAINT ";
+	static const char not_null[] = " NOT NULL";
+	char	   *begin = line;
+
+	while ((begin = strstr(begin, before)) != NULL)
+	{
+		char	   *end = begin + strlen(before);
+
+		if (*end == '"')
+			for (end++; *end != '\0' && (*end != '"' || *++end == '"'); end++);
+		else
+			end += strcspn(end, " ");
+		if (strncmp(end, not_null, strlen(not_null)) == 0)
+			memmove(begin, end + 1, strlen(end + 1) + 1);
+		begin++;
+	}
+}
+
+/* From 17 on MAINTAIN is one of all rights on a table. */
+static void
+even_out_rights(char *line)
+{
+	static const char all[] = "SELECT,INSERT,REFERENCES,DELETE,TRIGGER,TRUNCATE,UPDATE ON";
+	char	   *place;
+
+	if (strncmp(line, "GRANT ", 6) != 0 && strncmp(line, "REVOKE ", 7) != 0 &&
+		strncmp(line, "ALTER DEFAULT PRIVILEGES ", 25) != 0)
+		return;
+	drop(line, ",MAINTAIN");
+	drop(line, "MAINTAIN,");
+	place = strstr(line, all);
+	if (place != NULL)
+	{
+		memcpy(place, "ALL ON", 6);
+		memmove(place + 6, place + strlen(all), strlen(place + strlen(all)) + 1);
+	}
+}
+
+/* "-1::integer" is printed as "- 1", and that as "'-1'::integer" when it is read again. */
+static void
+even_out_negative_numbers(char *line)
+{
+	static const char *const types[] = {"'::integer", "'::bigint", "'::numeric"};
+
+	for (char *place = line; (place = strstr(place, "'-")) != NULL; place++)
+	{
+		char	   *end = place + 2 + strspn(place + 2, "0123456789.");
+
+		for (size_t i = 0; i < lengthof(types); i++)
+		{
+			size_t		length = strlen(types[i]);
+
+			if (strncmp(end, types[i], length) != 0)
+				continue;
+			memmove(end, end + length, strlen(end + length) + 1);
+			place[0] = '-';
+			place[1] = ' ';
+			break;
+		}
+	}
+}
+
+/* From 19 on the second half of a position in the WAL has eight digits. */
+static void
+even_out_positions(char *line)
+{
+	static const char type[] = "'::pg_lsn";
+
+	for (char *place = line; (place = strstr(place, "/0")) != NULL;)
+	{
+		size_t		zeros = strspn(++place, "0");
+
+		if (strncmp(place + strspn(place, "0123456789ABCDEF"), type, strlen(type)) == 0)
+			memmove(place, place + zeros, strlen(place + zeros) + 1);
+	}
+}
+
+/* The length of a cast that PostgreSQL gives a list, or each of its members instead. */
+static size_t
+cast_length(const char *text)
+{
+	static const char *const types[] = {"text", "character varying", "inet", "cidr"};
+
+	if (strncmp(text, "::", 2) != 0)
+		return 0;
+	for (size_t i = 0; i < lengthof(types); i++)
+	{
+		size_t		length = 2 + strlen(types[i]);
+
+		if (strncmp(text + 2, types[i], length - 2) != 0)
+			continue;
+		if (strncmp(text + length, "[]", 2) == 0)
+			length += 2;
+		if (!isalnum((unsigned char) text[length]) && text[length] != '_')
+			return length;
+	}
+	return 0;
+}
+
+/* (a AND b) AND c is a AND b AND c when it is read again. */
+static void
+even_out_expressions(char *line)
+{
+	char	   *to = line;
+	char		quote = '\0';
+
+	for (const char *from = line; *from != '\0';)
+	{
+		size_t		cast = quote == '\0' ? cast_length(from) : 0;
+
+		from += cast;
+		if (cast > 0)
+			continue;
+		if (quote != '\0')
+			quote = *from == quote ? '\0' : quote;
+		else if (*from == '\'' || *from == '"')
+			quote = *from;
+		if (quote != '\0' || (*from != '(' && *from != ')'))
+			*to++ = *from;
+		from++;
+	}
+	if (to > line && to[-1] == ',')
+		to--;					/* the last one in a list has none */
+	*to = '\0';
+}
+
+/* ---- one object ------------------------------------------------------------------------------ */
+
+static bool
+begins_with(const char *line, const char *const *words, size_t count)
+{
+	for (size_t i = 0; i < count; i++)
+	{
+		if (strncmp(line, words[i], strlen(words[i])) == 0)
+			return true;
+	}
+	return false;
+}
+
+static bool
+has_type(const char *name, const char *const *types, size_t count)
+{
+	const char *type = strstr(name, "; Type: ");
+
+	return type != NULL && begins_with(type + strlen("; Type: "), types, count);
+}
+
+/*
+ * Settings are of the session, \restrict has a random word, and functions of PostgreSQL have other
+ * arguments in another release.  Each cluster has a password of its own for its streams.  It
+ * publishes for itself what the other one reads (publication.c, replica_identity.c).  Some triggers work in one
+ * of the two at a time, with a note of them (triggers.c).  The index of CLUSTER comes at the change
+ * (clustered_indexes.c).
+ */
+static bool
+is_of_one_cluster(const char *line)
+{
+	static const char *const other[] = {"SET ", "SELECT pg_catalog.set_config", "\\restrict",
+	"\\unrestrict"};
+
+	return begins_with(line, other, lengthof(other)) ||
+		(strstr(line, "PUBLICATION") != NULL && strstr(line, UPGRADE_NAME) != NULL) ||
+		(strncmp(line, "ALTER TABLE ", 12) == 0 &&
+		 (strstr(line, " TRIGGER ") != NULL || strstr(line, " CLUSTER ON ") != NULL)) ||
+		strncmp(line, "ALTER EVENT TRIGGER ", 20) == 0 ||
+		strstr(line, "SCHEMA " UPGRADE_NAME "; Type: COMMENT") != NULL ||
+		strstr(line, "COMMENT ON SCHEMA " UPGRADE_NAME " IS") != NULL ||
+		strstr(line, STREAM_ROLE) != NULL || strstr(line, " ON FUNCTION pg_catalog.") != NULL ||
+		strstr(line, "; Schema: pg_catalog;") != NULL;
+}
+
+/* Its text as far as it can be compared; empty if nothing is left. */
+static char *
+even_out(char *object)
+{
+	static const char *const queries[] = {"VIEW;", "MATERIALIZED VIEW;", "RULE;"};
+	static const char *const programs[] = {"FUNCTION;", "PROCEDURE;"};
+	static const char *const triggers[] = {"TRIGGER;"};
+	PQExpBuffer text = createPQExpBuffer();
+	char	   *name = strsep(&object, "\n");
+	bool		has_parents = object != NULL && strstr(object, "\nINHERITS (") != NULL;
+	bool		is_program = has_type(name, programs, lengthof(programs));
+	bool		in_query = has_type(name, queries, lengthof(queries));
+	PQExpBuffer query = createPQExpBuffer();
+
+	if (!is_of_one_cluster(name))
+		appendPQExpBuffer(text, "%s\n", name);
+	for (char *line; (line = strsep(&object, "\n")) != NULL;)
+	{
+		in_query = in_query || strcmp(line, "BEGIN ATOMIC") == 0;
+		if (strncmp(line, "--", 2) == 0 || is_of_one_cluster(line))
+			continue;
+		if (in_query || !is_program)
+		{
+			even_out_negative_numbers(line);
+			even_out_positions(line);
+		}
+		if (in_query)
+		{
+			appendPQExpBuffer(query, "%s\n", line);
+			continue;
+		}
+		drop_names_of_not_null(line);
+		even_out_rights(line);
+		/* Before 18 it does not say whether a child has its NOT NULL from a parent. */
+		if (has_parents && strncmp(line, "    NOT NULL ", 13) == 0)
+			continue;
+		if (has_parents)
+			drop(line, " NOT NULL");
+		if (!is_program)
+			even_out_expressions(line);
+		if (line[0] != '\0')
+			appendPQExpBuffer(text, "%s\n", line);
+	}
+	if (in_query && text->len > 0)
+		appendPQExpBuffer(text, "its query (%016llx)\n", (unsigned long long) query_digest(query->data));
+	destroyPQExpBuffer(query);
+	/* Of a partition: it is there only if it works elsewhere than its parent's does. */
+	if (has_type(name, triggers, lengthof(triggers)) && text->len == strlen(name) + 1)
+		resetPQExpBuffer(text);
+	return text->data;
+}
+
+/* ---- all of them ----------------------------------------------------------------------------- */
+
+static int
+compare(const void *a, const void *b)
+{
+	return strcmp(*(char *const *) a, *(char *const *) b);
+}
+
+Objects
+wording_objects(char *dump)
+{
+	Objects		objects = {0};
+	int			room = 0;
+	char	   *begin = strstr(dump, "\n" NAMES);
+
+	while (begin != NULL)
+	{
+		char	   *end = strstr(++begin, "\n" NAMES);
+		char	   *text;
+
+		if (end != NULL)
+			*end = '\0';
+		text = even_out(begin);
+		begin = end;
+		if (text[0] == '\0')
+			continue;
+		if (objects.count == room)
+		{
+			room = room * 2 + 1000;
+			objects.texts = pg_realloc(objects.texts, room * sizeof(char *));
+		}
+		objects.texts[objects.count++] = text;
+	}
+	qsort(objects.texts, objects.count, sizeof(char *), compare);
+	return objects;
+}

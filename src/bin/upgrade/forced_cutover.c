@@ -1,0 +1,206 @@
+/*
+ * forced_cutover.c
+ *	  The servers that clients wrote to are lost for good: the cluster that is left accepts writes.
+ *
+ * Whether they are only a user can know.  Clients wait: so what replication does not bring is put
+ * in order as far as that is quick, and the rest is printed, as statements for later.  A run that
+ * was cut short is repeated whole, or --back goes on when the servers have returned.
+ */
+#include "cutover.h"
+
+#define ANSWER_MS		3000
+#define KNOWN_MS		10000	/* a member reads its files when it has started */
+#define WORKER_MS		10000	/* its source is lost, so it has little to do */
+
+/* ---- are they lost? ----------------------------------------------------------------------- */
+
+/* Where this cluster has its rows from, and where members were that are none now. */
+static void
+find_servers(const Prepare *prepare, Endpoints *servers)
+{
+	char	   *source = session_value(prepare->major.leader, "SELECT s.subconninfo " ALL_SUBSCRIPTIONS " LIMIT 1");
+	PQconninfoOption *options = source != NULL ? PQconninfoParse(source, NULL) : NULL;
+	const char *hosts = NULL;
+	const char *ports = NULL;
+
+	for (PQconninfoOption *o = options; o != NULL && o->keyword != NULL; o++)
+	{
+		if (strcmp(o->keyword, "host") == 0)
+			hosts = o->val;
+		else if (strcmp(o->keyword, "port") == 0)
+			ports = o->val;
+	}
+	if (hosts != NULL)
+		endpoints_add(servers, hosts, ports);
+	PQconninfoFree(options);
+	for (int i = 0; i < prepare->survey->count; i++)
+	{
+		const Member *member = &prepare->survey->members[i];
+
+		if (!member->heard && member->pg_port != NULL)
+			endpoints_add(servers, member->host, member->pg_port);
+	}
+}
+
+/*
+ * One server that runs is enough: it may have every commit, and accept writes as soon as another
+ * one returns.  One that hangs may go on, so it is only asked whether it listens.
+ */
+static bool
+are_lost(const Endpoints *servers)
+{
+	for (int i = 0; i < servers->count; i++)
+	{
+		const Endpoint *server = &servers->list[i];
+
+		if (port_refuses(server->host, server->port != NULL ? atoi(server->port) : DEF_PGPORT,
+						 ANSWER_MS) == NULL)
+			return refuse("a server answers on port %s of \"%s\", and is no member of this cluster now",
+						  "If clients write there, nothing is lost: lead them back with --back. Else stop it first.",
+						  server->port, server->host);
+	}
+	return true;
+}
+
+static bool
+is_confirmed(const Prepare *prepare, const Endpoints *servers)
+{
+	const char *leader = prepare->survey->leader->name;
+	char	   *answer;
+
+	printf("Clients would write to PostgreSQL %d again, which \"%s\" leads. Commits that only the lost servers have\n"
+		   "are lost. These servers must never start again: there would be two clusters that accept writes.\n",
+		   PQserverVersion(prepare->major.leader) / 10000, leader);
+	for (int i = 0; i < servers->count; i++)
+		printf("%s%s", i == 0 ? "These do not answer: " : ", ", endpoint_name(&servers->list[i]));
+	printf(servers->count > 0 ? ".\nMembers that joined them after the change are not known here.\n" : "");
+	answer = ask_text("To continue, type the name of the leader: ", true);
+	return (answer != NULL && strcmp(answer, leader) == 0) ||
+		refuse("not confirmed, nothing was changed", NULL);
+}
+
+/* ---- what replication does not bring --------------------------------------------------------- */
+
+/* Only where the other cluster was followed. */
+static bool
+in_each(const Prepare *prepare, bool (*step) (PGconn *conn))
+{
+	PGresult   *rows = session_rows(prepare->major.leader, "SELECT d.datname " ALL_SUBSCRIPTIONS " AND d.datallowconn ORDER BY d.oid");
+	bool		done = rows != NULL;
+
+	for (int i = 0; done && i < PQntuples(rows); i++)
+	{
+		PGconn	   *conn = prepare_session(prepare, PQgetvalue(rows, i, 0));
+
+		done = conn != NULL && step(conn) && !interrupted();
+		PQfinish(conn);
+	}
+	PQclear(rows);
+	return done;
+}
+
+/*
+ * The subscription stays until the copy is removed: it says where the other cluster is.  If that
+ * was not lost after all, the note says that rows may be missing here (cutover.c).
+ */
+static bool
+disable(PGconn *conn)
+{
+	return session_run_each(conn, "SELECT 'COMMENT ON SUBSCRIPTION " UPGRADE_NAME " IS ''" BY_LOST "''' "
+							MY_SUBSCRIPTION " AND s.subenabled", 0, NULL, conn) &&
+		session_run(conn, "ALTER SUBSCRIPTION " UPGRADE_NAME " DISABLE");
+}
+
+/*
+ * What has arrived is still written; then no row comes.  A worker that looks for its source has
+ * nothing to write, and would not hear of the end before it has found it.
+ */
+static bool
+end_workers(PGconn *leader)
+{
+	int64		until = clock_ms() + WORKER_MS;
+	char	   *rest;
+
+	do
+	{
+		rest = session_value(leader, psprintf("SELECT pg_catalog.count(CASE WHEN a.wait_event ~* 'receiver_?connect' OR %s"
+											  " THEN pg_catalog.pg_terminate_backend(a.pid) ELSE true END)"
+											  " FROM pg_catalog.pg_stat_subscription w JOIN pg_catalog.pg_stat_activity a"
+											  " ON a.pid = w.pid WHERE w.subid IN (SELECT s.oid " ALL_SUBSCRIPTIONS ")",
+											  clock_ms() < until ? "false" : "true"));
+		if (rest != NULL && strcmp(rest, "0") == 0)
+			return true;
+		pg_usleep(50 * 1000);
+	} while (rest != NULL && clock_ms() < until + WORKER_MS && !interrupted());
+	return false;
+}
+
+static bool
+put_in_order(PGconn *conn)
+{
+	return sequences_pass_rows(conn) && triggers_wake(conn);
+}
+
+bool
+lost_take_over(Prepare *prepare)
+{
+	PGconn	   *leader = prepare->major.leader;
+	int			release = PQserverVersion(leader) / 10000;
+	char	   *turn = session_value(leader, "SELECT turn + 1 FROM quorum.get_turn() WHERE standby_cluster");
+	Endpoints	servers = {0};
+
+	if (turn == NULL)
+		return refuse("PostgreSQL %d accepts writes already", NULL, release);
+	find_servers(prepare, &servers);
+	if (!are_lost(&servers) || !is_confirmed(prepare, &servers))
+		return false;
+	prepare->may_write = true;
+	if (!in_each(prepare, disable) || !end_workers(leader) || !in_each(prepare, put_in_order) ||
+		!session_run(leader, "SELECT quorum.resume()") ||
+		!session_run(leader, psprintf("SELECT quorum.promote_cluster(%s)", turn)))
+	{
+		pg_log_error_hint("Run the command again to go on. If the other servers are back, lead clients here with --back.");
+		return false;
+	}
+	printf("PostgreSQL %d accepts writes again\n", release);
+	/* The next upgrade does not start its server then.  Until here clients may still go there. */
+	(void) access_give_up(prepare);
+	if (access_is_made(prepare))
+		printf("to remove what it has kept for the other release: %s\n", access_command_to_remove(prepare));
+	return true;
+}
+
+/* ---- the other way round ------------------------------------------------------------------ */
+
+/*
+ * Clients write to the old cluster.  They may have written to the copy, too, while all servers of
+ * the old one were lost, which are back.  A member knows that when it has read its own files.
+ */
+bool
+lost_may_stay(const Prepare *prepare)
+{
+	char	   *host;
+	char	   *port;
+	PGconn	   *conn = server_address(prepare->server.directory, &host, &port) ?
+		session_at(host, port, prepare->owner, prepare->database, prepare->major.release) : NULL;
+	int64		until = clock_ms() + KNOWN_MS;
+	bool		is_member = place_exists(prepare->server.directory, "pg_quorum/members");
+	char	   *writes = is_member ? NULL : pg_strdup("f");
+
+	while (conn != NULL && writes == NULL && clock_ms() < until && !interrupted())
+	{
+		writes = session_value(conn, "SELECT turn > 0 AND NOT standby_cluster FROM quorum.get_turn()");
+		if (writes == NULL)
+			pg_usleep(50 * 1000);
+	}
+	PQfinish(conn);
+	if (writes != NULL && !is_true(writes))
+		return true;
+	(void) server_stop(&prepare->server);
+	if (writes == NULL)
+		return refuse("the copy does not say whether clients have written to it", NULL);
+	return access_give_up(prepare) &&
+		refuse("clients have written to the copy in \"%s\", and write to this cluster now",
+			   psprintf("Its server was stopped again, and must not start. If you need none of its rows, type \"%s\".",
+						access_command_to_remove(prepare)), prepare->server.directory);
+}

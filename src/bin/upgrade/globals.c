@@ -1,0 +1,272 @@
+/*
+ * globals.c
+ *	  What belongs to a whole cluster: roles, memberships, rights and settings of databases.
+ *
+ * Replication brings none of this.  Each fact that the catalogs of a cluster have is one row, with
+ * the statement that makes it so and the one that ends it.  Facts that only one cluster has are
+ * made in the other, or end there: so what was taken away is taken away.  A database or tablespace
+ * that only one of them has keeps what it has.
+ */
+#include "schema_diff.h"
+
+#define PASSES			12		/* a right may need another one first */
+
+/* Names of the roles that each cluster has for itself. */
+#define OF_MEMBERS "'{" STREAM_ROLE "," SESSIONS_ROLE "," UPGRADE_NAME "}'"
+
+/*
+ * $1 and $2 are the releases of the cluster that is read and of the one that follows.  Columns of
+ * a fact: the object that has to be there, the fact itself, the statement that makes it and the
+ * one that ends it, which role gives them (NULL = a superuser), and when each is run.  Left out is
+ * what lets a subscription work in a database of somebody else (physical_copy.c).
+ */
+#define FACTS \
+"WITH role AS (SELECT * FROM pg_authid WHERE rolname !~ '^pg_' AND rolname <> ALL (" OF_MEMBERS "))," \
+" place AS (SELECT 'DATABASE' AS kind, oid, datname AS name, datdba AS owner, 'd'::\"char\" AS letter, datacl AS acl," \
+"   'pg_database'::regclass AS class FROM pg_database WHERE datconnlimit <> -2" \
+"  UNION ALL SELECT 'TABLESPACE', oid, spcname, spcowner, 't', spcacl, 'pg_tablespace'::regclass FROM pg_tablespace" \
+"   WHERE oid >= 16384" \
+"  UNION ALL SELECT 'PARAMETER', oid, parname, 10, 'p', paracl, 'pg_parameter_acl'::regclass FROM pg_parameter_acl" \
+"  UNION ALL SELECT 'ROLE', oid, rolname, NULL, NULL, NULL, 'pg_authid'::regclass FROM role)," \
+" object AS (SELECT *, CASE WHEN kind IN ('DATABASE', 'TABLESPACE') THEN name END AS object FROM place)," \
+" member AS (SELECT quote_ident(r.rolname) AS role, quote_ident(m.rolname) AS member, quote_ident(g.rolname) AS giver," \
+"   CASE WHEN least($1::int4, $2::int4) >= 16 THEN a.admin_option ELSE bool_or(a.admin_option) OVER pair END AS admin," \
+"   CASE WHEN least($1::int4, $2::int4) >= 16 THEN inherits ELSE bool_or(inherits) OVER pair END AS inherits," \
+"   coalesce((to_jsonb(a) ->> 'set_option')::bool, true) AS sets" \
+"  FROM pg_auth_members a JOIN pg_roles r ON r.oid = a.roleid JOIN role m ON m.oid = a.member" \
+"  LEFT JOIN pg_roles g ON g.oid = a.grantor," \
+"  LATERAL (SELECT coalesce((to_jsonb(a) ->> 'inherit_option')::bool, m.rolinherit) AS inherits) AS i" \
+"  WINDOW pair AS (PARTITION BY a.roleid, a.member))," \
+" setting AS (SELECT d.datname, concat_ws(' ', CASE WHEN s.setrole = 0 AND s.setdatabase <> 0 THEN 'ALTER DATABASE'" \
+"   ELSE 'ALTER ROLE' END, CASE WHEN s.setrole = 0 AND s.setdatabase = 0 THEN 'ALL' END, quote_ident(r.rolname)," \
+"   CASE WHEN s.setrole <> 0 AND s.setdatabase <> 0 THEN 'IN DATABASE' END, quote_ident(d.datname)) AS subject," \
+"   split_part(one, '=', 1) AS name, substr(one, strpos(one, '=') + 1) AS value, (SELECT string_agg(quote_ident(word), '.'" \
+"    ORDER BY place) FROM regexp_split_to_table(split_part(one, '=', 1), '[.]') WITH ORDINALITY AS w (word, place)) AS quoted" \
+"  FROM pg_db_role_setting s CROSS JOIN unnest(s.setconfig) AS one LEFT JOIN role r ON r.oid = s.setrole" \
+"  LEFT JOIN pg_database d ON d.oid = s.setdatabase WHERE (s.setrole = 0 OR r.oid IS NOT NULL)" \
+"  AND NOT (r.rolsuper IS TRUE AND s.setdatabase <> 0 AND one = 'role=none'))" \
+" SELECT NULL::text AS place, 'role ' || rolname AS fact, 'CREATE ROLE ' || quote_ident(rolname) AS make," \
+"  'DROP ROLE ' || quote_ident(rolname) AS finish, NULL::name AS giver, 1 AS first, 9 AS last FROM role" \
+" UNION ALL SELECT NULL, make, make, NULL, NULL, 2, 0 FROM (SELECT format('ALTER ROLE %I %s CONNECTION LIMIT %s" \
+" PASSWORD %L VALID UNTIL %L', rolname, (SELECT string_agg(CASE WHEN yes THEN '' ELSE 'NO' END || word, ' ')" \
+"   FROM (VALUES ('SUPERUSER', rolsuper), ('INHERIT', rolinherit), ('CREATEROLE', rolcreaterole)," \
+"    ('CREATEDB', rolcreatedb), ('LOGIN', rolcanlogin), ('REPLICATION', rolreplication)," \
+"    ('BYPASSRLS', rolbypassrls)) AS a (word, yes)), rolconnlimit, rolpassword," \
+"   CASE WHEN isfinite(rolvaliduntil) THEN to_char(rolvaliduntil AT TIME ZONE 'UTC', 'YYYY-MM-DD HH24:MI:SS.US+00')" \
+"    ELSE coalesce(rolvaliduntil::text, 'infinity') END) AS make FROM role) AS r" \
+" UNION ALL SELECT NULL, concat_ws(' ', role, 'to', member, admin, CASE WHEN $2::int4 >= 16 THEN inherits END," \
+"   CASE WHEN least($1::int4, $2::int4) >= 16 THEN concat(sets, giver) END), format('GRANT %s TO %s', role, member) ||" \
+"   CASE WHEN least($1::int4, $2::int4) >= 16 THEN format(' WITH ADMIN %s, INHERIT %s, SET %s GRANTED BY %s', admin, inherits, sets, giver)" \
+"    WHEN $2::int4 >= 16 THEN format(' WITH ADMIN %s, INHERIT %s', admin, inherits)" \
+"    WHEN admin THEN ' WITH ADMIN OPTION' ELSE '' END," \
+"  format('REVOKE %s FROM %s', role, member) || CASE WHEN $2::int4 >= 16 THEN ' GRANTED BY ' || giver ELSE '' END || ' CASCADE'," \
+"  NULL, 4, 3 FROM member" \
+" UNION ALL SELECT datname, concat_ws(' ', subject, name, value), format('%s SET %s TO %s', subject, quoted," \
+"   CASE WHEN name IN ('search_path', 'session_preload_libraries', 'local_preload_libraries', 'temp_tablespaces')" \
+"    AND value <> '' THEN (SELECT string_agg(quote_literal(coalesce(replace(w[1], '\"\"', '\"'), w[2])), ', ')" \
+"     FROM regexp_matches(value, '\"((?:[^\"]|\"\")*)\"|([^\", ]+)', 'g') AS w) ELSE quote_literal(value) END)," \
+"  format('%s RESET %s', subject, quoted), NULL, 4, 3 FROM setting" \
+" UNION ALL SELECT object, concat_ws(' ', kind, name, a.privilege_type, taker, is_grantable, g.rolname)," \
+"  format('GRANT %s ON %s %I TO %s', a.privilege_type, kind, name, taker) ||" \
+"   CASE WHEN is_grantable THEN ' WITH GRANT OPTION' ELSE '' END," \
+"  format('REVOKE %s ON %s %I FROM %s CASCADE', a.privilege_type, kind, name, taker)," \
+"  CASE WHEN a.grantor <> owner THEN g.rolname END, 4, 3" \
+"  FROM object, aclexplode(coalesce(acl, acldefault(letter, owner))) AS a LEFT JOIN pg_roles r ON r.oid = a.grantee" \
+"  JOIN pg_roles g ON g.oid = a.grantor, LATERAL (SELECT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(r.rolname) END) AS w (taker)" \
+"  WHERE letter IS NOT NULL AND (kind <> 'PARAMETER' OR a.grantee <> owner) AND (a.grantee = 0 OR r.rolname <> ALL (" OF_MEMBERS "))" \
+" UNION ALL SELECT name, make, make, NULL, NULL, 3, 0 FROM (SELECT name, format('ALTER %s %I OWNER TO %I', kind, name," \
+"   pg_get_userbyid(owner)) AS make FROM object WHERE kind IN ('DATABASE', 'TABLESPACE')" \
+"  UNION ALL SELECT datname, format('ALTER DATABASE %I CONNECTION LIMIT %s', datname, datconnlimit) FROM pg_database" \
+"   WHERE datconnlimit <> -2) AS p" \
+" UNION ALL SELECT name, concat_ws(' ', kind, name, option), format('ALTER %s %I SET (%s)', kind, name, option)," \
+"  format('ALTER %s %I RESET (%s)', kind, name, split_part(option, '=', 1)), NULL, 4, 3" \
+"  FROM object JOIN pg_tablespace s USING (oid), unnest(s.spcoptions) AS option WHERE kind = 'TABLESPACE'" \
+" UNION ALL SELECT object, concat_ws(' ', kind, name, description)," \
+"  format('COMMENT ON %s %I IS %L', kind, name, description), format('COMMENT ON %s %I IS NULL', kind, name), NULL, 4, 3" \
+"  FROM object JOIN pg_shdescription ON objoid = object.oid AND classoid = class" \
+" UNION ALL SELECT object, concat_ws(' ', kind, name, provider, label)," \
+"  format('SECURITY LABEL FOR %I ON %s %I IS %L', provider, kind, name, label)," \
+"  format('SECURITY LABEL FOR %I ON %s %I IS NULL', provider, kind, name), NULL, 4, 3" \
+"  FROM object JOIN pg_shseclabel ON objoid = object.oid AND classoid = class"
+
+static const char question[] =
+"SELECT array_agg(place), array_agg(fact), array_agg(make), array_agg(giver), array_agg(first) FROM (" FACTS ") AS f";
+
+#define COLUMNS			5
+
+/* What has to be run in the cluster that follows, in that order. */
+static const char differences[] =
+"WITH theirs AS (SELECT * FROM ROWS FROM (unnest($3::text[]), unnest($4::text[]), unnest($5::text[]),"
+"  unnest($6::name[]), unnest($7::int4[])) AS t (place, fact, make, giver, first)),"
+" mine AS MATERIALIZED (" FACTS ")"
+" SELECT statement, giver FROM (SELECT finish, giver, last FROM mine WHERE finish IS NOT NULL"
+"   AND (place IS NULL OR place IN (SELECT t.place FROM theirs t))"
+"   AND NOT EXISTS (SELECT FROM theirs t WHERE t.fact = mine.fact)"
+"  UNION SELECT make, giver, first FROM theirs WHERE NOT EXISTS (SELECT FROM mine m WHERE m.fact = theirs.fact)"
+"   AND (place IS NULL OR EXISTS (SELECT FROM pg_database WHERE datname = place)"
+"    OR EXISTS (SELECT FROM pg_tablespace WHERE spcname = place))) AS d (statement, giver, turn)"
+" ORDER BY turn, statement";
+
+/*
+ * pg_upgrade keeps the numbers of roles and tablespaces.  What one of them owns, may do or has
+ * stays with it.  Of each kind the statements, its catalog, and the column with its name there.
+ */
+static const char renamed[] =
+"SELECT format(statement, r.%3$s, f.name)"
+" FROM ROWS FROM (unnest($1::oid[]), unnest($2::name[])) AS f (id, name) JOIN %2$s r ON r.oid = f.id,"
+" LATERAL unnest(ARRAY[%1$s]) AS statement"
+" WHERE f.id >= 16384 AND r.%3$s <> ALL ($2::name[]) AND NOT EXISTS (SELECT FROM %2$s WHERE %3$s = f.name)";
+
+#define RENAME_ROLE			"'ALTER ROLE %1$I RENAME TO %2$I', 'ALTER ROLE %2$I SET " FORMER_NAME " = %1$L'"
+#define RENAME_TABLESPACE	"'ALTER TABLESPACE %I RENAME TO %I'"
+
+static bool
+rename_alike(PGconn *from, PGconn *to, const char *statements, const char *catalog,
+			 const char *column)
+{
+	PGresult   *rows = session_rows(from, psprintf("SELECT array_agg(oid), array_agg(%s) FROM %s", column,
+												   catalog));
+	const char *values[2];
+	bool		done;
+
+	if (rows == NULL)
+		return false;
+	values[0] = PQgetvalue(rows, 0, 0);
+	values[1] = PQgetvalue(rows, 0, 1);
+	done = session_run_each(to, psprintf(renamed, statements, catalog, column), 2, values, to);
+	PQclear(rows);
+	return done;
+}
+
+/* ---- one pass ------------------------------------------------------------------------------ */
+
+static const char drop[] = "DROP ROLE ";
+
+/* The error of a statement that was refused; NULL = it was carried out. */
+static PGresult *
+run_as(PGconn *conn, const char *giver, const char *statement)
+{
+	PGresult   *result;
+
+	if (giver != NULL && !session_run(conn, psprintf("SET ROLE %s", session_name(conn, giver))))
+		return PQmakeEmptyPGresult(conn, PGRES_FATAL_ERROR);
+	result = query(conn, statement, 0, NULL, STATEMENT_MS, NULL, NULL);
+	if (giver != NULL)
+		(void) session_run(conn, "RESET ROLE");
+	if (result == NULL)
+		return PQmakeEmptyPGresult(conn, PGRES_FATAL_ERROR);
+	if (PQresultStatus(result) != PGRES_COMMAND_OK)
+		return result;
+	PQclear(result);
+	return NULL;
+}
+
+/*
+ * Commands of a role that is gone, or about it, may still be on their way: they need it.  Until
+ * they have come nobody is it.
+ */
+static bool
+shut_out(PGconn *conn, const char *role)
+{
+	return session_run(conn, psprintf("ALTER ROLE %s NOLOGIN PASSWORD NULL", role));
+}
+
+/* False when the change cannot go on like this. */
+static bool
+is_bearable(const Side *to, const char *statement, const PGresult *error, bool settled)
+{
+	/* A setting or a role of PostgreSQL itself that came with a release, or went with one. */
+	if (has_sqlstate(error, "42704"))
+	{
+		if (settled)
+			pg_log_warning("PostgreSQL %d cannot have this: %s", to->release, statement);
+		return true;
+	}
+	if (strncmp(statement, drop, strlen(drop)) != 0 || !has_sqlstate(error, "2BP01"))
+	{
+		report_sql_error(error);
+		return false;
+	}
+	pg_log_warning("role %s is gone in the other cluster, and still owns something here", statement + strlen(drop));
+	pg_log_warning_detail("It cannot log in any more: %s", PQresultErrorField(error, PG_DIAG_MESSAGE_DETAIL));
+	return shut_out(to->leader, statement + strlen(drop));
+}
+
+/* Runs them all.  Returns how many were carried out, or -1 when none was and one has to be. */
+static int
+run_pass(const Side *to, const PGresult *rows, bool settled)
+{
+	int			count = 0;
+	bool		stuck = false;
+
+	for (int last = 0; last < 2 && count == 0 && !stuck; last++)
+	{
+		for (int i = 0; i < PQntuples(rows) && !stuck && !interrupted(); i++)
+		{
+			const char *statement = PQgetvalue(rows, i, 0);
+			const char *giver = PQgetisnull(rows, i, 1) ? NULL : PQgetvalue(rows, i, 1);
+			PGresult   *error;
+
+			if (!settled && strncmp(statement, drop, strlen(drop)) == 0)
+			{
+				stuck = last && !shut_out(to->leader, statement + strlen(drop));
+				continue;
+			}
+			if (!settled && strstr(statement, " RESET " FORMER_NAME) != NULL)
+				continue;
+			error = run_as(to->leader, giver, statement);
+			if (error == NULL)
+				count++;
+			else if (last)
+				stuck = !is_bearable(to, statement, error, settled);
+			PQclear(error);
+		}
+	}
+	return stuck ? -1 : count;
+}
+
+/*
+ * The last pass still had something to do, though each of them did it.  Returns as run_pass()
+ * does.
+ */
+static int
+say_endless(const Side *to, const char *statement, bool settled)
+{
+	const enum pg_log_level level = settled ? PG_LOG_ERROR : PG_LOG_WARNING;
+	const char *secret = strstr(statement, " PASSWORD ");
+	int			length = secret != NULL ? (int) (secret - statement) : (int) strlen(statement);
+
+	pg_log_generic(level, PG_LOG_PRIMARY, "PostgreSQL %d does not get the same roles and rights", to->release);
+	pg_log_generic(level, PG_LOG_DETAIL, "It has carried this out, and still differs: %.*s",
+				   length, statement);
+	return settled ? -1 : 0;
+}
+
+bool
+alike_cluster(const Side *from, const Side *to, bool settled)
+{
+	const char *values[2 + COLUMNS] = {psprintf("%d", from->release), psprintf("%d", to->release)};
+	PGresult   *theirs;
+	int			count = 1;
+
+	/* From 18 on it warns of each MD5 password, which the check has named (database_check.c). */
+	if (!session_run(to->leader, "SET client_min_messages = error") ||
+		!rename_alike(from->leader, to->leader, RENAME_ROLE, "pg_roles", "rolname") ||
+		!rename_alike(from->leader, to->leader, RENAME_TABLESPACE, "pg_tablespace", "spcname"))
+		return false;
+	theirs = query_ok(from->leader, question, 2, values, STATEMENT_MS);
+	for (int i = 0; theirs != NULL && i < COLUMNS; i++)
+		values[2 + i] = PQgetvalue(theirs, 0, i);
+	for (int pass = 0; theirs != NULL && count > 0 && pass < PASSES && !interrupted(); pass++)
+	{
+		PGresult   *rows = query_ok(to->leader, differences, 2 + COLUMNS, values, STATEMENT_MS);
+
+		count = rows != NULL ? run_pass(to, rows, settled) : -1;
+		if (count > 0 && pass == PASSES - 1)
+			count = say_endless(to, PQgetvalue(rows, 0, 0), settled);
+		PQclear(rows);
+	}
+	PQclear(theirs);
+	return theirs != NULL && count >= 0 && !interrupted() &&
+		session_run(to->leader, "SET client_min_messages = warning");
+}

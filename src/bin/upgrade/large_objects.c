@@ -1,0 +1,102 @@
+/*
+ * large_objects.c
+ *	  Large objects, which replication leaves out: those that differ are copied at a change.
+ *
+ * To find them each one is read on both sides while clients wait.  So this is for few of them: the
+ * check sends others to an upgrade in place.
+ */
+#include "prepare.h"
+
+/* A line for each: what it has, and who may use it. */
+#define DIGESTS \
+"(SELECT m.oid, pg_catalog.concat_ws(' ', m.lomowner::pg_catalog.regrole, m.lomacl," \
+"  pg_catalog.obj_description(m.oid, 'pg_largeobject')," \
+"  (SELECT pg_catalog.sum(pg_catalog.hashtextextended(pg_catalog.encode(l.data, 'hex'), l.pageno))" \
+"   FROM pg_catalog.pg_largeobject l WHERE l.loid = m.oid))" \
+" FROM pg_catalog.pg_largeobject_metadata m)"
+
+static PGresult *
+find_different(PGconn *from, PGconn *to)
+{
+	PGresult   *rows = session_rows(from, "SELECT coalesce(pg_catalog.array_agg(d.id), '{}') AS ids,"
+									" coalesce(pg_catalog.array_agg(d.digest), '{}') AS digests"
+									" FROM " DIGESTS " AS d (id, digest)");
+	const char *values[2];
+	PGresult   *different;
+
+	if (rows == NULL)
+		return NULL;
+	values[0] = field(rows, 0, "ids");
+	values[1] = field(rows, 0, "digests");
+	different = query_ok(to, "SELECT coalesce(f.id, t.id) AS id, f.id IS NULL AS gone"
+						 " FROM ROWS FROM (pg_catalog.unnest($1::oid[]), pg_catalog.unnest($2::text[]))"
+						 "  AS f (id, digest) FULL JOIN " DIGESTS " AS t (id, digest) ON t.id = f.id"
+						 " WHERE f.digest IS DISTINCT FROM t.digest ORDER BY 1", 2, values, STATEMENT_MS);
+	PQclear(rows);
+	return different;
+}
+
+/* And its comment.  The roles are there already (schema_diff.c). */
+static bool
+copy_rights(PGconn *from, PGconn *to, const char *id)
+{
+	static const char question[] =
+		"SELECT pg_catalog.format('ALTER LARGE OBJECT %s OWNER TO %s', oid, lomowner::pg_catalog.regrole),"
+		" 0 AS place FROM pg_catalog.pg_largeobject_metadata WHERE oid = $1::oid"
+		" UNION ALL SELECT pg_catalog.format('GRANT %s ON LARGE OBJECT %s TO %s%s', a.privilege_type, m.oid,"
+		"  CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::pg_catalog.regrole::text END,"
+		"  CASE WHEN a.is_grantable THEN ' WITH GRANT OPTION' END), 1"
+		" FROM pg_catalog.pg_largeobject_metadata m, pg_catalog.aclexplode(m.lomacl) a"
+		" WHERE m.oid = $1::oid AND a.grantee <> m.lomowner"
+		" UNION ALL SELECT pg_catalog.format('COMMENT ON LARGE OBJECT %s IS %L', $1::oid, c), 2"
+		" FROM pg_catalog.obj_description($1::oid, 'pg_largeobject') c WHERE c IS NOT NULL ORDER BY place";
+
+	return session_run_each(from, question, 1, &id, to);
+}
+
+static bool
+copy_one(PGconn *from, PGconn *to, const char *id)
+{
+	PGresult   *row = query_ok(from, "SELECT pg_catalog.lo_get($1::oid) AS data", 1, &id, STATEMENT_MS);
+	const char *values[2] = {id, row != NULL ? field(row, 0, "data") : NULL};
+	PGresult   *made = values[1] == NULL ? NULL :
+		query_ok(to, "SELECT pg_catalog.lo_from_bytea($1::oid, $2::bytea)", 2, values, STATEMENT_MS);
+	bool		done = made != NULL && copy_rights(from, to, id);
+
+	PQclear(row);
+	PQclear(made);
+	return done;
+}
+
+static bool
+remove_one(PGconn *to, const char *id)
+{
+	return session_run(to, psprintf("SELECT pg_catalog.lo_unlink(oid) FROM pg_catalog.pg_largeobject_metadata"
+									" WHERE oid = %s", id));
+}
+
+bool
+large_objects_take(PGconn *from, PGconn *to)
+{
+	PGresult   *rows;
+	bool		done;
+
+	if (session_value(from, MANY_LARGE_OBJECTS) != NULL)
+	{
+		pg_log_error("database \"%s\" has too many large objects to copy them while clients wait", PQdb(from));
+		pg_log_error_hint("Use --in-place, after --remove.");
+		return false;
+	}
+	rows = find_different(from, to);
+	done = rows != NULL;
+	for (int i = 0; done && i < PQntuples(rows) && !interrupted(); i++)
+	{
+		const char *id = PQgetvalue(rows, i, 0);
+
+		done = session_run(to, "BEGIN") && remove_one(to, id) &&
+			(is_true(PQgetvalue(rows, i, 1)) || copy_one(from, to, id)) &&
+			session_run(to, "COMMIT");
+	}
+	PQclear(rows);
+	return done && !interrupted();
+}

@@ -1,0 +1,54 @@
+/*
+ * parallel.c
+ *	  Shares a job out to several processes, each of which works in its own databases.
+ *
+ * While clients wait, nearly all of the time goes into answers of the servers, database after
+ * database.
+ */
+#include "cluster_pair.h"
+
+#include <signal.h>
+#include <sys/prctl.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#define SHARES_MAX		8
+
+static bool
+ended_well(pid_t child)
+{
+	int			status;
+
+	while (waitpid(child, &status, 0) < 0)
+	{
+		if (errno != EINTR)
+			return false;
+	}
+	return WIFEXITED(status) && WEXITSTATUS(status) == 0;
+}
+
+bool
+shares_run(int databases, Share run, const void *job)
+{
+	pid_t		parent = getpid();
+	pid_t		children[SHARES_MAX];
+	int			count = Max(1, Min(databases, SHARES_MAX));
+	bool		done;
+
+	(void) fflush(NULL);
+	for (int i = 1; i < count; i++)
+	{
+		children[i] = fork();
+		if (children[i] != 0)
+			continue;
+		/* One that outlives this command would work against the next one. */
+		(void) prctl(PR_SET_PDEATHSIG, SIGKILL);
+		done = getppid() == parent && run(i, count, job);
+		(void) fflush(NULL);
+		_exit(done ? 0 : 1);
+	}
+	done = run(0, count, job);
+	for (int i = 1; i < count; i++)
+		done &= children[i] > 0 ? ended_well(children[i]) : run(i, count, job);
+	return done;
+}

@@ -1,0 +1,364 @@
+/*
+ * physical_copy.c
+ *	  The physical copy of a member that becomes a server of another release.
+ *
+ * It replays up to P, without the record that begins there: a transaction whose commit record is
+ * that one comes through its slot (publication.c), and would be there twice.
+ */
+#include "prepare.h"
+
+#include <unistd.h>
+
+#include "bin/member/target_directories.h"
+
+/* ---- the copy --------------------------------------------------------------------------- */
+
+/* Each goes beside the one that it is a copy of, unless --tablespace-mapping names a place. */
+static bool
+read_tablespaces(Prepare *prepare, PGconn *source)
+{
+	Clone	   *clone = &prepare->clone;
+	PGresult   *rows = session_rows(source, "SELECT spcname AS name, l AS location FROM "
+									"pg_catalog.pg_tablespace, pg_catalog.pg_tablespace_location(oid) l"
+									" WHERE l LIKE '/%'");
+
+	for (int i = 0; rows != NULL && i < PQntuples(rows); i++)
+	{
+		const char *there = pg_strdup(field(rows, i, "location"));
+		Place	   *place = clone->places;
+
+		while (place < clone->places + clone->place_count && strcmp(place->there, there) != 0)
+			place++;
+		if (place == clone->places + clone->place_count)
+		{
+			if (clone->place_count == PLACES_MAX || clone->passed.count == PASSED_MAX)
+				pg_fatal("too many tablespaces");
+			clone->place_count++;
+			*place = (Place) {.there = there,.here = psprintf("%s.%d", there, prepare->major.release)};
+		}
+		place->name = pg_strdup(field(rows, i, "name"));
+		clone->passed.arguments[clone->passed.count++] = room_mapping(there, place->here);
+	}
+	PQclear(rows);
+	return rows != NULL;
+}
+
+/* Keeps what the copy still needs while the logical slots wait for long transactions. */
+static bool
+drop_copy_slot(PGconn *source)
+{
+	return session_run(source, "SELECT pg_catalog.pg_drop_replication_slot(slot_name)"
+					   " FROM pg_catalog.pg_replication_slots WHERE slot_name = '" UPGRADE_NAME
+					   "' AND NOT active");
+}
+
+bool
+copy_make(Prepare *prepare)
+{
+	Clone	   *clone = &prepare->clone;
+	PGconn	   *source;
+	bool		ready;
+
+	if (clone_is_there(clone))
+		return true;
+	source = access_source(prepare);
+	place_remove(clone->server.directory);	/* what a run has left that was killed */
+	ready = source != NULL && read_tablespaces(prepare, source) && drop_copy_slot(source) &&
+		clone_read_settings(clone, prepare->major.leader) && room_check(clone, false) &&
+		room_make(clone);
+	PQfinish(source);
+	if (!ready)
+		return false;
+	clone->passed.arguments[clone->passed.count++] = "--create-slot";
+	clone->passed.arguments[clone->passed.count++] = "--slot=" UPGRADE_NAME;
+	printf("copying \"%s\" to %s\n", prepare->local->name, clone->server.directory);
+	return clone_copy(clone, access_token(prepare));
+}
+
+/* ---- recovery --------------------------------------------------------------------------- */
+
+/* Nothing of the member's configuration: this server has no clients, and no workers of others. */
+static void
+configure(const Prepare *prepare)
+{
+	const char *directory = prepare->clone.server.directory;
+	PQExpBuffer text = createPQExpBuffer();
+	Settings	settings = {0};
+
+	settings_add(&settings, "listen_addresses", "");
+	settings_add(&settings, "port", DEF_PGPORT_STR);	/* $PGPORT would be its default */
+	settings_add(&settings, "unix_socket_directories", prepare->sockets);
+	settings_add(&settings, "unix_socket_permissions", "0700");
+	settings_add(&settings, "hot_standby", "off");
+	settings_add(&settings, "autovacuum", "off");
+	settings_add(&settings, "max_logical_replication_workers", "0");
+	settings_add(&settings, "max_prepared_transactions",
+				 session_value(prepare->major.leader, "SELECT pg_catalog.current_setting("
+							   "'max_prepared_transactions')"));
+	settings_add(&settings, "max_locks_per_transaction", "1024");
+	settings_add(&settings, "primary_conninfo",
+				 psprintf("%s passfile='%s'", access_source_conninfo(prepare),
+						  prepare_path(prepare->work, UPGRADE_PASSFILE)));
+	settings_add(&settings, "primary_slot_name", UPGRADE_NAME);
+	settings_add(&settings, "recovery_target_lsn", prepare->position);
+	settings_add(&settings, "recovery_target_inclusive", "off");
+	settings_add(&settings, "recovery_target_action", "promote");
+	conf_append(text, &settings);
+	file_write(prepare_path(directory, "postgresql.conf"), text->data);
+	file_write(prepare_path(directory, "postgresql.auto.conf"), "");
+	file_write(prepare_path(directory, "pg_hba.conf"), "local all all trust\n");
+	file_write(prepare_path(directory, "pg_ident.conf"), "");
+	destroyPQExpBuffer(text);
+}
+
+/* Only the owner of these files can reach its socket. */
+static PGconn *
+copy_session(const Prepare *prepare, const char *database)
+{
+	return session_at(prepare->sockets, DEF_PGPORT_STR, prepare->owner, database,
+					  PQserverVersion(prepare->major.leader) / 10000);
+}
+
+/* Its receiver would try again for ever. */
+static bool
+has_room(const Prepare *prepare)
+{
+	char	   *log = file_read_if_possible(prepare_path(prepare->clone.server.directory, "server.log"));
+	bool		full = log != NULL && strstr(log, strerror(ENOSPC)) != NULL;
+
+	free(log);
+	if (full)
+		pg_log_error("the disk of \"%s\" is full", prepare->work);
+	return !full;
+}
+
+/* Until it has ended its recovery; false when it has ended altogether. */
+static bool
+wait_until_there(const Prepare *prepare)
+{
+	const char *directory = prepare->clone.server.directory;
+	char	   *host;
+	char	   *port;
+
+	while (!interrupted() && server_address(directory, &host, &port))
+	{
+		const char *status = pid_file_line(directory, 8);
+
+		if (status != NULL && strncmp(status, "ready", 5) == 0)
+			return true;
+		if (!has_room(prepare))
+		{
+			(void) server_stop(&prepare->clone.server);
+			return false;
+		}
+		pg_usleep(200 * 1000);
+	}
+	if (!interrupted() && has_room(prepare))
+	{
+		pg_log_error("the copy could not replay up to %s", prepare->position);
+		pg_log_error_hint("See \"%s/server.log\".", directory);
+	}
+	return false;
+}
+
+/* ---- what must not come along ----------------------------------------------------------- */
+
+#define OF_EXTENSION(table) \
+" WHERE pg_catalog.to_regclass('quorum." table "') IS NOT NULL AND EXISTS" \
+" (SELECT FROM pg_catalog.pg_extension WHERE extname = 'pg_quorum')"
+
+/* What a cluster notes there is meant for its own members: the copy does not follow it. */
+#define OWN_TABLES \
+" FROM pg_catalog.unnest(ARRAY['setting_values', 'hba_rules', 'restart_steps', 'rotation']) AS name," \
+" LATERAL pg_catalog.to_regclass('quorum.' || name) AS t WHERE t IS NOT NULL AND EXISTS" \
+" (SELECT FROM pg_catalog.pg_extension WHERE extname = 'pg_quorum')"
+
+/*
+ * Statements that a database gives for itself.  Prepared transactions come through the slot as a
+ * whole when they are committed.  Subscriptions stay with the old cluster.  Triggers that work on
+ * replicated rows have done so already.  Event triggers have, too: one that keeps a journal would
+ * write rows here that the other cluster has as well.
+ */
+static const char *const of_database[] = {
+	"SELECT pg_catalog.format('ROLLBACK PREPARED %L', gid) FROM pg_catalog.pg_prepared_xacts"
+	" WHERE database = pg_catalog.current_database()",
+	"SELECT pg_catalog.format('ALTER SUBSCRIPTION %I DISABLE', subname) FROM pg_catalog.pg_subscription"
+	" WHERE subenabled AND subdbid = (SELECT oid FROM pg_catalog.pg_database"
+	"  WHERE datname = pg_catalog.current_database())",
+	"SELECT pg_catalog.format('ALTER TABLE ONLY %s %s TRIGGER %I', tgrelid::pg_catalog.regclass,"
+	"  CASE tgenabled WHEN 'A' THEN 'ENABLE' ELSE 'DISABLE' END, tgname) FROM pg_catalog.pg_trigger t"
+	" JOIN pg_catalog.pg_class c ON c.oid = t.tgrelid WHERE tgenabled IN ('A', 'R') AND NOT tgisinternal"
+	" AND " OF_USERS,
+	"SELECT pg_catalog.format('ALTER EVENT TRIGGER %I DISABLE', evtname)" EVENT_TRIGGERS,
+};
+
+static const char *const of_members[] = {
+	"SELECT 'DELETE FROM quorum.restart_steps' " OF_EXTENSION("restart_steps"),
+	"SELECT 'DELETE FROM quorum.rotation' " OF_EXTENSION("rotation"),
+	"SELECT 'DELETE FROM quorum.setting_values WHERE member <> '''' OR name ~ ''^(archive|(quorum.)?restore)_'''"
+	OF_EXTENSION("setting_values"),
+};
+
+/* In a database that sets another role the worker would be that one. */
+static const char *const of_worker[] = {
+	"SELECT pg_catalog.format('ALTER ROLE %I IN DATABASE %I SET role = none', r.rolname, d.datname)"
+	" FROM pg_catalog.pg_db_role_setting s JOIN pg_catalog.pg_database d ON d.oid = s.setdatabase"
+	" JOIN pg_catalog.pg_roles r ON r.rolname = CURRENT_USER CROSS JOIN pg_catalog.unnest(s.setconfig) AS one"
+	" WHERE d.datname = pg_catalog.current_database() AND s.setrole = 0 AND one ~ '^role='",
+};
+
+/*
+ * From 16 on the worker becomes the owner of each table.  It cannot write where that role sees
+ * some of the rows only, as with FORCE ROW LEVEL SECURITY, or has taken a right from itself.
+ */
+static const char *const of_subscription[] = {
+	"SELECT 'ALTER SUBSCRIPTION " UPGRADE_NAME " SET (run_as_owner = true)' FROM pg_catalog.pg_subscription s"
+	" JOIN pg_catalog.pg_database d ON d.oid = s.subdbid WHERE d.datname = pg_catalog.current_database()"
+	" AND s.subname = '" UPGRADE_NAME "' AND pg_catalog.to_jsonb(s) ->> 'subrunasowner' = 'false'"
+	" AND EXISTS (" LIMITED_OWNERS ")",
+};
+
+/*
+ * From 18 on long transactions are applied while they still run, unless told otherwise.  They would
+ * keep locks that a command of the schema needs here, and take workers from other databases.
+ */
+static const char *const of_pace[] = {
+	"SELECT 'ALTER SUBSCRIPTION " UPGRADE_NAME " SET (streaming = on)' FROM pg_catalog.pg_subscription s"
+	" JOIN pg_catalog.pg_database d ON d.oid = s.subdbid WHERE d.datname = pg_catalog.current_database()"
+	" AND s.subname = '" UPGRADE_NAME "' AND pg_catalog.to_jsonb(s) ->> 'substream' = 'p'",
+};
+
+static const char *const of_extension[] = {
+	"SELECT pg_catalog.format('CREATE OR REPLACE TRIGGER " UPGRADE_NAME " BEFORE INSERT OR UPDATE OR DELETE"
+	"  ON %s FOR EACH ROW EXECUTE FUNCTION " UPGRADE_NAME ".skip()', t)" OWN_TABLES,
+	"SELECT pg_catalog.format('ALTER TABLE %s ENABLE REPLICA TRIGGER " UPGRADE_NAME "', t)" OWN_TABLES,
+};
+
+/* Runs what these questions answer. */
+static bool
+run_answers(PGconn *conn, const char *const *questions, size_t count)
+{
+	for (size_t i = 0; i < count; i++)
+	{
+		PGresult   *rows = session_rows(conn, questions[i]);
+		bool		done = rows != NULL;
+
+		for (int r = 0; done && r < PQntuples(rows); r++)
+			done = session_run(conn, PQgetvalue(rows, r, 0));
+		PQclear(rows);
+		if (!done)
+			return false;
+	}
+	return true;
+}
+
+/* Tables of the extension have triggers that keep out what is replicated. */
+bool
+copy_forget_members(PGconn *conn)
+{
+	return session_run(conn, "SET session_replication_role = origin") &&
+		run_answers(conn, of_members, lengthof(of_members)) &&
+		session_run(conn, "RESET session_replication_role");
+}
+
+bool
+copy_keep_role(PGconn *conn)
+{
+	return run_answers(conn, of_worker, lengthof(of_worker));
+}
+
+/*
+ * Rights only of a new one: "pg_quorum upgrade --check" has asked whether the owners can be trusted.  One who
+ * takes a right from himself later must not make the worker run his functions as a superuser.
+ */
+bool
+copy_keep_rights(PGconn *conn, bool is_new)
+{
+	return run_answers(conn, of_pace, lengthof(of_pace)) &&
+		(!is_new || run_answers(conn, of_subscription, lengthof(of_subscription)));
+}
+
+bool
+copy_keep_own_tables(PGconn *conn)
+{
+	return copy_keep_role(conn) && run_answers(conn, of_extension, lengthof(of_extension));
+}
+
+static bool
+clean_database(PGconn *conn)
+{
+	return triggers_note(conn) && run_answers(conn, of_database, lengthof(of_database)) &&
+		copy_forget_members(conn) && copy_keep_own_tables(conn);
+}
+
+/* pg_upgrade wants to connect to each database. */
+static bool
+clean(const Prepare *prepare)
+{
+	PGconn	   *conn = copy_session(prepare, "template1");
+	PGresult   *rows = conn == NULL ? NULL :
+		session_rows(conn, "SELECT datname, datallowconn, datconnlimit = -2 FROM pg_catalog.pg_database"
+					 " WHERE datname <> 'template0'");
+	bool		done = rows != NULL;
+
+	for (int i = 0; done && i < PQntuples(rows); i++)
+	{
+		const char *name = PQgetvalue(rows, i, 0);
+		PGconn	   *other;
+
+		if (is_true(PQgetvalue(rows, i, 2)))
+		{
+			done = session_run(conn, psprintf("DROP DATABASE %s", session_name(conn, name)));
+			continue;
+		}
+		if (!is_true(PQgetvalue(rows, i, 1)))
+			done = session_run(conn, psprintf("ALTER DATABASE %s ALLOW_CONNECTIONS true",
+											  session_name(conn, name)));
+		other = done ? copy_session(prepare, name) : NULL;
+		done = other != NULL && clean_database(other);
+		PQfinish(other);
+	}
+	PQclear(rows);
+	PQfinish(conn);
+	return done;
+}
+
+bool
+copy_recover(Prepare *prepare)
+{
+	const LocalServer *server = &prepare->clone.server;
+	char	   *host;
+	char	   *port;
+	PGconn	   *source;
+
+	if (server_address(server->directory, &host, &port) && !server_stop(server))
+		return false;
+	configure(prepare);
+	(void) unlink(prepare_path(server->directory, "server.log"));	/* has_room() reads it */
+	printf("the copy replays up to %s\n", prepare->position);
+	if (!server_start(server) || !wait_until_there(prepare) || !clean(prepare))
+		return false;
+	source = access_source(prepare);
+	if (source != NULL)
+		(void) drop_copy_slot(source);
+	PQfinish(source);
+	return server_stop(server);
+}
+
+/* ---- away with it ----------------------------------------------------------------------- */
+
+bool
+copy_remove(const Prepare *prepare)
+{
+	const LocalServer *server = &prepare->clone.server;
+	char	   *host;
+	char	   *port;
+
+	if (server_address(server->directory, &host, &port) && !server_stop(server))
+		return false;
+	if (!drop_copy_slot(prepare->local->own->conn))
+		return false;
+	place_remove_tablespaces(server->directory, "PG_*", true);
+	place_remove(prepare->work);
+	return true;
+}

@@ -1,0 +1,168 @@
+/*
+ * replica_identity.c
+ *	  How replication finds the rows of tables that have no key.
+ *
+ * Once it is published, a table without a key needs REPLICA IDENTITY FULL, or each UPDATE there
+ * fails.  An event trigger sees to tables that are made later, in both clusters.  Which ones were
+ * changed is noted in the database itself, in the same transaction: as members of publications that
+ * publish nothing.  So it outlives this host, and any leader.
+ */
+#include "prepare.h"
+
+#define LOCK_TRIES		15		/* of 2 s, and a pause in which others get their turn */
+
+/* What pg_class.relreplident was, and the publication that notes it. */
+static const struct
+{
+	char		identity;
+	const char *name;
+	const char *sql;
+}			notes[] = {
+	{'d', UPGRADE_NAME "_was_default", "DEFAULT"},
+	{'n', UPGRADE_NAME "_was_nothing", "NOTHING"},
+};
+
+/* Two statements that count together; a lock that others hold is tried for again. */
+static bool
+run_both(PGconn *conn, const char *first, const char *second, const char *table)
+{
+	const char *const statements[] = {"BEGIN", first, second, "COMMIT"};
+
+	for (int i = 0; i < LOCK_TRIES && !interrupted(); i++)
+	{
+		PGresult   *result = NULL;
+
+		for (size_t s = 0; s < lengthof(statements); s++)
+		{
+			PQclear(result);
+			result = query(conn, statements[s], 0, NULL, STATEMENT_MS, NULL, NULL);
+			if (PQresultStatus(result) != PGRES_COMMAND_OK)
+				break;
+		}
+		if (PQresultStatus(result) == PGRES_COMMAND_OK)
+		{
+			PQclear(result);
+			return true;
+		}
+		if (!has_sqlstate(result, "55P03") && !has_sqlstate(result, "40P01"))
+			i = LOCK_TRIES;
+		if (i >= LOCK_TRIES - 1 && result != NULL)
+			report_sql_error(result);
+		PQclear(result);
+		if (!session_run(conn, "ROLLBACK"))
+			return false;
+		pg_usleep(500 * 1000);
+	}
+	pg_log_error("the replica identity of table %s in database \"%s\" could not be changed", table,
+				 PQdb(conn));
+	return false;
+}
+
+/*
+ * In a schema of its own: the owner of one that is there could change the functions.  Event
+ * triggers of users do not work for what the function does: they would have its rights, beside
+ * temporary tables of whoever typed the command.  Before 17 nothing turns off those that always
+ * work, and where there is one the function leaves the table to its owner.
+ */
+static bool
+watch_tables(PGconn *conn)
+{
+	const char *const statements[] = {
+		"BEGIN",
+		"CREATE SCHEMA " UPGRADE_NAME,
+		/* default privileges may let others in */
+		"DO $$ DECLARE one text; BEGIN FOR one IN SELECT CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END"
+		" FROM pg_namespace, aclexplode(nspacl) WHERE nspname = '" UPGRADE_NAME "' AND grantee <> nspowner LOOP"
+		" EXECUTE 'REVOKE ALL ON SCHEMA " UPGRADE_NAME " FROM ' || one; END LOOP; END $$",
+		"CREATE PUBLICATION " UPGRADE_NAME "_was_default WITH (publish = '')",
+		"CREATE PUBLICATION " UPGRADE_NAME "_was_nothing WITH (publish = '')",
+		"CREATE FUNCTION " UPGRADE_NAME ".give_identity() RETURNS event_trigger LANGUAGE plpgsql"
+		" SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET session_replication_role = replica"
+		" AS $$ DECLARE t regclass; others bool := coalesce(current_setting('event_triggers', true), 'on') <> 'off' AND EXISTS"
+		" (SELECT FROM pg_event_trigger WHERE evtenabled = 'A' AND NOT starts_with(evtname, '" UPGRADE_NAME "')"
+		"  AND evtevent LIKE 'ddl%' AND (evttags IS NULL OR evttags && '{ALTER TABLE,ALTER PUBLICATION}')); BEGIN"
+		/* an index that is dropped was the identity of any table */
+		" FOR t IN SELECT k.oid::regclass FROM (" KEYLESS ") k WHERE tg_tag = 'DROP INDEX' UNION"
+		"  SELECT k.oid::regclass FROM (" KEYLESS ") k WHERE k.oid IN"
+		"  (SELECT d.objid FROM pg_event_trigger_ddl_commands() d WHERE d.classid = 'pg_class'::regclass) LOOP"
+		" IF others THEN RAISE WARNING 'rows of table % can be neither changed nor deleted during the upgrade', t"
+		"  USING HINT = format('Run: ALTER TABLE %s REPLICA IDENTITY FULL', t); CONTINUE; END IF;"
+		" IF NOT EXISTS (SELECT FROM pg_publication_tables WHERE pubname LIKE '" UPGRADE_NAME "_was_%'"
+		"  AND format('%I.%I', schemaname, tablename)::regclass = t) THEN"
+		"  EXECUTE format('ALTER PUBLICATION " UPGRADE_NAME "_was_default ADD TABLE ONLY %s', t); END IF;"
+		" EXECUTE format('ALTER TABLE ONLY %s REPLICA IDENTITY FULL', t);"
+		" END LOOP;"
+		/* the command of the user counts more */
+		" EXCEPTION WHEN OTHERS THEN RAISE WARNING 'pg_quorum upgrade: %', SQLERRM; END $$",
+		"DO $$ BEGIN IF current_setting('event_triggers', true) IS NOT NULL THEN"
+		" ALTER FUNCTION " UPGRADE_NAME ".give_identity() SET event_triggers = off; END IF; END $$",
+		"CREATE FUNCTION " UPGRADE_NAME ".skip() RETURNS trigger LANGUAGE plpgsql"
+		" AS 'BEGIN RETURN NULL; END'",
+		"CREATE EVENT TRIGGER " UPGRADE_NAME " ON ddl_command_end"
+		" WHEN TAG IN ('CREATE TABLE', 'CREATE TABLE AS', 'SELECT INTO', 'ALTER TABLE', 'CREATE SCHEMA', 'DROP INDEX')"
+		" EXECUTE FUNCTION " UPGRADE_NAME ".give_identity()",
+		"ALTER EVENT TRIGGER " UPGRADE_NAME " ENABLE ALWAYS",
+		"COMMIT"
+	};
+
+	if (session_value(conn, "SELECT 1 FROM pg_catalog.pg_event_trigger WHERE evtname = '" UPGRADE_NAME
+					  "'") != NULL)
+		return true;
+	return session_run_all(conn, statements, lengthof(statements));
+}
+
+/* Tables that are there.  One with an identity has been noted, and is none of these. */
+bool
+identity_give(PGconn *conn)
+{
+	PGresult   *rows = !watch_tables(conn) ? NULL :
+		session_rows(conn, "SELECT c.oid::pg_catalog.regclass, c.relreplident"
+									" FROM pg_catalog.pg_class c JOIN (" KEYLESS ") k ON k.oid = c.oid");
+	bool		given = rows != NULL;
+
+	for (int i = 0; given && i < PQntuples(rows); i++)
+	{
+		const char *table = PQgetvalue(rows, i, 0);
+		const char *note = notes[PQgetvalue(rows, i, 1)[0] == notes[1].identity ? 1 : 0].name;
+
+		given = run_both(conn, psprintf("ALTER PUBLICATION %s ADD TABLE ONLY %s", note, table),
+								  psprintf("ALTER TABLE ONLY %s REPLICA IDENTITY FULL", table), table);
+	}
+	if (given && PQntuples(rows) > 0)
+		printf("%s: REPLICA IDENTITY FULL for %d tables without a key\n", PQdb(conn), PQntuples(rows));
+	PQclear(rows);
+	return given;
+}
+
+bool
+identity_take_back(PGconn *conn)
+{
+	if (!session_run(conn, "DROP EVENT TRIGGER IF EXISTS " UPGRADE_NAME) ||
+		!session_run(conn, "DROP FUNCTION IF EXISTS " UPGRADE_NAME ".give_identity(), "
+					 UPGRADE_NAME ".skip() CASCADE") ||
+		!session_run(conn, "DROP SCHEMA IF EXISTS " UPGRADE_NAME))
+		return false;
+	for (size_t n = 0; n < lengthof(notes); n++)
+	{
+		PGresult   *rows = session_rows(conn, psprintf("SELECT r.prrelid::pg_catalog.regclass, c.relreplident"
+													   " FROM pg_catalog.pg_publication_rel r"
+													   " JOIN pg_catalog.pg_publication p ON p.oid = r.prpubid"
+													   " JOIN pg_catalog.pg_class c ON c.oid = r.prrelid"
+													   " WHERE p.pubname = '%s'", notes[n].name));
+		bool		done = rows != NULL;
+
+		for (int i = 0; done && i < PQntuples(rows); i++)
+		{
+			const char *table = PQgetvalue(rows, i, 0);
+
+			/* unless its owner has chosen another one since */
+			done = run_both(conn, psprintf("ALTER PUBLICATION %s DROP TABLE ONLY %s", notes[n].name, table),
+							PQgetvalue(rows, i, 1)[0] != 'f' ? "SET LOCAL lock_timeout = '2s'" :
+							psprintf("ALTER TABLE ONLY %s REPLICA IDENTITY %s", table, notes[n].sql), table);
+		}
+		PQclear(rows);
+		if (!done || !session_run(conn, psprintf("DROP PUBLICATION IF EXISTS %s", notes[n].name)))
+			return false;
+	}
+	return true;
+}

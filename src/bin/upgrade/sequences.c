@@ -1,0 +1,145 @@
+/*
+ * sequences.c
+ *	  Where each sequence stands, which replication does not bring.
+ *
+ * A sequence from which nothing was drawn since setval(..., false) has its next number in
+ * last_value, and pg_sequences does not show it.  So such a sequence is read itself.
+ */
+#include "cluster_pair.h"
+
+#define SEQUENCES \
+" FROM pg_class c WHERE c.relkind = 'S' AND c.relpersistence <> 't' AND " OF_USERS
+
+/* The planner may look at other relations first. */
+#define LAST_VALUE "CASE c.relkind WHEN 'S' THEN pg_sequence_last_value(c.oid) END"
+
+/* Statements that give names, numbers, and whether the number was given out. */
+static const char statements[] =
+"SELECT $q$SELECT array_agg(c.oid::regclass::text), array_agg(" LAST_VALUE "), array_agg(true)" SEQUENCES " AND " LAST_VALUE " IS NOT NULL$q$"
+" UNION ALL SELECT 'SELECT array_agg(name), array_agg(last_value), array_agg(is_called) FROM (' ||"
+"  string_agg(format('SELECT %L AS name, last_value, is_called FROM %s', name, name), ' UNION ALL ') || ') AS s'"
+" FROM (SELECT c.oid::regclass AS name, row_number() OVER () / 200 AS part" SEQUENCES
+"  AND " LAST_VALUE " IS NULL) AS untouched GROUP BY part";
+
+#define GIVEN \
+" FROM ROWS FROM (unnest($1::text[]), unnest($2::int8[]), unnest($3::bool[])) AS v (name, number, called)" \
+" JOIN pg_sequence q ON q.seqrelid = to_regclass(v.name)"
+
+/* As it is in the cluster that clients write to. */
+static const char exact[] = "SELECT count(setval(q.seqrelid, v.number, v.called))" GIVEN;
+
+/*
+ * After an interrupted change it is not known in which of the two numbers were drawn last: the
+ * one that is ahead counts.
+ */
+static const char ahead[] =
+"SELECT format('SELECT setval(%L, %s, %L) FROM %s WHERE (%s - last_value - is_called::int4 * %s::numeric) * %s > 0',"
+"  q.seqrelid::regclass, v.number, v.called, q.seqrelid::regclass, v.number + v.called::int4 * q.seqincrement::numeric,"
+"  q.seqincrement, sign(q.seqincrement))" GIVEN;
+
+bool
+sequences_take(PGconn *from, PGconn *to, bool certain)
+{
+	PGresult   *questions = session_rows(from, statements);
+	bool		done = questions != NULL;
+
+	for (int i = 0; done && i < PQntuples(questions) && !interrupted(); i++)
+	{
+		PGresult   *rows = session_rows(from, PQgetvalue(questions, i, 0));
+		const char *values[3];
+
+		done = rows != NULL;
+		for (int v = 0; done && v < 3; v++)
+			values[v] = PQgetisnull(rows, 0, v) ? "{}" : PQgetvalue(rows, 0, v);
+		done = done && (certain ? query_done(to, exact, 3, values, STATEMENT_MS) :
+						session_run_each(to, ahead, 3, values, to));
+		PQclear(rows);
+	}
+	PQclear(questions);
+	return done && !interrupted();
+}
+
+/* ---- the other cluster is lost ------------------------------------------------------------- */
+
+#define HIGHEST			UPGRADE_NAME ".highest"
+#define HIGHEST_MS		5000	/* by an index */
+#define HIGHEST_ALL_MS	10000	/* of a database: clients wait */
+
+/* Those that give a column of a table its value, by what the column has. */
+#define USED \
+"(SELECT d.refobjid AS seq, a.adrelid AS rel, a.adnum AS num FROM pg_depend d JOIN pg_attrdef a ON a.oid = d.objid" \
+"  WHERE d.classid = 'pg_attrdef'::regclass AND d.refclassid = 'pg_class'::regclass" \
+" UNION SELECT d.objid, d.refobjid, d.refobjsubid FROM pg_depend d WHERE d.classid = 'pg_class'::regclass" \
+"  AND d.refclassid = 'pg_class'::regclass AND d.deptype IN ('a', 'i') AND d.refobjsubid > 0) AS u" \
+" JOIN pg_sequence q ON q.seqrelid = u.seq JOIN pg_class c ON c.oid = u.seq" \
+" JOIN pg_class r ON r.oid = u.rel AND r.relkind IN ('r', 'p') AND NOT r.relispartition" \
+" JOIN pg_attribute t ON t.attrelid = u.rel AND t.attnum = u.num AND t.atttypid IN (20, 21, 23)"
+
+/* Without an index the whole table would be read: that is for later. */
+#define INDEXED \
+"EXISTS (SELECT FROM pg_index i JOIN pg_class x ON x.oid = i.indexrelid JOIN pg_am m ON m.oid = x.relam" \
+"  WHERE m.amname = 'btree' AND i.indrelid = u.rel AND i.indkey[0] = u.num AND i.indisvalid AND i.indpred IS NULL)"
+
+/* An owner who may not see each row may do so in a transaction that is rolled back. */
+static const char used[] =
+"SELECT " INDEXED " AS indexed, quote_ident(pg_get_userbyid(r.relowner)) AS owner,"
+" format('GRANT SELECT ON %s TO %I', r.oid::regclass, pg_get_userbyid(r.relowner)) AS let_read,"
+" CASE WHEN r.relforcerowsecurity THEN format('ALTER TABLE %s NO FORCE ROW LEVEL SECURITY', r.oid::regclass) ELSE 'SELECT' END AS let_see,"
+" format('SELECT %s(%I) AS number FROM %s', f.most, t.attname, r.oid::regclass) AS query,"
+" format('SELECT setval(%1$s::oid, %2$s(nextval(%1$s::oid), number)) FROM " HIGHEST "', u.seq, f.later) AS set,"
+" format('SELECT setval(%1$L, %2$s(nextval(%1$L), %3$s(%4$I))) FROM %5$s;', u.seq::regclass, f.later, f.most, t.attname, r.oid::regclass) AS typed"
+" FROM " USED ", LATERAL (SELECT CASE WHEN q.seqincrement > 0 THEN 'max' ELSE 'min' END,"
+"  CASE WHEN q.seqincrement > 0 THEN 'greatest' ELSE 'least' END) AS f (most, later) WHERE " OF_USERS;
+
+static const char others[] =
+"SELECT format('SELECT setval(%L, …);', c.oid::regclass) AS typed FROM pg_class c WHERE c.relkind = 'S' AND c.relpersistence <> 't' AND " OF_USERS
+" AND c.oid NOT IN (SELECT seq FROM " USED ")";
+
+/*
+ * PostgreSQL calls functions of a table's owner to plan a query of it, and refreshes a materialized
+ * view as its owner, who may do nothing else meanwhile.  Nobody ever sees that view: setval() alone
+ * outlives the end of the transaction.  Statistics that he has made of the view would be his, too.
+ */
+static bool
+pass_rows(PGconn *conn, const PGresult *rows, int row)
+{
+	const char *const statements[] = {
+		"BEGIN",
+		"SET LOCAL row_security = off",	/* rather an error than the number of some rows */
+		field(rows, row, "let_read"),
+		field(rows, row, "let_see"),
+		psprintf("CREATE MATERIALIZED VIEW " HIGHEST " AS %s WITH NO DATA", field(rows, row, "query")),
+		psprintf("ALTER MATERIALIZED VIEW " HIGHEST " OWNER TO %s", field(rows, row, "owner"))
+	};
+	bool		done = session_run_all(conn, statements, lengthof(statements)) &&
+		query_done(conn, "REFRESH MATERIALIZED VIEW " HIGHEST, 0, NULL, HIGHEST_MS) &&
+		session_value(conn, "SELECT 1 WHERE NOT EXISTS (SELECT FROM pg_statistic_ext WHERE stxrelid = '"
+					  HIGHEST "'::regclass)") != NULL &&
+		session_run(conn, field(rows, row, "set"));
+
+	return session_run(conn, "ROLLBACK") && done;
+}
+
+bool
+sequences_pass_rows(PGconn *conn)
+{
+	PGresult   *rows = session_rows(conn, used);
+	PGresult   *rest = session_rows(conn, others);
+	PQExpBuffer later = createPQExpBuffer();
+	int64		until = clock_ms() + HIGHEST_ALL_MS;
+
+	for (int i = 0; i < PQntuples(rows) && !interrupted(); i++)
+	{
+		if (!is_true(field(rows, i, "indexed")) || clock_ms() > until || !pass_rows(conn, rows, i))
+			appendPQExpBuffer(later, "  %s\n", field(rows, i, "typed"));
+	}
+	for (int i = 0; i < PQntuples(rest); i++)
+		appendPQExpBuffer(later, "  %s\n", field(rest, i, "typed"));
+	if (later->len > 0)
+		printf("%s: these sequences may give numbers again that were given since the change. Set them soon, each in a session of the owner of its table, whose functions it may call:\n%s",
+			   PQdb(conn), later->data);
+	destroyPQExpBuffer(later);
+	PQclear(rows);
+	PQclear(rest);
+	return rows != NULL && rest != NULL && !interrupted() && PQstatus(conn) == CONNECTION_OK;
+}

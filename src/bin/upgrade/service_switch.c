@@ -1,0 +1,202 @@
+/*
+ * service_switch.c
+ *	  What stops the server, and starts it with its host, for an upgrade in place.
+ *
+ * Debian keeps the configuration of each release and name in a directory, and starts the servers
+ * that have one.  The new server gets its own there, as pg_upgradecluster gives it.
+ */
+#include "prepare.h"
+
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "common/username.h"
+
+#define CREATE_CLUSTER	"/usr/bin/pg_createcluster"
+
+/* /etc/postgresql/18/main for /etc/postgresql/17/main; NULL = Debian does not start the server. */
+static char *
+new_configuration(const Major *major, const char **name)
+{
+	const char *old = major->server.config_directory;
+	char	   *root;
+	char	   *release;
+
+	if (old == NULL || access(CREATE_CLUSTER, X_OK) != 0)
+		return NULL;
+	*name = strrchr(old, '/') + 1;
+	root = pnstrdup(old, *name - 1 - old);
+	release = strrchr(root, '/');
+	if (release == NULL || atoi(release + 1) != PG_VERSION_NUM / 10000)
+		return NULL;
+	*release = '\0';
+	return psprintf("%s/%d/%s", root, major->release, *name);
+}
+
+/* pg_ctl and the new server look for the files in the data directory. */
+static void
+check_without_debian(Major *major)
+{
+	const char *directory = major->server.directory;
+	char	   *unit;
+
+	if (!place_exists(directory, "postgresql.conf"))
+	{
+		FAIL(&major->report, "the configuration of the server is not in \"%s\" - copy its files there, and "
+			 "start the server with -D %s", directory, directory);
+		return;
+	}
+	unit = server_unit(&major->server);
+	if (unit != NULL)
+		WARN(&major->report, "\"%s\" starts the old server only - change it after the upgrade, which prints "
+			 "how", unit);
+}
+
+/* The package of the new release may have made a server of that name. */
+void
+service_check(Major *major)
+{
+	const char *name;
+	char	   *configuration;
+
+	find_config_directory(&major->server);
+	if (major->server.config_directory == NULL)
+		check_without_debian(major);
+	configuration = new_configuration(major, &name);
+	if (configuration != NULL && access(configuration, F_OK) == 0)
+		FAIL(&major->report, "\"%s\" belongs to another server, and the new one needs that place - remove "
+			 "it with \"pg_dropcluster --stop %d %s\", or rename it with pg_renamecluster", configuration,
+			 major->release, name);
+}
+
+/*
+ * The old one cannot start any more, so nothing should try to.  Debian would also take it for the
+ * server that answers on its port.
+ */
+static void
+withdraw_old(const char *configuration)
+{
+	char	   *file = prepare_path(configuration, "postgresql.conf");
+
+	if (rename(file, psprintf("%s.upgraded", file)) != 0 && errno != ENOENT)
+	{
+		pg_log_warning("could not rename \"%s\": %m", file);
+		pg_log_warning_hint("As root, type \"mv %s %s\", or the old server is started with its host.",
+							typed_word(file), typed_word(psprintf("%s.upgraded", file)));
+	}
+}
+
+/* ---- the old server ---------------------------------------------------------------------- */
+
+/*
+ * What systemd has started comes back unless systemd stops it.  Asked before clients have to wait:
+ * to start a server that runs changes nothing, and takes the same rights.
+ */
+bool
+service_may_stop(Prepare *prepare)
+{
+	prepare->unit = server_unit(&prepare->major.server);
+	return prepare->unit == NULL || unit_do("start", prepare->unit) ||
+		refuse("systemd runs this server, and only root may stop it",
+			   "Type the same command as root. It continues as the owner of the server.");
+}
+
+bool
+service_stop_old(const Prepare *prepare)
+{
+	if (prepare->unit == NULL)
+		return server_stop(&prepare->major.server);
+	return unit_do("stop", prepare->unit) ||
+		refuse("systemd could not stop \"%s\"", NULL, prepare->unit);
+}
+
+/* systemd runs it again, where this user may have that done. */
+bool
+service_start_old(const Prepare *prepare)
+{
+	const LocalServer *server = &prepare->major.server;
+	const char *unit = server->config_directory == NULL ? prepare->unit : NULL;
+
+	if (unit != NULL && unit_do("start", unit))
+		return true;
+	if (!server_start(server))
+		return false;
+	if (unit != NULL)
+	{
+		pg_log_warning("systemd does not run this server any more");
+		pg_log_warning_hint("Stop it with pg_ctl, and type as root \"systemctl start %s\".", unit);
+	}
+	return true;
+}
+
+/* ---- the new one ------------------------------------------------------------------------- */
+
+/* What only the author of a unit can change. */
+void
+service_tell(const Prepare *prepare)
+{
+	const char *bindir = prepare->major.bindir;
+	const char *directory = prepare->server.directory;
+
+	if (prepare->unit == NULL || prepare->major.server.config_directory != NULL)
+		return;
+	printf("\"%s\" does not start the new server yet: as root, type \"systemctl edit --full %s\", and write there\n"
+		   "  ExecStart=%s/postgres -D %s\n"
+		   "then let systemd run the server, which takes some seconds:\n"
+		   "  runuser -u %s -- %s/pg_ctl -D %s stop && systemctl start %s\n",
+		   prepare->unit, prepare->unit, bindir, directory, get_user_name_or_exit(progname), bindir,
+		   directory, prepare->unit);
+}
+
+/* Before the new server starts: its configuration moves. */
+bool
+service_take_over(Prepare *prepare)
+{
+	const char *directory = prepare->server.directory;
+	const char *old = prepare->major.server.config_directory;
+	const char *name;
+	char	   *configuration = new_configuration(&prepare->major, &name);
+	char		log[MAXPGPATH];
+	ssize_t		length;
+	const char *arguments[] = {CREATE_CLUSTER, "--quiet", "--no-status", "--datadir", directory,
+		"--port", psprintf("%d", prepare->port), psprintf("%d", prepare->major.release), NULL, NULL, NULL,
+	NULL};
+
+	if (configuration == NULL)
+		return true;
+	prepare->server.config_directory = configuration;
+	withdraw_old(old);
+	arguments[8] = name;
+	length = readlink(prepare_path(old, "log"), log, sizeof(log) - 1);
+	if (length > 0)
+	{
+		log[length] = '\0';
+		arguments[9] = "--logfile";
+		arguments[10] = log;
+	}
+	/* Else an earlier run has done it. */
+	if (place_exists(directory, "postgresql.conf") && !run_program(arguments, NULL, NULL))
+		return false;
+	convert_move_rules(directory, configuration);
+	return true;
+}
+
+/* The new server has not started: the old one gets its configuration back. */
+void
+service_give_back(Prepare *prepare)
+{
+	const char *name;
+	char	   *configuration = new_configuration(&prepare->major, &name);
+	char	   *file;
+	char	   *directory;
+
+	prepare->server.config_directory = NULL;
+	if (configuration == NULL)
+		return;
+	directory = config_value(configuration, "data_directory");
+	if (directory != NULL && strcmp(directory, prepare->server.directory) == 0)
+		place_remove(configuration);
+	file = prepare_path(prepare->major.server.config_directory, "postgresql.conf");
+	if (access(file, F_OK) != 0 && rename(psprintf("%s.upgraded", file), file) != 0)
+		pg_log_error("could not rename \"%s.upgraded\": %m", file);
+}

@@ -1,0 +1,32 @@
+/*
+ * slot_consumers.c
+ *	  Readers of users' own logical slots in the cluster that an upgrade leaves behind.
+ *
+ * They get every change there, whichever cluster clients write to, until the way back ends.  So it
+ * does not end before somebody has led them to the new cluster, and dropped their old slots.
+ */
+#include "cluster_pair.h"
+
+static const char question[] =
+"SELECT pg_catalog.format('\"%s\" in database \"%s\" (%s), %s', slot_name, database, plugin,"
+" CASE WHEN active THEN 'which is being read' ELSE 'which nobody reads now' END)"
+" FROM pg_catalog.pg_replication_slots WHERE slot_type = 'logical' AND NOT temporary"
+" AND slot_name !~ '^quorum_to_[0-9]+_' ORDER BY slot_name";
+
+bool
+readers_are_gone(const Side *old, int release)
+{
+	PGresult   *rows = session_rows(old->leader, question);
+	int			count = rows != NULL ? PQntuples(rows) : 0;
+
+	for (int i = 0; i < count; i++)
+		pg_log_error("PostgreSQL %d has the logical slot %s", old->release, PQgetvalue(rows, i, 0));
+	if (count > 0)
+	{
+		pg_log_error_detail("After the end of the way back a reader gets no more changes there.");
+		pg_log_error_hint("Make slots for the readers in PostgreSQL %d, and drop these: docs/upgrade.md, "
+						  "\"Readers of your own slots\". Then run this again.", release);
+	}
+	PQclear(rows);
+	return rows != NULL && count == 0;
+}

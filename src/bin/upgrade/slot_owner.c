@@ -1,0 +1,75 @@
+/*
+ * slot_owner.c
+ *	  A cluster is led by the member that has the slots which the other cluster reads.
+ *
+ * Before 17 a logical slot stays on the server that has made it, and later on until it was copied.
+ * After a failover the other cluster gets no changes.  The slot waits there meanwhile, and whoever
+ * reads it has nothing that the next leader lacks (src/pg/commit/output_plugin.c).  So when that
+ * member leads again the other cluster continues where it was.
+ */
+#include "prepare.h"
+
+#include "bin/cluster/admin_call.h"
+
+#define QUESTION_MS	5000
+
+/* NULL: it does not answer. */
+static char *
+count_slots(const Member *member, int reader)
+{
+	if (member->own == NULL || member->own->error != NULL)
+		return NULL;
+	return query_value(member->own->conn,
+						 psprintf("SELECT pg_catalog.count(*) FROM pg_catalog.pg_replication_slots"
+								  " WHERE slot_name ~ '^quorum_to_%d_[0-9]+$'"
+								  " AND wal_status IS DISTINCT FROM 'lost'", reader), 0, NULL, QUESTION_MS);
+}
+
+bool
+slots_lead(const Common *common, int reader)
+{
+	Admin		admin = {.common = *common};
+	Survey	   *survey;
+	char	   *count;
+
+	admin.common.username = NULL;	/* members look at each other as themselves */
+	survey = survey_take(&admin.common);
+	count = survey->leader != NULL ? count_slots(survey->leader, reader) : NULL;
+	if (count == NULL || atoi(count) > 0)
+		return true;
+	for (int i = 0; i < survey->count; i++)
+	{
+		const Member *member = &survey->members[i];
+
+		count = member == survey->leader ? NULL : count_slots(member, reader);
+		if (count == NULL || atoi(count) == 0)
+			continue;
+		printf("\"%s\" has the slots that PostgreSQL %d reads\n", member->name, reader);
+		admin.to = member->name;
+		return admin_switchover(&admin, 0) != NULL;
+	}
+	return true;
+}
+
+/* Of those that do not lead: what a former leader has would keep WAL there. */
+void
+slots_forget(const Survey *survey, int reader)
+{
+	for (int i = 0; i < survey->count; i++)
+	{
+		const Member *member = &survey->members[i];
+		char	   *count = member == survey->leader ? NULL : count_slots(member, reader);
+
+		if (count != NULL && atoi(count) > 0 &&
+			!query_done(member->own->conn,
+						 psprintf("SELECT pg_catalog.pg_drop_replication_slot(slot_name)"
+								  " FROM pg_catalog.pg_replication_slots"
+								  " WHERE slot_name ~ '^quorum_to_%d_[0-9]+$' AND NOT active", reader),
+						 0, NULL, QUESTION_MS))
+		{
+			pg_log_warning("\"%s\" keeps the slots \"quorum_to_%d_…\"", member->name, reader);
+			pg_log_warning_hint("There, run \"SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots"
+								" WHERE slot_name ~ '^quorum_to_%d_'\".", reader);
+		}
+	}
+}

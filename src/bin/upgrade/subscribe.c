@@ -1,0 +1,588 @@
+/*
+ * subscribe.c
+ *	  The new server founds a cluster of its own, and follows the old one.
+ */
+#include "prepare.h"
+
+#include <unistd.h>
+
+#include "bin/cluster/leader.h"
+
+#define REFRESH_MS		(12 * 3600 * 1000)
+#define LOOK_MS			500
+#define ARRIVE_MS		5000
+#define STILL_MS		20000
+#define ERRORS_MAX		3
+#define ELECT_SECONDS	30
+
+/* ---- the server ------------------------------------------------------------------------- */
+
+static bool
+is_standby(PGconn *conn)
+{
+	return is_true(session_value(conn, "SELECT pg_catalog.pg_is_in_recovery()"));
+}
+
+/* Of a server that others have joined, after a failover there. */
+static PGconn *
+leader_session(const Prepare *prepare, const char *database)
+{
+	Common		common = prepare->common;
+	char	   *conninfo;
+	int			code;
+
+	common.directory = prepare->server.directory;
+	common.host = common.port = NULL;
+	common.username = pg_strdup(prepare->owner);
+	common.dbname = pg_strdup(prepare->database);
+	conninfo = leader_conninfo_to_change(&common, &code);
+	return conninfo != NULL ? session_to(conninfo, database, prepare->major.release) : NULL;
+}
+
+/* On the leader of the new cluster: that is the server of this host until others join. */
+PGconn *
+follow_session(const Prepare *prepare, const char *database)
+{
+	char	   *host;
+	char	   *port;
+	PGconn	   *conn;
+
+	if (!server_address(prepare->server.directory, &host, &port))
+	{
+		pg_log_error("no server runs in \"%s\"", prepare->server.directory);
+		return NULL;
+	}
+	conn = session_at(host, port, prepare->owner, database, prepare->major.release);
+	if (conn == NULL || !is_standby(conn))
+		return conn;
+	PQfinish(conn);
+	return leader_session(prepare, database);
+}
+
+/* Its cluster has been founded then. */
+static bool
+leads_nobody(const Prepare *prepare)
+{
+	char	   *host;
+	char	   *port;
+	PGconn	   *conn = server_address(prepare->server.directory, &host, &port) ?
+		session_at(host, port, prepare->owner, prepare->database, prepare->major.release) : NULL;
+	bool		standby = conn != NULL && is_standby(conn);
+
+	PQfinish(conn);
+	return standby;
+}
+
+/* It prints a token, which is a secret; what is kept is shown when it fails. */
+static bool
+drop_line(const char *line, void *arg)
+{
+	(void) arg;
+	return strncmp(line, "pg_quorum: ", strlen("pg_quorum: ")) != 0;
+}
+
+/* By the command of that release, which knows what its own servers need. */
+bool
+follow_found_cluster(const Prepare *prepare)
+{
+	char	   *host;
+	char	   *port;
+	const char *arguments[] = {psprintf("%s/pg_quorum", prepare->major.bindir), "init", "--yes", "-D",
+		prepare->server.directory, "-h", NULL, "-p", NULL, "-U", prepare->owner, "-d",
+		prepare->database, "--restart", "--name", prepare->name, "--address",
+	format_address(prepare->host, prepare->quorum_port), NULL};
+
+	if (!server_address(prepare->server.directory, &host, &port))
+		return false;
+	arguments[6] = host;
+	arguments[8] = port;
+	return run_in_databases(arguments, MAY_WRITE, run_program, drop_line, NULL);
+}
+
+/* Not by ALTER SYSTEM, which may be forbidden (allow_alter_system). */
+bool
+follow_let_write(const Prepare *prepare)
+{
+	static const char *const drop[] = {"default_transaction_read_only", NULL};
+
+	conf_change(prepare_path(prepare->server.directory, "postgresql.auto.conf"), drop, &(Settings) {0});
+	return server_reload(prepare->server.directory);
+}
+
+/*
+ * Clients write to the old cluster, as the new one knows from now on, whoever leads it.  Until here
+ * its default was what kept them away.
+ */
+static bool
+close_cluster(const Prepare *prepare)
+{
+	PGconn	   *conn = follow_session(prepare, prepare->database);
+	bool		done = conn != NULL &&
+		session_run(conn, "SELECT quorum.demote_cluster(1) FROM quorum.get_turn() WHERE turn = 0") &&
+		follow_let_write(prepare);
+
+	PQfinish(conn);
+	return done;
+}
+
+/* A server that has just started is elected first. */
+static bool
+wait_for_leader(const Prepare *prepare)
+{
+	Common		lookup = {.directory = prepare->server.directory};
+	Survey	   *survey;
+
+	return survey_leader(&survey, &lookup, ELECT_SECONDS) != NULL;
+}
+
+bool
+follow_start(Prepare *prepare)
+{
+	char	   *host;
+	char	   *port;
+
+	if (!server_address(prepare->server.directory, &host, &port))
+	{
+		const char *elsewhere = leader_standby_cluster(prepare->major.leader);
+		Settings	settings = {0};
+
+		if (elsewhere == NULL)
+			return false;
+		/* Until it may stay, clients that look for a primary pass it by. */
+		if (!is_true(elsewhere))
+			settings_add(&settings, "default_transaction_read_only", "on");
+		/* The one that it was made with may have been taken since. */
+		settings_add(&settings, "port", psprintf("%d", prepare->port));
+		conf_change(prepare_path(prepare->server.directory, "postgresql.auto.conf"), NULL, &settings);
+		printf("starting PostgreSQL %d on port %d\n", prepare->major.release, prepare->port);
+		if (!trial_start(&prepare->server) || (!is_true(elsewhere) && !lost_may_stay(prepare)))
+			return false;
+	}
+	return (leads_nobody(prepare) ? wait_for_leader(prepare) : follow_found_cluster(prepare)) &&
+		close_cluster(prepare);
+}
+
+/* A change that was cut off may have ended it, though clients can write in neither of the two. */
+bool
+follow_is_over(const Prepare *prepare)
+{
+	const char *elsewhere = leader_standby_cluster(prepare->major.leader);
+	PGconn	   *conn = follow_session(prepare, prepare->database);
+	bool		over = conn != NULL && ((elsewhere != NULL && is_true(elsewhere)) ||
+										is_true(session_value(conn, "SELECT turn > 0 AND NOT standby_cluster"
+															  " FROM quorum.get_turn()")));
+
+	PQfinish(conn);
+	return over;
+}
+
+/* Its user may have copied it, as the command says: then each release has rows of its own there. */
+static void
+name_missing(PGconn *conn, const char *database)
+{
+	if (session_value(conn, psprintf("SELECT 1 FROM pg_catalog.pg_database WHERE datname = %s",
+									 PQescapeLiteral(conn, database, strlen(database)))) == NULL)
+	{
+		pg_log_warning("database \"%s\" was made after the copy, and is not in it", database);
+		return;
+	}
+	pg_log_warning("database \"%s\" was made after the copy: its rows do not go to the other release", database);
+	pg_log_warning_hint("Copy it again with pg_dump when clients change to the other release.");
+}
+
+/* A database that was made after the copy is not in it.  pg_upgrade keeps the numbers of others. */
+bool
+follow_find_databases(Prepare *prepare)
+{
+	PGconn	   *conn = follow_session(prepare, "template1");
+	int			count = 0;
+
+	for (int i = 0; conn != NULL && i < prepare->database_count; i++)
+	{
+		const Database *database = &prepare->databases[i];
+
+		if (session_value(conn, psprintf("SELECT 1 FROM pg_catalog.pg_database WHERE oid = %s",
+										 database->oid)) != NULL)
+			prepare->databases[count++] = *database;
+		else
+		{
+			prepare->missing++;
+			name_missing(conn, database->name);
+		}
+	}
+	prepare->database_count = count;
+	PQfinish(conn);
+	return conn != NULL;
+}
+
+/* ---- subscriptions ---------------------------------------------------------------------- */
+
+/* All or nothing: one that is enabled begins at P. */
+static bool
+subscribe(const Prepare *prepare, const Database *database, PGconn *conn)
+{
+	char	   *conninfo = access_conninfo(prepare, database->name, UPGRADE_PASSFILE);
+	const char *const statements[] = {
+		"BEGIN",
+		psprintf("CREATE SUBSCRIPTION " UPGRADE_NAME " CONNECTION %s PUBLICATION " UPGRADE_NAME
+				 " WITH (create_slot = false, slot_name = '%s', copy_data = false, enabled = false%s)",
+				 PQescapeLiteral(conn, conninfo, strlen(conninfo)), publish_slot(prepare, database),
+				 PQserverVersion(prepare->major.leader) >= 170000 ? ", failover = true" : ""),
+		psprintf("SELECT pg_catalog.pg_replication_origin_advance('pg_' || s.oid, '%s')"
+				 " FROM pg_catalog.pg_subscription s JOIN pg_catalog.pg_database d ON d.oid = s.subdbid"
+				 " WHERE s.subname = '" UPGRADE_NAME "' AND d.datname = pg_catalog.current_database()",
+				 prepare->position),
+		psprintf("ALTER SUBSCRIPTION %s ENABLE", UPGRADE_NAME),
+		"COMMIT"
+	};
+
+	for (size_t i = 0; i < lengthof(statements); i++)
+	{
+		if (!session_run(conn, statements[i]))
+			return false;
+	}
+	return true;
+}
+
+bool
+follow_subscribe(const Prepare *prepare)
+{
+	static const char question[] =
+		"SELECT 1 FROM pg_catalog.pg_subscription s JOIN pg_catalog.pg_database d ON d.oid = s.subdbid"
+		" WHERE s.subname = '" UPGRADE_NAME "' AND d.datname = pg_catalog.current_database()";
+
+	for (int i = 0; i < prepare->database_count; i++)
+	{
+		const Database *database = &prepare->databases[i];
+		PGconn	   *conn = database->closed ? NULL : follow_session(prepare, database->name);
+		bool		is_new;
+		bool		done;
+
+		if (database->closed)
+			continue;
+		is_new = conn != NULL && session_value(conn, question) == NULL;
+		done = conn != NULL && copy_keep_role(conn) &&
+			(!is_new || subscribe(prepare, database, conn)) && copy_keep_rights(conn, is_new);
+		PQfinish(conn);
+		if (!done)
+			return false;
+	}
+	return true;
+}
+
+/* ---- what replication does not bring ---------------------------------------------------- */
+
+/* One that reads others comes behind them. */
+static const char views_question[] =
+"WITH RECURSIVE uses (view, used) AS (SELECT DISTINCT r.ev_class, d.refobjid"
+"  FROM pg_catalog.pg_rewrite r JOIN pg_catalog.pg_depend d ON d.objid = r.oid"
+"  AND d.classid = 'pg_catalog.pg_rewrite'::pg_catalog.regclass"
+"  AND d.refclassid = 'pg_catalog.pg_class'::pg_catalog.regclass AND d.refobjid <> r.ev_class),"
+" level (view, number) AS (SELECT oid, 0 FROM pg_catalog.pg_class WHERE relkind = 'm'"
+"  UNION SELECT u.view, l.number + 1 FROM level l JOIN uses u ON u.used = l.view)"
+" SELECT c.oid::pg_catalog.regclass FROM level l JOIN pg_catalog.pg_class c ON c.oid = l.view"
+" WHERE c.relkind = 'm' AND c.relispopulated GROUP BY c.oid ORDER BY pg_catalog.max(l.number), c.oid";
+
+/* PostgreSQL runs a view's functions as its owner, who may do nothing else meanwhile. */
+static void
+refresh_views(PGconn *conn)
+{
+	PGresult   *rows = session_rows(conn, views_question);
+
+	for (int i = 0; rows != NULL && i < PQntuples(rows) && !interrupted(); i++)
+	{
+		if (!query_done(conn, psprintf("REFRESH MATERIALIZED VIEW %s", PQgetvalue(rows, i, 0)), 0, NULL, REFRESH_MS))
+			pg_log_warning("%s: materialized view %s is as old as the copy", PQdb(conn),
+						   PQgetvalue(rows, i, 0));
+	}
+	PQclear(rows);
+}
+
+/* vacuumdb ends at the first table whose functions fail.  What pg_upgrade brings has no time. */
+static void
+analyze_rest(PGconn *conn)
+{
+	PGresult   *rows = session_rows(conn, "SELECT c.oid::pg_catalog.regclass FROM pg_catalog.pg_class c"
+									" WHERE c.relkind IN ('r', 'm') AND c.relpersistence <> 't'"
+									" AND pg_catalog.pg_stat_get_last_analyze_time(c.oid) IS NULL");
+
+	for (int i = 0; rows != NULL && i < PQntuples(rows) && !interrupted(); i++)
+	{
+		const char *table = PQgetvalue(rows, i, 0);
+
+		if (!query_done(conn, psprintf("ANALYZE %s", table), 0, NULL, REFRESH_MS) && !interrupted())
+			pg_log_warning("%s: table %s has no statistics, so queries of it may be slow", PQdb(conn), table);
+	}
+	PQclear(rows);
+}
+
+static bool
+analyze_rest_of_all(const Prepare *prepare)
+{
+	PGconn	   *conn = follow_session(prepare, prepare->database);
+	PGresult   *rows = conn == NULL ? NULL :
+		session_rows(conn, "SELECT datname FROM pg_catalog.pg_database WHERE datallowconn AND datconnlimit <> -2");
+	bool		done = rows != NULL;
+
+	for (int i = 0; done && i < PQntuples(rows); i++)
+	{
+		PGconn	   *other = follow_session(prepare, PQgetvalue(rows, i, 0));
+
+		done = other != NULL && !interrupted();
+		if (done)
+			analyze_rest(other);
+		PQfinish(other);
+	}
+	PQclear(rows);
+	PQfinish(conn);
+	return done && !interrupted();
+}
+
+static bool
+analyze(const Prepare *prepare, const char *which)
+{
+	char	   *host;
+	char	   *port;
+	const char *arguments[] = {psprintf("%s/vacuumdb", prepare->major.bindir), "--all", "--analyze-only",
+	"-q", "-U", prepare->owner, "-h", NULL, "-p", NULL, which, NULL};
+	const char *options = psprintf(MAY_WRITE " %s", session_quietly(prepare->major.release));
+
+	if (!server_address(prepare->server.directory, &host, &port))
+		return false;
+	arguments[7] = host;
+	arguments[9] = port;
+	return run_in_databases(arguments, options, run_program, NULL, NULL);
+}
+
+/*
+ * From 18 on pg_upgrade brings statistics along, but not what autovacuum counts: dead rows of
+ * before would stay.  So all tables are analyzed, behind those that queries wait for.
+ */
+bool
+follow_analyze(const Prepare *prepare)
+{
+	if (prepare->major.in_place && prepare->major.release >= 18)
+		(void) analyze(prepare, "--missing-stats-only");
+	return analyze(prepare, NULL) || (!interrupted() && analyze_rest_of_all(prepare));
+}
+
+bool
+follow_complete(const Prepare *prepare)
+{
+	char	   *mark = prepare_path(prepare->server.directory, UPGRADE_MARK);
+	char	   *text = file_read(mark);
+
+	if (text != NULL && strstr(text, "\ncomplete\n") != NULL)
+		return true;
+	printf("statistics and materialized views\n");
+	if (!follow_analyze(prepare))
+		return false;
+	for (int i = 0; i < prepare->database_count; i++)
+	{
+		const char *name = prepare->databases[i].name;
+		PGconn	   *conn = follow_session(prepare, prepare->databases[i].closed ? "template1" : name);
+
+		if (conn == NULL)
+			return false;
+		if (!prepare->databases[i].closed)
+			refresh_views(conn);
+		else if (!session_run(conn, psprintf("ALTER DATABASE %s ALLOW_CONNECTIONS false",
+											 session_name(conn, name))))
+			return false;
+		PQfinish(conn);
+	}
+	if (!interrupted())
+		file_write(mark, psprintf("%s\ncomplete\n", prepare->position));
+	return !interrupted();
+}
+
+/* ---- how far it is ---------------------------------------------------------------------- */
+
+static void
+show_rest(double bytes)
+{
+	if (isatty(STDERR_FILENO))
+		fprintf(stderr, "\r  %.0f MB behind   ", bytes / 1e6);
+}
+
+/* Of all databases the one that is farthest back, behind the position; NULL with a message. */
+static PGresult *
+ask_distance(const Prepare *prepare, const char *position)
+{
+	return session_rows(prepare->major.leader,
+						psprintf("SELECT coalesce(pg_catalog.max(pg_catalog.pg_wal_lsn_diff('%s',"
+								 " confirmed_flush_lsn)), 0) AS bytes, pg_catalog.count(*) FILTER (WHERE active)"
+								 " AS active, pg_catalog.count(*) AS count FROM pg_catalog.pg_replication_slots"
+								 " WHERE slot_name ~ '^quorum_to_%d_[0-9]+$'", position,
+								 prepare->major.release));
+}
+
+bool
+follow_let_arrive(const Prepare *prepare)
+{
+	char	   *position = session_value(prepare->major.leader, "SELECT pg_catalog.pg_current_wal_insert_lsn()");
+	int64		until = clock_ms() + ARRIVE_MS;
+	double		bytes = 1;
+
+	while (position != NULL && bytes > 0 && clock_ms() < until && !interrupted())
+	{
+		PGresult   *row = ask_distance(prepare, position);
+
+		if (row == NULL)
+			return false;
+		/* the first run has no subscription yet */
+		bytes = atoi(field(row, 0, "active")) > 0 ? atof(field(row, 0, "bytes")) : 0;
+		PQclear(row);
+		if (bytes > 0)
+			pg_usleep(50 * 1000);
+	}
+	return position != NULL && !interrupted();
+}
+
+/* A database that has a slot and takes no connections any more, or the other way round; or NULL. */
+static char *
+find_reopened(const Prepare *prepare)
+{
+	PQExpBuffer copied = createPQExpBuffer();
+	char	   *slots = psprintf("pg_catalog.pg_replication_slots WHERE slot_name ~ '^quorum_to_%d_'",
+								 prepare->major.release);
+	char	   *name;
+
+	for (int i = 0; i < prepare->database_count; i++)
+		appendPQExpBuffer(copied, "%s, ", prepare->databases[i].oid);
+	name = session_value(prepare->major.leader,
+						 psprintf("SELECT datname FROM pg_catalog.pg_database d, LATERAL (SELECT EXISTS (SELECT FROM %s"
+								  " AND database = datname)) AS s (has_slot) WHERE datconnlimit <> -2 AND EXISTS"
+								  " (SELECT FROM %s) AND has_slot <> (datallowconn AND NOT datistemplate)"
+								  " AND (has_slot OR oid IN (%s0)) LIMIT 1", slots, slots, copied->data));
+	destroyPQExpBuffer(copied);
+	return name;
+}
+
+/* Before 17 a slot stays on the server that has made it, and later also until it was copied. */
+static bool
+has_slots(const Prepare *prepare)
+{
+	char	   *reopened;
+
+	if (publish_has_slots(prepare, NULL))
+		return true;
+	reopened = find_reopened(prepare);
+	if (reopened != NULL)
+	{
+		pg_log_error("database \"%s\" has been opened or closed to connections since the copy was made", reopened);
+		pg_log_error_hint("Undo that until clients have changed, with ALTER DATABASE … ALLOW_CONNECTIONS or IS_TEMPLATE.");
+		return false;
+	}
+	pg_log_error("\"%s\" leads, and does not have the slots that the copy reads",
+				 prepare->survey->leader->name);
+	pg_log_error_hint("Start the member that led before, and run this again: it leads again, and the copy "
+					  "continues. If that server is lost, begin again with --remove.");
+	return false;
+}
+
+/*
+ * How often a worker of the copy has ended with an error: each time it begins again with the same
+ * transaction.  -1 = nobody knows.
+ */
+static int64
+count_errors(const Prepare *prepare)
+{
+	PGconn	   *conn = follow_session(prepare, prepare->database);
+	char	   *count = conn == NULL ? NULL :
+		session_value(conn, "SELECT pg_catalog.sum(apply_error_count) FROM pg_catalog.pg_stat_subscription_stats"
+					  " WHERE subname = '" UPGRADE_NAME "'");
+
+	PQfinish(conn);
+	return count != NULL ? atoll(count) : -1;
+}
+
+typedef struct Pace
+{
+	double		bytes;			/* behind, at the best look */
+	int64		since;			/* when something has happened last */
+	int64		errors;			/* soon after that look; -1 = not asked yet */
+	int64		last_errors;
+} Pace;
+
+/* A long transaction takes its time, and one that fails in the end never gets there. */
+static bool
+is_stuck(const Prepare *prepare, Pace *pace, double bytes, bool all)
+{
+	int64		errors;
+
+	if (pace->since == 0 || bytes < pace->bytes)
+	{
+		*pace = (Pace) {.bytes = bytes,.since = clock_ms(),.errors = -1};
+		return false;
+	}
+	errors = count_errors(prepare);
+	if (pace->errors < 0)
+		pace->errors = errors;
+	else if (all && errors == pace->last_errors)
+		pace->since = clock_ms();
+	pace->last_errors = errors;
+	return clock_ms() - pace->since > STILL_MS ||
+		(pace->errors >= 0 && errors >= pace->errors + ERRORS_MAX);
+}
+
+bool
+follow_report(const Prepare *prepare)
+{
+	char	   *position = !has_slots(prepare) ? NULL:
+		session_value(prepare->major.leader, "SELECT pg_catalog.pg_current_wal_insert_lsn()");
+	Pace		pace = {0};
+
+	while (position != NULL && !interrupted())
+	{
+		PGresult   *row = ask_distance(prepare, position);
+		PGconn	   *conn;
+		double		bytes;
+		bool		all;
+
+		if (row == NULL)
+			return false;
+		bytes = atof(field(row, 0, "bytes"));
+		all = strcmp(field(row, 0, "active"), field(row, 0, "count")) == 0;
+		PQclear(row);
+		if (bytes <= 0)
+			return true;
+		show_rest(bytes);
+		if (is_stuck(prepare, &pace, bytes, all))
+		{
+			pg_log_error("the copy does not follow the cluster");
+			conn = follow_session(prepare, prepare->database);
+			if (conn != NULL)
+				stuck_show(conn);
+			PQfinish(conn);
+			return false;
+		}
+		pg_usleep(LOOK_MS * 1000);
+	}
+	return false;
+}
+
+/* Once the copy is level: then it has made all tables that the other one has. */
+bool
+follow_copy_tables(PGconn *from, PGconn *to)
+{
+	return tables_take(from, to) && tables_wait(to, STATEMENT_MS) && commands_drop_old(from);
+}
+
+bool
+follow_tables(const Prepare *prepare, bool (*step) (PGconn *from, PGconn *to))
+{
+	for (int i = 0; i < prepare->database_count; i++)
+	{
+		const Database *database = &prepare->databases[i];
+		PGconn	   *from = database->closed ? NULL : prepare_session(prepare, database->name);
+		PGconn	   *to = from != NULL ? follow_session(prepare, database->name) : NULL;
+		bool		done = database->closed || (to != NULL && step(from, to));
+
+		PQfinish(from);
+		PQfinish(to);
+		if (!done)
+			return false;
+	}
+	return true;
+}

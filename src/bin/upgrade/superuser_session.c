@@ -1,0 +1,67 @@
+/*
+ * superuser_session.c
+ *	  Sessions of a superuser in databases whose owners may be strangers.
+ */
+#include "prepare.h"
+
+#include "bin/cluster/leader.h"
+
+/* The name of a database in a statement. */
+char *
+session_name(PGconn *conn, const char *name)
+{
+	return PQescapeIdentifier(conn, name, strlen(name));
+}
+
+/* From 17 on there are event triggers for logins, which are ENABLE ALWAYS as a rule. */
+const char *
+session_quietly(int release)
+{
+	return release >= 17 ? "-c session_replication_role=replica -c event_triggers=off" :
+		"-c session_replication_role=replica";
+}
+
+PGconn *
+session_to(const char *conninfo, const char *database, int release)
+{
+	const char *options = psprintf(MAY_WRITE " %s", session_quietly(release));
+
+	return leader_database_with(conninfo, database, options, STATEMENT_MS);
+}
+
+/* In the old cluster; whoever only looks may be no superuser. */
+PGconn *
+major_session(const Major *major, const char *database)
+{
+	const char *super = PQparameterStatus(major->leader, "is_superuser");
+	int			release = PQserverVersion(major->leader) / 10000;
+
+	return leader_database_with(major->conninfo, database, super != NULL && strcmp(super, "on") == 0 ?
+								session_quietly(release) : "", major->timeout_ms);
+}
+
+PGconn *
+prepare_session(const Prepare *prepare, const char *database)
+{
+	int			release = PQserverVersion(prepare->major.leader) / 10000;
+
+	return prepare->may_write ? session_to(prepare->major.conninfo, database, release) :
+		major_session(&prepare->major, database);
+}
+
+/* On a server of this host, whose databases were copied with all that their owners have set. */
+PGconn *
+session_at(const char *host, const char *port, const char *user, const char *database, int release)
+{
+	const char *const keywords[] = {"host", "port", "user", "dbname", "connect_timeout", "options",
+	NULL};
+	const char *const values[] = {host, port, user, database, "10",
+	psprintf(OPTIONS_FOR_DATABASES " " MAY_WRITE " %s", session_quietly(release)), NULL};
+	PGconn	   *conn = PQconnectdbParams(keywords, values, false);
+
+	if (PQstatus(conn) == CONNECTION_OK)
+		return conn;
+	pg_log_error("%s", PQerrorMessage(conn));
+	PQfinish(conn);
+	return NULL;
+}

@@ -1,0 +1,186 @@
+/*
+ * table_sync.c
+ *	  Tables of which the cluster that follows does not get the rows yet: they are copied whole.
+ *
+ * That is a table that was made there by hand, or by the script of an extension, and one whose rows
+ * got values of their own by a command (src/features/upgrade/ddl_apply.c).  What it has there is emptied
+ * first, as the copy has each row.
+ */
+#include "prepare.h"
+
+#define EMPTY_MS		(12 * 3600 * 1000)
+#define REFRESH_MS		30000
+#define LOOK_US			20000
+
+#define MINE \
+" FROM pg_catalog.pg_subscription_rel r JOIN pg_catalog.pg_subscription s ON s.oid = r.srsubid" \
+" JOIN pg_catalog.pg_database d ON d.oid = s.subdbid AND d.datname = pg_catalog.current_database()" \
+" WHERE s.subname = '" UPGRADE_NAME "'"
+
+/* Those that the one publishes, and the other does not follow. */
+static PGresult *
+find_missing(PGconn *from, PGconn *to)
+{
+	static const char question[] =
+		"SELECT c.oid::pg_catalog.regclass AS name, EXISTS (SELECT FROM pg_catalog.pg_constraint f"
+		"  WHERE f.confrelid = c.oid AND f.conrelid <> c.oid) AS referenced"
+		" FROM pg_catalog.pg_class c WHERE c.relkind = 'r' AND c.relpersistence = 'p' AND " OF_USERS
+		" AND c.oid::pg_catalog.regclass::text = ANY ($1::text[])"
+		" AND c.oid NOT IN (SELECT r.srrelid" MINE ") ORDER BY 1";
+	char	   *published = session_value(from, "SELECT coalesce(pg_catalog.array_agg(pg_catalog.format("
+										  "'%I.%I', schemaname, tablename)), '{}')"
+										  " FROM pg_catalog.pg_publication_tables"
+										  " WHERE pubname = '" UPGRADE_NAME "'");
+	const char *values[] = {published};
+
+	return published == NULL ? NULL : query_ok(to, question, 1, values, STATEMENT_MS);
+}
+
+bool
+tables_are_all_there(PGconn *from, PGconn *to)
+{
+	PGresult   *rows = find_missing(from, to);
+	bool		all = rows != NULL && PQntuples(rows) == 0;
+
+	if (rows != NULL && !all)
+		pg_log_error("database \"%s\": table %s has to be copied first", PQdb(to), PQgetvalue(rows, 0, 0));
+	PQclear(rows);
+	return all;
+}
+
+/* The lock keeps it so. */
+static bool
+is_still_table(PGconn *to, const char *name, const char *literal)
+{
+	if (session_value(to, psprintf("SELECT 1 FROM pg_catalog.pg_class WHERE relkind = 'r' AND oid = %s::pg_catalog.regclass",
+								   literal)) != NULL)
+		return true;
+	pg_log_error("database \"%s\": %s is no table any more", PQdb(to), name);
+	pg_log_error_hint("Run the same command again.");
+	return false;
+}
+
+/* Members of 1.2 do not have the function. */
+static bool
+delete_rows(PGconn *to, const char *name, const char *literal)
+{
+	PGresult   *made = !session_run(to, "SAVEPOINT function") ? NULL :
+		query(to, "CREATE FUNCTION " UPGRADE_NAME ".delete_rows(regclass) RETURNS void LANGUAGE c"
+			  " AS '$libdir/pg_quorum', 'pgq_delete_rows'", 0, NULL, STATEMENT_MS, NULL, NULL);
+	bool		known = PQresultStatus(made) == PGRES_COMMAND_OK;
+
+	PQclear(made);
+	return known ? query_done(to, psprintf("SELECT " UPGRADE_NAME ".delete_rows(%s)", literal), 0, NULL, EMPTY_MS) &&
+		session_run(to, "DROP FUNCTION " UPGRADE_NAME ".delete_rows(regclass)") :
+		session_run(to, "ROLLBACK TO function") &&
+		query_done(to, psprintf("DELETE FROM ONLY %s", name), 0, NULL, EMPTY_MS);
+}
+
+/*
+ * No trigger works on what leaves, and no foreign key asks for it (superuser_session.c): the same rows come
+ * again.  What is ENABLE ALWAYS would, as a superuser, though the owner of the table may be a
+ * stranger.  He may also have put a view in its place since, which would call his functions.
+ */
+static bool
+empty_table(PGconn *to, const char *name, bool referenced)
+{
+	static const char question[] =
+		"SELECT pg_catalog.format('ALTER TABLE %%s DISABLE %%s %%I', relation::pg_catalog.regclass, kind, name),"
+		" pg_catalog.format('ALTER TABLE %%s ENABLE ALWAYS %%s %%I', relation::pg_catalog.regclass, kind, name)"
+		" FROM (SELECT tgrelid, 'TRIGGER', tgname FROM pg_catalog.pg_trigger"
+		"  WHERE tgenabled = 'A' AND NOT tgisinternal"
+		" UNION ALL SELECT ev_class, 'RULE', rulename FROM pg_catalog.pg_rewrite"
+		"  WHERE ev_enabled = 'A') AS always (relation, kind, name)"
+		" WHERE relation = %s::pg_catalog.regclass";
+	char	   *literal = PQescapeLiteral(to, name, strlen(name));
+	PGresult   *always = NULL;
+	bool		done = session_run(to, "BEGIN") &&
+		query_done(to, psprintf("LOCK TABLE ONLY %s", name), 0, NULL, EMPTY_MS) &&
+		is_still_table(to, name, literal) &&
+		(always = session_rows(to, psprintf(question, literal))) != NULL;
+
+	for (int i = 0; done && i < PQntuples(always); i++)
+		done = session_run(to, PQgetvalue(always, i, 0));
+	done = done && (referenced ? delete_rows(to, name, literal) :
+					query_done(to, psprintf("TRUNCATE ONLY %s", name), 0, NULL, EMPTY_MS));
+	for (int i = 0; done && i < PQntuples(always); i++)
+		done = session_run(to, PQgetvalue(always, i, 1));
+	PQclear(always);
+	PQfreemem(literal);
+	return session_run(to, done ? "COMMIT" : "ROLLBACK") && done;
+}
+
+/* A table that is new may be published before the command that makes it has arrived. */
+static bool
+refresh(PGconn *to)
+{
+	int64		until = clock_ms() + REFRESH_MS;
+
+	while (!interrupted())
+	{
+		PGresult   *result = query(to, "ALTER SUBSCRIPTION " UPGRADE_NAME " REFRESH PUBLICATION", 0, NULL,
+								   STATEMENT_MS, NULL, NULL);
+		bool		done = PQresultStatus(result) == PGRES_COMMAND_OK;
+		bool		again = !done && has_sqlstate(result, "42P01") && clock_ms() < until;
+
+		if (!done && !again && result != NULL)
+			report_sql_error(result);
+		PQclear(result);
+		if (!again)
+			return done;
+		pg_usleep(LOOK_US);
+	}
+	return false;
+}
+
+/*
+ * A command that is on its way, such as SET NOT NULL, may be about rows that the other cluster has
+ * changed since: it would fail on those here.
+ */
+bool
+tables_empty(PGconn *from, PGconn *to)
+{
+	PGresult   *rows = find_missing(from, to);
+	bool		done = rows != NULL;
+
+	for (int i = 0; done && i < PQntuples(rows); i++)
+		done = empty_table(to, PQgetvalue(rows, i, 0), is_true(PQgetvalue(rows, i, 1)));
+	PQclear(rows);
+	return done;
+}
+
+bool
+tables_take(PGconn *from, PGconn *to)
+{
+	PGresult   *rows = find_missing(from, to);
+	bool		done = rows != NULL;
+
+	for (int i = 0; done && i < PQntuples(rows); i++)
+		printf("%s: copying table %s\n", PQdb(to), PQgetvalue(rows, i, 0));
+	PQclear(rows);
+	return done && tables_empty(from, to) && refresh(to);
+}
+
+bool
+tables_wait(PGconn *to, int timeout_ms)
+{
+	int64		until = clock_ms() + timeout_ms;
+
+	while (!interrupted())
+	{
+		char	   *table = session_value(to, "SELECT r.srrelid::pg_catalog.regclass" MINE
+										  " AND r.srsubstate <> 'r' LIMIT 1");
+
+		if (table == NULL)
+			return PQstatus(to) == CONNECTION_OK;
+		if (clock_ms() >= until)
+		{
+			pg_log_error("database \"%s\": table %s is still being copied", PQdb(to), table);
+			pg_log_error_hint("Run this again when it is there.");
+			return false;
+		}
+		free(table);
+		pg_usleep(LOOK_US);
+	}
+	return false;
+}

@@ -1,0 +1,482 @@
+/*
+ * target_version.c
+ *	  Finds another release of PostgreSQL on this host, and has it look at settings and data.
+ *
+ * What it accepts is known to it alone: its server reads the settings, and its pg_upgrade looks at
+ * the databases, against an empty one that is made for this and removed.
+ */
+#include "upgrade_checks.h"
+
+#include <dirent.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "bin/cluster/leader.h"
+#include "bin/base/file_io.h"
+#include "bin/host/member_files.h"
+
+/* ---- Does the new release know every option that columns of the old one have? --------------- */
+
+/*
+ * A minor release may have given all new columns an option that the next major release knows from
+ * a minor release of the same day on: pg_attver in 15.20 is refused by 18.6.  pg_upgrade --check
+ * does not look for that, and fails when the data have been copied.
+ */
+
+static const char question[] =
+"SELECT DISTINCT pg_catalog.substring(o, '^[a-z_]+') FROM pg_catalog.pg_attribute,"
+" pg_catalog.unnest(attoptions) AS o WHERE o !~ '^n_distinct'";
+
+static bool
+on_line(const char *line, void *arg)
+{
+	bool	   *refused = arg;
+
+	*refused |= strstr(line, "unrecognized parameter") != NULL;
+	return true;
+}
+
+/* In an empty data directory of the new release, whose server needs no port for this. */
+static bool
+knows(const Major *major, const char *directory, const char *option)
+{
+	static const char script[] =
+		"printf 'CREATE TABLE pg_temp.t (i int)\\nALTER TABLE pg_temp.t ALTER i SET (%s = 1)\\n' \"$1\" |"
+		" \"$2\" --single -D \"$3\" template1";
+	const char *arguments[] = {"/bin/sh", "-c", script, "sh", option,
+	psprintf("%s/postgres", major->bindir), directory, NULL};
+	bool		refused = false;
+
+	return !hear_program(arguments, on_line, &refused) || !refused;
+}
+
+/* What all databases have in common is asked once: each answer takes the start of a server. */
+static bool
+check_database(Major *major, const char *directory, const char *database, PQExpBuffer asked)
+{
+	PGconn	   *conn = major_session(major, database);
+	PGresult   *rows = conn != NULL ? query_ok(conn, question, 0, NULL, major->timeout_ms) : NULL;
+	bool		known = true;
+
+	for (int i = 0; known && rows != NULL && i < PQntuples(rows); i++)
+	{
+		const char *option = PQgetvalue(rows, i, 0);
+		const char *word = psprintf(" %s ", option);
+
+		if (strstr(asked->data, word) != NULL)
+			continue;
+		appendPQExpBufferStr(asked, word);
+		known = knows(major, directory, option);
+		if (!known)
+			FAIL(&major->report, "this minor release of PostgreSQL %d is too old: it refuses columns with the "
+				 "option %s, which PostgreSQL %s gives them - install a newer one", major->release, option,
+				 PQparameterStatus(major->leader, "server_version"));
+	}
+	PQclear(rows);
+	PQfinish(conn);
+	return known;
+}
+
+/* target_version.c: asks the new release, in an empty data directory of it. */
+static void
+major_check_columns(Major *major, const char *directory)
+{
+	PGresult   *databases = query_ok(major->leader, "SELECT datname FROM pg_catalog.pg_database"
+									 " WHERE datallowconn AND datname <> 'template0' ORDER BY oid",
+									 0, NULL, major->timeout_ms);
+	PQExpBuffer asked = createPQExpBuffer();
+
+	for (int i = 0; databases != NULL && i < PQntuples(databases) && !interrupted(); i++)
+	{
+		if (!check_database(major, directory, PQgetvalue(databases, i, 0), asked))
+			break;
+	}
+	PQclear(databases);
+	destroyPQExpBuffer(asked);
+}
+
+/* ---------------------------------------------------------------------------------------------- */
+
+/* Where the packages of Debian, of PostgreSQL itself for Red Hat, and of SUSE have them. */
+static const char *const places[] = {
+	"/usr/lib/postgresql/%d/bin", "/usr/pgsql-%d/bin", "/usr/lib/postgresql%d/bin"
+};
+
+/* ---- the programs ----------------------------------------------------------------------- */
+
+static int
+release_of(const char *bindir)
+{
+	const char *arguments[] = {psprintf("%s/postgres", bindir), "--version", NULL};
+	char	   *answer = NULL;
+	const char *number;
+
+	if (access(arguments[0], X_OK) != 0 || !ask_program(arguments, &answer) || answer == NULL)
+		return 0;
+	number = strstr(answer, "(PostgreSQL) ");
+	return number != NULL ? atoi(number + strlen("(PostgreSQL) ")) : 0;
+}
+
+bool
+major_find_release(Major *major, const char *given)
+{
+	for (size_t i = 0; given == NULL && i < lengthof(places); i++)
+	{
+		char	   *place = pg_malloc(MAXPGPATH);
+
+		snprintf(place, MAXPGPATH, places[i], major->release);
+		if (release_of(place) == major->release)
+		{
+			major->bindir = place;
+			break;
+		}
+	}
+	if (given != NULL && release_of(given) == major->release)
+		major->bindir = given;
+	if (major->bindir == NULL)
+		FAIL(&major->report, "PostgreSQL %d was not found on this host - install its server and "
+			 "pg_quorum for it, or name the directory of its programs with --new-bindir", major->release);
+	else if (access(psprintf("%s/pg_upgrade", major->bindir), X_OK) != 0 ||
+			 access(psprintf("%s/initdb", major->bindir), X_OK) != 0)
+	{
+		FAIL(&major->report, "\"%s\" lacks pg_upgrade or initdb - install the server packages",
+			 major->bindir);
+		major->bindir = NULL;
+	}
+	else
+		OK("PostgreSQL %d is installed here: %s", major->release, major->bindir);
+	return major->bindir != NULL;
+}
+
+/* ---- settings --------------------------------------------------------------------------- */
+
+/* Those that somebody has set, also for a role or a database; places of files are another's. */
+static const char settings_question[] =
+"SELECT name, pg_catalog.current_setting(name) AS value FROM pg_catalog.pg_settings"
+" WHERE source NOT IN ('default', 'override', 'session', 'client') AND context <> 'internal'"
+" AND name NOT LIKE '%\\_file' AND name NOT LIKE '%\\_directories' AND name <> 'data_directory'"
+" UNION SELECT pg_catalog.split_part(one, '=', 1),"
+" pg_catalog.substr(one, pg_catalog.strpos(one, '=') + 1)"
+" FROM pg_catalog.pg_db_role_setting, pg_catalog.unnest(setconfig) AS one"
+/* a server without databases has no such role */
+" WHERE one !~ '^(role|session_authorization)='";
+
+#define SETTING_LETTERS	"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.$"
+
+typedef struct Complaints
+{
+	PQExpBuffer text;
+	PQExpBuffer names;			/* an array of SQL */
+	int			count;
+} Complaints;
+
+/* A server says what it minds about its settings, a line for each, before it ends. */
+static bool
+on_setting(const char *line, void *arg)
+{
+	Complaints *complaints = arg;
+	const char *text = strstr(line, "LOG:  ");
+	const char *name = strstr(line, "parameter \"");
+	const char *file;			/* one that is removed again */
+
+	if (text == NULL || strstr(text, "parameter") == NULL)
+		return true;
+	text += strlen("LOG:  ");
+	file = strstr(text, " in file \"");
+	appendPQExpBuffer(complaints->text, "%s%.*s", complaints->count++ > 0 ? "; " : "",
+					  file != NULL ? (int) (file - text) : (int) strcspn(text, "\r\n"), text);
+	if (name != NULL)
+	{
+		name = strchr(name, '"') + 1;
+		appendPQExpBuffer(complaints->names, "%s%.*s", complaints->names->len > 1 ? "," : "",
+						  (int) strspn(name, SETTING_LETTERS), name);
+	}
+	return true;
+}
+
+/* Only what this extension has set can it take back. */
+static const char *
+way_out(Major *major, const Complaints *complaints)
+{
+	const char *values[] = {psprintf("%s}", complaints->names->data)};
+	char	   *resets = query_value(major->leader, "SELECT pg_catalog.string_agg(DISTINCT ' --reset=' || name, '')"
+									 " FROM quorum.setting_values WHERE name = ANY ($1::text[]) AND member = ''",
+									 1, values, major->timeout_ms);
+
+	if (resets == NULL)
+		return "change them first where they are set: in a configuration file, or by ALTER ROLE or ALTER DATABASE";
+	return psprintf("\"%s%s\" sets them no more", typed_command("settings"), resets);
+}
+
+static void
+write_settings(const char *directory, const PGresult *rows)
+{
+	PQExpBuffer text = createPQExpBuffer();
+	Settings	one;
+
+	for (int i = 0; i < PQntuples(rows); i++)
+	{
+		one.count = 0;
+		settings_add(&one, PQgetvalue(rows, i, 0), PQgetvalue(rows, i, 1));
+		if (strchr(one.values[0], '\n') == NULL)
+			conf_append(text, &one);
+	}
+	file_write_secret(psprintf("%s/postgresql.conf", directory), text->data);
+	destroyPQExpBuffer(text);
+}
+
+static bool
+check_settings(Major *major, const char *directory)
+{
+	const char *arguments[] = {psprintf("%s/postgres", major->bindir), "-C", "max_connections", "-D",
+	directory, NULL};
+	PGresult   *rows = query_ok(major->leader, settings_question, 0, NULL, major->timeout_ms);
+	Complaints	complaints = {.text = createPQExpBuffer(), .names = createPQExpBuffer()};
+	bool		taken;
+
+	if (rows == NULL)
+	{
+		WARN(&major->report, "the settings could not be read");
+		return false;
+	}
+	write_settings(directory, rows);
+	appendPQExpBufferChar(complaints.names, '{');
+	taken = hear_program(arguments, on_setting, &complaints);
+	if (taken)
+		OK("PostgreSQL %d knows the %d settings that are in use", major->release, PQntuples(rows));
+	else
+		FAIL(&major->report, "PostgreSQL %d does not take these settings: %s - %s", major->release,
+			 complaints.text->data, way_out(major, &complaints));
+	PQclear(rows);
+	destroyPQExpBuffer(complaints.text);
+	destroyPQExpBuffer(complaints.names);
+	return taken;
+}
+
+/* ---- data ------------------------------------------------------------------------------- */
+
+const char major_data_question[] =
+"SELECT (SELECT rolname FROM pg_catalog.pg_roles WHERE oid = 10) AS owner,"
+" pg_catalog.current_setting('data_checksums') AS checksums,"
+" pg_catalog.pg_size_bytes(pg_catalog.current_setting('wal_segment_size')) / 1048576 AS segment,"
+" (SELECT pg_catalog.count(*) FROM pg_catalog.pg_replication_slots) +"
+"  (SELECT pg_catalog.count(*) FROM pg_catalog.pg_subscription) + 10 AS positions,"
+/* as far as the old release has this list; each slot needs its own plugin there */
+" (SELECT pg_catalog.string_agg(name, ', ') FROM (SELECT pg_catalog.regexp_split_to_table(coalesce("
+"   pg_catalog.current_setting('output_plugin_libraries', true), 'pgoutput, test_decoding'), '[\", ]+')"
+"  UNION SELECT plugin FROM pg_catalog.pg_replication_slots UNION SELECT 'pg_quorum') AS p (name) WHERE name <> '') AS plugins";
+
+/* ---- what a server without configuration refuses ---------------------------------------- */
+
+typedef struct Known
+{
+	const char *name;
+	bool		known;
+} Known;
+
+static bool
+on_known_setting(const char *line, void *arg)
+{
+	Known	   *setting = arg;
+	size_t		length = strlen(setting->name);
+
+	setting->known |= strncmp(line, setting->name, length) == 0 && line[length] == '\t';
+	return true;
+}
+
+bool
+major_knows_setting(const Major *major, const char *name)
+{
+	const char *arguments[] = {psprintf("%s/postgres", major->bindir), "--describe-config", NULL};
+	Known		setting = {.name = name};
+
+	(void) hear_program(arguments, on_known_setting, &setting);
+	return setting.known;
+}
+
+/* pg_upgrade asks the new server whether it has room for the slots and subscriptions. */
+static void
+make_room_for_slots(const Major *major, const char *directory, const PGresult *row)
+{
+	const char *origins = "max_active_replication_origins";
+	const char *plugins = "output_plugin_libraries";
+	Settings	settings = {0};
+
+	settings_add(&settings, "wal_level", "logical");
+	settings_add(&settings, "max_replication_slots", field(row, 0, "positions"));
+	if (major_knows_setting(major, origins))
+		settings_add(&settings, origins, field(row, 0, "positions"));
+	if (major_knows_setting(major, plugins))
+		settings_add(&settings, plugins, field(row, 0, "plugins"));
+	conf_change(psprintf("%s/postgresql.auto.conf", directory), NULL, &settings);
+}
+
+bool
+major_make_empty(const Major *major, const char *directory, const PGresult *row)
+{
+	bool		checksums = strcmp(field(row, 0, "checksums"), "on") == 0;
+	const char *arguments[] = {psprintf("%s/initdb", major->bindir), "-D", directory, "-U",
+		field(row, 0, "owner"), "--auth=trust", "--no-sync",
+		psprintf("--wal-segsize=%s", field(row, 0, "segment")),
+	checksums ? "--data-checksums" : major->release >= 18 ? "--no-data-checksums" : NULL, NULL};
+
+	if (!run_program(arguments, NULL, NULL))
+		return false;
+	make_room_for_slots(major, directory, row);
+	return true;
+}
+
+/* With one blank between words, and without the names of files that are removed. */
+static void
+append_words(PQExpBuffer text, const char *words)
+{
+	size_t		length;
+
+	for (; *(words += strspn(words, " \t\r\n")) != '\0'; words += length)
+	{
+		length = strcspn(words, " \t\r\n");
+		appendPQExpBuffer(text, "%s%.*s", text->len > 0 ? " " : "", (int) length, words);
+	}
+}
+
+/* The first error that a program has logged which pg_upgrade runs. */
+static void
+append_error(PQExpBuffer text, char *log)
+{
+	char	   *error = log != NULL ? strstr(log, " error: ") : NULL;
+
+	if (error != NULL)
+	{
+		error[strcspn(error, "\n")] = '\0';
+		append_words(text, error);
+	}
+}
+
+/* Reports that pg_upgrade has written into a directory of their own, and errors in its logs. */
+static void
+append_reports(PQExpBuffer text, const char *directory, int depth)
+{
+	DIR		   *dir = opendir(directory);
+	struct dirent *entry;
+
+	while (dir != NULL && (entry = readdir(dir)) != NULL)
+	{
+		char	   *path = psprintf("%s/%s", directory, entry->d_name);
+		size_t		length = strlen(entry->d_name);
+
+		if (entry->d_name[0] != '.' && length > 4 && strcmp(entry->d_name + length - 4, ".txt") == 0)
+		{
+			char	   *report = file_read_if_possible(path);
+
+			if (report != NULL)
+			{
+				report[strnlen(report, 600)] = '\0';
+				append_words(text, report);
+			}
+			free(report);
+		}
+		else if (length > 4 && strcmp(entry->d_name + length - 4, ".log") == 0)
+			append_error(text, file_read_if_possible(path));
+		else if (entry->d_name[0] != '.' && depth > 0)
+			append_reports(text, path, depth - 1);
+		free(path);
+	}
+	if (dir != NULL)
+		closedir(dir);
+}
+
+/* Of what it prints the first check that does not end with "ok", and what follows. */
+static bool
+on_upgrade(const char *line, void *arg)
+{
+	Complaints *complaints = arg;
+	size_t		length = strlen(line);
+
+	if (strncmp(line, "If pg_upgrade fails", 19) == 0 || strncmp(line, "new cluster before", 18) == 0)
+		return true;
+	if (complaints->count == 0 && (length < 2 || strcmp(line + length - 2, "ok") == 0 ||
+								   line[0] == '-' || strncmp(line, "Performing", 10) == 0))
+		return true;
+	if (strstr(line, ".txt") == NULL && strstr(line, "is in the file") == NULL &&
+		strncmp(line, "Failure", 7) != 0 && complaints->count++ < 12)
+		append_words(complaints->text, line);
+	return true;
+}
+
+char *
+major_run_upgrade(const char *const *arguments, const char *directory, const char *options)
+{
+	Complaints	complaints = {.text = createPQExpBuffer()};
+
+	if (run_in_databases(arguments, options, hear_program, on_upgrade, &complaints))
+		return NULL;
+	append_reports(complaints.text, psprintf("%s/pg_upgrade_output.d", directory), 2);
+	return complaints.text->data;
+}
+
+static void
+check_data(Major *major, const char *directory, bool takes_settings)
+{
+	char	   *host;
+	char	   *port;
+	char	   *empty = psprintf("%s/new", directory);
+	const char *quietly = session_quietly(PQserverVersion(major->leader) / 10000);
+	char	   *old_bindir = pg_strdup(program("postgres"));
+	PGresult   *row;
+	char	   *complaint;
+
+	*strrchr(old_bindir, '/') = '\0';
+	if (!server_address(major->server.directory, &host, &port))
+	{
+		WARN(&major->report, "pg_upgrade was not asked: no server runs in \"%s\"",
+			 major->server.directory);
+		return;
+	}
+	row = query_ok(major->leader, major_data_question, 0, NULL, major->timeout_ms);
+	if (row == NULL || !major_make_empty(major, empty, row))
+		WARN(&major->report, "pg_upgrade was not asked: there is nothing to compare the data with");
+	else
+	{
+		const char *arguments[] = {psprintf("%s/pg_upgrade", major->bindir), "--check",
+			"--old-bindir", old_bindir, "--new-bindir", major->bindir,
+			"--old-datadir", major->server.directory, "--new-datadir", empty,
+			"--old-port", port, "--new-port", psprintf("%d", atoi(port) == 50432 ? 50433 : 50432),
+		"--username", field(row, 0, "owner"), "--socketdir", directory, NULL};
+
+		major_check_columns(major, empty);
+		complaint = major_run_upgrade(arguments, empty, quietly);
+		if (complaint == NULL)
+			OK("pg_upgrade %d finds nothing in the way", major->release);
+		/* a copy has none of them */
+		else if (!major->in_place && strstr(complaint, "logical replication slots") != NULL)
+			OK("pg_upgrade %d finds nothing in the way but logical slots, which stay", major->release);
+		else if (!major->in_place && strstr(complaint, "must allow connections") != NULL)
+			NOT_TESTED("pg_upgrade %d wants to connect to each database: only in a copy it can, where "
+					   "each is open", major->release);
+		else
+			FAIL(&major->report, "pg_upgrade %d refuses: %s", major->release, complaint);
+		if (major_check_libraries(major, empty) && takes_settings)
+			major_try_start(major, empty, directory, field(row, 0, "owner"));
+	}
+	PQclear(row);
+}
+
+void
+major_check_release(Major *major)
+{
+	const char *temp = getenv("TMPDIR");
+	char	   *directory = psprintf("%s/pg_quorum-XXXXXX", temp != NULL ? temp : "/tmp");
+	const char *removal[] = {"/usr/bin/find", directory, "-delete", NULL};
+	char		here[MAXPGPATH];
+
+	if (mkdtemp(directory) == NULL || getcwd(here, sizeof(here)) == NULL || chdir(directory) != 0)
+	{
+		WARN(&major->report, "could not make a directory \"%s\": %m - settings and data were not "
+			 "tested with the new release", directory);
+		return;
+	}
+	setenv("LC_ALL", "C", 1);	/* what these programs say is read here */
+	check_data(major, directory, check_settings(major, directory));
+	if (chdir(here) == 0)
+		(void) run_program(removal, NULL, NULL);
+}

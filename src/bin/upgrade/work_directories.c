@@ -1,0 +1,134 @@
+/*
+ * work_directories.c
+ *	  Directories on this host that the preparation of an upgrade makes, and removes again.
+ */
+#include "prepare.h"
+
+#include <dirent.h>
+#include <fnmatch.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "common/file_utils.h"
+
+char *
+prepare_path(const char *directory, const char *name)
+{
+	return psprintf("%s/%s", directory, name);
+}
+
+/* Whatever links lead there. */
+bool
+place_is_same(const char *one, const char *other)
+{
+	struct stat a;
+	struct stat b;
+
+	return stat(one, &a) == 0 && stat(other, &b) == 0 && a.st_dev == b.st_dev &&
+		a.st_ino == b.st_ino;
+}
+
+bool
+place_exists(const char *directory, const char *name)
+{
+	char	   *path = prepare_path(directory, name);
+	bool		exists = access(path, F_OK) == 0;
+
+	free(path);
+	return exists;
+}
+
+void
+place_remove(const char *directory)
+{
+	const char *arguments[] = {"/usr/bin/find", directory, "-delete", NULL};
+
+	if (access(directory, F_OK) == 0)
+		(void) run_program(arguments, NULL, NULL);
+}
+
+/* Durable: once a server has started there, no run may take the directory for a new one. */
+void
+place_rename(const char *from, const char *to)
+{
+	if (rename(from, to) != 0 || fsync_parent_path(to) != 0 || fsync_parent_path(from) != 0)
+		pg_fatal("could not rename \"%s\" to \"%s\": %m", from, to);
+}
+
+/* What a tablespace has of one release is in a directory PG_RELEASE_CATALOG there. */
+static void
+remove_matching(const char *tablespace, const char *pattern)
+{
+	DIR		   *dir = opendir(tablespace);
+	struct dirent *entry;
+
+	while (dir != NULL && (entry = readdir(dir)) != NULL)
+	{
+		if (fnmatch(pattern, entry->d_name, 0) == 0)
+			place_remove(prepare_path(tablespace, entry->d_name));
+	}
+	if (dir != NULL)
+		closedir(dir);
+}
+
+/*
+ * In each tablespace of a data directory that this command has made; whole: the directory of the
+ * tablespace as well, when nothing else is in it.
+ */
+void
+place_remove_tablespaces(const char *data, const char *pattern, bool whole)
+{
+	char	   *links = prepare_path(data, "pg_tblspc");
+	DIR		   *dir = opendir(links);
+	struct dirent *entry;
+
+	while (dir != NULL && (entry = readdir(dir)) != NULL)
+	{
+		char		target[MAXPGPATH];
+		char	   *link = prepare_path(links, entry->d_name);
+		ssize_t		length = readlink(link, target, sizeof(target) - 1);
+
+		if (length > 0)
+		{
+			target[length] = '\0';
+			remove_matching(target, pattern);
+			if (whole)
+				(void) rmdir(target);
+		}
+		free(link);
+	}
+	if (dir != NULL)
+		closedir(dir);
+	free(links);
+}
+
+/* In place they are links, and keep what the new server deletes. */
+void
+place_name_rest(PGconn *conn, int release)
+{
+	char	   *names = session_value(conn, psprintf("SELECT pg_catalog.string_agg(l || '/PG_%d_*', ' ' ORDER BY l)"
+													 " FROM pg_catalog.pg_tablespace, pg_catalog.pg_tablespace_location(oid) l"
+													 " WHERE l LIKE '/%%'", release));
+
+	if (names != NULL)
+		printf("with the data of PostgreSQL %d, remove what it has in tablespaces: %s\n", release, names);
+}
+
+bool
+place_remove_copy(const Prepare *prepare)
+{
+	const char *directory = prepare->server.directory;
+	char	   *host;
+	char	   *port;
+
+	if (!place_exists(directory, UPGRADE_MARK))
+		return true;
+	/* pg_ctl of any release stops a server; the new one may have been removed. */
+	if (server_address(directory, &host, &port) &&
+		!server_stop(&(LocalServer) {.directory = directory}))
+		return false;
+	/* The member of this host may have files of its own at the same place. */
+	place_remove_tablespaces(directory, psprintf("PG_%d_*", prepare->major.release), true);
+	place_remove(directory);
+	return true;
+}

@@ -1,0 +1,111 @@
+/*
+ * quorum_forecast.c
+ *	  What would become of the cluster without its leader: does another member lead, and which.
+ *
+ * The leader asks before it gives its term up.  Views, checks, metrics and the page print the
+ * same value (QuorumView.outlook) and count nothing themselves.  It is what this node knows: a
+ * follower hears of the others through its leader.
+ */
+#include <string.h>
+
+#include "quorum_internal.h"
+
+/* A member that reads its WAL cannot vote yet, one that recovers can by its claim (W7). */
+static bool
+could_vote(const QuorumNode *node, int index)
+{
+	const QuorumPeer *peer = &node->peers[index];
+	bool		witness = node->hard.members.members[index].kind == QUORUM_WITNESS;
+
+	if (peer->id == node->hard.node_id)
+		return node->facts_known && node->facts.phase != QUORUM_PHASE_STARTING &&
+			(witness || quorum_walpos_known(quorum_claim(node)));
+
+	/* What its predecessor heard is no reason for a leader to give up. */
+	if (node->role == QUORUM_ROLE_LEADER ? !quorum_peer_is_here(node, peer) :
+		!quorum_is_heard(node, index))
+		return false;
+	if (peer->recovering)
+		return peer->votes;
+	return peer->log_read || witness ||
+		(peer->gossip_heard_at > peer->heard_at && quorum_walpos_known(peer->position));
+}
+
+static bool
+could_stand(const QuorumNode *node, int index)
+{
+	const QuorumPeer *peer = &node->peers[index];
+
+	if (peer->id == node->hard.node_id)
+		return quorum_may_stand(node, NULL);
+	return quorum_members_is_in(&node->hard.members, peer->id) && !peer->recovering;
+}
+
+/* Y11: could those elsewhere go on?  The leader needs the same majority, if it is one of them. */
+static bool
+lives_without(const QuorumNode *node, const char *zone)
+{
+	const QuorumMemberSet *set = &node->hard.members;
+	int			votes = 0;
+	int			holders = 0;
+
+	for (int i = 0; i < set->count; i++)
+	{
+		QuorumNodeId id = set->members[i].id;
+
+		if (!quorum_members_votes(set, id) || !(id == node->leader || could_vote(node, i)) ||
+			quorum_text_equal(set->members[i].zone, zone, QUORUM_ZONE_SIZE))
+			continue;
+		votes++;
+		holders += quorum_members_is_in(set, id);
+	}
+	return votes >= quorum_members_majority(set) && holders >= quorum_members_read_need(set);
+}
+
+static void
+look_for_fatal_zone(const QuorumNode *node, QuorumOutlook *outlook)
+{
+	const QuorumMemberSet *set = &node->hard.members;
+
+	for (int i = 0; i < set->count && set->survives_zone; i++)
+	{
+		const char *zone = set->members[i].zone;
+
+		if (zone[0] == '\0' || lives_without(node, zone))
+			continue;
+		quorum_text_copy(outlook->fatal_zone, zone, QUORUM_ZONE_SIZE);
+		return;
+	}
+}
+
+void
+quorum_outlook(const QuorumNode *node, QuorumOutlook *outlook)
+{
+	const QuorumMemberSet *set = &node->hard.members;
+	QuorumCandidate best = {QUORUM_NO_NODE, 0, {0, 0}, 0};
+	int			holders = 0;
+
+	memset(outlook, 0, sizeof(*outlook));
+	outlook->voters = quorum_members_vote_count(set);
+	outlook->needed = quorum_members_majority(set);
+	for (int i = 0; i < set->count; i++)
+	{
+		QuorumCandidate candidate = quorum_candidate(node, i);
+
+		if (!quorum_members_votes(set, candidate.id))
+			continue;
+		outlook->reachable += quorum_is_heard(node, i);
+		if (candidate.id == node->leader || !could_vote(node, i))
+			continue;
+		outlook->votes++;
+		holders += quorum_members_is_in(set, candidate.id);
+		if (could_stand(node, i) &&
+			(best.id == QUORUM_NO_NODE || quorum_stands_before(&candidate, &best)))
+			best = candidate;
+	}
+	outlook->heir = best.id;
+	outlook->lacks = best.lacks;
+	outlook->works = best.id != QUORUM_NO_NODE && outlook->votes >= outlook->needed &&
+		holders >= quorum_members_read_need(set) && !quorum_paused(node);
+	look_for_fatal_zone(node, outlook);
+}

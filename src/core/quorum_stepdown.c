@@ -1,0 +1,131 @@
+/*
+ * quorum_stepdown.c
+ *	  How a node leaves a role: to follow, or because it gives its term up.
+ *
+ * Every part of the state machine may have a reason to leave a role, so this stands below
+ * all of them.  Who may stand, and who is elected, is decided in quorum_standing.c and
+ * quorum_election.c.
+ */
+#include <string.h>
+
+#include "quorum_internal.h"
+
+void
+quorum_follow_nobody(QuorumNode *node)
+{
+	node->leader = QUORUM_NO_NODE;
+	memset(&node->following, 0, sizeof(node->following));
+}
+
+void
+quorum_become_follower(QuorumNode *node, QuorumTerm term)
+{
+	quorum_assert(term >= node->hard.term);
+	quorum_assert(node->role != QUORUM_ROLE_LEADER);
+	node->role = QUORUM_ROLE_FOLLOWER;
+	node->standing.round_ends_at = QUORUM_NEVER;
+	if (term > node->hard.term)
+	{
+		node->hard.term = term;
+		node->hard.vote = QUORUM_NO_NODE;
+		node->hard_dirty = true;
+
+		/* The promise to a leader that stops as planned is over (L5), not just asleep. */
+		if (node->following.closing)
+			node->promise_until = 0;
+		quorum_follow_nobody(node);
+		node->pending_vote.candidate = QUORUM_NO_NODE;
+	}
+}
+
+void
+quorum_close_gate(QuorumNode *node, QuorumUpdate *update)
+{
+	if (node->leading.gate_open)
+		quorum_emit_note(update, QUORUM_NOTE_GATE_CLOSED, node->hard.term, QUORUM_NO_NODE, 0);
+	node->leading.gate_open = false;
+}
+
+#define QUORUM_FAILED_LATELY_US		(INT64_C(600) * 1000000)
+#define QUORUM_FAILED_MAX			5	/* then the patience of the next one grows no more */
+
+bool
+quorum_failed_lately(const QuorumNode *node)
+{
+	return node->failed_leaders > 0 && node->now.mono - node->failed_at < QUORUM_FAILED_LATELY_US;
+}
+
+/* A server that gives up restarts, and has forgotten its own count: the next leader tells it. */
+void
+quorum_leader_failed(QuorumNode *node, int before)
+{
+	if (!quorum_failed_lately(node))
+		node->failed_leaders = 0;
+	if (node->failed_leaders < before)
+		node->failed_leaders = before;
+	if (node->failed_leaders < QUORUM_FAILED_MAX)
+		node->failed_leaders++;
+	else
+		node->failed_leaders = QUORUM_FAILED_MAX;
+	node->failed_at = node->now.mono;
+}
+
+/* 1.2 and earlier refuse a message with a reason that they do not know. */
+static QuorumResignReason
+word_for_all(QuorumResignReason resign)
+{
+	switch (resign)
+	{
+		case QUORUM_RESIGN_POSTMASTER_HANGS:
+		case QUORUM_RESIGN_ORDERED:
+			return QUORUM_RESIGN_POSTMASTER_DIED;
+		case QUORUM_RESIGN_SAME_TERM:
+			return QUORUM_RESIGN_LATER_TERM;
+		case QUORUM_RESIGN_FAILS_CLIENTS:
+			return QUORUM_RESIGN_UNFOLLOWED;
+		default:
+			return resign;
+	}
+}
+
+void
+quorum_step_down(QuorumNode *node, QuorumUpdate *update, QuorumLossReason why,
+				 QuorumResignReason resign)
+{
+	bool		failed = word_for_all(resign) == QUORUM_RESIGN_UNFOLLOWED ||
+		(resign == QUORUM_RESIGN_HANDED_OVER && node->transfer.fails_clients);
+
+	quorum_assert(node->role == QUORUM_ROLE_LEADER);
+	quorum_close_gate(node, update);
+	node->role = QUORUM_ROLE_FOLLOWER;
+	quorum_follow_nobody(node);
+	memset(&node->leading, 0, sizeof(node->leading));
+	node->change.step = QUORUM_CHANGE_NONE;
+	node->standing.election_at = QUORUM_NEVER;
+	node->promise_until = 0;
+	quorum_outcome_failed(node, QUORUM_REFUSAL_LEADS_NO_MORE);
+	if (failed)
+		quorum_leader_failed(node, 0);
+	if (resign != 0)
+	{
+		quorum_emit_note(update, QUORUM_NOTE_RESIGNED, node->hard.term, QUORUM_NO_NODE,
+						 (int) resign);
+		for (int i = 0; i < node->hard.members.count; i++)
+		{
+			QuorumNodeId id = node->hard.members.members[i].id;
+
+			if (id != node->hard.node_id)
+			{
+				QuorumMessage *message = quorum_emit_message(node, update, QUORUM_MSG_RESIGN, id);
+
+				message->resign = word_for_all(resign);
+				message->node_id = node->transfer.target;
+				message->failed_leaders = failed ? node->failed_leaders : 0;
+			}
+		}
+	}
+	else
+		quorum_emit_note(update, QUORUM_NOTE_STEPPED_DOWN, node->hard.term, QUORUM_NO_NODE,
+						 (int) why);
+	memset(&node->transfer, 0, sizeof(node->transfer));
+}

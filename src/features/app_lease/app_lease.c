@@ -1,0 +1,396 @@
+/*
+ * app_lease.c
+ *	  quorum.acquire(), renew() and release(): one process at a time holds a name, with a token.
+ *
+ * Rules: N1-N5.
+ */
+#include "postgres.h"
+
+#include "access/detoast.h"
+#include "access/xact.h"
+#include "access/xlog.h"
+#include "fmgr.h"
+#include "mb/pg_wchar.h"
+#include "miscadmin.h"
+#include "pgstat.h"
+#include "storage/latch.h"
+#include "utils/builtins.h"
+#include "utils/guc.h"
+#include "utils/timestamp.h"
+
+#include "base/compat.h"
+#include "commit/commit.h"
+#include "sql/sql.h"
+#include "app_lease.h"
+
+/* Port keeps its layout without the GSSAPI headers, which a build need not have. */
+#undef ENABLE_GSS
+#include "libpq/libpq-be.h"
+
+PG_FUNCTION_INFO_V1(pgq_acquire);
+PG_FUNCTION_INFO_V1(pgq_renew);
+PG_FUNCTION_INFO_V1(pgq_release);
+PG_FUNCTION_INFO_V1(pgq_get_lease);
+PG_FUNCTION_INFO_V1(pgq_check_name);
+PG_FUNCTION_INFO_V1(pgq_check_value);
+
+#define NAME_SIZE_MAX	200
+#define VALUE_SIZE_MAX		(1024 * 1024)
+#define HOLDER_SIZE_MAX	200
+#define TTL_MIN_US		(100 * INT64CONST(1000))
+#define TTL_MAX_US		(7 * USECS_PER_DAY)
+#define WAIT_MAX_US		USECS_PER_HOUR
+
+/*
+ * Somebody else's statement or commit has the name locked.  Most last some milliseconds, so who
+ * does not want to wait for a lease still waits for its outcome, this long at most.
+ */
+#define BUSY_MAX_US		(100 * UINT64CONST(1000))
+#define BUSY_NAP_US		UINT64CONST(1000)	/* doubled from one look to the next */
+#define BUSY_NAP_MAX_US	(50 * UINT64CONST(1000))
+
+static char *name_prefix = "";
+
+void
+pgq_hold_init(void)
+{
+	DefineCustomStringVariable("quorum.name_prefix",
+							   "What a session may hold, and set in quorum.config, begins with this.",
+							   "For ALTER ROLE ... SET. Empty: any name.",
+							   &name_prefix, "", PGC_SUSET, 0, NULL, NULL, NULL);
+	pgq_hold_shared_init();
+}
+
+/* ---- arguments ---------------------------------------------------------------------------- */
+
+void
+pgq_hold_check_name(const char *name)
+{
+	if (name[0] == '\0' || strlen(name) > NAME_SIZE_MAX)
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("a name has between 1 and %d bytes", NAME_SIZE_MAX)));
+	if (strncmp(name, name_prefix, strlen(name_prefix)) != 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+				 errmsg("permission denied for name \"%s\"", name),
+				 errdetail("Names that this session may use begin with \"%s\".", name_prefix)));
+}
+
+/* quorum.check_name(name text) returns it: for the functions that are written in SQL */
+Datum
+pgq_check_name(PG_FUNCTION_ARGS)
+{
+	pgq_hold_check_name(pgq_text_arg(fcinfo, 0, "name"));
+	PG_RETURN_DATUM(PG_GETARG_DATUM(0));
+}
+
+/* quorum.check_value(value text) likewise: every member and every copy has it */
+Datum
+pgq_check_value(PG_FUNCTION_ARGS)
+{
+	Size		size;
+
+	if (PG_ARGISNULL(0))
+		PG_RETURN_NULL();
+	size = toast_raw_datum_size(PG_GETARG_DATUM(0)) - VARHDRSZ;
+	if (size > VALUE_SIZE_MAX)
+		ereport(ERROR,
+				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
+				 errmsg("a value of quorum.config has at most %d bytes", VALUE_SIZE_MAX),
+				 errdetail("This one has %zu.", size),
+				 errhint("Keep it in a table of your own, and its key in quorum.config.")));
+	PG_RETURN_DATUM(PG_GETARG_DATUM(0));
+}
+
+static int64
+duration_arg(FunctionCallInfo fcinfo, int arg, const char *what, int64 min_us, int64 max_us)
+{
+	const Interval *given;
+	int64		us = -1;
+
+	if (!PG_ARGISNULL(arg))
+	{
+		given = PG_GETARG_INTERVAL_P(arg);
+		if (given->month == 0 && given->day >= 0 && given->day <= 7 &&
+			given->time >= 0 && given->time <= max_us)
+			us = given->time + given->day * USECS_PER_DAY;
+	}
+	if (us < min_us || us > max_us)
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("%s must be between %s and %s", what,
+						min_us == 0 ? "0" : "100 ms", max_us == TTL_MAX_US ? "7 days" : "1 hour")));
+	return us;
+}
+
+int64
+pgq_hold_token_arg(FunctionCallInfo fcinfo, int arg)
+{
+	if (PG_ARGISNULL(arg))
+		ereport(ERROR,
+				(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
+				 errmsg("token must not be null"),
+				 errhint("quorum.acquire() returns null if another process holds the name.")));
+	return PG_GETARG_INT64(arg);
+}
+
+/* ... so that a person finds the process; it decides nothing, and is cut where it is too long. */
+static const char *
+holder_arg(FunctionCallInfo fcinfo, int arg)
+{
+	char	   *holder;
+
+	if (!PG_ARGISNULL(arg))
+		holder = text_to_cstring(PG_GETARG_TEXT_PP(arg));
+	else
+		holder = psprintf("%s at %s", application_name != NULL && application_name[0] != '\0' ?
+						  application_name : "unknown program",
+						  MyProcPort != NULL && MyProcPort->remote_host != NULL &&
+						  MyProcPort->remote_host[0] != '\0' ? MyProcPort->remote_host :
+						  "unknown host");
+	holder[pg_mbcliplen(holder, (int) strlen(holder), HOLDER_SIZE_MAX)] = '\0';
+	return holder;
+}
+
+/* ---- who may answer --------------------------------------------------------------------- */
+
+void
+pgq_hold_require_leader(void)
+{
+	if (pgq_is_member() && !RecoveryInProgress() && pgq_gate_may_serve())
+		return;
+	pgq_require_leader(palloc(sizeof(QuorumView)));
+	ereport(ERROR,
+			(errcode(ERRCODE_READ_ONLY_SQL_TRANSACTION),
+			 errmsg("this node does not lead its cluster"),
+			 errdetail_internal("%s", pgq_gate_reason()),
+			 errhint("Reconnect with a connection string that names all nodes and "
+					 "target_session_attrs=read-write.")));
+}
+
+/*
+ * N3: the next leader has to know who holds a name, so this commit waits for the quorum, whatever
+ * others of the session may do.
+ */
+static void
+commit_with_quorum(void)
+{
+	if (pgq_commit_level_is_async())
+		(void) set_config_option("quorum.commit", "quorum", PGC_SUSET, PGC_S_SESSION,
+								 GUC_ACTION_LOCAL, true, 0, false);
+	if (synchronous_commit < SYNCHRONOUS_COMMIT_ON)
+		(void) set_config_option("synchronous_commit", "on", PGC_USERSET, PGC_S_SESSION,
+								 GUC_ACTION_LOCAL, true, 0, false);
+}
+
+/* ---- acquire ---------------------------------------------------------------------------- */
+
+/*
+ * N4: larger than any that this name had, also than those that a restore knows nothing of, or that
+ * came from another cluster (app_lease_apply.c).
+ */
+static int64
+next_token(const PgqHoldRow *row)
+{
+	return Max(Max(row->key.token, pgq_hold_row_floor(row)) + 1, (int64) pgq_now_wall());
+}
+
+typedef enum Outcome
+{
+	ACQUIRED,
+	HELD,						/* by somebody else */
+	BUSY						/* a statement of somebody else decides that just now */
+} Outcome;
+
+/* row->key.token is the new token then; HELD: until *ends_at at least. */
+static Outcome
+try_to_acquire(PgqHoldRow *row, int64 ttl_us, const char *holder, uint64 *ends_at)
+{
+	PgqHoldKey	next;
+
+	if (!pgq_hold_row_try_lock(row, ExclusiveLock))
+		return BUSY;
+	if (row->held)
+	{
+		*ends_at = pgq_hold_until(&row->key, row->ttl_us);
+		if (pgq_now_mono() < *ends_at)
+		{
+			pgq_hold_row_unlock(row, ExclusiveLock);
+			return HELD;
+		}
+		pgq_hold_forget(&row->key);
+	}
+	pgq_hold_row_inherit(row);
+	next = row->key;
+	next.token = next_token(row);
+	pgq_hold_give(&next, ttl_us);
+	commit_with_quorum();
+	pgq_hold_row_write(row, next.token, ttl_us, holder);
+	row->key = next;
+	return ACQUIRED;
+}
+
+/* Until then, or (true) the latch is set; whoever has lost its client ends here. */
+static bool
+wait_for_turn(uint64 until)
+{
+	uint64		now = pgq_now_mono();
+	long		ms = until > now ? (long) Min((until - now + 999) / 1000, INT_MAX) : 0;
+	WaitEventSet *set = pgq_create_wait_event_set(3);
+	WaitEvent	event = {0};
+
+	AddWaitEventToSet(set, WL_LATCH_SET, PGINVALID_SOCKET, MyLatch, NULL);
+	AddWaitEventToSet(set, WL_EXIT_ON_PM_DEATH, PGINVALID_SOCKET, NULL, NULL);
+	if (MyProcPort != NULL && WaitEventSetCanReportClosed())
+		AddWaitEventToSet(set, WL_SOCKET_CLOSED, MyProcPort->sock, NULL, NULL);
+	if (WaitEventSetWait(set, ms, &event, 1, PG_WAIT_EXTENSION) == 1 &&
+		(event.events & WL_SOCKET_CLOSED) != 0)
+	{
+		ClientConnectionLost = true;
+		InterruptPending = true;
+	}
+	FreeWaitEventSet(set);
+	ResetLatch(MyLatch);
+	CHECK_FOR_INTERRUPTS();
+	return (event.events & WL_LATCH_SET) != 0;
+}
+
+/* Whether the name is held now, within that time. */
+static bool
+acquire(PgqHoldRow *row, int64 ttl_us, const char *holder, int64 wait_us)
+{
+	uint64		begun = pgq_now_mono();
+	uint64		give_up_at = begun + wait_us;
+	uint64		nap = BUSY_NAP_US;
+	Outcome		outcome;
+
+	if (wait_us > 0)
+		pgq_hold_queue_join(&row->key, give_up_at);
+	for (;;)
+	{
+		uint64		limit = give_up_at;
+		uint64		again_at = give_up_at;
+
+		outcome = pgq_hold_queue_is_first(&row->key) ?
+			try_to_acquire(row, ttl_us, holder, &again_at) : HELD;
+		if (outcome == BUSY)
+		{
+			limit = Max(give_up_at, begun + BUSY_MAX_US);
+			again_at = pgq_now_mono() + nap;
+			nap = Min(2 * nap, BUSY_NAP_MAX_US);
+		}
+		if (outcome == ACQUIRED || pgq_now_mono() >= limit)
+			break;
+		if (wait_for_turn(Min(again_at, limit)))
+			nap = BUSY_NAP_US;
+		pgq_hold_require_leader();
+	}
+	pgq_hold_queue_leave();
+	return outcome == ACQUIRED;
+}
+
+/* quorum.acquire(name text, ttl interval, holder text, wait interval) returns the token, or null */
+Datum
+pgq_acquire(PG_FUNCTION_ARGS)
+{
+	char	   *name = pgq_text_arg(fcinfo, 0, "name");
+	int64		ttl_us = duration_arg(fcinfo, 1, "ttl", TTL_MIN_US, TTL_MAX_US);
+	const char *holder = holder_arg(fcinfo, 2);
+	int64		wait_us = duration_arg(fcinfo, 3, "wait", 0, WAIT_MAX_US);
+	PgqHoldRow	row;
+
+	pgq_hold_check_name(name);
+	pgq_hold_require_leader();
+	PreventCommandIfReadOnly("quorum.acquire()");
+	PreventInTransactionBlock(true, "quorum.acquire()");
+	pgq_hold_row_init(&row, name);
+	if (!acquire(&row, ttl_us, holder, wait_us))
+		PG_RETURN_NULL();
+	PG_RETURN_INT64(row.key.token);
+}
+
+/* ---- renew and release ------------------------------------------------------------------ */
+
+/* quorum.renew(name text, token int8) returns whether it is held for another ttl */
+Datum
+pgq_renew(PG_FUNCTION_ARGS)
+{
+	char	   *name = pgq_text_arg(fcinfo, 0, "name");
+	int64		token = pgq_hold_token_arg(fcinfo, 1);
+	bool		renewed;
+	PgqHoldRow	row;
+
+	pgq_hold_check_name(name);
+	pgq_hold_require_leader();
+	pgq_hold_row_init(&row, name);
+	row.key.token = token;
+	renewed = pgq_hold_extend(&row.key);
+	if (!renewed)
+	{
+		pgq_hold_row_lock(&row, ShareLock);
+		renewed = pgq_hold_row_is_held_by(&row, token);
+		if (renewed)
+			pgq_hold_begin(&row.key, row.ttl_us, false);
+		pgq_hold_row_unlock(&row, ShareLock);
+	}
+
+	/* N2: the next leader counts from when its gate opened, which is later than this moment */
+	pgq_hold_require_leader();
+	PG_RETURN_BOOL(renewed);
+}
+
+/* quorum.release(name text, token int8) returns whether it was held with that token */
+Datum
+pgq_release(PG_FUNCTION_ARGS)
+{
+	char	   *name = pgq_text_arg(fcinfo, 0, "name");
+	int64		token = pgq_hold_token_arg(fcinfo, 1);
+	PgqHoldRow	row;
+
+	pgq_hold_check_name(name);
+	pgq_hold_require_leader();
+	PreventCommandIfReadOnly("quorum.release()");
+	PreventInTransactionBlock(true, "quorum.release()");
+	pgq_hold_row_init(&row, name);
+	pgq_hold_row_lock(&row, ExclusiveLock);
+	if (!row.held || row.key.token != token)
+	{
+		pgq_hold_row_unlock(&row, ExclusiveLock);
+		PG_RETURN_BOOL(false);
+	}
+	pgq_hold_take_back(&row.key);
+	commit_with_quorum();
+	pgq_hold_row_write(&row, token, row.ttl_us, NULL);
+	PG_RETURN_BOOL(true);
+}
+
+/* ---- quorum.leases ---------------------------------------------------------------------- */
+
+/* quorum.get_lease(name text, token int8, ttl interval) returns until, and how many wait */
+Datum
+pgq_get_lease(PG_FUNCTION_ARGS)
+{
+	TupleDesc	columns;
+	PgqHoldRow	row;
+	PgqRow		result = {0};
+	int64		left;
+
+	if (get_call_result_type(fcinfo, NULL, &columns) != TYPEFUNC_COMPOSITE)
+		elog(ERROR, "return type must be a row type");
+	pgq_hold_row_init(&row, text_to_cstring(PG_GETARG_TEXT_PP(0)));
+	row.key.token = PG_GETARG_INT64(1);
+	if (pgq_is_member() && !RecoveryInProgress())
+	{
+		left = (int64) (pgq_hold_until(&row.key, PG_GETARG_INTERVAL_P(2)->time) - pgq_now_mono());
+		pgq_row_add(&result, TimestampTzGetDatum(GetCurrentTimestamp() + left), true);
+		pgq_row_int4(&result, pgq_hold_queue_length(&row.key), true);
+	}
+	else
+	{
+		pgq_row_null(&result);
+		pgq_row_null(&result);
+	}
+	PG_RETURN_DATUM(HeapTupleGetDatum(heap_form_tuple(BlessTupleDesc(columns), result.values,
+													  result.nulls)));
+}

@@ -1,0 +1,22 @@
+/*
+ * check_leases.c
+ *	  What quorum.check() finds out about leases: are nearly all taken?
+ */
+#include "postgres.h"
+
+#include "app_lease.h"
+
+#define HELD_PERCENT	80		/* of all leases that there may be: so are more */
+
+/* Only a leader knows them. */
+void
+pgq_check_leases(PgqFound found, const QuorumView *view)
+{
+	int			held = pgq_hold_count();
+
+	(void) view;
+	if (held * 100 >= PGQ_HOLD_MAX * HELD_PERCENT)
+		found("warning", "When all are, no other name can be acquired, in any database.",
+			  "View quorum.leases of each database shows their holders. Give back what is not needed, or use a shorter ttl.",
+			  "%d of %d leases are held", held, PGQ_HOLD_MAX);
+}

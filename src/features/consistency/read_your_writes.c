@@ -1,0 +1,148 @@
+/*
+ * read_your_writes.c
+ *	  A client learns where its commit is, and reads on any member what it has written.
+ *
+ * quorum.position is reported: PostgreSQL sends it before the answer of each commit.  The show
+ * hook makes its text, so the variable can be marked before the commit, where an error is still
+ * possible, and has the position of behind it.  SET quorum.read_after waits itself, since SET takes
+ * no snapshot.
+ *
+ * Rules: Q4.
+ */
+#include "postgres.h"
+
+#include "access/parallel.h"
+#include "access/xlog.h"
+#include "miscadmin.h"
+#include "tcop/dest.h"
+#include "utils/guc.h"
+#include "utils/snapmgr.h"
+
+#include "base/shmem.h"
+#include "commit/commit.h"
+#include "consistency.h"
+
+#define SQLSTATE_LATE	MAKE_SQLSTATE('Q', 'R', '0', '0', '1')
+#define SQLSTATE_LOST	MAKE_SQLSTATE('Q', 'R', '0', '0', '2')
+
+#define TIMEOUT_MS_MAX	(10 * 60 * 1000)
+#define NAP_MS_MAX		10
+
+static bool marked;				/* what it is set to says nothing */
+static bool reports = true;
+static char *read_after;
+static int	read_after_timeout = 5000;
+
+static char position[PGQ_POSITION_SIZE] = "";
+static bool reports_this = false;	/* the commit that is under way */
+
+static const char *
+show_position(void)
+{
+	return position;
+}
+
+/* Only a commit with a transaction number changes the position: reads and rollbacks do not. */
+void
+pgq_own_writes_on_xact(XactEvent event)
+{
+	if (event == XACT_EVENT_PRE_COMMIT)
+	{
+		reports_this = reports && whereToSendOutput == DestRemote && !RecoveryInProgress() &&
+			pgq_fence_writes() && pgq_position_prepare();
+		if (reports_this)
+			SetConfigOption("quorum.position", "on", PGC_INTERNAL, PGC_S_OVERRIDE);
+	}
+	else if (event == XACT_EVENT_COMMIT && reports_this)
+		pgq_position_write(XactLastCommitEnd, position);
+}
+
+static bool
+refuse(int sqlstate, const char *message, const char *detail, const char *hint)
+{
+	GUC_check_errcode(sqlstate);
+	GUC_check_errmsg("%s", message);
+	if (detail != NULL)
+		GUC_check_errdetail("%s", detail);
+	if (hint != NULL)
+		GUC_check_errhint("%s", hint);
+	return false;
+}
+
+static PgqPlace
+wait_for(const PgqPosition *wanted)
+{
+	uint64		deadline = pgq_now_mono() + (uint64) read_after_timeout * 1000;
+	PgqPlace	place;
+
+	InvalidateCatalogSnapshot();
+	for (long nap_ms = 1; (place = pgq_position_judge(wanted)) == PGQ_PLACE_LATE &&
+		 pgq_now_mono() < deadline && !pgq_is_in_the_way(); nap_ms = Min(nap_ms + 1, NAP_MS_MAX))
+		pgq_nap(nap_ms);
+	return place;
+}
+
+/* Files, roles and parallel workers bring a value that somebody has waited for, or nobody will. */
+static bool
+check_read_after(char **value, void **extra pg_attribute_unused(), GucSource source)
+{
+	PgqPosition wanted;
+	const char *rest;
+
+	if (**value == '\0')
+		return true;
+	rest = pgq_position_read(*value, &wanted);
+	if (rest == NULL || *rest != '\0')
+		return refuse(ERRCODE_INVALID_PARAMETER_VALUE,
+					  psprintf("\"%s\" is no position in the WAL of a cluster", *value),
+					  "It is what quorum.position was after a commit.", NULL);
+	if (source < PGC_S_CLIENT || source == PGC_S_TEST || !IsUnderPostmaster ||
+		InitializingParallelWorker)
+		return true;
+	if (FirstSnapshotSet && IsolationUsesXactSnapshot())
+		return refuse(ERRCODE_ACTIVE_SQL_TRANSACTION,
+					  "quorum.read_after must be set before the first query of this transaction",
+					  NULL, "Use SET: set_config() is called by a query.");
+	switch (wait_for(&wanted))
+	{
+		case PGQ_PLACE_HERE:
+			return true;
+		case PGQ_PLACE_LATE:
+			return refuse(SQLSTATE_LATE,
+						  psprintf("the commit at %s has not arrived here in time", *value), NULL,
+						  ActiveSnapshotSet() ?
+						  "Use SET: replay may have to wait for a query that calls set_config()." :
+						  "Ask another member, or the leader.");
+		case PGQ_PLACE_LOST:
+			return refuse(SQLSTATE_LOST,
+						  psprintf("the commit at %s was lost in a change of the leader", *value),
+						  "The present leader does not have it.", NULL);
+		case PGQ_PLACE_ELSEWHERE:
+			break;
+	}
+	return refuse(ERRCODE_INVALID_PARAMETER_VALUE,
+				  psprintf("the commit at %s belongs to another cluster", *value), NULL, NULL);
+}
+
+void
+pgq_own_writes_init(void)
+{
+	pgq_position_init();
+	DefineCustomBoolVariable("quorum.position", "Where the last commit of this session is in the WAL.",
+							 "Clients are told with the answer of each commit.",
+							 &marked, false, PGC_INTERNAL,
+							 GUC_REPORT | GUC_NOT_IN_SAMPLE | GUC_DISALLOW_IN_FILE |
+							 GUC_NO_RESET_ALL,
+							 NULL, NULL, show_position);
+	DefineCustomBoolVariable("quorum.report_position",
+							 "Clients are told where each commit is in the WAL.",
+							 NULL, &reports, true, PGC_USERSET, 0, NULL, NULL, NULL);
+	DefineCustomStringVariable("quorum.read_after",
+							   "Reads see the commit at this position: SET waits until it is here.",
+							   "A value of quorum.position.", &read_after, "", PGC_USERSET, 0,
+							   check_read_after, NULL, NULL);
+	DefineCustomIntVariable("quorum.read_after_timeout",
+							"How long SET quorum.read_after waits.",
+							NULL, &read_after_timeout, 5000, 1, TIMEOUT_MS_MAX, PGC_USERSET,
+							GUC_UNIT_MS, NULL, NULL, NULL);
+}

@@ -1,0 +1,102 @@
+/*
+ * check_delayed.c
+ *	  How a late member replays its WAL, and whether an undo would get in, for quorum.check() and
+ *	  quorum.status.
+ */
+#include "postgres.h"
+
+#include "executor/spi.h"
+#include "miscadmin.h"
+#include "utils/guc.h"
+
+#include "delayed.h"
+#include "net/shared_strings.h"
+
+static const char *
+delay(void)
+{
+	return GetConfigOptionByName("quorum.replay_delay", NULL, false);
+}
+
+void
+pgq_late_say(char *buffer)
+{
+	int			still = pgq_late_replay_still();
+
+	if (still > 0)
+		snprintf(buffer, QUORUM_REASON_SIZE, PGQ_STILL_TEXT " for %d s", still);
+	else if (pg_atomic_read_u32(&pgq_late->crowded) != 0 &&
+			 pg_atomic_read_u64(&pgq_late->stop_at) == 0)
+		strlcpy(buffer, "replays its WAL at once: the disk is short of room", QUORUM_REASON_SIZE);
+	else
+		snprintf(buffer, QUORUM_REASON_SIZE, "replays its WAL %s late", delay());
+}
+
+/*
+ * The members from whose hosts no superuser could connect, by the first line of pg_hba.conf that
+ * fits (as quorum.check() finds it for streams) and the roles that this server knows now.
+ */
+static const char locked_out[] =
+"SELECT string_agg(m.name, ', ' ORDER BY m.name) FROM quorum.get_members() m"
+" WHERE NOT m.is_self AND m.kind <> 'witness' AND NOT EXISTS (SELECT FROM pg_authid r"
+"  CROSS JOIN unnest(quorum.get_addresses(m.host)) a(address) CROSS JOIN LATERAL ("
+"  SELECT h.auth_method FROM pg_hba_file_rules h WHERE h.error IS NULL AND h.type <> 'local'"
+"   AND (current_database() = ANY (h.database) OR 'all' = ANY (h.database))"
+"   AND EXISTS (SELECT FROM unnest(h.user_name) u WHERE u IN ('all', r.rolname)"
+"    OR u LIKE '/%' AND r.rolname ~ substr(u, 2) OR u LIKE '+%' AND EXISTS (SELECT FROM pg_roles g"
+"     WHERE g.rolname = substr(u, 2) AND pg_has_role(r.oid, g.oid, 'MEMBER')))"
+"   AND CASE WHEN h.netmask IS NOT NULL THEN family(a.address::inet) = family(h.address::inet)"
+"     AND (a.address::inet & h.netmask::inet) = (h.address::inet & h.netmask::inet)"
+"    ELSE h.address IN ('all', 'samehost', 'samenet', m.host)"
+"     OR h.address LIKE '.%' AND right(m.host, length(h.address)) = h.address END"
+"   ORDER BY coalesce((to_jsonb(h) ->> 'rule_number')::int4, h.line_number) LIMIT 1) way"
+"  WHERE r.rolsuper AND r.rolcanlogin AND coalesce(r.rolvaliduntil > now(), true)"
+"   AND CASE way.auth_method WHEN 'reject' THEN false WHEN 'scram-sha-256'"
+"    THEN coalesce(r.rolpassword LIKE 'SCRAM-%', false) WHEN 'md5' THEN r.rolpassword IS NOT NULL"
+"    WHEN 'password' THEN r.rolpassword IS NOT NULL ELSE true END)";
+
+/* It is known long before a table is lost, which is when somebody needs it. */
+static void
+check_roles(PgqFound found)
+{
+	char	   *names = NULL;
+	int			level;
+
+	if (!superuser())
+		return;					/* quorum.check() has the rights of its owner */
+	level = NewGUCNestLevel();
+	(void) set_config_option("search_path", "pg_catalog, pg_temp", PGC_USERSET, PGC_S_SESSION,
+							 GUC_ACTION_SAVE, true, 0, false);
+	(void) SPI_connect();
+	if (SPI_execute(locked_out, true, 1) == SPI_OK_SELECT && SPI_processed == 1)
+		names = SPI_getvalue(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, 1);
+	if (names != NULL)
+		found("warning", psprintf("No superuser has a password and an access rule here that let it in from the host of %s. This member knows roles and passwords as they were %s ago.",
+								  names, delay()),
+			  "Make such a role on the leader, and a rule with \"pg_quorum hba add\": see docs/undo.md.",
+			  "\"pg_quorum undo\" could not connect to this late member");
+	(void) SPI_finish();
+	AtEOXact_GUC(true, level);
+}
+
+void
+pgq_check_late(PgqFound found, const QuorumView *view)
+{
+	(void) view;
+	if (!pgq_late_on())
+		return;
+	check_roles(found);
+	if (pg_atomic_read_u32(&pgq_late->stopped_by) != 0)
+		found("warning", "It continues an hour after the end of that session.", NULL,
+			  "replay is stopped on this node by \"pg_quorum undo\" (process %u)",
+			  pg_atomic_read_u32(&pgq_late->stopped_by));
+	else if (pg_atomic_read_u64(&pgq_late->stop_at) != 0)
+		found("ok", NULL, NULL,
+			  "replay stays where \"pg_quorum undo\" has stopped it, for an hour after the last undo");
+	else if (pg_atomic_read_u32(&pgq_late->crowded) != 0)
+		found("warning", "Its disk is short of room for the WAL of that time.",
+			  "Make room, or set a smaller quorum.replay_delay.",
+			  "this late node replays its WAL at once");
+	else
+		found("ok", NULL, NULL, "this node replays its WAL %s late", delay());
+}

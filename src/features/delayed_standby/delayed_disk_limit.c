@@ -1,0 +1,99 @@
+/*
+ * delayed_disk_limit.c
+ *	  A late member whose disk is short of room for the WAL of its delay.
+ *
+ * It replays its WAL at once, and like each standby that is short of room makes a restartpoint of
+ * each checkpoint of the leader (slots_disk_limit.c), which removes the WAL before it.  Between
+ * two of them replay may write as much data as it reads WAL, so it begins while there is room for
+ * that.
+ *
+ * The leader may write faster than WAL is removed, or an undo may have stopped replay.  A full disk
+ * would end this server, so it receives no more then, and replay waits for the restartpoint.
+ */
+#include "postgres.h"
+
+#include <unistd.h>
+
+#include "access/xlog.h"
+#include "access/xlog_internal.h"
+#include "access/xlogutils.h"
+#include "catalog/pg_control.h"
+#include "postmaster/bgwriter.h"
+
+#include "base/base.h"
+#include "base/compat.h"
+#include "base/guc.h"
+#include "delayed.h"
+
+#define MB	(1024 * 1024)
+
+/* In the worker. */
+void
+pgq_late_look_for_room(void)
+{
+	PgqRoom		room;
+	bool		crowded = pg_atomic_read_u32(&pgq_late->crowded) != 0;
+
+	pgq_room_look(&room);
+	if (crowded && room.left >= room.is_short + room.is_short / 4)
+	{
+		pg_atomic_write_u32(&pgq_late->crowded, 0);
+		ereport(LOG, (errmsg("quorum: there is enough room again: WAL is replayed late")));
+	}
+	else if (!crowded && room.left < room.is_short)
+	{
+		pg_atomic_write_u32(&pgq_late->crowded, 1);
+		RequestCheckpoint(CHECKPOINT_FAST);
+		pgq_late_wake();
+		ereport(WARNING,
+				(errmsg("quorum: the disk is short of room: this late member replays its WAL at once"),
+				 errdetail("%d MB are left. It begins below %d MB.",
+						   (int) (room.left / MB), (int) (room.is_short / MB)),
+				 errhint("Make room, or set a smaller quorum.replay_delay.")));
+	}
+}
+
+/* ---- in the startup process ----------------------------------------------------------------- */
+
+static XLogRecPtr last_checkpoint = InvalidXLogRecPtr;	/* where replay would begin with it */
+
+/* No restartpoint can be made while pages are missing that recovery has to do without. */
+void
+pgq_late_note_checkpoint(XLogReaderState *record)
+{
+	uint8		what = XLogRecGetInfo(record) & ~XLR_INFO_MASK;
+
+	if (XLogRecGetRmid(record) != RM_XLOG_ID ||
+		(what != XLOG_CHECKPOINT_ONLINE && what != XLOG_CHECKPOINT_SHUTDOWN) ||
+		XLogHaveInvalidPages())
+		return;
+	last_checkpoint = ((CheckPoint *) XLogRecGetData(record))->redo;
+}
+
+/*
+ * Is a restartpoint about to make room?  If none can, replay goes on, since the next checkpoint may
+ * be near; but it stops before the disk is full.
+ */
+bool
+pgq_late_waits_for_room(XLogReaderState *record)
+{
+	static XLogRecPtr looked_at = InvalidXLogRecPtr;
+	static bool waits = false;
+	int64		limit = (int64) pgq_min_free_space * MB;
+	int64		room;
+	XLogRecPtr	removed_to;
+	TimeLineID	tli;
+
+	if (!waits && record->ReadRecPtr < looked_at + MB)
+		return false;
+	looked_at = record->ReadRecPtr;
+	room = pgq_file_room(XLOGDIR);
+	waits = room < limit / 2;
+	if (room >= limit * 2)
+		return false;
+	GetOldestRestartPoint(&removed_to, &tli);
+	if (removed_to >= last_checkpoint)
+		return waits;
+	RequestCheckpoint(CHECKPOINT_FAST);
+	return waits = true;
+}

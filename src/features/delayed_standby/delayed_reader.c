@@ -1,0 +1,151 @@
+/*
+ * delayed_reader.c
+ *	  Reads the WAL that a late member has and has not replayed yet.
+ *
+ * In the startup process, which has to know when a transaction ended before it takes its locks, and
+ * in sessions that look for accidents.  The files are those that recovery will read.
+ */
+#include "postgres.h"
+
+#include "access/heapam_xlog.h"
+#include "access/transam.h"
+#include "access/xact.h"
+#include "access/xlog.h"
+#include "access/xlog_internal.h"
+#include "catalog/pg_database.h"
+#include "catalog/pg_tablespace_d.h"
+
+#include "base/compat.h"
+#include "delayed.h"
+
+#define UNUSABLE	(-2)		/* connection limit of a database that is being dropped */
+
+static int
+read_page(XLogReaderState *reader, XLogRecPtr page, int wanted, XLogRecPtr record, char *buffer)
+{
+	PgqLateWal *wal = reader->private_data;
+	int			there = (int) Min(wal->limit - Min(page, wal->limit), XLOG_BLCKSZ);
+
+	(void) record;
+	if (there < wanted || !pgq_walread_page(&wal->pages, page, buffer, XLOG_BLCKSZ))
+		return XLREAD_FAIL;
+	return there;
+}
+
+bool
+pgq_late_wal_open(PgqLateWal *wal, XLogRecPtr from, XLogRecPtr limit)
+{
+	char	   *error;
+
+	wal->limit = limit;
+	if (!pgq_timeline_load(&wal->history, pgq_walfiles_newest(true)))
+		return false;
+	wal->pages = (PgqWalPages) {&wal->history, wal->history.count - 1, -1, 0};
+	wal->reader = XLogReaderAllocate(wal_segment_size, NULL,
+									 XL_ROUTINE(.page_read = read_page), wal);
+	if (wal->reader == NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_OUT_OF_MEMORY),
+				 errmsg("out of memory")));
+	from = pgq_find_next_record(wal->reader, from, &error);
+	if (!XLogRecPtrIsInvalid(from))
+		XLogBeginRead(wal->reader, from);
+	return !XLogRecPtrIsInvalid(from);
+}
+
+XLogReaderState *
+pgq_late_wal_next(PgqLateWal *wal)
+{
+	char	   *error;
+
+	return XLogReadRecord(wal->reader, &error) != NULL ? wal->reader : NULL;
+}
+
+void
+pgq_late_wal_close(PgqLateWal *wal)
+{
+	if (wal->reader != NULL)
+		XLogReaderFree(wal->reader);
+	wal->reader = NULL;
+	pgq_walread_close(&wal->pages);
+	free(wal->history.parts);
+	wal->history = (PgqTimelines) {0};
+}
+
+TimestampTz
+pgq_late_end_of(XLogReaderState *record, TransactionId *xid, bool *committed)
+{
+	uint8		what = XLogRecGetInfo(record) & XLOG_XACT_OPMASK;
+	xl_xact_parsed_commit commit;
+	xl_xact_parsed_abort abort;
+
+	if (XLogRecGetRmid(record) != RM_XACT_ID)
+		return 0;
+	*committed = what == XLOG_XACT_COMMIT || what == XLOG_XACT_COMMIT_PREPARED;
+	if (*committed)
+	{
+		ParseCommitRecord(XLogRecGetInfo(record), (xl_xact_commit *) XLogRecGetData(record),
+						  &commit);
+		*xid = TransactionIdIsValid(commit.twophase_xid) ? commit.twophase_xid :
+			XLogRecGetXid(record);
+		return commit.xact_time;
+	}
+	if (what != XLOG_XACT_ABORT && what != XLOG_XACT_ABORT_PREPARED)
+		return 0;
+	ParseAbortRecord(XLogRecGetInfo(record), (xl_xact_abort *) XLogRecGetData(record), &abort);
+	*xid = TransactionIdIsValid(abort.twophase_xid) ? abort.twophase_xid : XLogRecGetXid(record);
+	return abort.xact_time;
+}
+
+void
+pgq_late_children(XLogReaderState *record, bool committed, int *count, TransactionId **children)
+{
+	xl_xact_parsed_commit commit;
+	xl_xact_parsed_abort abort;
+
+	if (committed)
+	{
+		ParseCommitRecord(XLogRecGetInfo(record), (xl_xact_commit *) XLogRecGetData(record),
+						  &commit);
+		*count = commit.nsubxacts;
+		*children = commit.subxacts;
+		return;
+	}
+	ParseAbortRecord(XLogRecGetInfo(record), (xl_xact_abort *) XLogRecGetData(record), &abort);
+	*count = abort.nsubxacts;
+	*children = abort.subxacts;
+}
+
+/* ---- DROP DATABASE -------------------------------------------------------------------------- */
+
+static const FormData_pg_database *
+row_in_place(XLogReaderState *record, PGAlignedBlock *page)
+{
+	xl_heap_inplace *change = (xl_heap_inplace *) XLogRecGetData(record);
+	Size		length = 0;
+	char	   *row = XLogRecGetBlockData(record, 0, &length);
+	HeapTupleHeader tuple;
+
+	if (row != NULL)
+		return length >= sizeof(FormData_pg_database) ? (FormData_pg_database *) row : NULL;
+	if (!XLogRecHasBlockImage(record, 0) || !RestoreBlockImage(record, 0, page->data))
+		return NULL;
+	tuple = (HeapTupleHeader) PageGetItem((Page) page->data,
+										  PageGetItemId((Page) page->data, change->offnum));
+	return (FormData_pg_database *) ((char *) tuple + tuple->t_hoff);
+}
+
+Oid
+pgq_late_marked_database(XLogReaderState *record)
+{
+	PGAlignedBlock page;
+	PgqFiles	files;
+	const FormData_pg_database *row;
+
+	if (XLogRecGetRmid(record) != RM_HEAP_ID ||
+		(XLogRecGetInfo(record) & XLOG_HEAP_OPMASK) != XLOG_HEAP_INPLACE)
+		return InvalidOid;
+	XLogRecGetBlockTag(record, 0, &files, NULL, NULL);
+	row = pgq_files_tablespace(&files) == GLOBALTABLESPACE_OID ? row_in_place(record, &page) : NULL;
+	return row != NULL && row->datconnlimit == UNUSABLE ? row->oid : InvalidOid;
+}

@@ -1,0 +1,549 @@
+/*
+ * delayed_receiver.c
+ *	  The process that brings a late member all WAL at once, whatever replay waits for.
+ *
+ * PostgreSQL's walreceiver does as recovery asks, which asks for a stream when it has replayed what
+ * is here, and for the next timeline when it has replayed the last one: hours later.  This process
+ * follows the accepted leader by itself.  It writes the same files, through the same slot, with the
+ * proof of a member (K1).
+ *
+ * Each segment has the name that it has in the log of the leader.  A stream begins with the last
+ * segment that is here, which may not be whole.  What the leader has removed comes from elsewhere
+ * (delayed_fetch.c).  WAL that is not in that log, of a leader that has been replaced, goes.  It has
+ * not been replayed, so the data need no rewind; but recovery may have read some of it ahead, so
+ * the server restarts in place.
+ *
+ * Rules: S3 (the accepted leader), K1, P2.
+ */
+#include "postgres.h"
+
+#include <unistd.h>
+
+#include "access/timeline.h"
+#include "access/xlog.h"
+#include "access/xlog_internal.h"
+#include "access/xlogrecovery.h"
+#include "libpq/pqformat.h"
+#include "miscadmin.h"
+#include "port/pg_bswap.h"
+#include "postmaster/interrupt.h"
+#include "replication/walreceiver.h"
+#include "storage/fd.h"
+#include "storage/ipc.h"
+#include "storage/lwlock.h"
+#include "tcop/tcopprot.h"
+#include "utils/memutils.h"
+#include "utils/timestamp.h"
+#include "utils/wait_event.h"
+
+#include "base/compat.h"
+#include "base/base.h"
+#include "base/guc.h"
+#include "base/slot_name.h"
+#include "broadcast/broadcast.h"
+#include "preflight/preflight.h"
+#include "stream/stream.h"
+#include "delayed.h"
+
+#define CONNECT_LIMIT_MS	5000
+#define RETRY_MS			200			/* twice as long each time, while nothing comes */
+#define RETRY_MS_MAX		2000
+#define REMOVED_S			60		/* another leader may still have it */
+#define PROMOTION_POLL_MS	10
+#define STATUS_US			UINT64CONST(1000000)
+#define MB					(1024 * 1024)
+
+/* The one stream of this process. */
+static struct
+{
+	WalReceiverConn *conn;
+	QuorumTerm	term;
+	PgqTimelines history;		/* of that leader */
+	TimeLineID	tli;			/* that is streamed */
+	XLogRecPtr	written;
+	XLogRecPtr	flushed;
+	uint64		told_at;		/* mono: the last reply */
+}			stream;
+
+static uint64 removed_since = 0;	/* mono: no member has the WAL that comes next; 0 = one has */
+
+/* ---- what is known here --------------------------------------------------------------------- */
+
+/* WAL is here, and on the disk, up to this position of the newest timeline. */
+static void
+publish(TimeLineID tli, XLogRecPtr end)
+{
+	pg_atomic_write_u64(&pgq_late->received, end);
+	SpinLockAcquire(&WalRcv->mutex);
+	WalRcv->flushedUpto = end;
+	WalRcv->receivedTLI = tli;
+	SpinLockRelease(&WalRcv->mutex);
+	if (pg_atomic_read_u64(&pgq_late->waits_at) != 0)
+		pgq_late_wake();
+}
+
+/* P2, S2: what is told to the leader is visible to this node's worker first. */
+static void
+tell_leader(bool asked)
+{
+	PgqStreamReport *report = &pgq_shared->stream;
+	QuorumWalPos end = {pgq_timeline_of(&stream.history, stream.flushed), stream.flushed};
+	StringInfoData reply;
+	bool		news = stream.tli == stream.term;
+
+	if (!asked && pgq_now_mono() - stream.told_at < STATUS_US && report->acked_flush == end.lsn)
+		return;
+	stream.told_at = pgq_now_mono();
+	SpinLockAcquire(&pgq_shared->stream_mutex);
+	report->acking_term = news ? stream.term : 0;
+	report->acked_flush = end.lsn;
+	if (end.tli > report->log_end.tli || end.lsn > report->log_end.lsn)
+		report->log_end = end;
+	SpinLockRelease(&pgq_shared->stream_mutex);
+
+	initStringInfo(&reply);
+	pq_sendbyte(&reply, 'r');
+	pq_sendint64(&reply, (int64) stream.written);
+	pq_sendint64(&reply, (int64) stream.flushed);
+	pq_sendint64(&reply, (int64) InvalidXLogRecPtr);	/* no standby that anybody waits for */
+	pq_sendint64(&reply, GetCurrentTimestamp());
+	pq_sendbyte(&reply, pgq_late_is_silent());
+	(WalReceiverFunctions->walrcv_send) (stream.conn, reply.data, reply.len);
+	pfree(reply.data);
+}
+
+static void
+flush(void)
+{
+	if (stream.flushed != stream.written)
+	{
+		pgq_late_sync();
+		stream.flushed = stream.written;
+		publish(stream.tli, stream.flushed);
+		pgq_late_hear(stream.flushed);
+	}
+	tell_leader(false);
+	if (pgq_room_is_full())
+		ereport(ERROR,
+				(errcode(ERRCODE_DISK_FULL),
+				 errmsg("the disk is nearly full: receives no WAL until there is room")));
+}
+
+/* ---- WAL that the leader does not have ------------------------------------------------------ */
+
+/* Only WAL that was not replayed goes: the rest of the data needs a rewind, as on any member. */
+static void
+leave_foreign(void)
+{
+	static PgqTimelines own;
+	XLogRecPtr	end = pg_atomic_read_u64(&pgq_late->received);
+	QuorumWalPos common;
+
+	if (!pgq_timeline_load(&own, pgq_walfiles_newest(true)) ||
+		pgq_timeline_contains(&stream.history, pgq_timeline_of(&own, end), end))
+		return;
+	common = pgq_late_common_end(&stream.history, &own, end);
+	pg_atomic_write_u64(&pgq_late->received, common.lsn);
+	pgq_late_clear_behind(&stream.history, common);
+	pgq_broadcast_leave(common.lsn);
+	ereport(LOG,
+			(errmsg("quorum: removed WAL from %X/%X on, which the leader does not have",
+					LSN_FORMAT_ARGS(common.lsn)),
+			 errdetail("This late member has not replayed it.")));
+	pgq_request_restart(PGQ_RESTART_IMMEDIATE, "recovery may have read WAL that the leader does not have");
+	proc_exit(0);
+}
+
+/* ---- one leader ----------------------------------------------------------------------------- */
+
+static void
+leave_if_told(void)
+{
+	const char *why = pgq_follow_over(stream.term);
+
+	if (why != NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_CONNECTION_FAILURE),
+				 errmsg("left the stream of term %u: %s", stream.term, why)));
+}
+
+static void
+connect_to_leader(void)
+{
+	bool		replication pg_attribute_unused() = true;
+	bool		logical = false;
+	bool		must_use_password pg_attribute_unused() = false;
+	char		appname[NAMEDATALEN];
+	static uint64 refused_since = 0;
+	QuorumMember leader;
+	char	   *why = NULL;
+	char	  **err = &why;
+	char	   *text;
+
+	pgq_follow_report_process(MyProcPid, MyLatch);
+	while (!pgq_follow_take_upstream(&leader, &stream.term))
+		pgq_stream_pause(1000);
+	text = pgq_follow_stream_conninfo(&leader, err);
+	if (text == NULL)
+		ereport(ERROR, (errmsg("could not connect to the leader: %s", why)));
+	pgq_slot_name(pgq_shared->boot_node_id, appname);
+	pgq_stream_limit(CONNECT_LIMIT_MS);
+	stream.conn = (WalReceiverFunctions->walrcv_connect) (PGQ_WALRCV_CONNECT_ARGS(text));
+	pgq_stream_limit(0);
+	if (stream.conn == NULL)
+	{
+		pgq_follow_report_failure(&leader, why, &refused_since);
+		ereport(ERROR,
+				(errcode(ERRCODE_CONNECTION_FAILURE),
+				 errmsg("could not connect to the leader: %s", why)));
+	}
+	refused_since = 0;
+}
+
+/* An elected leader serves its old timeline until it is promoted. */
+static void
+wait_for_promotion(void)
+{
+	XLogRecPtr	lsn pg_attribute_unused() = 0;
+	XLogRecPtr *server_lsn pg_attribute_unused() = &lsn;
+	TimeLineID	tli = 0;
+	TimeLineID *primary_tli = &tli;
+	WalReceiverConn *conn = stream.conn;
+
+	pgq_stream_limit(PGQ_STREAM_COMMAND_MS);
+	for (;;)
+	{
+		pfree((WalReceiverFunctions->walrcv_identify_system) (PGQ_WALRCV_IDENTIFY_ARGS()));
+		if (tli == stream.term)
+			break;
+		leave_if_told();
+		pgq_stream_pause(PROMOTION_POLL_MS);
+	}
+	pgq_stream_limit(0);
+}
+
+/* Recovery looks for the history of each timeline up to the newest one. */
+static void
+take_histories(void)
+{
+	char	   *name;
+	char	   *content = "";
+	int			length = 0;
+	TimeLineID	replayed;
+
+	(void) GetXLogReplayRecPtr(&replayed);
+	pgq_stream_limit(PGQ_STREAM_COMMAND_MS);
+	if (stream.term > 1)
+		(WalReceiverFunctions->walrcv_readtimelinehistoryfile) (stream.conn, stream.term, &name,
+																&content, &length);
+	if (!pgq_timeline_parse(&stream.history, stream.term, content, length))
+		ereport(ERROR,
+				(errcode(ERRCODE_PROTOCOL_VIOLATION),
+				 errmsg("history of timeline %u on the leader is damaged", stream.term)));
+	leave_foreign();
+	for (TimeLineID tli = replayed + 1; tli <= stream.term; tli++)
+	{
+		if (existsTimeLineHistory(tli))
+			continue;
+		(WalReceiverFunctions->walrcv_readtimelinehistoryfile) (stream.conn, tli, &name, &content,
+																&length);
+		writeTimeLineHistoryFile(tli, content, length);
+	}
+	pgq_stream_limit(0);
+}
+
+static void
+take_message(const char *message, int length)
+{
+	const int	header = 1 + 3 * sizeof(uint64);
+	uint64		start;
+	QuorumWalPos end;
+
+	if (length > header && message[0] == 'w')
+	{
+		memcpy(&start, message + 1, sizeof(start));
+		start = pg_ntoh64(start);
+		end.lsn = start + length - header;
+		end.tli = pgq_timeline_of(&stream.history, end.lsn);
+		if (!pgq_follow_claim(end, stream.term))
+			leave_if_told();
+		removed_since = 0;
+		pgq_late_write(stream.tli, message + header, length - header, start);
+		pgq_late_listen(message + header, length - header, start);
+		stream.written = end.lsn;
+	}
+	else if (length == 1 + 2 * (int) sizeof(uint64) + 1 && message[0] == 'k' && message[length - 1])
+		tell_leader(true);
+}
+
+/* Until this timeline has no more WAL, or the leader is lost, which is an error. */
+static void
+receive(void)
+{
+	for (;;)
+	{
+		char	   *message;
+		pgsocket	fd = PGINVALID_SOCKET;
+		int			length;
+
+		leave_if_told();
+		while ((length = (WalReceiverFunctions->walrcv_receive) (stream.conn, &message, &fd)) > 0)
+		{
+			pg_atomic_write_u64(&pgq_late->heard_at, pgq_now_mono());
+			take_message(message, length);
+			if (stream.written - stream.flushed >= MB)
+				flush();
+		}
+		flush();
+		if (length < 0)
+			return;
+
+		/* a disk that was slow says nothing of the leader */
+		if ((WaitLatchOrSocket(MyLatch, WL_LATCH_SET | WL_SOCKET_READABLE | WL_TIMEOUT |
+							   WL_EXIT_ON_PM_DEATH, fd, STATUS_US / 1000, PG_WAIT_EXTENSION) &
+			 WL_SOCKET_READABLE) == 0)
+			pgq_late_end_silence();
+		ResetLatch(MyLatch);
+		pgq_stream_pause(0);
+	}
+}
+
+/* From the begin of a segment, on the timeline that has its end. */
+static void
+receive_from(XLogSegNo segno)
+{
+	WalRcvStreamOptions options = {0};
+	char		slot[NAMEDATALEN];
+	bool		started;
+	TimeLineID	next = 0;
+
+	pgq_slot_name(pgq_shared->boot_node_id, slot);
+	stream.tli = pgq_late_owner(&stream.history, segno);
+	stream.written = stream.flushed = segno * wal_segment_size;
+	options.slotname = slot;
+	options.startpoint = stream.written;
+	options.proto.physical.startpointTLI = stream.tli;
+	pgq_stream_limit(PGQ_STREAM_COMMAND_MS);
+	started = (WalReceiverFunctions->walrcv_startstreaming) (stream.conn, &options);
+	pgq_stream_limit(0);
+
+	pg_atomic_write_u64(&pgq_late->heard_at, pgq_now_mono());
+	SpinLockAcquire(&pgq_shared->stream_mutex);
+	pgq_shared->stream.tli = stream.tli;
+	pgq_shared->stream.acked_flush = InvalidXLogRecPtr;
+	pgq_shared->stream.connected = true;
+	pgq_shared->stream.busy = false;
+	pgq_shared->stream.reason[0] = '\0';
+	SpinLockRelease(&pgq_shared->stream_mutex);
+	pgq_shmem_wake_worker();
+	if (!started)
+		return;
+	receive();
+	(WalReceiverFunctions->walrcv_endstreaming) (stream.conn, &next);
+}
+
+/*
+ * After a change of the leader its file of the segment that was received last has another name, but
+ * all before it is here: the leader may have removed that.
+ */
+static XLogSegNo
+next_segment(void)
+{
+	XLogSegNo	received;
+
+	XLByteToSeg(pg_atomic_read_u64(&pgq_late->received), received, wal_segment_size);
+	return Max(received, pgq_late_last_here(&stream.history));
+}
+
+static void
+follow(void)
+{
+	XLogSegNo	segno;
+
+	connect_to_leader();
+	wait_for_promotion();
+	take_histories();
+	if (pgq_stream_misfit(&stream.history, stream.term) != NULL)
+		ereport(ERROR, (errmsg("the data of this member do not fit the WAL of the leader")));
+	segno = next_segment();
+	for (;;)
+	{
+		receive_from(segno);
+		XLByteToSeg(stream.written, segno, wal_segment_size);
+		if (stream.tli == stream.term)
+			ereport(ERROR,
+					(errcode(ERRCODE_CONNECTION_FAILURE),
+					 errmsg("the leader has ended its stream")));
+	}
+}
+
+/* ---- the process ---------------------------------------------------------------------------- */
+
+static void
+on_end(int code, Datum arg)
+{
+	(void) code;
+	(void) arg;
+	pgq_follow_report_process(0, NULL);
+	pgq_shmem_wake_worker();
+}
+
+static void
+say_reason(const char *reason)
+{
+	SpinLockAcquire(&pgq_shared->stream_mutex);
+	strlcpy(pgq_shared->stream.reason, reason, QUORUM_REASON_SIZE);
+	SpinLockRelease(&pgq_shared->stream_mutex);
+}
+
+/*
+ * A new copy of the data would end what this member is for: what was lost meanwhile may still be in
+ * the old ones.  So they stay for as long as it is late.  By then all WAL that is here is replayed.
+ */
+static void
+go_without_wal(void)
+{
+	if (removed_since == 0)
+		removed_since = pgq_now_mono();
+	if (pg_atomic_read_u64(&pgq_late->stop_at) != 0 ||
+		pgq_now_mono() - removed_since < pgq_replay_delay * UINT64CONST(1000000))
+		say_reason("no member has the WAL that comes next: is cloned when quorum.replay_delay has passed");
+	else
+		pgq_follow_report_missing_wal();
+	for (int i = 0; i < Min(REMOVED_S, pgq_replay_delay); i++)
+		pgq_stream_pause(1000);
+}
+
+/* The leader has removed what comes next.  False when no member has it, nor the archive. */
+static bool
+get_missing(void)
+{
+	XLogSegNo	from;
+	XLogSegNo	next;
+
+	XLByteToSeg(stream.written, from, wal_segment_size);
+	say_reason("the leader has removed the WAL that comes next: looks for it elsewhere");
+	next = pgq_late_fetch_missing(&stream.history, stream.term, from);
+	if (next == from)
+		return pgq_follow_over(stream.term) != NULL;
+	removed_since = 0;
+	stream.flushed = next * wal_segment_size;
+	publish(pgq_timeline_of(&stream.history, stream.flushed), stream.flushed);
+	return true;
+}
+
+/* True when it has removed the WAL that comes next. */
+static bool
+give_up_leader(MemoryContext context)
+{
+	ErrorData  *error;
+	bool		removed;
+
+	MemoryContextSwitchTo(context);
+	error = CopyErrorData();
+	FlushErrorState();
+	LWLockReleaseAll();
+	ereport(LOG, (errmsg("quorum: %s", pchomp(error->message))));
+	removed = pgq_follow_names_segment(error->message);
+	SpinLockAcquire(&pgq_shared->stream_mutex);
+	pgq_shared->stream.connected = false;
+	pgq_shared->stream.acking_term = 0;
+	SpinLockRelease(&pgq_shared->stream_mutex);
+	say_reason(error->message);
+	pgq_stream_limit(0);
+	if (stream.conn != NULL)
+		(WalReceiverFunctions->walrcv_disconnect) (stream.conn);
+	stream.conn = NULL;
+	pgq_late_close();
+	return removed;
+}
+
+void
+pgq_late_receive_main(Datum arg)
+{
+	MemoryContext context;
+	static long pause_ms = RETRY_MS;
+	static bool removed;
+	static XLogRecPtr before = InvalidXLogRecPtr;
+	QuorumWalPos begin;
+
+	(void) arg;
+	pqsignal(SIGHUP, SignalHandlerForConfigReload);
+	pqsignal(SIGTERM, die);
+	pgq_stream_wait_init();
+	BackgroundWorkerUnblockSignals();
+	before_shmem_exit(on_end, (Datum) 0);
+	while (pg_atomic_read_u32(&pgq_late->begun) == 0)
+		pgq_stream_pause(100);
+	context = AllocSetContextCreate(TopMemoryContext, "pg_quorum late", ALLOCSET_DEFAULT_SIZES);
+	MemoryContextSwitchTo(context);
+	begin = pgq_late_find_end();
+	if (begin.lsn != InvalidXLogRecPtr)
+	{
+		(void) pgq_follow_claim(begin, PG_UINT32_MAX);
+		publish(begin.tli, begin.lsn);
+	}
+	pg_atomic_write_u32(&pgq_shared->local_wal_read, 1);
+	pgq_shmem_wake_worker();
+
+	for (;;)
+	{
+		while (pgq_room_is_full())
+			pgq_stream_pause(1000);
+		removed = false;
+		PG_TRY();
+		{
+			follow();
+		}
+		PG_CATCH();
+		{
+			removed = give_up_leader(context);
+		}
+		PG_END_TRY();
+		MemoryContextReset(context);
+		pause_ms = stream.flushed != before ? RETRY_MS : Min(2 * pause_ms, RETRY_MS_MAX);
+		before = stream.flushed;
+		pgq_stream_pause(pause_ms);
+		if (removed && !get_missing())
+			go_without_wal();
+	}
+}
+
+/* ---- in the worker -------------------------------------------------------------------------- */
+
+/*
+ * Without commits the data of now are those of when the delay began.  A member that was copied a
+ * moment ago has younger ones.  One that an undo has stopped has older ones.
+ */
+static int64
+data_age(void)
+{
+	int64		delay = pgq_replay_delay * USECS_PER_SEC;
+	TimestampTz replayed = GetLatestXTime();
+	int64		age = replayed != 0 ? GetCurrentTimestamp() - replayed : delay;
+
+	return Max(pg_atomic_read_u64(&pgq_late->stop_at) != 0 ? age : Min(age, delay), 1);
+}
+
+void
+pgq_late_step(const QuorumView *view)
+{
+	static const PgqJob job = {"pg_quorum late", "pgq_late_receive_main",
+	BgWorkerStart_ConsistentState, false, 0};
+	static BackgroundWorkerHandle *process = NULL;
+
+	if (!pgq_late_on())
+		return;
+	pg_atomic_write_u64(&pgq_shared->data_age_us, (uint64) data_age());
+	pgq_late_look_for_room();
+	pgq_late_watch();
+	pgq_late_keep();
+	pgq_late_wake();
+	for (int i = 0; i < view->member_count; i++)
+	{
+		if (view->members[i].is_self && view->members[i].member.kind == QUORUM_VOTER)
+			pgq_request_restart(PGQ_RESTART_IMMEDIATE, "a voter does not replay its WAL late");
+	}
+	if (!pgq_background_runs(&process))
+		(void) pgq_background_start(&job, &process);
+}

@@ -1,0 +1,213 @@
+/*
+ * check_worker.c
+ *	  Runs quorum.check() for the metrics and the page of the HTTP port.
+ *
+ * The function asks catalogs and tries connections, so a background worker of its own calls it,
+ * once a minute, and only while somebody asks for one of them.  What is wrong is looked at more
+ * often: who repairs it wants to see that it is gone.  The function lives in the database where the
+ * extension was created, which may be any: they are looked at one after the other, and slowly when
+ * it is in none.
+ *
+ * Other databases may have a function of that name as well, made by their owner.  Only a member
+ * of the extension is called, and with the rights of pg_monitor, which is granted it.
+ */
+#include "postgres.h"
+
+#include "access/xact.h"
+#include "catalog/dependency.h"
+#include "catalog/pg_authid.h"
+#include "catalog/pg_proc.h"
+#include "commands/extension.h"
+#include "executor/spi.h"
+#include "miscadmin.h"
+#include "parser/parse_func.h"
+#include "postmaster/interrupt.h"
+#include "storage/ipc.h"
+#include "storage/lmgr.h"
+#include "tcop/tcopprot.h"
+#include "utils/builtins.h"
+#include "utils/snapmgr.h"
+
+#include "base/base.h"
+#include "base/shmem.h"
+#include "broadcast/broadcast.h"
+#include "monitor.h"
+
+#define INTERVAL_US		(60 * UINT64CONST(1000000))
+#define AGAIN_US		(10 * UINT64CONST(1000000)) /* something was wrong */
+#define TRY_NEXT_US		(2 * UINT64CONST(1000000))	/* another database */
+#define FAILURES_MAX	100		/* of processes that end before they have looked */
+
+/* From the beginning of one check to that of the next. */
+static uint64
+interval(int failures)
+{
+	const PgqCheckup *last = &pgq_shared->checkup;
+	uint64		us;
+
+	LWLockAcquire(pgq_shared->lock, LW_SHARED);
+	if (last->at == 0 || last->database == 0)
+		us = last->nowhere || failures > FAILURES_MAX ? INTERVAL_US : TRY_NEXT_US;
+	else if (last->count > 0 && strcmp(last->findings[0].severity, "ok") != 0)
+		us = AGAIN_US;			/* what is wrong comes first */
+	else
+		us = INTERVAL_US;
+	LWLockRelease(pgq_shared->lock);
+	return us;
+}
+
+void
+pgq_checkup_step(void)
+{
+	static BackgroundWorkerHandle *checkup = NULL;
+	static uint64 begun_at = 0;
+	static int	failures = 0;	/* in a row, and one for the first try */
+	uint64		now = pgq_now_mono();
+	PgqJob		job = {"pg_quorum check", "pgq_checkup_main", BgWorkerStart_ConsistentState, true, 0};
+
+	if ((begun_at != 0 && now - begun_at < interval(failures)) || pgq_background_runs(&checkup))
+		return;
+	begun_at = now;
+	failures = pgq_shared->checkup.database != 0 ? 0 : failures + 1;
+	job.arg = Int32GetDatum(failures);
+	(void) pgq_background_start(&job, &checkup);
+}
+
+static void
+take_column(int row, int column, char *to, size_t size)
+{
+	char	   *value = SPI_getvalue(SPI_tuptable->vals[row], SPI_tuptable->tupdesc, column);
+
+	strlcpy(to, value != NULL ? value : "", size);
+}
+
+/* The lock keeps it what it is until the end of the transaction. */
+static bool
+extension_is_here(void)
+{
+	List	   *name = list_make2(makeString(pstrdup("quorum")), makeString(pstrdup("check")));
+	Oid			extension = get_extension_oid("pg_quorum", true);
+	Oid			function = LookupFuncName(name, 0, NULL, true);
+
+	if (!OidIsValid(extension) || !OidIsValid(function))
+		return false;
+	LockDatabaseObject(ProcedureRelationId, function, 0, AccessShareLock);
+	return getExtensionOfObject(ProcedureRelationId, function) == extension;
+}
+
+/* By number, and the first one after the last. */
+static Oid
+next_database(void)
+{
+	static const char question[] =
+		"SELECT oid FROM pg_database WHERE datallowconn AND datconnlimit <> -2"
+		" ORDER BY oid <= (SELECT oid FROM pg_database WHERE datname = current_database()), oid";
+	bool		none;
+
+	if (SPI_execute(question, true, 1) != SPI_OK_SELECT || SPI_processed == 0)
+		return InvalidOid;
+	return DatumGetObjectId(SPI_getbinval(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, 1, &none));
+}
+
+/* There is no room for more: what is wrong comes first. */
+static void
+check(PgqCheckup *result)
+{
+	static const char question[] =
+		"SELECT severity, topic, what, detail, hint FROM quorum.check() WITH ORDINALITY"
+		" ORDER BY array_position(ARRAY['error', 'warning'], severity), ordinality";
+	Oid			user;
+	int			context;
+
+	GetUserIdAndSecContext(&user, &context);
+	SetUserIdAndSecContext(ROLE_PG_MONITOR, context | SECURITY_LOCAL_USERID_CHANGE |
+						   SECURITY_RESTRICTED_OPERATION);
+	if (SPI_execute(question, false, HTTP_FINDINGS_MAX) != SPI_OK_SELECT)
+		elog(ERROR, "quorum.check() gives no rows");
+	SetUserIdAndSecContext(user, context);
+	result->count = (int) SPI_processed;
+	for (int i = 0; i < result->count; i++)
+	{
+		HttpFinding *finding = &result->findings[i];
+
+		take_column(i, 1, finding->severity, sizeof(finding->severity));
+		take_column(i, 2, finding->topic, sizeof(finding->topic));
+		take_column(i, 3, finding->what, sizeof(finding->what));
+		take_column(i, 4, finding->detail, sizeof(finding->detail));
+		take_column(i, 5, finding->hint, sizeof(finding->hint));
+	}
+	result->at = pgq_now_wall();
+}
+
+static void
+publish(const PgqCheckup *result)
+{
+	LWLockAcquire(pgq_shared->lock, LW_EXCLUSIVE);
+	pgq_shared->checkup = *result;
+	LWLockRelease(pgq_shared->lock);
+}
+
+/* That with the common settings, if there are some. */
+static Oid
+told_database(void)
+{
+	const PgqItem *item = pgq_items_find(pgq_broadcast_said(), PGQ_ITEM_DATABASE);
+
+	return item != NULL ? (Oid) strtoul(item->version, NULL, 10) : InvalidOid;
+}
+
+/*
+ * To the database that is known to have the extension, or may have it.  One that is gone ends this
+ * process: then the next one begins with what databases there usually are.
+ */
+static void
+connect_to_database(PgqCheckup *result, int failures)
+{
+	static PgqDatabases databases;
+	const char *name = NULL;
+
+	LWLockAcquire(pgq_shared->lock, LW_EXCLUSIVE);
+	*result = pgq_shared->checkup;
+	pgq_shared->checkup.database = 0;
+	LWLockRelease(pgq_shared->lock);
+	if (result->database == 0 && failures == 1)
+		result->database = (int) told_database();
+	if (result->database == 0)
+	{
+		pgq_databases_load(&databases, "");
+		name = databases.names[(failures - 1) % databases.count];
+	}
+	pgq_own_session_begin(name, (Oid) result->database);
+}
+
+void
+pgq_checkup_main(Datum arg)
+{
+	static PgqCheckup result;
+	bool		here;
+
+	pqsignal(SIGTERM, die);
+	BackgroundWorkerUnblockSignals();
+	connect_to_database(&result, DatumGetInt32(arg));
+
+	StartTransactionCommand();
+	(void) SPI_connect();
+	PushActiveSnapshot(GetTransactionSnapshot());
+
+	/* whatever becomes of the check, the next one comes here as well */
+	here = extension_is_here();
+	result.database = (int) (here ? MyDatabaseId : next_database());
+	result.nowhere = !here && (result.nowhere || (Oid) result.database <= MyDatabaseId);
+	if (!here)
+		result.at = 0;
+	publish(&result);
+	if (here)
+	{
+		check(&result);
+		publish(&result);
+	}
+	PopActiveSnapshot();
+	(void) SPI_finish();
+	CommitTransactionCommand();
+	proc_exit(0);
+}

@@ -1,0 +1,67 @@
+/*
+ * health_log.c
+ *	  The verdict of the leader in its server log, when it has changed.
+ *
+ * It is that of the page, the metrics and "pg_quorum status" (src/http/http_cluster_health.c).  Members that
+ * restart are away for a moment, so it is told only when it has been the same for a while.
+ */
+#include "postgres.h"
+
+#include "miscadmin.h"
+
+#include "base/base.h"
+#include "commit/commit.h"
+#include "core/quorum_words.h"
+#include "http/http.h"
+#include "monitor.h"
+
+#define LASTS_US	UINT64CONST(10000000)
+
+/* One voter or two are no event, but a choice. */
+#define VOTERS_MIN	3
+
+static const char *
+judge(const QuorumView *view, HttpVerdict *verdict)
+{
+	static HttpSnapshot snapshot;
+	HttpLive	live = {.serves = true};
+
+	snapshot.takes_part = true;
+	snapshot.view = *view;
+	quorum_lacks_text(view->outlook.lacks & QUORUM_LACKS_GRAVE, snapshot.heir_lacks,
+					  sizeof(snapshot.heir_lacks));
+	pgq_sample_members(&snapshot);
+	http_verdict(&snapshot, &live, verdict);
+	return verdict->problem_count > 0 ? verdict->problems[0].text : "";
+}
+
+void
+pgq_verdict_step(const QuorumView *view)
+{
+	static HttpVerdict verdict;
+	static char told[HTTP_PROBLEM_SIZE] = "";
+	static char last[HTTP_PROBLEM_SIZE] = "";
+	static uint64 since = 0;
+	const char *text;
+
+	if (view->role != QUORUM_ROLE_LEADER || !pgq_gate_is_open() ||
+		view->outlook.voters < VOTERS_MIN)
+		return;
+	text = judge(view, &verdict);
+	if (strcmp(text, last) != 0)
+	{
+		strlcpy(last, text, sizeof(last));
+		since = pgq_now_mono();
+	}
+	if (strcmp(last, told) == 0 || pgq_now_mono() - since < LASTS_US)
+		return;
+	strlcpy(told, last, sizeof(told));
+	if (told[0] == '\0')
+		ereport(LOG, (errmsg("quorum: the cluster is healthy")));
+	else
+		ereport(WARNING,
+				(errmsg("quorum: the cluster is degraded: %s", told),
+				 verdict.problems[0].command != NULL ?
+				 errhint("Run \"pg_quorum %s -D %s\".", verdict.problems[0].command, DataDir) :
+				 errhint("\"pg_quorum status -D %s\" shows all members.", DataDir)));
+}

@@ -1,0 +1,367 @@
+/*
+ * status_snapshot.c
+ *	  Reads what this server knows out of shared memory, for the HTTP port.
+ *
+ * It says the same as the views of schema quorum (sql/views.c), without a connection.
+ */
+#include "postgres.h"
+
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "access/xlog.h"
+#include "access/xlogrecovery.h"
+#include "miscadmin.h"
+#include "pgstat.h"
+#include "replication/slot.h"
+#include "replication/walreceiver.h"
+#include "replication/walsender.h"
+#include "replication/walsender_private.h"
+#include "utils/guc.h"
+#include "utils/timestamp.h"
+
+#include "base/compat.h"
+#include "base/guc.h"
+#include "base/base.h"
+#include "base/slot_name.h"
+#include "core/quorum_words.h"
+#include "http/http.h"
+#include "features/delayed_standby/delayed.h"
+#include "monitor.h"
+#include "net/shared_strings.h"
+#include "sql/sql.h"
+#include "stream/stream.h"
+#include "wal/wal.h"
+
+#define HISTORY_FILE	"pg_quorum/history"
+#define WALL(at)	((int64) (at) + (POSTGRES_EPOCH_JDATE - UNIX_EPOCH_JDATE) * USECS_PER_DAY)
+
+/* ---- PostgreSQL ---------------------------------------------------------------------------- */
+
+static void
+sample_standby(HttpServer *server, const QuorumView *view)
+{
+	TimestampTz replayed_at = GetLatestXTime();
+	TimeLineID	tli = 0;
+
+	server->replayed = GetXLogReplayRecPtr(&tli);
+	server->timeline = tli;
+	server->received = Max(GetWalRcvFlushRecPtr(NULL, NULL), server->replayed);
+	server->flushed = server->received;
+	server->replayed_at = replayed_at != 0 ? WALL(replayed_at) : 0;
+	server->replay_paused = GetRecoveryPauseState() == RECOVERY_PAUSED;
+	SpinLockAcquire(&pgq_shared->stream_mutex);
+	server->counted = pgq_stream_counts(&pgq_shared->stream, view->term);
+	SpinLockRelease(&pgq_shared->stream_mutex);
+	SpinLockAcquire(&WalRcv->mutex);
+	server->streams = WalRcv->pid != 0 && WalRcv->walRcvState == WALRCV_STREAMING;
+	SpinLockRelease(&WalRcv->mutex);
+	if (pgq_late_on())
+	{
+		SpinLockAcquire(&pgq_shared->stream_mutex);
+		server->streams = pgq_shared->stream.connected;
+		SpinLockRelease(&pgq_shared->stream_mutex);
+	}
+}
+
+static void
+sample_archive(HttpServer *server)
+{
+	PgqArchived archived;
+
+	server->archives = XLogArchivingActive();
+	if (!server->archives)
+		return;
+	pgq_archive_get(&archived);
+	server->archive_known = archived.lsn != InvalidXLogRecPtr;
+	server->archived = archived.lsn;
+	server->archive_hole = archived.hole_from < archived.hole_to;
+	pgstat_clear_snapshot();
+	server->archive_fails = pgq_archive_fails();
+	server->archive_seconds = pgq_archive_seconds();
+}
+
+static void
+sample_server(HttpServer *server, const QuorumView *view)
+{
+	memset(server, 0, sizeof(*server));
+	server->there = true;
+	server->version = atoi(GetConfigOption("server_version_num", false, false));
+	server->started_at = WALL(PgStartTime);
+	server->system_identifier = GetSystemIdentifier();
+	server->recovery = RecoveryInProgress();
+	server->open = !server->recovery || HotStandbyActive();
+	if (server->recovery)
+		sample_standby(server, view);
+	else
+	{
+		server->timeline = GetWALInsertionTimeLine();
+		server->flushed = GetFlushRecPtr(NULL);
+	}
+	sample_archive(server);
+}
+
+/* ---- members ------------------------------------------------------------------------------- */
+
+static const char *
+stream_state(WalSndState state)
+{
+	switch (state)
+	{
+		case WALSNDSTATE_STARTUP:
+			return "startup";
+		case WALSNDSTATE_BACKUP:
+			return "backup";
+		case WALSNDSTATE_CATCHUP:
+			return "catchup";
+		case WALSNDSTATE_STREAMING:
+			return "streaming";
+		case WALSNDSTATE_STOPPING:
+			return "stopping";
+	}
+	return "unknown";
+}
+
+static void
+sample_lag(HttpMember *member, XLogRecPtr replay)
+{
+	XLogRecPtr	end = GetFlushRecPtr(NULL);
+
+	member->lag_known = true;
+	member->lag_bytes = end > replay ? (int64) (end - replay) : 0;
+	member->delay_known = member->lag_bytes == 0;
+}
+
+/*
+ * The stream that the leader sends to a member knows its lag best.  A standby that passes WAL on
+ * has no end of WAL to compare with.
+ */
+static void
+sample_stream(HttpMember *member, pid_t pid)
+{
+	for (int i = 0; i < max_wal_senders; i++)
+	{
+		WalSnd	   *walsnd = &WalSndCtl->walsnds[i];
+		XLogRecPtr	replay;
+		TimeOffset	delay;
+		WalSndState state;
+		bool		found;
+
+		SpinLockAcquire(&walsnd->mutex);
+		found = walsnd->pid == pid;
+		replay = walsnd->apply;
+		delay = walsnd->applyLag;
+		state = walsnd->state;
+		SpinLockRelease(&walsnd->mutex);
+		if (!found)
+			continue;
+		member->stream = stream_state(state);
+		if (XLogRecPtrIsInvalid(replay) || RecoveryInProgress())
+			return;
+		sample_lag(member, replay);
+		if (member->lag_bytes > 0 && delay >= 0)
+		{
+			member->delay_known = true;
+			member->delay_us = delay;
+		}
+		return;
+	}
+}
+
+/* Who streams from the slot of a member; 0 = nobody. */
+static pid_t
+owner_of_slot(QuorumNodeId id)
+{
+	char		name[NAMEDATALEN];
+	ReplicationSlot *slot;
+	pid_t		pid = 0;
+
+	pgq_slot_name(id, name);
+	slot = SearchNamedReplicationSlot(name, true);
+	if (slot == NULL)
+		return 0;
+	SpinLockAcquire(&slot->mutex);
+	pid = slot->in_use ? pgq_slot_owner(slot) : 0;
+	SpinLockRelease(&slot->mutex);
+	return pid;
+}
+
+static void
+sample_member(const HttpSnapshot *snapshot, const QuorumMemberView *member, HttpMember *to)
+{
+	PgqSlotWal	wal = {0};
+	PgqLag		lag;
+	pid_t		streams = 0;
+
+	memset(to, 0, sizeof(*to));
+	if (member->member.kind == QUORUM_WITNESS)
+		return;
+	if (!member->is_self && max_replication_slots > 0)
+	{
+		pgq_slots_wal(member, &wal);
+		to->wal_status = pgq_slots_wal_name(wal.state);
+		to->wal_limited = wal.limited;
+		to->wal_left = wal.left;
+		to->wal_seconds = wal.seconds;
+		streams = owner_of_slot(member->member.id);
+	}
+	to->wants_wal = !member->is_self && !snapshot->server.recovery && snapshot->view.gate_open;
+	if (streams != 0)
+		sample_stream(to, streams);
+	else if (to->wants_wal && member->heard && member->source != QUORUM_NO_NODE &&
+			 member->replay_lsn != 0 && !member->late && !member->diverged)
+		sample_lag(to, member->replay_lsn); /* it streams from another member (I1) */
+	if (to->lag_known || member->diverged ||
+		!(member->is_self || member->is_leader || snapshot->server.recovery))
+		return;
+	pgq_lag_of_member(&snapshot->view, member, &lag);
+	to->lag_known = lag.bytes_known;
+	to->lag_bytes = lag.bytes;
+	to->delay_known = lag.us_known;
+	to->delay_us = lag.us;
+}
+
+void
+pgq_sample_members(HttpSnapshot *snapshot)
+{
+	for (int i = 0; snapshot->takes_part && i < snapshot->view.member_count; i++)
+		sample_member(snapshot, &snapshot->view.members[i], &snapshot->members[i]);
+}
+
+/* ---- all of it ----------------------------------------------------------------------------- */
+
+static void
+sample_counts(HttpCounts *counts)
+{
+	PgqCounts  *of = &pgq_shared->counts;
+	pg_atomic_uint64 *port = pgq_shared->transport;
+
+	counts->candidacies = pg_atomic_read_u64(&of->candidacies);
+	counts->elections = pg_atomic_read_u64(&of->elections);
+	counts->unplanned = pg_atomic_read_u64(&of->unplanned);
+	counts->leaders_lost = pg_atomic_read_u64(&of->leaders_lost);
+	counts->rewinds = pg_atomic_read_u64(&of->rewinds);
+	counts->clones = pg_atomic_read_u64(&of->clones);
+	counts->refused_commits = pg_atomic_read_u64(&of->refused_commits);
+	counts->frames_in = pg_atomic_read_u64(&port[PGQ_COUNT_FRAMES_IN]);
+	counts->frames_out = pg_atomic_read_u64(&port[PGQ_COUNT_FRAMES_OUT]);
+	counts->rejected_frames = pg_atomic_read_u64(&port[PGQ_COUNT_REJECTED_AUTH]) +
+		pg_atomic_read_u64(&port[PGQ_COUNT_REJECTED_GARBAGE]) +
+		pg_atomic_read_u64(&port[PGQ_COUNT_REJECTED_IDENTITY]);
+}
+
+/* The newest changes of the leader, in a ring: the file has more than anybody wants to see. */
+typedef struct Newest
+{
+	uint32		count;
+	HttpEvent	events[HTTP_EVENTS_MAX];
+} Newest;
+
+static void
+take_event(const PgqHistoryEntry *entry, void *arg)
+{
+	Newest	   *newest = arg;
+	HttpEvent  *event = &newest->events[newest->count % HTTP_EVENTS_MAX];
+
+	event->at = WALL(entry->at);
+	event->term = entry->term;
+	event->phase_ms = entry->phase_ms;
+	strlcpy(event->event, entry->event, sizeof(event->event));
+	strlcpy(event->node, entry->node, sizeof(event->node));
+	strlcpy(event->detail, entry->detail, sizeof(event->detail));
+	newest->count += http_failover_has(event);
+}
+
+/* The file is read again only when something was added to it. */
+static void
+sample_history(HttpSnapshot *snapshot)
+{
+	static struct stat seen;
+	static Newest newest;
+	struct stat now;
+
+	if (stat(HISTORY_FILE, &now) != 0 || access(HISTORY_FILE, R_OK) != 0 ||
+		(now.st_size == seen.st_size && now.st_ino == seen.st_ino &&
+		 now.st_mtim.tv_sec == seen.st_mtim.tv_sec && now.st_mtim.tv_nsec == seen.st_mtim.tv_nsec))
+		return;
+	seen = now;
+	newest.count = 0;
+	pgq_history_read(take_event, &newest);
+	snapshot->event_count = (int) Min(newest.count, HTTP_EVENTS_MAX);
+	for (uint32 i = 0; i < (uint32) snapshot->event_count; i++)
+		snapshot->events[i] =
+			newest.events[(newest.count - (uint32) snapshot->event_count + i) % HTTP_EVENTS_MAX];
+}
+
+static void
+sample_plan(HttpSnapshot *snapshot)
+{
+	LWLockAcquire(pgq_shared->lock, LW_SHARED);
+	strlcpy(snapshot->plan, pgq_shared->plan.text, sizeof(snapshot->plan));
+	LWLockRelease(pgq_shared->lock);
+}
+
+static void
+sample_checkup(HttpSnapshot *snapshot)
+{
+	const PgqCheckup *checkup = &pgq_shared->checkup;
+
+	LWLockAcquire(pgq_shared->lock, LW_SHARED);
+	if (snapshot->checked_at != (int64) checkup->at)
+	{
+		snapshot->checked_at = (int64) checkup->at;
+		snapshot->finding_count = checkup->count;
+		memcpy(snapshot->findings, checkup->findings, sizeof(checkup->findings));
+	}
+	LWLockRelease(pgq_shared->lock);
+}
+
+/* With the lock that the worker needs, as a SELECT from quorum.status: not for a health check. */
+static void
+sample_reason(HttpSnapshot *snapshot)
+{
+	char		buffer[QUORUM_REASON_SIZE];
+
+	strlcpy(snapshot->notice,
+			pgq_reason_of_node(snapshot->takes_part ? &snapshot->view : NULL, buffer),
+			sizeof(snapshot->notice));
+	snapshot->says[0] = '\0';
+	if (strncmp(snapshot->notice, PGQ_STILL_TEXT, strlen(PGQ_STILL_TEXT)) == 0)
+		snprintf(snapshot->says, sizeof(snapshot->says), " %s", snapshot->notice);
+	else if (strncmp(snapshot->notice, PGQ_ARCHIVE_TEXT, strlen(PGQ_ARCHIVE_TEXT)) == 0 ||
+			 strncmp(snapshot->notice, PGQ_TWICE_TEXT, strlen(PGQ_TWICE_TEXT)) == 0)
+		snprintf(snapshot->says, sizeof(snapshot->says), ": %s", snapshot->notice);
+	for (int i = 0; snapshot->takes_part && i < snapshot->view.member_count; i++)
+	{
+		const char *unfit = pgq_reason_not_electable(&snapshot->view, &snapshot->view.members[i],
+													 buffer);
+
+		strlcpy(snapshot->members[i].unfit, unfit != NULL ? unfit : "",
+				sizeof(snapshot->members[i].unfit));
+	}
+}
+
+void
+pgq_sample(HttpSnapshot *snapshot, HttpNeed need)
+{
+	snapshot->kind = "member";
+	snapshot->version = PGQ_VERSION;
+	snapshot->taken_at = (int64) pgq_now_wall();
+	snapshot->takes_part = pgq_is_member() && pgq_shmem_peek_view(&snapshot->view);
+	snapshot->lease_reason = snapshot->takes_part && snapshot->view.role == QUORUM_ROLE_LEADER ?
+		quorum_pace_text(snapshot->view.lease_reason) : NULL;
+	snapshot->membership = pgq_membership_name();
+	snapshot->directory = DataDir;
+	quorum_lacks_text(snapshot->view.outlook.lacks & QUORUM_LACKS_GRAVE, snapshot->heir_lacks,
+					  sizeof(snapshot->heir_lacks));
+	strlcpy(snapshot->name, pgq_node_name, sizeof(snapshot->name));
+	sample_server(&snapshot->server, &snapshot->view);
+	sample_counts(&snapshot->counts);
+	pgq_sample_members(snapshot);
+	if (need < HTTP_NEED_ALL)
+		return;
+	sample_reason(snapshot);
+	sample_history(snapshot);
+	sample_checkup(snapshot);
+	sample_plan(snapshot);
+}

@@ -1,0 +1,105 @@
+/*
+ * varint.c
+ *	  Small numbers in few bytes: what a leader tells the next one in its WAL.
+ *
+ * A number has 7 bits in each byte, the lowest first; the last byte is below 128.
+ *
+ * The counters of a relation are: how far its own number is from that of the relation before it,
+ * which values are not 0, and these.  A distance of 0, which there cannot be, stands before the
+ * number of a database.
+ */
+#include "postgres.h"
+
+#include "varint.h"
+
+size_t
+pgq_packed_put(unsigned char *to, uint64 value)
+{
+	size_t		length = 0;
+
+	for (; value >= 0x80; value >>= 7)
+		to[length++] = (unsigned char) (value | 0x80);
+	to[length++] = (unsigned char) value;
+	return length;
+}
+
+bool
+pgq_packed_get(const unsigned char **next, const unsigned char *end, uint64 *value)
+{
+	*value = 0;
+	for (int shift = 0; *next < end && shift < 64; shift += 7)
+	{
+		unsigned char byte = *(*next)++;
+
+		if (shift == 63 && byte > 1)
+			return false;
+		*value |= (uint64) (byte & 0x7f) << shift;
+		if (byte < 0x80)
+			return true;
+	}
+	return false;
+}
+
+int
+pgq_packed_compare(const PgqRelationCounters *one, const PgqRelationCounters *other)
+{
+	if (one->database != other->database)
+		return one->database < other->database ? -1 : 1;
+	return one->object < other->object ? -1 : one->object > other->object;
+}
+
+size_t
+pgq_packed_put_counters(unsigned char *to, const PgqRelationCounters *counters,
+						const PgqRelationCounters *before)
+{
+	bool		same = before->database == counters->database;
+	size_t		length = 0;
+	uint64		which = 0;
+
+	for (int i = 0; i < PGQ_COUNTERS_FIELDS; i++)
+		which |= (uint64) (counters->values[i] != 0) << i;
+	if (!same)
+	{
+		length += pgq_packed_put(to, 0);
+		length += pgq_packed_put(to + length, counters->database);
+	}
+	length += pgq_packed_put(to + length, counters->object - (same ? before->object : 0));
+	length += pgq_packed_put(to + length, which);
+	for (int i = 0; i < PGQ_COUNTERS_FIELDS; i++)
+	{
+		if (counters->values[i] != 0)
+			length += pgq_packed_put(to + length, counters->values[i]);
+	}
+	return length;
+}
+
+bool
+pgq_packed_get_counters(const unsigned char **next, const unsigned char *end,
+						PgqRelationCounters *counters)
+{
+	uint64		distance;
+	uint64		database;
+	uint64		which;
+
+	if (!pgq_packed_get(next, end, &distance))
+		return false;
+	if (distance == 0)
+	{
+		if (!pgq_packed_get(next, end, &database) || !pgq_packed_get(next, end, &distance) ||
+			database <= counters->database || database > PG_UINT32_MAX)
+			return false;
+		counters->database = (uint32) database;
+		counters->object = 0;
+	}
+	if (distance == 0 || distance > PG_UINT32_MAX - counters->object ||
+		!pgq_packed_get(next, end, &which) || which >> PGQ_COUNTERS_FIELDS != 0)
+		return false;
+	counters->object += (uint32) distance;
+	memset(counters->values, 0, sizeof(counters->values));
+	for (int i = 0; i < PGQ_COUNTERS_FIELDS; i++)
+	{
+		if ((which >> i & 1) != 0 && !pgq_packed_get(next, end, &counters->values[i]))
+			return false;
+	}
+	return true;
+}

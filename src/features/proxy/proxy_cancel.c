@@ -1,0 +1,80 @@
+/*
+ * proxy_cancel.c
+ *	  Passes a cancel request on to the leader, where the statement runs.
+ *
+ * As in libpq, it is over when the other server closes the connection: it has sent its signal then.
+ * What the client says next is passed on behind that, so it cannot be cancelled instead.  libpq's
+ * PQcancel() would wait for ever for a server that stands still.
+ */
+#include "postgres.h"
+
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "libpq/pqcomm.h"
+#include "miscadmin.h"
+#include "port/pg_bswap.h"
+#include "storage/latch.h"
+#include "utils/wait_event.h"
+
+#include "base/compat.h"
+#include "base/shmem.h"
+#include "proxy.h"
+
+#define LIMIT_US		UINT64CONST(2000000)
+
+/* False: it is time. */
+static bool
+wait_for(pgsocket sock, int event, uint64 until)
+{
+	while (pgq_now_mono() < until)
+	{
+		if (WaitLatchOrSocket(MyLatch, WL_TIMEOUT | WL_EXIT_ON_PM_DEATH | event, sock,
+							  (long) ((until - pgq_now_mono()) / 1000) + 1,
+							  PG_WAIT_EXTENSION) & event)
+			return true;
+	}
+	return false;
+}
+
+static bool
+send_there(pgsocket sock, const struct sockaddr_storage *address, socklen_t length,
+		   const char *packet, size_t size)
+{
+	uint64		until = pgq_now_mono() + LIMIT_US;
+	char		nothing;
+	ssize_t		got;
+
+	if (!pg_set_noblock(sock) ||
+		(connect(sock, (const struct sockaddr *) address, length) != 0 && errno != EINPROGRESS) ||
+		!wait_for(sock, WL_SOCKET_WRITEABLE, until) ||
+		send(sock, packet, size, MSG_NOSIGNAL) != (ssize_t) size)
+		return false;
+	do
+	{
+		if (!wait_for(sock, WL_SOCKET_READABLE, until))
+			return false;
+		got = recv(sock, &nothing, 1, 0);
+	} while (got > 0 || (got < 0 && (errno == EAGAIN || errno == EINTR)));
+	return true;
+}
+
+void
+pgq_relay_cancel(int server, const PgqRelayKey *key)
+{
+	struct sockaddr_storage address = {0};
+	socklen_t	length = sizeof(address);
+	char		packet[2 * sizeof(uint32) + sizeof(key->bytes)];
+	uint32		size = 2 * sizeof(uint32) + key->size;
+	uint32		head[2] = {pg_hton32(size), pg_hton32(CANCEL_REQUEST_CODE)};
+	int			sock = getpeername(server, (struct sockaddr *) &address, &length) == 0 ?
+		socket(address.ss_family, SOCK_STREAM, 0) : -1;
+
+	memcpy(packet, head, sizeof(head));
+	memcpy(packet + sizeof(head), key->bytes, key->size);
+	if (sock < 0 || !send_there(sock, &address, length, packet, size))
+		ereport(LOG,
+				(errmsg("quorum: could not pass on a cancel request: %m")));
+	if (sock >= 0)
+		close(sock);
+}

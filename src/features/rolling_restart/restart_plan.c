@@ -1,0 +1,353 @@
+/*
+ * restart_plan.c
+ *	  SQL functions for rolling restarts: make a plan, end it, and why a server wants one.
+ *
+ * A plan is rows of quorum.restart_steps.  Standbys restart first, then the leader hands over.
+ *
+ * Five settings must not be smaller on a standby than on its leader, so standbys boot with what
+ * the WAL asks for.  Larger values need no other order.  For smaller ones a standby boots without
+ * hot_standby, which lets it have them, and is the next leader.  Its WAL asks for less, so the
+ * others restart behind it.  A leader that nobody can succeed boots so itself.
+ *
+ * Not here: who carries it out (plan_run.c).
+ */
+#include "postgres.h"
+
+#include <unistd.h>
+
+#include "access/xlog.h"
+#include "catalog/pg_type.h"
+#include "executor/spi.h"
+#include "fmgr.h"
+#include "lib/stringinfo.h"
+#include "miscadmin.h"
+#include "utils/array.h"
+#include "utils/builtins.h"
+#include "utils/guc.h"
+
+#include "base/base.h"
+#include "base/guc.h"
+#include "boot/boot.h"
+#include "rolling.h"
+#include "features/settings/settings.h"
+#include "sql/sql.h"
+
+PG_FUNCTION_INFO_V1(pgq_restart);
+PG_FUNCTION_INFO_V1(pgq_restart_stop);
+PG_FUNCTION_INFO_V1(pgq_restart_reason);
+
+typedef struct RollingPlan
+{
+	const QuorumView *view;
+	bool		has[QUORUM_MAX_NODES];	/* by index of the view */
+	int			seconds;
+	int			steps;
+} RollingPlan;
+
+static void
+require_superuser(void)
+{
+	if (!superuser())
+		ereport(ERROR,
+				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+				 errmsg("only a superuser may restart members")));
+}
+
+/* Each step has a number that no plan before had: a member obeys each once. */
+static void
+add_step(RollingPlan *plan, const QuorumMemberView *member, const QuorumMemberView *successor,
+		 bool smaller)
+{
+	static const char insert[] =
+		"INSERT INTO quorum.restart_steps (step, member, successor, smaller, seconds)"
+		" SELECT (extract(epoch FROM clock_timestamp()) * 1000000)::int8 + $5, $1, $2, $3, $4";
+	Oid			types[] = {TEXTOID, TEXTOID, BOOLOID, INT4OID, INT4OID};
+	Datum		values[] = {CStringGetTextDatum(member->member.name),
+		successor != NULL ? CStringGetTextDatum(successor->member.name) : (Datum) 0,
+	BoolGetDatum(smaller), Int32GetDatum(plan->seconds), Int32GetDatum(plan->steps++)};
+	const char *nulls = successor != NULL ? NULL : " n   ";
+
+	if (SPI_execute_with_args(insert, 5, types, values, nulls, false, 0) != SPI_OK_INSERT)
+		elog(ERROR, "could not change quorum.restart_steps");
+}
+
+/* ---- in which order ------------------------------------------------------------------------ */
+
+/* Would a restart make one of the five settings smaller here, or larger? */
+static void
+find_changes(bool *larger, bool *smaller)
+{
+	ConfigVariable *settings = pgq_configured_read_next();
+
+	*larger = *smaller = false;
+	for (int i = 0; i < PGQ_RECOVERY_SETTINGS; i++)
+	{
+		const char *name = pgq_recovery_settings[i];
+		const char *value = pgq_configured_value(settings, name);
+		int			now = atoi(GetConfigOption(name, false, false));
+		int			next;
+
+		if (value == NULL || !parse_int(value, &next, 0, NULL))
+			continue;
+		*larger |= next > now;
+		*smaller |= next < now;
+	}
+}
+
+/* Who leads with the smaller values first; NULL = nobody can. */
+static const QuorumMemberView *
+choose_successor(const RollingPlan *plan)
+{
+	const QuorumMemberView *best = NULL;
+
+	for (int i = 0; i < plan->view->member_count; i++)
+	{
+		const QuorumMemberView *member = &plan->view->members[i];
+
+		if (plan->has[i] && !member->is_self && member->member.kind == QUORUM_VOTER &&
+			member->heard && (best == NULL || member->priority > best->priority))
+			best = member;
+	}
+	return best;
+}
+
+static void
+add_standbys(RollingPlan *plan, const QuorumMemberView *except)
+{
+	for (int i = 0; i < plan->view->member_count; i++)
+	{
+		const QuorumMemberView *member = &plan->view->members[i];
+
+		if (plan->has[i] && !member->is_self && member != except)
+			add_step(plan, member, NULL, false);
+	}
+}
+
+static void
+add_steps(RollingPlan *plan)
+{
+	const QuorumMemberView *self = NULL;
+	const QuorumMemberView *successor = NULL;
+	bool		alone = false;
+	bool		larger;
+	bool		smaller;
+
+	for (int i = 0; i < plan->view->member_count; i++)
+	{
+		if (plan->has[i] && plan->view->members[i].is_self)
+			self = &plan->view->members[i];
+	}
+	find_changes(&larger, &smaller);
+	if (self != NULL && smaller)
+	{
+		/* A late member would boot with the larger ones again, as its old WAL asks for them. */
+		for (int i = 0; i < plan->view->member_count; i++)
+			plan->has[i] |= plan->view->members[i].member.kind != QUORUM_WITNESS &&
+				!plan->view->members[i].late;
+		successor = choose_successor(plan);
+		alone = pgq_plan_is_alone(plan->view);
+	}
+	if ((successor == NULL && !alone) || larger)
+		add_standbys(plan, successor);
+	if (successor != NULL)
+		add_step(plan, successor, NULL, true);
+	if (self != NULL)
+		add_step(plan, self, successor, alone);
+	if (successor != NULL || alone)
+		add_standbys(plan, successor);
+	if (successor != NULL)
+		add_step(plan, self, NULL, false);
+}
+
+/* ---- functions ----------------------------------------------------------------------------- */
+
+/* NULL: every member that has data. */
+static void
+choose_members(RollingPlan *plan, ArrayType *names)
+{
+	Datum	   *elements = NULL;
+	bool	   *nulls = NULL;
+	int			count = 0;
+
+	for (int i = 0; i < plan->view->member_count && names == NULL; i++)
+		plan->has[i] = plan->view->members[i].member.kind != QUORUM_WITNESS;
+	if (names != NULL)
+		deconstruct_array(names, TEXTOID, -1, false, TYPALIGN_INT, &elements, &nulls, &count);
+	for (int i = 0; i < count; i++)
+	{
+		const char *name = nulls[i] ? "" : TextDatumGetCString(elements[i]);
+		const QuorumMemberView *member = pgq_require_member(plan->view, name);
+
+		if (member->member.kind == QUORUM_WITNESS)
+			ereport(ERROR,
+					(errcode(ERRCODE_WRONG_OBJECT_TYPE),
+					 errmsg("member \"%s\" is a witness, and has no PostgreSQL to restart", name),
+					 errhint("Restart its service on its host.")));
+		plan->has[member - plan->view->members] = true;
+	}
+	if (names != NULL && count == 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("no member is named")));
+}
+
+/*
+ * A plan for smaller values counts on its successor.  After a failover a server may lead that has
+ * the larger ones.  Its WAL asks for them, so members that restart behind it keep them.  So what is
+ * left of the plan is made again for this leader, also if it has restarted since its own step
+ * began, and nobody has noted that.
+ */
+void
+pgq_plan_adapt(const QuorumView *view)
+{
+	static const char unfinished[] = "state IN ('waiting', 'restarting')";
+	static const char question[] =
+		"SELECT max(seconds) FILTER (WHERE %s) FROM quorum.restart_steps"
+		" HAVING bool_or(successor IS NOT NULL AND (member <> %s OR state = 'done'"
+		" OR (state = 'restarting' AND left(life, 16) <> '%08x%08x')))";
+	RollingPlan plan = {.view = view};
+	const char *seconds = NULL;
+	bool		larger;
+	bool		smaller;
+
+	find_changes(&larger, &smaller);
+	if (!smaller)
+		return;
+	if (SPI_execute(psprintf(question, unfinished, quote_literal_cstr(pgq_node_name),
+							 (uint32) (pgq_shared->boot_nonce >> 32),
+							 (uint32) pgq_shared->boot_nonce), true, 1) != SPI_OK_SELECT)
+		elog(ERROR, "could not read quorum.restart_steps");
+	if (SPI_processed > 0)
+		seconds = SPI_getvalue(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, 1);
+	if (seconds == NULL)
+		return;
+	plan.seconds = atoi(seconds);
+	choose_members(&plan, NULL);
+	if (SPI_execute(psprintf("DELETE FROM quorum.restart_steps WHERE %s", unfinished), false, 0) !=
+		SPI_OK_DELETE)
+		elog(ERROR, "could not change quorum.restart_steps");
+	add_steps(&plan);
+	pgq_broadcast_changed();
+	ereport(LOG,
+			(errmsg("quorum: the rolling restart is planned again for this leader")));
+}
+
+/* quorum.restart(members text[], timeout interval) */
+Datum
+pgq_restart(PG_FUNCTION_ARGS)
+{
+	static QuorumView view;
+	RollingPlan plan = {.view = &view};
+	static const char under_way[] =
+		"SELECT FROM quorum.restart_steps WHERE state IN ('waiting', 'restarting')";
+
+	require_superuser();
+	pgq_require_leader(&view);
+	plan.seconds = (int) Max(pgq_timeout_arg(fcinfo, 1) / USECS_PER_SEC, 1);
+	choose_members(&plan, PG_ARGISNULL(0) ? NULL : PG_GETARG_ARRAYTYPE_P(0));
+
+	(void) SPI_connect();
+	if (SPI_execute("LOCK TABLE quorum.restart_steps IN SHARE ROW EXCLUSIVE MODE", false, 0) !=
+		SPI_OK_UTILITY || SPI_execute(under_way, false, 1) != SPI_OK_SELECT)
+		elog(ERROR, "could not read quorum.restart_steps");
+	if (SPI_processed > 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_IN_USE),
+				 errmsg("a rolling restart is under way"),
+				 errhint("quorum.restarts shows how far it is, quorum.restart_stop() ends it.")));
+	if (SPI_execute("DELETE FROM quorum.restart_steps", false, 0) != SPI_OK_DELETE)
+		elog(ERROR, "could not change quorum.restart_steps");
+	add_steps(&plan);
+	(void) SPI_finish();
+	pgq_broadcast_changed();
+	PG_RETURN_VOID();
+}
+
+/* quorum.restart_stop() */
+Datum
+pgq_restart_stop(PG_FUNCTION_ARGS)
+{
+	static QuorumView view;
+	static const char cancel[] =
+		"UPDATE quorum.restart_steps SET state = 'canceled', ended_at = clock_timestamp(),"
+		" reason = 'stopped by ' || session_user WHERE state = 'waiting'"
+		" OR (state = 'done' AND starts_with(reason, '" WAS_AWAY "')"
+		" AND EXISTS (SELECT FROM quorum.restart_steps WHERE state IN ('waiting', 'restarting')))";
+	int64		count;
+
+	(void) fcinfo;
+	require_superuser();
+	pgq_require_leader(&view);
+	(void) SPI_connect();
+	if (SPI_execute(cancel, false, 0) != SPI_OK_UPDATE)
+		elog(ERROR, "could not change quorum.restart_steps");
+	count = (int64) SPI_processed;
+	(void) SPI_finish();
+	if (count > 0)
+		pgq_broadcast_changed();
+	PG_RETURN_INT64(count);
+}
+
+/* ---- why a server wants a restart ------------------------------------------------------------ */
+
+/* The files that this process has mapped and that have been replaced since: packages do that. */
+static void
+append_replaced_files(StringInfo text)
+{
+	FILE	   *maps = fopen("/proc/self/maps", "r");
+	char		line[MAXPGPATH + 128];
+	char		last[MAXPGPATH] = "";
+
+	while (maps != NULL && fgets(line, sizeof(line), maps) != NULL)
+	{
+		char	   *path = strchr(line, '/');
+		char	   *end = strstr(line, " (deleted)\n");
+
+		if (path == NULL || end == NULL)
+			continue;
+		*end = '\0';
+		if ((strcmp(path, my_exec_path) != 0 &&
+			 strncmp(path, pkglib_path, strlen(pkglib_path)) != 0) || strcmp(path, last) == 0 ||
+			access(path, F_OK) != 0)
+			continue;
+		strlcpy(last, path, sizeof(last));
+		appendStringInfo(text, "%s%s", text->len > 0 ? ", " : "", strrchr(path, '/') + 1);
+	}
+	if (maps != NULL)
+		fclose(maps);
+}
+
+/* A server has as much as its WAL asks for, whatever its configuration says. */
+static bool
+stays_larger(const ConfigVariable *settings, const ConfigVariable *pending)
+{
+	bool		raised = pgq_recovery_keeps(pending->name) ||
+		(strcmp(PGQ_ORIGINS_SETTING, pending->name) == 0 &&
+		 pgq_find_setting(pending->name)->source == PGC_S_OVERRIDE);
+	const char *value = pgq_configured_value(settings, pending->name);
+	int			next;
+
+	return raised && value != NULL && parse_int(value, &next, 0, NULL) &&
+		next < atoi(pending->value);
+}
+
+/* quorum.get_restart_reason() */
+Datum
+pgq_restart_reason(PG_FUNCTION_ARGS)
+{
+	const ConfigVariable *settings = pgq_configured_read_next();
+	StringInfoData text;
+
+	(void) fcinfo;
+	initStringInfo(&text);
+	for (const ConfigVariable *setting = pgq_configured_pending(); setting != NULL;
+		 setting = setting->next)
+	{
+		if (!stays_larger(settings, setting))
+			appendStringInfo(&text, "%s%s", text.len > 0 ? ", " : "", setting->name);
+	}
+	append_replaced_files(&text);
+	if (text.len == 0)
+		PG_RETURN_NULL();
+	PG_RETURN_TEXT_P(cstring_to_text(text.data));
+}

@@ -1,0 +1,120 @@
+/*
+ * restart_step.c
+ *	  On each member: obeys when its turn in a rolling restart has come.
+ *
+ * A turn comes in the WAL, beside the common settings.  So a standby needs neither a session nor a
+ * command on its host, and systemd does not notice: the server restarts in place.  It also says
+ * how far the plan is, which each member shows.
+ *
+ * Not here: whose turn it is (rolling_restart/plan_run.c), nor what becomes of a member that is not healthy
+ * with its new settings (preflight/restart_fallback.c).
+ */
+#include "postgres.h"
+
+#include "miscadmin.h"
+#include "storage/lwlock.h"
+
+#include "base/base.h"
+#include "base/shmem.h"
+#include "boot/boot.h"
+#include "preflight/preflight.h"
+#include "settings.h"
+
+static void
+read_plan(const List *all, PgqPlan *plan)
+{
+	const PgqItem *line = pgq_items_find(all, PGQ_ITEM_PLAN);
+	const PgqItem *turn = pgq_items_find(all, PGQ_ITEM_TURN);
+
+	memset(plan, 0, sizeof(*plan));
+	if (line == NULL)
+		return;
+	plan->database = (uint32) strtoul(line->version, NULL, 10);
+	strlcpy(plan->text, line->value, sizeof(plan->text));
+	if (turn != NULL)
+		strlcpy(plan->member, turn->member, sizeof(plan->member));
+}
+
+void
+pgq_turn_remember(const List *all)
+{
+	read_plan(all, &pgq_shared->plan);
+}
+
+static const PgqItem *
+find_turn(const List *all, const char *member)
+{
+	ListCell   *cell;
+
+	foreach(cell, all)
+	{
+		const PgqItem *line = lfirst(cell);
+
+		if (strcmp(line->name, PGQ_ITEM_TURN) == 0 && strcmp(line->member, member) == 0)
+			return line;
+	}
+	return NULL;
+}
+
+static void
+obey(const PgqTurn *turn)
+{
+	char		problem[QUORUM_REASON_SIZE];
+
+	if (!pgq_start_possible(problem))
+		ereport(WARNING,
+				(errmsg("quorum: this server does not restart, though it is its turn"),
+				 errdetail("It could not start again: %s.", problem)));
+	else if (pgq_trial_boot_prepare(turn))
+	{
+		while (!pgq_last_call())
+			;
+		pgq_request_restart(PGQ_RESTART_FAST, "its turn in a rolling restart has come");
+	}
+}
+
+/*
+ * Its leader may have been lost while this record waited for replay.  Then a successor is needed,
+ * not a restart.  The next leader says it again, or hands over first if it is its own turn
+ * (rolling_restart/plan_run.c).
+ */
+static bool
+has_leader(void)
+{
+	const PgqStreamReport *report = &pgq_shared->stream;
+	bool		streams;
+
+	SpinLockAcquire(&pgq_shared->stream_mutex);
+	streams = report->connected && !report->leave &&
+		report->term == pg_atomic_read_u64(&pgq_shared->fence_term);
+	SpinLockRelease(&pgq_shared->stream_mutex);
+	return streams;
+}
+
+void
+pgq_turn_take(const List *all, const char *member)
+{
+	const PgqItem *line = find_turn(all, member);
+	PgqTurn		turn = {0};
+	int			smaller = 0;
+
+	if (MyProcPid != PostmasterPid)
+	{
+		PgqPlan		plan;
+
+		read_plan(all, &plan);
+		LWLockAcquire(pgq_shared->lock, LW_EXCLUSIVE);
+		pgq_shared->plan = plan;
+		LWLockRelease(pgq_shared->lock);
+	}
+	if (line == NULL || sscanf(line->value, "%d %d", &turn.seconds, &smaller) != 2)
+		return;
+	turn.number = strtoull(line->version, NULL, 10);
+	turn.smaller = smaller != 0;
+	if (turn.number == pgq_trial_boot_last())
+		return;
+	if (MyProcPid == PostmasterPid)
+		(void) pgq_trial_boot_note(&turn);	/* it starts just now */
+	else if (RecoveryInProgress() && has_leader())
+		obey(&turn);
+}

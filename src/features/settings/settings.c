@@ -1,0 +1,365 @@
+/*
+ * settings.c
+ *	  SQL functions for the settings that all members have in common.
+ *
+ * Not here: how members hear of them (record.c) and write them down (apply.c).
+ */
+#include "postgres.h"
+
+#include "catalog/pg_type.h"
+#include "commands/trigger.h"
+#include "executor/spi.h"
+#include "fmgr.h"
+#include "miscadmin.h"
+#include "replication/logicalworker.h"
+#include "utils/array.h"
+#include "utils/builtins.h"
+#include "utils/guc.h"
+
+#include "settings.h"
+#include "base/compat.h"
+#include "base/base.h"
+#include "preflight/preflight.h"
+#include "sql/sql.h"
+
+/* ---- Which settings members may have in common ---------------------------------------------- */
+
+typedef enum Owner
+{
+	OWNER_LIBRARY,				/* pg_quorum sets it */
+	OWNER_HOST,					/* each member has its own */
+	OWNER_SECRET				/* others could read it */
+} Owner;
+
+static const struct
+{
+	const char *name;
+	Owner		owner;
+}			owned[] = {
+	{"synchronous_standby_names", OWNER_LIBRARY},
+	{"synchronized_standby_slots", OWNER_LIBRARY},
+	{"primary_conninfo", OWNER_LIBRARY},
+	{"primary_slot_name", OWNER_LIBRARY},
+	{"promote_trigger_file", OWNER_LIBRARY},
+	{"recovery_target", OWNER_LIBRARY},
+	{"recovery_target_action", OWNER_LIBRARY},
+	{"recovery_target_inclusive", OWNER_LIBRARY},
+	{"recovery_target_lsn", OWNER_LIBRARY},
+	{"recovery_target_name", OWNER_LIBRARY},
+	{"recovery_target_time", OWNER_LIBRARY},
+	{"recovery_target_timeline", OWNER_LIBRARY},
+	{"recovery_target_xid", OWNER_LIBRARY},
+	{"config_file", OWNER_HOST},
+	{"data_directory", OWNER_HOST},
+	{"external_pid_file", OWNER_HOST},
+	{"hba_file", OWNER_HOST},
+	{"ident_file", OWNER_HOST},
+	{"listen_addresses", OWNER_HOST},
+	{"port", OWNER_HOST},
+	{"unix_socket_directories", OWNER_HOST},
+	{"ssl_passphrase_command", OWNER_SECRET},
+};
+
+static void
+refuse(const char *name, Owner owner)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+			 errmsg("\"%s\" cannot be a common setting", name),
+			 owner == OWNER_LIBRARY ? errdetail("pg_quorum sets it on each member.") :
+			 owner == OWNER_HOST ? errdetail("Each host has its own value.") :
+			 errdetail("It may contain a password, which every copy of the data would have."),
+			 owner == OWNER_LIBRARY ? 0 :
+			 errhint("Set it on the host itself with ALTER SYSTEM.")));
+}
+
+/* What stands behind "=" or a blank there: the path of a file, or a variable, is no secret. */
+static bool
+is_written_out(const char *value)
+{
+	value += strspn(value, " '\"");
+	return *value != '\0' && strchr("/$`%", *value) == NULL;
+}
+
+/* Does the word that ends there name a secret, as in AWS_SECRET_ACCESS_KEY? */
+static bool
+names_secret(const char *text, const char *end)
+{
+	static const char *const words[] = {"passwd", "passphrase", "pass", "pwd", "secret", "token",
+	"key"};
+
+	while (end > text && end[-1] == ' ')
+		end--;
+	if (end - text >= 8 && pg_strncasecmp(end - 8, "password", 8) == 0)
+		return true;
+	if (!is_written_out(end + strspn(end, " =")))
+		return false;
+	for (int i = 0; i < (int) lengthof(words); i++)
+	{
+		size_t		length = strlen(words[i]);
+
+		if ((size_t) (end - text) >= length && pg_strncasecmp(end - length, words[i], length) == 0)
+			return true;
+	}
+	return false;
+}
+
+/* "curl -u user:password" */
+static bool
+has_curl_user(const char *value)
+{
+	if (strstr(value, "curl") == NULL)
+		return false;
+	for (const char *option = strstr(value, " -"); option != NULL; option = strstr(option + 1, " -"))
+	{
+		const char *user = option + (strncmp(option, " --user", 7) == 0 ? 7 : 3);
+
+		if (option[2] != 'u' && user != option + 7)
+			continue;
+		user += strspn(user, " ='\"");
+		user += strcspn(user, " :");
+		if (*user == ':' && user[1] != ' ' && is_written_out(user + 1))
+			return true;
+	}
+	return false;
+}
+
+/* "postgresql://user:password@host" */
+static bool
+has_address_user(const char *value)
+{
+	for (const char *user = strstr(value, "://"); user != NULL; user = strstr(user, "://"))
+	{
+		size_t		length = strcspn(user += 3, "@ ");
+
+		if (user[length] == '@' && memchr(user, ':', length) != NULL)
+			return true;
+	}
+	return false;
+}
+
+/* As a connection string, an address, an option or a variable of the environment has it. */
+static bool
+has_password(const char *value)
+{
+	for (const char *c = strchr(value, '='); c != NULL; c = strchr(c + 1, '='))
+	{
+		if (names_secret(value, c))
+			return true;
+	}
+	return has_curl_user(value) || has_address_user(value);
+}
+
+/* An error that says why not.  A value of NULL, which ends one, is always allowed. */
+static void
+pgq_setting_require_allowed(const PgqItem *setting)
+{
+	const struct config_generic *known = pgq_find_setting(setting->name);
+
+	if (setting->value == NULL)
+		return;
+	if (strpbrk(setting->name, "\t\n ='\"#") != NULL || strchr(setting->value, '\n') != NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("a configuration file cannot hold that"),
+				 errdetail("A name has letters, digits, \"_\" and \".\" only, and a value has no line break.")));
+	if (pg_strncasecmp(setting->name, "quorum.", 7) == 0 &&
+		pg_strcasecmp(setting->name, "quorum.connect_to") != 0 &&
+		pg_strcasecmp(setting->name, "quorum.pgbouncer") != 0 &&
+		pg_strncasecmp(setting->name, "quorum.site_", 12) != 0)	/* whoever leads next needs it, too */
+		refuse(setting->name, OWNER_HOST);
+	for (int i = 0; i < (int) lengthof(owned); i++)
+	{
+		if (pg_strcasecmp(setting->name, owned[i].name) == 0)
+			refuse(setting->name, owned[i].owner);
+	}
+	if (has_password(setting->value))
+		refuse(setting->name, OWNER_SECRET);
+	if (known != NULL && (known->context == PGC_INTERNAL ||
+						  (known->flags & (GUC_DISALLOW_IN_FILE | GUC_DISALLOW_IN_AUTO_FILE)) != 0))
+		ereport(ERROR,
+				(errcode(ERRCODE_CANT_CHANGE_RUNTIME_PARAM),
+				 errmsg("parameter \"%s\" cannot be changed", setting->name)));
+}
+
+/* ---------------------------------------------------------------------------------------------- */
+
+PG_FUNCTION_INFO_V1(pgq_settings_set);
+PG_FUNCTION_INFO_V1(pgq_settings_try_all);
+PG_FUNCTION_INFO_V1(pgq_skip_loaded);
+PG_FUNCTION_INFO_V1(pgq_setting_state);
+
+static const char *proper_name(const char *name);
+static void store(const PgqItem *setting);
+
+/* quorum.settings_set(name text, value text, member text DEFAULT NULL) */
+Datum
+pgq_settings_set(PG_FUNCTION_ARGS)
+{
+	static QuorumView view;
+	PgqItem	setting = {"", proper_name(pgq_text_arg(fcinfo, 0, "name")), "", NULL};
+
+	if (!superuser())
+		ereport(ERROR,
+				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+				 errmsg("only a superuser may change the settings of all members")));
+	pgq_require_leader(&view);
+	if (!PG_ARGISNULL(1))
+		setting.value = text_to_cstring(PG_GETARG_TEXT_PP(1));
+	if (!PG_ARGISNULL(2))
+	{
+		setting.member = text_to_cstring(PG_GETARG_TEXT_PP(2));
+		/* what a member had of its own can go when the member is gone */
+		if (setting.value != NULL)
+			(void) pgq_require_member(&view, setting.member);
+	}
+	pgq_setting_require_allowed(&setting);
+	/* what counts here when one ends is known when all changes have been made (canary.c) */
+	if (setting.value != NULL &&
+		(setting.member[0] == '\0' ||
+		 strcmp(setting.member, GetConfigOption("quorum.node_name", false, false)) == 0))
+		pgq_settings_try(list_make1(&setting));
+	pgq_broadcast_changed();
+	store(&setting);
+	PG_RETURN_VOID();
+}
+
+/*
+ * Rows of these tables that no function of ours writes are those of another cluster, in a dump or a
+ * subscription.  An error would end a subscription for good.  Nor may anybody change them who has
+ * BYPASSRLS: settings_set() and hba_add() ask what is allowed.
+ *
+ * Plans and rotations have the trigger for subscriptions only (ENABLE REPLICA).
+ */
+Datum
+pgq_skip_loaded(PG_FUNCTION_ARGS)
+{
+	const TriggerData *trigger = (const TriggerData *) fcinfo->context;
+	bool		is_update;
+
+	if (!CALLED_AS_TRIGGER(fcinfo) || !TRIGGER_FIRED_BEFORE(trigger->tg_event))
+		ereport(ERROR,
+				(errcode(ERRCODE_E_R_I_E_TRIGGER_PROTOCOL_VIOLATED),
+				 errmsg("quorum.skip_loaded() is for triggers of this extension only")));
+	is_update = TRIGGER_FIRED_BY_UPDATE(trigger->tg_event);
+	if (pgq_broadcast_is_changed() ||
+		(!IsLogicalWorker() && (TRIGGER_FIRED_BY_DELETE(trigger->tg_event) ||
+								trigger->tg_trigger->tgenabled == TRIGGER_FIRES_ON_REPLICA)))
+		PG_RETURN_POINTER(is_update ? trigger->tg_newtuple : trigger->tg_trigtuple);
+	if (is_update && !IsLogicalWorker())
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("common settings and access rules are not changed in their table"),
+				 errhint("Use \"pg_quorum settings\" or \"pg_quorum hba\".")));
+	ereport(NOTICE,
+			(errmsg("a common setting or access rule of another cluster is left out"),
+			 errhint("Set it here with \"pg_quorum settings\" or \"pg_quorum hba\".")));
+	PG_RETURN_POINTER(NULL);
+}
+
+/* "TimeZone", however it is typed. */
+static const char *
+proper_name(const char *name)
+{
+	const char *proper = NULL;
+
+	(void) GetConfigOptionByName(name, &proper, true);
+	return proper != NULL ? proper : name;
+}
+
+/* One transaction at a time: each tells the members all settings. */
+static void
+store(const PgqItem *setting)
+{
+	static const char set[] =
+		"INSERT INTO quorum.setting_values AS s (name, member, version, value, changed_at, changed_by)"
+		" VALUES ($1, $2, 1, $3, pg_catalog.clock_timestamp(), session_user)"
+		" ON CONFLICT ON CONSTRAINT setting_values_pkey DO UPDATE SET"
+		" version = s.version OPERATOR(pg_catalog.+) 1, value = excluded.value,"
+		" changed_at = excluded.changed_at, changed_by = excluded.changed_by";
+	static const char reset[] =
+		"DELETE FROM quorum.setting_values"
+		" WHERE name OPERATOR(pg_catalog.=) $1 AND member OPERATOR(pg_catalog.=) $2";
+	Oid			types[] = {TEXTOID, TEXTOID, TEXTOID};
+	Datum		values[] = {CStringGetTextDatum(setting->name),
+		CStringGetTextDatum(setting->member),
+	setting->value != NULL ? CStringGetTextDatum(setting->value) : (Datum) 0};
+	bool		is_set = setting->value != NULL;
+
+	(void) SPI_connect();
+	if (SPI_execute("LOCK TABLE quorum.setting_values IN SHARE ROW EXCLUSIVE MODE", false, 0) !=
+		SPI_OK_UTILITY)
+		elog(ERROR, "could not lock quorum.setting_values");
+	if (SPI_execute_with_args(is_set ? set : reset, is_set ? 3 : 2, types, values, NULL, false,
+							  0) < 0)
+		elog(ERROR, "could not change quorum.setting_values");
+	if (SPI_processed == 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_UNDEFINED_OBJECT),
+				 errmsg("there is no common setting \"%s\"%s%s", setting->name,
+						setting->member[0] != '\0' ? " of member " : "", setting->member),
+				 errhint("quorum.settings has those that there are.")));
+	(void) SPI_finish();
+}
+
+/*
+ * quorum.settings_try(names text[], vals text[]): an error when this server could not start so.
+ * Without a setting it is the question before a restart, which loads what is installed.
+ */
+Datum
+pgq_settings_try_all(PG_FUNCTION_ARGS)
+{
+	char		problem[QUORUM_REASON_SIZE];
+	List	   *settings = NIL;
+	Datum	   *columns[2];
+	bool	   *nulls[2];
+	int			counts[2];
+
+	pgq_settings_require_trier();
+	for (int i = 0; i < 2; i++)
+		deconstruct_array(PG_GETARG_ARRAYTYPE_P(i), TEXTOID, -1, false, TYPALIGN_INT, &columns[i],
+						  &nulls[i], &counts[i]);
+	if (counts[0] != counts[1])
+		ereport(ERROR,
+				(errcode(ERRCODE_ARRAY_SUBSCRIPT_ERROR),
+				 errmsg("there are %d names and %d values", counts[0], counts[1])));
+	for (int i = 0; i < counts[0]; i++)
+	{
+		PgqItem *setting = palloc0(sizeof(PgqItem));
+
+		if (nulls[0][i] || nulls[1][i])
+			continue;
+		setting->name = proper_name(TextDatumGetCString(columns[0][i]));
+		setting->value = TextDatumGetCString(columns[1][i]);
+		pgq_setting_require_allowed(setting);
+		settings = lappend(settings, setting);
+	}
+	if (settings != NIL)
+		pgq_settings_try(settings);
+	else if (!pgq_start_possible(problem))
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("this server could not start again"),
+				 errdetail("%s.", problem)));
+	PG_RETURN_VOID();
+}
+
+/*
+ * quorum.get_setting_state(name text, value text): what this server makes of it.  The files count,
+ * not this session, whose role may have a value of its own.
+ */
+Datum
+pgq_setting_state(PG_FUNCTION_ARGS)
+{
+	const char *name = text_to_cstring(PG_GETARG_TEXT_PP(0));
+	const char *wanted = text_to_cstring(PG_GETARG_TEXT_PP(1));
+	const struct config_generic *known = pgq_find_setting(name);
+	const char *there = pgq_configured_value(pgq_configured_read(), name);
+
+	if (there == NULL || !pgq_configured_same(name, there, wanted))
+		PG_RETURN_TEXT_P(cstring_to_text("differs"));
+	if (known != NULL && known->context == PGC_POSTMASTER &&
+		!pgq_configured_same(name, GetConfigOption(name, false, false), wanted))
+		PG_RETURN_TEXT_P(cstring_to_text("needs restart"));
+	PG_RETURN_TEXT_P(cstring_to_text("applied"));
+}

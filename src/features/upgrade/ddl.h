@@ -1,0 +1,91 @@
+/*
+ * ddl.h
+ *	  Commands that change the schema go from one cluster to another release with the rows.
+ *
+ * Both clusters have a table quorum_upgrade.commands, which pg_quorum upgrade makes.  The one that
+ * clients write to notes each command there (ddl_capture.c).  The rows are replicated as all
+ * others are, so the other cluster carries a command out at its place among them (ddl_apply.c).
+ */
+#ifndef PGQ_DDL_H
+#define PGQ_DDL_H
+
+#include "postgres.h"
+
+#include "access/xact.h"
+#include "nodes/plannodes.h"
+#include "tcop/utility.h"
+#include "utils/timestamp.h"
+
+#define PGQ_COMMANDS_SCHEMA	"quorum_upgrade"
+#define PGQ_COMMANDS_TABLE	"commands"
+
+/* Columns of that table. */
+enum
+{
+	PGQ_COMMAND_ID = 1,
+	PGQ_COMMAND_ROLE,
+	PGQ_COMMAND_SETTINGS,		/* name, value, name, value, ... */
+	PGQ_COMMAND_TEXT,
+	PGQ_COMMAND_COLUMNS = PGQ_COMMAND_TEXT
+};
+
+/* Among the settings of a command: when its transaction began. */
+#define PGQ_COMMAND_TIME	PGQ_COMMANDS_SCHEMA ".time"
+
+/* A setting of roles that have been renamed: the name before.  src/bin/upgrade/globals.c ends it. */
+#define PGQ_ROLE_NAME		PGQ_COMMANDS_SCHEMA ".name"
+
+/* A command that runs in this process, on the stack of whoever runs it. */
+typedef struct PgqCommand
+{
+	struct PgqCommand *outer;
+	const PlannedStmt *stmt;
+	const char *text;			/* the query that it is a part of */
+	bool		drops;			/* something that is not temporary */
+	const char *then;			/* a command that its success calls for; NULL = none */
+} PgqCommand;
+
+extern void pgq_command_begin(PgqCommand *command, const PlannedStmt *stmt, const char *text,
+							  ProcessUtilityContext context) pg_attribute_hot;
+extern void pgq_command_end(const PgqCommand *command) pg_attribute_hot;
+
+/* unlogged.c: around each command; the second one only if that has succeeded. */
+extern void pgq_unlogged_begin(PgqCommand *command) pg_attribute_hot;
+extern void pgq_unlogged_end(const PgqCommand *command) pg_attribute_hot;
+
+/* ddl_capture.c: by its name. */
+extern bool pgq_is_temporary(const RangeVar *relation);
+
+/* ddl_ctas.c: the command that makes the table of a query, and does not need the query. */
+extern char *pgq_table_of_query(const CreateTableAsStmt *stmt);
+
+/* Of EXPLAIN ANALYZE, which makes one without an event; and what has to follow it. */
+extern const CreateTableAsStmt *pgq_explained_table(const Node *stmt);
+extern char *pgq_behind_explained(const CreateTableAsStmt *stmt);
+
+/* ddl_partition.c: see there. */
+extern char *pgq_constraint_of_partition(const Node *stmt, Oid *owner);
+
+/* ddl_timestamp.c: now() from here on; and whether a value depends on more than that. */
+extern void pgq_set_time(TimestampTz transaction, TimestampTz statement);
+extern void pgq_expect_time(void);
+extern void pgq_take_time(TimestampTz at);
+extern bool pgq_varies(Node *value, void *context);
+
+/*
+ * ddl_roles.c: roles that have another name than the command knows have that one while it runs.
+ * The names are given back in the same transaction.
+ */
+extern bool pgq_is_of_cluster(const Node *stmt);
+extern void pgq_run_as_superuser(const char *sql);
+extern void pgq_note_role_name(const char *role, const char *name);
+extern List *pgq_borrow_role_names(const char *giver, const char *command);
+extern void pgq_return_role_names(const List *borrowed);
+
+/* equality_fallback.c: see there. */
+extern void pgq_comparable_on_xact(XactEvent event);
+
+/* From the hook on objects: a relation was made. */
+extern void pgq_command_made(Oid relation);
+
+#endif							/* PGQ_DDL_H */

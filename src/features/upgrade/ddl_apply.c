@@ -1,0 +1,494 @@
+/*
+ * ddl_apply.c
+ *	  Carries out the commands that the other cluster has noted, at their place among its rows.
+ *
+ * A trigger on the table of these commands works where a subscription applies its rows.  Each
+ * command runs as the role that gave it there, with the settings that its meaning depends on.
+ * A role without all rights gets no others by what it may have hidden in a command: functions that
+ * run here can neither change the role nor leave anything for the end of the transaction.
+ *
+ * The rows of a table that is made here follow in the stream, so nothing has to be copied.  Where a
+ * command gives the rows of a table values that are not the same everywhere, the table leaves the
+ * subscription: pg_quorum upgrade copies it whole.
+ */
+#include "postgres.h"
+
+#include "access/table.h"
+#include "access/xact.h"
+#include "catalog/indexing.h"
+#include "catalog/namespace.h"
+#include "catalog/pg_class.h"
+#include "catalog/pg_constraint.h"
+#include "catalog/pg_inherits.h"
+#include "catalog/pg_subscription_rel.h"
+#include "catalog/pg_type.h"
+#include "commands/trigger.h"
+#include "executor/spi.h"
+#include "miscadmin.h"
+#include "nodes/nodeFuncs.h"
+#include "replication/logicalworker.h"
+#include "replication/worker_internal.h"
+#include "rewrite/rewriteHandler.h"
+#include "tcop/tcopprot.h"
+#include "utils/acl.h"
+#include "utils/array.h"
+#include "utils/builtins.h"
+#include "utils/guc.h"
+#include "utils/lsyscache.h"
+#include "utils/rel.h"
+#include "utils/resowner.h"
+#include "utils/snapmgr.h"
+#include "utils/syscache.h"
+
+#include "base/compat.h"
+#include "sql/sql.h"
+#include "ddl.h"
+
+PG_FUNCTION_INFO_V1(pgq_run_command);
+
+static List *made = NIL;		/* relations of the command that runs */
+static bool notes_made = false;
+
+static Datum column(const TriggerData *data, int number);
+static bool is_done(int64 id);
+static void say_command(void *text);
+static void run_as(const char *role, Datum settings, const char *text);
+static void take_settings(Datum settings, const char *command);
+static void silence_event_triggers(const Node *stmt);
+static RawStmt *only_command(const char *text);
+static Node *run(const char *text);
+static void try(PlannedStmt *planned, const char *text);
+static void trust(Constraint *constraint);
+static void suit(Node *stmt);
+static void follow_made(void);
+static void copy_again(const AlterTableStmt *stmt);
+static bool differs(const AlterTableStmt *stmt, Oid relation);
+
+/* quorum_upgrade.run_command() */
+Datum
+pgq_run_command(PG_FUNCTION_ARGS)
+{
+	TriggerData *data = (TriggerData *) fcinfo->context;
+	ErrorContextCallback context = {.callback = say_command};
+	char	   *command;
+	int64		id;
+
+	if (!CALLED_AS_TRIGGER(fcinfo) || !TRIGGER_FIRED_BY_INSERT(data->tg_event) ||
+		!TRIGGER_FIRED_FOR_ROW(data->tg_event) || !IsLogicalWorker() ||
+		RelationGetNumberOfAttributes(data->tg_relation) != PGQ_COMMAND_COLUMNS)
+		ereport(ERROR,
+				(errcode(ERRCODE_E_R_I_E_TRIGGER_PROTOCOL_VIOLATED),
+				 errmsg("this function works for a subscription only")));
+	id = DatumGetInt64(column(data, PGQ_COMMAND_ID));
+	if (is_done(id))
+		return PointerGetDatum(NULL);
+	command = TextDatumGetCString(column(data, PGQ_COMMAND_TEXT));
+	context.arg = psprintf(INT64_FORMAT ": %s", id, command);
+	context.previous = error_context_stack;
+	error_context_stack = &context;
+	run_as(TextDatumGetCString(column(data, PGQ_COMMAND_ROLE)), column(data, PGQ_COMMAND_SETTINGS),
+		   command);
+	error_context_stack = context.previous;
+	return PointerGetDatum(NULL);
+}
+
+/* Not by heap_getattr(): it needs a function that older minor releases do not have. */
+static Datum
+column(const TriggerData *data, int number)
+{
+	bool		is_null;
+	TupleDesc	columns = RelationGetDescr(data->tg_relation);
+	Datum		value = SPI_getbinval(data->tg_trigtuple, columns, number, &is_null);
+
+	if (is_null)
+		elog(ERROR, "a command of the other cluster lacks column %d", number);
+	return value;
+}
+
+/* An operator may have done the same in another way, where the command itself does not work. */
+static bool
+is_done(int64 id)
+{
+	Oid			type = INT8OID;
+	Datum		value = Int64GetDatum(id);
+	bool		done;
+
+	SPI_connect();
+	if (SPI_execute_with_args("SELECT 1 FROM " PGQ_COMMANDS_SCHEMA ".done WHERE id OPERATOR(pg_catalog.=) $1",
+							  1, &type, &value, NULL, true, 1) != SPI_OK_SELECT)
+		elog(ERROR, "could not read which commands are done");
+	done = SPI_processed > 0;
+	SPI_finish();
+	return done;
+}
+
+static void
+say_command(void *text)
+{
+	errcontext("schema command %s", (const char *) text);
+}
+
+/* ---- a command -------------------------------------------------------------------------- */
+
+static void
+be(Oid role, int context)
+{
+	SetUserIdAndSecContext(role, superuser_arg(role) ? context :
+						   context | SECURITY_LOCAL_USERID_CHANGE | SECURITY_RESTRICTED_OPERATION);
+}
+
+static void
+run_as(const char *role, Datum settings, const char *text)
+{
+	int			level = NewGUCNestLevel();
+	List	   *names;
+	Oid			id;
+	Oid			user;
+	int			context;
+	const Node *given;
+	Node	   *stmt;
+	TimestampTz transaction = GetCurrentTransactionStartTimestamp();
+	TimestampTz statement = GetCurrentStatementStartTimestamp();
+	bool		read_only = XactReadOnly;
+
+	/* The owner of a database may have set that for it: rows come all the same. */
+	XactReadOnly = false;
+	take_settings(settings, text);
+	given = only_command(text)->stmt;
+	names = pgq_is_of_cluster(given) ? NIL : pgq_borrow_role_names(role, text);
+	id = get_role_oid(role, false);
+	GetUserIdAndSecContext(&user, &context);
+	be(id, context);
+	made = NIL;
+	notes_made = true;
+	PG_TRY();
+	{
+		Oid			owner = id;
+		const char *constraint = pgq_constraint_of_partition(given, &owner);
+
+		if (constraint != NULL)
+		{
+			be(owner, context);
+			(void) run(constraint);
+			be(id, context);
+		}
+		stmt = run(text);
+	}
+	PG_FINALLY();
+	{
+		notes_made = false;
+	}
+	PG_END_TRY();
+	SetUserIdAndSecContext(user, context);
+
+	/* What the script of an extension writes is there already, and comes once more as rows. */
+	if (!IsA(stmt, CreateExtensionStmt))
+		follow_made();
+	if (IsA(stmt, AlterTableStmt))
+		copy_again((AlterTableStmt *) stmt);
+	silence_event_triggers(stmt);
+	pgq_return_role_names(names);
+	AtEOXact_GUC(true, level);
+	pgq_set_time(transaction, statement);
+	XactReadOnly = read_only;
+}
+
+/*
+ * Event triggers work where clients write: pg_quorum upgrade enables them here when that is here.
+ * The script of an extension may have made some.
+ */
+static void
+silence_event_triggers(const Node *stmt)
+{
+	static const char silence[] =
+		"DO $$ DECLARE one name; BEGIN FOR one IN SELECT evtname FROM pg_event_trigger JOIN pg_proc p ON p.oid = evtfoid"
+		" WHERE evtenabled <> 'D' AND p.pronamespace <> '" PGQ_COMMANDS_SCHEMA "'::regnamespace LOOP"
+		" EXECUTE format('ALTER EVENT TRIGGER %I DISABLE', one); END LOOP; END $$";
+
+	if (IsA(stmt, CreateEventTrigStmt) || IsA(stmt, AlterEventTrigStmt) ||
+		IsA(stmt, CreateExtensionStmt) || IsA(stmt, AlterExtensionStmt))
+		pgq_run_as_superuser(silence);
+}
+
+static void
+set(const char *name, const char *value)
+{
+	(void) set_config_option(name, value, PGC_SUSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0,
+							 false);
+}
+
+/* PostgreSQL 19 refuses old string literals.  Without a backslash they mean the same. */
+static bool
+is_of_old_literals(const char *name, const char *value, const char *text)
+{
+	return strcmp(name, "standard_conforming_strings") == 0 && strcmp(value, "off") == 0 &&
+		strchr(text, '\\') == NULL;
+}
+
+/* Functions are made as a dump is read: what they name may come later, or be of another release. */
+static void
+take_settings(Datum settings, const char *command)
+{
+	Datum	   *texts;
+	int			count;
+
+	deconstruct_array(DatumGetArrayTypeP(settings), TEXTOID, -1, false, TYPALIGN_INT, &texts, NULL,
+					  &count);
+	pgq_expect_time();
+	for (int i = 0; i + 1 < count; i += 2)
+	{
+		const char *name = TextDatumGetCString(texts[i]);
+		const char *value = TextDatumGetCString(texts[i + 1]);
+
+		if (strcmp(name, PGQ_COMMAND_TIME) == 0)
+			pgq_take_time(strtoll(value, NULL, 10));
+		else if (GetConfigOption(name, true, false) != NULL &&
+				 !is_of_old_literals(name, value, command))
+			set(name, value);
+	}
+	set("check_function_bodies", "off");
+}
+
+/*
+ * pg_quorum upgrade may have made these roles and rights alike before.  An error leaves nothing of
+ * the command, and the rows behind it come all the same.
+ */
+static void
+try(PlannedStmt *planned, const char *text)
+{
+	MemoryContext context = CurrentMemoryContext;
+	ResourceOwner owner = CurrentResourceOwner;
+
+	BeginInternalSubTransaction(NULL);
+	MemoryContextSwitchTo(context);
+	PG_TRY();
+	{
+		ProcessUtility(planned, text, true, PROCESS_UTILITY_QUERY, NULL, NULL, None_Receiver, NULL);
+		if (IsA(planned->utilityStmt, RenameStmt))
+			pgq_note_role_name(((const RenameStmt *) planned->utilityStmt)->newname,
+							   ((const RenameStmt *) planned->utilityStmt)->subname);
+		ReleaseCurrentSubTransaction();
+	}
+	PG_CATCH();
+	{
+		ErrorData  *error;
+
+		MemoryContextSwitchTo(context);
+		error = CopyErrorData();
+		FlushErrorState();
+		RollbackAndReleaseCurrentSubTransaction();
+		ereport(LOG, (errmsg("quorum: a command about roles is left to pg_quorum upgrade: %s", error->message)));
+		FreeErrorData(error);
+	}
+	PG_END_TRY();
+	MemoryContextSwitchTo(context);
+	CurrentResourceOwner = owner;
+}
+
+static RawStmt *
+only_command(const char *text)
+{
+	List	   *parsed = pg_parse_query(text);
+
+	if (list_length(parsed) != 1)
+		elog(ERROR, "this is not one command");
+	return linitial_node(RawStmt, parsed);
+}
+
+/* Returns what it was. */
+static Node *
+run(const char *text)
+{
+	PlannedStmt *planned = makeNode(PlannedStmt);
+	RawStmt    *raw = only_command(text);
+	Query	   *query;
+
+	PushActiveSnapshot(GetTransactionSnapshot());
+	query = linitial_node(Query, pg_analyze_and_rewrite_fixedparams(raw, text, NULL, 0, NULL));
+	if (query->commandType != CMD_UTILITY)
+		elog(ERROR, "this command does not change the schema");
+	suit(query->utilityStmt);
+	planned->commandType = CMD_UTILITY;
+	planned->canSetTag = true;
+	planned->utilityStmt = query->utilityStmt;
+	planned->stmt_location = raw->stmt_location;
+	planned->stmt_len = raw->stmt_len;
+	if (pgq_is_of_cluster(query->utilityStmt))
+		try(planned, text);
+	else
+		ProcessUtility(planned, text, true, PROCESS_UTILITY_QUERY, NULL, NULL, None_Receiver, NULL);
+	PopActiveSnapshot();
+	CommandCounterIncrement();
+	return query->utilityStmt;
+}
+
+/*
+ * The other cluster has looked at its rows.  Those here may be older, until the table is copied
+ * again.  As for a new table, the constraint is valid all the same.
+ */
+static void
+trust(Constraint *constraint)
+{
+	if (constraint->contype == CONSTR_CHECK || constraint->contype == CONSTR_FOREIGN)
+		constraint->skip_validation = true;
+}
+
+/* The same for VALIDATE CONSTRAINT, where no other table has a part in it. */
+static void
+trust_noted(const RangeVar *table, const char *name)
+{
+	Oid			relation = RangeVarGetRelid(table, AccessExclusiveLock, true);
+	Oid			id = OidIsValid(relation) && get_rel_relkind(relation) == RELKIND_RELATION &&
+		!has_subclass(relation) ? get_relation_constraint_oid(relation, name, true) : InvalidOid;
+	Relation	catalog;
+	HeapTuple	row;
+	Form_pg_constraint constraint;
+
+	if (!OidIsValid(id))
+		return;
+	catalog = table_open(ConstraintRelationId, RowExclusiveLock);
+	row = SearchSysCacheCopy1(CONSTROID, ObjectIdGetDatum(id));
+	constraint = (Form_pg_constraint) GETSTRUCT(row);
+	if (constraint->contype == CONSTRAINT_CHECK || constraint->contype == CONSTRAINT_FOREIGN)
+	{
+		constraint->convalidated = true;
+		CatalogTupleUpdate(catalog, &row->t_self, row);
+		CommandCounterIncrement();
+	}
+	table_close(catalog, RowExclusiveLock);
+}
+
+/*
+ * Within a transaction nothing is done CONCURRENTLY.  What is dropped may be temporary, or left of
+ * a command that failed, such as an index that is not valid: then it is not here.  A trigger that
+ * is to work on replicated rows has done so where they were written.
+ */
+static void
+suit(Node *stmt)
+{
+	ListCell   *cell;
+
+	if (IsA(stmt, IndexStmt))
+		((IndexStmt *) stmt)->concurrent = false;
+	else if (IsA(stmt, DropStmt))
+	{
+		((DropStmt *) stmt)->concurrent = false;
+		((DropStmt *) stmt)->missing_ok = true;
+	}
+	else if (IsA(stmt, AlterTableStmt))
+	{
+		foreach(cell, ((AlterTableStmt *) stmt)->cmds)
+		{
+			AlterTableCmd *command = lfirst_node(AlterTableCmd, cell);
+
+			if (command->subtype == AT_DetachPartitionFinalize)
+				command->subtype = AT_DetachPartition;
+			if (command->subtype == AT_DetachPartition)
+				((PartitionCmd *) command->def)->concurrent = false;
+			else if (command->subtype == AT_EnableAlwaysTrig)
+				command->subtype = AT_EnableTrig;
+			else if (command->subtype == AT_EnableReplicaTrig)
+				command->subtype = AT_DisableTrig;
+			else if (command->subtype == AT_AddConstraint)
+				trust((Constraint *) command->def);
+			else if (command->subtype == AT_ValidateConstraint)
+				trust_noted(((AlterTableStmt *) stmt)->relation, command->name);
+		}
+	}
+}
+
+/* ---- tables ----------------------------------------------------------------------------- */
+
+void
+pgq_command_made(Oid relation)
+{
+	MemoryContext before;
+
+	if (!notes_made)
+		return;
+	before = MemoryContextSwitchTo(TopTransactionContext);
+	made = lappend_oid(made, relation);
+	MemoryContextSwitchTo(before);
+}
+
+/* Whatever was written to such a table since it was made comes through this subscription. */
+static void
+follow_made(void)
+{
+	ListCell   *cell;
+
+	foreach(cell, made)
+	{
+		Oid			relation = lfirst_oid(cell);
+
+		if (SearchSysCacheExists1(RELOID, ObjectIdGetDatum(relation)) &&
+			get_rel_relkind(relation) == RELKIND_RELATION &&
+			get_rel_persistence(relation) == RELPERSISTENCE_PERMANENT)
+			pgq_add_subscription_table(MyLogicalRepWorker->subid, relation);
+	}
+}
+
+/* The table and its children, of which each row got a value of its own. */
+static void
+copy_again(const AlterTableStmt *stmt)
+{
+	Oid			relation = stmt->objtype != OBJECT_TABLE ? InvalidOid :
+		RangeVarGetRelid(stmt->relation, NoLock, true);
+	ListCell   *cell;
+
+	if (!OidIsValid(relation) || !differs(stmt, relation))
+		return;
+	foreach(cell, find_all_inheritors(relation, NoLock, NULL))
+	{
+		if (get_rel_relkind(lfirst_oid(cell)) == RELKIND_RELATION)
+			RemoveSubscriptionRel(MyLogicalRepWorker->subid, lfirst_oid(cell));
+	}
+}
+
+/* A sequence, or a function that is not immutable: but the time comes with the command. */
+static bool
+is_mutable_default(Oid relation, const char *name)
+{
+	AttrNumber	number = get_attnum(relation, name);
+	Relation	table;
+	Node	   *value;
+
+	if (number == InvalidAttrNumber || get_attgenerated(relation, number) != '\0')
+		return false;
+	table = table_open(relation, NoLock);
+	value = build_column_default(table, number);
+	table_close(table, NoLock);
+	return pgq_varies(value, NULL);
+}
+
+static bool
+calls(Node *node, void *arg)
+{
+	if (node == NULL)
+		return false;
+	return IsA(node, FuncCall) || IsA(node, SQLValueFunction) || IsA(node, SubLink) ||
+		raw_expression_tree_walker(node, calls, arg);
+}
+
+/* Does the command write rows that need not be the same in both clusters? */
+static bool
+differs(const AlterTableStmt *stmt, Oid relation)
+{
+	bool		adds = false;
+	bool		changes_default = false;
+	ListCell   *cell;
+
+	foreach(cell, stmt->cmds)
+	{
+		const AlterTableCmd *command = lfirst_node(AlterTableCmd, cell);
+		const ColumnDef *column = (const ColumnDef *) command->def;
+
+		if (command->subtype == AT_SetLogged ||
+			(command->subtype == AT_AlterColumnType && calls(column->raw_default, NULL)) ||
+			(command->subtype == AT_AddColumn && is_mutable_default(relation, column->colname)))
+			return true;
+		adds |= command->subtype == AT_AddColumn;
+		changes_default |= command->subtype == AT_ColumnDefault;
+	}
+	return adds && changes_default;
+}

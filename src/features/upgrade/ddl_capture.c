@@ -1,0 +1,347 @@
+/*
+ * ddl_capture.c
+ *	  Notes each command that changes the schema, for a cluster that follows on another release.
+ *
+ * An event trigger says that a command has changed something; the hook on utility commands knows
+ * its exact text, also where it is one of several in a query, or runs within a function.
+ *
+ * A command is noted when it has ended, since only then it is known what it was about.  Those
+ * that write rows of their own are noted first: the other cluster needs the table before its rows.
+ * What concerns roles or event triggers has none, so the hook alone notes it.
+ *
+ * Not here: temporary objects, and what concerns one of two clusters (subscriptions).  Large
+ * objects, databases and passwords come at a change (src/bin/upgrade).
+ */
+#include "postgres.h"
+
+#include "access/heapam.h"
+#include "access/htup_details.h"
+#include "access/table.h"
+#include "access/xact.h"
+#include "catalog/namespace.h"
+#include "catalog/pg_type.h"
+#include "commands/event_trigger.h"
+#include "commands/extension.h"
+#include "commands/trigger.h"
+#include "executor/spi.h"
+#include "miscadmin.h"
+#include "nodes/parsenodes.h"
+#include "utils/array.h"
+#include "utils/builtins.h"
+#include "utils/guc.h"
+#include "utils/inval.h"
+#include "utils/lsyscache.h"
+#include "utils/rel.h"
+#include "utils/timestamp.h"
+
+#include "commit/commit.h"
+#include "sql/sql.h"
+#include "ddl.h"
+
+PG_FUNCTION_INFO_V1(pgq_note_command);
+
+/* The meaning of a command depends on them. */
+static const char *const settings[] = {
+	"search_path", "standard_conforming_strings", "DateStyle", "IntervalStyle", "TimeZone", "xmloption",
+	"array_nulls", "transform_null_equals", "default_tablespace", "default_table_access_method",
+	"default_toast_compression"
+};
+
+static PgqCommand *running = NULL;
+
+static bool has_no_event(const Node *stmt);
+static bool concerns_event_trigger(const Node *stmt);
+static bool notes_commands(void);
+static bool finds(const char *question);
+static bool writes_rows(const Node *stmt);
+static bool concerns_one_cluster(const Node *stmt);
+static bool grants_on_temporary(const Node *stmt);
+static void forget_names(const Node *stmt);
+static void note(const PgqCommand *command);
+static Datum current_settings(void);
+
+/* ---- what runs -------------------------------------------------------------------------- */
+
+/* Event triggers fire for a whole command, and not for what it consists of. */
+void
+pgq_command_begin(PgqCommand *command, const PlannedStmt *stmt, const char *text,
+				  ProcessUtilityContext context)
+{
+	command->outer = running;
+	command->stmt = stmt;
+	command->text = text;
+	command->drops = false;
+	command->then = NULL;
+	if (unlikely(has_no_event(stmt->utilityStmt)) && notes_commands())
+	{
+		const CreateTableAsStmt *table = pgq_explained_table(stmt->utilityStmt);
+
+		note(command);
+		if (table != NULL)
+			command->then = pgq_behind_explained(table);
+	}
+	if (context != PROCESS_UTILITY_SUBCOMMAND)
+		running = command;
+}
+
+static bool
+has_no_event(const Node *stmt)
+{
+	return IsA(stmt, ReassignOwnedStmt) || pgq_is_of_cluster(stmt) ||
+		concerns_event_trigger(stmt) || pgq_explained_table(stmt) != NULL;
+}
+
+static bool
+concerns_event_trigger(const Node *stmt)
+{
+	switch (nodeTag(stmt))
+	{
+		case T_CreateEventTrigStmt:
+		case T_AlterEventTrigStmt:
+			return true;
+		case T_DropStmt:
+			return ((const DropStmt *) stmt)->removeType == OBJECT_EVENT_TRIGGER;
+		case T_RenameStmt:
+			return ((const RenameStmt *) stmt)->renameType == OBJECT_EVENT_TRIGGER;
+		case T_AlterOwnerStmt:
+			return ((const AlterOwnerStmt *) stmt)->objectType == OBJECT_EVENT_TRIGGER;
+		case T_CommentStmt:
+			return ((const CommentStmt *) stmt)->objtype == OBJECT_EVENT_TRIGGER;
+		default:
+			return false;
+	}
+}
+
+void
+pgq_command_end(const PgqCommand *command)
+{
+	running = command->outer;
+}
+
+/*
+ * In a database that another cluster follows, where clients write.  Copies of 1.2 do not expect
+ * these.
+ */
+static bool
+notes_commands(void)
+{
+	return !XactReadOnly && !creating_extension &&
+		SessionReplicationRole != SESSION_REPLICATION_ROLE_REPLICA &&
+		!pgq_standby_cluster_may_write() && OidIsValid(get_event_trigger_oid("!quorum_note_end", true));
+}
+
+/* ---- the event trigger ------------------------------------------------------------------ */
+
+/* quorum_upgrade.note_command(): no name is left to the search path of whoever runs the command */
+Datum
+pgq_note_command(PG_FUNCTION_ARGS)
+{
+	static const char changed[] =
+		"SELECT 1 FROM pg_catalog.pg_event_trigger_ddl_commands() WHERE schema_name IS NULL AND"
+		" (object_identity IS NULL OR object_identity OPERATOR(pg_catalog.!~~) '% on pg_temp.%'::pg_catalog.text)"
+		" OR schema_name OPERATOR(pg_catalog.<>) 'pg_temp'::pg_catalog.text LIMIT 1";
+	static const char dropped[] =
+		"SELECT 1 FROM pg_catalog.pg_event_trigger_dropped_objects()"
+		" WHERE original AND NOT is_temporary LIMIT 1";
+	EventTriggerData *data = (EventTriggerData *) fcinfo->context;
+
+	if (!CALLED_AS_EVENT_TRIGGER(fcinfo))
+		ereport(ERROR,
+				(errcode(ERRCODE_E_R_I_E_EVENT_TRIGGER_PROTOCOL_VIOLATED),
+				 errmsg("this function works in an event trigger only")));
+	if (running == NULL || creating_extension || pgq_standby_cluster_may_write() ||
+		concerns_one_cluster(data->parsetree))
+		PG_RETURN_NULL();
+	if (strcmp(data->event, "sql_drop") == 0)
+		running->drops |= finds(dropped);
+	else if (writes_rows(data->parsetree))
+	{
+		if (strcmp(data->event, "ddl_command_start") == 0)
+			note(running);
+	}
+	else if (strcmp(data->event, "ddl_command_end") == 0 &&
+			 /* DROP OWNED may take rights away and nothing else */
+			 (running->drops || IsA(data->parsetree, DropOwnedStmt) ||
+			  (!grants_on_temporary(data->parsetree) && finds(changed))))
+	{
+		note(running);
+		forget_names(data->parsetree);
+	}
+	PG_RETURN_NULL();
+}
+
+/*
+ * Whoever sends rows has noted the names of their tables, and does not hear of a schema that is
+ * renamed (pgoutput.c before 18).  The rows would go into a table that has the old name by then.
+ */
+static void
+forget_names(const Node *stmt)
+{
+	if (IsA(stmt, RenameStmt) && ((const RenameStmt *) stmt)->renameType == OBJECT_SCHEMA)
+		CacheInvalidateRelcacheAll();
+}
+
+static bool
+finds(const char *question)
+{
+	bool		found;
+
+	SPI_connect();
+	if (SPI_execute(question, true, 1) != SPI_OK_SELECT)
+		elog(ERROR, "could not see what a command has changed");
+	found = SPI_processed > 0;
+	SPI_finish();
+	return found;
+}
+
+bool
+pgq_is_temporary(const RangeVar *relation)
+{
+	return relation->relpersistence == RELPERSISTENCE_TEMP ||
+		(relation->schemaname != NULL && strcmp(relation->schemaname, "pg_temp") == 0);
+}
+
+/* Before it has ended: CREATE TABLE AS, SELECT INTO, and the script of an extension. */
+static bool
+writes_rows(const Node *stmt)
+{
+	return IsA(stmt, CreateExtensionStmt) ||
+		(IsA(stmt, CreateTableAsStmt) &&
+		 ((const CreateTableAsStmt *) stmt)->objtype == OBJECT_TABLE);
+}
+
+static bool
+concerns_one_cluster(const Node *stmt)
+{
+	switch (nodeTag(stmt))
+	{
+		case T_CreateSubscriptionStmt:
+		case T_AlterSubscriptionStmt:
+		case T_DropSubscriptionStmt:
+		case T_RefreshMatViewStmt:
+		case T_ReindexStmt:
+			return true;
+		case T_CreateTableAsStmt:
+			return pgq_is_temporary(((const CreateTableAsStmt *) stmt)->into->rel);
+			/* The other one has no large object yet that was made meanwhile. */
+		case T_GrantStmt:
+			return ((const GrantStmt *) stmt)->objtype == OBJECT_LARGEOBJECT;
+		case T_AlterOwnerStmt:
+			return ((const AlterOwnerStmt *) stmt)->objectType == OBJECT_LARGEOBJECT;
+		case T_CommentStmt:
+			return ((const CommentStmt *) stmt)->objtype == OBJECT_LARGEOBJECT;
+		case T_SecLabelStmt:
+			return ((const SecLabelStmt *) stmt)->objtype == OBJECT_LARGEOBJECT;
+		default:
+			return false;
+	}
+}
+
+/* PostgreSQL does not say on what a right was given. */
+static bool
+grants_on_temporary(const Node *stmt)
+{
+	const GrantStmt *grant = (const GrantStmt *) stmt;
+	ListCell   *cell;
+
+	if (!IsA(stmt, GrantStmt) || grant->targtype != ACL_TARGET_OBJECT ||
+		(grant->objtype != OBJECT_TABLE && grant->objtype != OBJECT_SEQUENCE))
+		return false;
+	foreach(cell, grant->objects)
+	{
+		Oid			relation = RangeVarGetRelid(lfirst_node(RangeVar, cell), NoLock, true);
+
+		if (OidIsValid(relation) && isTempNamespace(get_rel_namespace(relation)))
+			return true;
+	}
+	return false;
+}
+
+/* ---- the note --------------------------------------------------------------------------- */
+
+/* Blanks take the place of a password: up to the next option, or the end. */
+static void
+blank_password(text *given, int begin, List *options)
+{
+	int			password = -1;
+	int			end = begin + VARSIZE_ANY_EXHDR(given);
+	ListCell   *cell;
+
+	foreach(cell, options)
+	{
+		const DefElem *option = lfirst_node(DefElem, cell);
+
+		if (strcmp(option->defname, "password") == 0)
+			password = option->location;
+		else if (password >= 0)
+		{
+			end = option->location;
+			break;
+		}
+	}
+	if (password >= 0)
+		memset(VARDATA_ANY(given) + password - begin, ' ', end - password);
+}
+
+/* As it was given, but for a password, and for what only its session knows. */
+static text *
+words(const PgqCommand *command)
+{
+	int			begin = Max(command->stmt->stmt_location, 0);
+	int			length = command->stmt->stmt_len > 0 ? command->stmt->stmt_len :
+		(int) strlen(command->text + begin);
+	Node	   *stmt = command->stmt->utilityStmt;
+	const CreateTableAsStmt *explained = pgq_explained_table(stmt);
+	text	   *given = cstring_to_text_with_len(command->text + begin, length);
+
+	if (IsA(stmt, CreateTableAsStmt) && writes_rows(stmt))
+		return cstring_to_text(pgq_table_of_query((CreateTableAsStmt *) stmt));
+	if (explained != NULL && explained->objtype == OBJECT_TABLE)
+		return cstring_to_text(pgq_table_of_query(explained));
+	if (IsA(stmt, CreateRoleStmt))
+		blank_password(given, begin, ((CreateRoleStmt *) stmt)->options);
+	else if (IsA(stmt, AlterRoleStmt))
+		blank_password(given, begin, ((AlterRoleStmt *) stmt)->options);
+	return given;
+}
+
+/* Whoever runs the command needs no right on this table, so it is written directly. */
+static void
+note(const PgqCommand *command)
+{
+	Oid			schema = get_namespace_oid(PGQ_COMMANDS_SCHEMA, false);
+	Relation	table = table_open(get_relname_relid(PGQ_COMMANDS_TABLE, schema), RowExclusiveLock);
+	Datum		values[PGQ_COMMAND_COLUMNS];
+	bool		nulls[PGQ_COMMAND_COLUMNS] = {false};
+
+	if (RelationGetNumberOfAttributes(table) != PGQ_COMMAND_COLUMNS)
+		elog(ERROR, "table %s.%s has other columns than it was made with", PGQ_COMMANDS_SCHEMA,
+			 PGQ_COMMANDS_TABLE);
+	values[PGQ_COMMAND_ID - 1] = Int64GetDatum(GetCurrentTimestamp());
+	values[PGQ_COMMAND_ROLE - 1] = CStringGetTextDatum(GetUserNameFromId(GetUserId(), false));
+	values[PGQ_COMMAND_SETTINGS - 1] = current_settings();
+	values[PGQ_COMMAND_TEXT - 1] = PointerGetDatum(words(command));
+	simple_heap_insert(table, heap_form_tuple(RelationGetDescr(table), values, nulls));
+	table_close(table, NoLock);
+}
+
+static Datum
+current_settings(void)
+{
+	Datum		texts[(lengthof(settings) + 1) * 2];
+	int			count = 0;
+
+	texts[count++] = CStringGetTextDatum(PGQ_COMMAND_TIME);
+	texts[count++] = CStringGetTextDatum(psprintf(INT64_FORMAT,
+												  GetCurrentTransactionStartTimestamp()));
+	for (size_t i = 0; i < lengthof(settings); i++)
+	{
+		const char *value = GetConfigOption(settings[i], true, false);
+
+		if (value == NULL)
+			continue;
+		texts[count++] = CStringGetTextDatum(settings[i]);
+		texts[count++] = CStringGetTextDatum(value);
+	}
+	return PointerGetDatum(construct_array(texts, count, TEXTOID, -1, false, TYPALIGN_INT));
+}

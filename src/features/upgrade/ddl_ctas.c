@@ -1,0 +1,143 @@
+/*
+ * ddl_ctas.c
+ *	  CREATE TABLE AS and SELECT INTO as a command that names the columns, for another cluster.
+ *
+ * Their query may read temporary tables, variables of a function, or parameters of a driver: only
+ * its session has them.  Its rows come as rows of other tables do.
+ */
+#include "postgres.h"
+
+#include "catalog/namespace.h"
+#include "catalog/pg_class.h"
+#include "commands/defrem.h"
+#include "commands/prepare.h"
+#include "nodes/nodeFuncs.h"
+#include "nodes/parsenodes.h"
+#include "utils/builtins.h"
+#include "utils/lsyscache.h"
+#include "utils/ruleutils.h"
+
+#include "ddl.h"
+
+/* EXECUTE has them where the statement was prepared. */
+static List *
+columns(const Query *query)
+{
+	const char *name;
+
+	if (query->commandType != CMD_UTILITY)
+		return query->targetList;
+	name = castNode(ExecuteStmt, query->utilityStmt)->name;
+	return FetchPreparedStatementTargetList(FetchPreparedStatement(name, true));
+}
+
+static void
+add_column(StringInfo text, const char *name, const Node *value)
+{
+	Oid			type = exprType(value);
+	Oid			collation = exprCollation(value);
+
+	appendStringInfo(text, "%s%s %s", text->data[text->len - 1] == '(' ? "" : ", ", quote_identifier(name),
+					 format_type_with_typemod(type, exprTypmod(value)));
+	if (OidIsValid(collation) && collation != get_typcollation(type))
+		appendStringInfo(text, " COLLATE %s", generate_collation_name(collation));
+}
+
+static void
+add_options(StringInfo text, List *options)
+{
+	const char *before = " WITH (";
+	ListCell   *cell;
+
+	foreach(cell, options)
+	{
+		DefElem    *option = lfirst_node(DefElem, cell);
+		const char *name = quote_qualified_identifier(option->defnamespace, option->defname);
+
+		appendStringInfo(text, "%s%s = %s", before, name,
+						 option->arg != NULL ? quote_literal_cstr(defGetString(option)) : "true");
+		before = ", ";
+	}
+	if (options != NIL)
+		appendStringInfoChar(text, ')');
+}
+
+char *
+pgq_table_of_query(const CreateTableAsStmt *stmt)
+{
+	const IntoClause *into = stmt->into;
+	ListCell   *name = list_head(into->colNames);
+	StringInfoData text;
+	ListCell   *cell;
+
+	initStringInfo(&text);
+	appendStringInfo(&text, "CREATE %sTABLE %s%s (",
+					 into->rel->relpersistence == RELPERSISTENCE_UNLOGGED ? "UNLOGGED " : "",
+					 stmt->if_not_exists ? "IF NOT EXISTS " : "",
+					 quote_qualified_identifier(into->rel->schemaname, into->rel->relname));
+	foreach(cell, columns(castNode(Query, stmt->query)))
+	{
+		TargetEntry *entry = lfirst_node(TargetEntry, cell);
+
+		if (entry->resjunk)
+			continue;
+		add_column(&text, name != NULL ? strVal(lfirst(name)) : entry->resname,
+				   (Node *) entry->expr);
+		name = name != NULL ? lnext(into->colNames, name) : NULL;
+	}
+	appendStringInfoChar(&text, ')');
+	if (into->accessMethod != NULL)
+		appendStringInfo(&text, " USING %s", quote_identifier(into->accessMethod));
+	add_options(&text, into->options);
+	if (into->tableSpaceName != NULL)
+		appendStringInfo(&text, " TABLESPACE %s", quote_identifier(into->tableSpaceName));
+	return text.data;
+}
+
+/* ---- EXPLAIN ANALYZE -------------------------------------------------------------------- */
+
+static bool
+runs(const ExplainStmt *stmt)
+{
+	bool		analyze = false;
+	ListCell   *cell;
+
+	foreach(cell, stmt->options)
+	{
+		DefElem    *option = lfirst_node(DefElem, cell);
+
+		if (strcmp(option->defname, "analyze") == 0)
+			analyze = defGetBoolean(option);
+	}
+	return analyze;
+}
+
+/* A new one that is not temporary; or NULL. */
+const CreateTableAsStmt *
+pgq_explained_table(const Node *stmt)
+{
+	const ExplainStmt *explain = (const ExplainStmt *) stmt;
+	const Query *query;
+	const CreateTableAsStmt *table;
+
+	if (likely(!IsA(stmt, ExplainStmt)))
+		return NULL;
+	query = castNode(Query, explain->query);
+	if (query->utilityStmt == NULL || !IsA(query->utilityStmt, CreateTableAsStmt) || !runs(explain))
+		return NULL;
+	table = (const CreateTableAsStmt *) query->utilityStmt;
+	return pgq_is_temporary(table->into->rel) ||
+		OidIsValid(RangeVarGetRelid(table->into->rel, NoLock, true)) ? NULL : table;
+}
+
+/* It changes nothing, but for what the event trigger of replica_identity.c sees to for such a table. */
+char *
+pgq_behind_explained(const CreateTableAsStmt *stmt)
+{
+	const RangeVar *name = stmt->into->rel;
+
+	return stmt->objtype != OBJECT_TABLE ? NULL :
+		psprintf("ALTER TABLE ONLY %s REPLICA IDENTITY DEFAULT",
+				 quote_qualified_identifier(get_namespace_name(RangeVarGetCreationNamespace(name)),
+											name->relname));
+}

@@ -1,0 +1,44 @@
+/*
+ * delete_rows.c
+ *	  Deletes all rows of a table without its owner having a say.
+ *
+ * TRUNCATE refuses a table that a foreign key refers to.  For a DELETE the planner calls functions
+ * of the owner, such as one in the WHERE of an index, with the rights of who has typed it.  Here
+ * nothing is planned, and no trigger works.
+ */
+#include "postgres.h"
+
+#include "access/genam.h"
+#include "access/heapam.h"
+#include "access/table.h"
+#include "fmgr.h"
+#include "miscadmin.h"
+#include "utils/rel.h"
+#include "utils/snapmgr.h"
+
+PG_FUNCTION_INFO_V1(pgq_delete_rows);
+
+/* Of pg_quorum upgrade (src/bin/upgrade/table_sync.c), which has locked the table. */
+Datum
+pgq_delete_rows(PG_FUNCTION_ARGS)
+{
+	Relation	table;
+	SysScanDesc scan;
+	HeapTuple	row;
+
+	if (!superuser())
+		ereport(ERROR, (errcode(ERRCODE_INSUFFICIENT_PRIVILEGE), errmsg("must be superuser")));
+	table = table_open(PG_GETARG_OID(0), AccessExclusiveLock);
+	if (table->rd_rel->relkind != RELKIND_RELATION)
+		ereport(ERROR, (errcode(ERRCODE_WRONG_OBJECT_TYPE),
+						errmsg("\"%s\" is not a table", RelationGetRelationName(table))));
+	scan = systable_beginscan(table, InvalidOid, false, GetActiveSnapshot(), 0, NULL);
+	while ((row = systable_getnext(scan)) != NULL)
+	{
+		CHECK_FOR_INTERRUPTS();
+		simple_heap_delete(table, &row->t_self);
+	}
+	systable_endscan(scan);
+	table_close(table, NoLock);
+	PG_RETURN_VOID();
+}

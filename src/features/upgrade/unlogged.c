@@ -1,0 +1,96 @@
+/*
+ * unlogged.c
+ *	  Lets a table without a key become unlogged while another cluster follows.
+ *
+ * Two publications note how the rows of such a table were known before they were replicated
+ * (src/bin/upgrade/replica_identity.c), and PostgreSQL refuses the command for members of a publication.  The
+ * rows of an unlogged table are not replicated.  So the table leaves the note, and gets back what
+ * that says.
+ */
+#include "postgres.h"
+
+#include "access/htup_details.h"
+#include "access/xact.h"
+#include "catalog/namespace.h"
+#include "catalog/pg_class.h"
+#include "catalog/pg_publication.h"
+#include "miscadmin.h"
+#include "nodes/parsenodes.h"
+#include "utils/acl.h"
+#include "utils/builtins.h"
+#include "utils/lsyscache.h"
+#include "utils/syscache.h"
+
+#include "ddl.h"
+
+static const struct
+{
+	const char *publication;
+	const char *identity;
+}			notes[] = {
+	{PGQ_COMMANDS_SCHEMA "_was_default", "DEFAULT"},
+	{PGQ_COMMANDS_SCHEMA "_was_nothing", "NOTHING"},
+};
+
+static bool
+makes_unlogged(const Node *stmt)
+{
+	ListCell   *cell;
+
+	if (!IsA(stmt, AlterTableStmt) || ((const AlterTableStmt *) stmt)->objtype != OBJECT_TABLE)
+		return false;
+	foreach(cell, ((const AlterTableStmt *) stmt)->cmds)
+	{
+		if (lfirst_node(AlterTableCmd, cell)->subtype == AT_SetUnLogged)
+			return true;
+	}
+	return false;
+}
+
+static bool
+may_change(Oid relation)
+{
+	HeapTuple	row = SearchSysCache1(RELOID, ObjectIdGetDatum(relation));
+	bool		may = HeapTupleIsValid(row) &&
+		has_privs_of_role(GetUserId(), ((Form_pg_class) GETSTRUCT(row))->relowner);
+
+	if (HeapTupleIsValid(row))
+		ReleaseSysCache(row);
+	return may;
+}
+
+void
+pgq_unlogged_begin(PgqCommand *command)
+{
+	const Node *stmt = command->stmt->utilityStmt;
+	Oid			relation;
+	char	   *name;
+
+	if (likely(!makes_unlogged(stmt)) || XactReadOnly)
+		return;
+	relation = RangeVarGetRelid(((const AlterTableStmt *) stmt)->relation, NoLock, true);
+	if (!OidIsValid(relation) || !may_change(relation))
+		return;
+	name = quote_qualified_identifier(get_namespace_name(get_rel_namespace(relation)),
+									  get_rel_name(relation));
+	for (size_t i = 0; i < lengthof(notes); i++)
+	{
+		Oid			publication = GetSysCacheOid1(PUBLICATIONNAME, Anum_pg_publication_oid,
+												  CStringGetDatum(notes[i].publication));
+
+		if (!SearchSysCacheExists2(PUBLICATIONRELMAP, ObjectIdGetDatum(relation),
+								   ObjectIdGetDatum(publication)))
+			continue;
+		/* its owner has no right on them */
+		pgq_run_as_superuser(psprintf("ALTER PUBLICATION %s DROP TABLE ONLY %s", notes[i].publication, name));
+		command->then = psprintf("ALTER TABLE ONLY %s REPLICA IDENTITY %s", name, notes[i].identity);
+	}
+}
+
+/* It is done.  Before that, the event trigger for new tables would take the identity away again. */
+void
+pgq_unlogged_end(const PgqCommand *command)
+{
+	if (unlikely(command->then != NULL))
+		pgq_run_as_superuser(command->then);
+}

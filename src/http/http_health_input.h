@@ -1,0 +1,74 @@
+/*
+ * http_health_input.h
+ *	  One verdict on a cluster, for the page, the metrics, the log and the command pg_quorum.
+ *
+ * Healthy: a client can write now, and any one voter may be lost.  Each of them fills in what it
+ * knows, and prints what comes back.
+ */
+#ifndef PGQ_HTTP_HEALTH_INPUT_H
+#define PGQ_HTTP_HEALTH_INPUT_H
+
+#include <stdbool.h>
+
+#define HTTP_KNOWN_MAX		32
+#define HTTP_PROBLEMS_MAX	(HTTP_KNOWN_MAX + 8)
+#define HTTP_PROBLEM_SIZE	512
+
+/* A member, as far as it is known. */
+typedef struct HttpKnown
+{
+	const char *name;
+	bool		votes;
+	bool		leads;
+	bool		reachable;		/* by its leader, or by whoever asks */
+	bool		refuses;		/* it runs, and its PostgreSQL refuses connections */
+	bool		idle;			/* it gets no WAL, though it should */
+	const char *silent;			/* leads: why it does not answer whoever asks; NULL = it does */
+	const char *unfit;			/* why it could not take over; NULL = it could, or need not */
+	const char *reason;			/* idle: why, as it says; NULL = not known */
+	const char *says;			/* what is wrong with it, behind its name; NULL = nothing */
+} HttpKnown;
+
+typedef struct HttpCluster
+{
+	const char *leader;			/* NULL = none */
+	bool		serves;			/* it accepts writes */
+	int			voters;
+	int			needed;			/* of them, to elect a leader */
+	int			reachable;		/* of them, with the leader */
+	const char *heir;			/* would lead next; NULL = no member could */
+	const char *heir_lacks;		/* what stops clients there; NULL = nothing */
+	const char *paused;			/* until when automatic failover is; NULL = it is not */
+	const char *leaderless;		/* why there is no leader, as a member says; NULL = not known */
+	const char *fatal_zone;		/* its loss would stop the cluster, against its will; NULL = none */
+	int			count;
+	HttpKnown	members[HTTP_KNOWN_MAX];
+} HttpCluster;
+
+typedef enum HttpHealth
+{
+	HTTP_HEALTHY,
+	HTTP_DEGRADED,				/* serves, but the next fault may end that */
+	HTTP_DOWN,					/* nobody serves, as far as is known */
+	HTTP_ALONE					/* this node is in no cluster */
+} HttpHealth;
+
+typedef struct HttpProblem
+{
+	char		text[HTTP_PROBLEM_SIZE];
+	const char *advice;			/* NULL = it ends by itself, or the text says it */
+	const char *command;		/* subcommand of pg_quorum to type; NULL = none */
+} HttpProblem;
+
+typedef struct HttpVerdict
+{
+	HttpHealth	health;
+	const char *leader;			/* its name; NULL = none */
+	int			of_members;		/* the first ones are about a pause and single members */
+	int			problem_count;
+	HttpProblem problems[HTTP_PROBLEMS_MAX];
+} HttpVerdict;
+
+extern void http_judge(const HttpCluster *cluster, HttpVerdict *verdict);
+
+#endif							/* PGQ_HTTP_HEALTH_INPUT_H */

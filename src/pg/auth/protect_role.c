@@ -1,0 +1,102 @@
+/*
+ * protect_role.c
+ *	  Refuses to take from the members' role what they need to stream as it.
+ *
+ * Streams that run go on without LOGIN and REPLICATION, so all looks well until the next change of
+ * the leader: then no member can follow, and nobody takes writes.
+ *
+ * Its password: protect_password.c.
+ *
+ * Rules: H272.
+ */
+#include "postgres.h"
+
+#include "access/genam.h"
+#include "access/htup_details.h"
+#include "access/table.h"
+#include "catalog/indexing.h"
+#include "catalog/pg_authid.h"
+#include "utils/fmgroids.h"
+#include "utils/snapmgr.h"
+#include "utils/syscache.h"
+
+#include "base/compat.h"
+#include "base/conninfo.h"
+#include "base/guc.h"
+#include "base/shmem.h"
+#include "stream/stream.h"
+
+static bool is_of_members(Oid role, char *user, size_t size);
+static bool can_stream(HeapTuple tuple, const char *user);
+pg_noreturn static void refuse(const char *user);
+
+/* The command has written the role, and the cache has it as it was before. */
+void
+pgq_role_check(Oid role)
+{
+	char		user[PGQ_VALUE_SIZE];
+	Relation	catalog;
+	SysScanDesc scan;
+	ScanKeyData key;
+	bool		can;
+
+	if (!is_of_members(role, user, sizeof(user)))
+		return;
+	catalog = table_open(AuthIdRelationId, AccessShareLock);
+	ScanKeyInit(&key, Anum_pg_authid_oid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(role));
+	scan = systable_beginscan(catalog, AuthIdOidIndexId, true, SnapshotSelf, 1, &key);
+	can = can_stream(systable_getnext(scan), user);
+	systable_endscan(scan);
+	table_close(catalog, AccessShareLock);
+	if (!can)
+		refuse(user);
+}
+
+/* The command is about to drop the role. */
+void
+pgq_role_check_drop(Oid role)
+{
+	char		user[PGQ_VALUE_SIZE];
+
+	if (is_of_members(role, user, sizeof(user)))
+		refuse(user);
+}
+
+static void
+refuse(const char *user)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_OBJECT_IN_USE),
+			 errmsg("the members of the cluster stream as role \"%s\"", user),
+			 errdetail("Without this name, LOGIN and REPLICATION no member could follow the next leader."),
+			 errhint("To use another role, name it in quorum.conninfo of every member first, and reload.")));
+}
+
+/* Is it the role as which members stream, and can they before this command?  user gets its name. */
+static bool
+is_of_members(Oid role, char *user, size_t size)
+{
+	HeapTuple	before;
+	bool		could;
+
+	if (!pgq_is_member())
+		return false;
+	pgq_conninfo_get(pgq_conninfo ? pgq_conninfo : "", "user", user, size);
+	before = SearchSysCache1(AUTHOID, ObjectIdGetDatum(role));
+	could = HeapTupleIsValid(before) && can_stream(before, user);
+	if (HeapTupleIsValid(before))
+		ReleaseSysCache(before);
+	return could;
+}
+
+static bool
+can_stream(HeapTuple tuple, const char *user)
+{
+	const FormData_pg_authid *role;
+
+	if (!HeapTupleIsValid(tuple))
+		return false;
+	role = (const FormData_pg_authid *) GETSTRUCT(tuple);
+	return strcmp(NameStr(role->rolname), user) == 0 && role->rolcanlogin &&
+		(role->rolreplication || role->rolsuper);
+}

@@ -1,0 +1,89 @@
+/*
+ * peer_lsn_file.c
+ *	  How far the WAL of the other members reached when the majority was lost, in a file.
+ *
+ * A leader that has lost it restarts, and would forget that.  Who forces a leader then has to know
+ * what the lost members had.  With the next leader the file goes: it would be old.
+ */
+#include "postgres.h"
+
+#include <fcntl.h>
+#include <unistd.h>
+
+#include "storage/fd.h"
+
+#include "base.h"
+
+#define NOTED_FILE	"pg_quorum/positions"	/* id, timeline and end of the WAL in each line */
+#define NOTED_SIZE	(QUORUM_MAX_NODES * 48 + 1)
+
+static void
+recall(QuorumView *view, const char *noted)
+{
+	unsigned int id;
+	unsigned int timeline;
+	uint32		high;
+	uint32		low;
+	int			length;
+
+	for (; sscanf(noted, "%u %u %X/%X\n%n", &id, &timeline, &high, &low, &length) == 4; noted += length)
+	{
+		for (int i = 0; i < view->member_count; i++)
+		{
+			QuorumMemberView *member = &view->members[i];
+
+			if (member->member.id == id && !member->is_self && member->position.tli == 0)
+				member->position = (QuorumWalPos) {timeline, (uint64) high << 32 | low};
+		}
+	}
+}
+
+void
+pgq_positions_recall(QuorumView *view)
+{
+	char		noted[NOTED_SIZE];
+
+	if (view->leader == QUORUM_NO_NODE && pgq_file_read(NOTED_FILE, noted, sizeof(noted)) > 0)
+		recall(view, noted);
+}
+
+/* For the next start, not for a power cut: whoever resigns has no time to wait for a disk. */
+static void
+write_unsynced(const char *text)
+{
+	const char *temp = NOTED_FILE ".tmp";
+	int			fd = BasicOpenFile(temp, O_WRONLY | O_CREAT | O_TRUNC | PG_BINARY);
+	bool		written = fd >= 0 && write(fd, text, strlen(text)) == (ssize_t) strlen(text);
+
+	if (fd >= 0 && close(fd) == 0 && written)
+		(void) rename(temp, NOTED_FILE);
+}
+
+void
+pgq_positions_note(const QuorumView *view)
+{
+	static QuorumView known;
+	char		noted[NOTED_SIZE];
+	char		text[NOTED_SIZE] = "";
+
+	if (view->leader != QUORUM_NO_NODE)
+	{
+		(void) unlink(NOTED_FILE);
+		return;
+	}
+	known = *view;
+	(void) pgq_file_read(NOTED_FILE, noted, sizeof(noted));
+	recall(&known, noted);
+	for (int i = 0; i < known.member_count; i++)
+	{
+		const QuorumMemberView *member = &known.members[i];
+		size_t		length = strlen(text);
+
+		if (!member->is_self && member->position.tli != 0)
+			snprintf(text + length, sizeof(text) - length, "%u %u %X/%X\n", (unsigned int) member->member.id,
+					 (unsigned int) member->position.tli,
+					 LSN_FORMAT_ARGS((XLogRecPtr) Max(member->position.lsn, member->stream_flush)));
+	}
+	if (strcmp(text, noted) != 0)
+		write_unsynced(text);
+}

@@ -1,0 +1,188 @@
+/*
+ * client_disconnect.c
+ *	  How a server that stops leading parts with its clients: they are told to connect again.
+ *
+ * Drivers and pools give a connection up when it ends, or at SQLSTATE 57P01, and connect again.
+ * They keep one that reports 25006, which is an error of the application for them.
+ *
+ * Not here: which statements need the leader (fence.c, fence_reads.c), when sessions are told to go
+ * (drain.c), writes on a former leader (misrouted_session.c), nor when the server restarts
+ * (engine_act.c).
+ */
+#include "postgres.h"
+
+#include "access/xlog.h"
+#include "miscadmin.h"
+#include "replication/walsender.h"
+#include "storage/condition_variable.h"
+#include "storage/ipc.h"
+#include "storage/pmsignal.h"
+#include "utils/wait_event.h"
+
+#include "base/compat.h"
+#include "boot/boot.h"
+#include "commit.h"
+#include "wal/wal.h"
+
+/* Port keeps its layout without the GSSAPI headers, which a build need not have. */
+#undef ENABLE_GSS
+#include "libpq/auth.h"
+
+/*
+ * How long a new session waits for what becomes of a leader that does not serve.  Hundreds of them
+ * may wait, on a machine that is busy with the next leader: they look again after a quarter of the
+ * time that they have waited.
+ */
+#define DOOR_LIMIT_US	INT64CONST(2000000)
+#define DOOR_NAP_US		UINT64CONST(5000)
+#define DOOR_NAP_US_MAX	UINT64CONST(40000)
+
+/*
+ * How long whoever read here before waits for the gate.  Most open within some 10 ms, and the
+ * worker says so: hundreds of sessions that look again and again would keep the standbys from
+ * connecting, for which the gate waits.
+ */
+#define GATE_LIMIT_US	INT64CONST(2000000)
+#define GATE_LOOK_MS	100
+
+/*
+ * For so long after the boot of a server that was a primary before, a load balancer may take it for
+ * the leader still.  Clients of other hosts are sent away until this server follows the next
+ * leader: then its reads are right, and a write ends the session.
+ */
+#define AWAY_US			UINT64CONST(1000000)
+
+static uint64 away_until;		/* the postmaster's; sessions inherit it */
+
+bool
+pgq_farewell_has_led(void)
+{
+	ControlFileData control;
+
+	return pgq_control_read(DataDir, &control) &&
+		(control.state == DB_IN_PRODUCTION || control.state == DB_SHUTDOWNING ||
+		 control.state == DB_SHUTDOWNED);
+}
+
+void
+pgq_farewell_begin(bool has_led)
+{
+	away_until = has_led ? pgq_now_mono() + AWAY_US : 0;
+}
+
+/* It may want the leader.  Whoever takes over again is to be waited for (session_wait.c). */
+static bool
+comes_by_mistake(const Port *port)
+{
+	return away_until > pgq_now_mono() && pgq_is_member() &&
+		port->raddr.addr.ss_family != AF_UNIX && RecoveryInProgress() &&
+		pg_atomic_read_u32(&pgq_shared->taking_over) == 0;
+}
+
+/* Its WAL fits that of the leader of this term: no row is here that the cluster does not have. */
+static bool
+follows(void)
+{
+	QuorumTerm	term;
+
+	SpinLockAcquire(&pgq_shared->stream_mutex);
+	term = pgq_shared->stream.connected ? pgq_shared->stream.acking_term : 0;
+	SpinLockRelease(&pgq_shared->stream_mutex);
+	return term != 0 && term == pg_atomic_read_u64(&pgq_shared->fence_term);
+}
+
+/* It led, and does not serve: either it restarts in a moment, or a hand-over fails. */
+static bool
+led_before(void)
+{
+	return pgq_is_member() && pg_atomic_read_u32(&pgq_shared->has_served) != 0 &&
+		!pgq_gate_may_serve() && !RecoveryInProgress();
+}
+
+int
+pgq_farewell_level(void)
+{
+	return (MyBackendType == B_BACKEND || MyBackendType == B_WAL_SENDER) && led_before() ?
+		FATAL : ERROR;
+}
+
+int
+pgq_farewell_sqlstate(int level)
+{
+	return level == FATAL ? ERRCODE_ADMIN_SHUTDOWN : ERRCODE_READ_ONLY_SQL_TRANSACTION;
+}
+
+bool
+pgq_farewell_gate_opens(void)
+{
+	uint64		until = pgq_now_mono() + GATE_LIMIT_US;
+	bool		opens;
+
+	if (pgq_gate_may_serve())
+		return true;
+	ConditionVariablePrepareToSleep(&pgq_shared->taken_over);
+	while (!(opens = pgq_gate_may_serve()) && pg_atomic_read_u32(&pgq_shared->has_served) == 0 &&
+		   PostmasterIsAlive() && pgq_now_mono() < until)
+		(void) ConditionVariableTimedSleep(&pgq_shared->taken_over, GATE_LOOK_MS,
+										   PG_WAIT_EXTENSION);
+	ConditionVariableCancelSleep();
+	return opens;
+}
+
+/* libpq goes on to its next host at 57P03.  A restart waits until all have gone (listener_drain.c). */
+static void
+refuse_if_leaving(void)
+{
+	if (pg_atomic_read_u32(&pgq_shared->leaving) == 0)
+		return;
+	ereport(FATAL,
+			(errcode(ERRCODE_CANNOT_CONNECT_NOW),
+			 led_before() ?
+			 errmsg("this node does not lead its cluster any more, and restarts") :
+			 errmsg("this node restarts")));
+}
+
+static void
+nap_at_door(uint64 since)
+{
+	uint64		nap = (pgq_now_mono() - since) / 4;
+
+	pg_usleep((long) Max(DOOR_NAP_US, Min(nap, DOOR_NAP_US_MAX)));
+}
+
+/*
+ * Whoever was just sent away would come back here at once, for this server is a primary until it
+ * restarts.  libpq goes on to its next host at 57P03, and by then another one leads.  Who wants to
+ * know how this server is gets in after a while: it may be that nobody restarts it.
+ *
+ * libpq does not ask the other addresses of the same name then.  So where members pass sessions on,
+ * and a client may know one name only, a former leader lets it wait instead.
+ */
+bool
+pgq_farewell_meet(const struct Port *port, bool (*passes_on) (void))
+{
+	bool		mistaken = comes_by_mistake(port);
+	uint64		since = pgq_now_mono();
+	uint64		until;
+
+	while (comes_by_mistake(port) && !follows())
+	{
+		if (!passes_on())
+			ereport(FATAL,
+					(errcode(ERRCODE_CANNOT_CONNECT_NOW),
+					 errmsg("this node has just stopped leading its cluster")));
+		nap_at_door(since);
+	}
+	refuse_if_leaving();
+	while (!pgq_rest_session_enter() && !led_before() && PostmasterIsAlive())
+		nap_at_door(since);
+	until = pgq_now_mono() + DOOR_LIMIT_US;
+	while (led_before() && PostmasterIsAlive() && pgq_now_mono() < until)
+	{
+		refuse_if_leaving();
+		nap_at_door(since);
+	}
+	if (pgq_is_member())
+		pgq_last_call_starts(true);
+	return mistaken;
+}

@@ -1,0 +1,66 @@
+/*
+ * replay_deadlock.c
+ *	  Does replay wait for this session, which waits for replay?
+ *
+ * PostgreSQL finds such a pair only when the session waits for a lock.  One that waits for newer
+ * data would hold up all readers for as long as it may wait.
+ *
+ * Rules: Q6.
+ */
+#include "postgres.h"
+
+#include "access/xlogrecovery.h"
+#include "storage/lock.h"
+#include "storage/proc.h"
+#include "utils/wait_event.h"
+
+#include "base/compat.h"
+#include "commit.h"
+
+/* Whose snapshot is in the way is not known, and most of them go by themselves. */
+#define PATIENCE_US		UINT64CONST(100000)
+
+/* A read has this one; all stronger ones that a standby allows come with it. */
+static bool
+has_lock(const PGPROC *startup)
+{
+	const LOCK *lock = startup->waitLock;
+	LOCKTAG		tag;
+
+	if (lock == NULL)
+		return false;
+	tag = lock->tag;			/* of another lock, if that one was just released */
+	return pgq_has_lock(&tag, AccessShareLock);
+}
+
+/* Replay has stood still since this session began to ask. */
+static bool
+holds_snapshot(void)
+{
+	static XLogRecPtr replayed;
+	static uint64 since;
+	XLogRecPtr	now_at = GetXLogReplayRecPtr(NULL);
+
+	if (!TransactionIdIsValid(MyProc->xmin))
+		return false;
+	if (now_at != replayed)
+		since = pgq_now_mono();
+	replayed = now_at;
+	return pgq_now_mono() - since >= PATIENCE_US;
+}
+
+bool
+pgq_is_in_the_way(void)
+{
+	for (int i = 0; i < NUM_AUXILIARY_PROCS; i++)
+	{
+		const PGPROC *proc = &ProcGlobal->allProcs[MaxBackends + i];
+		uint32		event = proc->pid != 0 ? proc->wait_event_info : 0;
+
+		if ((event & 0xFF000000U) == PG_WAIT_LOCK)
+			return has_lock(proc);
+		if (event == WAIT_EVENT_RECOVERY_CONFLICT_SNAPSHOT)
+			return holds_snapshot();
+	}
+	return false;
+}

@@ -1,0 +1,59 @@
+/*
+ * health.h
+ *	  Whether clients could work with this server, as it tries itself.
+ */
+#ifndef PGQ_HEALTH_H
+#define PGQ_HEALTH_H
+
+#include "base/base.h"
+#include "base/shmem.h"
+
+typedef struct PgqServing
+{
+	pg_atomic_uint64 let_in_at; /* mono: a client got a session then; 0 = none since boot */
+	pg_atomic_uint64 log_lines; /* moves while processes get their lines into the server log */
+	pg_atomic_uint32 file_error;	/* errno of the last file made here; 0 = it went well */
+
+	pg_atomic_uint32 less_wal;	/* a standby that logs less than its leader (wal_level) */
+
+	/* guarded by pgq_shared->lock */
+	char		closed[NAMEDATALEN];	/* a database that cannot be opened on this host ... */
+	char		locale[NAMEDATALEN];	/* ... as this locale is missing; empty = none */
+} PgqServing;
+
+extern PgqServing *pgq_serving;
+
+/* From _PG_init in the postmaster. */
+extern void pgq_serving_init(void);
+
+/* ---- log_pipe.c ------------------------------------------------------ */
+
+/*
+ * In whoever logs: true when the line has to be left out.  The worker answers for the lease, and
+ * the postmaster for everybody: they do not wait for somebody who reads the log.
+ */
+extern bool pgq_serving_leaves_out(const ErrorData *edata);
+
+/* In the worker, now and then: for how long nobody has read the server log, in microseconds. */
+extern uint64 pgq_serving_log_stuck(void);
+
+/* ---- health_session.c ----------------------------------------------------------- */
+
+/* Has the worker of this server opened this session, to see whether it lets anybody in? */
+extern bool pgq_serving_is_visit(void);
+
+/* In a session that has said who it is, whether it may come in or not. */
+extern void pgq_serving_meet(void);
+
+/* In a session that is about to be ready for its first query. */
+extern void pgq_serving_let_in(void);
+
+/* ---- host_compat.c ------------------------------------------------------ */
+
+/* In a transaction: what do this host and its settings lack that the leader has? */
+extern void pgq_serving_try_host(void);
+
+/* What that has found. */
+extern QuorumLacks pgq_serving_host_lacks(void);
+
+#endif							/* PGQ_HEALTH_H */

@@ -1,0 +1,105 @@
+/*
+ * health_session.c
+ *	  In the session that the worker opens to its own server: what every client needs there.
+ *
+ * The worker (health_probe.c) sees whether the session gets an answer.  The session itself makes a file: a
+ * quota, a lack of inodes, or a file system that has become read-only would refuse that, though
+ * there is room.  It may take as long as it likes: only this session waits.
+ *
+ * Such a session comes every few seconds, so it leaves no lines in a log of connections.
+ */
+#include "postgres.h"
+
+#include <fcntl.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "common/file_perm.h"
+#include "miscadmin.h"
+
+#include "health.h"
+
+/* Port keeps its layout without the GSSAPI headers, which a build need not have. */
+#undef ENABLE_GSS
+#include "libpq/libpq-be.h"
+
+/*
+ * Base backups, rewinds and clones leave such names alone.  Not in pg_quorum: a server that is no
+ * member yet has no such directory, and would hand its first term over for that.
+ */
+#define VISIT_FILE	"base/pgsql_tmp.visit"
+
+PgqServing *pgq_serving = NULL;
+
+static PgqBlock block = {"pg_quorum serving", &pgq_serving, sizeof(PgqServing), 0, NULL};
+
+void
+pgq_serving_init(void)
+{
+	pgq_shmem_block(&block);
+}
+
+/* Who has connected to a Unix socket cannot lie about its process. */
+bool
+pgq_serving_is_visit(void)
+{
+	static int	answer = -1;
+	struct ucred peer;
+	socklen_t	size = sizeof(peer);
+
+	if (MyProcPort == NULL || MyBackendType == B_BG_WORKER || pgq_shared->worker_pid == 0)
+		return false;
+	if (answer < 0)
+		answer = MyProcPort->raddr.addr.ss_family == AF_UNIX &&
+			getsockopt(MyProcPort->sock, SOL_SOCKET, SO_PEERCRED, &peer, &size) == 0 &&
+			peer.pid == pgq_shared->worker_pid;
+	return answer == 1;
+}
+
+/* errno, or 0.  A quota may count only what was written. */
+static int
+make_file(void)
+{
+	static const char page[BLCKSZ] = "";
+	int			file = open(VISIT_FILE, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC,
+							pg_file_create_mode);
+	int			error = 0;
+
+	if (file < 0)
+		return errno;
+	errno = 0;
+	if (write(file, page, sizeof(page)) != (ssize_t) sizeof(page))
+		error = errno != 0 ? errno : ENOSPC;
+	if (close(file) != 0 && error == 0)
+		error = errno;
+	(void) unlink(VISIT_FILE);
+	return error;
+}
+
+void
+pgq_serving_let_in(void)
+{
+	if (pgq_serving != NULL && !pgq_serving_is_visit())
+		pg_atomic_write_u64(&pgq_serving->let_in_at, pgq_now_mono());
+}
+
+void
+pgq_serving_meet(void)
+{
+	uint32		error;
+	uint32		before;
+
+	if (pgq_serving == NULL || !pgq_serving_is_visit())
+		return;
+	ereport(DEBUG1, (errmsg_internal("quorum: this server lets its own worker in")));
+	error = (uint32) make_file();
+	before = pg_atomic_exchange_u32(&pgq_serving->file_error, error);
+	errno = (int) error;
+	if (error != 0 && before == 0)
+		ereport(WARNING,
+				(errmsg("quorum: no file can be made in the data directory: %m"),
+				 errdetail("A leader in this state hands its term over to a member where that works."),
+				 errhint("See quotas, inodes, and whether the file system has become read-only.")));
+	else if (error == 0 && before != 0)
+		ereport(NOTICE, (errmsg("quorum: files can be made in the data directory again")));
+}

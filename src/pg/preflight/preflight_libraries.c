@@ -1,0 +1,142 @@
+/*
+ * preflight_libraries.c
+ *	  Whether the libraries and certificates that the next start loads can be used.
+ *
+ * A library that is missing ends the start of a server, or the start of each of its sessions.
+ *
+ * Rules: H242.
+ */
+#include "postgres.h"
+
+#include <unistd.h>
+
+#include "miscadmin.h"
+#include "utils/builtins.h"
+#include "utils/guc.h"
+#include "utils/varlena.h"
+
+#include "base/base.h"
+#include "core/quorum_types.h"
+#include "preflight.h"
+
+/* What this includes wants the GSSAPI headers, which a build need not have. */
+#undef ENABLE_GSS
+#include "libpq/libpq.h"
+
+/* ---- libraries ------------------------------------------------------------------------------- */
+
+/* With or without its suffix. */
+static bool
+is_file(const char *directory, const char *name)
+{
+	char		path[MAXPGPATH];
+
+	if (snprintf(path, sizeof(path), "%s%s%s", directory, directory[0] != '\0' ? "/" : "", name) >=
+		(int) sizeof(path) - (int) strlen(DLSUFFIX) || access(path, F_OK) == 0)
+		return true;
+	strlcat(path, DLSUFFIX, sizeof(path));
+	return access(path, F_OK) == 0;
+}
+
+/* As the server looks for it: a name with a directory is not searched for. */
+static bool
+library_exists(const char *name, const char *search_path)
+{
+	static const char macro[] = "$libdir";
+	char	   *rest = pstrdup(search_path);
+	char	   *directory;
+
+	if (strncmp(name, macro, strlen(macro)) == 0 && name[strlen(macro)] == '/')
+		return is_file(pkglib_path, name + strlen(macro) + 1);
+	if (first_dir_separator(name) != NULL)
+		return is_file("", name);
+	while ((directory = strsep(&rest, ":")) != NULL)
+	{
+		if (strncmp(directory, macro, strlen(macro)) == 0)
+			directory = psprintf("%s%s", pkglib_path, directory + strlen(macro));
+		/* an empty one would be the data directory, which has a "pg_quorum" of its own */
+		if (is_absolute_path(directory) && is_file(directory, name))
+			return true;
+	}
+	return false;
+}
+
+static bool
+libraries_usable(const ConfigVariable *settings, char *problem)
+{
+	static const char *const lists[] = {"shared_preload_libraries", "session_preload_libraries",
+	"local_preload_libraries"};
+	const char *search_path = pgq_configured_next(settings, "dynamic_library_path", "$libdir");
+
+	for (size_t i = 0; i < lengthof(lists); i++)
+	{
+		char	   *list = pstrdup(pgq_configured_next(settings, lists[i], ""));
+		List	   *names = NIL;
+		ListCell   *cell;
+
+		if (!SplitDirectoriesString(list, ',', &names))
+			return pgq_because(problem, "%s is no list of names", lists[i]);
+		foreach(cell, names)
+		{
+			const char *name = lfirst(cell);
+
+			/* anybody may set the last one */
+			if (i == 2 && first_dir_separator(name) == NULL)
+				name = psprintf("$libdir/plugins/%s", name);
+			if (!library_exists(name, search_path))
+				return pgq_because(problem, "%s names \"%s\", which is not installed here",
+								   lists[i], (char *) lfirst(cell));
+		}
+	}
+	return true;
+}
+
+/* ---- certificates ---------------------------------------------------------------------------- */
+
+/* The files that the next start reads, not those of today.  Their names are put back. */
+static bool
+load_certificates(const ConfigVariable *settings)
+{
+	const struct
+	{
+		const char *name;
+		char	  **value;
+	}			files[] = {
+		{"ssl_cert_file", &ssl_cert_file}, {"ssl_key_file", &ssl_key_file},
+		{"ssl_ca_file", &ssl_ca_file}, {"ssl_crl_file", &ssl_crl_file},
+		{"ssl_crl_dir", &ssl_crl_dir}, {"ssl_dh_params_file", &ssl_dh_params_file}
+	};
+	char	   *before[lengthof(files)];
+	bool		usable;
+
+	for (size_t i = 0; i < lengthof(files); i++)
+	{
+		before[i] = *files[i].value;
+		*files[i].value = pstrdup(pgq_configured_next(settings, files[i].name,
+													  i == 0 ? "server.crt" :
+													  i == 1 ? "server.key" : ""));
+	}
+	usable = secure_initialize(false) == 0;
+	for (size_t i = 0; i < lengthof(files); i++)
+		*files[i].value = before[i];
+	return usable;
+}
+
+/* A reload may not ask for the passphrase of a key, which a start would. */
+static bool
+certificates_usable(const ConfigVariable *settings, char *problem)
+{
+	bool		asks = ssl_passphrase_command[0] != '\0' && !ssl_passphrase_command_supports_reload;
+	bool		on;
+
+	if (!parse_bool(pgq_configured_next(settings, "ssl", "off"), &on) || !on || asks ||
+		load_certificates(settings))
+		return true;
+	return pgq_because(problem, "ssl is on, and the certificate of this server or its key cannot be used");
+}
+
+bool
+pgq_config_loads(const ConfigVariable *settings, char *problem)
+{
+	return libraries_usable(settings, problem) && certificates_usable(settings, problem);
+}

@@ -1,0 +1,40 @@
+/*
+ * slotsync_feedback.c
+ *	  What a standby that copies logical slots says of the rows that it needs.
+ */
+#include "postgres.h"
+
+#include "base/compat.h"
+#include "stream/stream.h"
+
+/* 'h', time: int64, then two transactions with their epochs: int32 each. */
+#define FEEDBACK_XMIN		9
+#define FEEDBACK_CATALOG_XMIN 17
+#define FEEDBACK_SIZE		25
+
+#ifdef PGQ_HAVE_SLOT_SYNC
+/*
+ * Where nobody has set hot_standby_feedback, it is on for the rows of system catalogs that slots
+ * need: queries of this standby keep none on the leader, as ever.
+ */
+const char *
+pgq_logical_copy_feedback(const char *message, int length)
+{
+	static char changed[FEEDBACK_SIZE];
+
+	if (message[0] != 'h' || length != FEEDBACK_SIZE ||
+		pgq_find_setting("hot_standby_feedback")->source != PGC_S_DYNAMIC_DEFAULT)
+		return message;
+	memcpy(changed, message, FEEDBACK_SIZE);
+	memset(changed + FEEDBACK_XMIN, 0, FEEDBACK_CATALOG_XMIN - FEEDBACK_XMIN);
+	return changed;
+}
+
+#else
+const char *
+pgq_logical_copy_feedback(const char *message, int length)
+{
+	(void) length;
+	return message;
+}
+#endif

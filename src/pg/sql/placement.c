@@ -1,0 +1,172 @@
+/*
+ * placement.c
+ *	  SQL functions about places: zone and site of a member, what loss is survived, who leads next.
+ *
+ * Not here: what they mean (src/core/quorum_placement.c, quorum_zones.c, quorum_preferred.c).
+ */
+#include "postgres.h"
+
+#include "utils/builtins.h"
+
+#include "base/guc.h"
+#include "sql.h"
+#include "core/quorum_members.h"
+#include "core/quorum_words.h"
+
+PG_FUNCTION_INFO_V1(pgq_set_member_zone);
+PG_FUNCTION_INFO_V1(pgq_set_member_site);
+PG_FUNCTION_INFO_V1(pgq_set_member_preferred);
+PG_FUNCTION_INFO_V1(pgq_survive);
+PG_FUNCTION_INFO_V1(pgq_get_places);
+PG_FUNCTION_INFO_V1(pgq_get_survival);
+PG_FUNCTION_INFO_V1(pgq_get_learners);
+PG_FUNCTION_INFO_V1(pgq_get_next_leader);
+
+static void
+set_place(QuorumAdminType type, FunctionCallInfo fcinfo)
+{
+	QuorumAdmin request = {.type = type};
+	char	   *name = pgq_text_arg(fcinfo, 0, "name");
+	char	   *place = PG_ARGISNULL(1) ? "" : text_to_cstring(PG_GETARG_TEXT_PP(1));
+
+	if (place[0] != '\0' && (!pgq_guc_valid_name(place) || strlen(place) >= QUORUM_ZONE_SIZE))
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_NAME),
+				 errmsg(type == QUORUM_ADMIN_SET_ZONE ? "\"%s\" is not a valid name of a zone" :
+						"\"%s\" is not a valid name of a site", place),
+				 errhint("Use lower case letters, digits, _ and -, at most %d of them.",
+						 QUORUM_ZONE_SIZE - 1)));
+	strlcpy(request.zone, place, sizeof(request.zone));
+	pgq_ask_leader(&request, name, pgq_timeout_arg(fcinfo, 2));
+}
+
+/* quorum.set_member_zone(name text, zone text, timeout interval): null or empty = none */
+Datum
+pgq_set_member_zone(PG_FUNCTION_ARGS)
+{
+	set_place(QUORUM_ADMIN_SET_ZONE, fcinfo);
+	PG_RETURN_VOID();
+}
+
+/* quorum.set_member_site(name text, site text, timeout interval): null = that of the voters */
+Datum
+pgq_set_member_site(PG_FUNCTION_ARGS)
+{
+	set_place(QUORUM_ADMIN_SET_SITE, fcinfo);
+	PG_RETURN_VOID();
+}
+
+/* quorum.set_member_preferred(name text, preferred bool, timeout interval) */
+Datum
+pgq_set_member_preferred(PG_FUNCTION_ARGS)
+{
+	QuorumAdmin request = {.type = QUORUM_ADMIN_PREFER};
+	char	   *name = pgq_text_arg(fcinfo, 0, "name");
+
+	request.on = pgq_bool_arg(fcinfo, 1, "preferred");
+	pgq_ask_leader(&request, name, pgq_timeout_arg(fcinfo, 2));
+	PG_RETURN_VOID();
+}
+
+/* quorum.survive(what text, timeout interval) */
+Datum
+pgq_survive(PG_FUNCTION_ARGS)
+{
+	QuorumAdmin request = {.type = QUORUM_ADMIN_SURVIVE_ZONE};
+	char	   *what = pgq_text_arg(fcinfo, 0, "what");
+
+	request.on = strcmp(what, "zone") == 0;
+	if (!request.on && strcmp(what, "server") != 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("\"%s\" is not a loss that a cluster can be made to survive", what),
+				 errhint("Use zone or server.")));
+	pgq_ask_leader(&request, NULL, pgq_timeout_arg(fcinfo, 1));
+	PG_RETURN_VOID();
+}
+
+/* quorum.get_places(): node_id, zone, preferred, site, upstream of each member */
+Datum
+pgq_get_places(PG_FUNCTION_ARGS)
+{
+	QuorumView *view = palloc(sizeof(QuorumView));
+
+	InitMaterializedSRF(fcinfo, 0);
+	if (!pgq_sql_view(view))
+		return (Datum) 0;
+	for (int i = 0; i < view->member_count; i++)
+	{
+		const QuorumMember *member = &view->members[i].member;
+		const QuorumMemberView *upstream = quorum_view_find(view, view->members[i].source);
+		PgqRow		row = {0};
+
+		pgq_row_int4(&row, (int32) member->id, true);
+		pgq_row_text(&row, member->zone);
+		pgq_row_bool(&row, member->preferred, true);
+		pgq_row_text(&row, member->site);
+		pgq_row_text(&row, upstream != NULL ? upstream->member.name : NULL);
+		pgq_row_put(&row, fcinfo);
+	}
+	return (Datum) 0;
+}
+
+/* quorum.get_learners(): node_id, data_age if it is late, what it becomes when it has caught up */
+Datum
+pgq_get_learners(PG_FUNCTION_ARGS)
+{
+	QuorumView *view = palloc(sizeof(QuorumView));
+
+	InitMaterializedSRF(fcinfo, 0);
+	if (!pgq_sql_view(view))
+		return (Datum) 0;
+	for (int i = 0; i < view->member_count; i++)
+	{
+		const QuorumMemberView *member = &view->members[i];
+		PgqRow		row = {0};
+
+		if (member->data_age_us == 0 && member->member.becomes == 0)
+			continue;
+		pgq_row_int4(&row, (int32) member->member.id, true);
+		pgq_row_interval(&row, member->data_age_us, member->data_age_us != 0);
+		pgq_row_text(&row, member->member.becomes != 0 ?
+					 quorum_kind_names[member->member.becomes] : NULL);
+		pgq_row_put(&row, fcinfo);
+	}
+	return (Datum) 0;
+}
+
+/* quorum.get_survival(): survives, fatal_zone; one row, also on a server that is no member */
+Datum
+pgq_get_survival(PG_FUNCTION_ARGS)
+{
+	PgqRow		row = {0};
+	QuorumView *view = palloc(sizeof(QuorumView));
+	bool		known = pgq_sql_view(view);
+
+	InitMaterializedSRF(fcinfo, 0);
+	pgq_row_text(&row, !known ? NULL : view->survives_zone ? "zone" : "server");
+	pgq_row_text(&row, known ? view->outlook.fatal_zone : NULL);
+	pgq_row_put(&row, fcinfo);
+	return (Datum) 0;
+}
+
+/* quorum.get_next_leader(): next_leader, next_lacks; one row, also on a server that is no member */
+Datum
+pgq_get_next_leader(PG_FUNCTION_ARGS)
+{
+	PgqRow		row = {0};
+	QuorumView *view = palloc(sizeof(QuorumView));
+	const QuorumMemberView *heir = pgq_sql_view(view) ?
+		quorum_view_find(view, view->outlook.heir) : NULL;
+	char		lacks[4 * QUORUM_REASON_SIZE] = "";
+
+	if (heir != NULL)
+		quorum_lacks_text(view->outlook.lacks, lacks, sizeof(lacks));
+	InitMaterializedSRF(fcinfo, 0);
+	pgq_row_text(&row, heir != NULL ? heir->member.name : NULL);
+	pgq_row_text(&row, lacks);
+	pgq_row_bool(&row, heir != NULL && (view->outlook.lacks & QUORUM_LACKS_GRAVE) != 0,
+				 heir != NULL);
+	pgq_row_put(&row, fcinfo);
+	return (Datum) 0;
+}

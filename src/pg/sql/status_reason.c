@@ -1,0 +1,251 @@
+/*
+ * status_reason.c
+ *	  The texts of the views that say what is wrong, and why something is not so.
+ */
+#include "sql.h"
+
+#include "storage/standby.h"
+#include "utils/guc.h"
+#include "utils/timestamp.h"
+
+#include "base/guc.h"
+#include "feature_hooks.h"
+#include "net/shared_strings.h"
+#include "core/quorum_walpos.h"
+#include "stream/stream.h"
+#include "wal/wal.h"
+#include "core/quorum_members.h"
+#include "core/quorum_words.h"
+
+#define STILL_SECONDS	30	/* that replay may take for one record, with a slow disk */
+
+static void
+paused_text(const QuorumView *view, char *buffer)
+{
+	snprintf(buffer, QUORUM_REASON_SIZE, "%s until %s", QUORUM_PAUSED_TEXT,
+			 timestamptz_to_str(pgq_wall_timestamp(view->paused_until)));
+}
+
+/* The others dial what the member set says, this node listens on its setting. */
+static void
+address_differs(const QuorumView *view, char *buffer)
+{
+	const QuorumMemberView *self = quorum_view_find(view, view->node_id);
+	char		host[QUORUM_HOST_SIZE];
+	uint16		port;
+
+	if (self == NULL || !pgq_guc_split_address(pgq_address, host, &port) ||
+		(strcmp(host, self->member.host) == 0 && port == self->member.quorum_port))
+		return;
+	snprintf(buffer, QUORUM_REASON_SIZE,
+			 "quorum.address is %.60s, but the cluster looks for this node at %.60s:%u",
+			 pgq_address, self->member.host, self->member.quorum_port);
+}
+
+/* Who could open the gate of this leader does not stream: that node knows why. */
+static void
+gate_waits(const QuorumView *view, char *buffer)
+{
+	for (int i = 0; i < view->member_count; i++)
+	{
+		const QuorumMemberView *member = &view->members[i];
+
+		if (!member->is_self && member->heard && member->member.kind == QUORUM_VOTER &&
+			member->stream_term != view->term)
+		{
+			snprintf(buffer, QUORUM_REASON_SIZE,
+					 "accepts no writes yet: %s runs, but does not stream; its own reason says why",
+					 member->member.name);
+			return;
+		}
+	}
+}
+
+/* It answers on its quorum port, and neither side believes the other one. */
+static bool
+is_stranger(const QuorumView *view, const QuorumMemberView *member)
+{
+	return (pg_atomic_read_u32(&pgq_shared->strangers) >> (member - view->members) & 1) != 0;
+}
+
+bool
+pgq_member_is_twice(const QuorumView *view, const QuorumMemberView *member)
+{
+	return (pg_atomic_read_u32(&pgq_shared->twins) >> (member - view->members) & 1) != 0;
+}
+
+static void
+name_twins(const QuorumView *view, char *buffer)
+{
+	for (int i = 0; i < view->member_count; i++)
+	{
+		if (pgq_member_is_twice(view, &view->members[i]))
+			snprintf(buffer, QUORUM_REASON_SIZE, PGQ_TWICE_TEXT " %s",
+					 view->members[i].member.name);
+	}
+}
+
+/*
+ * Without a leader: how many voters are missing, and which ones to start, that with the most WAL
+ * first.  "pg_quorum status" and "check" print this, and quorum.check().
+ */
+static void
+lacks_voters(const QuorumView *view, char *buffer)
+{
+	const QuorumMemberView *lost[QUORUM_MAX_NODES];
+	const QuorumOutlook *outlook = &view->outlook;
+	int			missing = outlook->needed - outlook->reachable;
+	const char *last = missing == 1 ? " or " : " and ";
+	int			count = 0;
+	int			strangers = 0;
+
+	/* in a pause members ask each other nothing, and do not know who runs */
+	if (view->leader != QUORUM_NO_NODE || view->paused_until != 0 || missing <= 0)
+		return;
+	for (int i = 0; i < view->member_count; i++)
+	{
+		const QuorumMemberView *member = &view->members[i];
+		int			at;
+
+		if (member->member.kind == QUORUM_LEARNER || member->is_self || member->heard)
+			continue;
+		strangers += is_stranger(view, member);
+		for (at = count++; at > 0 &&
+			 quorum_walpos_compare(member->position, lost[at - 1]->position) > 0; at--)
+			lost[at] = lost[at - 1];
+		lost[at] = member;
+	}
+	snprintf(buffer, QUORUM_REASON_SIZE,
+			 "%u of %u voters %s reachable, %u are needed to elect a leader: %s",
+			 outlook->reachable, outlook->voters, outlook->reachable == 1 ? "is" : "are",
+			 outlook->needed, strangers == count ? "another secret is in use on " : "start ");
+	if (strangers == count)
+		last = " and ";
+	else if (missing > 1 && missing < count)
+		snprintf(buffer + strlen(buffer), QUORUM_REASON_SIZE - strlen(buffer), "%u of ", missing);
+	for (int i = 0; i < count; i++)
+	{
+		if (i > 0)
+			strlcat(buffer, i < count - 1 ? ", " : last, QUORUM_REASON_SIZE);
+		strlcat(buffer, lost[i]->member.name, QUORUM_REASON_SIZE);
+	}
+}
+
+/* Readers may hold replay up for as long as max_standby_streaming_delay lets them. */
+static void
+replays_nothing(char *buffer)
+{
+	uint64		since = pg_atomic_read_u64(&pgq_shared->replay_still);
+	int			limit = STILL_SECONDS + Max(max_standby_streaming_delay, 0) / 1000;
+	int			seconds = since != 0 ? (int) ((pgq_now_mono() - since) / 1000000) : 0;
+
+	if (seconds >= limit)
+		snprintf(buffer, QUORUM_REASON_SIZE, PGQ_STILL_TEXT " for %u s", (unsigned int) seconds);
+}
+
+static void
+archive_fills_disk(char *buffer)
+{
+	char		when[64];
+
+	if (pgq_room_when(pgq_archive_seconds(), when, sizeof(when)))
+		snprintf(buffer, QUORUM_REASON_SIZE, pgq_archive_fails() ?
+				 PGQ_ARCHIVE_TEXT " fails: the disk is full %s" :
+				 PGQ_ARCHIVE_TEXT " is behind: the disk is full %s at the earliest", when);
+}
+
+/* The most serious thing first. */
+const char *
+pgq_reason_of_node(const QuorumView *view, char *buffer)
+{
+	const QuorumMemberView *self;
+
+	if (pgq_shared == NULL)
+		return "pg_quorum is not in shared_preload_libraries";
+
+	LWLockAcquire(pgq_shared->lock, LW_SHARED);
+	strlcpy(buffer, pgq_shared->worker_pid != 0 ? pgq_shared->notice :
+			"the worker of pg_quorum is not running: see the server log", QUORUM_REASON_SIZE);
+	LWLockRelease(pgq_shared->lock);
+	if (buffer[0] != '\0' || view == NULL)
+		return buffer;
+
+	name_twins(view, buffer);
+	/* others that look for this node elsewhere are not heard */
+	if (buffer[0] == '\0' && view->leader == QUORUM_NO_NODE)
+		address_differs(view, buffer);
+	if (buffer[0] == '\0')
+		lacks_voters(view, buffer);
+	if (buffer[0] != '\0')
+		return buffer;
+
+	SpinLockAcquire(&pgq_shared->stream_mutex);
+	if (view->role != QUORUM_ROLE_LEADER &&
+		(pgq_shared->stream.diverged_term != 0 || pgq_shared->stream.missing_term != 0 ||
+		 (view->leader != QUORUM_NO_NODE && !pgq_shared->stream.connected)))
+		memcpy(buffer, pgq_shared->stream.reason, QUORUM_REASON_SIZE);
+	SpinLockRelease(&pgq_shared->stream_mutex);
+	if (buffer[0] == '\0' && pgq_shared->late)
+		pgq_guests_say_late(buffer);
+	else if (buffer[0] == '\0' && strcmp(view->not_electable, QUORUM_PAUSED_TEXT) == 0)
+		paused_text(view, buffer);
+	else if (buffer[0] == '\0' && !view->electable)
+		strlcpy(buffer, view->not_electable, QUORUM_REASON_SIZE);
+	if (buffer[0] == '\0')
+		replays_nothing(buffer);
+	if (buffer[0] == '\0' && view->role == QUORUM_ROLE_LEADER && !view->gate_open)
+		gate_waits(view, buffer);
+	if (buffer[0] == '\0' && view->role == QUORUM_ROLE_LEADER && view->standby_cluster)
+		strlcpy(buffer, PGQ_FOLLOWS_TEXT, QUORUM_REASON_SIZE);
+	if (buffer[0] == '\0')
+		address_differs(view, buffer);
+	self = quorum_view_find(view, view->node_id);
+	if (buffer[0] == '\0' && self != NULL)
+		quorum_lacks_text(self->lacks & QUORUM_LACKS_GRAVE, buffer, QUORUM_REASON_SIZE);
+	if (buffer[0] == '\0')
+		archive_fills_disk(buffer);
+	return buffer;
+}
+
+const char *
+pgq_reason_not_electable(const QuorumView *view, const QuorumMemberView *member, char *buffer)
+{
+	const char *unfit = quorum_member_unfit(member);
+	char		when[64];
+
+	if (view->paused_until != 0)
+		paused_text(view, buffer);
+	if (member->is_self && view->electable)
+		return NULL;
+	if (member->is_self)
+		return strcmp(view->not_electable, QUORUM_PAUSED_TEXT) == 0 ? buffer : view->not_electable;
+	if (!member->heard && is_stranger(view, member))
+		return "not heard: has another secret";
+	if (member->member.kind == QUORUM_VOTER && !member->member.left_out && !member->heard &&
+		pgq_slots_deadline(member, when, sizeof(when)))
+	{
+		snprintf(buffer, QUORUM_REASON_SIZE, "not heard: has to be cloned %s", when);
+		return buffer;
+	}
+	if (unfit != NULL)
+		return unfit;
+	return view->paused_until != 0 && !member->is_leader ? buffer : NULL;
+}
+
+const char *
+pgq_reason_not_counted(const QuorumView *view, const QuorumMemberView *member, const char *state)
+{
+	if (view->role != QUORUM_ROLE_LEADER)
+		return "this node is not the leader";
+	if (member->member.kind == QUORUM_LEARNER)
+		return "learner: does not vote";
+	if (!member->in_sync_rule)
+		return "not in the rule for commits";
+	if (strcmp(state, "streaming") != 0)
+		return "still catching up";
+	if (member->diverged)
+		return "needs a rewind";
+	if (member->stream_term != view->term)
+		return "does not acknowledge WAL of this term";
+	return NULL;
+}

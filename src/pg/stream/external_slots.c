@@ -1,0 +1,336 @@
+/*
+ * external_slots.c
+ *	  Keeps the slots of others, such as those of backup tools, on every member.
+ *
+ * A physical slot lives on one server.  Who streams with it from the leader finds none on the
+ * next leader, maybe after the WAL that comes next has gone; and on the old one it keeps WAL for
+ * ever.  So each follower has every slot that quorum.keep_slots names and its leader has, and
+ * moves it to where it is on the leader.
+ *
+ * The leader's slots are the ones that count: nothing is made there, and what is dropped there
+ * is dropped on the followers that saw it.  A slot that somebody uses here is left alone.
+ *
+ * A process of its own asks the leader, over a replication connection that lasts for a moment:
+ * the worker waits for nobody, and a leader of any version answers.  An error ends it; the worker
+ * sends another one.
+ *
+ * Rules: H231.
+ */
+#include "postgres.h"
+
+#include "access/xlog.h"
+#include "access/xlog_internal.h"
+#include "libpq-fe.h"
+#include "miscadmin.h"
+#include "nodes/pg_list.h"
+#include "postmaster/interrupt.h"
+#include "replication/slot.h"
+#include "storage/ipc.h"
+#include "storage/lwlock.h"
+#include "utils/guc.h"
+#include "utils/memutils.h"
+
+#include "base/compat.h"
+#include "base/guc.h"
+#include "stream.h"
+#include "wal/wal.h"
+
+#define ASK_INTERVAL_MS		5000
+#define ANSWER_MS			10000	/* for a connection, and for an answer */
+#define START_INTERVAL_US	(5 * UINT64CONST(1000000))
+#define SAY_INTERVAL_US		(300 * UINT64CONST(1000000))
+
+/* A slot as its leader has it. */
+typedef struct LeaderSlot
+{
+	bool		exists;
+	bool		physical;
+	XLogRecPtr	restart_lsn;	/* invalid: it keeps no WAL */
+} LeaderSlot;
+
+/* The slot of that name on this server. */
+typedef struct OwnSlot
+{
+	bool		exists;
+	bool		used;			/* by a stream from here, or it is a logical one */
+	bool		lost;			/* or keeps no WAL, which 15 does not tell apart */
+	XLogRecPtr	restart_lsn;	/* invalid: it keeps no WAL */
+} OwnSlot;
+
+/* Names that the leader of this term has had: one that is gone was dropped there. */
+static List *seen;
+static QuorumTerm seen_in;
+
+static bool is_told_to_end(void);
+static void look(void);
+static PGconn *connect_to_leader(const char *conninfo, uint64 until);
+static bool ask(PGconn *conn, const char *name, LeaderSlot *slot);
+static void say_failure(const char *what);
+static void keep(const char *name, const LeaderSlot *there);
+static bool was_seen(const char *name, bool exists);
+static OwnSlot find_here(const char *name);
+static void reserve(const char *name, XLogRecPtr lsn);
+
+/* ---- in the worker ---------------------------------------------------------------------- */
+
+void
+pgq_kept_slots_step(const QuorumView *view)
+{
+	static const PgqJob job = {"pg_quorum slots", "pgq_kept_slots_main",
+	BgWorkerStart_PostmasterStart, false, 0};
+	static BackgroundWorkerHandle *process = NULL;
+	static uint64 next_start = 0;
+
+	if (pgq_background_runs(&process))
+		return;
+	if (pgq_keep_slots == NULL || pgq_keep_slots[0] == '\0' || pgq_now_mono() < next_start ||
+		view->role == QUORUM_ROLE_LEADER || view->leader == QUORUM_NO_NODE ||
+		view->phase == QUORUM_PHASE_STARTING || XLogRecPtrIsInvalid(GetRedoRecPtr()))
+		return;
+	next_start = pgq_now_mono() + START_INTERVAL_US;
+	if (!pgq_background_start(&job, &process))
+		say_failure("max_worker_processes leaves no room for another process");
+}
+
+/* ---- the process ------------------------------------------------------------------------ */
+
+void
+pgq_kept_slots_main(Datum arg)
+{
+	MemoryContext round;
+
+	(void) arg;
+	pqsignal(SIGHUP, SignalHandlerForConfigReload);
+	pqsignal(SIGTERM, SignalHandlerForShutdownRequest);
+	BackgroundWorkerUnblockSignals();
+	seen = NIL;
+	round = AllocSetContextCreate(TopMemoryContext, "pg_quorum slots", ALLOCSET_DEFAULT_SIZES);
+	while (!is_told_to_end())
+	{
+		MemoryContextSwitchTo(round);
+		look();
+		MemoryContextReset(round);
+		pgq_nap(ASK_INTERVAL_MS);
+	}
+	proc_exit(0);
+}
+
+static bool
+is_told_to_end(void)
+{
+	if (ConfigReloadPending)
+	{
+		ConfigReloadPending = false;
+		ProcessConfigFile(PGC_SIGHUP);
+	}
+	return ShutdownRequestPending || pgq_keep_slots[0] == '\0' || !RecoveryInProgress();
+}
+
+static void
+look(void)
+{
+	uint64		until = pgq_now_mono() + ANSWER_MS * UINT64CONST(1000);
+	char	   *names = pstrdup(pgq_keep_slots);
+	char	   *conninfo = pgq_follow_replication_conninfo("pg_quorum_slots");
+	PGconn	   *conn;
+
+	if (conninfo == NULL)
+		return;					/* nobody leads */
+	conn = connect_to_leader(conninfo, until);
+	for (char *name = strtok(names, PGQ_SLOT_SEPARATORS); conn != NULL && name != NULL;
+		 name = strtok(NULL, PGQ_SLOT_SEPARATORS))
+	{
+		LeaderSlot	slot = {0};
+
+		if (!ask(conn, name, &slot))
+			break;
+		keep(name, &slot);
+	}
+	PQfinish(conn);
+}
+
+/* ---- what the leader says ---------------------------------------------------------------- */
+
+static PGconn *
+connect_to_leader(const char *conninfo, uint64 until)
+{
+	PGconn	   *conn = pgq_ask_connect(conninfo, until);
+
+	if (PQstatus(conn) == CONNECTION_OK)
+		return conn;
+	if (!ShutdownRequestPending)
+		say_failure(conn != NULL ? PQerrorMessage(conn) : "out of memory");
+	PQfinish(conn);
+	return NULL;
+}
+
+/* False when there is no answer.  A logical slot is none that could be kept. */
+static bool
+ask(PGconn *conn, const char *name, LeaderSlot *slot)
+{
+	char		command[NAMEDATALEN + 64];
+	uint64		until = pgq_now_mono() + ANSWER_MS * UINT64CONST(1000);
+	PGresult   *result;
+	uint32		high;
+	uint32		low;
+
+	snprintf(command, sizeof(command), "READ_REPLICATION_SLOT \"%s\"", name);
+	result = pgq_ask(conn, command, NULL, until);
+	if (result == NULL)
+	{
+		if (!ShutdownRequestPending)
+			say_failure(PQerrorMessage(conn));
+		return false;
+	}
+	slot->exists = PQresultStatus(result) != PGRES_TUPLES_OK || !PQgetisnull(result, 0, 0);
+	slot->physical = PQresultStatus(result) == PGRES_TUPLES_OK;
+	if (!slot->physical)
+		say_failure(PQresultErrorMessage(result));
+	else if (sscanf(PQgetvalue(result, 0, 1), "%X/%X", &high, &low) == 2)
+		slot->restart_lsn = (uint64) high << 32 | low;
+	PQclear(result);
+	return true;
+}
+
+static void
+say_failure(const char *what)
+{
+	static uint64 next = 0;
+
+	if (pgq_now_mono() < next)
+		return;
+	next = pgq_now_mono() + SAY_INTERVAL_US;
+	ereport(LOG,
+			(errmsg("quorum: the slots of quorum.keep_slots could not be kept here: %s",
+					pchomp(what))));
+}
+
+/* ---- the slots here ----------------------------------------------------------------------- */
+
+static void
+keep(const char *name, const LeaderSlot *there)
+{
+	OwnSlot		here = find_here(name);
+	bool		known = was_seen(name, there->exists);
+	bool		keeps = there->exists && !XLogRecPtrIsInvalid(there->restart_lsn);
+	XLogRecPtr	wanted;
+	PgqRoom		room;
+	XLogSegNo	has;
+	XLogSegNo	shall;
+
+	if (here.used || (there->exists && !there->physical))
+		return;
+	pgq_room_look(&room);
+	if (here.lost && room.left < room.is_short)
+		return;					/* O2: it was let go */
+	if (here.exists && ((!there->exists && known) || (keeps && here.lost) ||
+						(there->exists && !keeps && !XLogRecPtrIsInvalid(here.restart_lsn))))
+	{
+		ReplicationSlotDrop(name, true);
+		here = (OwnSlot) {0};
+	}
+	if (!there->exists)
+		return;
+	if (!here.exists)
+	{
+		pgq_slot_create_physical(name);
+		ReplicationSlotSave();
+		ReplicationSlotRelease();
+	}
+	if (!keeps)
+		return;
+
+	/* newer WAL is kept anyway, and whoever has more than the next leader needs it, too */
+	wanted = Min(there->restart_lsn, GetRedoRecPtr());
+	XLByteToSeg(here.restart_lsn, has, wal_segment_size);
+	XLByteToSeg(wanted, shall, wal_segment_size);
+	if (has != shall)
+		reserve(name, wanted);
+}
+
+/* Has the leader of this term had it before?  Notes that it has now. */
+static bool
+was_seen(const char *name, bool exists)
+{
+	QuorumTerm	term = pg_atomic_read_u64(&pgq_shared->fence_term);
+	MemoryContext context;
+	ListCell   *cell;
+
+	if (term != seen_in)
+	{
+		list_free_deep(seen);
+		seen = NIL;
+		seen_in = term;
+	}
+	foreach(cell, seen)
+	{
+		if (strcmp(lfirst(cell), name) == 0)
+			return true;
+	}
+	if (exists)
+	{
+		context = MemoryContextSwitchTo(TopMemoryContext);
+		seen = lappend(seen, pstrdup(name));
+		MemoryContextSwitchTo(context);
+	}
+	return false;
+}
+
+static OwnSlot
+find_here(const char *name)
+{
+	OwnSlot		here = {0};
+	ReplicationSlot *slot;
+
+	LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
+	slot = SearchNamedReplicationSlot(name, false);
+	if (slot != NULL)
+	{
+		here.exists = true;
+		SpinLockAcquire(&slot->mutex);
+		here.used = !SlotIsPhysical(slot) || pgq_slot_owner(slot) != 0;
+		here.lost = pgq_slot_is_invalidated(slot);
+		here.restart_lsn = slot->data.restart_lsn;
+		SpinLockRelease(&slot->mutex);
+	}
+	LWLockRelease(ReplicationSlotControlLock);
+	return here;
+}
+
+/*
+ * From there on, or from the oldest WAL that is here.  The checkpointer may remove some while the
+ * slot does not say yet what it needs, so that is looked at afterwards, as slot.c does it.
+ */
+static void
+reserve(const char *name, XLogRecPtr lsn)
+{
+	XLogSegNo	oldest;
+	XLogSegNo	segment;
+
+	pgq_slot_acquire_nowait(name);
+	pgq_slots_give_rows_free();
+	for (;;)
+	{
+		SpinLockAcquire(&MyReplicationSlot->mutex);
+		MyReplicationSlot->data.restart_lsn = lsn;
+		SpinLockRelease(&MyReplicationSlot->mutex);
+		ReplicationSlotMarkDirty();
+		ReplicationSlotSave();
+		ReplicationSlotsComputeRequiredLSN();
+
+		oldest = pgq_slots_oldest_segment();
+		XLByteToSeg(lsn, segment, wal_segment_size);
+		if (segment >= oldest)
+			break;
+		XLogSegNoOffsetToRecPtr(oldest, 0, wal_segment_size, lsn);
+	}
+	ReplicationSlotRelease();
+}
+
+XLogSegNo
+pgq_slots_oldest_segment(void)
+{
+	XLogSegNo	oldest = pgq_old_segments_first();
+
+	return Max(oldest == PG_UINT64_MAX ? 0 : oldest, XLogGetLastRemovedSegno() + 1);
+}

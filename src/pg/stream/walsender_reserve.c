@@ -1,0 +1,142 @@
+/*
+ * walsender_reserve.c
+ *	  Keeps a place among max_wal_senders for each member.
+ *
+ * Programs that stream for themselves, such as backup tools and subscribers, try again and again.
+ * After a failover they are at the next leader before its followers.  Without a place no follower
+ * can hold a commit, and the leader accepts no writes.
+ *
+ * Rules: H283.
+ */
+#include "postgres.h"
+
+#include <signal.h>
+
+#include "replication/walsender.h"
+#include "replication/walsender_private.h"
+#include "storage/spin.h"
+#include "utils/backend_status.h"
+
+#include "base/base.h"
+#include "base/compat.h"
+#include "core/quorum_members.h"
+#include "stream.h"
+
+/* Port keeps its layout without the GSSAPI headers, which a build need not have. */
+#undef ENABLE_GSS
+#include "libpq/auth.h"
+
+/* One member of each other site streams from here, and the others from that one (I1). */
+static bool
+has_neighbour(const QuorumView *view, int index)
+{
+	const char *site = view->members[index].member.site;
+	bool		found = false;
+
+	for (int i = 0; i < view->member_count; i++)
+	{
+		const char *other = view->members[i].member.site;
+
+		if (view->members[i].is_self && strcmp(site, other) == 0)
+			return false;
+		found = found || (i < index && strcmp(site, other) == 0 &&
+						  view->members[i].member.kind != QUORUM_WITNESS);
+	}
+	return found;
+}
+
+/* For programs; all of them in a cluster that is too large for the setting. */
+static int
+places_of_programs(const QuorumView *view)
+{
+	int			members = 0;
+
+	for (int i = 0; i < view->member_count; i++)
+		members += !view->members[i].is_self && view->members[i].member.kind != QUORUM_WITNESS &&
+			!has_neighbour(view, i);
+	return members < max_wal_senders ? max_wal_senders - members : max_wal_senders;
+}
+
+/* The cluster's own programs copy the data for a member, which has no stream then. */
+static bool
+is_own(const char *application)
+{
+	return application != NULL &&
+		strncmp(application, PGQ_PROGRAM_NAME, strlen(PGQ_PROGRAM_NAME)) == 0;
+}
+
+static bool
+is_own_process(pid_t pid)
+{
+	bool		own = false;
+
+	for (int i = 1; i <= pgstat_fetch_stat_numbackends() && !own; i++)
+	{
+		const LocalPgBackendStatus *backend = pgq_backend_status(i);
+
+		own = backend != NULL && backend->backendStatus.st_procpid == pid &&
+			is_own(backend->backendStatus.st_appname);
+	}
+	return own;
+}
+
+/* Those that did not prove to be a member's; *last is one of them. */
+static int
+count_programs(const QuorumView *view, pid_t *last)
+{
+	int			count = 0;
+
+	for (int i = 0; i < max_wal_senders; i++)
+	{
+		WalSnd	   *walsnd = &WalSndCtl->walsnds[i];
+		pid_t		pid;
+		bool		proved = false;
+		int			hint = 0;
+
+		SpinLockAcquire(&walsnd->mutex);
+		pid = walsnd->pid;
+		SpinLockRelease(&walsnd->mutex);
+		for (int j = 0; j < view->member_count && !proved && pid != 0; j++)
+			proved = pgq_proof_is_owner(view->members[j].member.id, pid, &hint);
+		if (pid == 0 || proved || is_own_process(pid))
+			continue;
+		*last = pid;
+		count++;
+	}
+	pgstat_clear_backend_activity_snapshot();
+	return count;
+}
+
+void
+pgq_places_examine(const struct Port *port)
+{
+	static QuorumView view;
+	pid_t		last;
+	int			places;
+
+	if (is_own(port->application_name) || !pgq_shmem_copy_view(&view))
+		return;
+	places = places_of_programs(&view);
+	if (count_programs(&view, &last) >= places)
+		ereport(FATAL,
+				(errcode(ERRCODE_TOO_MANY_CONNECTIONS),
+				 errmsg("remaining replication connections are reserved for members of the cluster"),
+				 errdetail("max_wal_senders is %d, and %d programs stream already.",
+						   max_wal_senders, places),
+				 errhint("Raise max_wal_senders on every member.")));
+}
+
+/* Several may have come at the same moment. */
+void
+pgq_places_keep(const QuorumView *view)
+{
+	pid_t		last = 0;
+
+	if (count_programs(view, &last) <= places_of_programs(view))
+		return;
+	ereport(LOG,
+			(errmsg("ending walsender %d: its place is reserved for a member of the cluster",
+					(int) last),
+			 errhint("Raise max_wal_senders on every member.")));
+	(void) kill(last, SIGTERM);
+}

@@ -1,0 +1,143 @@
+/*
+ * wal_write_block.c
+ *	  Keeps the log of this server from growing while its term is handed over.
+ *
+ * Every write and every flush of WAL needs WALWriteLock: while the worker has it, what is
+ * flushed is all that will ever be on disk.  Backends go on in memory until they have to
+ * write; walsenders read what is flushed and need no lock.  No page can reach the disk
+ * either whose record did not: so a server that is then stopped at once is, when it boots,
+ * a standby whose log ends where the lock was taken.
+ *
+ * The last page is written as it is in memory then: behind the end of what was asked for it may
+ * have records that were inserted meanwhile.  The next boot would read them, and nobody else has
+ * them, so they are wiped out of the file.  In memory they stay: who goes on writes the page anew.
+ *
+ * What has left for other members without being flushed (U3) is flushed first, and nothing more
+ * leaves so.
+ *
+ * Not here: what for (quorum_transfer.c in the core).  The lock is given up by every way
+ * in which the worker can end, except that the whole server stops at once.
+ */
+#include "postgres.h"
+
+#include <unistd.h>
+
+#include "access/xlog.h"
+#include "access/xlog_internal.h"
+#include "storage/fd.h"
+#include "storage/lwlock.h"
+
+#include "base/shmem.h"
+#include "wal.h"
+
+/* Somebody may write, but not flush, between our flush and our lock: rare, so few tries. */
+#define TRIES	20
+
+static bool held = false;
+
+/* U3: false when a walsender is still at it. */
+static bool
+nothing_leaves(void)
+{
+	pg_atomic_write_u32(&pgq_shared->early.held, 1);
+	pg_memory_barrier();		/* a walsender counts itself, then looks at it */
+	for (int i = 0; i < TRIES; i++)
+	{
+		if (pg_atomic_read_u32(&pgq_shared->early.leaving) == 0)
+			return true;
+		pg_usleep(50);
+	}
+	return false;
+}
+
+/* With the lock: nobody writes this page. */
+static void
+wipe_behind(XLogRecPtr end)
+{
+	static const char zeros[XLOG_BLCKSZ];
+	uint32		rest = (XLOG_BLCKSZ - end % XLOG_BLCKSZ) % XLOG_BLCKSZ;
+	char		path[MAXPGPATH];
+	XLogSegNo	segno;
+	int			fd;
+
+	if (rest == 0)
+		return;
+	XLByteToSeg(end, segno, wal_segment_size);
+	XLogFilePath(path, GetWALInsertionTimeLine(), segno, wal_segment_size);
+	fd = BasicOpenFile(path, O_RDWR | PG_BINARY);
+	if (fd < 0 ||
+		pwrite(fd, zeros, rest, XLogSegmentOffset(end, wal_segment_size)) != (ssize_t) rest ||
+		pg_fdatasync(fd) != 0)
+		ereport(LOG,
+				(errcode_for_file_access(),
+				 errmsg("quorum: could not write to \"%s\": %m", path),
+				 errdetail("This server may need a rewind after the hand-over.")));
+	if (fd >= 0)
+		close(fd);
+}
+
+bool
+pgq_walhold_take(void)
+{
+	if (held)
+		return true;
+	if (!nothing_leaves())
+		return false;
+	for (int i = 0; !held && i < TRIES; i++)
+	{
+		XLogRecPtr	left = pg_atomic_read_u64(&pgq_shared->early.left);
+
+		/* What is written and not flushed would be read by the next boot, and known to nobody. */
+		XLogFlush(Max(GetXLogWriteRecPtr(), left));
+		LWLockAcquire(WALWriteLock, LW_EXCLUSIVE);
+		if (GetXLogWriteRecPtr() == GetFlushRecPtr(NULL))
+			held = true;
+		else
+			LWLockRelease(WALWriteLock);
+		if (held)
+			wipe_behind(GetFlushRecPtr(NULL));
+	}
+	return held;
+}
+
+void
+pgq_walhold_release(void)
+{
+	if (pg_atomic_read_u32(&pgq_shared->early.held) != 0)	/* maybe by a worker before this one */
+		pg_atomic_write_u32(&pgq_shared->early.held, 0);
+	if (!held)
+		return;
+	held = false;
+	LWLockRelease(WALWriteLock);
+}
+
+bool
+pgq_walhold_held(void)
+{
+	return held;
+}
+
+/* ---- in a walsender ------------------------------------------------------------------------ */
+
+bool
+pgq_walhold_may_leave(void)
+{
+	PgqEarly   *early = &pgq_shared->early;
+
+	pg_atomic_fetch_add_u32(&early->leaving, 1);	/* a full barrier */
+	if (pg_atomic_read_u32(&early->held) == 0)
+		return true;
+	pg_atomic_fetch_sub_u32(&early->leaving, 1);
+	return false;
+}
+
+void
+pgq_walhold_has_left(XLogRecPtr end)
+{
+	PgqEarly   *early = &pgq_shared->early;
+	uint64		before = pg_atomic_read_u64(&early->left);
+
+	while (before < end && !pg_atomic_compare_exchange_u64(&early->left, &before, end))
+		;
+	pg_atomic_fetch_sub_u32(&early->leaving, 1);
+}

@@ -1,0 +1,289 @@
+/*
+ * archive_progress.c
+ *	  Keeps what the cluster knows of its WAL archive: how far it is complete.
+ *
+ * PostgreSQL notes in pg_wal/archive_status what its archiver has done.  That is true on the leader
+ * only: a standby notes whatever it receives as done.  So the leader says in its log how far the
+ * archive has come, and each member keeps that in shared memory and in a small file.  The next
+ * leader sends what is behind it (archive_status.c).
+ *
+ * The record is an XLOG_NOOP with a few bytes of ours: PostgreSQL without this library, and this
+ * library of version 1.0, replay it as what it is called.
+ *
+ * What is known may be old, and is never too much: a file that the archive has already is sent
+ * once more then.
+ *
+ * Rules: B1, B2.
+ */
+#include "postgres.h"
+
+#include <fcntl.h>
+#include <unistd.h>
+
+#include "access/xlog.h"
+#include "access/xlogarchive.h"
+#include "access/xlog_internal.h"
+#include "access/xloginsert.h"
+#include "access/xlogrecovery.h"
+#include "catalog/pg_control.h"
+#include "miscadmin.h"
+#include "storage/fd.h"
+
+#include "wal/wal.h"
+#include "base/base.h"
+#include "base/guc.h"
+
+#define ARCHIVED_FILE	"pg_quorum/archived"
+#define ARCHIVED_FORMAT	"pg_quorum archive 1: %u %X/%X %u %u %X/%X %X/%X " INT64_FORMAT " %X/%X %u" \
+						" %X/%X " INT64_FORMAT " %u\n"
+
+#define KNOWN_TO_1_2	12			/* fields that release 1.2 writes */
+
+#define RECORD_MAGIC	"pgqarch1"
+
+/*
+ * A leader says it anew after every checkpoint, and says nothing else while the archive fails.  One
+ * that has been silent for so many segments, and for what it writes between so many checkpoints,
+ * never says it.
+ */
+#define SILENT_SEGMENTS	8
+#define SILENT_CHECKPOINTS	2
+
+typedef struct ArchiveRecord
+{
+	char		magic[8];
+	PgqArchived archived;		/* a later version may add fields behind it */
+} ArchiveRecord;
+
+/* Of release 1.2. */
+#define RECORD_SIZE_MIN	offsetof(ArchiveRecord, archived.moved_at)
+
+static void archive_save(const PgqArchived *archived);
+
+void
+pgq_archive_load(void)
+{
+	PgqArchived archived = {0};
+	char		text[256];
+	uint32		lsn[10] = {0};
+	ssize_t		length = pgq_file_read(ARCHIVED_FILE, text, sizeof(text));
+
+	/* a power cut may have left anything: then nothing is known */
+	if (length <= 0 || text[length - 1] != '\n' ||
+		sscanf(text, ARCHIVED_FORMAT, &archived.tli, &lsn[0], &lsn[1], &archived.histories,
+			   &archived.settled, &lsn[2], &lsn[3], &lsn[4], &lsn[5], &archived.hole_since,
+			   &lsn[6], &lsn[7], &archived.archive, &lsn[8], &lsn[9], &archived.moved_since,
+			   &archived.left) < KNOWN_TO_1_2)
+		return;
+	archived.lsn = ((uint64) lsn[0] << 32) | lsn[1];
+	archived.hole_from = ((uint64) lsn[2] << 32) | lsn[3];
+	archived.hole_to = ((uint64) lsn[4] << 32) | lsn[5];
+	archived.told_at = ((uint64) lsn[6] << 32) | lsn[7];
+	archived.moved_at = ((uint64) lsn[8] << 32) | lsn[9];
+	SpinLockAcquire(&pgq_shared->archive_mutex);
+	pgq_shared->archived = archived;
+	SpinLockRelease(&pgq_shared->archive_mutex);
+}
+
+void
+pgq_archive_get(PgqArchived *archived)
+{
+	SpinLockAcquire(&pgq_shared->archive_mutex);
+	*archived = pgq_shared->archived;
+	SpinLockRelease(&pgq_shared->archive_mutex);
+}
+
+void
+pgq_archive_set(const PgqArchived *archived)
+{
+	SpinLockAcquire(&pgq_shared->archive_mutex);
+	pgq_shared->archived = *archived;
+	SpinLockRelease(&pgq_shared->archive_mutex);
+	archive_save(archived);
+}
+
+void
+pgq_archive_set_histories(TimeLineID histories)
+{
+	PgqArchived archived;
+
+	SpinLockAcquire(&pgq_shared->archive_mutex);
+	pgq_shared->archived.histories = histories;
+	archived = pgq_shared->archived;
+	SpinLockRelease(&pgq_shared->archive_mutex);
+	archive_save(&archived);
+}
+
+/* Unimportant: a server that does nothing else need not switch to a new segment for it. */
+void
+pgq_archive_tell(const PgqArchived *archived)
+{
+	ArchiveRecord record = {.archived = *archived};
+
+	memcpy(record.magic, RECORD_MAGIC, sizeof(record.magic));
+	XLogBeginInsert();
+	XLogRegisterData((char *) &record, sizeof(record));
+	XLogSetRecordFlags(XLOG_MARK_UNIMPORTANT);
+	record.archived.told_at = XLogInsert(RM_XLOG_ID, XLOG_NOOP);
+	XLogFlush(record.archived.told_at);
+	pgq_archive_set(&record.archived);
+}
+
+XLogRecPtr
+pgq_archive_reaches(const PgqArchived *archived, const PgqTimelines *history)
+{
+	for (int i = 0; i < history->count; i++)
+	{
+		const PgqTimelinePart *part = &history->parts[i];
+		XLogRecPtr	lsn = archived->lsn;
+
+		if (part->tli != archived->tli)
+			continue;
+
+		/* the segment in which that leader's log was left is another one on the next timeline */
+		if (part->end != InvalidXLogRecPtr && lsn > part->end)
+			lsn = part->end;
+		return lsn - XLogSegmentOffset(lsn, wal_segment_size);
+	}
+	return InvalidXLogRecPtr;
+}
+
+/* O6: the leader keeps it until its own disk is nearly full. */
+static bool
+has_room_for(const PgqArchived *archived)
+{
+	static bool had = true;
+	PgqRoom		room;
+	bool		has;
+
+	pgq_room_look(&room);
+	has = room.left >= room.is_short;
+	if (had && !has && archived->lsn + wal_segment_size < GetRedoRecPtr())
+		ereport(LOG,
+				(errmsg("quorum: the disk is short of room: keeps no more WAL for the archive"),
+				 errdetail("The archive has WAL up to %X/%X. It gets the rest only if the leader has that.",
+						   LSN_FORMAT_ARGS(archived->lsn))));
+	had = has;
+	return has;
+}
+
+/*
+ * Not when the leader is of version 1.0, or archives nothing: it would never say that the WAL may
+ * go.  Nor when there is little room: a member must be able to take over from a leader whose disk
+ * is full (G3).  With archive_mode = always PostgreSQL keeps what its own archiver has not sent.
+ */
+XLogRecPtr
+pgq_archive_keeps_from(void)
+{
+	PgqArchived archived;
+	uint64		silent = Max((uint64) SILENT_SEGMENTS * wal_segment_size,
+							 (uint64) SILENT_CHECKPOINTS * max_wal_size_mb * 1024 * 1024);
+
+	if (!XLogArchivingActive() || XLogArchivingAlways() || !RecoveryInProgress())
+		return PG_UINT64_MAX;
+	pgq_archive_get(&archived);
+	if (archived.lsn == InvalidXLogRecPtr ||
+		GetXLogReplayRecPtr(NULL) > archived.told_at + silent || !has_room_for(&archived))
+		return PG_UINT64_MAX;
+	return archived.lsn;
+}
+
+/*
+ * An old leader has that WAL, which no slot has kept for anybody: it waited for the archiver, and
+ * that does not count on a standby.
+ */
+XLogRecPtr
+pgq_archive_mends_from(void)
+{
+	PgqArchived archived;
+	XLogSegNo	first;
+	XLogSegNo	hole_end;
+
+	if (!XLogArchivingActive() || XLogArchivingAlways() || !RecoveryInProgress())
+		return PG_UINT64_MAX;
+	pgq_archive_get(&archived);
+	if (archived.hole_from >= archived.hole_to || !has_room_for(&archived))
+		return PG_UINT64_MAX;
+	XLByteToSeg(archived.hole_from, first, wal_segment_size);
+	XLByteToSeg(archived.hole_to, hole_end, wal_segment_size);
+	first = Max(first, pgq_old_segments_first());
+
+	/* PostgreSQL gives up a slot that keeps more. */
+	if (first >= hole_end ||
+		(max_slot_wal_keep_size_mb >= 0 && GetXLogReplayRecPtr(NULL) >
+		 first * wal_segment_size + (uint64) max_slot_wal_keep_size_mb * 1024 * 1024))
+		return PG_UINT64_MAX;
+	return first * wal_segment_size;
+}
+
+void
+pgq_archive_receives(bool segments)
+{
+	static bool always = false;
+
+	if (XLogArchivingAlways())
+		always = true;
+	if (always)
+		XLogArchiveMode = segments ? ARCHIVE_MODE_ALWAYS : ARCHIVE_MODE_ON;
+}
+
+/* In the startup process; no ERROR. */
+void
+pgq_archive_after_xlog(XLogReaderState *record)
+{
+	ArchiveRecord told = {0};
+
+	if ((XLogRecGetInfo(record) & ~XLR_INFO_MASK) != XLOG_NOOP || pgq_shared == NULL ||
+		XLogRecGetDataLen(record) < RECORD_SIZE_MIN)
+		return;
+	memcpy(&told, XLogRecGetData(record), Min(XLogRecGetDataLen(record), sizeof(told)));
+	if (memcmp(told.magic, RECORD_MAGIC, sizeof(told.magic)) != 0)
+		return;
+	told.archived.told_at = record->EndRecPtr;
+
+	/* this node sends them itself, maybe to an archive of its own */
+	if (XLogArchivingAlways())
+		told.archived.histories = pgq_shared->archived.histories;
+	pgq_archive_set(&told.archived);
+}
+
+/* Not durable: it is written once a segment, and an older one, or none, does no harm. */
+static void
+archive_save(const PgqArchived *archived)
+{
+	char		text[256];
+	int			length = snprintf(text, sizeof(text), ARCHIVED_FORMAT, archived->tli,
+								  LSN_FORMAT_ARGS(archived->lsn), archived->histories,
+								  archived->settled, LSN_FORMAT_ARGS(archived->hole_from),
+								  LSN_FORMAT_ARGS(archived->hole_to), archived->hole_since,
+								  LSN_FORMAT_ARGS(archived->told_at), archived->archive,
+								  LSN_FORMAT_ARGS(archived->moved_at), archived->moved_since,
+								  archived->left);
+	char		temp[MAXPGPATH];
+	int			fd;
+	bool		written;
+
+	snprintf(temp, sizeof(temp), ARCHIVED_FILE ".%s.tmp", AmStartupProcess() ? "replay" : "watch");
+	fd = BasicOpenFile(temp, O_WRONLY | O_CREAT | O_TRUNC | PG_BINARY);
+
+	if (fd < 0 && errno == ENOENT)
+		return;					/* no member of a cluster */
+	written = fd >= 0 && write(fd, text, length) == length;
+	if (fd >= 0 && close(fd) != 0)
+		written = false;
+	if (!written || rename(temp, ARCHIVED_FILE) != 0)
+		(void) pgq_file_complain("write file", ARCHIVED_FILE);
+}
+
+void
+pgq_archive_unmark_end(QuorumWalPos end)
+{
+	char		name[MAXFNAMELEN];
+	XLogSegNo	segment;
+
+	if (XLogSegmentOffset(end.lsn, wal_segment_size) == 0)
+		return;
+	XLByteToSeg(end.lsn, segment, wal_segment_size);
+	XLogFileName(name, end.tli, segment, wal_segment_size);
+	XLogArchiveCleanup(name);
+}
