@@ -28,6 +28,36 @@ clock_ms(void)
 	return (int64) INSTR_TIME_GET_MILLISEC(now);
 }
 
+uint64
+boot_clock(void)
+{
+	struct timespec now;
+
+	(void) clock_gettime(CLOCK_BOOTTIME, &now);
+	return (uint64) now.tv_sec * 1000000 + now.tv_nsec / 1000;
+}
+
+void
+spec_set(ConnSpec *spec, const char *keyword, const char *value)
+{
+	for (PQconninfoOption *o = spec->options; o->keyword != NULL; o++)
+	{
+		if (strcmp(o->keyword, keyword) == 0)
+			o->val = value != NULL ? strdup(value) : NULL;
+	}
+}
+
+const char *
+spec_value(const ConnSpec *spec, const char *keyword)
+{
+	for (PQconninfoOption *o = spec->options; o->keyword != NULL; o++)
+	{
+		if (strcmp(o->keyword, keyword) == 0)
+			return o->val != NULL && o->val[0] != '\0' ? o->val : NULL;
+	}
+	return NULL;
+}
+
 static void
 add_one(Endpoints *endpoints, const char *host, const char *port)
 {

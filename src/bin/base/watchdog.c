@@ -21,7 +21,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "bin/cluster/survey.h"
+#include "connect.h"
 
 #define EXIT_CANNOT_RUN	126		/* as shells have them */
 #define EXIT_NOT_FOUND	127

@@ -16,27 +16,6 @@
 #include "bin/host/setup.h"
 #include "bin/base/token.h"
 
-void
-spec_set(ConnSpec *spec, const char *keyword, const char *value)
-{
-	for (PQconninfoOption *o = spec->options; o->keyword != NULL; o++)
-	{
-		if (strcmp(o->keyword, keyword) == 0)
-			o->val = value != NULL ? strdup(value) : NULL;
-	}
-}
-
-const char *
-spec_value(const ConnSpec *spec, const char *keyword)
-{
-	for (PQconninfoOption *o = spec->options; o->keyword != NULL; o++)
-	{
-		if (strcmp(o->keyword, keyword) == 0)
-			return o->val != NULL && o->val[0] != '\0' ? o->val : NULL;
-	}
-	return NULL;
-}
-
 /*
  * The account of a server has written it, and root may use it here.  With some words libpq writes a
  * file, loads a library, or reads more words from a file, and each of its releases knows new ones.

@@ -17,15 +17,6 @@
 #define SAY_EVERY_US	(10 * INT64CONST(1000000))
 #define RESTART_US		(10 * UINT64CONST(1000000))
 
-uint64
-boot_clock(void)
-{
-	struct timespec now;
-
-	(void) clock_gettime(CLOCK_BOOTTIME, &now);
-	return (uint64) now.tv_sec * 1000000 + now.tv_nsec / 1000;
-}
-
 void
 nap_ms(int ms)
 {

@@ -140,9 +140,6 @@ extern PGconn *serving_connect(ConnSpec *spec);
  */
 extern PGconn *informed_connect(ConnSpec *spec, const char *who_leads);
 
-/* Microseconds of a clock that nobody sets and that goes on while this host sleeps. */
-extern uint64 boot_clock(void);
-
 extern void nap_ms(int ms);
 
 /* Who waits for a leader also waits some seconds for a server that restarts there. */

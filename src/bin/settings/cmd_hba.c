@@ -5,7 +5,7 @@
  * Every member that answers tries a rule before it is added.  The servers write them into their
  * pg_hba.conf, also one that is down now: src/features/settings.
  */
-#include "bin/cluster/leader.h"
+#include "cluster_settings.h"
 
 #define WRITTEN_MS	5000		/* how long members may take to write them */
 

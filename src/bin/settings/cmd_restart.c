@@ -2,7 +2,8 @@
  * cmd_restart.c
  *	  pg_quorum restart: members restart one after the other, the leader last.
  */
-#include "bin/cluster/leader.h"
+#include "cluster_settings.h"
+#include "extension_update.h"
 
 typedef enum Which
 {

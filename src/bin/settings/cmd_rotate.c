@@ -7,7 +7,7 @@
  * away keeps the old ones in force: this command waits for it, or continues when it is run again.
  * Who runs it again may want new ones, months later, and gets them: others may know the first ones.
  */
-#include "bin/cluster/leader.h"
+#include "cluster_settings.h"
 
 #define STEPS		3
 #define TAKEN_SECONDS	15		/* how long members may take for a step */

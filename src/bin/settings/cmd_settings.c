@@ -5,7 +5,7 @@
  * Every member that answers tries new values before any of them is set.  The servers write them
  * into their configuration, also one that is down now: src/features/settings.
  */
-#include "bin/cluster/leader.h"
+#include "cluster_settings.h"
 #include "local_override.h"
 #include "bin/host/member_files.h"
 

@@ -2,7 +2,7 @@
  * member_values.c
  *	  What each member makes of settings and access rules that all have in common.
  */
-#include "bin/cluster/leader.h"
+#include "cluster_settings.h"
 
 /* A query on a standby may hold its replay up for max_standby_streaming_delay, 30 s by default. */
 #define REPLAY_MS	30000

@@ -5,7 +5,7 @@
  * The leader carries the plan out, and the next one after a failover (src/features/rolling_restart/plan_run.c).
  * This program only looks, and may be ended.
  */
-#include "bin/cluster/leader.h"
+#include "cluster_settings.h"
 
 #define LOOK_MS		300
 #define SILENT_MS	60000		/* nobody answers for so long: the user shall see why */

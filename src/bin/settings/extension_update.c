@@ -6,9 +6,9 @@
  * and that loads the files which are installed.  So every voter leads once, and has the new release
  * behind it.
  */
-#include "leader.h"
+#include "extension_update.h"
 
-#include "admin_call.h"
+#include "bin/cluster/admin_call.h"
 
 #define HEALTHY_MS	120000
 #define BACK_MS		10000		/* a server that was restarted answers sooner */
