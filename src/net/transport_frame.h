@@ -20,7 +20,7 @@
  * HMAC(secret, label, both nonces, dialler's id, target id), over all bytes before the mac.
  *
  * The second half of the dialler's nonce is a mark, which releases up to 1.2 take for random.  It
- * is made with a key that is made of the secret (transport_retired_keys.c).  Who is recognised by it
+ * is made with a key that is made of the secret (transport_secrets.c).  Who is recognised by it
  * alone is told by a Welcome under that key that it was removed, and nothing else.
  */
 #ifndef PGQ_TRANSPORT_FRAME_H
@@ -112,7 +112,7 @@ extern bool pgq_hello_read(const uint8 *bytes, PgqHello *hello, PgqNonces *nonce
 extern int	pgq_hello_verify(const uint8 *bytes, const PgqNonces *nonces,
 							 const PgqSecrets *secrets);
 
-/* keys: those of transport_retired_keys.c, first that of the secret in use.  Before the session key. */
+/* keys: those of transport_secrets.c, first that of the secret in use.  Before the session key. */
 extern bool pgq_hello_mark(PgqNonces *nonces, const PgqHello *hello, const PgqSecrets *keys);
 
 /* Index of the key with which it was marked; -1 = none of them. */

@@ -4,8 +4,28 @@
  *
  * Connections last through a change of the file.  So that one that does not fit is noticed before
  * they break, each node tells the others what stands for its secret (QuorumFacts.secret).
+ *
+ * How this node knows secrets that were in force here before: removed members have them.
+ *
+ * Such members are told that they were removed (transport_handshake.c).  A person may replace the
+ * file with the secret while this node is down, so each secret is noted as soon as it is in force.
+ *
+ * The notes are in the data directory wherever the secret is, and no secret is among them.  Each is
+ * a key that was made of a secret, and is good for that answer alone.  Who finds it proves nothing
+ * with it.  In the place of a member he could tell others that they were removed, so the file has a
+ * name that base backups leave out.
+ *
+ * Rules: M8.
  */
+#include <fcntl.h>
+#include <unistd.h>
+
+#include "transport_frame.h"
 #include "transport_peers.h"
+
+/* Beside the state: who has none was in no cluster. */
+#define FORMER_FILE		"pg_quorum/pgsql_tmp.former"
+#define FORMER_TEMP		FORMER_FILE ".tmp"
 
 /* Of the present secrets. */
 static void
@@ -50,4 +70,77 @@ pgq_transport_accepts(uint64 mark)
 		if (pgq_transport->marks[i] == mark)
 			return true;
 	return mark == 0;
+}
+
+/* Behind those that are there, if it is new, and there is room. */
+static void
+add(PgqSecrets *keys, const uint8 *key)
+{
+	for (int i = 0; i < keys->count; i++)
+	{
+		if (memcmp(keys->item[i].bytes, key, PGQ_MAC_SIZE) == 0)
+			return;
+	}
+	if (keys->count == PGQ_WRITINGS)
+		return;
+	memcpy(keys->item[keys->count].bytes, key, PGQ_MAC_SIZE);
+	keys->item[keys->count++].size = PGQ_MAC_SIZE;
+}
+
+static void
+read_noted(PgqSecrets *keys)
+{
+	uint8		bytes[PGQ_WRITINGS * PGQ_MAC_SIZE];
+	int			fd = pgq_host_open(FORMER_FILE, O_RDONLY);
+	ssize_t		size = fd >= 0 ? read(fd, bytes, sizeof(bytes)) : 0;
+
+	if (fd >= 0)
+		close(fd);
+	for (ssize_t at = 0; at + PGQ_MAC_SIZE <= size; at += PGQ_MAC_SIZE)
+		add(keys, bytes + at);
+}
+
+/* Without any fsync, for which the heartbeats of this process would wait. */
+static bool
+write_noted(const PgqSecrets *keys)
+{
+	uint8		bytes[PGQ_WRITINGS * PGQ_MAC_SIZE];
+	ssize_t		size = (ssize_t) keys->count * PGQ_MAC_SIZE;
+	int			fd = pgq_host_open(FORMER_TEMP, O_WRONLY | O_CREAT | O_TRUNC);
+	bool		written;
+
+	for (int i = 0; i < keys->count; i++)
+		memcpy(bytes + (ptrdiff_t) i * PGQ_MAC_SIZE, keys->item[i].bytes, PGQ_MAC_SIZE);
+	errno = fd >= 0 ? ENOSPC : errno;	/* what a short write means */
+	written = fd >= 0 && write(fd, bytes, size) == size;
+	if (fd >= 0)
+		close(fd);
+	return written && rename(FORMER_TEMP, FORMER_FILE) == 0;
+}
+
+void
+pgq_former_note(const PgqSecrets *now, PgqSecrets *former)
+{
+	PgqSecrets	keys = {0};
+	PgqSecrets	noted = {0};
+	uint8		key[PGQ_MAC_SIZE];
+	PgqReport	report;
+
+	for (int i = 0; i < now->lines; i++)
+	{
+		if (pgq_former_key(key, now, i))
+			add(&keys, key);
+	}
+	for (int i = 0; i < former->count; i++)
+		add(&keys, former->item[i].bytes);
+	read_noted(&noted);
+	for (int i = 0; i < noted.count; i++)
+		add(&keys, noted.item[i].bytes);
+	*former = keys;
+	if (memcmp(&keys, &noted, sizeof(keys)) == 0 || write_noted(&keys) || errno == ENOENT)
+		return;
+	pgq_report(&report, errno, "could not write file \"%s\": %m", FORMER_FILE);
+	pgq_report_detail(&report, "After a restart with another secret, members that were removed while they were away could not be told so.");
+	pgq_report_hint(&report, "Correct this, and reload.");
+	pgq_host_log(&report);
 }

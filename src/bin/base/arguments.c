@@ -1,7 +1,11 @@
 /*
  * arguments.c
  *	  Reads the options of a subcommand into where its table wants them.
+ *
+ * Hands options on to initdb and pg_basebackup, which know best what is right for them.
  */
+#include "postgres_fe.h"
+
 #include "command.h"
 
 #define OPTIONS_MAX 64
@@ -103,4 +107,29 @@ read_options(int argc, char **argv, const Option *options, const char *help, int
 		pg_log_error("too many arguments (first is \"%s\")", argv[optind + most]);
 		exit(usage_error(argv[0]));
 	}
+}
+
+bool
+pass_on(const Option *option, char *value)
+{
+	Passed	   *passed = option->into;
+
+	if (passed->count == PASSED_MAX)
+		pg_fatal("too many options");
+	passed->arguments[passed->count++] = value == NULL ? psprintf("--%s", option->name) :
+		psprintf("--%s=%s", option->name, value);
+	return true;
+}
+
+bool
+pass_path(const Option *option, char *value)
+{
+	return pass_on(option, absolute_path(value));
+}
+
+/* The copy is made as plain files: only the way to here can be compressed. */
+bool
+pass_compression(const Option *option, char *value)
+{
+	return pass_on(option, strncmp(value, "server-", 7) == 0 ? value : psprintf("server-%s", value));
 }

@@ -179,7 +179,7 @@ extern bool take_verbose(const Option *option, char *value);
  */
 extern void read_options(int argc, char **argv, const Option *options, const char *help, int most);
 
-/* ---- passthrough_options.c ----------------------------------------------------------- */
+/* ---- arguments.c ----------------------------------------------------------- */
 
 #define PASSED_MAX 32
 
@@ -229,7 +229,7 @@ extern bool rights_systemctl(const char *action, const char *unit);
 /* Writes the token into a file that root has opened; false: it is no such file. */
 extern bool rights_write_token(const char *path, const char *text);
 
-/* ---- terminal_format.c ----------------------------------------------------------- */
+/* ---- terminal.c ----------------------------------------------------------- */
 
 #define SCREEN_GOOD "32"
 #define SCREEN_WARNING "33"
@@ -240,7 +240,7 @@ extern int	screen_width(void);
 extern const char *screen_colour(const char *colour);
 extern void screen_text(int indent, const char *text);
 
-/* ---- terminal_escape.c --------------------------------------------------------- */
+/* ---- terminal.c --------------------------------------------------------- */
 
 /* From main(): a terminal gets text and colours from now on, whatever is printed. */
 extern void terminal_guard(void);

@@ -84,7 +84,7 @@ extern bool restore_may_take_first(const Restore *restore, const Found *found);
 /* Asks whether it may end at missing WAL. */
 extern bool restore_may_end_early(const Restore *restore, const Found *found);
 
-/* ---- listen_address.c ------------------------------------------------------ */
+/* ---- restored_config.c ------------------------------------------------------ */
 
 /*
  * Without the addresses that this host has not got, and with `host` (NULL = not known) instead;
@@ -116,7 +116,7 @@ extern bool restore_end_subscriptions(const Restore *restore);
 /* What members have in common was restored, too: it would replace what this server was given. */
 extern bool restore_settle(const Restore *restore);
 
-/* ---- inherited_settings.c ---------------------------------------------------------- */
+/* ---- restored_config.c ---------------------------------------------------------- */
 
 /* The database with the tables of the extension, if none was named; false with a message. */
 extern bool restore_find_database(Restore *restore);

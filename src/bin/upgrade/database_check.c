@@ -32,7 +32,7 @@ typedef struct Question
  * Without a key a row is found by comparing all of its columns, for which their types need an
  * operator class: so does each part of an array, a domain and a composite type.  An owner may have
  * chosen that, as readers of changes like to have the whole row.  Some types have none, and
- * replication finds their values all the same (src/features/upgrade/equality_fallback.c).
+ * replication finds their values all the same (src/features/upgrade/keyless_tables.c).
  */
 #define COMPARABLE	" AND a.atttypid <> ALL ('{json,point,lseg,path,box,polygon,line,circle}'::regtype[])"
 

@@ -123,7 +123,7 @@ extern void major_try_start(Major *major, const char *directory, const char *soc
 /* service_switch.c: whether the new server can have its place among those that Debian starts. */
 extern void service_check(Major *major);
 
-/* disk_space_check.c: room for a second copy, beside a server that goes on. */
+/* work_directories.c: room for a second copy, beside a server that goes on. */
 extern void major_check_host(Major *major);
 
 #endif							/* PGQ_UPGRADE_CHECKS_H */

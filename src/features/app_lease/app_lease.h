@@ -151,7 +151,7 @@ extern bool pgq_hold_row_is_held_by(const PgqHoldRow *row, int64 token);
 /* The name has another holder, or (NULL) none; its lock stays until the transaction ends. */
 extern void pgq_hold_row_write(PgqHoldRow *row, int64 token, int64 ttl_us, const char *holder);
 
-/* ---- app_lease_xact.c ------------------------------------------------------- */
+/* ---- app_lease_shmem.c ------------------------------------------------------- */
 
 /* Behind a commit or its failure: leases that it gave out or took back. */
 extern void pgq_hold_on_xact(XactEvent event);

@@ -130,7 +130,7 @@ extern void pgq_late_watch(void);
 /* So many seconds has replay stood still; 0 = it is at work. */
 extern int	pgq_late_replay_still(void);
 
-/* ---- delayed_fetch.c ------------------------------------------------------ */
+/* ---- delayed_receiver.c ------------------------------------------------------ */
 
 /*
  * The leader of that term has removed this segment: gets it and those behind it from wherever they

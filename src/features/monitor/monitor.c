@@ -6,6 +6,12 @@
  * It has shared memory and no database connection, so it runs from the first moment of the server
  * to the last, and needs no free connection.  It looks at the server only when somebody asks, and
  * for a health check takes no lock that the worker of this node might have to wait for.
+ *
+ * Starts the background worker of the HTTP port when quorum.http_address asks for one.
+ *
+ * The worker is not registered with the postmaster: a server without an address keeps all of its
+ * max_worker_processes, and a new address needs no restart.  The worker ends by itself when the
+ * address goes.
  */
 #include "postgres.h"
 
@@ -23,6 +29,7 @@
 #include "utils/guc.h"
 #include "utils/memutils.h"
 
+#include "base/base.h"
 #include "base/guc.h"
 #include "monitor.h"
 
@@ -159,4 +166,18 @@ pgq_monitor_main(Datum arg)
 			start_port(address);
 	}
 	proc_exit(0);
+}
+
+void
+pgq_http_step(void)
+{
+	static const PgqJob job = {"pg_quorum http", "pgq_monitor_main", BgWorkerStart_PostmasterStart,
+	false, 0};
+	static BackgroundWorkerHandle *keeper = NULL;
+
+	/* one with a number may be from the time of another worker */
+	if (pgq_http_address[0] == '\0' || pg_atomic_read_u32(&pgq_shared->http_pid) != 0 ||
+		pgq_background_runs(&keeper))
+		return;
+	(void) pgq_background_start(&job, &keeper);
 }

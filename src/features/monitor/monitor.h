@@ -16,7 +16,7 @@ extern void pgq_checkup_step(void);
 
 pg_noreturn extern PGDLLEXPORT void pgq_checkup_main(Datum arg);
 
-/* ---- http_start.c ------------------------------------------------------ */
+/* ---- monitor.c ------------------------------------------------------ */
 
 /* From the worker, once a second: the setting may have changed, or its process have ended. */
 extern void pgq_http_step(void);

@@ -36,7 +36,7 @@ extern bool pgq_plan_spares(const QuorumView *view, const QuorumMemberView *memb
 
 extern PGDLLEXPORT void pgq_plan_main(Datum arg);
 
-/* ---- plan_start.c ------------------------------------------------------ */
+/* ---- plan_run.c ------------------------------------------------------ */
 
 /* From the worker, once a second: see that a plan is carried on. */
 extern void pgq_plan_step(const QuorumView *view);

@@ -7,7 +7,7 @@
 
 #include "check/check.h"
 
-/* ---- check_sites.c ----------------------------------------------------- */
+/* ---- sites.c ----------------------------------------------------- */
 
 /* Topic sites. */
 extern void pgq_check_sites(PgqFound found, const QuorumView *view);

@@ -49,7 +49,7 @@ extern void pgq_command_begin(PgqCommand *command, const PlannedStmt *stmt, cons
 							  ProcessUtilityContext context) pg_attribute_hot;
 extern void pgq_command_end(const PgqCommand *command) pg_attribute_hot;
 
-/* unlogged.c: around each command; the second one only if that has succeeded. */
+/* keyless_tables.c: around each command; the second one only if that has succeeded. */
 extern void pgq_unlogged_begin(PgqCommand *command) pg_attribute_hot;
 extern void pgq_unlogged_end(const PgqCommand *command) pg_attribute_hot;
 
@@ -82,7 +82,7 @@ extern void pgq_note_role_name(const char *role, const char *name);
 extern List *pgq_borrow_role_names(const char *giver, const char *command);
 extern void pgq_return_role_names(const List *borrowed);
 
-/* equality_fallback.c: see there. */
+/* keyless_tables.c: see there. */
 extern void pgq_comparable_on_xact(XactEvent event);
 
 /* From the hook on objects: a relation was made. */

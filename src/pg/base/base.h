@@ -84,7 +84,7 @@ extern bool pgq_because(char *why, const char *format,...) pg_attribute_printf(2
 /* Log what errno says: "could not <doing> <path>".  Returns false. */
 extern bool pgq_file_complain(const char *doing, const char *path);
 
-/* ---- peer_lsn_file.c --------------------------------------------------- */
+/* ---- peer_info_files.c --------------------------------------------------- */
 
 /* In the worker, while no majority is reachable or there is a leader.  Cheap if nothing is new. */
 extern void pgq_positions_note(const QuorumView *view);
@@ -162,7 +162,7 @@ extern void pgq_program_unlock(void);
 /* Signals each process of this host that is meant (0: none); returns how many those are. */
 extern int	pgq_program_signal(bool (*is_meant) (pid_t pid), int signal);
 
-/* ---- bgworker_start.c ------------------------------------------------------- */
+/* ---- background_worker.c ------------------------------------------------------- */
 
 typedef struct PgqJob
 {
@@ -182,7 +182,7 @@ extern bool pgq_background_start(const PgqJob *job, BackgroundWorkerHandle **pro
 /* Does the one that was started last still run?  *process is NULL from then on when it does not. */
 extern bool pgq_background_runs(BackgroundWorkerHandle **process);
 
-/* ---- bgworker_session.c ------------------------------------------------------ */
+/* ---- background_worker.c ------------------------------------------------------ */
 
 /*
  * By name or, where that is NULL, by number; with neither there are the shared catalogs alone.
@@ -328,7 +328,7 @@ extern void pgq_databases_load(PgqDatabases *databases, const char *preferred);
  */
 extern void pgq_databases_note(void);
 
-/* ---- members_file.c ----------------------------------------------------- */
+/* ---- peer_info_files.c ----------------------------------------------------- */
 
 /* In the worker, now and then. */
 extern void pgq_members_note(const QuorumView *view);

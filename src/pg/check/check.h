@@ -27,17 +27,17 @@ extern void pgq_check_logical_slots(PgqFound found, const QuorumView *view);
 /* Topic certificates. */
 extern void pgq_check_certificates(PgqFound found);
 
-/* ---- check_degradation.c --------------------------------------------------- */
+/* ---- check_members.c --------------------------------------------------- */
 
 /* Topic clients. */
 extern void pgq_check_clients(PgqFound found, const QuorumView *view);
 
-/* ---- check_identities.c ------------------------------------------------ */
+/* ---- check_members.c ------------------------------------------------ */
 
 /* Topic members. */
 extern void pgq_check_identities(PgqFound found, const QuorumView *view);
 
-/* ---- check_subscriptions.c --------------------------------------------- */
+/* ---- check_logical.c --------------------------------------------- */
 
 /* Of a leader. */
 extern void pgq_check_subscriptions(PgqFound found);

@@ -3,7 +3,7 @@
  *	  What quorum.check() finds out about the history files in pg_wal.
  *
  * Each has a line for every timeline before it, and is shortened when the WAL of its timeline is
- * gone (walarchive/history_trim.c).  So they are large only if the leader changes all the time, or WAL is
+ * gone (walarchive/archive_history.c).  So they are large only if the leader changes all the time, or WAL is
  * kept for very long.
  */
 #include "postgres.h"

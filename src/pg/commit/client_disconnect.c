@@ -6,8 +6,16 @@
  * They keep one that reports 25006, which is an error of the application for them.
  *
  * Not here: which statements need the leader (fence.c, fence_reads.c), when sessions are told to go
- * (drain.c), writes on a former leader (misrouted_session.c), nor when the server restarts
+ * (drain.c), writes on a former leader (client_disconnect.c), nor when the server restarts
  * (engine_act.c).
+ *
+ * A session that came to a former leader by mistake ends at its first write.
+ *
+ * A load balancer needs a moment to notice that a server leads no more.  Until then it sends
+ * clients that want to write there, and the server is a standby by then.  Drivers and pools keep a
+ * session that fails with 25006, and connect again after 57P01.
+ *
+ * Which session that is client_disconnect.c decides.
  */
 #include "postgres.h"
 
@@ -185,4 +193,18 @@ pgq_farewell_meet(const struct Port *port, bool (*passes_on) (void))
 	if (pgq_is_member())
 		pgq_last_call_starts(true);
 	return mistaken;
+}
+
+/* PostgreSQL refuses writes on a standby with this code, and nothing else. */
+void
+pgq_wrong_server_judge(MemoryContext caller)
+{
+	if (geterrcode() != ERRCODE_READ_ONLY_SQL_TRANSACTION || !RecoveryInProgress())
+		return;
+	MemoryContextSwitchTo(caller);
+	FlushErrorState();
+	ereport(FATAL,
+			(errcode(ERRCODE_ADMIN_SHUTDOWN),
+			 errmsg("terminating connection: this node does not lead its cluster any more"),
+			 errhint("Reconnect: the load balancer has not noticed yet that the leader has changed.")));
 }

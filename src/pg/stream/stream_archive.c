@@ -10,7 +10,7 @@
  * PostgreSQL's own restore_command does not do: recovery would replace WAL that this node has
  * acknowledged by what the archive has under that name, and take histories from there that the
  * leader does not have (V13).  Here a segment is asked for by the name that it has in the log of
- * the leader, and taken when its contents fit (walarchive/archive_validate.c).  A segment in which a timeline
+ * the leader, and taken when its contents fit (walarchive/archive_restore.c).  A segment in which a timeline
  * ended has the name of the next one, so what its leader wrote behind that end is never asked for.
  *
  * What came from the archive counts for no commit and no vote before recovery has gone on from it

@@ -117,7 +117,7 @@ extern void pgq_archive_receives(bool segments);
  */
 extern void pgq_archive_unmark_end(QuorumWalPos end);
 
-/* ---- archive_validate.c ----------------------------------------------------- */
+/* ---- archive_restore.c ----------------------------------------------------- */
 
 /*
  * The open file has what a log with this history has in that segment, as far as its pages and the
@@ -175,7 +175,7 @@ extern void pgq_archive_mark_as(const char *name, PgqArchiveMark mark);
 extern bool pgq_archive_segment(const PgqTimelines *history, XLogSegNo segno, XLogRecPtr log_end,
 								char *name);
 
-/* ---- archive_backlog.c ---------------------------------------------------- */
+/* ---- archive_progress.c ---------------------------------------------------- */
 
 /* An archiver is always one segment behind, and a few more under load. */
 #define PGQ_BEHIND_SEGMENTS	16
@@ -238,7 +238,7 @@ extern bool pgq_logend_reached(void);
  */
 extern bool pgq_logend_keep(void);
 
-/* ---- history_trim.c --------------------------------------------------- */
+/* ---- archive_history.c --------------------------------------------------- */
 
 /* In a process that may wait for a disk. */
 extern void pgq_old_histories_shorten(void);

@@ -13,16 +13,45 @@
  *   leader made which died before it served.
  *
  * Rules: B2.
+ *
+ * Shortens the history files of timelines of which no WAL is left here.
+ *
+ * PostgreSQL writes a history file for each timeline, with a line for every timeline before it, and
+ * removes none: all of them together grow with the square of the changes of the leader.  What is in
+ * them has few readers (15 to 19):
+ *
+ * - recovery, WAL senders, backups and pg_rewind read the file of the newest timeline of a server
+ * - a standby and pg_receivewal ask for the files from the timeline on at which they begin to
+ *   stream (walreceiver.c, receivelog.c).  The server must have WAL from there on
+ * - a restore reads them in the archive
+ *
+ * So an old file has to exist (H41), and nobody reads what it says.  It becomes a comment, as a new
+ * member has in its place anyway.  Nothing is lost: the newest file begins with the text of every
+ * older one, and from that a leader makes those that an archive still lacks (archive_history.c).
+ *
+ * Rules: P9.
  */
 #include "postgres.h"
 
-#include "access/xlog_internal.h"
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
-#include "wal/wal.h"
+#include "access/xlog.h"
+#include "access/xlog_internal.h"
+#include "storage/fd.h"
+
 #include "base/base.h"
+#include "wal/wal.h"
 
 static char *read_history(TimeLineID tli, size_t *length);
 static size_t length_of_ancestor(const char *text, TimeLineID tli);
+
+#define SHORT_TEXT	"# pg_quorum: the newest history file has these lines, too\n"
+
+static TimeLineID oldest_with_wal(void);
+static TimeLineID last_archived(void);
+static void shorten(const char *name);
 
 bool
 pgq_archive_history_prepare(TimeLineID tli, TimeLineID own)
@@ -82,4 +111,93 @@ length_of_ancestor(const char *text, TimeLineID tli)
 			line++;
 	}
 	return line != NULL && line > text + 1 ? line - 1 - text : 0;
+}
+
+void
+pgq_old_histories_shorten(void)
+{
+	TimeLineID	end = Min(oldest_with_wal(), last_archived());
+	DIR		   *directory = AllocateDir(XLOGDIR);
+	struct dirent *entry;
+
+	while ((entry = ReadDirExtended(directory, XLOGDIR, LOG)) != NULL)
+	{
+		if (IsTLHistoryFileName(entry->d_name) &&
+			strtoul(entry->d_name, NULL, 16) < end &&
+			pgq_archive_mark(entry->d_name) != PGQ_MARK_READY)
+			shorten(entry->d_name);
+	}
+	FreeDir(directory);
+}
+
+/*
+ * The timeline of the first byte that this server could send.  The first segment of a timeline
+ * begins with a copy of the one before.
+ */
+static TimeLineID
+oldest_with_wal(void)
+{
+	PgqTimelines history = {0};
+	char		oldest[MAXFNAMELEN] = "";
+	DIR		   *directory = AllocateDir(XLOGDIR);
+	struct dirent *entry;
+	TimeLineID	tli;
+	XLogSegNo	segno;
+
+	while ((entry = ReadDirExtended(directory, XLOGDIR, LOG)) != NULL)
+	{
+		if (IsXLogFileName(entry->d_name) &&
+			(oldest[0] == '\0' || strcmp(entry->d_name, oldest) < 0))
+			strlcpy(oldest, entry->d_name, sizeof(oldest));
+	}
+	FreeDir(directory);
+	if (oldest[0] == '\0')
+		return 0;
+
+	XLogFromFileName(oldest, &tli, &segno, wal_segment_size);
+	if (pgq_timeline_load(&history, tli))
+		tli = pgq_timeline_of(&history, segno * wal_segment_size + 1);
+	else
+		tli = 0;
+	free(history.parts);
+	return tli;
+}
+
+/*
+ * What the archive may still get is left alone.  It gets all of them anew when the cluster goes on
+ * from a timeline that does not have the last one in its history (archive_watch.c).
+ */
+static TimeLineID
+last_archived(void)
+{
+	PgqTimelines history = {0};
+	PgqArchived archived;
+	bool		known;
+
+	if (!XLogArchivingActive())
+		return PG_UINT32_MAX;
+	pgq_archive_get(&archived);
+	known = pgq_timeline_load(&history, pgq_walfiles_newest(true)) &&
+		pgq_timeline_has(&history, archived.settled);
+	free(history.parts);
+	return known ? archived.histories : 0;
+}
+
+/* A crash between the two leaves an empty file, which says the same. */
+static void
+shorten(const char *name)
+{
+	char		path[MAXPGPATH];
+	struct stat file;
+	int			fd;
+
+	snprintf(path, sizeof(path), XLOGDIR "/%s", name);
+	if (stat(path, &file) != 0 || file.st_size <= PGQ_PLACEHOLDER_SIZE)
+		return;
+	fd = BasicOpenFile(path, O_WRONLY | PG_BINARY);
+	if (fd < 0 || ftruncate(fd, 0) != 0 ||
+		write(fd, SHORT_TEXT, strlen(SHORT_TEXT)) != (ssize_t) strlen(SHORT_TEXT))
+		(void) pgq_file_complain("shorten", path);
+	if (fd >= 0)
+		close(fd);
 }

@@ -14,6 +14,13 @@
  * once more then.
  *
  * Rules: B1, B2.
+ *
+ * How long the disk of a leader has room for the WAL that its archive does not take.
+ *
+ * PostgreSQL keeps each segment until archive_command has succeeded for it.  When the disk is
+ * nearly full the leader hands its term over (G3), and then the archive lacks WAL.
+ *
+ * Rules: O6.
  */
 #include "postgres.h"
 
@@ -21,17 +28,18 @@
 #include <unistd.h>
 
 #include "access/xlog.h"
-#include "access/xlogarchive.h"
 #include "access/xlog_internal.h"
+#include "access/xlogarchive.h"
 #include "access/xloginsert.h"
 #include "access/xlogrecovery.h"
 #include "catalog/pg_control.h"
 #include "miscadmin.h"
+#include "pgstat.h"
 #include "storage/fd.h"
 
-#include "wal/wal.h"
 #include "base/base.h"
 #include "base/guc.h"
+#include "wal/wal.h"
 
 #define ARCHIVED_FILE	"pg_quorum/archived"
 #define ARCHIVED_FORMAT	"pg_quorum archive 1: %u %X/%X %u %u %X/%X %X/%X " INT64_FORMAT " %X/%X %u" \
@@ -286,4 +294,35 @@ pgq_archive_unmark_end(QuorumWalPos end)
 	XLByteToSeg(end.lsn, segment, wal_segment_size);
 	XLogFileName(name, end.tli, segment, wal_segment_size);
 	XLogArchiveCleanup(name);
+}
+
+bool
+pgq_archive_fails(void)
+{
+	PgStat_ArchiverStats *archiver = pgstat_fetch_stat_archiver();
+
+	return archiver->last_failed_timestamp > archiver->last_archived_timestamp;
+}
+
+bool
+pgq_archive_is_behind(void)
+{
+	PgqArchived archived;
+	XLogRecPtr	end = pgq_room_wal_end();
+
+	pgq_archive_get(&archived);
+	return archived.lsn != InvalidXLogRecPtr &&
+		end > archived.lsn + (uint64) PGQ_BEHIND_SEGMENTS * wal_segment_size;
+}
+
+int64
+pgq_archive_seconds(void)
+{
+	PgqRoom		room;
+
+	if (!XLogArchivingActive() || (RecoveryInProgress() && !XLogArchivingAlways()) ||
+		(!pgq_archive_fails() && !pgq_archive_is_behind()))
+		return PG_INT64_MAX;
+	pgq_room_look(&room);
+	return pgq_room_seconds(room.left - room.hand_over);
 }

@@ -6,16 +6,38 @@
  *
  * Rules: V13 (a copy of this cluster, restored beside it, may have begun a timeline of the same
  * number).
+ *
+ * Whether a segment that comes from the archive is a part of a log.
+ *
+ * Its name says little: a leader that nobody heard any more may have archived whole segments of WAL
+ * that was never acknowledged, and a copy of the cluster, restored beside it, begins a timeline of
+ * the same number.  So each page must be of the timeline which the history names for it, what this
+ * node has already must be the same, and so must be where the archive says that the timeline began.
+ *
+ * Not here: what is asked for (stream/stream_archive.c).  Whether the records follow one another
+ * recovery finds out.
+ *
+ * Rules: V13, B4.
  */
 #include "postgres.h"
 
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "access/xlog.h"
 #include "common/archive.h"
+#include "storage/fd.h"
 
 #include "base/base.h"
 #include "base/guc.h"
 #include "wal/wal.h"
 
 #define RESTORE_US_MAX	(600 * UINT64CONST(1000000))	/* for one file */
+
+static bool is_of_this_cluster(const XLogLongPageHeaderData *page);
+static bool has_what_is_here(const PgqTimelines *history, XLogRecPtr begin, int file,
+							 XLogRecPtr replayed);
 
 static bool
 is_in_time(const void *until)
@@ -55,4 +77,83 @@ pgq_archive_restore(const PgqTimelines *history, XLogSegNo segno, const char *fi
 	TLHistoryFileName(begin, tli);
 	return (tli == 1 || !restore(begin, file) || pgq_archive_history_fits(history, tli, file)) &&
 		restore(name, file);
+}
+
+const char *
+pgq_archive_misfit(const PgqTimelines *history, XLogSegNo segno, int file, XLogRecPtr replayed)
+{
+	XLogRecPtr	begin = segno * wal_segment_size;
+	struct stat st;
+
+	if (fstat(file, &st) != 0 || st.st_size != wal_segment_size)
+		return "it has not the size of a segment";
+	for (int offset = 0; offset < wal_segment_size; offset += XLOG_BLCKSZ)
+	{
+		XLogLongPageHeaderData page;
+
+		if (pread(file, &page, sizeof(page), offset) != sizeof(page))
+			return "it cannot be read";
+		if (offset == 0 && !is_of_this_cluster(&page))
+			return "it is of another cluster";
+		if (offset > 0 && page.std.xlp_magic == 0)
+			break;				/* what is behind a change of segment has no pages */
+		if (page.std.xlp_magic != XLOG_PAGE_MAGIC || page.std.xlp_pageaddr != begin + offset)
+			return "it is damaged";
+		if (page.std.xlp_tli != pgq_timeline_of(history, begin + offset + 1))
+			return "it has WAL of a timeline that the leader does not have there";
+	}
+	return has_what_is_here(history, begin, file, replayed) ? NULL :
+		"it is not the same as what is here";
+}
+
+static bool
+is_of_this_cluster(const XLogLongPageHeaderData *page)
+{
+	return page->std.xlp_magic == XLOG_PAGE_MAGIC && (page->std.xlp_info & XLP_LONG_HEADER) != 0 &&
+		page->xlp_sysid == GetSystemIdentifier() &&
+		page->xlp_seg_size == (uint32) wal_segment_size && page->xlp_xlog_blcksz == XLOG_BLCKSZ;
+}
+
+/* What this node has acknowledged would be replaced by it. */
+static bool
+has_what_is_here(const PgqTimelines *history, XLogRecPtr begin, int file, XLogRecPtr replayed)
+{
+	PgqWalPages pages = {.history = history, .part = history->count - 1, .fd = -1};
+	XLogRecPtr	end = Min(replayed, begin + wal_segment_size);
+	bool		same = true;
+
+	while (pages.part > 0 && history->parts[pages.part].begin >= replayed)
+		pages.part--;
+	for (XLogRecPtr at = begin; same && at < end; at += XLOG_BLCKSZ)
+	{
+		char		here[XLOG_BLCKSZ];
+		char		there[XLOG_BLCKSZ];
+		int			length = Min(XLOG_BLCKSZ, end - at);
+
+		if (!pgq_walread_page(&pages, at, here, length))
+			break;				/* removed: nothing is replaced */
+		same = pread(file, there, length, at - begin) == length && memcmp(here, there, length) == 0;
+	}
+	pgq_walread_close(&pages);
+	return same;
+}
+
+bool
+pgq_archive_history_fits(const PgqTimelines *history, TimeLineID tli, const char *path)
+{
+	PgqTimelines archived = {0};
+	struct stat st;
+	int			fd = BasicOpenFile(path, O_RDONLY | PG_BINARY);
+	char	   *text = fd >= 0 && fstat(fd, &st) == 0 ? malloc(st.st_size + 1) : NULL;
+	bool		fits = text != NULL && read(fd, text, st.st_size) == st.st_size &&
+		pgq_timeline_parse(&archived, tli, text, st.st_size) && archived.count <= history->count;
+
+	for (int i = 0; fits && i < archived.count; i++)
+		fits = archived.parts[i].tli == history->parts[i].tli &&
+			archived.parts[i].begin == history->parts[i].begin;
+	if (fd >= 0)
+		close(fd);
+	free(text);
+	free(archived.parts);
+	return fits;
 }

@@ -1,6 +1,10 @@
 /*
- * peer_lsn_file.c
- *	  How far the WAL of the other members reached when the majority was lost, in a file.
+ * peer_info_files.c
+ *	  Where PostgreSQL of each member listens, in a file for the command pg_quorum on this host.
+ *
+ * When no session of this server gets an answer, the command asks the others.
+ *
+ * How far the WAL of the other members reached when the majority was lost, in a file.
  *
  * A leader that has lost it restarts, and would forget that.  Who forces a leader then has to know
  * what the lost members had.  With the next leader the file goes: it would be old.
@@ -14,8 +18,38 @@
 
 #include "base.h"
 
+#define NOTED_FILE	"pg_quorum/members"	/* a host and a port in each line; this server first */
+#define NOTED_SIZE	(QUORUM_MAX_NODES * (QUORUM_HOST_SIZE + 8) + 1)
+
 #define NOTED_FILE	"pg_quorum/positions"	/* id, timeline and end of the WAL in each line */
 #define NOTED_SIZE	(QUORUM_MAX_NODES * 48 + 1)
+
+static void
+add(char *text, const QuorumMember *member)
+{
+	size_t		length = strlen(text);
+
+	if (member->kind != QUORUM_WITNESS && member->pg_port != 0)
+		snprintf(text + length, NOTED_SIZE - length, "%s %u\n", member->host, member->pg_port);
+}
+
+void
+pgq_members_note(const QuorumView *view)
+{
+	static char noted[NOTED_SIZE] = "";
+	char		text[NOTED_SIZE] = "";
+
+	for (int i = 0; i < view->member_count; i++)
+		if (view->members[i].is_self)
+			add(text, &view->members[i].member);
+	for (int i = 0; i < view->member_count; i++)
+		if (!view->members[i].is_self)
+			add(text, &view->members[i].member);
+	if (strcmp(text, noted) == 0)
+		return;
+	strlcpy(noted, text, sizeof(noted));
+	(void) pgq_file_replace(NOTED_FILE, text, strlen(text));
+}
 
 static void
 recall(QuorumView *view, const char *noted)
