@@ -18,10 +18,11 @@
 #include "utils/guc.h"
 #include "utils/timestamp.h"
 
-#include "base/compat.h"
-#include "commit/commit.h"
-#include "sql/sql.h"
 #include "app_lease.h"
+#include "base/compat.h"
+#include "commit/commit_level.h"
+#include "commit/gate.h"
+#include "sql/sql.h"
 
 /* Port keeps its layout without the GSSAPI headers, which a build need not have. */
 #undef ENABLE_GSS

@@ -23,7 +23,10 @@
 #include "utils/snapmgr.h"
 
 #include "base/shmem.h"
-#include "commit/commit.h"
+#include "commit/fence.h"
+#include "commit/read_age.h"
+#include "commit/read_level.h"
+#include "commit/replay_deadlock.h"
 #include "consistency.h"
 
 #define SQLSTATE_OLD	MAKE_SQLSTATE('Q', 'R', '0', '0', '3')

@@ -19,12 +19,15 @@
 #include "access/xlog_internal.h"
 #include "access/xloginsert.h"
 #include "catalog/pg_control.h"
+#include "datatype/timestamp.h"
 #include "fmgr.h"
 #include "utils/timestamp.h"
 
-#include "base/base.h"
+#include "base/files.h"
 #include "base/shmem.h"
-#include "commit/commit.h"
+#include "commit/fence.h"
+#include "commit/gate.h"
+#include "commit/ledger.h"
 #include "consistency.h"
 
 /* A new leader may be ahead of the time by so much, until the time has come there. */

@@ -23,9 +23,12 @@
 #include "utils/builtins.h"
 #include "utils/xid8.h"
 
-#include "base/base.h"
+#include "base/background_worker.h"
 #include "base/shmem.h"
-#include "commit/commit.h"
+#include "commit/fence.h"
+#include "commit/gate.h"
+#include "commit/ledger.h"
+#include "commit/read_level.h"
 #include "consistency.h"
 
 #define TOKEN_SIZE		(PGQ_POSITION_SIZE + 24)

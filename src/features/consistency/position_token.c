@@ -15,9 +15,9 @@
 #include "common/hashfn.h"
 
 #include "base/shmem.h"
-#include "commit/commit.h"
+#include "commit/gate.h"
 #include "consistency.h"
-#include "wal/wal.h"
+#include "wal/timeline.h"
 
 static PgqTimelines history;
 static TimeLineID loaded = 0;	/* whose history that is */

@@ -19,7 +19,8 @@
 #include "utils/snapmgr.h"
 
 #include "base/shmem.h"
-#include "commit/commit.h"
+#include "commit/fence.h"
+#include "commit/replay_deadlock.h"
 #include "consistency.h"
 
 #define SQLSTATE_LATE	MAKE_SQLSTATE('Q', 'R', '0', '0', '1')

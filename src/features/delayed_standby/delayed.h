@@ -17,7 +17,8 @@
 
 #include "base/shmem.h"
 #include "check/check.h"
-#include "wal/wal.h"
+#include "wal/timeline.h"
+#include "wal/walread.h"
 
 /* Zeroed at boot, as all shared memory of the library. */
 typedef struct PgqLate

@@ -20,10 +20,11 @@
 #include "catalog/pg_control.h"
 #include "postmaster/bgwriter.h"
 
-#include "base/base.h"
 #include "base/compat.h"
+#include "base/files.h"
 #include "base/guc.h"
 #include "delayed.h"
+#include "wal/wal_space.h"
 
 #define MB	(1024 * 1024)
 

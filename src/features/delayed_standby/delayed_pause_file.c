@@ -12,7 +12,7 @@
 
 #include "access/xlogrecovery.h"
 
-#include "base/base.h"
+#include "base/files.h"
 #include "broadcast/broadcast.h"
 #include "delayed.h"
 

@@ -17,6 +17,9 @@
 
 #include "base/compat.h"
 #include "delayed.h"
+#include "wal/timeline.h"
+#include "wal/walfiles.h"
+#include "wal/walread.h"
 
 #define UNUSABLE	(-2)		/* connection limit of a database that is being dropped */
 

@@ -32,6 +32,7 @@
 #include "access/xlog.h"
 #include "access/xlog_internal.h"
 #include "access/xlogrecovery.h"
+#include "datatype/timestamp.h"
 #include "libpq/pqformat.h"
 #include "miscadmin.h"
 #include "port/pg_bswap.h"
@@ -45,7 +46,7 @@
 #include "utils/timestamp.h"
 #include "utils/wait_event.h"
 
-#include "base/base.h"
+#include "base/background_worker.h"
 #include "base/compat.h"
 #include "base/guc.h"
 #include "base/slot_name.h"
@@ -53,7 +54,14 @@
 #include "core/quorum_members.h"
 #include "delayed.h"
 #include "preflight/preflight.h"
+#include "stream/follow.h"
+#include "stream/segment_fetch.h"
 #include "stream/stream.h"
+#include "stream/stream_wait.h"
+#include "wal/timeline.h"
+#include "wal/wal_space.h"
+#include "wal/walfiles.h"
+#include "walarchive/walarchive.h"
 
 #define CONNECT_LIMIT_MS	5000
 #define RETRY_MS			200			/* twice as long each time, while nothing comes */

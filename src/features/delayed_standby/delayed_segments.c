@@ -19,6 +19,8 @@
 #include "storage/fd.h"
 
 #include "delayed.h"
+#include "wal/timeline.h"
+#include "wal/walfiles.h"
 
 /* The segment that is written. */
 static struct

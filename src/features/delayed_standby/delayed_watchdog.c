@@ -13,7 +13,6 @@
 #include "miscadmin.h"
 #include "storage/standby.h"
 
-#include "base/base.h"
 #include "delayed.h"
 
 #define ASK_US		UINT64CONST(3000000)	/* the leader answers at once */

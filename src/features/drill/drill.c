@@ -17,6 +17,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "datatype/timestamp.h"
 #include "fmgr.h"
 #include "miscadmin.h"
 #include "pgstat.h"
@@ -25,8 +26,8 @@
 #include "utils/ps_status.h"
 #include "utils/timestamp.h"
 
-#include "base/base.h"
 #include "base/compat.h"
+#include "base/files.h"
 #include "base/guc.h"
 #include "base/shmem.h"
 #include "sql/sql.h"

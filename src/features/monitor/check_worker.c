@@ -28,7 +28,8 @@
 #include "utils/builtins.h"
 #include "utils/snapmgr.h"
 
-#include "base/base.h"
+#include "base/background_worker.h"
+#include "base/database_list.h"
 #include "base/shmem.h"
 #include "broadcast/broadcast.h"
 #include "monitor.h"

@@ -9,8 +9,7 @@
 
 #include "miscadmin.h"
 
-#include "base/base.h"
-#include "commit/commit.h"
+#include "commit/gate.h"
 #include "core/quorum_words.h"
 #include "http/http.h"
 #include "monitor.h"

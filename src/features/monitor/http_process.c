@@ -19,8 +19,8 @@
 #include "storage/pmsignal.h"
 
 #include "base/compat.h"
-#include "base/base.h"
-#include "commit/commit.h"
+#include "base/files.h"
+#include "commit/standby_cluster.h"
 #include "http/http.h"
 #include "monitor.h"
 

@@ -29,7 +29,7 @@
 #include "utils/guc.h"
 #include "utils/memutils.h"
 
-#include "base/base.h"
+#include "base/background_worker.h"
 #include "base/guc.h"
 #include "monitor.h"
 

@@ -22,16 +22,16 @@
 
 #include "base/compat.h"
 #include "base/guc.h"
-#include "base/base.h"
+#include "base/history.h"
 #include "base/slot_name.h"
 #include "core/quorum_words.h"
-#include "http/http.h"
 #include "features/delayed_standby/delayed.h"
+#include "http/http.h"
 #include "monitor.h"
 #include "net/shared_strings.h"
 #include "sql/sql.h"
-#include "stream/stream.h"
-#include "wal/wal.h"
+#include "stream/slots.h"
+#include "walarchive/walarchive.h"
 
 #define HISTORY_FILE	"pg_quorum/history"
 #define WALL(at)	((int64) (at) + (POSTGRES_EPOCH_JDATE - UNIX_EPOCH_JDATE) * USECS_PER_DAY)

@@ -8,7 +8,7 @@
  */
 #include "postgres.h"
 
-#include "base/base.h"
+#include "base/files.h"
 #include "prewarm.h"
 
 #define GROUPS			"/sys/fs/cgroup"

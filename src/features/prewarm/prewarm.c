@@ -8,10 +8,11 @@
 #include "postgres.h"
 
 #include "access/xlog.h"
+#include "datatype/timestamp.h"
 #include "miscadmin.h"
 #include "utils/guc.h"
 
-#include "base/base.h"
+#include "base/background_worker.h"
 #include "base/shmem.h"
 #include "core/quorum_members.h"
 #include "prewarm.h"

@@ -28,10 +28,12 @@
 #include "storage/fd.h"
 #include "storage/pmsignal.h"
 
-#include "base/base.h"
+#include "base/background_worker.h"
+#include "base/files.h"
+#include "base/shmem.h"
 #include "core/quorum_members.h"
-#include "varint.h"
 #include "prewarm.h"
+#include "varint.h"
 
 #define LIST_FILE		"pg_quorum/cached"
 

@@ -11,11 +11,12 @@
 #include "access/xact.h"
 #include "access/xlog.h"
 #include "access/xlog_internal.h"
+#include "access/xlogdefs.h"
 #include "access/xloginsert.h"
 #include "catalog/pg_control.h"
 #include "storage/lwlock.h"
 
-#include "base/base.h"
+#include "base/try_catch.h"
 #include "prewarm.h"
 
 /* A new layout gets a new word. */

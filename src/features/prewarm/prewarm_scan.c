@@ -21,6 +21,7 @@
 #include <dirent.h>
 #include <sys/stat.h>
 
+#include "access/xlogdefs.h"
 #include "catalog/pg_tablespace_d.h"
 #include "common/relpath.h"
 #include "lib/stringinfo.h"
@@ -30,10 +31,10 @@
 #include "storage/bufmgr.h"
 #include "utils/memutils.h"
 
-#include "base/base.h"
 #include "compat_prewarm.h"
-#include "varint.h"
+#include "net/clock.h"
 #include "prewarm.h"
+#include "varint.h"
 
 /* Of PostgreSQL's buffers so many are looked at: with more of them every second one, and so on. */
 #define BUFFERS_MAX 1000000

@@ -8,10 +8,10 @@
 #include "postgres.h"
 
 #include "access/xlog.h"
+#include "postmaster/bgworker.h"
 #include "postmaster/interrupt.h"
 #include "storage/ipc.h"
 
-#include "base/base.h"
 #include "prewarm.h"
 
 /* Since a record that ends there: but for what is told here, and the like. */

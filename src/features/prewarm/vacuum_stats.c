@@ -17,12 +17,13 @@
 #include <sys/mman.h>
 
 #include "access/xlog.h"
+#include "access/xlogdefs.h"
 #include "common/hashfn.h"
+#include "datatype/timestamp.h"
 #include "lib/stringinfo.h"
 #include "utils/memutils.h"
 #include "utils/pgstat_internal.h"
 
-#include "base/base.h"
 #include "compat_prewarm.h"
 #include "varint.h"
 #include "prewarm.h"

@@ -15,7 +15,7 @@
 
 #include "base/shmem.h"
 #include "proxy.h"
-#include "wal/wal.h"
+#include "wal/controlfile.h"
 
 void
 pgq_relay_check_room(PgqFound found, const QuorumView *view)

@@ -31,11 +31,13 @@
 #include "utils/timeout.h"
 #include "utils/wait_event.h"
 
-#include "base/base.h"
-#include "commit/commit.h"
-#include "proxy.h"
+#include "base/compat.h"
+#include "base/conninfo.h"
+#include "base/shmem.h"
+#include "commit/drain.h"
 #include "features/settings/settings.h"
-#include "stream/stream.h"
+#include "proxy.h"
+#include "stream/follow.h"
 
 /* Port keeps its layout without the GSSAPI headers, which a build need not have. */
 #undef ENABLE_GSS

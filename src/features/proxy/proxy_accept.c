@@ -35,11 +35,12 @@
 #include "utils/memutils.h"
 #include "utils/ps_status.h"
 
-#include "base/base.h"
-#include "commit/commit.h"
-#include "proxy.h"
+#include "auth/auth.h"
+#include "base/compat.h"
+#include "commit/gate.h"
+#include "commit/session_wait.h"
 #include "features/settings/settings.h"
-#include "stream/stream.h"
+#include "proxy.h"
 
 /* Port keeps its layout without the GSSAPI headers, which a build need not have. */
 #undef ENABLE_GSS

@@ -33,12 +33,13 @@
 #include "utils/guc.h"
 #include "utils/snapmgr.h"
 
-#include "base/base.h"
+#include "auth/auth.h"
+#include "base/background_worker.h"
+#include "base/conninfo.h"
 #include "base/guc.h"
-#include "commit/commit.h"
-#include "proxy.h"
+#include "commit/gate.h"
 #include "features/settings/settings.h"
-#include "stream/stream.h"
+#include "proxy.h"
 
 /* Port keeps its layout without the GSSAPI headers, which a build need not have. */
 #undef ENABLE_GSS

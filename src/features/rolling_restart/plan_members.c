@@ -9,7 +9,7 @@
 #include "access/xlog.h"
 #include "storage/lwlock.h"
 
-#include "base/base.h"
+#include "base/files.h"
 #include "base/shmem.h"
 #include "rolling.h"
 #include "sql/sql.h"

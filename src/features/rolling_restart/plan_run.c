@@ -32,8 +32,9 @@
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
 
-#include "base/base.h"
+#include "base/background_worker.h"
 #include "base/compat.h"
+#include "base/config_file.h"
 #include "base/shmem.h"
 #include "boot/boot.h"
 #include "core/quorum_members.h"

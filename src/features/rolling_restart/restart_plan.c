@@ -17,6 +17,7 @@
 
 #include "access/xlog.h"
 #include "catalog/pg_type.h"
+#include "datatype/timestamp.h"
 #include "executor/spi.h"
 #include "fmgr.h"
 #include "lib/stringinfo.h"
@@ -25,11 +26,11 @@
 #include "utils/builtins.h"
 #include "utils/guc.h"
 
-#include "base/base.h"
+#include "base/config_file.h"
 #include "base/guc.h"
 #include "boot/boot.h"
-#include "rolling.h"
 #include "features/settings/settings.h"
+#include "rolling.h"
 #include "sql/sql.h"
 
 PG_FUNCTION_INFO_V1(pgq_restart);

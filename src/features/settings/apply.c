@@ -18,9 +18,11 @@
 #include "utils/guc.h"
 #include "utils/memutils.h"
 
-#include "settings.h"
-#include "base/base.h"
+#include "base/config_file.h"
+#include "base/files.h"
+#include "base/try_catch.h"
 #include "preflight/preflight.h"
+#include "settings.h"
 
 #define WRITTEN_FILE	"pg_quorum/settings"
 #define LOCK_TRIES		100		/* of 10 ms: replay must not wait for a session that is frozen */

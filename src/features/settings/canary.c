@@ -24,12 +24,12 @@
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 
-#include "base/base.h"
 #include "base/passfile.h"
 #include "base/shmem.h"
 #include "preflight/preflight.h"
 #include "settings.h"
-#include "stream/stream.h"
+#include "stream/follow.h"
+#include "stream/remote_query.h"
 
 #define ANSWER_US	UINT64CONST(5000000)	/* for a connection, and for an answer */
 #define END_US		UINT64CONST(15000000)	/* new secrets are tried there then */

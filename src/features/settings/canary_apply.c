@@ -14,6 +14,7 @@
 
 #include <signal.h>
 
+#include "datatype/timestamp.h"
 #include "fmgr.h"
 #include "miscadmin.h"
 #include "storage/ipc.h"
@@ -22,7 +23,8 @@
 #include "utils/guc.h"
 #include "utils/timestamp.h"
 
-#include "base/base.h"
+#include "base/config_file.h"
+#include "base/files.h"
 #include "preflight/preflight.h"
 #include "settings.h"
 #include "sql/sql.h"

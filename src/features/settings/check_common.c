@@ -9,7 +9,7 @@
 
 #include "miscadmin.h"
 
-#include "base/base.h"
+#include "base/config_file.h"
 #include "base/guc.h"
 #include "settings.h"
 

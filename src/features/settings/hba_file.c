@@ -18,7 +18,7 @@
 #include "storage/fd.h"
 
 #include "base/compat.h"
-#include "base/base.h"
+#include "base/files.h"
 #include "net/shared_strings.h"
 #include "preflight/preflight.h"
 #include "settings.h"

@@ -11,10 +11,10 @@
  */
 #include "postgres.h"
 
+#include "access/xlog.h"
 #include "miscadmin.h"
 #include "storage/lwlock.h"
 
-#include "base/base.h"
 #include "base/shmem.h"
 #include "boot/boot.h"
 #include "preflight/preflight.h"

@@ -18,12 +18,14 @@
 #include "miscadmin.h"
 
 #include "base/conninfo.h"
-#include "base/base.h"
+#include "base/files.h"
 #include "base/guc.h"
 #include "base/passfile.h"
 #include "net/secrets.h"
 #include "settings.h"
-#include "stream/stream.h"
+#include "stream/follow.h"
+#include "stream/proof.h"
+#include "stream/remote_query.h"
 
 #define ANSWER_US	UINT64CONST(5000000)
 #define AGAIN_MS	20

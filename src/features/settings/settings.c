@@ -16,10 +16,10 @@
 #include "utils/builtins.h"
 #include "utils/guc.h"
 
-#include "settings.h"
 #include "base/compat.h"
-#include "base/base.h"
+#include "base/config_file.h"
 #include "preflight/preflight.h"
+#include "settings.h"
 #include "sql/sql.h"
 
 /* ---- Which settings members may have in common ---------------------------------------------- */

@@ -11,9 +11,9 @@
 #include "utils/guc.h"
 
 #include "base/compat.h"
-#include "base/base.h"
-#include "preflight/preflight.h"
+#include "base/config_file.h"
 #include "core/quorum_types.h"
+#include "preflight/preflight.h"
 #include "settings.h"
 
 /* One of a library that is not loaded yet may have any value. */

@@ -12,7 +12,7 @@
 #include "utils/builtins.h"
 #include "utils/timestamp.h"
 
-#include "commit/commit.h"
+#include "commit/standby_cluster.h"
 #include "sql/sql.h"
 
 PG_FUNCTION_INFO_V1(pgq_demote_cluster);

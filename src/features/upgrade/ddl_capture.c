@@ -34,9 +34,9 @@
 #include "utils/rel.h"
 #include "utils/timestamp.h"
 
-#include "commit/commit.h"
-#include "sql/sql.h"
+#include "commit/standby_cluster.h"
 #include "ddl.h"
+#include "sql/sql.h"
 
 PG_FUNCTION_INFO_V1(pgq_note_command);
 

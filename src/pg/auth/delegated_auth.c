@@ -23,10 +23,12 @@
 #include "utils/guc.h"
 #include "utils/syscache.h"
 
+#include "auth.h"
+#include "base/conninfo.h"
 #include "base/guc.h"
 #include "base/shmem.h"
 #include "core/quorum_members.h"
-#include "stream/stream.h"
+#include "stream/proof.h"
 
 /* Port keeps its layout without the GSSAPI headers, which a build need not have. */
 #undef ENABLE_GSS

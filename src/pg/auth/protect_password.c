@@ -21,11 +21,11 @@
 #include "utils/syscache.h"
 #include "utils/timestamp.h"
 
+#include "auth.h"
 #include "base/conninfo.h"
 #include "base/guc.h"
 #include "base/passfile.h"
 #include "base/shmem.h"
-#include "stream/stream.h"
 
 /* What these include wants the GSSAPI headers, which a build need not have. */
 #undef ENABLE_GSS

@@ -20,11 +20,11 @@
 #include "utils/snapmgr.h"
 #include "utils/syscache.h"
 
+#include "auth.h"
 #include "base/compat.h"
 #include "base/conninfo.h"
 #include "base/guc.h"
 #include "base/shmem.h"
-#include "stream/stream.h"
 
 static bool is_of_members(Oid role, char *user, size_t size);
 static bool can_stream(HeapTuple tuple, const char *user);

@@ -17,7 +17,8 @@
 #include "utils/guc.h"
 #include "utils/memutils.h"
 
-#include "base.h"
+#include "background_worker.h"
+#include "net/clock.h"
 
 #define TELL_US		(60 * UINT64CONST(1000000))
 

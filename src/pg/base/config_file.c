@@ -13,7 +13,8 @@
 #include "utils/guc.h"
 
 #include "compat.h"
-#include "base.h"
+#include "config_file.h"
+#include "files.h"
 
 /* PostgreSQL goes on without the file, as if there were none. */
 bool

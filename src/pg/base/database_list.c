@@ -22,7 +22,8 @@
 #include "utils/snapmgr.h"
 
 #include "conninfo.h"
-#include "base.h"
+#include "database_list.h"
+#include "files.h"
 #include "guc.h"
 
 #define NOTED_FILE	"pg_quorum/databases"	/* one name a line */

@@ -16,7 +16,8 @@
 #include "miscadmin.h"
 #include "storage/fd.h"
 
-#include "base.h"
+#include "core/quorum_types.h"
+#include "files.h"
 
 #define SYNCED_MAX	16
 

@@ -12,12 +12,13 @@
 
 #include <limits.h>
 
+#include "datatype/timestamp.h"
 #include "postmaster/postmaster.h"
 #include "utils/guc.h"
 
 #include "compat.h"
 #include "conninfo.h"
-#include "base.h"
+#include "files.h"
 #include "guc.h"
 #include "http/http.h"
 #include "slot_name.h"

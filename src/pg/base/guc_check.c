@@ -11,7 +11,9 @@
 #include "access/xlog.h"
 #include "utils/guc.h"
 
-#include "base.h"
+#include "compat.h"
+#include "config_file.h"
+#include "conninfo.h"
 #include "guc.h"
 #include "net/secrets.h"
 

@@ -21,8 +21,9 @@
 #include "utils/datetime.h"
 #include "utils/timestamp.h"
 
-#include "base.h"
+#include "history.h"
 #include "net/story.h"
+#include "shmem.h"
 
 #define HISTORY_DIR			"pg_quorum"
 #define HISTORY_FILE		HISTORY_DIR "/history"

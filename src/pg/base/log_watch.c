@@ -11,7 +11,7 @@
 
 #include "miscadmin.h"
 
-#include "base.h"
+#include "log_watch.h"
 
 typedef enum Speaker
 {

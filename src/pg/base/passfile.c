@@ -11,7 +11,7 @@
 #include "storage/fd.h"
 
 #include "conninfo.h"
-#include "base.h"
+#include "files.h"
 #include "guc.h"
 #include "passfile.h"
 

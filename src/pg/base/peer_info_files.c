@@ -14,9 +14,11 @@
 #include <fcntl.h>
 #include <unistd.h>
 
+#include "access/xlogdefs.h"
 #include "storage/fd.h"
 
-#include "base.h"
+#include "files.h"
+#include "peer_info_files.h"
 
 #define NOTED_FILE	"pg_quorum/members"	/* a host and a port in each line; this server first */
 #define NOTED_SIZE	(QUORUM_MAX_NODES * (QUORUM_HOST_SIZE + 8) + 1)

@@ -34,7 +34,8 @@
 
 #include "compat.h"
 #include "environment.h"
-#include "base.h"
+#include "notify.h"
+#include "program.h"
 
 #include "net/clock.h"
 

@@ -17,7 +17,7 @@
 #include "miscadmin.h"
 #include "storage/ipc.h"
 
-#include "base.h"
+#include "quick_exit.h"
 
 #ifdef __GLIBC__
 static void

@@ -12,7 +12,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base.h"
+#include "files.h"
+#include "server_log.h"
 
 #define LOG_FILE		"server.log"
 #define LOG_BYTES_MAX	(64 * 1024 * 1024)

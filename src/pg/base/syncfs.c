@@ -17,7 +17,7 @@
 #include "utils/guc.h"
 
 #include "compat.h"
-#include "base.h"
+#include "files.h"
 
 bool
 pgq_syncfs_tells(void)

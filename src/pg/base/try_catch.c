@@ -13,7 +13,7 @@
 #include "miscadmin.h"
 #include "utils/memutils.h"
 
-#include "base.h"
+#include "try_catch.h"
 
 const ErrorData *
 pgq_caught(void (*part) (void *argument), void *argument)

@@ -14,11 +14,11 @@
 
 #include "postmaster/postmaster.h"
 
-#include "base/base.h"
 #include "base/guc.h"
+#include "base/program.h"
+#include "boot.h"
 #include "net/state.h"
 #include "preflight/preflight.h"
-#include "boot.h"
 
 #define POLL_MS		200
 #define SAY_MS		30000

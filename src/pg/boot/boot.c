@@ -17,12 +17,13 @@
 #include "access/xlogrecovery.h"
 #include "miscadmin.h"
 
-#include "boot.h"
-#include "base/base.h"
+#include "base/files.h"
 #include "base/guc.h"
 #include "base/shmem.h"
+#include "boot.h"
 #include "net/state.h"
-#include "wal/wal.h"
+#include "wal/walsync.h"
+#include "walarchive/walarchive.h"
 
 static void read_state(PgqShared *shared);
 static bool settings_fit(char *notice);

@@ -32,11 +32,11 @@
 #include "storage/ipc.h"
 #include "storage/proc.h"
 
-#include "base/base.h"
 #include "base/compat.h"
+#include "base/files.h"
 #include "base/shmem.h"
-#include "preflight/preflight.h"
 #include "boot.h"
+#include "preflight/preflight.h"
 
 #ifndef SO_BINDTOIFINDEX
 #define SO_BINDTOIFINDEX	62

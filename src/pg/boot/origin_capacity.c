@@ -17,9 +17,11 @@
 
 #include "utils/guc.h"
 
-#include "base/base.h"
-#include "boot.h"
+#include "base/compat.h"
+#include "base/files.h"
+#include "base/log_watch.h"
 #include "base/shmem.h"
+#include "boot.h"
 #include "preflight/preflight.h"
 
 #define NOTE_FILE		"pg_quorum/origins"	/* so many places were needed */

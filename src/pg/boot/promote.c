@@ -26,11 +26,17 @@
 #include "utils/wait_event.h"
 
 #include "base/compat.h"
-#include "base/base.h"
+#include "base/files.h"
+#include "base/log_watch.h"
+#include "boot.h"
 #include "feature_hooks.h"
 #include "preflight/preflight.h"
-#include "wal/wal.h"
-#include "boot.h"
+#include "wal/logend.h"
+#include "wal/short_timeline.h"
+#include "wal/timeline.h"
+#include "wal/walcopy.h"
+#include "wal/walfiles.h"
+#include "walarchive/walarchive.h"
 
 /* The signal is sent again when the promotion has not happened by then. */
 #define SIGNAL_AGAIN_US 1000000

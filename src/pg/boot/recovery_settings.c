@@ -21,12 +21,12 @@
 #include "miscadmin.h"
 #include "utils/guc.h"
 
-#include "base/base.h"
-#include "boot.h"
+#include "base/log_watch.h"
 #include "base/shmem.h"
+#include "boot.h"
 #include "net/join_marker.h"
 #include "preflight/preflight.h"
-#include "wal/wal.h"
+#include "wal/controlfile.h"
 
 const char *const pgq_recovery_settings[PGQ_RECOVERY_SETTINGS] = {
 	"max_connections", "max_worker_processes", "max_wal_senders", "max_prepared_transactions",

@@ -18,7 +18,8 @@
 #include "miscadmin.h"
 #include "utils/guc.h"
 
-#include "base/base.h"
+#include "base/files.h"
+#include "base/program.h"
 #include "boot.h"
 
 /* Options of the postmaster that take a value, as in PostmasterMain(). */

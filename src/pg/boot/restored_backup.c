@@ -34,9 +34,10 @@
 #include "storage/fd.h"
 #include "utils/guc.h"
 
-#include "base/base.h"
+#include "base/files.h"
 #include "boot.h"
-#include "wal/wal.h"
+#include "wal/controlfile.h"
+#include "wal/walfiles.h"
 
 #define STATE_DIR	"pg_quorum"
 #define MARK_FILE	STATE_DIR "/restored"	/* how the cluster archives that it was copied from */

@@ -27,7 +27,7 @@
 #include "storage/pg_shmem.h"
 
 #include "base/compat.h"
-#include "base/base.h"
+#include "base/files.h"
 #include "boot.h"
 
 #define READY_MS	10000		/* a server that starts earlier would take it for another one */

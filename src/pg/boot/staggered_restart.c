@@ -13,7 +13,6 @@
 #include "access/xlogrecovery.h"
 #include "postmaster/startup.h"
 
-#include "base/base.h"
 #include "base/compat.h"
 #include "base/shmem.h"
 #include "boot.h"

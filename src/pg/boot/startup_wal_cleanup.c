@@ -18,11 +18,16 @@
 #include "access/xlog.h"
 #include "access/xlog_internal.h"
 #include "access/xlogreader.h"
+#include "miscadmin.h"
 
-#include "base/base.h"
+#include "base/files.h"
 #include "base/shmem.h"
 #include "boot.h"
-#include "wal/wal.h"
+#include "wal/controlfile.h"
+#include "wal/old_segments.h"
+#include "wal/timeline.h"
+#include "wal/walread.h"
+#include "walarchive/walarchive.h"
 
 #define NEEDED_SEGMENTS	2		/* what PostgreSQL writes before the worker looks for room */
 

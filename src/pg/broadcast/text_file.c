@@ -4,7 +4,7 @@
  */
 #include "postgres.h"
 
-#include "base/base.h"
+#include "base/files.h"
 #include "broadcast.h"
 
 char *

@@ -20,11 +20,12 @@
 #include "base/compat.h"
 #include "base/guc.h"
 #include "base/slot_name.h"
-#include "core/quorum_types.h"
-#include "stream/stream.h"
-#include "wal/wal.h"
-#include "worker/worker.h"
 #include "check.h"
+#include "core/quorum_types.h"
+#include "slotsync/slotsync.h"
+#include "wal/wal_space.h"
+#include "walarchive/walarchive.h"
+#include "worker/worker.h"
 
 #define SEGMENT_OPEN_S	3600
 

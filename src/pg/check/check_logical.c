@@ -19,7 +19,8 @@
 
 #include "base/shmem.h"
 #include "check.h"
-#include "stream/stream.h"
+#include "slotsync/slotsync.h"
+#include "stream/switchover_target.h"
 
 /*
  * A preferred member does not take the leadership back as long as a slot would be lost with that

@@ -29,8 +29,10 @@
 
 #include "base/compat.h"
 #include "boot/boot.h"
-#include "commit.h"
-#include "wal/wal.h"
+#include "client_disconnect.h"
+#include "drain.h"
+#include "gate.h"
+#include "wal/controlfile.h"
 
 /* Port keeps its layout without the GSSAPI headers, which a build need not have. */
 #undef ENABLE_GSS

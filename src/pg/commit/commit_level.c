@@ -9,9 +9,11 @@
  */
 #include "postgres.h"
 
+#include <limits.h>
+
 #include "utils/guc.h"
 
-#include "commit.h"
+#include "commit_level.h"
 
 enum
 {

@@ -28,7 +28,10 @@
 #include "utils/timeout.h"
 #include "utils/wait_event.h"
 
-#include "commit.h"
+#include "commit_wait.h"
+#include "gate.h"
+#include "ledger.h"
+#include "site_lag.h"
 
 /* Port keeps its layout without the GSSAPI headers, which a build need not have. */
 #undef ENABLE_GSS

@@ -47,8 +47,10 @@
 #include "base/compat.h"
 #include "base/shmem.h"
 #include "boot/boot.h"
-#include "commit.h"
-#include "wal/wal.h"
+#include "drain.h"
+#include "gate.h"
+#include "standby_cluster.h"
+#include "wal/wal_write_block.h"
 
 /* For how long new sessions wait after each step: the worker may be late for the next one. */
 #define DOOR_US			UINT64CONST(100000)

@@ -20,10 +20,20 @@
 #include "replication/logicalworker.h"
 #include "replication/syncrep.h"
 
-#include "commit.h"
 #include "base/compat.h"
 #include "base/guc.h"
-#include "stream/stream.h"
+#include "client_disconnect.h"
+#include "commit_level.h"
+#include "commit_wait.h"
+#include "drain.h"
+#include "fence.h"
+#include "gate.h"
+#include "group_commit.h"
+#include "ledger.h"
+#include "sequence_durability.h"
+#include "site_lag.h"
+#include "standby_cluster.h"
+#include "stream/early_send.h"
 
 /* What the callbacks of one transaction tell each other; all zero between transactions. */
 typedef struct CommitFence

@@ -25,7 +25,12 @@
 #include "utils/lsyscache.h"
 
 #include "base/compat.h"
-#include "commit.h"
+#include "client_disconnect.h"
+#include "drain.h"
+#include "fence.h"
+#include "gate.h"
+#include "read_level.h"
+#include "sequence_durability.h"
 
 #define STATUS_SCHEMA	"quorum"
 

@@ -13,7 +13,7 @@
 
 #include "storage/pmsignal.h"
 
-#include "commit.h"
+#include "gate.h"
 
 static uint64 published_lease;	/* the worker's; 0 = none */
 

@@ -26,7 +26,7 @@
 #include "utils/guc.h"
 
 #include "base/shmem.h"
-#include "commit.h"
+#include "group_commit.h"
 
 /* ---- group_commit.c -------------------------------------------------------------------------- */
 

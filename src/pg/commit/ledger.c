@@ -21,10 +21,12 @@
 #include "storage/lwlock.h"
 #include "storage/spin.h"
 
-#include "commit.h"
-#include "core/quorum_members.h"
-#include "stream/stream.h"
+#include "base/shmem.h"
 #include "base/slot_name.h"
+#include "core/quorum_members.h"
+#include "ledger.h"
+#include "stream/proof.h"
+#include "stream/slots.h"
 
 /* A backend's copy of the rule; valid while version is the published one. */
 typedef struct RuleCopy

@@ -16,7 +16,7 @@
 #include "utils/wait_event.h"
 
 #include "base/shmem.h"
-#include "commit.h"
+#include "ledger.h"
 
 #define NAP_MS		1
 

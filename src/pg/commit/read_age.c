@@ -18,8 +18,10 @@
 #include "access/xlogrecovery.h"
 #include "utils/wait_event.h"
 
-#include "commit.h"
+#include "base/shmem.h"
 #include "core/quorum_walage.h"
+#include "read_age.h"
+#include "replay_deadlock.h"
 
 /* How long a read that waits sleeps before it asks the leader again. */
 #define ASK_AGAIN_MS	20

@@ -19,7 +19,8 @@
 #include "utils/guc.h"
 #include "utils/wait_event.h"
 
-#include "commit.h"
+#include "gate.h"
+#include "read_level.h"
 
 /* How long a waiting read sleeps before it asks again. */
 #define ASK_AGAIN_MS	20

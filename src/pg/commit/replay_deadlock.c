@@ -9,13 +9,15 @@
  */
 #include "postgres.h"
 
+#include "access/xlogdefs.h"
 #include "access/xlogrecovery.h"
 #include "storage/lock.h"
 #include "storage/proc.h"
 #include "utils/wait_event.h"
 
 #include "base/compat.h"
-#include "commit.h"
+#include "net/clock.h"
+#include "replay_deadlock.h"
 
 /* Whose snapshot is in the way is not known, and most of them go by themselves. */
 #define PATIENCE_US		UINT64CONST(100000)

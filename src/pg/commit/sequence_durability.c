@@ -18,7 +18,9 @@
 #include "access/xloginsert.h"
 #include "catalog/pg_control.h"
 
-#include "commit.h"
+#include "commit_level.h"
+#include "ledger.h"
+#include "sequence_durability.h"
 
 static bool drawn = false;
 

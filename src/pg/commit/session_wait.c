@@ -34,7 +34,8 @@
 
 #include "base/compat.h"
 #include "health/health.h"
-#include "commit.h"
+#include "session_wait.h"
+#include "standby_cluster.h"
 
 /* Port keeps its layout without the GSSAPI headers, which a build need not have. */
 #undef ENABLE_GSS

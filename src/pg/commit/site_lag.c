@@ -14,7 +14,8 @@
 #include "utils/guc.h"
 #include "utils/wait_event.h"
 
-#include "commit.h"
+#include "gate.h"
+#include "site_lag.h"
 
 #define LOOK_MS		50			/* for a gate that shuts meanwhile */
 

@@ -29,7 +29,8 @@
 
 #include "base/compat.h"
 #include "base/shmem.h"
-#include "commit.h"
+#include "gate.h"
+#include "standby_cluster.h"
 
 /* Another cluster serves by then, or something is wrong and clients had better know. */
 #define CHANGE_US_MAX	UINT64CONST(5000000)

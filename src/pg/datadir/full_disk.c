@@ -10,7 +10,8 @@
 
 #include "access/xlog.h"
 
-#include "base/base.h"
+#include "base/files.h"
+#include "base/program.h"
 #include "datadir.h"
 
 #define POLL_MS			1000

@@ -18,7 +18,7 @@
 #include "port/pg_crc32c.h"
 #include "storage/fd.h"
 
-#include "base/base.h"
+#include "base/files.h"
 #include "datadir.h"
 
 #define JOURNAL_FILE	PGQ_REJOIN_DIR "/journal"

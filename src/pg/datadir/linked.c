@@ -26,7 +26,7 @@
 #include "common/file_perm.h"
 #include "common/relpath.h"
 
-#include "base/base.h"
+#include "base/files.h"
 #include "datadir.h"
 
 #define NEW_DIR			"pgsql_tmp.quorum_new"

@@ -10,7 +10,7 @@
 
 #include "access/xlog_internal.h"
 
-#include "base/base.h"
+#include "base/files.h"
 #include "datadir.h"
 
 #define NOTE_FILE		PGQ_REJOIN_DIR "/outside"

@@ -24,10 +24,12 @@
 #include "storage/fd.h"
 #include "storage/ipc.h"
 
-#include "base/base.h"
-#include "net/state.h"
+#include "base/files.h"
+#include "base/log_watch.h"
+#include "base/program.h"
 #include "datadir.h"
-#include "wal/wal.h"
+#include "net/state.h"
+#include "wal/controlfile.h"
 
 /* ---- Remembers which tablespaces hold nothing but temporary files --------------------------- */
 

@@ -29,9 +29,9 @@
 #include "access/xlog.h"
 #include "access/xlog_internal.h"
 
-#include "base/base.h"
-#include "wal/wal.h"
+#include "base/files.h"
 #include "datadir.h"
+#include "wal/controlfile.h"
 
 #define PARKED_OLD		PGQ_REJOIN_DIR "/old"
 #define PARKED_STUB		PGQ_REJOIN_DIR "/global"

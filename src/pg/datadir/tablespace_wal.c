@@ -14,10 +14,11 @@
 #include "catalog/storage_xlog.h"
 #include "commands/dbcommands_xlog.h"
 
-#include "base/base.h"
 #include "base/compat.h"
 #include "datadir.h"
-#include "wal/wal.h"
+#include "wal/timeline.h"
+#include "wal/walfiles.h"
+#include "wal/walread.h"
 
 /* Each file that lasts begins with such a record, also those of unlogged tables. */
 static bool

@@ -5,7 +5,6 @@
 #ifndef PGQ_HEALTH_H
 #define PGQ_HEALTH_H
 
-#include "base/base.h"
 #include "base/shmem.h"
 
 typedef struct PgqServing

@@ -21,7 +21,7 @@
 
 #include "base/compat.h"
 #include "health.h"
-#include "wal/wal.h"
+#include "wal/controlfile.h"
 
 static bool
 is_known(int category, const char *name)

@@ -18,10 +18,10 @@
 #include "miscadmin.h"
 
 #include "base/compat.h"
-#include "base/base.h"
+#include "base/program.h"
 #include "datadir/datadir.h"
-#include "rejoin/rejoin.h"
 #include "maintenance.h"
+#include "rejoin/rejoin.h"
 
 #define TRIED_MAX		2		/* beside those that refused the last time */
 #define TRIES			2		/* who restarts refuses for a moment */

@@ -5,7 +5,8 @@
 #ifndef PGQ_MAINTENANCE_H
 #define PGQ_MAINTENANCE_H
 
-#include "base/base.h"
+#include "postmaster/bgworker.h"
+
 #include "base/shmem.h"
 
 /* ---- maintenance_worker.c ---------------------------------------------------------- */

@@ -16,12 +16,15 @@
 #include "storage/ipc.h"
 #include "utils/snapmgr.h"
 
-#include "base/base.h"
+#include "base/background_worker.h"
+#include "base/database_list.h"
+#include "base/server_log.h"
 #include "base/shmem.h"
-#include "rejoin/rejoin.h"
 #include "health/health.h"
-#include "wal/wal.h"
 #include "maintenance.h"
+#include "rejoin/rejoin.h"
+#include "wal/timeline.h"
+#include "walarchive/walarchive.h"
 
 /* ---- Leaves a segment in which many timelines began ----------------------------------------- */
 

@@ -24,7 +24,8 @@
 #include "utils/memutils.h"
 
 #include "base/compat.h"
-#include "base/base.h"
+#include "base/config_file.h"
+#include "base/files.h"
 #include "core/quorum_types.h"
 #include "preflight.h"
 

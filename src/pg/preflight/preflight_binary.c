@@ -15,7 +15,7 @@
 #include "storage/fd.h"
 #include "utils/guc.h"
 
-#include "base/base.h"
+#include "base/files.h"
 #include "preflight.h"
 
 typedef struct Release

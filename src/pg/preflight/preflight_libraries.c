@@ -15,7 +15,8 @@
 #include "utils/guc.h"
 #include "utils/varlena.h"
 
-#include "base/base.h"
+#include "base/config_file.h"
+#include "base/files.h"
 #include "core/quorum_types.h"
 #include "preflight.h"
 

@@ -31,7 +31,8 @@
 #include "utils/varlena.h"
 
 #include "base/compat.h"
-#include "base/base.h"
+#include "base/config_file.h"
+#include "base/files.h"
 #include "base/guc.h"
 #include "preflight.h"
 

@@ -28,8 +28,10 @@
 #include "utils/guc.h"
 #include "utils/memutils.h"
 
-#include "base/base.h"
+#include "base/config_file.h"
+#include "base/files.h"
 #include "base/shmem.h"
+#include "base/try_catch.h"
 #include "preflight.h"
 
 /*

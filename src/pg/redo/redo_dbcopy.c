@@ -29,8 +29,8 @@
 
 #include "base/compat.h"
 #include "base/shmem.h"
-#include "wal/wal.h"
 #include "redo.h"
+#include "wal/controlfile.h"
 
 #define LOOK_MS		10
 #define ASK_AGAIN_US	UINT64CONST(1000000)	/* one that failed is not tried again by itself */

@@ -33,8 +33,8 @@
 #include "utils/memutils.h"
 
 #include "datadir/datadir.h"
-#include "wal/wal.h"
 #include "redo.h"
+#include "wal/controlfile.h"
 
 /* Of a rewind in this life of the server: what was here before, one path a line, and since when. */
 static StringInfoData before;

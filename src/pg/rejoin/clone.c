@@ -20,8 +20,9 @@
 #include "access/xlog.h"
 #include "common/file_perm.h"
 
-#include "base/base.h"
+#include "base/files.h"
 #include "base/guc.h"
+#include "base/program.h"
 #include "core/quorum_members.h"
 #include "datadir/datadir.h"
 #include "net/state.h"

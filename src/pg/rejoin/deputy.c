@@ -25,7 +25,8 @@
 #include "storage/ipc.h"
 
 #include "base/guc.h"
-#include "base/base.h"
+#include "base/log_watch.h"
+#include "base/program.h"
 #include "net/state.h"
 #include "rejoin.h"
 

@@ -12,8 +12,9 @@
 #include "access/xlog.h"
 #include "access/xlog_internal.h"
 
-#include "wal/wal.h"
 #include "rejoin.h"
+#include "wal/consistent.h"
+#include "wal/timeline.h"
 
 static PgqTimelines theirs;
 

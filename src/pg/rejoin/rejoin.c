@@ -37,14 +37,15 @@
 #include "utils/varlena.h"
 
 #include "base/compat.h"
-#include "base/base.h"
 #include "base/guc.h"
+#include "base/log_watch.h"
+#include "base/program.h"
 #include "datadir/datadir.h"
 #include "net/state.h"
 #include "preflight/preflight.h"
 #include "redo/redo.h"
-#include "wal/wal.h"
 #include "rejoin.h"
+#include "wal/controlfile.h"
 
 #define SEGMENTS_KEPT_MAX 128	/* so that an interrupted rewind can be repeated */
 #define RERUNS_MAX		5		/* of a rewind that was interrupted, in one boot */

@@ -11,7 +11,7 @@
 #include "lib/stringinfo.h"
 
 #include "base/conninfo.h"
-#include "base/base.h"
+#include "base/program.h"
 #include "base/shmem.h"
 #include "datadir/datadir.h"
 

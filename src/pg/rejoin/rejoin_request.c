@@ -18,7 +18,9 @@
 #include "storage/ipc.h"
 #include "utils/timestamp.h"
 
-#include "base/base.h"
+#include "base/files.h"
+#include "base/history.h"
+#include "base/program.h"
 #include "datadir/datadir.h"
 #include "preflight/preflight.h"
 #include "rejoin.h"

@@ -18,9 +18,11 @@
 
 #include "base/compat.h"
 #include "base/conninfo.h"
-#include "base/base.h"
+#include "base/database_list.h"
+#include "base/files.h"
 #include "base/guc.h"
 #include "base/passfile.h"
+#include "base/program.h"
 #include "base/slot_name.h"
 #include "rejoin.h"
 

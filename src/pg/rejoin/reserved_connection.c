@@ -17,7 +17,7 @@
 #include "utils/acl.h"
 
 #include "base/compat.h"
-#include "base/base.h"
+#include "base/program.h"
 #include "base/shmem.h"
 #include "rejoin.h"
 

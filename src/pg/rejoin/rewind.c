@@ -6,9 +6,9 @@
  */
 #include "postgres.h"
 
+#include "datatype/timestamp.h"
 #include "utils/timestamp.h"
 
-#include "base/base.h"
 #include "datadir/datadir.h"
 #include "rejoin.h"
 

@@ -23,10 +23,11 @@
 #include "utils/builtins.h"
 
 #include "base/compat.h"
-#include "base/base.h"
+#include "base/files.h"
 #include "datadir/datadir.h"
-#include "wal/wal.h"
 #include "rejoin.h"
+#include "wal/controlfile.h"
+#include "wal/timeline.h"
 
 /* How pg_rewind asks for a file. */
 #define QUESTION	"SELECT pg_read_binary_file($1)"

@@ -21,11 +21,12 @@
 #include "access/xlog_internal.h"
 #include "storage/fd.h"
 
-#include "base/base.h"
+#include "base/files.h"
 #include "base/guc.h"
 #include "datadir/datadir.h"
-#include "wal/wal.h"
 #include "rejoin.h"
+#include "wal/timeline.h"
+#include "walarchive/walarchive.h"
 
 #define PARKED_XLOGDIR	PGQ_PARKED_DATA "/" XLOGDIR
 

@@ -18,7 +18,7 @@
 #include "lib/stringinfo.h"
 #include "utils/timestamp.h"
 
-#include "base/base.h"
+#include "base/files.h"
 #include "base/guc.h"
 #include "datadir/datadir.h"
 #include "rejoin.h"

@@ -15,9 +15,10 @@
 #include "access/xlog_internal.h"
 #include "storage/fd.h"
 
-#include "base/base.h"
-#include "wal/wal.h"
+#include "base/files.h"
+#include "base/program.h"
 #include "rejoin.h"
+#include "wal/timeline.h"
 
 #define LINES_MAX		100000	/* of a list: then it says that there is more */
 #define TALLIES_MAX		4096	/* (transaction, relation) pairs not yet told */

@@ -30,7 +30,8 @@
 #include "utils/timestamp.h"
 
 #include "rejoin.h"
-#include "wal/wal.h"
+#include "wal/controlfile.h"
+#include "wal/walfiles.h"
 
 static bool was_written_alone(const QuorumHardState *hard, char *why);
 static bool was_not_elected(const QuorumHardState *hard, TimeLineID tli);

@@ -15,10 +15,11 @@
 #include "replication/walreceiver.h"
 #include "storage/lwlock.h"
 #include "storage/spin.h"
+#include "utils/guc.h"
 
 #include "base/compat.h"
 #include "base/guc.h"
-#include "stream/stream.h"
+#include "slotsync.h"
 
 #ifdef PGQ_HAVE_SLOT_SYNC
 #include "replication/slotsync.h"

@@ -14,8 +14,12 @@
  */
 #include "postgres.h"
 
+#include "utils/guc.h"
+
 #include "base/compat.h"
-#include "stream/stream.h"
+#include "base/log_watch.h"
+#include "base/shmem.h"
+#include "slotsync.h"
 
 #ifdef PGQ_HAVE_SLOT_SYNC
 

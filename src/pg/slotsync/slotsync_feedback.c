@@ -4,8 +4,10 @@
  */
 #include "postgres.h"
 
+#include "utils/guc.h"
+
 #include "base/compat.h"
-#include "stream/stream.h"
+#include "slotsync.h"
 
 /* 'h', time: int64, then two transactions with their epochs: int32 each. */
 #define FEEDBACK_XMIN		9

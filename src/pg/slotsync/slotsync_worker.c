@@ -15,8 +15,12 @@
  */
 #include "postgres.h"
 
+#include "lib/stringinfo.h"
+
 #include "base/compat.h"
-#include "stream/stream.h"
+#include "base/shmem.h"
+#include "slotsync.h"
+#include "stream/external_slots.h"
 
 #ifdef PGQ_HAVE_SLOT_SYNC
 

@@ -23,8 +23,9 @@
 #include "storage/lwlock.h"
 
 #include "base/compat.h"
+#include "base/shmem.h"
 #include "base/slot_name.h"
-#include "stream/stream.h"
+#include "slotsync.h"
 
 #define OF_STANDBY	"pg_quorum.standby"
 #define OF_LEADER	"pg_quorum.leader"

@@ -23,7 +23,7 @@
 #include "utils/guc.h"
 
 #include "base/conninfo.h"
-#include "base/base.h"
+#include "base/program.h"
 #include "net/clock.h"
 #include "sql.h"
 

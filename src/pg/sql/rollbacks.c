@@ -12,6 +12,7 @@
 
 #include "catalog/pg_type_d.h"
 #include "common/string.h"
+#include "datatype/timestamp.h"
 #include "lib/stringinfo.h"
 #include "miscadmin.h"
 #include "storage/fd.h"

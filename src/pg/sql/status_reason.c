@@ -9,13 +9,14 @@
 #include "utils/timestamp.h"
 
 #include "base/guc.h"
+#include "core/quorum_members.h"
+#include "core/quorum_walpos.h"
+#include "core/quorum_words.h"
 #include "feature_hooks.h"
 #include "net/shared_strings.h"
-#include "core/quorum_walpos.h"
-#include "stream/stream.h"
-#include "wal/wal.h"
-#include "core/quorum_members.h"
-#include "core/quorum_words.h"
+#include "stream/slots.h"
+#include "wal/wal_space.h"
+#include "walarchive/walarchive.h"
 
 #define STILL_SECONDS	30	/* that replay may take for one record, with a slow disk */
 

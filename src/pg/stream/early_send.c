@@ -33,8 +33,10 @@
 #include "utils/timestamp.h"
 
 #include "base/shmem.h"
-#include "stream.h"
-#include "wal/wal.h"
+#include "early_send.h"
+#include "sync_names.h"
+#include "wal/wal_write_block.h"
+#include "wal/walbuffers.h"
 
 /* Port keeps its layout without the GSSAPI headers, which a build need not have. */
 #undef ENABLE_GSS

@@ -30,10 +30,15 @@
 #include "utils/guc.h"
 #include "utils/memutils.h"
 
+#include "base/background_worker.h"
 #include "base/compat.h"
 #include "base/guc.h"
-#include "stream.h"
-#include "wal/wal.h"
+#include "external_slots.h"
+#include "follow.h"
+#include "remote_query.h"
+#include "slots.h"
+#include "wal/old_segments.h"
+#include "wal/wal_space.h"
 
 #define ASK_INTERVAL_MS		5000
 #define ANSWER_MS			10000	/* for a connection, and for an answer */

@@ -18,12 +18,14 @@
 #include "miscadmin.h"
 #include "storage/pmsignal.h"
 
-#include "rejoin/rejoin.h"
-#include "stream.h"
 #include "base/environment.h"
 #include "base/guc.h"
-#include "base/base.h"
+#include "base/log_watch.h"
+#include "follow.h"
 #include "preflight/preflight.h"
+#include "rejoin/rejoin.h"
+#include "stream.h"
+#include "upstream.h"
 
 #define MISSING_RETRY_US	(10 * UINT64CONST(1000000))
 

@@ -13,9 +13,10 @@
 
 #include "base/conninfo.h"
 #include "base/environment.h"
-#include "stream.h"
 #include "base/guc.h"
 #include "base/slot_name.h"
+#include "follow.h"
+#include "proof.h"
 
 /*
  * The address that the quorum port of that member is reached at is known: asking for it again

@@ -12,8 +12,8 @@
 #include "postmaster/interrupt.h"
 #include "storage/latch.h"
 
-#include "base/base.h"
-#include "stream.h"
+#include "net/clock.h"
+#include "remote_query.h"
 
 /* False when it is time, or a background worker has to end. */
 static bool

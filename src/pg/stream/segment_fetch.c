@@ -26,9 +26,11 @@
 #include "utils/memutils.h"
 
 #include "base/compat.h"
-#include "base/base.h"
-#include "wal/wal.h"
-#include "stream.h"
+#include "base/files.h"
+#include "base/shmem.h"
+#include "follow.h"
+#include "segment_fetch.h"
+#include "wal/walfiles.h"
 
 #define FETCHED_FILE	PGQ_WALFILES_TEMP ".fetched"
 #define ANSWER_MS		10000	/* so long nothing comes */

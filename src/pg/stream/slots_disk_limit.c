@@ -24,12 +24,14 @@
 #include "storage/lwlock.h"
 #include "storage/spin.h"
 
-#include "base/base.h"
+#include "base/background_worker.h"
 #include "base/compat.h"
 #include "base/slot_name.h"
 #include "core/quorum_members.h"
-#include "stream.h"
-#include "wal/wal.h"
+#include "slots.h"
+#include "wal/old_segments.h"
+#include "wal/wal_space.h"
+#include "walarchive/walarchive.h"
 
 #define MB					((int64) 1024 * 1024)
 #define AWAY_US				(20 * UINT64CONST(1000000)) /* less is a restart */

@@ -19,10 +19,11 @@
 #include "storage/spin.h"
 
 #include "base/compat.h"
-#include "base/base.h"
+#include "base/history.h"
 #include "base/slot_name.h"
-#include "stream.h"
-#include "wal/wal.h"
+#include "follow.h"
+#include "slots.h"
+#include "wal/wal_space.h"
 
 #define LOW_SEGMENTS	2		/* left: warn, whatever the limit is */
 #define LOW_FRACTION	4		/* or when less than this part of the limit is left */

@@ -39,9 +39,16 @@
 #include "utils/guc.h"
 
 #include "base/compat.h"
-#include "wal/wal.h"
-#include "stream.h"
 #include "base/slot_name.h"
+#include "follow.h"
+#include "slotsync/slotsync.h"
+#include "stream.h"
+#include "stream_wait.h"
+#include "upstream.h"
+#include "wal/consistent.h"
+#include "wal/timeline.h"
+#include "wal/walsync.h"
+#include "walarchive/walarchive.h"
 
 #define PROMOTION_WAIT_MS	10000	/* for the leader to reach its timeline */
 #define PASSED_ON_WAIT_MS	3000	/* for who passes its WAL on to get there, too */

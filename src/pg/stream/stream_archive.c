@@ -36,9 +36,13 @@
 #include "utils/timestamp.h"
 
 #include "base/guc.h"
-#include "base/base.h"
-#include "wal/wal.h"
+#include "base/program.h"
+#include "follow.h"
 #include "stream.h"
+#include "stream_wait.h"
+#include "wal/timeline.h"
+#include "wal/walfiles.h"
+#include "walarchive/walarchive.h"
 
 #define FETCHED_FILE	PGQ_WALFILES_TEMP ".archive"
 

@@ -17,8 +17,11 @@
 
 #include "base/compat.h"
 #include "base/passfile.h"
+#include "follow.h"
+#include "net/clock.h"
 #include "stream.h"
-#include "wal/wal.h"
+#include "stream_wait.h"
+#include "wal/walsync.h"
 
 #define LEADER_WAIT_MS		60000	/* then let the startup process ask again */
 #define CONNECT_LIMIT_MS	5000	/* libpq's own limit does not apply to polled connections */

@@ -13,10 +13,12 @@
 
 #include "access/xlogrecovery.h"
 
-#include "wal/wal.h"
 #include "base/shmem.h"
 #include "preflight/preflight.h"
 #include "stream.h"
+#include "wal/consistent.h"
+#include "wal/timeline.h"
+#include "wal/walfiles.h"
 
 static const char *diverged(QuorumTerm term, const char *what, TimeLineID tli, XLogRecPtr lsn);
 static TimeLineID adopted_timeline(TimeLineID tli, XLogRecPtr lsn);

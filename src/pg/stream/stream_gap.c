@@ -32,10 +32,11 @@
 #include "replication/walreceiver.h"
 #include "storage/ipc.h"
 
-#include "wal/wal.h"
 #include "base/shmem.h"
 #include "preflight/preflight.h"
 #include "stream.h"
+#include "wal/abort_contrecord.h"
+#include "wal/timeline.h"
 
 static XLogRecPtr stream_start = InvalidXLogRecPtr; /* invalid = what is before it is whole */
 static XLogRecPtr gap_from = InvalidXLogRecPtr; /* invalid = there is none */

@@ -19,8 +19,10 @@
 #include "utils/timeout.h"
 
 #include "base/compat.h"
-#include "stream.h"
-#include "wal/wal.h"
+#include "base/shmem.h"
+#include "follow.h"
+#include "stream_wait.h"
+#include "wal/wal_space.h"
 
 #define ROOM_STEP	(1024 * 1024)	/* between two looks at the disk */
 

@@ -14,11 +14,12 @@
 
 #include "utils/guc.h"
 
-#include "maintenance/maintenance.h"
 #include "base/guc.h"
-#include "stream.h"
 #include "core/quorum_members.h"
 #include "core/quorum_words.h"
+#include "maintenance/maintenance.h"
+#include "slotsync/slotsync.h"
+#include "switchover_target.h"
 
 /* How long a server that is to stop serves on for it. */
 #define STOP_LIMIT_US	UINT64CONST(3000000)

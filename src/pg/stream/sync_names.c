@@ -19,7 +19,7 @@
 
 #include "base/shmem.h"
 #include "base/slot_name.h"
-#include "stream.h"
+#include "sync_names.h"
 
 /* Commas, numbers and names of our own only: never anything to quote. */
 void

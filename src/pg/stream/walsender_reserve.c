@@ -17,10 +17,12 @@
 #include "storage/spin.h"
 #include "utils/backend_status.h"
 
-#include "base/base.h"
 #include "base/compat.h"
+#include "base/program.h"
+#include "base/shmem.h"
 #include "core/quorum_members.h"
-#include "stream.h"
+#include "proof.h"
+#include "walsender_reserve.h"
 
 /* Port keeps its layout without the GSSAPI headers, which a build need not have. */
 #undef ENABLE_GSS

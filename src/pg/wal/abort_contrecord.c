@@ -22,7 +22,8 @@
 #include "access/xlog_internal.h"
 #include "storage/fd.h"
 
-#include "wal.h"
+#include "abort_contrecord.h"
+#include "walfiles.h"
 
 bool
 pgq_endpage_make(TimeLineID tli, XLogRecPtr start)

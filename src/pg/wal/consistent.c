@@ -12,10 +12,12 @@
  */
 #include "postgres.h"
 
+#include "access/xlogdefs.h"
 #include "access/xlogrecovery.h"
 #include "miscadmin.h"
 
-#include "wal.h"
+#include "consistent.h"
+#include "controlfile.h"
 
 /*
  * Not only of data that this node has rewound or copied by itself: whoever made a copy by hand

@@ -6,7 +6,7 @@
 
 #include "common/controldata_utils.h"
 
-#include "wal.h"
+#include "controlfile.h"
 
 bool
 pgq_control_read(const char *data, ControlFileData *control)

@@ -21,8 +21,10 @@
 #include "access/xlogrecovery.h"
 #include "storage/pmsignal.h"
 
-#include "wal.h"
 #include "base/shmem.h"
+#include "logend.h"
+#include "timeline.h"
+#include "walread.h"
 
 #define KEEP_STEP_US	10000
 #define KEEP_STEPS		6000	/* 60 s */

@@ -15,7 +15,7 @@
 #include "access/xlogarchive.h"
 #include "access/xlog_internal.h"
 
-#include "wal.h"
+#include "old_segments.h"
 
 int
 pgq_old_segments_remove(XLogSegNo keep, PgqSegmentWaits waits)

@@ -27,7 +27,10 @@
 #include "access/xlogrecovery.h"
 #include "storage/fd.h"
 
-#include "wal.h"
+#include "short_timeline.h"
+#include "timeline.h"
+#include "walcopy.h"
+#include "walfiles.h"
 
 static bool is_short(const PgqTimelinePart *part, XLogRecPtr end);
 static bool has_segment(TimeLineID tli, XLogRecPtr end);

@@ -19,7 +19,7 @@
 #include "storage/fd.h"
 #include "utils/memutils.h"
 
-#include "wal.h"
+#include "timeline.h"
 
 /*
  * What PostgreSQL can send to a standby in one message: some 20 million changes of the leader.  No

@@ -15,11 +15,13 @@
 #include "access/xlog.h"
 #include "access/xlog_internal.h"
 #include "access/xlogrecovery.h"
+#include "datatype/timestamp.h"
 #include "replication/walreceiver.h"
 
-#include "base/base.h"
+#include "base/files.h"
 #include "base/guc.h"
-#include "wal.h"
+#include "base/log_watch.h"
+#include "wal_space.h"
 
 #define MB				((int64) 1024 * 1024)
 #define FULL_MB			64		/* what replay may need for WAL that is here already */

@@ -28,7 +28,7 @@
 #include "storage/lwlock.h"
 
 #include "base/shmem.h"
-#include "wal.h"
+#include "wal_write_block.h"
 
 /* Somebody may write, but not flush, between our flush and our lock: rare, so few tries. */
 #define TRIES	20

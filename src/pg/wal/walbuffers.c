@@ -22,7 +22,7 @@
 #include "catalog/pg_control.h"
 
 #include "base/compat.h"
-#include "wal.h"
+#include "walbuffers.h"
 
 #define CONTROL_SIZE_MAX	4096	/* XLogCtlData has less than 1 kB */
 #define LOCKS_SIZE_MAX		(64 * 1024) /* insertion locks, and what aligns them */

@@ -34,8 +34,11 @@
 #include "utils/memutils.h"
 
 #include "base/compat.h"
-#include "base/base.h"
-#include "wal.h"
+#include "base/files.h"
+#include "timeline.h"
+#include "walcopy.h"
+#include "walfiles.h"
+#include "walread.h"
 
 /* What recovery would read of a segment if this part of the history had its newest file. */
 typedef struct Candidate

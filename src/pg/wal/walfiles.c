@@ -18,8 +18,9 @@
 #include "access/xlog_internal.h"
 #include "storage/fd.h"
 
-#include "base/base.h"
-#include "wal.h"
+#include "base/files.h"
+#include "timeline.h"
+#include "walfiles.h"
 
 #define SYNCED_ALONE_MAX	8		/* placeholders; more are synced all at once */
 

@@ -12,7 +12,8 @@
 #include "access/xlogreader.h"
 #include "storage/fd.h"
 
-#include "wal.h"
+#include "timeline.h"
+#include "walread.h"
 
 int
 pgq_walread_open(const PgqTimelines *history, int part, XLogSegNo segno)

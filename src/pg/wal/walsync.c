@@ -25,9 +25,10 @@
 #include "storage/ipc.h"
 
 #include "base/compat.h"
-#include "base/base.h"
+#include "base/files.h"
 #include "base/shmem.h"
-#include "wal.h"
+#include "controlfile.h"
+#include "walsync.h"
 
 bool
 pgq_walsync_missed(void)

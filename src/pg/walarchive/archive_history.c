@@ -41,8 +41,10 @@
 #include "access/xlog_internal.h"
 #include "storage/fd.h"
 
-#include "base/base.h"
-#include "wal/wal.h"
+#include "base/files.h"
+#include "wal/timeline.h"
+#include "wal/walfiles.h"
+#include "walarchive.h"
 
 static char *read_history(TimeLineID tli, size_t *length);
 static size_t length_of_ancestor(const char *text, TimeLineID tli);

@@ -37,9 +37,12 @@
 #include "pgstat.h"
 #include "storage/fd.h"
 
-#include "base/base.h"
+#include "base/files.h"
 #include "base/guc.h"
-#include "wal/wal.h"
+#include "wal/old_segments.h"
+#include "wal/timeline.h"
+#include "wal/wal_space.h"
+#include "walarchive.h"
 
 #define ARCHIVED_FILE	"pg_quorum/archived"
 #define ARCHIVED_FORMAT	"pg_quorum archive 1: %u %X/%X %u %u %X/%X %X/%X " INT64_FORMAT " %X/%X %u" \

@@ -26,12 +26,16 @@
 #include <unistd.h>
 
 #include "access/xlog.h"
+#include "access/xlog_internal.h"
 #include "common/archive.h"
 #include "storage/fd.h"
 
-#include "base/base.h"
+#include "base/files.h"
 #include "base/guc.h"
-#include "wal/wal.h"
+#include "base/program.h"
+#include "wal/timeline.h"
+#include "wal/walread.h"
+#include "walarchive.h"
 
 #define RESTORE_US_MAX	(600 * UINT64CONST(1000000))	/* for one file */
 

@@ -29,8 +29,10 @@
 #include "storage/fd.h"
 #include "utils/timestamp.h"
 
-#include "wal/wal.h"
-#include "base/base.h"
+#include "base/files.h"
+#include "wal/timeline.h"
+#include "wal/walfiles.h"
+#include "walarchive.h"
 
 static void mark_files(const PgqTimelines *history, const PgqArchived *archived, XLogRecPtr from,
 					   XLogRecPtr end);

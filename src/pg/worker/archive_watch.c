@@ -18,6 +18,14 @@
 
 #include <fcntl.h>
 #include <unistd.h>
+
+#include "base/background_worker.h"
+#include "base/files.h"
+#include "commit/gate.h"
+#include "stream/segment_fetch.h"
+#include "wal/timeline.h"
+#include "walarchive/walarchive.h"
+
 #ifdef __linux__
 #include <sys/inotify.h>
 #endif
@@ -36,9 +44,6 @@
 
 #include "worker.h"
 #include "base/compat.h"
-#include "commit/commit.h"
-#include "stream/stream.h"
-#include "wal/wal.h"
 
 #define STATUS_DIR		XLOGDIR "/archive_status"
 

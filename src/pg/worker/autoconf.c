@@ -11,10 +11,10 @@
 #include "utils/guc.h"
 #include "utils/memutils.h"
 
-#include "worker.h"
-#include "base/base.h"
+#include "base/config_file.h"
 #include "base/shmem.h"
-#include "wal/wal.h"
+#include "wal/wal_write_block.h"
+#include "worker.h"
 
 #define COMPLAIN_INTERVAL_US	(60 * UINT64CONST(1000000))
 

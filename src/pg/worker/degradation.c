@@ -11,12 +11,11 @@
 
 #include "access/xlog.h"
 
-#include "base/base.h"
 #include "base/guc.h"
 #include "base/shmem.h"
-#include "commit/commit.h"
+#include "commit/ledger.h"
 #include "health/health.h"
-#include "wal/wal.h"
+#include "wal/wal_write_block.h"
 #include "worker.h"
 
 /* Nobody reads the log, or a session gets no answer: for so long on a leader, and on a standby. */

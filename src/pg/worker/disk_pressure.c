@@ -23,10 +23,11 @@
 #include "storage/procarray.h"
 #include "utils/timestamp.h"
 
-#include "base/base.h"
+#include "base/files.h"
 #include "base/guc.h"
+#include "base/history.h"
 #include "base/shmem.h"
-#include "wal/wal.h"
+#include "wal/wal_space.h"
 #include "worker.h"
 
 #define INTERVAL_US		INT64CONST(1000000) /* how often the file systems are asked */

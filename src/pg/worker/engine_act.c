@@ -11,13 +11,16 @@
 #include "storage/proc.h"
 #include "utils/wait_event.h"
 
-#include "worker.h"
 #include "base/guc.h"
+#include "base/peer_info_files.h"
 #include "boot/boot.h"
-#include "commit/commit.h"
+#include "commit/drain.h"
+#include "commit/gate.h"
 #include "preflight/preflight.h"
 #include "rejoin/rejoin.h"
-#include "stream/stream.h"
+#include "slotsync/slotsync.h"
+#include "stream/follow.h"
+#include "worker.h"
 
 #include "core/quorum_members.h"
 

@@ -31,7 +31,6 @@
 #include "port/pg_bswap.h"
 #include "postmaster/postmaster.h"
 
-#include "base/base.h"
 #include "base/shmem.h"
 #include "preflight/preflight.h"
 #include "health/health.h"

@@ -10,14 +10,15 @@
 #include "access/xlog.h"
 #include "postmaster/postmaster.h"
 
-#include "worker.h"
+#include "base/files.h"
 #include "base/guc.h"
-#include "base/base.h"
-#include "net/invitation.h"
+#include "base/history.h"
 #include "boot/boot.h"
+#include "net/invitation.h"
 #include "net/state.h"
 #include "net/transport_log.h"
 #include "preflight/preflight.h"
+#include "worker.h"
 
 static bool accepted;			/* the next life of this server is that of a member */
 

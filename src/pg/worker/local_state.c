@@ -16,6 +16,7 @@
 #include "access/xlog.h"
 #include "access/xlog_internal.h"
 #include "access/xlogrecovery.h"
+#include "datatype/timestamp.h"
 #include "miscadmin.h"
 #include "replication/walsender.h"
 #include "replication/walsender_private.h"
@@ -27,10 +28,13 @@
 #include "base/compat.h"
 #include "base/guc.h"
 #include "base/shmem.h"
-#include "worker.h"
 #include "boot/boot.h"
-#include "stream/stream.h"
-#include "wal/wal.h"
+#include "slotsync/slotsync.h"
+#include "wal/consistent.h"
+#include "wal/wal_write_block.h"
+#include "wal/walfiles.h"
+#include "wal/walsync.h"
+#include "worker.h"
 
 /* ---- Is this server still able to serve: does its flush move, do postmaster and recovery live? */
 

@@ -16,7 +16,7 @@
 #include "storage/lock.h"
 #include "storage/procarray.h"
 
-#include "base/base.h"
+#include "base/background_worker.h"
 #include "worker.h"
 
 #define TELL_AGAIN_US	UINT64CONST(600000000)

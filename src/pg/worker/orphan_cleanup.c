@@ -26,7 +26,7 @@
 #include "storage/pmsignal.h"
 #include "utils/pidfile.h"
 
-#include "base/base.h"
+#include "base/program.h"
 #include "base/shmem.h"
 #include "worker.h"
 

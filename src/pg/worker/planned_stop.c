@@ -22,7 +22,7 @@
 
 #include "base/guc.h"
 #include "base/shmem.h"
-#include "stream/stream.h"
+#include "stream/switchover_target.h"
 #include "worker.h"
 
 static bool

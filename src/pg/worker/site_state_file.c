@@ -10,7 +10,7 @@
 
 #include <unistd.h>
 
-#include "base/base.h"
+#include "base/files.h"
 #include "worker.h"
 
 #define NOTED_FILE	"pg_quorum/sites"	/* since when (wall), and a site, in each line */

@@ -12,13 +12,13 @@
 
 #include "access/xlog.h"
 
-#include "base/base.h"
+#include "base/history.h"
 #include "base/shmem.h"
-#include "commit/commit.h"
+#include "commit/site_lag.h"
 #include "core/quorum_members.h"
 #include "core/quorum_upstream.h"
 #include "core/quorum_walage.h"
-#include "stream/stream.h"
+#include "stream/slots.h"
 #include "worker.h"
 
 #define LOOK_US_MIN		5000

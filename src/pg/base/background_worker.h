@@ -1,0 +1,36 @@
+/*
+ * background_worker.h
+ *	  Starts background workers of PostgreSQL, and sees whether they run.
+ */
+#ifndef PGQ_BACKGROUND_WORKER_H
+#define PGQ_BACKGROUND_WORKER_H
+
+#include "postgres.h"
+
+#include "postmaster/bgworker.h"
+
+typedef struct PgqJob
+{
+	const char *name;			/* in pg_stat_activity */
+	const char *function;		/* its main function, PGDLLEXPORT */
+	BgWorkerStartTime start;
+	bool		sql;			/* connects to a database */
+	Datum		arg;
+} PgqJob;
+
+/* From _PG_init: runs for ever, and starts again a second after it has ended. */
+extern void pgq_background_register(const PgqJob *job);
+
+/* From a process with shared memory: once.  False when max_worker_processes leaves no room. */
+extern bool pgq_background_start(const PgqJob *job, BackgroundWorkerHandle **process);
+
+/* Does the one that was started last still run?  *process is NULL from then on when it does not. */
+extern bool pgq_background_runs(BackgroundWorkerHandle **process);
+
+/*
+ * By name or, where that is NULL, by number; with neither there are the shared catalogs alone.
+ * Ends the process when that cannot be.
+ */
+extern void pgq_own_session_begin(const char *database, Oid number);
+
+#endif							/* PGQ_BACKGROUND_WORKER_H */

@@ -1,0 +1,13 @@
+/*
+ * replay_deadlock.h
+ *	  Does replay wait for this session, which waits for replay?
+ */
+#ifndef PGQ_REPLAY_DEADLOCK_H
+#define PGQ_REPLAY_DEADLOCK_H
+
+#include "postgres.h"
+
+/* Who waits for replay has to give up then. */
+extern bool pgq_is_in_the_way(void);
+
+#endif							/* PGQ_REPLAY_DEADLOCK_H */

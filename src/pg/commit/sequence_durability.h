@@ -1,0 +1,18 @@
+/*
+ * sequence_durability.h
+ *	  A number of a sequence that a client was told is not handed out again by the next leader.
+ */
+#ifndef PGQ_SEQUENCE_DURABILITY_H
+#define PGQ_SEQUENCE_DURABILITY_H
+
+#include "postgres.h"
+
+/* This transaction calls nextval(). */
+extern void pgq_numbers_drawn(void);
+extern bool pgq_numbers_are_drawn(void) pg_attribute_hot;
+
+/* Before a commit, which becomes one that waits for the quorum if it has to. */
+extern void pgq_numbers_before_commit(void) pg_attribute_hot;
+extern void pgq_numbers_forget(void) pg_attribute_hot;
+
+#endif							/* PGQ_SEQUENCE_DURABILITY_H */

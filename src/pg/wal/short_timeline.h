@@ -1,0 +1,16 @@
+/*
+ * short_timeline.h
+ *	  Keeps the segment of a timeline that ended in the segment in which it began.
+ */
+#ifndef PGQ_SHORT_TIMELINE_H
+#define PGQ_SHORT_TIMELINE_H
+
+#include "postgres.h"
+
+/*
+ * P8: see to it that the end of each timeline in our history can be sent, also when the next one
+ * ended in the same segment.  In the startup process, before a promotion; a failure is logged.
+ */
+extern void pgq_walshort_keep(void);
+
+#endif							/* PGQ_SHORT_TIMELINE_H */
