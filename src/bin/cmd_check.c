@@ -67,7 +67,7 @@ static const char help[] =
 /* ---- members ---------------------------------------------------------------------------- */
 
 static void
-check_members(const Survey *survey, Report *report)
+check_members(const Survey *survey, CheckCounts *report)
 {
 	for (int i = 0; i < survey->count; i++)
 	{
@@ -100,11 +100,11 @@ check_members(const Survey *survey, Report *report)
 
 /* As "status" says it: the last lines are about the cluster. */
 static void
-report_no_leader(const Survey *survey, Report *report)
+report_no_leader(const Survey *survey, CheckCounts *report)
 {
 	FAIL(report, "there is no leader");
 	for (int i = survey->member_problems; i < survey->problem_count; i++)
-		finding("", "%s", survey->problems[i]);
+		print_check_result("", "%s", survey->problems[i]);
 }
 
 /* ---- each node -------------------------------------------------------------------------- */
@@ -123,32 +123,32 @@ tells_of_failover(const Survey *survey, const Member *m)
 }
 
 static void
-check_node(const Survey *survey, const Member *m, const PGresult *rows, Report *report)
+check_node(const Survey *survey, const Member *m, const PGresult *rows, CheckCounts *report)
 {
 	if (rows == NULL)
 		WARN(report, "%s: quorum.check() does not answer - its settings are not tested", m->name);
 	for (int i = 0; rows != NULL && i < PQntuples(rows); i++)
 	{
-		const char *detail = field(rows, i, "detail");
-		const char *hint = field(rows, i, "hint");
-		bool		failover = strcmp(field(rows, i, "topic"), "failover") == 0;
+		const char *detail = result_field(rows, i, "detail");
+		const char *hint = result_field(rows, i, "hint");
+		bool		failover = strcmp(result_field(rows, i, "topic"), "failover") == 0;
 		char		text[1024];
 
 		/* every node would say it */
-		if (strcmp(field(rows, i, "topic"), "pause") == 0 && m != survey->leader)
+		if (strcmp(result_field(rows, i, "topic"), "pause") == 0 && m != survey->leader)
 			continue;
 		if (failover && !tells_of_failover(survey, m))
 			continue;
-		if (strcmp(field(rows, i, "severity"), "ok") == 0)
+		if (strcmp(result_field(rows, i, "severity"), "ok") == 0)
 		{
-			OK("%s", field(rows, i, "what"));
+			OK("%s", result_field(rows, i, "what"));
 			continue;
 		}
 		snprintf(text, sizeof(text), "%s%s%s%s%s%s%s", failover ? "" : m->name,
-				 failover ? "" : ": ", field(rows, i, "what"),
+				 failover ? "" : ": ", result_field(rows, i, "what"),
 				 detail != NULL ? " - " : "", detail != NULL ? detail : "",
 				 hint != NULL ? " " : "", hint != NULL ? hint : "");
-		if (strcmp(field(rows, i, "severity"), "error") == 0)
+		if (strcmp(result_field(rows, i, "severity"), "error") == 0)
 			FAIL(report, "%s", text);
 		else
 			WARN(report, "%s", text);
@@ -158,33 +158,33 @@ check_node(const Survey *survey, const Member *m, const PGresult *rows, Report *
 /* The same on every node, or else said with both values. */
 static void
 check_same(const Survey *survey, PGresult *const *rows, const char *column, const char *what,
-		   const char *hint, Report *report)
+		   const char *hint, CheckCounts *report)
 {
 	int			first = -1;
 
 	for (int i = 0; i < survey->count; i++)
 	{
-		const char *value = field(rows[i], 0, column);
+		const char *value = result_field(rows[i], 0, column);
 
 		if (value == NULL)
 			continue;
 		if (first < 0)
 			first = i;
-		else if (strcmp(value, field(rows[first], 0, column)) != 0)
+		else if (strcmp(value, result_field(rows[first], 0, column)) != 0)
 		{
 			WARN(report, "%s differs: %s on %s, %s on %s - %s", what,
-				 field(rows[first], 0, column), survey->members[first].name, value,
+				 result_field(rows[first], 0, column), survey->members[first].name, value,
 				 survey->members[i].name, hint);
 			return;
 		}
 	}
 	if (first >= 0)
-		OK("%s is the same on every member that answers: %s", what, field(rows[first], 0, column));
+		OK("%s is the same on every member that answers: %s", what, result_field(rows[first], 0, column));
 }
 
 /* A clock was read at some moment between question and answer: that is no difference. */
 static void
-check_clocks(const Survey *survey, PGresult *const *rows, const Span *spans, Report *report)
+check_clocks(const Survey *survey, PGresult *const *rows, const QueryTiming *spans, CheckCounts *report)
 {
 	double		ahead_least = 0;
 	double		ahead_most = 0;
@@ -194,7 +194,7 @@ check_clocks(const Survey *survey, PGresult *const *rows, const Span *spans, Rep
 
 	for (int i = 0; i < survey->count; i++)
 	{
-		const char *clock = field(rows[i], 0, "clock");
+		const char *clock = result_field(rows[i], 0, "clock");
 		double		least;
 		double		most;
 
@@ -217,12 +217,12 @@ check_clocks(const Survey *survey, PGresult *const *rows, const Span *spans, Rep
 
 /* The last step of an upgrade. */
 static void
-check_objects(const Survey *survey, PGresult *const *rows, Report *report)
+check_objects(const Survey *survey, PGresult *const *rows, CheckCounts *report)
 {
 	for (int i = 0; i < survey->count; i++)
 	{
-		const char *objects = rows[i] != NULL ? field(rows[i], 0, "objects") : NULL;
-		const char *files = rows[i] != NULL ? field(rows[i], 0, "files") : NULL;
+		const char *objects = rows[i] != NULL ? result_field(rows[i], 0, "objects") : NULL;
+		const char *files = rows[i] != NULL ? result_field(rows[i], 0, "files") : NULL;
 
 		if (objects == NULL || files == NULL || strcmp(objects, files) == 0 ||
 			member_replays_late(&survey->members[i]))
@@ -250,11 +250,11 @@ count_missing(const PGresult *of, const PGresult *in, const char **first)
 	int			missing = 0;
 
 	for (int i = 0; i < count; i++)
-		there[i] = field(in, i, "rule");
+		there[i] = result_field(in, i, "rule");
 	qsort(there, count, sizeof(char *), compare_texts);
 	for (int i = 0; i < PQntuples(of); i++)
 	{
-		const char *rule = field(of, i, "rule");
+		const char *rule = result_field(of, i, "rule");
 
 		if (bsearch(&rule, there, count, sizeof(char *), compare_texts) == NULL && missing++ == 0)
 			*first = rule;
@@ -270,13 +270,13 @@ same_order(const PGresult *one, const PGresult *other)
 	bool		same = PQntuples(one) == PQntuples(other);
 
 	for (int i = 0; same && i < PQntuples(one); i++)
-		same = strcmp(field(one, i, "rule"), field(other, i, "rule")) == 0;
+		same = strcmp(result_field(one, i, "rule"), result_field(other, i, "rule")) == 0;
 	return same;
 }
 
 static bool
 compare_rules(const Member *one, const PGresult *rules, const Member *other,
-			  const PGresult *others, Report *report)
+			  const PGresult *others, CheckCounts *report)
 {
 	const char *rule = NULL;
 	int			missing = count_missing(rules, others, &rule);
@@ -290,11 +290,11 @@ compare_rules(const Member *one, const PGresult *rules, const Member *other,
 
 /* No server tells the others: the file is each one's own.  No client follows to a late member. */
 static void
-check_rules(const Survey *survey, PGconn *const *conns, PGresult *const *rows, Report *report)
+check_rules(const Survey *survey, PGconn *const *conns, PGresult *const *rows, CheckCounts *report)
 {
 	PGconn	   *may[MEMBERS_MAX] = {NULL};
 	PGresult   *rules[MEMBERS_MAX];
-	Span		ignored[MEMBERS_MAX];
+	QueryTiming		ignored[MEMBERS_MAX];
 	char	   *closed = "";
 	int			first = -1;
 	bool		same = true;
@@ -303,7 +303,7 @@ check_rules(const Survey *survey, PGconn *const *conns, PGresult *const *rows, R
 	{
 		if (member_replays_late(&survey->members[i]))
 			continue;
-		if (rows[i] != NULL && is_true(field(rows[i], 0, "reads_rules")))
+		if (rows[i] != NULL && is_true(result_field(rows[i], 0, "reads_rules")))
 			may[i] = conns[i];
 		else if (conns[i] != NULL)
 			closed = psprintf("%s%s%s", closed, closed[0] != '\0' ? ", " : "",
@@ -315,7 +315,7 @@ check_rules(const Survey *survey, PGconn *const *conns, PGresult *const *rows, R
 		NOT_TESTED("pg_hba.conf of %s is not compared: this role may not read pg_hba_file_rules - "
 				   "connect as a superuser with -U, or run \"%s init\" on the leader again", closed,
 				   progname);
-	query_all(may, survey->count, rules_question, survey->spec->timeout_ms, rules, ignored);
+	query_in_parallel(may, survey->count, rules_question, survey->spec->timeout_ms, rules, ignored);
 	for (int i = 0; i < survey->count && first >= 0 && rules[first] != NULL; i++)
 	{
 		const Member *one = &survey->members[first];
@@ -338,21 +338,21 @@ check_rules(const Survey *survey, PGconn *const *conns, PGresult *const *rows, R
 /* -------------------------------------------------------------------------------------- */
 
 static void
-check_nodes(const Survey *survey, Report *report)
+check_nodes(const Survey *survey, CheckCounts *report)
 {
 	PGconn	   *conns[MEMBERS_MAX] = {NULL};
 	PGresult   *rows[MEMBERS_MAX];
 	PGresult   *present[MEMBERS_MAX];
 	PGresult   *clocks[MEMBERS_MAX];
 	PGresult   *found[MEMBERS_MAX];
-	Span		spans[MEMBERS_MAX];
-	Span		ignored[MEMBERS_MAX];
+	QueryTiming		spans[MEMBERS_MAX];
+	QueryTiming		ignored[MEMBERS_MAX];
 
 	for (int i = 0; i < survey->count; i++)
 		conns[i] = survey->members[i].own != NULL ? survey->members[i].own->conn : NULL;
-	query_all(conns, survey->count, clock_question, survey->spec->timeout_ms, clocks, spans);
-	query_all(conns, survey->count, node_question, survey->spec->timeout_ms, rows, ignored);
-	query_all(conns, survey->count, own_question, Max(survey->spec->timeout_ms, CHECK_TIMEOUT_MS),
+	query_in_parallel(conns, survey->count, clock_question, survey->spec->timeout_ms, clocks, spans);
+	query_in_parallel(conns, survey->count, node_question, survey->spec->timeout_ms, rows, ignored);
+	query_in_parallel(conns, survey->count, own_question, Max(survey->spec->timeout_ms, CHECK_TIMEOUT_MS),
 			  found, ignored);
 	for (int i = 0; i < survey->count && !interrupted(); i++)
 		if (conns[i] != NULL)
@@ -383,19 +383,19 @@ static void
 check_streams_from_here(const Survey *survey)
 {
 	static Endpoints endpoints;
-	ConnSpec   *ways[] = {survey->spec, survey->spec->other};
+	ConnSpec   *ways[] = {survey->spec, survey->spec->fallback};
 
 	for (size_t i = 0; i < lengthof(ways); i++)
 	{
 		if (ways[i] != NULL)
-			spec_set(ways[i], "replication", "true");
+			spec_set_option(ways[i], "replication", "true");
 	}
 	for (int i = 0; i < survey->count; i++)
 	{
 		if (survey->members[i].own != NULL && survey->members[i].pg_port != NULL)
 			endpoints_add(&endpoints, survey->members[i].host, survey->members[i].pg_port);
 	}
-	endpoints_ask(&endpoints, survey->spec, "IDENTIFY_SYSTEM");
+	endpoints_query(&endpoints, survey->spec, "IDENTIFY_SYSTEM");
 	for (int i = 0; i < endpoints.count && !interrupted(); i++)
 	{
 		const Endpoint *e = &endpoints.list[i];
@@ -409,15 +409,15 @@ check_streams_from_here(const Survey *survey)
 	for (size_t i = 0; i < lengthof(ways); i++)
 	{
 		if (ways[i] != NULL)
-			spec_set(ways[i], "replication", NULL);
+			spec_set_option(ways[i], "replication", NULL);
 	}
 }
 
 int
 cmd_check(int argc, char **argv)
 {
-	Common		common = {0};
-	Report		report = {0};
+	CommonOptions		common = {0};
+	CheckCounts		report = {0};
 	Survey	   *survey;
 	const Option options[] = {COMMON_OPTIONS(&common), END_OF_OPTIONS};
 
@@ -428,5 +428,5 @@ cmd_check(int argc, char **argv)
 	check_members(survey, &report);
 	check_nodes(survey, &report);
 	check_streams_from_here(survey);
-	return survey->leader != NULL ? findings_end(&report) : (findings_end(&report), EXIT_NO_LEADER);
+	return survey->leader != NULL ? print_check_summary(&report) : (print_check_summary(&report), EXIT_NO_LEADER);
 }

@@ -47,7 +47,7 @@ by_time(const void *a, const void *b)
 static const char *
 text_of(const Event *event, const char *column)
 {
-	const char *value = field(event->rows, event->row, column);
+	const char *value = result_field(event->rows, event->row, column);
 
 	return value != NULL ? value : "";
 }
@@ -101,7 +101,7 @@ collect(const Survey *survey, double since, Event **events, bool *missing)
 {
 	PGconn	   *conns[MEMBERS_MAX];
 	PGresult   *results[MEMBERS_MAX];
-	Span		spans[MEMBERS_MAX];
+	QueryTiming		spans[MEMBERS_MAX];
 	int			count = 0;
 	const char *sql = psprintf(
 		"SELECT extract(epoch FROM h.at) AS epoch, h.event, h.term, h.node, h.detail, h.phase_ms,"
@@ -112,7 +112,7 @@ collect(const Survey *survey, double since, Event **events, bool *missing)
 
 	for (int i = 0; i < survey->count; i++)
 		conns[i] = survey->members[i].own != NULL ? survey->members[i].own->conn : NULL;
-	query_all(conns, survey->count, sql, survey->spec->timeout_ms, results, spans);
+	query_in_parallel(conns, survey->count, sql, survey->spec->timeout_ms, results, spans);
 	for (int i = 0; i < survey->count; i++)
 		count += results[i] != NULL ? PQntuples(results[i]) : 0;
 	*events = pg_malloc0((count + 1) * sizeof(Event));
@@ -128,14 +128,14 @@ collect(const Survey *survey, double since, Event **events, bool *missing)
 						   member->error != NULL ? member->error : "it does not answer");
 		}
 		for (int row = 0; results[i] != NULL && row < PQntuples(results[i]); row++)
-			(*events)[count++] = (Event) {atof(field(results[i], row, "epoch")), member->name,
+			(*events)[count++] = (Event) {atof(result_field(results[i], row, "epoch")), member->name,
 			results[i], row};
 	}
 	return count;
 }
 
 static int
-show(const Common *common, const char *text, bool json)
+show(const CommonOptions *common, const char *text, bool json)
 {
 	Survey	   *survey = survey_or_exit(common);
 	Event	   *events;
@@ -143,7 +143,7 @@ show(const Common *common, const char *text, bool json)
 	double		since;
 	bool		missing = false;
 
-	if (!when_read(survey->reference->conn, text, survey->spec->timeout_ms, &since))
+	if (!parse_time_argument(survey->reference->conn, text, survey->spec->timeout_ms, &since))
 		return EXIT_USAGE;
 	count = collect(survey, since, &events, &missing);
 	qsort(events, count, sizeof(Event), by_time);
@@ -154,7 +154,7 @@ show(const Common *common, const char *text, bool json)
 int
 cmd_history(int argc, char **argv)
 {
-	Common		common = {0};
+	CommonOptions		common = {0};
 	const char *since = STANDARD_SINCE;
 	bool		json = false;
 	const Option options[] = {COMMON_OPTIONS(&common), FLAG("json", 0, &json),

@@ -62,7 +62,7 @@ cmd_pause(int argc, char **argv)
 	if (result == NULL)
 		return EXIT_DEGRADED;
 	printf("automatic failover is paused until %s; \"%s\" ends the pause earlier\n",
-		   field(result, 0, "until"), typed_command("resume"));
+		   result_field(result, 0, "until"), typed_command("resume"));
 	return EXIT_FINE;
 }
 
@@ -78,7 +78,7 @@ tells_of_leader(const PGresult *result)
 }
 
 static int
-resume_on_leader(const Common *common, int wait_seconds)
+resume_on_leader(const CommonOptions *common, int wait_seconds)
 {
 	Survey	   *survey;
 	bool		lost;
@@ -92,7 +92,7 @@ resume_on_leader(const Common *common, int wait_seconds)
 
 /* Nobody led at the survey: a voter that answers may take over, unless one is elected by now. */
 static int
-resume_without_leader(const Common *common, const Survey *survey)
+resume_without_leader(const CommonOptions *common, const Survey *survey)
 {
 	int			told = 0;
 

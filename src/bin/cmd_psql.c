@@ -32,7 +32,7 @@ typedef struct Arguments
 static bool
 pass_option(const Option *option, char *value)
 {
-	Arguments  *arguments = option->into;
+	Arguments  *arguments = option->target;
 
 	arguments->list[arguments->count++] = option->letter == 0 ? psprintf("--%s", option->name) :
 		psprintf("-%c", option->letter);
@@ -47,7 +47,7 @@ pass_option(const Option *option, char *value)
 int
 cmd_psql(int argc, char **argv)
 {
-	Common		common = {0};
+	CommonOptions		common = {0};
 	Arguments	arguments = {pg_malloc0((2 * argc + 4) * sizeof(char *)), 0};
 	int			code;
 	const Option options[] = {

@@ -147,7 +147,7 @@ static void
 print_table(const Table *table)
 {
 	int			width[COLUMNS] = {0};
-	int			screen = screen_width();
+	int			screen = terminal_width();
 
 	for (int r = 0; r < table->rows; r++)
 		for (int c = 0; c < COLUMNS; c++)
@@ -195,7 +195,7 @@ print_footnotes(const Survey *survey)
 	for (int i = 0; i < survey->count; i++)
 	{
 		const Member *member = &survey->members[i];
-		const char *teller = field(member->teller->results[0], 0, "node_name");
+		const char *teller = result_field(member->teller->results[0], 0, "node_name");
 
 		if (is_silent(member))
 			printf(" * %s does not answer here; this is what %s knows of it\n", member->name, teller);
@@ -215,8 +215,8 @@ static void
 print_next_leader(const Survey *survey)
 {
 	const PGresult *status = survey->reference->results[0];
-	const char *next = field(status, 0, "next_leader");
-	const char *lacks = field(status, 0, "next_lacks");
+	const char *next = result_field(status, 0, "next_leader");
+	const char *lacks = result_field(status, 0, "next_lacks");
 
 	if (survey->leader != NULL && next != NULL)
 		printf(" Next leader: %s%s%s\n", next, lacks != NULL ? ", but " : "", lacks != NULL ? lacks : "");
@@ -230,7 +230,7 @@ plan_text(const Survey *survey)
 							   0, NULL, survey->spec->timeout_ms, NULL, NULL);
 
 	return result != NULL && PQresultStatus(result) == PGRES_TUPLES_OK ?
-		field(result, 0, "state") : NULL;
+		result_field(result, 0, "state") : NULL;
 }
 
 static void
@@ -245,9 +245,9 @@ print_survey(const Survey *survey)
 
 	strftime(clock, sizeof(clock), "%Y-%m-%d %H:%M:%S", localtime(&now));
 	printf(" %s%s%s: %s%sterm %s, %d voters, %d elect a leader   %s\n\n",
-		   screen_colour(survey->code == EXIT_FINE ? SCREEN_GOOD :
-						 survey->code == EXIT_DEGRADED ? SCREEN_WARNING : SCREEN_BAD),
-		   verdict(survey), screen_colour(SCREEN_PLAIN),
+		   terminal_colour_escape(survey->code == EXIT_FINE ? COLOUR_GOOD :
+						 survey->code == EXIT_DEGRADED ? COLOUR_WARNING : COLOUR_BAD),
+		   verdict(survey), terminal_colour_escape(COLOUR_PLAIN),
 		   survey->leader ? psprintf("leader %s", survey->leader->name) : "", survey->leader ? ", " : "",
 		   survey->term ? survey->term : "?",
 		   survey->voters, survey->quorum, clock);
@@ -323,7 +323,7 @@ json_member(const Member *member)
 	json_field("answers", member->own != NULL ? "true" : "false", false);
 	json_field("reachable", member->heard ? "true" : "false", false);
 	json_field("said_by", member->own != NULL ? member->name :
-			   field(member->teller->results[0], 0, "node_name"), true);
+			   result_field(member->teller->results[0], 0, "node_name"), true);
 	json_field("host", member->host, true);
 	json_field("port", member->pg_port, false);
 	json_field("quorum_port", member_row(member, "quorum_port"), false);
@@ -351,10 +351,10 @@ print_json(const Survey *survey)
 	json_field("leader", survey->leader ? survey->leader->name : NULL, true);
 	json_field("term", survey->term, false);
 	json_field("paused_until", survey->paused_until, true);
-	json_field("survives", field(survey->reference->results[0], 0, "survives"), true);
-	json_field("fatal_zone", field(survey->reference->results[0], 0, "fatal_zone"), true);
-	json_field("next_leader", field(survey->reference->results[0], 0, "next_leader"), true);
-	json_field("next_lacks", field(survey->reference->results[0], 0, "next_lacks"), true);
+	json_field("survives", result_field(survey->reference->results[0], 0, "survives"), true);
+	json_field("fatal_zone", result_field(survey->reference->results[0], 0, "fatal_zone"), true);
+	json_field("next_leader", result_field(survey->reference->results[0], 0, "next_leader"), true);
+	json_field("next_lacks", result_field(survey->reference->results[0], 0, "next_lacks"), true);
 	printf(", \"voters\": %d, \"quorum\": %d, \"members\": [", survey->voters, survey->quorum);
 	for (int i = 0; i < survey->count; i++)
 	{
@@ -386,13 +386,13 @@ print_json(const Survey *survey)
 
 /* Since when somebody has received no WAL, 0 = nobody: who watches knows that, others wait. */
 static Survey *
-take_survey(const Common *common, int64 *idle_since)
+take_survey(const CommonOptions *common, int64 *idle_since)
 {
 	Survey	   *first = survey_take(common);
 	Survey	   *survey = first;
-	int64		since = clock_ms();
+	int64		since = monotonic_ms();
 
-	while (idle_since == NULL && survey->idle != NULL && clock_ms() - since < IDLE_MS &&
+	while (idle_since == NULL && survey->idle != NULL && monotonic_ms() - since < IDLE_MS &&
 		   !interrupted())
 	{
 		pg_usleep(200 * 1000);
@@ -404,13 +404,13 @@ take_survey(const Common *common, int64 *idle_since)
 		since = *idle_since;
 	if (idle_since != NULL)
 		*idle_since = survey->idle != NULL ? since : 0;
-	if (survey->idle != NULL && clock_ms() - since >= IDLE_MS)
+	if (survey->idle != NULL && monotonic_ms() - since >= IDLE_MS)
 		survey_blame_idle(survey);
 	return survey;
 }
 
 static int
-show(const Common *common, bool json, int64 *idle_since)
+show(const CommonOptions *common, bool json, int64 *idle_since)
 {
 	Survey	   *survey = take_survey(common, idle_since);
 	ExitCode	code = survey->code;
@@ -419,7 +419,7 @@ show(const Common *common, bool json, int64 *idle_since)
 		code = EXIT_INTERRUPTED;
 	else if (json)
 		print_json(survey);
-	else if (code == EXIT_NOBODY)
+	else if (code == EXIT_UNREACHABLE)
 		survey_report_nobody(survey);
 	else
 		print_survey(survey);
@@ -431,7 +431,7 @@ show(const Common *common, bool json, int64 *idle_since)
 
 /* In a process of its own: what it allocates ends with it, also when this goes on for months. */
 static int
-show_once(const Common *common, bool json, int64 *idle_since)
+show_once(const CommonOptions *common, bool json, int64 *idle_since)
 {
 	pid_t		pid;
 	int			status = 0;
@@ -452,7 +452,7 @@ show_once(const Common *common, bool json, int64 *idle_since)
 }
 
 static int
-watch(Common *common, bool json, int seconds)
+watch(CommonOptions *common, bool json, int seconds)
 {
 	int			code = EXIT_FINE;
 	int64	   *idle_since = mmap(NULL, sizeof(int64), PROT_READ | PROT_WRITE,
@@ -462,7 +462,7 @@ watch(Common *common, bool json, int seconds)
 		pg_fatal("out of memory");
 	if (common->token != NULL)
 		common->token = token_encode(token_read(common->token));
-	share_typed_password();
+	share_prompted_password();
 	while (!interrupted())
 	{
 		if (!json && isatty(STDOUT_FILENO))
@@ -479,14 +479,14 @@ watch(Common *common, bool json, int seconds)
 static bool
 take_interval(const Option *option, char *value)
 {
-	*(int *) option->into = value != NULL ? seconds_option("--watch", value, 86400) : 1;
+	*(int *) option->target = value != NULL ? seconds_option("--watch", value, 86400) : 1;
 	return true;
 }
 
 int
 cmd_status(int argc, char **argv)
 {
-	Common		common = {0};
+	CommonOptions		common = {0};
 	bool		json = false;
 	int			seconds = 0;
 	const Option options[] = {

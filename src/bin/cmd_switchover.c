@@ -43,7 +43,7 @@ static PGresult *
 ask_leader(PGconn *leader, const char *name, const char *to, int seconds, bool *lost)
 {
 	const char *values[] = {to, psprintf("%d s", seconds > 0 ? seconds : HAND_OVER_S)};
-	int64		give_up_at = clock_ms() + CHECKPOINT_S * 1000;
+	int64		give_up_at = monotonic_ms() + CHECKPOINT_S * 1000;
 	bool		told = false;
 
 	for (;;)
@@ -52,7 +52,7 @@ ask_leader(PGconn *leader, const char *name, const char *to, int seconds, bool *
 								   2, values, ((seconds > 0 ? seconds : HAND_OVER_S) + 5) * 1000,
 								   NULL, NULL);
 
-		if (seconds > 0 || !awaits_checkpoint(result) || interrupted() || clock_ms() >= give_up_at)
+		if (seconds > 0 || !awaits_checkpoint(result) || interrupted() || monotonic_ms() >= give_up_at)
 			return admin_answer(leader, result, lost);
 		PQclear(result);
 		if (!told)
@@ -229,7 +229,7 @@ admin_switchover(const Admin *admin, int seconds)
 static bool
 take_pooler(const Option *option, char *value)
 {
-	Admin	   *admin = option->into;
+	Admin	   *admin = option->target;
 
 	if (admin->pause_count == POOLERS_MAX)
 		return refuse("--pause can be given %d times", NULL, POOLERS_MAX);
@@ -245,7 +245,7 @@ cmd_switchover(int argc, char **argv)
 		COMMON_OPTIONS(&admin.common),
 		TEXT("to", 0, &admin.to),
 		SECONDS("wait", 0, &admin.seconds),
-		TAKEN("pause", 0, take_pooler, &admin),
+		CUSTOM_OPTION("pause", 0, take_pooler, &admin),
 		END_OF_OPTIONS
 	};
 

@@ -131,7 +131,7 @@ print_other(const Survey *survey, const UriOptions *wanted)
 	PQExpBuffer text = createPQExpBuffer();
 
 	target.count = order(survey, wanted, target.members);
-	target.check_database = spec_value(survey->spec, "dbname");
+	target.check_database = spec_get_option(survey->spec, "dbname");
 	target.pass_on = survey_may_pass_on(survey);
 	(void) uri_format(text, wanted->format, &target);
 	puts(text->data);
@@ -139,14 +139,14 @@ print_other(const Survey *survey, const UriOptions *wanted)
 }
 
 static int
-print_it(const Common *common, UriOptions *wanted)
+print_it(const CommonOptions *common, UriOptions *wanted)
 {
 	Survey	   *survey = survey_or_exit(common);
 
 	if (survey->leader == NULL)
 		pg_log_warning("there is no leader at the moment; the string names all members");
 	if (wanted->database == NULL)
-		wanted->database = spec_value(survey->spec, "dbname");
+		wanted->database = spec_get_option(survey->spec, "dbname");
 	if (strcmp(wanted->format, "conninfo") == 0)
 		print_conninfo(survey, wanted);
 	else if (uri_format(NULL, wanted->format, NULL))
@@ -160,7 +160,7 @@ print_it(const Common *common, UriOptions *wanted)
 int
 cmd_uri(int argc, char **argv)
 {
-	Common		common = {0};
+	CommonOptions		common = {0};
 	UriOptions	wanted = {.format = "uri"};
 	char	   *address = NULL;
 	const Option options[] = {
@@ -169,7 +169,7 @@ cmd_uri(int argc, char **argv)
 		TEXT("user", 0, &wanted.user),
 		TEXT("format", 0, &wanted.format),
 		FLAG("read-only", 0, &wanted.read_only),
-		TAKEN("http-port", 0, take_port, &wanted.http_port),
+		CUSTOM_OPTION("http-port", 0, option_set_port, &wanted.http_port),
 		TEXT("address", 0, &address),
 		END_OF_OPTIONS
 	};

@@ -21,7 +21,7 @@ typedef struct Watched
 	bool		once;
 	bool		known;			/* something was read already */
 	int			wait_seconds;	/* for a leader; 0 = for ever */
-	int64		led_at;			/* clock_ms() when there was one last */
+	int64		led_at;			/* monotonic_ms() when there was one last */
 	char		version[256];	/* of what was printed last; "" = there was no such key */
 } Watched;
 
@@ -41,9 +41,9 @@ COMMON_HELP
 static bool
 read_value(PGconn *conn, const ConnSpec *spec, Watched *watched, bool *changed)
 {
-	PGresult   *result = query_ok(conn, "SELECT version, value FROM quorum.config WHERE key = $1", 1,
+	PGresult   *result = query_checked(conn, "SELECT version, value FROM quorum.config WHERE key = $1", 1,
 								  &watched->key, spec->timeout_ms);
-	const char *version = field(result, 0, "version");
+	const char *version = result_field(result, 0, "version");
 
 	if (result == NULL)
 		return false;
@@ -53,7 +53,7 @@ read_value(PGconn *conn, const ConnSpec *spec, Watched *watched, bool *changed)
 	{
 		if (watched->with_version)
 			printf("%s\t", version);
-		puts(field(result, 0, "value") != NULL ? field(result, 0, "value") : "");
+		puts(result_field(result, 0, "value") != NULL ? result_field(result, 0, "value") : "");
 		strlcpy(watched->version, version, sizeof(watched->version));
 	}
 	PQclear(result);
@@ -88,7 +88,7 @@ wait_for_change(PGconn *conn, const char *key)
 static bool
 watch_server(PGconn *conn, const ConnSpec *spec, Watched *watched)
 {
-	PGresult   *listens = query_ok(conn, "LISTEN quorum_config", 0, NULL, spec->timeout_ms);
+	PGresult   *listens = query_checked(conn, "LISTEN quorum_config", 0, NULL, spec->timeout_ms);
 	bool		changed;
 
 	if (listens == NULL)
@@ -102,7 +102,7 @@ watch_server(PGconn *conn, const ConnSpec *spec, Watched *watched)
 			return true;
 		watched->known = true;
 		there = wait_for_change(conn, watched->key);
-		watched->led_at = clock_ms();
+		watched->led_at = monotonic_ms();
 		if (!there)
 			break;
 	}
@@ -122,9 +122,9 @@ watch_leader(PGconn *conn, const ConnSpec *spec, Watched *watched)
 	PGresult   *result;
 
 	while (!interrupted() &&
-		   (result = query_ok(conn, who_leads, 0, NULL, spec->timeout_ms)) != NULL)
+		   (result = query_checked(conn, who_leads, 0, NULL, spec->timeout_ms)) != NULL)
 	{
-		const char *leader = field(result, 0, "leader");
+		const char *leader = result_field(result, 0, "leader");
 		bool		changed = leader != NULL && strcmp(leader, watched->version) != 0;
 		bool		done = changed && watched->once && watched->known;
 
@@ -139,7 +139,7 @@ watch_leader(PGconn *conn, const ConnSpec *spec, Watched *watched)
 			return true;
 		if (leader == NULL)
 			return false;
-		watched->led_at = clock_ms();
+		watched->led_at = monotonic_ms();
 		nap_ms(LEADER_EVERY_MS);
 	}
 	return false;
@@ -149,14 +149,14 @@ static bool
 gives_up(const Watched *watched)
 {
 	return watched->wait_seconds > 0 &&
-		clock_ms() - watched->led_at >= watched->wait_seconds * INT64CONST(1000);
+		monotonic_ms() - watched->led_at >= watched->wait_seconds * INT64CONST(1000);
 }
 
 int
 cmd_watch(int argc, char **argv)
 {
-	Common		common = {0};
-	Watched		watched = {.led_at = clock_ms()};
+	CommonOptions		common = {0};
+	Watched		watched = {.led_at = monotonic_ms()};
 	ConnSpec   *spec;
 	bool		leader = false;
 	bool		done = false;

@@ -128,7 +128,7 @@ run(int argc, char **argv)
 
 	for (size_t i = 0; i < lengthof(as_owner); i++)
 	{
-		int			code = strcmp(argv[0], as_owner[i]) == 0 ? rights_drop(argc, argv) : -1;
+		int			code = strcmp(argv[0], as_owner[i]) == 0 ? privileges_drop(argc, argv) : -1;
 
 		if (code >= 0)
 			return code;
@@ -153,7 +153,7 @@ main(int argc, char **argv)
 	progname = get_progname(argv[0]);
 	program_path = find_my_exec(argv[0], path) == 0 ? path : argv[0];
 	setvbuf(stdout, NULL, _IOLBF, 0);
-	terminal_guard();
+	terminal_sanitize_output();
 
 	if (argc < 2)
 		return refuse_usage(NULL, "no subcommand given", NULL);

@@ -167,7 +167,7 @@ read_line(WitnessSettings *settings, char *line, int number)
 static bool
 read_conf(WitnessSettings *settings)
 {
-	char	   *text = file_read_typed(WITNESS_CONF);
+	char	   *text = file_read_normalized(WITNESS_CONF);
 	char	   *rest = text;
 	char	   *line;
 	int			number = 0;

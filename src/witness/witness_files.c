@@ -183,7 +183,7 @@ witness_status_print(void)
 	if (!is_locked())
 	{
 		printf("running: no\n");
-		return EXIT_NOBODY;
+		return EXIT_UNREACHABLE;
 	}
 	text = file_read(STATUS_FILE);
 	printf("running: yes\n%s%s", text != NULL ? text : "",

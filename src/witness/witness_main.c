@@ -197,7 +197,7 @@ main(int argc, char **argv)
 		return EXIT_USAGE;
 	}
 	if (witness.status)
-		return witness_enter(witness.directory, false) ? witness_status_print() : EXIT_NOBODY;
+		return witness_enter(witness.directory, false) ? witness_status_print() : EXIT_UNREACHABLE;
 	refuse_root("witness");
 	return run(&witness);
 }

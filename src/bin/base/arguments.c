@@ -11,47 +11,47 @@
 #define OPTIONS_MAX 64
 
 /* What getopt_long() returns for the first row, beyond every letter. */
-#define FIRST_ROW	1000
+#define FIRST_LONG_OPTION_CODE	1000
 
 bool
-take_flag(const Option *option, char *value)
+option_set_flag(const Option *option, char *value)
 {
 	(void) value;
-	return *(bool *) option->into = true;
+	return *(bool *) option->target = true;
 }
 
 bool
-take_text(const Option *option, char *value)
+option_set_string(const Option *option, char *value)
 {
-	*(char **) option->into = value;
+	*(char **) option->target = value;
 	return true;
 }
 
 bool
-take_path(const Option *option, char *value)
+option_set_path(const Option *option, char *value)
 {
-	*(char **) option->into = absolute_path(value);
+	*(char **) option->target = absolute_path(value);
 	return true;
 }
 
 bool
-take_seconds(const Option *option, char *value)
+option_set_seconds(const Option *option, char *value)
 {
 	char		name[64];
 
 	snprintf(name, sizeof(name), option->letter == 't' ? "-t/--%s" : "--%s", option->name);
-	*(int *) option->into = seconds_option(name, value, SECONDS_MAX);
+	*(int *) option->target = seconds_option(name, value, SECONDS_MAX);
 	return true;
 }
 
 bool
-take_port(const Option *option, char *value)
+option_set_port(const Option *option, char *value)
 {
-	return port_option(value, option->into);
+	return port_option(value, option->target);
 }
 
 bool
-take_verbose(const Option *option, char *value)
+option_increase_verbosity(const Option *option, char *value)
 {
 	(void) option;
 	(void) value;
@@ -61,75 +61,75 @@ take_verbose(const Option *option, char *value)
 
 /* The row that getopt_long() has found; NULL = it found none, and said so. */
 static const Option *
-row_of(const Option *options, int found)
+find_option_by_code(const Option *options, int code)
 {
-	if (found >= FIRST_ROW)
-		return &options[found - FIRST_ROW];
-	while (options->name != NULL && options->letter != found)
+	if (code >= FIRST_LONG_OPTION_CODE)
+		return &options[code - FIRST_LONG_OPTION_CODE];
+	while (options->name != NULL && options->letter != code)
 		options++;
 	return options->name != NULL ? options : NULL;
 }
 
 void
-read_options(int argc, char **argv, const Option *options, const char *help, int most)
+read_options(int argc, char **argv, const Option *options, const char *help, int max_args)
 {
 	struct option names[OPTIONS_MAX + 1] = {{"help", no_argument, NULL, '?'}};
 	char		letters[2 * OPTIONS_MAX + 2] = "";
 	char	   *end = letters;
-	int			found;
+	int			code;
 
 	if (argc > 1 && (strcmp(argv[1], "--help") == 0 || strcmp(argv[1], "-?") == 0))
 	{
 		fputs(help, stdout);
 		exit(fflush(stdout) == 0 ? EXIT_FINE : EXIT_DEGRADED);
 	}
-	if (most == A_COMMAND)
+	if (max_args == COMMAND_ARGUMENTS)
 		*end++ = '+';			/* the first argument ends the options */
 	for (int i = 0; options[i].name != NULL; i++)
 	{
 		Assert(i + 1 < OPTIONS_MAX);
-		names[i + 1] = (struct option) {options[i].name, options[i].value, NULL, FIRST_ROW + i};
+		names[i + 1] = (struct option) {options[i].name, options[i].has_arg, NULL, FIRST_LONG_OPTION_CODE + i};
 		if (options[i].letter == 0)
 			continue;
 		*end++ = (char) options[i].letter;
-		if (options[i].value != no_argument)
+		if (options[i].has_arg != no_argument)
 			*end++ = ':';
 	}
-	while ((found = getopt_long(argc, argv, letters, names, NULL)) != -1)
+	while ((code = getopt_long(argc, argv, letters, names, NULL)) != -1)
 	{
-		const Option *option = row_of(options, found);
+		const Option *option = find_option_by_code(options, code);
 
-		if (option == NULL || !option->take(option, optarg))
+		if (option == NULL || !option->handler(option, optarg))
 			exit(usage_error(argv[0]));
 	}
-	if (most >= 0 && argc - optind > most)
+	if (max_args >= 0 && argc - optind > max_args)
 	{
-		pg_log_error("too many arguments (first is \"%s\")", argv[optind + most]);
+		pg_log_error("too many arguments (first is \"%s\")", argv[optind + max_args]);
 		exit(usage_error(argv[0]));
 	}
 }
 
 bool
-pass_on(const Option *option, char *value)
+option_forward(const Option *option, char *value)
 {
-	Passed	   *passed = option->into;
+	ForwardedOptions	   *forwarded = option->target;
 
-	if (passed->count == PASSED_MAX)
+	if (forwarded->count == FORWARDED_OPTIONS_MAX)
 		pg_fatal("too many options");
-	passed->arguments[passed->count++] = value == NULL ? psprintf("--%s", option->name) :
+	forwarded->arguments[forwarded->count++] = value == NULL ? psprintf("--%s", option->name) :
 		psprintf("--%s=%s", option->name, value);
 	return true;
 }
 
 bool
-pass_path(const Option *option, char *value)
+option_forward_path(const Option *option, char *value)
 {
-	return pass_on(option, absolute_path(value));
+	return option_forward(option, absolute_path(value));
 }
 
 /* The copy is made as plain files: only the way to here can be compressed. */
 bool
-pass_compression(const Option *option, char *value)
+option_forward_compression(const Option *option, char *value)
 {
-	return pass_on(option, strncmp(value, "server-", 7) == 0 ? value : psprintf("server-%s", value));
+	return option_forward(option, strncmp(value, "server-", 7) == 0 ? value : psprintf("server-%s", value));
 }

@@ -7,22 +7,22 @@
 #include "command.h"
 
 void
-finding(const char *level, const char *format,...)
+print_check_result(const char *level, const char *format,...)
 {
-	const char *colour = strcmp(level, "FAIL") == 0 ? SCREEN_BAD :
-		strcmp(level, "WARN") == 0 ? SCREEN_WARNING : SCREEN_PLAIN;
+	const char *colour = strcmp(level, "FAIL") == 0 ? COLOUR_BAD :
+		strcmp(level, "WARN") == 0 ? COLOUR_WARNING : COLOUR_PLAIN;
 	char		text[2048];
 	va_list		args;
 
 	va_start(args, format);
 	vsnprintf(text, sizeof(text), format, args);
 	va_end(args);
-	printf("%s%-5s%s", screen_colour(colour), level, screen_colour(SCREEN_PLAIN));
-	screen_text(5, text);
+	printf("%s%-5s%s", terminal_colour_escape(colour), level, terminal_colour_escape(COLOUR_PLAIN));
+	terminal_print_wrapped(5, text);
 }
 
 int
-findings_end(const Report *report)
+print_check_summary(const CheckCounts *report)
 {
 	printf("%d failures, %d warnings\n", report->failures, report->warnings);
 	return report->failures + report->warnings > 0 ? EXIT_DEGRADED : EXIT_FINE;

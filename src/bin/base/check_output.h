@@ -8,21 +8,21 @@
 #include "command.h"
 
 /* How many there were. */
-typedef struct Report
+typedef struct CheckCounts
 {
 	int			warnings;
 	int			failures;
-} Report;
+} CheckCounts;
 
-extern void finding(const char *level, const char *format,...) pg_attribute_printf(2, 3);
+extern void print_check_result(const char *level, const char *format,...) pg_attribute_printf(2, 3);
 
-#define OK(...) finding("ok", __VA_ARGS__)
-#define NOTE(...) finding("note", __VA_ARGS__)
-#define NOT_TESTED(...) finding("--", __VA_ARGS__)
-#define WARN(report, ...) ((report)->warnings++, finding("WARN", __VA_ARGS__))
-#define FAIL(report, ...) ((report)->failures++, finding("FAIL", __VA_ARGS__))
+#define OK(...) print_check_result("ok", __VA_ARGS__)
+#define NOTE(...) print_check_result("note", __VA_ARGS__)
+#define NOT_TESTED(...) print_check_result("--", __VA_ARGS__)
+#define WARN(report, ...) ((report)->warnings++, print_check_result("WARN", __VA_ARGS__))
+#define FAIL(report, ...) ((report)->failures++, print_check_result("FAIL", __VA_ARGS__))
 
 /* The last line, and the exit code that goes with it. */
-extern int	findings_end(const Report *report);
+extern int	print_check_summary(const CheckCounts *report);
 
 #endif							/* PGQ_CHECK_OUTPUT_H */

@@ -29,7 +29,7 @@ static struct
 static int	hidden_count = 0;
 
 static void
-hide(const char *name)
+save_and_unset_variable(const char *name)
 {
 	const char *value = getenv(name);
 
@@ -41,7 +41,7 @@ hide(const char *name)
 }
 
 void
-environment_hide(void)
+libpq_env_hide(void)
 {
 	/* those that stand for no keyword of a connection string */
 	static const char *const others[] = {"PGREQUIRESSL", "PGDATESTYLE", "PGTZ", "PGGEQO",
@@ -51,15 +51,15 @@ environment_hide(void)
 	for (PQconninfoOption *o = options; o != NULL && o->keyword != NULL; o++)
 	{
 		if (o->envvar != NULL && strcmp(o->envvar, "PGSERVICEFILE") != 0)
-			hide(o->envvar);
+			save_and_unset_variable(o->envvar);
 	}
 	PQconninfoFree(options);
 	for (size_t i = 0; i < lengthof(others); i++)
-		hide(others[i]);
+		save_and_unset_variable(others[i]);
 }
 
 void
-environment_give_back(void)
+libpq_env_restore(void)
 {
 	while (hidden_count > 0)
 	{
@@ -71,12 +71,12 @@ environment_give_back(void)
 }
 
 void
-environment_forget(void)
+libpq_env_clear(void)
 {
 	const char *port = getenv("PGPORT");
 
 	port = port != NULL ? pg_strdup(port) : NULL;
-	environment_hide();
+	libpq_env_hide();
 	hidden_count = 0;
 	if (port != NULL)
 		setenv("PGPORT", port, 1);

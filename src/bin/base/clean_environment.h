@@ -6,10 +6,10 @@
 #define PGQ_BIN_ENVIRONMENT_H
 
 /* In pairs: between the two nothing of libpq is in the environment. */
-extern void environment_hide(void);
-extern void environment_give_back(void);
+extern void libpq_env_hide(void);
+extern void libpq_env_restore(void);
 
 /* For good, but for PGPORT, which a server reads as well: this program makes the server. */
-extern void environment_forget(void);
+extern void libpq_env_clear(void);
 
 #endif							/* PGQ_BIN_ENVIRONMENT_H */

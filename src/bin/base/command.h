@@ -21,14 +21,14 @@ typedef enum ExitCode
 	EXIT_FINE = 0,				/* done; the cluster is healthy */
 	EXIT_DEGRADED = 1,			/* no redundancy; or what was asked for failed */
 	EXIT_NO_LEADER = 2,			/* nobody serves */
-	EXIT_NOBODY = 3,			/* no node could be asked */
+	EXIT_UNREACHABLE = 3,			/* no node could be asked */
 	EXIT_USAGE = 4,				/* wrong options */
 	EXIT_RESTART = 5,			/* the server must be restarted first */
 	EXIT_INTERRUPTED = 130
 } ExitCode;
 
 /* Where to connect, as given in options, environment or a token. */
-typedef struct Common
+typedef struct CommonOptions
 {
 	char	   *dbname;			/* name or connection string; NULL = default */
 	char	   *host;
@@ -37,9 +37,9 @@ typedef struct Common
 	char	   *token;			/* as given: text, @file or - */
 	const char *directory;		/* data directory of a member on this host */
 	int			timeout;		/* seconds that a node may take to answer; 0 = default */
-	bool		changes;		/* passwords do at this moment: a refusal is no news */
+	bool		rotating_passwords;		/* passwords do at this moment: a refusal is no news */
 	bool		no_prompt;		/* for a password: clients wait */
-} Common;
+} CommonOptions;
 
 #define COMMON_HELP \
 	"Where to connect; several hosts may be given, any member will do:\n" \
@@ -132,26 +132,26 @@ typedef struct Option
 {
 	const char *name;			/* --name; NULL ends the table */
 	int			letter;			/* -l; 0 = it has none */
-	int			value;			/* no_argument, required_argument or optional_argument */
+	int			has_arg;			/* no_argument, required_argument or optional_argument */
 	/* Puts the value into place.  False: it is wrong, which was said. */
-	bool		(*take) (const struct Option *option, char *value);
-	void	   *into;
+	bool		(*handler) (const struct Option *option, char *value);
+	void	   *target;
 } Option;
 
-extern bool take_flag(const Option *option, char *value);	/* into a bool */
-extern bool take_text(const Option *option, char *value);	/* char * */
-extern bool take_path(const Option *option, char *value);	/* char *, as an absolute path */
-extern bool take_seconds(const Option *option, char *value);	/* int, at most SECONDS_MAX */
-extern bool take_port(const Option *option, char *value);	/* int */
-extern bool take_verbose(const Option *option, char *value);
+extern bool option_set_flag(const Option *option, char *value);	/* into a bool */
+extern bool option_set_string(const Option *option, char *value);	/* char * */
+extern bool option_set_path(const Option *option, char *value);	/* char *, as an absolute path */
+extern bool option_set_seconds(const Option *option, char *value);	/* int, at most SECONDS_MAX */
+extern bool option_set_port(const Option *option, char *value);	/* int */
+extern bool option_increase_verbosity(const Option *option, char *value);
 
-#define FLAG(name, letter, into) {name, letter, no_argument, take_flag, into}
-#define TEXT(name, letter, into) {name, letter, required_argument, take_text, into}
-#define DIRECTORY(name, letter, into) {name, letter, required_argument, take_path, into}
-#define SECONDS(name, letter, into) {name, letter, required_argument, take_seconds, into}
-#define TAKEN(name, letter, take, into) {name, letter, required_argument, take, into}
+#define FLAG(name, letter, into) {name, letter, no_argument, option_set_flag, into}
+#define TEXT(name, letter, into) {name, letter, required_argument, option_set_string, into}
+#define DIRECTORY(name, letter, into) {name, letter, required_argument, option_set_path, into}
+#define SECONDS(name, letter, into) {name, letter, required_argument, option_set_seconds, into}
+#define CUSTOM_OPTION(name, letter, take, into) {name, letter, required_argument, take, into}
 
-#define VERBOSE {"verbose", 'v', no_argument, take_verbose, NULL}
+#define VERBOSE {"verbose", 'v', no_argument, option_increase_verbosity, NULL}
 
 /* What COMMON_HELP explains. */
 #define COMMON_OPTIONS(common) \
@@ -171,49 +171,49 @@ extern bool take_verbose(const Option *option, char *value);
 
 /* Arguments beside the options: any number, or a command with options of its own. */
 #define ANY_ARGUMENTS	(-1)
-#define A_COMMAND		(-2)
+#define COMMAND_ARGUMENTS		(-2)
 
 /*
  * Reads the options of argv[0], and leaves optind at the first of at most `most` arguments.  Ends
  * the program after --help, and with EXIT_USAGE after a mistake.
  */
-extern void read_options(int argc, char **argv, const Option *options, const char *help, int most);
+extern void read_options(int argc, char **argv, const Option *options, const char *help, int max_args);
 
 /* ---- arguments.c ----------------------------------------------------------- */
 
-#define PASSED_MAX 32
+#define FORWARDED_OPTIONS_MAX 32
 
-typedef struct Passed
+typedef struct ForwardedOptions
 {
-	const char *arguments[PASSED_MAX];
+	const char *arguments[FORWARDED_OPTIONS_MAX];
 	int			count;
-} Passed;
+} ForwardedOptions;
 
-extern bool pass_on(const Option *option, char *value);
-extern bool pass_path(const Option *option, char *value);	/* the program wants it from the root */
-extern bool pass_compression(const Option *option, char *value);
+extern bool option_forward(const Option *option, char *value);
+extern bool option_forward_path(const Option *option, char *value);	/* the program wants it from the root */
+extern bool option_forward_compression(const Option *option, char *value);
 
 #define INITDB_OPTIONS(passed) \
-	TAKEN("encoding", 0, pass_on, passed), \
-	TAKEN("locale", 0, pass_on, passed), \
-	TAKEN("lc-collate", 0, pass_on, passed), \
-	TAKEN("lc-ctype", 0, pass_on, passed), \
-	TAKEN("lc-messages", 0, pass_on, passed), \
-	TAKEN("lc-monetary", 0, pass_on, passed), \
-	TAKEN("lc-numeric", 0, pass_on, passed), \
-	TAKEN("lc-time", 0, pass_on, passed), \
-	TAKEN("locale-provider", 0, pass_on, passed), \
-	TAKEN("icu-locale", 0, pass_on, passed), \
-	TAKEN("icu-rules", 0, pass_on, passed), \
-	TAKEN("builtin-locale", 0, pass_on, passed), \
-	TAKEN("text-search-config", 0, pass_on, passed), \
-	TAKEN("wal-segsize", 0, pass_on, passed), \
-	{"allow-group-access", 0, no_argument, pass_on, passed}, \
-	TAKEN("waldir", 0, pass_path, passed)
+	CUSTOM_OPTION("encoding", 0, option_forward, passed), \
+	CUSTOM_OPTION("locale", 0, option_forward, passed), \
+	CUSTOM_OPTION("lc-collate", 0, option_forward, passed), \
+	CUSTOM_OPTION("lc-ctype", 0, option_forward, passed), \
+	CUSTOM_OPTION("lc-messages", 0, option_forward, passed), \
+	CUSTOM_OPTION("lc-monetary", 0, option_forward, passed), \
+	CUSTOM_OPTION("lc-numeric", 0, option_forward, passed), \
+	CUSTOM_OPTION("lc-time", 0, option_forward, passed), \
+	CUSTOM_OPTION("locale-provider", 0, option_forward, passed), \
+	CUSTOM_OPTION("icu-locale", 0, option_forward, passed), \
+	CUSTOM_OPTION("icu-rules", 0, option_forward, passed), \
+	CUSTOM_OPTION("builtin-locale", 0, option_forward, passed), \
+	CUSTOM_OPTION("text-search-config", 0, option_forward, passed), \
+	CUSTOM_OPTION("wal-segsize", 0, option_forward, passed), \
+	{"allow-group-access", 0, no_argument, option_forward, passed}, \
+	CUSTOM_OPTION("waldir", 0, option_forward_path, passed)
 
 #define BASEBACKUP_OPTIONS(passed) \
-	TAKEN("max-rate", 0, pass_on, passed), \
-	TAKEN("compress", 0, pass_compression, passed)
+	CUSTOM_OPTION("max-rate", 0, option_forward, passed), \
+	CUSTOM_OPTION("compress", 0, option_forward_compression, passed)
 
 /* ---- privileges.c ----------------------------------------------------------- */
 
@@ -221,29 +221,29 @@ extern bool pass_compression(const Option *option, char *value);
  * For root: goes on as the owner of the server, in another process, and returns -1 there.  In this
  * one it returns the exit code at the end.  For everybody else: -1.
  */
-extern int	rights_drop(int argc, char **argv);
+extern int	privileges_drop(int argc, char **argv);
 
 /* Has root do that, if root has typed the command; action: start, stop or restart. */
-extern bool rights_systemctl(const char *action, const char *unit);
+extern bool privileged_systemctl(const char *action, const char *unit);
 
 /* Writes the token into a file that root has opened; false: it is no such file. */
-extern bool rights_write_token(const char *path, const char *text);
+extern bool privileged_write_token(const char *path, const char *text);
 
 /* ---- terminal.c ----------------------------------------------------------- */
 
-#define SCREEN_GOOD "32"
-#define SCREEN_WARNING "33"
-#define SCREEN_BAD "31"
-#define SCREEN_PLAIN "0"
+#define COLOUR_GOOD "32"
+#define COLOUR_WARNING "33"
+#define COLOUR_BAD "31"
+#define COLOUR_PLAIN "0"
 
-extern int	screen_width(void);
-extern const char *screen_colour(const char *colour);
-extern void screen_text(int indent, const char *text);
+extern int	terminal_width(void);
+extern const char *terminal_colour_escape(const char *colour);
+extern void terminal_print_wrapped(int indent, const char *text);
 
 /* ---- terminal.c --------------------------------------------------------- */
 
 /* From main(): a terminal gets text and colours from now on, whatever is printed. */
-extern void terminal_guard(void);
+extern void terminal_sanitize_output(void);
 
 /* An empty screen, for what is printed again and again. */
 extern void terminal_clear(void);

@@ -17,10 +17,10 @@
 
 #include "clean_environment.h"
 
-#define ADDRESS_MS	1000		/* then the next address of a name is tried */
+#define NEXT_ADDRESS_DELAY_MS	1000		/* then the next address of a name is tried */
 
 int64
-clock_ms(void)
+monotonic_ms(void)
 {
 	instr_time	now;
 
@@ -29,7 +29,7 @@ clock_ms(void)
 }
 
 uint64
-boot_clock(void)
+boottime_us(void)
 {
 	struct timespec now;
 
@@ -38,7 +38,7 @@ boot_clock(void)
 }
 
 void
-spec_set(ConnSpec *spec, const char *keyword, const char *value)
+spec_set_option(ConnSpec *spec, const char *keyword, const char *value)
 {
 	for (PQconninfoOption *o = spec->options; o->keyword != NULL; o++)
 	{
@@ -48,7 +48,7 @@ spec_set(ConnSpec *spec, const char *keyword, const char *value)
 }
 
 const char *
-spec_value(const ConnSpec *spec, const char *keyword)
+spec_get_option(const ConnSpec *spec, const char *keyword)
 {
 	for (PQconninfoOption *o = spec->options; o->keyword != NULL; o++)
 	{
@@ -59,7 +59,7 @@ spec_value(const ConnSpec *spec, const char *keyword)
 }
 
 static void
-add_one(Endpoints *endpoints, const char *host, const char *port)
+add_endpoint_if_new(Endpoints *endpoints, const char *host, const char *port)
 {
 	Endpoint   *e;
 
@@ -92,7 +92,7 @@ endpoints_add(Endpoints *endpoints, const char *hosts, const char *ports)
 
 		if (next != NULL)
 			port = next;
-		add_one(endpoints, host, port);
+		add_endpoint_if_new(endpoints, host, port);
 	}
 }
 
@@ -110,7 +110,7 @@ endpoint_name(const Endpoint *endpoint)
  * stand for several addresses.
  */
 static const char *
-attempt(const char *message, char *sqlstate)
+extract_connect_error(const char *message, char *sqlstate)
 {
 	static const char end[] = "failed: ";
 	const char *first = strstr(message, end);
@@ -133,9 +133,9 @@ attempt(const char *message, char *sqlstate)
 
 /* The first line of it, without what we say ourselves. */
 static void
-fail(Endpoint *e, const char *message)
+set_endpoint_error(Endpoint *e, const char *message)
 {
-	const char *start = attempt(message, e->sqlstate);
+	const char *start = extract_connect_error(message, e->sqlstate);
 	size_t		length = strcspn(start, "\n");
 	char	   *code = NULL;
 
@@ -155,7 +155,7 @@ fail(Endpoint *e, const char *message)
  * session between two queries: its member restarts, and the next query says what matters of that.
  */
 static void
-show_notice(void *arg, const char *message)
+print_server_notice(void *arg, const char *message)
 {
 	if (arg == NULL && (strncmp(message, "NOTICE", 6) == 0 || strncmp(message, "FATAL", 5) == 0))
 		pg_log_debug("%s", message);
@@ -165,23 +165,23 @@ show_notice(void *arg, const char *message)
 
 /* One of the addresses that its name stands for; NULL = there are not so many. */
 static const char *
-address_of(const Endpoint *e, int number)
+resolve_nth_address(const Endpoint *e, int index)
 {
 	static char text[NI_MAXHOST];
 	struct addrinfo hints = {.ai_socktype = SOCK_STREAM};
 	struct addrinfo *found = NULL;
 	struct addrinfo *at;
-	bool		known;
+	bool		resolved;
 
 	if (e->host == NULL || strchr(e->host, '/') != NULL ||
 		getaddrinfo(e->host, NULL, &hints, &found) != 0)
 		return NULL;
-	for (at = found; at != NULL && number > 0; at = at->ai_next)
-		number--;
-	known = at != NULL && getnameinfo(at->ai_addr, at->ai_addrlen, text, sizeof(text), NULL, 0,
+	for (at = found; at != NULL && index > 0; at = at->ai_next)
+		index--;
+	resolved = at != NULL && getnameinfo(at->ai_addr, at->ai_addrlen, text, sizeof(text), NULL, 0,
 									  NI_NUMERICHOST) == 0;
 	freeaddrinfo(found);
-	return known ? text : NULL;
+	return resolved ? text : NULL;
 }
 
 static void
@@ -201,31 +201,31 @@ start_connecting(Endpoint *e, const ConnSpec *spec)
 			value = e->port;
 		else if (strcmp(o->keyword, "hostaddr") == 0)
 			continue;
-		else if (strcmp(o->keyword, "replication") == 0 && e->as_stream)
+		else if (strcmp(o->keyword, "replication") == 0 && e->use_walsender)
 			value = "database";
 		if (value == NULL || value[0] == '\0')
 			continue;
 		keywords[n] = o->keyword;
 		values[n++] = value;
 	}
-	if (e->address > 0)
+	if (e->address_index > 0)
 	{
 		keywords[n] = "hostaddr";
-		values[n++] = address_of(e, e->address);
+		values[n++] = resolve_nth_address(e, e->address_index);
 	}
 	keywords[n] = values[n] = NULL;
-	e->began_at = clock_ms();
+	e->connect_started_ms = monotonic_ms();
 	if (spec->as_member)
-		environment_hide();
+		libpq_env_hide();
 	e->conn = PQconnectStartParams(keywords, values, 0);
 	if (spec->as_member)
-		environment_give_back();
+		libpq_env_restore();
 	if (e->conn == NULL)
 		pg_fatal("out of memory");
-	PQsetNoticeProcessor(e->conn, show_notice, NULL);
+	PQsetNoticeProcessor(e->conn, print_server_notice, NULL);
 	(void) PQsetErrorVerbosity(e->conn, PQERRORS_VERBOSE);	/* with the SQLSTATE */
 	if (PQstatus(e->conn) == CONNECTION_BAD)
-		fail(e, PQerrorMessage(e->conn));
+		set_endpoint_error(e, PQerrorMessage(e->conn));
 }
 
 /*
@@ -236,7 +236,7 @@ start_connecting(Endpoint *e, const ConnSpec *spec)
  * SET needs no snapshot: a standby whose default is serializable gives none.
  */
 static const char *
-session_settings(const PGconn *conn)
+session_setup_sql(const PGconn *conn)
 {
 	static const char all[] =
 		"SET search_path = ''; SET default_transaction_isolation = 'read committed';"
@@ -250,14 +250,14 @@ session_settings(const PGconn *conn)
 }
 
 /* Release 1.0 does not know it. */
-static const char read_setting[] = "SET quorum.read_consistency = local";
+static const char read_consistency_sql[] = "SET quorum.read_consistency = local";
 
 /*
  * The owner of a database may make a schema "quorum" there, and functions that a superuser would
  * call.  So may who was given that of the extension, by the REASSIGN OWNED of a superuser who left.
  * A server of release 1.0 that does not serve reads no catalog: its error does not count.
  */
-static const char schema_question[] =
+static const char schema_check_sql[] =
 "SELECT 'does not belong to the extension pg_quorum'"
 " FROM pg_catalog.pg_namespace n WHERE n.nspname = 'quorum' AND NOT EXISTS (SELECT FROM"
 " pg_catalog.pg_depend d JOIN pg_catalog.pg_extension e ON e.oid = d.refobjid"
@@ -270,50 +270,50 @@ static const char schema_question[] =
 " WHERE n.nspname = 'quorum' AND me.rolsuper AND NOT o.rolsuper";
 
 static void
-send_statements(Endpoint *e, const char *sql)
+send_sql(Endpoint *e, const char *sql)
 {
 	if (!PQsendQuery(e->conn, sql))
-		fail(e, PQerrorMessage(e->conn));
+		set_endpoint_error(e, PQerrorMessage(e->conn));
 }
 
 /* What a session is told, one after the other; a stream knows no SQL, and has the last only. */
 static void
-next_statements(Endpoint *e, const char *sql)
+send_next_step(Endpoint *e, const char *sql)
 {
 	e->step++;
-	send_statements(e, e->step == STEP_SETTINGS ? session_settings(e->conn) :
-					e->step == STEP_READS ? read_setting :
-					e->step == STEP_SCHEMA ? schema_question : sql);
+	send_sql(e, e->step == STEP_SETTINGS ? session_setup_sql(e->conn) :
+					e->step == STEP_READ_CONSISTENCY ? read_consistency_sql :
+					e->step == STEP_SCHEMA_CHECK ? schema_check_sql : sql);
 }
 
 static void
-take_result(Endpoint *e, PGresult *result)
+process_step_result(Endpoint *e, PGresult *result)
 {
-	ExecStatusType wanted = e->step == STEP_QUESTION ? PGRES_TUPLES_OK : PGRES_COMMAND_OK;
+	ExecStatusType expected = e->step == STEP_QUERY ? PGRES_TUPLES_OK : PGRES_COMMAND_OK;
 	const char *message = PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY);
 
-	if (canceled_by_replay(e->conn, result) && e->cancels < CANCELED_MAX)
+	if (is_recovery_conflict(e->conn, result) && e->cancel_count < CONFLICT_RETRIES_MAX)
 		e->canceled = true;
-	if (e->step == STEP_SCHEMA && PQntuples(result) > 0)
+	if (e->step == STEP_SCHEMA_CHECK && PQntuples(result) > 0)
 		e->error = psprintf("schema \"quorum\" of database \"%s\" %s", PQdb(e->conn),
 							PQgetvalue(result, 0, 0));
-	else if (PQresultStatus(result) != wanted && e->error == NULL && e->step != STEP_READS &&
-			 e->step != STEP_SCHEMA)
+	else if (PQresultStatus(result) != expected && e->error == NULL && e->step != STEP_READ_CONSISTENCY &&
+			 e->step != STEP_SCHEMA_CHECK)
 		e->error = pg_strdup(message != NULL ? message : "no answer");
-	if (e->step == STEP_QUESTION && e->result_count < RESULTS_MAX)
+	if (e->step == STEP_QUERY && e->result_count < RESULTS_MAX)
 		e->results[e->result_count++] = result;
 	else
 		PQclear(result);
 }
 
 static void
-forget_canceled(Endpoint *e)
+prepare_step_retry(Endpoint *e)
 {
 	while (e->result_count > 0)
 		PQclear(e->results[--e->result_count]);
 	e->error = NULL;
 	e->canceled = false;
-	e->cancels++;
+	e->cancel_count++;
 	e->step--;
 }
 
@@ -322,7 +322,7 @@ collect_results(Endpoint *e, const char *sql)
 {
 	if (!PQconsumeInput(e->conn))
 	{
-		fail(e, PQerrorMessage(e->conn));
+		set_endpoint_error(e, PQerrorMessage(e->conn));
 		return;
 	}
 	while (!PQisBusy(e->conn))
@@ -331,14 +331,14 @@ collect_results(Endpoint *e, const char *sql)
 
 		if (result != NULL)
 		{
-			take_result(e, result);
+			process_step_result(e, result);
 			continue;
 		}
 		if (e->canceled)
-			forget_canceled(e);
-		e->done = e->step == STEP_QUESTION || e->error != NULL;
+			prepare_step_retry(e);
+		e->done = e->step == STEP_QUERY || e->error != NULL;
 		if (!e->done)
-			next_statements(e, sql);
+			send_next_step(e, sql);
 		return;
 	}
 }
@@ -348,38 +348,38 @@ collect_results(Endpoint *e, const char *sql)
  * own, and SQL works there, too.
  */
 static bool
-ask_as_stream(Endpoint *e, const ConnSpec *spec)
+retry_as_walsender(Endpoint *e, const ConnSpec *spec)
 {
-	if (strcmp(e->sqlstate, "53300") != 0 || e->as_stream ||
-		spec_value(spec, "replication") != NULL)
+	if (strcmp(e->sqlstate, "53300") != 0 || e->use_walsender ||
+		spec_get_option(spec, "replication") != NULL)
 		return false;
 	PQfinish(e->conn);
-	e->full = e->error;
+	e->no_slots_error = e->error;
 	e->error = NULL;
 	e->sqlstate[0] = '\0';
 	e->done = false;
-	e->as_stream = true;
+	e->use_walsender = true;
 	start_connecting(e, spec);
 	return true;
 }
 
 static void
-refused(Endpoint *e, const ConnSpec *spec)
+handle_connect_failure(Endpoint *e, const ConnSpec *spec)
 {
-	fail(e, PQerrorMessage(e->conn));
-	if (ask_as_stream(e, spec) || e->full == NULL)
+	set_endpoint_error(e, PQerrorMessage(e->conn));
+	if (retry_as_walsender(e, spec) || e->no_slots_error == NULL)
 		return;
 	/* What was wrong first is what there is to mend. */
-	e->error = e->full;
+	e->error = e->no_slots_error;
 	strlcpy(e->sqlstate, "53300", SQLSTATE_SIZE);
 }
 
 /* The socket is ready, or this is the first look; returns what to wait for. */
 static short
-advance(Endpoint *e, const ConnSpec *spec, const char *sql)
+advance_endpoint(Endpoint *e, const ConnSpec *spec, const char *sql)
 {
 	PostgresPollingStatusType status;
-	const char *replication = spec_value(spec, "replication");
+	const char *replication = spec_get_option(spec, "replication");
 
 	if (e->step != STEP_CONNECT)
 	{
@@ -388,21 +388,21 @@ advance(Endpoint *e, const ConnSpec *spec, const char *sql)
 	}
 	/* libpq looks at PGTZ and its kin when the connection is made */
 	if (spec->as_member)
-		environment_hide();
+		libpq_env_hide();
 	status = PQconnectPoll(e->conn);
 	if (spec->as_member)
-		environment_give_back();
+		libpq_env_restore();
 	if (status == PGRES_POLLING_FAILED)
 	{
-		refused(e, spec);
+		handle_connect_failure(e, spec);
 		return POLLOUT;
 	}
 	if (status != PGRES_POLLING_OK)
 		return status == PGRES_POLLING_WRITING ? POLLOUT : POLLIN;
 	(void) PQsetErrorVerbosity(e->conn, PQERRORS_DEFAULT);
 	if (replication != NULL && strcmp(replication, "true") == 0)
-		e->step = STEP_SCHEMA;
-	next_statements(e, sql);
+		e->step = STEP_SCHEMA_CHECK;
+	send_next_step(e, sql);
 	return POLLIN;
 }
 
@@ -414,18 +414,18 @@ static bool
 try_next_address(Endpoint *e, const ConnSpec *spec)
 {
 	if (e->done || e->step != STEP_CONNECT || PQstatus(e->conn) != CONNECTION_STARTED ||
-		clock_ms() - e->began_at < ADDRESS_MS || address_of(e, e->address + 1) == NULL)
+		monotonic_ms() - e->connect_started_ms < NEXT_ADDRESS_DELAY_MS || resolve_nth_address(e, e->address_index + 1) == NULL)
 		return false;
 	PQfinish(e->conn);
-	e->address++;
+	e->address_index++;
 	start_connecting(e, spec);
 	return true;
 }
 
 static void
-ask_all(Endpoints *endpoints, const ConnSpec *spec, const char *sql)
+connect_and_query_all(Endpoints *endpoints, const ConnSpec *spec, const char *sql)
 {
-	int64		give_up_at = clock_ms() + spec->timeout_ms;
+	int64		deadline = monotonic_ms() + spec->timeout_ms;
 	short		events[ENDPOINTS_MAX] = {0};
 
 	for (int i = 0; i < endpoints->count; i++)
@@ -437,9 +437,9 @@ ask_all(Endpoints *endpoints, const ConnSpec *spec, const char *sql)
 	while (!interrupted())
 	{
 		struct pollfd fds[ENDPOINTS_MAX];
-		int			who[ENDPOINTS_MAX] = {0};
+		int			endpoint_index[ENDPOINTS_MAX] = {0};
 		int			n = 0;
-		int64		rest = give_up_at - clock_ms();
+		int64		remaining_ms = deadline - monotonic_ms();
 
 		for (int i = 0; i < endpoints->count; i++)
 		{
@@ -449,16 +449,16 @@ ask_all(Endpoints *endpoints, const ConnSpec *spec, const char *sql)
 				continue;
 			fds[n].fd = PQsocket(endpoints->list[i].conn);
 			fds[n].events = events[i];
-			who[n++] = i;
+			endpoint_index[n++] = i;
 		}
-		if (n == 0 || rest <= 0)
+		if (n == 0 || remaining_ms <= 0)
 			break;
-		if (poll(fds, n, (int) Min(rest, ADDRESS_MS / 2)) <= 0)
+		if (poll(fds, n, (int) Min(remaining_ms, NEXT_ADDRESS_DELAY_MS / 2)) <= 0)
 			continue;
 		for (int i = 0; i < n; i++)
 		{
 			if (fds[i].revents != 0)
-				events[who[i]] = advance(&endpoints->list[who[i]], spec, sql);
+				events[endpoint_index[i]] = advance_endpoint(&endpoints->list[endpoint_index[i]], spec, sql);
 		}
 	}
 	for (int i = 0; i < endpoints->count; i++)
@@ -468,42 +468,42 @@ ask_all(Endpoints *endpoints, const ConnSpec *spec, const char *sql)
 		if (e->done)
 			continue;
 		e->hangs = e->step != STEP_CONNECT || PQstatus(e->conn) != CONNECTION_STARTED;
-		fail(e, psprintf(e->step != STEP_CONNECT ? "connected, but no answer within %d s" :
+		set_endpoint_error(e, psprintf(e->step != STEP_CONNECT ? "connected, but no answer within %d s" :
 						 "no connection within %d s", spec->timeout_ms / 1000));
 	}
 }
 
 #define PASSWORD_SIZE 1024
 
-static char *typed;				/* a password, "" before it is known; NULL = no place for it yet */
+static char *prompted_password;				/* a password, "" before it is known; NULL = no place for it yet */
 
 void
-share_typed_password(void)
+share_prompted_password(void)
 {
-	typed = mmap(NULL, PASSWORD_SIZE, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
-	if (typed == MAP_FAILED)
+	prompted_password = mmap(NULL, PASSWORD_SIZE, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+	if (prompted_password == MAP_FAILED)
 		pg_fatal("out of memory");
 }
 
 /* Asked for once, however many connections need it. */
 static const char *
-typed_password(const char *user)
+prompt_password_once(const char *user)
 {
-	if (typed == NULL)
-		share_typed_password();
-	if (typed[0] == '\0')
+	if (prompted_password == NULL)
+		share_prompted_password();
+	if (prompted_password[0] == '\0')
 	{
 		char	   *answer = ask_text(psprintf("Password for %s: ", user), false);
 
-		if (strlcpy(typed, answer, PASSWORD_SIZE) >= PASSWORD_SIZE)
+		if (strlcpy(prompted_password, answer, PASSWORD_SIZE) >= PASSWORD_SIZE)
 			pg_fatal("a password has at most %d bytes", PASSWORD_SIZE - 1);
 		free(answer);
 	}
-	return typed;
+	return prompted_password;
 }
 
 static void
-forget(Endpoint *e)
+reset_endpoint(Endpoint *e)
 {
 	for (int i = 0; i < e->result_count; i++)
 		PQclear(e->results[i]);
@@ -513,7 +513,7 @@ forget(Endpoint *e)
 
 /* If they refuse that as well, the first refusal is what there is to mend. */
 static void
-ask_otherwise(Endpoints *endpoints, const ConnSpec *other, const char *sql)
+retry_denied_with_fallback(Endpoints *endpoints, const ConnSpec *fallback, const char *sql)
 {
 	Endpoint	before[ENDPOINTS_MAX];
 
@@ -521,35 +521,35 @@ ask_otherwise(Endpoints *endpoints, const ConnSpec *other, const char *sql)
 	for (int i = 0; i < endpoints->count; i++)
 	{
 		before[i] = endpoints->list[i];
-		if (before[i].denied && !before[i].denied_other)
+		if (before[i].denied && !before[i].fallback_denied)
 			endpoints->list[i] = (Endpoint) {.host = before[i].host, .port = before[i].port};
 	}
-	ask_all(endpoints, other, sql);
+	connect_and_query_all(endpoints, fallback, sql);
 	for (int i = 0; i < endpoints->count; i++)
 	{
 		Endpoint   *e = &endpoints->list[i];
 		bool		refused_again = e->error != NULL && e->denied;
-		Endpoint	worse = refused_again ? *e : before[i];
+		Endpoint	discarded = refused_again ? *e : before[i];
 
-		if (!before[i].denied || before[i].denied_other)
+		if (!before[i].denied || before[i].fallback_denied)
 			continue;
 		if (refused_again)
 			*e = before[i];
-		e->denied_other = refused_again;
-		forget(&worse);
+		e->fallback_denied = refused_again;
+		reset_endpoint(&discarded);
 	}
 }
 
 /* Asks everyone who has not been asked yet. */
 void
-endpoints_ask(Endpoints *endpoints, ConnSpec *spec, const char *sql)
+endpoints_query(Endpoints *endpoints, ConnSpec *spec, const char *sql)
 {
 	bool		again = false;
 
-	ask_all(endpoints, spec, sql);
-	if (spec->other != NULL && !interrupted())
-		ask_otherwise(endpoints, spec->other, sql);
-	if (spec->asked_password || spec_value(spec, "password") != NULL || !isatty(STDIN_FILENO))
+	connect_and_query_all(endpoints, spec, sql);
+	if (spec->fallback != NULL && !interrupted())
+		retry_denied_with_fallback(endpoints, spec->fallback, sql);
+	if (spec->asked_password || spec_get_option(spec, "password") != NULL || !isatty(STDIN_FILENO))
 		return;
 	for (int i = 0; i < endpoints->count; i++)
 	{
@@ -558,19 +558,19 @@ endpoints_ask(Endpoints *endpoints, ConnSpec *spec, const char *sql)
 		if (e->error == NULL || e->conn == NULL || !PQconnectionNeedsPassword(e->conn))
 			continue;
 		if (!spec->asked_password)
-			spec_set(spec, "password", typed_password(PQuser(e->conn)));
+			spec_set_option(spec, "password", prompt_password_once(PQuser(e->conn)));
 		spec->asked_password = again = true;
-		forget(e);
+		reset_endpoint(e);
 	}
 	if (again)
-		ask_all(endpoints, spec, sql);
+		connect_and_query_all(endpoints, spec, sql);
 }
 
 void
-endpoints_forget(Endpoints *endpoints)
+endpoints_reset(Endpoints *endpoints)
 {
 	for (int i = 0; i < endpoints->count; i++)
-		forget(&endpoints->list[i]);
+		reset_endpoint(&endpoints->list[i]);
 }
 
 void

@@ -13,7 +13,7 @@
 #include "lib/stringinfo.h"
 
 static bool
-read_bytes(const char *path, StringInfo text)
+read_whole_file(const char *path, StringInfo text)
 {
 	FILE	   *in = fopen(path, "r");
 	char		chunk[4096];
@@ -40,20 +40,20 @@ file_read_if_possible(const char *path)
 {
 	StringInfoData text;
 
-	return read_bytes(path, &text) ? text.data : NULL;
+	return read_whole_file(path, &text) ? text.data : NULL;
 }
 
 char *
-file_read_typed(const char *path)
+file_read_normalized(const char *path)
 {
 	StringInfoData text;
-	char	   *typed;
+	char	   *normalized;
 
-	if (!read_bytes(path, &text))
+	if (!read_whole_file(path, &text))
 		return NULL;
-	typed = typed_text(text.data, text.len);
+	normalized = normalize_text_input(text.data, text.len);
 	free(text.data);
-	return typed;
+	return normalized;
 }
 
 char *
@@ -61,7 +61,7 @@ file_read(const char *path)
 {
 	StringInfoData text;
 
-	if (!read_bytes(path, &text))
+	if (!read_whole_file(path, &text))
 	{
 		if (errno != ENOENT)
 			pg_fatal("could not read \"%s\": %m", path);
@@ -74,7 +74,7 @@ file_read(const char *path)
 }
 
 static void
-sync_directory_of(const char *path)
+fsync_parent_directory(const char *path)
 {
 	char	   *parent = pg_strdup(path);
 	char	   *slash = strrchr(parent, '/');
@@ -96,26 +96,26 @@ sync_directory_of(const char *path)
  * it.  A new one is for those who may read the directory.
  */
 static char *
-find_file(const char *path, struct stat *is)
+resolve_path_and_attributes(const char *path, struct stat *st)
 {
 	char	   *real = realpath(path, NULL);
 	char	   *parent = pg_strdup(path);
 	char	   *slash = strrchr(parent, '/');
 	struct stat directory;
 
-	if (real != NULL && stat(real, is) == 0)
+	if (real != NULL && stat(real, st) == 0)
 		return real;
-	*is = (struct stat) {.st_uid = geteuid(), .st_gid = (gid_t) -1, .st_mode = 0600};
+	*st = (struct stat) {.st_uid = geteuid(), .st_gid = (gid_t) -1, .st_mode = 0600};
 	if (slash != NULL)
 		*slash = '\0';
 	if (stat(slash != NULL ? parent : ".", &directory) == 0 && (directory.st_mode & S_IRGRP) != 0 &&
 		(directory.st_mode & S_IRWXO) == 0)
-		is->st_mode |= S_IRGRP;
+		st->st_mode |= S_IRGRP;
 	return pg_strdup(path);
 }
 
 static bool
-write_all(int fd, const char *text)
+overwrite_and_fsync(int fd, const char *text)
 {
 	size_t		length = strlen(text);
 
@@ -128,45 +128,45 @@ write_all(int fd, const char *text)
  * directory is another's, or a container has it by a mount of its own.
  */
 static bool
-replace_file(const char *path, const char *text, const struct stat *like)
+try_replace_atomically(const char *path, const char *text, const struct stat *attributes)
 {
 	char	   *temporary = psprintf("%s.pg_quorum.tmp", path);
 	int			fd;
-	bool		alike;
+	bool		replaced;
 
 	(void) unlink(temporary);
 	fd = open(temporary, O_WRONLY | O_CREAT | O_EXCL, 0600);
-	if (fd < 0 && (like->st_ino == 0 || (errno != EACCES && errno != EROFS)))
+	if (fd < 0 && (attributes->st_ino == 0 || (errno != EACCES && errno != EROFS)))
 		pg_fatal("could not create \"%s\": %m", path);
-	alike = fd >= 0 && like->st_uid == geteuid() && fchown(fd, (uid_t) -1, like->st_gid) == 0 &&
-		fchmod(fd, like->st_mode & 07777) == 0;
-	if (alike && (!write_all(fd, text) || (rename(temporary, path) != 0 && errno != EBUSY)))
+	replaced = fd >= 0 && attributes->st_uid == geteuid() && fchown(fd, (uid_t) -1, attributes->st_gid) == 0 &&
+		fchmod(fd, attributes->st_mode & 07777) == 0;
+	if (replaced && (!overwrite_and_fsync(fd, text) || (rename(temporary, path) != 0 && errno != EBUSY)))
 		pg_fatal("could not write \"%s\": %m", path);
-	alike = alike && access(temporary, F_OK) != 0;
+	replaced = replaced && access(temporary, F_OK) != 0;
 	if (fd >= 0)
 		close(fd);
-	if (alike)
-		sync_directory_of(path);
+	if (replaced)
+		fsync_parent_directory(path);
 	else
 		(void) unlink(temporary);
 	free(temporary);
-	return alike;
+	return replaced;
 }
 
 void
 file_write(const char *path, const char *text)
 {
-	struct stat is;
-	char	   *real = find_file(path, &is);
+	struct stat st;
+	char	   *real = resolve_path_and_attributes(path, &st);
 	int			fd;
 
-	if (!replace_file(real, text, &is))
+	if (!try_replace_atomically(real, text, &st))
 	{
 		fd = open(real, O_WRONLY);
 		/* without room for all of it the old text stays whole */
 		if (fd < 0 ||
 			(fallocate(fd, FALLOC_FL_KEEP_SIZE, 0, (off_t) strlen(text)) != 0 && errno == ENOSPC) ||
-			!write_all(fd, text))
+			!overwrite_and_fsync(fd, text))
 			pg_fatal("could not write \"%s\": %m", path);
 		close(fd);
 	}
@@ -176,11 +176,11 @@ file_write(const char *path, const char *text)
 void
 file_write_secret(const char *path, const char *text)
 {
-	struct stat is;
-	char	   *real = find_file(path, &is);
+	struct stat st;
+	char	   *real = resolve_path_and_attributes(path, &st);
 
-	is = (struct stat) {.st_uid = geteuid(), .st_gid = (gid_t) -1, .st_mode = 0600};
-	if (!replace_file(real, text, &is))
+	st = (struct stat) {.st_uid = geteuid(), .st_gid = (gid_t) -1, .st_mode = 0600};
+	if (!try_replace_atomically(real, text, &st))
 		pg_fatal("could not write \"%s\": %m", path);
 	free(real);
 }

@@ -15,8 +15,8 @@ extern char *file_read_if_possible(const char *path);
  * What people have typed or saved, as UTF-8: without a byte order mark, also out of UTF-16, as
  * Windows writes it.
  */
-extern char *typed_text(const char *bytes, size_t length);	/* text_input.c */
-extern char *file_read_typed(const char *path);	/* every failure is NULL and an errno */
+extern char *normalize_text_input(const char *bytes, size_t length);	/* text_input.c */
+extern char *file_read_normalized(const char *path);	/* every failure is NULL and an errno */
 
 /*
  * Durable, and atomic where the file is ours.  Behind a link, and with the mode, owner and group

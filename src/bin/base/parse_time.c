@@ -7,9 +7,9 @@
 #include <time.h>
 
 static long
-offset_at(double at)
+utc_offset_at(double epoch)
 {
-	time_t		seconds = (time_t) at;
+	time_t		seconds = (time_t) epoch;
 	struct tm	local;
 
 	return localtime_r(&seconds, &local) != NULL ? local.tm_gmtoff : 0;
@@ -22,7 +22,7 @@ offset_at(double at)
  * the first answer tells which one to ask with.
  */
 bool
-when_read(PGconn *conn, const char *text, int timeout_ms, double *at)
+parse_time_argument(PGconn *conn, const char *text, int timeout_ms, double *epoch)
 {
 	bool		is_interval = text[0] >= '0' && text[0] <= '9' &&
 		text[strspn(text, "0123456789. ")] >= 'a' && text[strspn(text, "0123456789. ")] <= 'z';
@@ -32,22 +32,22 @@ when_read(PGconn *conn, const char *text, int timeout_ms, double *at)
 		"SELECT extract(epoch FROM $1::pg_catalog.timestamptz)";
 	const char *values[] = {text[strspn(text, "0123456789")] == ':' ? psprintf("today %s", text) : text};
 
-	*at = (double) time(NULL);
+	*epoch = (double) time(NULL);
 	for (int round = 0; round < 2; round++)
 	{
-		long		offset = offset_at(*at);
+		long		offset = utc_offset_at(*epoch);
 		const char *zone = psprintf("SET TIME ZONE INTERVAL '%c%02ld:%02ld' HOUR TO MINUTE",
 									offset < 0 ? '-' : '+', labs(offset) / 3600,
 									labs(offset) / 60 % 60);
-		PGresult   *result = query_ok(conn, zone, 0, NULL, timeout_ms);
+		PGresult   *result = query_checked(conn, zone, 0, NULL, timeout_ms);
 
 		if (result == NULL)
 			return false;
 		PQclear(result);
-		result = query_ok(conn, sql, 1, values, timeout_ms);
+		result = query_checked(conn, sql, 1, values, timeout_ms);
 		if (result == NULL)
 			return false;
-		*at = atof(PQgetvalue(result, 0, 0));
+		*epoch = atof(PQgetvalue(result, 0, 0));
 		PQclear(result);
 	}
 	return true;

@@ -11,6 +11,6 @@
  * Seconds since 1970 of "10:42", "8 hours" (ago), "yesterday" or "2026-12-21 22:00", in the time zone
  * of this host.  False with a message: it is none.
  */
-extern bool when_read(PGconn *conn, const char *text, int timeout_ms, double *at);
+extern bool parse_time_argument(PGconn *conn, const char *text, int timeout_ms, double *epoch);
 
 #endif							/* PGQ_PARSE_TIME_H */

@@ -20,20 +20,20 @@
 
 #include "file_io.h"
 
-#define USUAL_OWNER		"postgres"
+#define DEFAULT_OWNER		"postgres"
 #define REQUEST_SIZE	256
 
-#define KEEP_TOKEN		"keep token"	/* besides "action unit" */
+#define INSTALL_TOKEN_REQUEST		"keep token"	/* besides "action unit" */
 
-static int	line = -1;			/* to the process that has the rights */
+static int	helper_socket = -1;			/* to the process that has the rights */
 static const struct passwd *owner;
-static const char *kept_path = NULL;
-static char *kept_temporary;	/* until the token is written whole */
-static int	kept_file = -1;
+static const char *token_path = NULL;
+static char *token_temp_path;	/* until the token is written whole */
+static int	token_fd = -1;
 
 /* The value of -D, --pgdata=… or such an option; NULL = it is not there. */
 static const char *
-option_value(int argc, char **argv, const char *name, char letter)
+find_option_value(int argc, char **argv, const char *name, char letter)
 {
 	size_t		length = strlen(name);
 	const char *value = NULL;
@@ -55,22 +55,22 @@ option_value(int argc, char **argv, const char *name, char letter)
 
 /* Of the directory, or of what it will be made in; as packages have it where that is root's. */
 static const struct passwd *
-find_owner(const char *directory)
+find_directory_owner(const char *directory)
 {
 	char	   *path = absolute_path(directory);
-	struct stat is;
+	struct stat st;
 
-	while (path[0] != '\0' && stat(path, &is) != 0)
+	while (path[0] != '\0' && stat(path, &st) != 0)
 		*strrchr(path, '/') = '\0';
-	if (path[0] != '\0' && is.st_uid != 0)
-		return getpwuid(is.st_uid);
-	return getpwnam(USUAL_OWNER);
+	if (path[0] != '\0' && st.st_uid != 0)
+		return getpwuid(st.st_uid);
+	return getpwnam(DEFAULT_OWNER);
 }
 
 /* ---- with the rights ------------------------------------------------------------------------- */
 
 static bool
-is_allowed(const char *action, const char *unit)
+is_valid_systemctl_request(const char *action, const char *unit)
 {
 	static const char *const actions[] = {"start", "stop", "restart"};
 	size_t		length = strlen(unit);
@@ -86,9 +86,9 @@ is_allowed(const char *action, const char *unit)
 	return false;
 }
 
-/* What systemd says about a unit whose name is_allowed(); "" = nothing. */
+/* What systemd says about a unit whose name is_valid_systemctl_request(); "" = nothing. */
 static void
-show_unit(const char *property, const char *unit, char *value, size_t size)
+get_unit_property(const char *property, const char *unit, char *value, size_t size)
 {
 	FILE	   *output = popen(psprintf("systemctl show --property=%s --value '%s'", property, unit),
 							   "r");
@@ -124,10 +124,10 @@ is_unit_of_owner(const char *unit)
 {
 	char		value[REQUEST_SIZE];
 
-	show_unit("MainPID", unit, value, sizeof(value));
+	get_unit_property("MainPID", unit, value, sizeof(value));
 	if (atoi(value) > 0)
 		return runs_as_owner(value);
-	show_unit("User", unit, value, sizeof(value));
+	get_unit_property("User", unit, value, sizeof(value));
 	return strcmp(value, owner->pw_name) == 0 || strncmp(unit, "postgresql@", 11) == 0;
 }
 
@@ -149,29 +149,29 @@ run_systemctl(const char *action, const char *unit)
 
 /* In place of an older file, which others may be allowed to read, or have open. */
 static bool
-keep_token(void)
+install_token_file(void)
 {
-	if (kept_file >= 0 && rename(kept_temporary, kept_path) == 0)
-		kept_file = -1;
-	return kept_file < 0;
+	if (token_fd >= 0 && rename(token_temp_path, token_path) == 0)
+		token_fd = -1;
+	return token_fd < 0;
 }
 
 static bool
-answer_request(char *request)
+execute_root_request(char *request)
 {
 	char	   *unit = strchr(request, ' ');
 
-	if (strcmp(request, KEEP_TOKEN) == 0)
-		return keep_token();
+	if (strcmp(request, INSTALL_TOKEN_REQUEST) == 0)
+		return install_token_file();
 	if (unit == NULL)
 		return false;
 	*unit++ = '\0';
-	return is_allowed(request, unit) && is_unit_of_owner(unit) && run_systemctl(request, unit);
+	return is_valid_systemctl_request(request, unit) && is_unit_of_owner(unit) && run_systemctl(request, unit);
 }
 
 /* One request at a time until the other end is closed. */
 static int
-serve(int socket, pid_t pid)
+root_helper_main(int socket, pid_t pid)
 {
 	char		request[REQUEST_SIZE];
 	ssize_t		length;
@@ -181,7 +181,7 @@ serve(int socket, pid_t pid)
 	while ((length = recv(socket, request, sizeof(request) - 1, 0)) > 0)
 	{
 		request[length] = '\0';
-		(void) send(socket, answer_request(request) ? "y" : "n", 1, MSG_NOSIGNAL);
+		(void) send(socket, execute_root_request(request) ? "y" : "n", 1, MSG_NOSIGNAL);
 	}
 	while (waitpid(pid, &status, 0) < 0 && errno == EINTR)
 		;
@@ -195,24 +195,24 @@ open_token_file(const char *path)
 	const char *user = getenv("SUDO_UID");
 	struct stat before;
 
-	kept_path = path;
-	kept_temporary = psprintf("%s.pg_quorum.tmp", path);
+	token_path = path;
+	token_temp_path = psprintf("%s.pg_quorum.tmp", path);
 	if (lstat(path, &before) == 0 && !S_ISREG(before.st_mode))
 		pg_fatal("could not write \"%s\": it is no ordinary file", path);
-	(void) unlink(kept_temporary);
-	kept_file = open(kept_temporary, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-	if (kept_file < 0 ||
-		(user != NULL && fchown(kept_file, (uid_t) atoi(user), (gid_t) -1) != 0))
+	(void) unlink(token_temp_path);
+	token_fd = open(token_temp_path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+	if (token_fd < 0 ||
+		(user != NULL && fchown(token_fd, (uid_t) atoi(user), (gid_t) -1) != 0))
 		pg_fatal("could not write \"%s\": %m", path);
 }
 
 /* "@FILE" becomes what the file says. */
 static void
-read_token_files(int argc, char **argv)
+expand_file_arguments(int argc, char **argv)
 {
 	for (int i = 1; i < argc; i++)
 	{
-		char	   *text = argv[i][0] == '@' ? file_read_typed(argv[i] + 1) : NULL;
+		char	   *text = argv[i][0] == '@' ? file_read_normalized(argv[i] + 1) : NULL;
 
 		if (text != NULL)
 			argv[i] = text;
@@ -222,7 +222,7 @@ read_token_files(int argc, char **argv)
 /* ---- without them ---------------------------------------------------------------------------- */
 
 static void
-become(const struct passwd *owner)
+switch_to_user(const struct passwd *owner)
 {
 	if (initgroups(owner->pw_name, owner->pw_gid) != 0 || setgid(owner->pw_gid) != 0 ||
 		setuid(owner->pw_uid) != 0 || setuid(0) == 0)
@@ -233,10 +233,10 @@ become(const struct passwd *owner)
 }
 
 int
-rights_drop(int argc, char **argv)
+privileges_drop(int argc, char **argv)
 {
-	const char *directory = option_value(argc, argv, "pgdata", 'D');
-	const char *token_file = option_value(argc, argv, "token-file", '\0');
+	const char *directory = find_option_value(argc, argv, "pgdata", 'D');
+	const char *token_file = find_option_value(argc, argv, "token-file", '\0');
 	int			sockets[2];
 	pid_t		pid;
 
@@ -244,12 +244,12 @@ rights_drop(int argc, char **argv)
 		directory = getenv("PGDATA");
 	if (geteuid() != 0 || directory == NULL)
 		return -1;
-	owner = find_owner(directory);
+	owner = find_directory_owner(directory);
 	if (owner == NULL || owner->pw_uid == 0)
 		return -1;				/* refuse_root() says what to do */
 	if (token_file != NULL)
 		open_token_file(token_file);
-	read_token_files(argc, argv);
+	expand_file_arguments(argc, argv);
 	if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, sockets) != 0)
 		pg_fatal("could not create a socket: %m");
 	fflush(NULL);
@@ -261,46 +261,46 @@ rights_drop(int argc, char **argv)
 		int			code;
 
 		close(sockets[1]);
-		code = serve(sockets[0], pid);
-		if (kept_file >= 0)
-			(void) unlink(kept_temporary);	/* nothing was written */
+		code = root_helper_main(sockets[0], pid);
+		if (token_fd >= 0)
+			(void) unlink(token_temp_path);	/* nothing was written */
 		return code;
 	}
 	close(sockets[0]);
-	line = sockets[1];
-	become(owner);
+	helper_socket = sockets[1];
+	switch_to_user(owner);
 	pg_log_info("going on as user \"%s\"", owner->pw_name);
 	return -1;
 }
 
 static bool
-ask_rights(const char *what, const char *name)
+send_root_request(const char *verb, const char *argument)
 {
 	char		request[REQUEST_SIZE];
 	char		answer = 'n';
-	int			length = snprintf(request, sizeof(request), "%s%s", what, name);
+	int			length = snprintf(request, sizeof(request), "%s%s", verb, argument);
 
-	return line >= 0 && length < (int) sizeof(request) &&
-		send(line, request, length, MSG_NOSIGNAL) == length && recv(line, &answer, 1, 0) == 1 &&
+	return helper_socket >= 0 && length < (int) sizeof(request) &&
+		send(helper_socket, request, length, MSG_NOSIGNAL) == length && recv(helper_socket, &answer, 1, 0) == 1 &&
 		answer == 'y';
 }
 
 bool
-rights_systemctl(const char *action, const char *unit)
+privileged_systemctl(const char *action, const char *unit)
 {
-	return ask_rights(psprintf("%s ", action), unit);
+	return send_root_request(psprintf("%s ", action), unit);
 }
 
 bool
-rights_write_token(const char *path, const char *text)
+privileged_write_token(const char *path, const char *text)
 {
 	size_t		length = strlen(text);
 
-	if (kept_path == NULL || strcmp(path, kept_path) != 0)
+	if (token_path == NULL || strcmp(path, token_path) != 0)
 		return false;
-	if (ftruncate(kept_file, 0) != 0 || lseek(kept_file, 0, SEEK_SET) != 0 ||
-		write(kept_file, text, length) != (ssize_t) length || fsync(kept_file) != 0 ||
-		!ask_rights(KEEP_TOKEN, ""))
+	if (ftruncate(token_fd, 0) != 0 || lseek(token_fd, 0, SEEK_SET) != 0 ||
+		write(token_fd, text, length) != (ssize_t) length || fsync(token_fd) != 0 ||
+		!send_root_request(INSTALL_TOKEN_REQUEST, ""))
 		pg_fatal("could not write \"%s\": %m", path);
 	return true;
 }

@@ -22,7 +22,7 @@
 
 /* Columns of the terminal on standard output; 0: it is none, and a program may read the lines. */
 int
-screen_width(void)
+terminal_width(void)
 {
 	struct winsize size;
 
@@ -35,7 +35,7 @@ screen_width(void)
 
 /* As https://no-color.org asks: a value of NO_COLOR that is not empty turns colours off. */
 const char *
-screen_colour(const char *colour)
+terminal_colour_escape(const char *colour)
 {
 	const char *off = getenv("NO_COLOR");
 	const char *terminal = getenv("TERM");
@@ -48,13 +48,13 @@ screen_colour(const char *colour)
 
 /* The rest of a line that has so many columns already; further lines begin below it. */
 void
-screen_text(int indent, const char *text)
+terminal_print_wrapped(int indent, const char *text)
 {
-	int			room = screen_width() - indent;
+	int			width = terminal_width() - indent;
 
-	while (room > 0 && (int) strlen(text) > room)
+	while (width > 0 && (int) strlen(text) > width)
 	{
-		int			end = room;
+		int			end = width;
 
 		while (end > 0 && text[end] != ' ')
 			end--;
@@ -71,13 +71,13 @@ screen_text(int indent, const char *text)
 
 typedef struct Terminal
 {
-	int			file;
-	bool		rewrites_line;	/* progress is shown there */
-	unsigned char last;
+	int			fd;
+	bool		allows_cr;	/* progress is shown there */
+	unsigned char last_byte;
 } Terminal;
 
 static size_t
-colour_at(const char *text, size_t size)
+colour_escape_length(const char *text, size_t size)
 {
 	size_t		length = 2;
 
@@ -91,11 +91,11 @@ colour_at(const char *text, size_t size)
 
 /* Some terminals obey U+0080 to U+009F as well; in UTF-8 these are 0xC2 and one of these bytes. */
 static bool
-is_obeyed(const Terminal *to, unsigned char c)
+is_unsafe_control_byte(const Terminal *to, unsigned char c)
 {
-	if (c == '\n' || c == '\t' || (c == '\r' && to->rewrites_line))
+	if (c == '\n' || c == '\t' || (c == '\r' && to->allows_cr))
 		return false;
-	return c < ' ' || c == 0x7f || (to->last == 0xc2 && c >= 0x80 && c < 0xa0);
+	return c < ' ' || c == 0x7f || (to->last_byte == 0xc2 && c >= 0x80 && c < 0xa0);
 }
 
 static bool
@@ -116,35 +116,35 @@ write_all(int file, const char *text, size_t size)
 }
 
 static ssize_t
-print(void *terminal, const char *text, size_t size)
+write_sanitized(void *terminal, const char *text, size_t size)
 {
 	Terminal   *to = terminal;
-	char	   *plain = pg_malloc(size);
+	char	   *sanitized = pg_malloc(size);
 	bool		done;
 
 	for (size_t i = 0; i < size; i++)
 	{
-		size_t		colour = colour_at(text + i, size - i);
+		size_t		colour = colour_escape_length(text + i, size - i);
 
 		if (colour > 0)
 		{
-			memcpy(plain + i, text + i, colour);
+			memcpy(sanitized + i, text + i, colour);
 			i += colour - 1;
 		}
 		else
-			plain[i] = is_obeyed(to, (unsigned char) text[i]) ? '?' : text[i];
-		to->last = (unsigned char) text[i];
+			sanitized[i] = is_unsafe_control_byte(to, (unsigned char) text[i]) ? '?' : text[i];
+		to->last_byte = (unsigned char) text[i];
 	}
-	done = write_all(to->file, plain, size);
-	free(plain);
+	done = write_all(to->fd, sanitized, size);
+	free(sanitized);
 	return done ? (ssize_t) size : 0;
 }
 
 static FILE *
-guard(FILE *stream, Terminal *terminal, int mode)
+open_sanitizing_stream(FILE *stream, Terminal *terminal, int mode)
 {
-	cookie_io_functions_t functions = {.write = print};
-	FILE	   *guarded = isatty(terminal->file) ? fopencookie(terminal, "w", functions) : NULL;
+	cookie_io_functions_t functions = {.write = write_sanitized};
+	FILE	   *guarded = isatty(terminal->fd) ? fopencookie(terminal, "w", functions) : NULL;
 
 	if (guarded == NULL)
 		return stream;
@@ -154,13 +154,13 @@ guard(FILE *stream, Terminal *terminal, int mode)
 }
 
 void
-terminal_guard(void)
+terminal_sanitize_output(void)
 {
 	static Terminal out = {STDOUT_FILENO, false, 0};
 	static Terminal err = {STDERR_FILENO, true, 0};
 
-	stdout = guard(stdout, &out, _IOLBF);
-	stderr = guard(stderr, &err, _IONBF);
+	stdout = open_sanitizing_stream(stdout, &out, _IOLBF);
+	stderr = open_sanitizing_stream(stderr, &err, _IONBF);
 }
 
 void

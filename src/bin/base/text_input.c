@@ -10,15 +10,15 @@
 
 /* at: where the high byte of a pair is.  What is beyond 16 bits stays out: no name has it. */
 static char *
-from_utf16(const unsigned char *bytes, size_t length, int at)
+utf16_to_utf8(const unsigned char *bytes, size_t length, int high_offset)
 {
 	StringInfoData text;
 
 	initStringInfo(&text);
 	for (size_t i = 0; i < length; i += 2)
 	{
-		unsigned int low = i + 1 - at < length ? bytes[i + 1 - at] : 0;
-		unsigned int c = low | (i + at < length ? bytes[i + at] << 8 : 0);
+		unsigned int low = i + 1 - high_offset < length ? bytes[i + 1 - high_offset] : 0;
+		unsigned int c = low | (i + high_offset < length ? bytes[i + high_offset] << 8 : 0);
 
 		if (c >= 0x800)
 			appendStringInfoChar(&text, (char) (0xe0 | c >> 12));
@@ -31,19 +31,19 @@ from_utf16(const unsigned char *bytes, size_t length, int at)
 }
 
 static char *
-decoded(const char *bytes, size_t length)
+decode_to_utf8(const char *bytes, size_t length)
 {
 	const unsigned char *raw = (const unsigned char *) bytes;
 
 	if (length >= 2 && raw[0] == 0xff && raw[1] == 0xfe)
-		return from_utf16(raw + 2, length - 2, 1);
+		return utf16_to_utf8(raw + 2, length - 2, 1);
 	if (length >= 2 && raw[0] == 0xfe && raw[1] == 0xff)
-		return from_utf16(raw + 2, length - 2, 0);
+		return utf16_to_utf8(raw + 2, length - 2, 0);
 	/* no text has a NUL, plain letters in UTF-16 have one each */
 	if (length >= 2 && raw[0] != 0 && raw[1] == 0)
-		return from_utf16(raw, length, 1);
+		return utf16_to_utf8(raw, length, 1);
 	if (length >= 2 && raw[0] == 0 && raw[1] != 0)
-		return from_utf16(raw, length, 0);
+		return utf16_to_utf8(raw, length, 0);
 	if (length >= 3 && memcmp(bytes, "\xef\xbb\xbf", 3) == 0)
 		return pnstrdup(bytes + 3, length - 3);
 	return pnstrdup(bytes, length);
@@ -51,9 +51,9 @@ decoded(const char *bytes, size_t length)
 
 /* Lines end with \n, and a blank that does not break is a blank. */
 char *
-typed_text(const char *bytes, size_t length)
+normalize_text_input(const char *bytes, size_t length)
 {
-	char	   *text = decoded(bytes, length);
+	char	   *text = decode_to_utf8(bytes, length);
 	char	   *to = text;
 
 	for (const char *from = text; *from != '\0'; from++)

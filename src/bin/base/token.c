@@ -92,7 +92,7 @@ read_stream(FILE *in, const char *name)
 
 	if (ferror(in))
 		pg_fatal("could not read %s: %m", name);
-	return typed_text(text, length);
+	return normalize_text_input(text, length);
 }
 
 /* One line: whoever writes it into a pipe may leave that open. */
@@ -106,7 +106,7 @@ read_line(FILE *in)
 	/* UTF-16 has bytes that are 0 */
 	while (c != '\n' && line.len < TOKEN_BYTES_MAX && (c = getc(in)) != EOF)
 		appendStringInfoChar(&line, (char) c);
-	return typed_text(line.data, line.len);
+	return normalize_text_input(line.data, line.len);
 }
 
 /* The sentence that "token" prints before the line with it; a mistyped token has one word. */

@@ -30,7 +30,7 @@
 
 /* Whoever has the terminal hands it on: Ctrl-C is for the command, which may also read. */
 static void
-hand_terminal_to(pid_t group)
+set_foreground_group(pid_t group)
 {
 	(void) signal(SIGTTOU, SIG_IGN);
 	(void) tcsetpgrp(STDIN_FILENO, group);
@@ -39,7 +39,7 @@ hand_terminal_to(pid_t group)
 
 /* execvp() says EACCES of a directory of PATH, too, that this user may not search. */
 static bool
-is_there(const char *command)
+command_exists(const char *command)
 {
 	char	   *path = pg_strdup(getenv("PATH") != NULL ? getenv("PATH") : "");
 	char	   *next = path;
@@ -57,16 +57,16 @@ is_there(const char *command)
 
 /* Does not return. */
 static void
-run_command(char **command, pid_t guard, bool has_terminal)
+exec_command(char **command, pid_t watchdog_pid, bool has_terminal)
 {
 	sigset_t	none;
 	int			code;
 
 	(void) setpgid(0, 0);
 	if (has_terminal)
-		hand_terminal_to(getpid());
+		set_foreground_group(getpid());
 	(void) prctl(PR_SET_PDEATHSIG, SIGKILL);
-	if (getppid() != guard)		/* it has died before the kernel was told */
+	if (getppid() != watchdog_pid)		/* it has died before the kernel was told */
 		_exit(EXIT_CANNOT_RUN);
 	(void) signal(SIGINT, SIG_DFL);
 	(void) signal(SIGTERM, SIG_DFL);
@@ -75,7 +75,7 @@ run_command(char **command, pid_t guard, bool has_terminal)
 	(void) sigprocmask(SIG_SETMASK, &none, NULL);
 	execvp(command[0], command);
 	code = errno;
-	if (code == EACCES && !is_there(command[0]))
+	if (code == EACCES && !command_exists(command[0]))
 		code = ENOENT;
 	errno = code;
 	pg_log_error("could not run \"%s\": %m", command[0]);
@@ -85,111 +85,111 @@ run_command(char **command, pid_t guard, bool has_terminal)
 
 /* ---- the guard ---------------------------------------------------------------------------- */
 
-typedef struct Watch
+typedef struct WatchdogState
 {
-	pid_t		command;
-	GuardLimit	limit;
-	bool		asked;			/* to end */
+	pid_t		command_pid;
+	WatchdogDeadline	deadline;
+	bool		sigterm_sent;			/* to end */
 	bool		killed;
-	int			orders;			/* -1 = nobody gives any more */
-	int			timer;
-	int			children;		/* readable when one has changed */
-} Watch;
+	int			deadline_fd;			/* -1 = nobody gives any more */
+	int			timer_fd;
+	int			sigchld_fd;		/* readable when one has changed */
+} WatchdogState;
 
 static void
-set_timer(const Watch *watch)
+arm_deadline_timer(const WatchdogState *watch)
 {
-	uint64		next = watch->asked ? watch->limit.kill_at : watch->limit.term_at;
+	uint64		next = watch->sigterm_sent ? watch->deadline.kill_at : watch->deadline.term_at;
 	struct itimerspec at = {0};
 
 	next = watch->killed ? 0 : Max(next, 1);	/* 0 turns it off */
 	at.it_value.tv_sec = next / 1000000;
 	at.it_value.tv_nsec = next % 1000000 * 1000;
-	(void) timerfd_settime(watch->timer, TFD_TIMER_ABSTIME, &at, NULL);
+	(void) timerfd_settime(watch->timer_fd, TFD_TIMER_ABSTIME, &at, NULL);
 }
 
 /* The end of this pipe is the end of who gives orders: no renewal will come. */
 static void
-take_order(Watch *watch)
+read_new_deadline(WatchdogState *watch)
 {
-	GuardLimit	limit;
-	ssize_t		got = read(watch->orders, &limit, sizeof(limit));
+	WatchdogDeadline	deadline;
+	ssize_t		got = read(watch->deadline_fd, &deadline, sizeof(deadline));
 
-	if (got == sizeof(limit))
-		watch->limit = limit;
+	if (got == sizeof(deadline))
+		watch->deadline = deadline;
 	else if (got == 0)
 	{
-		watch->limit.term_at = 0;
-		watch->orders = -1;
+		watch->deadline.term_at = 0;
+		watch->deadline_fd = -1;
 	}
 }
 
 static void
-enforce(Watch *watch)
+enforce_deadline(WatchdogState *watch)
 {
-	uint64		now = boot_clock();
+	uint64		now = boottime_us();
 
-	if (now >= watch->limit.kill_at)
+	if (now >= watch->deadline.kill_at)
 	{
-		(void) kill(-watch->command, SIGKILL);
+		(void) kill(-watch->command_pid, SIGKILL);
 		watch->killed = true;
 	}
-	else if (now >= watch->limit.term_at && !watch->asked)
+	else if (now >= watch->deadline.term_at && !watch->sigterm_sent)
 	{
-		(void) kill(-watch->command, SIGTERM);
-		(void) kill(-watch->command, SIGCONT);	/* one that is stopped has to hear it */
-		watch->asked = true;
+		(void) kill(-watch->command_pid, SIGTERM);
+		(void) kill(-watch->command_pid, SIGCONT);	/* one that is stopped has to hear it */
+		watch->sigterm_sent = true;
 	}
 }
 
 /* Its status when it has ended.  Nobody could wake one that Ctrl-Z has stopped: it goes on. */
 static bool
-has_ended(const Watch *watch, int *status)
+reap_command_if_exited(const WatchdogState *watch, int *status)
 {
-	pid_t		pid = waitpid(watch->command, status, WNOHANG | WUNTRACED);
+	pid_t		pid = waitpid(watch->command_pid, status, WNOHANG | WUNTRACED);
 
-	if (pid != watch->command)
+	if (pid != watch->command_pid)
 		return false;
 	if (!WIFSTOPPED(*status))
 		return true;
 	if (WSTOPSIG(*status) == SIGTSTP)
-		(void) kill(-watch->command, SIGCONT);
+		(void) kill(-watch->command_pid, SIGCONT);
 	return false;
 }
 
 static int
-watch_over(Watch *watch)
+supervise_until_exit(WatchdogState *watch)
 {
 	int			status;
 
-	while (!has_ended(watch, &status))
+	while (!reap_command_if_exited(watch, &status))
 	{
-		struct pollfd fds[] = {{watch->orders, POLLIN, 0}, {watch->timer, POLLIN, 0},
-		{watch->children, POLLIN, 0}};
+		struct pollfd fds[] = {{watch->deadline_fd, POLLIN, 0}, {watch->timer_fd, POLLIN, 0},
+		{watch->sigchld_fd, POLLIN, 0}};
 		struct signalfd_siginfo unused;
 
-		set_timer(watch);
+		arm_deadline_timer(watch);
 		(void) poll(fds, lengthof(fds), -1);
 		if (fds[0].revents != 0)
-			take_order(watch);
+			read_new_deadline(watch);
 		if (fds[2].revents != 0)
-			(void) !read(watch->children, &unused, sizeof(unused));
-		enforce(watch);
+			(void) !read(watch->sigchld_fd, &unused, sizeof(unused));
+		enforce_deadline(watch);
 	}
 
 	/* What it has left in its group would go on without a lease. */
-	(void) kill(-watch->command, SIGKILL);
-	while (waitpid(-watch->command, NULL, 0) > 0)
+	(void) kill(-watch->command_pid, SIGKILL);
+	while (waitpid(-watch->command_pid, NULL, 0) > 0)
 		continue;
 	return status;
 }
 
 /* Does not return. */
 static void
-be_guard(int orders, int answers, char **command, GuardLimit limit, bool has_terminal)
+watchdog_main(int deadline_pipe, int status_pipe, char **command, WatchdogDeadline deadline, bool has_terminal)
 {
-	static const int deaf_to[] = {SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGTSTP, SIGTTOU, SIGPIPE};
-	Watch		watch = {.limit = limit, .orders = orders};
+	static const int ignored_signals[] = {SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGTSTP, SIGTTOU, SIGPIPE};
+	WatchdogState		watch = {.deadline = deadline, .deadline_fd = deadline_pipe};
 	pid_t		self = getpid();
 	sigset_t	child;
 	int			status;
@@ -198,88 +198,88 @@ be_guard(int orders, int answers, char **command, GuardLimit limit, bool has_ter
 	(void) sigemptyset(&child);
 	(void) sigaddset(&child, SIGCHLD);
 	(void) sigprocmask(SIG_BLOCK, &child, NULL);
-	watch.children = signalfd(-1, &child, SFD_CLOEXEC);
-	watch.timer = timerfd_create(CLOCK_BOOTTIME, TFD_CLOEXEC);
-	if (watch.children < 0 || watch.timer < 0)
+	watch.sigchld_fd = signalfd(-1, &child, SFD_CLOEXEC);
+	watch.timer_fd = timerfd_create(CLOCK_BOOTTIME, TFD_CLOEXEC);
+	if (watch.sigchld_fd < 0 || watch.timer_fd < 0)
 		pg_fatal("could not watch over a command: %m");
-	watch.command = fork();
-	if (watch.command < 0)
+	watch.command_pid = fork();
+	if (watch.command_pid < 0)
 		pg_fatal("could not start another process: %m");
-	if (watch.command == 0)
-		run_command(command, self, has_terminal);
-	(void) setpgid(watch.command, watch.command);
+	if (watch.command_pid == 0)
+		exec_command(command, self, has_terminal);
+	(void) setpgid(watch.command_pid, watch.command_pid);
 	(void) setpgid(0, 0);		/* Ctrl-C and Ctrl-Z are not for the guard */
-	for (size_t i = 0; i < lengthof(deaf_to); i++)
-		(void) signal(deaf_to[i], SIG_IGN);
-	(void) !write(answers, &watch.command, sizeof(watch.command));
-	status = watch_over(&watch);
-	(void) !write(answers, &status, sizeof(status));
+	for (size_t i = 0; i < lengthof(ignored_signals); i++)
+		(void) signal(ignored_signals[i], SIG_IGN);
+	(void) !write(status_pipe, &watch.command_pid, sizeof(watch.command_pid));
+	status = supervise_until_exit(&watch);
+	(void) !write(status_pipe, &status, sizeof(status));
 	_exit(0);
 }
 
 /* ---- who gives the orders ----------------------------------------------------------------- */
 
 void
-guard_start(Guard *guard, char **command, GuardLimit limit)
+watchdog_start_command(Watchdog *watchdog, char **command, WatchdogDeadline deadline)
 {
-	int			orders[2];
-	int			answers[2];
+	int			deadline_pipe[2];
+	int			status_pipe[2];
 
-	if (pipe2(orders, O_CLOEXEC) != 0 || pipe2(answers, O_CLOEXEC) != 0)
+	if (pipe2(deadline_pipe, O_CLOEXEC) != 0 || pipe2(status_pipe, O_CLOEXEC) != 0)
 		pg_fatal("could not create a pipe: %m");
-	guard->has_terminal = isatty(STDIN_FILENO) && tcgetpgrp(STDIN_FILENO) == getpgrp();
+	watchdog->has_terminal = isatty(STDIN_FILENO) && tcgetpgrp(STDIN_FILENO) == getpgrp();
 	fflush(NULL);
-	guard->pid = fork();
-	if (guard->pid < 0)
+	watchdog->pid = fork();
+	if (watchdog->pid < 0)
 		pg_fatal("could not start another process: %m");
-	if (guard->pid == 0)
+	if (watchdog->pid == 0)
 	{
-		close(orders[1]);
-		close(answers[0]);
-		be_guard(orders[0], answers[1], command, limit, guard->has_terminal);
+		close(deadline_pipe[1]);
+		close(status_pipe[0]);
+		watchdog_main(deadline_pipe[0], status_pipe[1], command, deadline, watchdog->has_terminal);
 	}
-	close(orders[0]);
-	close(answers[1]);
-	guard->orders = orders[1];
-	guard->answers = answers[0];
-	guard->limit = limit;
-	if (read(guard->answers, &guard->command, sizeof(guard->command)) != sizeof(guard->command))
+	close(deadline_pipe[0]);
+	close(status_pipe[1]);
+	watchdog->deadline_fd = deadline_pipe[1];
+	watchdog->status_fd = status_pipe[0];
+	watchdog->deadline = deadline;
+	if (read(watchdog->status_fd, &watchdog->command_pid, sizeof(watchdog->command_pid)) != sizeof(watchdog->command_pid))
 		pg_fatal("could not start \"%s\"", command[0]);
 }
 
 void
-guard_extend(Guard *guard, GuardLimit limit)
+watchdog_set_deadline(Watchdog *watchdog, WatchdogDeadline deadline)
 {
-	guard->limit = limit;
-	(void) !write(guard->orders, &limit, sizeof(limit));
+	watchdog->deadline = deadline;
+	(void) !write(watchdog->deadline_fd, &deadline, sizeof(deadline));
 }
 
 bool
-guard_ended(const Guard *guard, int ms)
+watchdog_wait_for_exit(const Watchdog *watchdog, int timeout_ms)
 {
-	struct pollfd fd = {guard->answers, POLLIN, 0};
+	struct pollfd fd = {watchdog->status_fd, POLLIN, 0};
 
 	/* the guard does so itself, unless somebody has stopped it */
-	if (boot_clock() >= guard->limit.kill_at)
-		(void) kill(-guard->command, SIGKILL);
-	return poll(&fd, 1, ms) > 0;
+	if (boottime_us() >= watchdog->deadline.kill_at)
+		(void) kill(-watchdog->command_pid, SIGKILL);
+	return poll(&fd, 1, timeout_ms) > 0;
 }
 
 int
-guard_finish(Guard *guard)
+watchdog_kill_and_reap(Watchdog *watchdog)
 {
 	int			status = SIGKILL;
 
 	/* without an answer the guard was killed, and its command with it, but not the group of that */
-	if (!guard_ended(guard, 0) || read(guard->answers, &status, sizeof(status)) != sizeof(status))
+	if (!watchdog_wait_for_exit(watchdog, 0) || read(watchdog->status_fd, &status, sizeof(status)) != sizeof(status))
 	{
-		(void) kill(-guard->command, SIGKILL);
-		(void) kill(guard->pid, SIGKILL);
+		(void) kill(-watchdog->command_pid, SIGKILL);
+		(void) kill(watchdog->pid, SIGKILL);
 	}
-	(void) waitpid(guard->pid, NULL, 0);
-	close(guard->orders);
-	close(guard->answers);
-	if (guard->has_terminal)
-		hand_terminal_to(getpgrp());
+	(void) waitpid(watchdog->pid, NULL, 0);
+	close(watchdog->deadline_fd);
+	close(watchdog->status_fd);
+	if (watchdog->has_terminal)
+		set_foreground_group(getpgrp());
 	return WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
 }

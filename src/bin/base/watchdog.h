@@ -7,34 +7,34 @@
 
 #include "command.h"
 
-/* When a command is asked to end, and when it is killed; by boot_clock(). */
-typedef struct GuardLimit
+/* When a command is asked to end, and when it is killed; by boottime_us(). */
+typedef struct WatchdogDeadline
 {
 	uint64		term_at;
 	uint64		kill_at;
-} GuardLimit;
+} WatchdogDeadline;
 
 /* A command that runs, as seen from the program that allows it to. */
-typedef struct Guard
+typedef struct Watchdog
 {
 	pid_t		pid;			/* of the process that watches over it */
-	pid_t		command;		/* leads a process group of its own */
-	int			orders;			/* to that process: another limit */
-	int			answers;		/* from it; readable when the command has ended */
-	GuardLimit	limit;
+	pid_t		command_pid;		/* leads a process group of its own */
+	int			deadline_fd;			/* to that process: another limit */
+	int			status_fd;		/* from it; readable when the command has ended */
+	WatchdogDeadline	deadline;
 	bool		has_terminal;	/* the command, until it ends */
-} Guard;
+} Watchdog;
 
 /* Exits when there can be no process. */
-extern void guard_start(Guard *guard, char **command, GuardLimit limit);
+extern void watchdog_start_command(Watchdog *watchdog, char **command, WatchdogDeadline deadline);
 
 /* Another limit from now on. */
-extern void guard_extend(Guard *guard, GuardLimit limit);
+extern void watchdog_set_deadline(Watchdog *watchdog, WatchdogDeadline deadline);
 
 /* Has the command ended, within so many milliseconds?  A signal ends the wait, too. */
-extern bool guard_ended(const Guard *guard, int ms);
+extern bool watchdog_wait_for_exit(const Watchdog *watchdog, int timeout_ms);
 
 /* Nothing of the command runs any more, then: its exit code, 128 + the number of a signal. */
-extern int	guard_finish(Guard *guard);
+extern int	watchdog_kill_and_reap(Watchdog *watchdog);
 
 #endif							/* PGQ_WATCHDOG_H */

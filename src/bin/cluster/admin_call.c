@@ -25,15 +25,15 @@ admin_session(const Survey *survey, const Member *member, const char *function, 
 {
 	const ConnSpec *spec = survey->spec;
 	const char *may = psprintf("SELECT pg_catalog.has_function_privilege('%s', 'EXECUTE') AS may", function);
-	PGresult   *result = query_ok(member->own->conn, may, 0, NULL, spec->timeout_ms);
+	PGresult   *result = query_checked(member->own->conn, may, 0, NULL, spec->timeout_ms);
 	Endpoints  *socket = pg_malloc0(sizeof(Endpoints));
 	const Endpoint *owner = &socket->list[0];
 
-	if (result != NULL && is_true(field(result, 0, "may")))
+	if (result != NULL && is_true(result_field(result, 0, "may")))
 		return member->own->conn;
 	if (member->own == &survey->endpoints.list[0] && spec_add_socket(spec, socket))
-		endpoints_ask(socket, spec->other, may);
-	if (socket->count > 0 && owner->error == NULL && is_true(field(owner->results[0], 0, "may")))
+		endpoints_query(socket, spec->fallback, may);
+	if (socket->count > 0 && owner->error == NULL && is_true(result_field(owner->results[0], 0, "may")))
 		return owner->conn;
 	pg_log_error("role \"%s\" may not do that", PQuser(member->own->conn));
 	pg_log_error_hint("On the host of \"%s\", as the owner of its server: %s %s", member->name, progname,

@@ -33,7 +33,7 @@ extern bool poolers_resume(void);
 /* What such a subcommand was told. */
 typedef struct Admin
 {
-	Common		common;
+	CommonOptions		common;
 	const char *argument;		/* name of a member; NULL = none */
 	const char *to;				/* --to */
 	const char *kind;			/* --kind */

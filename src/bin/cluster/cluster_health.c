@@ -100,11 +100,11 @@ know_heir(const Survey *survey, HttpCluster *cluster)
 	if (survey->electable == 0)
 		return;
 	cluster->heir = "another member";
-	if (field(status, 0, "next_leader") == NULL)
+	if (result_field(status, 0, "next_leader") == NULL)
 		return;
-	cluster->heir = field(status, 0, "next_leader");
-	if (is_true(field(status, 0, "next_fails")))
-		cluster->heir_lacks = field(status, 0, "next_lacks");
+	cluster->heir = result_field(status, 0, "next_leader");
+	if (is_true(result_field(status, 0, "next_fails")))
+		cluster->heir_lacks = result_field(status, 0, "next_lacks");
 }
 
 /* ---- without a leader ----------------------------------------------------------------------- */
@@ -137,7 +137,7 @@ survey_command_there(const Survey *survey, const Member *member, const char *com
 			  " WHERE name OPERATOR(pg_catalog.=) 'data_directory'", 0, NULL,
 			  survey->spec->timeout_ms, NULL, NULL);
 	const char *directory = result != NULL && PQresultStatus(result) == PGRES_TUPLES_OK &&
-		PQntuples(result) == 1 ? field(result, 0, "setting") : NULL;
+		PQntuples(result) == 1 ? result_field(result, 0, "setting") : NULL;
 
 	return psprintf("%s -D %s", command, directory != NULL ? typed_word(directory) : "DIRECTORY");
 }
@@ -234,16 +234,16 @@ survey_judge(Survey *survey)
 	static HttpCluster cluster;
 	static HttpVerdict verdict;
 	const PGresult *status = survey->reference->results[0];
-	const char *voters = field(status, 0, "voters");
-	const char *quorum = field(status, 0, "quorum");
+	const char *voters = result_field(status, 0, "voters");
+	const char *quorum = result_field(status, 0, "quorum");
 
 	memset(&cluster, 0, sizeof(cluster));
 	survey->problem_count = survey->voters_heard = survey->electable = 0;
 	survey->idle = NULL;
 	survey->voters = cluster.voters = voters != NULL ? atoi(voters) : 0;
 	survey->quorum = cluster.needed = quorum != NULL ? atoi(quorum) : 0;
-	survey->term = field(status, 0, "term");
-	survey->paused_until = field(status, 0, "paused_until");
+	survey->term = result_field(status, 0, "term");
+	survey->paused_until = result_field(status, 0, "paused_until");
 	if (survey->paused_until != NULL)
 		cluster.paused = to_the_second(survey->paused_until);
 	for (int i = 0; i < survey->count && i < HTTP_KNOWN_MAX; i++)
@@ -252,15 +252,15 @@ survey_judge(Survey *survey)
 	cluster.leader = survey->leader != NULL ? survey->leader->name : NULL;
 	cluster.serves = survey->leader != NULL;
 	if (survey->leader == NULL)
-		cluster.leaderless = field(status, 0, "reason");
+		cluster.leaderless = result_field(status, 0, "reason");
 	else
-		cluster.fatal_zone = field(survey->leader->teller->results[0], 0, "fatal_zone");
+		cluster.fatal_zone = result_field(survey->leader->teller->results[0], 0, "fatal_zone");
 	know_heir(survey, &cluster);
 	http_judge(&cluster, &verdict);
 	for (int i = 0; i < verdict.problem_count; i++)
 		take_problem(survey, verdict.problems[i].text, verdict.problems[i].advice,
 					 verdict.problems[i].command != NULL ?
-					 psprintf("%s%s", verdict.problems[i].command, survey->spec->typed) : NULL);
+					 psprintf("%s%s", verdict.problems[i].command, survey->spec->command_line_options) : NULL);
 	survey->member_problems = verdict.of_members;
 	tell_of_other_cluster(survey);
 	if (survey->leader == NULL && survey->voters_heard < survey->quorum)

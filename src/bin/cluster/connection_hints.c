@@ -68,14 +68,14 @@ hint_of_server(const ConnSpec *spec, const Endpoint *e, const char *role, const 
 const char *
 endpoint_hint(const ConnSpec *spec, const Endpoint *e)
 {
-	const char *role = spec_value(spec, "user");
-	const char *dbname = spec_value(spec, "dbname");
+	const char *role = spec_get_option(spec, "user");
+	const char *dbname = spec_get_option(spec, "dbname");
 
 	if (role == NULL)
 		role = e->conn != NULL && PQuser(e->conn) != NULL ? PQuser(e->conn) : "of this user";
 	if (dbname == NULL)
 		dbname = "postgres";
-	if (e->step == STEP_SCHEMA)
+	if (e->step == STEP_SCHEMA_CHECK)
 		return "Name the database where the extension is with -d.";
 	if (e->sqlstate[0] != '\0')
 		return hint_of_server(spec, e, role, dbname);

@@ -64,7 +64,7 @@ spec_merge(ConnSpec *spec, const char *conninfo, bool from_command_line)
 			pg_log_error_hint("Use ~/.pgpass, PGPASSFILE or PGPASSWORD, or wait to be asked.");
 			exit(EXIT_USAGE);
 		}
-		spec_set(spec, o->keyword, o->val);
+		spec_set_option(spec, o->keyword, o->val);
 	}
 	PQconninfoFree(given);
 }
@@ -75,15 +75,15 @@ spec_become_member(ConnSpec *spec)
 {
 	PQconninfoOption *defaults;
 
-	environment_hide();
+	libpq_env_hide();
 	defaults = PQconndefaults();
-	environment_give_back();
+	libpq_env_restore();
 	if (defaults == NULL)
 		pg_fatal("out of memory");
 	for (PQconninfoOption *o = defaults; o->keyword != NULL; o++)
 	{
 		if (strcmp(o->keyword, "port") != 0 && strcmp(o->keyword, "dbname") != 0)
-			spec_set(spec, o->keyword, o->val);
+			spec_set_option(spec, o->keyword, o->val);
 	}
 	PQconninfoFree(defaults);
 	spec->as_member = true;
@@ -97,15 +97,15 @@ spec_use_token(ConnSpec *spec, const Token *token)
 	{
 		spec_merge(spec, token->conninfo, false);
 		/* a path on a member, relative to its data directory */
-		spec_set(spec, "passfile", NULL);
+		spec_set_option(spec, "passfile", NULL);
 	}
-	spec_set(spec, "host", token->hosts);
-	spec_set(spec, "hostaddr", NULL);
-	spec_set(spec, "port", token->ports);
-	spec_set(spec, "dbname", token->dbname);
-	spec_set(spec, "user", token->user);
+	spec_set_option(spec, "host", token->hosts);
+	spec_set_option(spec, "hostaddr", NULL);
+	spec_set_option(spec, "port", token->ports);
+	spec_set_option(spec, "dbname", token->dbname);
+	spec_set_option(spec, "user", token->user);
 	if (token->password != NULL)
-		spec_set(spec, "password", token->password);
+		spec_set_option(spec, "password", token->password);
 }
 
 /* A file that a member names: its server works in its data directory. */
@@ -140,13 +140,13 @@ spec_use_stream_role(ConnSpec *spec, const LocalServer *server)
 	{
 		if (o->val != NULL && strcmp(o->keyword, "dbname") != 0 && strcmp(o->keyword, "port") != 0 &&
 			is_harmless(o))
-			spec_set(spec, o->keyword, seen_from_here(server->directory, o));
+			spec_set_option(spec, o->keyword, seen_from_here(server->directory, o));
 	}
 	PQconninfoFree(options);
 	if (known)
-		spec_set(spec, "user", STREAM_ROLE);
+		spec_set_option(spec, "user", STREAM_ROLE);
 	if (password != NULL)
-		spec_set(spec, "password", password);
+		spec_set_option(spec, "password", password);
 	return known;
 }
 
@@ -180,7 +180,7 @@ host_for_role(ConnSpec *spec, const LocalServer *server)
 	{
 		if (o->val != NULL && (strcmp(o->keyword, "sslmode") == 0 ||
 							   strcmp(o->keyword, "sslrootcert") == 0))
-			spec_set(spec, o->keyword, seen_from_here(server->directory, o));
+			spec_set_option(spec, o->keyword, seen_from_here(server->directory, o));
 	}
 	PQconninfoFree(options);
 	return address != NULL && split_address(address, &host, &quorum_port) ? host :
@@ -194,14 +194,14 @@ spec_next_database(ConnSpec *spec)
 
 	if (name == NULL || name[0] == '\0')
 		return false;
-	spec_set(spec, "dbname", name);
-	if (spec->other != NULL)
-		spec_set(spec->other, "dbname", name);
+	spec_set_option(spec, "dbname", name);
+	if (spec->fallback != NULL)
+		spec_set_option(spec->fallback, "dbname", name);
 	return true;
 }
 
 static void
-spec_use_directory(ConnSpec *spec, const Common *common)
+spec_use_directory(ConnSpec *spec, const CommonOptions *common)
 {
 	LocalServer server = {.directory = common->directory};
 	static char *known_host;	/* a former leader restarts while this program goes on */
@@ -226,10 +226,10 @@ spec_use_directory(ConnSpec *spec, const Common *common)
 		pg_log_error("no server runs in \"%s\"", common->directory);
 		pg_log_error_hint("Start it, or name another member with -h, or the token of the cluster with --token.");
 		full_disk_advise(common->directory);
-		exit(EXIT_NOBODY);
+		exit(EXIT_UNREACHABLE);
 	}
 	find_config_directory(&server);
-	spec_set(spec, "port", port);
+	spec_set_option(spec, "port", port);
 	spec->databases = databases_of(common->directory);
 	as_member = common->username == NULL && spec_use_stream_role(spec, &server);
 	if (as_member || getenv("PGDATABASE") == NULL)
@@ -237,7 +237,7 @@ spec_use_directory(ConnSpec *spec, const Common *common)
 	if (as_member)
 	{
 		host = server_tcp_host(common->directory);
-		mode = spec_value(spec, "sslmode");
+		mode = spec_get_option(spec, "sslmode");
 		/* The certificate is for the host as the others know it. */
 		if (mode != NULL && strcmp(mode, "verify-full") == 0 &&
 			(address = server_setting(&server, "quorum.address")) != NULL)
@@ -249,11 +249,11 @@ spec_use_directory(ConnSpec *spec, const Common *common)
 			host = host_for_role(spec, &server);
 		socket = NULL;
 	}
-	spec_set(spec, "host", host);
-	spec_set(spec, "hostaddr", NULL);
+	spec_set_option(spec, "host", host);
+	spec_set_option(spec, "hostaddr", NULL);
 	if (socket != NULL)
-		spec->other = spec_make(&(Common) {.host = socket, .port = port,
-								.dbname = pg_strdup(spec_value(spec, "dbname"))}, NULL);
+		spec->fallback = spec_make(&(CommonOptions) {.host = socket, .port = port,
+								.dbname = pg_strdup(spec_get_option(spec, "dbname"))}, NULL);
 }
 
 /* A name of a role that this user has not got from the system. */
@@ -261,7 +261,7 @@ static bool
 names_role(const ConnSpec *spec)
 {
 	char	   *error;
-	const char *user = spec_value(spec, "user");
+	const char *user = spec_get_option(spec, "user");
 	const char *own = get_user_name(&error);
 
 	return user != NULL && own != NULL && strcmp(user, own) != 0;
@@ -273,23 +273,23 @@ spec_find_role(ConnSpec *spec, PGconn *conn)
 	PGresult   *rows;
 	const char *directory;
 
-	if (spec->other != NULL || spec->source != FROM_OPTIONS || names_role(spec))
+	if (spec->fallback != NULL || spec->source != FROM_OPTIONS || names_role(spec))
 		return;
 	rows = query(conn, "SELECT setting FROM pg_catalog.pg_settings WHERE name = 'data_directory'",
 				 0, NULL, spec->timeout_ms, NULL, NULL);
-	directory = rows != NULL && PQntuples(rows) == 1 ? field(rows, 0, "setting") : NULL;
+	directory = rows != NULL && PQntuples(rows) == 1 ? result_field(rows, 0, "setting") : NULL;
 	if (directory != NULL && access(psprintf("%s/" PASSWORD_FILE, directory), R_OK) == 0 &&
 		server_is_local(conn, directory))
-		spec->other = spec_make(&(Common) {.directory = pg_strdup(directory)}, NULL);
+		spec->fallback = spec_make(&(CommonOptions) {.directory = pg_strdup(directory)}, NULL);
 	PQclear(rows);
 }
 
 bool
 spec_add_socket(const ConnSpec *spec, Endpoints *endpoints)
 {
-	if (spec->source != FROM_DIRECTORY || spec->other == NULL)
+	if (spec->source != FROM_DIRECTORY || spec->fallback == NULL)
 		return false;
-	endpoints_add(endpoints, spec_value(spec->other, "host"), spec_value(spec->other, "port"));
+	endpoints_add(endpoints, spec_get_option(spec->fallback, "host"), spec_get_option(spec->fallback, "port"));
 	return true;
 }
 
@@ -306,8 +306,8 @@ find_by_environment(ConnSpec *spec)
 		access(psprintf("%s/postmaster.pid", directory), R_OK) != 0 ||
 		!server_address(directory, &host, &port))
 		return;
-	spec_set(spec, "host", host);
-	spec_set(spec, "port", port);
+	spec_set_option(spec, "host", host);
+	spec_set_option(spec, "port", port);
 	spec->databases = databases_of(directory);
 	if (getenv("PGDATABASE") == NULL)
 		(void) spec_next_database(spec);
@@ -366,7 +366,7 @@ typed_word(const char *word)
 
 /* A token in a command would be a secret on the screen: only its file is named. */
 static const char *
-typed_again(const Common *common)
+typed_again(const CommonOptions *common)
 {
 	const struct
 	{
@@ -398,7 +398,7 @@ typed_command(const char *subcommand)
 }
 
 ConnSpec *
-spec_make(const Common *common, Endpoints *endpoints)
+spec_make(const CommonOptions *common, Endpoints *endpoints)
 {
 	ConnSpec   *spec = pg_malloc0(sizeof(ConnSpec));
 	bool		is_conninfo = common->dbname != NULL && spec_is_conninfo(common->dbname);
@@ -407,14 +407,14 @@ spec_make(const Common *common, Endpoints *endpoints)
 	spec->options = PQconndefaults();
 	if (spec->options == NULL)
 		pg_fatal("out of memory");
-	spec->typed = typed_again(common);
+	spec->command_line_options = typed_again(common);
 	if (typed_first == NULL)
-		typed_first = spec->typed;
+		typed_first = spec->command_line_options;
 	spec->asked_password = common->no_prompt;
-	spec->timeout_ms = (common->timeout > 0 ? common->timeout : DEFAULT_ANSWER_SECONDS) * 1000;
+	spec->timeout_ms = (common->timeout > 0 ? common->timeout : DEFAULT_TIMEOUT_SECONDS) * 1000;
 	/* The default name is that of the role, where the extension seldom is. */
 	if (getenv("PGDATABASE") == NULL)
-		spec_set(spec, "dbname", "postgres");
+		spec_set_option(spec, "dbname", "postgres");
 	if (common->token != NULL)
 	{
 		spec->source = FROM_TOKEN;
@@ -430,24 +430,24 @@ spec_make(const Common *common, Endpoints *endpoints)
 	if (is_conninfo)
 		spec_merge(spec, common->dbname, true);
 	else if (common->dbname != NULL)
-		spec_set(spec, "dbname", common->dbname);
+		spec_set_option(spec, "dbname", common->dbname);
 	if (common->host != NULL)
 	{
-		spec_set(spec, "host", common->host);
-		spec_set(spec, "hostaddr", NULL);
+		spec_set_option(spec, "host", common->host);
+		spec_set_option(spec, "hostaddr", NULL);
 	}
 	if (common->port != NULL && common->token == NULL)
-		spec_set(spec, "port", common->port);
+		spec_set_option(spec, "port", common->port);
 	if (common->username != NULL)
-		spec_set(spec, "user", common->username);
-	spec_set(spec, "target_session_attrs", "any");
-	spec_set(spec, "fallback_application_name", "pg_quorum");
+		spec_set_option(spec, "user", common->username);
+	spec_set_option(spec, "target_session_attrs", "any");
+	spec_set_option(spec, "fallback_application_name", "pg_quorum");
 	if (endpoints != NULL)
 	{
-		const char *hosts = spec_value(spec, spec_value(spec, "host") ? "host" : "hostaddr");
+		const char *hosts = spec_get_option(spec, spec_get_option(spec, "host") ? "host" : "hostaddr");
 
-		warn_of_odd_ports(hosts, spec_value(spec, "port"));
-		endpoints_add(endpoints, hosts, spec_value(spec, "port"));
+		warn_of_odd_ports(hosts, spec_get_option(spec, "port"));
+		endpoints_add(endpoints, hosts, spec_get_option(spec, "port"));
 	}
 	return spec;
 }

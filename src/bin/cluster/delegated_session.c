@@ -28,7 +28,7 @@ typedef struct Way
 	char	   *conninfo;
 	char	   *server;
 	const char *password;
-	Common		common;
+	CommonOptions		common;
 } Way;
 
 /* One for each cluster: an upgrade has two. */
@@ -54,7 +54,7 @@ ask_for_proof(const char *server)
 
 	if (!is_superuser(conn))
 		PQclear(PQexec(conn, "SET role = none"));	/* another one by default may be in the way */
-	until = clock_ms() + (is_superuser(conn) ? HEARD_MS : 0);
+	until = monotonic_ms() + (is_superuser(conn) ? HEARD_MS : 0);
 	do
 	{
 		PGresult   *result = PQexec(conn, "SHOW quorum.owner_proof");
@@ -65,7 +65,7 @@ ask_for_proof(const char *server)
 		else if (known)
 			pg_usleep(LOOK_US);
 		PQclear(result);
-	} while (known && option[0] == '\0' && clock_ms() < until && !interrupted());
+	} while (known && option[0] == '\0' && monotonic_ms() < until && !interrupted());
 	PQfinish(conn);
 	return option;
 }
@@ -113,7 +113,7 @@ PGconn *
 vouched_connect(const char *conninfo, const char *options)
 {
 	const Way  *way = find_way(conninfo);
-	int64		until = clock_ms() + HEARD_MS;
+	int64		until = monotonic_ms() + HEARD_MS;
 	PGconn	   *conn = NULL;
 	bool		refused;
 
@@ -130,12 +130,12 @@ vouched_connect(const char *conninfo, const char *options)
 		refused = PQstatus(conn) != CONNECTION_OK && strstr(PQerrorMessage(conn), REFUSED) != NULL;
 		if (refused)
 			pg_usleep(LOOK_US);
-	} while (refused && clock_ms() < until && !interrupted());
+	} while (refused && monotonic_ms() < until && !interrupted());
 	return conn;
 }
 
 PGconn *
-vouched_begin(const Common *common, char *conninfo, const char *password, char *server)
+vouched_begin(const CommonOptions *common, char *conninfo, const char *password, char *server)
 {
 	const char *options = getenv("PGOPTIONS");
 	Way		   *way = ways;
@@ -327,8 +327,8 @@ vouched_enter(const char *conninfo, const char *options)
 	if (PQstatus(conn) == CONNECTION_OK || way == NULL ||
 		strstr(PQerrorMessage(conn), "pg_hba.conf") == NULL || !add_rule(way))
 		return conn;
-	until = clock_ms() + ENTER_MS;
-	while (PQstatus(conn) != CONNECTION_OK && clock_ms() < until && !interrupted())
+	until = monotonic_ms() + ENTER_MS;
+	while (PQstatus(conn) != CONNECTION_OK && monotonic_ms() < until && !interrupted())
 	{
 		pg_usleep(LOOK_US);
 		PQfinish(conn);

@@ -11,7 +11,7 @@
  * A way to a leader: conninfo as the role of the members, whose password that is, or NULL; server
  * has the socket here.  Returns the first session; NULL = it does not vouch, or is not heard.
  */
-extern PGconn *vouched_begin(const Common *common, char *conninfo, const char *password,
+extern PGconn *vouched_begin(const CommonOptions *common, char *conninfo, const char *password,
 							 char *server);
 
 /* One session, on whatever way.  An option counts more than what the environment has. */

@@ -26,12 +26,12 @@ nap_ms(int ms)
 void
 await_own_server(const char *directory)
 {
-	uint64		begun = boot_clock();
+	uint64		begun = boottime_us();
 	char	   *host;
 	char	   *port;
 
 	while (directory != NULL && !server_address(directory, &host, &port) && !interrupted() &&
-		   boot_clock() - begun < RESTART_US)
+		   boottime_us() - begun < RESTART_US)
 		nap_ms(50);
 }
 
@@ -41,9 +41,9 @@ say_why(const Endpoints *endpoints, const char *what, const char *of_one)
 {
 	static uint64 said_at = 0;
 
-	if (interrupted() || (said_at != 0 && boot_clock() - said_at < SAY_EVERY_US))
+	if (interrupted() || (said_at != 0 && boottime_us() - said_at < SAY_EVERY_US))
 		return;
-	said_at = boot_clock();
+	said_at = boottime_us();
 	pg_log_warning("%s; trying again", what);
 	for (int i = 0; i < endpoints->count; i++)
 		pg_log_warning_detail("%s: %s", endpoint_name(&endpoints->list[i]),
@@ -64,16 +64,16 @@ ask_for_members(PGconn *conn, const ConnSpec *spec)
 		" FROM quorum.members WHERE pg_port > 0"
 	};
 	PGresult   *may = query(conn, questions[0], 0, NULL, spec->timeout_ms, NULL, NULL);
-	PGresult   *members = PQntuples(may) != 1 || !is_true(field(may, 0, "may")) ? NULL :
+	PGresult   *members = PQntuples(may) != 1 || !is_true(result_field(may, 0, "may")) ? NULL :
 		query(conn, questions[1], 0, NULL, spec->timeout_ms, NULL, NULL);
-	bool		told = PQntuples(members) == 1 && field(members, 0, "hosts") != NULL;
+	bool		told = PQntuples(members) == 1 && result_field(members, 0, "hosts") != NULL;
 
 	if (told)
 	{
 		free(known_hosts);
 		free(known_ports);
-		known_hosts = pg_strdup(field(members, 0, "hosts"));
-		known_ports = pg_strdup(field(members, 0, "ports"));
+		known_hosts = pg_strdup(result_field(members, 0, "hosts"));
+		known_ports = pg_strdup(result_field(members, 0, "ports"));
 	}
 	PQclear(may);
 	PQclear(members);
@@ -90,7 +90,7 @@ ask_servers(Endpoints *endpoints, ConnSpec *spec, const char *question, Choose c
 	Endpoint   *chosen;
 	PGconn	   *conn = NULL;
 
-	endpoints_ask(endpoints, spec, question);
+	endpoints_query(endpoints, spec, question);
 	chosen = choose(endpoints);
 	if (chosen != NULL)
 	{
@@ -115,8 +115,8 @@ find_server(ConnSpec *spec, const char *question, Choose choose, const char *wha
 	Endpoints  *endpoints = pg_malloc0(sizeof(Endpoints));
 	PGconn	   *conn;
 
-	endpoints_add(endpoints, spec_value(spec, spec_value(spec, "host") ? "host" : "hostaddr"),
-				  spec_value(spec, "port"));
+	endpoints_add(endpoints, spec_get_option(spec, spec_get_option(spec, "host") ? "host" : "hostaddr"),
+				  spec_get_option(spec, "port"));
 	conn = ask_servers(endpoints, spec, question, choose);
 	if (conn == NULL && known_hosts != NULL)
 	{
@@ -168,9 +168,9 @@ choose_informed(Endpoints *endpoints)
 	{
 		Endpoint   *e = &endpoints->list[i];
 
-		if (!has_answer(e) || atol(field(e->results[0], 0, "term")) <= newest)
+		if (!has_answer(e) || atol(result_field(e->results[0], 0, "term")) <= newest)
 			continue;
-		newest = atol(field(e->results[0], 0, "term"));
+		newest = atol(result_field(e->results[0], 0, "term"));
 		best = e;
 	}
 	return best;

@@ -19,7 +19,7 @@
 #include "delegated_session.h"
 
 bool
-role_needs_network(const Common *common)
+role_needs_network(const CommonOptions *common)
 {
 	char	   *host;
 	char	   *port;
@@ -35,7 +35,7 @@ role_needs_network(const Common *common)
  */
 static void
 append_member(PQExpBuffer hosts, PQExpBuffer ports, const Survey *survey, const Member *member,
-			  const Common *common)
+			  const CommonOptions *common)
 {
 	const char *host = member->host;
 	const char *port = member->pg_port;
@@ -63,7 +63,7 @@ append_member(PQExpBuffer hosts, PQExpBuffer ports, const Survey *survey, const 
 
 /* The leader first: libpq asks them in turn, and stays at the primary. */
 static void
-append_members(PQExpBuffer text, const Survey *survey, const Common *common)
+append_members(PQExpBuffer text, const Survey *survey, const CommonOptions *common)
 {
 	PQExpBuffer hosts = createPQExpBuffer();
 	PQExpBuffer ports = createPQExpBuffer();
@@ -80,7 +80,7 @@ append_members(PQExpBuffer text, const Survey *survey, const Common *common)
 }
 
 static void
-append_one(PQExpBuffer text, const Survey *survey, const Member *member, const Common *common)
+append_one(PQExpBuffer text, const Survey *survey, const Member *member, const CommonOptions *common)
 {
 	PQExpBuffer host = createPQExpBuffer();
 	PQExpBuffer port = createPQExpBuffer();
@@ -130,8 +130,8 @@ append_named_hosts(PQExpBuffer text, const ConnSpec *spec)
 
 	for (size_t i = 0; i < lengthof(keywords); i++)
 	{
-		if (spec_value(spec, keywords[i]) != NULL)
-			append_keyword(text, keywords[i], spec_value(spec, keywords[i]));
+		if (spec_get_option(spec, keywords[i]) != NULL)
+			append_keyword(text, keywords[i], spec_get_option(spec, keywords[i]));
 	}
 }
 
@@ -157,7 +157,7 @@ static PGconn *tried = NULL;
  * way there is that of the members.  False: text is as it was.
  */
 static bool
-go_as_owner(PQExpBuffer text, const Survey *survey, const Common *common)
+go_as_owner(PQExpBuffer text, const Survey *survey, const CommonOptions *common)
 {
 	const ConnSpec *spec = survey->spec;
 	PGconn	   *conn = PQconnectdb(text->data);
@@ -166,12 +166,12 @@ go_as_owner(PQExpBuffer text, const Survey *survey, const Common *common)
 	PQExpBuffer server = createPQExpBuffer();
 
 	PQfinish(conn);
-	if (let_in || spec->other == NULL || spec_value(spec, "user") == NULL ||
+	if (let_in || spec->fallback == NULL || spec_get_option(spec, "user") == NULL ||
 		survey->leader->pg_port == NULL)
 		return let_in;
-	append_keyword(server, "host", spec_value(spec->other, "host"));
-	append_keyword(server, "port", spec_value(spec->other, "port"));
-	append_keyword(server, "dbname", spec_value(spec->other, "dbname"));
+	append_keyword(server, "host", spec_get_option(spec->fallback, "host"));
+	append_keyword(server, "port", spec_get_option(spec->fallback, "port"));
+	append_keyword(server, "dbname", spec_get_option(spec->fallback, "dbname"));
 	append_keyword(server, "connect_timeout", "3");
 	if (common->username != NULL)
 		append_keyword(server, "user", common->username);
@@ -179,9 +179,9 @@ go_as_owner(PQExpBuffer text, const Survey *survey, const Common *common)
 	append_keyword(way, "port", survey->leader->pg_port);
 	append_keyword(way, "hostaddr", "");
 	append_rest(way, spec, true);
-	append_keyword(way, "dbname", spec_value(spec, "dbname"));
+	append_keyword(way, "dbname", spec_get_option(spec, "dbname"));
 	PQfinish(tried);
-	tried = vouched_begin(common, way->data, spec_value(spec, "password"), server->data);
+	tried = vouched_begin(common, way->data, spec_get_option(spec, "password"), server->data);
 	if (tried == NULL)
 		return false;
 	resetPQExpBuffer(text);
@@ -205,8 +205,8 @@ tell_of_roles(const char *conninfo, const Survey *survey)
 					   survey->leader->name, PQuser(conn));
 		pg_log_warning_hint("Run this on the host of \"%s\", or name a role that has a password with -U. "
 							"\"-U %s\" needs none here: it can look at the cluster and change its leader.",
-							survey->leader->name, spec_value(survey->spec, "user") ?
-							spec_value(survey->spec, "user") : STREAM_ROLE);
+							survey->leader->name, spec_get_option(survey->spec, "user") ?
+							spec_get_option(survey->spec, "user") : STREAM_ROLE);
 	}
 	PQfinish(conn);
 }
@@ -232,7 +232,7 @@ connect_with_password(const char *conninfo)
 static void
 append_place(PQExpBuffer text, const Survey *survey)
 {
-	const char *typed = survey->spec->source == FROM_OPTIONS ? spec_value(survey->spec, "options") :
+	const char *typed = survey->spec->source == FROM_OPTIONS ? spec_get_option(survey->spec, "options") :
 		getenv("PGOPTIONS");
 
 	if (survey_may_pass_on(survey))
@@ -242,9 +242,9 @@ append_place(PQExpBuffer text, const Survey *survey)
 
 /* standby: the only one to connect to; NULL = the leader.  owner: leader_conninfo_to_change() */
 static char *
-conninfo_to(const Common *common, const char *standby, bool owner, int *code)
+conninfo_to(const CommonOptions *common, const char *standby, bool owner, int *code)
 {
-	Common		lookup = *common;
+	CommonOptions		lookup = *common;
 	const char *database = NULL;
 	Survey	   *survey;
 	PQExpBuffer text = createPQExpBuffer();
@@ -263,9 +263,9 @@ conninfo_to(const Common *common, const char *standby, bool owner, int *code)
 	*code = interrupted() ? EXIT_INTERRUPTED : survey->code;
 	if (interrupted() || !is_findable(survey))
 		return NULL;
-	as_member = survey->spec->source != FROM_OPTIONS && spec_value(survey->spec, "user") != NULL &&
+	as_member = survey->spec->source != FROM_OPTIONS && spec_get_option(survey->spec, "user") != NULL &&
 		(common->username == NULL ? survey->spec->source == FROM_TOKEN :
-		 strcmp(common->username, spec_value(survey->spec, "user")) == 0);
+		 strcmp(common->username, spec_get_option(survey->spec, "user")) == 0);
 	if (standby != NULL)
 		append_one(text, survey, survey_member(survey, standby), common);
 	else if (survey->leader != NULL)
@@ -279,10 +279,10 @@ conninfo_to(const Common *common, const char *standby, bool owner, int *code)
 		append_place(text, survey);
 	if (common->username != NULL)
 		append_keyword(text, "user", common->username);
-	append_keyword(text, "dbname", database != NULL ? database : spec_value(survey->spec, "dbname"));
-	if (spec_value(survey->spec, "password") != NULL &&
+	append_keyword(text, "dbname", database != NULL ? database : spec_get_option(survey->spec, "dbname"));
+	if (spec_get_option(survey->spec, "password") != NULL &&
 		(as_member || survey->spec->source == FROM_OPTIONS))
-		setenv("PGPASSWORD", spec_value(survey->spec, "password"), 1);
+		setenv("PGPASSWORD", spec_get_option(survey->spec, "password"), 1);
 	asked = survey->spec->source == FROM_DIRECTORY && !as_member;
 	if (asked && standby == NULL && owner && survey->leader != NULL &&
 		go_as_owner(text, survey, common))
@@ -295,11 +295,11 @@ conninfo_to(const Common *common, const char *standby, bool owner, int *code)
 	return text->data;
 }
 
-const Common *
-at_home(const Common *common)
+const CommonOptions *
+at_home(const CommonOptions *common)
 {
 	static const char *const elsewhere[] = {"PGHOST", "PGHOSTADDR", "PGSERVICE", "PGUSER"};
-	static Common home;			/* found once */
+	static CommonOptions home;			/* found once */
 	PQExpBuffer text = createPQExpBuffer();
 	PGconn	   *conn;
 	PGresult   *result;
@@ -334,13 +334,13 @@ at_home(const Common *common)
 }
 
 char *
-leader_conninfo(const Common *common, int *code)
+leader_conninfo(const CommonOptions *common, int *code)
 {
 	return conninfo_to(common, NULL, false, code);
 }
 
 char *
-leader_conninfo_to_change(const Common *common, int *code)
+leader_conninfo_to_change(const CommonOptions *common, int *code)
 {
 	char	   *conninfo = conninfo_to(at_home(common), NULL, true, code);
 
@@ -350,7 +350,7 @@ leader_conninfo_to_change(const Common *common, int *code)
 }
 
 char *
-standby_conninfo(const Common *common, const char *name, int *code)
+standby_conninfo(const CommonOptions *common, const char *name, int *code)
 {
 	return conninfo_to(common, name, false, code);
 }
@@ -359,10 +359,10 @@ const char *
 leader_standby_cluster(PGconn *conn)
 {
 	const char *known = query_value(conn, "SELECT pg_catalog.to_regprocedure('quorum.get_turn()') IS NOT NULL",
-									0, NULL, STATEMENT_MS);
+									0, NULL, STATEMENT_TIMEOUT_MS);
 
 	return known == NULL || !is_true(known) ? known :
-		query_value(conn, "SELECT standby_cluster FROM quorum.get_turn()", 0, NULL, STATEMENT_MS);
+		query_value(conn, "SELECT standby_cluster FROM quorum.get_turn()", 0, NULL, STATEMENT_TIMEOUT_MS);
 }
 
 /*
@@ -391,14 +391,14 @@ is_ours(PGconn *conn)
 		" JOIN pg_catalog.pg_extension e ON e.oid = d.refobjid"
 		" WHERE n.nspname = 'quorum' AND e.extname = 'pg_quorum')";
 	/* what is to be corrected may be a setting that stands in the way */
-	PGresult   *result = query_ok(conn, psprintf("SELECT pg_catalog.set_config(name, value, false) FROM (VALUES"
+	PGresult   *result = query_checked(conn, psprintf("SELECT pg_catalog.set_config(name, value, false) FROM (VALUES"
 										   " %s('search_path', ''), ('default_transaction_read_only', 'off'),"
 										   " ('statement_timeout', '0')) AS s (name, value)",
 										   is_superuser(conn) ? "" : "('role', 'none'), "), 0, NULL, 5000);
 	bool		ours;
 
 	PQclear(result);
-	result = result != NULL ? query_ok(conn, question, 0, NULL, 5000) : NULL;
+	result = result != NULL ? query_checked(conn, question, 0, NULL, 5000) : NULL;
 	ours = result != NULL && is_true(PQgetvalue(result, 0, 0));
 	if (result != NULL && !ours)
 	{
@@ -423,7 +423,7 @@ check_session(PGconn *conn, int *code)
 }
 
 PGconn *
-leader_connect(const Common *common, int *code)
+leader_connect(const CommonOptions *common, int *code)
 {
 	const char *conninfo = conninfo_to(at_home(common), NULL, true, code);
 	PGconn	   *conn = tried;
@@ -441,7 +441,7 @@ leader_connect(const Common *common, int *code)
 static PGresult *
 withdraw(PGconn *leader)
 {
-	PGresult   *result = query_withdraw(leader);
+	PGresult   *result = query_cancel_and_wait(leader);
 
 	if (PQresultStatus(result) == PGRES_TUPLES_OK || PQresultStatus(result) == PGRES_COMMAND_OK)
 	{
@@ -461,7 +461,7 @@ withdraw(PGconn *leader)
 PGresult *
 leader_change(PGconn *leader, const char *sql, int count, const char *const *values, int timeout_ms)
 {
-	PGresult   *result = query_ok(leader, sql, count, values, timeout_ms);
+	PGresult   *result = query_checked(leader, sql, count, values, timeout_ms);
 
 	if (result == NULL && PQtransactionStatus(leader) == PQTRANS_ACTIVE)
 		return withdraw(leader);
@@ -484,7 +484,7 @@ leader_database_with(const char *conninfo, const char *database, const char *opt
 											  role_option(conninfo), options));
 	destroyPQExpBuffer(text);
 	if (PQstatus(conn) == CONNECTION_OK)
-		result = query_ok(conn, "SET search_path = ''", 0, NULL, timeout_ms);
+		result = query_checked(conn, "SET search_path = ''", 0, NULL, timeout_ms);
 	else
 		pg_log_warning("database \"%s\" cannot be looked at: %s", database, PQerrorMessage(conn));
 	PQclear(result);

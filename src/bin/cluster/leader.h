@@ -14,31 +14,31 @@
  * failover, too.  A password is in the environment, not in it.  NULL with a message and the exit
  * code.
  */
-extern char *leader_conninfo(const Common *common, int *code);
+extern char *leader_conninfo(const CommonOptions *common, int *code);
 
 /*
  * The same for what changes all members: where the leader does not know the user, who is a
  * superuser on the member in -D, that one vouches for him in the sessions of the functions below.
  */
-extern char *leader_conninfo_to_change(const Common *common, int *code);
+extern char *leader_conninfo_to_change(const CommonOptions *common, int *code);
 
 /*
  * A command is typed without -D by the owner of a server on this host, as hints have it: then the
  * server at the socket is meant.  Its directory says how the others are reached.
  */
-extern const Common *at_home(const Common *common);
+extern const CommonOptions *at_home(const CommonOptions *common);
 
 /* The same for one member that is no leader. */
-extern char *standby_conninfo(const Common *common, const char *name, int *code);
+extern char *standby_conninfo(const CommonOptions *common, const char *name, int *code);
 
 /* With -D and -U: does the socket there refuse that role? */
-extern bool role_needs_network(const Common *common);
+extern bool role_needs_network(const CommonOptions *common);
 
 /*
  * A session there, for the functions of the extension: one in a database of somebody else's, who
  * could have made functions of these names, is refused.  NULL with a message and the exit code.
  */
-extern PGconn *leader_connect(const Common *common, int *code);
+extern PGconn *leader_connect(const CommonOptions *common, int *code);
 
 /* Do clients write to another cluster, which this one follows?  NULL: it does not say. */
 extern const char *leader_standby_cluster(PGconn *conn);

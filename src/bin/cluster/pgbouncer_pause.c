@@ -59,7 +59,7 @@ open_console(const char *conninfo)
 static bool
 answers(PGconn *console, int64 give_up_at)
 {
-	while (PQisBusy(console) && clock_ms() < give_up_at && !interrupted())
+	while (PQisBusy(console) && monotonic_ms() < give_up_at && !interrupted())
 	{
 		struct pollfd line = {PQsocket(console), POLLIN, 0};
 
@@ -77,7 +77,7 @@ ask_console(PGconn *console, const char *sql)
 	PGresult   *result = NULL;
 	PGresult   *next;
 
-	if (!PQsendQuery(console, sql) || !answers(console, clock_ms() + CONSOLE_MS))
+	if (!PQsendQuery(console, sql) || !answers(console, monotonic_ms() + CONSOLE_MS))
 		return NULL;
 	while ((next = PQgetResult(console)) != NULL)
 	{
@@ -117,9 +117,9 @@ static void
 add_way(const PGconn *console, const PGconn *leader, const PGresult *databases, int row)
 {
 	const PGconn *role = leader != NULL ? leader : console;
-	const char *host = field(databases, row, "host");
-	const char *port = field(databases, row, "port");
-	const char *database = leader != NULL ? PQdb(leader) : field(databases, row, "database");
+	const char *host = result_field(databases, row, "host");
+	const char *port = result_field(databases, row, "port");
+	const char *database = leader != NULL ? PQdb(leader) : result_field(databases, row, "database");
 	const char *address = PQhostaddr(console);
 
 	if (host == NULL || host[0] == '\0' || port == NULL)
@@ -238,7 +238,7 @@ refuses(const PGresult *result, const char *words)
 static bool
 resume(const char *conninfo)
 {
-	int64		give_up_at = clock_ms() + RESUME_MS;
+	int64		give_up_at = monotonic_ms() + RESUME_MS;
 	bool		resumed;
 
 	for (;;)
@@ -253,7 +253,7 @@ resume(const char *conninfo)
 		PQfinish(console);
 		if (resumed)
 			return true;
-		if (clock_ms() >= give_up_at)
+		if (monotonic_ms() >= give_up_at)
 			return false;
 		pg_usleep(100 * 1000);
 	}
@@ -267,10 +267,10 @@ static void
 wait_for_end(int until, bool *others)
 {
 	struct pollfd end = {until, POLLIN, 0};
-	int64		give_up_at = clock_ms() + KEEP_MS;
+	int64		give_up_at = monotonic_ms() + KEEP_MS;
 	unsigned char number;
 
-	while (clock_ms() < give_up_at && poll(&end, 1, (int) (give_up_at - clock_ms())) > 0 &&
+	while (monotonic_ms() < give_up_at && poll(&end, 1, (int) (give_up_at - monotonic_ms())) > 0 &&
 		   read(until, &number, 1) == 1)
 		others[number % POOLERS_MAX] = true;
 }
@@ -285,11 +285,11 @@ keep(int until)
 	char	   *why;
 
 	wait_for_end(until, others);
-	ended_at = clock_ms();
+	ended_at = monotonic_ms();
 	for (int i = 0; i < way_count; i++)
 	{
-		while (!leads_there(&ways[i], ways[i].searches && clock_ms() < ended_at + SETTLE_MS,
-							&direct, &why) && clock_ms() < ended_at + WAY_MS)
+		while (!leads_there(&ways[i], ways[i].searches && monotonic_ms() < ended_at + SETTLE_MS,
+							&direct, &why) && monotonic_ms() < ended_at + WAY_MS)
 			pg_usleep(10 * 1000);
 	}
 	for (int i = 0; i < console_count; i++)
@@ -338,7 +338,7 @@ logs_in(PGconn *console)
 
 	for (int i = 0; pools != NULL && i < PQntuples(pools); i++)
 	{
-		const char *count = field(pools, i, "sv_login");
+		const char *count = result_field(pools, i, "sv_login");
 
 		found = found || (count != NULL && atoi(count) > 0);
 	}
@@ -372,7 +372,7 @@ bool
 poolers_pause(const char *const *conninfos, int count, PGconn *leader)
 {
 	static PGconn *opened[POOLERS_MAX]; /* until this program ends: PAUSE may still wait */
-	int64		login_until = clock_ms() + LOGIN_MS;
+	int64		login_until = monotonic_ms() + LOGIN_MS;
 	int64		rest_until;
 	bool		held = true;
 
@@ -389,12 +389,12 @@ poolers_pause(const char *const *conninfos, int count, PGconn *leader)
 	{
 		opened[i] = open_console(consoles[i]);
 		while (PQstatus(opened[i]) == CONNECTION_OK && logs_in(opened[i]) &&
-			   clock_ms() < login_until && !interrupted())
+			   monotonic_ms() < login_until && !interrupted())
 			pg_usleep(10 * 1000);
 		if (!PQsendQuery(opened[i], "PAUSE"))
 			pg_log_warning("could not pause pgbouncer: %s", PQerrorMessage(opened[i]));
 	}
-	rest_until = clock_ms() + REST_MS;
+	rest_until = monotonic_ms() + REST_MS;
 	for (int i = 0; i < console_count; i++)
 	{
 		if (answers(opened[i], rest_until))

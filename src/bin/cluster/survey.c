@@ -25,7 +25,7 @@ static const char question[] =
 static const char *
 own_status(const Endpoint *e, const char *column)
 {
-	return e != NULL && e->error == NULL ? field(e->results[0], 0, column) : NULL;
+	return e != NULL && e->error == NULL ? result_field(e->results[0], 0, column) : NULL;
 }
 
 static bool
@@ -111,10 +111,10 @@ add_unknown_members(Survey *survey)
 
 	for (int i = 0; i < PQntuples(rows); i++)
 	{
-		const char *port = field(rows, i, "pg_port");
+		const char *port = result_field(rows, i, "pg_port");
 
-		if (port != NULL && find_own(survey, field(rows, i, "name")) == NULL)
-			endpoints_add(&survey->endpoints, field(rows, i, "host"), port);
+		if (port != NULL && find_own(survey, result_field(rows, i, "name")) == NULL)
+			endpoints_add(&survey->endpoints, result_field(rows, i, "host"), port);
 	}
 	return survey->endpoints.count > before;
 }
@@ -124,7 +124,7 @@ row_of(const Endpoint *e, const char *name)
 {
 	for (int i = 0; i < PQntuples(e->results[1]); i++)
 	{
-		if (strcmp(field(e->results[1], i, "name"), name) == 0)
+		if (strcmp(result_field(e->results[1], i, "name"), name) == 0)
 			return i;
 	}
 	return -1;
@@ -150,7 +150,7 @@ find_teller(const Survey *survey, Member *member)
 	{
 		const Endpoint *e = &survey->endpoints.list[i];
 		int			row = is_member(e) ? row_of(e, member->name) : -1;
-		const char *heard = row >= 0 ? field(e->results[1], row, "last_heard_seconds") : NULL;
+		const char *heard = row >= 0 ? result_field(e->results[1], row, "last_heard_seconds") : NULL;
 
 		if (heard == NULL || (best >= 0 && atof(heard) >= best))
 			continue;
@@ -163,7 +163,7 @@ find_teller(const Survey *survey, Member *member)
 const char *
 member_row(const Member *member, const char *column)
 {
-	return field(member->teller->results[1], member->row, column);
+	return result_field(member->teller->results[1], member->row, column);
 }
 
 const char *
@@ -288,8 +288,8 @@ describe(Member *member)
 	{
 		int			row = row_of(member->own, member->name);
 
-		member->timeline = field(member->own->results[1], row, "timeline");
-		member->lsn = field(member->own->results[1], row, "flush_lsn");
+		member->timeline = result_field(member->own->results[1], row, "timeline");
+		member->lsn = result_field(member->own->results[1], row, "flush_lsn");
 	}
 	member->reason = member_own(member, "reason");
 	if (member->serves)
@@ -353,10 +353,10 @@ collect_members(Survey *survey)
 	{
 		Member	   *member = &survey->members[survey->count++];
 
-		member->name = field(rows, i, "name");
-		member->kind = field(rows, i, "kind");
-		member->host = field(rows, i, "host");
-		member->pg_port = field(rows, i, "pg_port");
+		member->name = result_field(rows, i, "name");
+		member->kind = result_field(rows, i, "kind");
+		member->host = result_field(rows, i, "host");
+		member->pg_port = result_field(rows, i, "pg_port");
 		member->own = find_own(survey, member->name);
 		for (int e = 0; e < survey->endpoints.count && member->own == NULL; e++)
 		{
@@ -400,7 +400,7 @@ is_elsewhere(const Survey *survey)
 	const Endpoint *e = &survey->endpoints.list[0];
 
 	return survey->reference == NULL && e->error != NULL && !e->hangs &&
-		(((e->result_count > 0 || e->step == STEP_SCHEMA) && !was_disturbed(e)) ||
+		(((e->result_count > 0 || e->step == STEP_SCHEMA_CHECK) && !was_disturbed(e)) ||
 		 strcmp(e->sqlstate, "3D000") == 0 || strcmp(e->sqlstate, "42501") == 0 ||
 		 strcmp(e->sqlstate, "28000") == 0);
 }
@@ -413,7 +413,7 @@ ask_through_socket(Survey *survey)
 
 	if (!spec_add_socket(survey->spec, &survey->endpoints))
 		return;
-	endpoints_ask(&survey->endpoints, survey->spec->other, question);
+	endpoints_query(&survey->endpoints, survey->spec->fallback, question);
 	survey->reference = find_reference(survey);
 	if (survey->reference == NULL || refused->error == NULL || survey->changes)
 		return;
@@ -456,16 +456,16 @@ add_noted_members(Survey *survey, const char *directory)
 static Survey *
 ask_members(Survey *survey, const char *directory)
 {
-	survey->code = EXIT_NOBODY;
+	survey->code = EXIT_UNREACHABLE;
 	/* A node knows others, those may know newer ones: twice is enough but for a race. */
 	for (int round = 0; round < 3; round++)
 	{
-		endpoints_ask(&survey->endpoints, survey->spec, question);
+		endpoints_query(&survey->endpoints, survey->spec, question);
 		survey->reference = find_reference(survey);
 		while (is_elsewhere(survey) && !interrupted() && spec_next_database(survey->spec))
 		{
-			endpoints_forget(&survey->endpoints);
-			endpoints_ask(&survey->endpoints, survey->spec, question);
+			endpoints_reset(&survey->endpoints);
+			endpoints_query(&survey->endpoints, survey->spec, question);
 			survey->reference = find_reference(survey);
 		}
 		if (survey->reference == NULL && round == 0 && add_noted_members(survey, directory))
@@ -485,19 +485,19 @@ ask_members(Survey *survey, const char *directory)
 }
 
 Survey *
-survey_take_also(const Common *common, const char *hosts, const char *ports)
+survey_take_also(const CommonOptions *common, const char *hosts, const char *ports)
 {
 	Survey	   *survey = pg_malloc0(sizeof(Survey));
 
 	survey->spec = spec_make(common, &survey->endpoints);
-	survey->changes = common->changes;
+	survey->changes = common->rotating_passwords;
 	if (hosts != NULL)
 		endpoints_add(&survey->endpoints, hosts, ports);
 	return ask_members(survey, survey->spec->source == FROM_DIRECTORY ? common->directory : NULL);
 }
 
 Survey *
-survey_take(const Common *common)
+survey_take(const CommonOptions *common)
 {
 	return survey_take_also(common, NULL, NULL);
 }
@@ -547,7 +547,7 @@ survey_may_pass_on(const Survey *survey)
 	{
 		const Endpoint *own = survey->members[i].own;
 		PGresult   *result = own == NULL ? NULL :
-			query_ok(own->conn, "SELECT FROM pg_catalog.pg_settings"
+			query_checked(own->conn, "SELECT FROM pg_catalog.pg_settings"
 					 " WHERE name OPERATOR(pg_catalog.=) 'quorum.connect_to'", 0, NULL, survey->spec->timeout_ms);
 		bool		knows = result != NULL && PQntuples(result) > 0;
 

@@ -58,7 +58,7 @@ typedef struct Survey
 	const char *commands[MEMBERS_MAX + 8];	/* what to type behind pg_quorum; NULL = nothing */
 	int			problem_count;
 	int			member_problems;	/* the first ones are about single members */
-	ExitCode	code;			/* EXIT_FINE .. EXIT_NOBODY */
+	ExitCode	code;			/* EXIT_FINE .. EXIT_UNREACHABLE */
 } Survey;
 
 /* cluster_health.c: what follows from the answers, up to `code`. */
@@ -71,13 +71,13 @@ extern void survey_blame_idle(Survey *survey);
 extern const char *survey_command_there(const Survey *survey, const Member *member,
 										const char *command);
 
-extern Survey *survey_take(const Common *common);
+extern Survey *survey_take(const CommonOptions *common);
 
 /* The same, but the program ends with a message when no member answers. */
-extern Survey *survey_or_exit(const Common *common);
+extern Survey *survey_or_exit(const CommonOptions *common);
 
 /* Like the first one, and asks servers there as well: lists as in a connection string. */
-extern Survey *survey_take_also(const Common *common, const char *hosts, const char *ports);
+extern Survey *survey_take_also(const CommonOptions *common, const char *hosts, const char *ports);
 
 /* The same members once more, also when the server that was asked first is about to restart. */
 extern Survey *survey_again(const Survey *known);
@@ -96,7 +96,7 @@ extern bool refuse_unknown(const char *name);
  * An open connection to the leader; exits with an explanation when there is none.
  * With wait_seconds it is looked for that long.
  */
-extern PGconn *survey_leader(Survey **survey, const Common *common, int wait_seconds);
+extern PGconn *survey_leader(Survey **survey, const CommonOptions *common, int wait_seconds);
 
 /* The same for a survey in which a member has answered. */
 extern PGconn *survey_leader_conn(const Survey *survey);

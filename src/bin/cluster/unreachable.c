@@ -10,7 +10,7 @@
 static const char *
 said(const Endpoint *e, const char *column)
 {
-	return field(e->results[0], 0, column);
+	return result_field(e->results[0], 0, column);
 }
 
 /* A server that answers, but takes no part: "none", "misconfigured", "not preloaded", … */
@@ -44,7 +44,7 @@ hint_of_nobody(const Survey *survey)
 		if (e->result_count > 0 && (has_sqlstate(e->results[0], "42P01") ||
 									has_sqlstate(e->results[0], "3F000")))
 			return psprintf("The extension is not in database \"%s\": name the one where it is "
-							"with -d, or run \"%s init\".", spec_value(survey->spec, "dbname"),
+							"with -d, or run \"%s init\".", spec_get_option(survey->spec, "dbname"),
 							progname);
 		if (e->error == NULL)
 			return hint_of_stranger(survey, e);
@@ -87,11 +87,11 @@ end_without_answer(const Survey *survey)
 	if (survey->reference != NULL)
 		return;
 	survey_report_nobody(survey);
-	exit(EXIT_NOBODY);
+	exit(EXIT_UNREACHABLE);
 }
 
 Survey *
-survey_or_exit(const Common *common)
+survey_or_exit(const CommonOptions *common)
 {
 	Survey	   *survey = survey_take(common);
 
@@ -126,11 +126,11 @@ survey_leader_conn(const Survey *survey)
 		pg_log_error_hint("Connect as a role that can reach every member, for example with --token or -D.");
 	else
 		pg_log_error_hint("%s", endpoint_hint(survey->spec, leader->asked));
-	exit(EXIT_NOBODY);
+	exit(EXIT_UNREACHABLE);
 }
 
 PGconn *
-survey_leader(Survey **survey, const Common *common, int wait_seconds)
+survey_leader(Survey **survey, const CommonOptions *common, int wait_seconds)
 {
 	time_t		give_up_at = time(NULL) + wait_seconds;
 

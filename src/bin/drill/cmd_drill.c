@@ -26,7 +26,7 @@
 
 typedef struct Options
 {
-	Common		common;
+	CommonOptions		common;
 	DrillFault	faults[DRILL_FAULTS];
 	int			fault_count;
 	int			rounds;			/* of each */
@@ -56,7 +56,7 @@ COMMON_HELP;
 static bool
 take_faults(const Option *option, char *value)
 {
-	Options    *options = option->into;
+	Options    *options = option->target;
 	char	   *list = pg_strdup(value);
 	char	   *name;
 
@@ -89,7 +89,7 @@ take_rounds(const Option *option, char *value)
 	char	   *end;
 	long		number = strtol(value, &end, 10);
 
-	*(int *) option->into = (int) number;
+	*(int *) option->target = (int) number;
 	if (end != value && *end == '\0' && number >= 1 && number <= DRILL_ROUNDS_MAX)
 		return true;
 	pg_log_error("--rounds must be a number between 1 and %d, not \"%s\"", DRILL_ROUNDS_MAX, value);
@@ -115,7 +115,7 @@ take_max_gap(const Option *option, char *value)
 			continue;
 		if (!(number * units[i].ms >= 1 && number * units[i].ms <= GAP_MAX_MS))
 			break;
-		*(int64 *) option->into = (int64) (number * units[i].ms * 1000);
+		*(int64 *) option->target = (int64) (number * units[i].ms * 1000);
 		return true;
 	}
 	return refuse("--max-gap must be a time between 1 ms and one hour, not \"%s\"",
@@ -204,7 +204,7 @@ cluster_is_whole(const Survey *survey)
 static bool
 nobody_subscribes(PGconn *leader)
 {
-	PGresult   *result = query_ok(leader, "SELECT pubname, pg_catalog.current_database() AS name"
+	PGresult   *result = query_checked(leader, "SELECT pubname, pg_catalog.current_database() AS name"
 								  " FROM pg_catalog.pg_publication WHERE puballtables LIMIT 1",
 								  0, NULL, ANSWER_MS);
 	bool		nobody = result != NULL && PQntuples(result) == 0;
@@ -212,7 +212,7 @@ nobody_subscribes(PGconn *leader)
 	if (result != NULL && !nobody)
 	{
 		pg_log_error("publication \"%s\" has all tables of database \"%s\"",
-					 field(result, 0, "pubname"), field(result, 0, "name"));
+					 result_field(result, 0, "pubname"), result_field(result, 0, "name"));
 		pg_log_error_detail("Its subscribers would stop at the table that a drill writes to.");
 		pg_log_error_hint("Run CREATE EXTENSION pg_quorum in another database, and name that with -d.");
 	}
@@ -224,7 +224,7 @@ nobody_subscribes(PGconn *leader)
 static bool
 nobody_drills(PGconn *leader)
 {
-	PGresult   *result = query_ok(leader, "SELECT pg_catalog.obj_description(oid, 'pg_namespace')"
+	PGresult   *result = query_checked(leader, "SELECT pg_catalog.obj_description(oid, 'pg_namespace')"
 								  " IS NOT DISTINCT FROM '" SCHEMA_COMMENT "' AND nspowner = (SELECT r.oid FROM"
 								  " pg_catalog.pg_roles r WHERE r.rolname = current_user)"
 								  " FROM pg_catalog.pg_namespace WHERE nspname = '" DRILL_SCHEMA "'",
@@ -238,7 +238,7 @@ nobody_drills(PGconn *leader)
 		return refuse("there is a schema \"%s\" that no drill has made",
 					  "Rename it, or name another database with -d.", DRILL_SCHEMA);
 	PQclear(result);
-	result = query_ok(leader, psprintf("SELECT EXISTS (SELECT FROM " DRILL_SCHEMA ".rows WHERE at >"
+	result = query_checked(leader, psprintf("SELECT EXISTS (SELECT FROM " DRILL_SCHEMA ".rows WHERE at >"
 									   " pg_catalog.clock_timestamp() - interval '%d s')",
 									   BUSY_SECONDS), 0, NULL, ANSWER_MS);
 	busy = result == NULL || is_true(PQgetvalue(result, 0, 0));
@@ -405,7 +405,7 @@ run_statements(PGconn *leader, const char *const *statements)
 {
 	for (int i = 0; statements[i] != NULL; i++)
 	{
-		if (!query_done(leader, statements[i], 0, NULL, ANSWER_MS))
+		if (!query_command(leader, statements[i], 0, NULL, ANSWER_MS))
 			return false;
 	}
 	return true;
@@ -415,10 +415,10 @@ run_statements(PGconn *leader, const char *const *statements)
 static bool
 drop_table(const Survey *known)
 {
-	int64		give_up_at = clock_ms() + CLEAN_UP_SECONDS * 1000;
+	int64		give_up_at = monotonic_ms() + CLEAN_UP_SECONDS * 1000;
 	bool		done = false;
 
-	while (!done && !interrupted() && clock_ms() < give_up_at)
+	while (!done && !interrupted() && monotonic_ms() < give_up_at)
 	{
 		Survey	   *survey = survey_again(known);
 
@@ -505,9 +505,9 @@ cmd_drill(int argc, char **argv)
 	int			code;
 	const Option known[] = {
 		COMMON_OPTIONS(&options.common),
-		TAKEN("fault", 0, take_faults, &options),
-		TAKEN("rounds", 0, take_rounds, &options.rounds),
-		TAKEN("max-gap", 0, take_max_gap, &options.max_gap),
+		CUSTOM_OPTION("fault", 0, take_faults, &options),
+		CUSTOM_OPTION("rounds", 0, take_rounds, &options.rounds),
+		CUSTOM_OPTION("max-gap", 0, take_max_gap, &options.max_gap),
 		TEXT("report", 0, &options.report),
 		SECONDS("wait", 0, &options.wait_seconds),
 		FLAG("yes", 'y', &options.yes),

@@ -28,7 +28,7 @@ extern const char *const drill_fault_names[DRILL_FAULTS];
 
 /* ---- the client that writes: cmd_drill_writer.c ------------------------------------------- */
 
-/* boot_clock(), of which times are subtracted here. */
+/* boottime_us(), of which times are subtracted here. */
 extern int64 drill_now(void);
 
 /* A server that ends says so, which is no business of whoever rehearses that. */
@@ -74,7 +74,7 @@ typedef struct DrillVictim
 	const char *address;		/* for people */
 	bool		down;			/* it was killed, and has to be started */
 	bool		told;			/* who has to do it */
-	int64		since;			/* boot_clock() */
+	int64		since;			/* boottime_us() */
 	LocalServer server;			/* directory: NULL = it is not on this host, or not ours to start */
 	char	   *unit;			/* of systemd; NULL = none */
 	bool		unit_restarts;	/* by itself */

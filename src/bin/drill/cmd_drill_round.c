@@ -198,8 +198,8 @@ event_at(const PGresult *rows, int64 offset, int64 begin, const char *const *nam
 	{
 		for (int n = 0; names[n] != NULL; n++)
 		{
-			if (strcmp(field(rows, i, "event"), names[n]) == 0 && (last || found < 0))
-				found = Max(strtoll(field(rows, i, "at"), NULL, 10) - offset - begin, 0);
+			if (strcmp(result_field(rows, i, "event"), names[n]) == 0 && (last || found < 0))
+				found = Max(strtoll(result_field(rows, i, "at"), NULL, 10) - offset - begin, 0);
 		}
 	}
 	return found;
@@ -227,13 +227,13 @@ find_phases(DrillRound *round, PGconn *leader, int64 begin)
 	};
 	int64		asked_at = drill_now();
 	const char *values[] = {psprintf(INT64_FORMAT " ms", (asked_at - begin + SLACK_US) / 1000)};
-	PGresult   *rows = query_ok(leader, history_question, 1, values, ANSWER_MS);
+	PGresult   *rows = query_checked(leader, history_question, 1, values, ANSWER_MS);
 	int64		before = 0;
 	int64		offset;
 
 	if (rows == NULL || PQntuples(rows) == 0)
 		return;
-	offset = strtoll(field(rows, 0, "now"), NULL, 10) - (asked_at + drill_now()) / 2;
+	offset = strtoll(result_field(rows, 0, "now"), NULL, 10) - (asked_at + drill_now()) / 2;
 	for (size_t i = 0; i < lengthof(steps); i++)
 	{
 		int64		at = event_at(rows, offset, begin, steps[i].events, steps[i].last);
@@ -264,10 +264,10 @@ count_lost(Drill *drill, DrillRound *round, PGconn *leader, int64 first_id)
 {
 	const DrillLog *log = drill->writer.log;
 	const char *values[] = {psprintf(INT64_FORMAT, first_id)};
-	PGresult   *older = query_ok(leader, "SELECT count(*) FROM " DRILL_SCHEMA ".rows WHERE id < $1",
+	PGresult   *older = query_checked(leader, "SELECT count(*) FROM " DRILL_SCHEMA ".rows WHERE id < $1",
 								 1, values, ANSWER_MS);
 	PGresult   *rows = older == NULL ? NULL :
-		query_ok(leader, "SELECT id FROM " DRILL_SCHEMA ".rows WHERE id >= $1", 1, values, ANSWER_MS);
+		query_checked(leader, "SELECT id FROM " DRILL_SCHEMA ".rows WHERE id >= $1", 1, values, ANSWER_MS);
 	int64	   *ids;
 	int64		still;
 

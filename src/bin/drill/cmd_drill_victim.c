@@ -78,8 +78,8 @@ void
 drill_victim_look(DrillVictim *victim, const Member *leader)
 {
 	PGconn	   *conn = leader->own->conn;
-	PGresult   *result = query_ok(conn, "SELECT pg_catalog.current_setting('data_directory')", 0,
-								  NULL, DEFAULT_ANSWER_SECONDS * 1000);
+	PGresult   *result = query_checked(conn, "SELECT pg_catalog.current_setting('data_directory')", 0,
+								  NULL, DEFAULT_TIMEOUT_SECONDS * 1000);
 	LocalServer server = {0};
 
 	memset(victim, 0, sizeof(*victim));

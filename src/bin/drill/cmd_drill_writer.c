@@ -54,7 +54,7 @@ typedef struct Writer
 int64
 drill_now(void)
 {
-	return (int64) boot_clock();
+	return (int64) boottime_us();
 }
 
 void

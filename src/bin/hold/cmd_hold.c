@@ -28,7 +28,7 @@ typedef struct Hold
 	bool		keep;
 	int			conflict_code;	/* when it cannot be held */
 	char		token[32];		/* "" = not held */
-	uint64		begin;			/* before the request was sent that holds it now: boot_clock() */
+	uint64		begin;			/* before the request was sent that holds it now: boottime_us() */
 	char	   *refusal;		/* the error of the last answer; NULL = it had none */
 	bool		hopeless;		/* ... and it will be the same whenever it is asked */
 } Hold;
@@ -104,7 +104,7 @@ ask(Hold *hold, const char *sql, int count, const char *const *values, int timeo
 		hold->conn = serving_connect(hold->spec);
 	if (hold->conn == NULL)
 		return NULL;
-	*begin = boot_clock();
+	*begin = boottime_us();
 	result = query(hold->conn, sql, count, values, timeout_ms, NULL, NULL);
 	if (result != NULL && PQntuples(result) == 1)
 		answer = pg_strdup(PQgetvalue(result, 0, 0));
@@ -155,13 +155,13 @@ acquire(Hold *hold, int wait)
 static bool
 acquire_in_time(Hold *hold)
 {
-	uint64		begin = boot_clock();
+	uint64		begin = boottime_us();
 	int			pause = RETRY_MS;
 	bool		lost;
 
 	for (;;)
 	{
-		int			waited = (int) ((boot_clock() - begin) / 1000000);
+		int			waited = (int) ((boottime_us() - begin) / 1000000);
 		int			left = hold->wait < 0 ? WAIT_SECONDS : Max(0, hold->wait - waited);
 
 		/* a token whose renewal got no answer may still be good */
@@ -180,12 +180,12 @@ acquire_in_time(Hold *hold)
 /* ---- the command -------------------------------------------------------------------------- */
 
 /* A command that ignores SIGTERM has a quarter of the ttl less a tenth for it. */
-static GuardLimit
+static WatchdogDeadline
 limit_of(const Hold *hold)
 {
 	uint64		ttl_us = (uint64) hold->ttl * 1000000;
 
-	return (GuardLimit) {hold->begin + ttl_us / 4 * 3, hold->begin + ttl_us / 10 * 9};
+	return (WatchdogDeadline) {hold->begin + ttl_us / 4 * 3, hold->begin + ttl_us / 10 * 9};
 }
 
 static void
@@ -196,12 +196,12 @@ pass_signal(int number)
 }
 
 static void
-start(Hold *hold, Guard *guard, char **command)
+start(Hold *hold, Watchdog *guard, char **command)
 {
 	setenv("QUORUM_NAME", hold->name, 1);
 	setenv("QUORUM_TOKEN", hold->token, 1);
-	guard_start(guard, command, limit_of(hold));
-	signalled = guard->command;
+	watchdog_start_command(guard, command, limit_of(hold));
+	signalled = guard->command_pid;
 	(void) signal(SIGINT, pass_signal);
 	(void) signal(SIGTERM, pass_signal);
 	if (signal(SIGHUP, pass_signal) == SIG_IGN)
@@ -215,18 +215,18 @@ run_held(Hold *hold, char **command, bool *cut)
 	uint64		every = (uint64) hold->ttl * 1000000 / 3;
 	uint64		next = hold->begin + every;
 	bool		lost = false;
-	Guard		guard;
+	Watchdog		guard;
 
 	start(hold, &guard, command);
 	*cut = false;
 	for (;;)
 	{
-		uint64		now = boot_clock();
+		uint64		now = boottime_us();
 		uint64		rest = lost ? STEP_MS : now < next ? (next - now) / 1000 + 1 : 0;
-		bool		ended = guard_ended(&guard, (int) Min(rest, STEP_MS));
+		bool		ended = watchdog_wait_for_exit(&guard, (int) Min(rest, STEP_MS));
 
-		now = boot_clock();
-		*cut = *cut || now >= guard.limit.term_at;
+		now = boottime_us();
+		*cut = *cut || now >= guard.deadline.term_at;
 		if (ended)
 			break;
 		if (now < next || lost)
@@ -234,14 +234,14 @@ run_held(Hold *hold, char **command, bool *cut)
 		next = now + RETRY_MS * 1000;
 		if (renew(hold, &lost))
 		{
-			guard_extend(&guard, limit_of(hold));
+			watchdog_set_deadline(&guard, limit_of(hold));
 			next = hold->begin + every;
 		}
 		else if (lost)
-			guard_extend(&guard, (GuardLimit) {0, 0});
+			watchdog_set_deadline(&guard, (WatchdogDeadline) {0, 0});
 	}
 	signalled = 0;
-	return guard_finish(&guard);
+	return watchdog_kill_and_reap(&guard);
 }
 
 static int
@@ -285,7 +285,7 @@ own_name(void)
 static bool
 take_wait(const Option *option, char *value)
 {
-	*(int *) option->into = value == NULL || strcmp(value, "0") == 0 ? 0 :
+	*(int *) option->target = value == NULL || strcmp(value, "0") == 0 ? 0 :
 		seconds_option("--wait", value, SECONDS_MAX);
 	return true;
 }
@@ -295,7 +295,7 @@ take_code(const Option *option, char *value)
 {
 	int			code = atoi(value);
 
-	*(int *) option->into = code;
+	*(int *) option->target = code;
 	if (code >= 0 && code <= 255 && strspn(value, "0123456789") == strlen(value))
 		return true;
 	return refuse("an exit code is a number from 0 to 255", NULL);
@@ -304,19 +304,19 @@ take_code(const Option *option, char *value)
 int
 cmd_hold(int argc, char **argv)
 {
-	Common		common = {0};
+	CommonOptions		common = {0};
 	Hold		hold = {.ttl = TTL_SECONDS, .wait = -1, .conflict_code = EXIT_DEGRADED};
 	const Option options[] = {
 		COMMON_OPTIONS(&common),
 		SECONDS("ttl", 0, &hold.ttl),
-		TAKEN("wait", 'w', take_wait, &hold.wait),
+		CUSTOM_OPTION("wait", 'w', take_wait, &hold.wait),
 		{"no-wait", 'n', no_argument, take_wait, &hold.wait},
 		FLAG("keep", 0, &hold.keep),
-		TAKEN("conflict-exit-code", 'E', take_code, &hold.conflict_code),
+		CUSTOM_OPTION("conflict-exit-code", 'E', take_code, &hold.conflict_code),
 		END_OF_OPTIONS
 	};
 
-	read_options(argc, argv, options, help, A_COMMAND);
+	read_options(argc, argv, options, help, COMMAND_ARGUMENTS);
 	hold.name = optind < argc ? argv[optind++] : NULL;
 	if (optind < argc && strcmp(argv[optind], "--") == 0)
 		optind++;

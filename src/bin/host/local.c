@@ -97,7 +97,7 @@ split_lines(PQExpBuffer pending, PQExpBuffer kept, bool (*on_line) (const char *
 static bool
 is_enough(const LocalServer *server, int64 since)
 {
-	return server != NULL && server->standby_port != 0 && clock_ms() - since > QUERIES_MS &&
+	return server != NULL && server->standby_port != 0 && monotonic_ms() - since > QUERIES_MS &&
 		!port_is_free(server->standby_port);
 }
 
@@ -111,7 +111,7 @@ run(const char *const *arguments, bool (*on_line) (const char *line, void *arg),
 	int			status = 0;
 	bool		ended = false;
 	bool		told = interrupted();	/* cleaning up afterwards goes on */
-	int64		since = clock_ms();
+	int64		since = monotonic_ms();
 
 	for (;;)
 	{

@@ -43,14 +43,14 @@ settings_parse(Settings *settings, const char *assignment)
 bool
 take_setting(const Option *option, char *value)
 {
-	settings_parse(option->into, value);
+	settings_parse(option->target, value);
 	return true;
 }
 
 bool
 take_http_address(const Option *option, char *value)
 {
-	settings_add(option->into, "quorum.http_address", value);
+	settings_add(option->target, "quorum.http_address", value);
 	return true;
 }
 

@@ -12,7 +12,7 @@
 bool
 own_role_is_free(PGconn *conn, const char *role)
 {
-	char	   *other = session_value(conn, psprintf("SELECT pg_catalog.string_agg(DISTINCT pg_catalog.quote_ident(m.rolname), ', ')"
+	char	   *other = sql_get_value(conn, psprintf("SELECT pg_catalog.string_agg(DISTINCT pg_catalog.quote_ident(m.rolname), ', ')"
 													 " FROM pg_catalog.pg_auth_members a"
 													 " JOIN pg_catalog.pg_roles m ON m.oid = a.member"
 													 " WHERE a.roleid = (SELECT oid FROM pg_catalog.pg_roles WHERE rolname = '%s')"

@@ -21,7 +21,7 @@ typedef struct Setup
 	const char *networks[16];	/* hosts and networks to be let in */
 	int			network_count;
 	Settings	extra;			/* --set */
-	Passed		passed;			/* for initdb */
+	ForwardedOptions		passed;			/* for initdb */
 	bool		yes;
 	bool		restart;		/* may restart the server */
 	const char *token_file;		/* NULL = print */
@@ -62,7 +62,7 @@ extern char *default_node_name(void);
 extern char *format_address(const char *host, int port);
 
 /* cmd_init.c: a running server founds a cluster.  An exit code. */
-extern int	init_running(Setup *setup, const Common *common);
+extern int	init_running(Setup *setup, const CommonOptions *common);
 
 /* cmd_token.c: false with a message. */
 extern bool print_join_line(PGconn *conn, const char *directory, const char *token_file);

@@ -90,5 +90,5 @@ unit_do(const char *action, const char *unit)
 {
 	const char *arguments[] = {SYSTEMCTL, "--no-ask-password", action, unit, NULL};
 
-	return rights_systemctl(action, unit) || ask_program(arguments, NULL);
+	return privileged_systemctl(action, unit) || ask_program(arguments, NULL);
 }

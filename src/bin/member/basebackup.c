@@ -50,16 +50,16 @@ static const char settings_question[] =
 bool
 clone_read_settings(Clone *clone, PGconn *leader)
 {
-	PGresult   *rows = query_ok(leader, settings_question, 0, NULL, 10000);
-	PGresult   *mode = query_ok(leader, "SELECT pg_catalog.current_setting('data_directory_mode')"
+	PGresult   *rows = query_checked(leader, settings_question, 0, NULL, 10000);
+	PGresult   *mode = query_checked(leader, "SELECT pg_catalog.current_setting('data_directory_mode')"
 								" AS mode", 0, NULL, 10000);
 	bool		read = rows != NULL && mode != NULL;
 
 	for (int i = 0; read && i < PQntuples(rows); i++)
-		settings_add(&clone->cluster, pg_strdup(field(rows, i, "name")),
-					 pg_strdup(field(rows, i, "setting")));
+		settings_add(&clone->cluster, pg_strdup(result_field(rows, i, "name")),
+					 pg_strdup(result_field(rows, i, "setting")));
 	if (read)
-		clone->leader_mode = (unsigned int) strtoul(field(mode, 0, "mode"), NULL, 8);
+		clone->leader_mode = (unsigned int) strtoul(result_field(mode, 0, "mode"), NULL, 8);
 	PQclear(rows);
 	PQclear(mode);
 	return read;
@@ -240,7 +240,7 @@ static bool
 copy(Clone *clone, const Token *token)
 {
 	PQExpBuffer secrets = createPQExpBuffer();
-	const char *arguments[PASSED_MAX + 16] = {program("pg_basebackup"), "-d",
+	const char *arguments[FORWARDED_OPTIONS_MAX + 16] = {program("pg_basebackup"), "-d",
 		stream_conninfo(clone, token, NULL, secrets), "-D", clone->server.directory, "-X",
 	"stream", "-c", "fast", "--progress", "--no-password", "--label", unfinished_begin(clone)};
 	int			count = 13;
@@ -252,14 +252,14 @@ copy(Clone *clone, const Token *token)
 		arguments[count++] = psprintf("--waldir=%s", clone->wal_directory);
 
 	/* Only its owner sees the environment of a process, and it leaves no file behind. */
-	environment_hide();
+	libpq_env_hide();
 	if (token->password != NULL)
 		setenv("PGPASSWORD", token->password, 1);
 	clone->full = false;
 	copied = secrets->len == 0 ? run_program(arguments, show_progress, &clone->full) :
 		run_with_secrets(arguments, 2, secrets, &clone->full);
 	unsetenv("PGPASSWORD");
-	environment_give_back();
+	libpq_env_restore();
 	if (isatty(STDERR_FILENO))
 		fputc('\n', stderr);
 	destroyPQExpBuffer(secrets);
@@ -382,7 +382,7 @@ check_backup(const Clone *clone, const char *system)
 bool
 clone_adopt(const Clone *clone, PGconn *leader)
 {
-	PGresult   *rows = query_ok(leader, "SELECT system_identifier FROM pg_catalog.pg_control_system()",
+	PGresult   *rows = query_checked(leader, "SELECT system_identifier FROM pg_catalog.pg_control_system()",
 								0, NULL, 10000);
 	char	   *host;
 	char	   *port;
@@ -392,7 +392,7 @@ clone_adopt(const Clone *clone, PGconn *leader)
 		return false;
 	if (server_address(clone->server.directory, &host, &port))
 		return refuse("a server runs in \"%s\"", "Stop it first.", clone->server.directory);
-	fits = check_backup(clone, field(rows, 0, "system_identifier"));
+	fits = check_backup(clone, result_field(rows, 0, "system_identifier"));
 	PQclear(rows);
 	if (!fits)
 		return false;

@@ -36,7 +36,7 @@ typedef struct Clone
 	const char *wal_directory;	/* NULL = in the data directory */
 	Place		places[PLACES_MAX];
 	int			place_count;
-	Passed		passed;			/* for pg_basebackup */
+	ForwardedOptions		passed;			/* for pg_basebackup */
 	bool		full;			/* the last copy ended for want of room on this host */
 	bool		restored;		/* a tool for backups has made the copy */
 	Settings	cluster;		/* settings of the leader that every node shares */

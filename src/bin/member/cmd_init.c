@@ -77,7 +77,7 @@ check_ports(Setup *setup, int port)
 static bool
 run_initdb(const Setup *setup)
 {
-	const char *arguments[PASSED_MAX + 9] = {program("initdb"), "-D", setup->server.directory, "-k",
+	const char *arguments[FORWARDED_OPTIONS_MAX + 9] = {program("initdb"), "-D", setup->server.directory, "-k",
 	"--auth-local=peer", "--auth-host=scram-sha-256", "-U", setup->superuser};
 
 	memcpy(arguments + 8, setup->passed.arguments, sizeof(setup->passed.arguments));
@@ -106,7 +106,7 @@ is_known_host(const char *host)
 }
 
 static bool
-make_directory(Setup *setup, const Common *common)
+make_directory(Setup *setup, const CommonOptions *common)
 {
 	bool		begun = access(mark_of(setup), F_OK) == 0;
 	int			port = DEF_PGPORT;
@@ -156,10 +156,10 @@ wait_for_start(const char *directory)
 }
 
 static PGconn *
-connect_to(const Setup *setup, const Common *given)
+connect_to(const Setup *setup, const CommonOptions *given)
 {
 	static Endpoints endpoints;
-	Common		common = *given;
+	CommonOptions		common = *given;
 	ConnSpec   *spec;
 
 	if (setup->server.directory != NULL && common.host == NULL &&
@@ -168,7 +168,7 @@ connect_to(const Setup *setup, const Common *given)
 	{
 		pg_log_error("no server runs in \"%s\"", setup->server.directory);
 		pg_log_error_hint("Start it first, or use --initdb to make a new one there.");
-		exit(EXIT_NOBODY);
+		exit(EXIT_UNREACHABLE);
 	}
 	if (setup->server.directory != NULL)
 		wait_for_start(setup->server.directory);
@@ -176,7 +176,7 @@ connect_to(const Setup *setup, const Common *given)
 		common.timeout = 30;
 	endpoints_close(&endpoints);	/* it was restarted */
 	spec = spec_make(&common, &endpoints);
-	endpoints_ask(&endpoints, spec, "SELECT 1");
+	endpoints_query(&endpoints, spec, "SELECT 1");
 	if (interrupted())
 		exit(EXIT_INTERRUPTED);
 	if (endpoints.list[0].error != NULL)
@@ -184,7 +184,7 @@ connect_to(const Setup *setup, const Common *given)
 		pg_log_error("could not connect to %s: %s", endpoint_name(&endpoints.list[0]),
 					 endpoints.list[0].error);
 		pg_log_error_hint("%s", endpoint_hint(spec, &endpoints.list[0]));
-		exit(EXIT_NOBODY);
+		exit(EXIT_UNREACHABLE);
 	}
 	return endpoints.list[0].conn;
 }
@@ -193,9 +193,9 @@ connect_to(const Setup *setup, const Common *given)
 static void
 find_directory(Setup *setup, PGconn *conn)
 {
-	PGresult   *result = query_ok(conn, "SELECT pg_catalog.current_setting('data_directory') AS d",
+	PGresult   *result = query_checked(conn, "SELECT pg_catalog.current_setting('data_directory') AS d",
 								  0, NULL, 10000);
-	const char *directory = result != NULL ? field(result, 0, "d") : NULL;
+	const char *directory = result != NULL ? result_field(result, 0, "d") : NULL;
 
 	if (directory != NULL && access(directory, W_OK) == 0 && server_is_local(conn, directory))
 	{
@@ -210,19 +210,19 @@ find_directory(Setup *setup, PGconn *conn)
 static bool
 check_server(PGconn *conn)
 {
-	PGresult   *result = query_ok(conn, "SELECT pg_catalog.pg_is_in_recovery() AS standby, "
+	PGresult   *result = query_checked(conn, "SELECT pg_catalog.pg_is_in_recovery() AS standby, "
 								  "pg_catalog.current_setting('is_superuser') AS super",
 								  0, NULL, 10000);
 	bool		fit = false;
 
 	if (result == NULL)
 		return false;
-	if (is_true(field(result, 0, "standby")))
+	if (is_true(result_field(result, 0, "standby")))
 	{
 		pg_log_error("this server is a standby");
 		pg_log_error_hint("Run it on the primary; this one can join afterwards.");
 	}
-	else if (strcmp(field(result, 0, "super"), "on") != 0)
+	else if (strcmp(result_field(result, 0, "super"), "on") != 0)
 	{
 		pg_log_error("role \"%s\" is no superuser", PQuser(conn));
 		pg_log_error_hint("Connect as a superuser with -U.");
@@ -254,12 +254,12 @@ allow_networks(const Setup *setup, PGconn *conn)
 
 	if (setup->network_count == 0)
 		return true;
-	result = query_ok(conn, "SELECT pg_catalog.current_setting('hba_file') AS f", 0, NULL, 10000);
+	result = query_checked(conn, "SELECT pg_catalog.current_setting('hba_file') AS f", 0, NULL, 10000);
 	if (result == NULL)
 		return false;
-	if (hba_allow(field(result, 0, "f"), STREAM_ROLE, PQdb(conn), setup->networks,
+	if (hba_allow(result_field(result, 0, "f"), STREAM_ROLE, PQdb(conn), setup->networks,
 				  setup->network_count))
-		PQclear(query_ok(conn, "SELECT pg_catalog.pg_reload_conf()", 0, NULL, 10000));
+		PQclear(query_checked(conn, "SELECT pg_catalog.pg_reload_conf()", 0, NULL, 10000));
 	PQclear(result);
 	return true;
 }
@@ -267,13 +267,13 @@ allow_networks(const Setup *setup, PGconn *conn)
 static void
 warn_of_hba(PGconn *conn)
 {
-	PGresult   *result = query_ok(conn, "SELECT pg_catalog.count(*) AS rules FROM "
+	PGresult   *result = query_checked(conn, "SELECT pg_catalog.count(*) AS rules FROM "
 								  "pg_catalog.pg_hba_file_rules WHERE error IS NULL AND type LIKE "
 								  "'host%' AND 'replication' = ANY (database) AND auth_method <> "
 								  "'reject' AND address NOT IN ('127.0.0.1', '::1')",
 								  0, NULL, 10000);
 
-	if (result != NULL && strcmp(field(result, 0, "rules"), "0") == 0)
+	if (result != NULL && strcmp(result_field(result, 0, "rules"), "0") == 0)
 	{
 		pg_log_warning("pg_hba.conf lets no other host in for replication");
 		pg_log_warning_hint("Run this again with --allow=NETWORK, for example "
@@ -289,14 +289,14 @@ warn_of_hba(PGconn *conn)
 static bool
 restart_is_needed(PGconn *conn, const Settings *changes)
 {
-	PGresult   *result = query_ok(conn, "SELECT EXISTS (SELECT FROM pg_catalog.pg_settings WHERE "
+	PGresult   *result = query_checked(conn, "SELECT EXISTS (SELECT FROM pg_catalog.pg_settings WHERE "
 								  "pending_restart) OR EXISTS (SELECT FROM "
 								  "pg_catalog.pg_file_settings WHERE error = "
 								  "'setting could not be applied') OR pg_catalog.current_setting('quorum.address',"
 								  " true) IS NULL OR pg_catalog.current_setting("
 								  "'shared_preload_libraries') !~ 'pg_quorum' AS pending",
 								  0, NULL, 10000);
-	bool		pending = result == NULL || is_true(field(result, 0, "pending"));
+	bool		pending = result == NULL || is_true(result_field(result, 0, "pending"));
 
 	PQclear(result);
 	for (int i = 0; i < changes->count; i++)
@@ -305,7 +305,7 @@ restart_is_needed(PGconn *conn, const Settings *changes)
 }
 
 int
-init_running(Setup *setup, const Common *common)
+init_running(Setup *setup, const CommonOptions *common)
 {
 	PGconn	   *conn = connect_to(setup, common);
 	Settings	changes = {0};
@@ -353,7 +353,7 @@ init_running(Setup *setup, const Common *common)
 /* -------------------------------------------------------------------------------------- */
 
 static int
-init(Setup *setup, Common *common, bool initdb)
+init(Setup *setup, CommonOptions *common, bool initdb)
 {
 	if (setup->name != NULL && !valid_node_name(setup->name))
 		return EXIT_USAGE;
@@ -371,7 +371,7 @@ init(Setup *setup, Common *common, bool initdb)
 		if (common->username == NULL)
 			common->username = pg_strdup(get_user_name_or_exit(progname));
 		setup->superuser = common->username;
-		environment_forget();
+		libpq_env_clear();
 		if (!make_directory(setup, common))
 			return interrupted() ? EXIT_INTERRUPTED : EXIT_DEGRADED;
 		common->host = common->port = NULL;
@@ -383,7 +383,7 @@ init(Setup *setup, Common *common, bool initdb)
 bool
 setup_take_address(const Option *option, char *value)
 {
-	Setup	   *setup = option->into;
+	Setup	   *setup = option->target;
 	char	   *host;
 
 	if (!split_address(value, &host, &setup->quorum_port))
@@ -395,7 +395,7 @@ setup_take_address(const Option *option, char *value)
 bool
 setup_take_network(const Option *option, char *value)
 {
-	Setup	   *setup = option->into;
+	Setup	   *setup = option->target;
 
 	if (setup->network_count == lengthof(setup->networks))
 		pg_fatal("too many networks");
@@ -407,7 +407,7 @@ int
 cmd_init(int argc, char **argv)
 {
 	Setup		setup = {0};
-	Common		common = {0};
+	CommonOptions		common = {0};
 	bool		initdb = false;
 	const Option options[] = {
 		DIRECTORY("pgdata", 'D', &setup.server.directory),
@@ -415,10 +415,10 @@ cmd_init(int argc, char **argv)
 		FLAG("yes", 'y', &setup.yes),
 		FLAG("initdb", 0, &initdb),
 		TEXT("name", 0, &setup.name),
-		TAKEN("address", 0, setup_take_address, &setup),
-		TAKEN("allow", 0, setup_take_network, &setup),
-		TAKEN("set", 0, take_setting, &setup.extra),
-		TAKEN("http", 0, take_http_address, &setup.extra),
+		CUSTOM_OPTION("address", 0, setup_take_address, &setup),
+		CUSTOM_OPTION("allow", 0, setup_take_network, &setup),
+		CUSTOM_OPTION("set", 0, take_setting, &setup.extra),
+		CUSTOM_OPTION("http", 0, take_http_address, &setup.extra),
 		DIRECTORY("config-dir", 0, &setup.server.config_directory),
 		DIRECTORY("log", 0, &setup.server.log),
 		FLAG("restart", 0, &setup.restart),

@@ -134,7 +134,7 @@ remove_member(PGconn *leader, const char *name)
 {
 	const char *values[] = {name, "60 s"};
 
-	return query_done(leader, "SELECT quorum.remove_member($1, $2::interval)", 2, values, 65000);
+	return query_command(leader, "SELECT quorum.remove_member($1, $2::interval)", 2, values, 65000);
 }
 
 static bool
@@ -186,7 +186,7 @@ static bool
 copy(Join *join, const Survey *survey)
 {
 	const Member *nearest = join->resumes ? NULL : join_nearest(join, survey);
-	const Passed passed = join->clone.passed;
+	const ForwardedOptions passed = join->clone.passed;
 	Survey	   *now;
 	bool		copied;
 
@@ -487,7 +487,7 @@ check_options(Join *join)
 static bool
 take_address(const Option *option, char *value)
 {
-	Join	   *join = option->into;
+	Join	   *join = option->target;
 	char	   *host;
 
 	if (!split_address(value, &host, &join->quorum_port))
@@ -499,7 +499,7 @@ take_address(const Option *option, char *value)
 static bool
 take_network(const Option *option, char *value)
 {
-	Join	   *join = option->into;
+	Join	   *join = option->target;
 
 	if (join->network_count < 16)
 		join->networks[join->network_count++] = value;
@@ -510,8 +510,8 @@ take_network(const Option *option, char *value)
 static bool
 take_delay(const Option *option, char *value)
 {
-	Join	   *join = option->into;
-	const Option setting = {.name = "set", .into = &join->clone.extra};
+	Join	   *join = option->target;
+	const Option setting = {.name = "set", .target = &join->clone.extra};
 	static const struct
 	{
 		const char *name;
@@ -537,7 +537,7 @@ take_delay(const Option *option, char *value)
 static bool
 take_mapping(const Option *option, char *value)
 {
-	Clone	   *clone = option->into;
+	Clone	   *clone = option->target;
 
 	clone->passed.arguments[clone->passed.count++] = psprintf("--%s=%s", option->name, value);
 	return room_map(clone, value);
@@ -556,17 +556,17 @@ join_in_place_of(const char *old, int argc, char **argv)
 	Clone	   *clone = &join.clone;
 	const Option options[] = {
 		DIRECTORY("pgdata", 'D', &clone->server.directory),
-		TAKEN("port", 'p', take_port, &clone->pg_port),
+		CUSTOM_OPTION("port", 'p', option_set_port, &clone->pg_port),
 		SECONDS("timeout", 't', &join.common.timeout),
 		VERBOSE,
 		TEXT("name", 0, &clone->name),
-		TAKEN("address", 0, take_address, &join),
+		CUSTOM_OPTION("address", 0, take_address, &join),
 		TEXT("kind", 0, &join.kind),
 		TEXT("site", 0, &join.site),
-		TAKEN("delay", 0, take_delay, &join),
-		TAKEN("allow", 0, take_network, &join),
-		TAKEN("set", 0, take_setting, &clone->extra),
-		TAKEN("http", 0, take_http_address, &clone->extra),
+		CUSTOM_OPTION("delay", 0, take_delay, &join),
+		CUSTOM_OPTION("allow", 0, take_network, &join),
+		CUSTOM_OPTION("set", 0, take_setting, &clone->extra),
+		CUSTOM_OPTION("http", 0, take_http_address, &clone->extra),
 		DIRECTORY("config-dir", 0, &clone->server.config_directory),
 		FLAG("overwrite", 0, &join.overwrite),
 		DIRECTORY("log", 0, &clone->server.log),
@@ -574,7 +574,7 @@ join_in_place_of(const char *old, int argc, char **argv)
 		FLAG("yes", 'y', &join.yes),
 		DIRECTORY("waldir", 0, &clone->wal_directory),
 		FLAG("restored", 0, &clone->restored),
-		TAKEN("tablespace-mapping", 0, take_mapping, clone),
+		CUSTOM_OPTION("tablespace-mapping", 0, take_mapping, clone),
 		BASEBACKUP_OPTIONS(&clone->passed),
 		END_OF_OPTIONS
 	};

@@ -78,9 +78,9 @@ run_claim(const char *what, const char *directory, Record *record)
 
 /* A server of that name that others hear.  They do so for a moment after it has stopped. */
 static Survey *
-ask_for_twin(const Common *common, const Record *record, const Member **twin)
+ask_for_twin(const CommonOptions *common, const Record *record, const Member **twin)
 {
-	int64		give_up_at = clock_ms() + TWIN_MS;
+	int64		give_up_at = monotonic_ms() + TWIN_MS;
 
 	for (;;)
 	{
@@ -89,7 +89,7 @@ ask_for_twin(const Common *common, const Record *record, const Member **twin)
 		*twin = survey->reference != NULL ? survey_member(survey, record->name) : NULL;
 		if (*twin != NULL && !(*twin)->heard)
 			*twin = NULL;
-		if (*twin == NULL || interrupted() || clock_ms() >= give_up_at)
+		if (*twin == NULL || interrupted() || monotonic_ms() >= give_up_at)
 			return survey;
 		survey_free(survey);
 		pg_usleep(200 * 1000);
@@ -107,7 +107,7 @@ join_again(const Admin *admin, const Survey *survey, const Record *record)
 	Seat		seat = old != NULL ? seat_of(survey, old) : seat_for(survey, record->seat);
 	PGconn	   *leader = survey->leader->own->conn;
 	int			seconds = admin->seconds > 0 ? admin->seconds : 60;
-	PGresult   *own = query_ok(survey->endpoints.list[0].conn,
+	PGresult   *own = query_checked(survey->endpoints.list[0].conn,
 							   "SELECT pg_catalog.current_setting('quorum.address') AS address,"
 							   " pg_catalog.current_setting('quorum.node_name') AS name", 0, NULL,
 							   survey->spec->timeout_ms);
@@ -120,8 +120,8 @@ join_again(const Admin *admin, const Survey *survey, const Record *record)
 		 admin_call(leader, "SELECT quorum.remove_member($1, $2::interval)", 2, values,
 					(seconds + 5) * 1000, &lost) == NULL))
 		return EXIT_DEGRADED;
-	values[0] = field(own, 0, "name");
-	values[1] = field(own, 0, "address");
+	values[0] = result_field(own, 0, "name");
+	values[1] = result_field(own, 0, "address");
 	values[2] = seat_first_kind(&seat);
 	values[3] = psprintf("%d s", seconds);
 	/* the leader may take the vote of a witness first, as a server has just left */
@@ -207,18 +207,18 @@ may_ask_person(const Survey *survey, bool yes)
 static bool
 is_copy(const Endpoint *e)
 {
-	const char *membership = e->error == NULL ? field(e->results[0], 0, "membership") : NULL;
+	const char *membership = e->error == NULL ? result_field(e->results[0], 0, "membership") : NULL;
 
 	return membership != NULL && strcmp(membership, "foreign copy") == 0;
 }
 
 /* The server sees the new state within a second, and restarts in place. */
 static int
-wait_for_member(const Common *common, const Record *record)
+wait_for_member(const CommonOptions *common, const Record *record)
 {
-	int64		give_up_at = clock_ms() + RESTART_MS;
+	int64		give_up_at = monotonic_ms() + RESTART_MS;
 
-	while (!interrupted() && clock_ms() < give_up_at)
+	while (!interrupted() && monotonic_ms() < give_up_at)
 	{
 		Survey	   *survey = survey_take_also(common, record->hosts, record->ports);
 		const Member *self = survey->reference != NULL ? survey_member(survey, record->name) : NULL;

@@ -22,18 +22,18 @@ COMMON_HELP
 static bool
 fill_hosts(Token *token, PGconn *conn)
 {
-	PGresult   *rows = query_ok(conn, "SELECT pg_catalog.string_agg(host, ',' ORDER BY role = "
+	PGresult   *rows = query_checked(conn, "SELECT pg_catalog.string_agg(host, ',' ORDER BY role = "
 								"'leader' DESC, node_id) AS hosts, pg_catalog.string_agg("
 								"pg_port::text, ',' ORDER BY role = 'leader' DESC, node_id) AS ports"
 								" FROM quorum.members WHERE pg_port IS NOT NULL", 0, NULL, 10000);
 
 	if (rows == NULL)
 		return false;
-	if (field(rows, 0, "hosts") == NULL)
+	if (result_field(rows, 0, "hosts") == NULL)
 		return refuse("this server is no member of a cluster",
 					  psprintf("Run \"%s init\" first.", progname));
-	token->hosts = pg_strdup(field(rows, 0, "hosts"));
-	token->ports = pg_strdup(field(rows, 0, "ports"));
+	token->hosts = pg_strdup(result_field(rows, 0, "hosts"));
+	token->ports = pg_strdup(result_field(rows, 0, "ports"));
 	PQclear(rows);
 	return true;
 }
@@ -41,7 +41,7 @@ fill_hosts(Token *token, PGconn *conn)
 static bool
 fill_secrets(Token *token, PGconn *conn, const char *directory)
 {
-	PGresult   *rows = query_ok(conn, "SELECT pg_catalog.current_setting('quorum.secret_file') AS f,"
+	PGresult   *rows = query_checked(conn, "SELECT pg_catalog.current_setting('quorum.secret_file') AS f,"
 								" pg_catalog.current_setting('quorum.conninfo') AS c,"
 								" pg_catalog.current_setting('data_directory') AS d",
 								0, NULL, 10000);
@@ -50,21 +50,21 @@ fill_secrets(Token *token, PGconn *conn, const char *directory)
 
 	if (rows == NULL)
 		return false;
-	file = field(rows, 0, "f");
+	file = result_field(rows, 0, "f");
 	if (directory == NULL)
-		directory = field(rows, 0, "d");
+		directory = result_field(rows, 0, "d");
 	if (file[0] != '/')
 		file = psprintf("%s/%s", directory, file);
 	token->secret = server_is_local(conn, directory) ? file_read(file) : NULL;
 	/* a line of text has no UTF-16; the other nodes know the secret in any writing */
 	if (token->secret != NULL &&
 		((unsigned char) token->secret[0] >= 0xfe || token->secret[1] == '\0'))
-		token->secret = file_read_typed(file);
+		token->secret = file_read_normalized(file);
 	if (token->secret == NULL)
 		return refuse("the secret of the cluster is not on this host, in \"%s\"",
 					  "Run this on the host of a member, as the owner of the server, with -D.",
 					  file);
-	token->conninfo = pg_strdup(field(rows, 0, "c"));
+	token->conninfo = pg_strdup(result_field(rows, 0, "c"));
 	options = PQconninfoParse(token->conninfo, NULL);
 	for (PQconninfoOption *o = options; o != NULL && o->keyword != NULL; o++)
 	{
@@ -126,7 +126,7 @@ print_join_line(PGconn *conn, const char *directory, const char *token_file)
 	if (token_file != NULL)
 	{
 		text = psprintf("%s\n", text);
-		if (!rights_write_token(token_file, text))
+		if (!privileged_write_token(token_file, text))
 			file_write_secret(token_file, text);
 		printf("Copy the file \"%s\" to another host. There, as the user that will own the server:\n\n"
 			   "  %s join -D DIRECTORY%s --address=ITS_ADDRESS @%s\n\n", token_file, progname,
@@ -143,7 +143,7 @@ print_join_line(PGconn *conn, const char *directory, const char *token_file)
 int
 cmd_token(int argc, char **argv)
 {
-	Common		common = {0};
+	CommonOptions		common = {0};
 	Endpoints	endpoints = {0};
 	ConnSpec   *spec;
 	const char *directory = getenv("PGDATA");
@@ -162,13 +162,13 @@ cmd_token(int argc, char **argv)
 	if (directory != NULL && common.host == NULL && common.dbname == NULL)
 		(void) server_address(directory, &common.host, &common.port);
 	spec = spec_make(&common, &endpoints);
-	endpoints_ask(&endpoints, spec, "SELECT 1");
+	endpoints_query(&endpoints, spec, "SELECT 1");
 	if (endpoints.list[0].error != NULL)
 	{
 		pg_log_error("could not connect to %s: %s", endpoint_name(&endpoints.list[0]),
 					 endpoints.list[0].error);
 		pg_log_error_hint("%s", endpoint_hint(spec, &endpoints.list[0]));
-		return EXIT_NOBODY;
+		return EXIT_UNREACHABLE;
 	}
 	alone = file == NULL && !isatty(STDOUT_FILENO);
 	return (alone ? print_token(endpoints.list[0].conn, directory) :

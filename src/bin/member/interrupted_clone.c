@@ -115,11 +115,11 @@ end_processes(int file)
 static bool
 wait_for_end(int file)
 {
-	int64		give_up_at = clock_ms() + END_MS;
+	int64		give_up_at = monotonic_ms() + END_MS;
 
 	while (flock(file, LOCK_EX | LOCK_NB) != 0)
 	{
-		if (!end_processes(file) || clock_ms() > give_up_at)
+		if (!end_processes(file) || monotonic_ms() > give_up_at)
 			return false;
 		pg_usleep(50 * 1000);
 	}

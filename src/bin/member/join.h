@@ -13,7 +13,7 @@ typedef struct Join
 {
 	Clone		clone;
 	Token	   *token;
-	Common		common;			/* how to reach the cluster: from the token */
+	CommonOptions		common;			/* how to reach the cluster: from the token */
 	int			quorum_port;
 	const char *kind;
 	bool		late;			/* --delay */

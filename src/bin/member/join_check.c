@@ -83,9 +83,9 @@ is_only_invited(const Member *member)
 static bool
 check_release(PGconn *leader)
 {
-	PGresult   *row = query_ok(leader, "SELECT pg_catalog.split_part(quorum.library_version(), ' ', 1)"
+	PGresult   *row = query_checked(leader, "SELECT pg_catalog.split_part(quorum.library_version(), ' ', 1)"
 							   " AS version", 0, NULL, 10000);
-	const char *version = row != NULL ? field(row, 0, "version") : "";
+	const char *version = row != NULL ? result_field(row, 0, "version") : "";
 
 	return strverscmp(version, PGQ_VERSION) <= 0 ||
 		refuse("the cluster runs pg_quorum %s, this is %s",
@@ -133,16 +133,16 @@ static bool
 check_streams(const Join *join, const Survey *survey, PGconn *leader)
 {
 	int			members = 0;
-	PGresult   *rows = query_ok(leader, "SELECT pg_catalog.current_setting('max_wal_senders')::int4 AS"
+	PGresult   *rows = query_checked(leader, "SELECT pg_catalog.current_setting('max_wal_senders')::int4 AS"
 								" streams, pg_catalog.current_setting('max_replication_slots')::int4"
 								" AS slots, (SELECT pg_catalog.count(*) FROM"
 								" pg_catalog.pg_stat_activity WHERE backend_type = 'walsender' AND"
 								" pid <> pg_catalog.pg_backend_pid()) AS taken, (SELECT pg_catalog.count(*)"
 								" FROM pg_catalog.pg_replication_slots) AS kept", 0, NULL, 10000);
-	int			streams = rows != NULL ? atoi(field(rows, 0, "streams")) : 0;
-	int			slots = rows != NULL ? atoi(field(rows, 0, "slots")) : 0;
-	int			taken = rows != NULL ? atoi(field(rows, 0, "taken")) : 0;
-	int			kept = rows != NULL ? atoi(field(rows, 0, "kept")) : 0;
+	int			streams = rows != NULL ? atoi(result_field(rows, 0, "streams")) : 0;
+	int			slots = rows != NULL ? atoi(result_field(rows, 0, "slots")) : 0;
+	int			taken = rows != NULL ? atoi(result_field(rows, 0, "taken")) : 0;
+	int			kept = rows != NULL ? atoi(result_field(rows, 0, "kept")) : 0;
 
 	if (rows == NULL)
 		return false;
@@ -241,11 +241,11 @@ join_show_warnings(const Join *join, const char *topic)
 
 	for (int i = 0; i < (result != NULL ? PQntuples(result) : 0); i++)
 	{
-		pg_log_warning("%s", field(result, i, "what"));
-		if (field(result, i, "detail") != NULL)
-			pg_log_warning_detail("%s", field(result, i, "detail"));
-		if (field(result, i, "hint") != NULL)
-			pg_log_warning_hint("%s", field(result, i, "hint"));
+		pg_log_warning("%s", result_field(result, i, "what"));
+		if (result_field(result, i, "detail") != NULL)
+			pg_log_warning_detail("%s", result_field(result, i, "detail"));
+		if (result_field(result, i, "hint") != NULL)
+			pg_log_warning_hint("%s", result_field(result, i, "hint"));
 	}
 	PQclear(result);
 	survey_free(survey);

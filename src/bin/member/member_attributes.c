@@ -27,7 +27,7 @@ will_vote(const Survey *survey, const Member *member)
 							   " FROM quorum.get_learners() WHERE node_id = $1::int4", 1, values,
 							   survey->spec->timeout_ms, NULL, NULL);
 	bool		votes = result != NULL && PQresultStatus(result) == PGRES_TUPLES_OK &&
-		PQntuples(result) > 0 && is_true(field(result, 0, "votes"));
+		PQntuples(result) > 0 && is_true(result_field(result, 0, "votes"));
 
 	PQclear(result);
 	return votes;

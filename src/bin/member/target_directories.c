@@ -112,13 +112,13 @@ add_place(Clone *clone, const char *name, const char *there)
 static void
 read_wal_directory(Clone *clone, PGconn *leader)
 {
-	PGresult   *known = query_ok(leader, "SELECT pg_catalog.to_regprocedure("
+	PGresult   *known = query_checked(leader, "SELECT pg_catalog.to_regprocedure("
 								 "'quorum.get_wal_directory()') IS NOT NULL AS known", 0, NULL,
 								 10000);
-	PGresult   *rows = is_true(field(known, 0, "known")) ?
-		query_ok(leader, "SELECT quorum.get_wal_directory() AS d", 0, NULL, 10000) : NULL;
+	PGresult   *rows = is_true(result_field(known, 0, "known")) ?
+		query_checked(leader, "SELECT quorum.get_wal_directory() AS d", 0, NULL, 10000) : NULL;
 	char	   *own = link_target(psprintf("%s/pg_wal", clone->server.directory));
-	const char *there = field(rows, 0, "d");
+	const char *there = result_field(rows, 0, "d");
 
 	if (own != NULL)
 		clone->wal_directory = own;
@@ -136,7 +136,7 @@ read_wal_directory(Clone *clone, PGconn *leader)
 static PGresult *
 read_tablespaces(PGconn *member)
 {
-	return query_ok(member, "SELECT spcname AS name, l AS location FROM pg_catalog.pg_tablespace,"
+	return query_checked(member, "SELECT spcname AS name, l AS location FROM pg_catalog.pg_tablespace,"
 					" pg_catalog.pg_tablespace_location(oid) l WHERE l LIKE '/%'", 0, NULL, 10000);
 }
 
@@ -148,7 +148,7 @@ room_read(Clone *clone, PGconn *leader)
 	if (rows == NULL)
 		return false;
 	for (int i = 0; i < PQntuples(rows); i++)
-		add_place(clone, pg_strdup(field(rows, i, "name")), pg_strdup(field(rows, i, "location")));
+		add_place(clone, pg_strdup(result_field(rows, i, "name")), pg_strdup(result_field(rows, i, "location")));
 	PQclear(rows);
 	if (clone->wal_directory == NULL)
 		read_wal_directory(clone, leader);
@@ -160,19 +160,19 @@ room_map_member(Clone *clone, PGconn *member)
 {
 	PGresult   *rows = read_tablespaces(member);
 	int			count = rows != NULL ? PQntuples(rows) : 0;
-	Passed		passed = {.count = 0};
+	ForwardedOptions		passed = {.count = 0};
 
 	for (int i = 0; i < count; i++)
 	{
-		const char *there = field(rows, i, "location");
+		const char *there = result_field(rows, i, "location");
 		const Place *place = clone->places;
 
 		while (place < clone->places + clone->place_count &&
-			   (place->name == NULL || strcmp(place->name, field(rows, i, "name")) != 0))
+			   (place->name == NULL || strcmp(place->name, result_field(rows, i, "name")) != 0))
 			place++;
 		if (place == clone->places + clone->place_count || strcmp(place->there, there) == 0)
 			continue;
-		if (passed.count + clone->passed.count == PASSED_MAX)
+		if (passed.count + clone->passed.count == FORWARDED_OPTIONS_MAX)
 			return refuse("too many tablespaces of that member have other paths", NULL);
 		passed.arguments[passed.count++] = room_mapping(there, place->here);
 	}

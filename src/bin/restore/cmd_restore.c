@@ -426,7 +426,7 @@ run(Restore *restore)
 		return EXIT_DEGRADED;
 	if (restore->mark == NULL && restore->command != NULL && !run_command(restore))
 		return EXIT_DEGRADED;
-	environment_forget();		/* the backup tool may have needed it */
+	libpq_env_clear();		/* the backup tool may have needed it */
 	if (restore->mark == NULL && server_address(setup->server.directory, &host, &port))
 		return refuse_exit("a server runs in \"%s\"",
 						   psprintf("\"%s init\" makes a cluster of a server that runs.", progname),
@@ -474,31 +474,31 @@ take_port_text(const Option *option, char *value)
 {
 	int			port;
 
-	return take_text(option, value) && port_option(value, &port);
+	return option_set_string(option, value) && port_option(value, &port);
 }
 
 static bool
 take_source(const Option *option, char *value)
 {
-	return take_text(option, value) && fits_a_line("restore_command", value);
+	return option_set_string(option, value) && fits_a_line("restore_command", value);
 }
 
 static bool
 take_name(const Option *option, char *value)
 {
-	return take_text(option, value) && valid_node_name(value);
+	return option_set_string(option, value) && valid_node_name(value);
 }
 
 static bool
 take_target(const Option *option, char *value)
 {
-	return restore_ask(option->into, target_setting_of(value), value);
+	return restore_ask(option->target, target_setting_of(value), value);
 }
 
 static bool
 take_exclusive(const Option *option, char *value)
 {
-	Restore    *restore = option->into;
+	Restore    *restore = option->target;
 
 	(void) value;
 	return restore->exclusive = restore_ask(restore, "recovery_target_inclusive", "off");
@@ -507,13 +507,13 @@ take_exclusive(const Option *option, char *value)
 static bool
 take_timeline(const Option *option, char *value)
 {
-	return restore_ask(option->into, "recovery_target_timeline", value);
+	return restore_ask(option->target, "recovery_target_timeline", value);
 }
 
 static bool
 take_restored_setting(const Option *option, char *value)
 {
-	restore_set(option->into, value);
+	restore_set(option->target, value);
 	return true;
 }
 
@@ -524,24 +524,24 @@ cmd_restore(int argc, char **argv)
 	Setup	   *setup = &restore.setup;
 	const Option options[] = {
 		DIRECTORY("pgdata", 'D', &setup->server.directory),
-		TAKEN("port", 'p', take_port_text, &restore.common.port),
+		CUSTOM_OPTION("port", 'p', take_port_text, &restore.common.port),
 		TEXT("dbname", 'd', &restore.common.dbname),
 		TEXT("username", 'U', &restore.common.username),
 		VERBOSE,
 		FLAG("yes", 'y', &setup->yes),
 		TEXT("command", 0, &restore.command),
-		TAKEN("from", 0, take_source, &restore.from),
-		TAKEN("until", 0, take_target, &restore),
+		CUSTOM_OPTION("from", 0, take_source, &restore.from),
+		CUSTOM_OPTION("until", 0, take_target, &restore),
 		{"exclusive", 0, no_argument, take_exclusive, &restore},
-		TAKEN("timeline", 0, take_timeline, &restore),
+		CUSTOM_OPTION("timeline", 0, take_timeline, &restore),
 		FLAG("dry-run", 0, &restore.dry_run),
 		FLAG("no-archive", 0, &restore.no_archive),
 		FLAG("without-missing-wal", 0, &restore.without_missing),
-		TAKEN("name", 0, take_name, &setup->name),
-		TAKEN("address", 0, setup_take_address, setup),
-		TAKEN("allow", 0, setup_take_network, setup),
-		TAKEN("http", 0, take_http_address, &setup->extra),
-		TAKEN("set", 0, take_restored_setting, &restore),
+		CUSTOM_OPTION("name", 0, take_name, &setup->name),
+		CUSTOM_OPTION("address", 0, setup_take_address, setup),
+		CUSTOM_OPTION("allow", 0, setup_take_network, setup),
+		CUSTOM_OPTION("http", 0, take_http_address, &setup->extra),
+		CUSTOM_OPTION("set", 0, take_restored_setting, &restore),
 		DIRECTORY("config-dir", 0, &setup->server.config_directory),
 		DIRECTORY("log", 0, &setup->server.log),
 		TEXT("token-file", 0, &setup->token_file),

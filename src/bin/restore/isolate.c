@@ -59,14 +59,14 @@ static const Endpoint *
 connect_there(const Restore *restore, const char *database)
 {
 	Endpoints  *endpoints = pg_malloc0(sizeof(Endpoints));
-	Common		common = restore->common;
+	CommonOptions		common = restore->common;
 
 	if (!server_address(restore->setup.server.directory, &common.host, &common.port))
 		return NULL;
 	common.timeout = 30;
 	if (common.dbname == NULL)
 		common.dbname = pg_strdup(database);
-	endpoints_ask(endpoints, spec_make(&common, endpoints), "SELECT 1");
+	endpoints_query(endpoints, spec_make(&common, endpoints), "SELECT 1");
 	return &endpoints->list[0];
 }
 
@@ -100,7 +100,7 @@ restore_takes_writes(const Restore *restore)
 static bool
 may_subscribe(const Restore *restore, PGconn *conn)
 {
-	char	   *enabled = session_value(conn, "SELECT EXISTS (SELECT FROM pg_catalog.pg_subscription"
+	char	   *enabled = sql_get_value(conn, "SELECT EXISTS (SELECT FROM pg_catalog.pg_subscription"
 										" WHERE subenabled)");
 
 	return enabled != NULL && (!is_true(enabled) || restore->setup.yes || archives(restore) ||
@@ -112,7 +112,7 @@ may_subscribe(const Restore *restore, PGconn *conn)
 static bool
 disable_subscriptions(PGconn *conn)
 {
-	PGresult   *result = session_rows(conn, "UPDATE pg_catalog.pg_subscription s SET subenabled = false, subslotname = NULL"
+	PGresult   *result = sql_get_rows(conn, "UPDATE pg_catalog.pg_subscription s SET subenabled = false, subslotname = NULL"
 									  " FROM pg_catalog.pg_subscription o WHERE o.oid = s.oid"
 									  " AND (o.subenabled OR o.subslotname IS NOT NULL) RETURNING o.subname, o.subslotname");
 	bool		done = result != NULL;
@@ -142,13 +142,13 @@ static bool
 settle(PGconn *conn, const char *name, const char *value)
 {
 	const char *values[] = {name, value};
-	PGresult   *own = query_ok(conn, "SELECT quorum.settings_set(name, NULL, member) FROM quorum.setting_values"
+	PGresult   *own = query_checked(conn, "SELECT quorum.settings_set(name, NULL, member) FROM quorum.setting_values"
 							   " WHERE pg_catalog.lower(name) = pg_catalog.lower($1) AND member <> ''",
-							   1, values, STATEMENT_MS);
+							   1, values, STATEMENT_TIMEOUT_MS);
 	PGresult   *common = own == NULL ? NULL :
-		query_ok(conn, "SELECT quorum.settings_set(name, $2) FROM quorum.setting_values"
+		query_checked(conn, "SELECT quorum.settings_set(name, $2) FROM quorum.setting_values"
 				 " WHERE pg_catalog.lower(name) = pg_catalog.lower($1) AND member = ''"
-				 " AND value IS DISTINCT FROM $2", 2, values, STATEMENT_MS);
+				 " AND value IS DISTINCT FROM $2", 2, values, STATEMENT_TIMEOUT_MS);
 	bool		done = common != NULL;
 
 	PQclear(own);
@@ -176,13 +176,13 @@ restore_settle(const Restore *restore)
 	PGconn	   *conn = restore_connect(restore, "Run the same command again: common settings of the old "
 										   "cluster would replace those of this one.");
 	char	   *there = conn == NULL ? NULL :
-		session_value(conn, "SELECT pg_catalog.to_regclass('quorum.setting_values') IS NOT NULL");
-	bool		done = there != NULL && session_run(conn, "BEGIN");
+		sql_get_value(conn, "SELECT pg_catalog.to_regclass('quorum.setting_values') IS NOT NULL");
+	bool		done = there != NULL && sql_exec(conn, "BEGIN");
 
 	/* each commit tells all that the tables have */
 	for (int i = 0; done && is_true(there) && i < own.count; i++)
 		done = settle(conn, own.names[i], own.values[i]);
-	done = done && session_run(conn, "COMMIT");
+	done = done && sql_exec(conn, "COMMIT");
 	PQfinish(conn);
 	return done;
 }

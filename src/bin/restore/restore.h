@@ -20,7 +20,7 @@
 typedef struct Restore
 {
 	Setup		setup;
-	Common		common;
+	CommonOptions		common;
 	const char *command;		/* restores the backup; NULL = that is done */
 	const char *from;			/* restore_command; NULL = as configured */
 	Settings	asked;			/* for target_settings, by options and --set */

@@ -74,7 +74,7 @@ restore_find_database(Restore *restore)
 	unsigned long oid = place != NULL ? strtoul(place + strlen(DATABASE), NULL, 10) : 0;
 	const char *values[] = {psprintf("%lu", oid), given != NULL ? given : ""};
 	PGconn	   *conn = restore_connect(restore, "Name the database of the extension with -d.");
-	char	   *name = conn != NULL ? query_value(conn, question, 2, values, STATEMENT_MS) : NULL;
+	char	   *name = conn != NULL ? query_value(conn, question, 2, values, STATEMENT_TIMEOUT_MS) : NULL;
 	bool		fits = given == NULL ? name != NULL :
 		conn != NULL && (name == NULL || strcmp(name, PQdb(conn)) == 0);
 

@@ -63,10 +63,10 @@ typedef struct Restart
 extern bool restart_add_pending(Restart *restart, const Survey *survey);
 
 /* Without a question.  Ends with the plan, or when the user does not want to see more of it. */
-extern int	restart_run(const Common *common, const Survey *survey, const Restart *restart);
+extern int	restart_run(const CommonOptions *common, const Survey *survey, const Restart *restart);
 
 /* The same for those with something new, and once more for who has something new behind it. */
-extern int	restart_run_pending(const Common *common, const Survey *survey, const Restart *restart);
+extern int	restart_run_pending(const CommonOptions *common, const Survey *survey, const Restart *restart);
 
 /* The last plan.  with_end: waits for its end. */
 extern int	restart_follow(const Survey *survey, bool with_end);

@@ -41,7 +41,7 @@ show(const Survey *survey, const Answers *answers)
 		const char *differs = answers_members_in(survey, answers, rows, i, "differs");
 		const char *behind = answers_members_in(survey, answers, rows, i, "behind");
 
-		printf(" %s", field(rows, i, "value"));
+		printf(" %s", result_field(rows, i, "value"));
 		if (differs != NULL)
 			printf("   is missing on %s", differs);
 		if (behind != NULL)
@@ -60,7 +60,7 @@ tell_where(const Survey *survey, const Answers *answers, const char *rule)
 
 	for (int i = 0; rows != NULL && i < PQntuples(rows); i++)
 	{
-		const char *members = strcmp(field(rows, i, "value"), rule) == 0 ?
+		const char *members = strcmp(result_field(rows, i, "value"), rule) == 0 ?
 			answers_members_in(survey, answers, rows, i, "applied") : NULL;
 
 		if (members != NULL)
@@ -69,7 +69,7 @@ tell_where(const Survey *survey, const Answers *answers, const char *rule)
 }
 
 static int
-run(const Common *common, const char *action, const char *rule)
+run(const CommonOptions *common, const char *action, const char *rule)
 {
 	Survey	   *survey = survey_or_exit(common);
 	bool		adds = strcmp(action, "add") == 0;
@@ -103,7 +103,7 @@ run(const Common *common, const char *action, const char *rule)
 int
 cmd_hba(int argc, char **argv)
 {
-	Common		common = {0};
+	CommonOptions		common = {0};
 	const char *action = "list";
 	const Option options[] = {COMMON_OPTIONS(&common), END_OF_OPTIONS};
 

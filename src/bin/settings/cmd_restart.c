@@ -33,7 +33,7 @@ COMMON_HELP
 "3 no answer, 4 invalid options.\n";
 
 static int
-stop(const Common *common, const Survey *survey)
+stop(const CommonOptions *common, const Survey *survey)
 {
 	int			code = EXIT_DEGRADED;
 	PGconn	   *leader = leader_connect(common, &code);
@@ -41,7 +41,7 @@ stop(const Common *common, const Survey *survey)
 
 	if (leader == NULL)
 		return code;
-	result = query_ok(leader, "SELECT quorum.restart_stop()", 0, NULL, survey->spec->timeout_ms * 3);
+	result = query_checked(leader, "SELECT quorum.restart_stop()", 0, NULL, survey->spec->timeout_ms * 3);
 	if (result == NULL)
 		return EXIT_DEGRADED;
 	printf("left out: %s\n", PQgetvalue(result, 0, 0));
@@ -80,14 +80,14 @@ confirm(const Restart *restart)
 
 /* The release of before knows nothing of later SQL objects. */
 static int
-finish(const Common *common, const Survey *survey, Which which, bool keep_extension)
+finish(const CommonOptions *common, const Survey *survey, Which which, bool keep_extension)
 {
 	return keep_extension ? EXIT_FINE : upgrade_objects(common, survey, which == WHICH_NAMED);
 }
 
 /* From a release without this command. */
 static int
-upgrade(const Common *common, const Survey *survey, bool yes, bool keep_extension)
+upgrade(const CommonOptions *common, const Survey *survey, bool yes, bool keep_extension)
 {
 	int			code;
 
@@ -99,7 +99,7 @@ upgrade(const Common *common, const Survey *survey, bool yes, bool keep_extensio
 }
 
 static int
-run(const Common *common, Which which, Restart *restart, bool yes, bool keep_extension)
+run(const CommonOptions *common, Which which, Restart *restart, bool yes, bool keep_extension)
 {
 	static const char *const no_changes[] = {"{}", "{}"};
 	Survey	   *survey = survey_or_exit(common);
@@ -134,7 +134,7 @@ run(const Common *common, Which which, Restart *restart, bool yes, bool keep_ext
 int
 cmd_restart(int argc, char **argv)
 {
-	Common		common = {0};
+	CommonOptions		common = {0};
 	Restart		restart = {.count = 0};
 	Which		which = WHICH_NONE;
 	bool		pending = false;

@@ -47,7 +47,7 @@ step_of(const Member *member, int timeout_ms)
 		PQclear(result);
 		return -1;
 	}
-	step = field(result, 0, "step");
+	step = result_field(result, 0, "step");
 	number = step != NULL ? atoi(step) : 0;
 	PQclear(result);
 	return number;
@@ -70,7 +70,7 @@ end_of_wal(const Survey *survey)
 		query(survey->leader->own->conn, "SELECT pg_catalog.pg_current_wal_flush_lsn() AS lsn", 0,
 			  NULL, survey->spec->timeout_ms, NULL, NULL);
 	bool		answers = result != NULL && PQresultStatus(result) == PGRES_TUPLES_OK;
-	uint64		end = answers ? position(field(result, 0, "lsn")) : 0;
+	uint64		end = answers ? position(result_field(result, 0, "lsn")) : 0;
 
 	PQclear(result);
 	return end;
@@ -128,7 +128,7 @@ newcomer_at(const Survey *survey)
 				  survey->spec->timeout_ms, NULL, NULL);
 
 		if (result != NULL && PQntuples(result) > 0)
-			newcomer = psprintf("a new member (%s), which is copied from %s", field(result, 0, "client"),
+			newcomer = psprintf("a new member (%s), which is copied from %s", result_field(result, 0, "client"),
 								member->name);
 		PQclear(result);
 	}
@@ -151,9 +151,9 @@ has_all_connections(const Survey *survey)
 
 /* Who was away has no connection, and the password may be another one by now. */
 static bool
-wait_for_members(const Common *common, Survey **survey, int step, int seconds)
+wait_for_members(const CommonOptions *common, Survey **survey, int step, int seconds)
 {
-	int64		give_up_at = clock_ms() + seconds * INT64CONST(1000);
+	int64		give_up_at = monotonic_ms() + seconds * INT64CONST(1000);
 	uint64		end = end_of_wal(*survey);
 	bool		waits_for_newcomer;
 	char	   *missing;
@@ -164,7 +164,7 @@ wait_for_members(const Common *common, Survey **survey, int step, int seconds)
 
 		waits_for_newcomer = newcomer != NULL;
 		missing = newcomer != NULL ? newcomer : missing_at(*survey, step, end);
-		if (missing == NULL || clock_ms() >= give_up_at || interrupted())
+		if (missing == NULL || monotonic_ms() >= give_up_at || interrupted())
 			break;
 		pg_usleep(LOOK_MS * 1000);
 		if (newcomer == NULL && has_all_connections(*survey))
@@ -193,7 +193,7 @@ wait_for_members(const Common *common, Survey **survey, int step, int seconds)
 
 /* Another member may lead by now. */
 static int
-do_step(const Common *common, int step, int timeout_ms)
+do_step(const CommonOptions *common, int step, int timeout_ms)
 {
 	const char *values[] = {psprintf("%d", step)};
 	int			code = EXIT_DEGRADED;
@@ -221,7 +221,7 @@ tell_of_witnesses(const Survey *survey)
 
 /* From a step that has begun to the end. */
 static int
-finish(const Common *common, Survey **survey, int step, int seconds)
+finish(const CommonOptions *common, Survey **survey, int step, int seconds)
 {
 	int			timeout_ms = (*survey)->spec->timeout_ms * 3;
 	int			code = EXIT_FINE;
@@ -236,15 +236,15 @@ finish(const Common *common, Survey **survey, int step, int seconds)
 }
 
 static int
-run(const Common *common, int seconds, bool yes)
+run(const CommonOptions *common, int seconds, bool yes)
 {
-	Common		meanwhile = *common;
+	CommonOptions		meanwhile = *common;
 	Survey	   *survey = survey_or_exit(common);
 	int			timeout_ms = survey->spec->timeout_ms;
 	int			begun = survey->leader != NULL ? step_of(survey->leader, timeout_ms) : 0;
 	int			code;
 
-	meanwhile.changes = true;
+	meanwhile.rotating_passwords = true;
 	if (begun > 0)
 	{
 		code = finish(&meanwhile, &survey, begun, seconds);
@@ -266,7 +266,7 @@ run(const Common *common, int seconds, bool yes)
 int
 cmd_rotate(int argc, char **argv)
 {
-	Common		common = {0};
+	CommonOptions		common = {0};
 	int			seconds = TAKEN_SECONDS;
 	bool		yes = false;
 	const Option options[] = {

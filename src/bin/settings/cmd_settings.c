@@ -71,14 +71,14 @@ static bool
 show_row(const Survey *survey, const Answers *answers, const PGresult *rows, int row, int width,
 		 bool restarted)
 {
-	const char *name = field(rows, row, "name");
-	const char *member = field(rows, row, "member");
+	const char *name = result_field(rows, row, "name");
+	const char *member = result_field(rows, row, "member");
 	const char *restart = answers_members_in(survey, answers, rows, row, "needs restart");
 	const char *differs = answers_members_in(survey, answers, rows, row, "differs");
 	const char *behind = answers_members_in(survey, answers, rows, row, "behind");
 	const char *keeps = answers_state(survey, answers, rows, row, "keeps ");
 	const char *replays = answers_state(survey, answers, rows, row, "replays with ");
-	char	   *setting = psprintf("%s = %s", name, field(rows, row, "value"));
+	char	   *setting = psprintf("%s = %s", name, result_field(rows, row, "value"));
 
 	printf(" %-*s  %-12s", width, setting, member != NULL ? member : "all");
 	if (restart != NULL)
@@ -100,14 +100,14 @@ show_row(const Survey *survey, const Answers *answers, const PGresult *rows, int
 static void
 tell_of_difference(const Survey *survey, const Answers *answers, const PGresult *rows, int row)
 {
-	const char *name = field(rows, row, "name");
-	const char *member = field(rows, row, "member");
+	const char *name = result_field(rows, row, "name");
+	const char *member = result_field(rows, row, "member");
 	const char *differs = answers_members_in(survey, answers, rows, row, "differs");
 	const char *value;
 
 	if (differs == NULL)
 		return;
-	value = typed_word(psprintf("%s=%s", name, field(rows, row, "value")));
+	value = typed_word(psprintf("%s=%s", name, result_field(rows, row, "value")));
 	printf("\n %s has another value of %s in its configuration files. To have this one there:\n"
 		   "   %s\n", differs, name,
 		   typed_command(psprintf("settings %s%s%s%s", member != NULL ? "--member=" : "",
@@ -128,7 +128,7 @@ show(const Survey *survey, const Answers *answers, bool restarted)
 	if (PQntuples(rows) == 0)
 		puts("members have no settings in common");
 	for (int i = 0; i < PQntuples(rows); i++)
-		width = Max(width, (int) (strlen(field(rows, i, "name")) + strlen(field(rows, i, "value")) + 3));
+		width = Max(width, (int) (strlen(result_field(rows, i, "name")) + strlen(result_field(rows, i, "value")) + 3));
 	for (int i = 0; i < PQntuples(rows); i++)
 		everywhere &= show_row(survey, answers, rows, i, width, restarted);
 	for (int i = 0; i < PQntuples(rows); i++)
@@ -185,7 +185,7 @@ wants_restart(const Survey *survey, const Change *change)
 	{
 		const char *values[] = {i < change->settings.count ? change->settings.names[i] :
 		change->resets[i - change->settings.count]};
-		PGresult   *result = query_ok(survey->reference->conn, sql, 1, values,
+		PGresult   *result = query_checked(survey->reference->conn, sql, 1, values,
 									  survey->spec->timeout_ms);
 
 		found = result != NULL && PQntuples(result) > 0;
@@ -226,7 +226,7 @@ is_not_set(PGconn *leader, const char *name, const char *member, int timeout_ms)
 		"  WHERE pg_catalog.split_part(name, '.', 1) OPERATOR(pg_catalog.=)"
 		"   pg_catalog.lower(pg_catalog.split_part($1, '.', 1))))";
 	const char *values[] = {name, member};
-	PGresult   *result = query_ok(leader, sql, 2, values, timeout_ms);
+	PGresult   *result = query_checked(leader, sql, 2, values, timeout_ms);
 	bool		unset = result != NULL && PQntuples(result) == 0;
 
 	PQclear(result);
@@ -236,7 +236,7 @@ is_not_set(PGconn *leader, const char *name, const char *member, int timeout_ms)
 static bool
 set_all(PGconn *leader, const Change *change, int timeout_ms)
 {
-	PGresult   *result = query_ok(leader, "BEGIN", 0, NULL, timeout_ms);
+	PGresult   *result = query_checked(leader, "BEGIN", 0, NULL, timeout_ms);
 
 	for (int i = 0; i < change->settings.count + change->reset_count && result != NULL; i++)
 	{
@@ -262,7 +262,7 @@ set_all(PGconn *leader, const Change *change, int timeout_ms)
 }
 
 static int
-restart_members(const Common *common, Survey *survey)
+restart_members(const CommonOptions *common, Survey *survey)
 {
 	Restart		restart = {.count = 0};
 
@@ -275,7 +275,7 @@ restart_members(const Common *common, Survey *survey)
 }
 
 static int
-run(const Common *common, Change *change)
+run(const CommonOptions *common, Change *change)
 {
 	Survey	   *survey = survey_or_exit(common);
 	bool		changes = change->settings.count + change->reset_count > 0;
@@ -312,7 +312,7 @@ run(const Common *common, Change *change)
 static bool
 take_reset(const Option *option, char *value)
 {
-	Change	   *change = option->into;
+	Change	   *change = option->target;
 
 	if (change->reset_count == RESETS_MAX)
 		return false;
@@ -323,14 +323,14 @@ take_reset(const Option *option, char *value)
 int
 cmd_settings(int argc, char **argv)
 {
-	Common		common = {0};
+	CommonOptions		common = {0};
 	Change		change = {0};
 	bool		no_restart = false;
 	bool		own = false;
 	const Option options[] = {
 		COMMON_OPTIONS(&common),
 		TEXT("member", 0, &change.member),
-		TAKEN("reset", 0, take_reset, &change),
+		CUSTOM_OPTION("reset", 0, take_reset, &change),
 		FLAG("no-restart", 0, &no_restart),
 		FLAG("own", 0, &own),
 		FLAG("yes", 'y', &change.yes),

@@ -16,10 +16,10 @@
 bool
 upgrade_is_due(const Survey *survey)
 {
-	PGresult   *result = query_ok(survey->reference->conn,
+	PGresult   *result = query_checked(survey->reference->conn,
 								  "SELECT pg_catalog.to_regprocedure('quorum.restart_stop()') IS NULL AS due",
 								  0, NULL, survey->spec->timeout_ms);
-	bool		due = result != NULL && is_true(field(result, 0, "due"));
+	bool		due = result != NULL && is_true(result_field(result, 0, "due"));
 
 	PQclear(result);
 	return due;
@@ -30,9 +30,9 @@ static const char *
 library_of(const Member *member, int timeout_ms)
 {
 	PGresult   *result = member->own == NULL ? NULL :
-		query_ok(member->own->conn, "SELECT pg_catalog.split_part(quorum.library_version(), ' ', 1) AS version",
+		query_checked(member->own->conn, "SELECT pg_catalog.split_part(quorum.library_version(), ' ', 1) AS version",
 				 0, NULL, timeout_ms);
-	char	   *version = pg_strdup(result != NULL ? field(result, 0, "version") : "?");
+	char	   *version = pg_strdup(result != NULL ? result_field(result, 0, "version") : "?");
 
 	PQclear(result);
 	return version;
@@ -90,15 +90,15 @@ static Survey *
 wait_until(bool (*ready) (const Survey *survey, const Survey *known, int64 waited_ms),
 		   const Survey *known)
 {
-	int64		begun_at = clock_ms();
+	int64		begun_at = monotonic_ms();
 
 	while (!interrupted())
 	{
 		Survey	   *survey = survey_again(known);
 
-		if (ready(survey, known, clock_ms() - begun_at))
+		if (ready(survey, known, monotonic_ms() - begun_at))
 			return survey;
-		if (clock_ms() - begun_at >= HEALTHY_MS)
+		if (monotonic_ms() - begun_at >= HEALTHY_MS)
 		{
 			pg_log_error("the cluster is not healthy");
 			for (int i = 0; i < survey->problem_count; i++)
@@ -128,7 +128,7 @@ next_leader(const Survey *survey, const bool *left)
 }
 
 int
-upgrade_members(const Common *common, const Survey *known)
+upgrade_members(const CommonOptions *common, const Survey *known)
 {
 	bool		left[MEMBERS_MAX] = {false};	/* by index: members keep their order */
 	Survey	   *survey;
@@ -166,10 +166,10 @@ static const char question[] =
 static bool
 is_current(const Survey *survey, int timeout_ms)
 {
-	PGresult   *result = query_ok(survey->leader->own->conn, question, 0, NULL, timeout_ms);
-	const char *version = field(result, 0, "installed_version");
+	PGresult   *result = query_checked(survey->leader->own->conn, question, 0, NULL, timeout_ms);
+	const char *version = result_field(result, 0, "installed_version");
 	bool		current = result != NULL &&
-		(version == NULL || (strcmp(version, field(result, 0, "default_version")) == 0 &&
+		(version == NULL || (strcmp(version, result_field(result, 0, "default_version")) == 0 &&
 							 strverscmp(version, PGQ_VERSION) >= 0));
 
 	PQclear(result);
@@ -186,12 +186,12 @@ update_in(const char *conninfo, const char *database, int timeout_ms)
 
 	if (conn == NULL)
 		return false;
-	result = query_ok(conn, question, 0, NULL, timeout_ms);
-	version = field(result, 0, "installed_version");
+	result = query_checked(conn, question, 0, NULL, timeout_ms);
+	version = result_field(result, 0, "installed_version");
 	done = result != NULL;
 	if (version != NULL && strcmp(version, PGQ_VERSION) != 0)
 	{
-		PGresult   *update = query_ok(conn, "ALTER EXTENSION pg_quorum UPDATE TO '" PGQ_VERSION "'", 0, NULL,
+		PGresult   *update = query_checked(conn, "ALTER EXTENSION pg_quorum UPDATE TO '" PGQ_VERSION "'", 0, NULL,
 									  timeout_ms * 10);
 
 		done = update != NULL;
@@ -205,7 +205,7 @@ update_in(const char *conninfo, const char *database, int timeout_ms)
 }
 
 int
-upgrade_objects(const Common *common, const Survey *known, bool some)
+upgrade_objects(const CommonOptions *common, const Survey *known, bool some)
 {
 	Survey	   *survey = wait_until(is_back, known);
 	int			timeout_ms = known->spec->timeout_ms;
@@ -235,7 +235,7 @@ upgrade_objects(const Common *common, const Survey *known, bool some)
 					   survey->members[i].name, PGQ_VERSION);
 		return EXIT_FINE;
 	}
-	databases = query_ok(survey->leader->own->conn, "SELECT datname FROM pg_catalog.pg_database WHERE datallowconn"
+	databases = query_checked(survey->leader->own->conn, "SELECT datname FROM pg_catalog.pg_database WHERE datallowconn"
 						 " AND datname <> 'template0'", 0, NULL, timeout_ms);
 	conninfo = databases != NULL ? leader_conninfo_to_change(common, &code) : NULL;
 	if (conninfo == NULL)

@@ -11,12 +11,12 @@
 extern bool upgrade_is_due(const Survey *survey);
 
 /* Then each member hands over once.  The exit code. */
-extern int	upgrade_members(const Common *common, const Survey *survey);
+extern int	upgrade_members(const CommonOptions *common, const Survey *survey);
 
 /*
  * ALTER EXTENSION … UPDATE in each database that needs it, when every member has the release.
  * some: only these were to restart, so others may have another one.
  */
-extern int	upgrade_objects(const Common *common, const Survey *survey, bool some);
+extern int	upgrade_objects(const CommonOptions *common, const Survey *survey, bool some);
 
 #endif							/* PGQ_EXTENSION_UPDATE_H */

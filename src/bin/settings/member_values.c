@@ -22,9 +22,9 @@ find_row(const PGresult *there, const PGresult *rows, int row)
 	{
 		int			at = (row + i) % PQntuples(there);
 
-		if (same(field(there, at, "name"), field(rows, row, "name")) &&
-			same(field(there, at, "member"), field(rows, row, "member")) &&
-			same(field(there, at, "value"), field(rows, row, "value")))
+		if (same(result_field(there, at, "name"), result_field(rows, row, "name")) &&
+			same(result_field(there, at, "member"), result_field(rows, row, "member")) &&
+			same(result_field(there, at, "value"), result_field(rows, row, "value")))
 			return at;
 	}
 	return -1;
@@ -47,7 +47,7 @@ lacks_wal(const PGresult *there)
 {
 	for (int row = 0; there != NULL && row < PQntuples(there); row++)
 	{
-		if (same(field(there, row, "state"), "behind"))
+		if (same(result_field(there, row, "state"), "behind"))
 			return true;
 	}
 	return false;
@@ -59,7 +59,7 @@ state_on(const PGresult *there, const PGresult *rows, int row)
 {
 	int			at = find_row(there, rows, row);
 
-	return at >= 0 ? field(there, at, "state") : "behind";
+	return at >= 0 ? result_field(there, at, "state") : "behind";
 }
 
 char *
@@ -161,7 +161,7 @@ ask_late(const Survey *survey, PGconn *conn, const char *question, const PGresul
 	{
 		for (size_t i = 0; i < lengthof(columns); i++)
 		{
-			const char *text = field(rows, row, columns[i]);
+			const char *text = result_field(rows, row, columns[i]);
 			char	   *literal = text != NULL ? PQescapeLiteral(conn, text, strlen(text)) : NULL;
 
 			appendPQExpBuffer(sql, "%s%s::text", i > 0 ? ", " : row > 0 ? "), (" : "(",
@@ -183,9 +183,9 @@ ask_late(const Survey *survey, PGconn *conn, const char *question, const PGresul
 void
 answers_take(const Survey *survey, const CommonQuestion *question, int wait_ms, Answers *answers)
 {
-	int64		give_up_at = clock_ms() + wait_ms;
+	int64		give_up_at = monotonic_ms() + wait_ms;
 	PGconn	   *conns[MEMBERS_MAX];
-	Span		spans[MEMBERS_MAX];
+	QueryTiming		spans[MEMBERS_MAX];
 	bool		said = false;
 
 	for (int i = 0; i < survey->count; i++)
@@ -201,7 +201,7 @@ answers_take(const Survey *survey, const CommonQuestion *question, int wait_ms, 
 		const char *behind = NULL;
 		bool		all;
 
-		query_all(conns, survey->count, question->of_own, survey->spec->timeout_ms, answers->rows,
+		query_in_parallel(conns, survey->count, question->of_own, survey->spec->timeout_ms, answers->rows,
 				  spans);
 		rows = answers_newest(survey, answers);
 		for (int i = 0; i < survey->count && rows != NULL && PQntuples(rows) > 0; i++)
@@ -219,9 +219,9 @@ answers_take(const Survey *survey, const CommonQuestion *question, int wait_ms, 
 		for (int row = 0; rows != NULL && row < PQntuples(rows); row++)
 			all &= answers_members_in(survey, answers, rows, row, "differs") == NULL;
 		if (all || interrupted() ||
-			clock_ms() >= give_up_at + (behind != NULL && wait_ms > 0 ? REPLAY_MS : 0))
+			monotonic_ms() >= give_up_at + (behind != NULL && wait_ms > 0 ? REPLAY_MS : 0))
 			return;
-		if (behind != NULL && !said && clock_ms() >= give_up_at)
+		if (behind != NULL && !said && monotonic_ms() >= give_up_at)
 		{
 			printf("waiting for \"%s\" to replay the change\n", behind);
 			fflush(stdout);

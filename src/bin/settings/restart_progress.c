@@ -41,9 +41,9 @@ restart_add_pending(Restart *restart, const Survey *survey)
 				report_sql_error(result);
 			return false;
 		}
-		if (field(result, 0, "reason") != NULL)
+		if (result_field(result, 0, "reason") != NULL)
 		{
-			printf("  %s: %s\n", member->name, field(result, 0, "reason"));
+			printf("  %s: %s\n", member->name, result_field(result, 0, "reason"));
 			restart->names[restart->count++] = member->name;
 		}
 		PQclear(result);
@@ -85,11 +85,11 @@ look(const Survey *survey)
 static void
 print_step(const PGresult *rows, int row)
 {
-	const char *reason = field(rows, row, "reason");
-	const char *seconds = field(rows, row, "seconds");
+	const char *reason = result_field(rows, row, "reason");
+	const char *seconds = result_field(rows, row, "seconds");
 
-	printf(" %-12s %s", field(rows, row, "member"), field(rows, row, "state"));
-	if (seconds != NULL && is_true(field(rows, row, "begun")))
+	printf(" %-12s %s", result_field(rows, row, "member"), result_field(rows, row, "state"));
+	if (seconds != NULL && is_true(result_field(rows, row, "begun")))
 		printf(" after %s s", seconds);
 	printf("%s%s\n", reason != NULL ? ": " : "", reason != NULL ? reason : "");
 }
@@ -101,8 +101,8 @@ same_step(const PGresult *one, const PGresult *other, int row)
 
 	for (size_t i = 0; i < lengthof(columns); i++)
 	{
-		const char *a = field(one, row, columns[i]);
-		const char *b = field(other, row, columns[i]);
+		const char *a = result_field(one, row, columns[i]);
+		const char *b = result_field(other, row, columns[i]);
 
 		if ((a == NULL) != (b == NULL) || (a != NULL && strcmp(a, b) != 0))
 			return false;
@@ -121,7 +121,7 @@ tell(const PGresult *rows, const PGresult *before, bool *failed)
 		puts("members have not been restarted by this command yet");
 	for (int i = 0; i < PQntuples(rows); i++)
 	{
-		const char *state = field(rows, i, "state");
+		const char *state = result_field(rows, i, "state");
 		bool		waits = strcmp(state, "waiting") == 0;
 
 		ended &= !waits && strcmp(state, "restarting") != 0;
@@ -139,8 +139,8 @@ restart_let_end(Survey **survey)
 	bool		under_way = false;
 
 	for (int i = 0; rows != NULL && i < PQntuples(rows); i++)
-		under_way |= strcmp(field(rows, i, "state"), "waiting") == 0 ||
-			strcmp(field(rows, i, "state"), "restarting") == 0;
+		under_way |= strcmp(result_field(rows, i, "state"), "waiting") == 0 ||
+			strcmp(result_field(rows, i, "state"), "restarting") == 0;
 	PQclear(rows);
 	if (!under_way)
 		return EXIT_FINE;
@@ -156,7 +156,7 @@ is_untouched(const PGresult *rows)
 {
 	for (int i = 0; i < PQntuples(rows); i++)
 	{
-		if (is_true(field(rows, i, "begun")) || field(rows, i, "reason") != NULL)
+		if (is_true(result_field(rows, i, "begun")) || result_field(rows, i, "reason") != NULL)
 			return false;
 	}
 	return true;
@@ -174,7 +174,7 @@ tell_who_leads(const Survey *before, const Survey *now)
 int
 restart_follow(const Survey *survey, bool with_end)
 {
-	int64		begun_at = clock_ms();
+	int64		begun_at = monotonic_ms();
 	int64		seen_at = begun_at;
 	PGresult   *before = NULL;
 	Survey	   *now = NULL;
@@ -192,7 +192,7 @@ restart_follow(const Survey *survey, bool with_end)
 				tell_who_leads(survey, survey_again(survey));
 			if (ended || !with_end)
 				return failed ? EXIT_DEGRADED : EXIT_FINE;
-			if (is_untouched(rows) && clock_ms() - begun_at > UNBEGUN_MS)
+			if (is_untouched(rows) && monotonic_ms() - begun_at > UNBEGUN_MS)
 			{
 				pg_log_error("the leader has begun with no member");
 				pg_log_error_hint("Its server log says why. \"%s\" ends the plan.",
@@ -201,13 +201,13 @@ restart_follow(const Survey *survey, bool with_end)
 			}
 			PQclear(before);
 			before = rows;
-			seen_at = clock_ms();
+			seen_at = monotonic_ms();
 		}
-		else if (clock_ms() - seen_at > SILENT_MS)
+		else if (monotonic_ms() - seen_at > SILENT_MS)
 		{
 			pg_log_error("no member says how far the restart is");
 			pg_log_error_hint("See \"%s\". The leader continues without this command.", typed_command("status"));
-			return EXIT_NOBODY;
+			return EXIT_UNREACHABLE;
 		}
 		pg_usleep(LOOK_MS * 1000);
 		if (now != NULL)
@@ -234,7 +234,7 @@ array_of_names(const Restart *restart)
 }
 
 int
-restart_run(const Common *common, const Survey *survey, const Restart *restart)
+restart_run(const CommonOptions *common, const Survey *survey, const Restart *restart)
 {
 	int			code = EXIT_DEGRADED;
 	PGconn	   *leader = leader_connect(common, &code);
@@ -258,7 +258,7 @@ restart_run(const Common *common, const Survey *survey, const Restart *restart)
  * one may just have been starting.
  */
 int
-restart_run_pending(const Common *common, const Survey *survey, const Restart *restart)
+restart_run_pending(const CommonOptions *common, const Survey *survey, const Restart *restart)
 {
 	Restart		rest = {.count = 0,.seconds = restart->seconds};
 	int			code = restart_run(common, survey, restart);

@@ -113,7 +113,7 @@ static bool
 hand_over(Admin *admin, const Survey *survey, PGconn *leader)
 {
 	const Member *next = best_of(survey, admin->site, true);
-	const char *survives = field(survey->reference->results[0], 0, "survives");
+	const char *survives = result_field(survey->reference->results[0], 0, "survives");
 
 	if (next == NULL)
 		return false;
@@ -227,17 +227,17 @@ take_over_planned(Admin *admin)
 static void
 tell_loss(const PGresult *found, const Member *next)
 {
-	const char *seconds = field(found, 0, "lost_seconds");
-	const char *last = field(found, 0, "last_commit");
+	const char *seconds = result_field(found, 0, "lost_seconds");
+	const char *last = result_field(found, 0, "last_commit");
 
 	if (seconds != NULL)
-		printf("at most %s s of commits (%s) are lost", seconds, field(found, 0, "lost_size"));
+		printf("at most %s s of commits (%s) are lost", seconds, result_field(found, 0, "lost_size"));
 	else
 		printf("how much is lost is not known, as %s has not caught up with the last leader", next->name);
 	printf(last != NULL ? "; the last one there is of %s\n" : "\n", last);
-	if (seconds != NULL && !is_true(field(found, 0, "certain")))
+	if (seconds != NULL && !is_true(result_field(found, 0, "certain")))
 		printf("  if the leader failed when it was heard last, at %s; what it committed after that is\n"
-			   "  lost, too\n", field(found, 0, "heard"));
+			   "  lost, too\n", result_field(found, 0, "heard"));
 }
 
 /* Of these names those with data: a witness serves no clients. */
@@ -260,8 +260,8 @@ servers_of(const Survey *survey, const char *names)
 static void
 tell_who_knows(const Survey *survey, const PGresult *found)
 {
-	const char *answered = field(found, 0, "answered");
-	const char *silent = servers_of(survey, field(found, 0, "silent"));
+	const char *answered = result_field(found, 0, "answered");
+	const char *silent = servers_of(survey, result_field(found, 0, "silent"));
 
 	if (answered != NULL)
 		printf("%s: reachable, and hears no leader either\n", answered);

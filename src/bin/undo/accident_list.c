@@ -53,7 +53,7 @@ session_in(const Undo *undo, Sessions *last, const char *database)
 		return last->conn;
 	PQfinish(last->conn);
 	last->database = database;
-	last->conn = leader_database(undo->late_conninfo, database, STATEMENT_MS);
+	last->conn = leader_database(undo->late_conninfo, database, STATEMENT_TIMEOUT_MS);
 	return last->conn;
 }
 
@@ -64,7 +64,7 @@ session_in(const Undo *undo, Sessions *last, const char *database)
 static void
 print_row(const PGresult *result, int row, const char *rows, const char *table)
 {
-	time_t		at = (time_t) atof(field(result, row, "at"));
+	time_t		at = (time_t) atof(result_field(result, row, "at"));
 	char		text[32];
 	char	   *name = pg_strdup(table);
 
@@ -74,8 +74,8 @@ print_row(const PGresult *result, int row, const char *rows, const char *table)
 			*c = '?';
 	}
 	strftime(text, sizeof(text), "%Y-%m-%d %H:%M:%S", localtime(&at));
-	printf(" %s  %-11s  %-13s  %10s  %s\n", text, field(result, row, "xid"),
-		   field(result, row, "what"), rows != NULL ? rows : "", name);
+	printf(" %s  %-11s  %-13s  %10s  %s\n", text, result_field(result, row, "xid"),
+		   result_field(result, row, "what"), rows != NULL ? rows : "", name);
 	free(name);
 }
 
@@ -91,17 +91,17 @@ name_since(const PGresult *result, int row, PGconn *conn, PGconn *there, const c
 		" pg_catalog.quote_ident(n.nspname) || '.' || pg_catalog.quote_ident(c.relname) ELSE '' END"
 		" FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace"
 		" WHERE $2 = '' AND c.oid = $3::pg_catalog.oid";
-	const char *values[] = {field(result, row, "database"), field(result, row, "filenode"), locked};
-	PGresult   *since = query(conn, made_since, 3, values, STATEMENT_MS, NULL, NULL);
+	const char *values[] = {result_field(result, row, "database"), result_field(result, row, "filenode"), locked};
+	PGresult   *since = query(conn, made_since, 3, values, STATEMENT_TIMEOUT_MS, NULL, NULL);
 	const char *name = NULL;
 
 	if (since != NULL && PQresultStatus(since) == PGRES_TUPLES_OK && PQntuples(since) > 0)
 	{
-		const char *of[] = {field(since, 0, "schema"), PQgetvalue(since, 0, 2),
-		field(since, 0, "relation"), field(since, 0, "new_schema")};
+		const char *of[] = {result_field(since, 0, "schema"), PQgetvalue(since, 0, 2),
+		result_field(since, 0, "relation"), result_field(since, 0, "new_schema")};
 
-		name = is_true(field(since, 0, "is_table")) ?
-			query_value(there, question, 4, of, STATEMENT_MS) : "";
+		name = is_true(result_field(since, 0, "is_table")) ?
+			query_value(there, question, 4, of, STATEMENT_TIMEOUT_MS) : "";
 		if (name != NULL && strncmp(name, "pg_catalog.", strlen("pg_catalog.")) == 0)
 			name = "";
 	}
@@ -136,35 +136,35 @@ is_news(Told *told, const char *what, const char *table)
 static void
 print_accident(const PGresult *result, int row, PGconn *conn, PGconn *there, Told *told)
 {
-	const char *what = field(result, row, "what");
+	const char *what = result_field(result, row, "what");
 	bool		empties = strcmp(what, "truncate") == 0;
-	const char *values[] = {field(result, row, "tablespace"), field(result, row, "filenode"),
-	empties || strcmp(what, "drop") == 0 ? field(result, row, "relation") : NULL};
-	const char *rows = field(result, row, "rows");
+	const char *values[] = {result_field(result, row, "tablespace"), result_field(result, row, "filenode"),
+	empties || strcmp(what, "drop") == 0 ? result_field(result, row, "relation") : NULL};
+	const char *rows = result_field(result, row, "rows");
 	PGresult   *found = there == NULL ? NULL :
-		query_ok(there, name_of_files, 3, values, STATEMENT_MS);
-	bool		known = is_true(field(found, 0, "known"));
-	const char *name = there == NULL || (known && !is_true(field(found, 0, "is_table"))) ? NULL :
-		name_since(result, row, conn, there, known ? field(found, 0, "oid") : values[2]);
-	bool		is_index = empties && is_true(field(found, 0, "is_index"));	/* REINDEX */
+		query_checked(there, name_of_files, 3, values, STATEMENT_TIMEOUT_MS);
+	bool		known = is_true(result_field(found, 0, "known"));
+	const char *name = there == NULL || (known && !is_true(result_field(found, 0, "is_table"))) ? NULL :
+		name_since(result, row, conn, there, known ? result_field(found, 0, "oid") : values[2]);
+	bool		is_index = empties && is_true(result_field(found, 0, "is_index"));	/* REINDEX */
 
-	if (rows == NULL && field(found, 0, "rows") != NULL)
-		rows = psprintf("~%s", field(found, 0, "rows"));
-	if (name == NULL && is_true(field(found, 0, "is_table")))
-		name = field(found, 0, "name");
+	if (rows == NULL && result_field(found, 0, "rows") != NULL)
+		rows = psprintf("~%s", result_field(found, 0, "rows"));
+	if (name == NULL && is_true(result_field(found, 0, "is_table")))
+		name = result_field(found, 0, "name");
 	else if (name == NULL && (known || is_index))
 		name = "";
 	if (name != NULL && name[0] != '\0')
 	{
-		name = psprintf("%s.%s", field(result, row, "datname"), name);
+		name = psprintf("%s.%s", result_field(result, row, "datname"), name);
 		if (is_news(told, what, name))
 			print_row(result, row, rows, name);
 	}
 	else if (name == NULL && !told->unknown)
 	{
 		told->unknown = true;
-		print_row(result, row, rows, there != NULL || field(result, row, "datname") == NULL ?
-				  UNKNOWN : psprintf("(a table of %s)", field(result, row, "datname")));
+		print_row(result, row, rows, there != NULL || result_field(result, row, "datname") == NULL ?
+				  UNKNOWN : psprintf("(a table of %s)", result_field(result, row, "datname")));
 	}
 	PQclear(found);
 }
@@ -191,10 +191,10 @@ print_range(const Undo *undo, PGconn *conn, bool nothing)
 		"SELECT extract(epoch FROM begins) AS begins, extract(epoch FROM ends) AS ends"
 		" FROM quorum.get_accidents_range()";
 	static const char none[] = "nothing was dropped, truncated, deleted or updated in bulk";
-	PGresult   *range = query(conn, question, 0, NULL, STATEMENT_MS, NULL, NULL);
+	PGresult   *range = query(conn, question, 0, NULL, STATEMENT_TIMEOUT_MS, NULL, NULL);
 	bool		told = range != NULL && PQresultStatus(range) == PGRES_TUPLES_OK;
-	const char *begins = told ? field(range, 0, "begins") : NULL;
-	const char *ends = told ? field(range, 0, "ends") : NULL;
+	const char *begins = told ? result_field(range, 0, "begins") : NULL;
+	const char *ends = told ? result_field(range, 0, "ends") : NULL;
 	bool		whole = undo->sockets != NULL ||
 		(ends != NULL && atof(ends) > (double) time(NULL) - UP_TO_DATE_S);
 
@@ -221,7 +221,7 @@ undo_list(const Undo *undo, PGconn *conn)
 {
 	const char *values[] = {undo->rows};
 	Told		told = {.xid = "", .lines = ""};
-	PGresult   *result = query_ok(conn, accidents, 1, values, WAL_MS);
+	PGresult   *result = query_checked(conn, accidents, 1, values, WAL_MS);
 	Sessions	last = {0};
 
 	if (result == NULL)
@@ -230,12 +230,12 @@ undo_list(const Undo *undo, PGconn *conn)
 		printf(" %-19s  %-11s  %-13s  %10s  %s\n", "time", "transaction", "what", "rows", "table");
 	for (int i = 0; i < PQntuples(result) && !interrupted(); i++)
 	{
-		const char *database = field(result, i, "datname");
+		const char *database = result_field(result, i, "datname");
 		PGconn	   *there = database != NULL ? session_in(undo, &last, database) : NULL;
 
-		if (strcmp(told.xid, field(result, i, "xid")) != 0)
-			told = (Told) {.xid = field(result, i, "xid"), .lines = ""};
-		if (strcmp(field(result, i, "what"), "drop database") == 0)
+		if (strcmp(told.xid, result_field(result, i, "xid")) != 0)
+			told = (Told) {.xid = result_field(result, i, "xid"), .lines = ""};
+		if (strcmp(result_field(result, i, "what"), "drop database") == 0)
 			print_row(result, i, NULL, database != NULL ? database : "(a database that was made since)");
 		else
 			print_accident(result, i, conn, there, &told);

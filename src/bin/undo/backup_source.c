@@ -62,7 +62,7 @@ archive_newest(PGconn *leader)
 		" pg_catalog.substr(last_archived_wal, 9, 16) >= pg_catalog.substr($1, 9) AS there,"
 		" last_failed_time > coalesce(last_archived_time, '-infinity') AS fails"
 		" FROM pg_catalog.pg_stat_archiver";
-	PGresult   *result = query(leader, switch_wal, 0, NULL, STATEMENT_MS, NULL, NULL);
+	PGresult   *result = query(leader, switch_wal, 0, NULL, STATEMENT_TIMEOUT_MS, NULL, NULL);
 	const char *name[] = {NULL};
 	bool		there = false;
 
@@ -71,10 +71,10 @@ archive_newest(PGconn *leader)
 	for (int waited = 0; name[0] != NULL && !there && waited < ARCHIVE_MS && !interrupted();
 		 waited += POLL_MS)
 	{
-		PGresult   *archived = query_ok(leader, is_there, 1, name, STATEMENT_MS);
+		PGresult   *archived = query_checked(leader, is_there, 1, name, STATEMENT_TIMEOUT_MS);
 
 		there = archived == NULL || is_true(PQgetvalue(archived, 0, 0));
-		if (!there && waited >= FAILING_MS && is_true(field(archived, 0, "fails")))
+		if (!there && waited >= FAILING_MS && is_true(result_field(archived, 0, "fails")))
 			waited = ARCHIVE_MS;
 		PQclear(archived);
 		if (!there)
@@ -122,7 +122,7 @@ add_sizes(Settings *settings, PGconn *leader)
 		"SELECT name, setting FROM pg_catalog.pg_settings WHERE name IN ('max_connections',"
 		" 'max_worker_processes', 'max_wal_senders', 'max_prepared_transactions',"
 		" 'max_locks_per_transaction')";
-	PGresult   *result = session_rows(leader, question);
+	PGresult   *result = sql_get_rows(leader, question);
 
 	for (int i = 0; result != NULL && i < PQntuples(result); i++)
 		settings_add(settings, pg_strdup(PQgetvalue(result, i, 0)),
@@ -186,9 +186,9 @@ find_extension(Undo *undo, char *databases)
 	while ((name = strsep(&databases, "\n")) != NULL)
 	{
 		PGconn	   *conn = name[0] != '\0' ?
-			leader_database(undo->late_conninfo, name, STATEMENT_MS) : NULL;
+			leader_database(undo->late_conninfo, name, STATEMENT_TIMEOUT_MS) : NULL;
 		PGresult   *result = conn == NULL ? NULL :
-			session_rows(conn, question);
+			sql_get_rows(conn, question);
 		bool		there = result != NULL && PQntuples(result) > 0;
 
 		PQclear(result);
@@ -263,7 +263,7 @@ undo_open_backup(Undo *undo, PGconn *leader)
 		return NULL;
 	}
 	archive_newest(leader);
-	owner = session_rows(leader, "SELECT rolname FROM pg_catalog.pg_roles WHERE oid = 10");
+	owner = sql_get_rows(leader, "SELECT rolname FROM pg_catalog.pg_roles WHERE oid = 10");
 	if (owner == NULL || !bring_wal(undo, undo->from))
 		return NULL;
 	if (mkdtemp(sockets) == NULL)

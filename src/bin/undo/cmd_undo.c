@@ -68,8 +68,8 @@ tell_silent(const Survey *survey)
 static double
 replayed(const Member *member)
 {
-	PGresult   *result = session_rows(member->own->conn, "SELECT pg_catalog.pg_last_wal_replay_lsn() - '0/0' AS lsn");
-	double		lsn = field(result, 0, "lsn") != NULL ? atof(field(result, 0, "lsn")) : 0;
+	PGresult   *result = sql_get_rows(member->own->conn, "SELECT pg_catalog.pg_last_wal_replay_lsn() - '0/0' AS lsn");
+	double		lsn = result_field(result, 0, "lsn") != NULL ? atof(result_field(result, 0, "lsn")) : 0;
 
 	PQclear(result);
 	return lsn;
@@ -99,7 +99,7 @@ find_late(const Survey *survey, const bool *asked)
 static bool
 takes_tables(PGconn *leader)
 {
-	char	   *read_only = session_value(leader, "SELECT pg_catalog.current_setting("
+	char	   *read_only = sql_get_value(leader, "SELECT pg_catalog.current_setting("
 										  "'default_transaction_read_only')::pg_catalog.bool");
 
 	if (read_only == NULL || !is_true(read_only))
@@ -113,10 +113,10 @@ static PGconn *
 connect_to_leader(const Undo *undo)
 {
 	const char *database = undo_database(undo);
-	PGconn	   *leader = leader_database(undo->leader_conninfo, database, STATEMENT_MS);
+	PGconn	   *leader = leader_database(undo->leader_conninfo, database, STATEMENT_TIMEOUT_MS);
 
 	return leader != NULL || strcmp(database, "postgres") == 0 ? leader :
-		leader_database(undo->leader_conninfo, "postgres", STATEMENT_MS);
+		leader_database(undo->leader_conninfo, "postgres", STATEMENT_TIMEOUT_MS);
 }
 
 static bool
@@ -195,10 +195,10 @@ run_with_backup(Undo *undo)
  * directory only says where they are, and the named role asks them.
  */
 static void
-ask_by_address(Common *common)
+ask_by_address(CommonOptions *common)
 {
 	static const char *const kept[][2] = {{"sslmode", "PGSSLMODE"}, {"sslrootcert", "PGSSLROOTCERT"}};
-	Common		lookup = {.directory = common->directory, .timeout = common->timeout};
+	CommonOptions		lookup = {.directory = common->directory, .timeout = common->timeout};
 	Survey	   *survey = survey_or_exit(&lookup);
 	PQExpBuffer hosts = createPQExpBuffer();
 	PQExpBuffer ports = createPQExpBuffer();
@@ -214,8 +214,8 @@ ask_by_address(Common *common)
 	}
 	for (size_t i = 0; i < lengthof(kept); i++)
 	{
-		if (spec_value(survey->spec, kept[i][0]) != NULL)
-			setenv(kept[i][1], spec_value(survey->spec, kept[i][0]), 1);
+		if (spec_get_option(survey->spec, kept[i][0]) != NULL)
+			setenv(kept[i][1], spec_get_option(survey->spec, kept[i][0]), 1);
 	}
 	endpoints_close(&survey->endpoints);
 	common->directory = NULL;
@@ -226,7 +226,7 @@ ask_by_address(Common *common)
 static int
 run(Undo *undo)
 {
-	Common		lookup;
+	CommonOptions		lookup;
 	Survey	   *survey;
 	const Member *late;
 	bool	   *asked;
@@ -261,7 +261,7 @@ run(Undo *undo)
 static bool
 take_source(const Option *option, char *value)
 {
-	return take_text(option, value) && fits_a_line("restore_command", value);
+	return option_set_string(option, value) && fits_a_line("restore_command", value);
 }
 
 int
@@ -278,7 +278,7 @@ cmd_undo(int argc, char **argv)
 		TEXT("before", 0, &undo.before),
 		TEXT("as", 0, &undo.as),
 		DIRECTORY("restored", 0, &undo.restored.directory),
-		TAKEN("from", 0, take_source, &undo.from),
+		CUSTOM_OPTION("from", 0, take_source, &undo.from),
 		COMMON_OPTIONS(&undo.common),
 		END_OF_OPTIONS
 	};

@@ -82,11 +82,11 @@ static PGresult *
 describe(const Copy *copy, const char *name)
 {
 	const char *values[] = {name};
-	PGresult   *result = query_ok(copy->from, description, 1, values, STATEMENT_MS);
+	PGresult   *result = query_checked(copy->from, description, 1, values, STATEMENT_TIMEOUT_MS);
 
-	if (result == NULL || (PQntuples(result) > 0 && is_true(field(result, 0, "is_table")) &&
-						   is_true(field(result, 0, "is_logged")) &&
-						   is_true(field(result, 0, "has_columns"))))
+	if (result == NULL || (PQntuples(result) > 0 && is_true(result_field(result, 0, "is_table")) &&
+						   is_true(result_field(result, 0, "is_logged")) &&
+						   is_true(result_field(result, 0, "has_columns"))))
 		return result;
 	if (PQntuples(result) == 0)
 	{
@@ -106,13 +106,13 @@ static bool
 make_table(const Copy *copy, const char *schema, const char *oid)
 {
 	const char *values[] = {oid, copy->target};
-	char	   *statement = query_value(copy->from, definition, 2, values, STATEMENT_MS);
+	char	   *statement = query_value(copy->from, definition, 2, values, STATEMENT_TIMEOUT_MS);
 	char	   *there = query_value(copy->to, "SELECT pg_catalog.to_regnamespace($1) IS NOT NULL", 1,
-								   &schema, STATEMENT_MS);
+								   &schema, STATEMENT_TIMEOUT_MS);
 
 	return statement != NULL && there != NULL &&
-		(is_true(there) || session_run(copy->to, psprintf("CREATE SCHEMA %s", schema))) &&
-		session_run(copy->to, statement);
+		(is_true(there) || sql_exec(copy->to, psprintf("CREATE SCHEMA %s", schema))) &&
+		sql_exec(copy->to, statement);
 }
 
 /* A role that is gone owns nothing. */
@@ -120,10 +120,10 @@ static bool
 give_to_owner(const Copy *copy, const char *owner)
 {
 	const char *values[] = {owner};
-	PGresult   *role = query_ok(copy->to, "SELECT pg_catalog.quote_ident(rolname) FROM pg_catalog.pg_roles"
-								" WHERE rolname = $1", 1, values, STATEMENT_MS);
+	PGresult   *role = query_checked(copy->to, "SELECT pg_catalog.quote_ident(rolname) FROM pg_catalog.pg_roles"
+								" WHERE rolname = $1", 1, values, STATEMENT_TIMEOUT_MS);
 	bool		done = role != NULL && (PQntuples(role) == 0 ||
-										session_run(copy->to, psprintf("ALTER TABLE %s OWNER TO %s", copy->target,
+										sql_exec(copy->to, psprintf("ALTER TABLE %s OWNER TO %s", copy->target,
 																   PQgetvalue(role, 0, 0))));
 
 	PQclear(role);
@@ -135,16 +135,16 @@ static bool
 add_rest(const Copy *copy, const char *oid)
 {
 	const char *values[] = {oid, copy->target};
-	PGresult   *result = query_ok(copy->from, additions, 2, values, STATEMENT_MS);
+	PGresult   *result = query_checked(copy->from, additions, 2, values, STATEMENT_TIMEOUT_MS);
 	bool		done = result != NULL;
 
 	for (int i = 0; done && i < PQntuples(result); i++)
 	{
 		const char *statement = PQgetvalue(result, i, 0);
-		PGresult   *added = session_run(copy->to, "SAVEPOINT addition") ?
-			query_ok(copy->to, statement, 0, NULL, WAL_MS) : NULL;
+		PGresult   *added = sql_exec(copy->to, "SAVEPOINT addition") ?
+			query_checked(copy->to, statement, 0, NULL, WAL_MS) : NULL;
 
-		if (added == NULL && !interrupted() && session_run(copy->to, "ROLLBACK TO addition"))
+		if (added == NULL && !interrupted() && sql_exec(copy->to, "ROLLBACK TO addition"))
 			pg_log_warning("left out: %s", statement);
 		else
 			done = added != NULL;
@@ -167,15 +167,15 @@ table_copy(Copy *copy, const char *name, const char *schema, const char *as)
 
 	if (old == NULL)
 		return false;
-	oid = field(old, 0, "oid");
-	copy->target = psprintf("%s.%s", schema, as != NULL ? as : field(old, 0, "name"));
+	oid = result_field(old, 0, "oid");
+	copy->target = psprintf("%s.%s", schema, as != NULL ? as : result_field(old, 0, "name"));
 	printf("copying %s to %s\n", name, copy->target);
 	fflush(stdout);
 
 	/* In a schema the tables that inherit from this one come by themselves. */
-	done = sources_find(copy, oid, as != NULL || is_true(field(old, 0, "is_partitioned"))) &&
+	done = sources_find(copy, oid, as != NULL || is_true(result_field(old, 0, "is_partitioned"))) &&
 		make_table(copy, schema, oid) && rows_copy(copy) &&
-		give_to_owner(copy, field(old, 0, "owner")) && add_rest(copy, oid);
+		give_to_owner(copy, result_field(old, 0, "owner")) && add_rest(copy, oid);
 	PQclear(old);
 	return done;
 }
@@ -212,11 +212,11 @@ connect_to(const char *conninfo, const char *database)
 	PGconn	   *conn = leader_database_with(conninfo, database, "-c row_security=off -c DateStyle=ISO"
 											" -c IntervalStyle=postgres -c extra_float_digits=3 -c lc_monetary=C"
 											" -c tcp_keepalives_idle=30 -c tcp_keepalives_count=3"
-											" -c tcp_keepalives_interval=10", STATEMENT_MS);
+											" -c tcp_keepalives_interval=10", STATEMENT_TIMEOUT_MS);
 
 	if (conn != NULL &&
-		!(session_run(conn, no_limits) &&
-		  session_run(conn, "SELECT pg_catalog.set_config('client_encoding', pg_catalog.getdatabaseencoding(), false)")))
+		!(sql_exec(conn, no_limits) &&
+		  sql_exec(conn, "SELECT pg_catalog.set_config('client_encoding', pg_catalog.getdatabaseencoding(), false)")))
 		return NULL;
 	return conn;
 }
@@ -228,7 +228,7 @@ ask_point(const Back *back, const char *xid)
 {
 	const char *values[] = {back->moment, xid};
 
-	return query_ok(back->control, "SELECT quorum.undo_point(pg_catalog.to_timestamp($1::float8),"
+	return query_checked(back->control, "SELECT quorum.undo_point(pg_catalog.to_timestamp($1::float8),"
 					" $2::int8) AS point", 2, values, WAL_MS);
 }
 
@@ -242,8 +242,8 @@ find_point(const Undo *undo, Back *back)
 	char	   *point;
 
 	/* "10 minutes" are minutes of the leader, whose clock the commits have */
-	if (!is_xid && (!when_read(back->copy.to, undo->before, STATEMENT_MS, &at) ||
-					!session_run(back->copy.to, "RESET TIME ZONE")))
+	if (!is_xid && (!parse_time_argument(back->copy.to, undo->before, STATEMENT_TIMEOUT_MS, &at) ||
+					!sql_exec(back->copy.to, "RESET TIME ZONE")))
 		return NULL;
 	if (!is_xid && at > (double) time(NULL) + CLOCKS_DIFFER_S)
 	{
@@ -256,7 +256,7 @@ find_point(const Undo *undo, Back *back)
 	result = ask_point(back, is_xid ? undo->before : NULL);
 	if (result == NULL)
 		return NULL;
-	point = field(result, 0, "point") != NULL ? pg_strdup(field(result, 0, "point")) : NULL;
+	point = result_field(result, 0, "point") != NULL ? pg_strdup(result_field(result, 0, "point")) : NULL;
 	PQclear(result);
 	if (point != NULL)
 		return point;
@@ -272,7 +272,7 @@ static void
 tell_what_waits(const Undo *undo, const Back *back)
 {
 	char	   *event = query_value(back->control, "SELECT coalesce((SELECT wait_event FROM pg_catalog.pg_stat_activity"
-									" WHERE backend_type = 'startup'), 'nothing')", 0, NULL, STATEMENT_MS);
+									" WHERE backend_type = 'startup'), 'nothing')", 0, NULL, STATEMENT_TIMEOUT_MS);
 
 	pg_log_warning("replay on \"%s\" has not moved for %d s: it waits for %s", undo->late,
 				   PATIENCE_MS / 1000, event != NULL ? event : "something");
@@ -288,7 +288,7 @@ static const char life[] = "SELECT pg_catalog.pg_postmaster_start_time()";
 static bool
 has_restarted(const Undo *undo, Back *back, const char *before)
 {
-	int64		give_up_at = clock_ms() + RESTART_MS;
+	int64		give_up_at = monotonic_ms() + RESTART_MS;
 	char	   *now;
 
 	if (PQstatus(back->control) != CONNECTION_BAD)
@@ -297,10 +297,10 @@ has_restarted(const Undo *undo, Back *back, const char *before)
 	do
 		pg_usleep(POLL_MS * 1000);
 	while (PQping(psprintf("%s connect_timeout=2", undo->late_conninfo)) != PQPING_OK &&
-		   clock_ms() < give_up_at && !interrupted());
+		   monotonic_ms() < give_up_at && !interrupted());
 	PQfinish(back->control);
 	back->control = interrupted() ? NULL : connect_to(undo->late_conninfo, undo->extension);
-	now = back->control != NULL ? session_value(back->control, life) : NULL;
+	now = back->control != NULL ? sql_get_value(back->control, life) : NULL;
 	return now != NULL && strcmp(now, before) != 0;
 }
 
@@ -309,7 +309,7 @@ stop_replay(const Undo *undo, Back *back, const char *point)
 {
 	static const char position[] = "SELECT pg_catalog.pg_last_wal_replay_lsn()";
 	const char *values[] = {point};
-	char	   *begun = session_value(back->control, life);
+	char	   *begun = sql_get_value(back->control, life);
 	char	   *last = NULL;
 	int			waited = 0;
 
@@ -318,7 +318,7 @@ stop_replay(const Undo *undo, Back *back, const char *point)
 	while (begun != NULL && !interrupted())
 	{
 		char	   *there = query_value(back->control, "SELECT quorum.stop_replay($1::pg_catalog.pg_lsn)",
-										1, values, STATEMENT_MS);
+										1, values, STATEMENT_TIMEOUT_MS);
 
 		if (there == NULL && !has_restarted(undo, back, begun))
 			return false;
@@ -328,7 +328,7 @@ stop_replay(const Undo *undo, Back *back, const char *point)
 		waited += POLL_MS;
 		if (waited % PATIENCE_MS != 0)
 			continue;
-		there = query_value(back->control, position, 0, NULL, STATEMENT_MS);
+		there = query_value(back->control, position, 0, NULL, STATEMENT_TIMEOUT_MS);
 		if (there != NULL && last != NULL && strcmp(there, last) == 0)
 			tell_what_waits(undo, back);
 		last = there;
@@ -379,16 +379,16 @@ choose_names(const Undo *undo, Back *back)
 				 " FROM (SELECT fits, pg_catalog.quote_ident(schema::pg_catalog.text) AS schema,"
 				 " pg_catalog.quote_ident(name::pg_catalog.text) AS name FROM (%s) o) n",
 				 undo->table != NULL ? of_table : undo->schema != NULL ? of_schema : of_query);
-	PGresult   *result = query_ok(back->copy.to, question, 2, values, STATEMENT_MS);
-	bool		fits = result != NULL && is_true(field(result, 0, "fits"));
-	bool		taken = fits && is_true(field(result, 0, "taken"));
+	PGresult   *result = query_checked(back->copy.to, question, 2, values, STATEMENT_TIMEOUT_MS);
+	bool		fits = result != NULL && is_true(result_field(result, 0, "fits"));
+	bool		taken = fits && is_true(result_field(result, 0, "taken"));
 
 	if (result == NULL)
 		pg_log_error_hint("Write names as in SQL, unusual ones in quotes: 'shop.\"My orders\"'.");
 	else if (!fits)
 	{
 		pg_log_error(undo->schema != NULL ? "%s is not the name of a schema" :
-					 field(result, 0, "schema") == NULL ? "%s has no schema" :
+					 result_field(result, 0, "schema") == NULL ? "%s has no schema" :
 					 "%s is no table of database \"%s\"", undo->query != NULL ? undo->as : old,
 					 PQdb(back->copy.to));
 		pg_log_error_hint("Write names as in SQL: shop, shop.orders, or 'shop.\"Orders\"'. -d names the database.");
@@ -400,8 +400,8 @@ choose_names(const Undo *undo, Back *back)
 	}
 	else if (fits)
 	{
-		back->schema = pg_strdup(field(result, 0, "schema"));
-		back->name = field(result, 0, "name") != NULL ? pg_strdup(field(result, 0, "name")) : NULL;
+		back->schema = pg_strdup(result_field(result, 0, "schema"));
+		back->name = result_field(result, 0, "name") != NULL ? pg_strdup(result_field(result, 0, "name")) : NULL;
 	}
 	PQclear(result);
 	return back->schema != NULL;
@@ -420,7 +420,7 @@ bring_schema(const Undo *undo, Back *back)
 		" WHERE a.relnamespace = n.oid) AND EXISTS (SELECT FROM"
 		" pg_catalog.pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped)"
 		" ORDER BY c.relname";
-	PGresult   *result = query_ok(back->copy.from, tables, 1, &undo->schema, STATEMENT_MS);
+	PGresult   *result = query_checked(back->copy.from, tables, 1, &undo->schema, STATEMENT_TIMEOUT_MS);
 	bool		done = result != NULL && PQntuples(result) > 0;
 
 	if (result != NULL && !done)
@@ -464,8 +464,8 @@ bring_query(const Undo *undo, Back *back)
 	{
 		const char *values[] = {PQfname(result, i), psprintf("%u", PQftype(result, i)),
 		psprintf("%d", PQfmod(result, i))};
-		PGresult   *column = query_ok(copy->from, "SELECT pg_catalog.quote_ident($1), pg_catalog.format_type("
-									  "$2::pg_catalog.oid, $3::pg_catalog.int4)", 3, values, STATEMENT_MS);
+		PGresult   *column = query_checked(copy->from, "SELECT pg_catalog.quote_ident($1), pg_catalog.format_type("
+									  "$2::pg_catalog.oid, $3::pg_catalog.int4)", 3, values, STATEMENT_TIMEOUT_MS);
 
 		done = column != NULL;
 		appendPQExpBuffer(columns, "%s%s", i > 0 ? ", " : "", done ? PQgetvalue(column, 0, 0) : "");
@@ -477,7 +477,7 @@ bring_query(const Undo *undo, Back *back)
 	copy->query = psprintf("(%s\n)", without_end(undo->query));
 	copy->columns = columns->data;
 	copy->target = psprintf("%s.%s", back->schema, back->name);
-	return done && session_run(copy->to, psprintf("CREATE TABLE %s (%s)", copy->target, definition->data)) &&
+	return done && sql_exec(copy->to, psprintf("CREATE TABLE %s (%s)", copy->target, definition->data)) &&
 		rows_copy(copy);
 }
 
@@ -490,7 +490,7 @@ bring_query(const Undo *undo, Back *back)
 static bool
 speak_alike(const Copy *copy)
 {
-	return session_run(copy->to, psprintf("SET client_encoding = '%s'",
+	return sql_exec(copy->to, psprintf("SET client_encoding = '%s'",
 										  PQparameterStatus(copy->from, "client_encoding")));
 }
 
@@ -517,8 +517,8 @@ bring_back(const Undo *undo, Back *back, const char *database)
 	if (point != NULL && stop_replay(undo, back, point) && moment_comes_once(back))
 		back->copy.from = connect_to(undo->late_conninfo, database);
 	return back->copy.from != NULL && speak_alike(&back->copy) &&
-		session_run(back->copy.from, "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY") &&
-		session_run(back->copy.to, "BEGIN") &&
+		sql_exec(back->copy.from, "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY") &&
+		sql_exec(back->copy.to, "BEGIN") &&
 		(undo->table != NULL ? table_copy(&back->copy, undo->table, back->schema, back->name) :
 		 undo->schema != NULL ? bring_schema(undo, back) : bring_query(undo, back)) &&
 		!interrupted() && commit(back);

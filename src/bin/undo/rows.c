@@ -133,8 +133,8 @@ bool
 rows_copy(Copy *copy)
 {
 	const char *target[] = {copy->target};
-	char	   *rows = session_run_each(copy->to, plain_types, 1, target, copy->to) &&
-		session_run_each(copy->to, revocation, 1, target, copy->to) && published_begin(copy) ?
+	char	   *rows = sql_exec_generated(copy->to, plain_types, 1, target, copy->to) &&
+		sql_exec_generated(copy->to, revocation, 1, target, copy->to) && published_begin(copy) ?
 		pass_all(copy) : NULL;
 	bool		done = rows != NULL && published_end(copy);
 

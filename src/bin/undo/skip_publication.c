@@ -19,14 +19,14 @@ bool
 published_begin(Copy *copy)
 {
 	const char *values[] = {copy->target};
-	PGresult   *result = query_ok(copy->to, publications, 1, values, STATEMENT_MS);
+	PGresult   *result = query_checked(copy->to, publications, 1, values, STATEMENT_TIMEOUT_MS);
 	bool		done = result != NULL;
 
 	copy->is_published = done && !PQgetisnull(result, 0, 0);
 	if (copy->is_published)
 	{
 		copy->publications = pg_strdup(PQgetvalue(result, 0, 0));
-		done = session_run(copy->to, psprintf("ALTER TABLE %s SET UNLOGGED", copy->target));
+		done = sql_exec(copy->to, psprintf("ALTER TABLE %s SET UNLOGGED", copy->target));
 	}
 	PQclear(result);
 	return done;
@@ -39,7 +39,7 @@ published_end(const Copy *copy)
 
 	if (!copy->is_published)
 		return true;
-	result = query_ok(copy->to, psprintf("ALTER TABLE %s SET LOGGED", copy->target), 0, NULL, WAL_MS);
+	result = query_checked(copy->to, psprintf("ALTER TABLE %s SET LOGGED", copy->target), 0, NULL, WAL_MS);
 	PQclear(result);
 	return result != NULL;
 }

@@ -45,31 +45,31 @@ static const char sources[] =
 static void
 tell(const char *what, const PGresult *table)
 {
-	pg_log_warning("left out: %s of %s", what, field(table, 0, "name"));
+	pg_log_warning("left out: %s of %s", what, result_field(table, 0, "name"));
 	pg_log_warning_detail("To read it PostgreSQL would call functions of an index, of statistics or of a partition "
 						  "key with your rights.");
 	pg_log_warning_hint("If you trust the owner of the table, use --query='SELECT * FROM %s' --as=NAME.",
-						field(table, 0, "name"));
+						result_field(table, 0, "name"));
 }
 
 bool
 sources_find(Copy *copy, const char *oid, bool recurse)
 {
 	const char *values[] = {oid, recurse ? "true" : "false", NULL};
-	PGresult   *table = query_ok(copy->from, psprintf("%s%s", tree, columns), 2, values, STATEMENT_MS);
+	PGresult   *table = query_checked(copy->from, psprintf("%s%s", tree, columns), 2, values, STATEMENT_TIMEOUT_MS);
 
 	if (table == NULL)
 		return false;
-	copy->columns = values[2] = field(table, 0, "columns") != NULL ?
-		pg_strdup(field(table, 0, "columns")) : NULL;
-	if (is_true(field(table, 0, "is_view")))
+	copy->columns = values[2] = result_field(table, 0, "columns") != NULL ?
+		pg_strdup(result_field(table, 0, "columns")) : NULL;
+	if (is_true(result_field(table, 0, "is_view")))
 		tell("all rows", table);
-	else if (field(table, 0, "stays_out") != NULL)
-		tell(psprintf("the values of generated columns (%s)", field(table, 0, "stays_out")), table);
-	if (field(table, 0, "elsewhere") != NULL)
-		tell(psprintf("the rows in foreign tables (%s)", field(table, 0, "elsewhere")), table);
+	else if (result_field(table, 0, "stays_out") != NULL)
+		tell(psprintf("the values of generated columns (%s)", result_field(table, 0, "stays_out")), table);
+	if (result_field(table, 0, "elsewhere") != NULL)
+		tell(psprintf("the rows in foreign tables (%s)", result_field(table, 0, "elsewhere")), table);
 	PQclear(table);
 	PQclear(copy->sources);
-	copy->sources = query_ok(copy->from, psprintf("%s%s", tree, sources), 3, values, STATEMENT_MS);
+	copy->sources = query_checked(copy->from, psprintf("%s%s", tree, sources), 3, values, STATEMENT_TIMEOUT_MS);
 	return copy->sources != NULL;
 }

@@ -11,7 +11,7 @@
 /* What the command was told, and what it found. */
 typedef struct Undo
 {
-	Common		common;
+	CommonOptions		common;
 	const char *table;			/* one of these three, as it was typed */
 	const char *schema;
 	const char *query;

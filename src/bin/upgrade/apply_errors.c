@@ -15,7 +15,7 @@ static const char question[] =
 static char *
 read_log(PGconn *conn)
 {
-	char	   *bytes = session_value(conn, question);
+	char	   *bytes = sql_get_value(conn, question);
 	size_t		length;
 
 	return bytes != NULL ? (char *) PQunescapeBytea((unsigned char *) bytes, &length) : NULL;

@@ -10,7 +10,7 @@
 static bool
 look(Side *side)
 {
-	PGresult   *row = session_rows(side->leader, "SELECT standby_cluster, turn FROM quorum.get_turn()");
+	PGresult   *row = sql_get_rows(side->leader, "SELECT standby_cluster, turn FROM quorum.get_turn()");
 
 	if (row == NULL || PQntuples(row) == 0)
 	{
@@ -18,8 +18,8 @@ look(Side *side)
 		PQclear(row);
 		return false;
 	}
-	side->standby = is_true(field(row, 0, "standby_cluster"));
-	side->turn = atoll(field(row, 0, "turn"));
+	side->standby = is_true(result_field(row, 0, "standby_cluster"));
+	side->turn = atoll(result_field(row, 0, "turn"));
 	PQclear(row);
 	return true;
 }
@@ -41,13 +41,13 @@ reopen(Side *side)
 
 	PQfinish(side->leader);
 	side->leader = side_session(side, database);
-	return side->leader != NULL && session_run(side->leader, "SET session_replication_role = origin");
+	return side->leader != NULL && sql_exec(side->leader, "SET session_replication_role = origin");
 }
 
 static bool
-open_side(const Common *common, Side *side)
+open_side(const CommonOptions *common, Side *side)
 {
-	Common		lookup = *common;
+	CommonOptions		lookup = *common;
 	int			code;
 
 	side->conninfo = leader_conninfo_to_change(common, &code);
@@ -66,7 +66,7 @@ open_side(const Common *common, Side *side)
 bool
 sides_open(const Prepare *prepare, Sides *sides)
 {
-	Common		common = prepare->common;
+	CommonOptions		common = prepare->common;
 
 	*sides = (Sides) {.prepare = prepare};
 	common.directory = prepare->server.directory;
@@ -89,11 +89,11 @@ side_take_back(PGconn *leader, int64 turn)
 {
 	char	   *standby;
 
-	(void) session_run(leader, psprintf("SELECT quorum.demote_cluster(" INT64_FORMAT ")", turn));
-	standby = session_value(leader, "SELECT standby_cluster FROM quorum.get_turn()");
+	(void) sql_exec(leader, psprintf("SELECT quorum.demote_cluster(" INT64_FORMAT ")", turn));
+	standby = sql_get_value(leader, "SELECT standby_cluster FROM quorum.get_turn()");
 	if (standby != NULL && !is_true(standby))
 		return true;			/* it had refused to */
-	return session_run(leader, psprintf("SELECT quorum.promote_cluster(" INT64_FORMAT ")", turn + 1));
+	return sql_exec(leader, psprintf("SELECT quorum.promote_cluster(" INT64_FORMAT ")", turn + 1));
 }
 
 char *

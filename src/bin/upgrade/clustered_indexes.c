@@ -19,7 +19,7 @@ static const char differences[] =
 bool
 clustered_take(PGconn *from, PGconn *to)
 {
-	PGresult   *row = session_rows(from, question);
+	PGresult   *row = sql_get_rows(from, question);
 	const char *values[2];
 	bool		done = row != NULL;
 
@@ -27,7 +27,7 @@ clustered_take(PGconn *from, PGconn *to)
 	{
 		values[0] = PQgetvalue(row, 0, 0);
 		values[1] = PQgetvalue(row, 0, 1);
-		done = session_run_each(to, differences, 2, values, to);
+		done = sql_exec_generated(to, differences, 2, values, to);
 	}
 	PQclear(row);
 	return done;

@@ -58,7 +58,7 @@ typedef struct Asked
 
 /* Sets major.conninfo and major.leader. */
 static bool
-connect_leader(Major *major, const Common *common, int *code)
+connect_leader(Major *major, const CommonOptions *common, int *code)
 {
 	major->leader = leader_connect(common, code);
 	major->conninfo = major->leader != NULL ? leader_conninfo_to_change(common, code) : NULL;
@@ -325,7 +325,7 @@ run_in_place(Asked *asked)
 	if (has_other_copy(prepare) || !service_may_stop(prepare))
 		return EXIT_DEGRADED;
 	if (!look(asked))
-		return interrupted() ? EXIT_INTERRUPTED : findings_end(&prepare->major.report);
+		return interrupted() ? EXIT_INTERRUPTED : print_check_summary(&prepare->major.report);
 	if (!may(asked, psprintf("Upgrade in place? Clients cannot write meanwhile, and there is no way back "
 							 "when PostgreSQL %d has started.", prepare->major.release)))
 		return EXIT_FINE;
@@ -341,7 +341,7 @@ continue_in_place(Asked *asked)
 	if (!prepare_lock(prepare))
 		return EXIT_DEGRADED;
 	if (!major_find_release(&prepare->major, asked->bindir))
-		return findings_end(&prepare->major.report);
+		return print_check_summary(&prepare->major.report);
 	prepare->major.in_place = true;
 	return in_place_continue(prepare, asked->back || asked->remove);
 }
@@ -409,7 +409,7 @@ run(Asked *asked)
 	{
 		(void) look(asked);
 		PQfinish(major->leader);
-		return interrupted() ? EXIT_INTERRUPTED : findings_end(&major->report);
+		return interrupted() ? EXIT_INTERRUPTED : print_check_summary(&major->report);
 	}
 	if (!asked->remove && is_ready(prepare) && !lead_with_slots(asked, &code))
 		return code;
@@ -426,7 +426,7 @@ run(Asked *asked)
 	if (asked->remove)
 		return remove_all(asked);
 	if (is_ready(prepare) && (asked->back || asked->finish || follow_is_over(prepare)))
-		return !major_find_release(major, asked->bindir) ? findings_end(&major->report) :
+		return !major_find_release(major, asked->bindir) ? print_check_summary(&major->report) :
 			follow_find_databases(prepare) ? change(asked) : EXIT_DEGRADED;
 	if (asked->back || asked->finish)
 	{
@@ -437,7 +437,7 @@ run(Asked *asked)
 		return EXIT_DEGRADED;
 	if (prepare_is_begun(prepare) ? !major_find_release(major, asked->bindir) :
 		!look(asked))
-		return interrupted() ? EXIT_INTERRUPTED : findings_end(&major->report);
+		return interrupted() ? EXIT_INTERRUPTED : print_check_summary(&major->report);
 	code = prepare_run(prepare);
 	return code == EXIT_FINE ? change(asked) : code;
 }
@@ -445,7 +445,7 @@ run(Asked *asked)
 static bool
 take_release(const Option *option, char *value)
 {
-	int		   *release = option->into;
+	int		   *release = option->target;
 
 	*release = strspn(value, "0123456789") == strlen(value) ? atoi(value) : 0;
 	if (*release >= 10 && *release <= 99)
@@ -458,7 +458,7 @@ take_release(const Option *option, char *value)
 static bool
 take_address(const Option *option, char *value)
 {
-	Prepare    *prepare = option->into;
+	Prepare    *prepare = option->target;
 	char	   *host;
 
 	if (!split_address(value, &host, &prepare->quorum_port))
@@ -470,7 +470,7 @@ take_address(const Option *option, char *value)
 static bool
 take_mapping(const Option *option, char *value)
 {
-	return room_map(option->into, value);
+	return room_map(option->target, value);
 }
 
 int
@@ -487,12 +487,12 @@ cmd_upgrade(int argc, char **argv)
 		FLAG("lost", 0, &asked.lost),
 		FLAG("in-place", 0, &prepare->major.in_place),
 		FLAG("yes", 'y', &asked.yes),
-		TAKEN("to", 0, take_release, &prepare->major.release),
+		CUSTOM_OPTION("to", 0, take_release, &prepare->major.release),
 		DIRECTORY("new-bindir", 0, &asked.bindir),
 		DIRECTORY("new-pgdata", 0, &prepare->server.directory),
-		TAKEN("new-port", 0, take_port, &prepare->port),
-		TAKEN("address", 0, take_address, prepare),
-		TAKEN("tablespace-mapping", 0, take_mapping, &prepare->clone),
+		CUSTOM_OPTION("new-port", 0, option_set_port, &prepare->port),
+		CUSTOM_OPTION("address", 0, take_address, prepare),
+		CUSTOM_OPTION("tablespace-mapping", 0, take_mapping, &prepare->clone),
 		END_OF_OPTIONS
 	};
 

@@ -25,8 +25,8 @@ static const char refresh[] =
 bool
 collations_compare(PGconn *old, PGconn *new, bool *differ)
 {
-	char	   *before = session_value(old, versions);
-	char	   *now = before != NULL ? session_value(new, versions) : NULL;
+	char	   *before = sql_get_value(old, versions);
+	char	   *now = before != NULL ? sql_get_value(new, versions) : NULL;
 
 	*differ = now != NULL && strcmp(before, now) != 0;
 	return now != NULL;
@@ -35,16 +35,16 @@ collations_compare(PGconn *old, PGconn *new, bool *differ)
 static bool
 renew(PGconn *conn)
 {
-	PGresult   *rows = session_rows(conn, SORTED_BY_ICU);
+	PGresult   *rows = sql_get_rows(conn, SORTED_BY_ICU);
 	bool		done = rows != NULL;
 
 	if (done && PQntuples(rows) > 0)
 		printf("%s: ICU has another version, so indexes in its order are built again: %d\n", PQdb(conn),
 			   PQntuples(rows));
 	for (int i = 0; done && i < PQntuples(rows) && !interrupted(); i++)
-		done = query_done(conn, psprintf("REINDEX INDEX %s", PQgetvalue(rows, i, 0)), 0, NULL, REINDEX_MS);
+		done = query_command(conn, psprintf("REINDEX INDEX %s", PQgetvalue(rows, i, 0)), 0, NULL, REINDEX_MS);
 	PQclear(rows);
-	return done && !interrupted() && session_run_each(conn, refresh, 0, NULL, conn);
+	return done && !interrupted() && sql_exec_generated(conn, refresh, 0, NULL, conn);
 }
 
 /* In all databases, as each one is open until the copy is complete. */
@@ -59,7 +59,7 @@ renew_all(const Prepare *prepare, PGconn *conn)
 		return false;
 	if (!differ)
 		return true;
-	rows = session_rows(conn, "SELECT datname FROM pg_catalog.pg_database WHERE datallowconn AND datconnlimit <> -2");
+	rows = sql_get_rows(conn, "SELECT datname FROM pg_catalog.pg_database WHERE datallowconn AND datconnlimit <> -2");
 	done = rows != NULL;
 	for (int i = 0; done && i < PQntuples(rows); i++)
 	{

@@ -31,7 +31,7 @@ static char *
 slot_name(PGconn *source, int reader)
 {
 	return psprintf("quorum_to_%d_%s", reader,
-					session_value(source, "SELECT oid FROM pg_catalog.pg_database"
+					sql_get_value(source, "SELECT oid FROM pg_catalog.pg_database"
 								  " WHERE datname = pg_catalog.current_database()"));
 }
 
@@ -90,16 +90,16 @@ in_each_at_once(const Change *change, Step step)
 static bool
 is_enabled(PGconn *conn)
 {
-	return is_true(session_value(conn, "SELECT s.subenabled " MY_SUBSCRIPTION " FOR SHARE OF s"));
+	return is_true(sql_get_value(conn, "SELECT s.subenabled " MY_SUBSCRIPTION " FOR SHARE OF s"));
 }
 
 bool
 change_unsubscribe(PGconn *conn)
 {
-	return session_value(conn, "SELECT 1 " MY_SUBSCRIPTION) == NULL ||
-		(session_run(conn, "ALTER SUBSCRIPTION " UPGRADE_NAME " DISABLE") &&
-		 session_run(conn, "ALTER SUBSCRIPTION " UPGRADE_NAME " SET (slot_name = NONE)") &&
-		 session_run(conn, "DROP SUBSCRIPTION " UPGRADE_NAME));
+	return sql_get_value(conn, "SELECT 1 " MY_SUBSCRIPTION) == NULL ||
+		(sql_exec(conn, "ALTER SUBSCRIPTION " UPGRADE_NAME " DISABLE") &&
+		 sql_exec(conn, "ALTER SUBSCRIPTION " UPGRADE_NAME " SET (slot_name = NONE)") &&
+		 sql_exec(conn, "DROP SUBSCRIPTION " UPGRADE_NAME));
 }
 
 /* ---- ahead of the change ------------------------------------------------------------------ */
@@ -107,7 +107,7 @@ change_unsubscribe(PGconn *conn)
 static bool
 has_slot(PGconn *source, const char *slot)
 {
-	return session_value(source, psprintf("SELECT 1 FROM pg_catalog.pg_replication_slots"
+	return sql_get_value(source, psprintf("SELECT 1 FROM pg_catalog.pg_replication_slots"
 										  " WHERE slot_name = '%s' AND wal_status IS DISTINCT FROM 'lost'", slot)) != NULL;
 }
 
@@ -120,11 +120,11 @@ make_way_back(const Change *change, PGconn *from, PGconn *to)
 	const char *failover17 = change->to->release >= 17 ? ", failover => true" : "";
 
 	if (!has_slot(to, slot) &&
-		session_value(to, psprintf("SELECT lsn FROM pg_catalog.pg_create_logical_replication_slot("
+		sql_get_value(to, psprintf("SELECT lsn FROM pg_catalog.pg_create_logical_replication_slot("
 								   "'%s', '%s'%s)", slot, SLOT_PLUGIN(change->to->release), failover17)) == NULL)
 		return false;
 	return copy_keep_own_tables(from) &&
-		session_run(from, psprintf("CREATE SUBSCRIPTION " UPGRADE_NAME " CONNECTION %s PUBLICATION "
+		sql_exec(from, psprintf("CREATE SUBSCRIPTION " UPGRADE_NAME " CONNECTION %s PUBLICATION "
 								   UPGRADE_NAME " WITH (create_slot = false, slot_name = '%s',"
 								   " copy_data = false, enabled = false%s)",
 								   PQescapeLiteral(from, conninfo, strlen(conninfo)), slot,
@@ -136,7 +136,7 @@ make_way_back(const Change *change, PGconn *from, PGconn *to)
 static bool
 nothing_is_prepared(const Side *from)
 {
-	char	   *gid = session_value(from->leader, "SELECT gid FROM pg_catalog.pg_prepared_xacts"
+	char	   *gid = sql_get_value(from->leader, "SELECT gid FROM pg_catalog.pg_prepared_xacts"
 									" ORDER BY prepared LIMIT 1");
 
 	if (gid == NULL)
@@ -153,7 +153,7 @@ nothing_is_prepared(const Side *from)
 static bool
 nothing_else_is_followed(const Side *from)
 {
-	char	   *name = session_value(from->leader, "SELECT pg_catalog.format('\"%s\" in database \"%s\"', subname, datname)"
+	char	   *name = sql_get_value(from->leader, "SELECT pg_catalog.format('\"%s\" in database \"%s\"', subname, datname)"
 									 " FROM pg_catalog.pg_subscription JOIN pg_catalog.pg_database d ON d.oid = subdbid"
 									 " WHERE subenabled AND subname <> '" UPGRADE_NAME "' ORDER BY 1 LIMIT 1");
 
@@ -169,7 +169,7 @@ nothing_else_is_followed(const Side *from)
 static bool
 drop_slot(PGconn *source, int reader)
 {
-	return session_run(source, psprintf("SELECT pg_catalog.pg_drop_replication_slot(slot_name)"
+	return sql_exec(source, psprintf("SELECT pg_catalog.pg_drop_replication_slot(slot_name)"
 										" FROM pg_catalog.pg_replication_slots WHERE slot_name = '%s'"
 										" AND NOT active", slot_name(source, reader)));
 }
@@ -183,7 +183,7 @@ go_forth(const Change *change, PGconn *from, PGconn *to)
 {
 	return triggers_move(to, from) && change_unsubscribe(from) &&
 		drop_slot(to, change->from->release) && copy_keep_role(to) && copy_keep_rights(to, false) &&
-		session_run(to, "ALTER SUBSCRIPTION " UPGRADE_NAME " ENABLE");
+		sql_exec(to, "ALTER SUBSCRIPTION " UPGRADE_NAME " ENABLE");
 }
 
 static bool
@@ -196,20 +196,20 @@ begin(const Change *change, PGconn *from, PGconn *to)
 static char *
 end_mark(PGconn *conn)
 {
-	return session_value(conn, "SELECT pg_catalog.pg_logical_emit_message(true, '" UPGRADE_NAME "', 'end')");
+	return sql_get_value(conn, "SELECT pg_catalog.pg_logical_emit_message(true, '" UPGRADE_NAME "', 'end')");
 }
 
 /* All that clients were told is before the mark, which the other one has to reach. */
 static bool
 reach_end(const Change *change, PGconn *from, PGconn *to)
 {
-	int64		until = clock_ms() + LEVEL_MS;
+	int64		until = monotonic_ms() + LEVEL_MS;
 	char	   *slot = slot_name(from, change->to->release);
 	char	   *end = end_mark(from);
 
-	while (end != NULL && clock_ms() < until && !interrupted())
+	while (end != NULL && monotonic_ms() < until && !interrupted())
 	{
-		char	   *there = session_value(from, psprintf("SELECT confirmed_flush_lsn >= '%s'"
+		char	   *there = sql_get_value(from, psprintf("SELECT confirmed_flush_lsn >= '%s'"
 														 " FROM pg_catalog.pg_replication_slots"
 														 " WHERE slot_name = '%s'", end, slot));
 
@@ -235,8 +235,8 @@ reach_end(const Change *change, PGconn *from, PGconn *to)
 static char *
 count_commands(PGconn *from)
 {
-	return session_value(from, "SELECT 1 FROM pg_catalog.pg_event_trigger WHERE evtname = 'quorum_note_drop'") == NULL ?
-		pg_strdup("") : session_value(from, "SELECT pg_catalog.count(*) FROM " UPGRADE_NAME ".commands");
+	return sql_get_value(from, "SELECT 1 FROM pg_catalog.pg_event_trigger WHERE evtname = 'quorum_note_drop'") == NULL ?
+		pg_strdup("") : sql_get_value(from, "SELECT pg_catalog.count(*) FROM " UPGRADE_NAME ".commands");
 }
 
 /*
@@ -272,10 +272,10 @@ schema_is_alike(const Change *change, PGconn *from, PGconn *to)
 static bool
 keys_can_be_sent(const Change *change, PGconn *from)
 {
-	char	   *column = session_value(from, GENERATED_KEYS " LIMIT 1");
+	char	   *column = sql_get_value(from, GENERATED_KEYS " LIMIT 1");
 
 	if (column == NULL && Max(change->from->release, change->to->release) >= GENERATED_WANTED_SINCE)
-		column = session_value(from, GENERATED_WITHOUT_KEY " LIMIT 1");
+		column = sql_get_value(from, GENERATED_WITHOUT_KEY " LIMIT 1");
 	if (column == NULL)
 		return true;
 	pg_log_error("database \"%s\": UPDATE and DELETE of a table could not be replicated", PQdb(from));
@@ -302,12 +302,12 @@ make_alike(const Change *change, PGconn *from, PGconn *to)
 static bool
 resume(PGconn *follower, PGconn *source)
 {
-	return session_value(follower, "SELECT 1 " MY_SUBSCRIPTION
+	return sql_get_value(follower, "SELECT 1 " MY_SUBSCRIPTION
 						 " AND pg_catalog.obj_description(s.oid, 'pg_subscription') = '" BY_LOST "'") == NULL ||
-		(triggers_move(follower, source) && session_run(follower, "BEGIN") &&
-		 session_run(follower, "ALTER SUBSCRIPTION " UPGRADE_NAME " ENABLE") &&
-		 session_run(follower, "COMMENT ON SUBSCRIPTION " UPGRADE_NAME " IS NULL") &&
-		 session_run(follower, "COMMIT"));
+		(triggers_move(follower, source) && sql_exec(follower, "BEGIN") &&
+		 sql_exec(follower, "ALTER SUBSCRIPTION " UPGRADE_NAME " ENABLE") &&
+		 sql_exec(follower, "COMMENT ON SUBSCRIPTION " UPGRADE_NAME " IS NULL") &&
+		 sql_exec(follower, "COMMIT"));
 }
 
 /* Disabled by an earlier run means that this one had found everything there. */
@@ -318,7 +318,7 @@ end_forth(const Change *change, PGconn *from, PGconn *to)
 		return false;
 	return !is_enabled(to) ||
 		(reach_end(change, from, to) && tables_are_all_there(from, to) &&
-		 session_run(to, "ALTER SUBSCRIPTION " UPGRADE_NAME " DISABLE"));
+		 sql_exec(to, "ALTER SUBSCRIPTION " UPGRADE_NAME " DISABLE"));
 }
 
 /*
@@ -334,7 +334,7 @@ turn_round(const Change *change, PGconn *from, PGconn *to)
 	if (!has_slot(to, slot_name(to, change->from->release)) && !change_unsubscribe(from))
 		return false;
 	/* A run that was going back has dropped it. */
-	if (session_value(from, "SELECT 1 " MY_SUBSCRIPTION) == NULL &&
+	if (sql_get_value(from, "SELECT 1 " MY_SUBSCRIPTION) == NULL &&
 		!make_way_back(change, from, to))
 		return false;
 	if (!resume(from, to))
@@ -349,22 +349,22 @@ turn_round(const Change *change, PGconn *from, PGconn *to)
 	{
 		if (i > 0)
 			pg_usleep(LOOK_US);
-		position = session_value(to, "SELECT pg_catalog.pg_current_wal_insert_lsn()"
+		position = sql_get_value(to, "SELECT pg_catalog.pg_current_wal_insert_lsn()"
 								 " WHERE NOT EXISTS (SELECT FROM pg_catalog.pg_stat_subscription"
 								 " WHERE subname = '" UPGRADE_NAME "' AND pid IS NOT NULL)");
 	}
 	/* A commit behind it is held by a quorum, and so is the position: each later leader has it. */
-	return position != NULL && end_mark(to) != NULL && session_run(from, "BEGIN") &&
-		session_value(from, psprintf("SELECT pg_catalog.pg_replication_origin_advance('pg_' || s.oid, '%s') "
+	return position != NULL && end_mark(to) != NULL && sql_exec(from, "BEGIN") &&
+		sql_get_value(from, psprintf("SELECT pg_catalog.pg_replication_origin_advance('pg_' || s.oid, '%s') "
 									 MY_SUBSCRIPTION, position)) != NULL &&
-		session_run(from, "ALTER SUBSCRIPTION " UPGRADE_NAME " ENABLE") &&
-		session_run(from, "COMMIT");
+		sql_exec(from, "ALTER SUBSCRIPTION " UPGRADE_NAME " ENABLE") &&
+		sql_exec(from, "COMMIT");
 }
 
 static bool
 ask_cluster(const Side *side, const char *function, int64 turn)
 {
-	return session_run(side->leader, psprintf("SELECT quorum.%s(" INT64_FORMAT ")", function, turn));
+	return sql_exec(side->leader, psprintf("SELECT quorum.%s(" INT64_FORMAT ")", function, turn));
 }
 
 /* ---- afterwards --------------------------------------------------------------------------- */
@@ -382,7 +382,7 @@ static bool
 name_views(const Change *change, PGconn *from, PGconn *to)
 {
 	/* One that was filled since the copy was made has no rows in `to`, and cannot even be read. */
-	char	   *names = session_value(from, "SELECT pg_catalog.string_agg(oid::pg_catalog.regclass::text, ', ')"
+	char	   *names = sql_get_value(from, "SELECT pg_catalog.string_agg(oid::pg_catalog.regclass::text, ', ')"
 									  " FROM pg_catalog.pg_class WHERE relkind = 'm' AND relispopulated");
 
 	(void) change;
@@ -445,7 +445,7 @@ change_direction(Change *change)
 								   !in_each(change, make_alike)))
 		return false;
 	if ((!change->from->standby && !get_ready(change)) ||
-		!session_run(change->to->leader, "SELECT quorum.expect_clients()"))
+		!sql_exec(change->to->leader, "SELECT quorum.expect_clients()"))
 	{
 		/* Slots of a way back that nobody reads would keep all WAL of the other cluster. */
 		forget_interrupt();
@@ -454,7 +454,7 @@ change_direction(Change *change)
 		return false;
 	}
 	change->turn = Max(change->from->turn, change->to->turn) + 1;
-	begun = clock_ms();
+	begun = monotonic_ms();
 	/* prepared since the first look: now none can be any more */
 	if (!ask_cluster(change->from, "demote_cluster", change->turn) ||
 		!nothing_is_prepared(change->from) || !in_each_at_once(change, end_forth) ||
@@ -471,7 +471,7 @@ change_direction(Change *change)
 		return false;
 	}
 	printf("PostgreSQL %d accepts writes after %.1f s\n", change->to->release,
-		   (clock_ms() - begun) / 1000.0);
+		   (monotonic_ms() - begun) / 1000.0);
 	change->to->turn = change->turn;
 	return complete(change) && in_each(change, name_views);
 }

@@ -307,7 +307,7 @@ ask(Major *major, PGconn *conn, const char *database, const Question *questions,
 	{
 		char	   *sql = psprintf("SELECT count(*) OVER () AS count, which FROM (%s) AS found (which)"
 								   " ORDER BY which LIMIT " NAMES_MAX, questions[i].sql);
-		PGresult   *rows = query_ok(conn, sql, 0, NULL, major->timeout_ms);
+		PGresult   *rows = query_checked(conn, sql, 0, NULL, major->timeout_ms);
 
 		if (rows == NULL)
 			WARN(&major->report, "%s%s%s could not be looked for", database != NULL ? database : "",
@@ -366,7 +366,7 @@ major_check_databases(Major *major)
 		return;
 	major->compares = is_true(query_value(major->leader, compares_question, 0, NULL,
 										  major->timeout_ms));
-	databases = query_ok(major->leader, "SELECT datname FROM pg_catalog.pg_database"
+	databases = query_checked(major->leader, "SELECT datname FROM pg_catalog.pg_database"
 						 " WHERE datallowconn AND datname <> 'template0' ORDER BY datname",
 						 0, NULL, major->timeout_ms);
 	for (int i = 0; databases != NULL && i < PQntuples(databases) && !interrupted(); i++)

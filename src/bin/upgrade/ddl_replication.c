@@ -45,10 +45,10 @@ commands_watch(PGconn *conn)
 		"COMMIT"
 	};
 
-	char	   *other = session_value(conn, "SELECT pubname FROM pg_catalog.pg_publication"
+	char	   *other = sql_get_value(conn, "SELECT pubname FROM pg_catalog.pg_publication"
 									  " WHERE puballtables AND pubname !~ '^" UPGRADE_NAME "' LIMIT 1");
 
-	if (session_value(conn, "SELECT 1 FROM pg_catalog.pg_event_trigger WHERE evtname = 'quorum_note_drop'") != NULL)
+	if (sql_get_value(conn, "SELECT 1 FROM pg_catalog.pg_event_trigger WHERE evtname = 'quorum_note_drop'") != NULL)
 		return true;
 	if (other != NULL)
 	{
@@ -56,7 +56,7 @@ commands_watch(PGconn *conn)
 		pg_log_warning_detail("Publication \"%s\" is for all tables: its subscribers could not take them.", other);
 		return true;
 	}
-	return session_run_all(conn, statements, lengthof(statements));
+	return sql_exec_list(conn, statements, lengthof(statements));
 }
 
 /*
@@ -66,9 +66,9 @@ commands_watch(PGconn *conn)
 bool
 commands_drop_old(PGconn *conn)
 {
-	if (session_value(conn, "SELECT 1 WHERE pg_catalog.pg_relation_size("
+	if (sql_get_value(conn, "SELECT 1 WHERE pg_catalog.pg_relation_size("
 					  "pg_catalog.to_regclass('" UPGRADE_NAME ".commands')) > 0") != NULL)
-		PQclear(query(conn, "TRUNCATE " UPGRADE_NAME ".commands", 0, NULL, STATEMENT_MS, NULL, NULL));
+		PQclear(query(conn, "TRUNCATE " UPGRADE_NAME ".commands", 0, NULL, STATEMENT_TIMEOUT_MS, NULL, NULL));
 	return true;
 }
 
@@ -77,10 +77,10 @@ commands_forget(PGconn *conn)
 {
 	for (size_t i = 0; i < lengthof(triggers); i++)
 	{
-		if (!session_run(conn, psprintf("DROP EVENT TRIGGER IF EXISTS %s", triggers[i])))
+		if (!sql_exec(conn, psprintf("DROP EVENT TRIGGER IF EXISTS %s", triggers[i])))
 			return false;
 	}
-	return session_run(conn, "DROP TABLE IF EXISTS " UPGRADE_NAME ".commands, " UPGRADE_NAME ".done") &&
-		session_run(conn, "DROP FUNCTION IF EXISTS " UPGRADE_NAME ".note_command(), "
+	return sql_exec(conn, "DROP TABLE IF EXISTS " UPGRADE_NAME ".commands, " UPGRADE_NAME ".done") &&
+		sql_exec(conn, "DROP FUNCTION IF EXISTS " UPGRADE_NAME ".note_command(), "
 					UPGRADE_NAME ".run_command()");
 }

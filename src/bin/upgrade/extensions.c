@@ -15,7 +15,7 @@ static const char question[] =
 void
 extensions_tell(PGconn *conn)
 {
-	char	   *commands = session_value(conn, question);
+	char	   *commands = sql_get_value(conn, question);
 
 	if (commands != NULL)
 		printf("%s: these extensions have a newer version: %s\n", PQdb(conn), commands);
@@ -26,7 +26,7 @@ extensions_tell_all(const Prepare *prepare)
 {
 	PGconn	   *conn = follow_session(prepare, prepare->database);
 	PGresult   *rows = conn == NULL ? NULL :
-		session_rows(conn, "SELECT datname FROM pg_catalog.pg_database WHERE datallowconn AND NOT datistemplate"
+		sql_get_rows(conn, "SELECT datname FROM pg_catalog.pg_database WHERE datallowconn AND NOT datistemplate"
 					 " ORDER BY datname");
 
 	for (int i = 0; rows != NULL && i < PQntuples(rows); i++)

@@ -18,7 +18,7 @@
 static void
 find_servers(const Prepare *prepare, Endpoints *servers)
 {
-	char	   *source = session_value(prepare->major.leader, "SELECT s.subconninfo " ALL_SUBSCRIPTIONS " LIMIT 1");
+	char	   *source = sql_get_value(prepare->major.leader, "SELECT s.subconninfo " ALL_SUBSCRIPTIONS " LIMIT 1");
 	PQconninfoOption *options = source != NULL ? PQconninfoParse(source, NULL) : NULL;
 	const char *hosts = NULL;
 	const char *ports = NULL;
@@ -85,7 +85,7 @@ is_confirmed(const Prepare *prepare, const Endpoints *servers)
 static bool
 in_each(const Prepare *prepare, bool (*step) (PGconn *conn))
 {
-	PGresult   *rows = session_rows(prepare->major.leader, "SELECT d.datname " ALL_SUBSCRIPTIONS " AND d.datallowconn ORDER BY d.oid");
+	PGresult   *rows = sql_get_rows(prepare->major.leader, "SELECT d.datname " ALL_SUBSCRIPTIONS " AND d.datallowconn ORDER BY d.oid");
 	bool		done = rows != NULL;
 
 	for (int i = 0; done && i < PQntuples(rows); i++)
@@ -106,9 +106,9 @@ in_each(const Prepare *prepare, bool (*step) (PGconn *conn))
 static bool
 disable(PGconn *conn)
 {
-	return session_run_each(conn, "SELECT 'COMMENT ON SUBSCRIPTION " UPGRADE_NAME " IS ''" BY_LOST "''' "
+	return sql_exec_generated(conn, "SELECT 'COMMENT ON SUBSCRIPTION " UPGRADE_NAME " IS ''" BY_LOST "''' "
 							MY_SUBSCRIPTION " AND s.subenabled", 0, NULL, conn) &&
-		session_run(conn, "ALTER SUBSCRIPTION " UPGRADE_NAME " DISABLE");
+		sql_exec(conn, "ALTER SUBSCRIPTION " UPGRADE_NAME " DISABLE");
 }
 
 /*
@@ -118,20 +118,20 @@ disable(PGconn *conn)
 static bool
 end_workers(PGconn *leader)
 {
-	int64		until = clock_ms() + WORKER_MS;
+	int64		until = monotonic_ms() + WORKER_MS;
 	char	   *rest;
 
 	do
 	{
-		rest = session_value(leader, psprintf("SELECT pg_catalog.count(CASE WHEN a.wait_event ~* 'receiver_?connect' OR %s"
+		rest = sql_get_value(leader, psprintf("SELECT pg_catalog.count(CASE WHEN a.wait_event ~* 'receiver_?connect' OR %s"
 											  " THEN pg_catalog.pg_terminate_backend(a.pid) ELSE true END)"
 											  " FROM pg_catalog.pg_stat_subscription w JOIN pg_catalog.pg_stat_activity a"
 											  " ON a.pid = w.pid WHERE w.subid IN (SELECT s.oid " ALL_SUBSCRIPTIONS ")",
-											  clock_ms() < until ? "false" : "true"));
+											  monotonic_ms() < until ? "false" : "true"));
 		if (rest != NULL && strcmp(rest, "0") == 0)
 			return true;
 		pg_usleep(50 * 1000);
-	} while (rest != NULL && clock_ms() < until + WORKER_MS && !interrupted());
+	} while (rest != NULL && monotonic_ms() < until + WORKER_MS && !interrupted());
 	return false;
 }
 
@@ -146,7 +146,7 @@ lost_take_over(Prepare *prepare)
 {
 	PGconn	   *leader = prepare->major.leader;
 	int			release = PQserverVersion(leader) / 10000;
-	char	   *turn = session_value(leader, "SELECT turn + 1 FROM quorum.get_turn() WHERE standby_cluster");
+	char	   *turn = sql_get_value(leader, "SELECT turn + 1 FROM quorum.get_turn() WHERE standby_cluster");
 	Endpoints	servers = {0};
 
 	if (turn == NULL)
@@ -156,8 +156,8 @@ lost_take_over(Prepare *prepare)
 		return false;
 	prepare->may_write = true;
 	if (!in_each(prepare, disable) || !end_workers(leader) || !in_each(prepare, put_in_order) ||
-		!session_run(leader, "SELECT quorum.resume()") ||
-		!session_run(leader, psprintf("SELECT quorum.promote_cluster(%s)", turn)))
+		!sql_exec(leader, "SELECT quorum.resume()") ||
+		!sql_exec(leader, psprintf("SELECT quorum.promote_cluster(%s)", turn)))
 	{
 		pg_log_error_hint("Run the command again to go on. If the other servers are back, lead clients here with --back.");
 		return false;
@@ -183,13 +183,13 @@ lost_may_stay(const Prepare *prepare)
 	char	   *port;
 	PGconn	   *conn = server_address(prepare->server.directory, &host, &port) ?
 		session_at(host, port, prepare->owner, prepare->database, prepare->major.release) : NULL;
-	int64		until = clock_ms() + KNOWN_MS;
+	int64		until = monotonic_ms() + KNOWN_MS;
 	bool		is_member = place_exists(prepare->server.directory, "pg_quorum/members");
 	char	   *writes = is_member ? NULL : pg_strdup("f");
 
-	while (conn != NULL && writes == NULL && clock_ms() < until && !interrupted())
+	while (conn != NULL && writes == NULL && monotonic_ms() < until && !interrupted())
 	{
-		writes = session_value(conn, "SELECT turn > 0 AND NOT standby_cluster FROM quorum.get_turn()");
+		writes = sql_get_value(conn, "SELECT turn > 0 AND NOT standby_cluster FROM quorum.get_turn()");
 		if (writes == NULL)
 			pg_usleep(50 * 1000);
 	}

@@ -124,7 +124,7 @@ static bool
 rename_alike(PGconn *from, PGconn *to, const char *statements, const char *catalog,
 			 const char *column)
 {
-	PGresult   *rows = session_rows(from, psprintf("SELECT array_agg(oid), array_agg(%s) FROM %s", column,
+	PGresult   *rows = sql_get_rows(from, psprintf("SELECT array_agg(oid), array_agg(%s) FROM %s", column,
 												   catalog));
 	const char *values[2];
 	bool		done;
@@ -133,7 +133,7 @@ rename_alike(PGconn *from, PGconn *to, const char *statements, const char *catal
 		return false;
 	values[0] = PQgetvalue(rows, 0, 0);
 	values[1] = PQgetvalue(rows, 0, 1);
-	done = session_run_each(to, psprintf(renamed, statements, catalog, column), 2, values, to);
+	done = sql_exec_generated(to, psprintf(renamed, statements, catalog, column), 2, values, to);
 	PQclear(rows);
 	return done;
 }
@@ -148,11 +148,11 @@ run_as(PGconn *conn, const char *giver, const char *statement)
 {
 	PGresult   *result;
 
-	if (giver != NULL && !session_run(conn, psprintf("SET ROLE %s", session_name(conn, giver))))
+	if (giver != NULL && !sql_exec(conn, psprintf("SET ROLE %s", session_name(conn, giver))))
 		return PQmakeEmptyPGresult(conn, PGRES_FATAL_ERROR);
-	result = query(conn, statement, 0, NULL, STATEMENT_MS, NULL, NULL);
+	result = query(conn, statement, 0, NULL, STATEMENT_TIMEOUT_MS, NULL, NULL);
 	if (giver != NULL)
-		(void) session_run(conn, "RESET ROLE");
+		(void) sql_exec(conn, "RESET ROLE");
 	if (result == NULL)
 		return PQmakeEmptyPGresult(conn, PGRES_FATAL_ERROR);
 	if (PQresultStatus(result) != PGRES_COMMAND_OK)
@@ -168,7 +168,7 @@ run_as(PGconn *conn, const char *giver, const char *statement)
 static bool
 shut_out(PGconn *conn, const char *role)
 {
-	return session_run(conn, psprintf("ALTER ROLE %s NOLOGIN PASSWORD NULL", role));
+	return sql_exec(conn, psprintf("ALTER ROLE %s NOLOGIN PASSWORD NULL", role));
 }
 
 /* False when the change cannot go on like this. */
@@ -250,16 +250,16 @@ alike_cluster(const Side *from, const Side *to, bool settled)
 	int			count = 1;
 
 	/* From 18 on it warns of each MD5 password, which the check has named (database_check.c). */
-	if (!session_run(to->leader, "SET client_min_messages = error") ||
+	if (!sql_exec(to->leader, "SET client_min_messages = error") ||
 		!rename_alike(from->leader, to->leader, RENAME_ROLE, "pg_roles", "rolname") ||
 		!rename_alike(from->leader, to->leader, RENAME_TABLESPACE, "pg_tablespace", "spcname"))
 		return false;
-	theirs = query_ok(from->leader, question, 2, values, STATEMENT_MS);
+	theirs = query_checked(from->leader, question, 2, values, STATEMENT_TIMEOUT_MS);
 	for (int i = 0; theirs != NULL && i < COLUMNS; i++)
 		values[2 + i] = PQgetvalue(theirs, 0, i);
 	for (int pass = 0; theirs != NULL && count > 0 && pass < PASSES && !interrupted(); pass++)
 	{
-		PGresult   *rows = query_ok(to->leader, differences, 2 + COLUMNS, values, STATEMENT_MS);
+		PGresult   *rows = query_checked(to->leader, differences, 2 + COLUMNS, values, STATEMENT_TIMEOUT_MS);
 
 		count = rows != NULL ? run_pass(to, rows, settled) : -1;
 		if (count > 0 && pass == PASSES - 1)
@@ -268,5 +268,5 @@ alike_cluster(const Side *from, const Side *to, bool settled)
 	}
 	PQclear(theirs);
 	return theirs != NULL && count >= 0 && !interrupted() &&
-		session_run(to->leader, "SET client_min_messages = warning");
+		sql_exec(to->leader, "SET client_min_messages = warning");
 }

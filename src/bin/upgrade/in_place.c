@@ -99,7 +99,7 @@ remove_work(const Prepare *prepare)
 static PGconn *
 wait_for_leader(const Prepare *prepare)
 {
-	Common		lookup = prepare->common;
+	CommonOptions		lookup = prepare->common;
 	Survey	   *survey;
 	int			code;
 	char	   *conninfo;
@@ -128,7 +128,7 @@ serve_again(const Prepare *prepare, int64 turn)
 		return false;
 	leader = wait_for_leader(prepare);
 	serves = leader != NULL && side_take_back(leader, turn) &&
-		session_run(leader, "SELECT quorum.resume()");
+		sql_exec(leader, "SELECT quorum.resume()");
 	if (serves)
 		printf("PostgreSQL %d accepts writes again\n", PQserverVersion(leader) / 10000);
 	PQfinish(leader);
@@ -163,11 +163,11 @@ configure_old(const Prepare *prepare)
 	settings_add(&settings, "max_locks_per_transaction", "1024");
 	/* Without a command it keeps what has to be archived, for the way back. */
 	settings_add(&settings, "archive_mode",
-				 session_value(prepare->major.leader, "SHOW archive_mode"));
+				 sql_get_value(prepare->major.leader, "SHOW archive_mode"));
 	settings_add(&settings, "max_replication_slots",
-				 session_value(prepare->major.leader, "SHOW max_replication_slots"));
+				 sql_get_value(prepare->major.leader, "SHOW max_replication_slots"));
 	settings_add(&settings, "wal_level",
-				 session_value(prepare->major.leader, "SHOW wal_level"));
+				 sql_get_value(prepare->major.leader, "SHOW wal_level"));
 	if (PQserverVersion(prepare->major.leader) >= 170000)
 		settings_add(&settings, "event_triggers", "off");	/* of logins */
 	conf_append(text, &settings);
@@ -204,14 +204,14 @@ make_ready(Prepare *prepare)
 	prepare_make_work(prepare);
 	if (!can_link(prepare))
 		return false;
-	row = session_rows(prepare->major.leader, major_data_question);
+	row = sql_get_rows(prepare->major.leader, major_data_question);
 	if (mkdir(conf, S_IRWXU) != 0)
 		pg_fatal("could not create directory \"%s\": %m", conf);
 	configure_old(prepare);
 	/* What is written to disk now need not be during the stop. */
 	ready = row != NULL && major_make_empty(&prepare->major, new, row) &&
 		convert_configure(prepare, conf) && subscriptions_note(prepare, conf) &&
-		query_done(prepare->major.leader, "CHECKPOINT", 0, NULL, CHECKPOINT_MS);
+		query_command(prepare->major.leader, "CHECKPOINT", 0, NULL, CHECKPOINT_MS);
 	PQclear(row);
 	return ready;
 }
@@ -222,7 +222,7 @@ make_ready(Prepare *prepare)
 static bool
 still_leads(const Prepare *prepare, PGconn *leader)
 {
-	char	   *name = session_value(leader, "SELECT node_name FROM quorum.status");
+	char	   *name = sql_get_value(leader, "SELECT node_name FROM quorum.status");
 
 	if (name != NULL && strcmp(name, prepare->name) == 0)
 		return true;
@@ -240,8 +240,8 @@ refuse_writes(const Prepare *prepare, int64 turn)
 	PGconn	   *leader = session_to(prepare->major.conninfo, prepare->database,
 									PQserverVersion(prepare->major.leader) / 10000);
 	bool		refuses = leader != NULL && still_leads(prepare, leader) &&
-		session_run(leader, psprintf("SELECT quorum.demote_cluster(" INT64_FORMAT ")", turn)) &&
-		session_run(leader, "SELECT quorum.pause('1 day')");
+		sql_exec(leader, psprintf("SELECT quorum.demote_cluster(" INT64_FORMAT ")", turn)) &&
+		sql_exec(leader, "SELECT quorum.pause('1 day')");
 
 	PQfinish(leader);
 	return refuses;
@@ -333,7 +333,7 @@ start_new(Prepare *prepare)
 
 /* The way to the other members, as the old server has noted it; false = there is none. */
 static bool
-find_others(const Prepare *prepare, Common *lookup)
+find_others(const Prepare *prepare, CommonOptions *lookup)
 {
 	const LocalServer *server = &prepare->major.server;
 	char	   *text = file_read_if_possible(prepare_path(server->directory, "pg_quorum/members"));
@@ -379,7 +379,7 @@ find_others(const Prepare *prepare, Common *lookup)
 
 /* The names of files in quorum.conninfo are relative to the data. */
 static const Survey *
-ask_others(const Prepare *prepare, const Common *lookup)
+ask_others(const Prepare *prepare, const CommonOptions *lookup)
 {
 	int			here = open(".", O_RDONLY | O_CLOEXEC);
 	const Survey *survey;
@@ -417,7 +417,7 @@ static bool
 may_start_new(const Prepare *prepare, int64 waited_ms)
 {
 	bool		lately = waited_ms < LATELY_MS;
-	Common		lookup = {.timeout = waited_ms < SOON_MS ? 1 : ANSWER_SECONDS,.no_prompt = true};
+	CommonOptions		lookup = {.timeout = waited_ms < SOON_MS ? 1 : ANSWER_SECONDS,.no_prompt = true};
 	const Survey *survey;
 	const Endpoint *silent = NULL;
 	const Endpoint *away = NULL;
@@ -484,7 +484,7 @@ complete(Prepare *prepare, int64 turn, int64 since)
 	char	   *host;
 	char	   *port;
 
-	if (!may_start_new(prepare, since != 0 ? clock_ms() - since : INT64_MAX))
+	if (!may_start_new(prepare, since != 0 ? monotonic_ms() - since : INT64_MAX))
 		return EXIT_DEGRADED;
 	started = start_new(prepare);
 	if (!started && is_untouched(prepare))
@@ -498,7 +498,7 @@ complete(Prepare *prepare, int64 turn, int64 since)
 		return EXIT_DEGRADED;
 	}
 	printf("PostgreSQL %d accepts writes on port %s", prepare->major.release, port);
-	printf(since != 0 ? " after %.0f s\n" : "\n", (clock_ms() - since) / 1000.0);
+	printf(since != 0 ? " after %.0f s\n" : "\n", (monotonic_ms() - since) / 1000.0);
 	if (!subscriptions_resume(prepare))
 		return EXIT_DEGRADED;
 	printf("statistics\n");
@@ -530,9 +530,9 @@ in_place_run(Prepare *prepare)
 		place_remove(prepare->work);
 		return EXIT_DEGRADED;
 	}
-	turn = 1 + atoll(session_value(prepare->major.leader, "SELECT turn FROM quorum.get_turn()"));
+	turn = 1 + atoll(sql_get_value(prepare->major.leader, "SELECT turn FROM quorum.get_turn()"));
 	write_notes(prepare, prepare->work, turn);
-	since = clock_ms();
+	since = monotonic_ms();
 	printf("PostgreSQL %d accepts no more writes\n", PQserverVersion(prepare->major.leader) / 10000);
 	if (!refuse_writes(prepare, turn) || !service_stop_old(prepare) || !upgrade(prepare) ||
 		interrupted())

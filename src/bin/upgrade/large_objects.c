@@ -18,7 +18,7 @@
 static PGresult *
 find_different(PGconn *from, PGconn *to)
 {
-	PGresult   *rows = session_rows(from, "SELECT coalesce(pg_catalog.array_agg(d.id), '{}') AS ids,"
+	PGresult   *rows = sql_get_rows(from, "SELECT coalesce(pg_catalog.array_agg(d.id), '{}') AS ids,"
 									" coalesce(pg_catalog.array_agg(d.digest), '{}') AS digests"
 									" FROM " DIGESTS " AS d (id, digest)");
 	const char *values[2];
@@ -26,12 +26,12 @@ find_different(PGconn *from, PGconn *to)
 
 	if (rows == NULL)
 		return NULL;
-	values[0] = field(rows, 0, "ids");
-	values[1] = field(rows, 0, "digests");
-	different = query_ok(to, "SELECT coalesce(f.id, t.id) AS id, f.id IS NULL AS gone"
+	values[0] = result_field(rows, 0, "ids");
+	values[1] = result_field(rows, 0, "digests");
+	different = query_checked(to, "SELECT coalesce(f.id, t.id) AS id, f.id IS NULL AS gone"
 						 " FROM ROWS FROM (pg_catalog.unnest($1::oid[]), pg_catalog.unnest($2::text[]))"
 						 "  AS f (id, digest) FULL JOIN " DIGESTS " AS t (id, digest) ON t.id = f.id"
-						 " WHERE f.digest IS DISTINCT FROM t.digest ORDER BY 1", 2, values, STATEMENT_MS);
+						 " WHERE f.digest IS DISTINCT FROM t.digest ORDER BY 1", 2, values, STATEMENT_TIMEOUT_MS);
 	PQclear(rows);
 	return different;
 }
@@ -51,16 +51,16 @@ copy_rights(PGconn *from, PGconn *to, const char *id)
 		" UNION ALL SELECT pg_catalog.format('COMMENT ON LARGE OBJECT %s IS %L', $1::oid, c), 2"
 		" FROM pg_catalog.obj_description($1::oid, 'pg_largeobject') c WHERE c IS NOT NULL ORDER BY place";
 
-	return session_run_each(from, question, 1, &id, to);
+	return sql_exec_generated(from, question, 1, &id, to);
 }
 
 static bool
 copy_one(PGconn *from, PGconn *to, const char *id)
 {
-	PGresult   *row = query_ok(from, "SELECT pg_catalog.lo_get($1::oid) AS data", 1, &id, STATEMENT_MS);
-	const char *values[2] = {id, row != NULL ? field(row, 0, "data") : NULL};
+	PGresult   *row = query_checked(from, "SELECT pg_catalog.lo_get($1::oid) AS data", 1, &id, STATEMENT_TIMEOUT_MS);
+	const char *values[2] = {id, row != NULL ? result_field(row, 0, "data") : NULL};
 	PGresult   *made = values[1] == NULL ? NULL :
-		query_ok(to, "SELECT pg_catalog.lo_from_bytea($1::oid, $2::bytea)", 2, values, STATEMENT_MS);
+		query_checked(to, "SELECT pg_catalog.lo_from_bytea($1::oid, $2::bytea)", 2, values, STATEMENT_TIMEOUT_MS);
 	bool		done = made != NULL && copy_rights(from, to, id);
 
 	PQclear(row);
@@ -71,7 +71,7 @@ copy_one(PGconn *from, PGconn *to, const char *id)
 static bool
 remove_one(PGconn *to, const char *id)
 {
-	return session_run(to, psprintf("SELECT pg_catalog.lo_unlink(oid) FROM pg_catalog.pg_largeobject_metadata"
+	return sql_exec(to, psprintf("SELECT pg_catalog.lo_unlink(oid) FROM pg_catalog.pg_largeobject_metadata"
 									" WHERE oid = %s", id));
 }
 
@@ -81,7 +81,7 @@ large_objects_take(PGconn *from, PGconn *to)
 	PGresult   *rows;
 	bool		done;
 
-	if (session_value(from, MANY_LARGE_OBJECTS) != NULL)
+	if (sql_get_value(from, MANY_LARGE_OBJECTS) != NULL)
 	{
 		pg_log_error("database \"%s\" has too many large objects to copy them while clients wait", PQdb(from));
 		pg_log_error_hint("Use --in-place, after --remove.");
@@ -93,9 +93,9 @@ large_objects_take(PGconn *from, PGconn *to)
 	{
 		const char *id = PQgetvalue(rows, i, 0);
 
-		done = session_run(to, "BEGIN") && remove_one(to, id) &&
+		done = sql_exec(to, "BEGIN") && remove_one(to, id) &&
 			(is_true(PQgetvalue(rows, i, 1)) || copy_one(from, to, id)) &&
-			session_run(to, "COMMIT");
+			sql_exec(to, "COMMIT");
 	}
 	PQclear(rows);
 	return done && !interrupted();

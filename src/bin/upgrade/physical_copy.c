@@ -18,25 +18,25 @@ static bool
 read_tablespaces(Prepare *prepare, PGconn *source)
 {
 	Clone	   *clone = &prepare->clone;
-	PGresult   *rows = session_rows(source, "SELECT spcname AS name, l AS location FROM "
+	PGresult   *rows = sql_get_rows(source, "SELECT spcname AS name, l AS location FROM "
 									"pg_catalog.pg_tablespace, pg_catalog.pg_tablespace_location(oid) l"
 									" WHERE l LIKE '/%'");
 
 	for (int i = 0; rows != NULL && i < PQntuples(rows); i++)
 	{
-		const char *there = pg_strdup(field(rows, i, "location"));
+		const char *there = pg_strdup(result_field(rows, i, "location"));
 		Place	   *place = clone->places;
 
 		while (place < clone->places + clone->place_count && strcmp(place->there, there) != 0)
 			place++;
 		if (place == clone->places + clone->place_count)
 		{
-			if (clone->place_count == PLACES_MAX || clone->passed.count == PASSED_MAX)
+			if (clone->place_count == PLACES_MAX || clone->passed.count == FORWARDED_OPTIONS_MAX)
 				pg_fatal("too many tablespaces");
 			clone->place_count++;
 			*place = (Place) {.there = there,.here = psprintf("%s.%d", there, prepare->major.release)};
 		}
-		place->name = pg_strdup(field(rows, i, "name"));
+		place->name = pg_strdup(result_field(rows, i, "name"));
 		clone->passed.arguments[clone->passed.count++] = room_mapping(there, place->here);
 	}
 	PQclear(rows);
@@ -47,7 +47,7 @@ read_tablespaces(Prepare *prepare, PGconn *source)
 static bool
 drop_copy_slot(PGconn *source)
 {
-	return session_run(source, "SELECT pg_catalog.pg_drop_replication_slot(slot_name)"
+	return sql_exec(source, "SELECT pg_catalog.pg_drop_replication_slot(slot_name)"
 					   " FROM pg_catalog.pg_replication_slots WHERE slot_name = '" UPGRADE_NAME
 					   "' AND NOT active");
 }
@@ -93,7 +93,7 @@ configure(const Prepare *prepare)
 	settings_add(&settings, "autovacuum", "off");
 	settings_add(&settings, "max_logical_replication_workers", "0");
 	settings_add(&settings, "max_prepared_transactions",
-				 session_value(prepare->major.leader, "SELECT pg_catalog.current_setting("
+				 sql_get_value(prepare->major.leader, "SELECT pg_catalog.current_setting("
 							   "'max_prepared_transactions')"));
 	settings_add(&settings, "max_locks_per_transaction", "1024");
 	settings_add(&settings, "primary_conninfo",
@@ -240,11 +240,11 @@ run_answers(PGconn *conn, const char *const *questions, size_t count)
 {
 	for (size_t i = 0; i < count; i++)
 	{
-		PGresult   *rows = session_rows(conn, questions[i]);
+		PGresult   *rows = sql_get_rows(conn, questions[i]);
 		bool		done = rows != NULL;
 
 		for (int r = 0; done && r < PQntuples(rows); r++)
-			done = session_run(conn, PQgetvalue(rows, r, 0));
+			done = sql_exec(conn, PQgetvalue(rows, r, 0));
 		PQclear(rows);
 		if (!done)
 			return false;
@@ -256,9 +256,9 @@ run_answers(PGconn *conn, const char *const *questions, size_t count)
 bool
 copy_forget_members(PGconn *conn)
 {
-	return session_run(conn, "SET session_replication_role = origin") &&
+	return sql_exec(conn, "SET session_replication_role = origin") &&
 		run_answers(conn, of_members, lengthof(of_members)) &&
-		session_run(conn, "RESET session_replication_role");
+		sql_exec(conn, "RESET session_replication_role");
 }
 
 bool
@@ -297,7 +297,7 @@ clean(const Prepare *prepare)
 {
 	PGconn	   *conn = copy_session(prepare, "template1");
 	PGresult   *rows = conn == NULL ? NULL :
-		session_rows(conn, "SELECT datname, datallowconn, datconnlimit = -2 FROM pg_catalog.pg_database"
+		sql_get_rows(conn, "SELECT datname, datallowconn, datconnlimit = -2 FROM pg_catalog.pg_database"
 					 " WHERE datname <> 'template0'");
 	bool		done = rows != NULL;
 
@@ -308,11 +308,11 @@ clean(const Prepare *prepare)
 
 		if (is_true(PQgetvalue(rows, i, 2)))
 		{
-			done = session_run(conn, psprintf("DROP DATABASE %s", session_name(conn, name)));
+			done = sql_exec(conn, psprintf("DROP DATABASE %s", session_name(conn, name)));
 			continue;
 		}
 		if (!is_true(PQgetvalue(rows, i, 1)))
-			done = session_run(conn, psprintf("ALTER DATABASE %s ALLOW_CONNECTIONS true",
+			done = sql_exec(conn, psprintf("ALTER DATABASE %s ALLOW_CONNECTIONS true",
 											  session_name(conn, name)));
 		other = done ? copy_session(prepare, name) : NULL;
 		done = other != NULL && clean_database(other);

@@ -110,7 +110,7 @@ find_configuration(Prepare *prepare)
 {
 	LocalServer *server = &prepare->major.server;
 	char	   *file = place_exists(server->directory, "postgresql.conf") ? NULL :
-		session_value(prepare->local->own->conn, "SHOW config_file");
+		sql_get_value(prepare->local->own->conn, "SHOW config_file");
 
 	if (file == NULL)
 		return;
@@ -122,7 +122,7 @@ find_configuration(Prepare *prepare)
 static void
 take_address_of_member(Prepare *prepare)
 {
-	char	   *address = session_value(prepare->local->own->conn, "SHOW quorum.address");
+	char	   *address = sql_get_value(prepare->local->own->conn, "SHOW quorum.address");
 	char	   *host;
 
 	prepare->port = atoi(prepare->local->pg_port);
@@ -150,7 +150,7 @@ recall_address(Prepare *prepare)
 bool
 prepare_open(Prepare *prepare)
 {
-	Common		lookup = prepare->common;
+	CommonOptions		lookup = prepare->common;
 	char	   *super;
 
 	if (!prepare_lock(prepare))
@@ -160,14 +160,14 @@ prepare_open(Prepare *prepare)
 	if (!find_local(prepare))
 		return false;
 	find_configuration(prepare);
-	super = session_value(prepare->major.leader, "SELECT pg_catalog.current_setting('is_superuser')");
+	super = sql_get_value(prepare->major.leader, "SELECT pg_catalog.current_setting('is_superuser')");
 	if (super == NULL || strcmp(super, "on") != 0)
 	{
 		pg_log_error("role \"%s\" is no superuser", PQuser(prepare->major.leader));
 		pg_log_error_hint("Connect as a superuser with -U.");
 		return false;
 	}
-	prepare->owner = session_value(prepare->major.leader, "SELECT rolname FROM pg_catalog.pg_roles"
+	prepare->owner = sql_get_value(prepare->major.leader, "SELECT rolname FROM pg_catalog.pg_roles"
 								   " WHERE oid = 10");
 	prepare->database = PQdb(prepare->major.leader);
 	prepare->work = psprintf("%s.work", prepare->server.directory);
@@ -186,7 +186,7 @@ prepare_open(Prepare *prepare)
 	if (prepare->quorum_port == 0)
 		prepare->quorum_port = default_quorum_port(prepare->port);
 	prepare->name = prepare->local->name;
-	return session_run(prepare->major.leader, "SET client_min_messages = warning") &&
+	return sql_exec(prepare->major.leader, "SET client_min_messages = warning") &&
 		publish_read_databases(prepare);
 }
 
@@ -245,7 +245,7 @@ find_position(Prepare *prepare)
 static bool
 has_all_tablespaces(const Prepare *prepare)
 {
-	PGresult   *rows = session_rows(prepare->major.leader, "SELECT oid, spcname FROM pg_catalog.pg_tablespace"
+	PGresult   *rows = sql_get_rows(prepare->major.leader, "SELECT oid, spcname FROM pg_catalog.pg_tablespace"
 									" WHERE oid >= 16384");
 	const char *missing = NULL;
 

@@ -30,7 +30,7 @@ typedef struct Database
 typedef struct Prepare
 {
 	Major		major;
-	Common		common;
+	CommonOptions		common;
 	Survey	   *survey;
 	const Member *local;		/* the member on this host: the copy is made of it */
 	const char *work;			/* directory beside it, until that is complete */
@@ -118,7 +118,7 @@ extern bool publish_remove(const Prepare *prepare);
 #define SLOT_PLUGIN(release)	((release) >= 17 ? "pgoutput" : "pg_quorum")
 
 /* slot_owner.c: another member may have the slots that a cluster of that release reads. */
-extern bool slots_lead(const Common *common, int reader);	/* then it leads again */
+extern bool slots_lead(const CommonOptions *common, int reader);	/* then it leads again */
 extern void slots_forget(const Survey *survey, int reader);
 
 /* physical_copy.c: the physical copy, and its recovery up to P. */

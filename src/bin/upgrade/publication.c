@@ -18,7 +18,7 @@
 bool
 publish_read_databases(Prepare *prepare)
 {
-	PGresult   *rows = session_rows(prepare->major.leader, "SELECT datname, oid, NOT datallowconn AS closed"
+	PGresult   *rows = sql_get_rows(prepare->major.leader, "SELECT datname, oid, NOT datallowconn AS closed"
 									" FROM pg_catalog.pg_database WHERE NOT datistemplate AND datconnlimit <> -2 ORDER BY oid");
 
 	if (rows == NULL)
@@ -28,8 +28,8 @@ publish_read_databases(Prepare *prepare)
 	for (int i = 0; i < prepare->database_count; i++)
 		prepare->databases[i] = (Database)
 	{
-		.name = pg_strdup(field(rows, i, "datname")),.oid = pg_strdup(field(rows, i, "oid")),
-		.closed = is_true(field(rows, i, "closed"))
+		.name = pg_strdup(result_field(rows, i, "datname")),.oid = pg_strdup(result_field(rows, i, "oid")),
+		.closed = is_true(result_field(rows, i, "closed"))
 	};
 	PQclear(rows);
 	return true;
@@ -58,9 +58,9 @@ static bool
 publish(PGconn *conn)
 {
 	return identity_give(conn) && commands_watch(conn) &&
-		(session_value(conn, "SELECT 1 FROM pg_catalog.pg_publication WHERE pubname = '"
+		(sql_get_value(conn, "SELECT 1 FROM pg_catalog.pg_publication WHERE pubname = '"
 					   UPGRADE_NAME "'") != NULL ||
-		 session_run(conn, "CREATE PUBLICATION " UPGRADE_NAME " FOR ALL TABLES"));
+		 sql_exec(conn, "CREATE PUBLICATION " UPGRADE_NAME " FOR ALL TABLES"));
 }
 
 bool
@@ -82,7 +82,7 @@ publish_slot(const Prepare *prepare, const Database *database)
 bool
 publish_has_slots(const Prepare *prepare, const char *position)
 {
-	char	   *count = session_value(prepare->major.leader,
+	char	   *count = sql_get_value(prepare->major.leader,
 									  psprintf("SELECT pg_catalog.count(*) FROM pg_catalog.pg_replication_slots"
 											   " WHERE slot_name ~ '^quorum_to_%d_[0-9]+$'"
 											   " AND wal_status IS DISTINCT FROM 'lost' AND confirmed_flush_lsn <= '%s'",
@@ -108,8 +108,8 @@ drop_slots(const Prepare *prepare, const char *reader)
 		" WHERE slot_name ~ '^quorum_to_%s_[0-9]+$'";
 	PGconn	   *leader = prepare->major.leader;
 
-	return session_run(leader, psprintf(question, reader)) &&
-		session_run(leader, psprintf(drop, reader));
+	return sql_exec(leader, psprintf(question, reader)) &&
+		sql_exec(leader, psprintf(drop, reader));
 }
 
 /*
@@ -145,7 +145,7 @@ publish_make_slots(Prepare *prepare)
 			return false;
 	}
 	return prepare->position != NULL &&
-		session_value(prepare->major.leader, "SELECT pg_catalog.pg_logical_emit_message(true, '"
+		sql_get_value(prepare->major.leader, "SELECT pg_catalog.pg_logical_emit_message(true, '"
 					  UPGRADE_NAME "', 'behind the copy')") != NULL;
 }
 
@@ -171,14 +171,14 @@ static const char strange_question[] =
 static bool
 publish_no_more(PGconn *conn)
 {
-	char	   *strange = session_value(conn, strange_question);
+	char	   *strange = sql_get_value(conn, strange_question);
 
 	if (strange == NULL || strcmp(strange, "0") != 0)
 		return strange != NULL;
 	return change_unsubscribe(conn) &&
-		session_run(conn, "DROP PUBLICATION IF EXISTS " UPGRADE_NAME) && commands_forget(conn) &&
+		sql_exec(conn, "DROP PUBLICATION IF EXISTS " UPGRADE_NAME) && commands_forget(conn) &&
 		identity_take_back(conn) &&
-		session_run_each(conn, role_question, 0, NULL, conn);
+		sql_exec_generated(conn, role_question, 0, NULL, conn);
 }
 
 bool

@@ -35,7 +35,7 @@ run_both(PGconn *conn, const char *first, const char *second, const char *table)
 		for (size_t s = 0; s < lengthof(statements); s++)
 		{
 			PQclear(result);
-			result = query(conn, statements[s], 0, NULL, STATEMENT_MS, NULL, NULL);
+			result = query(conn, statements[s], 0, NULL, STATEMENT_TIMEOUT_MS, NULL, NULL);
 			if (PQresultStatus(result) != PGRES_COMMAND_OK)
 				break;
 		}
@@ -49,7 +49,7 @@ run_both(PGconn *conn, const char *first, const char *second, const char *table)
 		if (i >= LOCK_TRIES - 1 && result != NULL)
 			report_sql_error(result);
 		PQclear(result);
-		if (!session_run(conn, "ROLLBACK"))
+		if (!sql_exec(conn, "ROLLBACK"))
 			return false;
 		pg_usleep(500 * 1000);
 	}
@@ -105,10 +105,10 @@ watch_tables(PGconn *conn)
 		"COMMIT"
 	};
 
-	if (session_value(conn, "SELECT 1 FROM pg_catalog.pg_event_trigger WHERE evtname = '" UPGRADE_NAME
+	if (sql_get_value(conn, "SELECT 1 FROM pg_catalog.pg_event_trigger WHERE evtname = '" UPGRADE_NAME
 					  "'") != NULL)
 		return true;
-	return session_run_all(conn, statements, lengthof(statements));
+	return sql_exec_list(conn, statements, lengthof(statements));
 }
 
 /* Tables that are there.  One with an identity has been noted, and is none of these. */
@@ -116,7 +116,7 @@ bool
 identity_give(PGconn *conn)
 {
 	PGresult   *rows = !watch_tables(conn) ? NULL :
-		session_rows(conn, "SELECT c.oid::pg_catalog.regclass, c.relreplident"
+		sql_get_rows(conn, "SELECT c.oid::pg_catalog.regclass, c.relreplident"
 									" FROM pg_catalog.pg_class c JOIN (" KEYLESS ") k ON k.oid = c.oid");
 	bool		given = rows != NULL;
 
@@ -137,14 +137,14 @@ identity_give(PGconn *conn)
 bool
 identity_take_back(PGconn *conn)
 {
-	if (!session_run(conn, "DROP EVENT TRIGGER IF EXISTS " UPGRADE_NAME) ||
-		!session_run(conn, "DROP FUNCTION IF EXISTS " UPGRADE_NAME ".give_identity(), "
+	if (!sql_exec(conn, "DROP EVENT TRIGGER IF EXISTS " UPGRADE_NAME) ||
+		!sql_exec(conn, "DROP FUNCTION IF EXISTS " UPGRADE_NAME ".give_identity(), "
 					 UPGRADE_NAME ".skip() CASCADE") ||
-		!session_run(conn, "DROP SCHEMA IF EXISTS " UPGRADE_NAME))
+		!sql_exec(conn, "DROP SCHEMA IF EXISTS " UPGRADE_NAME))
 		return false;
 	for (size_t n = 0; n < lengthof(notes); n++)
 	{
-		PGresult   *rows = session_rows(conn, psprintf("SELECT r.prrelid::pg_catalog.regclass, c.relreplident"
+		PGresult   *rows = sql_get_rows(conn, psprintf("SELECT r.prrelid::pg_catalog.regclass, c.relreplident"
 													   " FROM pg_catalog.pg_publication_rel r"
 													   " JOIN pg_catalog.pg_publication p ON p.oid = r.prpubid"
 													   " JOIN pg_catalog.pg_class c ON c.oid = r.prrelid"
@@ -161,7 +161,7 @@ identity_take_back(PGconn *conn)
 							psprintf("ALTER TABLE ONLY %s REPLICA IDENTITY %s", table, notes[n].sql), table);
 		}
 		PQclear(rows);
-		if (!done || !session_run(conn, psprintf("DROP PUBLICATION IF EXISTS %s", notes[n].name)))
+		if (!done || !sql_exec(conn, psprintf("DROP PUBLICATION IF EXISTS %s", notes[n].name)))
 			return false;
 	}
 	return true;

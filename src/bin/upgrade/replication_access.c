@@ -29,8 +29,8 @@ append_option(PQExpBuffer text, const char *keyword, const char *value)
 static void
 append_encryption(PQExpBuffer text, const Prepare *prepare)
 {
-	append_option(text, "sslmode", spec_value(prepare->survey->spec, "sslmode"));
-	append_option(text, "sslrootcert", spec_value(prepare->survey->spec, "sslrootcert"));
+	append_option(text, "sslmode", spec_get_option(prepare->survey->spec, "sslmode"));
+	append_option(text, "sslrootcert", spec_get_option(prepare->survey->spec, "sslrootcert"));
 }
 
 static char *
@@ -125,7 +125,7 @@ access_source(const Prepare *prepare)
 {
 	PGconn	   *conn = try_connection(access_source_conninfo(prepare), prepare->password, false);
 
-	if (PQstatus(conn) == CONNECTION_OK && session_run(conn, "SET search_path = ''"))
+	if (PQstatus(conn) == CONNECTION_OK && sql_exec(conn, "SET search_path = ''"))
 		return conn;
 	pg_log_error("%s", PQerrorMessage(conn));
 	PQfinish(conn);
@@ -160,16 +160,16 @@ give_way(PGconn *leader, const char *database)
 	char	   *name = session_name(leader, database);
 
 	if (PQserverVersion(leader) >= 170000 &&
-		!session_run(leader, psprintf("ALTER ROLE " UPGRADE_NAME " IN DATABASE %s SET event_triggers = off", name)))
+		!sql_exec(leader, psprintf("ALTER ROLE " UPGRADE_NAME " IN DATABASE %s SET event_triggers = off", name)))
 		return false;
 	for (size_t i = 0; i < lengthof(settings); i++)
 	{
-		if (!session_run(leader, psprintf("ALTER ROLE " UPGRADE_NAME " IN DATABASE %s SET %s", name,
+		if (!sql_exec(leader, psprintf("ALTER ROLE " UPGRADE_NAME " IN DATABASE %s SET %s", name,
 										  settings[i])))
 			return false;
 	}
 	/* PUBLIC may have lost it */
-	return session_run(leader, psprintf("GRANT CONNECT ON DATABASE %s TO " UPGRADE_NAME, name));
+	return sql_exec(leader, psprintf("GRANT CONNECT ON DATABASE %s TO " UPGRADE_NAME, name));
 }
 
 static bool
@@ -180,9 +180,9 @@ make_role(const Prepare *prepare)
 												 "scram-sha-256");
 
 	if (verifier == NULL || !own_role_is_free(leader, UPGRADE_NAME) ||
-		!session_run(leader, psprintf("%s ROLE " UPGRADE_NAME " LOGIN REPLICATION BYPASSRLS PASSWORD '%s'",
+		!sql_exec(leader, psprintf("%s ROLE " UPGRADE_NAME " LOGIN REPLICATION BYPASSRLS PASSWORD '%s'",
 									  access_is_made(prepare) ? "ALTER" : "CREATE", verifier)) ||
-		!session_run(leader, "GRANT pg_read_all_data TO " UPGRADE_NAME))
+		!sql_exec(leader, "GRANT pg_read_all_data TO " UPGRADE_NAME))
 		return false;
 	for (int i = 0; i < prepare->database_count; i++)
 	{
@@ -209,7 +209,7 @@ note_place(const Prepare *prepare)
 	char	   *place = place_of_copy(prepare);
 
 	place = PQescapeLiteral(leader, place, strlen(place));
-	return session_run(leader, psprintf("COMMENT ON ROLE " UPGRADE_NAME " IS %s", place));
+	return sql_exec(leader, psprintf("COMMENT ON ROLE " UPGRADE_NAME " IS %s", place));
 }
 
 #define NOTED_PLACE \
@@ -218,7 +218,7 @@ note_place(const Prepare *prepare)
 char *
 access_other_copy(const Prepare *prepare)
 {
-	char	   *place = session_value(prepare->major.leader, "SELECT " NOTED_PLACE);
+	char	   *place = sql_get_value(prepare->major.leader, "SELECT " NOTED_PLACE);
 
 	if (place == NULL || (!prepare->major.in_place && strcmp(place, place_of_copy(prepare)) == 0))
 		return NULL;
@@ -236,7 +236,7 @@ access_other_copy(const Prepare *prepare)
 bool
 access_give_up(const Prepare *prepare)
 {
-	return session_run_each(prepare->major.leader, "SELECT pg_catalog.format('COMMENT ON ROLE " UPGRADE_NAME " IS %L',"
+	return sql_exec_generated(prepare->major.leader, "SELECT pg_catalog.format('COMMENT ON ROLE " UPGRADE_NAME " IS %L',"
 							" place || '" GIVEN_UP "') FROM " NOTED_PLACE " AS p (place)"
 							" WHERE pg_catalog.strpos(place, '" GIVEN_UP "') = 0", 0, NULL, prepare->major.leader);
 }
@@ -244,7 +244,7 @@ access_give_up(const Prepare *prepare)
 char *
 access_given_up(const Prepare *prepare)
 {
-	return session_value(prepare->major.leader, "SELECT place FROM " NOTED_PLACE " AS p (place)"
+	return sql_get_value(prepare->major.leader, "SELECT place FROM " NOTED_PLACE " AS p (place)"
 						 " WHERE pg_catalog.strpos(place, '" GIVEN_UP "') > 0");
 }
 
@@ -256,7 +256,7 @@ const char *
 access_command_to_remove(const Prepare *prepare)
 {
 	const char *own = prepare->major.server.directory;
-	const char *copy = session_value(prepare->major.leader, "SELECT pg_catalog.substring(" NOTED_PLACE ", '\"(.*)\" on the')");
+	const char *copy = sql_get_value(prepare->major.leader, "SELECT pg_catalog.substring(" NOTED_PLACE ", '\"(.*)\" on the')");
 	int			release = prepare->major.release;
 	const char *directory = "";
 
@@ -317,7 +317,7 @@ add_rule(PGconn *leader, const char *databases, const char *host)
 	const char *mask = is_name ? "" : strchr(host, ':') != NULL ? "/128" : "/32";
 	char	   *rule = psprintf("host %s " UPGRADE_NAME " %s%s scram-sha-256", databases, host, mask);
 	const char *values[] = {rule};
-	PGresult   *result = query_ok(leader, "SELECT quorum.hba_add($1)", 1, values, STATEMENT_MS);
+	PGresult   *result = query_checked(leader, "SELECT quorum.hba_add($1)", 1, values, STATEMENT_TIMEOUT_MS);
 
 	PQclear(result);
 	return result != NULL;
@@ -395,7 +395,7 @@ access_make(Prepare *prepare)
 bool
 access_is_made(const Prepare *prepare)
 {
-	return session_value(prepare->major.leader, "SELECT 1 FROM pg_catalog.pg_roles WHERE rolname = '"
+	return sql_get_value(prepare->major.leader, "SELECT 1 FROM pg_catalog.pg_roles WHERE rolname = '"
 						 UPGRADE_NAME "'") != NULL;
 }
 
@@ -406,11 +406,11 @@ access_remove(const Prepare *prepare)
 
 	if (!access_is_made(prepare))
 		return true;
-	if (session_value(leader, "SELECT pg_catalog.to_regclass('quorum.hba_rules')") != NULL &&
-		!session_run(leader, "SELECT quorum.hba_remove(rule) FROM quorum.hba_rules WHERE rule LIKE"
+	if (sql_get_value(leader, "SELECT pg_catalog.to_regclass('quorum.hba_rules')") != NULL &&
+		!sql_exec(leader, "SELECT quorum.hba_remove(rule) FROM quorum.hba_rules WHERE rule LIKE"
 					 " 'host % " UPGRADE_NAME " %'"))
 		return false;
 	/* Its rights on databases are in its way, wherever this is run. */
-	return session_run(leader, "DROP OWNED BY " UPGRADE_NAME) &&
-		session_run(leader, "DROP ROLE " UPGRADE_NAME);
+	return sql_exec(leader, "DROP OWNED BY " UPGRADE_NAME) &&
+		sql_exec(leader, "DROP ROLE " UPGRADE_NAME);
 }

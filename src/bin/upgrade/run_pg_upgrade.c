@@ -45,11 +45,11 @@ static void
 end_earlier_upgrade(const Prepare *prepare, const char *old)
 {
 	int			fd = open_lock(prepare);
-	int64		until = clock_ms() + END_MS;
+	int64		until = monotonic_ms() + END_MS;
 
 	while (flock(fd, LOCK_EX | LOCK_NB) != 0)
 	{
-		if (clock_ms() > until)
+		if (monotonic_ms() > until)
 			pg_fatal("an earlier run of pg_upgrade still uses \"%s\"", old);
 		stop_server_of_upgrade(prepare, old, !prepare->major.in_place);
 		stop_server_of_upgrade(prepare, prepare_path(prepare->work, "new"), true);
@@ -118,7 +118,7 @@ set_ahead(const Prepare *prepare, const char *directory)
 {
 	unsigned int high;
 	unsigned int low;
-	const char *epoch = session_value(prepare->major.leader,
+	const char *epoch = sql_get_value(prepare->major.leader,
 									  "SELECT pg_catalog.div(pg_catalog.pg_snapshot_xmax("
 									  "pg_catalog.pg_current_snapshot())::text::numeric, 4294967296) + 1");
 	const char *arguments[] = {psprintf("%s/pg_resetwal", prepare->major.bindir), "-l", NULL, "-e", epoch,
@@ -167,24 +167,24 @@ add_needs(const Prepare *prepare, Settings *settings)
 
 	for (size_t i = 0; i < lengthof(names); i++)
 		settings_add(settings, names[i],
-					 session_value(prepare->major.leader,
+					 sql_get_value(prepare->major.leader,
 								   psprintf("SELECT pg_catalog.current_setting('%s')::int4 + %d", names[i],
 											more)));
 	slots = prepare->major.release < 18 ? NULL :
-		session_value(prepare->major.leader, "SELECT w.setting FROM pg_catalog.pg_settings w WHERE w.name = 'autovacuum_max_workers'"
+		sql_get_value(prepare->major.leader, "SELECT w.setting FROM pg_catalog.pg_settings w WHERE w.name = 'autovacuum_max_workers'"
 					  " AND w.setting::int4 > coalesce(pg_catalog.current_setting('autovacuum_worker_slots', true)::int4, 16)");
 	if (slots != NULL)			/* the limit of these workers, whose default is 16 */
 		settings_add(settings, "autovacuum_worker_slots", slots);
 	if (prepare->major.release >= 18)
 		settings_add(settings, "max_active_replication_origins",
-					 session_value(prepare->major.leader,
+					 sql_get_value(prepare->major.leader,
 								   psprintf("SELECT greatest(pg_catalog.current_setting("
 											"'max_active_replication_origins', true)::int4,"
 											" %d + pg_catalog.count(*)) FROM pg_catalog.pg_subscription",
 											prepare->database_count + 10)));
-	row = session_rows(prepare->major.leader, major_data_question);
+	row = sql_get_rows(prepare->major.leader, major_data_question);
 	if (row != NULL && major_knows_setting(&prepare->major, "output_plugin_libraries"))
-		settings_add(settings, "output_plugin_libraries", pg_strdup(field(row, 0, "plugins")));
+		settings_add(settings, "output_plugin_libraries", pg_strdup(result_field(row, 0, "plugins")));
 	PQclear(row);
 }
 
@@ -333,7 +333,7 @@ write_access(const Prepare *prepare, const char *directory)
 bool
 convert_configure(const Prepare *prepare, const char *directory)
 {
-	PGresult   *rows = session_rows(prepare->major.leader, prepare->major.in_place ?
+	PGresult   *rows = sql_get_rows(prepare->major.leader, prepare->major.in_place ?
 									SETTINGS_QUESTION : convert_settings_question);
 	char	   *host;
 	char	   *port;
@@ -378,7 +378,7 @@ bool
 convert(Prepare *prepare)
 {
 	char	   *directory = prepare_path(prepare->work, "new");
-	PGresult   *row = session_rows(prepare->major.leader, major_data_question);
+	PGresult   *row = sql_get_rows(prepare->major.leader, major_data_question);
 	bool		made;
 
 	if (row == NULL)

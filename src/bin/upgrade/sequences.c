@@ -40,19 +40,19 @@ static const char ahead[] =
 bool
 sequences_take(PGconn *from, PGconn *to, bool certain)
 {
-	PGresult   *questions = session_rows(from, statements);
+	PGresult   *questions = sql_get_rows(from, statements);
 	bool		done = questions != NULL;
 
 	for (int i = 0; done && i < PQntuples(questions) && !interrupted(); i++)
 	{
-		PGresult   *rows = session_rows(from, PQgetvalue(questions, i, 0));
+		PGresult   *rows = sql_get_rows(from, PQgetvalue(questions, i, 0));
 		const char *values[3];
 
 		done = rows != NULL;
 		for (int v = 0; done && v < 3; v++)
 			values[v] = PQgetisnull(rows, 0, v) ? "{}" : PQgetvalue(rows, 0, v);
-		done = done && (certain ? query_done(to, exact, 3, values, STATEMENT_MS) :
-						session_run_each(to, ahead, 3, values, to));
+		done = done && (certain ? query_command(to, exact, 3, values, STATEMENT_TIMEOUT_MS) :
+						sql_exec_generated(to, ahead, 3, values, to));
 		PQclear(rows);
 	}
 	PQclear(questions);
@@ -106,35 +106,35 @@ pass_rows(PGconn *conn, const PGresult *rows, int row)
 	const char *const statements[] = {
 		"BEGIN",
 		"SET LOCAL row_security = off",	/* rather an error than the number of some rows */
-		field(rows, row, "let_read"),
-		field(rows, row, "let_see"),
-		psprintf("CREATE MATERIALIZED VIEW " HIGHEST " AS %s WITH NO DATA", field(rows, row, "query")),
-		psprintf("ALTER MATERIALIZED VIEW " HIGHEST " OWNER TO %s", field(rows, row, "owner"))
+		result_field(rows, row, "let_read"),
+		result_field(rows, row, "let_see"),
+		psprintf("CREATE MATERIALIZED VIEW " HIGHEST " AS %s WITH NO DATA", result_field(rows, row, "query")),
+		psprintf("ALTER MATERIALIZED VIEW " HIGHEST " OWNER TO %s", result_field(rows, row, "owner"))
 	};
-	bool		done = session_run_all(conn, statements, lengthof(statements)) &&
-		query_done(conn, "REFRESH MATERIALIZED VIEW " HIGHEST, 0, NULL, HIGHEST_MS) &&
-		session_value(conn, "SELECT 1 WHERE NOT EXISTS (SELECT FROM pg_statistic_ext WHERE stxrelid = '"
+	bool		done = sql_exec_list(conn, statements, lengthof(statements)) &&
+		query_command(conn, "REFRESH MATERIALIZED VIEW " HIGHEST, 0, NULL, HIGHEST_MS) &&
+		sql_get_value(conn, "SELECT 1 WHERE NOT EXISTS (SELECT FROM pg_statistic_ext WHERE stxrelid = '"
 					  HIGHEST "'::regclass)") != NULL &&
-		session_run(conn, field(rows, row, "set"));
+		sql_exec(conn, result_field(rows, row, "set"));
 
-	return session_run(conn, "ROLLBACK") && done;
+	return sql_exec(conn, "ROLLBACK") && done;
 }
 
 bool
 sequences_pass_rows(PGconn *conn)
 {
-	PGresult   *rows = session_rows(conn, used);
-	PGresult   *rest = session_rows(conn, others);
+	PGresult   *rows = sql_get_rows(conn, used);
+	PGresult   *rest = sql_get_rows(conn, others);
 	PQExpBuffer later = createPQExpBuffer();
-	int64		until = clock_ms() + HIGHEST_ALL_MS;
+	int64		until = monotonic_ms() + HIGHEST_ALL_MS;
 
 	for (int i = 0; i < PQntuples(rows) && !interrupted(); i++)
 	{
-		if (!is_true(field(rows, i, "indexed")) || clock_ms() > until || !pass_rows(conn, rows, i))
-			appendPQExpBuffer(later, "  %s\n", field(rows, i, "typed"));
+		if (!is_true(result_field(rows, i, "indexed")) || monotonic_ms() > until || !pass_rows(conn, rows, i))
+			appendPQExpBuffer(later, "  %s\n", result_field(rows, i, "typed"));
 	}
 	for (int i = 0; i < PQntuples(rest); i++)
-		appendPQExpBuffer(later, "  %s\n", field(rest, i, "typed"));
+		appendPQExpBuffer(later, "  %s\n", result_field(rest, i, "typed"));
 	if (later->len > 0)
 		printf("%s: these sequences may give numbers again that were given since the change. Set them soon, each in a session of the owner of its table, whose functions it may call:\n%s",
 			   PQdb(conn), later->data);

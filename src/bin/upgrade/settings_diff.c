@@ -30,17 +30,17 @@ show_settings(const Side *from, const Side *to)
 {
 	char	   *sql = psprintf(question, convert_settings_question);
 	const char *values[2] = {"{}", NULL};
-	PGresult   *theirs = query_ok(to->leader, sql, 1, values, STATEMENT_MS);
+	PGresult   *theirs = query_checked(to->leader, sql, 1, values, STATEMENT_TIMEOUT_MS);
 	PGresult   *ours;
 	char	   *found;
 
-	values[0] = theirs != NULL ? field(theirs, 0, "names") : NULL;
-	ours = values[0] != NULL ? query_ok(from->leader, sql, 1, values, STATEMENT_MS) : NULL;
+	values[0] = theirs != NULL ? result_field(theirs, 0, "names") : NULL;
+	ours = values[0] != NULL ? query_checked(from->leader, sql, 1, values, STATEMENT_TIMEOUT_MS) : NULL;
 	if (ours != NULL)
 	{
-		values[0] = field(ours, 0, "names");
-		values[1] = field(ours, 0, "list");
-		found = query_value(to->leader, differences, 2, values, STATEMENT_MS);
+		values[0] = result_field(ours, 0, "names");
+		values[1] = result_field(ours, 0, "list");
+		found = query_value(to->leader, differences, 2, values, STATEMENT_TIMEOUT_MS);
 		if (found != NULL)
 			printf("PostgreSQL %d has other values of these settings: %s\n", to->release, found);
 	}
@@ -51,9 +51,9 @@ show_settings(const Side *from, const Side *to)
 static void
 show_rules(const Side *from, const Side *to)
 {
-	const char *rules = session_value(from->leader, RULES);
+	const char *rules = sql_get_value(from->leader, RULES);
 	char	   *found = rules == NULL ? NULL :
-		query_value(to->leader, missing_rules, 1, &rules, STATEMENT_MS);
+		query_value(to->leader, missing_rules, 1, &rules, STATEMENT_TIMEOUT_MS);
 
 	if (found != NULL)
 		printf("PostgreSQL %d lacks these access rules: %s\n", to->release, found);
@@ -82,11 +82,11 @@ static const struct
 static char *
 only_in(PGconn *one, PGconn *other, const char *question)
 {
-	const char *names = session_value(one, question);
+	const char *names = sql_get_value(one, question);
 
 	return names == NULL ? NULL :
 		query_value(other, psprintf("SELECT string_agg(name, ', ' ORDER BY name) FROM unnest($1::text[]) AS n (name)"
-									" WHERE name <> ALL (coalesce((%s), '{}'))", question), 1, &names, STATEMENT_MS);
+									" WHERE name <> ALL (coalesce((%s), '{}'))", question), 1, &names, STATEMENT_TIMEOUT_MS);
 }
 
 static void

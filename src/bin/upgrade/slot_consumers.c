@@ -16,7 +16,7 @@ static const char question[] =
 bool
 readers_are_gone(const Side *old, int release)
 {
-	PGresult   *rows = session_rows(old->leader, question);
+	PGresult   *rows = sql_get_rows(old->leader, question);
 	int			count = rows != NULL ? PQntuples(rows) : 0;
 
 	for (int i = 0; i < count; i++)

@@ -26,7 +26,7 @@ count_slots(const Member *member, int reader)
 }
 
 bool
-slots_lead(const Common *common, int reader)
+slots_lead(const CommonOptions *common, int reader)
 {
 	Admin		admin = {.common = *common};
 	Survey	   *survey;
@@ -61,7 +61,7 @@ slots_forget(const Survey *survey, int reader)
 		char	   *count = member == survey->leader ? NULL : count_slots(member, reader);
 
 		if (count != NULL && atoi(count) > 0 &&
-			!query_done(member->own->conn,
+			!query_command(member->own->conn,
 						 psprintf("SELECT pg_catalog.pg_drop_replication_slot(slot_name)"
 								  " FROM pg_catalog.pg_replication_slots"
 								  " WHERE slot_name ~ '^quorum_to_%d_[0-9]+$' AND NOT active", reader),

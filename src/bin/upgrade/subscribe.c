@@ -20,14 +20,14 @@
 static bool
 is_standby(PGconn *conn)
 {
-	return is_true(session_value(conn, "SELECT pg_catalog.pg_is_in_recovery()"));
+	return is_true(sql_get_value(conn, "SELECT pg_catalog.pg_is_in_recovery()"));
 }
 
 /* Of a server that others have joined, after a failover there. */
 static PGconn *
 leader_session(const Prepare *prepare, const char *database)
 {
-	Common		common = prepare->common;
+	CommonOptions		common = prepare->common;
 	char	   *conninfo;
 	int			code;
 
@@ -118,7 +118,7 @@ close_cluster(const Prepare *prepare)
 {
 	PGconn	   *conn = follow_session(prepare, prepare->database);
 	bool		done = conn != NULL &&
-		session_run(conn, "SELECT quorum.demote_cluster(1) FROM quorum.get_turn() WHERE turn = 0") &&
+		sql_exec(conn, "SELECT quorum.demote_cluster(1) FROM quorum.get_turn() WHERE turn = 0") &&
 		follow_let_write(prepare);
 
 	PQfinish(conn);
@@ -129,7 +129,7 @@ close_cluster(const Prepare *prepare)
 static bool
 wait_for_leader(const Prepare *prepare)
 {
-	Common		lookup = {.directory = prepare->server.directory};
+	CommonOptions		lookup = {.directory = prepare->server.directory};
 	Survey	   *survey;
 
 	return survey_leader(&survey, &lookup, ELECT_SECONDS) != NULL;
@@ -169,7 +169,7 @@ follow_is_over(const Prepare *prepare)
 	const char *elsewhere = leader_standby_cluster(prepare->major.leader);
 	PGconn	   *conn = follow_session(prepare, prepare->database);
 	bool		over = conn != NULL && ((elsewhere != NULL && is_true(elsewhere)) ||
-										is_true(session_value(conn, "SELECT turn > 0 AND NOT standby_cluster"
+										is_true(sql_get_value(conn, "SELECT turn > 0 AND NOT standby_cluster"
 															  " FROM quorum.get_turn()")));
 
 	PQfinish(conn);
@@ -180,7 +180,7 @@ follow_is_over(const Prepare *prepare)
 static void
 name_missing(PGconn *conn, const char *database)
 {
-	if (session_value(conn, psprintf("SELECT 1 FROM pg_catalog.pg_database WHERE datname = %s",
+	if (sql_get_value(conn, psprintf("SELECT 1 FROM pg_catalog.pg_database WHERE datname = %s",
 									 PQescapeLiteral(conn, database, strlen(database)))) == NULL)
 	{
 		pg_log_warning("database \"%s\" was made after the copy, and is not in it", database);
@@ -201,7 +201,7 @@ follow_find_databases(Prepare *prepare)
 	{
 		const Database *database = &prepare->databases[i];
 
-		if (session_value(conn, psprintf("SELECT 1 FROM pg_catalog.pg_database WHERE oid = %s",
+		if (sql_get_value(conn, psprintf("SELECT 1 FROM pg_catalog.pg_database WHERE oid = %s",
 										 database->oid)) != NULL)
 			prepare->databases[count++] = *database;
 		else
@@ -238,7 +238,7 @@ subscribe(const Prepare *prepare, const Database *database, PGconn *conn)
 
 	for (size_t i = 0; i < lengthof(statements); i++)
 	{
-		if (!session_run(conn, statements[i]))
+		if (!sql_exec(conn, statements[i]))
 			return false;
 	}
 	return true;
@@ -260,7 +260,7 @@ follow_subscribe(const Prepare *prepare)
 
 		if (database->closed)
 			continue;
-		is_new = conn != NULL && session_value(conn, question) == NULL;
+		is_new = conn != NULL && sql_get_value(conn, question) == NULL;
 		done = conn != NULL && copy_keep_role(conn) &&
 			(!is_new || subscribe(prepare, database, conn)) && copy_keep_rights(conn, is_new);
 		PQfinish(conn);
@@ -287,11 +287,11 @@ static const char views_question[] =
 static void
 refresh_views(PGconn *conn)
 {
-	PGresult   *rows = session_rows(conn, views_question);
+	PGresult   *rows = sql_get_rows(conn, views_question);
 
 	for (int i = 0; rows != NULL && i < PQntuples(rows) && !interrupted(); i++)
 	{
-		if (!query_done(conn, psprintf("REFRESH MATERIALIZED VIEW %s", PQgetvalue(rows, i, 0)), 0, NULL, REFRESH_MS))
+		if (!query_command(conn, psprintf("REFRESH MATERIALIZED VIEW %s", PQgetvalue(rows, i, 0)), 0, NULL, REFRESH_MS))
 			pg_log_warning("%s: materialized view %s is as old as the copy", PQdb(conn),
 						   PQgetvalue(rows, i, 0));
 	}
@@ -302,7 +302,7 @@ refresh_views(PGconn *conn)
 static void
 analyze_rest(PGconn *conn)
 {
-	PGresult   *rows = session_rows(conn, "SELECT c.oid::pg_catalog.regclass FROM pg_catalog.pg_class c"
+	PGresult   *rows = sql_get_rows(conn, "SELECT c.oid::pg_catalog.regclass FROM pg_catalog.pg_class c"
 									" WHERE c.relkind IN ('r', 'm') AND c.relpersistence <> 't'"
 									" AND pg_catalog.pg_stat_get_last_analyze_time(c.oid) IS NULL");
 
@@ -310,7 +310,7 @@ analyze_rest(PGconn *conn)
 	{
 		const char *table = PQgetvalue(rows, i, 0);
 
-		if (!query_done(conn, psprintf("ANALYZE %s", table), 0, NULL, REFRESH_MS) && !interrupted())
+		if (!query_command(conn, psprintf("ANALYZE %s", table), 0, NULL, REFRESH_MS) && !interrupted())
 			pg_log_warning("%s: table %s has no statistics, so queries of it may be slow", PQdb(conn), table);
 	}
 	PQclear(rows);
@@ -321,7 +321,7 @@ analyze_rest_of_all(const Prepare *prepare)
 {
 	PGconn	   *conn = follow_session(prepare, prepare->database);
 	PGresult   *rows = conn == NULL ? NULL :
-		session_rows(conn, "SELECT datname FROM pg_catalog.pg_database WHERE datallowconn AND datconnlimit <> -2");
+		sql_get_rows(conn, "SELECT datname FROM pg_catalog.pg_database WHERE datallowconn AND datconnlimit <> -2");
 	bool		done = rows != NULL;
 
 	for (int i = 0; done && i < PQntuples(rows); i++)
@@ -386,7 +386,7 @@ follow_complete(const Prepare *prepare)
 			return false;
 		if (!prepare->databases[i].closed)
 			refresh_views(conn);
-		else if (!session_run(conn, psprintf("ALTER DATABASE %s ALLOW_CONNECTIONS false",
+		else if (!sql_exec(conn, psprintf("ALTER DATABASE %s ALLOW_CONNECTIONS false",
 											 session_name(conn, name))))
 			return false;
 		PQfinish(conn);
@@ -409,7 +409,7 @@ show_rest(double bytes)
 static PGresult *
 ask_distance(const Prepare *prepare, const char *position)
 {
-	return session_rows(prepare->major.leader,
+	return sql_get_rows(prepare->major.leader,
 						psprintf("SELECT coalesce(pg_catalog.max(pg_catalog.pg_wal_lsn_diff('%s',"
 								 " confirmed_flush_lsn)), 0) AS bytes, pg_catalog.count(*) FILTER (WHERE active)"
 								 " AS active, pg_catalog.count(*) AS count FROM pg_catalog.pg_replication_slots"
@@ -420,18 +420,18 @@ ask_distance(const Prepare *prepare, const char *position)
 bool
 follow_let_arrive(const Prepare *prepare)
 {
-	char	   *position = session_value(prepare->major.leader, "SELECT pg_catalog.pg_current_wal_insert_lsn()");
-	int64		until = clock_ms() + ARRIVE_MS;
+	char	   *position = sql_get_value(prepare->major.leader, "SELECT pg_catalog.pg_current_wal_insert_lsn()");
+	int64		until = monotonic_ms() + ARRIVE_MS;
 	double		bytes = 1;
 
-	while (position != NULL && bytes > 0 && clock_ms() < until && !interrupted())
+	while (position != NULL && bytes > 0 && monotonic_ms() < until && !interrupted())
 	{
 		PGresult   *row = ask_distance(prepare, position);
 
 		if (row == NULL)
 			return false;
 		/* the first run has no subscription yet */
-		bytes = atoi(field(row, 0, "active")) > 0 ? atof(field(row, 0, "bytes")) : 0;
+		bytes = atoi(result_field(row, 0, "active")) > 0 ? atof(result_field(row, 0, "bytes")) : 0;
 		PQclear(row);
 		if (bytes > 0)
 			pg_usleep(50 * 1000);
@@ -450,7 +450,7 @@ find_reopened(const Prepare *prepare)
 
 	for (int i = 0; i < prepare->database_count; i++)
 		appendPQExpBuffer(copied, "%s, ", prepare->databases[i].oid);
-	name = session_value(prepare->major.leader,
+	name = sql_get_value(prepare->major.leader,
 						 psprintf("SELECT datname FROM pg_catalog.pg_database d, LATERAL (SELECT EXISTS (SELECT FROM %s"
 								  " AND database = datname)) AS s (has_slot) WHERE datconnlimit <> -2 AND EXISTS"
 								  " (SELECT FROM %s) AND has_slot <> (datallowconn AND NOT datistemplate)"
@@ -490,7 +490,7 @@ count_errors(const Prepare *prepare)
 {
 	PGconn	   *conn = follow_session(prepare, prepare->database);
 	char	   *count = conn == NULL ? NULL :
-		session_value(conn, "SELECT pg_catalog.sum(apply_error_count) FROM pg_catalog.pg_stat_subscription_stats"
+		sql_get_value(conn, "SELECT pg_catalog.sum(apply_error_count) FROM pg_catalog.pg_stat_subscription_stats"
 					  " WHERE subname = '" UPGRADE_NAME "'");
 
 	PQfinish(conn);
@@ -513,16 +513,16 @@ is_stuck(const Prepare *prepare, Pace *pace, double bytes, bool all)
 
 	if (pace->since == 0 || bytes < pace->bytes)
 	{
-		*pace = (Pace) {.bytes = bytes,.since = clock_ms(),.errors = -1};
+		*pace = (Pace) {.bytes = bytes,.since = monotonic_ms(),.errors = -1};
 		return false;
 	}
 	errors = count_errors(prepare);
 	if (pace->errors < 0)
 		pace->errors = errors;
 	else if (all && errors == pace->last_errors)
-		pace->since = clock_ms();
+		pace->since = monotonic_ms();
 	pace->last_errors = errors;
-	return clock_ms() - pace->since > STILL_MS ||
+	return monotonic_ms() - pace->since > STILL_MS ||
 		(pace->errors >= 0 && errors >= pace->errors + ERRORS_MAX);
 }
 
@@ -530,7 +530,7 @@ bool
 follow_report(const Prepare *prepare)
 {
 	char	   *position = !has_slots(prepare) ? NULL:
-		session_value(prepare->major.leader, "SELECT pg_catalog.pg_current_wal_insert_lsn()");
+		sql_get_value(prepare->major.leader, "SELECT pg_catalog.pg_current_wal_insert_lsn()");
 	Pace		pace = {0};
 
 	while (position != NULL && !interrupted())
@@ -542,8 +542,8 @@ follow_report(const Prepare *prepare)
 
 		if (row == NULL)
 			return false;
-		bytes = atof(field(row, 0, "bytes"));
-		all = strcmp(field(row, 0, "active"), field(row, 0, "count")) == 0;
+		bytes = atof(result_field(row, 0, "bytes"));
+		all = strcmp(result_field(row, 0, "active"), result_field(row, 0, "count")) == 0;
 		PQclear(row);
 		if (bytes <= 0)
 			return true;
@@ -566,7 +566,7 @@ follow_report(const Prepare *prepare)
 bool
 follow_copy_tables(PGconn *from, PGconn *to)
 {
-	return tables_take(from, to) && tables_wait(to, STATEMENT_MS) && commands_drop_old(from);
+	return tables_take(from, to) && tables_wait(to, STATEMENT_TIMEOUT_MS) && commands_drop_old(from);
 }
 
 bool

@@ -36,14 +36,14 @@ static const char question[] =
 static bool
 note_database(PGconn *conn, PQExpBuffer text)
 {
-	PGresult   *rows = session_rows(conn, question);
+	PGresult   *rows = sql_get_rows(conn, question);
 	const char *unready = NULL;
 
 	for (int i = 0; rows != NULL && i < PQntuples(rows); i++)
 	{
-		appendPQExpBuffer(text, "%s\n", field(rows, i, "line"));
-		if (field(rows, i, "unready") != NULL)
-			unready = pg_strdup(field(rows, i, "unready"));
+		appendPQExpBuffer(text, "%s\n", result_field(rows, i, "line"));
+		if (result_field(rows, i, "unready") != NULL)
+			unready = pg_strdup(result_field(rows, i, "unready"));
 	}
 	PQclear(rows);
 	return rows != NULL &&
@@ -127,15 +127,15 @@ resume(const Prepare *prepare, const char *line)
 
 	if (conn == NULL || sscanf(line, "%u %d %c %s %s", &database, &origin, &enabled, values[0], values[1]) != 5)
 		return false;
-	name = session_value(conn, psprintf("SELECT datname FROM pg_catalog.pg_database WHERE oid = %u", database));
+	name = sql_get_value(conn, psprintf("SELECT datname FROM pg_catalog.pg_database WHERE oid = %u", database));
 	PQfinish(conn);
 	conn = name != NULL ? follow_session(prepare, name) : NULL;
 	lsn = position_of(prepare->major.server.directory, origin);
-	done = conn != NULL && session_run(conn, "BEGIN") &&
-		query_done(conn, give_tables, 2, given, STATEMENT_MS);
+	done = conn != NULL && sql_exec(conn, "BEGIN") &&
+		query_command(conn, give_tables, 2, given, STATEMENT_TIMEOUT_MS);
 	given[1] = psprintf("%X/%X", (uint32) (lsn >> 32), (uint32) lsn);
-	done = done && query_done(conn, give_position, 2, given, STATEMENT_MS) &&
-		(enabled != 't' || session_run_each(conn, enable, 1, given, conn)) && session_run(conn, "COMMIT");
+	done = done && query_command(conn, give_position, 2, given, STATEMENT_TIMEOUT_MS) &&
+		(enabled != 't' || sql_exec_generated(conn, enable, 1, given, conn)) && sql_exec(conn, "COMMIT");
 	PQfinish(conn);
 	return done;
 }

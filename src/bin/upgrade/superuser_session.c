@@ -26,7 +26,7 @@ session_to(const char *conninfo, const char *database, int release)
 {
 	const char *options = psprintf(MAY_WRITE " %s", session_quietly(release));
 
-	return leader_database_with(conninfo, database, options, STATEMENT_MS);
+	return leader_database_with(conninfo, database, options, STATEMENT_TIMEOUT_MS);
 }
 
 /* In the old cluster; whoever only looks may be no superuser. */

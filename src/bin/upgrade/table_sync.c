@@ -27,13 +27,13 @@ find_missing(PGconn *from, PGconn *to)
 		" FROM pg_catalog.pg_class c WHERE c.relkind = 'r' AND c.relpersistence = 'p' AND " OF_USERS
 		" AND c.oid::pg_catalog.regclass::text = ANY ($1::text[])"
 		" AND c.oid NOT IN (SELECT r.srrelid" MINE ") ORDER BY 1";
-	char	   *published = session_value(from, "SELECT coalesce(pg_catalog.array_agg(pg_catalog.format("
+	char	   *published = sql_get_value(from, "SELECT coalesce(pg_catalog.array_agg(pg_catalog.format("
 										  "'%I.%I', schemaname, tablename)), '{}')"
 										  " FROM pg_catalog.pg_publication_tables"
 										  " WHERE pubname = '" UPGRADE_NAME "'");
 	const char *values[] = {published};
 
-	return published == NULL ? NULL : query_ok(to, question, 1, values, STATEMENT_MS);
+	return published == NULL ? NULL : query_checked(to, question, 1, values, STATEMENT_TIMEOUT_MS);
 }
 
 bool
@@ -52,7 +52,7 @@ tables_are_all_there(PGconn *from, PGconn *to)
 static bool
 is_still_table(PGconn *to, const char *name, const char *literal)
 {
-	if (session_value(to, psprintf("SELECT 1 FROM pg_catalog.pg_class WHERE relkind = 'r' AND oid = %s::pg_catalog.regclass",
+	if (sql_get_value(to, psprintf("SELECT 1 FROM pg_catalog.pg_class WHERE relkind = 'r' AND oid = %s::pg_catalog.regclass",
 								   literal)) != NULL)
 		return true;
 	pg_log_error("database \"%s\": %s is no table any more", PQdb(to), name);
@@ -64,16 +64,16 @@ is_still_table(PGconn *to, const char *name, const char *literal)
 static bool
 delete_rows(PGconn *to, const char *name, const char *literal)
 {
-	PGresult   *made = !session_run(to, "SAVEPOINT function") ? NULL :
+	PGresult   *made = !sql_exec(to, "SAVEPOINT function") ? NULL :
 		query(to, "CREATE FUNCTION " UPGRADE_NAME ".delete_rows(regclass) RETURNS void LANGUAGE c"
-			  " AS '$libdir/pg_quorum', 'pgq_delete_rows'", 0, NULL, STATEMENT_MS, NULL, NULL);
+			  " AS '$libdir/pg_quorum', 'pgq_delete_rows'", 0, NULL, STATEMENT_TIMEOUT_MS, NULL, NULL);
 	bool		known = PQresultStatus(made) == PGRES_COMMAND_OK;
 
 	PQclear(made);
-	return known ? query_done(to, psprintf("SELECT " UPGRADE_NAME ".delete_rows(%s)", literal), 0, NULL, EMPTY_MS) &&
-		session_run(to, "DROP FUNCTION " UPGRADE_NAME ".delete_rows(regclass)") :
-		session_run(to, "ROLLBACK TO function") &&
-		query_done(to, psprintf("DELETE FROM ONLY %s", name), 0, NULL, EMPTY_MS);
+	return known ? query_command(to, psprintf("SELECT " UPGRADE_NAME ".delete_rows(%s)", literal), 0, NULL, EMPTY_MS) &&
+		sql_exec(to, "DROP FUNCTION " UPGRADE_NAME ".delete_rows(regclass)") :
+		sql_exec(to, "ROLLBACK TO function") &&
+		query_command(to, psprintf("DELETE FROM ONLY %s", name), 0, NULL, EMPTY_MS);
 }
 
 /*
@@ -94,34 +94,34 @@ empty_table(PGconn *to, const char *name, bool referenced)
 		" WHERE relation = %s::pg_catalog.regclass";
 	char	   *literal = PQescapeLiteral(to, name, strlen(name));
 	PGresult   *always = NULL;
-	bool		done = session_run(to, "BEGIN") &&
-		query_done(to, psprintf("LOCK TABLE ONLY %s", name), 0, NULL, EMPTY_MS) &&
+	bool		done = sql_exec(to, "BEGIN") &&
+		query_command(to, psprintf("LOCK TABLE ONLY %s", name), 0, NULL, EMPTY_MS) &&
 		is_still_table(to, name, literal) &&
-		(always = session_rows(to, psprintf(question, literal))) != NULL;
+		(always = sql_get_rows(to, psprintf(question, literal))) != NULL;
 
 	for (int i = 0; done && i < PQntuples(always); i++)
-		done = session_run(to, PQgetvalue(always, i, 0));
+		done = sql_exec(to, PQgetvalue(always, i, 0));
 	done = done && (referenced ? delete_rows(to, name, literal) :
-					query_done(to, psprintf("TRUNCATE ONLY %s", name), 0, NULL, EMPTY_MS));
+					query_command(to, psprintf("TRUNCATE ONLY %s", name), 0, NULL, EMPTY_MS));
 	for (int i = 0; done && i < PQntuples(always); i++)
-		done = session_run(to, PQgetvalue(always, i, 1));
+		done = sql_exec(to, PQgetvalue(always, i, 1));
 	PQclear(always);
 	PQfreemem(literal);
-	return session_run(to, done ? "COMMIT" : "ROLLBACK") && done;
+	return sql_exec(to, done ? "COMMIT" : "ROLLBACK") && done;
 }
 
 /* A table that is new may be published before the command that makes it has arrived. */
 static bool
 refresh(PGconn *to)
 {
-	int64		until = clock_ms() + REFRESH_MS;
+	int64		until = monotonic_ms() + REFRESH_MS;
 
 	while (!interrupted())
 	{
 		PGresult   *result = query(to, "ALTER SUBSCRIPTION " UPGRADE_NAME " REFRESH PUBLICATION", 0, NULL,
-								   STATEMENT_MS, NULL, NULL);
+								   STATEMENT_TIMEOUT_MS, NULL, NULL);
 		bool		done = PQresultStatus(result) == PGRES_COMMAND_OK;
-		bool		again = !done && has_sqlstate(result, "42P01") && clock_ms() < until;
+		bool		again = !done && has_sqlstate(result, "42P01") && monotonic_ms() < until;
 
 		if (!done && !again && result != NULL)
 			report_sql_error(result);
@@ -164,16 +164,16 @@ tables_take(PGconn *from, PGconn *to)
 bool
 tables_wait(PGconn *to, int timeout_ms)
 {
-	int64		until = clock_ms() + timeout_ms;
+	int64		until = monotonic_ms() + timeout_ms;
 
 	while (!interrupted())
 	{
-		char	   *table = session_value(to, "SELECT r.srrelid::pg_catalog.regclass" MINE
+		char	   *table = sql_get_value(to, "SELECT r.srrelid::pg_catalog.regclass" MINE
 										  " AND r.srsubstate <> 'r' LIMIT 1");
 
 		if (table == NULL)
 			return PQstatus(to) == CONNECTION_OK;
-		if (clock_ms() >= until)
+		if (monotonic_ms() >= until)
 		{
 			pg_log_error("database \"%s\": table %s is still being copied", PQdb(to), table);
 			pg_log_error_hint("Run this again when it is there.");

@@ -55,7 +55,7 @@ static bool
 check_database(Major *major, const char *directory, const char *database, PQExpBuffer asked)
 {
 	PGconn	   *conn = major_session(major, database);
-	PGresult   *rows = conn != NULL ? query_ok(conn, question, 0, NULL, major->timeout_ms) : NULL;
+	PGresult   *rows = conn != NULL ? query_checked(conn, question, 0, NULL, major->timeout_ms) : NULL;
 	bool		known = true;
 
 	for (int i = 0; known && rows != NULL && i < PQntuples(rows); i++)
@@ -81,7 +81,7 @@ check_database(Major *major, const char *directory, const char *database, PQExpB
 static void
 major_check_columns(Major *major, const char *directory)
 {
-	PGresult   *databases = query_ok(major->leader, "SELECT datname FROM pg_catalog.pg_database"
+	PGresult   *databases = query_checked(major->leader, "SELECT datname FROM pg_catalog.pg_database"
 									 " WHERE datallowconn AND datname <> 'template0' ORDER BY oid",
 									 0, NULL, major->timeout_ms);
 	PQExpBuffer asked = createPQExpBuffer();
@@ -230,7 +230,7 @@ check_settings(Major *major, const char *directory)
 {
 	const char *arguments[] = {psprintf("%s/postgres", major->bindir), "-C", "max_connections", "-D",
 	directory, NULL};
-	PGresult   *rows = query_ok(major->leader, settings_question, 0, NULL, major->timeout_ms);
+	PGresult   *rows = query_checked(major->leader, settings_question, 0, NULL, major->timeout_ms);
 	Complaints	complaints = {.text = createPQExpBuffer(), .names = createPQExpBuffer()};
 	bool		taken;
 
@@ -303,21 +303,21 @@ make_room_for_slots(const Major *major, const char *directory, const PGresult *r
 	Settings	settings = {0};
 
 	settings_add(&settings, "wal_level", "logical");
-	settings_add(&settings, "max_replication_slots", field(row, 0, "positions"));
+	settings_add(&settings, "max_replication_slots", result_field(row, 0, "positions"));
 	if (major_knows_setting(major, origins))
-		settings_add(&settings, origins, field(row, 0, "positions"));
+		settings_add(&settings, origins, result_field(row, 0, "positions"));
 	if (major_knows_setting(major, plugins))
-		settings_add(&settings, plugins, field(row, 0, "plugins"));
+		settings_add(&settings, plugins, result_field(row, 0, "plugins"));
 	conf_change(psprintf("%s/postgresql.auto.conf", directory), NULL, &settings);
 }
 
 bool
 major_make_empty(const Major *major, const char *directory, const PGresult *row)
 {
-	bool		checksums = strcmp(field(row, 0, "checksums"), "on") == 0;
+	bool		checksums = strcmp(result_field(row, 0, "checksums"), "on") == 0;
 	const char *arguments[] = {psprintf("%s/initdb", major->bindir), "-D", directory, "-U",
-		field(row, 0, "owner"), "--auth=trust", "--no-sync",
-		psprintf("--wal-segsize=%s", field(row, 0, "segment")),
+		result_field(row, 0, "owner"), "--auth=trust", "--no-sync",
+		psprintf("--wal-segsize=%s", result_field(row, 0, "segment")),
 	checksums ? "--data-checksums" : major->release >= 18 ? "--no-data-checksums" : NULL, NULL};
 
 	if (!run_program(arguments, NULL, NULL))
@@ -432,7 +432,7 @@ check_data(Major *major, const char *directory, bool takes_settings)
 			 major->server.directory);
 		return;
 	}
-	row = query_ok(major->leader, major_data_question, 0, NULL, major->timeout_ms);
+	row = query_checked(major->leader, major_data_question, 0, NULL, major->timeout_ms);
 	if (row == NULL || !major_make_empty(major, empty, row))
 		WARN(&major->report, "pg_upgrade was not asked: there is nothing to compare the data with");
 	else
@@ -441,7 +441,7 @@ check_data(Major *major, const char *directory, bool takes_settings)
 			"--old-bindir", old_bindir, "--new-bindir", major->bindir,
 			"--old-datadir", major->server.directory, "--new-datadir", empty,
 			"--old-port", port, "--new-port", psprintf("%d", atoi(port) == 50432 ? 50433 : 50432),
-		"--username", field(row, 0, "owner"), "--socketdir", directory, NULL};
+		"--username", result_field(row, 0, "owner"), "--socketdir", directory, NULL};
 
 		major_check_columns(major, empty);
 		complaint = major_run_upgrade(arguments, empty, quietly);
@@ -456,7 +456,7 @@ check_data(Major *major, const char *directory, bool takes_settings)
 		else
 			FAIL(&major->report, "pg_upgrade %d refuses: %s", major->release, complaint);
 		if (major_check_libraries(major, empty) && takes_settings)
-			major_try_start(major, empty, directory, field(row, 0, "owner"));
+			major_try_start(major, empty, directory, result_field(row, 0, "owner"));
 	}
 	PQclear(row);
 }

@@ -86,20 +86,20 @@ package_for(const Major *major, const char *file)
 bool
 major_check_libraries(Major *major, const char *directory)
 {
-	PGresult   *rows = query_ok(major->leader, libraries_question, 0, NULL, major->timeout_ms);
+	PGresult   *rows = query_checked(major->leader, libraries_question, 0, NULL, major->timeout_ms);
 	bool		all = true;
 
 	for (int i = 0; rows != NULL && i < PQntuples(rows) && !interrupted(); i++)
 	{
-		const char *library = field(rows, i, "library");
-		char	   *complaint = load(major, directory, library, field(rows, i, "path"));
+		const char *library = result_field(rows, i, "library");
+		char	   *complaint = load(major, directory, library, result_field(rows, i, "path"));
 		char	   *package;
 
 		if (complaint == NULL)
 			continue;
-		package = package_for(major, psprintf("%s/%s.so", field(rows, i, "old_place"), library));
+		package = package_for(major, psprintf("%s/%s.so", result_field(rows, i, "old_place"), library));
 		FAIL(&major->report, "PostgreSQL %d lacks the library \"%s\" of %s: %s - install %s, or take it out of "
-			 "that setting", major->release, library, field(rows, i, "settings"), complaint,
+			 "that setting", major->release, library, result_field(rows, i, "settings"), complaint,
 			 package != NULL ? package : psprintf("it for PostgreSQL %d", major->release));
 		all = false;
 	}

@@ -71,13 +71,13 @@ static const char otherwise[] =
 bool
 triggers_take(PGconn *from, PGconn *to)
 {
-	PGresult   *row = session_rows(from, ordinary);
+	PGresult   *row = sql_get_rows(from, ordinary);
 	const char *values[3];
 	bool		done = row != NULL;
 
 	for (int i = 0; done && i < (int) lengthof(values); i++)
 		values[i] = PQgetvalue(row, 0, i);
-	done = done && session_run_each(to, otherwise, lengthof(values), values, to);
+	done = done && sql_exec_generated(to, otherwise, lengthof(values), values, to);
 	PQclear(row);
 	return done;
 }
@@ -85,34 +85,34 @@ triggers_take(PGconn *from, PGconn *to)
 bool
 triggers_note(PGconn *conn)
 {
-	return session_run_each(conn, note, 0, NULL, conn);
+	return sql_exec_generated(conn, note, 0, NULL, conn);
 }
 
 /* There first, so that no run that is cut short forgets one. */
 bool
 triggers_move(PGconn *from, PGconn *to)
 {
-	PGresult   *rows = session_rows(from, at_work);
+	PGresult   *rows = sql_get_rows(from, at_work);
 	bool		done = rows != NULL &&
 		(PQntuples(rows) == 0 || triggers_note(from));
 
 	for (int i = 0; done && i < PQntuples(rows); i++)
-		done = session_run(to, PQgetvalue(rows, i, 0)) &&
-			session_run(from, PQgetvalue(rows, i, 1));
+		done = sql_exec(to, PQgetvalue(rows, i, 0)) &&
+			sql_exec(from, PQgetvalue(rows, i, 1));
 	PQclear(rows);
-	return done && session_run_each(to, forget, 0, NULL, to);
+	return done && sql_exec_generated(to, forget, 0, NULL, to);
 }
 
 /* Clients wait: no trigger keeps the others from working. */
 bool
 triggers_wake(PGconn *conn)
 {
-	PGresult   *rows = session_rows(conn, resting);
+	PGresult   *rows = sql_get_rows(conn, resting);
 	PGresult   *off;
 
 	for (int i = 0; i < PQntuples(rows) && !interrupted(); i++)
-		(void) session_run(conn, PQgetvalue(rows, i, 0));
-	off = session_rows(conn, still_off);
+		(void) sql_exec(conn, PQgetvalue(rows, i, 0));
+	off = sql_get_rows(conn, still_off);
 	if (PQntuples(off) > 0)
 		printf("%s: these triggers are off. Enable those that you have not disabled yourself:\n", PQdb(conn));
 	for (int i = 0; i < PQntuples(off); i++)

@@ -31,7 +31,7 @@ typedef struct Major
 	bool		other_icu;		/* the new release sorts with another version: collations.c */
 	bool		compares;		/* the leader's library does types without an operator */
 	int			timeout_ms;
-	Report		report;
+	CheckCounts		report;
 } Major;
 
 #define NAMESPACE_OF_EXTENSION \

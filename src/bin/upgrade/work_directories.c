@@ -118,7 +118,7 @@ place_remove_tablespaces(const char *data, const char *pattern, bool whole)
 void
 place_name_rest(PGconn *conn, int release)
 {
-	char	   *names = session_value(conn, psprintf("SELECT pg_catalog.string_agg(l || '/PG_%d_*', ' ' ORDER BY l)"
+	char	   *names = sql_get_value(conn, psprintf("SELECT pg_catalog.string_agg(l || '/PG_%d_*', ' ' ORDER BY l)"
 													 " FROM pg_catalog.pg_tablespace, pg_catalog.pg_tablespace_location(oid) l"
 													 " WHERE l LIKE '/%%'", release));
 
@@ -154,7 +154,7 @@ size_text(double bytes)
 void
 major_check_host(Major *major)
 {
-	PGresult   *row = query_ok(major->leader, question, 0, NULL, major->timeout_ms);
+	PGresult   *row = query_checked(major->leader, question, 0, NULL, major->timeout_ms);
 	double		memory = (double) sysconf(_SC_PHYS_PAGES) * sysconf(_SC_PAGESIZE);
 	char	   *beside = pg_strdup(major->target != NULL ? major->target : major->server.directory);
 	struct statvfs disk;
@@ -164,9 +164,9 @@ major_check_host(Major *major)
 		WARN(&major->report, "the room that a second copy needs could not be compared");
 	else
 	{
-		double		data = atof(field(row, 0, "data"));
+		double		data = atof(result_field(row, 0, "data"));
 		double		room = (double) disk.f_bavail * disk.f_frsize;
-		double		buffers = 2 * atof(field(row, 0, "buffers"));
+		double		buffers = 2 * atof(result_field(row, 0, "buffers"));
 
 		if (room < data)
 			WARN(&major->report, "a second copy needs %s in \"%s\", where %s are free - name "
