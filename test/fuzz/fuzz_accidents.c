@@ -23,7 +23,7 @@ PgqLate    *pgq_late;
 #define TABLES		4
 #define WRITERS		4			/* at a time; each has a savepoint, too */
 #define LEAST_ROWS	5
-#define FILES_OF(table) ((PgqFiles) {1663, 5, 16384 + (table)})
+#define FILES_OF(table) ((PgqRelFileLocator) {1663, 5, 16384 + (table)})
 
 typedef enum Change
 {
@@ -124,7 +124,7 @@ pgq_tables_since_update(XLogReaderState *record, Oid database, BlockNumber old, 
 
 /* Each change of a table is one of its own. */
 bool
-pgq_tables_since_rewrites(const xl_xact_parsed_commit *commit, const PgqFiles *files)
+pgq_tables_since_rewrites(const xl_xact_parsed_commit *commit, const PgqRelFileLocator *files)
 {
 	(void) commit;
 	(void) files;
@@ -137,11 +137,11 @@ pgq_tables_since_abort(TransactionId xid)
 	(void) xid;
 }
 
-static const PgqFiles *touched;
+static const PgqRelFileLocator *touched;
 static BlockNumber touched_block;
 
 void
-XLogRecGetBlockTag(XLogReaderState *record, uint8 id, PgqFiles *files, ForkNumber *fork,
+XLogRecGetBlockTag(XLogReaderState *record, uint8 id, PgqRelFileLocator *files, ForkNumber *fork,
 				   BlockNumber *block)
 {
 	(void) record;
@@ -160,7 +160,7 @@ pgq_late_end_of(XLogReaderState *record, TransactionId *xid, bool *committed)
 }
 
 static TransactionId savepoint;
-static PgqFiles removed;
+static PgqRelFileLocator removed;
 static int	removed_count;
 
 void
@@ -172,7 +172,7 @@ ParseCommitRecord(uint8 info, xl_xact_commit *record, xl_xact_parsed_commit *par
 	parsed->nsubxacts = 1;
 	parsed->subxacts = &savepoint;
 	parsed->nrels = removed_count;
-	pgq_dropped_files(parsed) = &removed;
+	pgq_commit_dropped_locators(parsed) = &removed;
 }
 
 void
@@ -191,7 +191,7 @@ void
 pgq_told_add(const PgqAccident *accident)
 {
 	const Writer *writer = &writers[accident->xid - 1];
-	int			table = (int) pgq_files_relation(&accident->files) - 16384;
+	int			table = (int) pgq_locator_relnumber(&accident->files) - 16384;
 
 	fuzz_require(accident->xid >= 1 && accident->xid <= WRITERS && table >= 0 && table < TABLES);
 	if (strcmp(accident->what, "delete") == 0)
@@ -216,7 +216,7 @@ pgq_told_end(TimestampTz at, bool counts)
 /* ---- the story -------------------------------------------------------------------------------- */
 
 static void
-write_record(TransactionId xid, RmgrId manager, uint8 info, void *data, const PgqFiles *files,
+write_record(TransactionId xid, RmgrId manager, uint8 info, void *data, const PgqRelFileLocator *files,
 			 BlockNumber block)
 {
 	static DecodedXLogRecord record;
@@ -236,7 +236,7 @@ write_record(TransactionId xid, RmgrId manager, uint8 info, void *data, const Pg
 }
 
 static void
-write_row(TransactionId xid, uint8 what, const PgqFiles *files, OffsetNumber old, OffsetNumber new)
+write_row(TransactionId xid, uint8 what, const PgqRelFileLocator *files, OffsetNumber old, OffsetNumber new)
 {
 	xl_heap_insert insert = {.offnum = new};
 	xl_heap_delete delete = {.offnum = old};
@@ -250,8 +250,8 @@ write_row(TransactionId xid, uint8 what, const PgqFiles *files, OffsetNumber old
 static void
 change_table(TransactionId xid, Change change, int table)
 {
-	static const PgqFiles pg_class = {1663, 5, RelationRelationId};
-	static const PgqFiles pg_type = {1663, 5, TypeRelationId};
+	static const PgqRelFileLocator pg_class = {1663, 5, RelationRelationId};
+	static const PgqRelFileLocator pg_type = {1663, 5, TypeRelationId};
 	xl_smgr_create create = {FILES_OF(100), MAIN_FORKNUM};
 	OffsetNumber row = (OffsetNumber) (1 + table);
 
@@ -335,7 +335,7 @@ take_step(int whose, int what, int table, int rows)
 	Writer	   *writer = &writers[whose];
 	const Writer *both[] = {&writers[whose % WRITERS], &writers[whose % WRITERS + WRITERS]};
 	TransactionId xid = (TransactionId) (whose + 1);
-	PgqFiles	files = FILES_OF(table);
+	PgqRelFileLocator	files = FILES_OF(table);
 
 	if (what == 0)
 		return end_writer(whose % WRITERS, rows % 4 != 0);

@@ -8,7 +8,7 @@
 #include "server.h"
 
 #include "../../src/pg/base/conninfo.c"
-#undef HINT
+#undef SYNTAX_HINT
 #include "../../src/pg/rejoin/rejoin_source.c"
 
 #include "libpq-fe.h"
@@ -21,7 +21,7 @@ bool		process_shared_preload_libraries_in_progress;
 
 /* The usual one: none were noted. */
 void
-pgq_databases_load(PgqDatabases *databases, const char *preferred)
+pgq_database_list_load(PgqDatabaseList *databases, const char *preferred)
 {
 	(void) preferred;
 	databases->count = 1;
@@ -46,11 +46,11 @@ value_in(const PQconninfoOption *options, const char *keyword)
 static void
 check_values(const char *text, const PQconninfoOption *options)
 {
-	char	   *value = malloc(PGQ_VALUE_SIZE);
+	char	   *value = malloc(PGQ_CONNINFO_VALUE_SIZE);
 
 	for (size_t i = 0; i < lengthof(keywords); i++)
 	{
-		pgq_conninfo_get(text, keywords[i], value, PGQ_VALUE_SIZE);
+		pgq_conninfo_get_value(text, keywords[i], value, PGQ_CONNINFO_VALUE_SIZE);
 		fuzz_require(strcmp(value, value_in(options, keywords[i])) == 0);
 	}
 	free(value);
@@ -86,8 +86,8 @@ split_options(const char *text, char *into)
 static void
 check_options(const char *options)
 {
-	static char all[4 * PGQ_VALUE_SIZE];
-	static char own[PGQ_VALUE_SIZE];
+	static char all[4 * PGQ_CONNINFO_VALUE_SIZE];
+	static char own[PGQ_CONNINFO_VALUE_SIZE];
 	size_t		length = split_options(options, all);
 	size_t		expected = split_options(SESSION_SETTINGS ROLE_SETTINGS " -c jit=off"
 										 " -c quorum.read_consistency=local"
@@ -106,7 +106,7 @@ check_secrets(const char *text, const PgqSource *source, const PQconninfoOption 
 
 	for (PQconninfoOption *o = options; o != NULL && o->keyword != NULL; o++)
 	{
-		char		line[PGQ_KEYWORD_SIZE + PGQ_VALUE_SIZE + 2];
+		char		line[PGQ_CONNINFO_KEYWORD_SIZE + PGQ_CONNINFO_VALUE_SIZE + 2];
 		const char *found;
 
 		if (o->dispchar[0] != '*')
@@ -133,7 +133,7 @@ check_source(const char *text)
 	static PgqSource source;
 	PQconninfoOption *options;
 	char	   *error = NULL;
-	char		value[PGQ_VALUE_SIZE];
+	char		value[PGQ_CONNINFO_VALUE_SIZE];
 
 	pgq_conninfo = unconstify(char *, text);
 	if (!pgq_source_make(&source, "n2", "10.0.0.1", 5432))
@@ -149,7 +149,7 @@ check_source(const char *text)
 	fuzz_require(strcmp(value_in(options, "target_session_attrs"), "primary") == 0);
 	check_options(value_in(options, "options"));
 	check_secrets(text, &source, options);
-	pgq_conninfo_get(text, "user", value, sizeof(value));
+	pgq_conninfo_get_value(text, "user", value, sizeof(value));
 	fuzz_require(strcmp(value_in(options, "user"), value) == 0);
 	PQconninfoFree(options);
 }
@@ -164,7 +164,7 @@ fuzz_one(const uint8_t *bytes, size_t size)
 
 	memcpy(text, bytes, size);
 	text[size] = '\0';
-	valid = pgq_conninfo_valid(text, &why_not, &hint);
+	valid = pgq_conninfo_is_valid(text, &why_not, &hint);
 	fuzz_require(valid || (why_not != NULL && hint != NULL));
 	if (valid)
 	{
@@ -211,7 +211,7 @@ fuzz_refused(int number, uint8_t *bytes)
 	if (number > (int) lengthof(texts))
 		return 0;
 	/* longer than any value may be: the rest of it is no keyword */
-	length = 5 + PGQ_VALUE_SIZE;
+	length = 5 + PGQ_CONNINFO_VALUE_SIZE;
 	memset(bytes, 'v', length);
 	memcpy(bytes, "user=", 5);
 	memcpy(bytes + length, "host=x", 6);

@@ -7,9 +7,9 @@
 #include "server.h"
 
 #include "../../src/pg/base/conninfo.c"	/* NOLINT(bugprone-suspicious-include) */
-#undef HINT
+#undef SYNTAX_HINT
 /* other targets do without it */
-#define pgq_passfile_try_other try_other
+#define pgq_passfile_swap_on_auth_error try_other
 #include "../../src/pg/base/passfile.c"	/* NOLINT(bugprone-suspicious-include) */
 
 #define FILE_NAME	"pgpass"
@@ -31,7 +31,7 @@ others(char *into)
 
 	while (fgets(line, sizeof(line), file) != NULL)
 	{
-		if (read_line(line, ROLE, password) == FIT_ROLE)
+		if (parse_passfile_line(line, ROLE, password) == MATCH_ROLE)
 			continue;
 		for (const char *c = line; *c != '\0'; c++)
 			into[length++] = *c;

@@ -10,7 +10,7 @@
 #include "libpq-fe.h"
 
 #include "../../src/pg/base/conninfo.c" /* NOLINT(bugprone-suspicious-include) */
-#undef HINT
+#undef SYNTAX_HINT
 #undef GUC_check_errdetail
 #define GUC_check_errdetail(...) ((void) 0)
 #include "../../src/pg/sql/poolers.c"	/* NOLINT(bugprone-suspicious-include) */

@@ -9,7 +9,7 @@
 #include "server.h"
 
 #include "../../src/pg/base/conninfo.c"
-#undef HINT
+#undef SYNTAX_HINT
 #include "../../src/pg/base/guc.c"
 
 /* What the server is set to; nothing here looks at it. */
@@ -76,8 +76,8 @@ fuzz_one(const uint8_t *bytes, size_t size)
 	memcpy(copy, bytes, size);
 	copy[size] = '\0';
 	written = copy;
-	fuzz_require(valid_node_name(written) == pgq_guc_valid_name(written));
-	valid = pgq_guc_valid_name(written);
+	fuzz_require(valid_node_name(written) == pgq_guc_is_valid_node_name(written));
+	valid = pgq_guc_is_valid_node_name(written);
 	if (fuzz_survives(read_seconds, NULL))
 	{
 		fuzz_require(seconds >= 1 && seconds <= 30 * 86400);

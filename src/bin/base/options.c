@@ -104,7 +104,7 @@ ask_yes(const char *question)
 	return yes;
 }
 
-/* As pgq_guc_valid_name() in the library. */
+/* As pgq_guc_is_valid_node_name() in the library. */
 bool
 valid_node_name(const char *name)
 {

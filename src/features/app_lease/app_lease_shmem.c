@@ -83,7 +83,7 @@ pgq_hold_shared_init(void)
 	static const PgqBlock block = {TRANCHE_NAME, &shared, offsetof(HoldShared, waiters),
 	sizeof(Waiter), fill};
 
-	pgq_shmem_block(&block);
+	pgq_shmem_register_block(&block);
 }
 
 /* ---- until when ------------------------------------------------------------------------- */
@@ -156,7 +156,7 @@ pgq_hold_until(const PgqHoldKey *key, int64 ttl_us)
 	LWLockAcquire(shared->lock, LW_SHARED);
 	place = *find(key);
 	until = place != HOLD_NONE ? shared->holds[place].until :
-		end_of(pg_atomic_read_u64(&pgq_shared->serves_since), ttl_us);
+		end_of(pg_atomic_read_u64(&pgq_shared->gate_first_opened_at), ttl_us);
 	LWLockRelease(shared->lock);
 	return until;
 }
@@ -208,7 +208,7 @@ pgq_hold_begin(const PgqHoldKey *key, int64 ttl_us, bool is_new)
 void
 pgq_hold_inherit(const PgqHoldKey *key, int64 ttl_us)
 {
-	uint64		until = end_of(pg_atomic_read_u64(&pgq_shared->serves_since), ttl_us);
+	uint64		until = end_of(pg_atomic_read_u64(&pgq_shared->gate_first_opened_at), ttl_us);
 	int			place;
 
 	LWLockAcquire(shared->lock, LW_EXCLUSIVE);

@@ -80,7 +80,7 @@ pgq_clock_init(void)
 {
 	static const PgqBlock block = {BLOCK_NAME, &shared, sizeof(*shared), 0, fill};
 
-	pgq_shmem_block(&block);
+	pgq_shmem_register_block(&block);
 }
 
 /* ---- what outlives a leader ----------------------------------------------------------------- */
@@ -237,7 +237,7 @@ time_of_cluster(void)
 					 errdetail("A majority of the members has to say what time it is there."),
 					 errhint("Install release 1.3 of pg_quorum on every member, and start those that are away.")));
 		check_leads();
-		pgq_nap(1);
+		pgq_latch_sleep(1);
 	}
 	return pgq_now_boot() + offset;
 }
@@ -270,7 +270,7 @@ pgq_clock(PG_FUNCTION_ARGS)
 		{
 			check_leads();
 			if (value > held_bound())
-				pgq_nap(1);
+				pgq_latch_sleep(1);
 			continue;
 		}
 		if (!pg_atomic_compare_exchange_u64(&shared->last, &last, value))

@@ -94,7 +94,7 @@ confirm_on_leader(void)
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 errmsg("no majority has confirmed the outcome of the transaction"),
 					 errhint("Ask again, on the leader or on another member.")));
-		pgq_nap(1);
+		pgq_latch_sleep(1);
 	}
 }
 
@@ -126,7 +126,7 @@ refuse_token(const char *token, const char *why)
 static Datum
 in_progress(void)
 {
-	if (pgq_shared->late)
+	if (pgq_shared->is_delayed)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("this member replays its WAL late, and does not know the outcome yet"),
@@ -186,12 +186,12 @@ pgq_outcome_step(const QuorumView *view)
 {
 	static BackgroundWorkerHandle *process = NULL;
 	static QuorumTerm told = 0;
-	PgqJob		job = {"pg_quorum snapshot", "pgq_outcome_main", BgWorkerStart_RecoveryFinished, false, 0};
+	PgqBgworkerSpec		job = {"pg_quorum snapshot", "pgq_outcome_main", BgWorkerStart_RecoveryFinished, false, 0};
 
-	if (!view->gate_open || view->term == told || pgq_serves_its_first() ||
-		pgq_background_runs(&process))
+	if (!view->gate_open || view->term == told || pgq_gate_just_opened() ||
+		pgq_bgworker_is_running(&process))
 		return;
-	if (pgq_background_start(&job, &process))
+	if (pgq_bgworker_start(&job, &process))
 		told = view->term;
 }
 

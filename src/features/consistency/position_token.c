@@ -34,7 +34,7 @@ pgq_position_init(void)
 {
 	static const PgqBlock block = {"pg_quorum position", &shared, sizeof(*shared), 0, NULL};
 
-	pgq_shmem_block(&block);
+	pgq_shmem_register_block(&block);
 }
 
 static bool
@@ -64,7 +64,7 @@ pgq_position_prepare(void)
 {
 	TimeLineID	tli = GetWALInsertionTimeLine();
 
-	if (!pgq_is_member() || pg_atomic_read_u32(&pgq_shared->cluster) == 0)
+	if (!pgq_is_member() || pg_atomic_read_u32(&pgq_shared->cluster_tag) == 0)
 		return false;
 	if (own >> 32 == tli)
 		return true;
@@ -82,7 +82,7 @@ void
 pgq_position_write(XLogRecPtr lsn, char *text)
 {
 	snprintf(text, PGQ_POSITION_SIZE, "%u:%X/%X:%08x%08x", (uint32) (own >> 32),
-			 LSN_FORMAT_ARGS(lsn), pg_atomic_read_u32(&pgq_shared->cluster), (uint32) own);
+			 LSN_FORMAT_ARGS(lsn), pg_atomic_read_u32(&pgq_shared->cluster_tag), (uint32) own);
 }
 
 const char *
@@ -107,7 +107,7 @@ history_counts(XLogRecPtr end)
 {
 	if (!RecoveryInProgress())
 		return pgq_gate_may_serve();
-	if (pg_atomic_read_u64(&pgq_shared->held_lsn) >= end)
+	if (pg_atomic_read_u64(&pgq_shared->quorum_lsn) >= end)
 		return true;
 	pg_atomic_write_u32(&pgq_shared->confirm_wanted, 1);
 	pgq_shmem_wake_worker();
@@ -117,7 +117,7 @@ history_counts(XLogRecPtr end)
 PgqPlace
 pgq_position_judge(const PgqPosition *position)
 {
-	uint32		cluster = pg_atomic_read_u32(&pgq_shared->cluster);
+	uint32		cluster = pg_atomic_read_u32(&pgq_shared->cluster_tag);
 	TimeLineID	tli;
 	XLogRecPtr	end;
 	uint32		ours;

@@ -79,7 +79,7 @@ wait_for(const PgqPosition *wanted)
 	InvalidateCatalogSnapshot();
 	for (long nap_ms = 1; (place = pgq_position_judge(wanted)) == PGQ_PLACE_LATE &&
 		 pgq_now_mono() < deadline && !pgq_is_in_the_way(); nap_ms = Min(nap_ms + 1, NAP_MS_MAX))
-		pgq_nap(nap_ms);
+		pgq_latch_sleep(nap_ms);
 	return place;
 }
 

@@ -50,7 +50,7 @@ PG_FUNCTION_INFO_V1(pgq_accidents);
 typedef struct Tally
 {
 	struct Tally *next;
-	PgqFiles	files;
+	PgqRelFileLocator	files;
 	int64		updated;
 	int64		deleted;
 } Tally;
@@ -124,7 +124,7 @@ find_running(Search *search, TransactionId xid)
 
 /* NULL: there is no room for another one. */
 static Tally *
-find_tally(Search *search, Running *running, const PgqFiles *files)
+find_tally(Search *search, Running *running, const PgqRelFileLocator *files)
 {
 	Tally	   *tally;
 
@@ -176,7 +176,7 @@ forget(Search *search, TransactionId xid, Running *running)
 /* ---- the end of a transaction --------------------------------------------------------------- */
 
 static void
-tell(Search *search, const Running *running, const char *what, const PgqFiles *files, int64 rows)
+tell(Search *search, const Running *running, const char *what, const PgqRelFileLocator *files, int64 rows)
 {
 	PgqAccident accident = {.at = search->at,.xid = search->xid,.what = what,.files = *files};
 
@@ -216,14 +216,14 @@ adopt(Search *search, Running *parent, TransactionId xid)
 
 /* Why a committed transaction has removed these files; NULL: the table is still what it was. */
 static const char *
-why_removed(const Running *running, const xl_xact_parsed_commit *commit, const PgqFiles *files)
+why_removed(const Running *running, const xl_xact_parsed_commit *commit, const PgqRelFileLocator *files)
 {
 	/* what loses its row in pg_type may be a view */
 	if (running->drops && !pgq_tables_since_rewrites(commit, files))
 		return "drop";
 	for (int i = 0; i < running->space_count && !running->rewrites; i++)
 	{
-		if (running->created_in[i] == pgq_files_tablespace(files))
+		if (running->created_in[i] == pgq_locator_tablespace(files))
 			return "truncate";
 	}
 	return NULL;
@@ -231,10 +231,10 @@ why_removed(const Running *running, const xl_xact_parsed_commit *commit, const P
 
 /* Catalogs, and what all databases share. */
 static bool
-is_of_system(const PgqFiles *files)
+is_of_system(const PgqRelFileLocator *files)
 {
-	return pgq_files_relation(files) < FirstNormalObjectId ||
-		pgq_files_tablespace(files) == GLOBALTABLESPACE_OID;
+	return pgq_locator_relnumber(files) < FirstNormalObjectId ||
+		pgq_locator_tablespace(files) == GLOBALTABLESPACE_OID;
 }
 
 /* Partitions have files of their own: where none has lost enough rows, all count together. */
@@ -270,7 +270,7 @@ judge(Search *search, Running *running, const xl_xact_parsed_commit *commit)
 {
 	for (int i = 0; i < commit->nrels; i++)
 	{
-		const PgqFiles *files = &pgq_dropped_files(commit)[i];
+		const PgqRelFileLocator *files = &pgq_commit_dropped_locators(commit)[i];
 		const char *why = why_removed(running, commit, files);
 
 		if (why != NULL)
@@ -278,9 +278,9 @@ judge(Search *search, Running *running, const xl_xact_parsed_commit *commit)
 	}
 	if (running->database != 0)
 	{
-		PgqFiles	files = {0};
+		PgqRelFileLocator	files = {0};
 
-		pgq_files_database(&files) = running->database;
+		pgq_locator_database(&files) = running->database;
 		tell(search, running, "drop database", &files, -1);
 	}
 	judge_rows(search, running, "delete", offsetof(Tally, deleted));
@@ -416,7 +416,7 @@ count_row(Search *search)
 {
 	XLogReaderState *record = search->record;
 	uint8		what = XLogRecGetInfo(record) & XLOG_HEAP_OPMASK;
-	PgqFiles	files;
+	PgqRelFileLocator	files;
 	BlockNumber block;
 	Catalog    *catalog;
 	Running    *running;
@@ -426,23 +426,23 @@ count_row(Search *search)
 		what != XLOG_HEAP_HOT_UPDATE)
 		return;
 	XLogRecGetBlockTag(record, 0, &files, NULL, &block);
-	catalog = find_catalog(search, pgq_files_database(&files));
+	catalog = find_catalog(search, pgq_locator_database(&files));
 
 	/* New rows are no accident, and a transaction may have millions of parts that only insert. */
-	if (what == XLOG_HEAP_INSERT && pgq_files_relation(&files) != catalog->pg_class &&
-		pgq_files_relation(&files) != catalog->pg_type)
+	if (what == XLOG_HEAP_INSERT && pgq_locator_relnumber(&files) != catalog->pg_class &&
+		pgq_locator_relnumber(&files) != catalog->pg_type)
 	{
-		if (pgq_files_relation(&files) == NamespaceRelationId)
-			pgq_tables_since_schema(record, pgq_files_database(&files));
+		if (pgq_locator_relnumber(&files) == NamespaceRelationId)
+			pgq_tables_since_schema(record, pgq_locator_database(&files));
 		return;
 	}
 	running = find_running(search, XLogRecGetXid(record));
-	if (pgq_files_relation(&files) == catalog->pg_class)
+	if (pgq_locator_relnumber(&files) == catalog->pg_class)
 		take_row_of_catalog(running, &running->tables, record, what,
-							pgq_files_database(&files), block);
-	else if (pgq_files_relation(&files) == catalog->pg_type)
+							pgq_locator_database(&files), block);
+	else if (pgq_locator_relnumber(&files) == catalog->pg_type)
 		take_row_of_catalog(running, &running->types, record, what,
-							pgq_files_database(&files), block);
+							pgq_locator_database(&files), block);
 	if (what == XLOG_HEAP_INSERT)
 		return;
 	tally = find_tally(search, running, &files);
@@ -488,7 +488,7 @@ take_record(Search *search)
 
 				Running    *running = find_running(search, XLogRecGetXid(record));
 
-				note_space(running, pgq_files_tablespace(&pgq_created_files(create)));
+				note_space(running, pgq_locator_tablespace(&pgq_smgr_created_locator(create)));
 				running->made_files = true;
 				running->made_for = running->locks == 1 ? running->locked_last : InvalidOid;
 				running->locks = 0;

@@ -24,7 +24,7 @@ typedef struct PgqAccident
 	TimestampTz at;				/* its transaction ended */
 	TransactionId xid;
 	const char *what;
-	PgqFiles	files;
+	PgqRelFileLocator	files;
 	Oid			locked;			/* the first table that the transaction has locked */
 	int64		rows;			/* -1 = not known */
 	XLogRecPtr	stop_at;		/* right before it */
@@ -54,7 +54,7 @@ extern void pgq_tables_since_update(XLogReaderState *record, Oid database, Block
 									BlockNumber block, Oid relation);
 
 /* The table that had these files has others now, which this transaction keeps. */
-extern bool pgq_tables_since_rewrites(const xl_xact_parsed_commit *commit, const PgqFiles *files);
+extern bool pgq_tables_since_rewrites(const xl_xact_parsed_commit *commit, const PgqRelFileLocator *files);
 
 /* What that transaction has done to pg_class counts no more. */
 extern void pgq_tables_since_abort(TransactionId xid);

@@ -68,17 +68,17 @@ pgq_told_return(FunctionCallInfo out, bool uncounted)
 	for (int i = Max(told_count - ROWS_MAX, 0); i < told_count; i++)
 	{
 		const PgqAccident *told = &ring[i % ROWS_MAX];
-		const PgqFiles *files = &told->files;
+		const PgqRelFileLocator *files = &told->files;
 		PgqRow		row = {0};
 
 		pgq_row_add(&row, TimestampTzGetDatum(told->at), true);
 		pgq_row_int8(&row, told->xid, true);
 		pgq_row_text(&row, told->what);
-		pgq_row_add(&row, ObjectIdGetDatum(pgq_files_database(files)), true);
-		pgq_row_add(&row, ObjectIdGetDatum(pgq_files_tablespace(files)),
-					OidIsValid(pgq_files_tablespace(files)));
-		pgq_row_add(&row, ObjectIdGetDatum(pgq_files_relation(files)),
-					OidIsValid(pgq_files_relation(files)));
+		pgq_row_add(&row, ObjectIdGetDatum(pgq_locator_database(files)), true);
+		pgq_row_add(&row, ObjectIdGetDatum(pgq_locator_tablespace(files)),
+					OidIsValid(pgq_locator_tablespace(files)));
+		pgq_row_add(&row, ObjectIdGetDatum(pgq_locator_relnumber(files)),
+					OidIsValid(pgq_locator_relnumber(files)));
 		pgq_row_add(&row, ObjectIdGetDatum(told->locked), OidIsValid(told->locked));
 		pgq_row_int8(&row, told->rows, told->rows >= 0);
 		pgq_row_lsn(&row, told->stop_at);

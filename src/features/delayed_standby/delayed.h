@@ -47,13 +47,13 @@ extern PgqLate *pgq_late;
 static inline bool
 pgq_late_on(void)
 {
-	return pgq_shared != NULL && pgq_shared->late;
+	return pgq_shared != NULL && pgq_shared->is_delayed;
 }
 
 static inline bool
 pgq_late_is_copy(void)
 {
-	return pgq_shared != NULL && pgq_shared->copy_for_undo;
+	return pgq_shared != NULL && pgq_shared->is_undo_copy;
 }
 
 /* ---- check_delayed.c ------------------------------------------------------ */

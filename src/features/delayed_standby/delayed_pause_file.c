@@ -27,7 +27,7 @@ static bool
 is_paused(void)
 {
 	static bool before = true;
-	bool		waits = pg_atomic_read_u32(&pgq_shared->awaits_start) != 0;
+	bool		waits = pg_atomic_read_u32(&pgq_shared->replay_awaits_restart) != 0;
 	bool		now = (GetRecoveryPauseState() != RECOVERY_NOT_PAUSED && !waits) ||
 		pg_atomic_read_u32(&pgq_late->pauses) != 0;
 	bool		lasts = now && before;

@@ -142,13 +142,13 @@ Oid
 pgq_late_marked_database(XLogReaderState *record)
 {
 	PGAlignedBlock page;
-	PgqFiles	files;
+	PgqRelFileLocator	files;
 	const FormData_pg_database *row;
 
 	if (XLogRecGetRmid(record) != RM_HEAP_ID ||
 		(XLogRecGetInfo(record) & XLOG_HEAP_OPMASK) != XLOG_HEAP_INPLACE)
 		return InvalidOid;
 	XLogRecGetBlockTag(record, 0, &files, NULL, NULL);
-	row = pgq_files_tablespace(&files) == GLOBALTABLESPACE_OID ? row_in_place(record, &page) : NULL;
+	row = pgq_locator_tablespace(&files) == GLOBALTABLESPACE_OID ? row_in_place(record, &page) : NULL;
 	return row != NULL && row->datconnlimit == UNUSABLE ? row->oid : InvalidOid;
 }

@@ -117,8 +117,8 @@ tell_leader(bool asked)
 	SpinLockAcquire(&pgq_shared->stream_mutex);
 	report->acking_term = news ? stream.term : 0;
 	report->acked_flush = end.lsn;
-	if (end.tli > report->log_end.tli || end.lsn > report->log_end.lsn)
-		report->log_end = end;
+	if (end.tli > report->acked_end.tli || end.lsn > report->acked_end.lsn)
+		report->acked_end = end;
 	SpinLockRelease(&pgq_shared->stream_mutex);
 
 	initStringInfo(&reply);
@@ -206,7 +206,7 @@ connect_to_leader(void)
 	text = pgq_follow_stream_conninfo(&leader, err);
 	if (text == NULL)
 		ereport(ERROR, (errmsg("could not connect to the leader: %s", why)));
-	pgq_slot_name(pgq_shared->boot_node_id, appname);
+	pgq_slot_name_for_node(pgq_shared->boot_node_id, appname);
 	pgq_stream_limit(CONNECT_LIMIT_MS);
 	stream.conn = (WalReceiverFunctions->walrcv_connect) (PGQ_WALRCV_CONNECT_ARGS(text));
 	pgq_stream_limit(0);
@@ -337,7 +337,7 @@ receive_from(XLogSegNo segno)
 	bool		started;
 	TimeLineID	next = 0;
 
-	pgq_slot_name(pgq_shared->boot_node_id, slot);
+	pgq_slot_name_for_node(pgq_shared->boot_node_id, slot);
 	stream.tli = pgq_late_owner(&stream.history, segno);
 	stream.written = stream.flushed = segno * wal_segment_size;
 	options.slotname = slot;
@@ -352,7 +352,7 @@ receive_from(XLogSegNo segno)
 	pgq_shared->stream.tli = stream.tli;
 	pgq_shared->stream.acked_flush = InvalidXLogRecPtr;
 	pgq_shared->stream.connected = true;
-	pgq_shared->stream.busy = false;
+	pgq_shared->stream.in_libpq = false;
 	pgq_shared->stream.reason[0] = '\0';
 	SpinLockRelease(&pgq_shared->stream_mutex);
 	pgq_shmem_wake_worker();
@@ -548,7 +548,7 @@ data_age(void)
 void
 pgq_late_step(const QuorumView *view)
 {
-	static const PgqJob job = {"pg_quorum late", "pgq_late_receive_main",
+	static const PgqBgworkerSpec job = {"pg_quorum late", "pgq_late_receive_main",
 	BgWorkerStart_ConsistentState, false, 0};
 	static BackgroundWorkerHandle *process = NULL;
 
@@ -564,8 +564,8 @@ pgq_late_step(const QuorumView *view)
 		if (view->members[i].is_self && view->members[i].member.kind == QUORUM_VOTER)
 			pgq_request_restart(PGQ_RESTART_IMMEDIATE, "a voter does not replay its WAL late");
 	}
-	if (!pgq_background_runs(&process))
-		(void) pgq_background_start(&job, &process);
+	if (!pgq_bgworker_is_running(&process))
+		(void) pgq_bgworker_start(&job, &process);
 }
 
 /* As its heartbeats say: what it writes now no other member has as a whole. */

@@ -66,7 +66,7 @@ pgq_late_init(void)
 {
 	static const PgqBlock block = {"pg_quorum late", &pgq_late, sizeof(PgqLate), 0, NULL};
 
-	pgq_shmem_block(&block);
+	pgq_shmem_register_block(&block);
 }
 
 /* A voter is never late: whoever is elected has to replay all it has first. */
@@ -76,10 +76,10 @@ pgq_late_boot(void)
 	static QuorumHardState hard;
 	char		why[QUORUM_REASON_SIZE];
 
-	if (pgq_shared->boot_membership == PGQ_NO_MEMBER && access(PGQ_LATE_COPY, F_OK) == 0)
+	if (pgq_shared->boot_membership == PGQ_NO_MEMBER && access(PGQ_UNDO_COPY_FILE, F_OK) == 0)
 	{
 		pg_atomic_write_u64(&pgq_late->stop_at, 1);
-		return pgq_shared->late = pgq_shared->copy_for_undo = true;
+		return pgq_shared->is_delayed = pgq_shared->is_undo_copy = true;
 	}
 	if (pgq_replay_delay == 0 || pgq_shared->boot_membership != PGQ_MEMBER ||
 		pgq_state_read(&hard, why) != PGQ_MEMBER)
@@ -92,9 +92,9 @@ pgq_late_boot(void)
 		const QuorumMember *member = &hard.members.members[i];
 
 		if (member->id == hard.node_id)
-			pgq_shared->late = member->kind == QUORUM_LEARNER && member->becomes == 0;
+			pgq_shared->is_delayed = member->kind == QUORUM_LEARNER && member->becomes == 0;
 	}
-	if (!pgq_shared->late)
+	if (!pgq_shared->is_delayed)
 	{
 		pgq_late_keep_end();
 		ereport(WARNING,
@@ -109,7 +109,7 @@ pgq_late_boot(void)
 		SetConfigOption("wal_recycle", "off", PGC_POSTMASTER, PGC_S_OVERRIDE);
 		pgq_late_keep_boot();
 	}
-	return pgq_shared->late;
+	return pgq_shared->is_delayed;
 }
 
 /* ---- the delay of the next commit ----------------------------------------------------------- */
@@ -130,7 +130,7 @@ stop_position(void)
 {
 	uint64		stop_at = pg_atomic_read_u64(&pgq_late->stop_at);
 
-	if (stop_at != InvalidXLogRecPtr && !pgq_shared->copy_for_undo &&
+	if (stop_at != InvalidXLogRecPtr && !pgq_shared->is_undo_copy &&
 		pg_atomic_read_u32(&pgq_late->stopped_by) == 0 &&
 		(pg_atomic_read_u64(&pgq_late->stays_until) < pgq_now_mono() ||
 		 pg_atomic_read_u32(&pgq_late->crowded) != 0) &&
@@ -252,7 +252,7 @@ leave_stream(void)
 				(errcode(ERRCODE_OUT_OF_MEMORY),
 				 errmsg("out of memory")));
 	XLogShutdownWalRcv();
-	if (pgq_shared->copy_for_undo)
+	if (pgq_shared->is_undo_copy)
 		pg_atomic_write_u64(&pgq_late->received, pgq_late_find_end().lsn);
 	(void) sigfillset(&action.sa_mask);
 	(void) sigaction(LOOK_SIGNAL, &action, NULL);
@@ -276,7 +276,7 @@ forget_stop(XLogReaderState *record)
 	bool		committed;
 
 	if (stop_at != InvalidXLogRecPtr && record->ReadRecPtr >= stop_at &&
-		!pgq_shared->copy_for_undo && pgq_late_end_of(record, &xid, &committed) != 0)
+		!pgq_shared->is_undo_copy && pgq_late_end_of(record, &xid, &committed) != 0)
 		(void) pg_atomic_compare_exchange_u64(&pgq_late->stop_at, &stop_at, InvalidXLogRecPtr);
 }
 

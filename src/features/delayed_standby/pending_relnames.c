@@ -72,8 +72,8 @@ pgq_catalog_files(Oid database, Oid *pg_class, Oid *pg_type)
 	ReleaseSysCache(row);
 	if (access(psprintf("%s/pg_filenode.map", path), F_OK) != 0)
 		return;
-	*pg_class = pgq_files_by_map(path, RelationRelationId);
-	*pg_type = pgq_files_by_map(path, TypeRelationId);
+	*pg_class = pgq_mapped_relfilenumber(path, RelationRelationId);
+	*pg_type = pgq_mapped_relfilenumber(path, TypeRelationId);
 }
 
 void
@@ -232,7 +232,7 @@ pgq_tables_since_schema(XLogReaderState *record, Oid database)
 static Table *
 add_old(XLogReaderState *record, Oid database, BlockNumber block, OffsetNumber offset)
 {
-	PgqFiles	files;
+	PgqRelFileLocator	files;
 	SMgrRelation relation;
 	Table	   *table = NULL;
 	Buffer		buffer;
@@ -333,13 +333,13 @@ newest_files(Oid database, Oid files)
 }
 
 bool
-pgq_tables_since_rewrites(const xl_xact_parsed_commit *commit, const PgqFiles *files)
+pgq_tables_since_rewrites(const xl_xact_parsed_commit *commit, const PgqRelFileLocator *files)
 {
-	Oid			now = newest_files(pgq_files_database(files), pgq_files_relation(files));
+	Oid			now = newest_files(pgq_locator_database(files), pgq_locator_relnumber(files));
 
 	for (int i = 0; i < commit->nrels && OidIsValid(now); i++)
 	{
-		if (pgq_files_relation(&pgq_dropped_files(commit)[i]) == now)
+		if (pgq_locator_relnumber(&pgq_commit_dropped_locators(commit)[i]) == now)
 			return false;
 	}
 	return OidIsValid(now);

@@ -43,12 +43,12 @@
 static uint64
 interval(int failures)
 {
-	const PgqCheckup *last = &pgq_shared->checkup;
+	const PgqCheckResults *last = &pgq_shared->check_results;
 	uint64		us;
 
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
-	if (last->at == 0 || last->database == 0)
-		us = last->nowhere || failures > FAILURES_MAX ? INTERVAL_US : TRY_NEXT_US;
+	if (last->checked_at == 0 || last->database == 0)
+		us = last->extension_not_found || failures > FAILURES_MAX ? INTERVAL_US : TRY_NEXT_US;
 	else if (last->count > 0 && strcmp(last->findings[0].severity, "ok") != 0)
 		us = AGAIN_US;			/* what is wrong comes first */
 	else
@@ -64,14 +64,14 @@ pgq_checkup_step(void)
 	static uint64 begun_at = 0;
 	static int	failures = 0;	/* in a row, and one for the first try */
 	uint64		now = pgq_now_mono();
-	PgqJob		job = {"pg_quorum check", "pgq_checkup_main", BgWorkerStart_ConsistentState, true, 0};
+	PgqBgworkerSpec		job = {"pg_quorum check", "pgq_checkup_main", BgWorkerStart_ConsistentState, true, 0};
 
-	if ((begun_at != 0 && now - begun_at < interval(failures)) || pgq_background_runs(&checkup))
+	if ((begun_at != 0 && now - begun_at < interval(failures)) || pgq_bgworker_is_running(&checkup))
 		return;
 	begun_at = now;
-	failures = pgq_shared->checkup.database != 0 ? 0 : failures + 1;
+	failures = pgq_shared->check_results.database != 0 ? 0 : failures + 1;
 	job.arg = Int32GetDatum(failures);
-	(void) pgq_background_start(&job, &checkup);
+	(void) pgq_bgworker_start(&job, &checkup);
 }
 
 static void
@@ -112,7 +112,7 @@ next_database(void)
 
 /* There is no room for more: what is wrong comes first. */
 static void
-check(PgqCheckup *result)
+check(PgqCheckResults *result)
 {
 	static const char question[] =
 		"SELECT severity, topic, what, detail, hint FROM quorum.check() WITH ORDINALITY"
@@ -137,14 +137,14 @@ check(PgqCheckup *result)
 		take_column(i, 4, finding->detail, sizeof(finding->detail));
 		take_column(i, 5, finding->hint, sizeof(finding->hint));
 	}
-	result->at = pgq_now_wall();
+	result->checked_at = pgq_now_wall();
 }
 
 static void
-publish(const PgqCheckup *result)
+publish(const PgqCheckResults *result)
 {
 	LWLockAcquire(pgq_shared->lock, LW_EXCLUSIVE);
-	pgq_shared->checkup = *result;
+	pgq_shared->check_results = *result;
 	LWLockRelease(pgq_shared->lock);
 }
 
@@ -162,29 +162,29 @@ told_database(void)
  * process: then the next one begins with what databases there usually are.
  */
 static void
-connect_to_database(PgqCheckup *result, int failures)
+connect_to_database(PgqCheckResults *result, int failures)
 {
-	static PgqDatabases databases;
+	static PgqDatabaseList databases;
 	const char *name = NULL;
 
 	LWLockAcquire(pgq_shared->lock, LW_EXCLUSIVE);
-	*result = pgq_shared->checkup;
-	pgq_shared->checkup.database = 0;
+	*result = pgq_shared->check_results;
+	pgq_shared->check_results.database = 0;
 	LWLockRelease(pgq_shared->lock);
 	if (result->database == 0 && failures == 1)
 		result->database = (int) told_database();
 	if (result->database == 0)
 	{
-		pgq_databases_load(&databases, "");
+		pgq_database_list_load(&databases, "");
 		name = databases.names[(failures - 1) % databases.count];
 	}
-	pgq_own_session_begin(name, (Oid) result->database);
+	pgq_bgworker_connect(name, (Oid) result->database);
 }
 
 void
 pgq_checkup_main(Datum arg)
 {
-	static PgqCheckup result;
+	static PgqCheckResults result;
 	bool		here;
 
 	pqsignal(SIGTERM, die);
@@ -198,9 +198,9 @@ pgq_checkup_main(Datum arg)
 	/* whatever becomes of the check, the next one comes here as well */
 	here = extension_is_here();
 	result.database = (int) (here ? MyDatabaseId : next_database());
-	result.nowhere = !here && (result.nowhere || (Oid) result.database <= MyDatabaseId);
+	result.extension_not_found = !here && (result.extension_not_found || (Oid) result.database <= MyDatabaseId);
 	if (!here)
-		result.at = 0;
+		result.checked_at = 0;
 	publish(&result);
 	if (here)
 	{

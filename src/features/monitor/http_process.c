@@ -70,7 +70,7 @@ look_live(HttpLive *live)
 {
 	uint64		until = pg_atomic_read_u64(&pgq_shared->lease_until);
 	uint64		now = pgq_now_boot();
-	uint64		turned = pg_atomic_read_u64(&pgq_shared->worker_turned);
+	uint64		turned = pg_atomic_read_u64(&pgq_shared->worker_alive_at);
 
 	live->lease_left_us = until > now ? (int64) (until - now) : 0;
 	live->serves = pgq_is_member() && pg_atomic_read_u32(&pgq_shared->gate_open) != 0 &&

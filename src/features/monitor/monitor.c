@@ -171,13 +171,13 @@ pgq_monitor_main(Datum arg)
 void
 pgq_http_step(void)
 {
-	static const PgqJob job = {"pg_quorum http", "pgq_monitor_main", BgWorkerStart_PostmasterStart,
+	static const PgqBgworkerSpec job = {"pg_quorum http", "pgq_monitor_main", BgWorkerStart_PostmasterStart,
 	false, 0};
 	static BackgroundWorkerHandle *keeper = NULL;
 
 	/* one with a number may be from the time of another worker */
 	if (pgq_http_address[0] == '\0' || pg_atomic_read_u32(&pgq_shared->http_pid) != 0 ||
-		pgq_background_runs(&keeper))
+		pgq_bgworker_is_running(&keeper))
 		return;
-	(void) pgq_background_start(&job, &keeper);
+	(void) pgq_bgworker_start(&job, &keeper);
 }

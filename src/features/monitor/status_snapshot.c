@@ -51,7 +51,7 @@ sample_standby(HttpServer *server, const QuorumView *view)
 	server->replayed_at = replayed_at != 0 ? WALL(replayed_at) : 0;
 	server->replay_paused = GetRecoveryPauseState() == RECOVERY_PAUSED;
 	SpinLockAcquire(&pgq_shared->stream_mutex);
-	server->counted = pgq_stream_counts(&pgq_shared->stream, view->term);
+	server->counted = pgq_stream_is_acking_term(&pgq_shared->stream, view->term);
 	SpinLockRelease(&pgq_shared->stream_mutex);
 	SpinLockAcquire(&WalRcv->mutex);
 	server->streams = WalRcv->pid != 0 && WalRcv->walRcvState == WALRCV_STREAMING;
@@ -67,7 +67,7 @@ sample_standby(HttpServer *server, const QuorumView *view)
 static void
 sample_archive(HttpServer *server)
 {
-	PgqArchived archived;
+	PgqArchiveProgress archived;
 
 	server->archives = XLogArchivingActive();
 	if (!server->archives)
@@ -176,12 +176,12 @@ owner_of_slot(QuorumNodeId id)
 	ReplicationSlot *slot;
 	pid_t		pid = 0;
 
-	pgq_slot_name(id, name);
+	pgq_slot_name_for_node(id, name);
 	slot = SearchNamedReplicationSlot(name, true);
 	if (slot == NULL)
 		return 0;
 	SpinLockAcquire(&slot->mutex);
-	pid = slot->in_use ? pgq_slot_owner(slot) : 0;
+	pid = slot->in_use ? pgq_slot_active_pid(slot) : 0;
 	SpinLockRelease(&slot->mutex);
 	return pid;
 }
@@ -233,12 +233,12 @@ pgq_sample_members(HttpSnapshot *snapshot)
 static void
 sample_counts(HttpCounts *counts)
 {
-	PgqCounts  *of = &pgq_shared->counts;
-	pg_atomic_uint64 *port = pgq_shared->transport;
+	PgqEventCounters  *of = &pgq_shared->event_counters;
+	pg_atomic_uint64 *port = pgq_shared->transport_counters;
 
 	counts->candidacies = pg_atomic_read_u64(&of->candidacies);
-	counts->elections = pg_atomic_read_u64(&of->elections);
-	counts->unplanned = pg_atomic_read_u64(&of->unplanned);
+	counts->elections = pg_atomic_read_u64(&of->elections_won);
+	counts->unplanned = pg_atomic_read_u64(&of->unplanned_failovers);
 	counts->leaders_lost = pg_atomic_read_u64(&of->leaders_lost);
 	counts->rewinds = pg_atomic_read_u64(&of->rewinds);
 	counts->clones = pg_atomic_read_u64(&of->clones);
@@ -297,19 +297,19 @@ static void
 sample_plan(HttpSnapshot *snapshot)
 {
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
-	strlcpy(snapshot->plan, pgq_shared->plan.text, sizeof(snapshot->plan));
+	strlcpy(snapshot->plan, pgq_shared->restart_plan.progress, sizeof(snapshot->plan));
 	LWLockRelease(pgq_shared->lock);
 }
 
 static void
 sample_checkup(HttpSnapshot *snapshot)
 {
-	const PgqCheckup *checkup = &pgq_shared->checkup;
+	const PgqCheckResults *checkup = &pgq_shared->check_results;
 
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
-	if (snapshot->checked_at != (int64) checkup->at)
+	if (snapshot->checked_at != (int64) checkup->checked_at)
 	{
-		snapshot->checked_at = (int64) checkup->at;
+		snapshot->checked_at = (int64) checkup->checked_at;
 		snapshot->finding_count = checkup->count;
 		memcpy(snapshot->findings, checkup->findings, sizeof(checkup->findings));
 	}
@@ -347,7 +347,7 @@ pgq_sample(HttpSnapshot *snapshot, HttpNeed need)
 	snapshot->kind = "member";
 	snapshot->version = PGQ_VERSION;
 	snapshot->taken_at = (int64) pgq_now_wall();
-	snapshot->takes_part = pgq_is_member() && pgq_shmem_peek_view(&snapshot->view);
+	snapshot->takes_part = pgq_is_member() && pgq_shmem_copy_view_lockless(&snapshot->view);
 	snapshot->lease_reason = snapshot->takes_part && snapshot->view.role == QUORUM_ROLE_LEADER ?
 		quorum_pace_text(snapshot->view.lease_reason) : NULL;
 	snapshot->membership = pgq_membership_name();

@@ -74,7 +74,7 @@ pgq_warm_init(void)
 							"The leader serves meanwhile.  0: it does not wait.",
 							&warm_up_ms, 10000, 0, 3600000, PGC_USERSET, GUC_UNIT_MS,
 							NULL, NULL, NULL);
-	pgq_shmem_block(&block);
+	pgq_shmem_register_block(&block);
 }
 
 /* How long a record of this size has to wait for the next one, as there is little other WAL. */
@@ -123,11 +123,11 @@ pgq_warm_step(const QuorumView *view)
 	static uint64 counters_at = 0;
 	static uint64 pages_at = 0;
 	static uint64 anyway_at = 0;	/* also if nothing had been written */
-	PgqJob		job = {"pg_quorum warm", "pgq_warm_main", BgWorkerStart_RecoveryFinished, false, 0};
+	PgqBgworkerSpec		job = {"pg_quorum warm", "pgq_warm_main", BgWorkerStart_RecoveryFinished, false, 0};
 	uint64		now = pgq_now_mono();
 	int			what;
 
-	if (!view->gate_open || pgq_serves_its_first() || pgq_background_runs(&process))
+	if (!view->gate_open || pgq_gate_just_opened() || pgq_bgworker_is_running(&process))
 		return;
 	if (pages_at == 0)
 		pages_at = now - PAGES_US + COUNTERS_US;	/* its clients have to come back first */
@@ -136,7 +136,7 @@ pgq_warm_step(const QuorumView *view)
 	if ((what & PGQ_WARM_TELL_PAGES) != 0 && has_list(view) && now < anyway_at + PAGES_QUIET_US)
 		what |= PGQ_WARM_IF_WRITTEN;
 	job.arg = Int32GetDatum(what);
-	if (what == 0 || !pgq_background_start(&job, &process))
+	if (what == 0 || !pgq_bgworker_start(&job, &process))
 		return;
 	counters_at = (what & PGQ_WARM_TELL_COUNTERS) != 0 ? now : counters_at;
 	pages_at = (what & PGQ_WARM_TELL_PAGES) != 0 ? now : pages_at;
@@ -229,7 +229,7 @@ pgq_warm_up(const char *successor, uint64 give_up_at)
 							member->member.name)));
 			said = true;
 		}
-		pgq_nap(WAIT_MS);
+		pgq_latch_sleep(WAIT_MS);
 		if (!pgq_shmem_copy_view(view) || (member = find(view, successor)) == NULL)
 			return;
 	}

@@ -262,7 +262,7 @@ leads_anew(void)
 {
 	static bool led = false;
 
-	if (led || pg_atomic_read_u64(&pgq_shared->serves_since) == 0 || pgq_serves_its_first())
+	if (led || pg_atomic_read_u64(&pgq_shared->gate_first_opened_at) == 0 || pgq_gate_just_opened())
 		return false;
 	led = true;
 	return pg_atomic_read_u32(&pgq_warm->lists) != pg_atomic_read_u32(&pgq_warm->hurry);
@@ -272,13 +272,13 @@ void
 pgq_pages_step(void)
 {
 	static BackgroundWorkerHandle *process = NULL;
-	PgqJob		job = {"pg_quorum warm", "pgq_warm_main", BgWorkerStart_PostmasterStart, false,
+	PgqBgworkerSpec		job = {"pg_quorum warm", "pgq_warm_main", BgWorkerStart_PostmasterStart, false,
 	Int32GetDatum(PGQ_WARM_KEEP)};
 
 	if (leads_anew())
 		pg_atomic_fetch_add_u32(&pgq_warm->lists, 1);
 	if (pg_atomic_read_u32(&pgq_warm->begun) != pg_atomic_read_u32(&pgq_warm->lists) &&
-		!pgq_background_runs(&process) && !pgq_background_start(&job, &process))
+		!pgq_bgworker_is_running(&process) && !pgq_bgworker_start(&job, &process))
 		pg_atomic_write_u32(&pgq_warm->level, 0);
 }
 
@@ -316,7 +316,7 @@ pgq_pages_take(const char *data, uint32 length)
 	uint32		level = pg_atomic_read_u32(&pgq_warm->level);
 	uint64		whom;
 
-	if (!pgq_packed_get(&next, end, &whom) || !pgq_shmem_peek_view(&view))
+	if (!pgq_packed_get(&next, end, &whom) || !pgq_shmem_copy_view_lockless(&view))
 		return;
 	if (whom != 0 ? whom != view.node_id : !pgq_keep_warm || !could_lead(&view))
 	{

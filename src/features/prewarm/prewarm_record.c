@@ -76,7 +76,7 @@ static void
 take_safely(Told told)
 {
 	static bool failed = false;
-	const ErrorData *error = pgq_caught(take, &told);
+	const ErrorData *error = pgq_try_catch(take, &told);
 
 	if (error != NULL)
 		LWLockReleaseAll();

@@ -90,13 +90,13 @@ collect_buffers(Walk *walk)
 	for (int i = 0; i < NBuffers; i += step)
 	{
 		BufferDesc *buffer = GetBufferDescriptor(i);
-		PgqFiles	files;
+		PgqRelFileLocator	files;
 
 		files = pgq_buffer_files(buffer);
-		if (pgq_files_relation(&files) == 0)
+		if (pgq_locator_relnumber(&files) == 0)
 			continue;
 		walk->held[walk->held_count++] = (Held) {
-			pgq_files_tablespace(&files), pgq_files_database(&files), pgq_files_relation(&files),
+			pgq_locator_tablespace(&files), pgq_locator_database(&files), pgq_locator_relnumber(&files),
 			pgq_buffer_fork(buffer), buffer->tag.blockNum / PGQ_PIECE_BLOCKS,
 			pgq_buffer_uses(buffer) > 1 ? USED_MOST : USED
 		};

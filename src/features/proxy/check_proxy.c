@@ -22,7 +22,7 @@ pgq_relay_check_room(PgqFound found, const QuorumView *view)
 {
 	ControlFileData control;
 
-	if (view->role == QUORUM_ROLE_LEADER || pgq_shared->late || !pgq_relay_is_used() ||
+	if (view->role == QUORUM_ROLE_LEADER || pgq_shared->is_delayed || !pgq_relay_is_used() ||
 		!pgq_control_read(DataDir, &control) || control.MaxConnections >= MaxConnections)
 		return;
 	found("warning", "A session that this member passes on takes a connection on both.",

@@ -131,7 +131,7 @@ static bool
 is_elsewhere(void)
 {
 	return connect_to == TO_LEADER ? RecoveryInProgress() :
-		connect_to == TO_STANDBY && (!RecoveryInProgress() || pgq_shared->late);
+		connect_to == TO_STANDBY && (!RecoveryInProgress() || pgq_shared->is_delayed);
 }
 
 bool
@@ -200,7 +200,7 @@ find_place(QuorumMember *place)
 static bool
 is_restarting(void)
 {
-	return pg_atomic_read_u32(&pgq_shared->leaving) != 0;
+	return pg_atomic_read_u32(&pgq_shared->stepping_down) != 0;
 }
 
 /* A leader that stands still, or whose host is gone, says nothing. */
@@ -230,7 +230,7 @@ pass_on(void)
 	/* J3; PostgreSQL has said that this process uses the database, so a DROP DATABASE ends it */
 	UnlockSharedObject(DatabaseRelationId, MyDatabaseId, 0, RowExclusiveLock);
 	InvalidateCatalogSnapshot();
-	pgq_end_transaction_timeout();
+	pgq_disable_transaction_timeout();
 	while (is_elsewhere())
 	{
 		QuorumMember place;
@@ -258,7 +258,7 @@ pass_on(void)
 					 errmsg("the leader of the cluster cannot be reached from this member"),
 					 errdetail_log("%s", why)));
 		}
-		pgq_nap(nap);
+		pgq_latch_sleep(nap);
 		nap = Min(2 * nap, NAP_MS_MAX);
 	}
 }
@@ -420,7 +420,7 @@ static bool
 write_message(StringInfo message, const QuorumMember *place, const char *challenge)
 {
 	const Port *port = MyProcPort;
-	const char *identity = pgq_identity(port);
+	const char *identity = pgq_get_authn_id(port);
 	char		host[NI_MAXHOST] = "";
 	char		service[NI_MAXSERV] = "";
 	QuorumNodeId self;

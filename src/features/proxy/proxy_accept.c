@@ -81,7 +81,7 @@ life_of(QuorumNodeId id)
 	if (id == own_id())
 		return pgq_shared->boot_nonce;
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
-	for (int i = 0; i < PGQ_INCARNATIONS; i++)
+	for (int i = 0; i < PGQ_INCARNATIONS_MAX; i++)
 	{
 		if (pgq_shared->incarnations[i].id == id)
 			life = pgq_shared->incarnations[i].boot_nonce;
@@ -144,7 +144,7 @@ challenge_member(char *challenge)
 	say_parameter("in_hot_standby", RecoveryInProgress() ? "on" : "off");
 	pq_beginmessage(&message, 'K');
 	pq_sendint32(&message, MyProcPid);
-	pq_sendbytes(&message, (const char *) key, pgq_cancel_key(key));
+	pq_sendbytes(&message, (const char *) key, pgq_copy_cancel_key(key));
 	pq_endmessage(&message);
 	pq_beginmessage(&message, 'Z');
 	pq_sendbyte(&message, 'I');
@@ -296,9 +296,9 @@ take_place(Port *port, PgqTicket *ticket)
 	char	   *options = ticket->field[PGQ_TICKET_OPTIONS];
 
 	strlcpy(port->user_name, ticket->field[PGQ_TICKET_ROLE], strlen(port->user_name) + 1);
-	pgq_set_identity(port, identity[0] != '\0' ? identity : NULL,
+	pgq_set_authn_id(port, identity[0] != '\0' ? identity : NULL,
 					 atoi(ticket->field[PGQ_TICKET_METHOD]));
-	pgq_forget_scram_keys(port);	/* those of the members' role */
+	pgq_clear_scram_keys(port);	/* those of the members' role */
 	port->cmdline_options = options[0] != '\0' ? options : NULL;
 	port->guc_options = NIL;
 	port->application_name = NULL;
@@ -334,7 +334,7 @@ pgq_relay_admit(Port *port)
 	MemoryContextSwitchTo(caller);
 	obey_access_rules(port, &ticket, &address, member);
 	pgq_relay_name_process((uint32) strtoul(ticket.field[PGQ_TICKET_PROCESS], NULL, 10));
-	pgq_bestart_again();
+	pgq_reinit_backend_status();
 	if (logs[0] != '\0' && strcmp(logs, "off") != 0)
 		ereport(LOG,
 				(errmsg("quorum: member at %s passes a session on: user=%s database=%s host=%s port=%s",

@@ -180,7 +180,7 @@ take_early_bytes(char *bytes, int size)
 	int			n = 0;
 
 	pq_startmsgread();
-	while (n < size && pgq_client_sent_more())
+	while (n < size && pgq_client_has_buffered_data())
 		bytes[n++] = (char) pq_getbyte();
 	return n;
 }
@@ -249,7 +249,7 @@ static void
 add_own_key(StringInfo greeting)
 {
 	uint8		own[PGQ_CANCEL_KEY_MAX];
-	int			key_size = pgq_cancel_key(own);
+	int			key_size = pgq_copy_cancel_key(own);
 	uint32		size = pg_hton32((uint32) (2 * sizeof(uint32) + key_size));
 	uint32		pid = pg_hton32((uint32) MyProcPid);
 

@@ -56,12 +56,12 @@ pgq_relay_is_used(void)
 void
 pgq_relay_passwords(PgqPasswords *passwords)
 {
-	char		user[PGQ_VALUE_SIZE];
+	char		user[PGQ_CONNINFO_VALUE_SIZE];
 	char		password[PGQ_PASSWORD_SIZE];
 
-	pgq_conninfo_get(pgq_conninfo ? pgq_conninfo : "", "user", user, sizeof(user));
+	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", user, sizeof(user));
 	pgq_passfile_read(user, passwords);
-	pgq_conninfo_get(pgq_conninfo ? pgq_conninfo : "", "password", password, sizeof(password));
+	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "password", password, sizeof(password));
 	if (password[0] != '\0')
 	{
 		strlcpy(passwords->text[0], password, sizeof(passwords->text[0]));
@@ -109,25 +109,25 @@ static bool
 is_first(void)
 {
 	uint64		now = pgq_now_mono();
-	uint64		last = pg_atomic_read_u64(&pgq_shared->role_tried_at);
+	uint64		last = pg_atomic_read_u64(&pgq_shared->proxy_role_attempt_at);
 
 	return now - last > TRY_AGAIN_US &&
-		pg_atomic_compare_exchange_u64(&pgq_shared->role_tried_at, &last, now);
+		pg_atomic_compare_exchange_u64(&pgq_shared->proxy_role_attempt_at, &last, now);
 }
 
 void
 pgq_relay_keep_role(Oid database)
 {
 	static BackgroundWorkerHandle *process = NULL;
-	PgqJob		job = {"pg_quorum role", "pgq_relay_role_main", BgWorkerStart_RecoveryFinished, true,
+	PgqBgworkerSpec		job = {"pg_quorum role", "pgq_relay_role_main", BgWorkerStart_RecoveryFinished, true,
 	ObjectIdGetDatum(database)};
 	PgqPasswords passwords;
 
 	if (RecoveryInProgress() || !pgq_gate_may_serve() || !OidIsValid(database) ||
-		pgq_background_runs(&process))
+		pgq_bgworker_is_running(&process))
 		return;
 	pgq_relay_passwords(&passwords);
-	if (!is_ready(&passwords) && is_first() && !pgq_background_start(&job, &process))
+	if (!is_ready(&passwords) && is_first() && !pgq_bgworker_start(&job, &process))
 		ereport(LOG,
 				(errmsg("quorum: role \"%s\" could not be made ready for the members",
 						PGQ_SESSIONS_ROLE),
@@ -154,7 +154,7 @@ pgq_relay_role_main(Datum database)
 	/* H297 */
 	pqsignal(SIGTERM, die);
 	BackgroundWorkerUnblockSignals();
-	pgq_own_session_begin(NULL, DatumGetObjectId(database));
+	pgq_bgworker_connect(NULL, DatumGetObjectId(database));
 	SetConfigOption("default_transaction_read_only", "off", PGC_SUSET, PGC_S_OVERRIDE);
 	SetCurrentStatementStartTimestamp();
 	StartTransactionCommand();

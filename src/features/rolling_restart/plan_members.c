@@ -22,7 +22,7 @@ pgq_plan_life(const QuorumMemberView *member)
 	if (member->is_self)
 		return pgq_shared->boot_nonce;
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
-	for (int i = 0; i < PGQ_INCARNATIONS; i++)
+	for (int i = 0; i < PGQ_INCARNATIONS_MAX; i++)
 	{
 		if (pgq_shared->incarnations[i].id == member->member.id)
 			life = pgq_shared->incarnations[i].boot_nonce;

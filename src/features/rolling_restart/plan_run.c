@@ -178,7 +178,7 @@ has_ended(const ConfigVariable *written, const struct config_generic *known)
 	const char *name = file != NULL ? strrchr(file, '/') : NULL;
 
 	return name != NULL && strcmp(name + 1, PG_AUTOCONF_FILENAME) == 0 &&
-		pgq_configured_value(written, known->name) == NULL;
+		pgq_config_find_value(written, known->name) == NULL;
 }
 
 /*
@@ -197,12 +197,12 @@ take_settings_back(void)
 	static const char delete[] =
 		"DELETE FROM quorum.setting_values WHERE lower(name) = lower($1) AND member = ''";
 	Oid			types[] = {TEXTOID, TEXTOID};
-	const ConfigVariable *written = pgq_configured_read_auto();
+	const ConfigVariable *written = pgq_config_read_auto_file();
 	int			count = 0;
 
 	begin();
 	pgq_broadcast_changed();
-	for (const ConfigVariable *setting = pgq_configured_pending(); setting != NULL;
+	for (const ConfigVariable *setting = pgq_config_list_pending_restart(); setting != NULL;
 		 setting = setting->next)
 	{
 		const struct config_generic *known = pgq_find_setting(setting->name);
@@ -517,7 +517,7 @@ pgq_plan_main(Datum arg)
 
 	pqsignal(SIGTERM, die);
 	BackgroundWorkerUnblockSignals();
-	pgq_own_session_begin(NULL, DatumGetObjectId(arg));
+	pgq_bgworker_connect(NULL, DatumGetObjectId(arg));
 	pgq_broadcast_repeat();
 	if (!OidIsValid(DatumGetObjectId(arg)))
 		proc_exit(0);
@@ -528,7 +528,7 @@ pgq_plan_main(Datum arg)
 		if (!read_step(&step))
 		{
 			LWLockAcquire(pgq_shared->lock, LW_EXCLUSIVE);
-			memset(&pgq_shared->plan, 0, sizeof(pgq_shared->plan));
+			memset(&pgq_shared->restart_plan, 0, sizeof(pgq_shared->restart_plan));
 			LWLockRelease(pgq_shared->lock);
 			break;
 		}
@@ -543,7 +543,7 @@ pgq_plan_main(Datum arg)
 		}
 		take_step(&step, &view);
 		MemoryContextReset(context);
-		pgq_nap(POLL_MS);
+		pgq_latch_sleep(POLL_MS);
 	}
 	proc_exit(0);
 }
@@ -567,7 +567,7 @@ static bool
 repeat_is_due(void)
 {
 	static bool told = false;
-	uint64		since = pg_atomic_read_u64(&pgq_shared->serves_since);
+	uint64		since = pg_atomic_read_u64(&pgq_shared->gate_first_opened_at);
 
 	if (told || since == 0 || pgq_now_mono() < since + REPEAT_US)
 		return false;
@@ -579,20 +579,20 @@ void
 pgq_plan_step(const QuorumView *view)
 {
 	static BackgroundWorkerHandle *runner = NULL;
-	PgqJob		job = {"pg_quorum restarts", "pgq_plan_main", BgWorkerStart_RecoveryFinished, true, 0};
+	PgqBgworkerSpec		job = {"pg_quorum restarts", "pgq_plan_main", BgWorkerStart_RecoveryFinished, true, 0};
 	uint32		database;
 	char		problem[QUORUM_REASON_SIZE];
 
 	pgq_trial_boot_step(is_healthy(view), view->leader != QUORUM_NO_NODE);
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
-	database = pgq_shared->plan.database;
+	database = pgq_shared->restart_plan.database;
 	LWLockRelease(pgq_shared->lock);
 	if (database == 0 && pgq_trial_boot_is_smaller() && view->role == QUORUM_ROLE_FOLLOWER &&
 		view->leader != QUORUM_NO_NODE && pgq_start_possible(problem))
 		pgq_request_restart(PGQ_RESTART_FAST, "it answers no queries, and is not the next leader after all");
-	if (view->role != QUORUM_ROLE_LEADER || !view->gate_open || pgq_background_runs(&runner) ||
+	if (view->role != QUORUM_ROLE_LEADER || !view->gate_open || pgq_bgworker_is_running(&runner) ||
 		(database == 0 && !repeat_is_due()))
 		return;
 	job.arg = UInt32GetDatum(database);
-	(void) pgq_background_start(&job, &runner);
+	(void) pgq_bgworker_start(&job, &runner);
 }

@@ -78,13 +78,13 @@ add_step(RollingPlan *plan, const QuorumMemberView *member, const QuorumMemberVi
 static void
 find_changes(bool *larger, bool *smaller)
 {
-	ConfigVariable *settings = pgq_configured_read_next();
+	ConfigVariable *settings = pgq_config_read_for_next_start();
 
 	*larger = *smaller = false;
 	for (int i = 0; i < PGQ_RECOVERY_SETTINGS; i++)
 	{
 		const char *name = pgq_recovery_settings[i];
-		const char *value = pgq_configured_value(settings, name);
+		const char *value = pgq_config_find_value(settings, name);
 		int			now = atoi(GetConfigOption(name, false, false));
 		int			next;
 
@@ -325,7 +325,7 @@ stays_larger(const ConfigVariable *settings, const ConfigVariable *pending)
 	bool		raised = pgq_recovery_keeps(pending->name) ||
 		(strcmp(PGQ_ORIGINS_SETTING, pending->name) == 0 &&
 		 pgq_find_setting(pending->name)->source == PGC_S_OVERRIDE);
-	const char *value = pgq_configured_value(settings, pending->name);
+	const char *value = pgq_config_find_value(settings, pending->name);
 	int			next;
 
 	return raised && value != NULL && parse_int(value, &next, 0, NULL) &&
@@ -336,12 +336,12 @@ stays_larger(const ConfigVariable *settings, const ConfigVariable *pending)
 Datum
 pgq_restart_reason(PG_FUNCTION_ARGS)
 {
-	const ConfigVariable *settings = pgq_configured_read_next();
+	const ConfigVariable *settings = pgq_config_read_for_next_start();
 	StringInfoData text;
 
 	(void) fcinfo;
 	initStringInfo(&text);
-	for (const ConfigVariable *setting = pgq_configured_pending(); setting != NULL;
+	for (const ConfigVariable *setting = pgq_config_list_pending_restart(); setting != NULL;
 		 setting = setting->next)
 	{
 		if (!stays_larger(settings, setting))

@@ -86,7 +86,7 @@ run(void *argument)
 static bool
 succeeds(void (*part) (Work *), Work *work)
 {
-	const ErrorData *error = pgq_caught(run, &(Part) {part, work});
+	const ErrorData *error = pgq_try_catch(run, &(Part) {part, work});
 
 	if (error != NULL)
 		ereport(work != NULL && work->again ? DEBUG1 : WARNING,
@@ -156,11 +156,11 @@ read_written(const char *before, const char *source)
 		return pgq_items_parse(text);
 	if (before == NULL)
 		return NIL;
-	file = pgq_configured_read_auto();
+	file = pgq_config_read_auto_file();
 	foreach(cell, pgq_settings_for(pgq_items_parse(pstrdup(before)), source))
 	{
 		PgqItem    *setting = lfirst(cell);
-		const char *there = pgq_configured_value(file, setting->name);
+		const char *there = pgq_config_find_value(file, setting->name);
 
 		if (there != NULL && strcmp(there, setting->value) == 0)
 			written = lappend(written, setting);
@@ -219,7 +219,7 @@ require_own_files(Work *work)
 static void
 find_changes(Work *work)
 {
-	work->changes = differences(work->wanted, work->written, pgq_configured_read_auto());
+	work->changes = differences(work->wanted, work->written, pgq_config_read_auto_file());
 }
 
 /*
@@ -308,7 +308,7 @@ List *
 pgq_settings_changes(const List *all, List **written)
 {
 	const char *member = GetConfigOption("quorum.node_name", false, false);
-	const ConfigVariable *file = pgq_configured_read_auto();
+	const ConfigVariable *file = pgq_config_read_auto_file();
 	List	   *changes;
 	ListCell   *cell;
 
@@ -341,7 +341,7 @@ value_behind(const char *name)
 	if (pg_strcasecmp(name, "shared_preload_libraries") != 0)
 		return NULL;
 	(void) ParseConfigFile(ConfigFileName, true, NULL, 0, 0, DEBUG1, &first, &last);
-	libraries = pgq_configured_value(first, name);
+	libraries = pgq_config_find_value(first, name);
 	if (libraries == NULL || libraries[0] == '\0')
 		return "pg_quorum";
 	return strstr(libraries, "pg_quorum") != NULL ? NULL : psprintf("%s, pg_quorum", libraries);
@@ -366,7 +366,7 @@ differences(const List *wanted, const List *written, const ConfigVariable *file)
 	foreach(cell, written)
 	{
 		const PgqItem *before = lfirst(cell);
-		const char *there = pgq_configured_value(file, before->name);
+		const char *there = pgq_config_find_value(file, before->name);
 		PgqItem *gone;
 
 		if (pgq_items_find(wanted, before->name) != NULL || there == NULL ||
@@ -389,7 +389,7 @@ pgq_settings_write(const List *changes)
 	{
 		const PgqItem *setting = lfirst(cell);
 
-		first = pgq_configured_line(setting->name, setting->value, first);
+		first = pgq_config_prepend(setting->name, setting->value, first);
 	}
-	pgq_configured_change(first);
+	pgq_config_update_auto_file(first);
 }

@@ -69,7 +69,7 @@ connect_to(const char *conninfo, uint64 until)
 {
 	PGconn	   *conn = pgq_ask_connect(conninfo, until);
 
-	if (PQstatus(conn) == CONNECTION_OK || !pgq_passfile_try_other(PQerrorMessage(conn)))
+	if (PQstatus(conn) == CONNECTION_OK || !pgq_passfile_swap_on_auth_error(PQerrorMessage(conn)))
 		return conn;
 	PQfinish(conn);
 	return pgq_ask_connect(conninfo, until);
@@ -88,7 +88,7 @@ works(PGconn *conn, uint64 until)
 		done = result != NULL && PQresultStatus(result) == PGRES_TUPLES_OK;
 		PQclear(result);
 		if (i == 0)
-			pgq_nap(AGAIN_MS);
+			pgq_latch_sleep(AGAIN_MS);
 	}
 	return done;
 }
@@ -119,7 +119,7 @@ client_gets_in(const char *conninfo, const char *before, char *reason)
 		PQclear(result);
 		PQfinish(conn);
 		if (in && !loaded)
-			pgq_nap(AGAIN_MS);
+			pgq_latch_sleep(AGAIN_MS);
 	}
 	return in;
 }

@@ -43,13 +43,13 @@ static char *secrets = NULL;	/* among them: as in rotation_apply.c */
 static void
 append_before(StringInfo text, const List *changes)
 {
-	const ConfigVariable *file = pgq_configured_read_auto();
+	const ConfigVariable *file = pgq_config_read_auto_file();
 	ListCell   *cell;
 
 	foreach(cell, changes)
 	{
 		const PgqItem *change = lfirst(cell);
-		const char *there = pgq_configured_value(file, change->name);
+		const char *there = pgq_config_find_value(file, change->name);
 		PgqItem	before = {"", change->name, there != NULL ? "" : GONE, there != NULL ? there : ""};
 
 		pgq_items_append(text, &before);
@@ -119,7 +119,7 @@ require_step_before(const char *text)
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 errmsg("this server has not taken the step before")));
-		pgq_nap(STEP_MS);
+		pgq_latch_sleep(STEP_MS);
 	}
 }
 

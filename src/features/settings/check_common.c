@@ -37,7 +37,7 @@ check_setting(PgqFound found, const PgqItem *common, const char *there)
 {
 	const char *own = common->member[0] != '\0' ? psprintf("--member=%s ", common->member) : "";
 
-	if (there != NULL && pgq_configured_same(common->name, there, common->value))
+	if (there != NULL && pgq_config_values_equal(common->name, there, common->value))
 		return;
 	found("warning",
 		  there == NULL ?
@@ -58,7 +58,7 @@ void
 pgq_check_common(PgqFound found, const QuorumView *view)
 {
 	List	   *all = pgq_broadcast_said();
-	ConfigVariable *files = pgq_configured_read();
+	ConfigVariable *files = pgq_config_read_files();
 	const char *lost = pgq_hba_file_lost();
 	ListCell   *cell;
 
@@ -67,7 +67,7 @@ pgq_check_common(PgqFound found, const QuorumView *view)
 	{
 		const PgqItem *common = lfirst(cell);
 
-		check_setting(found, common, pgq_configured_value(files, common->name));
+		check_setting(found, common, pgq_config_find_value(files, common->name));
 	}
 	if (lost != NULL)
 		found("warning", psprintf("It lacks the line \"%s\".", lost),

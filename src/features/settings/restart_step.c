@@ -21,7 +21,7 @@
 #include "settings.h"
 
 static void
-read_plan(const List *all, PgqPlan *plan)
+read_plan(const List *all, PgqRestartPlanStatus *plan)
 {
 	const PgqItem *line = pgq_items_find(all, PGQ_ITEM_PLAN);
 	const PgqItem *turn = pgq_items_find(all, PGQ_ITEM_TURN);
@@ -30,7 +30,7 @@ read_plan(const List *all, PgqPlan *plan)
 	if (line == NULL)
 		return;
 	plan->database = (uint32) strtoul(line->version, NULL, 10);
-	strlcpy(plan->text, line->value, sizeof(plan->text));
+	strlcpy(plan->progress, line->value, sizeof(plan->progress));
 	if (turn != NULL)
 		strlcpy(plan->member, turn->member, sizeof(plan->member));
 }
@@ -38,7 +38,7 @@ read_plan(const List *all, PgqPlan *plan)
 void
 pgq_turn_remember(const List *all)
 {
-	read_plan(all, &pgq_shared->plan);
+	read_plan(all, &pgq_shared->restart_plan);
 }
 
 static const PgqItem *
@@ -85,7 +85,7 @@ has_leader(void)
 	bool		streams;
 
 	SpinLockAcquire(&pgq_shared->stream_mutex);
-	streams = report->connected && !report->leave &&
+	streams = report->connected && !report->must_disconnect &&
 		report->term == pg_atomic_read_u64(&pgq_shared->fence_term);
 	SpinLockRelease(&pgq_shared->stream_mutex);
 	return streams;
@@ -100,11 +100,11 @@ pgq_turn_take(const List *all, const char *member)
 
 	if (MyProcPid != PostmasterPid)
 	{
-		PgqPlan		plan;
+		PgqRestartPlanStatus		plan;
 
 		read_plan(all, &plan);
 		LWLockAcquire(pgq_shared->lock, LW_EXCLUSIVE);
-		pgq_shared->plan = plan;
+		pgq_shared->restart_plan = plan;
 		LWLockRelease(pgq_shared->lock);
 	}
 	if (line == NULL || sscanf(line->value, "%d %d", &turn.seconds, &smaller) != 2)

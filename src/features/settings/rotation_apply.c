@@ -145,9 +145,9 @@ write_password(const Fresh *fresh)
 	PgqPasswords next;
 	const char *lines[2] = {now.text[0], now.text[1]};
 	const char *wanted[2] = {"", ""};
-	char		role[PGQ_VALUE_SIZE];
+	char		role[PGQ_CONNINFO_VALUE_SIZE];
 
-	pgq_conninfo_get(pgq_conninfo ? pgq_conninfo : "", "user", role, sizeof(role));
+	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", role, sizeof(role));
 	pgq_passfile_read(role, &now);
 	now.count = Min(now.count, (int) lengthof(lines));
 	if (fresh->password[0] == '\0')
@@ -193,7 +193,7 @@ pgq_rotation_here(const char *value)
 	char	   *lines[PGQ_SECRETS];
 	PgqPasswords passwords;
 	const char *found[2] = {passwords.text[0], passwords.text[1]};
-	char		role[PGQ_VALUE_SIZE];
+	char		role[PGQ_CONNINFO_VALUE_SIZE];
 	Fresh		fresh;
 	int			count;
 
@@ -201,7 +201,7 @@ pgq_rotation_here(const char *value)
 		return PGQ_ROTATION_NONE;
 	pgq_proof_copy_secrets(&secrets);	/* in force: a file is read a moment later */
 	count = take_lines(&secrets, lines);
-	pgq_conninfo_get(pgq_conninfo ? pgq_conninfo : "", "user", role, sizeof(role));
+	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", role, sizeof(role));
 	pgq_passfile_read(role, &passwords);
 	passwords.count = Min(passwords.count, (int) lengthof(found));
 	for (int step = fresh.step; step > PGQ_ROTATION_NONE; step--)
@@ -240,7 +240,7 @@ pgq_rotation_take(const List *all)
 static void
 password_file(char *path)
 {
-	pgq_conninfo_get(pgq_conninfo ? pgq_conninfo : "", "passfile", path, MAXPGPATH);
+	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "passfile", path, MAXPGPATH);
 }
 
 static char *
@@ -325,7 +325,7 @@ pgq_rotation_works(const char *value, char *problem)
 	{
 		if (pgq_now_mono() > until)
 			return pgq_because(problem, "The server does not take them from its files.");
-		pgq_nap(AGAIN_MS);
+		pgq_latch_sleep(AGAIN_MS);
 	}
 	return atoi(value) != PGQ_ROTATION_OVER || leader_lets_in(problem);
 }

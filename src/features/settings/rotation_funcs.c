@@ -155,9 +155,9 @@ take_step(int step, char *value, const QuorumView *view)
 {
 	static const char update[] =
 		"UPDATE quorum.rotation SET value = $1, changed_at = clock_timestamp()";
-	char		role[PGQ_VALUE_SIZE];
+	char		role[PGQ_CONNINFO_VALUE_SIZE];
 
-	pgq_conninfo_get(pgq_conninfo ? pgq_conninfo : "", "user", role, sizeof(role));
+	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", role, sizeof(role));
 	if (step == PGQ_ROTATION_KNOWN)
 	{
 		value = psprintf("%d %s", step, pgq_seal(new_secrets(view, role)));

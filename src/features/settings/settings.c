@@ -354,12 +354,12 @@ pgq_setting_state(PG_FUNCTION_ARGS)
 	const char *name = text_to_cstring(PG_GETARG_TEXT_PP(0));
 	const char *wanted = text_to_cstring(PG_GETARG_TEXT_PP(1));
 	const struct config_generic *known = pgq_find_setting(name);
-	const char *there = pgq_configured_value(pgq_configured_read(), name);
+	const char *there = pgq_config_find_value(pgq_config_read_files(), name);
 
-	if (there == NULL || !pgq_configured_same(name, there, wanted))
+	if (there == NULL || !pgq_config_values_equal(name, there, wanted))
 		PG_RETURN_TEXT_P(cstring_to_text("differs"));
 	if (known != NULL && known->context == PGC_POSTMASTER &&
-		!pgq_configured_same(name, GetConfigOption(name, false, false), wanted))
+		!pgq_config_values_equal(name, GetConfigOption(name, false, false), wanted))
 		PG_RETURN_TEXT_P(cstring_to_text("needs restart"));
 	PG_RETURN_TEXT_P(cstring_to_text("applied"));
 }

@@ -52,7 +52,7 @@ pgq_settings_try(const List *changes)
 
 		if (setting->value != NULL)
 			try_value(setting);
-		first = pgq_configured_line(setting->name, setting->value, first);
+		first = pgq_config_prepend(setting->name, setting->value, first);
 		first->filename = pstrdup("common settings");
 	}
 	if (!pgq_start_possible_with(first, problem))

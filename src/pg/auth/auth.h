@@ -24,7 +24,7 @@ extern void pgq_password_meet(struct Port *port);
 
 /*
  * In a transaction: has the members' role another password than this server would send?  role:
- * PGQ_VALUE_SIZE bytes; place: MAXPGPATH + 16, where that one is.
+ * PGQ_CONNINFO_VALUE_SIZE bytes; place: MAXPGPATH + 16, where that one is.
  */
 extern bool pgq_password_differs(char *role, char *place);
 

@@ -51,7 +51,7 @@ show_proof(void)
 	const char *why;
 
 	if (!IsTransactionState() || !superuser() || !superuser_arg(GetOuterUserId()) ||
-		!pgq_is_member() || pgq_shared->late || !pgq_shmem_copy_view(&view) ||
+		!pgq_is_member() || pgq_shared->is_delayed || !pgq_shmem_copy_view(&view) ||
 		view.role == QUORUM_ROLE_LEADER || view.leader == QUORUM_NO_NODE ||
 		!pgq_proof_write(view.leader, true, text, &why))
 		return "";
@@ -120,13 +120,13 @@ pgq_owner_meet(struct Port *port)
 		strstr(port->cmdline_options, SETTING "=") : NULL;
 	QuorumNodeId id = QUORUM_NO_NODE;
 	const QuorumMemberView *member;
-	char		role[PGQ_VALUE_SIZE];
+	char		role[PGQ_CONNINFO_VALUE_SIZE];
 	const char *why;
 	static QuorumView view;
 
 	if (proof == NULL || !pgq_is_member())
 		return;
-	pgq_conninfo_get(pgq_conninfo ? pgq_conninfo : "", "user", role, sizeof(role));
+	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", role, sizeof(role));
 	why = strcmp(port->user_name, role) != 0 ?
 		"Only the role of the members, which quorum.conninfo names, can use one." :
 		pgq_proof_of_owner(proof + strlen(SETTING "="), &id);

@@ -59,12 +59,12 @@ pgq_password_stored(const char *role)
 void
 pgq_password_check(const char *role, const char *given, PasswordType type)
 {
-	char		user[PGQ_VALUE_SIZE];
+	char		user[PGQ_CONNINFO_VALUE_SIZE];
 	char		own[PGQ_PASSWORD_SIZE];
 	char		place[MAXPGPATH + 16];
 	const char *detail;
 
-	pgq_conninfo_get(pgq_conninfo ? pgq_conninfo : "", "user", user, sizeof(user));
+	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", user, sizeof(user));
 	if (!pgq_is_member() || strcmp(user, role) != 0 || !find_own(role, own, place))
 		return;
 	if (type == PASSWORD_TYPE_PLAINTEXT)
@@ -85,16 +85,16 @@ pgq_password_check(const char *role, const char *given, PasswordType type)
 void
 pgq_password_meet(struct Port *port)
 {
-	char		user[PGQ_VALUE_SIZE];
+	char		user[PGQ_CONNINFO_VALUE_SIZE];
 	PgqPasswords own;
 	char	   *verifier;
 	const char *detail = NULL;
 
-	if (!pgq_shared->late || port->hba == NULL ||
+	if (!pgq_shared->is_delayed || port->hba == NULL ||
 		(port->hba->auth_method != uaSCRAM && port->hba->auth_method != uaMD5 &&
 		 port->hba->auth_method != uaPassword))
 		return;
-	pgq_conninfo_get(pgq_conninfo ? pgq_conninfo : "", "user", user, sizeof(user));
+	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", user, sizeof(user));
 	if (strcmp(port->user_name, user) != 0)
 		return;
 	pgq_passfile_read(user, &own);
@@ -115,7 +115,7 @@ pgq_password_differs(char *role, char *place)
 	const char *detail;
 	char	   *stored;
 
-	pgq_conninfo_get(pgq_conninfo ? pgq_conninfo : "", "user", role, PGQ_VALUE_SIZE);
+	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", role, PGQ_CONNINFO_VALUE_SIZE);
 	if (role[0] == '\0' || !find_own(role, own, place))
 		return false;
 	stored = pgq_password_stored(role);
@@ -135,7 +135,7 @@ find_own(const char *role, char *password, char *place)
 	PgqPasswords passwords;
 
 	strlcpy(place, "quorum.conninfo", MAXPGPATH);
-	pgq_conninfo_get(pgq_conninfo, "password", password, PGQ_PASSWORD_SIZE);
+	pgq_conninfo_get_value(pgq_conninfo, "password", password, PGQ_PASSWORD_SIZE);
 	if (password[0] != '\0')
 		return true;
 	pgq_passfile_read(role, &passwords);

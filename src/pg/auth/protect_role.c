@@ -34,7 +34,7 @@ pg_noreturn static void refuse(const char *user);
 void
 pgq_role_check(Oid role)
 {
-	char		user[PGQ_VALUE_SIZE];
+	char		user[PGQ_CONNINFO_VALUE_SIZE];
 	Relation	catalog;
 	SysScanDesc scan;
 	ScanKeyData key;
@@ -56,7 +56,7 @@ pgq_role_check(Oid role)
 void
 pgq_role_check_drop(Oid role)
 {
-	char		user[PGQ_VALUE_SIZE];
+	char		user[PGQ_CONNINFO_VALUE_SIZE];
 
 	if (is_of_members(role, user, sizeof(user)))
 		refuse(user);
@@ -81,7 +81,7 @@ is_of_members(Oid role, char *user, size_t size)
 
 	if (!pgq_is_member())
 		return false;
-	pgq_conninfo_get(pgq_conninfo ? pgq_conninfo : "", "user", user, size);
+	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", user, size);
 	before = SearchSysCache1(AUTHOID, ObjectIdGetDatum(role));
 	could = HeapTupleIsValid(before) && can_stream(before, user);
 	if (HeapTupleIsValid(before))

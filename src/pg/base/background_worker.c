@@ -20,14 +20,14 @@
 #include "background_worker.h"
 #include "net/clock.h"
 
-#define TELL_US		(60 * UINT64CONST(1000000))
+#define NO_SLOT_LOG_INTERVAL_US		(60 * UINT64CONST(1000000))
 
 /*
  * H257: a standby gives no snapshot to who is serializable, as everybody may be by default.
  * Limits of time are meant for people; not every release has all of them.  Nobody may write by
  * default while a maintenance lasts, and a restart is a part of it.
  */
-static const char *const settings[][2] = {
+static const char *const session_settings[][2] = {
 	{"search_path", "pg_catalog, pg_temp"},
 	{"role", "none"},
 	{"default_transaction_isolation", "read committed"},
@@ -37,86 +37,86 @@ static const char *const settings[][2] = {
 };
 
 static BackgroundWorker
-worker_of(const PgqJob *job, int restart_time)
+build_bgworker(const PgqBgworkerSpec *spec, int restart_time)
 {
 	BackgroundWorker worker = {
 		.bgw_flags = BGWORKER_SHMEM_ACCESS |
-			(job->sql ? BGWORKER_BACKEND_DATABASE_CONNECTION : 0),
-		.bgw_start_time = job->start,
+			(spec->needs_database ? BGWORKER_BACKEND_DATABASE_CONNECTION : 0),
+		.bgw_start_time = spec->start_time,
 		.bgw_restart_time = restart_time,
-		.bgw_main_arg = job->arg
+		.bgw_main_arg = spec->arg
 	};
 
 	strlcpy(worker.bgw_library_name, "pg_quorum", sizeof(worker.bgw_library_name));
-	strlcpy(worker.bgw_function_name, job->function, sizeof(worker.bgw_function_name));
-	strlcpy(worker.bgw_name, job->name, sizeof(worker.bgw_name));
-	strlcpy(worker.bgw_type, job->name, sizeof(worker.bgw_type));
+	strlcpy(worker.bgw_function_name, spec->function, sizeof(worker.bgw_function_name));
+	strlcpy(worker.bgw_name, spec->name, sizeof(worker.bgw_name));
+	strlcpy(worker.bgw_type, spec->name, sizeof(worker.bgw_type));
 	return worker;
 }
 
 void
-pgq_background_register(const PgqJob *job)
+pgq_bgworker_register(const PgqBgworkerSpec *spec)
 {
-	BackgroundWorker worker = worker_of(job, 1);
+	BackgroundWorker worker = build_bgworker(spec, 1);
 
 	RegisterBackgroundWorker(&worker);
 }
 
 /* Who needs one tries again and again. */
 static void
-tell_no_room(const PgqJob *job)
+log_no_free_worker_slot(const PgqBgworkerSpec *spec)
 {
-	static uint64 told_at = 0;
+	static uint64 logged_at = 0;
 	uint64		now = pgq_now_mono();
 
-	if (told_at != 0 && now - told_at < TELL_US)
+	if (logged_at != 0 && now - logged_at < NO_SLOT_LOG_INTERVAL_US)
 		return;
-	told_at = now;
+	logged_at = now;
 	ereport(LOG,
-			(errmsg("quorum: no background worker is left for \"%s\"", job->name),
+			(errmsg("quorum: no background worker is left for \"%s\"", spec->name),
 			 errhint("Raise max_worker_processes.")));
 }
 
 bool
-pgq_background_start(const PgqJob *job, BackgroundWorkerHandle **process)
+pgq_bgworker_start(const PgqBgworkerSpec *spec, BackgroundWorkerHandle **handle)
 {
-	BackgroundWorker worker = worker_of(job, BGW_NEVER_RESTART);
+	BackgroundWorker worker = build_bgworker(spec, BGW_NEVER_RESTART);
 	MemoryContext context = MemoryContextSwitchTo(TopMemoryContext);
-	bool		started = RegisterDynamicBackgroundWorker(&worker, process);
+	bool		started = RegisterDynamicBackgroundWorker(&worker, handle);
 
 	MemoryContextSwitchTo(context);
 	if (!started)
-		tell_no_room(job);
+		log_no_free_worker_slot(spec);
 	return started;
 }
 
 bool
-pgq_background_runs(BackgroundWorkerHandle **process)
+pgq_bgworker_is_running(BackgroundWorkerHandle **handle)
 {
 	pid_t		pid;
 
-	if (*process == NULL)
+	if (*handle == NULL)
 		return false;
-	if (GetBackgroundWorkerPid(*process, &pid) != BGWH_STOPPED)
+	if (GetBackgroundWorkerPid(*handle, &pid) != BGWH_STOPPED)
 		return true;
-	pfree(*process);
-	*process = NULL;
+	pfree(*handle);
+	*handle = NULL;
 	return false;
 }
 
 void
-pgq_own_session_begin(const char *database, Oid number)
+pgq_bgworker_connect(const char *database, Oid database_oid)
 {
 	if (database != NULL)
 		BackgroundWorkerInitializeConnection(database, NULL, 0);
 	else
-		BackgroundWorkerInitializeConnectionByOid(number, InvalidOid, 0);
+		BackgroundWorkerInitializeConnectionByOid(database_oid, InvalidOid, 0);
 
 	/* The owner may also have set session_authorization, which a client's login would override. */
 	SetSessionAuthorization(BOOTSTRAP_SUPERUSERID, true);
-	for (int i = 0; i < (int) lengthof(settings); i++)
+	for (int i = 0; i < (int) lengthof(session_settings); i++)
 	{
-		if (GetConfigOption(settings[i][0], true, false) != NULL)
-			SetConfigOption(settings[i][0], settings[i][1], PGC_SUSET, PGC_S_OVERRIDE);
+		if (GetConfigOption(session_settings[i][0], true, false) != NULL)
+			SetConfigOption(session_settings[i][0], session_settings[i][1], PGC_SUSET, PGC_S_OVERRIDE);
 	}
 }

@@ -99,12 +99,12 @@
  * Are so many connections free?  16 also tells how many there are, up to that number.
  */
 #if PG_VERSION_NUM >= 160000
-#define pgq_use_reserved_connections(but) \
+#define pgq_allow_reserved_connections(but) \
 	(ReservedConnections = 0, \
 	 SuperuserReservedConnections = Min(SuperuserReservedConnections, (but)))
 #define pgq_have_free_procs(n)	HaveNFreeProcs((n), &(int) {0})
 #else
-#define pgq_use_reserved_connections(but) (ReservedBackends = Min(ReservedBackends, (but)))
+#define pgq_allow_reserved_connections(but) (ReservedBackends = Min(ReservedBackends, (but)))
 #define pgq_have_free_procs(n)	HaveNFreeProcs(n)
 #endif
 
@@ -122,11 +122,11 @@
 
 /* 17 added this timeout.  It also runs while a session starts. */
 #if PG_VERSION_NUM >= 170000
-#define PGQ_NO_TRANSACTION_TIMEOUT " -c transaction_timeout=0"
-#define pgq_end_transaction_timeout() disable_timeout(TRANSACTION_TIMEOUT, false)
+#define PGQ_NO_TRANSACTION_TIMEOUT_OPTION " -c transaction_timeout=0"
+#define pgq_disable_transaction_timeout() disable_timeout(TRANSACTION_TIMEOUT, false)
 #else
-#define PGQ_NO_TRANSACTION_TIMEOUT ""
-#define pgq_end_transaction_timeout() ((void) 0)
+#define PGQ_NO_TRANSACTION_TIMEOUT_OPTION ""
+#define pgq_disable_transaction_timeout() ((void) 0)
 #endif
 
 /* Entry i (1 .. pgstat_fetch_stat_numbackends()) of the backend status: renamed in 16 */
@@ -149,9 +149,9 @@
 
 /* What post_parse_analyze_hook is given: 19 made the last one const. */
 #if PG_VERSION_NUM >= 190000
-#define PGQ_PARSED_PARAMS	ParseState *pstate, Query *query, const JumbleState *jumbled
+#define PGQ_POST_PARSE_ANALYZE_PARAMS	ParseState *pstate, Query *query, const JumbleState *jumbled
 #else
-#define PGQ_PARSED_PARAMS	ParseState *pstate, Query *query, JumbleState *jumbled
+#define PGQ_POST_PARSE_ANALYZE_PARAMS	ParseState *pstate, Query *query, JumbleState *jumbled
 #endif
 
 /* 17 added failover and synced to ReplicationSlotCreate, 19 repack. */
@@ -168,7 +168,7 @@
 
 /* Who streams from a slot, 0 when nobody does.  19 notes the place among the processes instead. */
 static inline pid_t
-pgq_slot_owner(const ReplicationSlot *slot)
+pgq_slot_active_pid(const ReplicationSlot *slot)
 {
 #if PG_VERSION_NUM >= 190000
 	return slot->active_proc == INVALID_PROC_NUMBER ? 0 : GetPGProcByNumber(slot->active_proc)->pid;
@@ -179,14 +179,14 @@ pgq_slot_owner(const ReplicationSlot *slot)
 
 /* 17 copies logical slots to standbys, if they are made for it. */
 #if PG_VERSION_NUM >= 170000
-#define pgq_slot_fails_over(slot)	((slot)->data.failover)
-#define pgq_slot_is_left_over(slot) ((slot)->data.failover && !(slot)->data.synced)
+#define pgq_slot_has_failover(slot)	((slot)->data.failover)
+#define pgq_slot_is_unsynced_failover(slot) ((slot)->data.failover && !(slot)->data.synced)
 #define pgq_slot_is_synced(slot)	((slot)->data.synced)
 #define PGQ_HAVE_SLOT_SYNC 1
 #define PGQ_SLOTS_HINT \
 	"Set quorum.keep_logical_slots = on, or make it with failover = true."
 #else
-#define pgq_slot_fails_over(slot)	((void) (slot), false)
+#define pgq_slot_has_failover(slot)	((void) (slot), false)
 #define pgq_slot_is_synced(slot)	((void) (slot), false)
 #define PGQ_SLOTS_HINT \
 	"PostgreSQL 17 or later can keep it; here, create it again on the next leader, and copy the tables again."
@@ -201,13 +201,13 @@ pgq_slot_owner(const ReplicationSlot *slot)
 
 /* A slot that PostgreSQL's copying takes for one of its own, until this process ends. */
 #if PG_VERSION_NUM >= 190000
-#define pgq_slot_create_copy(name, two_phase) \
+#define pgq_slot_create_synced(name, two_phase) \
 	ReplicationSlotCreate((name), true, RS_TEMPORARY, (two_phase), false, true, true)
-#define pgq_slot_drop_copy()	ReplicationSlotDropAcquired(false)	/* its leader ends decoding */
+#define pgq_slot_drop_acquired()	ReplicationSlotDropAcquired(false)	/* its leader ends decoding */
 #elif PG_VERSION_NUM >= 170000
-#define pgq_slot_create_copy(name, two_phase) \
+#define pgq_slot_create_synced(name, two_phase) \
 	ReplicationSlotCreate((name), true, RS_TEMPORARY, (two_phase), true, true)
-#define pgq_slot_drop_copy()	ReplicationSlotDropAcquired()
+#define pgq_slot_drop_acquired()	ReplicationSlotDropAcquired()
 #endif
 
 /*
@@ -275,7 +275,7 @@ pgq_slot_revalidate(const char *name)
 	if (slot != NULL)
 	{
 		SpinLockAcquire(&slot->mutex);
-		if (pgq_slot_owner(slot) != 0 && slot->data.invalidated == RS_INVAL_WAL_REMOVED &&
+		if (pgq_slot_active_pid(slot) != 0 && slot->data.invalidated == RS_INVAL_WAL_REMOVED &&
 			!XLogRecPtrIsInvalid(slot->data.restart_lsn))
 		{
 			slot->data.invalidated = RS_INVAL_NONE;
@@ -295,7 +295,7 @@ pgq_slot_revalidate(const char *name)
 
 /* What the server knows of its WAL.  19 takes the size of it from nobody. */
 static inline const char *
-pgq_xlog_control(void)
+pgq_get_xlog_ctl(void)
 {
 	bool		found;
 
@@ -329,30 +329,30 @@ pgq_xlog_control(void)
 
 /* Does this process work for a client?  15 to 17 only note who does not, 19 notes all kinds. */
 #if PG_VERSION_NUM >= 190000
-#define pgq_proc_is_session(proc)	((proc)->backendType == B_BACKEND)
+#define pgq_proc_is_client_backend(proc)	((proc)->backendType == B_BACKEND)
 #elif PG_VERSION_NUM >= 180000
-#define pgq_proc_is_session(proc)	((proc)->isRegularBackend)
+#define pgq_proc_is_client_backend(proc)	((proc)->isRegularBackend)
 #else
-#define pgq_proc_is_session(proc) \
+#define pgq_proc_is_client_backend(proc) \
 	(!(proc)->isBackgroundWorker && \
 	 ((proc)->statusFlags & (PROC_IS_AUTOVACUUM | PROC_IN_LOGICAL_DECODING)) == 0)
 #endif
 
 /* Is this a wait for the pins of a buffer?  17 renamed their class, 19 added locks to it. */
 #if PG_VERSION_NUM >= 190000
-#define pgq_waits_for_pin(event)	((event) == WAIT_EVENT_BUFFER_CLEANUP)
+#define pgq_is_buffer_pin_wait(event)	((event) == WAIT_EVENT_BUFFER_CLEANUP)
 #elif PG_VERSION_NUM >= 170000
-#define pgq_waits_for_pin(event)	(((event) & 0xFF000000U) == PG_WAIT_BUFFERPIN)
+#define pgq_is_buffer_pin_wait(event)	(((event) & 0xFF000000U) == PG_WAIT_BUFFERPIN)
 #else
-#define pgq_waits_for_pin(event)	(((event) & 0xFF000000U) == PG_WAIT_BUFFER_PIN)
+#define pgq_is_buffer_pin_wait(event)	(((event) & 0xFF000000U) == PG_WAIT_BUFFER_PIN)
 #endif
 
 /* Cancel every query that has a snapshot: 19 made the reason a type.  It says fast, as SQL did. */
 #if PG_VERSION_NUM >= 190000
-#define pgq_cancel_queries() \
+#define pgq_cancel_standby_queries() \
 	SignalRecoveryConflictWithDatabase(InvalidOid, RECOVERY_CONFLICT_SNAPSHOT)
 #else
-#define pgq_cancel_queries() \
+#define pgq_cancel_standby_queries() \
 	CancelDBBackends(InvalidOid, PROCSIG_RECOVERY_CONFLICT_SNAPSHOT, true)
 #define CHECKPOINT_FAST		CHECKPOINT_IMMEDIATE
 #endif
@@ -393,19 +393,19 @@ pgq_xlog_control(void)
  * The identify_system member: 19 added server_lsn.  ARGS() passes everything on.
  *
  * With the end of its source's WAL a walreceiver decides whether to ask for a stream or to wait
- * until the source has got there.  pgq_say_source_has_all() makes it ask.  Before 19 that end is in
+ * until the source has got there.  pgq_walrcv_set_source_lsn_max() makes it ask.  Before 19 that end is in
  * a variable (18.6, 15.20) or is not looked at (older minor releases): hence the weak symbol.
  */
 #if PG_VERSION_NUM >= 190000
 #define PGQ_WALRCV_IDENTIFY_PARAMS \
 	WalReceiverConn *conn, TimeLineID *primary_tli, XLogRecPtr *server_lsn
 #define PGQ_WALRCV_IDENTIFY_ARGS()	conn, primary_tli, server_lsn
-#define pgq_say_source_has_all()	(*server_lsn = PG_UINT64_MAX)
+#define pgq_walrcv_set_source_lsn_max()	(*server_lsn = PG_UINT64_MAX)
 #else
 #define PGQ_WALRCV_IDENTIFY_PARAMS	WalReceiverConn *conn, TimeLineID *primary_tli
 #define PGQ_WALRCV_IDENTIFY_ARGS()	conn, primary_tli
 extern PGDLLIMPORT XLogRecPtr WalRcvIdentifySystemLsn __attribute__((weak));
-#define pgq_say_source_has_all() \
+#define pgq_walrcv_set_source_lsn_max() \
 	((void) (&WalRcvIdentifySystemLsn != NULL && (WalRcvIdentifySystemLsn = PG_UINT64_MAX)))
 #endif
 
@@ -420,58 +420,58 @@ extern PGDLLIMPORT XLogRecPtr WalRcvIdentifySystemLsn __attribute__((weak));
 /* The files of a relation, and where the WAL names them: 16 renamed all of it. */
 #if PG_VERSION_NUM >= 160000
 #include "storage/relfilelocator.h"
-typedef RelFileLocator PgqFiles;
-#define pgq_files_by_map(path, catalog) RelationMapOidToFilenumberForDatabase(path, catalog)
-#define pgq_files_tablespace(files) ((files)->spcOid)
-#define pgq_files_database(files)	((files)->dbOid)
-#define pgq_files_relation(files)	((files)->relNumber)
-#define pgq_dropped_files(commit)	((commit)->xlocators)
-#define pgq_created_files(record)	((record)->rlocator)
+typedef RelFileLocator PgqRelFileLocator;
+#define pgq_mapped_relfilenumber(path, catalog) RelationMapOidToFilenumberForDatabase(path, catalog)
+#define pgq_locator_tablespace(files) ((files)->spcOid)
+#define pgq_locator_database(files)	((files)->dbOid)
+#define pgq_locator_relnumber(files)	((files)->relNumber)
+#define pgq_commit_dropped_locators(commit)	((commit)->xlocators)
+#define pgq_smgr_created_locator(record)	((record)->rlocator)
 #else
 #include "storage/relfilenode.h"
-typedef RelFileNode PgqFiles;
-#define pgq_files_by_map(path, catalog) RelationMapOidToFilenodeForDatabase(path, catalog)
-#define pgq_files_tablespace(files) ((files)->spcNode)
-#define pgq_files_database(files)	((files)->dbNode)
-#define pgq_files_relation(files)	((files)->relNode)
-#define pgq_dropped_files(commit)	((commit)->xnodes)
-#define pgq_created_files(record)	((record)->rnode)
+typedef RelFileNode PgqRelFileLocator;
+#define pgq_mapped_relfilenumber(path, catalog) RelationMapOidToFilenodeForDatabase(path, catalog)
+#define pgq_locator_tablespace(files) ((files)->spcNode)
+#define pgq_locator_database(files)	((files)->dbNode)
+#define pgq_locator_relnumber(files)	((files)->relNode)
+#define pgq_commit_dropped_locators(commit)	((commit)->xnodes)
+#define pgq_smgr_created_locator(record)	((record)->rnode)
 #endif
 
 /* Who the client has proved to be; NULL = nobody asked.  16 put it into a structure of its own. */
 #if PG_VERSION_NUM >= 160000
-#define pgq_identity(port)			((void) (port), MyClientConnectionInfo.authn_id)
-#define pgq_set_identity(port, id, method) \
+#define pgq_get_authn_id(port)			((void) (port), MyClientConnectionInfo.authn_id)
+#define pgq_set_authn_id(port, id, method) \
 	((void) (port), MyClientConnectionInfo.authn_id = (id), \
 	 MyClientConnectionInfo.auth_method = (UserAuth) (method))
 #else
-#define pgq_identity(port)			((port)->authn_id)
-#define pgq_set_identity(port, id, method) ((void) (method), (port)->authn_id = (id))
+#define pgq_get_authn_id(port)			((port)->authn_id)
+#define pgq_set_authn_id(port, id, method) ((void) (method), (port)->authn_id = (id))
 #endif
 
 /* The key that cancels statements of this process, as clients get it; its size.  18: longer. */
 #if PG_VERSION_NUM >= 180000
 #define PGQ_CANCEL_KEY_MAX	32	/* MAX_CANCEL_KEY_LENGTH */
-#define pgq_cancel_key(bytes) (memcpy((bytes), MyCancelKey, MyCancelKeyLength), MyCancelKeyLength)
-#define pgq_forget_scram_keys(port) ((port)->has_scram_keys = false) /* for foreign servers */
+#define pgq_copy_cancel_key(bytes) (memcpy((bytes), MyCancelKey, MyCancelKeyLength), MyCancelKeyLength)
+#define pgq_clear_scram_keys(port) ((port)->has_scram_keys = false) /* for foreign servers */
 #else
 #define PGQ_CANCEL_KEY_MAX	4
-#define pgq_cancel_key(bytes) (memcpy((bytes), &(uint32) {pg_hton32((uint32) MyCancelKey)}, 4), 4)
-#define pgq_forget_scram_keys(port) ((void) (port))
+#define pgq_copy_cancel_key(bytes) (memcpy((bytes), &(uint32) {pg_hton32((uint32) MyCancelKey)}, 4), 4)
+#define pgq_clear_scram_keys(port) ((void) (port))
 #endif
 
 /* 18: the row of pg_stat_activity is there before the login. */
 #if PG_VERSION_NUM >= 180000
-#define pgq_bestart_again()		pgstat_bestart_initial()
+#define pgq_reinit_backend_status()		pgstat_bestart_initial()
 #else
-#define pgq_bestart_again()		((void) 0)
+#define pgq_reinit_backend_status()		((void) 0)
 #endif
 
 /* Has the client sent something that is not read yet?  17 tells how much. */
 #if PG_VERSION_NUM >= 170000
-#define pgq_client_sent_more()	(pq_buffer_remaining_data() > 0)
+#define pgq_client_has_buffered_data()	(pq_buffer_remaining_data() > 0)
 #else
-#define pgq_client_sent_more()	pq_buffer_has_data()
+#define pgq_client_has_buffered_data()	pq_buffer_has_data()
 #endif
 
 /* 16: a function looks one setting up, and the array of all is made for each caller. */
@@ -503,7 +503,7 @@ pgq_find_setting(const char *name)
 #endif
 
 /* Shared memory of a session that may hold n locks.  19: at most, as its tables grow in leaps. */
-#define PGQ_SESSION_BYTES(n) (PG_VERSION_NUM < 190000 ? 26000 + 420.0 * (n) : 50000 + 360.0 * (n))
+#define PGQ_SHMEM_BYTES_PER_SESSION(n) (PG_VERSION_NUM < 190000 ? 26000 + 420.0 * (n) : 50000 + 360.0 * (n))
 
 /*
  * log_min_messages.  19: a string with a level for each kind of process, of which the check hook
@@ -532,7 +532,7 @@ typedef GucEnumCheckHook PgqLogLevelHook;
 
 /* Make a checked value, and its extra, that of "log"; false when there is no memory. */
 static inline bool
-pgq_log_level_make_log(PgqLogLevel *value, void **extra, GucSource source, PgqLogLevelHook check)
+pgq_log_level_set_to_log(PgqLogLevel *value, void **extra, GucSource source, PgqLogLevelHook check)
 {
 #if PG_VERSION_NUM >= 190000
 	guc_free(*value);

@@ -18,90 +18,90 @@
 
 /* PostgreSQL goes on without the file, as if there were none. */
 bool
-pgq_configured_auto_hidden(void)
+pgq_config_auto_is_unreadable(void)
 {
 	return access(PG_AUTOCONF_FILENAME, R_OK) != 0 && errno != ENOENT;
 }
 
 /* False when a line cannot be understood: what is behind it in that file may be missing. */
 static bool
-read_files(ConfigVariable **first)
+parse_config_files(ConfigVariable **first)
 {
 	ConfigVariable *last = NULL;
-	bool		main = ParseConfigFile(ConfigFileName, true, NULL, 0, 0, DEBUG1, first, &last);
+	bool		main_ok = ParseConfigFile(ConfigFileName, true, NULL, 0, 0, DEBUG1, first, &last);
 
-	return ParseConfigFile(PG_AUTOCONF_FILENAME, false, NULL, 0, 0, DEBUG1, first, &last) && main &&
-		!pgq_configured_auto_hidden();
+	return ParseConfigFile(PG_AUTOCONF_FILENAME, false, NULL, 0, 0, DEBUG1, first, &last) && main_ok &&
+		!pgq_config_auto_is_unreadable();
 }
 
 ConfigVariable *
-pgq_configured_read(void)
+pgq_config_read_files(void)
 {
 	ConfigVariable *first = NULL;
 
-	(void) read_files(&first);
+	(void) parse_config_files(&first);
 	return first;
 }
 
 /* What a setting is when nobody sets it, as GetConfigOption() would write it. */
 static const char *
-usual_value(const struct config_generic *known)
+boot_value_string(const struct config_generic *guc)
 {
-	const struct config_enum_entry *word;
+	const struct config_enum_entry *option;
 	const char *text;
 
-	if (known->vartype == PGC_BOOL)
-		return pgq_setting_as(bool, known)->boot_val ? "on" : "off";
-	if (known->vartype == PGC_INT)
-		return psprintf("%d", pgq_setting_as(int, known)->boot_val);
-	if (known->vartype == PGC_REAL)
-		return psprintf("%g", pgq_setting_as(real, known)->boot_val);
-	if (known->vartype == PGC_STRING)
+	if (guc->vartype == PGC_BOOL)
+		return pgq_setting_as(bool, guc)->boot_val ? "on" : "off";
+	if (guc->vartype == PGC_INT)
+		return psprintf("%d", pgq_setting_as(int, guc)->boot_val);
+	if (guc->vartype == PGC_REAL)
+		return psprintf("%g", pgq_setting_as(real, guc)->boot_val);
+	if (guc->vartype == PGC_STRING)
 	{
-		text = pgq_setting_as(string, known)->boot_val;
+		text = pgq_setting_as(string, guc)->boot_val;
 		return text != NULL ? text : "";
 	}
-	word = pgq_setting_as(enum, known)->options;
-	while (word->name != NULL && word->val != pgq_setting_as(enum, known)->boot_val)
-		word++;
-	return word->name != NULL ? word->name : "";
+	option = pgq_setting_as(enum, guc)->options;
+	while (option->name != NULL && option->val != pgq_setting_as(enum, guc)->boot_val)
+		option++;
+	return option->name != NULL ? option->name : "";
 }
 
 /* By a line that has been removed since, or a number by this library (recovery_settings.c). */
 static bool
-was_changed(const struct config_generic *known)
+is_from_file_or_override(const struct config_generic *guc)
 {
-	return known->source == PGC_S_FILE ||
-		(known->source == PGC_S_OVERRIDE && known->vartype == PGC_INT);
+	return guc->source == PGC_S_FILE ||
+		(guc->source == PGC_S_OVERRIDE && guc->vartype == PGC_INT);
 }
 
 ConfigVariable *
-pgq_configured_read_next(void)
+pgq_config_read_for_next_start(void)
 {
 	ConfigVariable *first = NULL;
 	int			count;
 	struct config_generic **all = pgq_all_settings(&count);
 
-	if (!read_files(&first))
+	if (!parse_config_files(&first))
 		return first;
 	for (int i = 0; i < count; i++)
 	{
-		const struct config_generic *known = all[i];
+		const struct config_generic *guc = all[i];
 
-		if (known->context == PGC_POSTMASTER && was_changed(known) &&
-			pgq_configured_value(first, known->name) == NULL)
-			first = pgq_configured_line(known->name, usual_value(known), first);
+		if (guc->context == PGC_POSTMASTER && is_from_file_or_override(guc) &&
+			pgq_config_find_value(first, guc->name) == NULL)
+			first = pgq_config_prepend(guc->name, boot_value_string(guc), first);
 	}
 	return first;
 }
 
 ConfigVariable *
-pgq_configured_read_auto(void)
+pgq_config_read_auto_file(void)
 {
 	ConfigVariable *first = NULL;
 	ConfigVariable *last = NULL;
 
-	if (pgq_configured_auto_hidden())
+	if (pgq_config_auto_is_unreadable())
 		ereport(ERROR,
 				(errcode_for_file_access(),
 				 errmsg("could not open file \"%s\": %m", PG_AUTOCONF_FILENAME)));
@@ -113,7 +113,7 @@ pgq_configured_read_auto(void)
 }
 
 const char *
-pgq_configured_value(const ConfigVariable *settings, const char *name)
+pgq_config_find_value(const ConfigVariable *settings, const char *name)
 {
 	const char *value = NULL;
 
@@ -126,31 +126,31 @@ pgq_configured_value(const ConfigVariable *settings, const char *name)
 }
 
 bool
-pgq_configured_same(const char *name, const char *one, const char *other)
+pgq_config_values_equal(const char *name, const char *a, const char *b)
 {
-	const struct config_generic *known = pgq_find_setting(name);
+	const struct config_generic *guc = pgq_find_setting(name);
 	int			numbers[2];
-	double		fractions[2];
-	bool		switches[2];
+	double		reals[2];
+	bool		bools[2];
 
-	if (strcmp(one, other) == 0)
+	if (strcmp(a, b) == 0)
 		return true;
-	if (known == NULL || known->vartype == PGC_STRING)
+	if (guc == NULL || guc->vartype == PGC_STRING)
 		return false;
-	if (known->vartype == PGC_INT)
-		return parse_int(one, &numbers[0], known->flags, NULL) &&
-			parse_int(other, &numbers[1], known->flags, NULL) && numbers[0] == numbers[1];
-	if (known->vartype == PGC_REAL)
-		return parse_real(one, &fractions[0], known->flags, NULL) &&
-			parse_real(other, &fractions[1], known->flags, NULL) && fractions[0] == fractions[1];
-	if (known->vartype == PGC_BOOL)
-		return parse_bool(one, &switches[0]) && parse_bool(other, &switches[1]) &&
-			switches[0] == switches[1];
-	return pg_strcasecmp(one, other) == 0;
+	if (guc->vartype == PGC_INT)
+		return parse_int(a, &numbers[0], guc->flags, NULL) &&
+			parse_int(b, &numbers[1], guc->flags, NULL) && numbers[0] == numbers[1];
+	if (guc->vartype == PGC_REAL)
+		return parse_real(a, &reals[0], guc->flags, NULL) &&
+			parse_real(b, &reals[1], guc->flags, NULL) && reals[0] == reals[1];
+	if (guc->vartype == PGC_BOOL)
+		return parse_bool(a, &bools[0]) && parse_bool(b, &bools[1]) &&
+			bools[0] == bools[1];
+	return pg_strcasecmp(a, b) == 0;
 }
 
 ConfigVariable *
-pgq_configured_line(const char *name, const char *value, ConfigVariable *next)
+pgq_config_prepend(const char *name, const char *value, ConfigVariable *next)
 {
 	ConfigVariable *variable = palloc0(sizeof(ConfigVariable));
 
@@ -165,40 +165,40 @@ pgq_configured_line(const char *name, const char *value, ConfigVariable *next)
  * the server looks at it.
  */
 const char *
-pgq_configured_next(const ConfigVariable *settings, const char *name, const char *usual)
+pgq_config_get_string(const ConfigVariable *settings, const char *name, const char *fallback)
 {
-	const struct config_generic *known = pgq_find_setting(name);
+	const struct config_generic *guc = pgq_find_setting(name);
 	const char *value;
 
-	if (settings == NULL || (known != NULL && known->source == PGC_S_ARGV))
+	if (settings == NULL || (guc != NULL && guc->source == PGC_S_ARGV))
 		return GetConfigOption(name, false, false);
-	value = pgq_configured_value(settings, name);
-	return value != NULL ? value : usual;
+	value = pgq_config_find_value(settings, name);
+	return value != NULL ? value : fallback;
 }
 
 int
-pgq_configured_number(const ConfigVariable *settings, const char *name, int usual)
+pgq_config_get_int(const ConfigVariable *settings, const char *name, int fallback)
 {
-	const struct config_generic *known = pgq_find_setting(name);
+	const struct config_generic *guc = pgq_find_setting(name);
 	int			number;
 
-	return parse_int(pgq_configured_next(settings, name, ""), &number,
-					 known != NULL ? known->flags : 0, NULL) ? number : usual;
+	return parse_int(pgq_config_get_string(settings, name, ""), &number,
+					 guc != NULL ? guc->flags : 0, NULL) ? number : fallback;
 }
 
 bool
-pgq_configured_switch(const ConfigVariable *settings, const char *name, bool usual)
+pgq_config_get_bool(const ConfigVariable *settings, const char *name, bool fallback)
 {
 	bool		on;
 
-	return parse_bool(pgq_configured_next(settings, name, ""), &on) ? on : usual;
+	return parse_bool(pgq_config_get_string(settings, name, ""), &on) ? on : fallback;
 }
 
 /* PostgreSQL puts a number in the place of wal_buffers = -1, and of 0 for its like from 17 on. */
 static bool
-is_automatic(const struct config_generic *known, const char *value)
+is_auto_sized_buffers(const struct config_generic *guc, const char *value)
 {
-	return strstr(known->name, "_buffers") != NULL &&
+	return strstr(guc->name, "_buffers") != NULL &&
 		(strcmp(value, "-1") == 0 || strcmp(value, "0") == 0);
 }
 
@@ -207,39 +207,39 @@ is_automatic(const struct config_generic *known, const char *value)
  * that this library has raised (recovery_settings.c) are looked at.
  */
 static bool
-is_fixed(const struct config_generic *known, const char *value)
+is_unaffected_by_files(const struct config_generic *guc, const char *value)
 {
-	return known->source == PGC_S_ARGV ||
-		(known->source == PGC_S_OVERRIDE &&
-		 (known->vartype != PGC_INT || is_automatic(known, value)));
+	return guc->source == PGC_S_ARGV ||
+		(guc->source == PGC_S_OVERRIDE &&
+		 (guc->vartype != PGC_INT || is_auto_sized_buffers(guc, value)));
 }
 
 ConfigVariable *
-pgq_configured_pending(void)
+pgq_config_list_pending_restart(void)
 {
-	ConfigVariable *settings = pgq_configured_read_next();
+	ConfigVariable *settings = pgq_config_read_for_next_start();
 	ConfigVariable *pending = NULL;
 
 	for (const ConfigVariable *line = settings; line != NULL; line = line->next)
 	{
-		const struct config_generic *known = line->name ? pgq_find_setting(line->name) : NULL;
+		const struct config_generic *guc = line->name ? pgq_find_setting(line->name) : NULL;
 		const char *value;
-		const char *now;
+		const char *current;
 
-		if (known == NULL || known->context != PGC_POSTMASTER ||
-			pgq_configured_value(pending, line->name) != NULL)
+		if (guc == NULL || guc->context != PGC_POSTMASTER ||
+			pgq_config_find_value(pending, line->name) != NULL)
 			continue;
-		value = pgq_configured_value(settings, line->name);
-		now = GetConfigOption(line->name, false, false);
-		if (now != NULL && !is_fixed(known, value) &&
-			!pgq_configured_same(line->name, now, value))
-			pending = pgq_configured_line(known->name, now, pending);
+		value = pgq_config_find_value(settings, line->name);
+		current = GetConfigOption(line->name, false, false);
+		if (current != NULL && !is_unaffected_by_files(guc, value) &&
+			!pgq_config_values_equal(line->name, current, value))
+			pending = pgq_config_prepend(guc->name, current, pending);
 	}
 	return pending;
 }
 
 static bool
-is_named(const ConfigVariable *changes, const char *name)
+list_has_setting(const ConfigVariable *changes, const char *name)
 {
 	for (; changes != NULL; changes = changes->next)
 	{
@@ -250,7 +250,7 @@ is_named(const ConfigVariable *changes, const char *name)
 }
 
 static void
-append_line(StringInfo text, const char *name, const char *value)
+append_setting_line(StringInfo text, const char *name, const char *value)
 {
 	char	   *escaped = escape_single_quotes_ascii(value);
 
@@ -263,10 +263,10 @@ append_line(StringInfo text, const char *name, const char *value)
 }
 
 void
-pgq_configured_change(const ConfigVariable *changes)
+pgq_config_update_auto_file(const ConfigVariable *changes)
 {
 	/* one that nobody can read is not overwritten: it may hold more than we know */
-	ConfigVariable *file = pgq_configured_read_auto();
+	ConfigVariable *file = pgq_config_read_auto_file();
 	StringInfoData text;
 
 	initStringInfo(&text);
@@ -275,13 +275,13 @@ pgq_configured_change(const ConfigVariable *changes)
 						   "# It will be overwritten by the ALTER SYSTEM command.\n");
 	for (; file != NULL; file = file->next)
 	{
-		if (!is_named(changes, file->name))
-			append_line(&text, file->name, file->value);
+		if (!list_has_setting(changes, file->name))
+			append_setting_line(&text, file->name, file->value);
 	}
 	for (; changes != NULL; changes = changes->next)
 	{
 		if (changes->value != NULL)
-			append_line(&text, changes->name, changes->value);
+			append_setting_line(&text, changes->name, changes->value);
 	}
 	if (!pgq_file_try_replace(PG_AUTOCONF_FILENAME, text.data, text.len))
 		ereport(ERROR,

@@ -24,58 +24,58 @@
  */
 #define SESSION_SETTINGS \
 	"-c statement_timeout=0 -c lock_timeout=0 -c idle_in_transaction_session_timeout=0" \
-	" -c idle_session_timeout=0" PGQ_NO_TRANSACTION_TIMEOUT \
+	" -c idle_session_timeout=0" PGQ_NO_TRANSACTION_TIMEOUT_OPTION \
 	" -c default_transaction_deferrable=off"
 
 /* libpq reads lines into 1024 bytes, and refuses one that fills them. */
 #define SERVICE_LINE_MAX	1022
 
-#define HINT \
+#define SYNTAX_HINT \
 	"Write keywords and values, such as user=replicator sslmode=verify-full; hosts and ports are those of the members."
 
-static const char *skip_blanks(const char *text);
-static bool is_secret(const char *keyword);
-static void add_secret(PgqConninfo *made, PgqConninfoSecrets *secrets, const char *keyword,
+static const char *skip_whitespace(const char *text);
+static bool is_secret_keyword(const char *keyword);
+static void add_service_file_secret(PgqConninfo *builder, PgqConninfoSecrets *secrets, const char *keyword,
 					   const char *value);
 
 bool
-pgq_conninfo_valid(const char *text, const char **why_not, const char **hint)
+pgq_conninfo_is_valid(const char *text, const char **error, const char **hint)
 {
-	char		keyword[PGQ_KEYWORD_SIZE];
-	char		value[PGQ_VALUE_SIZE] = "";
+	char		keyword[PGQ_CONNINFO_KEYWORD_SIZE];
+	char		value[PGQ_CONNINFO_VALUE_SIZE] = "";
 
-	*hint = HINT;
-	*why_not = "It is a URI.";
+	*hint = SYNTAX_HINT;
+	*error = "It is a URI.";
 	if (strncmp(text, "postgres://", 11) == 0 || strncmp(text, "postgresql://", 13) == 0)
 		return false;
-	*why_not = "It has more than " CppAsString2(PGQ_TEXT_MAX) " bytes.";
-	if (strlen(text) > PGQ_TEXT_MAX)
+	*error = "It has more than " CppAsString2(PGQ_CONNINFO_SETTING_MAX) " bytes.";
+	if (strlen(text) > PGQ_CONNINFO_SETTING_MAX)
 		return false;
-	*why_not = "It is not a list of keywords and values.";
-	text = skip_blanks(text);
+	*error = "It is not a list of keywords and values.";
+	text = skip_whitespace(text);
 	while (*text != '\0')
 	{
-		if (pgq_conninfo_next(&text, keyword, value))
+		if (pgq_conninfo_parse_next_pair(&text, keyword, value))
 			continue;
-		if (strlen(value) == PGQ_VALUE_MAX)
-			*why_not = "A value in it has more than " CppAsString2(PGQ_VALUE_MAX) " bytes.";
+		if (strlen(value) == PGQ_CONNINFO_VALUE_MAX)
+			*error = "A value in it has more than " CppAsString2(PGQ_CONNINFO_VALUE_MAX) " bytes.";
 		return false;
 	}
 	return true;
 }
 
 void
-pgq_conninfo_get(const char *text, const char *keyword, char *value, size_t size)
+pgq_conninfo_get_value(const char *text, const char *keyword, char *value, size_t size)
 {
-	char		one[PGQ_KEYWORD_SIZE];
-	char		its[PGQ_VALUE_SIZE];
+	char		cur_keyword[PGQ_CONNINFO_KEYWORD_SIZE];
+	char		cur_value[PGQ_CONNINFO_VALUE_SIZE];
 
 	value[0] = '\0';
-	text = skip_blanks(text);
-	while (*text != '\0' && pgq_conninfo_next(&text, one, its))
+	text = skip_whitespace(text);
+	while (*text != '\0' && pgq_conninfo_parse_next_pair(&text, cur_keyword, cur_value))
 	{
-		if (strcmp(one, keyword) == 0)
-			strlcpy(value, its, size);
+		if (strcmp(cur_keyword, keyword) == 0)
+			strlcpy(value, cur_value, size);
 	}
 }
 
@@ -83,41 +83,41 @@ pgq_conninfo_get(const char *text, const char *keyword, char *value, size_t size
 bool
 pgq_conninfo_check_hook(char **value, void **extra, GucSource source)
 {
-	const char *why_not;
+	const char *error;
 	const char *hint;
 
 	(void) extra;
 	(void) source;
 	if (process_shared_preload_libraries_in_progress || *value == NULL ||
-		pgq_conninfo_valid(*value, &why_not, &hint))
+		pgq_conninfo_is_valid(*value, &error, &hint))
 		return true;
 	/* the usual message shows the value, which may hold a password */
 	GUC_check_errmsg("invalid value for parameter \"quorum.conninfo\"");
-	GUC_check_errdetail("%s", why_not);
+	GUC_check_errdetail("%s", error);
 	GUC_check_errhint("%s", hint);
 	return false;
 }
 
 bool
-pgq_conninfo_next(const char **text, char *keyword, char *value)
+pgq_conninfo_parse_next_pair(const char **text, char *keyword, char *value)
 {
 	const char *c = *text;
 	size_t		length = 0;
 	bool		quoted;
 
 	value[0] = '\0';
-	while (*c != '\0' && *c != '=' && !isspace((unsigned char) *c) && length + 1 < PGQ_KEYWORD_SIZE)
+	while (*c != '\0' && *c != '=' && !isspace((unsigned char) *c) && length + 1 < PGQ_CONNINFO_KEYWORD_SIZE)
 		keyword[length++] = *c++;
 	keyword[length] = '\0';
-	c = skip_blanks(c);
+	c = skip_whitespace(c);
 	if (length == 0 || *c++ != '=')
 		return false;
-	c = skip_blanks(c);
+	c = skip_whitespace(c);
 
 	quoted = *c == '\'';
 	if (quoted)
 		c++;
-	for (length = 0; *c != '\0' && length + 1 < PGQ_VALUE_SIZE; c++)
+	for (length = 0; *c != '\0' && length + 1 < PGQ_CONNINFO_VALUE_SIZE; c++)
 	{
 		if (quoted ? *c == '\'' : isspace((unsigned char) *c))
 			break;
@@ -130,12 +130,12 @@ pgq_conninfo_next(const char **text, char *keyword, char *value)
 	/* its end, or the room for it; what is left would be taken for a keyword */
 	if (quoted ? *c++ != '\'' : *c != '\0' && !isspace((unsigned char) *c))
 		return false;
-	*text = skip_blanks(c);
+	*text = skip_whitespace(c);
 	return true;
 }
 
 static const char *
-skip_blanks(const char *text)
+skip_whitespace(const char *text)
 {
 	while (isspace((unsigned char) *text))
 		text++;
@@ -145,41 +145,41 @@ skip_blanks(const char *text)
 /* ---- made here ---------------------------------------------------------------- */
 
 void
-pgq_conninfo_begin(PgqConninfo *made, PgqConninfoSecrets *secrets)
+pgq_conninfo_build_start(PgqConninfo *builder, PgqConninfoSecrets *secrets)
 {
 	const char *text = pgq_conninfo ? pgq_conninfo : "";
 	const char *hint;
-	char		keyword[PGQ_KEYWORD_SIZE];
-	char		value[PGQ_VALUE_SIZE];
+	char		keyword[PGQ_CONNINFO_KEYWORD_SIZE];
+	char		value[PGQ_CONNINFO_VALUE_SIZE];
 
-	memset(made, 0, sizeof(*made));
+	memset(builder, 0, sizeof(*builder));
 	if (secrets != NULL)
 		memset(secrets, 0, sizeof(*secrets));
-	if (!pgq_conninfo_valid(text, &made->why_not, &hint))
+	if (!pgq_conninfo_is_valid(text, &builder->error, &hint))
 		return;
-	made->why_not = NULL;
-	pgq_conninfo_add(made, "connect_timeout", "10");
-	pgq_conninfo_add(made, "keepalives_idle", "5");
-	pgq_conninfo_add(made, "keepalives_interval", "2");
-	pgq_conninfo_add(made, "keepalives_count", "3");
-	pgq_conninfo_add(made, "tcp_user_timeout", "10000");
-	text = skip_blanks(text);
-	while (*text != '\0' && pgq_conninfo_next(&text, keyword, value))
+	builder->error = NULL;
+	pgq_conninfo_add(builder, "connect_timeout", "10");
+	pgq_conninfo_add(builder, "keepalives_idle", "5");
+	pgq_conninfo_add(builder, "keepalives_interval", "2");
+	pgq_conninfo_add(builder, "keepalives_count", "3");
+	pgq_conninfo_add(builder, "tcp_user_timeout", "10000");
+	text = skip_whitespace(text);
+	while (*text != '\0' && pgq_conninfo_parse_next_pair(&text, keyword, value))
 	{
 		if (strcmp(keyword, "options") == 0)
-			strlcpy(made->options, value, sizeof(made->options));
-		else if (secrets == NULL || !is_secret(keyword))
-			pgq_conninfo_add(made, keyword, value);
+			strlcpy(builder->options, value, sizeof(builder->options));
+		else if (secrets == NULL || !is_secret_keyword(keyword))
+			pgq_conninfo_add(builder, keyword, value);
 		else if (strcmp(keyword, "password") == 0)
 			strlcpy(secrets->password, value, sizeof(secrets->password));
 		else
-			add_secret(made, secrets, keyword, value);
+			add_service_file_secret(builder, secrets, keyword, value);
 	}
 }
 
 /* Those that libpq hides, and what a later one will call so: password, oauth_client_secret ... */
 static bool
-is_secret(const char *keyword)
+is_secret_keyword(const char *keyword)
 {
 	size_t		length = strlen(keyword);
 
@@ -189,44 +189,44 @@ is_secret(const char *keyword)
 
 /* In a service file the first of two equal keywords counts, and nothing can be quoted. */
 static void
-add_secret(PgqConninfo *made, PgqConninfoSecrets *secrets, const char *keyword, const char *value)
+add_service_file_secret(PgqConninfo *builder, PgqConninfoSecrets *secrets, const char *keyword, const char *value)
 {
-	char		line[PGQ_KEYWORD_SIZE + PGQ_VALUE_SIZE + 2];
+	char		line[PGQ_CONNINFO_KEYWORD_SIZE + PGQ_CONNINFO_VALUE_SIZE + 2];
 	size_t		length = snprintf(line, sizeof(line), "%s=%s\n", keyword, value);
-	size_t		others = strlen(secrets->service);
+	size_t		used = strlen(secrets->service);
 
 	if (length > SERVICE_LINE_MAX || strchr(value, '\n') != NULL ||
 		isspace((unsigned char) line[length - 2]))
-		made->why_not = "A secret in it is too long, or has a line break, or ends with a blank.";
-	else if (others + length < sizeof(secrets->service))
+		builder->error = "A secret in it is too long, or has a line break, or ends with a blank.";
+	else if (used + length < sizeof(secrets->service))
 	{
-		memmove(secrets->service + length, secrets->service, others + 1);
+		memmove(secrets->service + length, secrets->service, used + 1);
 		memcpy(secrets->service, line, length);
 	}
 	else
-		made->why_not = "It has too many secrets.";
+		builder->error = "It has too many secrets.";
 }
 
 void
-pgq_conninfo_add(PgqConninfo *made, const char *keyword, const char *value)
+pgq_conninfo_add(PgqConninfo *builder, const char *keyword, const char *value)
 {
-	size_t		length = strlen(made->text);
+	size_t		length = strlen(builder->text);
 
 	/* no char of a value takes more than two, nor keyword and quotes more than this */
-	if (length + strlen(keyword) + 2 * strlen(value) + 5 > sizeof(made->text))
+	if (length + strlen(keyword) + 2 * strlen(value) + 5 > sizeof(builder->text))
 	{
-		made->why_not = "It is too long.";
+		builder->error = "It is too long.";
 		return;
 	}
-	length += sprintf(made->text + length, "%s%s='", length > 0 ? " " : "", keyword);
+	length += sprintf(builder->text + length, "%s%s='", length > 0 ? " " : "", keyword);
 	for (; *value != '\0'; value++)
 	{
 		if (*value == '\'' || *value == '\\')
-			made->text[length++] = '\\';
-		made->text[length++] = *value;
+			builder->text[length++] = '\\';
+		builder->text[length++] = *value;
 	}
-	made->text[length++] = '\'';
-	made->text[length] = '\0';
+	builder->text[length++] = '\'';
+	builder->text[length] = '\0';
 }
 
 /*
@@ -234,19 +234,19 @@ pgq_conninfo_add(PgqConninfo *made, const char *keyword, const char *value)
  * stands at the end of the user's escapes nothing, and would take ours for a part of them.
  */
 bool
-pgq_conninfo_end(PgqConninfo *made, const char *settings)
+pgq_conninfo_build_finish(PgqConninfo *builder, const char *settings)
 {
-	char		options[PGQ_VALUE_SIZE + 1024];
-	size_t		length = strlen(made->options);
+	char		options[PGQ_CONNINFO_VALUE_SIZE + 1024];
+	size_t		length = strlen(builder->options);
 	size_t		escapes = 0;
 
-	while (escapes < length && made->options[length - 1 - escapes] == '\\')
+	while (escapes < length && builder->options[length - 1 - escapes] == '\\')
 		escapes++;
 	if (escapes % 2 == 1)
-		made->options[length - 1] = '\0';
-	if (snprintf(options, sizeof(options), "%s%s" SESSION_SETTINGS "%s", made->options,
-				 made->options[0] != '\0' ? " " : "", settings) >= (int) sizeof(options))
-		made->why_not = "Its options are too long.";
-	pgq_conninfo_add(made, "options", options);
-	return made->why_not == NULL;
+		builder->options[length - 1] = '\0';
+	if (snprintf(options, sizeof(options), "%s%s" SESSION_SETTINGS "%s", builder->options,
+				 builder->options[0] != '\0' ? " " : "", settings) >= (int) sizeof(options))
+		builder->error = "Its options are too long.";
+	pgq_conninfo_add(builder, "options", options);
+	return builder->error == NULL;
 }

@@ -26,32 +26,32 @@
 #include "files.h"
 #include "guc.h"
 
-#define NOTED_FILE	"pg_quorum/databases"	/* one name a line */
-#define NOTED_SIZE	(PGQ_DATABASES_MAX * NAMEDATALEN + 1)
+#define DATABASE_LIST_FILE	"pg_quorum/databases"	/* one name a line */
+#define DATABASE_LIST_FILE_SIZE	(PGQ_DATABASES_MAX * NAMEDATALEN + 1)
 
-static void add(PgqDatabases *databases, const char *name);
+static void add_database_name(PgqDatabaseList *databases, const char *name);
 
 void
-pgq_databases_load(PgqDatabases *databases, const char *preferred)
+pgq_database_list_load(PgqDatabaseList *databases, const char *preferred)
 {
-	char		configured[PGQ_VALUE_SIZE];
-	char		noted[NOTED_SIZE];
+	char		configured[PGQ_CONNINFO_VALUE_SIZE];
+	char		saved[DATABASE_LIST_FILE_SIZE];
 	char	   *rest = NULL;
 
 	databases->count = 0;
-	add(databases, preferred);
-	pgq_conninfo_get(pgq_conninfo ? pgq_conninfo : "", "dbname", configured, sizeof(configured));
-	add(databases, configured);
-	add(databases, "postgres");
-	(void) pgq_file_read(NOTED_FILE, noted, NOTED_SIZE);
-	for (char *name = strtok_r(noted, "\n", &rest); name; name = strtok_r(NULL, "\n", &rest))
-		add(databases, name);
-	add(databases, "template1");
+	add_database_name(databases, preferred);
+	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "dbname", configured, sizeof(configured));
+	add_database_name(databases, configured);
+	add_database_name(databases, "postgres");
+	(void) pgq_file_read(DATABASE_LIST_FILE, saved, DATABASE_LIST_FILE_SIZE);
+	for (char *name = strtok_r(saved, "\n", &rest); name; name = strtok_r(NULL, "\n", &rest))
+		add_database_name(databases, name);
+	add_database_name(databases, "template1");
 }
 
 /* Each once; a name with a line break cannot be noted. */
 static void
-add(PgqDatabases *databases, const char *name)
+add_database_name(PgqDatabaseList *databases, const char *name)
 {
 	if (name[0] == '\0' || strlen(name) >= NAMEDATALEN || strchr(name, '\n') != NULL ||
 		databases->count == PGQ_DATABASES_MAX)
@@ -66,16 +66,16 @@ add(PgqDatabases *databases, const char *name)
 
 /* As the launcher of autovacuum reads them. */
 void
-pgq_databases_note(void)
+pgq_database_list_save(void)
 {
-	static PgqDatabases known;
-	char		text[NOTED_SIZE] = "";
-	char		noted[NOTED_SIZE];
+	static PgqDatabaseList current;
+	char		text[DATABASE_LIST_FILE_SIZE] = "";
+	char		saved[DATABASE_LIST_FILE_SIZE];
 	Relation	catalog;
 	TableScanDesc scan;
 	HeapTuple	tuple;
 
-	known.count = 0;
+	current.count = 0;
 	StartTransactionCommand();
 	(void) GetTransactionSnapshot();
 	catalog = table_open(DatabaseRelationId, AccessShareLock);
@@ -87,20 +87,20 @@ pgq_databases_note(void)
 		if (!database->datallowconn || database->datistemplate)
 			continue;
 		/* It may come late where there are many, and has the extension as a rule. */
-		if (known.count == PGQ_DATABASES_MAX && strcmp(NameStr(database->datname), "postgres") == 0)
-			known.count--;
-		add(&known, NameStr(database->datname));
+		if (current.count == PGQ_DATABASES_MAX && strcmp(NameStr(database->datname), "postgres") == 0)
+			current.count--;
+		add_database_name(&current, NameStr(database->datname));
 	}
 	table_endscan(scan);
 	table_close(catalog, AccessShareLock);
 	CommitTransactionCommand();
 
-	for (int i = 0; i < known.count; i++)
+	for (int i = 0; i < current.count; i++)
 	{
-		strlcat(text, known.names[i], sizeof(text));
+		strlcat(text, current.names[i], sizeof(text));
 		strlcat(text, "\n", sizeof(text));
 	}
-	(void) pgq_file_read(NOTED_FILE, noted, NOTED_SIZE);
-	if (strcmp(text, noted) != 0)
-		(void) pgq_file_replace(NOTED_FILE, text, strlen(text));
+	(void) pgq_file_read(DATABASE_LIST_FILE, saved, DATABASE_LIST_FILE_SIZE);
+	if (strcmp(text, saved) != 0)
+		(void) pgq_file_replace(DATABASE_LIST_FILE, text, strlen(text));
 }

@@ -9,22 +9,22 @@
 
 #define PGQ_DATABASES_MAX	16
 
-typedef struct PgqDatabases
+typedef struct PgqDatabaseList
 {
 	int			count;
 	char		names[PGQ_DATABASES_MAX][NAMEDATALEN];
-} PgqDatabases;
+} PgqDatabaseList;
 
 /*
  * What to try, the likeliest first: the preferred one ("": none), that of the configuration, those
  * that were noted, and the usual ones.
  */
-extern void pgq_databases_load(PgqDatabases *databases, const char *preferred);
+extern void pgq_database_list_load(PgqDatabaseList *databases, const char *preferred);
 
 /*
  * In a process that has shared catalogs: note those of this cluster that let somebody in, for a
  * time when no catalog can be read.
  */
-extern void pgq_databases_note(void);
+extern void pgq_database_list_save(void);
 
 #endif							/* PGQ_DATABASE_LIST_H */

@@ -21,40 +21,40 @@
 
 #define HIDDEN_MAX	64			/* more than libpq has options */
 
-static char *hidden[HIDDEN_MAX];	/* NAME=value */
+static char *hidden_variables[HIDDEN_MAX];	/* NAME=value */
 static int	hidden_count = 0;
 
-static void hide(const char *name);
+static void hide_variable(const char *name);
 
 void
-pgq_environment_hide(void)
+pgq_environment_hide_libpq_vars(void)
 {
 	/* those that stand for no keyword of a connection string */
-	static const char *const others[] = {"PGREQUIRESSL", "PGDATESTYLE", "PGTZ", "PGGEQO",
+	static const char *const extra_variables[] = {"PGREQUIRESSL", "PGDATESTYLE", "PGTZ", "PGGEQO",
 	"PGOAUTHDEBUG"};
 	PQconninfoOption *options = PQconninfoParse("", NULL);
-	char		service[PGQ_VALUE_SIZE];
+	char		service[PGQ_CONNINFO_VALUE_SIZE];
 
 	for (PQconninfoOption *option = options; option != NULL && option->keyword; option++)
 	{
 		if (option->envvar != NULL && strcmp(option->envvar, "PGSERVICEFILE") != 0)
-			hide(option->envvar);
+			hide_variable(option->envvar);
 	}
 	PQconninfoFree(options);
-	for (size_t i = 0; i < lengthof(others); i++)
-		hide(others[i]);
+	for (size_t i = 0; i < lengthof(extra_variables); i++)
+		hide_variable(extra_variables[i]);
 
 	/* they say where a service is described, and which one is for quorum.conninfo to say */
-	pgq_conninfo_get(pgq_conninfo ? pgq_conninfo : "", "service", service, sizeof(service));
+	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "service", service, sizeof(service));
 	if (service[0] == '\0')
 	{
-		hide("PGSERVICEFILE");
-		hide("PGSYSCONFDIR");
+		hide_variable("PGSERVICEFILE");
+		hide_variable("PGSYSCONFDIR");
 	}
 }
 
 static void
-hide(const char *name)
+hide_variable(const char *name)
 {
 	const char *value = getenv(name);
 
@@ -65,20 +65,20 @@ hide(const char *name)
 		char	   *text = MemoryContextAlloc(TopMemoryContext, strlen(name) + strlen(value) + 2);
 
 		sprintf(text, "%s=%s", name, value);
-		hidden[hidden_count++] = text;
+		hidden_variables[hidden_count++] = text;
 	}
 	(void) unsetenv(name);
 }
 
 void
-pgq_environment_give_back(void)
+pgq_environment_restore(void)
 {
 	for (; hidden_count > 0; hidden_count--)
-		(void) putenv(hidden[hidden_count - 1]);
+		(void) putenv(hidden_variables[hidden_count - 1]);
 }
 
 bool
-pgq_environment_hidden(void)
+pgq_environment_has_hidden_vars(void)
 {
 	return hidden_count > 0;
 }

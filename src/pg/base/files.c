@@ -301,10 +301,10 @@ sync_file_system(int directory, const char *path, Synced *synced)
 	bool		done = directory >= 0 && fstat(directory, &status) == 0;
 	bool		again = false;
 
-	for (int i = 0; done && i < synced->count && pgq_sync_whole(); i++)
+	for (int i = 0; done && i < synced->count && pgq_syncfs_is_enabled(); i++)
 		again |= synced->devices[i] == status.st_dev;
-	if (done && !pgq_sync_whole())
-		done = pgq_files_sync(directory, path);
+	if (done && !pgq_syncfs_is_enabled())
+		done = pgq_fsync_directory_tree(directory, path);
 	else if (!done || (!again && syncfs(directory) != 0))
 		done = pgq_file_complain("sync the file system of", path);
 	if (done && !again)

@@ -50,13 +50,13 @@ extern bool pgq_directory_sync(const char *path);
  * Is everything synced by one call for each file system, as recovery_init_sync_method = syncfs asks
  * for?  Else each file is.
  */
-extern bool pgq_sync_whole(void);
+extern bool pgq_syncfs_is_enabled(void);
 
 /* Does that call tell here of a write that has failed? */
-extern bool pgq_syncfs_tells(void);
+extern bool pgq_syncfs_reports_errors(void);
 
 /* Sync each file in an open directory, however deep. */
-extern bool pgq_files_sync(int directory, const char *path);
+extern bool pgq_fsync_directory_tree(int directory, const char *path);
 
 /* Everything in that directory is on the disk, however many files it is. */
 extern bool pgq_file_system_sync(const char *path);

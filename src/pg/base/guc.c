@@ -36,7 +36,7 @@ char	   *pgq_secret_file = "pg_quorum.secret";
 char	   *pgq_conninfo = "";
 char	   *pgq_lease_setting = "auto";
 int			pgq_lease_duration = LEASE_MS_AUTO;
-static bool pgq_lease_adapts = true;
+static bool lease_is_adaptive = true;
 int			pgq_heartbeat_interval = 0;
 int			pgq_promotion_limit = 60000;
 int			pgq_priority = 100;
@@ -59,21 +59,21 @@ bool		pgq_allow_drills = false;
 typedef struct Setting
 {
 	const char *name;
-	const char *what;			/* pg_settings.short_desc */
-	const char *more;			/* pg_settings.extra_desc */
+	const char *short_desc;			/* pg_settings.short_desc */
+	const char *long_desc;			/* pg_settings.extra_desc */
 	GucContext	context;
 	int			flags;
-	char	  **text;			/* exactly one of text, number, flag is set */
-	int		   *number;
-	bool	   *flag;
+	char	  **string_var;			/* exactly one of text, number, flag is set */
+	int		   *int_var;
+	bool	   *bool_var;
 	int			min;			/* of number */
 	int			max;
 } Setting;
 
-static GucStringCheckHook check_of(const Setting *setting);
-static bool check_lease(char **value, void **extra, GucSource source);
-static void assign_lease(const char *value, void *extra);
-static const char *show_lease(void);
+static GucStringCheckHook check_hook_for(const Setting *setting);
+static bool check_lease_duration(char **value, void **extra, GucSource source);
+static void assign_lease_duration(const char *value, void *extra);
+static const char *show_lease_duration(void);
 static bool check_keep_slots(char **value, void **extra, GucSource source);
 static bool check_http_address(char **value, void **extra, GucSource source);
 
@@ -160,31 +160,31 @@ pgq_guc_init(bool preloaded)
 	{
 		const Setting *s = &settings[i];
 
-		if (s->text != NULL)
-			DefineCustomStringVariable(s->name, s->what, s->more, s->text, *s->text,
-									   s->context, s->flags, check_of(s),
-									   s->text == &pgq_lease_setting ? assign_lease : NULL,
-									   s->text == &pgq_lease_setting ? show_lease : NULL);
-		else if (s->number != NULL)
-			DefineCustomIntVariable(s->name, s->what, s->more, s->number, *s->number,
+		if (s->string_var != NULL)
+			DefineCustomStringVariable(s->name, s->short_desc, s->long_desc, s->string_var, *s->string_var,
+									   s->context, s->flags, check_hook_for(s),
+									   s->string_var == &pgq_lease_setting ? assign_lease_duration : NULL,
+									   s->string_var == &pgq_lease_setting ? show_lease_duration : NULL);
+		else if (s->int_var != NULL)
+			DefineCustomIntVariable(s->name, s->short_desc, s->long_desc, s->int_var, *s->int_var,
 									s->min, s->max, s->context, s->flags, NULL, NULL, NULL);
 		else
-			DefineCustomBoolVariable(s->name, s->what, s->more, s->flag, *s->flag,
+			DefineCustomBoolVariable(s->name, s->short_desc, s->long_desc, s->bool_var, *s->bool_var,
 									 s->context, s->flags, NULL, NULL, NULL);
 	}
 	MarkGUCPrefixReserved("quorum");
 }
 
 static GucStringCheckHook
-check_of(const Setting *setting)
+check_hook_for(const Setting *setting)
 {
-	if (setting->text == &pgq_conninfo)
+	if (setting->string_var == &pgq_conninfo)
 		return pgq_conninfo_check_hook;
-	if (setting->text == &pgq_http_address)
+	if (setting->string_var == &pgq_http_address)
 		return check_http_address;
-	if (setting->text == &pgq_lease_setting)
-		return check_lease;
-	return setting->text == &pgq_keep_slots ? check_keep_slots : NULL;
+	if (setting->string_var == &pgq_lease_setting)
+		return check_lease_duration;
+	return setting->string_var == &pgq_keep_slots ? check_keep_slots : NULL;
 }
 
 /*
@@ -192,7 +192,7 @@ check_of(const Setting *setting)
  * is always behind them.
  */
 static void
-copy_logical_slots(void)
+set_slot_sync_defaults(void)
 {
 #ifdef PGQ_HAVE_SLOT_SYNC
 	if (!pgq_keep_logical_slots || wal_level < PGQ_LOGICAL_WAL_LEVEL || pgq_replay_delay > 0)
@@ -230,26 +230,26 @@ pgq_guc_override_managed(QuorumNodeId node_id)
 #endif
 	};
 
-	pgq_slot_name(node_id, slot);
+	pgq_slot_name_for_node(node_id, slot);
 
 	/* from 17 on the copying of logical slots (H98) asks for a database */
-	pgq_conninfo_get(pgq_conninfo, "dbname", database, sizeof(database));
+	pgq_conninfo_get_value(pgq_conninfo, "dbname", database, sizeof(database));
 	snprintf(conninfo, sizeof(conninfo), "application_name=%s dbname=%s", slot,
-			 database[0] != '\0' && pgq_guc_valid_name(database) ? database : "postgres");
+			 database[0] != '\0' && pgq_guc_is_valid_node_name(database) ? database : "postgres");
 	for (size_t i = 0; i < lengthof(managed); i++)
 		SetConfigOption(managed[i][0], managed[i][1], PGC_POSTMASTER, PGC_S_OVERRIDE);
 
 	/* V8: the promotion guard sees only messages of level LOG that reach the server log. */
 	if (strcmp(level, "fatal") == 0 || strcmp(level, "panic") == 0)
 		SetConfigOption("log_min_messages", "log", PGC_POSTMASTER, PGC_S_OVERRIDE);
-	copy_logical_slots();
+	set_slot_sync_defaults();
 
 	/*
 	 * One call for each file system instead of one for each file: the boot after a crash
 	 * would otherwise be the longest part of a node's return.  Only where nobody chose.
 	 */
 #ifdef HAVE_SYNCFS
-	if (pgq_syncfs_tells())
+	if (pgq_syncfs_reports_errors())
 		SetConfigOption("recovery_init_sync_method", "syncfs", PGC_POSTMASTER,
 						PGC_S_DYNAMIC_DEFAULT);
 #endif
@@ -274,11 +274,11 @@ pgq_guc_split_address(const char *address, char *host, uint16 *port)
 }
 
 void
-pgq_guc_core_config(QuorumConfig *config)
+pgq_guc_build_core_config(QuorumConfig *config)
 {
 	memset(config, 0, sizeof(*config));
 	config->lease_us = (QuorumTime) pgq_lease_duration * 1000;
-	config->lease_min_us = pgq_lease_adapts ? (QuorumTime) LEASE_MS_AUTO_MIN * 1000 : 0;
+	config->lease_min_us = lease_is_adaptive ? (QuorumTime) LEASE_MS_AUTO_MIN * 1000 : 0;
 	config->heartbeat_us = pgq_guc_heartbeat_us();
 	config->promotion_limit_us = (QuorumTime) pgq_promotion_limit * 1000;
 	config->priority = (uint8) pgq_priority;
@@ -302,7 +302,7 @@ pgq_guc_heartbeat_us(void)
 
 /* Lower case letters, digits, _ and -: a name goes into logs, hints and slots of other nodes. */
 bool
-pgq_guc_valid_name(const char *name)
+pgq_guc_is_valid_node_name(const char *name)
 {
 	size_t		length = strlen(name);
 
@@ -312,50 +312,50 @@ pgq_guc_valid_name(const char *name)
 
 /* In ms, or with a unit, as every time that PostgreSQL reads.  0: auto. */
 static bool
-read_lease(const char *value, int *length, const char **hint)
+parse_lease_duration(const char *value, int *lease_ms, const char **hint)
 {
-	*length = 0;
-	return pg_strcasecmp(value, "auto") == 0 || parse_int(value, length, GUC_UNIT_MS, hint);
+	*lease_ms = 0;
+	return pg_strcasecmp(value, "auto") == 0 || parse_int(value, lease_ms, GUC_UNIT_MS, hint);
 }
 
 static bool
-check_lease(char **value, void **extra, GucSource source)
+check_lease_duration(char **value, void **extra, GucSource source)
 {
 	const char *hint = NULL;
-	int			length;
+	int			lease_ms;
 
 	(void) extra;
 	(void) source;
-	if (!read_lease(*value, &length, &hint))
+	if (!parse_lease_duration(*value, &lease_ms, &hint))
 	{
 		GUC_check_errdetail("It is \"auto\", or a time such as 500ms or 2s.");
 		if (hint != NULL)
 			GUC_check_errhint("%s", _(hint));
 		return false;
 	}
-	if (pg_strcasecmp(*value, "auto") == 0 || (length >= LEASE_MS_MIN && length <= LEASE_MS_MAX))
+	if (pg_strcasecmp(*value, "auto") == 0 || (lease_ms >= LEASE_MS_MIN && lease_ms <= LEASE_MS_MAX))
 		return true;
-	GUC_check_errdetail("%d ms is outside of the valid range (%d ms .. %d ms).", length,
+	GUC_check_errdetail("%d ms is outside of the valid range (%d ms .. %d ms).", lease_ms,
 						LEASE_MS_MIN, LEASE_MS_MAX);
 	return false;
 }
 
 int
-pgq_guc_lease_ms(const char *value)
+pgq_guc_parse_lease_ms(const char *value)
 {
 	const char *hint = NULL;
-	int			length;
+	int			lease_ms;
 
-	(void) read_lease(value, &length, &hint);
-	return length != 0 ? length : LEASE_MS_AUTO;
+	(void) parse_lease_duration(value, &lease_ms, &hint);
+	return lease_ms != 0 ? lease_ms : LEASE_MS_AUTO;
 }
 
 static void
-assign_lease(const char *value, void *extra)
+assign_lease_duration(const char *value, void *extra)
 {
 	(void) extra;
-	pgq_lease_adapts = pg_strcasecmp(value, "auto") == 0;
-	pgq_lease_duration = pgq_guc_lease_ms(value);
+	lease_is_adaptive = pg_strcasecmp(value, "auto") == 0;
+	pgq_lease_duration = pgq_guc_parse_lease_ms(value);
 }
 
 /*
@@ -363,7 +363,7 @@ assign_lease(const char *value, void *extra)
  * compare it, and those of release 1.1 know no other.
  */
 static const char *
-show_lease(void)
+show_lease_duration(void)
 {
 	static char shown[32];
 
@@ -398,7 +398,7 @@ check_keep_slots(char **value, void **extra, GucSource source)
 	(void) source;
 	for (;;)
 	{
-		char		one[NAMEDATALEN] = "";
+		char		slot_name[NAMEDATALEN] = "";
 		size_t		length;
 
 		name += strspn(name, PGQ_SLOT_SEPARATORS);
@@ -406,16 +406,16 @@ check_keep_slots(char **value, void **extra, GucSource source)
 		if (length == 0)
 			return true;
 		if (length < NAMEDATALEN)
-			memcpy(one, name, length);
+			memcpy(slot_name, name, length);
 		if (length >= NAMEDATALEN ||
-			strspn(one, "abcdefghijklmnopqrstuvwxyz0123456789_") != length)
+			strspn(slot_name, "abcdefghijklmnopqrstuvwxyz0123456789_") != length)
 		{
 			GUC_check_errdetail("\"%.*s\" is no name of a replication slot.", (int) length, name);
 			return false;
 		}
-		if (pgq_slot_name_owner(one) != QUORUM_NO_NODE)
+		if (pgq_slot_name_to_node_id(slot_name) != QUORUM_NO_NODE)
 		{
-			GUC_check_errdetail("\"%s\" is the slot of a member, which is kept anyway.", one);
+			GUC_check_errdetail("\"%s\" is the slot of a member, which is kept anyway.", slot_name);
 			return false;
 		}
 		name += length;
@@ -423,7 +423,7 @@ check_keep_slots(char **value, void **extra, GucSource source)
 }
 
 bool
-pgq_guc_keeps_slot(const char *name)
+pgq_guc_is_in_keep_slots(const char *name)
 {
 	const char *found = pgq_keep_slots;
 	size_t		length = strlen(name);

@@ -46,25 +46,25 @@ extern void pgq_guc_override_managed(QuorumNodeId node_id);
  * Are the settings fit for taking part?  When not, why says so to a person.  Usable in the
  * postmaster.
  */
-extern bool pgq_guc_check(PgqReport *why);
+extern bool pgq_guc_check_current(PgqReport *why);
 
 /* The same for all that the files say; NULL = what is in force. */
 struct ConfigVariable;
-extern bool pgq_guc_check_next(const struct ConfigVariable *next, PgqReport *why);
+extern bool pgq_guc_check_next_start(const struct ConfigVariable *next, PgqReport *why);
 
 /* quorum.lease_duration as it is written; auto: the longest. */
-extern int	pgq_guc_lease_ms(const char *value);
+extern int	pgq_guc_parse_lease_ms(const char *value);
 
 /* Is this slot one of quorum.keep_slots? */
-extern bool pgq_guc_keeps_slot(const char *name);
+extern bool pgq_guc_is_in_keep_slots(const char *name);
 
 /* May a node have this name? */
-extern bool pgq_guc_valid_name(const char *name);
+extern bool pgq_guc_is_valid_node_name(const char *name);
 
 /* Split quorum.address; host has QUORUM_HOST_SIZE bytes. */
 extern bool pgq_guc_split_address(const char *address, char *host, uint16 *port);
 
-extern void pgq_guc_core_config(QuorumConfig *config);
+extern void pgq_guc_build_core_config(QuorumConfig *config);
 
 /* quorum.heartbeat_interval, or what stands for its 0. */
 extern QuorumTime pgq_guc_heartbeat_us(void);

@@ -66,7 +66,7 @@ count_unplanned(const QuorumNote *note)
 	if (note->type == QUORUM_NOTE_LEADER_LOST)
 		planned = note->why == QUORUM_LOSS_HANDED_OVER || note->why == QUORUM_LOSS_CLOSING;
 	else if (note->type == QUORUM_NOTE_ELECTED && !planned)
-		(void) pg_atomic_fetch_add_u64(&pgq_shared->counts.unplanned, 1);
+		(void) pg_atomic_fetch_add_u64(&pgq_shared->event_counters.unplanned_failovers, 1);
 }
 
 void
@@ -100,14 +100,14 @@ pgq_history_tell(const char *event, QuorumTerm term, const char *node, const cha
 static void
 count_event(const char *event)
 {
-	PgqCounts  *counts = &pgq_shared->counts;
+	PgqEventCounters  *counts = &pgq_shared->event_counters;
 	const struct
 	{
 		const char *event;
 		pg_atomic_uint64 *count;
 	}			counted[] = {
 		{"candidate", &counts->candidacies},
-		{"elected", &counts->elections},
+		{"elected", &counts->elections_won},
 		{"leader_lost", &counts->leaders_lost},
 		{"rewound", &counts->rewinds},
 		{"cloned", &counts->clones},

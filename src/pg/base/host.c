@@ -30,7 +30,7 @@ pgq_host_log(const PgqReport *report)
 void
 pgq_host_count(PgqCounter counter)
 {
-	pg_atomic_fetch_add_u64(&pgq_shared->transport[counter], 1);
+	pg_atomic_fetch_add_u64(&pgq_shared->transport_counters[counter], 1);
 }
 
 void *

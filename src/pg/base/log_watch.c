@@ -13,103 +13,103 @@
 
 #include "log_watch.h"
 
-typedef enum Speaker
+typedef enum LogProcess
 {
 	POSTMASTER,
 	STARTUP,
 	WALRECEIVER,
 	CHECKPOINTER
-} Speaker;
+} LogProcess;
 
-typedef struct Text
+typedef struct LogPattern
 {
-	PgqHeard	heard;
-	Speaker		speaker;
-	int			level;			/* at least */
-	const char *begin;
-} Text;
+	PgqLogEvent	event;
+	LogProcess		process;
+	int			min_level;			/* at least */
+	const char *prefix;
+} LogPattern;
 
-static const Text texts[] = {
+static const LogPattern patterns[] = {
 	/* right before systemd is told that the service stops */
-	{PGQ_HEARD_SHUTDOWN, POSTMASTER, LOG, "received fast shutdown request"},
-	{PGQ_HEARD_SHUTDOWN, POSTMASTER, LOG, "received immediate shutdown request"},
+	{PGQ_LOG_EVENT_SHUTDOWN, POSTMASTER, LOG, "received fast shutdown request"},
+	{PGQ_LOG_EVENT_SHUTDOWN, POSTMASTER, LOG, "received immediate shutdown request"},
 
 	/* from here on nobody can connect */
-	{PGQ_HEARD_SMART_STOP, POSTMASTER, LOG, "received smart shutdown request"},
+	{PGQ_LOG_EVENT_SMART_SHUTDOWN, POSTMASTER, LOG, "received smart shutdown request"},
 
-	{PGQ_HEARD_STOPPING, POSTMASTER, LOG, "received fast shutdown request"},
-	{PGQ_HEARD_CHILD_ENDED, POSTMASTER, LOG, "%s (PID %d) exited with exit code"},
+	{PGQ_LOG_EVENT_FAST_SHUTDOWN, POSTMASTER, LOG, "received fast shutdown request"},
+	{PGQ_LOG_EVENT_CHILD_EXITED, POSTMASTER, LOG, "%s (PID %d) exited with exit code"},
 
-	{PGQ_HEARD_RELOAD, POSTMASTER, LOG, "received SIGHUP, reloading configuration files"},
-	{PGQ_HEARD_NO_COPYING, POSTMASTER, LOG, "replication slot synchronization requires"},
+	{PGQ_LOG_EVENT_RELOAD, POSTMASTER, LOG, "received SIGHUP, reloading configuration files"},
+	{PGQ_LOG_EVENT_SLOTSYNC_CONFIG, POSTMASTER, LOG, "replication slot synchronization requires"},
 
 	/* before any file of the new timeline is written (V8) */
-	{PGQ_HEARD_PROMOTION, STARTUP, LOG, "selected new timeline ID: %u"},
+	{PGQ_LOG_EVENT_PROMOTION, STARTUP, LOG, "selected new timeline ID: %u"},
 
-	{PGQ_HEARD_REPLAY_STOPPED, STARTUP, LOG, "recovery has paused"},
-	{PGQ_HEARD_REPLAY_STOPPED, STARTUP, LOG,
+	{PGQ_LOG_EVENT_REPLAY_STOPPED, STARTUP, LOG, "recovery has paused"},
+	{PGQ_LOG_EVENT_REPLAY_STOPPED, STARTUP, LOG,
 	"recovery aborted because of insufficient parameter settings"},
 
-	{PGQ_HEARD_NO_ORIGIN, STARTUP, ERROR, "could not find free replication state slot"},
+	{PGQ_LOG_EVENT_NO_FREE_ORIGIN, STARTUP, ERROR, "could not find free replication state slot"},
 
-	{PGQ_HEARD_HIDDEN_WAL, STARTUP, ERROR, "according to history file, WAL location"},
+	{PGQ_LOG_EVENT_HIDDEN_WAL, STARTUP, ERROR, "according to history file, WAL location"},
 
-	{PGQ_HEARD_STREAM_ENDED, WALRECEIVER, ERROR, "could not receive data from WAL stream"},
+	{PGQ_LOG_EVENT_STREAM_ENDED, WALRECEIVER, ERROR, "could not receive data from WAL stream"},
 
-	{PGQ_HEARD_NO_RECOVERY, STARTUP, FATAL,
+	{PGQ_LOG_EVENT_UNRECOVERABLE, STARTUP, FATAL,
 	"requested timeline %u does not contain minimum recovery point"},
-	{PGQ_HEARD_NO_RECOVERY, STARTUP, FATAL,
+	{PGQ_LOG_EVENT_UNRECOVERABLE, STARTUP, FATAL,
 	"unexpected timeline ID %u in checkpoint record, before reaching minimum recovery point"},
-	{PGQ_HEARD_NO_RECOVERY, STARTUP, FATAL,
+	{PGQ_LOG_EVENT_UNRECOVERABLE, STARTUP, FATAL,
 	"requested timeline %u is not a child of this server's history"},
-	{PGQ_HEARD_NO_RECOVERY, STARTUP, FATAL, "could not locate required checkpoint record"},
-	{PGQ_HEARD_NO_RECOVERY, STARTUP, FATAL, "could not find redo location"},
-	{PGQ_HEARD_NO_RECOVERY, STARTUP, FATAL, "WAL ends before"},
+	{PGQ_LOG_EVENT_UNRECOVERABLE, STARTUP, FATAL, "could not locate required checkpoint record"},
+	{PGQ_LOG_EVENT_UNRECOVERABLE, STARTUP, FATAL, "could not find redo location"},
+	{PGQ_LOG_EVENT_UNRECOVERABLE, STARTUP, FATAL, "WAL ends before"},
 
 	/* with log_checkpoints, which is on by default */
-	{PGQ_HEARD_CHECKPOINT, CHECKPOINTER, LOG, "checkpoint starting:"},
-	{PGQ_HEARD_CHECKPOINT, CHECKPOINTER, LOG, "restartpoint starting:"},
-	{PGQ_HEARD_CHECKPOINT_END, CHECKPOINTER, LOG, "checkpoint complete:"},
-	{PGQ_HEARD_CHECKPOINT_END, CHECKPOINTER, LOG, "restartpoint complete:"},
+	{PGQ_LOG_EVENT_CHECKPOINT_START, CHECKPOINTER, LOG, "checkpoint starting:"},
+	{PGQ_LOG_EVENT_CHECKPOINT_START, CHECKPOINTER, LOG, "restartpoint starting:"},
+	{PGQ_LOG_EVENT_CHECKPOINT_END, CHECKPOINTER, LOG, "checkpoint complete:"},
+	{PGQ_LOG_EVENT_CHECKPOINT_END, CHECKPOINTER, LOG, "restartpoint complete:"},
 
 	/* our own: redo_dbcopy_rewind.c */
-	{PGQ_HEARD_NO_RECOVERY, STARTUP, FATAL, "database %u was moved or copied by files since"}
+	{PGQ_LOG_EVENT_UNRECOVERABLE, STARTUP, FATAL, "database %u was moved or copied by files since"}
 };
 
-static PgqLogWatcher watchers[PGQ_HEARD_KINDS];
+static PgqLogWatcher watchers[PGQ_LOG_EVENT_COUNT];
 
-static bool is_speaking(Speaker speaker);
+static bool is_current_process(LogProcess process);
 
 void
-pgq_log_watch(PgqHeard heard, PgqLogWatcher watcher)
+pgq_log_watch_register(PgqLogEvent event, PgqLogWatcher watcher)
 {
-	watchers[heard] = watcher;
+	watchers[event] = watcher;
 }
 
 /* An error of a watcher ends its process: none of these has somebody who would catch it. */
 void
-pgq_log_watch_tell(const ErrorData *edata)
+pgq_log_watch_dispatch(const ErrorData *edata)
 {
-	static bool telling = false;	/* what a watcher logs concerns no watcher */
+	static bool dispatching = false;	/* what a watcher logs concerns no watcher */
 
-	for (int i = 0; i < (int) lengthof(texts) && !telling && edata->message_id != NULL; i++)
+	for (int i = 0; i < (int) lengthof(patterns) && !dispatching && edata->message_id != NULL; i++)
 	{
-		const Text *text = &texts[i];
+		const LogPattern *pattern = &patterns[i];
 
-		if (watchers[text->heard] == NULL || edata->elevel < text->level ||
-			!is_speaking(text->speaker) ||
-			strncmp(edata->message_id, text->begin, strlen(text->begin)) != 0)
+		if (watchers[pattern->event] == NULL || edata->elevel < pattern->min_level ||
+			!is_current_process(pattern->process) ||
+			strncmp(edata->message_id, pattern->prefix, strlen(pattern->prefix)) != 0)
 			continue;
-		telling = true;
-		watchers[text->heard] (edata->message);
-		telling = false;
+		dispatching = true;
+		watchers[pattern->event] (edata->message);
+		dispatching = false;
 	}
 }
 
 static bool
-is_speaking(Speaker speaker)
+is_current_process(LogProcess process)
 {
-	switch (speaker)
+	switch (process)
 	{
 		case POSTMASTER:
 			return MyProcPid == PostmasterPid;

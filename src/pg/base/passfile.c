@@ -16,38 +16,38 @@
 #include "passfile.h"
 
 /* How a line names the role.  The members' own lines do so by name. */
-typedef enum Fit
+typedef enum LineMatch
 {
-	FIT_NONE,
-	FIT_HOST,					/* any role on one host, which may be no member */
-	FIT_ANY,					/* any role anywhere */
-	FIT_ROLE
-} Fit;
+	MATCH_NONE,
+	MATCH_ANY_ROLE_ONE_HOST,					/* any role on one host, which may be no member */
+	MATCH_ANY_ROLE_ANY_HOST,					/* any role anywhere */
+	MATCH_ROLE
+} LineMatch;
 
-static Fit	read_line(const char *line, const char *role, char *password);
-static const char *next_field(const char *text, char *field);
+static LineMatch	parse_passfile_line(const char *line, const char *role, char *password);
+static const char *parse_next_field(const char *text, char *field);
 
 void
 pgq_passfile_read(const char *role, PgqPasswords *passwords)
 {
 	char		line[PGQ_PASSWORD_SIZE];
 	char		password[PGQ_PASSWORD_SIZE];
-	Fit			best = FIT_HOST;
+	LineMatch			best = MATCH_ANY_ROLE_ONE_HOST;
 	FILE	   *file;
 
 	memset(passwords, 0, sizeof(*passwords));
-	pgq_conninfo_get(pgq_conninfo ? pgq_conninfo : "", "passfile", passwords->path,
+	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "passfile", passwords->path,
 					 sizeof(passwords->path));
 	file = passwords->path[0] != '\0' ? AllocateFile(passwords->path, "r") : NULL;
 	while (file != NULL && fgets(line, sizeof(line), file) != NULL)
 	{
-		Fit			fit = read_line(line, role, password);
+		LineMatch			match = parse_passfile_line(line, role, password);
 
-		if (fit > best)
+		if (match > best)
 			passwords->count = 0;
-		if (fit < best || passwords->count == 2)
+		if (match < best || passwords->count == 2)
 			continue;
-		best = fit;
+		best = match;
 		strlcpy(passwords->text[passwords->count++], password, PGQ_PASSWORD_SIZE);
 	}
 	if (file != NULL)
@@ -57,12 +57,12 @@ pgq_passfile_read(const char *role, PgqPasswords *passwords)
 }
 
 void
-pgq_passfile_mend(void)
+pgq_passfile_fix_permissions(void)
 {
 	char		path[MAXPGPATH];
 	struct stat status;
 
-	pgq_conninfo_get(pgq_conninfo ? pgq_conninfo : "", "passfile", path, sizeof(path));
+	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "passfile", path, sizeof(path));
 	if (path[0] == '\0' || stat(path, &status) != 0 || !S_ISREG(status.st_mode) ||
 		status.st_uid != geteuid() || (status.st_mode & S_IRWXG) == 0 ||
 		(status.st_mode & S_IRWXO) != 0 || chmod(path, status.st_mode & S_IRWXU) != 0)
@@ -75,27 +75,27 @@ pgq_passfile_mend(void)
 }
 
 /* As libpq reads it, for whatever host, port and database: host:port:database:user:password. */
-static Fit
-read_line(const char *line, const char *role, char *password)
+static LineMatch
+parse_passfile_line(const char *line, const char *role, char *password)
 {
 	bool		anywhere = strncmp(line, "*:", 2) == 0;
 	char		field[PGQ_PASSWORD_SIZE];
 
 	if (line[0] == '#')
-		return FIT_NONE;
+		return MATCH_NONE;
 	for (int i = 0; i < 4 && line != NULL; i++)
-		line = next_field(line, field);
+		line = parse_next_field(line, field);
 	if (line == NULL || (strcmp(field, "*") != 0 && strcmp(field, role) != 0))
-		return FIT_NONE;
-	(void) next_field(line, password);
+		return MATCH_NONE;
+	(void) parse_next_field(line, password);
 	if (strcmp(field, role) == 0)
-		return FIT_ROLE;
-	return anywhere ? FIT_ANY : FIT_HOST;
+		return MATCH_ROLE;
+	return anywhere ? MATCH_ANY_ROLE_ANY_HOST : MATCH_ANY_ROLE_ONE_HOST;
 }
 
 /* Returns what follows its colon; NULL = it was the last one. */
 static const char *
-next_field(const char *text, char *field)
+parse_next_field(const char *text, char *field)
 {
 	for (; *text != '\0' && *text != ':' && *text != '\n' && *text != '\r'; text++)
 	{
@@ -108,7 +108,7 @@ next_field(const char *text, char *field)
 }
 
 static void
-append_passwords(StringInfo text, const char *role, const PgqPasswords *passwords)
+append_password_lines(StringInfo text, const char *role, const PgqPasswords *passwords)
 {
 	for (int i = 0; i < passwords->count; i++)
 	{
@@ -137,15 +137,15 @@ pgq_passfile_write(const char *role, const PgqPasswords *passwords)
 	initStringInfo(&text);
 	while (file != NULL && fgets(line, sizeof(line), file) != NULL)
 	{
-		Fit			fit = read_line(line, role, ignored);
+		LineMatch			match = parse_passfile_line(line, role, ignored);
 
 		/* libpq takes the first line that fits; other programs may need those for any role */
-		if (fit != FIT_NONE && !written)
+		if (match != MATCH_NONE && !written)
 		{
-			append_passwords(&text, role, passwords);
+			append_password_lines(&text, role, passwords);
 			written = true;
 		}
-		if (fit != FIT_ROLE)
+		if (match != MATCH_ROLE)
 			appendStringInfoString(&text, line);
 	}
 	if (file != NULL)
@@ -153,7 +153,7 @@ pgq_passfile_write(const char *role, const PgqPasswords *passwords)
 	if (!written && text.len > 0 && text.data[text.len - 1] != '\n')
 		appendStringInfoChar(&text, '\n');
 	if (!written)
-		append_passwords(&text, role, passwords);
+		append_password_lines(&text, role, passwords);
 	written = pgq_file_replace_secret(passwords->path, text.data, text.len);
 	explicit_bzero(text.data, text.len);
 	explicit_bzero(line, sizeof(line));
@@ -166,21 +166,21 @@ pgq_passfile_write(const char *role, const PgqPasswords *passwords)
  * about something else do so, too: then the next connection tries the first password again.
  */
 static bool
-is_about_password(const char *error, const char *role)
+error_mentions_role(const char *error, const char *role)
 {
 	return role[0] != '\0' && strstr(error, role) != NULL;
 }
 
 bool
-pgq_passfile_try_other(const char *error)
+pgq_passfile_swap_on_auth_error(const char *error)
 {
 	PgqPasswords passwords;
 	char		first[PGQ_PASSWORD_SIZE];
-	char		role[PGQ_VALUE_SIZE];
+	char		role[PGQ_CONNINFO_VALUE_SIZE];
 	bool		changed;
 
-	pgq_conninfo_get(pgq_conninfo ? pgq_conninfo : "", "user", role, sizeof(role));
-	if (!is_about_password(error, role))
+	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", role, sizeof(role));
+	if (!error_mentions_role(error, role))
 		return false;
 	pgq_passfile_read(role, &passwords);
 	if (passwords.count < 2)

@@ -28,9 +28,9 @@ extern bool pgq_passfile_write(const char *role, const PgqPasswords *passwords);
  * If that error is about the password, the next connection takes the other one.  False: there is
  * none, or the error is about something else.
  */
-extern bool pgq_passfile_try_other(const char *error);
+extern bool pgq_passfile_swap_on_auth_error(const char *error);
 
 /* At a boot: libpq ignores a file that its group can read, as Kubernetes may have it. */
-extern void pgq_passfile_mend(void);
+extern void pgq_passfile_fix_permissions(void);
 
 #endif							/* PGQ_PASSFILE_H */

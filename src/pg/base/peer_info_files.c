@@ -27,7 +27,7 @@
 #define NOTED_SIZE	(QUORUM_MAX_NODES * 48 + 1)
 
 static void
-add(char *text, const QuorumMember *member)
+append_member_address(char *text, const QuorumMember *member)
 {
 	size_t		length = strlen(text);
 
@@ -36,25 +36,25 @@ add(char *text, const QuorumMember *member)
 }
 
 void
-pgq_members_note(const QuorumView *view)
+pgq_peer_addresses_save(const QuorumView *view)
 {
-	static char noted[NOTED_SIZE] = "";
+	static char saved[NOTED_SIZE] = "";
 	char		text[NOTED_SIZE] = "";
 
 	for (int i = 0; i < view->member_count; i++)
 		if (view->members[i].is_self)
-			add(text, &view->members[i].member);
+			append_member_address(text, &view->members[i].member);
 	for (int i = 0; i < view->member_count; i++)
 		if (!view->members[i].is_self)
-			add(text, &view->members[i].member);
-	if (strcmp(text, noted) == 0)
+			append_member_address(text, &view->members[i].member);
+	if (strcmp(text, saved) == 0)
 		return;
-	strlcpy(noted, text, sizeof(noted));
+	strlcpy(saved, text, sizeof(saved));
 	(void) pgq_file_replace(NOTED_FILE, text, strlen(text));
 }
 
 static void
-recall(QuorumView *view, const char *noted)
+apply_saved_positions(QuorumView *view, const char *saved)
 {
 	unsigned int id;
 	unsigned int timeline;
@@ -62,7 +62,7 @@ recall(QuorumView *view, const char *noted)
 	uint32		low;
 	int			length;
 
-	for (; sscanf(noted, "%u %u %X/%X\n%n", &id, &timeline, &high, &low, &length) == 4; noted += length)
+	for (; sscanf(saved, "%u %u %X/%X\n%n", &id, &timeline, &high, &low, &length) == 4; saved += length)
 	{
 		for (int i = 0; i < view->member_count; i++)
 		{
@@ -75,17 +75,17 @@ recall(QuorumView *view, const char *noted)
 }
 
 void
-pgq_positions_recall(QuorumView *view)
+pgq_peer_positions_load(QuorumView *view)
 {
-	char		noted[NOTED_SIZE];
+	char		saved[NOTED_SIZE];
 
-	if (view->leader == QUORUM_NO_NODE && pgq_file_read(NOTED_FILE, noted, sizeof(noted)) > 0)
-		recall(view, noted);
+	if (view->leader == QUORUM_NO_NODE && pgq_file_read(NOTED_FILE, saved, sizeof(saved)) > 0)
+		apply_saved_positions(view, saved);
 }
 
 /* For the next start, not for a power cut: whoever resigns has no time to wait for a disk. */
 static void
-write_unsynced(const char *text)
+write_positions_unsynced(const char *text)
 {
 	const char *temp = NOTED_FILE ".tmp";
 	int			fd = BasicOpenFile(temp, O_WRONLY | O_CREAT | O_TRUNC | PG_BINARY);
@@ -96,10 +96,10 @@ write_unsynced(const char *text)
 }
 
 void
-pgq_positions_note(const QuorumView *view)
+pgq_peer_positions_save(const QuorumView *view)
 {
-	static QuorumView known;
-	char		noted[NOTED_SIZE];
+	static QuorumView merged;
+	char		saved[NOTED_SIZE];
 	char		text[NOTED_SIZE] = "";
 
 	if (view->leader != QUORUM_NO_NODE)
@@ -107,12 +107,12 @@ pgq_positions_note(const QuorumView *view)
 		(void) unlink(NOTED_FILE);
 		return;
 	}
-	known = *view;
-	(void) pgq_file_read(NOTED_FILE, noted, sizeof(noted));
-	recall(&known, noted);
-	for (int i = 0; i < known.member_count; i++)
+	merged = *view;
+	(void) pgq_file_read(NOTED_FILE, saved, sizeof(saved));
+	apply_saved_positions(&merged, saved);
+	for (int i = 0; i < merged.member_count; i++)
 	{
-		const QuorumMemberView *member = &known.members[i];
+		const QuorumMemberView *member = &merged.members[i];
 		size_t		length = strlen(text);
 
 		if (!member->is_self && member->position.tli != 0)
@@ -120,6 +120,6 @@ pgq_positions_note(const QuorumView *view)
 					 (unsigned int) member->position.tli,
 					 LSN_FORMAT_ARGS((XLogRecPtr) Max(member->position.lsn, member->stream_flush)));
 	}
-	if (strcmp(text, noted) != 0)
-		write_unsynced(text);
+	if (strcmp(text, saved) != 0)
+		write_positions_unsynced(text);
 }

@@ -59,9 +59,9 @@ static pid_t waiting_pid = 0;	/* the program that runs while its server is asked
 static const char **make_argv(const char *path, const char *const *arguments);
 static void pass_secrets(const PgqConninfoSecrets *secrets);
 static int	read_output(const char *name, int input, pid_t pid, const PgqProgramServer *server,
-						PgqProgramLine line, void *arg);
+						PgqProgramLineCallback line, void *arg);
 static bool is_stuck(const PgqProgramServer *server, pid_t pid, uint64 *heard);
-static size_t give_lines(char *text, size_t length, PgqProgramLine line, void *arg);
+static size_t give_lines(char *text, size_t length, PgqProgramLineCallback line, void *arg);
 static void look_around(pid_t pid);
 static bool shutdown_pending(void);
 static void end_holders(int lock);
@@ -87,7 +87,7 @@ pgq_program_find(const char *name, char *path)
 
 bool
 pgq_program_run(const char *name, const char *const *arguments, const PgqProgramServer *server,
-				PgqProgramLine line, void *arg)
+				PgqProgramLineCallback line, void *arg)
 {
 	char		path[MAXPGPATH];
 	const char **argv;
@@ -176,12 +176,12 @@ pgq_program_become(const char **argv, const PgqConninfoSecrets *secrets, int out
 	leave_server(output, output);
 	if (secrets != NULL)
 	{
-		pgq_environment_hide();
+		pgq_environment_hide_libpq_vars();
 		(void) setenv("PGAPPNAME", "pg_quorum", 1);
 		pass_secrets(secrets);
 	}
 	else
-		pgq_environment_give_back();
+		pgq_environment_restore();
 
 	(void) execv(argv[0], unconstify(char *const *, (const char *const *) argv));
 	_exit(127);
@@ -209,7 +209,7 @@ pgq_program_send_off(const char *name, const char *const *arguments, int *input,
 			(void) setsid();
 			(void) dup2(to[0], STDIN_FILENO);
 			leave_server(from[1], STDERR_FILENO);
-			pgq_environment_give_back();
+			pgq_environment_restore();
 			(void) execv(argv[0], unconstify(char *const *, (const char *const *) argv));
 			_exit(127);
 		}
@@ -265,7 +265,7 @@ pass_secrets(const PgqConninfoSecrets *secrets)
  */
 static int
 read_output(const char *name, int input, pid_t pid, const PgqProgramServer *server,
-			PgqProgramLine line, void *arg)
+			PgqProgramLineCallback line, void *arg)
 {
 	uint64		heard = pgq_now_mono();
 	char		text[LINE_SIZE];
@@ -331,10 +331,10 @@ is_stuck(const PgqProgramServer *server, pid_t pid, uint64 *heard)
 		*heard = pgq_now_mono();
 		return true;
 	}
-	if (silent_ms < SILENT_MS || server->answers == NULL)
+	if (silent_ms < SILENT_MS || server->is_responsive == NULL)
 		return false;
 	waiting_pid = pid;
-	answers = server->answers(server->arg);
+	answers = server->is_responsive(server->arg);
 	if (answers)
 		*heard = pgq_now_mono();
 	else
@@ -345,7 +345,7 @@ is_stuck(const PgqProgramServer *server, pid_t pid, uint64 *heard)
 
 /* Returns how much of the text waits for the rest of its line. */
 static size_t
-give_lines(char *text, size_t length, PgqProgramLine line, void *arg)
+give_lines(char *text, size_t length, PgqProgramLineCallback line, void *arg)
 {
 	size_t		start = 0;
 

@@ -19,7 +19,7 @@
 #define PGQ_PROGRAM_NAME	"pg_quorum"
 
 /* One line of what the program says, without its end. */
-typedef void (*PgqProgramLine) (const char *line, void *arg);
+typedef void (*PgqProgramLineCallback) (const char *line, void *arg);
 
 /* Whom a client program talks to. */
 typedef struct PgqProgramServer
@@ -27,7 +27,7 @@ typedef struct PgqProgramServer
 	const PgqConninfoSecrets *secrets;	/* for libpq */
 
 	/* Is it there?  Asked when the program has been silent for a while; NULL = of no use to ask. */
-	bool		(*answers) (const void *arg);
+	bool		(*is_responsive) (const void *arg);
 	const void *arg;
 } PgqProgramServer;
 
@@ -45,7 +45,7 @@ extern bool pgq_program_find(const char *name, char *path);
  * journal.  True when the program ended with status 0.
  */
 extern bool pgq_program_run(const char *name, const char *const *arguments,
-							const PgqProgramServer *server, PgqProgramLine line, void *arg);
+							const PgqProgramServer *server, PgqProgramLineCallback line, void *arg);
 
 /*
  * In a child that was forked just now: become that program, which dies with its parent.

@@ -21,7 +21,7 @@
 
 #ifdef __GLIBC__
 static void
-leave(int status, void *arg pg_attribute_unused())
+exit_without_library_cleanup(int status, void *arg pg_attribute_unused())
 {
 	if (!proc_exit_inprogress || !IsUnderPostmaster)
 		return;
@@ -34,6 +34,6 @@ void
 pgq_quick_exit_init(void)
 {
 #ifdef __GLIBC__
-	(void) on_exit(leave, NULL);	/* atexit() would not tell the status */
+	(void) on_exit(exit_without_library_cleanup, NULL);	/* atexit() would not tell the status */
 #endif
 }

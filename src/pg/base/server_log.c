@@ -20,7 +20,7 @@
 
 /* Is it ours, and do writers find its end by themselves when it is emptied? */
 static bool
-is_too_large(void)
+log_needs_rotation(void)
 {
 	struct stat written;
 	struct stat named;
@@ -34,7 +34,7 @@ is_too_large(void)
 
 /* Up to its end, however much is written meanwhile. */
 static bool
-copy_all(int from, int to)
+copy_until_eof(int from, int to)
 {
 	char		bytes[65536];
 	ssize_t		size;
@@ -46,16 +46,16 @@ copy_all(int from, int to)
 }
 
 void
-pgq_server_log_trim(void)
+pgq_server_log_rotate(void)
 {
 	int			from;
 	int			to;
 
-	if (!is_too_large())
+	if (!log_needs_rotation())
 		return;
 	from = open(LOG_FILE, O_RDWR | O_CLOEXEC);
 	to = open(LOG_FILE ".1", O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, S_IRUSR | S_IWUSR);
-	if (from < 0 || to < 0 || !copy_all(from, to) || ftruncate(from, 0) != 0)
+	if (from < 0 || to < 0 || !copy_until_eof(from, to) || ftruncate(from, 0) != 0)
 		(void) pgq_file_complain("shorten", LOG_FILE);
 	if (from >= 0)
 		close(from);

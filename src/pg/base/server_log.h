@@ -8,6 +8,6 @@
 #include "postgres.h"
 
 /* Now and then, from a process that may take its time. */
-extern void pgq_server_log_trim(void);
+extern void pgq_server_log_rotate(void);
 
 #endif							/* PGQ_SERVER_LOG_H */

@@ -12,9 +12,9 @@
 #define PGQ_SLOT_PREFIX "quorum_"
 
 /* Slot name and application_name of a member; name: NAMEDATALEN bytes. */
-extern void pgq_slot_name(QuorumNodeId id, char *name);
+extern void pgq_slot_name_for_node(QuorumNodeId id, char *name);
 
 /* Whose name it is, if it is written as above; QUORUM_NO_NODE = another one. */
-extern QuorumNodeId pgq_slot_name_owner(const char *name);
+extern QuorumNodeId pgq_slot_name_to_node_id(const char *name);
 
 #endif							/* PGQ_SLOT_NAME_H */

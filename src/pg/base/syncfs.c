@@ -20,33 +20,33 @@
 #include "files.h"
 
 bool
-pgq_syncfs_tells(void)
+pgq_syncfs_reports_errors(void)
 {
-	static int	tells = -1;		/* not looked yet */
+	static int	reports_errors = -1;		/* not looked yet */
 	struct utsname kernel;
 	int			major = 0;
 	int			minor = 0;
 
-	if (tells < 0)
-		tells = uname(&kernel) == 0 && sscanf(kernel.release, "%d.%d", &major, &minor) == 2 &&
+	if (reports_errors < 0)
+		reports_errors = uname(&kernel) == 0 && sscanf(kernel.release, "%d.%d", &major, &minor) == 2 &&
 			(major > 5 || (major == 5 && minor >= 8));
-	return tells > 0;
+	return reports_errors > 0;
 }
 
 bool
-pgq_sync_whole(void)
+pgq_syncfs_is_enabled(void)
 {
 	const struct config_generic *setting = pgq_find_setting("recovery_init_sync_method");
 
 	/* a rewind comes before the default of this library (guc.c) is in force */
-	return setting != NULL && pgq_syncfs_tells() &&
+	return setting != NULL && pgq_syncfs_reports_errors() &&
 		(setting->source <= PGC_S_DYNAMIC_DEFAULT ||
 		 strcmp(GetConfigOption(setting->name, false, false), "syncfs") == 0);
 }
 
 /* What goes meanwhile needs no sync, and what this user may not read the server has not written. */
 static bool
-sync_one(int directory, const char *path, const char *name)
+fsync_directory_entry(int directory, const char *path, const char *name)
 {
 	char		inner[MAXPGPATH];
 	struct stat status;
@@ -61,14 +61,14 @@ sync_one(int directory, const char *path, const char *name)
 	fd = openat(directory, name, O_RDONLY | O_CLOEXEC);
 	if (fd < 0)
 		return errno == ENOENT || errno == EACCES || pgq_file_complain("open", inner);
-	done = S_ISDIR(status.st_mode) ? pgq_files_sync(fd, inner) :
+	done = S_ISDIR(status.st_mode) ? pgq_fsync_directory_tree(fd, inner) :
 		fsync(fd) == 0 || pgq_file_complain("fsync", inner);
 	close(fd);
 	return done;
 }
 
 bool
-pgq_files_sync(int directory, const char *path)
+pgq_fsync_directory_tree(int directory, const char *path)
 {
 	int			fd = dup(directory);
 	DIR		   *dir = fd >= 0 ? fdopendir(fd) : NULL;
@@ -83,7 +83,7 @@ pgq_files_sync(int directory, const char *path)
 	}
 	while (done && (errno = 0, entry = readdir(dir)) != NULL)
 		if (strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0)
-			done = sync_one(directory, path, entry->d_name);
+			done = fsync_directory_entry(directory, path, entry->d_name);
 	if (done && errno != 0)
 		done = pgq_file_complain("read directory", path);
 	closedir(dir);

@@ -16,37 +16,37 @@
 #include "try_catch.h"
 
 const ErrorData *
-pgq_caught(void (*part) (void *argument), void *argument)
+pgq_try_catch(void (*callback) (void *argument), void *argument)
 {
-	static MemoryContext words = NULL;	/* has room, as there may be no more memory */
+	static MemoryContext error_context = NULL;	/* has room, as there may be no more memory */
 	static char no_memory[] = "out of memory";
-	static ErrorData no_words = {.sqlerrcode = ERRCODE_OUT_OF_MEMORY,.message = no_memory};
+	static ErrorData oom_error = {.sqlerrcode = ERRCODE_OUT_OF_MEMORY,.message = no_memory};
 	MemoryContext caller = CurrentMemoryContext;
-	uint32		held = InterruptHoldoffCount;	/* an error sets it to 0; each lock counts in it */
-	bool		exits = ExitOnAnyError;
+	uint32		saved_holdoff_count = InterruptHoldoffCount;	/* an error sets it to 0; each lock counts in it */
+	bool		saved_exit_on_error = ExitOnAnyError;
 	ErrorData  *volatile error = NULL;
 
 	ExitOnAnyError = false;
 	PG_TRY();
 	{
-		if (words == NULL)
-			words = AllocSetContextCreate(TopMemoryContext, "pg_quorum errors", 8192, 8192, 8192);
-		part(argument);
+		if (error_context == NULL)
+			error_context = AllocSetContextCreate(TopMemoryContext, "pg_quorum errors", 8192, 8192, 8192);
+		callback(argument);
 	}
 	PG_CATCH();
 	{
-		error = &no_words;
-		if (words != NULL)
+		error = &oom_error;
+		if (error_context != NULL)
 		{
-			MemoryContextReset(words);
-			MemoryContextSwitchTo(words);
+			MemoryContextReset(error_context);
+			MemoryContextSwitchTo(error_context);
 			error = CopyErrorData();
 		}
 		FlushErrorState();
-		InterruptHoldoffCount = held;
+		InterruptHoldoffCount = saved_holdoff_count;
 	}
 	PG_END_TRY();
 	MemoryContextSwitchTo(caller);
-	ExitOnAnyError = exits;
+	ExitOnAnyError = saved_exit_on_error;
 	return error;
 }

@@ -11,6 +11,6 @@
  * NULL when the part has come to its end; else what went wrong, until the next call.  Locks that
  * the part has taken are still held then.
  */
-extern const ErrorData *pgq_caught(void (*part) (void *argument), void *argument);
+extern const ErrorData *pgq_try_catch(void (*callback) (void *argument), void *argument);
 
 #endif							/* PGQ_TRY_CATCH_H */

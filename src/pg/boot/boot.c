@@ -32,7 +32,7 @@ void
 pgq_boot(void)
 {
 	if (pgq_walsync_missed())
-		pg_atomic_write_u32(&pgq_shared->unsynced, 1);
+		pg_atomic_write_u32(&pgq_shared->wal_unsynced, 1);
 	read_state(pgq_shared);
 	pgq_archive_load();
 	if (pgq_shared->boot_membership != PGQ_NO_MEMBER)
@@ -55,7 +55,7 @@ read_state(PgqShared *shared)
 
 	/* a member whose settings are wrong obeys the rules of a member all the same */
 	pg_atomic_write_u64(&shared->fence_term, hard.term);
-	pg_atomic_write_u32(&shared->member, 1);
+	pg_atomic_write_u32(&shared->is_member, 1);
 
 	/* at every start of shared memory: a server may have become a member while it ran */
 	pgq_guc_override_managed(hard.node_id);
@@ -74,7 +74,7 @@ settings_fit(char *notice)
 	if (recoveryTarget != RECOVERY_TARGET_UNSET || access(RECOVERY_SIGNAL_FILE, F_OK) == 0)
 		return pgq_because(notice,
 						   "a recovery target or recovery.signal is set on a member of a cluster");
-	if (pgq_guc_check(&why))
+	if (pgq_guc_check_current(&why))
 		return true;
 	strlcpy(notice, why.message, QUORUM_REASON_SIZE);
 	return false;

@@ -95,7 +95,7 @@ pgq_last_call_init(void)
 	sizeof(bool), NULL};
 	struct sigaction action = {.sa_handler = on_question, .sa_flags = SA_RESTART};
 
-	pgq_shmem_block(&block);
+	pgq_shmem_register_block(&block);
 	for (int file = 0; file < FILES_MAX; file++)
 		inherited[file] = is_port(file);
 
@@ -314,7 +314,7 @@ is_sure_to_restart(void)
 {
 	char		problem[QUORUM_REASON_SIZE];
 
-	return pg_atomic_read_u32(&pgq_shared->stop_kept) != 0 || pgq_start_possible(problem);
+	return pg_atomic_read_u32(&pgq_shared->deferred_stop_signal) != 0 || pgq_start_possible(problem);
 }
 
 void
@@ -347,7 +347,7 @@ pgq_last_call(void)
 		over = !is_sure_to_restart();
 	}
 	if (!over)
-		pg_atomic_write_u32(&pgq_shared->leaving, 1);
+		pg_atomic_write_u32(&pgq_shared->stepping_down, 1);
 	while (!over && now < until)
 	{
 		uint64		looked_at = now;

@@ -63,7 +63,7 @@ pgq_origins_init(void)
 	int			needed = 0;
 	char		text[16];
 
-	pgq_log_watch(PGQ_HEARD_NO_ORIGIN, on_no_place);
+	pgq_log_watch_register(PGQ_LOG_EVENT_NO_FREE_ORIGIN, on_no_place);
 
 	if (stat(STATES_FILE, &states) == 0)
 		needed = (int) Min((states.st_size - STATES_REST) / STATE_SIZE, PLACES_MAX);

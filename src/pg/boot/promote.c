@@ -67,7 +67,7 @@ static bool signal_promotion(char *why);
 void
 pgq_promote_init(void)
 {
-	pgq_log_watch(PGQ_HEARD_PROMOTION, on_promotion);
+	pgq_log_watch_register(PGQ_LOG_EVENT_PROMOTION, on_promotion);
 }
 
 /* For every process of this boot: children inherit value and hook, reloads pass the hook. */
@@ -238,7 +238,7 @@ log_level_check(PgqLogLevel *newval, void **extra, GucSource source)
 		return false;
 	if (pgq_watched_level_of(*newval, *extra) < FATAL)
 		return true;
-	return pgq_log_level_make_log(newval, extra, source, prev_log_level_check);
+	return pgq_log_level_set_to_log(newval, extra, source, prev_log_level_check);
 }
 
 /*
@@ -316,10 +316,10 @@ let_clients_in(int code, Datum arg pg_attribute_unused())
 
 	if (code != 0 || RecoveryInProgress() || !HotStandbyActive())
 		return;
-	ConditionVariablePrepareToSleep(&pgq_shared->taken_over);
-	while ((pg_atomic_read_u32(&pgq_shared->taking_over) != 0 || pgq_serves_its_first()) &&
+	ConditionVariablePrepareToSleep(&pgq_shared->taking_over_cv);
+	while ((pg_atomic_read_u32(&pgq_shared->taking_over) != 0 || pgq_gate_just_opened()) &&
 		   PostmasterIsAlive() && pgq_now_mono() < until)
-		(void) ConditionVariableTimedSleep(&pgq_shared->taken_over, CALM_LOOK_MS,
+		(void) ConditionVariableTimedSleep(&pgq_shared->taking_over_cv, CALM_LOOK_MS,
 										   PG_WAIT_EXTENSION);
 	ConditionVariableCancelSleep();
 }

@@ -46,7 +46,7 @@ pgq_recovery_settings_init(void)
 	char		why[QUORUM_REASON_SIZE];
 	int			needed[PGQ_RECOVERY_SETTINGS];
 
-	pgq_log_watch(PGQ_HEARD_REPLAY_STOPPED, on_replay_stopped);
+	pgq_log_watch_register(PGQ_LOG_EVENT_REPLAY_STOPPED, on_replay_stopped);
 
 	if (!EnableHotStandby || (pgq_state_read(&hard, why) == PGQ_NO_MEMBER && !is_own_copy()))
 		return;
@@ -70,7 +70,7 @@ pgq_recovery_settings_init(void)
 static bool
 is_own_copy(void)
 {
-	return access(PGQ_LATE_COPY, F_OK) == 0 ||
+	return access(PGQ_UNDO_COPY_FILE, F_OK) == 0 ||
 		(access(PGQ_JOIN_MARK, F_OK) == 0 && access(STANDBY_SIGNAL_FILE, F_OK) == 0);
 }
 
@@ -107,7 +107,7 @@ bool
 pgq_recovery_keeps(const char *name)
 {
 	int			needed[PGQ_RECOVERY_SETTINGS];
-	bool		known = RecoveryInProgress() && !pgq_shared->late && read_needed(needed);
+	bool		known = RecoveryInProgress() && !pgq_shared->is_delayed && read_needed(needed);
 
 	for (int i = 0; i < PGQ_RECOVERY_SETTINGS; i++)
 	{

@@ -52,7 +52,7 @@ pgq_await_others(void)
 
 	while (pgq_now_mono() < until && is_turn_of_another())
 	{
-		pg_atomic_write_u32(&pgq_shared->awaits_start, 1);
+		pg_atomic_write_u32(&pgq_shared->replay_awaits_restart, 1);
 		ProcessStartupProcInterrupts();
 		pg_usleep(LOOK_US);
 	}

@@ -110,7 +110,7 @@ pgq_broadcast_init(void)
 	const char *source;
 	XLogRecPtr	end;
 
-	pgq_shmem_block(&block);
+	pgq_shmem_register_block(&block);
 	said = pgq_text_file_read(SAID_FILE);
 	if (said == NULL)
 		return;
@@ -324,7 +324,7 @@ take(const char *text, XLogRecPtr end)
 	MemoryContext scratch = AllocSetContextCreate(TopMemoryContext, "common settings in the WAL",
 												  ALLOCSET_DEFAULT_SIZES);
 	MemoryContext caller = MemoryContextSwitchTo(scratch);
-	const ErrorData *error = pgq_caught(take_told, &(Told) {text, end});
+	const ErrorData *error = pgq_try_catch(take_told, &(Told) {text, end});
 
 	if (error != NULL)
 	{

@@ -32,14 +32,14 @@
 static const char *until_full(bool fails);
 static const char *make_backup(const char *hint);
 static bool archiver_fails(PgqFound found);
-static void check_hole(PgqFound found, const PgqArchived *archived);
-static void check_backup(PgqFound found, const PgqArchived *archived);
+static void check_hole(PgqFound found, const PgqArchiveProgress *archived);
+static void check_backup(PgqFound found, const PgqArchiveProgress *archived);
 static bool waits_for_full_segment(PgqFound found);
 
 void
 pgq_check_archive(PgqFound found)
 {
-	PgqArchived archived;
+	PgqArchiveProgress archived;
 	char		detail[QUORUM_REASON_SIZE];
 	XLogRecPtr	end = RecoveryInProgress() ? GetXLogReplayRecPtr(NULL) : GetFlushRecPtr(NULL);
 	int64		behind;
@@ -49,8 +49,8 @@ pgq_check_archive(PgqFound found)
 	pgq_archive_get(&archived);
 	check_hole(found, &archived);
 	check_backup(found, &archived);
-	if (RecoveryInProgress() && !pgq_shared->late && archived.archive != 0 &&
-		archived.archive != pgq_archive_command_hash())
+	if (RecoveryInProgress() && !pgq_shared->is_delayed && archived.command_hash != 0 &&
+		archived.command_hash != pgq_archive_command_hash())
 		found("warning", "After a change of the leader WAL would go elsewhere, and a restore would end there.",
 			  "Set archive_command or archive_library alike on every member.",
 			  "the leader archives with another command than this server would");
@@ -140,7 +140,7 @@ make_backup(const char *hint)
 }
 
 static void
-check_hole(PgqFound found, const PgqArchived *archived)
+check_hole(PgqFound found, const PgqArchiveProgress *archived)
 {
 	char		detail[QUORUM_REASON_SIZE];
 
@@ -156,15 +156,15 @@ check_hole(PgqFound found, const PgqArchived *archived)
 
 /* On the leader alone: every member knows it. */
 static void
-check_backup(PgqFound found, const PgqArchived *archived)
+check_backup(PgqFound found, const PgqArchiveProgress *archived)
 {
 	char		detail[QUORUM_REASON_SIZE];
 
-	if (RecoveryInProgress() || archived->moved_at == InvalidXLogRecPtr ||
-		archived->lsn <= archived->moved_at)
+	if (RecoveryInProgress() || archived->moved_lsn == InvalidXLogRecPtr ||
+		archived->lsn <= archived->moved_lsn)
 		return;
 	snprintf(detail, sizeof(detail), "WAL from %X/%X on was archived with another archive_command than before, since %s.",
-			 LSN_FORMAT_ARGS(archived->moved_at), timestamptz_to_str(archived->moved_since));
+			 LSN_FORMAT_ARGS(archived->moved_lsn), timestamptz_to_str(archived->moved_since));
 	found("warning", detail,
 		  make_backup("Make a base backup: a restore of an older one may need both archives."),
 		  "there is no base backup from after the change of the WAL archive");
@@ -209,15 +209,15 @@ pgq_check_idle_slots(PgqFound found)
 			logical = SlotIsLogical(slot);
 			left = is_left_behind(slot);
 			SpinLockAcquire(&slot->mutex);
-			if (pgq_slot_owner(slot) == 0 && !pgq_slot_is_invalidated(slot))
+			if (pgq_slot_active_pid(slot) == 0 && !pgq_slot_is_invalidated(slot))
 				from = slot->data.restart_lsn;
 			SpinLockRelease(&slot->mutex);
 			strlcpy(name, NameStr(slot->data.name), sizeof(name));
 		}
 		LWLockRelease(ReplicationSlotControlLock);
-		if (from == InvalidXLogRecPtr || pgq_slot_name_owner(name) != QUORUM_NO_NODE ||
+		if (from == InvalidXLogRecPtr || pgq_slot_name_to_node_id(name) != QUORUM_NO_NODE ||
 			from + wal_segment_size > redo ||
-			(RecoveryInProgress() && pgq_guc_keeps_slot(name)))
+			(RecoveryInProgress() && pgq_guc_is_in_keep_slots(name)))
 			continue;
 		drop = psprintf("SELECT pg_drop_replication_slot('%s')", name);
 		snprintf(detail, sizeof(detail), "It keeps WAL from %X/%X on, " INT64_FORMAT " MB.%s%s%s",

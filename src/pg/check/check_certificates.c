@@ -141,13 +141,13 @@ void
 pgq_check_certificates(PgqFound found)
 {
 	const char *conninfo = pgq_conninfo != NULL ? pgq_conninfo : "";
-	char		path[PGQ_VALUE_SIZE];
+	char		path[PGQ_CONNINFO_VALUE_SIZE];
 
 	if (strcmp(GetConfigOption("ssl", false, false), "on") == 0)
 		check_own_files(found);
-	pgq_conninfo_get(conninfo, "sslcert", path, sizeof(path));
+	pgq_conninfo_get_value(conninfo, "sslcert", path, sizeof(path));
 	check_file(found, path, false, "sslcert in quorum.conninfo");
-	pgq_conninfo_get(conninfo, "sslrootcert", path, sizeof(path));
+	pgq_conninfo_get_value(conninfo, "sslrootcert", path, sizeof(path));
 	if (strcmp(path, "system") != 0)
 		check_file(found, path, true, "sslrootcert in quorum.conninfo");
 }

@@ -43,7 +43,7 @@ has_other_secret(const QuorumView *view, int index)
 	const QuorumMemberView *member = &view->members[index];
 
 	return !member->is_self && member->heard &&
-		(pg_atomic_read_u32(&pgq_shared->misfits) >> index & 1) != 0;
+		(pg_atomic_read_u32(&pgq_shared->secret_rejected_mask) >> index & 1) != 0;
 }
 
 void

@@ -105,7 +105,7 @@ follows(void)
 static bool
 led_before(void)
 {
-	return pgq_is_member() && pg_atomic_read_u32(&pgq_shared->has_served) != 0 &&
+	return pgq_is_member() && pg_atomic_read_u32(&pgq_shared->gate_has_opened) != 0 &&
 		!pgq_gate_may_serve() && !RecoveryInProgress();
 }
 
@@ -130,10 +130,10 @@ pgq_farewell_gate_opens(void)
 
 	if (pgq_gate_may_serve())
 		return true;
-	ConditionVariablePrepareToSleep(&pgq_shared->taken_over);
-	while (!(opens = pgq_gate_may_serve()) && pg_atomic_read_u32(&pgq_shared->has_served) == 0 &&
+	ConditionVariablePrepareToSleep(&pgq_shared->taking_over_cv);
+	while (!(opens = pgq_gate_may_serve()) && pg_atomic_read_u32(&pgq_shared->gate_has_opened) == 0 &&
 		   PostmasterIsAlive() && pgq_now_mono() < until)
-		(void) ConditionVariableTimedSleep(&pgq_shared->taken_over, GATE_LOOK_MS,
+		(void) ConditionVariableTimedSleep(&pgq_shared->taking_over_cv, GATE_LOOK_MS,
 										   PG_WAIT_EXTENSION);
 	ConditionVariableCancelSleep();
 	return opens;
@@ -143,7 +143,7 @@ pgq_farewell_gate_opens(void)
 static void
 refuse_if_leaving(void)
 {
-	if (pg_atomic_read_u32(&pgq_shared->leaving) == 0)
+	if (pg_atomic_read_u32(&pgq_shared->stepping_down) == 0)
 		return;
 	ereport(FATAL,
 			(errcode(ERRCODE_CANNOT_CONNECT_NOW),

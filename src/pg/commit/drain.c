@@ -85,7 +85,7 @@ pgq_rest_step(pid_t whom)
 
 	spared = whom;
 	pgq_rest_session_spare(whom);
-	pg_atomic_write_u64(&pgq_shared->rests_until, pgq_now_mono() + DOOR_US);
+	pg_atomic_write_u64(&pgq_shared->drain_until, pgq_now_mono() + DOOR_US);
 	pg_memory_barrier();
 	send_away(&going, &working);
 }
@@ -93,13 +93,13 @@ pgq_rest_step(pid_t whom)
 bool
 pgq_rest_is_under_way(void)
 {
-	return pg_atomic_read_u64(&pgq_shared->rests_until) > pgq_now_mono();
+	return pg_atomic_read_u64(&pgq_shared->drain_until) > pgq_now_mono();
 }
 
 bool
 pgq_rest_clients_go_on(void)
 {
-	return pgq_last_call_has_begun() || pg_atomic_read_u32(&pgq_shared->leaving) != 0;
+	return pgq_last_call_has_begun() || pg_atomic_read_u32(&pgq_shared->stepping_down) != 0;
 }
 
 bool
@@ -121,7 +121,7 @@ pgq_rest_leave(void)
 	int			going;
 	int			working;
 
-	if (RecoveryInProgress() || pg_atomic_exchange_u32(&pgq_shared->leaving, 1) != 0)
+	if (RecoveryInProgress() || pg_atomic_exchange_u32(&pgq_shared->stepping_down, 1) != 0)
 		return;
 	spared = 0;
 	send_away(&going, &working);
@@ -147,7 +147,7 @@ send_away(int *going, int *working)
 		PGPROC	   *proc = &ProcGlobal->allProcs[i];
 		pid_t		pid = ((volatile PGPROC *) proc)->pid;
 
-		if (pid == 0 || pid == spared || !pgq_proc_is_session(proc) || kill(pid, 0) != 0 ||
+		if (pid == 0 || pid == spared || !pgq_proc_is_client_backend(proc) || kill(pid, 0) != 0 ||
 			(!OidIsValid(proc->databaseId) && !may_begin(i)) || is_patient(proc, i))
 			continue;
 		if (told[i] != pid && may_go(proc, i) && BackendPidGetProc(pid) == proc &&
@@ -222,7 +222,7 @@ pgq_rest_session_init(void)
 	static const PgqBlock block = {"pg_quorum rest", &shared, offsetof(RestShared, sessions),
 	sizeof(RestSession), NULL};
 
-	pgq_shmem_block(&block);
+	pgq_shmem_register_block(&block);
 }
 
 void

@@ -368,7 +368,7 @@ refuse_commit(bool prepared)
 {
 	int			level = pgq_farewell_level();
 
-	(void) pg_atomic_fetch_add_u64(&pgq_shared->counts.refused_commits, 1);
+	(void) pg_atomic_fetch_add_u64(&pgq_shared->event_counters.refused_commits, 1);
 	ereport(level,
 			(errcode(pgq_farewell_sqlstate(level)),
 			 level == FATAL ?

@@ -77,11 +77,11 @@ pgq_gate_begin(void)
 void
 pgq_gate_set(bool open)
 {
-	if (open && pg_atomic_read_u64(&pgq_shared->serves_since) == 0)
-		pg_atomic_write_u64(&pgq_shared->serves_since, pgq_now_mono());
+	if (open && pg_atomic_read_u64(&pgq_shared->gate_first_opened_at) == 0)
+		pg_atomic_write_u64(&pgq_shared->gate_first_opened_at, pgq_now_mono());
 	pg_atomic_write_u32(&pgq_shared->gate_open, open ? 1 : 0);
 	if (open)
-		pg_atomic_write_u32(&pgq_shared->has_served, 1);
+		pg_atomic_write_u32(&pgq_shared->gate_has_opened, 1);
 }
 
 /*

@@ -129,7 +129,7 @@ pgq_gather_init(void)
 {
 	static const PgqBlock block = {"pg_quorum commits", &pgq_gather, sizeof(PgqGather), 0, NULL};
 
-	pgq_shmem_block(&block);
+	pgq_shmem_register_block(&block);
 	DefineCustomBoolVariable("quorum.gather_commits",
 							 "Commits of clients that come back together share one flush.",
 							 "Only where early WAL is worth it.",
@@ -193,7 +193,7 @@ depart(PgqGather *gather, uint32 group, uint64 now, uint32 flush_us)
 	pg_atomic_write_u32(&gather->returned, 0);
 	pg_atomic_write_u64(&gather->departed, GetXLogInsertRecPtr());
 	pg_atomic_write_u64(&gather->landed_at, 0);
-	pg_atomic_write_u64(&pgq_shared->early.flush_at, size > 1 ? now + records_us : 0);
+	pg_atomic_write_u64(&pgq_shared->early_send.group_flush_at, size > 1 ? now + records_us : 0);
 	if (size > 1)
 		wake_everybody(gather);
 }
@@ -202,7 +202,7 @@ depart(PgqGather *gather, uint32 group, uint64 now, uint32 flush_us)
 static void
 delay_flush(void)
 {
-	uint64		flush_at = pg_atomic_read_u64(&pgq_shared->early.flush_at);
+	uint64		flush_at = pg_atomic_read_u64(&pgq_shared->early_send.group_flush_at);
 	uint64		now = pgq_now_mono();
 
 	if (CommitDelay != 0 || flush_at <= now)
@@ -217,12 +217,12 @@ void
 pgq_gather_wait(void)
 {
 	PgqGather  *gather = pgq_gather;
-	uint32		flush_us = pg_atomic_read_u32(&pgq_shared->early.flush_us);
+	uint32		flush_us = pg_atomic_read_u32(&pgq_shared->early_send.flush_us);
 	uint32		group;
 	uint64		limit;
 	uint64		now;
 
-	if (!gather_commits || flush_us == 0 || pg_atomic_read_u32(&pgq_shared->early.worth_it) == 0 ||
+	if (!gather_commits || flush_us == 0 || pg_atomic_read_u32(&pgq_shared->early_send.flush_is_slow) == 0 ||
 		!pgq_gather_pays(gather, flush_us))
 		return;
 	group = pg_atomic_read_u32(&gather->group);

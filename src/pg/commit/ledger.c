@@ -60,7 +60,7 @@ pgq_ledger_publish(const QuorumSyncRule *rule)
 		char		name[NAMEDATALEN];
 		ReplicationSlot *slot;
 
-		pgq_slot_name(rule->ids[i], name);
+		pgq_slot_name_for_node(rule->ids[i], name);
 		slot = SearchNamedReplicationSlot(name, true);
 		index[i] = slot ? ReplicationSlotIndex(slot) : -1;
 	}
@@ -145,7 +145,7 @@ refresh_copy(void)
 
 	for (int i = 0; i < copy.rule.count; i++)
 	{
-		pgq_slot_name(copy.rule.ids[i], copy.name[i]);
+		pgq_slot_name_for_node(copy.rule.ids[i], copy.name[i]);
 		copy.walsnd[i] = copy.proof[i] = 0;
 	}
 }

@@ -39,7 +39,7 @@ wait_until_held(XLogRecPtr lsn)
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 errmsg("no quorum holds the next commit"),
 					 errdetail("Subscribers receive only commits that each later leader has.")));
-		pgq_nap(NAP_MS);
+		pgq_latch_sleep(NAP_MS);
 	}
 }
 

@@ -47,7 +47,7 @@ pgq_read_age_init(void)
 {
 	static const PgqBlock block = {"pg_quorum read age", &shared, sizeof(*shared), 0, fill};
 
-	pgq_shmem_block(&block);
+	pgq_shmem_register_block(&block);
 }
 
 /* The moment of which the data at this place of the log are; 0 = not known.  With the lock. */

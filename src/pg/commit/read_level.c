@@ -108,10 +108,10 @@ pgq_read_level_confirm(bool (*may_serve) (void))
 
 	if (read_consistency == READ_ELECTED)
 		may_serve = is_elected;
-	ConditionVariablePrepareToSleep(&pgq_shared->read_confirmed);
+	ConditionVariablePrepareToSleep(&pgq_shared->read_confirmed_cv);
 	for (;;)
 	{
-		if (standby && pg_atomic_read_u64(&pgq_shared->held_lsn) >= seen)
+		if (standby && pg_atomic_read_u64(&pgq_shared->quorum_lsn) >= seen)
 			break;
 		if (!standby && !may_serve())
 			break;
@@ -121,7 +121,7 @@ pgq_read_level_confirm(bool (*may_serve) (void))
 			give_up(standby);
 		pg_atomic_write_u32(&pgq_shared->confirm_wanted, 1);
 		pgq_shmem_wake_worker();
-		(void) ConditionVariableTimedSleep(&pgq_shared->read_confirmed, ASK_AGAIN_MS,
+		(void) ConditionVariableTimedSleep(&pgq_shared->read_confirmed_cv, ASK_AGAIN_MS,
 										   PG_WAIT_EXTENSION);
 	}
 	ConditionVariableCancelSleep();
@@ -138,9 +138,9 @@ void
 pgq_read_level_publish(QuorumTime confirmed_at, XLogRecPtr held)
 {
 	if (pg_atomic_read_u64(&pgq_shared->confirmed_at) == (uint64) confirmed_at &&
-		pg_atomic_read_u64(&pgq_shared->held_lsn) == held)
+		pg_atomic_read_u64(&pgq_shared->quorum_lsn) == held)
 		return;
 	pg_atomic_write_u64(&pgq_shared->confirmed_at, (uint64) confirmed_at);
-	pg_atomic_write_u64(&pgq_shared->held_lsn, held);
-	ConditionVariableBroadcast(&pgq_shared->read_confirmed);
+	pg_atomic_write_u64(&pgq_shared->quorum_lsn, held);
+	ConditionVariableBroadcast(&pgq_shared->read_confirmed_cv);
 }

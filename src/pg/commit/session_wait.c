@@ -77,12 +77,12 @@ pgq_session_wait_publish(const QuorumView *view)
 		stands_since = 0;
 	else if (stands && stands_since == 0)
 		stands_since = now;
-	taking_over = !view->gate_open && pg_atomic_read_u32(&pgq_shared->has_served) == 0 &&
+	taking_over = !view->gate_open && pg_atomic_read_u32(&pgq_shared->gate_has_opened) == 0 &&
 		(view->role == QUORUM_ROLE_LEADER || view->leads_next ||
 		 (stands && now - stands_since < ELECTION_US_MAX));
 
 	if (pg_atomic_exchange_u32(&pgq_shared->taking_over, taking_over) != taking_over)
-		ConditionVariableBroadcast(&pgq_shared->taken_over);
+		ConditionVariableBroadcast(&pgq_shared->taking_over_cv);
 }
 
 void
@@ -136,13 +136,13 @@ wait_for_gate(void)
 
 	/* replay must not have to wait for what this session could still see */
 	InvalidateCatalogSnapshot();
-	pgq_end_transaction_timeout();
+	pgq_disable_transaction_timeout();
 	(void) pq_flush();
 
-	ConditionVariablePrepareToSleep(&pgq_shared->taken_over);
+	ConditionVariablePrepareToSleep(&pgq_shared->taking_over_cv);
 	while (takes_over() && pgq_now_mono() < until && pgq_have_free_procs(CONNECTIONS_LEFT) &&
 		   pq_check_connection())
-		(void) ConditionVariableTimedSleep(&pgq_shared->taken_over, LOOK_AGAIN_MS,
+		(void) ConditionVariableTimedSleep(&pgq_shared->taking_over_cv, LOOK_AGAIN_MS,
 										   PG_WAIT_EXTENSION);
 	ConditionVariableCancelSleep();
 }

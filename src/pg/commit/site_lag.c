@@ -50,7 +50,7 @@ pgq_site_lag_init(void)
 							"Until it has caught up.  0: they wait for ever.",
 							&pgq_site_lag_timeout, 10000, 0, INT_MAX, PGC_SIGHUP, GUC_UNIT_MS,
 							NULL, NULL, NULL);
-	pgq_shmem_block(&block);
+	pgq_shmem_register_block(&block);
 }
 
 bool

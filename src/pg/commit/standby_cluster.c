@@ -63,7 +63,7 @@ pgq_standby_cluster_init(void)
 	static const PgqBlock block = {"pg_quorum standby cluster", (void *) &shared,
 	offsetof(StandbyCluster, read_only), sizeof(pg_atomic_uint32), fill};
 
-	pgq_shmem_block(&block);
+	pgq_shmem_register_block(&block);
 	DefineCustomBoolVariable("quorum.write_in_standby",
 							 "Lets this session write in a standby cluster.",
 							 "For changes that the other cluster does not send, such as subscriptions. They are lost when the cluster is copied again.",
@@ -207,7 +207,7 @@ end_writers(bool all)
 		bool		between = pgq_proc_lxid(seen) == InvalidLocalTransactionId;
 
 		if (pid == 0 || pid == MyProcPid || !OidIsValid(proc->databaseId) ||
-			!pgq_proc_is_session(proc) || BackendPidGetProc(pid) != proc)
+			!pgq_proc_is_client_backend(proc) || BackendPidGetProc(pid) != proc)
 			continue;
 		if (writes)
 			writers++;
@@ -230,7 +230,7 @@ pgq_standby_cluster_drain(int64 timeout_us)
 	{
 		if (pgq_now_mono() - begun > (uint64) timeout_us)
 			return false;
-		pgq_nap(DRAIN_NAP_MS);
+		pgq_latch_sleep(DRAIN_NAP_MS);
 	}
 	return true;
 }

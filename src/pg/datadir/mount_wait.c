@@ -59,7 +59,7 @@ static void
 pgq_temporary_init(void)
 {
 	on_proc_exit(note_at_end, 0);
-	pgq_log_watch(PGQ_HEARD_CHECKPOINT_END, note_at_checkpoint);
+	pgq_log_watch_register(PGQ_LOG_EVENT_CHECKPOINT_END, note_at_checkpoint);
 }
 
 /* Not in children: they forget what their postmaster has registered. */

@@ -28,7 +28,7 @@ makes_files_in(XLogReaderState *record, Oid tablespace)
 	const char *data = XLogRecGetData(record);
 
 	if (XLogRecGetRmid(record) == RM_SMGR_ID && info == XLOG_SMGR_CREATE)
-		return pgq_files_tablespace((const PgqFiles *) data) == tablespace;
+		return pgq_locator_tablespace((const PgqRelFileLocator *) data) == tablespace;
 	if (XLogRecGetRmid(record) != RM_DBASE_ID)
 		return false;
 	if (info == XLOG_DBASE_CREATE_FILE_COPY)

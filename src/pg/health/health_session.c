@@ -36,7 +36,7 @@ static PgqBlock block = {"pg_quorum serving", &pgq_serving, sizeof(PgqServing), 
 void
 pgq_serving_init(void)
 {
-	pgq_shmem_block(&block);
+	pgq_shmem_register_block(&block);
 }
 
 /* Who has connected to a Unix socket cannot lie about its process. */

@@ -33,50 +33,50 @@
 static int	list_others(const QuorumView *view, const QuorumMemberView **others);
 static void put_best_first(const QuorumMemberView **others, int count);
 static bool could_lead(const QuorumMemberView *member);
-static bool refused_before(const PgqTrial *last, QuorumNodeId id);
-static bool is_refused(const QuorumMember *member, PgqRefusal *refusal);
-static void publish(const PgqTrial *trial);
+static bool refused_before(const PgqProbeResult *last, QuorumNodeId id);
+static bool is_refused(const QuorumMember *member, PgqProbeFailure *refusal);
+static void publish(const PgqProbeResult *trial);
 
 void
 pgq_trial_run(PgqTrialScope scope)
 {
 	static QuorumView view;
-	static PgqTrial trial;
-	static PgqTrial last;
+	static PgqProbeResult trial;
+	static PgqProbeResult last;
 	const QuorumMemberView *others[QUORUM_MAX_NODES];
 	int			count;
 	int			first;
 
 	memset(&trial, 0, sizeof(trial));
-	trial.at = pgq_now_mono();
+	trial.started_at = pgq_now_mono();
 	if (!pgq_shmem_copy_view(&view))
 		return;
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
-	last = pgq_shared->trial;
+	last = pgq_shared->probe_result;
 	LWLockRelease(pgq_shared->lock);
 
 	count = list_others(&view, others);
-	trial.all = scope == PGQ_TRIAL_ALL || count <= TRIED_MAX;
-	trial.best = scope == PGQ_TRIAL_BEST;
-	trial.turn = last.turn + (scope == PGQ_TRIAL_TURN ? TRIED_MAX : 0);
-	first = scope == PGQ_TRIAL_TURN && count > 0 ? last.turn % count : 0;
+	trial.probed_all = scope == PGQ_TRIAL_ALL || count <= TRIED_MAX;
+	trial.best_first = scope == PGQ_TRIAL_BEST;
+	trial.next_index = last.next_index + (scope == PGQ_TRIAL_TURN ? TRIED_MAX : 0);
+	first = scope == PGQ_TRIAL_TURN && count > 0 ? last.next_index % count : 0;
 	for (int i = 0; i < count; i++)
 	{
 		const QuorumMember *member;
 		bool		again;
 
-		if (trial.best)
+		if (trial.best_first)
 			put_best_first(others + i, count - i);
 		member = &others[(first + i) % count]->member;
-		again = refused_before(&last, member->id) && pgq_now_mono() - trial.at < AGAIN_US;
-		if (!trial.all && !trial.best && i >= TRIED_MAX && !again)
+		again = refused_before(&last, member->id) && pgq_now_mono() - trial.started_at < AGAIN_US;
+		if (!trial.probed_all && !trial.best_first && i >= TRIED_MAX && !again)
 			continue;
-		if (is_refused(member, &trial.refusals[trial.count]))
+		if (is_refused(member, &trial.failures[trial.count]))
 			trial.count++;
-		else if (trial.best)
+		else if (trial.best_first)
 			break;
 	}
-	pgq_obstacle_find(trial.obstacle);
+	pgq_obstacle_find(trial.backup_blocker);
 	publish(&trial);
 }
 
@@ -117,11 +117,11 @@ put_best_first(const QuorumMemberView **others, int count)
 }
 
 static bool
-refused_before(const PgqTrial *last, QuorumNodeId id)
+refused_before(const PgqProbeResult *last, QuorumNodeId id)
 {
 	for (int i = 0; i < last->count; i++)
 	{
-		if (last->refusals[i].id == id)
+		if (last->failures[i].id == id)
 			return true;
 	}
 	return false;
@@ -159,7 +159,7 @@ is_closed(const char *reason)
 }
 
 static bool
-is_refused(const QuorumMember *member, PgqRefusal *refusal)
+is_refused(const QuorumMember *member, PgqProbeFailure *refusal)
 {
 	static PgqSource source;
 	PgqSourceFacts facts;
@@ -167,7 +167,7 @@ is_refused(const QuorumMember *member, PgqRefusal *refusal)
 	refusal->id = member->id;
 	if (!pgq_source_make(&source, member->name, member->host, member->pg_port))
 	{
-		refusal->stream = true;
+		refusal->stream_failed = true;
 		strlcpy(refusal->reason, source.why_not, sizeof(refusal->reason));
 		return true;
 	}
@@ -176,8 +176,8 @@ is_refused(const QuorumMember *member, PgqRefusal *refusal)
 		if (tried > 0)
 			pgq_program_pause(TRY_AGAIN_MS);
 		memset(&facts, 0, sizeof(facts));
-		refusal->stream = !pgq_source_streams(&source, refusal->reason);
-		if (refusal->stream)
+		refusal->stream_failed = !pgq_source_streams(&source, refusal->reason);
+		if (refusal->stream_failed)
 			continue;
 		(void) pgq_source_ask(&source, &facts, refusal->reason);
 		if (facts.may_rewind)
@@ -186,7 +186,7 @@ is_refused(const QuorumMember *member, PgqRefusal *refusal)
 			snprintf(refusal->reason, sizeof(refusal->reason),
 					 "%s: the role lacks the grants for pg_rewind", source.name);
 	}
-	return !refusal->stream || !is_closed(refusal->reason);
+	return !refusal->stream_failed || !is_closed(refusal->reason);
 }
 
 void
@@ -207,83 +207,83 @@ pgq_trial_look(void)
 			pgq_source_make(&source, member->name, member->host, member->pg_port) &&
 			pgq_source_ask(&source, &facts, why) != PGQ_SOURCE_SILENT &&
 			pgq_source_has_place(&source, why))
-			pg_atomic_write_u32(&pgq_shared->source_ready, facts.term);
+			pg_atomic_write_u32(&pgq_shared->rewind_source_term, facts.term);
 	}
 }
 
 /* What is news goes to the log, too. */
 static void
-publish(const PgqTrial *trial)
+publish(const PgqProbeResult *trial)
 {
-	static PgqTrial last;
+	static PgqProbeResult last;
 
 	LWLockAcquire(pgq_shared->lock, LW_EXCLUSIVE);
-	last = pgq_shared->trial;
-	pgq_shared->trial = *trial;
+	last = pgq_shared->probe_result;
+	pgq_shared->probe_result = *trial;
 	LWLockRelease(pgq_shared->lock);
 	for (int i = 0; i < trial->count; i++)
 	{
-		const PgqRefusal *refusal = &trial->refusals[i];
+		const PgqProbeFailure *refusal = &trial->failures[i];
 		bool		known = false;
 
 		for (int j = 0; j < last.count; j++)
-			known |= last.refusals[j].id == refusal->id &&
-				strcmp(last.refusals[j].reason, refusal->reason) == 0;
+			known |= last.failures[j].id == refusal->id &&
+				strcmp(last.failures[j].reason, refusal->reason) == 0;
 		if (!known)
 			ereport(LOG,
 					(errmsg("quorum: this node could not %s another leader: %s",
-							refusal->stream ? "follow" : "rewind against", refusal->reason)));
+							refusal->stream_failed ? "follow" : "rewind against", refusal->reason)));
 	}
-	if (trial->obstacle[0] != '\0' && strcmp(trial->obstacle, last.obstacle) != 0)
+	if (trial->backup_blocker[0] != '\0' && strcmp(trial->backup_blocker, last.backup_blocker) != 0)
 		ereport(LOG,
-				(errmsg("quorum: no other node could copy this one: %s", trial->obstacle)));
+				(errmsg("quorum: no other node could copy this one: %s", trial->backup_blocker)));
 }
 
 static bool
-answered_since(uint64 asked, PgqTrial *trial)
+answered_since(uint64 asked, PgqProbeResult *trial)
 {
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
-	*trial = pgq_shared->trial;
+	*trial = pgq_shared->probe_result;
 	LWLockRelease(pgq_shared->lock);
-	return trial->at >= asked;
+	return trial->started_at >= asked;
 }
 
 /* Sessions that ask at the same time share one trial: each takes a place of background workers. */
 static bool
-ask(int errand_kind, PgqTrial *trial)
+ask(int errand_kind, PgqProbeResult *trial)
 {
 	BackgroundWorkerHandle *errand = NULL;
 	uint64		now = pgq_now_mono();
-	uint64		asked = pg_atomic_read_u64(&pgq_shared->trial_asked);
+	uint64		asked = pg_atomic_read_u64(&pgq_shared->probe_requested_at);
 	bool		under_way = asked != 0 && now - asked < ANSWER_US && !answered_since(asked, trial);
 	pid_t		pid;
 
-	if (!under_way && pg_atomic_compare_exchange_u64(&pgq_shared->trial_asked, &asked, now))
+	if (!under_way && pg_atomic_compare_exchange_u64(&pgq_shared->probe_requested_at, &asked, now))
 	{
 		asked = now;
 		if (!pgq_errand_send(errand_kind, &errand))
-			pg_atomic_write_u64(&pgq_shared->trial_asked, 0);
+			pg_atomic_write_u64(&pgq_shared->probe_requested_at, 0);
 	}
 	while (!answered_since(asked, trial) && pgq_now_mono() - now < ANSWER_US &&
-		   pg_atomic_read_u64(&pgq_shared->trial_asked) != 0)
+		   pg_atomic_read_u64(&pgq_shared->probe_requested_at) != 0)
 	{
 		if (errand != NULL && GetBackgroundWorkerPid(errand, &pid) == BGWH_STOPPED)
 			break;
-		pgq_nap(POLL_MS);
+		pgq_latch_sleep(POLL_MS);
 	}
 	return answered_since(asked, trial);
 }
 
 bool
-pgq_trial_ask(PgqTrial *trial)
+pgq_trial_ask(PgqProbeResult *trial)
 {
 	return ask(PGQ_ERRAND_TRIAL, trial);
 }
 
 /* The one that another session has asked for may have been smaller. */
 bool
-pgq_trial_ask_all(PgqTrial *trial)
+pgq_trial_ask_all(PgqProbeResult *trial)
 {
 	return ask(PGQ_ERRAND_TRIAL_ALL, trial) &&
-		(trial->all || (ask(PGQ_ERRAND_TRIAL_ALL, trial) && trial->all));
+		(trial->probed_all || (ask(PGQ_ERRAND_TRIAL_ALL, trial) && trial->probed_all));
 }

@@ -47,9 +47,9 @@ extern void pgq_trial_run(PgqTrialScope scope);
 extern void pgq_trial_look(void);
 
 /* In a backend: a new trial, waited for for some seconds.  False when none has ended by then. */
-extern bool pgq_trial_ask(PgqTrial *trial);
+extern bool pgq_trial_ask(PgqProbeResult *trial);
 
 /* The same with every member that could lead. */
-extern bool pgq_trial_ask_all(PgqTrial *trial);
+extern bool pgq_trial_ask_all(PgqProbeResult *trial);
 
 #endif							/* PGQ_MAINTENANCE_H */

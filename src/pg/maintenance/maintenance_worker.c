@@ -82,7 +82,7 @@ pgq_complaint_find(QuorumMember *leader, char *reason)
 	if (!pgq_shmem_copy_view(&view) || view.leader == view.node_id)
 		return false;
 	SpinLockAcquire(&pgq_shared->stream_mutex);
-	diverged = report->diverged_term == view.term || report->missing_term == view.term;
+	diverged = report->diverged_term == view.term || report->wal_missing_term == view.term;
 	memcpy(reason, report->reason, QUORUM_REASON_SIZE);
 	SpinLockRelease(&pgq_shared->stream_mutex);
 	if (!diverged)
@@ -131,7 +131,7 @@ pgq_errand_step(void)
 	static bool lists_made = false;
 	int			what;
 
-	if (pgq_background_runs(&errand))
+	if (pgq_bgworker_is_running(&errand))
 		return;
 	what = (lists_made ? 0 : PGQ_ERRAND_LISTS) |
 		(trial_is_due() ? PGQ_ERRAND_LISTS | PGQ_ERRAND_TRIAL_TURN : 0) |
@@ -145,10 +145,10 @@ pgq_errand_step(void)
 bool
 pgq_errand_send(int what, BackgroundWorkerHandle **errand)
 {
-	PgqJob		job = {"pg_quorum errand", "pgq_errand_main", BgWorkerStart_ConsistentState, true,
+	PgqBgworkerSpec		job = {"pg_quorum errand", "pgq_errand_main", BgWorkerStart_ConsistentState, true,
 	Int32GetDatum(what)};
 
-	return pgq_background_start(&job, errand);
+	return pgq_bgworker_start(&job, errand);
 }
 
 static bool
@@ -162,8 +162,8 @@ trial_is_due(void)
 	if (born == 0)
 		born = now;
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
-	at = pgq_shared->trial.at;
-	refused = pgq_shared->trial.count > 0;
+	at = pgq_shared->probe_result.started_at;
+	refused = pgq_shared->probe_result.count > 0;
 	LWLockRelease(pgq_shared->lock);
 	if (at == 0)
 		return now - born >= FIRST_TRIAL_US;
@@ -198,7 +198,7 @@ static bool
 segment_is_due(void)
 {
 	static bool told = false;
-	uint64		since = pg_atomic_read_u64(&pgq_shared->serves_since);
+	uint64		since = pg_atomic_read_u64(&pgq_shared->gate_first_opened_at);
 
 	if (told || since == 0 || pgq_now_mono() < since + SEGMENT_US)
 		return false;
@@ -211,13 +211,13 @@ pgq_errand_main(Datum arg)
 {
 	pqsignal(SIGTERM, SignalHandlerForShutdownRequest);
 	BackgroundWorkerUnblockSignals();
-	pgq_own_session_begin(NULL, InvalidOid);
-	pgq_databases_note();
+	pgq_bgworker_connect(NULL, InvalidOid);
+	pgq_database_list_save();
 	StartTransactionCommand();
 	(void) GetTransactionSnapshot();
 	pgq_serving_try_host();
 	CommitTransactionCommand();
-	pgq_server_log_trim();
+	pgq_server_log_rotate();
 	if (DatumGetInt32(arg) & PGQ_ERRAND_LOOK)
 		pgq_trial_look();
 	if (DatumGetInt32(arg) & PGQ_ERRAND_COMPLAIN)

@@ -129,7 +129,7 @@ change(ConfigVariable *lines, const ConfigVariable *changes)
 		}
 		if (changes->value == NULL)
 			continue;
-		first = pgq_configured_line(changes->name, changes->value, first);
+		first = pgq_config_prepend(changes->name, changes->value, first);
 		first->filename = changes->filename;
 		if (first->filename == NULL)
 			first->filename = pstrdup(PG_AUTOCONF_FILENAME);
@@ -145,7 +145,7 @@ settings_usable(const ConfigVariable *changes, char *problem)
 	ConfigVariable *last = NULL;
 	ConfigVariable *before;
 
-	if (pgq_configured_auto_hidden())
+	if (pgq_config_auto_is_unreadable())
 		return pgq_because(problem, "%s cannot be read: %s", PG_AUTOCONF_FILENAME, strerror(errno));
 	(void) ParseConfigFile(ConfigFileName, true, NULL, 0, 0, LOG, &settings, &last);
 	before = last;

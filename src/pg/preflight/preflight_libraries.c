@@ -67,11 +67,11 @@ libraries_usable(const ConfigVariable *settings, char *problem)
 {
 	static const char *const lists[] = {"shared_preload_libraries", "session_preload_libraries",
 	"local_preload_libraries"};
-	const char *search_path = pgq_configured_next(settings, "dynamic_library_path", "$libdir");
+	const char *search_path = pgq_config_get_string(settings, "dynamic_library_path", "$libdir");
 
 	for (size_t i = 0; i < lengthof(lists); i++)
 	{
-		char	   *list = pstrdup(pgq_configured_next(settings, lists[i], ""));
+		char	   *list = pstrdup(pgq_config_get_string(settings, lists[i], ""));
 		List	   *names = NIL;
 		ListCell   *cell;
 
@@ -113,7 +113,7 @@ load_certificates(const ConfigVariable *settings)
 	for (size_t i = 0; i < lengthof(files); i++)
 	{
 		before[i] = *files[i].value;
-		*files[i].value = pstrdup(pgq_configured_next(settings, files[i].name,
+		*files[i].value = pstrdup(pgq_config_get_string(settings, files[i].name,
 													  i == 0 ? "server.crt" :
 													  i == 1 ? "server.key" : ""));
 	}
@@ -130,7 +130,7 @@ certificates_usable(const ConfigVariable *settings, char *problem)
 	bool		asks = ssl_passphrase_command[0] != '\0' && !ssl_passphrase_command_supports_reload;
 	bool		on;
 
-	if (!parse_bool(pgq_configured_next(settings, "ssl", "off"), &on) || !on || asks ||
+	if (!parse_bool(pgq_config_get_string(settings, "ssl", "off"), &on) || !on || asks ||
 		load_certificates(settings))
 		return true;
 	return pgq_because(problem, "ssl is on, and the certificate of this server or its key cannot be used");

@@ -62,13 +62,13 @@ pgq_config_needs_met(const ConfigVariable *settings, char *problem)
 static bool
 takes_part(const ConfigVariable *settings, char *problem)
 {
-	const char *libraries = pgq_configured_next(settings, "shared_preload_libraries", "");
+	const char *libraries = pgq_config_get_string(settings, "shared_preload_libraries", "");
 	PgqReport	why;
 
 	if (strstr(libraries, "pg_quorum") == NULL)
 		return pgq_because(problem, "shared_preload_libraries is \"%.60s\", which would make it no member",
 						   libraries);
-	if (pgq_guc_check_next(settings, &why))
+	if (pgq_guc_check_next_start(settings, &why))
 		return true;
 	return pgq_because(problem, "%s", why.message);
 }
@@ -78,9 +78,9 @@ takes_part(const ConfigVariable *settings, char *problem)
 static bool
 connections_left(const ConfigVariable *settings, char *problem)
 {
-	int			all = pgq_configured_number(settings, "max_connections", 100);
-	int			reserved = pgq_configured_number(settings, "superuser_reserved_connections", 3) +
-		pgq_configured_number(settings, "reserved_connections", 0);
+	int			all = pgq_config_get_int(settings, "max_connections", 100);
+	int			reserved = pgq_config_get_int(settings, "superuser_reserved_connections", 3) +
+		pgq_config_get_int(settings, "reserved_connections", 0);
 
 	if (reserved < all)
 		return true;
@@ -91,10 +91,10 @@ connections_left(const ConfigVariable *settings, char *problem)
 static bool
 slots_fit(const ConfigVariable *settings, char *problem)
 {
-	const char *level = pgq_configured_next(settings, "wal_level", "replica");
+	const char *level = pgq_config_get_string(settings, "wal_level", "replica");
 	bool		logical = pg_strcasecmp(level, "logical") == 0 ||
 		PGQ_LOGICAL_WAL_LEVEL <= WAL_LEVEL_REPLICA;
-	int			most = pgq_configured_number(settings, "max_replication_slots", 10);
+	int			most = pgq_config_get_int(settings, "max_replication_slots", 10);
 	int			count = 0;
 	char		name[NAMEDATALEN] = "";
 
@@ -130,10 +130,10 @@ slots_fit(const ConfigVariable *settings, char *problem)
 static bool
 sockets_possible(const ConfigVariable *settings, char *problem)
 {
-	char	   *names = pstrdup(pgq_configured_next(settings, "unix_socket_directories",
+	char	   *names = pstrdup(pgq_config_get_string(settings, "unix_socket_directories",
 										   DEFAULT_PGSOCKET_DIR));
-	const char *group = pgq_configured_next(settings, "unix_socket_group", "");
-	int			mode = pgq_configured_number(settings, "unix_socket_permissions", 0777);
+	const char *group = pgq_config_get_string(settings, "unix_socket_group", "");
+	int			mode = pgq_config_get_int(settings, "unix_socket_permissions", 0777);
 	List	   *directories = NIL;
 	ListCell   *cell;
 
@@ -161,8 +161,8 @@ sockets_possible(const ConfigVariable *settings, char *problem)
 static bool
 addresses_here(const ConfigVariable *settings, char *problem)
 {
-	char	   *missing = pgq_address_missing(pgq_configured_next(settings, "listen_addresses", "localhost"),
-											  pgq_configured_next(settings, "quorum.address", ""), false);
+	char	   *missing = pgq_address_missing(pgq_config_get_string(settings, "listen_addresses", "localhost"),
+											  pgq_config_get_string(settings, "quorum.address", ""), false);
 
 	if (missing == NULL)
 		return true;
@@ -236,13 +236,13 @@ is_here(const char *address, bool names)
 static bool
 log_possible(const ConfigVariable *settings, char *problem)
 {
-	const char *directory = pgq_configured_next(settings, "log_directory", "log");
-	const char *pattern = pgq_configured_next(settings, "log_filename", "");
+	const char *directory = pgq_config_get_string(settings, "log_directory", "log");
+	const char *pattern = pgq_config_get_string(settings, "log_filename", "");
 	char		place[MAXPGPATH];
 	char		name[MAXPGPATH];
 	pg_time_t	now = (pg_time_t) time(NULL);
 
-	if (!pgq_configured_switch(settings, "logging_collector", false))
+	if (!pgq_config_get_bool(settings, "logging_collector", false))
 		return true;
 	strlcpy(place, directory, sizeof(place));
 	if (!pgq_file_exists(place))
@@ -284,15 +284,15 @@ sessions_memory(const ConfigVariable *settings)
 	};
 	double		now = MaxBackends + max_prepared_xacts;
 	double		next = now;
-	int			locks = pgq_configured_number(settings, "max_locks_per_transaction", 64);
+	int			locks = pgq_config_get_int(settings, "max_locks_per_transaction", 64);
 
 	if (!whole)
 		return 0;
 	for (int i = 0; i < (int) lengthof(parts); i++)
-		next += Max(pgq_configured_number(settings, parts[i].name, 0), parts[i].needed) -
+		next += Max(pgq_config_get_int(settings, parts[i].name, 0), parts[i].needed) -
 			parts[i].now;
 	locks = Max(locks, control->max_locks_per_xact);
-	return next * PGQ_SESSION_BYTES(locks) - now * PGQ_SESSION_BYTES(max_locks_per_xact);
+	return next * PGQ_SHMEM_BYTES_PER_SESSION(locks) - now * PGQ_SHMEM_BYTES_PER_SESSION(max_locks_per_xact);
 }
 
 /* What this server has of them is free when it ends. */
@@ -310,12 +310,12 @@ pages_free(const ConfigVariable *settings, char *problem)
 	int			buffers = NBuffers;
 
 	/* pages of another size are somewhere else */
-	if (!pgq_configured_switch(settings, "huge_pages", false) || size <= 0 || now <= 0 ||
-		pgq_configured_number(settings, "huge_page_size", 0) != 0)
+	if (!pgq_config_get_bool(settings, "huge_pages", false) || size <= 0 || now <= 0 ||
+		pgq_config_get_int(settings, "huge_page_size", 0) != 0)
 		return true;
 	if (number_in("/proc/self/status", "HugetlbPages:") > 0)
 		there += now;
-	(void) parse_int(pgq_configured_next(settings, "shared_buffers", ""), &buffers, GUC_UNIT_BLOCKS, NULL);
+	(void) parse_int(pgq_config_get_string(settings, "shared_buffers", ""), &buffers, GUC_UNIT_BLOCKS, NULL);
 	more = ((double) buffers - NBuffers) * BLCKSZ +
 		sessions_memory(settings);
 	needed = now + (long) ceil(more / size);

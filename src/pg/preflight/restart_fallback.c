@@ -130,7 +130,7 @@ pgq_trial_boot_last(void)
 bool
 pgq_trial_boot_prepare(const PgqTurn *turn)
 {
-	return write_note(turn, TRIAL_NEXT, pgq_configured_pending());
+	return write_note(turn, TRIAL_NEXT, pgq_config_list_pending_restart());
 }
 
 bool
@@ -147,7 +147,7 @@ void
 pgq_trial_boot_expect(void)
 {
 	PgqTurn		turn = {.number = pgq_trial_boot_last(), .seconds = INT_MAX};
-	ConfigVariable *before = pgq_configured_pending();
+	ConfigVariable *before = pgq_config_list_pending_restart();
 
 	if (before != NULL)
 		(void) write_note(&turn, TRIAL_NEXT, before);
@@ -157,7 +157,7 @@ bool
 pgq_trial_boot_stay(const PgqTurn *turn)
 {
 	PgqTurn		next = {.number = turn->number, .seconds = INT_MAX};
-	ConfigVariable *before = pgq_configured_pending();
+	ConfigVariable *before = pgq_config_list_pending_restart();
 
 	return write_note(&next, before != NULL ? TRIAL_NEXT : TRIAL_OVER, before);
 }
@@ -210,12 +210,12 @@ static void
 exchange(void *argument)
 {
 	Exchange   *lines = argument;
-	const ConfigVariable *file = pgq_configured_read_auto();
+	const ConfigVariable *file = pgq_config_read_auto_file();
 
 	for (const ConfigVariable *line = lines->wanted; line != NULL; line = line->next)
-		lines->found = pgq_configured_line(line->name, pgq_configured_value(file, line->name),
+		lines->found = pgq_config_prepend(line->name, pgq_config_find_value(file, line->name),
 										   lines->found);
-	pgq_configured_change(lines->wanted);
+	pgq_config_update_auto_file(lines->wanted);
 }
 
 /*
@@ -233,7 +233,7 @@ go_back(const char *why)
 	if (!read_note(&note) || note.trial != TRIAL_NOW || note.before == NULL)
 		return false;
 	lines.wanted = note.before;
-	error = pgq_caught(exchange, &lines);
+	error = pgq_try_catch(exchange, &lines);
 	if (error != NULL)
 		ereport(WARNING,
 				(errmsg("quorum: this server cannot go back to its settings from before the restart"),
@@ -263,7 +263,7 @@ take_new_again(void)
 	lines.wanted = note.before;
 	note.turn.smaller = false;
 	note.turn.seconds = INT_MAX;
-	if (pgq_caught(exchange, &lines) == NULL && write_note(&note.turn, TRIAL_NEXT, lines.found))
+	if (pgq_try_catch(exchange, &lines) == NULL && write_note(&note.turn, TRIAL_NEXT, lines.found))
 		ereport(WARNING,
 				(errmsg("quorum: this server keeps its new settings, as it does not start with the old ones either")));
 }

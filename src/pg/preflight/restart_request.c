@@ -65,8 +65,8 @@ pgq_await_start(const char *why)
 		TimestampTz loaded = PgReloadTime;
 		uint64		look_at = pgq_now_mono() + AWAIT_AGAIN_US;
 
-		pg_atomic_write_u32(&pgq_shared->awaits_start, 1);
-		pgq_shmem_notice(problem);
+		pg_atomic_write_u32(&pgq_shared->replay_awaits_restart, 1);
+		pgq_shmem_set_notice(problem);
 		if (strcmp(problem, said) != 0)
 			ereport(WARNING,
 					(errmsg("quorum: this server replays no WAL until it can restart: %s", why),
@@ -90,7 +90,7 @@ pgq_request_restart(PgqRestartMode mode, const char *why)
 {
 	uint32		wanted = (uint32) mode;
 	uint32		current;
-	bool		stops = pgq_shared != NULL && pg_atomic_read_u32(&pgq_shared->stop_kept) != 0;
+	bool		stops = pgq_shared != NULL && pg_atomic_read_u32(&pgq_shared->deferred_stop_signal) != 0;
 	bool		first;
 	char		problem[QUORUM_REASON_SIZE];
 
@@ -124,6 +124,6 @@ pgq_request_restart(PgqRestartMode mode, const char *why)
 void
 pgq_request_forget_above(TimeLineID keep, const char *why)
 {
-	pg_atomic_write_u64(&pgq_shared->forget_above, keep);
+	pg_atomic_write_u64(&pgq_shared->discard_above_tli, keep);
 	pgq_request_restart(PGQ_RESTART_IMMEDIATE, why);
 }

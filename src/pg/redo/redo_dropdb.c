@@ -43,7 +43,7 @@ find_owner(Oid database)
 		const ReplicationSlot *slot = &ReplicationSlotCtl->replication_slots[i];
 
 		if (slot->in_use && pgq_slot_is_synced(slot) && slot->data.database == database)
-			owner = pgq_slot_owner(slot);
+			owner = pgq_slot_active_pid(slot);
 	}
 	LWLockRelease(ReplicationSlotControlLock);
 	return owner;

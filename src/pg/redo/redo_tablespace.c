@@ -101,7 +101,7 @@ keep_apart(xl_tblspc_create_rec *create)
 	if (access(link, F_OK) != 0)
 	{
 		if (!ArchiveRecoveryRequested ||
-			(!pgq_shared->copy_for_undo && access(taken, F_OK) != 0))
+			(!pgq_shared->is_undo_copy && access(taken, F_OK) != 0))
 			return;
 		strlcpy(path, own, sizeof(path));
 		(void) unlink(link);

@@ -61,8 +61,8 @@ pgq_deputy_init(void)
 		deputy_pid = atoi(handed);
 	pgq_deputy_end();
 	on_proc_exit(end_with_server, 0);
-	pgq_log_watch(PGQ_HEARD_STOPPING, on_stopping);
-	pgq_log_watch(PGQ_HEARD_CHILD_ENDED, on_child_ended);
+	pgq_log_watch_register(PGQ_LOG_EVENT_FAST_SHUTDOWN, on_stopping);
+	pgq_log_watch_register(PGQ_LOG_EVENT_CHILD_EXITED, on_child_ended);
 }
 
 static void
@@ -109,7 +109,7 @@ pgq_deputy_start(void)
 
 	/* with such settings the worker takes no part either */
 	if (deputy_pid != 0 || !pgq_program_find(PROGRAM, path) ||
-		!pgq_guc_check(&why))
+		!pgq_guc_check_current(&why))
 		return;
 	fflush(NULL);
 	deputy_pid = fork();

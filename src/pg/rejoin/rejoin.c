@@ -121,7 +121,7 @@ pgq_rejoin_boot(void)
 	pgq_deputy_end();
 	pgq_program_unlock();
 	if (journal.phase == PGQ_REJOIN_PLACED)
-		pgq_log_watch(PGQ_HEARD_NO_RECOVERY, on_no_recovery);
+		pgq_log_watch_register(PGQ_LOG_EVENT_UNRECOVERABLE, on_no_recovery);
 }
 
 static bool

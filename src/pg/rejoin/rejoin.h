@@ -273,7 +273,7 @@ extern bool pgq_source_make(PgqSource *source, const char *name, const char *hos
  * answer as a leader any more, be it frozen or deposed.
  */
 extern bool pgq_source_run(const PgqSource *source, const char *name, const char *const *arguments,
-						   PgqProgramLine line, void *arg);
+						   PgqProgramLineCallback line, void *arg);
 
 /*
  * In the postmaster, at boot.  Only a primary answers.  Its gate may be closed, as it may wait for

@@ -151,7 +151,7 @@ wal_is_missing(void)
 	bool		missing;
 
 	SpinLockAcquire(&pgq_shared->stream_mutex);
-	missing = pgq_shared->stream.missing_term != 0;
+	missing = pgq_shared->stream.wal_missing_term != 0;
 	SpinLockRelease(&pgq_shared->stream_mutex);
 	return missing;
 }
@@ -177,7 +177,7 @@ unasked_wait_ms(const PgqJournal *last)
 	bool		refused = strstr(last->reason, ":  ") != NULL;
 
 	look_until = pgq_now_mono() + LOOK_US;
-	if (pg_atomic_read_u32(&pgq_shared->source_ready) == last->term)
+	if (pg_atomic_read_u32(&pgq_shared->rewind_source_term) == last->term)
 		return RETRY_MS;
 	return refused && EnableHotStandby ? HOPELESS_MS : UNASKED_MS;
 }

@@ -85,7 +85,7 @@ static bool streams_on(const void *stream);
 static bool ask_through(const PgqSource *source, const char *name, PgqSourceFacts *facts,
 						char *why);
 static bool run_psql(const PgqSource *source, const char *name, const char *replication,
-					 const char *sql, const char *more, PgqProgramLine line, void *arg);
+					 const char *sql, const char *more, PgqProgramLineCallback line, void *arg);
 static const char *without_address(const char *line);
 static bool ask(const PgqSource *source, const char *sql, char *line);
 static void note_line(const char *line, void *arg);
@@ -116,22 +116,22 @@ static XLogRecPtr log_end = InvalidXLogRecPtr;
 bool
 pgq_source_make(PgqSource *source, const char *name, const char *host, uint16 port)
 {
-	static PgqDatabases databases;
+	static PgqDatabaseList databases;
 	PgqConninfo *made = &source->conninfo;
-	char		named[PGQ_VALUE_SIZE];
+	char		named[PGQ_CONNINFO_VALUE_SIZE];
 	char		number[16];
 
 	strlcpy(source->name, name, sizeof(source->name));
-	pgq_databases_load(&databases, database);
-	pgq_conninfo_begin(made, &source->secrets);
+	pgq_database_list_load(&databases, database);
+	pgq_conninfo_build_start(made, &source->secrets);
 	if (source->secrets.service[0] != '\0')
 	{
 		if (!join_service(&source->secrets))
-			made->why_not = "The service that it names was not found, or is too long.";
+			made->error = "The service that it names was not found, or is too long.";
 		pgq_conninfo_add(made, "service", PGQ_PROGRAM_SERVICE);
 
 		/* libpq 19 looks there first; older ones refuse the keyword */
-		pgq_conninfo_get(pgq_conninfo, "servicefile", named, sizeof(named));
+		pgq_conninfo_get_value(pgq_conninfo, "servicefile", named, sizeof(named));
 		if (named[0] != '\0')
 			pgq_conninfo_add(made, "servicefile", PGQ_PROGRAM_SERVICE_FILE);
 	}
@@ -151,11 +151,11 @@ pgq_source_make(PgqSource *source, const char *name, const char *host, uint16 po
 	 * second.  The gate of a new leader may wait for just this node: it reads files there,
 	 * not rows, and is served before the gate opens (W1).
 	 */
-	if (pgq_conninfo_end(made, ROLE_SETTINGS " -c jit=off -c quorum.read_consistency=local"
+	if (pgq_conninfo_build_finish(made, ROLE_SETTINGS " -c jit=off -c quorum.read_consistency=local"
 						 " -c quorum.read_timeout=5000"))
 		return true;
 	snprintf(source->why_not, sizeof(source->why_not), "quorum.conninfo cannot be used: %s",
-			 made->why_not);
+			 made->error);
 	return false;
 }
 
@@ -169,13 +169,13 @@ join_service(PgqConninfoSecrets *secrets)
 {
 	const char *file = getenv("PGSERVICEFILE");
 	const char *directory = getenv("PGSYSCONFDIR");
-	char		service[PGQ_VALUE_SIZE];
+	char		service[PGQ_CONNINFO_VALUE_SIZE];
 	char		path[MAXPGPATH];
 
-	pgq_conninfo_get(pgq_conninfo, "service", service, sizeof(service));
+	pgq_conninfo_get_value(pgq_conninfo, "service", service, sizeof(service));
 	if (service[0] == '\0')
 		return true;
-	pgq_conninfo_get(pgq_conninfo, "servicefile", path, sizeof(path));
+	pgq_conninfo_get_value(pgq_conninfo, "servicefile", path, sizeof(path));
 	if (path[0] != '\0')
 		return copy_service(path, service, secrets);
 	if (file != NULL)
@@ -217,11 +217,11 @@ copy_service(const char *path, const char *service, PgqConninfoSecrets *secrets)
 
 bool
 pgq_source_run(const PgqSource *source, const char *name, const char *const *arguments,
-			   PgqProgramLine line, void *arg)
+			   PgqProgramLineCallback line, void *arg)
 {
 	PgqProgramServer server = {
 		.secrets = &source->secrets,
-		.answers = answers,
+		.is_responsive = answers,
 		.arg = source
 	};
 
@@ -240,7 +240,7 @@ answers(const void *source)
 PgqSourceAnswer
 pgq_source_ask(const PgqSource *source, PgqSourceFacts *facts, char *why)
 {
-	static PgqDatabases databases;
+	static PgqDatabaseList databases;
 	const char *other = NULL;	/* it answers, but nobody could rewind through it */
 	uint64		begun = pgq_now_mono();
 	char		said[QUORUM_REASON_SIZE];
@@ -248,7 +248,7 @@ pgq_source_ask(const PgqSource *source, PgqSourceFacts *facts, char *why)
 	bool		closed = false;
 
 	why[0] = '\0';
-	pgq_databases_load(&databases, database);
+	pgq_database_list_load(&databases, database);
 	for (int i = 0; i < databases.count && pgq_now_mono() - begun < QUICK_US; i++)
 	{
 		if (ask_through(source, databases.names[i], facts, said))
@@ -276,7 +276,7 @@ pgq_source_ask(const PgqSource *source, PgqSourceFacts *facts, char *why)
 	if (!answered && other != NULL)
 		answered = ask_through(source, other, facts, said);
 	if (!answered && MyProcPid == PostmasterPid)
-		(void) pgq_passfile_try_other(why);
+		(void) pgq_passfile_swap_on_auth_error(why);
 	if (!answered)
 		return closed ? PGQ_SOURCE_CLOSED : PGQ_SOURCE_SILENT;
 	if (facts->follows)
@@ -396,7 +396,7 @@ pgq_source_receive(const PgqSource *source, const char *directory, const char *s
 {
 	static PgqConninfo made;
 	Stream		stream = {source, pgq_now_mono() + RECEIVE_US_MAX};
-	PgqProgramServer server = {.secrets = &source->secrets, .answers = streams_on, .arg = &stream};
+	PgqProgramServer server = {.secrets = &source->secrets, .is_responsive = streams_on, .arg = &stream};
 	char		end[64];
 	const char *arguments[] = {"-D", directory, "-d", made.text, end, "-n", "-w", NULL};
 	char		path[MAXPGPATH];
@@ -493,7 +493,7 @@ pgq_source_renew_slot(const PgqSource *source, QuorumNodeId id)
 	char		name[NAMEDATALEN];
 	char		sql[256];
 
-	pgq_slot_name(id, name);
+	pgq_slot_name_for_node(id, name);
 	snprintf(sql, sizeof(sql), "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots"
 			 " WHERE slot_name = '%s' AND NOT active AND wal_status = 'lost'", name);
 	if (!ask(source, sql, why))
@@ -515,7 +515,7 @@ ask(const PgqSource *source, const char *sql, char *line)
  */
 static bool
 run_psql(const PgqSource *source, const char *name, const char *replication, const char *sql,
-		 const char *more, PgqProgramLine line, void *arg)
+		 const char *more, PgqProgramLineCallback line, void *arg)
 {
 	static PgqConninfo made;
 	const char *arguments[] = {"-XAtqw", "-v", "ON_ERROR_STOP=1", "-d", made.text,

@@ -33,6 +33,6 @@ pgq_reserved_admit(const struct Port *port)
 		strcmp(port->application_name, PGQ_PROGRAM_NAME) != 0 ||
 		!has_rolreplication(get_role_oid(port->user_name, true)))
 		return false;
-	pgq_use_reserved_connections(1);
+	pgq_allow_reserved_connections(1);
 	return true;
 }

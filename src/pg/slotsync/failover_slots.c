@@ -32,7 +32,7 @@ static bool
 counts(const ReplicationSlot *slot)
 {
 	return slot->in_use && SlotIsLogical(slot) && slot->data.persistency == RS_PERSISTENT &&
-		!pgq_slot_is_invalidated(slot) && pgq_slot_fails_over(slot) &&
+		!pgq_slot_is_invalidated(slot) && pgq_slot_has_failover(slot) &&
 		(pgq_slot_is_synced(slot) || !RecoveryInProgress());
 }
 

@@ -74,9 +74,9 @@ pgq_logical_switch_init(void)
 {
 	static const PgqBlock block = {"pg_quorum logical switch", &state, sizeof(*state), 0, fill};
 
-	pgq_shmem_block(&block);
-	pgq_log_watch(PGQ_HEARD_NO_COPYING, on_complaint);
-	pgq_log_watch(PGQ_HEARD_RELOAD, on_reload);
+	pgq_shmem_register_block(&block);
+	pgq_log_watch_register(PGQ_LOG_EVENT_SLOTSYNC_CONFIG, on_complaint);
+	pgq_log_watch_register(PGQ_LOG_EVENT_RELOAD, on_reload);
 }
 
 void

@@ -120,7 +120,7 @@ pgq_logical_copy_await_leader(void)
 		before_shmem_exit(forget_copier, (Datum) 0);
 	}
 	while (follows(&term) && term == 0 && pgq_now_mono() < until)
-		pgq_nap(LEADER_POLL_MS);
+		pgq_latch_sleep(LEADER_POLL_MS);
 }
 
 /* One value, or NULL when the connection is of no more use. */
@@ -177,7 +177,7 @@ reach_leader(void)
 
 		if (standby != NULL && strcmp(standby, "false") == 0)
 			return;
-		pgq_nap(LEADER_POLL_MS);
+		pgq_latch_sleep(LEADER_POLL_MS);
 		if (standby == NULL)
 			connect_again();
 	}
@@ -274,9 +274,9 @@ settle_former(const List *there)
 
 		LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
 		own = slot->in_use && SlotIsLogical(slot) && !pgq_slot_is_synced(slot) &&
-			slot->data.persistency == RS_PERSISTENT && pgq_slot_owner(slot) == 0 &&
+			slot->data.persistency == RS_PERSISTENT && pgq_slot_active_pid(slot) == 0 &&
 			!pgq_slot_is_of_standby(NameStr(slot->data.name));
-		former = own && pgq_slot_is_left_over(slot);
+		former = own && pgq_slot_is_unsynced_failover(slot);
 		lost = former && pgq_slot_is_invalidated(slot);
 		strlcpy(name, NameStr(slot->data.name), sizeof(name));
 		if (former && !lost && find(there, name) != NULL)
@@ -351,7 +351,7 @@ static void
 drop_begun(const char *name)
 {
 	pgq_slot_acquire_nowait(name);
-	pgq_slot_drop_copy();
+	pgq_slot_drop_acquired();
 }
 
 /*
@@ -374,7 +374,7 @@ begin_copy(Slot *slot)
 		return;
 	}
 	namestrcpy(&plugin, slot->plugin);
-	pgq_slot_create_copy(slot->name, slot->two_phase);
+	pgq_slot_create_synced(slot->name, slot->two_phase);
 	SpinLockAcquire(&MyReplicationSlot->mutex);
 	MyReplicationSlot->data.database = database;
 	MyReplicationSlot->data.plugin = plugin;
@@ -506,7 +506,7 @@ await_wal(void)
 	end = DatumGetLSN(DirectFunctionCall1(pg_lsn_in, CStringGetDatum(text)));
 	while (GetWalRcvFlushRecPtr(NULL, NULL) < end && follows(&now) && now == term &&
 		   pgq_now_mono() < until)
-		pgq_nap(RECEIVE_POLL_MS);
+		pgq_latch_sleep(RECEIVE_POLL_MS);
 }
 
 static WalRcvExecResult *
@@ -537,7 +537,7 @@ pgq_logical_copy_init(WalReceiverFunctionsType *functions)
 	static const PgqBlock block = {"pg_quorum logical", &copier, sizeof(Copier), 0, NULL};
 	static WalReceiverFunctionsType before;
 
-	pgq_shmem_block(&block);
+	pgq_shmem_register_block(&block);
 	pgq_logical_switch_init();
 	before = *functions;
 	real = &before;

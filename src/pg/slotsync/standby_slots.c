@@ -83,7 +83,7 @@ note_old_ones(void)
 	while (directory != NULL && (entry = readdir(directory)) != NULL)
 	{
 		if (strchr(entry->d_name, '.') == NULL && !has_origin(entry->d_name) &&
-			pgq_slot_name_owner(entry->d_name) == QUORUM_NO_NODE)
+			pgq_slot_name_to_node_id(entry->d_name) == QUORUM_NO_NODE)
 			all &= make_mark(entry->d_name, OF_LEADER);
 	}
 	if (directory != NULL)
@@ -114,7 +114,7 @@ pgq_slot_origins_note(void)
 		LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
 		asks = slot->in_use && SlotIsLogical(slot) && slot->data.persistency == RS_PERSISTENT;
 		asks = asks && !pgq_slot_is_synced(slot);
-		asks = asks && !pgq_slot_fails_over(slot);
+		asks = asks && !pgq_slot_has_failover(slot);
 		strlcpy(name, NameStr(slot->data.name), sizeof(name));
 		LWLockRelease(ReplicationSlotControlLock);
 		if (asks && !has_origin(name))
@@ -130,5 +130,5 @@ pgq_slot_origins_init(void)
 	static const PgqBlock block = {"pg_quorum slot origins", &looked, sizeof(*looked), 0,
 	note_old_ones};
 
-	pgq_shmem_block(&block);
+	pgq_shmem_register_block(&block);
 }

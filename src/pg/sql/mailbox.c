@@ -29,7 +29,7 @@ pgq_ask_worker(const QuorumAdmin *wanted, int64 timeout_us)
 
 	wait_for_outcome(put_request(wanted), timeout_us, &outcome);
 	if (outcome.failed && outcome.refusal != QUORUM_REFUSAL_NONE)
-		pgq_refuse(outcome.refusal, outcome.in_the_way, outcome.reason);
+		pgq_refuse(outcome.refusal, outcome.blocking_member, outcome.reason);
 	if (outcome.failed)
 		ereport(ERROR,
 				(errcode(outcome.sqlerrcode != 0 ? outcome.sqlerrcode :
@@ -67,7 +67,7 @@ wait_for_outcome(uint64 id, int64 timeout_us, PgqRequest *outcome)
 						 errdetail("The worker did not take the request; it is withdrawn."),
 						 errhint("The same call made again waits for it; quorum.members shows how "
 								 "far it is.")));
-			pgq_nap(POLL_MS);
+			pgq_latch_sleep(POLL_MS);
 		}
 	}
 	PG_CATCH();
@@ -159,7 +159,7 @@ put_request(const QuorumAdmin *wanted)
 			id = box->id;
 		LWLockRelease(pgq_shared->lock);
 		if (unread)
-			pgq_nap(POLL_MS);
+			pgq_latch_sleep(POLL_MS);
 	}
 
 	if (id == 0)

@@ -29,7 +29,7 @@ set_place(QuorumAdminType type, FunctionCallInfo fcinfo)
 	char	   *name = pgq_text_arg(fcinfo, 0, "name");
 	char	   *place = PG_ARGISNULL(1) ? "" : text_to_cstring(PG_GETARG_TEXT_PP(1));
 
-	if (place[0] != '\0' && (!pgq_guc_valid_name(place) || strlen(place) >= QUORUM_ZONE_SIZE))
+	if (place[0] != '\0' && (!pgq_guc_is_valid_node_name(place) || strlen(place) >= QUORUM_ZONE_SIZE))
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_NAME),
 				 errmsg(type == QUORUM_ADMIN_SET_ZONE ? "\"%s\" is not a valid name of a zone" :

@@ -57,10 +57,10 @@ next_console(char **text)
 static const char *
 what_is_wrong(const char *console)
 {
-	char		keyword[PGQ_KEYWORD_SIZE];
-	char		value[PGQ_VALUE_SIZE];
+	char		keyword[PGQ_CONNINFO_KEYWORD_SIZE];
+	char		value[PGQ_CONNINFO_VALUE_SIZE];
 
-	while (pgq_conninfo_next(&console, keyword, value))
+	while (pgq_conninfo_parse_next_pair(&console, keyword, value))
 	{
 		if (strcmp(keyword, "password") == 0 || strcmp(keyword, "sslpassword") == 0)
 			return "A password belongs into the password file of the user that runs the server.";

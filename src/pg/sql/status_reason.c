@@ -66,13 +66,13 @@ gate_waits(const QuorumView *view, char *buffer)
 static bool
 is_stranger(const QuorumView *view, const QuorumMemberView *member)
 {
-	return (pg_atomic_read_u32(&pgq_shared->strangers) >> (member - view->members) & 1) != 0;
+	return (pg_atomic_read_u32(&pgq_shared->secret_mismatch_mask) >> (member - view->members) & 1) != 0;
 }
 
 bool
 pgq_member_is_twice(const QuorumView *view, const QuorumMemberView *member)
 {
-	return (pg_atomic_read_u32(&pgq_shared->twins) >> (member - view->members) & 1) != 0;
+	return (pg_atomic_read_u32(&pgq_shared->duplicate_id_mask) >> (member - view->members) & 1) != 0;
 }
 
 static void
@@ -136,7 +136,7 @@ lacks_voters(const QuorumView *view, char *buffer)
 static void
 replays_nothing(char *buffer)
 {
-	uint64		since = pg_atomic_read_u64(&pgq_shared->replay_still);
+	uint64		since = pg_atomic_read_u64(&pgq_shared->replay_stalled_since);
 	int			limit = STILL_SECONDS + Max(max_standby_streaming_delay, 0) / 1000;
 	int			seconds = since != 0 ? (int) ((pgq_now_mono() - since) / 1000000) : 0;
 
@@ -182,11 +182,11 @@ pgq_reason_of_node(const QuorumView *view, char *buffer)
 
 	SpinLockAcquire(&pgq_shared->stream_mutex);
 	if (view->role != QUORUM_ROLE_LEADER &&
-		(pgq_shared->stream.diverged_term != 0 || pgq_shared->stream.missing_term != 0 ||
+		(pgq_shared->stream.diverged_term != 0 || pgq_shared->stream.wal_missing_term != 0 ||
 		 (view->leader != QUORUM_NO_NODE && !pgq_shared->stream.connected)))
 		memcpy(buffer, pgq_shared->stream.reason, QUORUM_REASON_SIZE);
 	SpinLockRelease(&pgq_shared->stream_mutex);
-	if (buffer[0] == '\0' && pgq_shared->late)
+	if (buffer[0] == '\0' && pgq_shared->is_delayed)
 		pgq_guests_say_late(buffer);
 	else if (buffer[0] == '\0' && strcmp(view->not_electable, QUORUM_PAUSED_TEXT) == 0)
 		paused_text(view, buffer);

@@ -99,7 +99,7 @@ worth_it(void)
 {
 	static uint32 commits = 0;
 
-	if (early_wal == EARLY_ON || pg_atomic_read_u32(&pgq_shared->early.worth_it) != 0)
+	if (early_wal == EARLY_ON || pg_atomic_read_u32(&pgq_shared->early_send.flush_is_slow) != 0)
 		return true;
 	if (commits == 0)
 		commits = (uint32) MyProcPid;
@@ -109,17 +109,17 @@ worth_it(void)
 void
 pgq_early_announce(void)
 {
-	PgqEarly   *early = &pgq_shared->early;
+	PgqEarlySend   *early = &pgq_shared->early_send;
 	uint64		record;
 	uint64		before;
 
 	if (early_wal == EARLY_OFF || !worth_it())
 		return;
 	record = GetXLogInsertRecPtr();
-	before = pg_atomic_read_u64(&early->announced);
-	while (before < record && !pg_atomic_compare_exchange_u64(&early->announced, &before, record))
+	before = pg_atomic_read_u64(&early->announced_lsn);
+	while (before < record && !pg_atomic_compare_exchange_u64(&early->announced_lsn, &before, record))
 		;
-	for (int i = 0; i < PGQ_EARLY_STREAMS; i++)
+	for (int i = 0; i < PGQ_EARLY_SENDERS_MAX; i++)
 	{
 		uint64		latch = pg_atomic_read_u64(&early->latches[i]);
 
@@ -153,7 +153,7 @@ commits_wait_for_it(void)
 static void
 keep_latch(bool wanted)
 {
-	pg_atomic_uint64 *latches = pgq_shared->early.latches;
+	pg_atomic_uint64 *latches = pgq_shared->early_send.latches;
 
 	if (wanted == (place >= 0))
 		return;
@@ -163,7 +163,7 @@ keep_latch(bool wanted)
 		place = -1;
 		return;
 	}
-	for (int i = 0; place < 0 && i < PGQ_EARLY_STREAMS; i++)
+	for (int i = 0; place < 0 && i < PGQ_EARLY_SENDERS_MAX; i++)
 	{
 		uint64		none = 0;
 
@@ -176,7 +176,7 @@ keep_latch(bool wanted)
 static void
 wait_for_group(void)
 {
-	uint64		flush_at = pg_atomic_read_u64(&pgq_shared->early.flush_at);
+	uint64		flush_at = pg_atomic_read_u64(&pgq_shared->early_send.group_flush_at);
 	uint64		now = pgq_now_mono();
 	struct timespec nap = {0, 0};
 
@@ -196,7 +196,7 @@ commit_is_there(void)
 	static bool precise = false;
 	static bool pending = false;
 	struct timespec nap = {0, NAP_NS};
-	uint64		announced = pg_atomic_read_u64(&pgq_shared->early.announced);
+	uint64		announced = pg_atomic_read_u64(&pgq_shared->early_send.announced_lsn);
 	instr_time	start,
 				now;
 
@@ -231,7 +231,7 @@ judge_flushes(int64 took)
 {
 	static int64 flushes[FLUSHES];
 	static uint64 seen = 0;
-	pg_atomic_uint32 *worth_it = &pgq_shared->early.worth_it;
+	pg_atomic_uint32 *worth_it = &pgq_shared->early_send.flush_is_slow;
 	int64		shortest = took;
 	int			slow = 0;
 	int			fast = 0;
@@ -245,7 +245,7 @@ judge_flushes(int64 took)
 		fast += flushes[i] < NOT_WORTH_US;
 		shortest = Min(shortest, flushes[i]);
 	}
-	pg_atomic_write_u32(&pgq_shared->early.flush_us, (uint32) Min(shortest, 1000000));
+	pg_atomic_write_u32(&pgq_shared->early_send.flush_us, (uint32) Min(shortest, 1000000));
 	if (slow >= ENOUGH_FLUSHES && pg_atomic_exchange_u32(worth_it, 1) == 0)
 		elog(DEBUG1, "a flush of WAL takes long enough to send it before");
 	if (fast >= ENOUGH_FLUSHES && pg_atomic_exchange_u32(worth_it, 0) == 1)
@@ -279,7 +279,7 @@ put64(char *at, uint64 value)
 static void
 give_up(XLogRecPtr at)
 {
-	if (pg_atomic_exchange_u32(&pgq_shared->early.broken, 1) == 0)
+	if (pg_atomic_exchange_u32(&pgq_shared->early_send.layout_mismatch, 1) == 0)
 		ereport(LOG,
 				(errmsg("WAL is sent only when it has been flushed: it is not where it was expected before"),
 				 errdetail("The WAL buffers have no valid records before %X/%X.",
@@ -349,8 +349,8 @@ send_early(void)
 {
 	bool		may = early_wal != EARLY_OFF && streaming && MyWalSnd != NULL &&
 		MyWalSnd->state == WALSNDSTATE_STREAMING && !RecoveryInProgress() &&
-		pg_atomic_read_u32(&pgq_shared->early.paused) == 0 &&
-		pg_atomic_read_u32(&pgq_shared->early.broken) == 0 && commits_wait_for_it();
+		pg_atomic_read_u32(&pgq_shared->early_send.paused) == 0 &&
+		pg_atomic_read_u32(&pgq_shared->early_send.layout_mismatch) == 0 && commits_wait_for_it();
 
 	keep_latch(may);
 	if (!may || real->is_send_pending())

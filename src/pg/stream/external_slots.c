@@ -81,19 +81,19 @@ static void reserve(const char *name, XLogRecPtr lsn);
 void
 pgq_kept_slots_step(const QuorumView *view)
 {
-	static const PgqJob job = {"pg_quorum slots", "pgq_kept_slots_main",
+	static const PgqBgworkerSpec job = {"pg_quorum slots", "pgq_kept_slots_main",
 	BgWorkerStart_PostmasterStart, false, 0};
 	static BackgroundWorkerHandle *process = NULL;
 	static uint64 next_start = 0;
 
-	if (pgq_background_runs(&process))
+	if (pgq_bgworker_is_running(&process))
 		return;
 	if (pgq_keep_slots == NULL || pgq_keep_slots[0] == '\0' || pgq_now_mono() < next_start ||
 		view->role == QUORUM_ROLE_LEADER || view->leader == QUORUM_NO_NODE ||
 		view->phase == QUORUM_PHASE_STARTING || XLogRecPtrIsInvalid(GetRedoRecPtr()))
 		return;
 	next_start = pgq_now_mono() + START_INTERVAL_US;
-	if (!pgq_background_start(&job, &process))
+	if (!pgq_bgworker_start(&job, &process))
 		say_failure("max_worker_processes leaves no room for another process");
 }
 
@@ -115,7 +115,7 @@ pgq_kept_slots_main(Datum arg)
 		MemoryContextSwitchTo(round);
 		look();
 		MemoryContextReset(round);
-		pgq_nap(ASK_INTERVAL_MS);
+		pgq_latch_sleep(ASK_INTERVAL_MS);
 	}
 	proc_exit(0);
 }
@@ -293,7 +293,7 @@ find_here(const char *name)
 	{
 		here.exists = true;
 		SpinLockAcquire(&slot->mutex);
-		here.used = !SlotIsPhysical(slot) || pgq_slot_owner(slot) != 0;
+		here.used = !SlotIsPhysical(slot) || pgq_slot_active_pid(slot) != 0;
 		here.lost = pgq_slot_is_invalidated(slot);
 		here.restart_lsn = slot->data.restart_lsn;
 		SpinLockRelease(&slot->mutex);

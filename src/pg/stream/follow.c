@@ -42,8 +42,8 @@ static void on_stream_ended(const char *message);
 void
 pgq_follow_init(void)
 {
-	pgq_log_watch(PGQ_HEARD_HIDDEN_WAL, on_hidden_wal);
-	pgq_log_watch(PGQ_HEARD_STREAM_ENDED, on_stream_ended);
+	pgq_log_watch_register(PGQ_LOG_EVENT_HIDDEN_WAL, on_hidden_wal);
+	pgq_log_watch_register(PGQ_LOG_EVENT_STREAM_ENDED, on_stream_ended);
 }
 
 void
@@ -70,9 +70,9 @@ pgq_follow_changed(void)
 		(fence > report->term || term > report->term ||
 		 (upstream != QUORUM_NO_NODE && upstream != report->source)))
 	{
-		report->leave = true;
+		report->must_disconnect = true;
 		leaver = report->pid;
-		busy = report->busy;
+		busy = report->in_libpq;
 	}
 	SpinLockRelease(&pgq_shared->stream_mutex);
 
@@ -150,16 +150,16 @@ pgq_follow_take_upstream(QuorumMember *upstream, QuorumTerm *term)
 
 	SpinLockAcquire(&pgq_shared->stream_mutex);
 	if (report->diverged_term == view.term ||
-		(report->missing_term == view.term && pgq_now_mono() < report->missing_until))
+		(report->wal_missing_term == view.term && pgq_now_mono() < report->wal_missing_retry_at))
 		taken = false;
 	else
 	{
 		report->diverged_term = 0;
-		report->missing_term = 0;
+		report->wal_missing_term = 0;
 		report->source = upstream->id;
 		report->term = view.term;
-		report->leave = false;
-		report->busy = true;
+		report->must_disconnect = false;
+		report->in_libpq = true;
 	}
 	SpinLockRelease(&pgq_shared->stream_mutex);
 	if (!taken)
@@ -172,7 +172,7 @@ pgq_follow_take_upstream(QuorumMember *upstream, QuorumTerm *term)
 		return true;
 
 	SpinLockAcquire(&pgq_shared->stream_mutex);
-	report->busy = false;
+	report->in_libpq = false;
 	SpinLockRelease(&pgq_shared->stream_mutex);
 	SetLatch(MyLatch);
 	return false;
@@ -191,8 +191,8 @@ pgq_follow_report_process(pid_t pid, Latch *latch)
 	report->tli = 0;
 	report->acking_term = 0;
 	report->connected = false;
-	report->busy = false;
-	report->leave = false;
+	report->in_libpq = false;
+	report->must_disconnect = false;
 	SpinLockRelease(&pgq_shared->stream_mutex);
 }
 
@@ -224,7 +224,7 @@ pgq_follow_over(QuorumTerm term)
 		return "a newer term has been promised";
 
 	SpinLockAcquire(&pgq_shared->stream_mutex);
-	leave = pgq_shared->stream.leave;
+	leave = pgq_shared->stream.must_disconnect;
 	SpinLockRelease(&pgq_shared->stream_mutex);
 	return leave ? "this node streams from another one now" : NULL;
 }
@@ -241,7 +241,7 @@ pgq_follow_report_failure(const QuorumMember *upstream, const char *err, uint64 
 	snprintf(reason, sizeof(reason), "cannot follow %s: %.*s", upstream->name,
 			 (int) strcspn(cause, "\n"), cause);
 	SpinLockAcquire(&pgq_shared->stream_mutex);
-	report->busy = false;
+	report->in_libpq = false;
 	memcpy(report->reason, reason, sizeof(reason));
 	SpinLockRelease(&pgq_shared->stream_mutex);
 	if (!pgq_follow_is_leader(upstream->id))
@@ -265,9 +265,9 @@ say_refusal(const char *reason, uint64 *since)
 	*since = PG_UINT64_MAX;
 	ereport(LOG,
 			(errmsg("quorum: %s", reason),
-			 pgq_environment_hidden() ?
+			 pgq_environment_has_hidden_vars() ?
 			 errdetail("The environment of this server has variables of libpq, such as PGPASSWORD. Connections between members do not use them.") : 0,
-			 pgq_environment_hidden() ?
+			 pgq_environment_has_hidden_vars() ?
 			 errhint("If the members need one, write its keyword into quorum.conninfo.") : 0));
 }
 
@@ -289,7 +289,7 @@ pgq_follow_report_refusal(QuorumTerm term, const char *why)
 	PgqStreamReport *report = &pgq_shared->stream;
 
 	SpinLockAcquire(&pgq_shared->stream_mutex);
-	if (report->diverged_term == term || report->missing_term == term)
+	if (report->diverged_term == term || report->wal_missing_term == term)
 		strlcpy(report->reason, why, QUORUM_REASON_SIZE);
 	SpinLockRelease(&pgq_shared->stream_mutex);
 }
@@ -376,8 +376,8 @@ pgq_follow_report_missing_wal(void)
 	if (!pgq_auto_rewind)
 		strlcpy(why, "quorum.auto_rewind is off", sizeof(why));
 	SpinLockAcquire(&pgq_shared->stream_mutex);
-	report->missing_term = report->term;
-	report->missing_until = pgq_now_mono() + MISSING_RETRY_US;
+	report->wal_missing_term = report->term;
+	report->wal_missing_retry_at = pgq_now_mono() + MISSING_RETRY_US;
 	if (possible)
 		report->diverged_term = report->term;
 	snprintf(report->reason, QUORUM_REASON_SIZE,

@@ -33,10 +33,10 @@ append_host(PgqConninfo *made, const QuorumMember *leader)
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
 	for (int i = 0; i < pgq_shared->view.member_count; i++)
 	{
-		if (pgq_shared->reach[i].id != leader->id)
+		if (pgq_shared->member_addresses[i].id != leader->id)
 			continue;
-		count = pgq_shared->reach[i].count;
-		strlcpy(addresses, pgq_shared->reach[i].addresses, sizeof(addresses));
+		count = pgq_shared->member_addresses[i].count;
+		strlcpy(addresses, pgq_shared->member_addresses[i].addresses, sizeof(addresses));
 	}
 	LWLockRelease(pgq_shared->lock);
 
@@ -55,8 +55,8 @@ begin(const QuorumMember *leader, const char *appname)
 	PgqConninfo *made = palloc(sizeof(*made));
 	char		number[16];
 
-	pgq_environment_hide();
-	pgq_conninfo_begin(made, NULL);
+	pgq_environment_hide_libpq_vars();
+	pgq_conninfo_build_start(made, NULL);
 	append_host(made, leader);
 	snprintf(number, sizeof(number), "%u", leader->pg_port);
 	pgq_conninfo_add(made, "port", number);
@@ -69,10 +69,10 @@ begin(const QuorumMember *leader, const char *appname)
 static char *
 end(PgqConninfo *made, const char *settings, char **why)
 {
-	char	   *text = pgq_conninfo_end(made, settings) ? pstrdup(made->text) : NULL;
+	char	   *text = pgq_conninfo_build_finish(made, settings) ? pstrdup(made->text) : NULL;
 
 	if (text == NULL)
-		*why = psprintf("quorum.conninfo cannot be used: %s", made->why_not);
+		*why = psprintf("quorum.conninfo cannot be used: %s", made->error);
 	pfree(made);
 	return text;
 }
@@ -90,7 +90,7 @@ pgq_follow_stream_conninfo(const QuorumMember *leader, char **why)
 		*why = pstrdup(missing);
 		return NULL;
 	}
-	pgq_slot_name(pgq_shared->boot_node_id, name);
+	pgq_slot_name_for_node(pgq_shared->boot_node_id, name);
 	return end(begin(leader, name), proof, why);
 }
 
@@ -113,7 +113,7 @@ pgq_follow_database_conninfo(const char *appname)
 	if (!pgq_shmem_copy_view(&view) || !pgq_follow_find_leader(&view, &leader))
 		return NULL;
 	made = begin(&leader, appname);
-	pgq_conninfo_get(pgq_conninfo, "dbname", database, sizeof(database));
+	pgq_conninfo_get_value(pgq_conninfo, "dbname", database, sizeof(database));
 	pgq_conninfo_add(made, "dbname", database[0] != '\0' ? database : "postgres");
 	return end(made, "", &why);
 }

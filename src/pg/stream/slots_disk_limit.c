@@ -162,7 +162,7 @@ static int64
 mark_of(const QuorumView *view, const Holder *holder, const PgqRoom *room)
 {
 	bool		leads = view->role == QUORUM_ROLE_LEADER;
-	QuorumNodeId id = pgq_slot_name_owner(holder->name);
+	QuorumNodeId id = pgq_slot_name_to_node_id(holder->name);
 	const QuorumMemberView *member = id == QUORUM_NO_NODE ? NULL : quorum_view_find(view, id);
 
 	if (member != NULL && is_away(member))
@@ -187,7 +187,7 @@ let_go(const Holder *holder)
 		pgq_slot_invalidate(slot);
 		slot->just_dirtied = true;
 		slot->dirty = true;
-		owner = pgq_slot_owner(slot);
+		owner = pgq_slot_active_pid(slot);
 		SpinLockRelease(&slot->mutex);
 	}
 	LWLockRelease(ReplicationSlotControlLock);
@@ -200,7 +200,7 @@ let_go(const Holder *holder)
 static void
 say_let_go(const QuorumView *view, const Holder *holder, const PgqRoom *room)
 {
-	QuorumNodeId id = pgq_slot_name_owner(holder->name);
+	QuorumNodeId id = pgq_slot_name_to_node_id(holder->name);
 	const QuorumMemberView *member = id == QUORUM_NO_NODE ? NULL : quorum_view_find(view, id);
 	int			kept = (int) ((pgq_room_wal_end() - holder->from) / MB);
 	int			left = (int) (room->left / MB);
@@ -319,14 +319,14 @@ static bool
 remove_old(const Holder *oldest)
 {
 	static BackgroundWorkerHandle *process = NULL;
-	PgqJob		job = {"pg_quorum room", "pgq_slots_room_main", BgWorkerStart_PostmasterStart,
+	PgqBgworkerSpec		job = {"pg_quorum room", "pgq_slots_room_main", BgWorkerStart_PostmasterStart,
 	false, (Datum) first_needed(oldest)};
 	XLogRecPtr	redo;
 	TimeLineID	tli;
 
 	GetOldestRestartPoint(&redo, &tli);
-	return pgq_background_runs(&process) ||
-		(redo == GetRedoRecPtr() && pgq_background_start(&job, &process));
+	return pgq_bgworker_is_running(&process) ||
+		(redo == GetRedoRecPtr() && pgq_bgworker_start(&job, &process));
 }
 
 /*

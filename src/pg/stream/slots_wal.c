@@ -56,13 +56,13 @@ pgq_slots_wal(const QuorumMemberView *member, PgqSlotWal *wal)
 	XLogRecPtr	end = pgq_room_wal_end();
 
 	memset(wal, 0, sizeof(*wal));
-	pgq_slot_name(member->member.id, name);
+	pgq_slot_name_for_node(member->member.id, name);
 	LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
 	slot = SearchNamedReplicationSlot(name, false);
 	if (slot != NULL)
 	{
 		SpinLockAcquire(&slot->mutex);
-		active = pgq_slot_owner(slot) != 0;
+		active = pgq_slot_active_pid(slot) != 0;
 		invalid = pgq_slot_is_invalidated(slot);
 		wal->from = slot->data.restart_lsn;
 		SpinLockRelease(&slot->mutex);

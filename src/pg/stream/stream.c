@@ -206,7 +206,7 @@ stream_identify_system(PGQ_WALRCV_IDENTIFY_PARAMS)
 	stream_leave_if_told();
 
 	/* P5: stream_gap.c says where the stream begins; the caller would wait, maybe for ever */
-	pgq_say_source_has_all();
+	pgq_walrcv_set_source_lsn_max();
 
 	/* the caller fetches missing history files next, which may hang as well */
 	pgq_archive_receives(false);
@@ -224,7 +224,7 @@ stream_startstreaming(WalReceiverConn *conn, const WalRcvStreamOptions *options)
 	if (!stream.active)
 		return (real_functions->walrcv_startstreaming) (conn, options);
 
-	pgq_slot_name(pgq_shared->boot_node_id, slotname);
+	pgq_slot_name_for_node(pgq_shared->boot_node_id, slotname);
 	own = *options;
 	own.slotname = slotname;
 	stream.tli = options->proto.physical.startpointTLI;
@@ -238,7 +238,7 @@ stream_startstreaming(WalReceiverConn *conn, const WalRcvStreamOptions *options)
 	pgq_shared->stream.tli = stream.tli;
 	pgq_shared->stream.connected = true;
 	pgq_shared->stream.last_source = stream.source;
-	pgq_shared->stream.busy = !started;
+	pgq_shared->stream.in_libpq = !started;
 	pgq_shared->stream.acking_term = 0; /* until the first real ack */
 	pgq_shared->stream.acked_flush = InvalidXLogRecPtr;
 	pgq_shared->stream.reason[0] = '\0';
@@ -364,7 +364,7 @@ stream_endstreaming(WalReceiverConn *conn, TimeLineID *next_tli)
 		stream_leave("the leader has ended it");
 
 	SpinLockAcquire(&pgq_shared->stream_mutex);
-	pgq_shared->stream.busy = true;
+	pgq_shared->stream.in_libpq = true;
 	SpinLockRelease(&pgq_shared->stream_mutex);
 	pgq_stream_limit(PGQ_STREAM_COMMAND_MS);
 	(real_functions->walrcv_endstreaming) (conn, next_tli);
@@ -502,9 +502,9 @@ stream_record_ack(XLogRecPtr flush)
 	news = report->acking_term != stream.term || report->acked_flush < flush;
 	report->acking_term = stream.term;
 	report->acked_flush = flush;
-	if (end.tli > report->log_end.tli ||
-		(end.tli == report->log_end.tli && end.lsn > report->log_end.lsn))
-		report->log_end = end;
+	if (end.tli > report->acked_end.tli ||
+		(end.tli == report->acked_end.tli && end.lsn > report->acked_end.lsn))
+		report->acked_end = end;
 	SpinLockRelease(&pgq_shared->stream_mutex);
 
 	/* the leader's gate waits for the first of them; later ones travel with heartbeats */

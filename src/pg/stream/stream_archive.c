@@ -113,7 +113,7 @@ pgq_stream_archive_init(const WalReceiverFunctionsType *real, const PgqTimelines
 	static WalReceiverFunctionsType wrapped;
 	static const PgqBlock block = {"pg_quorum archive", &read_next, sizeof(*read_next), 0, NULL};
 
-	pgq_shmem_block(&block);
+	pgq_shmem_register_block(&block);
 	real_functions = real;
 	history = leader_history;
 	followed = term;
@@ -165,8 +165,8 @@ archive_startstreaming(WalReceiverConn *conn, const WalRcvStreamOptions *options
 	stream.reads = begin_to_read() || goes_on;
 
 	/* what is behind comes anew */
-	if (pg_atomic_read_u64(&pgq_shared->archive_end) > stream.at)
-		pg_atomic_write_u64(&pgq_shared->archive_end, stream.at);
+	if (pg_atomic_read_u64(&pgq_shared->archive_restored_lsn) > stream.at)
+		pg_atomic_write_u64(&pgq_shared->archive_restored_lsn, stream.at);
 	return stream.reads || (real_functions->walrcv_startstreaming) (conn, options);
 }
 
@@ -398,7 +398,7 @@ read_message(XLogRecPtr end, char **buffer)
 	message[0] = 'w';
 	memcpy(message + 1, header, sizeof(header));
 	stream.at += length;
-	pg_atomic_write_u64(&pgq_shared->archive_end, stream.at);
+	pg_atomic_write_u64(&pgq_shared->archive_restored_lsn, stream.at);
 	if (XLogSegmentOffset(stream.at, wal_segment_size) == 0 || stream.at == end)
 	{
 		close(stream.file);

@@ -161,7 +161,7 @@ pgq_stream_conn_open(const char *appname, QuorumNodeId *source, QuorumTerm *term
 		}
 
 		pgq_follow_report_failure(&leader, *err, &refused_at);
-		(void) pgq_passfile_try_other(*err);
+		(void) pgq_passfile_swap_on_auth_error(*err);
 
 		/* a leader that restarts refuses for a moment: no process need die for that */
 		if (pgq_now_mono() >= deadline)

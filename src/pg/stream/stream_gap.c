@@ -56,13 +56,13 @@ pgq_stream_gap_begin(void)
 		return;
 	counted = true;
 	if (GetWalRcvFlushRecPtr(NULL, NULL) <= replayed ||
-		pg_atomic_read_u64(&pgq_shared->torn_at) != replayed)
+		pg_atomic_read_u64(&pgq_shared->torn_record_lsn) != replayed)
 	{
-		pg_atomic_write_u64(&pgq_shared->torn_at, replayed);
-		pg_atomic_write_u32(&pgq_shared->torn_streams, 0);
+		pg_atomic_write_u64(&pgq_shared->torn_record_lsn, replayed);
+		pg_atomic_write_u32(&pgq_shared->torn_record_streams, 0);
 		return;
 	}
-	if (pg_atomic_add_fetch_u32(&pgq_shared->torn_streams, 1) < TORN_STREAMS_MAX)
+	if (pg_atomic_add_fetch_u32(&pgq_shared->torn_record_streams, 1) < TORN_STREAMS_MAX)
 		return;
 	pgq_request_restart(PGQ_RESTART_IMMEDIATE, "recovery cannot use WAL that was received, and does not wait for it to come again");
 	proc_exit(0);
@@ -75,7 +75,7 @@ pgq_stream_gap_start(const PgqTimelines *history, TimeLineID tli, XLogRecPtr sta
 
 	stream_start = start;
 	gap_from = InvalidXLogRecPtr;
-	if (pg_atomic_exchange_u32(&pgq_shared->end_page, 0) != 0)
+	if (pg_atomic_exchange_u32(&pgq_shared->abort_page_present, 0) != 0)
 		pgq_endpage_remove();	/* recovery has seen it, or never will */
 	if (replayed == InvalidXLogRecPtr)
 		return start;			/* recovery has not begun */
@@ -97,7 +97,7 @@ pgq_stream_gap_start(const PgqTimelines *history, TimeLineID tli, XLogRecPtr sta
 bool
 pgq_stream_gap_closed(void)
 {
-	XLogRecPtr	archive_end = pg_atomic_read_u64(&pgq_shared->archive_end);
+	XLogRecPtr	archive_end = pg_atomic_read_u64(&pgq_shared->archive_restored_lsn);
 
 	/* a record that is being applied has been read */
 	if (stream_start != InvalidXLogRecPtr && GetCurrentReplayRecPtr(NULL) >= stream_start)
@@ -105,7 +105,7 @@ pgq_stream_gap_closed(void)
 
 	/* B4: the leader's next record has followed the last one from there */
 	if (archive_end != InvalidXLogRecPtr && GetCurrentReplayRecPtr(NULL) > archive_end)
-		pg_atomic_write_u64(&pgq_shared->archive_end, archive_end = InvalidXLogRecPtr);
+		pg_atomic_write_u64(&pgq_shared->archive_restored_lsn, archive_end = InvalidXLogRecPtr);
 	return stream_start == InvalidXLogRecPtr && archive_end == InvalidXLogRecPtr;
 }
 
@@ -144,10 +144,10 @@ note_new(TimeLineID tli, XLogRecPtr lsn)
 static void
 send_recovery_back(TimeLineID tli, XLogRecPtr replayed, XLogRecPtr start)
 {
-	if (pg_atomic_read_u32(&pgq_shared->sent_back_on) == tli || !pgq_endpage_make(tli, start))
+	if (pg_atomic_read_u32(&pgq_shared->record_aborted_tli) == tli || !pgq_endpage_make(tli, start))
 		return;
-	pg_atomic_write_u32(&pgq_shared->sent_back_on, tli);
-	pg_atomic_write_u32(&pgq_shared->end_page, 1);
+	pg_atomic_write_u32(&pgq_shared->record_aborted_tli, tli);
+	pg_atomic_write_u32(&pgq_shared->abort_page_present, 1);
 
 	/* else what is before `start` counts as received on this timeline, too */
 	SpinLockAcquire(&WalRcv->mutex);

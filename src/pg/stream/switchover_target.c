@@ -36,7 +36,7 @@
 
 static bool check = true;
 
-static const PgqRefusal *refusal_of(const PgqTrial *trial, QuorumNodeId id);
+static const PgqProbeFailure *refusal_of(const PgqProbeResult *trial, QuorumNodeId id);
 
 void
 pgq_successor_init(void)
@@ -63,8 +63,8 @@ is_better(const QuorumMemberView *member, const QuorumMemberView *than)
  * follow; refusal: of another one, or NULL.
  */
 static const QuorumMemberView *
-find_best(const QuorumView *view, const PgqTrial *trial, const char *name,
-		  const PgqRefusal **refusal, const char **refused)
+find_best(const QuorumView *view, const PgqProbeResult *trial, const char *name,
+		  const PgqProbeFailure **refusal, const char **refused)
 {
 	const QuorumMemberView *best = NULL;
 
@@ -72,7 +72,7 @@ find_best(const QuorumView *view, const PgqTrial *trial, const char *name,
 	for (int i = 0; i < view->member_count; i++)
 	{
 		const QuorumMemberView *member = &view->members[i];
-		const PgqRefusal *its = refusal_of(trial, member->member.id);
+		const PgqProbeFailure *its = refusal_of(trial, member->member.id);
 
 		if (member->is_self || member->member.kind != QUORUM_VOTER || !member->heard ||
 			(name[0] != '\0' && strcmp(name, member->member.name) != 0))
@@ -102,7 +102,7 @@ is_gone(QuorumNodeId id)
 
 		if (member != NULL && member->heard_ago_us >= GONE_HEARTBEATS * heartbeat)
 			return true;
-		pgq_nap(POLL_MS);
+		pgq_latch_sleep(POLL_MS);
 	}
 	return false;
 }
@@ -110,9 +110,9 @@ is_gone(QuorumNodeId id)
 static void
 choose_followed(const QuorumView *view, char *name)
 {
-	static PgqTrial trial;
+	static PgqProbeResult trial;
 	const QuorumMemberView *best;
-	const PgqRefusal *refusal;
+	const PgqProbeFailure *refusal;
 	const char *refused;
 
 	/* a trial that has not ended tells nothing */
@@ -181,7 +181,7 @@ pgq_successor_await_slots(const char *name, uint64 until)
 		}
 		else if (pgq_now_mono() >= until)
 			return true;
-		pgq_nap(POLL_MS);
+		pgq_latch_sleep(POLL_MS);
 	}
 	missing = pgq_logical_slots_missing(lacking->slots);
 	ereport(ERROR,
@@ -244,7 +244,7 @@ pgq_successor_known(void)
 		sent = check && pgq_errand_send(PGQ_ERRAND_TRIAL_BEST, &errand);
 	}
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
-	known = pgq_shared->trial.best && pgq_shared->trial.at >= asked;
+	known = pgq_shared->probe_result.best_first && pgq_shared->probe_result.started_at >= asked;
 	LWLockRelease(pgq_shared->lock);
 	return known || !sent || pgq_now_mono() - asked >= STOP_LIMIT_US;
 }
@@ -254,28 +254,28 @@ QuorumNodeId
 pgq_successor_best(void)
 {
 	static QuorumView view;
-	static PgqTrial trial;
+	static PgqProbeResult trial;
 	const QuorumMemberView *best;
-	const PgqRefusal *refusal;
+	const PgqProbeFailure *refusal;
 	const char *refused;
 
 	if (!check || !pgq_shmem_copy_view(&view))
 		return QUORUM_NO_NODE;
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
-	trial = pgq_shared->trial;
+	trial = pgq_shared->probe_result;
 	LWLockRelease(pgq_shared->lock);
 	best = find_best(&view, &trial, "", &refusal, &refused);
 	return refusal != NULL && best != NULL ? best->member.id : QUORUM_NO_NODE;
 }
 
 /* One that lacks the grants for a rewind can be followed. */
-static const PgqRefusal *
-refusal_of(const PgqTrial *trial, QuorumNodeId id)
+static const PgqProbeFailure *
+refusal_of(const PgqProbeResult *trial, QuorumNodeId id)
 {
 	for (int i = 0; i < trial->count; i++)
 	{
-		if (trial->refusals[i].id == id && trial->refusals[i].stream)
-			return &trial->refusals[i];
+		if (trial->failures[i].id == id && trial->failures[i].stream_failed)
+			return &trial->failures[i];
 	}
 	return NULL;
 }

@@ -37,7 +37,7 @@ pgq_sync_names(const QuorumSyncRule *rule, char *names)
 	{
 		char		name[NAMEDATALEN];
 
-		pgq_slot_name(rule->ids[i], name);
+		pgq_slot_name_for_node(rule->ids[i], name);
 		used += snprintf(names + used, PGQ_SYNC_NAMES_SIZE - used, "%s%s", i > 0 ? ", " : "", name);
 	}
 	snprintf(names + used, PGQ_SYNC_NAMES_SIZE - used, ")");

@@ -53,7 +53,7 @@ pgq_logend_reached(void)
 	bool		reached;
 
 	SpinLockAcquire(&pgq_shared->stream_mutex);
-	said = pgq_shared->stream.log_end;
+	said = pgq_shared->stream.acked_end;
 	SpinLockRelease(&pgq_shared->stream_mutex);
 
 	if (said.tli < tli || (said.tli == tli && said.lsn <= replayed))
@@ -83,10 +83,10 @@ pgq_logend_reached(void)
 bool
 pgq_logend_keep(void)
 {
-	pg_atomic_write_u32(&pgq_shared->log_damaged, 1);
+	pg_atomic_write_u32(&pgq_shared->wal_damaged, 1);
 	for (int i = 0; i < KEEP_STEPS && PostmasterIsAlive(); i++)
 	{
-		if (pg_atomic_read_u32(&pgq_shared->log_damage_kept) != 0)
+		if (pg_atomic_read_u32(&pgq_shared->wal_damage_persisted) != 0)
 			return true;
 		pgq_shmem_wake_worker();
 		pg_usleep(KEEP_STEP_US);

@@ -46,8 +46,8 @@ pgq_room_init(void)
 {
 	static const PgqBlock block = {"pg_quorum room", &shared, sizeof(PgqRoomShared), 0, NULL};
 
-	pgq_shmem_block(&block);
-	pgq_log_watch(PGQ_HEARD_CHECKPOINT, on_checkpoint);
+	pgq_shmem_register_block(&block);
+	pgq_log_watch_register(PGQ_LOG_EVENT_CHECKPOINT_START, on_checkpoint);
 }
 
 XLogRecPtr

@@ -39,11 +39,11 @@ static bool held = false;
 static bool
 nothing_leaves(void)
 {
-	pg_atomic_write_u32(&pgq_shared->early.held, 1);
+	pg_atomic_write_u32(&pgq_shared->early_send.blocked, 1);
 	pg_memory_barrier();		/* a walsender counts itself, then looks at it */
 	for (int i = 0; i < TRIES; i++)
 	{
-		if (pg_atomic_read_u32(&pgq_shared->early.leaving) == 0)
+		if (pg_atomic_read_u32(&pgq_shared->early_send.active_senders) == 0)
 			return true;
 		pg_usleep(50);
 	}
@@ -85,7 +85,7 @@ pgq_walhold_take(void)
 		return false;
 	for (int i = 0; !held && i < TRIES; i++)
 	{
-		XLogRecPtr	left = pg_atomic_read_u64(&pgq_shared->early.left);
+		XLogRecPtr	left = pg_atomic_read_u64(&pgq_shared->early_send.sent_lsn);
 
 		/* What is written and not flushed would be read by the next boot, and known to nobody. */
 		XLogFlush(Max(GetXLogWriteRecPtr(), left));
@@ -103,8 +103,8 @@ pgq_walhold_take(void)
 void
 pgq_walhold_release(void)
 {
-	if (pg_atomic_read_u32(&pgq_shared->early.held) != 0)	/* maybe by a worker before this one */
-		pg_atomic_write_u32(&pgq_shared->early.held, 0);
+	if (pg_atomic_read_u32(&pgq_shared->early_send.blocked) != 0)	/* maybe by a worker before this one */
+		pg_atomic_write_u32(&pgq_shared->early_send.blocked, 0);
 	if (!held)
 		return;
 	held = false;
@@ -122,22 +122,22 @@ pgq_walhold_held(void)
 bool
 pgq_walhold_may_leave(void)
 {
-	PgqEarly   *early = &pgq_shared->early;
+	PgqEarlySend   *early = &pgq_shared->early_send;
 
-	pg_atomic_fetch_add_u32(&early->leaving, 1);	/* a full barrier */
-	if (pg_atomic_read_u32(&early->held) == 0)
+	pg_atomic_fetch_add_u32(&early->active_senders, 1);	/* a full barrier */
+	if (pg_atomic_read_u32(&early->blocked) == 0)
 		return true;
-	pg_atomic_fetch_sub_u32(&early->leaving, 1);
+	pg_atomic_fetch_sub_u32(&early->active_senders, 1);
 	return false;
 }
 
 void
 pgq_walhold_has_left(XLogRecPtr end)
 {
-	PgqEarly   *early = &pgq_shared->early;
-	uint64		before = pg_atomic_read_u64(&early->left);
+	PgqEarlySend   *early = &pgq_shared->early_send;
+	uint64		before = pg_atomic_read_u64(&early->sent_lsn);
 
-	while (before < end && !pg_atomic_compare_exchange_u64(&early->left, &before, end))
+	while (before < end && !pg_atomic_compare_exchange_u64(&early->sent_lsn, &before, end))
 		;
-	pg_atomic_fetch_sub_u32(&early->leaving, 1);
+	pg_atomic_fetch_sub_u32(&early->active_senders, 1);
 }

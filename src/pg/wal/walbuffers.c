@@ -108,7 +108,7 @@ find_control(void)
 
 	PG_TRY();
 	{
-		control = pgq_xlog_control();
+		control = pgq_get_xlog_ctl();
 	}
 	PG_CATCH();
 	{

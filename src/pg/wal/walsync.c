@@ -44,13 +44,13 @@ void
 pgq_walsync_watch(void)
 {
 	if (!enableFsync)
-		pg_atomic_write_u32(&pgq_shared->unsynced, 1);
+		pg_atomic_write_u32(&pgq_shared->wal_unsynced, 1);
 }
 
 bool
 pgq_walsync_settled(void)
 {
-	return pg_atomic_read_u32(&pgq_shared->unsynced) == 0;
+	return pg_atomic_read_u32(&pgq_shared->wal_unsynced) == 0;
 }
 
 void
@@ -66,11 +66,11 @@ pgq_walsync_make_durable(void)
 				(errcode(ERRCODE_IO_ERROR),
 				 errmsg("quorum: what was written and not synced may not be on the disk"),
 				 errdetail("The server log says what failed.")));
-	pg_atomic_write_u32(&pgq_shared->unsynced, 0);
+	pg_atomic_write_u32(&pgq_shared->wal_unsynced, 0);
 	pgq_shmem_wake_worker();	/* it may stand for election now */
 	ereport(LOG,
 			(errmsg("quorum: what was written and not synced is on the disk now"),
-			 pgq_sync_whole() ? errdetail("Synced were the file systems of %s.", paths.data) :
+			 pgq_syncfs_is_enabled() ? errdetail("Synced were the file systems of %s.", paths.data) :
 			 errdetail("Synced was each file in %s.", paths.data)));
 	pfree(paths.data);
 }
@@ -84,14 +84,14 @@ pgq_walsync_durable(void)
 	if (!enableFsync)
 	{
 		off = true;
-		pg_atomic_write_u32(&pgq_shared->unsynced, 1);
+		pg_atomic_write_u32(&pgq_shared->wal_unsynced, 1);
 		return false;
 	}
 	if (method == -1)
 		method = pgq_wal_sync_method;
 	if (off || method != pgq_wal_sync_method)
 	{
-		pg_atomic_write_u32(&pgq_shared->unsynced, 1);
+		pg_atomic_write_u32(&pgq_shared->wal_unsynced, 1);
 		ereport(LOG,
 				(errmsg("quorum: leaving the stream: its WAL file was opened under another \"%s\"",
 						off ? "fsync" : "wal_sync_method")));

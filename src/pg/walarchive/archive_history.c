@@ -173,16 +173,16 @@ static TimeLineID
 last_archived(void)
 {
 	PgqTimelines history = {0};
-	PgqArchived archived;
+	PgqArchiveProgress archived;
 	bool		known;
 
 	if (!XLogArchivingActive())
 		return PG_UINT32_MAX;
 	pgq_archive_get(&archived);
 	known = pgq_timeline_load(&history, pgq_walfiles_newest(true)) &&
-		pgq_timeline_has(&history, archived.settled);
+		pgq_timeline_has(&history, archived.settled_tli);
 	free(history.parts);
-	return known ? archived.histories : 0;
+	return known ? archived.histories_tli : 0;
 }
 
 /* A crash between the two leaves an empty file, which says the same. */

@@ -63,52 +63,52 @@
 typedef struct ArchiveRecord
 {
 	char		magic[8];
-	PgqArchived archived;		/* a later version may add fields behind it */
+	PgqArchiveProgress archived;		/* a later version may add fields behind it */
 } ArchiveRecord;
 
 /* Of release 1.2. */
-#define RECORD_SIZE_MIN	offsetof(ArchiveRecord, archived.moved_at)
+#define RECORD_SIZE_MIN	offsetof(ArchiveRecord, archived.moved_lsn)
 
-static void archive_save(const PgqArchived *archived);
+static void archive_save(const PgqArchiveProgress *archived);
 
 void
 pgq_archive_load(void)
 {
-	PgqArchived archived = {0};
+	PgqArchiveProgress archived = {0};
 	char		text[256];
 	uint32		lsn[10] = {0};
 	ssize_t		length = pgq_file_read(ARCHIVED_FILE, text, sizeof(text));
 
 	/* a power cut may have left anything: then nothing is known */
 	if (length <= 0 || text[length - 1] != '\n' ||
-		sscanf(text, ARCHIVED_FORMAT, &archived.tli, &lsn[0], &lsn[1], &archived.histories,
-			   &archived.settled, &lsn[2], &lsn[3], &lsn[4], &lsn[5], &archived.hole_since,
-			   &lsn[6], &lsn[7], &archived.archive, &lsn[8], &lsn[9], &archived.moved_since,
-			   &archived.left) < KNOWN_TO_1_2)
+		sscanf(text, ARCHIVED_FORMAT, &archived.tli, &lsn[0], &lsn[1], &archived.histories_tli,
+			   &archived.settled_tli, &lsn[2], &lsn[3], &lsn[4], &lsn[5], &archived.hole_since,
+			   &lsn[6], &lsn[7], &archived.command_hash, &lsn[8], &lsn[9], &archived.moved_since,
+			   &archived.prev_command_hash) < KNOWN_TO_1_2)
 		return;
 	archived.lsn = ((uint64) lsn[0] << 32) | lsn[1];
 	archived.hole_from = ((uint64) lsn[2] << 32) | lsn[3];
 	archived.hole_to = ((uint64) lsn[4] << 32) | lsn[5];
-	archived.told_at = ((uint64) lsn[6] << 32) | lsn[7];
-	archived.moved_at = ((uint64) lsn[8] << 32) | lsn[9];
+	archived.record_lsn = ((uint64) lsn[6] << 32) | lsn[7];
+	archived.moved_lsn = ((uint64) lsn[8] << 32) | lsn[9];
 	SpinLockAcquire(&pgq_shared->archive_mutex);
-	pgq_shared->archived = archived;
+	pgq_shared->archive_progress = archived;
 	SpinLockRelease(&pgq_shared->archive_mutex);
 }
 
 void
-pgq_archive_get(PgqArchived *archived)
+pgq_archive_get(PgqArchiveProgress *archived)
 {
 	SpinLockAcquire(&pgq_shared->archive_mutex);
-	*archived = pgq_shared->archived;
+	*archived = pgq_shared->archive_progress;
 	SpinLockRelease(&pgq_shared->archive_mutex);
 }
 
 void
-pgq_archive_set(const PgqArchived *archived)
+pgq_archive_set(const PgqArchiveProgress *archived)
 {
 	SpinLockAcquire(&pgq_shared->archive_mutex);
-	pgq_shared->archived = *archived;
+	pgq_shared->archive_progress = *archived;
 	SpinLockRelease(&pgq_shared->archive_mutex);
 	archive_save(archived);
 }
@@ -116,18 +116,18 @@ pgq_archive_set(const PgqArchived *archived)
 void
 pgq_archive_set_histories(TimeLineID histories)
 {
-	PgqArchived archived;
+	PgqArchiveProgress archived;
 
 	SpinLockAcquire(&pgq_shared->archive_mutex);
-	pgq_shared->archived.histories = histories;
-	archived = pgq_shared->archived;
+	pgq_shared->archive_progress.histories_tli = histories;
+	archived = pgq_shared->archive_progress;
 	SpinLockRelease(&pgq_shared->archive_mutex);
 	archive_save(&archived);
 }
 
 /* Unimportant: a server that does nothing else need not switch to a new segment for it. */
 void
-pgq_archive_tell(const PgqArchived *archived)
+pgq_archive_tell(const PgqArchiveProgress *archived)
 {
 	ArchiveRecord record = {.archived = *archived};
 
@@ -135,13 +135,13 @@ pgq_archive_tell(const PgqArchived *archived)
 	XLogBeginInsert();
 	XLogRegisterData((char *) &record, sizeof(record));
 	XLogSetRecordFlags(XLOG_MARK_UNIMPORTANT);
-	record.archived.told_at = XLogInsert(RM_XLOG_ID, XLOG_NOOP);
-	XLogFlush(record.archived.told_at);
+	record.archived.record_lsn = XLogInsert(RM_XLOG_ID, XLOG_NOOP);
+	XLogFlush(record.archived.record_lsn);
 	pgq_archive_set(&record.archived);
 }
 
 XLogRecPtr
-pgq_archive_reaches(const PgqArchived *archived, const PgqTimelines *history)
+pgq_archive_reaches(const PgqArchiveProgress *archived, const PgqTimelines *history)
 {
 	for (int i = 0; i < history->count; i++)
 	{
@@ -161,7 +161,7 @@ pgq_archive_reaches(const PgqArchived *archived, const PgqTimelines *history)
 
 /* O6: the leader keeps it until its own disk is nearly full. */
 static bool
-has_room_for(const PgqArchived *archived)
+has_room_for(const PgqArchiveProgress *archived)
 {
 	static bool had = true;
 	PgqRoom		room;
@@ -186,7 +186,7 @@ has_room_for(const PgqArchived *archived)
 XLogRecPtr
 pgq_archive_keeps_from(void)
 {
-	PgqArchived archived;
+	PgqArchiveProgress archived;
 	uint64		silent = Max((uint64) SILENT_SEGMENTS * wal_segment_size,
 							 (uint64) SILENT_CHECKPOINTS * max_wal_size_mb * 1024 * 1024);
 
@@ -194,7 +194,7 @@ pgq_archive_keeps_from(void)
 		return PG_UINT64_MAX;
 	pgq_archive_get(&archived);
 	if (archived.lsn == InvalidXLogRecPtr ||
-		GetXLogReplayRecPtr(NULL) > archived.told_at + silent || !has_room_for(&archived))
+		GetXLogReplayRecPtr(NULL) > archived.record_lsn + silent || !has_room_for(&archived))
 		return PG_UINT64_MAX;
 	return archived.lsn;
 }
@@ -206,7 +206,7 @@ pgq_archive_keeps_from(void)
 XLogRecPtr
 pgq_archive_mends_from(void)
 {
-	PgqArchived archived;
+	PgqArchiveProgress archived;
 	XLogSegNo	first;
 	XLogSegNo	hole_end;
 
@@ -250,26 +250,26 @@ pgq_archive_after_xlog(XLogReaderState *record)
 	memcpy(&told, XLogRecGetData(record), Min(XLogRecGetDataLen(record), sizeof(told)));
 	if (memcmp(told.magic, RECORD_MAGIC, sizeof(told.magic)) != 0)
 		return;
-	told.archived.told_at = record->EndRecPtr;
+	told.archived.record_lsn = record->EndRecPtr;
 
 	/* this node sends them itself, maybe to an archive of its own */
 	if (XLogArchivingAlways())
-		told.archived.histories = pgq_shared->archived.histories;
+		told.archived.histories_tli = pgq_shared->archive_progress.histories_tli;
 	pgq_archive_set(&told.archived);
 }
 
 /* Not durable: it is written once a segment, and an older one, or none, does no harm. */
 static void
-archive_save(const PgqArchived *archived)
+archive_save(const PgqArchiveProgress *archived)
 {
 	char		text[256];
 	int			length = snprintf(text, sizeof(text), ARCHIVED_FORMAT, archived->tli,
-								  LSN_FORMAT_ARGS(archived->lsn), archived->histories,
-								  archived->settled, LSN_FORMAT_ARGS(archived->hole_from),
+								  LSN_FORMAT_ARGS(archived->lsn), archived->histories_tli,
+								  archived->settled_tli, LSN_FORMAT_ARGS(archived->hole_from),
 								  LSN_FORMAT_ARGS(archived->hole_to), archived->hole_since,
-								  LSN_FORMAT_ARGS(archived->told_at), archived->archive,
-								  LSN_FORMAT_ARGS(archived->moved_at), archived->moved_since,
-								  archived->left);
+								  LSN_FORMAT_ARGS(archived->record_lsn), archived->command_hash,
+								  LSN_FORMAT_ARGS(archived->moved_lsn), archived->moved_since,
+								  archived->prev_command_hash);
 	char		temp[MAXPGPATH];
 	int			fd;
 	bool		written;
@@ -310,7 +310,7 @@ pgq_archive_fails(void)
 bool
 pgq_archive_is_behind(void)
 {
-	PgqArchived archived;
+	PgqArchiveProgress archived;
 	XLogRecPtr	end = pgq_room_wal_end();
 
 	pgq_archive_get(&archived);

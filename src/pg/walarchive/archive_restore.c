@@ -60,7 +60,7 @@ static bool
 restore(const char *name, const char *file)
 {
 	uint64		until = pgq_now_mono() + RESTORE_US_MAX;
-	PgqProgramServer archive = {.answers = is_in_time, .arg = &until};
+	PgqProgramServer archive = {.is_responsive = is_in_time, .arg = &until};
 	const char *arguments[] = {"-c", NULL, NULL};
 
 	arguments[1] = BuildRestoreCommand(pgq_restore_command, file, name, name);

@@ -34,9 +34,9 @@
 #include "wal/walfiles.h"
 #include "walarchive.h"
 
-static void mark_files(const PgqTimelines *history, const PgqArchived *archived, XLogRecPtr from,
+static void mark_files(const PgqTimelines *history, const PgqArchiveProgress *archived, XLogRecPtr from,
 					   XLogRecPtr end);
-static void mark_file(const PgqTimelines *history, const char *name, const PgqArchived *archived,
+static void mark_file(const PgqTimelines *history, const char *name, const PgqArchiveProgress *archived,
 					  XLogRecPtr from, XLogRecPtr end);
 static XLogRecPtr find_hole(const PgqTimelines *history, XLogRecPtr from, XLogRecPtr end);
 
@@ -44,7 +44,7 @@ void
 pgq_archive_marks_make(void)
 {
 	PgqTimelines history = {0};
-	PgqArchived archived;
+	PgqArchiveProgress archived;
 	XLogRecPtr	end = GetXLogReplayRecPtr(NULL);
 	XLogRecPtr	from;
 	XLogRecPtr	rest;
@@ -82,7 +82,7 @@ pgq_archive_marks_make(void)
 }
 
 static void
-mark_files(const PgqTimelines *history, const PgqArchived *archived, XLogRecPtr from,
+mark_files(const PgqTimelines *history, const PgqArchiveProgress *archived, XLogRecPtr from,
 		   XLogRecPtr end)
 {
 	DIR		   *dir = opendir(XLOGDIR);
@@ -111,7 +111,7 @@ mark_files(const PgqTimelines *history, const PgqArchived *archived, XLogRecPtr 
  * of its own: its marks are true.
  */
 static void
-mark_file(const PgqTimelines *history, const char *name, const PgqArchived *archived,
+mark_file(const PgqTimelines *history, const char *name, const PgqArchiveProgress *archived,
 		  XLogRecPtr from, XLogRecPtr end)
 {
 	char		wanted[MAXFNAMELEN];

@@ -20,22 +20,22 @@ extern void pgq_archive_after_xlog(XLogReaderState *record);
 /* At boot, before anything is replayed: what this node knew when it ended. */
 extern void pgq_archive_load(void);
 
-extern void pgq_archive_get(PgqArchived *archived);
+extern void pgq_archive_get(PgqArchiveProgress *archived);
 
 /* The same without a word to anybody else; for the startup process and the leader. */
-extern void pgq_archive_set(const PgqArchived *archived);
+extern void pgq_archive_set(const PgqArchiveProgress *archived);
 
 /* The same of the history files alone, on a standby that archives. */
 extern void pgq_archive_set_histories(TimeLineID histories);
 
 /* On the leader: every member learns it from the log. */
-extern void pgq_archive_tell(const PgqArchived *archived);
+extern void pgq_archive_tell(const PgqArchiveProgress *archived);
 
 /*
  * Up to where the log with this history is in the archive, at the begin of a segment;
  * InvalidXLogRecPtr = not known.
  */
-extern XLogRecPtr pgq_archive_reaches(const PgqArchived *archived, const PgqTimelines *history);
+extern XLogRecPtr pgq_archive_reaches(const PgqArchiveProgress *archived, const PgqTimelines *history);
 
 /*
  * On a standby: WAL from here on may be missing in the archive, so it is kept.  As good as no

@@ -72,7 +72,7 @@ static struct
 {
 	TimeLineID	tli;			/* 0 = none yet */
 	PgqTimelines history;
-	PgqArchived archived;
+	PgqArchiveProgress archived;
 	XLogRecPtr	redo;			/* of the last checkpoint that it was said after */
 	TimeLineID	sending;		/* whose history file the archiver has got; 0 = none */
 	PgStat_Counter failures;	/* of the archiver, when it got that */
@@ -104,12 +104,12 @@ static bool history_refused(const char *name);
 void
 pgq_archive_watch_register(void)
 {
-	PgqJob		job = {"pg_quorum archive", "pgq_archive_watch_main",
+	PgqBgworkerSpec		job = {"pg_quorum archive", "pgq_archive_watch_main",
 		XLogArchivingAlways() ? BgWorkerStart_ConsistentState : BgWorkerStart_RecoveryFinished,
 	false, 0};
 
 	if (XLogArchivingActive())
-		pgq_background_register(&job);
+		pgq_bgworker_register(&job);
 }
 
 void
@@ -141,7 +141,7 @@ pgq_archive_watch_main(Datum arg)
 				pgq_archive_tell(&term.archived);
 			}
 			else if (news)
-				pgq_archive_set_histories(term.archived.histories);
+				pgq_archive_set_histories(term.archived.histories_tli);
 		}
 
 		(void) WaitLatchOrSocket(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH |
@@ -189,21 +189,21 @@ forget_events(int events)
 static TimeLineID
 settled_timeline(void)
 {
-	PgqArchived archived;
+	PgqArchiveProgress archived;
 
 	if (!pgq_is_member())
 		return 0;
 	if (!RecoveryInProgress())
 		return pgq_gate_is_open() ? GetWALInsertionTimeLine() : 0;
 	pgq_archive_get(&archived);
-	return archived.settled;
+	return archived.settled_tli;
 }
 
 /* False when the history of that timeline cannot be read. */
 static bool
 begin_term(TimeLineID tli)
 {
-	PgqArchived *archived = &term.archived;
+	PgqArchiveProgress *archived = &term.archived;
 
 	if (!pgq_timeline_load(&term.history, tli))
 		return false;
@@ -214,11 +214,11 @@ begin_term(TimeLineID tli)
 
 	/* a primary that has founded a cluster: PostgreSQL has seen to its history files */
 	if (archived->tli == 0)
-		archived->histories = tli;
-	else if (!pgq_timeline_has(&term.history, archived->settled))
-		archived->histories = 1;
+		archived->histories_tli = tli;
+	else if (!pgq_timeline_has(&term.history, archived->settled_tli))
+		archived->histories_tli = 1;
 	archived->tli = tli;
-	archived->settled = tli;
+	archived->settled_tli = tli;
 	term.tli = tli;
 	term.redo = InvalidXLogRecPtr;
 	term.sending = 0;
@@ -228,7 +228,7 @@ begin_term(TimeLineID tli)
 	term.last_asked_at = 0;
 	if (RecoveryInProgress())
 		spare_last_segments();
-	else if (archived->histories < tli)
+	else if (archived->histories_tli < tli)
 		send_partial();
 	return true;
 }
@@ -386,7 +386,7 @@ is_mended(XLogRecPtr begin, uint64 *asked_at)
 static bool
 mend_hole(void)
 {
-	PgqArchived *archived = &term.archived;
+	PgqArchiveProgress *archived = &term.archived;
 	bool		news = false;
 
 	while (archived->hole_from < archived->hole_to)
@@ -425,18 +425,18 @@ pgq_archive_command_hash(void)
 static void
 note_move(uint32 archive)
 {
-	PgqArchived *archived = &term.archived;
+	PgqArchiveProgress *archived = &term.archived;
 	bool		unused;
 
 	(void) follow_segments();	/* with the command before */
-	unused = archived->moved_at != InvalidXLogRecPtr && archived->lsn <= archived->moved_at;
-	if (unused && archive == archived->left)
-		archived->moved_at = InvalidXLogRecPtr;
+	unused = archived->moved_lsn != InvalidXLogRecPtr && archived->lsn <= archived->moved_lsn;
+	if (unused && archive == archived->prev_command_hash)
+		archived->moved_lsn = InvalidXLogRecPtr;
 	else if (!unused)
 	{
-		archived->moved_at = archived->lsn;
+		archived->moved_lsn = archived->lsn;
 		archived->moved_since = GetCurrentTimestamp();
-		archived->left = archived->archive;
+		archived->prev_command_hash = archived->command_hash;
 	}
 }
 
@@ -448,16 +448,16 @@ static bool
 meet_archive(void)
 {
 	uint32		archive = pgq_archive_command_hash();
-	bool		other = term.archived.archive != 0;
+	bool		other = term.archived.command_hash != 0;
 
-	if (archive == 0 || archive == term.archived.archive)
+	if (archive == 0 || archive == term.archived.command_hash)
 		return false;
 	if (other)
 		note_move(archive);
-	term.archived.archive = archive;
-	if (!other || term.archived.histories < term.tli)
+	term.archived.command_hash = archive;
+	if (!other || term.archived.histories_tli < term.tli)
 		return true;
-	term.archived.histories = term.tli - 1;
+	term.archived.histories_tli = term.tli - 1;
 	term.sending = 0;
 	term.again = true;
 	return true;
@@ -467,19 +467,19 @@ static bool
 meet_backup(void)
 {
 	static uint64 looked_at = 0;
-	PgqArchived *archived = &term.archived;
+	PgqArchiveProgress *archived = &term.archived;
 	bool		incomplete = archived->hole_from < archived->hole_to;
-	bool		moved = archived->moved_at != InvalidXLogRecPtr;
+	bool		moved = archived->moved_lsn != InvalidXLogRecPtr;
 
 	if ((!incomplete && !moved) || pgq_now_mono() < looked_at + BACKUP_LOOK_US)
 		return false;
 	looked_at = pgq_now_mono();
 	incomplete = incomplete && was_backed_up_since(archived->hole_to);
-	moved = moved && was_backed_up_since(archived->moved_at);
+	moved = moved && was_backed_up_since(archived->moved_lsn);
 	if (incomplete)
 		archived->hole_from = archived->hole_to;
 	if (moved)
-		archived->moved_at = InvalidXLogRecPtr;
+		archived->moved_lsn = InvalidXLogRecPtr;
 	return incomplete || moved;
 }
 
@@ -515,7 +515,7 @@ send_histories(void)
 {
 	char		name[MAXFNAMELEN];
 
-	if (term.archived.histories >= term.tli)
+	if (term.archived.histories_tli >= term.tli)
 		return false;
 	if (term.sending != 0)
 	{
@@ -524,12 +524,12 @@ send_histories(void)
 			return false;
 	}
 	for (TimeLineID next = term.sending != 0 ? term.sending - 1 : term.tli;
-		 next > Max(term.archived.histories, 1); next--)
+		 next > Max(term.archived.histories_tli, 1); next--)
 	{
 		if (send_history(next))
 			return false;
 	}
-	term.archived.histories = term.tli;
+	term.archived.histories_tli = term.tli;
 	term.sending = 0;
 	return true;
 }

@@ -38,10 +38,10 @@ pgq_autoconf_keep(const char *name, const char *value)
 	MemoryContextSwitchTo(scratch);
 	PG_TRY();
 	{
-		const char *there = pgq_configured_value(pgq_configured_read_auto(), name);
+		const char *there = pgq_config_find_value(pgq_config_read_auto_file(), name);
 
 		if (there == NULL || strcmp(there, value) != 0)
-			pgq_configured_change(pgq_configured_line(name, value, NULL));
+			pgq_config_update_auto_file(pgq_config_prepend(name, value, NULL));
 		LWLockRelease(AutoFileLock);
 		done = true;
 	}

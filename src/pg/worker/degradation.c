@@ -70,7 +70,7 @@ lacks(const QuorumFacts *facts)
 	if (leads)
 		return found;
 	if ((!facts->late && facts->position.lsn > facts->replay_lsn + REPLAY_BYTES) ||
-		pg_atomic_read_u32(&pgq_shared->awaits_start) != 0)
+		pg_atomic_read_u32(&pgq_shared->replay_awaits_restart) != 0)
 		found |= QUORUM_LACKS_REPLAY;
 	return found;
 }
@@ -79,12 +79,12 @@ lacks(const QuorumFacts *facts)
 static void
 add_refusals(QuorumFacts *facts)
 {
-	const PgqTrial *trial = &pgq_shared->trial;
+	const PgqProbeResult *trial = &pgq_shared->probe_result;
 
 	for (int i = 0; i < trial->count && i < QUORUM_MAX_NODES; i++)
 	{
-		if (trial->refusals[i].stream)
-			facts->refused_by[facts->refused_count++] = trial->refusals[i].id;
+		if (trial->failures[i].stream_failed)
+			facts->refused_by[facts->refused_count++] = trial->failures[i].id;
 	}
 }
 
@@ -94,7 +94,7 @@ add_reason(QuorumFacts *facts)
 {
 	SpinLockAcquire(&pgq_shared->stream_mutex);
 	if (!pgq_shared->stream.connected || pgq_shared->stream.diverged_term != 0 ||
-		pgq_shared->stream.missing_term != 0)
+		pgq_shared->stream.wal_missing_term != 0)
 		memcpy(facts->reason, pgq_shared->stream.reason, QUORUM_REASON_SIZE);
 	SpinLockRelease(&pgq_shared->stream_mutex);
 }

@@ -46,7 +46,7 @@ pgq_engine_act_last(void)
 		return;
 	demoted = false;
 	if (!disk_hangs && pgq_engine_view()->leader == QUORUM_NO_NODE)
-		pgq_positions_note(pgq_engine_view());
+		pgq_peer_positions_save(pgq_engine_view());
 	pgq_rest_leave();
 	pgq_request_restart(PGQ_RESTART_IMMEDIATE,
 						"this node does not lead its cluster and must be a standby");

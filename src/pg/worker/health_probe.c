@@ -186,7 +186,7 @@ make_request(char *request, size_t size)
 		length += sprintf(request + length, "user") + 1;
 		length += sprintf(request + length, "%s", role) + 1;
 		length += sprintf(request + length, "application_name") + 1;
-		length += sprintf(request + length, "%s", PGQ_DOOR_NAME) + 1;
+		length += sprintf(request + length, "%s", PGQ_HEALTH_PROBE_APPNAME) + 1;
 		length += sprintf(request + length, door.way == WAY_REPLICATION ? "replication" :
 						  "database") + 1;
 		length += sprintf(request + length, door.way == WAY_REPLICATION ? "true" :

@@ -45,7 +45,7 @@ pgq_join_bootstrap(PgqRequest *request)
 	if (RecoveryInProgress())
 		return refuse_bootstrap(request, ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE,
 								"a standby cannot found a cluster", "Run it on the primary.");
-	if (!pgq_guc_check(&why))
+	if (!pgq_guc_check_current(&why))
 		return refuse_bootstrap(request, ERRCODE_INVALID_PARAMETER_VALUE, why.message, why.hint);
 
 	memset(&hard, 0, sizeof(hard));
@@ -75,7 +75,7 @@ pgq_join_bootstrap(PgqRequest *request)
 	pgq_restored_forget();
 	pg_atomic_write_u64(&pgq_shared->fence_term, hard.term);
 	pgq_engine_start(&hard, true);
-	pgq_shmem_notice("");
+	pgq_shmem_set_notice("");
 	return true;
 }
 
@@ -84,7 +84,7 @@ pgq_join_founded(void)
 {
 	if (!pgq_engine_running() || !pgq_engine_view()->gate_open)
 		return false;
-	pg_atomic_write_u32(&pgq_shared->member, 1);
+	pg_atomic_write_u32(&pgq_shared->is_member, 1);
 	return true;
 }
 
@@ -102,7 +102,7 @@ refuse_invitation(const QuorumMessage *invite, char *buffer)
 		return "the server is no copy of this cluster: its system identifier differs";
 	if (!RecoveryInProgress())
 		return "the server is not a standby";
-	if (!pgq_guc_check(&why))
+	if (!pgq_guc_check_current(&why))
 	{
 		strlcpy(buffer, why.message, QUORUM_REASON_SIZE);
 		return buffer;
@@ -184,7 +184,7 @@ pgq_join_confirmed(void)
 	if (!pgq_start_possible(why))
 	{
 		pgq_because(notice, "it takes part again after a restart, and could not start again: %s", why);
-		pgq_shmem_notice(notice);
+		pgq_shmem_set_notice(notice);
 		return;
 	}
 	accepted = true;

@@ -220,7 +220,7 @@ static bool
 is_occupied(void)
 {
 	bool		occupied = !RecoveryInProgress() &&
-		(pgq_shared->plan.database != 0 || pgq_logical_is_bound());
+		(pgq_shared->restart_plan.database != 0 || pgq_logical_is_bound());
 
 	for (int i = 0; i < max_wal_senders && !occupied; i++)
 	{
@@ -238,9 +238,9 @@ is_occupied(void)
 static void
 facts_of_log(QuorumFacts *facts, const PgqStreamReport *report)
 {
-	facts->consistent = report->log_end.tli != 0 || report->written.tli != 0 ||
+	facts->consistent = report->acked_end.tli != 0 || report->written.tli != 0 ||
 		pgq_data_consistent();
-	facts->late = pgq_shared->late;
+	facts->late = pgq_shared->is_delayed;
 	if (!facts->late)
 		return;
 	facts->data_age_us = Max((QuorumTime) pg_atomic_read_u64(&pgq_shared->data_age_us), 1);
@@ -288,8 +288,8 @@ pgq_facts_read(QuorumFacts *facts)
 			facts->position.tli = tli;
 			facts->position.lsn = facts->replay_lsn;
 		}
-		if (position_is_later(report.log_end, facts->position))
-			facts->position = report.log_end;
+		if (position_is_later(report.acked_end, facts->position))
+			facts->position = report.acked_end;
 		if (position_is_later(report.written, facts->position))
 			facts->position = report.written;
 
@@ -305,13 +305,13 @@ pgq_facts_read(QuorumFacts *facts)
 	}
 
 	/* a stream that was told to go counts no more, even while its process ends */
-	facts->streaming = report.connected && !report.leave && report.term == facts->fence_term;
+	facts->streaming = report.connected && !report.must_disconnect && report.term == facts->fence_term;
 	if (facts->streaming && report.acking_term == report.term)
 	{
 		facts->stream_term = report.acking_term;
 		facts->stream_flush = report.acked_flush;
 	}
-	facts->log_damaged = pg_atomic_read_u32(&pgq_shared->log_damaged) != 0;
+	facts->log_damaged = pg_atomic_read_u32(&pgq_shared->wal_damaged) != 0;
 	facts->diverged = report.diverged_term != 0 && report.diverged_term == facts->fence_term;
 
 	facts->newest_tli = facts_newest_timeline(facts, &report);
@@ -325,7 +325,7 @@ pgq_facts_read(QuorumFacts *facts)
 		facts->postmaster_hangs = true;
 	/* H241: nobody could connect to it as a leader, either */
 	if (facts->phase != QUORUM_PHASE_PRIMARY &&
-		pg_atomic_read_u32(&pgq_shared->lets_nobody_in) != 0)
+		pg_atomic_read_u32(&pgq_shared->smart_shutdown) != 0)
 		facts->postmaster_hangs = true;
 	facts->sync_ready = true;
 	facts->source = facts->phase == QUORUM_PHASE_PRIMARY ? QUORUM_NO_NODE : report.last_source;

@@ -28,10 +28,10 @@ pgq_lock_table_tell(void)
 {
 	static BackgroundWorkerHandle *process = NULL;
 	static uint64 told_at = 0;
-	PgqJob		job = {"pg_quorum locks", "pgq_lock_table_main", BgWorkerStart_ConsistentState, false, 0};
+	PgqBgworkerSpec		job = {"pg_quorum locks", "pgq_lock_table_main", BgWorkerStart_ConsistentState, false, 0};
 
 	if ((told_at == 0 || pgq_now_mono() >= told_at + TELL_AGAIN_US) &&
-		!pgq_background_runs(&process) && pgq_background_start(&job, &process))
+		!pgq_bgworker_is_running(&process) && pgq_bgworker_start(&job, &process))
 		told_at = pgq_now_mono();
 }
 

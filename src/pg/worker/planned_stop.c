@@ -42,7 +42,7 @@ bool
 pgq_planned_stop_due(void)
 {
 	static uint64 since = 0;
-	uint32		kept = pg_atomic_read_u32(&pgq_shared->stop_kept);
+	uint32		kept = pg_atomic_read_u32(&pgq_shared->deferred_stop_signal);
 
 	if (kept == 0)
 		return false;
@@ -60,9 +60,9 @@ pgq_planned_stop_due(void)
 void
 pgq_planned_stop_let(void)
 {
-	uint32		kept = pg_atomic_read_u32(&pgq_shared->stop_kept);
+	uint32		kept = pg_atomic_read_u32(&pgq_shared->deferred_stop_signal);
 
-	if (kept == 0 || pg_atomic_exchange_u32(&pgq_shared->stop_let, 1) != 0)
+	if (kept == 0 || pg_atomic_exchange_u32(&pgq_shared->stop_released, 1) != 0)
 		return;
 	if (kill(PostmasterPid, (int) kept) != 0)
 		ereport(LOG, (errmsg("could not send a signal to the postmaster: %m")));

@@ -55,7 +55,7 @@ obstacle(void)
 		if (event == WAIT_EVENT_RECOVERY_CONFLICT_SNAPSHOT ||
 			event == WAIT_EVENT_RECOVERY_CONFLICT_TABLESPACE ||
 			(event & 0xFF000000U) == PG_WAIT_LOCK ||
-			pgq_waits_for_pin(event))
+			pgq_is_buffer_pin_wait(event))
 			return QUERIES;
 		if (event == WAIT_EVENT_PROC_SIGNAL_BARRIER)
 			found = SESSIONS;
@@ -111,9 +111,9 @@ watch(const QuorumFacts *facts)
 		GetRecoveryPauseState() == RECOVERY_NOT_PAUSED && (delay == NULL || atoi(delay) == 0);
 
 	if (!waits)
-		pg_atomic_write_u64(&pgq_shared->replay_still, 0);
-	else if (facts->replay_lsn != last || pg_atomic_read_u64(&pgq_shared->replay_still) == 0)
-		pg_atomic_write_u64(&pgq_shared->replay_still, pgq_now_mono());
+		pg_atomic_write_u64(&pgq_shared->replay_stalled_since, 0);
+	else if (facts->replay_lsn != last || pg_atomic_read_u64(&pgq_shared->replay_stalled_since) == 0)
+		pg_atomic_write_u64(&pgq_shared->replay_stalled_since, pgq_now_mono());
 	last = facts->replay_lsn;
 }
 
@@ -164,5 +164,5 @@ pgq_replay_unblock(const QuorumFacts *facts, bool elected, bool leader_known)
 			(errmsg("quorum: cancelling queries that replay waits for"),
 			 errdetail("The leader has changed; this node can neither follow nor promote before it "
 					   "has replayed its WAL.")));
-	pgq_cancel_queries();
+	pgq_cancel_standby_queries();
 }

@@ -229,7 +229,7 @@ restarts_as_planned(const QuorumView *view, QuorumNodeId id)
 	bool		restarts;
 
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
-	restarts = member != NULL && strcmp(pgq_shared->plan.member, member->member.name) == 0;
+	restarts = member != NULL && strcmp(pgq_shared->restart_plan.member, member->member.name) == 0;
 	LWLockRelease(pgq_shared->lock);
 	return restarts;
 }
