@@ -19,7 +19,7 @@
 
 static void (*const steps[]) (const QuorumView *view) = {
 	pgq_late_step,
-	pgq_plan_step,
+	pgq_rolling_restart_tick,
 	pgq_warm_step,
 	pgq_outcome_step,
 	pgq_verdict_step,
@@ -32,7 +32,7 @@ static const struct
 }			checks[] = {
 	{"failover", pgq_check_warm},
 	{"sites", pgq_check_sites},
-	{"settings", pgq_check_common},
+	{"settings", pgq_settings_check_drift},
 	{"settings", pgq_relay_check_room},
 	{"replay", pgq_check_late},
 	{"leases", pgq_check_leases},
@@ -78,7 +78,7 @@ pgq_guests_keep_port(void)
 void
 pgq_guests_try(const char *text)
 {
-	pgq_first_try(text);
+	pgq_canary_test_change(text);
 }
 
 void
@@ -90,13 +90,13 @@ pgq_guests_hear(const char *text, const char *before, const char *source)
 void
 pgq_guests_found(void)
 {
-	pgq_settings_found();
+	pgq_settings_override_after_restore();
 }
 
 void
 pgq_guests_remember(const List *said)
 {
-	pgq_turn_remember(said);
+	pgq_restart_plan_init_shared(said);
 }
 
 void

@@ -34,7 +34,7 @@ is_allowed(const char *name, const char *value)
 
 	if (setjmp(refused) != 0)
 		return false;
-	pgq_setting_require_allowed(&setting);
+	require_setting_allowed(&setting);
 	return true;
 }
 

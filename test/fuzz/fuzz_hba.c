@@ -48,7 +48,7 @@ own_lines(const char *text)
 	{
 		size_t		line = strcspn(text, "\n");
 
-		if (!common && is_line(text, PGQ_HBA_BEGIN))
+		if (!common && line_equals(text, PGQ_HBA_BEGIN))
 			common = true;
 		if (!common)
 		{
@@ -56,7 +56,7 @@ own_lines(const char *text)
 			length += line;
 			own[length++] = '\n';
 		}
-		else if (is_line(text, PGQ_HBA_END))
+		else if (line_equals(text, PGQ_HBA_END))
 			common = false;
 		text += line + (text[line] == '\n');
 	}
@@ -67,10 +67,10 @@ own_lines(const char *text)
 static bool
 check(const char *text)
 {
-	char	   *with = with_rules(text, RULES, RULES_FILE);	/* or it is refused */
+	char	   *with = replace_managed_block(text, RULES, RULES_FILE);	/* or it is refused */
 	char	   *own = own_lines(text);
-	char	   *again = with_rules(with, RULES, RULES_FILE);
-	char	   *without = with_rules(with, "", RULES_FILE);
+	char	   *again = replace_managed_block(with, RULES, RULES_FILE);
+	char	   *without = replace_managed_block(with, "", RULES_FILE);
 	char	   *kept = own_lines(without);
 	const char *begin = find_line(with, PGQ_HBA_BEGIN);
 
@@ -79,7 +79,7 @@ check(const char *text)
 	fuzz_require(find_line(without, PGQ_HBA_BEGIN) == NULL && find_line(without, PGQ_HBA_END) == NULL);
 	fuzz_require(begin != NULL && strlen(own) >= (size_t) (begin - with));
 	fuzz_require(PGQ_HBA_INCLUDES ||
-				 strncmp(behind_line(unconstify(char *, begin)), RULES, strlen(RULES)) == 0);
+				 strncmp(next_line(unconstify(char *, begin)), RULES, strlen(RULES)) == 0);
 	pfree(with);
 	pfree(again);
 	pfree(without);

@@ -67,12 +67,12 @@ bool
 fuzz_one(const uint8_t *bytes, size_t size)
 {
 	char	   *sealed = strndup((const char *) bytes, size);
-	char	   *text = pgq_unseal(sealed);
+	char	   *text = pgq_decrypt_string(sealed);
 
 	if (text != NULL)
 	{
 		(void) from_digits(sealed, 2 * NONCE_SIZE, (char *) number_once);
-		fuzz_require(strcmp(pgq_seal(text), sealed) == 0);
+		fuzz_require(strcmp(pgq_encrypt_string(text), sealed) == 0);
 		pfree(text);
 	}
 	free(sealed);
@@ -91,7 +91,7 @@ fuzz_seed(int number, uint8_t *bytes)
 	if (number >= (int) lengthof(texts))
 		return 0;
 	memset(number_once, number, sizeof(number_once));
-	sealed = pgq_seal(texts[number]);
+	sealed = pgq_encrypt_string(texts[number]);
 	size = strlen(sealed);
 	memcpy(bytes, sealed, size);
 	server_release();

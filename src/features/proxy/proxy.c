@@ -349,13 +349,13 @@ conninfo_of(const QuorumMember *place, int turn, char **why)
 	static PgqConninfo made;
 	PgqPasswords passwords;
 	char	   *text = pgq_follow_session_conninfo(place, MyProcPort->database_name,
-												   pgq_seal(PGQ_RELAY_ASKS), why);
+												   pgq_encrypt_string(PGQ_RELAY_ASKS), why);
 
 	if (text == NULL)
 		return NULL;
 	memset(&made, 0, sizeof(made));
 	strlcpy(made.text, text, sizeof(made.text));
-	pgq_conninfo_add(&made, "user", PGQ_SESSIONS_ROLE);
+	pgq_conninfo_add(&made, "user", PGQ_PROXY_ROLE);
 	pgq_conninfo_add(&made, "gssencmode", "disable");	/* proxy_io.c reads what comes */
 	pgq_conninfo_add(&made, "tcp_user_timeout", "0");	/* proxy_keepalive.c */
 	pgq_relay_passwords(&passwords);
@@ -410,7 +410,7 @@ give_up(const PGconn *conn)
 				 errmsg("the leader does not let this member pass sessions on"),
 				 errdetail_log("%s", said),
 				 errhint("Write as the first line of pg_hba.conf on each member: host all %s NETWORK scram-sha-256",
-						 PGQ_SESSIONS_ROLE)));
+						 PGQ_PROXY_ROLE)));
 }
 
 /* ---- the ticket ----------------------------------------------------------------------------- */
@@ -454,7 +454,7 @@ write_message(StringInfo message, const QuorumMember *place, const char *challen
 	foreach(cell, port->guc_options)
 		pgq_ticket_add(&text, lfirst(cell));
 
-	sealed = pgq_seal(text.data);
+	sealed = pgq_encrypt_string(text.data);
 	size = pg_hton32((uint32) (sizeof(size) + strlen(sealed)));
 	initStringInfo(message);
 	appendStringInfoChar(message, PGQ_RELAY_MESSAGE);

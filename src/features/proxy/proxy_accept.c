@@ -167,7 +167,7 @@ get_ticket(PgqTicket *ticket)
 		proc_exit(0);			/* its client has gone, or the next leader is another one */
 	if (type != PGQ_RELAY_MESSAGE || pq_getmessage(&message, PGQ_RELAY_MESSAGE_MAX) != 0)
 		refuse("It sent no ticket.");
-	text = pgq_unseal(message.data);
+	text = pgq_decrypt_string(message.data);
 	if (text == NULL)
 		refuse("Its ticket was made without the secret of the cluster.");
 	if (!pgq_ticket_read(text, ticket))
@@ -321,7 +321,7 @@ pgq_relay_admit(Port *port)
 	MemoryContext caller;
 	PgqTicket	ticket;
 
-	if (strcmp(port->user_name, PGQ_SESSIONS_ROLE) != 0 || !pgq_is_member())
+	if (strcmp(port->user_name, PGQ_PROXY_ROLE) != 0 || !pgq_is_member())
 		return false;
 	pgq_session_wait_for_gate();	/* J1: or the member asks again and again */
 	logs = GetConfigOption("log_connections", false, false);

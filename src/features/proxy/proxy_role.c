@@ -50,7 +50,7 @@
 bool
 pgq_relay_is_used(void)
 {
-	return OidIsValid(get_role_oid(PGQ_SESSIONS_ROLE, true));
+	return OidIsValid(get_role_oid(PGQ_PROXY_ROLE, true));
 }
 
 void
@@ -68,7 +68,7 @@ pgq_relay_passwords(PgqPasswords *passwords)
 		passwords->count = 1;
 	}
 	for (int i = 0; i < passwords->count; i++)
-		pgq_sessions_password(passwords->text[i]);
+		pgq_proxy_derive_password(passwords->text[i]);
 	explicit_bzero(password, sizeof(password));
 }
 
@@ -77,11 +77,11 @@ static bool
 is_ready(const PgqPasswords *passwords)
 {
 	const char *detail = NULL;
-	char	   *verifier = pgq_password_stored(PGQ_SESSIONS_ROLE);
+	char	   *verifier = pgq_password_stored(PGQ_PROXY_ROLE);
 
 	for (int i = 0; verifier != NULL && i < passwords->count; i++)
 	{
-		if (plain_crypt_verify(PGQ_SESSIONS_ROLE, verifier, passwords->text[i],
+		if (plain_crypt_verify(PGQ_PROXY_ROLE, verifier, passwords->text[i],
 							   &detail) == STATUS_OK)
 			return true;
 	}
@@ -92,7 +92,7 @@ is_ready(const PgqPasswords *passwords)
 static bool
 is_member(const Port *port)
 {
-	const char *text = port->application_name != NULL ? pgq_unseal(port->application_name) : NULL;
+	const char *text = port->application_name != NULL ? pgq_decrypt_string(port->application_name) : NULL;
 
 	return text != NULL && strcmp(text, PGQ_RELAY_ASKS) == 0;
 }
@@ -100,7 +100,7 @@ is_member(const Port *port)
 void
 pgq_relay_refused(const Port *port)
 {
-	if (strcmp(port->user_name, PGQ_SESSIONS_ROLE) == 0 && pgq_is_member() && is_member(port))
+	if (strcmp(port->user_name, PGQ_PROXY_ROLE) == 0 && pgq_is_member() && is_member(port))
 		pgq_relay_keep_role(get_database_oid(port->database_name, true));
 }
 
@@ -130,7 +130,7 @@ pgq_relay_keep_role(Oid database)
 	if (!is_ready(&passwords) && is_first() && !pgq_bgworker_start(&job, &process))
 		ereport(LOG,
 				(errmsg("quorum: role \"%s\" could not be made ready for the members",
-						PGQ_SESSIONS_ROLE),
+						PGQ_PROXY_ROLE),
 				 errhint("max_worker_processes may be too low.")));
 	explicit_bzero(&passwords, sizeof(passwords));
 }
@@ -139,7 +139,7 @@ static void
 run(const char *sql)
 {
 	if (SPI_execute(sql, false, 0) != SPI_OK_UTILITY)
-		elog(ERROR, "could not make role \"%s\"", PGQ_SESSIONS_ROLE);
+		elog(ERROR, "could not make role \"%s\"", PGQ_PROXY_ROLE);
 }
 
 /*
@@ -165,16 +165,16 @@ pgq_relay_role_main(Datum database)
 	if (!is_ready(&passwords))
 	{
 		const char *verifier = passwords.count == 0 ? "NULL" :
-			quote_literal_cstr(encrypt_password(PASSWORD_TYPE_SCRAM_SHA_256, PGQ_SESSIONS_ROLE,
+			quote_literal_cstr(encrypt_password(PASSWORD_TYPE_SCRAM_SHA_256, PGQ_PROXY_ROLE,
 												passwords.text[0]));
 
 		run(psprintf("%s ROLE %s NOLOGIN PASSWORD %s VALID UNTIL 'infinity'",
-					 pgq_relay_is_used() ? "ALTER" : "CREATE", PGQ_SESSIONS_ROLE, verifier));
-		run("COMMENT ON ROLE " PGQ_SESSIONS_ROLE " IS"
+					 pgq_relay_is_used() ? "ALTER" : "CREATE", PGQ_PROXY_ROLE, verifier));
+		run("COMMENT ON ROLE " PGQ_PROXY_ROLE " IS"
 			" 'members of the cluster use it to pass on sessions of clients (quorum.connect_to)'");
 		ereport(LOG,
 				(errmsg("quorum: role \"%s\" is ready for sessions that members pass on",
-						PGQ_SESSIONS_ROLE)));
+						PGQ_PROXY_ROLE)));
 	}
 	explicit_bzero(&passwords, sizeof(passwords));
 	PopActiveSnapshot();

@@ -15,9 +15,9 @@
 #include "sql/sql.h"
 
 uint64
-pgq_plan_life(const QuorumMemberView *member)
+pgq_member_boot_nonce(const QuorumMemberView *member)
 {
-	uint64		life = 0;
+	uint64		boot_nonce = 0;
 
 	if (member->is_self)
 		return pgq_shared->boot_nonce;
@@ -25,14 +25,14 @@ pgq_plan_life(const QuorumMemberView *member)
 	for (int i = 0; i < PGQ_INCARNATIONS_MAX; i++)
 	{
 		if (pgq_shared->incarnations[i].id == member->member.id)
-			life = pgq_shared->incarnations[i].boot_nonce;
+			boot_nonce = pgq_shared->incarnations[i].boot_nonce;
 	}
 	LWLockRelease(pgq_shared->lock);
-	return life;
+	return boot_nonce;
 }
 
 bool
-pgq_plan_is_alone(const QuorumView *view)
+pgq_rolling_is_only_voter(const QuorumView *view)
 {
 	for (int i = 0; i < view->member_count; i++)
 	{
@@ -43,35 +43,35 @@ pgq_plan_is_alone(const QuorumView *view)
 }
 
 bool
-pgq_plan_is_healthy(const QuorumView *view, const QuorumMemberView *member, char *reason)
+pgq_rolling_member_is_healthy(const QuorumView *view, const QuorumMemberView *member, char *reason)
 {
 	static QuorumNodeId id;		/* which one was seen to come back … */
-	static uint64 life;
-	static XLogRecPtr end;		/* … when the log had this length */
-	const char *why = pgq_reason_not_electable(view, member, reason);
+	static uint64 boot_nonce;
+	static XLogRecPtr target_lsn;		/* … when the log had this length */
+	const char *problem = pgq_reason_not_electable(view, member, reason);
 
 	if (member->is_self)
 		return true;
-	if (id != member->member.id || life != pgq_plan_life(member))
+	if (id != member->member.id || boot_nonce != pgq_member_boot_nonce(member))
 	{
 		id = member->member.id;
-		life = pgq_plan_life(member);
-		end = GetFlushRecPtr(NULL);
+		boot_nonce = pgq_member_boot_nonce(member);
+		target_lsn = GetFlushRecPtr(NULL);
 	}
-	if (member->heard && member->stream_term == view->term && member->stream_flush >= end &&
+	if (member->heard && member->stream_term == view->term && member->stream_flush >= target_lsn &&
 		!member->recovering && !member->diverged && !member->member.left_out &&
 		(member->member.kind != QUORUM_VOTER ||
-		 (member->in_sync_rule && member->replay_lsn >= end)))
+		 (member->in_sync_rule && member->replay_lsn >= target_lsn)))
 		return true;
-	if (why == NULL || member->member.kind == QUORUM_LEARNER)
-		why = member->stream_term != view->term ? "it does not stream" : "it has not caught up";
-	if (why != reason)
-		strlcpy(reason, why, QUORUM_REASON_SIZE);
+	if (problem == NULL || member->member.kind == QUORUM_LEARNER)
+		problem = member->stream_term != view->term ? "it does not stream" : "it has not caught up";
+	if (problem != reason)
+		strlcpy(reason, problem, QUORUM_REASON_SIZE);
 	return false;
 }
 
 static bool
-counts_now(const QuorumView *view, const QuorumMemberView *member)
+is_active_sync_standby(const QuorumView *view, const QuorumMemberView *member)
 {
 	return member->heard && member->in_sync_rule && member->stream_term == view->term &&
 		!member->diverged;
@@ -82,11 +82,11 @@ counts_now(const QuorumView *view, const QuorumMemberView *member)
  * and a lease would end.  NULL = the others have one, or never could.
  */
 static const QuorumMemberView *
-missing_vote(const QuorumView *view, const QuorumMemberView *member)
+find_missing_majority_voter(const QuorumView *view, const QuorumMemberView *member)
 {
 	const QuorumMemberView *missing = NULL;
 	int			votes = 0;
-	int			there = 0;
+	int			available = 0;
 
 	for (int i = 0; i < view->member_count; i++)
 	{
@@ -97,10 +97,10 @@ missing_vote(const QuorumView *view, const QuorumMemberView *member)
 		votes++;
 		if (other == member)
 			continue;
-		there += other->heard;
+		available += other->heard;
 		missing = other->heard ? missing : other;
 	}
-	return votes > 2 && there <= votes / 2 ? missing : NULL;
+	return votes > 2 && available <= votes / 2 ? missing : NULL;
 }
 
 /*
@@ -109,14 +109,14 @@ missing_vote(const QuorumView *view, const QuorumMemberView *member)
  * witnesses to leave one more server out.
  */
 bool
-pgq_plan_spares(const QuorumView *view, const QuorumMemberView *member, char *reason)
+pgq_rolling_member_can_restart(const QuorumView *view, const QuorumMemberView *member, char *reason)
 {
 	int			others = 0;
-	int			there = 0;
+	int			available = 0;
 	int			witnesses = 0;
 	int			left_out = 0;
 	int			need = view->sync.need;
-	const QuorumMemberView *missing = missing_vote(view, member);
+	const QuorumMemberView *missing = find_missing_majority_voter(view, member);
 
 	for (int i = 0; i < view->member_count; i++)
 	{
@@ -127,13 +127,13 @@ pgq_plan_spares(const QuorumView *view, const QuorumMemberView *member, char *re
 		if (other->is_self || other == member || other->member.kind != QUORUM_VOTER)
 			continue;
 		others++;
-		there += counts_now(view, other);
+		available += is_active_sync_standby(view, other);
 	}
 	if (member->is_self && left_out >= witnesses)
 		need++;
 	need = Min(need, others);
-	if (there < need)
-		return pgq_because(reason, "%d of %d other standbys in sync, %d needed", there, others, need);
+	if (available < need)
+		return pgq_because(reason, "%d of %d other standbys in sync, %d needed", available, others, need);
 	if (missing != NULL)
 		return pgq_because(reason, "%s \"%s\" is not reachable",
 						   missing->member.kind == QUORUM_WITNESS ? "witness" : "member",

@@ -44,36 +44,36 @@
 #include "sql/sql.h"
 
 #define POLL_MS			100
-#define TELL_US			(15 * UINT64CONST(1000000)) /* until the reason of a delay is written */
-#define AWAY_US			(30 * UINT64CONST(1000000)) /* who is not heard for so long is down */
-#define AGAIN_US		(2 * UINT64CONST(1000000))	/* between two tries to hand over */
+#define REPORT_DELAY_US			(15 * UINT64CONST(1000000)) /* until the reason of a delay is written */
+#define MEMBER_DOWN_US			(30 * UINT64CONST(1000000)) /* who is not heard for so long is down */
+#define RETRY_INTERVAL_US		(2 * UINT64CONST(1000000))	/* between two tries to hand over */
 
-#define REPEAT_US	(5 * UINT64CONST(1000000))
+#define REBROADCAST_DELAY_US	(5 * UINT64CONST(1000000))
 
 typedef struct Step
 {
 	int64		number;
 	char		member[QUORUM_NAME_SIZE];
 	char		successor[QUORUM_NAME_SIZE];	/* empty = the best one */
-	bool		smaller;
-	int			seconds;
-	bool		begun;
-	uint64		life;			/* that has to end */
+	bool		lowers_limits;
+	int			timeout_s;
+	bool		started;
+	uint64		boot_nonce;			/* that has to end */
 	uint64		since;			/* mono: when this process saw it first as it is */
-	uint64		got_on;			/* mono: when its member had last replayed some of what it lacks */
+	uint64		progress_at;			/* mono: when its member had last replayed some of what it lacks */
 	uint64		replayed;		/* by then */
 	uint64		repeat_at;		/* mono: its turn is told once more then */
-	bool		told;			/* what it waits for */
-	bool		served;			/* clients got in before its restart */
+	bool		reason_recorded;			/* what it waits for */
+	bool		accepted_clients;			/* clients got in before its restart */
 } Step;
 
 /* Behind the number of that life, for the next process of the plan; 1.2 does not look there. */
-#define SERVED			"+"
+#define ACCEPTED_CLIENTS_MARK			"+"
 
 /* ---- the table ------------------------------------------------------------------------------ */
 
 static void
-begin(void)
+begin_spi_transaction(void)
 {
 	SetCurrentStatementStartTimestamp();
 	StartTransactionCommand();
@@ -82,7 +82,7 @@ begin(void)
 }
 
 static void
-end(void)
+commit_spi_transaction(void)
 {
 	(void) SPI_finish();
 	PopActiveSnapshot();
@@ -90,7 +90,7 @@ end(void)
 }
 
 static const char *
-column(int number)
+get_spi_column(int number)
 {
 	char	   *value = SPI_getvalue(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, number);
 
@@ -99,46 +99,46 @@ column(int number)
 
 /* False when the plan has ended. */
 static bool
-read_step(Step *step)
+read_current_step(Step *step)
 {
-	static const char question[] =
+	static const char sql[] =
 		"SELECT step, member, successor, smaller, seconds, state = 'restarting', life"
 		" FROM quorum.restart_steps WHERE state IN ('waiting', 'restarting') ORDER BY step LIMIT 1";
 	int64		number;
 	bool		begun;
 	bool		found;
 
-	begin();
-	found = pgq_broadcast_owns("restart_steps") && SPI_execute(question, true, 1) == SPI_OK_SELECT &&
+	begin_spi_transaction();
+	found = pgq_broadcast_owns("restart_steps") && SPI_execute(sql, true, 1) == SPI_OK_SELECT &&
 		SPI_processed == 1;
 	if (found)
 	{
-		number = (int64) strtoll(column(1), NULL, 10);
-		begun = column(6)[0] == 't';
-		if (number != step->number || begun != step->begun)
+		number = (int64) strtoll(get_spi_column(1), NULL, 10);
+		begun = get_spi_column(6)[0] == 't';
+		if (number != step->number || begun != step->started)
 		{
 			step->since = pgq_now_mono();
-			step->got_on = 0;
+			step->progress_at = 0;
 			step->replayed = 0;
-			step->repeat_at = step->since + AGAIN_US;
-			step->told = false;
+			step->repeat_at = step->since + RETRY_INTERVAL_US;
+			step->reason_recorded = false;
 		}
 		step->number = number;
-		step->begun = begun;
-		strlcpy(step->member, column(2), sizeof(step->member));
-		strlcpy(step->successor, column(3), sizeof(step->successor));
-		step->smaller = column(4)[0] == 't';
-		step->seconds = atoi(column(5));
-		step->life = strtoull(column(7), NULL, 16);
-		step->served = strstr(column(7), SERVED) != NULL;
+		step->started = begun;
+		strlcpy(step->member, get_spi_column(2), sizeof(step->member));
+		strlcpy(step->successor, get_spi_column(3), sizeof(step->successor));
+		step->lowers_limits = get_spi_column(4)[0] == 't';
+		step->timeout_s = atoi(get_spi_column(5));
+		step->boot_nonce = strtoull(get_spi_column(7), NULL, 16);
+		step->accepted_clients = strstr(get_spi_column(7), ACCEPTED_CLIENTS_MARK) != NULL;
 	}
-	end();
+	commit_spi_transaction();
 	return found;
 }
 
 /* And lets every member know.  life, reason: NULL = none. */
 static void
-write_step(const Step *step, const char *state, const char *life, const char *reason)
+update_step_state(const Step *step, const char *state, const char *boot_nonce, const char *reason)
 {
 	static const char update[] =
 		"UPDATE quorum.restart_steps SET state = $2, life = coalesce($3, life), reason = $4,"
@@ -151,17 +151,17 @@ write_step(const Step *step, const char *state, const char *life, const char *re
 		" WHERE state = 'waiting'";
 	Oid			types[] = {INT8OID, TEXTOID, TEXTOID, TEXTOID};
 	Datum		values[] = {Int64GetDatum(step->number), 0, 0, 0};
-	char		nulls[] = {' ', ' ', life != NULL ? ' ' : 'n', reason != NULL ? ' ' : 'n', '\0'};
+	char		nulls[] = {' ', ' ', boot_nonce != NULL ? ' ' : 'n', reason != NULL ? ' ' : 'n', '\0'};
 
-	begin();
+	begin_spi_transaction();
 	values[1] = CStringGetTextDatum(state);
-	values[2] = life != NULL ? CStringGetTextDatum(life) : (Datum) 0;
+	values[2] = boot_nonce != NULL ? CStringGetTextDatum(boot_nonce) : (Datum) 0;
 	values[3] = reason != NULL ? CStringGetTextDatum(reason) : (Datum) 0;
 	if (SPI_execute_with_args(update, 4, types, values, nulls, false, 0) != SPI_OK_UPDATE ||
 		(strcmp(state, "failed") == 0 && SPI_execute(cancel, false, 0) != SPI_OK_UPDATE))
 		elog(ERROR, "could not change quorum.restart_steps");
 	pgq_broadcast_changed();
-	end();
+	commit_spi_transaction();
 	if (strcmp(state, "failed") == 0)
 		ereport(WARNING,
 				(errmsg("quorum: the rolling restart ends at member \"%s\"", step->member),
@@ -172,13 +172,13 @@ write_step(const Step *step, const char *state, const char *life, const char *re
 
 /* A common value that has ended has no row any more, and no line where members write them. */
 static bool
-has_ended(const ConfigVariable *written, const struct config_generic *known)
+was_removed_from_auto_conf(const ConfigVariable *written, const struct config_generic *guc)
 {
-	const char *file = known != NULL ? known->sourcefile : NULL;
+	const char *file = guc != NULL ? guc->sourcefile : NULL;
 	const char *name = file != NULL ? strrchr(file, '/') : NULL;
 
 	return name != NULL && strcmp(name + 1, PG_AUTOCONF_FILENAME) == 0 &&
-		pgq_config_find_value(written, known->name) == NULL;
+		pgq_config_find_value(written, guc->name) == NULL;
 }
 
 /*
@@ -186,7 +186,7 @@ has_ended(const ConfigVariable *written, const struct config_generic *known)
  * it from the WAL, and nobody restarts with the new values later, when no one looks.
  */
 static int
-take_settings_back(void)
+revert_pending_settings(void)
 {
 	static const char insert[] =
 		"INSERT INTO quorum.setting_values (name, version, value, changed_at, changed_by)"
@@ -200,19 +200,19 @@ take_settings_back(void)
 	const ConfigVariable *written = pgq_config_read_auto_file();
 	int			count = 0;
 
-	begin();
+	begin_spi_transaction();
 	pgq_broadcast_changed();
 	for (const ConfigVariable *setting = pgq_config_list_pending_restart(); setting != NULL;
 		 setting = setting->next)
 	{
-		const struct config_generic *known = pgq_find_setting(setting->name);
-		bool		usual = known != NULL && known->source == PGC_S_DEFAULT;
+		const struct config_generic *guc = pgq_find_setting(setting->name);
+		bool		is_default = guc != NULL && guc->source == PGC_S_DEFAULT;
 		Datum		values[] = {CStringGetTextDatum(setting->name),
 		CStringGetTextDatum(setting->value)};
 
-		if (SPI_execute_with_args(usual ? delete : update, usual ? 1 : 2, types, values, NULL,
+		if (SPI_execute_with_args(is_default ? delete : update, is_default ? 1 : 2, types, values, NULL,
 								  false, 0) < 0 ||
-			(SPI_processed == 0 && has_ended(written, known) &&
+			(SPI_processed == 0 && was_removed_from_auto_conf(written, guc) &&
 			 SPI_execute_with_args(insert, 2, types, values, NULL, false, 0) < 0))
 			elog(ERROR, "could not change quorum.setting_values");
 		if (SPI_processed == 0)
@@ -220,16 +220,16 @@ take_settings_back(void)
 		count++;
 		ereport(WARNING,
 				(errmsg("quorum: the common setting \"%s\" is %s again", setting->name,
-						usual ? "unset" : setting->value),
+						is_default ? "unset" : setting->value),
 				 errdetail("A member did not start with the new value, or did not serve with it.")));
 	}
-	end();
+	commit_spi_transaction();
 	return count;
 }
 
 /* With the values from before, if there are such. */
 static void
-restart_again(const Step *step)
+append_restart_step(const Step *step)
 {
 	static const char insert[] =
 		"INSERT INTO quorum.restart_steps (step, member, smaller, seconds)"
@@ -237,24 +237,24 @@ restart_again(const Step *step)
 	Oid			types[] = {TEXTOID, INT4OID};
 	Datum		values[2];
 
-	begin();
+	begin_spi_transaction();
 	values[0] = CStringGetTextDatum(step->member);
-	values[1] = Int32GetDatum(step->seconds);
+	values[1] = Int32GetDatum(step->timeout_s);
 	if (SPI_execute_with_args(insert, 2, types, values, NULL, false, 0) != SPI_OK_INSERT)
 		elog(ERROR, "could not change quorum.restart_steps");
 	pgq_broadcast_changed();
-	end();
+	commit_spi_transaction();
 }
 
 /* ---- who was away when its turn came --------------------------------------------------------- */
 
 /* A plan that was stopped, or has failed, begins nothing more. */
 static void
-give_back_turn(const char *member)
+requeue_skipped_step(const char *member)
 {
 	static const char update[] =
 		"UPDATE quorum.restart_steps SET state = 'waiting', reason = NULL, ended_at = NULL"
-		" WHERE state = 'done' AND member = $1 AND starts_with(reason, '" WAS_AWAY "')"
+		" WHERE state = 'done' AND member = $1 AND starts_with(reason, '" REASON_NOT_RUNNING "')"
 		" AND NOT EXISTS (SELECT FROM quorum.restart_steps WHERE state IN ('canceled', 'failed'))";
 	Oid			types[] = {TEXTOID};
 	Datum		values[] = {CStringGetTextDatum(member)};
@@ -270,16 +270,16 @@ give_back_turn(const char *member)
  * what to type.
  */
 static void
-look_who_is_back(const QuorumView *view)
+requeue_rejoined_members(const QuorumView *view)
 {
-	static const char question[] =
+	static const char sql[] =
 		"SELECT member FROM quorum.restart_steps WHERE state = 'done'"
-		" AND starts_with(reason, '" WAS_AWAY "') ORDER BY step";
+		" AND starts_with(reason, '" REASON_NOT_RUNNING "') ORDER BY step";
 	SPITupleTable *rows;
 	uint64		count;
 
-	begin();
-	if (SPI_execute(question, true, 0) != SPI_OK_SELECT)
+	begin_spi_transaction();
+	if (SPI_execute(sql, true, 0) != SPI_OK_SELECT)
 		elog(ERROR, "could not read quorum.restart_steps");
 	rows = SPI_tuptable;
 	count = SPI_processed;
@@ -290,26 +290,26 @@ look_who_is_back(const QuorumView *view)
 
 		if (member != NULL &&
 			(member->is_self || (member->heard && member->stream_term == view->term)) &&
-			pgq_first_waits(&member->member))
-			give_back_turn(name);
+			pgq_member_has_pending_restart(&member->member))
+			requeue_skipped_step(name);
 	}
-	end();
+	commit_spi_transaction();
 }
 
 /* ---- what comes next ------------------------------------------------------------------------- */
 
 static bool
-is_late(const Step *step)
+has_step_timed_out(const Step *step)
 {
-	return pgq_now_mono() - Max(step->since, step->got_on) > (uint64) step->seconds * 1000000;
+	return pgq_now_mono() - Max(step->since, step->progress_at) > (uint64) step->timeout_s * 1000000;
 }
 
 /* A busy server has much to replay behind its last checkpoint, whatever its settings are. */
 static void
-look_at_replay(Step *step, const QuorumMemberView *member)
+track_replay_progress(Step *step, const QuorumMemberView *member)
 {
 	if (member->replay_lsn > step->replayed)
-		step->got_on = pgq_now_mono();
+		step->progress_at = pgq_now_mono();
 	step->replayed = member->replay_lsn;
 }
 
@@ -317,66 +317,66 @@ look_at_replay(Step *step, const QuorumMemberView *member)
 static void
 wait_or_fail(Step *step, const char *reason)
 {
-	if (is_late(step))
-		write_step(step, "failed", NULL, psprintf("%s for %d s", reason, step->seconds));
-	else if (!step->told && pgq_now_mono() - step->since > TELL_US)
+	if (has_step_timed_out(step))
+		update_step_state(step, "failed", NULL, psprintf("%s for %d s", reason, step->timeout_s));
+	else if (!step->reason_recorded && pgq_now_mono() - step->since > REPORT_DELAY_US)
 	{
-		step->told = true;
-		write_step(step, step->begun ? "restarting" : "waiting", NULL, reason);
+		step->reason_recorded = true;
+		update_step_state(step, step->started ? "restarting" : "waiting", NULL, reason);
 	}
 }
 
 static bool
-serves(const QuorumMemberView *member, char *reason)
+member_accepts_clients(const QuorumMemberView *member, char *reason)
 {
-	bool		in;
+	bool		accepted;
 
-	begin();
-	in = pgq_first_serves(&member->member, reason);
-	end();
-	return in;
+	begin_spi_transaction();
+	accepted = pgq_canary_member_accepts_clients(&member->member, reason);
+	commit_spi_transaction();
+	return accepted;
 }
 
 /* Each question is a connection. */
 static const char *
-is_needed(const QuorumMemberView *member)
+get_restart_blocker(const QuorumMemberView *member)
 {
-	static uint64 asked_at = 0;
+	static uint64 checked_at = 0;
 	static const char *reason = NULL;
 
-	if (reason != NULL && pgq_now_mono() - asked_at < AGAIN_US)
+	if (reason != NULL && pgq_now_mono() - checked_at < RETRY_INTERVAL_US)
 		return reason;
-	begin();
-	reason = pgq_first_needed(&member->member, member->late);
-	end();
-	asked_at = pgq_now_mono();
+	begin_spi_transaction();
+	reason = pgq_member_restart_blocker(&member->member, member->late);
+	commit_spi_transaction();
+	checked_at = pgq_now_mono();
 	return reason;
 }
 
 static void
-give_turn(Step *step, const QuorumView *view, const QuorumMemberView *member)
+start_step_if_safe(Step *step, const QuorumView *view, const QuorumMemberView *member)
 {
-	const char *needed = NULL;
+	const char *blocker = NULL;
 	char		reason[QUORUM_REASON_SIZE];
-	char		life[32];
+	char		boot_nonce[32];
 
-	snprintf(life, sizeof(life), "%08x%08x", (uint32) (pgq_plan_life(member) >> 32),
-			 (uint32) pgq_plan_life(member));
+	snprintf(boot_nonce, sizeof(boot_nonce), "%08x%08x", (uint32) (pgq_member_boot_nonce(member) >> 32),
+			 (uint32) pgq_member_boot_nonce(member));
 	if (!member->is_self && !member->heard)
 	{
 		/* packages are new when it comes back; settings come with the WAL, behind its start */
-		if (pgq_now_mono() - step->since > AWAY_US)
-			write_step(step, "done", NULL, WAS_AWAY ": when it is back, \"pg_quorum restart --pending\" restarts it if a setting waits for that");
+		if (pgq_now_mono() - step->since > MEMBER_DOWN_US)
+			update_step_state(step, "done", NULL, REASON_NOT_RUNNING ": when it is back, \"pg_quorum restart --pending\" restarts it if a setting waits for that");
 	}
-	else if (pgq_plan_spares(view, member, reason) && (needed = is_needed(member)) == NULL)
+	else if (pgq_rolling_member_can_restart(view, member, reason) && (blocker = get_restart_blocker(member)) == NULL)
 	{
 		/* A late member knows no password that is changed from now on. */
-		if (!member->is_self && !member->late && !step->smaller && serves(member, reason))
-			strlcat(life, SERVED, sizeof(life));
-		write_step(step, "restarting", life, NULL);
+		if (!member->is_self && !member->late && !step->lowers_limits && member_accepts_clients(member, reason))
+			strlcat(boot_nonce, ACCEPTED_CLIENTS_MARK, sizeof(boot_nonce));
+		update_step_state(step, "restarting", boot_nonce, NULL);
 	}
 	else
-		wait_or_fail(step, needed != NULL ? needed : reason);
+		wait_or_fail(step, blocker != NULL ? blocker : reason);
 }
 
 /* An error is no end of this process: it is the reason why the leader stays. */
@@ -391,11 +391,11 @@ call_switchover(const char *successor, char *reason)
 		Oid			types[] = {TEXTOID};
 		Datum		values[1];
 
-		begin();
+		begin_spi_transaction();
 		values[0] = CStringGetTextDatum(successor);
 		done = SPI_execute_with_args("SELECT quorum.switchover(nullif($1, ''))", 1, types, values,
 									 NULL, false, 0) == SPI_OK_SELECT;
-		end();
+		commit_spi_transaction();
 	}
 	PG_CATCH();
 	{
@@ -415,25 +415,25 @@ call_switchover(const char *successor, char *reason)
 
 /* It leads: its restart is that of a leader that has handed its term over. */
 static void
-leave(Step *step, const QuorumView *view, const QuorumMemberView *self)
+restart_leader(Step *step, const QuorumView *view, const QuorumMemberView *self)
 {
 	static uint64 tried_at = 0;
-	bool		alone = pgq_plan_is_alone(view);
-	PgqTurn		turn = {.number = (uint64) step->number, .seconds = step->seconds,
-	.smaller = step->smaller && alone};
+	bool		only_voter = pgq_rolling_is_only_voter(view);
+	PgqTurn		restart = {.number = (uint64) step->number, .seconds = step->timeout_s,
+	.smaller = step->lowers_limits && only_voter};
 	char		reason[QUORUM_REASON_SIZE] = "no other member has taken over";
 
-	if (tried_at != 0 && pgq_now_mono() - tried_at < AGAIN_US)
+	if (tried_at != 0 && pgq_now_mono() - tried_at < RETRY_INTERVAL_US)
 		return;
 	tried_at = pgq_now_mono();
-	if (!pgq_start_possible(reason) || !pgq_plan_spares(view, self, reason))
+	if (!pgq_start_possible(reason) || !pgq_rolling_member_can_restart(view, self, reason))
 	{
 		wait_or_fail(step, reason);
 		return;
 	}
-	if (!pgq_trial_boot_prepare(&turn))
+	if (!pgq_trial_boot_prepare(&restart))
 		return;
-	if (alone)
+	if (only_voter)
 	{
 		while (!pgq_last_call())
 			;
@@ -441,7 +441,7 @@ leave(Step *step, const QuorumView *view, const QuorumMemberView *self)
 	}
 	else if (!call_switchover(step->successor, reason))
 	{
-		(void) pgq_trial_boot_stay(&turn);
+		(void) pgq_trial_boot_stay(&restart);
 		wait_or_fail(step, reason);
 	}
 	tried_at = pgq_now_mono();
@@ -449,61 +449,61 @@ leave(Step *step, const QuorumView *view, const QuorumMemberView *self)
 
 /* A standby that had no leader when its turn came has not obeyed (settings/restart_step.c). */
 static void
-repeat_turn(Step *step)
+rebroadcast_step(Step *step)
 {
 	uint64		now = pgq_now_mono();
 
 	if (now < step->repeat_at)
 		return;
 	step->repeat_at = now + (now - step->since);
-	begin();
+	begin_spi_transaction();
 	pgq_broadcast_changed();
-	end();
+	commit_spi_transaction();
 }
 
 static void
-take_step(Step *step, const QuorumView *view)
+advance_step(Step *step, const QuorumView *view)
 {
 	const QuorumMemberView *member = quorum_view_find_name(view, step->member);
 	char		reason[QUORUM_REASON_SIZE];
 
 	if (member == NULL)
-		write_step(step, "done", NULL, "it was removed");
-	else if (!step->begun)
-		give_turn(step, view, member);
-	else if (pgq_plan_life(member) == step->life && member->is_self)
-		leave(step, view, member);
-	else if (pgq_plan_life(member) == step->life)
+		update_step_state(step, "done", NULL, "it was removed");
+	else if (!step->started)
+		start_step_if_safe(step, view, member);
+	else if (pgq_member_boot_nonce(member) == step->boot_nonce && member->is_self)
+		restart_leader(step, view, member);
+	else if (pgq_member_boot_nonce(member) == step->boot_nonce)
 	{
-		repeat_turn(step);
+		rebroadcast_step(step);
 		wait_or_fail(step, "it has not restarted: the server log there says why; a member with an older release of pg_quorum has to be restarted by hand");
 	}
-	else if (PGQ_LIFE_BACK(pgq_plan_life(member)))
+	else if (PGQ_LIFE_BACK(pgq_member_boot_nonce(member)))
 	{
-		take_settings_back();
-		write_step(step, "failed", NULL, "it was not healthy with its new settings, and has the old ones again: the server log there says why");
+		revert_pending_settings();
+		update_step_state(step, "failed", NULL, "it was not healthy with its new settings, and has the old ones again: the server log there says why");
 	}
-	else if (!pgq_plan_is_healthy(view, member, reason))
+	else if (!pgq_rolling_member_is_healthy(view, member, reason))
 	{
-		look_at_replay(step, member);
-		if (is_late(step) && member->heard && member->stream_term != view->term)
-			take_settings_back();	/* it goes back by itself at about the same time */
+		track_replay_progress(step, member);
+		if (has_step_timed_out(step) && member->heard && member->stream_term != view->term)
+			revert_pending_settings();	/* it goes back by itself at about the same time */
 		wait_or_fail(step, reason);
 	}
-	else if (!step->served || serves(member, reason))
+	else if (!step->accepted_clients || member_accepts_clients(member, reason))
 	{
-		look_who_is_back(view);
-		write_step(step, "done", NULL, NULL);
+		requeue_rejoined_members(view);
+		update_step_state(step, "done", NULL, NULL);
 	}
-	else if (!is_late(step))
+	else if (!has_step_timed_out(step))
 		wait_or_fail(step, reason);
 	else
 	{
-		bool		back = take_settings_back() > 0;
+		bool		reverted = revert_pending_settings() > 0;
 
-		write_step(step, "failed", NULL, psprintf("it lets no client in: %s", reason));
-		if (back)
-			restart_again(step);
+		update_step_state(step, "failed", NULL, psprintf("it lets no client in: %s", reason));
+		if (reverted)
+			append_restart_step(step);
 	}
 }
 
@@ -525,7 +525,7 @@ pgq_plan_main(Datum arg)
 	while (pgq_shmem_copy_view(&view) && view.role == QUORUM_ROLE_LEADER && view.gate_open)
 	{
 		MemoryContextSwitchTo(context);
-		if (!read_step(&step))
+		if (!read_current_step(&step))
 		{
 			LWLockAcquire(pgq_shared->lock, LW_EXCLUSIVE);
 			memset(&pgq_shared->restart_plan, 0, sizeof(pgq_shared->restart_plan));
@@ -536,12 +536,12 @@ pgq_plan_main(Datum arg)
 		if (!adapted)
 		{
 			adapted = true;
-			begin();
-			pgq_plan_adapt(&view);
-			end();
+			begin_spi_transaction();
+			pgq_rolling_replan_for_new_leader(&view);
+			commit_spi_transaction();
 			continue;
 		}
-		take_step(&step, &view);
+		advance_step(&step, &view);
 		MemoryContextReset(context);
 		pgq_latch_sleep(POLL_MS);
 	}
@@ -550,7 +550,7 @@ pgq_plan_main(Datum arg)
 
 /* Without a leader nobody is healthy, whatever the settings are. */
 static bool
-is_healthy(const QuorumView *view)
+is_local_server_healthy(const QuorumView *view)
 {
 	bool		follows;
 
@@ -564,26 +564,26 @@ is_healthy(const QuorumView *view)
 
 /* Once for each term that this node leads, when clients have come back. */
 static bool
-repeat_is_due(void)
+is_rebroadcast_due(void)
 {
-	static bool told = false;
+	static bool done = false;
 	uint64		since = pg_atomic_read_u64(&pgq_shared->gate_first_opened_at);
 
-	if (told || since == 0 || pgq_now_mono() < since + REPEAT_US)
+	if (done || since == 0 || pgq_now_mono() < since + REBROADCAST_DELAY_US)
 		return false;
-	told = true;
+	done = true;
 	return access("pg_logical/quorum_settings", F_OK) == 0;
 }
 
 void
-pgq_plan_step(const QuorumView *view)
+pgq_rolling_restart_tick(const QuorumView *view)
 {
 	static BackgroundWorkerHandle *runner = NULL;
 	PgqBgworkerSpec		job = {"pg_quorum restarts", "pgq_plan_main", BgWorkerStart_RecoveryFinished, true, 0};
 	uint32		database;
 	char		problem[QUORUM_REASON_SIZE];
 
-	pgq_trial_boot_step(is_healthy(view), view->leader != QUORUM_NO_NODE);
+	pgq_trial_boot_step(is_local_server_healthy(view), view->leader != QUORUM_NO_NODE);
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
 	database = pgq_shared->restart_plan.database;
 	LWLockRelease(pgq_shared->lock);
@@ -591,7 +591,7 @@ pgq_plan_step(const QuorumView *view)
 		view->leader != QUORUM_NO_NODE && pgq_start_possible(problem))
 		pgq_request_restart(PGQ_RESTART_FAST, "it answers no queries, and is not the next leader after all");
 	if (view->role != QUORUM_ROLE_LEADER || !view->gate_open || pgq_bgworker_is_running(&runner) ||
-		(database == 0 && !repeat_is_due()))
+		(database == 0 && !is_rebroadcast_due()))
 		return;
 	job.arg = UInt32GetDatum(database);
 	(void) pgq_bgworker_start(&job, &runner);

@@ -40,7 +40,7 @@ PG_FUNCTION_INFO_V1(pgq_restart_reason);
 typedef struct RollingPlan
 {
 	const QuorumView *view;
-	bool		has[QUORUM_MAX_NODES];	/* by index of the view */
+	bool		included[QUORUM_MAX_NODES];	/* by index of the view */
 	int			seconds;
 	int			steps;
 } RollingPlan;
@@ -76,7 +76,7 @@ add_step(RollingPlan *plan, const QuorumMemberView *member, const QuorumMemberVi
 
 /* Would a restart make one of the five settings smaller here, or larger? */
 static void
-find_changes(bool *larger, bool *smaller)
+detect_limit_changes(bool *larger, bool *smaller)
 {
 	ConfigVariable *settings = pgq_config_read_for_next_start();
 
@@ -105,7 +105,7 @@ choose_successor(const RollingPlan *plan)
 	{
 		const QuorumMemberView *member = &plan->view->members[i];
 
-		if (plan->has[i] && !member->is_self && member->member.kind == QUORUM_VOTER &&
+		if (plan->included[i] && !member->is_self && member->member.kind == QUORUM_VOTER &&
 			member->heard && (best == NULL || member->priority > best->priority))
 			best = member;
 	}
@@ -113,49 +113,49 @@ choose_successor(const RollingPlan *plan)
 }
 
 static void
-add_standbys(RollingPlan *plan, const QuorumMemberView *except)
+add_standby_steps(RollingPlan *plan, const QuorumMemberView *except)
 {
 	for (int i = 0; i < plan->view->member_count; i++)
 	{
 		const QuorumMemberView *member = &plan->view->members[i];
 
-		if (plan->has[i] && !member->is_self && member != except)
+		if (plan->included[i] && !member->is_self && member != except)
 			add_step(plan, member, NULL, false);
 	}
 }
 
 static void
-add_steps(RollingPlan *plan)
+build_plan_steps(RollingPlan *plan)
 {
 	const QuorumMemberView *self = NULL;
 	const QuorumMemberView *successor = NULL;
-	bool		alone = false;
+	bool		only_voter = false;
 	bool		larger;
 	bool		smaller;
 
 	for (int i = 0; i < plan->view->member_count; i++)
 	{
-		if (plan->has[i] && plan->view->members[i].is_self)
+		if (plan->included[i] && plan->view->members[i].is_self)
 			self = &plan->view->members[i];
 	}
-	find_changes(&larger, &smaller);
+	detect_limit_changes(&larger, &smaller);
 	if (self != NULL && smaller)
 	{
 		/* A late member would boot with the larger ones again, as its old WAL asks for them. */
 		for (int i = 0; i < plan->view->member_count; i++)
-			plan->has[i] |= plan->view->members[i].member.kind != QUORUM_WITNESS &&
+			plan->included[i] |= plan->view->members[i].member.kind != QUORUM_WITNESS &&
 				!plan->view->members[i].late;
 		successor = choose_successor(plan);
-		alone = pgq_plan_is_alone(plan->view);
+		only_voter = pgq_rolling_is_only_voter(plan->view);
 	}
-	if ((successor == NULL && !alone) || larger)
-		add_standbys(plan, successor);
+	if ((successor == NULL && !only_voter) || larger)
+		add_standby_steps(plan, successor);
 	if (successor != NULL)
 		add_step(plan, successor, NULL, true);
 	if (self != NULL)
-		add_step(plan, self, successor, alone);
-	if (successor != NULL || alone)
-		add_standbys(plan, successor);
+		add_step(plan, self, successor, only_voter);
+	if (successor != NULL || only_voter)
+		add_standby_steps(plan, successor);
 	if (successor != NULL)
 		add_step(plan, self, NULL, false);
 }
@@ -171,7 +171,7 @@ choose_members(RollingPlan *plan, ArrayType *names)
 	int			count = 0;
 
 	for (int i = 0; i < plan->view->member_count && names == NULL; i++)
-		plan->has[i] = plan->view->members[i].member.kind != QUORUM_WITNESS;
+		plan->included[i] = plan->view->members[i].member.kind != QUORUM_WITNESS;
 	if (names != NULL)
 		deconstruct_array(names, TEXTOID, -1, false, TYPALIGN_INT, &elements, &nulls, &count);
 	for (int i = 0; i < count; i++)
@@ -184,7 +184,7 @@ choose_members(RollingPlan *plan, ArrayType *names)
 					(errcode(ERRCODE_WRONG_OBJECT_TYPE),
 					 errmsg("member \"%s\" is a witness, and has no PostgreSQL to restart", name),
 					 errhint("Restart its service on its host.")));
-		plan->has[member - plan->view->members] = true;
+		plan->included[member - plan->view->members] = true;
 	}
 	if (names != NULL && count == 0)
 		ereport(ERROR,
@@ -199,10 +199,10 @@ choose_members(RollingPlan *plan, ArrayType *names)
  * began, and nobody has noted that.
  */
 void
-pgq_plan_adapt(const QuorumView *view)
+pgq_rolling_replan_for_new_leader(const QuorumView *view)
 {
 	static const char unfinished[] = "state IN ('waiting', 'restarting')";
-	static const char question[] =
+	static const char sql[] =
 		"SELECT max(seconds) FILTER (WHERE %s) FROM quorum.restart_steps"
 		" HAVING bool_or(successor IS NOT NULL AND (member <> %s OR state = 'done'"
 		" OR (state = 'restarting' AND left(life, 16) <> '%08x%08x')))";
@@ -211,10 +211,10 @@ pgq_plan_adapt(const QuorumView *view)
 	bool		larger;
 	bool		smaller;
 
-	find_changes(&larger, &smaller);
+	detect_limit_changes(&larger, &smaller);
 	if (!smaller)
 		return;
-	if (SPI_execute(psprintf(question, unfinished, quote_literal_cstr(pgq_node_name),
+	if (SPI_execute(psprintf(sql, unfinished, quote_literal_cstr(pgq_node_name),
 							 (uint32) (pgq_shared->boot_nonce >> 32),
 							 (uint32) pgq_shared->boot_nonce), true, 1) != SPI_OK_SELECT)
 		elog(ERROR, "could not read quorum.restart_steps");
@@ -227,7 +227,7 @@ pgq_plan_adapt(const QuorumView *view)
 	if (SPI_execute(psprintf("DELETE FROM quorum.restart_steps WHERE %s", unfinished), false, 0) !=
 		SPI_OK_DELETE)
 		elog(ERROR, "could not change quorum.restart_steps");
-	add_steps(&plan);
+	build_plan_steps(&plan);
 	pgq_broadcast_changed();
 	ereport(LOG,
 			(errmsg("quorum: the rolling restart is planned again for this leader")));
@@ -239,7 +239,7 @@ pgq_restart(PG_FUNCTION_ARGS)
 {
 	static QuorumView view;
 	RollingPlan plan = {.view = &view};
-	static const char under_way[] =
+	static const char running_sql[] =
 		"SELECT FROM quorum.restart_steps WHERE state IN ('waiting', 'restarting')";
 
 	require_superuser();
@@ -249,7 +249,7 @@ pgq_restart(PG_FUNCTION_ARGS)
 
 	(void) SPI_connect();
 	if (SPI_execute("LOCK TABLE quorum.restart_steps IN SHARE ROW EXCLUSIVE MODE", false, 0) !=
-		SPI_OK_UTILITY || SPI_execute(under_way, false, 1) != SPI_OK_SELECT)
+		SPI_OK_UTILITY || SPI_execute(running_sql, false, 1) != SPI_OK_SELECT)
 		elog(ERROR, "could not read quorum.restart_steps");
 	if (SPI_processed > 0)
 		ereport(ERROR,
@@ -258,7 +258,7 @@ pgq_restart(PG_FUNCTION_ARGS)
 				 errhint("quorum.restarts shows how far it is, quorum.restart_stop() ends it.")));
 	if (SPI_execute("DELETE FROM quorum.restart_steps", false, 0) != SPI_OK_DELETE)
 		elog(ERROR, "could not change quorum.restart_steps");
-	add_steps(&plan);
+	build_plan_steps(&plan);
 	(void) SPI_finish();
 	pgq_broadcast_changed();
 	PG_RETURN_VOID();
@@ -272,7 +272,7 @@ pgq_restart_stop(PG_FUNCTION_ARGS)
 	static const char cancel[] =
 		"UPDATE quorum.restart_steps SET state = 'canceled', ended_at = clock_timestamp(),"
 		" reason = 'stopped by ' || session_user WHERE state = 'waiting'"
-		" OR (state = 'done' AND starts_with(reason, '" WAS_AWAY "')"
+		" OR (state = 'done' AND starts_with(reason, '" REASON_NOT_RUNNING "')"
 		" AND EXISTS (SELECT FROM quorum.restart_steps WHERE state IN ('waiting', 'restarting')))";
 	int64		count;
 
@@ -320,7 +320,7 @@ append_replaced_files(StringInfo text)
 
 /* A server has as much as its WAL asks for, whatever its configuration says. */
 static bool
-stays_larger(const ConfigVariable *settings, const ConfigVariable *pending)
+is_held_up_by_wal(const ConfigVariable *settings, const ConfigVariable *pending)
 {
 	bool		raised = pgq_recovery_keeps(pending->name) ||
 		(strcmp(PGQ_ORIGINS_SETTING, pending->name) == 0 &&
@@ -344,7 +344,7 @@ pgq_restart_reason(PG_FUNCTION_ARGS)
 	for (const ConfigVariable *setting = pgq_config_list_pending_restart(); setting != NULL;
 		 setting = setting->next)
 	{
-		if (!stays_larger(settings, setting))
+		if (!is_held_up_by_wal(settings, setting))
 			appendStringInfo(&text, "%s%s", text.len > 0 ? ", " : "", setting->name);
 	}
 	append_replaced_files(&text);

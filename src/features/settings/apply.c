@@ -24,40 +24,40 @@
 #include "preflight/preflight.h"
 #include "settings.h"
 
-#define WRITTEN_FILE	"pg_quorum/settings"
-#define LOCK_TRIES		100		/* of 10 ms: replay must not wait for a session that is frozen */
+#define APPLIED_SETTINGS_FILE	"pg_quorum/settings"
+#define LOCK_ATTEMPTS		100		/* of 10 ms: replay must not wait for a session that is frozen */
 
 /* What the members have in common, and what this one had of it before. */
-typedef struct Work
+typedef struct ApplyState
 {
 	const List *all;
 	const List *wanted;			/* settings for this member */
 	const List *written;
 	const List *changes;		/* of settings, that are taken together */
-	bool		again;			/* when that fails, each is tried by itself */
-} Work;
+	bool		retry_singly;			/* when that fails, each is tried by itself */
+} ApplyState;
 
-static bool succeeds(void (*part) (Work *), Work *work);
-static void end_trial(Work *work);
-static void apply(const char *text, const char *before, const char *source);
-static List *differences(const List *wanted, const List *written, const ConfigVariable *file);
-static bool lock_file(void);
+static bool run_task_or_warn(void (*task) (ApplyState *), ApplyState *work);
+static void revert_canary_change(ApplyState *work);
+static void apply_payload(const char *payload, const char *prev_payload, const char *source);
+static List *diff_settings(const List *wanted, const List *written, const ConfigVariable *file);
+static bool try_lock_auto_conf(void);
 
 void
-pgq_settings_apply(const char *text, const char *before, const char *source)
+pgq_settings_apply(const char *payload, const char *prev_payload, const char *source)
 {
 	MemoryContext caller = CurrentMemoryContext;
 	MemoryContext scratch = AllocSetContextCreate(TopMemoryContext, "common settings",
 												  ALLOCSET_DEFAULT_SIZES);
-	bool		boots = MyProcPid == PostmasterPid;
+	bool		in_postmaster = MyProcPid == PostmasterPid;
 
 	MemoryContextSwitchTo(scratch);
-	if (text == NULL)
-		(void) succeeds(end_trial, NULL);
-	else if (boots || lock_file())
+	if (payload == NULL)
+		(void) run_task_or_warn(revert_canary_change, NULL);
+	else if (in_postmaster || try_lock_auto_conf())
 	{
-		apply(text, before, source);
-		if (!boots)
+		apply_payload(payload, prev_payload, source);
+		if (!in_postmaster)
 			LWLockRelease(AutoFileLock);
 	}
 	else
@@ -68,28 +68,28 @@ pgq_settings_apply(const char *text, const char *before, const char *source)
 	MemoryContextDelete(scratch);
 }
 
-typedef struct Part
+typedef struct TaskCall
 {
-	void		(*run) (Work *work);
-	Work	   *work;
-} Part;
+	void		(*run) (ApplyState *work);
+	ApplyState	   *work;
+} TaskCall;
 
 static void
-run(void *argument)
+invoke_task(void *argument)
 {
-	const Part *part = argument;
+	const TaskCall *call = argument;
 
-	part->run(part->work);
+	call->run(call->work);
 }
 
 /* False, and a warning, when it has failed: the other parts do not depend on it. */
 static bool
-succeeds(void (*part) (Work *), Work *work)
+run_task_or_warn(void (*task) (ApplyState *), ApplyState *work)
 {
-	const ErrorData *error = pgq_try_catch(run, &(Part) {part, work});
+	const ErrorData *error = pgq_try_catch(invoke_task, &(TaskCall) {task, work});
 
 	if (error != NULL)
-		ereport(work != NULL && work->again ? DEBUG1 : WARNING,
+		ereport(work != NULL && work->retry_singly ? DEBUG1 : WARNING,
 				(errcode(error->sqlerrcode),
 				 errmsg("quorum: this server keeps its settings instead of the common ones"),
 				 errdetail("%s%s%s", error->message, error->detail ? ": " : ".",
@@ -99,9 +99,9 @@ succeeds(void (*part) (Work *), Work *work)
 }
 
 static bool
-lock_file(void)
+try_lock_auto_conf(void)
 {
-	for (int i = 0; i < LOCK_TRIES; i++)
+	for (int i = 0; i < LOCK_ATTEMPTS; i++)
 	{
 		if (LWLockConditionalAcquire(AutoFileLock, LW_EXCLUSIVE))
 			return true;
@@ -118,12 +118,12 @@ is_setting(const char *name)
 
 /* A value of the member's own beats the common one. */
 List *
-pgq_settings_for(const List *all, const char *member)
+pgq_settings_for_member(const List *all, const char *member)
 {
-	const char *const whose[] = {member, ""};
+	const char *const scopes[] = {member, ""};
 	List	   *found = NIL;
 
-	for (int i = 0; i < (int) lengthof(whose); i++)
+	for (int i = 0; i < (int) lengthof(scopes); i++)
 	{
 		ListCell   *cell;
 
@@ -131,7 +131,7 @@ pgq_settings_for(const List *all, const char *member)
 		{
 			PgqItem *setting = lfirst(cell);
 
-			if (strcmp(setting->member, whose[i]) == 0 &&
+			if (strcmp(setting->member, scopes[i]) == 0 &&
 				is_setting(setting->name) &&
 				pgq_items_find(found, setting->name) == NULL)
 				found = lappend(found, setting);
@@ -145,31 +145,31 @@ pgq_settings_for(const List *all, const char *member)
  * with an old backup may have to be cloned before it has heard of anything.
  */
 static List *
-read_written(const char *before, const char *source)
+read_applied_items(const char *prev_payload, const char *source)
 {
-	char	   *text = pgq_text_file_read(WRITTEN_FILE);
+	char	   *text = pgq_text_file_read(APPLIED_SETTINGS_FILE);
 	const ConfigVariable *file;
 	List	   *written = NIL;
 	ListCell   *cell;
 
 	if (text != NULL)
 		return pgq_items_parse(text);
-	if (before == NULL)
+	if (prev_payload == NULL)
 		return NIL;
 	file = pgq_config_read_auto_file();
-	foreach(cell, pgq_settings_for(pgq_items_parse(pstrdup(before)), source))
+	foreach(cell, pgq_settings_for_member(pgq_items_parse(pstrdup(prev_payload)), source))
 	{
 		PgqItem    *setting = lfirst(cell);
-		const char *there = pgq_config_find_value(file, setting->name);
+		const char *file_value = pgq_config_find_value(file, setting->name);
 
-		if (there != NULL && strcmp(there, setting->value) == 0)
+		if (file_value != NULL && strcmp(file_value, setting->value) == 0)
 			written = lappend(written, setting);
 	}
 	return written;
 }
 
 static void
-reload(const char *what)
+request_config_reload(const char *what)
 {
 	ereport(LOG, (errmsg("quorum: common %s have changed", what)));
 	(void) kill(PostmasterPid, SIGHUP);
@@ -178,48 +178,48 @@ reload(const char *what)
 /* ---- the parts ------------------------------------------------------------------------------- */
 
 static void
-end_trial(Work *work)
+revert_canary_change(ApplyState *work)
 {
 	(void) work;
-	pgq_trying_end();
+	pgq_canary_revert();
 }
 
 static void
-take_secrets(Work *work)
+apply_secrets(ApplyState *work)
 {
-	if (pgq_rotation_take(work->all))
-		reload("secrets");
+	if (pgq_rotation_apply(work->all))
+		request_config_reload("secrets");
 }
 
 static void
-take_rules(Work *work)
+apply_hba_rules(ApplyState *work)
 {
-	if (pgq_hba_file_keep(work->all, work->written))
-		reload("access rules");
+	if (pgq_hba_file_write_rules(work->all, work->written))
+		request_config_reload("access rules");
 }
 
 static void
-take_settings(Work *work)
+apply_setting_changes(ApplyState *work)
 {
 	/* in the postmaster, too: it has read its files before, and the next start would fail */
-	pgq_settings_try(work->changes);
-	pgq_settings_write(work->changes);
+	pgq_settings_validate(work->changes);
+	pgq_settings_write_auto_conf(work->changes);
 	pgq_trial_boot_expect();
-	reload("settings");
+	request_config_reload("settings");
 }
 
 static void
-require_own_files(Work *work)
+validate_current_config(ApplyState *work)
 {
 	(void) work;
-	pgq_settings_try(NIL);
+	pgq_settings_validate(NIL);
 }
 
 /* Also an error when somebody has spoiled the file. */
 static void
-find_changes(Work *work)
+compute_setting_changes(ApplyState *work)
 {
-	work->changes = differences(work->wanted, work->written, pgq_config_read_auto_file());
+	work->changes = diff_settings(work->wanted, work->written, pgq_config_read_auto_file());
 }
 
 /*
@@ -227,28 +227,28 @@ find_changes(Work *work)
  * it can.  Returns what has been written here then.
  */
 static const List *
-take_possible(Work work)
+apply_valid_settings(ApplyState work)
 {
 	const List *changes;
 	List	   *refused = NIL;
 	List	   *written = NIL;
 	ListCell   *cell;
 
-	if (!succeeds(find_changes, &work))
+	if (!run_task_or_warn(compute_setting_changes, &work))
 		return work.written;
 	changes = work.changes;
-	work.again = list_length(changes) > 1;
-	if (changes == NIL || succeeds(take_settings, &work))
+	work.retry_singly = list_length(changes) > 1;
+	if (changes == NIL || run_task_or_warn(apply_setting_changes, &work))
 		return work.wanted;
-	if (!work.again)
+	if (!work.retry_singly)
 		return work.written;
-	work.again = false;
-	if (!succeeds(require_own_files, &work))
+	work.retry_singly = false;
+	if (!run_task_or_warn(validate_current_config, &work))
 		return work.written;
 	foreach(cell, changes)
 	{
 		work.changes = list_make1(lfirst(cell));
-		if (!succeeds(take_settings, &work))
+		if (!run_task_or_warn(apply_setting_changes, &work))
 			refused = lappend(refused, lfirst(cell));
 	}
 	foreach(cell, work.wanted)
@@ -271,50 +271,50 @@ take_possible(Work work)
 /* ---------------------------------------------------------------------------------------------- */
 
 void
-pgq_settings_list(StringInfo text, const List *settings, bool rules)
+pgq_settings_serialize(StringInfo buf, const List *items, bool rules)
 {
 	ListCell   *cell;
 
-	foreach(cell, settings)
+	foreach(cell, items)
 	{
 		PgqItem		setting = *(const PgqItem *) lfirst(cell);
 
 		if ((strcmp(setting.name, PGQ_ITEM_RULE) == 0) != rules)
 			continue;
 		setting.member = "";
-		pgq_items_append(text, &setting);
+		pgq_items_append(buf, &setting);
 	}
 }
 
 static void
-apply(const char *text, const char *before, const char *source)
+apply_payload(const char *payload, const char *prev_payload, const char *source)
 {
 	const char *member = GetConfigOption("quorum.node_name", false, false);
-	List	   *all = pgq_items_parse(pstrdup(text));
-	Work		work = {.all = all, .wanted = pgq_settings_for(all, member),
-	.written = read_written(before, source)};
+	List	   *all = pgq_items_parse(pstrdup(payload));
+	ApplyState		work = {.all = all, .wanted = pgq_settings_for_member(all, member),
+	.written = read_applied_items(prev_payload, source)};
 	StringInfoData written;
 
-	(void) succeeds(end_trial, &work);
+	(void) run_task_or_warn(revert_canary_change, &work);
 	initStringInfo(&written);
-	(void) succeeds(take_secrets, &work);
-	pgq_settings_list(&written, succeeds(take_rules, &work) ? work.all : work.written, true);
-	pgq_settings_list(&written, take_possible(work), false);
-	(void) pgq_file_replace(WRITTEN_FILE, written.data, written.len);
-	pgq_turn_take(all, member);
+	(void) run_task_or_warn(apply_secrets, &work);
+	pgq_settings_serialize(&written, run_task_or_warn(apply_hba_rules, &work) ? work.all : work.written, true);
+	pgq_settings_serialize(&written, apply_valid_settings(work), false);
+	(void) pgq_file_replace(APPLIED_SETTINGS_FILE, written.data, written.len);
+	pgq_restart_step_apply(all, member);
 }
 
 List *
-pgq_settings_changes(const List *all, List **written)
+pgq_settings_compute_changes(const List *all, List **written)
 {
 	const char *member = GetConfigOption("quorum.node_name", false, false);
 	const ConfigVariable *file = pgq_config_read_auto_file();
 	List	   *changes;
 	ListCell   *cell;
 
-	*written = read_written(NULL, NULL);
-	changes = differences(pgq_settings_for(all, member), *written, file);
-	foreach(cell, differences(pgq_settings_for(pgq_broadcast_said(), member), *written, file))
+	*written = read_applied_items(NULL, NULL);
+	changes = diff_settings(pgq_settings_for_member(all, member), *written, file);
+	foreach(cell, diff_settings(pgq_settings_for_member(pgq_broadcast_said(), member), *written, file))
 	{
 		const PgqItem *refused = lfirst(cell);
 		const PgqItem *change = pgq_items_find(changes, refused->name);
@@ -332,7 +332,7 @@ pgq_settings_changes(const List *all, List **written)
  * library, which "pg_quorum init" had written into the same line, the server would be no member.
  */
 static const char *
-value_behind(const char *name)
+value_after_reset(const char *name)
 {
 	ConfigVariable *first = NULL;
 	ConfigVariable *last = NULL;
@@ -349,7 +349,7 @@ value_behind(const char *name)
 
 /* What has ended goes, unless somebody has written another value there. */
 static List *
-differences(const List *wanted, const List *written, const ConfigVariable *file)
+diff_settings(const List *wanted, const List *written, const ConfigVariable *file)
 {
 	List	   *changes = NIL;
 	ListCell   *cell;
@@ -366,21 +366,21 @@ differences(const List *wanted, const List *written, const ConfigVariable *file)
 	foreach(cell, written)
 	{
 		const PgqItem *before = lfirst(cell);
-		const char *there = pgq_config_find_value(file, before->name);
-		PgqItem *gone;
+		const char *file_value = pgq_config_find_value(file, before->name);
+		PgqItem *removal;
 
-		if (pgq_items_find(wanted, before->name) != NULL || there == NULL ||
-			strcmp(there, before->value) != 0)
+		if (pgq_items_find(wanted, before->name) != NULL || file_value == NULL ||
+			strcmp(file_value, before->value) != 0)
 			continue;
-		gone = palloc(sizeof(PgqItem));
-		*gone = (PgqItem) {"", before->name, "", value_behind(before->name)};
-		changes = lappend(changes, gone);
+		removal = palloc(sizeof(PgqItem));
+		*removal = (PgqItem) {"", before->name, "", value_after_reset(before->name)};
+		changes = lappend(changes, removal);
 	}
 	return changes;
 }
 
 void
-pgq_settings_write(const List *changes)
+pgq_settings_write_auto_conf(const List *changes)
 {
 	ConfigVariable *first = NULL;
 	ListCell   *cell;

@@ -31,32 +31,32 @@
 #include "stream/follow.h"
 #include "stream/remote_query.h"
 
-#define ANSWER_US	UINT64CONST(5000000)	/* for a connection, and for an answer */
-#define END_US		UINT64CONST(15000000)	/* new secrets are tried there then */
-#define AGAIN_MS	20						/* until the member has read its files */
+#define RESPONSE_TIMEOUT_US	UINT64CONST(5000000)	/* for a connection, and for an answer */
+#define REVERT_TIMEOUT_US		UINT64CONST(15000000)	/* new secrets are tried there then */
+#define RETRY_INTERVAL_MS	20						/* until the member has read its files */
 
-#define TRY_SQL		"SELECT quorum.settings_trial($1)"
-#define LOADED_SQL \
+#define CANARY_APPLY_SQL		"SELECT quorum.settings_trial($1)"
+#define CONFIG_RELOADED_SQL \
 	"SELECT extract(epoch FROM pg_catalog.pg_conf_load_time()) OPERATOR(pg_catalog.*) 1000000" \
 	" OPERATOR(pg_catalog.>) $1::pg_catalog.numeric"
 
 /* Everybody sees that there is a row. */
-#define BACKUP_SQL	"SELECT EXISTS (SELECT FROM pg_catalog.pg_stat_progress_basebackup)"
-#define WAITS_SQL	"SELECT quorum.get_restart_reason() IS NOT NULL"
-#define UNDO_SQL	"SELECT EXISTS (SELECT FROM quorum.get_late() WHERE stopped_by IS NOT NULL)"
+#define BACKUP_RUNNING_SQL	"SELECT EXISTS (SELECT FROM pg_catalog.pg_stat_progress_basebackup)"
+#define RESTART_PENDING_SQL	"SELECT quorum.get_restart_reason() IS NOT NULL"
+#define UNDO_RUNNING_SQL	"SELECT EXISTS (SELECT FROM quorum.get_late() WHERE stopped_by IS NOT NULL)"
 
-typedef enum Outcome
+typedef enum CanaryResult
 {
-	OUTCOME_NONE,				/* it could not be asked, or has nothing to try */
-	OUTCOME_SERVES,
-	OUTCOME_REFUSED,			/* it cannot use the change */
-	OUTCOME_SHUT				/* it can, and lets no client in */
-} Outcome;
+	CANARY_NOT_TESTED,				/* it could not be asked, or has nothing to try */
+	CANARY_PASSED,
+	CANARY_CHANGE_REJECTED,			/* it cannot use the change */
+	CANARY_CLIENTS_LOCKED_OUT				/* it can, and lets no client in */
+} CanaryResult;
 
 static void
-keep(char *reason, const char *text)
+copy_single_line_reason(char *reason, const char *message)
 {
-	strlcpy(reason, text, QUORUM_REASON_SIZE);
+	strlcpy(reason, message, QUORUM_REASON_SIZE);
 	while (reason[0] != '\0' && reason[strlen(reason) - 1] == '\n')
 		reason[strlen(reason) - 1] = '\0';
 	for (char *c = reason; *c != '\0'; c++)
@@ -65,124 +65,124 @@ keep(char *reason, const char *text)
 
 /* While the members get a new password their file has two, and one of them is right. */
 static PGconn *
-connect_to(const char *conninfo, uint64 until)
+connect_with_either_password(const char *conninfo, uint64 deadline)
 {
-	PGconn	   *conn = pgq_ask_connect(conninfo, until);
+	PGconn	   *conn = pgq_ask_connect(conninfo, deadline);
 
 	if (PQstatus(conn) == CONNECTION_OK || !pgq_passfile_swap_on_auth_error(PQerrorMessage(conn)))
 		return conn;
 	PQfinish(conn);
-	return pgq_ask_connect(conninfo, until);
+	return pgq_ask_connect(conninfo, deadline);
 }
 
 /* A limit of time that is too short ends a statement, or the session behind it. */
 static bool
-works(PGconn *conn, uint64 until)
+can_run_queries(PGconn *conn, uint64 deadline)
 {
 	bool		done = true;
 
 	for (int i = 0; i < 2 && done; i++)
 	{
-		PGresult   *result = pgq_ask(conn, "SELECT pg_catalog.pg_sleep(0.02)", NULL, until);
+		PGresult   *result = pgq_ask(conn, "SELECT pg_catalog.pg_sleep(0.02)", NULL, deadline);
 
 		done = result != NULL && PQresultStatus(result) == PGRES_TUPLES_OK;
 		PQclear(result);
 		if (i == 0)
-			pgq_latch_sleep(AGAIN_MS);
+			pgq_latch_sleep(RETRY_INTERVAL_MS);
 	}
 	return done;
 }
 
 /* As any client does, through the port.  before: when the files were read last. */
 static bool
-client_gets_in(const char *conninfo, const char *before, char *reason)
+can_connect_as_client(const char *conninfo, const char *prev_load_time, char *reason)
 {
 	/* sessions of members have limits of time of their own; H257 */
 	char	   *as_client = psprintf("%s options='-c default_transaction_isolation=read\\\\ committed'",
 									 conninfo);
-	uint64		until = pgq_now_mono() + ANSWER_US;
+	uint64		deadline = pgq_now_mono() + RESPONSE_TIMEOUT_US;
 	bool		loaded = false;
-	bool		in = true;
+	bool		ok = true;
 
-	while (in && !loaded && pgq_now_mono() < until)
+	while (ok && !loaded && pgq_now_mono() < deadline)
 	{
-		PGconn	   *conn = connect_to(as_client, until);
+		PGconn	   *conn = connect_with_either_password(as_client, deadline);
 		PGresult   *result = NULL;
 
 		if (PQstatus(conn) == CONNECTION_OK)
-			result = pgq_ask(conn, LOADED_SQL, before, until);
-		in = result != NULL && PQresultStatus(result) == PGRES_TUPLES_OK;
-		loaded = in && PQgetvalue(result, 0, 0)[0] == 't';
-		in = in && (!loaded || works(conn, until));
-		if (!in)
-			keep(reason, PQerrorMessage(conn));
+			result = pgq_ask(conn, CONFIG_RELOADED_SQL, prev_load_time, deadline);
+		ok = result != NULL && PQresultStatus(result) == PGRES_TUPLES_OK;
+		loaded = ok && PQgetvalue(result, 0, 0)[0] == 't';
+		ok = ok && (!loaded || can_run_queries(conn, deadline));
+		if (!ok)
+			copy_single_line_reason(reason, PQerrorMessage(conn));
 		PQclear(result);
 		PQfinish(conn);
-		if (in && !loaded)
-			pgq_latch_sleep(AGAIN_MS);
+		if (ok && !loaded)
+			pgq_latch_sleep(RETRY_INTERVAL_MS);
 	}
-	return in;
+	return ok;
 }
 
-/* What the member has against the change; OUTCOME_NONE: its answer is about something else. */
-static Outcome
-understand(const PGresult *result, char *reason)
+/* What the member has against the change; CANARY_NOT_TESTED: its answer is about something else. */
+static CanaryResult
+classify_canary_error(const PGresult *result, char *reason)
 {
 	const char *state = PQresultErrorField(result, PG_DIAG_SQLSTATE);
 	const char *detail = PQresultErrorField(result, PG_DIAG_MESSAGE_DETAIL);
 
 	if (state == NULL || (strncmp(state, "F0", 2) != 0 && strncmp(state, "22", 2) != 0 &&
 						  strcmp(state, "42704") != 0))
-		return OUTCOME_NONE;
-	keep(reason, detail != NULL ? detail : PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY));
-	return OUTCOME_REFUSED;
+		return CANARY_NOT_TESTED;
+	copy_single_line_reason(reason, detail != NULL ? detail : PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY));
+	return CANARY_CHANGE_REJECTED;
 }
 
 /* The session keeps the change in force: it ends with it. */
-static Outcome
-try_through(PGconn *conn, const char *conninfo, const char *text, char *reason)
+static CanaryResult
+run_canary_test(PGconn *conn, const char *conninfo, const char *payload, char *reason)
 {
-	char	   *sealed = pgq_seal(psprintf("%d\n%s", PQbackendPID(conn), text));
-	PGresult   *result = pgq_ask(conn, TRY_SQL, sealed, pgq_now_mono() + ANSWER_US);
-	Outcome		outcome = OUTCOME_NONE;
+	char	   *encrypted = pgq_encrypt_string(psprintf("%d\n%s", PQbackendPID(conn), payload));
+	PGresult   *result = pgq_ask(conn, CANARY_APPLY_SQL, encrypted, pgq_now_mono() + RESPONSE_TIMEOUT_US);
+	CanaryResult		outcome = CANARY_NOT_TESTED;
 
 	if (PQresultStatus(result) != PGRES_TUPLES_OK)
-		outcome = understand(result, reason);
+		outcome = classify_canary_error(result, reason);
 	else if (!PQgetisnull(result, 0, 0))
 	{
-		outcome = client_gets_in(conninfo, PQgetvalue(result, 0, 0), reason) ? OUTCOME_SERVES :
-			OUTCOME_SHUT;
+		outcome = can_connect_as_client(conninfo, PQgetvalue(result, 0, 0), reason) ? CANARY_PASSED :
+			CANARY_CLIENTS_LOCKED_OUT;
 		PQclear(result);
 		result = pgq_ask(conn, "SELECT quorum.settings_trial(NULL)", NULL,
-						 pgq_now_mono() + END_US);
-		if (outcome == OUTCOME_SERVES && understand(result, reason) == OUTCOME_REFUSED)
-			outcome = OUTCOME_REFUSED;
+						 pgq_now_mono() + REVERT_TIMEOUT_US);
+		if (outcome == CANARY_PASSED && classify_canary_error(result, reason) == CANARY_CHANGE_REJECTED)
+			outcome = CANARY_CHANGE_REJECTED;
 	}
 	PQclear(result);
 
 	/* a session that crashes takes all others of its server along, also this one */
-	if (PQstatus(conn) != CONNECTION_OK && outcome != OUTCOME_REFUSED)
+	if (PQstatus(conn) != CONNECTION_OK && outcome != CANARY_CHANGE_REJECTED)
 	{
-		keep(reason, PQerrorMessage(conn));
-		outcome = OUTCOME_SHUT;
+		copy_single_line_reason(reason, PQerrorMessage(conn));
+		outcome = CANARY_CLIENTS_LOCKED_OUT;
 	}
 	return outcome;
 }
 
-static Outcome
-try_on(const QuorumMember *member, const char *text, char *reason)
+static CanaryResult
+test_change_on_member(const QuorumMember *member, const char *payload, char *reason)
 {
-	char	   *why;
+	char	   *conninfo_error;
 	char	   *conninfo = pgq_follow_session_conninfo(member, get_database_name(MyDatabaseId),
-													   "pg_quorum trial", &why);
+													   "pg_quorum trial", &conninfo_error);
 	PGconn	   *conn = conninfo != NULL ?
-		connect_to(conninfo, pgq_now_mono() + ANSWER_US) : NULL;
-	volatile Outcome outcome = OUTCOME_NONE;
+		connect_with_either_password(conninfo, pgq_now_mono() + RESPONSE_TIMEOUT_US) : NULL;
+	volatile CanaryResult outcome = CANARY_NOT_TESTED;
 
 	PG_TRY();
 	{
 		if (conn != NULL && PQstatus(conn) == CONNECTION_OK)
-			outcome = try_through(conn, conninfo, text, reason);
+			outcome = run_canary_test(conn, conninfo, payload, reason);
 	}
 	PG_FINALLY();
 	{
@@ -193,20 +193,20 @@ try_on(const QuorumMember *member, const char *text, char *reason)
 }
 
 bool
-pgq_first_serves(const QuorumMember *member, char *reason)
+pgq_canary_member_accepts_clients(const QuorumMember *member, char *reason)
 {
-	char	   *why;
+	char	   *conninfo_error;
 	char	   *conninfo = pgq_follow_session_conninfo(member, get_database_name(MyDatabaseId),
-													   "pg_quorum trial", &why);
+													   "pg_quorum trial", &conninfo_error);
 
-	return conninfo != NULL && client_gets_in(conninfo, "0", reason);
+	return conninfo != NULL && can_connect_as_client(conninfo, "0", reason);
 }
 
 /* Who cannot be asked says nothing against it. */
 static bool
-says_yes(PGconn *conn, const char *question)
+query_returns_true(PGconn *conn, const char *sql)
 {
-	PGresult   *result = pgq_ask(conn, question, NULL, pgq_now_mono() + ANSWER_US);
+	PGresult   *result = pgq_ask(conn, sql, NULL, pgq_now_mono() + RESPONSE_TIMEOUT_US);
 	bool		yes = result != NULL && PQresultStatus(result) == PGRES_TUPLES_OK &&
 		PQgetvalue(result, 0, 0)[0] == 't';
 
@@ -215,28 +215,28 @@ says_yes(PGconn *conn, const char *question)
 }
 
 /* Each of them ends the search with its reason; NULL = none does, or it cannot be asked. */
-typedef struct Question
+typedef struct MemberCheck
 {
 	const char *sql;
 	const char *reason;
-} Question;
+} MemberCheck;
 
 static const char *
-first_yes(const QuorumMember *member, const Question *questions, int count)
+first_matching_check_reason(const QuorumMember *member, const MemberCheck *checks, int count)
 {
-	char	   *why;
+	char	   *conninfo_error;
 	char	   *conninfo = pgq_follow_session_conninfo(member, get_database_name(MyDatabaseId),
-													   "pg_quorum trial", &why);
+													   "pg_quorum trial", &conninfo_error);
 	PGconn	   *conn = conninfo != NULL ?
-		connect_to(conninfo, pgq_now_mono() + ANSWER_US) : NULL;
+		connect_with_either_password(conninfo, pgq_now_mono() + RESPONSE_TIMEOUT_US) : NULL;
 	const char *volatile reason = NULL;
 
 	PG_TRY();
 	{
 		for (int i = 0; i < count && PQstatus(conn) == CONNECTION_OK && reason == NULL; i++)
 		{
-			if (says_yes(conn, questions[i].sql))
-				reason = questions[i].reason;
+			if (query_returns_true(conn, checks[i].sql))
+				reason = checks[i].reason;
 		}
 	}
 	PG_FINALLY();
@@ -248,26 +248,26 @@ first_yes(const QuorumMember *member, const Question *questions, int count)
 }
 
 const char *
-pgq_first_needed(const QuorumMember *member, bool late)
+pgq_member_restart_blocker(const QuorumMember *member, bool delayed)
 {
-	static const Question questions[] = {
-		{BACKUP_SQL, "a base backup is made of it"},
-		{UNDO_SQL, "\"pg_quorum undo\" copies from it"},
+	static const MemberCheck checks[] = {
+		{BACKUP_RUNNING_SQL, "a base backup is made of it"},
+		{UNDO_RUNNING_SQL, "\"pg_quorum undo\" copies from it"},
 	};
 
-	return first_yes(member, questions, late ? 2 : 1);
+	return first_matching_check_reason(member, checks, delayed ? 2 : 1);
 }
 
 bool
-pgq_first_waits(const QuorumMember *member)
+pgq_member_has_pending_restart(const QuorumMember *member)
 {
-	static const Question question = {WAITS_SQL, "a setting or a package"};
+	static const MemberCheck check = {RESTART_PENDING_SQL, "a setting or a package"};
 
-	return first_yes(member, &question, 1) != NULL;
+	return first_matching_check_reason(member, &check, 1) != NULL;
 }
 
 static bool
-could_be_first(const QuorumView *view, const QuorumMemberView *member)
+is_canary_candidate(const QuorumView *view, const QuorumMemberView *member)
 {
 	return !member->is_self && member->heard && !member->late && !member->recovering &&
 		member->member.kind != QUORUM_WITNESS && member->member.pg_port != 0 &&
@@ -275,15 +275,15 @@ could_be_first(const QuorumView *view, const QuorumMemberView *member)
 }
 
 static bool
-is_tried(const PgqItem *item)
+needs_canary_test(const PgqItem *item)
 {
 	return item->name[0] != '(' ||
-		(strcmp(item->name, PGQ_ITEM_SECRETS) == 0 && pgq_rotation_readable(item->value));
+		(strcmp(item->name, PGQ_ITEM_SECRETS) == 0 && pgq_rotation_can_decrypt(item->value));
 }
 
 /* What a member reads from files, one line each. */
 static char *
-tried_part(const List *all)
+serialize_testable_items(const List *all)
 {
 	StringInfoData text;
 	ListCell   *cell;
@@ -293,7 +293,7 @@ tried_part(const List *all)
 	{
 		const PgqItem *item = lfirst(cell);
 
-		if (is_tried(item))
+		if (needs_canary_test(item))
 			pgq_items_append(&text, item);
 	}
 	return text.data;
@@ -304,7 +304,7 @@ tried_part(const List *all)
  * What somebody has spoiled here is no fault of the change.
  */
 static void
-require_possible_here(const List *all)
+validate_change_on_leader(const List *all)
 {
 	char		problem[QUORUM_REASON_SIZE];
 	List	   *written;
@@ -312,39 +312,39 @@ require_possible_here(const List *all)
 
 	if (!pgq_start_possible_with(NULL, problem))
 		return;
-	changes = pgq_settings_changes(all, &written);
+	changes = pgq_settings_compute_changes(all, &written);
 	if (changes != NIL)
-		pgq_settings_try(changes);
+		pgq_settings_validate(changes);
 }
 
 void
-pgq_first_try(const char *text)
+pgq_canary_test_change(const char *payload)
 {
 	static QuorumView view;
 	const QuorumMemberView *member = NULL;
 	char		reason[QUORUM_REASON_SIZE] = "";
-	Outcome		outcome = OUTCOME_NONE;
+	CanaryResult		outcome = CANARY_NOT_TESTED;
 
-	text = tried_part(pgq_items_parse(pstrdup(text)));
-	if (!pgq_shmem_copy_view(&view) || strcmp(text, tried_part(pgq_broadcast_said())) == 0)
+	payload = serialize_testable_items(pgq_items_parse(pstrdup(payload)));
+	if (!pgq_shmem_copy_view(&view) || strcmp(payload, serialize_testable_items(pgq_broadcast_said())) == 0)
 		return;
-	require_possible_here(pgq_items_parse(pstrdup(text)));
-	for (int i = 0; i < view.member_count && outcome == OUTCOME_NONE; i++)
+	validate_change_on_leader(pgq_items_parse(pstrdup(payload)));
+	for (int i = 0; i < view.member_count && outcome == CANARY_NOT_TESTED; i++)
 	{
 		member = &view.members[i];
-		if (could_be_first(&view, member))
-			outcome = try_on(&member->member, text, reason);
+		if (is_canary_candidate(&view, member))
+			outcome = test_change_on_member(&member->member, payload, reason);
 	}
-	for (int i = 0; i < view.member_count && outcome == OUTCOME_NONE; i++)
+	for (int i = 0; i < view.member_count && outcome == CANARY_NOT_TESTED; i++)
 	{
 		member = &view.members[i];
 		if (member->is_self)
-			outcome = try_on(&member->member, text, reason);
+			outcome = test_change_on_member(&member->member, payload, reason);
 	}
-	if (outcome == OUTCOME_REFUSED || outcome == OUTCOME_SHUT)
+	if (outcome == CANARY_CHANGE_REJECTED || outcome == CANARY_CLIENTS_LOCKED_OUT)
 		ereport(ERROR,
 				(errcode(ERRCODE_CONFIG_FILE_ERROR),
-				 errmsg(outcome == OUTCOME_SHUT ?
+				 errmsg(outcome == CANARY_CLIENTS_LOCKED_OUT ?
 						"member \"%s\" let no client in with these common settings, access rules and secrets" :
 						"member \"%s\" cannot use these common settings, access rules and secrets",
 						member->member.name),

@@ -31,17 +31,17 @@
 
 PG_FUNCTION_INFO_V1(pgq_settings_trial);
 
-#define BEFORE_FILE		"pg_quorum/trying"	/* settings and rules from before, as in payload.c */
-#define STEP_US			UINT64CONST(3000000)
-#define STEP_MS			20
-#define GONE			"gone"				/* version of a setting that had no line */
-#define RULES			"(rules)"			/* an item: access rules were tried, too */
+#define ROLLBACK_FILE		"pg_quorum/trying"	/* settings and rules from before, as in payload.c */
+#define ROTATION_WAIT_US			UINT64CONST(3000000)
+#define ROTATION_POLL_MS			20
+#define VERSION_ABSENT			"gone"				/* version of a setting that had no line */
+#define ITEM_RULES_CHANGED			"(rules)"			/* an item: access rules were tried, too */
 
-static bool tries = false;		/* this session */
-static char *secrets = NULL;	/* among them: as in rotation_apply.c */
+static bool canary_active = false;		/* this session */
+static char *canary_rotation = NULL;	/* among them: as in rotation_apply.c */
 
 static void
-append_before(StringInfo text, const List *changes)
+append_previous_values(StringInfo buf, const List *changes)
 {
 	const ConfigVariable *file = pgq_config_read_auto_file();
 	ListCell   *cell;
@@ -49,18 +49,18 @@ append_before(StringInfo text, const List *changes)
 	foreach(cell, changes)
 	{
 		const PgqItem *change = lfirst(cell);
-		const char *there = pgq_config_find_value(file, change->name);
-		PgqItem	before = {"", change->name, there != NULL ? "" : GONE, there != NULL ? there : ""};
+		const char *file_value = pgq_config_find_value(file, change->name);
+		PgqItem	before = {"", change->name, file_value != NULL ? "" : VERSION_ABSENT, file_value != NULL ? file_value : ""};
 
-		pgq_items_append(text, &before);
+		pgq_items_append(buf, &before);
 	}
 }
 
 /* The caller has the lock, if there are others. */
 void
-pgq_trying_end(void)
+pgq_canary_revert(void)
 {
-	char	   *text = pgq_text_file_read(BEFORE_FILE);
+	char	   *text = pgq_text_file_read(ROLLBACK_FILE);
 	List	   *before = text != NULL ? pgq_items_parse(text) : NIL;
 	List	   *changes = NIL;
 	const char *old_secrets = NULL;
@@ -72,34 +72,34 @@ pgq_trying_end(void)
 	{
 		PgqItem *setting = lfirst(cell);
 
-		if (strcmp(setting->version, GONE) == 0)
+		if (strcmp(setting->version, VERSION_ABSENT) == 0)
 			setting->value = NULL;
 		if (strcmp(setting->name, PGQ_ITEM_SECRETS) == 0)
 			old_secrets = setting->value;
-		else if (strcmp(setting->name, PGQ_ITEM_RULE) != 0 && strcmp(setting->name, RULES) != 0)
+		else if (strcmp(setting->name, PGQ_ITEM_RULE) != 0 && strcmp(setting->name, ITEM_RULES_CHANGED) != 0)
 			changes = lappend(changes, setting);
 	}
 	if (changes != NIL)
-		pgq_settings_write(changes);
-	if (pgq_items_find(before, RULES) != NULL)
-		(void) pgq_hba_file_keep(before, NIL);
+		pgq_settings_write_auto_conf(changes);
+	if (pgq_items_find(before, ITEM_RULES_CHANGED) != NULL)
+		(void) pgq_hba_file_write_rules(before, NIL);
 	if (old_secrets != NULL)
-		pgq_rotation_go_back(old_secrets);
-	(void) pgq_file_remove(BEFORE_FILE);
+		pgq_rotation_restore_files(old_secrets);
+	(void) pgq_file_remove(ROLLBACK_FILE);
 	(void) kill(PostmasterPid, SIGHUP);
 }
 
 static void
-end_with_session(int code, Datum arg)
+revert_session_change(int code, Datum arg)
 {
 	(void) code;
 	(void) arg;
-	if (!tries)
+	if (!canary_active)
 		return;
-	tries = false;
-	secrets = NULL;
+	canary_active = false;
+	canary_rotation = NULL;
 	LWLockAcquire(AutoFileLock, LW_EXCLUSIVE);
-	pgq_trying_end();
+	pgq_canary_revert();
 	LWLockRelease(AutoFileLock);
 }
 
@@ -108,34 +108,34 @@ end_with_session(int code, Datum arg)
  * the last one is in force.  That one may have come a moment ago.
  */
 static void
-require_step_before(const char *text)
+wait_for_previous_rotation_step(const char *payload)
 {
-	const PgqItem *fresh = pgq_items_find(pgq_items_parse(pstrdup(text)), PGQ_ITEM_SECRETS);
-	uint64		until = pgq_now_mono() + STEP_US;
+	const PgqItem *rotation = pgq_items_find(pgq_items_parse(pstrdup(payload)), PGQ_ITEM_SECRETS);
+	uint64		deadline = pgq_now_mono() + ROTATION_WAIT_US;
 
-	while (fresh != NULL && (int) pgq_rotation_here(fresh->value) + 1 < atoi(fresh->value))
+	while (rotation != NULL && (int) pgq_rotation_local_step(rotation->value) + 1 < atoi(rotation->value))
 	{
-		if (pgq_now_mono() > until)
+		if (pgq_now_mono() > deadline)
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 errmsg("this server has not taken the step before")));
-		pgq_latch_sleep(STEP_MS);
+		pgq_latch_sleep(ROTATION_POLL_MS);
 	}
 }
 
 /* False when the change makes no difference here.  An error when this server cannot use it. */
 static bool
-begin(const char *text)
+apply_canary_change(const char *payload)
 {
-	List	   *all = pgq_items_parse(pstrdup(text));
+	List	   *all = pgq_items_parse(pstrdup(payload));
 	List	   *written;
 	List	   *changes;
-	const PgqItem *fresh = pgq_items_find(all, PGQ_ITEM_SECRETS);
+	const PgqItem *rotation = pgq_items_find(all, PGQ_ITEM_SECRETS);
 	bool		rules;
-	StringInfoData before;
+	StringInfoData rollback;
 	char		problem[QUORUM_REASON_SIZE];
 
-	pgq_trying_end();
+	pgq_canary_revert();
 
 	/* what somebody has spoiled here is no fault of the change: another member is asked */
 	if (!pgq_start_possible_with(NULL, problem))
@@ -143,47 +143,47 @@ begin(const char *text)
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("this server could not start with its files as they are"),
 				 errdetail("%s.", problem)));
-	changes = pgq_settings_changes(all, &written);
-	pgq_settings_try(changes);
-	rules = !pgq_hba_same(all, written) && !pgq_hba_same(all, pgq_broadcast_said());
+	changes = pgq_settings_compute_changes(all, &written);
+	pgq_settings_validate(changes);
+	rules = !pgq_hba_rules_equal(all, written) && !pgq_hba_rules_equal(all, pgq_broadcast_said());
 	if (rules)
-		pgq_hba_file_try_all(all);
-	if (fresh != NULL && (int) pgq_rotation_here(fresh->value) >= atoi(fresh->value))
-		fresh = NULL;
-	if (changes == NIL && fresh == NULL && !rules)
+		pgq_hba_validate_rules(all);
+	if (rotation != NULL && (int) pgq_rotation_local_step(rotation->value) >= atoi(rotation->value))
+		rotation = NULL;
+	if (changes == NIL && rotation == NULL && !rules)
 		return false;
-	initStringInfo(&before);
-	append_before(&before, changes);
+	initStringInfo(&rollback);
+	append_previous_values(&rollback, changes);
 	if (rules)
 	{
-		pgq_items_append(&before, &(PgqItem) {"", RULES, "", ""});
-		pgq_hba_file_list(&before);
+		pgq_items_append(&rollback, &(PgqItem) {"", ITEM_RULES_CHANGED, "", ""});
+		pgq_hba_file_serialize_rules(&rollback);
 	}
-	if (fresh != NULL)
-		pgq_items_append(&before, &(PgqItem) {"", PGQ_ITEM_SECRETS, "", pgq_rotation_before()});
-	if (!pgq_file_replace(BEFORE_FILE, before.data, before.len))
+	if (rotation != NULL)
+		pgq_items_append(&rollback, &(PgqItem) {"", PGQ_ITEM_SECRETS, "", pgq_rotation_backup_files()});
+	if (!pgq_file_replace(ROLLBACK_FILE, rollback.data, rollback.len))
 		ereport(ERROR,
 				(errcode_for_file_access(),
-				 errmsg("could not write file \"%s\"", BEFORE_FILE)));
-	tries = true;
+				 errmsg("could not write file \"%s\"", ROLLBACK_FILE)));
+	canary_active = true;
 	if (changes != NIL)
-		pgq_settings_write(changes);
+		pgq_settings_write_auto_conf(changes);
 	if (rules)
-		(void) pgq_hba_file_keep(all, written);
-	if (fresh != NULL && pgq_rotation_write(fresh->value))
-		secrets = MemoryContextStrdup(TopMemoryContext, fresh->value);
+		(void) pgq_hba_file_write_rules(all, written);
+	if (rotation != NULL && pgq_rotation_write_files(rotation->value))
+		canary_rotation = MemoryContextStrdup(TopMemoryContext, rotation->value);
 	(void) kill(PostmasterPid, SIGHUP);
 	return true;
 }
 
 /* An error when new secrets did not work here; all that was tried has gone then, too. */
 static void
-end_trial(void)
+verify_secrets_and_revert(void)
 {
 	char		problem[QUORUM_REASON_SIZE] = "";
-	bool		works = secrets == NULL || pgq_rotation_works(secrets, problem);
+	bool		works = canary_rotation == NULL || pgq_rotation_verify_step(canary_rotation, problem);
 
-	end_with_session(0, (Datum) 0);
+	revert_session_change(0, (Datum) 0);
 	if (!works)
 		ereport(ERROR,
 				(errcode(ERRCODE_CONFIG_FILE_ERROR),
@@ -199,25 +199,25 @@ Datum
 pgq_settings_trial(PG_FUNCTION_ARGS)
 {
 	static bool registered = false;
-	char	   *told = PG_ARGISNULL(0) ? NULL : pgq_unseal(text_to_cstring(PG_GETARG_TEXT_PP(0)));
+	char	   *plaintext = PG_ARGISNULL(0) ? NULL : pgq_decrypt_string(text_to_cstring(PG_GETARG_TEXT_PP(0)));
 	int64		loaded = PgReloadTime + (POSTGRES_EPOCH_JDATE - UNIX_EPOCH_JDATE) * USECS_PER_DAY;
 	bool		differs;
 
 	if (PG_ARGISNULL(0))
 	{
-		end_trial();
+		verify_secrets_and_revert();
 		PG_RETURN_NULL();
 	}
-	if (told == NULL || atoi(told) != MyProcPid || strchr(told, '\n') == NULL)
+	if (plaintext == NULL || atoi(plaintext) != MyProcPid || strchr(plaintext, '\n') == NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("only the leader of this cluster may try common settings here")));
 	if (!registered)
-		before_shmem_exit(end_with_session, (Datum) 0);
+		before_shmem_exit(revert_session_change, (Datum) 0);
 	registered = true;
-	require_step_before(strchr(told, '\n') + 1);
+	wait_for_previous_rotation_step(strchr(plaintext, '\n') + 1);
 	LWLockAcquire(AutoFileLock, LW_EXCLUSIVE);
-	differs = begin(strchr(told, '\n') + 1);
+	differs = apply_canary_change(strchr(plaintext, '\n') + 1);
 	LWLockRelease(AutoFileLock);
 	if (!differs)
 		PG_RETURN_NULL();

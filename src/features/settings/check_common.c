@@ -15,7 +15,7 @@
 
 /* In quotes for a shell. */
 static char *
-quoted(const char *name, const char *value)
+shell_quote_assignment(const char *name, const char *value)
 {
 	StringInfoData text;
 
@@ -33,53 +33,53 @@ quoted(const char *name, const char *value)
 }
 
 static void
-check_setting(PgqFound found, const PgqItem *common, const char *there)
+report_setting_drift(PgqFound found, const PgqItem *setting, const char *file_value)
 {
-	const char *own = common->member[0] != '\0' ? psprintf("--member=%s ", common->member) : "";
+	const char *member_option = setting->member[0] != '\0' ? psprintf("--member=%s ", setting->member) : "";
 
-	if (there != NULL && pgq_config_values_equal(common->name, there, common->value))
+	if (file_value != NULL && pgq_config_values_equal(setting->name, file_value, setting->value))
 		return;
 	found("warning",
-		  there == NULL ?
+		  file_value == NULL ?
 		  psprintf("The configuration files here do not have it, the common value is %s.",
-				   common->value) :
-		  psprintf("The configuration files here say %s, the common value is %s.", there,
-				   common->value),
-		  there == NULL ?
-		  psprintf("To set it here again: pg_quorum settings -D %s %s%s", DataDir, own,
-				   quoted(common->name, common->value)) :
+				   setting->value) :
+		  psprintf("The configuration files here say %s, the common value is %s.", file_value,
+				   setting->value),
+		  file_value == NULL ?
+		  psprintf("To set it here again: pg_quorum settings -D %s %s%s", DataDir, member_option,
+				   shell_quote_assignment(setting->name, setting->value)) :
 		  psprintf("To have the common value here: pg_quorum settings -D %s %s%s. To keep this one: pg_quorum settings -D %s --member=%s %s",
-				   DataDir, own, quoted(common->name, common->value), DataDir, pgq_node_name,
-				   quoted(common->name, there)),
-		  "%s was changed by hand", common->name);
+				   DataDir, member_option, shell_quote_assignment(setting->name, setting->value), DataDir, pgq_node_name,
+				   shell_quote_assignment(setting->name, file_value)),
+		  "%s was changed by hand", setting->name);
 }
 
 void
-pgq_check_common(PgqFound found, const QuorumView *view)
+pgq_settings_check_drift(PgqFound found, const QuorumView *view)
 {
 	List	   *all = pgq_broadcast_said();
 	ConfigVariable *files = pgq_config_read_files();
-	const char *lost = pgq_hba_file_lost();
+	const char *missing_marker = pgq_hba_file_missing_marker();
 	ListCell   *cell;
 
 	(void) view;
-	foreach(cell, pgq_settings_for(all, pgq_node_name))
+	foreach(cell, pgq_settings_for_member(all, pgq_node_name))
 	{
 		const PgqItem *common = lfirst(cell);
 
-		check_setting(found, common, pgq_config_find_value(files, common->name));
+		report_setting_drift(found, common, pgq_config_find_value(files, common->name));
 	}
-	if (lost != NULL)
-		found("warning", psprintf("It lacks the line \"%s\".", lost),
+	if (missing_marker != NULL)
+		found("warning", psprintf("It lacks the line \"%s\".", missing_marker),
 			  "Write that line there again: the common rules are between it and the other one.",
 			  "pg_hba.conf has lost a line that belongs to the common access rules");
-	foreach(cell, lost == NULL ? all : NIL)
+	foreach(cell, missing_marker == NULL ? all : NIL)
 	{
 		const PgqItem *rule = lfirst(cell);
 
-		if (strcmp(rule->name, PGQ_ITEM_RULE) == 0 && !pgq_hba_file_has(rule->value))
+		if (strcmp(rule->name, PGQ_ITEM_RULE) == 0 && !pgq_hba_file_has_rule(rule->value))
 			found("warning", rule->value,
-				  psprintf("To write it there again: pg_quorum hba -D %s add %s", DataDir, quoted("", rule->value)),
+				  psprintf("To write it there again: pg_quorum hba -D %s add %s", DataDir, shell_quote_assignment("", rule->value)),
 				  "pg_hba.conf lacks a common access rule");
 	}
 }

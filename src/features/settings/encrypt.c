@@ -18,15 +18,15 @@
 #include "settings.h"
 
 #define NONCE_SIZE	16
-#define BLOCK_SIZE	PG_SHA256_DIGEST_LENGTH
-#define EXTRA_SIZE	(NONCE_SIZE + BLOCK_SIZE)
-#define SEALED_MAX	(PGQ_BROADCAST_SIZE + 256)
+#define HMAC_SIZE	PG_SHA256_DIGEST_LENGTH
+#define OVERHEAD_SIZE	(NONCE_SIZE + HMAC_SIZE)
+#define MAX_ENCRYPTED_SIZE	(PGQ_BROADCAST_SIZE + 256)
 
-static const char label_bytes[] = "pg_quorum sealed bytes";
-static const char label_tag[] = "pg_quorum sealed tag";
+static const char keystream_label[] = "pg_quorum sealed bytes";
+static const char tag_label[] = "pg_quorum sealed tag";
 
 static void
-mac(uint8 *result, const PgqSecrets *secrets, int secret, const char *label, const uint8 *bytes,
+compute_hmac(uint8 *result, const PgqSecrets *secrets, int secret, const char *label, const uint8 *bytes,
 	size_t size, uint32 counter)
 {
 	static pg_hmac_ctx *context = NULL;
@@ -38,76 +38,76 @@ mac(uint8 *result, const PgqSecrets *secrets, int secret, const char *label, con
 		pg_hmac_init(context, secrets->item[secret].bytes, secrets->item[secret].size) < 0 ||
 		pg_hmac_update(context, (const uint8 *) label, strlen(label) + 1) < 0 ||
 		pg_hmac_update(context, number, sizeof(number)) < 0 ||
-		pg_hmac_update(context, bytes, size) < 0 || pg_hmac_final(context, result, BLOCK_SIZE) < 0)
+		pg_hmac_update(context, bytes, size) < 0 || pg_hmac_final(context, result, HMAC_SIZE) < 0)
 		elog(ERROR, "could not compute an HMAC");
 }
 
 /* To and fro. */
 static void
-add_bytes(uint8 *text, size_t size, const uint8 *nonce, const PgqSecrets *secrets, int secret)
+xor_keystream(uint8 *text, size_t size, const uint8 *nonce, const PgqSecrets *secrets, int secret)
 {
-	uint8		block[BLOCK_SIZE];
+	uint8		block[HMAC_SIZE];
 
 	for (size_t i = 0; i < size; i++)
 	{
-		if (i % BLOCK_SIZE == 0)
-			mac(block, secrets, secret, label_bytes, nonce, NONCE_SIZE, (uint32) (i / BLOCK_SIZE));
-		text[i] ^= block[i % BLOCK_SIZE];
+		if (i % HMAC_SIZE == 0)
+			compute_hmac(block, secrets, secret, keystream_label, nonce, NONCE_SIZE, (uint32) (i / HMAC_SIZE));
+		text[i] ^= block[i % HMAC_SIZE];
 	}
 	explicit_bzero(block, sizeof(block));
 }
 
 static void
-load(PgqSecrets *secrets)
+load_cluster_secrets(PgqSecrets *secrets)
 {
-	PgqReport	why;
+	PgqReport	report;
 
-	if (!pgq_secrets_load(pgq_secret_file, secrets, &why))
+	if (!pgq_secrets_load(pgq_secret_file, secrets, &report))
 		ereport(ERROR,
 				(errcode(ERRCODE_CONFIG_FILE_ERROR),
-				 errmsg("%s", why.message)));
+				 errmsg("%s", report.message)));
 }
 
 char *
-pgq_seal(const char *text)
+pgq_encrypt_string(const char *text)
 {
 	PgqSecrets	secrets;
 	size_t		size = strlen(text);
-	uint8	   *sealed = palloc(size + EXTRA_SIZE);
-	char	   *hex = palloc(2 * (size + EXTRA_SIZE) + 1);
+	uint8	   *encrypted = palloc(size + OVERHEAD_SIZE);
+	char	   *hex = palloc(2 * (size + OVERHEAD_SIZE) + 1);
 
-	load(&secrets);
-	if (size + EXTRA_SIZE > SEALED_MAX || !pg_strong_random(sealed, NONCE_SIZE))
+	load_cluster_secrets(&secrets);
+	if (size + OVERHEAD_SIZE > MAX_ENCRYPTED_SIZE || !pg_strong_random(encrypted, NONCE_SIZE))
 		elog(ERROR, "could not seal a text");
-	memcpy(sealed + NONCE_SIZE, text, size);
-	add_bytes(sealed + NONCE_SIZE, size, sealed, &secrets, 0);
-	mac(sealed + NONCE_SIZE + size, &secrets, 0, label_tag, sealed, NONCE_SIZE + size, 0);
+	memcpy(encrypted + NONCE_SIZE, text, size);
+	xor_keystream(encrypted + NONCE_SIZE, size, encrypted, &secrets, 0);
+	compute_hmac(encrypted + NONCE_SIZE + size, &secrets, 0, tag_label, encrypted, NONCE_SIZE + size, 0);
 	explicit_bzero(&secrets, sizeof(secrets));
-	hex[hex_encode((const char *) sealed, size + EXTRA_SIZE, hex)] = '\0';
+	hex[hex_encode((const char *) encrypted, size + OVERHEAD_SIZE, hex)] = '\0';
 	return hex;
 }
 
 char *
-pgq_unseal(const char *sealed)
+pgq_decrypt_string(const char *encrypted)
 {
 	PgqSecrets	secrets;
-	size_t		length = strlen(sealed);
-	uint8		bytes[SEALED_MAX + 1];
-	uint8		tag[BLOCK_SIZE];
-	size_t		size = length / 2 - EXTRA_SIZE;
+	size_t		length = strlen(encrypted);
+	uint8		bytes[MAX_ENCRYPTED_SIZE + 1];
+	uint8		tag[HMAC_SIZE];
+	size_t		size = length / 2 - OVERHEAD_SIZE;
 	char	   *text = NULL;
 
-	if (length % 2 != 0 || length / 2 < EXTRA_SIZE || length / 2 > SEALED_MAX ||
-		strspn(sealed, "0123456789abcdef") != length)
+	if (length % 2 != 0 || length / 2 < OVERHEAD_SIZE || length / 2 > MAX_ENCRYPTED_SIZE ||
+		strspn(encrypted, "0123456789abcdef") != length)
 		return NULL;
-	(void) hex_decode(sealed, length, (char *) bytes);
-	load(&secrets);
+	(void) hex_decode(encrypted, length, (char *) bytes);
+	load_cluster_secrets(&secrets);
 	for (int i = 0; i < secrets.count && text == NULL; i++)
 	{
-		mac(tag, &secrets, i, label_tag, bytes, NONCE_SIZE + size, 0);
-		if (memcmp(tag, bytes + NONCE_SIZE + size, BLOCK_SIZE) != 0)
+		compute_hmac(tag, &secrets, i, tag_label, bytes, NONCE_SIZE + size, 0);
+		if (memcmp(tag, bytes + NONCE_SIZE + size, HMAC_SIZE) != 0)
 			continue;
-		add_bytes(bytes + NONCE_SIZE, size, bytes, &secrets, i);
+		xor_keystream(bytes + NONCE_SIZE, size, bytes, &secrets, i);
 		text = pnstrdup((const char *) bytes + NONCE_SIZE, size);
 	}
 	explicit_bzero(&secrets, sizeof(secrets));

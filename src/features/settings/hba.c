@@ -21,7 +21,7 @@ PG_FUNCTION_INFO_V1(pgq_hba_state);
 
 /* The number of rows that the statement has changed. */
 static uint64
-change(const char *sql, const char *rule)
+modify_hba_rules_table(const char *sql, const char *rule)
 {
 	static QuorumView view;
 	Oid			types[] = {TEXTOID};
@@ -50,14 +50,14 @@ pgq_hba_add(PG_FUNCTION_ARGS)
 {
 	const char *rule = pgq_text_arg(fcinfo, 0, "rule");
 
-	pgq_hba_file_try(rule);
-	if (change("INSERT INTO quorum.hba_rules (rule, added_at, added_by)"
+	pgq_hba_validate_rule(rule);
+	if (modify_hba_rules_table("INSERT INTO quorum.hba_rules (rule, added_at, added_by)"
 			   " VALUES ($1, pg_catalog.clock_timestamp(), session_user)"
 			   " ON CONFLICT ON CONSTRAINT hba_rules_rule_key DO NOTHING", rule) == 0)
 	{
 		/* a member whose file lacks it writes it again */
 		ereport(NOTICE, (errmsg("that rule exists already")));
-		(void) change("UPDATE quorum.hba_rules SET added_at = pg_catalog.clock_timestamp()"
+		(void) modify_hba_rules_table("UPDATE quorum.hba_rules SET added_at = pg_catalog.clock_timestamp()"
 					  " WHERE rule OPERATOR(pg_catalog.=) $1", rule);
 	}
 	PG_RETURN_VOID();
@@ -69,7 +69,7 @@ pgq_hba_remove(PG_FUNCTION_ARGS)
 {
 	const char *rule = pgq_text_arg(fcinfo, 0, "rule");
 
-	if (change("DELETE FROM quorum.hba_rules WHERE rule OPERATOR(pg_catalog.=) $1", rule) == 0)
+	if (modify_hba_rules_table("DELETE FROM quorum.hba_rules WHERE rule OPERATOR(pg_catalog.=) $1", rule) == 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_UNDEFINED_OBJECT),
 				 errmsg("there is no common access rule \"%s\"", rule),
@@ -81,8 +81,8 @@ pgq_hba_remove(PG_FUNCTION_ARGS)
 Datum
 pgq_hba_try(PG_FUNCTION_ARGS)
 {
-	pgq_settings_require_trier();
-	pgq_hba_file_try(pgq_text_arg(fcinfo, 0, "rule"));
+	pgq_settings_require_test_privilege();
+	pgq_hba_validate_rule(pgq_text_arg(fcinfo, 0, "rule"));
 	PG_RETURN_VOID();
 }
 
@@ -92,5 +92,5 @@ pgq_hba_state(PG_FUNCTION_ARGS)
 {
 	const char *rule = pgq_text_arg(fcinfo, 0, "rule");
 
-	PG_RETURN_TEXT_P(cstring_to_text(pgq_hba_file_has(rule) ? "applied" : "differs"));
+	PG_RETURN_TEXT_P(cstring_to_text(pgq_hba_file_has_rule(rule) ? "applied" : "differs"));
 }

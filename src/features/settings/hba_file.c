@@ -30,16 +30,16 @@
 
 #define RULES_FILE	"pg_quorum.hba"	/* in the data directory */
 
-static void parse_rule(const char *path);
-static char *resolve(void);
-static char *with_rules(const char *text, const char *rules, const char *file);
-static bool replace(const char *path, const char *text);
-static void require_usable(const char *path, const char *now, const char *rules);
+static void validate_rule_syntax(const char *path);
+static char *resolve_hba_path(void);
+static char *replace_managed_block(const char *text, const char *rules, const char *file);
+static bool replace_preserving_mode(const char *path, const char *text);
+static void validate_file_with_rules(const char *path, const char *contents, const char *rules);
 static char *join_rules(const List *settings);
 
 /* PostgreSQL reads a word that begins with "@" from a file; a blank is not only " ". */
 static bool
-names_file(const char *rule)
+has_file_reference(const char *rule)
 {
 	for (const char *at = strchr(rule, '@'); at != NULL; at = strchr(at + 1, '@'))
 	{
@@ -50,9 +50,9 @@ names_file(const char *rule)
 }
 
 void
-pgq_hba_file_try(const char *rule)
+pgq_hba_validate_rule(const char *rule)
 {
-	static const char *const secrets[] = {"ldapbindpasswd", "radiussecrets"};
+	static const char *const password_options[] = {"ldapbindpasswd", "radiussecrets"};
 	char	   *path = psprintf("pg_quorum/hba.%d", MyProcPid);
 
 	if (strpbrk(rule, "\n\r") != NULL ||
@@ -61,7 +61,7 @@ pgq_hba_file_try(const char *rule)
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("\"%s\" is no access rule", rule),
 				 errhint("Write it as in pg_hba.conf, for example: host shop app 10.0.0.0/24 scram-sha-256")));
-	if (names_file(rule))
+	if (has_file_reference(rule))
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("a common access rule cannot name a file"),
@@ -73,12 +73,12 @@ pgq_hba_file_try(const char *rule)
 				 errmsg("an access rule cannot end with a backslash"),
 				 errdetail("PostgreSQL would join it with the next line."),
 				 errhint("Write the whole rule in one line.")));
-	for (int i = 0; i < (int) lengthof(secrets); i++)
+	for (int i = 0; i < (int) lengthof(password_options); i++)
 	{
-		if (strstr(rule, secrets[i]) != NULL)
+		if (strstr(rule, password_options[i]) != NULL)
 			ereport(ERROR,
 					(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-					 errmsg("a common access rule cannot have \"%s\"", secrets[i]),
+					 errmsg("a common access rule cannot have \"%s\"", password_options[i]),
 					 errdetail("Every copy of the data would have the password."),
 					 errhint("Write this line into pg_hba.conf of each member.")));
 	}
@@ -88,29 +88,29 @@ pgq_hba_file_try(const char *rule)
 				 errmsg("could not write file \"%s\"", path)));
 	PG_TRY();
 	{
-		parse_rule(path);
+		validate_rule_syntax(path);
 	}
 	PG_FINALLY();
 	{
 		(void) unlink(path);
 	}
 	PG_END_TRY();
-	path = resolve();
-	require_usable(path, pgq_text_file_read(path),
+	path = resolve_hba_path();
+	validate_file_with_rules(path, pgq_text_file_read(path),
 				   psprintf("%s%s\n", join_rules(pgq_broadcast_said()), rule));
 }
 
 void
-pgq_hba_file_try_all(const List *settings)
+pgq_hba_validate_rules(const List *settings)
 {
-	char	   *path = resolve();
+	char	   *path = resolve_hba_path();
 
-	require_usable(path, pgq_text_file_read(path), join_rules(settings));
+	validate_file_with_rules(path, pgq_text_file_read(path), join_rules(settings));
 }
 
 /* As a server reads it. */
 static void
-parse_rule(const char *path)
+validate_rule_syntax(const char *path)
 {
 	FILE	   *file = pgq_hba_open(path);
 	List	   *lines = NIL;
@@ -152,7 +152,7 @@ join_rules(const List *settings)
 
 /* Without its end, which an editor may have changed: PostgreSQL does not mind. */
 static bool
-is_line(const char *text, const char *line)
+line_equals(const char *text, const char *line)
 {
 	size_t		length = strcspn(text, "\n");
 
@@ -164,7 +164,7 @@ is_line(const char *text, const char *line)
 static char *
 find_line(char *text, const char *line)
 {
-	while (text != NULL && !is_line(text, line))
+	while (text != NULL && !line_equals(text, line))
 	{
 		text = strchr(text, '\n');
 		text = text != NULL && text[1] != '\0' ? text + 1 : NULL;
@@ -173,14 +173,14 @@ find_line(char *text, const char *line)
 }
 
 static char *
-behind_line(char *line)
+next_line(char *line)
 {
 	return line + strcspn(line, "\n") + (strchr(line, '\n') != NULL);
 }
 
 /* False when there are none.  An error when nobody can tell which lines they are. */
 static bool
-find_rules(char *text, char **begin, char **end)
+find_managed_block(char *text, char **begin, char **end)
 {
 	*begin = find_line(text, PGQ_HBA_BEGIN);
 	*end = find_line(*begin != NULL ? *begin : text, PGQ_HBA_END);
@@ -194,48 +194,48 @@ find_rules(char *text, char **begin, char **end)
 }
 
 static char *
-include_of(const char *file)
+build_include_directive(const char *file)
 {
 	return psprintf("include_if_exists \"%s/%s\"", DataDir, file);
 }
 
 /* Does the file include the rules of another data directory, from before a move or a copy? */
 static bool
-includes_others(const char *text)
+includes_foreign_rules_file(const char *text)
 {
 	char	   *begin = PGQ_HBA_INCLUDES ? find_line(pstrdup(text), PGQ_HBA_BEGIN) : NULL;
 
-	return begin != NULL && strncmp(behind_line(begin), "include", strlen("include")) == 0 &&
-		!is_line(behind_line(begin), include_of(RULES_FILE));
+	return begin != NULL && strncmp(next_line(begin), "include", strlen("include")) == 0 &&
+		!line_equals(next_line(begin), build_include_directive(RULES_FILE));
 }
 
 /* Other lines stay as they are.  file: where the rules are, if they are included. */
 static char *
-with_rules(const char *text, const char *rules, const char *file)
+replace_managed_block(const char *text, const char *rules, const char *file)
 {
 	StringInfoData result;
-	char	   *own = pstrdup(text);
+	char	   *copy = pstrdup(text);
 	char	   *begin;
 	char	   *end;
 
-	while (find_rules(own, &begin, &end))
+	while (find_managed_block(copy, &begin, &end))
 	{
-		end = behind_line(end);
+		end = next_line(end);
 		memmove(begin, end, strlen(end) + 1);
 	}
 	initStringInfo(&result);
-	appendStringInfoString(&result, own);
+	appendStringInfoString(&result, copy);
 	if (rules[0] == '\0')
 		return result.data;
 	if (PGQ_HBA_INCLUDES)
-		rules = psprintf("%s\n", include_of(file));
+		rules = psprintf("%s\n", build_include_directive(file));
 	appendStringInfo(&result, "%s" PGQ_HBA_BEGIN "\n%s" PGQ_HBA_END "\n",
 					 result.len > 0 && result.data[result.len - 1] != '\n' ? "\n" : "", rules);
 	return result.data;
 }
 
 static void
-refuse_to_write(const char *path)
+report_unwritable_file(const char *path)
 {
 	ereport(ERROR,
 			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
@@ -248,27 +248,27 @@ refuse_to_write(const char *path)
  * from its own directory.
  */
 static void
-require_usable(const char *path, const char *now, const char *rules)
+validate_file_with_rules(const char *path, const char *contents, const char *rules)
 {
-	char	   *trial = psprintf("%s.pg_quorum_%d", path, MyProcPid);
+	char	   *temp_path = psprintf("%s.pg_quorum_%d", path, MyProcPid);
 	char	   *file = psprintf(RULES_FILE "_%d", MyProcPid);
 	char		problem[QUORUM_REASON_SIZE];
 	bool		written;
 	bool		usable;
 
-	if (now == NULL)
+	if (contents == NULL)
 		return;
-	if (strcmp(with_rules(now, rules, RULES_FILE), now) != 0 && access(path, W_OK) != 0)
-		refuse_to_write(path);
-	now = with_rules(now, rules, file);
+	if (strcmp(replace_managed_block(contents, rules, RULES_FILE), contents) != 0 && access(path, W_OK) != 0)
+		report_unwritable_file(path);
+	contents = replace_managed_block(contents, rules, file);
 	written = (!PGQ_HBA_INCLUDES || pgq_file_replace(file, rules, strlen(rules))) &&
-		pgq_file_replace(trial, now, strlen(now));
-	usable = written && (pgq_hba_usable(trial, problem) || !pgq_hba_usable(path, NULL));
-	(void) unlink(trial);
+		pgq_file_replace(temp_path, contents, strlen(contents));
+	usable = written && (pgq_hba_usable(temp_path, problem) || !pgq_hba_usable(path, NULL));
+	(void) unlink(temp_path);
 	if (PGQ_HBA_INCLUDES)
 		(void) unlink(file);
 	if (!written)
-		refuse_to_write(trial);
+		report_unwritable_file(temp_path);
 	if (!usable)
 		ereport(ERROR,
 				(errcode(ERRCODE_CONFIG_FILE_ERROR),
@@ -277,68 +277,68 @@ require_usable(const char *path, const char *now, const char *rules)
 }
 
 bool
-pgq_hba_same(const List *one, const List *other)
+pgq_hba_rules_equal(const List *one, const List *other)
 {
 	StringInfoData texts[2];
 
 	for (int i = 0; i < 2; i++)
 	{
 		initStringInfo(&texts[i]);
-		pgq_settings_list(&texts[i], i == 0 ? one : other, true);
+		pgq_settings_serialize(&texts[i], i == 0 ? one : other, true);
 	}
 	return strcmp(texts[0].data, texts[1].data) == 0;
 }
 
 bool
-pgq_hba_file_keep(const List *settings, const List *written)
+pgq_hba_file_write_rules(const List *settings, const List *written)
 {
-	char	   *path = resolve();
-	char	   *now = pgq_text_file_read(path);
+	char	   *path = resolve_hba_path();
+	char	   *contents = pgq_text_file_read(path);
 	char	   *rules = join_rules(settings);
 	const char *included = PGQ_HBA_INCLUDES ? pgq_text_file_read(RULES_FILE) : NULL;
 	const char *text;
 	bool		changed;
 
-	if (now == NULL)
+	if (contents == NULL)
 		return false;
 
 	/* what somebody has mended here since stays */
-	if (rules[0] != '\0' && pgq_hba_same(settings, written))
+	if (rules[0] != '\0' && pgq_hba_rules_equal(settings, written))
 	{
-		if (!includes_others(now))
+		if (!includes_foreign_rules_file(contents))
 			return false;
 		rules = included != NULL ? pstrdup(included) : rules;
 	}
-	text = with_rules(now, rules, RULES_FILE);
+	text = replace_managed_block(contents, rules, RULES_FILE);
 	changed = PGQ_HBA_INCLUDES && strcmp(included != NULL ? included : "", rules) != 0;
-	if (!changed && strcmp(text, now) == 0)
+	if (!changed && strcmp(text, contents) == 0)
 		return false;
-	require_usable(path, now, rules);
+	validate_file_with_rules(path, contents, rules);
 	if (changed && !pgq_file_replace(RULES_FILE, rules, strlen(rules)))
-		refuse_to_write(RULES_FILE);
-	if (strcmp(text, now) != 0 && !replace(path, text))
-		refuse_to_write(path);
+		report_unwritable_file(RULES_FILE);
+	if (strcmp(text, contents) != 0 && !replace_preserving_mode(path, text))
+		report_unwritable_file(path);
 	return true;
 }
 
 /* One a line; NULL when the file has none. */
 static char *
-rules_there(void)
+read_managed_rules(void)
 {
-	char	   *text = pgq_text_file_read(resolve());
+	char	   *text = pgq_text_file_read(resolve_hba_path());
 	char	   *begin = text != NULL ? find_line(text, PGQ_HBA_BEGIN) : NULL;
 	char	   *end = begin != NULL ? find_line(begin, PGQ_HBA_END) : NULL;
 
-	if (end == NULL || includes_others(text))
+	if (end == NULL || includes_foreign_rules_file(text))
 		return NULL;
 	*end = '\0';
-	return PGQ_HBA_INCLUDES ? pgq_text_file_read(RULES_FILE) : behind_line(begin);
+	return PGQ_HBA_INCLUDES ? pgq_text_file_read(RULES_FILE) : next_line(begin);
 }
 
 void
-pgq_hba_file_list(StringInfo text)
+pgq_hba_file_serialize_rules(StringInfo text)
 {
-	char	   *rules = rules_there();
+	char	   *rules = read_managed_rules();
 	char	   *line;
 
 	while ((line = strsep(&rules, "\n")) != NULL)
@@ -349,9 +349,9 @@ pgq_hba_file_list(StringInfo text)
 }
 
 const char *
-pgq_hba_file_lost(void)
+pgq_hba_file_missing_marker(void)
 {
-	char	   *text = pgq_text_file_read(resolve());
+	char	   *text = pgq_text_file_read(resolve_hba_path());
 	bool		begins = find_line(text, PGQ_HBA_BEGIN) != NULL;
 
 	if (begins == (find_line(text, PGQ_HBA_END) != NULL))
@@ -360,19 +360,19 @@ pgq_hba_file_lost(void)
 }
 
 bool
-pgq_hba_file_has(const char *rule)
+pgq_hba_file_has_rule(const char *rule)
 {
 	char	   *trimmed = pstrdup(rule);
 
 	for (size_t length = strlen(trimmed);
 		 length > 0 && strchr(" \t\r", trimmed[length - 1]) != NULL; length--)
 		trimmed[length - 1] = '\0';
-	return find_line(rules_there(), trimmed) != NULL;
+	return find_line(read_managed_rules(), trimmed) != NULL;
 }
 
 /* The file itself, where a link leads to it. */
 static char *
-resolve(void)
+resolve_hba_path(void)
 {
 	char	   *found = realpath(HbaFileName, NULL);
 	char	   *path = pstrdup(found != NULL ? found : HbaFileName);
@@ -383,7 +383,7 @@ resolve(void)
 
 /* Whoever could read the file can do so again. */
 static bool
-replace(const char *path, const char *text)
+replace_preserving_mode(const char *path, const char *text)
 {
 	struct stat before;
 	struct stat after;

@@ -16,18 +16,18 @@
 #include "settings.h"
 
 void
-pgq_sessions_password(char *password)
+pgq_proxy_derive_password(char *password)
 {
 	static pg_hmac_ctx *context = NULL;
-	uint8		made[PG_SHA256_DIGEST_LENGTH];
+	uint8		digest[PG_SHA256_DIGEST_LENGTH];
 
 	if (context == NULL)
 		context = pgq_host_hmac();
 	if (context == NULL ||
 		pg_hmac_init(context, (const uint8 *) password, strlen(password)) < 0 ||
-		pg_hmac_update(context, (const uint8 *) PGQ_SESSIONS_ROLE, strlen(PGQ_SESSIONS_ROLE)) < 0 ||
-		pg_hmac_final(context, made, sizeof(made)) < 0)
+		pg_hmac_update(context, (const uint8 *) PGQ_PROXY_ROLE, strlen(PGQ_PROXY_ROLE)) < 0 ||
+		pg_hmac_final(context, digest, sizeof(digest)) < 0)
 		elog(ERROR, "could not compute an HMAC");
-	password[hex_encode((const char *) made, sizeof(made), password)] = '\0';
-	explicit_bzero(made, sizeof(made));
+	password[hex_encode((const char *) digest, sizeof(digest), password)] = '\0';
+	explicit_bzero(digest, sizeof(digest));
 }

@@ -21,43 +21,43 @@
 #include "settings.h"
 
 static void
-read_plan(const List *all, PgqRestartPlanStatus *plan)
+parse_restart_plan(const List *all, PgqRestartPlanStatus *plan)
 {
-	const PgqItem *line = pgq_items_find(all, PGQ_ITEM_PLAN);
-	const PgqItem *turn = pgq_items_find(all, PGQ_ITEM_TURN);
+	const PgqItem *item = pgq_items_find(all, PGQ_ITEM_PLAN);
+	const PgqItem *step = pgq_items_find(all, PGQ_ITEM_TURN);
 
 	memset(plan, 0, sizeof(*plan));
-	if (line == NULL)
+	if (item == NULL)
 		return;
-	plan->database = (uint32) strtoul(line->version, NULL, 10);
-	strlcpy(plan->progress, line->value, sizeof(plan->progress));
-	if (turn != NULL)
-		strlcpy(plan->member, turn->member, sizeof(plan->member));
+	plan->database = (uint32) strtoul(item->version, NULL, 10);
+	strlcpy(plan->progress, item->value, sizeof(plan->progress));
+	if (step != NULL)
+		strlcpy(plan->member, step->member, sizeof(plan->member));
 }
 
 void
-pgq_turn_remember(const List *all)
+pgq_restart_plan_init_shared(const List *all)
 {
-	read_plan(all, &pgq_shared->restart_plan);
+	parse_restart_plan(all, &pgq_shared->restart_plan);
 }
 
 static const PgqItem *
-find_turn(const List *all, const char *member)
+find_restart_step(const List *all, const char *member)
 {
 	ListCell   *cell;
 
 	foreach(cell, all)
 	{
-		const PgqItem *line = lfirst(cell);
+		const PgqItem *item = lfirst(cell);
 
-		if (strcmp(line->name, PGQ_ITEM_TURN) == 0 && strcmp(line->member, member) == 0)
-			return line;
+		if (strcmp(item->name, PGQ_ITEM_TURN) == 0 && strcmp(item->member, member) == 0)
+			return item;
 	}
 	return NULL;
 }
 
 static void
-obey(const PgqTurn *turn)
+restart_for_step(const PgqTurn *step)
 {
 	char		problem[QUORUM_REASON_SIZE];
 
@@ -65,7 +65,7 @@ obey(const PgqTurn *turn)
 		ereport(WARNING,
 				(errmsg("quorum: this server does not restart, though it is its turn"),
 				 errdetail("It could not start again: %s.", problem)));
-	else if (pgq_trial_boot_prepare(turn))
+	else if (pgq_trial_boot_prepare(step))
 	{
 		while (!pgq_last_call())
 			;
@@ -79,7 +79,7 @@ obey(const PgqTurn *turn)
  * (rolling_restart/plan_run.c).
  */
 static bool
-has_leader(void)
+is_streaming_from_leader(void)
 {
 	const PgqStreamReport *report = &pgq_shared->stream;
 	bool		streams;
@@ -92,29 +92,29 @@ has_leader(void)
 }
 
 void
-pgq_turn_take(const List *all, const char *member)
+pgq_restart_step_apply(const List *all, const char *member)
 {
-	const PgqItem *line = find_turn(all, member);
-	PgqTurn		turn = {0};
+	const PgqItem *item = find_restart_step(all, member);
+	PgqTurn		step = {0};
 	int			smaller = 0;
 
 	if (MyProcPid != PostmasterPid)
 	{
 		PgqRestartPlanStatus		plan;
 
-		read_plan(all, &plan);
+		parse_restart_plan(all, &plan);
 		LWLockAcquire(pgq_shared->lock, LW_EXCLUSIVE);
 		pgq_shared->restart_plan = plan;
 		LWLockRelease(pgq_shared->lock);
 	}
-	if (line == NULL || sscanf(line->value, "%d %d", &turn.seconds, &smaller) != 2)
+	if (item == NULL || sscanf(item->value, "%d %d", &step.seconds, &smaller) != 2)
 		return;
-	turn.number = strtoull(line->version, NULL, 10);
-	turn.smaller = smaller != 0;
-	if (turn.number == pgq_trial_boot_last())
+	step.number = strtoull(item->version, NULL, 10);
+	step.smaller = smaller != 0;
+	if (step.number == pgq_trial_boot_last())
 		return;
 	if (MyProcPid == PostmasterPid)
-		(void) pgq_trial_boot_note(&turn);	/* it starts just now */
-	else if (RecoveryInProgress() && has_leader())
-		obey(&turn);
+		(void) pgq_trial_boot_note(&step);	/* it starts just now */
+	else if (RecoveryInProgress() && is_streaming_from_leader())
+		restart_for_step(&step);
 }

@@ -17,19 +17,19 @@
 
 #include "settings.h"
 
-#define OF_BOTH \
+#define FROM_UNSAFE_SETTINGS \
 	" FROM quorum.setting_values" \
 	" WHERE name OPERATOR(pg_catalog.=) ANY (ARRAY['archive_mode', 'quorum.pgbouncer'])"
 
 static const char *const statements[] = {
-	"SELECT quorum.settings_set(name, NULL, member)" OF_BOTH " AND member OPERATOR(pg_catalog.<>) ''",
-	"SELECT quorum.settings_set(name, pg_catalog.current_setting(name))" OF_BOTH
+	"SELECT quorum.settings_set(name, NULL, member)" FROM_UNSAFE_SETTINGS " AND member OPERATOR(pg_catalog.<>) ''",
+	"SELECT quorum.settings_set(name, pg_catalog.current_setting(name))" FROM_UNSAFE_SETTINGS
 	" AND value OPERATOR(pg_catalog.<>) pg_catalog.current_setting(name)"
 };
 
 /* Whoever may found a cluster need not be a superuser, and these are no settings of his choice. */
 void
-pgq_settings_found(void)
+pgq_settings_override_after_restore(void)
 {
 	Oid			schema = get_namespace_oid("quorum", true);
 	Oid			user;

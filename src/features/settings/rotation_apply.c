@@ -27,49 +27,49 @@
 #include "stream/proof.h"
 #include "stream/remote_query.h"
 
-#define ANSWER_US	UINT64CONST(5000000)
-#define AGAIN_MS	20
+#define VERIFY_TIMEOUT_US	UINT64CONST(5000000)
+#define POLL_INTERVAL_MS	20
 
 /* New ones; the text has both. */
-typedef struct Fresh
+typedef struct Rotation
 {
 	PgqRotationStep step;
 	char	   *secret;			/* empty = it stays */
 	char	   *password;		/* likewise */
-} Fresh;
+} Rotation;
 
 static bool
-read_fresh(const char *value, Fresh *fresh)
+decrypt_rotation(const char *value, Rotation *rotation)
 {
-	char	   *text = strchr(value, ' ') != NULL ? pgq_unseal(strchr(value, ' ') + 1) : NULL;
+	char	   *text = strchr(value, ' ') != NULL ? pgq_decrypt_string(strchr(value, ' ') + 1) : NULL;
 
 	if (text == NULL)
 		return false;
-	fresh->step = (PgqRotationStep) atoi(value);
-	fresh->secret = strsep(&text, "\n");
-	fresh->password = text != NULL ? text : "";
+	rotation->step = (PgqRotationStep) atoi(value);
+	rotation->secret = strsep(&text, "\n");
+	rotation->password = text != NULL ? text : "";
 	return true;
 }
 
 bool
-pgq_rotation_readable(const char *value)
+pgq_rotation_can_decrypt(const char *value)
 {
-	Fresh		fresh;
+	Rotation		rotation;
 
-	return read_fresh(value, &fresh);
+	return decrypt_rotation(value, &rotation);
 }
 
 /* What both files have: the one that is used, then the one that is accepted. */
 static int
-arrange(const char **result, PgqRotationStep step, const char *old, const char *fresh)
+order_credentials_for_step(const char **result, PgqRotationStep step, const char *old, const char *new_value)
 {
-	if (old == NULL || step == PGQ_ROTATION_OVER)
+	if (old == NULL || step == PGQ_ROTATION_OLD_REVOKED)
 	{
-		result[0] = fresh;
+		result[0] = new_value;
 		return 1;
 	}
-	result[0] = step == PGQ_ROTATION_KNOWN ? old : fresh;
-	result[1] = step == PGQ_ROTATION_KNOWN ? fresh : old;
+	result[0] = step == PGQ_ROTATION_NEW_ACCEPTED ? old : new_value;
+	result[1] = step == PGQ_ROTATION_NEW_ACCEPTED ? new_value : old;
 	return 2;
 }
 
@@ -77,7 +77,7 @@ arrange(const char **result, PgqRotationStep step, const char *old, const char *
 
 /* As they stand in the file: other writings of them are not looked at. */
 static int
-take_lines(const PgqSecrets *secrets, char **lines)
+copy_secret_lines(const PgqSecrets *secrets, char **lines)
 {
 	for (int i = 0; i < secrets->lines; i++)
 		lines[i] = pnstrdup((const char *) secrets->item[i].bytes, secrets->item[i].size);
@@ -85,18 +85,18 @@ take_lines(const PgqSecrets *secrets, char **lines)
 }
 
 static const char *
-other_than(const char *fresh, const char *const *lines, int count)
+find_old_credential(const char *new_value, const char *const *lines, int count)
 {
 	for (int i = 0; i < count; i++)
 	{
-		if (strcmp(lines[i], fresh) != 0)
+		if (strcmp(lines[i], new_value) != 0)
 			return lines[i];
 	}
 	return NULL;
 }
 
 static bool
-is_same(const char *const *one, int count, const char *const *other, int other_count)
+string_arrays_equal(const char *const *one, int count, const char *const *other, int other_count)
 {
 	for (int i = 0; i < count && count == other_count; i++)
 	{
@@ -107,26 +107,26 @@ is_same(const char *const *one, int count, const char *const *other, int other_c
 }
 
 static bool
-write_secret(const Fresh *fresh)
+update_secret_file(const Rotation *rotation)
 {
 	PgqSecrets	secrets;
-	PgqReport	why;
+	PgqReport	report;
 	char	   *lines[PGQ_SECRETS];
 	const char *wanted[PGQ_SECRETS];
 	char	   *text;
 	int			count;
 	int			next;
 
-	if (fresh->secret[0] == '\0')
+	if (rotation->secret[0] == '\0')
 		return false;
-	if (!pgq_secrets_load(pgq_secret_file, &secrets, &why))
+	if (!pgq_secrets_load(pgq_secret_file, &secrets, &report))
 		ereport(ERROR,
 				(errcode(ERRCODE_CONFIG_FILE_ERROR),
-				 errmsg("%s", why.message)));
-	count = take_lines(&secrets, lines);
-	next = arrange(wanted, fresh->step,
-				   other_than(fresh->secret, (const char *const *) lines, count), fresh->secret);
-	if (is_same(wanted, next, (const char *const *) lines, count))
+				 errmsg("%s", report.message)));
+	count = copy_secret_lines(&secrets, lines);
+	next = order_credentials_for_step(wanted, rotation->step,
+				   find_old_credential(rotation->secret, (const char *const *) lines, count), rotation->secret);
+	if (string_arrays_equal(wanted, next, (const char *const *) lines, count))
 		return false;
 	text = psprintf("%s\n%s%s", wanted[0], next > 1 ? wanted[1] : "", next > 1 ? "\n" : "");
 	if (!pgq_file_replace_secret(pgq_secret_file, text, strlen(text)))
@@ -139,23 +139,23 @@ write_secret(const Fresh *fresh)
 /* ---- the password ---------------------------------------------------------------------------- */
 
 static bool
-write_password(const Fresh *fresh)
+update_password_file(const Rotation *rotation)
 {
-	PgqPasswords now;
+	PgqPasswords current;
 	PgqPasswords next;
-	const char *lines[2] = {now.text[0], now.text[1]};
+	const char *lines[2] = {current.text[0], current.text[1]};
 	const char *wanted[2] = {"", ""};
 	char		role[PGQ_CONNINFO_VALUE_SIZE];
 
 	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", role, sizeof(role));
-	pgq_passfile_read(role, &now);
-	now.count = Min(now.count, (int) lengthof(lines));
-	if (fresh->password[0] == '\0')
+	pgq_passfile_read(role, &current);
+	current.count = Min(current.count, (int) lengthof(lines));
+	if (rotation->password[0] == '\0')
 		return false;
-	memcpy(next.path, now.path, sizeof(next.path));
-	next.count = arrange(wanted, fresh->step, other_than(fresh->password, lines, now.count),
-						 fresh->password);
-	if (is_same(wanted, next.count, lines, now.count))
+	memcpy(next.path, current.path, sizeof(next.path));
+	next.count = order_credentials_for_step(wanted, rotation->step, find_old_credential(rotation->password, lines, current.count),
+						 rotation->password);
+	if (string_arrays_equal(wanted, next.count, lines, current.count))
 		return false;
 	for (int i = 0; i < Min(next.count, (int) lengthof(wanted)); i++)
 		strlcpy(next.text[i], wanted[i], sizeof(next.text[i]));
@@ -169,17 +169,17 @@ write_password(const Fresh *fresh)
 /* ---- together -------------------------------------------------------------------------------- */
 
 bool
-pgq_rotation_write(const char *value)
+pgq_rotation_write_files(const char *value)
 {
-	Fresh		fresh;
+	Rotation		rotation;
 	bool		changed;
 
-	if (!read_fresh(value, &fresh))
+	if (!decrypt_rotation(value, &rotation))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("the new secrets cannot be read with the secret of this member")));
-	changed = write_secret(&fresh);
-	return write_password(&fresh) || changed;
+	changed = update_secret_file(&rotation);
+	return update_password_file(&rotation) || changed;
 }
 
 /*
@@ -187,38 +187,38 @@ pgq_rotation_write(const char *value)
  * alone changes, as with a witness, the files are the same in the first two.
  */
 PgqRotationStep
-pgq_rotation_here(const char *value)
+pgq_rotation_local_step(const char *value)
 {
 	PgqSecrets	secrets;
 	char	   *lines[PGQ_SECRETS];
 	PgqPasswords passwords;
 	const char *found[2] = {passwords.text[0], passwords.text[1]};
 	char		role[PGQ_CONNINFO_VALUE_SIZE];
-	Fresh		fresh;
+	Rotation		rotation;
 	int			count;
 
-	if (!read_fresh(value, &fresh))
+	if (!decrypt_rotation(value, &rotation))
 		return PGQ_ROTATION_NONE;
 	pgq_proof_copy_secrets(&secrets);	/* in force: a file is read a moment later */
-	count = take_lines(&secrets, lines);
+	count = copy_secret_lines(&secrets, lines);
 	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", role, sizeof(role));
 	pgq_passfile_read(role, &passwords);
 	passwords.count = Min(passwords.count, (int) lengthof(found));
-	for (int step = fresh.step; step > PGQ_ROTATION_NONE; step--)
+	for (int step = rotation.step; step > PGQ_ROTATION_NONE; step--)
 	{
 		const char *wanted[2];
-		const char *old = other_than(fresh.secret, (const char *const *) lines, count);
-		int			next = arrange(wanted, step, old, fresh.secret);
-		bool		fits = fresh.secret[0] == '\0' ||
-			is_same(wanted, next, (const char *const *) lines, count);
+		const char *old = find_old_credential(rotation.secret, (const char *const *) lines, count);
+		int			next = order_credentials_for_step(wanted, step, old, rotation.secret);
+		bool		secret_matches = rotation.secret[0] == '\0' ||
+			string_arrays_equal(wanted, next, (const char *const *) lines, count);
 
 		/* which of two passwords is the first one changes with each refusal (passfile.c) */
-		next = arrange(wanted, step, other_than(fresh.password, found, passwords.count),
-					   fresh.password);
-		if (fits && (fresh.password[0] == '\0' || is_same(wanted, next, found, passwords.count) ||
+		next = order_credentials_for_step(wanted, step, find_old_credential(rotation.password, found, passwords.count),
+					   rotation.password);
+		if (secret_matches && (rotation.password[0] == '\0' || string_arrays_equal(wanted, next, found, passwords.count) ||
 					 (next == 2 && passwords.count == 2 &&
-					  (strcmp(found[0], fresh.password) == 0 ||
-					   strcmp(found[1], fresh.password) == 0))))
+					  (strcmp(found[0], rotation.password) == 0 ||
+					   strcmp(found[1], rotation.password) == 0))))
 			return (PgqRotationStep) step;
 	}
 	return PGQ_ROTATION_NONE;
@@ -226,25 +226,25 @@ pgq_rotation_here(const char *value)
 
 /* The leader has written its files before, and reads them now. */
 bool
-pgq_rotation_take(const List *all)
+pgq_rotation_apply(const List *all)
 {
 	const PgqItem *line = pgq_items_find(all, PGQ_ITEM_SECRETS);
 
-	return line != NULL && (pgq_rotation_write(line->value) ||
+	return line != NULL && (pgq_rotation_write_files(line->value) ||
 							(MyProcPid != PostmasterPid &&
-							 (int) pgq_rotation_here(line->value) != atoi(line->value)));
+							 (int) pgq_rotation_local_step(line->value) != atoi(line->value)));
 }
 
 /* ---- on trial (canary_apply.c) --------------------------------------------------------------------- */
 
 static void
-password_file(char *path)
+get_password_file_path(char *path)
 {
 	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "passfile", path, MAXPGPATH);
 }
 
 static char *
-read_file(const char *path)
+read_file_or_empty(const char *path)
 {
 	char	   *text = path[0] != '\0' ? pgq_text_file_read(path) : NULL;
 
@@ -253,21 +253,21 @@ read_file(const char *path)
 
 /* The length of the first file, a line break, both files. */
 char *
-pgq_rotation_before(void)
+pgq_rotation_backup_files(void)
 {
 	char		path[MAXPGPATH];
-	const char *secret = read_file(pgq_secret_file);
+	const char *secret = read_file_or_empty(pgq_secret_file);
 
-	password_file(path);
-	return pgq_seal(psprintf("%zu\n%s%s", strlen(secret), secret, read_file(path)));
+	get_password_file_path(path);
+	return pgq_encrypt_string(psprintf("%zu\n%s%s", strlen(secret), secret, read_file_or_empty(path)));
 }
 
 static void
-put_back(const char *path, const char *text, size_t length)
+restore_file_contents(const char *path, const char *text, size_t length)
 {
-	const char *there = read_file(path);
+	const char *current = read_file_or_empty(path);
 
-	if (path[0] != '\0' && (strlen(there) != length || memcmp(there, text, length) != 0) &&
+	if (path[0] != '\0' && (strlen(current) != length || memcmp(current, text, length) != 0) &&
 		!pgq_file_replace_secret(path, text, length))
 		ereport(ERROR,
 				(errcode_for_file_access(),
@@ -275,10 +275,10 @@ put_back(const char *path, const char *text, size_t length)
 }
 
 void
-pgq_rotation_go_back(const char *before)
+pgq_rotation_restore_files(const char *backup)
 {
 	char		path[MAXPGPATH];
-	const char *text = pgq_unseal(before);
+	const char *text = pgq_decrypt_string(backup);
 	const char *files = text != NULL ? strchr(text, '\n') : NULL;
 	size_t		length = text != NULL ? strtoul(text, NULL, 10) : 0;
 
@@ -289,9 +289,9 @@ pgq_rotation_go_back(const char *before)
 				(errmsg("quorum: the secrets of this member stay as they are: those from before a trial cannot be read")));
 		return;
 	}
-	password_file(path);
-	put_back(path, files + length, strlen(files + length));
-	put_back(pgq_secret_file, files, length);
+	get_password_file_path(path);
+	restore_file_contents(path, files + length, strlen(files + length));
+	restore_file_contents(pgq_secret_file, files, length);
 }
 
 /*
@@ -299,33 +299,33 @@ pgq_rotation_go_back(const char *before)
  * in those before it the role still has the old one there.
  */
 static bool
-leader_lets_in(char *problem)
+can_connect_to_leader(char *problem)
 {
 	char	   *conninfo = RecoveryInProgress() ?
 		pgq_follow_replication_conninfo("pg_quorum trial") : NULL;
 	PGconn	   *conn;
-	bool		in;
+	bool		connected;
 
 	if (conninfo == NULL)
 		return true;
-	conn = pgq_ask_connect(conninfo, pgq_now_mono() + ANSWER_US);
-	in = PQstatus(conn) == CONNECTION_OK;
-	if (!in)
+	conn = pgq_ask_connect(conninfo, pgq_now_mono() + VERIFY_TIMEOUT_US);
+	connected = PQstatus(conn) == CONNECTION_OK;
+	if (!connected)
 		strlcpy(problem, PQerrorMessage(conn), QUORUM_REASON_SIZE);
 	PQfinish(conn);
-	return in;
+	return connected;
 }
 
 bool
-pgq_rotation_works(const char *value, char *problem)
+pgq_rotation_verify_step(const char *value, char *problem)
 {
-	uint64		until = pgq_now_mono() + ANSWER_US;
+	uint64		deadline = pgq_now_mono() + VERIFY_TIMEOUT_US;
 
-	while ((int) pgq_rotation_here(value) < atoi(value))
+	while ((int) pgq_rotation_local_step(value) < atoi(value))
 	{
-		if (pgq_now_mono() > until)
+		if (pgq_now_mono() > deadline)
 			return pgq_because(problem, "The server does not take them from its files.");
-		pgq_latch_sleep(AGAIN_MS);
+		pgq_latch_sleep(POLL_INTERVAL_MS);
 	}
-	return atoi(value) != PGQ_ROTATION_OVER || leader_lets_in(problem);
+	return atoi(value) != PGQ_ROTATION_OLD_REVOKED || can_connect_to_leader(problem);
 }

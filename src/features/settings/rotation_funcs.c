@@ -28,7 +28,7 @@ PG_FUNCTION_INFO_V1(pgq_rotation_step);
 #define PASSWORD_BYTES	24
 
 static char *
-random_text(int size)
+random_hex_string(int size)
 {
 	uint8		bytes[SECRET_BYTES];
 	char	   *text = palloc(2 * size + 1);
@@ -46,10 +46,10 @@ random_text(int size)
  * named and not there is made.
  */
 static char *
-new_secrets(const QuorumView *view, const char *role)
+generate_credentials(const QuorumView *view, const char *role)
 {
 	PgqPasswords passwords;
-	const char *secret = random_text(SECRET_BYTES);
+	const char *secret = random_hex_string(SECRET_BYTES);
 
 	for (int i = 0; i < view->member_count; i++)
 	{
@@ -63,11 +63,11 @@ new_secrets(const QuorumView *view, const char *role)
 				 errmsg("there is nothing that could be changed from here"),
 				 errdetail("The secret is on a witness, too, and quorum.conninfo names no password file."),
 				 errhint("Change the secret by hand: first as a second line of its file on every member and witness.")));
-	return psprintf("%s\n%s", secret, passwords.path[0] != '\0' ? random_text(PASSWORD_BYTES) : "");
+	return psprintf("%s\n%s", secret, passwords.path[0] != '\0' ? random_hex_string(PASSWORD_BYTES) : "");
 }
 
 static void
-execute(const char *sql, const char *value)
+modify_rotation_table(const char *sql, const char *value)
 {
 	Oid			types[] = {TEXTOID};
 	Datum		values[] = {CStringGetTextDatum(value)};
@@ -77,7 +77,7 @@ execute(const char *sql, const char *value)
 }
 
 static void
-give_password(const char *role, const char *password)
+set_role_password(const char *role, const char *password)
 {
 	char	   *verifier = encrypt_password(PASSWORD_TYPE_SCRAM_SHA_256, role, password);
 
@@ -88,23 +88,23 @@ give_password(const char *role, const char *password)
 
 /* The leader has it first: one that the members do not have is refused (auth/protect_password.c). */
 static void
-change_role(const char *role)
+set_role_passwords_from_file(const char *role)
 {
 	PgqPasswords passwords;
 
 	pgq_passfile_read(role, &passwords);
 	if (passwords.count == 0)
 		return;
-	give_password(role, passwords.text[0]);
-	pgq_sessions_password(passwords.text[0]);
-	if (OidIsValid(get_role_oid(PGQ_SESSIONS_ROLE, true)))
-		give_password(PGQ_SESSIONS_ROLE, passwords.text[0]);
+	set_role_password(role, passwords.text[0]);
+	pgq_proxy_derive_password(passwords.text[0]);
+	if (OidIsValid(get_role_oid(PGQ_PROXY_ROLE, true)))
+		set_role_password(PGQ_PROXY_ROLE, passwords.text[0]);
 	explicit_bzero(&passwords, sizeof(passwords));
 }
 
 /* The step that is under way, and its value; 0 = none. */
 static int
-read_value(char **value)
+read_current_rotation(char **value)
 {
 	if (SPI_execute("SELECT value FROM quorum.rotation", false, 1) != SPI_OK_SELECT)
 		elog(ERROR, "could not read quorum.rotation");
@@ -140,41 +140,41 @@ replace_lost_password(const char *value, const char *role, const QuorumView *vie
 						   passwords.path, role),
 				 errhint("Copy the file from another member, or start that one first.")));
 	}
-	(void) pgq_rotation_write(value);
-	change_role(role);
+	(void) pgq_rotation_write_files(value);
+	set_role_passwords_from_file(role);
 }
 
 static void
-forget_rotation(void)
+delete_rotation_row(void)
 {
-	execute("DELETE FROM quorum.rotation WHERE $1 <> ''", "all");
+	modify_rotation_table("DELETE FROM quorum.rotation WHERE $1 <> ''", "all");
 }
 
 static void
-take_step(int step, char *value, const QuorumView *view)
+execute_rotation_step(int step, char *value, const QuorumView *view)
 {
 	static const char update[] =
 		"UPDATE quorum.rotation SET value = $1, changed_at = clock_timestamp()";
 	char		role[PGQ_CONNINFO_VALUE_SIZE];
 
 	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", role, sizeof(role));
-	if (step == PGQ_ROTATION_KNOWN)
+	if (step == PGQ_ROTATION_NEW_ACCEPTED)
 	{
-		value = psprintf("%d %s", step, pgq_seal(new_secrets(view, role)));
+		value = psprintf("%d %s", step, pgq_encrypt_string(generate_credentials(view, role)));
 		replace_lost_password(value, role, view);
-		execute("INSERT INTO quorum.rotation (value) VALUES ($1)", value);
+		modify_rotation_table("INSERT INTO quorum.rotation (value) VALUES ($1)", value);
 	}
-	else if (step == PGQ_ROTATION_USED)
+	else if (step == PGQ_ROTATION_NEW_IN_USE)
 	{
 		value = psprintf("%d%s", step, strchr(value, ' '));
-		(void) pgq_rotation_write(value);
-		change_role(role);
-		execute(update, value);
+		(void) pgq_rotation_write_files(value);
+		set_role_passwords_from_file(role);
+		modify_rotation_table(update, value);
 	}
-	else if (step == PGQ_ROTATION_OVER)
-		execute(update, psprintf("%d %s", step, pgq_seal(pgq_unseal(strchr(value, ' ') + 1))));
+	else if (step == PGQ_ROTATION_OLD_REVOKED)
+		modify_rotation_table(update, psprintf("%d %s", step, pgq_encrypt_string(pgq_decrypt_string(strchr(value, ' ') + 1))));
 	else
-		forget_rotation();
+		delete_rotation_row();
 }
 
 /* quorum.rotate(step int4) */
@@ -184,7 +184,7 @@ pgq_rotate(PG_FUNCTION_ARGS)
 	static QuorumView view;
 	int			step = PG_GETARG_INT32(0);
 	char	   *value = NULL;
-	int			now;
+	int			current_step;
 
 	if (!superuser())
 		ereport(ERROR,
@@ -195,20 +195,20 @@ pgq_rotate(PG_FUNCTION_ARGS)
 	if (SPI_execute("LOCK TABLE quorum.rotation IN SHARE ROW EXCLUSIVE MODE", false, 0) !=
 		SPI_OK_UTILITY)
 		elog(ERROR, "could not lock quorum.rotation");
-	now = read_value(&value);
+	current_step = read_current_rotation(&value);
 
 	/* a backup had it, or a person has replaced the secret since: no member can take it any more */
-	if (now != PGQ_ROTATION_NONE && !pgq_rotation_readable(value))
+	if (current_step != PGQ_ROTATION_NONE && !pgq_rotation_can_decrypt(value))
 	{
-		forget_rotation();
-		now = PGQ_ROTATION_NONE;
+		delete_rotation_row();
+		current_step = PGQ_ROTATION_NONE;
 	}
-	if (step != now + 1 || step > PGQ_ROTATION_OVER + 1)
+	if (step != current_step + 1 || step > PGQ_ROTATION_OLD_REVOKED + 1)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("step %d does not follow step %d", step, now),
+				 errmsg("step %d does not follow step %d", step, current_step),
 				 errhint("\"pg_quorum rotate\" takes the steps in their order.")));
-	take_step(step, value, &view);
+	execute_rotation_step(step, value, &view);
 	(void) SPI_finish();
 	pgq_broadcast_changed();
 	PG_RETURN_VOID();
@@ -223,5 +223,5 @@ pgq_rotation_step(PG_FUNCTION_ARGS)
 	(void) fcinfo;
 	if (line == NULL)
 		PG_RETURN_NULL();
-	PG_RETURN_INT32(pgq_rotation_here(line->value));
+	PG_RETURN_INT32(pgq_rotation_local_step(line->value));
 }

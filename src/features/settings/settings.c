@@ -24,58 +24,58 @@
 
 /* ---- Which settings members may have in common ---------------------------------------------- */
 
-typedef enum Owner
+typedef enum Restriction
 {
-	OWNER_LIBRARY,				/* pg_quorum sets it */
-	OWNER_HOST,					/* each member has its own */
-	OWNER_SECRET				/* others could read it */
-} Owner;
+	RESTRICTION_MANAGED,				/* pg_quorum sets it */
+	RESTRICTION_PER_HOST,					/* each member has its own */
+	RESTRICTION_SECRET				/* others could read it */
+} Restriction;
 
 static const struct
 {
 	const char *name;
-	Owner		owner;
-}			owned[] = {
-	{"synchronous_standby_names", OWNER_LIBRARY},
-	{"synchronized_standby_slots", OWNER_LIBRARY},
-	{"primary_conninfo", OWNER_LIBRARY},
-	{"primary_slot_name", OWNER_LIBRARY},
-	{"promote_trigger_file", OWNER_LIBRARY},
-	{"recovery_target", OWNER_LIBRARY},
-	{"recovery_target_action", OWNER_LIBRARY},
-	{"recovery_target_inclusive", OWNER_LIBRARY},
-	{"recovery_target_lsn", OWNER_LIBRARY},
-	{"recovery_target_name", OWNER_LIBRARY},
-	{"recovery_target_time", OWNER_LIBRARY},
-	{"recovery_target_timeline", OWNER_LIBRARY},
-	{"recovery_target_xid", OWNER_LIBRARY},
-	{"config_file", OWNER_HOST},
-	{"data_directory", OWNER_HOST},
-	{"external_pid_file", OWNER_HOST},
-	{"hba_file", OWNER_HOST},
-	{"ident_file", OWNER_HOST},
-	{"listen_addresses", OWNER_HOST},
-	{"port", OWNER_HOST},
-	{"unix_socket_directories", OWNER_HOST},
-	{"ssl_passphrase_command", OWNER_SECRET},
+	Restriction		restriction;
+}			restricted_settings[] = {
+	{"synchronous_standby_names", RESTRICTION_MANAGED},
+	{"synchronized_standby_slots", RESTRICTION_MANAGED},
+	{"primary_conninfo", RESTRICTION_MANAGED},
+	{"primary_slot_name", RESTRICTION_MANAGED},
+	{"promote_trigger_file", RESTRICTION_MANAGED},
+	{"recovery_target", RESTRICTION_MANAGED},
+	{"recovery_target_action", RESTRICTION_MANAGED},
+	{"recovery_target_inclusive", RESTRICTION_MANAGED},
+	{"recovery_target_lsn", RESTRICTION_MANAGED},
+	{"recovery_target_name", RESTRICTION_MANAGED},
+	{"recovery_target_time", RESTRICTION_MANAGED},
+	{"recovery_target_timeline", RESTRICTION_MANAGED},
+	{"recovery_target_xid", RESTRICTION_MANAGED},
+	{"config_file", RESTRICTION_PER_HOST},
+	{"data_directory", RESTRICTION_PER_HOST},
+	{"external_pid_file", RESTRICTION_PER_HOST},
+	{"hba_file", RESTRICTION_PER_HOST},
+	{"ident_file", RESTRICTION_PER_HOST},
+	{"listen_addresses", RESTRICTION_PER_HOST},
+	{"port", RESTRICTION_PER_HOST},
+	{"unix_socket_directories", RESTRICTION_PER_HOST},
+	{"ssl_passphrase_command", RESTRICTION_SECRET},
 };
 
 static void
-refuse(const char *name, Owner owner)
+reject_restricted_setting(const char *name, Restriction restriction)
 {
 	ereport(ERROR,
 			(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 			 errmsg("\"%s\" cannot be a common setting", name),
-			 owner == OWNER_LIBRARY ? errdetail("pg_quorum sets it on each member.") :
-			 owner == OWNER_HOST ? errdetail("Each host has its own value.") :
+			 restriction == RESTRICTION_MANAGED ? errdetail("pg_quorum sets it on each member.") :
+			 restriction == RESTRICTION_PER_HOST ? errdetail("Each host has its own value.") :
 			 errdetail("It may contain a password, which every copy of the data would have."),
-			 owner == OWNER_LIBRARY ? 0 :
+			 restriction == RESTRICTION_MANAGED ? 0 :
 			 errhint("Set it on the host itself with ALTER SYSTEM.")));
 }
 
 /* What stands behind "=" or a blank there: the path of a file, or a variable, is no secret. */
 static bool
-is_written_out(const char *value)
+is_literal_value(const char *value)
 {
 	value += strspn(value, " '\"");
 	return *value != '\0' && strchr("/$`%", *value) == NULL;
@@ -83,7 +83,7 @@ is_written_out(const char *value)
 
 /* Does the word that ends there name a secret, as in AWS_SECRET_ACCESS_KEY? */
 static bool
-names_secret(const char *text, const char *end)
+is_secret_assignment(const char *text, const char *end)
 {
 	static const char *const words[] = {"passwd", "passphrase", "pass", "pwd", "secret", "token",
 	"key"};
@@ -92,7 +92,7 @@ names_secret(const char *text, const char *end)
 		end--;
 	if (end - text >= 8 && pg_strncasecmp(end - 8, "password", 8) == 0)
 		return true;
-	if (!is_written_out(end + strspn(end, " =")))
+	if (!is_literal_value(end + strspn(end, " =")))
 		return false;
 	for (int i = 0; i < (int) lengthof(words); i++)
 	{
@@ -106,7 +106,7 @@ names_secret(const char *text, const char *end)
 
 /* "curl -u user:password" */
 static bool
-has_curl_user(const char *value)
+has_curl_password(const char *value)
 {
 	if (strstr(value, "curl") == NULL)
 		return false;
@@ -118,7 +118,7 @@ has_curl_user(const char *value)
 			continue;
 		user += strspn(user, " ='\"");
 		user += strcspn(user, " :");
-		if (*user == ':' && user[1] != ' ' && is_written_out(user + 1))
+		if (*user == ':' && user[1] != ' ' && is_literal_value(user + 1))
 			return true;
 	}
 	return false;
@@ -126,7 +126,7 @@ has_curl_user(const char *value)
 
 /* "postgresql://user:password@host" */
 static bool
-has_address_user(const char *value)
+has_uri_password(const char *value)
 {
 	for (const char *user = strstr(value, "://"); user != NULL; user = strstr(user, "://"))
 	{
@@ -144,17 +144,17 @@ has_password(const char *value)
 {
 	for (const char *c = strchr(value, '='); c != NULL; c = strchr(c + 1, '='))
 	{
-		if (names_secret(value, c))
+		if (is_secret_assignment(value, c))
 			return true;
 	}
-	return has_curl_user(value) || has_address_user(value);
+	return has_curl_password(value) || has_uri_password(value);
 }
 
 /* An error that says why not.  A value of NULL, which ends one, is always allowed. */
 static void
-pgq_setting_require_allowed(const PgqItem *setting)
+require_setting_allowed(const PgqItem *setting)
 {
-	const struct config_generic *known = pgq_find_setting(setting->name);
+	const struct config_generic *guc = pgq_find_setting(setting->name);
 
 	if (setting->value == NULL)
 		return;
@@ -167,16 +167,16 @@ pgq_setting_require_allowed(const PgqItem *setting)
 		pg_strcasecmp(setting->name, "quorum.connect_to") != 0 &&
 		pg_strcasecmp(setting->name, "quorum.pgbouncer") != 0 &&
 		pg_strncasecmp(setting->name, "quorum.site_", 12) != 0)	/* whoever leads next needs it, too */
-		refuse(setting->name, OWNER_HOST);
-	for (int i = 0; i < (int) lengthof(owned); i++)
+		reject_restricted_setting(setting->name, RESTRICTION_PER_HOST);
+	for (int i = 0; i < (int) lengthof(restricted_settings); i++)
 	{
-		if (pg_strcasecmp(setting->name, owned[i].name) == 0)
-			refuse(setting->name, owned[i].owner);
+		if (pg_strcasecmp(setting->name, restricted_settings[i].name) == 0)
+			reject_restricted_setting(setting->name, restricted_settings[i].restriction);
 	}
 	if (has_password(setting->value))
-		refuse(setting->name, OWNER_SECRET);
-	if (known != NULL && (known->context == PGC_INTERNAL ||
-						  (known->flags & (GUC_DISALLOW_IN_FILE | GUC_DISALLOW_IN_AUTO_FILE)) != 0))
+		reject_restricted_setting(setting->name, RESTRICTION_SECRET);
+	if (guc != NULL && (guc->context == PGC_INTERNAL ||
+						  (guc->flags & (GUC_DISALLOW_IN_FILE | GUC_DISALLOW_IN_AUTO_FILE)) != 0))
 		ereport(ERROR,
 				(errcode(ERRCODE_CANT_CHANGE_RUNTIME_PARAM),
 				 errmsg("parameter \"%s\" cannot be changed", setting->name)));
@@ -189,15 +189,15 @@ PG_FUNCTION_INFO_V1(pgq_settings_try_all);
 PG_FUNCTION_INFO_V1(pgq_skip_loaded);
 PG_FUNCTION_INFO_V1(pgq_setting_state);
 
-static const char *proper_name(const char *name);
-static void store(const PgqItem *setting);
+static const char *canonical_setting_name(const char *name);
+static void store_setting_row(const PgqItem *setting);
 
 /* quorum.settings_set(name text, value text, member text DEFAULT NULL) */
 Datum
 pgq_settings_set(PG_FUNCTION_ARGS)
 {
 	static QuorumView view;
-	PgqItem	setting = {"", proper_name(pgq_text_arg(fcinfo, 0, "name")), "", NULL};
+	PgqItem	setting = {"", canonical_setting_name(pgq_text_arg(fcinfo, 0, "name")), "", NULL};
 
 	if (!superuser())
 		ereport(ERROR,
@@ -213,14 +213,14 @@ pgq_settings_set(PG_FUNCTION_ARGS)
 		if (setting.value != NULL)
 			(void) pgq_require_member(&view, setting.member);
 	}
-	pgq_setting_require_allowed(&setting);
+	require_setting_allowed(&setting);
 	/* what counts here when one ends is known when all changes have been made (canary.c) */
 	if (setting.value != NULL &&
 		(setting.member[0] == '\0' ||
 		 strcmp(setting.member, GetConfigOption("quorum.node_name", false, false)) == 0))
-		pgq_settings_try(list_make1(&setting));
+		pgq_settings_validate(list_make1(&setting));
 	pgq_broadcast_changed();
-	store(&setting);
+	store_setting_row(&setting);
 	PG_RETURN_VOID();
 }
 
@@ -259,7 +259,7 @@ pgq_skip_loaded(PG_FUNCTION_ARGS)
 
 /* "TimeZone", however it is typed. */
 static const char *
-proper_name(const char *name)
+canonical_setting_name(const char *name)
 {
 	const char *proper = NULL;
 
@@ -269,7 +269,7 @@ proper_name(const char *name)
 
 /* One transaction at a time: each tells the members all settings. */
 static void
-store(const PgqItem *setting)
+store_setting_row(const PgqItem *setting)
 {
 	static const char set[] =
 		"INSERT INTO quorum.setting_values AS s (name, member, version, value, changed_at, changed_by)"
@@ -315,7 +315,7 @@ pgq_settings_try_all(PG_FUNCTION_ARGS)
 	bool	   *nulls[2];
 	int			counts[2];
 
-	pgq_settings_require_trier();
+	pgq_settings_require_test_privilege();
 	for (int i = 0; i < 2; i++)
 		deconstruct_array(PG_GETARG_ARRAYTYPE_P(i), TEXTOID, -1, false, TYPALIGN_INT, &columns[i],
 						  &nulls[i], &counts[i]);
@@ -329,13 +329,13 @@ pgq_settings_try_all(PG_FUNCTION_ARGS)
 
 		if (nulls[0][i] || nulls[1][i])
 			continue;
-		setting->name = proper_name(TextDatumGetCString(columns[0][i]));
+		setting->name = canonical_setting_name(TextDatumGetCString(columns[0][i]));
 		setting->value = TextDatumGetCString(columns[1][i]);
-		pgq_setting_require_allowed(setting);
+		require_setting_allowed(setting);
 		settings = lappend(settings, setting);
 	}
 	if (settings != NIL)
-		pgq_settings_try(settings);
+		pgq_settings_validate(settings);
 	else if (!pgq_start_possible(problem))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
@@ -353,12 +353,12 @@ pgq_setting_state(PG_FUNCTION_ARGS)
 {
 	const char *name = text_to_cstring(PG_GETARG_TEXT_PP(0));
 	const char *wanted = text_to_cstring(PG_GETARG_TEXT_PP(1));
-	const struct config_generic *known = pgq_find_setting(name);
-	const char *there = pgq_config_find_value(pgq_config_read_files(), name);
+	const struct config_generic *guc = pgq_find_setting(name);
+	const char *file_value = pgq_config_find_value(pgq_config_read_files(), name);
 
-	if (there == NULL || !pgq_config_values_equal(name, there, wanted))
+	if (file_value == NULL || !pgq_config_values_equal(name, file_value, wanted))
 		PG_RETURN_TEXT_P(cstring_to_text("differs"));
-	if (known != NULL && known->context == PGC_POSTMASTER &&
+	if (guc != NULL && guc->context == PGC_POSTMASTER &&
 		!pgq_config_values_equal(name, GetConfigOption(name, false, false), wanted))
 		PG_RETURN_TEXT_P(cstring_to_text("needs restart"));
 	PG_RETURN_TEXT_P(cstring_to_text("applied"));

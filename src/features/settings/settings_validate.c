@@ -18,7 +18,7 @@
 
 /* One of a library that is not loaded yet may have any value. */
 static void
-try_value(const PgqItem *setting)
+validate_setting_value(const PgqItem *setting)
 {
 	if (strchr(setting->name, '.') != NULL && pgq_find_setting(setting->name) == NULL)
 		return;
@@ -31,7 +31,7 @@ try_value(const PgqItem *setting)
  * with pg_monitor, which is granted the functions for the members' role, may not read those.
  */
 void
-pgq_settings_require_trier(void)
+pgq_settings_require_test_privilege(void)
 {
 	if (!superuser() && !has_rolreplication(GetUserId()))
 		ereport(ERROR,
@@ -40,7 +40,7 @@ pgq_settings_require_trier(void)
 }
 
 void
-pgq_settings_try(const List *changes)
+pgq_settings_validate(const List *changes)
 {
 	ConfigVariable *first = NULL;
 	char		problem[QUORUM_REASON_SIZE];
@@ -51,7 +51,7 @@ pgq_settings_try(const List *changes)
 		const PgqItem *setting = lfirst(cell);
 
 		if (setting->value != NULL)
-			try_value(setting);
+			validate_setting_value(setting);
 		first = pgq_config_prepend(setting->name, setting->value, first);
 		first->filename = pstrdup("common settings");
 	}
