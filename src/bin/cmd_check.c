@@ -74,27 +74,27 @@ check_members(const Survey *survey, CheckCounts *report)
 		const Member *m = &survey->members[i];
 		const char *reason = m->reason ? m->reason : "no reason known";
 
-		if (!m->heard)
+		if (!m->reachable)
 			FAIL(report, "%s is unreachable: %s - start it%s", m->name, reason,
 				 survey->leader != NULL ? ", or remove it" : "");
-		else if (m->own == NULL && member_has_old_password(m))
+		else if (m->endpoint == NULL && member_has_old_password(m))
 			NOT_TESTED("%s replays its WAL late, and does not have the present password of the members "
 					   "yet: name another role with -U", m->name);
-		else if (m->own == NULL && strcmp(m->kind, "witness") != 0)
+		else if (m->endpoint == NULL && strcmp(m->kind, "witness") != 0)
 			WARN(report, "%s could not be asked from here: %s - its settings are not tested",
 				 m->name, reason);
 		else if (strcmp(m->state, "replays late") == 0)
 			OK("%s %s", m->name, reason);
-		else if (m != survey->leader && m->own != NULL && strcmp(m->state, "streams") != 0 &&
+		else if (m != survey->leader && m->endpoint != NULL && strcmp(m->state, "streams") != 0 &&
 				 !(strcmp(m->kind, "learner") == 0 && strncmp(m->state, "streams", 7) == 0))
 			FAIL(report, "%s %s: %s", m->name, member_state_text(m), reason);
 		else if (m != survey->leader && strcmp(m->kind, "voter") == 0 &&
-				 !is_true(member_row(m, "electable")))
+				 !is_true(member_reported_field(m, "electable")))
 			FAIL(report, "%s could not take over: %s", m->name,
-				 member_row(m, "reason") ? member_row(m, "reason") : "no reason known");
-		else if (m->own != NULL && m != survey->leader)
+				 member_reported_field(m, "reason") ? member_reported_field(m, "reason") : "no reason known");
+		else if (m->endpoint != NULL && m != survey->leader)
 			OK("%s streams, %s bytes behind", m->name,
-			   member_row(m, "lag_bytes") ? member_row(m, "lag_bytes") : "?");
+			   member_reported_field(m, "lag_bytes") ? member_reported_field(m, "lag_bytes") : "?");
 	}
 }
 
@@ -115,9 +115,9 @@ tells_of_failover(const Survey *survey, const Member *m)
 {
 	int			i = 0;
 
-	if (survey->leader == NULL || survey->leader->own != NULL)
+	if (survey->leader == NULL || survey->leader->endpoint != NULL)
 		return m == survey->leader;
-	while (survey->members[i].own == NULL)
+	while (survey->members[i].endpoint == NULL)
 		i++;
 	return m == &survey->members[i];
 }
@@ -225,10 +225,10 @@ check_objects(const Survey *survey, PGresult *const *rows, CheckCounts *report)
 		const char *files = rows[i] != NULL ? result_field(rows[i], 0, "files") : NULL;
 
 		if (objects == NULL || files == NULL || strcmp(objects, files) == 0 ||
-			member_replays_late(&survey->members[i]))
+			member_is_delayed(&survey->members[i]))
 			continue;
 		WARN(report, "%s has pg_quorum %s, its SQL objects are those of %s - when every member has "
-			 "it, \"%s\"", survey->members[i].name, files, objects, typed_command("restart --pending"));
+			 "it, \"%s\"", survey->members[i].name, files, objects, command_line_for_hint("restart --pending"));
 		return;
 	}
 }
@@ -301,7 +301,7 @@ check_rules(const Survey *survey, PGconn *const *conns, PGresult *const *rows, C
 
 	for (int i = 0; i < survey->count; i++)
 	{
-		if (member_replays_late(&survey->members[i]))
+		if (member_is_delayed(&survey->members[i]))
 			continue;
 		if (rows[i] != NULL && is_true(result_field(rows[i], 0, "reads_rules")))
 			may[i] = conns[i];
@@ -349,7 +349,7 @@ check_nodes(const Survey *survey, CheckCounts *report)
 	QueryTiming		ignored[MEMBERS_MAX];
 
 	for (int i = 0; i < survey->count; i++)
-		conns[i] = survey->members[i].own != NULL ? survey->members[i].own->conn : NULL;
+		conns[i] = survey->members[i].endpoint != NULL ? survey->members[i].endpoint->conn : NULL;
 	query_in_parallel(conns, survey->count, clock_question, survey->spec->timeout_ms, clocks, spans);
 	query_in_parallel(conns, survey->count, node_question, survey->spec->timeout_ms, rows, ignored);
 	query_in_parallel(conns, survey->count, own_question, Max(survey->spec->timeout_ms, CHECK_TIMEOUT_MS),
@@ -368,7 +368,7 @@ check_nodes(const Survey *survey, CheckCounts *report)
 			   "indexes may be wrong after a failover; use the same operating system", report);
 	/* A late member has as much as its old WAL asks for. */
 	for (int i = 0; i < survey->count; i++)
-		present[i] = member_replays_late(&survey->members[i]) ? NULL : rows[i];
+		present[i] = member_is_delayed(&survey->members[i]) ? NULL : rows[i];
 	for (size_t i = 0; i < lengthof(recovery_settings); i++)
 		check_same(survey, present, recovery_settings[i], recovery_settings[i],
 				   "a standby restarts when its leader has more", report);
@@ -392,7 +392,7 @@ check_streams_from_here(const Survey *survey)
 	}
 	for (int i = 0; i < survey->count; i++)
 	{
-		if (survey->members[i].own != NULL && survey->members[i].pg_port != NULL)
+		if (survey->members[i].endpoint != NULL && survey->members[i].pg_port != NULL)
 			endpoints_add(&endpoints, survey->members[i].host, survey->members[i].pg_port);
 	}
 	endpoints_query(&endpoints, survey->spec, "IDENTIFY_SYSTEM");
@@ -422,7 +422,7 @@ cmd_check(int argc, char **argv)
 	const Option options[] = {COMMON_OPTIONS(&common), END_OF_OPTIONS};
 
 	read_options(argc, argv, options, help, 0);
-	survey = survey_or_exit(&common);
+	survey = survey_collect_or_exit(&common);
 	if (survey->leader == NULL)
 		report_no_leader(survey, &report);
 	check_members(survey, &report);

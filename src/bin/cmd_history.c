@@ -9,7 +9,7 @@
 
 #include <time.h>
 
-#define STANDARD_SINCE	"1 day"
+#define DEFAULT_SINCE	"1 day"
 
 typedef struct Event
 {
@@ -32,7 +32,7 @@ COMMON_HELP
 /* ---- what ------------------------------------------------------------------------------- */
 
 static int
-by_time(const void *a, const void *b)
+compare_events_by_time(const void *a, const void *b)
 {
 	const Event *left = a;
 	const Event *right = b;
@@ -45,7 +45,7 @@ by_time(const void *a, const void *b)
 }
 
 static const char *
-text_of(const Event *event, const char *column)
+get_event_field(const Event *event, const char *column)
 {
 	const char *value = result_field(event->rows, event->row, column);
 
@@ -62,15 +62,15 @@ print_event(const Event *event, int member_width)
 	strftime(clock, sizeof(clock), "%Y-%m-%d %H:%M:%S", localtime(&seconds));
 	appendPQExpBuffer(line, "%s.%03d  %-*s  %-17s", clock,
 					  (int) ((event->at - (double) seconds) * 1000), member_width, event->member,
-					  text_of(event, "event"));
-	if (text_of(event, "term")[0] != '\0')
-		appendPQExpBuffer(line, " term %s", text_of(event, "term"));
-	if (text_of(event, "node")[0] != '\0')
-		appendPQExpBuffer(line, " %s", text_of(event, "node"));
-	if (text_of(event, "detail")[0] != '\0')
-		appendPQExpBuffer(line, ": %s", text_of(event, "detail"));
-	if (text_of(event, "phase_ms")[0] != '\0')
-		appendPQExpBuffer(line, " (%.0f ms)", atof(text_of(event, "phase_ms")));
+					  get_event_field(event, "event"));
+	if (get_event_field(event, "term")[0] != '\0')
+		appendPQExpBuffer(line, " term %s", get_event_field(event, "term"));
+	if (get_event_field(event, "node")[0] != '\0')
+		appendPQExpBuffer(line, " %s", get_event_field(event, "node"));
+	if (get_event_field(event, "detail")[0] != '\0')
+		appendPQExpBuffer(line, ": %s", get_event_field(event, "detail"));
+	if (get_event_field(event, "phase_ms")[0] != '\0')
+		appendPQExpBuffer(line, " (%.0f ms)", atof(get_event_field(event, "phase_ms")));
 	puts(line->data);
 	destroyPQExpBuffer(line);
 }
@@ -85,7 +85,7 @@ print_events(const Event *events, int count, bool json)
 	for (int i = 0; i < count; i++)
 	{
 		if (json)
-			printf("%s%s", i == 0 ? "[" : ",\n ", text_of(&events[i], "json"));
+			printf("%s%s", i == 0 ? "[" : ",\n ", get_event_field(&events[i], "json"));
 		else
 			print_event(&events[i], width);
 	}
@@ -97,7 +97,7 @@ print_events(const Event *events, int count, bool json)
 
 /* Of every member that answers; *missing: one with data does not. */
 static int
-collect(const Survey *survey, double since, Event **events, bool *missing)
+collect_events(const Survey *survey, double since, Event **events, bool *missing)
 {
 	PGconn	   *conns[MEMBERS_MAX];
 	PGresult   *results[MEMBERS_MAX];
@@ -111,7 +111,7 @@ collect(const Survey *survey, double since, Event **events, bool *missing)
 		" WHERE h.at OPERATOR(pg_catalog.>=) pg_catalog.to_timestamp(%.6f)", since);
 
 	for (int i = 0; i < survey->count; i++)
-		conns[i] = survey->members[i].own != NULL ? survey->members[i].own->conn : NULL;
+		conns[i] = survey->members[i].endpoint != NULL ? survey->members[i].endpoint->conn : NULL;
 	query_in_parallel(conns, survey->count, sql, survey->spec->timeout_ms, results, spans);
 	for (int i = 0; i < survey->count; i++)
 		count += results[i] != NULL ? PQntuples(results[i]) : 0;
@@ -135,18 +135,18 @@ collect(const Survey *survey, double since, Event **events, bool *missing)
 }
 
 static int
-show(const CommonOptions *common, const char *text, bool json)
+show_history(const CommonOptions *common, const char *since_text, bool json)
 {
-	Survey	   *survey = survey_or_exit(common);
+	Survey	   *survey = survey_collect_or_exit(common);
 	Event	   *events;
 	int			count;
 	double		since;
 	bool		missing = false;
 
-	if (!parse_time_argument(survey->reference->conn, text, survey->spec->timeout_ms, &since))
+	if (!parse_time_argument(survey->reference->conn, since_text, survey->spec->timeout_ms, &since))
 		return EXIT_USAGE;
-	count = collect(survey, since, &events, &missing);
-	qsort(events, count, sizeof(Event), by_time);
+	count = collect_events(survey, since, &events, &missing);
+	qsort(events, count, sizeof(Event), compare_events_by_time);
 	print_events(events, count, json);
 	return missing ? EXIT_DEGRADED : EXIT_FINE;
 }
@@ -155,11 +155,11 @@ int
 cmd_history(int argc, char **argv)
 {
 	CommonOptions		common = {0};
-	const char *since = STANDARD_SINCE;
+	const char *since = DEFAULT_SINCE;
 	bool		json = false;
 	const Option options[] = {COMMON_OPTIONS(&common), FLAG("json", 0, &json),
 	TEXT("since", 0, &since), END_OF_OPTIONS};
 
 	read_options(argc, argv, options, help, 0);
-	return show(&common, since, json);
+	return show_history(&common, since, json);
 }

@@ -46,7 +46,7 @@ COMMON_HELP;
 int
 cmd_pause(int argc, char **argv)
 {
-	Admin		admin = {0};
+	AdminOptions		admin = {0};
 	Survey	   *survey;
 	PGresult   *result;
 	const char *values[1];
@@ -56,13 +56,13 @@ cmd_pause(int argc, char **argv)
 
 	read_options(argc, argv, options, pause_help, 0);
 	values[0] = psprintf("%d s", admin.seconds > 0 ? admin.seconds : 3600);
-	result = admin_call(survey_leader(&survey, &admin.common, 0),
+	result = admin_call_function(survey_connect_leader_or_exit(&survey, &admin.common, 0),
 						"SELECT pg_catalog.date_trunc('second', quorum.pause($1::interval)) AS until", 1,
 						values, ANSWER_MS, &lost);
 	if (result == NULL)
 		return EXIT_DEGRADED;
 	printf("automatic failover is paused until %s; \"%s\" ends the pause earlier\n",
-		   result_field(result, 0, "until"), typed_command("resume"));
+		   result_field(result, 0, "until"), command_line_for_hint("resume"));
 	return EXIT_FINE;
 }
 
@@ -83,7 +83,7 @@ resume_on_leader(const CommonOptions *common, int wait_seconds)
 	Survey	   *survey;
 	bool		lost;
 
-	if (admin_call(survey_leader(&survey, common, wait_seconds), "SELECT quorum.resume()", 0, NULL,
+	if (admin_call_function(survey_connect_leader_or_exit(&survey, common, wait_seconds), "SELECT quorum.resume()", 0, NULL,
 				   ANSWER_MS, &lost) == NULL)
 		return EXIT_DEGRADED;
 	printf("automatic failover is on again\n");
@@ -102,12 +102,12 @@ resume_without_leader(const CommonOptions *common, const Survey *survey)
 		PGresult   *result;
 		bool		lost;
 
-		if (member->own == NULL)
+		if (member->endpoint == NULL)
 			continue;
-		result = query(member->own->conn, "SELECT quorum.resume()", 0, NULL, ANSWER_MS, NULL, NULL);
+		result = query(member->endpoint->conn, "SELECT quorum.resume()", 0, NULL, ANSWER_MS, NULL, NULL);
 		if (tells_of_leader(result))
 			return resume_on_leader(common, ANSWER_MS / 1000);
-		if (admin_answer(member->own->conn, result, &lost) == NULL)
+		if (admin_check_result(member->endpoint->conn, result, &lost) == NULL)
 			continue;
 		if (strcmp(member->kind, "voter") != 0)
 			continue;
@@ -122,12 +122,12 @@ resume_without_leader(const CommonOptions *common, const Survey *survey)
 int
 cmd_resume(int argc, char **argv)
 {
-	Admin		admin = {0};
+	AdminOptions		admin = {0};
 	Survey	   *survey;
 	const Option options[] = {COMMON_OPTIONS(&admin.common), END_OF_OPTIONS};
 
 	read_options(argc, argv, options, resume_help, 0);
-	survey = survey_take(&admin.common);
+	survey = survey_collect(&admin.common);
 	if (interrupted())
 		return EXIT_INTERRUPTED;
 	if (survey->reference != NULL && survey->leader == NULL)
@@ -138,20 +138,20 @@ cmd_resume(int argc, char **argv)
 /* ---- set ------------------------------------------------------------------------------------ */
 
 static bool
-set_one(const Admin *admin, PGconn *leader, const char *sql, const char *value)
+set_one(const AdminOptions *admin, PGconn *leader, const char *sql, const char *value)
 {
 	int			seconds = admin->seconds > 0 ? admin->seconds : 60;
 	const char *values[] = {admin->argument, value, psprintf("%d s", seconds)};
 	bool		lost;
 
-	if (admin_call(leader, sql, 3, values, (seconds + 5) * 1000, &lost) == NULL)
+	if (admin_call_function(leader, sql, 3, values, (seconds + 5) * 1000, &lost) == NULL)
 		return false;
 	printf("%s: %s\n", admin->argument, value);
 	return true;
 }
 
 static bool
-set_place(const Admin *admin, PGconn *leader)
+set_place(const AdminOptions *admin, PGconn *leader)
 {
 	if (admin->zone != NULL &&
 		!set_one(admin, leader, "SELECT quorum.set_member_zone($1, $2, $3::interval)", admin->zone))
@@ -167,7 +167,7 @@ set_place(const Admin *admin, PGconn *leader)
 int
 cmd_set(int argc, char **argv)
 {
-	Admin		admin = {0};
+	AdminOptions		admin = {0};
 	Survey	   *survey;
 	PGconn	   *leader;
 	bool		votes;
@@ -184,12 +184,12 @@ cmd_set(int argc, char **argv)
 	};
 
 	read_options(argc, argv, options, set_help, 1);
-	admin.argument = admin_member(argc, argv);
+	admin.argument = admin_require_member_argument(argc, argv);
 	if (admin.kind == NULL && admin.address == NULL && admin.zone == NULL &&
 		admin.site == NULL && admin.preferred == admin.not_preferred)
 		return refuse_usage("set", "nothing to set",
 							"Use --kind, --address, --zone, --site, --preferred or --no-preferred.");
-	leader = survey_leader(&survey, &admin.common, 0);
+	leader = survey_connect_leader_or_exit(&survey, &admin.common, 0);
 	if (admin.address != NULL &&
 		!set_one(&admin, leader, "SELECT quorum.set_member_address($1, $2, $3::interval)",
 				 admin.address))
@@ -209,7 +209,7 @@ cmd_set(int argc, char **argv)
 static void
 tell_what_may_be_lost(const Survey *survey, const Member *chosen)
 {
-	if (survey->voters_heard < survey->quorum && survey->problem_count > survey->member_problems)
+	if (survey->voters_reachable < survey->quorum && survey->problem_count > survey->member_problems)
 		printf("%s.\n", survey->problems[survey->member_problems]);
 	printf("%s would lead with WAL up to %s on timeline %s.\n", chosen->name,
 		   chosen->lsn ? chosen->lsn : "?", chosen->timeline ? chosen->timeline : "?");
@@ -221,9 +221,9 @@ tell_what_may_be_lost(const Survey *survey, const Member *chosen)
 			continue;
 		if (member->lsn == NULL || member->timeline == NULL)
 			printf("  %s is %s; how far its WAL reaches is not known here\n", member->name,
-				   member->heard ? "reachable" : "unreachable");
+				   member->reachable ? "reachable" : "unreachable");
 		else
-			printf(member->heard ? "  %s is reachable, with WAL up to %s on timeline %s\n" :
+			printf(member->reachable ? "  %s is reachable, with WAL up to %s on timeline %s\n" :
 				   "  %s is unreachable; its WAL was known to reach %s on timeline %s\n",
 				   member->name, member->lsn, member->timeline);
 	}
@@ -233,24 +233,24 @@ tell_what_may_be_lost(const Survey *survey, const Member *chosen)
 }
 
 static int
-force(const Admin *admin, const Survey *survey)
+force(const AdminOptions *admin, const Survey *survey)
 {
-	const Member *chosen = survey_member(survey, admin->argument);
+	const Member *chosen = survey_find_member(survey, admin->argument);
 	PGconn	   *session;
 	const char *values[] = {admin->argument};
 	char	   *answer;
 	bool		lost;
 
-	if (chosen == NULL || chosen->own == NULL)
+	if (chosen == NULL || chosen->endpoint == NULL)
 		return refuse_exit(chosen == NULL ? "there is no member \"%s\"" : "\"%s\" does not answer",
-						   psprintf("\"%s\" shows who does.", typed_command("status")), admin->argument);
+						   psprintf("\"%s\" shows who does.", command_line_for_hint("status")), admin->argument);
 	if (survey->leader != NULL)
 		return refuse_exit("\"%s\" leads: there is nothing to force",
-						   psprintf("Use \"%s\".", typed_command("switchover")), survey->leader->name);
-	if (survey->voters_heard >= survey->quorum)
+						   psprintf("Use \"%s\".", command_line_for_hint("switchover")), survey->leader->name);
+	if (survey->voters_reachable >= survey->quorum)
 		pg_log_warning("%d of %d voters are reachable, enough to elect a leader: see \"%s\" first",
-					   survey->voters_heard, survey->voters, typed_command("check"));
-	session = admin_session(survey, chosen, "quorum.force(text, interval)",
+					   survey->voters_reachable, survey->voters, command_line_for_hint("check"));
+	session = admin_get_privileged_session(survey, chosen, "quorum.force(text, interval)",
 							psprintf("force %s", chosen->name));
 	if (session == NULL)
 		return EXIT_DEGRADED;
@@ -258,7 +258,7 @@ force(const Admin *admin, const Survey *survey)
 	answer = ask_text("To continue, type the name of the member: ", true);
 	if (answer == NULL || strcmp(answer, chosen->name) != 0)
 		return refuse_exit("not confirmed, nothing was changed", NULL);
-	if (admin_call(session, "SELECT quorum.force($1)", 1, values, 70000, &lost) == NULL)
+	if (admin_call_function(session, "SELECT quorum.force($1)", 1, values, 70000, &lost) == NULL)
 		return EXIT_DEGRADED;
 	printf("%s leads and accepts writes; the others are learners until they have caught up\n", chosen->name);
 	return EXIT_FINE;
@@ -267,12 +267,12 @@ force(const Admin *admin, const Survey *survey)
 int
 cmd_force(int argc, char **argv)
 {
-	Admin		admin = {0};
+	AdminOptions		admin = {0};
 	Survey	   *survey;
 	const Option options[] = {COMMON_OPTIONS(&admin.common), END_OF_OPTIONS};
 
 	read_options(argc, argv, options, force_help, 1);
-	admin.argument = admin_member(argc, argv);
-	survey = survey_or_exit(&admin.common);
+	admin.argument = admin_require_member_argument(argc, argv);
+	survey = survey_collect_or_exit(&admin.common);
 	return force(&admin, survey);
 }

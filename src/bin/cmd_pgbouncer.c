@@ -17,12 +17,12 @@ cmd_pgbouncer(int argc, char **argv)
 	if (argc < 2 || isatty(STDIN_FILENO))
 		return refuse_usage("switchover", "a server runs \"%s %s\", for its setting quorum.pgbouncer",
 							NULL, progname, argv[0]);
-	argc = Min(argc, POOLERS_MAX + 1);
-	byte = poolers_pause((const char *const *) argv + 1, argc - 1, NULL) ? 'y' : 'n';
+	argc = Min(argc, PGBOUNCERS_MAX + 1);
+	byte = pgbouncer_pause_all((const char *const *) argv + 1, argc - 1, NULL) ? 'y' : 'n';
 	if (write(STDOUT_FILENO, &byte, 1) == 1)
 	{
 		while (!interrupted() && read(STDIN_FILENO, &byte, 1) > 0)
 			;
 	}
-	return poolers_resume() ? EXIT_FINE : EXIT_DEGRADED;
+	return pgbouncer_resume_all() ? EXIT_FINE : EXIT_DEGRADED;
 }

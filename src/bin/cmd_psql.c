@@ -30,7 +30,7 @@ typedef struct Arguments
 
 /* Written anew, so that each is whole: "-c" and its value, "--csv". */
 static bool
-pass_option(const Option *option, char *value)
+append_psql_option(const Option *option, char *value)
 {
 	Arguments  *arguments = option->target;
 
@@ -42,7 +42,7 @@ pass_option(const Option *option, char *value)
 }
 
 /* Those of psql, as 15 to 19 have them. */
-#define PSQL(value, name, letter) {name, letter, value##_argument, pass_option, &arguments}
+#define PSQL(value, name, letter) {name, letter, value##_argument, append_psql_option, &arguments}
 
 int
 cmd_psql(int argc, char **argv)

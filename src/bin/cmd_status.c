@@ -72,10 +72,10 @@ human_seconds(double seconds)
 static const char *
 role_text(const Member *member)
 {
-	const char *role = member_own(member, "role");
+	const char *role = member_status_field(member, "role");
 
-	if (member->own == NULL)
-		role = member->heard ? member_row(member, "role") : NULL;
+	if (member->endpoint == NULL)
+		role = member->reachable ? member_reported_field(member, "role") : NULL;
 	return role != NULL ? role : "-";
 }
 
@@ -83,14 +83,14 @@ role_text(const Member *member)
 static char *
 lag_text(const Member *member)
 {
-	const char *bytes = member_row(member, "lag_bytes");
-	const char *seconds = member_row(member, "lag_seconds");
+	const char *bytes = member_reported_field(member, "lag_bytes");
+	const char *seconds = member_reported_field(member, "lag_seconds");
 	char		bar[BAR_CELLS + 1];
 	int			cells;
 
 	if (strcmp(role_text(member), "leader") == 0 || strcmp(member->kind, "witness") == 0)
 		return pg_strdup("");
-	if (member_row(member, "data_age") != NULL)
+	if (member_reported_field(member, "data_age") != NULL)
 		return seconds != NULL ? psprintf("data of %s ago", human_seconds(atof(seconds))) : pg_strdup("?");
 	if (bytes == NULL)
 		return pg_strdup("?");
@@ -106,9 +106,9 @@ lag_text(const Member *member)
 static char *
 heard_text(const Member *member)
 {
-	const char *seconds = member_row(member, "last_heard_seconds");
+	const char *seconds = member_reported_field(member, "last_heard_seconds");
 
-	if (member->own != NULL)
+	if (member->endpoint != NULL)
 		return pg_strdup("now");
 	return seconds != NULL ? human_seconds(atof(seconds)) : pg_strdup("never");
 }
@@ -117,19 +117,19 @@ heard_text(const Member *member)
 static bool
 is_silent(const Member *member)
 {
-	return member->own == NULL && (strcmp(member->kind, "witness") != 0 || !member->heard);
+	return member->endpoint == NULL && (strcmp(member->kind, "witness") != 0 || !member->reachable);
 }
 
 static void
 add_member_row(Table *table, const Member *member)
 {
 	char	  **cell = table->cells[table->rows++];
-	const char *zone = member_row(member, "zone");
-	const char *site = member_row(member, "site");
+	const char *zone = member_reported_field(member, "zone");
+	const char *site = member_reported_field(member, "site");
 
 	cell[0] = psprintf("%s%s", member->name, is_silent(member) ? "*" : "");
 	cell[1] = pg_strdup(strcmp(role_text(member), "pre_candidate") == 0 ? "candidate" : role_text(member));
-	cell[2] = psprintf("%s%s", member->kind, is_true(member_row(member, "preferred")) ? ", preferred" : "");
+	cell[2] = psprintf("%s%s", member->kind, is_true(member_reported_field(member, "preferred")) ? ", preferred" : "");
 	cell[ZONE_COLUMN] = pg_strdup(zone != NULL ? zone : "-");
 	cell[SITE_COLUMN] = pg_strdup(site != NULL ? site : "-");
 	cell[5] = member_state_text(member);
@@ -195,7 +195,7 @@ print_footnotes(const Survey *survey)
 	for (int i = 0; i < survey->count; i++)
 	{
 		const Member *member = &survey->members[i];
-		const char *teller = result_field(member->teller->results[0], 0, "node_name");
+		const char *teller = result_field(member->reporter->results[0], 0, "node_name");
 
 		if (is_silent(member))
 			printf(" * %s does not answer here; this is what %s knows of it\n", member->name, teller);
@@ -314,33 +314,33 @@ json_member(const Member *member)
 {
 	printf("{\"name\": ");
 	json_string(member->name);
-	json_field("node_id", member_row(member, "node_id"), false);
+	json_field("node_id", member_reported_field(member, "node_id"), false);
 	json_field("kind", member->kind, true);
 	json_field("role", strcmp(role_text(member), "-") == 0 ? NULL : role_text(member), true);
 	/* programs know the word of the releases before */
 	json_field("state", strcmp(member->state, "replays late") == 0 ? "streams, not counted" :
 			   member->state, true);
-	json_field("answers", member->own != NULL ? "true" : "false", false);
-	json_field("reachable", member->heard ? "true" : "false", false);
-	json_field("said_by", member->own != NULL ? member->name :
-			   result_field(member->teller->results[0], 0, "node_name"), true);
+	json_field("answers", member->endpoint != NULL ? "true" : "false", false);
+	json_field("reachable", member->reachable ? "true" : "false", false);
+	json_field("said_by", member->endpoint != NULL ? member->name :
+			   result_field(member->reporter->results[0], 0, "node_name"), true);
 	json_field("host", member->host, true);
 	json_field("port", member->pg_port, false);
-	json_field("quorum_port", member_row(member, "quorum_port"), false);
-	json_field("version", member_own(member, "version"), true);
+	json_field("quorum_port", member_reported_field(member, "quorum_port"), false);
+	json_field("version", member_status_field(member, "version"), true);
 	json_field("timeline", member->timeline, false);
 	json_field("lsn", member->lsn, true);
-	json_field("lag_bytes", member_row(member, "lag_bytes"), false);
-	json_field("lag_seconds", member_row(member, "lag_seconds"), false);
-	json_field("last_heard_seconds", member_row(member, "last_heard_seconds"), false);
-	json_field("priority", member_row(member, "priority"), false);
-	json_bool("in_sync_rule", member_row(member, "in_sync_rule"));
-	json_bool("left_out", member_row(member, "left_out"));
-	json_bool("electable", member_row(member, "electable"));
+	json_field("lag_bytes", member_reported_field(member, "lag_bytes"), false);
+	json_field("lag_seconds", member_reported_field(member, "lag_seconds"), false);
+	json_field("last_heard_seconds", member_reported_field(member, "last_heard_seconds"), false);
+	json_field("priority", member_reported_field(member, "priority"), false);
+	json_bool("in_sync_rule", member_reported_field(member, "in_sync_rule"));
+	json_bool("left_out", member_reported_field(member, "left_out"));
+	json_bool("electable", member_reported_field(member, "electable"));
 	json_field("reason", member->reason, true);
-	json_field("zone", member_row(member, "zone"), true);
-	json_bool("preferred", member_row(member, "preferred"));
-	json_field("site", member_row(member, "site"), true);
+	json_field("zone", member_reported_field(member, "zone"), true);
+	json_bool("preferred", member_reported_field(member, "preferred"));
+	json_field("site", member_reported_field(member, "site"), true);
 	printf("}");
 }
 
@@ -388,24 +388,24 @@ print_json(const Survey *survey)
 static Survey *
 take_survey(const CommonOptions *common, int64 *idle_since)
 {
-	Survey	   *first = survey_take(common);
+	Survey	   *first = survey_collect(common);
 	Survey	   *survey = first;
 	int64		since = monotonic_ms();
 
-	while (idle_since == NULL && survey->idle != NULL && monotonic_ms() - since < IDLE_MS &&
+	while (idle_since == NULL && survey->not_streaming != NULL && monotonic_ms() - since < IDLE_MS &&
 		   !interrupted())
 	{
 		pg_usleep(200 * 1000);
 		if (survey != first)
 			survey_free(survey);
-		survey = survey_again(first);
+		survey = survey_repeat(first);
 	}
 	if (idle_since != NULL && *idle_since != 0)
 		since = *idle_since;
 	if (idle_since != NULL)
-		*idle_since = survey->idle != NULL ? since : 0;
-	if (survey->idle != NULL && monotonic_ms() - since >= IDLE_MS)
-		survey_blame_idle(survey);
+		*idle_since = survey->not_streaming != NULL ? since : 0;
+	if (survey->not_streaming != NULL && monotonic_ms() - since >= IDLE_MS)
+		survey_flag_not_streaming(survey);
 	return survey;
 }
 
@@ -420,7 +420,7 @@ show(const CommonOptions *common, bool json, int64 *idle_since)
 	else if (json)
 		print_json(survey);
 	else if (code == EXIT_UNREACHABLE)
-		survey_report_nobody(survey);
+		survey_report_unreachable(survey);
 	else
 		print_survey(survey);
 	if (!json)

@@ -16,7 +16,7 @@ COMMON_HELP;
 int
 cmd_survive(int argc, char **argv)
 {
-	Admin		admin = {0};
+	AdminOptions		admin = {0};
 	Survey	   *survey;
 	const char *values[2];
 	bool		lost;
@@ -30,7 +30,7 @@ cmd_survive(int argc, char **argv)
 	if (admin.seconds == 0)
 		admin.seconds = 60;
 	values[1] = psprintf("%d s", admin.seconds);
-	if (admin_call(survey_leader(&survey, &admin.common, 0), "SELECT quorum.survive($1, $2::interval)",
+	if (admin_call_function(survey_connect_leader_or_exit(&survey, &admin.common, 0), "SELECT quorum.survive($1, $2::interval)",
 				   2, values, (admin.seconds + 5) * 1000, &lost) == NULL)
 		return EXIT_DEGRADED;
 	printf(strcmp(values[0], "zone") == 0 ? "the loss of any one zone is survived\n" :

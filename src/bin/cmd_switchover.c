@@ -53,7 +53,7 @@ ask_leader(PGconn *leader, const char *name, const char *to, int seconds, bool *
 								   NULL, NULL);
 
 		if (seconds > 0 || !awaits_checkpoint(result) || interrupted() || monotonic_ms() >= give_up_at)
-			return admin_answer(leader, result, lost);
+			return admin_check_result(leader, result, lost);
 		PQclear(result);
 		if (!told)
 			pg_log_info("\"%s\" writes a checkpoint first, and serves its clients meanwhile", name);
@@ -70,10 +70,10 @@ find_new_leader(const Survey *survey, const char *old)
 	for (int i = 0; i < survey->count; i++)
 	{
 		const Member *member = &survey->members[i];
-		const char *role = member_own(member, "role");
+		const char *role = member_status_field(member, "role");
 
 		if (strcmp(member->name, old) != 0 && role != NULL && strcmp(role, "leader") == 0 &&
-			(leader == NULL || member->serves))
+			(leader == NULL || member->accepts_writes))
 			leader = member;
 	}
 	return leader;
@@ -94,11 +94,11 @@ wait_for_new_leader(const Survey *known, const char *old, int seconds)
 
 	while (!serves && !interrupted() && time(NULL) <= give_up_at)
 	{
-		Survey	   *survey = survey_again(known);
+		Survey	   *survey = survey_repeat(known);
 		const Member *leader = find_new_leader(survey, old);
 
 		found = leader != NULL ? pg_strdup(leader->name) : NULL;
-		serves = leader != NULL && leader->serves;
+		serves = leader != NULL && leader->accepts_writes;
 		survey_free(survey);
 		if (!serves)
 			pg_usleep(10 * 1000);
@@ -106,12 +106,12 @@ wait_for_new_leader(const Survey *known, const char *old, int seconds)
 	if (found != NULL && !serves)
 	{
 		pg_log_warning("\"%s\" leads, and no client can write there yet", found);
-		pg_log_warning_hint("See \"%s\".", typed_command("status"));
+		pg_log_warning_hint("See \"%s\".", command_line_for_hint("status"));
 	}
 	else if (found == NULL && !interrupted())
 	{
 		pg_log_error("no other node than \"%s\" leads after %d s", old, seconds);
-		pg_log_error_hint("See \"%s\".", typed_command("status"));
+		pg_log_error_hint("See \"%s\".", command_line_for_hint("status"));
 	}
 	return serves ? found : NULL;
 }
@@ -119,14 +119,14 @@ wait_for_new_leader(const Survey *known, const char *old, int seconds)
 static bool
 check_target(const Survey *survey, const char *target)
 {
-	if (target == NULL || survey_member(survey, target) != NULL)
+	if (target == NULL || survey_find_member(survey, target) != NULL)
 		return true;
-	return refuse_unknown(target);
+	return report_unknown_member(target);
 }
 
 /* Asks for the hand-over, and waits for it: name of the new leader. */
 static char *
-change_leader(const Admin *admin, const Survey *survey, PGconn *leader, int seconds)
+change_leader(const AdminOptions *admin, const Survey *survey, PGconn *leader, int seconds)
 {
 	bool		lost;
 	PGresult   *result = ask_leader(leader, survey->leader->name, admin->to, seconds, &lost);
@@ -142,7 +142,7 @@ change_leader(const Admin *admin, const Survey *survey, PGconn *leader, int seco
  * before.  Who may not ask for one waits a little longer.
  */
 static bool
-stop_poolers(const Admin *admin, PGconn *leader)
+stop_poolers(const AdminOptions *admin, PGconn *leader)
 {
 	if (admin->pause_count == 0)
 		return true;
@@ -150,7 +150,7 @@ stop_poolers(const Admin *admin, PGconn *leader)
 
 	/* who may not set that, or cannot yet, has them stopped twice, which does no harm */
 	PQclear(query(leader, "SET quorum.pgbouncer = ''", 0, NULL, CHECKPOINT_S * 1000, NULL, NULL));
-	return !interrupted() && poolers_pause(admin->pause, admin->pause_count, leader);
+	return !interrupted() && pgbouncer_pause_all(admin->pause, admin->pause_count, leader);
 }
 
 /* The member through which a leader can be asked that answers nobody here; NULL = none. */
@@ -159,13 +159,13 @@ find_carrier(const Survey *survey, const char *to)
 {
 	const Member *carrier = NULL;
 
-	if (survey->leader == NULL || survey->leader->own != NULL || survey->leader->denied)
+	if (survey->leader == NULL || survey->leader->endpoint != NULL || survey->leader->denied)
 		return NULL;
 	for (int i = 0; i < survey->count; i++)
 	{
 		const Member *member = &survey->members[i];
 
-		if (member->own != NULL &&
+		if (member->endpoint != NULL &&
 			(carrier == NULL || (to != NULL && strcmp(member->name, to) == 0)))
 			carrier = member;
 	}
@@ -177,7 +177,7 @@ find_carrier(const Survey *survey, const char *to)
  * ports that the leader has to go.
  */
 static char *
-change_silent_leader(const Admin *admin, const Survey *survey, const Member *carrier, int seconds)
+change_silent_leader(const AdminOptions *admin, const Survey *survey, const Member *carrier, int seconds)
 {
 	const char *values[] = {admin->to, psprintf("%d s", seconds > 0 ? seconds : HAND_OVER_S)};
 	bool		lost;
@@ -187,7 +187,7 @@ change_silent_leader(const Admin *admin, const Survey *survey, const Member *car
 	pg_log_warning_detail("\"%s\" tells it through the quorum port to hand over.", carrier->name);
 	if (admin->pause_count > 0)
 		pg_log_warning("--pause does nothing here: the clients of pgbouncer may see errors");
-	if (admin_call(carrier->own->conn, "SELECT quorum.switchover($1, $2::interval) AS leader", 2, values,
+	if (admin_call_function(carrier->endpoint->conn, "SELECT quorum.switchover($1, $2::interval) AS leader", 2, values,
 				   ((seconds > 0 ? seconds : HAND_OVER_S) + 5) * 1000, &lost) == NULL &&
 		(!lost || interrupted()))
 		return NULL;
@@ -196,11 +196,11 @@ change_silent_leader(const Admin *admin, const Survey *survey, const Member *car
 }
 
 char *
-admin_switchover(const Admin *admin, int seconds)
+admin_switchover(const AdminOptions *admin, int seconds)
 {
-	Survey	   *survey = survey_or_exit(&admin->common);
+	Survey	   *survey = survey_collect_or_exit(&admin->common);
 	const Member *carrier = find_carrier(survey, admin->to);
-	PGconn	   *leader = carrier == NULL ? survey_leader_conn(survey) : NULL;
+	PGconn	   *leader = carrier == NULL ? survey_leader_conn_or_exit(survey) : NULL;
 	char	   *old = pg_strdup(survey->leader->name);
 	instr_time	begin;
 	instr_time	end;
@@ -218,7 +218,7 @@ admin_switchover(const Admin *admin, int seconds)
 		new = change_silent_leader(admin, survey, carrier, seconds);
 	else if (stop_poolers(admin, leader))
 		new = change_leader(admin, survey, leader, seconds);
-	if (!poolers_resume() || new == NULL)
+	if (!pgbouncer_resume_all() || new == NULL)
 		return NULL;
 	INSTR_TIME_SET_CURRENT(end);
 	INSTR_TIME_SUBTRACT(end, begin);
@@ -229,10 +229,10 @@ admin_switchover(const Admin *admin, int seconds)
 static bool
 take_pooler(const Option *option, char *value)
 {
-	Admin	   *admin = option->target;
+	AdminOptions	   *admin = option->target;
 
-	if (admin->pause_count == POOLERS_MAX)
-		return refuse("--pause can be given %d times", NULL, POOLERS_MAX);
+	if (admin->pause_count == PGBOUNCERS_MAX)
+		return refuse("--pause can be given %d times", NULL, PGBOUNCERS_MAX);
 	admin->pause[admin->pause_count++] = value;
 	return true;
 }
@@ -240,7 +240,7 @@ take_pooler(const Option *option, char *value)
 int
 cmd_switchover(int argc, char **argv)
 {
-	Admin		admin = {0};
+	AdminOptions		admin = {0};
 	const Option options[] = {
 		COMMON_OPTIONS(&admin.common),
 		TEXT("to", 0, &admin.to),

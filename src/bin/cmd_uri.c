@@ -61,7 +61,7 @@ order(const Survey *survey, const UriOptions *wanted, const Member **list)
 
 		if (member != survey->leader && member->pg_port != NULL &&
 			strcmp(member->kind, "witness") != 0 &&
-			!(wanted->read_only && member_replays_late(member)))
+			!(wanted->read_only && member_is_delayed(member)))
 			list[n++] = member;
 	}
 	return n;
@@ -80,9 +80,9 @@ print_conninfo(const Survey *survey, const UriOptions *wanted)
 	appendPQExpBufferStr(text, " port=");
 	for (int i = 0; i < count; i++)
 		appendPQExpBuffer(text, "%s%s", i > 0 ? "," : "", list[i]->pg_port);
-	append_keyword(text, "dbname", wanted->database);
+	append_conninfo_keyword(text, "dbname", wanted->database);
 	if (wanted->user != NULL)
-		append_keyword(text, "user", wanted->user);
+		append_conninfo_keyword(text, "user", wanted->user);
 	appendPQExpBuffer(text, " target_session_attrs=%s connect_timeout=3",
 					  wanted->read_only ? "prefer-standby" : "read-write");
 	puts(text->data);
@@ -100,14 +100,14 @@ print_uri(const Survey *survey, const UriOptions *wanted)
 	appendPQExpBufferStr(text, jdbc ? "jdbc:postgresql://" : "postgresql://");
 	if (wanted->user != NULL && !jdbc)
 	{
-		append_percent(text, wanted->user);
+		append_percent_encoded(text, wanted->user);
 		appendPQExpBufferChar(text, '@');
 	}
 	for (int i = 0; i < count; i++)
 		appendPQExpBuffer(text, strchr(list[i]->host, ':') ? "%s[%s]:%s" : "%s%s:%s",
 						  i > 0 ? "," : "", list[i]->host, list[i]->pg_port);
 	appendPQExpBufferChar(text, '/');
-	append_percent(text, wanted->database);
+	append_percent_encoded(text, wanted->database);
 	if (jdbc)
 		appendPQExpBuffer(text, "?targetServerType=%s&connectTimeout=3",
 						  wanted->read_only ? "preferSecondary&loadBalanceHosts=true" : "primary");
@@ -117,7 +117,7 @@ print_uri(const Survey *survey, const UriOptions *wanted)
 	if (jdbc && wanted->user != NULL)
 	{
 		appendPQExpBufferStr(text, "&user=");
-		append_percent(text, wanted->user);
+		append_percent_encoded(text, wanted->user);
 	}
 	puts(text->data);
 	destroyPQExpBuffer(text);
@@ -132,7 +132,7 @@ print_other(const Survey *survey, const UriOptions *wanted)
 
 	target.count = order(survey, wanted, target.members);
 	target.check_database = spec_get_option(survey->spec, "dbname");
-	target.pass_on = survey_may_pass_on(survey);
+	target.proxy_supported = survey_members_support_proxy(survey);
 	(void) uri_format(text, wanted->format, &target);
 	puts(text->data);
 	destroyPQExpBuffer(text);
@@ -141,7 +141,7 @@ print_other(const Survey *survey, const UriOptions *wanted)
 static int
 print_it(const CommonOptions *common, UriOptions *wanted)
 {
-	Survey	   *survey = survey_or_exit(common);
+	Survey	   *survey = survey_collect_or_exit(common);
 
 	if (survey->leader == NULL)
 		pg_log_warning("there is no leader at the moment; the string names all members");
@@ -180,7 +180,7 @@ cmd_uri(int argc, char **argv)
 	{
 		PQExpBuffer names = createPQExpBuffer();
 
-		uri_format_names(names);
+		uri_append_format_names(names);
 		pg_log_error("there is no format \"%s\"", wanted.format);
 		pg_log_error_hint("Use %s.", names->data);
 		destroyPQExpBuffer(names);

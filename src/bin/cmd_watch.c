@@ -9,21 +9,21 @@
 
 #include <poll.h>
 
-#define READ_EVERY_MS	10000
-#define LEADER_EVERY_MS	250
+#define REREAD_INTERVAL_MS	10000
+#define LEADER_POLL_MS	250
 #define RETRY_MS		500
-#define STEP_MS			500		/* an interruption is noticed so soon */
+#define INTERRUPT_POLL_MS			500		/* an interruption is noticed so soon */
 
-typedef struct Watched
+typedef struct WatchState
 {
 	const char *key;
 	bool		with_version;
 	bool		once;
-	bool		known;			/* something was read already */
+	bool		initialized;			/* something was read already */
 	int			wait_seconds;	/* for a leader; 0 = for ever */
-	int64		led_at;			/* monotonic_ms() when there was one last */
+	int64		leader_seen_at;			/* monotonic_ms() when there was one last */
 	char		version[256];	/* of what was printed last; "" = there was no such key */
-} Watched;
+} WatchState;
 
 static const char help[] =
 "pg_quorum watch: print a value of quorum.config, or who leads, now and whenever it changes.\n\n"
@@ -39,7 +39,7 @@ COMMON_HELP
 
 /* False: no answer.  changed: another version than the one before. */
 static bool
-read_value(PGconn *conn, const ConnSpec *spec, Watched *watched, bool *changed)
+print_value_if_changed(PGconn *conn, const ConnSpec *spec, WatchState *watched, bool *changed)
 {
 	PGresult   *result = query_checked(conn, "SELECT version, value FROM quorum.config WHERE key = $1", 1,
 								  &watched->key, spec->timeout_ms);
@@ -48,7 +48,7 @@ read_value(PGconn *conn, const ConnSpec *spec, Watched *watched, bool *changed)
 	if (result == NULL)
 		return false;
 	version = version != NULL ? version : "";
-	*changed = !watched->known || strcmp(version, watched->version) != 0;
+	*changed = !watched->initialized || strcmp(version, watched->version) != 0;
 	if (*changed)
 	{
 		if (watched->with_version)
@@ -64,13 +64,13 @@ read_value(PGconn *conn, const ConnSpec *spec, Watched *watched, bool *changed)
 static bool
 wait_for_change(PGconn *conn, const char *key)
 {
-	for (int waited = 0; waited < READ_EVERY_MS && !interrupted(); waited += STEP_MS)
+	for (int waited = 0; waited < REREAD_INTERVAL_MS && !interrupted(); waited += INTERRUPT_POLL_MS)
 	{
 		struct pollfd fd = {PQsocket(conn), POLLIN, 0};
 		PGnotify   *change;
 		bool		ours = false;
 
-		(void) poll(&fd, 1, STEP_MS);
+		(void) poll(&fd, 1, INTERRUPT_POLL_MS);
 		if (!PQconsumeInput(conn))
 			return false;
 		while ((change = PQnotifies(conn)) != NULL)
@@ -86,7 +86,7 @@ wait_for_change(PGconn *conn, const char *key)
 
 /* With one server, until it is gone.  True: that was all. */
 static bool
-watch_server(PGconn *conn, const ConnSpec *spec, Watched *watched)
+watch_config_key(PGconn *conn, const ConnSpec *spec, WatchState *watched)
 {
 	PGresult   *listens = query_checked(conn, "LISTEN quorum_config", 0, NULL, spec->timeout_ms);
 	bool		changed;
@@ -94,16 +94,16 @@ watch_server(PGconn *conn, const ConnSpec *spec, Watched *watched)
 	if (listens == NULL)
 		return false;
 	PQclear(listens);
-	while (!interrupted() && read_value(conn, spec, watched, &changed))
+	while (!interrupted() && print_value_if_changed(conn, spec, watched, &changed))
 	{
-		bool		there;
+		bool		connected;
 
-		if (fflush(stdout) != 0 || (changed && watched->known && watched->once))
+		if (fflush(stdout) != 0 || (changed && watched->initialized && watched->once))
 			return true;
-		watched->known = true;
-		there = wait_for_change(conn, watched->key);
-		watched->led_at = monotonic_ms();
-		if (!there)
+		watched->initialized = true;
+		connected = wait_for_change(conn, watched->key);
+		watched->leader_seen_at = monotonic_ms();
+		if (!connected)
 			break;
 	}
 	return false;
@@ -111,52 +111,52 @@ watch_server(PGconn *conn, const ConnSpec *spec, Watched *watched)
 
 /* ---- who leads -------------------------------------------------------------------------- */
 
-static const char who_leads[] =
+static const char leader_sql[] =
 "SELECT s.term, pg_catalog.concat_ws(' ', m.name, m.host, m.pg_port) AS leader"
 " FROM quorum.status s JOIN quorum.members m ON m.node_id OPERATOR(pg_catalog.=) s.leader_id";
 
 /* With one server, until it knows no leader.  True: that was all. */
 static bool
-watch_leader(PGconn *conn, const ConnSpec *spec, Watched *watched)
+watch_leader(PGconn *conn, const ConnSpec *spec, WatchState *watched)
 {
 	PGresult   *result;
 
 	while (!interrupted() &&
-		   (result = query_checked(conn, who_leads, 0, NULL, spec->timeout_ms)) != NULL)
+		   (result = query_checked(conn, leader_sql, 0, NULL, spec->timeout_ms)) != NULL)
 	{
 		const char *leader = result_field(result, 0, "leader");
 		bool		changed = leader != NULL && strcmp(leader, watched->version) != 0;
-		bool		done = changed && watched->once && watched->known;
+		bool		done = changed && watched->once && watched->initialized;
 
 		if (changed)
 		{
 			puts(leader);
 			strlcpy(watched->version, leader, sizeof(watched->version));
-			watched->known = true;
+			watched->initialized = true;
 		}
 		PQclear(result);
 		if (fflush(stdout) != 0 || done)
 			return true;
 		if (leader == NULL)
 			return false;
-		watched->led_at = monotonic_ms();
-		nap_ms(LEADER_EVERY_MS);
+		watched->leader_seen_at = monotonic_ms();
+		sleep_ms(LEADER_POLL_MS);
 	}
 	return false;
 }
 
 static bool
-gives_up(const Watched *watched)
+has_leader_wait_expired(const WatchState *watched)
 {
 	return watched->wait_seconds > 0 &&
-		monotonic_ms() - watched->led_at >= watched->wait_seconds * INT64CONST(1000);
+		monotonic_ms() - watched->leader_seen_at >= watched->wait_seconds * INT64CONST(1000);
 }
 
 int
 cmd_watch(int argc, char **argv)
 {
 	CommonOptions		common = {0};
-	Watched		watched = {.led_at = monotonic_ms()};
+	WatchState		watched = {.leader_seen_at = monotonic_ms()};
 	ConnSpec   *spec;
 	bool		leader = false;
 	bool		done = false;
@@ -175,20 +175,20 @@ cmd_watch(int argc, char **argv)
 							"no key given", NULL);
 	watched.key = argv[optind];
 	if (!watched.once)
-		await_own_server(common.directory);
-	spec = spec_make(&common, NULL);
-	while (!done && !interrupted() && !gives_up(&watched))
+		wait_for_local_server(common.directory);
+	spec = spec_create(&common, NULL);
+	while (!done && !interrupted() && !has_leader_wait_expired(&watched))
 	{
-		PGconn	   *conn = leader ? informed_connect(spec, who_leads) : serving_connect(spec);
+		PGconn	   *conn = leader ? connect_to_highest_term_member(spec, leader_sql) : connect_to_primary(spec);
 
-		done = conn != NULL && (leader ? watch_leader : watch_server) (conn, spec, &watched);
+		done = conn != NULL && (leader ? watch_leader : watch_config_key) (conn, spec, &watched);
 		PQfinish(conn);
 		if (!done && !interrupted())
-			nap_ms(RETRY_MS);
+			sleep_ms(RETRY_MS);
 	}
 	if (done || interrupted())
 		return EXIT_FINE;
 	pg_log_error("there was no leader for %d s", watched.wait_seconds);
-	pg_log_error_hint("See \"%s\".", typed_command("status"));
+	pg_log_error_hint("See \"%s\".", command_line_for_hint("status"));
 	return EXIT_NO_LEADER;
 }

@@ -5,7 +5,7 @@
 #include "admin_call.h"
 
 const char *
-admin_member(int argc, char **argv)
+admin_require_member_argument(int argc, char **argv)
 {
 	if (optind < argc)
 		return argv[optind];
@@ -14,35 +14,35 @@ admin_member(int argc, char **argv)
 }
 
 PGresult *
-admin_call(PGconn *conn, const char *sql, int count, const char *const *values, int timeout_ms,
+admin_call_function(PGconn *conn, const char *sql, int count, const char *const *values, int timeout_ms,
 		   bool *lost)
 {
-	return admin_answer(conn, query(conn, sql, count, values, timeout_ms, NULL, NULL), lost);
+	return admin_check_result(conn, query(conn, sql, count, values, timeout_ms, NULL, NULL), lost);
 }
 
 PGconn *
-admin_session(const Survey *survey, const Member *member, const char *function, const char *command)
+admin_get_privileged_session(const Survey *survey, const Member *member, const char *function, const char *command)
 {
 	const ConnSpec *spec = survey->spec;
-	const char *may = psprintf("SELECT pg_catalog.has_function_privilege('%s', 'EXECUTE') AS may", function);
-	PGresult   *result = query_checked(member->own->conn, may, 0, NULL, spec->timeout_ms);
+	const char *privilege_sql = psprintf("SELECT pg_catalog.has_function_privilege('%s', 'EXECUTE') AS may", function);
+	PGresult   *result = query_checked(member->endpoint->conn, privilege_sql, 0, NULL, spec->timeout_ms);
 	Endpoints  *socket = pg_malloc0(sizeof(Endpoints));
 	const Endpoint *owner = &socket->list[0];
 
 	if (result != NULL && is_true(result_field(result, 0, "may")))
-		return member->own->conn;
-	if (member->own == &survey->endpoints.list[0] && spec_add_socket(spec, socket))
-		endpoints_query(socket, spec->fallback, may);
+		return member->endpoint->conn;
+	if (member->endpoint == &survey->endpoints.list[0] && spec_add_socket_endpoint(spec, socket))
+		endpoints_query(socket, spec->fallback, privilege_sql);
 	if (socket->count > 0 && owner->error == NULL && is_true(result_field(owner->results[0], 0, "may")))
 		return owner->conn;
-	pg_log_error("role \"%s\" may not do that", PQuser(member->own->conn));
+	pg_log_error("role \"%s\" may not do that", PQuser(member->endpoint->conn));
 	pg_log_error_hint("On the host of \"%s\", as the owner of its server: %s %s", member->name, progname,
-					  survey_command_there(survey, member, command));
+					  survey_command_for_member_host(survey, member, command));
 	return NULL;
 }
 
 PGresult *
-admin_answer(PGconn *conn, PGresult *result, bool *lost)
+admin_check_result(PGconn *conn, PGresult *result, bool *lost)
 {
 	*lost = PQstatus(conn) == CONNECTION_BAD;
 	if (result == NULL || *lost)

@@ -10,7 +10,7 @@
 
 /* ---- pgbouncer_pause.c ----------------------------------------------------------- */
 
-#define POOLERS_MAX 16
+#define PGBOUNCERS_MAX 16
 
 /*
  * consoles: connection strings of the admin consoles.  Each pgbouncer has to reach the leader in a
@@ -20,18 +20,18 @@
  * leader NULL: with the role of the console.  False: an error was reported, and the others are
  * stopped.
  */
-extern bool poolers_pause(const char *const *consoles, int count, PGconn *leader);
+extern bool pgbouncer_pause_all(const char *const *consoles, int count, PGconn *leader);
 
 /*
  * They go on as soon as their ways lead to a leader.  That happens also when this program ends
  * without a call, and after a limit.  False: one of them could not be told, which was reported.
  */
-extern bool poolers_resume(void);
+extern bool pgbouncer_resume_all(void);
 
 /* ---- admin_call.c ------------------------------------------------------------ */
 
 /* What such a subcommand was told. */
-typedef struct Admin
+typedef struct AdminOptions
 {
 	CommonOptions		common;
 	const char *argument;		/* name of a member; NULL = none */
@@ -43,10 +43,10 @@ typedef struct Admin
 	bool		preferred;		/* --preferred */
 	bool		not_preferred;	/* --no-preferred */
 	int			seconds;		/* --for, --wait; 0 = default */
-	const char *pause[POOLERS_MAX]; /* --pause */
+	const char *pause[PGBOUNCERS_MAX]; /* --pause */
 	int			pause_count;
 	bool		yes;
-} Admin;
+} AdminOptions;
 
 /* Of a change of the members that asks a person, and takes its time. */
 #define CHANGE_OPTIONS(admin) \
@@ -55,29 +55,29 @@ typedef struct Admin
 	SECONDS("wait", 0, &(admin)->seconds)
 
 /* The name of a member, which is not an option: the program ends when there is none. */
-extern const char *admin_member(int argc, char **argv);
+extern const char *admin_require_member_argument(int argc, char **argv);
 
 /*
  * Calls a function of the extension.  Errors are reported, also that this release has
  * no such function.  *lost is set when the connection ended before the answer.
  */
-extern PGresult *admin_call(PGconn *conn, const char *sql, int count, const char *const *values,
+extern PGresult *admin_call_function(PGconn *conn, const char *sql, int count, const char *const *values,
 							int timeout_ms, bool *lost);
 
 /*
  * A session that may call that function: the one that has answered, or that of the owner of the
  * server, who needs no password at its socket.  NULL with a message, which has what to type.
  */
-extern PGconn *admin_session(const Survey *survey, const Member *member, const char *function,
+extern PGconn *admin_get_privileged_session(const Survey *survey, const Member *member, const char *function,
 							 const char *command);
 
 /* The same for the result of a call that was made: result, or NULL. */
-extern PGresult *admin_answer(PGconn *conn, PGresult *result, bool *lost);
+extern PGresult *admin_check_result(PGconn *conn, PGresult *result, bool *lost);
 
 /*
  * Hands over, waits until the new leader serves, tells how long it took: name of the
  * new leader, NULL with a message.  seconds: 0 = the default.
  */
-extern char *admin_switchover(const Admin *admin, int seconds);
+extern char *admin_switchover(const AdminOptions *admin, int seconds);
 
 #endif							/* PGQ_ADMIN_CALL_H */

@@ -12,7 +12,7 @@
 #include "net/shared_strings.h"
 
 static void
-take_problem(Survey *survey, const char *text, const char *advice, const char *command)
+add_problem(Survey *survey, const char *text, const char *advice, const char *command)
 {
 	int			number = survey->problem_count;
 
@@ -28,33 +28,33 @@ take_problem(Survey *survey, const char *text, const char *advice, const char *c
  * Whether a learner gets WAL it knows itself, or else the leader, if that is who sends it.
  */
 static bool
-could_tell(const Survey *survey, const Member *member)
+is_streaming_state_known(const Survey *survey, const Member *member)
 {
-	const char *upstream = member_row(member, "upstream");
+	const char *upstream = member_reported_field(member, "upstream");
 
-	return member->own != NULL ||
-		(survey->leader != NULL && member->teller == survey->leader->own &&
+	return member->endpoint != NULL ||
+		(survey->leader != NULL && member->reporter == survey->leader->endpoint &&
 		 (upstream == NULL || strcmp(upstream, survey->leader->name) == 0));
 }
 
 /* It has data, and should get WAL. */
 static bool
-is_idle(const Survey *survey, const Member *member)
+is_unexpectedly_not_streaming(const Survey *survey, const Member *member)
 {
-	if (survey->leader == NULL || member == survey->leader || member->streams || !member->heard ||
-		member->refuses || strcmp(member->kind, "witness") == 0)
+	if (survey->leader == NULL || member == survey->leader || member->streaming || !member->reachable ||
+		member->port_closed || strcmp(member->kind, "witness") == 0)
 		return false;
-	return strcmp(member->kind, "voter") == 0 ? is_true(member_row(member, "electable")) :
-		could_tell(survey, member);
+	return strcmp(member->kind, "voter") == 0 ? is_true(member_reported_field(member, "electable")) :
+		is_streaming_state_known(survey, member);
 }
 
 /* What its own word adds, behind its name. */
 static const char *
-words_of(const Member *member)
+get_reported_problem(const Member *member)
 {
-	const char *reason = member->own != NULL ? member_own(member, "reason") : NULL;
+	const char *reason = member->endpoint != NULL ? member_status_field(member, "reason") : NULL;
 
-	if (member->heard && member->reason != NULL && strcmp(member->reason, QUORUM_FULL_TEXT) == 0)
+	if (member->reachable && member->reason != NULL && strcmp(member->reason, QUORUM_FULL_TEXT) == 0)
 		return ": " QUORUM_FULL_TEXT;
 	if (reason == NULL)
 		return NULL;
@@ -66,34 +66,34 @@ words_of(const Member *member)
 }
 
 static void
-know_member(Survey *survey, const Member *member, HttpKnown *known)
+fill_member_health(Survey *survey, const Member *member, HttpKnown *info)
 {
-	bool		could = is_true(member_row(member, "electable"));
+	bool		electable = is_true(member_reported_field(member, "electable"));
 
-	known->name = member->name;
-	known->votes = strcmp(member->kind, "learner") != 0;
-	known->leads = member == survey->leader;
-	known->reachable = member->heard;
-	known->refuses = member->refuses;
-	if (known->leads && member->own == NULL && !member->denied)
-		known->silent = member->error != NULL ? member->error : "its port is not known";
-	if (!could && strcmp(member->kind, "voter") == 0)
-		known->unfit = member_row(member, "reason");
-	known->says = words_of(member);
-	if (known->votes && member->heard)
-		survey->voters_heard++;
-	if (known->votes && could && !known->leads && member->heard && !member->refuses)
+	info->name = member->name;
+	info->votes = strcmp(member->kind, "learner") != 0;
+	info->leads = member == survey->leader;
+	info->reachable = member->reachable;
+	info->refuses = member->port_closed;
+	if (info->leads && member->endpoint == NULL && !member->denied)
+		info->silent = member->error != NULL ? member->error : "its port is not known";
+	if (!electable && strcmp(member->kind, "voter") == 0)
+		info->unfit = member_reported_field(member, "reason");
+	info->says = get_reported_problem(member);
+	if (info->votes && member->reachable)
+		survey->voters_reachable++;
+	if (info->votes && electable && !info->leads && member->reachable && !member->port_closed)
 		survey->electable++;
-	if (!is_idle(survey, member))
+	if (!is_unexpectedly_not_streaming(survey, member))
 		return;
-	survey->idle = member;
-	known->idle = survey->blames_idle;
-	known->reason = member->reason;
+	survey->not_streaming = member;
+	info->idle = survey->report_not_streaming;
+	info->reason = member->reason;
 }
 
 /* Releases up to 1.2 do not say who it would be. */
 static void
-know_heir(const Survey *survey, HttpCluster *cluster)
+fill_successor_health(const Survey *survey, HttpCluster *cluster)
 {
 	const PGresult *status = survey->reference->results[0];
 
@@ -111,7 +111,7 @@ know_heir(const Survey *survey, HttpCluster *cluster)
 
 /* A number that grows with the end of its WAL, as far as that is known: timeline, then LSN. */
 static bool
-has_more(const Member *one, const Member *other)
+has_more_wal(const Member *one, const Member *other)
 {
 	uint32		a[2] = {0};
 	uint32		b[2] = {0};
@@ -130,16 +130,16 @@ has_more(const Member *one, const Member *other)
  * are has to put that in.
  */
 const char *
-survey_command_there(const Survey *survey, const Member *member, const char *command)
+survey_command_for_member_host(const Survey *survey, const Member *member, const char *command)
 {
-	PGresult   *result = member->own == NULL ? NULL :
-		query(member->own->conn, "SELECT setting FROM pg_catalog.pg_settings"
+	PGresult   *result = member->endpoint == NULL ? NULL :
+		query(member->endpoint->conn, "SELECT setting FROM pg_catalog.pg_settings"
 			  " WHERE name OPERATOR(pg_catalog.=) 'data_directory'", 0, NULL,
 			  survey->spec->timeout_ms, NULL, NULL);
 	const char *directory = result != NULL && PQresultStatus(result) == PGRES_TUPLES_OK &&
 		PQntuples(result) == 1 ? result_field(result, 0, "setting") : NULL;
 
-	return psprintf("%s -D %s", command, directory != NULL ? typed_word(directory) : "DIRECTORY");
+	return psprintf("%s -D %s", command, directory != NULL ? shell_quote_word(directory) : "DIRECTORY");
 }
 
 /*
@@ -149,22 +149,22 @@ survey_command_there(const Survey *survey, const Member *member, const char *com
 static void
 advise_takeover(Survey *survey)
 {
-	const char *home = NULL;
+	const char *voter_site = NULL;
 
 	for (int i = 0; i < survey->count; i++)
 		if (strcmp(survey->members[i].kind, "voter") == 0)
-			home = member_row(&survey->members[i], "site");
-	for (int i = 0; i < survey->count && home != NULL; i++)
+			voter_site = member_reported_field(&survey->members[i], "site");
+	for (int i = 0; i < survey->count && voter_site != NULL; i++)
 	{
 		const Member *member = &survey->members[i];
-		const char *site = member_row(member, "site");
+		const char *site = member_reported_field(member, "site");
 
-		if (member->own == NULL || strcmp(member->kind, "learner") != 0 || site == NULL ||
-			strcmp(site, home) == 0 || member_is_late(survey, member))
+		if (member->endpoint == NULL || strcmp(member->kind, "learner") != 0 || site == NULL ||
+			strcmp(site, voter_site) == 0 || member_query_is_delayed(survey, member))
 			continue;
-		take_problem(survey, psprintf("if site %s is lost, site %s can take over", home, site),
+		add_problem(survey, psprintf("if site %s is lost, site %s can take over", voter_site, site),
 					 psprintf("On the host of %s:", member->name),
-					 survey_command_there(survey, member, psprintf("takeover --site=%s", site)));
+					 survey_command_for_member_host(survey, member, psprintf("takeover --site=%s", site)));
 		return;
 	}
 }
@@ -183,9 +183,9 @@ advise_force(Survey *survey)
 
 		if (strcmp(member->kind, "voter") != 0)
 			continue;
-		if (member->own != NULL && (best == NULL || has_more(member, best)))
+		if (member->endpoint != NULL && (best == NULL || has_more_wal(member, best)))
 			best = member;
-		if (member->own == NULL && (lost == NULL || has_more(member, lost)))
+		if (member->endpoint == NULL && (lost == NULL || has_more_wal(member, lost)))
 			lost = member;
 	}
 	if (best == NULL)
@@ -193,43 +193,43 @@ advise_force(Survey *survey)
 		advise_takeover(survey);
 		return;
 	}
-	if (lost != NULL && has_more(lost, best))
+	if (lost != NULL && has_more_wal(lost, best))
 		text = psprintf("if they are lost for good, %s can lead without the commits behind %s (%s had "
 						"WAL to %s)", best->name, best->lsn ? best->lsn : "its WAL", lost->name,
 						lost->lsn ? lost->lsn : "more");
 	else
 		text = psprintf("if they are lost for good, %s can lead without the commits that only they have",
 						best->name);
-	take_problem(survey, text, psprintf("On the host of %s:", best->name),
-				 survey_command_there(survey, best, psprintf("force %s", best->name)));
+	add_problem(survey, text, psprintf("On the host of %s:", best->name),
+				 survey_command_for_member_host(survey, best, psprintf("force %s", best->name)));
 }
 
 /* As during a major upgrade.  No fault, so it changes nothing about the health. */
 static void
-tell_of_other_cluster(Survey *survey)
+note_standby_cluster(Survey *survey)
 {
 	const char *reason = survey->leader != NULL ? survey->leader->reason : NULL;
 
 	if (reason != NULL && strncmp(reason, PGQ_FOLLOWS_TEXT, strlen(PGQ_FOLLOWS_TEXT)) == 0)
-		take_problem(survey, "clients cannot write here: they write to another cluster, which this one follows",
+		add_problem(survey, "clients cannot write here: they write to another cluster, which this one follows",
 					 psprintf("If all servers of that one are lost for good, on the host of %s:", survey->leader->name),
-					 survey_command_there(survey, survey->leader, "upgrade --lost"));
+					 survey_command_for_member_host(survey, survey->leader, "upgrade --lost"));
 }
 
 /* -------------------------------------------------------------------------------------- */
 
 /* With its zone, which is that of the server. */
 static const char *
-to_the_second(const char *instant)
+strip_fractional_seconds(const char *timestamp)
 {
-	size_t		whole = strcspn(instant, ".");
-	const char *zone = instant + whole + strcspn(instant + whole, "+-ABCDEFGHIJKLMNOPQRSTUVWXYZ");
+	size_t		length = strcspn(timestamp, ".");
+	const char *zone = timestamp + length + strcspn(timestamp + length, "+-ABCDEFGHIJKLMNOPQRSTUVWXYZ");
 
-	return instant[whole] == '\0' ? instant : psprintf("%.*s%s", (int) whole, instant, zone);
+	return timestamp[length] == '\0' ? timestamp : psprintf("%.*s%s", (int) length, timestamp, zone);
 }
 
 void
-survey_judge(Survey *survey)
+survey_evaluate_health(Survey *survey)
 {
 	static HttpCluster cluster;
 	static HttpVerdict verdict;
@@ -238,44 +238,44 @@ survey_judge(Survey *survey)
 	const char *quorum = result_field(status, 0, "quorum");
 
 	memset(&cluster, 0, sizeof(cluster));
-	survey->problem_count = survey->voters_heard = survey->electable = 0;
-	survey->idle = NULL;
+	survey->problem_count = survey->voters_reachable = survey->electable = 0;
+	survey->not_streaming = NULL;
 	survey->voters = cluster.voters = voters != NULL ? atoi(voters) : 0;
 	survey->quorum = cluster.needed = quorum != NULL ? atoi(quorum) : 0;
 	survey->term = result_field(status, 0, "term");
 	survey->paused_until = result_field(status, 0, "paused_until");
 	if (survey->paused_until != NULL)
-		cluster.paused = to_the_second(survey->paused_until);
+		cluster.paused = strip_fractional_seconds(survey->paused_until);
 	for (int i = 0; i < survey->count && i < HTTP_KNOWN_MAX; i++)
-		know_member(survey, &survey->members[i], &cluster.members[cluster.count++]);
-	cluster.reachable = survey->voters_heard;
+		fill_member_health(survey, &survey->members[i], &cluster.members[cluster.count++]);
+	cluster.reachable = survey->voters_reachable;
 	cluster.leader = survey->leader != NULL ? survey->leader->name : NULL;
 	cluster.serves = survey->leader != NULL;
 	if (survey->leader == NULL)
 		cluster.leaderless = result_field(status, 0, "reason");
 	else
-		cluster.fatal_zone = result_field(survey->leader->teller->results[0], 0, "fatal_zone");
-	know_heir(survey, &cluster);
+		cluster.fatal_zone = result_field(survey->leader->reporter->results[0], 0, "fatal_zone");
+	fill_successor_health(survey, &cluster);
 	http_judge(&cluster, &verdict);
 	for (int i = 0; i < verdict.problem_count; i++)
-		take_problem(survey, verdict.problems[i].text, verdict.problems[i].advice,
+		add_problem(survey, verdict.problems[i].text, verdict.problems[i].advice,
 					 verdict.problems[i].command != NULL ?
 					 psprintf("%s%s", verdict.problems[i].command, survey->spec->command_line_options) : NULL);
 	survey->member_problems = verdict.of_members;
-	tell_of_other_cluster(survey);
-	if (survey->leader == NULL && survey->voters_heard < survey->quorum)
+	note_standby_cluster(survey);
+	if (survey->leader == NULL && survey->voters_reachable < survey->quorum)
 		advise_force(survey);
 	survey->code = verdict.health == HTTP_HEALTHY ? EXIT_FINE :
 		verdict.health == HTTP_DEGRADED ? EXIT_DEGRADED : EXIT_NO_LEADER;
 }
 
 void
-survey_blame_idle(Survey *survey)
+survey_flag_not_streaming(Survey *survey)
 {
-	if (survey->idle == NULL || survey->leader == NULL)
+	if (survey->not_streaming == NULL || survey->leader == NULL)
 		return;
 	for (int i = 0; i < survey->problem_count; i++)
 		free(survey->problems[i]);
-	survey->blames_idle = true;
-	survey_judge(survey);
+	survey->report_not_streaming = true;
+	survey_evaluate_health(survey);
 }

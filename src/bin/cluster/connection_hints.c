@@ -10,13 +10,13 @@
 #include "bin/host/member_files.h"
 
 static bool
-says(const Endpoint *e, const char *words)
+error_contains(const Endpoint *e, const char *substring)
 {
-	return strstr(e->error, words) != NULL;
+	return strstr(e->error, substring) != NULL;
 }
 
 static const char *
-hint_of_password(const ConnSpec *spec, const char *role)
+hint_for_password_failure(const ConnSpec *spec, const char *role)
 {
 	if (spec->source == FROM_TOKEN)
 		return psprintf("The password of role \"%s\" is another one since the token was made: print a "
@@ -29,12 +29,12 @@ hint_of_password(const ConnSpec *spec, const char *role)
 }
 
 static const char *
-hint_of_role(const ConnSpec *spec, const Endpoint *e, const char *role, const char *dbname)
+hint_for_auth_failure(const ConnSpec *spec, const Endpoint *e, const char *role, const char *dbname)
 {
-	if (says(e, "pg_hba.conf"))
+	if (error_contains(e, "pg_hba.conf"))
 		return psprintf("Let this host in: add to pg_hba.conf of that server, and reload: "
 						"host %s %s ADDRESS scram-sha-256", dbname, role);
-	if (says(e, "certificate"))
+	if (error_contains(e, "certificate"))
 		return spec->source == FROM_OPTIONS ?
 			"Name a certificate that the server accepts with sslcert and sslkey in -d." :
 			"Name a certificate that the server accepts with sslcert and sslkey in quorum.conninfo.";
@@ -45,12 +45,12 @@ hint_of_role(const ConnSpec *spec, const Endpoint *e, const char *role, const ch
 
 /* The server has answered, and said why not. */
 static const char *
-hint_of_server(const ConnSpec *spec, const Endpoint *e, const char *role, const char *dbname)
+hint_for_sqlstate(const ConnSpec *spec, const Endpoint *e, const char *role, const char *dbname)
 {
 	if (strcmp(e->sqlstate, "28P01") == 0)
-		return hint_of_password(spec, role);
+		return hint_for_password_failure(spec, role);
 	if (strncmp(e->sqlstate, "28", 2) == 0)
-		return hint_of_role(spec, e, role, dbname);
+		return hint_for_auth_failure(spec, e, role, dbname);
 	if (strcmp(e->sqlstate, "3D000") == 0 && spec->source == FROM_TOKEN)
 		return psprintf("The token names a database that is gone: print a new one with \"%s token\" on "
 						"a member.", progname);
@@ -66,7 +66,7 @@ hint_of_server(const ConnSpec *spec, const Endpoint *e, const char *role, const 
 }
 
 const char *
-endpoint_hint(const ConnSpec *spec, const Endpoint *e)
+endpoint_error_hint(const ConnSpec *spec, const Endpoint *e)
 {
 	const char *role = spec_get_option(spec, "user");
 	const char *dbname = spec_get_option(spec, "dbname");
@@ -78,18 +78,18 @@ endpoint_hint(const ConnSpec *spec, const Endpoint *e)
 	if (e->step == STEP_SCHEMA_CHECK)
 		return "Name the database where the extension is with -d.";
 	if (e->sqlstate[0] != '\0')
-		return hint_of_server(spec, e, role, dbname);
+		return hint_for_sqlstate(spec, e, role, dbname);
 	if (e->conn != NULL && PQconnectionNeedsPassword(e->conn))
-		return hint_of_password(spec, role);
-	if (says(e, "negotiation") || says(e, "expected authentication") || says(e, "closed the connection"))
+		return hint_for_password_failure(spec, role);
+	if (error_contains(e, "negotiation") || error_contains(e, "expected authentication") || error_contains(e, "closed the connection"))
 		return "Is that the port of PostgreSQL? The quorum has another one.";
-	if (says(e, "certificate") || says(e, "SSL"))
+	if (error_contains(e, "certificate") || error_contains(e, "SSL"))
 		return "This host must accept the certificate of the server: see sslrootcert and sslmode.";
 	if (spec->source == FROM_TOKEN)
 		return psprintf("Does a server run there? The token has the members as they were: \"%s token\" on "
 						"a member prints a new one.", progname);
 	if (spec->source == FROM_DIRECTORY)
-		return says(e, strerror(ECONNREFUSED)) ? "Start that server. Its log says why it stopped." :
+		return error_contains(e, strerror(ECONNREFUSED)) ? "Start that server. Its log says why it stopped." :
 			"See the log of that server.";
 	return "Name the hosts with -h and the ports with -p, for example -h alpha,beta,gamma, or with -D the data directory of a member on this host.";
 }

@@ -22,7 +22,7 @@
  * So root takes those that are known to do nothing else than to connect.
  */
 static bool
-is_harmless(const PQconninfoOption *option)
+is_option_safe_to_use(const PQconninfoOption *option)
 {
 	static const char *const known[] = {"user", "password", "passfile", "host", "hostaddr",
 		"port", "dbname", "application_name", "connect_timeout", "tcp_user_timeout",
@@ -44,7 +44,7 @@ is_harmless(const PQconninfoOption *option)
 }
 
 static void
-spec_merge(ConnSpec *spec, const char *conninfo, bool from_command_line)
+spec_merge_conninfo(ConnSpec *spec, const char *conninfo, bool from_command_line)
 {
 	char	   *message = NULL;
 	PQconninfoOption *given = PQconninfoParse(conninfo, &message);
@@ -56,7 +56,7 @@ spec_merge(ConnSpec *spec, const char *conninfo, bool from_command_line)
 	}
 	for (PQconninfoOption *o = given; o->keyword != NULL; o++)
 	{
-		if (o->val == NULL || (!from_command_line && !is_harmless(o)))
+		if (o->val == NULL || (!from_command_line && !is_option_safe_to_use(o)))
 			continue;
 		if (from_command_line && strcmp(o->keyword, "password") == 0)
 		{
@@ -71,7 +71,7 @@ spec_merge(ConnSpec *spec, const char *conninfo, bool from_command_line)
 
 /* What it has from the environment is libpq's own default again, but for where to connect. */
 static void
-spec_become_member(ConnSpec *spec)
+spec_ignore_environment(ConnSpec *spec)
 {
 	PQconninfoOption *defaults;
 
@@ -92,10 +92,10 @@ spec_become_member(ConnSpec *spec)
 static void
 spec_use_token(ConnSpec *spec, const Token *token)
 {
-	spec_become_member(spec);
+	spec_ignore_environment(spec);
 	if (token->conninfo != NULL)
 	{
-		spec_merge(spec, token->conninfo, false);
+		spec_merge_conninfo(spec, token->conninfo, false);
 		/* a path on a member, relative to its data directory */
 		spec_set_option(spec, "passfile", NULL);
 	}
@@ -110,7 +110,7 @@ spec_use_token(ConnSpec *spec, const Token *token)
 
 /* A file that a member names: its server works in its data directory. */
 static const char *
-seen_from_here(const char *directory, const PQconninfoOption *option)
+resolve_option_path(const char *directory, const PQconninfoOption *option)
 {
 	bool		is_file = strcmp(option->keyword, "passfile") == 0 ||
 		(strncmp(option->keyword, "ssl", 3) == 0 && strcmp(option->keyword, "sslmode") != 0);
@@ -124,7 +124,7 @@ seen_from_here(const char *directory, const PQconninfoOption *option)
  * it: with its password, or whatever else quorum.conninfo has for it.
  */
 static bool
-spec_use_stream_role(ConnSpec *spec, const LocalServer *server)
+spec_use_replication_role(ConnSpec *spec, const LocalServer *server)
 {
 	char	   *conninfo = server_setting(server, "quorum.conninfo");
 	char	   *password = passfile_password(server->directory, STREAM_ROLE);
@@ -135,12 +135,12 @@ spec_use_stream_role(ConnSpec *spec, const LocalServer *server)
 		known |= strcmp(o->keyword, "user") == 0 && o->val != NULL &&
 			strcmp(o->val, STREAM_ROLE) == 0;
 	if (known)
-		spec_become_member(spec);
+		spec_ignore_environment(spec);
 	for (PQconninfoOption *o = options; known && o != NULL && o->keyword != NULL; o++)
 	{
 		if (o->val != NULL && strcmp(o->keyword, "dbname") != 0 && strcmp(o->keyword, "port") != 0 &&
-			is_harmless(o))
-			spec_set_option(spec, o->keyword, seen_from_here(server->directory, o));
+			is_option_safe_to_use(o))
+			spec_set_option(spec, o->keyword, resolve_option_path(server->directory, o));
 	}
 	PQconninfoFree(options);
 	if (known)
@@ -151,7 +151,7 @@ spec_use_stream_role(ConnSpec *spec, const LocalServer *server)
 }
 
 bool
-spec_socket_refuses(const char *directory, const char *port, const char *role)
+socket_rejects_role(const char *directory, const char *port, const char *role)
 {
 	const char *keywords[] = {"host", "port", "user", "dbname", "connect_timeout", NULL};
 	const char *values[] = {directory, port, role, "postgres", "3", NULL};
@@ -168,7 +168,7 @@ spec_socket_refuses(const char *directory, const char *port, const char *role)
  * the same proof of who the server is.
  */
 static char *
-host_for_role(ConnSpec *spec, const LocalServer *server)
+spec_prepare_tcp_host(ConnSpec *spec, const LocalServer *server)
 {
 	char	   *conninfo = server_setting(server, "quorum.conninfo");
 	char	   *address = server_setting(server, "quorum.address");
@@ -180,7 +180,7 @@ host_for_role(ConnSpec *spec, const LocalServer *server)
 	{
 		if (o->val != NULL && (strcmp(o->keyword, "sslmode") == 0 ||
 							   strcmp(o->keyword, "sslrootcert") == 0))
-			spec_set_option(spec, o->keyword, seen_from_here(server->directory, o));
+			spec_set_option(spec, o->keyword, resolve_option_path(server->directory, o));
 	}
 	PQconninfoFree(options);
 	return address != NULL && split_address(address, &host, &quorum_port) ? host :
@@ -201,7 +201,7 @@ spec_next_database(ConnSpec *spec)
 }
 
 static void
-spec_use_directory(ConnSpec *spec, const CommonOptions *common)
+spec_use_data_directory(ConnSpec *spec, const CommonOptions *common)
 {
 	LocalServer server = {.directory = common->directory};
 	static char *known_host;	/* a former leader restarts while this program goes on */
@@ -231,7 +231,7 @@ spec_use_directory(ConnSpec *spec, const CommonOptions *common)
 	find_config_directory(&server);
 	spec_set_option(spec, "port", port);
 	spec->databases = databases_of(common->directory);
-	as_member = common->username == NULL && spec_use_stream_role(spec, &server);
+	as_member = common->username == NULL && spec_use_replication_role(spec, &server);
 	if (as_member || getenv("PGDATABASE") == NULL)
 		(void) spec_next_database(spec);
 	if (as_member)
@@ -245,47 +245,47 @@ spec_use_directory(ConnSpec *spec, const CommonOptions *common)
 	}
 	else
 	{
-		if (spec_socket_refuses(socket, port, common->username))
-			host = host_for_role(spec, &server);
+		if (socket_rejects_role(socket, port, common->username))
+			host = spec_prepare_tcp_host(spec, &server);
 		socket = NULL;
 	}
 	spec_set_option(spec, "host", host);
 	spec_set_option(spec, "hostaddr", NULL);
 	if (socket != NULL)
-		spec->fallback = spec_make(&(CommonOptions) {.host = socket, .port = port,
+		spec->fallback = spec_create(&(CommonOptions) {.host = socket, .port = port,
 								.dbname = pg_strdup(spec_get_option(spec, "dbname"))}, NULL);
 }
 
 /* A name of a role that this user has not got from the system. */
 static bool
-names_role(const ConnSpec *spec)
+has_explicit_role(const ConnSpec *spec)
 {
 	char	   *error;
 	const char *user = spec_get_option(spec, "user");
-	const char *own = get_user_name(&error);
+	const char *os_user = get_user_name(&error);
 
-	return user != NULL && own != NULL && strcmp(user, own) != 0;
+	return user != NULL && os_user != NULL && strcmp(user, os_user) != 0;
 }
 
 void
-spec_find_role(ConnSpec *spec, PGconn *conn)
+spec_find_fallback_role(ConnSpec *spec, PGconn *conn)
 {
 	PGresult   *rows;
 	const char *directory;
 
-	if (spec->fallback != NULL || spec->source != FROM_OPTIONS || names_role(spec))
+	if (spec->fallback != NULL || spec->source != FROM_OPTIONS || has_explicit_role(spec))
 		return;
 	rows = query(conn, "SELECT setting FROM pg_catalog.pg_settings WHERE name = 'data_directory'",
 				 0, NULL, spec->timeout_ms, NULL, NULL);
 	directory = rows != NULL && PQntuples(rows) == 1 ? result_field(rows, 0, "setting") : NULL;
 	if (directory != NULL && access(psprintf("%s/" PASSWORD_FILE, directory), R_OK) == 0 &&
 		server_is_local(conn, directory))
-		spec->fallback = spec_make(&(CommonOptions) {.directory = pg_strdup(directory)}, NULL);
+		spec->fallback = spec_create(&(CommonOptions) {.directory = pg_strdup(directory)}, NULL);
 	PQclear(rows);
 }
 
 bool
-spec_add_socket(const ConnSpec *spec, Endpoints *endpoints)
+spec_add_socket_endpoint(const ConnSpec *spec, Endpoints *endpoints)
 {
 	if (spec->source != FROM_DIRECTORY || spec->fallback == NULL)
 		return false;
@@ -295,7 +295,7 @@ spec_add_socket(const ConnSpec *spec, Endpoints *endpoints)
 
 /* Without a word of where, the server of PGDATA is meant, whatever its port is. */
 static void
-find_by_environment(ConnSpec *spec)
+spec_use_pgdata_env(ConnSpec *spec)
 {
 	const char *directory = getenv("PGDATA");
 	char	   *host;
@@ -314,7 +314,7 @@ find_by_environment(ConnSpec *spec)
 }
 
 static int
-count_of(const char *list)
+count_list_items(const char *list)
 {
 	int			count = 1;
 
@@ -328,11 +328,11 @@ count_of(const char *list)
  * somebody hears which servers are missing in the answer.
  */
 static void
-warn_of_odd_ports(const char *hosts, const char *ports)
+warn_if_port_count_differs(const char *hosts, const char *ports)
 {
 	static bool warned = false;
-	int			host_count = count_of(hosts);
-	int			port_count = count_of(ports);
+	int			host_count = count_list_items(hosts);
+	int			port_count = count_list_items(ports);
 
 	if (warned || port_count == 1 || port_count == host_count)
 		return;
@@ -343,14 +343,14 @@ warn_of_odd_ports(const char *hosts, const char *ports)
 }
 
 bool
-spec_is_conninfo(const char *text)
+is_connection_string(const char *text)
 {
 	return strchr(text, '=') != NULL || strncmp(text, "postgres://", 11) == 0 ||
 		strncmp(text, "postgresql://", 13) == 0;
 }
 
 const char *
-typed_word(const char *word)
+shell_quote_word(const char *word)
 {
 	PQExpBuffer text = createPQExpBuffer();
 
@@ -366,7 +366,7 @@ typed_word(const char *word)
 
 /* A token in a command would be a secret on the screen: only its file is named. */
 static const char *
-typed_again(const CommonOptions *common)
+format_connection_options(const CommonOptions *common)
 {
 	const struct
 	{
@@ -381,35 +381,35 @@ typed_again(const CommonOptions *common)
 	for (size_t i = 0; i < lengthof(all); i++)
 	{
 		if (all[i].value != NULL)
-			appendPQExpBuffer(text, " %s %s", all[i].option, typed_word(all[i].value));
+			appendPQExpBuffer(text, " %s %s", all[i].option, shell_quote_word(all[i].value));
 	}
 	if (common->token != NULL)
-		appendPQExpBuffer(text, " --token=%s", common->token[0] == '@' ? typed_word(common->token) :
+		appendPQExpBuffer(text, " --token=%s", common->token[0] == '@' ? shell_quote_word(common->token) :
 						  "TOKEN");
 	return text->data;
 }
 
-static const char *typed_first;	/* others are made of it */
+static const char *user_connection_options;	/* others are made of it */
 
 const char *
-typed_command(const char *subcommand)
+command_line_for_hint(const char *subcommand)
 {
-	return psprintf("%s %s%s", progname, subcommand, typed_first != NULL ? typed_first : "");
+	return psprintf("%s %s%s", progname, subcommand, user_connection_options != NULL ? user_connection_options : "");
 }
 
 ConnSpec *
-spec_make(const CommonOptions *common, Endpoints *endpoints)
+spec_create(const CommonOptions *common, Endpoints *endpoints)
 {
 	ConnSpec   *spec = pg_malloc0(sizeof(ConnSpec));
-	bool		is_conninfo = common->dbname != NULL && spec_is_conninfo(common->dbname);
+	bool		is_conninfo = common->dbname != NULL && is_connection_string(common->dbname);
 
 	/* The environment is in the defaults. */
 	spec->options = PQconndefaults();
 	if (spec->options == NULL)
 		pg_fatal("out of memory");
-	spec->command_line_options = typed_again(common);
-	if (typed_first == NULL)
-		typed_first = spec->command_line_options;
+	spec->command_line_options = format_connection_options(common);
+	if (user_connection_options == NULL)
+		user_connection_options = spec->command_line_options;
 	spec->asked_password = common->no_prompt;
 	spec->timeout_ms = (common->timeout > 0 ? common->timeout : DEFAULT_TIMEOUT_SECONDS) * 1000;
 	/* The default name is that of the role, where the extension seldom is. */
@@ -423,12 +423,12 @@ spec_make(const CommonOptions *common, Endpoints *endpoints)
 	else if (common->directory != NULL && common->host == NULL && !is_conninfo)
 	{
 		spec->source = FROM_DIRECTORY;
-		spec_use_directory(spec, common);
+		spec_use_data_directory(spec, common);
 	}
 	else if (common->host == NULL && common->port == NULL && !is_conninfo)
-		find_by_environment(spec);
+		spec_use_pgdata_env(spec);
 	if (is_conninfo)
-		spec_merge(spec, common->dbname, true);
+		spec_merge_conninfo(spec, common->dbname, true);
 	else if (common->dbname != NULL)
 		spec_set_option(spec, "dbname", common->dbname);
 	if (common->host != NULL)
@@ -446,7 +446,7 @@ spec_make(const CommonOptions *common, Endpoints *endpoints)
 	{
 		const char *hosts = spec_get_option(spec, spec_get_option(spec, "host") ? "host" : "hostaddr");
 
-		warn_of_odd_ports(hosts, spec_get_option(spec, "port"));
+		warn_if_port_count_differs(hosts, spec_get_option(spec, "port"));
 		endpoints_add(endpoints, hosts, spec_get_option(spec, "port"));
 	}
 	return spec;

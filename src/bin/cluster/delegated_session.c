@@ -16,45 +16,45 @@
 #include "leader.h"
 #include "uri_format.h"
 
-#define HEARD_MS		3000	/* members have heard of a new leader, or of a server's start */
-#define REFUSED			"the proof of a member's superuser is refused"
-#define LOOK_US			100000
-#define ENTER_MS		5000	/* a new access rule is in force */
-#define RULE_MS			30000	/* a standby tries it first */
+#define PROOF_TIMEOUT_MS		3000	/* members have heard of a new leader, or of a server's start */
+#define PROOF_REJECTED_MESSAGE			"the proof of a member's superuser is refused"
+#define RETRY_INTERVAL_US			100000
+#define CONNECT_TIMEOUT_MS		5000	/* a new access rule is in force */
+#define RULE_CHANGE_TIMEOUT_MS			30000	/* a standby tries it first */
 #define FILES_MAX		1024	/* more than this command ever has open */
 
-typedef struct Way
+typedef struct Delegation
 {
 	char	   *conninfo;
-	char	   *server;
+	char	   *local_conninfo;
 	const char *password;
 	CommonOptions		common;
-} Way;
+} Delegation;
 
 /* One for each cluster: an upgrade has two. */
-static Way	ways[2];
+static Delegation	delegations[2];
 
 /* They have added a rule for the members' role, and remove it when their line is closed. */
 static struct
 {
 	pid_t		pid;			/* 0 = none was needed */
-	int			line;
-}			keepers[lengthof(ways)];
+	int			channel;
+}			rule_helpers[lengthof(delegations)];
 
-static pid_t owner;				/* the process that has started them */
+static pid_t parent_pid;				/* the process that has started them */
 
 /* Empty: it gives none, as a server of an older release, or to somebody who is no superuser. */
 static char *
-ask_for_proof(const char *server)
+fetch_proof_option(const char *server)
 {
 	PGconn	   *conn = PQconnectdb(server);
 	char	   *option = pg_strdup("");
-	int64		until;
+	int64		deadline;
 	bool		known;
 
 	if (!is_superuser(conn))
 		PQclear(PQexec(conn, "SET role = none"));	/* another one by default may be in the way */
-	until = monotonic_ms() + (is_superuser(conn) ? HEARD_MS : 0);
+	deadline = monotonic_ms() + (is_superuser(conn) ? PROOF_TIMEOUT_MS : 0);
 	do
 	{
 		PGresult   *result = PQexec(conn, "SHOW quorum.owner_proof");
@@ -63,28 +63,28 @@ ask_for_proof(const char *server)
 		if (known && PQgetvalue(result, 0, 0)[0] != '\0')
 			option = psprintf(" -c quorum.owner_proof=%s", PQgetvalue(result, 0, 0));
 		else if (known)
-			pg_usleep(LOOK_US);
+			pg_usleep(RETRY_INTERVAL_US);
 		PQclear(result);
-	} while (known && option[0] == '\0' && monotonic_ms() < until && !interrupted());
+	} while (known && option[0] == '\0' && monotonic_ms() < deadline && !interrupted());
 	PQfinish(conn);
 	return option;
 }
 
 /* That of a text which has it; NULL = nobody needs to vouch. */
-static const Way *
-find_way(const char *conninfo)
+static const Delegation *
+find_delegation(const char *conninfo)
 {
-	for (size_t i = 0; i < lengthof(ways); i++)
+	for (size_t i = 0; i < lengthof(delegations); i++)
 	{
-		if (ways[i].conninfo != NULL && strstr(conninfo, ways[i].conninfo) != NULL)
-			return &ways[i];
+		if (delegations[i].conninfo != NULL && strstr(conninfo, delegations[i].conninfo) != NULL)
+			return &delegations[i];
 	}
 	return NULL;
 }
 
 /* NULL = none.  Returns what it was. */
 static char *
-set_variable(const char *name, const char *value)
+swap_env_variable(const char *name, const char *value)
 {
 	char	   *before = getenv(name) != NULL ? pg_strdup(getenv(name)) : NULL;
 
@@ -97,80 +97,80 @@ set_variable(const char *name, const char *value)
 
 /* libpq takes the last value of a keyword. */
 static PGconn *
-connect_with(const char *conninfo, const char *options)
+connect_with_options(const char *conninfo, const char *options)
 {
 	PQExpBuffer text = createPQExpBuffer();
 	PGconn	   *conn;
 
 	appendPQExpBufferStr(text, conninfo);
-	append_keyword(text, "options", options);
+	append_conninfo_keyword(text, "options", options);
 	conn = PQconnectdb(text->data);
 	destroyPQExpBuffer(text);
 	return conn;
 }
 
 PGconn *
-vouched_connect(const char *conninfo, const char *options)
+delegated_session_connect(const char *conninfo, const char *options)
 {
-	const Way  *way = find_way(conninfo);
-	int64		until = monotonic_ms() + HEARD_MS;
+	const Delegation  *delegation = find_delegation(conninfo);
+	int64		deadline = monotonic_ms() + PROOF_TIMEOUT_MS;
 	PGconn	   *conn = NULL;
 	bool		refused;
 
-	if (way == NULL)
-		return connect_with(conninfo, options);
+	if (delegation == NULL)
+		return connect_with_options(conninfo, options);
 	do
 	{
-		const char *proof = ask_for_proof(way->server);
-		char	   *before = set_variable("PGPASSWORD", way->password);
+		const char *proof = fetch_proof_option(delegation->local_conninfo);
+		char	   *before = swap_env_variable("PGPASSWORD", delegation->password);
 
 		PQfinish(conn);
-		conn = connect_with(conninfo, psprintf("%s%s", options, proof));
-		(void) set_variable("PGPASSWORD", before);
-		refused = PQstatus(conn) != CONNECTION_OK && strstr(PQerrorMessage(conn), REFUSED) != NULL;
+		conn = connect_with_options(conninfo, psprintf("%s%s", options, proof));
+		(void) swap_env_variable("PGPASSWORD", before);
+		refused = PQstatus(conn) != CONNECTION_OK && strstr(PQerrorMessage(conn), PROOF_REJECTED_MESSAGE) != NULL;
 		if (refused)
-			pg_usleep(LOOK_US);
-	} while (refused && monotonic_ms() < until && !interrupted());
+			pg_usleep(RETRY_INTERVAL_US);
+	} while (refused && monotonic_ms() < deadline && !interrupted());
 	return conn;
 }
 
 PGconn *
-vouched_begin(const CommonOptions *common, char *conninfo, const char *password, char *server)
+delegated_session_init(const CommonOptions *common, char *conninfo, const char *password, char *server)
 {
 	const char *options = getenv("PGOPTIONS");
-	Way		   *way = ways;
+	Delegation		   *delegation = delegations;
 	PGconn	   *conn;
 
-	if (conninfo == NULL || ask_for_proof(server)[0] == '\0')
+	if (conninfo == NULL || fetch_proof_option(server)[0] == '\0')
 		return NULL;
 	/* its leader may have changed */
-	while (way + 1 < ways + lengthof(ways) && way->common.directory != NULL &&
-		   strcmp(way->common.directory, common->directory) != 0)
-		way++;
-	*way = (Way) {conninfo, server, password, *common};
-	conn = vouched_connect(conninfo, options != NULL ? options : "");
+	while (delegation + 1 < delegations + lengthof(delegations) && delegation->common.directory != NULL &&
+		   strcmp(delegation->common.directory, common->directory) != 0)
+		delegation++;
+	*delegation = (Delegation) {conninfo, server, password, *common};
+	conn = delegated_session_connect(conninfo, options != NULL ? options : "");
 	if (PQstatus(conn) == CONNECTION_OK)
 		return conn;
-	way->conninfo = NULL;
+	delegation->conninfo = NULL;
 	PQfinish(conn);
 	return NULL;
 }
 
 /* ---- into other databases ------------------------------------------------------------------- */
 
-typedef struct Role
+typedef struct RoleCacheEntry
 {
-	struct Role *next;
+	struct RoleCacheEntry *next;
 	char	   *conninfo;
 	const char *option;
-} Role;
+} RoleCacheEntry;
 
-static Role *roles = NULL;
+static RoleCacheEntry *role_cache = NULL;
 
-static const Role *
-find_role(const char *text)
+static const RoleCacheEntry *
+find_cached_role(const char *text)
 {
-	const Role *role = roles;
+	const RoleCacheEntry *role = role_cache;
 
 	while (role != NULL && strstr(text, role->conninfo) == NULL)
 		role = role->next;
@@ -178,53 +178,53 @@ find_role(const char *text)
 }
 
 const char *
-role_option(const char *conninfo)
+get_role_startup_option(const char *conninfo)
 {
 	static const char *const escape[] = {"([\\\\\\s])", "\\\\\\1"};
 	PGconn	   *conn;
 	char	   *name = NULL;
-	Role	   *role;
+	RoleCacheEntry	   *role;
 
-	if (find_way(conninfo) != NULL)
+	if (find_delegation(conninfo) != NULL)
 		return "";				/* it is the first superuser */
-	if (find_role(conninfo) != NULL)
-		return find_role(conninfo)->option;
+	if (find_cached_role(conninfo) != NULL)
+		return find_cached_role(conninfo)->option;
 	conn = PQconnectdb(conninfo);
 	if (is_superuser(conn))
 		name = query_value(conn, "SELECT pg_catalog.regexp_replace(pg_catalog.current_setting('role'), $1, $2, 'g')",
-						   lengthof(escape), escape, ENTER_MS);
-	role = pg_malloc(sizeof(Role));
-	*role = (Role) {roles, pg_strdup(conninfo), name != NULL ? psprintf(" -c role=%s", name) : ""};
+						   lengthof(escape), escape, CONNECT_TIMEOUT_MS);
+	role = pg_malloc(sizeof(RoleCacheEntry));
+	*role = (RoleCacheEntry) {role_cache, pg_strdup(conninfo), name != NULL ? psprintf(" -c role=%s", name) : ""};
 	if (PQstatus(conn) == CONNECTION_OK)
-		roles = role;
+		role_cache = role;
 	PQfinish(conn);
 	return role->option;
 }
 
 /* Somebody may have that rule for himself. */
-static const char add_new[] =
+static const char add_rule_sql[] =
 "SELECT quorum.hba_add($1) WHERE NOT EXISTS (SELECT FROM quorum.hba_rules WHERE rule = $1)";
 
 /* On whichever member leads now, also where clients may not write.  False: nothing has changed. */
 static bool
-change_rules(const Way *way, const char *sql, char **rule)
+change_hba_rule_on_leader(const Delegation *delegation, const char *sql, char **rule)
 {
-	char	   *before = set_variable("PGOPTIONS", "-c quorum.write_in_standby=on");
+	char	   *before = swap_env_variable("PGOPTIONS", "-c quorum.write_in_standby=on");
 	int			code;
-	PGconn	   *leader = leader_connect(&way->common, &code);
-	char	   *here = *rule != NULL || leader == NULL ? NULL :
-		query_value(leader, "SELECT pg_catalog.inet_client_addr()::pg_catalog.text", 0, NULL, RULE_MS);
+	PGconn	   *leader = leader_connect(&delegation->common, &code);
+	char	   *client_address = *rule != NULL || leader == NULL ? NULL :
+		query_value(leader, "SELECT pg_catalog.inet_client_addr()::pg_catalog.text", 0, NULL, RULE_CHANGE_TIMEOUT_MS);
 	const char *values[1];
 	PGresult   *result;
 	bool		changed;
 
-	(void) set_variable("PGOPTIONS", before);
-	if (here != NULL)
+	(void) swap_env_variable("PGOPTIONS", before);
+	if (client_address != NULL)
 		*rule = psprintf("%s all %s %s scram-sha-256", PQsslInUse(leader) ? "hostssl" : "host",
-						 PQuser(leader), here);
+						 PQuser(leader), client_address);
 	values[0] = *rule;
 	result = values[0] == NULL || leader == NULL ? NULL :
-		leader_change(leader, sql, 1, values, RULE_MS);
+		leader_execute_change(leader, sql, 1, values, RULE_CHANGE_TIMEOUT_MS);
 	changed = result != NULL && PQntuples(result) > 0;
 	PQclear(result);
 	PQfinish(leader);
@@ -233,7 +233,7 @@ change_rules(const Way *way, const char *sql, char **rule)
 
 /* What it shares with its parent would keep sessions and locks of that one alive. */
 static void
-close_others(int kept)
+close_other_descriptors(int kept)
 {
 	for (int file = STDERR_FILENO + 1; file < FILES_MAX; file++)
 	{
@@ -244,7 +244,7 @@ close_others(int kept)
 
 /* Whatever becomes of this command, its rule ends with it. */
 static void
-keep_rule(const Way *way, int line)
+rule_helper_main(const Delegation *delegation, int channel)
 {
 	char	   *rule = NULL;
 	bool		added;
@@ -255,111 +255,111 @@ keep_rule(const Way *way, int line)
 	(void) signal(SIGTERM, SIG_IGN);
 	(void) signal(SIGHUP, SIG_IGN);
 	(void) signal(SIGPIPE, SIG_IGN);
-	close_others(line);
-	added = change_rules(way, add_new, &rule);
-	(void) !write(line, &added, sizeof(added));
-	while (added && read(line, &nothing, 1) < 0 && errno == EINTR)
+	close_other_descriptors(channel);
+	added = change_hba_rule_on_leader(delegation, add_rule_sql, &rule);
+	(void) !write(channel, &added, sizeof(added));
+	while (added && read(channel, &nothing, 1) < 0 && errno == EINTR)
 		;
-	if (added && !change_rules(way, "SELECT quorum.hba_remove($1)", &rule))
+	if (added && !change_hba_rule_on_leader(delegation, "SELECT quorum.hba_remove($1)", &rule))
 	{
 		pg_log_warning("an access rule of this command is left: %s", rule);
-		pg_log_warning_hint("Remove it with %s.", typed_command(psprintf("hba remove \"%s\"", rule)));
+		pg_log_warning_hint("Remove it with %s.", command_line_for_hint(psprintf("hba remove \"%s\"", rule)));
 	}
 	_exit(0);
 }
 
 static void
-end_keepers(void)
+stop_rule_helpers(void)
 {
-	for (size_t i = 0; i < lengthof(keepers) && getpid() == owner; i++)
+	for (size_t i = 0; i < lengthof(rule_helpers) && getpid() == parent_pid; i++)
 	{
-		if (keepers[i].pid <= 0)
+		if (rule_helpers[i].pid <= 0)
 			continue;
-		(void) close(keepers[i].line);
-		while (waitpid(keepers[i].pid, NULL, 0) < 0 && errno == EINTR)
+		(void) close(rule_helpers[i].channel);
+		while (waitpid(rule_helpers[i].pid, NULL, 0) < 0 && errno == EINTR)
 			;
 	}
 }
 
 /* False: the next database may try again. */
 static bool
-add_rule(const Way *way)
+add_temporary_hba_rule(const Delegation *delegation)
 {
-	size_t		place = way - ways;
-	int			line[2];
+	size_t		index = delegation - delegations;
+	int			channel[2];
 	struct pollfd answer = {.events = POLLIN};
 	bool		added = false;
 
-	if (keepers[place].pid != 0 || socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, line) != 0)
+	if (rule_helpers[index].pid != 0 || socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, channel) != 0)
 		return false;
 	fflush(NULL);
-	keepers[place].pid = fork();
-	if (keepers[place].pid == 0)
-		keep_rule(way, line[1]);
-	(void) close(line[1]);
-	keepers[place].line = line[0];
-	if (owner == 0)
-		atexit(end_keepers);
-	owner = getpid();
-	answer.fd = line[0];
-	while (poll(&answer, 1, LOOK_US / 1000) <= 0 && !interrupted())
+	rule_helpers[index].pid = fork();
+	if (rule_helpers[index].pid == 0)
+		rule_helper_main(delegation, channel[1]);
+	(void) close(channel[1]);
+	rule_helpers[index].channel = channel[0];
+	if (parent_pid == 0)
+		atexit(stop_rule_helpers);
+	parent_pid = getpid();
+	answer.fd = channel[0];
+	while (poll(&answer, 1, RETRY_INTERVAL_US / 1000) <= 0 && !interrupted())
 		;
 	if (answer.revents != 0)
-		(void) !read(line[0], &added, sizeof(added));
+		(void) !read(channel[0], &added, sizeof(added));
 	if (!added)
 	{
-		(void) close(line[0]);
+		(void) close(channel[0]);
 		/* what it still adds on Ctrl-C it removes by itself */
 		if (answer.revents != 0)
-			(void) waitpid(keepers[place].pid, NULL, 0);
-		keepers[place].pid = 0;
+			(void) waitpid(rule_helpers[index].pid, NULL, 0);
+		rule_helpers[index].pid = 0;
 	}
 	return added;
 }
 
 PGconn *
-vouched_enter(const char *conninfo, const char *options)
+delegated_session_connect_database(const char *conninfo, const char *options)
 {
-	const Way  *way = find_way(conninfo);
-	PGconn	   *conn = vouched_connect(conninfo, options);
-	int64		until;
+	const Delegation  *delegation = find_delegation(conninfo);
+	PGconn	   *conn = delegated_session_connect(conninfo, options);
+	int64		deadline;
 
-	if (PQstatus(conn) == CONNECTION_OK || way == NULL ||
-		strstr(PQerrorMessage(conn), "pg_hba.conf") == NULL || !add_rule(way))
+	if (PQstatus(conn) == CONNECTION_OK || delegation == NULL ||
+		strstr(PQerrorMessage(conn), "pg_hba.conf") == NULL || !add_temporary_hba_rule(delegation))
 		return conn;
-	until = monotonic_ms() + ENTER_MS;
-	while (PQstatus(conn) != CONNECTION_OK && monotonic_ms() < until && !interrupted())
+	deadline = monotonic_ms() + CONNECT_TIMEOUT_MS;
+	while (PQstatus(conn) != CONNECTION_OK && monotonic_ms() < deadline && !interrupted())
 	{
-		pg_usleep(LOOK_US);
+		pg_usleep(RETRY_INTERVAL_US);
 		PQfinish(conn);
-		conn = vouched_connect(conninfo, options);
+		conn = delegated_session_connect(conninfo, options);
 	}
 	return conn;
 }
 
 bool
-run_in_databases(const char *const *arguments, const char *options,
-				 bool (*run) (const char *const *, OnLine, void *), OnLine on_line, void *arg)
+run_client_with_safe_options(const char *const *arguments, const char *options,
+				 bool (*run) (const char *const *, LineCallback, void *), LineCallback on_line, void *arg)
 {
-	const Way  *way = NULL;
-	const Role *role = NULL;
+	const Delegation  *delegation = NULL;
+	const RoleCacheEntry *role = NULL;
 	char	   *before;
 	char	   *password = NULL;
 	bool		done;
 
-	for (int i = 0; arguments[i] != NULL && way == NULL && role == NULL; i++)
+	for (int i = 0; arguments[i] != NULL && delegation == NULL && role == NULL; i++)
 	{
-		way = find_way(arguments[i]);
-		role = find_role(arguments[i]);
+		delegation = find_delegation(arguments[i]);
+		role = find_cached_role(arguments[i]);
 	}
-	before = set_variable("PGOPTIONS", psprintf(OPTIONS_FOR_DATABASES "%s %s%s",
+	before = swap_env_variable("PGOPTIONS", psprintf(SAFE_SESSION_OPTIONS "%s %s%s",
 												role != NULL ? role->option : "", options,
-												way != NULL ? ask_for_proof(way->server) : ""));
-	if (way != NULL)
-		password = set_variable("PGPASSWORD", way->password);
+												delegation != NULL ? fetch_proof_option(delegation->local_conninfo) : ""));
+	if (delegation != NULL)
+		password = swap_env_variable("PGPASSWORD", delegation->password);
 	done = run(arguments, on_line, arg);
-	(void) set_variable("PGOPTIONS", before);
-	if (way != NULL)
-		(void) set_variable("PGPASSWORD", password);
+	(void) swap_env_variable("PGOPTIONS", before);
+	if (delegation != NULL)
+		(void) swap_env_variable("PGPASSWORD", password);
 	return done;
 }

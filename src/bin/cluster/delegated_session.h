@@ -11,22 +11,22 @@
  * A way to a leader: conninfo as the role of the members, whose password that is, or NULL; server
  * has the socket here.  Returns the first session; NULL = it does not vouch, or is not heard.
  */
-extern PGconn *vouched_begin(const CommonOptions *common, char *conninfo, const char *password,
+extern PGconn *delegated_session_init(const CommonOptions *common, char *conninfo, const char *password,
 							 char *server);
 
 /* One session, on whatever way.  An option counts more than what the environment has. */
-extern PGconn *vouched_connect(const char *conninfo, const char *options);
+extern PGconn *delegated_session_connect(const char *conninfo, const char *options);
 
 /*
  * The same for a database that is not the members' own.  pg_hba.conf mostly lets their role into
  * that one only: then a common rule does more, until this command ends.
  */
-extern PGconn *vouched_enter(const char *conninfo, const char *options);
+extern PGconn *delegated_session_connect_database(const char *conninfo, const char *options);
 
 /*
  * A role by default may be all that makes a user a superuser there.  Named at the start of a
  * session it allows the options of one, and counts more than what the owner of a database has set.
  */
-extern const char *role_option(const char *conninfo);
+extern const char *get_role_startup_option(const char *conninfo);
 
 #endif							/* PGQ_DELEGATED_SESSION_H */

@@ -14,40 +14,40 @@
 
 #include "bin/host/local.h"
 
-#define SAY_EVERY_US	(10 * INT64CONST(1000000))
-#define RESTART_US		(10 * UINT64CONST(1000000))
+#define WARNING_INTERVAL_US	(10 * INT64CONST(1000000))
+#define SERVER_START_WAIT_US		(10 * UINT64CONST(1000000))
 
 void
-nap_ms(int ms)
+sleep_ms(int ms)
 {
 	(void) poll(NULL, 0, ms);
 }
 
 void
-await_own_server(const char *directory)
+wait_for_local_server(const char *directory)
 {
-	uint64		begun = boottime_us();
+	uint64		started_at = boottime_us();
 	char	   *host;
 	char	   *port;
 
 	while (directory != NULL && !server_address(directory, &host, &port) && !interrupted() &&
-		   boottime_us() - begun < RESTART_US)
-		nap_ms(50);
+		   boottime_us() - started_at < SERVER_START_WAIT_US)
+		sleep_ms(50);
 }
 
 /* One line for each server, and not again for every try. */
 static void
-say_why(const Endpoints *endpoints, const char *what, const char *of_one)
+warn_no_server_found(const Endpoints *endpoints, const char *message, const char *server_detail)
 {
-	static uint64 said_at = 0;
+	static uint64 warned_at = 0;
 
-	if (interrupted() || (said_at != 0 && boottime_us() - said_at < SAY_EVERY_US))
+	if (interrupted() || (warned_at != 0 && boottime_us() - warned_at < WARNING_INTERVAL_US))
 		return;
-	said_at = boottime_us();
-	pg_log_warning("%s; trying again", what);
+	warned_at = boottime_us();
+	pg_log_warning("%s; trying again", message);
 	for (int i = 0; i < endpoints->count; i++)
 		pg_log_warning_detail("%s: %s", endpoint_name(&endpoints->list[i]),
-							  endpoints->list[i].error != NULL ? endpoints->list[i].error : of_one);
+							  endpoints->list[i].error != NULL ? endpoints->list[i].error : server_detail);
 }
 
 /* All members that one has named; it may be down when the next leader is looked for. */
@@ -56,19 +56,19 @@ static char *known_ports = NULL;
 
 /* A role without that right would only leave errors in the server log. */
 static bool
-ask_for_members(PGconn *conn, const ConnSpec *spec)
+cache_member_addresses(PGconn *conn, const ConnSpec *spec)
 {
-	static const char *const questions[] = {
+	static const char *const queries[] = {
 		"SELECT pg_catalog.has_table_privilege(pg_catalog.to_regclass('quorum.members'), 'SELECT') AS may",
 		"SELECT pg_catalog.string_agg(host, ',') AS hosts, pg_catalog.string_agg(pg_port::text, ',') AS ports"
 		" FROM quorum.members WHERE pg_port > 0"
 	};
-	PGresult   *may = query(conn, questions[0], 0, NULL, spec->timeout_ms, NULL, NULL);
+	PGresult   *may = query(conn, queries[0], 0, NULL, spec->timeout_ms, NULL, NULL);
 	PGresult   *members = PQntuples(may) != 1 || !is_true(result_field(may, 0, "may")) ? NULL :
-		query(conn, questions[1], 0, NULL, spec->timeout_ms, NULL, NULL);
-	bool		told = PQntuples(members) == 1 && result_field(members, 0, "hosts") != NULL;
+		query(conn, queries[1], 0, NULL, spec->timeout_ms, NULL, NULL);
+	bool		found = PQntuples(members) == 1 && result_field(members, 0, "hosts") != NULL;
 
-	if (told)
+	if (found)
 	{
 		free(known_hosts);
 		free(known_ports);
@@ -77,89 +77,89 @@ ask_for_members(PGconn *conn, const ConnSpec *spec)
 	}
 	PQclear(may);
 	PQclear(members);
-	return told;
+	return found;
 }
 
 /* Which of the servers that have answered; the caller gets its connection.  NULL: none. */
-typedef Endpoint *(*Choose) (Endpoints *endpoints);
+typedef Endpoint *(*ChooseEndpointFn) (Endpoints *endpoints);
 
 /* Whoever is found is asked for the others at once: it may be the only one that was named. */
 static PGconn *
-ask_servers(Endpoints *endpoints, ConnSpec *spec, const char *question, Choose choose)
+query_and_choose_server(Endpoints *endpoints, ConnSpec *spec, const char *sql, ChooseEndpointFn choose)
 {
 	Endpoint   *chosen;
 	PGconn	   *conn = NULL;
 
-	endpoints_query(endpoints, spec, question);
+	endpoints_query(endpoints, spec, sql);
 	chosen = choose(endpoints);
 	if (chosen != NULL)
 	{
 		conn = chosen->conn;
 		chosen->conn = NULL;
-		if (ask_for_members(conn, spec))
+		if (cache_member_addresses(conn, spec))
 			return conn;
 	}
 	for (int i = 0; i < endpoints->count; i++)
 	{
 		if (endpoints->list[i].error == NULL && endpoints->list[i].conn != NULL)
-			(void) ask_for_members(endpoints->list[i].conn, spec);
+			(void) cache_member_addresses(endpoints->list[i].conn, spec);
 	}
 	return conn;
 }
 
 /* what, of_one: what is said when there is none, and of each that has answered. */
 static PGconn *
-find_server(ConnSpec *spec, const char *question, Choose choose, const char *what,
-			const char *of_one)
+find_server(ConnSpec *spec, const char *sql, ChooseEndpointFn choose, const char *message,
+			const char *server_detail)
 {
 	Endpoints  *endpoints = pg_malloc0(sizeof(Endpoints));
 	PGconn	   *conn;
 
 	endpoints_add(endpoints, spec_get_option(spec, spec_get_option(spec, "host") ? "host" : "hostaddr"),
 				  spec_get_option(spec, "port"));
-	conn = ask_servers(endpoints, spec, question, choose);
+	conn = query_and_choose_server(endpoints, spec, sql, choose);
 	if (conn == NULL && known_hosts != NULL)
 	{
 		endpoints_close(endpoints);
 		endpoints_add(endpoints, known_hosts, known_ports);
-		conn = ask_servers(endpoints, spec, question, choose);
+		conn = query_and_choose_server(endpoints, spec, sql, choose);
 	}
 	if (conn == NULL)
-		say_why(endpoints, what, of_one);
+		warn_no_server_found(endpoints, message, server_detail);
 	endpoints_close(endpoints);
 	free(endpoints);
 	return conn;
 }
 
 static bool
-has_answer(const Endpoint *e)
+has_single_row(const Endpoint *e)
 {
 	return e->error == NULL && e->result_count > 0 && PQntuples(e->results[0]) == 1;
 }
 
 static Endpoint *
-choose_serving(Endpoints *endpoints)
+choose_primary(Endpoints *endpoints)
 {
 	for (int i = 0; i < endpoints->count; i++)
 	{
 		Endpoint   *e = &endpoints->list[i];
 
-		if (has_answer(e) && !is_true(PQgetvalue(e->results[0], 0, 0)))
+		if (has_single_row(e) && !is_true(PQgetvalue(e->results[0], 0, 0)))
 			return e;
 	}
 	return NULL;
 }
 
 PGconn *
-serving_connect(ConnSpec *spec)
+connect_to_primary(ConnSpec *spec)
 {
 	/* a leader whose lease is over refuses to read */
-	return find_server(spec, "SELECT pg_is_in_recovery()", choose_serving,
+	return find_server(spec, "SELECT pg_is_in_recovery()", choose_primary,
 					   "no server takes writes now", "it is a standby");
 }
 
 static Endpoint *
-choose_informed(Endpoints *endpoints)
+choose_highest_term(Endpoints *endpoints)
 {
 	Endpoint   *best = NULL;
 	long		newest = 0;
@@ -168,7 +168,7 @@ choose_informed(Endpoints *endpoints)
 	{
 		Endpoint   *e = &endpoints->list[i];
 
-		if (!has_answer(e) || atol(result_field(e->results[0], 0, "term")) <= newest)
+		if (!has_single_row(e) || atol(result_field(e->results[0], 0, "term")) <= newest)
 			continue;
 		newest = atol(result_field(e->results[0], 0, "term"));
 		best = e;
@@ -177,8 +177,8 @@ choose_informed(Endpoints *endpoints)
 }
 
 PGconn *
-informed_connect(ConnSpec *spec, const char *who_leads)
+connect_to_highest_term_member(ConnSpec *spec, const char *leader_sql)
 {
-	return find_server(spec, who_leads, choose_informed, "no server knows a leader now",
+	return find_server(spec, leader_sql, choose_highest_term, "no server knows a leader now",
 					   "it knows none");
 }

@@ -19,14 +19,14 @@
 #include "delegated_session.h"
 
 bool
-role_needs_network(const CommonOptions *common)
+role_needs_tcp_connection(const CommonOptions *common)
 {
 	char	   *host;
 	char	   *port;
 
 	return common->directory != NULL && common->host == NULL &&
 		server_address(common->directory, &host, &port) &&
-		spec_socket_refuses(host, port, common->username);
+		socket_rejects_role(host, port, common->username);
 }
 
 /*
@@ -34,7 +34,7 @@ role_needs_network(const CommonOptions *common)
  * member has answered, it can be reached again.
  */
 static void
-append_member(PQExpBuffer hosts, PQExpBuffer ports, const Survey *survey, const Member *member,
+append_member_address(PQExpBuffer hosts, PQExpBuffer ports, const Survey *survey, const Member *member,
 			  const CommonOptions *common)
 {
 	const char *host = member->host;
@@ -45,17 +45,17 @@ append_member(PQExpBuffer hosts, PQExpBuffer ports, const Survey *survey, const 
 
 	if (port == NULL || strcmp(member->kind, "witness") == 0)
 		return;
-	if (survey->spec->source == FROM_DIRECTORY && member->own == &survey->endpoints.list[0] &&
+	if (survey->spec->source == FROM_DIRECTORY && member->endpoint == &survey->endpoints.list[0] &&
 		server_address(common->directory, &socket_directory, &socket_port))
 	{
-		refuses = spec_socket_refuses(socket_directory, socket_port, common->username);
+		refuses = socket_rejects_role(socket_directory, socket_port, common->username);
 		if (!refuses)
 			host = socket_directory;
 	}
-	if (!refuses && member->own != NULL && member->own->host != NULL && member->own->port != NULL)
+	if (!refuses && member->endpoint != NULL && member->endpoint->host != NULL && member->endpoint->port != NULL)
 	{
-		host = host != member->host ? host : member->own->host;
-		port = member->own->port;
+		host = host != member->host ? host : member->endpoint->host;
+		port = member->endpoint->port;
 	}
 	appendPQExpBuffer(hosts, "%s%s", hosts->len > 0 ? "," : "", host);
 	appendPQExpBuffer(ports, "%s%s", ports->len > 0 ? "," : "", port);
@@ -63,33 +63,33 @@ append_member(PQExpBuffer hosts, PQExpBuffer ports, const Survey *survey, const 
 
 /* The leader first: libpq asks them in turn, and stays at the primary. */
 static void
-append_members(PQExpBuffer text, const Survey *survey, const CommonOptions *common)
+append_all_hosts(PQExpBuffer text, const Survey *survey, const CommonOptions *common)
 {
 	PQExpBuffer hosts = createPQExpBuffer();
 	PQExpBuffer ports = createPQExpBuffer();
 
-	append_member(hosts, ports, survey, survey->leader, common);
+	append_member_address(hosts, ports, survey, survey->leader, common);
 	for (int i = 0; i < survey->count; i++)
 	{
 		if (&survey->members[i] != survey->leader)
-			append_member(hosts, ports, survey, &survey->members[i], common);
+			append_member_address(hosts, ports, survey, &survey->members[i], common);
 	}
-	append_keyword(text, "host", hosts->data);
-	append_keyword(text, "port", ports->data);
-	append_keyword(text, "hostaddr", "");	/* of the environment: it would be for one host */
+	append_conninfo_keyword(text, "host", hosts->data);
+	append_conninfo_keyword(text, "port", ports->data);
+	append_conninfo_keyword(text, "hostaddr", "");	/* of the environment: it would be for one host */
 }
 
 static void
-append_one(PQExpBuffer text, const Survey *survey, const Member *member, const CommonOptions *common)
+append_single_host(PQExpBuffer text, const Survey *survey, const Member *member, const CommonOptions *common)
 {
 	PQExpBuffer host = createPQExpBuffer();
 	PQExpBuffer port = createPQExpBuffer();
 
 	if (member != NULL)
-		append_member(host, port, survey, member, common);
-	append_keyword(text, "host", host->data);
-	append_keyword(text, "port", port->data);
-	append_keyword(text, "hostaddr", "");
+		append_member_address(host, port, survey, member, common);
+	append_conninfo_keyword(text, "host", host->data);
+	append_conninfo_keyword(text, "port", port->data);
+	append_conninfo_keyword(text, "hostaddr", "");
 }
 
 /*
@@ -97,29 +97,29 @@ append_one(PQExpBuffer text, const Survey *survey, const Member *member, const C
  * are for members; how its servers prove who they are holds for everybody.
  */
 static void
-append_rest(PQExpBuffer text, const ConnSpec *spec, bool as_member)
+append_other_options(PQExpBuffer text, const ConnSpec *spec, bool as_member)
 {
 	PQconninfoOption *defaults = PQconndefaults();
 
-	for (PQconninfoOption *o = spec->options, *usual = defaults; o->keyword != NULL; o++, usual++)
+	for (PQconninfoOption *o = spec->options, *default_option = defaults; o->keyword != NULL; o++, default_option++)
 	{
-		static const char *const own[] = {"host", "hostaddr", "port", "dbname", "password",
+		static const char *const excluded[] = {"host", "hostaddr", "port", "dbname", "password",
 		"target_session_attrs", "connect_timeout", "fallback_application_name"};
 		bool		skip = o->val == NULL || o->val[0] == '\0' ||
-			(usual->val != NULL && strcmp(o->val, usual->val) == 0);
+			(default_option->val != NULL && strcmp(o->val, default_option->val) == 0);
 
-		for (size_t i = 0; i < lengthof(own); i++)
-			skip |= strcmp(o->keyword, own[i]) == 0;
+		for (size_t i = 0; i < lengthof(excluded); i++)
+			skip |= strcmp(o->keyword, excluded[i]) == 0;
 		if (spec->source == FROM_DIRECTORY && !as_member)
 			skip |= strcmp(o->keyword, "sslmode") != 0 && strcmp(o->keyword, "sslrootcert") != 0;
 		if (spec->source != FROM_OPTIONS)
 			skip |= strcmp(o->keyword, "sslpassword") == 0;
 		if (!skip)
-			append_keyword(text, o->keyword, o->val);
+			append_conninfo_keyword(text, o->keyword, o->val);
 	}
 	PQconninfoFree(defaults);
-	append_keyword(text, "target_session_attrs", "primary");
-	append_keyword(text, "connect_timeout", "3");
+	append_conninfo_keyword(text, "target_session_attrs", "primary");
+	append_conninfo_keyword(text, "connect_timeout", "3");
 }
 
 /* A role that may not look at the cluster gets the one of the named hosts that serves. */
@@ -131,61 +131,61 @@ append_named_hosts(PQExpBuffer text, const ConnSpec *spec)
 	for (size_t i = 0; i < lengthof(keywords); i++)
 	{
 		if (spec_get_option(spec, keywords[i]) != NULL)
-			append_keyword(text, keywords[i], spec_get_option(spec, keywords[i]));
+			append_conninfo_keyword(text, keywords[i], spec_get_option(spec, keywords[i]));
 	}
 }
 
 /* False with a message: there is no leader, or nobody who could be asked. */
 static bool
-is_findable(const Survey *survey)
+check_leader_discoverable(const Survey *survey)
 {
 	if (survey->leader != NULL ||
 		(survey->reference == NULL && survey->spec->source == FROM_OPTIONS))
 		return true;
 	if (survey->reference == NULL)
-		survey_report_nobody(survey);
+		survey_report_unreachable(survey);
 	else
 		survey_report_leaderless(survey);
 	return false;
 }
 
 /* The session in which that was tried; leader_connect() goes on with it. */
-static PGconn *tried = NULL;
+static PGconn *delegated_conn = NULL;
 
 /*
  * The own role is not let in by the leader, and the server on this host vouches for it: then the
  * way there is that of the members.  False: text is as it was.
  */
 static bool
-go_as_owner(PQExpBuffer text, const Survey *survey, const CommonOptions *common)
+try_delegated_login(PQExpBuffer text, const Survey *survey, const CommonOptions *common)
 {
 	const ConnSpec *spec = survey->spec;
 	PGconn	   *conn = PQconnectdb(text->data);
-	bool		let_in = PQstatus(conn) == CONNECTION_OK;
-	PQExpBuffer way = createPQExpBuffer();
+	bool		accepted = PQstatus(conn) == CONNECTION_OK;
+	PQExpBuffer leader = createPQExpBuffer();
 	PQExpBuffer server = createPQExpBuffer();
 
 	PQfinish(conn);
-	if (let_in || spec->fallback == NULL || spec_get_option(spec, "user") == NULL ||
+	if (accepted || spec->fallback == NULL || spec_get_option(spec, "user") == NULL ||
 		survey->leader->pg_port == NULL)
-		return let_in;
-	append_keyword(server, "host", spec_get_option(spec->fallback, "host"));
-	append_keyword(server, "port", spec_get_option(spec->fallback, "port"));
-	append_keyword(server, "dbname", spec_get_option(spec->fallback, "dbname"));
-	append_keyword(server, "connect_timeout", "3");
+		return accepted;
+	append_conninfo_keyword(server, "host", spec_get_option(spec->fallback, "host"));
+	append_conninfo_keyword(server, "port", spec_get_option(spec->fallback, "port"));
+	append_conninfo_keyword(server, "dbname", spec_get_option(spec->fallback, "dbname"));
+	append_conninfo_keyword(server, "connect_timeout", "3");
 	if (common->username != NULL)
-		append_keyword(server, "user", common->username);
-	append_keyword(way, "host", survey->leader->host);
-	append_keyword(way, "port", survey->leader->pg_port);
-	append_keyword(way, "hostaddr", "");
-	append_rest(way, spec, true);
-	append_keyword(way, "dbname", spec_get_option(spec, "dbname"));
-	PQfinish(tried);
-	tried = vouched_begin(common, way->data, spec_get_option(spec, "password"), server->data);
-	if (tried == NULL)
+		append_conninfo_keyword(server, "user", common->username);
+	append_conninfo_keyword(leader, "host", survey->leader->host);
+	append_conninfo_keyword(leader, "port", survey->leader->pg_port);
+	append_conninfo_keyword(leader, "hostaddr", "");
+	append_other_options(leader, spec, true);
+	append_conninfo_keyword(leader, "dbname", spec_get_option(spec, "dbname"));
+	PQfinish(delegated_conn);
+	delegated_conn = delegated_session_init(common, leader->data, spec_get_option(spec, "password"), server->data);
+	if (delegated_conn == NULL)
 		return false;
 	resetPQExpBuffer(text);
-	appendPQExpBufferStr(text, way->data);
+	appendPQExpBufferStr(text, leader->data);
 	return true;
 }
 
@@ -194,7 +194,7 @@ go_as_owner(PQExpBuffer text, const Survey *survey, const CommonOptions *common)
  * libpq says of that names neither the member nor a way out.
  */
 static void
-tell_of_roles(const char *conninfo, const Survey *survey)
+warn_if_leader_rejects_role(const char *conninfo, const Survey *survey)
 {
 	PGconn	   *conn = PQconnectdb(conninfo);
 
@@ -212,7 +212,7 @@ tell_of_roles(const char *conninfo, const Survey *survey)
 }
 
 static PGconn *
-connect_with_password(const char *conninfo)
+connect_with_password_prompt(const char *conninfo)
 {
 	PGconn	   *conn = PQconnectdb(conninfo);
 	char	   *password;
@@ -230,133 +230,133 @@ connect_with_password(const char *conninfo)
 
 /* With quorum.connect_to of its role the session could be on another server than that one. */
 static void
-append_place(PQExpBuffer text, const Survey *survey)
+append_no_proxy_option(PQExpBuffer text, const Survey *survey)
 {
-	const char *typed = survey->spec->source == FROM_OPTIONS ? spec_get_option(survey->spec, "options") :
+	const char *user_options = survey->spec->source == FROM_OPTIONS ? spec_get_option(survey->spec, "options") :
 		getenv("PGOPTIONS");
 
-	if (survey_may_pass_on(survey))
-		append_keyword(text, "options",
-					   psprintf("%s -c quorum.connect_to=here", typed != NULL ? typed : ""));
+	if (survey_members_support_proxy(survey))
+		append_conninfo_keyword(text, "options",
+					   psprintf("%s -c quorum.connect_to=here", user_options != NULL ? user_options : ""));
 }
 
-/* standby: the only one to connect to; NULL = the leader.  owner: leader_conninfo_to_change() */
+/* standby: the only one to connect to; NULL = the leader.  owner: leader_admin_conninfo() */
 static char *
-conninfo_to(const CommonOptions *common, const char *standby, bool owner, int *code)
+build_conninfo(const CommonOptions *common, const char *standby, bool allow_delegation, int *code)
 {
 	CommonOptions		lookup = *common;
 	const char *database = NULL;
 	Survey	   *survey;
 	PQExpBuffer text = createPQExpBuffer();
 	bool		as_member;
-	bool		asked;			/* the own role may need a password there */
+	bool		may_need_password;			/* the own role may need a password there */
 
 	/* The extension, which knows the members, may be in another database. */
-	if (common->dbname != NULL && !spec_is_conninfo(common->dbname))
+	if (common->dbname != NULL && !is_connection_string(common->dbname))
 	{
 		database = common->dbname;
 		lookup.dbname = NULL;
 	}
 	if (common->directory != NULL && common->host == NULL)
 		lookup.username = NULL;
-	survey = survey_take(&lookup);
+	survey = survey_collect(&lookup);
 	*code = interrupted() ? EXIT_INTERRUPTED : survey->code;
-	if (interrupted() || !is_findable(survey))
+	if (interrupted() || !check_leader_discoverable(survey))
 		return NULL;
 	as_member = survey->spec->source != FROM_OPTIONS && spec_get_option(survey->spec, "user") != NULL &&
 		(common->username == NULL ? survey->spec->source == FROM_TOKEN :
 		 strcmp(common->username, spec_get_option(survey->spec, "user")) == 0);
 	if (standby != NULL)
-		append_one(text, survey, survey_member(survey, standby), common);
+		append_single_host(text, survey, survey_find_member(survey, standby), common);
 	else if (survey->leader != NULL)
-		append_members(text, survey, common);
+		append_all_hosts(text, survey, common);
 	else
 		append_named_hosts(text, survey->spec);
-	append_rest(text, survey->spec, as_member);
+	append_other_options(text, survey->spec, as_member);
 	if (standby != NULL)
-		append_keyword(text, "target_session_attrs", "any");
-	if (!owner)
-		append_place(text, survey);
+		append_conninfo_keyword(text, "target_session_attrs", "any");
+	if (!allow_delegation)
+		append_no_proxy_option(text, survey);
 	if (common->username != NULL)
-		append_keyword(text, "user", common->username);
-	append_keyword(text, "dbname", database != NULL ? database : spec_get_option(survey->spec, "dbname"));
+		append_conninfo_keyword(text, "user", common->username);
+	append_conninfo_keyword(text, "dbname", database != NULL ? database : spec_get_option(survey->spec, "dbname"));
 	if (spec_get_option(survey->spec, "password") != NULL &&
 		(as_member || survey->spec->source == FROM_OPTIONS))
 		setenv("PGPASSWORD", spec_get_option(survey->spec, "password"), 1);
-	asked = survey->spec->source == FROM_DIRECTORY && !as_member;
-	if (asked && standby == NULL && owner && survey->leader != NULL &&
-		go_as_owner(text, survey, common))
-		asked = false;
-	if (asked && common->username != NULL)
-		PQfinish(connect_with_password(text->data));	/* which the sessions after it have, too */
-	else if (asked && survey->leader != NULL && standby == NULL)
-		tell_of_roles(text->data, survey);
+	may_need_password = survey->spec->source == FROM_DIRECTORY && !as_member;
+	if (may_need_password && standby == NULL && allow_delegation && survey->leader != NULL &&
+		try_delegated_login(text, survey, common))
+		may_need_password = false;
+	if (may_need_password && common->username != NULL)
+		PQfinish(connect_with_password_prompt(text->data));	/* which the sessions after it have, too */
+	else if (may_need_password && survey->leader != NULL && standby == NULL)
+		warn_if_leader_rejects_role(text->data, survey);
 	endpoints_close(&survey->endpoints);
 	return text->data;
 }
 
 const CommonOptions *
-at_home(const CommonOptions *common)
+default_to_local_server(const CommonOptions *common)
 {
-	static const char *const elsewhere[] = {"PGHOST", "PGHOSTADDR", "PGSERVICE", "PGUSER"};
-	static CommonOptions home;			/* found once */
+	static const char *const variables[] = {"PGHOST", "PGHOSTADDR", "PGSERVICE", "PGUSER"};
+	static CommonOptions local;			/* found once */
 	PQExpBuffer text = createPQExpBuffer();
 	PGconn	   *conn;
 	PGresult   *result;
 	const char *directory;
 
-	for (size_t i = 0; i < lengthof(elsewhere); i++)
-		if (getenv(elsewhere[i]) != NULL)
+	for (size_t i = 0; i < lengthof(variables); i++)
+		if (getenv(variables[i]) != NULL)
 			return common;
 	if (common->directory != NULL || common->dbname != NULL || common->host != NULL ||
 		common->username != NULL || common->token != NULL)
 		return common;
-	if (home.directory != NULL)
-		return &home;
-	append_keyword(text, "dbname", "postgres");
-	append_keyword(text, "connect_timeout", "3");
+	if (local.directory != NULL)
+		return &local;
+	append_conninfo_keyword(text, "dbname", "postgres");
+	append_conninfo_keyword(text, "connect_timeout", "3");
 	if (common->port != NULL)
-		append_keyword(text, "port", common->port);
+		append_conninfo_keyword(text, "port", common->port);
 	conn = PQconnectdb(text->data);
 	result = PQexec(conn, "SELECT pg_catalog.current_setting('data_directory')");
 	directory = PQresultStatus(result) == PGRES_TUPLES_OK ? PQgetvalue(result, 0, 0) : NULL;
 	if (directory != NULL && access(psprintf("%s/" PASSWORD_FILE, directory), R_OK) == 0 &&
 		server_is_local(conn, directory))
 	{
-		home = *common;
-		home.directory = pg_strdup(directory);
-		home.port = NULL;
+		local = *common;
+		local.directory = pg_strdup(directory);
+		local.port = NULL;
 	}
 	PQclear(result);
 	PQfinish(conn);
 	destroyPQExpBuffer(text);
-	return home.directory != NULL ? &home : common;
+	return local.directory != NULL ? &local : common;
 }
 
 char *
 leader_conninfo(const CommonOptions *common, int *code)
 {
-	return conninfo_to(common, NULL, false, code);
+	return build_conninfo(common, NULL, false, code);
 }
 
 char *
-leader_conninfo_to_change(const CommonOptions *common, int *code)
+leader_admin_conninfo(const CommonOptions *common, int *code)
 {
-	char	   *conninfo = conninfo_to(at_home(common), NULL, true, code);
+	char	   *conninfo = build_conninfo(default_to_local_server(common), NULL, true, code);
 
-	PQfinish(tried);
-	tried = NULL;
+	PQfinish(delegated_conn);
+	delegated_conn = NULL;
 	return conninfo;
 }
 
 char *
 standby_conninfo(const CommonOptions *common, const char *name, int *code)
 {
-	return conninfo_to(common, name, false, code);
+	return build_conninfo(common, name, false, code);
 }
 
 const char *
-leader_standby_cluster(PGconn *conn)
+query_is_standby_cluster(PGconn *conn)
 {
 	const char *known = query_value(conn, "SELECT pg_catalog.to_regprocedure('quorum.get_turn()') IS NOT NULL",
 									0, NULL, STATEMENT_TIMEOUT_MS);
@@ -370,7 +370,7 @@ leader_standby_cluster(PGconn *conn)
  * and secrets of its own.  Members of 1.1 do not know that.
  */
 static bool
-may_change(PGconn *conn)
+allow_standby_cluster_writes(PGconn *conn)
 {
 	PGresult   *result = !is_superuser(conn) ? NULL :
 		query(conn, "SELECT pg_catalog.set_config(name, 'on', false) FROM pg_catalog.pg_settings"
@@ -381,9 +381,9 @@ may_change(PGconn *conn)
 }
 
 static bool
-is_ours(PGconn *conn)
+reset_session_and_check_extension(PGconn *conn)
 {
-	static const char question[] =
+	static const char sql[] =
 		"SELECT EXISTS (SELECT FROM pg_catalog.pg_namespace n"
 		" JOIN pg_catalog.pg_depend d ON d.classid = 'pg_catalog.pg_namespace'::pg_catalog.regclass"
 		" AND d.objid = n.oid AND d.deptype = 'e'"
@@ -398,7 +398,7 @@ is_ours(PGconn *conn)
 	bool		ours;
 
 	PQclear(result);
-	result = result != NULL ? query_checked(conn, question, 0, NULL, 5000) : NULL;
+	result = result != NULL ? query_checked(conn, sql, 0, NULL, 5000) : NULL;
 	ours = result != NULL && is_true(PQgetvalue(result, 0, 0));
 	if (result != NULL && !ours)
 	{
@@ -411,10 +411,10 @@ is_ours(PGconn *conn)
 
 /* A session there, if it is one for the functions of the extension. */
 static PGconn *
-check_session(PGconn *conn, int *code)
+prepare_admin_session(PGconn *conn, int *code)
 {
 	*code = EXIT_DEGRADED;
-	if (PQstatus(conn) == CONNECTION_OK && is_ours(conn) && may_change(conn))
+	if (PQstatus(conn) == CONNECTION_OK && reset_session_and_check_extension(conn) && allow_standby_cluster_writes(conn))
 		return conn;
 	if (PQstatus(conn) != CONNECTION_OK)
 		pg_log_error("%s", PQerrorMessage(conn));
@@ -425,21 +425,21 @@ check_session(PGconn *conn, int *code)
 PGconn *
 leader_connect(const CommonOptions *common, int *code)
 {
-	const char *conninfo = conninfo_to(at_home(common), NULL, true, code);
-	PGconn	   *conn = tried;
+	const char *conninfo = build_conninfo(default_to_local_server(common), NULL, true, code);
+	PGconn	   *conn = delegated_conn;
 
-	tried = NULL;
+	delegated_conn = NULL;
 	if (conninfo != NULL && PQstatus(conn) != CONNECTION_OK)
 	{
 		PQfinish(conn);
-		conn = connect_with_password(conninfo);
+		conn = connect_with_password_prompt(conninfo);
 	}
-	return conninfo != NULL ? check_session(conn, code) : NULL;
+	return conninfo != NULL ? prepare_admin_session(conn, code) : NULL;
 }
 
 /* The leader is late.  Says what became of the order; NULL = it was not carried out. */
 static PGresult *
-withdraw(PGconn *leader)
+cancel_timed_out_change(PGconn *leader)
 {
 	PGresult   *result = query_cancel_and_wait(leader);
 
@@ -459,19 +459,19 @@ withdraw(PGconn *leader)
 
 /* The next leader may have the change, or not. */
 PGresult *
-leader_change(PGconn *leader, const char *sql, int count, const char *const *values, int timeout_ms)
+leader_execute_change(PGconn *leader, const char *sql, int count, const char *const *values, int timeout_ms)
 {
 	PGresult   *result = query_checked(leader, sql, count, values, timeout_ms);
 
 	if (result == NULL && PQtransactionStatus(leader) == PQTRANS_ACTIVE)
-		return withdraw(leader);
+		return cancel_timed_out_change(leader);
 	if (result == NULL && PQstatus(leader) != CONNECTION_OK)
 		pg_log_error_hint("The leader may have changed. Run the same command again.");
 	return result;
 }
 
 PGconn *
-leader_database_with(const char *conninfo, const char *database, const char *options,
+leader_connect_database_with_options(const char *conninfo, const char *database, const char *options,
 					 int timeout_ms)
 {
 	PQExpBuffer text = createPQExpBuffer();
@@ -479,9 +479,9 @@ leader_database_with(const char *conninfo, const char *database, const char *opt
 	PGconn	   *conn;
 
 	appendPQExpBufferStr(text, conninfo);
-	append_keyword(text, "dbname", database);
-	conn = vouched_enter(text->data, psprintf(OPTIONS_FOR_DATABASES "%s %s",
-											  role_option(conninfo), options));
+	append_conninfo_keyword(text, "dbname", database);
+	conn = delegated_session_connect_database(text->data, psprintf(SAFE_SESSION_OPTIONS "%s %s",
+											  get_role_startup_option(conninfo), options));
 	destroyPQExpBuffer(text);
 	if (PQstatus(conn) == CONNECTION_OK)
 		result = query_checked(conn, "SET search_path = ''", 0, NULL, timeout_ms);
@@ -495,7 +495,7 @@ leader_database_with(const char *conninfo, const char *database, const char *opt
 }
 
 PGconn *
-leader_database(const char *conninfo, const char *database, int timeout_ms)
+leader_connect_database(const char *conninfo, const char *database, int timeout_ms)
 {
-	return leader_database_with(conninfo, database, "", timeout_ms);
+	return leader_connect_database_with_options(conninfo, database, "", timeout_ms);
 }

@@ -19,32 +19,32 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#define CONSOLE_MS		3000	/* for an answer of a console */
-#define LOGIN_MS		3000	/* for logins that are under way */
-#define REST_MS			1000	/* for transactions; the leader gives them a second more */
-#define WAY_MS			10000	/* until a way leads to the new leader */
+#define CONSOLE_TIMEOUT_MS		3000	/* for an answer of a console */
+#define LOGIN_WAIT_MS		3000	/* for logins that are under way */
+#define DRAIN_WAIT_MS			1000	/* for transactions; the leader gives them a second more */
+#define ROUTE_TIMEOUT_MS			10000	/* until a way leads to the new leader */
 #define SETTLE_MS		5000	/* ... and not through another member: two checks of HAProxy */
-#define RESUME_MS		30000	/* for a console that cannot be reached */
-#define KEEP_MS			900000	/* for all that this program does meanwhile */
-#define WAYS_MAX		32
+#define RESUME_TIMEOUT_MS		30000	/* for a console that cannot be reached */
+#define MAX_PAUSE_MS			900000	/* for all that this program does meanwhile */
+#define ROUTES_MAX		32
 
 /* How a pgbouncer reaches its server, as seen from here. */
-typedef struct Way
+typedef struct Route
 {
 	char	   *host;
 	char	   *port;
 	char	   *user;
 	char	   *password;
 	char	   *database;
-	bool		searches;		/* something that looks for the leader listens there, no server */
-} Way;
+	bool		load_balanced;		/* something that looks for the leader listens there, no server */
+} Route;
 
-static const char *consoles[POOLERS_MAX];
+static const char *consoles[PGBOUNCERS_MAX];
 static int	console_count;
-static Way	ways[WAYS_MAX];
-static int	way_count;
-static pid_t keeper;
-static int	keeper_pipe = -1;
+static Route	routes[ROUTES_MAX];
+static int	route_count;
+static pid_t resumer_pid;
+static int	resumer_pipe = -1;
 
 static PGconn *
 open_console(const char *conninfo)
@@ -57,9 +57,9 @@ open_console(const char *conninfo)
 
 /* Has the console answered by then? */
 static bool
-answers(PGconn *console, int64 give_up_at)
+wait_for_console_response(PGconn *console, int64 deadline)
 {
-	while (PQisBusy(console) && monotonic_ms() < give_up_at && !interrupted())
+	while (PQisBusy(console) && monotonic_ms() < deadline && !interrupted())
 	{
 		struct pollfd line = {PQsocket(console), POLLIN, 0};
 
@@ -72,12 +72,12 @@ answers(PGconn *console, int64 give_up_at)
 
 /* The console knows no other protocol than that of PQsendQuery().  NULL: no answer. */
 static PGresult *
-ask_console(PGconn *console, const char *sql)
+run_console_command(PGconn *console, const char *sql)
 {
 	PGresult   *result = NULL;
 	PGresult   *next;
 
-	if (!PQsendQuery(console, sql) || !answers(console, monotonic_ms() + CONSOLE_MS))
+	if (!PQsendQuery(console, sql) || !wait_for_console_response(console, monotonic_ms() + CONSOLE_TIMEOUT_MS))
 		return NULL;
 	while ((next = PQgetResult(console)) != NULL)
 	{
@@ -88,9 +88,9 @@ ask_console(PGconn *console, const char *sql)
 }
 
 static PGresult *
-show(PGconn *console, const char *sql)
+run_show_command(PGconn *console, const char *sql)
 {
-	PGresult   *result = ask_console(console, sql);
+	PGresult   *result = run_console_command(console, sql);
 
 	if (PQresultStatus(result) == PGRES_TUPLES_OK)
 		return result;
@@ -114,7 +114,7 @@ is_loopback(const char *host)
  * of the console.
  */
 static void
-add_way(const PGconn *console, const PGconn *leader, const PGresult *databases, int row)
+add_route(const PGconn *console, const PGconn *leader, const PGresult *databases, int row)
 {
 	const PGconn *role = leader != NULL ? leader : console;
 	const char *host = result_field(databases, row, "host");
@@ -127,19 +127,19 @@ add_way(const PGconn *console, const PGconn *leader, const PGresult *databases, 
 
 	if (is_loopback(host) && address != NULL && address[0] != '\0')
 		host = address;
-	for (int i = 0; i < way_count; i++)
+	for (int i = 0; i < route_count; i++)
 	{
-		if (strcmp(ways[i].host, host) == 0 && strcmp(ways[i].port, port) == 0)
+		if (strcmp(routes[i].host, host) == 0 && strcmp(routes[i].port, port) == 0)
 			return;
 	}
-	if (way_count < WAYS_MAX)
-		ways[way_count++] = (Way) {pg_strdup(host), pg_strdup(port), pg_strdup(PQuser(role)),
+	if (route_count < ROUTES_MAX)
+		routes[route_count++] = (Route) {pg_strdup(host), pg_strdup(port), pg_strdup(PQuser(role)),
 		pg_strdup(PQpass(role)), pg_strdup(database), false};
 }
 
 /* Does the session end where the connection does?  By a socket of the server it has no address. */
 static bool
-is_direct(PGconn *conn, const PGresult *row)
+is_direct_connection(PGconn *conn, const PGresult *row)
 {
 	const char *address = PQhostaddr(conn);
 
@@ -153,27 +153,27 @@ is_direct(PGconn *conn, const PGresult *row)
  * other one than the member that is reached.
  */
 static bool
-leads_there(const Way *way, bool itself, bool *direct, char **why)
+route_reaches_primary(const Route *route, bool no_proxy, bool *direct, char **reason)
 {
 	static const char sql[] =
 		"SELECT pg_catalog.pg_is_in_recovery(), pg_catalog.host(pg_catalog.inet_server_addr()),"
 		" pg_catalog.inet_server_port()";
 	const char *keywords[] = {"host", "port", "user", "password", "dbname", "connect_timeout",
-	"fallback_application_name", itself ? "options" : NULL, NULL};
-	const char *values[] = {way->host, way->port, way->user, way->password, way->database, "2",
+	"fallback_application_name", no_proxy ? "options" : NULL, NULL};
+	const char *values[] = {route->host, route->port, route->user, route->password, route->database, "2",
 	"pg_quorum", "-c quorum.connect_to=here", NULL};
 	PGconn	   *conn = PQconnectdbParams(keywords, values, 0);
 	PGresult   *result = NULL;
 	bool		leads = false;
 
 	if (PQstatus(conn) != CONNECTION_OK)
-		*why = pg_strdup(PQerrorMessage(conn));
+		*reason = pg_strdup(PQerrorMessage(conn));
 	else
 	{
-		result = query(conn, sql, 0, NULL, CONSOLE_MS, NULL, NULL);
+		result = query(conn, sql, 0, NULL, CONSOLE_TIMEOUT_MS, NULL, NULL);
 		leads = PQresultStatus(result) == PGRES_TUPLES_OK && *PQgetvalue(result, 0, 0) == 'f';
-		*direct = leads && is_direct(conn, result);
-		*why = pg_strdup("it leads to a standby");
+		*direct = leads && is_direct_connection(conn, result);
+		*reason = pg_strdup("it leads to a standby");
 	}
 	PQclear(result);
 	PQfinish(conn);
@@ -182,21 +182,21 @@ leads_there(const Way *way, bool itself, bool *direct, char **why)
 
 /* Older members, and another pgbouncer on the way, refuse to be asked for themselves. */
 static bool
-learn_way(Way *way, char **why)
+probe_route(Route *route, char **reason)
 {
 	bool		direct;
 
-	way->searches = leads_there(way, true, &direct, why) && !direct;
-	return way->searches || leads_there(way, false, &direct, why);
+	route->load_balanced = route_reaches_primary(route, true, &direct, reason) && !direct;
+	return route->load_balanced || route_reaches_primary(route, false, &direct, reason);
 }
 
 static bool
-learn_ways(const char *conninfo, const PGconn *leader)
+discover_routes(const char *conninfo, const PGconn *leader)
 {
 	PGconn	   *console = open_console(conninfo);
 	PGresult   *databases;
-	int			known = way_count;
-	char	   *why;
+	int			known = route_count;
+	char	   *reason;
 
 	if (PQstatus(console) != CONNECTION_OK)
 	{
@@ -206,21 +206,21 @@ learn_ways(const char *conninfo, const PGconn *leader)
 		PQfinish(console);
 		return false;
 	}
-	databases = show(console, "SHOW DATABASES");
+	databases = run_show_command(console, "SHOW DATABASES");
 	for (int i = 0; databases != NULL && i < PQntuples(databases); i++)
-		add_way(console, leader, databases, i);
+		add_route(console, leader, databases, i);
 	PQclear(databases);
 	PQfinish(console);
-	for (int i = known; databases != NULL && i < way_count; i++)
+	for (int i = known; databases != NULL && i < route_count; i++)
 	{
-		if (learn_way(&ways[i], &why))
+		if (probe_route(&routes[i], &reason))
 			continue;
 		pg_log_error("the way of pgbouncer does not lead to the leader: host=%s port=%s",
-					 ways[i].host, ways[i].port);
-		pg_log_error_detail("%s", why);
+					 routes[i].host, routes[i].port);
+		pg_log_error_detail("%s", reason);
 		pg_log_error_hint("Role \"%s\" must be accepted there, as pgbouncer continues when it finds "
-						  "the new leader in that way.", ways[i].user);
-		way_count = known;
+						  "the new leader in that way.", routes[i].user);
+		route_count = known;
 		return false;
 	}
 	return databases != NULL;
@@ -228,32 +228,32 @@ learn_ways(const char *conninfo, const PGconn *leader)
 
 /* Does the console refuse, and in these words? */
 static bool
-refuses(const PGresult *result, const char *words)
+failed_with_message(const PGresult *result, const char *substring)
 {
 	return PQresultStatus(result) == PGRES_FATAL_ERROR &&
-		strstr(PQresultErrorMessage(result), words) != NULL;
+		strstr(PQresultErrorMessage(result), substring) != NULL;
 }
 
 /* One that does not answer is asked again: it may be that only the connection was lost. */
 static bool
-resume(const char *conninfo)
+send_resume(const char *conninfo)
 {
-	int64		give_up_at = monotonic_ms() + RESUME_MS;
+	int64		deadline = monotonic_ms() + RESUME_TIMEOUT_MS;
 	bool		resumed;
 
 	for (;;)
 	{
 		PGconn	   *console = open_console(conninfo);
 		PGresult   *result = PQstatus(console) != CONNECTION_OK ? NULL :
-			ask_console(console, "RESUME");
+			run_console_command(console, "RESUME");
 
 		/* one that was started again is not paused */
-		resumed = PQresultStatus(result) == PGRES_COMMAND_OK || refuses(result, "not paused");
+		resumed = PQresultStatus(result) == PGRES_COMMAND_OK || failed_with_message(result, "not paused");
 		PQclear(result);
 		PQfinish(console);
 		if (resumed)
 			return true;
-		if (monotonic_ms() >= give_up_at)
+		if (monotonic_ms() >= deadline)
 			return false;
 		pg_usleep(100 * 1000);
 	}
@@ -264,37 +264,37 @@ resume(const char *conninfo)
  * paused, or that refused: it is not resumed here.
  */
 static void
-wait_for_end(int until, bool *others)
+wait_for_pipe_close(int pipe_fd, bool *skip_resume)
 {
-	struct pollfd end = {until, POLLIN, 0};
-	int64		give_up_at = monotonic_ms() + KEEP_MS;
+	struct pollfd end = {pipe_fd, POLLIN, 0};
+	int64		deadline = monotonic_ms() + MAX_PAUSE_MS;
 	unsigned char number;
 
-	while (monotonic_ms() < give_up_at && poll(&end, 1, (int) (give_up_at - monotonic_ms())) > 0 &&
-		   read(until, &number, 1) == 1)
-		others[number % POOLERS_MAX] = true;
+	while (monotonic_ms() < deadline && poll(&end, 1, (int) (deadline - monotonic_ms())) > 0 &&
+		   read(pipe_fd, &number, 1) == 1)
+		skip_resume[number % PGBOUNCERS_MAX] = true;
 }
 
 static void
-keep(int until)
+resumer_main(int pipe_fd)
 {
-	bool		others[POOLERS_MAX] = {false};
+	bool		skip_resume[PGBOUNCERS_MAX] = {false};
 	int64		ended_at;
 	int			failed = 0;
 	bool		direct;
-	char	   *why;
+	char	   *reason;
 
-	wait_for_end(until, others);
+	wait_for_pipe_close(pipe_fd, skip_resume);
 	ended_at = monotonic_ms();
-	for (int i = 0; i < way_count; i++)
+	for (int i = 0; i < route_count; i++)
 	{
-		while (!leads_there(&ways[i], ways[i].searches && monotonic_ms() < ended_at + SETTLE_MS,
-							&direct, &why) && monotonic_ms() < ended_at + WAY_MS)
+		while (!route_reaches_primary(&routes[i], routes[i].load_balanced && monotonic_ms() < ended_at + SETTLE_MS,
+							&direct, &reason) && monotonic_ms() < ended_at + ROUTE_TIMEOUT_MS)
 			pg_usleep(10 * 1000);
 	}
 	for (int i = 0; i < console_count; i++)
 	{
-		if (others[i] || resume(consoles[i]))
+		if (skip_resume[i] || send_resume(consoles[i]))
 			continue;
 		pg_log_error("could not resume pgbouncer: %s", consoles[i]);
 		pg_log_error_hint("Its clients wait. Run RESUME in its admin console.");
@@ -306,14 +306,14 @@ keep(int until)
 
 /* What ends this program from a terminal or a service manager shall not end the keeper. */
 static bool
-start_keeper(const PGconn *leader)
+start_resumer(const PGconn *leader)
 {
 	int			ends[2];
 
 	fflush(stdout);
-	if (pipe(ends) != 0 || (keeper = fork()) < 0)
+	if (pipe(ends) != 0 || (resumer_pid = fork()) < 0)
 		return refuse("could not start a process: %m", NULL);
-	if (keeper == 0)
+	if (resumer_pid == 0)
 	{
 		(void) setsid();
 		signal(SIGINT, SIG_IGN);
@@ -322,18 +322,18 @@ start_keeper(const PGconn *leader)
 		close(ends[1]);
 		if (leader != NULL)
 			close(PQsocket(leader));
-		keep(ends[0]);
+		resumer_main(ends[0]);
 	}
 	close(ends[0]);
-	keeper_pipe = ends[1];
+	resumer_pipe = ends[1];
 	return true;
 }
 
 /* pgbouncer would send away the clients that wait for a login that then fails. */
 static bool
-logs_in(PGconn *console)
+has_pending_server_logins(PGconn *console)
 {
-	PGresult   *pools = show(console, "SHOW POOLS");
+	PGresult   *pools = run_show_command(console, "SHOW POOLS");
 	bool		found = false;
 
 	for (int i = 0; pools != NULL && i < PQntuples(pools); i++)
@@ -348,15 +348,15 @@ logs_in(PGconn *console)
 
 /* What the console says to PAUSE, when it has answered.  False: clients are not held. */
 static bool
-is_paused(PGconn *console, unsigned char number)
+check_pause_result(PGconn *console, unsigned char number)
 {
 	PGresult   *result = PQgetResult(console);
-	bool		before = refuses(result, "already");
-	bool		paused = before || PQresultStatus(result) == PGRES_COMMAND_OK;
+	bool		already_paused = failed_with_message(result, "already");
+	bool		paused = already_paused || PQresultStatus(result) == PGRES_COMMAND_OK;
 
-	if (!paused || before)
-		(void) !write(keeper_pipe, &number, 1);
-	if (before)
+	if (!paused || already_paused)
+		(void) !write(resumer_pipe, &number, 1);
+	if (already_paused)
 		pg_log_info("a pgbouncer was paused already, and stays so: %s", consoles[number]);
 	else if (!paused)
 	{
@@ -369,36 +369,36 @@ is_paused(PGconn *console, unsigned char number)
 }
 
 bool
-poolers_pause(const char *const *conninfos, int count, PGconn *leader)
+pgbouncer_pause_all(const char *const *conninfos, int count, PGconn *leader)
 {
-	static PGconn *opened[POOLERS_MAX]; /* until this program ends: PAUSE may still wait */
-	int64		login_until = monotonic_ms() + LOGIN_MS;
-	int64		rest_until;
+	static PGconn *opened[PGBOUNCERS_MAX]; /* until this program ends: PAUSE may still wait */
+	int64		login_deadline = monotonic_ms() + LOGIN_WAIT_MS;
+	int64		drain_deadline;
 	bool		held = true;
 
 	for (int i = 0; i < count; i++)
 	{
-		if (learn_ways(conninfos[i], leader))
+		if (discover_routes(conninfos[i], leader))
 			consoles[console_count++] = conninfos[i];
 		else if (leader != NULL)
 			return false;
 	}
-	if (console_count == 0 || !start_keeper(leader))
+	if (console_count == 0 || !start_resumer(leader))
 		return false;
 	for (int i = 0; i < console_count; i++)
 	{
 		opened[i] = open_console(consoles[i]);
-		while (PQstatus(opened[i]) == CONNECTION_OK && logs_in(opened[i]) &&
-			   monotonic_ms() < login_until && !interrupted())
+		while (PQstatus(opened[i]) == CONNECTION_OK && has_pending_server_logins(opened[i]) &&
+			   monotonic_ms() < login_deadline && !interrupted())
 			pg_usleep(10 * 1000);
 		if (!PQsendQuery(opened[i], "PAUSE"))
 			pg_log_warning("could not pause pgbouncer: %s", PQerrorMessage(opened[i]));
 	}
-	rest_until = monotonic_ms() + REST_MS;
+	drain_deadline = monotonic_ms() + DRAIN_WAIT_MS;
 	for (int i = 0; i < console_count; i++)
 	{
-		if (answers(opened[i], rest_until))
-			held = is_paused(opened[i], (unsigned char) i) && held;
+		if (wait_for_console_response(opened[i], drain_deadline))
+			held = check_pause_result(opened[i], (unsigned char) i) && held;
 		else if (!interrupted())
 			pg_log_info("transactions still run in a pgbouncer: the leader ends them");
 	}
@@ -406,15 +406,15 @@ poolers_pause(const char *const *conninfos, int count, PGconn *leader)
 }
 
 bool
-poolers_resume(void)
+pgbouncer_resume_all(void)
 {
 	int			status = 0;
 
-	if (keeper <= 0)
+	if (resumer_pid <= 0)
 		return true;
-	close(keeper_pipe);
-	while (waitpid(keeper, &status, 0) < 0 && errno == EINTR)
+	close(resumer_pipe);
+	while (waitpid(resumer_pid, &status, 0) < 0 && errno == EINTR)
 		;
-	keeper = 0;
+	resumer_pid = 0;
 	return status == 0;
 }

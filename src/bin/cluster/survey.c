@@ -11,7 +11,7 @@
 #include "bin/base/file_io.h"
 
 /* Two results: the node itself, then its members. */
-static const char question[] =
+static const char status_sql[] =
 "SELECT s.*, extract(epoch FROM s.lease_left)::float8 AS lease_left_seconds,"
 " pg_catalog.current_setting('server_version') AS version, r.stream, r.counted, r.why_not"
 " FROM quorum.status s LEFT JOIN (SELECT coalesce(state,"
@@ -23,7 +23,7 @@ static const char question[] =
 " WHERE direction = 'to' AND state = 'streaming') r ON r.node = m.name ORDER BY m.node_id";
 
 static const char *
-own_status(const Endpoint *e, const char *column)
+endpoint_status_field(const Endpoint *e, const char *column)
 {
 	return e != NULL && e->error == NULL ? result_field(e->results[0], 0, column) : NULL;
 }
@@ -31,42 +31,42 @@ own_status(const Endpoint *e, const char *column)
 static bool
 is_member(const Endpoint *e)
 {
-	const char *membership = own_status(e, "membership");
+	const char *membership = endpoint_status_field(e, "membership");
 
 	return membership != NULL && strcmp(membership, "member") == 0;
 }
 
 static bool
-serves(const Endpoint *e)
+is_writable_leader(const Endpoint *e)
 {
-	const char *role = own_status(e, "role");
-	const char *gate = own_status(e, "gate");
+	const char *role = endpoint_status_field(e, "role");
+	const char *gate = endpoint_status_field(e, "gate");
 
 	return is_member(e) && role != NULL && strcmp(role, "leader") == 0 &&
 		gate != NULL && strcmp(gate, "open") == 0;
 }
 
 static const char *
-self_name(const Endpoint *e)
+endpoint_member_name(const Endpoint *e)
 {
-	return is_member(e) ? own_status(e, "node_name") : NULL;
+	return is_member(e) ? endpoint_status_field(e, "node_name") : NULL;
 }
 
 /* Why a server that answers is none. */
 static char *
-no_member(const Endpoint *e)
+describe_unexpected_server(const Endpoint *e)
 {
-	const char *reason = own_status(e, "reason");
+	const char *reason = endpoint_status_field(e, "reason");
 
 	if (is_member(e))
-		return psprintf("it is member \"%s\"", self_name(e));
+		return psprintf("it is member \"%s\"", endpoint_member_name(e));
 	return psprintf("its server is no member: %s", reason != NULL ? reason :
-					own_status(e, "membership"));
+					endpoint_status_field(e, "membership"));
 }
 
 /* The one that serves, else the one that knows of the latest term. */
 static const Endpoint *
-find_reference(const Survey *survey)
+find_reference_endpoint(const Survey *survey)
 {
 	const Endpoint *best = NULL;
 	long		best_rank = -1;
@@ -74,12 +74,12 @@ find_reference(const Survey *survey)
 	for (int i = 0; i < survey->endpoints.count; i++)
 	{
 		const Endpoint *e = &survey->endpoints.list[i];
-		const char *term = own_status(e, "term");
+		const char *term = endpoint_status_field(e, "term");
 		long		rank;
 
 		if (!is_member(e))
 			continue;
-		rank = (term != NULL ? atol(term) : 0) * 2 + serves(e);
+		rank = (term != NULL ? atol(term) : 0) * 2 + is_writable_leader(e);
 		if (rank > best_rank)
 		{
 			best = e;
@@ -90,11 +90,11 @@ find_reference(const Survey *survey)
 }
 
 static const Endpoint *
-find_own(const Survey *survey, const char *name)
+find_member_endpoint(const Survey *survey, const char *name)
 {
 	for (int i = 0; i < survey->endpoints.count; i++)
 	{
-		const char *self = self_name(&survey->endpoints.list[i]);
+		const char *self = endpoint_member_name(&survey->endpoints.list[i]);
 
 		if (self != NULL && strcmp(self, name) == 0)
 			return &survey->endpoints.list[i];
@@ -104,7 +104,7 @@ find_own(const Survey *survey, const char *name)
 
 /* True when there is somebody to ask whom nobody asked. */
 static bool
-add_unknown_members(Survey *survey)
+add_discovered_endpoints(Survey *survey)
 {
 	int			before = survey->endpoints.count;
 	const PGresult *rows = survey->reference->results[1];
@@ -113,14 +113,14 @@ add_unknown_members(Survey *survey)
 	{
 		const char *port = result_field(rows, i, "pg_port");
 
-		if (port != NULL && find_own(survey, result_field(rows, i, "name")) == NULL)
+		if (port != NULL && find_member_endpoint(survey, result_field(rows, i, "name")) == NULL)
 			endpoints_add(&survey->endpoints, result_field(rows, i, "host"), port);
 	}
 	return survey->endpoints.count > before;
 }
 
 static int
-row_of(const Endpoint *e, const char *name)
+find_member_row(const Endpoint *e, const char *name)
 {
 	for (int i = 0; i < PQntuples(e->results[1]); i++)
 	{
@@ -132,81 +132,81 @@ row_of(const Endpoint *e, const char *name)
 
 /* Who tells about this member: the leader, or else who heard it last, or else itself. */
 static void
-find_teller(const Survey *survey, Member *member)
+choose_reporter(const Survey *survey, Member *member)
 {
 	double		best = -1;
 
-	member->teller = survey->reference;
-	member->row = row_of(survey->reference, member->name);
-	if (serves(survey->reference))
+	member->reporter = survey->reference;
+	member->row = find_member_row(survey->reference, member->name);
+	if (is_writable_leader(survey->reference))
 		return;
-	if (member->own != NULL && row_of(member->own, member->name) >= 0)
+	if (member->endpoint != NULL && find_member_row(member->endpoint, member->name) >= 0)
 	{
-		member->teller = member->own;
-		member->row = row_of(member->own, member->name);
+		member->reporter = member->endpoint;
+		member->row = find_member_row(member->endpoint, member->name);
 		return;
 	}
 	for (int i = 0; i < survey->endpoints.count; i++)
 	{
 		const Endpoint *e = &survey->endpoints.list[i];
-		int			row = is_member(e) ? row_of(e, member->name) : -1;
+		int			row = is_member(e) ? find_member_row(e, member->name) : -1;
 		const char *heard = row >= 0 ? result_field(e->results[1], row, "last_heard_seconds") : NULL;
 
 		if (heard == NULL || (best >= 0 && atof(heard) >= best))
 			continue;
 		best = atof(heard);
-		member->teller = e;
+		member->reporter = e;
 		member->row = row;
 	}
 }
 
 const char *
-member_row(const Member *member, const char *column)
+member_reported_field(const Member *member, const char *column)
 {
-	return result_field(member->teller->results[1], member->row, column);
+	return result_field(member->reporter->results[1], member->row, column);
 }
 
 const char *
-member_own(const Member *member, const char *column)
+member_status_field(const Member *member, const char *column)
 {
-	return own_status(member->own, column);
+	return endpoint_status_field(member->endpoint, column);
 }
 
 /* An older release does not know the question. */
 bool
-member_is_late(const Survey *survey, const Member *member)
+member_query_is_delayed(const Survey *survey, const Member *member)
 {
-	PGresult   *result = member->own == NULL ? NULL :
-		query(member->own->conn, "SELECT delay FROM quorum.get_late()", 0, NULL,
+	PGresult   *result = member->endpoint == NULL ? NULL :
+		query(member->endpoint->conn, "SELECT delay FROM quorum.get_late()", 0, NULL,
 			  survey->spec->timeout_ms, NULL, NULL);
-	bool		late = result != NULL && PQresultStatus(result) == PGRES_TUPLES_OK &&
+	bool		delayed = result != NULL && PQresultStatus(result) == PGRES_TUPLES_OK &&
 		PQntuples(result) > 0;
 
 	PQclear(result);
-	return late;
+	return delayed;
 }
 
 /* A member of release 1.2 is known by its own word alone. */
 bool
-member_replays_late(const Member *member)
+member_is_delayed(const Member *member)
 {
-	const char *reason = member_own(member, "reason");
+	const char *reason = member_status_field(member, "reason");
 
-	return member_row(member, "data_age") != NULL ||
+	return member_reported_field(member, "data_age") != NULL ||
 		(reason != NULL && strncmp(reason, "replays its WAL ", 16) == 0);
 }
 
 bool
 member_has_old_password(const Member *member)
 {
-	return member->denied && member->heard && member_replays_late(member) &&
+	return member->denied && member->reachable && member_is_delayed(member) &&
 		strstr(member->error, "password authentication failed") != NULL;
 }
 
 char *
 member_state_text(const Member *member)
 {
-	static const char *const words[][2] = {
+	static const char *const translations[][2] = {
 		{"stands", "is a candidate"},
 		{"streams, not counted", "streams, commits do not wait for it"},
 		{"needs rewind", "needs a rewind"},
@@ -216,34 +216,34 @@ member_state_text(const Member *member)
 	char	   *state = out != NULL ? pnstrdup(member->state, out - member->state) :
 		pg_strdup(member->state);
 
-	for (size_t i = 0; i < lengthof(words); i++)
-		if (strcmp(state, words[i][0]) == 0)
-			state = pg_strdup(words[i][1]);
+	for (size_t i = 0; i < lengthof(translations); i++)
+		if (strcmp(state, translations[i][0]) == 0)
+			state = pg_strdup(translations[i][1]);
 	return out != NULL ? psprintf("%s, out of sync", state) : state;
 }
 
 static bool
-own_is(const Member *member, const char *column, const char *value)
+status_field_equals(const Member *member, const char *column, const char *value)
 {
-	const char *found = member_own(member, column);
+	const char *found = member_status_field(member, column);
 
 	return found != NULL && strcmp(found, value) == 0;
 }
 
 static void
-describe_silent(Member *member)
+derive_state_from_reporter(Member *member)
 {
-	const char *role = member_row(member, "role");
+	const char *role = member_reported_field(member, "role");
 
-	member->heard = is_true(member_row(member, "reachable"));
-	member->reason = member_row(member, "reason");
-	member->refuses = member->error != NULL &&
+	member->reachable = is_true(member_reported_field(member, "reachable"));
+	member->reason = member_reported_field(member, "reason");
+	member->port_closed = member->error != NULL &&
 		strncmp(member->error, strerror(ECONNREFUSED), strlen(strerror(ECONNREFUSED))) == 0;
-	member->streams = is_true(member_row(member, "streamed_to"));
+	member->streaming = is_true(member_reported_field(member, "streamed_to"));
 	/* others count on a server that has just died for a lease more */
-	if (!member->heard || member->refuses)
+	if (!member->reachable || member->port_closed)
 	{
-		member->state = member->heard ? "refuses" : "unreachable";
+		member->state = member->reachable ? "refuses" : "unreachable";
 		member->reason = member->error;
 	}
 	else if (strcmp(member->kind, "witness") == 0)
@@ -251,72 +251,72 @@ describe_silent(Member *member)
 	else if (role != NULL && strcmp(role, "leader") == 0)
 		member->state = "leads";
 	else
-		member->state = member->streams && member_replays_late(member) ? "replays late" : "runs";
+		member->state = member->streaming && member_is_delayed(member) ? "replays late" : "runs";
 	if (member_has_old_password(member))
 		member->reason = "not asked: it learns the present password of the members when it replays the change";
-	else if (member->heard && !member->refuses && member->error != NULL)
+	else if (member->reachable && !member->port_closed && member->error != NULL)
 		member->reason = psprintf("not asked: %s", member->error);
 }
 
 /* In another site one member streams from the leader, the others from that one. */
 static bool
-streams_from_other(const Member *member)
+is_cascading_standby(const Member *member)
 {
-	const char *upstream = member_row(member, "upstream");
+	const char *upstream = member_reported_field(member, "upstream");
 
 	return upstream != NULL && strcmp(member->kind, "learner") == 0 &&
-		strcmp(upstream, member_own(member, "leader")) != 0;
+		strcmp(upstream, member_status_field(member, "leader")) != 0;
 }
 
 static void
-describe(Member *member)
+derive_member_state(Member *member)
 {
 	const char *why_not;
 
-	member->timeline = member_row(member, "timeline");
-	member->lsn = member_row(member, "flush_lsn");
-	if (member->own == NULL)
+	member->timeline = member_reported_field(member, "timeline");
+	member->lsn = member_reported_field(member, "flush_lsn");
+	if (member->endpoint == NULL)
 	{
-		describe_silent(member);
+		derive_state_from_reporter(member);
 		return;
 	}
-	member->heard = true;
-	member->serves = serves(member->own);
-	member->streams = own_is(member, "stream", "streaming");
+	member->reachable = true;
+	member->accepts_writes = is_writable_leader(member->endpoint);
+	member->streaming = status_field_equals(member, "stream", "streaming");
 	/* Its own word on where its log ends is newer than what others heard. */
-	if (row_of(member->own, member->name) >= 0)
+	if (find_member_row(member->endpoint, member->name) >= 0)
 	{
-		int			row = row_of(member->own, member->name);
+		int			row = find_member_row(member->endpoint, member->name);
 
-		member->timeline = result_field(member->own->results[1], row, "timeline");
-		member->lsn = result_field(member->own->results[1], row, "flush_lsn");
+		member->timeline = result_field(member->endpoint->results[1], row, "timeline");
+		member->lsn = result_field(member->endpoint->results[1], row, "flush_lsn");
 	}
-	member->reason = member_own(member, "reason");
-	if (member->serves)
+	member->reason = member_status_field(member, "reason");
+	if (member->accepts_writes)
 		member->state = "serves";
-	else if (is_true(member_own(member, "needs_rewind")))
+	else if (is_true(member_status_field(member, "needs_rewind")))
 		member->state = "needs rewind";
-	else if (own_is(member, "role", "leader"))
+	else if (status_field_equals(member, "role", "leader"))
 		member->state = "takes over";
-	else if (own_is(member, "role", "candidate") || own_is(member, "role", "pre_candidate"))
+	else if (status_field_equals(member, "role", "candidate") || status_field_equals(member, "role", "pre_candidate"))
 		member->state = "stands";
-	else if (own_is(member, "phase", "starting"))
+	else if (status_field_equals(member, "phase", "starting"))
 		member->state = "starts";
 	/* of a leader that is gone a stream may not have noticed it yet */
-	else if (member->streams && member_own(member, "leader") != NULL && member_replays_late(member))
+	else if (member->streaming && member_status_field(member, "leader") != NULL && member_is_delayed(member))
 		member->state = "replays late";
-	else if (member->streams && member_own(member, "leader") != NULL)
-		member->state = streams_from_other(member) ?
-			psprintf("streams from %s", member_row(member, "upstream")) :
-			is_true(member_own(member, "counted")) ? "streams" : "streams, not counted";
+	else if (member->streaming && member_status_field(member, "leader") != NULL)
+		member->state = is_cascading_standby(member) ?
+			psprintf("streams from %s", member_reported_field(member, "upstream")) :
+			is_true(member_status_field(member, "counted")) ? "streams" : "streams, not counted";
 	else
 		member->state = "waits";
-	if (is_true(member_row(member, "left_out")))
+	if (is_true(member_reported_field(member, "left_out")))
 		member->state = psprintf("%s, left out", member->state);
-	why_not = member->streams && member_replays_late(member) ? NULL : member_own(member, "why_not");
-	if (member->serves || own_is(member, "role", "leader"))
+	why_not = member->streaming && member_is_delayed(member) ? NULL : member_status_field(member, "why_not");
+	if (member->accepts_writes || status_field_equals(member, "role", "leader"))
 		why_not = NULL;
-	else if (member_own(member, "leader") == NULL)
+	else if (member_status_field(member, "leader") == NULL)
 		why_not = member->reason == NULL ? "it knows no leader" : NULL;
 	if (why_not != NULL && member->reason != NULL && strcmp(why_not, member->reason) != 0)
 		member->reason = psprintf("%s; %s", member->reason, why_not);
@@ -329,16 +329,16 @@ describe(Member *member)
  * follower says so whose acknowledgements count.
  */
 static const Member *
-leader_by_hearsay(const Survey *survey)
+infer_leader_from_standbys(const Survey *survey)
 {
 	for (int i = 0; i < survey->count; i++)
 	{
 		const Member *follower = &survey->members[i];
-		const char *name = member_own(follower, "leader");
-		const Member *leader = name != NULL ? survey_member(survey, name) : NULL;
+		const char *name = member_status_field(follower, "leader");
+		const Member *leader = name != NULL ? survey_find_member(survey, name) : NULL;
 
-		if (leader != NULL && leader->own == NULL && leader->heard &&
-			own_is(follower, "stream", "streaming") && is_true(member_own(follower, "counted")))
+		if (leader != NULL && leader->endpoint == NULL && leader->reachable &&
+			status_field_equals(follower, "stream", "streaming") && is_true(member_status_field(follower, "counted")))
 			return leader;
 	}
 	return NULL;
@@ -357,8 +357,8 @@ collect_members(Survey *survey)
 		member->kind = result_field(rows, i, "kind");
 		member->host = result_field(rows, i, "host");
 		member->pg_port = result_field(rows, i, "pg_port");
-		member->own = find_own(survey, member->name);
-		for (int e = 0; e < survey->endpoints.count && member->own == NULL; e++)
+		member->endpoint = find_member_endpoint(survey, member->name);
+		for (int e = 0; e < survey->endpoints.count && member->endpoint == NULL; e++)
 		{
 			const Endpoint *endpoint = &survey->endpoints.list[e];
 
@@ -366,17 +366,17 @@ collect_members(Survey *survey)
 				strcmp(endpoint->host, member->host) != 0 ||
 				strcmp(endpoint->port, member->pg_port) != 0)
 				continue;
-			member->error = endpoint->error != NULL ? endpoint->error : no_member(endpoint);
+			member->error = endpoint->error != NULL ? endpoint->error : describe_unexpected_server(endpoint);
 			member->denied = endpoint->denied;
-			member->asked = endpoint;
+			member->failed_endpoint = endpoint;
 		}
-		find_teller(survey, member);
-		describe(member);
-		if (member->serves)
+		choose_reporter(survey, member);
+		derive_member_state(member);
+		if (member->accepts_writes)
 			survey->leader = member;
 	}
 	if (survey->leader == NULL)
-		survey->leader = leader_by_hearsay(survey);
+		survey->leader = infer_leader_from_standbys(survey);
 }
 
 /*
@@ -384,7 +384,7 @@ collect_members(Survey *survey)
  * database, and the tables of the extension in the next one are not those of the cluster.
  */
 static bool
-was_disturbed(const Endpoint *e)
+is_transient_failure(const Endpoint *e)
 {
 	const char *code = e->result_count == 0 ? NULL :
 		PQresultErrorField(e->results[e->result_count - 1], PG_DIAG_SQLSTATE);
@@ -395,30 +395,30 @@ was_disturbed(const Endpoint *e)
 
 /* The server answers, but the extension is not in this database, or the role may not look. */
 static bool
-is_elsewhere(const Survey *survey)
+should_try_next_database(const Survey *survey)
 {
 	const Endpoint *e = &survey->endpoints.list[0];
 
 	return survey->reference == NULL && e->error != NULL && !e->hangs &&
-		(((e->result_count > 0 || e->step == STEP_SCHEMA_CHECK) && !was_disturbed(e)) ||
+		(((e->result_count > 0 || e->step == STEP_SCHEMA_CHECK) && !is_transient_failure(e)) ||
 		 strcmp(e->sqlstate, "3D000") == 0 || strcmp(e->sqlstate, "42501") == 0 ||
 		 strcmp(e->sqlstate, "28000") == 0);
 }
 
 /* Where the role of the members is locked out, the owner of the server still gets in. */
 static void
-ask_through_socket(Survey *survey)
+query_via_local_socket(Survey *survey)
 {
 	const Endpoint *refused = &survey->endpoints.list[0];
 
-	if (!spec_add_socket(survey->spec, &survey->endpoints))
+	if (!spec_add_socket_endpoint(survey->spec, &survey->endpoints))
 		return;
-	endpoints_query(&survey->endpoints, survey->spec->fallback, question);
-	survey->reference = find_reference(survey);
-	if (survey->reference == NULL || refused->error == NULL || survey->changes)
+	endpoints_query(&survey->endpoints, survey->spec->fallback, status_sql);
+	survey->reference = find_reference_endpoint(survey);
+	if (survey->reference == NULL || refused->error == NULL || survey->rotating_password)
 		return;
 	pg_log_warning("could not connect as members do, only through the socket: %s", refused->error);
-	pg_log_warning_hint("%s", endpoint_hint(survey->spec, refused));
+	pg_log_warning_hint("%s", endpoint_error_hint(survey->spec, refused));
 }
 
 /*
@@ -426,10 +426,10 @@ ask_through_socket(Survey *survey)
  * not be asked again by the address that the others know.
  */
 static bool
-add_noted_members(Survey *survey, const char *directory)
+add_endpoints_from_members_file(Survey *survey, const char *directory)
 {
-	Endpoint   *own = &survey->endpoints.list[0];
-	char	   *text = own->hangs && directory != NULL ?
+	Endpoint   *local = &survey->endpoints.list[0];
+	char	   *text = local->hangs && directory != NULL ?
 		file_read_if_possible(psprintf("%s/pg_quorum/members", directory)) : NULL;
 	char	   *line;
 	bool		first = true;
@@ -443,8 +443,8 @@ add_noted_members(Survey *survey, const char *directory)
 		*port++ = '\0';
 		if (first)
 		{
-			own->host = line;
-			own->port = port;
+			local->host = line;
+			local->port = port;
 		}
 		else
 			endpoints_add(&survey->endpoints, line, port);
@@ -454,72 +454,72 @@ add_noted_members(Survey *survey, const char *directory)
 }
 
 static Survey *
-ask_members(Survey *survey, const char *directory)
+run_survey(Survey *survey, const char *directory)
 {
 	survey->code = EXIT_UNREACHABLE;
 	/* A node knows others, those may know newer ones: twice is enough but for a race. */
 	for (int round = 0; round < 3; round++)
 	{
-		endpoints_query(&survey->endpoints, survey->spec, question);
-		survey->reference = find_reference(survey);
-		while (is_elsewhere(survey) && !interrupted() && spec_next_database(survey->spec))
+		endpoints_query(&survey->endpoints, survey->spec, status_sql);
+		survey->reference = find_reference_endpoint(survey);
+		while (should_try_next_database(survey) && !interrupted() && spec_next_database(survey->spec))
 		{
 			endpoints_reset(&survey->endpoints);
-			endpoints_query(&survey->endpoints, survey->spec, question);
-			survey->reference = find_reference(survey);
+			endpoints_query(&survey->endpoints, survey->spec, status_sql);
+			survey->reference = find_reference_endpoint(survey);
 		}
-		if (survey->reference == NULL && round == 0 && add_noted_members(survey, directory))
+		if (survey->reference == NULL && round == 0 && add_endpoints_from_members_file(survey, directory))
 			continue;
 		if (survey->reference == NULL && round == 0 && !interrupted())
-			ask_through_socket(survey);
-		if (survey->reference == NULL || interrupted() || !add_unknown_members(survey))
+			query_via_local_socket(survey);
+		if (survey->reference == NULL || interrupted() || !add_discovered_endpoints(survey))
 			break;
 		if (round == 0)
-			spec_find_role(survey->spec, survey->reference->conn);
+			spec_find_fallback_role(survey->spec, survey->reference->conn);
 	}
 	if (survey->reference == NULL)
 		return survey;
 	collect_members(survey);
-	survey_judge(survey);
+	survey_evaluate_health(survey);
 	return survey;
 }
 
 Survey *
-survey_take_also(const CommonOptions *common, const char *hosts, const char *ports)
+survey_collect_with_hosts(const CommonOptions *common, const char *hosts, const char *ports)
 {
 	Survey	   *survey = pg_malloc0(sizeof(Survey));
 
-	survey->spec = spec_make(common, &survey->endpoints);
-	survey->changes = common->rotating_passwords;
+	survey->spec = spec_create(common, &survey->endpoints);
+	survey->rotating_password = common->rotating_passwords;
 	if (hosts != NULL)
 		endpoints_add(&survey->endpoints, hosts, ports);
-	return ask_members(survey, survey->spec->source == FROM_DIRECTORY ? common->directory : NULL);
+	return run_survey(survey, survey->spec->source == FROM_DIRECTORY ? common->directory : NULL);
 }
 
 Survey *
-survey_take(const CommonOptions *common)
+survey_collect(const CommonOptions *common)
 {
-	return survey_take_also(common, NULL, NULL);
+	return survey_collect_with_hosts(common, NULL, NULL);
 }
 
 Survey *
-survey_again(const Survey *known)
+survey_repeat(const Survey *previous)
 {
 	Survey	   *survey = pg_malloc0(sizeof(Survey));
 
-	survey->spec = known->spec;
-	survey->borrowed = true;
-	for (int i = 0; i < known->endpoints.count; i++)
-		endpoints_add(&survey->endpoints, known->endpoints.list[i].host,
-					  known->endpoints.list[i].port);
-	return ask_members(survey, NULL);
+	survey->spec = previous->spec;
+	survey->spec_borrowed = true;
+	for (int i = 0; i < previous->endpoints.count; i++)
+		endpoints_add(&survey->endpoints, previous->endpoints.list[i].host,
+					  previous->endpoints.list[i].port);
+	return run_survey(survey, NULL);
 }
 
 void
 survey_free(Survey *survey)
 {
 	endpoints_close(&survey->endpoints);
-	if (!survey->borrowed)
+	if (!survey->spec_borrowed)
 	{
 		PQconninfoFree(survey->spec->options);
 		free(survey->spec);
@@ -530,7 +530,7 @@ survey_free(Survey *survey)
 }
 
 const Member *
-survey_member(const Survey *survey, const char *name)
+survey_find_member(const Survey *survey, const char *name)
 {
 	for (int i = 0; i < survey->count; i++)
 	{
@@ -541,18 +541,18 @@ survey_member(const Survey *survey, const char *name)
 }
 
 bool
-survey_may_pass_on(const Survey *survey)
+survey_members_support_proxy(const Survey *survey)
 {
 	for (int i = 0; i < survey->count; i++)
 	{
-		const Endpoint *own = survey->members[i].own;
-		PGresult   *result = own == NULL ? NULL :
-			query_checked(own->conn, "SELECT FROM pg_catalog.pg_settings"
+		const Endpoint *endpoint = survey->members[i].endpoint;
+		PGresult   *result = endpoint == NULL ? NULL :
+			query_checked(endpoint->conn, "SELECT FROM pg_catalog.pg_settings"
 					 " WHERE name OPERATOR(pg_catalog.=) 'quorum.connect_to'", 0, NULL, survey->spec->timeout_ms);
 		bool		knows = result != NULL && PQntuples(result) > 0;
 
 		PQclear(result);
-		if (own != NULL && !knows)
+		if (endpoint != NULL && !knows)
 			return false;
 	}
 	return true;

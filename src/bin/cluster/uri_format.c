@@ -13,15 +13,15 @@
 
 #define LEADER_PORT		5000	/* of the load balancer */
 #define READERS_PORT	5001
-#define ALIVE "keepalives_idle=5 keepalives_interval=2 keepalives_count=3 tcp_user_timeout=10000"
+#define KEEPALIVE_OPTIONS "keepalives_idle=5 keepalives_interval=2 keepalives_count=3 tcp_user_timeout=10000"
 
-#define SAFE "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789_.-"
+#define UNQUOTED_NAME_CHARS "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789_.-"
 
 static void format_libpq(PQExpBuffer text, const UriTarget *target);
 static void format_sqlalchemy(PQExpBuffer text, const UriTarget *target);
 static void format_postgresjs(PQExpBuffer text, const UriTarget *target);
 static void format_asyncpg(PQExpBuffer text, const UriTarget *target);
-static void format_node(PQExpBuffer text, const UriTarget *target);
+static void format_node_postgres(PQExpBuffer text, const UriTarget *target);
 static void format_pgbouncer(PQExpBuffer text, const UriTarget *target);
 static void format_haproxy(PQExpBuffer text, const UriTarget *target);
 
@@ -33,7 +33,7 @@ static const struct
 	{"libpq", format_libpq},
 	{"psycopg", format_libpq},
 	{"sqlalchemy", format_sqlalchemy},
-	{"node", format_node},
+	{"node", format_node_postgres},
 	{"postgresjs", format_postgresjs},
 	{"asyncpg", format_asyncpg},
 	{"pgbouncer", format_pgbouncer},
@@ -51,11 +51,11 @@ swap(const Member **one, const Member **other)
 
 /* The leader goes to the end, the standbys are in another order each time. */
 static void
-mix_readers(UriTarget *target)
+shuffle_standbys(UriTarget *target)
 {
 	int			standbys = target->count;
 
-	if (standbys > 0 && target->members[0]->serves)
+	if (standbys > 0 && target->members[0]->accepts_writes)
 		swap(&target->members[0], &target->members[--standbys]);
 	srandom((unsigned int) (time(NULL) ^ getpid()));
 	for (int i = standbys - 1; i > 0; i--)
@@ -72,7 +72,7 @@ uri_format(PQExpBuffer text, const char *format, UriTarget *target)
 		if (target != NULL)
 		{
 			if (target->read_only)
-				mix_readers(target);
+				shuffle_standbys(target);
 			formats[i].print(text, target);
 		}
 		return true;
@@ -81,7 +81,7 @@ uri_format(PQExpBuffer text, const char *format, UriTarget *target)
 }
 
 void
-uri_format_names(PQExpBuffer text)
+uri_append_format_names(PQExpBuffer text)
 {
 	appendPQExpBufferStr(text, "uri, conninfo, jdbc");
 	for (size_t i = 0; i < lengthof(formats); i++)
@@ -91,7 +91,7 @@ uri_format_names(PQExpBuffer text)
 /* ---- escapes ------------------------------------------------------------------------------- */
 
 void
-append_percent(PQExpBuffer text, const char *value)
+append_percent_encoded(PQExpBuffer text, const char *value)
 {
 	for (; *value != '\0'; value++)
 	{
@@ -117,14 +117,14 @@ append_escaped(PQExpBuffer text, char quote, const char *value, const char *esca
 }
 
 void
-append_keyword(PQExpBuffer text, const char *keyword, const char *value)
+append_conninfo_keyword(PQExpBuffer text, const char *keyword, const char *value)
 {
 	appendPQExpBuffer(text, "%s%s=", text->len > 0 ? " " : "", keyword);
 	append_escaped(text, '\'', value, "'\\", '\\');
 }
 
 static void
-append_json(PQExpBuffer text, const char *value)
+append_json_string(PQExpBuffer text, const char *value)
 {
 	appendPQExpBufferChar(text, '"');
 	for (; *value != '\0'; value++)
@@ -146,7 +146,7 @@ append_hex(PQExpBuffer text, const char *bytes, size_t length)
 
 /* Hosts or ports with a comma between them. */
 static void
-append_list(PQExpBuffer text, const UriTarget *target, bool ports)
+append_host_or_port_list(PQExpBuffer text, const UriTarget *target, bool ports)
 {
 	for (int i = 0; i < target->count; i++)
 		appendPQExpBuffer(text, "%s%s", i > 0 ? "," : "",
@@ -157,7 +157,7 @@ append_list(PQExpBuffer text, const UriTarget *target, bool ports)
 
 /* 16 has it.  Who prints it for another host has the same release there, or leaves it out. */
 static bool
-libpq_spreads(void)
+libpq_has_load_balancing(void)
 {
 	PQconninfoOption *options = PQconndefaults();
 	bool		found = false;
@@ -173,16 +173,16 @@ format_libpq(PQExpBuffer text, const UriTarget *target)
 {
 	PQExpBuffer hosts = createPQExpBuffer();
 
-	append_list(hosts, target, false);
-	append_keyword(text, "host", hosts->data);
+	append_host_or_port_list(hosts, target, false);
+	append_conninfo_keyword(text, "host", hosts->data);
 	appendPQExpBufferStr(text, " port=");
-	append_list(text, target, true);
-	append_keyword(text, "dbname", target->database);
+	append_host_or_port_list(text, target, true);
+	append_conninfo_keyword(text, "dbname", target->database);
 	if (target->user != NULL)
-		append_keyword(text, "user", target->user);
-	appendPQExpBuffer(text, " target_session_attrs=%s%s connect_timeout=3 " ALIVE,
+		append_conninfo_keyword(text, "user", target->user);
+	appendPQExpBuffer(text, " target_session_attrs=%s%s connect_timeout=3 " KEEPALIVE_OPTIONS,
 					  target->read_only ? "prefer-standby" : "read-write",
-					  target->read_only && libpq_spreads() ? " load_balance_hosts=random" : "");
+					  target->read_only && libpq_has_load_balancing() ? " load_balance_hosts=random" : "");
 	destroyPQExpBuffer(hosts);
 }
 
@@ -192,22 +192,22 @@ format_sqlalchemy(PQExpBuffer text, const UriTarget *target)
 {
 	PQExpBuffer hosts = createPQExpBuffer();
 
-	append_list(hosts, target, false);
+	append_host_or_port_list(hosts, target, false);
 	appendPQExpBufferStr(text, "postgresql+psycopg2://?host=");
-	append_percent(text, hosts->data);
+	append_percent_encoded(text, hosts->data);
 	appendPQExpBufferStr(text, "&port=");
-	append_list(text, target, true);
+	append_host_or_port_list(text, target, true);
 	appendPQExpBufferStr(text, "&dbname=");
-	append_percent(text, target->database);
+	append_percent_encoded(text, target->database);
 	if (target->user != NULL)
 	{
 		appendPQExpBufferStr(text, "&user=");
-		append_percent(text, target->user);
+		append_percent_encoded(text, target->user);
 	}
 	appendPQExpBuffer(text, "&target_session_attrs=%s%s&connect_timeout=3&keepalives_idle=5"
 					  "&keepalives_interval=2&keepalives_count=3&tcp_user_timeout=10000",
 					  target->read_only ? "prefer-standby" : "read-write",
-					  target->read_only && libpq_spreads() ? "&load_balance_hosts=random" : "");
+					  target->read_only && libpq_has_load_balancing() ? "&load_balance_hosts=random" : "");
 	destroyPQExpBuffer(hosts);
 }
 
@@ -218,14 +218,14 @@ append_url(PQExpBuffer text, const UriTarget *target, const char *options)
 	appendPQExpBufferStr(text, "postgresql://");
 	if (target->user != NULL)
 	{
-		append_percent(text, target->user);
+		append_percent_encoded(text, target->user);
 		appendPQExpBufferChar(text, '@');
 	}
 	for (int i = 0; i < target->count; i++)
 		appendPQExpBuffer(text, strchr(target->members[i]->host, ':') ? "%s[%s]:%s" : "%s%s:%s",
 						  i > 0 ? "," : "", target->members[i]->host, target->members[i]->pg_port);
 	appendPQExpBufferChar(text, '/');
-	append_percent(text, target->database);
+	append_percent_encoded(text, target->database);
 	appendPQExpBuffer(text, "?%s", options);
 }
 
@@ -247,18 +247,18 @@ format_asyncpg(PQExpBuffer text, const UriTarget *target)
 
 /* It takes one host: a configuration for each. */
 static void
-format_node(PQExpBuffer text, const UriTarget *target)
+format_node_postgres(PQExpBuffer text, const UriTarget *target)
 {
 	for (int i = 0; i < target->count; i++)
 	{
 		appendPQExpBufferStr(text, i > 0 ? ",\n {\"host\": " : "[{\"host\": ");
-		append_json(text, target->members[i]->host);
+		append_json_string(text, target->members[i]->host);
 		appendPQExpBuffer(text, ", \"port\": %s, \"database\": ", target->members[i]->pg_port);
-		append_json(text, target->database);
+		append_json_string(text, target->database);
 		if (target->user != NULL)
 		{
 			appendPQExpBufferStr(text, ", \"user\": ");
-			append_json(text, target->user);
+			append_json_string(text, target->user);
 		}
 		appendPQExpBufferStr(text, ", \"connectionTimeoutMillis\": 3000, \"keepAlive\": true}");
 	}
@@ -274,7 +274,7 @@ format_pgbouncer(PQExpBuffer text, const UriTarget *target)
 	appendPQExpBufferStr(text,
 						 "; pgbouncer does not know who leads: it connects through HAProxy on its host,\n"
 						 "; which is configured by pg_quorum uri --format=haproxy.\n[databases]\n");
-	if (strspn(target->database, SAFE) == strlen(target->database))
+	if (strspn(target->database, UNQUOTED_NAME_CHARS) == strlen(target->database))
 		appendPQExpBufferStr(text, target->database);
 	else
 		append_escaped(text, '"', target->database, "\"", '"');
@@ -292,9 +292,9 @@ append_sql_check(PQExpBuffer text, const UriTarget *target)
 	static const char end[] = "X\0\0\0\4";
 	const char *user = target->user ? target->user : "haproxy";
 	const char *sql = target->read_only ? "SELECT pg_is_in_recovery()" : "SELECT quorum.is_leader()";
-	const char *stay = target->pass_on ? "-cquorum.connect_to=here" : "";
+	const char *no_proxy = target->proxy_supported ? "-cquorum.connect_to=here" : "";
 	uint32		length = 8 + 5 + strlen(user) + 1 + 9 + strlen(target->check_database) + 2 +
-		(target->pass_on ? 8 + strlen(stay) + 1 : 0);
+		(target->proxy_supported ? 8 + strlen(no_proxy) + 1 : 0);
 
 	appendPQExpBuffer(text,
 					  "    # The role needs a line in pg_hba.conf with \"trust\" for the address of this host.\n"
@@ -304,10 +304,10 @@ append_sql_check(PQExpBuffer text, const UriTarget *target)
 	append_hex(text, user, strlen(user) + 1);
 	append_hex(text, "database", 9);
 	append_hex(text, target->check_database, strlen(target->check_database) + 1);
-	if (target->pass_on)
+	if (target->proxy_supported)
 	{
 		append_hex(text, "options", 8);
-		append_hex(text, stay, strlen(stay) + 1);
+		append_hex(text, no_proxy, strlen(no_proxy) + 1);
 	}
 	appendPQExpBuffer(text, "00\n    tcp-check send-binary 51%08x", (uint32) strlen(sql) + 5);
 	append_hex(text, sql, strlen(sql) + 1);

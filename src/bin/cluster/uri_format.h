@@ -15,7 +15,7 @@ typedef struct UriTarget
 	const char *database;
 	const char *user;			/* NULL = not named */
 	const char *check_database; /* has the extension; for a load balancer */
-	bool		pass_on;		/* members may pass sessions on: a check has to say that it stays */
+	bool		proxy_supported;		/* members may pass sessions on: a check has to say that it stays */
 	bool		read_only;
 	int			http_port;		/* of every member; 0 = none */
 } UriTarget;
@@ -24,11 +24,11 @@ typedef struct UriTarget
 extern bool uri_format(PQExpBuffer text, const char *format, UriTarget *target);
 
 /* The names of all formats, for messages. */
-extern void uri_format_names(PQExpBuffer text);
+extern void uri_append_format_names(PQExpBuffer text);
 
-extern void append_percent(PQExpBuffer text, const char *value);
+extern void append_percent_encoded(PQExpBuffer text, const char *value);
 
 /* keyword='value', as libpq reads it, with a blank before it unless it is the first. */
-extern void append_keyword(PQExpBuffer text, const char *keyword, const char *value);
+extern void append_conninfo_keyword(PQExpBuffer text, const char *keyword, const char *value);
 
 #endif							/* PGQ_URI_FORMAT_H */

@@ -133,7 +133,7 @@ member_allows(const Options *options, const Member *member)
 	for (int i = 0; i < options->fault_count && allowed; i++)
 	{
 		const char *values[] = {drill_fault_names[options->faults[i]]};
-		PGresult   *result = query(member->own->conn, "SELECT quorum.drill($1, dry_run => true)", 1,
+		PGresult   *result = query(member->endpoint->conn, "SELECT quorum.drill($1, dry_run => true)", 1,
 								   values, ANSWER_MS, NULL, NULL);
 		const char *detail = PQresultErrorField(result, PG_DIAG_MESSAGE_DETAIL);
 		const char *hint = PQresultErrorField(result, PG_DIAG_MESSAGE_HINT);
@@ -151,8 +151,8 @@ member_allows(const Options *options, const Member *member)
 		if (has_sqlstate(result, "42501"))
 			hint = psprintf("Connect as a superuser with -U, or allow it to this role: "
 							"GRANT EXECUTE ON FUNCTION quorum.drill TO %s; "
-							"GRANT CREATE ON DATABASE %s TO %s.", PQuser(member->own->conn),
-							PQdb(member->own->conn), PQuser(member->own->conn));
+							"GRANT CREATE ON DATABASE %s TO %s.", PQuser(member->endpoint->conn),
+							PQdb(member->endpoint->conn), PQuser(member->endpoint->conn));
 		else if (has_sqlstate(result, "42883"))
 			hint = "Install the newest release on every node, restart them, then run "
 				"ALTER EXTENSION pg_quorum UPDATE.";
@@ -174,7 +174,7 @@ members_allow(const Options *options, const Survey *survey)
 
 		if (strcmp(member->kind, "witness") == 0)
 			continue;
-		if (member->own == NULL)
+		if (member->endpoint == NULL)
 		{
 			pg_log_error("\"%s\" does not answer here: %s", member->name,
 						 member->error != NULL ? member->error : "its port is not known");
@@ -195,8 +195,8 @@ cluster_is_whole(const Survey *survey)
 	pg_log_error("the cluster is not healthy: a drill could stop it");
 	for (int i = 0; i < survey->problem_count; i++)
 		pg_log_error_detail("%s.", survey->problems[i]);
-	pg_log_error_hint("\"%s\" and \"%s\" show what to fix first.", typed_command("status"),
-					  typed_command("check"));
+	pg_log_error_hint("\"%s\" and \"%s\" show what to fix first.", command_line_for_hint("status"),
+					  command_line_for_hint("check"));
 	return false;
 }
 
@@ -420,13 +420,13 @@ drop_table(const Survey *known)
 
 	while (!done && !interrupted() && monotonic_ms() < give_up_at)
 	{
-		Survey	   *survey = survey_again(known);
+		Survey	   *survey = survey_repeat(known);
 
-		done = survey->leader != NULL && survey->leader->own != NULL &&
-			run_statements(survey->leader->own->conn, table_dropped);
+		done = survey->leader != NULL && survey->leader->endpoint != NULL &&
+			run_statements(survey->leader->endpoint->conn, table_dropped);
 		survey_free(survey);
 		if (!done)
-			nap_ms(RETRY_MS);
+			sleep_ms(RETRY_MS);
 	}
 	if (!done)
 	{
@@ -466,7 +466,7 @@ run(const Options *options, const Survey *survey, int report)
 	bool		passed;
 	char	   *verdict;
 
-	if (!run_statements(survey->leader->own->conn, table_made))
+	if (!run_statements(survey->leader->endpoint->conn, table_made))
 		return EXIT_DEGRADED;
 	for (int i = 0; i < count && done; i++)
 	{
@@ -482,7 +482,7 @@ run(const Options *options, const Survey *survey, int report)
 	{
 		DrillReport page = {
 			.known = survey, .rounds = rounds, .count = count, .passed = passed, .verdict = verdict,
-			.role = PQuser(survey->leader->own->conn), .database = PQdb(survey->leader->own->conn),
+			.role = PQuser(survey->leader->endpoint->conn), .database = PQdb(survey->leader->endpoint->conn),
 			.begun_at = begun_at, .ended_at = wall_us()
 		};
 
@@ -515,7 +515,7 @@ cmd_drill(int argc, char **argv)
 	};
 
 	read_options(argc, argv, known, help, 0);
-	leader = survey_leader(&survey, &options.common, 0);
+	leader = survey_connect_leader_or_exit(&survey, &options.common, 0);
 	if (!cluster_is_whole(survey) || !members_allow(&options, survey) ||
 		!nobody_subscribes(leader) || !nobody_drills(leader))
 		return EXIT_DEGRADED;

@@ -238,7 +238,7 @@ add_members(PQExpBuffer page, const Survey *known)
 		appendPQExpBufferStr(page, "</th>");
 		add_cell(page, "Kind", member->kind);
 		add_cell(page, "Host", member->host);
-		add_cell(page, "PostgreSQL", member->own != NULL ? member_own(member, "version") : "none");
+		add_cell(page, "PostgreSQL", member->endpoint != NULL ? member_status_field(member, "version") : "none");
 		appendPQExpBufferStr(page, "</tr>\n");
 	}
 	appendPQExpBufferStr(page, TABLE_END "</section>\n");

@@ -39,7 +39,7 @@ wait_for_rows(const DrillLog *log)
 			pg_log_error_hint("See the log of the leader.");
 			return false;
 		}
-		nap_ms(5);
+		sleep_ms(5);
 	}
 	return !interrupted();
 }
@@ -88,7 +88,7 @@ static bool
 strike(Drill *drill, DrillFault fault, const Member *leader, int64 *fault_at)
 {
 	const DrillLog *log = drill->writer.log;
-	PGconn	   *conn = leader->own->conn;
+	PGconn	   *conn = leader->endpoint->conn;
 	const char *values[] = {drill_fault_names[fault]};
 
 	PQsetNoticeProcessor(conn, drill_ignore_notice, NULL);
@@ -107,9 +107,9 @@ strike(Drill *drill, DrillFault fault, const Member *leader, int64 *fault_at)
 			return false;
 		if (drill_now() > *fault_at + TAKE_OVER_US)
 			return refuse("no member has taken over from \"%s\" within %d s",
-						  psprintf("See \"%s\" and \"%s\".", typed_command("status"), typed_command("check")),
+						  psprintf("See \"%s\" and \"%s\".", command_line_for_hint("status"), command_line_for_hint("check")),
 						  leader->name, (int) (TAKE_OVER_US / 1000000));
-		nap_ms(5);
+		sleep_ms(5);
 	}
 	return true;
 }
@@ -119,11 +119,11 @@ strike(Drill *drill, DrillFault fault, const Member *leader, int64 *fault_at)
 static bool
 is_whole(const Survey *survey, const char *old)
 {
-	const Member *member = old != NULL ? survey_member(survey, old) : NULL;
+	const Member *member = old != NULL ? survey_find_member(survey, old) : NULL;
 
 	return survey->code == EXIT_FINE &&
-		(member == NULL || (member->own != NULL &&
-							(member->serves || strcmp(member->state, "streams") == 0)));
+		(member == NULL || (member->endpoint != NULL &&
+							(member->accepts_writes || strcmp(member->state, "streams") == 0)));
 }
 
 static void
@@ -132,7 +132,7 @@ report_not_whole(const Survey *survey, int seconds)
 	pg_log_error("the cluster is not healthy after %d s", seconds);
 	for (int i = 0; i < survey->problem_count; i++)
 		pg_log_error_detail("%s.", survey->problems[i]);
-	pg_log_error_hint("See \"%s\" and \"%s\".", typed_command("status"), typed_command("check"));
+	pg_log_error_hint("See \"%s\" and \"%s\".", command_line_for_hint("status"), command_line_for_hint("check"));
 }
 
 bool
@@ -142,22 +142,22 @@ drill_wait_until_whole(Drill *drill)
 
 	while (!interrupted())
 	{
-		Survey	   *survey = survey_again(drill->known);
+		Survey	   *survey = survey_repeat(drill->known);
 		const Member *old = drill->victim.name != NULL ?
-			survey_member(survey, drill->victim.name) : NULL;
+			survey_find_member(survey, drill->victim.name) : NULL;
 		bool		whole = is_whole(survey, drill->victim.name);
 		bool		late = drill_now() > give_up_at;
 
 		if (!whole && late && !interrupted())
 			report_not_whole(survey, drill->wait_seconds);
 		if (!whole && !late)
-			drill_victim_step(&drill->victim, old != NULL && old->heard);
+			drill_victim_step(&drill->victim, old != NULL && old->reachable);
 		survey_free(survey);
 		if (whole)
 			drill->victim.down = false;
 		if (whole || late)
 			return whole;
-		nap_ms(LOOK_MS);
+		sleep_ms(LOOK_MS);
 	}
 	return false;
 }
@@ -293,14 +293,14 @@ static bool
 judge(Drill *drill, DrillRound *round, int64 fault_at)
 {
 	const DrillLog *log = drill->writer.log;
-	Survey	   *survey = survey_again(drill->known);
+	Survey	   *survey = survey_repeat(drill->known);
 	bool		done = false;
 
-	if (survey->leader == NULL || survey->leader->own == NULL)
+	if (survey->leader == NULL || survey->leader->endpoint == NULL)
 		pg_log_error("the new leader does not answer");
 	else
 	{
-		PGconn	   *leader = survey->leader->own->conn;
+		PGconn	   *leader = survey->leader->endpoint->conn;
 		PGresult   *ignored;
 
 		measure_gap(round, log, fault_at);
@@ -320,12 +320,12 @@ judge(Drill *drill, DrillRound *round, int64 fault_at)
 bool
 drill_round(Drill *drill, DrillFault fault, DrillRound *round)
 {
-	Survey	   *survey = survey_again(drill->known);
+	Survey	   *survey = survey_repeat(drill->known);
 	struct timeval now;
 	int64		fault_at;
 	bool		done;
 
-	if (survey->leader == NULL || survey->leader->own == NULL)
+	if (survey->leader == NULL || survey->leader->endpoint == NULL)
 	{
 		survey_free(survey);
 		if (!interrupted())
@@ -349,7 +349,7 @@ drill_round(Drill *drill, DrillFault fault, DrillRound *round)
 		round->new = pg_strdup(drill->known->members[host].name);
 		done = drill_wait_until_whole(drill);
 		round->back = drill_now() - fault_at;
-		nap_ms(AFTER_MS);
+		sleep_ms(AFTER_MS);
 	}
 	drill_writer_stop(&drill->writer);
 	done = done && judge(drill, round, fault_at);

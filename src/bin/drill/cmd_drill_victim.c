@@ -77,7 +77,7 @@ restarts_by_itself(const char *unit)
 void
 drill_victim_look(DrillVictim *victim, const Member *leader)
 {
-	PGconn	   *conn = leader->own->conn;
+	PGconn	   *conn = leader->endpoint->conn;
 	PGresult   *result = query_checked(conn, "SELECT pg_catalog.current_setting('data_directory')", 0,
 								  NULL, DEFAULT_TIMEOUT_SECONDS * 1000);
 	LocalServer server = {0};

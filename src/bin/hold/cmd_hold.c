@@ -101,7 +101,7 @@ ask(Hold *hold, const char *sql, int count, const char *const *values, int timeo
 	char	   *answer = NULL;
 
 	if (hold->conn == NULL)
-		hold->conn = serving_connect(hold->spec);
+		hold->conn = connect_to_primary(hold->spec);
 	if (hold->conn == NULL)
 		return NULL;
 	*begin = boottime_us();
@@ -172,7 +172,7 @@ acquire_in_time(Hold *hold)
 			return false;
 		if (hold->conn != NULL)
 			continue;
-		nap_ms(Min(pause, left * 1000));
+		sleep_ms(Min(pause, left * 1000));
 		pause = hold->refusal != NULL ? Min(2 * pause, RETRY_MS_MAX) : RETRY_MS;
 	}
 }
@@ -323,8 +323,8 @@ cmd_hold(int argc, char **argv)
 	if (optind >= argc)
 		return refuse_usage("hold", hold.name == NULL ? "no name given" : "no command given", NULL);
 	if (hold.wait != 0)
-		await_own_server(common.directory);
-	hold.spec = spec_make(&common, NULL);
+		wait_for_local_server(common.directory);
+	hold.spec = spec_create(&common, NULL);
 	hold.spec->timeout_ms = Min(hold.spec->timeout_ms, Max(hold.ttl * 1000 / 5, 200));
 	hold.holder = own_name();
 	return hold_and_run(&hold, argv + optind);

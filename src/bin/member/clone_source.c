@@ -14,15 +14,15 @@
 static const char *
 why_not(const Survey *survey, const Member *member)
 {
-	const char *lag = member_row(member, "lag_bytes");
+	const char *lag = member_reported_field(member, "lag_bytes");
 
-	if (member->own == NULL)
+	if (member->endpoint == NULL)
 		return member->error != NULL ? member->error : "it does not answer";
-	if (is_true(member_own(member, "needs_rewind")))
+	if (is_true(member_status_field(member, "needs_rewind")))
 		return "it needs a rewind";
-	if (!member->streams || member_own(member, "leader") == NULL || lag == NULL)
+	if (!member->streaming || member_status_field(member, "leader") == NULL || lag == NULL)
 		return member->reason != NULL ? member->reason : "it does not stream";
-	if (member_is_late(survey, member))
+	if (member_query_is_delayed(survey, member))
 		return "it replays its WAL later";
 	if (atoll(lag) > (long long) QUORUM_UPSTREAM_BEHIND_MAX)
 		return psprintf("it is %lld MB behind", atoll(lag) / (1024 * 1024));
@@ -33,7 +33,7 @@ why_not(const Survey *survey, const Member *member)
 static bool
 is_near(const Join *join, const Survey *survey, const Member *member)
 {
-	const char *site = member_row(member, "site");
+	const char *site = member_reported_field(member, "site");
 
 	return member != survey->leader && site != NULL && strcmp(site, join->site) == 0 &&
 		strcmp(member->kind, "witness") != 0 && strcmp(member->name, join->clone.name) != 0 &&
@@ -55,8 +55,8 @@ join_nearest(const Join *join, const Survey *survey)
 		if (!is_near(join, survey, member))
 			continue;
 		reasons[i] = why_not(survey, member);
-		if (reasons[i] == NULL && (nearest == NULL || atoll(member_row(member, "lag_bytes")) <
-								   atoll(member_row(nearest, "lag_bytes"))))
+		if (reasons[i] == NULL && (nearest == NULL || atoll(member_reported_field(member, "lag_bytes")) <
+								   atoll(member_reported_field(nearest, "lag_bytes"))))
 			nearest = member;
 	}
 	for (int i = 0; i < survey->count && nearest == NULL; i++)

@@ -163,7 +163,7 @@ connect_to(const Setup *setup, const CommonOptions *given)
 	ConnSpec   *spec;
 
 	if (setup->server.directory != NULL && common.host == NULL &&
-		(common.dbname == NULL || !spec_is_conninfo(common.dbname)) &&
+		(common.dbname == NULL || !is_connection_string(common.dbname)) &&
 		!server_address(setup->server.directory, &common.host, &common.port))
 	{
 		pg_log_error("no server runs in \"%s\"", setup->server.directory);
@@ -175,7 +175,7 @@ connect_to(const Setup *setup, const CommonOptions *given)
 	if (common.timeout == 0)
 		common.timeout = 30;
 	endpoints_close(&endpoints);	/* it was restarted */
-	spec = spec_make(&common, &endpoints);
+	spec = spec_create(&common, &endpoints);
 	endpoints_query(&endpoints, spec, "SELECT 1");
 	if (interrupted())
 		exit(EXIT_INTERRUPTED);
@@ -183,7 +183,7 @@ connect_to(const Setup *setup, const CommonOptions *given)
 	{
 		pg_log_error("could not connect to %s: %s", endpoint_name(&endpoints.list[0]),
 					 endpoints.list[0].error);
-		pg_log_error_hint("%s", endpoint_hint(spec, &endpoints.list[0]));
+		pg_log_error_hint("%s", endpoint_error_hint(spec, &endpoints.list[0]));
 		exit(EXIT_UNREACHABLE);
 	}
 	return endpoints.list[0].conn;

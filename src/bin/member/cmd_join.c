@@ -64,7 +64,7 @@ static const char help[] =
 static const Member *
 find_old(const Join *join, const Survey *survey)
 {
-	const Member *old = join->replaces != NULL ? survey_member(survey, join->replaces) : NULL;
+	const Member *old = join->replaces != NULL ? survey_find_member(survey, join->replaces) : NULL;
 
 	return old != NULL && join->resumes && strcmp(old->name, join->clone.name) == 0 ? NULL : old;
 }
@@ -82,12 +82,12 @@ check_old(const Join *join, const Survey *survey)
 	if (old == survey->leader)
 		return refuse("\"%s\" leads",
 					  psprintf("Use \"%s\" first, or join the new one before the old one is removed.",
-							   typed_command("switchover")),
+							   command_line_for_hint("switchover")),
 					  old->name);
-	if (old->heard)
+	if (old->reachable)
 		pg_log_warning("\"%s\" is still running; until the new member has caught up there is one voter less",
 					   old->name);
-	return !old->heard || join->yes || ask_yes("Remove it now?");
+	return !old->reachable || join->yes || ask_yes("Remove it now?");
 }
 
 /*
@@ -101,7 +101,7 @@ take_seat_of_old(Join *join, const Survey *survey)
 
 	if (old == NULL || strcmp(old->kind, "witness") == 0)
 		return true;
-	if (join->any_kind && member_replays_late(old))
+	if (join->any_kind && member_is_delayed(old))
 		return refuse("\"%s\" replays its WAL late",
 					  "Use --delay=TIME for another late member, or --kind.", old->name);
 	join->seat = seat_of(survey, old);
@@ -174,7 +174,7 @@ copy_member(Join *join, const Member *source)
 	clone->leader_port = pg_strdup(source->pg_port);
 	printf("copying %s (%s:%s) to %s\n", source->name, clone->leader_host, clone->leader_port,
 		   clone->server.directory);
-	reserve_wal(source->own->conn);
+	reserve_wal(source->endpoint->conn);
 	if (clone_copy(clone, join->token))
 		return true;
 	if (interrupted())
@@ -197,7 +197,7 @@ copy(Join *join, const Survey *survey)
 	}
 	if (nearest == survey->leader)
 		return copy_member(join, nearest);
-	if (room_map_member(&join->clone, nearest->own->conn) && copy_member(join, nearest))
+	if (room_map_member(&join->clone, nearest->endpoint->conn) && copy_member(join, nearest))
 		return true;
 	if (interrupted() || join->clone.full)
 		return false;
@@ -205,7 +205,7 @@ copy(Join *join, const Survey *survey)
 	join->clone.passed = passed;
 
 	/* That may have taken long, and another one may lead. */
-	(void) survey_leader(&now, &join->common, 60);
+	(void) survey_connect_leader_or_exit(&now, &join->common, 60);
 	copied = copy_member(join, now->leader);
 	survey_free(now);
 	return copied;
@@ -215,7 +215,7 @@ copy(Join *join, const Survey *survey)
 static bool
 configure(Join *join, const Survey *survey)
 {
-	const Member *same = survey_member(survey, join->clone.name);
+	const Member *same = survey_find_member(survey, join->clone.name);
 
 	if (join->resumes && same != NULL && !is_only_invited(same))
 		return true;
@@ -279,10 +279,10 @@ why_closed(const Join *join)
 static bool
 is_full_member(const Join *join, bool own_word)
 {
-	Survey	   *survey = survey_take(&join->common);
-	const Member *member = survey_member(survey, join->clone.name);
+	Survey	   *survey = survey_collect(&join->common);
+	const Member *member = survey_find_member(survey, join->clone.name);
 	bool		full = member != NULL && strcmp(member->kind, join->kind) == 0 &&
-		(member->own != NULL || (!own_word && member->heard && member->streams));
+		(member->endpoint != NULL || (!own_word && member->reachable && member->streaming));
 
 	survey_free(survey);
 	return full;
@@ -292,8 +292,8 @@ is_full_member(const Join *join, bool own_word)
 static bool
 is_looked_for(const Join *join)
 {
-	Survey	   *survey = survey_take(&join->common);
-	const Member *member = survey_member(survey, join->clone.name);
+	Survey	   *survey = survey_collect(&join->common);
+	const Member *member = survey_find_member(survey, join->clone.name);
 	bool		looked_for = member != NULL && is_only_invited(member) && has_address(join, member);
 
 	survey_free(survey);
@@ -303,7 +303,7 @@ is_looked_for(const Join *join)
 static bool
 add(const Join *join, const Survey *survey, PGconn *leader)
 {
-	const Member *same = survey_member(survey, join->clone.name);
+	const Member *same = survey_find_member(survey, join->clone.name);
 	char	   *timeout = psprintf("%d s", join->wait_seconds);
 	const char *values[] = {join->clone.name, join->clone.address, seat_first_kind(&join->seat),
 	timeout};
@@ -313,7 +313,7 @@ add(const Join *join, const Survey *survey, PGconn *leader)
 	if (join->resumes && is_full_member(join, why_closed(join) == NULL))
 		return true;
 	/* Interrupted before it got its vote. */
-	if (join->resumes && same != NULL && same->own != NULL &&
+	if (join->resumes && same != NULL && same->endpoint != NULL &&
 		strcmp(seat_of(survey, same).kind, join->kind) != 0)
 		return true;
 	/* Invited to where it is not. */
@@ -367,7 +367,7 @@ wait_until_member(const Join *join)
 	if (!interrupted())
 	{
 		pg_log_error("\"%s\" is added, but does not answer from here", join->clone.name);
-		pg_log_error_hint("See \"%s\" and the log of the server.", typed_command("status"));
+		pg_log_error_hint("See \"%s\" and the log of the server.", command_line_for_hint("status"));
 	}
 	return false;
 }
@@ -400,7 +400,7 @@ run(Join *join)
 {
 	Survey	   *survey;
 	Survey	   *before;
-	PGconn	   *leader = survey_leader(&survey, &join->common, 30);
+	PGconn	   *leader = survey_connect_leader_or_exit(&survey, &join->common, 30);
 	bool		joined;
 
 	if (!prepare(join, survey, leader))
@@ -413,7 +413,7 @@ run(Join *join)
 	if (joined)
 	{
 		/* The copy may have taken long: whoever leads now has to add it. */
-		leader = survey_leader(&survey, &join->common, 60);
+		leader = survey_connect_leader_or_exit(&survey, &join->common, 60);
 		joined = add(join, survey, leader) &&
 			seat_take(&join->seat, join->clone.name, leader, join->wait_seconds) &&
 			wait_until_member(join);

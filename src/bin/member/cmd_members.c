@@ -39,18 +39,18 @@ confirm(const Survey *survey, const Member *member, bool yes)
 }
 
 static bool
-remove_member(const Admin *admin)
+remove_member(const AdminOptions *admin)
 {
 	Survey	   *survey;
-	PGconn	   *leader = survey_leader(&survey, &admin->common, 0);
-	const Member *member = survey_member(survey, admin->argument);
+	PGconn	   *leader = survey_connect_leader_or_exit(&survey, &admin->common, 0);
+	const Member *member = survey_find_member(survey, admin->argument);
 	int			seconds = admin->seconds > 0 ? admin->seconds : 60;
 	const char *values[] = {admin->argument, psprintf("%d s", seconds)};
 	PGresult   *result;
 	bool		lost;
 
 	if (member == NULL)
-		return refuse_unknown(admin->argument);
+		return report_unknown_member(admin->argument);
 	if (!confirm(survey, member, admin->yes))
 		return false;
 	if (member == survey->leader)
@@ -59,13 +59,13 @@ remove_member(const Admin *admin)
 		survey_free(survey);
 		if (admin_switchover(admin, 0) == NULL)
 			return false;
-		leader = survey_leader(&survey, &admin->common, 10);
+		leader = survey_connect_leader_or_exit(&survey, &admin->common, 10);
 	}
-	result = admin_call(leader, "SELECT quorum.remove_member($1, $2::interval)", 2, values,
+	result = admin_call_function(leader, "SELECT quorum.remove_member($1, $2::interval)", 2, values,
 						(seconds + 5) * 1000, &lost);
 	PQclear(result);
 	if (lost && !interrupted())
-		pg_log_error_hint("See \"%s\" for whether it is done.", typed_command("status"));
+		pg_log_error_hint("See \"%s\" for whether it is done.", command_line_for_hint("status"));
 	if (result != NULL)
 		printf("%s is not a member any longer; its server and its data stay as they are\n",
 			   admin->argument);
@@ -75,18 +75,18 @@ remove_member(const Admin *admin)
 int
 cmd_remove(int argc, char **argv)
 {
-	Admin		admin = {0};
+	AdminOptions		admin = {0};
 	const Option options[] = {CHANGE_OPTIONS(&admin), END_OF_OPTIONS};
 
 	read_options(argc, argv, options, remove_help, 1);
-	admin.argument = admin_member(argc, argv);
+	admin.argument = admin_require_member_argument(argc, argv);
 	return remove_member(&admin) ? EXIT_FINE : EXIT_DEGRADED;
 }
 
 int
 cmd_replace(int argc, char **argv)
 {
-	Admin		admin = {0};
+	AdminOptions		admin = {0};
 	const Option options[] = {CHANGE_OPTIONS(&admin), END_OF_OPTIONS};
 
 	for (int i = 2; i < argc; i++)
@@ -100,7 +100,7 @@ cmd_replace(int argc, char **argv)
 		return join_in_place_of(admin.argument, argc - 1, argv + 1);
 	}
 	read_options(argc, argv, options, replace_help, 1);
-	admin.argument = admin_member(argc, argv);
+	admin.argument = admin_require_member_argument(argc, argv);
 	if (!remove_member(&admin))
 		return EXIT_DEGRADED;
 	printf("\nOn a member, as the owner of its server:\n\n  %s token\n\n"

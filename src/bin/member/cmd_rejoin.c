@@ -84,10 +84,10 @@ ask_for_twin(const CommonOptions *common, const Record *record, const Member **t
 
 	for (;;)
 	{
-		Survey	   *survey = survey_take_also(common, record->hosts, record->ports);
+		Survey	   *survey = survey_collect_with_hosts(common, record->hosts, record->ports);
 
-		*twin = survey->reference != NULL ? survey_member(survey, record->name) : NULL;
-		if (*twin != NULL && !(*twin)->heard)
+		*twin = survey->reference != NULL ? survey_find_member(survey, record->name) : NULL;
+		if (*twin != NULL && !(*twin)->reachable)
 			*twin = NULL;
 		if (*twin == NULL || interrupted() || monotonic_ms() >= give_up_at)
 			return survey;
@@ -100,12 +100,12 @@ ask_for_twin(const CommonOptions *common, const Record *record, const Member **t
 
 /* An earlier run may have removed the member, and have got no further. */
 static int
-join_again(const Admin *admin, const Survey *survey, const Record *record)
+join_again(const AdminOptions *admin, const Survey *survey, const Record *record)
 {
 	const char *name = record->name;
-	const Member *old = survey_member(survey, name);
+	const Member *old = survey_find_member(survey, name);
 	Seat		seat = old != NULL ? seat_of(survey, old) : seat_for(survey, record->seat);
-	PGconn	   *leader = survey->leader->own->conn;
+	PGconn	   *leader = survey->leader->endpoint->conn;
 	int			seconds = admin->seconds > 0 ? admin->seconds : 60;
 	PGresult   *own = query_checked(survey->endpoints.list[0].conn,
 							   "SELECT pg_catalog.current_setting('quorum.address') AS address,"
@@ -117,7 +117,7 @@ join_again(const Admin *admin, const Survey *survey, const Record *record)
 
 	if (own == NULL ||
 		(old != NULL &&
-		 admin_call(leader, "SELECT quorum.remove_member($1, $2::interval)", 2, values,
+		 admin_call_function(leader, "SELECT quorum.remove_member($1, $2::interval)", 2, values,
 					(seconds + 5) * 1000, &lost) == NULL))
 		return EXIT_DEGRADED;
 	values[0] = result_field(own, 0, "name");
@@ -127,7 +127,7 @@ join_again(const Admin *admin, const Survey *survey, const Record *record)
 	/* the leader may take the vote of a witness first, as a server has just left */
 	added = change_members(leader, "SELECT quorum.add_member($1, $2, $3, $4::interval)", 4, values,
 						   seconds, NULL);
-	if (admin_answer(leader, added, &lost) == NULL)
+	if (admin_check_result(leader, added, &lost) == NULL)
 	{
 		const char *then = seat_command(&seat, values[0]);
 
@@ -200,7 +200,7 @@ may_ask_person(const Survey *survey, bool yes)
 		return true;
 	pg_log_error("%s runs, but refuses this host: it may know a leader", endpoint_name(refusing));
 	pg_log_error_detail("%s", refusing->error);
-	pg_log_error_hint("%s", endpoint_hint(survey->spec, refusing));
+	pg_log_error_hint("%s", endpoint_error_hint(survey->spec, refusing));
 	return false;
 }
 
@@ -220,10 +220,10 @@ wait_for_member(const CommonOptions *common, const Record *record)
 
 	while (!interrupted() && monotonic_ms() < give_up_at)
 	{
-		Survey	   *survey = survey_take_also(common, record->hosts, record->ports);
-		const Member *self = survey->reference != NULL ? survey_member(survey, record->name) : NULL;
+		Survey	   *survey = survey_collect_with_hosts(common, record->hosts, record->ports);
+		const Member *self = survey->reference != NULL ? survey_find_member(survey, record->name) : NULL;
 
-		if (self != NULL && self->own != NULL)
+		if (self != NULL && self->endpoint != NULL)
 		{
 			printf("%s takes part again\n", record->name);
 			for (int i = 1; i < survey->endpoints.count; i++)
@@ -241,7 +241,7 @@ wait_for_member(const CommonOptions *common, const Record *record)
 int
 cmd_rejoin(int argc, char **argv)
 {
-	Admin		admin = {0};
+	AdminOptions		admin = {0};
 	Record		record = {0};
 	Survey	   *survey;
 	const Member *twin;
@@ -251,7 +251,7 @@ cmd_rejoin(int argc, char **argv)
 	if (admin.common.directory == NULL)
 		admin.common.directory = getenv("PGDATA");
 	if (admin.common.directory == NULL)
-		admin.common.directory = at_home(&admin.common)->directory;
+		admin.common.directory = default_to_local_server(&admin.common)->directory;
 	if (admin.common.directory == NULL)
 		return refuse_usage("rejoin", "no data directory given", "Use -D.");
 	if (!run_claim("--whose", admin.common.directory, &record) || record.name == NULL)
@@ -263,7 +263,7 @@ cmd_rejoin(int argc, char **argv)
 		return refuse_exit("member \"%s\" runs at %s: this server is a copy of it",
 						   psprintf("Let this server join with another name: \"%s join\".", progname),
 						   record.name, twin->host);
-	if (survey->leader != NULL && survey->leader->own != NULL)
+	if (survey->leader != NULL && survey->leader->endpoint != NULL)
 		return join_again(&admin, survey, &record);
 	if (!may_ask_person(survey, admin.yes) || (!admin.yes && !ask_person(survey, record.name)))
 		return EXIT_DEGRADED;

@@ -161,13 +161,13 @@ cmd_token(int argc, char **argv)
 	common.directory = NULL;	/* the role is that of the caller */
 	if (directory != NULL && common.host == NULL && common.dbname == NULL)
 		(void) server_address(directory, &common.host, &common.port);
-	spec = spec_make(&common, &endpoints);
+	spec = spec_create(&common, &endpoints);
 	endpoints_query(&endpoints, spec, "SELECT 1");
 	if (endpoints.list[0].error != NULL)
 	{
 		pg_log_error("could not connect to %s: %s", endpoint_name(&endpoints.list[0]),
 					 endpoints.list[0].error);
-		pg_log_error_hint("%s", endpoint_hint(spec, &endpoints.list[0]));
+		pg_log_error_hint("%s", endpoint_error_hint(spec, &endpoints.list[0]));
 		return EXIT_UNREACHABLE;
 	}
 	alone = file == NULL && !isatty(STDOUT_FILENO);

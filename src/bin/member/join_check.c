@@ -69,14 +69,14 @@ bool
 has_address(const Join *join, const Member *member)
 {
 	return strcmp(member->host, join->clone.host) == 0 &&
-		atoi(member_row(member, "quorum_port")) == join->quorum_port;
+		atoi(member_reported_field(member, "quorum_port")) == join->quorum_port;
 }
 
 /* By an earlier run: nobody has answered under that name. */
 bool
 is_only_invited(const Member *member)
 {
-	return !member->heard && strcmp(member->kind, "learner") == 0;
+	return !member->reachable && strcmp(member->kind, "learner") == 0;
 }
 
 /* It would stream and vote, but no command could ask it behind SQL objects of a later release. */
@@ -96,7 +96,7 @@ check_release(PGconn *leader)
 static bool
 check_leader(const Join *join, const Survey *survey, PGconn *leader)
 {
-	const Member *same = survey_member(survey, join->clone.name);
+	const Member *same = survey_find_member(survey, join->clone.name);
 
 	if (!check_release(leader))
 		return false;
@@ -155,22 +155,22 @@ check_streams(const Join *join, const Survey *survey, PGconn *leader)
 		pg_log_error("max_wal_senders or max_replication_slots is too small for another member");
 		pg_log_error_detail("They are %d and %d on the leader.", streams, slots);
 		pg_log_error_hint("On the leader: %s %s", progname,
-						  survey_command_there(survey, survey->leader,
+						  survey_command_for_member_host(survey, survey->leader,
 											   psprintf("settings max_wal_senders=%d max_replication_slots=%d", members + 5, members + 5)));
 		return false;
 	}
 	if (kept >= slots &&
-		(join->replaces == NULL || survey_member(survey, join->replaces) == NULL))
+		(join->replaces == NULL || survey_find_member(survey, join->replaces) == NULL))
 		return refuse("all %d replication slots of the leader are taken, a copy needs one",
 					  psprintf("Drop a slot that nobody needs, or on the leader: %s %s", progname,
-							   survey_command_there(survey, survey->leader,
+							   survey_command_for_member_host(survey, survey->leader,
 													psprintf("settings max_replication_slots=%d", slots + 5))),
 					  slots);
 	if (streams - taken >= 2)
 		return true;
 	return refuse("%d of %d streams of the leader are taken, a copy needs two",
 				  psprintf("Wait until other copies and backups have ended, or on the leader: %s %s", progname,
-						   survey_command_there(survey, survey->leader, psprintf("settings max_wal_senders=%d", streams + 5))),
+						   survey_command_for_member_host(survey, survey->leader, psprintf("settings max_wal_senders=%d", streams + 5))),
 				  taken, streams);
 }
 
@@ -179,7 +179,7 @@ static bool
 check_way(const Survey *survey)
 {
 	const char *host = survey->leader->host;
-	int			port = atoi(member_row(survey->leader, "quorum_port"));
+	int			port = atoi(member_reported_field(survey->leader, "quorum_port"));
 	const char *why = port_refuses(host, port, survey->spec->timeout_ms);
 
 	if (why == NULL)
@@ -192,7 +192,7 @@ check_way(const Survey *survey)
 bool
 join_is_at_home(const Join *join, const Survey *survey)
 {
-	const char *home = member_row(survey->leader, "site");
+	const char *home = member_reported_field(survey->leader, "site");
 
 	return join->site == NULL || (home != NULL && strcmp(home, join->site) == 0);
 }
@@ -202,14 +202,14 @@ check_site(const Join *join, const Survey *survey)
 {
 	if (join_is_at_home(join, survey))
 		return true;
-	if (member_row(survey->leader, "site") == NULL)
+	if (member_reported_field(survey->leader, "site") == NULL)
 		return refuse("the site of the voters has no name yet",
 					  psprintf("Name it first, on the leader: %s %s", progname,
-							   survey_command_there(survey, survey->leader,
+							   survey_command_for_member_host(survey, survey->leader,
 													psprintf("set %s --site=SITE", survey->leader->name))));
 	if (strcmp(join->kind, "voter") != 0)
 		return true;
-	pg_log_error("all voters are at site \"%s\"", member_row(survey->leader, "site"));
+	pg_log_error("all voters are at site \"%s\"", member_reported_field(survey->leader, "site"));
 	pg_log_error_hint("Leave out --kind: the member becomes a learner of its site.");
 	return false;
 }
@@ -223,7 +223,7 @@ join_check(const Join *join, const Survey *survey, PGconn *leader)
 	if (join->resumes)
 		return true;
 	if (survey->count >= QUORUM_MAX_NODES && join->replaces == NULL &&
-		survey_member(survey, join->clone.name) == NULL)
+		survey_find_member(survey, join->clone.name) == NULL)
 		return refuse("a cluster has at most %d members",
 					  psprintf("Remove one first, or write \"%s replace NAME\" instead of \"%s join\".", progname, progname),
 					  QUORUM_MAX_NODES);
@@ -233,10 +233,10 @@ join_check(const Join *join, const Survey *survey, PGconn *leader)
 void
 join_show_warnings(const Join *join, const char *topic)
 {
-	Survey	   *survey = survey_take(&join->common);
-	const Member *member = survey_member(survey, join->clone.name);
-	PGresult   *result = member == NULL || member->own == NULL ? NULL :
-		query(member->own->conn, "SELECT what, detail, hint FROM quorum.check()"
+	Survey	   *survey = survey_collect(&join->common);
+	const Member *member = survey_find_member(survey, join->clone.name);
+	PGresult   *result = member == NULL || member->endpoint == NULL ? NULL :
+		query(member->endpoint->conn, "SELECT what, detail, hint FROM quorum.check()"
 			  " WHERE topic = $1 AND severity = 'warning'", 1, &topic, CHECK_MS, NULL, NULL);
 
 	for (int i = 0; i < (result != NULL ? PQntuples(result) : 0); i++)

@@ -22,8 +22,8 @@ copy_of(const char *text)
 static bool
 will_vote(const Survey *survey, const Member *member)
 {
-	const char *values[] = {member_row(member, "node_id")};
-	PGresult   *result = query(survey->leader->own->conn, "SELECT becomes = 'voter' AS votes"
+	const char *values[] = {member_reported_field(member, "node_id")};
+	PGresult   *result = query(survey->leader->endpoint->conn, "SELECT becomes = 'voter' AS votes"
 							   " FROM quorum.get_learners() WHERE node_id = $1::int4", 1, values,
 							   survey->spec->timeout_ms, NULL, NULL);
 	bool		votes = result != NULL && PQresultStatus(result) == PGRES_TUPLES_OK &&
@@ -36,8 +36,8 @@ will_vote(const Survey *survey, const Member *member)
 Seat
 seat_of(const Survey *survey, const Member *member)
 {
-	Seat		seat = {"voter", copy_of(member_row(member, "site")),
-	copy_of(member_row(member, "zone")), is_true(member_row(member, "preferred"))};
+	Seat		seat = {"voter", copy_of(member_reported_field(member, "site")),
+	copy_of(member_reported_field(member, "zone")), is_true(member_reported_field(member, "preferred"))};
 
 	if (strcmp(member->kind, "learner") == 0 && !will_vote(survey, member))
 		seat.kind = "learner";
@@ -47,7 +47,7 @@ seat_of(const Survey *survey, const Member *member)
 Seat
 seat_for(const Survey *survey, Seat seat)
 {
-	const char *home = member_row(survey->leader, "site");
+	const char *home = member_reported_field(survey->leader, "site");
 
 	if (seat.kind == NULL)
 		seat.kind = "voter";
@@ -128,5 +128,5 @@ seat_command(const Seat *seat, const char *name)
 		appendPQExpBufferStr(text, " --preferred");
 	if (strcmp(seat_first_kind(seat), seat->kind) != 0)
 		appendPQExpBuffer(text, " --kind=%s", seat->kind);
-	return text->len > bare ? pg_strdup(typed_command(text->data)) : NULL;
+	return text->len > bare ? pg_strdup(command_line_for_hint(text->data)) : NULL;
 }

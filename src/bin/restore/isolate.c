@@ -66,7 +66,7 @@ connect_there(const Restore *restore, const char *database)
 	common.timeout = 30;
 	if (common.dbname == NULL)
 		common.dbname = pg_strdup(database);
-	endpoints_query(endpoints, spec_make(&common, endpoints), "SELECT 1");
+	endpoints_query(endpoints, spec_create(&common, endpoints), "SELECT 1");
 	return &endpoints->list[0];
 }
 

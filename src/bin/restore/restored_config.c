@@ -80,7 +80,7 @@ restore_find_database(Restore *restore)
 
 	if (given != NULL && name != NULL && !fits)
 		(void) refuse("what the members have in common is in database \"%s\"",
-					  psprintf("Run the same command again with -d %s.", typed_word(name)), name);
+					  psprintf("Run the same command again with -d %s.", shell_quote_word(name)), name);
 	if (given == NULL)
 		restore->common.dbname = name;
 	PQfinish(conn);

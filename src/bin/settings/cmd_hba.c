@@ -7,11 +7,11 @@
  */
 #include "cluster_settings.h"
 
-#define WRITTEN_MS	5000		/* how long members may take to write them */
+#define APPLY_TIMEOUT_MS	5000		/* how long members may take to write them */
 
-static const CommonQuestion question = {
-	.of_own = "SELECT place AS name, NULL AS member, rule AS value, state FROM quorum.hba ORDER BY place",
-	.of_given = "SELECT name, member, value, quorum.get_hba_state(value) AS state FROM common"
+static const MemberValuesQuery rules_query = {
+	.table_sql = "SELECT place AS name, NULL AS member, rule AS value, state FROM quorum.hba ORDER BY place",
+	.delayed_sql = "SELECT name, member, value, quorum.get_hba_state(value) AS state FROM common"
 };
 
 static const char help[] =
@@ -27,9 +27,9 @@ COMMON_HELP
 "3 no answer, 4 invalid options.\n";
 
 static int
-show(const Survey *survey, const Answers *answers)
+print_rules(const Survey *survey, const MemberValues *states)
 {
-	const PGresult *rows = answers_newest(survey, answers);
+	const PGresult *rows = member_values_reference_rows(survey, states);
 	bool		everywhere = true;
 
 	if (rows == NULL)
@@ -38,8 +38,8 @@ show(const Survey *survey, const Answers *answers)
 		puts("members have no access rules in common");
 	for (int i = 0; i < PQntuples(rows); i++)
 	{
-		const char *differs = answers_members_in(survey, answers, rows, i, "differs");
-		const char *behind = answers_members_in(survey, answers, rows, i, "behind");
+		const char *differs = member_values_names_in_state(survey, states, rows, i, "differs");
+		const char *behind = member_values_names_in_state(survey, states, rows, i, "behind");
 
 		printf(" %s", result_field(rows, i, "value"));
 		if (differs != NULL)
@@ -49,19 +49,19 @@ show(const Survey *survey, const Answers *answers)
 		puts("");
 		everywhere &= differs == NULL;
 	}
-	everywhere &= answers_tell_missing(survey, answers);
+	everywhere &= member_values_warn_missing(survey, states);
 	return everywhere ? EXIT_FINE : EXIT_DEGRADED;
 }
 
 static void
-tell_where(const Survey *survey, const Answers *answers, const char *rule)
+print_members_with_rule(const Survey *survey, const MemberValues *states, const char *rule)
 {
-	const PGresult *rows = answers_newest(survey, answers);
+	const PGresult *rows = member_values_reference_rows(survey, states);
 
 	for (int i = 0; rows != NULL && i < PQntuples(rows); i++)
 	{
 		const char *members = strcmp(result_field(rows, i, "value"), rule) == 0 ?
-			answers_members_in(survey, answers, rows, i, "applied") : NULL;
+			member_values_names_in_state(survey, states, rows, i, "applied") : NULL;
 
 		if (members != NULL)
 			printf("added on %s\n", members);
@@ -69,34 +69,34 @@ tell_where(const Survey *survey, const Answers *answers, const char *rule)
 }
 
 static int
-run(const CommonOptions *common, const char *action, const char *rule)
+run_hba_action(const CommonOptions *common, const char *action, const char *rule)
 {
-	Survey	   *survey = survey_or_exit(common);
+	Survey	   *survey = survey_collect_or_exit(common);
 	bool		adds = strcmp(action, "add") == 0;
 	const char *values[] = {rule};
 	PGresult   *result;
 	PGconn	   *leader;
-	Answers		answers;
+	MemberValues		states;
 	int			code;
 
 	if (rule != NULL)
 	{
-		if (adds && !try_on_members(survey, NULL, "SELECT quorum.hba_try($1)", 1, values))
+		if (adds && !validate_on_members(survey, NULL, "SELECT quorum.hba_try($1)", 1, values))
 			return EXIT_DEGRADED;
 		leader = leader_connect(common, &code);
 		if (leader == NULL)
 			return code;
-		result = leader_change(leader, adds ? "SELECT quorum.hba_add($1)" : "SELECT quorum.hba_remove($1)",
+		result = leader_execute_change(leader, adds ? "SELECT quorum.hba_add($1)" : "SELECT quorum.hba_remove($1)",
 							   1, values, survey->spec->timeout_ms * 3);
 		if (result == NULL)
 			return EXIT_DEGRADED;
 		PQclear(result);
 		PQfinish(leader);
 	}
-	answers_take(survey, &question, rule != NULL ? WRITTEN_MS : 0, &answers);
-	code = show(survey, &answers);
+	member_values_collect(survey, &rules_query, rule != NULL ? APPLY_TIMEOUT_MS : 0, &states);
+	code = print_rules(survey, &states);
 	if (adds && rule != NULL)
-		tell_where(survey, &answers, rule);
+		print_members_with_rule(survey, &states, rule);
 	return code;
 }
 
@@ -111,9 +111,9 @@ cmd_hba(int argc, char **argv)
 	if (optind < argc)
 		action = argv[optind++];
 	if (strcmp(action, "list") == 0 && optind == argc)
-		return run(&common, action, NULL);
+		return run_hba_action(&common, action, NULL);
 	if ((strcmp(action, "add") == 0 || strcmp(action, "remove") == 0) && optind == argc - 1)
-		return run(&common, action, argv[optind]);
+		return run_hba_action(&common, action, argv[optind]);
 	pg_log_error("\"%s\" takes %s", action, strcmp(action, "list") == 0 ? "no rule" :
 				 strcmp(action, "add") == 0 || strcmp(action, "remove") == 0 ?
 				 "one rule, in quotes" : "no part: use add, remove or list");

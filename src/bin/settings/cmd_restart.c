@@ -5,14 +5,14 @@
 #include "cluster_settings.h"
 #include "extension_update.h"
 
-typedef enum Which
+typedef enum RestartMode
 {
-	WHICH_NONE,					/* shows the last plan */
-	WHICH_PENDING,
-	WHICH_ALL,
-	WHICH_NAMED,
-	WHICH_STOP
-} Which;
+	RESTART_SHOW,					/* shows the last plan */
+	RESTART_PENDING,
+	RESTART_ALL,
+	RESTART_NAMED,
+	RESTART_STOP
+} RestartMode;
 
 static const char help[] =
 "pg_quorum restart: members restart one after the other, the leader last.\n\n"
@@ -33,7 +33,7 @@ COMMON_HELP
 "3 no answer, 4 invalid options.\n";
 
 static int
-stop(const CommonOptions *common, const Survey *survey)
+stop_rolling_restart(const CommonOptions *common, const Survey *survey)
 {
 	int			code = EXIT_DEGRADED;
 	PGconn	   *leader = leader_connect(common, &code);
@@ -51,25 +51,25 @@ stop(const CommonOptions *common, const Survey *survey)
 }
 
 static bool
-add_members(const Survey *survey, Which which, Restart *restart)
+select_members(const Survey *survey, RestartMode mode, RestartRequest *restart)
 {
-	if (which == WHICH_PENDING)
-		return restart_add_pending(restart, survey);
-	for (int i = 0; i < survey->count && which == WHICH_ALL; i++)
+	if (mode == RESTART_PENDING)
+		return restart_add_pending_members(restart, survey);
+	for (int i = 0; i < survey->count && mode == RESTART_ALL; i++)
 	{
 		if (strcmp(survey->members[i].kind, "witness") != 0)
 			restart->names[restart->count++] = survey->members[i].name;
 	}
 	for (int i = 0; i < restart->count; i++)
 	{
-		if (survey_member(survey, restart->names[i]) == NULL)
-			return refuse_unknown(restart->names[i]);
+		if (survey_find_member(survey, restart->names[i]) == NULL)
+			return report_unknown_member(restart->names[i]);
 	}
 	return true;
 }
 
 static bool
-confirm(const Restart *restart)
+confirm_restart(const RestartRequest *restart)
 {
 	printf("These members restart, one after the other, the leader last:");
 	for (int i = 0; i < restart->count; i++)
@@ -80,69 +80,69 @@ confirm(const Restart *restart)
 
 /* The release of before knows nothing of later SQL objects. */
 static int
-finish(const CommonOptions *common, const Survey *survey, Which which, bool keep_extension)
+update_extension_unless_kept(const CommonOptions *common, const Survey *survey, RestartMode mode, bool keep_extension)
 {
-	return keep_extension ? EXIT_FINE : upgrade_objects(common, survey, which == WHICH_NAMED);
+	return keep_extension ? EXIT_FINE : extension_update_all_databases(common, survey, mode == RESTART_NAMED);
 }
 
 /* From a release without this command. */
 static int
-upgrade(const CommonOptions *common, const Survey *survey, bool yes, bool keep_extension)
+update_old_release(const CommonOptions *common, const Survey *survey, bool yes, bool keep_extension)
 {
 	int			code;
 
 	puts("The members run an older release. Each one leads once, as that restarts it.");
 	if (!yes && !ask_yes("Go on?"))
 		return EXIT_DEGRADED;
-	code = upgrade_members(common, survey);
-	return code == EXIT_FINE ? finish(common, survey, WHICH_ALL, keep_extension) : code;
+	code = restart_voters_by_switchover(common, survey);
+	return code == EXIT_FINE ? update_extension_unless_kept(common, survey, RESTART_ALL, keep_extension) : code;
 }
 
 static int
-run(const CommonOptions *common, Which which, Restart *restart, bool yes, bool keep_extension)
+run_restart_command(const CommonOptions *common, RestartMode mode, RestartRequest *restart, bool yes, bool keep_extension)
 {
 	static const char *const no_changes[] = {"{}", "{}"};
-	Survey	   *survey = survey_or_exit(common);
+	Survey	   *survey = survey_collect_or_exit(common);
 	int			code;
 
-	if (which == WHICH_NONE)
-		return restart_follow(survey, false);
-	if (which == WHICH_STOP)
-		return stop(common, survey);
-	if (which != WHICH_NAMED && upgrade_is_due(survey))
-		return upgrade(common, survey, yes, keep_extension);
-	if (!add_members(survey, which, restart))
+	if (mode == RESTART_SHOW)
+		return restart_show_progress(survey, false);
+	if (mode == RESTART_STOP)
+		return stop_rolling_restart(common, survey);
+	if (mode != RESTART_NAMED && extension_lacks_rolling_restart(survey))
+		return update_old_release(common, survey, yes, keep_extension);
+	if (!select_members(survey, mode, restart))
 		return EXIT_DEGRADED;
 	if (restart->count == 0)
 	{
 		puts("no member needs a restart");
-		return finish(common, survey, which, keep_extension);
+		return update_extension_unless_kept(common, survey, mode, keep_extension);
 	}
 	for (int i = 0; i < restart->count; i++)
 	{
-		if (!try_on_members(survey, restart->names[i], "SELECT quorum.settings_try($1, $2)", 2,
+		if (!validate_on_members(survey, restart->names[i], "SELECT quorum.settings_try($1, $2)", 2,
 							no_changes))
 			return EXIT_DEGRADED;
 	}
-	if (!yes && !confirm(restart))
+	if (!yes && !confirm_restart(restart))
 		return EXIT_DEGRADED;
-	code = which == WHICH_PENDING ? restart_run_pending(common, survey, restart) :
-		restart_run(common, survey, restart);
-	return code == EXIT_FINE ? finish(common, survey, which, keep_extension) : code;
+	code = mode == RESTART_PENDING ? restart_pending_and_recheck(common, survey, restart) :
+		restart_start_and_wait(common, survey, restart);
+	return code == EXIT_FINE ? update_extension_unless_kept(common, survey, mode, keep_extension) : code;
 }
 
 int
 cmd_restart(int argc, char **argv)
 {
 	CommonOptions		common = {0};
-	Restart		restart = {.count = 0};
-	Which		which = WHICH_NONE;
+	RestartRequest		restart = {.count = 0};
+	RestartMode		mode = RESTART_SHOW;
 	bool		pending = false;
 	bool		all = false;
 	bool		stops = false;
 	bool		yes = false;
 	bool		keep_extension = false;
-	int			ways;
+	int			mode_count;
 	const Option options[] = {
 		COMMON_OPTIONS(&common),
 		FLAG("pending", 0, &pending),
@@ -155,17 +155,17 @@ cmd_restart(int argc, char **argv)
 	};
 
 	read_options(argc, argv, options, help, ANY_ARGUMENTS);
-	ways = pending + all + stops;
-	if (ways > 0)
-		which = pending ? WHICH_PENDING : all ? WHICH_ALL : WHICH_STOP;
+	mode_count = pending + all + stops;
+	if (mode_count > 0)
+		mode = pending ? RESTART_PENDING : all ? RESTART_ALL : RESTART_STOP;
 	if (optind < argc)
 	{
-		which = WHICH_NAMED;
-		ways++;
+		mode = RESTART_NAMED;
+		mode_count++;
 	}
 	while (optind < argc && restart.count < MEMBERS_MAX)
 		restart.names[restart.count++] = argv[optind++];
-	if (ways > 1)
+	if (mode_count > 1)
 		return refuse_usage("restart", "--pending, --all, --stop and names exclude each other", NULL);
-	return run(&common, which, &restart, yes, keep_extension);
+	return run_restart_command(&common, mode, &restart, yes, keep_extension);
 }

@@ -9,11 +9,11 @@
  */
 #include "cluster_settings.h"
 
-#define STEPS		3
-#define TAKEN_SECONDS	15		/* how long members may take for a step */
-#define LOOK_MS		100
+#define ROTATION_STEPS		3
+#define DEFAULT_WAIT_SECONDS	15		/* how long members may take for a step */
+#define POLL_INTERVAL_MS		100
 
-static const char *const told[STEPS + 1] = {
+static const char *const step_messages[ROTATION_STEPS + 1] = {
 	NULL, "every member accepts the new ones", "the new ones are in use", "the old ones are refused"
 };
 
@@ -32,15 +32,15 @@ COMMON_HELP
 
 /* 0 = none is under way there; -1 = it does not answer, or cannot tell. */
 static int
-step_of(const Member *member, int timeout_ms)
+query_rotation_step(const Member *member, int timeout_ms)
 {
 	PGresult   *result;
 	const char *step;
 	int			number;
 
-	if (member->own == NULL)
+	if (member->endpoint == NULL)
 		return -1;
-	result = query(member->own->conn, "SELECT quorum.get_rotation_step() AS step", 0, NULL, timeout_ms,
+	result = query(member->endpoint->conn, "SELECT quorum.get_rotation_step() AS step", 0, NULL, timeout_ms,
 				   NULL, NULL);
 	if (result == NULL || PQresultStatus(result) != PGRES_TUPLES_OK)
 	{
@@ -54,7 +54,7 @@ step_of(const Member *member, int timeout_ms)
 }
 
 static uint64
-position(const char *lsn)
+parse_lsn(const char *lsn)
 {
 	uint32		high;
 	uint32		low;
@@ -64,13 +64,13 @@ position(const char *lsn)
 
 /* Where the leader's WAL ends; 0 = not known. */
 static uint64
-end_of_wal(const Survey *survey)
+query_leader_flush_lsn(const Survey *survey)
 {
-	PGresult   *result = survey->leader == NULL || survey->leader->own == NULL ? NULL :
-		query(survey->leader->own->conn, "SELECT pg_catalog.pg_current_wal_flush_lsn() AS lsn", 0,
+	PGresult   *result = survey->leader == NULL || survey->leader->endpoint == NULL ? NULL :
+		query(survey->leader->endpoint->conn, "SELECT pg_catalog.pg_current_wal_flush_lsn() AS lsn", 0,
 			  NULL, survey->spec->timeout_ms, NULL, NULL);
-	bool		answers = result != NULL && PQresultStatus(result) == PGRES_TUPLES_OK;
-	uint64		end = answers ? position(result_field(result, 0, "lsn")) : 0;
+	bool		ok = result != NULL && PQresultStatus(result) == PGRES_TUPLES_OK;
+	uint64		end = ok ? parse_lsn(result_field(result, 0, "lsn")) : 0;
 
 	PQclear(result);
 	return end;
@@ -81,9 +81,9 @@ end_of_wal(const Survey *survey)
  * takes each step when the WAL with it comes (src/features/delayed_standby/delayed_broadcast.c).
  */
 static bool
-took_it_from_wal(const Member *member, uint64 end)
+delayed_standby_received_step(const Member *member, uint64 end)
 {
-	return end != 0 && member_has_old_password(member) && position(member->lsn) >= end;
+	return end != 0 && member_has_old_password(member) && parse_lsn(member->lsn) >= end;
 }
 
 /*
@@ -91,7 +91,7 @@ took_it_from_wal(const Member *member, uint64 end)
  * earlier change; NULL = each one has.
  */
 static char *
-missing_at(const Survey *survey, int step, uint64 end)
+list_members_missing_step(const Survey *survey, int step, uint64 end)
 {
 	PQExpBuffer names = createPQExpBuffer();
 
@@ -101,9 +101,9 @@ missing_at(const Survey *survey, int step, uint64 end)
 	{
 		const Member *member = &survey->members[i];
 		int			taken = strcmp(member->kind, "witness") == 0 ? step :
-			step_of(member, survey->spec->timeout_ms);
+			query_rotation_step(member, survey->spec->timeout_ms);
 
-		if ((step == 0 ? taken > 0 : taken < step) && !took_it_from_wal(member, end))
+		if ((step == 0 ? taken > 0 : taken < step) && !delayed_standby_received_step(member, end))
 			appendPQExpBuffer(names, "%s%s", names->len > 0 ? ", " : "", member->name);
 	}
 	return names->len > 0 ? names->data : NULL;
@@ -114,25 +114,25 @@ missing_at(const Survey *survey, int step, uint64 end)
  * in use.  It takes those as a member.  Until then it has a slot where it is copied (cmd_join.c).
  */
 static char *
-newcomer_at(const Survey *survey)
+find_joining_host(const Survey *survey)
 {
-	char	   *newcomer = NULL;
+	char	   *joining = NULL;
 
-	for (int i = 0; i < survey->count && newcomer == NULL; i++)
+	for (int i = 0; i < survey->count && joining == NULL; i++)
 	{
 		const Member *member = &survey->members[i];
-		PGresult   *result = member->own == NULL ? NULL :
-			query(member->own->conn, "SELECT pg_catalog.concat_ws(', ', a.client_addr, 'process ' || a.pid) AS client"
+		PGresult   *result = member->endpoint == NULL ? NULL :
+			query(member->endpoint->conn, "SELECT pg_catalog.concat_ws(', ', a.client_addr, 'process ' || a.pid) AS client"
 				  " FROM pg_catalog.pg_replication_slots s JOIN pg_catalog.pg_stat_activity a"
 				  " ON a.pid = s.active_pid WHERE s.slot_name ~ '^pg_quorum_join_' AND s.temporary", 0, NULL,
 				  survey->spec->timeout_ms, NULL, NULL);
 
 		if (result != NULL && PQntuples(result) > 0)
-			newcomer = psprintf("a new member (%s), which is copied from %s", result_field(result, 0, "client"),
+			joining = psprintf("a new member (%s), which is copied from %s", result_field(result, 0, "client"),
 								member->name);
 		PQclear(result);
 	}
-	return newcomer;
+	return joining;
 }
 
 static bool
@@ -143,7 +143,7 @@ has_all_connections(const Survey *survey)
 		const Member *member = &survey->members[i];
 
 		if (strcmp(member->kind, "witness") != 0 &&
-			(member->own == NULL || PQstatus(member->own->conn) != CONNECTION_OK))
+			(member->endpoint == NULL || PQstatus(member->endpoint->conn) != CONNECTION_OK))
 			return false;
 	}
 	return survey->leader != NULL;
@@ -151,49 +151,49 @@ has_all_connections(const Survey *survey)
 
 /* Who was away has no connection, and the password may be another one by now. */
 static bool
-wait_for_members(const CommonOptions *common, Survey **survey, int step, int seconds)
+wait_for_step_on_members(const CommonOptions *common, Survey **survey, int step, int seconds)
 {
-	int64		give_up_at = monotonic_ms() + seconds * INT64CONST(1000);
-	uint64		end = end_of_wal(*survey);
-	bool		waits_for_newcomer;
+	int64		deadline = monotonic_ms() + seconds * INT64CONST(1000);
+	uint64		end = query_leader_flush_lsn(*survey);
+	bool		waits_for_join;
 	char	   *missing;
 
 	for (;;)
 	{
-		char	   *newcomer = step == 1 ? newcomer_at(*survey) : NULL;
+		char	   *joining = step == 1 ? find_joining_host(*survey) : NULL;
 
-		waits_for_newcomer = newcomer != NULL;
-		missing = newcomer != NULL ? newcomer : missing_at(*survey, step, end);
-		if (missing == NULL || monotonic_ms() >= give_up_at || interrupted())
+		waits_for_join = joining != NULL;
+		missing = joining != NULL ? joining : list_members_missing_step(*survey, step, end);
+		if (missing == NULL || monotonic_ms() >= deadline || interrupted())
 			break;
-		pg_usleep(LOOK_MS * 1000);
-		if (newcomer == NULL && has_all_connections(*survey))
+		pg_usleep(POLL_INTERVAL_MS * 1000);
+		if (joining == NULL && has_all_connections(*survey))
 			continue;
 		survey_free(*survey);
-		*survey = survey_take(common);
+		*survey = survey_collect(common);
 		if (end == 0)
-			end = end_of_wal(*survey);
+			end = query_leader_flush_lsn(*survey);
 	}
 	if (missing == NULL)
 	{
-		if (told[step] != NULL)
-			puts(told[step]);
+		if (step_messages[step] != NULL)
+			puts(step_messages[step]);
 		return true;
 	}
 	pg_log_error("not yet: %s", missing);
-	pg_log_error_detail("%s", step == 0 || step == STEPS ? "The new ones are in use." :
+	pg_log_error_detail("%s", step == 0 || step == ROTATION_STEPS ? "The new ones are in use." :
 						"The old secret and password stay in force until every member has the new ones.");
-	if (waits_for_newcomer)
+	if (waits_for_join)
 		pg_log_error_hint("Run the same command when it has joined. If nobody lets a server join, end that process with pg_terminate_backend().");
 	else
 		pg_log_error_hint("Run the same command when every member is healthy again. If a healthy one stays behind, restart it; \"%s\" gives up one that is gone.",
-						  typed_command("remove NAME"));
+						  command_line_for_hint("remove NAME"));
 	return false;
 }
 
 /* Another member may lead by now. */
 static int
-do_step(const CommonOptions *common, int step, int timeout_ms)
+start_step_on_leader(const CommonOptions *common, int step, int timeout_ms)
 {
 	const char *values[] = {psprintf("%d", step)};
 	int			code = EXIT_DEGRADED;
@@ -202,14 +202,14 @@ do_step(const CommonOptions *common, int step, int timeout_ms)
 
 	if (leader == NULL)
 		return code;
-	result = leader_change(leader, "SELECT quorum.rotate($1)", 1, values, timeout_ms);
+	result = leader_execute_change(leader, "SELECT quorum.rotate($1)", 1, values, timeout_ms);
 	PQclear(result);
 	PQfinish(leader);
 	return result != NULL ? EXIT_FINE : EXIT_DEGRADED;
 }
 
 static void
-tell_of_witnesses(const Survey *survey)
+warn_about_witnesses(const Survey *survey)
 {
 	for (int i = 0; i < survey->count; i++)
 	{
@@ -221,53 +221,53 @@ tell_of_witnesses(const Survey *survey)
 
 /* From a step that has begun to the end. */
 static int
-finish(const CommonOptions *common, Survey **survey, int step, int seconds)
+complete_rotation(const CommonOptions *common, Survey **survey, int step, int seconds)
 {
 	int			timeout_ms = (*survey)->spec->timeout_ms * 3;
 	int			code = EXIT_FINE;
 
-	for (; code == EXIT_FINE && step <= STEPS; step++)
+	for (; code == EXIT_FINE && step <= ROTATION_STEPS; step++)
 	{
-		if (!wait_for_members(common, survey, step, seconds))
+		if (!wait_for_step_on_members(common, survey, step, seconds))
 			return EXIT_DEGRADED;
-		code = do_step(common, step + 1, timeout_ms);
+		code = start_step_on_leader(common, step + 1, timeout_ms);
 	}
 	return code;
 }
 
 static int
-run(const CommonOptions *common, int seconds, bool yes)
+run_rotation(const CommonOptions *common, int seconds, bool yes)
 {
-	CommonOptions		meanwhile = *common;
-	Survey	   *survey = survey_or_exit(common);
+	CommonOptions		rotating = *common;
+	Survey	   *survey = survey_collect_or_exit(common);
 	int			timeout_ms = survey->spec->timeout_ms;
-	int			begun = survey->leader != NULL ? step_of(survey->leader, timeout_ms) : 0;
+	int			current_step = survey->leader != NULL ? query_rotation_step(survey->leader, timeout_ms) : 0;
 	int			code;
 
-	meanwhile.rotating_passwords = true;
-	if (begun > 0)
+	rotating.rotating_passwords = true;
+	if (current_step > 0)
 	{
-		code = finish(&meanwhile, &survey, begun, seconds);
+		code = complete_rotation(&rotating, &survey, current_step, seconds);
 		if (code != EXIT_FINE)
 			return code;
 		puts("This was the change that an earlier command had begun.");
 	}
-	tell_of_witnesses(survey);
+	warn_about_witnesses(survey);
 	if (!yes && !ask_yes("Give every member a new secret and password?"))
-		return begun > 0 ? EXIT_FINE : EXIT_DEGRADED;
+		return current_step > 0 ? EXIT_FINE : EXIT_DEGRADED;
 
 	/* Who has not replayed the end of an earlier change seems to have taken these steps. */
-	if (!wait_for_members(&meanwhile, &survey, 0, seconds))
+	if (!wait_for_step_on_members(&rotating, &survey, 0, seconds))
 		return EXIT_DEGRADED;
-	code = do_step(&meanwhile, 1, timeout_ms * 3);
-	return code == EXIT_FINE ? finish(&meanwhile, &survey, 1, seconds) : code;
+	code = start_step_on_leader(&rotating, 1, timeout_ms * 3);
+	return code == EXIT_FINE ? complete_rotation(&rotating, &survey, 1, seconds) : code;
 }
 
 int
 cmd_rotate(int argc, char **argv)
 {
 	CommonOptions		common = {0};
-	int			seconds = TAKEN_SECONDS;
+	int			seconds = DEFAULT_WAIT_SECONDS;
 	bool		yes = false;
 	const Option options[] = {
 		COMMON_OPTIONS(&common),
@@ -277,5 +277,5 @@ cmd_rotate(int argc, char **argv)
 	};
 
 	read_options(argc, argv, options, help, 0);
-	return run(&common, seconds, yes);
+	return run_rotation(&common, seconds, yes);
 }

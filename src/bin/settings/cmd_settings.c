@@ -10,7 +10,7 @@
 #include "bin/host/member_files.h"
 
 #define RESETS_MAX	32
-#define WRITTEN_MS	5000		/* how long members may take to write them */
+#define APPLY_TIMEOUT_MS	5000		/* how long members may take to write them */
 
 typedef struct Change
 {
@@ -41,7 +41,7 @@ COMMON_HELP
 "3 no answer, 4 invalid options.\n";
 
 /* Some settings a member manages itself, whatever its files say (base/guc.c). */
-#define WITH_KEPT(rows) \
+#define WITH_OVERRIDE_STATE(rows) \
 "SELECT name, member, value, CASE WHEN state OPERATOR(pg_catalog.=) 'applied'" \
 " AND kept OPERATOR(pg_catalog.<>) value THEN pg_catalog.concat('keeps ', kept) ELSE state END AS state" \
 " FROM " rows " LEFT JOIN (SELECT name, pg_catalog.current_setting(name) AS kept" \
@@ -50,7 +50,7 @@ COMMON_HELP
 " ORDER BY name, member NULLS FIRST"
 
 /* Where a restart would change nothing, a late member has more for its old WAL (rolling_restart/restart_plan.c). */
-#define ON_LATE \
+#define DELAYED_STANDBY_ROWS \
 "(SELECT name, member, value, CASE WHEN state = 'needs restart' AND source <> 'command line'" \
 " AND NOT name = ANY (string_to_array(coalesce(quorum.get_restart_reason(), ''), ', '))" \
 " THEN 'replays with ' || setting ELSE state END AS state" \
@@ -59,25 +59,25 @@ COMMON_HELP
 "  THEN quorum.get_setting_state(name, value) END AS state FROM common) AS given" \
 " LEFT JOIN pg_settings USING (name)) AS late"
 
-static const CommonQuestion question = {
-	.of_own = WITH_KEPT("quorum.settings"),
-	.of_given = WITH_KEPT(ON_LATE)
+static const MemberValuesQuery settings_query = {
+	.table_sql = WITH_OVERRIDE_STATE("quorum.settings"),
+	.delayed_sql = WITH_OVERRIDE_STATE(DELAYED_STANDBY_ROWS)
 };
 
 /* ---- what there is ---------------------------------------------------------------------- */
 
 /* restarted: what waited for a restart has had it. */
 static bool
-show_row(const Survey *survey, const Answers *answers, const PGresult *rows, int row, int width,
+print_setting_row(const Survey *survey, const MemberValues *states, const PGresult *rows, int row, int width,
 		 bool restarted)
 {
 	const char *name = result_field(rows, row, "name");
 	const char *member = result_field(rows, row, "member");
-	const char *restart = answers_members_in(survey, answers, rows, row, "needs restart");
-	const char *differs = answers_members_in(survey, answers, rows, row, "differs");
-	const char *behind = answers_members_in(survey, answers, rows, row, "behind");
-	const char *keeps = answers_state(survey, answers, rows, row, "keeps ");
-	const char *replays = answers_state(survey, answers, rows, row, "replays with ");
+	const char *restart = member_values_names_in_state(survey, states, rows, row, "needs restart");
+	const char *differs = member_values_names_in_state(survey, states, rows, row, "differs");
+	const char *behind = member_values_names_in_state(survey, states, rows, row, "behind");
+	const char *keeps = member_values_find_state(survey, states, rows, row, "keeps ");
+	const char *replays = member_values_find_state(survey, states, rows, row, "replays with ");
 	char	   *setting = psprintf("%s = %s", name, result_field(rows, row, "value"));
 
 	printf(" %-*s  %-12s", width, setting, member != NULL ? member : "all");
@@ -89,37 +89,37 @@ show_row(const Survey *survey, const Answers *answers, const PGresult *rows, int
 		printf("%s not yet on %s", restart != NULL || differs != NULL ? ";" : "", behind);
 	if (keeps != NULL)
 		printf(" %s on %s, as members manage it", keeps + strlen("keeps "),
-			   answers_members_in(survey, answers, rows, row, keeps));
+			   member_values_names_in_state(survey, states, rows, row, keeps));
 	if (replays != NULL)
 		printf("%s %s on %s, for its old WAL", restart != NULL || differs != NULL || behind != NULL ? ";" : "",
-			   replays + strlen("replays with "), answers_members_in(survey, answers, rows, row, replays));
+			   replays + strlen("replays with "), member_values_names_in_state(survey, states, rows, row, replays));
 	puts("");
 	return differs == NULL && (restart == NULL || !restarted);
 }
 
 static void
-tell_of_difference(const Survey *survey, const Answers *answers, const PGresult *rows, int row)
+print_drift_hint(const Survey *survey, const MemberValues *states, const PGresult *rows, int row)
 {
 	const char *name = result_field(rows, row, "name");
 	const char *member = result_field(rows, row, "member");
-	const char *differs = answers_members_in(survey, answers, rows, row, "differs");
+	const char *differs = member_values_names_in_state(survey, states, rows, row, "differs");
 	const char *value;
 
 	if (differs == NULL)
 		return;
-	value = typed_word(psprintf("%s=%s", name, result_field(rows, row, "value")));
+	value = shell_quote_word(psprintf("%s=%s", name, result_field(rows, row, "value")));
 	printf("\n %s has another value of %s in its configuration files. To have this one there:\n"
 		   "   %s\n", differs, name,
-		   typed_command(psprintf("settings %s%s%s%s", member != NULL ? "--member=" : "",
+		   command_line_for_hint(psprintf("settings %s%s%s%s", member != NULL ? "--member=" : "",
 								  member != NULL ? member : "", member != NULL ? " " : "", value)));
 	if (member == NULL)
-		printf(" To keep the other one: %s\n", typed_command(psprintf("settings --member=NAME %s=VALUE", name)));
+		printf(" To keep the other one: %s\n", command_line_for_hint(psprintf("settings --member=NAME %s=VALUE", name)));
 }
 
 static int
-show(const Survey *survey, const Answers *answers, bool restarted)
+print_settings(const Survey *survey, const MemberValues *states, bool restarted)
 {
-	const PGresult *rows = answers_newest(survey, answers);
+	const PGresult *rows = member_values_reference_rows(survey, states);
 	bool		everywhere = true;
 	int			width = 0;
 
@@ -130,17 +130,17 @@ show(const Survey *survey, const Answers *answers, bool restarted)
 	for (int i = 0; i < PQntuples(rows); i++)
 		width = Max(width, (int) (strlen(result_field(rows, i, "name")) + strlen(result_field(rows, i, "value")) + 3));
 	for (int i = 0; i < PQntuples(rows); i++)
-		everywhere &= show_row(survey, answers, rows, i, width, restarted);
+		everywhere &= print_setting_row(survey, states, rows, i, width, restarted);
 	for (int i = 0; i < PQntuples(rows); i++)
-		tell_of_difference(survey, answers, rows, i);
-	everywhere &= answers_tell_missing(survey, answers);
+		print_drift_hint(survey, states, rows, i);
+	everywhere &= member_values_warn_missing(survey, states);
 	return everywhere ? EXIT_FINE : EXIT_DEGRADED;
 }
 
 /* ---- a change --------------------------------------------------------------------------- */
 
 static char *
-array_of(const char *const *values, int count)
+build_array_literal(const char *const *values, int count)
 {
 	PQExpBuffer text = createPQExpBuffer();
 
@@ -161,20 +161,20 @@ array_of(const char *const *values, int count)
 }
 
 static bool
-try_everywhere(const Survey *survey, const Change *change)
+validate_change_on_members(const Survey *survey, const Change *change)
 {
-	const char *values[] = {array_of(change->settings.names, change->settings.count),
-	array_of(change->settings.values, change->settings.count)};
+	const char *values[] = {build_array_literal(change->settings.names, change->settings.count),
+	build_array_literal(change->settings.values, change->settings.count)};
 
 	/* a member that was removed may have left values of its own */
-	if (change->member != NULL && survey_member(survey, change->member) == NULL)
-		return change->settings.count == 0 || refuse_unknown(change->member);
-	return try_on_members(survey, change->member, "SELECT quorum.settings_try($1, $2)", 2, values);
+	if (change->member != NULL && survey_find_member(survey, change->member) == NULL)
+		return change->settings.count == 0 || report_unknown_member(change->member);
+	return validate_on_members(survey, change->member, "SELECT quorum.settings_try($1, $2)", 2, values);
 }
 
 /* Are there settings that a server reads only when it starts? */
 static bool
-wants_restart(const Survey *survey, const Change *change)
+change_needs_restart(const Survey *survey, const Change *change)
 {
 	static const char *const sql =
 		"SELECT FROM pg_catalog.pg_settings WHERE context OPERATOR(pg_catalog.=) 'postmaster'"
@@ -195,7 +195,7 @@ wants_restart(const Survey *survey, const Change *change)
 }
 
 static bool
-confirm(const Change *change)
+confirm_change(const Change *change)
 {
 	const char *where = change->member != NULL ? change->member : "every member";
 
@@ -215,7 +215,7 @@ confirm(const Change *change)
  * set.
  */
 static bool
-is_not_set(PGconn *leader, const char *name, const char *member, int timeout_ms)
+is_reset_redundant(PGconn *leader, const char *name, const char *member, int timeout_ms)
 {
 	static const char sql[] =
 		"SELECT FROM quorum.settings WHERE pg_catalog.lower(name) OPERATOR(pg_catalog.=) pg_catalog.lower($1)"
@@ -234,7 +234,7 @@ is_not_set(PGconn *leader, const char *name, const char *member, int timeout_ms)
 }
 
 static bool
-set_all(PGconn *leader, const Change *change, int timeout_ms)
+commit_change(PGconn *leader, const Change *change, int timeout_ms)
 {
 	PGresult   *result = query_checked(leader, "BEGIN", 0, NULL, timeout_ms);
 
@@ -244,73 +244,73 @@ set_all(PGconn *leader, const Change *change, int timeout_ms)
 		const char *values[] = {reset ? change->resets[i - change->settings.count] :
 			change->settings.names[i], reset ? NULL : change->settings.values[i], change->member};
 
-		if (reset && is_not_set(leader, values[0], change->member, timeout_ms))
+		if (reset && is_reset_redundant(leader, values[0], change->member, timeout_ms))
 		{
 			printf("%s is not set%s%s\n", values[0], change->member != NULL ? " for " : "",
 				   change->member != NULL ? change->member : "");
 			continue;
 		}
 		PQclear(result);
-		result = leader_change(leader, "SELECT quorum.settings_set($1, $2, $3)", 3, values, timeout_ms);
+		result = leader_execute_change(leader, "SELECT quorum.settings_set($1, $2, $3)", 3, values, timeout_ms);
 	}
 	if (result == NULL)
 		return false;
 	PQclear(result);
-	result = leader_change(leader, "COMMIT", 0, NULL, timeout_ms);
+	result = leader_execute_change(leader, "COMMIT", 0, NULL, timeout_ms);
 	PQclear(result);
 	return result != NULL;
 }
 
 static int
-restart_members(const CommonOptions *common, Survey *survey)
+restart_pending_members(const CommonOptions *common, Survey *survey)
 {
-	Restart		restart = {.count = 0};
+	RestartRequest		restart = {.count = 0};
 
-	if (restart_let_end(&survey) != EXIT_FINE)
+	if (restart_wait_for_running_plan(&survey) != EXIT_FINE)
 		return EXIT_INTERRUPTED;
 	puts("Restarting what waits for it:");
-	if (!restart_add_pending(&restart, survey))
+	if (!restart_add_pending_members(&restart, survey))
 		return EXIT_DEGRADED;
-	return restart.count > 0 ? restart_run_pending(common, survey, &restart) : EXIT_FINE;
+	return restart.count > 0 ? restart_pending_and_recheck(common, survey, &restart) : EXIT_FINE;
 }
 
 static int
-run(const CommonOptions *common, Change *change)
+show_or_change_settings(const CommonOptions *common, Change *change)
 {
-	Survey	   *survey = survey_or_exit(common);
+	Survey	   *survey = survey_collect_or_exit(common);
 	bool		changes = change->settings.count + change->reset_count > 0;
-	Answers		answers;
+	MemberValues		states;
 	PGconn	   *leader;
 	int			code = EXIT_DEGRADED;
 
 	if (!changes)
 	{
-		answers_take(survey, &question, 0, &answers);
-		return show(survey, &answers, false);
+		member_values_collect(survey, &settings_query, 0, &states);
+		return print_settings(survey, &states, false);
 	}
-	change->restarts = change->restarts && wants_restart(survey, change);
-	if (!try_everywhere(survey, change) || !confirm(change))
+	change->restarts = change->restarts && change_needs_restart(survey, change);
+	if (!validate_change_on_members(survey, change) || !confirm_change(change))
 		return EXIT_DEGRADED;
 	leader = leader_connect(common, &code);
 	if (leader == NULL)
 		return code;
-	if (!set_all(leader, change, survey->spec->timeout_ms * 3))
+	if (!commit_change(leader, change, survey->spec->timeout_ms * 3))
 		return EXIT_DEGRADED;
 	PQfinish(leader);
-	answers_take(survey, &question, WRITTEN_MS, &answers);
+	member_values_collect(survey, &settings_query, APPLY_TIMEOUT_MS, &states);
 	if (change->restarts)
 	{
-		code = restart_members(common, survey);
+		code = restart_pending_members(common, survey);
 		if (code != EXIT_FINE)
 			return code;
-		survey = survey_again(survey);
-		answers_take(survey, &question, WRITTEN_MS, &answers);
+		survey = survey_repeat(survey);
+		member_values_collect(survey, &settings_query, APPLY_TIMEOUT_MS, &states);
 	}
-	return show(survey, &answers, change->restarts);
+	return print_settings(survey, &states, change->restarts);
 }
 
 static bool
-take_reset(const Option *option, char *value)
+parse_reset_option(const Option *option, char *value)
 {
 	Change	   *change = option->target;
 
@@ -330,7 +330,7 @@ cmd_settings(int argc, char **argv)
 	const Option options[] = {
 		COMMON_OPTIONS(&common),
 		TEXT("member", 0, &change.member),
-		CUSTOM_OPTION("reset", 0, take_reset, &change),
+		CUSTOM_OPTION("reset", 0, parse_reset_option, &change),
 		FLAG("no-restart", 0, &no_restart),
 		FLAG("own", 0, &own),
 		FLAG("yes", 'y', &change.yes),
@@ -345,5 +345,5 @@ cmd_settings(int argc, char **argv)
 		return refuse_usage("settings", "nothing to change on \"%s\"", NULL, change.member);
 	if (own && (common.directory == NULL || change.settings.count + change.reset_count > 0))
 		return refuse_usage("settings", "--own needs the data directory with -D, and changes nothing else", NULL);
-	return own ? own_settings(common.directory) : run(&common, &change);
+	return own ? remove_cluster_config_locally(common.directory) : show_or_change_settings(&common, &change);
 }

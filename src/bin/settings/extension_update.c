@@ -10,11 +10,11 @@
 
 #include "bin/cluster/admin_call.h"
 
-#define HEALTHY_MS	120000
-#define BACK_MS		10000		/* a server that was restarted answers sooner */
+#define HEALTHY_TIMEOUT_MS	120000
+#define RECONNECT_TIMEOUT_MS		10000		/* a server that was restarted answers sooner */
 
 bool
-upgrade_is_due(const Survey *survey)
+extension_lacks_rolling_restart(const Survey *survey)
 {
 	PGresult   *result = query_checked(survey->reference->conn,
 								  "SELECT pg_catalog.to_regprocedure('quorum.restart_stop()') IS NULL AS due",
@@ -27,10 +27,10 @@ upgrade_is_due(const Survey *survey)
 
 /* The release that runs there; "?" = it does not answer. */
 static const char *
-library_of(const Member *member, int timeout_ms)
+query_library_version(const Member *member, int timeout_ms)
 {
-	PGresult   *result = member->own == NULL ? NULL :
-		query_checked(member->own->conn, "SELECT pg_catalog.split_part(quorum.library_version(), ' ', 1) AS version",
+	PGresult   *result = member->endpoint == NULL ? NULL :
+		query_checked(member->endpoint->conn, "SELECT pg_catalog.split_part(quorum.library_version(), ' ', 1) AS version",
 				 0, NULL, timeout_ms);
 	char	   *version = pg_strdup(result != NULL ? result_field(result, 0, "version") : "?");
 
@@ -39,19 +39,19 @@ library_of(const Member *member, int timeout_ms)
 }
 
 static bool
-is_old(const Member *member, int timeout_ms)
+runs_other_version(const Member *member, int timeout_ms)
 {
 	return strcmp(member->kind, "witness") != 0 &&
-		strcmp(library_of(member, timeout_ms), PGQ_VERSION) != 0;
+		strcmp(query_library_version(member, timeout_ms), PGQ_VERSION) != 0;
 }
 
 /* A former leader streams again a moment before it answers. */
 static bool
-all_answer(const Survey *survey)
+all_data_members_respond(const Survey *survey)
 {
 	for (int i = 0; i < survey->count; i++)
 	{
-		if (survey->members[i].own == NULL && strcmp(survey->members[i].kind, "witness") != 0)
+		if (survey->members[i].endpoint == NULL && strcmp(survey->members[i].kind, "witness") != 0)
 			return false;
 	}
 	return true;
@@ -59,11 +59,11 @@ all_answer(const Survey *survey)
 
 /* Each member streams and answers.  One of two voters, which never is healthy, is ready as well. */
 static bool
-is_healthy(const Survey *survey, const Survey *known, int64 waited_ms)
+is_cluster_healthy(const Survey *survey, const Survey *previous, int64 waited_ms)
 {
-	(void) known;
+	(void) previous;
 	(void) waited_ms;
-	return survey->leader != NULL && survey->member_problems == 0 && all_answer(survey);
+	return survey->leader != NULL && survey->member_problems == 0 && all_data_members_respond(survey);
 }
 
 /*
@@ -71,15 +71,15 @@ is_healthy(const Survey *survey, const Survey *known, int64 waited_ms)
  * stay away, and a pause may last: there is mostly nothing to update.
  */
 static bool
-is_back(const Survey *survey, const Survey *known, int64 waited_ms)
+have_members_reconnected(const Survey *survey, const Survey *previous, int64 waited_ms)
 {
-	if (survey->leader == NULL || survey->leader->own == NULL)
+	if (survey->leader == NULL || survey->leader->endpoint == NULL)
 		return false;
-	for (int i = 0; i < known->count && waited_ms < BACK_MS; i++)
+	for (int i = 0; i < previous->count && waited_ms < RECONNECT_TIMEOUT_MS; i++)
 	{
-		const Member *member = survey_member(survey, known->members[i].name);
+		const Member *member = survey_find_member(survey, previous->members[i].name);
 
-		if (known->members[i].own != NULL && member != NULL && member->own == NULL)
+		if (previous->members[i].endpoint != NULL && member != NULL && member->endpoint == NULL)
 			return false;
 	}
 	return true;
@@ -87,18 +87,18 @@ is_back(const Survey *survey, const Survey *known, int64 waited_ms)
 
 /* The survey of a cluster that is ready; NULL with a message. */
 static Survey *
-wait_until(bool (*ready) (const Survey *survey, const Survey *known, int64 waited_ms),
-		   const Survey *known)
+wait_until_cluster_ready(bool (*ready) (const Survey *survey, const Survey *known, int64 waited_ms),
+		   const Survey *previous)
 {
-	int64		begun_at = monotonic_ms();
+	int64		started_at = monotonic_ms();
 
 	while (!interrupted())
 	{
-		Survey	   *survey = survey_again(known);
+		Survey	   *survey = survey_repeat(previous);
 
-		if (ready(survey, known, monotonic_ms() - begun_at))
+		if (ready(survey, previous, monotonic_ms() - started_at))
 			return survey;
-		if (monotonic_ms() - begun_at >= HEALTHY_MS)
+		if (monotonic_ms() - started_at >= HEALTHY_TIMEOUT_MS)
 		{
 			pg_log_error("the cluster is not healthy");
 			for (int i = 0; i < survey->problem_count; i++)
@@ -114,37 +114,37 @@ wait_until(bool (*ready) (const Survey *survey, const Survey *known, int64 waite
 
 /* A voter that has to lead once; NULL = there is none but the leader. */
 static const Member *
-next_leader(const Survey *survey, const bool *left)
+next_outdated_voter(const Survey *survey, const bool *restarted)
 {
 	for (int i = 0; i < survey->count; i++)
 	{
 		const Member *member = &survey->members[i];
 
-		if (!left[i] && member != survey->leader && strcmp(member->kind, "voter") == 0 &&
-			is_old(member, survey->spec->timeout_ms))
+		if (!restarted[i] && member != survey->leader && strcmp(member->kind, "voter") == 0 &&
+			runs_other_version(member, survey->spec->timeout_ms))
 			return member;
 	}
 	return NULL;
 }
 
 int
-upgrade_members(const CommonOptions *common, const Survey *known)
+restart_voters_by_switchover(const CommonOptions *common, const Survey *previous)
 {
-	bool		left[MEMBERS_MAX] = {false};	/* by index: members keep their order */
+	bool		restarted[MEMBERS_MAX] = {false};	/* by index: members keep their order */
 	Survey	   *survey;
 
-	while ((survey = wait_until(is_healthy, known)) != NULL)
+	while ((survey = wait_until_cluster_ready(is_cluster_healthy, previous)) != NULL)
 	{
-		const Member *next = next_leader(survey, left);
-		Admin		admin = {.common = *common};
+		const Member *next = next_outdated_voter(survey, restarted);
+		AdminOptions		admin = {.common = *common};
 
-		if (next == NULL && !is_old(survey->leader, survey->spec->timeout_ms))
+		if (next == NULL && !runs_other_version(survey->leader, survey->spec->timeout_ms))
 			break;
-		if (left[survey->leader - survey->members])
+		if (restarted[survey->leader - survey->members])
 			return refuse_exit("\"%s\" has restarted, and still runs another release than %s",
 							   "Install the new packages on its host, and run the same command again.",
 							   survey->leader->name, PGQ_VERSION);
-		left[survey->leader - survey->members] = is_old(survey->leader, survey->spec->timeout_ms);
+		restarted[survey->leader - survey->members] = runs_other_version(survey->leader, survey->spec->timeout_ms);
 		admin.to = next != NULL ? next->name : NULL;
 		if (admin_switchover(&admin, 0) == NULL)
 			return EXIT_DEGRADED;
@@ -154,7 +154,7 @@ upgrade_members(const CommonOptions *common, const Survey *known)
 
 /* ---- SQL objects ---------------------------------------------------------------------------- */
 
-static const char question[] =
+static const char extension_version_sql[] =
 "SELECT installed_version, default_version FROM pg_catalog.pg_available_extensions"
 " WHERE name = 'pg_quorum' AND installed_version IS NOT NULL";
 
@@ -164,9 +164,9 @@ static const char question[] =
  * the one that has not got the new packages.
  */
 static bool
-is_current(const Survey *survey, int timeout_ms)
+is_extension_up_to_date(const Survey *survey, int timeout_ms)
 {
-	PGresult   *result = query_checked(survey->leader->own->conn, question, 0, NULL, timeout_ms);
+	PGresult   *result = query_checked(survey->leader->endpoint->conn, extension_version_sql, 0, NULL, timeout_ms);
 	const char *version = result_field(result, 0, "installed_version");
 	bool		current = result != NULL &&
 		(version == NULL || (strcmp(version, result_field(result, 0, "default_version")) == 0 &&
@@ -177,16 +177,16 @@ is_current(const Survey *survey, int timeout_ms)
 }
 
 static bool
-update_in(const char *conninfo, const char *database, int timeout_ms)
+update_extension_in_database(const char *conninfo, const char *database, int timeout_ms)
 {
-	PGconn	   *conn = leader_database(conninfo, database, timeout_ms);
+	PGconn	   *conn = leader_connect_database(conninfo, database, timeout_ms);
 	PGresult   *result;
 	const char *version;
 	bool		done;
 
 	if (conn == NULL)
 		return false;
-	result = query_checked(conn, question, 0, NULL, timeout_ms);
+	result = query_checked(conn, extension_version_sql, 0, NULL, timeout_ms);
 	version = result_field(result, 0, "installed_version");
 	done = result != NULL;
 	if (version != NULL && strcmp(version, PGQ_VERSION) != 0)
@@ -205,29 +205,29 @@ update_in(const char *conninfo, const char *database, int timeout_ms)
 }
 
 int
-upgrade_objects(const CommonOptions *common, const Survey *known, bool some)
+extension_update_all_databases(const CommonOptions *common, const Survey *previous, bool partial_restart)
 {
-	Survey	   *survey = wait_until(is_back, known);
-	int			timeout_ms = known->spec->timeout_ms;
+	Survey	   *survey = wait_until_cluster_ready(have_members_reconnected, previous);
+	int			timeout_ms = previous->spec->timeout_ms;
 	int			code = EXIT_DEGRADED;
 	const char *conninfo;
-	const char *own;
+	const char *home_database;
 	PGresult   *databases;
 	bool		done = true;
 
 	if (survey == NULL)
 		return EXIT_DEGRADED;
-	own = PQdb(survey->leader->own->conn);
-	if (is_current(survey, timeout_ms))
+	home_database = PQdb(survey->leader->endpoint->conn);
+	if (is_extension_up_to_date(survey, timeout_ms))
 		return EXIT_FINE;
 	for (int i = 0; i < survey->count; i++)
 	{
-		if (!is_old(&survey->members[i], timeout_ms))
+		if (!runs_other_version(&survey->members[i], timeout_ms))
 			continue;
-		if (survey->members[i].own == NULL)
+		if (survey->members[i].endpoint == NULL)
 			return refuse_exit("\"%s\" does not answer: the SQL objects stay as they are",
 							   "Run the same command again when it is back.", survey->members[i].name);
-		if (!some)
+		if (!partial_restart)
 			return refuse_exit("\"%s\" runs another release than %s: the SQL objects stay as they are",
 							   "Install the same packages on every host, and run the same command again.",
 							   survey->members[i].name, PGQ_VERSION);
@@ -235,22 +235,22 @@ upgrade_objects(const CommonOptions *common, const Survey *known, bool some)
 					   survey->members[i].name, PGQ_VERSION);
 		return EXIT_FINE;
 	}
-	databases = query_checked(survey->leader->own->conn, "SELECT datname FROM pg_catalog.pg_database WHERE datallowconn"
+	databases = query_checked(survey->leader->endpoint->conn, "SELECT datname FROM pg_catalog.pg_database WHERE datallowconn"
 						 " AND datname <> 'template0'", 0, NULL, timeout_ms);
-	conninfo = databases != NULL ? leader_conninfo_to_change(common, &code) : NULL;
+	conninfo = databases != NULL ? leader_admin_conninfo(common, &code) : NULL;
 	if (conninfo == NULL)
 		return code;
 	for (int i = 0; i < PQntuples(databases); i++)
 	{
-		if (strcmp(PQgetvalue(databases, i, 0), own) != 0)
-			done &= update_in(conninfo, PQgetvalue(databases, i, 0), timeout_ms);
+		if (strcmp(PQgetvalue(databases, i, 0), home_database) != 0)
+			done &= update_extension_in_database(conninfo, PQgetvalue(databases, i, 0), timeout_ms);
 	}
 	PQclear(databases);
 
-	/* last: is_current() then knows that there is nothing left to do */
-	if (done && update_in(conninfo, own, timeout_ms))
+	/* last: is_extension_up_to_date() then knows that there is nothing left to do */
+	if (done && update_extension_in_database(conninfo, home_database, timeout_ms))
 		return EXIT_FINE;
 	return refuse_exit("extension pg_quorum is not updated in every database yet",
 					   psprintf("Run \"%s\" on the host of \"%s\", which leads: its superuser gets into each.",
-								typed_command("restart --pending"), survey->leader->name));
+								command_line_for_hint("restart --pending"), survey->leader->name));
 }

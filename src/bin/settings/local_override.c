@@ -14,7 +14,7 @@
 
 /* In the file with what was written here a line has a member, a name, a version and a value. */
 static bool
-is_common(const char *written, const char *name, size_t length)
+is_cluster_wide_setting(const char *written, const char *name, size_t length)
 {
 	for (const char *line = written; line != NULL && *line != '\0';
 		 line = strchr(line, '\n') != NULL ? strchr(line, '\n') + 1 : NULL)
@@ -29,7 +29,7 @@ is_common(const char *written, const char *name, size_t length)
 }
 
 static int
-forget_settings(const char *directory)
+remove_cluster_settings(const char *directory)
 {
 	const char *path = psprintf("%s/postgresql.auto.conf", directory);
 	char	   *written = file_read(psprintf("%s/pg_quorum/settings", directory));
@@ -42,7 +42,7 @@ forget_settings(const char *directory)
 	{
 		size_t		length = strcspn(line, " =");
 
-		if (length == 0 || line[0] == '#' || !is_common(written, line, length))
+		if (length == 0 || line[0] == '#' || !is_cluster_wide_setting(written, line, length))
 		{
 			appendPQExpBuffer(text, "%s%s", line, rest != NULL ? "\n" : "");
 			continue;
@@ -62,7 +62,7 @@ forget_settings(const char *directory)
 
 /* An editor may have changed its end. */
 static bool
-is_line(const char *line, const char *mark)
+is_marker_line(const char *line, const char *mark)
 {
 	size_t		length = strlen(mark);
 
@@ -71,7 +71,7 @@ is_line(const char *line, const char *mark)
 
 /* From release 16 on they stand in a file of their own, which one line names in quotes. */
 static void
-print_rules(char *line)
+print_removed_rules(char *line)
 {
 	static const char include[] = "include_if_exists \"";
 	char	   *rest = NULL;
@@ -93,7 +93,7 @@ print_rules(char *line)
 }
 
 static int
-forget_rules(const char *path)
+remove_cluster_hba_rules(const char *path)
 {
 	char	   *rest = path != NULL ? file_read(path) : NULL;
 	PQExpBuffer text = createPQExpBuffer();
@@ -103,15 +103,15 @@ forget_rules(const char *path)
 
 	while ((line = strsep(&rest, "\n")) != NULL)
 	{
-		inside |= is_line(line, PGQ_HBA_BEGIN);
+		inside |= is_marker_line(line, PGQ_HBA_BEGIN);
 		if (!inside)
 			appendPQExpBuffer(text, "%s%s", line, rest != NULL ? "\n" : "");
 		else if (line[0] != '#')
 		{
 			count++;
-			print_rules(line);
+			print_removed_rules(line);
 		}
-		inside &= !is_line(line, PGQ_HBA_END);
+		inside &= !is_marker_line(line, PGQ_HBA_END);
 	}
 	if (inside)
 		pg_log_warning("\"%s\" lacks the line \"%s\": all behind the common rules has gone, too", path,
@@ -123,7 +123,7 @@ forget_rules(const char *path)
 }
 
 int
-own_settings(const char *directory)
+remove_cluster_config_locally(const char *directory)
 {
 	LocalServer server = {.directory = directory};
 	char	   *rules;
@@ -131,8 +131,8 @@ own_settings(const char *directory)
 
 	find_config_directory(&server);
 	rules = server_setting(&server, "hba_file");
-	count = forget_settings(directory) +
-		forget_rules(rules != NULL ? rules : psprintf("%s/pg_hba.conf", directory));
+	count = remove_cluster_settings(directory) +
+		remove_cluster_hba_rules(rules != NULL ? rules : psprintf("%s/pg_hba.conf", directory));
 	if (count == 0)
 		puts("this server has no common settings or access rules in its files");
 	else if (server_reload(directory))

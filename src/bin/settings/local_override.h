@@ -6,6 +6,6 @@
 #define PGQ_LOCAL_OVERRIDE_H
 
 /* In its files alone, without a session.  The exit code. */
-extern int	own_settings(const char *directory);
+extern int	remove_cluster_config_locally(const char *directory);
 
 #endif							/* PGQ_LOCAL_OVERRIDE_H */

@@ -5,26 +5,26 @@
 #include "cluster_settings.h"
 
 /* A query on a standby may hold its replay up for max_standby_streaming_delay, 30 s by default. */
-#define REPLAY_MS	30000
+#define REPLAY_TIMEOUT_MS	30000
 
 static bool
-same(const char *one, const char *other)
+nullable_strings_equal(const char *one, const char *other)
 {
 	return one == other || (one != NULL && other != NULL && strcmp(one, other) == 0);
 }
 
 /* The place of that row among those of a member; -1 = it has not come there yet. */
 static int
-find_row(const PGresult *there, const PGresult *rows, int row)
+find_row(const PGresult *member_rows, const PGresult *rows, int row)
 {
 	/* the rows are sorted alike, so mostly it is the first one that is looked at */
-	for (int i = 0; i < PQntuples(there); i++)
+	for (int i = 0; i < PQntuples(member_rows); i++)
 	{
-		int			at = (row + i) % PQntuples(there);
+		int			at = (row + i) % PQntuples(member_rows);
 
-		if (same(result_field(there, at, "name"), result_field(rows, row, "name")) &&
-			same(result_field(there, at, "member"), result_field(rows, row, "member")) &&
-			same(result_field(there, at, "value"), result_field(rows, row, "value")))
+		if (nullable_strings_equal(result_field(member_rows, at, "name"), result_field(rows, row, "name")) &&
+			nullable_strings_equal(result_field(member_rows, at, "member"), result_field(rows, row, "member")) &&
+			nullable_strings_equal(result_field(member_rows, at, "value"), result_field(rows, row, "value")))
 			return at;
 	}
 	return -1;
@@ -32,22 +32,22 @@ find_row(const PGresult *there, const PGresult *rows, int row)
 
 /* What has been changed or removed is in force until the member has replayed that. */
 static bool
-is_behind(const PGresult *there, const PGresult *rows)
+has_outdated_rows(const PGresult *member_rows, const PGresult *rows)
 {
-	bool		behind = there != NULL && PQntuples(there) != PQntuples(rows);
+	bool		behind = member_rows != NULL && PQntuples(member_rows) != PQntuples(rows);
 
-	for (int row = 0; there != NULL && !behind && row < PQntuples(rows); row++)
-		behind = find_row(there, rows, row) < 0;
+	for (int row = 0; member_rows != NULL && !behind && row < PQntuples(rows); row++)
+		behind = find_row(member_rows, rows, row) < 0;
 	return behind;
 }
 
 /* A late member is given the rows, and says itself which of them have not come there. */
 static bool
-lacks_wal(const PGresult *there)
+reports_missing_wal(const PGresult *member_rows)
 {
-	for (int row = 0; there != NULL && row < PQntuples(there); row++)
+	for (int row = 0; member_rows != NULL && row < PQntuples(member_rows); row++)
 	{
-		if (same(result_field(there, row, "state"), "behind"))
+		if (nullable_strings_equal(result_field(member_rows, row, "state"), "behind"))
 			return true;
 	}
 	return false;
@@ -55,36 +55,36 @@ lacks_wal(const PGresult *there)
 
 /* NULL: the row is not for this member. */
 static const char *
-state_on(const PGresult *there, const PGresult *rows, int row)
+get_row_state(const PGresult *member_rows, const PGresult *rows, int row)
 {
-	int			at = find_row(there, rows, row);
+	int			at = find_row(member_rows, rows, row);
 
-	return at >= 0 ? result_field(there, at, "state") : "behind";
+	return at >= 0 ? result_field(member_rows, at, "state") : "behind";
 }
 
 char *
-answers_members_in(const Survey *survey, const Answers *answers, const PGresult *rows, int row,
+member_values_names_in_state(const Survey *survey, const MemberValues *states, const PGresult *rows, int row,
 				   const char *state)
 {
 	PQExpBuffer list = createPQExpBuffer();
 
 	for (int i = 0; i < survey->count; i++)
 	{
-		if (answers->rows[i] != NULL && same(state_on(answers->rows[i], rows, row), state))
+		if (states->rows[i] != NULL && nullable_strings_equal(get_row_state(states->rows[i], rows, row), state))
 			appendPQExpBuffer(list, "%s%s", list->len > 0 ? ", " : "", survey->members[i].name);
 	}
 	return list->len > 0 ? list->data : NULL;
 }
 
 const char *
-answers_state(const Survey *survey, const Answers *answers, const PGresult *rows, int row,
-			  const char *begin)
+member_values_find_state(const Survey *survey, const MemberValues *states, const PGresult *rows, int row,
+			  const char *prefix)
 {
 	for (int i = 0; i < survey->count; i++)
 	{
-		const char *state = answers->rows[i] != NULL ? state_on(answers->rows[i], rows, row) : NULL;
+		const char *state = states->rows[i] != NULL ? get_row_state(states->rows[i], rows, row) : NULL;
 
-		if (state != NULL && strncmp(state, begin, strlen(begin)) == 0)
+		if (state != NULL && strncmp(state, prefix, strlen(prefix)) == 0)
 			return state;
 	}
 	return NULL;
@@ -92,13 +92,13 @@ answers_state(const Survey *survey, const Answers *answers, const PGresult *rows
 
 /* The leader, or else the first member that answers; -1 = nobody does. */
 static int
-newest(const Survey *survey, const Answers *answers)
+find_reference_member(const Survey *survey, const MemberValues *states)
 {
 	int			found = -1;
 
 	for (int i = 0; i < survey->count; i++)
 	{
-		if (answers->rows[i] != NULL && !answers->late[i] &&
+		if (states->rows[i] != NULL && !states->delayed[i] &&
 			(found < 0 || &survey->members[i] == survey->leader))
 			found = i;
 	}
@@ -106,43 +106,43 @@ newest(const Survey *survey, const Answers *answers)
 }
 
 bool
-answers_tell_missing(const Survey *survey, const Answers *answers)
+member_values_warn_missing(const Survey *survey, const MemberValues *states)
 {
-	const PGresult *rows = answers_newest(survey, answers);
-	bool		late_asked = rows != NULL && PQntuples(rows) > 0;
+	const PGresult *rows = member_values_reference_rows(survey, states);
+	bool		delayed_queried = rows != NULL && PQntuples(rows) > 0;
 	bool		replayed = true;
 
 	for (int i = 0; i < survey->count; i++)
 	{
 		const Member *member = &survey->members[i];
 
-		if (answers->rows[i] == NULL && strcmp(member->kind, "witness") != 0 &&
-			(late_asked || !answers->late[i]))
+		if (states->rows[i] == NULL && strcmp(member->kind, "witness") != 0 &&
+			(delayed_queried || !states->delayed[i]))
 			pg_log_warning("\"%s\" does not answer: what is in force there is not known",
 						   member->name);
-		if (lacks_wal(answers->rows[i]))
+		if (reports_missing_wal(states->rows[i]))
 		{
 			replayed = false;
 			pg_log_warning("\"%s\" receives no WAL, so no change comes to it", member->name);
-			pg_log_warning_hint("\"%s\" says why.", typed_command("status"));
+			pg_log_warning_hint("\"%s\" says why.", command_line_for_hint("status"));
 		}
-		if (!is_behind(answers->rows[i], rows))
+		if (!has_outdated_rows(states->rows[i], rows))
 			continue;
 		replayed = false;
 		pg_log_warning("\"%s\" has not replayed the same changes as \"%s\"", member->name,
-					   survey->members[newest(survey, answers)].name);
+					   survey->members[find_reference_member(survey, states)].name);
 		pg_log_warning_hint("A member takes a change when its replay comes to it. \"%s\" shows how far each one is.",
-							typed_command("status"));
+							command_line_for_hint("status"));
 	}
 	return replayed;
 }
 
 const PGresult *
-answers_newest(const Survey *survey, const Answers *answers)
+member_values_reference_rows(const Survey *survey, const MemberValues *states)
 {
-	int			member = newest(survey, answers);
+	int			member = find_reference_member(survey, states);
 
-	return member >= 0 ? answers->rows[member] : NULL;
+	return member >= 0 ? states->rows[member] : NULL;
 }
 
 /*
@@ -150,7 +150,7 @@ answers_newest(const Survey *survey, const Answers *answers)
  * rows of another member.  While it receives no WAL, what it lacks has not come there yet.
  */
 static PGresult *
-ask_late(const Survey *survey, PGconn *conn, const char *question, const PGresult *rows)
+query_delayed_standby(const Survey *survey, PGconn *conn, const char *state_sql, const PGresult *rows)
 {
 	static const char *const columns[] = {"name", "member", "value"};
 	PQExpBuffer sql = createPQExpBuffer();
@@ -171,7 +171,7 @@ ask_late(const Survey *survey, PGconn *conn, const char *question, const PGresul
 	}
 	appendPQExpBuffer(sql, ")) SELECT name, member, value, CASE WHEN state = 'differs' AND NOT EXISTS"
 					  " (SELECT FROM quorum.status WHERE reason ~ '^replays its WAL ') THEN 'behind'"
-					  " ELSE state END AS state FROM (%s) AS own", question);
+					  " ELSE state END AS state FROM (%s) AS own", state_sql);
 	result = query(conn, sql->data, 0, NULL, survey->spec->timeout_ms, NULL, NULL);
 	destroyPQExpBuffer(sql);
 	if (result != NULL && PQresultStatus(result) == PGRES_TUPLES_OK)
@@ -181,19 +181,19 @@ ask_late(const Survey *survey, PGconn *conn, const char *question, const PGresul
 }
 
 void
-answers_take(const Survey *survey, const CommonQuestion *question, int wait_ms, Answers *answers)
+member_values_collect(const Survey *survey, const MemberValuesQuery *queries, int wait_ms, MemberValues *states)
 {
-	int64		give_up_at = monotonic_ms() + wait_ms;
+	int64		deadline = monotonic_ms() + wait_ms;
 	PGconn	   *conns[MEMBERS_MAX];
 	QueryTiming		spans[MEMBERS_MAX];
-	bool		said = false;
+	bool		announced = false;
 
 	for (int i = 0; i < survey->count; i++)
 	{
 		const Member *member = &survey->members[i];
 
-		answers->late[i] = member_is_late(survey, member);
-		conns[i] = member->own != NULL && !answers->late[i] ? member->own->conn : NULL;
+		states->delayed[i] = member_query_is_delayed(survey, member);
+		conns[i] = member->endpoint != NULL && !states->delayed[i] ? member->endpoint->conn : NULL;
 	}
 	for (;;)
 	{
@@ -201,40 +201,40 @@ answers_take(const Survey *survey, const CommonQuestion *question, int wait_ms, 
 		const char *behind = NULL;
 		bool		all;
 
-		query_in_parallel(conns, survey->count, question->of_own, survey->spec->timeout_ms, answers->rows,
+		query_in_parallel(conns, survey->count, queries->table_sql, survey->spec->timeout_ms, states->rows,
 				  spans);
-		rows = answers_newest(survey, answers);
+		rows = member_values_reference_rows(survey, states);
 		for (int i = 0; i < survey->count && rows != NULL && PQntuples(rows) > 0; i++)
 		{
 			const Member *member = &survey->members[i];
 
-			if (answers->late[i] && member->own != NULL)
-				answers->rows[i] = ask_late(survey, member->own->conn, question->of_given, rows);
+			if (states->delayed[i] && member->endpoint != NULL)
+				states->rows[i] = query_delayed_standby(survey, member->endpoint->conn, queries->delayed_sql, rows);
 		}
 		for (int i = 0; i < survey->count; i++)
-			behind = is_behind(answers->rows[i], rows) ? survey->members[i].name : behind;
+			behind = has_outdated_rows(states->rows[i], rows) ? survey->members[i].name : behind;
 		all = behind == NULL;
 		for (int i = 0; i < survey->count; i++)
-			all &= !lacks_wal(answers->rows[i]);
+			all &= !reports_missing_wal(states->rows[i]);
 		for (int row = 0; rows != NULL && row < PQntuples(rows); row++)
-			all &= answers_members_in(survey, answers, rows, row, "differs") == NULL;
+			all &= member_values_names_in_state(survey, states, rows, row, "differs") == NULL;
 		if (all || interrupted() ||
-			monotonic_ms() >= give_up_at + (behind != NULL && wait_ms > 0 ? REPLAY_MS : 0))
+			monotonic_ms() >= deadline + (behind != NULL && wait_ms > 0 ? REPLAY_TIMEOUT_MS : 0))
 			return;
-		if (behind != NULL && !said && monotonic_ms() >= give_up_at)
+		if (behind != NULL && !announced && monotonic_ms() >= deadline)
 		{
 			printf("waiting for \"%s\" to replay the change\n", behind);
 			fflush(stdout);
-			said = true;
+			announced = true;
 		}
-		pg_usleep((said ? 250 : 50) * 1000);
+		pg_usleep((announced ? 250 : 50) * 1000);
 	}
 }
 
 static bool
-try_on(const Member *member, const char *sql, int count, const char *const *values, int timeout_ms)
+validate_on_member(const Member *member, const char *sql, int count, const char *const *values, int timeout_ms)
 {
-	PGresult   *result = query(member->own->conn, sql, count, values, timeout_ms, NULL, NULL);
+	PGresult   *result = query(member->endpoint->conn, sql, count, values, timeout_ms, NULL, NULL);
 
 	if (result == NULL || PQresultStatus(result) == PGRES_TUPLES_OK)
 		return result != NULL;
@@ -248,7 +248,7 @@ try_on(const Member *member, const char *sql, int count, const char *const *valu
 }
 
 bool
-try_on_members(const Survey *survey, const char *only, const char *sql, int count,
+validate_on_members(const Survey *survey, const char *only, const char *sql, int count,
 			   const char *const *values)
 {
 	for (int i = 0; i < survey->count && !interrupted(); i++)
@@ -257,10 +257,10 @@ try_on_members(const Survey *survey, const char *only, const char *sql, int coun
 
 		if (strcmp(member->kind, "witness") == 0 || (only != NULL && strcmp(only, member->name) != 0))
 			continue;
-		if (member->own == NULL)
+		if (member->endpoint == NULL)
 			pg_log_warning("\"%s\" does not answer: it tries this when it is back, and stays as it is if "
 						   "it cannot use it", member->name);
-		else if (!try_on(member, sql, count, values, survey->spec->timeout_ms * 3))
+		else if (!validate_on_member(member, sql, count, values, survey->spec->timeout_ms * 3))
 			return false;
 	}
 	return !interrupted();

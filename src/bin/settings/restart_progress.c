@@ -7,16 +7,16 @@
  */
 #include "cluster_settings.h"
 
-#define LOOK_MS		300
-#define SILENT_MS	60000		/* nobody answers for so long: the user shall see why */
-#define UNBEGUN_MS	45000		/* longer than the leader takes to begin, or to say why not */
+#define POLL_INTERVAL_MS		300
+#define NO_RESPONSE_TIMEOUT_MS	60000		/* nobody answers for so long: the user shall see why */
+#define START_TIMEOUT_MS	45000		/* longer than the leader takes to begin, or to say why not */
 
-static const char question[] =
+static const char plan_sql[] =
 "SELECT member, state, reason, round(extract(epoch FROM ended_at - begun_at)::numeric, 1) AS seconds,"
 " begun_at IS NOT NULL AS begun FROM quorum.restarts";
 
 bool
-restart_add_pending(Restart *restart, const Survey *survey)
+restart_add_pending_members(RestartRequest *restart, const Survey *survey)
 {
 	for (int i = 0; i < survey->count; i++)
 	{
@@ -25,15 +25,15 @@ restart_add_pending(Restart *restart, const Survey *survey)
 
 		if (strcmp(member->kind, "witness") == 0)
 			continue;
-		if (member->own == NULL)
+		if (member->endpoint == NULL)
 		{
-			if (member->heard && !member->refuses && member->error != NULL)
+			if (member->reachable && !member->port_closed && member->error != NULL)
 				pg_log_warning("\"%s\" could not be asked, and is left out: %s", member->name, member->error);
 			else
 				pg_log_warning("\"%s\" does not answer, and is left out", member->name);
 			continue;
 		}
-		result = query(member->own->conn, "SELECT quorum.get_restart_reason() AS reason", 0, NULL,
+		result = query(member->endpoint->conn, "SELECT quorum.get_restart_reason() AS reason", 0, NULL,
 					   survey->spec->timeout_ms, NULL, NULL);
 		if (result == NULL || PQresultStatus(result) != PGRES_TUPLES_OK)
 		{
@@ -58,7 +58,7 @@ restart_add_pending(Restart *restart, const Survey *survey)
  * of an old plan, or none.
  */
 static PGresult *
-look(const Survey *survey)
+fetch_plan_steps(const Survey *survey)
 {
 	PGresult   *best = NULL;
 
@@ -67,10 +67,10 @@ look(const Survey *survey)
 		const Member *member = &survey->members[i];
 		PGresult   *result;
 
-		if (member->own == NULL || member_replays_late(member) ||
+		if (member->endpoint == NULL || member_is_delayed(member) ||
 			(best != NULL && member != survey->leader))
 			continue;
-		result = query(member->own->conn, question, 0, NULL, survey->spec->timeout_ms, NULL, NULL);
+		result = query(member->endpoint->conn, plan_sql, 0, NULL, survey->spec->timeout_ms, NULL, NULL);
 		if (result == NULL || PQresultStatus(result) != PGRES_TUPLES_OK)
 		{
 			PQclear(result);
@@ -95,7 +95,7 @@ print_step(const PGresult *rows, int row)
 }
 
 static bool
-same_step(const PGresult *one, const PGresult *other, int row)
+is_step_unchanged(const PGresult *one, const PGresult *other, int row)
 {
 	static const char *const columns[] = {"member", "state", "reason"};
 
@@ -112,7 +112,7 @@ same_step(const PGresult *one, const PGresult *other, int row)
 
 /* What is news; true when nothing is left to do. */
 static bool
-tell(const PGresult *rows, const PGresult *before, bool *failed)
+print_plan_progress(const PGresult *rows, const PGresult *before, bool *failed)
 {
 	bool		ended = true;
 
@@ -126,33 +126,33 @@ tell(const PGresult *rows, const PGresult *before, bool *failed)
 
 		ended &= !waits && strcmp(state, "restarting") != 0;
 		*failed |= strcmp(state, "failed") == 0 || strcmp(state, "canceled") == 0;
-		if (before != NULL ? !same_step(rows, before, i) : !waits)
+		if (before != NULL ? !is_step_unchanged(rows, before, i) : !waits)
 			print_step(rows, i);
 	}
 	return ended;
 }
 
 int
-restart_let_end(Survey **survey)
+restart_wait_for_running_plan(Survey **survey)
 {
-	PGresult   *rows = look(*survey);
-	bool		under_way = false;
+	PGresult   *rows = fetch_plan_steps(*survey);
+	bool		running = false;
 
 	for (int i = 0; rows != NULL && i < PQntuples(rows); i++)
-		under_way |= strcmp(result_field(rows, i, "state"), "waiting") == 0 ||
+		running |= strcmp(result_field(rows, i, "state"), "waiting") == 0 ||
 			strcmp(result_field(rows, i, "state"), "restarting") == 0;
 	PQclear(rows);
-	if (!under_way)
+	if (!running)
 		return EXIT_FINE;
 	puts("Another rolling restart is under way, and ends first:");
-	(void) restart_follow(*survey, true);
-	*survey = survey_again(*survey);
+	(void) restart_show_progress(*survey, true);
+	*survey = survey_repeat(*survey);
 	return interrupted() ? EXIT_INTERRUPTED : EXIT_FINE;
 }
 
 /* Who waits for a process of the leader that cannot start would wait for ever. */
 static bool
-is_untouched(const PGresult *rows)
+is_plan_unstarted(const PGresult *rows)
 {
 	for (int i = 0; i < PQntuples(rows); i++)
 	{
@@ -164,7 +164,7 @@ is_untouched(const PGresult *rows)
 
 /* Each rolling restart moves the leader. */
 static void
-tell_who_leads(const Survey *before, const Survey *now)
+print_leader_if_changed(const Survey *before, const Survey *now)
 {
 	if (now != NULL && now->leader != NULL &&
 		(before->leader == NULL || strcmp(before->leader->name, now->leader->name) != 0))
@@ -172,57 +172,57 @@ tell_who_leads(const Survey *before, const Survey *now)
 }
 
 int
-restart_follow(const Survey *survey, bool with_end)
+restart_show_progress(const Survey *survey, bool wait_for_end)
 {
-	int64		begun_at = monotonic_ms();
-	int64		seen_at = begun_at;
+	int64		started_at = monotonic_ms();
+	int64		seen_at = started_at;
 	PGresult   *before = NULL;
 	Survey	   *now = NULL;
 	bool		failed = false;
 
 	while (!interrupted())
 	{
-		PGresult   *rows = look(now != NULL ? now : survey);
+		PGresult   *rows = fetch_plan_steps(now != NULL ? now : survey);
 
 		if (rows != NULL)
 		{
-			bool		ended = tell(rows, before, &failed);
+			bool		ended = print_plan_progress(rows, before, &failed);
 
-			if (ended && with_end)
-				tell_who_leads(survey, survey_again(survey));
-			if (ended || !with_end)
+			if (ended && wait_for_end)
+				print_leader_if_changed(survey, survey_repeat(survey));
+			if (ended || !wait_for_end)
 				return failed ? EXIT_DEGRADED : EXIT_FINE;
-			if (is_untouched(rows) && monotonic_ms() - begun_at > UNBEGUN_MS)
+			if (is_plan_unstarted(rows) && monotonic_ms() - started_at > START_TIMEOUT_MS)
 			{
 				pg_log_error("the leader has begun with no member");
 				pg_log_error_hint("Its server log says why. \"%s\" ends the plan.",
-								  typed_command("restart --stop"));
+								  command_line_for_hint("restart --stop"));
 				return EXIT_DEGRADED;
 			}
 			PQclear(before);
 			before = rows;
 			seen_at = monotonic_ms();
 		}
-		else if (monotonic_ms() - seen_at > SILENT_MS)
+		else if (monotonic_ms() - seen_at > NO_RESPONSE_TIMEOUT_MS)
 		{
 			pg_log_error("no member says how far the restart is");
-			pg_log_error_hint("See \"%s\". The leader continues without this command.", typed_command("status"));
+			pg_log_error_hint("See \"%s\". The leader continues without this command.", command_line_for_hint("status"));
 			return EXIT_UNREACHABLE;
 		}
-		pg_usleep(LOOK_MS * 1000);
+		pg_usleep(POLL_INTERVAL_MS * 1000);
 		if (now != NULL)
 			survey_free(now);
-		now = survey_again(survey);
+		now = survey_repeat(survey);
 	}
 	pg_log_warning("the restart continues: \"%s\" shows it, \"%s\" ends it",
-				   typed_command("restart"), typed_command("restart --stop"));
+				   command_line_for_hint("restart"), command_line_for_hint("restart --stop"));
 	return EXIT_INTERRUPTED;
 }
 
 /* ---- begin ---------------------------------------------------------------------------------- */
 
 static char *
-array_of_names(const Restart *restart)
+build_name_array_literal(const RestartRequest *restart)
 {
 	PQExpBuffer text = createPQExpBuffer();
 
@@ -234,23 +234,23 @@ array_of_names(const Restart *restart)
 }
 
 int
-restart_run(const CommonOptions *common, const Survey *survey, const Restart *restart)
+restart_start_and_wait(const CommonOptions *common, const Survey *survey, const RestartRequest *restart)
 {
 	int			code = EXIT_DEGRADED;
 	PGconn	   *leader = leader_connect(common, &code);
-	const char *values[] = {array_of_names(restart),
+	const char *values[] = {build_name_array_literal(restart),
 		restart->seconds > 0 ? psprintf("%d seconds", restart->seconds) : "5 minutes"};
 	PGresult   *result;
 
 	if (leader == NULL)
 		return code;
-	result = leader_change(leader, "SELECT quorum.restart($1, $2)", 2, values,
+	result = leader_execute_change(leader, "SELECT quorum.restart($1, $2)", 2, values,
 						   survey->spec->timeout_ms * 3);
 	PQfinish(leader);
 	if (result == NULL)
 		return EXIT_DEGRADED;
 	PQclear(result);
-	return restart_follow(survey, true);
+	return restart_show_progress(survey, true);
 }
 
 /*
@@ -258,15 +258,15 @@ restart_run(const CommonOptions *common, const Survey *survey, const Restart *re
  * one may just have been starting.
  */
 int
-restart_run_pending(const CommonOptions *common, const Survey *survey, const Restart *restart)
+restart_pending_and_recheck(const CommonOptions *common, const Survey *survey, const RestartRequest *restart)
 {
-	Restart		rest = {.count = 0,.seconds = restart->seconds};
-	int			code = restart_run(common, survey, restart);
+	RestartRequest		rest = {.count = 0,.seconds = restart->seconds};
+	int			code = restart_start_and_wait(common, survey, restart);
 
 	if (code != EXIT_FINE)
 		return code;
-	survey = survey_again(survey);
-	if (!restart_add_pending(&rest, survey))
+	survey = survey_repeat(survey);
+	if (!restart_add_pending_members(&rest, survey))
 		return EXIT_DEGRADED;
-	return rest.count > 0 ? restart_run(common, survey, &rest) : EXIT_FINE;
+	return rest.count > 0 ? restart_start_and_wait(common, survey, &rest) : EXIT_FINE;
 }

@@ -27,7 +27,7 @@ COMMON_HELP;
 static bool
 is_at(const Member *member, const char *site)
 {
-	const char *own = member_row(member, "site");
+	const char *own = member_reported_field(member, "site");
 
 	return own != NULL && strcmp(own, site) == 0 && strcmp(member->kind, "witness") != 0;
 }
@@ -65,9 +65,9 @@ best_of(const Survey *survey, const char *site, bool voters_first)
 		const Member *member = &survey->members[i];
 		bool		votes = strcmp(member->kind, "voter") == 0;
 
-		if (!is_at(member, site) || member->own == NULL)
+		if (!is_at(member, site) || member->endpoint == NULL)
 			continue;
-		if (member_is_late(survey, member))
+		if (member_query_is_delayed(survey, member))
 			late = member;
 		else if (best == NULL ||
 				 (voters_first && votes != (strcmp(best->kind, "voter") == 0) ? votes :
@@ -82,7 +82,7 @@ best_of(const Survey *survey, const char *site, bool voters_first)
 	else if (best == NULL)
 	{
 		pg_log_error("no member at site \"%s\" answers", site);
-		pg_log_error_hint("Run the command there. \"%s\" shows the sites.", typed_command("status"));
+		pg_log_error_hint("Run the command there. \"%s\" shows the sites.", command_line_for_hint("status"));
 	}
 	return best;
 }
@@ -90,7 +90,7 @@ best_of(const Survey *survey, const char *site, bool voters_first)
 /* ---- the first site lives ------------------------------------------------------------------- */
 
 static bool
-step(const Admin *admin, PGconn *leader, const char *sql, const char *name)
+step(const AdminOptions *admin, PGconn *leader, const char *sql, const char *name)
 {
 	int			seconds = admin->seconds > 0 ? admin->seconds : 60;
 	const char *values[] = {name, psprintf("%d s", seconds)};
@@ -103,14 +103,14 @@ step(const Admin *admin, PGconn *leader, const char *sql, const char *name)
 
 		/* the leader may be changing the set by itself */
 		if (!has_sqlstate(result, "55006") || interrupted() || time(NULL) >= give_up_at)
-			return admin_answer(leader, result, &lost) != NULL;
+			return admin_check_result(leader, result, &lost) != NULL;
 		PQclear(result);
 		pg_usleep(100 * 1000);
 	}
 }
 
 static bool
-hand_over(Admin *admin, const Survey *survey, PGconn *leader)
+hand_over(AdminOptions *admin, const Survey *survey, PGconn *leader)
 {
 	const Member *next = best_of(survey, admin->site, true);
 	const char *survives = result_field(survey->reference->results[0], 0, "survives");
@@ -119,7 +119,7 @@ hand_over(Admin *admin, const Survey *survey, PGconn *leader)
 		return false;
 	if (survives != NULL && strcmp(survives, "zone") == 0)
 	{
-		printf("the loss of a zone is not survived any more: see \"%s\" afterwards\n", typed_command("survive zone"));
+		printf("the loss of a zone is not survived any more: see \"%s\" afterwards\n", command_line_for_hint("survive zone"));
 		if (!step(admin, leader, "SELECT quorum.survive($1, $2::interval)", "server"))
 			return false;
 	}
@@ -135,14 +135,14 @@ hand_over(Admin *admin, const Survey *survey, PGconn *leader)
 
 /* Late members never have a vote. */
 static bool
-lacks_vote(const Admin *admin, const Survey *survey, const Member *member)
+lacks_vote(const AdminOptions *admin, const Survey *survey, const Member *member)
 {
 	return is_at(member, admin->site) && strcmp(member->kind, "learner") == 0 &&
-		!member_is_late(survey, member) && !member_replays_late(member);
+		!member_query_is_delayed(survey, member) && !member_is_delayed(member);
 }
 
 static void
-tell_votes(const Admin *admin, const Survey *survey)
+tell_votes(const AdminOptions *admin, const Survey *survey)
 {
 	bool		all = true;
 
@@ -161,7 +161,7 @@ tell_votes(const Admin *admin, const Survey *survey)
 
 /* Those at the site get a vote.  Then the others lose theirs: first who is away. */
 static bool
-settle(const Admin *admin, const Survey *survey, PGconn *leader, bool *done)
+settle(const AdminOptions *admin, const Survey *survey, PGconn *leader, bool *done)
 {
 	static time_t begun_at = 0;
 	const Member *next = NULL;
@@ -174,16 +174,16 @@ settle(const Admin *admin, const Survey *survey, PGconn *leader, bool *done)
 	{
 		const Member *member = &survey->members[i];
 
-		if (member->heard && lacks_vote(admin, survey, member) && !member->streams)
+		if (member->reachable && lacks_vote(admin, survey, member) && !member->streaming)
 			comes = true;
-		else if (member->heard && lacks_vote(admin, survey, member))
+		else if (member->reachable && lacks_vote(admin, survey, member))
 		{
 			printf("%s becomes a voter\n", member->name);
 			return step(admin, leader, "SELECT quorum.set_member_kind($1, 'voter', $2::interval)",
 						member->name);
 		}
 		if (!is_at(member, admin->site) && strcmp(member->kind, "voter") == 0 &&
-			(next == NULL || (next->heard && !member->heard)))
+			(next == NULL || (next->reachable && !member->reachable)))
 			next = member;
 	}
 	if (comes && time(NULL) < begun_at + FOLLOWS_SECONDS)
@@ -199,14 +199,14 @@ settle(const Admin *admin, const Survey *survey, PGconn *leader, bool *done)
 }
 
 static int
-take_over_planned(Admin *admin)
+take_over_planned(AdminOptions *admin)
 {
 	bool		done = false;
 
 	while (!done)
 	{
 		Survey	   *survey;
-		PGconn	   *leader = survey_leader(&survey, &admin->common, 30);
+		PGconn	   *leader = survey_connect_leader_or_exit(&survey, &admin->common, 30);
 		bool		fine = is_at(survey->leader, admin->site) ?
 			settle(admin, survey, leader, &done) : hand_over(admin, survey, leader);
 
@@ -249,7 +249,7 @@ servers_of(const Survey *survey, const char *names)
 
 	while (names != NULL && (name = next_name(&names)) != NULL)
 	{
-		const Member *member = survey_member(survey, name);
+		const Member *member = survey_find_member(survey, name);
 
 		if (member == NULL || strcmp(member->kind, "witness") != 0)
 			appendPQExpBuffer(servers, "%s%s", servers->len > 0 ? ", " : "", name);
@@ -273,7 +273,7 @@ tell_who_knows(const Survey *survey, const PGresult *found)
 }
 
 static int
-take_over_forced(const Admin *admin, const Survey *survey)
+take_over_forced(const AdminOptions *admin, const Survey *survey)
 {
 	const Member *next = best_of(survey, admin->site, false);
 	const char *values[] = {admin->site};
@@ -284,11 +284,11 @@ take_over_forced(const Admin *admin, const Survey *survey)
 
 	if (next == NULL)
 		return EXIT_DEGRADED;
-	session = admin_session(survey, next, "quorum.takeover(text, interval)",
+	session = admin_get_privileged_session(survey, next, "quorum.takeover(text, interval)",
 							psprintf("takeover --site=%s", admin->site));
 	if (session == NULL)
 		return EXIT_DEGRADED;
-	found = admin_call(session,
+	found = admin_call_function(session,
 					   "SELECT answered, silent, pg_catalog.to_char(last_heard, 'HH24:MI:SS') AS heard,"
 					   " pg_catalog.ceil(lost_seconds * 10) / 10 AS lost_seconds,"
 					   " pg_catalog.pg_size_pretty(lost_bytes) AS lost_size, certain, pg_catalog.to_char("
@@ -306,7 +306,7 @@ take_over_forced(const Admin *admin, const Survey *survey)
 		pg_log_error("not confirmed, nothing was changed");
 		return EXIT_DEGRADED;
 	}
-	if (admin_call(session, "SELECT quorum.takeover($1)", 1, values, 70000, &lost) == NULL)
+	if (admin_call_function(session, "SELECT quorum.takeover($1)", 1, values, 70000, &lost) == NULL)
 		return EXIT_DEGRADED;
 	printf("%s leads and accepts writes; the other members of site %s vote when they have caught up\n",
 		   next->name, admin->site);
@@ -318,7 +318,7 @@ take_over_forced(const Admin *admin, const Survey *survey)
 int
 cmd_takeover(int argc, char **argv)
 {
-	Admin		admin = {0};
+	AdminOptions		admin = {0};
 	Survey	   *survey;
 	int			members = 0;
 	const Option options[] = {CHANGE_OPTIONS(&admin), TEXT("site", 0, &admin.site), END_OF_OPTIONS};
@@ -330,13 +330,13 @@ cmd_takeover(int argc, char **argv)
 		pg_log_error_hint("Use --site=SITE: the one that shall lead.");
 		return usage_error("takeover");
 	}
-	survey = survey_or_exit(&admin.common);
+	survey = survey_collect_or_exit(&admin.common);
 	for (int i = 0; i < survey->count; i++)
 		members += is_at(&survey->members[i], admin.site);
 	if (members == 0)
 	{
 		pg_log_error("no member with data is at site \"%s\"", admin.site);
-		pg_log_error_hint("\"%s\" shows the sites.", typed_command("status"));
+		pg_log_error_hint("\"%s\" shows the sites.", command_line_for_hint("status"));
 		return EXIT_DEGRADED;
 	}
 	return survey->leader != NULL ? take_over_planned(&admin) : take_over_forced(&admin, survey);

@@ -53,7 +53,7 @@ session_in(const Undo *undo, Sessions *last, const char *database)
 		return last->conn;
 	PQfinish(last->conn);
 	last->database = database;
-	last->conn = leader_database(undo->late_conninfo, database, STATEMENT_TIMEOUT_MS);
+	last->conn = leader_connect_database(undo->late_conninfo, database, STATEMENT_TIMEOUT_MS);
 	return last->conn;
 }
 
@@ -211,7 +211,7 @@ print_range(const Undo *undo, PGconn *conn, bool nothing)
 	else if (!whole)
 		pg_log_warning("\"%s\" does not know up to when it has all WAL", undo->late);
 	if (!whole)
-		pg_log_warning_hint("It gets no WAL, or not fast enough: \"%s\" shows why.", typed_command("status"));
+		pg_log_warning_hint("It gets no WAL, or not fast enough: \"%s\" shows why.", command_line_for_hint("status"));
 	PQclear(range);
 	return whole;
 }

@@ -186,7 +186,7 @@ find_extension(Undo *undo, char *databases)
 	while ((name = strsep(&databases, "\n")) != NULL)
 	{
 		PGconn	   *conn = name[0] != '\0' ?
-			leader_database(undo->late_conninfo, name, STATEMENT_TIMEOUT_MS) : NULL;
+			leader_connect_database(undo->late_conninfo, name, STATEMENT_TIMEOUT_MS) : NULL;
 		PGresult   *result = conn == NULL ? NULL :
 			sql_get_rows(conn, question);
 		bool		there = result != NULL && PQntuples(result) > 0;
@@ -270,9 +270,9 @@ undo_open_backup(Undo *undo, PGconn *leader)
 		pg_fatal("could not create directory \"%s\": %m", sockets);
 	undo->sockets = sockets;
 	conninfo = createPQExpBuffer();
-	append_keyword(conninfo, "host", sockets);
-	append_keyword(conninfo, "port", DEF_PGPORT_STR);
-	append_keyword(conninfo, "user", PQgetvalue(owner, 0, 0));
+	append_conninfo_keyword(conninfo, "host", sockets);
+	append_conninfo_keyword(conninfo, "port", DEF_PGPORT_STR);
+	append_conninfo_keyword(conninfo, "user", PQgetvalue(owner, 0, 0));
 	undo->late_conninfo = conninfo->data;
 	if (!configure(undo, undo->from, leader))
 		return NULL;

@@ -51,7 +51,7 @@ tell_silent(const Survey *survey)
 	{
 		const Member *member = &survey->members[i];
 
-		if (member->own != NULL || member->error == NULL || strcmp(member->kind, "learner") != 0)
+		if (member->endpoint != NULL || member->error == NULL || strcmp(member->kind, "learner") != 0)
 			continue;
 		pg_log_error_detail("\"%s\": %s", member->name, member->error);
 		if (!denied)
@@ -68,7 +68,7 @@ tell_silent(const Survey *survey)
 static double
 replayed(const Member *member)
 {
-	PGresult   *result = sql_get_rows(member->own->conn, "SELECT pg_catalog.pg_last_wal_replay_lsn() - '0/0' AS lsn");
+	PGresult   *result = sql_get_rows(member->endpoint->conn, "SELECT pg_catalog.pg_last_wal_replay_lsn() - '0/0' AS lsn");
 	double		lsn = result_field(result, 0, "lsn") != NULL ? atof(result_field(result, 0, "lsn")) : 0;
 
 	PQclear(result);
@@ -85,7 +85,7 @@ find_late(const Survey *survey, const bool *asked)
 	{
 		const Member *member = &survey->members[i];
 
-		if (!asked[i] && member_is_late(survey, member) &&
+		if (!asked[i] && member_query_is_delayed(survey, member) &&
 			(late == NULL || replayed(member) < replayed(late)))
 			late = member;
 	}
@@ -113,10 +113,10 @@ static PGconn *
 connect_to_leader(const Undo *undo)
 {
 	const char *database = undo_database(undo);
-	PGconn	   *leader = leader_database(undo->leader_conninfo, database, STATEMENT_TIMEOUT_MS);
+	PGconn	   *leader = leader_connect_database(undo->leader_conninfo, database, STATEMENT_TIMEOUT_MS);
 
 	return leader != NULL || strcmp(database, "postgres") == 0 ? leader :
-		leader_database(undo->leader_conninfo, "postgres", STATEMENT_TIMEOUT_MS);
+		leader_connect_database(undo->leader_conninfo, "postgres", STATEMENT_TIMEOUT_MS);
 }
 
 static bool
@@ -146,12 +146,12 @@ ask_late(Undo *undo, const Member *late)
 	int			code = EXIT_DEGRADED;
 
 	undo->late = late->name;
-	undo->extension = PQdb(late->own->conn);
+	undo->extension = PQdb(late->endpoint->conn);
 	undo->late_conninfo = standby_conninfo(&undo->common, late->name, &code);
 	if (undo->late_conninfo == NULL)
 		return code;
 	if (undo->list)
-		return undo_list(undo, late->own->conn);
+		return undo_list(undo, late->endpoint->conn);
 	undo->leader_conninfo = leader_conninfo(&undo->common, &code);
 	if (undo->leader_conninfo == NULL)
 		return code;
@@ -199,7 +199,7 @@ ask_by_address(CommonOptions *common)
 {
 	static const char *const kept[][2] = {{"sslmode", "PGSSLMODE"}, {"sslrootcert", "PGSSLROOTCERT"}};
 	CommonOptions		lookup = {.directory = common->directory, .timeout = common->timeout};
-	Survey	   *survey = survey_or_exit(&lookup);
+	Survey	   *survey = survey_collect_or_exit(&lookup);
 	PQExpBuffer hosts = createPQExpBuffer();
 	PQExpBuffer ports = createPQExpBuffer();
 
@@ -232,7 +232,7 @@ run(Undo *undo)
 	bool	   *asked;
 	int			code = UNDO_NOT_KNOWN;
 
-	if (role_needs_network(&undo->common))
+	if (role_needs_tcp_connection(&undo->common))
 		ask_by_address(&undo->common);
 	lookup = undo->common;
 
@@ -242,7 +242,7 @@ run(Undo *undo)
 		lookup.dbname = NULL;
 	if (lookup.directory != NULL)
 		lookup.username = NULL;
-	survey = survey_or_exit(&lookup);
+	survey = survey_collect_or_exit(&lookup);
 	asked = pg_malloc0(survey->count * sizeof(bool));
 	late = find_late(survey, asked);
 	if (late == NULL)

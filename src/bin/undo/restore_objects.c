@@ -209,7 +209,7 @@ connect_to(const char *conninfo, const char *database)
 	static const char no_limits[] =
 		"SELECT pg_catalog.set_config(name, '0', false) FROM pg_catalog.pg_settings"
 		" WHERE name IN ('idle_session_timeout', 'transaction_timeout')";
-	PGconn	   *conn = leader_database_with(conninfo, database, "-c row_security=off -c DateStyle=ISO"
+	PGconn	   *conn = leader_connect_database_with_options(conninfo, database, "-c row_security=off -c DateStyle=ISO"
 											" -c IntervalStyle=postgres -c extra_float_digits=3 -c lc_monetary=C"
 											" -c tcp_keepalives_idle=30 -c tcp_keepalives_count=3"
 											" -c tcp_keepalives_interval=10", STATEMENT_TIMEOUT_MS);
@@ -263,7 +263,7 @@ find_point(const Undo *undo, Back *back)
 	back->not_there = true;
 	pg_log_error(is_xid ? "transaction %s is not in the WAL that \"%s\" has not replayed yet" :
 				 "nothing was committed since %s, as far as \"%s\" knows", undo->before, undo->late);
-	pg_log_error_hint("See \"%s\".", typed_command("undo --list"));
+	pg_log_error_hint("See \"%s\".", command_line_for_hint("undo --list"));
 	return NULL;
 }
 

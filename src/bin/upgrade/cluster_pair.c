@@ -50,14 +50,14 @@ open_side(const CommonOptions *common, Side *side)
 	CommonOptions		lookup = *common;
 	int			code;
 
-	side->conninfo = leader_conninfo_to_change(common, &code);
+	side->conninfo = leader_admin_conninfo(common, &code);
 	if (side->conninfo == NULL)
 		return false;
 	side->leader = leader_connect(common, &code);
 	if (side->leader == NULL)
 		return false;
 	lookup.username = NULL;		/* members look at each other as themselves */
-	side->survey = survey_take(&lookup);
+	side->survey = survey_collect(&lookup);
 	if (!look(side))
 		return false;
 	return reopen(side);

@@ -61,7 +61,7 @@ static bool
 connect_leader(Major *major, const CommonOptions *common, int *code)
 {
 	major->leader = leader_connect(common, code);
-	major->conninfo = major->leader != NULL ? leader_conninfo_to_change(common, code) : NULL;
+	major->conninfo = major->leader != NULL ? leader_admin_conninfo(common, code) : NULL;
 	if (major->conninfo == NULL)
 		return false;
 	if (PQserverVersion(major->leader) / 10000 < major->release || major->release == 0)
@@ -117,7 +117,7 @@ look(Asked *asked)
 static bool
 are_elsewhere(const Prepare *prepare)
 {
-	const char *elsewhere = leader_standby_cluster(prepare->major.leader);
+	const char *elsewhere = query_is_standby_cluster(prepare->major.leader);
 
 	if (elsewhere != NULL)
 		return is_true(elsewhere);
@@ -167,7 +167,7 @@ is_left_behind(const Prepare *prepare)
 		return false;
 	pg_log_error("clients write to another cluster, which has taken over from this one");
 	pg_log_error_hint("Let this host join that one: \"pg_quorum token\" there prints what \"pg_quorum join\" needs. "
-					  "If all of its servers are lost for good, type \"%s\".", typed_command("upgrade --lost"));
+					  "If all of its servers are lost for good, type \"%s\".", command_line_for_hint("upgrade --lost"));
 	return true;
 }
 
@@ -318,7 +318,7 @@ run_in_place(Asked *asked)
 	{
 		pg_log_error("\"%s\" does not lead", prepare->local->name);
 		pg_log_error_hint("Run \"%s\" first, or this on the host of \"%s\".",
-						  typed_command(psprintf("switchover --to=%s", prepare->local->name)),
+						  command_line_for_hint(psprintf("switchover --to=%s", prepare->local->name)),
 						  prepare->survey->leader->name);
 		return EXIT_DEGRADED;
 	}

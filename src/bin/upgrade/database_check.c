@@ -272,7 +272,7 @@ report_found(Major *major, const Question *question, const char *database, const
 	char	   *text;
 
 	if (sets)
-		appendPQExpBuffer(typed, "\"%s", typed_command("settings"));
+		appendPQExpBuffer(typed, "\"%s", command_line_for_hint("settings"));
 	for (int i = 0; i < PQntuples(rows); i++)
 	{
 		char	   *found = PQgetvalue(rows, i, 1);
@@ -280,7 +280,7 @@ report_found(Major *major, const Question *question, const char *database, const
 
 		appendPQExpBuffer(names, "%s%.*s", i > 0 ? ", " : "", (int) length, found);
 		if (sets)
-			appendPQExpBuffer(typed, " %s", typed_word(found + length + 1));
+			appendPQExpBuffer(typed, " %s", shell_quote_word(found + length + 1));
 	}
 	if (sets)
 		appendPQExpBufferStr(typed, "\" ");

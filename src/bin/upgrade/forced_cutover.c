@@ -37,7 +37,7 @@ find_servers(const Prepare *prepare, Endpoints *servers)
 	{
 		const Member *member = &prepare->survey->members[i];
 
-		if (!member->heard && member->pg_port != NULL)
+		if (!member->reachable && member->pg_port != NULL)
 			endpoints_add(servers, member->host, member->pg_port);
 	}
 }

@@ -107,10 +107,10 @@ wait_for_leader(const Prepare *prepare)
 	int			release;
 
 	lookup.username = NULL;		/* members look at each other as themselves */
-	leader = survey_leader(&survey, &lookup, BACK_SECONDS);
+	leader = survey_connect_leader_or_exit(&survey, &lookup, BACK_SECONDS);
 	release = leader != NULL ? PQserverVersion(leader) / 10000 : 0;
 	PQfinish(leader);
-	conninfo = leader_conninfo_to_change(&prepare->common, &code);
+	conninfo = leader_admin_conninfo(&prepare->common, &code);
 	return conninfo != NULL ? session_to(conninfo, prepare->database, release) : NULL;
 }
 
@@ -386,7 +386,7 @@ ask_others(const Prepare *prepare, const CommonOptions *lookup)
 
 	if (chdir(prepare->major.server.directory) != 0)
 		pg_fatal("could not change to directory \"%s\": %m", prepare->major.server.directory);
-	survey = survey_take(lookup);
+	survey = survey_collect(lookup);
 	if (here >= 0)
 		(void) (fchdir(here) == 0 && close(here) == 0);
 	return survey;
@@ -431,7 +431,7 @@ may_start_new(const Prepare *prepare, int64 waited_ms)
 	for (int i = 0; i < survey->endpoints.count; i++)
 	{
 		const Endpoint *one = &survey->endpoints.list[i];
-		const char *refuses = one->error == NULL ? leader_standby_cluster(one->conn) : NULL;
+		const char *refuses = one->error == NULL ? query_is_standby_cluster(one->conn) : NULL;
 
 		if (refuses != NULL && !is_true(refuses))
 			return refuse("clients write to the old release again, as %s says",

@@ -356,7 +356,7 @@ copy_remove(const Prepare *prepare)
 
 	if (server_address(server->directory, &host, &port) && !server_stop(server))
 		return false;
-	if (!drop_copy_slot(prepare->local->own->conn))
+	if (!drop_copy_slot(prepare->local->endpoint->conn))
 		return false;
 	place_remove_tablespaces(server->directory, "PG_*", true);
 	place_remove(prepare->work);

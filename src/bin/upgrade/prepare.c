@@ -93,14 +93,14 @@ find_local(Prepare *prepare)
 	{
 		const Member *member = &survey->members[i];
 
-		if (member->own == &survey->endpoints.list[0] && member->own->error == NULL)
+		if (member->endpoint == &survey->endpoints.list[0] && member->endpoint->error == NULL)
 			prepare->local = member;
 	}
 	if (prepare->local != NULL && prepare->local->pg_port != NULL && survey->leader != NULL)
 		return true;
 	pg_log_error("the server in \"%s\" does not answer as a member of a cluster with a leader",
 				 prepare->major.server.directory);
-	pg_log_error_hint("See \"%s\".", typed_command("status"));
+	pg_log_error_hint("See \"%s\".", command_line_for_hint("status"));
 	return false;
 }
 
@@ -110,7 +110,7 @@ find_configuration(Prepare *prepare)
 {
 	LocalServer *server = &prepare->major.server;
 	char	   *file = place_exists(server->directory, "postgresql.conf") ? NULL :
-		sql_get_value(prepare->local->own->conn, "SHOW config_file");
+		sql_get_value(prepare->local->endpoint->conn, "SHOW config_file");
 
 	if (file == NULL)
 		return;
@@ -122,7 +122,7 @@ find_configuration(Prepare *prepare)
 static void
 take_address_of_member(Prepare *prepare)
 {
-	char	   *address = sql_get_value(prepare->local->own->conn, "SHOW quorum.address");
+	char	   *address = sql_get_value(prepare->local->endpoint->conn, "SHOW quorum.address");
 	char	   *host;
 
 	prepare->port = atoi(prepare->local->pg_port);
@@ -156,7 +156,7 @@ prepare_open(Prepare *prepare)
 	if (!prepare_lock(prepare))
 		return false;
 	lookup.username = NULL;		/* members look at each other as themselves */
-	prepare->survey = survey_take(&lookup);
+	prepare->survey = survey_collect(&lookup);
 	if (!find_local(prepare))
 		return false;
 	find_configuration(prepare);

@@ -59,7 +59,7 @@ access_servers(PQExpBuffer hosts, PQExpBuffer ports, const Survey *survey)
 		const Member *member = &survey->members[i];
 
 		if (member->pg_port == NULL || strcmp(member->kind, "witness") == 0 ||
-			member_replays_late(member))
+			member_is_delayed(member))
 			continue;
 		appendPQExpBuffer(hosts, "%s%s", hosts->len > 0 ? "," : "", member->host);
 		appendPQExpBuffer(ports, "%s%s", ports->len > 0 ? "," : "", member->pg_port);
@@ -271,8 +271,8 @@ access_command_to_remove(const Prepare *prepare)
 	if (release == 0)
 		release = PQserverVersion(prepare->major.leader) / 10000 + 1;
 	if (copy != NULL && !place_is_same(copy, own) && strcmp(copy, psprintf("%s.%d", own, release)) != 0)
-		directory = psprintf(" --new-pgdata=%s", typed_word(copy));
-	return typed_command(psprintf("upgrade --remove --to=%d%s", release, directory));
+		directory = psprintf(" --new-pgdata=%s", shell_quote_word(copy));
+	return command_line_for_hint(psprintf("upgrade --remove --to=%d%s", release, directory));
 }
 
 /* ---- its way in ------------------------------------------------------------------------- */

@@ -25,7 +25,7 @@ read_schema(const Sides *sides, const Side *side, const char *database, Objects 
 	appendConnStrVal(target, database);
 	arguments[3] = target->data;
 	file_write_secret(path, "");	/* options of a user mapping may have a password */
-	if (run_in_databases(arguments, options, run_program, NULL, NULL))
+	if (run_client_with_safe_options(arguments, options, run_program, NULL, NULL))
 		text = file_read(path);
 	(void) unlink(path);
 	destroyPQExpBuffer(target);

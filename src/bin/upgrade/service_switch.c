@@ -82,7 +82,7 @@ withdraw_old(const char *configuration)
 	{
 		pg_log_warning("could not rename \"%s\": %m", file);
 		pg_log_warning_hint("As root, type \"mv %s %s\", or the old server is started with its host.",
-							typed_word(file), typed_word(psprintf("%s.upgraded", file)));
+							shell_quote_word(file), shell_quote_word(psprintf("%s.upgraded", file)));
 	}
 }
 

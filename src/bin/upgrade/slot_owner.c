@@ -17,9 +17,9 @@
 static char *
 count_slots(const Member *member, int reader)
 {
-	if (member->own == NULL || member->own->error != NULL)
+	if (member->endpoint == NULL || member->endpoint->error != NULL)
 		return NULL;
-	return query_value(member->own->conn,
+	return query_value(member->endpoint->conn,
 						 psprintf("SELECT pg_catalog.count(*) FROM pg_catalog.pg_replication_slots"
 								  " WHERE slot_name ~ '^quorum_to_%d_[0-9]+$'"
 								  " AND wal_status IS DISTINCT FROM 'lost'", reader), 0, NULL, QUESTION_MS);
@@ -28,12 +28,12 @@ count_slots(const Member *member, int reader)
 bool
 slots_lead(const CommonOptions *common, int reader)
 {
-	Admin		admin = {.common = *common};
+	AdminOptions		admin = {.common = *common};
 	Survey	   *survey;
 	char	   *count;
 
 	admin.common.username = NULL;	/* members look at each other as themselves */
-	survey = survey_take(&admin.common);
+	survey = survey_collect(&admin.common);
 	count = survey->leader != NULL ? count_slots(survey->leader, reader) : NULL;
 	if (count == NULL || atoi(count) > 0)
 		return true;
@@ -61,7 +61,7 @@ slots_forget(const Survey *survey, int reader)
 		char	   *count = member == survey->leader ? NULL : count_slots(member, reader);
 
 		if (count != NULL && atoi(count) > 0 &&
-			!query_command(member->own->conn,
+			!query_command(member->endpoint->conn,
 						 psprintf("SELECT pg_catalog.pg_drop_replication_slot(slot_name)"
 								  " FROM pg_catalog.pg_replication_slots"
 								  " WHERE slot_name ~ '^quorum_to_%d_[0-9]+$' AND NOT active", reader),

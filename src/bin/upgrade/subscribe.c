@@ -35,7 +35,7 @@ leader_session(const Prepare *prepare, const char *database)
 	common.host = common.port = NULL;
 	common.username = pg_strdup(prepare->owner);
 	common.dbname = pg_strdup(prepare->database);
-	conninfo = leader_conninfo_to_change(&common, &code);
+	conninfo = leader_admin_conninfo(&common, &code);
 	return conninfo != NULL ? session_to(conninfo, database, prepare->major.release) : NULL;
 }
 
@@ -96,7 +96,7 @@ follow_found_cluster(const Prepare *prepare)
 		return false;
 	arguments[6] = host;
 	arguments[8] = port;
-	return run_in_databases(arguments, MAY_WRITE, run_program, drop_line, NULL);
+	return run_client_with_safe_options(arguments, MAY_WRITE, run_program, drop_line, NULL);
 }
 
 /* Not by ALTER SYSTEM, which may be forbidden (allow_alter_system). */
@@ -132,7 +132,7 @@ wait_for_leader(const Prepare *prepare)
 	CommonOptions		lookup = {.directory = prepare->server.directory};
 	Survey	   *survey;
 
-	return survey_leader(&survey, &lookup, ELECT_SECONDS) != NULL;
+	return survey_connect_leader_or_exit(&survey, &lookup, ELECT_SECONDS) != NULL;
 }
 
 bool
@@ -143,7 +143,7 @@ follow_start(Prepare *prepare)
 
 	if (!server_address(prepare->server.directory, &host, &port))
 	{
-		const char *elsewhere = leader_standby_cluster(prepare->major.leader);
+		const char *elsewhere = query_is_standby_cluster(prepare->major.leader);
 		Settings	settings = {0};
 
 		if (elsewhere == NULL)
@@ -166,7 +166,7 @@ follow_start(Prepare *prepare)
 bool
 follow_is_over(const Prepare *prepare)
 {
-	const char *elsewhere = leader_standby_cluster(prepare->major.leader);
+	const char *elsewhere = query_is_standby_cluster(prepare->major.leader);
 	PGconn	   *conn = follow_session(prepare, prepare->database);
 	bool		over = conn != NULL && ((elsewhere != NULL && is_true(elsewhere)) ||
 										is_true(sql_get_value(conn, "SELECT turn > 0 AND NOT standby_cluster"
@@ -351,7 +351,7 @@ analyze(const Prepare *prepare, const char *which)
 		return false;
 	arguments[7] = host;
 	arguments[9] = port;
-	return run_in_databases(arguments, options, run_program, NULL, NULL);
+	return run_client_with_safe_options(arguments, options, run_program, NULL, NULL);
 }
 
 /*

@@ -26,7 +26,7 @@ session_to(const char *conninfo, const char *database, int release)
 {
 	const char *options = psprintf(MAY_WRITE " %s", session_quietly(release));
 
-	return leader_database_with(conninfo, database, options, STATEMENT_TIMEOUT_MS);
+	return leader_connect_database_with_options(conninfo, database, options, STATEMENT_TIMEOUT_MS);
 }
 
 /* In the old cluster; whoever only looks may be no superuser. */
@@ -36,7 +36,7 @@ major_session(const Major *major, const char *database)
 	const char *super = PQparameterStatus(major->leader, "is_superuser");
 	int			release = PQserverVersion(major->leader) / 10000;
 
-	return leader_database_with(major->conninfo, database, super != NULL && strcmp(super, "on") == 0 ?
+	return leader_connect_database_with_options(major->conninfo, database, super != NULL && strcmp(super, "on") == 0 ?
 								session_quietly(release) : "", major->timeout_ms);
 }
 
@@ -56,7 +56,7 @@ session_at(const char *host, const char *port, const char *user, const char *dat
 	const char *const keywords[] = {"host", "port", "user", "dbname", "connect_timeout", "options",
 	NULL};
 	const char *const values[] = {host, port, user, database, "10",
-	psprintf(OPTIONS_FOR_DATABASES " " MAY_WRITE " %s", session_quietly(release)), NULL};
+	psprintf(SAFE_SESSION_OPTIONS " " MAY_WRITE " %s", session_quietly(release)), NULL};
 	PGconn	   *conn = PQconnectdbParams(keywords, values, false);
 
 	if (PQstatus(conn) == CONNECTION_OK)

@@ -205,7 +205,7 @@ way_out(Major *major, const Complaints *complaints)
 
 	if (resets == NULL)
 		return "change them first where they are set: in a configuration file, or by ALTER ROLE or ALTER DATABASE";
-	return psprintf("\"%s%s\" sets them no more", typed_command("settings"), resets);
+	return psprintf("\"%s%s\" sets them no more", command_line_for_hint("settings"), resets);
 }
 
 static void
@@ -408,7 +408,7 @@ major_run_upgrade(const char *const *arguments, const char *directory, const cha
 {
 	Complaints	complaints = {.text = createPQExpBuffer()};
 
-	if (run_in_databases(arguments, options, hear_program, on_upgrade, &complaints))
+	if (run_client_with_safe_options(arguments, options, hear_program, on_upgrade, &complaints))
 		return NULL;
 	append_reports(complaints.text, psprintf("%s/pg_upgrade_output.d", directory), 2);
 	return complaints.text->data;

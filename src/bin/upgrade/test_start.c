@@ -197,7 +197,7 @@ try_server(Prepare *prepare, const char *directory)
 	else if (server_address(directory, &host, &port))
 	{
 		const char *const keywords[] = {"host", "port", "user", "dbname", "options", NULL};
-		const char *const values[] = {host, port, prepare->owner, "template1", OPTIONS_FOR_DATABASES, NULL};
+		const char *const values[] = {host, port, prepare->owner, "template1", SAFE_SESSION_OPTIONS, NULL};
 		PGconn	   *conn = PQconnectdbParams(keywords, values, false);
 
 		/* An empty server has no passwords: one that asks for them, or refuses one, has started. */
