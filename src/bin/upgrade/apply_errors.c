@@ -7,15 +7,15 @@
 #include "prepare.h"
 
 /* The end of it, where it is that of pg_ctl or of the server's own collector. */
-static const char question[] =
+static const char log_tail_sql[] =
 "SELECT pg_catalog.pg_read_binary_file(f, greatest(s.size - 65536, 0), 65536)"
 " FROM (SELECT coalesce(pg_catalog.pg_current_logfile('stderr'), 'server.log')) AS l (f),"
 " LATERAL pg_catalog.pg_stat_file(f, true) AS s WHERE s.size IS NOT NULL";
 
 static char *
-read_log(PGconn *conn)
+read_server_log_tail(PGconn *conn)
 {
-	char	   *bytes = sql_get_value(conn, question);
+	char	   *bytes = sql_get_value(conn, log_tail_sql);
 	size_t		length;
 
 	return bytes != NULL ? (char *) PQunescapeBytea((unsigned char *) bytes, &length) : NULL;
@@ -23,7 +23,7 @@ read_log(PGconn *conn)
 
 /* What a line says behind the word for an error, in any language that servers speak; or NULL. */
 const char *
-stuck_error(const char *line, bool fatal)
+log_line_error_message(const char *line, bool fatal)
 {
 	static const char *const errors[] = {"ERROR", "FEHLER", "ERREUR", "ERRORE", "FEL", "ОШИБКА",
 	"ПОМИЛКА", "오류", "错误", "錯誤", "შეცდომა"};
@@ -43,17 +43,17 @@ stuck_error(const char *line, bool fatal)
 
 /* The last error, so that nobody has to look there, and the command that led to it. */
 void
-stuck_show(PGconn *conn)
+report_last_apply_error(PGconn *conn)
 {
 	static const char out_of[] = "WARNING:  out of ";
-	char	   *log = read_log(conn);
+	char	   *log = read_server_log_tail(conn);
 	const char *error = NULL;
 	char	   *command = NULL;
 
 	for (char *line; log != NULL && (line = strsep(&log, "\n")) != NULL;)
 	{
 		char	   *context = strstr(line, ":  schema command ");
-		const char *text = stuck_error(line, false);
+		const char *text = log_line_error_message(line, false);
 
 		if (context != NULL)
 			command = context + strlen(":  schema command ");
@@ -69,7 +69,7 @@ stuck_show(PGconn *conn)
 	else if (error != NULL)
 		pg_log_error_detail("Its log says: %s", error);
 	if (command != NULL)
-		pg_log_error_hint("Correct the cause there. Or do the same in another way, with PGOPTIONS='" MAY_WRITE
+		pg_log_error_hint("Correct the cause there. Or do the same in another way, with PGOPTIONS='" WRITE_IN_STANDBY_OPTION
 						  "', and then INSERT INTO " UPGRADE_NAME ".done VALUES (%.*s).",
 						  (int) strspn(command, "0123456789"), command);
 }

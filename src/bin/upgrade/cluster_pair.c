@@ -8,7 +8,7 @@
 
 /* What it says of turns. */
 static bool
-look(Side *side)
+read_cutover_state(Cluster *side)
 {
 	PGresult   *row = sql_get_rows(side->leader, "SELECT standby_cluster, turn FROM quorum.get_turn()");
 
@@ -18,16 +18,16 @@ look(Side *side)
 		PQclear(row);
 		return false;
 	}
-	side->standby = is_true(result_field(row, 0, "standby_cluster"));
+	side->is_standby_cluster = is_true(result_field(row, 0, "standby_cluster"));
 	side->turn = atoll(result_field(row, 0, "turn"));
 	PQclear(row);
 	return true;
 }
 
 PGconn *
-side_session(const Side *side, const char *database)
+cluster_connect_database(const Cluster *side, const char *database)
 {
-	return session_to(side->conninfo, database, side->release);
+	return connect_superuser_by_conninfo(side->conninfo, database, side->version);
 }
 
 /*
@@ -35,17 +35,17 @@ side_session(const Side *side, const char *database)
  * writes to tables of the extension, whose triggers have to work (physical_copy.c).
  */
 static bool
-reopen(Side *side)
+reconnect_with_write_access(Cluster *side)
 {
 	char	   *database = pg_strdup(PQdb(side->leader));
 
 	PQfinish(side->leader);
-	side->leader = side_session(side, database);
+	side->leader = cluster_connect_database(side, database);
 	return side->leader != NULL && sql_exec(side->leader, "SET session_replication_role = origin");
 }
 
 static bool
-open_side(const CommonOptions *common, Side *side)
+connect_cluster(const CommonOptions *common, Cluster *side)
 {
 	CommonOptions		lookup = *common;
 	int			code;
@@ -58,34 +58,34 @@ open_side(const CommonOptions *common, Side *side)
 		return false;
 	lookup.username = NULL;		/* members look at each other as themselves */
 	side->survey = survey_collect(&lookup);
-	if (!look(side))
+	if (!read_cutover_state(side))
 		return false;
-	return reopen(side);
+	return reconnect_with_write_access(side);
 }
 
 bool
-sides_open(const Prepare *prepare, Sides *sides)
+cluster_pair_connect(const UpgradeState *prepare, ClusterPair *sides)
 {
 	CommonOptions		common = prepare->common;
 
-	*sides = (Sides) {.prepare = prepare};
-	common.directory = prepare->server.directory;
+	*sides = (ClusterPair) {.upgrade = prepare};
+	common.directory = prepare->new_server.directory;
 	common.host = common.port = NULL;
-	common.username = pg_strdup(prepare->owner);
-	common.dbname = pg_strdup(PQdb(prepare->major.leader));
-	sides->old.release = PQserverVersion(prepare->major.leader) / 10000;
-	sides->new.release = prepare->major.release;
-	return open_side(&prepare->common, &sides->old) && slots_lead(&common, sides->old.release) &&
-		open_side(&common, &sides->new) &&
-		(sides->old.standby || sides->new.standby ||
+	common.username = pg_strdup(prepare->bootstrap_superuser);
+	common.dbname = pg_strdup(PQdb(prepare->env.leader));
+	sides->old.version = PQserverVersion(prepare->env.leader) / 10000;
+	sides->new.version = prepare->env.new_version;
+	return connect_cluster(&prepare->common, &sides->old) && switchover_to_slot_owner(&common, sides->old.version) &&
+		connect_cluster(&common, &sides->new) &&
+		(sides->old.is_standby_cluster || sides->new.is_standby_cluster ||
 		 refuse("both PostgreSQL %d and PostgreSQL %d accept writes",
 				"Stop the servers of one of them at once, and remove its data before you type this again. Rows that clients "
 				"have written there are in no other cluster.",
-				sides->old.release, sides->new.release));
+				sides->old.version, sides->new.version));
 }
 
 bool
-side_take_back(PGconn *leader, int64 turn)
+cluster_revert_demotion(PGconn *leader, int64 turn)
 {
 	char	   *standby;
 
@@ -97,22 +97,22 @@ side_take_back(PGconn *leader, int64 turn)
 }
 
 char *
-side_conninfo(const Sides *sides, const Side *side, const char *database)
+cluster_subscription_conninfo(const ClusterPair *sides, const Cluster *side, const char *database)
 {
-	Prepare		other = *sides->prepare;
+	UpgradeState		other = *sides->upgrade;
 
 	other.survey = side->survey;
-	return psprintf("%s password=%s", access_conninfo(&other, database, NULL), access_password(&other));
+	return psprintf("%s password=%s", upgrade_role_leader_conninfo(&other, database, NULL), upgrade_role_read_password(&other));
 }
 
 void
-sides_show_clients(const Sides *sides)
+cluster_pair_print_client_conninfo(const ClusterPair *sides)
 {
 	PQExpBuffer hosts = createPQExpBuffer();
 	PQExpBuffer ports = createPQExpBuffer();
 
-	access_servers(hosts, ports, sides->old.survey);
-	access_servers(hosts, ports, sides->new.survey);
+	append_member_hosts_and_ports(hosts, ports, sides->old.survey);
+	append_member_hosts_and_ports(hosts, ports, sides->new.survey);
 	printf("before the change, applications need the servers of both releases:\n"
 		   "  host=%s port=%s target_session_attrs=read-write\n", hosts->data, ports->data);
 	destroyPQExpBuffer(hosts);

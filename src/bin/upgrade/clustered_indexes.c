@@ -6,20 +6,20 @@
  */
 #include "prepare.h"
 
-static const char question[] =
+static const char clustered_indexes_sql[] =
 "SELECT coalesce(array_agg(c.oid::regclass), '{}'), coalesce(array_agg(x.relname), '{}') FROM pg_index i"
-" JOIN pg_class c ON c.oid = i.indrelid JOIN pg_class x ON x.oid = i.indexrelid WHERE i.indisclustered AND " OF_USERS;
+" JOIN pg_class c ON c.oid = i.indrelid JOIN pg_class x ON x.oid = i.indexrelid WHERE i.indisclustered AND " IS_USER_RELATION;
 
-static const char differences[] =
+static const char cluster_on_commands_sql[] =
 "SELECT format('ALTER TABLE %s CLUSTER ON %I', t.name, t.index)"
 " FROM ROWS FROM (unnest($1::text[]), unnest($2::name[])) AS t (name, index)"
 " JOIN pg_index i ON i.indrelid = to_regclass(t.name) JOIN pg_class x ON x.oid = i.indexrelid AND x.relname = t.index"
 " WHERE NOT i.indisclustered";
 
 bool
-clustered_take(PGconn *from, PGconn *to)
+sync_clustered_indexes(PGconn *from, PGconn *to)
 {
-	PGresult   *row = sql_get_rows(from, question);
+	PGresult   *row = sql_get_rows(from, clustered_indexes_sql);
 	const char *values[2];
 	bool		done = row != NULL;
 
@@ -27,7 +27,7 @@ clustered_take(PGconn *from, PGconn *to)
 	{
 		values[0] = PQgetvalue(row, 0, 0);
 		values[1] = PQgetvalue(row, 0, 1);
-		done = sql_exec_generated(to, differences, 2, values, to);
+		done = sql_exec_generated(to, cluster_on_commands_sql, 2, values, to);
 	}
 	PQclear(row);
 	return done;

@@ -8,7 +8,7 @@
 #include "cutover.h"
 #include "bin/member/target_directories.h"
 
-#define QUESTION_MS	30000		/* a catalog may have a hundred thousand tables */
+#define CHECK_QUERY_TIMEOUT_MS	30000		/* a catalog may have a hundred thousand tables */
 
 static const char help[] =
 "pg_quorum upgrade: to another major release of PostgreSQL, with a way back.\n\n"
@@ -44,9 +44,9 @@ COMMON_HELP
 "4 invalid options.\n";
 
 /* What the command was told. */
-typedef struct Asked
+typedef struct UpgradeOptions
 {
-	Prepare		prepare;
+	UpgradeState		upgrade;
 	char	   *bindir;
 	bool		check;
 	bool		remove;
@@ -54,17 +54,17 @@ typedef struct Asked
 	bool		finish;
 	bool		lost;
 	bool		yes;
-} Asked;
+} UpgradeOptions;
 
 /* Sets major.conninfo and major.leader. */
 static bool
-connect_leader(Major *major, const CommonOptions *common, int *code)
+connect_old_leader(UpgradeEnv *major, const CommonOptions *common, int *code)
 {
 	major->leader = leader_connect(common, code);
 	major->conninfo = major->leader != NULL ? leader_admin_conninfo(common, code) : NULL;
 	if (major->conninfo == NULL)
 		return false;
-	if (PQserverVersion(major->leader) / 10000 < major->release || major->release == 0)
+	if (PQserverVersion(major->leader) / 10000 < major->new_version || major->new_version == 0)
 		return true;
 	pg_log_error("this cluster runs PostgreSQL %d already", PQserverVersion(major->leader) / 10000);
 	PQfinish(major->leader);
@@ -74,14 +74,14 @@ connect_leader(Major *major, const CommonOptions *common, int *code)
 
 /* The package of a release may have made a server that took the next port. */
 static void
-check_port(Asked *asked)
+check_new_port_is_free(UpgradeOptions *asked)
 {
-	Major	   *major = &asked->prepare.major;
-	int			wanted = asked->prepare.port;
+	UpgradeEnv	   *major = &asked->upgrade.env;
+	int			wanted = asked->upgrade.port;
 	char	   *host;
 	char	   *port;
 
-	if (wanted == 0 && server_address(major->server.directory, &host, &port))
+	if (wanted == 0 && server_address(major->old_server.directory, &host, &port))
 		wanted = atoi(port) + 1;
 	if (wanted != 0 && !port_is_free(wanted))
 		FAIL(&major->report, "another server has port %d, which the copy would get - name another one with "
@@ -90,34 +90,34 @@ check_port(Asked *asked)
 
 /* True when nothing stands in the way. */
 static bool
-look(Asked *asked)
+run_preflight_checks(UpgradeOptions *asked)
 {
-	Major	   *major = &asked->prepare.major;
+	UpgradeEnv	   *major = &asked->upgrade.env;
 
-	if (major->server.directory == NULL)
+	if (major->old_server.directory == NULL)
 		NOT_TESTED("whether this host has the new release and room for it: name a member here with -D");
 	else
 	{
-		if (major_find_release(major, asked->bindir))
-			major_check_release(major);
+		if (upgrade_find_new_bindir(major, asked->bindir))
+			upgrade_check_new_version(major);
 		if (major->in_place)
-			service_check(major);
+			upgrade_check_service(major);
 		else
 		{
-			major_check_host(major);
-			if (!prepare_is_begun(&asked->prepare))
-				check_port(asked);
+			upgrade_check_disk_and_memory(major);
+			if (!upgrade_copy_is_started(&asked->upgrade))
+				check_new_port_is_free(asked);
 		}
 	}
-	major_check_databases(major);
+	upgrade_check_databases(major);
 	return major->report.failures == 0;
 }
 
 /* Do clients write to another cluster?  Where the answer matters none is no reason to go on. */
 static bool
-are_elsewhere(const Prepare *prepare)
+old_cluster_is_demoted(const UpgradeState *prepare)
 {
-	const char *elsewhere = query_is_standby_cluster(prepare->major.leader);
+	const char *elsewhere = query_is_standby_cluster(prepare->env.leader);
 
 	if (elsewhere != NULL)
 		return is_true(elsewhere);
@@ -131,9 +131,9 @@ are_elsewhere(const Prepare *prepare)
  * does not run.
  */
 static bool
-has_clients(const Prepare *prepare)
+refuse_if_copy_is_active(const UpgradeState *prepare)
 {
-	if (!are_elsewhere(prepare))
+	if (!old_cluster_is_demoted(prepare))
 		return false;
 	pg_log_error("clients write to the copy");
 	pg_log_error_hint("Lead them back with --back first, or end the way back with --finish.");
@@ -145,25 +145,25 @@ has_clients(const Prepare *prepare)
  * What it kept for a copy may have been removed on another host: then that could not follow either.
  */
 static bool
-was_given_up(const Prepare *prepare)
+refuse_if_copy_abandoned(const UpgradeState *prepare)
 {
-	const char *directory = prepare->server.directory;
-	const char *remove = psprintf("If one of its servers runs, stop it at once. Then type \"%s\".", access_command_to_remove(prepare));
+	const char *directory = prepare->new_server.directory;
+	const char *remove = psprintf("If one of its servers runs, stop it at once. Then type \"%s\".", build_remove_command(prepare));
 
-	if (access_given_up(prepare) != NULL)
+	if (find_abandoned_copy_location(prepare) != NULL)
 		return !refuse("the servers of the other release were given up with --lost, and must not start again",
 					   remove);
-	return place_exists(directory, UPGRADE_MARK) && !access_is_made(prepare) &&
-		!are_elsewhere(prepare) &&
+	return exists_in_directory(directory, UPGRADE_MARKER_FILE) && !upgrade_role_exists(prepare) &&
+		!old_cluster_is_demoted(prepare) &&
 		!refuse("this cluster keeps nothing any more for the copy \"%s\", which must not start again",
 				remove, directory);
 }
 
 /* Another server of a new release would accept writes beside the one that has taken over. */
 static bool
-is_left_behind(const Prepare *prepare)
+refuse_if_old_cluster_demoted(const UpgradeState *prepare)
 {
-	if (!are_elsewhere(prepare))
+	if (!old_cluster_is_demoted(prepare))
 		return false;
 	pg_log_error("clients write to another cluster, which has taken over from this one");
 	pg_log_error_hint("Let this host join that one: \"pg_quorum token\" there prints what \"pg_quorum join\" needs. "
@@ -172,52 +172,52 @@ is_left_behind(const Prepare *prepare)
 }
 
 static int
-remove_all(Asked *asked)
+confirm_and_remove_copy(UpgradeOptions *asked)
 {
-	bool		is_here = place_exists(asked->prepare.server.directory, UPGRADE_MARK);
-	char	   *other = is_here && access_given_up(&asked->prepare) != NULL ? NULL :
-		access_other_copy(&asked->prepare);
+	bool		is_here = exists_in_directory(asked->upgrade.new_server.directory, UPGRADE_MARKER_FILE);
+	char	   *other = is_here && find_abandoned_copy_location(&asked->upgrade) != NULL ? NULL :
+		find_other_copy_location(&asked->upgrade);
 
-	if (has_clients(&asked->prepare))
+	if (refuse_if_copy_is_active(&asked->upgrade))
 		return EXIT_DEGRADED;
-	if (!asked->yes && !ask_yes(other != NULL && access_given_up(&asked->prepare) != NULL ?
+	if (!asked->yes && !ask_yes(other != NULL && find_abandoned_copy_location(&asked->upgrade) != NULL ?
 								"Remove what this cluster keeps for the other release?" : other != NULL ?
 								psprintf("Remove what the cluster keeps for %s? That is of no use then.", other) :
 								psprintf("Remove the copy in \"%s\", with everything that was written there?",
-										 asked->prepare.server.directory)))
+										 asked->upgrade.new_server.directory)))
 		return EXIT_DEGRADED;
-	return prepare_remove(&asked->prepare);
+	return upgrade_remove_copy(&asked->upgrade);
 }
 
 static bool
-may(const Asked *asked, const char *question)
+confirm(const UpgradeOptions *asked, const char *question)
 {
 	return asked->yes || ask_yes(question);
 }
 
 /* Each database takes about a tenth of a second while clients wait (docs/upgrade.md). */
 static bool
-may_change(const Asked *asked, const char *way, int release)
+confirm_cutover(const UpgradeOptions *asked, const char *way, int release)
 {
-	int			seconds = (asked->prepare.database_count + 5) / 10;
+	int			seconds = (asked->upgrade.database_count + 5) / 10;
 
-	return may(asked, psprintf("%s to PostgreSQL %d? Writes wait for about %s.", way, release,
+	return confirm(asked, psprintf("%s to PostgreSQL %d? Writes wait for about %s.", way, release,
 							   seconds > 1 ? psprintf("%d seconds", seconds) : "a second"));
 }
 
 static int
-end_of(bool done)
+exit_code_for(bool done)
 {
 	return done ? EXIT_FINE : interrupted() ? EXIT_INTERRUPTED : EXIT_DEGRADED;
 }
 
 /* The command has started it, and what starts servers with their hosts does not know it. */
 static void
-tell_of_unit(const Prepare *prepare)
+warn_if_no_systemd_unit(const UpgradeState *prepare)
 {
-	char	   *unit = server_unit(&prepare->major.server);
+	char	   *unit = server_unit(&prepare->env.old_server);
 
-	if (unit == NULL || server_unit(&prepare->server) != NULL)
+	if (unit == NULL || server_unit(&prepare->new_server) != NULL)
 		return;
 	pg_log_warning("\"%s\" starts the old server with this host, and nothing starts the new one yet", unit);
 	pg_log_warning_hint("Make a unit for each new server: docs/upgrade.md, \"Start with the host\".");
@@ -225,60 +225,60 @@ tell_of_unit(const Prepare *prepare)
 
 /* The copy has everything: clients go there when its user says so. */
 static int
-change(const Asked *asked)
+run_cutover_or_finish(const UpgradeOptions *asked)
 {
-	Sides		sides;
+	ClusterPair		sides;
 
-	if (!sides_open(&asked->prepare, &sides))
-		return end_of(false);
+	if (!cluster_pair_connect(&asked->upgrade, &sides))
+		return exit_code_for(false);
 	if (asked->finish)
-		return end_of(may(asked, "End the way back?") && change_finish(&sides));
-	if (asked->back && sides.old.standby)
-		sides_show_settings(&sides.new, &sides.old);
+		return exit_code_for(confirm(asked, "End the way back?") && cutover_finalize_upgrade(&sides));
+	if (asked->back && sides.old.is_standby_cluster)
+		report_cluster_differences(&sides.new, &sides.old);
 	if (asked->back)
-		return end_of(may_change(asked, "Back", sides.old.release) && change_to(&sides, false));
-	if (sides.new.standby)
+		return exit_code_for(confirm_cutover(asked, "Back", sides.old.version) && cutover_run(&sides, false));
+	if (sides.new.is_standby_cluster)
 	{
-		sides_show_settings(&sides.old, &sides.new);
-		sides_show_clients(&sides);
+		report_cluster_differences(&sides.old, &sides.new);
+		cluster_pair_print_client_conninfo(&sides);
 	}
-	if (sides.new.standby && !asked->yes && !isatty(STDIN_FILENO))
+	if (sides.new.is_standby_cluster && !asked->yes && !isatty(STDIN_FILENO))
 	{
-		printf("to change to PostgreSQL %d, add --yes\n", sides.new.release);
+		printf("to change to PostgreSQL %d, add --yes\n", sides.new.version);
 		return EXIT_FINE;
 	}
-	if (sides.new.standby && !may_change(asked, "Change", sides.new.release))
+	if (sides.new.is_standby_cluster && !confirm_cutover(asked, "Change", sides.new.version))
 		return EXIT_FINE;
-	if (!change_to(&sides, true))
-		return end_of(false);
-	tell_of_unit(&asked->prepare);
+	if (!cutover_run(&sides, true))
+		return exit_code_for(false);
+	warn_if_no_systemd_unit(&asked->upgrade);
 	return EXIT_FINE;
 }
 
 /* An earlier run has made a copy, which may have taken over. */
 static bool
-is_complete(const Prepare *prepare)
+upgraded_copy_exists(const UpgradeState *prepare)
 {
-	return !prepare->major.in_place && place_exists(prepare->server.directory, UPGRADE_MARK);
+	return !prepare->env.in_place && exists_in_directory(prepare->new_server.directory, UPGRADE_MARKER_FILE);
 }
 
 /* The same, and it runs. */
 static bool
-is_ready(const Prepare *prepare)
+copy_is_complete_and_running(const UpgradeState *prepare)
 {
-	char	   *text = file_read_if_possible(prepare_path(prepare->server.directory, UPGRADE_MARK));
+	char	   *text = file_read_if_possible(path_join(prepare->new_server.directory, UPGRADE_MARKER_FILE));
 	char	   *host;
 	char	   *port;
 
 	return text != NULL && strstr(text, "\ncomplete\n") != NULL &&
-		server_address(prepare->server.directory, &host, &port);
+		server_address(prepare->new_server.directory, &host, &port);
 }
 
 /* One at a time: the cluster keeps slots and a role for it. */
 static bool
-has_other_copy(const Prepare *prepare)
+refuse_if_other_copy_exists(const UpgradeState *prepare)
 {
-	char	   *other = access_other_copy(prepare);
+	char	   *other = find_other_copy_location(prepare);
 
 	if (other == NULL)
 		return false;
@@ -290,65 +290,65 @@ has_other_copy(const Prepare *prepare)
 
 /* The copy continues where it was before a failover. */
 static bool
-lead_with_slots(Asked *asked, int *code)
+reconnect_to_slot_owner(UpgradeOptions *asked, int *code)
 {
-	Major	   *major = &asked->prepare.major;
+	UpgradeEnv	   *major = &asked->upgrade.env;
 
 	*code = EXIT_DEGRADED;
-	if (!slots_lead(&asked->prepare.common, major->release))
+	if (!switchover_to_slot_owner(&asked->upgrade.common, major->new_version))
 		return false;
 	PQfinish(major->leader);
-	return connect_leader(major, &asked->prepare.common, code);
+	return connect_old_leader(major, &asked->upgrade.common, code);
 }
 
 /* For clusters that cannot be copied: the server of this host itself. */
 static int
-run_in_place(Asked *asked)
+check_and_upgrade_in_place(UpgradeOptions *asked)
 {
-	Prepare    *prepare = &asked->prepare;
+	UpgradeState    *prepare = &asked->upgrade;
 
-	if (prepare_is_begun(prepare) || place_exists(prepare->server.directory, ""))
+	if (upgrade_copy_is_started(prepare) || exists_in_directory(prepare->new_server.directory, ""))
 	{
-		pg_log_error("\"%s\" is there already", place_exists(prepare->server.directory, "") ?
-					 prepare->server.directory : prepare->work);
+		pg_log_error("\"%s\" is there already", exists_in_directory(prepare->new_server.directory, "") ?
+					 prepare->new_server.directory : prepare->work_dir);
 		pg_log_error_hint("If an upgrade has made it, remove it with --remove, and without --in-place.");
 		return EXIT_DEGRADED;
 	}
-	if (prepare->local != prepare->survey->leader)
+	if (prepare->local_member != prepare->survey->leader)
 	{
-		pg_log_error("\"%s\" does not lead", prepare->local->name);
+		pg_log_error("\"%s\" does not lead", prepare->local_member->name);
 		pg_log_error_hint("Run \"%s\" first, or this on the host of \"%s\".",
-						  command_line_for_hint(psprintf("switchover --to=%s", prepare->local->name)),
+						  command_line_for_hint(psprintf("switchover --to=%s", prepare->local_member->name)),
 						  prepare->survey->leader->name);
 		return EXIT_DEGRADED;
 	}
-	if (has_other_copy(prepare) || !service_may_stop(prepare))
+	if (refuse_if_other_copy_exists(prepare) || !service_check_stop_permission(prepare))
 		return EXIT_DEGRADED;
-	if (!look(asked))
-		return interrupted() ? EXIT_INTERRUPTED : print_check_summary(&prepare->major.report);
-	if (!may(asked, psprintf("Upgrade in place? Clients cannot write meanwhile, and there is no way back "
-							 "when PostgreSQL %d has started.", prepare->major.release)))
+	if (!run_preflight_checks(asked))
+		return interrupted() ? EXIT_INTERRUPTED : print_check_summary(&prepare->env.report);
+	if (!confirm(asked, psprintf("Upgrade in place? Clients cannot write meanwhile, and there is no way back "
+							 "when PostgreSQL %d has started.", prepare->env.new_version)))
 		return EXIT_FINE;
-	return in_place_run(prepare);
+	return in_place_upgrade_run(prepare);
 }
 
 /* No server of the cluster may answer. */
 static int
-continue_in_place(Asked *asked)
+resume_in_place_upgrade(UpgradeOptions *asked)
 {
-	Prepare    *prepare = &asked->prepare;
+	UpgradeState    *prepare = &asked->upgrade;
 
-	if (!prepare_lock(prepare))
+	if (!upgrade_acquire_lock(prepare))
 		return EXIT_DEGRADED;
-	if (!major_find_release(&prepare->major, asked->bindir))
-		return print_check_summary(&prepare->major.report);
-	prepare->major.in_place = true;
-	return in_place_continue(prepare, asked->back || asked->remove);
+	if (!upgrade_find_new_bindir(&prepare->env, asked->bindir))
+		return print_check_summary(&prepare->env.report);
+	prepare->env.in_place = true;
+	return in_place_resume_or_roll_back(prepare, asked->back || asked->remove);
 }
 
 /* Without the slash at the end that a shell completes: what is beside it is named after it. */
 static char *
-take_directory(const char *path)
+canonical_absolute_path(const char *path)
 {
 	char	   *directory = absolute_path(path);
 
@@ -358,10 +358,10 @@ take_directory(const char *path)
 
 /* Of the member, and of the new release. */
 static bool
-set_directories(Asked *asked)
+resolve_data_directories(UpgradeOptions *asked)
 {
-	Prepare    *prepare = &asked->prepare;
-	Major	   *major = &prepare->major;
+	UpgradeState    *prepare = &asked->upgrade;
+	UpgradeEnv	   *major = &prepare->env;
 	const char *directory = prepare->common.directory != NULL ? prepare->common.directory :
 		getenv("PGDATA");
 
@@ -372,78 +372,78 @@ set_directories(Asked *asked)
 		return false;
 	}
 	if (directory != NULL)
-		major->server.directory = take_directory(directory);
-	if (prepare->server.directory != NULL)
-		major->target = prepare->server.directory = take_directory(prepare->server.directory);
+		major->old_server.directory = canonical_absolute_path(directory);
+	if (prepare->new_server.directory != NULL)
+		major->new_pgdata = prepare->new_server.directory = canonical_absolute_path(prepare->new_server.directory);
 	else if (directory != NULL)
-		prepare->server.directory = psprintf("%s.%d", major->server.directory, major->release);
+		prepare->new_server.directory = psprintf("%s.%d", major->old_server.directory, major->new_version);
 	return directory == NULL ||
-		!place_is_same(prepare->server.directory, major->server.directory) ||
-		refuse("\"%s\" is the directory of the member itself", NULL, prepare->server.directory);
+		!is_same_directory(prepare->new_server.directory, major->old_server.directory) ||
+		refuse("\"%s\" is the directory of the member itself", NULL, prepare->new_server.directory);
 }
 
 static int
-run(Asked *asked)
+dispatch_upgrade_action(UpgradeOptions *asked)
 {
-	Prepare    *prepare = &asked->prepare;
-	Major	   *major = &prepare->major;
+	UpgradeState    *prepare = &asked->upgrade;
+	UpgradeEnv	   *major = &prepare->env;
 	int			code;
 
-	if (!set_directories(asked))
+	if (!resolve_data_directories(asked))
 		return EXIT_USAGE;
 	if (!asked->check)
 	{
 		refuse_root("upgrade");
-		prepare->common.directory = major->server.directory;
-		if (!asked->lost && in_place_is_begun(prepare))
-			return continue_in_place(asked);
+		prepare->common.directory = major->old_server.directory;
+		if (!asked->lost && in_place_is_in_progress(prepare))
+			return resume_in_place_upgrade(asked);
 	}
 	if (major->in_place && (asked->back || asked->finish || asked->remove))
 	{
 		pg_log_error("no upgrade in place is under way");
 		return EXIT_DEGRADED;
 	}
-	if (!connect_leader(major, &prepare->common, &code))
+	if (!connect_old_leader(major, &prepare->common, &code))
 		return code;
 	if (asked->check)
 	{
-		(void) look(asked);
+		(void) run_preflight_checks(asked);
 		PQfinish(major->leader);
 		return interrupted() ? EXIT_INTERRUPTED : print_check_summary(&major->report);
 	}
-	if (!asked->remove && is_ready(prepare) && !lead_with_slots(asked, &code))
+	if (!asked->remove && copy_is_complete_and_running(prepare) && !reconnect_to_slot_owner(asked, &code))
 		return code;
-	if (!prepare_open(prepare))
+	if (!upgrade_init_state(prepare))
 		return EXIT_DEGRADED;
 	if (asked->lost)
-		return end_of(lost_take_over(prepare));
-	if (!asked->remove && was_given_up(prepare))
+		return exit_code_for(forced_cutover_run(prepare));
+	if (!asked->remove && refuse_if_copy_abandoned(prepare))
 		return EXIT_DEGRADED;
-	if (!asked->remove && !is_complete(prepare) && is_left_behind(prepare))
+	if (!asked->remove && !upgraded_copy_exists(prepare) && refuse_if_old_cluster_demoted(prepare))
 		return EXIT_DEGRADED;
-	if (prepare->major.in_place)
-		return run_in_place(asked);
+	if (prepare->env.in_place)
+		return check_and_upgrade_in_place(asked);
 	if (asked->remove)
-		return remove_all(asked);
-	if (is_ready(prepare) && (asked->back || asked->finish || follow_is_over(prepare)))
-		return !major_find_release(major, asked->bindir) ? print_check_summary(&major->report) :
-			follow_find_databases(prepare) ? change(asked) : EXIT_DEGRADED;
+		return confirm_and_remove_copy(asked);
+	if (copy_is_complete_and_running(prepare) && (asked->back || asked->finish || cutover_has_started(prepare)))
+		return !upgrade_find_new_bindir(major, asked->bindir) ? print_check_summary(&major->report) :
+			exclude_databases_missing_in_copy(prepare) ? run_cutover_or_finish(asked) : EXIT_DEGRADED;
 	if (asked->back || asked->finish)
 	{
-		pg_log_error("there is no server of PostgreSQL %d that runs and is ready", major->release);
+		pg_log_error("there is no server of PostgreSQL %d that runs and is ready", major->new_version);
 		return EXIT_DEGRADED;
 	}
-	if (has_other_copy(prepare))
+	if (refuse_if_other_copy_exists(prepare))
 		return EXIT_DEGRADED;
-	if (prepare_is_begun(prepare) ? !major_find_release(major, asked->bindir) :
-		!look(asked))
+	if (upgrade_copy_is_started(prepare) ? !upgrade_find_new_bindir(major, asked->bindir) :
+		!run_preflight_checks(asked))
 		return interrupted() ? EXIT_INTERRUPTED : print_check_summary(&major->report);
-	code = prepare_run(prepare);
-	return code == EXIT_FINE ? change(asked) : code;
+	code = upgrade_prepare_new_cluster(prepare);
+	return code == EXIT_FINE ? run_cutover_or_finish(asked) : code;
 }
 
 static bool
-take_release(const Option *option, char *value)
+parse_version_option(const Option *option, char *value)
 {
 	int		   *release = option->target;
 
@@ -456,9 +456,9 @@ take_release(const Option *option, char *value)
 }
 
 static bool
-take_address(const Option *option, char *value)
+parse_address_option(const Option *option, char *value)
 {
-	Prepare    *prepare = option->target;
+	UpgradeState    *prepare = option->target;
 	char	   *host;
 
 	if (!split_address(value, &host, &prepare->quorum_port))
@@ -468,7 +468,7 @@ take_address(const Option *option, char *value)
 }
 
 static bool
-take_mapping(const Option *option, char *value)
+parse_tablespace_mapping_option(const Option *option, char *value)
 {
 	return room_map(option->target, value);
 }
@@ -476,8 +476,8 @@ take_mapping(const Option *option, char *value)
 int
 cmd_upgrade(int argc, char **argv)
 {
-	Asked		asked = {.prepare.major.timeout_ms = QUESTION_MS};
-	Prepare    *prepare = &asked.prepare;
+	UpgradeOptions		asked = {.upgrade.env.timeout_ms = CHECK_QUERY_TIMEOUT_MS};
+	UpgradeState    *prepare = &asked.upgrade;
 	const Option options[] = {
 		COMMON_OPTIONS(&prepare->common),
 		FLAG("check", 0, &asked.check),
@@ -485,22 +485,22 @@ cmd_upgrade(int argc, char **argv)
 		FLAG("back", 0, &asked.back),
 		FLAG("finish", 0, &asked.finish),
 		FLAG("lost", 0, &asked.lost),
-		FLAG("in-place", 0, &prepare->major.in_place),
+		FLAG("in-place", 0, &prepare->env.in_place),
 		FLAG("yes", 'y', &asked.yes),
-		CUSTOM_OPTION("to", 0, take_release, &prepare->major.release),
+		CUSTOM_OPTION("to", 0, parse_version_option, &prepare->env.new_version),
 		DIRECTORY("new-bindir", 0, &asked.bindir),
-		DIRECTORY("new-pgdata", 0, &prepare->server.directory),
+		DIRECTORY("new-pgdata", 0, &prepare->new_server.directory),
 		CUSTOM_OPTION("new-port", 0, option_set_port, &prepare->port),
-		CUSTOM_OPTION("address", 0, take_address, prepare),
-		CUSTOM_OPTION("tablespace-mapping", 0, take_mapping, &prepare->clone),
+		CUSTOM_OPTION("address", 0, parse_address_option, prepare),
+		CUSTOM_OPTION("tablespace-mapping", 0, parse_tablespace_mapping_option, &prepare->clone),
 		END_OF_OPTIONS
 	};
 
 	read_options(argc, argv, options, help, 0);
-	if ((prepare->major.release != 0 || asked.lost) &&
+	if ((prepare->env.new_version != 0 || asked.lost) &&
 		asked.check + asked.remove + asked.back + asked.finish + asked.lost <= 1)
-		return run(&asked);
-	if (prepare->major.release == 0 && !asked.lost)
+		return dispatch_upgrade_action(&asked);
+	if (prepare->env.new_version == 0 && !asked.lost)
 		pg_log_error("no release given");
 	else
 		pg_log_error("--check, --back, --finish, --remove and --lost exclude each other");

@@ -7,15 +7,15 @@
  */
 #include "prepare.h"
 
-#define REINDEX_MS		(12 * 3600 * 1000)
+#define REINDEX_TIMEOUT_MS		(12 * 3600 * 1000)
 
 /* Of the collations that each server has by itself: one for the common order, one for languages. */
-static const char versions[] =
+static const char icu_versions_sql[] =
 "SELECT coalesce(pg_catalog.string_agg(DISTINCT pg_catalog.pg_collation_actual_version(oid), ' '), '')"
 " FROM pg_catalog.pg_collation WHERE collprovider = 'i' AND oid < 16384";
 
 /* With a database, and with collations of users, pg_upgrade takes their version along. */
-static const char refresh[] =
+static const char refresh_version_commands_sql[] =
 "SELECT pg_catalog.format('ALTER COLLATION %s REFRESH VERSION', oid::pg_catalog.regcollation)"
 " FROM pg_catalog.pg_collation WHERE collprovider = 'i' AND oid >= 16384"
 "  AND collversion <> pg_catalog.pg_collation_actual_version(oid)"
@@ -23,39 +23,39 @@ static const char refresh[] =
 " WHERE datname = pg_catalog.current_database() AND datlocprovider = 'i'";
 
 bool
-collations_compare(PGconn *old, PGconn *new, bool *differ)
+collations_compare_icu_versions(PGconn *old, PGconn *new, bool *differ)
 {
-	char	   *before = sql_get_value(old, versions);
-	char	   *now = before != NULL ? sql_get_value(new, versions) : NULL;
+	char	   *before = sql_get_value(old, icu_versions_sql);
+	char	   *now = before != NULL ? sql_get_value(new, icu_versions_sql) : NULL;
 
 	*differ = now != NULL && strcmp(before, now) != 0;
 	return now != NULL;
 }
 
 static bool
-renew(PGconn *conn)
+reindex_icu_indexes(PGconn *conn)
 {
-	PGresult   *rows = sql_get_rows(conn, SORTED_BY_ICU);
+	PGresult   *rows = sql_get_rows(conn, ICU_INDEXES_SQL);
 	bool		done = rows != NULL;
 
 	if (done && PQntuples(rows) > 0)
 		printf("%s: ICU has another version, so indexes in its order are built again: %d\n", PQdb(conn),
 			   PQntuples(rows));
 	for (int i = 0; done && i < PQntuples(rows) && !interrupted(); i++)
-		done = query_command(conn, psprintf("REINDEX INDEX %s", PQgetvalue(rows, i, 0)), 0, NULL, REINDEX_MS);
+		done = query_command(conn, psprintf("REINDEX INDEX %s", PQgetvalue(rows, i, 0)), 0, NULL, REINDEX_TIMEOUT_MS);
 	PQclear(rows);
-	return done && !interrupted() && sql_exec_generated(conn, refresh, 0, NULL, conn);
+	return done && !interrupted() && sql_exec_generated(conn, refresh_version_commands_sql, 0, NULL, conn);
 }
 
 /* In all databases, as each one is open until the copy is complete. */
 static bool
-renew_all(const Prepare *prepare, PGconn *conn)
+reindex_all_databases_if_needed(const UpgradeState *prepare, PGconn *conn)
 {
 	PGresult   *rows;
 	bool		differ;
 	bool		done;
 
-	if (!collations_compare(prepare->major.leader, conn, &differ))
+	if (!collations_compare_icu_versions(prepare->env.leader, conn, &differ))
 		return false;
 	if (!differ)
 		return true;
@@ -63,9 +63,9 @@ renew_all(const Prepare *prepare, PGconn *conn)
 	done = rows != NULL;
 	for (int i = 0; done && i < PQntuples(rows); i++)
 	{
-		PGconn	   *other = follow_session(prepare, PQgetvalue(rows, i, 0));
+		PGconn	   *other = new_cluster_connect(prepare, PQgetvalue(rows, i, 0));
 
-		done = other != NULL && renew(other);
+		done = other != NULL && reindex_icu_indexes(other);
 		PQfinish(other);
 	}
 	PQclear(rows);
@@ -73,19 +73,19 @@ renew_all(const Prepare *prepare, PGconn *conn)
 }
 
 bool
-collations_renew(const Prepare *prepare)
+collations_reindex_if_icu_changed(const UpgradeState *prepare)
 {
-	char	   *mark = prepare_path(prepare->server.directory, UPGRADE_MARK);
+	char	   *mark = path_join(prepare->new_server.directory, UPGRADE_MARKER_FILE);
 	char	   *text = file_read(mark);
 	PGconn	   *conn;
 	bool		done;
 
 	if (text == NULL || strchr(text, '\n') != strrchr(text, '\n'))
 		return text != NULL;
-	conn = follow_session(prepare, prepare->database);
-	done = conn != NULL && renew_all(prepare, conn);
+	conn = new_cluster_connect(prepare, prepare->database);
+	done = conn != NULL && reindex_all_databases_if_needed(prepare, conn);
 	PQfinish(conn);
 	if (done)
-		file_write(mark, psprintf("%s\nsorted\n", prepare->position));
+		file_write(mark, psprintf("%s\nsorted\n", prepare->start_lsn));
 	return done;
 }

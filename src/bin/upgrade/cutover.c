@@ -12,42 +12,42 @@
 #include "cutover.h"
 #include "schema_diff.h"
 
-#define LEVEL_MS		60000	/* the other one has the last change by then, or clients had better
+#define CATCHUP_TIMEOUT_MS		60000	/* the other one has the last change by then, or clients had better
 								 * write where they did */
-#define LOOK_US			5000
-#define COMPARE_TRIES	10
+#define POLL_INTERVAL_US			5000
+#define SCHEMA_COMPARE_ATTEMPTS	10
 
 /* One change of direction. */
-typedef struct Change
+typedef struct Cutover
 {
-	const Sides *sides;
-	Side	   *from;			/* accepts writes until now */
-	Side	   *to;
+	const ClusterPair *pair;
+	Cluster	   *from;			/* accepts writes until now */
+	Cluster	   *to;
 	int64		turn;
-} Change;
+} Cutover;
 
 /* The slot on `source` that the other cluster reads, in the database of this session. */
 static char *
-slot_name(PGconn *source, int reader)
+upgrade_slot_name(PGconn *source, int reader)
 {
 	return psprintf("quorum_to_%d_%s", reader,
 					sql_get_value(source, "SELECT oid FROM pg_catalog.pg_database"
 								  " WHERE datname = pg_catalog.current_database()"));
 }
 
-typedef bool (*Step) (const Change *change, PGconn *from, PGconn *to);
+typedef bool (*DatabaseStep) (const Cutover *change, PGconn *from, PGconn *to);
 
-typedef struct Job
+typedef struct DatabaseJob
 {
-	const Change *change;
-	Step		step;
-} Job;
+	const Cutover *change;
+	DatabaseStep		step;
+} DatabaseJob;
 
 static bool
-run_job(int first, int step, const void *arg)
+run_step_in_databases(int first, int step, const void *arg)
 {
-	const Job  *job = arg;
-	const Prepare *prepare = job->change->sides->prepare;
+	const DatabaseJob  *job = arg;
+	const UpgradeState *prepare = job->change->pair->upgrade;
 
 	for (int i = first; i < prepare->database_count; i += step)
 	{
@@ -56,10 +56,10 @@ run_job(int first, int step, const void *arg)
 		PGconn	   *to;
 		bool		done;
 
-		if (prepare->databases[i].closed)
+		if (prepare->databases[i].disallows_connections)
 			continue;
-		from = side_session(job->change->from, name);
-		to = from != NULL ? side_session(job->change->to, name) : NULL;
+		from = cluster_connect_database(job->change->from, name);
+		to = from != NULL ? cluster_connect_database(job->change->to, name) : NULL;
 		done = to != NULL && !interrupted() && job->step(job->change, from, to);
 		PQfinish(from);
 		PQfinish(to);
@@ -71,16 +71,16 @@ run_job(int first, int step, const void *arg)
 
 /* For every database that has changes; false as soon as one fails. */
 static bool
-in_each(const Change *change, Step step)
+for_each_database(const Cutover *change, DatabaseStep step)
 {
-	return run_job(0, 1, &(Job) {change, step});
+	return run_step_in_databases(0, 1, &(DatabaseJob) {change, step});
 }
 
 /* The same while clients wait. */
 static bool
-in_each_at_once(const Change *change, Step step)
+for_each_database_parallel(const Cutover *change, DatabaseStep step)
 {
-	return shares_run(change->sides->prepare->database_count, run_job, &(Job) {change, step});
+	return run_job_in_parallel(change->pair->upgrade->database_count, run_step_in_databases, &(DatabaseJob) {change, step});
 }
 
 /*
@@ -88,15 +88,15 @@ in_each_at_once(const Change *change, Step step)
  * waits, too.  Else changes would go round between both clusters.
  */
 static bool
-is_enabled(PGconn *conn)
+subscription_is_enabled(PGconn *conn)
 {
-	return is_true(sql_get_value(conn, "SELECT s.subenabled " MY_SUBSCRIPTION " FOR SHARE OF s"));
+	return is_true(sql_get_value(conn, "SELECT s.subenabled " FROM_CURRENT_DB_SUBSCRIPTION " FOR SHARE OF s"));
 }
 
 bool
-change_unsubscribe(PGconn *conn)
+drop_upgrade_subscription(PGconn *conn)
 {
-	return sql_get_value(conn, "SELECT 1 " MY_SUBSCRIPTION) == NULL ||
+	return sql_get_value(conn, "SELECT 1 " FROM_CURRENT_DB_SUBSCRIPTION) == NULL ||
 		(sql_exec(conn, "ALTER SUBSCRIPTION " UPGRADE_NAME " DISABLE") &&
 		 sql_exec(conn, "ALTER SUBSCRIPTION " UPGRADE_NAME " SET (slot_name = NONE)") &&
 		 sql_exec(conn, "DROP SUBSCRIPTION " UPGRADE_NAME));
@@ -105,7 +105,7 @@ change_unsubscribe(PGconn *conn)
 /* ---- ahead of the change ------------------------------------------------------------------ */
 
 static bool
-has_slot(PGconn *source, const char *slot)
+has_usable_slot(PGconn *source, const char *slot)
 {
 	return sql_get_value(source, psprintf("SELECT 1 FROM pg_catalog.pg_replication_slots"
 										  " WHERE slot_name = '%s' AND wal_status IS DISTINCT FROM 'lost'", slot)) != NULL;
@@ -113,28 +113,28 @@ has_slot(PGconn *source, const char *slot)
 
 /* The subscription that will bring what clients write in `to`; it does nothing yet. */
 static bool
-make_way_back(const Change *change, PGconn *from, PGconn *to)
+create_reverse_subscription(const Cutover *change, PGconn *from, PGconn *to)
 {
-	char	   *slot = slot_name(to, change->from->release);
-	char	   *conninfo = side_conninfo(change->sides, change->to, PQdb(to));
-	const char *failover17 = change->to->release >= 17 ? ", failover => true" : "";
+	char	   *slot = upgrade_slot_name(to, change->from->version);
+	char	   *conninfo = cluster_subscription_conninfo(change->pair, change->to, PQdb(to));
+	const char *failover17 = change->to->version >= 17 ? ", failover => true" : "";
 
-	if (!has_slot(to, slot) &&
+	if (!has_usable_slot(to, slot) &&
 		sql_get_value(to, psprintf("SELECT lsn FROM pg_catalog.pg_create_logical_replication_slot("
-								   "'%s', '%s'%s)", slot, SLOT_PLUGIN(change->to->release), failover17)) == NULL)
+								   "'%s', '%s'%s)", slot, SLOT_PLUGIN(change->to->version), failover17)) == NULL)
 		return false;
-	return copy_keep_own_tables(from) &&
+	return subscriber_protect_extension_tables(from) &&
 		sql_exec(from, psprintf("CREATE SUBSCRIPTION " UPGRADE_NAME " CONNECTION %s PUBLICATION "
 								   UPGRADE_NAME " WITH (create_slot = false, slot_name = '%s',"
 								   " copy_data = false, enabled = false%s)",
 								   PQescapeLiteral(from, conninfo, strlen(conninfo)), slot,
-								   change->from->release >= 17 ? ", failover = true" : "")) &&
-		copy_keep_rights(from, true);
+								   change->from->version >= 17 ? ", failover = true" : "")) &&
+		subscriber_set_apply_options(from, true);
 }
 
 /* A transaction that is prepared is in no other cluster, and nobody could end it there. */
 static bool
-nothing_is_prepared(const Side *from)
+check_no_prepared_xacts(const Cluster *from)
 {
 	char	   *gid = sql_get_value(from->leader, "SELECT gid FROM pg_catalog.pg_prepared_xacts"
 									" ORDER BY prepared LIMIT 1");
@@ -151,7 +151,7 @@ nothing_is_prepared(const Side *from)
  * would reach nobody.  Its worker may be at any transaction, so users lead it over themselves.
  */
 static bool
-nothing_else_is_followed(const Side *from)
+check_no_user_subscriptions(const Cluster *from)
 {
 	char	   *name = sql_get_value(from->leader, "SELECT pg_catalog.format('\"%s\" in database \"%s\"', subname, datname)"
 									 " FROM pg_catalog.pg_subscription JOIN pg_catalog.pg_database d ON d.oid = subdbid"
@@ -159,7 +159,7 @@ nothing_else_is_followed(const Side *from)
 
 	if (name == NULL)
 		return true;
-	pg_log_error("PostgreSQL %d has the subscription %s", from->release, name);
+	pg_log_error("PostgreSQL %d has the subscription %s", from->version, name);
 	pg_log_error_detail("It would go on there, and clients of the other release would not see what it brings.");
 	pg_log_error_hint("Disable it, and lead it over: docs/upgrade.md, \"Your own subscriptions\".");
 	return false;
@@ -167,11 +167,11 @@ nothing_else_is_followed(const Side *from)
 
 /* The slot on `source` that nobody reads any more: it would keep all WAL there. */
 static bool
-drop_slot(PGconn *source, int reader)
+drop_inactive_slot(PGconn *source, int reader)
 {
 	return sql_exec(source, psprintf("SELECT pg_catalog.pg_drop_replication_slot(slot_name)"
 										" FROM pg_catalog.pg_replication_slots WHERE slot_name = '%s'"
-										" AND NOT active", slot_name(source, reader)));
+										" AND NOT active", upgrade_slot_name(source, reader)));
 }
 
 /*
@@ -179,33 +179,33 @@ drop_slot(PGconn *source, int reader)
  * an earlier run has made knows no table that is new since.
  */
 static bool
-go_forth(const Change *change, PGconn *from, PGconn *to)
+reset_to_forward_replication(const Cutover *change, PGconn *from, PGconn *to)
 {
-	return triggers_move(to, from) && change_unsubscribe(from) &&
-		drop_slot(to, change->from->release) && copy_keep_role(to) && copy_keep_rights(to, false) &&
+	return triggers_transfer_enabled(to, from) && drop_upgrade_subscription(from) &&
+		drop_inactive_slot(to, change->from->version) && subscriber_pin_worker_role(to) && subscriber_set_apply_options(to, false) &&
 		sql_exec(to, "ALTER SUBSCRIPTION " UPGRADE_NAME " ENABLE");
 }
 
 static bool
-begin(const Change *change, PGconn *from, PGconn *to)
+reset_replication_and_empty_unsynced(const Cutover *change, PGconn *from, PGconn *to)
 {
-	return go_forth(change, from, to) && tables_empty(from, to);
+	return reset_to_forward_replication(change, from, to) && table_sync_empty_unsynced(from, to);
 }
 
 /* A commit that changes nothing; NULL = it was not possible. */
 static char *
-end_mark(PGconn *conn)
+emit_end_marker(PGconn *conn)
 {
 	return sql_get_value(conn, "SELECT pg_catalog.pg_logical_emit_message(true, '" UPGRADE_NAME "', 'end')");
 }
 
 /* All that clients were told is before the mark, which the other one has to reach. */
 static bool
-reach_end(const Change *change, PGconn *from, PGconn *to)
+wait_for_catchup(const Cutover *change, PGconn *from, PGconn *to)
 {
-	int64		until = monotonic_ms() + LEVEL_MS;
-	char	   *slot = slot_name(from, change->to->release);
-	char	   *end = end_mark(from);
+	int64		until = monotonic_ms() + CATCHUP_TIMEOUT_MS;
+	char	   *slot = upgrade_slot_name(from, change->to->version);
+	char	   *end = emit_end_marker(from);
 
 	while (end != NULL && monotonic_ms() < until && !interrupted())
 	{
@@ -216,24 +216,24 @@ reach_end(const Change *change, PGconn *from, PGconn *to)
 		if (there == NULL)
 		{
 			pg_log_error("database \"%s\": PostgreSQL %d has lost its slot on the leader", PQdb(from),
-						 change->to->release);
+						 change->to->version);
 			return false;
 		}
 		if (is_true(there))
 			return true;
-		pg_usleep(LOOK_US);
+		pg_usleep(POLL_INTERVAL_US);
 	}
 	if (interrupted())
 		return false;
 	pg_log_error("database \"%s\": PostgreSQL %d does not have the last change after %d s", PQdb(from),
-				 change->to->release, LEVEL_MS / 1000);
-	stuck_show(to);
+				 change->to->version, CATCHUP_TIMEOUT_MS / 1000);
+	report_last_apply_error(to);
 	return false;
 }
 
 /* How many commands have changed the schema there, as far as they travel. */
 static char *
-count_commands(PGconn *from)
+count_captured_ddl_commands(PGconn *from)
 {
 	return sql_get_value(from, "SELECT 1 FROM pg_catalog.pg_event_trigger WHERE evtname = 'quorum_note_drop'") == NULL ?
 		pg_strdup("") : sql_get_value(from, "SELECT pg_catalog.count(*) FROM " UPGRADE_NAME ".commands");
@@ -244,38 +244,38 @@ count_commands(PGconn *from)
  * difference counts when it was there each time, and the last time without such a command.
  */
 static bool
-schema_is_alike(const Change *change, PGconn *from, PGconn *to)
+check_schemas_match(const Cutover *change, PGconn *from, PGconn *to)
 {
-	Objects		found = {0};
+	SchemaObjects		found = {0};
 
-	for (int i = 0; i < COMPARE_TRIES; i++)
+	for (int i = 0; i < SCHEMA_COMPARE_ATTEMPTS; i++)
 	{
-		char	   *before = count_commands(from);
+		char	   *before = count_captured_ddl_commands(from);
 		char	   *after;
 
-		if (before == NULL || !reach_end(change, from, to) ||
-			!alike_compare(change->sides, PQdb(from), &found))
+		if (before == NULL || !wait_for_catchup(change, from, to) ||
+			!schema_diff_compute(change->pair, PQdb(from), &found))
 			return false;
 		if (found.count == 0)
 			return true;
-		after = count_commands(from);
+		after = count_captured_ddl_commands(from);
 		if (after == NULL)
 			return false;
 		if (strcmp(before, after) == 0)
 			break;
 	}
-	alike_report(PQdb(from), &found);
+	schema_diff_report(PQdb(from), &found);
 	return false;
 }
 
 /* Tables that are new since the check (database_check.c). */
 static bool
-keys_can_be_sent(const Change *change, PGconn *from)
+check_no_generated_keys(const Cutover *change, PGconn *from)
 {
-	char	   *column = sql_get_value(from, GENERATED_KEYS " LIMIT 1");
+	char	   *column = sql_get_value(from, GENERATED_KEY_COLUMNS_SQL " LIMIT 1");
 
-	if (column == NULL && Max(change->from->release, change->to->release) >= GENERATED_WANTED_SINCE)
-		column = sql_get_value(from, GENERATED_WITHOUT_KEY " LIMIT 1");
+	if (column == NULL && Max(change->from->version, change->to->version) >= GENERATED_IDENTITY_CHECK_VERSION)
+		column = sql_get_value(from, GENERATED_KEYLESS_COLUMNS_SQL " LIMIT 1");
 	if (column == NULL)
 		return true;
 	pg_log_error("database \"%s\": UPDATE and DELETE of a table could not be replicated", PQdb(from));
@@ -286,11 +286,11 @@ keys_can_be_sent(const Change *change, PGconn *from)
 
 /* What `to` would lack although it has every change. */
 static bool
-make_alike(const Change *change, PGconn *from, PGconn *to)
+verify_and_sync_database(const Cutover *change, PGconn *from, PGconn *to)
 {
-	return keys_can_be_sent(change, from) && schema_is_alike(change, from, to) &&
-		clustered_take(from, to) && triggers_take(from, to) && tables_take(from, to) &&
-		tables_wait(to, LEVEL_MS) && large_objects_take(from, to);
+	return check_no_generated_keys(change, from) && check_schemas_match(change, from, to) &&
+		sync_clustered_indexes(from, to) && sync_trigger_states(from, to) && table_sync_start(from, to) &&
+		table_sync_wait(to, CATCHUP_TIMEOUT_MS) && sync_large_objects(from, to);
 }
 
 /* ---- the change --------------------------------------------------------------------------- */
@@ -300,11 +300,11 @@ make_alike(const Change *change, PGconn *from, PGconn *to)
  * once: a note that stayed would begin it again when everything is there.
  */
 static bool
-resume(PGconn *follower, PGconn *source)
+reenable_subscription_after_lost(PGconn *follower, PGconn *source)
 {
-	return sql_get_value(follower, "SELECT 1 " MY_SUBSCRIPTION
-						 " AND pg_catalog.obj_description(s.oid, 'pg_subscription') = '" BY_LOST "'") == NULL ||
-		(triggers_move(follower, source) && sql_exec(follower, "BEGIN") &&
+	return sql_get_value(follower, "SELECT 1 " FROM_CURRENT_DB_SUBSCRIPTION
+						 " AND pg_catalog.obj_description(s.oid, 'pg_subscription') = '" DISABLED_BY_LOST_COMMENT "'") == NULL ||
+		(triggers_transfer_enabled(follower, source) && sql_exec(follower, "BEGIN") &&
 		 sql_exec(follower, "ALTER SUBSCRIPTION " UPGRADE_NAME " ENABLE") &&
 		 sql_exec(follower, "COMMENT ON SUBSCRIPTION " UPGRADE_NAME " IS NULL") &&
 		 sql_exec(follower, "COMMIT"));
@@ -312,12 +312,12 @@ resume(PGconn *follower, PGconn *source)
 
 /* Disabled by an earlier run means that this one had found everything there. */
 static bool
-end_forth(const Change *change, PGconn *from, PGconn *to)
+catch_up_and_disable_subscription(const Cutover *change, PGconn *from, PGconn *to)
 {
-	if (!resume(to, from))
+	if (!reenable_subscription_after_lost(to, from))
 		return false;
-	return !is_enabled(to) ||
-		(reach_end(change, from, to) && tables_are_all_there(from, to) &&
+	return !subscription_is_enabled(to) ||
+		(wait_for_catchup(change, from, to) && table_sync_check_all_subscribed(from, to) &&
 		 sql_exec(to, "ALTER SUBSCRIPTION " UPGRADE_NAME " DISABLE"));
 }
 
@@ -326,43 +326,43 @@ end_forth(const Change *change, PGconn *from, PGconn *to)
  * nothing that came from `from` is behind it, and nothing of theirs before it.
  */
 static bool
-turn_round(const Change *change, PGconn *from, PGconn *to)
+start_reverse_replication(const Cutover *change, PGconn *from, PGconn *to)
 {
 	const char *position = NULL;
 
 	/* A run that was killed may have made it when another one had dropped its slot. */
-	if (!has_slot(to, slot_name(to, change->from->release)) && !change_unsubscribe(from))
+	if (!has_usable_slot(to, upgrade_slot_name(to, change->from->version)) && !drop_upgrade_subscription(from))
 		return false;
 	/* A run that was going back has dropped it. */
-	if (sql_get_value(from, "SELECT 1 " MY_SUBSCRIPTION) == NULL &&
-		!make_way_back(change, from, to))
+	if (sql_get_value(from, "SELECT 1 " FROM_CURRENT_DB_SUBSCRIPTION) == NULL &&
+		!create_reverse_subscription(change, from, to))
 		return false;
-	if (!resume(from, to))
+	if (!reenable_subscription_after_lost(from, to))
 		return false;
-	if (is_enabled(from))
+	if (subscription_is_enabled(from))
 		return true;
-	if (!sequences_take(from, to, !change->from->standby) || !large_objects_take(from, to) ||
-		!triggers_move(from, to))
+	if (!sync_sequences(from, to, !change->from->is_standby_cluster) || !sync_large_objects(from, to) ||
+		!triggers_transfer_enabled(from, to))
 		return false;
 	/* The worker of the subscription may still have to end. */
 	for (int i = 0; position == NULL && i < 1000 && !interrupted(); i++)
 	{
 		if (i > 0)
-			pg_usleep(LOOK_US);
+			pg_usleep(POLL_INTERVAL_US);
 		position = sql_get_value(to, "SELECT pg_catalog.pg_current_wal_insert_lsn()"
 								 " WHERE NOT EXISTS (SELECT FROM pg_catalog.pg_stat_subscription"
 								 " WHERE subname = '" UPGRADE_NAME "' AND pid IS NOT NULL)");
 	}
 	/* A commit behind it is held by a quorum, and so is the position: each later leader has it. */
-	return position != NULL && end_mark(to) != NULL && sql_exec(from, "BEGIN") &&
+	return position != NULL && emit_end_marker(to) != NULL && sql_exec(from, "BEGIN") &&
 		sql_get_value(from, psprintf("SELECT pg_catalog.pg_replication_origin_advance('pg_' || s.oid, '%s') "
-									 MY_SUBSCRIPTION, position)) != NULL &&
+									 FROM_CURRENT_DB_SUBSCRIPTION, position)) != NULL &&
 		sql_exec(from, "ALTER SUBSCRIPTION " UPGRADE_NAME " ENABLE") &&
 		sql_exec(from, "COMMIT");
 }
 
 static bool
-ask_cluster(const Side *side, const char *function, int64 turn)
+call_cutover_function(const Cluster *side, const char *function, int64 turn)
 {
 	return sql_exec(side->leader, psprintf("SELECT quorum.%s(" INT64_FORMAT ")", function, turn));
 }
@@ -371,15 +371,15 @@ ask_cluster(const Side *side, const char *function, int64 turn)
 
 /* What brought the changes until now.  The cluster that gave writes up keeps no WAL for it. */
 static bool
-end_old_way(const Change *change, PGconn *from, PGconn *to)
+drop_forward_replication(const Cutover *change, PGconn *from, PGconn *to)
 {
-	return change_unsubscribe(to) && commands_drop_old(to) &&
-		drop_slot(from, change->to->release);
+	return drop_upgrade_subscription(to) && ddl_replication_truncate_queue(to) &&
+		drop_inactive_slot(from, change->to->version);
 }
 
 /* To refresh them here would keep their readers waiting. */
 static bool
-name_views(const Change *change, PGconn *from, PGconn *to)
+report_stale_matviews(const Cutover *change, PGconn *from, PGconn *to)
 {
 	/* One that was filled since the copy was made has no rows in `to`, and cannot even be read. */
 	char	   *names = sql_get_value(from, "SELECT pg_catalog.string_agg(oid::pg_catalog.regclass::text, ', ')"
@@ -392,19 +392,19 @@ name_views(const Change *change, PGconn *from, PGconn *to)
 }
 
 static bool
-follow_again(const Change *change, PGconn *from, PGconn *to)
+reenable_reverse_subscription(const Cutover *change, PGconn *from, PGconn *to)
 {
 	(void) change;
-	return resume(from, to);
+	return reenable_subscription_after_lost(from, to);
 }
 
 /* It accepts writes already: what is left of that change. */
 static bool
-complete(const Change *change)
+clean_up_after_cutover(const Cutover *change)
 {
 	/* New sessions have waited there until now.  It may have declined a later turn meanwhile. */
-	return ask_cluster(change->from, "decline_turn", Max(change->from->turn, change->to->turn)) &&
-		in_each(change, end_old_way) && in_each(change, follow_again);
+	return call_cutover_function(change->from, "decline_turn", Max(change->from->turn, change->to->turn)) &&
+		for_each_database(change, drop_forward_replication) && for_each_database(change, reenable_reverse_subscription);
 }
 
 /*
@@ -413,13 +413,13 @@ complete(const Change *change)
  * written in the other one last, and this one may lack that.
  */
 static void
-go_back(const Change *change)
+abort_cutover(const Cutover *change)
 {
 	forget_interrupt();
-	if (!change->from->standby && in_each(change, go_forth) &&
-		ask_cluster(change->to, "decline_turn", change->turn + 1) &&
-		side_take_back(change->from->leader, change->turn))
-		pg_log_info("PostgreSQL %d accepts writes again", change->from->release);
+	if (!change->from->is_standby_cluster && for_each_database(change, reset_to_forward_replication) &&
+		call_cutover_function(change->to, "decline_turn", change->turn + 1) &&
+		cluster_revert_demotion(change->from->leader, change->turn))
+		pg_log_info("PostgreSQL %d accepts writes again", change->from->version);
 	else
 		pg_log_error_hint("No cluster accepts writes now. Run the command again as soon as both have a leader, "
 						  "with --back or without it.");
@@ -427,120 +427,120 @@ go_back(const Change *change)
 
 /* As long as clients write in `from`: then nothing but the last rows is left for later. */
 static bool
-get_ready(const Change *change)
+prepare_reverse_replication(const Cutover *change)
 {
-	return in_each(change, make_way_back) && in_each(change, reach_end) &&
-		alike_cluster(change->from, change->to, true);
+	return for_each_database(change, create_reverse_subscription) && for_each_database(change, wait_for_catchup) &&
+		sync_global_objects(change->from, change->to, true);
 }
 
 static bool
-change_direction(Change *change)
+perform_cutover(Cutover *change)
 {
 	int64		begun;
 
-	if (!change->from->standby && (!nothing_is_prepared(change->from) ||
-								   !nothing_else_is_followed(change->from) ||
-								   !alike_cluster(change->from, change->to, false) ||
-								   !in_each(change, begin) || !in_each(change, reach_end) ||
-								   !in_each(change, make_alike)))
+	if (!change->from->is_standby_cluster && (!check_no_prepared_xacts(change->from) ||
+								   !check_no_user_subscriptions(change->from) ||
+								   !sync_global_objects(change->from, change->to, false) ||
+								   !for_each_database(change, reset_replication_and_empty_unsynced) || !for_each_database(change, wait_for_catchup) ||
+								   !for_each_database(change, verify_and_sync_database)))
 		return false;
-	if ((!change->from->standby && !get_ready(change)) ||
+	if ((!change->from->is_standby_cluster && !prepare_reverse_replication(change)) ||
 		!sql_exec(change->to->leader, "SELECT quorum.expect_clients()"))
 	{
 		/* Slots of a way back that nobody reads would keep all WAL of the other cluster. */
 		forget_interrupt();
-		if (!change->from->standby)
-			(void) in_each(change, go_forth);
+		if (!change->from->is_standby_cluster)
+			(void) for_each_database(change, reset_to_forward_replication);
 		return false;
 	}
 	change->turn = Max(change->from->turn, change->to->turn) + 1;
 	begun = monotonic_ms();
 	/* prepared since the first look: now none can be any more */
-	if (!ask_cluster(change->from, "demote_cluster", change->turn) ||
-		!nothing_is_prepared(change->from) || !in_each_at_once(change, end_forth) ||
+	if (!call_cutover_function(change->from, "demote_cluster", change->turn) ||
+		!check_no_prepared_xacts(change->from) || !for_each_database_parallel(change, catch_up_and_disable_subscription) ||
 		/* a role may have lost its rights a moment ago */
-		(!change->from->standby && !alike_cluster(change->from, change->to, false)) ||
-		!in_each_at_once(change, turn_round))
+		(!change->from->is_standby_cluster && !sync_global_objects(change->from, change->to, false)) ||
+		!for_each_database_parallel(change, start_reverse_replication))
 	{
-		go_back(change);
+		abort_cutover(change);
 		return false;
 	}
-	if (!ask_cluster(change->to, "promote_cluster", change->turn))
+	if (!call_cutover_function(change->to, "promote_cluster", change->turn))
 	{
 		pg_log_error_hint("No cluster may accept writes now. Run the same command again.");
 		return false;
 	}
-	printf("PostgreSQL %d accepts writes after %.1f s\n", change->to->release,
+	printf("PostgreSQL %d accepts writes after %.1f s\n", change->to->version,
 		   (monotonic_ms() - begun) / 1000.0);
 	change->to->turn = change->turn;
-	return complete(change) && in_each(change, name_views);
+	return clean_up_after_cutover(change) && for_each_database(change, report_stale_matviews);
 }
 
 bool
-change_to(Sides *sides, bool new)
+cutover_run(ClusterPair *sides, bool new)
 {
-	Change		change = {.sides = sides,.from = new ? &sides->old : &sides->new,
+	Cutover		change = {.pair = sides,.from = new ? &sides->old : &sides->new,
 	.to = new ? &sides->new : &sides->old};
 
-	if (change.to->standby)
-		return change_direction(&change);
-	printf("PostgreSQL %d accepts writes already\n", change.to->release);
-	return change.to->turn == 0 || complete(&change);
+	if (change.to->is_standby_cluster)
+		return perform_cutover(&change);
+	printf("PostgreSQL %d accepts writes already\n", change.to->version);
+	return change.to->turn == 0 || clean_up_after_cutover(&change);
 }
 
 /* ---- the end ------------------------------------------------------------------------------ */
 
 /* What brought the clients' changes back. */
 static bool
-end_way_back(const Change *change, PGconn *from, PGconn *to)
+drop_reverse_replication(const Cutover *change, PGconn *from, PGconn *to)
 {
-	Change		other = {.sides = change->sides,.from = change->to,.to = change->from};
+	Cutover		other = {.pair = change->pair,.from = change->to,.to = change->from};
 
-	return end_old_way(&other, to, from);
+	return drop_forward_replication(&other, to, from);
 }
 
 static bool
-name_extensions(const Change *change, PGconn *from, PGconn *to)
+report_outdated_extensions_step(const Cutover *change, PGconn *from, PGconn *to)
 {
 	(void) change;
 	(void) from;
-	extensions_tell(to);
+	report_outdated_extensions(to);
 	return true;
 }
 
 static bool
-clean(const Sides *sides, const Side *side, int reader)
+remove_upgrade_objects(const ClusterPair *sides, const Cluster *side, int reader)
 {
-	Prepare		prepare = *sides->prepare;
+	UpgradeState		prepare = *sides->upgrade;
 
-	prepare.major.conninfo = side->conninfo;
-	prepare.major.leader = side->leader;
+	prepare.env.conninfo = side->conninfo;
+	prepare.env.leader = side->leader;
 	prepare.survey = side->survey;
-	prepare.major.release = reader;
-	prepare.may_write = true;
-	return publish_remove(&prepare) && access_remove(&prepare);
+	prepare.env.new_version = reader;
+	prepare.write_in_standby = true;
+	return publisher_drop_upgrade_objects(&prepare) && upgrade_role_drop(&prepare);
 }
 
 bool
-change_finish(Sides *sides)
+cutover_finalize_upgrade(ClusterPair *sides)
 {
-	Change		change = {.sides = sides,.from = &sides->old,.to = &sides->new};
+	Cutover		change = {.pair = sides,.from = &sides->old,.to = &sides->new};
 
-	if (sides->new.standby)
+	if (sides->new.is_standby_cluster)
 	{
-		pg_log_error("PostgreSQL %d accepts writes", sides->old.release);
+		pg_log_error("PostgreSQL %d accepts writes", sides->old.version);
 		pg_log_error_hint("Change to PostgreSQL %d first, or remove the copy with --remove.",
-						  sides->new.release);
+						  sides->new.version);
 		return false;
 	}
-	if (!readers_are_gone(&sides->old, sides->new.release))
+	if (!check_no_user_logical_slots(&sides->old, sides->new.version))
 		return false;
-	if (!complete(&change) || !in_each(&change, end_way_back) ||
-		!clean(sides, &sides->new, sides->old.release) ||
-		!clean(sides, &sides->old, sides->new.release))
+	if (!clean_up_after_cutover(&change) || !for_each_database(&change, drop_reverse_replication) ||
+		!remove_upgrade_objects(sides, &sides->new, sides->old.version) ||
+		!remove_upgrade_objects(sides, &sides->old, sides->new.version))
 		return false;
 	printf("the way back has ended: stop the members of PostgreSQL %d, and remove their data\n",
-		   sides->old.release);
-	place_name_rest(sides->old.leader, sides->old.release);
-	return in_each(&change, name_extensions);
+		   sides->old.version);
+	report_old_tablespace_dirs(sides->old.leader, sides->old.version);
+	return for_each_database(&change, report_outdated_extensions_step);
 }

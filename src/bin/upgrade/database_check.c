@@ -9,24 +9,24 @@
 
 #include "bin/cluster/leader.h"
 
-#define NAMES_MAX	"5"			/* as many are named, the others are counted */
+#define LISTED_NAMES_MAX	"5"			/* as many are named, the others are counted */
 
-typedef enum Weight
+typedef enum CheckSeverity
 {
-	NOTED,						/* to be thought of on the way */
-	WARNED,						/* needs a decision before */
-	REFUSED,					/* the change would fail */
-	SETTING						/* it would, too: each line has NAME=VALUE for "settings" behind a tab */
-} Weight;
+	SEVERITY_NOTE,						/* to be thought of on the way */
+	SEVERITY_WARN,						/* needs a decision before */
+	SEVERITY_FAIL,					/* the change would fail */
+	SEVERITY_FAIL_SETTING						/* it would, too: each line has NAME=VALUE for "settings" behind a tab */
+} CheckSeverity;
 
 /* The statement gives one line of text for each thing that was found. */
-typedef struct Question
+typedef struct CatalogCheck
 {
-	Weight		weight;
-	const char *what;			/* before the names */
+	CheckSeverity		severity;
+	const char *description;			/* before the names */
 	const char *hint;
 	const char *sql;
-} Question;
+} CatalogCheck;
 
 /*
  * Without a key a row is found by comparing all of its columns, for which their types need an
@@ -34,13 +34,13 @@ typedef struct Question
  * chosen that, as readers of changes like to have the whole row.  Some types have none, and
  * replication finds their values all the same (src/features/upgrade/keyless_tables.c).
  */
-#define COMPARABLE	" AND a.atttypid <> ALL ('{json,point,lseg,path,box,polygon,line,circle}'::regtype[])"
+#define EXCEPT_FALLBACK_TYPES	" AND a.atttypid <> ALL ('{json,point,lseg,path,box,polygon,line,circle}'::regtype[])"
 
-#define NOT_COMPARABLE(but) \
+#define NO_EQUALITY_COLUMNS_SQL(but) \
 "WITH RECURSIVE part (relation, name, type) AS (" \
 " SELECT a.attrelid, a.attname, a.atttypid FROM pg_attribute a WHERE a.attnum > 0" \
-"  AND NOT a.attisdropped AND a.attgenerated = ''" but " AND a.attrelid IN (" KEYLESS \
-"  UNION SELECT c.oid FROM pg_class c WHERE c.relkind = 'r' AND c.relpersistence = 'p' AND c.relreplident = 'f' AND " OF_USERS \
+"  AND NOT a.attisdropped AND a.attgenerated = ''" but " AND a.attrelid IN (" KEYLESS_TABLES_SQL \
+"  UNION SELECT c.oid FROM pg_class c WHERE c.relkind = 'r' AND c.relpersistence = 'p' AND c.relreplident = 'f' AND " IS_USER_RELATION \
 "   AND NOT EXISTS (SELECT FROM pg_index i WHERE i.indrelid = c.oid AND i.indisprimary AND i.indimmediate))" \
 " UNION" \
 " SELECT p.relation, p.name, inner_type FROM part p JOIN pg_type t ON t.oid = p.type," \
@@ -56,7 +56,7 @@ typedef struct Question
 "    AND k.castcontext = 'i')))"
 
 /* Functions that PostgreSQL calls when it writes to a table: p, and the name of the table. */
-#define CALLED_BY_TABLES \
+#define TABLES_CALLING_FUNCTIONS_SQL \
 "SELECT DISTINCT c.oid::regclass::text FROM pg_class c JOIN pg_roles r ON r.oid = c.relowner, LATERAL (" \
 " SELECT 'pg_constraint'::regclass, k.oid FROM pg_constraint k WHERE k.conrelid = c.oid OR k.contypid IN" \
 "  (SELECT a.atttypid FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0 AND a.atttypid <> 0)" \
@@ -68,20 +68,20 @@ typedef struct Question
 " LEFT JOIN pg_operator o ON d.refclassid = 'pg_operator'::regclass AND o.oid = d.refobjid" \
 " JOIN pg_proc p ON p.oid = o.oprcode OR d.refclassid = 'pg_proc'::regclass AND p.oid = d.refobjid" \
 " JOIN pg_roles w ON w.oid = p.proowner" \
-" WHERE c.relkind IN ('r', 'p') AND " OF_USERS
+" WHERE c.relkind IN ('r', 'p') AND " IS_USER_RELATION
 
 /*
  * Where the old release follows after the change, its worker runs what belongs to a table as the
  * superuser that has made the subscription: before 16 PostgreSQL does not become the owner.  Later
  * ones do that as well, but not in every database (physical_copy.c).
  */
-#define RUN_AS_SUPERUSER \
-CALLED_BY_TABLES " AND NOT r.rolsuper AND NOT w.rolsuper" \
-" AND (current_setting('server_version_num')::int4 < 160000 OR EXISTS (" LIMITED_OWNERS "))"
+#define UNTRUSTED_FUNCTION_TABLES_SQL \
+TABLES_CALLING_FUNCTIONS_SQL " AND NOT r.rolsuper AND NOT w.rolsuper" \
+" AND (current_setting('server_version_num')::int4 < 160000 OR EXISTS (" RESTRICTED_OWNER_TABLES_SQL "))"
 
 /* That worker has an empty search_path.  Those of an extension are made for any. */
-#define WITHOUT_PATH \
-CALLED_BY_TABLES " AND part.class <> 'pg_trigger'::regclass AND p.oid >= 16384 AND p.prosqlbody IS NULL" \
+#define NO_SEARCH_PATH_TABLES_SQL \
+TABLES_CALLING_FUNCTIONS_SQL " AND part.class <> 'pg_trigger'::regclass AND p.oid >= 16384 AND p.prosqlbody IS NULL" \
 " AND p.prolang IN (SELECT oid FROM pg_language WHERE lanname IN ('sql', 'plpgsql'))" \
 " AND NOT EXISTS (SELECT FROM unnest(p.proconfig) AS one WHERE one ~ '^search_path=')" \
 " AND NOT EXISTS (SELECT FROM pg_depend e WHERE e.classid = 'pg_proc'::regclass AND e.objid = p.oid AND e.deptype = 'e')"
@@ -90,7 +90,7 @@ CALLED_BY_TABLES " AND part.class <> 'pg_trigger'::regclass AND p.oid >= 16384 A
  * A subscription, its copy of tables, and pg_dump lock each table until their transaction ends.
  * This is how many locks PostgreSQL keeps room for (InitLocks).
  */
-#define MORE_THAN_LOCKS \
+#define LOCK_TABLE_TOO_SMALL_SQL \
 "SELECT format(E'%s tables, max_locks_per_transaction = %s, at least %s\\tmax_locks_per_transaction=%3$s'," \
 "  tables, locks, tables / sessions + 1)" \
 " FROM (SELECT count(*) AS tables FROM pg_class c WHERE c.relkind IN ('r', 'p') AND c.relpersistence <> 't') AS c," \
@@ -98,135 +98,135 @@ CALLED_BY_TABLES " AND part.class <> 'pg_trigger'::regclass AND p.oid >= 16384 A
 "  WHERE name IN ('max_connections', 'autovacuum_max_workers', 'max_worker_processes', 'max_wal_senders'," \
 "   'max_prepared_transactions')) AS s WHERE tables > locks * sessions"
 
-static const Question of_database_to_18[] = {
-	{REFUSED, "generated columns in tables without a primary key, or with REPLICA IDENTITY FULL",
+static const CatalogCheck database_checks_v18[] = {
+	{SEVERITY_FAIL, "generated columns in tables without a primary key, or with REPLICA IDENTITY FULL",
 		"from PostgreSQL 18 on UPDATE and DELETE would fail there: give each table a key and REPLICA IDENTITY DEFAULT, "
 		"or use --in-place",
-	GENERATED_WITHOUT_KEY},
+	GENERATED_KEYLESS_COLUMNS_SQL},
 };
 
 /* In a cluster that runs 1.2, and in later ones. */
-#define INCOMPARABLE(but) \
-	{REFUSED, "columns that cannot be compared, in tables without a primary key", \
+#define NO_EQUALITY_CHECK(but) \
+	{SEVERITY_FAIL, "columns that cannot be compared, in tables without a primary key", \
 		"replication would end at the first UPDATE or DELETE there: give each table a primary key", \
-	NOT_COMPARABLE(but)}
-static const Question incomparable[] = {INCOMPARABLE(""), INCOMPARABLE(COMPARABLE)};
+	NO_EQUALITY_COLUMNS_SQL(but)}
+static const CatalogCheck no_equality_checks[] = {NO_EQUALITY_CHECK(""), NO_EQUALITY_CHECK(EXCEPT_FALLBACK_TYPES)};
 
-static const char compares_question[] =
+static const char has_equality_fallback_sql[] =
 "SELECT pg_catalog.string_to_array(pg_catalog.substring(quorum.library_version(), '^[0-9]+[.][0-9]+'), '.')"
 "::pg_catalog.int4[] OPERATOR(pg_catalog.>=) '{1,3}'";
 
-static const Question of_database[] = {
-	{REFUSED, "generated columns in a key",
+static const CatalogCheck database_checks[] = {
+	{SEVERITY_FAIL, "generated columns in a key",
 		"they are not replicated, so UPDATE and DELETE would fail there: give each table a key of other columns, or use --in-place",
-	GENERATED_KEYS},
-	{WARNED, "tables without a primary key",
+	GENERATED_KEY_COLUMNS_SQL},
+	{SEVERITY_WARN, "tables without a primary key",
 		"they get REPLICA IDENTITY FULL, so UPDATE and DELETE write more WAL, and the other release reads "
 		"the whole table for each row: a key avoids both",
-	"SELECT k.oid::regclass::text FROM (" KEYLESS ") k"},
-	{WARNED, "tables that run functions of roles without superuser rights, for a check, an index or a trigger",
+	"SELECT k.oid::regclass::text FROM (" KEYLESS_TABLES_SQL ") k"},
+	{SEVERITY_WARN, "tables that run functions of roles without superuser rights, for a check, an index or a trigger",
 		"the release that follows runs these as a superuser: trust the owners, or use --in-place",
-	RUN_AS_SUPERUSER},
-	{WARNED, "tables that run functions without a search_path of their own, for a check or an index",
+	UNTRUSTED_FUNCTION_TABLES_SQL},
+	{SEVERITY_WARN, "tables that run functions without a search_path of their own, for a check or an index",
 		"rows are replicated with an empty one, and would not arrive if a function needs it: ALTER FUNCTION … SET search_path",
-	WITHOUT_PATH},
-	{WARNED, "domains with a constraint that is NOT VALID",
+	NO_SEARCH_PATH_TABLES_SQL},
+	{SEVERITY_WARN, "domains with a constraint that is NOT VALID",
 		"replication would end at an UPDATE of a row that breaks it: correct these rows, and ALTER DOMAIN … VALIDATE CONSTRAINT",
 		"SELECT format('%s (%I)', contypid::regtype, conname) FROM pg_constraint"
 	" WHERE contypid <> 0 AND NOT convalidated"},
-	{WARNED, "columns with numbers of transactions or positions in the WAL",
+	{SEVERITY_WARN, "columns with numbers of transactions or positions in the WAL",
 		"after the way back they are lower than before it: programs that continue behind such a number may miss rows then",
 		"SELECT format('%s.%I', c.oid::regclass, a.attname) FROM pg_attribute a JOIN pg_class c ON c.oid = a.attrelid"
-		" LEFT JOIN pg_attrdef f ON f.adrelid = c.oid AND f.adnum = a.attnum WHERE c.relkind IN ('r', 'p') AND " OF_USERS
+		" LEFT JOIN pg_attrdef f ON f.adrelid = c.oid AND f.adnum = a.attnum WHERE c.relkind IN ('r', 'p') AND " IS_USER_RELATION
 		" AND a.attnum > 0 AND NOT a.attisdropped AND (a.atttypid IN ('xid'::regtype, 'xid8'::regtype, 'pg_snapshot'::regtype,"
 		"  'txid_snapshot'::regtype, 'pg_lsn'::regtype) OR pg_get_expr(f.adbin, f.adrelid) ~"
 	"  'txid_current|pg_current_(xact_id|snapshot|wal)')"},
-	{REFUSED, "extensions that make tables without a command", "the copy would not have these tables: use --in-place",
+	{SEVERITY_FAIL, "extensions that make tables without a command", "the copy would not have these tables: use --in-place",
 	"SELECT extname::text FROM pg_extension WHERE extname = 'timescaledb'"},
-	{SETTING, "more tables than can be locked at a time",
+	{SEVERITY_FAIL_SETTING, "more tables than can be locked at a time",
 		"changes that with a restart of each member",
-	MORE_THAN_LOCKS},
-	{REFUSED, "more large objects than can be copied while clients wait",
+	LOCK_TABLE_TOO_SMALL_SQL},
+	{SEVERITY_FAIL, "more large objects than can be copied while clients wait",
 		"use --in-place, or VACUUM FULL pg_largeobject if most of them are deleted",
-	MANY_LARGE_OBJECTS},
-	{NOTED, "large objects", "the change copies those that are new or different",
+	TOO_MANY_LARGE_OBJECTS_SQL},
+	{SEVERITY_NOTE, "large objects", "the change copies those that are new or different",
 	"SELECT oid::text FROM pg_largeobject_metadata"},
-	{NOTED, "triggers that work on replicated rows as well", "they work only where clients write",
+	{SEVERITY_NOTE, "triggers that work on replicated rows as well", "they work only where clients write",
 		"SELECT format('%I on %s', tgname, tgrelid::regclass) FROM pg_trigger JOIN pg_class c ON c.oid = tgrelid"
-	" WHERE tgenabled IN ('A', 'R') AND NOT tgisinternal AND " OF_USERS},
-	{WARNED, "subscriptions to other servers",
+	" WHERE tgenabled IN ('A', 'R') AND NOT tgisinternal AND " IS_USER_RELATION},
+	{SEVERITY_WARN, "subscriptions to other servers",
 		"before the change disable them, and lead them over: docs/upgrade.md, \"Your own subscriptions\"",
 		"SELECT subname::text FROM pg_subscription WHERE subdbid ="
 	" (SELECT oid FROM pg_database WHERE datname = current_database())"},
 	/* Neither an unlogged nor a partitioned table is in the list that a subscription gets. */
-	{WARNED, "tables whose foreign key is in the way of TRUNCATE",
+	{SEVERITY_WARN, "tables whose foreign key is in the way of TRUNCATE",
 		"replication would end at a TRUNCATE of the table that it refers to: use DELETE there as long as a copy follows",
 		"SELECT DISTINCT c.oid::regclass::text FROM pg_constraint k JOIN pg_class c ON c.oid = k.conrelid"
 		" JOIN pg_class r ON r.oid = k.confrelid WHERE k.contype = 'f' AND k.conparentid = 0 AND (c.relkind = 'p'"
-	" AND r.relkind = 'p' OR c.relpersistence = 'u' AND r.relpersistence = 'p') AND " OF_USERS},
-	{NOTED, "unlogged tables", "they are empty after the change, as after a failover",
+	" AND r.relkind = 'p' OR c.relpersistence = 'u' AND r.relpersistence = 'p') AND " IS_USER_RELATION},
+	{SEVERITY_NOTE, "unlogged tables", "they are empty after the change, as after a failover",
 		"SELECT c.oid::regclass::text FROM pg_class c WHERE c.relkind = 'r' AND c.relpersistence = 'u'"
-	" AND " OF_USERS},
-	{NOTED, "materialized views", "refresh them after the change",
-	"SELECT c.oid::regclass::text FROM pg_class c WHERE c.relkind = 'm' AND " OF_USERS},
+	" AND " IS_USER_RELATION},
+	{SEVERITY_NOTE, "materialized views", "refresh them after the change",
+	"SELECT c.oid::regclass::text FROM pg_class c WHERE c.relkind = 'm' AND " IS_USER_RELATION},
 };
 
 /* Of a copy, and in place. */
-static const Question sorted_by_icu[] = {
-	{NOTED, "indexes in an order of ICU, of which the new release has another version", "the copy builds them again",
-	SORTED_BY_ICU},
-	{WARNED, "indexes in an order of ICU, of which the new release has another version",
+static const CatalogCheck icu_index_checks[] = {
+	{SEVERITY_NOTE, "indexes in an order of ICU, of which the new release has another version", "the copy builds them again",
+	ICU_INDEXES_SQL},
+	{SEVERITY_WARN, "indexes in an order of ICU, of which the new release has another version",
 		"REINDEX them as soon as it accepts writes: until then queries may miss rows, and a key may come twice",
-	SORTED_BY_ICU},
+	ICU_INDEXES_SQL},
 };
 
-#define COLLATIONS \
-	{WARNED, "databases with collations of another version of the operating system", \
+#define COLLATION_VERSION_CHECK \
+	{SEVERITY_WARN, "databases with collations of another version of the operating system", \
 		"REINDEX what is sorted by them, then ALTER DATABASE … REFRESH COLLATION VERSION", \
 		"SELECT datname::text FROM pg_database" \
 	" WHERE datcollversion <> pg_database_collation_actual_version(oid)"}
 
 /* Backup tools and pg_receivewal have such slots, and members their own. */
-#define PHYSICAL_SLOTS \
-	{NOTED, "slots of programs that receive WAL", "they do not come along: begin with a base backup of the new " \
+#define PHYSICAL_SLOTS_CHECK \
+	{SEVERITY_NOTE, "slots of programs that receive WAL", "they do not come along: begin with a base backup of the new " \
 		"cluster, and make new slots there", \
 		"SELECT slot_name::text FROM pg_replication_slots WHERE slot_type = 'physical' AND NOT temporary" \
 	" AND slot_name !~ '^quorum_([0-9]+|upgrade)$'"}
 
 /* Two clusters must not write into one. */
-#define NO_ARCHIVE \
-	{WARNED, "the new cluster has no archive", "configure another one for it, and make a base backup", \
+#define ARCHIVE_CHECK \
+	{SEVERITY_WARN, "the new cluster has no archive", "configure another one for it, and make a base backup", \
 		"SELECT format('archive_mode = %s', setting) FROM pg_settings WHERE name = 'archive_mode'" \
 	" AND setting <> 'off'"}
 
-#define MD5_PASSWORDS \
-	{NOTED, "roles with an MD5 password", "they can connect to PostgreSQL 18, and a later release will not know " \
+#define MD5_PASSWORDS_CHECK \
+	{SEVERITY_NOTE, "roles with an MD5 password", "they can connect to PostgreSQL 18, and a later release will not know " \
 		"such passwords: set them again", \
 	"SELECT rolname::text FROM pg_authid WHERE rolpassword ~ '^md5'"}
 
 /* pg_upgrade takes along whatever replication would not. */
-static const Question in_place[] = {
-	{WARNED, "logical replication slots", "they do not come along before PostgreSQL 17: their readers "
+static const CatalogCheck in_place_checks[] = {
+	{SEVERITY_WARN, "logical replication slots", "they do not come along before PostgreSQL 17: their readers "
 		"have to begin again",
 		"SELECT slot_name::text FROM pg_replication_slots WHERE slot_type = 'logical' AND NOT temporary"
 	" AND current_setting('server_version_num')::int4 < 170000"},
-	PHYSICAL_SLOTS,
-	NO_ARCHIVE,
-	MD5_PASSWORDS,
-	COLLATIONS,
+	PHYSICAL_SLOTS_CHECK,
+	ARCHIVE_CHECK,
+	MD5_PASSWORDS_CHECK,
+	COLLATION_VERSION_CHECK,
 };
 
-static const Question of_cluster[] = {
-	{SETTING, "the setting has to change", "does it with a restart of each member",
+static const CatalogCheck cluster_checks[] = {
+	{SEVERITY_FAIL_SETTING, "the setting has to change", "does it with a restart of each member",
 		"SELECT format(E'wal_level = %s\\twal_level=logical', setting) FROM pg_settings WHERE name = 'wal_level'"
 	" AND setting <> 'logical'"},
-	{SETTING, "the setting has to name pg_quorum as well", "changes it without a restart: the copy receives only what "
+	{SEVERITY_FAIL_SETTING, "the setting has to name pg_quorum as well", "changes it without a restart: the copy receives only what "
 		"a majority has, so it can continue after a failover",
 		"SELECT format(E'output_plugin_libraries = %L\\toutput_plugin_libraries=%s', setting,"
 		"  concat_ws(', ', nullif(setting, ''), 'pg_quorum')) FROM pg_settings"
 		" WHERE name = 'output_plugin_libraries' AND current_setting('server_version_num')::int4 < 170000"
 	" AND NOT 'pg_quorum' = ANY (regexp_split_to_array(setting, '[\", ]+'))"},
-	{SETTING, "settings that are too small for so many databases, each of which needs a slot and a worker",
+	{SEVERITY_FAIL_SETTING, "settings that are too small for so many databases, each of which needs a slot and a worker",
 		"changes them with a restart of each member",
 		"SELECT format(E'%s = %s, at least %s\\t%1$s=%3$s', name, setting, least) FROM (SELECT count(*) AS n FROM pg_database"
 		" WHERE NOT datistemplate AND datallowconn AND datconnlimit <> -2) AS d, LATERAL (VALUES"
@@ -240,35 +240,35 @@ static const Question of_cluster[] = {
 		" ('max_active_replication_origins', n + (SELECT count(*) FROM pg_subscription"
 		"  WHERE subname <> 'quorum_upgrade')),"
 	" ('max_worker_processes', n + 4)) AS v (name, least) JOIN pg_settings USING (name) WHERE setting::int8 < least"},
-	{REFUSED, "databases whose CONNECTION LIMIT has no room for the copy", "it reads each database in two sessions:"
+	{SEVERITY_FAIL, "databases whose CONNECTION LIMIT has no room for the copy", "it reads each database in two sessions:"
 		" ALTER DATABASE … CONNECTION LIMIT",
 		"SELECT format('%s (%s)', datname, datconnlimit) FROM pg_database d WHERE datallowconn AND NOT datistemplate"
 		" AND datconnlimit BETWEEN 0 AND 1 + (SELECT count(*) FROM pg_stat_activity a WHERE a.datid = d.oid"
 	"  AND a.backend_type IN ('client backend', 'walsender') AND a.usename <> 'quorum_upgrade')"},
-	{REFUSED, "prepared transactions", "a slot waits for their end: COMMIT or ROLLBACK PREPARED",
+	{SEVERITY_FAIL, "prepared transactions", "a slot waits for their end: COMMIT or ROLLBACK PREPARED",
 	"SELECT format('%s since %s', gid, prepared::timestamp(0)) FROM pg_prepared_xacts"},
-	{WARNED, "transactions that have been writing for more than a minute", "a slot waits for their end",
+	{SEVERITY_WARN, "transactions that have been writing for more than a minute", "a slot waits for their end",
 		"SELECT format('process %s since %s', pid, xact_start::timestamp(0)) FROM pg_stat_activity"
 	" WHERE backend_xid IS NOT NULL AND xact_start < now() - interval '1 minute'"},
-	{NOTED, "logical replication slots", "they do not come along: their readers need new ones before "
+	{SEVERITY_NOTE, "logical replication slots", "they do not come along: their readers need new ones before "
 		"\"pg_quorum upgrade --finish\", and get all changes from the old ones until then",
 		"SELECT slot_name::text FROM pg_replication_slots WHERE slot_type = 'logical' AND NOT temporary"
 	" AND slot_name !~ '^quorum_to_[0-9]+_'"},
-	PHYSICAL_SLOTS,
-	NO_ARCHIVE,
-	MD5_PASSWORDS,
-	COLLATIONS,
-	{NOTED, "tablespaces", "each needs a second place, as tables are copied",
+	PHYSICAL_SLOTS_CHECK,
+	ARCHIVE_CHECK,
+	MD5_PASSWORDS_CHECK,
+	COLLATION_VERSION_CHECK,
+	{SEVERITY_NOTE, "tablespaces", "each needs a second place, as tables are copied",
 	"SELECT spcname::text FROM pg_tablespace WHERE oid >= 16384"},
 };
 
 static void
-report_found(Major *major, const Question *question, const char *database, const PGresult *rows)
+report_check_findings(UpgradeEnv *major, const CatalogCheck *question, const char *database, const PGresult *rows)
 {
 	PQExpBuffer names = createPQExpBuffer();
 	PQExpBuffer typed = createPQExpBuffer();
 	int			others = atoi(PQgetvalue(rows, 0, 0)) - PQntuples(rows);
-	bool		sets = question->weight == SETTING;
+	bool		sets = question->severity == SEVERITY_FAIL_SETTING;
 	char	   *text;
 
 	if (sets)
@@ -287,11 +287,11 @@ report_found(Major *major, const Question *question, const char *database, const
 	if (others > 0)
 		appendPQExpBuffer(names, " and %d more", others);
 	text = psprintf("%s%s%s: %s - %s%s", database != NULL ? database : "",
-					database != NULL ? ": " : "", question->what, names->data, typed->data,
+					database != NULL ? ": " : "", question->description, names->data, typed->data,
 					question->hint);
-	if (question->weight >= REFUSED)
+	if (question->severity >= SEVERITY_FAIL)
 		FAIL(&major->report, "%s", text);
-	else if (question->weight == WARNED)
+	else if (question->severity == SEVERITY_WARN)
 		WARN(&major->report, "%s", text);
 	else
 		NOTE("%s", text);
@@ -301,19 +301,19 @@ report_found(Major *major, const Question *question, const char *database, const
 }
 
 static void
-ask(Major *major, PGconn *conn, const char *database, const Question *questions, int count)
+run_catalog_checks(UpgradeEnv *major, PGconn *conn, const char *database, const CatalogCheck *questions, int count)
 {
 	for (int i = 0; i < count && !interrupted(); i++)
 	{
 		char	   *sql = psprintf("SELECT count(*) OVER () AS count, which FROM (%s) AS found (which)"
-								   " ORDER BY which LIMIT " NAMES_MAX, questions[i].sql);
+								   " ORDER BY which LIMIT " LISTED_NAMES_MAX, questions[i].sql);
 		PGresult   *rows = query_checked(conn, sql, 0, NULL, major->timeout_ms);
 
 		if (rows == NULL)
 			WARN(&major->report, "%s%s%s could not be looked for", database != NULL ? database : "",
-				 database != NULL ? ": " : "", questions[i].what);
+				 database != NULL ? ": " : "", questions[i].description);
 		else if (PQntuples(rows) > 0)
-			report_found(major, &questions[i], database, rows);
+			report_check_findings(major, &questions[i], database, rows);
 		PQclear(rows);
 		free(sql);
 	}
@@ -321,7 +321,7 @@ ask(Major *major, PGconn *conn, const char *database, const Question *questions,
 
 /* Whoever only looks may have no right to.  A copy is made by a superuser, who needs it. */
 static void
-report_closed(Major *major, const char *database)
+report_inaccessible_database(UpgradeEnv *major, const char *database)
 {
 	const char *super = PQparameterStatus(major->leader, "is_superuser");
 
@@ -332,44 +332,44 @@ report_closed(Major *major, const char *database)
 }
 
 static void
-ask_database(Major *major, const char *database)
+run_database_checks(UpgradeEnv *major, const char *database)
 {
-	PGconn	   *conn = major_session(major, database);
+	PGconn	   *conn = old_cluster_connect_for_checks(major, database);
 
 	if (conn == NULL)
-		report_closed(major, database);
+		report_inaccessible_database(major, database);
 	else
 	{
-		if (major->other_icu)
-			ask(major, conn, database, &sorted_by_icu[major->in_place], 1);
+		if (major->icu_version_differs)
+			run_catalog_checks(major, conn, database, &icu_index_checks[major->in_place], 1);
 		if (!major->in_place)
 		{
-			ask(major, conn, database, &incomparable[major->compares], 1);
-			ask(major, conn, database, of_database, lengthof(of_database));
+			run_catalog_checks(major, conn, database, &no_equality_checks[major->has_equality_fallback], 1);
+			run_catalog_checks(major, conn, database, database_checks, lengthof(database_checks));
 		}
-		if (!major->in_place && major->release >= GENERATED_WANTED_SINCE)
-			ask(major, conn, database, of_database_to_18, lengthof(of_database_to_18));
+		if (!major->in_place && major->new_version >= GENERATED_IDENTITY_CHECK_VERSION)
+			run_catalog_checks(major, conn, database, database_checks_v18, lengthof(database_checks_v18));
 	}
 	PQfinish(conn);
 }
 
 void
-major_check_databases(Major *major)
+upgrade_check_databases(UpgradeEnv *major)
 {
 	PGresult   *databases;
 
 	if (major->in_place)
-		ask(major, major->leader, NULL, in_place, lengthof(in_place));
+		run_catalog_checks(major, major->leader, NULL, in_place_checks, lengthof(in_place_checks));
 	else
-		ask(major, major->leader, NULL, of_cluster, lengthof(of_cluster));
-	if (major->in_place && !major->other_icu)
+		run_catalog_checks(major, major->leader, NULL, cluster_checks, lengthof(cluster_checks));
+	if (major->in_place && !major->icu_version_differs)
 		return;
-	major->compares = is_true(query_value(major->leader, compares_question, 0, NULL,
+	major->has_equality_fallback = is_true(query_value(major->leader, has_equality_fallback_sql, 0, NULL,
 										  major->timeout_ms));
 	databases = query_checked(major->leader, "SELECT datname FROM pg_catalog.pg_database"
 						 " WHERE datallowconn AND datname <> 'template0' ORDER BY datname",
 						 0, NULL, major->timeout_ms);
 	for (int i = 0; databases != NULL && i < PQntuples(databases) && !interrupted(); i++)
-		ask_database(major, PQgetvalue(databases, i, 0));
+		run_database_checks(major, PQgetvalue(databases, i, 0));
 	PQclear(databases);
 }

@@ -16,11 +16,11 @@
  * command of its own, so the first name notes them in their order.  1.2 had the last of these
  * names.
  */
-#define NOTE_END		"\"!quorum_note_end\""
-static const char *const triggers[] = {"quorum_note_start", "quorum_note_drop", NOTE_END, "quorum_note_end"};
+#define DDL_END_TRIGGER		"\"!quorum_note_end\""
+static const char *const event_trigger_names[] = {"quorum_note_start", "quorum_note_drop", DDL_END_TRIGGER, "quorum_note_end"};
 
 bool
-commands_watch(PGconn *conn)
+ddl_replication_install(PGconn *conn)
 {
 	static const char *const statements[] = {
 		"BEGIN",
@@ -40,7 +40,7 @@ commands_watch(PGconn *conn)
 		" WHEN TAG IN ('CREATE TABLE AS', 'SELECT INTO', 'CREATE EXTENSION')"
 		" EXECUTE FUNCTION " UPGRADE_NAME ".note_command()",
 		"CREATE EVENT TRIGGER quorum_note_drop ON sql_drop EXECUTE FUNCTION " UPGRADE_NAME ".note_command()",
-		"CREATE EVENT TRIGGER " NOTE_END " ON ddl_command_end"
+		"CREATE EVENT TRIGGER " DDL_END_TRIGGER " ON ddl_command_end"
 		" EXECUTE FUNCTION " UPGRADE_NAME ".note_command()",
 		"COMMIT"
 	};
@@ -64,7 +64,7 @@ commands_watch(PGconn *conn)
  * as they do.  Whoever changes the schema just now keeps them for the next time.
  */
 bool
-commands_drop_old(PGconn *conn)
+ddl_replication_truncate_queue(PGconn *conn)
 {
 	if (sql_get_value(conn, "SELECT 1 WHERE pg_catalog.pg_relation_size("
 					  "pg_catalog.to_regclass('" UPGRADE_NAME ".commands')) > 0") != NULL)
@@ -73,11 +73,11 @@ commands_drop_old(PGconn *conn)
 }
 
 bool
-commands_forget(PGconn *conn)
+ddl_replication_uninstall(PGconn *conn)
 {
-	for (size_t i = 0; i < lengthof(triggers); i++)
+	for (size_t i = 0; i < lengthof(event_trigger_names); i++)
 	{
-		if (!sql_exec(conn, psprintf("DROP EVENT TRIGGER IF EXISTS %s", triggers[i])))
+		if (!sql_exec(conn, psprintf("DROP EVENT TRIGGER IF EXISTS %s", event_trigger_names[i])))
 			return false;
 	}
 	return sql_exec(conn, "DROP TABLE IF EXISTS " UPGRADE_NAME ".commands, " UPGRADE_NAME ".done") &&

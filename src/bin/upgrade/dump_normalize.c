@@ -10,12 +10,12 @@
 
 #include <ctype.h>
 
-#define NAMES			"-- Name: "
+#define OBJECT_HEADER_PREFIX			"-- Name: "
 
 /* ---- one line ------------------------------------------------------------------------------- */
 
 static void
-drop(char *line, const char *words)
+remove_substring(char *line, const char *words)
 {
 	for (char *place = line; (place = strstr(place, words)) != NULL;)
 		memmove(place, place + strlen(words), strlen(place + strlen(words)) + 1);
@@ -23,7 +23,7 @@ drop(char *line, const char *words)
 
 /* From 18 on NOT NULL has a name, which an older server cannot give. */
 static void
-drop_names_of_not_null(char *line)
+strip_not_null_names(char *line)
 {
 	static const char before[] = "CONSTRAINT ";
 	static const char not_null[] = " NOT NULL";
@@ -45,7 +45,7 @@ drop_names_of_not_null(char *line)
 
 /* From 17 on MAINTAIN is one of all rights on a table. */
 static void
-even_out_rights(char *line)
+normalize_privileges(char *line)
 {
 	static const char all[] = "SELECT,INSERT,REFERENCES,DELETE,TRIGGER,TRUNCATE,UPDATE ON";
 	char	   *place;
@@ -53,8 +53,8 @@ even_out_rights(char *line)
 	if (strncmp(line, "GRANT ", 6) != 0 && strncmp(line, "REVOKE ", 7) != 0 &&
 		strncmp(line, "ALTER DEFAULT PRIVILEGES ", 25) != 0)
 		return;
-	drop(line, ",MAINTAIN");
-	drop(line, "MAINTAIN,");
+	remove_substring(line, ",MAINTAIN");
+	remove_substring(line, "MAINTAIN,");
 	place = strstr(line, all);
 	if (place != NULL)
 	{
@@ -65,7 +65,7 @@ even_out_rights(char *line)
 
 /* "-1::integer" is printed as "- 1", and that as "'-1'::integer" when it is read again. */
 static void
-even_out_negative_numbers(char *line)
+normalize_negative_numbers(char *line)
 {
 	static const char *const types[] = {"'::integer", "'::bigint", "'::numeric"};
 
@@ -89,7 +89,7 @@ even_out_negative_numbers(char *line)
 
 /* From 19 on the second half of a position in the WAL has eight digits. */
 static void
-even_out_positions(char *line)
+normalize_lsn_literals(char *line)
 {
 	static const char type[] = "'::pg_lsn";
 
@@ -104,7 +104,7 @@ even_out_positions(char *line)
 
 /* The length of a cast that PostgreSQL gives a list, or each of its members instead. */
 static size_t
-cast_length(const char *text)
+ignorable_cast_length(const char *text)
 {
 	static const char *const types[] = {"text", "character varying", "inet", "cidr"};
 
@@ -126,14 +126,14 @@ cast_length(const char *text)
 
 /* (a AND b) AND c is a AND b AND c when it is read again. */
 static void
-even_out_expressions(char *line)
+strip_parentheses_and_casts(char *line)
 {
 	char	   *to = line;
 	char		quote = '\0';
 
 	for (const char *from = line; *from != '\0';)
 	{
-		size_t		cast = quote == '\0' ? cast_length(from) : 0;
+		size_t		cast = quote == '\0' ? ignorable_cast_length(from) : 0;
 
 		from += cast;
 		if (cast > 0)
@@ -154,7 +154,7 @@ even_out_expressions(char *line)
 /* ---- one object ------------------------------------------------------------------------------ */
 
 static bool
-begins_with(const char *line, const char *const *words, size_t count)
+starts_with_any(const char *line, const char *const *words, size_t count)
 {
 	for (size_t i = 0; i < count; i++)
 	{
@@ -165,11 +165,11 @@ begins_with(const char *line, const char *const *words, size_t count)
 }
 
 static bool
-has_type(const char *name, const char *const *types, size_t count)
+object_has_type(const char *name, const char *const *types, size_t count)
 {
 	const char *type = strstr(name, "; Type: ");
 
-	return type != NULL && begins_with(type + strlen("; Type: "), types, count);
+	return type != NULL && starts_with_any(type + strlen("; Type: "), types, count);
 }
 
 /*
@@ -180,12 +180,12 @@ has_type(const char *name, const char *const *types, size_t count)
  * (clustered_indexes.c).
  */
 static bool
-is_of_one_cluster(const char *line)
+is_cluster_specific_line(const char *line)
 {
 	static const char *const other[] = {"SET ", "SELECT pg_catalog.set_config", "\\restrict",
 	"\\unrestrict"};
 
-	return begins_with(line, other, lengthof(other)) ||
+	return starts_with_any(line, other, lengthof(other)) ||
 		(strstr(line, "PUBLICATION") != NULL && strstr(line, UPGRADE_NAME) != NULL) ||
 		(strncmp(line, "ALTER TABLE ", 12) == 0 &&
 		 (strstr(line, " TRIGGER ") != NULL || strstr(line, " CLUSTER ON ") != NULL)) ||
@@ -198,7 +198,7 @@ is_of_one_cluster(const char *line)
 
 /* Its text as far as it can be compared; empty if nothing is left. */
 static char *
-even_out(char *object)
+normalize_object(char *object)
 {
 	static const char *const queries[] = {"VIEW;", "MATERIALIZED VIEW;", "RULE;"};
 	static const char *const programs[] = {"FUNCTION;", "PROCEDURE;"};
@@ -206,36 +206,36 @@ even_out(char *object)
 	PQExpBuffer text = createPQExpBuffer();
 	char	   *name = strsep(&object, "\n");
 	bool		has_parents = object != NULL && strstr(object, "\nINHERITS (") != NULL;
-	bool		is_program = has_type(name, programs, lengthof(programs));
-	bool		in_query = has_type(name, queries, lengthof(queries));
+	bool		is_program = object_has_type(name, programs, lengthof(programs));
+	bool		in_query = object_has_type(name, queries, lengthof(queries));
 	PQExpBuffer query = createPQExpBuffer();
 
-	if (!is_of_one_cluster(name))
+	if (!is_cluster_specific_line(name))
 		appendPQExpBuffer(text, "%s\n", name);
 	for (char *line; (line = strsep(&object, "\n")) != NULL;)
 	{
 		in_query = in_query || strcmp(line, "BEGIN ATOMIC") == 0;
-		if (strncmp(line, "--", 2) == 0 || is_of_one_cluster(line))
+		if (strncmp(line, "--", 2) == 0 || is_cluster_specific_line(line))
 			continue;
 		if (in_query || !is_program)
 		{
-			even_out_negative_numbers(line);
-			even_out_positions(line);
+			normalize_negative_numbers(line);
+			normalize_lsn_literals(line);
 		}
 		if (in_query)
 		{
 			appendPQExpBuffer(query, "%s\n", line);
 			continue;
 		}
-		drop_names_of_not_null(line);
-		even_out_rights(line);
+		strip_not_null_names(line);
+		normalize_privileges(line);
 		/* Before 18 it does not say whether a child has its NOT NULL from a parent. */
 		if (has_parents && strncmp(line, "    NOT NULL ", 13) == 0)
 			continue;
 		if (has_parents)
-			drop(line, " NOT NULL");
+			remove_substring(line, " NOT NULL");
 		if (!is_program)
-			even_out_expressions(line);
+			strip_parentheses_and_casts(line);
 		if (line[0] != '\0')
 			appendPQExpBuffer(text, "%s\n", line);
 	}
@@ -243,7 +243,7 @@ even_out(char *object)
 		appendPQExpBuffer(text, "its query (%016llx)\n", (unsigned long long) query_digest(query->data));
 	destroyPQExpBuffer(query);
 	/* Of a partition: it is there only if it works elsewhere than its parent's does. */
-	if (has_type(name, triggers, lengthof(triggers)) && text->len == strlen(name) + 1)
+	if (object_has_type(name, triggers, lengthof(triggers)) && text->len == strlen(name) + 1)
 		resetPQExpBuffer(text);
 	return text->data;
 }
@@ -251,26 +251,26 @@ even_out(char *object)
 /* ---- all of them ----------------------------------------------------------------------------- */
 
 static int
-compare(const void *a, const void *b)
+compare_strings(const void *a, const void *b)
 {
 	return strcmp(*(char *const *) a, *(char *const *) b);
 }
 
-Objects
-wording_objects(char *dump)
+SchemaObjects
+dump_parse_objects(char *dump)
 {
-	Objects		objects = {0};
+	SchemaObjects		objects = {0};
 	int			room = 0;
-	char	   *begin = strstr(dump, "\n" NAMES);
+	char	   *begin = strstr(dump, "\n" OBJECT_HEADER_PREFIX);
 
 	while (begin != NULL)
 	{
-		char	   *end = strstr(++begin, "\n" NAMES);
+		char	   *end = strstr(++begin, "\n" OBJECT_HEADER_PREFIX);
 		char	   *text;
 
 		if (end != NULL)
 			*end = '\0';
-		text = even_out(begin);
+		text = normalize_object(begin);
 		begin = end;
 		if (text[0] == '\0')
 			continue;
@@ -281,6 +281,6 @@ wording_objects(char *dump)
 		}
 		objects.texts[objects.count++] = text;
 	}
-	qsort(objects.texts, objects.count, sizeof(char *), compare);
+	qsort(objects.texts, objects.count, sizeof(char *), compare_strings);
 	return objects;
 }

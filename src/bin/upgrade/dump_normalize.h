@@ -8,14 +8,14 @@
 #include "prepare.h"
 
 /* Sorted: the order in a dump is no part of the schema. */
-typedef struct Objects
+typedef struct SchemaObjects
 {
 	char	  **texts;			/* each begins with the line that names the object */
 	int			count;
-} Objects;
+} SchemaObjects;
 
 /* Takes the text of a dump apart, and changes it. */
-extern Objects wording_objects(char *dump);
+extern SchemaObjects dump_parse_objects(char *dump);
 
 /* query_digest.c: of a view, a rule, or the body of a function in SQL. */
 extern uint64 query_digest(const char *query);

@@ -7,34 +7,34 @@
  */
 #include "prepare.h"
 
-static const char question[] =
+static const char outdated_extensions_sql[] =
 "SELECT pg_catalog.string_agg(pg_catalog.format('ALTER EXTENSION %I UPDATE', e.extname), '; ' ORDER BY e.extname)"
 " FROM pg_catalog.pg_extension e JOIN pg_catalog.pg_available_extensions a ON a.name = e.extname"
 " WHERE a.default_version <> e.extversion";
 
 void
-extensions_tell(PGconn *conn)
+report_outdated_extensions(PGconn *conn)
 {
-	char	   *commands = sql_get_value(conn, question);
+	char	   *commands = sql_get_value(conn, outdated_extensions_sql);
 
 	if (commands != NULL)
 		printf("%s: these extensions have a newer version: %s\n", PQdb(conn), commands);
 }
 
 void
-extensions_tell_all(const Prepare *prepare)
+report_all_outdated_extensions(const UpgradeState *prepare)
 {
-	PGconn	   *conn = follow_session(prepare, prepare->database);
+	PGconn	   *conn = new_cluster_connect(prepare, prepare->database);
 	PGresult   *rows = conn == NULL ? NULL :
 		sql_get_rows(conn, "SELECT datname FROM pg_catalog.pg_database WHERE datallowconn AND NOT datistemplate"
 					 " ORDER BY datname");
 
 	for (int i = 0; rows != NULL && i < PQntuples(rows); i++)
 	{
-		PGconn	   *other = follow_session(prepare, PQgetvalue(rows, i, 0));
+		PGconn	   *other = new_cluster_connect(prepare, PQgetvalue(rows, i, 0));
 
 		if (other != NULL)
-			extensions_tell(other);
+			report_outdated_extensions(other);
 		PQfinish(other);
 	}
 	PQclear(rows);

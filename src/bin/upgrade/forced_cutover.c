@@ -8,17 +8,17 @@
  */
 #include "cutover.h"
 
-#define ANSWER_MS		3000
-#define KNOWN_MS		10000	/* a member reads its files when it has started */
-#define WORKER_MS		10000	/* its source is lost, so it has little to do */
+#define PORT_PROBE_TIMEOUT_MS		3000
+#define CUTOVER_STATE_TIMEOUT_MS		10000	/* a member reads its files when it has started */
+#define APPLY_WORKER_GRACE_MS		10000	/* its source is lost, so it has little to do */
 
 /* ---- are they lost? ----------------------------------------------------------------------- */
 
 /* Where this cluster has its rows from, and where members were that are none now. */
 static void
-find_servers(const Prepare *prepare, Endpoints *servers)
+collect_lost_server_endpoints(const UpgradeState *prepare, Endpoints *servers)
 {
-	char	   *source = sql_get_value(prepare->major.leader, "SELECT s.subconninfo " ALL_SUBSCRIPTIONS " LIMIT 1");
+	char	   *source = sql_get_value(prepare->env.leader, "SELECT s.subconninfo " FROM_UPGRADE_SUBSCRIPTIONS " LIMIT 1");
 	PQconninfoOption *options = source != NULL ? PQconninfoParse(source, NULL) : NULL;
 	const char *hosts = NULL;
 	const char *ports = NULL;
@@ -47,14 +47,14 @@ find_servers(const Prepare *prepare, Endpoints *servers)
  * one returns.  One that hangs may go on, so it is only asked whether it listens.
  */
 static bool
-are_lost(const Endpoints *servers)
+check_servers_are_down(const Endpoints *servers)
 {
 	for (int i = 0; i < servers->count; i++)
 	{
 		const Endpoint *server = &servers->list[i];
 
 		if (port_refuses(server->host, server->port != NULL ? atoi(server->port) : DEF_PGPORT,
-						 ANSWER_MS) == NULL)
+						 PORT_PROBE_TIMEOUT_MS) == NULL)
 			return refuse("a server answers on port %s of \"%s\", and is no member of this cluster now",
 						  "If clients write there, nothing is lost: lead them back with --back. Else stop it first.",
 						  server->port, server->host);
@@ -63,14 +63,14 @@ are_lost(const Endpoints *servers)
 }
 
 static bool
-is_confirmed(const Prepare *prepare, const Endpoints *servers)
+confirm_forced_cutover(const UpgradeState *prepare, const Endpoints *servers)
 {
 	const char *leader = prepare->survey->leader->name;
 	char	   *answer;
 
 	printf("Clients would write to PostgreSQL %d again, which \"%s\" leads. Commits that only the lost servers have\n"
 		   "are lost. These servers must never start again: there would be two clusters that accept writes.\n",
-		   PQserverVersion(prepare->major.leader) / 10000, leader);
+		   PQserverVersion(prepare->env.leader) / 10000, leader);
 	for (int i = 0; i < servers->count; i++)
 		printf("%s%s", i == 0 ? "These do not answer: " : ", ", endpoint_name(&servers->list[i]));
 	printf(servers->count > 0 ? ".\nMembers that joined them after the change are not known here.\n" : "");
@@ -83,14 +83,14 @@ is_confirmed(const Prepare *prepare, const Endpoints *servers)
 
 /* Only where the other cluster was followed. */
 static bool
-in_each(const Prepare *prepare, bool (*step) (PGconn *conn))
+for_each_subscribed_database(const UpgradeState *prepare, bool (*step) (PGconn *conn))
 {
-	PGresult   *rows = sql_get_rows(prepare->major.leader, "SELECT d.datname " ALL_SUBSCRIPTIONS " AND d.datallowconn ORDER BY d.oid");
+	PGresult   *rows = sql_get_rows(prepare->env.leader, "SELECT d.datname " FROM_UPGRADE_SUBSCRIPTIONS " AND d.datallowconn ORDER BY d.oid");
 	bool		done = rows != NULL;
 
 	for (int i = 0; done && i < PQntuples(rows); i++)
 	{
-		PGconn	   *conn = prepare_session(prepare, PQgetvalue(rows, i, 0));
+		PGconn	   *conn = old_cluster_connect(prepare, PQgetvalue(rows, i, 0));
 
 		done = conn != NULL && step(conn) && !interrupted();
 		PQfinish(conn);
@@ -104,10 +104,10 @@ in_each(const Prepare *prepare, bool (*step) (PGconn *conn))
  * was not lost after all, the note says that rows may be missing here (cutover.c).
  */
 static bool
-disable(PGconn *conn)
+disable_and_mark_subscription(PGconn *conn)
 {
-	return sql_exec_generated(conn, "SELECT 'COMMENT ON SUBSCRIPTION " UPGRADE_NAME " IS ''" BY_LOST "''' "
-							MY_SUBSCRIPTION " AND s.subenabled", 0, NULL, conn) &&
+	return sql_exec_generated(conn, "SELECT 'COMMENT ON SUBSCRIPTION " UPGRADE_NAME " IS ''" DISABLED_BY_LOST_COMMENT "''' "
+							FROM_CURRENT_DB_SUBSCRIPTION " AND s.subenabled", 0, NULL, conn) &&
 		sql_exec(conn, "ALTER SUBSCRIPTION " UPGRADE_NAME " DISABLE");
 }
 
@@ -116,9 +116,9 @@ disable(PGconn *conn)
  * nothing to write, and would not hear of the end before it has found it.
  */
 static bool
-end_workers(PGconn *leader)
+stop_apply_workers(PGconn *leader)
 {
-	int64		until = monotonic_ms() + WORKER_MS;
+	int64		until = monotonic_ms() + APPLY_WORKER_GRACE_MS;
 	char	   *rest;
 
 	do
@@ -126,36 +126,36 @@ end_workers(PGconn *leader)
 		rest = sql_get_value(leader, psprintf("SELECT pg_catalog.count(CASE WHEN a.wait_event ~* 'receiver_?connect' OR %s"
 											  " THEN pg_catalog.pg_terminate_backend(a.pid) ELSE true END)"
 											  " FROM pg_catalog.pg_stat_subscription w JOIN pg_catalog.pg_stat_activity a"
-											  " ON a.pid = w.pid WHERE w.subid IN (SELECT s.oid " ALL_SUBSCRIPTIONS ")",
+											  " ON a.pid = w.pid WHERE w.subid IN (SELECT s.oid " FROM_UPGRADE_SUBSCRIPTIONS ")",
 											  monotonic_ms() < until ? "false" : "true"));
 		if (rest != NULL && strcmp(rest, "0") == 0)
 			return true;
 		pg_usleep(50 * 1000);
-	} while (rest != NULL && monotonic_ms() < until + WORKER_MS && !interrupted());
+	} while (rest != NULL && monotonic_ms() < until + APPLY_WORKER_GRACE_MS && !interrupted());
 	return false;
 }
 
 static bool
-put_in_order(PGconn *conn)
+fix_sequences_and_triggers(PGconn *conn)
 {
-	return sequences_pass_rows(conn) && triggers_wake(conn);
+	return advance_sequences_past_rows(conn) && triggers_enable_suspended(conn);
 }
 
 bool
-lost_take_over(Prepare *prepare)
+forced_cutover_run(UpgradeState *prepare)
 {
-	PGconn	   *leader = prepare->major.leader;
+	PGconn	   *leader = prepare->env.leader;
 	int			release = PQserverVersion(leader) / 10000;
 	char	   *turn = sql_get_value(leader, "SELECT turn + 1 FROM quorum.get_turn() WHERE standby_cluster");
 	Endpoints	servers = {0};
 
 	if (turn == NULL)
 		return refuse("PostgreSQL %d accepts writes already", NULL, release);
-	find_servers(prepare, &servers);
-	if (!are_lost(&servers) || !is_confirmed(prepare, &servers))
+	collect_lost_server_endpoints(prepare, &servers);
+	if (!check_servers_are_down(&servers) || !confirm_forced_cutover(prepare, &servers))
 		return false;
-	prepare->may_write = true;
-	if (!in_each(prepare, disable) || !end_workers(leader) || !in_each(prepare, put_in_order) ||
+	prepare->write_in_standby = true;
+	if (!for_each_subscribed_database(prepare, disable_and_mark_subscription) || !stop_apply_workers(leader) || !for_each_subscribed_database(prepare, fix_sequences_and_triggers) ||
 		!sql_exec(leader, "SELECT quorum.resume()") ||
 		!sql_exec(leader, psprintf("SELECT quorum.promote_cluster(%s)", turn)))
 	{
@@ -164,9 +164,9 @@ lost_take_over(Prepare *prepare)
 	}
 	printf("PostgreSQL %d accepts writes again\n", release);
 	/* The next upgrade does not start its server then.  Until here clients may still go there. */
-	(void) access_give_up(prepare);
-	if (access_is_made(prepare))
-		printf("to remove what it has kept for the other release: %s\n", access_command_to_remove(prepare));
+	(void) mark_copy_abandoned(prepare);
+	if (upgrade_role_exists(prepare))
+		printf("to remove what it has kept for the other release: %s\n", build_remove_command(prepare));
 	return true;
 }
 
@@ -177,14 +177,14 @@ lost_take_over(Prepare *prepare)
  * the old one were lost, which are back.  A member knows that when it has read its own files.
  */
 bool
-lost_may_stay(const Prepare *prepare)
+stop_copy_if_diverged(const UpgradeState *prepare)
 {
 	char	   *host;
 	char	   *port;
-	PGconn	   *conn = server_address(prepare->server.directory, &host, &port) ?
-		session_at(host, port, prepare->owner, prepare->database, prepare->major.release) : NULL;
-	int64		until = monotonic_ms() + KNOWN_MS;
-	bool		is_member = place_exists(prepare->server.directory, "pg_quorum/members");
+	PGconn	   *conn = server_address(prepare->new_server.directory, &host, &port) ?
+		connect_superuser_local(host, port, prepare->bootstrap_superuser, prepare->database, prepare->env.new_version) : NULL;
+	int64		until = monotonic_ms() + CUTOVER_STATE_TIMEOUT_MS;
+	bool		is_member = exists_in_directory(prepare->new_server.directory, "pg_quorum/members");
 	char	   *writes = is_member ? NULL : pg_strdup("f");
 
 	while (conn != NULL && writes == NULL && monotonic_ms() < until && !interrupted())
@@ -196,11 +196,11 @@ lost_may_stay(const Prepare *prepare)
 	PQfinish(conn);
 	if (writes != NULL && !is_true(writes))
 		return true;
-	(void) server_stop(&prepare->server);
+	(void) server_stop(&prepare->new_server);
 	if (writes == NULL)
 		return refuse("the copy does not say whether clients have written to it", NULL);
-	return access_give_up(prepare) &&
+	return mark_copy_abandoned(prepare) &&
 		refuse("clients have written to the copy in \"%s\", and write to this cluster now",
 			   psprintf("Its server was stopped again, and must not start. If you need none of its rows, type \"%s\".",
-						access_command_to_remove(prepare)), prepare->server.directory);
+						build_remove_command(prepare)), prepare->new_server.directory);
 }

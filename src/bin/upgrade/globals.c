@@ -9,10 +9,10 @@
  */
 #include "schema_diff.h"
 
-#define PASSES			12		/* a right may need another one first */
+#define SYNC_PASSES_MAX			12		/* a right may need another one first */
 
 /* Names of the roles that each cluster has for itself. */
-#define OF_MEMBERS "'{" STREAM_ROLE "," SESSIONS_ROLE "," UPGRADE_NAME "}'"
+#define INTERNAL_ROLES "'{" STREAM_ROLE "," SESSIONS_ROLE "," UPGRADE_NAME "}'"
 
 /*
  * $1 and $2 are the releases of the cluster that is read and of the one that follows.  Columns of
@@ -20,8 +20,8 @@
  * one that ends it, which role gives them (NULL = a superuser), and when each is run.  Left out is
  * what lets a subscription work in a database of somebody else (physical_copy.c).
  */
-#define FACTS \
-"WITH role AS (SELECT * FROM pg_authid WHERE rolname !~ '^pg_' AND rolname <> ALL (" OF_MEMBERS "))," \
+#define GLOBAL_FACTS_SQL \
+"WITH role AS (SELECT * FROM pg_authid WHERE rolname !~ '^pg_' AND rolname <> ALL (" INTERNAL_ROLES "))," \
 " place AS (SELECT 'DATABASE' AS kind, oid, datname AS name, datdba AS owner, 'd'::\"char\" AS letter, datacl AS acl," \
 "   'pg_database'::regclass AS class FROM pg_database WHERE datconnlimit <> -2" \
 "  UNION ALL SELECT 'TABLESPACE', oid, spcname, spcowner, 't', spcacl, 'pg_tablespace'::regclass FROM pg_tablespace" \
@@ -73,7 +73,7 @@
 "  CASE WHEN a.grantor <> owner THEN g.rolname END, 4, 3" \
 "  FROM object, aclexplode(coalesce(acl, acldefault(letter, owner))) AS a LEFT JOIN pg_roles r ON r.oid = a.grantee" \
 "  JOIN pg_roles g ON g.oid = a.grantor, LATERAL (SELECT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(r.rolname) END) AS w (taker)" \
-"  WHERE letter IS NOT NULL AND (kind <> 'PARAMETER' OR a.grantee <> owner) AND (a.grantee = 0 OR r.rolname <> ALL (" OF_MEMBERS "))" \
+"  WHERE letter IS NOT NULL AND (kind <> 'PARAMETER' OR a.grantee <> owner) AND (a.grantee = 0 OR r.rolname <> ALL (" INTERNAL_ROLES "))" \
 " UNION ALL SELECT name, make, make, NULL, NULL, 3, 0 FROM (SELECT name, format('ALTER %s %I OWNER TO %I', kind, name," \
 "   pg_get_userbyid(owner)) AS make FROM object WHERE kind IN ('DATABASE', 'TABLESPACE')" \
 "  UNION ALL SELECT datname, format('ALTER DATABASE %I CONNECTION LIMIT %s', datname, datconnlimit) FROM pg_database" \
@@ -89,16 +89,16 @@
 "  format('SECURITY LABEL FOR %I ON %s %I IS NULL', provider, kind, name), NULL, 4, 3" \
 "  FROM object JOIN pg_shseclabel ON objoid = object.oid AND classoid = class"
 
-static const char question[] =
-"SELECT array_agg(place), array_agg(fact), array_agg(make), array_agg(giver), array_agg(first) FROM (" FACTS ") AS f";
+static const char fact_arrays_sql[] =
+"SELECT array_agg(place), array_agg(fact), array_agg(make), array_agg(giver), array_agg(first) FROM (" GLOBAL_FACTS_SQL ") AS f";
 
-#define COLUMNS			5
+#define FACT_ARRAY_COUNT			5
 
 /* What has to be run in the cluster that follows, in that order. */
-static const char differences[] =
+static const char sync_commands_sql[] =
 "WITH theirs AS (SELECT * FROM ROWS FROM (unnest($3::text[]), unnest($4::text[]), unnest($5::text[]),"
 "  unnest($6::name[]), unnest($7::int4[])) AS t (place, fact, make, giver, first)),"
-" mine AS MATERIALIZED (" FACTS ")"
+" mine AS MATERIALIZED (" GLOBAL_FACTS_SQL ")"
 " SELECT statement, giver FROM (SELECT finish, giver, last FROM mine WHERE finish IS NOT NULL"
 "   AND (place IS NULL OR place IN (SELECT t.place FROM theirs t))"
 "   AND NOT EXISTS (SELECT FROM theirs t WHERE t.fact = mine.fact)"
@@ -111,17 +111,17 @@ static const char differences[] =
  * pg_upgrade keeps the numbers of roles and tablespaces.  What one of them owns, may do or has
  * stays with it.  Of each kind the statements, its catalog, and the column with its name there.
  */
-static const char renamed[] =
+static const char rename_commands_template[] =
 "SELECT format(statement, r.%3$s, f.name)"
 " FROM ROWS FROM (unnest($1::oid[]), unnest($2::name[])) AS f (id, name) JOIN %2$s r ON r.oid = f.id,"
 " LATERAL unnest(ARRAY[%1$s]) AS statement"
 " WHERE f.id >= 16384 AND r.%3$s <> ALL ($2::name[]) AND NOT EXISTS (SELECT FROM %2$s WHERE %3$s = f.name)";
 
-#define RENAME_ROLE			"'ALTER ROLE %1$I RENAME TO %2$I', 'ALTER ROLE %2$I SET " FORMER_NAME " = %1$L'"
+#define RENAME_ROLE			"'ALTER ROLE %1$I RENAME TO %2$I', 'ALTER ROLE %2$I SET " FORMER_ROLE_NAME_GUC " = %1$L'"
 #define RENAME_TABLESPACE	"'ALTER TABLESPACE %I RENAME TO %I'"
 
 static bool
-rename_alike(PGconn *from, PGconn *to, const char *statements, const char *catalog,
+sync_renamed_objects(PGconn *from, PGconn *to, const char *statements, const char *catalog,
 			 const char *column)
 {
 	PGresult   *rows = sql_get_rows(from, psprintf("SELECT array_agg(oid), array_agg(%s) FROM %s", column,
@@ -133,22 +133,22 @@ rename_alike(PGconn *from, PGconn *to, const char *statements, const char *catal
 		return false;
 	values[0] = PQgetvalue(rows, 0, 0);
 	values[1] = PQgetvalue(rows, 0, 1);
-	done = sql_exec_generated(to, psprintf(renamed, statements, catalog, column), 2, values, to);
+	done = sql_exec_generated(to, psprintf(rename_commands_template, statements, catalog, column), 2, values, to);
 	PQclear(rows);
 	return done;
 }
 
 /* ---- one pass ------------------------------------------------------------------------------ */
 
-static const char drop[] = "DROP ROLE ";
+static const char drop_role_prefix[] = "DROP ROLE ";
 
 /* The error of a statement that was refused; NULL = it was carried out. */
 static PGresult *
-run_as(PGconn *conn, const char *giver, const char *statement)
+execute_as_role(PGconn *conn, const char *giver, const char *statement)
 {
 	PGresult   *result;
 
-	if (giver != NULL && !sql_exec(conn, psprintf("SET ROLE %s", session_name(conn, giver))))
+	if (giver != NULL && !sql_exec(conn, psprintf("SET ROLE %s", escape_identifier(conn, giver))))
 		return PQmakeEmptyPGresult(conn, PGRES_FATAL_ERROR);
 	result = query(conn, statement, 0, NULL, STATEMENT_TIMEOUT_MS, NULL, NULL);
 	if (giver != NULL)
@@ -166,35 +166,35 @@ run_as(PGconn *conn, const char *giver, const char *statement)
  * they have come nobody is it.
  */
 static bool
-shut_out(PGconn *conn, const char *role)
+disable_role_login(PGconn *conn, const char *role)
 {
 	return sql_exec(conn, psprintf("ALTER ROLE %s NOLOGIN PASSWORD NULL", role));
 }
 
 /* False when the change cannot go on like this. */
 static bool
-is_bearable(const Side *to, const char *statement, const PGresult *error, bool settled)
+tolerate_sync_error(const Cluster *to, const char *statement, const PGresult *error, bool settled)
 {
 	/* A setting or a role of PostgreSQL itself that came with a release, or went with one. */
 	if (has_sqlstate(error, "42704"))
 	{
 		if (settled)
-			pg_log_warning("PostgreSQL %d cannot have this: %s", to->release, statement);
+			pg_log_warning("PostgreSQL %d cannot have this: %s", to->version, statement);
 		return true;
 	}
-	if (strncmp(statement, drop, strlen(drop)) != 0 || !has_sqlstate(error, "2BP01"))
+	if (strncmp(statement, drop_role_prefix, strlen(drop_role_prefix)) != 0 || !has_sqlstate(error, "2BP01"))
 	{
 		report_sql_error(error);
 		return false;
 	}
-	pg_log_warning("role %s is gone in the other cluster, and still owns something here", statement + strlen(drop));
+	pg_log_warning("role %s is gone in the other cluster, and still owns something here", statement + strlen(drop_role_prefix));
 	pg_log_warning_detail("It cannot log in any more: %s", PQresultErrorField(error, PG_DIAG_MESSAGE_DETAIL));
-	return shut_out(to->leader, statement + strlen(drop));
+	return disable_role_login(to->leader, statement + strlen(drop_role_prefix));
 }
 
 /* Runs them all.  Returns how many were carried out, or -1 when none was and one has to be. */
 static int
-run_pass(const Side *to, const PGresult *rows, bool settled)
+run_sync_pass(const Cluster *to, const PGresult *rows, bool settled)
 {
 	int			count = 0;
 	bool		stuck = false;
@@ -207,18 +207,18 @@ run_pass(const Side *to, const PGresult *rows, bool settled)
 			const char *giver = PQgetisnull(rows, i, 1) ? NULL : PQgetvalue(rows, i, 1);
 			PGresult   *error;
 
-			if (!settled && strncmp(statement, drop, strlen(drop)) == 0)
+			if (!settled && strncmp(statement, drop_role_prefix, strlen(drop_role_prefix)) == 0)
 			{
-				stuck = last && !shut_out(to->leader, statement + strlen(drop));
+				stuck = last && !disable_role_login(to->leader, statement + strlen(drop_role_prefix));
 				continue;
 			}
-			if (!settled && strstr(statement, " RESET " FORMER_NAME) != NULL)
+			if (!settled && strstr(statement, " RESET " FORMER_ROLE_NAME_GUC) != NULL)
 				continue;
-			error = run_as(to->leader, giver, statement);
+			error = execute_as_role(to->leader, giver, statement);
 			if (error == NULL)
 				count++;
 			else if (last)
-				stuck = !is_bearable(to, statement, error, settled);
+				stuck = !tolerate_sync_error(to, statement, error, settled);
 			PQclear(error);
 		}
 	}
@@ -226,44 +226,44 @@ run_pass(const Side *to, const PGresult *rows, bool settled)
 }
 
 /*
- * The last pass still had something to do, though each of them did it.  Returns as run_pass()
+ * The last pass still had something to do, though each of them did it.  Returns as run_sync_pass()
  * does.
  */
 static int
-say_endless(const Side *to, const char *statement, bool settled)
+report_not_converged(const Cluster *to, const char *statement, bool settled)
 {
 	const enum pg_log_level level = settled ? PG_LOG_ERROR : PG_LOG_WARNING;
 	const char *secret = strstr(statement, " PASSWORD ");
 	int			length = secret != NULL ? (int) (secret - statement) : (int) strlen(statement);
 
-	pg_log_generic(level, PG_LOG_PRIMARY, "PostgreSQL %d does not get the same roles and rights", to->release);
+	pg_log_generic(level, PG_LOG_PRIMARY, "PostgreSQL %d does not get the same roles and rights", to->version);
 	pg_log_generic(level, PG_LOG_DETAIL, "It has carried this out, and still differs: %.*s",
 				   length, statement);
 	return settled ? -1 : 0;
 }
 
 bool
-alike_cluster(const Side *from, const Side *to, bool settled)
+sync_global_objects(const Cluster *from, const Cluster *to, bool settled)
 {
-	const char *values[2 + COLUMNS] = {psprintf("%d", from->release), psprintf("%d", to->release)};
+	const char *values[2 + FACT_ARRAY_COUNT] = {psprintf("%d", from->version), psprintf("%d", to->version)};
 	PGresult   *theirs;
 	int			count = 1;
 
 	/* From 18 on it warns of each MD5 password, which the check has named (database_check.c). */
 	if (!sql_exec(to->leader, "SET client_min_messages = error") ||
-		!rename_alike(from->leader, to->leader, RENAME_ROLE, "pg_roles", "rolname") ||
-		!rename_alike(from->leader, to->leader, RENAME_TABLESPACE, "pg_tablespace", "spcname"))
+		!sync_renamed_objects(from->leader, to->leader, RENAME_ROLE, "pg_roles", "rolname") ||
+		!sync_renamed_objects(from->leader, to->leader, RENAME_TABLESPACE, "pg_tablespace", "spcname"))
 		return false;
-	theirs = query_checked(from->leader, question, 2, values, STATEMENT_TIMEOUT_MS);
-	for (int i = 0; theirs != NULL && i < COLUMNS; i++)
+	theirs = query_checked(from->leader, fact_arrays_sql, 2, values, STATEMENT_TIMEOUT_MS);
+	for (int i = 0; theirs != NULL && i < FACT_ARRAY_COUNT; i++)
 		values[2 + i] = PQgetvalue(theirs, 0, i);
-	for (int pass = 0; theirs != NULL && count > 0 && pass < PASSES && !interrupted(); pass++)
+	for (int pass = 0; theirs != NULL && count > 0 && pass < SYNC_PASSES_MAX && !interrupted(); pass++)
 	{
-		PGresult   *rows = query_checked(to->leader, differences, 2 + COLUMNS, values, STATEMENT_TIMEOUT_MS);
+		PGresult   *rows = query_checked(to->leader, sync_commands_sql, 2 + FACT_ARRAY_COUNT, values, STATEMENT_TIMEOUT_MS);
 
-		count = rows != NULL ? run_pass(to, rows, settled) : -1;
-		if (count > 0 && pass == PASSES - 1)
-			count = say_endless(to, PQgetvalue(rows, 0, 0), settled);
+		count = rows != NULL ? run_sync_pass(to, rows, settled) : -1;
+		if (count > 0 && pass == SYNC_PASSES_MAX - 1)
+			count = report_not_converged(to, PQgetvalue(rows, 0, 0), settled);
 		PQclear(rows);
 	}
 	PQclear(theirs);

@@ -21,65 +21,65 @@
 #include "bin/cluster/leader.h"
 #include "bin/host/member_files.h"
 
-#define NOTES			"pg_quorum.in_place"
-#define FORGOTTEN		"forgotten"	/* a file in work: the members of the old cluster, and its archive */
-#define CONTROL			"global/pg_control"
+#define STATE_FILE			"pg_quorum.in_place"
+#define MEMBER_STATE_CLEARED_FILE		"forgotten"	/* a file in work: the members of the old cluster, and its archive */
+#define CONTROL_FILE			"global/pg_control"
 #define CONTROL_BYTES	8192
-#define CHECKPOINT_MS	(3600 * 1000)
-#define BACK_SECONDS	120		/* the old server starts, and is elected */
-#define ANSWER_SECONDS	5
-#define SOON_MS			60000	/* until then a second is enough for an answer */
-#define LATELY_MS		900000	/* a host that is cut off is not taken for lost so soon */
+#define CHECKPOINT_TIMEOUT_MS	(3600 * 1000)
+#define OLD_LEADER_WAIT_SECONDS	120		/* the old server starts, and is elected */
+#define MEMBER_TIMEOUT_SECONDS	5
+#define SHORT_TIMEOUT_PERIOD_MS			60000	/* until then a second is enough for an answer */
+#define NO_CONFIRMATION_PERIOD_MS		900000	/* a host that is cut off is not taken for lost so soon */
 
 /* ---- notes ------------------------------------------------------------------------------ */
 
 static char *
-noted_in(const Prepare *prepare)
+find_state_file_directory(const UpgradeState *prepare)
 {
-	char	   *work = psprintf("%s.work", prepare->server.directory);
+	char	   *work = psprintf("%s.work", prepare->new_server.directory);
 
-	return place_exists(prepare->server.directory, NOTES) ? pg_strdup(prepare->server.directory) :
-		place_exists(work, NOTES) ? work : NULL;
+	return exists_in_directory(prepare->new_server.directory, STATE_FILE) ? pg_strdup(prepare->new_server.directory) :
+		exists_in_directory(work, STATE_FILE) ? work : NULL;
 }
 
 bool
-in_place_is_begun(const Prepare *prepare)
+in_place_is_in_progress(const UpgradeState *prepare)
 {
-	return noted_in(prepare) != NULL;
+	return find_state_file_directory(prepare) != NULL;
 }
 
 static void
-write_notes(const Prepare *prepare, const char *directory, int64 turn)
+write_state_file(const UpgradeState *prepare, const char *directory, int64 turn)
 {
-	const char *configuration = prepare->major.server.config_directory;
+	const char *configuration = prepare->env.old_server.config_directory;
 
-	file_write(prepare_path(directory, NOTES),
-			   psprintf(INT64_FORMAT "\n%s\n%s\n%s\n%s\n%s\n%d\n%s\n%d\n%s\n", turn, prepare->owner,
+	file_write(path_join(directory, STATE_FILE),
+			   psprintf(INT64_FORMAT "\n%s\n%s\n%s\n%s\n%s\n%d\n%s\n%d\n%s\n", turn, prepare->bootstrap_superuser,
 						prepare->database, configuration != NULL ? configuration : "",
-						prepare->name, prepare->host, prepare->quorum_port, prepare->sockets,
+						prepare->member_name, prepare->host, prepare->quorum_port, prepare->socket_dir,
 						prepare->port, prepare->unit != NULL ? prepare->unit : ""));
 }
 
 /* The turn that the old cluster has given away. */
 static int64
-read_notes(Prepare *prepare, const char *directory)
+read_state_file(UpgradeState *prepare, const char *directory)
 {
-	char	   *text = file_read(prepare_path(directory, NOTES));
+	char	   *text = file_read(path_join(directory, STATE_FILE));
 	const char *lines[10] = {0};
 
 	for (size_t i = 0; i < lengthof(lines); i++)
 	{
 		lines[i] = text != NULL ? strsep(&text, "\n") : NULL;
 		if (lines[i] == NULL)
-			pg_fatal("\"%s/%s\" is not complete", directory, NOTES);
+			pg_fatal("\"%s/%s\" is not complete", directory, STATE_FILE);
 	}
-	prepare->owner = lines[1];
+	prepare->bootstrap_superuser = lines[1];
 	prepare->database = lines[2];
-	prepare->major.server.config_directory = lines[3][0] != '\0' ? lines[3] : NULL;
-	prepare->name = lines[4];
+	prepare->env.old_server.config_directory = lines[3][0] != '\0' ? lines[3] : NULL;
+	prepare->member_name = lines[4];
 	prepare->host = lines[5];
 	prepare->quorum_port = atoi(lines[6]);
-	prepare->sockets = lines[7];
+	prepare->socket_dir = lines[7];
 	prepare->port = atoi(lines[8]);
 	prepare->unit = lines[9][0] != '\0' ? lines[9] : NULL;
 	return atoll(lines[0]);
@@ -87,17 +87,17 @@ read_notes(Prepare *prepare, const char *directory)
 
 /* With the sockets of a run that was killed, which may be elsewhere. */
 static void
-remove_work(const Prepare *prepare)
+remove_work_directories(const UpgradeState *prepare)
 {
-	place_remove(prepare->work);
-	place_remove(prepare->sockets);
+	remove_directory_tree(prepare->work_dir);
+	remove_directory_tree(prepare->socket_dir);
 }
 
 /* ---- the way back ----------------------------------------------------------------------- */
 
 /* A session on whichever member leads as soon as one does. */
 static PGconn *
-wait_for_leader(const Prepare *prepare)
+wait_for_old_leader(const UpgradeState *prepare)
 {
 	CommonOptions		lookup = prepare->common;
 	Survey	   *survey;
@@ -107,27 +107,27 @@ wait_for_leader(const Prepare *prepare)
 	int			release;
 
 	lookup.username = NULL;		/* members look at each other as themselves */
-	leader = survey_connect_leader_or_exit(&survey, &lookup, BACK_SECONDS);
+	leader = survey_connect_leader_or_exit(&survey, &lookup, OLD_LEADER_WAIT_SECONDS);
 	release = leader != NULL ? PQserverVersion(leader) / 10000 : 0;
 	PQfinish(leader);
 	conninfo = leader_admin_conninfo(&prepare->common, &code);
-	return conninfo != NULL ? session_to(conninfo, prepare->database, release) : NULL;
+	return conninfo != NULL ? connect_superuser_by_conninfo(conninfo, prepare->database, release) : NULL;
 }
 
 static bool
-serve_again(const Prepare *prepare, int64 turn)
+restart_and_promote_old_cluster(const UpgradeState *prepare, int64 turn)
 {
-	const LocalServer *server = &prepare->major.server;
+	const LocalServer *server = &prepare->env.old_server;
 	char	   *host;
 	char	   *port;
 	PGconn	   *leader;
 	bool		serves;
 
-	convert_clear_away(prepare, server->directory);
-	if (!server_address(server->directory, &host, &port) && !service_start_old(prepare))
+	pg_upgrade_undo_unfinished(prepare, server->directory);
+	if (!server_address(server->directory, &host, &port) && !service_start_old_server(prepare))
 		return false;
-	leader = wait_for_leader(prepare);
-	serves = leader != NULL && side_take_back(leader, turn) &&
+	leader = wait_for_old_leader(prepare);
+	serves = leader != NULL && cluster_revert_demotion(leader, turn) &&
 		sql_exec(leader, "SELECT quorum.resume()");
 	if (serves)
 		printf("PostgreSQL %d accepts writes again\n", PQserverVersion(leader) / 10000);
@@ -136,14 +136,14 @@ serve_again(const Prepare *prepare, int64 turn)
 }
 
 static bool
-go_back(const Prepare *prepare, int64 turn)
+roll_back_upgrade(const UpgradeState *prepare, int64 turn)
 {
 	bool		serves;
 
 	forget_interrupt();
-	serves = serve_again(prepare, turn);
+	serves = restart_and_promote_old_cluster(prepare, turn);
 	if (serves)
-		remove_work(prepare);
+		remove_work_directories(prepare);
 	else
 		pg_log_error_hint("Clients cannot write now. Run the command with --back.");
 	return serves;
@@ -153,65 +153,65 @@ go_back(const Prepare *prepare, int64 turn)
 
 /* pg_upgrade starts it without its configuration: no client comes in, and no library works. */
 static void
-configure_old(const Prepare *prepare)
+write_old_server_config(const UpgradeState *prepare)
 {
 	PQExpBuffer text = createPQExpBuffer();
 	Settings	settings = {0};
 
-	settings_add(&settings, "hba_file", prepare_path(prepare->work, "old_hba.conf"));
-	settings_add(&settings, "ident_file", prepare_path(prepare->work, "old_ident.conf"));
+	settings_add(&settings, "hba_file", path_join(prepare->work_dir, "old_hba.conf"));
+	settings_add(&settings, "ident_file", path_join(prepare->work_dir, "old_ident.conf"));
 	settings_add(&settings, "max_locks_per_transaction", "1024");
 	/* Without a command it keeps what has to be archived, for the way back. */
 	settings_add(&settings, "archive_mode",
-				 sql_get_value(prepare->major.leader, "SHOW archive_mode"));
+				 sql_get_value(prepare->env.leader, "SHOW archive_mode"));
 	settings_add(&settings, "max_replication_slots",
-				 sql_get_value(prepare->major.leader, "SHOW max_replication_slots"));
+				 sql_get_value(prepare->env.leader, "SHOW max_replication_slots"));
 	settings_add(&settings, "wal_level",
-				 sql_get_value(prepare->major.leader, "SHOW wal_level"));
-	if (PQserverVersion(prepare->major.leader) >= 170000)
+				 sql_get_value(prepare->env.leader, "SHOW wal_level"));
+	if (PQserverVersion(prepare->env.leader) >= 170000)
 		settings_add(&settings, "event_triggers", "off");	/* of logins */
 	conf_append(text, &settings);
-	file_write(prepare_path(prepare->work, "old.conf"), text->data);
-	file_write(prepare_path(prepare->work, "old_hba.conf"), "local all all trust\n");
-	file_write(prepare_path(prepare->work, "old_ident.conf"), "");
+	file_write(path_join(prepare->work_dir, "old.conf"), text->data);
+	file_write(path_join(prepare->work_dir, "old_hba.conf"), "local all all trust\n");
+	file_write(path_join(prepare->work_dir, "old_ident.conf"), "");
 	destroyPQExpBuffer(text);
 }
 
 static bool
-can_link(const Prepare *prepare)
+check_same_file_system(const UpgradeState *prepare)
 {
 	struct stat old;
 	struct stat new;
 
-	if (stat(prepare->major.server.directory, &old) == 0 && stat(prepare->work, &new) == 0 &&
+	if (stat(prepare->env.old_server.directory, &old) == 0 && stat(prepare->work_dir, &new) == 0 &&
 		old.st_dev == new.st_dev)
 		return true;
 	pg_log_error("\"%s\" is on another file system than the data of the server",
-				 prepare->server.directory);
+				 prepare->new_server.directory);
 	pg_log_error_hint("Name a directory beside them with --new-pgdata.");
 	return false;
 }
 
 /* All that needs the old server, and takes time. */
 static bool
-make_ready(Prepare *prepare)
+prepare_before_downtime(UpgradeState *prepare)
 {
-	char	   *new = prepare_path(prepare->work, "new");
-	char	   *conf = prepare_path(prepare->work, "conf");
+	char	   *new = path_join(prepare->work_dir, "new");
+	char	   *conf = path_join(prepare->work_dir, "conf");
 	PGresult   *row;
 	bool		ready;
 
-	prepare_make_work(prepare);
-	if (!can_link(prepare))
+	upgrade_create_work_dir(prepare);
+	if (!check_same_file_system(prepare))
 		return false;
-	row = sql_get_rows(prepare->major.leader, major_data_question);
+	row = sql_get_rows(prepare->env.leader, initdb_params_sql);
 	if (mkdir(conf, S_IRWXU) != 0)
 		pg_fatal("could not create directory \"%s\": %m", conf);
-	configure_old(prepare);
+	write_old_server_config(prepare);
 	/* What is written to disk now need not be during the stop. */
-	ready = row != NULL && major_make_empty(&prepare->major, new, row) &&
-		convert_configure(prepare, conf) && subscriptions_note(prepare, conf) &&
-		query_command(prepare->major.leader, "CHECKPOINT", 0, NULL, CHECKPOINT_MS);
+	ready = row != NULL && new_version_initdb(&prepare->env, new, row) &&
+		new_server_write_config(prepare, conf) && user_subscriptions_save(prepare, conf) &&
+		query_command(prepare->env.leader, "CHECKPOINT", 0, NULL, CHECKPOINT_TIMEOUT_MS);
 	PQclear(row);
 	return ready;
 }
@@ -220,13 +220,13 @@ make_ready(Prepare *prepare)
 
 /* Since the first look another member may have been elected, which has what this one lacks. */
 static bool
-still_leads(const Prepare *prepare, PGconn *leader)
+check_still_leader(const UpgradeState *prepare, PGconn *leader)
 {
 	char	   *name = sql_get_value(leader, "SELECT node_name FROM quorum.status");
 
-	if (name != NULL && strcmp(name, prepare->name) == 0)
+	if (name != NULL && strcmp(name, prepare->member_name) == 0)
 		return true;
-	pg_log_error("\"%s\" leads no longer", prepare->name);
+	pg_log_error("\"%s\" leads no longer", prepare->member_name);
 	return false;
 }
 
@@ -235,11 +235,11 @@ still_leads(const Prepare *prepare, PGconn *leader)
  * else is elected, and a leader that stops leaves complete files.
  */
 static bool
-refuse_writes(const Prepare *prepare, int64 turn)
+demote_and_pause_old_cluster(const UpgradeState *prepare, int64 turn)
 {
-	PGconn	   *leader = session_to(prepare->major.conninfo, prepare->database,
-									PQserverVersion(prepare->major.leader) / 10000);
-	bool		refuses = leader != NULL && still_leads(prepare, leader) &&
+	PGconn	   *leader = connect_superuser_by_conninfo(prepare->env.conninfo, prepare->database,
+									PQserverVersion(prepare->env.leader) / 10000);
+	bool		refuses = leader != NULL && check_still_leader(prepare, leader) &&
 		sql_exec(leader, psprintf("SELECT quorum.demote_cluster(" INT64_FORMAT ")", turn)) &&
 		sql_exec(leader, "SELECT quorum.pause('1 day')");
 
@@ -249,22 +249,22 @@ refuse_writes(const Prepare *prepare, int64 turn)
 
 /* pg_upgrade wants a server that was no standby. */
 static bool
-upgrade(const Prepare *prepare)
+upgrade_old_data_directory(const UpgradeState *prepare)
 {
-	char	   *signal = prepare_path(prepare->major.server.directory, "standby.signal");
+	char	   *signal = path_join(prepare->env.old_server.directory, "standby.signal");
 
 	if (unlink(signal) != 0 && errno != ENOENT)
 		pg_fatal("could not remove file \"%s\": %m", signal);
-	return convert_upgrade(prepare, prepare->major.server.directory,
-						   prepare_path(prepare->work, "new"));
+	return pg_upgrade_run_link_mode(prepare, prepare->env.old_server.directory,
+						   path_join(prepare->work_dir, "new"));
 }
 
 /* The files of the configuration take the places of those that initdb made. */
 static void
-take_configuration(const Prepare *prepare, const char *new)
+install_new_config_files(const UpgradeState *prepare, const char *new)
 {
 	static const char script[] = "cp -Rp \"$1\"/* \"$2\"";
-	const char *arguments[] = {"/bin/sh", "-c", script, "sh", prepare_path(prepare->work, "conf"), new,
+	const char *arguments[] = {"/bin/sh", "-c", script, "sh", path_join(prepare->work_dir, "conf"), new,
 	NULL};
 
 	if (!run_program(arguments, NULL, NULL))
@@ -274,7 +274,7 @@ take_configuration(const Prepare *prepare, const char *new)
 /* ---- a new server that does not start ----------------------------------------------------- */
 
 static bool
-read_control(const char *path, char *bytes)
+read_control_file(const char *path, char *bytes)
 {
 	FILE	   *file = fopen(path, "rb");
 	bool		read = file != NULL && fread(bytes, 1, CONTROL_BYTES, file) == CONTROL_BYTES;
@@ -286,9 +286,9 @@ read_control(const char *path, char *bytes)
 
 /* As pg_upgrade has left it: the first that a server does with its data is to note that here. */
 static void
-note_control(const Prepare *prepare, const char *new)
+save_control_file_copy(const UpgradeState *prepare, const char *new)
 {
-	const char *arguments[] = {"/bin/cp", prepare_path(new, CONTROL), prepare_path(prepare->work, "control"),
+	const char *arguments[] = {"/bin/cp", path_join(new, CONTROL_FILE), path_join(prepare->work_dir, "control"),
 	NULL};
 
 	(void) run_program(arguments, NULL, NULL);
@@ -296,47 +296,47 @@ note_control(const Prepare *prepare, const char *new)
 
 /* Its files are still those of the old server, which can serve again. */
 static bool
-is_untouched(const Prepare *prepare)
+new_server_never_started(const UpgradeState *prepare)
 {
 	static char before[CONTROL_BYTES];
 	static char now[CONTROL_BYTES];
 	char	   *host;
 	char	   *port;
 
-	return !server_address(prepare->server.directory, &host, &port) &&
-		read_control(prepare_path(prepare->work, "control"), before) &&
-		read_control(prepare_path(prepare->server.directory, CONTROL), now) &&
+	return !server_address(prepare->new_server.directory, &host, &port) &&
+		read_control_file(path_join(prepare->work_dir, "control"), before) &&
+		read_control_file(path_join(prepare->new_server.directory, CONTROL_FILE), now) &&
 		memcmp(before, now, CONTROL_BYTES) == 0;
 }
 
 /* To where a run stands that pg_upgrade has not ended yet. */
 static bool
-withdraw(Prepare *prepare, int64 turn)
+roll_back_after_pg_upgrade(UpgradeState *prepare, int64 turn)
 {
 	forget_interrupt();
-	service_give_back(prepare);
-	place_rename(prepare->server.directory, prepare_path(prepare->work, "new"));
-	return go_back(prepare, turn);
+	service_restore_debian_config(prepare);
+	rename_directory_durably(prepare->new_server.directory, path_join(prepare->work_dir, "new"));
+	return roll_back_upgrade(prepare, turn);
 }
 
 static bool
-start_new(Prepare *prepare)
+start_new_server(UpgradeState *prepare)
 {
 	char	   *host;
 	char	   *port;
 
-	return server_address(prepare->server.directory, &host, &port) ||
-		(service_take_over(prepare) && trial_start(&prepare->server));
+	return server_address(prepare->new_server.directory, &host, &port) ||
+		(service_switch_debian_config(prepare) && start_server_reporting_failure(&prepare->new_server));
 }
 
 /* ---- what has happened meanwhile -------------------------------------------------------- */
 
 /* The way to the other members, as the old server has noted it; false = there is none. */
 static bool
-find_others(const Prepare *prepare, CommonOptions *lookup)
+build_old_members_lookup(const UpgradeState *prepare, CommonOptions *lookup)
 {
-	const LocalServer *server = &prepare->major.server;
-	char	   *text = file_read_if_possible(prepare_path(server->directory, "pg_quorum/members"));
+	const LocalServer *server = &prepare->env.old_server;
+	char	   *text = file_read_if_possible(path_join(server->directory, "pg_quorum/members"));
 	PQExpBuffer hosts = createPQExpBuffer();
 	PQExpBuffer ports = createPQExpBuffer();
 	Token		token = {.dbname = pg_strdup(prepare->database),.user = pg_strdup(STREAM_ROLE),
@@ -363,7 +363,7 @@ find_others(const Prepare *prepare, CommonOptions *lookup)
 	{
 		if (strcmp(o->keyword, "user") == 0 && o->val != NULL)
 			token.user = pg_strdup(o->val);
-		/* A token has no file.  This one is where its members work: see ask_others(). */
+		/* A token has no file.  This one is where its members work: see survey_old_members(). */
 		if (strcmp(o->keyword, "passfile") == 0 && o->val != NULL)
 		{
 			appendPQExpBufferStr(own, "passfile=");
@@ -379,13 +379,13 @@ find_others(const Prepare *prepare, CommonOptions *lookup)
 
 /* The names of files in quorum.conninfo are relative to the data. */
 static const Survey *
-ask_others(const Prepare *prepare, const CommonOptions *lookup)
+survey_old_members(const UpgradeState *prepare, const CommonOptions *lookup)
 {
 	int			here = open(".", O_RDONLY | O_CLOEXEC);
 	const Survey *survey;
 
-	if (chdir(prepare->major.server.directory) != 0)
-		pg_fatal("could not change to directory \"%s\": %m", prepare->major.server.directory);
+	if (chdir(prepare->env.old_server.directory) != 0)
+		pg_fatal("could not change to directory \"%s\": %m", prepare->env.old_server.directory);
 	survey = survey_collect(lookup);
 	if (here >= 0)
 		(void) (fchdir(here) == 0 && close(here) == 0);
@@ -393,18 +393,18 @@ ask_others(const Prepare *prepare, const CommonOptions *lookup)
 }
 
 static bool
-is_confirmed(const Prepare *prepare, const Endpoint *silent)
+confirm_start_despite_no_reply(const UpgradeState *prepare, const Endpoint *silent)
 {
 	char	   *answer;
 
 	printf("%s does not say whether clients write to the old release: %s\n"
 		   "If they do, there would be two clusters that accept writes.\n", endpoint_name(silent),
 		   silent->error != NULL ? silent->error : "it is no member");
-	answer = ask_text(psprintf("To start PostgreSQL %d, type the name of this member: ", prepare->major.release), true);
-	return (answer != NULL && strcmp(answer, prepare->name) == 0) ||
+	answer = ask_text(psprintf("To start PostgreSQL %d, type the name of this member: ", prepare->env.new_version), true);
+	return (answer != NULL && strcmp(answer, prepare->member_name) == 0) ||
 		refuse("not confirmed, PostgreSQL %d was not started",
 			   "See \"pg_quorum status\" on the other hosts. With --back the server of this host follows them.",
-			   prepare->major.release);
+			   prepare->env.new_version);
 }
 
 /*
@@ -414,10 +414,10 @@ is_confirmed(const Prepare *prepare, const Endpoint *silent)
  * clients wait: then no person is asked.
  */
 static bool
-may_start_new(const Prepare *prepare, int64 waited_ms)
+check_old_cluster_still_demoted(const UpgradeState *prepare, int64 waited_ms)
 {
-	bool		lately = waited_ms < LATELY_MS;
-	CommonOptions		lookup = {.timeout = waited_ms < SOON_MS ? 1 : ANSWER_SECONDS,.no_prompt = true};
+	bool		lately = waited_ms < NO_CONFIRMATION_PERIOD_MS;
+	CommonOptions		lookup = {.timeout = waited_ms < SHORT_TIMEOUT_PERIOD_MS ? 1 : MEMBER_TIMEOUT_SECONDS,.no_prompt = true};
 	const Survey *survey;
 	const Endpoint *silent = NULL;
 	const Endpoint *away = NULL;
@@ -425,9 +425,9 @@ may_start_new(const Prepare *prepare, int64 waited_ms)
 	char	   *host;
 	char	   *port;
 
-	if (!find_others(prepare, &lookup) || server_address(prepare->server.directory, &host, &port))
+	if (!build_old_members_lookup(prepare, &lookup) || server_address(prepare->new_server.directory, &host, &port))
 		return true;
-	survey = ask_others(prepare, &lookup);
+	survey = survey_old_members(prepare, &lookup);
 	for (int i = 0; i < survey->endpoints.count; i++)
 	{
 		const Endpoint *one = &survey->endpoints.list[i];
@@ -438,135 +438,135 @@ may_start_new(const Prepare *prepare, int64 waited_ms)
 						  "With --back the server of this host follows it.", endpoint_name(one));
 		if (refuses != NULL)
 			said = true;
-		else if (lately || port_refuses(one->host, atoi(one->port), ANSWER_SECONDS * 1000) != NULL)
+		else if (lately || port_refuses(one->host, atoi(one->port), MEMBER_TIMEOUT_SECONDS * 1000) != NULL)
 			away = one;
 		else
 			silent = one;
 	}
 	if (silent == NULL && !said && !lately)
 		silent = away;
-	return silent == NULL || is_confirmed(prepare, silent);
+	return silent == NULL || confirm_start_despite_no_reply(prepare, silent);
 }
 
 /* ---- the new server --------------------------------------------------------------------- */
 
 static bool
-open_new(const Prepare *prepare)
+bootstrap_and_allow_writes(const UpgradeState *prepare)
 {
-	PGconn	   *conn = follow_session(prepare, prepare->database);
+	PGconn	   *conn = new_cluster_connect(prepare, prepare->database);
 	bool		open = conn != NULL &&
-		(place_exists(prepare->work, FORGOTTEN) || copy_forget_members(conn));
+		(exists_in_directory(prepare->work_dir, MEMBER_STATE_CLEARED_FILE) || clear_old_member_state(conn));
 
 	PQfinish(conn);
 	if (!open)
 		return false;
-	file_write(prepare_path(prepare->work, FORGOTTEN), "");
-	return follow_found_cluster(prepare) && follow_let_write(prepare);
+	file_write(path_join(prepare->work_dir, MEMBER_STATE_CLEARED_FILE), "");
+	return new_cluster_bootstrap(prepare) && new_server_clear_read_only(prepare);
 }
 
 static void
-tell_rest(const Prepare *prepare)
+report_remaining_cleanup(const UpgradeState *prepare)
 {
-	PGconn	   *conn = follow_session(prepare, prepare->database);
+	PGconn	   *conn = new_cluster_connect(prepare, prepare->database);
 
-	extensions_tell_all(prepare);
+	report_all_outdated_extensions(prepare);
 	if (conn != NULL)
-		place_name_rest(conn, PG_VERSION_NUM / 10000);
+		report_old_tablespace_dirs(conn, PG_VERSION_NUM / 10000);
 	PQfinish(conn);
 }
 
 /* From its first start on its files are no longer those of the old server. */
 static int
-complete(Prepare *prepare, int64 turn, int64 since)
+start_new_server_and_finish(UpgradeState *prepare, int64 turn, int64 since)
 {
-	const char *directory = prepare->server.directory;
+	const char *directory = prepare->new_server.directory;
 	bool		started;
 	char	   *host;
 	char	   *port;
 
-	if (!may_start_new(prepare, since != 0 ? monotonic_ms() - since : INT64_MAX))
+	if (!check_old_cluster_still_demoted(prepare, since != 0 ? monotonic_ms() - since : INT64_MAX))
 		return EXIT_DEGRADED;
-	started = start_new(prepare);
-	if (!started && is_untouched(prepare))
+	started = start_new_server(prepare);
+	if (!started && new_server_never_started(prepare))
 	{
-		(void) withdraw(prepare, turn);
+		(void) roll_back_after_pg_upgrade(prepare, turn);
 		return EXIT_DEGRADED;
 	}
-	if (!started || !open_new(prepare) || !server_address(directory, &host, &port))
+	if (!started || !bootstrap_and_allow_writes(prepare) || !server_address(directory, &host, &port))
 	{
 		pg_log_error_hint("Run the command again to go on. There is no way back.");
 		return EXIT_DEGRADED;
 	}
-	printf("PostgreSQL %d accepts writes on port %s", prepare->major.release, port);
+	printf("PostgreSQL %d accepts writes on port %s", prepare->env.new_version, port);
 	printf(since != 0 ? " after %.0f s\n" : "\n", (monotonic_ms() - since) / 1000.0);
-	if (!subscriptions_resume(prepare))
+	if (!user_subscriptions_restore(prepare))
 		return EXIT_DEGRADED;
 	printf("statistics\n");
-	if (!follow_analyze(prepare))
+	if (!new_cluster_analyze(prepare))
 		return EXIT_DEGRADED;
-	tell_rest(prepare);
-	remove_work(prepare);
-	(void) unlink(prepare_path(directory, NOTES));
+	report_remaining_cleanup(prepare);
+	remove_work_directories(prepare);
+	(void) unlink(path_join(directory, STATE_FILE));
 	printf("it has no standby yet: on each other host stop the old server, and type\n"
 		   "  %s/pg_quorum join -D %s --port=%s @token\n"
 		   "where the file \"token\" has what \"pg_quorum token -D %s\" prints here\n",
-		   prepare->major.bindir, directory, port, directory);
-	service_tell(prepare);
+		   prepare->env.new_bindir, directory, port, directory);
+	service_print_unit_instructions(prepare);
 	return EXIT_FINE;
 }
 
 /* ----------------------------------------------------------------------------------------- */
 
 int
-in_place_run(Prepare *prepare)
+in_place_upgrade_run(UpgradeState *prepare)
 {
-	char	   *new = prepare_path(prepare->work, "new");
+	char	   *new = path_join(prepare->work_dir, "new");
 	int64		since;
 	int64		turn;
 
-	prepare->server.bindir = prepare->major.bindir;
-	if (!make_ready(prepare))
+	prepare->new_server.bindir = prepare->env.new_bindir;
+	if (!prepare_before_downtime(prepare))
 	{
-		place_remove(prepare->work);
+		remove_directory_tree(prepare->work_dir);
 		return EXIT_DEGRADED;
 	}
-	turn = 1 + atoll(sql_get_value(prepare->major.leader, "SELECT turn FROM quorum.get_turn()"));
-	write_notes(prepare, prepare->work, turn);
+	turn = 1 + atoll(sql_get_value(prepare->env.leader, "SELECT turn FROM quorum.get_turn()"));
+	write_state_file(prepare, prepare->work_dir, turn);
 	since = monotonic_ms();
-	printf("PostgreSQL %d accepts no more writes\n", PQserverVersion(prepare->major.leader) / 10000);
-	if (!refuse_writes(prepare, turn) || !service_stop_old(prepare) || !upgrade(prepare) ||
+	printf("PostgreSQL %d accepts no more writes\n", PQserverVersion(prepare->env.leader) / 10000);
+	if (!demote_and_pause_old_cluster(prepare, turn) || !service_stop_old_server(prepare) || !upgrade_old_data_directory(prepare) ||
 		interrupted())
 	{
-		(void) go_back(prepare, turn);
+		(void) roll_back_upgrade(prepare, turn);
 		return EXIT_DEGRADED;
 	}
-	take_configuration(prepare, new);
-	note_control(prepare, new);
-	write_notes(prepare, new, turn);
-	place_rename(new, prepare->server.directory);
-	return complete(prepare, turn, since);
+	install_new_config_files(prepare, new);
+	save_control_file_copy(prepare, new);
+	write_state_file(prepare, new, turn);
+	rename_directory_durably(new, prepare->new_server.directory);
+	return start_new_server_and_finish(prepare, turn, since);
 }
 
 int
-in_place_continue(Prepare *prepare, bool back)
+in_place_resume_or_roll_back(UpgradeState *prepare, bool back)
 {
-	const char *directory = noted_in(prepare);
-	int64		turn = read_notes(prepare, directory);
+	const char *directory = find_state_file_directory(prepare);
+	int64		turn = read_state_file(prepare, directory);
 
-	prepare->server.bindir = prepare->major.bindir;
-	prepare->work = psprintf("%s.work", prepare->server.directory);
-	if (strcmp(directory, prepare->server.directory) != 0)
+	prepare->new_server.bindir = prepare->env.new_bindir;
+	prepare->work_dir = psprintf("%s.work", prepare->new_server.directory);
+	if (strcmp(directory, prepare->new_server.directory) != 0)
 	{
-		if (!go_back(prepare, turn))
+		if (!roll_back_upgrade(prepare, turn))
 			return EXIT_DEGRADED;
 		if (!back)
 			pg_log_info("the upgrade was interrupted: run the command again to begin it again");
 		return back ? EXIT_FINE : EXIT_DEGRADED;
 	}
 	if (!back)
-		return complete(prepare, turn, 0);
-	if (is_untouched(prepare))
-		return withdraw(prepare, turn) ? EXIT_FINE : EXIT_DEGRADED;
-	pg_log_error("PostgreSQL %d has started: there is no way back", prepare->major.release);
+		return start_new_server_and_finish(prepare, turn, 0);
+	if (new_server_never_started(prepare))
+		return roll_back_after_pg_upgrade(prepare, turn) ? EXIT_FINE : EXIT_DEGRADED;
+	pg_log_error("PostgreSQL %d has started: there is no way back", prepare->env.new_version);
 	return EXIT_DEGRADED;
 }

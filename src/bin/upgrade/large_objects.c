@@ -8,7 +8,7 @@
 #include "prepare.h"
 
 /* A line for each: what it has, and who may use it. */
-#define DIGESTS \
+#define LARGE_OBJECT_DIGESTS_SQL \
 "(SELECT m.oid, pg_catalog.concat_ws(' ', m.lomowner::pg_catalog.regrole, m.lomacl," \
 "  pg_catalog.obj_description(m.oid, 'pg_largeobject')," \
 "  (SELECT pg_catalog.sum(pg_catalog.hashtextextended(pg_catalog.encode(l.data, 'hex'), l.pageno))" \
@@ -16,11 +16,11 @@
 " FROM pg_catalog.pg_largeobject_metadata m)"
 
 static PGresult *
-find_different(PGconn *from, PGconn *to)
+find_differing_large_objects(PGconn *from, PGconn *to)
 {
 	PGresult   *rows = sql_get_rows(from, "SELECT coalesce(pg_catalog.array_agg(d.id), '{}') AS ids,"
 									" coalesce(pg_catalog.array_agg(d.digest), '{}') AS digests"
-									" FROM " DIGESTS " AS d (id, digest)");
+									" FROM " LARGE_OBJECT_DIGESTS_SQL " AS d (id, digest)");
 	const char *values[2];
 	PGresult   *different;
 
@@ -30,7 +30,7 @@ find_different(PGconn *from, PGconn *to)
 	values[1] = result_field(rows, 0, "digests");
 	different = query_checked(to, "SELECT coalesce(f.id, t.id) AS id, f.id IS NULL AS gone"
 						 " FROM ROWS FROM (pg_catalog.unnest($1::oid[]), pg_catalog.unnest($2::text[]))"
-						 "  AS f (id, digest) FULL JOIN " DIGESTS " AS t (id, digest) ON t.id = f.id"
+						 "  AS f (id, digest) FULL JOIN " LARGE_OBJECT_DIGESTS_SQL " AS t (id, digest) ON t.id = f.id"
 						 " WHERE f.digest IS DISTINCT FROM t.digest ORDER BY 1", 2, values, STATEMENT_TIMEOUT_MS);
 	PQclear(rows);
 	return different;
@@ -38,7 +38,7 @@ find_different(PGconn *from, PGconn *to)
 
 /* And its comment.  The roles are there already (schema_diff.c). */
 static bool
-copy_rights(PGconn *from, PGconn *to, const char *id)
+copy_large_object_metadata(PGconn *from, PGconn *to, const char *id)
 {
 	static const char question[] =
 		"SELECT pg_catalog.format('ALTER LARGE OBJECT %s OWNER TO %s', oid, lomowner::pg_catalog.regrole),"
@@ -55,13 +55,13 @@ copy_rights(PGconn *from, PGconn *to, const char *id)
 }
 
 static bool
-copy_one(PGconn *from, PGconn *to, const char *id)
+copy_large_object(PGconn *from, PGconn *to, const char *id)
 {
 	PGresult   *row = query_checked(from, "SELECT pg_catalog.lo_get($1::oid) AS data", 1, &id, STATEMENT_TIMEOUT_MS);
 	const char *values[2] = {id, row != NULL ? result_field(row, 0, "data") : NULL};
 	PGresult   *made = values[1] == NULL ? NULL :
 		query_checked(to, "SELECT pg_catalog.lo_from_bytea($1::oid, $2::bytea)", 2, values, STATEMENT_TIMEOUT_MS);
-	bool		done = made != NULL && copy_rights(from, to, id);
+	bool		done = made != NULL && copy_large_object_metadata(from, to, id);
 
 	PQclear(row);
 	PQclear(made);
@@ -69,32 +69,32 @@ copy_one(PGconn *from, PGconn *to, const char *id)
 }
 
 static bool
-remove_one(PGconn *to, const char *id)
+unlink_large_object(PGconn *to, const char *id)
 {
 	return sql_exec(to, psprintf("SELECT pg_catalog.lo_unlink(oid) FROM pg_catalog.pg_largeobject_metadata"
 									" WHERE oid = %s", id));
 }
 
 bool
-large_objects_take(PGconn *from, PGconn *to)
+sync_large_objects(PGconn *from, PGconn *to)
 {
 	PGresult   *rows;
 	bool		done;
 
-	if (sql_get_value(from, MANY_LARGE_OBJECTS) != NULL)
+	if (sql_get_value(from, TOO_MANY_LARGE_OBJECTS_SQL) != NULL)
 	{
 		pg_log_error("database \"%s\" has too many large objects to copy them while clients wait", PQdb(from));
 		pg_log_error_hint("Use --in-place, after --remove.");
 		return false;
 	}
-	rows = find_different(from, to);
+	rows = find_differing_large_objects(from, to);
 	done = rows != NULL;
 	for (int i = 0; done && i < PQntuples(rows) && !interrupted(); i++)
 	{
 		const char *id = PQgetvalue(rows, i, 0);
 
-		done = sql_exec(to, "BEGIN") && remove_one(to, id) &&
-			(is_true(PQgetvalue(rows, i, 1)) || copy_one(from, to, id)) &&
+		done = sql_exec(to, "BEGIN") && unlink_large_object(to, id) &&
+			(is_true(PQgetvalue(rows, i, 1)) || copy_large_object(from, to, id)) &&
 			sql_exec(to, "COMMIT");
 	}
 	PQclear(rows);

@@ -12,10 +12,10 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#define SHARES_MAX		8
+#define PARALLEL_PROCESSES_MAX		8
 
 static bool
-ended_well(pid_t child)
+wait_for_child_success(pid_t child)
 {
 	int			status;
 
@@ -28,11 +28,11 @@ ended_well(pid_t child)
 }
 
 bool
-shares_run(int databases, Share run, const void *job)
+run_job_in_parallel(int databases, ParallelJobFunc run, const void *job)
 {
 	pid_t		parent = getpid();
-	pid_t		children[SHARES_MAX];
-	int			count = Max(1, Min(databases, SHARES_MAX));
+	pid_t		children[PARALLEL_PROCESSES_MAX];
+	int			count = Max(1, Min(databases, PARALLEL_PROCESSES_MAX));
 	bool		done;
 
 	(void) fflush(NULL);
@@ -49,6 +49,6 @@ shares_run(int databases, Share run, const void *job)
 	}
 	done = run(0, count, job);
 	for (int i = 1; i < count; i++)
-		done &= children[i] > 0 ? ended_well(children[i]) : run(i, count, job);
+		done &= children[i] > 0 ? wait_for_child_success(children[i]) : run(i, count, job);
 	return done;
 }

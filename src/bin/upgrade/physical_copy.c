@@ -15,7 +15,7 @@
 
 /* Each goes beside the one that it is a copy of, unless --tablespace-mapping names a place. */
 static bool
-read_tablespaces(Prepare *prepare, PGconn *source)
+build_tablespace_mappings(UpgradeState *prepare, PGconn *source)
 {
 	Clone	   *clone = &prepare->clone;
 	PGresult   *rows = sql_get_rows(source, "SELECT spcname AS name, l AS location FROM "
@@ -34,7 +34,7 @@ read_tablespaces(Prepare *prepare, PGconn *source)
 			if (clone->place_count == PLACES_MAX || clone->passed.count == FORWARDED_OPTIONS_MAX)
 				pg_fatal("too many tablespaces");
 			clone->place_count++;
-			*place = (Place) {.there = there,.here = psprintf("%s.%d", there, prepare->major.release)};
+			*place = (Place) {.there = there,.here = psprintf("%s.%d", there, prepare->env.new_version)};
 		}
 		place->name = pg_strdup(result_field(rows, i, "name"));
 		clone->passed.arguments[clone->passed.count++] = room_mapping(there, place->here);
@@ -53,7 +53,7 @@ drop_copy_slot(PGconn *source)
 }
 
 bool
-copy_make(Prepare *prepare)
+physical_copy_create(UpgradeState *prepare)
 {
 	Clone	   *clone = &prepare->clone;
 	PGconn	   *source;
@@ -61,25 +61,25 @@ copy_make(Prepare *prepare)
 
 	if (clone_is_there(clone))
 		return true;
-	source = access_source(prepare);
-	place_remove(clone->server.directory);	/* what a run has left that was killed */
-	ready = source != NULL && read_tablespaces(prepare, source) && drop_copy_slot(source) &&
-		clone_read_settings(clone, prepare->major.leader) && room_check(clone, false) &&
+	source = upgrade_role_connect_local(prepare);
+	remove_directory_tree(clone->server.directory);	/* what a run has left that was killed */
+	ready = source != NULL && build_tablespace_mappings(prepare, source) && drop_copy_slot(source) &&
+		clone_read_settings(clone, prepare->env.leader) && room_check(clone, false) &&
 		room_make(clone);
 	PQfinish(source);
 	if (!ready)
 		return false;
 	clone->passed.arguments[clone->passed.count++] = "--create-slot";
 	clone->passed.arguments[clone->passed.count++] = "--slot=" UPGRADE_NAME;
-	printf("copying \"%s\" to %s\n", prepare->local->name, clone->server.directory);
-	return clone_copy(clone, access_token(prepare));
+	printf("copying \"%s\" to %s\n", prepare->local_member->name, clone->server.directory);
+	return clone_copy(clone, upgrade_role_build_token(prepare));
 }
 
 /* ---- recovery --------------------------------------------------------------------------- */
 
 /* Nothing of the member's configuration: this server has no clients, and no workers of others. */
 static void
-configure(const Prepare *prepare)
+write_recovery_config(const UpgradeState *prepare)
 {
 	const char *directory = prepare->clone.server.directory;
 	PQExpBuffer text = createPQExpBuffer();
@@ -87,54 +87,54 @@ configure(const Prepare *prepare)
 
 	settings_add(&settings, "listen_addresses", "");
 	settings_add(&settings, "port", DEF_PGPORT_STR);	/* $PGPORT would be its default */
-	settings_add(&settings, "unix_socket_directories", prepare->sockets);
+	settings_add(&settings, "unix_socket_directories", prepare->socket_dir);
 	settings_add(&settings, "unix_socket_permissions", "0700");
 	settings_add(&settings, "hot_standby", "off");
 	settings_add(&settings, "autovacuum", "off");
 	settings_add(&settings, "max_logical_replication_workers", "0");
 	settings_add(&settings, "max_prepared_transactions",
-				 sql_get_value(prepare->major.leader, "SELECT pg_catalog.current_setting("
+				 sql_get_value(prepare->env.leader, "SELECT pg_catalog.current_setting("
 							   "'max_prepared_transactions')"));
 	settings_add(&settings, "max_locks_per_transaction", "1024");
 	settings_add(&settings, "primary_conninfo",
-				 psprintf("%s passfile='%s'", access_source_conninfo(prepare),
-						  prepare_path(prepare->work, UPGRADE_PASSFILE)));
+				 psprintf("%s passfile='%s'", upgrade_role_local_conninfo(prepare),
+						  path_join(prepare->work_dir, UPGRADE_PASSFILE)));
 	settings_add(&settings, "primary_slot_name", UPGRADE_NAME);
-	settings_add(&settings, "recovery_target_lsn", prepare->position);
+	settings_add(&settings, "recovery_target_lsn", prepare->start_lsn);
 	settings_add(&settings, "recovery_target_inclusive", "off");
 	settings_add(&settings, "recovery_target_action", "promote");
 	conf_append(text, &settings);
-	file_write(prepare_path(directory, "postgresql.conf"), text->data);
-	file_write(prepare_path(directory, "postgresql.auto.conf"), "");
-	file_write(prepare_path(directory, "pg_hba.conf"), "local all all trust\n");
-	file_write(prepare_path(directory, "pg_ident.conf"), "");
+	file_write(path_join(directory, "postgresql.conf"), text->data);
+	file_write(path_join(directory, "postgresql.auto.conf"), "");
+	file_write(path_join(directory, "pg_hba.conf"), "local all all trust\n");
+	file_write(path_join(directory, "pg_ident.conf"), "");
 	destroyPQExpBuffer(text);
 }
 
 /* Only the owner of these files can reach its socket. */
 static PGconn *
-copy_session(const Prepare *prepare, const char *database)
+connect_to_physical_copy(const UpgradeState *prepare, const char *database)
 {
-	return session_at(prepare->sockets, DEF_PGPORT_STR, prepare->owner, database,
-					  PQserverVersion(prepare->major.leader) / 10000);
+	return connect_superuser_local(prepare->socket_dir, DEF_PGPORT_STR, prepare->bootstrap_superuser, database,
+					  PQserverVersion(prepare->env.leader) / 10000);
 }
 
 /* Its receiver would try again for ever. */
 static bool
-has_room(const Prepare *prepare)
+check_log_for_disk_full(const UpgradeState *prepare)
 {
-	char	   *log = file_read_if_possible(prepare_path(prepare->clone.server.directory, "server.log"));
+	char	   *log = file_read_if_possible(path_join(prepare->clone.server.directory, "server.log"));
 	bool		full = log != NULL && strstr(log, strerror(ENOSPC)) != NULL;
 
 	free(log);
 	if (full)
-		pg_log_error("the disk of \"%s\" is full", prepare->work);
+		pg_log_error("the disk of \"%s\" is full", prepare->work_dir);
 	return !full;
 }
 
 /* Until it has ended its recovery; false when it has ended altogether. */
 static bool
-wait_until_there(const Prepare *prepare)
+wait_for_recovery_end(const UpgradeState *prepare)
 {
 	const char *directory = prepare->clone.server.directory;
 	char	   *host;
@@ -146,16 +146,16 @@ wait_until_there(const Prepare *prepare)
 
 		if (status != NULL && strncmp(status, "ready", 5) == 0)
 			return true;
-		if (!has_room(prepare))
+		if (!check_log_for_disk_full(prepare))
 		{
 			(void) server_stop(&prepare->clone.server);
 			return false;
 		}
 		pg_usleep(200 * 1000);
 	}
-	if (!interrupted() && has_room(prepare))
+	if (!interrupted() && check_log_for_disk_full(prepare))
 	{
-		pg_log_error("the copy could not replay up to %s", prepare->position);
+		pg_log_error("the copy could not replay up to %s", prepare->start_lsn);
 		pg_log_error_hint("See \"%s/server.log\".", directory);
 	}
 	return false;
@@ -163,12 +163,12 @@ wait_until_there(const Prepare *prepare)
 
 /* ---- what must not come along ----------------------------------------------------------- */
 
-#define OF_EXTENSION(table) \
+#define WHERE_EXTENSION_HAS_TABLE(table) \
 " WHERE pg_catalog.to_regclass('quorum." table "') IS NOT NULL AND EXISTS" \
 " (SELECT FROM pg_catalog.pg_extension WHERE extname = 'pg_quorum')"
 
 /* What a cluster notes there is meant for its own members: the copy does not follow it. */
-#define OWN_TABLES \
+#define FROM_CLUSTER_LOCAL_TABLES \
 " FROM pg_catalog.unnest(ARRAY['setting_values', 'hba_rules', 'restart_steps', 'rotation']) AS name," \
 " LATERAL pg_catalog.to_regclass('quorum.' || name) AS t WHERE t IS NOT NULL AND EXISTS" \
 " (SELECT FROM pg_catalog.pg_extension WHERE extname = 'pg_quorum')"
@@ -179,7 +179,7 @@ wait_until_there(const Prepare *prepare)
  * replicated rows have done so already.  Event triggers have, too: one that keeps a journal would
  * write rows here that the other cluster has as well.
  */
-static const char *const of_database[] = {
+static const char *const database_cleanup_sql[] = {
 	"SELECT pg_catalog.format('ROLLBACK PREPARED %L', gid) FROM pg_catalog.pg_prepared_xacts"
 	" WHERE database = pg_catalog.current_database()",
 	"SELECT pg_catalog.format('ALTER SUBSCRIPTION %I DISABLE', subname) FROM pg_catalog.pg_subscription"
@@ -188,19 +188,19 @@ static const char *const of_database[] = {
 	"SELECT pg_catalog.format('ALTER TABLE ONLY %s %s TRIGGER %I', tgrelid::pg_catalog.regclass,"
 	"  CASE tgenabled WHEN 'A' THEN 'ENABLE' ELSE 'DISABLE' END, tgname) FROM pg_catalog.pg_trigger t"
 	" JOIN pg_catalog.pg_class c ON c.oid = t.tgrelid WHERE tgenabled IN ('A', 'R') AND NOT tgisinternal"
-	" AND " OF_USERS,
-	"SELECT pg_catalog.format('ALTER EVENT TRIGGER %I DISABLE', evtname)" EVENT_TRIGGERS,
+	" AND " IS_USER_RELATION,
+	"SELECT pg_catalog.format('ALTER EVENT TRIGGER %I DISABLE', evtname)" FROM_ENABLED_EVENT_TRIGGERS,
 };
 
-static const char *const of_members[] = {
-	"SELECT 'DELETE FROM quorum.restart_steps' " OF_EXTENSION("restart_steps"),
-	"SELECT 'DELETE FROM quorum.rotation' " OF_EXTENSION("rotation"),
+static const char *const clear_member_state_sql[] = {
+	"SELECT 'DELETE FROM quorum.restart_steps' " WHERE_EXTENSION_HAS_TABLE("restart_steps"),
+	"SELECT 'DELETE FROM quorum.rotation' " WHERE_EXTENSION_HAS_TABLE("rotation"),
 	"SELECT 'DELETE FROM quorum.setting_values WHERE member <> '''' OR name ~ ''^(archive|(quorum.)?restore)_'''"
-	OF_EXTENSION("setting_values"),
+	WHERE_EXTENSION_HAS_TABLE("setting_values"),
 };
 
 /* In a database that sets another role the worker would be that one. */
-static const char *const of_worker[] = {
+static const char *const pin_worker_role_sql[] = {
 	"SELECT pg_catalog.format('ALTER ROLE %I IN DATABASE %I SET role = none', r.rolname, d.datname)"
 	" FROM pg_catalog.pg_db_role_setting s JOIN pg_catalog.pg_database d ON d.oid = s.setdatabase"
 	" JOIN pg_catalog.pg_roles r ON r.rolname = CURRENT_USER CROSS JOIN pg_catalog.unnest(s.setconfig) AS one"
@@ -211,32 +211,32 @@ static const char *const of_worker[] = {
  * From 16 on the worker becomes the owner of each table.  It cannot write where that role sees
  * some of the rows only, as with FORCE ROW LEVEL SECURITY, or has taken a right from itself.
  */
-static const char *const of_subscription[] = {
+static const char *const run_as_owner_sql[] = {
 	"SELECT 'ALTER SUBSCRIPTION " UPGRADE_NAME " SET (run_as_owner = true)' FROM pg_catalog.pg_subscription s"
 	" JOIN pg_catalog.pg_database d ON d.oid = s.subdbid WHERE d.datname = pg_catalog.current_database()"
 	" AND s.subname = '" UPGRADE_NAME "' AND pg_catalog.to_jsonb(s) ->> 'subrunasowner' = 'false'"
-	" AND EXISTS (" LIMITED_OWNERS ")",
+	" AND EXISTS (" RESTRICTED_OWNER_TABLES_SQL ")",
 };
 
 /*
  * From 18 on long transactions are applied while they still run, unless told otherwise.  They would
  * keep locks that a command of the schema needs here, and take workers from other databases.
  */
-static const char *const of_pace[] = {
+static const char *const disable_parallel_apply_sql[] = {
 	"SELECT 'ALTER SUBSCRIPTION " UPGRADE_NAME " SET (streaming = on)' FROM pg_catalog.pg_subscription s"
 	" JOIN pg_catalog.pg_database d ON d.oid = s.subdbid WHERE d.datname = pg_catalog.current_database()"
 	" AND s.subname = '" UPGRADE_NAME "' AND pg_catalog.to_jsonb(s) ->> 'substream' = 'p'",
 };
 
-static const char *const of_extension[] = {
+static const char *const skip_triggers_sql[] = {
 	"SELECT pg_catalog.format('CREATE OR REPLACE TRIGGER " UPGRADE_NAME " BEFORE INSERT OR UPDATE OR DELETE"
-	"  ON %s FOR EACH ROW EXECUTE FUNCTION " UPGRADE_NAME ".skip()', t)" OWN_TABLES,
-	"SELECT pg_catalog.format('ALTER TABLE %s ENABLE REPLICA TRIGGER " UPGRADE_NAME "', t)" OWN_TABLES,
+	"  ON %s FOR EACH ROW EXECUTE FUNCTION " UPGRADE_NAME ".skip()', t)" FROM_CLUSTER_LOCAL_TABLES,
+	"SELECT pg_catalog.format('ALTER TABLE %s ENABLE REPLICA TRIGGER " UPGRADE_NAME "', t)" FROM_CLUSTER_LOCAL_TABLES,
 };
 
 /* Runs what these questions answer. */
 static bool
-run_answers(PGconn *conn, const char *const *questions, size_t count)
+run_generated_commands(PGconn *conn, const char *const *questions, size_t count)
 {
 	for (size_t i = 0; i < count; i++)
 	{
@@ -254,17 +254,17 @@ run_answers(PGconn *conn, const char *const *questions, size_t count)
 
 /* Tables of the extension have triggers that keep out what is replicated. */
 bool
-copy_forget_members(PGconn *conn)
+clear_old_member_state(PGconn *conn)
 {
 	return sql_exec(conn, "SET session_replication_role = origin") &&
-		run_answers(conn, of_members, lengthof(of_members)) &&
+		run_generated_commands(conn, clear_member_state_sql, lengthof(clear_member_state_sql)) &&
 		sql_exec(conn, "RESET session_replication_role");
 }
 
 bool
-copy_keep_role(PGconn *conn)
+subscriber_pin_worker_role(PGconn *conn)
 {
-	return run_answers(conn, of_worker, lengthof(of_worker));
+	return run_generated_commands(conn, pin_worker_role_sql, lengthof(pin_worker_role_sql));
 }
 
 /*
@@ -272,30 +272,30 @@ copy_keep_role(PGconn *conn)
  * takes a right from himself later must not make the worker run his functions as a superuser.
  */
 bool
-copy_keep_rights(PGconn *conn, bool is_new)
+subscriber_set_apply_options(PGconn *conn, bool is_new)
 {
-	return run_answers(conn, of_pace, lengthof(of_pace)) &&
-		(!is_new || run_answers(conn, of_subscription, lengthof(of_subscription)));
+	return run_generated_commands(conn, disable_parallel_apply_sql, lengthof(disable_parallel_apply_sql)) &&
+		(!is_new || run_generated_commands(conn, run_as_owner_sql, lengthof(run_as_owner_sql)));
 }
 
 bool
-copy_keep_own_tables(PGconn *conn)
+subscriber_protect_extension_tables(PGconn *conn)
 {
-	return copy_keep_role(conn) && run_answers(conn, of_extension, lengthof(of_extension));
+	return subscriber_pin_worker_role(conn) && run_generated_commands(conn, skip_triggers_sql, lengthof(skip_triggers_sql));
 }
 
 static bool
-clean_database(PGconn *conn)
+prepare_copied_database(PGconn *conn)
 {
-	return triggers_note(conn) && run_answers(conn, of_database, lengthof(of_database)) &&
-		copy_forget_members(conn) && copy_keep_own_tables(conn);
+	return triggers_record_suspended(conn) && run_generated_commands(conn, database_cleanup_sql, lengthof(database_cleanup_sql)) &&
+		clear_old_member_state(conn) && subscriber_protect_extension_tables(conn);
 }
 
 /* pg_upgrade wants to connect to each database. */
 static bool
-clean(const Prepare *prepare)
+prepare_all_copied_databases(const UpgradeState *prepare)
 {
-	PGconn	   *conn = copy_session(prepare, "template1");
+	PGconn	   *conn = connect_to_physical_copy(prepare, "template1");
 	PGresult   *rows = conn == NULL ? NULL :
 		sql_get_rows(conn, "SELECT datname, datallowconn, datconnlimit = -2 FROM pg_catalog.pg_database"
 					 " WHERE datname <> 'template0'");
@@ -308,14 +308,14 @@ clean(const Prepare *prepare)
 
 		if (is_true(PQgetvalue(rows, i, 2)))
 		{
-			done = sql_exec(conn, psprintf("DROP DATABASE %s", session_name(conn, name)));
+			done = sql_exec(conn, psprintf("DROP DATABASE %s", escape_identifier(conn, name)));
 			continue;
 		}
 		if (!is_true(PQgetvalue(rows, i, 1)))
 			done = sql_exec(conn, psprintf("ALTER DATABASE %s ALLOW_CONNECTIONS true",
-											  session_name(conn, name)));
-		other = done ? copy_session(prepare, name) : NULL;
-		done = other != NULL && clean_database(other);
+											  escape_identifier(conn, name)));
+		other = done ? connect_to_physical_copy(prepare, name) : NULL;
+		done = other != NULL && prepare_copied_database(other);
 		PQfinish(other);
 	}
 	PQclear(rows);
@@ -324,7 +324,7 @@ clean(const Prepare *prepare)
 }
 
 bool
-copy_recover(Prepare *prepare)
+physical_copy_recover_to_start_lsn(UpgradeState *prepare)
 {
 	const LocalServer *server = &prepare->clone.server;
 	char	   *host;
@@ -333,12 +333,12 @@ copy_recover(Prepare *prepare)
 
 	if (server_address(server->directory, &host, &port) && !server_stop(server))
 		return false;
-	configure(prepare);
-	(void) unlink(prepare_path(server->directory, "server.log"));	/* has_room() reads it */
-	printf("the copy replays up to %s\n", prepare->position);
-	if (!server_start(server) || !wait_until_there(prepare) || !clean(prepare))
+	write_recovery_config(prepare);
+	(void) unlink(path_join(server->directory, "server.log"));	/* check_log_for_disk_full() reads it */
+	printf("the copy replays up to %s\n", prepare->start_lsn);
+	if (!server_start(server) || !wait_for_recovery_end(prepare) || !prepare_all_copied_databases(prepare))
 		return false;
-	source = access_source(prepare);
+	source = upgrade_role_connect_local(prepare);
 	if (source != NULL)
 		(void) drop_copy_slot(source);
 	PQfinish(source);
@@ -348,7 +348,7 @@ copy_recover(Prepare *prepare)
 /* ---- away with it ----------------------------------------------------------------------- */
 
 bool
-copy_remove(const Prepare *prepare)
+physical_copy_remove(const UpgradeState *prepare)
 {
 	const LocalServer *server = &prepare->clone.server;
 	char	   *host;
@@ -356,9 +356,9 @@ copy_remove(const Prepare *prepare)
 
 	if (server_address(server->directory, &host, &port) && !server_stop(server))
 		return false;
-	if (!drop_copy_slot(prepare->local->endpoint->conn))
+	if (!drop_copy_slot(prepare->local_member->endpoint->conn))
 		return false;
-	place_remove_tablespaces(server->directory, "PG_*", true);
-	place_remove(prepare->work);
+	remove_tablespace_version_dirs(server->directory, "PG_*", true);
+	remove_directory_tree(prepare->work_dir);
 	return true;
 }

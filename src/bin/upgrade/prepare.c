@@ -13,79 +13,79 @@
 
 #include "bin/cluster/leader.h"
 
-#define REPLAYING		"replaying"	/* a file in work: the copy may be at P … */
-#define REPLAYED		"replayed"	/* … and is there, and clean */
-#define SOCKET_LENGTH	80		/* of a directory: the whole path has 107 bytes */
+#define RECOVERY_STARTED_FILE		"replaying"	/* a file in work: the copy may be at P … */
+#define RECOVERY_DONE_FILE		"replayed"	/* … and is there, and clean */
+#define SOCKET_DIR_LENGTH_MAX	80		/* of a directory: the whole path has 107 bytes */
 
 /* ---- what it begins with ---------------------------------------------------------------- */
 
 /* Two runs at a time would remove each other's files.  The lock ends with the process. */
 bool
-prepare_lock(const Prepare *prepare)
+upgrade_acquire_lock(const UpgradeState *prepare)
 {
-	int			fd = open(prepare->major.server.directory, O_RDONLY | O_CLOEXEC);
+	int			fd = open(prepare->env.old_server.directory, O_RDONLY | O_CLOEXEC);
 
 	if (fd >= 0 && flock(fd, LOCK_EX | LOCK_NB) == 0)
 		return true;
 	pg_log_error(fd < 0 ? "could not open directory \"%s\": %m" :
-				 "another upgrade of \"%s\" is under way", prepare->major.server.directory);
+				 "another upgrade of \"%s\" is under way", prepare->env.old_server.directory);
 	return false;
 }
 
-static char *short_sockets;
+static char *temp_socket_dir;
 
 /* A server that is left keeps the directory. */
 static void
-remove_short_sockets(void)
+remove_temp_socket_dir(void)
 {
-	(void) rmdir(short_sockets);
+	(void) rmdir(temp_socket_dir);
 }
 
 /* Where others may write, one that is there may be theirs, or of a run that was killed. */
 static const char *
-make_short_sockets(void)
+create_temp_socket_dir(void)
 {
-	if (short_sockets != NULL)
-		return short_sockets;
-	short_sockets = psprintf("/tmp/pg_quorum-%d-XXXXXX", (int) getpid());
-	if (mkdtemp(short_sockets) == NULL)
-		pg_fatal("could not create directory \"%s\": %m", short_sockets);
-	atexit(remove_short_sockets);
-	return short_sockets;
+	if (temp_socket_dir != NULL)
+		return temp_socket_dir;
+	temp_socket_dir = psprintf("/tmp/pg_quorum-%d-XXXXXX", (int) getpid());
+	if (mkdtemp(temp_socket_dir) == NULL)
+		pg_fatal("could not create directory \"%s\": %m", temp_socket_dir);
+	atexit(remove_temp_socket_dir);
+	return temp_socket_dir;
 }
 
 /* The socket of a server that is in work is for this user alone. */
 static void
-make_sockets(Prepare *prepare)
+create_socket_dir(UpgradeState *prepare)
 {
-	char	   *directory = prepare_path(prepare->work, "s");
+	char	   *directory = path_join(prepare->work_dir, "s");
 
-	if (strlen(directory) > SOCKET_LENGTH)
-		prepare->sockets = make_short_sockets();
+	if (strlen(directory) > SOCKET_DIR_LENGTH_MAX)
+		prepare->socket_dir = create_temp_socket_dir();
 	else if (mkdir(directory, S_IRWXU) == 0 || errno == EEXIST)
-		prepare->sockets = directory;
+		prepare->socket_dir = directory;
 	else
 		pg_fatal("could not create directory \"%s\": %m", directory);
 }
 
 void
-prepare_make_work(Prepare *prepare)
+upgrade_create_work_dir(UpgradeState *prepare)
 {
-	char	   *parent = pg_strdup(prepare->work);
+	char	   *parent = pg_strdup(prepare->work_dir);
 
 	/* Debian has a directory for each release, with the first server that it makes there. */
 	get_parent_directory(parent);
 	(void) pg_mkdir_p(parent, S_IRWXU);
-	if (mkdir(prepare->work, S_IRWXU) != 0 && errno != EEXIST)
-		pg_fatal("could not create directory \"%s\": %m", prepare->work);
-	if (!place_exists(prepare->work, UPGRADE_MARK))
-		file_write(prepare_path(prepare->work, UPGRADE_MARK), "");
-	make_sockets(prepare);
+	if (mkdir(prepare->work_dir, S_IRWXU) != 0 && errno != EEXIST)
+		pg_fatal("could not create directory \"%s\": %m", prepare->work_dir);
+	if (!exists_in_directory(prepare->work_dir, UPGRADE_MARKER_FILE))
+		file_write(path_join(prepare->work_dir, UPGRADE_MARKER_FILE), "");
+	create_socket_dir(prepare);
 }
 
 /* The member that runs in the directory; its quorum address is that of the host. */
 static bool
-find_local(Prepare *prepare)
+find_local_member(UpgradeState *prepare)
 {
 	Survey	   *survey = prepare->survey;
 
@@ -94,23 +94,23 @@ find_local(Prepare *prepare)
 		const Member *member = &survey->members[i];
 
 		if (member->endpoint == &survey->endpoints.list[0] && member->endpoint->error == NULL)
-			prepare->local = member;
+			prepare->local_member = member;
 	}
-	if (prepare->local != NULL && prepare->local->pg_port != NULL && survey->leader != NULL)
+	if (prepare->local_member != NULL && prepare->local_member->pg_port != NULL && survey->leader != NULL)
 		return true;
 	pg_log_error("the server in \"%s\" does not answer as a member of a cluster with a leader",
-				 prepare->major.server.directory);
+				 prepare->env.old_server.directory);
 	pg_log_error_hint("See \"%s\".", command_line_for_hint("status"));
 	return false;
 }
 
 /* It may be elsewhere, as Debian has it: the copy takes rules and certificates from there. */
 static void
-find_configuration(Prepare *prepare)
+detect_old_config_directory(UpgradeState *prepare)
 {
-	LocalServer *server = &prepare->major.server;
-	char	   *file = place_exists(server->directory, "postgresql.conf") ? NULL :
-		sql_get_value(prepare->local->endpoint->conn, "SHOW config_file");
+	LocalServer *server = &prepare->env.old_server;
+	char	   *file = exists_in_directory(server->directory, "postgresql.conf") ? NULL :
+		sql_get_value(prepare->local_member->endpoint->conn, "SHOW config_file");
 
 	if (file == NULL)
 		return;
@@ -120,12 +120,12 @@ find_configuration(Prepare *prepare)
 
 /* Clients and new members find the new server where the old one was. */
 static void
-take_address_of_member(Prepare *prepare)
+reuse_old_member_address(UpgradeState *prepare)
 {
-	char	   *address = sql_get_value(prepare->local->endpoint->conn, "SHOW quorum.address");
+	char	   *address = sql_get_value(prepare->local_member->endpoint->conn, "SHOW quorum.address");
 	char	   *host;
 
-	prepare->port = atoi(prepare->local->pg_port);
+	prepare->port = atoi(prepare->local_member->pg_port);
 	if (address != NULL && address[0] != '\0' &&
 		split_address(address, &host, &prepare->quorum_port))
 		prepare->host = host;
@@ -133,9 +133,9 @@ take_address_of_member(Prepare *prepare)
 
 /* Of a server that an earlier run has made, unless its user says otherwise now. */
 static void
-recall_address(Prepare *prepare)
+load_new_server_address(UpgradeState *prepare)
 {
-	const char *directory = prepare->server.directory;
+	const char *directory = prepare->new_server.directory;
 	char	   *port = config_system_value(directory, "port");
 	char	   *address = config_system_value(directory, "quorum.address");
 	char	   *host;
@@ -148,65 +148,65 @@ recall_address(Prepare *prepare)
 }
 
 bool
-prepare_open(Prepare *prepare)
+upgrade_init_state(UpgradeState *prepare)
 {
 	CommonOptions		lookup = prepare->common;
 	char	   *super;
 
-	if (!prepare_lock(prepare))
+	if (!upgrade_acquire_lock(prepare))
 		return false;
 	lookup.username = NULL;		/* members look at each other as themselves */
 	prepare->survey = survey_collect(&lookup);
-	if (!find_local(prepare))
+	if (!find_local_member(prepare))
 		return false;
-	find_configuration(prepare);
-	super = sql_get_value(prepare->major.leader, "SELECT pg_catalog.current_setting('is_superuser')");
+	detect_old_config_directory(prepare);
+	super = sql_get_value(prepare->env.leader, "SELECT pg_catalog.current_setting('is_superuser')");
 	if (super == NULL || strcmp(super, "on") != 0)
 	{
-		pg_log_error("role \"%s\" is no superuser", PQuser(prepare->major.leader));
+		pg_log_error("role \"%s\" is no superuser", PQuser(prepare->env.leader));
 		pg_log_error_hint("Connect as a superuser with -U.");
 		return false;
 	}
-	prepare->owner = sql_get_value(prepare->major.leader, "SELECT rolname FROM pg_catalog.pg_roles"
+	prepare->bootstrap_superuser = sql_get_value(prepare->env.leader, "SELECT rolname FROM pg_catalog.pg_roles"
 								   " WHERE oid = 10");
-	prepare->database = PQdb(prepare->major.leader);
-	prepare->work = psprintf("%s.work", prepare->server.directory);
-	prepare->clone.server.directory = prepare_path(prepare->work, "copy");
+	prepare->database = PQdb(prepare->env.leader);
+	prepare->work_dir = psprintf("%s.work", prepare->new_server.directory);
+	prepare->clone.server.directory = path_join(prepare->work_dir, "copy");
 	prepare->clone.name = UPGRADE_NAME;
-	prepare->clone.leader_host = prepare->local->host;
-	prepare->clone.leader_port = prepare->local->pg_port;
-	if (prepare->major.in_place)
-		take_address_of_member(prepare);
-	else if (place_exists(prepare->server.directory, UPGRADE_MARK))
-		recall_address(prepare);
+	prepare->clone.leader_host = prepare->local_member->host;
+	prepare->clone.leader_port = prepare->local_member->pg_port;
+	if (prepare->env.in_place)
+		reuse_old_member_address(prepare);
+	else if (exists_in_directory(prepare->new_server.directory, UPGRADE_MARKER_FILE))
+		load_new_server_address(prepare);
 	if (prepare->port == 0)
-		prepare->port = atoi(prepare->local->pg_port) + 1;
+		prepare->port = atoi(prepare->local_member->pg_port) + 1;
 	if (prepare->host == NULL)
-		prepare->host = prepare->local->host;
+		prepare->host = prepare->local_member->host;
 	if (prepare->quorum_port == 0)
 		prepare->quorum_port = default_quorum_port(prepare->port);
-	prepare->name = prepare->local->name;
-	return sql_exec(prepare->major.leader, "SET client_min_messages = warning") &&
-		publish_read_databases(prepare);
+	prepare->member_name = prepare->local_member->name;
+	return sql_exec(prepare->env.leader, "SET client_min_messages = warning") &&
+		publisher_load_databases(prepare);
 }
 
 /* By an earlier run, which has looked for what is in the way. */
 bool
-prepare_is_begun(const Prepare *prepare)
+upgrade_copy_is_started(const UpgradeState *prepare)
 {
-	return place_exists(prepare->server.directory, UPGRADE_MARK) ||
-		place_exists(psprintf("%s.work", prepare->server.directory), UPGRADE_MARK);
+	return exists_in_directory(prepare->new_server.directory, UPGRADE_MARKER_FILE) ||
+		exists_in_directory(psprintf("%s.work", prepare->new_server.directory), UPGRADE_MARKER_FILE);
 }
 
 /* ---- the steps -------------------------------------------------------------------------- */
 
 /* P of an earlier run, which it has noted before the copy began to replay. */
 static void
-recall_position(Prepare *prepare, const char *directory)
+load_start_lsn(UpgradeState *prepare, const char *directory)
 {
-	char	   *text = file_read(prepare_path(directory, UPGRADE_MARK));
+	char	   *text = file_read(path_join(directory, UPGRADE_MARKER_FILE));
 
-	prepare->position = text != NULL && text[0] != '\0' && text[0] != '\n' ?
+	prepare->start_lsn = text != NULL && text[0] != '\0' && text[0] != '\n' ?
 		pnstrdup(text, strcspn(text, "\n")) : NULL;
 }
 
@@ -215,26 +215,26 @@ recall_position(Prepare *prepare, const char *directory)
  * use for them: what was committed between the two would be missing.
  */
 static bool
-find_position(Prepare *prepare)
+reuse_or_create_slots(UpgradeState *prepare)
 {
-	recall_position(prepare, prepare->work);
-	if (prepare->position != NULL && publish_has_slots(prepare, prepare->position))
+	load_start_lsn(prepare, prepare->work_dir);
+	if (prepare->start_lsn != NULL && publisher_has_all_slots(prepare, prepare->start_lsn))
 		return true;
-	if (place_exists(prepare->work, REPLAYING))
+	if (exists_in_directory(prepare->work_dir, RECOVERY_STARTED_FILE))
 	{
 		printf("the slots of an earlier run are gone: beginning again\n");
-		if (!copy_remove(prepare))
+		if (!physical_copy_remove(prepare))
 			return false;
-		prepare_make_work(prepare);
-		if (!access_make(prepare) || !copy_make(prepare))
+		upgrade_create_work_dir(prepare);
+		if (!upgrade_role_create(prepare) || !physical_copy_create(prepare))
 			return false;
 	}
 	/* Not for a moment may the old position stand there beside new slots. */
-	file_write(prepare_path(prepare->work, UPGRADE_MARK), "");
-	if (!publish_make_slots(prepare))
+	file_write(path_join(prepare->work_dir, UPGRADE_MARKER_FILE), "");
+	if (!publisher_create_slots(prepare))
 		return false;
-	file_write(prepare_path(prepare->work, UPGRADE_MARK), psprintf("%s\n", prepare->position));
-	printf("the slots begin at %s\n", prepare->position);
+	file_write(path_join(prepare->work_dir, UPGRADE_MARKER_FILE), psprintf("%s\n", prepare->start_lsn));
+	printf("the slots begin at %s\n", prepare->start_lsn);
 	return true;
 }
 
@@ -243,15 +243,15 @@ find_position(Prepare *prepare)
  * position up to which the copy replays is known by now, so no later one matters.
  */
 static bool
-has_all_tablespaces(const Prepare *prepare)
+check_copy_has_all_tablespaces(const UpgradeState *prepare)
 {
-	PGresult   *rows = sql_get_rows(prepare->major.leader, "SELECT oid, spcname FROM pg_catalog.pg_tablespace"
+	PGresult   *rows = sql_get_rows(prepare->env.leader, "SELECT oid, spcname FROM pg_catalog.pg_tablespace"
 									" WHERE oid >= 16384");
 	const char *missing = NULL;
 
 	for (int i = 0; rows != NULL && i < PQntuples(rows); i++)
 	{
-		if (!place_exists(prepare->clone.server.directory, psprintf("pg_tblspc/%s", PQgetvalue(rows, i, 0))))
+		if (!exists_in_directory(prepare->clone.server.directory, psprintf("pg_tblspc/%s", PQgetvalue(rows, i, 0))))
 			missing = pg_strdup(PQgetvalue(rows, i, 1));
 	}
 	PQclear(rows);
@@ -261,45 +261,45 @@ has_all_tablespaces(const Prepare *prepare)
 }
 
 static bool
-make_copy(Prepare *prepare)
+create_upgraded_copy(UpgradeState *prepare)
 {
-	prepare_make_work(prepare);
-	if (!access_make(prepare) || !publish_make(prepare) || !copy_make(prepare) ||
-		!find_position(prepare))
+	upgrade_create_work_dir(prepare);
+	if (!upgrade_role_create(prepare) || !publisher_create_publications(prepare) || !physical_copy_create(prepare) ||
+		!reuse_or_create_slots(prepare))
 		return false;
-	if (!place_exists(prepare->work, REPLAYED))
+	if (!exists_in_directory(prepare->work_dir, RECOVERY_DONE_FILE))
 	{
-		if (!place_exists(prepare->work, REPLAYING) && !has_all_tablespaces(prepare))
+		if (!exists_in_directory(prepare->work_dir, RECOVERY_STARTED_FILE) && !check_copy_has_all_tablespaces(prepare))
 			return false;
-		file_write(prepare_path(prepare->work, REPLAYING), "");
-		if (!copy_recover(prepare))
+		file_write(path_join(prepare->work_dir, RECOVERY_STARTED_FILE), "");
+		if (!physical_copy_recover_to_start_lsn(prepare))
 			return false;
-		file_write(prepare_path(prepare->work, REPLAYED), "");
+		file_write(path_join(prepare->work_dir, RECOVERY_DONE_FILE), "");
 	}
-	return convert(prepare);
+	return pg_upgrade_convert_copy(prepare);
 }
 
 /* The new server has links to what it needs of it. */
 static void
-drop_copy(const Prepare *prepare)
+remove_old_version_files(const UpgradeState *prepare)
 {
-	int			release = PQserverVersion(prepare->major.leader) / 10000;
+	int			release = PQserverVersion(prepare->env.leader) / 10000;
 
-	place_remove_tablespaces(prepare->clone.server.directory, psprintf("PG_%d_*", release), false);
-	place_remove(prepare->work);
+	remove_tablespace_version_dirs(prepare->clone.server.directory, psprintf("PG_%d_*", release), false);
+	remove_directory_tree(prepare->work_dir);
 }
 
 static int
-end(const Prepare *prepare, bool done)
+report_result(const UpgradeState *prepare, bool done)
 {
 	char	   *host;
 	char	   *port;
 
-	if (done && server_address(prepare->server.directory, &host, &port))
+	if (done && server_address(prepare->new_server.directory, &host, &port))
 	{
 		printf("PostgreSQL %d on port %s has everything that the cluster has%s, and follows it\n",
-			   prepare->major.release, port,
-			   prepare->missing > 0 ? " but for new databases" : "");
+			   prepare->env.new_version, port,
+			   prepare->missing_database_count > 0 ? " but for new databases" : "");
 		return EXIT_FINE;
 	}
 	if (interrupted())
@@ -314,11 +314,11 @@ end(const Prepare *prepare, bool done)
  * has commands of that time.
  */
 static bool
-bring_roles(const Prepare *prepare)
+catch_up_and_sync_globals(const UpgradeState *prepare)
 {
-	Sides		sides = {0};
-	bool		brought = follow_let_arrive(prepare) && sides_open(prepare, &sides) &&
-		alike_cluster(&sides.old, &sides.new, false);
+	ClusterPair		sides = {0};
+	bool		brought = new_cluster_catch_up_briefly(prepare) && cluster_pair_connect(prepare, &sides) &&
+		sync_global_objects(&sides.old, &sides.new, false);
 
 	PQfinish(sides.old.leader);
 	PQfinish(sides.new.leader);
@@ -326,34 +326,34 @@ bring_roles(const Prepare *prepare)
 }
 
 int
-prepare_run(Prepare *prepare)
+upgrade_prepare_new_cluster(UpgradeState *prepare)
 {
 	bool		done = true;
 
-	prepare->server.bindir = prepare->major.bindir;
-	if (!place_exists(prepare->server.directory, UPGRADE_MARK))
-		done = make_copy(prepare);
+	prepare->new_server.bindir = prepare->env.new_bindir;
+	if (!exists_in_directory(prepare->new_server.directory, UPGRADE_MARKER_FILE))
+		done = create_upgraded_copy(prepare);
 	if (done)
-		drop_copy(prepare);
+		remove_old_version_files(prepare);
 	if (done)
-		recall_position(prepare, prepare->server.directory);
-	done = done && follow_start(prepare) && follow_find_databases(prepare);
+		load_start_lsn(prepare, prepare->new_server.directory);
+	done = done && new_cluster_start(prepare) && exclude_databases_missing_in_copy(prepare);
 	/* After the change it has only been started again, as its host has been. */
-	if (done && follow_is_over(prepare))
+	if (done && cutover_has_started(prepare))
 		return EXIT_FINE;
-	return end(prepare, done && bring_roles(prepare) && collations_renew(prepare) &&
-			   follow_subscribe(prepare) && follow_complete(prepare) &&
-			   follow_tables(prepare, tables_empty) && follow_report(prepare) &&
-			   follow_tables(prepare, follow_copy_tables));
+	return report_result(prepare, done && catch_up_and_sync_globals(prepare) && collations_reindex_if_icu_changed(prepare) &&
+			   new_cluster_subscribe(prepare) && new_cluster_finish_setup(prepare) &&
+			   for_each_database_pair(prepare, table_sync_empty_unsynced) && new_cluster_wait_for_catchup(prepare) &&
+			   for_each_database_pair(prepare, copy_unsynced_tables));
 }
 
 int
-prepare_remove(Prepare *prepare)
+upgrade_remove_copy(UpgradeState *prepare)
 {
-	if (!place_remove_copy(prepare) || !copy_remove(prepare) || !publish_remove(prepare) ||
-		!access_remove(prepare))
-		return end(prepare, false);
+	if (!stop_and_remove_new_server(prepare) || !physical_copy_remove(prepare) || !publisher_drop_upgrade_objects(prepare) ||
+		!upgrade_role_drop(prepare))
+		return report_result(prepare, false);
 	printf("removed: the copy on PostgreSQL %d, and what the cluster kept for it\n",
-		   prepare->major.release);
+		   prepare->env.new_version);
 	return EXIT_FINE;
 }

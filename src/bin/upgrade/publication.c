@@ -6,7 +6,7 @@
  */
 #include "cutover.h"
 
-#define SLOT_MS			(12 * 3600 * 1000)	/* it waits for every transaction that writes now */
+#define CREATE_SLOT_TIMEOUT_MS			(12 * 3600 * 1000)	/* it waits for every transaction that writes now */
 
 /* ---- databases -------------------------------------------------------------------------- */
 
@@ -16,9 +16,9 @@
  * DROP DATABASE was cut short.
  */
 bool
-publish_read_databases(Prepare *prepare)
+publisher_load_databases(UpgradeState *prepare)
 {
-	PGresult   *rows = sql_get_rows(prepare->major.leader, "SELECT datname, oid, NOT datallowconn AS closed"
+	PGresult   *rows = sql_get_rows(prepare->env.leader, "SELECT datname, oid, NOT datallowconn AS closed"
 									" FROM pg_catalog.pg_database WHERE NOT datistemplate AND datconnlimit <> -2 ORDER BY oid");
 
 	if (rows == NULL)
@@ -29,7 +29,7 @@ publish_read_databases(Prepare *prepare)
 		prepare->databases[i] = (Database)
 	{
 		.name = pg_strdup(result_field(rows, i, "datname")),.oid = pg_strdup(result_field(rows, i, "oid")),
-		.closed = is_true(result_field(rows, i, "closed"))
+		.disallows_connections = is_true(result_field(rows, i, "closed"))
 	};
 	PQclear(rows);
 	return true;
@@ -39,65 +39,65 @@ publish_read_databases(Prepare *prepare)
 
 /* One step after the other, in each database that takes connections. */
 static bool
-in_each(const Prepare *prepare, bool (*step) (PGconn *conn))
+for_each_old_database(const UpgradeState *prepare, bool (*step) (PGconn *conn))
 {
 	bool		done = true;
 
 	for (int i = 0; done && i < prepare->database_count; i++)
 	{
 		const Database *database = &prepare->databases[i];
-		PGconn	   *conn = database->closed ? NULL : prepare_session(prepare, database->name);
+		PGconn	   *conn = database->disallows_connections ? NULL : old_cluster_connect(prepare, database->name);
 
-		done = database->closed || (conn != NULL && step(conn));
+		done = database->disallows_connections || (conn != NULL && step(conn));
 		PQfinish(conn);
 	}
 	return done;
 }
 
 static bool
-publish(PGconn *conn)
+publish_database(PGconn *conn)
 {
-	return identity_give(conn) && commands_watch(conn) &&
+	return replica_identity_set_full(conn) && ddl_replication_install(conn) &&
 		(sql_get_value(conn, "SELECT 1 FROM pg_catalog.pg_publication WHERE pubname = '"
 					   UPGRADE_NAME "'") != NULL ||
 		 sql_exec(conn, "CREATE PUBLICATION " UPGRADE_NAME " FOR ALL TABLES"));
 }
 
 bool
-publish_make(const Prepare *prepare)
+publisher_create_publications(const UpgradeState *prepare)
 {
-	return in_each(prepare, publish);
+	return for_each_old_database(prepare, publish_database);
 }
 
 /* ---- slots ------------------------------------------------------------------------------ */
 
 /* By number: a name may have any character, and can be changed. */
 char *
-publish_slot(const Prepare *prepare, const Database *database)
+publisher_slot_name(const UpgradeState *prepare, const Database *database)
 {
-	return psprintf("quorum_to_%d_%s", prepare->major.release, database->oid);
+	return psprintf("quorum_to_%d_%s", prepare->env.new_version, database->oid);
 }
 
 /* Is there one for each database?  position, if not NULL: and none begins behind it. */
 bool
-publish_has_slots(const Prepare *prepare, const char *position)
+publisher_has_all_slots(const UpgradeState *prepare, const char *position)
 {
-	char	   *count = sql_get_value(prepare->major.leader,
+	char	   *count = sql_get_value(prepare->env.leader,
 									  psprintf("SELECT pg_catalog.count(*) FROM pg_catalog.pg_replication_slots"
 											   " WHERE slot_name ~ '^quorum_to_%d_[0-9]+$'"
 											   " AND wal_status IS DISTINCT FROM 'lost' AND confirmed_flush_lsn <= '%s'",
-											   prepare->major.release, position != NULL ? position :
+											   prepare->env.new_version, position != NULL ? position :
 											   "FFFFFFFF/FFFFFFFF"));
 	int			wanted = 0;
 
 	for (int i = 0; i < prepare->database_count; i++)
-		wanted += !prepare->databases[i].closed;
+		wanted += !prepare->databases[i].disallows_connections;
 	return count != NULL && atoi(count) == wanted;
 }
 
 /* reader: its release, as a regular expression. */
 static bool
-drop_slots(const Prepare *prepare, const char *reader)
+drop_upgrade_slots(const UpgradeState *prepare, const char *reader)
 {
 	/* A walsender notices only after a moment that its subscriber has gone. */
 	static const char question[] =
@@ -106,7 +106,7 @@ drop_slots(const Prepare *prepare, const char *reader)
 	static const char drop[] =
 		"SELECT pg_catalog.pg_drop_replication_slot(slot_name) FROM pg_catalog.pg_replication_slots"
 		" WHERE slot_name ~ '^quorum_to_%s_[0-9]+$'";
-	PGconn	   *leader = prepare->major.leader;
+	PGconn	   *leader = prepare->env.leader;
 
 	return sql_exec(leader, psprintf(question, reader)) &&
 		sql_exec(leader, psprintf(drop, reader));
@@ -117,11 +117,11 @@ drop_slots(const Prepare *prepare, const char *reader)
  * at P or behind it.  Recovery ends before the first record from there on, so there has to be one.
  */
 bool
-publish_make_slots(Prepare *prepare)
+publisher_create_slots(UpgradeState *prepare)
 {
-	int			release = PQserverVersion(prepare->major.leader) / 10000;
+	int			release = PQserverVersion(prepare->env.leader) / 10000;
 
-	if (!drop_slots(prepare, psprintf("%d", prepare->major.release)))
+	if (!drop_upgrade_slots(prepare, psprintf("%d", prepare->env.new_version)))
 		return false;
 	printf("making a slot for each database: it begins when every transaction that writes now has ended\n");
 	for (int i = 0; i < prepare->database_count; i++)
@@ -129,64 +129,64 @@ publish_make_slots(Prepare *prepare)
 		const Database *database = &prepare->databases[i];
 		PGconn	   *conn;
 
-		if (database->closed)
+		if (database->disallows_connections)
 			continue;
-		conn = prepare_session(prepare, database->name);
+		conn = old_cluster_connect(prepare, database->name);
 		if (conn == NULL)
 			return false;
-		prepare->position = query_value(conn, psprintf("SELECT lsn FROM pg_catalog."
+		prepare->start_lsn = query_value(conn, psprintf("SELECT lsn FROM pg_catalog."
 													   "pg_create_logical_replication_slot('%s', '%s'%s)",
-													   publish_slot(prepare, database),
+													   publisher_slot_name(prepare, database),
 													   SLOT_PLUGIN(release),
 													   release >= 17 ? ", failover => true" : ""),
-										0, NULL, SLOT_MS);
+										0, NULL, CREATE_SLOT_TIMEOUT_MS);
 		PQfinish(conn);
-		if (prepare->position == NULL)
+		if (prepare->start_lsn == NULL)
 			return false;
 	}
-	return prepare->position != NULL &&
-		sql_get_value(prepare->major.leader, "SELECT pg_catalog.pg_logical_emit_message(true, '"
+	return prepare->start_lsn != NULL &&
+		sql_get_value(prepare->env.leader, "SELECT pg_catalog.pg_logical_emit_message(true, '"
 					  UPGRADE_NAME "', 'behind the copy')") != NULL;
 }
 
 /* ---- away with it ----------------------------------------------------------------------- */
 
 /* What physical_copy.c has set where a subscription works, and what roles had as a name. */
-static const char role_question[] =
+static const char reset_role_settings_sql[] =
 "SELECT pg_catalog.format('ALTER ROLE %I IN DATABASE %I RESET role', r.rolname, d.datname)"
 " FROM pg_catalog.pg_db_role_setting s JOIN pg_catalog.pg_database d ON d.oid = s.setdatabase"
 " JOIN pg_catalog.pg_roles r ON r.oid = s.setrole WHERE r.rolname = CURRENT_USER"
 " AND d.datname = pg_catalog.current_database() AND 'role=none' = ANY (s.setconfig)"
-" UNION ALL SELECT pg_catalog.format('ALTER ROLE %I RESET " FORMER_NAME "', r.rolname)"
+" UNION ALL SELECT pg_catalog.format('ALTER ROLE %I RESET " FORMER_ROLE_NAME_GUC "', r.rolname)"
 " FROM pg_catalog.pg_db_role_setting s JOIN pg_catalog.pg_roles r ON r.oid = s.setrole"
 " WHERE s.setdatabase = 0 AND EXISTS (SELECT FROM pg_catalog.unnest(s.setconfig) AS one"
-"  WHERE pg_catalog.starts_with(one, '" FORMER_NAME "='))";
+"  WHERE pg_catalog.starts_with(one, '" FORMER_ROLE_NAME_GUC "='))";
 
 /* The owner of a database that was made later may have such a schema: nothing there is ours. */
-static const char strange_question[] =
+static const char untrusted_schema_count_sql[] =
 "SELECT pg_catalog.count(*) FROM pg_catalog.pg_namespace n JOIN pg_catalog.pg_roles o ON o.oid = n.nspowner"
 " WHERE n.nspname = '" UPGRADE_NAME "' AND NOT o.rolsuper";
 
 /* The publication first: without it a table needs no identity. */
 static bool
-publish_no_more(PGconn *conn)
+drop_upgrade_objects_in_database(PGconn *conn)
 {
-	char	   *strange = sql_get_value(conn, strange_question);
+	char	   *strange = sql_get_value(conn, untrusted_schema_count_sql);
 
 	if (strange == NULL || strcmp(strange, "0") != 0)
 		return strange != NULL;
-	return change_unsubscribe(conn) &&
-		sql_exec(conn, "DROP PUBLICATION IF EXISTS " UPGRADE_NAME) && commands_forget(conn) &&
-		identity_take_back(conn) &&
-		sql_exec_generated(conn, role_question, 0, NULL, conn);
+	return drop_upgrade_subscription(conn) &&
+		sql_exec(conn, "DROP PUBLICATION IF EXISTS " UPGRADE_NAME) && ddl_replication_uninstall(conn) &&
+		replica_identity_restore(conn) &&
+		sql_exec_generated(conn, reset_role_settings_sql, 0, NULL, conn);
 }
 
 bool
-publish_remove(const Prepare *prepare)
+publisher_drop_upgrade_objects(const UpgradeState *prepare)
 {
 	/* A change that was cut short has left some in the other direction. */
-	if (!drop_slots(prepare, "[0-9]+"))
+	if (!drop_upgrade_slots(prepare, "[0-9]+"))
 		return false;
-	slots_forget(prepare->survey, prepare->major.release);
-	return in_each(prepare, publish_no_more);
+	drop_upgrade_slots_on_standbys(prepare->survey, prepare->env.new_version);
+	return for_each_old_database(prepare, drop_upgrade_objects_in_database);
 }

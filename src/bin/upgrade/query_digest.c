@@ -14,26 +14,26 @@
 
 #include "common/hashfn.h"
 
-typedef enum Kind
+typedef enum SqlTokenKind
 {
-	END,
-	NAME,						/* without its quotes */
-	KEY_WORD,					/* PostgreSQL prints it in capitals */
-	CAST,
-	VALUE,						/* a constant, or a character of an operator */
-	CLOSING,					/* parenthesis */
-	OTHER						/* punctuation */
-} Kind;
+	TOKEN_END,
+	TOKEN_IDENTIFIER,						/* without its quotes */
+	TOKEN_KEYWORD,					/* PostgreSQL prints it in capitals */
+	TOKEN_CAST,
+	TOKEN_VALUE,						/* a constant, or a character of an operator */
+	TOKEN_CLOSE_PAREN,					/* parenthesis */
+	TOKEN_PUNCTUATION						/* punctuation */
+} SqlTokenKind;
 
-typedef struct Word
+typedef struct SqlToken
 {
-	Kind		kind;
+	SqlTokenKind		kind;
 	const char *text;
 	int			length;
-} Word;
+} SqlToken;
 
 static bool
-is_of_name(char letter)
+is_identifier_char(char letter)
 {
 	return isalnum((unsigned char) letter) || letter == '_' || letter == '$' ||
 		IS_HIGHBIT_SET(letter);
@@ -50,62 +50,62 @@ skip_quoted(const char *text)
 	return text;
 }
 
-static Word
-read_word(const char **place)
+static SqlToken
+read_token(const char **place)
 {
 	const char *begin = *place + strspn(*place, " \t\n");
 	const char *end = begin + 1;
-	Kind		kind = strchr("(,.;[]", *begin) != NULL ? OTHER : *begin == ')' ? CLOSING : VALUE;
+	SqlTokenKind		kind = strchr("(,.;[]", *begin) != NULL ? TOKEN_PUNCTUATION : *begin == ')' ? TOKEN_CLOSE_PAREN : TOKEN_VALUE;
 
 	if (*begin == '\0')
-		return (Word) {END, begin, 0};
+		return (SqlToken) {TOKEN_END, begin, 0};
 	if (*begin == '"')
 	{
 		*place = skip_quoted(begin);
-		return (Word) {NAME, begin + 1, Max((int) (*place - begin) - 2, 0)};
+		return (SqlToken) {TOKEN_IDENTIFIER, begin + 1, Max((int) (*place - begin) - 2, 0)};
 	}
 	if (*begin == '\'')
 		end = skip_quoted(begin);
 	else if (strncmp(begin, "::", 2) == 0)
 	{
-		kind = CAST;
+		kind = TOKEN_CAST;
 		end++;
 	}
-	else if (is_of_name(*begin))
+	else if (is_identifier_char(*begin))
 	{
 		bool		is_number = isdigit((unsigned char) *begin);
 
-		while (is_of_name(*end) || (is_number && *end == '.'))
+		while (is_identifier_char(*end) || (is_number && *end == '.'))
 			end++;
-		kind = is_number ? VALUE : isupper((unsigned char) *begin) ? KEY_WORD : NAME;
+		kind = is_number ? TOKEN_VALUE : isupper((unsigned char) *begin) ? TOKEN_KEYWORD : TOKEN_IDENTIFIER;
 	}
 	*place = end;
-	return (Word) {kind, begin, (int) (end - begin)};
+	return (SqlToken) {kind, begin, (int) (end - begin)};
 }
 
 /* Without the schema or table before a name. */
-static Word
-next_word(const char **place)
+static SqlToken
+read_unqualified_token(const char **place)
 {
-	Word		word = read_word(place);
+	SqlToken		word = read_token(place);
 
-	while (word.kind == NAME && **place == '.')
+	while (word.kind == TOKEN_IDENTIFIER && **place == '.')
 	{
 		(*place)++;
-		word = read_word(place);
+		word = read_token(place);
 	}
 	return word;
 }
 
 static bool
-is(Word word, const char *text)
+token_equals(SqlToken word, const char *text)
 {
 	return (size_t) word.length == strlen(text) && strncmp(word.text, text, word.length) == 0;
 }
 
 /* "public.t", "character varying(10)", "timestamp(3) with time zone" */
 static void
-skip_type(const char **place)
+skip_type_name(const char **place)
 {
 	for (;;)
 	{
@@ -114,7 +114,7 @@ skip_type(const char **place)
 		if (**place == '(' && *behind == ')')
 			*place = behind + 1;
 		behind = *place;
-		if (next_word(&behind).kind != NAME)
+		if (read_unqualified_token(&behind).kind != TOKEN_IDENTIFIER)
 			return;
 		*place = behind;
 	}
@@ -122,50 +122,50 @@ skip_type(const char **place)
 
 /* Of a table, or of a column: PostgreSQL makes some of them up, as "?column?". */
 static bool
-is_alias(Word before, Word word)
+is_alias(SqlToken before, SqlToken word)
 {
-	return word.kind == NAME && (before.kind == NAME || before.kind == CLOSING ||
-								 is(before, "AS") || is(before, "ORDINALITY"));
+	return word.kind == TOKEN_IDENTIFIER && (before.kind == TOKEN_IDENTIFIER || before.kind == TOKEN_CLOSE_PAREN ||
+								 token_equals(before, "AS") || token_equals(before, "ORDINALITY"));
 }
 
 /* Behind the alias of a function stand all of its columns, and a newer release may have more. */
 static void
-skip_columns(const char **place)
+skip_column_alias_list(const char **place)
 {
 	const char *behind = *place;
-	Word		word;
+	SqlToken		word;
 
 	if (*behind++ != '(')
 		return;
 	do
-		word = next_word(&behind);
-	while (word.kind == NAME || is(word, ","));
-	if (word.kind == CLOSING)
+		word = read_unqualified_token(&behind);
+	while (word.kind == TOKEN_IDENTIFIER || token_equals(word, ","));
+	if (word.kind == TOKEN_CLOSE_PAREN)
 		*place = behind;
 }
 
 /* From 16 on XMLSERIALIZE prints NO INDENT.  A row in a row is one row when it is read again. */
 static bool
-counts(Word word)
+token_affects_digest(SqlToken word)
 {
-	if (word.kind == KEY_WORD)
-		return !is(word, "AS") && !is(word, "NO") && !is(word, "INDENT") && !is(word, "ROW");
-	return word.kind == VALUE || word.kind == NAME;
+	if (word.kind == TOKEN_KEYWORD)
+		return !token_equals(word, "AS") && !token_equals(word, "NO") && !token_equals(word, "INDENT") && !token_equals(word, "ROW");
+	return word.kind == TOKEN_VALUE || word.kind == TOKEN_IDENTIFIER;
 }
 
 uint64
 query_digest(const char *query)
 {
-	Word		before = {END, "", 0};
+	SqlToken		before = {TOKEN_END, "", 0};
 	uint64		digest = 0;
 
-	for (Word word; (word = next_word(&query)).kind != END; before = word)
+	for (SqlToken word; (word = read_unqualified_token(&query)).kind != TOKEN_END; before = word)
 	{
-		if (word.kind == CAST)
-			skip_type(&query);
+		if (word.kind == TOKEN_CAST)
+			skip_type_name(&query);
 		else if (is_alias(before, word))
-			skip_columns(&query);
-		else if (counts(word))
+			skip_column_alias_list(&query);
+		else if (token_affects_digest(word))
 			digest = hash_bytes_extended((const unsigned char *) word.text, word.length, digest);
 	}
 	return digest;

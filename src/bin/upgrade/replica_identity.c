@@ -9,7 +9,7 @@
  */
 #include "prepare.h"
 
-#define LOCK_TRIES		15		/* of 2 s, and a pause in which others get their turn */
+#define LOCK_ATTEMPTS		15		/* of 2 s, and a pause in which others get their turn */
 
 /* What pg_class.relreplident was, and the publication that notes it. */
 static const struct
@@ -17,18 +17,18 @@ static const struct
 	char		identity;
 	const char *name;
 	const char *sql;
-}			notes[] = {
+}			original_identities[] = {
 	{'d', UPGRADE_NAME "_was_default", "DEFAULT"},
 	{'n', UPGRADE_NAME "_was_nothing", "NOTHING"},
 };
 
 /* Two statements that count together; a lock that others hold is tried for again. */
 static bool
-run_both(PGconn *conn, const char *first, const char *second, const char *table)
+run_transaction_with_lock_retry(PGconn *conn, const char *first, const char *second, const char *table)
 {
 	const char *const statements[] = {"BEGIN", first, second, "COMMIT"};
 
-	for (int i = 0; i < LOCK_TRIES && !interrupted(); i++)
+	for (int i = 0; i < LOCK_ATTEMPTS && !interrupted(); i++)
 	{
 		PGresult   *result = NULL;
 
@@ -45,8 +45,8 @@ run_both(PGconn *conn, const char *first, const char *second, const char *table)
 			return true;
 		}
 		if (!has_sqlstate(result, "55P03") && !has_sqlstate(result, "40P01"))
-			i = LOCK_TRIES;
-		if (i >= LOCK_TRIES - 1 && result != NULL)
+			i = LOCK_ATTEMPTS;
+		if (i >= LOCK_ATTEMPTS - 1 && result != NULL)
 			report_sql_error(result);
 		PQclear(result);
 		if (!sql_exec(conn, "ROLLBACK"))
@@ -65,7 +65,7 @@ run_both(PGconn *conn, const char *first, const char *second, const char *table)
  * work, and where there is one the function leaves the table to its owner.
  */
 static bool
-watch_tables(PGconn *conn)
+install_identity_event_trigger(PGconn *conn)
 {
 	const char *const statements[] = {
 		"BEGIN",
@@ -82,8 +82,8 @@ watch_tables(PGconn *conn)
 		" (SELECT FROM pg_event_trigger WHERE evtenabled = 'A' AND NOT starts_with(evtname, '" UPGRADE_NAME "')"
 		"  AND evtevent LIKE 'ddl%' AND (evttags IS NULL OR evttags && '{ALTER TABLE,ALTER PUBLICATION}')); BEGIN"
 		/* an index that is dropped was the identity of any table */
-		" FOR t IN SELECT k.oid::regclass FROM (" KEYLESS ") k WHERE tg_tag = 'DROP INDEX' UNION"
-		"  SELECT k.oid::regclass FROM (" KEYLESS ") k WHERE k.oid IN"
+		" FOR t IN SELECT k.oid::regclass FROM (" KEYLESS_TABLES_SQL ") k WHERE tg_tag = 'DROP INDEX' UNION"
+		"  SELECT k.oid::regclass FROM (" KEYLESS_TABLES_SQL ") k WHERE k.oid IN"
 		"  (SELECT d.objid FROM pg_event_trigger_ddl_commands() d WHERE d.classid = 'pg_class'::regclass) LOOP"
 		" IF others THEN RAISE WARNING 'rows of table % can be neither changed nor deleted during the upgrade', t"
 		"  USING HINT = format('Run: ALTER TABLE %s REPLICA IDENTITY FULL', t); CONTINUE; END IF;"
@@ -113,19 +113,19 @@ watch_tables(PGconn *conn)
 
 /* Tables that are there.  One with an identity has been noted, and is none of these. */
 bool
-identity_give(PGconn *conn)
+replica_identity_set_full(PGconn *conn)
 {
-	PGresult   *rows = !watch_tables(conn) ? NULL :
+	PGresult   *rows = !install_identity_event_trigger(conn) ? NULL :
 		sql_get_rows(conn, "SELECT c.oid::pg_catalog.regclass, c.relreplident"
-									" FROM pg_catalog.pg_class c JOIN (" KEYLESS ") k ON k.oid = c.oid");
+									" FROM pg_catalog.pg_class c JOIN (" KEYLESS_TABLES_SQL ") k ON k.oid = c.oid");
 	bool		given = rows != NULL;
 
 	for (int i = 0; given && i < PQntuples(rows); i++)
 	{
 		const char *table = PQgetvalue(rows, i, 0);
-		const char *note = notes[PQgetvalue(rows, i, 1)[0] == notes[1].identity ? 1 : 0].name;
+		const char *note = original_identities[PQgetvalue(rows, i, 1)[0] == original_identities[1].identity ? 1 : 0].name;
 
-		given = run_both(conn, psprintf("ALTER PUBLICATION %s ADD TABLE ONLY %s", note, table),
+		given = run_transaction_with_lock_retry(conn, psprintf("ALTER PUBLICATION %s ADD TABLE ONLY %s", note, table),
 								  psprintf("ALTER TABLE ONLY %s REPLICA IDENTITY FULL", table), table);
 	}
 	if (given && PQntuples(rows) > 0)
@@ -135,20 +135,20 @@ identity_give(PGconn *conn)
 }
 
 bool
-identity_take_back(PGconn *conn)
+replica_identity_restore(PGconn *conn)
 {
 	if (!sql_exec(conn, "DROP EVENT TRIGGER IF EXISTS " UPGRADE_NAME) ||
 		!sql_exec(conn, "DROP FUNCTION IF EXISTS " UPGRADE_NAME ".give_identity(), "
 					 UPGRADE_NAME ".skip() CASCADE") ||
 		!sql_exec(conn, "DROP SCHEMA IF EXISTS " UPGRADE_NAME))
 		return false;
-	for (size_t n = 0; n < lengthof(notes); n++)
+	for (size_t n = 0; n < lengthof(original_identities); n++)
 	{
 		PGresult   *rows = sql_get_rows(conn, psprintf("SELECT r.prrelid::pg_catalog.regclass, c.relreplident"
 													   " FROM pg_catalog.pg_publication_rel r"
 													   " JOIN pg_catalog.pg_publication p ON p.oid = r.prpubid"
 													   " JOIN pg_catalog.pg_class c ON c.oid = r.prrelid"
-													   " WHERE p.pubname = '%s'", notes[n].name));
+													   " WHERE p.pubname = '%s'", original_identities[n].name));
 		bool		done = rows != NULL;
 
 		for (int i = 0; done && i < PQntuples(rows); i++)
@@ -156,12 +156,12 @@ identity_take_back(PGconn *conn)
 			const char *table = PQgetvalue(rows, i, 0);
 
 			/* unless its owner has chosen another one since */
-			done = run_both(conn, psprintf("ALTER PUBLICATION %s DROP TABLE ONLY %s", notes[n].name, table),
+			done = run_transaction_with_lock_retry(conn, psprintf("ALTER PUBLICATION %s DROP TABLE ONLY %s", original_identities[n].name, table),
 							PQgetvalue(rows, i, 1)[0] != 'f' ? "SET LOCAL lock_timeout = '2s'" :
-							psprintf("ALTER TABLE ONLY %s REPLICA IDENTITY %s", table, notes[n].sql), table);
+							psprintf("ALTER TABLE ONLY %s REPLICA IDENTITY %s", table, original_identities[n].sql), table);
 		}
 		PQclear(rows);
-		if (!done || !sql_exec(conn, psprintf("DROP PUBLICATION IF EXISTS %s", notes[n].name)))
+		if (!done || !sql_exec(conn, psprintf("DROP PUBLICATION IF EXISTS %s", original_identities[n].name)))
 			return false;
 	}
 	return true;

@@ -12,12 +12,12 @@
 #include "bin/base/token.h"
 #include "fe_utils/string_utils.h"
 
-#define REACH_SECONDS	10		/* a new role or rule has to arrive at a standby first */
+#define LOGIN_RETRY_SECONDS	10		/* a new role or rule has to arrive at a standby first */
 
 /* ---- how it connects -------------------------------------------------------------------- */
 
 static void
-append_option(PQExpBuffer text, const char *keyword, const char *value)
+append_conninfo_option(PQExpBuffer text, const char *keyword, const char *value)
 {
 	if (value == NULL || value[0] == '\0')
 		return;
@@ -27,23 +27,23 @@ append_option(PQExpBuffer text, const char *keyword, const char *value)
 
 /* What the servers prove of themselves holds for everybody. */
 static void
-append_encryption(PQExpBuffer text, const Prepare *prepare)
+append_ssl_options(PQExpBuffer text, const UpgradeState *prepare)
 {
-	append_option(text, "sslmode", spec_get_option(prepare->survey->spec, "sslmode"));
-	append_option(text, "sslrootcert", spec_get_option(prepare->survey->spec, "sslrootcert"));
+	append_conninfo_option(text, "sslmode", spec_get_option(prepare->survey->spec, "sslmode"));
+	append_conninfo_option(text, "sslrootcert", spec_get_option(prepare->survey->spec, "sslrootcert"));
 }
 
 static char *
-conninfo_of(const Prepare *prepare, const char *host, const char *port, const char *database)
+build_conninfo(const UpgradeState *prepare, const char *host, const char *port, const char *database)
 {
 	PQExpBuffer text = createPQExpBuffer();
 
-	append_option(text, "host", host);
-	append_option(text, "port", port);
-	append_option(text, "user", UPGRADE_NAME);
-	append_option(text, "dbname", database);
-	append_option(text, "connect_timeout", "10");
-	append_encryption(text, prepare);
+	append_conninfo_option(text, "host", host);
+	append_conninfo_option(text, "port", port);
+	append_conninfo_option(text, "user", UPGRADE_NAME);
+	append_conninfo_option(text, "dbname", database);
+	append_conninfo_option(text, "connect_timeout", "10");
+	append_ssl_options(text, prepare);
 	return text->data;
 }
 
@@ -52,7 +52,7 @@ conninfo_of(const Prepare *prepare, const char *host, const char *port, const ch
  * behind a refused password.
  */
 void
-access_servers(PQExpBuffer hosts, PQExpBuffer ports, const Survey *survey)
+append_member_hosts_and_ports(PQExpBuffer hosts, PQExpBuffer ports, const Survey *survey)
 {
 	for (int i = 0; i < survey->count; i++)
 	{
@@ -68,28 +68,28 @@ access_servers(PQExpBuffer hosts, PQExpBuffer ports, const Survey *survey)
 
 /* Of the subscription: whichever member leads, from any host to which the copy may move. */
 char *
-access_conninfo(const Prepare *prepare, const char *database, const char *passfile)
+upgrade_role_leader_conninfo(const UpgradeState *prepare, const char *database, const char *passfile)
 {
 	PQExpBuffer hosts = createPQExpBuffer();
 	PQExpBuffer ports = createPQExpBuffer();
 	PQExpBuffer text = createPQExpBuffer();
 
-	access_servers(hosts, ports, prepare->survey);
-	appendPQExpBufferStr(text, conninfo_of(prepare, hosts->data, ports->data, database));
-	append_option(text, "passfile", passfile);
-	append_option(text, "target_session_attrs", "primary");
+	append_member_hosts_and_ports(hosts, ports, prepare->survey);
+	appendPQExpBufferStr(text, build_conninfo(prepare, hosts->data, ports->data, database));
+	append_conninfo_option(text, "passfile", passfile);
+	append_conninfo_option(text, "target_session_attrs", "primary");
 	destroyPQExpBuffer(hosts);
 	destroyPQExpBuffer(ports);
 	return text->data;
 }
 
 Token *
-access_token(const Prepare *prepare)
+upgrade_role_build_token(const UpgradeState *prepare)
 {
 	Token	   *token = pg_malloc0(sizeof(Token));
 	PQExpBuffer text = createPQExpBuffer();
 
-	append_encryption(text, prepare);
+	append_ssl_options(text, prepare);
 	token->conninfo = text->data;
 	token->user = pg_strdup(UPGRADE_NAME);
 	token->password = pg_strdup(prepare->password);
@@ -97,15 +97,15 @@ access_token(const Prepare *prepare)
 }
 
 static PGconn *
-try_connection(const char *conninfo, const char *password, bool physical)
+connect_with_password(const char *conninfo, const char *password, bool physical)
 {
 	PQExpBuffer text = createPQExpBuffer();
 	PGconn	   *conn;
 
 	appendPQExpBufferStr(text, conninfo);
-	append_option(text, "password", password);
+	append_conninfo_option(text, "password", password);
 	if (physical)
-		append_option(text, "replication", "true");
+		append_conninfo_option(text, "replication", "true");
 	conn = PQconnectdb(text->data);
 	termPQExpBuffer(text);
 	return conn;
@@ -113,17 +113,17 @@ try_connection(const char *conninfo, const char *password, bool physical)
 
 /* The member of this host. */
 char *
-access_source_conninfo(const Prepare *prepare)
+upgrade_role_local_conninfo(const UpgradeState *prepare)
 {
-	return conninfo_of(prepare, prepare->local->host, prepare->local->pg_port,
-					   PQdb(prepare->major.leader));
+	return build_conninfo(prepare, prepare->local_member->host, prepare->local_member->pg_port,
+					   PQdb(prepare->env.leader));
 }
 
 /* A session there; NULL with a message. */
 PGconn *
-access_source(const Prepare *prepare)
+upgrade_role_connect_local(const UpgradeState *prepare)
 {
-	PGconn	   *conn = try_connection(access_source_conninfo(prepare), prepare->password, false);
+	PGconn	   *conn = connect_with_password(upgrade_role_local_conninfo(prepare), prepare->password, false);
 
 	if (PQstatus(conn) == CONNECTION_OK && sql_exec(conn, "SET search_path = ''"))
 		return conn;
@@ -136,13 +136,13 @@ access_source(const Prepare *prepare)
 
 /* A copy that is there has the password already, and goes on with it. */
 char *
-access_password(const Prepare *prepare)
+upgrade_role_read_password(const UpgradeState *prepare)
 {
-	const char *const directories[] = {prepare->server.directory, prepare->work};
+	const char *const directories[] = {prepare->new_server.directory, prepare->work_dir};
 
 	for (size_t i = 0; i < lengthof(directories); i++)
 	{
-		char	   *text = file_read_if_possible(prepare_path(directories[i], UPGRADE_PASSFILE));
+		char	   *text = file_read_if_possible(path_join(directories[i], UPGRADE_PASSFILE));
 		char	   *last = text != NULL ? strrchr(text, ':') : NULL;
 
 		if (last != NULL)
@@ -153,11 +153,11 @@ access_password(const Prepare *prepare)
 
 /* The owner of a database may have set what keeps a session there from working. */
 static bool
-give_way(PGconn *leader, const char *database)
+configure_role_in_database(PGconn *leader, const char *database)
 {
 	static const char *const settings[] = {"default_transaction_read_only = off", "role = none",
 	"search_path = ''", "statement_timeout = 0"};
-	char	   *name = session_name(leader, database);
+	char	   *name = escape_identifier(leader, database);
 
 	if (PQserverVersion(leader) >= 170000 &&
 		!sql_exec(leader, psprintf("ALTER ROLE " UPGRADE_NAME " IN DATABASE %s SET event_triggers = off", name)))
@@ -173,20 +173,20 @@ give_way(PGconn *leader, const char *database)
 }
 
 static bool
-make_role(const Prepare *prepare)
+create_or_update_role(const UpgradeState *prepare)
 {
-	PGconn	   *leader = prepare->major.leader;
+	PGconn	   *leader = prepare->env.leader;
 	char	   *verifier = PQencryptPasswordConn(leader, prepare->password, UPGRADE_NAME,
 												 "scram-sha-256");
 
 	if (verifier == NULL || !own_role_is_free(leader, UPGRADE_NAME) ||
 		!sql_exec(leader, psprintf("%s ROLE " UPGRADE_NAME " LOGIN REPLICATION BYPASSRLS PASSWORD '%s'",
-									  access_is_made(prepare) ? "ALTER" : "CREATE", verifier)) ||
+									  upgrade_role_exists(prepare) ? "ALTER" : "CREATE", verifier)) ||
 		!sql_exec(leader, "GRANT pg_read_all_data TO " UPGRADE_NAME))
 		return false;
 	for (int i = 0; i < prepare->database_count; i++)
 	{
-		if (!give_way(leader, prepare->databases[i].name))
+		if (!configure_role_in_database(leader, prepare->databases[i].name))
 			return false;
 	}
 	return true;
@@ -196,56 +196,56 @@ make_role(const Prepare *prepare)
 
 /* Noted with the role.  Another copy would take the slots of this one, and the rows in between. */
 static char *
-place_of_copy(const Prepare *prepare)
+describe_copy_location(const UpgradeState *prepare)
 {
-	return psprintf("the copy \"%s\" on the host of \"%s\"", prepare->server.directory,
-					prepare->name);
+	return psprintf("the copy \"%s\" on the host of \"%s\"", prepare->new_server.directory,
+					prepare->member_name);
 }
 
 static bool
-note_place(const Prepare *prepare)
+record_copy_location(const UpgradeState *prepare)
 {
-	PGconn	   *leader = prepare->major.leader;
-	char	   *place = place_of_copy(prepare);
+	PGconn	   *leader = prepare->env.leader;
+	char	   *place = describe_copy_location(prepare);
 
 	place = PQescapeLiteral(leader, place, strlen(place));
 	return sql_exec(leader, psprintf("COMMENT ON ROLE " UPGRADE_NAME " IS %s", place));
 }
 
-#define NOTED_PLACE \
+#define COPY_LOCATION_SQL \
 "(SELECT pg_catalog.shobj_description(oid, 'pg_authid') FROM pg_catalog.pg_roles WHERE rolname = '" UPGRADE_NAME "')"
 
 char *
-access_other_copy(const Prepare *prepare)
+find_other_copy_location(const UpgradeState *prepare)
 {
-	char	   *place = sql_get_value(prepare->major.leader, "SELECT " NOTED_PLACE);
+	char	   *place = sql_get_value(prepare->env.leader, "SELECT " COPY_LOCATION_SQL);
 
-	if (place == NULL || (!prepare->major.in_place && strcmp(place, place_of_copy(prepare)) == 0))
+	if (place == NULL || (!prepare->env.in_place && strcmp(place, describe_copy_location(prepare)) == 0))
 		return NULL;
 	return place;
 }
 
 /* ---- a copy whose servers are lost -------------------------------------------------------- */
 
-#define GIVEN_UP		", given up with --lost"
+#define ABANDONED_SUFFIX		", given up with --lost"
 
 /*
  * The other cluster has accepted writes last, and would do so again: nothing may start it.  The
  * copy has this note as well, for the one that it was made of.
  */
 bool
-access_give_up(const Prepare *prepare)
+mark_copy_abandoned(const UpgradeState *prepare)
 {
-	return sql_exec_generated(prepare->major.leader, "SELECT pg_catalog.format('COMMENT ON ROLE " UPGRADE_NAME " IS %L',"
-							" place || '" GIVEN_UP "') FROM " NOTED_PLACE " AS p (place)"
-							" WHERE pg_catalog.strpos(place, '" GIVEN_UP "') = 0", 0, NULL, prepare->major.leader);
+	return sql_exec_generated(prepare->env.leader, "SELECT pg_catalog.format('COMMENT ON ROLE " UPGRADE_NAME " IS %L',"
+							" place || '" ABANDONED_SUFFIX "') FROM " COPY_LOCATION_SQL " AS p (place)"
+							" WHERE pg_catalog.strpos(place, '" ABANDONED_SUFFIX "') = 0", 0, NULL, prepare->env.leader);
 }
 
 char *
-access_given_up(const Prepare *prepare)
+find_abandoned_copy_location(const UpgradeState *prepare)
 {
-	return sql_get_value(prepare->major.leader, "SELECT place FROM " NOTED_PLACE " AS p (place)"
-						 " WHERE pg_catalog.strpos(place, '" GIVEN_UP "') > 0");
+	return sql_get_value(prepare->env.leader, "SELECT place FROM " COPY_LOCATION_SQL " AS p (place)"
+						 " WHERE pg_catalog.strpos(place, '" ABANDONED_SUFFIX "') > 0");
 }
 
 /*
@@ -253,24 +253,24 @@ access_given_up(const Prepare *prepare)
  * its path, unless somebody has chosen another name.  The copy has the note as well, of itself.
  */
 const char *
-access_command_to_remove(const Prepare *prepare)
+build_remove_command(const UpgradeState *prepare)
 {
-	const char *own = prepare->major.server.directory;
-	const char *copy = sql_get_value(prepare->major.leader, "SELECT pg_catalog.substring(" NOTED_PLACE ", '\"(.*)\" on the')");
-	int			release = prepare->major.release;
+	const char *own = prepare->env.old_server.directory;
+	const char *copy = sql_get_value(prepare->env.leader, "SELECT pg_catalog.substring(" COPY_LOCATION_SQL ", '\"(.*)\" on the')");
+	int			release = prepare->env.new_version;
 	const char *directory = "";
 
 	if (copy == NULL)
-		copy = prepare->major.target;
-	for (const char *at = copy; prepare->major.release == 0 && at != NULL && *at != '\0'; at++)
+		copy = prepare->env.new_pgdata;
+	for (const char *at = copy; prepare->env.new_version == 0 && at != NULL && *at != '\0'; at++)
 	{
 		if ((at[0] == '.' || at[0] == '/') && strspn(at + 1, "0123456789") == 2 &&
-			atoi(at + 1) > PQserverVersion(prepare->major.leader) / 10000)
+			atoi(at + 1) > PQserverVersion(prepare->env.leader) / 10000)
 			release = atoi(at + 1);
 	}
 	if (release == 0)
-		release = PQserverVersion(prepare->major.leader) / 10000 + 1;
-	if (copy != NULL && !place_is_same(copy, own) && strcmp(copy, psprintf("%s.%d", own, release)) != 0)
+		release = PQserverVersion(prepare->env.leader) / 10000 + 1;
+	if (copy != NULL && !is_same_directory(copy, own) && strcmp(copy, psprintf("%s.%d", own, release)) != 0)
 		directory = psprintf(" --new-pgdata=%s", shell_quote_word(copy));
 	return command_line_for_hint(psprintf("upgrade --remove --to=%d%s", release, directory));
 }
@@ -283,7 +283,7 @@ access_command_to_remove(const Prepare *prepare)
  * address of the server first, so that of this host is the second one.
  */
 static char *
-refused_address(const char *message)
+parse_rejected_client_address(const char *message)
 {
 	static const char digits[] = "0123456789abcdef.:";
 	char	   *address = NULL;
@@ -311,7 +311,7 @@ refused_address(const char *message)
 }
 
 static bool
-add_rule(PGconn *leader, const char *databases, const char *host)
+add_hba_rule(PGconn *leader, const char *databases, const char *host)
 {
 	bool		is_name = strspn(host, "0123456789abcdef.:") != strlen(host);
 	const char *mask = is_name ? "" : strchr(host, ':') != NULL ? "/128" : "/32";
@@ -325,43 +325,43 @@ add_rule(PGconn *leader, const char *databases, const char *host)
 
 /* On all members, and for each host to which the copy may move. */
 static bool
-add_rules(const Prepare *prepare, const char *address)
+add_hba_rules_for_role(const UpgradeState *prepare, const char *address)
 {
-	PGconn	   *leader = prepare->major.leader;
+	PGconn	   *leader = prepare->env.leader;
 
 	printf("letting role \"" UPGRADE_NAME "\" in on all members (pg_quorum hba)\n");
-	if (!add_rule(leader, "all", address) || !add_rule(leader, "replication", address))
+	if (!add_hba_rule(leader, "all", address) || !add_hba_rule(leader, "replication", address))
 		return false;
 	for (int i = 0; i < prepare->survey->count; i++)
 	{
 		const char *host = prepare->survey->members[i].host;
 
-		if (strcmp(host, address) != 0 && !add_rule(leader, "all", host))
+		if (strcmp(host, address) != 0 && !add_hba_rule(leader, "all", host))
 			return false;
 	}
 	return true;
 }
 
 static bool
-reaches(const Prepare *prepare, const Member *member, const char *database)
+ensure_role_can_connect(const UpgradeState *prepare, const Member *member, const char *database)
 {
-	char	   *conninfo = conninfo_of(prepare, member->host, member->pg_port, database);
+	char	   *conninfo = build_conninfo(prepare, member->host, member->pg_port, database);
 	bool		added = false;
 
-	for (int i = 0; i < REACH_SECONDS * 5 && !interrupted(); i++)
+	for (int i = 0; i < LOGIN_RETRY_SECONDS * 5 && !interrupted(); i++)
 	{
-		PGconn	   *conn = try_connection(conninfo, prepare->password, database == NULL);
+		PGconn	   *conn = connect_with_password(conninfo, prepare->password, database == NULL);
 		bool		connected = PQstatus(conn) == CONNECTION_OK;
-		char	   *address = connected ? NULL : refused_address(PQerrorMessage(conn));
+		char	   *address = connected ? NULL : parse_rejected_client_address(PQerrorMessage(conn));
 		char	   *message = pg_strdup(PQerrorMessage(conn));
 
 		PQfinish(conn);
 		if (connected)
 			return true;
-		if (address != NULL && !added && !add_rules(prepare, address))
+		if (address != NULL && !added && !add_hba_rules_for_role(prepare, address))
 			return false;
 		added |= address != NULL;
-		if (i == REACH_SECONDS * 5 - 1)
+		if (i == LOGIN_RETRY_SECONDS * 5 - 1)
 		{
 			pg_log_error("role \"" UPGRADE_NAME "\" cannot connect to \"%s\": %s", member->name, message);
 			if (strstr(message, "pg_hba.conf") != NULL)
@@ -374,37 +374,37 @@ reaches(const Prepare *prepare, const Member *member, const char *database)
 }
 
 bool
-access_make(Prepare *prepare)
+upgrade_role_create(UpgradeState *prepare)
 {
-	prepare->password = access_password(prepare);
+	prepare->password = upgrade_role_read_password(prepare);
 	if (prepare->password == NULL)
 		prepare->password = random_hex(24);
-	file_write_secret(prepare_path(prepare->work, UPGRADE_PASSFILE),
+	file_write_secret(path_join(prepare->work_dir, UPGRADE_PASSFILE),
 					  psprintf("*:*:*:" UPGRADE_NAME ":%s\n", prepare->password));
-	if (!make_role(prepare) || !note_place(prepare) || !reaches(prepare, prepare->local, NULL))
+	if (!create_or_update_role(prepare) || !record_copy_location(prepare) || !ensure_role_can_connect(prepare, prepare->local_member, NULL))
 		return false;
 	for (int i = 0; i < prepare->database_count; i++)
 	{
-		if (!prepare->databases[i].closed &&
-			!reaches(prepare, prepare->survey->leader, prepare->databases[i].name))
+		if (!prepare->databases[i].disallows_connections &&
+			!ensure_role_can_connect(prepare, prepare->survey->leader, prepare->databases[i].name))
 			return false;
 	}
 	return true;
 }
 
 bool
-access_is_made(const Prepare *prepare)
+upgrade_role_exists(const UpgradeState *prepare)
 {
-	return sql_get_value(prepare->major.leader, "SELECT 1 FROM pg_catalog.pg_roles WHERE rolname = '"
+	return sql_get_value(prepare->env.leader, "SELECT 1 FROM pg_catalog.pg_roles WHERE rolname = '"
 						 UPGRADE_NAME "'") != NULL;
 }
 
 bool
-access_remove(const Prepare *prepare)
+upgrade_role_drop(const UpgradeState *prepare)
 {
-	PGconn	   *leader = prepare->major.leader;
+	PGconn	   *leader = prepare->env.leader;
 
-	if (!access_is_made(prepare))
+	if (!upgrade_role_exists(prepare))
 		return true;
 	if (sql_get_value(leader, "SELECT pg_catalog.to_regclass('quorum.hba_rules')") != NULL &&
 		!sql_exec(leader, "SELECT quorum.hba_remove(rule) FROM quorum.hba_rules WHERE rule LIKE"

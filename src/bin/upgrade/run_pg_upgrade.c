@@ -13,46 +13,46 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define END_MS			120000
-#define AHEAD			256		/* in 4 GB, so 1 TB */
+#define EARLIER_RUN_TIMEOUT_MS			120000
+#define WAL_SKIP_XLOGIDS			256		/* in 4 GB, so 1 TB */
 
 /* ---- pg_upgrade ------------------------------------------------------------------------- */
 
 /* Held by whoever has this descriptor, so also by pg_upgrade and its servers when we are killed. */
 static int
-open_lock(const Prepare *prepare)
+open_work_dir_for_lock(const UpgradeState *prepare)
 {
-	int			fd = open(prepare->work, O_RDONLY);
+	int			fd = open(prepare->work_dir, O_RDONLY);
 
 	if (fd < 0)
-		pg_fatal("could not open directory \"%s\": %m", prepare->work);
+		pg_fatal("could not open directory \"%s\": %m", prepare->work_dir);
 	return fd;
 }
 
 /* In place the server of the cluster may run in the old directory; it has sockets of its own. */
 static void
-stop_server_of_upgrade(const Prepare *prepare, const char *directory, bool any)
+stop_leftover_server(const UpgradeState *prepare, const char *directory, bool any)
 {
 	char	   *host;
 	char	   *port;
 
-	if (server_address(directory, &host, &port) && (any || strcmp(host, prepare->sockets) == 0))
+	if (server_address(directory, &host, &port) && (any || strcmp(host, prepare->socket_dir) == 0))
 		(void) kill(atoi(pid_file_line(directory, 1)), SIGINT);
 }
 
 /* What an interrupted run has started would go on with these files. */
 static void
-end_earlier_upgrade(const Prepare *prepare, const char *old)
+wait_for_earlier_pg_upgrade(const UpgradeState *prepare, const char *old)
 {
-	int			fd = open_lock(prepare);
-	int64		until = monotonic_ms() + END_MS;
+	int			fd = open_work_dir_for_lock(prepare);
+	int64		until = monotonic_ms() + EARLIER_RUN_TIMEOUT_MS;
 
 	while (flock(fd, LOCK_EX | LOCK_NB) != 0)
 	{
 		if (monotonic_ms() > until)
 			pg_fatal("an earlier run of pg_upgrade still uses \"%s\"", old);
-		stop_server_of_upgrade(prepare, old, !prepare->major.in_place);
-		stop_server_of_upgrade(prepare, prepare_path(prepare->work, "new"), true);
+		stop_leftover_server(prepare, old, !prepare->env.in_place);
+		stop_leftover_server(prepare, path_join(prepare->work_dir, "new"), true);
 		pg_usleep(200 * 1000);
 	}
 	close(fd);
@@ -60,47 +60,47 @@ end_earlier_upgrade(const Prepare *prepare, const char *old)
 
 /* What a run has left that was interrupted here: the old files are as they were. */
 void
-convert_clear_away(const Prepare *prepare, const char *old)
+pg_upgrade_undo_unfinished(const UpgradeState *prepare, const char *old)
 {
-	char	   *control = prepare_path(old, "global/pg_control");
+	char	   *control = path_join(old, "global/pg_control");
 
-	end_earlier_upgrade(prepare, old);
-	place_remove(prepare_path(prepare->work, "new"));
-	place_remove_tablespaces(old, psprintf("PG_%d_*", prepare->major.release), false);
+	wait_for_earlier_pg_upgrade(prepare, old);
+	remove_directory_tree(path_join(prepare->work_dir, "new"));
+	remove_tablespace_version_dirs(old, psprintf("PG_%d_*", prepare->env.new_version), false);
 	if (access(control, F_OK) != 0)
 		(void) rename(psprintf("%s.old", control), control);
 }
 
 bool
-convert_upgrade(const Prepare *prepare, const char *old, const char *directory)
+pg_upgrade_run_link_mode(const UpgradeState *prepare, const char *old, const char *directory)
 {
 	char	   *old_bindir = pg_strdup(program("postgres"));
 	int			jobs = Min((int) sysconf(_SC_NPROCESSORS_ONLN), prepare->database_count + 1);
-	const char *arguments[] = {psprintf("%s/pg_upgrade", prepare->major.bindir), "--link",
-		"--old-bindir", old_bindir, "--new-bindir", prepare->major.bindir,
+	const char *arguments[] = {psprintf("%s/pg_upgrade", prepare->env.new_bindir), "--link",
+		"--old-bindir", old_bindir, "--new-bindir", prepare->env.new_bindir,
 		"--old-datadir", old, "--new-datadir", directory,
 		"--old-port", "50432", "--new-port", "50433", "--jobs", psprintf("%d", jobs),
-		"--username", prepare->owner, "--socketdir", prepare->sockets,
-		prepare->major.in_place ? "--old-options" : NULL,
-		psprintf("-c config_file=%s/old.conf", prepare->work),
-	prepare->major.release >= 17 ? "--new-options" : NULL, "-c event_triggers=off", NULL};
-	int			lock = open_lock(prepare);
+		"--username", prepare->bootstrap_superuser, "--socketdir", prepare->socket_dir,
+		prepare->env.in_place ? "--old-options" : NULL,
+		psprintf("-c config_file=%s/old.conf", prepare->work_dir),
+	prepare->env.new_version >= 17 ? "--new-options" : NULL, "-c event_triggers=off", NULL};
+	int			lock = open_work_dir_for_lock(prepare);
 	char	   *complaint;
 
 	*strrchr(old_bindir, '/') = '\0';
-	printf("%s: pg_upgrade %d\n", prepare->major.in_place ? "upgrading the server" : "upgrading the copy",
-		   prepare->major.release);
-	if (chdir(prepare->work) != 0 || flock(lock, LOCK_SH | LOCK_NB) != 0)
-		pg_fatal("could not work in directory \"%s\": %m", prepare->work);
-	complaint = major_run_upgrade(arguments, directory, "");
+	printf("%s: pg_upgrade %d\n", prepare->env.in_place ? "upgrading the server" : "upgrading the copy",
+		   prepare->env.new_version);
+	if (chdir(prepare->work_dir) != 0 || flock(lock, LOCK_SH | LOCK_NB) != 0)
+		pg_fatal("could not work in directory \"%s\": %m", prepare->work_dir);
+	complaint = pg_upgrade_run_collect_errors(arguments, directory, "");
 	close(lock);
 	if (chdir("/") != 0 || complaint == NULL)
 		return complaint == NULL;
 	if (!interrupted())
 	{
-		pg_log_error("pg_upgrade %d refuses the %s: %s", prepare->major.release,
-					 prepare->major.in_place ? "server" : "copy", complaint);
-		if (!prepare->major.in_place)
+		pg_log_error("pg_upgrade %d refuses the %s: %s", prepare->env.new_version,
+					 prepare->env.in_place ? "server" : "copy", complaint);
+		if (!prepare->env.in_place)
 			pg_log_error_hint("The cluster is as it was. Correct the cause there, then run this with --remove, "
 						  "and again without.");
 	}
@@ -114,19 +114,19 @@ convert_upgrade(const Prepare *prepare, const char *old, const char *directory)
  * next epoch is ahead of these.
  */
 static bool
-set_ahead(const Prepare *prepare, const char *directory)
+advance_lsn_and_xid_epoch(const UpgradeState *prepare, const char *directory)
 {
 	unsigned int high;
 	unsigned int low;
-	const char *epoch = sql_get_value(prepare->major.leader,
+	const char *epoch = sql_get_value(prepare->env.leader,
 									  "SELECT pg_catalog.div(pg_catalog.pg_snapshot_xmax("
 									  "pg_catalog.pg_current_snapshot())::text::numeric, 4294967296) + 1");
-	const char *arguments[] = {psprintf("%s/pg_resetwal", prepare->major.bindir), "-l", NULL, "-e", epoch,
+	const char *arguments[] = {psprintf("%s/pg_resetwal", prepare->env.new_bindir), "-l", NULL, "-e", epoch,
 	directory, NULL};
 
-	if (epoch == NULL || sscanf(prepare->position, "%X/%X", &high, &low) != 2)
+	if (epoch == NULL || sscanf(prepare->start_lsn, "%X/%X", &high, &low) != 2)
 		return false;
-	arguments[2] = psprintf("00000001%08X00000001", high + AHEAD);
+	arguments[2] = psprintf("00000001%08X00000001", high + WAL_SKIP_XLOGIDS);
 	return run_program(arguments, NULL, NULL);
 }
 
@@ -136,7 +136,7 @@ set_ahead(const Prepare *prepare, const char *directory)
  * What somebody has set in the old cluster.  Two clusters must not write into one archive, so the
  * new one has none.
  */
-#define SETTINGS_QUESTION \
+#define INHERITED_SETTINGS_SQL \
 "SELECT name, pg_catalog.current_setting(name) AS value FROM pg_catalog.pg_settings" \
 " WHERE source IN ('configuration file', 'command line') AND context <> 'internal'" \
 " AND name !~ '(_file|_directories)$' AND name !~ '^((quorum.)?restore_|archive_|recovery_|primary_)'" \
@@ -148,51 +148,51 @@ set_ahead(const Prepare *prepare, const char *directory)
 " AND (name <> 'cluster_name' OR setting !~ '^[0-9]+/')"
 
 /* Two servers on one host share nothing of it. */
-#define NOT_OF_HOST \
+#define EXCEPT_PER_SERVER_SETTINGS \
 " AND name !~ '_directory$' AND name <> ALL ('{listen_addresses,cluster_name," \
 "quorum.http_address,quorum.priority}')"
 
-const char convert_settings_question[] = SETTINGS_QUESTION NOT_OF_HOST;
+const char copy_settings_sql[] = INHERITED_SETTINGS_SQL EXCEPT_PER_SERVER_SETTINGS;
 
 /* Each database has a worker here that follows the old one, and a position that it has reached. */
 static void
-add_needs(const Prepare *prepare, Settings *settings)
+add_replication_settings(const UpgradeState *prepare, Settings *settings)
 {
 	static const char *const names[] = {"max_logical_replication_workers", "max_worker_processes",
 	"max_replication_slots"};
 
-	int			more = prepare->major.in_place ? 0 : prepare->database_count + 2;
+	int			more = prepare->env.in_place ? 0 : prepare->database_count + 2;
 	char	   *slots;
 	PGresult   *row;
 
 	for (size_t i = 0; i < lengthof(names); i++)
 		settings_add(settings, names[i],
-					 sql_get_value(prepare->major.leader,
+					 sql_get_value(prepare->env.leader,
 								   psprintf("SELECT pg_catalog.current_setting('%s')::int4 + %d", names[i],
 											more)));
-	slots = prepare->major.release < 18 ? NULL :
-		sql_get_value(prepare->major.leader, "SELECT w.setting FROM pg_catalog.pg_settings w WHERE w.name = 'autovacuum_max_workers'"
+	slots = prepare->env.new_version < 18 ? NULL :
+		sql_get_value(prepare->env.leader, "SELECT w.setting FROM pg_catalog.pg_settings w WHERE w.name = 'autovacuum_max_workers'"
 					  " AND w.setting::int4 > coalesce(pg_catalog.current_setting('autovacuum_worker_slots', true)::int4, 16)");
 	if (slots != NULL)			/* the limit of these workers, whose default is 16 */
 		settings_add(settings, "autovacuum_worker_slots", slots);
-	if (prepare->major.release >= 18)
+	if (prepare->env.new_version >= 18)
 		settings_add(settings, "max_active_replication_origins",
-					 sql_get_value(prepare->major.leader,
+					 sql_get_value(prepare->env.leader,
 								   psprintf("SELECT greatest(pg_catalog.current_setting("
 											"'max_active_replication_origins', true)::int4,"
 											" %d + pg_catalog.count(*)) FROM pg_catalog.pg_subscription",
 											prepare->database_count + 10)));
-	row = sql_get_rows(prepare->major.leader, major_data_question);
-	if (row != NULL && major_knows_setting(&prepare->major, "output_plugin_libraries"))
+	row = sql_get_rows(prepare->env.leader, initdb_params_sql);
+	if (row != NULL && new_version_has_setting(&prepare->env, "output_plugin_libraries"))
 		settings_add(settings, "output_plugin_libraries", pg_strdup(result_field(row, 0, "plugins")));
 	PQclear(row);
 }
 
 /* For a file with that relative path. */
 static void
-make_parent(const char *directory, const char *name)
+create_parent_directory(const char *directory, const char *name)
 {
-	char	   *parent = prepare_path(directory, name);
+	char	   *parent = path_join(directory, name);
 
 	get_parent_directory(parent);
 	if (pg_mkdir_p(parent, S_IRWXU) != 0 && errno != EEXIST)
@@ -201,52 +201,52 @@ make_parent(const char *directory, const char *name)
 
 /* Certificates, as far as the member has its own. */
 static void
-add_certificates(const Prepare *prepare, const char *directory, Settings *settings)
+copy_certificate_settings(const UpgradeState *prepare, const char *directory, Settings *settings)
 {
 	static const char *const names[] = {"ssl_cert_file", "ssl_key_file", "ssl_ca_file", "ssl_crl_file",
 	"ssl_dh_params_file", "krb_server_keyfile"};
 
 	for (size_t i = 0; i < lengthof(names); i++)
 	{
-		const char *value = server_setting(&prepare->major.server, names[i]);
+		const char *value = server_setting(&prepare->env.old_server, names[i]);
 		char	   *text;
 
 		if (value == NULL || value[0] == '\0')
 			continue;
 		text = value[0] == '/' ? NULL :
-			file_read_if_possible(prepare_path(prepare->major.server.directory, value));
+			file_read_if_possible(path_join(prepare->env.old_server.directory, value));
 		if (text != NULL)
 		{
-			make_parent(directory, value);
-			file_write_secret(prepare_path(directory, value), text);
+			create_parent_directory(directory, value);
+			file_write_secret(path_join(directory, value), text);
 		}
 		if (value[0] == '/' || text != NULL)
 			settings_add(settings, names[i], value);
 	}
 }
 
-static void copy_named_files(const char *beside, const char *directory, const char *text);
+static void copy_referenced_files(const char *beside, const char *directory, const char *text);
 
 /* What is there already has been copied, and may name itself. */
 static void
-copy_named_file(const char *beside, const char *directory, const char *name)
+copy_referenced_file(const char *beside, const char *directory, const char *name)
 {
-	const char *arguments[] = {"/bin/cp", "-Rp", prepare_path(beside, name), prepare_path(directory, name),
+	const char *arguments[] = {"/bin/cp", "-Rp", path_join(beside, name), path_join(directory, name),
 	NULL};
 	char	   *text;
 
 	if (name[0] == '\0' || name[0] == '/' || access(arguments[2], R_OK) != 0 ||
 		access(arguments[3], F_OK) == 0)
 		return;
-	make_parent(directory, name);
+	create_parent_directory(directory, name);
 	text = run_program(arguments, NULL, NULL) ? file_read_if_possible(arguments[3]) : NULL;
 	if (text != NULL)
-		copy_named_files(beside, directory, text);
+		copy_referenced_files(beside, directory, text);
 }
 
 /* Beside the rules: a list of roles or databases (@admins), and more rules (include more.conf). */
 static void
-copy_named_files(const char *beside, const char *directory, const char *text)
+copy_referenced_files(const char *beside, const char *directory, const char *text)
 {
 	char	   *rest = pg_strdup(text);
 	char	   *line;
@@ -259,23 +259,23 @@ copy_named_files(const char *beside, const char *directory, const char *text)
 		while ((word = strsep(&line, " \t\r,\"")) != NULL && word[0] != '#')
 		{
 			if (word[0] == '@' || includes)
-				copy_named_file(beside, directory, word + (word[0] == '@' ? 1 : 0));
+				copy_referenced_file(beside, directory, word + (word[0] == '@' ? 1 : 0));
 		}
 	}
 }
 
 /* The same where Debian has put the rules: PostgreSQL looks beside them. */
 void
-convert_move_rules(const char *from, const char *to)
+copy_auth_include_files(const char *from, const char *to)
 {
 	static const char *const files[] = {"pg_hba.conf", "pg_ident.conf"};
 
 	for (size_t i = 0; i < lengthof(files); i++)
 	{
-		char	   *text = file_read_if_possible(prepare_path(to, files[i]));
+		char	   *text = file_read_if_possible(path_join(to, files[i]));
 
 		if (text != NULL)
-			copy_named_files(from, to, text);
+			copy_referenced_files(from, to, text);
 	}
 }
 
@@ -284,7 +284,7 @@ convert_move_rules(const char *from, const char *to)
  * that is removed one day.
  */
 static char *
-include_common_rules(const char *text)
+inline_cluster_hba_rules(const char *text)
 {
 	static const char include[] = "include_if_exists \"";
 	static const char file[] = "/pg_quorum.hba\"";
@@ -310,37 +310,37 @@ include_common_rules(const char *text)
 
 /* Whoever may come in there may come in here; this user does so in any case, as the owner. */
 static void
-write_access(const Prepare *prepare, const char *directory)
+copy_auth_config_files(const UpgradeState *prepare, const char *directory)
 {
 	const char *const names[] = {"hba_file", "ident_file"};
 	const char *const files[] = {"pg_hba.conf", "pg_ident.conf"};
 
 	for (size_t i = 0; i < lengthof(names); i++)
 	{
-		const char *path = server_setting(&prepare->major.server, names[i]);
+		const char *path = server_setting(&prepare->env.old_server, names[i]);
 		char	   *text = path != NULL ? file_read_if_possible(path) : NULL;
 		char	   *beside = pg_strdup(path != NULL ? path : "");
 
-		file_write(prepare_path(directory, files[i]),
-				   text != NULL ? include_common_rules(text) : "");
+		file_write(path_join(directory, files[i]),
+				   text != NULL ? inline_cluster_hba_rules(text) : "");
 		get_parent_directory(beside);
 		if (text != NULL)
-			copy_named_files(beside, directory, text);
+			copy_referenced_files(beside, directory, text);
 	}
-	hba_allow_owner(directory, prepare->owner);
+	hba_allow_owner(directory, prepare->bootstrap_superuser);
 }
 
 bool
-convert_configure(const Prepare *prepare, const char *directory)
+new_server_write_config(const UpgradeState *prepare, const char *directory)
 {
-	PGresult   *rows = sql_get_rows(prepare->major.leader, prepare->major.in_place ?
-									SETTINGS_QUESTION : convert_settings_question);
+	PGresult   *rows = sql_get_rows(prepare->env.leader, prepare->env.in_place ?
+									INHERITED_SETTINGS_SQL : copy_settings_sql);
 	char	   *host;
 	char	   *port;
 	Settings	settings = {0};
 	PQExpBuffer text = createPQExpBuffer();
 
-	if (rows == NULL || !server_address(prepare->major.server.directory, &host, &port))
+	if (rows == NULL || !server_address(prepare->env.old_server.directory, &host, &port))
 		return false;
 	for (int i = 0; i < PQntuples(rows); i++)
 	{
@@ -350,22 +350,22 @@ convert_configure(const Prepare *prepare, const char *directory)
 	}
 	settings.count = 0;
 	settings_add(&settings, "port", psprintf("%d", prepare->port));
-	if (!prepare->major.in_place)
+	if (!prepare->env.in_place)
 		settings_add(&settings, "listen_addresses", needed_listen_addresses(prepare->host, ""));
 	if (host[0] == '/')
 		settings_add(&settings, "unix_socket_directories", host);
-	settings_add(&settings, "quorum.node_name", prepare->name);
+	settings_add(&settings, "quorum.node_name", prepare->member_name);
 	settings_add(&settings, "quorum.address", format_address(prepare->host, prepare->quorum_port));
 	/* Applications that look for a server which takes writes pass it by. */
 	settings_add(&settings, "default_transaction_read_only", "on");
-	add_needs(prepare, &settings);
-	add_certificates(prepare, directory, &settings);
+	add_replication_settings(prepare, &settings);
+	copy_certificate_settings(prepare, directory, &settings);
 	conf_append(text, &settings);
-	file_write(prepare_path(directory, "postgresql.auto.conf"), text->data);
-	write_access(prepare, directory);
+	file_write(path_join(directory, "postgresql.auto.conf"), text->data);
+	copy_auth_config_files(prepare, directory);
 	setup_secrets(&(Setup) {.server.directory = directory});
-	if (!prepare->major.in_place)
-		file_write_secret(prepare_path(directory, UPGRADE_PASSFILE),
+	if (!prepare->env.in_place)
+		file_write_secret(path_join(directory, UPGRADE_PASSFILE),
 						  psprintf("*:*:*:" UPGRADE_NAME ":%s\n", prepare->password));
 	PQclear(rows);
 	destroyPQExpBuffer(text);
@@ -375,22 +375,22 @@ convert_configure(const Prepare *prepare, const char *directory)
 /* ------------------------------------------------------------------------------------------ */
 
 bool
-convert(Prepare *prepare)
+pg_upgrade_convert_copy(UpgradeState *prepare)
 {
-	char	   *directory = prepare_path(prepare->work, "new");
-	PGresult   *row = sql_get_rows(prepare->major.leader, major_data_question);
+	char	   *directory = path_join(prepare->work_dir, "new");
+	PGresult   *row = sql_get_rows(prepare->env.leader, initdb_params_sql);
 	bool		made;
 
 	if (row == NULL)
 		return false;
-	convert_clear_away(prepare, prepare->clone.server.directory);
-	made = major_make_empty(&prepare->major, directory, row) &&
-		convert_upgrade(prepare, prepare->clone.server.directory, directory) &&
-		set_ahead(prepare, directory) && convert_configure(prepare, directory);
+	pg_upgrade_undo_unfinished(prepare, prepare->clone.server.directory);
+	made = new_version_initdb(&prepare->env, directory, row) &&
+		pg_upgrade_run_link_mode(prepare, prepare->clone.server.directory, directory) &&
+		advance_lsn_and_xid_epoch(prepare, directory) && new_server_write_config(prepare, directory);
 	PQclear(row);
 	if (!made)
 		return false;
-	file_write(prepare_path(directory, UPGRADE_MARK), psprintf("%s\n", prepare->position));
-	place_rename(directory, prepare->server.directory);
+	file_write(path_join(directory, UPGRADE_MARKER_FILE), psprintf("%s\n", prepare->start_lsn));
+	rename_directory_durably(directory, prepare->new_server.directory);
 	return true;
 }

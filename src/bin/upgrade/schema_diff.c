@@ -12,13 +12,13 @@
 
 /* Into a file: a server may have warnings for each session, and the program prints them. */
 static bool
-read_schema(const Sides *sides, const Side *side, const char *database, Objects *objects)
+dump_schema_objects(const ClusterPair *sides, const Cluster *side, const char *database, SchemaObjects *objects)
 {
 	PQExpBuffer target = createPQExpBuffer();
-	char	   *path = prepare_path(sides->prepare->server.directory, "pg_quorum.schema");
-	const char *arguments[] = {psprintf("%s/pg_dump", sides->prepare->major.bindir), "-w", "-d", NULL,
+	char	   *path = path_join(sides->upgrade->new_server.directory, "pg_quorum.schema");
+	const char *arguments[] = {psprintf("%s/pg_dump", sides->upgrade->env.new_bindir), "-w", "-d", NULL,
 		"-f", path, "--schema-only", "--no-subscriptions", "--exclude-schema=quorum", NULL};
-	const char *options = psprintf(MAY_WRITE " %s", session_quietly(side->release));
+	const char *options = psprintf(WRITE_IN_STANDBY_OPTION " %s", no_triggers_session_options(side->version));
 	char	   *text = NULL;
 
 	appendPQExpBuffer(target, "%s dbname=", side->conninfo);
@@ -31,23 +31,23 @@ read_schema(const Sides *sides, const Side *side, const char *database, Objects 
 	destroyPQExpBuffer(target);
 	if (text == NULL)
 		return false;
-	*objects = wording_objects(text);
+	*objects = dump_parse_objects(text);
 	free(text);
 	return true;
 }
 
 static void
-drop_objects(Objects *objects)
+free_objects(SchemaObjects *objects)
 {
 	for (int i = 0; i < objects->count; i++)
 		free(objects->texts[i]);
 	free(objects->texts);
-	*objects = (Objects) {0};
+	*objects = (SchemaObjects) {0};
 }
 
 /* Moves those that only one of two sorted lists has into `found`. */
 static void
-take_differences(Objects *old, Objects *new, Objects *found)
+move_symmetric_difference(SchemaObjects *old, SchemaObjects *new, SchemaObjects *found)
 {
 	int			o = 0;
 	int			n = 0;
@@ -72,7 +72,7 @@ take_differences(Objects *old, Objects *new, Objects *found)
 
 /* What both have; `first` gets smaller. */
 static void
-keep_common(Objects *first, const Objects *second)
+intersect_objects(SchemaObjects *first, const SchemaObjects *second)
 {
 	int			count = 0;
 	int			s = 0;
@@ -90,25 +90,25 @@ keep_common(Objects *first, const Objects *second)
 }
 
 bool
-alike_compare(const Sides *sides, const char *database, Objects *found)
+schema_diff_compute(const ClusterPair *sides, const char *database, SchemaObjects *found)
 {
 	bool		again = found->texts != NULL;
-	Objects		old = {0};
-	Objects		new = {0};
-	Objects		now = {0};
-	bool		read = read_schema(sides, &sides->old, database, &old) &&
-		read_schema(sides, &sides->new, database, &new);
+	SchemaObjects		old = {0};
+	SchemaObjects		new = {0};
+	SchemaObjects		now = {0};
+	bool		read = dump_schema_objects(sides, &sides->old, database, &old) &&
+		dump_schema_objects(sides, &sides->new, database, &new);
 
 	if (read)
-		take_differences(&old, &new, &now);
-	drop_objects(&old);
-	drop_objects(&new);
+		move_symmetric_difference(&old, &new, &now);
+	free_objects(&old);
+	free_objects(&new);
 	if (!again)
 		*found = now;
 	else if (read)
-		keep_common(found, &now);
+		intersect_objects(found, &now);
 	if (again)
-		drop_objects(&now);
+		free_objects(&now);
 	return read;
 }
 
@@ -117,7 +117,7 @@ alike_compare(const Sides *sides, const char *database, Objects *found)
  * in which the two differ says more.
  */
 void
-alike_report(const char *database, const Objects *found)
+schema_diff_report(const char *database, const SchemaObjects *found)
 {
 	const char *text = found->texts[0];
 	const char *other = found->count > 1 ? found->texts[1] : "";
@@ -138,5 +138,5 @@ alike_report(const char *database, const Objects *found)
 	else
 		pg_log_error_detail("The first difference is: %.*s", (int) name - 3, text + 3);
 	pg_log_error_hint("Run the same command on the other side. In the cluster that follows, begin the session "
-					  "with PGOPTIONS='" MAY_WRITE "'.");
+					  "with PGOPTIONS='" WRITE_IN_STANDBY_OPTION "'.");
 }

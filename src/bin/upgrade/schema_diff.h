@@ -13,16 +13,16 @@
  * still differ: one cluster may have been read a moment before a command reached it.  False with a
  * message.
  */
-extern bool alike_compare(const Sides *sides, const char *database, Objects *found);
+extern bool schema_diff_compute(const ClusterPair *sides, const char *database, SchemaObjects *found);
 
 /* There is at least one. */
-extern void alike_report(const char *database, const Objects *found);
+extern void schema_diff_report(const char *database, const SchemaObjects *found);
 
 /*
  * globals.c: gives one cluster the roles, memberships, and rights and settings of databases that
  * the other one has, and no others.  settled: it has every command of the other one, so a role
  * that is gone owns nothing.
  */
-extern bool alike_cluster(const Side *from, const Side *to, bool settled);
+extern bool sync_global_objects(const Cluster *from, const Cluster *to, bool settled);
 
 #endif							/* PGQ_SCHEMA_DIFF_H */

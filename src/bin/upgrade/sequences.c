@@ -7,40 +7,40 @@
  */
 #include "cluster_pair.h"
 
-#define SEQUENCES \
-" FROM pg_class c WHERE c.relkind = 'S' AND c.relpersistence <> 't' AND " OF_USERS
+#define FROM_USER_SEQUENCES \
+" FROM pg_class c WHERE c.relkind = 'S' AND c.relpersistence <> 't' AND " IS_USER_RELATION
 
 /* The planner may look at other relations first. */
 #define LAST_VALUE "CASE c.relkind WHEN 'S' THEN pg_sequence_last_value(c.oid) END"
 
 /* Statements that give names, numbers, and whether the number was given out. */
-static const char statements[] =
-"SELECT $q$SELECT array_agg(c.oid::regclass::text), array_agg(" LAST_VALUE "), array_agg(true)" SEQUENCES " AND " LAST_VALUE " IS NOT NULL$q$"
+static const char sequence_state_queries_sql[] =
+"SELECT $q$SELECT array_agg(c.oid::regclass::text), array_agg(" LAST_VALUE "), array_agg(true)" FROM_USER_SEQUENCES " AND " LAST_VALUE " IS NOT NULL$q$"
 " UNION ALL SELECT 'SELECT array_agg(name), array_agg(last_value), array_agg(is_called) FROM (' ||"
 "  string_agg(format('SELECT %L AS name, last_value, is_called FROM %s', name, name), ' UNION ALL ') || ') AS s'"
-" FROM (SELECT c.oid::regclass AS name, row_number() OVER () / 200 AS part" SEQUENCES
+" FROM (SELECT c.oid::regclass AS name, row_number() OVER () / 200 AS part" FROM_USER_SEQUENCES
 "  AND " LAST_VALUE " IS NULL) AS untouched GROUP BY part";
 
-#define GIVEN \
+#define FROM_SEQUENCE_PARAMS \
 " FROM ROWS FROM (unnest($1::text[]), unnest($2::int8[]), unnest($3::bool[])) AS v (name, number, called)" \
 " JOIN pg_sequence q ON q.seqrelid = to_regclass(v.name)"
 
 /* As it is in the cluster that clients write to. */
-static const char exact[] = "SELECT count(setval(q.seqrelid, v.number, v.called))" GIVEN;
+static const char set_sequences_sql[] = "SELECT count(setval(q.seqrelid, v.number, v.called))" FROM_SEQUENCE_PARAMS;
 
 /*
  * After an interrupted change it is not known in which of the two numbers were drawn last: the
  * one that is ahead counts.
  */
-static const char ahead[] =
+static const char advance_commands_sql[] =
 "SELECT format('SELECT setval(%L, %s, %L) FROM %s WHERE (%s - last_value - is_called::int4 * %s::numeric) * %s > 0',"
 "  q.seqrelid::regclass, v.number, v.called, q.seqrelid::regclass, v.number + v.called::int4 * q.seqincrement::numeric,"
-"  q.seqincrement, sign(q.seqincrement))" GIVEN;
+"  q.seqincrement, sign(q.seqincrement))" FROM_SEQUENCE_PARAMS;
 
 bool
-sequences_take(PGconn *from, PGconn *to, bool certain)
+sync_sequences(PGconn *from, PGconn *to, bool certain)
 {
-	PGresult   *questions = sql_get_rows(from, statements);
+	PGresult   *questions = sql_get_rows(from, sequence_state_queries_sql);
 	bool		done = questions != NULL;
 
 	for (int i = 0; done && i < PQntuples(questions) && !interrupted(); i++)
@@ -51,8 +51,8 @@ sequences_take(PGconn *from, PGconn *to, bool certain)
 		done = rows != NULL;
 		for (int v = 0; done && v < 3; v++)
 			values[v] = PQgetisnull(rows, 0, v) ? "{}" : PQgetvalue(rows, 0, v);
-		done = done && (certain ? query_command(to, exact, 3, values, STATEMENT_TIMEOUT_MS) :
-						sql_exec_generated(to, ahead, 3, values, to));
+		done = done && (certain ? query_command(to, set_sequences_sql, 3, values, STATEMENT_TIMEOUT_MS) :
+						sql_exec_generated(to, advance_commands_sql, 3, values, to));
 		PQclear(rows);
 	}
 	PQclear(questions);
@@ -61,12 +61,12 @@ sequences_take(PGconn *from, PGconn *to, bool certain)
 
 /* ---- the other cluster is lost ------------------------------------------------------------- */
 
-#define HIGHEST			UPGRADE_NAME ".highest"
-#define HIGHEST_MS		5000	/* by an index */
-#define HIGHEST_ALL_MS	10000	/* of a database: clients wait */
+#define MAX_VALUE_MATVIEW			UPGRADE_NAME ".highest"
+#define MAX_VALUE_TIMEOUT_MS		5000	/* by an index */
+#define ADVANCE_ALL_TIMEOUT_MS	10000	/* of a database: clients wait */
 
 /* Those that give a column of a table its value, by what the column has. */
-#define USED \
+#define SEQUENCE_COLUMNS_JOIN \
 "(SELECT d.refobjid AS seq, a.adrelid AS rel, a.adnum AS num FROM pg_depend d JOIN pg_attrdef a ON a.oid = d.objid" \
 "  WHERE d.classid = 'pg_attrdef'::regclass AND d.refclassid = 'pg_class'::regclass" \
 " UNION SELECT d.objid, d.refobjid, d.refobjsubid FROM pg_depend d WHERE d.classid = 'pg_class'::regclass" \
@@ -76,24 +76,24 @@ sequences_take(PGconn *from, PGconn *to, bool certain)
 " JOIN pg_attribute t ON t.attrelid = u.rel AND t.attnum = u.num AND t.atttypid IN (20, 21, 23)"
 
 /* Without an index the whole table would be read: that is for later. */
-#define INDEXED \
+#define COLUMN_IS_INDEXED \
 "EXISTS (SELECT FROM pg_index i JOIN pg_class x ON x.oid = i.indexrelid JOIN pg_am m ON m.oid = x.relam" \
 "  WHERE m.amname = 'btree' AND i.indrelid = u.rel AND i.indkey[0] = u.num AND i.indisvalid AND i.indpred IS NULL)"
 
 /* An owner who may not see each row may do so in a transaction that is rolled back. */
-static const char used[] =
-"SELECT " INDEXED " AS indexed, quote_ident(pg_get_userbyid(r.relowner)) AS owner,"
+static const char column_sequences_sql[] =
+"SELECT " COLUMN_IS_INDEXED " AS indexed, quote_ident(pg_get_userbyid(r.relowner)) AS owner,"
 " format('GRANT SELECT ON %s TO %I', r.oid::regclass, pg_get_userbyid(r.relowner)) AS let_read,"
 " CASE WHEN r.relforcerowsecurity THEN format('ALTER TABLE %s NO FORCE ROW LEVEL SECURITY', r.oid::regclass) ELSE 'SELECT' END AS let_see,"
 " format('SELECT %s(%I) AS number FROM %s', f.most, t.attname, r.oid::regclass) AS query,"
-" format('SELECT setval(%1$s::oid, %2$s(nextval(%1$s::oid), number)) FROM " HIGHEST "', u.seq, f.later) AS set,"
+" format('SELECT setval(%1$s::oid, %2$s(nextval(%1$s::oid), number)) FROM " MAX_VALUE_MATVIEW "', u.seq, f.later) AS set,"
 " format('SELECT setval(%1$L, %2$s(nextval(%1$L), %3$s(%4$I))) FROM %5$s;', u.seq::regclass, f.later, f.most, t.attname, r.oid::regclass) AS typed"
-" FROM " USED ", LATERAL (SELECT CASE WHEN q.seqincrement > 0 THEN 'max' ELSE 'min' END,"
-"  CASE WHEN q.seqincrement > 0 THEN 'greatest' ELSE 'least' END) AS f (most, later) WHERE " OF_USERS;
+" FROM " SEQUENCE_COLUMNS_JOIN ", LATERAL (SELECT CASE WHEN q.seqincrement > 0 THEN 'max' ELSE 'min' END,"
+"  CASE WHEN q.seqincrement > 0 THEN 'greatest' ELSE 'least' END) AS f (most, later) WHERE " IS_USER_RELATION;
 
-static const char others[] =
-"SELECT format('SELECT setval(%L, …);', c.oid::regclass) AS typed FROM pg_class c WHERE c.relkind = 'S' AND c.relpersistence <> 't' AND " OF_USERS
-" AND c.oid NOT IN (SELECT seq FROM " USED ")";
+static const char standalone_sequences_sql[] =
+"SELECT format('SELECT setval(%L, …);', c.oid::regclass) AS typed FROM pg_class c WHERE c.relkind = 'S' AND c.relpersistence <> 't' AND " IS_USER_RELATION
+" AND c.oid NOT IN (SELECT seq FROM " SEQUENCE_COLUMNS_JOIN ")";
 
 /*
  * PostgreSQL calls functions of a table's owner to plan a query of it, and refreshes a materialized
@@ -101,36 +101,36 @@ static const char others[] =
  * outlives the end of the transaction.  Statistics that he has made of the view would be his, too.
  */
 static bool
-pass_rows(PGconn *conn, const PGresult *rows, int row)
+advance_sequence_past_column(PGconn *conn, const PGresult *rows, int row)
 {
 	const char *const statements[] = {
 		"BEGIN",
 		"SET LOCAL row_security = off",	/* rather an error than the number of some rows */
 		result_field(rows, row, "let_read"),
 		result_field(rows, row, "let_see"),
-		psprintf("CREATE MATERIALIZED VIEW " HIGHEST " AS %s WITH NO DATA", result_field(rows, row, "query")),
-		psprintf("ALTER MATERIALIZED VIEW " HIGHEST " OWNER TO %s", result_field(rows, row, "owner"))
+		psprintf("CREATE MATERIALIZED VIEW " MAX_VALUE_MATVIEW " AS %s WITH NO DATA", result_field(rows, row, "query")),
+		psprintf("ALTER MATERIALIZED VIEW " MAX_VALUE_MATVIEW " OWNER TO %s", result_field(rows, row, "owner"))
 	};
 	bool		done = sql_exec_list(conn, statements, lengthof(statements)) &&
-		query_command(conn, "REFRESH MATERIALIZED VIEW " HIGHEST, 0, NULL, HIGHEST_MS) &&
+		query_command(conn, "REFRESH MATERIALIZED VIEW " MAX_VALUE_MATVIEW, 0, NULL, MAX_VALUE_TIMEOUT_MS) &&
 		sql_get_value(conn, "SELECT 1 WHERE NOT EXISTS (SELECT FROM pg_statistic_ext WHERE stxrelid = '"
-					  HIGHEST "'::regclass)") != NULL &&
+					  MAX_VALUE_MATVIEW "'::regclass)") != NULL &&
 		sql_exec(conn, result_field(rows, row, "set"));
 
 	return sql_exec(conn, "ROLLBACK") && done;
 }
 
 bool
-sequences_pass_rows(PGconn *conn)
+advance_sequences_past_rows(PGconn *conn)
 {
-	PGresult   *rows = sql_get_rows(conn, used);
-	PGresult   *rest = sql_get_rows(conn, others);
+	PGresult   *rows = sql_get_rows(conn, column_sequences_sql);
+	PGresult   *rest = sql_get_rows(conn, standalone_sequences_sql);
 	PQExpBuffer later = createPQExpBuffer();
-	int64		until = monotonic_ms() + HIGHEST_ALL_MS;
+	int64		until = monotonic_ms() + ADVANCE_ALL_TIMEOUT_MS;
 
 	for (int i = 0; i < PQntuples(rows) && !interrupted(); i++)
 	{
-		if (!is_true(result_field(rows, i, "indexed")) || monotonic_ms() > until || !pass_rows(conn, rows, i))
+		if (!is_true(result_field(rows, i, "indexed")) || monotonic_ms() > until || !advance_sequence_past_column(conn, rows, i))
 			appendPQExpBuffer(later, "  %s\n", result_field(rows, i, "typed"));
 	}
 	for (int i = 0; i < PQntuples(rest); i++)

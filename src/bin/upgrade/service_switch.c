@@ -12,17 +12,17 @@
 
 #include "common/username.h"
 
-#define CREATE_CLUSTER	"/usr/bin/pg_createcluster"
+#define PG_CREATECLUSTER_PATH	"/usr/bin/pg_createcluster"
 
 /* /etc/postgresql/18/main for /etc/postgresql/17/main; NULL = Debian does not start the server. */
 static char *
-new_configuration(const Major *major, const char **name)
+debian_new_config_directory(const UpgradeEnv *major, const char **name)
 {
-	const char *old = major->server.config_directory;
+	const char *old = major->old_server.config_directory;
 	char	   *root;
 	char	   *release;
 
-	if (old == NULL || access(CREATE_CLUSTER, X_OK) != 0)
+	if (old == NULL || access(PG_CREATECLUSTER_PATH, X_OK) != 0)
 		return NULL;
 	*name = strrchr(old, '/') + 1;
 	root = pnstrdup(old, *name - 1 - old);
@@ -30,23 +30,23 @@ new_configuration(const Major *major, const char **name)
 	if (release == NULL || atoi(release + 1) != PG_VERSION_NUM / 10000)
 		return NULL;
 	*release = '\0';
-	return psprintf("%s/%d/%s", root, major->release, *name);
+	return psprintf("%s/%d/%s", root, major->new_version, *name);
 }
 
 /* pg_ctl and the new server look for the files in the data directory. */
 static void
-check_without_debian(Major *major)
+check_non_debian_service(UpgradeEnv *major)
 {
-	const char *directory = major->server.directory;
+	const char *directory = major->old_server.directory;
 	char	   *unit;
 
-	if (!place_exists(directory, "postgresql.conf"))
+	if (!exists_in_directory(directory, "postgresql.conf"))
 	{
 		FAIL(&major->report, "the configuration of the server is not in \"%s\" - copy its files there, and "
 			 "start the server with -D %s", directory, directory);
 		return;
 	}
-	unit = server_unit(&major->server);
+	unit = server_unit(&major->old_server);
 	if (unit != NULL)
 		WARN(&major->report, "\"%s\" starts the old server only - change it after the upgrade, which prints "
 			 "how", unit);
@@ -54,19 +54,19 @@ check_without_debian(Major *major)
 
 /* The package of the new release may have made a server of that name. */
 void
-service_check(Major *major)
+upgrade_check_service(UpgradeEnv *major)
 {
 	const char *name;
 	char	   *configuration;
 
-	find_config_directory(&major->server);
-	if (major->server.config_directory == NULL)
-		check_without_debian(major);
-	configuration = new_configuration(major, &name);
+	find_config_directory(&major->old_server);
+	if (major->old_server.config_directory == NULL)
+		check_non_debian_service(major);
+	configuration = debian_new_config_directory(major, &name);
 	if (configuration != NULL && access(configuration, F_OK) == 0)
 		FAIL(&major->report, "\"%s\" belongs to another server, and the new one needs that place - remove "
 			 "it with \"pg_dropcluster --stop %d %s\", or rename it with pg_renamecluster", configuration,
-			 major->release, name);
+			 major->new_version, name);
 }
 
 /*
@@ -74,9 +74,9 @@ service_check(Major *major)
  * server that answers on its port.
  */
 static void
-withdraw_old(const char *configuration)
+disable_old_debian_config(const char *configuration)
 {
-	char	   *file = prepare_path(configuration, "postgresql.conf");
+	char	   *file = path_join(configuration, "postgresql.conf");
 
 	if (rename(file, psprintf("%s.upgraded", file)) != 0 && errno != ENOENT)
 	{
@@ -93,28 +93,28 @@ withdraw_old(const char *configuration)
  * to start a server that runs changes nothing, and takes the same rights.
  */
 bool
-service_may_stop(Prepare *prepare)
+service_check_stop_permission(UpgradeState *prepare)
 {
-	prepare->unit = server_unit(&prepare->major.server);
+	prepare->unit = server_unit(&prepare->env.old_server);
 	return prepare->unit == NULL || unit_do("start", prepare->unit) ||
 		refuse("systemd runs this server, and only root may stop it",
 			   "Type the same command as root. It continues as the owner of the server.");
 }
 
 bool
-service_stop_old(const Prepare *prepare)
+service_stop_old_server(const UpgradeState *prepare)
 {
 	if (prepare->unit == NULL)
-		return server_stop(&prepare->major.server);
+		return server_stop(&prepare->env.old_server);
 	return unit_do("stop", prepare->unit) ||
 		refuse("systemd could not stop \"%s\"", NULL, prepare->unit);
 }
 
 /* systemd runs it again, where this user may have that done. */
 bool
-service_start_old(const Prepare *prepare)
+service_start_old_server(const UpgradeState *prepare)
 {
-	const LocalServer *server = &prepare->major.server;
+	const LocalServer *server = &prepare->env.old_server;
 	const char *unit = server->config_directory == NULL ? prepare->unit : NULL;
 
 	if (unit != NULL && unit_do("start", unit))
@@ -133,12 +133,12 @@ service_start_old(const Prepare *prepare)
 
 /* What only the author of a unit can change. */
 void
-service_tell(const Prepare *prepare)
+service_print_unit_instructions(const UpgradeState *prepare)
 {
-	const char *bindir = prepare->major.bindir;
-	const char *directory = prepare->server.directory;
+	const char *bindir = prepare->env.new_bindir;
+	const char *directory = prepare->new_server.directory;
 
-	if (prepare->unit == NULL || prepare->major.server.config_directory != NULL)
+	if (prepare->unit == NULL || prepare->env.old_server.config_directory != NULL)
 		return;
 	printf("\"%s\" does not start the new server yet: as root, type \"systemctl edit --full %s\", and write there\n"
 		   "  ExecStart=%s/postgres -D %s\n"
@@ -150,24 +150,24 @@ service_tell(const Prepare *prepare)
 
 /* Before the new server starts: its configuration moves. */
 bool
-service_take_over(Prepare *prepare)
+service_switch_debian_config(UpgradeState *prepare)
 {
-	const char *directory = prepare->server.directory;
-	const char *old = prepare->major.server.config_directory;
+	const char *directory = prepare->new_server.directory;
+	const char *old = prepare->env.old_server.config_directory;
 	const char *name;
-	char	   *configuration = new_configuration(&prepare->major, &name);
+	char	   *configuration = debian_new_config_directory(&prepare->env, &name);
 	char		log[MAXPGPATH];
 	ssize_t		length;
-	const char *arguments[] = {CREATE_CLUSTER, "--quiet", "--no-status", "--datadir", directory,
-		"--port", psprintf("%d", prepare->port), psprintf("%d", prepare->major.release), NULL, NULL, NULL,
+	const char *arguments[] = {PG_CREATECLUSTER_PATH, "--quiet", "--no-status", "--datadir", directory,
+		"--port", psprintf("%d", prepare->port), psprintf("%d", prepare->env.new_version), NULL, NULL, NULL,
 	NULL};
 
 	if (configuration == NULL)
 		return true;
-	prepare->server.config_directory = configuration;
-	withdraw_old(old);
+	prepare->new_server.config_directory = configuration;
+	disable_old_debian_config(old);
 	arguments[8] = name;
-	length = readlink(prepare_path(old, "log"), log, sizeof(log) - 1);
+	length = readlink(path_join(old, "log"), log, sizeof(log) - 1);
 	if (length > 0)
 	{
 		log[length] = '\0';
@@ -175,28 +175,28 @@ service_take_over(Prepare *prepare)
 		arguments[10] = log;
 	}
 	/* Else an earlier run has done it. */
-	if (place_exists(directory, "postgresql.conf") && !run_program(arguments, NULL, NULL))
+	if (exists_in_directory(directory, "postgresql.conf") && !run_program(arguments, NULL, NULL))
 		return false;
-	convert_move_rules(directory, configuration);
+	copy_auth_include_files(directory, configuration);
 	return true;
 }
 
 /* The new server has not started: the old one gets its configuration back. */
 void
-service_give_back(Prepare *prepare)
+service_restore_debian_config(UpgradeState *prepare)
 {
 	const char *name;
-	char	   *configuration = new_configuration(&prepare->major, &name);
+	char	   *configuration = debian_new_config_directory(&prepare->env, &name);
 	char	   *file;
 	char	   *directory;
 
-	prepare->server.config_directory = NULL;
+	prepare->new_server.config_directory = NULL;
 	if (configuration == NULL)
 		return;
 	directory = config_value(configuration, "data_directory");
-	if (directory != NULL && strcmp(directory, prepare->server.directory) == 0)
-		place_remove(configuration);
-	file = prepare_path(prepare->major.server.config_directory, "postgresql.conf");
+	if (directory != NULL && strcmp(directory, prepare->new_server.directory) == 0)
+		remove_directory_tree(configuration);
+	file = path_join(prepare->env.old_server.config_directory, "postgresql.conf");
 	if (access(file, F_OK) != 0 && rename(psprintf("%s.upgraded", file), file) != 0)
 		pg_log_error("could not rename \"%s.upgraded\": %m", file);
 }

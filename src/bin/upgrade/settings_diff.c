@@ -8,27 +8,27 @@
 #include "cluster_pair.h"
 
 /* Those that either of the two has set, as the one has them. */
-static const char question[] =
+static const char setting_values_template[] =
 "SELECT array_agg(name) AS names, array_agg(current_setting(name, true)) AS list"
 " FROM (SELECT name FROM (%s) AS own UNION SELECT unnest($1::text[])) AS s"
 " WHERE name NOT IN ('output_plugin_libraries', 'max_active_replication_origins', 'autovacuum_worker_slots')";
 
-static const char differences[] =
+static const char differing_settings_sql[] =
 "SELECT string_agg(format('%s = %s', name, value), ', ' ORDER BY name)"
 " FROM ROWS FROM (unnest($1::text[]), unnest($2::text[])) AS f (name, value)"
 " WHERE current_setting(name, true) <> value";
 
-#define RULES \
+#define HBA_RULES_SQL \
 "SELECT array_agg(rule) FROM quorum.hba_rules WHERE rule !~ ' " UPGRADE_NAME " '"
 
-static const char missing_rules[] =
+static const char missing_rules_sql[] =
 "SELECT string_agg(rule, '; ') FROM unnest($1::text[]) AS r (rule)"
 " WHERE rule NOT IN (SELECT rule FROM quorum.hba_rules)";
 
 static void
-show_settings(const Side *from, const Side *to)
+report_differing_settings(const Cluster *from, const Cluster *to)
 {
-	char	   *sql = psprintf(question, convert_settings_question);
+	char	   *sql = psprintf(setting_values_template, copy_settings_sql);
 	const char *values[2] = {"{}", NULL};
 	PGresult   *theirs = query_checked(to->leader, sql, 1, values, STATEMENT_TIMEOUT_MS);
 	PGresult   *ours;
@@ -40,23 +40,23 @@ show_settings(const Side *from, const Side *to)
 	{
 		values[0] = result_field(ours, 0, "names");
 		values[1] = result_field(ours, 0, "list");
-		found = query_value(to->leader, differences, 2, values, STATEMENT_TIMEOUT_MS);
+		found = query_value(to->leader, differing_settings_sql, 2, values, STATEMENT_TIMEOUT_MS);
 		if (found != NULL)
-			printf("PostgreSQL %d has other values of these settings: %s\n", to->release, found);
+			printf("PostgreSQL %d has other values of these settings: %s\n", to->version, found);
 	}
 	PQclear(theirs);
 	PQclear(ours);
 }
 
 static void
-show_rules(const Side *from, const Side *to)
+report_missing_hba_rules(const Cluster *from, const Cluster *to)
 {
-	const char *rules = sql_get_value(from->leader, RULES);
+	const char *rules = sql_get_value(from->leader, HBA_RULES_SQL);
 	char	   *found = rules == NULL ? NULL :
-		query_value(to->leader, missing_rules, 1, &rules, STATEMENT_TIMEOUT_MS);
+		query_value(to->leader, missing_rules_sql, 1, &rules, STATEMENT_TIMEOUT_MS);
 
 	if (found != NULL)
-		printf("PostgreSQL %d lacks these access rules: %s\n", to->release, found);
+		printf("PostgreSQL %d lacks these access rules: %s\n", to->version, found);
 }
 
 /* ---- what the command does not make there --------------------------------------------------- */
@@ -64,14 +64,14 @@ show_rules(const Side *from, const Side *to)
 /* With names.  What is there in one cluster only is told, with what its user can do. */
 static const struct
 {
-	const char *question;
-	const char *missing;
-	const char *left;			/* NULL: it does no harm */
-}			kinds[] = {
+	const char *names_sql;
+	const char *missing_format;
+	const char *leftover_format;			/* NULL: it does no harm */
+}			object_kinds[] = {
 	{"SELECT array_agg(datname::text) FROM pg_database WHERE datconnlimit <> -2",
 		"lacks these databases: %s\n  after the change, copy each of them: pg_dump --create … | psql …\n", NULL},
 	{"SELECT array_agg(spcname::text) FROM pg_tablespace",
-	"lacks these tablespaces: %s\n  make them there, with PGOPTIONS='" MAY_WRITE "'\n", NULL},
+	"lacks these tablespaces: %s\n  make them there, with PGOPTIONS='" WRITE_IN_STANDBY_OPTION "'\n", NULL},
 	{"SELECT array_agg(format('%I in %I', subname, datname)) FROM pg_subscription JOIN pg_database d ON d.oid = subdbid"
 		" WHERE subname <> '" UPGRADE_NAME "'",
 		"lacks these subscriptions: %s\n  lead them over: docs/upgrade.md, \"Your own subscriptions\"\n",
@@ -80,7 +80,7 @@ static const struct
 
 /* Of the names of `one` those that the other one does not have; NULL = none. */
 static char *
-only_in(PGconn *one, PGconn *other, const char *question)
+list_names_only_in(PGconn *one, PGconn *other, const char *question)
 {
 	const char *names = sql_get_value(one, question);
 
@@ -90,25 +90,25 @@ only_in(PGconn *one, PGconn *other, const char *question)
 }
 
 static void
-show_objects(const Side *from, const Side *to)
+report_unreplicated_objects(const Cluster *from, const Cluster *to)
 {
-	for (size_t i = 0; i < lengthof(kinds); i++)
+	for (size_t i = 0; i < lengthof(object_kinds); i++)
 	{
-		char	   *missing = only_in(from->leader, to->leader, kinds[i].question);
-		char	   *left = kinds[i].left == NULL ? NULL :
-			only_in(to->leader, from->leader, kinds[i].question);
+		char	   *missing = list_names_only_in(from->leader, to->leader, object_kinds[i].names_sql);
+		char	   *left = object_kinds[i].leftover_format == NULL ? NULL :
+			list_names_only_in(to->leader, from->leader, object_kinds[i].names_sql);
 
 		if (missing != NULL)
-			printf("PostgreSQL %d %s", to->release, psprintf(kinds[i].missing, missing));
+			printf("PostgreSQL %d %s", to->version, psprintf(object_kinds[i].missing_format, missing));
 		if (left != NULL)
-			printf("PostgreSQL %d %s", to->release, psprintf(kinds[i].left, left));
+			printf("PostgreSQL %d %s", to->version, psprintf(object_kinds[i].leftover_format, left));
 	}
 }
 
 void
-sides_show_settings(const Side *from, const Side *to)
+report_cluster_differences(const Cluster *from, const Cluster *to)
 {
-	show_objects(from, to);
-	show_settings(from, to);
-	show_rules(from, to);
+	report_unreplicated_objects(from, to);
+	report_differing_settings(from, to);
+	report_missing_hba_rules(from, to);
 }

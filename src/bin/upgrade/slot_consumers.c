@@ -7,20 +7,20 @@
  */
 #include "cluster_pair.h"
 
-static const char question[] =
+static const char user_slots_sql[] =
 "SELECT pg_catalog.format('\"%s\" in database \"%s\" (%s), %s', slot_name, database, plugin,"
 " CASE WHEN active THEN 'which is being read' ELSE 'which nobody reads now' END)"
 " FROM pg_catalog.pg_replication_slots WHERE slot_type = 'logical' AND NOT temporary"
 " AND slot_name !~ '^quorum_to_[0-9]+_' ORDER BY slot_name";
 
 bool
-readers_are_gone(const Side *old, int release)
+check_no_user_logical_slots(const Cluster *old, int release)
 {
-	PGresult   *rows = sql_get_rows(old->leader, question);
+	PGresult   *rows = sql_get_rows(old->leader, user_slots_sql);
 	int			count = rows != NULL ? PQntuples(rows) : 0;
 
 	for (int i = 0; i < count; i++)
-		pg_log_error("PostgreSQL %d has the logical slot %s", old->release, PQgetvalue(rows, i, 0));
+		pg_log_error("PostgreSQL %d has the logical slot %s", old->version, PQgetvalue(rows, i, 0));
 	if (count > 0)
 	{
 		pg_log_error_detail("After the end of the way back a reader gets no more changes there.");

@@ -8,66 +8,66 @@
 
 #include "bin/cluster/leader.h"
 
-#define REFRESH_MS		(12 * 3600 * 1000)
-#define LOOK_MS			500
-#define ARRIVE_MS		5000
-#define STILL_MS		20000
-#define ERRORS_MAX		3
-#define ELECT_SECONDS	30
+#define MAINTENANCE_TIMEOUT_MS		(12 * 3600 * 1000)
+#define POLL_INTERVAL_MS			500
+#define BRIEF_CATCHUP_MS		5000
+#define STALL_TIMEOUT_MS		20000
+#define APPLY_ERRORS_MAX		3
+#define ELECTION_WAIT_SECONDS	30
 
 /* ---- the server ------------------------------------------------------------------------- */
 
 static bool
-is_standby(PGconn *conn)
+is_in_recovery(PGconn *conn)
 {
 	return is_true(sql_get_value(conn, "SELECT pg_catalog.pg_is_in_recovery()"));
 }
 
 /* Of a server that others have joined, after a failover there. */
 static PGconn *
-leader_session(const Prepare *prepare, const char *database)
+find_and_connect_new_leader(const UpgradeState *prepare, const char *database)
 {
 	CommonOptions		common = prepare->common;
 	char	   *conninfo;
 	int			code;
 
-	common.directory = prepare->server.directory;
+	common.directory = prepare->new_server.directory;
 	common.host = common.port = NULL;
-	common.username = pg_strdup(prepare->owner);
+	common.username = pg_strdup(prepare->bootstrap_superuser);
 	common.dbname = pg_strdup(prepare->database);
 	conninfo = leader_admin_conninfo(&common, &code);
-	return conninfo != NULL ? session_to(conninfo, database, prepare->major.release) : NULL;
+	return conninfo != NULL ? connect_superuser_by_conninfo(conninfo, database, prepare->env.new_version) : NULL;
 }
 
 /* On the leader of the new cluster: that is the server of this host until others join. */
 PGconn *
-follow_session(const Prepare *prepare, const char *database)
+new_cluster_connect(const UpgradeState *prepare, const char *database)
 {
 	char	   *host;
 	char	   *port;
 	PGconn	   *conn;
 
-	if (!server_address(prepare->server.directory, &host, &port))
+	if (!server_address(prepare->new_server.directory, &host, &port))
 	{
-		pg_log_error("no server runs in \"%s\"", prepare->server.directory);
+		pg_log_error("no server runs in \"%s\"", prepare->new_server.directory);
 		return NULL;
 	}
-	conn = session_at(host, port, prepare->owner, database, prepare->major.release);
-	if (conn == NULL || !is_standby(conn))
+	conn = connect_superuser_local(host, port, prepare->bootstrap_superuser, database, prepare->env.new_version);
+	if (conn == NULL || !is_in_recovery(conn))
 		return conn;
 	PQfinish(conn);
-	return leader_session(prepare, database);
+	return find_and_connect_new_leader(prepare, database);
 }
 
 /* Its cluster has been founded then. */
 static bool
-leads_nobody(const Prepare *prepare)
+new_server_is_standby(const UpgradeState *prepare)
 {
 	char	   *host;
 	char	   *port;
-	PGconn	   *conn = server_address(prepare->server.directory, &host, &port) ?
-		session_at(host, port, prepare->owner, prepare->database, prepare->major.release) : NULL;
-	bool		standby = conn != NULL && is_standby(conn);
+	PGconn	   *conn = server_address(prepare->new_server.directory, &host, &port) ?
+		connect_superuser_local(host, port, prepare->bootstrap_superuser, prepare->database, prepare->env.new_version) : NULL;
+	bool		standby = conn != NULL && is_in_recovery(conn);
 
 	PQfinish(conn);
 	return standby;
@@ -75,7 +75,7 @@ leads_nobody(const Prepare *prepare)
 
 /* It prints a token, which is a secret; what is kept is shown when it fails. */
 static bool
-drop_line(const char *line, void *arg)
+suppress_init_output(const char *line, void *arg)
 {
 	(void) arg;
 	return strncmp(line, "pg_quorum: ", strlen("pg_quorum: ")) != 0;
@@ -83,30 +83,30 @@ drop_line(const char *line, void *arg)
 
 /* By the command of that release, which knows what its own servers need. */
 bool
-follow_found_cluster(const Prepare *prepare)
+new_cluster_bootstrap(const UpgradeState *prepare)
 {
 	char	   *host;
 	char	   *port;
-	const char *arguments[] = {psprintf("%s/pg_quorum", prepare->major.bindir), "init", "--yes", "-D",
-		prepare->server.directory, "-h", NULL, "-p", NULL, "-U", prepare->owner, "-d",
-		prepare->database, "--restart", "--name", prepare->name, "--address",
+	const char *arguments[] = {psprintf("%s/pg_quorum", prepare->env.new_bindir), "init", "--yes", "-D",
+		prepare->new_server.directory, "-h", NULL, "-p", NULL, "-U", prepare->bootstrap_superuser, "-d",
+		prepare->database, "--restart", "--name", prepare->member_name, "--address",
 	format_address(prepare->host, prepare->quorum_port), NULL};
 
-	if (!server_address(prepare->server.directory, &host, &port))
+	if (!server_address(prepare->new_server.directory, &host, &port))
 		return false;
 	arguments[6] = host;
 	arguments[8] = port;
-	return run_client_with_safe_options(arguments, MAY_WRITE, run_program, drop_line, NULL);
+	return run_client_with_safe_options(arguments, WRITE_IN_STANDBY_OPTION, run_program, suppress_init_output, NULL);
 }
 
 /* Not by ALTER SYSTEM, which may be forbidden (allow_alter_system). */
 bool
-follow_let_write(const Prepare *prepare)
+new_server_clear_read_only(const UpgradeState *prepare)
 {
 	static const char *const drop[] = {"default_transaction_read_only", NULL};
 
-	conf_change(prepare_path(prepare->server.directory, "postgresql.auto.conf"), drop, &(Settings) {0});
-	return server_reload(prepare->server.directory);
+	conf_change(path_join(prepare->new_server.directory, "postgresql.auto.conf"), drop, &(Settings) {0});
+	return server_reload(prepare->new_server.directory);
 }
 
 /*
@@ -114,12 +114,12 @@ follow_let_write(const Prepare *prepare)
  * its default was what kept them away.
  */
 static bool
-close_cluster(const Prepare *prepare)
+demote_new_cluster(const UpgradeState *prepare)
 {
-	PGconn	   *conn = follow_session(prepare, prepare->database);
+	PGconn	   *conn = new_cluster_connect(prepare, prepare->database);
 	bool		done = conn != NULL &&
 		sql_exec(conn, "SELECT quorum.demote_cluster(1) FROM quorum.get_turn() WHERE turn = 0") &&
-		follow_let_write(prepare);
+		new_server_clear_read_only(prepare);
 
 	PQfinish(conn);
 	return done;
@@ -127,23 +127,23 @@ close_cluster(const Prepare *prepare)
 
 /* A server that has just started is elected first. */
 static bool
-wait_for_leader(const Prepare *prepare)
+wait_for_new_leader(const UpgradeState *prepare)
 {
-	CommonOptions		lookup = {.directory = prepare->server.directory};
+	CommonOptions		lookup = {.directory = prepare->new_server.directory};
 	Survey	   *survey;
 
-	return survey_connect_leader_or_exit(&survey, &lookup, ELECT_SECONDS) != NULL;
+	return survey_connect_leader_or_exit(&survey, &lookup, ELECTION_WAIT_SECONDS) != NULL;
 }
 
 bool
-follow_start(Prepare *prepare)
+new_cluster_start(UpgradeState *prepare)
 {
 	char	   *host;
 	char	   *port;
 
-	if (!server_address(prepare->server.directory, &host, &port))
+	if (!server_address(prepare->new_server.directory, &host, &port))
 	{
-		const char *elsewhere = query_is_standby_cluster(prepare->major.leader);
+		const char *elsewhere = query_is_standby_cluster(prepare->env.leader);
 		Settings	settings = {0};
 
 		if (elsewhere == NULL)
@@ -153,21 +153,21 @@ follow_start(Prepare *prepare)
 			settings_add(&settings, "default_transaction_read_only", "on");
 		/* The one that it was made with may have been taken since. */
 		settings_add(&settings, "port", psprintf("%d", prepare->port));
-		conf_change(prepare_path(prepare->server.directory, "postgresql.auto.conf"), NULL, &settings);
-		printf("starting PostgreSQL %d on port %d\n", prepare->major.release, prepare->port);
-		if (!trial_start(&prepare->server) || (!is_true(elsewhere) && !lost_may_stay(prepare)))
+		conf_change(path_join(prepare->new_server.directory, "postgresql.auto.conf"), NULL, &settings);
+		printf("starting PostgreSQL %d on port %d\n", prepare->env.new_version, prepare->port);
+		if (!start_server_reporting_failure(&prepare->new_server) || (!is_true(elsewhere) && !stop_copy_if_diverged(prepare)))
 			return false;
 	}
-	return (leads_nobody(prepare) ? wait_for_leader(prepare) : follow_found_cluster(prepare)) &&
-		close_cluster(prepare);
+	return (new_server_is_standby(prepare) ? wait_for_new_leader(prepare) : new_cluster_bootstrap(prepare)) &&
+		demote_new_cluster(prepare);
 }
 
 /* A change that was cut off may have ended it, though clients can write in neither of the two. */
 bool
-follow_is_over(const Prepare *prepare)
+cutover_has_started(const UpgradeState *prepare)
 {
-	const char *elsewhere = query_is_standby_cluster(prepare->major.leader);
-	PGconn	   *conn = follow_session(prepare, prepare->database);
+	const char *elsewhere = query_is_standby_cluster(prepare->env.leader);
+	PGconn	   *conn = new_cluster_connect(prepare, prepare->database);
 	bool		over = conn != NULL && ((elsewhere != NULL && is_true(elsewhere)) ||
 										is_true(sql_get_value(conn, "SELECT turn > 0 AND NOT standby_cluster"
 															  " FROM quorum.get_turn()")));
@@ -178,7 +178,7 @@ follow_is_over(const Prepare *prepare)
 
 /* Its user may have copied it, as the command says: then each release has rows of its own there. */
 static void
-name_missing(PGconn *conn, const char *database)
+warn_database_not_replicated(PGconn *conn, const char *database)
 {
 	if (sql_get_value(conn, psprintf("SELECT 1 FROM pg_catalog.pg_database WHERE datname = %s",
 									 PQescapeLiteral(conn, database, strlen(database)))) == NULL)
@@ -192,9 +192,9 @@ name_missing(PGconn *conn, const char *database)
 
 /* A database that was made after the copy is not in it.  pg_upgrade keeps the numbers of others. */
 bool
-follow_find_databases(Prepare *prepare)
+exclude_databases_missing_in_copy(UpgradeState *prepare)
 {
-	PGconn	   *conn = follow_session(prepare, "template1");
+	PGconn	   *conn = new_cluster_connect(prepare, "template1");
 	int			count = 0;
 
 	for (int i = 0; conn != NULL && i < prepare->database_count; i++)
@@ -206,8 +206,8 @@ follow_find_databases(Prepare *prepare)
 			prepare->databases[count++] = *database;
 		else
 		{
-			prepare->missing++;
-			name_missing(conn, database->name);
+			prepare->missing_database_count++;
+			warn_database_not_replicated(conn, database->name);
 		}
 	}
 	prepare->database_count = count;
@@ -219,19 +219,19 @@ follow_find_databases(Prepare *prepare)
 
 /* All or nothing: one that is enabled begins at P. */
 static bool
-subscribe(const Prepare *prepare, const Database *database, PGconn *conn)
+create_subscription(const UpgradeState *prepare, const Database *database, PGconn *conn)
 {
-	char	   *conninfo = access_conninfo(prepare, database->name, UPGRADE_PASSFILE);
+	char	   *conninfo = upgrade_role_leader_conninfo(prepare, database->name, UPGRADE_PASSFILE);
 	const char *const statements[] = {
 		"BEGIN",
 		psprintf("CREATE SUBSCRIPTION " UPGRADE_NAME " CONNECTION %s PUBLICATION " UPGRADE_NAME
 				 " WITH (create_slot = false, slot_name = '%s', copy_data = false, enabled = false%s)",
-				 PQescapeLiteral(conn, conninfo, strlen(conninfo)), publish_slot(prepare, database),
-				 PQserverVersion(prepare->major.leader) >= 170000 ? ", failover = true" : ""),
+				 PQescapeLiteral(conn, conninfo, strlen(conninfo)), publisher_slot_name(prepare, database),
+				 PQserverVersion(prepare->env.leader) >= 170000 ? ", failover = true" : ""),
 		psprintf("SELECT pg_catalog.pg_replication_origin_advance('pg_' || s.oid, '%s')"
 				 " FROM pg_catalog.pg_subscription s JOIN pg_catalog.pg_database d ON d.oid = s.subdbid"
 				 " WHERE s.subname = '" UPGRADE_NAME "' AND d.datname = pg_catalog.current_database()",
-				 prepare->position),
+				 prepare->start_lsn),
 		psprintf("ALTER SUBSCRIPTION %s ENABLE", UPGRADE_NAME),
 		"COMMIT"
 	};
@@ -245,7 +245,7 @@ subscribe(const Prepare *prepare, const Database *database, PGconn *conn)
 }
 
 bool
-follow_subscribe(const Prepare *prepare)
+new_cluster_subscribe(const UpgradeState *prepare)
 {
 	static const char question[] =
 		"SELECT 1 FROM pg_catalog.pg_subscription s JOIN pg_catalog.pg_database d ON d.oid = s.subdbid"
@@ -254,15 +254,15 @@ follow_subscribe(const Prepare *prepare)
 	for (int i = 0; i < prepare->database_count; i++)
 	{
 		const Database *database = &prepare->databases[i];
-		PGconn	   *conn = database->closed ? NULL : follow_session(prepare, database->name);
+		PGconn	   *conn = database->disallows_connections ? NULL : new_cluster_connect(prepare, database->name);
 		bool		is_new;
 		bool		done;
 
-		if (database->closed)
+		if (database->disallows_connections)
 			continue;
 		is_new = conn != NULL && sql_get_value(conn, question) == NULL;
-		done = conn != NULL && copy_keep_role(conn) &&
-			(!is_new || subscribe(prepare, database, conn)) && copy_keep_rights(conn, is_new);
+		done = conn != NULL && subscriber_pin_worker_role(conn) &&
+			(!is_new || create_subscription(prepare, database, conn)) && subscriber_set_apply_options(conn, is_new);
 		PQfinish(conn);
 		if (!done)
 			return false;
@@ -273,7 +273,7 @@ follow_subscribe(const Prepare *prepare)
 /* ---- what replication does not bring ---------------------------------------------------- */
 
 /* One that reads others comes behind them. */
-static const char views_question[] =
+static const char matviews_in_order_sql[] =
 "WITH RECURSIVE uses (view, used) AS (SELECT DISTINCT r.ev_class, d.refobjid"
 "  FROM pg_catalog.pg_rewrite r JOIN pg_catalog.pg_depend d ON d.objid = r.oid"
 "  AND d.classid = 'pg_catalog.pg_rewrite'::pg_catalog.regclass"
@@ -285,13 +285,13 @@ static const char views_question[] =
 
 /* PostgreSQL runs a view's functions as its owner, who may do nothing else meanwhile. */
 static void
-refresh_views(PGconn *conn)
+refresh_matviews(PGconn *conn)
 {
-	PGresult   *rows = sql_get_rows(conn, views_question);
+	PGresult   *rows = sql_get_rows(conn, matviews_in_order_sql);
 
 	for (int i = 0; rows != NULL && i < PQntuples(rows) && !interrupted(); i++)
 	{
-		if (!query_command(conn, psprintf("REFRESH MATERIALIZED VIEW %s", PQgetvalue(rows, i, 0)), 0, NULL, REFRESH_MS))
+		if (!query_command(conn, psprintf("REFRESH MATERIALIZED VIEW %s", PQgetvalue(rows, i, 0)), 0, NULL, MAINTENANCE_TIMEOUT_MS))
 			pg_log_warning("%s: materialized view %s is as old as the copy", PQdb(conn),
 						   PQgetvalue(rows, i, 0));
 	}
@@ -300,7 +300,7 @@ refresh_views(PGconn *conn)
 
 /* vacuumdb ends at the first table whose functions fail.  What pg_upgrade brings has no time. */
 static void
-analyze_rest(PGconn *conn)
+analyze_remaining_tables(PGconn *conn)
 {
 	PGresult   *rows = sql_get_rows(conn, "SELECT c.oid::pg_catalog.regclass FROM pg_catalog.pg_class c"
 									" WHERE c.relkind IN ('r', 'm') AND c.relpersistence <> 't'"
@@ -310,27 +310,27 @@ analyze_rest(PGconn *conn)
 	{
 		const char *table = PQgetvalue(rows, i, 0);
 
-		if (!query_command(conn, psprintf("ANALYZE %s", table), 0, NULL, REFRESH_MS) && !interrupted())
+		if (!query_command(conn, psprintf("ANALYZE %s", table), 0, NULL, MAINTENANCE_TIMEOUT_MS) && !interrupted())
 			pg_log_warning("%s: table %s has no statistics, so queries of it may be slow", PQdb(conn), table);
 	}
 	PQclear(rows);
 }
 
 static bool
-analyze_rest_of_all(const Prepare *prepare)
+analyze_remaining_in_all_databases(const UpgradeState *prepare)
 {
-	PGconn	   *conn = follow_session(prepare, prepare->database);
+	PGconn	   *conn = new_cluster_connect(prepare, prepare->database);
 	PGresult   *rows = conn == NULL ? NULL :
 		sql_get_rows(conn, "SELECT datname FROM pg_catalog.pg_database WHERE datallowconn AND datconnlimit <> -2");
 	bool		done = rows != NULL;
 
 	for (int i = 0; done && i < PQntuples(rows); i++)
 	{
-		PGconn	   *other = follow_session(prepare, PQgetvalue(rows, i, 0));
+		PGconn	   *other = new_cluster_connect(prepare, PQgetvalue(rows, i, 0));
 
 		done = other != NULL && !interrupted();
 		if (done)
-			analyze_rest(other);
+			analyze_remaining_tables(other);
 		PQfinish(other);
 	}
 	PQclear(rows);
@@ -339,15 +339,15 @@ analyze_rest_of_all(const Prepare *prepare)
 }
 
 static bool
-analyze(const Prepare *prepare, const char *which)
+run_vacuumdb_analyze(const UpgradeState *prepare, const char *which)
 {
 	char	   *host;
 	char	   *port;
-	const char *arguments[] = {psprintf("%s/vacuumdb", prepare->major.bindir), "--all", "--analyze-only",
-	"-q", "-U", prepare->owner, "-h", NULL, "-p", NULL, which, NULL};
-	const char *options = psprintf(MAY_WRITE " %s", session_quietly(prepare->major.release));
+	const char *arguments[] = {psprintf("%s/vacuumdb", prepare->env.new_bindir), "--all", "--analyze-only",
+	"-q", "-U", prepare->bootstrap_superuser, "-h", NULL, "-p", NULL, which, NULL};
+	const char *options = psprintf(WRITE_IN_STANDBY_OPTION " %s", no_triggers_session_options(prepare->env.new_version));
 
-	if (!server_address(prepare->server.directory, &host, &port))
+	if (!server_address(prepare->new_server.directory, &host, &port))
 		return false;
 	arguments[7] = host;
 	arguments[9] = port;
@@ -359,47 +359,47 @@ analyze(const Prepare *prepare, const char *which)
  * before would stay.  So all tables are analyzed, behind those that queries wait for.
  */
 bool
-follow_analyze(const Prepare *prepare)
+new_cluster_analyze(const UpgradeState *prepare)
 {
-	if (prepare->major.in_place && prepare->major.release >= 18)
-		(void) analyze(prepare, "--missing-stats-only");
-	return analyze(prepare, NULL) || (!interrupted() && analyze_rest_of_all(prepare));
+	if (prepare->env.in_place && prepare->env.new_version >= 18)
+		(void) run_vacuumdb_analyze(prepare, "--missing-stats-only");
+	return run_vacuumdb_analyze(prepare, NULL) || (!interrupted() && analyze_remaining_in_all_databases(prepare));
 }
 
 bool
-follow_complete(const Prepare *prepare)
+new_cluster_finish_setup(const UpgradeState *prepare)
 {
-	char	   *mark = prepare_path(prepare->server.directory, UPGRADE_MARK);
+	char	   *mark = path_join(prepare->new_server.directory, UPGRADE_MARKER_FILE);
 	char	   *text = file_read(mark);
 
 	if (text != NULL && strstr(text, "\ncomplete\n") != NULL)
 		return true;
 	printf("statistics and materialized views\n");
-	if (!follow_analyze(prepare))
+	if (!new_cluster_analyze(prepare))
 		return false;
 	for (int i = 0; i < prepare->database_count; i++)
 	{
 		const char *name = prepare->databases[i].name;
-		PGconn	   *conn = follow_session(prepare, prepare->databases[i].closed ? "template1" : name);
+		PGconn	   *conn = new_cluster_connect(prepare, prepare->databases[i].disallows_connections ? "template1" : name);
 
 		if (conn == NULL)
 			return false;
-		if (!prepare->databases[i].closed)
-			refresh_views(conn);
+		if (!prepare->databases[i].disallows_connections)
+			refresh_matviews(conn);
 		else if (!sql_exec(conn, psprintf("ALTER DATABASE %s ALLOW_CONNECTIONS false",
-											 session_name(conn, name))))
+											 escape_identifier(conn, name))))
 			return false;
 		PQfinish(conn);
 	}
 	if (!interrupted())
-		file_write(mark, psprintf("%s\ncomplete\n", prepare->position));
+		file_write(mark, psprintf("%s\ncomplete\n", prepare->start_lsn));
 	return !interrupted();
 }
 
 /* ---- how far it is ---------------------------------------------------------------------- */
 
 static void
-show_rest(double bytes)
+print_lag_progress(double bytes)
 {
 	if (isatty(STDERR_FILENO))
 		fprintf(stderr, "\r  %.0f MB behind   ", bytes / 1e6);
@@ -407,26 +407,26 @@ show_rest(double bytes)
 
 /* Of all databases the one that is farthest back, behind the position; NULL with a message. */
 static PGresult *
-ask_distance(const Prepare *prepare, const char *position)
+query_replication_lag(const UpgradeState *prepare, const char *position)
 {
-	return sql_get_rows(prepare->major.leader,
+	return sql_get_rows(prepare->env.leader,
 						psprintf("SELECT coalesce(pg_catalog.max(pg_catalog.pg_wal_lsn_diff('%s',"
 								 " confirmed_flush_lsn)), 0) AS bytes, pg_catalog.count(*) FILTER (WHERE active)"
 								 " AS active, pg_catalog.count(*) AS count FROM pg_catalog.pg_replication_slots"
 								 " WHERE slot_name ~ '^quorum_to_%d_[0-9]+$'", position,
-								 prepare->major.release));
+								 prepare->env.new_version));
 }
 
 bool
-follow_let_arrive(const Prepare *prepare)
+new_cluster_catch_up_briefly(const UpgradeState *prepare)
 {
-	char	   *position = sql_get_value(prepare->major.leader, "SELECT pg_catalog.pg_current_wal_insert_lsn()");
-	int64		until = monotonic_ms() + ARRIVE_MS;
+	char	   *position = sql_get_value(prepare->env.leader, "SELECT pg_catalog.pg_current_wal_insert_lsn()");
+	int64		until = monotonic_ms() + BRIEF_CATCHUP_MS;
 	double		bytes = 1;
 
 	while (position != NULL && bytes > 0 && monotonic_ms() < until && !interrupted())
 	{
-		PGresult   *row = ask_distance(prepare, position);
+		PGresult   *row = query_replication_lag(prepare, position);
 
 		if (row == NULL)
 			return false;
@@ -441,16 +441,16 @@ follow_let_arrive(const Prepare *prepare)
 
 /* A database that has a slot and takes no connections any more, or the other way round; or NULL. */
 static char *
-find_reopened(const Prepare *prepare)
+find_database_with_changed_access(const UpgradeState *prepare)
 {
 	PQExpBuffer copied = createPQExpBuffer();
 	char	   *slots = psprintf("pg_catalog.pg_replication_slots WHERE slot_name ~ '^quorum_to_%d_'",
-								 prepare->major.release);
+								 prepare->env.new_version);
 	char	   *name;
 
 	for (int i = 0; i < prepare->database_count; i++)
 		appendPQExpBuffer(copied, "%s, ", prepare->databases[i].oid);
-	name = sql_get_value(prepare->major.leader,
+	name = sql_get_value(prepare->env.leader,
 						 psprintf("SELECT datname FROM pg_catalog.pg_database d, LATERAL (SELECT EXISTS (SELECT FROM %s"
 								  " AND database = datname)) AS s (has_slot) WHERE datconnlimit <> -2 AND EXISTS"
 								  " (SELECT FROM %s) AND has_slot <> (datallowconn AND NOT datistemplate)"
@@ -461,13 +461,13 @@ find_reopened(const Prepare *prepare)
 
 /* Before 17 a slot stays on the server that has made it, and later also until it was copied. */
 static bool
-has_slots(const Prepare *prepare)
+check_leader_has_slots(const UpgradeState *prepare)
 {
 	char	   *reopened;
 
-	if (publish_has_slots(prepare, NULL))
+	if (publisher_has_all_slots(prepare, NULL))
 		return true;
-	reopened = find_reopened(prepare);
+	reopened = find_database_with_changed_access(prepare);
 	if (reopened != NULL)
 	{
 		pg_log_error("database \"%s\" has been opened or closed to connections since the copy was made", reopened);
@@ -486,9 +486,9 @@ has_slots(const Prepare *prepare)
  * transaction.  -1 = nobody knows.
  */
 static int64
-count_errors(const Prepare *prepare)
+count_apply_errors(const UpgradeState *prepare)
 {
-	PGconn	   *conn = follow_session(prepare, prepare->database);
+	PGconn	   *conn = new_cluster_connect(prepare, prepare->database);
 	char	   *count = conn == NULL ? NULL :
 		sql_get_value(conn, "SELECT pg_catalog.sum(apply_error_count) FROM pg_catalog.pg_stat_subscription_stats"
 					  " WHERE subname = '" UPGRADE_NAME "'");
@@ -497,45 +497,45 @@ count_errors(const Prepare *prepare)
 	return count != NULL ? atoll(count) : -1;
 }
 
-typedef struct Pace
+typedef struct CatchupProgress
 {
-	double		bytes;			/* behind, at the best look */
-	int64		since;			/* when something has happened last */
-	int64		errors;			/* soon after that look; -1 = not asked yet */
+	double		min_lag_bytes;			/* behind, at the best look */
+	int64		last_progress_ms;			/* when something has happened last */
+	int64		baseline_errors;			/* soon after that look; -1 = not asked yet */
 	int64		last_errors;
-} Pace;
+} CatchupProgress;
 
 /* A long transaction takes its time, and one that fails in the end never gets there. */
 static bool
-is_stuck(const Prepare *prepare, Pace *pace, double bytes, bool all)
+replication_is_stalled(const UpgradeState *prepare, CatchupProgress *pace, double bytes, bool all)
 {
 	int64		errors;
 
-	if (pace->since == 0 || bytes < pace->bytes)
+	if (pace->last_progress_ms == 0 || bytes < pace->min_lag_bytes)
 	{
-		*pace = (Pace) {.bytes = bytes,.since = monotonic_ms(),.errors = -1};
+		*pace = (CatchupProgress) {.min_lag_bytes = bytes,.last_progress_ms = monotonic_ms(),.baseline_errors = -1};
 		return false;
 	}
-	errors = count_errors(prepare);
-	if (pace->errors < 0)
-		pace->errors = errors;
+	errors = count_apply_errors(prepare);
+	if (pace->baseline_errors < 0)
+		pace->baseline_errors = errors;
 	else if (all && errors == pace->last_errors)
-		pace->since = monotonic_ms();
+		pace->last_progress_ms = monotonic_ms();
 	pace->last_errors = errors;
-	return monotonic_ms() - pace->since > STILL_MS ||
-		(pace->errors >= 0 && errors >= pace->errors + ERRORS_MAX);
+	return monotonic_ms() - pace->last_progress_ms > STALL_TIMEOUT_MS ||
+		(pace->baseline_errors >= 0 && errors >= pace->baseline_errors + APPLY_ERRORS_MAX);
 }
 
 bool
-follow_report(const Prepare *prepare)
+new_cluster_wait_for_catchup(const UpgradeState *prepare)
 {
-	char	   *position = !has_slots(prepare) ? NULL:
-		sql_get_value(prepare->major.leader, "SELECT pg_catalog.pg_current_wal_insert_lsn()");
-	Pace		pace = {0};
+	char	   *position = !check_leader_has_slots(prepare) ? NULL:
+		sql_get_value(prepare->env.leader, "SELECT pg_catalog.pg_current_wal_insert_lsn()");
+	CatchupProgress		pace = {0};
 
 	while (position != NULL && !interrupted())
 	{
-		PGresult   *row = ask_distance(prepare, position);
+		PGresult   *row = query_replication_lag(prepare, position);
 		PGconn	   *conn;
 		double		bytes;
 		bool		all;
@@ -547,37 +547,37 @@ follow_report(const Prepare *prepare)
 		PQclear(row);
 		if (bytes <= 0)
 			return true;
-		show_rest(bytes);
-		if (is_stuck(prepare, &pace, bytes, all))
+		print_lag_progress(bytes);
+		if (replication_is_stalled(prepare, &pace, bytes, all))
 		{
 			pg_log_error("the copy does not follow the cluster");
-			conn = follow_session(prepare, prepare->database);
+			conn = new_cluster_connect(prepare, prepare->database);
 			if (conn != NULL)
-				stuck_show(conn);
+				report_last_apply_error(conn);
 			PQfinish(conn);
 			return false;
 		}
-		pg_usleep(LOOK_MS * 1000);
+		pg_usleep(POLL_INTERVAL_MS * 1000);
 	}
 	return false;
 }
 
 /* Once the copy is level: then it has made all tables that the other one has. */
 bool
-follow_copy_tables(PGconn *from, PGconn *to)
+copy_unsynced_tables(PGconn *from, PGconn *to)
 {
-	return tables_take(from, to) && tables_wait(to, STATEMENT_TIMEOUT_MS) && commands_drop_old(from);
+	return table_sync_start(from, to) && table_sync_wait(to, STATEMENT_TIMEOUT_MS) && ddl_replication_truncate_queue(from);
 }
 
 bool
-follow_tables(const Prepare *prepare, bool (*step) (PGconn *from, PGconn *to))
+for_each_database_pair(const UpgradeState *prepare, bool (*step) (PGconn *from, PGconn *to))
 {
 	for (int i = 0; i < prepare->database_count; i++)
 	{
 		const Database *database = &prepare->databases[i];
-		PGconn	   *from = database->closed ? NULL : prepare_session(prepare, database->name);
-		PGconn	   *to = from != NULL ? follow_session(prepare, database->name) : NULL;
-		bool		done = database->closed || (to != NULL && step(from, to));
+		PGconn	   *from = database->disallows_connections ? NULL : old_cluster_connect(prepare, database->name);
+		PGconn	   *to = from != NULL ? new_cluster_connect(prepare, database->name) : NULL;
+		bool		done = database->disallows_connections || (to != NULL && step(from, to));
 
 		PQfinish(from);
 		PQfinish(to);

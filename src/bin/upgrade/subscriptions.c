@@ -11,32 +11,32 @@
 
 #include <unistd.h>
 
-#define NOTES			"pg_quorum.subscriptions"
-#define POSITIONS		"pg_logical/replorigin_checkpoint"
-#define MAGIC			0x1257DADE
+#define SAVED_SUBSCRIPTIONS_FILE			"pg_quorum.subscriptions"
+#define REPLORIGIN_CHECKPOINT_FILE		"pg_logical/replorigin_checkpoint"
+#define REPLORIGIN_MAGIC			0x1257DADE
 
 /* As that file has them, behind the magic number and before a checksum. */
-typedef struct Position
+typedef struct OriginStateOnDisk
 {
 	uint16		origin;
 	uint64		lsn;
-} Position;
+} OriginStateOnDisk;
 
-#define OF_THIS_DATABASE \
+#define FROM_USER_SUBSCRIPTIONS \
 " FROM pg_subscription s WHERE s.subname <> '" UPGRADE_NAME "' AND s.subdbid =" \
 " (SELECT oid FROM pg_database WHERE datname = current_database())"
 
 /* A line for each. */
-static const char question[] =
+static const char subscription_state_sql[] =
 "SELECT concat_ws(' ', s.subdbid, o.roident, s.subenabled, encode(s.subname::text::bytea, 'hex'),"
 "  coalesce((SELECT array_agg(srrelid) FROM pg_subscription_rel WHERE srsubid = s.oid), '{}')) AS line,"
 " (SELECT srrelid::regclass FROM pg_subscription_rel WHERE srsubid = s.oid AND srsubstate <> 'r' LIMIT 1) AS unready"
-" FROM pg_replication_origin o, LATERAL (SELECT *" OF_THIS_DATABASE ") AS s WHERE o.roname = 'pg_' || s.oid";
+" FROM pg_replication_origin o, LATERAL (SELECT *" FROM_USER_SUBSCRIPTIONS ") AS s WHERE o.roname = 'pg_' || s.oid";
 
 static bool
-note_database(PGconn *conn, PQExpBuffer text)
+append_subscription_states(PGconn *conn, PQExpBuffer text)
 {
-	PGresult   *rows = sql_get_rows(conn, question);
+	PGresult   *rows = sql_get_rows(conn, subscription_state_sql);
 	const char *unready = NULL;
 
 	for (int i = 0; rows != NULL && i < PQntuples(rows); i++)
@@ -52,39 +52,39 @@ note_database(PGconn *conn, PQExpBuffer text)
 }
 
 bool
-subscriptions_note(const Prepare *prepare, const char *directory)
+user_subscriptions_save(const UpgradeState *prepare, const char *directory)
 {
 	PQExpBuffer text = createPQExpBuffer();
 	bool		noted = true;
 
-	if (PQserverVersion(prepare->major.leader) >= 170000)
+	if (PQserverVersion(prepare->env.leader) >= 170000)
 		return true;
 	for (int i = 0; noted && i < prepare->database_count; i++)
 	{
-		PGconn	   *conn = prepare->databases[i].closed ? NULL :
-			prepare_session(prepare, prepare->databases[i].name);
+		PGconn	   *conn = prepare->databases[i].disallows_connections ? NULL :
+			old_cluster_connect(prepare, prepare->databases[i].name);
 
-		noted = prepare->databases[i].closed || (conn != NULL && note_database(conn, text));
+		noted = prepare->databases[i].disallows_connections || (conn != NULL && append_subscription_states(conn, text));
 		PQfinish(conn);
 	}
 	if (noted && text->len > 0)
-		file_write(prepare_path(directory, NOTES), text->data);
+		file_write(path_join(directory, SAVED_SUBSCRIPTIONS_FILE), text->data);
 	destroyPQExpBuffer(text);
 	return noted;
 }
 
 /* Its end is a checksum, shorter than an entry.  0 = nothing has come from there yet. */
 static uint64
-position_of(const char *old, int origin)
+read_origin_lsn(const char *old, int origin)
 {
-	FILE	   *file = fopen(prepare_path(old, POSITIONS), "rb");
+	FILE	   *file = fopen(path_join(old, REPLORIGIN_CHECKPOINT_FILE), "rb");
 	uint32		magic = 0;
-	Position	position;
+	OriginStateOnDisk	position;
 	uint64		found = 0;
 
 	if (file == NULL)
 		return 0;
-	if (fread(&magic, sizeof(magic), 1, file) == 1 && magic == MAGIC)
+	if (fread(&magic, sizeof(magic), 1, file) == 1 && magic == REPLORIGIN_MAGIC)
 	{
 		while (fread(&position, sizeof(position), 1, file) == 1)
 		{
@@ -98,22 +98,22 @@ position_of(const char *old, int origin)
 
 /* ---- in the new server -------------------------------------------------------------------- */
 
-#define THIS_ONE \
-OF_THIS_DATABASE " AND NOT s.subenabled AND encode(s.subname::text::bytea, 'hex') = $1"
+#define FROM_NAMED_SUBSCRIPTION \
+FROM_USER_SUBSCRIPTIONS " AND NOT s.subenabled AND encode(s.subname::text::bytea, 'hex') = $1"
 
 /* Its tables are complete, so no row is copied again. */
-static const char give_tables[] =
+static const char restore_tables_sql[] =
 "INSERT INTO pg_subscription_rel (srsubid, srrelid, srsubstate)"
-" SELECT s.oid, c.oid, 'r' FROM pg_class c, LATERAL (SELECT *" THIS_ONE ") AS s WHERE c.oid = ANY ($2::oid[])"
+" SELECT s.oid, c.oid, 'r' FROM pg_class c, LATERAL (SELECT *" FROM_NAMED_SUBSCRIPTION ") AS s WHERE c.oid = ANY ($2::oid[])"
 "  AND NOT EXISTS (SELECT FROM pg_subscription_rel r WHERE r.srsubid = s.oid AND r.srrelid = c.oid)";
 
-static const char give_position[] =
-"SELECT pg_replication_origin_advance('pg_' || s.oid, $2::pg_lsn)" THIS_ONE " AND $2::pg_lsn > '0/0'";
+static const char restore_origin_sql[] =
+"SELECT pg_replication_origin_advance('pg_' || s.oid, $2::pg_lsn)" FROM_NAMED_SUBSCRIPTION " AND $2::pg_lsn > '0/0'";
 
-static const char enable[] = "SELECT format('ALTER SUBSCRIPTION %I ENABLE', s.subname)" THIS_ONE;
+static const char enable_command_sql[] = "SELECT format('ALTER SUBSCRIPTION %I ENABLE', s.subname)" FROM_NAMED_SUBSCRIPTION;
 
 static bool
-resume(const Prepare *prepare, const char *line)
+restore_subscription(const UpgradeState *prepare, const char *line)
 {
 	unsigned int database;
 	int			origin;
@@ -122,33 +122,33 @@ resume(const Prepare *prepare, const char *line)
 	const char *given[2] = {values[0], values[1]};
 	char	   *name;
 	uint64		lsn;
-	PGconn	   *conn = follow_session(prepare, prepare->database);
+	PGconn	   *conn = new_cluster_connect(prepare, prepare->database);
 	bool		done;
 
 	if (conn == NULL || sscanf(line, "%u %d %c %s %s", &database, &origin, &enabled, values[0], values[1]) != 5)
 		return false;
 	name = sql_get_value(conn, psprintf("SELECT datname FROM pg_catalog.pg_database WHERE oid = %u", database));
 	PQfinish(conn);
-	conn = name != NULL ? follow_session(prepare, name) : NULL;
-	lsn = position_of(prepare->major.server.directory, origin);
+	conn = name != NULL ? new_cluster_connect(prepare, name) : NULL;
+	lsn = read_origin_lsn(prepare->env.old_server.directory, origin);
 	done = conn != NULL && sql_exec(conn, "BEGIN") &&
-		query_command(conn, give_tables, 2, given, STATEMENT_TIMEOUT_MS);
+		query_command(conn, restore_tables_sql, 2, given, STATEMENT_TIMEOUT_MS);
 	given[1] = psprintf("%X/%X", (uint32) (lsn >> 32), (uint32) lsn);
-	done = done && query_command(conn, give_position, 2, given, STATEMENT_TIMEOUT_MS) &&
-		(enabled != 't' || sql_exec_generated(conn, enable, 1, given, conn)) && sql_exec(conn, "COMMIT");
+	done = done && query_command(conn, restore_origin_sql, 2, given, STATEMENT_TIMEOUT_MS) &&
+		(enabled != 't' || sql_exec_generated(conn, enable_command_sql, 1, given, conn)) && sql_exec(conn, "COMMIT");
 	PQfinish(conn);
 	return done;
 }
 
 bool
-subscriptions_resume(const Prepare *prepare)
+user_subscriptions_restore(const UpgradeState *prepare)
 {
-	char	   *path = prepare_path(prepare->server.directory, NOTES);
+	char	   *path = path_join(prepare->new_server.directory, SAVED_SUBSCRIPTIONS_FILE);
 	char	   *rest = file_read_if_possible(path);
 
 	for (char *line; rest != NULL && (line = strsep(&rest, "\n")) != NULL;)
 	{
-		if (line[0] != '\0' && !resume(prepare, line))
+		if (line[0] != '\0' && !restore_subscription(prepare, line))
 		{
 			pg_log_error_hint("A subscription does not continue yet. Run the command again to go on.");
 			return false;

@@ -8,55 +8,55 @@
 
 /* The name of a database in a statement. */
 char *
-session_name(PGconn *conn, const char *name)
+escape_identifier(PGconn *conn, const char *name)
 {
 	return PQescapeIdentifier(conn, name, strlen(name));
 }
 
 /* From 17 on there are event triggers for logins, which are ENABLE ALWAYS as a rule. */
 const char *
-session_quietly(int release)
+no_triggers_session_options(int release)
 {
 	return release >= 17 ? "-c session_replication_role=replica -c event_triggers=off" :
 		"-c session_replication_role=replica";
 }
 
 PGconn *
-session_to(const char *conninfo, const char *database, int release)
+connect_superuser_by_conninfo(const char *conninfo, const char *database, int release)
 {
-	const char *options = psprintf(MAY_WRITE " %s", session_quietly(release));
+	const char *options = psprintf(WRITE_IN_STANDBY_OPTION " %s", no_triggers_session_options(release));
 
 	return leader_connect_database_with_options(conninfo, database, options, STATEMENT_TIMEOUT_MS);
 }
 
 /* In the old cluster; whoever only looks may be no superuser. */
 PGconn *
-major_session(const Major *major, const char *database)
+old_cluster_connect_for_checks(const UpgradeEnv *major, const char *database)
 {
 	const char *super = PQparameterStatus(major->leader, "is_superuser");
 	int			release = PQserverVersion(major->leader) / 10000;
 
 	return leader_connect_database_with_options(major->conninfo, database, super != NULL && strcmp(super, "on") == 0 ?
-								session_quietly(release) : "", major->timeout_ms);
+								no_triggers_session_options(release) : "", major->timeout_ms);
 }
 
 PGconn *
-prepare_session(const Prepare *prepare, const char *database)
+old_cluster_connect(const UpgradeState *prepare, const char *database)
 {
-	int			release = PQserverVersion(prepare->major.leader) / 10000;
+	int			release = PQserverVersion(prepare->env.leader) / 10000;
 
-	return prepare->may_write ? session_to(prepare->major.conninfo, database, release) :
-		major_session(&prepare->major, database);
+	return prepare->write_in_standby ? connect_superuser_by_conninfo(prepare->env.conninfo, database, release) :
+		old_cluster_connect_for_checks(&prepare->env, database);
 }
 
 /* On a server of this host, whose databases were copied with all that their owners have set. */
 PGconn *
-session_at(const char *host, const char *port, const char *user, const char *database, int release)
+connect_superuser_local(const char *host, const char *port, const char *user, const char *database, int release)
 {
 	const char *const keywords[] = {"host", "port", "user", "dbname", "connect_timeout", "options",
 	NULL};
 	const char *const values[] = {host, port, user, database, "10",
-	psprintf(SAFE_SESSION_OPTIONS " " MAY_WRITE " %s", session_quietly(release)), NULL};
+	psprintf(SAFE_SESSION_OPTIONS " " WRITE_IN_STANDBY_OPTION " %s", no_triggers_session_options(release)), NULL};
 	PGconn	   *conn = PQconnectdbParams(keywords, values, false);
 
 	if (PQstatus(conn) == CONNECTION_OK)

@@ -8,25 +8,25 @@
  */
 #include "prepare.h"
 
-#define EMPTY_MS		(12 * 3600 * 1000)
-#define REFRESH_MS		30000
-#define LOOK_US			20000
+#define EMPTY_TABLE_TIMEOUT_MS		(12 * 3600 * 1000)
+#define REFRESH_RETRY_MS		30000
+#define POLL_INTERVAL_US			20000
 
-#define MINE \
+#define FROM_SUBSCRIBED_TABLES \
 " FROM pg_catalog.pg_subscription_rel r JOIN pg_catalog.pg_subscription s ON s.oid = r.srsubid" \
 " JOIN pg_catalog.pg_database d ON d.oid = s.subdbid AND d.datname = pg_catalog.current_database()" \
 " WHERE s.subname = '" UPGRADE_NAME "'"
 
 /* Those that the one publishes, and the other does not follow. */
 static PGresult *
-find_missing(PGconn *from, PGconn *to)
+find_unsynced_tables(PGconn *from, PGconn *to)
 {
 	static const char question[] =
 		"SELECT c.oid::pg_catalog.regclass AS name, EXISTS (SELECT FROM pg_catalog.pg_constraint f"
 		"  WHERE f.confrelid = c.oid AND f.conrelid <> c.oid) AS referenced"
-		" FROM pg_catalog.pg_class c WHERE c.relkind = 'r' AND c.relpersistence = 'p' AND " OF_USERS
+		" FROM pg_catalog.pg_class c WHERE c.relkind = 'r' AND c.relpersistence = 'p' AND " IS_USER_RELATION
 		" AND c.oid::pg_catalog.regclass::text = ANY ($1::text[])"
-		" AND c.oid NOT IN (SELECT r.srrelid" MINE ") ORDER BY 1";
+		" AND c.oid NOT IN (SELECT r.srrelid" FROM_SUBSCRIBED_TABLES ") ORDER BY 1";
 	char	   *published = sql_get_value(from, "SELECT coalesce(pg_catalog.array_agg(pg_catalog.format("
 										  "'%I.%I', schemaname, tablename)), '{}')"
 										  " FROM pg_catalog.pg_publication_tables"
@@ -37,9 +37,9 @@ find_missing(PGconn *from, PGconn *to)
 }
 
 bool
-tables_are_all_there(PGconn *from, PGconn *to)
+table_sync_check_all_subscribed(PGconn *from, PGconn *to)
 {
-	PGresult   *rows = find_missing(from, to);
+	PGresult   *rows = find_unsynced_tables(from, to);
 	bool		all = rows != NULL && PQntuples(rows) == 0;
 
 	if (rows != NULL && !all)
@@ -50,7 +50,7 @@ tables_are_all_there(PGconn *from, PGconn *to)
 
 /* The lock keeps it so. */
 static bool
-is_still_table(PGconn *to, const char *name, const char *literal)
+check_still_plain_table(PGconn *to, const char *name, const char *literal)
 {
 	if (sql_get_value(to, psprintf("SELECT 1 FROM pg_catalog.pg_class WHERE relkind = 'r' AND oid = %s::pg_catalog.regclass",
 								   literal)) != NULL)
@@ -62,7 +62,7 @@ is_still_table(PGconn *to, const char *name, const char *literal)
 
 /* Members of 1.2 do not have the function. */
 static bool
-delete_rows(PGconn *to, const char *name, const char *literal)
+delete_all_rows(PGconn *to, const char *name, const char *literal)
 {
 	PGresult   *made = !sql_exec(to, "SAVEPOINT function") ? NULL :
 		query(to, "CREATE FUNCTION " UPGRADE_NAME ".delete_rows(regclass) RETURNS void LANGUAGE c"
@@ -70,10 +70,10 @@ delete_rows(PGconn *to, const char *name, const char *literal)
 	bool		known = PQresultStatus(made) == PGRES_COMMAND_OK;
 
 	PQclear(made);
-	return known ? query_command(to, psprintf("SELECT " UPGRADE_NAME ".delete_rows(%s)", literal), 0, NULL, EMPTY_MS) &&
+	return known ? query_command(to, psprintf("SELECT " UPGRADE_NAME ".delete_rows(%s)", literal), 0, NULL, EMPTY_TABLE_TIMEOUT_MS) &&
 		sql_exec(to, "DROP FUNCTION " UPGRADE_NAME ".delete_rows(regclass)") :
 		sql_exec(to, "ROLLBACK TO function") &&
-		query_command(to, psprintf("DELETE FROM ONLY %s", name), 0, NULL, EMPTY_MS);
+		query_command(to, psprintf("DELETE FROM ONLY %s", name), 0, NULL, EMPTY_TABLE_TIMEOUT_MS);
 }
 
 /*
@@ -95,14 +95,14 @@ empty_table(PGconn *to, const char *name, bool referenced)
 	char	   *literal = PQescapeLiteral(to, name, strlen(name));
 	PGresult   *always = NULL;
 	bool		done = sql_exec(to, "BEGIN") &&
-		query_command(to, psprintf("LOCK TABLE ONLY %s", name), 0, NULL, EMPTY_MS) &&
-		is_still_table(to, name, literal) &&
+		query_command(to, psprintf("LOCK TABLE ONLY %s", name), 0, NULL, EMPTY_TABLE_TIMEOUT_MS) &&
+		check_still_plain_table(to, name, literal) &&
 		(always = sql_get_rows(to, psprintf(question, literal))) != NULL;
 
 	for (int i = 0; done && i < PQntuples(always); i++)
 		done = sql_exec(to, PQgetvalue(always, i, 0));
-	done = done && (referenced ? delete_rows(to, name, literal) :
-					query_command(to, psprintf("TRUNCATE ONLY %s", name), 0, NULL, EMPTY_MS));
+	done = done && (referenced ? delete_all_rows(to, name, literal) :
+					query_command(to, psprintf("TRUNCATE ONLY %s", name), 0, NULL, EMPTY_TABLE_TIMEOUT_MS));
 	for (int i = 0; done && i < PQntuples(always); i++)
 		done = sql_exec(to, PQgetvalue(always, i, 1));
 	PQclear(always);
@@ -112,9 +112,9 @@ empty_table(PGconn *to, const char *name, bool referenced)
 
 /* A table that is new may be published before the command that makes it has arrived. */
 static bool
-refresh(PGconn *to)
+refresh_subscription(PGconn *to)
 {
-	int64		until = monotonic_ms() + REFRESH_MS;
+	int64		until = monotonic_ms() + REFRESH_RETRY_MS;
 
 	while (!interrupted())
 	{
@@ -128,7 +128,7 @@ refresh(PGconn *to)
 		PQclear(result);
 		if (!again)
 			return done;
-		pg_usleep(LOOK_US);
+		pg_usleep(POLL_INTERVAL_US);
 	}
 	return false;
 }
@@ -138,9 +138,9 @@ refresh(PGconn *to)
  * changed since: it would fail on those here.
  */
 bool
-tables_empty(PGconn *from, PGconn *to)
+table_sync_empty_unsynced(PGconn *from, PGconn *to)
 {
-	PGresult   *rows = find_missing(from, to);
+	PGresult   *rows = find_unsynced_tables(from, to);
 	bool		done = rows != NULL;
 
 	for (int i = 0; done && i < PQntuples(rows); i++)
@@ -150,25 +150,25 @@ tables_empty(PGconn *from, PGconn *to)
 }
 
 bool
-tables_take(PGconn *from, PGconn *to)
+table_sync_start(PGconn *from, PGconn *to)
 {
-	PGresult   *rows = find_missing(from, to);
+	PGresult   *rows = find_unsynced_tables(from, to);
 	bool		done = rows != NULL;
 
 	for (int i = 0; done && i < PQntuples(rows); i++)
 		printf("%s: copying table %s\n", PQdb(to), PQgetvalue(rows, i, 0));
 	PQclear(rows);
-	return done && tables_empty(from, to) && refresh(to);
+	return done && table_sync_empty_unsynced(from, to) && refresh_subscription(to);
 }
 
 bool
-tables_wait(PGconn *to, int timeout_ms)
+table_sync_wait(PGconn *to, int timeout_ms)
 {
 	int64		until = monotonic_ms() + timeout_ms;
 
 	while (!interrupted())
 	{
-		char	   *table = sql_get_value(to, "SELECT r.srrelid::pg_catalog.regclass" MINE
+		char	   *table = sql_get_value(to, "SELECT r.srrelid::pg_catalog.regclass" FROM_SUBSCRIBED_TABLES
 										  " AND r.srsubstate <> 'r' LIMIT 1");
 
 		if (table == NULL)
@@ -180,7 +180,7 @@ tables_wait(PGconn *to, int timeout_ms)
 			return false;
 		}
 		free(table);
-		pg_usleep(LOOK_US);
+		pg_usleep(POLL_INTERVAL_US);
 	}
 	return false;
 }

@@ -23,12 +23,12 @@
  * does not look for that, and fails when the data have been copied.
  */
 
-static const char question[] =
+static const char column_options_sql[] =
 "SELECT DISTINCT pg_catalog.substring(o, '^[a-z_]+') FROM pg_catalog.pg_attribute,"
 " pg_catalog.unnest(attoptions) AS o WHERE o !~ '^n_distinct'";
 
 static bool
-on_line(const char *line, void *arg)
+detect_unrecognized_parameter(const char *line, void *arg)
 {
 	bool	   *refused = arg;
 
@@ -38,24 +38,24 @@ on_line(const char *line, void *arg)
 
 /* In an empty data directory of the new release, whose server needs no port for this. */
 static bool
-knows(const Major *major, const char *directory, const char *option)
+accepts_column_option(const UpgradeEnv *major, const char *directory, const char *option)
 {
 	static const char script[] =
 		"printf 'CREATE TABLE pg_temp.t (i int)\\nALTER TABLE pg_temp.t ALTER i SET (%s = 1)\\n' \"$1\" |"
 		" \"$2\" --single -D \"$3\" template1";
 	const char *arguments[] = {"/bin/sh", "-c", script, "sh", option,
-	psprintf("%s/postgres", major->bindir), directory, NULL};
+	psprintf("%s/postgres", major->new_bindir), directory, NULL};
 	bool		refused = false;
 
-	return !hear_program(arguments, on_line, &refused) || !refused;
+	return !hear_program(arguments, detect_unrecognized_parameter, &refused) || !refused;
 }
 
 /* What all databases have in common is asked once: each answer takes the start of a server. */
 static bool
-check_database(Major *major, const char *directory, const char *database, PQExpBuffer asked)
+check_column_options_in_database(UpgradeEnv *major, const char *directory, const char *database, PQExpBuffer asked)
 {
-	PGconn	   *conn = major_session(major, database);
-	PGresult   *rows = conn != NULL ? query_checked(conn, question, 0, NULL, major->timeout_ms) : NULL;
+	PGconn	   *conn = old_cluster_connect_for_checks(major, database);
+	PGresult   *rows = conn != NULL ? query_checked(conn, column_options_sql, 0, NULL, major->timeout_ms) : NULL;
 	bool		known = true;
 
 	for (int i = 0; known && rows != NULL && i < PQntuples(rows); i++)
@@ -66,10 +66,10 @@ check_database(Major *major, const char *directory, const char *database, PQExpB
 		if (strstr(asked->data, word) != NULL)
 			continue;
 		appendPQExpBufferStr(asked, word);
-		known = knows(major, directory, option);
+		known = accepts_column_option(major, directory, option);
 		if (!known)
 			FAIL(&major->report, "this minor release of PostgreSQL %d is too old: it refuses columns with the "
-				 "option %s, which PostgreSQL %s gives them - install a newer one", major->release, option,
+				 "option %s, which PostgreSQL %s gives them - install a newer one", major->new_version, option,
 				 PQparameterStatus(major->leader, "server_version"));
 	}
 	PQclear(rows);
@@ -79,7 +79,7 @@ check_database(Major *major, const char *directory, const char *database, PQExpB
 
 /* target_version.c: asks the new release, in an empty data directory of it. */
 static void
-major_check_columns(Major *major, const char *directory)
+check_column_options(UpgradeEnv *major, const char *directory)
 {
 	PGresult   *databases = query_checked(major->leader, "SELECT datname FROM pg_catalog.pg_database"
 									 " WHERE datallowconn AND datname <> 'template0' ORDER BY oid",
@@ -88,7 +88,7 @@ major_check_columns(Major *major, const char *directory)
 
 	for (int i = 0; databases != NULL && i < PQntuples(databases) && !interrupted(); i++)
 	{
-		if (!check_database(major, directory, PQgetvalue(databases, i, 0), asked))
+		if (!check_column_options_in_database(major, directory, PQgetvalue(databases, i, 0), asked))
 			break;
 	}
 	PQclear(databases);
@@ -98,14 +98,14 @@ major_check_columns(Major *major, const char *directory)
 /* ---------------------------------------------------------------------------------------------- */
 
 /* Where the packages of Debian, of PostgreSQL itself for Red Hat, and of SUSE have them. */
-static const char *const places[] = {
+static const char *const bindir_patterns[] = {
 	"/usr/lib/postgresql/%d/bin", "/usr/pgsql-%d/bin", "/usr/lib/postgresql%d/bin"
 };
 
 /* ---- the programs ----------------------------------------------------------------------- */
 
 static int
-release_of(const char *bindir)
+major_version_in_bindir(const char *bindir)
 {
 	const char *arguments[] = {psprintf("%s/postgres", bindir), "--version", NULL};
 	char	   *answer = NULL;
@@ -118,40 +118,40 @@ release_of(const char *bindir)
 }
 
 bool
-major_find_release(Major *major, const char *given)
+upgrade_find_new_bindir(UpgradeEnv *major, const char *given)
 {
-	for (size_t i = 0; given == NULL && i < lengthof(places); i++)
+	for (size_t i = 0; given == NULL && i < lengthof(bindir_patterns); i++)
 	{
 		char	   *place = pg_malloc(MAXPGPATH);
 
-		snprintf(place, MAXPGPATH, places[i], major->release);
-		if (release_of(place) == major->release)
+		snprintf(place, MAXPGPATH, bindir_patterns[i], major->new_version);
+		if (major_version_in_bindir(place) == major->new_version)
 		{
-			major->bindir = place;
+			major->new_bindir = place;
 			break;
 		}
 	}
-	if (given != NULL && release_of(given) == major->release)
-		major->bindir = given;
-	if (major->bindir == NULL)
+	if (given != NULL && major_version_in_bindir(given) == major->new_version)
+		major->new_bindir = given;
+	if (major->new_bindir == NULL)
 		FAIL(&major->report, "PostgreSQL %d was not found on this host - install its server and "
-			 "pg_quorum for it, or name the directory of its programs with --new-bindir", major->release);
-	else if (access(psprintf("%s/pg_upgrade", major->bindir), X_OK) != 0 ||
-			 access(psprintf("%s/initdb", major->bindir), X_OK) != 0)
+			 "pg_quorum for it, or name the directory of its programs with --new-bindir", major->new_version);
+	else if (access(psprintf("%s/pg_upgrade", major->new_bindir), X_OK) != 0 ||
+			 access(psprintf("%s/initdb", major->new_bindir), X_OK) != 0)
 	{
 		FAIL(&major->report, "\"%s\" lacks pg_upgrade or initdb - install the server packages",
-			 major->bindir);
-		major->bindir = NULL;
+			 major->new_bindir);
+		major->new_bindir = NULL;
 	}
 	else
-		OK("PostgreSQL %d is installed here: %s", major->release, major->bindir);
-	return major->bindir != NULL;
+		OK("PostgreSQL %d is installed here: %s", major->new_version, major->new_bindir);
+	return major->new_bindir != NULL;
 }
 
 /* ---- settings --------------------------------------------------------------------------- */
 
 /* Those that somebody has set, also for a role or a database; places of files are another's. */
-static const char settings_question[] =
+static const char settings_in_use_sql[] =
 "SELECT name, pg_catalog.current_setting(name) AS value FROM pg_catalog.pg_settings"
 " WHERE source NOT IN ('default', 'override', 'session', 'client') AND context <> 'internal'"
 " AND name NOT LIKE '%\\_file' AND name NOT LIKE '%\\_directories' AND name <> 'data_directory'"
@@ -161,20 +161,20 @@ static const char settings_question[] =
 /* a server without databases has no such role */
 " WHERE one !~ '^(role|session_authorization)='";
 
-#define SETTING_LETTERS	"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.$"
+#define SETTING_NAME_CHARS	"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.$"
 
-typedef struct Complaints
+typedef struct CollectedErrors
 {
 	PQExpBuffer text;
 	PQExpBuffer names;			/* an array of SQL */
 	int			count;
-} Complaints;
+} CollectedErrors;
 
 /* A server says what it minds about its settings, a line for each, before it ends. */
 static bool
-on_setting(const char *line, void *arg)
+collect_setting_error(const char *line, void *arg)
 {
-	Complaints *complaints = arg;
+	CollectedErrors *complaints = arg;
 	const char *text = strstr(line, "LOG:  ");
 	const char *name = strstr(line, "parameter \"");
 	const char *file;			/* one that is removed again */
@@ -189,14 +189,14 @@ on_setting(const char *line, void *arg)
 	{
 		name = strchr(name, '"') + 1;
 		appendPQExpBuffer(complaints->names, "%s%.*s", complaints->names->len > 1 ? "," : "",
-						  (int) strspn(name, SETTING_LETTERS), name);
+						  (int) strspn(name, SETTING_NAME_CHARS), name);
 	}
 	return true;
 }
 
 /* Only what this extension has set can it take back. */
 static const char *
-way_out(Major *major, const Complaints *complaints)
+build_settings_hint(UpgradeEnv *major, const CollectedErrors *complaints)
 {
 	const char *values[] = {psprintf("%s}", complaints->names->data)};
 	char	   *resets = query_value(major->leader, "SELECT pg_catalog.string_agg(DISTINCT ' --reset=' || name, '')"
@@ -209,7 +209,7 @@ way_out(Major *major, const Complaints *complaints)
 }
 
 static void
-write_settings(const char *directory, const PGresult *rows)
+write_settings_file(const char *directory, const PGresult *rows)
 {
 	PQExpBuffer text = createPQExpBuffer();
 	Settings	one;
@@ -226,12 +226,12 @@ write_settings(const char *directory, const PGresult *rows)
 }
 
 static bool
-check_settings(Major *major, const char *directory)
+check_settings_accepted(UpgradeEnv *major, const char *directory)
 {
-	const char *arguments[] = {psprintf("%s/postgres", major->bindir), "-C", "max_connections", "-D",
+	const char *arguments[] = {psprintf("%s/postgres", major->new_bindir), "-C", "max_connections", "-D",
 	directory, NULL};
-	PGresult   *rows = query_checked(major->leader, settings_question, 0, NULL, major->timeout_ms);
-	Complaints	complaints = {.text = createPQExpBuffer(), .names = createPQExpBuffer()};
+	PGresult   *rows = query_checked(major->leader, settings_in_use_sql, 0, NULL, major->timeout_ms);
+	CollectedErrors	complaints = {.text = createPQExpBuffer(), .names = createPQExpBuffer()};
 	bool		taken;
 
 	if (rows == NULL)
@@ -239,14 +239,14 @@ check_settings(Major *major, const char *directory)
 		WARN(&major->report, "the settings could not be read");
 		return false;
 	}
-	write_settings(directory, rows);
+	write_settings_file(directory, rows);
 	appendPQExpBufferChar(complaints.names, '{');
-	taken = hear_program(arguments, on_setting, &complaints);
+	taken = hear_program(arguments, collect_setting_error, &complaints);
 	if (taken)
-		OK("PostgreSQL %d knows the %d settings that are in use", major->release, PQntuples(rows));
+		OK("PostgreSQL %d knows the %d settings that are in use", major->new_version, PQntuples(rows));
 	else
-		FAIL(&major->report, "PostgreSQL %d does not take these settings: %s - %s", major->release,
-			 complaints.text->data, way_out(major, &complaints));
+		FAIL(&major->report, "PostgreSQL %d does not take these settings: %s - %s", major->new_version,
+			 complaints.text->data, build_settings_hint(major, &complaints));
 	PQclear(rows);
 	destroyPQExpBuffer(complaints.text);
 	destroyPQExpBuffer(complaints.names);
@@ -255,7 +255,7 @@ check_settings(Major *major, const char *directory)
 
 /* ---- data ------------------------------------------------------------------------------- */
 
-const char major_data_question[] =
+const char initdb_params_sql[] =
 "SELECT (SELECT rolname FROM pg_catalog.pg_roles WHERE oid = 10) AS owner,"
 " pg_catalog.current_setting('data_checksums') AS checksums,"
 " pg_catalog.pg_size_bytes(pg_catalog.current_setting('wal_segment_size')) / 1048576 AS segment,"
@@ -268,16 +268,16 @@ const char major_data_question[] =
 
 /* ---- what a server without configuration refuses ---------------------------------------- */
 
-typedef struct Known
+typedef struct SettingLookup
 {
 	const char *name;
 	bool		known;
-} Known;
+} SettingLookup;
 
 static bool
-on_known_setting(const char *line, void *arg)
+match_setting_name(const char *line, void *arg)
 {
-	Known	   *setting = arg;
+	SettingLookup	   *setting = arg;
 	size_t		length = strlen(setting->name);
 
 	setting->known |= strncmp(line, setting->name, length) == 0 && line[length] == '\t';
@@ -285,18 +285,18 @@ on_known_setting(const char *line, void *arg)
 }
 
 bool
-major_knows_setting(const Major *major, const char *name)
+new_version_has_setting(const UpgradeEnv *major, const char *name)
 {
-	const char *arguments[] = {psprintf("%s/postgres", major->bindir), "--describe-config", NULL};
-	Known		setting = {.name = name};
+	const char *arguments[] = {psprintf("%s/postgres", major->new_bindir), "--describe-config", NULL};
+	SettingLookup		setting = {.name = name};
 
-	(void) hear_program(arguments, on_known_setting, &setting);
+	(void) hear_program(arguments, match_setting_name, &setting);
 	return setting.known;
 }
 
 /* pg_upgrade asks the new server whether it has room for the slots and subscriptions. */
 static void
-make_room_for_slots(const Major *major, const char *directory, const PGresult *row)
+configure_slot_capacity(const UpgradeEnv *major, const char *directory, const PGresult *row)
 {
 	const char *origins = "max_active_replication_origins";
 	const char *plugins = "output_plugin_libraries";
@@ -304,31 +304,31 @@ make_room_for_slots(const Major *major, const char *directory, const PGresult *r
 
 	settings_add(&settings, "wal_level", "logical");
 	settings_add(&settings, "max_replication_slots", result_field(row, 0, "positions"));
-	if (major_knows_setting(major, origins))
+	if (new_version_has_setting(major, origins))
 		settings_add(&settings, origins, result_field(row, 0, "positions"));
-	if (major_knows_setting(major, plugins))
+	if (new_version_has_setting(major, plugins))
 		settings_add(&settings, plugins, result_field(row, 0, "plugins"));
 	conf_change(psprintf("%s/postgresql.auto.conf", directory), NULL, &settings);
 }
 
 bool
-major_make_empty(const Major *major, const char *directory, const PGresult *row)
+new_version_initdb(const UpgradeEnv *major, const char *directory, const PGresult *row)
 {
 	bool		checksums = strcmp(result_field(row, 0, "checksums"), "on") == 0;
-	const char *arguments[] = {psprintf("%s/initdb", major->bindir), "-D", directory, "-U",
+	const char *arguments[] = {psprintf("%s/initdb", major->new_bindir), "-D", directory, "-U",
 		result_field(row, 0, "owner"), "--auth=trust", "--no-sync",
 		psprintf("--wal-segsize=%s", result_field(row, 0, "segment")),
-	checksums ? "--data-checksums" : major->release >= 18 ? "--no-data-checksums" : NULL, NULL};
+	checksums ? "--data-checksums" : major->new_version >= 18 ? "--no-data-checksums" : NULL, NULL};
 
 	if (!run_program(arguments, NULL, NULL))
 		return false;
-	make_room_for_slots(major, directory, row);
+	configure_slot_capacity(major, directory, row);
 	return true;
 }
 
 /* With one blank between words, and without the names of files that are removed. */
 static void
-append_words(PQExpBuffer text, const char *words)
+append_collapsing_whitespace(PQExpBuffer text, const char *words)
 {
 	size_t		length;
 
@@ -341,20 +341,20 @@ append_words(PQExpBuffer text, const char *words)
 
 /* The first error that a program has logged which pg_upgrade runs. */
 static void
-append_error(PQExpBuffer text, char *log)
+append_first_log_error(PQExpBuffer text, char *log)
 {
 	char	   *error = log != NULL ? strstr(log, " error: ") : NULL;
 
 	if (error != NULL)
 	{
 		error[strcspn(error, "\n")] = '\0';
-		append_words(text, error);
+		append_collapsing_whitespace(text, error);
 	}
 }
 
 /* Reports that pg_upgrade has written into a directory of their own, and errors in its logs. */
 static void
-append_reports(PQExpBuffer text, const char *directory, int depth)
+append_pg_upgrade_reports(PQExpBuffer text, const char *directory, int depth)
 {
 	DIR		   *dir = opendir(directory);
 	struct dirent *entry;
@@ -371,14 +371,14 @@ append_reports(PQExpBuffer text, const char *directory, int depth)
 			if (report != NULL)
 			{
 				report[strnlen(report, 600)] = '\0';
-				append_words(text, report);
+				append_collapsing_whitespace(text, report);
 			}
 			free(report);
 		}
 		else if (length > 4 && strcmp(entry->d_name + length - 4, ".log") == 0)
-			append_error(text, file_read_if_possible(path));
+			append_first_log_error(text, file_read_if_possible(path));
 		else if (entry->d_name[0] != '.' && depth > 0)
-			append_reports(text, path, depth - 1);
+			append_pg_upgrade_reports(text, path, depth - 1);
 		free(path);
 	}
 	if (dir != NULL)
@@ -387,9 +387,9 @@ append_reports(PQExpBuffer text, const char *directory, int depth)
 
 /* Of what it prints the first check that does not end with "ok", and what follows. */
 static bool
-on_upgrade(const char *line, void *arg)
+collect_pg_upgrade_error(const char *line, void *arg)
 {
-	Complaints *complaints = arg;
+	CollectedErrors *complaints = arg;
 	size_t		length = strlen(line);
 
 	if (strncmp(line, "If pg_upgrade fails", 19) == 0 || strncmp(line, "new cluster before", 18) == 0)
@@ -399,70 +399,70 @@ on_upgrade(const char *line, void *arg)
 		return true;
 	if (strstr(line, ".txt") == NULL && strstr(line, "is in the file") == NULL &&
 		strncmp(line, "Failure", 7) != 0 && complaints->count++ < 12)
-		append_words(complaints->text, line);
+		append_collapsing_whitespace(complaints->text, line);
 	return true;
 }
 
 char *
-major_run_upgrade(const char *const *arguments, const char *directory, const char *options)
+pg_upgrade_run_collect_errors(const char *const *arguments, const char *directory, const char *options)
 {
-	Complaints	complaints = {.text = createPQExpBuffer()};
+	CollectedErrors	complaints = {.text = createPQExpBuffer()};
 
-	if (run_client_with_safe_options(arguments, options, hear_program, on_upgrade, &complaints))
+	if (run_client_with_safe_options(arguments, options, hear_program, collect_pg_upgrade_error, &complaints))
 		return NULL;
-	append_reports(complaints.text, psprintf("%s/pg_upgrade_output.d", directory), 2);
+	append_pg_upgrade_reports(complaints.text, psprintf("%s/pg_upgrade_output.d", directory), 2);
 	return complaints.text->data;
 }
 
 static void
-check_data(Major *major, const char *directory, bool takes_settings)
+check_data_and_startup(UpgradeEnv *major, const char *directory, bool takes_settings)
 {
 	char	   *host;
 	char	   *port;
 	char	   *empty = psprintf("%s/new", directory);
-	const char *quietly = session_quietly(PQserverVersion(major->leader) / 10000);
+	const char *quietly = no_triggers_session_options(PQserverVersion(major->leader) / 10000);
 	char	   *old_bindir = pg_strdup(program("postgres"));
 	PGresult   *row;
 	char	   *complaint;
 
 	*strrchr(old_bindir, '/') = '\0';
-	if (!server_address(major->server.directory, &host, &port))
+	if (!server_address(major->old_server.directory, &host, &port))
 	{
 		WARN(&major->report, "pg_upgrade was not asked: no server runs in \"%s\"",
-			 major->server.directory);
+			 major->old_server.directory);
 		return;
 	}
-	row = query_checked(major->leader, major_data_question, 0, NULL, major->timeout_ms);
-	if (row == NULL || !major_make_empty(major, empty, row))
+	row = query_checked(major->leader, initdb_params_sql, 0, NULL, major->timeout_ms);
+	if (row == NULL || !new_version_initdb(major, empty, row))
 		WARN(&major->report, "pg_upgrade was not asked: there is nothing to compare the data with");
 	else
 	{
-		const char *arguments[] = {psprintf("%s/pg_upgrade", major->bindir), "--check",
-			"--old-bindir", old_bindir, "--new-bindir", major->bindir,
-			"--old-datadir", major->server.directory, "--new-datadir", empty,
+		const char *arguments[] = {psprintf("%s/pg_upgrade", major->new_bindir), "--check",
+			"--old-bindir", old_bindir, "--new-bindir", major->new_bindir,
+			"--old-datadir", major->old_server.directory, "--new-datadir", empty,
 			"--old-port", port, "--new-port", psprintf("%d", atoi(port) == 50432 ? 50433 : 50432),
 		"--username", result_field(row, 0, "owner"), "--socketdir", directory, NULL};
 
-		major_check_columns(major, empty);
-		complaint = major_run_upgrade(arguments, empty, quietly);
+		check_column_options(major, empty);
+		complaint = pg_upgrade_run_collect_errors(arguments, empty, quietly);
 		if (complaint == NULL)
-			OK("pg_upgrade %d finds nothing in the way", major->release);
+			OK("pg_upgrade %d finds nothing in the way", major->new_version);
 		/* a copy has none of them */
 		else if (!major->in_place && strstr(complaint, "logical replication slots") != NULL)
-			OK("pg_upgrade %d finds nothing in the way but logical slots, which stay", major->release);
+			OK("pg_upgrade %d finds nothing in the way but logical slots, which stay", major->new_version);
 		else if (!major->in_place && strstr(complaint, "must allow connections") != NULL)
 			NOT_TESTED("pg_upgrade %d wants to connect to each database: only in a copy it can, where "
-					   "each is open", major->release);
+					   "each is open", major->new_version);
 		else
-			FAIL(&major->report, "pg_upgrade %d refuses: %s", major->release, complaint);
-		if (major_check_libraries(major, empty) && takes_settings)
-			major_try_start(major, empty, directory, result_field(row, 0, "owner"));
+			FAIL(&major->report, "pg_upgrade %d refuses: %s", major->new_version, complaint);
+		if (upgrade_check_preload_libraries(major, empty) && takes_settings)
+			upgrade_check_server_starts(major, empty, directory, result_field(row, 0, "owner"));
 	}
 	PQclear(row);
 }
 
 void
-major_check_release(Major *major)
+upgrade_check_new_version(UpgradeEnv *major)
 {
 	const char *temp = getenv("TMPDIR");
 	char	   *directory = psprintf("%s/pg_quorum-XXXXXX", temp != NULL ? temp : "/tmp");
@@ -476,7 +476,7 @@ major_check_release(Major *major)
 		return;
 	}
 	setenv("LC_ALL", "C", 1);	/* what these programs say is read here */
-	check_data(major, directory, check_settings(major, directory));
+	check_data_and_startup(major, directory, check_settings_accepted(major, directory));
 	if (chdir(here) == 0)
 		(void) run_program(removal, NULL, NULL);
 }

@@ -17,7 +17,7 @@
 /* ---- libraries -------------------------------------------------------------------------- */
 
 /* Those that a role or a database has set keep its sessions out when they are missing. */
-static const char libraries_question[] =
+static const char preload_libraries_sql[] =
 "SELECT library, pg_catalog.string_agg(DISTINCT name, ' and ') AS settings,"
 " pg_catalog.current_setting('dynamic_library_path') AS path,"
 " (SELECT c.setting FROM pg_catalog.pg_config() c WHERE c.name = 'PKGLIBDIR') AS old_place"
@@ -36,7 +36,7 @@ static const char libraries_question[] =
 
 /* Others mind that they are loaded so late. */
 static bool
-on_load(const char *line, void *arg)
+collect_load_error(const char *line, void *arg)
 {
 	static const char *const missing[] = {"could not access file", "could not load library",
 	"incompatible library"};
@@ -54,21 +54,21 @@ on_load(const char *line, void *arg)
 
 /* NULL when the new release has it; no server needs to run for this. */
 static char *
-load(const Major *major, const char *directory, const char *library, const char *path)
+try_load_library(const UpgradeEnv *major, const char *directory, const char *library, const char *path)
 {
 	static const char script[] =
 		"printf \"LOAD '%s'\\n\" \"$1\" | \"$2\" --single -c \"dynamic_library_path=$3\" -D \"$4\" template1";
 	const char *arguments[] = {"/bin/sh", "-c", script, "sh", library,
-	psprintf("%s/postgres", major->bindir), path, directory, NULL};
+	psprintf("%s/postgres", major->new_bindir), path, directory, NULL};
 	char	   *complaint = NULL;
 
-	(void) hear_program(arguments, on_load, &complaint);
+	(void) hear_program(arguments, collect_load_error, &complaint);
 	return complaint;
 }
 
 /* Packages are named after the release that they are for; NULL = not on this host. */
 static char *
-package_for(const Major *major, const char *file)
+guess_new_package_name(const UpgradeEnv *major, const char *file)
 {
 	const char *arguments[] = {"/usr/bin/dpkg-query", "-S", file, NULL};
 	char	   *old = psprintf("-%d", PQserverVersion(major->leader) / 10000);
@@ -80,27 +80,27 @@ package_for(const Major *major, const char *file)
 	answer[strcspn(answer, ":")] = '\0';
 	number = strstr(answer, old);
 	return number == NULL ? NULL :
-		psprintf("%.*s-%d%s", (int) (number - answer), answer, major->release, number + strlen(old));
+		psprintf("%.*s-%d%s", (int) (number - answer), answer, major->new_version, number + strlen(old));
 }
 
 bool
-major_check_libraries(Major *major, const char *directory)
+upgrade_check_preload_libraries(UpgradeEnv *major, const char *directory)
 {
-	PGresult   *rows = query_checked(major->leader, libraries_question, 0, NULL, major->timeout_ms);
+	PGresult   *rows = query_checked(major->leader, preload_libraries_sql, 0, NULL, major->timeout_ms);
 	bool		all = true;
 
 	for (int i = 0; rows != NULL && i < PQntuples(rows) && !interrupted(); i++)
 	{
 		const char *library = result_field(rows, i, "library");
-		char	   *complaint = load(major, directory, library, result_field(rows, i, "path"));
+		char	   *complaint = try_load_library(major, directory, library, result_field(rows, i, "path"));
 		char	   *package;
 
 		if (complaint == NULL)
 			continue;
-		package = package_for(major, psprintf("%s/%s.so", result_field(rows, i, "old_place"), library));
+		package = guess_new_package_name(major, psprintf("%s/%s.so", result_field(rows, i, "old_place"), library));
 		FAIL(&major->report, "PostgreSQL %d lacks the library \"%s\" of %s: %s - install %s, or take it out of "
-			 "that setting", major->release, library, result_field(rows, i, "settings"), complaint,
-			 package != NULL ? package : psprintf("it for PostgreSQL %d", major->release));
+			 "that setting", major->new_version, library, result_field(rows, i, "settings"), complaint,
+			 package != NULL ? package : psprintf("it for PostgreSQL %d", major->new_version));
 		all = false;
 	}
 	PQclear(rows);
@@ -111,14 +111,14 @@ major_check_libraries(Major *major, const char *directory)
 
 /* It may have been started more than once. */
 static void
-append_sentence(PQExpBuffer text, const char *sentence)
+append_unique_message(PQExpBuffer text, const char *sentence)
 {
 	if (strstr(text->data, sentence) == NULL)
 		appendPQExpBuffer(text, "%s%s", text->len > 0 ? "; " : "", sentence);
 }
 
 static char *
-reason_of(const char *log)
+read_startup_failure_reason(const char *log)
 {
 	char	   *rest = file_read_if_possible(log);
 	PQExpBuffer text = createPQExpBuffer();
@@ -126,28 +126,28 @@ reason_of(const char *log)
 
 	for (char *line; rest != NULL && (line = strsep(&rest, "\n")) != NULL;)
 	{
-		const char *fatal = stuck_error(line, true);
+		const char *fatal = log_line_error_message(line, true);
 		const char *said = strstr(line, "LOG:  ");
 		const char *where = strstr(line, "CONTEXT:  ");
 
 		if (fatal != NULL)
-			append_sentence(text, fatal);
+			append_unique_message(text, fatal);
 		else if (said != NULL)
 			before = said + strlen("LOG:  ");
 		else if (where != NULL && before != NULL)
-			append_sentence(text, psprintf("%s (%s)", before, where + strlen("CONTEXT:  ")));
+			append_unique_message(text, psprintf("%s (%s)", before, where + strlen("CONTEXT:  ")));
 	}
 	return text->len > 0 ? text->data : NULL;
 }
 
 bool
-trial_start(const LocalServer *server)
+start_server_reporting_failure(const LocalServer *server)
 {
 	char	   *reason;
 
 	if (server_start(server))
 		return true;
-	reason = reason_of(prepare_path(server->directory, "server.log"));
+	reason = read_startup_failure_reason(path_join(server->directory, "server.log"));
 	if (reason != NULL)
 		pg_log_error_detail("It says: %s", reason);
 	return false;
@@ -155,9 +155,9 @@ trial_start(const LocalServer *server)
 
 /* It runs beside the old one, and nobody comes in. */
 static void
-keep_apart(const char *directory, const char *sockets)
+isolate_test_server(const char *directory, const char *sockets)
 {
-	char	   *path = prepare_path(directory, "postgresql.auto.conf");
+	char	   *path = path_join(directory, "postgresql.auto.conf");
 	PQExpBuffer text = createPQExpBuffer();
 	Settings	settings = {0};
 
@@ -178,10 +178,10 @@ keep_apart(const char *directory, const char *sockets)
 
 /* As pg_upgrade starts it, so the library of this extension keeps still. */
 static char *
-try_server(Prepare *prepare, const char *directory)
+start_and_stop_test_server(UpgradeState *prepare, const char *directory)
 {
-	char	   *log = prepare_path(directory, "trial.log");
-	char	   *ctl = psprintf("%s/pg_ctl", prepare->major.bindir);
+	char	   *log = path_join(directory, "trial.log");
+	char	   *ctl = psprintf("%s/pg_ctl", prepare->env.new_bindir);
 	const char *start[] = {ctl, "start", "-D", directory, "-l", log, "-o", "-b", "-w", "-s", NULL};
 	const char *stop[] = {ctl, "stop", "-D", directory, "-m", "immediate", "-w", "-s", NULL};
 	char	   *reason = NULL;
@@ -190,14 +190,14 @@ try_server(Prepare *prepare, const char *directory)
 
 	if (!hear_program(start, NULL, NULL))
 	{
-		reason = reason_of(log);
+		reason = read_startup_failure_reason(log);
 		if (reason == NULL)
 			reason = pg_strdup("its log has no reason");
 	}
 	else if (server_address(directory, &host, &port))
 	{
 		const char *const keywords[] = {"host", "port", "user", "dbname", "options", NULL};
-		const char *const values[] = {host, port, prepare->owner, "template1", SAFE_SESSION_OPTIONS, NULL};
+		const char *const values[] = {host, port, prepare->bootstrap_superuser, "template1", SAFE_SESSION_OPTIONS, NULL};
 		PGconn	   *conn = PQconnectdbParams(keywords, values, false);
 
 		/* An empty server has no passwords: one that asks for them, or refuses one, has started. */
@@ -205,7 +205,7 @@ try_server(Prepare *prepare, const char *directory)
 			!PQconnectionUsedPassword(conn))
 			reason = pg_strdup(PQerrorMessage(conn));
 		if (PQstatus(conn) == CONNECTION_OK)
-			(void) collations_compare(prepare->major.leader, conn, &prepare->major.other_icu);
+			(void) collations_compare_icu_versions(prepare->env.leader, conn, &prepare->env.icu_version_differs);
 		PQfinish(conn);
 	}
 	if (server_address(directory, &host, &port))
@@ -214,21 +214,21 @@ try_server(Prepare *prepare, const char *directory)
 }
 
 void
-major_try_start(Major *major, const char *directory, const char *sockets, const char *owner)
+upgrade_check_server_starts(UpgradeEnv *major, const char *directory, const char *sockets, const char *owner)
 {
-	Prepare		trial = {.major = *major,.owner = owner,.name = "trial",.host = "localhost",
+	UpgradeState		trial = {.env = *major,.bootstrap_superuser = owner,.member_name = "trial",.host = "localhost",
 	.port = 5432,.quorum_port = default_quorum_port(5432),.password = ""};
 	char	   *reason;
 
-	find_config_directory(&trial.major.server);
-	if (interrupted() || !convert_configure(&trial, directory))
+	find_config_directory(&trial.env.old_server);
+	if (interrupted() || !new_server_write_config(&trial, directory))
 		return;
-	keep_apart(directory, sockets);
-	reason = try_server(&trial, directory);
-	major->other_icu = trial.major.other_icu;
+	isolate_test_server(directory, sockets);
+	reason = start_and_stop_test_server(&trial, directory);
+	major->icu_version_differs = trial.env.icu_version_differs;
 	if (reason != NULL && !interrupted())
 		FAIL(&major->report, "PostgreSQL %d does not start with the configuration of this cluster: %s - correct that "
-			 "in the cluster first", major->release, reason);
+			 "in the cluster first", major->new_version, reason);
 	else if (!interrupted())
-		OK("PostgreSQL %d starts with the configuration of this cluster", major->release);
+		OK("PostgreSQL %d starts with the configuration of this cluster", major->new_version);
 }

@@ -18,20 +18,20 @@
 #include "prepare.h"
 #include "upgrade_checks.h"
 
-static const char question[] =
+static const char resource_needs_sql[] =
 "SELECT (SELECT pg_catalog.sum(pg_catalog.pg_database_size(oid)) FROM pg_catalog.pg_database)"
 "  AS data,"
 " pg_catalog.pg_size_bytes(pg_catalog.current_setting('shared_buffers')) AS buffers";
 
 char *
-prepare_path(const char *directory, const char *name)
+path_join(const char *directory, const char *name)
 {
 	return psprintf("%s/%s", directory, name);
 }
 
 /* Whatever links lead there. */
 bool
-place_is_same(const char *one, const char *other)
+is_same_directory(const char *one, const char *other)
 {
 	struct stat a;
 	struct stat b;
@@ -41,9 +41,9 @@ place_is_same(const char *one, const char *other)
 }
 
 bool
-place_exists(const char *directory, const char *name)
+exists_in_directory(const char *directory, const char *name)
 {
-	char	   *path = prepare_path(directory, name);
+	char	   *path = path_join(directory, name);
 	bool		exists = access(path, F_OK) == 0;
 
 	free(path);
@@ -51,7 +51,7 @@ place_exists(const char *directory, const char *name)
 }
 
 void
-place_remove(const char *directory)
+remove_directory_tree(const char *directory)
 {
 	const char *arguments[] = {"/usr/bin/find", directory, "-delete", NULL};
 
@@ -61,7 +61,7 @@ place_remove(const char *directory)
 
 /* Durable: once a server has started there, no run may take the directory for a new one. */
 void
-place_rename(const char *from, const char *to)
+rename_directory_durably(const char *from, const char *to)
 {
 	if (rename(from, to) != 0 || fsync_parent_path(to) != 0 || fsync_parent_path(from) != 0)
 		pg_fatal("could not rename \"%s\" to \"%s\": %m", from, to);
@@ -69,7 +69,7 @@ place_rename(const char *from, const char *to)
 
 /* What a tablespace has of one release is in a directory PG_RELEASE_CATALOG there. */
 static void
-remove_matching(const char *tablespace, const char *pattern)
+remove_matching_entries(const char *tablespace, const char *pattern)
 {
 	DIR		   *dir = opendir(tablespace);
 	struct dirent *entry;
@@ -77,7 +77,7 @@ remove_matching(const char *tablespace, const char *pattern)
 	while (dir != NULL && (entry = readdir(dir)) != NULL)
 	{
 		if (fnmatch(pattern, entry->d_name, 0) == 0)
-			place_remove(prepare_path(tablespace, entry->d_name));
+			remove_directory_tree(path_join(tablespace, entry->d_name));
 	}
 	if (dir != NULL)
 		closedir(dir);
@@ -88,22 +88,22 @@ remove_matching(const char *tablespace, const char *pattern)
  * tablespace as well, when nothing else is in it.
  */
 void
-place_remove_tablespaces(const char *data, const char *pattern, bool whole)
+remove_tablespace_version_dirs(const char *data, const char *pattern, bool whole)
 {
-	char	   *links = prepare_path(data, "pg_tblspc");
+	char	   *links = path_join(data, "pg_tblspc");
 	DIR		   *dir = opendir(links);
 	struct dirent *entry;
 
 	while (dir != NULL && (entry = readdir(dir)) != NULL)
 	{
 		char		target[MAXPGPATH];
-		char	   *link = prepare_path(links, entry->d_name);
+		char	   *link = path_join(links, entry->d_name);
 		ssize_t		length = readlink(link, target, sizeof(target) - 1);
 
 		if (length > 0)
 		{
 			target[length] = '\0';
-			remove_matching(target, pattern);
+			remove_matching_entries(target, pattern);
 			if (whole)
 				(void) rmdir(target);
 		}
@@ -116,7 +116,7 @@ place_remove_tablespaces(const char *data, const char *pattern, bool whole)
 
 /* In place they are links, and keep what the new server deletes. */
 void
-place_name_rest(PGconn *conn, int release)
+report_old_tablespace_dirs(PGconn *conn, int release)
 {
 	char	   *names = sql_get_value(conn, psprintf("SELECT pg_catalog.string_agg(l || '/PG_%d_*', ' ' ORDER BY l)"
 													 " FROM pg_catalog.pg_tablespace, pg_catalog.pg_tablespace_location(oid) l"
@@ -127,36 +127,36 @@ place_name_rest(PGconn *conn, int release)
 }
 
 bool
-place_remove_copy(const Prepare *prepare)
+stop_and_remove_new_server(const UpgradeState *prepare)
 {
-	const char *directory = prepare->server.directory;
+	const char *directory = prepare->new_server.directory;
 	char	   *host;
 	char	   *port;
 
-	if (!place_exists(directory, UPGRADE_MARK))
+	if (!exists_in_directory(directory, UPGRADE_MARKER_FILE))
 		return true;
 	/* pg_ctl of any release stops a server; the new one may have been removed. */
 	if (server_address(directory, &host, &port) &&
 		!server_stop(&(LocalServer) {.directory = directory}))
 		return false;
 	/* The member of this host may have files of its own at the same place. */
-	place_remove_tablespaces(directory, psprintf("PG_%d_*", prepare->major.release), true);
-	place_remove(directory);
+	remove_tablespace_version_dirs(directory, psprintf("PG_%d_*", prepare->env.new_version), true);
+	remove_directory_tree(directory);
 	return true;
 }
 
 static char *
-size_text(double bytes)
+format_size(double bytes)
 {
 	return bytes < 1e9 ? psprintf("%.0f MB", bytes / 1e6) : psprintf("%.1f GB", bytes / 1e9);
 }
 
 void
-major_check_host(Major *major)
+upgrade_check_disk_and_memory(UpgradeEnv *major)
 {
-	PGresult   *row = query_checked(major->leader, question, 0, NULL, major->timeout_ms);
+	PGresult   *row = query_checked(major->leader, resource_needs_sql, 0, NULL, major->timeout_ms);
 	double		memory = (double) sysconf(_SC_PHYS_PAGES) * sysconf(_SC_PAGESIZE);
-	char	   *beside = pg_strdup(major->target != NULL ? major->target : major->server.directory);
+	char	   *beside = pg_strdup(major->new_pgdata != NULL ? major->new_pgdata : major->old_server.directory);
 	struct statvfs disk;
 
 	get_parent_directory(beside);
@@ -170,12 +170,12 @@ major_check_host(Major *major)
 
 		if (room < data)
 			WARN(&major->report, "a second copy needs %s in \"%s\", where %s are free - name "
-				 "another disk for it with --new-pgdata", size_text(data), beside, size_text(room));
+				 "another disk for it with --new-pgdata", format_size(data), beside, format_size(room));
 		else
-			OK("a second copy needs %s, and %s are free", size_text(data), size_text(room));
+			OK("a second copy needs %s, and %s are free", format_size(data), format_size(room));
 		if (buffers > memory / 2)
 			WARN(&major->report, "two servers need %s of shared_buffers, and this host has %s of "
-				 "memory - give the new one less until it leads", size_text(buffers), size_text(memory));
+				 "memory - give the new one less until it leads", format_size(buffers), format_size(memory));
 	}
 	PQclear(row);
 	free(beside);
