@@ -41,7 +41,7 @@ static const char rules_question[] =
 " pg_catalog.array_to_string(h.user_name, ','), h.address, h.netmask, h.auth_method,"
 " pg_catalog.array_to_string(h.options, ' ')) AS rule"
 " FROM pg_catalog.pg_hba_file_rules h WHERE h.error IS NULL"
-" AND h.user_name NOT IN (ARRAY['" STREAM_ROLE "'], ARRAY['" SESSIONS_ROLE "'])"
+" AND h.user_name NOT IN (ARRAY['" REPLICATION_ROLE "'], ARRAY['" PROXY_ROLE "'])"
 " ORDER BY coalesce((pg_catalog.to_jsonb(h) ->> 'rule_number')::int4, h.line_number)";
 
 /* Alone, so that the answer takes no time. */

@@ -424,7 +424,7 @@ show(const CommonOptions *common, bool json, int64 *idle_since)
 	else
 		print_survey(survey);
 	if (!json)
-		full_disk_advise(common->directory);
+		warn_if_disk_full(common->directory);
 	survey_free(survey);
 	return code;
 }

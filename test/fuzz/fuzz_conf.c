@@ -131,7 +131,7 @@ names_it(const char *line, const char *setting)
 static void
 check_without(const char *text, const char *const *names)
 {
-	const char *kept = conf_without(text, names);
+	const char *kept = conf_remove_settings(text, names);
 
 	for (const char *line = text; *line != '\0'; line = next_line(line))
 	{
@@ -159,13 +159,13 @@ check_change(const char *text, const char *value)
 	char	   *last;
 
 	file = text != NULL ? pg_strdup(text) : NULL;
-	conf_change(MAIN_FILE, NULL, &settings);
+	conf_update_file(MAIN_FILE, NULL, &settings);
 	last = strstr(file, "port = '");
 	for (char *next = last; next != NULL; next = strstr(next + 1, "\nport = '"))
 		last = next;
 	fuzz_require(last != NULL && strcmp(value_of_line(last), value) == 0);
 	last = file;
-	conf_change(MAIN_FILE, NULL, &settings);
+	conf_update_file(MAIN_FILE, NULL, &settings);
 	fuzz_require(strcmp(file, last) == 0);
 }
 
@@ -175,18 +175,18 @@ check_allow(const char *text, const char *name)
 {
 	const char *networks[] = {"10.0.0.0/8", "fe80::1", "10.0.0.0/8"};
 	size_t		length = strlen(text);
-	char	   *rule = psprintf("host replication %s 10.0.0.0/8 scram-sha-256\n", hba_name(name));
+	char	   *rule = psprintf("host replication %s 10.0.0.0/8 scram-sha-256\n", hba_quote_name(name));
 	const char *line;
 
 	file = pg_strdup(text);
-	if (hba_allow("pg_hba.conf", name, name, networks, lengthof(networks)))
+	if (hba_allow_members("pg_hba.conf", name, name, networks, lengthof(networks)))
 	{
 		fuzz_require(strlen(file) > length);
 		fuzz_require(strcmp(file + strlen(file) - length, text) == 0);
 	}
 	for (line = file; strncmp(line, rule, strlen(rule)) != 0; line = next_line(line))
 		fuzz_require(*line != '\0');
-	fuzz_require(!hba_allow("pg_hba.conf", name, name, networks, lengthof(networks)));
+	fuzz_require(!hba_allow_members("pg_hba.conf", name, name, networks, lengthof(networks)));
 }
 
 /* A carriage return at the end would be that of the line, as libpq reads the file. */
@@ -196,8 +196,8 @@ check_password(const char *password)
 	if (password[0] != '\0' && password[strlen(password) - 1] == '\r')
 		return;
 	passfile_write(".", "user:name", password);
-	fuzz_require(strcmp(passfile_password(".", "user:name"), password) == 0);
-	fuzz_require(passfile_password(".", "name") == NULL);
+	fuzz_require(strcmp(passfile_read_password(".", "user:name"), password) == 0);
+	fuzz_require(passfile_read_password(".", "name") == NULL);
 }
 
 bool

@@ -45,7 +45,7 @@ interrupted(void)
 }
 
 bool
-fits_a_line(const char *what, const char *value)
+check_no_newline(const char *what, const char *value)
 {
 	(void) what;
 	return strpbrk(value, "\r\n") == NULL;

@@ -107,7 +107,7 @@ extern int	cmd_survive(int argc, char **argv);
 extern int	cmd_takeover(int argc, char **argv);
 
 /* cmd_join.c: the member `old` leaves first; NULL = nobody does. */
-extern int	join_in_place_of(const char *old, int argc, char **argv);
+extern int	join_replacing_member(const char *old, int argc, char **argv);
 extern int	cmd_remove(int argc, char **argv);
 extern int	cmd_replace(int argc, char **argv);
 extern int	cmd_rejoin(int argc, char **argv);

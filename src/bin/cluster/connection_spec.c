@@ -127,13 +127,13 @@ static bool
 spec_use_replication_role(ConnSpec *spec, const LocalServer *server)
 {
 	char	   *conninfo = server_setting(server, "quorum.conninfo");
-	char	   *password = passfile_password(server->directory, STREAM_ROLE);
+	char	   *password = passfile_read_password(server->directory, REPLICATION_ROLE);
 	PQconninfoOption *options = conninfo != NULL ? PQconninfoParse(conninfo, NULL) : NULL;
 	bool		known = password != NULL;
 
 	for (PQconninfoOption *o = options; o != NULL && o->keyword != NULL; o++)
 		known |= strcmp(o->keyword, "user") == 0 && o->val != NULL &&
-			strcmp(o->val, STREAM_ROLE) == 0;
+			strcmp(o->val, REPLICATION_ROLE) == 0;
 	if (known)
 		spec_ignore_environment(spec);
 	for (PQconninfoOption *o = options; known && o != NULL && o->keyword != NULL; o++)
@@ -144,7 +144,7 @@ spec_use_replication_role(ConnSpec *spec, const LocalServer *server)
 	}
 	PQconninfoFree(options);
 	if (known)
-		spec_set_option(spec, "user", STREAM_ROLE);
+		spec_set_option(spec, "user", REPLICATION_ROLE);
 	if (password != NULL)
 		spec_set_option(spec, "password", password);
 	return known;
@@ -225,12 +225,12 @@ spec_use_data_directory(ConnSpec *spec, const CommonOptions *common)
 	{
 		pg_log_error("no server runs in \"%s\"", common->directory);
 		pg_log_error_hint("Start it, or name another member with -h, or the token of the cluster with --token.");
-		full_disk_advise(common->directory);
+		warn_if_disk_full(common->directory);
 		exit(EXIT_UNREACHABLE);
 	}
 	find_config_directory(&server);
 	spec_set_option(spec, "port", port);
-	spec->databases = databases_of(common->directory);
+	spec->databases = read_database_list(common->directory);
 	as_member = common->username == NULL && spec_use_replication_role(spec, &server);
 	if (as_member || getenv("PGDATABASE") == NULL)
 		(void) spec_next_database(spec);
@@ -308,7 +308,7 @@ spec_use_pgdata_env(ConnSpec *spec)
 		return;
 	spec_set_option(spec, "host", host);
 	spec_set_option(spec, "port", port);
-	spec->databases = databases_of(directory);
+	spec->databases = read_database_list(directory);
 	if (getenv("PGDATABASE") == NULL)
 		(void) spec_next_database(spec);
 }

@@ -206,7 +206,7 @@ warn_if_leader_rejects_role(const char *conninfo, const Survey *survey)
 		pg_log_warning_hint("Run this on the host of \"%s\", or name a role that has a password with -U. "
 							"\"-U %s\" needs none here: it can look at the cluster and change its leader.",
 							survey->leader->name, spec_get_option(survey->spec, "user") ?
-							spec_get_option(survey->spec, "user") : STREAM_ROLE);
+							spec_get_option(survey->spec, "user") : REPLICATION_ROLE);
 	}
 	PQfinish(conn);
 }

@@ -95,7 +95,7 @@ drill_victim_look(DrillVictim *victim, const Member *leader)
 		process_parent(PQbackendPID(conn)) != victim->postmaster)
 		return;
 	find_config_directory(&server);
-	victim->unit = server_unit(&server);
+	victim->unit = systemd_unit_of_running_server(&server);
 	if (!is_ours(&server, victim->unit))
 		return;
 	server.log = log_of(victim->postmaster);
@@ -158,7 +158,7 @@ drill_victim_step(DrillVictim *victim, bool heard)
 	if (!has_ended(victim) || (victim->unit == NULL && victim->supervised && away < SUPERVISOR_US))
 		return;
 	victim->down = false;
-	if (victim->unit != NULL ? unit_do("start", victim->unit) :
+	if (victim->unit != NULL ? systemd_control_unit("start", victim->unit) :
 		victim->server.config_directory != NULL ? server_start(&victim->server) :
 		server_restart(&victim->server))
 		return;

@@ -12,23 +12,23 @@
 #include "common/controldata_utils.h"
 #include "fe_utils/string_utils.h"
 
-#define NEEDED	((uint64) 1024 * 1024)	/* less is left when PostgreSQL has failed to write */
-#define NAME_FROM	8				/* the order of segments is that of the rest of their names */
+#define FULL_DISK_BYTES	((uint64) 1024 * 1024)	/* less is left when PostgreSQL has failed to write */
+#define TIMELINE_DIGITS	8				/* the order of segments is that of the rest of their names */
 
 /* What recovery needs begins there; NULL = that is not known. */
 static char *
-redo_segment(const char *directory)
+find_redo_segment(const char *directory)
 {
 	char		name[MAXFNAMELEN];
-	bool		whole = false;
+	bool		crc_ok = false;
 	ControlFileData *control;
 	XLogSegNo	segment;
 
 	if (access(psprintf("%s/backup_label", directory), F_OK) == 0 ||
 		access(psprintf("%s/global/pg_control", directory), R_OK) != 0)
 		return NULL;
-	control = get_controlfile(directory, &whole);
-	if (!whole)
+	control = get_controlfile(directory, &crc_ok);
+	if (!crc_ok)
 		return NULL;
 	XLByteToSeg(control->checkPointCopy.redo, segment, control->xlog_seg_size);
 	XLogFileName(name, control->checkPointCopy.ThisTimeLineID, segment, control->xlog_seg_size);
@@ -37,7 +37,7 @@ redo_segment(const char *directory)
 
 /* The oldest segment with that at the end of its name, if it is older than this one. */
 static char *
-oldest_segment(const char *path, const char *suffix, char *than)
+find_oldest_segment(const char *path, const char *suffix, char *oldest)
 {
 	DIR		   *directory = opendir(path);
 	struct dirent *entry;
@@ -50,27 +50,27 @@ oldest_segment(const char *path, const char *suffix, char *than)
 			strcmp(name + XLOG_FNAME_LEN, suffix) != 0)
 			continue;
 		name[XLOG_FNAME_LEN] = '\0';
-		if (IsXLogFileName(name) && strcmp(name + NAME_FROM, than + NAME_FROM) < 0)
-			than = name;
+		if (IsXLogFileName(name) && strcmp(name + TIMELINE_DIGITS, oldest + TIMELINE_DIGITS) < 0)
+			oldest = name;
 	}
 	if (directory != NULL)
 		closedir(directory);
-	return than;
+	return oldest;
 }
 
 /* Removes what neither recovery nor, if it counts, the archiver needs; NULL: there is none. */
 static char *
-command_for_room(const char *directory, bool archiver_counts)
+build_wal_cleanup_command(const char *directory, bool keep_unarchived)
 {
 	char	   *wal = psprintf("%s/pg_wal", directory);
-	char	   *keep = redo_segment(directory);
+	char	   *keep = find_redo_segment(directory);
 	PQExpBuffer command = createPQExpBuffer();
 
 	if (keep == NULL)
 		return NULL;
-	if (archiver_counts)
-		keep = oldest_segment(psprintf("%s/archive_status", wal), ".ready", keep);
-	if (oldest_segment(wal, "", keep) == keep)
+	if (keep_unarchived)
+		keep = find_oldest_segment(psprintf("%s/archive_status", wal), ".ready", keep);
+	if (find_oldest_segment(wal, "", keep) == keep)
 		return NULL;
 	appendShellString(command, program("pg_archivecleanup"));
 	appendPQExpBufferChar(command, ' ');
@@ -80,26 +80,26 @@ command_for_room(const char *directory, bool archiver_counts)
 }
 
 static bool
-is_full(const char *path)
+is_disk_full(const char *path)
 {
 	struct statvfs space;
 
-	return statvfs(path, &space) == 0 && (uint64) space.f_bavail * space.f_frsize < NEEDED;
+	return statvfs(path, &space) == 0 && (uint64) space.f_bavail * space.f_frsize < FULL_DISK_BYTES;
 }
 
 /* The WAL may have a disk of its own: there it makes room, or nowhere. */
 void
-full_disk_advise(const char *directory)
+warn_if_disk_full(const char *directory)
 {
-	bool		of_wal = directory != NULL && is_full(psprintf("%s/pg_wal", directory));
+	bool		wal_is_full = directory != NULL && is_disk_full(psprintf("%s/pg_wal", directory));
 	char	   *command;
 
 	if (directory == NULL || access(psprintf("%s/postmaster.pid", directory), F_OK) == 0 ||
-		(!of_wal && !is_full(directory)))
+		(!wal_is_full && !is_disk_full(directory)))
 		return;
 	pg_log_warning("the disk of \"%s%s\" is full, and no server runs there", directory,
-				   is_full(directory) ? "" : "/pg_wal");
-	command = of_wal ? command_for_room(directory, true) : NULL;
+				   is_disk_full(directory) ? "" : "/pg_wal");
+	command = wal_is_full ? build_wal_cleanup_command(directory, true) : NULL;
 	if (command != NULL)
 	{
 		pg_log_warning_hint("Remove the WAL that this server does not need, then start it: "
@@ -107,7 +107,7 @@ full_disk_advise(const char *directory)
 		return;
 	}
 	pg_log_warning_hint("Make room on this disk, then start the server.");
-	command = of_wal ? command_for_room(directory, false) : NULL;
+	command = wal_is_full ? build_wal_cleanup_command(directory, false) : NULL;
 	if (command != NULL)
 		pg_log_warning_hint("The archive lacks WAL that is here. To remove this WAL, and make a new "
 							"base backup later: \"%s\".", command);

@@ -256,7 +256,7 @@ run_ctlcluster(const LocalServer *server, const char *action)
 static bool
 run_ctl(const LocalServer *server, const char *action)
 {
-	char	   *log = log_for_start(server);
+	char	   *log = log_prepare_startup_file(server);
 	const char *ctl = server->bindir != NULL ? psprintf("%s/pg_ctl", server->bindir) :
 		program("pg_ctl");
 	const char *arguments[] = {ctl, action, "-D", server->directory, "-l", log,
@@ -283,11 +283,11 @@ tell_of_unit(const char *unit)
 bool
 server_start(const LocalServer *server)
 {
-	const char *unit = server_unit_at_rest(server);
+	const char *unit = systemd_unit_for_server_start(server);
 
 	if (server->config_directory == NULL)
 		return run_ctl(server, "start");
-	if (unit != NULL && unit_do("start", unit) && server_unit(server) != NULL)
+	if (unit != NULL && systemd_control_unit("start", unit) && systemd_unit_of_running_server(server) != NULL)
 		return true;
 	if (!run_ctlcluster(server, "start"))
 		return false;
@@ -299,12 +299,12 @@ server_start(const LocalServer *server)
 bool
 server_restart(const LocalServer *server)
 {
-	const char *unit = server_unit(server);
+	const char *unit = systemd_unit_of_running_server(server);
 
 	if (unit == NULL)
 		return server->config_directory ? run_ctlcluster(server, "restart") :
 			run_ctl(server, "restart");
-	if (unit_do("restart", unit))
+	if (systemd_control_unit("restart", unit))
 		return true;
 	return refuse("systemd runs this server, and only root may restart it",
 				  psprintf("Run this as root, then the same again: systemctl restart %s", unit));

@@ -46,11 +46,11 @@ extern bool server_restart(const LocalServer *server);
 extern bool server_stop(const LocalServer *server);
 
 /* systemd_unit.c: the unit of systemd that runs the server; NULL = it is none's. */
-extern char *server_unit(const LocalServer *server);
+extern char *systemd_unit_of_running_server(const LocalServer *server);
 
 /* The one that starts a server of Debian's with the host; NULL = none. */
-extern char *server_unit_at_rest(const LocalServer *server);
-extern bool unit_do(const char *action, const char *unit);
+extern char *systemd_unit_for_server_start(const LocalServer *server);
+extern bool systemd_control_unit(const char *action, const char *unit);
 
 /* Line of postmaster.pid, from 1; NULL when there is none. */
 extern char *pid_file_line(const char *directory, int number);

@@ -16,7 +16,7 @@ is_directory(const char *log)
 }
 
 char *
-log_for_start(const LocalServer *server)
+log_prepare_startup_file(const LocalServer *server)
 {
 	/* what the server says before it has read where its log goes */
 	if (is_directory(server->log))
@@ -30,7 +30,7 @@ log_for_start(const LocalServer *server)
 }
 
 void
-log_settings(const LocalServer *server, Settings *settings)
+log_add_collector_settings(const LocalServer *server, Settings *settings)
 {
 	char	   *directory;
 

@@ -34,28 +34,28 @@ settings_parse(Settings *settings, const char *assignment)
 		pg_log_error_hint("Write NAME=VALUE.");
 		exit(EXIT_USAGE);
 	}
-	if (!fits_a_line(psprintf("the value of %.*s", (int) (equals - assignment), assignment),
+	if (!check_no_newline(psprintf("the value of %.*s", (int) (equals - assignment), assignment),
 					 equals + 1))
 		exit(EXIT_USAGE);
 	settings_add(settings, pnstrdup(assignment, equals - assignment), equals + 1);
 }
 
 bool
-take_setting(const Option *option, char *value)
+option_add_setting(const Option *option, char *value)
 {
 	settings_parse(option->target, value);
 	return true;
 }
 
 bool
-take_http_address(const Option *option, char *value)
+option_set_http_address(const Option *option, char *value)
 {
 	settings_add(option->target, "quorum.http_address", value);
 	return true;
 }
 
 bool
-fits_a_line(const char *what, const char *value)
+check_no_newline(const char *what, const char *value)
 {
 	if (strchr(value, '\n') == NULL)
 		return true;
@@ -67,7 +67,7 @@ fits_a_line(const char *what, const char *value)
 
 /* As guc-file.l reads it: between name and value nothing needs to stand. */
 static bool
-line_sets(const char *line, const char *name)
+line_sets_parameter(const char *line, const char *name)
 {
 	size_t		length = strlen(name);
 
@@ -77,7 +77,7 @@ line_sets(const char *line, const char *name)
 }
 
 char *
-conf_without(const char *text, const char *const *names)
+conf_remove_settings(const char *text, const char *const *names)
 {
 	PQExpBuffer kept = createPQExpBuffer();
 
@@ -88,7 +88,7 @@ conf_without(const char *text, const char *const *names)
 		bool		drop = false;
 
 		for (int i = 0; names[i] != NULL; i++)
-			drop |= line_sets(text, names[i]);
+			drop |= line_sets_parameter(text, names[i]);
 		if (!drop)
 			appendBinaryPQExpBuffer(kept, text, length);
 		text += length;
@@ -97,7 +97,7 @@ conf_without(const char *text, const char *const *names)
 }
 
 void
-conf_append(PQExpBuffer text, const Settings *settings)
+conf_append_settings(PQExpBuffer text, const Settings *settings)
 {
 	if (text->len > 0 && text->data[text->len - 1] != '\n')
 		appendPQExpBufferChar(text, '\n');
@@ -117,26 +117,26 @@ conf_append(PQExpBuffer text, const Settings *settings)
 }
 
 void
-conf_change(const char *path, const char *const *drop, const Settings *settings)
+conf_update_file(const char *path, const char *const *drop, const Settings *settings)
 {
 	const char *names[lengthof(settings->names) + 1];
 	PQExpBuffer text = createPQExpBuffer();
 	char	   *old = file_read(path);
 
 	if (drop != NULL && old != NULL)
-		old = conf_without(old, drop);
+		old = conf_remove_settings(old, drop);
 	memcpy(names, settings->names, sizeof(settings->names));
 	names[settings->count] = NULL;
 	if (old != NULL)
-		appendPQExpBufferStr(text, conf_without(old, names));
-	conf_append(text, settings);
+		appendPQExpBufferStr(text, conf_remove_settings(old, names));
+	conf_append_settings(text, settings);
 	file_write(path, text->data);
 	destroyPQExpBuffer(text);
 }
 
 /* A server in Debian's layout keeps these elsewhere, so that they are in no copy of its data. */
 void
-conf_complete(const char *directory)
+conf_create_missing_files(const char *directory)
 {
 	char	   *hba = psprintf("%s/pg_hba.conf", directory);
 	char	   *conf = psprintf("%s/postgresql.conf", directory);
@@ -167,7 +167,7 @@ random_hex(int bytes)
 
 /* A field of a password file: a colon ends it unless a backslash is before it. */
 static char *
-passfile_field(const char *value)
+passfile_escape_field(const char *value)
 {
 	PQExpBuffer text = createPQExpBuffer();
 
@@ -182,7 +182,7 @@ passfile_field(const char *value)
 
 /* What libpq makes of the last field. */
 static char *
-passfile_value(const char *written)
+passfile_unescape_field(const char *written)
 {
 	PQExpBuffer text = createPQExpBuffer();
 
@@ -196,16 +196,16 @@ passfile_value(const char *written)
 }
 
 char *
-passfile_password(const char *directory, const char *user)
+passfile_read_password(const char *directory, const char *user)
 {
 	char	   *text = file_read(psprintf("%s/" PASSWORD_FILE, directory));
-	char	   *start = psprintf("*:*:*:%s:", passfile_field(user));
+	char	   *start = psprintf("*:*:*:%s:", passfile_escape_field(user));
 	char	   *line;
 
 	while ((line = strsep(&text, "\n")) != NULL)
 	{
 		if (strncmp(line, start, strlen(start)) == 0)
-			return passfile_value(line + strlen(start));
+			return passfile_unescape_field(line + strlen(start));
 	}
 	return NULL;
 }
@@ -214,7 +214,7 @@ void
 passfile_write(const char *directory, const char *user, const char *password)
 {
 	file_write_secret(psprintf("%s/" PASSWORD_FILE, directory),
-			   psprintf("*:*:*:%s:%s\n", passfile_field(user), passfile_field(password)));
+			   psprintf("*:*:*:%s:%s\n", passfile_escape_field(user), passfile_escape_field(password)));
 }
 
 /* As initdb and pg_basebackup see it: lost+found of a file system is in their way, too. */
@@ -238,16 +238,16 @@ is_loopback(const char *host)
 }
 
 const char *
-needed_listen_addresses(const char *host, const char *now)
+needed_listen_addresses(const char *host, const char *current)
 {
-	if (now[0] != '\0' && (is_loopback(host) || strcmp(now, "localhost") != 0))
+	if (current[0] != '\0' && (is_loopback(host) || strcmp(current, "localhost") != 0))
 		return NULL;
 	return is_loopback(host) ? host : "*";
 }
 
 /* A bare address needs a mask, a host name must not have one. */
 static char *
-hba_address(const char *network)
+hba_format_address(const char *network)
 {
 	if (strchr(network, '/') != NULL)
 		return pg_strdup(network);
@@ -259,7 +259,7 @@ hba_address(const char *network)
 }
 
 static void
-append_regex(PQExpBuffer text, const char *name)
+append_exact_match_regex(PQExpBuffer text, const char *name)
 {
 	appendPQExpBufferStr(text, "/^");
 	for (; *name != '\0'; name++)
@@ -273,7 +273,7 @@ append_regex(PQExpBuffer text, const char *name)
 
 /* Noted by the server (src/pg/base/database_list.c), one name a line. */
 char *
-databases_of(const char *directory)
+read_database_list(const char *directory)
 {
 	char	   *names = file_read(psprintf("%s/pg_quorum/databases", directory));
 	PQExpBuffer list = createPQExpBuffer();
@@ -294,7 +294,7 @@ databases_of(const char *directory)
  * but from 16 on one that begins with a slash is a regular expression there, too.
  */
 static char *
-hba_name(const char *name)
+hba_quote_name(const char *name)
 {
 	static const char *const keywords[] = {"all", "replication", "sameuser", "samerole",
 	"samegroup"};
@@ -307,7 +307,7 @@ hba_name(const char *name)
 	if (plain)
 		return pg_strdup(name);
 	if (PG_VERSION_NUM >= 160000 && name[0] == '/')
-		append_regex(value, name);
+		append_exact_match_regex(value, name);
 	else
 		appendPQExpBufferStr(value, name);
 	appendPQExpBufferChar(text, '"');
@@ -319,7 +319,7 @@ hba_name(const char *name)
 
 /* Whole lines: those of a comment do not count. */
 static bool
-has_lines(const char *text, const char *lines)
+contains_whole_lines(const char *text, const char *lines)
 {
 	for (const char *at = text; at != NULL && (at = strstr(at, lines)) != NULL; at++)
 	{
@@ -331,7 +331,7 @@ has_lines(const char *text, const char *lines)
 
 /* True when the file has changed. */
 bool
-hba_allow(const char *path, const char *user, const char *dbname, const char *const *networks,
+hba_allow_members(const char *path, const char *user, const char *dbname, const char *const *networks,
 		  int count)
 {
 	char	   *old = file_read(path);
@@ -339,14 +339,14 @@ hba_allow(const char *path, const char *user, const char *dbname, const char *co
 
 	for (int i = 0; i < 2 * count; i++)
 	{
-		char	   *address = hba_address(networks[i / 2]);
+		char	   *address = hba_format_address(networks[i / 2]);
 		char	   *lines = i % 2 == 0 ?
 			psprintf("host replication %s %s scram-sha-256\n"
-					 "host %s %s %s scram-sha-256\n", hba_name(user), address, hba_name(dbname),
-					 hba_name(user), address) :
-			psprintf("host all " SESSIONS_ROLE " %s scram-sha-256\n", address);
+					 "host %s %s %s scram-sha-256\n", hba_quote_name(user), address, hba_quote_name(dbname),
+					 hba_quote_name(user), address) :
+			psprintf("host all " PROXY_ROLE " %s scram-sha-256\n", address);
 
-		if (has_lines(old, lines) || has_lines(text->data, lines))
+		if (contains_whole_lines(old, lines) || contains_whole_lines(text->data, lines))
 			continue;
 		if (text->len == 0)
 			appendPQExpBufferStr(text, "# members of the cluster, written by pg_quorum\n");
@@ -371,15 +371,15 @@ hba_allow_owner(const char *directory, const char *role)
 	const char *owner = get_user_name_or_exit(progname);
 	char	   *hba = psprintf("%s/pg_hba.conf", directory);
 	char	   *ident = psprintf("%s/pg_ident.conf", directory);
-	char	   *map = psprintf("pg_quorum %s %s\n", hba_name(owner), hba_name(role));
+	char	   *map = psprintf("pg_quorum %s %s\n", hba_quote_name(owner), hba_quote_name(role));
 	char	   *old = file_read(ident);
 
-	if (strcmp(owner, role) == 0 || has_lines(old, map))
+	if (strcmp(owner, role) == 0 || contains_whole_lines(old, map))
 		return;
 	file_write(ident, psprintf("%s%s", map, old != NULL ? old : ""));
 	old = file_read(hba);
 	file_write(hba, psprintf("# the owner of this server is its superuser\n"
 							 "local all %s peer map=pg_quorum\n"
-							 "local replication %s peer map=pg_quorum\n%s", hba_name(role),
-							 hba_name(role), old != NULL ? old : ""));
+							 "local replication %s peer map=pg_quorum\n%s", hba_quote_name(role),
+							 hba_quote_name(role), old != NULL ? old : ""));
 }

@@ -10,17 +10,17 @@
 #include "setup.h"
 
 bool
-own_role_is_free(PGconn *conn, const char *role)
+check_role_has_no_grantees(PGconn *conn, const char *role)
 {
-	char	   *other = sql_get_value(conn, psprintf("SELECT pg_catalog.string_agg(DISTINCT pg_catalog.quote_ident(m.rolname), ', ')"
+	char	   *grantees = sql_get_value(conn, psprintf("SELECT pg_catalog.string_agg(DISTINCT pg_catalog.quote_ident(m.rolname), ', ')"
 													 " FROM pg_catalog.pg_auth_members a"
 													 " JOIN pg_catalog.pg_roles m ON m.oid = a.member"
 													 " WHERE a.roleid = (SELECT oid FROM pg_catalog.pg_roles WHERE rolname = '%s')"
 													 " AND NOT m.rolsuper", role));
 
-	if (other == NULL || other[0] == '\0')
+	if (grantees == NULL || grantees[0] == '\0')
 		return true;
 	return refuse("role \"%s\", which the members use, is also used by: %s",
-				  psprintf("If it was not made for something else, run \"REVOKE %s FROM %s CASCADE\", then the same command again.", role, other),
-				  role, other);
+				  psprintf("If it was not made for something else, run \"REVOKE %s FROM %s CASCADE\", then the same command again.", role, grantees),
+				  role, grantees);
 }

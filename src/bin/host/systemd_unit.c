@@ -13,7 +13,7 @@
 
 /* The last part of "0::/system.slice/postgresql.service"; NULL when that is no service. */
 static char *
-unit_of_process(const char *pid)
+systemd_unit_of_process(const char *pid)
 {
 	char	   *text = file_read_if_possible(psprintf("/proc/%s/cgroup", pid));
 	char	   *line;
@@ -31,7 +31,7 @@ unit_of_process(const char *pid)
 
 /* systemd tells each process that it runs so, from release 248 on. */
 static bool
-is_main_process(const char *pid)
+is_systemd_main_process(const char *pid)
 {
 	char	   *wanted = psprintf("SYSTEMD_EXEC_PID=%s", pid);
 	FILE	   *environment = fopen(psprintf("/proc/%s/environ", pid), "r");
@@ -48,7 +48,7 @@ is_main_process(const char *pid)
 
 /* postgresql@VERSION-NAME for /etc/postgresql/VERSION/NAME */
 static char *
-unit_of_configuration(const char *directory)
+debian_unit_name(const char *directory)
 {
 	const char *name = strrchr(directory, '/');
 	char	   *version = pnstrdup(directory, name - directory);
@@ -57,12 +57,12 @@ unit_of_configuration(const char *directory)
 }
 
 char *
-server_unit(const LocalServer *server)
+systemd_unit_of_running_server(const LocalServer *server)
 {
 	char	   *pid = pid_file_line(server->directory, 1);
-	char	   *group = pid != NULL ? unit_of_process(pid) : NULL;
+	char	   *group = pid != NULL ? systemd_unit_of_process(pid) : NULL;
 	char	   *unit = pid != NULL && server->config_directory != NULL ?
-		unit_of_configuration(server->config_directory) : group;
+		debian_unit_name(server->config_directory) : group;
 	const char *arguments[] = {SYSTEMCTL, "show", "--property=MainPID", "--value", unit, NULL};
 	char	   *main_pid;
 
@@ -71,22 +71,22 @@ server_unit(const LocalServer *server)
 	/* Without a message bus only root gets an answer.  Debian's name is no accident. */
 	if (!ask_program(arguments, &main_pid) || main_pid == NULL)
 		return group != NULL && strcmp(group, unit) == 0 &&
-			(server->config_directory != NULL || is_main_process(pid)) ? unit : NULL;
+			(server->config_directory != NULL || is_systemd_main_process(pid)) ? unit : NULL;
 	/* Whoever starts a server by hand may itself be run by systemd. */
 	return strcmp(main_pid, pid) == 0 ? unit : NULL;
 }
 
 char *
-server_unit_at_rest(const LocalServer *server)
+systemd_unit_for_server_start(const LocalServer *server)
 {
 	if (server->config_directory == NULL || getenv("PG_CLUSTER_CONF_ROOT") != NULL ||
 		access("/run/systemd/system", F_OK) != 0)
 		return NULL;
-	return unit_of_configuration(server->config_directory);
+	return debian_unit_name(server->config_directory);
 }
 
 bool
-unit_do(const char *action, const char *unit)
+systemd_control_unit(const char *action, const char *unit)
 {
 	const char *arguments[] = {SYSTEMCTL, "--no-ask-password", action, unit, NULL};
 

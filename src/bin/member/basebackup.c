@@ -24,7 +24,7 @@
 #define BAR_CELLS 30
 
 /* Of one node only: a copy must not have them. */
-static const char *const own_settings[] = {
+static const char *const node_local_settings[] = {
 	"quorum.node_name", "quorum.address", "quorum.secret_file", "quorum.priority",
 	"primary_conninfo", "primary_slot_name", "promote_trigger_file", "recovery_target",
 	"recovery_target_action", "recovery_target_inclusive", "recovery_target_lsn",
@@ -38,7 +38,7 @@ static const char *const own_settings[] = {
  * Of the cluster, or such that a standby may not have less than its primary.  As they were
  * written: quorum.lease_duration is shown as a time, also when it is auto.
  */
-static const char settings_question[] =
+static const char leader_settings_sql[] =
 "SELECT name, reset_val AS setting FROM pg_catalog.pg_settings WHERE name IN ('shared_preload_libraries',"
 " 'wal_level', 'wal_log_hints', 'max_connections', 'max_worker_processes', 'max_wal_senders',"
 " 'max_replication_slots', 'max_active_replication_origins', 'max_prepared_transactions',"
@@ -48,15 +48,15 @@ static const char settings_question[] =
 " ORDER BY name";
 
 bool
-clone_read_settings(Clone *clone, PGconn *leader)
+clone_read_leader_settings(Clone *clone, PGconn *leader)
 {
-	PGresult   *rows = query_checked(leader, settings_question, 0, NULL, 10000);
+	PGresult   *rows = query_checked(leader, leader_settings_sql, 0, NULL, 10000);
 	PGresult   *mode = query_checked(leader, "SELECT pg_catalog.current_setting('data_directory_mode')"
 								" AS mode", 0, NULL, 10000);
 	bool		read = rows != NULL && mode != NULL;
 
 	for (int i = 0; read && i < PQntuples(rows); i++)
-		settings_add(&clone->cluster, pg_strdup(result_field(rows, i, "name")),
+		settings_add(&clone->leader_settings, pg_strdup(result_field(rows, i, "name")),
 					 pg_strdup(result_field(rows, i, "setting")));
 	if (read)
 		clone->leader_mode = (unsigned int) strtoul(result_field(mode, 0, "mode"), NULL, 8);
@@ -66,7 +66,7 @@ clone_read_settings(Clone *clone, PGconn *leader)
 }
 
 static char *
-path_in(const Clone *clone, const char *name)
+path_in_data_directory(const Clone *clone, const char *name)
 {
 	return psprintf("%s/%s", clone->server.directory, name);
 }
@@ -76,35 +76,35 @@ path_in(const Clone *clone, const char *name)
  * settings as they were copied, from which a later run begins again.
  */
 static void
-write_mark(const Clone *clone)
+write_join_marker(const Clone *clone)
 {
-	char	   *copied = file_read(path_in(clone, AUTO_CONF));
+	char	   *copied = file_read(path_in_data_directory(clone, AUTO_CONF));
 
-	file_write(path_in(clone, PGQ_JOIN_MARK),
+	file_write(path_in_data_directory(clone, PGQ_JOIN_MARK),
 			   psprintf("%s\n%s", clone->name, copied != NULL ? copied : ""));
 }
 
 /* The settings as they were copied; NULL when no copy for this node is there. */
 static char *
-copied_settings(const Clone *clone)
+read_settings_from_marker(const Clone *clone)
 {
-	char	   *mark = file_read(path_in(clone, PGQ_JOIN_MARK));
-	char	   *name = mark != NULL ? strsep(&mark, "\n") : NULL;
+	char	   *marker = file_read(path_in_data_directory(clone, PGQ_JOIN_MARK));
+	char	   *name = marker != NULL ? strsep(&marker, "\n") : NULL;
 
-	return name != NULL && strcmp(name, clone->name) == 0 ? mark : NULL;
+	return name != NULL && strcmp(name, clone->name) == 0 ? marker : NULL;
 }
 
 bool
-clone_is_there(const Clone *clone)
+clone_has_join_marker(const Clone *clone)
 {
-	return copied_settings(clone) != NULL;
+	return read_settings_from_marker(clone) != NULL;
 }
 
 void
-clone_forget_mark(const Clone *clone)
+clone_remove_join_marker(const Clone *clone)
 {
-	(void) unlink(path_in(clone, PGQ_JOIN_MARK));
-	unfinished_over(clone);		/* a run that was killed may have left that */
+	(void) unlink(path_in_data_directory(clone, PGQ_JOIN_MARK));
+	clone_remove_lock_file(clone);		/* a run that was killed may have left that */
 }
 
 /* ---- copying ---------------------------------------------------------------------------- */
@@ -114,15 +114,15 @@ clone_forget_mark(const Clone *clone)
  * says begins with a severity, in any language, and two blanks: then its disk is full, not ours.
  */
 static bool
-show_progress(const char *line, void *arg)
+process_basebackup_line(const char *line, void *arg)
 {
-	bool	   *full = arg;
+	bool	   *disk_full = arg;
 	unsigned long long done;
 	unsigned long long total;
 	char		bar[BAR_CELLS + 1];
 	int			percent;
 
-	*full |= strstr(line, strerror(ENOSPC)) != NULL && strstr(line, ":  ") == NULL;
+	*disk_full |= strstr(line, strerror(ENOSPC)) != NULL && strstr(line, ":  ") == NULL;
 	if (sscanf(line, " %llu/%llu kB (%d%%)", &done, &total, &percent) != 3)
 		return strncmp(line, "waiting for checkpoint", 22) == 0;
 	if (!isatty(STDERR_FILENO))
@@ -140,7 +140,7 @@ show_progress(const char *line, void *arg)
  * secret goes to `secrets` instead, as lines of a service file, unless that is NULL.
  */
 static char *
-stream_conninfo(const Clone *clone, const Token *token, const char *passfile, PQExpBuffer secrets)
+build_source_conninfo(const Clone *clone, const Token *token, const char *passfile, PQExpBuffer secrets)
 {
 	PQExpBuffer text = createPQExpBuffer();
 	PQconninfoOption *options =
@@ -162,9 +162,9 @@ stream_conninfo(const Clone *clone, const Token *token, const char *passfile, PQ
 	}
 	PQconninfoFree(options);
 	appendPQExpBufferStr(text, "host=");
-	appendConnStrVal(text, clone->leader_host);
+	appendConnStrVal(text, clone->source_host);
 	appendPQExpBufferStr(text, " port=");
-	appendConnStrVal(text, clone->leader_port);
+	appendConnStrVal(text, clone->source_port);
 	appendPQExpBufferStr(text, " user=");
 	appendConnStrVal(text, token->user);
 	if (passfile != NULL)
@@ -176,7 +176,7 @@ stream_conninfo(const Clone *clone, const Token *token, const char *passfile, PQ
 }
 
 static void
-set_environment(const char *name, const char *value)
+set_or_unset_env(const char *name, const char *value)
 {
 	if (value != NULL)
 		setenv(name, value, 1);
@@ -186,7 +186,7 @@ set_environment(const char *name, const char *value)
 
 /* What the service that conninfo or the environment names stands for, as lines of such a file. */
 static void
-append_service(PQExpBuffer text, const char *conninfo)
+append_service_options(PQExpBuffer text, const char *conninfo)
 {
 	const char *named = getenv("PGSERVICE");
 	char	   *before = named != NULL ? pg_strdup(named) : NULL;
@@ -199,7 +199,7 @@ append_service(PQExpBuffer text, const char *conninfo)
 			setenv("PGSERVICE", o->val, 1);
 	}
 	options = getenv("PGSERVICE") != NULL ? PQconndefaults() : NULL;
-	set_environment("PGSERVICE", before);
+	set_or_unset_env("PGSERVICE", before);
 	for (PQconninfoOption *o = options; o != NULL && o->keyword != NULL; o++)
 	{
 		if (o->val != NULL && o->val[0] != '\0' && strncmp(o->keyword, "service", 7) != 0)
@@ -215,7 +215,7 @@ append_service(PQExpBuffer text, const char *conninfo)
  * it open.  Libpq reads one service file only, so what another one says has to be in it, too.
  */
 static bool
-run_with_secrets(const char **arguments, int conninfo, PQExpBuffer secrets, bool *full)
+run_with_secret_service_file(const char **arguments, int conninfo_index, PQExpBuffer secrets, bool *disk_full)
 {
 	const char *file = getenv("PGSERVICEFILE");
 	char	   *before = file != NULL ? pg_strdup(file) : NULL;
@@ -224,30 +224,30 @@ run_with_secrets(const char **arguments, int conninfo, PQExpBuffer secrets, bool
 	bool		done;
 
 	appendPQExpBuffer(text, "[pg_quorum]\n%s", secrets->data);
-	append_service(text, arguments[conninfo]);
+	append_service_options(text, arguments[conninfo_index]);
 	if (fd < 0 || write(fd, text->data, text->len) != (ssize_t) text->len)
 		pg_fatal("could not write to memory: %m");
-	arguments[conninfo] = psprintf("%s service=pg_quorum", arguments[conninfo]);
+	arguments[conninfo_index] = psprintf("%s service=pg_quorum", arguments[conninfo_index]);
 	setenv("PGSERVICEFILE", psprintf("/proc/self/fd/%d", fd), 1);
-	done = run_program(arguments, show_progress, full);
-	set_environment("PGSERVICEFILE", before);
+	done = run_program(arguments, process_basebackup_line, disk_full);
+	set_or_unset_env("PGSERVICEFILE", before);
 	close(fd);
 	destroyPQExpBuffer(text);
 	return done;
 }
 
 static bool
-copy(Clone *clone, const Token *token)
+run_pg_basebackup(Clone *clone, const Token *token)
 {
 	PQExpBuffer secrets = createPQExpBuffer();
 	const char *arguments[FORWARDED_OPTIONS_MAX + 16] = {program("pg_basebackup"), "-d",
-		stream_conninfo(clone, token, NULL, secrets), "-D", clone->server.directory, "-X",
-	"stream", "-c", "fast", "--progress", "--no-password", "--label", unfinished_begin(clone)};
+		build_source_conninfo(clone, token, NULL, secrets), "-D", clone->server.directory, "-X",
+	"stream", "-c", "fast", "--progress", "--no-password", "--label", clone_create_lock_file(clone)};
 	int			count = 13;
 	bool		copied;
 
-	for (int i = 0; i < clone->passed.count; i++)
-		arguments[count++] = clone->passed.arguments[i];
+	for (int i = 0; i < clone->basebackup_options.count; i++)
+		arguments[count++] = clone->basebackup_options.arguments[i];
 	if (clone->wal_directory != NULL)
 		arguments[count++] = psprintf("--waldir=%s", clone->wal_directory);
 
@@ -255,9 +255,9 @@ copy(Clone *clone, const Token *token)
 	libpq_env_hide();
 	if (token->password != NULL)
 		setenv("PGPASSWORD", token->password, 1);
-	clone->full = false;
-	copied = secrets->len == 0 ? run_program(arguments, show_progress, &clone->full) :
-		run_with_secrets(arguments, 2, secrets, &clone->full);
+	clone->disk_full = false;
+	copied = secrets->len == 0 ? run_program(arguments, process_basebackup_line, &clone->disk_full) :
+		run_with_secret_service_file(arguments, 2, secrets, &clone->disk_full);
 	unsetenv("PGPASSWORD");
 	libpq_env_restore();
 	if (isatty(STDERR_FILENO))
@@ -269,7 +269,7 @@ copy(Clone *clone, const Token *token)
 /* ---- its own identity ------------------------------------------------------------------- */
 
 static void
-remove_foreign_files(const Clone *clone)
+remove_source_member_files(const Clone *clone)
 {
 	/* State, journal and history belong to the node the copy was made of. */
 	static const char *const names[] = {"pg_quorum", "server.log", "server.log.1",
@@ -277,7 +277,7 @@ remove_foreign_files(const Clone *clone)
 
 	for (size_t i = 0; i < lengthof(names); i++)
 	{
-		const char *arguments[] = {"/bin/rm", "-rf", path_in(clone, names[i]), NULL};
+		const char *arguments[] = {"/bin/rm", "-rf", path_in_data_directory(clone, names[i]), NULL};
 
 		(void) run_program(arguments, NULL, NULL);
 	}
@@ -285,19 +285,19 @@ remove_foreign_files(const Clone *clone)
 
 /* True when they differ from those that are there. */
 static bool
-write_settings(const Clone *clone, const Token *token)
+write_auto_conf(const Clone *clone, const Token *token)
 {
 	static const char *const restore_command[] = {"restore_command", NULL};
-	char	   *before = file_read(path_in(clone, AUTO_CONF));
-	Settings	settings = clone->cluster;
+	char	   *before = file_read(path_in_data_directory(clone, AUTO_CONF));
+	Settings	settings = clone->leader_settings;
 	Settings	none = {0};
 	const char *listen = "";
 
-	file_write(path_in(clone, AUTO_CONF), copied_settings(clone));
-	conf_change(path_in(clone, AUTO_CONF), own_settings, &none);
+	file_write(path_in_data_directory(clone, AUTO_CONF), read_settings_from_marker(clone));
+	conf_update_file(path_in_data_directory(clone, AUTO_CONF), node_local_settings, &none);
 	/* A backup may begin before what the leader still has: its tool has the way to the archive. */
 	if (!clone->restored)
-		conf_change(path_in(clone, AUTO_CONF), restore_command, &none);
+		conf_update_file(path_in_data_directory(clone, AUTO_CONF), restore_command, &none);
 	if (clone->server.config_directory != NULL)
 		listen = server_setting(&clone->server, "listen_addresses");
 	listen = needed_listen_addresses(clone->host, listen != NULL ? listen : "localhost");
@@ -308,17 +308,17 @@ write_settings(const Clone *clone, const Token *token)
 	settings_add(&settings, "quorum.address", clone->address);
 	settings_add(&settings, "quorum.secret_file", SECRET_FILE);
 	settings_add(&settings, "primary_conninfo",
-				 stream_conninfo(clone, token, token->password != NULL ? PASSWORD_FILE : NULL,
+				 build_source_conninfo(clone, token, token->password != NULL ? PASSWORD_FILE : NULL,
 								 NULL));
-	log_settings(&clone->server, &settings);
+	log_add_collector_settings(&clone->server, &settings);
 	for (int i = 0; i < clone->extra.count; i++)
 		settings_add(&settings, clone->extra.names[i], clone->extra.values[i]);
-	conf_change(path_in(clone, AUTO_CONF), NULL, &settings);
-	return before == NULL || strcmp(before, file_read(path_in(clone, AUTO_CONF))) != 0;
+	conf_update_file(path_in_data_directory(clone, AUTO_CONF), NULL, &settings);
+	return before == NULL || strcmp(before, file_read(path_in_data_directory(clone, AUTO_CONF))) != 0;
 }
 
 static void
-write_missing_files(const Clone *clone, const Token *token)
+write_hba_and_missing_config(const Clone *clone, const Token *token)
 {
 	char	   *directory = pg_strdup(clone->server.config_directory ?
 									 clone->server.config_directory : clone->server.directory);
@@ -328,49 +328,49 @@ write_missing_files(const Clone *clone, const Token *token)
 	bool		own_hba = access(hba, F_OK) != 0 || clone->server.config_directory != NULL ||
 		clone->restored;
 
-	conf_complete(directory);
-	(void) hba_allow(hba, token->user, token->dbname, clone->networks,
+	conf_create_missing_files(directory);
+	(void) hba_allow_members(hba, token->user, token->dbname, clone->networks,
 					 clone->network_count + (own_hba ? clone->member_count : 0));
 }
 
 bool
-clone_copy(Clone *clone, const Token *token)
+clone_take_base_backup(Clone *clone, const Token *token)
 {
-	if (!copy(clone, token))
+	if (!run_pg_basebackup(clone, token))
 	{
-		(void) unfinished_clear(clone);
-		room_clear(clone);
+		(void) clone_clean_up_interrupted(clone);
+		target_dirs_remove_partial(clone);
 		return false;
 	}
-	remove_foreign_files(clone);
-	file_write(path_in(clone, "standby.signal"), "");
-	write_mark(clone);
-	unfinished_over(clone);
+	remove_source_member_files(clone);
+	file_write(path_in_data_directory(clone, "standby.signal"), "");
+	write_join_marker(clone);
+	clone_remove_lock_file(clone);
 	return true;
 }
 
 /* Only recovery from the backup's label, or one that went on before, leads to the leader's log. */
 static bool
-check_backup(const Clone *clone, const char *system)
+check_restored_backup(const Clone *clone, const char *system_id)
 {
 	const char *directory = clone->server.directory;
 	bool		intact = false;
-	ControlFileData *control = access(path_in(clone, "global/pg_control"), R_OK) == 0 ?
+	ControlFileData *control = access(path_in_data_directory(clone, "global/pg_control"), R_OK) == 0 ?
 		get_controlfile(directory, &intact) : NULL;
 
 	if (control == NULL || !intact)
 		return refuse("there is no backup in \"%s\"",
 					  "Restore one there first, or leave --restored out to copy the leader.",
 					  directory);
-	if (control->system_identifier != strtoull(system, NULL, 10))
+	if (control->system_identifier != strtoull(system_id, NULL, 10))
 	{
 		pg_log_error("the backup in \"%s\" is that of another cluster", directory);
 		pg_log_error_detail("Its system identifier is " UINT64_FORMAT ", that of the leader is %s.",
-							control->system_identifier, system);
+							control->system_identifier, system_id);
 		pg_log_error_hint("Restore one of this cluster, or leave --restored out to copy the leader.");
 		return false;
 	}
-	if (access(path_in(clone, "backup_label"), F_OK) == 0 ||
+	if (access(path_in_data_directory(clone, "backup_label"), F_OK) == 0 ||
 		control->state == DB_SHUTDOWNED_IN_RECOVERY || control->state == DB_IN_ARCHIVE_RECOVERY)
 		return true;
 	pg_log_error("what is in \"%s\" is no backup that was restored", directory);
@@ -380,26 +380,26 @@ check_backup(const Clone *clone, const char *system)
 }
 
 bool
-clone_adopt(const Clone *clone, PGconn *leader)
+clone_adopt_restored_backup(const Clone *clone, PGconn *leader)
 {
 	PGresult   *rows = query_checked(leader, "SELECT system_identifier FROM pg_catalog.pg_control_system()",
 								0, NULL, 10000);
 	char	   *host;
 	char	   *port;
-	bool		fits;
+	bool		valid;
 
 	if (rows == NULL)
 		return false;
 	if (server_address(clone->server.directory, &host, &port))
 		return refuse("a server runs in \"%s\"", "Stop it first.", clone->server.directory);
-	fits = check_backup(clone, result_field(rows, 0, "system_identifier"));
+	valid = check_restored_backup(clone, result_field(rows, 0, "system_identifier"));
 	PQclear(rows);
-	if (!fits)
+	if (!valid)
 		return false;
-	remove_foreign_files(clone);
-	(void) unlink(path_in(clone, "recovery.signal"));
-	file_write(path_in(clone, "standby.signal"), "");
-	write_mark(clone);
+	remove_source_member_files(clone);
+	(void) unlink(path_in_data_directory(clone, "recovery.signal"));
+	file_write(path_in_data_directory(clone, "standby.signal"), "");
+	write_join_marker(clone);
 	return true;
 }
 
@@ -407,13 +407,13 @@ bool
 clone_configure(const Clone *clone, const Token *token)
 {
 	char	   *secret = psprintf("%s\n", token->secret);
-	char	   *before = file_read(path_in(clone, SECRET_FILE));
-	bool		changed = write_settings(clone, token) || before == NULL ||
+	char	   *before = file_read(path_in_data_directory(clone, SECRET_FILE));
+	bool		changed = write_auto_conf(clone, token) || before == NULL ||
 		strcmp(before, secret) != 0;
 
-	file_write_secret(path_in(clone, SECRET_FILE), secret);
+	file_write_secret(path_in_data_directory(clone, SECRET_FILE), secret);
 	if (token->password != NULL)
 		passfile_write(clone->server.directory, token->user, token->password);
-	write_missing_files(clone, token);
+	write_hba_and_missing_config(clone, token);
 	return changed;
 }

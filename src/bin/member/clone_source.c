@@ -12,7 +12,7 @@
 
 /* NULL: it can be copied. */
 static const char *
-why_not(const Survey *survey, const Member *member)
+reason_unfit_as_source(const Survey *survey, const Member *member)
 {
 	const char *lag = member_reported_field(member, "lag_bytes");
 
@@ -31,7 +31,7 @@ why_not(const Survey *survey, const Member *member)
 
 /* A member with data at the site of the new one, which is neither that one nor about to leave. */
 static bool
-is_near(const Join *join, const Survey *survey, const Member *member)
+is_candidate_at_same_site(const Join *join, const Survey *survey, const Member *member)
 {
 	const char *site = member_reported_field(member, "site");
 
@@ -41,20 +41,20 @@ is_near(const Join *join, const Survey *survey, const Member *member)
 }
 
 const Member *
-join_nearest(const Join *join, const Survey *survey)
+join_choose_clone_source(const Join *join, const Survey *survey)
 {
 	const Member *nearest = NULL;
 	const char *reasons[MEMBERS_MAX] = {0};
 
-	if (join_is_at_home(join, survey))
+	if (join_is_at_leader_site(join, survey))
 		return survey->leader;
 	for (int i = 0; i < survey->count; i++)
 	{
 		const Member *member = &survey->members[i];
 
-		if (!is_near(join, survey, member))
+		if (!is_candidate_at_same_site(join, survey, member))
 			continue;
-		reasons[i] = why_not(survey, member);
+		reasons[i] = reason_unfit_as_source(survey, member);
 		if (reasons[i] == NULL && (nearest == NULL || atoll(member_reported_field(member, "lag_bytes")) <
 								   atoll(member_reported_field(nearest, "lag_bytes"))))
 			nearest = member;

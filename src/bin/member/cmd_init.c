@@ -241,7 +241,7 @@ confirm(const Setup *setup, const Settings *changes, bool secrets)
 	if (secrets)
 		printf("  new files %s and %s in the data directory\n", SECRET_FILE, PASSWORD_FILE);
 	for (int i = 0; i < setup->network_count; i++)
-		printf("  pg_hba.conf: %s may stream from %s\n", STREAM_ROLE, setup->networks[i]);
+		printf("  pg_hba.conf: %s may stream from %s\n", REPLICATION_ROLE, setup->networks[i]);
 	if (changes->count == 0 && !secrets && setup->network_count == 0)
 		return true;
 	return setup->yes || ask_yes("Make these changes?");
@@ -257,7 +257,7 @@ allow_networks(const Setup *setup, PGconn *conn)
 	result = query_checked(conn, "SELECT pg_catalog.current_setting('hba_file') AS f", 0, NULL, 10000);
 	if (result == NULL)
 		return false;
-	if (hba_allow(result_field(result, 0, "f"), STREAM_ROLE, PQdb(conn), setup->networks,
+	if (hba_allow_members(result_field(result, 0, "f"), REPLICATION_ROLE, PQdb(conn), setup->networks,
 				  setup->network_count))
 		PQclear(query_checked(conn, "SELECT pg_catalog.pg_reload_conf()", 0, NULL, 10000));
 	PQclear(result);
@@ -311,7 +311,7 @@ init_running(Setup *setup, const CommonOptions *common)
 	Settings	changes = {0};
 	bool		secrets;
 
-	if (!check_server(conn) || !fits_a_line("the name of the database", PQdb(conn)))
+	if (!check_server(conn) || !check_no_newline("the name of the database", PQdb(conn)))
 		return EXIT_DEGRADED;
 	find_directory(setup, conn);
 	if (setup->network_count > 0 && setup->server.directory == NULL)
@@ -337,7 +337,7 @@ init_running(Setup *setup, const CommonOptions *common)
 		}
 		printf("restarting the server\n");
 		if (!server_restart(&setup->server))
-			return server_unit(&setup->server) != NULL ? EXIT_RESTART : EXIT_DEGRADED;
+			return systemd_unit_of_running_server(&setup->server) != NULL ? EXIT_RESTART : EXIT_DEGRADED;
 		conn = connect_to(setup, common);
 	}
 	if (!setup_finish(setup, conn))
@@ -359,7 +359,7 @@ init(Setup *setup, CommonOptions *common, bool initdb)
 		return EXIT_USAGE;
 	setup->dbname = common->dbname != NULL && strchr(common->dbname, '=') == NULL ?
 		common->dbname : "postgres";
-	if (!fits_a_line("the name of the database", setup->dbname))
+	if (!check_no_newline("the name of the database", setup->dbname))
 		return EXIT_USAGE;
 	if (setup->server.directory != NULL || initdb)
 		refuse_root("init");
@@ -417,8 +417,8 @@ cmd_init(int argc, char **argv)
 		TEXT("name", 0, &setup.name),
 		CUSTOM_OPTION("address", 0, setup_take_address, &setup),
 		CUSTOM_OPTION("allow", 0, setup_take_network, &setup),
-		CUSTOM_OPTION("set", 0, take_setting, &setup.extra),
-		CUSTOM_OPTION("http", 0, take_http_address, &setup.extra),
+		CUSTOM_OPTION("set", 0, option_add_setting, &setup.extra),
+		CUSTOM_OPTION("http", 0, option_set_http_address, &setup.extra),
 		DIRECTORY("config-dir", 0, &setup.server.config_directory),
 		DIRECTORY("log", 0, &setup.server.log),
 		FLAG("restart", 0, &setup.restart),

@@ -16,8 +16,8 @@
 #include "bin/host/setup.h"
 
 #define DEFAULT_JOIN_SECONDS 600
-#define MEMBER_SECONDS 60		/* that it may take to answer as a member … */
-#define QUERIES_SECONDS 10		/* … or to show that it answers no queries */
+#define MEMBER_RESPONSE_SECONDS 60		/* that it may take to answer as a member … */
+#define HOT_STANDBY_WAIT_SECONDS 10		/* … or to show that it answers no queries */
 #define DELAY_DAYS_MAX 24L		/* of quorum.replay_delay */
 #define HOT_STANDBY_OFF "hot_standby is off"
 
@@ -62,7 +62,7 @@ static const char help[] =
 
 /* The member whose place this one takes; NULL when it has left, or is this one. */
 static const Member *
-find_old(const Join *join, const Survey *survey)
+find_replaced_member(const Join *join, const Survey *survey)
 {
 	const Member *old = join->replaces != NULL ? survey_find_member(survey, join->replaces) : NULL;
 
@@ -70,13 +70,13 @@ find_old(const Join *join, const Survey *survey)
 }
 
 static bool
-check_old(const Join *join, const Survey *survey)
+confirm_replaced_member_removal(const Join *join, const Survey *survey)
 {
-	const Member *old = find_old(join, survey);
+	const Member *old = find_replaced_member(join, survey);
 
 	if (old == NULL)
 		return true;
-	if (strcmp(old->kind, "witness") == 0 && join->any_kind)
+	if (strcmp(old->kind, "witness") == 0 && join->kind_unspecified)
 		return refuse("\"%s\" is a witness, which has no data",
 					  "To bring it back or to move it, see docs/witness.md. For a server with data in its place, add --kind=voter.", old->name);
 	if (old == survey->leader)
@@ -95,38 +95,38 @@ check_old(const Join *join, const Survey *survey)
  * and nothing would be left for an undo.
  */
 static bool
-take_seat_of_old(Join *join, const Survey *survey)
+inherit_replaced_attributes(Join *join, const Survey *survey)
 {
-	const Member *old = find_old(join, survey);
+	const Member *old = find_replaced_member(join, survey);
 
 	if (old == NULL || strcmp(old->kind, "witness") == 0)
 		return true;
-	if (join->any_kind && member_is_delayed(old))
+	if (join->kind_unspecified && member_is_delayed(old))
 		return refuse("\"%s\" replays its WAL late",
 					  "Use --delay=TIME for another late member, or --kind.", old->name);
-	join->seat = seat_of(survey, old);
+	join->attributes = member_attributes_get(survey, old);
 	if (join->site == NULL)
-		join->site = join->seat.site;
-	if (join->any_kind)
-		join->kind = join->seat.kind;
+		join->site = join->attributes.site;
+	if (join->kind_unspecified)
+		join->kind = join->attributes.kind;
 	return true;
 }
 
 /* The next run of an interrupted one cannot know it: nobody does, once the old member has left. */
 static void
-tell_seat(const Join *join)
+print_attribute_retry_hint(const Join *join)
 {
-	const Seat	rest = {.kind = "learner", .zone = join->seat.zone, .preferred = join->seat.preferred};
-	const char *then = seat_command(&rest, join->clone.name);
+	const MemberAttributes	remaining = {.kind = "learner", .zone = join->attributes.zone, .preferred = join->attributes.preferred};
+	const char *set_command = member_attributes_set_command(&remaining, join->clone.name);
 
-	if (!join->left)
+	if (!join->replaced_removed)
 		return;
 	if (join->site != NULL)
 		printf("run it again with --kind=%s --site=%s\n", join->kind, join->site);
 	else if (strcmp(join->kind, "voter") != 0)
 		printf("run it again with --kind=%s\n", join->kind);
-	if (then != NULL)
-		printf("when it has joined, run \"%s\"\n", then);
+	if (set_command != NULL)
+		printf("when it has joined, run \"%s\"\n", set_command);
 }
 
 static bool
@@ -138,13 +138,13 @@ remove_member(PGconn *leader, const char *name)
 }
 
 static bool
-remove_old(Join *join, const Survey *survey, PGconn *leader)
+remove_replaced_member(Join *join, const Survey *survey, PGconn *leader)
 {
-	if (find_old(join, survey) == NULL)
+	if (find_replaced_member(join, survey) == NULL)
 		return true;
 	if (!remove_member(leader, join->replaces))
 		return false;
-	join->left = true;
+	join->replaced_removed = true;
 	printf("%s is not a member any longer\n", join->replaces);
 	return true;
 }
@@ -165,17 +165,17 @@ reserve_wal(PGconn *source)
 }
 
 static bool
-copy_member(Join *join, const Member *source)
+clone_from_member(Join *join, const Member *source)
 {
 	Clone	   *clone = &join->clone;
 
 	/* what a survey has found ends with it */
-	clone->leader_host = pg_strdup(source->host);
-	clone->leader_port = pg_strdup(source->pg_port);
-	printf("copying %s (%s:%s) to %s\n", source->name, clone->leader_host, clone->leader_port,
+	clone->source_host = pg_strdup(source->host);
+	clone->source_port = pg_strdup(source->pg_port);
+	printf("copying %s (%s:%s) to %s\n", source->name, clone->source_host, clone->source_port,
 		   clone->server.directory);
 	reserve_wal(source->endpoint->conn);
-	if (clone_copy(clone, join->token))
+	if (clone_take_base_backup(clone, join->token))
 		return true;
 	if (interrupted())
 		printf("interrupted: nothing is left of the copy\n");
@@ -183,11 +183,11 @@ copy_member(Join *join, const Member *source)
 }
 
 static bool
-copy(Join *join, const Survey *survey)
+clone_from_best_source(Join *join, const Survey *survey)
 {
-	const Member *nearest = join->resumes ? NULL : join_nearest(join, survey);
-	const ForwardedOptions passed = join->clone.passed;
-	Survey	   *now;
+	const Member *nearest = join->resumes ? NULL : join_choose_clone_source(join, survey);
+	const ForwardedOptions saved_options = join->clone.basebackup_options;
+	Survey	   *fresh_survey;
 	bool		copied;
 
 	if (join->resumes)
@@ -196,28 +196,28 @@ copy(Join *join, const Survey *survey)
 		return true;
 	}
 	if (nearest == survey->leader)
-		return copy_member(join, nearest);
-	if (room_map_member(&join->clone, nearest->endpoint->conn) && copy_member(join, nearest))
+		return clone_from_member(join, nearest);
+	if (target_dirs_map_from_standby(&join->clone, nearest->endpoint->conn) && clone_from_member(join, nearest))
 		return true;
-	if (interrupted() || join->clone.full)
+	if (interrupted() || join->clone.disk_full)
 		return false;
 	printf("%s could not be copied: the leader is copied instead\n", nearest->name);
-	join->clone.passed = passed;
+	join->clone.basebackup_options = saved_options;
 
 	/* That may have taken long, and another one may lead. */
-	(void) survey_connect_leader_or_exit(&now, &join->common, 60);
-	copied = copy_member(join, now->leader);
-	survey_free(now);
+	(void) survey_connect_leader_or_exit(&fresh_survey, &join->common, 60);
+	copied = clone_from_member(join, fresh_survey->leader);
+	survey_free(fresh_survey);
 	return copied;
 }
 
 /* A member has settings that it looks after itself. */
 static bool
-configure(Join *join, const Survey *survey)
+configure_new_member(Join *join, const Survey *survey)
 {
 	const Member *same = survey_find_member(survey, join->clone.name);
 
-	if (join->resumes && same != NULL && !is_only_invited(same))
+	if (join->resumes && same != NULL && !member_is_pending_learner(same))
 		return true;
 	join->clone.networks = join->networks;
 	join->clone.network_count = join->network_count;
@@ -226,12 +226,12 @@ configure(Join *join, const Survey *survey)
 		join->networks[join->network_count++] = survey->members[i].host;
 	join->networks[join->network_count++] = join->clone.host;
 	join->clone.member_count = join->network_count - join->clone.network_count;
-	join->configured = clone_configure(&join->clone, join->token);
+	join->config_changed = clone_configure(&join->clone, join->token);
 	return true;
 }
 
 static bool
-start(Join *join)
+start_or_restart_server(Join *join)
 {
 	char	   *host;
 	char	   *port;
@@ -239,7 +239,7 @@ start(Join *join)
 	join->clone.server.standby_port = join->quorum_port;
 	if (server_address(join->clone.server.directory, &host, &port))
 	{
-		if (!join->configured)
+		if (!join->config_changed)
 			return true;
 		printf("restarting the server with other settings\n");
 		return server_restart(&join->clone.server);
@@ -249,7 +249,7 @@ start(Join *join)
 }
 
 static void
-show_waiting(void *arg)
+show_catch_up_spinner(void *arg)
 {
 	static int	turn;
 
@@ -263,7 +263,7 @@ show_waiting(void *arg)
  * opens one only when it knows every transaction that runs.
  */
 static const char *
-why_closed(const Join *join)
+reason_queries_refused(const Join *join)
 {
 	const char *status = pid_file_line(join->clone.server.directory, 8);
 
@@ -277,12 +277,12 @@ why_closed(const Join *join)
 
 /* By its own word; without one by that of the leader, which sends it WAL. */
 static bool
-is_full_member(const Join *join, bool own_word)
+has_joined_with_requested_kind(const Join *join, bool must_respond)
 {
 	Survey	   *survey = survey_collect(&join->common);
 	const Member *member = survey_find_member(survey, join->clone.name);
 	bool		full = member != NULL && strcmp(member->kind, join->kind) == 0 &&
-		(member->endpoint != NULL || (!own_word && member->reachable && member->streaming));
+		(member->endpoint != NULL || (!must_respond && member->reachable && member->streaming));
 
 	survey_free(survey);
 	return full;
@@ -290,39 +290,39 @@ is_full_member(const Join *join, bool own_word)
 
 /* Other refusals have nothing to do with the address. */
 static bool
-is_looked_for(const Join *join)
+is_pending_at_own_address(const Join *join)
 {
 	Survey	   *survey = survey_collect(&join->common);
 	const Member *member = survey_find_member(survey, join->clone.name);
-	bool		looked_for = member != NULL && is_only_invited(member) && has_address(join, member);
+	bool		invited = member != NULL && member_is_pending_learner(member) && join_has_same_address(join, member);
 
 	survey_free(survey);
-	return looked_for;
+	return invited;
 }
 
 static bool
-add(const Join *join, const Survey *survey, PGconn *leader)
+add_member_on_leader(const Join *join, const Survey *survey, PGconn *leader)
 {
 	const Member *same = survey_find_member(survey, join->clone.name);
 	char	   *timeout = psprintf("%d s", join->wait_seconds);
-	const char *values[] = {join->clone.name, join->clone.address, seat_first_kind(&join->seat),
+	const char *values[] = {join->clone.name, join->clone.address, member_attributes_initial_kind(&join->attributes),
 	timeout};
 	PGresult   *result;
 	bool		added;
 
-	if (join->resumes && is_full_member(join, why_closed(join) == NULL))
+	if (join->resumes && has_joined_with_requested_kind(join, reason_queries_refused(join) == NULL))
 		return true;
 	/* Interrupted before it got its vote. */
 	if (join->resumes && same != NULL && same->endpoint != NULL &&
-		strcmp(seat_of(survey, same).kind, join->kind) != 0)
+		strcmp(member_attributes_get(survey, same).kind, join->kind) != 0)
 		return true;
 	/* Invited to where it is not. */
-	if (same != NULL && is_only_invited(same) && !has_address(join, same) &&
+	if (same != NULL && member_is_pending_learner(same) && !join_has_same_address(join, same) &&
 		!remove_member(leader, same->name))
 		return false;
 	printf("adding it as %s \"%s\"\n", join->kind, join->clone.name);
-	result = change_members(leader, "SELECT quorum.add_member($1, $2, $3, $4::interval)", 4, values,
-							join->wait_seconds, show_waiting);
+	result = change_membership_with_retry(leader, "SELECT quorum.add_member($1, $2, $3, $4::interval)", 4, values,
+							join->wait_seconds, show_catch_up_spinner);
 	if (isatty(STDERR_FILENO))
 		fprintf(stderr, "\r%-40s\r", "");
 	if (interrupted() || result == NULL)
@@ -331,7 +331,7 @@ add(const Join *join, const Survey *survey, PGconn *leader)
 	if (!added)
 	{
 		report_sql_error(result);
-		if (is_looked_for(join))
+		if (is_pending_at_own_address(join))
 			pg_log_error_detail("\"%s\" looks for this server at %s, its quorum port.",
 								survey->leader->name, join->clone.address);
 	}
@@ -348,19 +348,19 @@ wait_until_member(const Join *join)
 
 	while (!interrupted())
 	{
-		const char *why = why_closed(join);
+		const char *reason = reason_queries_refused(join);
 
-		if (is_full_member(join, true))
+		if (has_joined_with_requested_kind(join, true))
 			return true;
-		if (why == NULL)
+		if (reason == NULL)
 			closed_since = time(NULL);
-		else if ((strcmp(why, HOT_STANDBY_OFF) == 0 ||
-				  time(NULL) - closed_since >= QUERIES_SECONDS) && is_full_member(join, false))
+		else if ((strcmp(reason, HOT_STANDBY_OFF) == 0 ||
+				  time(NULL) - closed_since >= HOT_STANDBY_WAIT_SECONDS) && has_joined_with_requested_kind(join, false))
 		{
-			printf("\"%s\" answers no queries yet: %s\n", join->clone.name, why);
+			printf("\"%s\" answers no queries yet: %s\n", join->clone.name, reason);
 			return true;
 		}
-		if (time(NULL) - begin > MEMBER_SECONDS)
+		if (time(NULL) - begin > MEMBER_RESPONSE_SECONDS)
 			break;
 		pg_usleep(200 * 1000);
 	}
@@ -374,48 +374,48 @@ wait_until_member(const Join *join)
 
 /* The connection to the leader may not outlast the copy. */
 static bool
-prepare(Join *join, const Survey *survey, PGconn *leader)
+check_and_clone(Join *join, const Survey *survey, PGconn *leader)
 {
-	if (!room_check_owner(&join->clone, join->overwrite))
+	if (!target_dirs_check_owner(&join->clone, join->overwrite))
 		return false;
-	if (join->clone.restored && !clone_is_there(&join->clone) && !clone_adopt(&join->clone, leader))
+	if (join->clone.restored && !clone_has_join_marker(&join->clone) && !clone_adopt_restored_backup(&join->clone, leader))
 		return false;
-	join->resumes = clone_is_there(&join->clone);
-	if (!take_seat_of_old(join, survey))
+	join->resumes = clone_has_join_marker(&join->clone);
+	if (!inherit_replaced_attributes(join, survey))
 		return false;
-	if (join->any_kind && !join_is_at_home(join, survey))
+	if (join->kind_unspecified && !join_is_at_leader_site(join, survey))
 		join->kind = "learner";
-	join->seat.kind = join->kind;
-	join->seat.site = join_is_at_home(join, survey) ? NULL : join->site;
-	join->clone.leader_host = survey->leader->host;
-	join->clone.leader_port = survey->leader->pg_port;
-	return clone_read_settings(&join->clone, leader) && join_check(join, survey, leader) &&
-		(join->resumes || room_read(&join->clone, leader)) &&
-		room_check(&join->clone, join->overwrite) && check_old(join, survey) &&
-		room_make(&join->clone) && remove_old(join, survey, leader) && copy(join, survey);
+	join->attributes.kind = join->kind;
+	join->attributes.site = join_is_at_leader_site(join, survey) ? NULL : join->site;
+	join->clone.source_host = survey->leader->host;
+	join->clone.source_port = survey->leader->pg_port;
+	return clone_read_leader_settings(&join->clone, leader) && join_check_preconditions(join, survey, leader) &&
+		(join->resumes || target_dirs_read_leader_layout(&join->clone, leader)) &&
+		target_dirs_check(&join->clone, join->overwrite) && confirm_replaced_member_removal(join, survey) &&
+		target_dirs_prepare(&join->clone) && remove_replaced_member(join, survey, leader) && clone_from_best_source(join, survey);
 }
 
 static int
-run(Join *join)
+run_join(Join *join)
 {
 	Survey	   *survey;
 	Survey	   *before;
 	PGconn	   *leader = survey_connect_leader_or_exit(&survey, &join->common, 30);
 	bool		joined;
 
-	if (!prepare(join, survey, leader))
+	if (!check_and_clone(join, survey, leader))
 	{
-		tell_seat(join);
+		print_attribute_retry_hint(join);
 		return EXIT_DEGRADED;
 	}
-	joined = configure(join, survey) && start(join);
+	joined = configure_new_member(join, survey) && start_or_restart_server(join);
 	before = survey;
 	if (joined)
 	{
 		/* The copy may have taken long: whoever leads now has to add it. */
 		leader = survey_connect_leader_or_exit(&survey, &join->common, 60);
-		joined = add(join, survey, leader) &&
-			seat_take(&join->seat, join->clone.name, leader, join->wait_seconds) &&
+		joined = add_member_on_leader(join, survey, leader) &&
+			member_attributes_apply(&join->attributes, join->clone.name, leader, join->wait_seconds) &&
 			wait_until_member(join);
 		survey_free(before);	/* with its slot: "rotate" waits for that, and then sees the member */
 		survey_free(survey);
@@ -425,13 +425,13 @@ run(Join *join)
 		if (!interrupted())
 			pg_log_error_hint("When the cause is removed, run the command again, with the right "
 							  "options: it continues where it stopped.");
-		tell_seat(join);
+		print_attribute_retry_hint(join);
 		return EXIT_DEGRADED;
 	}
-	clone_forget_mark(&join->clone);
+	clone_remove_join_marker(&join->clone);
 	printf("\"%s\" is a %s now\n", join->clone.name, join->kind);
 	fflush(stdout);
-	if (join->late)
+	if (join->delayed)
 		join_show_warnings(join, "replay");
 	if (join->clone.restored)
 		join_show_warnings(join, "settings");
@@ -466,10 +466,10 @@ check_options(Join *join)
 	if (clone->host == NULL)
 		return refuse("the address of this node is not known",
 					  "Use --address=HOST:PORT: the host as the other nodes know it.");
-	join->any_kind = join->kind == NULL && !join->late;
+	join->kind_unspecified = join->kind == NULL && !join->delayed;
 	if (join->kind == NULL)
-		join->kind = join->late ? "learner" : "voter";
-	if (join->late && strcmp(join->kind, "voter") == 0)
+		join->kind = join->delayed ? "learner" : "voter";
+	if (join->delayed && strcmp(join->kind, "voter") == 0)
 		return refuse("a voter cannot be late", "Leave out --kind or --delay.");
 	if (strcmp(join->kind, "voter") != 0 && strcmp(join->kind, "learner") != 0)
 		return refuse("\"%s\" is not a kind of member that can be added",
@@ -485,7 +485,7 @@ check_options(Join *join)
 }
 
 static bool
-take_address(const Option *option, char *value)
+option_set_address(const Option *option, char *value)
 {
 	Join	   *join = option->target;
 	char	   *host;
@@ -497,7 +497,7 @@ take_address(const Option *option, char *value)
 }
 
 static bool
-take_network(const Option *option, char *value)
+option_add_network(const Option *option, char *value)
 {
 	Join	   *join = option->target;
 
@@ -508,7 +508,7 @@ take_network(const Option *option, char *value)
 
 /* As PostgreSQL takes it.  It would start with a value that it refuses, and not be late. */
 static bool
-take_delay(const Option *option, char *value)
+option_set_delay(const Option *option, char *value)
 {
 	Join	   *join = option->target;
 	const Option setting = {.name = "set", .target = &join->clone.extra};
@@ -527,30 +527,30 @@ take_delay(const Option *option, char *value)
 			continue;
 		if (number > units[i].most)
 			return refuse("\"%s\" is too long", "A member can be 24 days late.", value);
-		join->late = true;
+		join->delayed = true;
 	}
-	if (join->late)
-		return take_setting(&setting, psprintf("quorum.replay_delay=%s", value));
+	if (join->delayed)
+		return option_add_setting(&setting, psprintf("quorum.replay_delay=%s", value));
 	return refuse("\"%s\" is not a delay", "Use a number and a unit: 30min, 6h or 1d.", value);
 }
 
 static bool
-take_mapping(const Option *option, char *value)
+option_add_tablespace_mapping(const Option *option, char *value)
 {
 	Clone	   *clone = option->target;
 
-	clone->passed.arguments[clone->passed.count++] = psprintf("--%s=%s", option->name, value);
-	return room_map(clone, value);
+	clone->basebackup_options.arguments[clone->basebackup_options.count++] = psprintf("--%s=%s", option->name, value);
+	return target_dirs_add_mapping(clone, value);
 }
 
 int
 cmd_join(int argc, char **argv)
 {
-	return join_in_place_of(NULL, argc, argv);
+	return join_replacing_member(NULL, argc, argv);
 }
 
 int
-join_in_place_of(const char *old, int argc, char **argv)
+join_replacing_member(const char *old, int argc, char **argv)
 {
 	Join		join = {.wait_seconds = DEFAULT_JOIN_SECONDS, .replaces = old};
 	Clone	   *clone = &join.clone;
@@ -560,13 +560,13 @@ join_in_place_of(const char *old, int argc, char **argv)
 		SECONDS("timeout", 't', &join.common.timeout),
 		VERBOSE,
 		TEXT("name", 0, &clone->name),
-		CUSTOM_OPTION("address", 0, take_address, &join),
+		CUSTOM_OPTION("address", 0, option_set_address, &join),
 		TEXT("kind", 0, &join.kind),
 		TEXT("site", 0, &join.site),
-		CUSTOM_OPTION("delay", 0, take_delay, &join),
-		CUSTOM_OPTION("allow", 0, take_network, &join),
-		CUSTOM_OPTION("set", 0, take_setting, &clone->extra),
-		CUSTOM_OPTION("http", 0, take_http_address, &clone->extra),
+		CUSTOM_OPTION("delay", 0, option_set_delay, &join),
+		CUSTOM_OPTION("allow", 0, option_add_network, &join),
+		CUSTOM_OPTION("set", 0, option_add_setting, &clone->extra),
+		CUSTOM_OPTION("http", 0, option_set_http_address, &clone->extra),
 		DIRECTORY("config-dir", 0, &clone->server.config_directory),
 		FLAG("overwrite", 0, &join.overwrite),
 		DIRECTORY("log", 0, &clone->server.log),
@@ -574,8 +574,8 @@ join_in_place_of(const char *old, int argc, char **argv)
 		FLAG("yes", 'y', &join.yes),
 		DIRECTORY("waldir", 0, &clone->wal_directory),
 		FLAG("restored", 0, &clone->restored),
-		CUSTOM_OPTION("tablespace-mapping", 0, take_mapping, clone),
-		BASEBACKUP_OPTIONS(&clone->passed),
+		CUSTOM_OPTION("tablespace-mapping", 0, option_add_tablespace_mapping, clone),
+		BASEBACKUP_OPTIONS(&clone->basebackup_options),
 		END_OF_OPTIONS
 	};
 
@@ -588,5 +588,5 @@ join_in_place_of(const char *old, int argc, char **argv)
 	join.token = token_read(optind < argc ? argv[optind] : NULL);
 	/* It is read only once: the rest of the program gets it as text. */
 	join.common.token = token_encode(join.token);
-	return run(&join);
+	return run_join(&join);
 }

@@ -13,17 +13,17 @@
 #include "bin/host/local.h"
 #include "member_attributes.h"
 
-#define RESTART_MS		60000
-#define TWIN_MS			5000
+#define RESTART_TIMEOUT_MS		60000
+#define DUPLICATE_GRACE_MS			5000
 
 /* Whose state the directory has, and where the others were. */
-typedef struct Record
+typedef struct StoredMembership
 {
 	char	   *name;
-	Seat		seat;			/* when it was a member */
+	MemberAttributes		attributes;			/* when it was a member */
 	char	   *hosts;			/* lists as in a connection string; NULL = none */
 	char	   *ports;
-} Record;
+} StoredMembership;
 
 static const char help[] =
 "pg_quorum rejoin: let a member in again whose data or operating system were moved.\n\n"
@@ -40,28 +40,28 @@ COMMON_HELP;
 /* ---- what the directory says ----------------------------------------------------------------- */
 
 static bool
-take_line(const char *line, void *arg)
+parse_membership_line(const char *line, void *arg)
 {
-	Record	   *record = arg;
+	StoredMembership	   *stored = arg;
 	char		word[256];
 	char		port[16];
 
 	if (sscanf(line, "self %255s", word) == 1)
-		record->name = pg_strdup(word);
+		stored->name = pg_strdup(word);
 	else if (sscanf(line, "kind %255s", word) == 1)
-		record->seat.kind = pg_strdup(word);
+		stored->attributes.kind = pg_strdup(word);
 	else if (sscanf(line, "site %255s", word) == 1)
-		record->seat.site = pg_strdup(word);
+		stored->attributes.site = pg_strdup(word);
 	else if (sscanf(line, "zone %255s", word) == 1)
-		record->seat.zone = pg_strdup(word);
+		stored->attributes.zone = pg_strdup(word);
 	else if (strcmp(line, "preferred yes") == 0)
-		record->seat.preferred = true;
+		stored->attributes.preferred = true;
 	else if (sscanf(line, "member %255s %15s", word, port) == 2)
 	{
-		record->hosts = psprintf("%s%s%s", record->hosts ? record->hosts : "",
-								 record->hosts ? "," : "", word);
-		record->ports = psprintf("%s%s%s", record->ports ? record->ports : "",
-								 record->ports ? "," : "", port);
+		stored->hosts = psprintf("%s%s%s", stored->hosts ? stored->hosts : "",
+								 stored->hosts ? "," : "", word);
+		stored->ports = psprintf("%s%s%s", stored->ports ? stored->ports : "",
+								 stored->ports ? "," : "", port);
 	}
 	else
 		return false;
@@ -69,27 +69,27 @@ take_line(const char *line, void *arg)
 }
 
 static bool
-run_claim(const char *what, const char *directory, Record *record)
+run_witness_state_tool(const char *mode, const char *directory, StoredMembership *stored)
 {
-	const char *arguments[] = {program("pg_quorum_witness"), what, directory, NULL};
+	const char *arguments[] = {program("pg_quorum_witness"), mode, directory, NULL};
 
-	return run_program(arguments, take_line, record);
+	return run_program(arguments, parse_membership_line, stored);
 }
 
 /* A server of that name that others hear.  They do so for a moment after it has stopped. */
 static Survey *
-ask_for_twin(const CommonOptions *common, const Record *record, const Member **twin)
+survey_for_running_duplicate(const CommonOptions *common, const StoredMembership *stored, const Member **duplicate)
 {
-	int64		give_up_at = monotonic_ms() + TWIN_MS;
+	int64		deadline = monotonic_ms() + DUPLICATE_GRACE_MS;
 
 	for (;;)
 	{
-		Survey	   *survey = survey_collect_with_hosts(common, record->hosts, record->ports);
+		Survey	   *survey = survey_collect_with_hosts(common, stored->hosts, stored->ports);
 
-		*twin = survey->reference != NULL ? survey_find_member(survey, record->name) : NULL;
-		if (*twin != NULL && !(*twin)->reachable)
-			*twin = NULL;
-		if (*twin == NULL || interrupted() || monotonic_ms() >= give_up_at)
+		*duplicate = survey->reference != NULL ? survey_find_member(survey, stored->name) : NULL;
+		if (*duplicate != NULL && !(*duplicate)->reachable)
+			*duplicate = NULL;
+		if (*duplicate == NULL || interrupted() || monotonic_ms() >= deadline)
 			return survey;
 		survey_free(survey);
 		pg_usleep(200 * 1000);
@@ -100,14 +100,14 @@ ask_for_twin(const CommonOptions *common, const Record *record, const Member **t
 
 /* An earlier run may have removed the member, and have got no further. */
 static int
-join_again(const AdminOptions *admin, const Survey *survey, const Record *record)
+remove_and_readd_member(const AdminOptions *admin, const Survey *survey, const StoredMembership *stored)
 {
-	const char *name = record->name;
+	const char *name = stored->name;
 	const Member *old = survey_find_member(survey, name);
-	Seat		seat = old != NULL ? seat_of(survey, old) : seat_for(survey, record->seat);
+	MemberAttributes		attributes = old != NULL ? member_attributes_get(survey, old) : member_attributes_normalize(survey, stored->attributes);
 	PGconn	   *leader = survey->leader->endpoint->conn;
 	int			seconds = admin->seconds > 0 ? admin->seconds : 60;
-	PGresult   *own = query_checked(survey->endpoints.list[0].conn,
+	PGresult   *local = query_checked(survey->endpoints.list[0].conn,
 							   "SELECT pg_catalog.current_setting('quorum.address') AS address,"
 							   " pg_catalog.current_setting('quorum.node_name') AS name", 0, NULL,
 							   survey->spec->timeout_ms);
@@ -115,29 +115,29 @@ join_again(const AdminOptions *admin, const Survey *survey, const Record *record
 	PGresult   *added;
 	bool		lost;
 
-	if (own == NULL ||
+	if (local == NULL ||
 		(old != NULL &&
 		 admin_call_function(leader, "SELECT quorum.remove_member($1, $2::interval)", 2, values,
 					(seconds + 5) * 1000, &lost) == NULL))
 		return EXIT_DEGRADED;
-	values[0] = result_field(own, 0, "name");
-	values[1] = result_field(own, 0, "address");
-	values[2] = seat_first_kind(&seat);
+	values[0] = result_field(local, 0, "name");
+	values[1] = result_field(local, 0, "address");
+	values[2] = member_attributes_initial_kind(&attributes);
 	values[3] = psprintf("%d s", seconds);
 	/* the leader may take the vote of a witness first, as a server has just left */
-	added = change_members(leader, "SELECT quorum.add_member($1, $2, $3, $4::interval)", 4, values,
+	added = change_membership_with_retry(leader, "SELECT quorum.add_member($1, $2, $3, $4::interval)", 4, values,
 						   seconds, NULL);
 	if (admin_check_result(leader, added, &lost) == NULL)
 	{
-		const char *then = seat_command(&seat, values[0]);
+		const char *set_command = member_attributes_set_command(&attributes, values[0]);
 
-		pg_log_error_hint(then != NULL ? "Run the same command again, then \"%s\"." :
-						  "Run the same command again.", then);
+		pg_log_error_hint(set_command != NULL ? "Run the same command again, then \"%s\"." :
+						  "Run the same command again.", set_command);
 		return EXIT_DEGRADED;
 	}
-	if (!seat_take(&seat, values[0], leader, seconds))
+	if (!member_attributes_apply(&attributes, values[0], leader, seconds))
 	{
-		pg_log_error_hint("It is a member again. Run \"%s\".", seat_command(&seat, values[0]));
+		pg_log_error_hint("It is a member again. Run \"%s\".", member_attributes_set_command(&attributes, values[0]));
 		return EXIT_DEGRADED;
 	}
 	printf("%s is a member again\n", values[0]);
@@ -147,7 +147,7 @@ join_again(const AdminOptions *admin, const Survey *survey, const Record *record
 /* ---- without one ----------------------------------------------------------------------------- */
 
 static bool
-ask_person(const Survey *survey, const char *name)
+confirm_newest_data(const Survey *survey, const char *name)
 {
 	char	   *answer;
 
@@ -173,7 +173,7 @@ ask_person(const Survey *survey, const char *name)
  * asked is that of the directory, and so is one behind a socket.
  */
 static const Endpoint *
-find_refusing(const Survey *survey)
+find_refusing_endpoint(const Survey *survey)
 {
 	for (int i = 1; i < survey->endpoints.count; i++)
 	{
@@ -187,9 +187,9 @@ find_refusing(const Survey *survey)
 
 /* The word of a person is for members that are gone.  --yes alone is none about one that runs. */
 static bool
-may_ask_person(const Survey *survey, bool yes)
+check_leaderless_rejoin_allowed(const Survey *survey, bool yes)
 {
-	const Endpoint *refusing = find_refusing(survey);
+	const Endpoint *refusing = find_refusing_endpoint(survey);
 
 	if (survey->leader != NULL)
 		return refuse("member \"%s\" leads, but could not be asked: %s",
@@ -205,7 +205,7 @@ may_ask_person(const Survey *survey, bool yes)
 }
 
 static bool
-is_copy(const Endpoint *e)
+reports_foreign_copy(const Endpoint *e)
 {
 	const char *membership = e->error == NULL ? result_field(e->results[0], 0, "membership") : NULL;
 
@@ -214,20 +214,20 @@ is_copy(const Endpoint *e)
 
 /* The server sees the new state within a second, and restarts in place. */
 static int
-wait_for_member(const CommonOptions *common, const Record *record)
+wait_until_member_again(const CommonOptions *common, const StoredMembership *stored)
 {
-	int64		give_up_at = monotonic_ms() + RESTART_MS;
+	int64		deadline = monotonic_ms() + RESTART_TIMEOUT_MS;
 
-	while (!interrupted() && monotonic_ms() < give_up_at)
+	while (!interrupted() && monotonic_ms() < deadline)
 	{
-		Survey	   *survey = survey_collect_with_hosts(common, record->hosts, record->ports);
-		const Member *self = survey->reference != NULL ? survey_find_member(survey, record->name) : NULL;
+		Survey	   *survey = survey_collect_with_hosts(common, stored->hosts, stored->ports);
+		const Member *self = survey->reference != NULL ? survey_find_member(survey, stored->name) : NULL;
 
 		if (self != NULL && self->endpoint != NULL)
 		{
-			printf("%s takes part again\n", record->name);
+			printf("%s takes part again\n", stored->name);
 			for (int i = 1; i < survey->endpoints.count; i++)
-				if (is_copy(&survey->endpoints.list[i]))
+				if (reports_foreign_copy(&survey->endpoints.list[i]))
 					printf("Run the same command on the host of %s.\n",
 						   endpoint_name(&survey->endpoints.list[i]));
 			return EXIT_FINE;
@@ -242,9 +242,9 @@ int
 cmd_rejoin(int argc, char **argv)
 {
 	AdminOptions		admin = {0};
-	Record		record = {0};
+	StoredMembership		stored = {0};
 	Survey	   *survey;
-	const Member *twin;
+	const Member *duplicate;
 	const Option options[] = {CHANGE_OPTIONS(&admin), END_OF_OPTIONS};
 
 	read_options(argc, argv, options, help, 0);
@@ -254,20 +254,20 @@ cmd_rejoin(int argc, char **argv)
 		admin.common.directory = default_to_local_server(&admin.common)->directory;
 	if (admin.common.directory == NULL)
 		return refuse_usage("rejoin", "no data directory given", "Use -D.");
-	if (!run_claim("--whose", admin.common.directory, &record) || record.name == NULL)
+	if (!run_witness_state_tool("--whose", admin.common.directory, &stored) || stored.name == NULL)
 		return EXIT_DEGRADED;
-	survey = ask_for_twin(&admin.common, &record, &twin);
+	survey = survey_for_running_duplicate(&admin.common, &stored, &duplicate);
 	if (interrupted())
 		return EXIT_INTERRUPTED;
-	if (twin != NULL)
+	if (duplicate != NULL)
 		return refuse_exit("member \"%s\" runs at %s: this server is a copy of it",
 						   psprintf("Let this server join with another name: \"%s join\".", progname),
-						   record.name, twin->host);
+						   stored.name, duplicate->host);
 	if (survey->leader != NULL && survey->leader->endpoint != NULL)
-		return join_again(&admin, survey, &record);
-	if (!may_ask_person(survey, admin.yes) || (!admin.yes && !ask_person(survey, record.name)))
+		return remove_and_readd_member(&admin, survey, &stored);
+	if (!check_leaderless_rejoin_allowed(survey, admin.yes) || (!admin.yes && !confirm_newest_data(survey, stored.name)))
 		return EXIT_DEGRADED;
-	if (!run_claim("--claim", admin.common.directory, &record))
+	if (!run_witness_state_tool("--claim", admin.common.directory, &stored))
 		return EXIT_DEGRADED;
-	return wait_for_member(&admin.common, &record);
+	return wait_until_member_again(&admin.common, &stored);
 }

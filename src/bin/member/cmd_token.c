@@ -20,7 +20,7 @@ COMMON_HELP
 
 /* Lists of hosts and ports of the members with data. */
 static bool
-fill_hosts(Token *token, PGconn *conn)
+fill_token_hosts(Token *token, PGconn *conn)
 {
 	PGresult   *rows = query_checked(conn, "SELECT pg_catalog.string_agg(host, ',' ORDER BY role = "
 								"'leader' DESC, node_id) AS hosts, pg_catalog.string_agg("
@@ -39,7 +39,7 @@ fill_hosts(Token *token, PGconn *conn)
 }
 
 static bool
-fill_secrets(Token *token, PGconn *conn, const char *directory)
+fill_token_secrets(Token *token, PGconn *conn, const char *directory)
 {
 	PGresult   *rows = query_checked(conn, "SELECT pg_catalog.current_setting('quorum.secret_file') AS f,"
 								" pg_catalog.current_setting('quorum.conninfo') AS c,"
@@ -76,21 +76,21 @@ fill_secrets(Token *token, PGconn *conn, const char *directory)
 	if (token->user == NULL)
 		token->user = pg_strdup(PQuser(conn));
 	if (token->password == NULL)
-		token->password = passfile_password(directory, token->user);
+		token->password = passfile_read_password(directory, token->user);
 	PQclear(rows);
 	return true;
 }
 
 /* NULL = an error has been told */
 static char *
-make_token(PGconn *conn, const char *directory)
+build_encoded_token(PGconn *conn, const char *directory)
 {
 	Token		token = {0};
 
 	token.dbname = pg_strdup(PQdb(conn));
-	if (!fill_hosts(&token, conn) || !fill_secrets(&token, conn, directory) ||
-		!fits_a_line("the name of the database", token.dbname) ||
-		!fits_a_line("the password of the role", token.password != NULL ? token.password : ""))
+	if (!fill_token_hosts(&token, conn) || !fill_token_secrets(&token, conn, directory) ||
+		!check_no_newline("the name of the database", token.dbname) ||
+		!check_no_newline("the password of the role", token.password != NULL ? token.password : ""))
 		return NULL;
 	return token_encode(&token);
 }
@@ -99,14 +99,14 @@ make_token(PGconn *conn, const char *directory)
 static bool
 print_token(PGconn *conn, const char *directory)
 {
-	const char *text = make_token(conn, directory);
+	const char *text = build_encoded_token(conn, directory);
 
 	return text != NULL && printf("%s\n", text) > 0 && fflush(stdout) == 0;
 }
 
 /* Where this server is a Debian cluster the next one is likely to be one, too: docs/command.md. */
 static const char *
-options_there(const char *directory)
+suggested_join_options(const char *directory)
 {
 	LocalServer server = {.directory = directory};
 
@@ -118,8 +118,8 @@ options_there(const char *directory)
 bool
 print_join_line(PGconn *conn, const char *directory, const char *token_file)
 {
-	char	   *text = make_token(conn, directory);
-	const char *options = options_there(directory);
+	char	   *text = build_encoded_token(conn, directory);
+	const char *options = suggested_join_options(directory);
 
 	if (text == NULL)
 		return false;
@@ -148,7 +148,7 @@ cmd_token(int argc, char **argv)
 	ConnSpec   *spec;
 	const char *directory = getenv("PGDATA");
 	const char *file = NULL;
-	bool		alone;
+	bool		token_only;
 	const Option options[] = {
 		COMMON_OPTIONS(&common),
 		TEXT("token-file", 0, &file),
@@ -170,7 +170,7 @@ cmd_token(int argc, char **argv)
 		pg_log_error_hint("%s", endpoint_error_hint(spec, &endpoints.list[0]));
 		return EXIT_UNREACHABLE;
 	}
-	alone = file == NULL && !isatty(STDOUT_FILENO);
-	return (alone ? print_token(endpoints.list[0].conn, directory) :
+	token_only = file == NULL && !isatty(STDOUT_FILENO);
+	return (token_only ? print_token(endpoints.list[0].conn, directory) :
 			print_join_line(endpoints.list[0].conn, directory, file)) ? EXIT_FINE : EXIT_DEGRADED;
 }

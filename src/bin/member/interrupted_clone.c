@@ -21,50 +21,50 @@
 #include "bin/base/connect.h"
 #include "target_directories.h"
 
-#define SUFFIX ".joining"
-#define COPIER "pg_basebackup"
-#define END_MS 15000			/* that processes which were told to end may take */
+#define LOCK_FILE_SUFFIX ".joining"
+#define BASEBACKUP_PROGRAM "pg_basebackup"
+#define TERMINATE_TIMEOUT_MS 15000			/* that processes which were told to end may take */
 
-static int	own_file = -1;
+static int	lock_fd = -1;
 
 static char *
-file_beside(const Clone *clone)
+lock_file_path(const Clone *clone)
 {
 	char	   *real = realpath(clone->server.directory, NULL);
 
-	return psprintf("%s" SUFFIX, real != NULL ? real : clone->server.directory);
+	return psprintf("%s" LOCK_FILE_SUFFIX, real != NULL ? real : clone->server.directory);
 }
 
 const char *
-unfinished_begin(const Clone *clone)
+clone_create_lock_file(const Clone *clone)
 {
 	const char *label = psprintf("pg_quorum %s %ld %d", clone->name, (long) time(NULL),
 								 (int) getpid());
 	char	   *text = psprintf("%s\n", label);
-	char	   *file = file_beside(clone);
+	char	   *file = lock_file_path(clone);
 
 	/* the programs that are started have it, too */
-	own_file = open(file, O_RDWR | O_CREAT | O_TRUNC | O_NOFOLLOW, S_IRUSR | S_IWUSR);
-	if (own_file >= 0 && flock(own_file, LOCK_EX | LOCK_NB) != 0)
+	lock_fd = open(file, O_RDWR | O_CREAT | O_TRUNC | O_NOFOLLOW, S_IRUSR | S_IWUSR);
+	if (lock_fd >= 0 && flock(lock_fd, LOCK_EX | LOCK_NB) != 0)
 		pg_fatal("could not lock file \"%s\": %m", file);
-	if (own_file >= 0 && write(own_file, text, strlen(text)) != (ssize_t) strlen(text))
-		unfinished_over(clone); /* the disk beside that of the data is full */
+	if (lock_fd >= 0 && write(lock_fd, text, strlen(text)) != (ssize_t) strlen(text))
+		clone_remove_lock_file(clone); /* the disk beside that of the data is full */
 	return label;
 }
 
 void
-unfinished_over(const Clone *clone)
+clone_remove_lock_file(const Clone *clone)
 {
-	(void) unlink(file_beside(clone));
-	if (own_file >= 0)
-		close(own_file);
-	own_file = -1;
+	(void) unlink(lock_file_path(clone));
+	if (lock_fd >= 0)
+		close(lock_fd);
+	lock_fd = -1;
 }
 
 /* ---- its processes ---------------------------------------------------------------------- */
 
 static bool
-has_open(const char *process, const struct stat *file)
+process_has_file_open(const char *process, const struct stat *file)
 {
 	char	   *files = psprintf("/proc/%s/fd", process);
 	DIR		   *dir = opendir(files);
@@ -82,7 +82,7 @@ has_open(const char *process, const struct stat *file)
 
 /* Tells them to end, unless the program that has started them still runs: then false. */
 static bool
-end_processes(int file)
+terminate_orphaned_basebackups(int file)
 {
 	DIR		   *dir = opendir("/proc");
 	struct dirent *entry;
@@ -96,12 +96,12 @@ end_processes(int file)
 		char	   *name;
 
 		if (!isdigit((unsigned char) entry->d_name[0]) || atoi(entry->d_name) == (int) getpid() ||
-			!has_open(entry->d_name, &status))
+			!process_has_file_open(entry->d_name, &status))
 			continue;
 		name = file_read_if_possible(psprintf("/proc/%s/comm", entry->d_name));
 		if (name == NULL)
 			continue;			/* it has just ended */
-		orphans = strncmp(name, COPIER, strlen(COPIER)) == 0;
+		orphans = strncmp(name, BASEBACKUP_PROGRAM, strlen(BASEBACKUP_PROGRAM)) == 0;
 		if (orphans && count < (int) lengthof(copiers))
 			copiers[count++] = (pid_t) atoi(entry->d_name);
 	}
@@ -113,13 +113,13 @@ end_processes(int file)
 }
 
 static bool
-wait_for_end(int file)
+lock_after_terminating_orphans(int file)
 {
-	int64		give_up_at = monotonic_ms() + END_MS;
+	int64		deadline = monotonic_ms() + TERMINATE_TIMEOUT_MS;
 
 	while (flock(file, LOCK_EX | LOCK_NB) != 0)
 	{
-		if (!end_processes(file) || monotonic_ms() > give_up_at)
+		if (!terminate_orphaned_basebackups(file) || monotonic_ms() > deadline)
 			return false;
 		pg_usleep(50 * 1000);
 	}
@@ -129,26 +129,26 @@ wait_for_end(int file)
 /* ---- its files -------------------------------------------------------------------------- */
 
 static bool
-is_log_directory(const char *name)
+is_pg_wal_name(const char *name)
 {
 	return strcmp(name, "pg_wal") == 0;
 }
 
 static bool
-is_of_tablespace(const char *name)
+is_tablespace_entry(const char *name)
 {
 	return strncmp(name, "PG_", 3) == 0;
 }
 
 static bool
-is_of_log(const char *name)
+is_wal_directory_entry(const char *name)
 {
 	return strspn(name, "0123456789ABCDEF") >= 8 || strcmp(name, "archive_status") == 0 ||
 		strcmp(name, "summaries") == 0;
 }
 
 static bool
-has_only(const char *directory, bool (*fits) (const char *name))
+all_entries_match(const char *directory, bool (*matches) (const char *name))
 {
 	DIR		   *dir = opendir(directory);
 	struct dirent *entry;
@@ -156,7 +156,7 @@ has_only(const char *directory, bool (*fits) (const char *name))
 
 	while (dir != NULL && only && (entry = readdir(dir)) != NULL)
 		only = strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0 ||
-			fits(entry->d_name);
+			matches(entry->d_name);
 	if (dir != NULL)
 		closedir(dir);
 	return only;
@@ -167,31 +167,31 @@ has_only(const char *directory, bool (*fits) (const char *name))
  * pg_wal and the tablespaces.
  */
 static bool
-is_of_copy(const Clone *clone, const char *label)
+contains_only_interrupted_clone(const Clone *clone, const char *label)
 {
 	char	   *found = file_read_if_possible(psprintf("%s/backup_label", clone->server.directory));
 
-	if (found == NULL ? !has_only(clone->server.directory, is_log_directory) :
+	if (found == NULL ? !all_entries_match(clone->server.directory, is_pg_wal_name) :
 		strstr(found, psprintf("LABEL: %s\n", label)) == NULL)
 		return false;
-	for (int i = 0; i < clone->place_count; i++)
-		if (clone->places[i].name != NULL && !has_only(clone->places[i].here, is_of_tablespace))
+	for (int i = 0; i < clone->tablespace_count; i++)
+		if (clone->tablespaces[i].name != NULL && !all_entries_match(clone->tablespaces[i].local_path, is_tablespace_entry))
 			return false;
-	return clone->wal_directory == NULL || has_only(clone->wal_directory, is_of_log);
+	return clone->wal_directory == NULL || all_entries_match(clone->wal_directory, is_wal_directory_entry);
 }
 
 bool
-unfinished_clear(const Clone *clone)
+clone_clean_up_interrupted(const Clone *clone)
 {
-	char	   *name = file_beside(clone);
+	char	   *name = lock_file_path(clone);
 	int			file = open(name, O_RDWR | O_CLOEXEC | O_NOFOLLOW);
 	struct stat status;
 	char	   *text;
 	char	   *label;
 
-	if (own_file >= 0)
-		close(own_file);
-	own_file = -1;
+	if (lock_fd >= 0)
+		close(lock_fd);
+	lock_fd = -1;
 	if (file < 0)
 		return true;
 
@@ -201,7 +201,7 @@ unfinished_clear(const Clone *clone)
 		close(file);
 		return true;
 	}
-	if (!wait_for_end(file))
+	if (!lock_after_terminating_orphans(file))
 	{
 		pg_log_error("another run copies to \"%s\" right now", clone->server.directory);
 		pg_log_error_hint("Wait until it has ended, or end it.");
@@ -210,8 +210,8 @@ unfinished_clear(const Clone *clone)
 	}
 	text = file_read(name);
 	label = text != NULL ? strsep(&text, "\n") : NULL;
-	if (label != NULL && label[0] != '\0' && is_of_copy(clone, label))
-		room_clear(clone);
+	if (label != NULL && label[0] != '\0' && contains_only_interrupted_clone(clone, label))
+		target_dirs_remove_partial(clone);
 	(void) unlink(name);
 	close(file);
 	return true;

@@ -8,15 +8,15 @@
 #include "basebackup.h"
 
 /* A copy into empty directories begins: the label that its backup must have. */
-extern const char *unfinished_begin(const Clone *clone);
+extern const char *clone_create_lock_file(const Clone *clone);
 
 /* It is whole. */
-extern void unfinished_over(const Clone *clone);
+extern void clone_remove_lock_file(const Clone *clone);
 
 /*
  * Ends what still works on such a copy, and removes what it has left.  False with a message when
  * another run is making it.
  */
-extern bool unfinished_clear(const Clone *clone);
+extern bool clone_clean_up_interrupted(const Clone *clone);
 
 #endif							/* PGQ_INTERRUPTED_CLONE_H */

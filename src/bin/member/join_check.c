@@ -9,13 +9,13 @@
 #include "core/quorum_types.h"
 #include "bin/host/setup.h"
 
-#define CHECK_MS 30000			/* it resolves the names of hosts */
+#define CHECK_TIMEOUT_MS 30000			/* it resolves the names of hosts */
 
 /* A server that does not find a library to preload does not start. */
 static bool
-check_libraries(const Join *join)
+check_preload_libraries(const Join *join)
 {
-	const Settings *cluster = &join->clone.cluster;
+	const Settings *cluster = &join->clone.leader_settings;
 	const char *list = "pg_quorum";
 	char		directory[MAXPGPATH];
 	char	   *name;
@@ -41,7 +41,7 @@ check_libraries(const Join *join)
 }
 
 static bool
-check_ports(const Join *join)
+check_ports_free(const Join *join)
 {
 	char	   *host;
 	char	   *port;
@@ -60,13 +60,13 @@ check_ports(const Join *join)
 }
 
 static bool
-is_replaced(const Join *join, const Member *member)
+is_member_being_replaced(const Join *join, const Member *member)
 {
 	return join->replaces != NULL && strcmp(member->name, join->replaces) == 0;
 }
 
 bool
-has_address(const Join *join, const Member *member)
+join_has_same_address(const Join *join, const Member *member)
 {
 	return strcmp(member->host, join->clone.host) == 0 &&
 		atoi(member_reported_field(member, "quorum_port")) == join->quorum_port;
@@ -74,14 +74,14 @@ has_address(const Join *join, const Member *member)
 
 /* By an earlier run: nobody has answered under that name. */
 bool
-is_only_invited(const Member *member)
+member_is_pending_learner(const Member *member)
 {
 	return !member->reachable && strcmp(member->kind, "learner") == 0;
 }
 
 /* It would stream and vote, but no command could ask it behind SQL objects of a later release. */
 static bool
-check_release(PGconn *leader)
+check_extension_version(PGconn *leader)
 {
 	PGresult   *row = query_checked(leader, "SELECT pg_catalog.split_part(quorum.library_version(), ' ', 1)"
 							   " AS version", 0, NULL, 10000);
@@ -94,11 +94,11 @@ check_release(PGconn *leader)
 
 /* What add_member would refuse in the end is better said before the copy is made. */
 static bool
-check_leader(const Join *join, const Survey *survey, PGconn *leader)
+check_versions_name_and_address(const Join *join, const Survey *survey, PGconn *leader)
 {
 	const Member *same = survey_find_member(survey, join->clone.name);
 
-	if (!check_release(leader))
+	if (!check_extension_version(leader))
 		return false;
 	if (PQserverVersion(leader) / 10000 != PG_VERSION_NUM / 10000)
 		return refuse("the cluster runs PostgreSQL %d, this is %d",
@@ -108,16 +108,16 @@ check_leader(const Join *join, const Survey *survey, PGconn *leader)
 	{
 		const Member *member = &survey->members[i];
 
-		if (member == same || is_replaced(join, member) || !has_address(join, member))
+		if (member == same || is_member_being_replaced(join, member) || !join_has_same_address(join, member))
 			continue;
 		return refuse("a member with the address %s exists already: \"%s\"",
 					  "Choose another port with --address.", join->clone.address, member->name);
 	}
-	if (same == NULL || is_replaced(join, same))
+	if (same == NULL || is_member_being_replaced(join, same))
 		return true;
 	/* The copy proves that this is its node; an earlier run may have invited it elsewhere. */
-	if (join->resumes ? has_address(join, same) || is_only_invited(same) :
-		has_address(join, same) && is_only_invited(same))
+	if (join->resumes ? join_has_same_address(join, same) || member_is_pending_learner(same) :
+		join_has_same_address(join, same) && member_is_pending_learner(same))
 		return true;
 	return refuse("a member named \"%s\" exists already",
 				  psprintf("Choose another name with --name, or write \"%s replace %s\" instead of \"%s join\".", progname,
@@ -130,7 +130,7 @@ check_leader(const Join *join, const Survey *survey, PGconn *leader)
  * member that is replaced leaves before the copy begins, with its slot.
  */
 static bool
-check_streams(const Join *join, const Survey *survey, PGconn *leader)
+check_walsenders_and_slots(const Join *join, const Survey *survey, PGconn *leader)
 {
 	int			members = 0;
 	PGresult   *rows = query_checked(leader, "SELECT pg_catalog.current_setting('max_wal_senders')::int4 AS"
@@ -139,68 +139,68 @@ check_streams(const Join *join, const Survey *survey, PGconn *leader)
 								" pg_catalog.pg_stat_activity WHERE backend_type = 'walsender' AND"
 								" pid <> pg_catalog.pg_backend_pid()) AS taken, (SELECT pg_catalog.count(*)"
 								" FROM pg_catalog.pg_replication_slots) AS kept", 0, NULL, 10000);
-	int			streams = rows != NULL ? atoi(result_field(rows, 0, "streams")) : 0;
+	int			max_walsenders = rows != NULL ? atoi(result_field(rows, 0, "streams")) : 0;
 	int			slots = rows != NULL ? atoi(result_field(rows, 0, "slots")) : 0;
-	int			taken = rows != NULL ? atoi(result_field(rows, 0, "taken")) : 0;
-	int			kept = rows != NULL ? atoi(result_field(rows, 0, "kept")) : 0;
+	int			walsenders_used = rows != NULL ? atoi(result_field(rows, 0, "taken")) : 0;
+	int			slots_used = rows != NULL ? atoi(result_field(rows, 0, "kept")) : 0;
 
 	if (rows == NULL)
 		return false;
 	PQclear(rows);
 	for (int i = 0; i < survey->count; i++)
-		members += !is_replaced(join, &survey->members[i]) &&
+		members += !is_member_being_replaced(join, &survey->members[i]) &&
 			strcmp(survey->members[i].name, join->clone.name) != 0;
-	if (members > Min(streams, slots))
+	if (members > Min(max_walsenders, slots))
 	{
 		pg_log_error("max_wal_senders or max_replication_slots is too small for another member");
-		pg_log_error_detail("They are %d and %d on the leader.", streams, slots);
+		pg_log_error_detail("They are %d and %d on the leader.", max_walsenders, slots);
 		pg_log_error_hint("On the leader: %s %s", progname,
 						  survey_command_for_member_host(survey, survey->leader,
 											   psprintf("settings max_wal_senders=%d max_replication_slots=%d", members + 5, members + 5)));
 		return false;
 	}
-	if (kept >= slots &&
+	if (slots_used >= slots &&
 		(join->replaces == NULL || survey_find_member(survey, join->replaces) == NULL))
 		return refuse("all %d replication slots of the leader are taken, a copy needs one",
 					  psprintf("Drop a slot that nobody needs, or on the leader: %s %s", progname,
 							   survey_command_for_member_host(survey, survey->leader,
 													psprintf("settings max_replication_slots=%d", slots + 5))),
 					  slots);
-	if (streams - taken >= 2)
+	if (max_walsenders - walsenders_used >= 2)
 		return true;
 	return refuse("%d of %d streams of the leader are taken, a copy needs two",
 				  psprintf("Wait until other copies and backups have ended, or on the leader: %s %s", progname,
-						   survey_command_for_member_host(survey, survey->leader, psprintf("settings max_wal_senders=%d", streams + 5))),
-				  taken, streams);
+						   survey_command_for_member_host(survey, survey->leader, psprintf("settings max_wal_senders=%d", max_walsenders + 5))),
+				  walsenders_used, max_walsenders);
 }
 
 /* A member that does not reach the quorum port of the leader would be waited for in vain. */
 static bool
-check_way(const Survey *survey)
+check_quorum_port_reachable(const Survey *survey)
 {
 	const char *host = survey->leader->host;
 	int			port = atoi(member_reported_field(survey->leader, "quorum_port"));
-	const char *why = port_refuses(host, port, survey->spec->timeout_ms);
+	const char *reason = port_refuses(host, port, survey->spec->timeout_ms);
 
-	if (why == NULL)
+	if (reason == NULL)
 		return true;
-	pg_log_error("port %d of %s, for the quorum, cannot be reached from here: %s", port, host, why);
+	pg_log_error("port %d of %s, for the quorum, cannot be reached from here: %s", port, host, reason);
 	pg_log_error_hint("Let the hosts of the members connect to each other there, in both directions.");
 	return false;
 }
 
 bool
-join_is_at_home(const Join *join, const Survey *survey)
+join_is_at_leader_site(const Join *join, const Survey *survey)
 {
-	const char *home = member_reported_field(survey->leader, "site");
+	const char *leader_site = member_reported_field(survey->leader, "site");
 
-	return join->site == NULL || (home != NULL && strcmp(home, join->site) == 0);
+	return join->site == NULL || (leader_site != NULL && strcmp(leader_site, join->site) == 0);
 }
 
 static bool
 check_site(const Join *join, const Survey *survey)
 {
-	if (join_is_at_home(join, survey))
+	if (join_is_at_leader_site(join, survey))
 		return true;
 	if (member_reported_field(survey->leader, "site") == NULL)
 		return refuse("the site of the voters has no name yet",
@@ -215,10 +215,10 @@ check_site(const Join *join, const Survey *survey)
 }
 
 bool
-join_check(const Join *join, const Survey *survey, PGconn *leader)
+join_check_preconditions(const Join *join, const Survey *survey, PGconn *leader)
 {
-	if (!check_site(join, survey) || !check_leader(join, survey, leader) ||
-		!check_libraries(join) || !check_ports(join))
+	if (!check_site(join, survey) || !check_versions_name_and_address(join, survey, leader) ||
+		!check_preload_libraries(join) || !check_ports_free(join))
 		return false;
 	if (join->resumes)
 		return true;
@@ -227,7 +227,7 @@ join_check(const Join *join, const Survey *survey, PGconn *leader)
 		return refuse("a cluster has at most %d members",
 					  psprintf("Remove one first, or write \"%s replace NAME\" instead of \"%s join\".", progname, progname),
 					  QUORUM_MAX_NODES);
-	return check_streams(join, survey, leader) && check_way(survey);
+	return check_walsenders_and_slots(join, survey, leader) && check_quorum_port_reachable(survey);
 }
 
 void
@@ -237,7 +237,7 @@ join_show_warnings(const Join *join, const char *topic)
 	const Member *member = survey_find_member(survey, join->clone.name);
 	PGresult   *result = member == NULL || member->endpoint == NULL ? NULL :
 		query(member->endpoint->conn, "SELECT what, detail, hint FROM quorum.check()"
-			  " WHERE topic = $1 AND severity = 'warning'", 1, &topic, CHECK_MS, NULL, NULL);
+			  " WHERE topic = $1 AND severity = 'warning'", 1, &topic, CHECK_TIMEOUT_MS, NULL, NULL);
 
 	for (int i = 0; i < (result != NULL ? PQntuples(result) : 0); i++)
 	{

@@ -13,14 +13,14 @@
 #include "bin/base/command.h"
 
 static const char *
-copy_of(const char *text)
+strdup_or_null(const char *text)
 {
 	return text != NULL ? pg_strdup(text) : NULL;
 }
 
 /* Of a forced leader's voters all others are learners first.  Older releases do not say so. */
 static bool
-will_vote(const Survey *survey, const Member *member)
+is_future_voter(const Survey *survey, const Member *member)
 {
 	const char *values[] = {member_reported_field(member, "node_id")};
 	PGresult   *result = query(survey->leader->endpoint->conn, "SELECT becomes = 'voter' AS votes"
@@ -33,47 +33,47 @@ will_vote(const Survey *survey, const Member *member)
 	return votes;
 }
 
-Seat
-seat_of(const Survey *survey, const Member *member)
+MemberAttributes
+member_attributes_get(const Survey *survey, const Member *member)
 {
-	Seat		seat = {"voter", copy_of(member_reported_field(member, "site")),
-	copy_of(member_reported_field(member, "zone")), is_true(member_reported_field(member, "preferred"))};
+	MemberAttributes		attributes = {"voter", strdup_or_null(member_reported_field(member, "site")),
+	strdup_or_null(member_reported_field(member, "zone")), is_true(member_reported_field(member, "preferred"))};
 
-	if (strcmp(member->kind, "learner") == 0 && !will_vote(survey, member))
-		seat.kind = "learner";
-	return seat_for(survey, seat);
+	if (strcmp(member->kind, "learner") == 0 && !is_future_voter(survey, member))
+		attributes.kind = "learner";
+	return member_attributes_normalize(survey, attributes);
 }
 
-Seat
-seat_for(const Survey *survey, Seat seat)
+MemberAttributes
+member_attributes_normalize(const Survey *survey, MemberAttributes attributes)
 {
-	const char *home = member_reported_field(survey->leader, "site");
+	const char *leader_site = member_reported_field(survey->leader, "site");
 
-	if (seat.kind == NULL)
-		seat.kind = "voter";
-	if (seat.site != NULL && home != NULL && strcmp(seat.site, home) == 0)
-		seat.site = NULL;
-	return seat;
+	if (attributes.kind == NULL)
+		attributes.kind = "voter";
+	if (attributes.site != NULL && leader_site != NULL && strcmp(attributes.site, leader_site) == 0)
+		attributes.site = NULL;
+	return attributes;
 }
 
 const char *
-seat_first_kind(const Seat *seat)
+member_attributes_initial_kind(const MemberAttributes *attributes)
 {
-	return seat->zone != NULL ? "learner" : seat->kind;
+	return attributes->zone != NULL ? "learner" : attributes->kind;
 }
 
 PGresult *
-change_members(PGconn *leader, const char *sql, int count, const char *const *values, int seconds,
+change_membership_with_retry(PGconn *leader, const char *sql, int count, const char *const *values, int seconds,
 			   void (*on_wait) (void *))
 {
-	time_t		give_up_at = time(NULL) + seconds;
+	time_t		deadline = time(NULL) + seconds;
 
 	for (;;)
 	{
 		PGresult   *result = query(leader, sql, count, values, (seconds + 10) * 1000, on_wait,
 								   NULL);
 
-		if (!has_sqlstate(result, "55006") || interrupted() || time(NULL) >= give_up_at)
+		if (!has_sqlstate(result, "55006") || interrupted() || time(NULL) >= deadline)
 			return result;
 		PQclear(result);
 		pg_usleep(500 * 1000);
@@ -81,52 +81,52 @@ change_members(PGconn *leader, const char *sql, int count, const char *const *va
 }
 
 static bool
-give(PGconn *leader, const char *sql, const char *name, const char *value, int seconds)
+set_member_attribute(PGconn *leader, const char *sql, const char *name, const char *value, int seconds)
 {
 	const char *values[] = {name, value, psprintf("%d s", seconds)};
-	PGresult   *result = change_members(leader, sql, 3, values, seconds, NULL);
-	bool		given = result != NULL && PQresultStatus(result) == PGRES_TUPLES_OK;
+	PGresult   *result = change_membership_with_retry(leader, sql, 3, values, seconds, NULL);
+	bool		done = result != NULL && PQresultStatus(result) == PGRES_TUPLES_OK;
 
-	if (!given && result != NULL && !interrupted())
+	if (!done && result != NULL && !interrupted())
 		report_sql_error(result);
 	PQclear(result);
-	return given;
+	return done;
 }
 
 /* A zone may be refused while another member is away.  The vote does not wait for that. */
 bool
-seat_take(const Seat *seat, const char *name, PGconn *leader, int seconds)
+member_attributes_apply(const MemberAttributes *attributes, const char *name, PGconn *leader, int seconds)
 {
-	bool		placed = seat->site == NULL ||
-		give(leader, "SELECT quorum.set_member_site($1, $2, $3::interval)", name, seat->site,
+	bool		all_set = attributes->site == NULL ||
+		set_member_attribute(leader, "SELECT quorum.set_member_site($1, $2, $3::interval)", name, attributes->site,
 			 seconds);
 
-	if (seat->zone != NULL)
-		placed &= give(leader, "SELECT quorum.set_member_zone($1, $2, $3::interval)", name,
-					   seat->zone, seconds);
-	if (seat->preferred)
-		placed &= give(leader, "SELECT quorum.set_member_preferred($1, $2, $3::interval)", name,
+	if (attributes->zone != NULL)
+		all_set &= set_member_attribute(leader, "SELECT quorum.set_member_zone($1, $2, $3::interval)", name,
+					   attributes->zone, seconds);
+	if (attributes->preferred)
+		all_set &= set_member_attribute(leader, "SELECT quorum.set_member_preferred($1, $2, $3::interval)", name,
 					   "true", seconds);
-	return (strcmp(seat->kind, "voter") != 0 ||
-			give(leader, "SELECT quorum.set_member_kind($1, $2, $3::interval)", name, seat->kind,
-				 seconds)) && placed;
+	return (strcmp(attributes->kind, "voter") != 0 ||
+			set_member_attribute(leader, "SELECT quorum.set_member_kind($1, $2, $3::interval)", name, attributes->kind,
+				 seconds)) && all_set;
 }
 
 char *
-seat_command(const Seat *seat, const char *name)
+member_attributes_set_command(const MemberAttributes *attributes, const char *name)
 {
 	PQExpBuffer text = createPQExpBuffer();
-	size_t		bare;
+	size_t		length_without_options;
 
 	appendPQExpBuffer(text, "set %s", name);
-	bare = text->len;
-	if (seat->site != NULL)
-		appendPQExpBuffer(text, " --site=%s", seat->site);
-	if (seat->zone != NULL)
-		appendPQExpBuffer(text, " --zone=%s", seat->zone);
-	if (seat->preferred)
+	length_without_options = text->len;
+	if (attributes->site != NULL)
+		appendPQExpBuffer(text, " --site=%s", attributes->site);
+	if (attributes->zone != NULL)
+		appendPQExpBuffer(text, " --zone=%s", attributes->zone);
+	if (attributes->preferred)
 		appendPQExpBufferStr(text, " --preferred");
-	if (strcmp(seat_first_kind(seat), seat->kind) != 0)
-		appendPQExpBuffer(text, " --kind=%s", seat->kind);
-	return text->len > bare ? pg_strdup(command_line_for_hint(text->data)) : NULL;
+	if (strcmp(member_attributes_initial_kind(attributes), attributes->kind) != 0)
+		appendPQExpBuffer(text, " --kind=%s", attributes->kind);
+	return text->len > length_without_options ? pg_strdup(command_line_for_hint(text->data)) : NULL;
 }

@@ -7,34 +7,34 @@
 
 #include "bin/cluster/survey.h"
 
-typedef struct Seat
+typedef struct MemberAttributes
 {
 	const char *kind;			/* voter or learner */
 	const char *site;			/* NULL = that of the voters */
 	const char *zone;			/* NULL = none */
 	bool		preferred;
-} Seat;
+} MemberAttributes;
 
 /* That of a member, as its leader says; it outlives the survey. */
-extern Seat seat_of(const Survey *survey, const Member *member);
+extern MemberAttributes member_attributes_get(const Survey *survey, const Member *member);
 
 /* One that was noted earlier, for the cluster as it is now. */
-extern Seat seat_for(const Survey *survey, Seat seat);
+extern MemberAttributes member_attributes_normalize(const Survey *survey, MemberAttributes attributes);
 
 /* As what the next one is added: a vote may need a zone first. */
-extern const char *seat_first_kind(const Seat *seat);
+extern const char *member_attributes_initial_kind(const MemberAttributes *attributes);
 
 /* The next one has been added so, and gets the rest.  False with a message. */
-extern bool seat_take(const Seat *seat, const char *name, PGconn *leader, int seconds);
+extern bool member_attributes_apply(const MemberAttributes *attributes, const char *name, PGconn *leader, int seconds);
 
 /* What to type where that was interrupted; NULL = nothing. */
-extern char *seat_command(const Seat *seat, const char *name);
+extern char *member_attributes_set_command(const MemberAttributes *attributes, const char *name);
 
 /*
  * A function that changes the member set, which does so one step at a time: asks again while
  * another change is under way.  The last answer; on_wait: see query().
  */
-extern PGresult *change_members(PGconn *leader, const char *sql, int count,
+extern PGresult *change_membership_with_retry(PGconn *leader, const char *sql, int count,
 								const char *const *values, int seconds, void (*on_wait) (void *));
 
 #endif							/* PGQ_MEMBER_ATTRIBUTES_H */

@@ -17,10 +17,10 @@
 #include "bin/base/connect.h"
 #include "interrupted_clone.h"
 
-#define KEPT ".before-join"
+#define SET_ASIDE_SUFFIX ".before-join"
 
 static char *
-real_path(const char *path)
+realpath_or_copy(const char *path)
 {
 	char	   *real = realpath(path, NULL);
 
@@ -29,13 +29,13 @@ real_path(const char *path)
 
 /* Behind a symbolic link, so that what is moved stays on its file system. */
 static char *
-kept_name(const char *path)
+set_aside_path(const char *path)
 {
-	return psprintf("%s" KEPT, real_path(path));
+	return psprintf("%s" SET_ASIDE_SUFFIX, realpath_or_copy(path));
 }
 
 static bool
-is_same(const char *a, const char *b)
+is_same_file(const char *a, const char *b)
 {
 	struct stat of_a;
 	struct stat of_b;
@@ -46,7 +46,7 @@ is_same(const char *a, const char *b)
 
 /* What the symbolic link names; NULL: it is none. */
 static char *
-link_target(const char *path)
+absolute_link_target(const char *path)
 {
 	char		target[MAXPGPATH];
 	ssize_t		length = readlink(path, target, sizeof(target) - 1);
@@ -57,25 +57,25 @@ link_target(const char *path)
 /* ---- what the leader has ---------------------------------------------------------------- */
 
 bool
-room_map(Clone *clone, const char *mapping)
+target_dirs_add_mapping(Clone *clone, const char *mapping)
 {
 	const char *equals = strchr(mapping, '=');
 
 	if (equals == NULL || mapping[0] != '/' || equals[1] != '/')
 		return refuse("\"%s\" does not say where a tablespace goes",
 					  "Write --tablespace-mapping=/ON/THE/LEADER=/ON/THIS/HOST.", mapping);
-	if (clone->place_count == PLACES_MAX)
+	if (clone->tablespace_count == TABLESPACES_MAX)
 		pg_fatal("too many tablespaces");
-	clone->places[clone->place_count++] = (Place)
+	clone->tablespaces[clone->tablespace_count++] = (TablespaceMapping)
 	{
-		.there = pnstrdup(mapping, equals - mapping),.here = equals + 1
+		.leader_path = pnstrdup(mapping, equals - mapping),.local_path = equals + 1
 	};
 	return true;
 }
 
 /* An equals sign in a path is escaped for pg_basebackup. */
 static char *
-mapped_path(const char *path)
+escape_mapping_path(const char *path)
 {
 	PQExpBuffer text = createPQExpBuffer();
 
@@ -85,102 +85,102 @@ mapped_path(const char *path)
 }
 
 const char *
-room_mapping(const char *there, const char *here)
+format_tablespace_mapping(const char *old_path, const char *new_path)
 {
-	return psprintf("--tablespace-mapping=%s=%s", mapped_path(there), mapped_path(here));
+	return psprintf("--tablespace-mapping=%s=%s", escape_mapping_path(old_path), escape_mapping_path(new_path));
 }
 
 static void
-add_place(Clone *clone, const char *name, const char *there)
+add_leader_tablespace(Clone *clone, const char *name, const char *leader_path)
 {
-	for (int i = 0; i < clone->place_count; i++)
+	for (int i = 0; i < clone->tablespace_count; i++)
 	{
-		if (strcmp(clone->places[i].there, there) != 0)
+		if (strcmp(clone->tablespaces[i].leader_path, leader_path) != 0)
 			continue;
-		clone->places[i].name = name;
+		clone->tablespaces[i].name = name;
 		return;
 	}
-	if (clone->place_count == PLACES_MAX)
+	if (clone->tablespace_count == TABLESPACES_MAX)
 		pg_fatal("too many tablespaces");
-	clone->places[clone->place_count++] = (Place)
+	clone->tablespaces[clone->tablespace_count++] = (TablespaceMapping)
 	{
-		.name = name,.there = there,.here = there
+		.name = name,.leader_path = leader_path,.local_path = leader_path
 	};
 }
 
 /* The WAL of a leader with release 1.0 is in a place that nobody can ask for. */
 static void
-read_wal_directory(Clone *clone, PGconn *leader)
+choose_wal_directory(Clone *clone, PGconn *leader)
 {
 	PGresult   *known = query_checked(leader, "SELECT pg_catalog.to_regprocedure("
 								 "'quorum.get_wal_directory()') IS NOT NULL AS known", 0, NULL,
 								 10000);
 	PGresult   *rows = is_true(result_field(known, 0, "known")) ?
 		query_checked(leader, "SELECT quorum.get_wal_directory() AS d", 0, NULL, 10000) : NULL;
-	char	   *own = link_target(psprintf("%s/pg_wal", clone->server.directory));
-	const char *there = result_field(rows, 0, "d");
+	char	   *local_path = absolute_link_target(psprintf("%s/pg_wal", clone->server.directory));
+	const char *leader_path = result_field(rows, 0, "d");
 
-	if (own != NULL)
-		clone->wal_directory = own;
-	else if (there != NULL && directory_is_empty(there) &&
-			 access(pnstrdup(there, strrchr(there, '/') - there), W_OK) == 0)
-		clone->wal_directory = pg_strdup(there);
-	else if (there != NULL)
+	if (local_path != NULL)
+		clone->wal_directory = local_path;
+	else if (leader_path != NULL && directory_is_empty(leader_path) &&
+			 access(pnstrdup(leader_path, strrchr(leader_path, '/') - leader_path), W_OK) == 0)
+		clone->wal_directory = pg_strdup(leader_path);
+	else if (leader_path != NULL)
 		printf("the leader has its WAL in %s, which is not free here: --waldir names another place\n",
-			   there);
+			   leader_path);
 	PQclear(known);
 	PQclear(rows);
 }
 
 /* Relative ones are within the data directory, where tests may put them. */
 static PGresult *
-read_tablespaces(PGconn *member)
+query_tablespace_locations(PGconn *member)
 {
 	return query_checked(member, "SELECT spcname AS name, l AS location FROM pg_catalog.pg_tablespace,"
 					" pg_catalog.pg_tablespace_location(oid) l WHERE l LIKE '/%'", 0, NULL, 10000);
 }
 
 bool
-room_read(Clone *clone, PGconn *leader)
+target_dirs_read_leader_layout(Clone *clone, PGconn *leader)
 {
-	PGresult   *rows = read_tablespaces(leader);
+	PGresult   *rows = query_tablespace_locations(leader);
 
 	if (rows == NULL)
 		return false;
 	for (int i = 0; i < PQntuples(rows); i++)
-		add_place(clone, pg_strdup(result_field(rows, i, "name")), pg_strdup(result_field(rows, i, "location")));
+		add_leader_tablespace(clone, pg_strdup(result_field(rows, i, "name")), pg_strdup(result_field(rows, i, "location")));
 	PQclear(rows);
 	if (clone->wal_directory == NULL)
-		read_wal_directory(clone, leader);
+		choose_wal_directory(clone, leader);
 	return true;
 }
 
 bool
-room_map_member(Clone *clone, PGconn *member)
+target_dirs_map_from_standby(Clone *clone, PGconn *member)
 {
-	PGresult   *rows = read_tablespaces(member);
+	PGresult   *rows = query_tablespace_locations(member);
 	int			count = rows != NULL ? PQntuples(rows) : 0;
-	ForwardedOptions		passed = {.count = 0};
+	ForwardedOptions		options = {.count = 0};
 
 	for (int i = 0; i < count; i++)
 	{
-		const char *there = result_field(rows, i, "location");
-		const Place *place = clone->places;
+		const char *source_path = result_field(rows, i, "location");
+		const TablespaceMapping *tablespace = clone->tablespaces;
 
-		while (place < clone->places + clone->place_count &&
-			   (place->name == NULL || strcmp(place->name, result_field(rows, i, "name")) != 0))
-			place++;
-		if (place == clone->places + clone->place_count || strcmp(place->there, there) == 0)
+		while (tablespace < clone->tablespaces + clone->tablespace_count &&
+			   (tablespace->name == NULL || strcmp(tablespace->name, result_field(rows, i, "name")) != 0))
+			tablespace++;
+		if (tablespace == clone->tablespaces + clone->tablespace_count || strcmp(tablespace->leader_path, source_path) == 0)
 			continue;
-		if (passed.count + clone->passed.count == FORWARDED_OPTIONS_MAX)
+		if (options.count + clone->basebackup_options.count == FORWARDED_OPTIONS_MAX)
 			return refuse("too many tablespaces of that member have other paths", NULL);
-		passed.arguments[passed.count++] = room_mapping(there, place->here);
+		options.arguments[options.count++] = format_tablespace_mapping(source_path, tablespace->local_path);
 	}
 
 	/* of two for one path the first one counts */
-	for (int i = 0; i < clone->passed.count; i++)
-		passed.arguments[passed.count++] = clone->passed.arguments[i];
-	clone->passed = passed;
+	for (int i = 0; i < clone->basebackup_options.count; i++)
+		options.arguments[options.count++] = clone->basebackup_options.arguments[i];
+	clone->basebackup_options = options;
 	PQclear(rows);
 	return rows != NULL;
 }
@@ -189,7 +189,7 @@ room_map_member(Clone *clone, PGconn *member)
 
 /* Does one of the links in a directory lead there? */
 static bool
-links_to(const char *links, const char *path)
+has_link_to(const char *links, const char *path)
 {
 	DIR		   *dir = opendir(links);
 	struct dirent *entry;
@@ -197,7 +197,7 @@ links_to(const char *links, const char *path)
 
 	while (dir != NULL && !found && (entry = readdir(dir)) != NULL)
 		found = entry->d_name[0] != '.' &&
-			is_same(psprintf("%s/%s", links, entry->d_name), path);
+			is_same_file(psprintf("%s/%s", links, entry->d_name), path);
 	if (dir != NULL)
 		closedir(dir);
 	return found;
@@ -205,7 +205,7 @@ links_to(const char *links, const char *path)
 
 /* The data directory of a server that runs here, and has its tablespace or WAL there. */
 static char *
-user_of(const char *path)
+find_server_using_directory(const char *path)
 {
 	DIR		   *dir = opendir("/proc");
 	struct dirent *entry;
@@ -217,9 +217,9 @@ user_of(const char *path)
 
 		if (isdigit((unsigned char) entry->d_name[0]) &&
 			access(psprintf("%s/postmaster.pid", data), F_OK) == 0 &&
-			(is_same(psprintf("%s/pg_wal", data), path) ||
-			 links_to(psprintf("%s/pg_tblspc", data), path)))
-			found = real_path(data);
+			(is_same_file(psprintf("%s/pg_wal", data), path) ||
+			 has_link_to(psprintf("%s/pg_tblspc", data), path)))
+			found = realpath_or_copy(data);
 		free(data);
 	}
 	if (dir != NULL)
@@ -229,7 +229,7 @@ user_of(const char *path)
 
 /* "/srv/pg_fast" is not in "/srv/pg". */
 static bool
-is_within(const char *path, const char *directory)
+is_path_within(const char *path, const char *directory)
 {
 	size_t		length = strlen(directory);
 
@@ -240,11 +240,11 @@ is_within(const char *path, const char *directory)
 
 /* What PostgreSQL makes links of when it starts: a number, a blank and a path on each line. */
 static bool
-check_link(const char *path, const char *directory)
+check_tablespace_not_in_use(const char *path, const char *directory)
 {
-	char	   *user = user_of(path);
+	char	   *user = find_server_using_directory(path);
 
-	if (is_within(path, directory))
+	if (is_path_within(path, directory))
 		return true;
 	if (user != NULL)
 		return refuse("tablespace \"%s\" of this backup is that of the server in \"%s\"",
@@ -254,31 +254,31 @@ check_link(const char *path, const char *directory)
 }
 
 bool
-room_check_links(const char *directory)
+target_dirs_check_tablespace_links(const char *directory)
 {
 	char	   *links = psprintf("%s/pg_tblspc", directory);
 	char	   *map = file_read(psprintf("%s/tablespace_map", directory));
 	DIR		   *dir = opendir(links);
 	struct dirent *entry;
 	char	   *line;
-	bool		free = true;
+	bool		usable = true;
 
-	while (free && map != NULL && (line = strsep(&map, "\n")) != NULL)
-		free = strchr(line, ' ') == NULL || check_link(strchr(line, ' ') + 1, directory);
-	while (free && dir != NULL && (entry = readdir(dir)) != NULL)
+	while (usable && map != NULL && (line = strsep(&map, "\n")) != NULL)
+		usable = strchr(line, ' ') == NULL || check_tablespace_not_in_use(strchr(line, ' ') + 1, directory);
+	while (usable && dir != NULL && (entry = readdir(dir)) != NULL)
 	{
-		char	   *target = link_target(psprintf("%s/%s", links, entry->d_name));
+		char	   *target = absolute_link_target(psprintf("%s/%s", links, entry->d_name));
 
-		free = target == NULL || check_link(target, directory);
+		usable = target == NULL || check_tablespace_not_in_use(target, directory);
 	}
 	if (dir != NULL)
 		closedir(dir);
-	return free;
+	return usable;
 }
 
 /* This user could make the directory. */
 static bool
-can_be_made(const char *directory)
+can_create_directory(const char *directory)
 {
 	char	   *parent = pg_strdup(directory);
 
@@ -289,7 +289,7 @@ can_be_made(const char *directory)
 
 /* The backup has that one already: recovery leaves its link as it is. */
 static bool
-has_tablespace(const char *directory, uint32 oid)
+backup_has_tablespace(const char *directory, uint32 oid)
 {
 	char	   *map = file_read(psprintf("%s/tablespace_map", directory));
 	char	   *line = psprintf("%u ", oid);
@@ -303,16 +303,16 @@ has_tablespace(const char *directory, uint32 oid)
 
 /* What src/pg/redo/redo_tablespace.c does then. */
 bool
-room_check_made(const char *directory, uint32 oid, const char *path)
+target_dirs_check_new_tablespace(const char *directory, uint32 oid, const char *path)
 {
 	struct stat status;
 
-	if (has_tablespace(directory, oid))
+	if (backup_has_tablespace(directory, oid))
 		return true;
 	if (access(psprintf("%s/" TABLESPACE_VERSION_DIRECTORY, path), F_OK) == 0)
 		printf("tablespace %s, made after the backup, is in use here: the restored server has its own "
 			   "in %s/tablespaces/%u\n", path, directory, oid);
-	else if (stat(path, &status) == 0 ? status.st_uid == geteuid() : can_be_made(path))
+	else if (stat(path, &status) == 0 ? status.st_uid == geteuid() : can_create_directory(path))
 		printf("tablespace %s, made after the backup: the restored server writes there\n", path);
 	else
 		return refuse("directory \"%s\" cannot be used by this user, for a tablespace that was made after the backup",
@@ -333,22 +333,22 @@ is_mount_point(const char *directory)
 
 /* Something is there: may it be moved away? */
 static bool
-check_movable(const char *directory, const char *what, const char *other, bool overwrite)
+check_can_set_aside(const char *directory, const char *purpose, const char *option_hint, bool overwrite)
 {
-	char	   *kept = kept_name(directory);
-	char	   *user = user_of(directory);
+	char	   *kept = set_aside_path(directory);
+	char	   *user = find_server_using_directory(directory);
 
 	if (user != NULL)
 		return refuse("directory \"%s\"%s is that of the server in \"%s\"",
-					  psprintf("Name another one%s.", other), directory, what, user);
+					  psprintf("Name another one%s.", option_hint), directory, purpose, user);
 	if (!overwrite)
 		return refuse("directory \"%s\"%s is not empty",
-					  psprintf("Name another one%s, or use --overwrite: it is then kept as \"%s\".", other, kept),
-					  directory, what);
+					  psprintf("Name another one%s, or use --overwrite: it is then kept as \"%s\".", option_hint, kept),
+					  directory, purpose);
 	if (is_mount_point(directory))
 		return refuse("directory \"%s\"%s is a mount point: what is in it cannot be kept as \"%s\"",
-					  psprintf("Move what is in it away, or name a directory in it%s.", other),
-					  directory, what, kept);
+					  psprintf("Move what is in it away, or name a directory in it%s.", option_hint),
+					  directory, purpose, kept);
 	if (access(kept, F_OK) == 0)
 		return refuse("\"%s\" exists already", "Remove it, if it is not needed.", kept);
 	return true;
@@ -356,21 +356,21 @@ check_movable(const char *directory, const char *what, const char *other, bool o
 
 /* A directory outside of the data directory: it is there and ours, or can be made. */
 static bool
-check_place(const char *directory, const char *what, const char *other, bool overwrite)
+check_external_directory(const char *directory, const char *purpose, const char *option_hint, bool overwrite)
 {
 	struct stat status;
 
 	if (stat(directory, &status) == 0 && status.st_uid == geteuid())
-		return directory_is_empty(directory) || check_movable(directory, what, other, overwrite);
-	if (can_be_made(directory))
+		return directory_is_empty(directory) || check_can_set_aside(directory, purpose, option_hint, overwrite);
+	if (can_create_directory(directory))
 		return true;
-	pg_log_error("directory \"%s\"%s cannot be used by this user", directory, what);
-	pg_log_error_hint("Make it, and this user its owner, or name another one%s.", other);
+	pg_log_error("directory \"%s\"%s cannot be used by this user", directory, purpose);
+	pg_log_error_hint("Make it, and this user its owner, or name another one%s.", option_hint);
 	return false;
 }
 
 bool
-room_check_owner(const Clone *clone, bool overwrite)
+target_dirs_check_owner(const Clone *clone, bool overwrite)
 {
 	const char *directory = clone->server.directory;
 	struct stat status;
@@ -385,35 +385,35 @@ room_check_owner(const Clone *clone, bool overwrite)
 }
 
 bool
-room_check(Clone *clone, bool overwrite)
+target_dirs_check(Clone *clone, bool overwrite)
 {
 	const char *directory = clone->server.directory;
 	char	   *host;
 	char	   *port;
 
-	if (clone_is_there(clone))
+	if (clone_has_join_marker(clone))
 		return true;
-	if (!unfinished_clear(clone))
+	if (!clone_clean_up_interrupted(clone))
 		return false;
 	if (!directory_is_empty(directory))
 	{
 		if (overwrite && server_address(directory, &host, &port))
 			return refuse("a server runs in \"%s\"", "Stop it first.", directory);
-		if (!check_movable(directory, "", "", overwrite))
+		if (!check_can_set_aside(directory, "", "", overwrite))
 			return false;
 	}
-	for (int i = 0; i < clone->place_count; i++)
+	for (int i = 0; i < clone->tablespace_count; i++)
 	{
-		const Place *place = &clone->places[i];
+		const TablespaceMapping *tablespace = &clone->tablespaces[i];
 
 		/* a mapping for what the leader has not got */
-		if (place->name != NULL &&
-			!check_place(place->here, psprintf(", for tablespace \"%s\",", place->name),
-						 psprintf(" with --tablespace-mapping=%s=DIRECTORY", place->there), overwrite))
+		if (tablespace->name != NULL &&
+			!check_external_directory(tablespace->local_path, psprintf(", for tablespace \"%s\",", tablespace->name),
+						 psprintf(" with --tablespace-mapping=%s=DIRECTORY", tablespace->leader_path), overwrite))
 			return false;
 	}
 	return clone->wal_directory == NULL ||
-		check_place(clone->wal_directory, ", for the WAL,", " with --waldir", overwrite);
+		check_external_directory(clone->wal_directory, ", for the WAL,", " with --waldir", overwrite);
 }
 
 /* ---- making room ------------------------------------------------------------------------ */
@@ -423,7 +423,7 @@ room_check(Clone *clone, bool overwrite)
  * that is there.  The group keeps its rights when it has them on the leader, and gets none.
  */
 static void
-close_to_others(const Clone *clone, const char *directory)
+restrict_directory_mode(const Clone *clone, const char *directory)
 {
 	struct stat status;
 	mode_t		mode;
@@ -437,7 +437,7 @@ close_to_others(const Clone *clone, const char *directory)
 
 /* An image of a container has its directories on a layer that is not written to. */
 static void
-move_away(const char *directory, const char *kept)
+rename_directory_or_exit(const char *directory, const char *kept)
 {
 	bool		image;
 
@@ -453,18 +453,18 @@ move_away(const char *directory, const char *kept)
 
 /* The old data directory goes on being whole: its links follow what is moved. */
 static void
-move_link(const char *path, const char *from, const char *to)
+retarget_symlink(const char *path, const char *from, const char *to)
 {
-	if (link_target(path) != NULL && is_same(path, from) &&
+	if (absolute_link_target(path) != NULL && is_same_file(path, from) &&
 		(unlink(path) != 0 || symlink(to, path) != 0))
 		pg_fatal("could not change the symbolic link \"%s\": %m", path);
 }
 
 static void
-keep_place(const char *directory, const char *old_data)
+set_aside_external_directory(const char *directory, const char *old_data)
 {
-	char	   *real = real_path(directory);
-	char	   *kept = kept_name(directory);
+	char	   *real = realpath_or_copy(directory);
+	char	   *kept = set_aside_path(directory);
 	char	   *links = psprintf("%s/pg_tblspc", old_data);
 	DIR		   *dir;
 	struct dirent *entry;
@@ -472,37 +472,37 @@ keep_place(const char *directory, const char *old_data)
 	if (directory_is_empty(directory))
 		return;
 	/* First the links, as long as they lead there. */
-	move_link(psprintf("%s/pg_wal", old_data), real, kept);
+	retarget_symlink(psprintf("%s/pg_wal", old_data), real, kept);
 	dir = opendir(links);
 	while (dir != NULL && (entry = readdir(dir)) != NULL)
-		move_link(psprintf("%s/%s", links, entry->d_name), real, kept);
+		retarget_symlink(psprintf("%s/%s", links, entry->d_name), real, kept);
 	if (dir != NULL)
 		closedir(dir);
-	move_away(real, kept);
+	rename_directory_or_exit(real, kept);
 	if (mkdir(real, S_IRWXU) != 0)
 		pg_fatal("could not create directory \"%s\": %m", real);
 	printf("what was in %s is kept as %s\n", directory, kept);
 }
 
 bool
-room_make(const Clone *clone)
+target_dirs_prepare(const Clone *clone)
 {
-	char	   *directory = real_path(clone->server.directory);
-	char	   *kept = kept_name(directory);
+	char	   *directory = realpath_or_copy(clone->server.directory);
+	char	   *kept = set_aside_path(directory);
 
-	if (clone_is_there(clone))
+	if (clone_has_join_marker(clone))
 		return true;
-	for (int i = 0; i < clone->place_count; i++)
-		if (clone->places[i].name != NULL)
-			keep_place(clone->places[i].here, directory);
+	for (int i = 0; i < clone->tablespace_count; i++)
+		if (clone->tablespaces[i].name != NULL)
+			set_aside_external_directory(clone->tablespaces[i].local_path, directory);
 	if (clone->wal_directory != NULL)
-		keep_place(clone->wal_directory, directory);
+		set_aside_external_directory(clone->wal_directory, directory);
 	if (directory_is_empty(directory))
 	{
-		close_to_others(clone, directory);
+		restrict_directory_mode(clone, directory);
 		return true;
 	}
-	move_away(directory, kept);
+	rename_directory_or_exit(directory, kept);
 	if (mkdir(directory, clone->leader_mode) != 0)
 		pg_fatal("could not create directory \"%s\": %m", directory);
 	printf("the old data directory is kept as %s\n", kept);
@@ -510,7 +510,7 @@ room_make(const Clone *clone)
 }
 
 void
-room_empty(const char *directory)
+remove_directory_contents(const char *directory)
 {
 	const char *arguments[] = {"/usr/bin/find", directory, "-mindepth", "1", "-delete", NULL};
 
@@ -520,12 +520,12 @@ room_empty(const char *directory)
 
 /* The directories were empty, so whatever is in them is a part of the copy. */
 void
-room_clear(const Clone *clone)
+target_dirs_remove_partial(const Clone *clone)
 {
-	room_empty(clone->server.directory);
-	for (int i = 0; i < clone->place_count; i++)
-		if (clone->places[i].name != NULL)
-			room_empty(clone->places[i].here);
+	remove_directory_contents(clone->server.directory);
+	for (int i = 0; i < clone->tablespace_count; i++)
+		if (clone->tablespaces[i].name != NULL)
+			remove_directory_contents(clone->tablespaces[i].local_path);
 	if (clone->wal_directory != NULL)
-		room_empty(clone->wal_directory);
+		remove_directory_contents(clone->wal_directory);
 }

@@ -173,7 +173,7 @@ tablespaces_fit(const Restore *restore, const Found *found)
 	bool		fit = true;
 
 	for (int i = 0; i < found->made_count; i++)
-		fit &= room_check_made(restore->setup.server.directory, found->made[i].oid,
+		fit &= target_dirs_check_new_tablespace(restore->setup.server.directory, found->made[i].oid,
 							   found->made[i].path);
 	return fit;
 }
@@ -269,8 +269,8 @@ prepare(Restore *restore)
 		printf("listen_addresses was \"%s\", which this host has not: it is \"%s\" now\n", listened,
 			   listen);
 	}
-	conf_change(restore_path(restore, AUTO_CONF), left_over, &settings);
-	conf_complete(directory != NULL ? directory : restore->setup.server.directory);
+	conf_update_file(restore_path(restore, AUTO_CONF), left_over, &settings);
+	conf_create_missing_files(directory != NULL ? directory : restore->setup.server.directory);
 	setup_secrets(&restore->setup);
 	file_write(restore_path(restore, "recovery.signal"), "");
 }
@@ -295,11 +295,11 @@ forget_recovery(Restore *restore)
 		settings_add(&settings, "quorum.address", format_address(setup->host, setup->quorum_port));
 	}
 	restore_beside(restore, &settings);
-	conf_change(restore_path(restore, AUTO_CONF), only_for_recovery, &settings);
+	conf_update_file(restore_path(restore, AUTO_CONF), only_for_recovery, &settings);
 	if (strcmp(restore_configured(restore, WORKERS), workers) != 0)
 	{
 		settings_add(&settings, WORKERS, workers);
-		conf_change(restore_path(restore, AUTO_CONF), NULL, &settings);
+		conf_update_file(restore_path(restore, AUTO_CONF), NULL, &settings);
 	}
 	printf("restarting the server\n");
 	return server_restart(&setup->server);
@@ -314,7 +314,7 @@ examine(Restore *restore)
 	int			code;
 
 	if (!backup_read(&backup, restore->setup.server.directory, restore->mark != NULL) ||
-		!room_check_links(restore->setup.server.directory) || !restore_read_time(restore))
+		!target_dirs_check_tablespace_links(restore->setup.server.directory) || !restore_read_time(restore))
 		return interrupted() ? EXIT_INTERRUPTED : EXIT_DEGRADED;
 	if (strtoul(restore->target.timeline, NULL, 0) == backup.current)
 		name_timeline(restore, &backup, backup.current);
@@ -388,7 +388,7 @@ leave_archive_alone(const Restore *restore)
 		!server_stop(&restore->setup.server))
 		return false;
 	restore_beside(restore, &settings);
-	conf_change(restore_path(restore, AUTO_CONF), NULL, &settings);
+	conf_update_file(restore_path(restore, AUTO_CONF), NULL, &settings);
 	return true;
 }
 
@@ -440,7 +440,7 @@ run(Restore *restore)
 						   setup->server.directory);
 	find_config_directory(&setup->server);
 	if (setup->server.config_directory == NULL)
-		conf_complete(setup->server.directory);
+		conf_create_missing_files(setup->server.directory);
 	if (!restore_find_target(restore) || !leave_archive_alone(restore))
 		return EXIT_DEGRADED;
 	if (restore->turns && is_recovered(restore))
@@ -480,7 +480,7 @@ take_port_text(const Option *option, char *value)
 static bool
 take_source(const Option *option, char *value)
 {
-	return option_set_string(option, value) && fits_a_line("restore_command", value);
+	return option_set_string(option, value) && check_no_newline("restore_command", value);
 }
 
 static bool
@@ -540,7 +540,7 @@ cmd_restore(int argc, char **argv)
 		CUSTOM_OPTION("name", 0, take_name, &setup->name),
 		CUSTOM_OPTION("address", 0, setup_take_address, setup),
 		CUSTOM_OPTION("allow", 0, setup_take_network, setup),
-		CUSTOM_OPTION("http", 0, take_http_address, &setup->extra),
+		CUSTOM_OPTION("http", 0, option_set_http_address, &setup->extra),
 		CUSTOM_OPTION("set", 0, take_restored_setting, &restore),
 		DIRECTORY("config-dir", 0, &setup->server.config_directory),
 		DIRECTORY("log", 0, &setup->server.log),

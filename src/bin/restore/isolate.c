@@ -49,7 +49,7 @@ restore_beside(const Restore *restore, Settings *settings)
 
 	if (!restore->no_archive)
 		return;
-	conf_change(restore_path(restore, "postgresql.auto.conf"), of_old_cluster, &none);
+	conf_update_file(restore_path(restore, "postgresql.auto.conf"), of_old_cluster, &none);
 	settings_add(settings, "archive_mode", "off");
 }
 

@@ -257,7 +257,7 @@ makes_room_for_prepared(const Restore *restore)
 	if (!intact || control->max_prepared_xacts <= atoi(restore_configured(restore, name[0])))
 		return false;
 	settings_add(&settings, name[0], psprintf("%d", control->max_prepared_xacts));
-	conf_change(restore_path(restore, AUTO_CONF), name, &settings);
+	conf_update_file(restore_path(restore, AUTO_CONF), name, &settings);
 	printf("%s is %s now, as it was after the backup\n", name[0], settings.values[0]);
 	return true;
 }

@@ -42,7 +42,7 @@ is_lsn(const char *text)
 const char *
 target_setting_of(const char *until)
 {
-	if (until[0] == '\0' || !fits_a_line("the target", until))
+	if (until[0] == '\0' || !check_no_newline("the target", until))
 		return NULL;
 	if (is_lsn(until))
 		return target_settings[TARGET_LSN];

@@ -148,7 +148,7 @@ configure(const Undo *undo, const char *from, PGconn *leader)
 	settings_add(&settings, FROM, from);
 	if (!add_sizes(&settings, leader))
 		return false;
-	conf_append(text, &settings);
+	conf_append_settings(text, &settings);
 	file_write(path_of(undo, "postgresql.conf"), text->data);
 	file_write(path_of(undo, "postgresql.auto.conf"), "");
 	file_write(path_of(undo, "pg_hba.conf"), "local all all trust\n");
@@ -234,7 +234,7 @@ undo_open_backup(Undo *undo, PGconn *leader)
 {
 	static char sockets[] = "/tmp/pg_quorum-undo-XXXXXX";
 	bool		again = access(path_of(undo, COPY_MARK), F_OK) == 0;
-	char	   *databases = databases_of(undo->restored.directory);
+	char	   *databases = read_database_list(undo->restored.directory);
 	char	   *host;
 	char	   *port;
 	PQExpBuffer conninfo;
@@ -251,7 +251,7 @@ undo_open_backup(Undo *undo, PGconn *leader)
 		pg_log_error("a server runs in \"%s\"", undo->restored.directory);
 		return NULL;
 	}
-	if (!room_check_links(undo->restored.directory))
+	if (!target_dirs_check_tablespace_links(undo->restored.directory))
 		return NULL;
 	undo->restored.log = path_of(undo, "server.log");
 	if (undo->from == NULL && access(path_of(undo, "postgresql.conf"), F_OK) == 0)

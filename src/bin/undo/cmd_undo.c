@@ -261,7 +261,7 @@ run(Undo *undo)
 static bool
 take_source(const Option *option, char *value)
 {
-	return option_set_string(option, value) && fits_a_line("restore_command", value);
+	return option_set_string(option, value) && check_no_newline("restore_command", value);
 }
 
 int

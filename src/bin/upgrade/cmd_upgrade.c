@@ -215,9 +215,9 @@ exit_code_for(bool done)
 static void
 warn_if_no_systemd_unit(const UpgradeState *prepare)
 {
-	char	   *unit = server_unit(&prepare->env.old_server);
+	char	   *unit = systemd_unit_of_running_server(&prepare->env.old_server);
 
-	if (unit == NULL || server_unit(&prepare->new_server) != NULL)
+	if (unit == NULL || systemd_unit_of_running_server(&prepare->new_server) != NULL)
 		return;
 	pg_log_warning("\"%s\" starts the old server with this host, and nothing starts the new one yet", unit);
 	pg_log_warning_hint("Make a unit for each new server: docs/upgrade.md, \"Start with the host\".");
@@ -470,7 +470,7 @@ parse_address_option(const Option *option, char *value)
 static bool
 parse_tablespace_mapping_option(const Option *option, char *value)
 {
-	return room_map(option->target, value);
+	return target_dirs_add_mapping(option->target, value);
 }
 
 int

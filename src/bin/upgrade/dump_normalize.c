@@ -192,7 +192,7 @@ is_cluster_specific_line(const char *line)
 		strncmp(line, "ALTER EVENT TRIGGER ", 20) == 0 ||
 		strstr(line, "SCHEMA " UPGRADE_NAME "; Type: COMMENT") != NULL ||
 		strstr(line, "COMMENT ON SCHEMA " UPGRADE_NAME " IS") != NULL ||
-		strstr(line, STREAM_ROLE) != NULL || strstr(line, " ON FUNCTION pg_catalog.") != NULL ||
+		strstr(line, REPLICATION_ROLE) != NULL || strstr(line, " ON FUNCTION pg_catalog.") != NULL ||
 		strstr(line, "; Schema: pg_catalog;") != NULL;
 }
 

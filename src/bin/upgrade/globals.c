@@ -12,7 +12,7 @@
 #define SYNC_PASSES_MAX			12		/* a right may need another one first */
 
 /* Names of the roles that each cluster has for itself. */
-#define INTERNAL_ROLES "'{" STREAM_ROLE "," SESSIONS_ROLE "," UPGRADE_NAME "}'"
+#define INTERNAL_ROLES "'{" REPLICATION_ROLE "," PROXY_ROLE "," UPGRADE_NAME "}'"
 
 /*
  * $1 and $2 are the releases of the cluster that is read and of the one that follows.  Columns of

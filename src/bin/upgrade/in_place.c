@@ -170,7 +170,7 @@ write_old_server_config(const UpgradeState *prepare)
 				 sql_get_value(prepare->env.leader, "SHOW wal_level"));
 	if (PQserverVersion(prepare->env.leader) >= 170000)
 		settings_add(&settings, "event_triggers", "off");	/* of logins */
-	conf_append(text, &settings);
+	conf_append_settings(text, &settings);
 	file_write(path_join(prepare->work_dir, "old.conf"), text->data);
 	file_write(path_join(prepare->work_dir, "old_hba.conf"), "local all all trust\n");
 	file_write(path_join(prepare->work_dir, "old_ident.conf"), "");
@@ -339,7 +339,7 @@ build_old_members_lookup(const UpgradeState *prepare, CommonOptions *lookup)
 	char	   *text = file_read_if_possible(path_join(server->directory, "pg_quorum/members"));
 	PQExpBuffer hosts = createPQExpBuffer();
 	PQExpBuffer ports = createPQExpBuffer();
-	Token		token = {.dbname = pg_strdup(prepare->database),.user = pg_strdup(STREAM_ROLE),
+	Token		token = {.dbname = pg_strdup(prepare->database),.user = pg_strdup(REPLICATION_ROLE),
 	.secret = pg_strdup("-")};
 	PQExpBuffer own = createPQExpBuffer();
 	PQconninfoOption *options;
@@ -372,7 +372,7 @@ build_old_members_lookup(const UpgradeState *prepare, CommonOptions *lookup)
 		}
 	}
 	PQconninfoFree(options);
-	token.password = passfile_password(server->directory, token.user);
+	token.password = passfile_read_password(server->directory, token.user);
 	lookup->token = token_encode(&token);
 	return hosts->len > 0;
 }

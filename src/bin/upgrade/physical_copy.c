@@ -25,19 +25,19 @@ build_tablespace_mappings(UpgradeState *prepare, PGconn *source)
 	for (int i = 0; rows != NULL && i < PQntuples(rows); i++)
 	{
 		const char *there = pg_strdup(result_field(rows, i, "location"));
-		Place	   *place = clone->places;
+		TablespaceMapping	   *place = clone->tablespaces;
 
-		while (place < clone->places + clone->place_count && strcmp(place->there, there) != 0)
+		while (place < clone->tablespaces + clone->tablespace_count && strcmp(place->leader_path, there) != 0)
 			place++;
-		if (place == clone->places + clone->place_count)
+		if (place == clone->tablespaces + clone->tablespace_count)
 		{
-			if (clone->place_count == PLACES_MAX || clone->passed.count == FORWARDED_OPTIONS_MAX)
+			if (clone->tablespace_count == TABLESPACES_MAX || clone->basebackup_options.count == FORWARDED_OPTIONS_MAX)
 				pg_fatal("too many tablespaces");
-			clone->place_count++;
-			*place = (Place) {.there = there,.here = psprintf("%s.%d", there, prepare->env.new_version)};
+			clone->tablespace_count++;
+			*place = (TablespaceMapping) {.leader_path = there,.local_path = psprintf("%s.%d", there, prepare->env.new_version)};
 		}
 		place->name = pg_strdup(result_field(rows, i, "name"));
-		clone->passed.arguments[clone->passed.count++] = room_mapping(there, place->here);
+		clone->basebackup_options.arguments[clone->basebackup_options.count++] = format_tablespace_mapping(there, place->local_path);
 	}
 	PQclear(rows);
 	return rows != NULL;
@@ -59,20 +59,20 @@ physical_copy_create(UpgradeState *prepare)
 	PGconn	   *source;
 	bool		ready;
 
-	if (clone_is_there(clone))
+	if (clone_has_join_marker(clone))
 		return true;
 	source = upgrade_role_connect_local(prepare);
 	remove_directory_tree(clone->server.directory);	/* what a run has left that was killed */
 	ready = source != NULL && build_tablespace_mappings(prepare, source) && drop_copy_slot(source) &&
-		clone_read_settings(clone, prepare->env.leader) && room_check(clone, false) &&
-		room_make(clone);
+		clone_read_leader_settings(clone, prepare->env.leader) && target_dirs_check(clone, false) &&
+		target_dirs_prepare(clone);
 	PQfinish(source);
 	if (!ready)
 		return false;
-	clone->passed.arguments[clone->passed.count++] = "--create-slot";
-	clone->passed.arguments[clone->passed.count++] = "--slot=" UPGRADE_NAME;
+	clone->basebackup_options.arguments[clone->basebackup_options.count++] = "--create-slot";
+	clone->basebackup_options.arguments[clone->basebackup_options.count++] = "--slot=" UPGRADE_NAME;
 	printf("copying \"%s\" to %s\n", prepare->local_member->name, clone->server.directory);
-	return clone_copy(clone, upgrade_role_build_token(prepare));
+	return clone_take_base_backup(clone, upgrade_role_build_token(prepare));
 }
 
 /* ---- recovery --------------------------------------------------------------------------- */
@@ -103,7 +103,7 @@ write_recovery_config(const UpgradeState *prepare)
 	settings_add(&settings, "recovery_target_lsn", prepare->start_lsn);
 	settings_add(&settings, "recovery_target_inclusive", "off");
 	settings_add(&settings, "recovery_target_action", "promote");
-	conf_append(text, &settings);
+	conf_append_settings(text, &settings);
 	file_write(path_join(directory, "postgresql.conf"), text->data);
 	file_write(path_join(directory, "postgresql.auto.conf"), "");
 	file_write(path_join(directory, "pg_hba.conf"), "local all all trust\n");

@@ -173,8 +173,8 @@ upgrade_init_state(UpgradeState *prepare)
 	prepare->work_dir = psprintf("%s.work", prepare->new_server.directory);
 	prepare->clone.server.directory = path_join(prepare->work_dir, "copy");
 	prepare->clone.name = UPGRADE_NAME;
-	prepare->clone.leader_host = prepare->local_member->host;
-	prepare->clone.leader_port = prepare->local_member->pg_port;
+	prepare->clone.source_host = prepare->local_member->host;
+	prepare->clone.source_port = prepare->local_member->pg_port;
 	if (prepare->env.in_place)
 		reuse_old_member_address(prepare);
 	else if (exists_in_directory(prepare->new_server.directory, UPGRADE_MARKER_FILE))

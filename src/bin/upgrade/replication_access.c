@@ -179,7 +179,7 @@ create_or_update_role(const UpgradeState *prepare)
 	char	   *verifier = PQencryptPasswordConn(leader, prepare->password, UPGRADE_NAME,
 												 "scram-sha-256");
 
-	if (verifier == NULL || !own_role_is_free(leader, UPGRADE_NAME) ||
+	if (verifier == NULL || !check_role_has_no_grantees(leader, UPGRADE_NAME) ||
 		!sql_exec(leader, psprintf("%s ROLE " UPGRADE_NAME " LOGIN REPLICATION BYPASSRLS PASSWORD '%s'",
 									  upgrade_role_exists(prepare) ? "ALTER" : "CREATE", verifier)) ||
 		!sql_exec(leader, "GRANT pg_read_all_data TO " UPGRADE_NAME))

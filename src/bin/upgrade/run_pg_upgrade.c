@@ -346,7 +346,7 @@ new_server_write_config(const UpgradeState *prepare, const char *directory)
 	{
 		settings.count = 0;
 		settings_add(&settings, PQgetvalue(rows, i, 0), PQgetvalue(rows, i, 1));
-		conf_append(text, &settings);
+		conf_append_settings(text, &settings);
 	}
 	settings.count = 0;
 	settings_add(&settings, "port", psprintf("%d", prepare->port));
@@ -360,7 +360,7 @@ new_server_write_config(const UpgradeState *prepare, const char *directory)
 	settings_add(&settings, "default_transaction_read_only", "on");
 	add_replication_settings(prepare, &settings);
 	copy_certificate_settings(prepare, directory, &settings);
-	conf_append(text, &settings);
+	conf_append_settings(text, &settings);
 	file_write(path_join(directory, "postgresql.auto.conf"), text->data);
 	copy_auth_config_files(prepare, directory);
 	setup_secrets(&(Setup) {.server.directory = directory});

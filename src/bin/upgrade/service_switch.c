@@ -46,7 +46,7 @@ check_non_debian_service(UpgradeEnv *major)
 			 "start the server with -D %s", directory, directory);
 		return;
 	}
-	unit = server_unit(&major->old_server);
+	unit = systemd_unit_of_running_server(&major->old_server);
 	if (unit != NULL)
 		WARN(&major->report, "\"%s\" starts the old server only - change it after the upgrade, which prints "
 			 "how", unit);
@@ -95,8 +95,8 @@ disable_old_debian_config(const char *configuration)
 bool
 service_check_stop_permission(UpgradeState *prepare)
 {
-	prepare->unit = server_unit(&prepare->env.old_server);
-	return prepare->unit == NULL || unit_do("start", prepare->unit) ||
+	prepare->unit = systemd_unit_of_running_server(&prepare->env.old_server);
+	return prepare->unit == NULL || systemd_control_unit("start", prepare->unit) ||
 		refuse("systemd runs this server, and only root may stop it",
 			   "Type the same command as root. It continues as the owner of the server.");
 }
@@ -106,7 +106,7 @@ service_stop_old_server(const UpgradeState *prepare)
 {
 	if (prepare->unit == NULL)
 		return server_stop(&prepare->env.old_server);
-	return unit_do("stop", prepare->unit) ||
+	return systemd_control_unit("stop", prepare->unit) ||
 		refuse("systemd could not stop \"%s\"", NULL, prepare->unit);
 }
 
@@ -117,7 +117,7 @@ service_start_old_server(const UpgradeState *prepare)
 	const LocalServer *server = &prepare->env.old_server;
 	const char *unit = server->config_directory == NULL ? prepare->unit : NULL;
 
-	if (unit != NULL && unit_do("start", unit))
+	if (unit != NULL && systemd_control_unit("start", unit))
 		return true;
 	if (!server_start(server))
 		return false;

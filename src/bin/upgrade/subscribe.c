@@ -105,7 +105,7 @@ new_server_clear_read_only(const UpgradeState *prepare)
 {
 	static const char *const drop[] = {"default_transaction_read_only", NULL};
 
-	conf_change(path_join(prepare->new_server.directory, "postgresql.auto.conf"), drop, &(Settings) {0});
+	conf_update_file(path_join(prepare->new_server.directory, "postgresql.auto.conf"), drop, &(Settings) {0});
 	return server_reload(prepare->new_server.directory);
 }
 
@@ -153,7 +153,7 @@ new_cluster_start(UpgradeState *prepare)
 			settings_add(&settings, "default_transaction_read_only", "on");
 		/* The one that it was made with may have been taken since. */
 		settings_add(&settings, "port", psprintf("%d", prepare->port));
-		conf_change(path_join(prepare->new_server.directory, "postgresql.auto.conf"), NULL, &settings);
+		conf_update_file(path_join(prepare->new_server.directory, "postgresql.auto.conf"), NULL, &settings);
 		printf("starting PostgreSQL %d on port %d\n", prepare->env.new_version, prepare->port);
 		if (!start_server_reporting_failure(&prepare->new_server) || (!is_true(elsewhere) && !stop_copy_if_diverged(prepare)))
 			return false;

@@ -219,7 +219,7 @@ write_settings_file(const char *directory, const PGresult *rows)
 		one.count = 0;
 		settings_add(&one, PQgetvalue(rows, i, 0), PQgetvalue(rows, i, 1));
 		if (strchr(one.values[0], '\n') == NULL)
-			conf_append(text, &one);
+			conf_append_settings(text, &one);
 	}
 	file_write_secret(psprintf("%s/postgresql.conf", directory), text->data);
 	destroyPQExpBuffer(text);
@@ -308,7 +308,7 @@ configure_slot_capacity(const UpgradeEnv *major, const char *directory, const PG
 		settings_add(&settings, origins, result_field(row, 0, "positions"));
 	if (new_version_has_setting(major, plugins))
 		settings_add(&settings, plugins, result_field(row, 0, "plugins"));
-	conf_change(psprintf("%s/postgresql.auto.conf", directory), NULL, &settings);
+	conf_update_file(psprintf("%s/postgresql.auto.conf", directory), NULL, &settings);
 }
 
 bool

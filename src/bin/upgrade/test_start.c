@@ -171,7 +171,7 @@ isolate_test_server(const char *directory, const char *sockets)
 	settings_add(&settings, "log_min_messages", "warning");
 	settings_add(&settings, "lc_messages", "C");
 	appendPQExpBufferStr(text, file_read(path));
-	conf_append(text, &settings);
+	conf_append_settings(text, &settings);
 	file_write_secret(path, text->data);
 	destroyPQExpBuffer(text);
 }
