@@ -17,10 +17,10 @@
 
 #include "bin/cluster/survey.h"
 
-#define ANSWER_MS		20000
+#define QUERY_TIMEOUT_MS		20000
 #define CLEAN_UP_SECONDS 60		/* to find a leader that drops the table */
 #define RETRY_MS		200
-#define BUSY_SECONDS	60		/* rows as new as that: another drill is under way */
+#define ACTIVE_DRILL_SECONDS	60		/* rows as new as that: another drill is under way */
 #define SCHEMA_COMMENT	"made by pg_quorum drill, which removes it"
 #define GAP_MAX_MS		INT64CONST(3600000)
 
@@ -30,7 +30,7 @@ typedef struct Options
 	DrillFault	faults[DRILL_FAULTS];
 	int			fault_count;
 	int			rounds;			/* of each */
-	int64		max_gap;		/* microseconds; 0 = no limit */
+	int64		max_gap_us;		/* microseconds; 0 = no limit */
 	const char *report;			/* a path; NULL = none */
 	int			wait_seconds;
 	bool		yes;
@@ -54,7 +54,7 @@ COMMON_HELP;
 /* ---- options -------------------------------------------------------------------------------- */
 
 static bool
-take_faults(const Option *option, char *value)
+parse_fault_option(const Option *option, char *value)
 {
 	Options    *options = option->target;
 	char	   *list = pg_strdup(value);
@@ -84,7 +84,7 @@ take_faults(const Option *option, char *value)
 }
 
 static bool
-take_rounds(const Option *option, char *value)
+parse_rounds_option(const Option *option, char *value)
 {
 	char	   *end;
 	long		number = strtol(value, &end, 10);
@@ -99,7 +99,7 @@ take_rounds(const Option *option, char *value)
 
 /* 500ms, 3s, 1.5s, 2min; a number alone means seconds, as everywhere. */
 static bool
-take_max_gap(const Option *option, char *value)
+parse_max_gap_option(const Option *option, char *value)
 {
 	static const struct
 	{
@@ -126,7 +126,7 @@ take_max_gap(const Option *option, char *value)
 
 /* Each server says itself whether it lets a fault in, and if not, why. */
 static bool
-member_allows(const Options *options, const Member *member)
+check_member_allows_drill(const Options *options, const Member *member)
 {
 	bool		allowed = true;
 
@@ -134,7 +134,7 @@ member_allows(const Options *options, const Member *member)
 	{
 		const char *values[] = {drill_fault_names[options->faults[i]]};
 		PGresult   *result = query(member->endpoint->conn, "SELECT quorum.drill($1, dry_run => true)", 1,
-								   values, ANSWER_MS, NULL, NULL);
+								   values, QUERY_TIMEOUT_MS, NULL, NULL);
 		const char *detail = PQresultErrorField(result, PG_DIAG_MESSAGE_DETAIL);
 		const char *hint = PQresultErrorField(result, PG_DIAG_MESSAGE_HINT);
 
@@ -164,7 +164,7 @@ member_allows(const Options *options, const Member *member)
 }
 
 static bool
-members_allow(const Options *options, const Survey *survey)
+check_all_members_allow_drill(const Options *options, const Survey *survey)
 {
 	bool		allowed = true;
 
@@ -182,13 +182,13 @@ members_allow(const Options *options, const Survey *survey)
 			allowed = false;
 		}
 		else
-			allowed &= member_allows(options, member);
+			allowed &= check_member_allows_drill(options, member);
 	}
 	return allowed && !interrupted();
 }
 
 static bool
-cluster_is_whole(const Survey *survey)
+check_cluster_is_healthy(const Survey *survey)
 {
 	if (survey->code == EXIT_FINE)
 		return true;
@@ -202,11 +202,11 @@ cluster_is_whole(const Survey *survey)
 
 /* Subscribers would stop at a table that they do not have. */
 static bool
-nobody_subscribes(PGconn *leader)
+check_no_all_tables_publication(PGconn *leader)
 {
 	PGresult   *result = query_checked(leader, "SELECT pubname, pg_catalog.current_database() AS name"
 								  " FROM pg_catalog.pg_publication WHERE puballtables LIMIT 1",
-								  0, NULL, ANSWER_MS);
+								  0, NULL, QUERY_TIMEOUT_MS);
 	bool		nobody = result != NULL && PQntuples(result) == 0;
 
 	if (result != NULL && !nobody)
@@ -222,13 +222,13 @@ nobody_subscribes(PGconn *leader)
 
 /* What a drill has left that was killed goes; whatever else has that name is left alone. */
 static bool
-nobody_drills(PGconn *leader)
+check_no_other_drill(PGconn *leader)
 {
 	PGresult   *result = query_checked(leader, "SELECT pg_catalog.obj_description(oid, 'pg_namespace')"
 								  " IS NOT DISTINCT FROM '" SCHEMA_COMMENT "' AND nspowner = (SELECT r.oid FROM"
 								  " pg_catalog.pg_roles r WHERE r.rolname = current_user)"
 								  " FROM pg_catalog.pg_namespace WHERE nspname = '" DRILL_SCHEMA "'",
-								  0, NULL, ANSWER_MS);
+								  0, NULL, QUERY_TIMEOUT_MS);
 	bool		there = result != NULL && PQntuples(result) > 0;
 	bool		busy;
 
@@ -240,7 +240,7 @@ nobody_drills(PGconn *leader)
 	PQclear(result);
 	result = query_checked(leader, psprintf("SELECT EXISTS (SELECT FROM " DRILL_SCHEMA ".rows WHERE at >"
 									   " pg_catalog.clock_timestamp() - interval '%d s')",
-									   BUSY_SECONDS), 0, NULL, ANSWER_MS);
+									   ACTIVE_DRILL_SECONDS), 0, NULL, QUERY_TIMEOUT_MS);
 	busy = result == NULL || is_true(PQgetvalue(result, 0, 0));
 	if (result != NULL && busy)
 	{
@@ -254,7 +254,7 @@ nobody_drills(PGconn *leader)
 
 /* Members on this host alone: nobody runs more than a test like that. */
 static bool
-is_test_cluster(const Survey *survey)
+all_members_on_loopback(const Survey *survey)
 {
 	for (int i = 0; i < survey->count; i++)
 	{
@@ -268,13 +268,13 @@ is_test_cluster(const Survey *survey)
 }
 
 static bool
-is_confirmed(const Options *options, const Survey *survey)
+confirm_drill(const Options *options, const Survey *survey)
 {
 	const char *leader = survey->leader->name;
 	char	   *answer;
 	bool		confirmed;
 
-	if (options->yes || is_test_cluster(survey))
+	if (options->yes || all_members_on_loopback(survey))
 		return true;
 	if (!isatty(STDIN_FILENO))
 		return refuse("there is no terminal to ask whether these servers may be hit",
@@ -297,7 +297,7 @@ is_confirmed(const Options *options, const Survey *survey)
 
 /* Opened before anything happens.  What is there stays until there is something new to write. */
 static int
-open_report(const char *path, bool *made)
+open_report_file(const char *path, bool *made)
 {
 	int			file = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0644);
 
@@ -312,7 +312,7 @@ open_report(const char *path, bool *made)
 }
 
 static bool
-write_report(int file, const char *path, const char *text)
+write_report_file(int file, const char *path, const char *text)
 {
 	size_t		length = strlen(text);
 	size_t		done = 0;
@@ -339,7 +339,7 @@ write_report(int file, const char *path, const char *text)
 /* ---- the drill ------------------------------------------------------------------------------- */
 
 static int64
-wall_us(void)
+wall_clock_us(void)
 {
 	struct timeval now;
 
@@ -351,39 +351,39 @@ static void
 print_round(const DrillRound *round, int number, int count)
 {
 	printf("round %d of %d, %s of %s: no write for %s, then %s served\n", number, count,
-		   drill_fault_names[round->fault], round->old, drill_duration(round->gap), round->new);
+		   drill_fault_names[round->fault], round->old_leader, drill_format_duration(round->gap_us), round->new_leader);
 	for (int i = 0; i < round->phase_count; i++)
-		printf("  %8s  %s\n", drill_duration(round->phases[i].length), round->phases[i].name);
+		printf("  %8s  %s\n", drill_format_duration(round->phases[i].duration_us), round->phases[i].name);
 	printf("  " INT64_FORMAT " rows were acknowledged, ", round->rows);
 	if (round->lost == 0)
 		printf("none is lost; ");
 	else
 		printf(INT64_FORMAT " ARE LOST; ", round->lost);
-	printf("%s was back after %s\n", round->old, drill_duration(round->back));
-	if (round->later > round->gap)
-		printf("  later writes stood still for %s\n", drill_duration(round->later));
+	printf("%s was back after %s\n", round->old_leader, drill_format_duration(round->recovery_us));
+	if (round->later_gap_us > round->gap_us)
+		printf("  later writes stood still for %s\n", drill_format_duration(round->later_gap_us));
 }
 
 /* In one sentence; passed: is it good news? */
 static char *
-find_verdict(const DrillRound *rounds, int count, int64 max_gap, bool *passed)
+summarize_rounds(const DrillRound *rounds, int count, int64 max_gap, bool *passed)
 {
 	int64		longest = 0;
 	int64		lost = 0;
 
 	for (int i = 0; i < count; i++)
 	{
-		longest = Max(longest, Max(rounds[i].gap, rounds[i].later));
+		longest = Max(longest, Max(rounds[i].gap_us, rounds[i].later_gap_us));
 		lost += rounds[i].lost;
 	}
 	*passed = lost == 0 && (max_gap == 0 || longest <= max_gap);
-	return psprintf("Writes stood still for %s at most%s, %s lost", drill_duration(longest),
-					max_gap == 0 ? "" : psprintf(" (the limit is %s)", drill_duration(max_gap)),
+	return psprintf("Writes stood still for %s at most%s, %s lost", drill_format_duration(longest),
+					max_gap == 0 ? "" : psprintf(" (the limit is %s)", drill_format_duration(max_gap)),
 					lost == 0 ? "no acknowledged row is" :
 					psprintf(INT64_FORMAT " acknowledged rows are", lost));
 }
 
-static const char *const table_made[] = {
+static const char *const create_schema_statements[] = {
 	"SET client_min_messages = warning",
 	"BEGIN",
 	"DROP SCHEMA IF EXISTS " DRILL_SCHEMA " CASCADE",
@@ -394,7 +394,7 @@ static const char *const table_made[] = {
 	"COMMIT",
 	NULL
 };
-static const char *const table_dropped[] = {
+static const char *const drop_schema_statements[] = {
 	"SET client_min_messages = warning",
 	"DROP SCHEMA IF EXISTS " DRILL_SCHEMA " CASCADE",
 	NULL
@@ -405,7 +405,7 @@ run_statements(PGconn *leader, const char *const *statements)
 {
 	for (int i = 0; statements[i] != NULL; i++)
 	{
-		if (!query_command(leader, statements[i], 0, NULL, ANSWER_MS))
+		if (!query_command(leader, statements[i], 0, NULL, QUERY_TIMEOUT_MS))
 			return false;
 	}
 	return true;
@@ -413,7 +413,7 @@ run_statements(PGconn *leader, const char *const *statements)
 
 /* Whoever leads now.  What cannot be removed is named. */
 static bool
-drop_table(const Survey *known)
+drop_drill_schema(const Survey *known)
 {
 	int64		give_up_at = monotonic_ms() + CLEAN_UP_SECONDS * 1000;
 	bool		done = false;
@@ -423,7 +423,7 @@ drop_table(const Survey *known)
 		Survey	   *survey = survey_repeat(known);
 
 		done = survey->leader != NULL && survey->leader->endpoint != NULL &&
-			run_statements(survey->leader->endpoint->conn, table_dropped);
+			run_statements(survey->leader->endpoint->conn, drop_schema_statements);
 		survey_free(survey);
 		if (!done)
 			sleep_ms(RETRY_MS);
@@ -441,7 +441,7 @@ drop_table(const Survey *known)
  * and waited for, and the table goes.
  */
 static bool
-clean_up(Drill *drill, bool done)
+clean_up_after_drill(Drill *drill, bool done)
 {
 	bool		was_interrupted = interrupted();
 
@@ -449,44 +449,44 @@ clean_up(Drill *drill, bool done)
 	if (was_interrupted)
 		fprintf(stderr, "interrupted: waiting until every member is healthy\n");
 	if (!done)
-		done = drill_wait_until_whole(drill);
-	done &= drop_table(drill->known);
+		done = drill_wait_until_healthy(drill);
+	done &= drop_drill_schema(drill->initial_survey);
 	CancelRequested |= was_interrupted;
 	return done;
 }
 
 static int
-run(const Options *options, const Survey *survey, int report)
+run_drill(const Options *options, const Survey *survey, int report)
 {
-	Drill		drill = {.known = survey, .wait_seconds = options->wait_seconds, .next_id = 1};
+	Drill		drill = {.initial_survey = survey, .wait_seconds = options->wait_seconds, .next_id = 1};
 	int			count = options->fault_count * options->rounds;
 	DrillRound *rounds = pg_malloc0(sizeof(DrillRound) * count);
-	int64		begun_at = wall_us();
+	int64		begun_at = wall_clock_us();
 	bool		done = true;
 	bool		passed;
 	char	   *verdict;
 
-	if (!run_statements(survey->leader->endpoint->conn, table_made))
+	if (!run_statements(survey->leader->endpoint->conn, create_schema_statements))
 		return EXIT_DEGRADED;
 	for (int i = 0; i < count && done; i++)
 	{
-		done = drill_round(&drill, options->faults[i % options->fault_count], &rounds[i]);
+		done = drill_run_round(&drill, options->faults[i % options->fault_count], &rounds[i]);
 		if (done)
 			print_round(&rounds[i], i + 1, count);
 	}
-	if (!clean_up(&drill, done) || !done)
+	if (!clean_up_after_drill(&drill, done) || !done)
 		return interrupted() ? EXIT_INTERRUPTED : EXIT_DEGRADED;
-	verdict = find_verdict(rounds, count, options->max_gap, &passed);
+	verdict = summarize_rounds(rounds, count, options->max_gap_us, &passed);
 	printf("%s: %s\n", passed ? "passed" : "NOT PASSED", verdict);
 	if (report >= 0)
 	{
 		DrillReport page = {
-			.known = survey, .rounds = rounds, .count = count, .passed = passed, .verdict = verdict,
+			.initial_survey = survey, .rounds = rounds, .count = count, .passed = passed, .summary = verdict,
 			.role = PQuser(survey->leader->endpoint->conn), .database = PQdb(survey->leader->endpoint->conn),
-			.begun_at = begun_at, .ended_at = wall_us()
+			.started_at = begun_at, .ended_at = wall_clock_us()
 		};
 
-		passed &= write_report(report, options->report, drill_report(&page));
+		passed &= write_report_file(report, options->report, drill_render_html_report(&page));
 	}
 	return passed ? EXIT_FINE : EXIT_DEGRADED;
 }
@@ -505,9 +505,9 @@ cmd_drill(int argc, char **argv)
 	int			code;
 	const Option known[] = {
 		COMMON_OPTIONS(&options.common),
-		CUSTOM_OPTION("fault", 0, take_faults, &options),
-		CUSTOM_OPTION("rounds", 0, take_rounds, &options.rounds),
-		CUSTOM_OPTION("max-gap", 0, take_max_gap, &options.max_gap),
+		CUSTOM_OPTION("fault", 0, parse_fault_option, &options),
+		CUSTOM_OPTION("rounds", 0, parse_rounds_option, &options.rounds),
+		CUSTOM_OPTION("max-gap", 0, parse_max_gap_option, &options.max_gap_us),
 		TEXT("report", 0, &options.report),
 		SECONDS("wait", 0, &options.wait_seconds),
 		FLAG("yes", 'y', &options.yes),
@@ -516,13 +516,13 @@ cmd_drill(int argc, char **argv)
 
 	read_options(argc, argv, known, help, 0);
 	leader = survey_connect_leader_or_exit(&survey, &options.common, 0);
-	if (!cluster_is_whole(survey) || !members_allow(&options, survey) ||
-		!nobody_subscribes(leader) || !nobody_drills(leader))
+	if (!check_cluster_is_healthy(survey) || !check_all_members_allow_drill(&options, survey) ||
+		!check_no_all_tables_publication(leader) || !check_no_other_drill(leader))
 		return EXIT_DEGRADED;
-	if (!is_confirmed(&options, survey) ||
-		(options.report != NULL && (report = open_report(options.report, &made)) < 0))
+	if (!confirm_drill(&options, survey) ||
+		(options.report != NULL && (report = open_report_file(options.report, &made)) < 0))
 		return EXIT_DEGRADED;
-	code = run(&options, survey, report);
+	code = run_drill(&options, survey, report);
 
 	/* An empty page would be no report. */
 	if (made && lseek(report, 0, SEEK_CUR) == 0)

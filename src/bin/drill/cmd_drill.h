@@ -29,17 +29,17 @@ extern const char *const drill_fault_names[DRILL_FAULTS];
 /* ---- the client that writes: cmd_drill_writer.c ------------------------------------------- */
 
 /* boottime_us(), of which times are subtracted here. */
-extern int64 drill_now(void);
+extern int64 drill_now_us(void);
 
 /* A server that ends says so, which is no business of whoever rehearses that. */
 extern void drill_ignore_notice(void *arg, const char *message);
 
-/* One row that was acknowledged; times are those of drill_now(). */
+/* One row that was acknowledged; times are those of drill_now_us(). */
 typedef struct DrillAck
 {
 	int64		at;
 	int64		id;
-	int			host;			/* index into the survey's members */
+	int			member_index;			/* index into the survey's members */
 } DrillAck;
 
 #define DRILL_ACKS_MAX	120000	/* ten minutes; then nothing is written until the next round */
@@ -73,24 +73,24 @@ typedef struct DrillVictim
 	const char *name;
 	const char *address;		/* for people */
 	bool		down;			/* it was killed, and has to be started */
-	bool		told;			/* who has to do it */
-	int64		since;			/* boottime_us() */
+	bool		operator_warned;			/* who has to do it */
+	int64		fault_at;			/* boottime_us() */
 	LocalServer server;			/* directory: NULL = it is not on this host, or not ours to start */
 	char	   *unit;			/* of systemd; NULL = none */
 	bool		unit_restarts;	/* by itself */
 	bool		supervised;		/* its postmaster had a parent that may start another */
 	pid_t		postmaster;
-	int			segment;		/* its System V shared memory */
+	int			shmid;		/* its System V shared memory */
 } DrillVictim;
 
 /* Before it is hit: who could start it again. */
-extern void drill_victim_look(DrillVictim *victim, const Member *leader);
+extern void drill_victim_inspect(DrillVictim *victim, const Member *leader);
 
 /*
  * Called again and again while it is away: starts it, or says who has to.  heard: by the others,
  * to whom somebody speaks for it while it is rewound.
  */
-extern void drill_victim_step(DrillVictim *victim, bool heard);
+extern void drill_victim_try_restart(DrillVictim *victim, bool heard);
 
 /* ---- one round: cmd_drill_round.c --------------------------------------------------------- */
 
@@ -98,7 +98,7 @@ extern void drill_victim_step(DrillVictim *victim, bool heard);
 typedef struct DrillPhase
 {
 	const char *name;
-	int64		length;			/* microseconds */
+	int64		duration_us;			/* microseconds */
 } DrillPhase;
 
 #define DRILL_PHASES_MAX 5
@@ -106,56 +106,56 @@ typedef struct DrillPhase
 typedef struct DrillRound
 {
 	DrillFault	fault;
-	char	   *old;			/* leader that was hit */
-	char	   *new;			/* who took over */
+	char	   *old_leader;			/* leader that was hit */
+	char	   *new_leader;			/* who took over */
 	int64		at;				/* microseconds since 1970 */
-	int64		gap;			/* microseconds without an acknowledged write, in the change */
-	int64		later;			/* the longest time without one after that */
-	int64		back;			/* from the fault until the old leader was whole again */
+	int64		gap_us;			/* microseconds without an acknowledged write, in the change */
+	int64		later_gap_us;			/* the longest time without one after that */
+	int64		recovery_us;			/* from the fault until the old leader was whole again */
 	int64		rows;			/* acknowledged */
 	int64		unknown;
 	int64		lost;			/* acknowledged, and not there */
 	DrillPhase	phases[DRILL_PHASES_MAX];
 	int			phase_count;
-	DrillAck   *shown;			/* acks around the gap; times since its begin */
-	int			shown_count;
+	DrillAck   *plotted_acks;			/* acks around the gap; times since its begin */
+	int			plotted_count;
 } DrillRound;
 
 typedef struct Drill
 {
-	const Survey *known;		/* the cluster as it was at the start */
+	const Survey *initial_survey;		/* the cluster as it was at the start */
 	int			wait_seconds;	/* for a member to be back */
 	DrillWriter writer;
 	DrillVictim victim;
 	int64		next_id;
-	int64		present;		/* rows in the table at the end of the last round */
+	int64		table_rows;		/* rows in the table at the end of the last round */
 } Drill;
 
 /* False: it was interrupted, or failed with a message. */
-extern bool drill_round(Drill *drill, DrillFault fault, DrillRound *round);
+extern bool drill_run_round(Drill *drill, DrillFault fault, DrillRound *round);
 
 /* Waits until every member is whole, and starts the one that was killed. */
-extern bool drill_wait_until_whole(Drill *drill);
+extern bool drill_wait_until_healthy(Drill *drill);
 
 /* ---- the report: cmd_drill_report.c -------------------------------------------------------- */
 
 typedef struct DrillReport
 {
-	const Survey *known;
+	const Survey *initial_survey;
 	const DrillRound *rounds;
 	int			count;
 	bool		passed;
-	const char *verdict;
+	const char *summary;
 	const char *role;			/* that asked for it */
 	const char *database;		/* where it wrote */
-	int64		begun_at;		/* microseconds since 1970 */
+	int64		started_at;		/* microseconds since 1970 */
 	int64		ended_at;
 } DrillReport;
 
 /* Times for people: 83 ms, 2.1 s, 3 min. */
-extern char *drill_duration(int64 us);
+extern char *drill_format_duration(int64 us);
 
 /* The whole page, as text. */
-extern char *drill_report(const DrillReport *report);
+extern char *drill_render_html_report(const DrillReport *report);
 
 #endif							/* PGQ_CMD_DRILL_H */

@@ -4,7 +4,7 @@
  *
  * It needs nothing from elsewhere, and runs nothing, so that it can be attached to an audit and
  * read years later.  What a picture shows stands in a list below it as well.  Every text that comes
- * from the cluster goes through add_text().
+ * from the cluster goes through append_html_escaped().
  */
 #include "cmd_drill.h"
 
@@ -18,20 +18,20 @@
 	"</tr></thead>\n<tbody role=\"rowgroup\">\n"
 #define TABLE_END		"</tbody>\n</table>\n"
 
-#define NAME_SHOWN		14		/* characters of a name in a picture */
-#define APART			0.5		/* percent of the width: rows that are nearer are one mark */
+#define LABEL_NAME_LENGTH		14		/* characters of a name in a picture */
+#define MERGE_DISTANCE_PERCENT			0.5		/* percent of the width: rows that are nearer are one mark */
 
-static const char head[] =
+static const char html_head[] =
 "<!DOCTYPE html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n"
 "<meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n"
 "<meta http-equiv=\"Content-Security-Policy\" content=\"default-src 'none'; style-src 'unsafe-inline'\">\n";
 
-static const char style[] = "<style>\n" PAGE_STYLE "</style>\n";
+static const char html_style[] = "<style>\n" PAGE_STYLE "</style>\n";
 
 /* ---- text ------------------------------------------------------------------------------------ */
 
 char *
-drill_duration(int64 us)
+drill_format_duration(int64 us)
 {
 	if (us < 1000000)
 		return psprintf(INT64_FORMAT " ms", (us + 500) / 1000);
@@ -42,7 +42,7 @@ drill_duration(int64 us)
 
 /* Whatever it holds, it stays text: in elements and between quotes. */
 static void
-add_text(PQExpBuffer page, const char *text)
+append_html_escaped(PQExpBuffer page, const char *text)
 {
 	for (; text != NULL && *text != '\0'; text++)
 	{
@@ -54,7 +54,7 @@ add_text(PQExpBuffer page, const char *text)
 }
 
 static void
-add_time(PQExpBuffer page, int64 wall_us)
+append_utc_time(PQExpBuffer page, int64 wall_us)
 {
 	time_t		seconds = (time_t) (wall_us / 1000000);
 	struct tm	parts;
@@ -65,10 +65,10 @@ add_time(PQExpBuffer page, int64 wall_us)
 }
 
 static void
-add_cell(PQExpBuffer page, const char *column, const char *text)
+append_table_cell(PQExpBuffer page, const char *column, const char *text)
 {
 	appendPQExpBuffer(page, "<td role=\"cell\" data-name=\"%s\">", column);
-	add_text(page, text);
+	append_html_escaped(page, text);
 	appendPQExpBufferStr(page, "</td>");
 }
 
@@ -76,13 +76,13 @@ add_cell(PQExpBuffer page, const char *column, const char *text)
 
 /* Percent of the width: a third of the gap is shown on both sides of it. */
 static double
-place_of(const DrillRound *round, int64 at)
+time_to_x_percent(const DrillRound *round, int64 at)
 {
-	return 20 + 60.0 * at / Max(round->gap, 1);
+	return 20 + 60.0 * at / Max(round->gap_us, 1);
 }
 
 static void
-add_box(PQExpBuffer page, const char *class, double from, double to, int y, int height)
+append_svg_rect(PQExpBuffer page, const char *class, double from, double to, int y, int height)
 {
 	appendPQExpBuffer(page, "<rect class=\"%s\" x=\"%.2f%%\" width=\"%.2f%%\" y=\"%d\" height=\"%d\"/>",
 					  class, from, Max(to - from, 0.25), y, height);
@@ -90,87 +90,87 @@ add_box(PQExpBuffer page, const char *class, double from, double to, int y, int 
 
 /* A mark for each row that was acknowledged, or for several that are next to each other. */
 static void
-add_rows(PQExpBuffer page, const DrillRound *round)
+append_ack_marks(PQExpBuffer page, const DrillRound *round)
 {
 	double		from = 0;
 	double		to = -1;
 
-	for (int i = 0; i <= round->shown_count; i++)
+	for (int i = 0; i <= round->plotted_count; i++)
 	{
-		double		next = i < round->shown_count ? place_of(round, round->shown[i].at) : 1000;
+		double		next = i < round->plotted_count ? time_to_x_percent(round, round->plotted_acks[i].at) : 1000;
 
-		if (to >= 0 && next - to > APART)
-			add_box(page, to <= 20.01 ? "old" : "new", from, to, 22, 22);
-		if (to < 0 || next - to > APART)
+		if (to >= 0 && next - to > MERGE_DISTANCE_PERCENT)
+			append_svg_rect(page, to <= 20.01 ? "old" : "new", from, to, 22, 22);
+		if (to < 0 || next - to > MERGE_DISTANCE_PERCENT)
 			from = next;
 		to = next;
 	}
 }
 
 static void
-add_label(PQExpBuffer page, const char *x, const char *anchor, int y, const char *text)
+append_svg_label(PQExpBuffer page, const char *x, const char *anchor, int y, const char *text)
 {
 	appendPQExpBuffer(page, "<text x=\"%s\" y=\"%d\" text-anchor=\"%s\">", x, y, anchor);
-	add_text(page, text);
+	append_html_escaped(page, text);
 	appendPQExpBufferStr(page, "</text>");
 }
 
 static char *
-short_name(const char *name)
+truncate_name(const char *name)
 {
-	return strlen(name) <= NAME_SHOWN ? pg_strdup(name) : psprintf("%.*s…", NAME_SHOWN, name);
+	return strlen(name) <= LABEL_NAME_LENGTH ? pg_strdup(name) : psprintf("%.*s…", LABEL_NAME_LENGTH, name);
 }
 
 static void
-add_picture(PQExpBuffer page, const DrillRound *round)
+append_round_chart(PQExpBuffer page, const DrillRound *round)
 {
 	int64		at = 0;
 
 	appendPQExpBufferStr(page, "<svg role=\"img\" aria-label=\"");
-	add_text(page, psprintf("Rows are acknowledged by %s, then none for %s, then by %s.", round->old,
-							drill_duration(round->gap), round->new));
+	append_html_escaped(page, psprintf("Rows are acknowledged by %s, then none for %s, then by %s.", round->old_leader,
+							drill_format_duration(round->gap_us), round->new_leader));
 	appendPQExpBufferStr(page, "\">");
-	add_label(page, "0", "start", 14, psprintf("rows to %s", short_name(round->old)));
-	add_label(page, "100%", "end", 14, psprintf("rows to %s", short_name(round->new)));
-	add_box(page, "gap", 20, 80, 32, 2);
-	add_rows(page, round);
+	append_svg_label(page, "0", "start", 14, psprintf("rows to %s", truncate_name(round->old_leader)));
+	append_svg_label(page, "100%", "end", 14, psprintf("rows to %s", truncate_name(round->new_leader)));
+	append_svg_rect(page, "gap", 20, 80, 32, 2);
+	append_ack_marks(page, round);
 	for (int i = 0; i < round->phase_count; i++)
 	{
-		add_box(page, psprintf("c c%d", i), place_of(round, at),
-				place_of(round, at + round->phases[i].length), 56, 22);
-		at += round->phases[i].length;
+		append_svg_rect(page, psprintf("c c%d", i), time_to_x_percent(round, at),
+				time_to_x_percent(round, at + round->phases[i].duration_us), 56, 22);
+		at += round->phases[i].duration_us;
 	}
-	add_label(page, "20%", "middle", 100, "0");
-	add_label(page, "80%", "middle", 100, drill_duration(round->gap));
+	append_svg_label(page, "20%", "middle", 100, "0");
+	append_svg_label(page, "80%", "middle", 100, drill_format_duration(round->gap_us));
 	appendPQExpBufferStr(page, "</svg>\n");
 }
 
 /* ---- the parts of the page ------------------------------------------------------------------ */
 
 static void
-add_head(PQExpBuffer page, const DrillReport *report)
+append_page_header(PQExpBuffer page, const DrillReport *report)
 {
 	const char *word = report->passed ? "passed" : "not passed";
 
-	appendPQExpBufferStr(page, head);
+	appendPQExpBufferStr(page, html_head);
 	appendPQExpBuffer(page, "<title>Failover drill: %s</title>\n%s</head>\n<body>\n<main>\n", word,
-					  style);
+					  html_style);
 	appendPQExpBuffer(page, "<header>\n<h1>Failover drill: <span class=\"%s\">%s</span></h1>\n<p>",
 					  report->passed ? "ok" : "error", word);
-	add_text(page, report->verdict);
+	append_html_escaped(page, report->summary);
 	appendPQExpBufferStr(page, ".</p>\n<p class=\"quiet\">");
-	add_time(page, report->begun_at);
+	append_utc_time(page, report->started_at);
 	appendPQExpBufferStr(page, " to ");
-	add_time(page, report->ended_at);
+	append_utc_time(page, report->ended_at);
 	appendPQExpBufferStr(page, " UTC, by role ");
-	add_text(page, report->role);
+	append_html_escaped(page, report->role);
 	appendPQExpBufferStr(page, " in database ");
-	add_text(page, report->database);
+	append_html_escaped(page, report->database);
 	appendPQExpBufferStr(page, ", with pg_quorum " PGQ_VERSION "</p>\n</header>\n");
 }
 
 static void
-add_summary(PQExpBuffer page, const DrillReport *report)
+append_summary_table(PQExpBuffer page, const DrillReport *report)
 {
 	appendPQExpBufferStr(page, "<section aria-labelledby=\"rounds\">\n<h2 id=\"rounds\">Rounds</h2>\n"
 						 TABLE(COLUMN("Round") COLUMN("Fault") COLUMN("Leader") COLUMN("Next leader")
@@ -181,51 +181,51 @@ add_summary(PQExpBuffer page, const DrillReport *report)
 
 		appendPQExpBuffer(page, "<tr role=\"row\"><th scope=\"row\" role=\"rowheader\"><a href=\"#r%d\">%d</a></th>",
 						  i + 1, i + 1);
-		add_cell(page, "Fault", drill_fault_names[round->fault]);
-		add_cell(page, "Leader", round->old);
-		add_cell(page, "Next leader", round->new);
-		add_cell(page, "No write for", drill_duration(round->gap));
-		add_cell(page, "Lost rows", psprintf(INT64_FORMAT, round->lost));
-		add_cell(page, "Back after", drill_duration(round->back));
+		append_table_cell(page, "Fault", drill_fault_names[round->fault]);
+		append_table_cell(page, "Leader", round->old_leader);
+		append_table_cell(page, "Next leader", round->new_leader);
+		append_table_cell(page, "No write for", drill_format_duration(round->gap_us));
+		append_table_cell(page, "Lost rows", psprintf(INT64_FORMAT, round->lost));
+		append_table_cell(page, "Back after", drill_format_duration(round->recovery_us));
 		appendPQExpBufferStr(page, "</tr>\n");
 	}
 	appendPQExpBufferStr(page, TABLE_END "</section>\n");
 }
 
 static void
-add_round(PQExpBuffer page, const DrillRound *round, int number)
+append_round_section(PQExpBuffer page, const DrillRound *round, int number)
 {
 	static const char *const words[DRILL_FAULTS] = {"hands over", "is killed", "is frozen"};
 	int64		since = 0;		/* the fault, as the axis of the picture */
 
 	appendPQExpBuffer(page, "<section aria-labelledby=\"r%d\">\n<h2 id=\"r%d\">Round %d: ", number,
 					  number, number);
-	add_text(page, psprintf("%s %s", round->old, words[round->fault]));
+	append_html_escaped(page, psprintf("%s %s", round->old_leader, words[round->fault]));
 	appendPQExpBuffer(page, "</h2>\n<p>No write was acknowledged for <strong>%s</strong>. Then ",
-					  drill_duration(round->gap));
-	add_text(page, round->new);
+					  drill_format_duration(round->gap_us));
+	append_html_escaped(page, round->new_leader);
 	appendPQExpBufferStr(page, " served.</p>\n");
-	add_picture(page, round);
+	append_round_chart(page, round);
 	appendPQExpBufferStr(page, "<ol>");
 	for (int i = 0; i < round->phase_count; i++)
 	{
-		since += round->phases[i].length;
+		since += round->phases[i].duration_us;
 		appendPQExpBuffer(page, "<li class=\"c%d\">%s <span class=\"quiet\">after %s</span></li>", i,
-						  round->phases[i].name, drill_duration(since));
+						  round->phases[i].name, drill_format_duration(since));
 	}
 	appendPQExpBufferStr(page, "</ol>\n<p class=\"quiet\">");
-	add_time(page, round->at);
+	append_utc_time(page, round->at);
 	appendPQExpBuffer(page, " UTC. " INT64_FORMAT " rows were acknowledged, %s lost. ", round->rows,
 					  round->lost == 0 ? "none is" : psprintf(INT64_FORMAT " are", round->lost));
-	add_text(page, round->old);
-	appendPQExpBuffer(page, " was back after %s.", drill_duration(round->back));
-	if (round->later > round->gap)
-		appendPQExpBuffer(page, " Later writes stood still for %s.", drill_duration(round->later));
+	append_html_escaped(page, round->old_leader);
+	appendPQExpBuffer(page, " was back after %s.", drill_format_duration(round->recovery_us));
+	if (round->later_gap_us > round->gap_us)
+		appendPQExpBuffer(page, " Later writes stood still for %s.", drill_format_duration(round->later_gap_us));
 	appendPQExpBufferStr(page, "</p>\n</section>\n");
 }
 
 static void
-add_members(PQExpBuffer page, const Survey *known)
+append_members_table(PQExpBuffer page, const Survey *known)
 {
 	appendPQExpBufferStr(page, "<section aria-labelledby=\"members\">\n<h2 id=\"members\">Members</h2>\n"
 						 TABLE(COLUMN("Name") COLUMN("Kind") COLUMN("Host") COLUMN("PostgreSQL")));
@@ -234,26 +234,26 @@ add_members(PQExpBuffer page, const Survey *known)
 		const Member *member = &known->members[i];
 
 		appendPQExpBufferStr(page, "<tr role=\"row\"><th scope=\"row\" role=\"rowheader\">");
-		add_text(page, member->name);
+		append_html_escaped(page, member->name);
 		appendPQExpBufferStr(page, "</th>");
-		add_cell(page, "Kind", member->kind);
-		add_cell(page, "Host", member->host);
-		add_cell(page, "PostgreSQL", member->endpoint != NULL ? member_status_field(member, "version") : "none");
+		append_table_cell(page, "Kind", member->kind);
+		append_table_cell(page, "Host", member->host);
+		append_table_cell(page, "PostgreSQL", member->endpoint != NULL ? member_status_field(member, "version") : "none");
 		appendPQExpBufferStr(page, "</tr>\n");
 	}
 	appendPQExpBufferStr(page, TABLE_END "</section>\n");
 }
 
 char *
-drill_report(const DrillReport *report)
+drill_render_html_report(const DrillReport *report)
 {
 	PQExpBuffer page = createPQExpBuffer();
 
-	add_head(page, report);
-	add_summary(page, report);
+	append_page_header(page, report);
+	append_summary_table(page, report);
 	for (int i = 0; i < report->count; i++)
-		add_round(page, &report->rounds[i], i + 1);
-	add_members(page, report->known);
+		append_round_section(page, &report->rounds[i], i + 1);
+	append_members_table(page, report->initial_survey);
 	appendPQExpBuffer(page, "<section aria-labelledby=\"how\">\n<h2 id=\"how\">How it was measured</h2>\n"
 					  "<p>One client wrote up to %d rows a second, each in a transaction of its own. It noted "
 					  "every acknowledgement. After each round the table was read, and compared with that "

@@ -12,29 +12,29 @@
 
 #include "bin/cluster/survey.h"
 
-#define SETTLE_ROWS		100		/* written before the fault */
-#define SETTLE_US		(20 * INT64CONST(1000000))
-#define TAKE_OVER_US	(120 * INT64CONST(1000000))	/* beyond what the fault itself may take */
-#define SLACK_US		500000	/* events of the new leader may seem to be earlier than the fault */
-#define ANSWER_MS		20000
-#define LOOK_MS			200
-#define AFTER_MS		300		/* rows go on for so long when everybody is whole */
+#define WARMUP_ROWS		100		/* written before the fault */
+#define WARMUP_TIMEOUT_US		(20 * INT64CONST(1000000))
+#define FAILOVER_TIMEOUT_US	(120 * INT64CONST(1000000))	/* beyond what the fault itself may take */
+#define HISTORY_MARGIN_US		500000	/* events of the new leader may seem to be earlier than the fault */
+#define QUERY_TIMEOUT_MS		20000
+#define POLL_INTERVAL_MS			200
+#define TRAILING_WRITES_MS		300		/* rows go on for so long when everybody is whole */
 
 const char *const drill_fault_names[DRILL_FAULTS] = {"switchover", "kill", "freeze"};
 
 /* ---- rows ---------------------------------------------------------------------------------- */
 
 static bool
-wait_for_rows(const DrillLog *log)
+wait_for_warmup_rows(const DrillLog *log)
 {
-	int64		give_up_at = drill_now() + SETTLE_US;
+	int64		give_up_at = drill_now_us() + WARMUP_TIMEOUT_US;
 
-	while (drill_log_count(log) < SETTLE_ROWS && !interrupted())
+	while (drill_log_count(log) < WARMUP_ROWS && !interrupted())
 	{
-		if (drill_now() > give_up_at)
+		if (drill_now_us() > give_up_at)
 		{
 			pg_log_error("only %d rows were written within %d s", drill_log_count(log),
-						 (int) (SETTLE_US / 1000000));
+						 (int) (WARMUP_TIMEOUT_US / 1000000));
 			pg_log_error_detail("%d were refused, %d had no answer.", log->refused, log->unknown);
 			pg_log_error_hint("See the log of the leader.");
 			return false;
@@ -46,12 +46,12 @@ wait_for_rows(const DrillLog *log)
 
 /* The first row that another server than the one before acknowledged after the fault; 0 = none. */
 static int
-first_of_another(const DrillLog *log, int64 fault_at)
+first_ack_from_new_leader(const DrillLog *log, int64 fault_at)
 {
 	int			count = drill_log_count(log);
 
 	for (int i = 1; i < count; i++)
-		if (log->acks[i].at > fault_at && log->acks[i].host != log->acks[i - 1].host)
+		if (log->acks[i].at > fault_at && log->acks[i].member_index != log->acks[i - 1].member_index)
 			return i;
 	return 0;
 }
@@ -63,7 +63,7 @@ first_of_another(const DrillLog *log, int64 fault_at)
  * reason to wait less for the next leader.
  */
 static bool
-is_refused(PGconn *conn)
+fault_was_rejected(PGconn *conn)
 {
 	PGresult   *result;
 	bool		refused = false;
@@ -85,30 +85,30 @@ is_refused(PGconn *conn)
 }
 
 static bool
-strike(Drill *drill, DrillFault fault, const Member *leader, int64 *fault_at)
+inject_fault_and_await_failover(Drill *drill, DrillFault fault, const Member *leader, int64 *fault_at)
 {
 	const DrillLog *log = drill->writer.log;
 	PGconn	   *conn = leader->endpoint->conn;
 	const char *values[] = {drill_fault_names[fault]};
 
 	PQsetNoticeProcessor(conn, drill_ignore_notice, NULL);
-	drill->victim.since = *fault_at = drill_now();
+	drill->victim.fault_at = *fault_at = drill_now_us();
 	if (!PQsendQueryParams(conn, "SELECT quorum.drill($1)", 1, NULL, values, NULL, NULL, 0))
 		return refuse("could not send a statement: %s", NULL, PQerrorMessage(conn));
 	drill->victim.down = fault == DRILL_KILL;
-	while (first_of_another(log, *fault_at) == 0)
+	while (first_ack_from_new_leader(log, *fault_at) == 0)
 	{
-		if (is_refused(conn))
+		if (fault_was_rejected(conn))
 		{
 			drill->victim.down = false;
 			return false;
 		}
 		if (interrupted())
 			return false;
-		if (drill_now() > *fault_at + TAKE_OVER_US)
+		if (drill_now_us() > *fault_at + FAILOVER_TIMEOUT_US)
 			return refuse("no member has taken over from \"%s\" within %d s",
 						  psprintf("See \"%s\" and \"%s\".", command_line_for_hint("status"), command_line_for_hint("check")),
-						  leader->name, (int) (TAKE_OVER_US / 1000000));
+						  leader->name, (int) (FAILOVER_TIMEOUT_US / 1000000));
 		sleep_ms(5);
 	}
 	return true;
@@ -117,7 +117,7 @@ strike(Drill *drill, DrillFault fault, const Member *leader, int64 *fault_at)
 /* ---- until everybody is whole --------------------------------------------------------------- */
 
 static bool
-is_whole(const Survey *survey, const char *old)
+cluster_has_recovered(const Survey *survey, const char *old)
 {
 	const Member *member = old != NULL ? survey_find_member(survey, old) : NULL;
 
@@ -127,7 +127,7 @@ is_whole(const Survey *survey, const char *old)
 }
 
 static void
-report_not_whole(const Survey *survey, int seconds)
+report_cluster_unhealthy(const Survey *survey, int seconds)
 {
 	pg_log_error("the cluster is not healthy after %d s", seconds);
 	for (int i = 0; i < survey->problem_count; i++)
@@ -136,28 +136,28 @@ report_not_whole(const Survey *survey, int seconds)
 }
 
 bool
-drill_wait_until_whole(Drill *drill)
+drill_wait_until_healthy(Drill *drill)
 {
-	int64		give_up_at = drill_now() + drill->wait_seconds * INT64CONST(1000000);
+	int64		give_up_at = drill_now_us() + drill->wait_seconds * INT64CONST(1000000);
 
 	while (!interrupted())
 	{
-		Survey	   *survey = survey_repeat(drill->known);
+		Survey	   *survey = survey_repeat(drill->initial_survey);
 		const Member *old = drill->victim.name != NULL ?
 			survey_find_member(survey, drill->victim.name) : NULL;
-		bool		whole = is_whole(survey, drill->victim.name);
-		bool		late = drill_now() > give_up_at;
+		bool		whole = cluster_has_recovered(survey, drill->victim.name);
+		bool		late = drill_now_us() > give_up_at;
 
 		if (!whole && late && !interrupted())
-			report_not_whole(survey, drill->wait_seconds);
+			report_cluster_unhealthy(survey, drill->wait_seconds);
 		if (!whole && !late)
-			drill_victim_step(&drill->victim, old != NULL && old->reachable);
+			drill_victim_try_restart(&drill->victim, old != NULL && old->reachable);
 		survey_free(survey);
 		if (whole)
 			drill->victim.down = false;
 		if (whole || late)
 			return whole;
-		sleep_ms(LOOK_MS);
+		sleep_ms(POLL_INTERVAL_MS);
 	}
 	return false;
 }
@@ -166,23 +166,23 @@ drill_wait_until_whole(Drill *drill)
 
 /* The change of the leader, and whatever held up writes after it. */
 static void
-measure_gap(DrillRound *round, const DrillLog *log, int64 fault_at)
+measure_write_gap(DrillRound *round, const DrillLog *log, int64 fault_at)
 {
-	int			first = first_of_another(log, fault_at);
+	int			first = first_ack_from_new_leader(log, fault_at);
 	int			count = drill_log_count(log);
 	int64		begin = log->acks[first - 1].at;
 
-	round->gap = log->acks[first].at - begin;
+	round->gap_us = log->acks[first].at - begin;
 	for (int i = first + 1; i < count; i++)
-		round->later = Max(round->later, log->acks[i].at - log->acks[i - 1].at);
-	round->shown = pg_malloc(sizeof(DrillAck) * count);
+		round->later_gap_us = Max(round->later_gap_us, log->acks[i].at - log->acks[i - 1].at);
+	round->plotted_acks = pg_malloc(sizeof(DrillAck) * count);
 	for (int i = 0; i < count; i++)
 	{
 		DrillAck	ack = log->acks[i];
 
 		ack.at -= begin;
-		if (ack.at >= -round->gap / 3 && ack.at <= round->gap + round->gap / 3)
-			round->shown[round->shown_count++] = ack;
+		if (ack.at >= -round->gap_us / 3 && ack.at <= round->gap_us + round->gap_us / 3)
+			round->plotted_acks[round->plotted_count++] = ack;
 	}
 	round->rows = count;
 	round->unknown = log->unknown;
@@ -190,7 +190,7 @@ measure_gap(DrillRound *round, const DrillLog *log, int64 fault_at)
 
 /* When an event was, after the begin of the gap; -1 = it is not in the history. */
 static int64
-event_at(const PGresult *rows, int64 offset, int64 begin, const char *const *names, bool last)
+find_event_time(const PGresult *rows, int64 offset, int64 begin, const char *const *names, bool last)
 {
 	int64		found = -1;
 
@@ -205,14 +205,14 @@ event_at(const PGresult *rows, int64 offset, int64 begin, const char *const *nam
 	return found;
 }
 
-static const char history_question[] =
+static const char history_sql[] =
 "SELECT event, (extract(epoch FROM at) * 1000000)::pg_catalog.int8 AS at,"
 " (extract(epoch FROM pg_catalog.clock_timestamp()) * 1000000)::pg_catalog.int8 AS now"
 " FROM quorum.history WHERE at > pg_catalog.clock_timestamp() - $1::interval ORDER BY at";
 
 /* Each phase ends with an event; the last one with the first row that is acknowledged. */
 static void
-find_phases(DrillRound *round, PGconn *leader, int64 begin)
+split_gap_into_phases(DrillRound *round, PGconn *leader, int64 begin)
 {
 	static const struct
 	{
@@ -225,27 +225,27 @@ find_phases(DrillRound *round, PGconn *leader, int64 begin)
 		{"PostgreSQL is promoted", {"promoted", NULL}, true},
 		{"a majority follows", {"gate_open", NULL}, true},
 	};
-	int64		asked_at = drill_now();
-	const char *values[] = {psprintf(INT64_FORMAT " ms", (asked_at - begin + SLACK_US) / 1000)};
-	PGresult   *rows = query_checked(leader, history_question, 1, values, ANSWER_MS);
+	int64		asked_at = drill_now_us();
+	const char *values[] = {psprintf(INT64_FORMAT " ms", (asked_at - begin + HISTORY_MARGIN_US) / 1000)};
+	PGresult   *rows = query_checked(leader, history_sql, 1, values, QUERY_TIMEOUT_MS);
 	int64		before = 0;
 	int64		offset;
 
 	if (rows == NULL || PQntuples(rows) == 0)
 		return;
-	offset = strtoll(result_field(rows, 0, "now"), NULL, 10) - (asked_at + drill_now()) / 2;
+	offset = strtoll(result_field(rows, 0, "now"), NULL, 10) - (asked_at + drill_now_us()) / 2;
 	for (size_t i = 0; i < lengthof(steps); i++)
 	{
-		int64		at = event_at(rows, offset, begin, steps[i].events, steps[i].last);
+		int64		at = find_event_time(rows, offset, begin, steps[i].events, steps[i].last);
 
 		if (at < 0)
 			continue;
-		at = Min(Max(at, before), round->gap);
+		at = Min(Max(at, before), round->gap_us);
 		round->phases[round->phase_count++] = (DrillPhase) {steps[i].name, at - before};
 		before = at;
 	}
 	round->phases[round->phase_count++] = (DrillPhase) {"the client writes again",
-	round->gap - before};
+	round->gap_us - before};
 	PQclear(rows);
 }
 
@@ -260,22 +260,22 @@ compare_ids(const void *a, const void *b)
 
 /* Rows that were acknowledged in this round, and rows that were there after the last one. */
 static bool
-count_lost(Drill *drill, DrillRound *round, PGconn *leader, int64 first_id)
+count_lost_rows(Drill *drill, DrillRound *round, PGconn *leader, int64 first_id)
 {
 	const DrillLog *log = drill->writer.log;
 	const char *values[] = {psprintf(INT64_FORMAT, first_id)};
 	PGresult   *older = query_checked(leader, "SELECT count(*) FROM " DRILL_SCHEMA ".rows WHERE id < $1",
-								 1, values, ANSWER_MS);
+								 1, values, QUERY_TIMEOUT_MS);
 	PGresult   *rows = older == NULL ? NULL :
-		query_checked(leader, "SELECT id FROM " DRILL_SCHEMA ".rows WHERE id >= $1", 1, values, ANSWER_MS);
+		query_checked(leader, "SELECT id FROM " DRILL_SCHEMA ".rows WHERE id >= $1", 1, values, QUERY_TIMEOUT_MS);
 	int64	   *ids;
 	int64		still;
 
 	if (rows == NULL)
 		return false;
 	still = strtoll(PQgetvalue(older, 0, 0), NULL, 10);
-	round->lost = Max(drill->present - still, 0);
-	drill->present = still + PQntuples(rows);
+	round->lost = Max(drill->table_rows - still, 0);
+	drill->table_rows = still + PQntuples(rows);
 	ids = pg_malloc(sizeof(int64) * (PQntuples(rows) + 1));
 	for (int i = 0; i < PQntuples(rows); i++)
 		ids[i] = strtoll(PQgetvalue(rows, i, 0), NULL, 10);
@@ -290,10 +290,10 @@ count_lost(Drill *drill, DrillRound *round, PGconn *leader, int64 first_id)
 }
 
 static bool
-judge(Drill *drill, DrillRound *round, int64 fault_at)
+evaluate_round(Drill *drill, DrillRound *round, int64 fault_at)
 {
 	const DrillLog *log = drill->writer.log;
-	Survey	   *survey = survey_repeat(drill->known);
+	Survey	   *survey = survey_repeat(drill->initial_survey);
 	bool		done = false;
 
 	if (survey->leader == NULL || survey->leader->endpoint == NULL)
@@ -303,12 +303,12 @@ judge(Drill *drill, DrillRound *round, int64 fault_at)
 		PGconn	   *leader = survey->leader->endpoint->conn;
 		PGresult   *ignored;
 
-		measure_gap(round, log, fault_at);
-		find_phases(round, leader, log->acks[first_of_another(log, fault_at) - 1].at);
-		done = count_lost(drill, round, leader, drill->next_id);
+		measure_write_gap(round, log, fault_at);
+		split_gap_into_phases(round, leader, log->acks[first_ack_from_new_leader(log, fault_at) - 1].at);
+		done = count_lost_rows(drill, round, leader, drill->next_id);
 
 		/* Each term begins with a copy of its first segment: many in one would fill the disk. */
-		ignored = query(leader, "SELECT pg_catalog.pg_switch_wal()", 0, NULL, ANSWER_MS, NULL, NULL);
+		ignored = query(leader, "SELECT pg_catalog.pg_switch_wal()", 0, NULL, QUERY_TIMEOUT_MS, NULL, NULL);
 		PQclear(ignored);
 	}
 	survey_free(survey);
@@ -318,9 +318,9 @@ judge(Drill *drill, DrillRound *round, int64 fault_at)
 /* ---- the round ------------------------------------------------------------------------------ */
 
 bool
-drill_round(Drill *drill, DrillFault fault, DrillRound *round)
+drill_run_round(Drill *drill, DrillFault fault, DrillRound *round)
 {
-	Survey	   *survey = survey_repeat(drill->known);
+	Survey	   *survey = survey_repeat(drill->initial_survey);
 	struct timeval now;
 	int64		fault_at;
 	bool		done;
@@ -333,26 +333,26 @@ drill_round(Drill *drill, DrillFault fault, DrillRound *round)
 		return false;
 	}
 	round->fault = fault;
-	round->old = pg_strdup(survey->leader->name);
-	drill_victim_look(&drill->victim, survey->leader);
+	round->old_leader = pg_strdup(survey->leader->name);
+	drill_victim_inspect(&drill->victim, survey->leader);
 	drill_writer_start(&drill->writer, survey, drill->next_id);
-	done = wait_for_rows(drill->writer.log);
+	done = wait_for_warmup_rows(drill->writer.log);
 	gettimeofday(&now, NULL);
 	round->at = now.tv_sec * INT64CONST(1000000) + now.tv_usec;
-	done = done && strike(drill, fault, survey->leader, &fault_at);
+	done = done && inject_fault_and_await_failover(drill, fault, survey->leader, &fault_at);
 	survey_free(survey);
 	if (done)
 	{
 		const DrillLog *log = drill->writer.log;
-		int			host = log->acks[first_of_another(log, fault_at)].host;
+		int			host = log->acks[first_ack_from_new_leader(log, fault_at)].member_index;
 
-		round->new = pg_strdup(drill->known->members[host].name);
-		done = drill_wait_until_whole(drill);
-		round->back = drill_now() - fault_at;
-		sleep_ms(AFTER_MS);
+		round->new_leader = pg_strdup(drill->initial_survey->members[host].name);
+		done = drill_wait_until_healthy(drill);
+		round->recovery_us = drill_now_us() - fault_at;
+		sleep_ms(TRAILING_WRITES_MS);
 	}
 	drill_writer_stop(&drill->writer);
-	done = done && judge(drill, round, fault_at);
+	done = done && evaluate_round(drill, round, fault_at);
 	drill->next_id = drill->writer.log->next_id;
 	drill_log_free(&drill->writer);
 	return done;

@@ -17,8 +17,8 @@
 #include "bin/base/file_io.h"
 #include "bin/cluster/survey.h"
 
-#define SUPERVISOR_US	(5 * INT64CONST(1000000))	/* it gets that long to start another */
-#define TELL_US			(15 * INT64CONST(1000000))	/* then a person has to do it */
+#define SUPERVISOR_GRACE_US	(5 * INT64CONST(1000000))	/* it gets that long to start another */
+#define WARN_OPERATOR_AFTER_US			(15 * INT64CONST(1000000))	/* then a person has to do it */
 #define PID_LINES		7
 
 /* The lines of postmaster.pid that are needed; false: there are none to be read. */
@@ -40,7 +40,7 @@ read_pid_file(const char *directory, pid_t *postmaster, int *segment)
 
 /* What pg_ctl has redirected the output of the server to; NULL = no file. */
 static char *
-log_of(pid_t postmaster)
+postmaster_log_path(pid_t postmaster)
 {
 	char		path[MAXPGPATH];
 	struct stat of_file;
@@ -54,7 +54,7 @@ log_of(pid_t postmaster)
 
 /* A server of this user, or one that root may start through systemd or Debian's tools. */
 static bool
-is_ours(const LocalServer *server, const char *unit)
+can_start_server(const LocalServer *server, const char *unit)
 {
 	struct stat of_directory;
 
@@ -64,7 +64,7 @@ is_ours(const LocalServer *server, const char *unit)
 }
 
 static bool
-restarts_by_itself(const char *unit)
+unit_restarts_automatically(const char *unit)
 {
 	const char *arguments[] = {"/usr/bin/env", "systemctl", "show", "--property=Restart", "--value",
 	unit, NULL};
@@ -75,7 +75,7 @@ restarts_by_itself(const char *unit)
 }
 
 void
-drill_victim_look(DrillVictim *victim, const Member *leader)
+drill_victim_inspect(DrillVictim *victim, const Member *leader)
 {
 	PGconn	   *conn = leader->endpoint->conn;
 	PGresult   *result = query_checked(conn, "SELECT pg_catalog.current_setting('data_directory')", 0,
@@ -91,22 +91,22 @@ drill_victim_look(DrillVictim *victim, const Member *leader)
 	PQclear(result);
 
 	/* Another host may have the same directory, but not this session below that postmaster. */
-	if (!read_pid_file(server.directory, &victim->postmaster, &victim->segment) ||
+	if (!read_pid_file(server.directory, &victim->postmaster, &victim->shmid) ||
 		process_parent(PQbackendPID(conn)) != victim->postmaster)
 		return;
 	find_config_directory(&server);
 	victim->unit = systemd_unit_of_running_server(&server);
-	if (!is_ours(&server, victim->unit))
+	if (!can_start_server(&server, victim->unit))
 		return;
-	server.log = log_of(victim->postmaster);
+	server.log = postmaster_log_path(victim->postmaster);
 	victim->server = server;
-	victim->unit_restarts = victim->unit != NULL && restarts_by_itself(victim->unit);
+	victim->unit_restarts = victim->unit != NULL && unit_restarts_automatically(victim->unit);
 	victim->supervised = process_parent(victim->postmaster) > 1;
 }
 
 /* Somebody has started it, or is about to: the lock file names another process, or none yet. */
 static bool
-is_started(const DrillVictim *victim)
+new_postmaster_is_running(const DrillVictim *victim)
 {
 	pid_t		postmaster = 0;
 	int			segment;
@@ -117,16 +117,16 @@ is_started(const DrillVictim *victim)
 
 /* A server cannot be started while processes of its former life have its shared memory. */
 static bool
-has_ended(const DrillVictim *victim)
+old_processes_have_exited(const DrillVictim *victim)
 {
 	struct shmid_ds segment;
 
 	return kill(victim->postmaster, 0) != 0 &&
-		(shmctl(victim->segment, IPC_STAT, &segment) != 0 || segment.shm_nattch == 0);
+		(shmctl(victim->shmid, IPC_STAT, &segment) != 0 || segment.shm_nattch == 0);
 }
 
 static void
-tell(DrillVictim *victim)
+warn_manual_start_needed(DrillVictim *victim)
 {
 	if (victim->unit != NULL)
 		pg_log_warning("\"%s\" is down until root runs: systemctl start %s",
@@ -134,28 +134,28 @@ tell(DrillVictim *victim)
 	else
 		pg_log_warning("\"%s\" is down until you start the server %s again on its host",
 					   victim->name, victim->address);
-	victim->told = true;
+	victim->operator_warned = true;
 }
 
 void
-drill_victim_step(DrillVictim *victim, bool heard)
+drill_victim_try_restart(DrillVictim *victim, bool heard)
 {
-	int64		away = drill_now() - victim->since;
+	int64		away = drill_now_us() - victim->fault_at;
 
-	if (!victim->down || victim->told)
+	if (!victim->down || victim->operator_warned)
 		return;
 	if (victim->server.directory == NULL || victim->unit_restarts)
 	{
-		if (away > TELL_US && !heard)
-			tell(victim);
+		if (away > WARN_OPERATOR_AFTER_US && !heard)
+			warn_manual_start_needed(victim);
 		return;
 	}
-	if (is_started(victim))
+	if (new_postmaster_is_running(victim))
 	{
 		victim->down = false;
 		return;
 	}
-	if (!has_ended(victim) || (victim->unit == NULL && victim->supervised && away < SUPERVISOR_US))
+	if (!old_processes_have_exited(victim) || (victim->unit == NULL && victim->supervised && away < SUPERVISOR_GRACE_US))
 		return;
 	victim->down = false;
 	if (victim->unit != NULL ? systemd_control_unit("start", victim->unit) :
@@ -163,5 +163,5 @@ drill_victim_step(DrillVictim *victim, bool heard)
 		server_restart(&victim->server))
 		return;
 	victim->down = true;
-	tell(victim);
+	warn_manual_start_needed(victim);
 }

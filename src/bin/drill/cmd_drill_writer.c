@@ -18,41 +18,41 @@
 
 #include "bin/cluster/survey.h"
 
-#define LATE_US			100000	/* an answer, before others are asked */
+#define SLOW_RESPONSE_US			100000	/* an answer, before others are asked */
 #define RETRY_US_MIN	3000	/* between two tries with a member: grows by a tenth each */
 #define RETRY_US_MAX	20000
-#define CONNECT_US		5000000 /* a frozen server takes connections, and says nothing */
-#define STOP_US			1000000 /* for the last answer */
+#define CONNECT_TIMEOUT_US		5000000 /* a frozen server takes connections, and says nothing */
+#define LAST_RESPONSE_TIMEOUT_US			1000000 /* for the last answer */
 #define FILES_MAX		1024	/* that may be open here */
 
 /* The way to one member. */
-typedef struct Way
+typedef struct MemberConn
 {
 	const char *host;
 	const char *port;			/* NULL = it has no data */
 	PGconn	   *conn;
-	PostgresPollingStatusType wants;
-	int64		begun_at;
-	int64		again_at;
-	int64		retry;
-} Way;
+	PostgresPollingStatusType poll_status;
+	int64		started_at;
+	int64		retry_at;
+	int64		retry_delay_us;
+} MemberConn;
 
 typedef struct Writer
 {
 	const ConnSpec *spec;
 	DrillLog   *log;
-	Way			ways[MEMBERS_MAX];
+	MemberConn			conns[MEMBERS_MAX];
 	int			count;
 	int			current;		/* the way that is used; -1 = none */
 	int64		sent_at;		/* of a row without an answer; 0 = none */
 	int64		id;				/* of that row; 0 = it is acknowledged */
-	int64		due;			/* when the next one is sent */
+	int64		next_send_at;			/* when the next one is sent */
 } Writer;
 
 /* ---- connections --------------------------------------------------------------------------- */
 
 int64
-drill_now(void)
+drill_now_us(void)
 {
 	return (int64) boottime_us();
 }
@@ -69,7 +69,7 @@ static const char session_options[] =
 "-c default_transaction_read_only=off -c synchronous_commit=on -c statement_timeout=0";
 
 static void
-begin_way(const Writer *writer, Way *way)
+start_connection(const Writer *writer, MemberConn *way)
 {
 	const char *keywords[64];
 	const char *values[64];
@@ -98,96 +98,96 @@ begin_way(const Writer *writer, Way *way)
 	}
 	keywords[n] = values[n] = NULL;
 	way->conn = PQconnectStartParams(keywords, values, 0);
-	way->wants = PGRES_POLLING_WRITING;
-	way->begun_at = drill_now();
+	way->poll_status = PGRES_POLLING_WRITING;
+	way->started_at = drill_now_us();
 	if (way->conn != NULL)
 		PQsetNoticeProcessor(way->conn, drill_ignore_notice, NULL);
 }
 
 static void
-end_way(Way *way)
+close_connection(MemberConn *way)
 {
 	PQfinish(way->conn);
 	way->conn = NULL;
-	way->again_at = drill_now() + way->retry;
-	way->retry = Min(way->retry + way->retry / 10, RETRY_US_MAX);
+	way->retry_at = drill_now_us() + way->retry_delay_us;
+	way->retry_delay_us = Min(way->retry_delay_us + way->retry_delay_us / 10, RETRY_US_MAX);
 }
 
 /* What was sent there has no known outcome. */
 static void
-leave_current(Writer *writer)
+abandon_current_connection(Writer *writer)
 {
 	writer->log->unknown += writer->sent_at != 0 && writer->id != 0;
 	writer->sent_at = 0;
-	end_way(&writer->ways[writer->current]);
+	close_connection(&writer->conns[writer->current]);
 	writer->current = -1;
 }
 
 /* A member lets us write: all other ways are given up. */
 static void
-use_way(Writer *writer, int index)
+switch_to_connection(Writer *writer, int index)
 {
 	if (writer->current >= 0)
-		leave_current(writer);
+		abandon_current_connection(writer);
 	for (int i = 0; i < writer->count; i++)
 	{
-		if (i != index && writer->ways[i].conn != NULL)
-			end_way(&writer->ways[i]);
-		writer->ways[i].retry = RETRY_US_MIN;
+		if (i != index && writer->conns[i].conn != NULL)
+			close_connection(&writer->conns[i]);
+		writer->conns[i].retry_delay_us = RETRY_US_MIN;
 	}
 	writer->current = index;
-	writer->due = drill_now();
+	writer->next_send_at = drill_now_us();
 }
 
 static void
-advance_way(Writer *writer, int index)
+poll_pending_connection(Writer *writer, int index)
 {
-	Way		   *way = &writer->ways[index];
+	MemberConn		   *way = &writer->conns[index];
 
-	way->wants = PQconnectPoll(way->conn);
-	if (way->wants == PGRES_POLLING_OK)
-		use_way(writer, index);
-	else if (way->wants == PGRES_POLLING_FAILED)
-		end_way(way);
+	way->poll_status = PQconnectPoll(way->conn);
+	if (way->poll_status == PGRES_POLLING_OK)
+		switch_to_connection(writer, index);
+	else if (way->poll_status == PGRES_POLLING_FAILED)
+		close_connection(way);
 }
 
 /* ---- rows ------------------------------------------------------------------------------------ */
 
 static void
-send_row(Writer *writer)
+send_insert(Writer *writer)
 {
 	char		text[32];
 	const char *values[] = {text};
 
 	writer->id = writer->log->next_id++;
 	snprintf(text, sizeof(text), INT64_FORMAT, writer->id);
-	writer->sent_at = drill_now();
-	if (!PQsendQueryParams(writer->ways[writer->current].conn,
+	writer->sent_at = drill_now_us();
+	if (!PQsendQueryParams(writer->conns[writer->current].conn,
 						   "INSERT INTO " DRILL_SCHEMA ".rows (id) VALUES ($1)", 1, NULL, values,
 						   NULL, NULL, 0))
-		leave_current(writer);
+		abandon_current_connection(writer);
 }
 
 static void
-note_ack(Writer *writer)
+record_ack(Writer *writer)
 {
 	DrillLog   *log = writer->log;
 
-	log->acks[log->count] = (DrillAck) {drill_now(), writer->id, writer->current};
+	log->acks[log->count] = (DrillAck) {drill_now_us(), writer->id, writer->current};
 	writer->id = 0;
 	__atomic_store_n(&log->count, log->count + 1, __ATOMIC_RELEASE);
 }
 
 static void
-take_answer(Writer *writer)
+process_insert_result(Writer *writer)
 {
-	PGconn	   *conn = writer->ways[writer->current].conn;
+	PGconn	   *conn = writer->conns[writer->current].conn;
 	PGresult   *result;
 	const char *severity;
 
 	if (!PQconsumeInput(conn))
 	{
-		leave_current(writer);
+		abandon_current_connection(writer);
 		return;
 	}
 	while (writer->sent_at != 0 && !PQisBusy(conn))
@@ -196,12 +196,12 @@ take_answer(Writer *writer)
 		if (result == NULL)
 		{
 			writer->sent_at = 0;
-			writer->due = Max(writer->due + 1000000 / DRILL_RATE, drill_now());
+			writer->next_send_at = Max(writer->next_send_at + 1000000 / DRILL_RATE, drill_now_us());
 			return;
 		}
 		if (PQresultStatus(result) == PGRES_COMMAND_OK)
 		{
-			note_ack(writer);
+			record_ack(writer);
 			PQclear(result);
 			continue;
 		}
@@ -214,7 +214,7 @@ take_answer(Writer *writer)
 			writer->sent_at = 0;
 		}
 		PQclear(result);
-		leave_current(writer);
+		abandon_current_connection(writer);
 		return;
 	}
 }
@@ -223,39 +223,39 @@ take_answer(Writer *writer)
 
 /* Ways that are needed and not begun; those that hang are begun anew. */
 static void
-begin_ways(Writer *writer, int64 now)
+start_connections_if_needed(Writer *writer, int64 now)
 {
-	if (writer->current >= 0 && (writer->sent_at == 0 || now - writer->sent_at < LATE_US))
+	if (writer->current >= 0 && (writer->sent_at == 0 || now - writer->sent_at < SLOW_RESPONSE_US))
 		return;
 	for (int i = 0; i < writer->count; i++)
 	{
-		Way		   *way = &writer->ways[i];
+		MemberConn		   *way = &writer->conns[i];
 
 		if (i == writer->current || way->port == NULL)
 			continue;
-		if (way->conn != NULL && now - way->begun_at > CONNECT_US)
-			end_way(way);
-		if (way->conn == NULL && now >= way->again_at)
-			begin_way(writer, way);
+		if (way->conn != NULL && now - way->started_at > CONNECT_TIMEOUT_US)
+			close_connection(way);
+		if (way->conn == NULL && now >= way->retry_at)
+			start_connection(writer, way);
 	}
 }
 
 static void
-turn(Writer *writer)
+writer_loop_iteration(Writer *writer)
 {
 	struct pollfd fds[MEMBERS_MAX];
-	int64		now = drill_now();
+	int64		now = drill_now_us();
 	int			wait_ms = 2;
 
-	if (writer->current >= 0 && writer->sent_at == 0 && now >= writer->due)
-		send_row(writer);
-	begin_ways(writer, now);
+	if (writer->current >= 0 && writer->sent_at == 0 && now >= writer->next_send_at)
+		send_insert(writer);
+	start_connections_if_needed(writer, now);
 	for (int i = 0; i < writer->count; i++)
 	{
-		const Way  *way = &writer->ways[i];
+		const MemberConn  *way = &writer->conns[i];
 
 		fds[i].fd = way->conn != NULL ? PQsocket(way->conn) : -1;
-		fds[i].events = i != writer->current && way->wants == PGRES_POLLING_WRITING ? POLLOUT :
+		fds[i].events = i != writer->current && way->poll_status == PGRES_POLLING_WRITING ? POLLOUT :
 			POLLIN;
 		fds[i].revents = 0;
 	}
@@ -263,18 +263,18 @@ turn(Writer *writer)
 		return;
 	for (int i = 0; i < writer->count; i++)
 	{
-		if (fds[i].revents == 0 || writer->ways[i].conn == NULL)
+		if (fds[i].revents == 0 || writer->conns[i].conn == NULL)
 			continue;
 		if (i == writer->current)
-			take_answer(writer);
+			process_insert_result(writer);
 		else
-			advance_way(writer, i);
+			poll_pending_connection(writer, i);
 	}
 }
 
 /* In a process of its own.  Does not return. */
 static void
-write_rows(const Survey *survey, DrillLog *log, pid_t parent)
+writer_process_main(const Survey *survey, DrillLog *log, pid_t parent)
 {
 	Writer	   *writer = pg_malloc0(sizeof(Writer));
 	int64		until;
@@ -291,20 +291,20 @@ write_rows(const Survey *survey, DrillLog *log, pid_t parent)
 	writer->count = survey->count;
 	for (int i = 0; i < survey->count; i++)
 	{
-		writer->ways[i].host = survey->members[i].host;
-		writer->ways[i].port = survey->members[i].pg_port;
-		writer->ways[i].retry = RETRY_US_MIN;
+		writer->conns[i].host = survey->members[i].host;
+		writer->conns[i].port = survey->members[i].pg_port;
+		writer->conns[i].retry_delay_us = RETRY_US_MIN;
 	}
 	while (!__atomic_load_n(&log->stop, __ATOMIC_ACQUIRE) && getppid() == parent &&
 		   log->count < DRILL_ACKS_MAX)
-		turn(writer);
-	until = drill_now() + STOP_US;
-	while (writer->current >= 0 && writer->sent_at != 0 && drill_now() < until)
+		writer_loop_iteration(writer);
+	until = drill_now_us() + LAST_RESPONSE_TIMEOUT_US;
+	while (writer->current >= 0 && writer->sent_at != 0 && drill_now_us() < until)
 	{
-		struct pollfd fd = {PQsocket(writer->ways[writer->current].conn), POLLIN, 0};
+		struct pollfd fd = {PQsocket(writer->conns[writer->current].conn), POLLIN, 0};
 
 		if (poll(&fd, 1, 10) > 0)
-			take_answer(writer);
+			process_insert_result(writer);
 	}
 	log->unknown += writer->sent_at != 0 && writer->id != 0;
 	_exit(0);
@@ -325,7 +325,7 @@ drill_writer_start(DrillWriter *writer, const Survey *survey, int64 first_id)
 	if (writer->pid < 0)
 		pg_fatal("could not start another process: %m");
 	if (writer->pid == 0)
-		write_rows(survey, writer->log, self);
+		writer_process_main(survey, writer->log, self);
 }
 
 /* What it has noted stays. */
