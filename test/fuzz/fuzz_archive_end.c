@@ -42,7 +42,7 @@ run_program(const char *const *arguments, bool (*on_line) (const char *line, voi
 }
 
 bool
-target_stops_before(const Target *target, const Record *record)
+target_stops_before(const RecoveryTarget *target, const WalRecordInfo *record)
 {
 	(void) target;
 	(void) record;
@@ -50,7 +50,7 @@ target_stops_before(const Target *target, const Record *record)
 }
 
 bool
-target_stops_after(const Target *target, const Record *record)
+target_stops_after(const RecoveryTarget *target, const WalRecordInfo *record)
 {
 	(void) target;
 	(void) record;
@@ -61,14 +61,14 @@ target_stops_after(const Target *target, const Record *record)
 static void
 check_label(const char *name)
 {
-	Backup		backup = {0};
+	BackupInfo		backup = {0};
 	char	   *label = psprintf("START WAL LOCATION: 1/2000028 (file 000000070000000100000002)\n"
 								 "CHECKPOINT LOCATION: 1/2000060\nBACKUP METHOD: streamed\nBACKUP FROM: primary\n"
 								 "START TIME: 2026-12-31 23:59:00 UTC\nLABEL: %s\nSTART TIMELINE: 7\n", name);
 
-	fuzz_require(read_label(&backup, label, 5));
-	fuzz_require(backup.start == UINT64CONST(0x102000028) && backup.timeline == 7 && backup.has_end);
-	fuzz_require(backup.needs == 0 && strcmp(backup.started_at, "2026-12-31 23:59:00 UTC") == 0);
+	fuzz_require(parse_backup_label(&backup, label, 5));
+	fuzz_require(backup.start_lsn == UINT64CONST(0x102000028) && backup.timeline == 7 && backup.has_end_record);
+	fuzz_require(backup.min_recovery_lsn == 0 && strcmp(backup.started_at, "2026-12-31 23:59:00 UTC") == 0);
 }
 
 /* As pg_waldump prints it. */
@@ -77,11 +77,11 @@ check_record(const char *name)
 {
 	char	   *line = psprintf("rmgr: XLOG        len (rec/tot):     98/    98, tx:         12, lsn: 0/030001A8, "
 								"prev 0/03000170, desc: RESTORE_POINT %s", name);
-	Record		record;
+	WalRecordInfo		record;
 	char	   *what;
 
-	fuzz_require(parse_record(line, &record, &what));
-	fuzz_require(record.lsn == 0x030001A8 && record.xid == 12 && !record.commits && record.time == NULL);
+	fuzz_require(parse_waldump_line(line, &record, &what));
+	fuzz_require(record.lsn == 0x030001A8 && record.xid == 12 && !record.is_commit && record.time == NULL);
 	fuzz_require(strcmp(record.restore_point, name) == 0);
 }
 
@@ -94,8 +94,8 @@ check_command(const char *text)
 
 	archive->directory = "/new";
 	archive->command = text;
-	strlcpy(archive->start, "%p", sizeof(archive->start));
-	command = make_command(archive, "%r");
+	strlcpy(archive->first_segment_name, "%p", sizeof(archive->first_segment_name));
+	command = expand_restore_command(archive, "%r");
 	fuzz_require(strlen(command) <= strlen(text) * strlen(RESTORED_FILE) + 64);
 	fuzz_require(strchr(text, '%') != NULL || strstr(command, text) != NULL);
 }
@@ -105,7 +105,7 @@ bool
 fuzz_one(const uint8_t *bytes, size_t size)
 {
 	char	   *text = strndup((const char *) bytes, size);
-	Record		record;
+	WalRecordInfo		record;
 	char	   *what;
 	bool		valid;
 
@@ -113,7 +113,7 @@ fuzz_one(const uint8_t *bytes, size_t size)
 	check_label(text);
 	check_record(text);
 	check_command(text);
-	valid = parse_record(text, &record, &what);
+	valid = parse_waldump_line(text, &record, &what);
 	fuzz_require(!valid || record.time == NULL || strlen(record.time) == TIME_LENGTH);
 	free(text);
 	fuzz_release();

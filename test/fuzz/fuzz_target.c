@@ -72,7 +72,7 @@ static void
 check_question(const char *text)
 {
 	const char *settings[] = {"datestyle=ISO, DMY", NULL};
-	const char *command = make_question(text, settings, "/new");
+	const char *command = build_conversion_command(text, settings, "/new");
 	char	   *word[3] = {pg_malloc0(strlen(command) + 1), pg_malloc0(strlen(command) + 1),
 	pg_malloc0(strlen(command) + 1)};
 	size_t		length = 0;
@@ -102,27 +102,27 @@ check_question(const char *text)
 static void
 check(void *until)
 {
-	const char *name = target_setting_of(until);
+	const char *name = target_setting_for_argument(until);
 	Settings	asked = {.count = 0};
 	Settings	written = {.count = 0};
-	Target		target;
-	Target		again;
-	Record		record;
+	RecoveryTarget		target;
+	RecoveryTarget		again;
+	WalRecordInfo		record;
 
 	if (name == NULL)
 		exit(1);
 	settings_add(&asked, name, until);
 	settings_add(&asked, "Recovery_Target_Inclusive", strlen(until) % 2 ? "of" : "true");
-	if (!target_find(&target, &asked, nothing, NULL))
+	if (!target_resolve(&target, &asked, nothing, NULL))
 		exit(1);
-	fuzz_require(target_is_setting(name) && strcmp(name, target_settings[target.kind]) == 0);
+	fuzz_require(is_recovery_target_setting(name) && strcmp(name, recovery_target_settings[target.kind]) == 0);
 	fuzz_require(strstr(target_describe(&target), until) != NULL);
-	target_write(&target, &written);
-	fuzz_require(target_find(&again, &written, nothing, NULL));
+	target_add_settings(&target, &written);
+	fuzz_require(target_resolve(&again, &written, nothing, NULL));
 	fuzz_require(again.kind == target.kind && again.lsn == target.lsn);
 	fuzz_require(again.exclusive == target.exclusive && strcmp(again.value, target.value) == 0);
 	target.time = until;
-	record = (Record) {.lsn = target.lsn, .time = until, .commits = true, .restore_point = until};
+	record = (WalRecordInfo) {.lsn = target.lsn, .time = until, .is_commit = true, .restore_point = until};
 	fuzz_require(target.kind == TARGET_TIME ? target_stops_before(&target, &record) == target.exclusive :
 				 target_stops_before(&target, &record) != target_stops_after(&target, &record));
 	if (target.kind == TARGET_TIME)
@@ -137,7 +137,7 @@ fuzz_one(const uint8_t *bytes, size_t size)
 	bool		valid = fuzz_survives(check, until);
 
 	said = until;
-	moment = ask("");
+	moment = run_conversion_command("");
 	fuzz_require(moment == NULL || strchr(moment, '\n') == NULL);
 	free(until);
 	fuzz_release();

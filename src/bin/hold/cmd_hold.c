@@ -11,11 +11,11 @@
 
 #include "bin/base/watchdog.h"
 
-#define TTL_SECONDS		10
-#define WAIT_SECONDS	60		/* in one call: then another one begins, which sees a new leader */
+#define DEFAULT_TTL_SECONDS		10
+#define ACQUIRE_WAIT_SECONDS	60		/* in one call: then another one begins, which sees a new leader */
 #define RETRY_MS		200
 #define RETRY_MS_MAX	5000	/* a leader that refuses is asked less and less often */
-#define STEP_MS			1000	/* a guard that does not do its duty is noticed so soon */
+#define WATCHDOG_POLL_MS			1000	/* a guard that does not do its duty is noticed so soon */
 
 typedef struct Hold
 {
@@ -28,18 +28,18 @@ typedef struct Hold
 	bool		keep;
 	int			conflict_code;	/* when it cannot be held */
 	char		token[32];		/* "" = not held */
-	uint64		begin;			/* before the request was sent that holds it now: boottime_us() */
-	char	   *refusal;		/* the error of the last answer; NULL = it had none */
-	bool		hopeless;		/* ... and it will be the same whenever it is asked */
+	uint64		lease_start_us;			/* before the request was sent that holds it now: boottime_us() */
+	char	   *last_error;		/* the error of the last answer; NULL = it had none */
+	bool		permanent_error;		/* ... and it will be the same whenever it is asked */
 } Hold;
 
-static volatile pid_t signalled = 0;	/* the command, while it runs */
+static volatile pid_t command_group = 0;	/* the command, while it runs */
 
 static const char help[] =
 "pg_quorum hold: run a command on one host at a time.\n\n"
 "Usage:\n  pg_quorum hold [OPTION]... NAME [--] COMMAND [ARGUMENT]...\n\n"
 "      --ttl=SECONDS      another host may take over when this one is silent for so\n"
-"                         long (default: " CppAsString2(TTL_SECONDS) ")\n"
+"                         long (default: " CppAsString2(DEFAULT_TTL_SECONDS) ")\n"
 "  -w, --wait=SECONDS     give up when others hold the name for so long (default: never)\n"
 "  -n, --no-wait          the same as --wait=0\n"
 "      --keep             do not release the name at the end: it stays taken until\n"
@@ -63,20 +63,20 @@ disconnect(Hold *hold)
 
 /* Who tries again and again hears of an error when it is another one; NULL: there is none. */
 static void
-say_once(Hold *hold, const PGresult *error)
+report_error_if_changed(Hold *hold, const PGresult *error)
 {
 	const char *message = error != NULL ?
 		PQresultErrorField(error, PG_DIAG_MESSAGE_PRIMARY) : NULL;
 
-	if (message != NULL && (hold->refusal == NULL || strcmp(message, hold->refusal) != 0))
+	if (message != NULL && (hold->last_error == NULL || strcmp(message, hold->last_error) != 0))
 		report_sql_error(error);
-	free(hold->refusal);
-	hold->refusal = message != NULL ? pg_strdup(message) : NULL;
+	free(hold->last_error);
+	hold->last_error = message != NULL ? pg_strdup(message) : NULL;
 }
 
 /* No right to call the function, no such function, no such schema. */
 static bool
-is_hopeless(const PGresult *result)
+is_permanent_error(const PGresult *result)
 {
 	static const char *const states[] = {"42501", "42883", "3F000"};
 	const char *state = PQresultErrorField(result, PG_DIAG_SQLSTATE);
@@ -94,86 +94,86 @@ is_hopeless(const PGresult *result)
  * begin: when it was asked.
  */
 static char *
-ask(Hold *hold, const char *sql, int count, const char *const *values, int timeout_ms,
-	uint64 *begin)
+call_lease_function(Hold *hold, const char *sql, int count, const char *const *values, int timeout_ms,
+	uint64 *start_us)
 {
 	PGresult   *result;
-	char	   *answer = NULL;
+	char	   *value = NULL;
 
 	if (hold->conn == NULL)
 		hold->conn = connect_to_primary(hold->spec);
 	if (hold->conn == NULL)
 		return NULL;
-	*begin = boottime_us();
+	*start_us = boottime_us();
 	result = query(hold->conn, sql, count, values, timeout_ms, NULL, NULL);
 	if (result != NULL && PQntuples(result) == 1)
-		answer = pg_strdup(PQgetvalue(result, 0, 0));
+		value = pg_strdup(PQgetvalue(result, 0, 0));
 	if (result != NULL)
-		say_once(hold, PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY) ? result : NULL);
-	hold->hopeless = is_hopeless(result);
-	if (answer == NULL)
+		report_error_if_changed(hold, PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY) ? result : NULL);
+	hold->permanent_error = is_permanent_error(result);
+	if (value == NULL)
 		disconnect(hold);
 	PQclear(result);
-	return answer;
+	return value;
 }
 
 /* False: there was no answer, or it was no.  lost: it was no. */
 static bool
-renew(Hold *hold, bool *lost)
+renew_lease(Hold *hold, bool *lost)
 {
 	const char *values[] = {hold->name, hold->token};
-	uint64		begin;
-	char	   *answer = ask(hold, "SELECT quorum.renew($1, $2)", 2, values, hold->spec->timeout_ms,
-							 &begin);
-	bool		renewed = answer != NULL && is_true(answer);
+	uint64		start_us;
+	char	   *value = call_lease_function(hold, "SELECT quorum.renew($1, $2)", 2, values, hold->spec->timeout_ms,
+							 &start_us);
+	bool		renewed = value != NULL && is_true(value);
 
-	*lost = answer != NULL && !renewed;
+	*lost = value != NULL && !renewed;
 	if (renewed)
-		hold->begin = begin;
-	free(answer);
+		hold->lease_start_us = start_us;
+	free(value);
 	return renewed;
 }
 
 /* One call.  Whoever has waited renews first: its time has been counted since it asked. */
 static bool
-acquire(Hold *hold, int wait)
+try_acquire_lease(Hold *hold, int wait)
 {
 	bool		lost;
 	char	   *ttl = psprintf("%d s", hold->ttl);
 	char	   *wait_text = psprintf("%d s", wait);
 	const char *values[] = {hold->name, ttl, hold->holder, wait_text};
-	char	   *answer = ask(hold, "SELECT quorum.acquire($1, ttl => $2, holder => $3, wait => $4)",
-							 4, values, wait * 1000 + hold->spec->timeout_ms, &hold->begin);
+	char	   *value = call_lease_function(hold, "SELECT quorum.acquire($1, ttl => $2, holder => $3, wait => $4)",
+							 4, values, wait * 1000 + hold->spec->timeout_ms, &hold->lease_start_us);
 
-	strlcpy(hold->token, answer != NULL ? answer : "", sizeof(hold->token));
+	strlcpy(hold->token, value != NULL ? value : "", sizeof(hold->token));
 	free(ttl);
 	free(wait_text);
-	free(answer);
-	return hold->token[0] != '\0' && (wait == 0 || renew(hold, &lost));
+	free(value);
+	return hold->token[0] != '\0' && (wait == 0 || renew_lease(hold, &lost));
 }
 
 static bool
-acquire_in_time(Hold *hold)
+acquire_lease_with_retry(Hold *hold)
 {
-	uint64		begin = boottime_us();
+	uint64		start_us = boottime_us();
 	int			pause = RETRY_MS;
 	bool		lost;
 
 	for (;;)
 	{
-		int			waited = (int) ((boottime_us() - begin) / 1000000);
-		int			left = hold->wait < 0 ? WAIT_SECONDS : Max(0, hold->wait - waited);
+		int			waited = (int) ((boottime_us() - start_us) / 1000000);
+		int			left = hold->wait < 0 ? ACQUIRE_WAIT_SECONDS : Max(0, hold->wait - waited);
 
 		/* a token whose renewal got no answer may still be good */
-		if ((hold->token[0] != '\0' && renew(hold, &lost)) ||
-			acquire(hold, Min(left, WAIT_SECONDS)))
+		if ((hold->token[0] != '\0' && renew_lease(hold, &lost)) ||
+			try_acquire_lease(hold, Min(left, ACQUIRE_WAIT_SECONDS)))
 			return true;
-		if (interrupted() || hold->hopeless || (hold->wait >= 0 && left == 0))
+		if (interrupted() || hold->permanent_error || (hold->wait >= 0 && left == 0))
 			return false;
 		if (hold->conn != NULL)
 			continue;
 		sleep_ms(Min(pause, left * 1000));
-		pause = hold->refusal != NULL ? Min(2 * pause, RETRY_MS_MAX) : RETRY_MS;
+		pause = hold->last_error != NULL ? Min(2 * pause, RETRY_MS_MAX) : RETRY_MS;
 	}
 }
 
@@ -181,92 +181,92 @@ acquire_in_time(Hold *hold)
 
 /* A command that ignores SIGTERM has a quarter of the ttl less a tenth for it. */
 static WatchdogDeadline
-limit_of(const Hold *hold)
+compute_command_deadline(const Hold *hold)
 {
 	uint64		ttl_us = (uint64) hold->ttl * 1000000;
 
-	return (WatchdogDeadline) {hold->begin + ttl_us / 4 * 3, hold->begin + ttl_us / 10 * 9};
+	return (WatchdogDeadline) {hold->lease_start_us + ttl_us / 4 * 3, hold->lease_start_us + ttl_us / 10 * 9};
 }
 
 static void
-pass_signal(int number)
+forward_signal(int number)
 {
-	if (signalled > 0)
-		(void) kill(-signalled, number);
+	if (command_group > 0)
+		(void) kill(-command_group, number);
 }
 
 static void
-start(Hold *hold, Watchdog *guard, char **command)
+start_command(Hold *hold, Watchdog *watchdog, char **command)
 {
 	setenv("QUORUM_NAME", hold->name, 1);
 	setenv("QUORUM_TOKEN", hold->token, 1);
-	watchdog_start_command(guard, command, limit_of(hold));
-	signalled = guard->command_pid;
-	(void) signal(SIGINT, pass_signal);
-	(void) signal(SIGTERM, pass_signal);
-	if (signal(SIGHUP, pass_signal) == SIG_IGN)
+	watchdog_start_command(watchdog, command, compute_command_deadline(hold));
+	command_group = watchdog->command_pid;
+	(void) signal(SIGINT, forward_signal);
+	(void) signal(SIGTERM, forward_signal);
+	if (signal(SIGHUP, forward_signal) == SIG_IGN)
 		(void) signal(SIGHUP, SIG_IGN);
 }
 
 /* Its exit code; cut: it had to end, for the name was not sure to be held any longer. */
 static int
-run_held(Hold *hold, char **command, bool *cut)
+run_command_while_renewing(Hold *hold, char **command, bool *lease_expired)
 {
-	uint64		every = (uint64) hold->ttl * 1000000 / 3;
-	uint64		next = hold->begin + every;
+	uint64		renew_interval_us = (uint64) hold->ttl * 1000000 / 3;
+	uint64		next = hold->lease_start_us + renew_interval_us;
 	bool		lost = false;
-	Watchdog		guard;
+	Watchdog		watchdog;
 
-	start(hold, &guard, command);
-	*cut = false;
+	start_command(hold, &watchdog, command);
+	*lease_expired = false;
 	for (;;)
 	{
 		uint64		now = boottime_us();
-		uint64		rest = lost ? STEP_MS : now < next ? (next - now) / 1000 + 1 : 0;
-		bool		ended = watchdog_wait_for_exit(&guard, (int) Min(rest, STEP_MS));
+		uint64		wait_ms = lost ? WATCHDOG_POLL_MS : now < next ? (next - now) / 1000 + 1 : 0;
+		bool		ended = watchdog_wait_for_exit(&watchdog, (int) Min(wait_ms, WATCHDOG_POLL_MS));
 
 		now = boottime_us();
-		*cut = *cut || now >= guard.deadline.term_at;
+		*lease_expired = *lease_expired || now >= watchdog.deadline.term_at;
 		if (ended)
 			break;
 		if (now < next || lost)
 			continue;
 		next = now + RETRY_MS * 1000;
-		if (renew(hold, &lost))
+		if (renew_lease(hold, &lost))
 		{
-			watchdog_set_deadline(&guard, limit_of(hold));
-			next = hold->begin + every;
+			watchdog_set_deadline(&watchdog, compute_command_deadline(hold));
+			next = hold->lease_start_us + renew_interval_us;
 		}
 		else if (lost)
-			watchdog_set_deadline(&guard, (WatchdogDeadline) {0, 0});
+			watchdog_set_deadline(&watchdog, (WatchdogDeadline) {0, 0});
 	}
-	signalled = 0;
-	return watchdog_kill_and_reap(&guard);
+	command_group = 0;
+	return watchdog_kill_and_reap(&watchdog);
 }
 
 static int
 hold_and_run(Hold *hold, char **command)
 {
 	const char *values[] = {hold->name, hold->token};
-	bool		cut;
-	uint64		begin;
+	bool		lease_expired;
+	uint64		start_us;
 	int			code;
 
-	if (!acquire_in_time(hold))
+	if (!acquire_lease_with_retry(hold))
 	{
-		if (!interrupted() && hold->refusal == NULL)
+		if (!interrupted() && hold->last_error == NULL)
 			pg_log_error("another process holds \"%s\"", hold->name);
 		return interrupted() ? EXIT_INTERRUPTED :
-			hold->hopeless ? EXIT_USAGE : hold->conflict_code;
+			hold->permanent_error ? EXIT_USAGE : hold->conflict_code;
 	}
-	code = run_held(hold, command, &cut);
-	if (cut)
+	code = run_command_while_renewing(hold, command, &lease_expired);
+	if (lease_expired)
 	{
 		pg_log_error("\"%s\" could not be held any longer: the command was ended", hold->name);
 		code = hold->conflict_code;
 	}
-	if (cut || !hold->keep)
-		free(ask(hold, "SELECT quorum.release($1, $2)", 2, values, hold->spec->timeout_ms, &begin));
+	if (lease_expired || !hold->keep)
+		free(call_lease_function(hold, "SELECT quorum.release($1, $2)", 2, values, hold->spec->timeout_ms, &start_us));
 	disconnect(hold);
 	return code;
 }
@@ -274,7 +274,7 @@ hold_and_run(Hold *hold, char **command)
 /* ------------------------------------------------------------------------------------------- */
 
 static char *
-own_name(void)
+build_holder_name(void)
 {
 	char		host[256] = "";
 
@@ -283,7 +283,7 @@ own_name(void)
 }
 
 static bool
-take_wait(const Option *option, char *value)
+option_set_wait(const Option *option, char *value)
 {
 	*(int *) option->target = value == NULL || strcmp(value, "0") == 0 ? 0 :
 		seconds_option("--wait", value, SECONDS_MAX);
@@ -291,7 +291,7 @@ take_wait(const Option *option, char *value)
 }
 
 static bool
-take_code(const Option *option, char *value)
+option_set_exit_code(const Option *option, char *value)
 {
 	int			code = atoi(value);
 
@@ -305,14 +305,14 @@ int
 cmd_hold(int argc, char **argv)
 {
 	CommonOptions		common = {0};
-	Hold		hold = {.ttl = TTL_SECONDS, .wait = -1, .conflict_code = EXIT_DEGRADED};
+	Hold		hold = {.ttl = DEFAULT_TTL_SECONDS, .wait = -1, .conflict_code = EXIT_DEGRADED};
 	const Option options[] = {
 		COMMON_OPTIONS(&common),
 		SECONDS("ttl", 0, &hold.ttl),
-		CUSTOM_OPTION("wait", 'w', take_wait, &hold.wait),
-		{"no-wait", 'n', no_argument, take_wait, &hold.wait},
+		CUSTOM_OPTION("wait", 'w', option_set_wait, &hold.wait),
+		{"no-wait", 'n', no_argument, option_set_wait, &hold.wait},
 		FLAG("keep", 0, &hold.keep),
-		CUSTOM_OPTION("conflict-exit-code", 'E', take_code, &hold.conflict_code),
+		CUSTOM_OPTION("conflict-exit-code", 'E', option_set_exit_code, &hold.conflict_code),
 		END_OF_OPTIONS
 	};
 
@@ -326,6 +326,6 @@ cmd_hold(int argc, char **argv)
 		wait_for_local_server(common.directory);
 	hold.spec = spec_create(&common, NULL);
 	hold.spec->timeout_ms = Min(hold.spec->timeout_ms, Max(hold.ttl * 1000 / 5, 200));
-	hold.holder = own_name();
+	hold.holder = build_holder_name();
 	return hold_and_run(&hold, argv + optind);
 }

@@ -20,44 +20,44 @@
 #include "bin/host/local.h"
 
 #define TIME_LENGTH		26		/* 2026-12-31 23:59:00.000000 */
-#define BATCH			8		/* segments that are read at once */
-#define BEHIND			16		/* segments behind a missing one that are all looked for … */
-#define BEHIND_MAX		4096	/* … and some of those up to this one */
-#define ROOM_SEGMENTS	8		/* that a disk has to have left */
+#define BATCH_SEGMENTS			8		/* segments that are read at once */
+#define GAP_PROBE_ALL			16		/* segments behind a missing one that are all looked for … */
+#define GAP_PROBE_MAX		4096	/* … and some of those up to this one */
+#define MIN_FREE_SEGMENTS	8		/* that a disk has to have left */
 #define NO_SEGMENT		PG_UINT64_MAX
-#define DUMP_ERRORS		"errors"	/* in the work directory */
+#define WALDUMP_ERROR_FILE		"errors"	/* in the work directory */
 
 /* ---- what is in them ----------------------------------------------------------------------- */
 
 /* What is behind a word; NULL when the text does not begin with it. */
 static char *
-behind(char *text, const char *word)
+skip_prefix(char *text, const char *prefix)
 {
-	return strncmp(text, word, strlen(word)) == 0 ? text + strlen(word) : NULL;
+	return strncmp(text, prefix, strlen(prefix)) == 0 ? text + strlen(prefix) : NULL;
 }
 
 /* A line of pg_waldump; false when it is none of a record.  What it points to is in the line. */
 static bool
-parse_record(char *line, Record *record, char **what)
+parse_waldump_line(char *line, WalRecordInfo *record, char **description)
 {
 	char	   *number = strstr(line, ", tx: ");
 	char	   *lsn = strstr(line, ", lsn: ");
 	char	   *time;
 	uint32		at[2];
 
-	*what = strstr(line, ", desc: ");
-	*record = (Record) {0};
-	if (number == NULL || lsn == NULL || *what == NULL ||
+	*description = strstr(line, ", desc: ");
+	*record = (WalRecordInfo) {0};
+	if (number == NULL || lsn == NULL || *description == NULL ||
 		sscanf(lsn, ", lsn: %X/%X", &at[0], &at[1]) != 2)
 		return false;
-	*what += strlen(", desc: ");
+	*description += strlen(", desc: ");
 	record->lsn = (uint64) at[0] << 32 | at[1];
 	record->xid = (uint32) strtoul(number + strlen(", tx: "), NULL, 10);
-	record->restore_point = behind(*what, "RESTORE_POINT ");
-	record->commits = strncmp(*what, "COMMIT", 6) == 0;
-	if ((time = behind(*what, "COMMIT ")) == NULL && (time = behind(*what, "ABORT ")) == NULL &&
-		((time = behind(*what, "COMMIT_PREPARED ")) != NULL ||
-		 (time = behind(*what, "ABORT_PREPARED ")) != NULL))
+	record->restore_point = skip_prefix(*description, "RESTORE_POINT ");
+	record->is_commit = strncmp(*description, "COMMIT", 6) == 0;
+	if ((time = skip_prefix(*description, "COMMIT ")) == NULL && (time = skip_prefix(*description, "ABORT ")) == NULL &&
+		((time = skip_prefix(*description, "COMMIT_PREPARED ")) != NULL ||
+		 (time = skip_prefix(*description, "ABORT_PREPARED ")) != NULL))
 	{
 		/* of the transaction that was prepared */
 		record->xid = (uint32) strtoul(time, &time, 10);
@@ -73,83 +73,83 @@ parse_record(char *line, Record *record, char **what)
 
 /* CREATE 16385 "/srv/fast": recovery makes it again. */
 static void
-read_tablespace(Found *found, const char *what)
+record_new_tablespace(ArchiveScanResult *found, const char *description)
 {
-	const char *path = strchr(what, '"');
+	const char *path = strchr(description, '"');
 
-	if (strncmp(what, "CREATE ", 7) != 0 || path == NULL || path[1] != '/' ||
-		found->made_count == MADE_MAX)
+	if (strncmp(description, "CREATE ", 7) != 0 || path == NULL || path[1] != '/' ||
+		found->new_tablespace_count == NEW_TABLESPACES_MAX)
 		return;
-	found->made[found->made_count++] = (Made)
+	found->new_tablespaces[found->new_tablespace_count++] = (NewTablespace)
 	{
-		.oid = (uint32) strtoul(what + 7, NULL, 10),
+		.oid = (uint32) strtoul(description + 7, NULL, 10),
 			.path = pnstrdup(path + 1, strlen(path) - 2)
 	};
 }
 
 /* Of WAL that was read up to there. */
 static bool
-is_consistent(const Archive *archive, uint64 lsn)
+is_consistent_at(const Archive *archive, uint64 lsn)
 {
-	return archive->complete && lsn >= archive->backup->needs;
+	return archive->backup_end_seen && lsn >= archive->backup->min_recovery_lsn;
 }
 
 /* The clock of an earlier leader was ahead: commits of a later one come behind the target. */
 static void
-note_earlier(const Archive *archive, const Record *record)
+record_skewed_commit(const Archive *archive, const WalRecordInfo *record)
 {
-	const Target *target = archive->target;
-	Found	   *found = archive->found;
+	const RecoveryTarget *target = archive->target;
+	ArchiveScanResult	   *found = archive->found;
 
-	if (target->kind != TARGET_TIME || !record->commits || record->time == NULL ||
-		strcmp(record->time, found->earlier[0] != '\0' ? target->time : target->surely_before) >= 0)
+	if (target->kind != TARGET_TIME || !record->is_commit || record->time == NULL ||
+		strcmp(record->time, found->skewed_commit_lsn[0] != '\0' ? target->time : target->time_less_margin) >= 0)
 		return;
-	snprintf(found->earlier, sizeof(found->earlier), "%X/%X", LSN_FORMAT_ARGS(record->lsn));
-	snprintf(found->first, sizeof(found->first), "%X/%X", LSN_FORMAT_ARGS(archive->over_at));
+	snprintf(found->skewed_commit_lsn, sizeof(found->skewed_commit_lsn), "%X/%X", LSN_FORMAT_ARGS(record->lsn));
+	snprintf(found->first_stop_lsn, sizeof(found->first_stop_lsn), "%X/%X", LSN_FORMAT_ARGS(archive->stop_lsn));
 }
 
 static void
-read_record(Archive *archive, char *line)
+process_waldump_line(Archive *archive, char *line)
 {
-	const Target *target = archive->target;
-	Record		record;
-	char	   *what;
+	const RecoveryTarget *target = archive->target;
+	WalRecordInfo		record;
+	char	   *description;
 	uint32		start[2];
 	bool		before;
 
-	if (!parse_record(line, &record, &what) || record.lsn <= archive->last)
+	if (!parse_waldump_line(line, &record, &description) || record.lsn <= archive->last_record_lsn)
 		return;
-	archive->last = record.lsn;
-	if (archive->ended)
+	archive->last_record_lsn = record.lsn;
+	if (archive->consistency_known)
 	{
-		note_earlier(archive, &record);
+		record_skewed_commit(archive, &record);
 		return;
 	}
-	if (!archive->over)
-		archive->over_at = record.lsn;
-	before = target->kind == TARGET_IMMEDIATE ? is_consistent(archive, record.lsn) :
+	if (!archive->target_reached)
+		archive->stop_lsn = record.lsn;
+	before = target->kind == TARGET_IMMEDIATE ? is_consistent_at(archive, record.lsn) :
 		target_stops_before(target, &record);
-	if (archive->over || before)
+	if (archive->target_reached || before)
 	{
-		archive->over = archive->ended = true;
-		archive->found->consistent = is_consistent(archive, record.lsn);
+		archive->target_reached = archive->consistency_known = true;
+		archive->found->consistent = is_consistent_at(archive, record.lsn);
 		return;
 	}
 	if (strncmp(line, "rmgr: Tablespace", 16) == 0)
-		read_tablespace(archive->found, what);
-	if (record.commits && record.time != NULL)
-		snprintf(archive->found->commit, sizeof(archive->found->commit), "%s UTC", record.time);
-	what = behind(what, "BACKUP_END ");
-	archive->complete |= what != NULL && sscanf(what, "%X/%X", &start[0], &start[1]) == 2 &&
-		((uint64) start[0] << 32 | start[1]) == archive->backup->ends_from;
-	archive->over = target_stops_after(target, &record);
+		record_new_tablespace(archive->found, description);
+	if (record.is_commit && record.time != NULL)
+		snprintf(archive->found->last_commit_time, sizeof(archive->found->last_commit_time), "%s UTC", record.time);
+	description = skip_prefix(description, "BACKUP_END ");
+	archive->backup_end_seen |= description != NULL && sscanf(description, "%X/%X", &start[0], &start[1]) == 2 &&
+		((uint64) start[0] << 32 | start[1]) == archive->backup->backup_start_lsn;
+	archive->target_reached = target_stops_after(target, &record);
 }
 
 /* The segment of which pg_waldump complains, by its name or by a place in it. */
 static uint64
-failed_segment(const Archive *archive)
+segment_from_waldump_error(const Archive *archive)
 {
-	char	   *text = file_read(archive_work_path(archive, DUMP_ERRORS));
+	char	   *text = file_read(archive_work_path(archive, WALDUMP_ERROR_FILE));
 	uint64		segment = NO_SEGMENT;
 	uint32		high;
 	uint32		low;
@@ -160,7 +160,7 @@ failed_segment(const Archive *archive)
 	for (char *c = text; *c != '\0'; c += Max(strspn(c, "0123456789ABCDEF"), 1))
 	{
 		if (strspn(c, "0123456789ABCDEF") == XLOG_FNAME_LEN)
-			return archive_segment_of(archive, c);
+			return archive_segment_number(archive, c);
 		if (sscanf(c, "%8X/%8X", &high, &low) == 2)
 			segment = ((uint64) high << 32 | low) / archive->segment_size;
 	}
@@ -169,7 +169,7 @@ failed_segment(const Archive *archive)
 
 /* Returns the segment in which the WAL ends before the last one does, or NO_SEGMENT. */
 static uint64
-read_batch(Archive *archive, uint64 first, uint64 last)
+run_waldump_on_batch(Archive *archive, uint64 first, uint64 last)
 {
 	PQExpBuffer command = createPQExpBuffer();
 	char		line[4096];
@@ -185,15 +185,15 @@ read_batch(Archive *archive, uint64 first, uint64 last)
 	appendShellString(command, psprintf("%s/" WORK_DIRECTORY, archive->directory));
 	appendPQExpBuffer(command, " %s %s 2>", archive_segment_name(archive, 1, first),
 					  archive_segment_name(archive, 1, last));
-	appendShellString(command, archive_work_path(archive, DUMP_ERRORS));
+	appendShellString(command, archive_work_path(archive, WALDUMP_ERROR_FILE));
 	output = popen(command->data, "r");
 	while (output != NULL && fgets(line, sizeof(line), output) != NULL)
 	{
 		line[strcspn(line, "\n")] = '\0';
-		read_record(archive, line);
+		process_waldump_line(archive, line);
 	}
 	destroyPQExpBuffer(command);
-	return output != NULL && pclose(output) != 0 ? failed_segment(archive) : NO_SEGMENT;
+	return output != NULL && pclose(output) != 0 ? segment_from_waldump_error(archive) : NO_SEGMENT;
 }
 
 /*
@@ -201,55 +201,55 @@ read_batch(Archive *archive, uint64 first, uint64 last)
  * later timeline begins behind it says so, too.
  */
 static void
-look_behind(Archive *archive, uint64 segment, bool damaged)
+probe_for_wal_after_gap(Archive *archive, uint64 segment, bool damaged)
 {
-	Found	   *found = archive->found;
-	uint64		begins = archive->parts[archive->part_count - 1].begin / archive->segment_size;
-	int			part = archive->part_count - 1;
-	int			last = archive->part;
+	ArchiveScanResult	   *found = archive->found;
+	uint64		begins = archive->history[archive->history_count - 1].begin_lsn / archive->segment_size;
+	int			index = archive->history_count - 1;
+	int			last = archive->history_index;
 
-	if (archive->is_short)
+	if (archive->segment_wrong_size)
 		found->missing_count = 1;
 	else if (begins > segment)
 		found->missing_count = damaged ? 1 : (int) Min(begins - segment, INT_MAX);
-	for (int i = 1; i <= BEHIND_MAX && found->missing_count == 0 && !archive->broken &&
-		 !interrupted(); i += i < BEHIND ? 1 : i / 2)
+	for (int i = 1; i <= GAP_PROBE_MAX && found->missing_count == 0 && !archive->failed &&
+		 !interrupted(); i += i < GAP_PROBE_ALL ? 1 : i / 2)
 	{
 		if (archive_fetch_segment(archive, segment + i))
 			found->missing_count = i;
 	}
-	archive->part = last;
+	archive->history_index = last;
 	if (found->missing_count == 0)
 	{
-		(void) archive_answers(archive);
+		(void) archive_check_reachable(archive);
 		return;
 	}
 	if (damaged)
 		last = 0;				/* later timelines may have been read */
-	while (part > last && archive->parts[part].begin / archive->segment_size > segment)
-		part--;
+	while (index > last && archive->history[index].begin_lsn / archive->segment_size > segment)
+		index--;
 	found->damaged = damaged;
-	strlcpy(found->missing, archive_segment_name(archive, archive->parts[part].timeline, segment),
-			sizeof(found->missing));
+	strlcpy(found->missing_segment, archive_segment_name(archive, archive->history[index].timeline, segment),
+			sizeof(found->missing_segment));
 }
 
 /* Behind the target; true while there may be more commits from before it. */
 static bool
-read_later(Archive *archive, uint64 first)
+scan_batch_for_skewed_commits(Archive *archive, uint64 first)
 {
-	char	   *before = pg_strdup(archive->found->earlier);
+	char	   *before = pg_strdup(archive->found->skewed_commit_lsn);
 	uint64		segment = first;
-	bool		goes_on;
+	bool		continues;
 
-	while (segment - first < BATCH && !interrupted() && archive_fetch_segment(archive, segment))
+	while (segment - first < BATCH_SEGMENTS && !interrupted() && archive_fetch_segment(archive, segment))
 		segment++;
 	if (segment > first)
-		(void) read_batch(archive, first, segment - 1);
+		(void) run_waldump_on_batch(archive, first, segment - 1);
 	for (uint64 read = first; read < segment; read++)
 		(void) unlink(archive_work_path(archive, archive_segment_name(archive, 1, read)));
-	goes_on = segment - first == BATCH && strcmp(before, archive->found->earlier) != 0;
+	continues = segment - first == BATCH_SEGMENTS && strcmp(before, archive->found->skewed_commit_lsn) != 0;
 	free(before);
-	return goes_on;
+	return continues;
 }
 
 /*
@@ -257,53 +257,53 @@ read_later(Archive *archive, uint64 first)
  * It is no matter whether there is so much.
  */
 static void
-read_beyond(Archive *archive, uint64 first)
+scan_for_skewed_commits(Archive *archive, uint64 first)
 {
-	int			part = archive->part;
-	uint64		next = part + 1 < archive->part_count ?
-		archive->parts[part + 1].begin / archive->segment_size : 0;
+	int			index = archive->history_index;
+	uint64		next = index + 1 < archive->history_count ?
+		archive->history[index + 1].begin_lsn / archive->segment_size : 0;
 
-	while (read_later(archive, first))
-		first += BATCH;
-	if (archive->found->earlier[0] == '\0' && next >= first + BATCH)
+	while (scan_batch_for_skewed_commits(archive, first))
+		first += BATCH_SEGMENTS;
+	if (archive->found->skewed_commit_lsn[0] == '\0' && next >= first + BATCH_SEGMENTS)
 	{
-		while (read_later(archive, next))
-			next += BATCH;
+		while (scan_batch_for_skewed_commits(archive, next))
+			next += BATCH_SEGMENTS;
 	}
-	archive->part = part;
+	archive->history_index = index;
 }
 
 static void
-read_segments(Archive *archive, uint64 first)
+scan_segments(Archive *archive, uint64 first)
 {
 	uint64		segment = first;
-	uint64		stops = NO_SEGMENT;
-	bool		there = true;
+	uint64		bad_segment = NO_SEGMENT;
+	bool		fetched = true;
 
-	while (there && stops == NO_SEGMENT && !archive->over && !interrupted())
+	while (fetched && bad_segment == NO_SEGMENT && !archive->target_reached && !interrupted())
 	{
-		there = archive_fetch_segment(archive, segment) || archive_has_come(archive, segment);
-		if (there)
+		fetched = archive_fetch_segment(archive, segment) || archive_retry_segment(archive, segment);
+		if (fetched)
 			segment++;
-		if (segment > first && (!there || segment - first >= BATCH))
+		if (segment > first && (!fetched || segment - first >= BATCH_SEGMENTS))
 		{
 			/* a record that crosses into the next batch begins in the last segment */
-			stops = read_batch(archive, first, segment - 1);
+			bad_segment = run_waldump_on_batch(archive, first, segment - 1);
 			for (; first + 1 < segment; first++)
 				(void) unlink(archive_work_path(archive, archive_segment_name(archive, 1, first)));
 		}
 	}
-	if (stops != NO_SEGMENT)
-		segment = stops + 1;
-	archive->found->end = segment * archive->segment_size;
-	if (archive->over && archive->target->kind == TARGET_TIME)
-		read_beyond(archive, segment);
-	if (archive->over || archive->broken || archive->found->silent)
+	if (bad_segment != NO_SEGMENT)
+		segment = bad_segment + 1;
+	archive->found->end_lsn = segment * archive->segment_size;
+	if (archive->target_reached && archive->target->kind == TARGET_TIME)
+		scan_for_skewed_commits(archive, segment);
+	if (archive->target_reached || archive->failed || archive->found->unreachable)
 		return;
-	if (stops != NO_SEGMENT)
-		look_behind(archive, stops, true);
-	else if (!there)
-		look_behind(archive, segment, archive->spoiled);
+	if (bad_segment != NO_SEGMENT)
+		probe_for_wal_after_gap(archive, bad_segment, true);
+	else if (!fetched)
+		probe_for_wal_after_gap(archive, segment, archive->segment_invalid);
 }
 
 /* -------------------------------------------------------------------------------------- */
@@ -313,40 +313,40 @@ read_segments(Archive *archive, uint64 first)
  * as that of the next timeline only: who died in it has not archived it.
  */
 static uint32
-timeline_of_end(Archive *archive)
+find_stop_timeline(Archive *archive)
 {
-	int			part = archive->part;
+	int			index = archive->history_index;
 
-	while (archive->over && part > 0 && archive->parts[part].begin > archive->over_at)
-		part--;
-	while (part < archive->part &&
-		   !archive_fetch(archive, archive_segment_name(archive, archive->parts[part].timeline,
-										archive->over_at / archive->segment_size), "end"))
-		part++;
-	return archive->parts[part].timeline;
+	while (archive->target_reached && index > 0 && archive->history[index].begin_lsn > archive->stop_lsn)
+		index--;
+	while (index < archive->history_index &&
+		   !archive_fetch_file(archive, archive_segment_name(archive, archive->history[index].timeline,
+										archive->stop_lsn / archive->segment_size), "end"))
+		index++;
+	return archive->history[index].timeline;
 }
 
 /* False with a message when the archive does not lead on from the backup. */
 static bool
-open_archive(Archive *archive)
+begin_archive_scan(Archive *archive)
 {
-	const Backup *backup = archive->backup;
-	uint64		first = backup->start / backup->segment_size;
+	const BackupInfo *backup = archive->backup;
+	uint64		first = backup->start_lsn / backup->segment_size;
 	char	   *work = psprintf("%s/" WORK_DIRECTORY, archive->directory);
 
 	memset(archive->found, 0, sizeof(*archive->found));
 	archive->segment_size = backup->segment_size;
-	archive->complete = !backup->has_end;
+	archive->backup_end_seen = !backup->has_end_record;
 	(void) mkdir(psprintf("%s/pg_wal", archive->directory), S_IRWXU);
 	if (mkdir(work, S_IRWXU) != 0 && errno != EEXIST)
 		pg_fatal("could not create directory \"%s\": %m", work);
-	strlcpy(archive->start, archive_segment_name(archive, backup->timeline, first),
-			sizeof(archive->start));
-	return archive_read_timelines(archive);
+	strlcpy(archive->first_segment_name, archive_segment_name(archive, backup->timeline, first),
+			sizeof(archive->first_segment_name));
+	return archive_read_timeline_history(archive);
 }
 
 static void
-close_archive(const Archive *archive)
+remove_scan_files(const Archive *archive)
 {
 	char	   *work = psprintf("%s/" WORK_DIRECTORY, archive->directory);
 	const char *clean[] = {"/bin/rm", "-rf", work, NULL};
@@ -356,138 +356,138 @@ close_archive(const Archive *archive)
 }
 
 bool
-archive_read(const char *directory, const char *restore_command, const Backup *backup,
-			 const Target *target, Found *found)
+archive_scan_to_target(const char *directory, const char *restore_command, const BackupInfo *backup,
+			 const RecoveryTarget *target, ArchiveScanResult *found)
 {
 	static Archive archive;
-	uint64		first = backup->start / backup->segment_size;
-	bool		known;
+	uint64		first = backup->start_lsn / backup->segment_size;
+	bool		opened;
 
 	archive = (Archive) {.directory = directory, .command = restore_command, .target = target,
 	.found = found, .backup = backup};
-	known = open_archive(&archive);
-	if (known)
+	opened = begin_archive_scan(&archive);
+	if (opened)
 	{
-		read_segments(&archive, first);
-		found->timeline = timeline_of_end(&archive);
+		scan_segments(&archive, first);
+		found->timeline = find_stop_timeline(&archive);
 	}
-	close_archive(&archive);
-	found->segments = (int) (found->end / archive.segment_size - first);
-	if (!archive.ended)
-		found->consistent = is_consistent(&archive, found->end);
-	found->reached = archive.over || target->kind == TARGET_NONE ||
+	remove_scan_files(&archive);
+	found->segments = (int) (found->end_lsn / archive.segment_size - first);
+	if (!archive.consistency_known)
+		found->consistent = is_consistent_at(&archive, found->end_lsn);
+	found->target_reached = archive.target_reached || target->kind == TARGET_NONE ||
 		(target->kind == TARGET_IMMEDIATE && found->consistent);
-	return known && !archive.broken && !interrupted();
+	return opened && !archive.failed && !interrupted();
 }
 
 /* ---- the end of it, which recovery has met -------------------------------------------------- */
 
 /* Only the segments right before it are read: they have the newest commit. */
 bool
-archive_read_end(const char *directory, const char *restore_command, const Backup *backup,
-				 const Target *target, const char *name, bool read, Found *found)
+archive_scan_end(const char *directory, const char *restore_command, const BackupInfo *backup,
+				 const RecoveryTarget *target, const char *name, bool already_replayed, ArchiveScanResult *found)
 {
 	static Archive archive;
-	uint64		first = backup->start / backup->segment_size;
+	uint64		first = backup->start_lsn / backup->segment_size;
 	uint64		segment = first;
-	bool		known;
+	bool		opened;
 
 	archive = (Archive) {.directory = directory, .command = restore_command, .target = target,
 	.found = found, .backup = backup};
-	known = open_archive(&archive);
+	opened = begin_archive_scan(&archive);
 	if (name != NULL)
-		segment = Max(archive_segment_of(&archive, name), first);
-	if (known && segment > first)
+		segment = Max(archive_segment_number(&archive, name), first);
+	if (opened && segment > first)
 		(void) archive_fetch_segment(&archive, segment - 1);	/* which timeline recovery is on */
-	found->there = known && !read && archive_fetch_segment(&archive, segment);
-	if (known && !found->there && !archive.broken)
+	found->segment_available = opened && !already_replayed && archive_fetch_segment(&archive, segment);
+	if (opened && !found->segment_available && !archive.failed)
 	{
-		archive.part = 0;
-		read_segments(&archive, segment - Min(segment - first, BATCH));
-		found->timeline = archive.parts[archive.part].timeline;
-		found->consistent = is_consistent(&archive, found->end);
-		found->reached = true;
-		found->there = !read && found->end > segment * archive.segment_size;	/* meanwhile */
+		archive.history_index = 0;
+		scan_segments(&archive, segment - Min(segment - first, BATCH_SEGMENTS));
+		found->timeline = archive.history[archive.history_index].timeline;
+		found->consistent = is_consistent_at(&archive, found->end_lsn);
+		found->target_reached = true;
+		found->segment_available = !already_replayed && found->end_lsn > segment * archive.segment_size;	/* meanwhile */
 
 		/* Recovery has got another file than the archive has now. */
-		found->unread = read && name != NULL && found->missing_count == 0 &&
-			archive.last / archive.segment_size > segment;
-		if (found->unread)
+		found->stopped_early = already_replayed && name != NULL && found->missing_count == 0 &&
+			archive.last_record_lsn / archive.segment_size > segment;
+		if (found->stopped_early)
 		{
 			found->missing_count = 1;
-			strlcpy(found->missing, name, sizeof(found->missing));
+			strlcpy(found->missing_segment, name, sizeof(found->missing_segment));
 		}
 	}
-	close_archive(&archive);
-	return known && !archive.broken && !interrupted();
+	remove_scan_files(&archive);
+	return opened && !archive.failed && !interrupted();
 }
 
 /* ---- all of it, for a server that reads ahead ----------------------------------------------- */
 
 /* Under its own name, into pg_wal. */
 static bool
-keep(Archive *archive, const char *name, const char *as)
+move_into_pg_wal(Archive *archive, const char *name, const char *work_name)
 {
-	char	   *from = psprintf("%s/" WORK_DIRECTORY "/%s", archive->directory, as);
+	char	   *from = psprintf("%s/" WORK_DIRECTORY "/%s", archive->directory, work_name);
 	char	   *to = psprintf("%s/pg_wal/%s", archive->directory, name);
 
 	if (rename(from, to) == 0)
 		return true;
 	pg_log_error("could not rename file \"%s\" to \"%s\": %m", from, to);
-	archive->broken = true;
+	archive->failed = true;
 	return false;
 }
 
 /* A restore_command that fails on a full disk says that the archive ends there. */
 static bool
-has_room(Archive *archive)
+check_free_space(Archive *archive)
 {
 	struct statvfs disk;
 
 	if (statvfs(psprintf("%s/pg_wal", archive->directory), &disk) != 0 ||
-		(uint64) disk.f_bavail * disk.f_frsize >= ROOM_SEGMENTS * archive->segment_size)
+		(uint64) disk.f_bavail * disk.f_frsize >= MIN_FREE_SEGMENTS * archive->segment_size)
 		return true;
 	pg_log_error("the disk of \"%s\" is too small for the WAL since the backup", archive->directory);
 	pg_log_error_hint("Restore a later backup, or one to a larger disk.");
-	archive->broken = true;
+	archive->failed = true;
 	return false;
 }
 
 static void
-keep_segments(Archive *archive, uint64 segment)
+copy_segments_to_pg_wal(Archive *archive, uint64 segment)
 {
-	while (!interrupted() && has_room(archive) &&
-		   (archive_fetch_segment(archive, segment) || archive_has_come(archive, segment)) &&
-		   keep(archive, archive_segment_name(archive, archive->parts[archive->part].timeline,
+	while (!interrupted() && check_free_space(archive) &&
+		   (archive_fetch_segment(archive, segment) || archive_retry_segment(archive, segment)) &&
+		   move_into_pg_wal(archive, archive_segment_name(archive, archive->history[archive->history_index].timeline,
 											  segment),
 				archive_segment_name(archive, 1, segment)))
 	{
 		archive->found->segments++;
-		archive->found->end = ++segment * archive->segment_size;
+		archive->found->end_lsn = ++segment * archive->segment_size;
 	}
-	if (!archive->broken && !interrupted())
-		look_behind(archive, segment, archive->spoiled);
+	if (!archive->failed && !interrupted())
+		probe_for_wal_after_gap(archive, segment, archive->segment_invalid);
 }
 
 bool
-archive_keep(const char *directory, const char *restore_command, const Backup *backup, Found *found)
+archive_copy_to_pg_wal(const char *directory, const char *restore_command, const BackupInfo *backup, ArchiveScanResult *found)
 {
-	static const Target none = {.timeline = ""};
+	static const RecoveryTarget none = {.timeline = ""};
 	static Archive archive;
-	bool		known;
+	bool		opened;
 
 	archive = (Archive) {.directory = directory, .command = restore_command, .target = &none,
 	.found = found, .backup = backup};
-	known = open_archive(&archive);
-	for (int i = 0; known && i < archive.part_count; i++)
+	opened = begin_archive_scan(&archive);
+	for (int i = 0; opened && i < archive.history_count; i++)
 	{
-		char	   *name = psprintf("%08X.history", archive.parts[i].timeline);
+		char	   *name = psprintf("%08X.history", archive.history[i].timeline);
 
-		if (archive_fetch(&archive, name, name))
-			known = keep(&archive, name, name);
+		if (archive_fetch_file(&archive, name, name))
+			opened = move_into_pg_wal(&archive, name, name);
 	}
-	if (known)
-		keep_segments(&archive, backup->start / backup->segment_size);
-	close_archive(&archive);
-	return known && !archive.broken && !interrupted();
+	if (opened)
+		copy_segments_to_pg_wal(&archive, backup->start_lsn / backup->segment_size);
+	remove_scan_files(&archive);
+	return opened && !archive.failed && !interrupted();
 }

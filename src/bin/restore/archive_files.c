@@ -17,7 +17,7 @@
 
 /* restore_command, with what stands for its parts, in the data directory as the server runs it. */
 static char *
-make_command(const Archive *archive, const char *name)
+expand_restore_command(const Archive *archive, const char *name)
 {
 	PQExpBuffer text = createPQExpBuffer();
 
@@ -32,7 +32,7 @@ make_command(const Archive *archive, const char *name)
 			appendPQExpBufferChar(text, '%');
 		else
 			appendPQExpBufferStr(text, *c == 'f' ? name : *c == 'p' ? RESTORED_FILE :
-								 archive->start);
+								 archive->first_segment_name);
 	}
 	appendPQExpBufferStr(text, "\n} >/dev/null 2>&1");
 	return text->data;
@@ -46,53 +46,53 @@ archive_work_path(const Archive *archive, const char *name)
 
 /* False also when the archive does not answer: to PostgreSQL that is one that has no such file. */
 static bool
-bring(Archive *archive, const char *name, const char *place)
+run_restore_command(Archive *archive, const char *name, const char *destination)
 {
 	char	   *restored = psprintf("%s/" RESTORED_FILE, archive->directory);
 	int			status;
 
 	(void) unlink(restored);
-	(void) unlink(place);
-	status = system(make_command(archive, name));
+	(void) unlink(destination);
+	status = system(expand_restore_command(archive, name));
 	if (WIFSIGNALED(status) || WEXITSTATUS(status) > 125)
 	{
 		pg_log_error("restore_command cannot be run: %s", archive->command);
-		archive->broken = true;
+		archive->failed = true;
 		return false;
 	}
-	return status == 0 && rename(restored, place) == 0;
+	return status == 0 && rename(restored, destination) == 0;
 }
 
 bool
-archive_fetch(Archive *archive, const char *name, const char *as)
+archive_fetch_file(Archive *archive, const char *name, const char *work_name)
 {
-	char	   *place = archive_work_path(archive, as);
+	char	   *destination = archive_work_path(archive, work_name);
 
-	if (bring(archive, name, place))
+	if (run_restore_command(archive, name, destination))
 	{
-		strlcpy(archive->brought, name, sizeof(archive->brought));
+		strlcpy(archive->last_fetched, name, sizeof(archive->last_fetched));
 		return true;
 	}
-	return !archive->broken && link(psprintf("%s/pg_wal/%s", archive->directory, name), place) == 0;
+	return !archive->failed && link(psprintf("%s/pg_wal/%s", archive->directory, name), destination) == 0;
 }
 
 /* The timeline that recovery would go to; 0 when the archive does not know it. */
 static uint32
-find_timeline(Archive *archive)
+resolve_target_timeline(Archive *archive)
 {
 	const char *wanted = archive->target->timeline;
-	uint32		timeline = archive->backup->current;
+	uint32		timeline = archive->backup->current_timeline;
 
 	if (strcmp(wanted, "current") == 0)
 		return timeline;
 	if (wanted[0] != '\0' && strcmp(wanted, "latest") != 0)
 	{
 		timeline = (uint32) strtoul(wanted, NULL, 0);
-		return timeline == 1 || archive_fetch(archive, psprintf("%08X.history", timeline), "history") ?
+		return timeline == 1 || archive_fetch_file(archive, psprintf("%08X.history", timeline), "history") ?
 			timeline : 0;
 	}
-	while (!archive->broken &&
-		   archive_fetch(archive, psprintf("%08X.history", timeline + 1), "history"))
+	while (!archive->failed &&
+		   archive_fetch_file(archive, psprintf("%08X.history", timeline + 1), "history"))
 		timeline++;
 	return timeline;
 }
@@ -103,38 +103,38 @@ find_timeline(Archive *archive)
  * "no recovery target specified".
  */
 static void
-note_restore(Archive *archive, int part, uint64 at, const char *reason)
+record_earlier_restore(Archive *archive, int index, uint64 switch_lsn, const char *reason)
 {
 	const char *wanted = archive->target->timeline;
-	Found	   *found = archive->found;
+	ArchiveScanResult	   *found = archive->found;
 
 	reason += strspn(reason, " \t");
-	if ((wanted[0] != '\0' && strcmp(wanted, "latest") != 0) || at < archive->backup->start ||
+	if ((wanted[0] != '\0' && strcmp(wanted, "latest") != 0) || switch_lsn < archive->backup->start_lsn ||
 		(strncmp(reason, "before ", 7) != 0 && strncmp(reason, "after ", 6) != 0 &&
 		 strncmp(reason, "at restore point ", 17) != 0))
 		return;
-	archive->restored_part = part;
-	strlcpy(found->left_for, reason, sizeof(found->left_for));
+	archive->restore_history_index = index;
+	strlcpy(found->bypass_reason, reason, sizeof(found->bypass_reason));
 }
 
 bool
-archive_read_timelines(Archive *archive)
+archive_read_timeline_history(Archive *archive)
 {
-	const Backup *backup = archive->backup;
-	Part	   *parts = archive->parts;
-	uint32		timeline = find_timeline(archive);
+	const BackupInfo *backup = archive->backup;
+	HistoryEntry	   *parts = archive->history;
+	uint32		timeline = resolve_target_timeline(archive);
 	int			begin = 0;
 	char	   *text = NULL;
 	char	   *line;
 
 	if (timeline == 0)
 		return refuse("timeline %s is not in the archive", NULL, archive->target->timeline);
-	if (!archive->broken && archive_fetch(archive, psprintf("%08X.history", timeline), "history"))
+	if (!archive->failed && archive_fetch_file(archive, psprintf("%08X.history", timeline), "history"))
 		text = file_read(psprintf("%s/" WORK_DIRECTORY "/history", archive->directory));
-	parts[0] = (Part) {timeline, 0};
-	archive->part_count = 1;
+	parts[0] = (HistoryEntry) {timeline, 0};
+	archive->history_count = 1;
 	while (text != NULL && (line = strsep(&text, "\n")) != NULL &&
-		   archive->part_count < TIMELINES_MAX)
+		   archive->history_count < TIMELINES_MAX)
 	{
 		uint32		before;
 		uint32		high;
@@ -143,16 +143,16 @@ archive_read_timelines(Archive *archive)
 
 		if (sscanf(line, "%u %X/%X%n", &before, &high, &low, &length) != 3)
 			continue;
-		note_restore(archive, archive->part_count, (uint64) high << 32 | low, line + length);
-		parts[archive->part_count - 1].timeline = before;
-		parts[archive->part_count++] = (Part) {timeline, (uint64) high << 32 | low};
+		record_earlier_restore(archive, archive->history_count, (uint64) high << 32 | low, line + length);
+		parts[archive->history_count - 1].timeline = before;
+		parts[archive->history_count++] = (HistoryEntry) {timeline, (uint64) high << 32 | low};
 	}
-	if (archive->restored_part > 0)
-		archive->found->left = parts[archive->restored_part].timeline - 1;
-	while (begin + 1 < archive->part_count && parts[begin + 1].begin <= backup->start)
+	if (archive->restore_history_index > 0)
+		archive->found->bypassed_timeline = parts[archive->restore_history_index].timeline - 1;
+	while (begin + 1 < archive->history_count && parts[begin + 1].begin_lsn <= backup->start_lsn)
 		begin++;
-	if (archive->broken || parts[begin].timeline == backup->timeline)
-		return !archive->broken;
+	if (archive->failed || parts[begin].timeline == backup->timeline)
+		return !archive->failed;
 	return refuse("timeline %u does not come from the backup, which is of timeline %u",
 				  "Restore another backup, or go to another timeline with --timeline.", timeline,
 				  backup->timeline);
@@ -168,7 +168,7 @@ archive_segment_name(const Archive *archive, uint32 timeline, uint64 segment)
 }
 
 uint64
-archive_segment_of(const Archive *archive, const char *name)
+archive_segment_number(const Archive *archive, const char *name)
 {
 	uint32		high;
 	uint32		low;
@@ -183,7 +183,7 @@ archive_segment_of(const Archive *archive, const char *name)
  * that is short, or full of zeros.  To recovery the WAL ends there.
  */
 static bool
-is_whole_segment(Archive *archive, uint64 segment)
+is_valid_segment(Archive *archive, uint64 segment)
 {
 	const char *path = archive_work_path(archive, archive_segment_name(archive, 1, segment));
 	XLogPageHeaderData page = {0};
@@ -192,28 +192,28 @@ is_whole_segment(Archive *archive, uint64 segment)
 	bool		begins = file != NULL && fread(&page, sizeof(page), 1, file) == 1 &&
 		page.xlp_magic != 0 && page.xlp_pageaddr == segment * archive->segment_size;
 
-	archive->is_short = file != NULL && fstat(fileno(file), &status) == 0 &&
+	archive->segment_wrong_size = file != NULL && fstat(fileno(file), &status) == 0 &&
 		(uint64) status.st_size != archive->segment_size;
 	if (file != NULL)
 		(void) fclose(file);
-	return begins && !archive->is_short;
+	return begins && !archive->segment_wrong_size;
 }
 
 bool
 archive_fetch_segment(Archive *archive, uint64 segment)
 {
-	archive->spoiled = archive->is_short = false;
-	for (int i = archive->part_count - 1; i >= archive->part && !archive->broken; i--)
+	archive->segment_invalid = archive->segment_wrong_size = false;
+	for (int i = archive->history_count - 1; i >= archive->history_index && !archive->failed; i--)
 	{
-		const Part *part = &archive->parts[i];
+		const HistoryEntry *entry = &archive->history[i];
 
-		if (part->begin / archive->segment_size > segment ||
-			!archive_fetch(archive, archive_segment_name(archive, part->timeline, segment),
+		if (entry->begin_lsn / archive->segment_size > segment ||
+			!archive_fetch_file(archive, archive_segment_name(archive, entry->timeline, segment),
 				   archive_segment_name(archive, 1, segment)))
 			continue;
-		archive->part = i;
-		archive->spoiled = !is_whole_segment(archive, segment);
-		return !archive->spoiled;
+		archive->history_index = i;
+		archive->segment_invalid = !is_valid_segment(archive, segment);
+		return !archive->segment_invalid;
 	}
 	return false;
 }
@@ -223,26 +223,26 @@ archive_fetch_segment(Archive *archive, uint64 segment)
  * again, before and after the segment that does not.
  */
 bool
-archive_answers(Archive *archive)
+archive_check_reachable(Archive *archive)
 {
-	char	   *noted = file_read(psprintf("%s/" BROUGHT_FILE, archive->directory));
-	Found	   *found = archive->found;
+	char	   *noted = file_read(psprintf("%s/" LAST_SEGMENT_FILE, archive->directory));
+	ArchiveScanResult	   *found = archive->found;
 
-	if (archive->brought[0] == '\0' && noted != NULL)
-		strlcpy(archive->brought, pnstrdup(noted, strcspn(noted, "\n")), sizeof(archive->brought));
-	found->never = archive->brought[0] == '\0';
-	found->silent = !found->never &&
-		!bring(archive, archive->brought, archive_work_path(archive, "again"));
-	return !found->never && !found->silent;
+	if (archive->last_fetched[0] == '\0' && noted != NULL)
+		strlcpy(archive->last_fetched, pnstrdup(noted, strcspn(noted, "\n")), sizeof(archive->last_fetched));
+	found->nothing_fetched = archive->last_fetched[0] == '\0';
+	found->unreachable = !found->nothing_fetched &&
+		!run_restore_command(archive, archive->last_fetched, archive_work_path(archive, "again"));
+	return !found->nothing_fetched && !found->unreachable;
 }
 
 bool
-archive_has_come(Archive *archive, uint64 segment)
+archive_retry_segment(Archive *archive, uint64 segment)
 {
-	if (!archive_answers(archive))
+	if (!archive_check_reachable(archive))
 		return false;
 	if (archive_fetch_segment(archive, segment))
 		return true;
-	(void) archive_answers(archive);
+	(void) archive_check_reachable(archive);
 	return false;
 }

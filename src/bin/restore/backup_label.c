@@ -12,16 +12,16 @@
 
 /* What stands behind a word at the beginning of a line; NULL when there is no such line. */
 static char *
-line_of(const char *text, const char *word)
+find_label_value(const char *text, const char *key)
 {
-	const char *line = strstr(text, word);
+	const char *line = strstr(text, key);
 
 	/* people name a backup as they like */
 	while (line != NULL && line != text && line[-1] != '\n')
-		line = strstr(line + 1, word);
+		line = strstr(line + 1, key);
 	if (line == NULL)
 		return NULL;
-	line += strlen(word);
+	line += strlen(key);
 	return pnstrdup(line, strcspn(line, "\n"));
 }
 
@@ -30,31 +30,31 @@ line_of(const char *text, const char *word)
  * backup ended.
  */
 static bool
-read_label(Backup *backup, char *text, uint64 recovered)
+parse_backup_label(BackupInfo *backup, char *text, uint64 min_recovery_lsn)
 {
-	char	   *start = line_of(text, "START WAL LOCATION: ");
-	char	   *timeline = line_of(text, "START TIMELINE: ");
-	char	   *method = line_of(text, "BACKUP METHOD: ");
-	char	   *from = line_of(text, "BACKUP FROM: ");
+	char	   *start = find_label_value(text, "START WAL LOCATION: ");
+	char	   *timeline = find_label_value(text, "START TIMELINE: ");
+	char	   *method = find_label_value(text, "BACKUP METHOD: ");
+	char	   *from = find_label_value(text, "BACKUP FROM: ");
 	bool		standby = from != NULL && strcmp(from, "standby") == 0;
 	uint32		high;
 	uint32		low;
 
-	if (line_of(text, "INCREMENTAL FROM LSN: ") != NULL)
+	if (find_label_value(text, "INCREMENTAL FROM LSN: ") != NULL)
 		return refuse("the backup has only what had changed since an earlier one",
 					  "Make a whole backup of both with pg_combinebackup, and restore that one.");
 	if (start == NULL || timeline == NULL || sscanf(start, "%X/%X", &high, &low) != 2)
 		return refuse("backup_label cannot be read", NULL);
-	backup->start = backup->ends_from = (uint64) high << 32 | low;
+	backup->start_lsn = backup->backup_start_lsn = (uint64) high << 32 | low;
 	backup->timeline = (uint32) strtoul(timeline, NULL, 10);
-	backup->started_at = line_of(text, "START TIME: ");
-	backup->has_end = !standby && method != NULL && strcmp(method, "streamed") == 0;
-	backup->needs = standby ? recovered : 0;
+	backup->started_at = find_label_value(text, "START TIME: ");
+	backup->has_end_record = !standby && method != NULL && strcmp(method, "streamed") == 0;
+	backup->min_recovery_lsn = standby ? min_recovery_lsn : 0;
 	return true;
 }
 
 bool
-backup_read(Backup *backup, const char *directory, bool begun)
+backup_read_info(BackupInfo *backup, const char *directory, bool recovery_started)
 {
 	bool		intact;
 	ControlFileData *control = access(psprintf("%s/global/pg_control", directory), R_OK) == 0 ?
@@ -62,22 +62,22 @@ backup_read(Backup *backup, const char *directory, bool begun)
 	char	   *label = file_read(psprintf("%s/backup_label", directory));
 	time_t		checkpoint;
 
-	if (control == NULL || (label == NULL && !begun))
+	if (control == NULL || (label == NULL && !recovery_started))
 		return refuse("there is no backup in \"%s\"",
 					  "Let your backup tool restore one there first, or name its command with --command.",
 					  directory);
-	backup->current = Max(control->checkPointCopy.ThisTimeLineID, control->minRecoveryPointTLI);
+	backup->current_timeline = Max(control->checkPointCopy.ThisTimeLineID, control->minRecoveryPointTLI);
 	backup->segment_size = control->xlog_seg_size;
 	if (label != NULL)
-		return read_label(backup, label, control->minRecoveryPoint);
+		return parse_backup_label(backup, label, control->minRecoveryPoint);
 	checkpoint = (time_t) control->checkPointCopy.time;
-	backup->start = control->checkPointCopy.redo;
-	backup->ends_from = control->backupStartPoint;
+	backup->start_lsn = control->checkPointCopy.redo;
+	backup->backup_start_lsn = control->backupStartPoint;
 	backup->timeline = control->checkPointCopy.ThisTimeLineID;
 	backup->started_at = pg_malloc(64);
 	(void) strftime(backup->started_at, 64, "%Y-%m-%d %H:%M:%S %Z", localtime(&checkpoint));
 	/* That of a standby ends at a place, and has no record of it. */
-	backup->has_end = control->backupEndRequired && control->backupEndPoint == 0;
-	backup->needs = Max(control->minRecoveryPoint, control->backupEndPoint);
+	backup->has_end_record = control->backupEndRequired && control->backupEndPoint == 0;
+	backup->min_recovery_lsn = Max(control->minRecoveryPoint, control->backupEndPoint);
 	return true;
 }

@@ -19,17 +19,17 @@
 #include "bin/member/target_directories.h"
 #include "restore.h"
 
-#define LEADS_MS	60000
+#define READY_TIMEOUT_MS	60000
 #define POLL_MS		100
 
 /* Of the cluster that was backed up, and of the restore: gone before recovery, or after it. */
-static const char *const left_over[] = {
+static const char *const old_replication_settings[] = {
 	"synchronous_standby_names", "primary_conninfo", "primary_slot_name", NULL
 };
-static const char *const only_for_recovery[] = {
+static const char *const recovery_only_settings[] = {
 	"recovery_target", "recovery_target_time", "recovery_target_lsn", "recovery_target_name",
 	"recovery_target_xid", "recovery_target_inclusive", "recovery_target_action",
-	"recovery_target_timeline", "restore_command", "recovery_end_command", "hot_standby", WORKERS, NULL
+	"recovery_target_timeline", "restore_command", "recovery_end_command", "hot_standby", LOGICAL_WORKERS_GUC, NULL
 };
 
 static const char help[] =
@@ -70,16 +70,16 @@ static const char help[] =
 /* ---- the backup --------------------------------------------------------------------------- */
 
 /* Beside the directory, which the command needs to be empty, or in it if there is no right to. */
-#define UNFINISHED "pg_quorum.unfinished"
+#define INCOMPLETE_MARKER "pg_quorum.unfinished"
 
 static char *
-beside(const Restore *restore)
+sibling_marker_path(const Restore *restore)
 {
-	return psprintf("%s." UNFINISHED, restore->setup.server.directory);
+	return psprintf("%s." INCOMPLETE_MARKER, restore->setup.server.directory);
 }
 
 static bool
-leave_mark(const char *path)
+create_marker_file(const char *path)
 {
 	FILE	   *file = fopen(path, "w");
 
@@ -88,10 +88,10 @@ leave_mark(const char *path)
 
 /* What a command has left that broke off may look like a backup, and lacks tables. */
 static bool
-is_whole(const Restore *restore)
+check_backup_command_finished(const Restore *restore)
 {
-	return (access(beside(restore), F_OK) != 0 &&
-			access(restore_path(restore, UNFINISHED), F_OK) != 0) ||
+	return (access(sibling_marker_path(restore), F_OK) != 0 &&
+			access(restore_path(restore, INCOMPLETE_MARKER), F_OK) != 0) ||
 		directory_is_empty(restore->setup.server.directory) ||
 		refuse("an earlier --command has not restored the whole backup to \"%s\"",
 			   "Empty the directory, and run the same command again.",
@@ -99,7 +99,7 @@ is_whole(const Restore *restore)
 }
 
 static bool
-run_command(const Restore *restore)
+run_backup_command(const Restore *restore)
 {
 	const char *directory = restore->setup.server.directory;
 	bool		marked;
@@ -109,28 +109,28 @@ run_command(const Restore *restore)
 		return refuse("directory \"%s\" is not empty",
 					  "Without --command a backup that has been restored there is used.",
 					  directory);
-	printf("restoring the backup: %s\n", restore->command);
+	printf("restoring the backup: %s\n", restore->backup_command);
 	fflush(stdout);
-	marked = leave_mark(beside(restore));
-	status = system(restore->command);
+	marked = create_marker_file(sibling_marker_path(restore));
+	status = system(restore->backup_command);
 	if (status == 0)
 	{
-		(void) unlink(beside(restore));
+		(void) unlink(sibling_marker_path(restore));
 		return true;
 	}
 	if (!marked)
-		(void) leave_mark(restore_path(restore, UNFINISHED));
+		(void) create_marker_file(restore_path(restore, INCOMPLETE_MARKER));
 	return refuse("the command failed with exit status %d",
 				  NULL, WIFEXITED(status) ? WEXITSTATUS(status) : status);
 }
 
 static bool
-find_archive(Restore *restore)
+resolve_restore_command(Restore *restore)
 {
-	if (restore->from == NULL)
-		restore->from = restore_original(restore, "restore_command");
-	restore->from += strspn(restore->from, " ");
-	if (restore->from[0] != '\0')
+	if (restore->restore_command == NULL)
+		restore->restore_command = restore_get_original_setting(restore, "restore_command");
+	restore->restore_command += strspn(restore->restore_command, " ");
+	if (restore->restore_command[0] != '\0')
 		return true;
 	return refuse("it is not known how to get WAL out of the archive",
 				  "Use --from=COMMAND, for example --from='cp /archive/%f %p'.");
@@ -138,7 +138,7 @@ find_archive(Restore *restore)
 
 /* An earlier run may have ended before it wrote recovery.signal: then the label is there. */
 static bool
-is_recovered(const Restore *restore)
+has_finished_recovery(const Restore *restore)
 {
 	return access(restore_path(restore, "recovery.signal"), F_OK) != 0 &&
 		access(restore_path(restore, "backup_label"), F_OK) != 0;
@@ -146,35 +146,35 @@ is_recovered(const Restore *restore)
 
 /* Recovery never goes back. */
 static int
-too_late(const Restore *restore)
+report_target_already_passed(const Restore *restore)
 {
 	return refuse_exit("an earlier run has recovered \"%s\" beyond %s",
 					   "Empty the directory, and let your backup tool restore the backup again.",
-					   restore->setup.server.directory, restore->until);
+					   restore->setup.server.directory, restore->target_description);
 }
 
 /* ---- what would be there ----------------------------------------------------------------- */
 
 static void
-print_found(const Restore *restore, const Found *found)
+print_scan_result(const Restore *restore, const ArchiveScanResult *found)
 {
 	printf("WAL        %d segment%s, to %X/%X of timeline %u\n", found->segments,
-		   found->segments == 1 ? "" : "s", LSN_FORMAT_ARGS(found->end), found->timeline);
-	printf("commits    %s%s\n", found->commit[0] != '\0' ? "up to " : "none behind the backup",
-		   found->commit);
-	restore_print_way(found);
-	restore_print_missing(restore, found);
+		   found->segments == 1 ? "" : "s", LSN_FORMAT_ARGS(found->end_lsn), found->timeline);
+	printf("commits    %s%s\n", found->last_commit_time[0] != '\0' ? "up to " : "none behind the backup",
+		   found->last_commit_time);
+	restore_print_excluded_commits(found);
+	restore_print_archive_problems(restore, found);
 }
 
 /* Those that were made after the backup: nothing in it tells of them. */
 static bool
-tablespaces_fit(const Restore *restore, const Found *found)
+check_new_tablespaces(const Restore *restore, const ArchiveScanResult *found)
 {
 	bool		fit = true;
 
-	for (int i = 0; i < found->made_count; i++)
-		fit &= target_dirs_check_new_tablespace(restore->setup.server.directory, found->made[i].oid,
-							   found->made[i].path);
+	for (int i = 0; i < found->new_tablespace_count; i++)
+		fit &= target_dirs_check_new_tablespace(restore->setup.server.directory, found->new_tablespaces[i].oid,
+							   found->new_tablespaces[i].path);
 	return fit;
 }
 
@@ -183,9 +183,9 @@ tablespaces_fit(const Restore *restore, const Found *found)
  * is younger than the timeline may lack that file, which the timeline of the backup does not need.
  */
 static void
-name_timeline(Restore *restore, const Backup *backup, uint32 timeline)
+pin_target_timeline(Restore *restore, const BackupInfo *backup, uint32 timeline)
 {
-	restore->target.timeline = timeline == backup->current ? "current" : psprintf("%u", timeline);
+	restore->target.timeline = timeline == backup->current_timeline ? "current" : psprintf("%u", timeline);
 }
 
 /*
@@ -194,23 +194,23 @@ name_timeline(Restore *restore, const Backup *backup, uint32 timeline)
  * before it begins, and no member of version 1.0 could follow.
  */
 static int
-look(Restore *restore, const Backup *backup)
+check_archive_up_to_target(Restore *restore, const BackupInfo *backup)
 {
-	Found		found;
+	ArchiveScanResult		found;
 
 	printf("backup     of %s, timeline %u\n", backup->started_at, backup->timeline);
-	if (!archive_read(restore->setup.server.directory, restore->from, backup, &restore->target,
+	if (!archive_scan_to_target(restore->setup.server.directory, restore->restore_command, backup, &restore->target,
 					  &found))
 		return interrupted() ? EXIT_INTERRUPTED : EXIT_DEGRADED;
-	print_found(restore, &found);
+	print_scan_result(restore, &found);
 	if (restore->target.kind != TARGET_NONE)
-		name_timeline(restore, backup, found.timeline);
-	if (found.reached && !found.consistent && restore->mark != NULL &&
+		pin_target_timeline(restore, backup, found.timeline);
+	if (found.target_reached && !found.consistent && restore->marker != NULL &&
 		restore->target.kind != TARGET_NONE)
-		return too_late(restore);
-	return tablespaces_fit(restore, &found) && found.segments > 0 && found.reached &&
-		found.consistent && restore_may_end_early(restore, &found) &&
-		restore_may_take_first(restore, &found) ? EXIT_FINE : EXIT_DEGRADED;
+		return report_target_already_passed(restore);
+	return check_new_tablespaces(restore, &found) && found.segments > 0 && found.target_reached &&
+		found.consistent && restore_confirm_missing_wal(restore, &found) &&
+		restore_confirm_ambiguous_time(restore, &found) ? EXIT_FINE : EXIT_DEGRADED;
 }
 
 /*
@@ -218,20 +218,20 @@ look(Restore *restore, const Backup *backup)
  * there begins; what is missing on it is looked for when recovery gets there (recover.c).
  */
 static int
-look_at_begin(const Restore *restore, const Backup *backup)
+check_first_segment_available(const Restore *restore, const BackupInfo *backup)
 {
-	Found		found;
+	ArchiveScanResult		found;
 
 	printf("backup     of %s, timeline %u\n", backup->started_at, backup->timeline);
-	if (!archive_read_end(restore->setup.server.directory, restore->from, backup, &restore->target,
+	if (!archive_scan_end(restore->setup.server.directory, restore->restore_command, backup, &restore->target,
 						  NULL, false, &found))
 		return interrupted() ? EXIT_INTERRUPTED : EXIT_DEGRADED;
-	if (found.there)
+	if (found.segment_available)
 	{
-		restore_print_way(&found);
+		restore_print_excluded_commits(&found);
 		return EXIT_FINE;
 	}
-	print_found(restore, &found);
+	print_scan_result(restore, &found);
 	return EXIT_DEGRADED;
 }
 
@@ -242,34 +242,34 @@ look_at_begin(const Restore *restore, const Backup *backup)
  * reads what is half recovered, nor do settings matter then that a standby must have.
  */
 static void
-prepare(Restore *restore)
+configure_for_recovery(Restore *restore)
 {
 	Settings	settings = restore->setup.extra;
 	const char *clean[] = {"/bin/rm", "-rf", restore_path(restore, "pg_quorum"),
 	restore_path(restore, "standby.signal"), restore_path(restore, SECRET_FILE), NULL};
 	const char *directory = restore->setup.server.config_directory;
-	const char *listened = restore_setting(restore, "listen_addresses");
-	const char *listen = restore_listen_addresses(listened, restore->setup.host);
+	const char *listened = restore_get_effective_setting(restore, "listen_addresses");
+	const char *listen = restore_fix_listen_addresses(listened, restore->setup.host);
 
-	restore->workers = restore_original(restore, WORKERS);
-	restore_write_mark(restore);
+	restore->original_logical_workers = restore_get_original_setting(restore, LOGICAL_WORKERS_GUC);
+	restore_write_marker(restore);
 	(void) run_program(clean, NULL, NULL);
 	settings_add(&settings, "restore_command", restore->target.kind != TARGET_NONE ?
-				 restore->from : restore_waiting_command(restore->from));
+				 restore->restore_command : restore_build_waiting_command(restore->restore_command));
 	settings_add(&settings, "recovery_target_action", "promote");
 	settings_add(&settings, "hot_standby", "off");
-	settings_add(&settings, WORKERS, "0");
-	target_write(&restore->target, &settings);
+	settings_add(&settings, LOGICAL_WORKERS_GUC, "0");
+	target_add_settings(&restore->target, &settings);
 	if (restore->common.port != NULL)
 		settings_add(&settings, "port", restore->common.port);
-	restore_beside(restore, &settings);
+	restore_isolate_from_old_cluster(restore, &settings);
 	if (listen != NULL)
 	{
 		settings_add(&settings, "listen_addresses", listen);
 		printf("listen_addresses was \"%s\", which this host has not: it is \"%s\" now\n", listened,
 			   listen);
 	}
-	conf_update_file(restore_path(restore, AUTO_CONF), left_over, &settings);
+	conf_update_file(restore_path(restore, AUTO_CONF), old_replication_settings, &settings);
 	conf_create_missing_files(directory != NULL ? directory : restore->setup.server.directory);
 	setup_secrets(&restore->setup);
 	file_write(restore_path(restore, "recovery.signal"), "");
@@ -277,28 +277,28 @@ prepare(Restore *restore)
 
 /* As a member the server may have no target, and it answers queries as a standby, too. */
 static bool
-forget_recovery(Restore *restore)
+restart_without_recovery_settings(Restore *restore)
 {
 	Setup	   *setup = &restore->setup;
-	const char *workers = restore->workers != NULL ? restore->workers :
-		restore_original(restore, WORKERS);
-	const Settings own = restore_own_settings(restore);
+	const char *workers = restore->original_logical_workers != NULL ? restore->original_logical_workers :
+		restore_get_original_setting(restore, LOGICAL_WORKERS_GUC);
+	const Settings own = restore_setting_overrides(restore);
 	Settings	settings = {0};
 
-	restore_forget_carried(restore, &own);
+	restore_remove_overridden_settings(restore, &own);
 	if (setup->name != NULL)
 		settings_add(&settings, "quorum.node_name", setup->name);
 	if (setup->host != NULL)
 	{
 		if (setup->quorum_port == 0)
-			setup->quorum_port = default_quorum_port(atoi(restore_setting(restore, "port")));
+			setup->quorum_port = default_quorum_port(atoi(restore_get_effective_setting(restore, "port")));
 		settings_add(&settings, "quorum.address", format_address(setup->host, setup->quorum_port));
 	}
-	restore_beside(restore, &settings);
-	conf_update_file(restore_path(restore, AUTO_CONF), only_for_recovery, &settings);
-	if (strcmp(restore_configured(restore, WORKERS), workers) != 0)
+	restore_isolate_from_old_cluster(restore, &settings);
+	conf_update_file(restore_path(restore, AUTO_CONF), recovery_only_settings, &settings);
+	if (strcmp(restore_get_configured_setting(restore, LOGICAL_WORKERS_GUC), workers) != 0)
 	{
-		settings_add(&settings, WORKERS, workers);
+		settings_add(&settings, LOGICAL_WORKERS_GUC, workers);
 		conf_update_file(restore_path(restore, AUTO_CONF), NULL, &settings);
 	}
 	printf("restarting the server\n");
@@ -308,56 +308,56 @@ forget_recovery(Restore *restore)
 /* -------------------------------------------------------------------------------------- */
 
 static int
-examine(Restore *restore)
+check_backup_and_archive(Restore *restore)
 {
-	Backup		backup = {0};
+	BackupInfo		backup = {0};
 	int			code;
 
-	if (!backup_read(&backup, restore->setup.server.directory, restore->mark != NULL) ||
-		!target_dirs_check_tablespace_links(restore->setup.server.directory) || !restore_read_time(restore))
+	if (!backup_read_info(&backup, restore->setup.server.directory, restore->marker != NULL) ||
+		!target_dirs_check_tablespace_links(restore->setup.server.directory) || !restore_resolve_target_time(restore))
 		return interrupted() ? EXIT_INTERRUPTED : EXIT_DEGRADED;
-	if (strtoul(restore->target.timeline, NULL, 0) == backup.current)
-		name_timeline(restore, &backup, backup.current);
-	code = restore->dry_run || restore->target.kind != TARGET_NONE ? look(restore, &backup) :
-		look_at_begin(restore, &backup);
-	return code != EXIT_FINE || restore->dry_run || restore_may_replace(restore) ? code :
+	if (strtoul(restore->target.timeline, NULL, 0) == backup.current_timeline)
+		pin_target_timeline(restore, &backup, backup.current_timeline);
+	code = restore->dry_run || restore->target.kind != TARGET_NONE ? check_archive_up_to_target(restore, &backup) :
+		check_first_segment_available(restore, &backup);
+	return code != EXIT_FINE || restore->dry_run || restore_confirm_replacing_cluster(restore) ? code :
 		EXIT_DEGRADED;
 }
 
 /* From the backup to a primary; an earlier run may have come as far. */
 static int
-make_primary(Restore *restore)
+recover_to_primary(Restore *restore)
 {
 	char	   *host;
 	char	   *port;
 	bool		runs = server_address(restore->setup.server.directory, &host, &port);
 	int			code;
 
-	if (runs && restore->turns)
+	if (runs && restore->target_changed)
 	{
 		if (!server_stop(&restore->setup.server))
 			return EXIT_DEGRADED;
-		if (is_recovered(restore))
-			return too_late(restore);
+		if (has_finished_recovery(restore))
+			return report_target_already_passed(restore);
 		runs = false;
 	}
-	if (!find_archive(restore))
+	if (!resolve_restore_command(restore))
 		return EXIT_DEGRADED;
 	if (!runs)
 	{
-		code = examine(restore);
+		code = check_backup_and_archive(restore);
 		if (code != EXIT_FINE || restore->dry_run)
 			return code;
 	}
 	if (!runs)
-		prepare(restore);
-	return restore_recover(restore) ? EXIT_FINE : interrupted() ? EXIT_INTERRUPTED : EXIT_DEGRADED;
+		configure_for_recovery(restore);
+	return restore_run_recovery(restore) ? EXIT_FINE : interrupted() ? EXIT_INTERRUPTED : EXIT_DEGRADED;
 }
 
 static bool
 wait_until_ready(const Restore *restore, bool (*is_ready) (const Restore *restore))
 {
-	for (int waited = 0; waited < LEADS_MS && !interrupted(); waited += POLL_MS)
+	for (int waited = 0; waited < READY_TIMEOUT_MS && !interrupted(); waited += POLL_MS)
 	{
 		const char *status = pid_file_line(restore->setup.server.directory, 8);
 
@@ -375,26 +375,26 @@ wait_until_ready(const Restore *restore, bool (*is_ready) (const Restore *restor
  * it would archive files whose names the old cluster uses next.
  */
 static bool
-leave_archive_alone(const Restore *restore)
+disable_archiving_on_resume(const Restore *restore)
 {
 	Settings	settings = {0};
 	char	   *host;
 	char	   *port;
 
-	if (restore->mark == NULL || !restore->no_archive || restore->dry_run ||
-		strcmp(restore_configured(restore, "archive_mode"), "off") == 0)
+	if (restore->marker == NULL || !restore->no_archive || restore->dry_run ||
+		strcmp(restore_get_configured_setting(restore, "archive_mode"), "off") == 0)
 		return true;
 	if (server_address(restore->setup.server.directory, &host, &port) &&
 		!server_stop(&restore->setup.server))
 		return false;
-	restore_beside(restore, &settings);
+	restore_isolate_from_old_cluster(restore, &settings);
 	conf_update_file(restore_path(restore, AUTO_CONF), NULL, &settings);
 	return true;
 }
 
 /* After an interruption, or when the host has started again. */
 static bool
-start_recovered(const Restore *restore)
+start_recovered_server(const Restore *restore)
 {
 	char	   *host;
 	char	   *port;
@@ -408,61 +408,61 @@ start_recovered(const Restore *restore)
  * for queries, and has to elect itself first.
  */
 static bool
-wait_for_leader(const Restore *restore)
+wait_until_writable(const Restore *restore)
 {
-	return wait_until_ready(restore, restore_takes_writes);
+	return wait_until_ready(restore, restore_server_accepts_writes);
 }
 
 static int
-run(Restore *restore)
+run_restore(Restore *restore)
 {
 	Setup	   *setup = &restore->setup;
 	char	   *host;
 	char	   *port;
 	int			code;
 
-	restore->mark = file_read(restore_path(restore, MARK_FILE));
-	if (restore->mark == NULL && !is_whole(restore))
+	restore->marker = file_read(restore_path(restore, RESTORE_MARKER_FILE));
+	if (restore->marker == NULL && !check_backup_command_finished(restore))
 		return EXIT_DEGRADED;
-	if (restore->mark == NULL && restore->command != NULL && !run_command(restore))
+	if (restore->marker == NULL && restore->backup_command != NULL && !run_backup_command(restore))
 		return EXIT_DEGRADED;
 	libpq_env_clear();		/* the backup tool may have needed it */
-	if (restore->mark == NULL && server_address(setup->server.directory, &host, &port))
+	if (restore->marker == NULL && server_address(setup->server.directory, &host, &port))
 		return refuse_exit("a server runs in \"%s\"",
 						   psprintf("\"%s init\" makes a cluster of a server that runs.", progname),
 						   setup->server.directory);
 
 	/* Reading the archive replaces the file that recovery reads. */
-	if (restore->dry_run && restore->mark != NULL &&
-		(is_recovered(restore) || server_address(setup->server.directory, &host, &port)))
+	if (restore->dry_run && restore->marker != NULL &&
+		(has_finished_recovery(restore) || server_address(setup->server.directory, &host, &port)))
 		return refuse_exit("a restore has already begun in \"%s\"",
 						   "For a dry run, restore the backup into another directory.",
 						   setup->server.directory);
 	find_config_directory(&setup->server);
 	if (setup->server.config_directory == NULL)
 		conf_create_missing_files(setup->server.directory);
-	if (!restore_find_target(restore) || !leave_archive_alone(restore))
+	if (!restore_resolve_target(restore) || !disable_archiving_on_resume(restore))
 		return EXIT_DEGRADED;
-	if (restore->turns && is_recovered(restore))
-		return too_late(restore);
-	if (restore->mark == NULL || !is_recovered(restore))
+	if (restore->target_changed && has_finished_recovery(restore))
+		return report_target_already_passed(restore);
+	if (restore->marker == NULL || !has_finished_recovery(restore))
 	{
-		code = make_primary(restore);
+		code = recover_to_primary(restore);
 		if (code != EXIT_FINE || restore->dry_run)
 			return code;
 	}
-	if (!start_recovered(restore) || !restore_find_database(restore) || !wait_for_leader(restore) ||
-		!restore_end_subscriptions(restore) || !forget_recovery(restore) ||
-		!wait_for_leader(restore))
+	if (!start_recovered_server(restore) || !restore_find_extension_database(restore) || !wait_until_writable(restore) ||
+		!restore_disable_or_confirm_subscriptions(restore) || !restart_without_recovery_settings(restore) ||
+		!wait_until_writable(restore))
 		return EXIT_DEGRADED;
 	setup->yes = setup->restart = true;
 	restore->common.port = NULL;
 	code = init_running(setup, &restore->common);
-	if (code == EXIT_FINE && !restore_settle(restore))
+	if (code == EXIT_FINE && !restore_override_cluster_settings(restore))
 		return EXIT_DEGRADED;
 	if (code == EXIT_FINE)
 	{
-		(void) unlink(restore_path(restore, MARK_FILE));
+		(void) unlink(restore_path(restore, RESTORE_MARKER_FILE));
 		printf("On a host of the old cluster, stop the server and add --overwrite: its old data are\n"
 			   "kept as DIRECTORY.before-join.\n");
 	}
@@ -470,7 +470,7 @@ run(Restore *restore)
 }
 
 static bool
-take_port_text(const Option *option, char *value)
+option_set_port_string(const Option *option, char *value)
 {
 	int			port;
 
@@ -478,42 +478,42 @@ take_port_text(const Option *option, char *value)
 }
 
 static bool
-take_source(const Option *option, char *value)
+option_set_restore_command(const Option *option, char *value)
 {
 	return option_set_string(option, value) && check_no_newline("restore_command", value);
 }
 
 static bool
-take_name(const Option *option, char *value)
+option_set_node_name(const Option *option, char *value)
 {
 	return option_set_string(option, value) && valid_node_name(value);
 }
 
 static bool
-take_target(const Option *option, char *value)
+option_set_target(const Option *option, char *value)
 {
-	return restore_ask(option->target, target_setting_of(value), value);
+	return restore_add_target_option(option->target, target_setting_for_argument(value), value);
 }
 
 static bool
-take_exclusive(const Option *option, char *value)
+option_set_exclusive(const Option *option, char *value)
 {
 	Restore    *restore = option->target;
 
 	(void) value;
-	return restore->exclusive = restore_ask(restore, "recovery_target_inclusive", "off");
+	return restore->exclusive = restore_add_target_option(restore, "recovery_target_inclusive", "off");
 }
 
 static bool
-take_timeline(const Option *option, char *value)
+option_set_timeline(const Option *option, char *value)
 {
-	return restore_ask(option->target, "recovery_target_timeline", value);
+	return restore_add_target_option(option->target, "recovery_target_timeline", value);
 }
 
 static bool
-take_restored_setting(const Option *option, char *value)
+option_add_restore_setting(const Option *option, char *value)
 {
-	restore_set(option->target, value);
+	restore_add_set_option(option->target, value);
 	return true;
 }
 
@@ -524,24 +524,24 @@ cmd_restore(int argc, char **argv)
 	Setup	   *setup = &restore.setup;
 	const Option options[] = {
 		DIRECTORY("pgdata", 'D', &setup->server.directory),
-		CUSTOM_OPTION("port", 'p', take_port_text, &restore.common.port),
+		CUSTOM_OPTION("port", 'p', option_set_port_string, &restore.common.port),
 		TEXT("dbname", 'd', &restore.common.dbname),
 		TEXT("username", 'U', &restore.common.username),
 		VERBOSE,
 		FLAG("yes", 'y', &setup->yes),
-		TEXT("command", 0, &restore.command),
-		CUSTOM_OPTION("from", 0, take_source, &restore.from),
-		CUSTOM_OPTION("until", 0, take_target, &restore),
-		{"exclusive", 0, no_argument, take_exclusive, &restore},
-		CUSTOM_OPTION("timeline", 0, take_timeline, &restore),
+		TEXT("command", 0, &restore.backup_command),
+		CUSTOM_OPTION("from", 0, option_set_restore_command, &restore.restore_command),
+		CUSTOM_OPTION("until", 0, option_set_target, &restore),
+		{"exclusive", 0, no_argument, option_set_exclusive, &restore},
+		CUSTOM_OPTION("timeline", 0, option_set_timeline, &restore),
 		FLAG("dry-run", 0, &restore.dry_run),
 		FLAG("no-archive", 0, &restore.no_archive),
-		FLAG("without-missing-wal", 0, &restore.without_missing),
-		CUSTOM_OPTION("name", 0, take_name, &setup->name),
+		FLAG("without-missing-wal", 0, &restore.allow_missing_wal),
+		CUSTOM_OPTION("name", 0, option_set_node_name, &setup->name),
 		CUSTOM_OPTION("address", 0, setup_take_address, setup),
 		CUSTOM_OPTION("allow", 0, setup_take_network, setup),
 		CUSTOM_OPTION("http", 0, option_set_http_address, &setup->extra),
-		CUSTOM_OPTION("set", 0, take_restored_setting, &restore),
+		CUSTOM_OPTION("set", 0, option_add_restore_setting, &restore),
 		DIRECTORY("config-dir", 0, &setup->server.config_directory),
 		DIRECTORY("log", 0, &setup->server.log),
 		TEXT("token-file", 0, &setup->token_file),
@@ -554,5 +554,5 @@ cmd_restore(int argc, char **argv)
 	if (restore.setup.server.directory == NULL)
 		return refuse_usage("restore", "no data directory given", "Use -D.");
 	refuse_root("restore");
-	return run(&restore);
+	return run_restore(&restore);
 }

@@ -11,20 +11,20 @@
 /* ---- before recovery ------------------------------------------------------------------------ */
 
 static bool
-ask_for_old(const char *what)
+confirm_old_cluster_is_gone(const char *consequence)
 {
-	printf("The new cluster will %s. While the old one runs, use\n--no-archive instead.\n", what);
+	printf("The new cluster will %s. While the old one runs, use\n--no-archive instead.\n", consequence);
 	return ask_yes("Is the old cluster gone for good?");
 }
 
 static bool
-archives(const Restore *restore)
+is_archiving_enabled(const Restore *restore)
 {
-	return strcmp(restore_configured(restore, "archive_mode"), "off") != 0;
+	return strcmp(restore_get_configured_setting(restore, "archive_mode"), "off") != 0;
 }
 
 static bool
-has_poolers(const Restore *restore)
+has_pgbouncer_configured(const Restore *restore)
 {
 	const char *poolers = server_setting(&restore->setup.server, "quorum.pgbouncer");
 
@@ -32,17 +32,17 @@ has_poolers(const Restore *restore)
 }
 
 bool
-restore_may_replace(const Restore *restore)
+restore_confirm_replacing_cluster(const Restore *restore)
 {
-	if (restore->no_archive || restore->setup.yes || restore->mark != NULL)
+	if (restore->no_archive || restore->setup.yes || restore->marker != NULL)
 		return true;
-	if (archives(restore))
-		return ask_for_old("write into the archive of the old one");
-	return !has_poolers(restore) || ask_for_old("stop the pgbouncers of the old one");
+	if (is_archiving_enabled(restore))
+		return confirm_old_cluster_is_gone("write into the archive of the old one");
+	return !has_pgbouncer_configured(restore) || confirm_old_cluster_is_gone("stop the pgbouncers of the old one");
 }
 
 void
-restore_beside(const Restore *restore, Settings *settings)
+restore_isolate_from_old_cluster(const Restore *restore, Settings *settings)
 {
 	static const char *const of_old_cluster[] = {"quorum.pgbouncer", NULL};
 	const Settings none = {0};
@@ -56,7 +56,7 @@ restore_beside(const Restore *restore, Settings *settings)
 /* ---- behind it ------------------------------------------------------------------------------ */
 
 static const Endpoint *
-connect_there(const Restore *restore, const char *database)
+connect_to_restored_server(const Restore *restore, const char *database)
 {
 	Endpoints  *endpoints = pg_malloc0(sizeof(Endpoints));
 	CommonOptions		common = restore->common;
@@ -73,23 +73,23 @@ connect_there(const Restore *restore, const char *database)
 PGconn *
 restore_connect(const Restore *restore, const char *hint)
 {
-	const Endpoint *there = connect_there(restore, "postgres");
+	const Endpoint *endpoint = connect_to_restored_server(restore, "postgres");
 
 	/* which may be gone */
-	if (there != NULL && there->error != NULL && restore->common.dbname == NULL)
-		there = connect_there(restore, "template1");
-	if (there == NULL)
+	if (endpoint != NULL && endpoint->error != NULL && restore->common.dbname == NULL)
+		endpoint = connect_to_restored_server(restore, "template1");
+	if (endpoint == NULL)
 		(void) refuse("no server runs in \"%s\"", hint, restore->setup.server.directory);
-	else if (there->error != NULL)
-		(void) refuse("could not connect to the restored server: %s", hint, there->error);
-	return there != NULL && there->error == NULL ? there->conn : NULL;
+	else if (endpoint->error != NULL)
+		(void) refuse("could not connect to the restored server: %s", hint, endpoint->error);
+	return endpoint != NULL && endpoint->error == NULL ? endpoint->conn : NULL;
 }
 
 bool
-restore_takes_writes(const Restore *restore)
+restore_server_accepts_writes(const Restore *restore)
 {
-	const Endpoint *there = connect_there(restore, "postgres");
-	PGconn	   *conn = there != NULL && there->error == NULL ? there->conn : NULL;
+	const Endpoint *endpoint = connect_to_restored_server(restore, "postgres");
+	PGconn	   *conn = endpoint != NULL && endpoint->error == NULL ? endpoint->conn : NULL;
 	bool		takes = conn != NULL && setup_takes_writes(conn);
 
 	PQfinish(conn);
@@ -98,14 +98,14 @@ restore_takes_writes(const Restore *restore)
 
 /* A server without an archive has asked nobody yet. */
 static bool
-may_subscribe(const Restore *restore, PGconn *conn)
+confirm_keeping_subscriptions(const Restore *restore, PGconn *conn)
 {
 	char	   *enabled = sql_get_value(conn, "SELECT EXISTS (SELECT FROM pg_catalog.pg_subscription"
 										" WHERE subenabled)");
 
-	return enabled != NULL && (!is_true(enabled) || restore->setup.yes || archives(restore) ||
-							   has_poolers(restore) ||
-							   ask_for_old("take what publishers have for the old one"));
+	return enabled != NULL && (!is_true(enabled) || restore->setup.yes || is_archiving_enabled(restore) ||
+							   has_pgbouncer_configured(restore) ||
+							   confirm_old_cluster_is_gone("take what publishers have for the old one"));
 }
 
 /* With the name of its slot, DROP SUBSCRIPTION here would drop that of the old cluster. */
@@ -126,12 +126,12 @@ disable_subscriptions(PGconn *conn)
 }
 
 bool
-restore_end_subscriptions(const Restore *restore)
+restore_disable_or_confirm_subscriptions(const Restore *restore)
 {
 	PGconn	   *conn = restore_connect(restore, "Its subscriptions are those of the old cluster. "
 										   "Run the same command again.");
 	bool		done = conn != NULL && (restore->no_archive ? disable_subscriptions(conn) :
-										may_subscribe(restore, conn));
+										confirm_keeping_subscriptions(restore, conn));
 
 	PQfinish(conn);
 	return done;
@@ -139,7 +139,7 @@ restore_end_subscriptions(const Restore *restore)
 
 /* value NULL: it has none any more.  A member of the old cluster may have had one of its own. */
 static bool
-settle(PGconn *conn, const char *name, const char *value)
+override_cluster_setting(PGconn *conn, const char *name, const char *value)
 {
 	const char *values[] = {name, value};
 	PGresult   *own = query_checked(conn, "SELECT quorum.settings_set(name, NULL, member) FROM quorum.setting_values"
@@ -157,7 +157,7 @@ settle(PGconn *conn, const char *name, const char *value)
 }
 
 Settings
-restore_own_settings(const Restore *restore)
+restore_setting_overrides(const Restore *restore)
 {
 	Settings	own = restore->setup.extra;
 
@@ -170,18 +170,18 @@ restore_own_settings(const Restore *restore)
 }
 
 bool
-restore_settle(const Restore *restore)
+restore_override_cluster_settings(const Restore *restore)
 {
-	const Settings own = restore_own_settings(restore);
+	const Settings own = restore_setting_overrides(restore);
 	PGconn	   *conn = restore_connect(restore, "Run the same command again: common settings of the old "
 										   "cluster would replace those of this one.");
-	char	   *there = conn == NULL ? NULL :
+	char	   *endpoint = conn == NULL ? NULL :
 		sql_get_value(conn, "SELECT pg_catalog.to_regclass('quorum.setting_values') IS NOT NULL");
-	bool		done = there != NULL && sql_exec(conn, "BEGIN");
+	bool		done = endpoint != NULL && sql_exec(conn, "BEGIN");
 
 	/* each commit tells all that the tables have */
-	for (int i = 0; done && is_true(there) && i < own.count; i++)
-		done = settle(conn, own.names[i], own.values[i]);
+	for (int i = 0; done && is_true(endpoint) && i < own.count; i++)
+		done = override_cluster_setting(conn, own.names[i], own.values[i]);
 	done = done && sql_exec(conn, "COMMIT");
 	PQfinish(conn);
 	return done;

@@ -20,8 +20,8 @@
 #include "common/controldata_utils.h"
 #include "fe_utils/string_utils.h"
 
-#define ASKED_FILE	"pg_quorum.no_segment"	/* which one; to be removed as the answer */
-#define ASKER_FILE	"pg_quorum.restore_pid" /* who answers */
+#define MISSING_SEGMENT_FILE	"pg_quorum.no_segment"	/* which one; to be removed as the answer */
+#define RESTORE_PID_FILE	"pg_quorum.restore_pid" /* who answers */
 #define TIMELINE_DIGITS 8		/* with which the name of a segment begins */
 
 /* ---- restore_command ------------------------------------------------------------------------ */
@@ -30,23 +30,23 @@
  * PostgreSQL takes a status above 125 for an error, any other one for the end of the archive.  The
  * history of a timeline that it reads already may be missing, too: that is no end.
  */
-#define WAIT \
-	" && { case %f in *.history) ;; *) echo %f >" BROUGHT_FILE ";; esac; :; }" \
-	" || { s=$?; case %f in *.history) [ -e " BROUGHT_FILE " ] &&" \
-	" LC_ALL=C expr x%f \\> x$(cat " BROUGHT_FILE ") >/dev/null || exit $s;; esac;" \
+#define WAIT_IF_MISSING_SCRIPT \
+	" && { case %f in *.history) ;; *) echo %f >" LAST_SEGMENT_FILE ";; esac; :; }" \
+	" || { s=$?; case %f in *.history) [ -e " LAST_SEGMENT_FILE " ] &&" \
+	" LC_ALL=C expr x%f \\> x$(cat " LAST_SEGMENT_FILE ") >/dev/null || exit $s;; esac;" \
 	" [ $s -le 125 ] || exit $s;" \
-	" { echo %f >" ASKED_FILE ".new && mv " ASKED_FILE ".new " ASKED_FILE "; } || exit 126;" \
-	" while [ -e " ASKED_FILE " ]; do" \
-	" kill -0 $(cat " ASKER_FILE ") 2>/dev/null || exit 126; sleep 0.1; done; "
+	" { echo %f >" MISSING_SEGMENT_FILE ".new && mv " MISSING_SEGMENT_FILE ".new " MISSING_SEGMENT_FILE "; } || exit 126;" \
+	" while [ -e " MISSING_SEGMENT_FILE " ]; do" \
+	" kill -0 $(cat " RESTORE_PID_FILE ") 2>/dev/null || exit 126; sleep 0.1; done; "
 
 char *
-restore_waiting_command(const char *from)
+restore_build_waiting_command(const char *from)
 {
 	PQExpBuffer text = createPQExpBuffer();
 
 	appendPQExpBufferStr(text, "sh -c ");
 	appendShellString(text, from);
-	appendPQExpBufferStr(text, WAIT "sh -c ");
+	appendPQExpBufferStr(text, WAIT_IF_MISSING_SCRIPT "sh -c ");
 	appendShellString(text, from);	/* it may have come meanwhile */
 	appendPQExpBufferStr(text, "; }");
 	return text->data;
@@ -55,7 +55,7 @@ restore_waiting_command(const char *from)
 /* ---- progress ------------------------------------------------------------------------------- */
 
 static void
-show_recovering(void)
+show_recovery_spinner(void)
 {
 	static int	turn;
 
@@ -83,41 +83,41 @@ clear_progress(void)
 /* ---- the end of the archive ----------------------------------------------------------------- */
 
 void
-restore_print_missing(const Restore *restore, const Found *found)
+restore_print_archive_problems(const Restore *restore, const ArchiveScanResult *found)
 {
-	if (found->silent)
+	if (found->unreachable)
 		printf("archive    does not answer: it has brought WAL before, and now it does not\n");
-	if (found->never)
+	if (found->nothing_fetched)
 		printf("archive    has not brought any WAL\n");
-	if (found->unread)
+	if (found->stopped_early)
 		printf("unread     WAL behind %s: recovery ended there, though the archive has more\n",
-			   found->missing);
+			   found->missing_segment);
 	else if (found->damaged)
-		printf("damaged    %s: recovery ends there, though there is more WAL\n", found->missing);
+		printf("damaged    %s: recovery ends there, though there is more WAL\n", found->missing_segment);
 	else if (found->missing_count > 0)
 		printf("missing    %s%s: recovery ends there, though there is more WAL behind it\n",
-			   found->missing, found->missing_count == 1 ? "" :
+			   found->missing_segment, found->missing_count == 1 ? "" :
 			   psprintf(" and up to %d more", found->missing_count - 1));
-	if (!found->reached)
+	if (!found->target_reached)
 		printf("target     %s is not in the archive: recovery would end with an error.\n"
 			   "           If the old cluster runs: SELECT pg_switch_wal() on its leader, then again\n",
-			   restore->until);
+			   restore->target_description);
 	else if (!found->consistent &&
-			 (restore->mark == NULL || restore->target.kind == TARGET_NONE))
+			 (restore->marker == NULL || restore->target.kind == TARGET_NONE))
 		printf("target     %s is before the end of the backup: restore an older backup\n",
-			   restore->until[0] != '\0' ? restore->until : "the end of the archive");
+			   restore->target_description[0] != '\0' ? restore->target_description : "the end of the archive");
 }
 
 /* Recovery takes another way than people may think. */
 void
-restore_print_way(const Found *found)
+restore_print_excluded_commits(const ArchiveScanResult *found)
 {
-	if (found->left != 0)
+	if (found->bypassed_timeline != 0)
 		printf("timeline   an earlier restore ended %s. What came later is on --timeline=%u\n",
-			   found->left_for, found->left);
-	if (found->earlier[0] != '\0')
+			   found->bypass_reason, found->bypassed_timeline);
+	if (found->skewed_commit_lsn[0] != '\0')
 		printf("clocks     differed: commits from before this time come later. --until=%s has them, too\n",
-			   found->earlier);
+			   found->skewed_commit_lsn);
 }
 
 /*
@@ -125,27 +125,27 @@ restore_print_way(const Found *found)
  * mean the last one.  --yes speaks of the old cluster only.
  */
 bool
-restore_may_take_first(const Restore *restore, const Found *found)
+restore_confirm_ambiguous_time(const Restore *restore, const ArchiveScanResult *found)
 {
-	if (found->earlier[0] == '\0' || restore->dry_run)
+	if (found->skewed_commit_lsn[0] == '\0' || restore->dry_run)
 		return true;
 	if (!restore->setup.yes && isatty(STDIN_FILENO))
 		return ask_yes("Restore without these commits?");
 	return refuse("this time occurs more than once in the WAL",
 				  psprintf("The clock of a leader was wrong, or was set. Use --until=%s for the last "
 						   "occurrence, or --until=%s --exclusive for the first.",
-						   found->earlier, found->first));
+						   found->skewed_commit_lsn, found->first_stop_lsn));
 }
 
 /* What is behind missing WAL is lost to the new cluster.  --yes speaks of the old one only. */
 bool
-restore_may_end_early(const Restore *restore, const Found *found)
+restore_confirm_missing_wal(const Restore *restore, const ArchiveScanResult *found)
 {
-	if (found->missing_count == 0 && !found->silent && !found->never)
+	if (found->missing_count == 0 && !found->unreachable && !found->nothing_fetched)
 		return true;
-	if (restore->dry_run || found->silent)
+	if (restore->dry_run || found->unreachable)
 		return false;
-	if (restore->without_missing)
+	if (restore->allow_missing_wal)
 		return true;
 	if (!restore->setup.yes && isatty(STDIN_FILENO))
 		return ask_yes("Restore only what is before the missing WAL?");
@@ -155,31 +155,31 @@ restore_may_end_early(const Restore *restore, const Found *found)
 
 /* False: recovery is not to end there.  *ends: it is.  read: it has ended behind that segment. */
 static bool
-look_at_end(const Restore *restore, const char *name, bool read, bool *ends)
+check_end_of_archive(const Restore *restore, const char *name, bool already_replayed, bool *ends)
 {
-	Backup		backup = {0};
-	Found		found;
+	BackupInfo		backup = {0};
+	ArchiveScanResult		found;
 
-	if (!backup_read(&backup, restore->setup.server.directory, true) ||
-		!archive_read_end(restore->setup.server.directory, restore->from, &backup,
-						  &restore->target, name, read, &found))
+	if (!backup_read_info(&backup, restore->setup.server.directory, true) ||
+		!archive_scan_end(restore->setup.server.directory, restore->restore_command, &backup,
+						  &restore->target, name, already_replayed, &found))
 		return false;
-	if (found.there)
+	if (found.segment_available)
 		return true;
 	clear_progress();
-	printf("WAL        to %X/%X of timeline %u\n", LSN_FORMAT_ARGS(found.end), found.timeline);
-	if (found.commit[0] != '\0')
-		printf("commits    up to %s\n", found.commit);
-	restore_print_missing(restore, &found);
-	*ends = found.consistent && restore_may_end_early(restore, &found);
-	if (!*ends && (found.missing_count > 0 || found.silent || found.never) && !interrupted())
+	printf("WAL        to %X/%X of timeline %u\n", LSN_FORMAT_ARGS(found.end_lsn), found.timeline);
+	if (found.last_commit_time[0] != '\0')
+		printf("commits    up to %s\n", found.last_commit_time);
+	restore_print_archive_problems(restore, &found);
+	*ends = found.consistent && restore_confirm_missing_wal(restore, &found);
+	if (!*ends && (found.missing_count > 0 || found.unreachable || found.nothing_fetched) && !interrupted())
 		printf("When the archive has it, run the same command again: it continues.\n");
 	return *ends;
 }
 
 /* The name in a file that restore_command has left; NULL = there is none. */
 static char *
-read_name(const Restore *restore, const char *file)
+read_wal_name_from_file(const Restore *restore, const char *file)
 {
 	char	   *name = file_read(restore_path(restore, file));
 
@@ -193,28 +193,28 @@ read_name(const Restore *restore, const char *file)
  * False when it must not go on without that.
  */
 static bool
-answer(const Restore *restore)
+handle_missing_segment_request(const Restore *restore)
 {
 	static char end[XLOG_FNAME_LEN + 1] = "";	/* the segment that recovery may do without */
-	char	   *name = read_name(restore, ASKED_FILE);
-	bool		read = name != NULL && strstr(name, ".history") != NULL;
+	char	   *name = read_wal_name_from_file(restore, MISSING_SEGMENT_FILE);
+	bool		already_replayed = name != NULL && strstr(name, ".history") != NULL;
 	bool		ends = false;
 
 	if (name == NULL)
 		return true;
-	if (read)
-		name = read_name(restore, BROUGHT_FILE);
+	if (already_replayed)
+		name = read_wal_name_from_file(restore, LAST_SEGMENT_FILE);
 	if (name == NULL || strlen(name) != XLOG_FNAME_LEN)
 		return refuse("restore_command has left no name of a segment", NULL);
 
 	/* a segment that came late lets recovery go on behind that end */
 	if (end[0] == '\0' || strcmp(name + TIMELINE_DIGITS, end + TIMELINE_DIGITS) > 0)
 	{
-		if (!look_at_end(restore, name, read, &ends))
+		if (!check_end_of_archive(restore, name, already_replayed, &ends))
 			return false;
 		strlcpy(end, ends ? name : "", sizeof(end));
 	}
-	(void) unlink(restore_path(restore, ASKED_FILE));
+	(void) unlink(restore_path(restore, MISSING_SEGMENT_FILE));
 	return true;
 }
 
@@ -222,12 +222,12 @@ answer(const Restore *restore)
 
 /* In a process of its own: a server has started when it has read its first WAL, or waits for it. */
 static pid_t
-start_server(const Restore *restore)
+start_server_in_background(const Restore *restore)
 {
 	pid_t		starter;
 
-	(void) unlink(restore_path(restore, ASKED_FILE));
-	(void) unlink(restore_path(restore, BROUGHT_FILE));
+	(void) unlink(restore_path(restore, MISSING_SEGMENT_FILE));
+	(void) unlink(restore_path(restore, LAST_SEGMENT_FILE));
 	fflush(NULL);
 	starter = fork();
 	if (starter < 0)
@@ -247,14 +247,14 @@ start_server(const Restore *restore)
  * pg_control knows what the old cluster had.
  */
 static bool
-makes_room_for_prepared(const Restore *restore)
+raise_max_prepared_transactions(const Restore *restore)
 {
 	static const char *const name[] = {"max_prepared_transactions", NULL};
 	Settings	settings = {0};
 	bool		intact;
 	ControlFileData *control = get_controlfile(restore->setup.server.directory, &intact);
 
-	if (!intact || control->max_prepared_xacts <= atoi(restore_configured(restore, name[0])))
+	if (!intact || control->max_prepared_xacts <= atoi(restore_get_configured_setting(restore, name[0])))
 		return false;
 	settings_add(&settings, name[0], psprintf("%d", control->max_prepared_xacts));
 	conf_update_file(restore_path(restore, AUTO_CONF), name, &settings);
@@ -276,22 +276,22 @@ wait_for_primary(const Restore *restore, pid_t *starter)
 		if (*starter != 0 && waitpid(*starter, &status, WNOHANG) == *starter)
 			*starter = 0;
 		if (*starter == 0 && !server_address(directory, &host, &port) &&
-			makes_room_for_prepared(restore))
-			*starter = start_server(restore);
+			raise_max_prepared_transactions(restore))
+			*starter = start_server_in_background(restore);
 		else if (*starter == 0 && !server_address(directory, &host, &port))
 			return status == 0 &&
 				refuse("the server ended before the end of recovery",
 					   "Its log says why. Use --dry-run to see what the archive holds.");
-		if (!answer(restore))
+		if (!handle_missing_segment_request(restore))
 			return false;
-		show_recovering();
+		show_recovery_spinner();
 		pg_usleep(200 * 1000);
 	}
 	return !interrupted();
 }
 
 bool
-restore_recover(const Restore *restore)
+restore_run_recovery(const Restore *restore)
 {
 	const char *directory = restore->setup.server.directory;
 	pid_t		starter = 0;
@@ -299,10 +299,10 @@ restore_recover(const Restore *restore)
 	char	   *host;
 	char	   *port;
 
-	printf("recovering%s%s\n", restore->until[0] != '\0' ? " to " : "", restore->until);
-	file_write(restore_path(restore, ASKER_FILE), psprintf("%d\n", (int) getpid()));
+	printf("recovering%s%s\n", restore->target_description[0] != '\0' ? " to " : "", restore->target_description);
+	file_write(restore_path(restore, RESTORE_PID_FILE), psprintf("%d\n", (int) getpid()));
 	if (!server_address(directory, &host, &port))
-		starter = start_server(restore);
+		starter = start_server_in_background(restore);
 	done = wait_for_primary(restore, &starter);
 	clear_progress();
 	if (starter != 0 && !done)
@@ -315,9 +315,9 @@ restore_recover(const Restore *restore)
 	/* recovery that is still asked about would take its file for an answer */
 	if (done)
 	{
-		(void) unlink(restore_path(restore, ASKED_FILE));
-		(void) unlink(restore_path(restore, BROUGHT_FILE));
+		(void) unlink(restore_path(restore, MISSING_SEGMENT_FILE));
+		(void) unlink(restore_path(restore, LAST_SEGMENT_FILE));
 	}
-	(void) unlink(restore_path(restore, ASKER_FILE));
+	(void) unlink(restore_path(restore, RESTORE_PID_FILE));
 	return done;
 }

@@ -13,17 +13,17 @@
 #define LSN_DIGITS	8			/* on each side, at most */
 
 /* In the order of TargetKind; what is behind them belongs to each of them. */
-const char *const target_settings[] = {
+const char *const recovery_target_settings[] = {
 	"recovery_target", "recovery_target_time", "recovery_target_lsn", "recovery_target_name",
 	"recovery_target_xid", "recovery_target_inclusive", "recovery_target_timeline", NULL
 };
 
 bool
-target_is_setting(const char *name)
+is_recovery_target_setting(const char *name)
 {
-	for (int i = 0; target_settings[i] != NULL; i++)
+	for (int i = 0; recovery_target_settings[i] != NULL; i++)
 	{
-		if (pg_strcasecmp(name, target_settings[i]) == 0)
+		if (pg_strcasecmp(name, recovery_target_settings[i]) == 0)
 			return true;
 	}
 	return false;
@@ -40,16 +40,16 @@ is_lsn(const char *text)
 }
 
 const char *
-target_setting_of(const char *until)
+target_setting_for_argument(const char *until)
 {
 	if (until[0] == '\0' || !check_no_newline("the target", until))
 		return NULL;
 	if (is_lsn(until))
-		return target_settings[TARGET_LSN];
+		return recovery_target_settings[TARGET_LSN];
 	if (!isdigit((unsigned char) until[0]) || strchr(until, ':') == NULL)
-		return target_settings[TARGET_NAME];
-	if (moment_is_valid(until))
-		return target_settings[TARGET_TIME];
+		return recovery_target_settings[TARGET_NAME];
+	if (target_time_is_valid(until))
+		return recovery_target_settings[TARGET_TIME];
 	pg_log_error("\"%s\" is not a time", until);
 	pg_log_error_hint("Write 2026-12-31 23:59:00+01, or 2026-12-31 23:59:00 Europe/Helsinki.");
 	return NULL;
@@ -59,19 +59,19 @@ target_setting_of(const char *until)
 
 /* The last one counts; NULL = nothing was. */
 static const char *
-asked_for(const Settings *asked, const char *name)
+get_requested_value(const Settings *requested, const char *name)
 {
-	for (int i = asked->count - 1; i >= 0; i--)
+	for (int i = requested->count - 1; i >= 0; i--)
 	{
-		if (pg_strcasecmp(asked->names[i], name) == 0)
-			return asked->values[i];
+		if (pg_strcasecmp(requested->names[i], name) == 0)
+			return requested->values[i];
 	}
 	return NULL;
 }
 
 /* As PostgreSQL reads a boolean: any beginning of a word that is no other's. */
 static bool
-is_off(const char *value)
+is_false_value(const char *value)
 {
 	size_t		length = strlen(value);
 
@@ -81,7 +81,7 @@ is_off(const char *value)
 }
 
 static bool
-read_value(Target *target)
+parse_target_value(RecoveryTarget *target)
 {
 	uint32		high;
 	uint32		low;
@@ -105,38 +105,38 @@ read_value(Target *target)
 }
 
 bool
-target_find(Target *target, const Settings *asked,
+target_resolve(RecoveryTarget *target, const Settings *requested,
 			const char *(*read) (const char *name, void *arg), void *arg)
 {
-	const char *inclusive = asked_for(asked, "recovery_target_inclusive");
+	const char *inclusive = get_requested_value(requested, "recovery_target_inclusive");
 	bool		replaced = false;
 
-	*target = (Target) {.kind = TARGET_NONE, .value = ""};
+	*target = (RecoveryTarget) {.kind = TARGET_NONE, .value = ""};
 	for (int kind = 0; kind < TARGET_NONE; kind++)
-		replaced |= asked_for(asked, target_settings[kind]) != NULL;
+		replaced |= get_requested_value(requested, recovery_target_settings[kind]) != NULL;
 	for (int kind = 0; kind < TARGET_NONE; kind++)
 	{
-		const char *value = replaced ? asked_for(asked, target_settings[kind]) :
-			read(target_settings[kind], arg);
+		const char *value = replaced ? get_requested_value(requested, recovery_target_settings[kind]) :
+			read(recovery_target_settings[kind], arg);
 
 		if (value == NULL || value[0] == '\0')
 			continue;
 		if (target->kind != TARGET_NONE)
 			return refuse("there is more than one target: %s and %s",
-						  NULL, target_settings[target->kind], target_settings[kind]);
+						  NULL, recovery_target_settings[target->kind], recovery_target_settings[kind]);
 		target->kind = (TargetKind) kind;
 		target->value = value;
 	}
-	target->exclusive = is_off(inclusive != NULL ? inclusive :
+	target->exclusive = is_false_value(inclusive != NULL ? inclusive :
 							   read("recovery_target_inclusive", arg));
-	target->timeline = asked_for(asked, "recovery_target_timeline");
+	target->timeline = get_requested_value(requested, "recovery_target_timeline");
 	if (target->timeline == NULL)
 		target->timeline = read("recovery_target_timeline", arg);
-	return read_value(target);
+	return parse_target_value(target);
 }
 
 char *
-target_describe(const Target *target)
+target_describe(const RecoveryTarget *target)
 {
 	static const char *const what[] = {"the end of the backup", "", "", "", "transaction "};
 	bool		has_value = target->kind != TARGET_NONE && target->kind != TARGET_IMMEDIATE;
@@ -154,17 +154,17 @@ target_describe(const Target *target)
  * second kind is an error even when it is set to nothing.
  */
 void
-target_write(const Target *target, Settings *settings)
+target_add_settings(const RecoveryTarget *target, Settings *settings)
 {
 	for (int kind = 0; kind < TARGET_NONE; kind++)
 	{
 		if (kind != (int) target->kind)
-			settings_add(settings, target_settings[kind], "");
+			settings_add(settings, recovery_target_settings[kind], "");
 	}
 	if (target->time != NULL)
-		settings_add(settings, target_settings[TARGET_TIME], psprintf("%s+00", target->time));
+		settings_add(settings, recovery_target_settings[TARGET_TIME], psprintf("%s+00", target->time));
 	else if (target->kind != TARGET_NONE)
-		settings_add(settings, target_settings[target->kind], target->value);
+		settings_add(settings, recovery_target_settings[target->kind], target->value);
 	settings_add(settings, "recovery_target_inclusive", target->exclusive ? "off" : "on");
 	if (target->timeline[0] != '\0')
 		settings_add(settings, "recovery_target_timeline", target->timeline);
@@ -174,7 +174,7 @@ target_write(const Target *target, Settings *settings)
 
 /* Many transactions may have ended at one moment: before the first, or behind the last of them. */
 bool
-target_stops_before(const Target *target, const Record *record)
+target_stops_before(const RecoveryTarget *target, const WalRecordInfo *record)
 {
 	int			order;
 
@@ -191,7 +191,7 @@ target_stops_before(const Target *target, const Record *record)
 }
 
 bool
-target_stops_after(const Target *target, const Record *record)
+target_stops_after(const RecoveryTarget *target, const WalRecordInfo *record)
 {
 	if (target->kind == TARGET_NAME)
 		return record->restore_point != NULL && strcmp(record->restore_point, target->value) == 0;

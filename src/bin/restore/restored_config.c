@@ -18,43 +18,43 @@
 #include "restore.h"
 
 /* src/pg/broadcast/record.c: two lines, then one for each thing, which payload.c describes. */
-#define SAID_FILE	"pg_logical/quorum_settings"
-#define DATABASE	"\t(database)\t"
+#define BROADCAST_FILE	"pg_logical/quorum_settings"
+#define DATABASE_ENTRY	"\t(database)\t"
 
 /* Does it set one of these to something else?  "member, name, version, value", with tabs. */
 static bool
-is_replaced(const char *line, const Settings *own)
+is_overridden_entry(const char *line, const Settings *overrides)
 {
 	const char *name = strchr(line, '\t');
 	const char *version = name != NULL ? strchr(name + 1, '\t') : NULL;
 	const char *value = version != NULL ? strchr(version + 1, '\t') : NULL;
 
-	for (int i = 0; value != NULL && i < own->count; i++)
+	for (int i = 0; value != NULL && i < overrides->count; i++)
 	{
-		size_t		length = strlen(own->names[i]);
+		size_t		length = strlen(overrides->names[i]);
 
 		if (length == (size_t) (version - name - 1) &&
-			pg_strncasecmp(name + 1, own->names[i], length) == 0)
-			return own->values[i] == NULL || strcmp(value + 1, own->values[i]) != 0;
+			pg_strncasecmp(name + 1, overrides->names[i], length) == 0)
+			return overrides->values[i] == NULL || strcmp(value + 1, overrides->values[i]) != 0;
 	}
 	return false;
 }
 
 void
-restore_forget_carried(const Restore *restore, const Settings *own)
+restore_remove_overridden_settings(const Restore *restore, const Settings *overrides)
 {
-	char	   *said = file_read(restore_path(restore, SAID_FILE));
+	char	   *payload = file_read(restore_path(restore, BROADCAST_FILE));
 	PQExpBuffer kept = createPQExpBuffer();
-	size_t		length = said != NULL ? strlen(said) : 0;
+	size_t		length = payload != NULL ? strlen(payload) : 0;
 	char	   *line;
 
-	while (said != NULL && (line = strsep(&said, "\n")) != NULL)
+	while (payload != NULL && (line = strsep(&payload, "\n")) != NULL)
 	{
-		if (!is_replaced(line, own))
-			appendPQExpBuffer(kept, "%s%s", line, said != NULL ? "\n" : "");
+		if (!is_overridden_entry(line, overrides))
+			appendPQExpBuffer(kept, "%s%s", line, payload != NULL ? "\n" : "");
 	}
 	if (kept->len < length)
-		file_write(restore_path(restore, SAID_FILE), kept->data);
+		file_write(restore_path(restore, BROADCAST_FILE), kept->data);
 	destroyPQExpBuffer(kept);
 }
 
@@ -63,18 +63,18 @@ restore_forget_carried(const Restore *restore, const Settings *own)
  * which nobody corrects the old ones.
  */
 bool
-restore_find_database(Restore *restore)
+restore_find_extension_database(Restore *restore)
 {
-	static const char question[] =
+	static const char sql[] =
 		"SELECT datname FROM pg_catalog.pg_database WHERE datallowconn AND (oid = $1::pg_catalog.oid OR $2 = '')"
 		" ORDER BY oid = $1::pg_catalog.oid DESC, datname = 'postgres' DESC, datistemplate, oid LIMIT 1";
-	char	   *said = file_read(restore_path(restore, SAID_FILE));
-	char	   *place = said != NULL ? strstr(said, DATABASE) : NULL;
+	char	   *payload = file_read(restore_path(restore, BROADCAST_FILE));
+	char	   *entry = payload != NULL ? strstr(payload, DATABASE_ENTRY) : NULL;
 	const char *given = restore->common.dbname;
-	unsigned long oid = place != NULL ? strtoul(place + strlen(DATABASE), NULL, 10) : 0;
+	unsigned long oid = entry != NULL ? strtoul(entry + strlen(DATABASE_ENTRY), NULL, 10) : 0;
 	const char *values[] = {psprintf("%lu", oid), given != NULL ? given : ""};
 	PGconn	   *conn = restore_connect(restore, "Name the database of the extension with -d.");
-	char	   *name = conn != NULL ? query_value(conn, question, 2, values, STATEMENT_TIMEOUT_MS) : NULL;
+	char	   *name = conn != NULL ? query_value(conn, sql, 2, values, STATEMENT_TIMEOUT_MS) : NULL;
 	bool		fits = given == NULL ? name != NULL :
 		conn != NULL && (name == NULL || strcmp(name, PQdb(conn)) == 0);
 
@@ -89,7 +89,7 @@ restore_find_database(Restore *restore)
 
 /* As PostgreSQL finds out: it binds to each address of the name. */
 static bool
-is_here(const char *name)
+is_local_address(const char *name)
 {
 	struct addrinfo stream = {.ai_flags = AI_PASSIVE, .ai_socktype = SOCK_STREAM};
 	struct addrinfo *found = NULL;
@@ -113,14 +113,14 @@ is_here(const char *name)
 }
 
 static void
-add_name(PQExpBuffer list, const char *name)
+append_to_list(PQExpBuffer list, const char *name)
 {
 	appendPQExpBuffer(list, "%s%s", list->len > 0 ? "," : "", name);
 }
 
 /* The address of --address takes the place of those that are missing. */
 char *
-restore_listen_addresses(const char *configured, const char *host)
+restore_fix_listen_addresses(const char *configured, const char *host)
 {
 	PQExpBuffer kept = createPQExpBuffer();
 	bool		missing = false;
@@ -129,17 +129,17 @@ restore_listen_addresses(const char *configured, const char *host)
 
 	while ((name = next_name(&configured)) != NULL)
 	{
-		if (!is_here(name))
+		if (!is_local_address(name))
 			missing = true;
 		else
-			add_name(kept, name);
+			append_to_list(kept, name);
 		has_host |= host != NULL && strcmp(name, host) == 0;
 	}
 	if (!missing)
 		return NULL;
-	if (host != NULL && !has_host && is_here(host))
-		add_name(kept, host);
+	if (host != NULL && !has_host && is_local_address(host))
+		append_to_list(kept, host);
 	else if (kept->len == 0)
-		add_name(kept, "*");
+		append_to_list(kept, "*");
 	return kept->data;
 }

@@ -14,11 +14,11 @@
 
 #include "bin/host/local.h"
 
-#define ANSWER "moment "
+#define RESULT_PREFIX "moment "
 
 /* -C prints a setting, and checks all of them; the order of day and month is not known here. */
 bool
-moment_is_valid(const char *text)
+target_time_is_valid(const char *text)
 {
 	static const char *const styles[] = {"datestyle=ISO, MDY", "datestyle=ISO, DMY",
 	"datestyle=ISO, YMD"};
@@ -36,11 +36,11 @@ moment_is_valid(const char *text)
 }
 
 static char *
-make_question(const char *text, const char *const *settings, const char *directory)
+build_conversion_command(const char *text, const char *const *settings, const char *directory)
 {
 	PQExpBuffer command = createPQExpBuffer();
 
-	appendPQExpBufferStr(command, "echo \"COPY (SELECT '" ANSWER "' || to_char("
+	appendPQExpBufferStr(command, "echo \"COPY (SELECT '" RESULT_PREFIX "' || to_char("
 						 "current_setting('recovery_target_time')::timestamptz AT TIME ZONE 'UTC',"
 						 " 'YYYY-MM-DD HH24:MI:SS.US')) TO STDOUT\" | ");
 	appendShellString(command, program("postgres"));
@@ -58,56 +58,56 @@ make_question(const char *text, const char *const *settings, const char *directo
 }
 
 static char *
-ask(const char *question)
+run_conversion_command(const char *command)
 {
-	FILE	   *output = popen(question, "r");
+	FILE	   *output = popen(command, "r");
 	char		line[1024];
-	char	   *moment = NULL;
+	char	   *timestamp = NULL;
 
 	while (output != NULL && fgets(line, sizeof(line), output) != NULL)
 	{
-		char	   *answer = strstr(line, ANSWER);	/* behind a prompt */
+		char	   *answer = strstr(line, RESULT_PREFIX);	/* behind a prompt */
 
 		if (answer != NULL)
-			moment = pnstrdup(answer + strlen(ANSWER), strcspn(answer + strlen(ANSWER), "\n"));
+			timestamp = pnstrdup(answer + strlen(RESULT_PREFIX), strcspn(answer + strlen(RESULT_PREFIX), "\n"));
 	}
 	if (output != NULL)
 		(void) pclose(output);
-	return moment;
+	return timestamp;
 }
 
 char *
-moment_read(const char *text, const char *const *settings, const char *directory)
+target_time_to_utc(const char *text, const char *const *settings, const char *directory)
 {
 	const char *clean[] = {"/bin/rm", "-rf", directory, NULL};
 	const char *make[] = {program("initdb"), "-D", directory, "-A", "trust", "--no-sync",
 	"--no-locale", "--no-instructions", NULL};
-	char	   *moment = NULL;
+	char	   *timestamp = NULL;
 
 	(void) run_program(clean, NULL, NULL);
 	if (run_program(make, NULL, NULL))
 	{
-		moment = ask(make_question(text, settings, directory));
-		if (moment == NULL && !interrupted())
+		timestamp = run_conversion_command(build_conversion_command(text, settings, directory));
+		if (timestamp == NULL && !interrupted())
 			pg_log_error("\"%s\" is not a time", text);
 	}
 	(void) run_program(clean, NULL, NULL);
-	return moment;
+	return timestamp;
 }
 
 char *
-moment_before(const char *moment, int seconds)
+target_time_subtract_seconds(const char *timestamp, int seconds)
 {
 	struct tm	utc = {0};
 	time_t		at;
 	char		text[64];
 
-	if (sscanf(moment, "%d-%d-%d %d:%d:%d", &utc.tm_year, &utc.tm_mon, &utc.tm_mday,
+	if (sscanf(timestamp, "%d-%d-%d %d:%d:%d", &utc.tm_year, &utc.tm_mon, &utc.tm_mday,
 			   &utc.tm_hour, &utc.tm_min, &utc.tm_sec) != 6)
-		return pg_strdup(moment);
+		return pg_strdup(timestamp);
 	utc.tm_year -= 1900;
 	utc.tm_mon--;
 	at = timegm(&utc) - seconds;
 	(void) strftime(text, sizeof(text), "%Y-%m-%d %H:%M:%S", gmtime(&at));
-	return psprintf("%s%s", text, moment + strcspn(moment, "."));
+	return psprintf("%s%s", text, timestamp + strcspn(timestamp, "."));
 }

@@ -8,7 +8,7 @@
 #include "bin/base/command.h"
 
 /* Would a server take it for recovery_target_time, whatever its settings are? */
-extern bool moment_is_valid(const char *text);
+extern bool target_time_is_valid(const char *text);
 
 /*
  * The moment in UTC, as pg_waldump prints it, but without the zone: 2026-12-31 22:59:00.000000.
@@ -16,9 +16,9 @@ extern bool moment_is_valid(const char *text);
  * made for the question, in a new directory of that name, and removed.  NULL with a message when
  * it is no time.
  */
-extern char *moment_read(const char *text, const char *const *settings, const char *directory);
+extern char *target_time_to_utc(const char *text, const char *const *settings, const char *directory);
 
 /* So many seconds before such a moment. */
-extern char *moment_before(const char *moment, int seconds);
+extern char *target_time_subtract_seconds(const char *timestamp, int seconds);
 
 #endif							/* PGQ_TARGET_TIME_H */

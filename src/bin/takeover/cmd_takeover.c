@@ -10,7 +10,7 @@
 
 #include <time.h>
 
-#define FOLLOWS_SECONDS	10		/* until members follow a new leader */
+#define FOLLOW_TIMEOUT_SECONDS	10		/* until members follow a new leader */
 
 static const char help[] =
 "pg_quorum takeover: let another site (data centre) lead.\n\n"
@@ -25,7 +25,7 @@ static const char help[] =
 COMMON_HELP;
 
 static bool
-is_at(const Member *member, const char *site)
+is_data_member_at_site(const Member *member, const char *site)
 {
 	const char *own = member_reported_field(member, "site");
 
@@ -55,28 +55,28 @@ has_more_wal(const Member *a, const Member *b)
  * could lead.  A late member would have to replay hours of WAL first.
  */
 static const Member *
-best_of(const Survey *survey, const char *site, bool voters_first)
+choose_leader_at_site(const Survey *survey, const char *site, bool voters_first)
 {
 	const Member *best = NULL;
-	const Member *late = NULL;
+	const Member *delayed = NULL;
 
 	for (int i = 0; i < survey->count; i++)
 	{
 		const Member *member = &survey->members[i];
 		bool		votes = strcmp(member->kind, "voter") == 0;
 
-		if (!is_at(member, site) || member->endpoint == NULL)
+		if (!is_data_member_at_site(member, site) || member->endpoint == NULL)
 			continue;
 		if (member_query_is_delayed(survey, member))
-			late = member;
+			delayed = member;
 		else if (best == NULL ||
 				 (voters_first && votes != (strcmp(best->kind, "voter") == 0) ? votes :
 				  has_more_wal(member, best)))
 			best = member;
 	}
-	if (best == NULL && late != NULL)
+	if (best == NULL && delayed != NULL)
 	{
-		pg_log_error("only \"%s\" answers at site \"%s\", and it replays its WAL late", late->name, site);
+		pg_log_error("only \"%s\" answers at site \"%s\", and it replays its WAL late", delayed->name, site);
 		pg_log_error_hint("Set quorum.replay_delay to 0 there, and restart it. Then run the command again.");
 	}
 	else if (best == NULL)
@@ -90,11 +90,11 @@ best_of(const Survey *survey, const char *site, bool voters_first)
 /* ---- the first site lives ------------------------------------------------------------------- */
 
 static bool
-step(const AdminOptions *admin, PGconn *leader, const char *sql, const char *name)
+change_membership_step(const AdminOptions *admin, PGconn *leader, const char *sql, const char *name)
 {
 	int			seconds = admin->seconds > 0 ? admin->seconds : 60;
 	const char *values[] = {name, psprintf("%d s", seconds)};
-	time_t		give_up_at = time(NULL) + seconds;
+	time_t		deadline = time(NULL) + seconds;
 
 	for (;;)
 	{
@@ -102,7 +102,7 @@ step(const AdminOptions *admin, PGconn *leader, const char *sql, const char *nam
 		bool		lost;
 
 		/* the leader may be changing the set by itself */
-		if (!has_sqlstate(result, "55006") || interrupted() || time(NULL) >= give_up_at)
+		if (!has_sqlstate(result, "55006") || interrupted() || time(NULL) >= deadline)
 			return admin_check_result(leader, result, &lost) != NULL;
 		PQclear(result);
 		pg_usleep(100 * 1000);
@@ -110,9 +110,9 @@ step(const AdminOptions *admin, PGconn *leader, const char *sql, const char *nam
 }
 
 static bool
-hand_over(AdminOptions *admin, const Survey *survey, PGconn *leader)
+switch_over_to_site(AdminOptions *admin, const Survey *survey, PGconn *leader)
 {
-	const Member *next = best_of(survey, admin->site, true);
+	const Member *next = choose_leader_at_site(survey, admin->site, true);
 	const char *survives = result_field(survey->reference->results[0], 0, "survives");
 
 	if (next == NULL)
@@ -120,13 +120,13 @@ hand_over(AdminOptions *admin, const Survey *survey, PGconn *leader)
 	if (survives != NULL && strcmp(survives, "zone") == 0)
 	{
 		printf("the loss of a zone is not survived any more: see \"%s\" afterwards\n", command_line_for_hint("survive zone"));
-		if (!step(admin, leader, "SELECT quorum.survive($1, $2::interval)", "server"))
+		if (!change_membership_step(admin, leader, "SELECT quorum.survive($1, $2::interval)", "server"))
 			return false;
 	}
 	if (strcmp(next->kind, "voter") != 0)
 	{
 		printf("%s becomes a voter\n", next->name);
-		if (!step(admin, leader, "SELECT quorum.takeover_vote($1, true, $2::interval)", next->name))
+		if (!change_membership_step(admin, leader, "SELECT quorum.takeover_vote($1, true, $2::interval)", next->name))
 			return false;
 	}
 	admin->to = pg_strdup(next->name);
@@ -135,20 +135,20 @@ hand_over(AdminOptions *admin, const Survey *survey, PGconn *leader)
 
 /* Late members never have a vote. */
 static bool
-lacks_vote(const AdminOptions *admin, const Survey *survey, const Member *member)
+needs_promotion_to_voter(const AdminOptions *admin, const Survey *survey, const Member *member)
 {
-	return is_at(member, admin->site) && strcmp(member->kind, "learner") == 0 &&
+	return is_data_member_at_site(member, admin->site) && strcmp(member->kind, "learner") == 0 &&
 		!member_query_is_delayed(survey, member) && !member_is_delayed(member);
 }
 
 static void
-tell_votes(const AdminOptions *admin, const Survey *survey)
+print_takeover_result(const AdminOptions *admin, const Survey *survey)
 {
 	bool		all = true;
 
 	for (int i = 0; i < survey->count; i++)
 	{
-		if (!lacks_vote(admin, survey, &survey->members[i]))
+		if (!needs_promotion_to_voter(admin, survey, &survey->members[i]))
 			continue;
 		pg_log_warning("\"%s\" does not follow the new leader, so it has no vote",
 					   survey->members[i].name);
@@ -161,11 +161,11 @@ tell_votes(const AdminOptions *admin, const Survey *survey)
 
 /* Those at the site get a vote.  Then the others lose theirs: first who is away. */
 static bool
-settle(const AdminOptions *admin, const Survey *survey, PGconn *leader, bool *done)
+move_next_vote_to_site(const AdminOptions *admin, const Survey *survey, PGconn *leader, bool *done)
 {
 	static time_t begun_at = 0;
 	const Member *next = NULL;
-	bool		comes = false;
+	bool		awaiting_stream = false;
 
 	if (begun_at == 0)
 		begun_at = time(NULL);
@@ -174,28 +174,28 @@ settle(const AdminOptions *admin, const Survey *survey, PGconn *leader, bool *do
 	{
 		const Member *member = &survey->members[i];
 
-		if (member->reachable && lacks_vote(admin, survey, member) && !member->streaming)
-			comes = true;
-		else if (member->reachable && lacks_vote(admin, survey, member))
+		if (member->reachable && needs_promotion_to_voter(admin, survey, member) && !member->streaming)
+			awaiting_stream = true;
+		else if (member->reachable && needs_promotion_to_voter(admin, survey, member))
 		{
 			printf("%s becomes a voter\n", member->name);
-			return step(admin, leader, "SELECT quorum.set_member_kind($1, 'voter', $2::interval)",
+			return change_membership_step(admin, leader, "SELECT quorum.set_member_kind($1, 'voter', $2::interval)",
 						member->name);
 		}
-		if (!is_at(member, admin->site) && strcmp(member->kind, "voter") == 0 &&
+		if (!is_data_member_at_site(member, admin->site) && strcmp(member->kind, "voter") == 0 &&
 			(next == NULL || (next->reachable && !member->reachable)))
 			next = member;
 	}
-	if (comes && time(NULL) < begun_at + FOLLOWS_SECONDS)
+	if (awaiting_stream && time(NULL) < begun_at + FOLLOW_TIMEOUT_SECONDS)
 	{
 		pg_usleep(200 * 1000);
 		return true;
 	}
 	*done = next == NULL;
 	if (*done)
-		tell_votes(admin, survey);
+		print_takeover_result(admin, survey);
 	return *done ||
-		step(admin, leader, "SELECT quorum.takeover_vote($1, false, $2::interval)", next->name);
+		change_membership_step(admin, leader, "SELECT quorum.takeover_vote($1, false, $2::interval)", next->name);
 }
 
 static int
@@ -207,8 +207,8 @@ take_over_planned(AdminOptions *admin)
 	{
 		Survey	   *survey;
 		PGconn	   *leader = survey_connect_leader_or_exit(&survey, &admin->common, 30);
-		bool		fine = is_at(survey->leader, admin->site) ?
-			settle(admin, survey, leader, &done) : hand_over(admin, survey, leader);
+		bool		fine = is_data_member_at_site(survey->leader, admin->site) ?
+			move_next_vote_to_site(admin, survey, leader, &done) : switch_over_to_site(admin, survey, leader);
 
 		survey_free(survey);
 		if (interrupted())
@@ -225,7 +225,7 @@ take_over_planned(AdminOptions *admin)
 /* ---- the first site is lost ----------------------------------------------------------------- */
 
 static void
-tell_loss(const PGresult *found, const Member *next)
+print_data_loss_estimate(const PGresult *found, const Member *next)
 {
 	const char *seconds = result_field(found, 0, "lost_seconds");
 	const char *last = result_field(found, 0, "last_commit");
@@ -242,7 +242,7 @@ tell_loss(const PGresult *found, const Member *next)
 
 /* Of these names those with data: a witness serves no clients. */
 static const char *
-servers_of(const Survey *survey, const char *names)
+filter_out_witnesses(const Survey *survey, const char *names)
 {
 	PQExpBuffer servers = createPQExpBuffer();
 	char	   *name;
@@ -258,10 +258,10 @@ servers_of(const Survey *survey, const char *names)
 }
 
 static void
-tell_who_knows(const Survey *survey, const PGresult *found)
+print_split_brain_risk(const Survey *survey, const PGresult *found)
 {
 	const char *answered = result_field(found, 0, "answered");
-	const char *silent = servers_of(survey, result_field(found, 0, "silent"));
+	const char *silent = filter_out_witnesses(survey, result_field(found, 0, "silent"));
 
 	if (answered != NULL)
 		printf("%s: reachable, and hears no leader either\n", answered);
@@ -275,7 +275,7 @@ tell_who_knows(const Survey *survey, const PGresult *found)
 static int
 take_over_forced(const AdminOptions *admin, const Survey *survey)
 {
-	const Member *next = best_of(survey, admin->site, false);
+	const Member *next = choose_leader_at_site(survey, admin->site, false);
 	const char *values[] = {admin->site};
 	PGconn	   *session;
 	PGresult   *found;
@@ -298,8 +298,8 @@ take_over_forced(const AdminOptions *admin, const Survey *survey)
 		return EXIT_DEGRADED;
 	printf("%s would lead, with WAL up to %s on timeline %s\n", next->name,
 		   next->lsn ? next->lsn : "?", next->timeline ? next->timeline : "?");
-	tell_loss(found, next);
-	tell_who_knows(survey, found);
+	print_data_loss_estimate(found, next);
+	print_split_brain_risk(survey, found);
 	answer = admin->yes ? NULL : ask_text("To continue, type the name of the site: ", true);
 	if (!admin->yes && (answer == NULL || strcmp(answer, admin->site) != 0))
 	{
@@ -332,7 +332,7 @@ cmd_takeover(int argc, char **argv)
 	}
 	survey = survey_collect_or_exit(&admin.common);
 	for (int i = 0; i < survey->count; i++)
-		members += is_at(&survey->members[i], admin.site);
+		members += is_data_member_at_site(&survey->members[i], admin.site);
 	if (members == 0)
 	{
 		pg_log_error("no member with data is at site \"%s\"", admin.site);

@@ -88,23 +88,23 @@ archive_newest(PGconn *leader)
 static bool
 bring_wal(Undo *undo, const char *from)
 {
-	Backup		backup = {0};
-	Found		found;
+	BackupInfo		backup = {0};
+	ArchiveScanResult		found;
 	bool		begun = access(path_of(undo, COPY_MARK), F_OK) == 0;
 
-	if (!backup_read(&backup, undo->restored.directory, begun))
+	if (!backup_read_info(&backup, undo->restored.directory, begun))
 		return false;
 	printf("backup     of %s\n", backup.started_at);
 	fflush(stdout);
-	if (!archive_keep(undo->restored.directory, from, &backup, &found))
+	if (!archive_copy_to_pg_wal(undo->restored.directory, from, &backup, &found))
 		return false;
-	if (found.silent)
+	if (found.unreachable)
 		return refuse("the archive does not answer any more", "Run the same command again.");
 	printf("WAL        %d segment%s of the archive\n", found.segments,
 		   found.segments == 1 ? "" : "s");
 	if (found.missing_count > 0)
 		pg_log_warning("%s is missing in the archive: nothing is known of what came later",
-					   found.missing);
+					   found.missing_segment);
 	if (found.segments > 0)
 		return true;
 	pg_log_error("the archive has no WAL for this backup");
