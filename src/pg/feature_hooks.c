@@ -18,7 +18,7 @@
 #include "features/prewarm/prewarm.h"
 
 static void (*const steps[]) (const QuorumView *view) = {
-	pgq_late_step,
+	pgq_delayed_tick,
 	pgq_rolling_restart_tick,
 	pgq_warm_step,
 	pgq_outcome_step,
@@ -34,7 +34,7 @@ static const struct
 	{"sites", pgq_check_sites},
 	{"settings", pgq_settings_check_drift},
 	{"settings", pgq_relay_check_room},
-	{"replay", pgq_check_late},
+	{"replay", pgq_check_delayed_standby},
 	{"leases", pgq_check_leases},
 };
 
@@ -112,5 +112,5 @@ pgq_guests_check(const char *topic, PgqFound found, const QuorumView *view)
 void
 pgq_guests_say_late(char *buffer)
 {
-	pgq_late_say(buffer);
+	pgq_delayed_describe(buffer);
 }

@@ -18,7 +18,7 @@
 MemoryContext CurrentMemoryContext;
 sigjmp_buf *PG_exception_stack;
 ErrorContextCallback *error_context_stack;
-PgqLate    *pgq_late;
+PgqDelayedShared    *pgq_delayed;
 
 #define TABLES		4
 #define WRITERS		4			/* at a time; each has a savepoint, too */
@@ -43,7 +43,7 @@ typedef struct Writer
 
 static Writer writers[2 * WRITERS];
 static int	expected;			/* accidents that were not told yet, of the transaction that ends */
-static Search search;
+static AccidentScan search;
 static bool commits;
 
 /* ---- of the server ------------------------------------------------------------------------- */
@@ -96,7 +96,7 @@ hash_search(HTAB *table, const void *key, HASHACTION action, bool *found)
 
 /* Names (pending_relnames.c) are not looked at. */
 void
-pgq_catalog_files(Oid database, Oid *pg_class, Oid *pg_type)
+pgq_relnames_get_catalog_files(Oid database, Oid *pg_class, Oid *pg_type)
 {
 	(void) database;
 	*pg_class = RelationRelationId;
@@ -104,7 +104,7 @@ pgq_catalog_files(Oid database, Oid *pg_class, Oid *pg_type)
 }
 
 void
-pgq_tables_since_insert(XLogReaderState *record, Oid database, BlockNumber block)
+pgq_relnames_on_class_insert(XLogReaderState *record, Oid database, BlockNumber block)
 {
 	(void) record;
 	(void) database;
@@ -112,7 +112,7 @@ pgq_tables_since_insert(XLogReaderState *record, Oid database, BlockNumber block
 }
 
 void
-pgq_tables_since_update(XLogReaderState *record, Oid database, BlockNumber old, BlockNumber block,
+pgq_relnames_on_class_update(XLogReaderState *record, Oid database, BlockNumber old, BlockNumber block,
 						Oid relation)
 {
 	(void) record;
@@ -124,7 +124,7 @@ pgq_tables_since_update(XLogReaderState *record, Oid database, BlockNumber old, 
 
 /* Each change of a table is one of its own. */
 bool
-pgq_tables_since_rewrites(const xl_xact_parsed_commit *commit, const PgqRelFileLocator *files)
+pgq_relnames_is_rewrite(const xl_xact_parsed_commit *commit, const PgqRelFileLocator *files)
 {
 	(void) commit;
 	(void) files;
@@ -132,7 +132,7 @@ pgq_tables_since_rewrites(const xl_xact_parsed_commit *commit, const PgqRelFileL
 }
 
 void
-pgq_tables_since_abort(TransactionId xid)
+pgq_relnames_on_abort(TransactionId xid)
 {
 	(void) xid;
 }
@@ -152,7 +152,7 @@ XLogRecGetBlockTag(XLogReaderState *record, uint8 id, PgqRelFileLocator *files, 
 }
 
 TimestampTz
-pgq_late_end_of(XLogReaderState *record, TransactionId *xid, bool *committed)
+pgq_delayed_parse_xact_end(XLogReaderState *record, TransactionId *xid, bool *committed)
 {
 	*xid = XLogRecGetXid(record);
 	*committed = commits;
@@ -188,7 +188,7 @@ ParseAbortRecord(uint8 info, xl_xact_abort *record, xl_xact_parsed_abort *parsed
 /* ---- what is told ----------------------------------------------------------------------------- */
 
 void
-pgq_told_add(const PgqAccident *accident)
+pgq_accident_list_add(const PgqAccident *accident)
 {
 	const Writer *writer = &writers[accident->xid - 1];
 	int			table = (int) pgq_locator_relnumber(&accident->files) - 16384;
@@ -207,7 +207,7 @@ pgq_told_add(const PgqAccident *accident)
 }
 
 void
-pgq_told_end(TimestampTz at, bool counts)
+pgq_accident_list_extend_range(TimestampTz at, bool counts)
 {
 	(void) at;
 	(void) counts;
@@ -232,7 +232,7 @@ write_record(TransactionId xid, RmgrId manager, uint8 info, void *data, const Pg
 	touched = files;
 	touched_block = block;
 	search.record = &reader;
-	take_record(&search);
+	process_record(&search);
 }
 
 static void
@@ -372,10 +372,10 @@ fuzz_one(const uint8_t *bytes, size_t size)
 	memset(writers, 0, sizeof(writers));
 	memset(&search, 0, sizeof(search));
 	search.min_rows = LEAST_ROWS;
-	prepare(&search);
+	create_scan_tables(&search);
 	for (size_t i = 0; i + 1 < size; i += 2)
 		found += take_step(bytes[i] % 8, bytes[i] / 8 % 8, bytes[i + 1] % TABLES, bytes[i + 1] / TABLES % 16);
-	fuzz_require(search.tallies <= TABLES * 2 * WRITERS);
+	fuzz_require(search.total_row_counts <= TABLES * 2 * WRITERS);
 	server_release();
 	return found > 0;
 }

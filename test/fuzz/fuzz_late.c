@@ -12,7 +12,7 @@
 
 /* Nothing is read here. */
 bool
-pgq_late_wal_open(PgqLateWal *wal, XLogRecPtr from, XLogRecPtr limit)
+pgq_delayed_reader_open(PgqDelayedReader *wal, XLogRecPtr from, XLogRecPtr limit)
 {
 	(void) wal;
 	(void) from;
@@ -21,14 +21,14 @@ pgq_late_wal_open(PgqLateWal *wal, XLogRecPtr from, XLogRecPtr limit)
 }
 
 XLogReaderState *
-pgq_late_wal_next(PgqLateWal *wal)
+pgq_delayed_reader_next(PgqDelayedReader *wal)
 {
 	(void) wal;
 	return NULL;
 }
 
 void
-pgq_late_wal_close(PgqLateWal *wal)
+pgq_delayed_reader_close(PgqDelayedReader *wal)
 {
 	(void) wal;
 }
@@ -79,24 +79,24 @@ fuzz_one(const uint8_t *bytes, size_t size)
 			fits = 0;
 		}
 	}
-	first_found = last_found = InvalidXLogRecPtr;
+	first_match_lsn = last_match_lsn = InvalidXLogRecPtr;
 	for (size_t at = 0; at < length; at += part)
 	{
 		char	   *exact = malloc(Min(part, length - at));
 
 		memcpy(exact, wal + at, Min(part, length - at));
-		pgq_late_listen(exact, Min(part, length - at), begin + at);
+		pgq_delayed_scan_for_broadcasts(exact, Min(part, length - at), begin + at);
 		free(exact);
 	}
 	/* what is found lies within the bytes, or where their end came */
 	for (int i = 0; i < 2; i++)
 	{
-		XLogRecPtr	found = i == 0 ? first_found : last_found;
+		XLogRecPtr	found = i == 0 ? first_match_lsn : last_match_lsn;
 
 		fuzz_require((found == 0) == (expected[i] == 0));
 		fuzz_require(found <= expected[i] && found + MAGIC_LENGTH + SizeOfXLogLongPHD > expected[i]);
 	}
-	return first_found != InvalidXLogRecPtr;
+	return first_match_lsn != InvalidXLogRecPtr;
 }
 
 size_t

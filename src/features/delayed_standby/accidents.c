@@ -12,7 +12,7 @@
  * Files that were made since are not known there, but to pending_relnames.c, or else the table that the
  * transaction has locked first is a good guess.
  *
- * Memory is bounded: by FILES_MAX relations of one transaction, and TALLIES_MAX of all that run.
+ * Memory is bounded: by XACT_RELATIONS_MAX relations of one transaction, and ROW_COUNTS_MAX of all that run.
  */
 #include "postgres.h"
 
@@ -41,189 +41,189 @@
 
 PG_FUNCTION_INFO_V1(pgq_accidents);
 
-#define FILES_MAX	256
-#define TALLIES_MAX 100000
-#define SPACES_MAX	8
-#define BORN_MAX	32			/* a table that is rewritten has three rows for a moment */
+#define XACT_RELATIONS_MAX	256
+#define ROW_COUNTS_MAX 100000
+#define TABLESPACES_MAX	8
+#define NEW_TUPLES_MAX	32			/* a table that is rewritten has three rows for a moment */
 
 /* What a transaction did to one relation. */
-typedef struct Tally
+typedef struct RowCounts
 {
-	struct Tally *next;
+	struct RowCounts *next;
 	PgqRelFileLocator	files;
 	int64		updated;
 	int64		deleted;
-} Tally;
+} RowCounts;
 
 /* A row of a catalog that the transaction has made. */
-typedef struct Born
+typedef struct NewTuple
 {
-	ItemPointerData at;
+	ItemPointerData tid;
 	bool		has_files;		/* which a temporary table has not, as far as the WAL knows */
-} Born;
+} NewTuple;
 
-typedef struct Rows
+typedef struct NewTupleRing
 {
 	int			count;
-	Born		born[BORN_MAX]; /* the last ones, in a ring */
-} Rows;
+	NewTuple		tuples[NEW_TUPLES_MAX]; /* the last ones, in a ring */
+} NewTupleRing;
 
 /* A transaction, or a part of one, that has not ended yet. */
-typedef struct Running
+typedef struct XactInfo
 {
 	TransactionId xid;			/* the key */
-	XLogRecPtr	stop_at;		/* where it drops a database; 0 = nothing goes before it commits */
-	Oid			locked;			/* the first table that it has locked */
-	Oid			locked_last;
-	int			locks;			/* since it has made files last */
-	Oid			made_for;		/* they are for this relation; 0 = not known */
-	Oid			database;		/* that it dropped; 0 = none */
-	Oid			created_in[SPACES_MAX]; /* tablespaces of the files that it made */
-	int			space_count;
-	bool		made_files;		/* the next row of pg_class is theirs */
+	XLogRecPtr	stop_lsn;		/* where it drops a database; 0 = nothing goes before it commits */
+	Oid			first_locked;			/* the first table that it has locked */
+	Oid			last_locked;
+	int			new_lock_count;			/* since it has made files last */
+	Oid			files_owner;		/* they are for this relation; 0 = not known */
+	Oid			dropped_database;		/* that it dropped; 0 = none */
+	Oid			created_in[TABLESPACES_MAX]; /* tablespaces of the files that it made */
+	int			tablespace_count;
+	bool		created_files;		/* the next row of pg_class is theirs */
 	bool		drops;			/* removed a row of pg_type that was there before */
 	bool		rewrites;		/* removed one of pg_class with files that it had made itself */
-	Rows		tables;			/* of pg_class */
-	Rows		types;			/* of pg_type */
-	int			count;
-	Tally	   *tallies;
-} Running;
+	NewTupleRing		class_tuples;			/* of pg_class */
+	NewTupleRing		type_tuples;			/* of pg_type */
+	int			row_counts_length;
+	RowCounts	   *row_counts;
+} XactInfo;
 
 /* VACUUM FULL gives pg_class new files, too. */
-typedef struct Catalog
+typedef struct CatalogFiles
 {
 	Oid			database;		/* the key */
 	Oid			pg_class;		/* its files */
 	Oid			pg_type;
-} Catalog;
+} CatalogFiles;
 
-typedef struct Search
+typedef struct AccidentScan
 {
 	int64		min_rows;
-	HTAB	   *running;
-	int			tallies;
-	bool		uncounted;		/* there was no room for a tally */
-	bool		knows_running;	/* has met those that ran when the WAL begins */
+	HTAB	   *xacts;
+	int			total_row_counts;
+	bool		overflowed;		/* there was no room for a tally */
+	bool		seen_running_xacts;	/* has met those that ran when the WAL begins */
 	HTAB	   *catalogs;
-	XLogRecPtr	replayed;		/* what ended before is no accident to come */
+	XLogRecPtr	replay_lsn;		/* what ended before is no accident to come */
 	XLogReaderState *record;
-	TimestampTz at;				/* of the transaction that has just ended */
+	TimestampTz xact_time;				/* of the transaction that has just ended */
 	TransactionId xid;
-} Search;
+} AccidentScan;
 
-static Running *
-find_running(Search *search, TransactionId xid)
+static XactInfo *
+get_or_create_xact(AccidentScan *scan, TransactionId xid)
 {
 	bool		found;
-	Running    *running = hash_search(search->running, &xid, HASH_ENTER, &found);
+	XactInfo    *xact = hash_search(scan->xacts, &xid, HASH_ENTER, &found);
 
 	if (!found)
-		memset((char *) running + sizeof(xid), 0, sizeof(*running) - sizeof(xid));
-	return running;
+		memset((char *) xact + sizeof(xid), 0, sizeof(*xact) - sizeof(xid));
+	return xact;
 }
 
 /* NULL: there is no room for another one. */
-static Tally *
-find_tally(Search *search, Running *running, const PgqRelFileLocator *files)
+static RowCounts *
+get_or_create_row_counts(AccidentScan *scan, XactInfo *xact, const PgqRelFileLocator *files)
 {
-	Tally	   *tally;
+	RowCounts	   *counts;
 
-	for (tally = running->tallies; tally != NULL; tally = tally->next)
+	for (counts = xact->row_counts; counts != NULL; counts = counts->next)
 	{
-		if (memcmp(&tally->files, files, sizeof(*files)) == 0)
-			return tally;
+		if (memcmp(&counts->files, files, sizeof(*files)) == 0)
+			return counts;
 	}
-	if (running->count >= FILES_MAX || search->tallies >= TALLIES_MAX)
+	if (xact->row_counts_length >= XACT_RELATIONS_MAX || scan->total_row_counts >= ROW_COUNTS_MAX)
 	{
-		search->uncounted = true;
+		scan->overflowed = true;
 		return NULL;
 	}
-	running->count++;
-	search->tallies++;
-	tally = palloc0(sizeof(Tally));
-	tally->files = *files;
-	tally->next = running->tallies;
-	running->tallies = tally;
-	return tally;
+	xact->row_counts_length++;
+	scan->total_row_counts++;
+	counts = palloc0(sizeof(RowCounts));
+	counts->files = *files;
+	counts->next = xact->row_counts;
+	xact->row_counts = counts;
+	return counts;
 }
 
 static void
-note_space(Running *running, Oid tablespace)
+remember_tablespace(XactInfo *xact, Oid tablespace)
 {
-	for (int i = 0; i < running->space_count; i++)
+	for (int i = 0; i < xact->tablespace_count; i++)
 	{
-		if (running->created_in[i] == tablespace)
+		if (xact->created_in[i] == tablespace)
 			return;
 	}
-	if (running->space_count < SPACES_MAX)
-		running->created_in[running->space_count++] = tablespace;
+	if (xact->tablespace_count < TABLESPACES_MAX)
+		xact->created_in[xact->tablespace_count++] = tablespace;
 }
 
 static void
-forget(Search *search, TransactionId xid, Running *running)
+remove_xact(AccidentScan *scan, TransactionId xid, XactInfo *xact)
 {
-	for (Tally *tally = running->tallies; tally != NULL;)
+	for (RowCounts *counts = xact->row_counts; counts != NULL;)
 	{
-		Tally	   *next = tally->next;
+		RowCounts	   *next = counts->next;
 
-		pfree(tally);
-		search->tallies--;
-		tally = next;
+		pfree(counts);
+		scan->total_row_counts--;
+		counts = next;
 	}
-	(void) hash_search(search->running, &xid, HASH_REMOVE, NULL);
+	(void) hash_search(scan->xacts, &xid, HASH_REMOVE, NULL);
 }
 
 /* ---- the end of a transaction --------------------------------------------------------------- */
 
 static void
-tell(Search *search, const Running *running, const char *what, const PgqRelFileLocator *files, int64 rows)
+add_accident(AccidentScan *scan, const XactInfo *xact, const char *what, const PgqRelFileLocator *files, int64 rows)
 {
-	PgqAccident accident = {.at = search->at,.xid = search->xid,.what = what,.files = *files};
+	PgqAccident accident = {.commit_time = scan->xact_time,.xid = scan->xid,.what = what,.files = *files};
 
-	accident.locked = running->locked;
+	accident.first_locked = xact->first_locked;
 	accident.rows = rows;
-	accident.stop_at = running->stop_at != 0 ? running->stop_at : search->record->ReadRecPtr;
-	pgq_told_add(&accident);
+	accident.stop_lsn = xact->stop_lsn != 0 ? xact->stop_lsn : scan->record->ReadRecPtr;
+	pgq_accident_list_add(&accident);
 }
 
 /* What a subtransaction did is what the transaction did. */
 static void
-adopt(Search *search, Running *parent, TransactionId xid)
+merge_subxact(AccidentScan *scan, XactInfo *parent, TransactionId xid)
 {
-	Running    *child = hash_search(search->running, &xid, HASH_FIND, NULL);
+	XactInfo    *child = hash_search(scan->xacts, &xid, HASH_FIND, NULL);
 
 	if (child == NULL)
 		return;
-	for (const Tally *tally = child->tallies; tally != NULL; tally = tally->next)
+	for (const RowCounts *counts = child->row_counts; counts != NULL; counts = counts->next)
 	{
-		Tally	   *own = find_tally(search, parent, &tally->files);
+		RowCounts	   *merged = get_or_create_row_counts(scan, parent, &counts->files);
 
-		if (own == NULL)
+		if (merged == NULL)
 			continue;
-		own->updated += tally->updated;
-		own->deleted += tally->deleted;
+		merged->updated += counts->updated;
+		merged->deleted += counts->deleted;
 	}
-	if (parent->locked == InvalidOid)
-		parent->locked = child->locked;
-	for (int i = 0; i < child->space_count; i++)
-		note_space(parent, child->created_in[i]);
+	if (parent->first_locked == InvalidOid)
+		parent->first_locked = child->first_locked;
+	for (int i = 0; i < child->tablespace_count; i++)
+		remember_tablespace(parent, child->created_in[i]);
 	parent->drops |= child->drops;
 	parent->rewrites |= child->rewrites;
-	if (child->database != 0)
-		parent->database = child->database;
-	forget(search, xid, child);
+	if (child->dropped_database != 0)
+		parent->dropped_database = child->dropped_database;
+	remove_xact(scan, xid, child);
 }
 
 /* Why a committed transaction has removed these files; NULL: the table is still what it was. */
 static const char *
-why_removed(const Running *running, const xl_xact_parsed_commit *commit, const PgqRelFileLocator *files)
+classify_dropped_files(const XactInfo *xact, const xl_xact_parsed_commit *commit, const PgqRelFileLocator *files)
 {
 	/* what loses its row in pg_type may be a view */
-	if (running->drops && !pgq_tables_since_rewrites(commit, files))
+	if (xact->drops && !pgq_relnames_is_rewrite(commit, files))
 		return "drop";
-	for (int i = 0; i < running->space_count && !running->rewrites; i++)
+	for (int i = 0; i < xact->tablespace_count && !xact->rewrites; i++)
 	{
-		if (running->created_in[i] == pgq_locator_tablespace(files))
+		if (xact->created_in[i] == pgq_locator_tablespace(files))
 			return "truncate";
 	}
 	return NULL;
@@ -231,7 +231,7 @@ why_removed(const Running *running, const xl_xact_parsed_commit *commit, const P
 
 /* Catalogs, and what all databases share. */
 static bool
-is_of_system(const PgqRelFileLocator *files)
+is_system_relation(const PgqRelFileLocator *files)
 {
 	return pgq_locator_relnumber(files) < FirstNormalObjectId ||
 		pgq_locator_tablespace(files) == GLOBALTABLESPACE_OID;
@@ -239,59 +239,59 @@ is_of_system(const PgqRelFileLocator *files)
 
 /* Partitions have files of their own: where none has lost enough rows, all count together. */
 static void
-judge_rows(Search *search, const Running *running, const char *what, size_t count)
+add_bulk_row_accidents(AccidentScan *scan, const XactInfo *xact, const char *what, size_t counter_offset)
 {
 	int64		sum = 0;
 	int64		most = 0;
-	int64		limit = search->min_rows;
+	int64		limit = scan->min_rows;
 
-	for (const Tally *tally = running->tallies; tally != NULL; tally = tally->next)
+	for (const RowCounts *counts = xact->row_counts; counts != NULL; counts = counts->next)
 	{
-		int64		rows = *(const int64 *) ((const char *) tally + count);
+		int64		rows = *(const int64 *) ((const char *) counts + counter_offset);
 
-		if (is_of_system(&tally->files))
+		if (is_system_relation(&counts->files))
 			continue;
 		sum += rows;
 		most = Max(most, rows);
 	}
 	if (most < limit && sum >= limit)
 		limit = 1;
-	for (const Tally *tally = running->tallies; tally != NULL; tally = tally->next)
+	for (const RowCounts *counts = xact->row_counts; counts != NULL; counts = counts->next)
 	{
-		int64		rows = *(const int64 *) ((const char *) tally + count);
+		int64		rows = *(const int64 *) ((const char *) counts + counter_offset);
 
-		if (rows >= limit && !is_of_system(&tally->files))
-			tell(search, running, what, &tally->files, rows);
+		if (rows >= limit && !is_system_relation(&counts->files))
+			add_accident(scan, xact, what, &counts->files, rows);
 	}
 }
 
 static void
-judge(Search *search, Running *running, const xl_xact_parsed_commit *commit)
+add_accidents_of_commit(AccidentScan *scan, XactInfo *xact, const xl_xact_parsed_commit *commit)
 {
 	for (int i = 0; i < commit->nrels; i++)
 	{
 		const PgqRelFileLocator *files = &pgq_commit_dropped_locators(commit)[i];
-		const char *why = why_removed(running, commit, files);
+		const char *kind = classify_dropped_files(xact, commit, files);
 
-		if (why != NULL)
-			tell(search, running, why, files, -1);
+		if (kind != NULL)
+			add_accident(scan, xact, kind, files, -1);
 	}
-	if (running->database != 0)
+	if (xact->dropped_database != 0)
 	{
 		PgqRelFileLocator	files = {0};
 
-		pgq_locator_database(&files) = running->database;
-		tell(search, running, "drop database", &files, -1);
+		pgq_locator_database(&files) = xact->dropped_database;
+		add_accident(scan, xact, "drop database", &files, -1);
 	}
-	judge_rows(search, running, "delete", offsetof(Tally, deleted));
-	judge_rows(search, running, "update", offsetof(Tally, updated));
+	add_bulk_row_accidents(scan, xact, "delete", offsetof(RowCounts, deleted));
+	add_bulk_row_accidents(scan, xact, "update", offsetof(RowCounts, updated));
 }
 
 static void
-end_transaction(Search *search, bool committed)
+process_xact_end(AccidentScan *scan, bool committed)
 {
-	XLogReaderState *record = search->record;
-	Running    *running = find_running(search, search->xid);
+	XLogReaderState *record = scan->record;
+	XactInfo    *xact = get_or_create_xact(scan, scan->xid);
 
 	if (committed)
 	{
@@ -300,158 +300,158 @@ end_transaction(Search *search, bool committed)
 		ParseCommitRecord(XLogRecGetInfo(record), (xl_xact_commit *) XLogRecGetData(record),
 						  &commit);
 		for (int i = 0; i < commit.nsubxacts; i++)
-			adopt(search, running, commit.subxacts[i]);
-		if (record->ReadRecPtr >= search->replayed)
-			judge(search, running, &commit);
+			merge_subxact(scan, xact, commit.subxacts[i]);
+		if (record->ReadRecPtr >= scan->replay_lsn)
+			add_accidents_of_commit(scan, xact, &commit);
 	}
 	else
 	{
 		xl_xact_parsed_abort abort;
 
 		ParseAbortRecord(XLogRecGetInfo(record), (xl_xact_abort *) XLogRecGetData(record), &abort);
-		pgq_tables_since_abort(search->xid);
+		pgq_relnames_on_abort(scan->xid);
 		for (int i = 0; i < abort.nsubxacts; i++)
 		{
-			pgq_tables_since_abort(abort.subxacts[i]);
-			adopt(search, running, abort.subxacts[i]);
+			pgq_relnames_on_abort(abort.subxacts[i]);
+			merge_subxact(scan, xact, abort.subxacts[i]);
 		}
 	}
-	forget(search, search->xid, running);
+	remove_xact(scan, scan->xid, xact);
 }
 
 /* ---- pg_class and pg_type ------------------------------------------------------------------- */
 
-static Catalog *
-find_catalog(Search *search, Oid database)
+static CatalogFiles *
+get_catalog_files(AccidentScan *scan, Oid database)
 {
 	bool		found;
-	Catalog    *catalog = hash_search(search->catalogs, &database, HASH_ENTER, &found);
+	CatalogFiles    *catalog = hash_search(scan->catalogs, &database, HASH_ENTER, &found);
 
 	if (!found)
-		pgq_catalog_files(database, &catalog->pg_class, &catalog->pg_type);
+		pgq_relnames_get_catalog_files(database, &catalog->pg_class, &catalog->pg_type);
 	return catalog;
 }
 
 /* The map is that of relmapper.c: two numbers, the second one how many pairs follow. */
 static void
-take_map(Search *search)
+process_relmap_update(AccidentScan *scan)
 {
-	const xl_relmap_update *update = (xl_relmap_update *) XLogRecGetData(search->record);
+	const xl_relmap_update *update = (xl_relmap_update *) XLogRecGetData(scan->record);
 	const Oid  *map = (const Oid *) update->data;
 
 	for (Oid i = 0; update->dbid != InvalidOid && i < map[1]; i++)
 	{
 		if (map[2 + 2 * i] == RelationRelationId &&
-			find_catalog(search, update->dbid)->pg_class != map[3 + 2 * i])
+			get_catalog_files(scan, update->dbid)->pg_class != map[3 + 2 * i])
 		{
-			find_catalog(search, update->dbid)->pg_class = map[3 + 2 * i];
-			pgq_tables_since_moved(update->dbid);
+			get_catalog_files(scan, update->dbid)->pg_class = map[3 + 2 * i];
+			pgq_relnames_invalidate_tids(update->dbid);
 		}
 		else if (map[2 + 2 * i] == TypeRelationId)
-			find_catalog(search, update->dbid)->pg_type = map[3 + 2 * i];
+			get_catalog_files(scan, update->dbid)->pg_type = map[3 + 2 * i];
 	}
 }
 
-static Born *
-find_born(Rows *rows, BlockNumber block, OffsetNumber offset)
+static NewTuple *
+find_new_tuple(NewTupleRing *rows, BlockNumber block, OffsetNumber offset)
 {
-	for (int i = 0; i < Min(rows->count, BORN_MAX); i++)
+	for (int i = 0; i < Min(rows->count, NEW_TUPLES_MAX); i++)
 	{
-		if (ItemPointerGetBlockNumberNoCheck(&rows->born[i].at) == block &&
-			ItemPointerGetOffsetNumberNoCheck(&rows->born[i].at) == offset)
-			return &rows->born[i];
+		if (ItemPointerGetBlockNumberNoCheck(&rows->tuples[i].tid) == block &&
+			ItemPointerGetOffsetNumberNoCheck(&rows->tuples[i].tid) == offset)
+			return &rows->tuples[i];
 	}
 	return NULL;
 }
 
 /* A row was added, changed or removed; block: that of the new one, if there is one. */
 static void
-take_row_of_catalog(Running *running, Rows *rows, XLogReaderState *record, uint8 what,
+process_catalog_change(XactInfo *xact, NewTupleRing *ring, XLogReaderState *record, uint8 info,
 					Oid database, BlockNumber block)
 {
 	char	   *data = XLogRecGetData(record);
-	bool		is_table = rows == &running->tables;
-	Born	   *born;
+	bool		is_table = ring == &xact->class_tuples;
+	NewTuple	   *tuple;
 
-	if (what == XLOG_HEAP_INSERT)
+	if (info == XLOG_HEAP_INSERT)
 	{
-		born = &rows->born[rows->count++ % BORN_MAX];
-		ItemPointerSet(&born->at, block, ((xl_heap_insert *) data)->offnum);
-		born->has_files = is_table && running->made_files;
-		running->made_files &= !is_table;
+		tuple = &ring->tuples[ring->count++ % NEW_TUPLES_MAX];
+		ItemPointerSet(&tuple->tid, block, ((xl_heap_insert *) data)->offnum);
+		tuple->has_files = is_table && xact->created_files;
+		xact->created_files &= !is_table;
 		if (is_table)
-			pgq_tables_since_insert(record, database, block);
+			pgq_relnames_on_class_insert(record, database, block);
 	}
-	else if (what == XLOG_HEAP_DELETE)
+	else if (info == XLOG_HEAP_DELETE)
 	{
-		born = find_born(rows, block, ((xl_heap_delete *) data)->offnum);
-		if (born == NULL)
-			running->drops |= !is_table;
+		tuple = find_new_tuple(ring, block, ((xl_heap_delete *) data)->offnum);
+		if (tuple == NULL)
+			xact->drops |= !is_table;
 		else
 		{
-			running->rewrites |= born->has_files;
-			ItemPointerSetInvalid(&born->at);
+			xact->rewrites |= tuple->has_files;
+			ItemPointerSetInvalid(&tuple->tid);
 		}
 	}
 	else
 	{
 		BlockNumber old = block;
-		Oid			relation = is_table && running->made_files ? running->made_for : InvalidOid;
+		Oid			relation = is_table && xact->created_files ? xact->files_owner : InvalidOid;
 
-		running->made_files &= !is_table;	/* TRUNCATE: they were for this one */
+		xact->created_files &= !is_table;	/* TRUNCATE: they were for this one */
 		if (XLogRecHasBlockRef(record, 1))
 			XLogRecGetBlockTag(record, 1, NULL, NULL, &old);
 		if (is_table)
-			pgq_tables_since_update(record, database, old, block, relation);
-		born = find_born(rows, old, ((xl_heap_update *) data)->old_offnum);
-		if (born != NULL)
-			ItemPointerSet(&born->at, block, ((xl_heap_update *) data)->new_offnum);
+			pgq_relnames_on_class_update(record, database, old, block, relation);
+		tuple = find_new_tuple(ring, old, ((xl_heap_update *) data)->old_offnum);
+		if (tuple != NULL)
+			ItemPointerSet(&tuple->tid, block, ((xl_heap_update *) data)->new_offnum);
 	}
 }
 
 /* ---- one record ----------------------------------------------------------------------------- */
 
 static void
-count_row(Search *search)
+process_heap_record(AccidentScan *scan)
 {
-	XLogReaderState *record = search->record;
-	uint8		what = XLogRecGetInfo(record) & XLOG_HEAP_OPMASK;
+	XLogReaderState *record = scan->record;
+	uint8		info = XLogRecGetInfo(record) & XLOG_HEAP_OPMASK;
 	PgqRelFileLocator	files;
 	BlockNumber block;
-	Catalog    *catalog;
-	Running    *running;
-	Tally	   *tally;
+	CatalogFiles    *catalog;
+	XactInfo    *xact;
+	RowCounts	   *counts;
 
-	if (what != XLOG_HEAP_INSERT && what != XLOG_HEAP_DELETE && what != XLOG_HEAP_UPDATE &&
-		what != XLOG_HEAP_HOT_UPDATE)
+	if (info != XLOG_HEAP_INSERT && info != XLOG_HEAP_DELETE && info != XLOG_HEAP_UPDATE &&
+		info != XLOG_HEAP_HOT_UPDATE)
 		return;
 	XLogRecGetBlockTag(record, 0, &files, NULL, &block);
-	catalog = find_catalog(search, pgq_locator_database(&files));
+	catalog = get_catalog_files(scan, pgq_locator_database(&files));
 
 	/* New rows are no accident, and a transaction may have millions of parts that only insert. */
-	if (what == XLOG_HEAP_INSERT && pgq_locator_relnumber(&files) != catalog->pg_class &&
+	if (info == XLOG_HEAP_INSERT && pgq_locator_relnumber(&files) != catalog->pg_class &&
 		pgq_locator_relnumber(&files) != catalog->pg_type)
 	{
 		if (pgq_locator_relnumber(&files) == NamespaceRelationId)
-			pgq_tables_since_schema(record, pgq_locator_database(&files));
+			pgq_relnames_on_namespace_insert(record, pgq_locator_database(&files));
 		return;
 	}
-	running = find_running(search, XLogRecGetXid(record));
+	xact = get_or_create_xact(scan, XLogRecGetXid(record));
 	if (pgq_locator_relnumber(&files) == catalog->pg_class)
-		take_row_of_catalog(running, &running->tables, record, what,
+		process_catalog_change(xact, &xact->class_tuples, record, info,
 							pgq_locator_database(&files), block);
 	else if (pgq_locator_relnumber(&files) == catalog->pg_type)
-		take_row_of_catalog(running, &running->types, record, what,
+		process_catalog_change(xact, &xact->type_tuples, record, info,
 							pgq_locator_database(&files), block);
-	if (what == XLOG_HEAP_INSERT)
+	if (info == XLOG_HEAP_INSERT)
 		return;
-	tally = find_tally(search, running, &files);
-	if (tally == NULL)
+	counts = get_or_create_row_counts(scan, xact, &files);
+	if (counts == NULL)
 		return;
-	if (what == XLOG_HEAP_DELETE)
-		tally->deleted++;
+	if (info == XLOG_HEAP_DELETE)
+		counts->deleted++;
 	else
-		tally->updated++;
+		counts->updated++;
 }
 
 /*
@@ -459,73 +459,73 @@ count_row(Search *search)
  * they remove when they commit counts as dropped.
  */
 static void
-take_running(Search *search, const xl_running_xacts *running)
+process_running_xacts(AccidentScan *scan, const xl_running_xacts *xlrec)
 {
-	for (int i = 0; i < running->xcnt + running->subxcnt && !search->knows_running; i++)
+	for (int i = 0; i < xlrec->xcnt + xlrec->subxcnt && !scan->seen_running_xacts; i++)
 	{
-		if (hash_search(search->running, &running->xids[i], HASH_FIND, NULL) == NULL)
-			find_running(search, running->xids[i])->drops = true;
+		if (hash_search(scan->xacts, &xlrec->xids[i], HASH_FIND, NULL) == NULL)
+			get_or_create_xact(scan, xlrec->xids[i])->drops = true;
 	}
-	search->knows_running = true;
+	scan->seen_running_xacts = true;
 }
 
 static void
-take_record(Search *search)
+process_record(AccidentScan *scan)
 {
-	XLogReaderState *record = search->record;
-	uint8		what = XLogRecGetInfo(record) & ~XLR_INFO_MASK;
+	XLogReaderState *record = scan->record;
+	uint8		info = XLogRecGetInfo(record) & ~XLR_INFO_MASK;
 	bool		committed = false;
 
 	switch (XLogRecGetRmid(record))
 	{
 		case RM_HEAP_ID:
-			count_row(search);
+			process_heap_record(scan);
 			break;
 		case RM_SMGR_ID:
-			if (what == XLOG_SMGR_CREATE && TransactionIdIsValid(XLogRecGetXid(record)))
+			if (info == XLOG_SMGR_CREATE && TransactionIdIsValid(XLogRecGetXid(record)))
 			{
 				xl_smgr_create *create = (xl_smgr_create *) XLogRecGetData(record);
 
-				Running    *running = find_running(search, XLogRecGetXid(record));
+				XactInfo    *xact = get_or_create_xact(scan, XLogRecGetXid(record));
 
-				note_space(running, pgq_locator_tablespace(&pgq_smgr_created_locator(create)));
-				running->made_files = true;
-				running->made_for = running->locks == 1 ? running->locked_last : InvalidOid;
-				running->locks = 0;
+				remember_tablespace(xact, pgq_locator_tablespace(&pgq_smgr_created_locator(create)));
+				xact->created_files = true;
+				xact->files_owner = xact->new_lock_count == 1 ? xact->last_locked : InvalidOid;
+				xact->new_lock_count = 0;
 			}
 			break;
 		case RM_RELMAP_ID:
-			take_map(search);
+			process_relmap_update(scan);
 			break;
 		case RM_DBASE_ID:
-			if (what == XLOG_DBASE_DROP)
+			if (info == XLOG_DBASE_DROP)
 			{
-				Running    *running = find_running(search, XLogRecGetXid(record));
+				XactInfo    *xact = get_or_create_xact(scan, XLogRecGetXid(record));
 
-				running->database = ((xl_dbase_drop_rec *) XLogRecGetData(record))->db_id;
-				running->stop_at = record->ReadRecPtr;
+				xact->dropped_database = ((xl_dbase_drop_rec *) XLogRecGetData(record))->db_id;
+				xact->stop_lsn = record->ReadRecPtr;
 			}
 			break;
 		case RM_STANDBY_ID:
-			if (what == XLOG_STANDBY_LOCK)
+			if (info == XLOG_STANDBY_LOCK)
 			{
 				const xl_standby_locks *locks = (xl_standby_locks *) XLogRecGetData(record);
-				Running    *running = find_running(search, locks->locks[0].xid);
+				XactInfo    *xact = get_or_create_xact(scan, locks->locks[0].xid);
 
-				if (running->locked == InvalidOid)
-					running->locked = locks->locks[0].relOid;
-				if (running->locked_last != locks->locks[0].relOid)
-					running->locks++;	/* the same one may be logged again */
-				running->locked_last = locks->locks[0].relOid;
+				if (xact->first_locked == InvalidOid)
+					xact->first_locked = locks->locks[0].relOid;
+				if (xact->last_locked != locks->locks[0].relOid)
+					xact->new_lock_count++;	/* the same one may be logged again */
+				xact->last_locked = locks->locks[0].relOid;
 			}
-			else if (what == XLOG_RUNNING_XACTS)
-				take_running(search, (xl_running_xacts *) XLogRecGetData(record));
+			else if (info == XLOG_RUNNING_XACTS)
+				process_running_xacts(scan, (xl_running_xacts *) XLogRecGetData(record));
 			break;
 		default:
-			search->at = pgq_late_end_of(record, &search->xid, &committed);
-			if (search->at != 0)
-				end_transaction(search, committed);
-			pgq_told_end(search->at, record->ReadRecPtr >= search->replayed);
+			scan->xact_time = pgq_delayed_parse_xact_end(record, &scan->xid, &committed);
+			if (scan->xact_time != 0)
+				process_xact_end(scan, committed);
+			pgq_accident_list_extend_range(scan->xact_time, record->ReadRecPtr >= scan->replay_lsn);
 			break;
 	}
 }
@@ -533,15 +533,15 @@ take_record(Search *search)
 /* ---- the function --------------------------------------------------------------------------- */
 
 static void
-prepare(Search *search)
+create_scan_tables(AccidentScan *scan)
 {
-	HASHCTL		control = {.keysize = sizeof(TransactionId), .entrysize = sizeof(Running)};
-	HASHCTL		catalogs = {.keysize = sizeof(Oid), .entrysize = sizeof(Catalog)};
+	HASHCTL		control = {.keysize = sizeof(TransactionId), .entrysize = sizeof(XactInfo)};
+	HASHCTL		catalogs = {.keysize = sizeof(Oid), .entrysize = sizeof(CatalogFiles)};
 
 	control.hcxt = catalogs.hcxt = CurrentMemoryContext;
-	search->running = hash_create("pg_quorum accidents", 256, &control,
+	scan->xacts = hash_create("pg_quorum accidents", 256, &control,
 								  HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
-	search->catalogs = hash_create("pg_quorum catalogs", 16, &catalogs,
+	scan->catalogs = hash_create("pg_quorum catalogs", 16, &catalogs,
 								   HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
 }
 
@@ -550,21 +550,21 @@ prepare(Search *search)
  * the last restartpoint is always there.
  */
 static void
-read_wal(Search *search, PgqLateWal *wal)
+scan_unreplayed_wal(AccidentScan *scan, PgqDelayedReader *wal)
 {
 	XLogRecPtr	from;
 	TimeLineID	tli;
 
-	search->replayed = GetXLogReplayRecPtr(NULL);
+	scan->replay_lsn = GetXLogReplayRecPtr(NULL);
 	GetOldestRestartPoint(&from, &tli);
-	if (XLogRecPtrIsInvalid(from) || from > search->replayed)
-		from = search->replayed;
-	if (!pgq_late_wal_open(wal, from, pg_atomic_read_u64(&pgq_late->received)))
+	if (XLogRecPtrIsInvalid(from) || from > scan->replay_lsn)
+		from = scan->replay_lsn;
+	if (!pgq_delayed_reader_open(wal, from, pg_atomic_read_u64(&pgq_delayed->received_lsn)))
 		return;
-	while ((search->record = pgq_late_wal_next(wal)) != NULL)
+	while ((scan->record = pgq_delayed_reader_next(wal)) != NULL)
 	{
 		CHECK_FOR_INTERRUPTS();
-		take_record(search);
+		process_record(scan);
 	}
 }
 
@@ -572,26 +572,26 @@ read_wal(Search *search, PgqLateWal *wal)
 Datum
 pgq_accidents(PG_FUNCTION_ARGS)
 {
-	Search		search = {.min_rows = Max(PG_GETARG_INT64(0), 1)};
-	PgqLateWal	wal = {0};
+	AccidentScan		scan = {.min_rows = Max(PG_GETARG_INT64(0), 1)};
+	PgqDelayedReader	wal = {0};
 
 	InitMaterializedSRF(fcinfo, 0);
 
 	/* Monitors ask all members whatever they may. */
-	if (!pgq_undo_is_late(WARNING))
+	if (!pgq_delayed_require_active(WARNING))
 		return (Datum) 0;
-	prepare(&search);
-	pgq_tables_since_begin();
-	pgq_told_begin();
+	create_scan_tables(&scan);
+	pgq_relnames_reset();
+	pgq_accident_list_init();
 	PG_TRY();
 	{
-		read_wal(&search, &wal);
+		scan_unreplayed_wal(&scan, &wal);
 	}
 	PG_FINALLY();
 	{
-		pgq_late_wal_close(&wal);
+		pgq_delayed_reader_close(&wal);
 	}
 	PG_END_TRY();
-	pgq_told_return(fcinfo, search.uncounted);
+	pgq_accident_list_emit(fcinfo, scan.overflowed);
 	return (Datum) 0;
 }

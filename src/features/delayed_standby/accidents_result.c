@@ -17,7 +17,7 @@ PG_FUNCTION_INFO_V1(pgq_get_accidents_range);
 #define ROWS_MAX	10000
 
 static PgqAccident *ring;		/* of ROWS_MAX */
-static int	told_count;
+static int	accident_count;
 
 /* Of what the last call in this session knew everything; 0 = not known. */
 static TimestampTz range_begins = 0;
@@ -28,7 +28,7 @@ static TimestampTz range_ends = 0;
  * heartbeat that told no later end of the leader's log (F8).  0 = not known.
  */
 static TimestampTz
-complete_until(void)
+wal_complete_until(void)
 {
 	QuorumView *view = palloc(sizeof(QuorumView));
 	const QuorumLoss *loss = &view->loss;
@@ -39,56 +39,56 @@ complete_until(void)
 }
 
 void
-pgq_told_begin(void)
+pgq_accident_list_init(void)
 {
 	ring = palloc(ROWS_MAX * sizeof(PgqAccident));
-	told_count = 0;
+	accident_count = 0;
 	range_begins = GetLatestXTime();
-	range_ends = complete_until();
+	range_ends = wal_complete_until();
 }
 
 void
-pgq_told_end(TimestampTz at, bool counts)
+pgq_accident_list_extend_range(TimestampTz xact_time, bool unreplayed)
 {
-	range_ends = Max(range_ends, at);
-	if (range_begins == 0 && counts)
-		range_begins = at;		/* nothing was replayed since the start */
+	range_ends = Max(range_ends, xact_time);
+	if (range_begins == 0 && unreplayed)
+		range_begins = xact_time;		/* nothing was replayed since the start */
 }
 
 void
-pgq_told_add(const PgqAccident *accident)
+pgq_accident_list_add(const PgqAccident *accident)
 {
-	ring[told_count++ % ROWS_MAX] = *accident;
+	ring[accident_count++ % ROWS_MAX] = *accident;
 }
 
 /* The last ones: the newest accident is the one that people look for. */
 void
-pgq_told_return(FunctionCallInfo out, bool uncounted)
+pgq_accident_list_emit(FunctionCallInfo out, bool overflowed)
 {
-	for (int i = Max(told_count - ROWS_MAX, 0); i < told_count; i++)
+	for (int i = Max(accident_count - ROWS_MAX, 0); i < accident_count; i++)
 	{
-		const PgqAccident *told = &ring[i % ROWS_MAX];
-		const PgqRelFileLocator *files = &told->files;
+		const PgqAccident *accident = &ring[i % ROWS_MAX];
+		const PgqRelFileLocator *files = &accident->files;
 		PgqRow		row = {0};
 
-		pgq_row_add(&row, TimestampTzGetDatum(told->at), true);
-		pgq_row_int8(&row, told->xid, true);
-		pgq_row_text(&row, told->what);
+		pgq_row_add(&row, TimestampTzGetDatum(accident->commit_time), true);
+		pgq_row_int8(&row, accident->xid, true);
+		pgq_row_text(&row, accident->what);
 		pgq_row_add(&row, ObjectIdGetDatum(pgq_locator_database(files)), true);
 		pgq_row_add(&row, ObjectIdGetDatum(pgq_locator_tablespace(files)),
 					OidIsValid(pgq_locator_tablespace(files)));
 		pgq_row_add(&row, ObjectIdGetDatum(pgq_locator_relnumber(files)),
 					OidIsValid(pgq_locator_relnumber(files)));
-		pgq_row_add(&row, ObjectIdGetDatum(told->locked), OidIsValid(told->locked));
-		pgq_row_int8(&row, told->rows, told->rows >= 0);
-		pgq_row_lsn(&row, told->stop_at);
+		pgq_row_add(&row, ObjectIdGetDatum(accident->first_locked), OidIsValid(accident->first_locked));
+		pgq_row_int8(&row, accident->rows, accident->rows >= 0);
+		pgq_row_lsn(&row, accident->stop_lsn);
 		pgq_row_put(&row, out);
 	}
-	if (told_count > ROWS_MAX)
+	if (accident_count > ROWS_MAX)
 		ereport(WARNING,
-				(errmsg("only the last %d of %d accidents are shown", ROWS_MAX, told_count),
+				(errmsg("only the last %d of %d accidents are shown", ROWS_MAX, accident_count),
 				 errhint("For a shorter list, run \"pg_quorum undo --list --rows=NUMBER\" with a larger number.")));
-	if (uncounted)
+	if (overflowed)
 		ereport(WARNING,
 				(errmsg("not all deleted and updated rows are counted"),
 				 errdetail("A transaction changed too many tables, or too many ran at once.")));

@@ -13,30 +13,30 @@
 #include "net/shared_strings.h"
 
 static const char *
-delay(void)
+replay_delay_string(void)
 {
 	return GetConfigOptionByName("quorum.replay_delay", NULL, false);
 }
 
 void
-pgq_late_say(char *buffer)
+pgq_delayed_describe(char *buffer)
 {
-	int			still = pgq_late_replay_still();
+	int			stalled_s = pgq_delayed_replay_stalled_seconds();
 
-	if (still > 0)
-		snprintf(buffer, QUORUM_REASON_SIZE, PGQ_STILL_TEXT " for %d s", still);
-	else if (pg_atomic_read_u32(&pgq_late->crowded) != 0 &&
-			 pg_atomic_read_u64(&pgq_late->stop_at) == 0)
+	if (stalled_s > 0)
+		snprintf(buffer, QUORUM_REASON_SIZE, PGQ_STILL_TEXT " for %d s", stalled_s);
+	else if (pg_atomic_read_u32(&pgq_delayed->low_disk_space) != 0 &&
+			 pg_atomic_read_u64(&pgq_delayed->stop_lsn) == 0)
 		strlcpy(buffer, "replays its WAL at once: the disk is short of room", QUORUM_REASON_SIZE);
 	else
-		snprintf(buffer, QUORUM_REASON_SIZE, "replays its WAL %s late", delay());
+		snprintf(buffer, QUORUM_REASON_SIZE, "replays its WAL %s late", replay_delay_string());
 }
 
 /*
  * The members from whose hosts no superuser could connect, by the first line of pg_hba.conf that
  * fits (as quorum.check() finds it for streams) and the roles that this server knows now.
  */
-static const char locked_out[] =
+static const char locked_out_members_sql[] =
 "SELECT string_agg(m.name, ', ' ORDER BY m.name) FROM quorum.get_members() m"
 " WHERE NOT m.is_self AND m.kind <> 'witness' AND NOT EXISTS (SELECT FROM pg_authid r"
 "  CROSS JOIN unnest(quorum.get_addresses(m.host)) a(address) CROSS JOIN LATERAL ("
@@ -57,7 +57,7 @@ static const char locked_out[] =
 
 /* It is known long before a table is lost, which is when somebody needs it. */
 static void
-check_roles(PgqFound found)
+check_superuser_access(PgqFound found)
 {
 	char	   *names = NULL;
 	int			level;
@@ -68,11 +68,11 @@ check_roles(PgqFound found)
 	(void) set_config_option("search_path", "pg_catalog, pg_temp", PGC_USERSET, PGC_S_SESSION,
 							 GUC_ACTION_SAVE, true, 0, false);
 	(void) SPI_connect();
-	if (SPI_execute(locked_out, true, 1) == SPI_OK_SELECT && SPI_processed == 1)
+	if (SPI_execute(locked_out_members_sql, true, 1) == SPI_OK_SELECT && SPI_processed == 1)
 		names = SPI_getvalue(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, 1);
 	if (names != NULL)
 		found("warning", psprintf("No superuser has a password and an access rule here that let it in from the host of %s. This member knows roles and passwords as they were %s ago.",
-								  names, delay()),
+								  names, replay_delay_string()),
 			  "Make such a role on the leader, and a rule with \"pg_quorum hba add\": see docs/undo.md.",
 			  "\"pg_quorum undo\" could not connect to this late member");
 	(void) SPI_finish();
@@ -80,23 +80,23 @@ check_roles(PgqFound found)
 }
 
 void
-pgq_check_late(PgqFound found, const QuorumView *view)
+pgq_check_delayed_standby(PgqFound found, const QuorumView *view)
 {
 	(void) view;
-	if (!pgq_late_on())
+	if (!pgq_delayed_is_active())
 		return;
-	check_roles(found);
-	if (pg_atomic_read_u32(&pgq_late->stopped_by) != 0)
+	check_superuser_access(found);
+	if (pg_atomic_read_u32(&pgq_delayed->stopped_by) != 0)
 		found("warning", "It continues an hour after the end of that session.", NULL,
 			  "replay is stopped on this node by \"pg_quorum undo\" (process %u)",
-			  pg_atomic_read_u32(&pgq_late->stopped_by));
-	else if (pg_atomic_read_u64(&pgq_late->stop_at) != 0)
+			  pg_atomic_read_u32(&pgq_delayed->stopped_by));
+	else if (pg_atomic_read_u64(&pgq_delayed->stop_lsn) != 0)
 		found("ok", NULL, NULL,
 			  "replay stays where \"pg_quorum undo\" has stopped it, for an hour after the last undo");
-	else if (pg_atomic_read_u32(&pgq_late->crowded) != 0)
+	else if (pg_atomic_read_u32(&pgq_delayed->low_disk_space) != 0)
 		found("warning", "Its disk is short of room for the WAL of that time.",
 			  "Make room, or set a smaller quorum.replay_delay.",
 			  "this late node replays its WAL at once");
 	else
-		found("ok", NULL, NULL, "this node replays its WAL %s late", delay());
+		found("ok", NULL, NULL, "this node replays its WAL %s late", replay_delay_string());
 }

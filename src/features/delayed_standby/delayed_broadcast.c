@@ -22,98 +22,98 @@
 #define RECORD_LIMIT	(2 * PGQ_BROADCAST_SIZE)
 
 /* Places where a record may be that was not read yet; 0 = none. */
-static XLogRecPtr first_found = InvalidXLogRecPtr;
-static XLogRecPtr last_found = InvalidXLogRecPtr;
+static XLogRecPtr first_match_lsn = InvalidXLogRecPtr;
+static XLogRecPtr last_match_lsn = InvalidXLogRecPtr;
 
 /* The end of what came before, as the bytes may come in two parts, or on two pages. */
-static char rest[MAGIC_LENGTH - 1];
-static size_t rest_length = 0;
-static XLogRecPtr rest_end = InvalidXLogRecPtr;
+static char tail[MAGIC_LENGTH - 1];
+static size_t tail_length = 0;
+static XLogRecPtr tail_end_lsn = InvalidXLogRecPtr;
 
 static void
-note(XLogRecPtr at)
+remember_match(XLogRecPtr lsn)
 {
-	if (first_found == InvalidXLogRecPtr)
-		first_found = at;
-	last_found = at;
+	if (first_match_lsn == InvalidXLogRecPtr)
+		first_match_lsn = lsn;
+	last_match_lsn = lsn;
 }
 
 static void
-look(const char *bytes, size_t length, XLogRecPtr at)
+search_for_magic(const char *bytes, size_t length, XLogRecPtr lsn)
 {
 	char		seam[2 * (MAGIC_LENGTH - 1)];
 	size_t		more = Min(length, MAGIC_LENGTH - 1);
 	const char *end = bytes + length;
 
-	memcpy(seam, rest, rest_length);
-	memcpy(seam + rest_length, bytes, more);
-	if (memmem(seam, rest_length + more, PGQ_BROADCAST_MAGIC, MAGIC_LENGTH) != NULL)
-		note(at);
+	memcpy(seam, tail, tail_length);
+	memcpy(seam + tail_length, bytes, more);
+	if (memmem(seam, tail_length + more, PGQ_BROADCAST_MAGIC, MAGIC_LENGTH) != NULL)
+		remember_match(lsn);
 	for (const char *found = bytes;
 		 (found = memmem(found, end - found, PGQ_BROADCAST_MAGIC, MAGIC_LENGTH)) != NULL; found++)
-		note(at + (found - bytes));
-	if (length < sizeof(rest))
+		remember_match(lsn + (found - bytes));
+	if (length < sizeof(tail))
 	{
 		/* few bytes at the end of a page: with those before them */
-		more = Min(rest_length + length, sizeof(rest));
-		memmove(rest, seam + rest_length + length - more, more);
-		rest_length = more;
+		more = Min(tail_length + length, sizeof(tail));
+		memmove(tail, seam + tail_length + length - more, more);
+		tail_length = more;
 		return;
 	}
-	memcpy(rest, end - sizeof(rest), sizeof(rest));
-	rest_length = sizeof(rest);
+	memcpy(tail, end - sizeof(tail), sizeof(tail));
+	tail_length = sizeof(tail);
 }
 
 void
-pgq_late_listen(const char *bytes, size_t length, XLogRecPtr at)
+pgq_delayed_scan_for_broadcasts(const char *bytes, size_t length, XLogRecPtr lsn)
 {
-	if (at != rest_end)
-		rest_length = 0;
-	rest_end = at + length;
+	if (lsn != tail_end_lsn)
+		tail_length = 0;
+	tail_end_lsn = lsn + length;
 	while (length > 0)
 	{
-		size_t		header = XLogSegmentOffset(at, wal_segment_size) < XLOG_BLCKSZ ?
+		size_t		header = XLogSegmentOffset(lsn, wal_segment_size) < XLOG_BLCKSZ ?
 			SizeOfXLogLongPHD : SizeOfXLogShortPHD;
-		size_t		offset = at % XLOG_BLCKSZ;
+		size_t		offset = lsn % XLOG_BLCKSZ;
 		size_t		part = Min(length, (offset < header ? header : XLOG_BLCKSZ) - offset);
 
 		if (offset >= header)
-			look(bytes, part, at);
+			search_for_magic(bytes, part, lsn);
 		bytes += part;
 		length -= part;
-		at += part;
+		lsn += part;
 	}
 }
 
 /* True when all that was found has been read. */
 static bool
-read_from(XLogRecPtr from, XLogRecPtr end)
+apply_broadcasts_in_range(XLogRecPtr from, XLogRecPtr end)
 {
-	PgqLateWal	wal = {0};
+	PgqDelayedReader	wal = {0};
 	XLogReaderState *record = NULL;
 
-	if (pgq_late_wal_open(&wal, from, end))
+	if (pgq_delayed_reader_open(&wal, from, end))
 	{
-		while ((record = pgq_late_wal_next(&wal)) != NULL && record->ReadRecPtr <= last_found)
+		while ((record = pgq_delayed_reader_next(&wal)) != NULL && record->ReadRecPtr <= last_match_lsn)
 		{
 			if (XLogRecGetRmid(record) == RM_XLOG_ID)
 				pgq_broadcast_after_xlog(record);
 		}
 	}
-	pgq_late_wal_close(&wal);
+	pgq_delayed_reader_close(&wal);
 	return record != NULL;
 }
 
 void
-pgq_late_hear(XLogRecPtr end)
+pgq_delayed_apply_broadcasts(XLogRecPtr end)
 {
-	XLogRecPtr	page = first_found - first_found % XLOG_BLCKSZ;
+	XLogRecPtr	page = first_match_lsn - first_match_lsn % XLOG_BLCKSZ;
 
-	if (first_found == InvalidXLogRecPtr)
+	if (first_match_lsn == InvalidXLogRecPtr)
 		return;
 	/* the record may begin on the page before, which is not here if that is of another segment */
 	if (XLogSegmentOffset(page, wal_segment_size) != 0)
 		page -= XLOG_BLCKSZ;
-	if (read_from(page, end) || end > last_found + RECORD_LIMIT)
-		first_found = InvalidXLogRecPtr;
+	if (apply_broadcasts_in_range(page, end) || end > last_match_lsn + RECORD_LIMIT)
+		first_match_lsn = InvalidXLogRecPtr;
 }

@@ -30,45 +30,45 @@
 
 /* In the worker. */
 void
-pgq_late_look_for_room(void)
+pgq_delayed_check_disk_space(void)
 {
-	PgqRoom		room;
-	bool		crowded = pg_atomic_read_u32(&pgq_late->crowded) != 0;
+	PgqRoom		space;
+	bool		low_space = pg_atomic_read_u32(&pgq_delayed->low_disk_space) != 0;
 
-	pgq_room_look(&room);
-	if (crowded && room.left >= room.is_short + room.is_short / 4)
+	pgq_room_look(&space);
+	if (low_space && space.left >= space.is_short + space.is_short / 4)
 	{
-		pg_atomic_write_u32(&pgq_late->crowded, 0);
+		pg_atomic_write_u32(&pgq_delayed->low_disk_space, 0);
 		ereport(LOG, (errmsg("quorum: there is enough room again: WAL is replayed late")));
 	}
-	else if (!crowded && room.left < room.is_short)
+	else if (!low_space && space.left < space.is_short)
 	{
-		pg_atomic_write_u32(&pgq_late->crowded, 1);
+		pg_atomic_write_u32(&pgq_delayed->low_disk_space, 1);
 		RequestCheckpoint(CHECKPOINT_FAST);
-		pgq_late_wake();
+		pgq_delayed_wake_replay();
 		ereport(WARNING,
 				(errmsg("quorum: the disk is short of room: this late member replays its WAL at once"),
 				 errdetail("%d MB are left. It begins below %d MB.",
-						   (int) (room.left / MB), (int) (room.is_short / MB)),
+						   (int) (space.left / MB), (int) (space.is_short / MB)),
 				 errhint("Make room, or set a smaller quorum.replay_delay.")));
 	}
 }
 
 /* ---- in the startup process ----------------------------------------------------------------- */
 
-static XLogRecPtr last_checkpoint = InvalidXLogRecPtr;	/* where replay would begin with it */
+static XLogRecPtr last_checkpoint_redo = InvalidXLogRecPtr;	/* where replay would begin with it */
 
 /* No restartpoint can be made while pages are missing that recovery has to do without. */
 void
-pgq_late_note_checkpoint(XLogReaderState *record)
+pgq_delayed_remember_checkpoint(XLogReaderState *record)
 {
-	uint8		what = XLogRecGetInfo(record) & ~XLR_INFO_MASK;
+	uint8		info = XLogRecGetInfo(record) & ~XLR_INFO_MASK;
 
 	if (XLogRecGetRmid(record) != RM_XLOG_ID ||
-		(what != XLOG_CHECKPOINT_ONLINE && what != XLOG_CHECKPOINT_SHUTDOWN) ||
+		(info != XLOG_CHECKPOINT_ONLINE && info != XLOG_CHECKPOINT_SHUTDOWN) ||
 		XLogHaveInvalidPages())
 		return;
-	last_checkpoint = ((CheckPoint *) XLogRecGetData(record))->redo;
+	last_checkpoint_redo = ((CheckPoint *) XLogRecGetData(record))->redo;
 }
 
 /*
@@ -76,24 +76,24 @@ pgq_late_note_checkpoint(XLogReaderState *record)
  * be near; but it stops before the disk is full.
  */
 bool
-pgq_late_waits_for_room(XLogReaderState *record)
+pgq_delayed_must_wait_for_space(XLogReaderState *record)
 {
-	static XLogRecPtr looked_at = InvalidXLogRecPtr;
+	static XLogRecPtr checked_lsn = InvalidXLogRecPtr;
 	static bool waits = false;
 	int64		limit = (int64) pgq_min_free_space * MB;
-	int64		room;
-	XLogRecPtr	removed_to;
+	int64		space;
+	XLogRecPtr	restartpoint_lsn;
 	TimeLineID	tli;
 
-	if (!waits && record->ReadRecPtr < looked_at + MB)
+	if (!waits && record->ReadRecPtr < checked_lsn + MB)
 		return false;
-	looked_at = record->ReadRecPtr;
-	room = pgq_file_room(XLOGDIR);
-	waits = room < limit / 2;
-	if (room >= limit * 2)
+	checked_lsn = record->ReadRecPtr;
+	space = pgq_file_room(XLOGDIR);
+	waits = space < limit / 2;
+	if (space >= limit * 2)
 		return false;
-	GetOldestRestartPoint(&removed_to, &tli);
-	if (removed_to >= last_checkpoint)
+	GetOldestRestartPoint(&restartpoint_lsn, &tli);
+	if (restartpoint_lsn >= last_checkpoint_redo)
 		return waits;
 	RequestCheckpoint(CHECKPOINT_FAST);
 	return waits = true;

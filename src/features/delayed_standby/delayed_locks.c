@@ -21,62 +21,62 @@
 
 #include "delayed.h"
 
-typedef struct Lock
+typedef struct DeferredLock
 {
 	xl_standby_lock lock;		/* the key */
-	struct Lock *next;			/* of the same transaction */
-} Lock;
+	struct DeferredLock *next;			/* of the same transaction */
+} DeferredLock;
 
-typedef struct Holder
+typedef struct LockHolder
 {
 	TransactionId xid;			/* the key */
-	Lock	   *locks;
-} Holder;
+	DeferredLock	   *locks;
+} LockHolder;
 
 static HTAB *locks = NULL;
 static HTAB *holders = NULL;
 
 static HTAB *
-make_table(const char *name, Size key, Size entry)
+create_hash_table(const char *name, Size key, Size entry)
 {
-	HASHCTL		how = {.keysize = key,.entrysize = entry,.hcxt = TopMemoryContext};
+	HASHCTL		control = {.keysize = key,.entrysize = entry,.hcxt = TopMemoryContext};
 
-	return hash_create(name, 64, &how, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+	return hash_create(name, 64, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
 }
 
 static void
-postpone(const xl_standby_locks *taken)
+defer_locks(const xl_standby_locks *taken)
 {
 	if (locks == NULL)
 	{
-		locks = make_table("pg_quorum late locks", sizeof(xl_standby_lock), sizeof(Lock));
-		holders = make_table("pg_quorum late holders", sizeof(TransactionId), sizeof(Holder));
+		locks = create_hash_table("pg_quorum late locks", sizeof(xl_standby_lock), sizeof(DeferredLock));
+		holders = create_hash_table("pg_quorum late holders", sizeof(TransactionId), sizeof(LockHolder));
 	}
 	for (int i = 0; i < taken->nlocks; i++)
 	{
-		bool		known;
-		Lock	   *lock = hash_search(locks, &taken->locks[i], HASH_ENTER, &known);
-		Holder	   *holder;
+		bool		found;
+		DeferredLock	   *lock = hash_search(locks, &taken->locks[i], HASH_ENTER, &found);
+		LockHolder	   *holder;
 
-		if (known)
+		if (found)
 			continue;
-		holder = hash_search(holders, &taken->locks[i].xid, HASH_ENTER, &known);
-		lock->next = known ? holder->locks : NULL;
+		holder = hash_search(holders, &taken->locks[i].xid, HASH_ENTER, &found);
+		lock->next = found ? holder->locks : NULL;
 		holder->locks = lock;
 	}
 }
 
 /* Those of one transaction: taken, if it is about to commit, or forgotten. */
 static void
-settle(TransactionId xid, bool take)
+resolve_deferred_locks(TransactionId xid, bool acquire)
 {
-	Holder	   *holder = hash_search(holders, &xid, HASH_FIND, NULL);
-	Lock	   *next;
+	LockHolder	   *holder = hash_search(holders, &xid, HASH_FIND, NULL);
+	DeferredLock	   *next;
 
-	for (Lock *lock = holder != NULL ? holder->locks : NULL; lock != NULL; lock = next)
+	for (DeferredLock *lock = holder != NULL ? holder->locks : NULL; lock != NULL; lock = next)
 	{
 		next = lock->next;
-		if (take)
+		if (acquire)
 			StandbyAcquireAccessExclusiveLock(xid, lock->lock.dbOid, lock->lock.relOid);
 		(void) hash_search(locks, &lock->lock, HASH_REMOVE, NULL);
 	}
@@ -85,33 +85,33 @@ settle(TransactionId xid, bool take)
 }
 
 static void
-settle_transaction(XLogReaderState *record)
+resolve_locks_at_xact_end(XLogReaderState *record)
 {
 	TransactionId xid;
 	TransactionId *children;
 	int			child_count;
 	bool		committed;
 
-	if (pgq_late_end_of(record, &xid, &committed) == 0)
+	if (pgq_delayed_parse_xact_end(record, &xid, &committed) == 0)
 		return;
-	pgq_late_children(record, committed, &child_count, &children);
+	pgq_delayed_get_subxacts(record, committed, &child_count, &children);
 	for (int i = 0; i < child_count; i++)
-		settle(children[i], committed);
-	settle(xid, committed);
+		resolve_deferred_locks(children[i], committed);
+	resolve_deferred_locks(xid, committed);
 }
 
 /* A leader that crashed has ended no transaction. */
 static void
-forget_before(TransactionId oldest)
+discard_locks_older_than(TransactionId oldest)
 {
 	HASH_SEQ_STATUS scan;
-	const Holder *holder;
+	const LockHolder *holder;
 
 	hash_seq_init(&scan, holders);
 	while ((holder = hash_seq_search(&scan)) != NULL)
 	{
 		if (TransactionIdPrecedes(holder->xid, oldest))
-			settle(holder->xid, false);
+			resolve_deferred_locks(holder->xid, false);
 	}
 	ereport(DEBUG1,
 			(errmsg_internal("quorum: %ld locks wait for the end of their transactions",
@@ -119,22 +119,22 @@ forget_before(TransactionId oldest)
 }
 
 bool
-pgq_late_postpones(XLogReaderState *record)
+pgq_delayed_defer_lock(XLogReaderState *record)
 {
-	uint8		what = XLogRecGetInfo(record) & ~XLR_INFO_MASK;
+	uint8		info = XLogRecGetInfo(record) & ~XLR_INFO_MASK;
 
-	if (XLogRecGetRmid(record) == RM_STANDBY_ID && what == XLOG_STANDBY_LOCK)
+	if (XLogRecGetRmid(record) == RM_STANDBY_ID && info == XLOG_STANDBY_LOCK)
 	{
-		postpone((xl_standby_locks *) XLogRecGetData(record));
+		defer_locks((xl_standby_locks *) XLogRecGetData(record));
 		return true;
 	}
 	if (locks == NULL || hash_get_num_entries(locks) == 0)
 		return false;
 	if (XLogRecGetRmid(record) == RM_XACT_ID)
-		settle_transaction(record);
-	else if (XLogRecGetRmid(record) == RM_SMGR_ID && what == XLOG_SMGR_TRUNCATE)
-		settle(XLogRecGetXid(record), true);
-	else if (XLogRecGetRmid(record) == RM_STANDBY_ID && what == XLOG_RUNNING_XACTS)
-		forget_before(((xl_running_xacts *) XLogRecGetData(record))->oldestRunningXid);
+		resolve_locks_at_xact_end(record);
+	else if (XLogRecGetRmid(record) == RM_SMGR_ID && info == XLOG_SMGR_TRUNCATE)
+		resolve_deferred_locks(XLogRecGetXid(record), true);
+	else if (XLogRecGetRmid(record) == RM_STANDBY_ID && info == XLOG_RUNNING_XACTS)
+		discard_locks_older_than(((xl_running_xacts *) XLogRecGetData(record))->oldestRunningXid);
 	return false;
 }

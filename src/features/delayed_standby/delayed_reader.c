@@ -21,22 +21,22 @@
 #include "wal/walfiles.h"
 #include "wal/walread.h"
 
-#define UNUSABLE	(-2)		/* connection limit of a database that is being dropped */
+#define INVALID_DB_CONNLIMIT	(-2)		/* connection limit of a database that is being dropped */
 
 static int
-read_page(XLogReaderState *reader, XLogRecPtr page, int wanted, XLogRecPtr record, char *buffer)
+read_wal_page(XLogReaderState *reader, XLogRecPtr page, int wanted, XLogRecPtr record, char *buffer)
 {
-	PgqLateWal *wal = reader->private_data;
-	int			there = (int) Min(wal->limit - Min(page, wal->limit), XLOG_BLCKSZ);
+	PgqDelayedReader *wal = reader->private_data;
+	int			available = (int) Min(wal->limit - Min(page, wal->limit), XLOG_BLCKSZ);
 
 	(void) record;
-	if (there < wanted || !pgq_walread_page(&wal->pages, page, buffer, XLOG_BLCKSZ))
+	if (available < wanted || !pgq_walread_page(&wal->pages, page, buffer, XLOG_BLCKSZ))
 		return XLREAD_FAIL;
-	return there;
+	return available;
 }
 
 bool
-pgq_late_wal_open(PgqLateWal *wal, XLogRecPtr from, XLogRecPtr limit)
+pgq_delayed_reader_open(PgqDelayedReader *wal, XLogRecPtr from, XLogRecPtr limit)
 {
 	char	   *error;
 
@@ -45,7 +45,7 @@ pgq_late_wal_open(PgqLateWal *wal, XLogRecPtr from, XLogRecPtr limit)
 		return false;
 	wal->pages = (PgqWalPages) {&wal->history, wal->history.count - 1, -1, 0};
 	wal->reader = XLogReaderAllocate(wal_segment_size, NULL,
-									 XL_ROUTINE(.page_read = read_page), wal);
+									 XL_ROUTINE(.page_read = read_wal_page), wal);
 	if (wal->reader == NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_OUT_OF_MEMORY),
@@ -57,7 +57,7 @@ pgq_late_wal_open(PgqLateWal *wal, XLogRecPtr from, XLogRecPtr limit)
 }
 
 XLogReaderState *
-pgq_late_wal_next(PgqLateWal *wal)
+pgq_delayed_reader_next(PgqDelayedReader *wal)
 {
 	char	   *error;
 
@@ -65,7 +65,7 @@ pgq_late_wal_next(PgqLateWal *wal)
 }
 
 void
-pgq_late_wal_close(PgqLateWal *wal)
+pgq_delayed_reader_close(PgqDelayedReader *wal)
 {
 	if (wal->reader != NULL)
 		XLogReaderFree(wal->reader);
@@ -76,15 +76,15 @@ pgq_late_wal_close(PgqLateWal *wal)
 }
 
 TimestampTz
-pgq_late_end_of(XLogReaderState *record, TransactionId *xid, bool *committed)
+pgq_delayed_parse_xact_end(XLogReaderState *record, TransactionId *xid, bool *committed)
 {
-	uint8		what = XLogRecGetInfo(record) & XLOG_XACT_OPMASK;
+	uint8		info = XLogRecGetInfo(record) & XLOG_XACT_OPMASK;
 	xl_xact_parsed_commit commit;
 	xl_xact_parsed_abort abort;
 
 	if (XLogRecGetRmid(record) != RM_XACT_ID)
 		return 0;
-	*committed = what == XLOG_XACT_COMMIT || what == XLOG_XACT_COMMIT_PREPARED;
+	*committed = info == XLOG_XACT_COMMIT || info == XLOG_XACT_COMMIT_PREPARED;
 	if (*committed)
 	{
 		ParseCommitRecord(XLogRecGetInfo(record), (xl_xact_commit *) XLogRecGetData(record),
@@ -93,7 +93,7 @@ pgq_late_end_of(XLogReaderState *record, TransactionId *xid, bool *committed)
 			XLogRecGetXid(record);
 		return commit.xact_time;
 	}
-	if (what != XLOG_XACT_ABORT && what != XLOG_XACT_ABORT_PREPARED)
+	if (info != XLOG_XACT_ABORT && info != XLOG_XACT_ABORT_PREPARED)
 		return 0;
 	ParseAbortRecord(XLogRecGetInfo(record), (xl_xact_abort *) XLogRecGetData(record), &abort);
 	*xid = TransactionIdIsValid(abort.twophase_xid) ? abort.twophase_xid : XLogRecGetXid(record);
@@ -101,7 +101,7 @@ pgq_late_end_of(XLogReaderState *record, TransactionId *xid, bool *committed)
 }
 
 void
-pgq_late_children(XLogReaderState *record, bool committed, int *count, TransactionId **children)
+pgq_delayed_get_subxacts(XLogReaderState *record, bool committed, int *count, TransactionId **subxacts)
 {
 	xl_xact_parsed_commit commit;
 	xl_xact_parsed_abort abort;
@@ -111,18 +111,18 @@ pgq_late_children(XLogReaderState *record, bool committed, int *count, Transacti
 		ParseCommitRecord(XLogRecGetInfo(record), (xl_xact_commit *) XLogRecGetData(record),
 						  &commit);
 		*count = commit.nsubxacts;
-		*children = commit.subxacts;
+		*subxacts = commit.subxacts;
 		return;
 	}
 	ParseAbortRecord(XLogRecGetInfo(record), (xl_xact_abort *) XLogRecGetData(record), &abort);
 	*count = abort.nsubxacts;
-	*children = abort.subxacts;
+	*subxacts = abort.subxacts;
 }
 
 /* ---- DROP DATABASE -------------------------------------------------------------------------- */
 
 static const FormData_pg_database *
-row_in_place(XLogReaderState *record, PGAlignedBlock *page)
+get_inplace_database_row(XLogReaderState *record, PGAlignedBlock *page)
 {
 	xl_heap_inplace *change = (xl_heap_inplace *) XLogRecGetData(record);
 	Size		length = 0;
@@ -139,7 +139,7 @@ row_in_place(XLogReaderState *record, PGAlignedBlock *page)
 }
 
 Oid
-pgq_late_marked_database(XLogReaderState *record)
+pgq_delayed_get_invalidated_db(XLogReaderState *record)
 {
 	PGAlignedBlock page;
 	PgqRelFileLocator	files;
@@ -149,6 +149,6 @@ pgq_late_marked_database(XLogReaderState *record)
 		(XLogRecGetInfo(record) & XLOG_HEAP_OPMASK) != XLOG_HEAP_INPLACE)
 		return InvalidOid;
 	XLogRecGetBlockTag(record, 0, &files, NULL, NULL);
-	row = pgq_locator_tablespace(&files) == GLOBALTABLESPACE_OID ? row_in_place(record, &page) : NULL;
-	return row != NULL && row->datconnlimit == UNUSABLE ? row->oid : InvalidOid;
+	row = pgq_locator_tablespace(&files) == GLOBALTABLESPACE_OID ? get_inplace_database_row(record, &page) : NULL;
+	return row != NULL && row->datconnlimit == INVALID_DB_CONNLIMIT ? row->oid : InvalidOid;
 }

@@ -63,12 +63,12 @@
 #include "wal/walfiles.h"
 #include "walarchive/walarchive.h"
 
-#define CONNECT_LIMIT_MS	5000
+#define CONNECT_TIMEOUT_MS	5000
 #define RETRY_MS			200			/* twice as long each time, while nothing comes */
 #define RETRY_MS_MAX		2000
-#define REMOVED_S			60		/* another leader may still have it */
+#define MISSING_WAL_RETRY_S			60		/* another leader may still have it */
 #define PROMOTION_POLL_MS	10
-#define STATUS_US			UINT64CONST(1000000)
+#define STATUS_INTERVAL_US			UINT64CONST(1000000)
 #define MB					(1024 * 1024)
 
 #define RESTORED_FILE	PGQ_WALFILES_TEMP ".restored"
@@ -82,40 +82,40 @@ static struct
 	TimeLineID	tli;			/* that is streamed */
 	XLogRecPtr	written;
 	XLogRecPtr	flushed;
-	uint64		told_at;		/* mono: the last reply */
+	uint64		last_reply_at;		/* mono: the last reply */
 }			stream;
 
-static uint64 removed_since = 0;	/* mono: no member has the WAL that comes next; 0 = one has */
+static uint64 wal_missing_since = 0;	/* mono: no member has the WAL that comes next; 0 = one has */
 
 /* ---- what is known here --------------------------------------------------------------------- */
 
 /* WAL is here, and on the disk, up to this position of the newest timeline. */
 static void
-publish(TimeLineID tli, XLogRecPtr end)
+publish_received_lsn(TimeLineID tli, XLogRecPtr end)
 {
-	pg_atomic_write_u64(&pgq_late->received, end);
+	pg_atomic_write_u64(&pgq_delayed->received_lsn, end);
 	SpinLockAcquire(&WalRcv->mutex);
 	WalRcv->flushedUpto = end;
 	WalRcv->receivedTLI = tli;
 	SpinLockRelease(&WalRcv->mutex);
-	if (pg_atomic_read_u64(&pgq_late->waits_at) != 0)
-		pgq_late_wake();
+	if (pg_atomic_read_u64(&pgq_delayed->waiting_lsn) != 0)
+		pgq_delayed_wake_replay();
 }
 
 /* P2, S2: what is told to the leader is visible to this node's worker first. */
 static void
-tell_leader(bool asked)
+send_status_reply(bool force)
 {
 	PgqStreamReport *report = &pgq_shared->stream;
 	QuorumWalPos end = {pgq_timeline_of(&stream.history, stream.flushed), stream.flushed};
 	StringInfoData reply;
-	bool		news = stream.tli == stream.term;
+	bool		is_current_term = stream.tli == stream.term;
 
-	if (!asked && pgq_now_mono() - stream.told_at < STATUS_US && report->acked_flush == end.lsn)
+	if (!force && pgq_now_mono() - stream.last_reply_at < STATUS_INTERVAL_US && report->acked_flush == end.lsn)
 		return;
-	stream.told_at = pgq_now_mono();
+	stream.last_reply_at = pgq_now_mono();
 	SpinLockAcquire(&pgq_shared->stream_mutex);
-	report->acking_term = news ? stream.term : 0;
+	report->acking_term = is_current_term ? stream.term : 0;
 	report->acked_flush = end.lsn;
 	if (end.tli > report->acked_end.tli || end.lsn > report->acked_end.lsn)
 		report->acked_end = end;
@@ -127,22 +127,22 @@ tell_leader(bool asked)
 	pq_sendint64(&reply, (int64) stream.flushed);
 	pq_sendint64(&reply, (int64) InvalidXLogRecPtr);	/* no standby that anybody waits for */
 	pq_sendint64(&reply, GetCurrentTimestamp());
-	pq_sendbyte(&reply, pgq_late_is_silent());
+	pq_sendbyte(&reply, pgq_delayed_should_ping_leader());
 	(WalReceiverFunctions->walrcv_send) (stream.conn, reply.data, reply.len);
 	pfree(reply.data);
 }
 
 static void
-flush(void)
+flush_and_reply(void)
 {
 	if (stream.flushed != stream.written)
 	{
-		pgq_late_sync();
+		pgq_delayed_sync_segment();
 		stream.flushed = stream.written;
-		publish(stream.tli, stream.flushed);
-		pgq_late_hear(stream.flushed);
+		publish_received_lsn(stream.tli, stream.flushed);
+		pgq_delayed_apply_broadcasts(stream.flushed);
 	}
-	tell_leader(false);
+	send_status_reply(false);
 	if (pgq_room_is_full())
 		ereport(ERROR,
 				(errcode(ERRCODE_DISK_FULL),
@@ -153,18 +153,18 @@ flush(void)
 
 /* Only WAL that was not replayed goes: the rest of the data needs a rewind, as on any member. */
 static void
-leave_foreign(void)
+discard_diverged_wal(void)
 {
-	static PgqTimelines own;
-	XLogRecPtr	end = pg_atomic_read_u64(&pgq_late->received);
+	static PgqTimelines local;
+	XLogRecPtr	end = pg_atomic_read_u64(&pgq_delayed->received_lsn);
 	QuorumWalPos common;
 
-	if (!pgq_timeline_load(&own, pgq_walfiles_newest(true)) ||
-		pgq_timeline_contains(&stream.history, pgq_timeline_of(&own, end), end))
+	if (!pgq_timeline_load(&local, pgq_walfiles_newest(true)) ||
+		pgq_timeline_contains(&stream.history, pgq_timeline_of(&local, end), end))
 		return;
-	common = pgq_late_common_end(&stream.history, &own, end);
-	pg_atomic_write_u64(&pgq_late->received, common.lsn);
-	pgq_late_clear_behind(&stream.history, common);
+	common = pgq_delayed_find_fork_point(&stream.history, &local, end);
+	pg_atomic_write_u64(&pgq_delayed->received_lsn, common.lsn);
+	pgq_delayed_discard_wal_after(&stream.history, common);
 	pgq_broadcast_leave(common.lsn);
 	ereport(LOG,
 			(errmsg("quorum: removed WAL from %X/%X on, which the leader does not have",
@@ -177,14 +177,14 @@ leave_foreign(void)
 /* ---- one leader ----------------------------------------------------------------------------- */
 
 static void
-leave_if_told(void)
+error_if_stream_must_end(void)
 {
-	const char *why = pgq_follow_over(stream.term);
+	const char *reason = pgq_follow_over(stream.term);
 
-	if (why != NULL)
+	if (reason != NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_CONNECTION_FAILURE),
-				 errmsg("left the stream of term %u: %s", stream.term, why)));
+				 errmsg("left the stream of term %u: %s", stream.term, reason)));
 }
 
 static void
@@ -196,8 +196,8 @@ connect_to_leader(void)
 	char		appname[NAMEDATALEN];
 	static uint64 refused_since = 0;
 	QuorumMember leader;
-	char	   *why = NULL;
-	char	  **err = &why;
+	char	   *reason = NULL;
+	char	  **err = &reason;
 	char	   *text;
 
 	pgq_follow_report_process(MyProcPid, MyLatch);
@@ -205,17 +205,17 @@ connect_to_leader(void)
 		pgq_stream_pause(1000);
 	text = pgq_follow_stream_conninfo(&leader, err);
 	if (text == NULL)
-		ereport(ERROR, (errmsg("could not connect to the leader: %s", why)));
+		ereport(ERROR, (errmsg("could not connect to the leader: %s", reason)));
 	pgq_slot_name_for_node(pgq_shared->boot_node_id, appname);
-	pgq_stream_limit(CONNECT_LIMIT_MS);
+	pgq_stream_limit(CONNECT_TIMEOUT_MS);
 	stream.conn = (WalReceiverFunctions->walrcv_connect) (PGQ_WALRCV_CONNECT_ARGS(text));
 	pgq_stream_limit(0);
 	if (stream.conn == NULL)
 	{
-		pgq_follow_report_failure(&leader, why, &refused_since);
+		pgq_follow_report_failure(&leader, reason, &refused_since);
 		ereport(ERROR,
 				(errcode(ERRCODE_CONNECTION_FAILURE),
-				 errmsg("could not connect to the leader: %s", why)));
+				 errmsg("could not connect to the leader: %s", reason)));
 	}
 	refused_since = 0;
 }
@@ -236,7 +236,7 @@ wait_for_promotion(void)
 		pfree((WalReceiverFunctions->walrcv_identify_system) (PGQ_WALRCV_IDENTIFY_ARGS()));
 		if (tli == stream.term)
 			break;
-		leave_if_told();
+		error_if_stream_must_end();
 		pgq_stream_pause(PROMOTION_POLL_MS);
 	}
 	pgq_stream_limit(0);
@@ -244,7 +244,7 @@ wait_for_promotion(void)
 
 /* Recovery looks for the history of each timeline up to the newest one. */
 static void
-take_histories(void)
+fetch_timeline_histories(void)
 {
 	char	   *name;
 	char	   *content = "";
@@ -260,7 +260,7 @@ take_histories(void)
 		ereport(ERROR,
 				(errcode(ERRCODE_PROTOCOL_VIOLATION),
 				 errmsg("history of timeline %u on the leader is damaged", stream.term)));
-	leave_foreign();
+	discard_diverged_wal();
 	for (TimeLineID tli = replayed + 1; tli <= stream.term; tli++)
 	{
 		if (existsTimeLineHistory(tli))
@@ -273,7 +273,7 @@ take_histories(void)
 }
 
 static void
-take_message(const char *message, int length)
+process_stream_message(const char *message, int length)
 {
 	const int	header = 1 + 3 * sizeof(uint64);
 	uint64		start;
@@ -286,19 +286,19 @@ take_message(const char *message, int length)
 		end.lsn = start + length - header;
 		end.tli = pgq_timeline_of(&stream.history, end.lsn);
 		if (!pgq_follow_claim(end, stream.term))
-			leave_if_told();
-		removed_since = 0;
-		pgq_late_write(stream.tli, message + header, length - header, start);
-		pgq_late_listen(message + header, length - header, start);
+			error_if_stream_must_end();
+		wal_missing_since = 0;
+		pgq_delayed_write_wal(stream.tli, message + header, length - header, start);
+		pgq_delayed_scan_for_broadcasts(message + header, length - header, start);
 		stream.written = end.lsn;
 	}
 	else if (length == 1 + 2 * (int) sizeof(uint64) + 1 && message[0] == 'k' && message[length - 1])
-		tell_leader(true);
+		send_status_reply(true);
 }
 
 /* Until this timeline has no more WAL, or the leader is lost, which is an error. */
 static void
-receive(void)
+receive_until_timeline_end(void)
 {
 	for (;;)
 	{
@@ -306,23 +306,23 @@ receive(void)
 		pgsocket	fd = PGINVALID_SOCKET;
 		int			length;
 
-		leave_if_told();
+		error_if_stream_must_end();
 		while ((length = (WalReceiverFunctions->walrcv_receive) (stream.conn, &message, &fd)) > 0)
 		{
-			pg_atomic_write_u64(&pgq_late->heard_at, pgq_now_mono());
-			take_message(message, length);
+			pg_atomic_write_u64(&pgq_delayed->last_message_at, pgq_now_mono());
+			process_stream_message(message, length);
 			if (stream.written - stream.flushed >= MB)
-				flush();
+				flush_and_reply();
 		}
-		flush();
+		flush_and_reply();
 		if (length < 0)
 			return;
 
 		/* a disk that was slow says nothing of the leader */
 		if ((WaitLatchOrSocket(MyLatch, WL_LATCH_SET | WL_SOCKET_READABLE | WL_TIMEOUT |
-							   WL_EXIT_ON_PM_DEATH, fd, STATUS_US / 1000, PG_WAIT_EXTENSION) &
+							   WL_EXIT_ON_PM_DEATH, fd, STATUS_INTERVAL_US / 1000, PG_WAIT_EXTENSION) &
 			 WL_SOCKET_READABLE) == 0)
-			pgq_late_end_silence();
+			pgq_delayed_check_recv_timeout();
 		ResetLatch(MyLatch);
 		pgq_stream_pause(0);
 	}
@@ -330,7 +330,7 @@ receive(void)
 
 /* From the begin of a segment, on the timeline that has its end. */
 static void
-receive_from(XLogSegNo segno)
+stream_from_segment(XLogSegNo segno)
 {
 	WalRcvStreamOptions options = {0};
 	char		slot[NAMEDATALEN];
@@ -338,7 +338,7 @@ receive_from(XLogSegNo segno)
 	TimeLineID	next = 0;
 
 	pgq_slot_name_for_node(pgq_shared->boot_node_id, slot);
-	stream.tli = pgq_late_owner(&stream.history, segno);
+	stream.tli = pgq_delayed_segment_tli(&stream.history, segno);
 	stream.written = stream.flushed = segno * wal_segment_size;
 	options.slotname = slot;
 	options.startpoint = stream.written;
@@ -347,7 +347,7 @@ receive_from(XLogSegNo segno)
 	started = (WalReceiverFunctions->walrcv_startstreaming) (stream.conn, &options);
 	pgq_stream_limit(0);
 
-	pg_atomic_write_u64(&pgq_late->heard_at, pgq_now_mono());
+	pg_atomic_write_u64(&pgq_delayed->last_message_at, pgq_now_mono());
 	SpinLockAcquire(&pgq_shared->stream_mutex);
 	pgq_shared->stream.tli = stream.tli;
 	pgq_shared->stream.acked_flush = InvalidXLogRecPtr;
@@ -358,7 +358,7 @@ receive_from(XLogSegNo segno)
 	pgq_shmem_wake_worker();
 	if (!started)
 		return;
-	receive();
+	receive_until_timeline_end();
 	(WalReceiverFunctions->walrcv_endstreaming) (stream.conn, &next);
 }
 
@@ -367,28 +367,28 @@ receive_from(XLogSegNo segno)
  * all before it is here: the leader may have removed that.
  */
 static XLogSegNo
-next_segment(void)
+choose_start_segment(void)
 {
 	XLogSegNo	received;
 
-	XLByteToSeg(pg_atomic_read_u64(&pgq_late->received), received, wal_segment_size);
-	return Max(received, pgq_late_last_here(&stream.history));
+	XLByteToSeg(pg_atomic_read_u64(&pgq_delayed->received_lsn), received, wal_segment_size);
+	return Max(received, pgq_delayed_last_local_segment(&stream.history));
 }
 
 static void
-follow(void)
+stream_from_leader(void)
 {
 	XLogSegNo	segno;
 
 	connect_to_leader();
 	wait_for_promotion();
-	take_histories();
+	fetch_timeline_histories();
 	if (pgq_stream_misfit(&stream.history, stream.term) != NULL)
 		ereport(ERROR, (errmsg("the data of this member do not fit the WAL of the leader")));
-	segno = next_segment();
+	segno = choose_start_segment();
 	for (;;)
 	{
-		receive_from(segno);
+		stream_from_segment(segno);
 		XLByteToSeg(stream.written, segno, wal_segment_size);
 		if (stream.tli == stream.term)
 			ereport(ERROR,
@@ -400,7 +400,7 @@ follow(void)
 /* ---- the process ---------------------------------------------------------------------------- */
 
 static void
-on_end(int code, Datum arg)
+on_receiver_exit(int code, Datum arg)
 {
 	(void) code;
 	(void) arg;
@@ -409,7 +409,7 @@ on_end(int code, Datum arg)
 }
 
 static void
-say_reason(const char *reason)
+set_stream_reason(const char *reason)
 {
 	SpinLockAcquire(&pgq_shared->stream_mutex);
 	strlcpy(pgq_shared->stream.reason, reason, QUORUM_REASON_SIZE);
@@ -421,40 +421,40 @@ say_reason(const char *reason)
  * the old ones.  So they stay for as long as it is late.  By then all WAL that is here is replayed.
  */
 static void
-go_without_wal(void)
+handle_unavailable_wal(void)
 {
-	if (removed_since == 0)
-		removed_since = pgq_now_mono();
-	if (pg_atomic_read_u64(&pgq_late->stop_at) != 0 ||
-		pgq_now_mono() - removed_since < pgq_replay_delay * UINT64CONST(1000000))
-		say_reason("no member has the WAL that comes next: is cloned when quorum.replay_delay has passed");
+	if (wal_missing_since == 0)
+		wal_missing_since = pgq_now_mono();
+	if (pg_atomic_read_u64(&pgq_delayed->stop_lsn) != 0 ||
+		pgq_now_mono() - wal_missing_since < pgq_replay_delay * UINT64CONST(1000000))
+		set_stream_reason("no member has the WAL that comes next: is cloned when quorum.replay_delay has passed");
 	else
 		pgq_follow_report_missing_wal();
-	for (int i = 0; i < Min(REMOVED_S, pgq_replay_delay); i++)
+	for (int i = 0; i < Min(MISSING_WAL_RETRY_S, pgq_replay_delay); i++)
 		pgq_stream_pause(1000);
 }
 
 /* The leader has removed what comes next.  False when no member has it, nor the archive. */
 static bool
-get_missing(void)
+try_fetch_removed_wal(void)
 {
 	XLogSegNo	from;
 	XLogSegNo	next;
 
 	XLByteToSeg(stream.written, from, wal_segment_size);
-	say_reason("the leader has removed the WAL that comes next: looks for it elsewhere");
-	next = pgq_late_fetch_missing(&stream.history, stream.term, from);
+	set_stream_reason("the leader has removed the WAL that comes next: looks for it elsewhere");
+	next = pgq_delayed_fetch_missing_wal(&stream.history, stream.term, from);
 	if (next == from)
 		return pgq_follow_over(stream.term) != NULL;
-	removed_since = 0;
+	wal_missing_since = 0;
 	stream.flushed = next * wal_segment_size;
-	publish(pgq_timeline_of(&stream.history, stream.flushed), stream.flushed);
+	publish_received_lsn(pgq_timeline_of(&stream.history, stream.flushed), stream.flushed);
 	return true;
 }
 
 /* True when it has removed the WAL that comes next. */
 static bool
-give_up_leader(MemoryContext context)
+cleanup_after_stream_error(MemoryContext context)
 {
 	ErrorData  *error;
 	bool		removed;
@@ -469,12 +469,12 @@ give_up_leader(MemoryContext context)
 	pgq_shared->stream.connected = false;
 	pgq_shared->stream.acking_term = 0;
 	SpinLockRelease(&pgq_shared->stream_mutex);
-	say_reason(error->message);
+	set_stream_reason(error->message);
 	pgq_stream_limit(0);
 	if (stream.conn != NULL)
 		(WalReceiverFunctions->walrcv_disconnect) (stream.conn);
 	stream.conn = NULL;
-	pgq_late_close();
+	pgq_delayed_close_segment();
 	return removed;
 }
 
@@ -492,16 +492,16 @@ pgq_late_receive_main(Datum arg)
 	pqsignal(SIGTERM, die);
 	pgq_stream_wait_init();
 	BackgroundWorkerUnblockSignals();
-	before_shmem_exit(on_end, (Datum) 0);
-	while (pg_atomic_read_u32(&pgq_late->begun) == 0)
+	before_shmem_exit(on_receiver_exit, (Datum) 0);
+	while (pg_atomic_read_u32(&pgq_delayed->receiver_may_start) == 0)
 		pgq_stream_pause(100);
 	context = AllocSetContextCreate(TopMemoryContext, "pg_quorum late", ALLOCSET_DEFAULT_SIZES);
 	MemoryContextSwitchTo(context);
-	begin = pgq_late_find_end();
+	begin = pgq_delayed_find_wal_end();
 	if (begin.lsn != InvalidXLogRecPtr)
 	{
 		(void) pgq_follow_claim(begin, PG_UINT32_MAX);
-		publish(begin.tli, begin.lsn);
+		publish_received_lsn(begin.tli, begin.lsn);
 	}
 	pg_atomic_write_u32(&pgq_shared->local_wal_read, 1);
 	pgq_shmem_wake_worker();
@@ -513,19 +513,19 @@ pgq_late_receive_main(Datum arg)
 		removed = false;
 		PG_TRY();
 		{
-			follow();
+			stream_from_leader();
 		}
 		PG_CATCH();
 		{
-			removed = give_up_leader(context);
+			removed = cleanup_after_stream_error(context);
 		}
 		PG_END_TRY();
 		MemoryContextReset(context);
 		pause_ms = stream.flushed != before ? RETRY_MS : Min(2 * pause_ms, RETRY_MS_MAX);
 		before = stream.flushed;
 		pgq_stream_pause(pause_ms);
-		if (removed && !get_missing())
-			go_without_wal();
+		if (removed && !try_fetch_removed_wal())
+			handle_unavailable_wal();
 	}
 }
 
@@ -536,29 +536,29 @@ pgq_late_receive_main(Datum arg)
  * moment ago has younger ones.  One that an undo has stopped has older ones.
  */
 static int64
-data_age(void)
+compute_data_age_us(void)
 {
 	int64		delay = pgq_replay_delay * USECS_PER_SEC;
 	TimestampTz replayed = GetLatestXTime();
 	int64		age = replayed != 0 ? GetCurrentTimestamp() - replayed : delay;
 
-	return Max(pg_atomic_read_u64(&pgq_late->stop_at) != 0 ? age : Min(age, delay), 1);
+	return Max(pg_atomic_read_u64(&pgq_delayed->stop_lsn) != 0 ? age : Min(age, delay), 1);
 }
 
 void
-pgq_late_step(const QuorumView *view)
+pgq_delayed_tick(const QuorumView *view)
 {
 	static const PgqBgworkerSpec job = {"pg_quorum late", "pgq_late_receive_main",
 	BgWorkerStart_ConsistentState, false, 0};
 	static BackgroundWorkerHandle *process = NULL;
 
-	if (!pgq_late_on())
+	if (!pgq_delayed_is_active())
 		return;
-	pg_atomic_write_u64(&pgq_shared->data_age_us, (uint64) data_age());
-	pgq_late_look_for_room();
-	pgq_late_watch();
-	pgq_late_keep();
-	pgq_late_wake();
+	pg_atomic_write_u64(&pgq_shared->data_age_us, (uint64) compute_data_age_us());
+	pgq_delayed_check_disk_space();
+	pgq_delayed_kill_stalled_receiver();
+	pgq_delayed_save_stop_point();
+	pgq_delayed_wake_replay();
 	for (int i = 0; i < view->member_count; i++)
 	{
 		if (view->members[i].is_self && view->members[i].member.kind == QUORUM_VOTER)
@@ -570,7 +570,7 @@ pgq_late_step(const QuorumView *view)
 
 /* As its heartbeats say: what it writes now no other member has as a whole. */
 static XLogRecPtr
-end_of_leader(void)
+leader_wal_end(void)
 {
 	static QuorumView view;
 	const QuorumMemberView *leader;
@@ -583,22 +583,22 @@ static bool
 fetch_from_archive(const PgqTimelines *history, XLogSegNo segno, const char *name)
 {
 	char		path[MAXPGPATH];
-	const char *misfit;
+	const char *problem;
 	int			file;
 
 	if (!pgq_archive_restore(history, segno, RESTORED_FILE))
 		return false;
 	file = BasicOpenFile(RESTORED_FILE, O_RDWR | PG_BINARY);
-	misfit = file < 0 ? "it cannot be read" :
+	problem = file < 0 ? "it cannot be read" :
 		pgq_archive_misfit(history, segno, file, GetXLogReplayRecPtr(NULL));
-	if (misfit == NULL && pg_fsync(file) != 0)
-		misfit = "it cannot be written to the disk";
+	if (problem == NULL && pg_fsync(file) != 0)
+		problem = "it cannot be written to the disk";
 	if (file >= 0)
 		close(file);
-	if (misfit != NULL)
+	if (problem != NULL)
 	{
 		ereport(LOG,
-				(errmsg("quorum: WAL segment \"%s\" of the archive is not used: %s", name, misfit)));
+				(errmsg("quorum: WAL segment \"%s\" of the archive is not used: %s", name, problem)));
 		return false;
 	}
 	snprintf(path, sizeof(path), XLOGDIR "/%s", name);
@@ -609,13 +609,13 @@ fetch_from_archive(const PgqTimelines *history, XLogSegNo segno, const char *nam
 }
 
 XLogSegNo
-pgq_late_fetch_missing(const PgqTimelines *history, QuorumTerm term, XLogSegNo from)
+pgq_delayed_fetch_missing_wal(const PgqTimelines *history, QuorumTerm term, XLogSegNo from)
 {
 	char		name[MAXFNAMELEN];
 	XLogSegNo	segno = from;
 
 	while (pgq_follow_over(term) == NULL && !pgq_room_is_full() &&
-		   pgq_archive_segment(history, segno, end_of_leader(), name) &&
+		   pgq_archive_segment(history, segno, leader_wal_end(), name) &&
 		   (pgq_segment_fetch(name, "this late member") || fetch_from_archive(history, segno, name)))
 	{
 		segno++;

@@ -40,51 +40,51 @@
 #include "net/state.h"
 #include "delayed.h"
 
-#define LOOK_SIGNAL SIGWINCH	/* somebody may want another delay; PostgreSQL does not use it */
-#define NAP_MS_MAX	1000
+#define RECHECK_SIGNAL SIGWINCH	/* somebody may want another delay; PostgreSQL does not use it */
+#define RECHECK_INTERVAL_MS	1000
 
 /*
  * The delay of a commit that is to be replayed now.  With 0 PostgreSQL would go on to wait for the
  * time of one that it waits for already, and the leader's clock may have been ahead.
  */
-#define AT_ONCE_MS	INT_MIN
+#define NO_DELAY_MS	INT_MIN
 
 /* Leaders of releases before 1.3 do not say what time it is there. */
-#define UNKNOWN_US	UINT64CONST(10000000)
-#define CLOCK_STEP_US	INT64CONST(10000000)	/* a smaller difference does not matter */
+#define CLUSTER_TIME_WAIT_US	UINT64CONST(10000000)
+#define CLOCK_SKEW_UNIT_US	INT64CONST(10000000)	/* a smaller difference does not matter */
 
 /* How much WAL is looked through for the end of a transaction. */
-#define AHEAD_MAX	(64 * 1024 * 1024)
+#define LOOKAHEAD_MAX_BYTES	(64 * 1024 * 1024)
 
-PgqLate    *pgq_late = NULL;
+PgqDelayedShared    *pgq_delayed = NULL;
 
 /* Of the last record; also read by the handler of a signal. */
-static volatile XLogRecPtr next_record = InvalidXLogRecPtr;
+static volatile XLogRecPtr next_record_lsn = InvalidXLogRecPtr;
 
 void
-pgq_late_init(void)
+pgq_delayed_init(void)
 {
-	static const PgqBlock block = {"pg_quorum late", &pgq_late, sizeof(PgqLate), 0, NULL};
+	static const PgqBlock block = {"pg_quorum late", &pgq_delayed, sizeof(PgqDelayedShared), 0, NULL};
 
 	pgq_shmem_register_block(&block);
 }
 
 /* A voter is never late: whoever is elected has to replay all it has first. */
 bool
-pgq_late_boot(void)
+pgq_delayed_enable_at_boot(void)
 {
 	static QuorumHardState hard;
-	char		why[QUORUM_REASON_SIZE];
+	char		reason[QUORUM_REASON_SIZE];
 
 	if (pgq_shared->boot_membership == PGQ_NO_MEMBER && access(PGQ_UNDO_COPY_FILE, F_OK) == 0)
 	{
-		pg_atomic_write_u64(&pgq_late->stop_at, 1);
+		pg_atomic_write_u64(&pgq_delayed->stop_lsn, 1);
 		return pgq_shared->is_delayed = pgq_shared->is_undo_copy = true;
 	}
 	if (pgq_replay_delay == 0 || pgq_shared->boot_membership != PGQ_MEMBER ||
-		pgq_state_read(&hard, why) != PGQ_MEMBER)
+		pgq_state_read(&hard, reason) != PGQ_MEMBER)
 	{
-		pgq_late_keep_end();
+		pgq_delayed_remove_stop_point();
 		return false;
 	}
 	for (int i = 0; i < hard.members.count; i++)
@@ -96,7 +96,7 @@ pgq_late_boot(void)
 	}
 	if (!pgq_shared->is_delayed)
 	{
-		pgq_late_keep_end();
+		pgq_delayed_remove_stop_point();
 		ereport(WARNING,
 				(errmsg("quorum: this server replays its WAL at once, although quorum.replay_delay is set"),
 				 errdetail("Only a learner can be late."),
@@ -107,7 +107,7 @@ pgq_late_boot(void)
 	{
 		/* What is kept for new WAL would be missing for the WAL of the delay. */
 		SetConfigOption("wal_recycle", "off", PGC_POSTMASTER, PGC_S_OVERRIDE);
-		pgq_late_keep_boot();
+		pgq_delayed_load_stop_point();
 	}
 	return pgq_shared->is_delayed;
 }
@@ -116,7 +116,7 @@ pgq_late_boot(void)
 
 /* Where the record behind this one begins: not within the header of a page. */
 static XLogRecPtr
-begin_of_next(XLogRecPtr end)
+next_record_start(XLogRecPtr end)
 {
 	if (end % XLOG_BLCKSZ != 0)
 		return end;
@@ -126,17 +126,17 @@ begin_of_next(XLogRecPtr end)
 
 /* Where an undo has stopped replay; its time may be over, and a full disk does not wait for it. */
 static XLogRecPtr
-stop_position(void)
+get_or_expire_stop_lsn(void)
 {
-	uint64		stop_at = pg_atomic_read_u64(&pgq_late->stop_at);
+	uint64		stop_lsn = pg_atomic_read_u64(&pgq_delayed->stop_lsn);
 
-	if (stop_at != InvalidXLogRecPtr && !pgq_shared->is_undo_copy &&
-		pg_atomic_read_u32(&pgq_late->stopped_by) == 0 &&
-		(pg_atomic_read_u64(&pgq_late->stays_until) < pgq_now_mono() ||
-		 pg_atomic_read_u32(&pgq_late->crowded) != 0) &&
-		pg_atomic_compare_exchange_u64(&pgq_late->stop_at, &stop_at, InvalidXLogRecPtr))
+	if (stop_lsn != InvalidXLogRecPtr && !pgq_shared->is_undo_copy &&
+		pg_atomic_read_u32(&pgq_delayed->stopped_by) == 0 &&
+		(pg_atomic_read_u64(&pgq_delayed->stop_expires_at) < pgq_now_mono() ||
+		 pg_atomic_read_u32(&pgq_delayed->low_disk_space) != 0) &&
+		pg_atomic_compare_exchange_u64(&pgq_delayed->stop_lsn, &stop_lsn, InvalidXLogRecPtr))
 		return InvalidXLogRecPtr;
-	return stop_at;
+	return stop_lsn;
 }
 
 /*
@@ -144,35 +144,35 @@ stop_position(void)
  * is set.  So the time of the cluster counts, and until that is known replay waits.
  */
 static int
-delay_here(void)
+effective_delay_ms(void)
 {
-	static uint64 heard_since = 0;
+	static uint64 first_contact_at = 0;
 	uint64		offset = pg_atomic_read_u64(&pgq_shared->clock_offset);
 	uint64		now = pgq_now_mono();
 	int64		ahead = 0;
 
-	if (heard_since == 0 && pg_atomic_read_u64(&pgq_late->heard_at) != 0)
-		heard_since = now;
-	if (offset == 0 && (heard_since == 0 || now - heard_since < UNKNOWN_US))
+	if (first_contact_at == 0 && pg_atomic_read_u64(&pgq_delayed->last_message_at) != 0)
+		first_contact_at = now;
+	if (offset == 0 && (first_contact_at == 0 || now - first_contact_at < CLUSTER_TIME_WAIT_US))
 		return INT_MAX;
 	if (offset != 0)
-		ahead = (int64) (pgq_now_wall() - pgq_now_boot() - offset) / CLOCK_STEP_US;
-	return (int) Min(pgq_replay_delay * INT64CONST(1000) + Max(ahead, 0) * (CLOCK_STEP_US / 1000),
+		ahead = (int64) (pgq_now_wall() - pgq_now_boot() - offset) / CLOCK_SKEW_UNIT_US;
+	return (int) Min(pgq_replay_delay * INT64CONST(1000) + Max(ahead, 0) * (CLOCK_SKEW_UNIT_US / 1000),
 					 INT_MAX);
 }
 
 /* It runs in the handler of a signal, too: recovery may be waiting by the last delay. */
 static void
-choose_delay(void)
+update_min_apply_delay(void)
 {
-	XLogRecPtr	stop_at = stop_position();
-	int			delay = delay_here();
+	XLogRecPtr	stop_lsn = get_or_expire_stop_lsn();
+	int			delay = effective_delay_ms();
 
-	pg_atomic_write_u64(&pgq_late->looked_at, pgq_now_mono());
-	if (stop_at != InvalidXLogRecPtr)
-		delay = next_record >= stop_at ? INT_MAX : AT_ONCE_MS;
-	else if (pg_atomic_read_u32(&pgq_late->crowded) != 0)
-		delay = AT_ONCE_MS;
+	pg_atomic_write_u64(&pgq_delayed->replay_alive_at, pgq_now_mono());
+	if (stop_lsn != InvalidXLogRecPtr)
+		delay = next_record_lsn >= stop_lsn ? INT_MAX : NO_DELAY_MS;
+	else if (pg_atomic_read_u32(&pgq_delayed->low_disk_space) != 0)
+		delay = NO_DELAY_MS;
 	if (recovery_min_apply_delay == delay)
 		return;
 	recovery_min_apply_delay = delay;
@@ -181,12 +181,12 @@ choose_delay(void)
 
 /* Not one of PostgreSQL's timeouts: these stand still for hours when the clock is set back. */
 static void
-on_look(int signal)
+handle_recheck_signal(int signal)
 {
 	int			saved_errno = errno;
 
 	(void) signal;
-	choose_delay();
+	update_min_apply_delay();
 	errno = saved_errno;
 }
 
@@ -197,22 +197,22 @@ on_look(int signal)
  * then the first other one that did has to do.  0: nothing is known yet.
  */
 static TimestampTz
-end_of_transaction(XLogReaderState *record, TransactionId wanted)
+find_xact_end_time(XLogReaderState *record, TransactionId wanted)
 {
-	PgqLateWal	wal = {0};
-	XLogRecPtr	end = pg_atomic_read_u64(&pgq_late->received);
+	PgqDelayedReader	wal = {0};
+	XLogRecPtr	end = pg_atomic_read_u64(&pgq_delayed->received_lsn);
 	TimestampTz first = 0;
 	TimestampTz found = 0;
 
-	if (pgq_late_wal_open(&wal, record->ReadRecPtr, Min(end, record->ReadRecPtr + AHEAD_MAX)))
+	if (pgq_delayed_reader_open(&wal, record->ReadRecPtr, Min(end, record->ReadRecPtr + LOOKAHEAD_MAX_BYTES)))
 	{
 		XLogReaderState *next;
 		TransactionId xid;
 		bool		committed;
 
-		while (found == 0 && (next = pgq_late_wal_next(&wal)) != NULL)
+		while (found == 0 && (next = pgq_delayed_reader_next(&wal)) != NULL)
 		{
-			TimestampTz at = pgq_late_end_of(next, &xid, &committed);
+			TimestampTz at = pgq_delayed_parse_xact_end(next, &xid, &committed);
 
 			if (first == 0)
 				first = at;
@@ -220,19 +220,19 @@ end_of_transaction(XLogReaderState *record, TransactionId wanted)
 				found = at;
 		}
 	}
-	pgq_late_wal_close(&wal);
+	pgq_delayed_reader_close(&wal);
 	return found != 0 ? found : first;
 }
 
 /* A database is lost to its users, and its files or those of a tablespace go, before the commit. */
 static bool
-drops_files(XLogReaderState *record)
+is_database_or_tablespace_drop(XLogReaderState *record)
 {
-	uint8		what = XLogRecGetInfo(record) & ~XLR_INFO_MASK;
+	uint8		info = XLogRecGetInfo(record) & ~XLR_INFO_MASK;
 
-	return pgq_late_marked_database(record) != InvalidOid ||
-		(XLogRecGetRmid(record) == RM_DBASE_ID && what == XLOG_DBASE_DROP) ||
-		(XLogRecGetRmid(record) == RM_TBLSPC_ID && what == XLOG_TBLSPC_DROP);
+	return pgq_delayed_get_invalidated_db(record) != InvalidOid ||
+		(XLogRecGetRmid(record) == RM_DBASE_ID && info == XLOG_DBASE_DROP) ||
+		(XLogRecGetRmid(record) == RM_TBLSPC_ID && info == XLOG_TBLSPC_DROP);
 }
 
 /* ---- waiting -------------------------------------------------------------------------------- */
@@ -242,9 +242,9 @@ drops_files(XLogReaderState *record)
  * this server started.
  */
 static void
-leave_stream(void)
+start_delayed_replay(void)
 {
-	struct sigaction action = {.sa_handler = on_look,.sa_flags = SA_RESTART};
+	struct sigaction action = {.sa_handler = handle_recheck_signal,.sa_flags = SA_RESTART};
 
 	PrimaryConnInfo = strdup("");
 	if (PrimaryConnInfo == NULL)
@@ -253,15 +253,15 @@ leave_stream(void)
 				 errmsg("out of memory")));
 	XLogShutdownWalRcv();
 	if (pgq_shared->is_undo_copy)
-		pg_atomic_write_u64(&pgq_late->received, pgq_late_find_end().lsn);
+		pg_atomic_write_u64(&pgq_delayed->received_lsn, pgq_delayed_find_wal_end().lsn);
 	(void) sigfillset(&action.sa_mask);
-	(void) sigaction(LOOK_SIGNAL, &action, NULL);
-	pgq_late->pid = MyProcPid;
-	pgq_late->latch = MyLatch;
-	pg_atomic_write_u32(&pgq_late->begun, 1);
-	if (pg_atomic_read_u32(&pgq_late->pauses) != 0)
+	(void) sigaction(RECHECK_SIGNAL, &action, NULL);
+	pgq_delayed->startup_pid = MyProcPid;
+	pgq_delayed->startup_latch = MyLatch;
+	pg_atomic_write_u32(&pgq_delayed->receiver_may_start, 1);
+	if (pg_atomic_read_u32(&pgq_delayed->restore_pause) != 0)
 		SetRecoveryPause(true);
-	pg_atomic_write_u32(&pgq_late->pauses, 0);
+	pg_atomic_write_u32(&pgq_delayed->restore_pause, 0);
 }
 
 /*
@@ -269,33 +269,33 @@ leave_stream(void)
  * of room did not wait there (delayed_disk_limit.c).
  */
 static void
-forget_stop(XLogReaderState *record)
+clear_stop_if_passed(XLogReaderState *record)
 {
-	uint64		stop_at = pg_atomic_read_u64(&pgq_late->stop_at);
+	uint64		stop_lsn = pg_atomic_read_u64(&pgq_delayed->stop_lsn);
 	TransactionId xid;
 	bool		committed;
 
-	if (stop_at != InvalidXLogRecPtr && record->ReadRecPtr >= stop_at &&
-		!pgq_shared->is_undo_copy && pgq_late_end_of(record, &xid, &committed) != 0)
-		(void) pg_atomic_compare_exchange_u64(&pgq_late->stop_at, &stop_at, InvalidXLogRecPtr);
+	if (stop_lsn != InvalidXLogRecPtr && record->ReadRecPtr >= stop_lsn &&
+		!pgq_shared->is_undo_copy && pgq_delayed_parse_xact_end(record, &xid, &committed) != 0)
+		(void) pg_atomic_compare_exchange_u64(&pgq_delayed->stop_lsn, &stop_lsn, InvalidXLogRecPtr);
 }
 
 /* Must this record wait?  *end: when its transaction ended; 0 = not known yet. */
 static bool
-has_to_wait(XLogReaderState *record, TimestampTz *end)
+record_must_wait(XLogReaderState *record, TimestampTz *end)
 {
-	XLogRecPtr	stop_at = stop_position();
+	XLogRecPtr	stop_lsn = get_or_expire_stop_lsn();
 
-	if (stop_at != InvalidXLogRecPtr && record->ReadRecPtr >= stop_at)
+	if (stop_lsn != InvalidXLogRecPtr && record->ReadRecPtr >= stop_lsn)
 		return true;
-	if (pg_atomic_read_u64(&pgq_late->received) <= record->EndRecPtr)
+	if (pg_atomic_read_u64(&pgq_delayed->received_lsn) <= record->EndRecPtr)
 		return true;
-	if (stop_at != InvalidXLogRecPtr || pg_atomic_read_u32(&pgq_late->crowded) != 0 ||
-		!drops_files(record))
+	if (stop_lsn != InvalidXLogRecPtr || pg_atomic_read_u32(&pgq_delayed->low_disk_space) != 0 ||
+		!is_database_or_tablespace_drop(record))
 		return false;
 	if (*end == 0)
-		*end = end_of_transaction(record, XLogRecGetXid(record));
-	return *end == 0 || *end + delay_here() * INT64CONST(1000) > GetCurrentTimestamp();
+		*end = find_xact_end_time(record, XLogRecGetXid(record));
+	return *end == 0 || *end + effective_delay_ms() * INT64CONST(1000) > GetCurrentTimestamp();
 }
 
 /*
@@ -303,91 +303,91 @@ has_to_wait(XLogReaderState *record, TimestampTz *end)
  * hours ago here, and every conflict would end them at once, an undo among them.
  */
 static void
-give_readers_time(void)
+extend_max_standby_delay(void)
 {
 	static int	configured = 0;
-	static int	given = 0;
+	static int	extended = 0;
 	TimestampTz opened;
 	bool		streamed;
 
-	if (max_standby_archive_delay != given)
+	if (max_standby_archive_delay != extended)
 		configured = max_standby_archive_delay;
-	if (configured <= 0 || pg_atomic_read_u32(&pgq_late->crowded) != 0)
-		given = configured;
+	if (configured <= 0 || pg_atomic_read_u32(&pgq_delayed->low_disk_space) != 0)
+		extended = configured;
 	else
 	{
 		GetXLogReceiptTime(&opened, &streamed);
-		given = (int) Min(configured + Max(GetCurrentTimestamp() - opened, 0) / 1000, INT_MAX);
+		extended = (int) Min(configured + Max(GetCurrentTimestamp() - opened, 0) / 1000, INT_MAX);
 	}
-	max_standby_archive_delay = given;
+	max_standby_archive_delay = extended;
 }
 
 bool
-pgq_late_before(XLogReaderState *record)
+pgq_delayed_before_redo(XLogReaderState *record)
 {
-	static bool begun = false;
+	static bool initialized = false;
 	TimestampTz end = 0;
 
-	if (!begun)
-		leave_stream();
-	begun = true;
+	if (!initialized)
+		start_delayed_replay();
+	initialized = true;
 	if (!HotStandbyActive())
-		forget_stop(record);
-	while (HotStandbyActive() && (has_to_wait(record, &end) || pgq_late_waits_for_room(record)))
+		clear_stop_if_passed(record);
+	while (HotStandbyActive() && (record_must_wait(record, &end) || pgq_delayed_must_wait_for_space(record)))
 	{
-		pg_atomic_write_u64(&pgq_late->waits_at, record->ReadRecPtr);
-		pg_atomic_write_u64(&pgq_late->looked_at, pgq_now_mono());
-		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, NAP_MS_MAX,
+		pg_atomic_write_u64(&pgq_delayed->waiting_lsn, record->ReadRecPtr);
+		pg_atomic_write_u64(&pgq_delayed->replay_alive_at, pgq_now_mono());
+		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, RECHECK_INTERVAL_MS,
 						 PG_WAIT_EXTENSION);
 		ResetLatch(MyLatch);
 		ProcessStartupProcInterrupts();
 	}
-	pg_atomic_write_u64(&pgq_late->waits_at, 0);
-	give_readers_time();
-	return !pgq_late_postpones(record);
+	pg_atomic_write_u64(&pgq_delayed->waiting_lsn, 0);
+	extend_max_standby_delay();
+	return !pgq_delayed_defer_lock(record);
 }
 
 void
-pgq_late_after(XLogReaderState *record)
+pgq_delayed_after_redo(XLogReaderState *record)
 {
 	TransactionId xid;
 	bool		committed = false;
-	TimestampTz ended = pgq_late_end_of(record, &xid, &committed);
+	TimestampTz ended = pgq_delayed_parse_xact_end(record, &xid, &committed);
 
 	if (committed)
-		pg_atomic_write_u64(&pgq_late->committed, (uint64) ended);
-	next_record = begin_of_next(record->EndRecPtr);
-	pgq_late_note_checkpoint(record);
-	choose_delay();
+		pg_atomic_write_u64(&pgq_delayed->last_commit_time, (uint64) ended);
+	next_record_lsn = next_record_start(record->EndRecPtr);
+	pgq_delayed_remember_checkpoint(record);
+	update_min_apply_delay();
 }
 
 /* The postmaster still logs when it has left shared memory, so who speaks is looked at first. */
 bool
-pgq_late_says_nothing(const ErrorData *edata)
+pgq_delayed_suppress_log(const ErrorData *edata)
 {
 	static const char idle[] = "waiting for WAL to become available";
 
 	return AmStartupProcess() && edata->elevel == LOG && edata->message != NULL &&
-		strncmp(edata->message, idle, strlen(idle)) == 0 && pgq_late_on();
+		strncmp(edata->message, idle, strlen(idle)) == 0 && pgq_delayed_is_active();
 }
 
 /* ---- an undo -------------------------------------------------------------------------------- */
 
 bool
-pgq_late_stopped(void)
+pgq_delayed_is_at_stop_point(void)
 {
-	XLogRecPtr	stop_at = pg_atomic_read_u64(&pgq_late->stop_at);
+	XLogRecPtr	stop_lsn = pg_atomic_read_u64(&pgq_delayed->stop_lsn);
 
-	return stop_at != InvalidXLogRecPtr &&
-		(begin_of_next(GetXLogReplayRecPtr(NULL)) >= stop_at ||
-		 pg_atomic_read_u64(&pgq_late->waits_at) >= stop_at);
+	return stop_lsn != InvalidXLogRecPtr &&
+		(next_record_start(GetXLogReplayRecPtr(NULL)) >= stop_lsn ||
+		 pg_atomic_read_u64(&pgq_delayed->waiting_lsn) >= stop_lsn);
 }
 
 void
-pgq_late_wake(void)
+pgq_delayed_wake_replay(void)
 {
-	if (pg_atomic_read_u32(&pgq_late->begun) == 0)
+	if (pg_atomic_read_u32(&pgq_delayed->receiver_may_start) == 0)
 		return;
-	SetLatch(pgq_late->latch);
-	(void) kill(pgq_late->pid, LOOK_SIGNAL);
+	SetLatch(pgq_delayed->startup_latch);
+	(void) kill(pgq_delayed->startup_pid, RECHECK_SIGNAL);
 }

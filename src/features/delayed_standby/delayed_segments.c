@@ -28,98 +28,98 @@ static struct
 	int			file;			/* -1 = none */
 	TimeLineID	tli;
 	XLogSegNo	segno;
-}			open_now = {.file = -1};
+}			open_segment = {.file = -1};
 
 /* ---- files ---------------------------------------------------------------------------------- */
 
 /* The timeline that has the end of this segment. */
 TimeLineID
-pgq_late_owner(const PgqTimelines *history, XLogSegNo segno)
+pgq_delayed_segment_tli(const PgqTimelines *history, XLogSegNo segno)
 {
 	return pgq_timeline_of(history, (segno + 1) * wal_segment_size);
 }
 
 /* Was it begun?  A file that PostgreSQL has made ahead, or kept for later, has other pages. */
 static bool
-is_here(const PgqTimelines *history, XLogSegNo segno)
+segment_has_wal(const PgqTimelines *history, XLogSegNo segno)
 {
 	char		path[MAXPGPATH];
 	XLogPageHeaderData page;
 	struct stat status;
 	int			fd;
-	bool		here;
+	bool		exists;
 
-	XLogFilePath(path, pgq_late_owner(history, segno), segno, wal_segment_size);
+	XLogFilePath(path, pgq_delayed_segment_tli(history, segno), segno, wal_segment_size);
 	fd = BasicOpenFile(path, O_RDONLY | PG_BINARY);
 	if (fd < 0)
 		return false;
-	here = fstat(fd, &status) == 0 && status.st_size == wal_segment_size &&
+	exists = fstat(fd, &status) == 0 && status.st_size == wal_segment_size &&
 		read(fd, &page, sizeof(page)) == sizeof(page) && page.xlp_magic == XLOG_PAGE_MAGIC &&
 		page.xlp_pageaddr == segno * wal_segment_size;
 	close(fd);
-	return here;
+	return exists;
 }
 
 /* The last segment from replay on that is here without a gap; it may not be whole. */
 XLogSegNo
-pgq_late_last_here(const PgqTimelines *history)
+pgq_delayed_last_local_segment(const PgqTimelines *history)
 {
 	XLogSegNo	first;
 	XLogSegNo	segno;
 
 	XLByteToSeg(GetXLogReplayRecPtr(NULL), first, wal_segment_size);
-	for (segno = first; is_here(history, segno); segno++)
+	for (segno = first; segment_has_wal(history, segno); segno++)
 		CHECK_FOR_INTERRUPTS();
 	return Max(segno, first + 1) - 1;
 }
 
 /* The last segment may begin within a record, and then the one before is read, too. */
 QuorumWalPos
-pgq_late_find_end(void)
+pgq_delayed_find_wal_end(void)
 {
 	PgqTimelines history = {0};
-	PgqLateWal	wal = {0};
+	PgqDelayedReader	wal = {0};
 	QuorumWalPos end = {0, GetXLogReplayRecPtr(NULL)};
 	XLogSegNo	last;
 
 	if (!pgq_timeline_load(&history, pgq_walfiles_newest(true)))
 		return (QuorumWalPos) {0, InvalidXLogRecPtr};
-	last = pgq_late_last_here(&history);
-	if (pgq_late_wal_open(&wal, Max(end.lsn, (last > 0 ? last - 1 : 0) * wal_segment_size),
+	last = pgq_delayed_last_local_segment(&history);
+	if (pgq_delayed_reader_open(&wal, Max(end.lsn, (last > 0 ? last - 1 : 0) * wal_segment_size),
 						  (last + 1) * wal_segment_size))
 	{
 		XLogReaderState *record;
 
-		while ((record = pgq_late_wal_next(&wal)) != NULL)
+		while ((record = pgq_delayed_reader_next(&wal)) != NULL)
 			end.lsn = record->EndRecPtr;
 	}
-	pgq_late_wal_close(&wal);
+	pgq_delayed_reader_close(&wal);
 	end.tli = pgq_timeline_of(&history, end.lsn);
 	free(history.parts);
 	return end;
 }
 
 void
-pgq_late_sync(void)
+pgq_delayed_sync_segment(void)
 {
-	if (open_now.file >= 0 && pg_fdatasync(open_now.file) != 0)
+	if (open_segment.file >= 0 && pg_fdatasync(open_segment.file) != 0)
 		ereport(PANIC,
 				(errcode_for_file_access(),
 				 errmsg("could not fsync a WAL segment: %m")));
 }
 
 void
-pgq_late_close(void)
+pgq_delayed_close_segment(void)
 {
-	pgq_late_sync();
-	if (open_now.file >= 0)
-		close(open_now.file);
-	open_now.file = -1;
+	pgq_delayed_sync_segment();
+	if (open_segment.file >= 0)
+		close(open_segment.file);
+	open_segment.file = -1;
 }
 
 /* This process goes on behind an error, and has so many files. */
 static void
-close_failed(int fd)
+close_preserving_errno(int fd)
 {
 	int			saved_errno = errno;
 
@@ -130,15 +130,15 @@ close_failed(int fd)
 
 /* One that is here is written over: what comes is the same, as far as it goes. */
 static void
-open_file(TimeLineID tli, XLogSegNo segno)
+open_or_create_segment(TimeLineID tli, XLogSegNo segno)
 {
 	static const char temp[] = PGQ_WALFILES_TEMP ".late";
 	char		path[MAXPGPATH];
 	struct stat status;
 
-	if (open_now.file >= 0 && open_now.tli == tli && open_now.segno == segno)
+	if (open_segment.file >= 0 && open_segment.tli == tli && open_segment.segno == segno)
 		return;
-	pgq_late_close();
+	pgq_delayed_close_segment();
 	XLogFilePath(path, tli, segno, wal_segment_size);
 	if (stat(path, &status) != 0 || status.st_size != wal_segment_size)
 	{
@@ -148,7 +148,7 @@ open_file(TimeLineID tli, XLogSegNo segno)
 		fd = BasicOpenFile(temp, O_RDWR | O_CREAT | O_EXCL | PG_BINARY);
 		if (fd < 0 || ftruncate(fd, wal_segment_size) != 0 || pg_fsync(fd) != 0)
 		{
-			close_failed(fd);
+			close_preserving_errno(fd);
 			ereport(ERROR,
 					(errcode_for_file_access(),
 					 errmsg("could not write file \"%s\": %m", temp)));
@@ -156,34 +156,34 @@ open_file(TimeLineID tli, XLogSegNo segno)
 		(void) close(fd);
 		(void) durable_rename(temp, path, ERROR);
 	}
-	open_now.file = BasicOpenFile(path, O_RDWR | PG_BINARY);
-	if (open_now.file < 0)
+	open_segment.file = BasicOpenFile(path, O_RDWR | PG_BINARY);
+	if (open_segment.file < 0)
 		ereport(ERROR,
 				(errcode_for_file_access(),
 				 errmsg("could not open file \"%s\": %m", path)));
-	open_now.tli = tli;
-	open_now.segno = segno;
+	open_segment.tli = tli;
+	open_segment.segno = segno;
 }
 
 void
-pgq_late_write(TimeLineID tli, const char *bytes, size_t length, XLogRecPtr at)
+pgq_delayed_write_wal(TimeLineID tli, const char *bytes, size_t length, XLogRecPtr lsn)
 {
 	while (length > 0)
 	{
-		uint32		offset = XLogSegmentOffset(at, wal_segment_size);
+		uint32		offset = XLogSegmentOffset(lsn, wal_segment_size);
 		size_t		part = Min(length, wal_segment_size - offset);
 		XLogSegNo	segno;
 
-		XLByteToSeg(at, segno, wal_segment_size);
-		open_file(tli, segno);
+		XLByteToSeg(lsn, segno, wal_segment_size);
+		open_or_create_segment(tli, segno);
 		errno = ENOSPC;			/* what a short write means */
-		if (pwrite(open_now.file, bytes, part, offset) != (ssize_t) part)
+		if (pwrite(open_segment.file, bytes, part, offset) != (ssize_t) part)
 			ereport(ERROR,
 					(errcode_for_file_access(),
-					 errmsg("could not write WAL at %X/%X: %m", LSN_FORMAT_ARGS(at))));
+					 errmsg("could not write WAL at %X/%X: %m", LSN_FORMAT_ARGS(lsn))));
 		bytes += part;
 		length -= part;
-		at += part;
+		lsn += part;
 	}
 }
 
@@ -191,7 +191,7 @@ pgq_late_write(TimeLineID tli, const char *bytes, size_t length, XLogRecPtr at)
 
 /* Behind `end` a segment of this timeline has nothing. */
 static void
-clear_behind(TimeLineID tli, XLogRecPtr end)
+zero_segment_after(TimeLineID tli, XLogRecPtr end)
 {
 	char		path[MAXPGPATH];
 	XLogSegNo	segno;
@@ -205,7 +205,7 @@ clear_behind(TimeLineID tli, XLogRecPtr end)
 		return;
 	if (ftruncate(fd, offset) != 0 || ftruncate(fd, wal_segment_size) != 0 || pg_fsync(fd) != 0)
 	{
-		close_failed(fd);
+		close_preserving_errno(fd);
 		ereport(ERROR,
 				(errcode_for_file_access(),
 				 errmsg("could not truncate file \"%s\": %m", path)));
@@ -214,7 +214,7 @@ clear_behind(TimeLineID tli, XLogRecPtr end)
 }
 
 static bool
-is_foreign(const PgqTimelines *history, TimeLineID tli, XLogSegNo segno, TimeLineID replayed)
+is_diverged_segment(const PgqTimelines *history, TimeLineID tli, XLogSegNo segno, TimeLineID replayed)
 {
 	for (int i = 0; i < history->count; i++)
 	{
@@ -227,7 +227,7 @@ is_foreign(const PgqTimelines *history, TimeLineID tli, XLogSegNo segno, TimeLin
 }
 
 static void
-remove_foreign(const PgqTimelines *history)
+remove_diverged_files(const PgqTimelines *history)
 {
 	DIR		   *directory = AllocateDir(XLOGDIR);
 	struct dirent *entry;
@@ -246,7 +246,7 @@ remove_foreign(const PgqTimelines *history)
 		else if (!IsTLHistoryFileName(entry->d_name) || sscanf(entry->d_name, "%8X", &tli) != 1 ||
 				 pgq_timeline_has(history, tli))
 			continue;
-		if (segno < first || !is_foreign(history, tli, segno, replayed))
+		if (segno < first || !is_diverged_segment(history, tli, segno, replayed))
 			continue;
 		snprintf(path, sizeof(path), XLOGDIR "/%s", entry->d_name);
 		if (unlink(path) != 0)
@@ -259,27 +259,27 @@ remove_foreign(const PgqTimelines *history)
 
 /* The last position that the WAL here and that of the leader have in common. */
 QuorumWalPos
-pgq_late_common_end(const PgqTimelines *history, const PgqTimelines *own, XLogRecPtr end)
+pgq_delayed_find_fork_point(const PgqTimelines *history, const PgqTimelines *local, XLogRecPtr end)
 {
-	for (int i = own->count - 1; i >= 0; i--)
+	for (int i = local->count - 1; i >= 0; i--)
 	{
-		XLogRecPtr	own_end = i + 1 < own->count ? Min(own->parts[i].end, end) : end;
+		XLogRecPtr	local_end = i + 1 < local->count ? Min(local->parts[i].end, end) : end;
 
 		for (int j = 0; j < history->count; j++)
 		{
-			XLogRecPtr	their_end = history->parts[j].end;
+			XLogRecPtr	leader_end = history->parts[j].end;
 
-			if (history->parts[j].tli == own->parts[i].tli && own->parts[i].begin < own_end)
-				return (QuorumWalPos) {own->parts[i].tli,
-				their_end == InvalidXLogRecPtr ? own_end : Min(own_end, their_end)};
+			if (history->parts[j].tli == local->parts[i].tli && local->parts[i].begin < local_end)
+				return (QuorumWalPos) {local->parts[i].tli,
+				leader_end == InvalidXLogRecPtr ? local_end : Min(local_end, leader_end)};
 		}
 	}
 	return (QuorumWalPos) {0, InvalidXLogRecPtr};
 }
 
 void
-pgq_late_clear_behind(const PgqTimelines *history, QuorumWalPos end)
+pgq_delayed_discard_wal_after(const PgqTimelines *history, QuorumWalPos end)
 {
-	remove_foreign(history);
-	clear_behind(end.tli, end.lsn);
+	remove_diverged_files(history);
+	zero_segment_after(end.tli, end.lsn);
 }

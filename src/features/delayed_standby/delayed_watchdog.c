@@ -15,73 +15,73 @@
 
 #include "delayed.h"
 
-#define ASK_US		UINT64CONST(3000000)	/* the leader answers at once */
-#define SILENT_US	UINT64CONST(10000000)
-#define STILL_US	UINT64CONST(15000000)	/* by then the process has given up itself */
-#define REPLAY_S	30			/* for one record, with a slow disk */
+#define PING_AFTER_US		UINT64CONST(3000000)	/* the leader answers at once */
+#define RECEIVE_TIMEOUT_US	UINT64CONST(10000000)
+#define RECEIVER_STALL_US	UINT64CONST(15000000)	/* by then the process has given up itself */
+#define REPLAY_STALL_S	30			/* for one record, with a slow disk */
 
 static uint64
-silence(void)
+time_since_message_us(void)
 {
-	uint64		heard_at = pg_atomic_read_u64(&pgq_late->heard_at);
+	uint64		message_at = pg_atomic_read_u64(&pgq_delayed->last_message_at);
 	uint64		now = pgq_now_mono();
 
-	return now > heard_at ? now - heard_at : 0;
+	return now > message_at ? now - message_at : 0;
 }
 
 bool
-pgq_late_is_silent(void)
+pgq_delayed_should_ping_leader(void)
 {
-	return silence() >= ASK_US;
+	return time_since_message_us() >= PING_AFTER_US;
 }
 
 void
-pgq_late_end_silence(void)
+pgq_delayed_check_recv_timeout(void)
 {
-	if (silence() >= SILENT_US)
+	if (time_since_message_us() >= RECEIVE_TIMEOUT_US)
 		ereport(ERROR,
 				(errcode(ERRCODE_CONNECTION_FAILURE),
-				 errmsg("the leader has sent nothing for %d s", (int) (silence() / 1000000))));
+				 errmsg("the leader has sent nothing for %d s", (int) (time_since_message_us() / 1000000))));
 }
 
 /* The next process connects anew, and so does the next leader's walsender. */
 void
-pgq_late_watch(void)
+pgq_delayed_kill_stalled_receiver(void)
 {
 	PgqStreamReport *report = &pgq_shared->stream;
-	int			seconds = (int) (silence() / 1000000);
-	pid_t		stands = 0;
+	int			seconds = (int) (time_since_message_us() / 1000000);
+	pid_t		stalled_pid = 0;
 
 	SpinLockAcquire(&pgq_shared->stream_mutex);
-	if (report->connected && silence() >= STILL_US)
+	if (report->connected && time_since_message_us() >= RECEIVER_STALL_US)
 	{
-		stands = report->pid;
+		stalled_pid = report->pid;
 		report->connected = false;
 		report->acking_term = 0;
 		strlcpy(report->reason, "the process that receives WAL stands still", QUORUM_REASON_SIZE);
 	}
 	SpinLockRelease(&pgq_shared->stream_mutex);
-	if (stands == 0)
+	if (stalled_pid == 0)
 		return;
 	ereport(WARNING,
 			(errmsg("quorum: the process that receives WAL has stood still for %d s, and is started again",
 					seconds),
-			 errdetail("It is process %d.", (int) stands),
+			 errdetail("It is process %d.", (int) stalled_pid),
 			 errhint("If this happens again, look whether the disk of the WAL hangs.")));
-	(void) kill(stands, SIGTERM);
-	(void) kill(stands, SIGCONT);
+	(void) kill(stalled_pid, SIGTERM);
+	(void) kill(stalled_pid, SIGCONT);
 }
 
 /* Readers may hold replay up for as long as max_standby_archive_delay lets them. */
 int
-pgq_late_replay_still(void)
+pgq_delayed_replay_stalled_seconds(void)
 {
-	uint64		looked_at = pg_atomic_read_u64(&pgq_late->looked_at);
+	uint64		alive_at = pg_atomic_read_u64(&pgq_delayed->replay_alive_at);
 	uint64		now = pgq_now_mono();
-	int			limit = REPLAY_S + Max(max_standby_archive_delay, 0) / 1000;
+	int			limit = REPLAY_STALL_S + Max(max_standby_archive_delay, 0) / 1000;
 	int			seconds = 0;
 
-	if (looked_at != 0 && now > looked_at)
-		seconds = (int) ((now - looked_at) / 1000000);
+	if (alive_at != 0 && now > alive_at)
+		seconds = (int) ((now - alive_at) / 1000000);
 	return seconds >= limit ? seconds : 0;
 }

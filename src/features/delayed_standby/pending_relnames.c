@@ -7,7 +7,7 @@
  * an update has only the bytes of the row that have changed, so the beginning of each row is kept,
  * with the place where it stands.  That of an older table is still in pg_class here.
  *
- * Memory is bounded by TABLES_MAX.  Those behind it have no names.  Temporary tables need none.
+ * Memory is bounded by ENTRIES_MAX.  Those behind it have no names.  Temporary tables need none.
  */
 #include "postgres.h"
 
@@ -35,31 +35,31 @@
 
 PG_FUNCTION_INFO_V1(pgq_get_tables_since);
 
-#define TABLES_MAX	4096
+#define ENTRIES_MAX	4096
 #define KIND_SCHEMA	'n'			/* no relation has it */
-#define NO_SESSION	(-1)		/* whose temporary table it is; the name differs by release */
-#define KEPT		(offsetof(FormData_pg_class, relfilenode) + sizeof(Oid))
+#define NO_TEMP_BACKEND	(-1)		/* whose temporary table it is; the name differs by release */
+#define ROW_PREFIX_SIZE		(offsetof(FormData_pg_class, relfilenode) + sizeof(Oid))
 
 /* A version of a row; the newest one of a table counts. */
-typedef struct Table
+typedef struct RelnameEntry
 {
 	Oid			database;		/* invalid = it was rolled back */
 	TransactionId xid;			/* has made it */
-	ItemPointerData at;			/* invalid = the row is gone */
+	ItemPointerData tid;			/* invalid = the row is gone */
 	char		kind;			/* 0 = not known */
 	union
 	{
 		FormData_pg_class row;	/* KEPT bytes of it */
-		char		bytes[KEPT];
+		char		bytes[ROW_PREFIX_SIZE];
 	}			u;
-} Table;
+} RelnameEntry;
 
-static Table *tables = NULL;
-static int	table_count = 0;
+static RelnameEntry *entries = NULL;
+static int	entry_count = 0;
 
 /* As the catalogs of this server know it, which are older than the WAL. */
 void
-pgq_catalog_files(Oid database, Oid *pg_class, Oid *pg_type)
+pgq_relnames_get_catalog_files(Oid database, Oid *pg_class, Oid *pg_type)
 {
 	HeapTuple	row = SearchSysCache1(DATABASEOID, ObjectIdGetDatum(database));
 	char	   *path;
@@ -77,49 +77,49 @@ pgq_catalog_files(Oid database, Oid *pg_class, Oid *pg_type)
 }
 
 void
-pgq_tables_since_begin(void)
+pgq_relnames_reset(void)
 {
-	if (tables == NULL)
-		tables = MemoryContextAlloc(TopMemoryContext, TABLES_MAX * sizeof(Table));
-	table_count = 0;
+	if (entries == NULL)
+		entries = MemoryContextAlloc(TopMemoryContext, ENTRIES_MAX * sizeof(RelnameEntry));
+	entry_count = 0;
 }
 
 /* VACUUM FULL of pg_class: later changes of these rows are not seen. */
 void
-pgq_tables_since_moved(Oid database)
+pgq_relnames_invalidate_tids(Oid database)
 {
-	for (int i = 0; i < table_count; i++)
+	for (int i = 0; i < entry_count; i++)
 	{
-		if (tables[i].database == database)
-			ItemPointerSetInvalid(&tables[i].at);
+		if (entries[i].database == database)
+			ItemPointerSetInvalid(&entries[i].tid);
 	}
 }
 
-static Table *
-find_at(Oid database, BlockNumber block, OffsetNumber offset)
+static RelnameEntry *
+find_entry_by_tid(Oid database, BlockNumber block, OffsetNumber offset)
 {
-	for (int i = table_count - 1; i >= 0; i--)
+	for (int i = entry_count - 1; i >= 0; i--)
 	{
-		if (tables[i].database == database && ItemPointerIsValid(&tables[i].at) &&
-			ItemPointerGetBlockNumber(&tables[i].at) == block &&
-			ItemPointerGetOffsetNumber(&tables[i].at) == offset)
-			return &tables[i];
+		if (entries[i].database == database && ItemPointerIsValid(&entries[i].tid) &&
+			ItemPointerGetBlockNumber(&entries[i].tid) == block &&
+			ItemPointerGetOffsetNumber(&entries[i].tid) == offset)
+			return &entries[i];
 	}
 	return NULL;
 }
 
 /* NULL when there is no room. */
-static Table *
-add(Oid database)
+static RelnameEntry *
+add_entry(Oid database)
 {
-	Table	   *table = table_count < TABLES_MAX ? &tables[table_count++] : NULL;
+	RelnameEntry	   *entry = entry_count < ENTRIES_MAX ? &entries[entry_count++] : NULL;
 
-	if (table == NULL)
+	if (entry == NULL)
 		return NULL;
-	memset(table, 0, sizeof(*table));
-	table->database = database;
-	ItemPointerSetInvalid(&table->at);
-	return table;
+	memset(entry, 0, sizeof(*entry));
+	entry->database = database;
+	ItemPointerSetInvalid(&entry->tid);
+	return entry;
 }
 
 /*
@@ -127,7 +127,7 @@ add(Oid database)
  * front of the header stands how much the new row has in common with the old one.
  */
 static const char *
-new_bytes(XLogReaderState *record, bool update, OffsetNumber offset, PGAlignedBlock *page,
+get_new_tuple_data(XLogReaderState *record, bool update, OffsetNumber offset, PGAlignedBlock *page,
 		  Size *from, Size *length)
 {
 	const char *data = XLogRecGetBlockData(record, 0, length);
@@ -166,59 +166,59 @@ new_bytes(XLogReaderState *record, bool update, OffsetNumber offset, PGAlignedBl
 
 /* One that the catalogs here know, with other files. */
 static void
-note_files(Oid database, Oid relation, Oid files)
+add_filenode_entry(Oid database, Oid relation, Oid files)
 {
-	Table	   *table = add(database);
+	RelnameEntry	   *entry = add_entry(database);
 
-	if (table == NULL)
+	if (entry == NULL)
 		return;
-	table->u.row.oid = relation;
-	table->u.row.relfilenode = files;
+	entry->u.row.oid = relation;
+	entry->u.row.relfilenode = files;
 }
 
 void
-pgq_tables_since_insert(XLogReaderState *record, Oid database, BlockNumber block)
+pgq_relnames_on_class_insert(XLogReaderState *record, Oid database, BlockNumber block)
 {
 	OffsetNumber offset = ((xl_heap_insert *) XLogRecGetData(record))->offnum;
-	Table	   *before = find_at(database, block, offset);
+	RelnameEntry	   *before = find_entry_by_tid(database, block, offset);
 	PGAlignedBlock page;
 	Size		from;
 	Size		length;
-	const char *bytes = new_bytes(record, false, offset, &page, &from, &length);
-	Table	   *table;
+	const char *bytes = get_new_tuple_data(record, false, offset, &page, &from, &length);
+	RelnameEntry	   *entry;
 	unsigned int rewritten;
 
 	/* of a transaction that was rolled back */
 	if (before != NULL)
-		ItemPointerSetInvalid(&before->at);
-	table = bytes != NULL && length > offsetof(FormData_pg_class, relkind) &&
+		ItemPointerSetInvalid(&before->tid);
+	entry = bytes != NULL && length > offsetof(FormData_pg_class, relkind) &&
 		bytes[offsetof(FormData_pg_class, relpersistence)] != RELPERSISTENCE_TEMP ?
-		add(database) : NULL;
-	if (table == NULL)
+		add_entry(database) : NULL;
+	if (entry == NULL)
 		return;
-	memcpy(table->u.bytes, bytes, KEPT);
-	table->xid = XLogRecGetXid(record);
-	table->kind = bytes[offsetof(FormData_pg_class, relkind)];
-	ItemPointerSet(&table->at, block, offset);
+	memcpy(entry->u.bytes, bytes, ROW_PREFIX_SIZE);
+	entry->xid = XLogRecGetXid(record);
+	entry->kind = bytes[offsetof(FormData_pg_class, relkind)];
+	ItemPointerSet(&entry->tid, block, offset);
 
 	/* while a table is rewritten its new files belong to another one, whose name has its number */
-	if (sscanf(NameStr(table->u.row.relname), "pg_temp_%u", &rewritten) == 1)
-		note_files(database, rewritten, table->u.row.relfilenode);
+	if (sscanf(NameStr(entry->u.row.relname), "pg_temp_%u", &rewritten) == 1)
+		add_filenode_entry(database, rewritten, entry->u.row.relfilenode);
 }
 
 /* Its rows begin like those of pg_class: with a number and a name. */
 void
-pgq_tables_since_schema(XLogReaderState *record, Oid database)
+pgq_relnames_on_namespace_insert(XLogReaderState *record, Oid database)
 {
 	OffsetNumber offset = ((xl_heap_insert *) XLogRecGetData(record))->offnum;
 	PGAlignedBlock page;
 	Size		from;
 	Size		length;
-	const char *bytes = new_bytes(record, false, offset, &page, &from, &length);
-	Table	   *schema = NULL;
+	const char *bytes = get_new_tuple_data(record, false, offset, &page, &from, &length);
+	RelnameEntry	   *schema = NULL;
 
 	if (bytes != NULL && length >= offsetof(FormData_pg_class, relnamespace))
-		schema = add(database);
+		schema = add_entry(database);
 	if (schema == NULL)
 		return;
 	memcpy(schema->u.bytes, bytes, offsetof(FormData_pg_class, relnamespace));
@@ -229,18 +229,18 @@ pgq_tables_since_schema(XLogReaderState *record, Oid database)
  * The row that this record changes, as replay has left it; NULL = it is not there.  What was
  * replayed before the WAL that counts may be elsewhere by now.
  */
-static Table *
-add_old(XLogReaderState *record, Oid database, BlockNumber block, OffsetNumber offset)
+static RelnameEntry *
+add_entry_from_catalog(XLogReaderState *record, Oid database, BlockNumber block, OffsetNumber offset)
 {
 	PgqRelFileLocator	files;
 	SMgrRelation relation;
-	Table	   *table = NULL;
+	RelnameEntry	   *entry = NULL;
 	Buffer		buffer;
 	Page		page;
 	ItemId		id;
 
 	XLogRecGetBlockTag(record, 0, &files, NULL, NULL);
-	relation = smgropen(files, NO_SESSION);
+	relation = smgropen(files, NO_TEMP_BACKEND);
 	if (record->ReadRecPtr < GetXLogReplayRecPtr(NULL) || !smgrexists(relation, MAIN_FORKNUM) ||
 		block >= smgrnblocks(relation, MAIN_FORKNUM))
 		return NULL;
@@ -254,104 +254,104 @@ add_old(XLogReaderState *record, Oid database, BlockNumber block, OffsetNumber o
 		const FormData_pg_class *row = (FormData_pg_class *) ((char *) tuple + tuple->t_hoff);
 
 		if (ItemIdGetLength(id) >= tuple->t_hoff + sizeof(FormData_pg_class) &&
-			row->relpersistence != RELPERSISTENCE_TEMP && (table = add(database)) != NULL)
+			row->relpersistence != RELPERSISTENCE_TEMP && (entry = add_entry(database)) != NULL)
 		{
-			memcpy(table->u.bytes, row, KEPT);
-			table->kind = row->relkind;
-			ItemPointerSet(&table->at, block, offset);
+			memcpy(entry->u.bytes, row, ROW_PREFIX_SIZE);
+			entry->kind = row->relkind;
+			ItemPointerSet(&entry->tid, block, offset);
 		}
 	}
 	UnlockReleaseBuffer(buffer);
-	return table;
+	return entry;
 }
 
 void
-pgq_tables_since_update(XLogReaderState *record, Oid database, BlockNumber old, BlockNumber block,
+pgq_relnames_on_class_update(XLogReaderState *record, Oid database, BlockNumber old, BlockNumber block,
 						Oid relation)
 {
 	const xl_heap_update *update = (xl_heap_update *) XLogRecGetData(record);
-	Table	   *table = find_at(database, old, update->old_offnum);
+	RelnameEntry	   *entry = find_entry_by_tid(database, old, update->old_offnum);
 	PGAlignedBlock page;
 	Size		from;
 	Size		length;
-	const char *bytes = new_bytes(record, true, update->new_offnum, &page, &from, &length);
+	const char *bytes = get_new_tuple_data(record, true, update->new_offnum, &page, &from, &length);
 
-	if (table == NULL)
-		table = add_old(record, database, old, update->old_offnum);
+	if (entry == NULL)
+		entry = add_entry_from_catalog(record, database, old, update->old_offnum);
 
 	/* a whole row is as good as a new one */
-	if (table == NULL && bytes != NULL && from == 0 && length >= KEPT)
-		table = add(database);
-	else if (table == NULL && bytes != NULL && OidIsValid(relation) &&
-			 from <= KEPT - sizeof(Oid) && from + length >= KEPT)
+	if (entry == NULL && bytes != NULL && from == 0 && length >= ROW_PREFIX_SIZE)
+		entry = add_entry(database);
+	else if (entry == NULL && bytes != NULL && OidIsValid(relation) &&
+			 from <= ROW_PREFIX_SIZE - sizeof(Oid) && from + length >= ROW_PREFIX_SIZE)
 	{
 		Oid			files;
 
-		memcpy(&files, bytes + KEPT - sizeof(Oid) - from, sizeof(files));
-		note_files(database, relation, files);
+		memcpy(&files, bytes + ROW_PREFIX_SIZE - sizeof(Oid) - from, sizeof(files));
+		add_filenode_entry(database, relation, files);
 	}
-	if (table == NULL || bytes == NULL)
+	if (entry == NULL || bytes == NULL)
 		return;
 
 	/* the old version counts again if this transaction is rolled back */
-	if (ItemPointerIsValid(&table->at))
+	if (ItemPointerIsValid(&entry->tid))
 	{
-		const Table *before = table;
+		const RelnameEntry *before = entry;
 
-		table = add(database);
-		if (table == NULL)
+		entry = add_entry(database);
+		if (entry == NULL)
 			return;
-		*table = *before;
+		*entry = *before;
 	}
-	table->xid = XLogRecGetXid(record);
-	ItemPointerSet(&table->at, block, update->new_offnum);
-	if (from < KEPT)
-		memcpy(table->u.bytes + from, bytes, Min(length, KEPT - from));
+	entry->xid = XLogRecGetXid(record);
+	ItemPointerSet(&entry->tid, block, update->new_offnum);
+	if (from < ROW_PREFIX_SIZE)
+		memcpy(entry->u.bytes + from, bytes, Min(length, ROW_PREFIX_SIZE - from));
 }
 
 /* Of the table that had these; invalid = it has no others. */
 static Oid
-newest_files(Oid database, Oid files)
+find_successor_filenode(Oid database, Oid files)
 {
 	Oid			relation = InvalidOid;
-	Oid			now = InvalidOid;
+	Oid			newest = InvalidOid;
 
-	for (int i = 0; i < table_count; i++)
+	for (int i = 0; i < entry_count; i++)
 	{
-		const Table *table = &tables[i];
+		const RelnameEntry *entry = &entries[i];
 
-		if (table->database != database || table->kind == KIND_SCHEMA)
+		if (entry->database != database || entry->kind == KIND_SCHEMA)
 			continue;
 
 		/* a table that is rewritten gives them to another one, which is dropped with them */
-		if (!OidIsValid(relation) && table->u.row.relfilenode == files)
-			relation = table->u.row.oid;
-		if (OidIsValid(relation) && table->u.row.oid == relation)
-			now = table->u.row.relfilenode;
+		if (!OidIsValid(relation) && entry->u.row.relfilenode == files)
+			relation = entry->u.row.oid;
+		if (OidIsValid(relation) && entry->u.row.oid == relation)
+			newest = entry->u.row.relfilenode;
 	}
-	return now == files ? InvalidOid : now;
+	return newest == files ? InvalidOid : newest;
 }
 
 bool
-pgq_tables_since_rewrites(const xl_xact_parsed_commit *commit, const PgqRelFileLocator *files)
+pgq_relnames_is_rewrite(const xl_xact_parsed_commit *commit, const PgqRelFileLocator *files)
 {
-	Oid			now = newest_files(pgq_locator_database(files), pgq_locator_relnumber(files));
+	Oid			newest = find_successor_filenode(pgq_locator_database(files), pgq_locator_relnumber(files));
 
-	for (int i = 0; i < commit->nrels && OidIsValid(now); i++)
+	for (int i = 0; i < commit->nrels && OidIsValid(newest); i++)
 	{
-		if (pgq_locator_relnumber(&pgq_commit_dropped_locators(commit)[i]) == now)
+		if (pgq_locator_relnumber(&pgq_commit_dropped_locators(commit)[i]) == newest)
 			return false;
 	}
-	return OidIsValid(now);
+	return OidIsValid(newest);
 }
 
 void
-pgq_tables_since_abort(TransactionId xid)
+pgq_relnames_on_abort(TransactionId xid)
 {
-	for (int i = 0; i < table_count; i++)
+	for (int i = 0; i < entry_count; i++)
 	{
-		if (tables[i].xid == xid)
-			tables[i].database = InvalidOid;
+		if (entries[i].xid == xid)
+			entries[i].database = InvalidOid;
 	}
 }
 
@@ -360,17 +360,17 @@ Datum
 pgq_get_tables_since(PG_FUNCTION_ARGS)
 {
 	InitMaterializedSRF(fcinfo, 0);
-	for (int i = 0; i < table_count; i++)
+	for (int i = 0; i < entry_count; i++)
 	{
-		const Table *table = &tables[i];
+		const RelnameEntry *entry = &entries[i];
 		PgqRow		row = {0};
 
-		pgq_row_add(&row, ObjectIdGetDatum(table->database), true);
-		pgq_row_add(&row, ObjectIdGetDatum(table->u.row.oid), true);
-		pgq_row_add(&row, ObjectIdGetDatum(table->u.row.relfilenode), true);
-		pgq_row_add(&row, ObjectIdGetDatum(table->u.row.relnamespace), true);
-		pgq_row_text(&row, NameStr(table->u.row.relname));
-		pgq_row_text(&row, table->kind != 0 ? (char[]) {table->kind, '\0'} : "");
+		pgq_row_add(&row, ObjectIdGetDatum(entry->database), true);
+		pgq_row_add(&row, ObjectIdGetDatum(entry->u.row.oid), true);
+		pgq_row_add(&row, ObjectIdGetDatum(entry->u.row.relfilenode), true);
+		pgq_row_add(&row, ObjectIdGetDatum(entry->u.row.relnamespace), true);
+		pgq_row_text(&row, NameStr(entry->u.row.relname));
+		pgq_row_text(&row, entry->kind != 0 ? (char[]) {entry->kind, '\0'} : "");
 		pgq_row_put(&row, fcinfo);
 	}
 	return (Datum) 0;

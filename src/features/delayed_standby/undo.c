@@ -16,24 +16,24 @@
 #include "sql/sql.h"
 #include "accidents.h"
 
-#define MARKED_MAX	16			/* databases that are being dropped at once */
+#define INVALIDATED_DBS_MAX	16			/* databases that are being dropped at once */
 
 /*
  * Clocks that differ by less are no finding of quorum.check() either, and commits that run at once
  * may be written in another order than they took their time.
  */
-#define ORDER_US	INT64CONST(5000000)
+#define COMMIT_TIME_SLACK_US	INT64CONST(5000000)
 
 PG_FUNCTION_INFO_V1(pgq_get_late);
 PG_FUNCTION_INFO_V1(pgq_undo_point);
 PG_FUNCTION_INFO_V1(pgq_stop_replay);
 
 bool
-pgq_undo_is_late(int level_otherwise)
+pgq_delayed_require_active(int elevel)
 {
-	if (pgq_late_on() && pg_atomic_read_u64(&pgq_late->received) != 0)
+	if (pgq_delayed_is_active() && pg_atomic_read_u64(&pgq_delayed->received_lsn) != 0)
 		return true;
-	ereport(level_otherwise,
+	ereport(elevel,
 			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 			 errmsg("this server replays its WAL at once"),
 			 errhint("Ask a late member: one that has joined with \"pg_quorum join --delay\".")));
@@ -49,12 +49,12 @@ pgq_get_late(PG_FUNCTION_ARGS)
 	uint32		stopped_by;
 
 	InitMaterializedSRF(fcinfo, 0);
-	if (!pgq_late_on())
+	if (!pgq_delayed_is_active())
 		return (Datum) 0;
-	stopped_by = pg_atomic_read_u32(&pgq_late->stopped_by);
+	stopped_by = pg_atomic_read_u32(&pgq_delayed->stopped_by);
 	pgq_row_interval(&row, pgq_replay_delay * USECS_PER_SEC, true);
 	pgq_row_add(&row, TimestampTzGetDatum(replayed), replayed != 0);
-	pgq_row_lsn(&row, pg_atomic_read_u64(&pgq_late->received));
+	pgq_row_lsn(&row, pg_atomic_read_u64(&pgq_delayed->received_lsn));
 	pgq_row_int4(&row, (int32) stopped_by, stopped_by != 0);
 	pgq_row_put(&row, fcinfo);
 	return (Datum) 0;
@@ -63,37 +63,37 @@ pgq_get_late(PG_FUNCTION_ARGS)
 /* ---- where ---------------------------------------------------------------------------------- */
 
 /* DROP DATABASE begins long before its commit. */
-typedef struct Drops
+typedef struct DatabaseDrops
 {
-	XLogRecPtr	at;				/* where the last one began */
-	TransactionId by;
+	XLogRecPtr	lsn;				/* where the last one began */
+	TransactionId xid;
 	int			count;			/* of databases that were marked for it */
 	struct
 	{
 		Oid			database;
 		XLogRecPtr	at;
-	}			marked[MARKED_MAX];	/* the last ones, in a ring */
-} Drops;
+	}			invalidated[INVALIDATED_DBS_MAX];	/* the last ones, in a ring */
+} DatabaseDrops;
 
 static void
-note_drop(Drops *drops, XLogReaderState *record)
+track_database_drop(DatabaseDrops *drops, XLogReaderState *record)
 {
-	Oid			marked = pgq_late_marked_database(record);
+	Oid			database_id = pgq_delayed_get_invalidated_db(record);
 
-	if (marked != InvalidOid)
+	if (database_id != InvalidOid)
 	{
-		drops->marked[drops->count % MARKED_MAX].database = marked;
-		drops->marked[drops->count++ % MARKED_MAX].at = record->ReadRecPtr;
+		drops->invalidated[drops->count % INVALIDATED_DBS_MAX].database = database_id;
+		drops->invalidated[drops->count++ % INVALIDATED_DBS_MAX].at = record->ReadRecPtr;
 	}
 	if (XLogRecGetRmid(record) != RM_DBASE_ID ||
 		(XLogRecGetInfo(record) & ~XLR_INFO_MASK) != XLOG_DBASE_DROP)
 		return;
-	drops->at = record->ReadRecPtr;
-	drops->by = XLogRecGetXid(record);
-	for (int i = 0; i < Min(drops->count, MARKED_MAX); i++)
+	drops->lsn = record->ReadRecPtr;
+	drops->xid = XLogRecGetXid(record);
+	for (int i = 0; i < Min(drops->count, INVALIDATED_DBS_MAX); i++)
 	{
-		if (drops->marked[i].database == ((xl_dbase_drop_rec *) XLogRecGetData(record))->db_id)
-			drops->at = drops->marked[i].at;
+		if (drops->invalidated[i].database == ((xl_dbase_drop_rec *) XLogRecGetData(record))->db_id)
+			drops->lsn = drops->invalidated[i].at;
 	}
 }
 
@@ -101,43 +101,43 @@ note_drop(Drops *drops, XLogReaderState *record)
  * Commits have the time of the leader that wrote them.  If the clock of an earlier one was ahead,
  * or was set back, the same time comes again.
  */
-typedef struct Point
+typedef struct UndoPoint
 {
-	XLogRecPtr	at;				/* 0 = not found */
+	XLogRecPtr	lsn;				/* 0 = not found */
 	TransactionId xid;			/* that is committed there */
 	TimestampTz time;
 	TimestampTz latest;			/* of the commits since */
-	TimestampTz back_to;		/* a later commit has this time, which is before; 0 = none */
-	TransactionId again;		/* the first one behind the last of those; 0 = none */
-} Point;
+	TimestampTz earlier_time;		/* a later commit has this time, which is before; 0 = none */
+	TransactionId repeat_xid;		/* the first one behind the last of those; 0 = none */
+} UndoPoint;
 
 static void
-look_for_moment(Point *point, const Drops *drops, TimestampTz before, const Point *commit)
+match_commit_time(UndoPoint *point, const DatabaseDrops *drops, TimestampTz before, const UndoPoint *commit)
 {
 	if (commit->time < before)
 	{
-		if (point->at != InvalidXLogRecPtr && commit->time + ORDER_US < point->latest)
+		if (point->lsn != InvalidXLogRecPtr && commit->time + COMMIT_TIME_SLACK_US < point->latest)
 		{
-			point->back_to = commit->time;
-			point->again = InvalidTransactionId;
+			point->earlier_time = commit->time;
+			point->repeat_xid = InvalidTransactionId;
 		}
 		return;
 	}
 	point->latest = Max(point->latest, commit->time);
-	if (point->at == InvalidXLogRecPtr)
+	if (point->lsn == InvalidXLogRecPtr)
 	{
-		point->at = commit->xid == drops->by ? drops->at : commit->at;
+		point->lsn = commit->xid == drops->xid ? drops->lsn : commit->lsn;
 		point->xid = commit->xid;
 		point->time = commit->time;
 	}
-	else if (point->back_to != 0 && point->again == InvalidTransactionId)
-		point->again = commit->xid;
+	else if (point->earlier_time != 0 && point->repeat_xid == InvalidTransactionId)
+		point->repeat_xid = commit->xid;
 }
 
 static bool
-holds_replay(void)
+session_owns_stop_point(void)
 {
-	return pg_atomic_read_u32(&pgq_late->stopped_by) == (uint32) MyProcPid;
+	return pg_atomic_read_u32(&pgq_delayed->stopped_by) == (uint32) MyProcPid;
 }
 
 /*
@@ -146,61 +146,61 @@ holds_replay(void)
  * meanwhile: it would replay the accident.
  */
 static void
-search_point(PgqLateWal *wal, TimestampTz before, TransactionId wanted, Point *point)
+scan_for_undo_point(PgqDelayedReader *wal, TimestampTz before, TransactionId wanted, UndoPoint *point)
 {
 	XLogReaderState *record;
-	Drops		drops = {0};
+	DatabaseDrops		drops = {0};
 
-	if (!pgq_late_wal_open(wal, GetXLogReplayRecPtr(NULL),
-						   pg_atomic_read_u64(&pgq_late->received)))
+	if (!pgq_delayed_reader_open(wal, GetXLogReplayRecPtr(NULL),
+						   pg_atomic_read_u64(&pgq_delayed->received_lsn)))
 		return;
-	while ((record = pgq_late_wal_next(wal)) != NULL)
+	while ((record = pgq_delayed_reader_next(wal)) != NULL)
 	{
-		Point		commit = {.at = record->ReadRecPtr};
+		UndoPoint		commit = {.lsn = record->ReadRecPtr};
 		bool		committed = false;
 
-		commit.time = pgq_late_end_of(record, &commit.xid, &committed);
+		commit.time = pgq_delayed_parse_xact_end(record, &commit.xid, &committed);
 		CHECK_FOR_INTERRUPTS();
-		note_drop(&drops, record);
+		track_database_drop(&drops, record);
 		if (!committed || (wanted != InvalidTransactionId && commit.xid != wanted))
 			continue;
-		look_for_moment(point, &drops, wanted != InvalidTransactionId ? DT_NOBEGIN : before,
+		match_commit_time(point, &drops, wanted != InvalidTransactionId ? DT_NOBEGIN : before,
 						&commit);
-		if (point->at != InvalidXLogRecPtr && (wanted != InvalidTransactionId || !holds_replay()))
+		if (point->lsn != InvalidXLogRecPtr && (wanted != InvalidTransactionId || !session_owns_stop_point()))
 			return;
 	}
 }
 
 static XLogRecPtr
-find_point(TimestampTz before, TransactionId wanted)
+find_undo_lsn(TimestampTz before, TransactionId wanted)
 {
-	PgqLateWal	wal = {0};
-	Point		point = {0};
+	PgqDelayedReader	wal = {0};
+	UndoPoint		point = {0};
 
 	PG_TRY();
 	{
-		search_point(&wal, before, wanted, &point);
+		scan_for_undo_point(&wal, before, wanted, &point);
 	}
 	PG_CATCH();
 	{
-		pgq_late_wal_close(&wal);
+		pgq_delayed_reader_close(&wal);
 		PG_RE_THROW();
 	}
 	PG_END_TRY();
-	pgq_late_wal_close(&wal);
-	if (point.back_to != 0)
+	pgq_delayed_reader_close(&wal);
+	if (point.earlier_time != 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_AMBIGUOUS_PARAMETER),
 				 errmsg("this time occurs more than once in the WAL"),
 				 errdetail("Transaction %u was committed at %s, and a later one at %s. The clock of a leader was wrong, or was set.",
 						   point.xid, pstrdup(timestamptz_to_str(point.time)),
-						   pstrdup(timestamptz_to_str(point.back_to))),
-				 point.again == InvalidTransactionId ?
+						   pstrdup(timestamptz_to_str(point.earlier_time))),
+				 point.repeat_xid == InvalidTransactionId ?
 				 errhint("Take the transaction of the accident from \"pg_quorum undo --list\", or use --before=%u for the first occurrence.",
 						 point.xid) :
 				 errhint("Take the transaction of the accident from \"pg_quorum undo --list\", or use --before=%u for the last occurrence, --before=%u for the first.",
-						 point.again, point.xid)));
-	return point.at;
+						 point.repeat_xid, point.xid)));
+	return point.lsn;
 }
 
 /* quorum.undo_point(before timestamptz, xid int8): one of them is null */
@@ -212,21 +212,21 @@ pgq_undo_point(PG_FUNCTION_ARGS)
 	TimestampTz replayed;
 	XLogRecPtr	point;
 
-	(void) pgq_undo_is_late(ERROR);
+	(void) pgq_delayed_require_active(ERROR);
 	if (PG_ARGISNULL(0) == PG_ARGISNULL(1))
 		ereport(ERROR,
 				(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
 				 errmsg("either a time or a transaction is needed")));
 
 	/* Not GetLatestXTime(): what was rolled back since that moment does not matter. */
-	replayed = (TimestampTz) pg_atomic_read_u64(&pgq_late->committed);
+	replayed = (TimestampTz) pg_atomic_read_u64(&pgq_delayed->last_commit_time);
 	if (!PG_ARGISNULL(0) && before <= replayed)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("this late member has replayed its WAL beyond that moment"),
 				 errdetail("It is at %s.", timestamptz_to_str(replayed)),
 				 errhint("If \"pg_quorum undo --list\" still shows the accident, use --before with its transaction. Otherwise restore a backup, and use \"pg_quorum undo --restored\": see docs/undo.md.")));
-	point = find_point(before, xid);
+	point = find_undo_lsn(before, xid);
 	if (point == InvalidXLogRecPtr)
 		PG_RETURN_NULL();
 	PG_RETURN_LSN(point);
@@ -235,17 +235,17 @@ pgq_undo_point(PG_FUNCTION_ARGS)
 /* ---- stop ----------------------------------------------------------------------------------- */
 
 static void
-let_go(int code, Datum arg)
+release_stop_point(int code, Datum arg)
 {
 	(void) code;
 	(void) arg;
-	if (!holds_replay())
+	if (!session_owns_stop_point())
 		return;
 
 	/* The next table may have to come back, too, before its drop is replayed. */
-	pg_atomic_write_u64(&pgq_late->stays_until, pgq_now_mono() + PGQ_UNDO_STAYS_US);
-	pg_atomic_write_u32(&pgq_late->stopped_by, 0);
-	pgq_late_wake();
+	pg_atomic_write_u64(&pgq_delayed->stop_expires_at, pgq_now_mono() + PGQ_UNDO_STOP_GRACE_US);
+	pg_atomic_write_u32(&pgq_delayed->stopped_by, 0);
+	pgq_delayed_wake_replay();
 }
 
 /*
@@ -256,30 +256,30 @@ let_go(int code, Datum arg)
 Datum
 pgq_stop_replay(PG_FUNCTION_ARGS)
 {
-	XLogRecPtr	at = PG_GETARG_LSN(0);
-	uint32		nobody = 0;
+	XLogRecPtr	lsn = PG_GETARG_LSN(0);
+	uint32		owner_pid = 0;
 
-	(void) pgq_undo_is_late(ERROR);
-	if (holds_replay() && pg_atomic_read_u64(&pgq_late->stop_at) == at)
+	(void) pgq_delayed_require_active(ERROR);
+	if (session_owns_stop_point() && pg_atomic_read_u64(&pgq_delayed->stop_lsn) == lsn)
 	{
 		if (GetRecoveryPauseState() != RECOVERY_NOT_PAUSED)
 			SetRecoveryPause(false);
-		PG_RETURN_BOOL(pgq_late_stopped());
+		PG_RETURN_BOOL(pgq_delayed_is_at_stop_point());
 	}
-	if (GetXLogReplayRecPtr(NULL) > at)
+	if (GetXLogReplayRecPtr(NULL) > lsn)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("this late member has replayed its WAL beyond that position"),
 				 errhint("Restore a backup, and use \"pg_quorum undo --restored\": see docs/undo.md.")));
-	if (pg_atomic_compare_exchange_u32(&pgq_late->stopped_by, &nobody, (uint32) MyProcPid))
-		before_shmem_exit(let_go, (Datum) 0);
-	else if (nobody != (uint32) MyProcPid)
+	if (pg_atomic_compare_exchange_u32(&pgq_delayed->stopped_by, &owner_pid, (uint32) MyProcPid))
+		before_shmem_exit(release_stop_point, (Datum) 0);
+	else if (owner_pid != (uint32) MyProcPid)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_IN_USE),
 				 errmsg("another session has stopped replay"),
-				 errdetail("It is process %u.", nobody),
+				 errdetail("It is process %u.", owner_pid),
 				 errhint("Wait until it has ended, or end it with pg_terminate_backend().")));
-	pg_atomic_write_u64(&pgq_late->stop_at, at);
-	pgq_late_wake();
-	PG_RETURN_BOOL(pgq_late_stopped());
+	pg_atomic_write_u64(&pgq_delayed->stop_lsn, lsn);
+	pgq_delayed_wake_replay();
+	PG_RETURN_BOOL(pgq_delayed_is_at_stop_point());
 }

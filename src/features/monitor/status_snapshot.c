@@ -56,7 +56,7 @@ sample_standby(HttpServer *server, const QuorumView *view)
 	SpinLockAcquire(&WalRcv->mutex);
 	server->streams = WalRcv->pid != 0 && WalRcv->walRcvState == WALRCV_STREAMING;
 	SpinLockRelease(&WalRcv->mutex);
-	if (pgq_late_on())
+	if (pgq_delayed_is_active())
 	{
 		SpinLockAcquire(&pgq_shared->stream_mutex);
 		server->streams = pgq_shared->stream.connected;
