@@ -53,7 +53,7 @@ check_journal(const PgqJournal *journal)
 	fuzz_require(strcmp(again->source_host, journal->source_host) == 0);
 	fuzz_require(again->source_port == journal->source_port);
 	fuzz_require(again->attempts == journal->attempts);
-	fuzz_require(again->asked_at == journal->asked_at);
+	fuzz_require(again->requested_at == journal->requested_at);
 	fuzz_require(again->end.tli == journal->end.tli && again->end.lsn == journal->end.lsn);
 	fuzz_require(again->fork.tli == journal->fork.tli && again->fork.lsn == journal->fork.lsn);
 	fuzz_require(again->cloned == journal->cloned);
@@ -101,7 +101,7 @@ fuzz_seed(int number, uint8_t *bytes)
 	memset(journal.source_host, 'h', number == 1 ? sizeof(journal.source_host) - 1 : 9);
 	journal.source_port = 5432;
 	journal.attempts = 2;
-	journal.asked_at = (int64) fuzz_some(0, INT64_MAX);
+	journal.requested_at = (int64) fuzz_some(0, INT64_MAX);
 	journal.end = (QuorumWalPos) {4, fuzz_some(0, UINT64_MAX)};
 	journal.fork = (QuorumWalPos) {3, fuzz_some(0, UINT64_MAX)};
 	journal.cloned = number % 2 == 0;

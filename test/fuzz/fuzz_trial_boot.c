@@ -45,16 +45,16 @@ is_reverse(const ConfigVariable *one, const ConfigVariable *other, int count)
 bool
 fuzz_one(const uint8_t *bytes, size_t size)
 {
-	Note		note;
-	Note		again;
+	FallbackFile		note;
+	FallbackFile		again;
 	int			count = 0;
 	bool		found;
 
 	fuzz_enter_directory();
 	(void) mkdir("pg_quorum", 0700);
-	fuzz_write_file(NOTE_FILE, bytes, size);
-	found = read_note(&note);
-	for (const ConfigVariable *setting = note.before; setting != NULL; setting = setting->next)
+	fuzz_write_file(FALLBACK_FILE, bytes, size);
+	found = read_fallback_file(&note);
+	for (const ConfigVariable *setting = note.saved_settings; setting != NULL; setting = setting->next)
 	{
 		fuzz_require(setting->name[0] != '\0' && strpbrk(setting->name, "\t\n") == NULL);
 		fuzz_require(setting->value == NULL || strchr(setting->value, '\n') == NULL);
@@ -62,11 +62,11 @@ fuzz_one(const uint8_t *bytes, size_t size)
 	}
 	if (found)
 	{
-		fuzz_require(write_note(&note.turn, note.trial, note.before));
-		fuzz_require(read_note(&again));
+		fuzz_require(write_fallback_file(&note.step, note.state, note.saved_settings));
+		fuzz_require(read_fallback_file(&again));
 		/* Both were cleared as a whole.  NOLINTNEXTLINE(bugprone-suspicious-memory-comparison) */
-		fuzz_require(memcmp(&again.turn, &note.turn, sizeof(note.turn)) == 0 && again.trial == note.trial);
-		fuzz_require(size >= LINE_SIZE / 2 || is_reverse(note.before, again.before, count));
+		fuzz_require(memcmp(&again.step, &note.step, sizeof(note.step)) == 0 && again.state == note.state);
+		fuzz_require(size >= LINE_SIZE / 2 || is_reverse(note.saved_settings, again.saved_settings, count));
 	}
 	server_release();
 	return found;

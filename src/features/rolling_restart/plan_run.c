@@ -419,29 +419,29 @@ restart_leader(Step *step, const QuorumView *view, const QuorumMemberView *self)
 {
 	static uint64 tried_at = 0;
 	bool		only_voter = pgq_rolling_is_only_voter(view);
-	PgqTurn		restart = {.number = (uint64) step->number, .seconds = step->timeout_s,
-	.smaller = step->lowers_limits && only_voter};
+	PgqRestartStep		restart = {.step_id = (uint64) step->number, .timeout_s = step->timeout_s,
+	.lowers_limits = step->lowers_limits && only_voter};
 	char		reason[QUORUM_REASON_SIZE] = "no other member has taken over";
 
 	if (tried_at != 0 && pgq_now_mono() - tried_at < RETRY_INTERVAL_US)
 		return;
 	tried_at = pgq_now_mono();
-	if (!pgq_start_possible(reason) || !pgq_rolling_member_can_restart(view, self, reason))
+	if (!pgq_preflight_can_start(reason) || !pgq_rolling_member_can_restart(view, self, reason))
 	{
 		wait_or_fail(step, reason);
 		return;
 	}
-	if (!pgq_trial_boot_prepare(&restart))
+	if (!pgq_fallback_arm_for_step(&restart))
 		return;
 	if (only_voter)
 	{
-		while (!pgq_last_call())
+		while (!pgq_listener_drain_poll())
 			;
 		pgq_request_restart(PGQ_RESTART_FAST, "its turn in a rolling restart has come");
 	}
 	else if (!call_switchover(step->successor, reason))
 	{
-		(void) pgq_trial_boot_stay(&restart);
+		(void) pgq_fallback_record_step_skipped(&restart);
 		wait_or_fail(step, reason);
 	}
 	tried_at = pgq_now_mono();
@@ -478,7 +478,7 @@ advance_step(Step *step, const QuorumView *view)
 		rebroadcast_step(step);
 		wait_or_fail(step, "it has not restarted: the server log there says why; a member with an older release of pg_quorum has to be restarted by hand");
 	}
-	else if (PGQ_LIFE_BACK(pgq_member_boot_nonce(member)))
+	else if (PGQ_NONCE_SHOWS_FALLBACK(pgq_member_boot_nonce(member)))
 	{
 		revert_pending_settings();
 		update_step_state(step, "failed", NULL, "it was not healthy with its new settings, and has the old ones again: the server log there says why");
@@ -583,12 +583,12 @@ pgq_rolling_restart_tick(const QuorumView *view)
 	uint32		database;
 	char		problem[QUORUM_REASON_SIZE];
 
-	pgq_trial_boot_step(is_local_server_healthy(view), view->leader != QUORUM_NO_NODE);
+	pgq_fallback_tick(is_local_server_healthy(view), view->leader != QUORUM_NO_NODE);
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
 	database = pgq_shared->restart_plan.database;
 	LWLockRelease(pgq_shared->lock);
-	if (database == 0 && pgq_trial_boot_is_smaller() && view->role == QUORUM_ROLE_FOLLOWER &&
-		view->leader != QUORUM_NO_NODE && pgq_start_possible(problem))
+	if (database == 0 && pgq_fallback_is_lowering_limits() && view->role == QUORUM_ROLE_FOLLOWER &&
+		view->leader != QUORUM_NO_NODE && pgq_preflight_can_start(problem))
 		pgq_request_restart(PGQ_RESTART_FAST, "it answers no queries, and is not the next leader after all");
 	if (view->role != QUORUM_ROLE_LEADER || !view->gate_open || pgq_bgworker_is_running(&runner) ||
 		(database == 0 && !is_rebroadcast_due()))

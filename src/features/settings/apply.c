@@ -204,7 +204,7 @@ apply_setting_changes(ApplyState *work)
 	/* in the postmaster, too: it has read its files before, and the next start would fail */
 	pgq_settings_validate(work->changes);
 	pgq_settings_write_auto_conf(work->changes);
-	pgq_trial_boot_expect();
+	pgq_fallback_arm_for_next_start();
 	request_config_reload("settings");
 }
 

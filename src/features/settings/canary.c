@@ -310,7 +310,7 @@ validate_change_on_leader(const List *all)
 	List	   *written;
 	const List *changes;
 
-	if (!pgq_start_possible_with(NULL, problem))
+	if (!pgq_preflight_check_config(NULL, problem))
 		return;
 	changes = pgq_settings_compute_changes(all, &written);
 	if (changes != NIL)

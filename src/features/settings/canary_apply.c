@@ -138,7 +138,7 @@ apply_canary_change(const char *payload)
 	pgq_canary_revert();
 
 	/* what somebody has spoiled here is no fault of the change: another member is asked */
-	if (!pgq_start_possible_with(NULL, problem))
+	if (!pgq_preflight_check_config(NULL, problem))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("this server could not start with its files as they are"),

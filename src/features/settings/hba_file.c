@@ -263,7 +263,7 @@ validate_file_with_rules(const char *path, const char *contents, const char *rul
 	contents = replace_managed_block(contents, rules, file);
 	written = (!PGQ_HBA_INCLUDES || pgq_file_replace(file, rules, strlen(rules))) &&
 		pgq_file_replace(temp_path, contents, strlen(contents));
-	usable = written && (pgq_hba_usable(temp_path, problem) || !pgq_hba_usable(path, NULL));
+	usable = written && (pgq_preflight_check_hba(temp_path, problem) || !pgq_preflight_check_hba(path, NULL));
 	(void) unlink(temp_path);
 	if (PGQ_HBA_INCLUDES)
 		(void) unlink(file);

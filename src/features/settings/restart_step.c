@@ -57,17 +57,17 @@ find_restart_step(const List *all, const char *member)
 }
 
 static void
-restart_for_step(const PgqTurn *step)
+restart_for_step(const PgqRestartStep *step)
 {
 	char		problem[QUORUM_REASON_SIZE];
 
-	if (!pgq_start_possible(problem))
+	if (!pgq_preflight_can_start(problem))
 		ereport(WARNING,
 				(errmsg("quorum: this server does not restart, though it is its turn"),
 				 errdetail("It could not start again: %s.", problem)));
-	else if (pgq_trial_boot_prepare(step))
+	else if (pgq_fallback_arm_for_step(step))
 	{
-		while (!pgq_last_call())
+		while (!pgq_listener_drain_poll())
 			;
 		pgq_request_restart(PGQ_RESTART_FAST, "its turn in a rolling restart has come");
 	}
@@ -95,7 +95,7 @@ void
 pgq_restart_step_apply(const List *all, const char *member)
 {
 	const PgqItem *item = find_restart_step(all, member);
-	PgqTurn		step = {0};
+	PgqRestartStep		step = {0};
 	int			smaller = 0;
 
 	if (MyProcPid != PostmasterPid)
@@ -107,14 +107,14 @@ pgq_restart_step_apply(const List *all, const char *member)
 		pgq_shared->restart_plan = plan;
 		LWLockRelease(pgq_shared->lock);
 	}
-	if (item == NULL || sscanf(item->value, "%d %d", &step.seconds, &smaller) != 2)
+	if (item == NULL || sscanf(item->value, "%d %d", &step.timeout_s, &smaller) != 2)
 		return;
-	step.number = strtoull(item->version, NULL, 10);
-	step.smaller = smaller != 0;
-	if (step.number == pgq_trial_boot_last())
+	step.step_id = strtoull(item->version, NULL, 10);
+	step.lowers_limits = smaller != 0;
+	if (step.step_id == pgq_fallback_last_step_id())
 		return;
 	if (MyProcPid == PostmasterPid)
-		(void) pgq_trial_boot_note(&step);	/* it starts just now */
+		(void) pgq_fallback_record_step_done(&step);	/* it starts just now */
 	else if (RecoveryInProgress() && is_streaming_from_leader())
 		restart_for_step(&step);
 }

@@ -336,7 +336,7 @@ pgq_settings_try_all(PG_FUNCTION_ARGS)
 	}
 	if (settings != NIL)
 		pgq_settings_validate(settings);
-	else if (!pgq_start_possible(problem))
+	else if (!pgq_preflight_can_start(problem))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("this server could not start again"),

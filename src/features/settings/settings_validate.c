@@ -55,7 +55,7 @@ pgq_settings_validate(const List *changes)
 		first = pgq_config_prepend(setting->name, setting->value, first);
 		first->filename = pstrdup("common settings");
 	}
-	if (!pgq_start_possible_with(first, problem))
+	if (!pgq_preflight_check_config(first, problem))
 		ereport(ERROR,
 				(errcode(ERRCODE_CONFIG_FILE_ERROR),
 				 errmsg("this server could not start with these settings"),

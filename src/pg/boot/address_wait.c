@@ -21,35 +21,35 @@
 #include "preflight/preflight.h"
 
 #define POLL_MS		200
-#define SAY_MS		30000
+#define LOG_INTERVAL_MS		30000
 
 /* Whoever tries new ones with a wrong name ends, as there is a way back. */
 static char *
-find_missing(void)
+find_missing_address(void)
 {
-	return pgq_address_missing(ListenAddresses, pgq_address, !pgq_trial_boot_tries_addresses());
+	return pgq_find_missing_listen_address(ListenAddresses, pgq_address, !pgq_fallback_covers_listen_addresses());
 }
 
 void
-pgq_own_address_wait(void)
+pgq_wait_for_listen_address(void)
 {
 	static QuorumHardState hard;
-	char		why[QUORUM_REASON_SIZE];
-	char	   *missing = pgq_state_read(&hard, why) == PGQ_MEMBER ? find_missing() : NULL;
+	char		reason[QUORUM_REASON_SIZE];
+	char	   *missing = pgq_state_read(&hard, reason) == PGQ_MEMBER ? find_missing_address() : NULL;
 
 	if (missing == NULL)
 		return;
 	pgq_program_hold_signals();
 	for (int waited = 0; missing != NULL; waited += POLL_MS)
 	{
-		if (waited % SAY_MS == 0)
+		if (waited % LOG_INTERVAL_MS == 0)
 			ereport(LOG,
 					(errmsg("quorum: waiting for an address: this host has not got \"%s\", which listen_addresses names",
 							missing),
 					 errhint("Bring its network and its name service up, or correct listen_addresses and start this server again.")));
 		pfree(missing);
 		pgq_program_pause(POLL_MS);
-		missing = find_missing();
+		missing = find_missing_address();
 	}
 	pgq_program_release_signals();
 }

@@ -25,15 +25,15 @@
 #include "wal/walsync.h"
 #include "walarchive/walarchive.h"
 
-static void read_state(PgqShared *shared);
-static bool settings_fit(char *notice);
+static void publish_persistent_state(PgqShared *shared);
+static bool check_member_settings(char *notice);
 
 void
-pgq_boot(void)
+pgq_boot_shmem_startup(void)
 {
 	if (pgq_walsync_missed())
 		pg_atomic_write_u32(&pgq_shared->wal_unsynced, 1);
-	read_state(pgq_shared);
+	publish_persistent_state(pgq_shared);
 	pgq_archive_load();
 	if (pgq_shared->boot_membership != PGQ_NO_MEMBER)
 		pgq_promote_keep_log_level();
@@ -41,14 +41,14 @@ pgq_boot(void)
 }
 
 static void
-read_state(PgqShared *shared)
+publish_persistent_state(PgqShared *shared)
 {
 	static QuorumHardState hard;
 
 	/* pg_upgrade starts the old server alone and only for itself */
 	if (IsBinaryUpgrade)
 		return;
-	shared->boot_membership = pgq_restored_examine(pgq_state_read(&hard, shared->notice), &hard,
+	shared->boot_membership = pgq_restored_detect_at_boot(pgq_state_read(&hard, shared->notice), &hard,
 												   shared->notice);
 	if (shared->boot_membership != PGQ_MEMBER)
 		return;
@@ -59,23 +59,23 @@ read_state(PgqShared *shared)
 
 	/* at every start of shared memory: a server may have become a member while it ran */
 	pgq_guc_override_managed(hard.node_id);
-	if (settings_fit(shared->notice))
+	if (check_member_settings(shared->notice))
 		shared->boot_node_id = hard.node_id;
 	else
 		shared->boot_membership = PGQ_MISCONFIGURED;
 }
 
 static bool
-settings_fit(char *notice)
+check_member_settings(char *notice)
 {
-	PgqReport	why;
+	PgqReport	report;
 
 	/* H44: recovery would stop somewhere, not where the cluster's log ends */
 	if (recoveryTarget != RECOVERY_TARGET_UNSET || access(RECOVERY_SIGNAL_FILE, F_OK) == 0)
 		return pgq_because(notice,
 						   "a recovery target or recovery.signal is set on a member of a cluster");
-	if (pgq_guc_check_current(&why))
+	if (pgq_guc_check_current(&report))
 		return true;
-	strlcpy(notice, why.message, QUORUM_REASON_SIZE);
+	strlcpy(notice, report.message, QUORUM_REASON_SIZE);
 	return false;
 }

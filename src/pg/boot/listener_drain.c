@@ -42,62 +42,62 @@
 #define SO_BINDTOIFINDEX	62
 #endif
 
-#define NO_INTERFACE	0x7ffffff0	/* the kernel counts them from 1 */
-#define PORTS_MAX		64			/* as PostgreSQL */
-#define FILES_MAX		1024		/* the ports are among the first files of a postmaster */
+#define NONEXISTENT_IFINDEX	0x7ffffff0	/* the kernel counts them from 1 */
+#define LISTEN_SOCKETS_MAX		64			/* as PostgreSQL */
+#define SCANNED_FDS_MAX		1024		/* the ports are among the first files of a postmaster */
 
 /*
  * A client that says nothing is not waited for.  The others may be hundreds, and each needs a
  * process on a machine that is busy with the next leader.  No new ones come, so they become fewer:
  * only a server where none has got an answer for some time ends without the rest of them.
  */
-#define PATIENCE_US		UINT64CONST(100000)
-#define ANSWER_US		UINT64CONST(500000)
-#define LIMIT_US		UINT64CONST(5000000)
+#define IDLE_TIMEOUT_US		UINT64CONST(100000)
+#define PROGRESS_TIMEOUT_US		UINT64CONST(500000)
+#define DRAIN_TIMEOUT_US		UINT64CONST(5000000)
 
 /* The worker has other work, too, and a look at hundreds of processes takes time from them. */
-#define TURN_US			UINT64CONST(10000)
-#define NAP_US			UINT64CONST(200)
+#define TIME_SLICE_US			UINT64CONST(10000)
+#define MIN_SLEEP_US			UINT64CONST(200)
 
-typedef struct LastCallShared
+typedef struct ListenerDrainShared
 {
-	pg_atomic_uint32 asked;		/* worker -> postmaster: how often it was asked ... */
-	pg_atomic_uint32 answered;	/* ... and which of these it has answered last: */
-	pg_atomic_uint32 queue;		/* does anybody wait to be accepted? */
-	volatile bool starts[FLEXIBLE_ARRAY_MEMBER];	/* by place among the processes: its client was
+	pg_atomic_uint32 request_count;		/* worker -> postmaster: how often it was asked ... */
+	pg_atomic_uint32 reply_count;	/* ... and which of these it has answered last: */
+	pg_atomic_uint32 accept_pending;		/* does anybody wait to be accepted? */
+	volatile bool session_starting[FLEXIBLE_ARRAY_MEMBER];	/* by place among the processes: its client was
 													 * let in, and has no first answer yet */
-} LastCallShared;
+} ListenerDrainShared;
 
-static LastCallShared *shared = NULL;
+static ListenerDrainShared *shared = NULL;
 
 /* The postmaster's. */
-static volatile sig_atomic_t has_memory = false;
-static bool inherited[FILES_MAX];	/* ports of whoever has started this server */
-static struct pollfd ports[PORTS_MAX];
-static int	port_count = 0;
+static volatile sig_atomic_t shmem_attached = false;
+static bool inherited[SCANNED_FDS_MAX];	/* ports of whoever has started this server */
+static struct pollfd listen_sockets[LISTEN_SOCKETS_MAX];
+static int	listen_socket_count = 0;
 
-static void on_question(int signal);
+static void handle_drain_signal(int signal);
 
 static bool
-is_port(int file)
+is_listen_socket(int fd)
 {
 	int			listens = 0;
 	socklen_t	length = sizeof(listens);
 
-	return getsockopt(file, SOL_SOCKET, SO_ACCEPTCONN, &listens, &length) == 0 && listens != 0;
+	return getsockopt(fd, SOL_SOCKET, SO_ACCEPTCONN, &listens, &length) == 0 && listens != 0;
 }
 
 /* PostgreSQL opens its own ports later. */
 void
-pgq_last_call_init(void)
+pgq_listener_drain_init(void)
 {
-	static const PgqBlock block = {"pg_quorum last call", &shared, offsetof(LastCallShared, starts),
+	static const PgqBlock block = {"pg_quorum last call", &shared, offsetof(ListenerDrainShared, session_starting),
 	sizeof(bool), NULL};
-	struct sigaction action = {.sa_handler = on_question, .sa_flags = SA_RESTART};
+	struct sigaction action = {.sa_handler = handle_drain_signal, .sa_flags = SA_RESTART};
 
 	pgq_shmem_register_block(&block);
-	for (int file = 0; file < FILES_MAX; file++)
-		inherited[file] = is_port(file);
+	for (int file = 0; file < SCANNED_FDS_MAX; file++)
+		inherited[file] = is_listen_socket(file);
 
 	/* PostgreSQL keeps this signal free in the postmaster, so that children may have it */
 	(void) sigfillset(&action.sa_mask);
@@ -107,61 +107,61 @@ pgq_last_call_init(void)
 /* ---- in the postmaster ---------------------------------------------------------------------- */
 
 static void
-forget_memory(int code pg_attribute_unused(), Datum arg pg_attribute_unused())
+mark_shmem_detached(int code pg_attribute_unused(), Datum arg pg_attribute_unused())
 {
-	has_memory = false;
+	shmem_attached = false;
 }
 
 bool
-pgq_last_call_boot(void)
+pgq_listener_drain_shmem_startup(void)
 {
-	on_shmem_exit(forget_memory, 0);
-	has_memory = true;
-	return port_count > 0;
+	on_shmem_exit(mark_shmem_detached, 0);
+	shmem_attached = true;
+	return listen_socket_count > 0;
 }
 
 static void
-refuse_clients(int port)
+disable_listen_socket(int fd)
 {
 	struct sockaddr_un address = {.sun_family = AF_UNSPEC};
 	socklen_t	length = sizeof(address) - 1;
-	int			nowhere = NO_INTERFACE;
+	int			nowhere = NONEXISTENT_IFINDEX;
 
-	if (getsockname(port, (struct sockaddr *) &address, &length) != 0)
+	if (getsockname(fd, (struct sockaddr *) &address, &length) != 0)
 		return;
 	if (address.sun_family != AF_UNIX)
-		(void) setsockopt(port, SOL_SOCKET, SO_BINDTOIFINDEX, &nowhere, sizeof(nowhere));
+		(void) setsockopt(fd, SOL_SOCKET, SO_BINDTOIFINDEX, &nowhere, sizeof(nowhere));
 	else if (address.sun_path[0] != '\0')
 		(void) unlink(address.sun_path);
 }
 
 static void
-close_ports(void)
+disable_all_listen_sockets(void)
 {
-	for (int file = 0; file < FILES_MAX && port_count < PORTS_MAX; file++)
+	for (int file = 0; file < SCANNED_FDS_MAX && listen_socket_count < LISTEN_SOCKETS_MAX; file++)
 	{
-		if (inherited[file] || !is_port(file))
+		if (inherited[file] || !is_listen_socket(file))
 			continue;
-		refuse_clients(file);
-		ports[port_count++] = (struct pollfd) {.fd = file, .events = POLLIN};
+		disable_listen_socket(file);
+		listen_sockets[listen_socket_count++] = (struct pollfd) {.fd = file, .events = POLLIN};
 	}
 }
 
 /* Between any two instructions of the postmaster: nothing but system calls. */
 static void
-on_question(int signal pg_attribute_unused())
+handle_drain_signal(int signal pg_attribute_unused())
 {
 	int			saved_errno = errno;
 
-	if (has_memory && getpid() == PostmasterPid)
+	if (shmem_attached && getpid() == PostmasterPid)
 	{
-		uint32		asked = pg_atomic_read_u32(&shared->asked);
+		uint32		asked = pg_atomic_read_u32(&shared->request_count);
 
-		if (port_count == 0)
-			close_ports();
-		pg_atomic_write_u32(&shared->queue, poll(ports, port_count, 0) > 0);
+		if (listen_socket_count == 0)
+			disable_all_listen_sockets();
+		pg_atomic_write_u32(&shared->accept_pending, poll(listen_sockets, listen_socket_count, 0) > 0);
 		pg_write_barrier();
-		pg_atomic_write_u32(&shared->answered, asked);
+		pg_atomic_write_u32(&shared->reply_count, asked);
 	}
 	errno = saved_errno;
 }
@@ -169,15 +169,15 @@ on_question(int signal pg_attribute_unused())
 /* ---- in a session --------------------------------------------------------------------------- */
 
 bool
-pgq_last_call_has_begun(void)
+pgq_listener_drain_has_started(void)
 {
-	return pg_atomic_read_u32(&shared->answered) != 0;
+	return pg_atomic_read_u32(&shared->reply_count) != 0;
 }
 
 void
-pgq_last_call_starts(bool starts)
+pgq_listener_drain_set_session_starting(bool starting)
 {
-	shared->starts[pgq_my_proc_number()] = starts;
+	shared->session_starting[pgq_my_proc_number()] = starting;
 }
 
 /* ---- in the worker -------------------------------------------------------------------------- */
@@ -192,22 +192,22 @@ compare_pids(const void *a, const void *b)
 }
 
 /* Clients that were not let in yet. */
-typedef struct Newcomers
+typedef struct PendingClients
 {
 	int			count;
-	uint64		who;			/* changes when one of them has its answer */
-	uint64		steps;
-	bool		run;			/* one of them works, or waits for a core */
-} Newcomers;
+	uint64		pid_checksum;			/* changes when one of them has its answer */
+	uint64		context_switches;
+	bool		any_runnable;			/* one of them works, or waits for a core */
+} PendingClients;
 
 /* How often a process has stopped for something, which it does with each packet of its client. */
 static uint64
-steps_of(pid_t pid, bool *runs)
+count_context_switches(pid_t pid, bool *runnable)
 {
 	static const char *const counts[] = {"\nvoluntary_ctxt_switches:", "\nnonvoluntary_ctxt_switches:"};
 	char		path[64];
 	char		text[4096];
-	uint64		steps = 0;
+	uint64		switches = 0;
 
 	snprintf(path, sizeof(path), "/proc/%d/status", (int) pid);
 	(void) pgq_file_read(path, text, sizeof(text));
@@ -215,10 +215,10 @@ steps_of(pid_t pid, bool *runs)
 	{
 		const char *line = strstr(text, counts[i]);
 
-		steps += line != NULL ? strtoull(line + strlen(counts[i]), NULL, 10) : 0;
+		switches += line != NULL ? strtoull(line + strlen(counts[i]), NULL, 10) : 0;
 	}
-	*runs = *runs || strstr(text, "\nState:\tR") != NULL;
-	return steps;
+	*runnable = *runnable || strstr(text, "\nState:\tR") != NULL;
+	return switches;
 }
 
 /* More processes want to run than there are cores: a client on this machine may be one of them. */
@@ -240,7 +240,7 @@ is_machine_busy(void)
  * its client still waits for the first answer.
  */
 static void
-find_newcomers(Newcomers *found)
+scan_pending_clients(PendingClients *found)
 {
 	static char text[256 * 1024];
 	char		path[64];
@@ -254,7 +254,7 @@ find_newcomers(Newcomers *found)
 
 		/* PostgreSQL gives the first places to clients */
 		if (proc->pid != 0 && (i >= (uint32) MaxConnections ||
-							   (OidIsValid(proc->databaseId) && !shared->starts[i])))
+							   (OidIsValid(proc->databaseId) && !shared->session_starting[i])))
 			known[count++] = proc->pid;
 	}
 	qsort(known, count, sizeof(pid_t), compare_pids);
@@ -269,8 +269,8 @@ find_newcomers(Newcomers *found)
 			pgq_relaunch_is_child(pid))
 		{
 			found->count++;
-			found->who += (uint64) pid * (uint64) pid;
-			found->steps += steps_of(pid, &found->run);
+			found->pid_checksum += (uint64) pid * (uint64) pid;
+			found->context_switches += count_context_switches(pid, &found->any_runnable);
 		}
 	}
 	pfree(known);
@@ -281,84 +281,84 @@ find_newcomers(Newcomers *found)
  * no process for it.  The next answer comes behind the fork.
  */
 static bool
-all_answered(uint64 *moved_at, uint64 *answered_at)
+all_clients_answered(uint64 *activity_at, uint64 *progress_at)
 {
-	static int	quiet = 0;		/* answers in a row */
-	static Newcomers before = {.count = -1};
-	Newcomers	now;
-	uint32		asked = pg_atomic_read_u32(&shared->asked);
+	static int	empty_replies = 0;		/* answers in a row */
+	static PendingClients before = {.count = -1};
+	PendingClients	now;
+	uint32		requests = pg_atomic_read_u32(&shared->request_count);
 
-	if (pg_atomic_read_u32(&shared->answered) != asked)
+	if (pg_atomic_read_u32(&shared->reply_count) != requests)
 	{
-		*moved_at = pgq_now_mono(); /* the postmaster waits for a core */
+		*activity_at = pgq_now_mono(); /* the postmaster waits for a core */
 		return false;
 	}
 	pg_read_barrier();
-	quiet = asked != 0 && pg_atomic_read_u32(&shared->queue) == 0 ? quiet + 1 : 0;
-	find_newcomers(&now);
-	if (now.count != before.count || now.who != before.who)
-		*answered_at = *moved_at = pgq_now_mono();
-	else if (now.run || now.steps != before.steps || is_machine_busy())
-		*moved_at = pgq_now_mono();
+	empty_replies = requests != 0 && pg_atomic_read_u32(&shared->accept_pending) == 0 ? empty_replies + 1 : 0;
+	scan_pending_clients(&now);
+	if (now.count != before.count || now.pid_checksum != before.pid_checksum)
+		*progress_at = *activity_at = pgq_now_mono();
+	else if (now.any_runnable || now.context_switches != before.context_switches || is_machine_busy())
+		*activity_at = pgq_now_mono();
 	before = now;
-	if (quiet > 1 && now.count == 0)
+	if (empty_replies > 1 && now.count == 0)
 		return true;
-	pg_atomic_write_u32(&shared->asked, asked + 1);
+	pg_atomic_write_u32(&shared->request_count, requests + 1);
 	(void) kill(PostmasterPid, SIGUSR2);
 	return false;
 }
 
 /* One that could not start again begins anew with its ports (H242). */
 static bool
-is_sure_to_restart(void)
+is_restart_certain(void)
 {
 	char		problem[QUORUM_REASON_SIZE];
 
-	return pg_atomic_read_u32(&pgq_shared->deferred_stop_signal) != 0 || pgq_start_possible(problem);
+	return pg_atomic_read_u32(&pgq_shared->deferred_stop_signal) != 0 || pgq_preflight_can_start(problem);
 }
 
 void
-pgq_last_call_begin(void)
+pgq_listener_drain_start(void)
 {
 	static bool examined = false;
 
-	if (examined || pg_atomic_read_u32(&shared->asked) != 0)
+	if (examined || pg_atomic_read_u32(&shared->request_count) != 0)
 		return;
 	examined = true;
-	if (!is_sure_to_restart())
+	if (!is_restart_certain())
 		return;
-	pg_atomic_write_u32(&shared->asked, 1);
+	pg_atomic_write_u32(&shared->request_count, 1);
 	(void) kill(PostmasterPid, SIGUSR2);
 }
 
 bool
-pgq_last_call(void)
+pgq_listener_drain_poll(void)
 {
-	static uint64 begun_at = 0;
-	static uint64 moved_at;
-	static uint64 answered_at;
-	static bool over;
+	static uint64 started_at = 0;
+	static uint64 activity_at;
+	static uint64 progress_at;
+	static bool done;
 	uint64		now = pgq_now_mono();
-	uint64		until = now + TURN_US;
+	uint64		until = now + TIME_SLICE_US;
 
-	if (begun_at == 0)
+	if (started_at == 0)
 	{
-		begun_at = moved_at = answered_at = now;
-		over = !is_sure_to_restart();
+		started_at = activity_at = progress_at = now;
+		done = !is_restart_certain();
 	}
-	if (!over)
+	if (!done)
 		pg_atomic_write_u32(&pgq_shared->stepping_down, 1);
-	while (!over && now < until)
+	while (!done && now < until)
 	{
-		uint64		looked_at = now;
+		uint64		checked_at = now;
 
-		over = all_answered(&moved_at, &answered_at);
+		done = all_clients_answered(&activity_at, &progress_at);
 		now = pgq_now_mono();
-		over = over || now > moved_at + PATIENCE_US || now > answered_at + ANSWER_US ||
-			now > begun_at + LIMIT_US;
-		if (!over)
-			pg_usleep((long) Max(NAP_US, now - looked_at));
+		done = done || now > activity_at + IDLE_TIMEOUT_US || now > progress_at + PROGRESS_TIMEOUT_US ||
+			now > started_at + DRAIN_TIMEOUT_US;
+		if (!done)
+			pg_usleep((long) Max(MIN_SLEEP_US, now - checked_at));
 		now = pgq_now_mono();
 	}
-	return over;
+	return done;
 }

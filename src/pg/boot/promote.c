@@ -284,7 +284,7 @@ guard_check(TimeLineID tli)
 	{
 		/* A copy may never be able to start as a member. */
 		if (pgq_shared->boot_membership == PGQ_MEMBER)
-			pgq_await_start("it must be a standby");
+			pgq_wait_until_restart_possible("it must be a standby");
 		pg_atomic_write_u32(&pgq_shared->restart_mode, PGQ_RESTART_IMMEDIATE);
 	}
 	ereport(LOG,

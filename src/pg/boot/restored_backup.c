@@ -40,7 +40,7 @@
 #include "wal/walfiles.h"
 
 #define STATE_DIR	"pg_quorum"
-#define MARK_FILE	STATE_DIR "/restored"	/* how the cluster archives that it was copied from */
+#define MARKER_FILE	STATE_DIR "/restored"	/* how the cluster archives that it was copied from */
 
 static const char *const state_files[] = {
 	STATE_DIR "/history",
@@ -48,20 +48,20 @@ static const char *const state_files[] = {
 	STATE_DIR "/state"
 };
 
-static bool is_recovery(void);
-static void note_recovering(QuorumHardState *hard);
+static bool recovery_will_promote(void);
+static void persist_recovering_flag(QuorumHardState *hard);
 static bool has_other_voters(const QuorumHardState *hard);
-static bool leave_cluster(void);
-static bool write_mark(void);
-static bool change_settings(void);
-static bool append_settings(const char *lines);
-static bool remove_files(void);
-static void clean_timelines(void);
-static void say(void);
-static char *way_of_archiving(void);
+static bool convert_to_standalone(void);
+static bool write_restored_marker(void);
+static bool disable_cluster_settings(void);
+static bool append_to_auto_conf(const char *lines);
+static bool remove_member_files(void);
+static void remove_unused_history_files(void);
+static void log_standalone_conversion(void);
+static char *archive_config_string(void);
 
 PgqMembership
-pgq_restored_examine(PgqMembership membership, QuorumHardState *hard, char *why)
+pgq_restored_detect_at_boot(PgqMembership membership, QuorumHardState *hard, char *reason)
 {
 	bool		label = access(BACKUP_LABEL_FILE, F_OK) == 0;
 
@@ -72,25 +72,25 @@ pgq_restored_examine(PgqMembership membership, QuorumHardState *hard, char *why)
 
 	if (!IsPostmasterEnvironment || !other_data)
 		return membership;
-	if (!is_recovery())
+	if (!recovery_will_promote())
 	{
 		if (membership == PGQ_MEMBER)
-			note_recovering(hard);
+			persist_recovering_flag(hard);
 		return membership;
 	}
-	if (!leave_cluster())
+	if (!convert_to_standalone())
 		ereport(FATAL,
 				(errmsg("quorum: could not make an ordinary server of a restored member"),
 				 errdetail("The log says above which file could not be changed."),
 				 errhint("The data directory must be writable, and have some room.")));
-	say();
-	(void) pgq_restored_is(why);
+	log_standalone_conversion();
+	(void) pgq_restored_is_standalone_copy(reason);
 	return PGQ_NO_MEMBER;
 }
 
 /* Does PostgreSQL end what comes next with a promotion, without being asked? */
 static bool
-is_recovery(void)
+recovery_will_promote(void)
 {
 	return access(RECOVERY_SIGNAL_FILE, F_OK) == 0 ||
 		(recoveryTarget != RECOVERY_TARGET_UNSET && access(STANDBY_SIGNAL_FILE, F_OK) == 0);
@@ -98,7 +98,7 @@ is_recovery(void)
 
 /* S8: its log ends where that of the backup does.  Who is alone has nobody to get more from. */
 static void
-note_recovering(QuorumHardState *hard)
+persist_recovering_flag(QuorumHardState *hard)
 {
 	if (!has_other_voters(hard))
 		return;
@@ -126,17 +126,17 @@ has_other_voters(const QuorumHardState *hard)
 /* ---- out of the cluster ------------------------------------------------------------------ */
 
 static bool
-leave_cluster(void)
+convert_to_standalone(void)
 {
-	return write_mark() && change_settings() && remove_files();
+	return write_restored_marker() && disable_cluster_settings() && remove_member_files();
 }
 
 static bool
-write_mark(void)
+write_restored_marker(void)
 {
-	char	   *text = way_of_archiving();
+	char	   *text = archive_config_string();
 
-	return pgq_directory_make(STATE_DIR) && pgq_file_replace(MARK_FILE, text, strlen(text));
+	return pgq_directory_make(STATE_DIR) && pgq_file_replace(MARKER_FILE, text, strlen(text));
 }
 
 /*
@@ -149,31 +149,31 @@ write_mark(void)
  * pgbouncers of the cluster to stop when this one changes its leader.
  */
 static bool
-change_settings(void)
+disable_cluster_settings(void)
 {
 	const char *poolers = GetConfigOption("quorum.pgbouncer", true, false);
 
 	if (SyncRepStandbyNames != NULL && SyncRepStandbyNames[0] != '\0')
 	{
-		if (!append_settings("synchronous_standby_names = ''\n"))
+		if (!append_to_auto_conf("synchronous_standby_names = ''\n"))
 			return false;
 		SetConfigOption("synchronous_standby_names", "", PGC_POSTMASTER, PGC_S_FILE);
 	}
 	if (XLogArchiveMode != ARCHIVE_MODE_OFF)
 	{
-		if (!append_settings("archive_mode = 'off'\n"))
+		if (!append_to_auto_conf("archive_mode = 'off'\n"))
 			return false;
 		SetConfigOption("archive_mode", "off", PGC_POSTMASTER, PGC_S_FILE);
 	}
 	if (poolers != NULL && poolers[0] != '\0')
 	{
-		if (!append_settings("quorum.pgbouncer = ''\n"))
+		if (!append_to_auto_conf("quorum.pgbouncer = ''\n"))
 			return false;
 		SetConfigOption("quorum.pgbouncer", "", PGC_POSTMASTER, PGC_S_FILE);
 	}
 	if (max_logical_replication_workers != 0)
 	{
-		if (!append_settings("max_logical_replication_workers = 0\n"))
+		if (!append_to_auto_conf("max_logical_replication_workers = 0\n"))
 			return false;
 		SetConfigOption("max_logical_replication_workers", "0", PGC_POSTMASTER, PGC_S_FILE);
 	}
@@ -181,7 +181,7 @@ change_settings(void)
 }
 
 static bool
-append_settings(const char *lines)
+append_to_auto_conf(const char *lines)
 {
 	StringInfoData text;
 	char		buffer[8192];
@@ -210,12 +210,12 @@ append_settings(const char *lines)
 
 /* standby.signal would win over recovery.signal; alone it is what the recovery goes by. */
 static bool
-remove_files(void)
+remove_member_files(void)
 {
 	if (access(RECOVERY_SIGNAL_FILE, F_OK) == 0 && unlink(STANDBY_SIGNAL_FILE) != 0 &&
 		errno != ENOENT)
 		return pgq_file_complain("remove file", STANDBY_SIGNAL_FILE);
-	clean_timelines();
+	remove_unused_history_files();
 	if (!pgq_directory_sync("."))
 		return false;
 	for (size_t i = 0; i < lengthof(state_files); i++)
@@ -228,7 +228,7 @@ remove_files(void)
 
 /* V6: a placeholder that nothing follows would be the newest timeline to recover to. */
 static void
-clean_timelines(void)
+remove_unused_history_files(void)
 {
 	ControlFileData control;
 
@@ -238,7 +238,7 @@ clean_timelines(void)
 }
 
 static void
-say(void)
+log_standalone_conversion(void)
 {
 	bool		archives = XLogArchiveMode != ARCHIVE_MODE_OFF;
 
@@ -252,11 +252,11 @@ say(void)
 /* ---- what it is afterwards ---------------------------------------------------------------- */
 
 bool
-pgq_restored_is(char *why)
+pgq_restored_is_standalone_copy(char *reason)
 {
-	if (access(MARK_FILE, F_OK) != 0)
+	if (access(MARKER_FILE, F_OK) != 0)
 		return false;
-	strlcpy(why, "this server was restored from a backup of a member, and belongs to no cluster",
+	strlcpy(reason, "this server was restored from a backup of a member, and belongs to no cluster",
 			QUORUM_REASON_SIZE);
 	return true;
 }
@@ -264,22 +264,22 @@ pgq_restored_is(char *why)
 bool
 pgq_restored_shares_archive(void)
 {
-	char	   *now = way_of_archiving();
+	char	   *now = archive_config_string();
 	char		then[8192];
-	ssize_t		length = pgq_file_read(MARK_FILE, then, sizeof(then));
+	ssize_t		length = pgq_file_read(MARKER_FILE, then, sizeof(then));
 
 	return XLogArchivingActive() && length > 1 && strlen(now) == (size_t) length &&
 		memcmp(now, then, length) == 0;
 }
 
 void
-pgq_restored_forget(void)
+pgq_restored_remove_marker(void)
 {
-	(void) unlink(MARK_FILE);
+	(void) unlink(MARKER_FILE);
 }
 
 static char *
-way_of_archiving(void)
+archive_config_string(void)
 {
 	/* archive_command is shown as disabled while archive_mode is off */
 	return psprintf("%s\n%s", GetConfigOption("archive_library", false, false),

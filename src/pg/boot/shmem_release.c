@@ -30,41 +30,41 @@
 #include "base/files.h"
 #include "boot.h"
 
-#define READY_MS	10000		/* a server that starts earlier would take it for another one */
+#define DETACH_TIMEOUT_MS	10000		/* a server that starts earlier would take it for another one */
 
 static bool has_huge_pages(void);
-pg_noreturn static void keep_memory(int ready, int begun);
-static bool release_segments(void);
+pg_noreturn static void hold_shmem_until_exec(int ready_pipe, int exec_pipe);
+static bool detach_sysv_segments(void);
 
 void
-pgq_old_memory_leave(void)
+pgq_shmem_release_async(void)
 {
-	int			ready[2];
-	int			begun[2];
+	int			ready_pipe[2];
+	int			exec_pipe[2];
 	pid_t		pid;
 	struct pollfd answer;
 
-	if (shared_memory_type != SHMEM_TYPE_MMAP || has_huge_pages() || pipe2(ready, O_CLOEXEC) != 0)
+	if (shared_memory_type != SHMEM_TYPE_MMAP || has_huge_pages() || pipe2(ready_pipe, O_CLOEXEC) != 0)
 		return;
-	if (pipe2(begun, O_CLOEXEC) != 0)
+	if (pipe2(exec_pipe, O_CLOEXEC) != 0)
 	{
-		close(ready[0]);
-		close(ready[1]);
+		close(ready_pipe[0]);
+		close(ready_pipe[1]);
 		return;
 	}
 	pid = fork();
 	if (pid == 0)
-		keep_memory(ready[1], begun[0]);
-	close(ready[1]);
-	close(begun[0]);
+		hold_shmem_until_exec(ready_pipe[1], exec_pipe[0]);
+	close(ready_pipe[1]);
+	close(exec_pipe[0]);
 	while (pid > 0 && waitpid(pid, NULL, 0) < 0 && errno == EINTR)
 		;
 
 	/* the other end is closed when it has let go of the segment, or has ended */
-	answer = (struct pollfd) {.fd = ready[0], .events = POLLIN};
-	if (pid < 0 || poll(&answer, 1, READY_MS) <= 0)
-		close(begun[1]);		/* else the exec does it */
-	close(ready[0]);
+	answer = (struct pollfd) {.fd = ready_pipe[0], .events = POLLIN};
+	if (pid < 0 || poll(&answer, 1, DETACH_TIMEOUT_MS) <= 0)
+		close(exec_pipe[1]);		/* else the exec does it */
+	close(ready_pipe[0]);
 }
 
 /* What this process has mapped of them; the postmaster uses its memory from the first instant. */
@@ -83,7 +83,7 @@ has_huge_pages(void)
  * first process ends at once, so that the second one is no child of the postmaster.
  */
 static void
-keep_memory(int ready, int begun)
+hold_shmem_until_exec(int ready_pipe, int exec_pipe)
 {
 	char		byte;
 	sigset_t	all;
@@ -96,24 +96,24 @@ keep_memory(int ready, int begun)
 	sigfillset(&all);
 	(void) sigprocmask(SIG_SETMASK, &all, NULL);
 	(void) setsid();
-	if (chdir("/") != 0 || !release_segments())
+	if (chdir("/") != 0 || !detach_sysv_segments())
 		_exit(0);
 	for (int fd = 0; fd < 1024; fd++)
 	{
-		if (fd != ready && fd != begun)
+		if (fd != ready_pipe && fd != exec_pipe)
 			(void) close(fd);
 	}
-	if (write(ready, "", 1) != 1)
+	if (write(ready_pipe, "", 1) != 1)
 		_exit(0);
-	(void) close(ready);
-	while (read(begun, &byte, 1) < 0 && errno == EINTR)
+	(void) close(ready_pipe);
+	while (read(exec_pipe, &byte, 1) < 0 && errno == EINTR)
 		;
 	_exit(0);
 }
 
 /* "7f95bfe00000-7f95bfe01000 rw-s 00000000 00:01 32769    /SYSV0052e2c1 (deleted)" */
 static bool
-release_segments(void)
+detach_sysv_segments(void)
 {
 	static char text[256 * 1024];
 	bool		released = false;

@@ -18,18 +18,18 @@
 #include "boot.h"
 
 /* A voter that takes longer, or has been away for longer, is not waited for. */
-#define LONGEST_US	(60 * INT64CONST(1000000))
-#define LOOK_US		100000L
+#define MAX_WAIT_US	(60 * INT64CONST(1000000))
+#define POLL_US		100000L
 
 /*
  * Has a voter with a lower number not replayed the record yet?  Nobody waits without a leader, nor
  * who has just been elected: others wait for him.
  */
 static bool
-is_turn_of_another(void)
+other_voter_restarts_first(void)
 {
 	static QuorumView view;
-	XLogRecPtr	here = GetXLogReplayRecPtr(NULL);
+	XLogRecPtr	replay_lsn = GetXLogReplayRecPtr(NULL);
 
 	if (!pgq_shmem_copy_view(&view) || view.leader == QUORUM_NO_NODE ||
 		view.leader == view.node_id)
@@ -39,21 +39,21 @@ is_turn_of_another(void)
 		const QuorumMemberView *member = &view.members[i];
 
 		if (member->member.kind == QUORUM_VOTER && member->member.id < view.node_id &&
-			!member->is_leader && member->heard_ago_us < LONGEST_US && member->replay_lsn <= here)
+			!member->is_leader && member->heard_ago_us < MAX_WAIT_US && member->replay_lsn <= replay_lsn)
 			return true;
 	}
 	return false;
 }
 
 void
-pgq_await_others(void)
+pgq_stagger_restart(void)
 {
-	uint64		until = pgq_now_mono() + (uint64) LONGEST_US;
+	uint64		until = pgq_now_mono() + (uint64) MAX_WAIT_US;
 
-	while (pgq_now_mono() < until && is_turn_of_another())
+	while (pgq_now_mono() < until && other_voter_restarts_first())
 	{
 		pg_atomic_write_u32(&pgq_shared->replay_awaits_restart, 1);
 		ProcessStartupProcInterrupts();
-		pg_usleep(LOOK_US);
+		pg_usleep(POLL_US);
 	}
 }

@@ -33,14 +33,14 @@
 
 /* A leader whose disk was full may not even have written that a segment is to be archived. */
 static bool
-waits_for_archive(const char *segment)
+segment_needs_archiving(const char *segment)
 {
 	return XLogArchivingActive() && pgq_archive_mark(segment) != PGQ_MARK_DONE;
 }
 
 /* If recovery cannot begin there, older WAL may be what somebody saves these data with. */
 static bool
-checkpoint_is_here(const ControlFileData *control)
+is_checkpoint_readable(const ControlFileData *control)
 {
 	PgqTimelines history = {0};
 	PgqWalPages pages = {&history, 0, -1, 0};
@@ -48,7 +48,7 @@ checkpoint_is_here(const ControlFileData *control)
 	XLogRecord *record;
 	CheckPoint	checkpoint = {0};
 	char	   *error;
-	bool		whole = false;
+	bool		readable = false;
 
 	if (pgq_timeline_load(&history, control->checkPointCopy.ThisTimeLineID))
 		reader = XLogReaderAllocate(wal_segment_size, NULL,
@@ -64,17 +64,17 @@ checkpoint_is_here(const ControlFileData *control)
 
 		/* ... and so is the record from which it reads on */
 		XLogBeginRead(reader, control->checkPointCopy.redo);
-		whole = checkpoint.redo == control->checkPointCopy.redo &&
+		readable = checkpoint.redo == control->checkPointCopy.redo &&
 			XLogReadRecord(reader, &error) != NULL;
 		XLogReaderFree(reader);
 	}
 	pgq_walread_close(&pages);
 	free(history.parts);
-	return whole;
+	return readable;
 }
 
 void
-pgq_old_wal_remove(void)
+pgq_remove_old_wal_if_disk_full(void)
 {
 	ControlFileData control;
 	XLogSegNo	redo;
@@ -82,10 +82,10 @@ pgq_old_wal_remove(void)
 
 	if (pgq_file_room(XLOGDIR) >= (int64) NEEDED_SEGMENTS * wal_segment_size ||
 		access(BACKUP_LABEL_FILE, F_OK) == 0 || !pgq_control_read(DataDir, &control) ||
-		!checkpoint_is_here(&control))
+		!is_checkpoint_readable(&control))
 		return;
 	XLByteToSeg(control.checkPointCopy.redo, redo, wal_segment_size);
-	removed = pgq_old_segments_remove(redo, waits_for_archive);
+	removed = pgq_old_segments_remove(redo, segment_needs_archiving);
 	if (removed > 0)
 		ereport(LOG,
 				(errmsg("quorum: the disk is full: removed %d WAL segments from before the last checkpoint",

@@ -97,7 +97,7 @@ pgq_broadcast_said(void)
 void
 pgq_broadcast_boot(void)
 {
-	pgq_shared->boot_nonce = pgq_trial_boot_mark(pgq_shared->boot_nonce);
+	pgq_shared->boot_nonce = pgq_fallback_tag_boot_nonce(pgq_shared->boot_nonce);
 	pgq_guests_hear(NULL, NULL, NULL);
 	pgq_guests_remember(pgq_broadcast_said());
 }

@@ -193,7 +193,7 @@ pgq_farewell_meet(const struct Port *port, bool (*passes_on) (void))
 		nap_at_door(since);
 	}
 	if (pgq_is_member())
-		pgq_last_call_starts(true);
+		pgq_listener_drain_set_session_starting(true);
 	return mistaken;
 }
 

@@ -99,7 +99,7 @@ pgq_rest_is_under_way(void)
 bool
 pgq_rest_clients_go_on(void)
 {
-	return pgq_last_call_has_begun() || pg_atomic_read_u32(&pgq_shared->stepping_down) != 0;
+	return pgq_listener_drain_has_started() || pg_atomic_read_u32(&pgq_shared->stepping_down) != 0;
 }
 
 bool
@@ -362,7 +362,7 @@ transaction_over(void)
 		promise(unused ? 0 : pgq_now_mono() + PROMISE_US);
 	}
 	if (!started)
-		pgq_last_call_starts(false);
+		pgq_listener_drain_set_session_starting(false);
 	started = true;
 }
 

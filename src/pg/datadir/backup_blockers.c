@@ -27,59 +27,59 @@
 #define NAME_MAX_BYTES	99
 
 /* A base backup does not look into these, nor at names that begin with PG_TEMP_FILE_PREFIX. */
-static const char *const unread[] = {
+static const char *const backup_excluded_names[] = {
 	"pg_dynshmem", "pg_notify", "pg_replslot", "pg_serial", "pg_snapshots", "pg_stat_tmp",
 	"pg_subtrans", XLOGDIR, "postmaster.opts", "postmaster.pid"
 };
 
-static bool find_below(const char *directory, bool writable, char *what);
-static bool is_unread(const char *directory, const char *name);
-static bool is_obstacle(const char *path, char *what);
-static bool is_read_only(const char *directory, char *what);
-static bool is_unreadable(const char *path, char *what);
+static bool find_blocker_in_directory(const char *directory, bool writable, char *description);
+static bool is_excluded_from_backup(const char *directory, const char *name);
+static bool is_backup_blocker(const char *path, char *description);
+static bool describe_read_only_directory(const char *directory, char *description);
+static bool describe_unreadable_path(const char *path, char *description);
 
 void
-pgq_obstacle_find(char *what)
+pgq_find_backup_blocker(char *description)
 {
-	what[0] = '\0';
-	(void) find_below(".", true, what);
+	description[0] = '\0';
+	(void) find_blocker_in_directory(".", true, description);
 }
 
 /* writable: by its owner, whoever that is. */
 static bool
-find_below(const char *directory, bool writable, char *what)
+find_blocker_in_directory(const char *directory, bool writable, char *description)
 {
 	DIR		   *dir = opendir(directory);
 	struct dirent *entry;
 	bool		found = false;
 
 	if (dir == NULL)
-		return errno != ENOENT && is_unreadable(directory, what);
+		return errno != ENOENT && describe_unreadable_path(directory, description);
 	while (!found && (entry = readdir(dir)) != NULL)
 	{
 		char		path[MAXPGPATH];
 
 		CHECK_FOR_INTERRUPTS();
-		if (is_unread(directory, entry->d_name) ||
+		if (is_excluded_from_backup(directory, entry->d_name) ||
 			(entry->d_type == DT_REG && isdigit((unsigned char) entry->d_name[0]) &&
 			 strncmp(directory, "./base/", 7) == 0))
 			continue;
 		snprintf(path, sizeof(path), "%s/%s", directory, entry->d_name);
-		found = writable ? is_obstacle(path, what) : is_read_only(directory, what);
+		found = writable ? is_backup_blocker(path, description) : describe_read_only_directory(directory, description);
 	}
 	closedir(dir);
 	return found;
 }
 
 static bool
-is_unread(const char *directory, const char *name)
+is_excluded_from_backup(const char *directory, const char *name)
 {
 	if (strcmp(name, ".") == 0 || strcmp(name, "..") == 0 ||
 		strncmp(name, PG_TEMP_FILE_PREFIX, strlen(PG_TEMP_FILE_PREFIX)) == 0)
 		return true;
-	for (int i = 0; strcmp(directory, ".") == 0 && i < (int) lengthof(unread); i++)
+	for (int i = 0; strcmp(directory, ".") == 0 && i < (int) lengthof(backup_excluded_names); i++)
 	{
-		if (strcmp(name, unread[i]) == 0)
+		if (strcmp(name, backup_excluded_names[i]) == 0)
 			return true;
 	}
 	return false;
@@ -87,34 +87,34 @@ is_unread(const char *directory, const char *name)
 
 /* What is gone by now was none.  Links, sockets and pipes are left out. */
 static bool
-is_obstacle(const char *path, char *what)
+is_backup_blocker(const char *path, char *description)
 {
 	struct stat status;
 
 	if (lstat(path, &status) != 0 || !(S_ISDIR(status.st_mode) || S_ISREG(status.st_mode)))
 		return false;
 	if (strlen(path + 2) > NAME_MAX_BYTES)
-		snprintf(what, QUORUM_REASON_SIZE, "\"%.60s...\" is a path of more than %d bytes", path + 2,
+		snprintf(description, QUORUM_REASON_SIZE, "\"%.60s...\" is a path of more than %d bytes", path + 2,
 				 NAME_MAX_BYTES);
 	else if (S_ISREG(status.st_mode))
-		return access(path, R_OK) != 0 && errno == EACCES && is_unreadable(path, what);
+		return access(path, R_OK) != 0 && errno == EACCES && describe_unreadable_path(path, description);
 	else
-		return find_below(path, (status.st_mode & S_IRWXU) == S_IRWXU, what);
+		return find_blocker_in_directory(path, (status.st_mode & S_IRWXU) == S_IRWXU, description);
 	return true;
 }
 
 static bool
-is_read_only(const char *directory, char *what)
+describe_read_only_directory(const char *directory, char *description)
 {
-	snprintf(what, QUORUM_REASON_SIZE, "its owner may not write into directory \"%.100s\"",
+	snprintf(description, QUORUM_REASON_SIZE, "its owner may not write into directory \"%.100s\"",
 			 directory + 2);
 	return true;
 }
 
 static bool
-is_unreadable(const char *path, char *what)
+describe_unreadable_path(const char *path, char *description)
 {
-	snprintf(what, QUORUM_REASON_SIZE, "\"%.100s\" cannot be read: %s", path + 2,
+	snprintf(description, QUORUM_REASON_SIZE, "\"%.100s\" cannot be read: %s", path + 2,
 			 strerror(errno));
 	return true;
 }

@@ -58,8 +58,8 @@ pgq_journal_write(const PgqJournal *journal)
 	char		unasked[32] = "";
 	int			length;
 
-	if (journal->unasked > 0)
-		snprintf(unasked, sizeof(unasked), UNASKED_LINE, journal->unasked);
+	if (journal->unreachable_count > 0)
+		snprintf(unasked, sizeof(unasked), UNASKED_LINE, journal->unreachable_count);
 	if (mkdir(PGQ_REJOIN_DIR, pg_dir_create_mode) == 0)
 		(void) fsync_fname_ext("pg_quorum", true, false, LOG);
 	length = snprintf(text, sizeof(text),
@@ -68,7 +68,7 @@ pgq_journal_write(const PgqJournal *journal)
 					  "end %u %X/%X\nfork %u %X/%X\n%s%sreason %s\n",
 					  phase_names[journal->phase], journal->term,
 					  journal->source, journal->source_name, journal->source_host,
-					  journal->source_port, journal->attempts, journal->asked_at,
+					  journal->source_port, journal->attempts, journal->requested_at,
 					  journal->end.tli, LSN_FORMAT_ARGS(journal->end.lsn),
 					  journal->fork.tli, LSN_FORMAT_ARGS(journal->fork.lsn),
 					  journal->cloned ? CLONED_LINE : "", unasked, journal->reason);
@@ -115,7 +115,7 @@ parse(char *text, PgqJournal *journal)
 			   "phase %31s term %u source %u %63s %127s %u attempts %d asked " INT64_FORMAT
 			   " end %u %X/%X fork %u %X/%X %n",
 			   phase, &journal->term, &journal->source, journal->source_name,
-			   journal->source_host, &source_port, &journal->attempts, &journal->asked_at,
+			   journal->source_host, &source_port, &journal->attempts, &journal->requested_at,
 			   &journal->end.tli, &end_hi, &end_lo, &journal->fork.tli, &fork_hi, &fork_lo,
 			   &used) != 14 || used == 0)
 		return false;
@@ -126,7 +126,7 @@ parse(char *text, PgqJournal *journal)
 	journal->cloned = strncmp(rest, CLONED_LINE, strlen(CLONED_LINE)) == 0;
 	if (journal->cloned)
 		rest += strlen(CLONED_LINE);
-	if (sscanf(rest, UNASKED_LINE "%n", &journal->unasked, &used) == 1)
+	if (sscanf(rest, UNASKED_LINE "%n", &journal->unreachable_count, &used) == 1)
 		rest += used;
 	if (strncmp(rest, "reason", 6) != 0)
 		return false;

@@ -66,11 +66,11 @@ pgq_linked_possible(char *why)
 /* ---- where the copy goes ------------------------------------------------------ */
 
 bool
-pgq_linked_arguments(PgqLinked *linked, const char **arguments, int *count, char *why)
+pgq_linked_arguments(PgqCloneLinks *linked, const char **arguments, int *count, char *why)
 {
 	static PgqLinks ours;
-	const PgqLinks *theirs = &linked->theirs;
-	PgqLinks   *places = &linked->places;
+	const PgqLinks *theirs = &linked->source_tablespaces;
+	PgqLinks   *places = &linked->target_dirs;
 	const PgqLink *wal;
 
 	if (!pgq_linked_read_note(&ours))

@@ -42,92 +42,92 @@
  * made in a tablespace since stands in the WAL (tablespace_wal.c).
  */
 
-#define NOTE_FILE	"pg_quorum/temporary"
+#define TEMP_ONLY_FILE	"pg_quorum/temporary"
 #define TABLESPACES "pg_tblspc"
 
-static void note_at_end(int code, Datum arg);
-static void note_at_checkpoint(const char *message);
-static void note_all(void);
-static bool has_lasting(const char *oid);
-static bool holds(const char *directory, bool (*lasts) (const char *path, const char *name));
-static bool is_lasting_database(const char *path, const char *name);
-static bool is_lasting_file(const char *path, const char *name);
-static uint64 recovery_begins(void);
+static void save_temp_only_list_at_exit(int code, Datum arg);
+static void save_temp_only_list_at_checkpoint(const char *message);
+static void save_temp_only_tablespace_list(void);
+static bool tablespace_has_permanent_files(const char *oid);
+static bool directory_has_permanent_entry(const char *directory, bool (*is_permanent) (const char *path, const char *name));
+static bool database_has_permanent_files(const char *path, const char *name);
+static bool is_permanent_file(const char *path, const char *name);
+static uint64 read_checkpoint_redo_lsn(void);
 
 /* In the postmaster, behind pgq_restart_init(): what ends last is registered first. */
 static void
-pgq_temporary_init(void)
+register_temp_only_callbacks(void)
 {
-	on_proc_exit(note_at_end, 0);
-	pgq_log_watch_register(PGQ_LOG_EVENT_CHECKPOINT_END, note_at_checkpoint);
+	on_proc_exit(save_temp_only_list_at_exit, 0);
+	pgq_log_watch_register(PGQ_LOG_EVENT_CHECKPOINT_END, save_temp_only_list_at_checkpoint);
 }
 
 /* Not in children: they forget what their postmaster has registered. */
 static void
-note_at_end(int code, Datum arg)
+save_temp_only_list_at_exit(int code, Datum arg)
 {
 	(void) code;
 	(void) arg;
-	note_all();
+	save_temp_only_tablespace_list();
 }
 
 static void
-note_at_checkpoint(const char *message)
+save_temp_only_list_at_checkpoint(const char *message)
 {
 	(void) message;
-	note_all();
+	save_temp_only_tablespace_list();
 }
 
 static void
-note_all(void)
+save_temp_only_tablespace_list(void)
 {
-	uint64		begins = recovery_begins(); /* first: what is made from now on comes from the WAL */
+	uint64		redo_lsn = read_checkpoint_redo_lsn(); /* first: what is made from now on comes from the WAL */
 	DIR		   *directory = access("pg_quorum", F_OK) == 0 ? opendir(TABLESPACES) : NULL;
 	struct dirent *entry;
-	FILE	   *note = NULL;
+	FILE	   *file = NULL;
 
-	(void) unlink(NOTE_FILE);
+	(void) unlink(TEMP_ONLY_FILE);
 	while (directory != NULL && (entry = readdir(directory)) != NULL)
 	{
-		if (!isdigit((unsigned char) entry->d_name[0]) || has_lasting(entry->d_name))
+		if (!isdigit((unsigned char) entry->d_name[0]) || tablespace_has_permanent_files(entry->d_name))
 			continue;
-		if (note == NULL)
+		if (file == NULL)
 		{
-			note = fopen(NOTE_FILE, "w");
-			if (note == NULL)
+			file = fopen(TEMP_ONLY_FILE, "w");
+			if (file == NULL)
 				break;
-			fprintf(note, UINT64_FORMAT "\n", begins);
+			fprintf(file, UINT64_FORMAT "\n", redo_lsn);
 		}
-		fprintf(note, "%s\n", entry->d_name);
+		fprintf(file, "%s\n", entry->d_name);
 	}
-	if (note != NULL && (fflush(note) != 0 || fsync(fileno(note)) != 0))
-		(void) unlink(NOTE_FILE);
-	if (note != NULL)
-		fclose(note);
+	if (file != NULL && (fflush(file) != 0 || fsync(fileno(file)) != 0))
+		(void) unlink(TEMP_ONLY_FILE);
+	if (file != NULL)
+		fclose(file);
 	if (directory != NULL)
 		closedir(directory);
 }
 
 /* What is not there now may come back: nothing is known of it. */
 static bool
-has_lasting(const char *oid)
+tablespace_has_permanent_files(const char *oid)
 {
 	char		path[MAXPGPATH];
 
 	snprintf(path, sizeof(path), TABLESPACES "/%s/" TABLESPACE_VERSION_DIRECTORY, oid);
-	return access(path, F_OK) != 0 || holds(path, is_lasting_database);
+	return access(path, F_OK) != 0 || directory_has_permanent_entry(path, database_has_permanent_files);
 }
 
 /* What cannot be read counts as lasting. */
 static bool
-holds(const char *path, bool (*lasts) (const char *path, const char *name))
+directory_has_permanent_entry(const char *path, bool (*is_permanent) (const char *path, const char *name))
 {
 	DIR		   *directory = opendir(path);
 	struct dirent *entry;
 	bool		found = directory == NULL;
 
 	while (!found && (errno = 0, entry = readdir(directory)) != NULL)
-		found = entry->d_name[0] != '.' && lasts(path, entry->d_name);
+		found = entry->d_name[0] != '.' && is_permanent(path, entry->d_name);
 	found |= errno != 0;
 	if (directory != NULL)
 		closedir(directory);
@@ -135,24 +135,24 @@ holds(const char *path, bool (*lasts) (const char *path, const char *name))
 }
 
 static bool
-is_lasting_database(const char *path, const char *name)
+database_has_permanent_files(const char *path, const char *name)
 {
 	char		inside[MAXPGPATH];
 
 	snprintf(inside, sizeof(inside), "%s/%s", path, name);
-	return strcmp(name, PG_TEMP_FILES_DIR) != 0 && holds(inside, is_lasting_file);
+	return strcmp(name, PG_TEMP_FILES_DIR) != 0 && directory_has_permanent_entry(inside, is_permanent_file);
 }
 
 /* Files of temporary tables are called t3_16384. */
 static bool
-is_lasting_file(const char *path, const char *name)
+is_permanent_file(const char *path, const char *name)
 {
 	(void) path;
 	return name[0] != 't' || !isdigit((unsigned char) name[1]);
 }
 
 static uint64
-recovery_begins(void)
+read_checkpoint_redo_lsn(void)
 {
 	ControlFileData control;
 
@@ -164,21 +164,21 @@ recovery_begins(void)
 
 /* The tablespace is in the note of a checkpoint from which recovery begins now. */
 static bool
-was_temporary(const char *oid, uint64 begins)
+is_listed_as_temp_only(const char *oid, uint64 redo_lsn)
 {
-	FILE	   *note = fopen(NOTE_FILE, "r");
+	FILE	   *file = fopen(TEMP_ONLY_FILE, "r");
 	char		line[64];
 	bool		found = false;
 
-	if (note == NULL)
+	if (file == NULL)
 		return false;
-	if (begins != 0 && fgets(line, sizeof(line), note) != NULL &&
-		strtoull(line, NULL, 10) == begins)
+	if (redo_lsn != 0 && fgets(line, sizeof(line), file) != NULL &&
+		strtoull(line, NULL, 10) == redo_lsn)
 	{
-		while (!found && fgets(line, sizeof(line), note) != NULL)
+		while (!found && fgets(line, sizeof(line), file) != NULL)
 			found = strcspn(line, "\n") == strlen(oid) && strncmp(line, oid, strlen(oid)) == 0;
 	}
-	fclose(note);
+	fclose(file);
 	return found;
 }
 
@@ -187,15 +187,15 @@ was_temporary(const char *oid, uint64 begins)
  * PostgreSQL's own directory is made there again.
  */
 static bool
-pgq_temporary_was_all(const char *oid)
+recreate_temp_only_tablespace(const char *oid)
 {
 	static Oid	in_use = InvalidOid;	/* to read the WAL once is enough while this server waits */
-	uint64		begins = recovery_begins();
+	uint64		redo_lsn = read_checkpoint_redo_lsn();
 	char		path[MAXPGPATH];
 
-	if (atooid(oid) == in_use || !was_temporary(oid, begins))
+	if (atooid(oid) == in_use || !is_listed_as_temp_only(oid, redo_lsn))
 		return false;
-	if (pgq_wal_makes_files_in(atooid(oid), begins))
+	if (pgq_wal_creates_files_in_tablespace(atooid(oid), redo_lsn))
 	{
 		in_use = atooid(oid);
 		return false;
@@ -212,36 +212,36 @@ pgq_temporary_was_all(const char *oid)
 /* ---------------------------------------------------------------------------------------------- */
 
 #define POLL_MS		500
-#define SAY_MS		30000
+#define LOG_INTERVAL_MS		30000
 
-static void say(const PgqLink *missing);
-static const PgqLink *find_missing(void);
-static bool has_data(const PgqLink *link);
+static void log_waiting_for_mount(const PgqLink *missing);
+static const PgqLink *find_unmounted_link(void);
+static bool link_target_has_data(const PgqLink *link);
 
 void
-pgq_mounted_wait(void)
+pgq_wait_for_mounts(void)
 {
 	static QuorumHardState hard;
-	char		why[QUORUM_REASON_SIZE];
+	char		reason[QUORUM_REASON_SIZE];
 	const PgqLink *missing;
 
-	pgq_temporary_init();
-	missing = find_missing();
-	if (missing == NULL || pgq_state_read(&hard, why) != PGQ_MEMBER)
+	register_temp_only_callbacks();
+	missing = find_unmounted_link();
+	if (missing == NULL || pgq_state_read(&hard, reason) != PGQ_MEMBER)
 		return;
 	pgq_program_hold_signals();
 	for (int waited = 0; missing != NULL; waited += POLL_MS)
 	{
-		if (waited % SAY_MS == 0)
-			say(missing);
+		if (waited % LOG_INTERVAL_MS == 0)
+			log_waiting_for_mount(missing);
 		pgq_program_pause(POLL_MS);
-		missing = find_missing();
+		missing = find_unmounted_link();
 	}
 	pgq_program_release_signals();
 }
 
 static void
-say(const PgqLink *missing)
+log_waiting_for_mount(const PgqLink *missing)
 {
 	if (strcmp(missing->name, XLOGDIR) == 0)
 		ereport(LOG,
@@ -258,7 +258,7 @@ say(const PgqLink *missing)
 
 /* While a clone takes its place they may be on their way (linked.c). */
 static const PgqLink *
-find_missing(void)
+find_unmounted_link(void)
 {
 	static PgqLinks list;
 
@@ -267,14 +267,14 @@ find_missing(void)
 		return NULL;
 	for (int i = 0; i < list.count; i++)
 	{
-		if (!has_data(&list.entries[i]) && !pgq_temporary_was_all(list.entries[i].name))
+		if (!link_target_has_data(&list.entries[i]) && !recreate_temp_only_tablespace(list.entries[i].name))
 			return &list.entries[i];
 	}
 	return NULL;
 }
 
 static bool
-has_data(const PgqLink *link)
+link_target_has_data(const PgqLink *link)
 {
 	char		data[MAXPGPATH];
 	DIR		   *dir;

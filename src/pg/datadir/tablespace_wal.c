@@ -22,7 +22,7 @@
 
 /* Each file that lasts begins with such a record, also those of unlogged tables. */
 static bool
-makes_files_in(XLogReaderState *record, Oid tablespace)
+record_creates_files_in(XLogReaderState *record, Oid tablespace)
 {
 	uint8		info = XLogRecGetInfo(record) & ~XLR_INFO_MASK;
 	const char *data = XLogRecGetData(record);
@@ -39,13 +39,13 @@ makes_files_in(XLogReaderState *record, Oid tablespace)
 
 /* True also when the WAL cannot be read: nothing is known then. */
 bool
-pgq_wal_makes_files_in(Oid tablespace, XLogRecPtr from)
+pgq_wal_creates_files_in_tablespace(Oid tablespace, XLogRecPtr from)
 {
 	PgqTimelines history = {0};
 	PgqWalPages pages = {&history, 0, -1, 0};
 	XLogReaderState *reader = NULL;
 	char	   *error;
-	bool		begun = false;
+	bool		read_any = false;
 	bool		found = false;
 
 	if (pgq_timeline_load(&history, pgq_walfiles_newest(true)))
@@ -57,12 +57,12 @@ pgq_wal_makes_files_in(Oid tablespace, XLogRecPtr from)
 		XLogBeginRead(reader, from);
 		while (!found && XLogReadRecord(reader, &error) != NULL)
 		{
-			begun = true;
-			found = makes_files_in(reader, tablespace);
+			read_any = true;
+			found = record_creates_files_in(reader, tablespace);
 		}
 		XLogReaderFree(reader);
 	}
 	pgq_walread_close(&pages);
 	free(history.parts);
-	return found || !begun;
+	return found || !read_any;
 }

@@ -76,7 +76,7 @@ pgq_trial_run(PgqTrialScope scope)
 		else if (trial.best_first)
 			break;
 	}
-	pgq_obstacle_find(trial.backup_blocker);
+	pgq_find_backup_blocker(trial.backup_blocker);
 	publish(&trial);
 }
 

@@ -34,26 +34,26 @@
 #include "libpq/hba.h"
 #include "libpq/libpq.h"
 
-static bool settings_usable(const ConfigVariable *changes, char *problem);
-static bool is_overruled(const ConfigVariable *setting);
-static bool setting_usable(const ConfigVariable *setting, char *problem);
-static bool memory_usable(const char *buffers, char *problem);
-static bool directory_usable(char *problem);
+static bool check_all_settings(const ConfigVariable *changes, char *problem);
+static bool is_overridden_by_later_line(const ConfigVariable *setting);
+static bool check_setting_value(const ConfigVariable *setting, char *problem);
+static bool shared_buffers_fit_in_ram(const char *buffers, char *problem);
+static bool check_datadir_permissions(char *problem);
 
 bool
-pgq_start_possible(char *problem)
+pgq_preflight_can_start(char *problem)
 {
-	return pgq_start_possible_with(NULL, problem) && pgq_installed_usable(problem);
+	return pgq_preflight_check_config(NULL, problem) && pgq_preflight_check_binary(problem);
 }
 
 static bool
-files_usable(const ConfigVariable *changes, char *problem)
+check_config_files(const ConfigVariable *changes, char *problem)
 {
 	MemoryContext context = AllocSetContextCreate(TopMemoryContext, "configuration files",
 												  ALLOCSET_DEFAULT_SIZES);
 	MemoryContext previous = MemoryContextSwitchTo(context);
-	bool		usable = settings_usable(changes, problem) && directory_usable(problem) &&
-		pgq_hba_usable(HbaFileName, problem);
+	bool		usable = check_all_settings(changes, problem) && check_datadir_permissions(problem) &&
+		pgq_preflight_check_hba(HbaFileName, problem);
 
 	MemoryContextSwitchTo(previous);
 	MemoryContextDelete(context);
@@ -64,7 +64,7 @@ static emit_log_hook_type next_hook = NULL;
 
 /* An error may end this process, and is always told. */
 static void
-say_nothing(ErrorData *message)
+suppress_log_hook(ErrorData *message)
 {
 	if (message->elevel < ERROR)
 		message->output_to_server = false;
@@ -73,15 +73,15 @@ say_nothing(ErrorData *message)
 }
 
 static bool
-usable_in_silence(const ConfigVariable *changes, char *problem)
+check_config_files_silently(const ConfigVariable *changes, char *problem)
 {
 	bool		usable = false;
 
 	next_hook = emit_log_hook;
-	emit_log_hook = say_nothing;
+	emit_log_hook = suppress_log_hook;
 	PG_TRY();
 	{
-		usable = files_usable(changes, problem);
+		usable = check_config_files(changes, problem);
 	}
 	PG_FINALLY();
 	{
@@ -96,27 +96,27 @@ usable_in_silence(const ConfigVariable *changes, char *problem)
  * mended, so that is looked for in silence, and again when it is another problem than last time.
  */
 bool
-pgq_start_possible_with(const ConfigVariable *changes, char *problem)
+pgq_preflight_check_config(const ConfigVariable *changes, char *problem)
 {
-	static char said[QUORUM_REASON_SIZE] = "";
-	bool		usable = usable_in_silence(changes, problem);
+	static char last_problem[QUORUM_REASON_SIZE] = "";
+	bool		usable = check_config_files_silently(changes, problem);
 
-	if (!usable && strcmp(problem, said) != 0)
-		(void) files_usable(changes, problem);
-	strlcpy(said, usable ? "" : problem, sizeof(said));
+	if (!usable && strcmp(problem, last_problem) != 0)
+		(void) check_config_files(changes, problem);
+	strlcpy(last_problem, usable ? "" : problem, sizeof(last_problem));
 	return usable;
 }
 
 /* A reason has room for little. */
 static const char *
-file_name(const char *path)
+base_name(const char *path)
 {
 	return last_dir_separator(path) != NULL ? last_dir_separator(path) + 1 : path;
 }
 
 /* As if the changes were written into postgresql.auto.conf, of which these are the lines. */
 static ConfigVariable *
-change(ConfigVariable *lines, const ConfigVariable *changes)
+overlay_auto_conf_changes(ConfigVariable *lines, const ConfigVariable *changes)
 {
 	ConfigVariable *first = NULL;
 
@@ -139,7 +139,7 @@ change(ConfigVariable *lines, const ConfigVariable *changes)
 
 /* The server log has the reason of each error that is found here. */
 static bool
-settings_usable(const ConfigVariable *changes, char *problem)
+check_all_settings(const ConfigVariable *changes, char *problem)
 {
 	ConfigVariable *settings = NULL;
 	ConfigVariable *last = NULL;
@@ -151,22 +151,22 @@ settings_usable(const ConfigVariable *changes, char *problem)
 	before = last;
 	(void) ParseConfigFile(PG_AUTOCONF_FILENAME, false, NULL, 0, 0, LOG, &settings, &last);
 	if (last != NULL)
-		last->next = change(before != NULL ? before->next : settings, changes);
+		last->next = overlay_auto_conf_changes(before != NULL ? before->next : settings, changes);
 	for (const ConfigVariable *setting = settings; setting != NULL; setting = setting->next)
 	{
 		if (setting->errmsg != NULL)
 			return pgq_because(problem, "line %d of %s: %s", setting->sourceline,
-							   file_name(setting->filename ? setting->filename : ConfigFileName),
+							   base_name(setting->filename ? setting->filename : ConfigFileName),
 							   setting->errmsg);
-		if (setting->name != NULL && !is_overruled(setting) && !setting_usable(setting, problem))
+		if (setting->name != NULL && !is_overridden_by_later_line(setting) && !check_setting_value(setting, problem))
 			return false;
 	}
-	return pgq_config_needs_met(settings, problem) && pgq_config_loads(settings, problem);
+	return pgq_preflight_check_requirements(settings, problem) && pgq_preflight_check_libs_and_ssl(settings, problem);
 }
 
 /* The server looks at the last line for each setting only. */
 static bool
-is_overruled(const ConfigVariable *setting)
+is_overridden_by_later_line(const ConfigVariable *setting)
 {
 	for (const ConfigVariable *later = setting->next; later != NULL; later = later->next)
 	{
@@ -177,7 +177,7 @@ is_overruled(const ConfigVariable *setting)
 }
 
 static bool
-setting_usable(const ConfigVariable *setting, char *problem)
+check_setting_value(const ConfigVariable *setting, char *problem)
 {
 	/*
 	 * Nothing is changed: the value is only looked at, as a starting server would.  That goes on
@@ -189,21 +189,21 @@ setting_usable(const ConfigVariable *setting, char *problem)
 	{
 		if (GetConfigOption(setting->name, true, false) == NULL)
 			snprintf(problem, QUORUM_REASON_SIZE, "line %d of %s: there is no setting %s",
-					 setting->sourceline, file_name(setting->filename), setting->name);
+					 setting->sourceline, base_name(setting->filename), setting->name);
 		else
 			snprintf(problem, QUORUM_REASON_SIZE, "line %d of %s: %s cannot be \"%s\"",
-					 setting->sourceline, file_name(setting->filename), setting->name,
+					 setting->sourceline, base_name(setting->filename), setting->name,
 					 setting->value);
 		return false;
 	}
 	if (pg_strcasecmp(setting->name, "shared_buffers") == 0)
-		return memory_usable(setting->value, problem);
+		return shared_buffers_fit_in_ram(setting->value, problem);
 	return true;
 }
 
 /* What a slip of the finger asks for: the kernel gives no more than there is. */
 static bool
-memory_usable(const char *buffers, char *problem)
+shared_buffers_fit_in_ram(const char *buffers, char *problem)
 {
 	double		size = (double) sysconf(_SC_PHYS_PAGES) * sysconf(_SC_PAGESIZE);
 	int			blocks;
@@ -216,7 +216,7 @@ memory_usable(const char *buffers, char *problem)
 
 /* A "chmod -R" that was meant well. */
 static bool
-directory_usable(char *problem)
+check_datadir_permissions(char *problem)
 {
 	struct stat st;
 
@@ -227,30 +227,30 @@ directory_usable(char *problem)
 }
 
 bool
-pgq_hba_usable(const char *path, char *problem)
+pgq_preflight_check_hba(const char *path, char *problem)
 {
 	FILE	   *file = pgq_hba_open(path);
 	List	   *lines = NIL;
 	ListCell   *cell;
-	char		why[QUORUM_REASON_SIZE] = "";
+	char		reason[QUORUM_REASON_SIZE] = "";
 
 	if (file != NULL)
 		pgq_hba_read(path, file, &lines);
 	if (lines == NIL)
-		snprintf(why, sizeof(why), "%s is empty, or cannot be read", file_name(HbaFileName));
+		snprintf(reason, sizeof(reason), "%s is empty, or cannot be read", base_name(HbaFileName));
 	foreach(cell, lines)
 	{
 		TokenizedAuthLine *line = lfirst(cell);
 
 		if (line->err_msg == NULL && parse_hba_line(line, LOG) != NULL)
 			continue;
-		snprintf(why, sizeof(why), "line %d of %s: %s", line->line_num, file_name(HbaFileName),
+		snprintf(reason, sizeof(reason), "line %d of %s: %s", line->line_num, base_name(HbaFileName),
 				 line->err_msg ? line->err_msg : "it cannot be used");
 		break;
 	}
 	if (file != NULL)
 		pgq_hba_close(file);
-	if (why[0] != '\0' && problem != NULL)
-		strlcpy(problem, why, QUORUM_REASON_SIZE);
-	return why[0] == '\0';
+	if (reason[0] != '\0' && problem != NULL)
+		strlcpy(problem, reason, QUORUM_REASON_SIZE);
+	return reason[0] == '\0';
 }

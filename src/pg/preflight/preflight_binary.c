@@ -18,11 +18,11 @@
 #include "base/files.h"
 #include "preflight.h"
 
-typedef struct Release
+typedef struct PgVersion
 {
 	int			major;
 	int			minor;
-} Release;
+} PgVersion;
 
 /*
  * Minor releases that fail to replay what an older one has written, from the first to the last.
@@ -33,7 +33,7 @@ static const struct
 	int			major;
 	int			first;
 	int			last;
-}			failing[] = {
+}			replay_bug_versions[] = {
 	/* "failure after replaying a multixid truncation record": 15.18, 16.14, 17.10, 18.4 */
 	{15, 16, 17}, {16, 12, 13}, {17, 8, 9}, {18, 2, 3},
 	/* a deadlock in replay: 15.19, 16.15 */
@@ -41,14 +41,14 @@ static const struct
 };
 
 static bool
-read_release(const char *text, Release *release)
+parse_version(const char *text, PgVersion *version)
 {
-	return sscanf(text, "%*[^0-9]%d.%d", &release->major, &release->minor) == 2;
+	return sscanf(text, "%*[^0-9]%d.%d", &version->major, &version->minor) == 2;
 }
 
 /* Has its file another content by now? */
 static bool
-is_replaced(void)
+is_executable_replaced(void)
 {
 	static const char gone[] = " (deleted)";
 	char		path[MAXPGPATH + sizeof(gone)];
@@ -61,7 +61,7 @@ is_replaced(void)
 }
 
 static bool
-ask_program(Release *release)
+get_installed_version(PgVersion *version)
 {
 	char		command[MAXPGPATH + 32];
 	char		line[256] = "";
@@ -73,42 +73,42 @@ ask_program(Release *release)
 		return false;
 	if (fgets(line, sizeof(line), output) == NULL)
 		line[0] = '\0';
-	return ClosePipeStream(output) == 0 && read_release(line, release);
+	return ClosePipeStream(output) == 0 && parse_version(line, version);
 }
 
 /* The first release from `next` on that replays what `now` writes. */
 static int
-first_fit(const Release *now, const Release *next)
+first_compatible_minor(const PgVersion *running, const PgVersion *installed)
 {
-	int			minor = next->minor;
+	int			minor = installed->minor;
 
-	for (size_t i = 0; i < lengthof(failing); i++)
+	for (size_t i = 0; i < lengthof(replay_bug_versions); i++)
 	{
-		if (next->major == failing[i].major && now->minor < failing[i].first &&
-			minor >= failing[i].first && minor <= failing[i].last)
-			minor = failing[i].last + 1;
+		if (installed->major == replay_bug_versions[i].major && running->minor < replay_bug_versions[i].first &&
+			minor >= replay_bug_versions[i].first && minor <= replay_bug_versions[i].last)
+			minor = replay_bug_versions[i].last + 1;
 	}
 	return minor;
 }
 
 bool
-pgq_installed_usable(char *problem)
+pgq_preflight_check_binary(char *problem)
 {
-	Release		now;
-	Release		next;
+	PgVersion		running;
+	PgVersion		installed;
 
 	/* a beta has no minor number */
-	if (!is_replaced() ||
-		!read_release(psprintf(" %s", GetConfigOption("server_version", false, false)), &now))
+	if (!is_executable_replaced() ||
+		!parse_version(psprintf(" %s", GetConfigOption("server_version", false, false)), &running))
 		return true;
-	if (!ask_program(&next))
+	if (!get_installed_version(&installed))
 		return pgq_because(problem, "the installed program \"postgres\" does not run");
-	if (next.major != now.major)
-		return pgq_because(problem, "PostgreSQL %d is installed, the data are of %d", next.major,
-						   now.major);
-	if (first_fit(&now, &next) == next.minor)
+	if (installed.major != running.major)
+		return pgq_because(problem, "PostgreSQL %d is installed, the data are of %d", installed.major,
+						   running.major);
+	if (first_compatible_minor(&running, &installed) == installed.minor)
 		return true;
 	return pgq_because(problem, "PostgreSQL %d.%d is installed, which can crash or stop behind a leader with %d.%d; "
-					   "install %d.%d or later", next.major, next.minor, now.major, now.minor, next.major,
-					   first_fit(&now, &next));
+					   "install %d.%d or later", installed.major, installed.minor, running.major, running.minor, installed.major,
+					   first_compatible_minor(&running, &installed));
 }

@@ -28,7 +28,7 @@
 
 /* With or without its suffix. */
 static bool
-is_file(const char *directory, const char *name)
+library_file_exists(const char *directory, const char *name)
 {
 	char		path[MAXPGPATH];
 
@@ -48,22 +48,22 @@ library_exists(const char *name, const char *search_path)
 	char	   *directory;
 
 	if (strncmp(name, macro, strlen(macro)) == 0 && name[strlen(macro)] == '/')
-		return is_file(pkglib_path, name + strlen(macro) + 1);
+		return library_file_exists(pkglib_path, name + strlen(macro) + 1);
 	if (first_dir_separator(name) != NULL)
-		return is_file("", name);
+		return library_file_exists("", name);
 	while ((directory = strsep(&rest, ":")) != NULL)
 	{
 		if (strncmp(directory, macro, strlen(macro)) == 0)
 			directory = psprintf("%s%s", pkglib_path, directory + strlen(macro));
 		/* an empty one would be the data directory, which has a "pg_quorum" of its own */
-		if (is_absolute_path(directory) && is_file(directory, name))
+		if (is_absolute_path(directory) && library_file_exists(directory, name))
 			return true;
 	}
 	return false;
 }
 
 static bool
-libraries_usable(const ConfigVariable *settings, char *problem)
+check_preload_libraries(const ConfigVariable *settings, char *problem)
 {
 	static const char *const lists[] = {"shared_preload_libraries", "session_preload_libraries",
 	"local_preload_libraries"};
@@ -96,7 +96,7 @@ libraries_usable(const ConfigVariable *settings, char *problem)
 
 /* The files that the next start reads, not those of today.  Their names are put back. */
 static bool
-load_certificates(const ConfigVariable *settings)
+try_load_ssl_files(const ConfigVariable *settings)
 {
 	const struct
 	{
@@ -125,19 +125,19 @@ load_certificates(const ConfigVariable *settings)
 
 /* A reload may not ask for the passphrase of a key, which a start would. */
 static bool
-certificates_usable(const ConfigVariable *settings, char *problem)
+check_ssl_files(const ConfigVariable *settings, char *problem)
 {
-	bool		asks = ssl_passphrase_command[0] != '\0' && !ssl_passphrase_command_supports_reload;
+	bool		needs_passphrase = ssl_passphrase_command[0] != '\0' && !ssl_passphrase_command_supports_reload;
 	bool		on;
 
-	if (!parse_bool(pgq_config_get_string(settings, "ssl", "off"), &on) || !on || asks ||
-		load_certificates(settings))
+	if (!parse_bool(pgq_config_get_string(settings, "ssl", "off"), &on) || !on || needs_passphrase ||
+		try_load_ssl_files(settings))
 		return true;
 	return pgq_because(problem, "ssl is on, and the certificate of this server or its key cannot be used");
 }
 
 bool
-pgq_config_loads(const ConfigVariable *settings, char *problem)
+pgq_preflight_check_libs_and_ssl(const ConfigVariable *settings, char *problem)
 {
-	return libraries_usable(settings, problem) && certificates_usable(settings, problem);
+	return check_preload_libraries(settings, problem) && check_ssl_files(settings, problem);
 }

@@ -36,47 +36,47 @@
 #include "base/guc.h"
 #include "preflight.h"
 
-static bool takes_part(const ConfigVariable *settings, char *problem);
-static bool connections_left(const ConfigVariable *settings, char *problem);
-static bool slots_fit(const ConfigVariable *settings, char *problem);
-static bool sockets_possible(const ConfigVariable *settings, char *problem);
-static bool addresses_here(const ConfigVariable *settings, char *problem);
-static bool is_here(const char *address, bool names);
-static bool log_possible(const ConfigVariable *settings, char *problem);
-static double sessions_memory(const ConfigVariable *settings);
-static bool pages_free(const ConfigVariable *settings, char *problem);
-static long number_in(const char *path, const char *key);
+static bool check_membership_settings(const ConfigVariable *settings, char *problem);
+static bool check_reserved_connections(const ConfigVariable *settings, char *problem);
+static bool check_slot_settings(const ConfigVariable *settings, char *problem);
+static bool check_unix_socket_settings(const ConfigVariable *settings, char *problem);
+static bool check_listen_addresses(const ConfigVariable *settings, char *problem);
+static bool is_local_address(const char *address, bool resolve_names);
+static bool check_log_file_writable(const ConfigVariable *settings, char *problem);
+static double extra_session_shmem_bytes(const ConfigVariable *settings);
+static bool check_huge_pages_available(const ConfigVariable *settings, char *problem);
+static long read_proc_number(const char *path, const char *key);
 
 bool
-pgq_config_needs_met(const ConfigVariable *settings, char *problem)
+pgq_preflight_check_requirements(const ConfigVariable *settings, char *problem)
 {
-	return takes_part(settings, problem) &&
-		connections_left(settings, problem) && slots_fit(settings, problem) &&
-		sockets_possible(settings, problem) && addresses_here(settings, problem) &&
-		log_possible(settings, problem) && pages_free(settings, problem);
+	return check_membership_settings(settings, problem) &&
+		check_reserved_connections(settings, problem) && check_slot_settings(settings, problem) &&
+		check_unix_socket_settings(settings, problem) && check_listen_addresses(settings, problem) &&
+		check_log_file_writable(settings, problem) && check_huge_pages_available(settings, problem);
 }
 
 /* ---- a member ----------------------------------------------------------------- */
 
 /* ALTER SYSTEM RESET ALL, for example, takes away what `pg_quorum init` has written. */
 static bool
-takes_part(const ConfigVariable *settings, char *problem)
+check_membership_settings(const ConfigVariable *settings, char *problem)
 {
 	const char *libraries = pgq_config_get_string(settings, "shared_preload_libraries", "");
-	PgqReport	why;
+	PgqReport	report;
 
 	if (strstr(libraries, "pg_quorum") == NULL)
 		return pgq_because(problem, "shared_preload_libraries is \"%.60s\", which would make it no member",
 						   libraries);
-	if (pgq_guc_check_next_start(settings, &why))
+	if (pgq_guc_check_next_start(settings, &report))
 		return true;
-	return pgq_because(problem, "%s", why.message);
+	return pgq_because(problem, "%s", report.message);
 }
 
 /* ---- each other, and the data -------------------------------------------------- */
 
 static bool
-connections_left(const ConfigVariable *settings, char *problem)
+check_reserved_connections(const ConfigVariable *settings, char *problem)
 {
 	int			all = pgq_config_get_int(settings, "max_connections", 100);
 	int			reserved = pgq_config_get_int(settings, "superuser_reserved_connections", 3) +
@@ -89,12 +89,12 @@ connections_left(const ConfigVariable *settings, char *problem)
 
 /* Who does without logical replication lowers wal_level, and may forget a slot. */
 static bool
-slots_fit(const ConfigVariable *settings, char *problem)
+check_slot_settings(const ConfigVariable *settings, char *problem)
 {
 	const char *level = pgq_config_get_string(settings, "wal_level", "replica");
 	bool		logical = pg_strcasecmp(level, "logical") == 0 ||
 		PGQ_LOGICAL_WAL_LEVEL <= WAL_LEVEL_REPLICA;
-	int			most = pgq_config_get_int(settings, "max_replication_slots", 10);
+	int			max_slots = pgq_config_get_int(settings, "max_replication_slots", 10);
 	int			count = 0;
 	char		name[NAMEDATALEN] = "";
 
@@ -116,9 +116,9 @@ slots_fit(const ConfigVariable *settings, char *problem)
 	if (name[0] != '\0' && !logical)
 		snprintf(problem, QUORUM_REASON_SIZE,
 				 "wal_level is \"%s\", and there is the logical slot \"%s\"", level, name);
-	else if (most < count)
+	else if (max_slots < count)
 		snprintf(problem, QUORUM_REASON_SIZE, "max_replication_slots is %d, and %d are needed",
-				 most, count);
+				 max_slots, count);
 	else
 		return true;
 	return false;
@@ -128,9 +128,9 @@ slots_fit(const ConfigVariable *settings, char *problem)
 
 /* Below /run and /tmp somebody cleans up.  A name that begins with "@" is no file. */
 static bool
-sockets_possible(const ConfigVariable *settings, char *problem)
+check_unix_socket_settings(const ConfigVariable *settings, char *problem)
 {
-	char	   *names = pstrdup(pgq_config_get_string(settings, "unix_socket_directories",
+	char	   *directory_list = pstrdup(pgq_config_get_string(settings, "unix_socket_directories",
 										   DEFAULT_PGSOCKET_DIR));
 	const char *group = pgq_config_get_string(settings, "unix_socket_group", "");
 	int			mode = pgq_config_get_int(settings, "unix_socket_permissions", 0777);
@@ -145,7 +145,7 @@ sockets_possible(const ConfigVariable *settings, char *problem)
 	if ((mode & S_IWUSR) == 0)
 		return pgq_because(problem, "unix_socket_permissions is %04o, which would let no local client in",
 						   (unsigned) mode);
-	(void) SplitDirectoriesString(names, ',', &directories);
+	(void) SplitDirectoriesString(directory_list, ',', &directories);
 	foreach(cell, directories)
 	{
 		const char *directory = lfirst(cell);
@@ -159,9 +159,9 @@ sockets_possible(const ConfigVariable *settings, char *problem)
 }
 
 static bool
-addresses_here(const ConfigVariable *settings, char *problem)
+check_listen_addresses(const ConfigVariable *settings, char *problem)
 {
-	char	   *missing = pgq_address_missing(pgq_config_get_string(settings, "listen_addresses", "localhost"),
+	char	   *missing = pgq_find_missing_listen_address(pgq_config_get_string(settings, "listen_addresses", "localhost"),
 											  pgq_config_get_string(settings, "quorum.address", ""), false);
 
 	if (missing == NULL)
@@ -175,7 +175,7 @@ addresses_here(const ConfigVariable *settings, char *problem)
  * which it is known nobody could ever stream from it.
  */
 char *
-pgq_address_missing(const char *listen_addresses, const char *own_address, bool names)
+pgq_find_missing_listen_address(const char *listen_addresses, const char *own_address, bool resolve_names)
 {
 	char	   *list = pstrdup(listen_addresses);
 	char	   *missing = NULL;
@@ -183,7 +183,7 @@ pgq_address_missing(const char *listen_addresses, const char *own_address, bool 
 	ListCell   *cell;
 	char		own[QUORUM_HOST_SIZE] = "";
 	uint16		port;
-	bool		known_here = false;
+	bool		any_local = false;
 
 	(void) pgq_guc_split_address(own_address, own, &port);
 	(void) SplitGUCList(list, ',', &addresses); /* as the postmaster does */
@@ -191,12 +191,12 @@ pgq_address_missing(const char *listen_addresses, const char *own_address, bool 
 	{
 		const char *address = lfirst(cell);
 
-		if (is_here(address, names))
-			known_here = true;
+		if (is_local_address(address, resolve_names))
+			any_local = true;
 		else if (missing == NULL || pg_strcasecmp(address, own) == 0)
 			missing = pstrdup(address);
 	}
-	if (missing != NULL && known_here && pg_strcasecmp(missing, own) != 0)
+	if (missing != NULL && any_local && pg_strcasecmp(missing, own) != 0)
 		missing = NULL;
 	list_free(addresses);
 	pfree(list);
@@ -205,9 +205,9 @@ pgq_address_missing(const char *listen_addresses, const char *own_address, bool 
 
 /* names: looks them up, as the server does when it starts; otherwise each of them is here. */
 static bool
-is_here(const char *address, bool names)
+is_local_address(const char *address, bool resolve_names)
 {
-	struct addrinfo wanted = {.ai_flags = names ? AI_PASSIVE : AI_NUMERICHOST,
+	struct addrinfo wanted = {.ai_flags = resolve_names ? AI_PASSIVE : AI_NUMERICHOST,
 	.ai_socktype = SOCK_STREAM};
 	struct addrinfo *found;
 	bool		here = false;
@@ -215,7 +215,7 @@ is_here(const char *address, bool names)
 	if (strcmp(address, "*") == 0)
 		return true;
 	if (getaddrinfo(address, NULL, &wanted, &found) != 0)
-		return !names;
+		return !resolve_names;
 	for (const struct addrinfo *one = found; one != NULL && !here; one = one->ai_next)
 	{
 		int			test = socket(one->ai_family, one->ai_socktype, 0);
@@ -234,32 +234,32 @@ is_here(const char *address, bool names)
  * the last directory of the path, but none above it.
  */
 static bool
-log_possible(const ConfigVariable *settings, char *problem)
+check_log_file_writable(const ConfigVariable *settings, char *problem)
 {
 	const char *directory = pgq_config_get_string(settings, "log_directory", "log");
 	const char *pattern = pgq_config_get_string(settings, "log_filename", "");
-	char		place[MAXPGPATH];
+	char		path[MAXPGPATH];
 	char		name[MAXPGPATH];
 	pg_time_t	now = (pg_time_t) time(NULL);
 
 	if (!pgq_config_get_bool(settings, "logging_collector", false))
 		return true;
-	strlcpy(place, directory, sizeof(place));
-	if (!pgq_file_exists(place))
+	strlcpy(path, directory, sizeof(path));
+	if (!pgq_file_exists(path))
 	{
-		get_parent_directory(place);
-		if (place[0] == '\0')
-			strlcpy(place, ".", sizeof(place));
+		get_parent_directory(path);
+		if (path[0] == '\0')
+			strlcpy(path, ".", sizeof(path));
 	}
-	if (access(place, W_OK | X_OK) != 0)
+	if (access(path, W_OK | X_OK) != 0)
 		return pgq_because(problem, "log_directory is \"%.80s\": %s", directory, strerror(errno));
 
 	/* made by root, for example, when it rotated the log */
 	pg_strftime(name, sizeof(name), pattern, pg_localtime(&now, log_timezone));
-	snprintf(place, sizeof(place), "%s/%s", directory, name);
-	if (pattern[0] == '\0' || access(place, W_OK) == 0 || errno == ENOENT)
+	snprintf(path, sizeof(path), "%s/%s", directory, name);
+	if (pattern[0] == '\0' || access(path, W_OK) == 0 || errno == ENOENT)
 		return true;
-	return pgq_because(problem, "the log would be \"%.80s\": %s", place, strerror(errno));
+	return pgq_because(problem, "the log would be \"%.80s\": %s", path, strerror(errno));
 }
 
 /*
@@ -267,10 +267,10 @@ log_possible(const ConfigVariable *settings, char *problem)
  * its WAL asks for, whatever the files say (boot/recovery_settings.c).
  */
 static double
-sessions_memory(const ConfigVariable *settings)
+extra_session_shmem_bytes(const ConfigVariable *settings)
 {
-	bool		whole;
-	const ControlFileData *control = get_controlfile(DataDir, &whole);
+	bool		crc_ok;
+	const ControlFileData *control = get_controlfile(DataDir, &crc_ok);
 	const struct
 	{
 		const char *name;
@@ -286,7 +286,7 @@ sessions_memory(const ConfigVariable *settings)
 	double		next = now;
 	int			locks = pgq_config_get_int(settings, "max_locks_per_transaction", 64);
 
-	if (!whole)
+	if (!crc_ok)
 		return 0;
 	for (int i = 0; i < (int) lengthof(parts); i++)
 		next += Max(pgq_config_get_int(settings, parts[i].name, 0), parts[i].needed) -
@@ -297,15 +297,15 @@ sessions_memory(const ConfigVariable *settings)
 
 /* What this server has of them is free when it ends. */
 static bool
-pages_free(const ConfigVariable *settings, char *problem)
+check_huge_pages_available(const ConfigVariable *settings, char *problem)
 {
-	long		size = number_in("/proc/meminfo", "Hugepagesize:") * 1024;
+	long		size = read_proc_number("/proc/meminfo", "Hugepagesize:") * 1024;
 	long		now = atol(GetConfigOption("shared_memory_size_in_huge_pages", false, false));
-	long		there = number_in("/proc/meminfo", "HugePages_Free:") -
-		number_in("/proc/meminfo", "HugePages_Rsvd:") -
-		number_in("/proc/meminfo", "HugePages_Surp:") +
-		number_in("/proc/sys/vm/nr_overcommit_hugepages", "");
-	double		more;
+	long		available = read_proc_number("/proc/meminfo", "HugePages_Free:") -
+		read_proc_number("/proc/meminfo", "HugePages_Rsvd:") -
+		read_proc_number("/proc/meminfo", "HugePages_Surp:") +
+		read_proc_number("/proc/sys/vm/nr_overcommit_hugepages", "");
+	double		extra_bytes;
 	long		needed;
 	int			buffers = NBuffers;
 
@@ -313,21 +313,21 @@ pages_free(const ConfigVariable *settings, char *problem)
 	if (!pgq_config_get_bool(settings, "huge_pages", false) || size <= 0 || now <= 0 ||
 		pgq_config_get_int(settings, "huge_page_size", 0) != 0)
 		return true;
-	if (number_in("/proc/self/status", "HugetlbPages:") > 0)
-		there += now;
+	if (read_proc_number("/proc/self/status", "HugetlbPages:") > 0)
+		available += now;
 	(void) parse_int(pgq_config_get_string(settings, "shared_buffers", ""), &buffers, GUC_UNIT_BLOCKS, NULL);
-	more = ((double) buffers - NBuffers) * BLCKSZ +
-		sessions_memory(settings);
-	needed = now + (long) ceil(more / size);
-	if (needed <= there)
+	extra_bytes = ((double) buffers - NBuffers) * BLCKSZ +
+		extra_session_shmem_bytes(settings);
+	needed = now + (long) ceil(extra_bytes / size);
+	if (needed <= available)
 		return true;
 	return pgq_because(problem, "huge_pages is on, and of %ld pages this host has %ld", needed,
-					   Max(there, 0));
+					   Max(available, 0));
 }
 
 /* Of the first line that begins with it; 0 when there is none. */
 static long
-number_in(const char *path, const char *key)
+read_proc_number(const char *path, const char *key)
 {
 	FILE	   *file = fopen(path, "r");
 	char		line[256];

@@ -38,48 +38,48 @@
  * "<number> <seconds> <smaller> <trial>", then a line for each setting: name, tab, value; the name
  * alone for one that has no line of its own
  */
-#define NOTE_FILE	"pg_quorum/restart"
+#define FALLBACK_FILE	"pg_quorum/restart"
 #define LINE_SIZE	8192
 
-typedef enum Trial
+typedef enum FallbackState
 {
-	TRIAL_OVER,
-	TRIAL_NEXT,					/* the next boot */
-	TRIAL_FAILED,				/* the next boot has the old settings; the new ones are noted */
-	TRIAL_NOW					/* this life; the next one, too, if it ends before it was healthy */
-} Trial;
+	FALLBACK_NONE,
+	FALLBACK_ARMED,					/* the next boot */
+	FALLBACK_REVERTED,				/* the next boot has the old settings; the new ones are noted */
+	FALLBACK_TESTING					/* this life; the next one, too, if it ends before it was healthy */
+} FallbackState;
 
-typedef struct Note
+typedef struct FallbackFile
 {
-	PgqTurn		turn;
-	Trial		trial;
-	ConfigVariable *before;		/* what was in force, or tried */
-} Note;
+	PgqRestartStep		step;
+	FallbackState		state;
+	ConfigVariable *saved_settings;		/* what was in force, or tried */
+} FallbackFile;
 
-static bool on_trial = false;	/* this life, as noted when it began */
-static bool tries_addresses = false;
-static bool went_back = false;
-static bool smaller = false;
-static int	seconds = 0;
+static bool testing_settings = false;	/* this life, as noted when it began */
+static bool testing_listen_addresses = false;
+static bool settings_reverted = false;
+static bool lowering_limits = false;
+static int	health_timeout_s = 0;
 
 /* In the current memory context.  What has no line break only was noted. */
 static bool
-read_note(Note *note)
+read_fallback_file(FallbackFile *saved)
 {
-	FILE	   *file = AllocateFile(NOTE_FILE, "r");
+	FILE	   *file = AllocateFile(FALLBACK_FILE, "r");
 	char		line[LINE_SIZE];
-	int			is_smaller = 0;
-	int			trial = TRIAL_OVER;
+	int			lowers_limits = 0;
+	int			state = FALLBACK_NONE;
 	bool		found;
 
-	memset(note, 0, sizeof(*note));
+	memset(saved, 0, sizeof(*saved));
 	if (file == NULL)
 		return false;
 	found = fgets(line, sizeof(line), file) != NULL &&
-		sscanf(line, UINT64_FORMAT " %d %d %d", &note->turn.number, &note->turn.seconds,
-			   &is_smaller, &trial) == 4;
-	note->turn.smaller = is_smaller != 0;
-	note->trial = (Trial) trial;
+		sscanf(line, UINT64_FORMAT " %d %d %d", &saved->step.step_id, &saved->step.timeout_s,
+			   &lowers_limits, &state) == 4;
+	saved->step.lowers_limits = lowers_limits != 0;
+	saved->state = (FallbackState) state;
 	while (found && fgets(line, sizeof(line), file) != NULL)
 	{
 		char	   *tab = strchr(line, '\t');
@@ -94,49 +94,49 @@ read_note(Note *note)
 		setting = palloc0(sizeof(ConfigVariable));
 		setting->name = pstrdup(line);
 		setting->value = tab != NULL ? pstrdup(tab + 1) : NULL;
-		setting->next = note->before;
-		note->before = setting;
+		setting->next = saved->saved_settings;
+		saved->saved_settings = setting;
 	}
 	FreeFile(file);
 	return found;
 }
 
 static bool
-write_note(const PgqTurn *turn, Trial trial, const ConfigVariable *before)
+write_fallback_file(const PgqRestartStep *step, FallbackState state, const ConfigVariable *saved_settings)
 {
 	StringInfoData text;
 
 	initStringInfo(&text);
-	appendStringInfo(&text, UINT64_FORMAT " %d %d %d\n", turn->number, turn->seconds, turn->smaller,
-					 (int) trial);
-	for (; before != NULL; before = before->next)
+	appendStringInfo(&text, UINT64_FORMAT " %d %d %d\n", step->step_id, step->timeout_s, step->lowers_limits,
+					 (int) state);
+	for (; saved_settings != NULL; saved_settings = saved_settings->next)
 	{
-		if (before->value == NULL)
-			appendStringInfo(&text, "%s\n", before->name);
-		else if (strchr(before->value, '\n') == NULL && strlen(before->value) < LINE_SIZE / 2)
-			appendStringInfo(&text, "%s\t%s\n", before->name, before->value);
+		if (saved_settings->value == NULL)
+			appendStringInfo(&text, "%s\n", saved_settings->name);
+		else if (strchr(saved_settings->value, '\n') == NULL && strlen(saved_settings->value) < LINE_SIZE / 2)
+			appendStringInfo(&text, "%s\t%s\n", saved_settings->name, saved_settings->value);
 	}
-	return pgq_file_replace(NOTE_FILE, text.data, text.len);
+	return pgq_file_replace(FALLBACK_FILE, text.data, text.len);
 }
 
 uint64
-pgq_trial_boot_last(void)
+pgq_fallback_last_step_id(void)
 {
-	Note		note;
+	FallbackFile		saved;
 
-	return read_note(&note) ? note.turn.number : 0;
+	return read_fallback_file(&saved) ? saved.step.step_id : 0;
 }
 
 bool
-pgq_trial_boot_prepare(const PgqTurn *turn)
+pgq_fallback_arm_for_step(const PgqRestartStep *step)
 {
-	return write_note(turn, TRIAL_NEXT, pgq_config_list_pending_restart());
+	return write_fallback_file(step, FALLBACK_ARMED, pgq_config_list_pending_restart());
 }
 
 bool
-pgq_trial_boot_note(const PgqTurn *turn)
+pgq_fallback_record_step_done(const PgqRestartStep *step)
 {
-	return write_note(turn, TRIAL_OVER, NULL);
+	return write_fallback_file(step, FALLBACK_NONE, NULL);
 }
 
 /*
@@ -144,78 +144,78 @@ pgq_trial_boot_note(const PgqTurn *turn)
  * no seconds would be no time.
  */
 void
-pgq_trial_boot_expect(void)
+pgq_fallback_arm_for_next_start(void)
 {
-	PgqTurn		turn = {.number = pgq_trial_boot_last(), .seconds = INT_MAX};
-	ConfigVariable *before = pgq_config_list_pending_restart();
+	PgqRestartStep		step = {.step_id = pgq_fallback_last_step_id(), .timeout_s = INT_MAX};
+	ConfigVariable *saved_settings = pgq_config_list_pending_restart();
 
-	if (before != NULL)
-		(void) write_note(&turn, TRIAL_NEXT, before);
+	if (saved_settings != NULL)
+		(void) write_fallback_file(&step, FALLBACK_ARMED, saved_settings);
 }
 
 bool
-pgq_trial_boot_stay(const PgqTurn *turn)
+pgq_fallback_record_step_skipped(const PgqRestartStep *step)
 {
-	PgqTurn		next = {.number = turn->number, .seconds = INT_MAX};
-	ConfigVariable *before = pgq_config_list_pending_restart();
+	PgqRestartStep		next = {.step_id = step->step_id, .timeout_s = INT_MAX};
+	ConfigVariable *saved_settings = pgq_config_list_pending_restart();
 
-	return write_note(&next, before != NULL ? TRIAL_NEXT : TRIAL_OVER, before);
+	return write_fallback_file(&next, saved_settings != NULL ? FALLBACK_ARMED : FALLBACK_NONE, saved_settings);
 }
 
 void
-pgq_trial_boot_init(void)
+pgq_fallback_init(void)
 {
-	Note		note;
+	FallbackFile		saved;
 
-	if (!read_note(&note))
+	if (!read_fallback_file(&saved))
 		return;
-	if (note.trial == TRIAL_NEXT && write_note(&note.turn, TRIAL_NOW, note.before))
-		note.trial = TRIAL_NOW;
-	on_trial = note.trial == TRIAL_NOW;
-	for (const ConfigVariable *setting = note.before; setting != NULL; setting = setting->next)
-		tries_addresses |= strcmp(setting->name, "listen_addresses") == 0;
-	tries_addresses &= on_trial;
-	went_back = note.trial == TRIAL_FAILED;
-	seconds = note.turn.seconds;
-	smaller = on_trial && note.turn.smaller;
-	if (smaller)
+	if (saved.state == FALLBACK_ARMED && write_fallback_file(&saved.step, FALLBACK_TESTING, saved.saved_settings))
+		saved.state = FALLBACK_TESTING;
+	testing_settings = saved.state == FALLBACK_TESTING;
+	for (const ConfigVariable *setting = saved.saved_settings; setting != NULL; setting = setting->next)
+		testing_listen_addresses |= strcmp(setting->name, "listen_addresses") == 0;
+	testing_listen_addresses &= testing_settings;
+	settings_reverted = saved.state == FALLBACK_REVERTED;
+	health_timeout_s = saved.step.timeout_s;
+	lowering_limits = testing_settings && saved.step.lowers_limits;
+	if (lowering_limits)
 		SetConfigOption("hot_standby", "off", PGC_POSTMASTER, PGC_S_OVERRIDE);
 }
 
 uint64
-pgq_trial_boot_mark(uint64 life)
+pgq_fallback_tag_boot_nonce(uint64 nonce)
 {
-	return went_back ? (life & ~UINT64CONST(0xFFFF)) | UINT64CONST(0xBACC) : life;
+	return settings_reverted ? (nonce & ~UINT64CONST(0xFFFF)) | UINT64CONST(0xBACC) : nonce;
 }
 
 bool
-pgq_trial_boot_tries_addresses(void)
+pgq_fallback_covers_listen_addresses(void)
 {
-	return tries_addresses;
+	return testing_listen_addresses;
 }
 
 bool
-pgq_trial_boot_is_smaller(void)
+pgq_fallback_is_lowering_limits(void)
 {
-	return smaller;
+	return lowering_limits;
 }
 
-typedef struct Exchange
+typedef struct SettingsSwap
 {
-	const ConfigVariable *wanted;
-	ConfigVariable *found;		/* what stood there for the same settings */
-} Exchange;
+	const ConfigVariable *new_values;
+	ConfigVariable *old_values;		/* what stood there for the same settings */
+} SettingsSwap;
 
 static void
-exchange(void *argument)
+swap_auto_conf_settings(void *argument)
 {
-	Exchange   *lines = argument;
+	SettingsSwap   *lines = argument;
 	const ConfigVariable *file = pgq_config_read_auto_file();
 
-	for (const ConfigVariable *line = lines->wanted; line != NULL; line = line->next)
-		lines->found = pgq_config_prepend(line->name, pgq_config_find_value(file, line->name),
-										   lines->found);
-	pgq_config_update_auto_file(lines->wanted);
+	for (const ConfigVariable *line = lines->new_values; line != NULL; line = line->next)
+		lines->old_values = pgq_config_prepend(line->name, pgq_config_find_value(file, line->name),
+										   lines->old_values);
+	pgq_config_update_auto_file(lines->new_values);
 }
 
 /*
@@ -223,136 +223,136 @@ exchange(void *argument)
  * in a postmaster that ends cannot be caught, and ends it as well.
  */
 static bool
-go_back(const char *why)
+revert_settings(const char *reason)
 {
-	Note		note;
-	Exchange	lines = {0};
+	FallbackFile		saved;
+	SettingsSwap	lines = {0};
 	const ErrorData *error;
 	StringInfoData names;
 
-	if (!read_note(&note) || note.trial != TRIAL_NOW || note.before == NULL)
+	if (!read_fallback_file(&saved) || saved.state != FALLBACK_TESTING || saved.saved_settings == NULL)
 		return false;
-	lines.wanted = note.before;
-	error = pgq_try_catch(exchange, &lines);
+	lines.new_values = saved.saved_settings;
+	error = pgq_try_catch(swap_auto_conf_settings, &lines);
 	if (error != NULL)
 		ereport(WARNING,
 				(errmsg("quorum: this server cannot go back to its settings from before the restart"),
 				 errdetail("%s.", error->message)));
-	if (error != NULL || !write_note(&note.turn, TRIAL_FAILED, lines.found))
+	if (error != NULL || !write_fallback_file(&saved.step, FALLBACK_REVERTED, lines.old_values))
 		return false;
 	initStringInfo(&names);
-	for (const ConfigVariable *setting = note.before; setting != NULL; setting = setting->next)
+	for (const ConfigVariable *setting = saved.saved_settings; setting != NULL; setting = setting->next)
 		appendStringInfo(&names, "%s%s = %s", names.len > 0 ? ", " : "", setting->name,
 						 setting->value != NULL ? setting->value : "not set here");
 	ereport(WARNING,
 			(errmsg("quorum: this server goes back to its settings from before the restart"),
-			 errdetail("%s: %s.", why, names.data),
+			 errdetail("%s: %s.", reason, names.data),
 			 errhint("\"pg_quorum settings -D %s\" shows where members differ.", DataDir)));
 	return true;
 }
 
 /* The next start tries them once more: nothing was wrong with them. */
 static void
-take_new_again(void)
+reapply_new_settings(void)
 {
-	Note		note;
-	Exchange	lines = {0};
+	FallbackFile		saved;
+	SettingsSwap	lines = {0};
 
-	if (!read_note(&note) || note.trial != TRIAL_FAILED || note.before == NULL)
+	if (!read_fallback_file(&saved) || saved.state != FALLBACK_REVERTED || saved.saved_settings == NULL)
 		return;
-	lines.wanted = note.before;
-	note.turn.smaller = false;
-	note.turn.seconds = INT_MAX;
-	if (pgq_try_catch(exchange, &lines) == NULL && write_note(&note.turn, TRIAL_NEXT, lines.found))
+	lines.new_values = saved.saved_settings;
+	saved.step.lowers_limits = false;
+	saved.step.timeout_s = INT_MAX;
+	if (pgq_try_catch(swap_auto_conf_settings, &lines) == NULL && write_fallback_file(&saved.step, FALLBACK_ARMED, lines.old_values))
 		ereport(WARNING,
 				(errmsg("quorum: this server keeps its new settings, as it does not start with the old ones either")));
 }
 
 bool
-pgq_trial_boot_failed(void)
+pgq_fallback_on_startup_failure(void)
 {
-	if (went_back)
-		take_new_again();
-	if (!on_trial)
+	if (settings_reverted)
+		reapply_new_settings();
+	if (!testing_settings)
 		return false;
-	on_trial = false;
-	return go_back("It did not start with the new ones");
+	testing_settings = false;
+	return revert_settings("It did not start with the new ones");
 }
 
 /* H242.  A server that is not healthy is still more than one that does not start. */
 static bool
-could_go_back(void)
+can_start_with_old_settings(void)
 {
-	static char said[QUORUM_REASON_SIZE] = "";
+	static char last_problem[QUORUM_REASON_SIZE] = "";
 	char		problem[QUORUM_REASON_SIZE];
-	Note		note;
+	FallbackFile		saved;
 
-	if (!read_note(&note) || (pgq_start_possible_with(note.before, problem) &&
-							  pgq_installed_usable(problem)))
+	if (!read_fallback_file(&saved) || (pgq_preflight_check_config(saved.saved_settings, problem) &&
+							  pgq_preflight_check_binary(problem)))
 		return true;
-	if (strcmp(problem, said) != 0)
+	if (strcmp(problem, last_problem) != 0)
 		ereport(WARNING,
 				(errmsg("quorum: this server is not healthy after a planned restart, and cannot go back to its old settings"),
 				 errdetail("It could not start with them: %s.", problem),
 				 errhint("Correct that: the server then restarts automatically.")));
-	strlcpy(said, problem, sizeof(said));
+	strlcpy(last_problem, problem, sizeof(last_problem));
 	return false;
 }
 
 /* An ALTER SYSTEM that is under way is waited for until the next step. */
 static void
-go_back_while_running(void)
+revert_settings_and_restart(void)
 {
 	MemoryContext caller = CurrentMemoryContext;
 	MemoryContext scratch = AllocSetContextCreate(caller, "settings before a restart",
 												  ALLOCSET_DEFAULT_SIZES);
-	bool		back = false;
+	bool		reverted = false;
 
 	MemoryContextSwitchTo(scratch);
-	if (could_go_back() && LWLockConditionalAcquire(AutoFileLock, LW_EXCLUSIVE))
+	if (can_start_with_old_settings() && LWLockConditionalAcquire(AutoFileLock, LW_EXCLUSIVE))
 	{
-		on_trial = false;
-		back = go_back("It was not healthy in time with the new ones");
+		testing_settings = false;
+		reverted = revert_settings("It was not healthy in time with the new ones");
 		LWLockRelease(AutoFileLock);
 	}
 	MemoryContextSwitchTo(caller);
 	MemoryContextDelete(scratch);
-	if (back)
+	if (reverted)
 		pgq_request_restart(PGQ_RESTART_FAST, "it was not healthy in time after a planned restart");
 }
 
 /* Replay of what is here takes as long as it takes, whatever the settings are. */
 static bool
-replay_gets_on(void)
+has_replay_advanced(void)
 {
-	static XLogRecPtr before = InvalidXLogRecPtr;
-	XLogRecPtr	now = RecoveryInProgress() ? GetXLogReplayRecPtr(NULL) : before;
-	bool		more = now > before;
+	static XLogRecPtr previous_lsn = InvalidXLogRecPtr;
+	XLogRecPtr	now = RecoveryInProgress() ? GetXLogReplayRecPtr(NULL) : previous_lsn;
+	bool		more = now > previous_lsn;
 
-	before = now;
+	previous_lsn = now;
 	return more;
 }
 
 void
-pgq_trial_boot_step(bool healthy, bool has_leader)
+pgq_fallback_tick(bool healthy, bool has_leader)
 {
 	static int	waited = 0;
 	static bool begun = false;
-	Note		note;
+	FallbackFile		saved;
 
 	/* it runs with the old settings, so the new ones were the reason */
-	if (went_back && !begun && read_note(&note) && note.trial == TRIAL_FAILED)
-		(void) pgq_trial_boot_note(&note.turn);
+	if (settings_reverted && !begun && read_fallback_file(&saved) && saved.state == FALLBACK_REVERTED)
+		(void) pgq_fallback_record_step_done(&saved.step);
 	begun = true;
-	if (!on_trial)
+	if (!testing_settings)
 		return;
 	if (healthy)
 	{
-		on_trial = false;
-		if (read_note(&note) && note.trial == TRIAL_NOW)
-			(void) pgq_trial_boot_note(&note.turn);
+		testing_settings = false;
+		if (read_fallback_file(&saved) && saved.state == FALLBACK_TESTING)
+			(void) pgq_fallback_record_step_done(&saved.step);
 	}
-	else if (!replay_gets_on() && has_leader && seconds > 0 && seconds < INT_MAX &&
-			 ++waited > seconds)
-		go_back_while_running();
+	else if (!has_replay_advanced() && has_leader && health_timeout_s > 0 && health_timeout_s < INT_MAX &&
+			 ++waited > health_timeout_s)
+		revert_settings_and_restart();
 }

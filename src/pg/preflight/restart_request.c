@@ -21,17 +21,17 @@
 #include "base/shmem.h"
 #include "preflight.h"
 
-#define AWAIT_LOOK_US	100000L
+#define POLL_US	100000L
 /* Without a reload: a package may just have been replaced. */
-#define AWAIT_AGAIN_US	(10 * UINT64CONST(1000000))
+#define RECHECK_INTERVAL_US	(10 * UINT64CONST(1000000))
 
 /* The worker has to end for it, and does when it has told what led to it (worker/engine.c). */
-static bool anew = false;
+static bool crash_restart_pending = false;
 
 bool
-pgq_begins_anew(void)
+pgq_crash_restart_is_pending(void)
 {
-	return anew;
+	return crash_restart_pending;
 }
 
 /*
@@ -39,11 +39,11 @@ pgq_begins_anew(void)
  * with the settings that the postmaster has.
  */
 static void
-begin_anew(const char *why, const char *problem)
+force_crash_restart(const char *reason, const char *problem)
 {
-	anew = true;
+	crash_restart_pending = true;
 	ereport(LOG,
-			(errmsg("quorum: restarting as a standby: %s", why),
+			(errmsg("quorum: restarting as a standby: %s", reason),
 			 errdetail("This server could not start again, and continues as it is: %s.", problem),
 			 errhint("Correct that, and reload, before this server is restarted.")));
 	if (MyProcPid != pgq_shared->worker_pid)
@@ -55,28 +55,28 @@ begin_anew(const char *why, const char *problem)
  * commits count on this member.
  */
 void
-pgq_await_start(const char *why)
+pgq_wait_until_restart_possible(const char *reason)
 {
 	char		problem[QUORUM_REASON_SIZE];
-	char		said[QUORUM_REASON_SIZE] = "";
+	char		last_problem[QUORUM_REASON_SIZE] = "";
 
-	while (!pgq_start_possible(problem))
+	while (!pgq_preflight_can_start(problem))
 	{
 		TimestampTz loaded = PgReloadTime;
-		uint64		look_at = pgq_now_mono() + AWAIT_AGAIN_US;
+		uint64		recheck_at = pgq_now_mono() + RECHECK_INTERVAL_US;
 
 		pg_atomic_write_u32(&pgq_shared->replay_awaits_restart, 1);
 		pgq_shmem_set_notice(problem);
-		if (strcmp(problem, said) != 0)
+		if (strcmp(problem, last_problem) != 0)
 			ereport(WARNING,
-					(errmsg("quorum: this server replays no WAL until it can restart: %s", why),
+					(errmsg("quorum: this server replays no WAL until it can restart: %s", reason),
 					 errdetail("It could not start again: %s.", problem),
 					 errhint("Correct the cause: the server then restarts automatically.")));
-		strlcpy(said, problem, sizeof(said));
-		while (PgReloadTime == loaded && pgq_now_mono() < look_at)
+		strlcpy(last_problem, problem, sizeof(last_problem));
+		while (PgReloadTime == loaded && pgq_now_mono() < recheck_at)
 		{
 			ProcessStartupProcInterrupts();
-			pg_usleep(AWAIT_LOOK_US);
+			pg_usleep(POLL_US);
 		}
 	}
 }
@@ -86,7 +86,7 @@ pgq_await_start(const char *why)
  * so that the postmaster can tell ours from an operator's (restart.c).
  */
 void
-pgq_request_restart(PgqRestartMode mode, const char *why)
+pgq_request_restart(PgqRestartMode mode, const char *reason)
 {
 	uint32		wanted = (uint32) mode;
 	uint32		current;
@@ -94,16 +94,16 @@ pgq_request_restart(PgqRestartMode mode, const char *why)
 	bool		first;
 	char		problem[QUORUM_REASON_SIZE];
 
-	if (pgq_shared == NULL || mode == PGQ_RESTART_NONE || anew || !PostmasterIsAlive())
+	if (pgq_shared == NULL || mode == PGQ_RESTART_NONE || crash_restart_pending || !PostmasterIsAlive())
 		return;
 	current = pg_atomic_read_u32(&pgq_shared->restart_mode);
 
 	first = current == PGQ_RESTART_NONE && mode == PGQ_RESTART_IMMEDIATE && !stops;
 	if (first && AmStartupProcess())
-		pgq_await_start(why);
-	else if (first && !pgq_start_possible(problem))
+		pgq_wait_until_restart_possible(reason);
+	else if (first && !pgq_preflight_can_start(problem))
 	{
-		begin_anew(why, problem);
+		force_crash_restart(reason, problem);
 		return;
 	}
 	do
@@ -114,16 +114,16 @@ pgq_request_restart(PgqRestartMode mode, const char *why)
 
 	/* what an operator has asked for is the stronger wish (restart.c) */
 	ereport(LOG,
-			(stops ? errmsg("quorum: stopping: %s", why) :
-			 errmsg("quorum: restarting in place as a standby: %s", why)));
+			(stops ? errmsg("quorum: stopping: %s", reason) :
+			 errmsg("quorum: restarting in place as a standby: %s", reason)));
 	pg_atomic_fetch_add_u32(&pgq_shared->restart_signals, 1);
 	if (kill(PostmasterPid, mode == PGQ_RESTART_IMMEDIATE ? SIGQUIT : SIGINT) != 0)
 		ereport(LOG, (errmsg("could not send a signal to the postmaster: %m")));
 }
 
 void
-pgq_request_forget_above(TimeLineID keep, const char *why)
+pgq_request_restart_discard_timelines(TimeLineID last_kept_tli, const char *reason)
 {
-	pg_atomic_write_u64(&pgq_shared->discard_above_tli, keep);
-	pgq_request_restart(PGQ_RESTART_IMMEDIATE, why);
+	pg_atomic_write_u64(&pgq_shared->discard_above_tli, last_kept_tli);
+	pgq_request_restart(PGQ_RESTART_IMMEDIATE, reason);
 }

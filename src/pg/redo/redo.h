@@ -12,27 +12,27 @@
 /* ---- redo_dbcopy_rewind.c ---------------------------------------------------- */
 
 /* The record copies a database that is here already: it is not to be replayed. */
-extern bool pgq_copied_twice_stays(XLogReaderState *record);
+extern bool pgq_redo_dbcopy_should_skip(XLogReaderState *record);
 
 /*
  * Right before a rewind, with whole data in place.  source_end: where the log of the source ended
  * when it was asked last.
  */
-extern void pgq_copied_twice_begin(XLogRecPtr source_end);
+extern void pgq_redo_dbcopy_prepare_for_rewind(XLogRecPtr source_end);
 
 /* ---- redo_dbcopy.c ------------------------------------------------------- */
 
 /* Notes a copy; waits at the checkpoint that comes next. */
-extern void pgq_file_copy_after_database(XLogReaderState *record);
-extern void pgq_file_copy_after_xlog(XLogReaderState *record);
+extern void pgq_redo_dbcopy_remember_lsn(XLogReaderState *record);
+extern void pgq_redo_dbcopy_force_restartpoint(XLogReaderState *record);
 
 /* ---- redo_dropdb.c ---------------------------------------------------- */
 
-extern void pgq_synced_slots_before(XLogReaderState *record);
+extern void pgq_redo_dropdb_release_synced_slots(XLogReaderState *record);
 
 /* ---- redo_tablespace.c ------------------------------------------------------ */
 
-extern void pgq_tablespace_before(XLogReaderState *record);
-extern void pgq_tablespace_after(XLogReaderState *record);
+extern void pgq_redo_tablespace_prepare_location(XLogReaderState *record);
+extern void pgq_redo_tablespace_remove_stale_link(XLogReaderState *record);
 
 #endif							/* PGQ_REDO_H */

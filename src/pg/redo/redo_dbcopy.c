@@ -32,56 +32,56 @@
 #include "redo.h"
 #include "wal/controlfile.h"
 
-#define LOOK_MS		10
-#define ASK_AGAIN_US	UINT64CONST(1000000)	/* one that failed is not tried again by itself */
+#define POLL_MS		10
+#define REQUEST_RETRY_US	UINT64CONST(1000000)	/* one that failed is not tried again by itself */
 
-static XLogRecPtr copied = InvalidXLogRecPtr;	/* the last copy ends here; no checkpoint since */
+static XLogRecPtr last_copy_end_lsn = InvalidXLogRecPtr;	/* the last copy ends here; no checkpoint since */
 
 static void wait_for_restartpoint(XLogRecPtr redo);
 
 void
-pgq_file_copy_after_database(XLogReaderState *record)
+pgq_redo_dbcopy_remember_lsn(XLogReaderState *record)
 {
 	if (StandbyMode &&
 		(XLogRecGetInfo(record) & ~XLR_INFO_MASK) == XLOG_DBASE_CREATE_FILE_COPY)
-		copied = record->EndRecPtr;
+		last_copy_end_lsn = record->EndRecPtr;
 }
 
 /* One that had begun before the copy does not count. */
 void
-pgq_file_copy_after_xlog(XLogReaderState *record)
+pgq_redo_dbcopy_force_restartpoint(XLogReaderState *record)
 {
 	uint8		info = XLogRecGetInfo(record) & ~XLR_INFO_MASK;
 	CheckPoint	checkpoint;
 
-	if (XLogRecPtrIsInvalid(copied) ||
+	if (XLogRecPtrIsInvalid(last_copy_end_lsn) ||
 		(info != XLOG_CHECKPOINT_ONLINE && info != XLOG_CHECKPOINT_SHUTDOWN))
 		return;
 	memcpy(&checkpoint, XLogRecGetData(record), sizeof(checkpoint));
 
 	/* with pages missing, which only data have that are not consistent, there can be none */
-	if (checkpoint.redo < copied || XLogHaveInvalidPages())
+	if (checkpoint.redo < last_copy_end_lsn || XLogHaveInvalidPages())
 		return;
 	wait_for_restartpoint(checkpoint.redo);
-	copied = InvalidXLogRecPtr;
+	last_copy_end_lsn = InvalidXLogRecPtr;
 }
 
 static void
 wait_for_restartpoint(XLogRecPtr redo)
 {
-	uint64		asked = 0;
+	uint64		requested_at = 0;
 	ControlFileData control;
 
 	while (!pgq_control_read(DataDir, &control) || control.checkPointCopy.redo < redo)
 	{
 		uint64		now = pgq_now_mono();
 
-		if (asked == 0 || now - asked > ASK_AGAIN_US)
+		if (requested_at == 0 || now - requested_at > REQUEST_RETRY_US)
 		{
 			RequestCheckpoint(CHECKPOINT_FAST | CHECKPOINT_FORCE);
-			asked = now;
+			requested_at = now;
 		}
-		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, LOOK_MS,
+		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, POLL_MS,
 						 PG_WAIT_EXTENSION);
 		ResetLatch(MyLatch);
 		ProcessStartupProcInterrupts();

@@ -37,28 +37,28 @@
 #include "wal/controlfile.h"
 
 /* Of a rewind in this life of the server: what was here before, one path a line, and since when. */
-static StringInfoData before;
-static XLogRecPtr begun = InvalidXLogRecPtr;
+static StringInfoData databases_before_rewind;
+static XLogRecPtr rewind_source_end_lsn = InvalidXLogRecPtr;
 
-static List *made_up = NIL;		/* databases copied from a source that was gone: there is nothing */
+static List *empty_copies = NIL;		/* databases copied from a source that was gone: there is nothing */
 
-static bool stays(XLogReaderState *record);
-static bool is_backup(void);
-static void note_made_up(Oid database, bool now);
-static bool came_whole(const char *path, XLogRecPtr copied);
-static void note_databases(const char *directory);
+static bool can_keep_existing_copy(XLogReaderState *record);
+static bool is_recovering_from_backup(void);
+static void set_empty_copy_flag(Oid database, bool is_empty);
+static bool was_fully_copied_by_rewind(const char *path, XLogRecPtr copy_end_lsn);
+static void record_database_paths(const char *directory);
 
 void
-pgq_copied_twice_begin(XLogRecPtr source_end)
+pgq_redo_dbcopy_prepare_for_rewind(XLogRecPtr source_end)
 {
 	DIR		   *tablespaces = opendir(PGQ_TABLESPACES);
 	struct dirent *entry;
 
-	if (before.data == NULL)
-		initStringInfo(&before);
-	resetStringInfo(&before);
-	appendStringInfoChar(&before, '\n');
-	note_databases("base");
+	if (databases_before_rewind.data == NULL)
+		initStringInfo(&databases_before_rewind);
+	resetStringInfo(&databases_before_rewind);
+	appendStringInfoChar(&databases_before_rewind, '\n');
+	record_database_paths("base");
 	while (tablespaces != NULL && (entry = readdir(tablespaces)) != NULL)
 	{
 		char		path[MAXPGPATH];
@@ -67,53 +67,53 @@ pgq_copied_twice_begin(XLogRecPtr source_end)
 			continue;
 		snprintf(path, sizeof(path), PGQ_TABLESPACES "/%s/" TABLESPACE_VERSION_DIRECTORY,
 				 entry->d_name);
-		note_databases(path);
+		record_database_paths(path);
 	}
 	if (tablespaces != NULL)
 		closedir(tablespaces);
-	begun = source_end;
+	rewind_source_end_lsn = source_end;
 }
 
 static void
-note_databases(const char *directory)
+record_database_paths(const char *directory)
 {
 	DIR		   *databases = opendir(directory);
 	struct dirent *entry;
 
 	while (databases != NULL && (entry = readdir(databases)) != NULL)
-		appendStringInfo(&before, "%s/%s\n", directory, entry->d_name);
+		appendStringInfo(&databases_before_rewind, "%s/%s\n", directory, entry->d_name);
 	if (databases != NULL)
 		closedir(databases);
 }
 
 bool
-pgq_copied_twice_stays(XLogReaderState *record)
+pgq_redo_dbcopy_should_skip(XLogReaderState *record)
 {
 	return !reachedConsistency &&
 		(XLogRecGetInfo(record) & ~XLR_INFO_MASK) == XLOG_DBASE_CREATE_FILE_COPY &&
-		stays(record);
+		can_keep_existing_copy(record);
 }
 
 /* After a crash alone the copy is whole: else its source would not have been removed. */
 static bool
-stays(XLogReaderState *record)
+can_keep_existing_copy(XLogReaderState *record)
 {
 	const xl_dbase_create_file_copy_rec *copy =
 		(const xl_dbase_create_file_copy_rec *) XLogRecGetData(record);
 	char	   *path = GetDatabasePath(copy->db_id, copy->tablespace_id);
 	char	   *source = GetDatabasePath(copy->src_db_id, copy->src_tablespace_id);
-	bool		here = access(path, F_OK) == 0;
-	bool		gone = access(source, F_OK) != 0 || list_member_oid(made_up, copy->src_db_id);
+	bool		target_exists = access(path, F_OK) == 0;
+	bool		source_gone = access(source, F_OK) != 0 || list_member_oid(empty_copies, copy->src_db_id);
 	bool		placed;
 	bool		rewound;
 	PgqJournal	journal;
 
-	note_made_up(copy->db_id, gone && !here);
+	set_empty_copy_flag(copy->db_id, source_gone && !target_exists);
 	placed = pgq_journal_read(&journal) && journal.phase == PGQ_REJOIN_PLACED;
 	rewound = placed && !journal.cloned;
-	if (!here || (!gone && !rewound))
+	if (!target_exists || (!source_gone && !rewound))
 		return false;
-	if (rewound ? !came_whole(path, record->EndRecPtr) : StandbyMode && is_backup())
+	if (rewound ? !was_fully_copied_by_rewind(path, record->EndRecPtr) : StandbyMode && is_recovering_from_backup())
 		ereport(FATAL,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("database %u was moved or copied by files since", copy->db_id),
@@ -125,7 +125,7 @@ stays(XLogReaderState *record)
 }
 
 static bool
-is_backup(void)
+is_recovering_from_backup(void)
 {
 	ControlFileData control;
 
@@ -134,22 +134,22 @@ is_backup(void)
 }
 
 static void
-note_made_up(Oid database, bool now)
+set_empty_copy_flag(Oid database, bool is_empty)
 {
 	MemoryContext context = MemoryContextSwitchTo(TopMemoryContext);
 
-	made_up = list_delete_oid(made_up, database);
-	if (now)
-		made_up = lappend_oid(made_up, database);
+	empty_copies = list_delete_oid(empty_copies, database);
+	if (is_empty)
+		empty_copies = lappend_oid(empty_copies, database);
 	MemoryContextSwitchTo(context);
 }
 
 /* Of what was here before, a rewind brings only pages that this node had changed. */
 static bool
-came_whole(const char *path, XLogRecPtr copied)
+was_fully_copied_by_rewind(const char *path, XLogRecPtr copy_end_lsn)
 {
 	char		line[MAXPGPATH];
 
 	snprintf(line, sizeof(line), "\n%s\n", path);
-	return copied <= begun && strstr(before.data, line) == NULL;
+	return copy_end_lsn <= rewind_source_end_lsn && strstr(databases_before_rewind.data, line) == NULL;
 }

@@ -28,12 +28,12 @@
 #include "base/shmem.h"
 #include "redo.h"
 
-#define END_US	UINT64CONST(10000000)	/* who takes longer is stopped by a debugger */
-#define LOOK_US 1000
+#define TERMINATE_TIMEOUT_US	UINT64CONST(10000000)	/* who takes longer is stopped by a debugger */
+#define POLL_US 1000
 
 /* 0 = nobody has one. */
 static pid_t
-find_owner(Oid database)
+find_synced_slot_owner(Oid database)
 {
 	pid_t		owner = 0;
 
@@ -51,7 +51,7 @@ find_owner(Oid database)
 
 /* As PostgreSQL does it.  Were it done behind the loop, another copy could begin meanwhile. */
 static void
-end_sessions(Oid database)
+terminate_database_sessions(Oid database)
 {
 	if (!InHotStandby)
 		return;
@@ -61,23 +61,23 @@ end_sessions(Oid database)
 }
 
 void
-pgq_synced_slots_before(XLogReaderState *record)
+pgq_redo_dropdb_release_synced_slots(XLogReaderState *record)
 {
-	uint64		until = pgq_now_mono() + END_US;
-	pid_t		told = 0;
+	uint64		until = pgq_now_mono() + TERMINATE_TIMEOUT_US;
+	pid_t		signaled_pid = 0;
 	pid_t		owner;
 	Oid			database;
 
 	if ((XLogRecGetInfo(record) & ~XLR_INFO_MASK) != XLOG_DBASE_DROP)
 		return;
 	database = ((const xl_dbase_drop_rec *) XLogRecGetData(record))->db_id;
-	end_sessions(database);
-	while ((owner = find_owner(database)) != 0 && pgq_now_mono() < until)
+	terminate_database_sessions(database);
+	while ((owner = find_synced_slot_owner(database)) != 0 && pgq_now_mono() < until)
 	{
-		if (owner != told)
+		if (owner != signaled_pid)
 			(void) kill(owner, SIGTERM);
-		told = owner;
-		pg_usleep(LOOK_US);
+		signaled_pid = owner;
+		pg_usleep(POLL_US);
 		ProcessStartupProcInterrupts();
 	}
 }

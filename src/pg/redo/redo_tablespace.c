@@ -34,42 +34,42 @@
 #include "redo.h"
 
 #define TABLESPACES "pg_tblspc"
-#define OWN_PLACES	"tablespaces"	/* in the data directory of a copy */
+#define RELOCATED_TABLESPACES_DIR	"tablespaces"	/* in the data directory of a copy */
 
-static void make_directory(const char *location);
-static void keep_apart(xl_tblspc_create_rec *create);
-static void remove_left_link(Oid tablespace);
-static bool is_shared(const char *name, const char *location);
-static bool read_link(const char *name, char *location);
+static void create_location_if_missing(const char *location);
+static void relocate_tablespace_of_copy(xl_tblspc_create_rec *create);
+static void remove_duplicate_link(Oid tablespace);
+static bool is_location_shared(const char *name, const char *location);
+static bool read_tablespace_link(const char *name, char *location);
 
 static uint8
-kind_of(XLogReaderState *record)
+record_info(XLogReaderState *record)
 {
 	return XLogRecGetInfo(record) & ~XLR_INFO_MASK;
 }
 
 void
-pgq_tablespace_before(XLogReaderState *record)
+pgq_redo_tablespace_prepare_location(XLogReaderState *record)
 {
 	xl_tblspc_create_rec *create = (xl_tblspc_create_rec *) XLogRecGetData(record);
 
-	if (kind_of(record) != XLOG_TBLSPC_CREATE || create->ts_path[0] == '\0')
+	if (record_info(record) != XLOG_TBLSPC_CREATE || create->ts_path[0] == '\0')
 		return;					/* one within the data directory has no location */
 	if (!pgq_is_member())
-		keep_apart(create);
-	make_directory(create->ts_path);
+		relocate_tablespace_of_copy(create);
+	create_location_if_missing(create->ts_path);
 }
 
 void
-pgq_tablespace_after(XLogReaderState *record)
+pgq_redo_tablespace_remove_stale_link(XLogReaderState *record)
 {
-	if (pgq_is_member() && kind_of(record) == XLOG_TBLSPC_DROP)
-		remove_left_link(((xl_tblspc_drop_rec *) XLogRecGetData(record))->ts_id);
+	if (pgq_is_member() && record_info(record) == XLOG_TBLSPC_DROP)
+		remove_duplicate_link(((xl_tblspc_drop_rec *) XLogRecGetData(record))->ts_id);
 }
 
 /* Where that fails the server ends, and says what to do. */
 static void
-make_directory(const char *location)
+create_location_if_missing(const char *location)
 {
 	struct stat status;
 	char		path[MAXPGPATH];
@@ -91,40 +91,40 @@ make_directory(const char *location)
  * files of another tablespace.
  */
 static void
-keep_apart(xl_tblspc_create_rec *create)
+relocate_tablespace_of_copy(xl_tblspc_create_rec *create)
 {
 	char	   *link = psprintf(TABLESPACES "/%u", create->ts_id);
-	char	   *taken = psprintf("%s/" TABLESPACE_VERSION_DIRECTORY, create->ts_path);
-	char	   *own = psprintf("%s/" OWN_PLACES "/%u", DataDir, create->ts_id);
+	char	   *version_dir = psprintf("%s/" TABLESPACE_VERSION_DIRECTORY, create->ts_path);
+	char	   *relocated = psprintf("%s/" RELOCATED_TABLESPACES_DIR "/%u", DataDir, create->ts_id);
 	char		path[MAXPGPATH];
 
 	if (access(link, F_OK) != 0)
 	{
 		if (!ArchiveRecoveryRequested ||
-			(!pgq_shared->is_undo_copy && access(taken, F_OK) != 0))
+			(!pgq_shared->is_undo_copy && access(version_dir, F_OK) != 0))
 			return;
-		strlcpy(path, own, sizeof(path));
+		strlcpy(path, relocated, sizeof(path));
 		(void) unlink(link);
-		if (pg_mkdir_p(path, pg_dir_create_mode) != 0 || symlink(own, link) != 0)
+		if (pg_mkdir_p(path, pg_dir_create_mode) != 0 || symlink(relocated, link) != 0)
 			ereport(FATAL,
 					(errcode_for_file_access(),
-					 errmsg("could not make directory \"%s\" for a tablespace: %m", own)));
+					 errmsg("could not make directory \"%s\" for a tablespace: %m", relocated)));
 		ereport(WARNING,
-				(errmsg("quorum: this copy has tablespace %u in \"%s\"", create->ts_id, own),
+				(errmsg("quorum: this copy has tablespace %u in \"%s\"", create->ts_id, relocated),
 				 errdetail("\"%s\" is for the server that was backed up.", create->ts_path)));
 	}
 	create->ts_path[0] = '\0';
 }
 
 static void
-remove_left_link(Oid tablespace)
+remove_duplicate_link(Oid tablespace)
 {
 	char		name[16];
 	char		link[MAXPGPATH];
 	char		location[MAXPGPATH];
 
 	snprintf(name, sizeof(name), "%u", tablespace);
-	if (!read_link(name, location) || !is_shared(name, location))
+	if (!read_tablespace_link(name, location) || !is_location_shared(name, location))
 		return;
 	snprintf(link, sizeof(link), TABLESPACES "/%s", name);
 	if (unlink(link) == 0)
@@ -135,7 +135,7 @@ remove_left_link(Oid tablespace)
 
 /* Does the link of another tablespace lead there, too? */
 static bool
-is_shared(const char *name, const char *location)
+is_location_shared(const char *name, const char *location)
 {
 	DIR		   *links = opendir(TABLESPACES);
 	struct dirent *entry;
@@ -143,7 +143,7 @@ is_shared(const char *name, const char *location)
 	bool		shared = false;
 
 	while (links != NULL && !shared && (entry = readdir(links)) != NULL)
-		shared = strcmp(entry->d_name, name) != 0 && read_link(entry->d_name, other) &&
+		shared = strcmp(entry->d_name, name) != 0 && read_tablespace_link(entry->d_name, other) &&
 			strcmp(other, location) == 0;
 	if (links != NULL)
 		closedir(links);
@@ -151,7 +151,7 @@ is_shared(const char *name, const char *location)
 }
 
 static bool
-read_link(const char *name, char *location)
+read_tablespace_link(const char *name, char *location)
 {
 	char		link[MAXPGPATH];
 	ssize_t		length;

@@ -46,7 +46,7 @@ typedef struct Told
 static bool has_other_data(const QuorumHardState *hard);
 static bool find_leader(PgqJournal *journal, const QuorumHardState *hard, QuorumTerm oldest,
 						PgqLinks *tablespaces, char *why);
-static bool clear_copy(const PgqLinked *linked);
+static bool clear_copy(const PgqCloneLinks *linked);
 static bool copy(const PgqJournal *journal, QuorumNodeId self, const char **arguments, int count,
 				 bool *no_space, char *why);
 static bool set_modes(void);
@@ -89,8 +89,8 @@ pgq_clone_see_members(PgqJournal *journal, QuorumHardState *hard)
 bool
 pgq_clone_find_source(PgqJournal *journal, QuorumHardState *hard, char *why)
 {
-	bool		alone = pgq_journal_written_alone(journal);
-	bool		can_start = pgq_journal_can_start(journal);
+	bool		alone = pgq_journal_has_unelected_writes(journal);
+	bool		can_start = pgq_journal_can_start_without_clone(journal);
 	uint64		begun = pgq_now_mono();
 	uint64		said = 0;
 
@@ -195,7 +195,7 @@ set_old_aside(void)
 }
 
 bool
-pgq_clone_undo(const PgqLinked *linked)
+pgq_clone_undo(const PgqCloneLinks *linked)
 {
 	if (pgq_file_exists(PGQ_DAMAGED_DATA) && !pgq_parking_in_place() &&
 		!(clear_copy(linked) && rename(PGQ_DAMAGED_DATA, PGQ_PARKED_DATA) == 0 &&
@@ -215,9 +215,9 @@ has_room(void)
 
 /* With what has been copied still there: "No space left" may be what the leader says of its own. */
 static bool
-is_full(const PgqLinked *linked)
+is_full(const PgqCloneLinks *linked)
 {
-	return Min(pgq_file_room(PGQ_REJOIN_DIR), pgq_linked_room(&linked->places)) <
+	return Min(pgq_file_room(PGQ_REJOIN_DIR), pgq_linked_room(&linked->target_dirs)) <
 		(int64) FULL_SEGMENTS * wal_segment_size;
 }
 
@@ -249,14 +249,14 @@ drop_old(PgqJournal *journal, char *why)
 /* ---- the copy ----------------------------------------------------------------- */
 
 bool
-pgq_clone(PgqJournal *journal, const QuorumHardState *hard, PgqLinked *linked, char *why)
+pgq_clone(PgqJournal *journal, const QuorumHardState *hard, PgqCloneLinks *linked, char *why)
 {
 	static const char *arguments[PGQ_LINKED_MAX + 16];
 	int			count = 0;
 	bool		no_room;
 
 	/* it may have lost its term since it was found */
-	if (!find_leader(journal, hard, journal->term, &linked->theirs, why))
+	if (!find_leader(journal, hard, journal->term, &linked->source_tablespaces, why))
 		return false;
 	strlcpy(why, "the data could not be moved aside", QUORUM_REASON_SIZE);
 	if ((pgq_parking_in_place() && !pgq_linked_remove_remnants()) || !pgq_parking_away() ||
@@ -279,9 +279,9 @@ pgq_clone(PgqJournal *journal, const QuorumHardState *hard, PgqLinked *linked, c
 }
 
 static bool
-clear_copy(const PgqLinked *linked)
+clear_copy(const PgqCloneLinks *linked)
 {
-	return pgq_linked_clear(&linked->theirs) && pgq_file_remove(PGQ_PARKED_DATA);
+	return pgq_linked_clear(&linked->source_tablespaces) && pgq_file_remove(PGQ_PARKED_DATA);
 }
 
 static bool

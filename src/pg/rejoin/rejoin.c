@@ -72,7 +72,7 @@ static bool wait_for_source(PgqJournal *journal, QuorumHardState *hard);
 static bool someone_else_leads(const PgqJournal *journal, const QuorumHardState *hard,
 							   char *why);
 static PgqRejoinPhase replace(PgqJournal *journal, QuorumHardState *hard);
-static void take_back(const PgqJournal *journal, const PgqLinked *linked);
+static void take_back(const PgqJournal *journal, const PgqCloneLinks *linked);
 static bool needs_no_clone(PgqJournal *journal);
 static PgqRejoinPhase do_without(PgqJournal *journal, PgqRejoinPhase phase, const char *why);
 static PgqRejoinPhase place(const PgqJournal *journal);
@@ -138,7 +138,7 @@ is_under_way(const PgqJournal *journal)
 static bool
 found_written_alone(PgqJournal *journal, QuorumHardState *hard)
 {
-	if (!pgq_journal_data_are_whole(journal) || !pgq_parking_in_place() ||
+	if (!pgq_journal_data_is_intact(journal) || !pgq_parking_in_place() ||
 		!pgq_written_alone(hard, journal))
 		return false;
 	hard->recovering = true;
@@ -228,7 +228,7 @@ begin_anew(void)
 static PgqRejoinPhase
 replace(PgqJournal *journal, QuorumHardState *hard)
 {
-	static PgqLinked linked;
+	static PgqCloneLinks linked;
 	char		why[QUORUM_REASON_SIZE];
 
 	take_back(journal, &linked);
@@ -241,11 +241,11 @@ replace(PgqJournal *journal, QuorumHardState *hard)
 			return do_without(journal, PGQ_REJOIN_HOPELESS, why);
 		if (!pgq_clone_find_source(journal, hard, why))
 		{
-			pgq_journal_unasked(journal);
+			pgq_journal_record_unreachable(journal);
 			break;
 		}
-		journal->unasked = 0;
-		if (pgq_journal_can_start(journal) && needs_no_clone(journal))
+		journal->unreachable_count = 0;
+		if (pgq_journal_can_start_without_clone(journal) && needs_no_clone(journal))
 			return give_up(journal, PGQ_REJOIN_FAILED, "the leader has the WAL that it needs");
 		if (pgq_clone(journal, hard, &linked, why))
 		{
@@ -256,7 +256,7 @@ replace(PgqJournal *journal, QuorumHardState *hard)
 				(errmsg("quorum: %s could not be cloned: %s", journal->source_name, why),
 				 errdetail("Failure %d of %d.", failures + 1, FAILURES_MAX)));
 		take_back(journal, &linked);
-		if (pgq_journal_can_start(journal))
+		if (pgq_journal_can_start_without_clone(journal))
 			break;
 		pgq_program_pause(Min(RETRY_MS << failures, RETRY_MAX_MS));
 	}
@@ -264,7 +264,7 @@ replace(PgqJournal *journal, QuorumHardState *hard)
 }
 
 static void
-take_back(const PgqJournal *journal, const PgqLinked *linked)
+take_back(const PgqJournal *journal, const PgqCloneLinks *linked)
 {
 	if (journal->phase == PGQ_REJOIN_WANTS_CLONE && !pgq_clone_undo(linked))
 		refuse_to_start("the data could not be moved back");
@@ -302,13 +302,13 @@ do_without(PgqJournal *journal, PgqRejoinPhase phase, const char *why)
 
 	strlcpy(reason, journal->reason, sizeof(reason));
 	snprintf(needs, sizeof(needs), "needs a clone: %s; %s", reason, why);
-	if (pgq_journal_written_alone(journal))
+	if (pgq_journal_has_unelected_writes(journal))
 		ereport(FATAL,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("quorum: this data directory cannot be started: %s", needs),
 				 errdetail(PGQ_WRITTEN_ALONE_DETAIL),
 				 errhint(PGQ_WRITTEN_ALONE_HINT)));
-	if (!pgq_journal_can_start(journal))
+	if (!pgq_journal_can_start_without_clone(journal))
 		refuse_to_start(needs);
 	return give_up(journal, phase, phase == PGQ_REJOIN_HOPELESS ? reason : why);
 }
@@ -332,16 +332,16 @@ examine(PgqJournal *journal)
 	else if (!pgq_source_leads(journal, &source_history, &tablespaces, &asked, why))
 	{
 		if (!asked)
-			pgq_journal_unasked(journal);
+			pgq_journal_record_unreachable(journal);
 	}
 	else if (!pgq_fork_point_find(journal, source_history.data, why) ||
 			 !pgq_linked_fits(&tablespaces, why))
 		phase = PGQ_REJOIN_HOPELESS;
 	else if (!pgq_source_admits(journal, why))
-		pgq_journal_unasked(journal);
+		pgq_journal_record_unreachable(journal);
 	else
 	{
-		journal->unasked = 0;
+		journal->unreachable_count = 0;
 		return park(journal);
 	}
 	return give_up(journal, phase, why);
@@ -368,7 +368,7 @@ park(PgqJournal *journal)
 		return give_up(journal, PGQ_REJOIN_FAILED, "its WAL could not be copied aside");
 	if (!pgq_parking_has_wal() && pgq_rollback_keep_size > 0)
 		pgq_parking_save_end(journal->fork.lsn, journal->end.lsn);
-	pgq_copied_twice_begin(pgq_source_log_end());
+	pgq_redo_dbcopy_prepare_for_rewind(pgq_source_log_end());
 	enter(journal, PGQ_REJOIN_PARKING);
 	if (pgq_parking_away())
 		return PGQ_REJOIN_REWINDING;
@@ -410,7 +410,7 @@ rewind_parked(PgqJournal *journal, QuorumHardState *hard, bool interrupted)
 			return not_begun(journal, &told);
 		}
 		if (told.no_room)
-			pgq_full_disk_wait(told.needed);
+			pgq_full_disk_wait_for_space(told.needed);
 		strlcpy(journal->reason, told.error[0] != '\0' ? told.error : "pg_rewind was ended",
 				sizeof(journal->reason));
 		enter(journal, PGQ_REJOIN_REWINDING);
@@ -434,8 +434,8 @@ not_begun(PgqJournal *journal, const PgqRewindTold *told)
 	bool		hopeless = told->hopeless || told->nothing_to_do;
 
 	if (!told->connected)
-		pgq_journal_unasked(journal);
-	if (!pgq_full_disk_restore())
+		pgq_journal_record_unreachable(journal);
+	if (!pgq_full_disk_retry_wal_restore())
 		refuse_to_start("the WAL that was kept could not be copied back");
 	if (hopeless && pgq_clone_possible(why))
 	{
@@ -482,7 +482,7 @@ wait_for_source(PgqJournal *journal, QuorumHardState *hard)
 		waited += LEADER_POLL_MS;
 		pgq_clone_see_members(journal, hard);
 	}
-	if (!pgq_full_disk_restore())
+	if (!pgq_full_disk_retry_wal_restore())
 		refuse_to_start("the WAL that was kept could not be copied back");
 	return true;
 }
@@ -533,7 +533,7 @@ give_up(PgqJournal *journal, PgqRejoinPhase phase, const char *why)
 	strlcpy(journal->reason, why, sizeof(journal->reason));
 	ereport(LOG,
 			(errmsg("quorum: this node was not rewound: %s", why),
-			 journal->unasked > 0 ?
+			 journal->unreachable_count > 0 ?
 			 errdetail("That was no attempt: its leader could not be asked.") :
 			 errdetail("Attempt %d in term %u.", journal->attempts, journal->term)));
 	return phase;
@@ -545,7 +545,7 @@ enter(PgqJournal *journal, PgqRejoinPhase phase)
 	journal->phase = phase;
 	if (!is_under_way(journal))
 		pgq_deputy_end();		/* the next boot would not wait for its lock */
-	if (!pgq_full_disk_journal(journal))
+	if (!pgq_full_disk_retry_journal_write(journal))
 		refuse_to_start("the journal of the rewind could not be written");
 }
 

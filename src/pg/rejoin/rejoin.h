@@ -37,7 +37,7 @@ extern void pgq_clone_see_members(PgqJournal *journal, QuorumHardState *hard);
  * The old data are kept as long as there is room; the journal says PGQ_REJOIN_NEEDS_CLONE before
  * any of them is removed.  One attempt, of which linked is told.  False: why.
  */
-extern bool pgq_clone(PgqJournal *journal, const QuorumHardState *hard, PgqLinked *linked,
+extern bool pgq_clone(PgqJournal *journal, const QuorumHardState *hard, PgqCloneLinks *linked,
 					  char *why);
 
 /*
@@ -45,7 +45,7 @@ extern bool pgq_clone(PgqJournal *journal, const QuorumHardState *hard, PgqLinke
  * however far it had come.  Durable when it returns true; may be repeated.  linked: of the last
  * attempt since this server began to start, else empty.
  */
-extern bool pgq_clone_undo(const PgqLinked *linked);
+extern bool pgq_clone_undo(const PgqCloneLinks *linked);
 
 /* ---- rewind.c ---------------------------------------------------------- */
 

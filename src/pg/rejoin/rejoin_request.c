@@ -70,7 +70,7 @@ may_be_found(const PgqJournal *journal)
 {
 	PgqJournal	found;
 
-	return !pgq_journal_read(&found) || found.asked_at == journal->asked_at;
+	return !pgq_journal_read(&found) || found.requested_at == journal->requested_at;
 }
 
 bool
@@ -96,7 +96,7 @@ pgq_request_rejoin(const QuorumMember *source, QuorumTerm term, char *why)
 	memset(&journal, 0, sizeof(journal));
 	journal.phase = PGQ_REJOIN_REQUESTED;
 	journal.attempts = 1;
-	journal.asked_at = GetCurrentTimestamp();
+	journal.requested_at = GetCurrentTimestamp();
 	if (wal_is_missing())
 	{
 		if (!clone_instead(&journal, &last, term, why))
@@ -134,7 +134,7 @@ pgq_request_possible(char *why)
 	else if (!pgq_program_find("pg_rewind", path) || !pgq_program_find("psql", path))
 		snprintf(why, QUORUM_REASON_SIZE, "there is no program \"%.100s\"", path);
 	else
-		return pgq_parking_possible(why) && pgq_start_possible(why);	/* H242 */
+		return pgq_parking_possible(why) && pgq_preflight_can_start(why);	/* H242 */
 	return false;
 }
 
@@ -160,8 +160,8 @@ wal_is_missing(void)
 static bool
 is_over(const PgqJournal *last, const PgqJournal *journal, int wait_ms)
 {
-	return journal->asked_at < last->asked_at ||
-		TimestampDifferenceExceeds(last->asked_at, journal->asked_at, wait_ms);
+	return journal->requested_at < last->requested_at ||
+		TimestampDifferenceExceeds(last->requested_at, journal->requested_at, wait_ms);
 }
 
 /*
@@ -203,7 +203,7 @@ pgq_request_looks(void)
 static int
 clone_wait_ms(const PgqJournal *last)
 {
-	if (last->unasked > 0)
+	if (last->unreachable_count > 0)
 		return unasked_wait_ms(last);
 	return Min(CLONE_MS << Min(Max(last->attempts - ATTEMPTS_MAX, 0), 8), HOPELESS_MS);
 }
@@ -222,7 +222,7 @@ clone_instead(PgqJournal *journal, const PgqJournal *last, QuorumTerm term, char
 			return false;
 		}
 		journal->attempts = last->attempts + 1;
-		journal->unasked = last->unasked;
+		journal->unreachable_count = last->unreachable_count;
 	}
 	journal->phase = PGQ_REJOIN_WANTS_CLONE;
 	strlcpy(journal->reason, "its leader has removed the WAL that comes next",
@@ -241,7 +241,7 @@ attempt_again(PgqJournal *journal, const PgqJournal *last, char *why)
 
 	if (clone && !pgq_clone_possible(no_clone))
 		wait_ms = HOPELESS_MS;
-	else if (last->unasked > 0)
+	else if (last->unreachable_count > 0)
 		wait_ms = unasked_wait_ms(last);
 	else if (clone)
 		wait_ms = hopeless ? 0 : clone_wait_ms(last);
@@ -257,7 +257,7 @@ attempt_again(PgqJournal *journal, const PgqJournal *last, char *why)
 		return false;
 	}
 	journal->attempts = last->attempts + 1;
-	journal->unasked = last->unasked;
+	journal->unreachable_count = last->unreachable_count;
 	if (clone && no_clone[0] == '\0')
 	{
 		journal->phase = PGQ_REJOIN_WANTS_CLONE;
@@ -292,7 +292,7 @@ pgq_request_verified(QuorumTerm term)
 
 	if (!pgq_request_unverified() || !pgq_journal_read(&journal))
 		return;
-	TimestampDifference(journal.asked_at, GetCurrentTimestamp(), &seconds, &microseconds);
+	TimestampDifference(journal.requested_at, GetCurrentTimestamp(), &seconds, &microseconds);
 	pgq_parking_clean();
 	(void) unlink(PGQ_REJOIN_LOCK);
 	pgq_journal_remove();

@@ -60,7 +60,7 @@ pgq_rollback_keep(const PgqJournal *journal)
 	rollback.fork = journal->fork;
 	rollback.end = journal->end;
 	rollback.term = journal->term;
-	rollback.asked_at = journal->asked_at;
+	rollback.asked_at = journal->requested_at;
 	rollback.commits = -1;
 	strlcpy(rollback.source, journal->source_name, sizeof(rollback.source));
 	snprintf(path, sizeof(path), PGQ_ROLLBACK_DIR "/%s", rollback.id);
@@ -84,7 +84,7 @@ pgq_rollback_keep(const PgqJournal *journal)
 void
 pgq_rollback_id(const PgqJournal *journal, char *id)
 {
-	time_t		asked = (time_t) timestamptz_to_time_t(journal->asked_at);
+	time_t		asked = (time_t) timestamptz_to_time_t(journal->requested_at);
 	struct tm	utc;
 	char		stamp[32];
 

@@ -56,7 +56,7 @@ pgq_written_alone(QuorumHardState *hard, PgqJournal *journal)
 	journal->phase = PGQ_REJOIN_WANTS_CLONE;
 	journal->term = hard->term;
 	journal->attempts = 1;
-	journal->asked_at = GetCurrentTimestamp();
+	journal->requested_at = GetCurrentTimestamp();
 	strlcpy(journal->source_name, "nobody", sizeof(journal->source_name));
 	strlcpy(journal->source_host, "-", sizeof(journal->source_host));
 	strlcpy(journal->reason, why, sizeof(journal->reason));

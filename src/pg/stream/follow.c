@@ -324,7 +324,7 @@ on_hidden_wal(const char *message)
 
 	(void) message;
 	if (pgq_is_member() && GetXLogReplayRecPtr(&tli) != InvalidXLogRecPtr && tli != 0)
-		pgq_request_forget_above(tli, "a newer timeline without records hides a part of the WAL");
+		pgq_request_restart_discard_timelines(tli, "a newer timeline without records hides a part of the WAL");
 }
 
 static void

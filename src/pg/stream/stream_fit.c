@@ -47,7 +47,7 @@ pgq_stream_misfit(const PgqTimelines *history, QuorumTerm term)
 		return NULL;
 
 	/* H40: a boot without its files turns back */
-	pgq_request_forget_above(tli, lost);
+	pgq_request_restart_discard_timelines(tli, lost);
 	return lost;
 }
 

@@ -82,7 +82,7 @@ pgq_engine_act(void *arg, const QuorumAction *action)
 			hand_over(action->term);
 			break;
 		case QUORUM_ACTION_FORGET:
-			pgq_request_forget_above(node->facts.position.tli,
+			pgq_request_restart_discard_timelines(node->facts.position.tli,
 									 "it knows a timeline without a leader, and could not be promoted");
 			break;
 		case QUORUM_ACTION_REWIND:
@@ -95,7 +95,7 @@ pgq_engine_act(void *arg, const QuorumAction *action)
 			if (pgq_gate_is_open())
 				pgq_engine_note_requester();
 			else if (node->hard.term > action->term && !node->hard_dirty)
-				pgq_last_call_begin();	/* the successor has the vote that it may wait for */
+				pgq_listener_drain_start();	/* the successor has the vote that it may wait for */
 			pgq_rest_step(requester_pid);
 			break;
 	}
@@ -159,7 +159,7 @@ hand_over(QuorumTerm term)
 	if (now < stop_at && !answer_sent())
 		return;
 	pgq_rest_leave();
-	if (pgq_last_call())
+	if (pgq_listener_drain_poll())
 		pgq_request_restart(PGQ_RESTART_IMMEDIATE, "it has handed its term over");
 }
 

@@ -72,7 +72,7 @@ pgq_join_bootstrap(PgqRequest *request)
 
 	/* From here on every restart is the restart of a member: as a standby (V7). */
 	pgq_restart_mark_standby();
-	pgq_restored_forget();
+	pgq_restored_remove_marker();
 	pg_atomic_write_u64(&pgq_shared->fence_term, hard.term);
 	pgq_engine_start(&hard, true);
 	pgq_shmem_set_notice("");
@@ -109,7 +109,7 @@ refuse_invitation(const QuorumMessage *invite, char *buffer)
 	}
 
 	/* H242: a member begins with a restart */
-	if (pgq_start_possible(problem))
+	if (pgq_preflight_can_start(problem))
 		return NULL;
 	pgq_because(buffer, "the server could not start again: %s", problem);
 	return buffer;
@@ -181,7 +181,7 @@ pgq_join_confirmed(void)
 	if (accepted || pgq_shared->boot_membership != PGQ_STATE_FOREIGN || pgq_engine_running() ||
 		pgq_state_read(&hard, why) != PGQ_MEMBER)
 		return;
-	if (!pgq_start_possible(why))
+	if (!pgq_preflight_can_start(why))
 	{
 		pgq_because(notice, "it takes part again after a restart, and could not start again: %s", why);
 		pgq_shmem_set_notice(notice);
