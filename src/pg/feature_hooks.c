@@ -33,7 +33,7 @@ static const struct
 	{"failover", pgq_check_warm},
 	{"sites", pgq_check_sites},
 	{"settings", pgq_settings_check_drift},
-	{"settings", pgq_relay_check_room},
+	{"settings", pgq_check_proxy_capacity},
 	{"replay", pgq_check_delayed_standby},
 	{"leases", pgq_check_leases},
 };

@@ -12,11 +12,11 @@
 static void
 write_all(StringInfo text, const PgqTicket *ticket)
 {
-	pgq_ticket_begin(text);
+	pgq_proxy_ticket_init(text);
 	for (int i = 0; i < PGQ_TICKET_FIELDS; i++)
-		pgq_ticket_add(text, ticket->field[i]);
+		pgq_proxy_ticket_append(text, ticket->field[i]);
 	for (int i = 0; i < ticket->settings; i++)
-		pgq_ticket_add(text, ticket->setting[i]);
+		pgq_proxy_ticket_append(text, ticket->setting[i]);
 }
 
 bool
@@ -24,7 +24,7 @@ fuzz_one(const uint8_t *bytes, size_t size)
 {
 	char	   *text = strndup((const char *) bytes, size);
 	static PgqTicket ticket;
-	bool		read = pgq_ticket_read(text, &ticket);
+	bool		read = pgq_proxy_ticket_parse(text, &ticket);
 
 	if (read)
 	{
@@ -33,7 +33,7 @@ fuzz_one(const uint8_t *bytes, size_t size)
 
 		write_all(&written, &ticket);
 		fuzz_require((size_t) written.len <= strnlen((const char *) bytes, size));
-		fuzz_require(pgq_ticket_read(written.data, &again) && again.settings == ticket.settings);
+		fuzz_require(pgq_proxy_ticket_parse(written.data, &again) && again.settings == ticket.settings);
 		for (int i = 0; i < PGQ_TICKET_FIELDS; i++)
 			fuzz_require(strcmp(again.field[i], ticket.field[i]) == 0);
 		for (int i = 0; i < ticket.settings; i++)
@@ -52,9 +52,9 @@ write_sample(uint8_t *bytes, int fields)
 	StringInfoData text;
 	size_t		size;
 
-	pgq_ticket_begin(&text);
+	pgq_proxy_ticket_init(&text);
 	for (int i = 0; i < fields; i++)
-		pgq_ticket_add(&text, values[i % lengthof(values)]);
+		pgq_proxy_ticket_append(&text, values[i % lengthof(values)]);
 	size = (size_t) text.len;
 	memcpy(bytes, text.data, size);
 	pfree(text.data);

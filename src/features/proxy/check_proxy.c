@@ -18,11 +18,11 @@
 #include "wal/controlfile.h"
 
 void
-pgq_relay_check_room(PgqFound found, const QuorumView *view)
+pgq_check_proxy_capacity(PgqFound found, const QuorumView *view)
 {
 	ControlFileData control;
 
-	if (view->role == QUORUM_ROLE_LEADER || pgq_shared->is_delayed || !pgq_relay_is_used() ||
+	if (view->role == QUORUM_ROLE_LEADER || pgq_shared->is_delayed || !pgq_proxy_role_exists() ||
 		!pgq_control_read(DataDir, &control) || control.MaxConnections >= MaxConnections)
 		return;
 	found("warning", "A session that this member passes on takes a connection on both.",

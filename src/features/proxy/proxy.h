@@ -18,32 +18,32 @@ struct Port;
 struct pg_conn;
 
 /* Before the session is the client's: a parameter that the server tells, a message to it. */
-#define PGQ_RELAY_CHALLENGE "quorum.challenge"
-#define PGQ_RELAY_MESSAGE	'd'
-#define PGQ_RELAY_MESSAGE_MAX 65536
+#define PGQ_PROXY_CHALLENGE_PARAM "quorum.challenge"
+#define PGQ_PROXY_TICKET_MSG	'd'
+#define PGQ_PROXY_TICKET_MAX_BYTES 65536
 
 /* ---- proxy.c: on the member that the client reached --------------------------------------- */
 
 /* From _PG_init, before the prefix of the settings is reserved. */
-extern void pgq_relay_init(void);
+extern void pgq_proxy_init(void);
 
 /* A client has logged in; guest: it is that of another member (proxy_accept.c). */
-extern void pgq_relay_begin(const struct Port *port, bool guest);
+extern void pgq_proxy_on_client_auth(const struct Port *port, bool forwarded);
 
 /* The session was for that leader, and this member knows another one now, or restarts. */
-extern bool pgq_relay_is_replaced(void);
+extern bool pgq_proxy_is_target_outdated(void);
 
 /* Any standby may have the session. */
-extern bool pgq_relay_has_choice(void);
+extern bool pgq_proxy_any_standby_ok(void);
 
 /* At the end of the transaction in which a session starts: does not return if it is passed on. */
-extern void pgq_relay_on_xact(XactEvent event);
+extern void pgq_proxy_on_xact(XactEvent event);
 
 /* ---- proxy_routing.c ------------------------------------------------------------------------- */
 
 /* None of those that were tried.  False: there is no healthy one. */
-extern bool pgq_relay_find_standby(const QuorumView *view, const QuorumNodeId *tried, int tries,
-								   QuorumMember *place);
+extern bool pgq_proxy_choose_standby(const QuorumView *view, const QuorumNodeId *tried, int tries,
+								   QuorumMember *target);
 
 /* ---- proxy_io.c -------------------------------------------------------------------------- */
 
@@ -51,51 +51,51 @@ extern bool pgq_relay_find_standby(const QuorumView *view, const QuorumNodeId *t
  * Begins the session on that connection, and passes bytes until one side ends.  Returns only when
  * that server cannot take the session now, and the client has heard nothing of it: why says so.
  */
-extern void pgq_relay_run(struct pg_conn *conn, const char *place, const StringInfoData *message,
-						  char **why);
+extern void pgq_proxy_run_session(struct pg_conn *conn, const char *target, const StringInfoData *message,
+						  char **reason);
 
 /* ---- proxy_keepalive.c -------------------------------------------------------------------------- */
 
 /* The host at the other end does not acknowledge what was sent. */
-extern bool pgq_relay_is_lost(int sock);
+extern bool pgq_proxy_is_peer_unreachable(int sock);
 
 /*
  * From now on this session ends when the host of the member that has its client is lost.  Behind
  * each transaction, as an error takes all timeouts away.
  */
-extern void pgq_relay_watch_member(void);
+extern void pgq_proxy_arm_peer_check(void);
 
 /* ---- proxy_notify.c ------------------------------------------------------------------------ */
 
 /* The client takes that process of its member for the one that serves it. */
-extern void pgq_relay_name_process(uint32 process);
+extern void pgq_proxy_set_notify_pid(uint32 pid);
 
 /* ---- proxy_cancel.c ------------------------------------------------------------------------ */
 
 /* The process of a session and its key, as the server has sent them. */
-typedef struct PgqRelayKey
+typedef struct PgqProxyCancelKey
 {
 	uint32		size;
 	char		bytes[4 + 256];
-} PgqRelayKey;
+} PgqProxyCancelKey;
 
 /* server: the socket of that session.  It may take two seconds. */
-extern void pgq_relay_cancel(int server, const PgqRelayKey *key);
+extern void pgq_proxy_forward_cancel(int server, const PgqProxyCancelKey *key);
 
 /* ---- check_proxy.c -------------------------------------------------------------------------- */
 
 /* Topic settings. */
-extern void pgq_relay_check_room(PgqFound found, const QuorumView *view);
+extern void pgq_check_proxy_capacity(PgqFound found, const QuorumView *view);
 
 /* ---- proxy_ticket.c ------------------------------------------------------------------------ */
 
 typedef enum PgqTicketField
 {
 	PGQ_TICKET_FROM,			/* the member that has the client */
-	PGQ_TICKET_PROCESS,			/* ... and the process there */
-	PGQ_TICKET_PURPOSE,			/* good for this connection only: pgq_relay_purpose() */
+	PGQ_TICKET_PID,			/* ... and the process there */
+	PGQ_TICKET_CONTEXT,			/* good for this connection only: pgq_proxy_ticket_context() */
 	PGQ_TICKET_ROLE,
-	PGQ_TICKET_PASSWORD,		/* which one it was: pgq_relay_password_mark(); empty = none */
+	PGQ_TICKET_PASSWORD,		/* which one it was: pgq_proxy_password_fingerprint(); empty = none */
 	PGQ_TICKET_HOST,			/* of the client; empty = it came by a socket */
 	PGQ_TICKET_PORT,
 	PGQ_TICKET_TLS,				/* "1" or empty */
@@ -115,44 +115,44 @@ typedef struct PgqTicket
 } PgqTicket;
 
 /* As text: field by field, then the settings. */
-extern void pgq_ticket_begin(StringInfo text);
-extern void pgq_ticket_add(StringInfo text, const char *value);
+extern void pgq_proxy_ticket_init(StringInfo text);
+extern void pgq_proxy_ticket_append(StringInfo text, const char *value);
 
 /* Takes the text apart in place.  False: it is no ticket of this release. */
-extern bool pgq_ticket_read(char *text, PgqTicket *ticket);
+extern bool pgq_proxy_ticket_parse(char *text, PgqTicket *ticket);
 
 /* ---- proxy_accept.c: on the leader ---------------------------------------------------------- */
 
 /* The client that has logged in is a member: it becomes the client that the member has. */
-extern bool pgq_relay_admit(struct Port *port);
+extern bool pgq_proxy_accept_session(struct Port *port);
 
 /* The first transaction of such a session ends. */
-extern void pgq_relay_check_guest(void);
+extern void pgq_proxy_recheck_accepted_session(void);
 
 /* Which server takes a session from which, each since its last start; NULL = not heard. */
-extern char *pgq_relay_purpose(QuorumNodeId from, QuorumNodeId to, const char *challenge);
+extern char *pgq_proxy_ticket_context(QuorumNodeId from, QuorumNodeId to, const char *challenge);
 
 /* Changes with the password that this server knows for the role; empty = none that counts. */
-extern char *pgq_relay_password_mark(const char *role);
+extern char *pgq_proxy_password_fingerprint(const char *role);
 
 /* ---- proxy_role.c -------------------------------------------------------------------------- */
 
 /* As application_name, sealed: it is a member who logs in. */
-#define PGQ_RELAY_ASKS		"a member has a session"
+#define PGQ_PROXY_APPLICATION_NAME		"a member has a session"
 
 /* Has a session with quorum.connect_to ever been on the leader, or come by it? */
-extern bool pgq_relay_is_used(void);
+extern bool pgq_proxy_role_exists(void);
 
 /* Made from those of the members' own role. */
-extern void pgq_relay_passwords(PgqPasswords *passwords);
+extern void pgq_proxy_get_role_passwords(PgqPasswords *passwords);
 
 /* A member could not log in: what the role lacks it gets in a moment, if this is the leader. */
-extern void pgq_relay_refused(const struct Port *port);
-extern void pgq_relay_keep_role(Oid database);
+extern void pgq_proxy_on_auth_failure(const struct Port *port);
+extern void pgq_proxy_ensure_role(Oid database);
 
 extern PGDLLEXPORT void pgq_relay_role_main(Datum database);
 
 /* J6: is it a superuser, can it become one, or copy all data? */
-extern bool pgq_relay_is_mighty(Oid role);
+extern bool pgq_role_is_privileged(Oid role);
 
 #endif							/* PGQ_PROXY_H */

@@ -51,7 +51,7 @@
 #define CHALLENGE_SIZE	32
 
 pg_noreturn static void
-refuse(const char *detail)
+reject_session(const char *detail)
 {
 	ereport(FATAL,
 			(errcode(ERRCODE_INVALID_AUTHORIZATION_SPECIFICATION),
@@ -62,7 +62,7 @@ refuse(const char *detail)
 /* ---- what a ticket is good for -------------------------------------------------------------- */
 
 static QuorumNodeId
-own_id(void)
+local_node_id(void)
 {
 	QuorumNodeId id;
 
@@ -74,36 +74,36 @@ own_id(void)
 
 /* A random number of each start, as the quorum port has told it (K2); 0 = not heard. */
 static uint64
-life_of(QuorumNodeId id)
+get_boot_nonce(QuorumNodeId id)
 {
-	uint64		life = 0;
+	uint64		nonce = 0;
 
-	if (id == own_id())
+	if (id == local_node_id())
 		return pgq_shared->boot_nonce;
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
 	for (int i = 0; i < PGQ_INCARNATIONS_MAX; i++)
 	{
 		if (pgq_shared->incarnations[i].id == id)
-			life = pgq_shared->incarnations[i].boot_nonce;
+			nonce = pgq_shared->incarnations[i].boot_nonce;
 	}
 	LWLockRelease(pgq_shared->lock);
-	return life;
+	return nonce;
 }
 
 char *
-pgq_relay_purpose(QuorumNodeId from, QuorumNodeId to, const char *challenge)
+pgq_proxy_ticket_context(QuorumNodeId from, QuorumNodeId to, const char *challenge)
 {
-	uint64		lives[2] = {life_of(from), life_of(to)};
+	uint64		nonces[2] = {get_boot_nonce(from), get_boot_nonce(to)};
 
-	if (lives[0] == 0 || lives[1] == 0)
+	if (nonces[0] == 0 || nonces[1] == 0)
 		return NULL;
-	return psprintf("%u " UINT64_FORMAT " %u " UINT64_FORMAT " %s %s", from, lives[0], to, lives[1],
+	return psprintf("%u " UINT64_FORMAT " %u " UINT64_FORMAT " %s %s", from, nonces[0], to, nonces[1],
 					challenge, MyProcPort->database_name);
 }
 
 /* The password itself stays where it is. */
 char *
-pgq_relay_password_mark(const char *role)
+pgq_proxy_password_fingerprint(const char *role)
 {
 	char	   *verifier = pgq_password_stored(role);
 
@@ -116,7 +116,7 @@ pgq_relay_password_mark(const char *role)
 /* ---- what is said before the ticket --------------------------------------------------------- */
 
 static void
-say_parameter(const char *name, const char *value)
+send_parameter_status(const char *name, const char *value)
 {
 	StringInfoData message;
 
@@ -128,20 +128,20 @@ say_parameter(const char *name, const char *value)
 
 /* As at the end of a login: libpq is ready then, and knows how to cancel. */
 static void
-challenge_member(char *challenge)
+send_challenge(char *challenge)
 {
 	StringInfoData message;
 	uint8		random[CHALLENGE_SIZE];
 	uint8		key[PGQ_CANCEL_KEY_MAX];
 
 	if (!pg_strong_random(random, sizeof(random)))
-		refuse("There are no random numbers.");
+		reject_session("There are no random numbers.");
 	challenge[hex_encode((const char *) random, sizeof(random), challenge)] = '\0';
 	pq_beginmessage(&message, 'R');
 	pq_sendint32(&message, 0);
 	pq_endmessage(&message);
-	say_parameter(PGQ_RELAY_CHALLENGE, challenge);
-	say_parameter("in_hot_standby", RecoveryInProgress() ? "on" : "off");
+	send_parameter_status(PGQ_PROXY_CHALLENGE_PARAM, challenge);
+	send_parameter_status("in_hot_standby", RecoveryInProgress() ? "on" : "off");
 	pq_beginmessage(&message, 'K');
 	pq_sendint32(&message, MyProcPid);
 	pq_sendbytes(&message, (const char *) key, pgq_copy_cancel_key(key));
@@ -154,7 +154,7 @@ challenge_member(char *challenge)
 
 /* Silence ends with authentication_timeout. */
 static void
-get_ticket(PgqTicket *ticket)
+receive_ticket(PgqTicket *ticket)
 {
 	StringInfoData message;
 	char	   *text;
@@ -165,34 +165,34 @@ get_ticket(PgqTicket *ticket)
 	type = pq_getbyte();
 	if (type == EOF || type == 'X')
 		proc_exit(0);			/* its client has gone, or the next leader is another one */
-	if (type != PGQ_RELAY_MESSAGE || pq_getmessage(&message, PGQ_RELAY_MESSAGE_MAX) != 0)
-		refuse("It sent no ticket.");
+	if (type != PGQ_PROXY_TICKET_MSG || pq_getmessage(&message, PGQ_PROXY_TICKET_MAX_BYTES) != 0)
+		reject_session("It sent no ticket.");
 	text = pgq_decrypt_string(message.data);
 	if (text == NULL)
-		refuse("Its ticket was made without the secret of the cluster.");
-	if (!pgq_ticket_read(text, ticket))
-		refuse("Its ticket has another form than those of this release.");
+		reject_session("Its ticket was made without the secret of the cluster.");
+	if (!pgq_proxy_ticket_parse(text, ticket))
+		reject_session("Its ticket has another form than those of this release.");
 }
 
 static void
-check_ticket(const PgqTicket *ticket, const char *challenge, const char *replaced)
+validate_ticket(const PgqTicket *ticket, const char *challenge, const char *replaced)
 {
 	const char *name = ticket->field[PGQ_TICKET_ROLE];
 	const char *password = ticket->field[PGQ_TICKET_PASSWORD];
 	QuorumNodeId from = (QuorumNodeId) strtoul(ticket->field[PGQ_TICKET_FROM], NULL, 10);
-	const char *purpose = pgq_relay_purpose(from, own_id(), challenge);
+	const char *context = pgq_proxy_ticket_context(from, local_node_id(), challenge);
 	Oid			role = get_role_oid(name, true);
 
-	if (purpose == NULL || strcmp(purpose, ticket->field[PGQ_TICKET_PURPOSE]) != 0)
-		refuse("Its ticket was made for another connection.");
+	if (context == NULL || strcmp(context, ticket->field[PGQ_TICKET_CONTEXT]) != 0)
+		reject_session("Its ticket was made for another connection.");
 	if (strlen(name) >= NAMEDATALEN || strlen(replaced) != NAMEDATALEN - 1)
-		refuse("The name of its role is too long.");	/* J5 */
-	if (OidIsValid(role) && pgq_relay_is_mighty(role))	/* J6 */
+		reject_session("The name of its role is too long.");	/* J5 */
+	if (OidIsValid(role) && pgq_role_is_privileged(role))	/* J6 */
 		ereport(FATAL,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("role \"%s\" has to connect to that server itself", name),
 				 errdetail("It has REPLICATION, is a superuser, or could become one.")));
-	if (password[0] != '\0' && strcmp(password, pgq_relay_password_mark(name)) != 0)	/* J7 */
+	if (password[0] != '\0' && strcmp(password, pgq_proxy_password_fingerprint(name)) != 0)	/* J7 */
 		ereport(FATAL,
 				(errcode(ERRCODE_INVALID_PASSWORD),
 				 errmsg("password authentication failed for user \"%s\"", name),
@@ -202,7 +202,7 @@ check_ticket(const PgqTicket *ticket, const char *challenge, const char *replace
 /* ---- the client takes the place of the member ----------------------------------------------- */
 
 static void
-take_address(Port *port, char *host, char *service)
+set_client_address(Port *port, char *host, char *service)
 {
 	memset(&port->raddr, 0, sizeof(port->raddr));
 	if (host[0] == '\0')
@@ -218,7 +218,7 @@ take_address(Port *port, char *host, char *service)
 		struct addrinfo *found = NULL;
 
 		if (pg_getaddrinfo_all(host, service, &hints, &found) != 0 || found == NULL)
-			refuse("The address of its client cannot be read.");
+			reject_session("The address of its client cannot be read.");
 		memcpy(&port->raddr.addr, found->ai_addr, found->ai_addrlen);
 		port->raddr.salen = found->ai_addrlen;
 		pg_freeaddrinfo_all(hints.ai_family, found);
@@ -231,19 +231,19 @@ take_address(Port *port, char *host, char *service)
 
 /* Each of them has compared the password that this server has, too. */
 static int
-kind_of(int method)
+normalize_auth_method(int method)
 {
 	return method == uaMD5 || method == uaPassword ? uaSCRAM : method;
 }
 
 /* J10 */
 static bool
-is_login_enough(const HbaLine *line, const char *login)
+auth_satisfies_hba_line(const HbaLine *line, const char *login)
 {
 	char	   *certificate;
 	int			method = (int) strtol(login, &certificate, 10);
 
-	return (line->auth_method == uaTrust || kind_of(line->auth_method) == kind_of(method)) &&
+	return (line->auth_method == uaTrust || normalize_auth_method(line->auth_method) == normalize_auth_method(method)) &&
 		atoi(certificate) >= (int) line->clientcert;
 }
 
@@ -252,14 +252,14 @@ is_login_enough(const HbaLine *line, const char *login)
  * loopback address of the member's host is none of this host: there the member's address counts.
  */
 static void
-obey_access_rules(Port *port, const PgqTicket *ticket, const SockAddr *address, char *member)
+enforce_hba_for_client(Port *port, const PgqTicket *ticket, const SockAddr *address, char *member)
 {
 	const char *host = ticket->field[PGQ_TICKET_HOST];
 	bool		is_local = host[0] == '\0' || strncmp(host, "127.", 4) == 0 ||
 		strcmp(host, "::1") == 0;
 	SockAddr	client = port->raddr;
 	char	   *client_host = port->remote_host;
-	bool		own_tls = port->ssl_in_use;
+	bool		member_tls = port->ssl_in_use;
 
 	if (is_local)
 	{
@@ -269,13 +269,13 @@ obey_access_rules(Port *port, const PgqTicket *ticket, const SockAddr *address, 
 	else
 		port->ssl_in_use = ticket->field[PGQ_TICKET_TLS][0] != '\0';
 	hba_getauthmethod(port);
-	port->ssl_in_use = own_tls;
+	port->ssl_in_use = member_tls;
 	if (port->hba->auth_method == uaReject || port->hba->auth_method == uaImplicitReject)
 		ereport(FATAL,
 				(errcode(ERRCODE_INVALID_AUTHORIZATION_SPECIFICATION),
 				 errmsg("pg_hba.conf of the other member rejects connection for host \"%s\", user \"%s\", database \"%s\"",
 						port->remote_host, port->user_name, port->database_name)));
-	if (!is_login_enough(port->hba, ticket->field[PGQ_TICKET_METHOD]))
+	if (!auth_satisfies_hba_line(port->hba, ticket->field[PGQ_TICKET_METHOD]))
 		ereport(FATAL,
 				(errcode(ERRCODE_INVALID_AUTHORIZATION_SPECIFICATION),
 				 errmsg("pg_hba.conf of the other member demands another login for host \"%s\", user \"%s\", database \"%s\"",
@@ -290,7 +290,7 @@ obey_access_rules(Port *port, const PgqTicket *ticket, const SockAddr *address, 
 
 /* All of it stays as long as the session does. */
 static void
-take_place(Port *port, PgqTicket *ticket)
+assume_client_identity(Port *port, PgqTicket *ticket)
 {
 	char	   *identity = ticket->field[PGQ_TICKET_IDENTITY];
 	char	   *options = ticket->field[PGQ_TICKET_OPTIONS];
@@ -308,34 +308,34 @@ take_place(Port *port, PgqTicket *ticket)
 		if (i % 2 == 1 && strcmp(ticket->setting[i - 1], "application_name") == 0)
 			port->application_name = ticket->setting[i];
 	}
-	take_address(port, ticket->field[PGQ_TICKET_HOST], ticket->field[PGQ_TICKET_PORT]);
+	set_client_address(port, ticket->field[PGQ_TICKET_HOST], ticket->field[PGQ_TICKET_PORT]);
 }
 
 bool
-pgq_relay_admit(Port *port)
+pgq_proxy_accept_session(Port *port)
 {
 	char		challenge[2 * CHALLENGE_SIZE + 1];
 	char		member[NI_MAXHOST];
 	SockAddr	address = port->raddr;
-	const char *logs;
+	const char *log_connections;
 	MemoryContext caller;
 	PgqTicket	ticket;
 
 	if (strcmp(port->user_name, PGQ_PROXY_ROLE) != 0 || !pgq_is_member())
 		return false;
 	pgq_session_wait_for_gate();	/* J1: or the member asks again and again */
-	logs = GetConfigOption("log_connections", false, false);
+	log_connections = GetConfigOption("log_connections", false, false);
 	strlcpy(member, port->remote_host, sizeof(member));
-	challenge_member(challenge);
+	send_challenge(challenge);
 	caller = MemoryContextSwitchTo(TopMemoryContext);
-	get_ticket(&ticket);
-	check_ticket(&ticket, challenge, port->user_name);
-	take_place(port, &ticket);
+	receive_ticket(&ticket);
+	validate_ticket(&ticket, challenge, port->user_name);
+	assume_client_identity(port, &ticket);
 	MemoryContextSwitchTo(caller);
-	obey_access_rules(port, &ticket, &address, member);
-	pgq_relay_name_process((uint32) strtoul(ticket.field[PGQ_TICKET_PROCESS], NULL, 10));
+	enforce_hba_for_client(port, &ticket, &address, member);
+	pgq_proxy_set_notify_pid((uint32) strtoul(ticket.field[PGQ_TICKET_PID], NULL, 10));
 	pgq_reinit_backend_status();
-	if (logs[0] != '\0' && strcmp(logs, "off") != 0)
+	if (log_connections[0] != '\0' && strcmp(log_connections, "off") != 0)
 		ereport(LOG,
 				(errmsg("quorum: member at %s passes a session on: user=%s database=%s host=%s port=%s",
 						member, port->user_name, port->database_name, port->remote_host,
@@ -346,11 +346,11 @@ pgq_relay_admit(Port *port)
 }
 
 void
-pgq_relay_check_guest(void)
+pgq_proxy_recheck_accepted_session(void)
 {
 	/* J6: it may have become one right behind the look at it */
 	if (superuser_arg(GetSessionUserId()))
-		refuse("Its role is a superuser now.");
+		reject_session("Its role is a superuser now.");
 	/* J2: the member asks the next leader; a standby was wanted as such */
 	if (!RecoveryInProgress() && !pgq_gate_may_serve())
 		ereport(FATAL,

@@ -21,11 +21,11 @@
 #include "base/shmem.h"
 #include "proxy.h"
 
-#define LIMIT_US		UINT64CONST(2000000)
+#define CANCEL_TIMEOUT_US		UINT64CONST(2000000)
 
 /* False: it is time. */
 static bool
-wait_for(pgsocket sock, int event, uint64 until)
+wait_for_socket(pgsocket sock, int event, uint64 until)
 {
 	while (pgq_now_mono() < until)
 	{
@@ -38,21 +38,21 @@ wait_for(pgsocket sock, int event, uint64 until)
 }
 
 static bool
-send_there(pgsocket sock, const struct sockaddr_storage *address, socklen_t length,
+send_cancel_packet(pgsocket sock, const struct sockaddr_storage *address, socklen_t length,
 		   const char *packet, size_t size)
 {
-	uint64		until = pgq_now_mono() + LIMIT_US;
+	uint64		until = pgq_now_mono() + CANCEL_TIMEOUT_US;
 	char		nothing;
 	ssize_t		got;
 
 	if (!pg_set_noblock(sock) ||
 		(connect(sock, (const struct sockaddr *) address, length) != 0 && errno != EINPROGRESS) ||
-		!wait_for(sock, WL_SOCKET_WRITEABLE, until) ||
+		!wait_for_socket(sock, WL_SOCKET_WRITEABLE, until) ||
 		send(sock, packet, size, MSG_NOSIGNAL) != (ssize_t) size)
 		return false;
 	do
 	{
-		if (!wait_for(sock, WL_SOCKET_READABLE, until))
+		if (!wait_for_socket(sock, WL_SOCKET_READABLE, until))
 			return false;
 		got = recv(sock, &nothing, 1, 0);
 	} while (got > 0 || (got < 0 && (errno == EAGAIN || errno == EINTR)));
@@ -60,7 +60,7 @@ send_there(pgsocket sock, const struct sockaddr_storage *address, socklen_t leng
 }
 
 void
-pgq_relay_cancel(int server, const PgqRelayKey *key)
+pgq_proxy_forward_cancel(int server, const PgqProxyCancelKey *key)
 {
 	struct sockaddr_storage address = {0};
 	socklen_t	length = sizeof(address);
@@ -72,7 +72,7 @@ pgq_relay_cancel(int server, const PgqRelayKey *key)
 
 	memcpy(packet, head, sizeof(head));
 	memcpy(packet + sizeof(head), key->bytes, key->size);
-	if (sock < 0 || !send_there(sock, &address, length, packet, size))
+	if (sock < 0 || !send_cancel_packet(sock, &address, length, packet, size))
 		ereport(LOG,
 				(errmsg("quorum: could not pass on a cancel request: %m")));
 	if (sock >= 0)

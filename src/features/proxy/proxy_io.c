@@ -44,42 +44,42 @@
 #include "libpq/auth.h"
 #include "libpq/libpq.h"
 
-#define CHUNK			16384
-#define GREETING_MAX	(1024 * 1024)	/* a login trigger may say something */
-#define LOOK_AGAIN_MS	200		/* whether the client is still there */
-#define SILENCE_MS		1000	/* of both: is that still the leader, and there? */
+#define CHUNK_SIZE			16384
+#define STARTUP_RESPONSE_MAX	(1024 * 1024)	/* a login trigger may say something */
+#define STARTUP_POLL_MS	200		/* whether the client is still there */
+#define IDLE_CHECK_MS		1000	/* of both: is that still the leader, and there? */
 
 /* Where in its messages one side is. */
-typedef struct Side
+typedef struct MessageTracker
 {
-	uint8		head[5];
-	int			in_head;		/* bytes of it */
-	uint32		left;			/* of the body */
+	uint8		header[5];
+	int			header_length;		/* bytes of it */
+	uint32		body_remaining;			/* of the body */
 	char		type;
-} Side;
+} MessageTracker;
 
-static Side client;
-static Side server;
-static int	owed = 0;			/* ReadyForQuery that the client waits for */
-static char transaction = 'I';	/* as the last one has said: idle, in one, in a failed one */
+static MessageTracker client;
+static MessageTracker server;
+static int	pending_ready_count = 0;			/* ReadyForQuery that the client waits for */
+static char xact_status = 'I';	/* as the last one has said: idle, in one, in a failed one */
 
 /* From the client to the server. */
 static struct
 {
-	char		bytes[CHUNK];
+	char		bytes[CHUNK_SIZE];
 	int			from;
 	int			to;
-}			up;
+}			to_server;
 
 static bool client_gone = false;
-static bool writing = false;	/* to the client: it may have a part of a message */
-static PgqRelayKey key;			/* by which the session is cancelled there */
+static bool writing_to_client = false;	/* to the client: it may have a part of a message */
+static PgqProxyCancelKey cancel_key;			/* by which the session is cancelled there */
 
 #ifdef USE_OPENSSL
 static SSL *tls = NULL;			/* of the connection to the server; NULL: none */
 #endif
 
-static void obey_signals(PGconn *conn);
+static void process_proxy_interrupts(PGconn *conn);
 
 /* ---- the server ----------------------------------------------------------------------------- */
 
@@ -135,7 +135,7 @@ static void
 client_write(PGconn *conn, char *bytes, int size)
 {
 	MyProcPort->noblock = true;
-	writing = true;
+	writing_to_client = true;
 	while (size > 0 && !client_gone)
 	{
 		ssize_t		n;
@@ -155,9 +155,9 @@ client_write(PGconn *conn, char *bytes, int size)
 		}
 		(void) WaitLatchOrSocket(MyLatch, WL_LATCH_SET | WL_EXIT_ON_PM_DEATH | WL_SOCKET_WRITEABLE,
 								 MyProcPort->sock, -1, WAIT_EVENT_CLIENT_WRITE);
-		obey_signals(conn);
+		process_proxy_interrupts(conn);
 	}
-	writing = false;
+	writing_to_client = false;
 }
 
 static int
@@ -175,7 +175,7 @@ client_read(char *bytes, int size)
 
 /* What it has sent before it was answered lies in PostgreSQL's buffer. */
 static int
-take_early_bytes(char *bytes, int size)
+read_buffered_client_bytes(char *bytes, int size)
 {
 	int			n = 0;
 
@@ -188,16 +188,16 @@ take_early_bytes(char *bytes, int size)
 /* ---- messages ------------------------------------------------------------------------------- */
 
 static bool
-is_between(const Side *side)
+at_message_boundary(const MessageTracker *tracker)
 {
-	return side->in_head == 0 && side->left == 0;
+	return tracker->header_length == 0 && tracker->body_remaining == 0;
 }
 
 /* The client has been answered all that it asked. */
 static bool
-rests(void)
+is_session_idle(void)
 {
-	return owed == 0 && is_between(&client) && is_between(&server);
+	return pending_ready_count == 0 && at_message_boundary(&client) && at_message_boundary(&server);
 }
 
 /*
@@ -205,58 +205,58 @@ rests(void)
  * sends one before the data and one behind them, other drivers only the latter.
  */
 static void
-count(const Side *side, char before)
+update_pending_ready_count(const MessageTracker *tracker, char previous_type)
 {
-	if (side == &server)
-		owed -= side->type == 'Z' && owed > 0;
-	else if (side->type == 'Q' || side->type == 'F' ||
-			 (side->type == 'S' && (owed == 0 || (before != 'c' && before != 'f'))))
-		owed++;
+	if (tracker == &server)
+		pending_ready_count -= tracker->type == 'Z' && pending_ready_count > 0;
+	else if (tracker->type == 'Q' || tracker->type == 'F' ||
+			 (tracker->type == 'S' && (pending_ready_count == 0 || (previous_type != 'c' && previous_type != 'f'))))
+		pending_ready_count++;
 }
 
 static void
-follow(Side *side, const char *bytes, int size)
+track_messages(MessageTracker *tracker, const char *bytes, int size)
 {
 	for (int at = 0; at < size;)
 	{
-		char		before = side->type;
+		char		previous_type = tracker->type;
 
-		if (side->left > 0)
+		if (tracker->body_remaining > 0)
 		{
-			uint32		here = Min(side->left, (uint32) (size - at));
+			uint32		here = Min(tracker->body_remaining, (uint32) (size - at));
 
-			if (side->type == 'Z')
-				transaction = bytes[at];
+			if (tracker->type == 'Z')
+				xact_status = bytes[at];
 			at += (int) here;
-			side->left -= here;
+			tracker->body_remaining -= here;
 			continue;
 		}
-		side->head[side->in_head++] = (uint8) bytes[at++];
-		if (side->in_head < (int) sizeof(side->head))
+		tracker->header[tracker->header_length++] = (uint8) bytes[at++];
+		if (tracker->header_length < (int) sizeof(tracker->header))
 			continue;
-		side->in_head = 0;
-		side->type = (char) side->head[0];
-		memcpy(&side->left, side->head + 1, sizeof(side->left));
-		side->left = pg_ntoh32(side->left);
-		side->left -= Min(side->left, (uint32) sizeof(side->left));
-		count(side, before);
+		tracker->header_length = 0;
+		tracker->type = (char) tracker->header[0];
+		memcpy(&tracker->body_remaining, tracker->header + 1, sizeof(tracker->body_remaining));
+		tracker->body_remaining = pg_ntoh32(tracker->body_remaining);
+		tracker->body_remaining -= Min(tracker->body_remaining, (uint32) sizeof(tracker->body_remaining));
+		update_pending_ready_count(tracker, previous_type);
 	}
 }
 
 /* ---- how a session begins ------------------------------------------------------------------- */
 
 static void
-add_own_key(StringInfo greeting)
+append_local_backend_key(StringInfo response)
 {
 	uint8		own[PGQ_CANCEL_KEY_MAX];
 	int			key_size = pgq_copy_cancel_key(own);
 	uint32		size = pg_hton32((uint32) (2 * sizeof(uint32) + key_size));
 	uint32		pid = pg_hton32((uint32) MyProcPid);
 
-	appendStringInfoChar(greeting, 'K');
-	appendBinaryStringInfo(greeting, (const char *) &size, sizeof(size));
-	appendBinaryStringInfo(greeting, (const char *) &pid, sizeof(pid));
-	appendBinaryStringInfo(greeting, (const char *) own, key_size);
+	appendStringInfoChar(response, 'K');
+	appendBinaryStringInfo(response, (const char *) &size, sizeof(size));
+	appendBinaryStringInfo(response, (const char *) &pid, sizeof(pid));
+	appendBinaryStringInfo(response, (const char *) own, key_size);
 }
 
 /*
@@ -264,7 +264,7 @@ add_own_key(StringInfo greeting)
  * standby when one is full (53300).
  */
 static bool
-is_passing(const char *fields, uint32 size)
+is_retryable_error(const char *fields, uint32 size)
 {
 	const char *end = fields + size;
 
@@ -272,110 +272,110 @@ is_passing(const char *fields, uint32 size)
 	{
 		if (*at == 'C')
 			return end - at > 5 && (strncmp(at + 1, "57P0", 4) == 0 ||
-									(strncmp(at + 1, "53300", 5) == 0 && pgq_relay_has_choice()));
+									(strncmp(at + 1, "53300", 5) == 0 && pgq_proxy_any_standby_ok()));
 	}
 	return false;
 }
 
-typedef enum Beginning
+typedef enum StartupResult
 {
-	BEGINNING_MORE,				/* is to come */
-	BEGINNING_DONE,
-	BEGINNING_REFUSED,			/* the client is to hear why */
-	BEGINNING_ELSEWHERE			/* it is not */
-} Beginning;
+	STARTUP_INCOMPLETE,				/* is to come */
+	STARTUP_READY,
+	STARTUP_REJECTED,			/* the client is to hear why */
+	STARTUP_RETRY			/* it is not */
+} StartupResult;
 
 /* Moves what is for the client from one text to the other: whole messages. */
-static Beginning
-sort_out(StringInfo heard, StringInfo greeting)
+static StartupResult
+filter_startup_messages(StringInfo received, StringInfo response)
 {
-	while (heard->len - heard->cursor >= 5)
+	while (received->len - received->cursor >= 5)
 	{
-		char	   *message = heard->data + heard->cursor;
+		char	   *message = received->data + received->cursor;
 		uint32		size;
 
 		memcpy(&size, message + 1, sizeof(size));
 		size = pg_ntoh32(size);
-		if (size < sizeof(size) || size > GREETING_MAX)
-			return BEGINNING_ELSEWHERE;
-		if ((uint32) (heard->len - heard->cursor) < size + 1)
-			return BEGINNING_MORE;
-		heard->cursor += (int) size + 1;
-		if (message[0] == 'E' && is_passing(message + 5, size - 4))
-			return BEGINNING_ELSEWHERE;
+		if (size < sizeof(size) || size > STARTUP_RESPONSE_MAX)
+			return STARTUP_RETRY;
+		if ((uint32) (received->len - received->cursor) < size + 1)
+			return STARTUP_INCOMPLETE;
+		received->cursor += (int) size + 1;
+		if (message[0] == 'E' && is_retryable_error(message + 5, size - 4))
+			return STARTUP_RETRY;
 		if (message[0] == 'K')
 		{
-			key.size = Min(size - 4, (uint32) sizeof(key.bytes));
-			memcpy(key.bytes, message + 5, key.size);
-			add_own_key(greeting);
+			cancel_key.size = Min(size - 4, (uint32) sizeof(cancel_key.bytes));
+			memcpy(cancel_key.bytes, message + 5, cancel_key.size);
+			append_local_backend_key(response);
 		}
 		else if (message[0] != 'R')
-			appendBinaryStringInfo(greeting, message, (int) size + 1);
+			appendBinaryStringInfo(response, message, (int) size + 1);
 		if (message[0] == 'E')
-			return BEGINNING_REFUSED;
+			return STARTUP_REJECTED;
 		if (message[0] == 'Z')
-			return BEGINNING_DONE;
+			return STARTUP_READY;
 	}
-	return BEGINNING_MORE;
+	return STARTUP_INCOMPLETE;
 }
 
-static Beginning
-begin(PGconn *conn, const StringInfoData *message, StringInfo greeting, StringInfo heard)
+static StartupResult
+start_remote_session(PGconn *conn, const StringInfoData *message, StringInfo response, StringInfo received)
 {
-	static char bytes[CHUNK];
-	Beginning	state = BEGINNING_MORE;
+	static char bytes[CHUNK_SIZE];
+	StartupResult	state = STARTUP_INCOMPLETE;
 	int			sent = 0;
 
-	while (state == BEGINNING_MORE && heard->len < GREETING_MAX)
+	while (state == STARTUP_INCOMPLETE && received->len < STARTUP_RESPONSE_MAX)
 	{
 		int			written = sent < message->len ?
 			server_write(conn, message->data + sent, message->len - sent) : 0;
-		int			n = server_read(conn, bytes, CHUNK);
+		int			n = server_read(conn, bytes, CHUNK_SIZE);
 
 		if (written > 0)
 			sent += written;
 		if (n < 0)
-			return BEGINNING_ELSEWHERE;
-		appendBinaryStringInfo(heard, bytes, n);
-		state = sort_out(heard, greeting);
+			return STARTUP_RETRY;
+		appendBinaryStringInfo(received, bytes, n);
+		state = filter_startup_messages(received, response);
 		if (n > 0 || written > 0)
 			continue;
 		(void) WaitLatchOrSocket(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH |
 								 WL_SOCKET_READABLE |
 								 (sent < message->len ? WL_SOCKET_WRITEABLE : 0),
-								 PQsocket(conn), LOOK_AGAIN_MS, PG_WAIT_EXTENSION);
+								 PQsocket(conn), STARTUP_POLL_MS, PG_WAIT_EXTENSION);
 		ResetLatch(MyLatch);
 		CHECK_FOR_INTERRUPTS();
 		if (!pq_check_connection())
 			proc_exit(0);
-		if (pgq_relay_is_replaced())
-			return BEGINNING_ELSEWHERE;
+		if (pgq_proxy_is_target_outdated())
+			return STARTUP_RETRY;
 	}
-	return state == BEGINNING_MORE ? BEGINNING_ELSEWHERE : state;
+	return state == STARTUP_INCOMPLETE ? STARTUP_RETRY : state;
 }
 
 /* ---- signals -------------------------------------------------------------------------------- */
 
 /*
  * A cancel request is for the leader.  PostgreSQL would raise an error for it, which ends a process
- * that has no statement.  Hence the hold in pgq_relay_run(): a second request may arrive while the
+ * that has no statement.  Hence the hold in pgq_proxy_run_session(): a second request may arrive while the
  * first is passed on.
  */
 static void
-obey_signals(PGconn *conn)
+process_proxy_interrupts(PGconn *conn)
 {
 	ResetLatch(MyLatch);
 	if (QueryCancelPending)
 	{
 		QueryCancelPending = false;
-		pgq_relay_cancel(PQsocket(conn), &key);
+		pgq_proxy_forward_cancel(PQsocket(conn), &cancel_key);
 	}
 	if (ProcDiePending)
 	{
 		/* a statement there would not notice that its client is gone */
-		if (owed > 0)
-			pgq_relay_cancel(PQsocket(conn), &key);
-		if (writing || owed > 0 || !is_between(&server))
+		if (pending_ready_count > 0)
+			pgq_proxy_forward_cancel(PQsocket(conn), &cancel_key);
+		if (writing_to_client || pending_ready_count > 0 || !at_message_boundary(&server))
 			whereToSendOutput = DestNone;	/* J8 */
 	}
 	CHECK_FOR_INTERRUPTS();
@@ -386,7 +386,7 @@ obey_signals(PGconn *conn)
 /* ---- both directions ------------------------------------------------------------------------ */
 
 static WaitEventSet *
-make_set(PGconn *conn, bool with_client)
+create_wait_set(PGconn *conn, bool with_client)
 {
 	WaitEventSet *set = pgq_create_wait_event_set(4);
 
@@ -401,9 +401,9 @@ make_set(PGconn *conn, bool with_client)
 
 /* The server has gone.  Its last message may have said why, or the client has said goodbye. */
 pg_noreturn static void
-leave(void)
+exit_on_server_loss(void)
 {
-	if (rests() && !client_gone && client.type != 'X' && server.type != 'E')
+	if (is_session_idle() && !client_gone && client.type != 'X' && server.type != 'E')
 		ereport(FATAL,
 				(errcode(ERRCODE_ADMIN_SHUTDOWN),
 				 errmsg("terminating connection: the leader has ended this session"),
@@ -414,67 +414,67 @@ leave(void)
 
 /* True when there may be more at once. */
 static bool
-pass_down(PGconn *conn)
+forward_to_client(PGconn *conn)
 {
-	static char bytes[CHUNK];
-	int			n = server_read(conn, bytes, CHUNK);
+	static char bytes[CHUNK_SIZE];
+	int			n = server_read(conn, bytes, CHUNK_SIZE);
 
 	if (n < 0)
-		leave();
-	follow(&server, bytes, n);
+		exit_on_server_loss();
+	track_messages(&server, bytes, n);
 	client_write(conn, bytes, n);
-	return n == CHUNK || (n > 0 && PQsslInUse(conn));
+	return n == CHUNK_SIZE || (n > 0 && PQsslInUse(conn));
 }
 
 /* Likewise.  What the server said before it left is still to be read. */
 static bool
-pass_up(PGconn *conn, bool *server_has_more)
+forward_to_server(PGconn *conn, bool *server_has_more)
 {
 	int			n;
 
-	if (up.from == up.to)
+	if (to_server.from == to_server.to)
 	{
-		up.from = 0;
-		up.to = client_read(up.bytes, CHUNK);
-		follow(&client, up.bytes, up.to);
-		if (up.to == 0)
+		to_server.from = 0;
+		to_server.to = client_read(to_server.bytes, CHUNK_SIZE);
+		track_messages(&client, to_server.bytes, to_server.to);
+		if (to_server.to == 0)
 			return false;
 		/* a cancel request that was answered before the client sent this is for what was before */
 		if (QueryCancelPending)
-			obey_signals(conn);
+			process_proxy_interrupts(conn);
 	}
-	n = server_write(conn, up.bytes + up.from, up.to - up.from);
+	n = server_write(conn, to_server.bytes + to_server.from, to_server.to - to_server.from);
 	if (n < 0)
 	{
 		*server_has_more = true;
-		n = up.to - up.from;
+		n = to_server.to - to_server.from;
 	}
-	up.from += n;
-	return up.from == up.to && MyProcPort->ssl_in_use;
+	to_server.from += n;
+	return to_server.from == to_server.to && MyProcPort->ssl_in_use;
 }
 
 /* Whoever looks for idle or endless sessions on this server finds those that are. */
 static void
-show_state(const char *note)
+report_session_activity(const char *activity)
 {
 	static BackendState shown = STATE_UNDEFINED;
-	BackendState state = !rests() ? STATE_RUNNING :
-		transaction == 'I' ? STATE_IDLE :
-		transaction == 'T' ? STATE_IDLEINTRANSACTION : STATE_IDLEINTRANSACTION_ABORTED;
+	BackendState state = !is_session_idle() ? STATE_RUNNING :
+		xact_status == 'I' ? STATE_IDLE :
+		xact_status == 'T' ? STATE_IDLEINTRANSACTION : STATE_IDLEINTRANSACTION_ABORTED;
 
 	if (state == shown)
 		return;
 	if (state == STATE_RUNNING)
 		SetCurrentStatementStartTimestamp();
-	pgstat_report_activity(state, state == STATE_RUNNING || shown == STATE_UNDEFINED ? note : NULL);
+	pgstat_report_activity(state, state == STATE_RUNNING || shown == STATE_UNDEFINED ? activity : NULL);
 	shown = state;
 }
 
 pg_noreturn static void
-pump(PGconn *conn, const char *note)
+proxy_main_loop(PGconn *conn, const char *activity)
 {
-	WaitEventSet *both = make_set(conn, true);
-	WaitEventSet *only_server = make_set(conn, false);
+	WaitEventSet *both = create_wait_set(conn, true);
+	WaitEventSet *only_server = create_wait_set(conn, false);
 	bool		client_has_more = true;
 	bool		server_has_more = true;
 
@@ -483,26 +483,26 @@ pump(PGconn *conn, const char *note)
 		WaitEvent	events[4];
 		int			count;
 
-		if (client_has_more || up.from < up.to)
-			client_has_more = pass_up(conn, &server_has_more);
+		if (client_has_more || to_server.from < to_server.to)
+			client_has_more = forward_to_server(conn, &server_has_more);
 		if (server_has_more)
-			server_has_more = pass_down(conn);
+			server_has_more = forward_to_client(conn);
 		if (InterruptPending)
-			obey_signals(conn);
+			process_proxy_interrupts(conn);
 		if (client_has_more || server_has_more)
 			continue;
 
-		show_state(note);
+		report_session_activity(activity);
 		/* a server that comes to rest sends it away as any session that waits for its client */
-		count = WaitEventSetWait(up.from < up.to ? only_server : both, SILENCE_MS, events,
+		count = WaitEventSetWait(to_server.from < to_server.to ? only_server : both, IDLE_CHECK_MS, events,
 								 lengthof(events),
-								 rests() ? WAIT_EVENT_CLIENT_READ : PG_WAIT_EXTENSION);
-		if (count == 0 && (pgq_relay_is_replaced() || pgq_relay_is_lost(PQsocket(conn))))
-			leave();
+								 is_session_idle() ? WAIT_EVENT_CLIENT_READ : PG_WAIT_EXTENSION);
+		if (count == 0 && (pgq_proxy_is_target_outdated() || pgq_proxy_is_peer_unreachable(PQsocket(conn))))
+			exit_on_server_loss();
 		for (int i = 0; i < count; i++)
 		{
 			if (events[i].events & WL_LATCH_SET)
-				obey_signals(conn);
+				process_proxy_interrupts(conn);
 			server_has_more |= events[i].user_data == conn;
 			client_has_more |= events[i].user_data == MyProcPort;
 		}
@@ -511,41 +511,41 @@ pump(PGconn *conn, const char *note)
 }
 
 void
-pgq_relay_run(PGconn *conn, const char *place, const StringInfoData *message, char **why)
+pgq_proxy_run_session(PGconn *conn, const char *target, const StringInfoData *message, char **reason)
 {
-	StringInfoData heard;
-	StringInfoData greeting;
-	char		note[256];
-	Beginning	state;
+	StringInfoData received;
+	StringInfoData response;
+	char		activity[256];
+	StartupResult	state;
 
 #ifdef USE_OPENSSL
 	tls = PQsslStruct(conn, "OpenSSL");
 #endif
-	initStringInfo(&heard);
-	initStringInfo(&greeting);
-	snprintf(note, sizeof(note), "quorum: session on %s, process %d", place, PQbackendPID(conn));
-	state = begin(conn, message, &greeting, &heard);
-	if (state == BEGINNING_ELSEWHERE)
+	initStringInfo(&received);
+	initStringInfo(&response);
+	snprintf(activity, sizeof(activity), "quorum: session on %s, process %d", target, PQbackendPID(conn));
+	state = start_remote_session(conn, message, &response, &received);
+	if (state == STARTUP_RETRY)
 	{
-		*why = "The server there did not take the session.";
+		*reason = "The server there did not take the session.";
 		return;
 	}
 	HOLD_CANCEL_INTERRUPTS();
 	(void) pq_flush();
-	client_write(conn, greeting.data, greeting.len);
-	if (state == BEGINNING_REFUSED)
+	client_write(conn, response.data, response.len);
+	if (state == STARTUP_REJECTED)
 	{
 		whereToSendOutput = DestNone;
 		proc_exit(0);
 	}
-	follow(&server, heard.data + heard.cursor, heard.len - heard.cursor);
-	client_write(conn, heard.data + heard.cursor, heard.len - heard.cursor);
-	up.to = take_early_bytes(up.bytes, CHUNK);
-	follow(&client, up.bytes, up.to);
+	track_messages(&server, received.data + received.cursor, received.len - received.cursor);
+	client_write(conn, received.data + received.cursor, received.len - received.cursor);
+	to_server.to = read_buffered_client_bytes(to_server.bytes, CHUNK_SIZE);
+	track_messages(&client, to_server.bytes, to_server.to);
 
 	/* J3 */
 	AbortOutOfAnyTransaction();
 	MemoryContextSwitchTo(TopMemoryContext);
-	set_ps_display(note);
-	pump(conn, note);
+	set_ps_display(activity);
+	proxy_main_loop(conn, activity);
 }

@@ -30,41 +30,41 @@
 #undef ENABLE_GSS
 #include "libpq/libpq.h"
 
-#define RETRANSMITS		6		/* each after twice the time: 13 s between two hosts of a site */
-#define LOOK_MS			5000
+#define LOST_AFTER_RETRANSMITS		6		/* each after twice the time: 13 s between two hosts of a site */
+#define CHECK_INTERVAL_MS			5000
 
 /* When nothing is to be acknowledged, as in the sessions between members (base/conninfo.c). */
-#define IDLE_S			5
-#define INTERVAL_S		2
-#define COUNT			3
+#define KEEPALIVE_IDLE_S			5
+#define KEEPALIVE_INTERVAL_S		2
+#define KEEPALIVE_COUNT			3
 
 bool
-pgq_relay_is_lost(int sock)
+pgq_proxy_is_peer_unreachable(int sock)
 {
 	struct tcp_info info = {0};
 	socklen_t	length = sizeof(info);
 
 	return getsockopt(sock, IPPROTO_TCP, TCP_INFO, &info, &length) == 0 &&
-		info.tcpi_unacked > 0 && info.tcpi_retransmits >= RETRANSMITS;
+		info.tcpi_unacked > 0 && info.tcpi_retransmits >= LOST_AFTER_RETRANSMITS;
 }
 
 /* At any moment: the session finds that its client has gone. */
 static void
-end_if_lost(void)
+shutdown_socket_if_peer_lost(void)
 {
-	if (pgq_relay_is_lost(MyProcPort->sock))
+	if (pgq_proxy_is_peer_unreachable(MyProcPort->sock))
 		(void) shutdown(MyProcPort->sock, SHUT_RDWR);
 }
 
 static void
-keep_alive(int option, int value, int configured)
+set_keepalive_default(int option, int value, int configured)
 {
 	if (configured == 0)
 		(void) setsockopt(MyProcPort->sock, IPPROTO_TCP, option, &value, sizeof(value));
 }
 
 void
-pgq_relay_watch_member(void)
+pgq_proxy_arm_peer_check(void)
 {
 	static TimeoutId watch = MAX_TIMEOUTS;
 
@@ -74,12 +74,12 @@ pgq_relay_watch_member(void)
 		(void) pq_getkeepalivesidle(MyProcPort);
 		(void) pq_getkeepalivesinterval(MyProcPort);
 		(void) pq_getkeepalivescount(MyProcPort);
-		keep_alive(TCP_KEEPIDLE, IDLE_S, MyProcPort->keepalives_idle);
-		keep_alive(TCP_KEEPINTVL, INTERVAL_S, MyProcPort->keepalives_interval);
-		keep_alive(TCP_KEEPCNT, COUNT, MyProcPort->keepalives_count);
-		watch = RegisterTimeout(USER_TIMEOUT, end_if_lost);
+		set_keepalive_default(TCP_KEEPIDLE, KEEPALIVE_IDLE_S, MyProcPort->keepalives_idle);
+		set_keepalive_default(TCP_KEEPINTVL, KEEPALIVE_INTERVAL_S, MyProcPort->keepalives_interval);
+		set_keepalive_default(TCP_KEEPCNT, KEEPALIVE_COUNT, MyProcPort->keepalives_count);
+		watch = RegisterTimeout(USER_TIMEOUT, shutdown_socket_if_peer_lost);
 	}
 	if (!get_timeout_active(watch))
-		enable_timeout_every(watch, TimestampTzPlusMilliseconds(GetCurrentTimestamp(), LOOK_MS),
-							 LOOK_MS);
+		enable_timeout_every(watch, TimestampTzPlusMilliseconds(GetCurrentTimestamp(), CHECK_INTERVAL_MS),
+							 CHECK_INTERVAL_MS);
 }

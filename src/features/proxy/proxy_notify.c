@@ -21,10 +21,10 @@
 
 static const PQcommMethods *previous;
 static PQcommMethods methods;
-static uint32 known;			/* to the client, in the order of the network */
+static uint32 proxy_pid;			/* to the client, in the order of the network */
 
 static int
-put_message(char type, const char *body, size_t size)
+putmessage_rewriting_pid(char type, const char *body, size_t size)
 {
 	uint32		own = pg_hton32((uint32) MyProcPid);
 	char	   *changed;
@@ -34,18 +34,18 @@ put_message(char type, const char *body, size_t size)
 		return previous->putmessage(type, body, size);
 	changed = palloc(size);
 	memcpy(changed, body, size);
-	memcpy(changed, &known, sizeof(known));
+	memcpy(changed, &proxy_pid, sizeof(proxy_pid));
 	result = previous->putmessage(type, changed, size);
 	pfree(changed);
 	return result;
 }
 
 void
-pgq_relay_name_process(uint32 process)
+pgq_proxy_set_notify_pid(uint32 pid)
 {
-	known = pg_hton32(process);
+	proxy_pid = pg_hton32(pid);
 	previous = PqCommMethods;
 	methods = *previous;
-	methods.putmessage = put_message;
+	methods.putmessage = putmessage_rewriting_pid;
 	PqCommMethods = &methods;
 }

@@ -45,16 +45,16 @@
 #undef ENABLE_GSS
 #include "libpq/auth.h"
 
-#define TRY_AGAIN_US	UINT64CONST(1000000)
+#define ROLE_RETRY_INTERVAL_US	UINT64CONST(1000000)
 
 bool
-pgq_relay_is_used(void)
+pgq_proxy_role_exists(void)
 {
 	return OidIsValid(get_role_oid(PGQ_PROXY_ROLE, true));
 }
 
 void
-pgq_relay_passwords(PgqPasswords *passwords)
+pgq_proxy_get_role_passwords(PgqPasswords *passwords)
 {
 	char		user[PGQ_CONNINFO_VALUE_SIZE];
 	char		password[PGQ_PASSWORD_SIZE];
@@ -74,7 +74,7 @@ pgq_relay_passwords(PgqPasswords *passwords)
 
 /* The role is there, and has the password of the members if they have one. */
 static bool
-is_ready(const PgqPasswords *passwords)
+is_role_up_to_date(const PgqPasswords *passwords)
 {
 	const char *detail = NULL;
 	char	   *verifier = pgq_password_stored(PGQ_PROXY_ROLE);
@@ -85,38 +85,38 @@ is_ready(const PgqPasswords *passwords)
 							   &detail) == STATUS_OK)
 			return true;
 	}
-	return passwords->count == 0 && pgq_relay_is_used();
+	return passwords->count == 0 && pgq_proxy_role_exists();
 }
 
 /* Strangers, who do not know the secret of the cluster, make no role. */
 static bool
-is_member(const Port *port)
+is_login_from_member(const Port *port)
 {
 	const char *text = port->application_name != NULL ? pgq_decrypt_string(port->application_name) : NULL;
 
-	return text != NULL && strcmp(text, PGQ_RELAY_ASKS) == 0;
+	return text != NULL && strcmp(text, PGQ_PROXY_APPLICATION_NAME) == 0;
 }
 
 void
-pgq_relay_refused(const Port *port)
+pgq_proxy_on_auth_failure(const Port *port)
 {
-	if (strcmp(port->user_name, PGQ_PROXY_ROLE) == 0 && pgq_is_member() && is_member(port))
-		pgq_relay_keep_role(get_database_oid(port->database_name, true));
+	if (strcmp(port->user_name, PGQ_PROXY_ROLE) == 0 && pgq_is_member() && is_login_from_member(port))
+		pgq_proxy_ensure_role(get_database_oid(port->database_name, true));
 }
 
 /* Many clients may be refused at once, and processes for this are few. */
 static bool
-is_first(void)
+try_claim_role_update(void)
 {
 	uint64		now = pgq_now_mono();
 	uint64		last = pg_atomic_read_u64(&pgq_shared->proxy_role_attempt_at);
 
-	return now - last > TRY_AGAIN_US &&
+	return now - last > ROLE_RETRY_INTERVAL_US &&
 		pg_atomic_compare_exchange_u64(&pgq_shared->proxy_role_attempt_at, &last, now);
 }
 
 void
-pgq_relay_keep_role(Oid database)
+pgq_proxy_ensure_role(Oid database)
 {
 	static BackgroundWorkerHandle *process = NULL;
 	PgqBgworkerSpec		job = {"pg_quorum role", "pgq_relay_role_main", BgWorkerStart_RecoveryFinished, true,
@@ -126,8 +126,8 @@ pgq_relay_keep_role(Oid database)
 	if (RecoveryInProgress() || !pgq_gate_may_serve() || !OidIsValid(database) ||
 		pgq_bgworker_is_running(&process))
 		return;
-	pgq_relay_passwords(&passwords);
-	if (!is_ready(&passwords) && is_first() && !pgq_bgworker_start(&job, &process))
+	pgq_proxy_get_role_passwords(&passwords);
+	if (!is_role_up_to_date(&passwords) && try_claim_role_update() && !pgq_bgworker_start(&job, &process))
 		ereport(LOG,
 				(errmsg("quorum: role \"%s\" could not be made ready for the members",
 						PGQ_PROXY_ROLE),
@@ -136,7 +136,7 @@ pgq_relay_keep_role(Oid database)
 }
 
 static void
-run(const char *sql)
+execute_role_ddl(const char *sql)
 {
 	if (SPI_execute(sql, false, 0) != SPI_OK_UTILITY)
 		elog(ERROR, "could not make role \"%s\"", PGQ_PROXY_ROLE);
@@ -161,16 +161,16 @@ pgq_relay_role_main(Datum database)
 	(void) SPI_connect();
 	LockSharedObject(AuthIdRelationId, InvalidOid, 0, ExclusiveLock);
 	PushActiveSnapshot(GetTransactionSnapshot());
-	pgq_relay_passwords(&passwords);
-	if (!is_ready(&passwords))
+	pgq_proxy_get_role_passwords(&passwords);
+	if (!is_role_up_to_date(&passwords))
 	{
 		const char *verifier = passwords.count == 0 ? "NULL" :
 			quote_literal_cstr(encrypt_password(PASSWORD_TYPE_SCRAM_SHA_256, PGQ_PROXY_ROLE,
 												passwords.text[0]));
 
-		run(psprintf("%s ROLE %s NOLOGIN PASSWORD %s VALID UNTIL 'infinity'",
-					 pgq_relay_is_used() ? "ALTER" : "CREATE", PGQ_PROXY_ROLE, verifier));
-		run("COMMENT ON ROLE " PGQ_PROXY_ROLE " IS"
+		execute_role_ddl(psprintf("%s ROLE %s NOLOGIN PASSWORD %s VALID UNTIL 'infinity'",
+					 pgq_proxy_role_exists() ? "ALTER" : "CREATE", PGQ_PROXY_ROLE, verifier));
+		execute_role_ddl("COMMENT ON ROLE " PGQ_PROXY_ROLE " IS"
 			" 'members of the cluster use it to pass on sessions of clients (quorum.connect_to)'");
 		ereport(LOG,
 				(errmsg("quorum: role \"%s\" is ready for sessions that members pass on",
@@ -189,7 +189,7 @@ pgq_relay_role_main(Datum database)
  * catalogs that all databases share are read: a session looks at this before it has a database.
  */
 bool
-pgq_relay_is_mighty(Oid role)
+pgq_role_is_privileged(Oid role)
 {
 	Relation	roles = table_open(AuthIdRelationId, AccessShareLock);
 	SysScanDesc scan = systable_beginscan(roles, InvalidOid, false, NULL, 0, NULL);

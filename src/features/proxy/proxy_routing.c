@@ -13,12 +13,12 @@
 #include "proxy.h"
 
 /* What one lacks more than another, in bytes, without being worse. */
-#define LEVEL_BYTES		(1024 * 1024)
+#define LAG_BUCKET_BYTES		(1024 * 1024)
 
-#define ANOTHER_ZONE	(UINT64CONST(1) << 60)
+#define OTHER_ZONE_PENALTY	(UINT64CONST(1) << 60)
 
 static bool
-is_healthy(const QuorumView *view, const QuorumMemberView *member)
+is_eligible_standby(const QuorumView *view, const QuorumMemberView *member)
 {
 	return !member->is_self && member->heard && member->member.pg_port != 0 &&
 		member->member.kind != QUORUM_WITNESS && !member->late && !member->recovering &&
@@ -29,42 +29,42 @@ is_healthy(const QuorumView *view, const QuorumMemberView *member)
 
 /* Lower is better. */
 static uint64
-rank(const QuorumMemberView *member, const QuorumMemberView *self, const QuorumMemberView *leader)
+rank_standby(const QuorumMemberView *member, const QuorumMemberView *self, const QuorumMemberView *leader)
 {
 	uint64		behind = leader->replay_lsn > member->replay_lsn ?
 		leader->replay_lsn - member->replay_lsn : 0;
 	bool		near = strcmp(member->member.zone, self->member.zone) == 0 &&
 		strcmp(member->member.site, self->member.site) == 0;
 
-	return behind / LEVEL_BYTES + (near ? 0 : ANOTHER_ZONE);
+	return behind / LAG_BUCKET_BYTES + (near ? 0 : OTHER_ZONE_PENALTY);
 }
 
 bool
-pgq_relay_find_standby(const QuorumView *view, const QuorumNodeId *tried, int tries,
-					   QuorumMember *place)
+pgq_proxy_choose_standby(const QuorumView *view, const QuorumNodeId *tried, int tries,
+					   QuorumMember *target)
 {
 	const QuorumMemberView *self = quorum_view_find(view, view->node_id);
 	const QuorumMemberView *leader = quorum_view_find(view, view->leader);
 	const QuorumMemberView *best = NULL;
 	uint64		best_rank = PG_UINT64_MAX;
-	uint32		level = 0;
+	uint32		ties = 0;
 
 	for (int i = 0; i < view->member_count && self != NULL && leader != NULL; i++)
 	{
 		const QuorumMemberView *member = &view->members[i];
-		uint64		its_rank = rank(member, self, leader);
-		bool		again = false;
+		uint64		its_rank = rank_standby(member, self, leader);
+		bool		already_tried = false;
 
 		for (int j = 0; j < tries; j++)
-			again |= tried[j] == member->member.id;
-		if (again || !is_healthy(view, member) || its_rank > best_rank)
+			already_tried |= tried[j] == member->member.id;
+		if (already_tried || !is_eligible_standby(view, member) || its_rank > best_rank)
 			continue;
-		level = its_rank < best_rank ? 1 : level + 1;
+		ties = its_rank < best_rank ? 1 : ties + 1;
 		best_rank = its_rank;
-		if (pg_prng_double(&pg_global_prng_state) * level < 1.0)
+		if (pg_prng_double(&pg_global_prng_state) * ties < 1.0)
 			best = member;
 	}
 	if (best != NULL)
-		*place = best->member;
+		*target = best->member;
 	return best != NULL;
 }

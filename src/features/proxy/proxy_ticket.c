@@ -12,24 +12,24 @@
 #include "proxy.h"
 
 /* No number: a sealed text of another kind begins with one (settings/canary.c). */
-static const char head[] = "session 1\n";
+static const char ticket_header[] = "session 1\n";
 
 void
-pgq_ticket_begin(StringInfo text)
+pgq_proxy_ticket_init(StringInfo text)
 {
 	initStringInfo(text);
-	appendStringInfoString(text, head);
+	appendStringInfoString(text, ticket_header);
 }
 
 void
-pgq_ticket_add(StringInfo text, const char *value)
+pgq_proxy_ticket_append(StringInfo text, const char *value)
 {
 	appendStringInfo(text, "%zu:%s\n", strlen(value), value);
 }
 
 /* The next value, which gets an end; NULL = there is none, or it is cut. */
 static char *
-take(char **rest)
+parse_next_value(char **rest)
 {
 	char	   *value = *rest;
 	size_t		length = 0;
@@ -45,21 +45,21 @@ take(char **rest)
 }
 
 bool
-pgq_ticket_read(char *text, PgqTicket *ticket)
+pgq_proxy_ticket_parse(char *text, PgqTicket *ticket)
 {
-	if (strncmp(text, head, strlen(head)) != 0)
+	if (strncmp(text, ticket_header, strlen(ticket_header)) != 0)
 		return false;
-	text += strlen(head);
+	text += strlen(ticket_header);
 	for (int i = 0; i < PGQ_TICKET_FIELDS; i++)
 	{
-		ticket->field[i] = take(&text);
+		ticket->field[i] = parse_next_value(&text);
 		if (ticket->field[i] == NULL)
 			return false;
 	}
 	ticket->settings = 0;
 	while (*text != '\0' && ticket->settings < PGQ_TICKET_SETTINGS)
 	{
-		ticket->setting[ticket->settings] = take(&text);
+		ticket->setting[ticket->settings] = parse_next_value(&text);
 		if (ticket->setting[ticket->settings++] == NULL)
 			return false;
 	}
