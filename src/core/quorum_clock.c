@@ -11,14 +11,14 @@
 #include "quorum_internal.h"
 
 void
-quorum_clock_ask(const QuorumNode *node, const QuorumPeer *peer, QuorumMessage *beat)
+quorum_clock_fill_heartbeat(const QuorumNode *node, const QuorumPeer *peer, QuorumMessage *beat)
 {
 	beat->clock = peer->clock;
 	beat->wall = node->clock_offset != 0 ? node->now.boot + node->clock_offset : 0;
 }
 
 void
-quorum_clock_answer(const QuorumNode *node, QuorumMessage *ack)
+quorum_clock_fill_ack(const QuorumNode *node, QuorumMessage *ack)
 {
 	ack->clock = node->now.boot;
 	ack->wall = node->now.wall;
@@ -26,7 +26,7 @@ quorum_clock_answer(const QuorumNode *node, QuorumMessage *ack)
 
 /* It was read between the heartbeat and now.  An answer that took long says too little. */
 void
-quorum_clock_answered(const QuorumNode *node, QuorumPeer *peer, const QuorumMessage *ack)
+quorum_clock_on_ack(const QuorumNode *node, QuorumPeer *peer, const QuorumMessage *ack)
 {
 	QuorumTime	delay = node->now.boot - ack->sent_at;
 
@@ -37,14 +37,14 @@ quorum_clock_answered(const QuorumNode *node, QuorumPeer *peer, const QuorumMess
 }
 
 static QuorumTime
-distance(QuorumTime a, QuorumTime b)
+abs_difference(QuorumTime a, QuorumTime b)
 {
 	return a < b ? b - a : a - b;
 }
 
 /* Of an even number of clocks two are in the middle: that one which fits the time until now. */
 void
-quorum_clock_agree(QuorumNode *node)
+quorum_clock_compute_median(QuorumNode *node)
 {
 	QuorumTime	offsets[QUORUM_MAX_NODES];
 	int			count = 0;
@@ -54,15 +54,15 @@ quorum_clock_agree(QuorumNode *node)
 	for (int i = 0; i < node->hard.members.count; i++)
 	{
 		QuorumTime	offset = node->peers[i].clock_offset;
-		int			place = count;
+		int			pos = count;
 
 		if (node->peers[i].id == node->hard.node_id && node->now.wall > 0)
 			offset = node->now.wall - node->now.boot;
 		if (offset == 0 || !quorum_members_votes(&node->hard.members, node->peers[i].id))
 			continue;
-		for (; place > 0 && offsets[place - 1] > offset; place--)
-			offsets[place] = offsets[place - 1];
-		offsets[place] = offset;
+		for (; pos > 0 && offsets[pos - 1] > offset; pos--)
+			offsets[pos] = offsets[pos - 1];
+		offsets[pos] = offset;
 		count++;
 	}
 
@@ -75,12 +75,12 @@ quorum_clock_agree(QuorumNode *node)
 	low = offsets[(count - 1) / 2];
 	high = offsets[count / 2];
 	node->clock_offset = node->clock_offset != 0 &&
-		distance(high, node->clock_offset) < distance(low, node->clock_offset) ? high : low;
+		abs_difference(high, node->clock_offset) < abs_difference(low, node->clock_offset) ? high : low;
 }
 
 /* The trail has found out when the heartbeat left. */
 void
-quorum_clock_told(QuorumNode *node, const QuorumMessage *beat)
+quorum_clock_on_heartbeat(QuorumNode *node, const QuorumMessage *beat)
 {
 	if (beat->position.tli != beat->term || !node->facts_known)
 		return;

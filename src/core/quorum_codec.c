@@ -7,16 +7,16 @@
 #include <string.h>
 
 void
-quorum_bytes_raw(QuorumBytes *b, void *data, size_t length)
+quorum_codec_bytes(QuorumCodec *b, void *data, size_t length)
 {
 	if (b->failed || b->size - b->used < length)
 	{
 		b->failed = true;
-		if (!b->writes)
+		if (!b->encoding)
 			memset(data, 0, length);
 		return;
 	}
-	if (b->writes)
+	if (b->encoding)
 		memcpy(b->bytes + b->used, data, length);
 	else
 		memcpy(data, b->bytes + b->used, length);
@@ -24,7 +24,7 @@ quorum_bytes_raw(QuorumBytes *b, void *data, size_t length)
 }
 
 void
-quorum_bytes_put(QuorumBytes *b, uint64_t value, int width)
+quorum_codec_put_uint(QuorumCodec *b, uint64_t value, int width)
 {
 	if (b->failed || b->size - b->used < (size_t) width)
 	{
@@ -36,7 +36,7 @@ quorum_bytes_put(QuorumBytes *b, uint64_t value, int width)
 }
 
 uint64_t
-quorum_bytes_get(QuorumBytes *b, int width, uint64_t low, uint64_t high)
+quorum_codec_get_uint(QuorumCodec *b, int width, uint64_t low, uint64_t high)
 {
 	uint64_t	value = 0;
 
@@ -55,7 +55,7 @@ quorum_bytes_get(QuorumBytes *b, int width, uint64_t low, uint64_t high)
 }
 
 static size_t
-length_of(const char *text, size_t limit)
+bounded_strlen(const char *text, size_t limit)
 {
 	size_t		length = 0;
 
@@ -65,15 +65,15 @@ length_of(const char *text, size_t limit)
 }
 
 void
-quorum_bytes_text(QuorumBytes *b, char *text, size_t limit)
+quorum_codec_string(QuorumCodec *b, char *text, size_t limit)
 {
-	size_t		length = b->writes ? length_of(text, limit - 1) : 0;
+	size_t		length = b->encoding ? bounded_strlen(text, limit - 1) : 0;
 
 	QUORUM_RANGE(b, length, 2, 0, limit - 1);
-	quorum_bytes_raw(b, text, length);
-	if (b->writes)
+	quorum_codec_bytes(b, text, length);
+	if (b->encoding)
 		return;
 	memset(text + length, 0, limit - length);
-	if (length_of(text, length) < length)
+	if (bounded_strlen(text, length) < length)
 		b->failed = true;
 }

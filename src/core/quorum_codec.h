@@ -10,32 +10,32 @@
 
 #include "quorum_types.h"
 
-typedef struct QuorumBytes
+typedef struct QuorumCodec
 {
 	uint8_t    *bytes;
 	size_t		size;
 	size_t		used;
-	bool		writes;			/* else it reads, and changes the fields */
+	bool		encoding;			/* else it reads, and changes the fields */
 	bool		failed;			/* for good: no room, or not valid; what is read then is 0 */
 	int			minor;			/* version of the input */
-} QuorumBytes;
+} QuorumCodec;
 
-extern void quorum_bytes_raw(QuorumBytes *b, void *data, size_t length);
-extern void quorum_bytes_text(QuorumBytes *b, char *text, size_t limit);
+extern void quorum_codec_bytes(QuorumCodec *b, void *data, size_t length);
+extern void quorum_codec_string(QuorumCodec *b, char *text, size_t limit);
 
 /* Of 1 to 8 bytes. */
-extern void quorum_bytes_put(QuorumBytes *b, uint64_t value, int width);
+extern void quorum_codec_put_uint(QuorumCodec *b, uint64_t value, int width);
 
 /* Outside of low to high the input is invalid, and low is returned. */
-extern uint64_t quorum_bytes_get(QuorumBytes *b, int width, uint64_t low, uint64_t high);
+extern uint64_t quorum_codec_get_uint(QuorumCodec *b, int width, uint64_t low, uint64_t high);
 
 /* A field of any integer type.  What is written is not touched: it may be constant. */
 #define QUORUM_RANGE(b, field, width, low, high) \
 	do { \
-		if ((b)->writes) \
-			quorum_bytes_put(b, (uint64_t) (field), width); \
+		if ((b)->encoding) \
+			quorum_codec_put_uint(b, (uint64_t) (field), width); \
 		else \
-			(field) = (__typeof__(field)) quorum_bytes_get(b, width, low, high); \
+			(field) = (__typeof__(field)) quorum_codec_get_uint(b, width, low, high); \
 	} while (0)
 
 #define QUORUM_NUMBER(b, field, width) QUORUM_RANGE(b, field, width, 0, UINT64_MAX)

@@ -15,8 +15,8 @@
 #include "quorum_internal.h"
 
 /* What runs may end, as before a switchover (T6). */
-#define QUORUM_TURN_REST_US			1000000
-#define QUORUM_TURN_REST_STEP_US	1000
+#define CUTOVER_DRAIN_TIMEOUT_US			1000000
+#define CUTOVER_DRAIN_POLL_US	1000
 
 bool
 quorum_clients_may_commit(const QuorumNode *node)
@@ -27,7 +27,7 @@ quorum_clients_may_commit(const QuorumNode *node)
 
 /* Z3: would a member drop what the set is to say? */
 QuorumRefusal
-quorum_refuse_older(QuorumNode *node)
+quorum_check_member_versions(QuorumNode *node)
 {
 	for (int i = 0; i < node->hard.members.count; i++)
 	{
@@ -44,26 +44,26 @@ quorum_refuse_older(QuorumNode *node)
 
 /* The number says that the other cluster has been asked first. */
 static QuorumRefusal
-refuse_turn(QuorumNode *node, const QuorumAdmin *admin)
+check_cutover_request(QuorumNode *node, const QuorumAdmin *admin)
 {
 	const QuorumMemberSet *set = &node->hard.members;
 
 	if (admin->turn == 0)
-		return QUORUM_REFUSAL_NO_TURN;
+		return QUORUM_REFUSAL_CUTOVER_ZERO;
 	if (admin->type == QUORUM_ADMIN_DECLINE_TURN && !set->standby_cluster)
 		return QUORUM_REFUSAL_NO_STANDBY_CLUSTER;
 	if (admin->turn <= set->turn)
-		return QUORUM_REFUSAL_TURN_OVER;
+		return QUORUM_REFUSAL_CUTOVER_STALE;
 	if (admin->type == QUORUM_ADMIN_PROMOTE_CLUSTER && !set->standby_cluster)
 		return QUORUM_REFUSAL_NO_STANDBY_CLUSTER;
 
 	/* Later none has joined.  So who is lost in the middle of a change is in nobody's way. */
-	return set->turn != 0 ? QUORUM_REFUSAL_NONE : quorum_refuse_older(node);
+	return set->turn != 0 ? QUORUM_REFUSAL_NONE : quorum_check_member_versions(node);
 }
 
 /* The same request once more, since its answer was lost. */
 static bool
-is_done(const QuorumMemberSet *set, const QuorumAdmin *admin)
+is_already_applied(const QuorumMemberSet *set, const QuorumAdmin *admin)
 {
 	return admin->turn != 0 && admin->turn == set->turn &&
 		set->standby_cluster == (admin->type != QUORUM_ADMIN_PROMOTE_CLUSTER);
@@ -74,49 +74,49 @@ is_done(const QuorumMemberSet *set, const QuorumAdmin *admin)
  * it.  Its caller may have had enough meanwhile, and somebody else asks for something.
  */
 static void
-publish(QuorumNode *node, QuorumUpdate *update, bool standby_cluster, uint32_t turn)
+publish_cutover(QuorumNode *node, QuorumUpdate *update, bool standby_cluster, uint32_t cutover_number)
 {
 	QuorumMemberSet next = node->hard.members;
 
 	if (node->outcome.node_id == QUORUM_NO_NODE)
 		quorum_outcome_is_about(node, node->hard.node_id);
 	next.standby_cluster = standby_cluster;
-	next.turn = turn;
+	next.turn = cutover_number;
 	quorum_emit_note(update, standby_cluster ? QUORUM_NOTE_CLUSTER_DEMOTED :
-					 QUORUM_NOTE_CLUSTER_PROMOTED, node->hard.term, QUORUM_NO_NODE, (int) turn);
-	quorum_set_publish(node, update, &next);
+					 QUORUM_NOTE_CLUSTER_PROMOTED, node->hard.term, QUORUM_NO_NODE, (int) cutover_number);
+	quorum_publish_member_set(node, update, &next);
 }
 
 void
-quorum_turn_ask(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin *admin)
+quorum_cutover_request(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin *admin)
 {
-	QuorumRefusal why;
+	QuorumRefusal refusal;
 
-	if (is_done(&node->hard.members, admin))
+	if (is_already_applied(&node->hard.members, admin))
 	{
 		quorum_outcome_is_about(node, node->hard.node_id);
 		quorum_outcome_done(node, node->hard.node_id);
 		return;
 	}
-	why = refuse_turn(node, admin);
-	if (why != QUORUM_REFUSAL_NONE)
-		quorum_outcome_failed(node, why);
+	refusal = check_cutover_request(node, admin);
+	if (refusal != QUORUM_REFUSAL_NONE)
+		quorum_outcome_failed(node, refusal);
 	else if (node->hard.members.standby_cluster)
-		publish(node, update, admin->type != QUORUM_ADMIN_PROMOTE_CLUSTER, admin->turn);
+		publish_cutover(node, update, admin->type != QUORUM_ADMIN_PROMOTE_CLUSTER, admin->turn);
 	else
 	{
 		node->leading.gives_turn = admin->turn;
-		node->leading.rests_until = node->now.mono + QUORUM_TURN_REST_US;
+		node->leading.rests_until = node->now.mono + CUTOVER_DRAIN_TIMEOUT_US;
 	}
 }
 
 /* The cluster gives up writes: transactions that run may end first, no other one begins. */
 void
-quorum_turn_tick(QuorumNode *node, QuorumUpdate *update)
+quorum_cutover_tick(QuorumNode *node, QuorumUpdate *update)
 {
-	uint32_t	turn = node->leading.gives_turn;
+	uint32_t	cutover_number = node->leading.gives_turn;
 
-	if (turn == 0 || !node->leading.gate_open || node->change.step != QUORUM_CHANGE_NONE)
+	if (cutover_number == 0 || !node->leading.gate_open || node->change.step != QUORUM_CHANGE_NONE)
 		return;
 	if (node->facts.busy && node->now.mono < node->leading.rests_until)
 	{
@@ -124,11 +124,11 @@ quorum_turn_tick(QuorumNode *node, QuorumUpdate *update)
 		return;
 	}
 	node->leading.gives_turn = 0;
-	publish(node, update, true, turn);
+	publish_cutover(node, update, true, cutover_number);
 }
 
 QuorumTime
-quorum_turn_deadline(const QuorumNode *node)
+quorum_cutover_deadline(const QuorumNode *node)
 {
-	return node->leading.gives_turn == 0 ? QUORUM_NEVER : node->now.mono + QUORUM_TURN_REST_STEP_US;
+	return node->leading.gives_turn == 0 ? QUORUM_NEVER : node->now.mono + CUTOVER_DRAIN_POLL_US;
 }

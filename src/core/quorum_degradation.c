@@ -13,7 +13,7 @@ _Static_assert(QUORUM_MAX_NODES <= 16, "refused_by has a bit for each member");
 
 /* Their places in the member set that this node has. */
 uint16_t
-quorum_lacks_refused(const QuorumNode *node)
+quorum_unfollowable_members_mask(const QuorumNode *node)
 {
 	uint16_t	refused = 0;
 
@@ -32,7 +32,7 @@ quorum_lacks_refused(const QuorumNode *node)
  * another one leads, it is gone.
  */
 static bool
-lacks_followers(const QuorumNode *node, int index)
+has_too_few_followers(const QuorumNode *node, int index)
 {
 	QuorumSyncRule rule;
 	int			able = 0;
@@ -57,16 +57,16 @@ lacks_followers(const QuorumNode *node, int index)
 
 /* T8: releases up to 1.2 do not say which they could serve. */
 static bool
-lacks_slots(const QuorumNode *node, int index)
+is_missing_logical_slots(const QuorumNode *node, int index)
 {
 	const QuorumPeer *peer = &node->peers[index];
 
-	return node->facts.slots != 0 && peer->minor >= QUORUM_LACKS_MINOR &&
+	return node->facts.slots != 0 && peer->minor >= QUORUM_DEGRADATION_MIN_MINOR &&
 		peer->slots != node->facts.slots;
 }
 
-QuorumLacks
-quorum_lacks(const QuorumNode *node, int index)
+QuorumDegradation
+quorum_member_degradation(const QuorumNode *node, int index)
 {
 	const QuorumPeer *peer = &node->peers[index];
 
@@ -75,20 +75,20 @@ quorum_lacks(const QuorumNode *node, int index)
 		return node->facts.lacks | node->following.lacks;
 	if (node->role != QUORUM_ROLE_LEADER)
 		return peer->lacks;
-	return (QuorumLacks) ((peer->lacks & ~QUORUM_LACKS_TOLD) |
-						  (lacks_followers(node, index) ? QUORUM_LACKS_FOLLOWERS : 0) |
-						  (lacks_slots(node, index) ? QUORUM_LACKS_SLOTS : 0));
+	return (QuorumDegradation) ((peer->lacks & ~QUORUM_DEGRADED_SET_BY_LEADER) |
+						  (has_too_few_followers(node, index) ? QUORUM_DEGRADED_FOLLOWERS : 0) |
+						  (is_missing_logical_slots(node, index) ? QUORUM_DEGRADED_SLOTS : 0));
 }
 
 /* After a hand-over this node follows, too: where one is enough, the others need not. */
-QuorumLacks
-quorum_lacks_handed(const QuorumNode *node, int index)
+QuorumDegradation
+quorum_degradation_after_handover(const QuorumNode *node, int index)
 {
-	QuorumLacks lacks = quorum_lacks(node, index);
+	QuorumDegradation degradation = quorum_member_degradation(node, index);
 	QuorumSyncRule rule;
 
 	quorum_members_sync_rule(&node->hard.members, node->peers[index].id, &rule);
-	if (rule.need <= 1 && (quorum_lacks_refused(node) & (1 << index)) == 0)
-		lacks &= (QuorumLacks) ~QUORUM_LACKS_FOLLOWERS;
-	return lacks;
+	if (rule.need <= 1 && (quorum_unfollowable_members_mask(node) & (1 << index)) == 0)
+		degradation &= (QuorumDegradation) ~QUORUM_DEGRADED_FOLLOWERS;
+	return degradation;
 }

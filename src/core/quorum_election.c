@@ -50,7 +50,7 @@ quorum_leader_lost(QuorumNode *node, QuorumUpdate *update, QuorumLossReason why)
 	/* What it said last decides who stands first. */
 	quorum_plan_election(node);
 	node->chosen = node->following.successor == node->hard.node_id;
-	quorum_follow_nobody(node);
+	quorum_clear_leader(node);
 }
 
 /* What a position is compared with grows no more: fenced, or held by a hand-over (T4). */
@@ -78,7 +78,7 @@ static QuorumVerdict
 verdict_on(const QuorumNode *node, QuorumNodeId candidate, QuorumWalPos position,
 		   QuorumSetId set_id)
 {
-	QuorumWalPos claim = quorum_claim(node);
+	QuorumWalPos claim = quorum_voting_position(node);
 
 	/* A witness has no log to compare; that an election meets every commit is Y3's part. */
 	if (!quorum_is_voter(node) || !node->facts_known || !log_is_at_rest(node) ||
@@ -114,7 +114,7 @@ quorum_on_pre_vote_request(QuorumNode *node, QuorumUpdate *update, const QuorumM
 
 	if (verdict == QUORUM_GRANTED && message->proposed_term <= node->hard.term)
 		verdict = QUORUM_REFUSED_TERM;
-	if (message->proposed_term <= quorum_removed_in(node))
+	if (message->proposed_term <= quorum_removal_term(node))
 		verdict = QUORUM_REFUSED_MEMBERS;
 	reply(node, update, QUORUM_MSG_PRE_VOTE_REPLY, message->from, message->proposed_term, verdict);
 
@@ -334,7 +334,7 @@ quorum_on_vote_request(QuorumNode *node, QuorumUpdate *update, const QuorumMessa
 			  QUORUM_REFUSED_PROMISE);
 		return;
 	}
-	if (message->term <= quorum_removed_in(node))
+	if (message->term <= quorum_removal_term(node))
 	{
 		reply(node, update, QUORUM_MSG_VOTE_REPLY, message->from, message->term,
 			  QUORUM_REFUSED_MEMBERS);

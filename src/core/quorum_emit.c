@@ -22,7 +22,7 @@ quorum_emit_message(QuorumNode *node, QuorumUpdate *update, QuorumMessageType ty
 	message->to = to;
 	message->term = node->hard.term;
 	message->role = node->role;
-	message->set_id = quorum_removed_in(node) != 0 ? node->removed_by : node->hard.members.id;
+	message->set_id = quorum_removal_term(node) != 0 ? node->removed_by : node->hard.members.id;
 	message->minor = QUORUM_FORMAT_MINOR;
 
 	/* A position that was not read since boot is no position (R5). */
@@ -78,8 +78,8 @@ quorum_emit_ack(QuorumNode *node, QuorumUpdate *update, QuorumMessageType type, 
 #endif
 	ack->sent_at = sent_at;
 	if (type == QUORUM_MSG_HEARTBEAT_ACK)
-		quorum_clock_answer(node, ack);
-	quorum_pace_tell(node, ack);
+		quorum_clock_fill_ack(node, ack);
+	quorum_lease_fill_message(node, ack);
 	ack->priority = node->config.priority;
 	ack->pg_port = node->config.pg_port;
 	ack->recovering = node->hard.recovering;
@@ -98,7 +98,7 @@ quorum_emit_ack(QuorumNode *node, QuorumUpdate *update, QuorumMessageType type, 
 	ack->warm = node->facts.warm;
 	ack->secret = node->facts.secret;
 	ack->lacks = node->facts.lacks;
-	ack->refused_by = quorum_lacks_refused(node);
+	ack->refused_by = quorum_unfollowable_members_mask(node);
 	quorum_text_copy(ack->reason, node->facts.reason, QUORUM_REASON_SIZE);
 	if (node->leader == to && node->order.term == node->hard.term)
 		ack->ordered = node->order.successor;

@@ -127,7 +127,7 @@ accept_leader(QuorumNode *node, QuorumUpdate *update, const QuorumMessage *beat)
 
 	remember_promise(node, beat->lease_us);
 	node->following.gate_open = beat->gate_open;
-	quorum_pace_follow(node, beat->lease_us);
+	quorum_lease_adopt_duration(node, beat->lease_us);
 	node->following.rewind_granted = beat->rewind_granted;
 	node->following.leads_next = beat->node_id == node->hard.node_id;
 	if (beat->quorum_lsn > node->quorum_lsn)
@@ -136,8 +136,8 @@ accept_leader(QuorumNode *node, QuorumUpdate *update, const QuorumMessage *beat)
 	node->bound_at = node->now.mono;
 	node->following.slots = beat->slots;
 	take_gossip(node, update, beat);
-	quorum_trail_note(node, beat);
-	quorum_clock_told(node, beat);
+	quorum_loss_record_heartbeat(node, beat);
+	quorum_clock_on_heartbeat(node, beat);
 }
 
 void
@@ -162,7 +162,7 @@ quorum_on_heartbeat(QuorumNode *node, QuorumUpdate *update, const QuorumMessage 
 	 * more, whatever was on its way.  Nor does who was removed by a later leader (M8).
 	 */
 	if (message->term < node->hard.term || message->term == node->resigned_term || closing ||
-		message->term <= quorum_removed_in(node) ||
+		message->term <= quorum_removal_term(node) ||
 		(message->term == node->hard.term && node->leader != QUORUM_NO_NODE &&
 		 node->leader != message->from) ||
 		!quorum_members_votes(&node->hard.members, message->from))
@@ -195,9 +195,9 @@ quorum_on_resign(QuorumNode *node, QuorumUpdate *update, const QuorumMessage *me
 		return;
 	}
 	if (message->resign == QUORUM_RESIGN_LAPSED)
-		quorum_pace_lapsed(node);
+		quorum_lease_start_backoff(node);
 	if (message->failed_leaders > 0 || message->resign == QUORUM_RESIGN_UNFOLLOWED)
-		quorum_leader_failed(node, message->failed_leaders - 1);
+		quorum_count_leader_failure(node, message->failed_leaders - 1);
 	node->resigned_term = message->term;
 	node->following.successor = message->node_id;
 	handed_over = message->resign == QUORUM_RESIGN_HANDED_OVER && message->failed_leaders == 0;

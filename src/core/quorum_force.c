@@ -5,17 +5,17 @@
 #include "quorum_internal.h"
 
 static QuorumRefusal
-refuse_force(const QuorumNode *node, bool site)
+check_force_allowed(const QuorumNode *node, bool site_takeover)
 {
 	int			self = quorum_members_find(&node->hard.members, node->hard.node_id);
 
 	if (node->role == QUORUM_ROLE_LEADER)
 		return QUORUM_REFUSAL_LEADS_ALREADY;
-	if (quorum_removed_in(node) != 0 ||
+	if (quorum_removal_term(node) != 0 ||
 		(quorum_is_removed(node) && node->removed_by.term <= node->hard.term))
 		return QUORUM_REFUSAL_REMOVED;
 	if (quorum_is_witness(node) ||
-		(!site && node->hard.members.members[self].kind != QUORUM_VOTER))
+		(!site_takeover && node->hard.members.members[self].kind != QUORUM_VOTER))
 		return QUORUM_REFUSAL_NO_DATA_VOTER;
 	if (node->leader != QUORUM_NO_NODE)
 		return QUORUM_REFUSAL_FOLLOWS;
@@ -29,17 +29,17 @@ refuse_force(const QuorumNode *node, bool site)
  * is, so that the two do not write one timeline (S4).
  */
 static QuorumTerm
-own_forced_term(const QuorumHardState *hard)
+choose_forced_term(const QuorumHardState *hard)
 {
 	QuorumTerm	term = hard->term + QUORUM_FORCE_TERM_GAP;
-	QuorumTerm	own = (QuorumTerm) quorum_members_find(&hard->members, hard->node_id);
+	QuorumTerm	self_index = (QuorumTerm) quorum_members_find(&hard->members, hard->node_id);
 
-	return term + (own + QUORUM_MAX_NODES - term % QUORUM_MAX_NODES) % QUORUM_MAX_NODES;
+	return term + (self_index + QUORUM_MAX_NODES - term % QUORUM_MAX_NODES) % QUORUM_MAX_NODES;
 }
 
 /* What a member becomes when it has caught up: the same, or what its site says (F7). */
 static QuorumMemberKind
-becomes_again(const QuorumNode *node, int index, bool site)
+member_kind_after_catchup(const QuorumNode *node, int index, bool site_takeover)
 {
 	const QuorumMemberSet *set = &node->hard.members;
 	const QuorumMember *member = &set->members[index];
@@ -47,7 +47,7 @@ becomes_again(const QuorumNode *node, int index, bool site)
 
 	if (member->kind == QUORUM_WITNESS || member->becomes == QUORUM_WITNESS)
 		return QUORUM_WITNESS;
-	if (!site)
+	if (!site_takeover)
 		return member->kind == QUORUM_LEARNER ? member->becomes : QUORUM_VOTER;
 	return !node->peers[index].late &&
 		quorum_text_equal(member->site, self->site, QUORUM_ZONE_SIZE) ? QUORUM_VOTER : 0;
@@ -59,7 +59,7 @@ becomes_again(const QuorumNode *node, int index, bool site)
  * reach among themselves before they hear of it.
  */
 static void
-become_the_only_voter(QuorumNode *node, bool site)
+become_sole_voter(QuorumNode *node, bool site_takeover)
 {
 	QuorumHardState *hard = &node->hard;
 
@@ -69,12 +69,12 @@ become_the_only_voter(QuorumNode *node, bool site)
 		bool		self = member->id == hard->node_id;
 
 		member->left_out = false;
-		member->becomes = self ? 0 : becomes_again(node, i, site);
+		member->becomes = self ? 0 : member_kind_after_catchup(node, i, site_takeover);
 		member->kind = self ? QUORUM_VOTER : QUORUM_LEARNER;
 	}
 	if (node->facts.newest_tli > hard->term)
 		hard->term = node->facts.newest_tli;
-	hard->term = own_forced_term(hard);
+	hard->term = choose_forced_term(hard);
 	hard->vote = QUORUM_NO_NODE;
 	hard->recovering = false;
 	hard->votes_by = (QuorumWalPos) {0, 0};
@@ -86,22 +86,22 @@ become_the_only_voter(QuorumNode *node, bool site)
 }
 
 void
-quorum_force(QuorumNode *node, QuorumUpdate *update, bool site)
+quorum_force_leadership(QuorumNode *node, QuorumUpdate *update, bool site_takeover)
 {
 	QuorumHardState before = node->hard;
 	QuorumSetId removed_by = node->removed_by;
-	QuorumRefusal why = refuse_force(node, site);
+	QuorumRefusal refusal = check_force_allowed(node, site_takeover);
 	const char *reason;
 
-	if (why != QUORUM_REFUSAL_NONE)
+	if (refusal != QUORUM_REFUSAL_NONE)
 	{
-		quorum_outcome_failed(node, why);
+		quorum_outcome_failed(node, refusal);
 		return;
 	}
 
 	/* Nobody repeats it any more (M8): a set that nobody has holds nobody back. */
 	node->removed_by = (QuorumSetId) {0, 0};
-	become_the_only_voter(node, site);
+	become_sole_voter(node, site_takeover);
 	if (!quorum_may_stand(node, &reason))
 	{
 		node->hard = before;

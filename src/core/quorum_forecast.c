@@ -19,7 +19,7 @@ could_vote(const QuorumNode *node, int index)
 
 	if (peer->id == node->hard.node_id)
 		return node->facts_known && node->facts.phase != QUORUM_PHASE_STARTING &&
-			(witness || quorum_walpos_known(quorum_claim(node)));
+			(witness || quorum_walpos_known(quorum_voting_position(node)));
 
 	/* What its predecessor heard is no reason for a leader to give up. */
 	if (node->role == QUORUM_ROLE_LEADER ? !quorum_peer_is_here(node, peer) :
@@ -32,7 +32,7 @@ could_vote(const QuorumNode *node, int index)
 }
 
 static bool
-could_stand(const QuorumNode *node, int index)
+could_be_candidate(const QuorumNode *node, int index)
 {
 	const QuorumPeer *peer = &node->peers[index];
 
@@ -43,11 +43,11 @@ could_stand(const QuorumNode *node, int index)
 
 /* Y11: could those elsewhere go on?  The leader needs the same majority, if it is one of them. */
 static bool
-lives_without(const QuorumNode *node, const char *zone)
+survives_zone_loss(const QuorumNode *node, const char *zone)
 {
 	const QuorumMemberSet *set = &node->hard.members;
 	int			votes = 0;
-	int			holders = 0;
+	int			sync_voters = 0;
 
 	for (int i = 0; i < set->count; i++)
 	{
@@ -57,13 +57,13 @@ lives_without(const QuorumNode *node, const char *zone)
 			quorum_text_equal(set->members[i].zone, zone, QUORUM_ZONE_SIZE))
 			continue;
 		votes++;
-		holders += quorum_members_is_in(set, id);
+		sync_voters += quorum_members_is_in(set, id);
 	}
-	return votes >= quorum_members_majority(set) && holders >= quorum_members_read_need(set);
+	return votes >= quorum_members_majority(set) && sync_voters >= quorum_members_read_need(set);
 }
 
 static void
-look_for_fatal_zone(const QuorumNode *node, QuorumOutlook *outlook)
+find_fatal_zone(const QuorumNode *node, QuorumOutlook *forecast)
 {
 	const QuorumMemberSet *set = &node->hard.members;
 
@@ -71,41 +71,41 @@ look_for_fatal_zone(const QuorumNode *node, QuorumOutlook *outlook)
 	{
 		const char *zone = set->members[i].zone;
 
-		if (zone[0] == '\0' || lives_without(node, zone))
+		if (zone[0] == '\0' || survives_zone_loss(node, zone))
 			continue;
-		quorum_text_copy(outlook->fatal_zone, zone, QUORUM_ZONE_SIZE);
+		quorum_text_copy(forecast->fatal_zone, zone, QUORUM_ZONE_SIZE);
 		return;
 	}
 }
 
 void
-quorum_outlook(const QuorumNode *node, QuorumOutlook *outlook)
+quorum_failover_forecast(const QuorumNode *node, QuorumOutlook *forecast)
 {
 	const QuorumMemberSet *set = &node->hard.members;
 	QuorumCandidate best = {QUORUM_NO_NODE, 0, {0, 0}, 0};
-	int			holders = 0;
+	int			sync_voters = 0;
 
-	memset(outlook, 0, sizeof(*outlook));
-	outlook->voters = quorum_members_vote_count(set);
-	outlook->needed = quorum_members_majority(set);
+	memset(forecast, 0, sizeof(*forecast));
+	forecast->voters = quorum_members_vote_count(set);
+	forecast->needed = quorum_members_majority(set);
 	for (int i = 0; i < set->count; i++)
 	{
 		QuorumCandidate candidate = quorum_candidate(node, i);
 
 		if (!quorum_members_votes(set, candidate.id))
 			continue;
-		outlook->reachable += quorum_is_heard(node, i);
+		forecast->reachable += quorum_is_heard(node, i);
 		if (candidate.id == node->leader || !could_vote(node, i))
 			continue;
-		outlook->votes++;
-		holders += quorum_members_is_in(set, candidate.id);
-		if (could_stand(node, i) &&
+		forecast->votes++;
+		sync_voters += quorum_members_is_in(set, candidate.id);
+		if (could_be_candidate(node, i) &&
 			(best.id == QUORUM_NO_NODE || quorum_stands_before(&candidate, &best)))
 			best = candidate;
 	}
-	outlook->heir = best.id;
-	outlook->lacks = best.lacks;
-	outlook->works = best.id != QUORUM_NO_NODE && outlook->votes >= outlook->needed &&
-		holders >= quorum_members_read_need(set) && !quorum_paused(node);
-	look_for_fatal_zone(node, outlook);
+	forecast->heir = best.id;
+	forecast->lacks = best.lacks;
+	forecast->works = best.id != QUORUM_NO_NODE && forecast->votes >= forecast->needed &&
+		sync_voters >= quorum_members_read_need(set) && !quorum_paused(node);
+	find_fatal_zone(node, forecast);
 }

@@ -16,54 +16,54 @@
 
 /* ---- quorum_lease_duration.c: how long a lease the leader asks for (L7) ------------ */
 
-extern QuorumTime quorum_pace_length(const QuorumNode *node);
-extern QuorumPaceReason quorum_pace_reason(const QuorumNode *node);
+extern QuorumTime quorum_lease_duration(const QuorumNode *node);
+extern QuorumLeaseReason quorum_lease_duration_reason(const QuorumNode *node);
 
 /* Between two heartbeats. */
-extern QuorumTime quorum_pace_interval(const QuorumNode *node);
+extern QuorumTime quorum_heartbeat_interval(const QuorumNode *node);
 
 /* Leader: it sends a heartbeat; a member has answered one. */
-extern void quorum_pace_asks(QuorumNode *node);
-extern void quorum_pace_asks_peer(const QuorumNode *node, QuorumPeer *peer);
-extern void quorum_pace_answered(QuorumNode *node, QuorumPeer *peer, QuorumTime sent_at);
+extern void quorum_lease_adapt_on_heartbeat(QuorumNode *node);
+extern void quorum_lease_record_heartbeat_sent(const QuorumNode *node, QuorumPeer *peer);
+extern void quorum_lease_record_ack(QuorumNode *node, QuorumPeer *peer, QuorumTime sent_at);
 
 /* Leader: this member has answered in time for a while. */
-extern bool quorum_pace_in_touch(const QuorumNode *node, const QuorumPeer *peer);
+extern bool quorum_peer_is_responsive(const QuorumNode *node, const QuorumPeer *peer);
 
 /* Follower: its leader asks for this; the next one begins with it. */
-extern void quorum_pace_follow(QuorumNode *node, QuorumTime lease_us);
+extern void quorum_lease_adopt_duration(QuorumNode *node, QuorumTime lease_us);
 
 /* Was it replaced although it had only paused?  Asked before heard_at is set. */
-extern void quorum_pace_heard_again(QuorumNode *node, const QuorumPeer *peer);
+extern void quorum_lease_detect_false_failover(QuorumNode *node, const QuorumPeer *peer);
 
 /* Follower: its leader lives, and has lost its lease. */
-extern void quorum_pace_lapsed(QuorumNode *node);
+extern void quorum_lease_start_backoff(QuorumNode *node);
 
 /* Any message that has these fields tells what this node remembers; who has restarted learns it. */
-extern void quorum_pace_tell(const QuorumNode *node, QuorumMessage *message);
-extern void quorum_pace_told(QuorumNode *node, const QuorumMessage *message);
+extern void quorum_lease_fill_message(const QuorumNode *node, QuorumMessage *message);
+extern void quorum_lease_learn_from_message(QuorumNode *node, const QuorumMessage *message);
 
 /* ---- quorum_clock.c: what time it is, and of when the data of a follower are ---- */
 
 /* Into a heartbeat for that member, into an answer to one. */
-extern void quorum_clock_ask(const QuorumNode *node, const QuorumPeer *peer, QuorumMessage *beat);
-extern void quorum_clock_answer(const QuorumNode *node, QuorumMessage *ack);
+extern void quorum_clock_fill_heartbeat(const QuorumNode *node, const QuorumPeer *peer, QuorumMessage *beat);
+extern void quorum_clock_fill_ack(const QuorumNode *node, QuorumMessage *ack);
 
-extern void quorum_clock_answered(const QuorumNode *node, QuorumPeer *peer,
+extern void quorum_clock_on_ack(const QuorumNode *node, QuorumPeer *peer,
 								  const QuorumMessage *ack);
 
 /* On a leader, with each heartbeat. */
-extern void quorum_clock_agree(QuorumNode *node);
+extern void quorum_clock_compute_median(QuorumNode *node);
 
-extern void quorum_clock_told(QuorumNode *node, const QuorumMessage *beat);
+extern void quorum_clock_on_heartbeat(QuorumNode *node, const QuorumMessage *beat);
 
 /* ---- quorum_degradation.c: what clients would miss with a member as their leader ---- */
 
-extern QuorumLacks quorum_lacks(const QuorumNode *node, int index);
-extern QuorumLacks quorum_lacks_handed(const QuorumNode *node, int index);
+extern QuorumDegradation quorum_member_degradation(const QuorumNode *node, int index);
+extern QuorumDegradation quorum_degradation_after_handover(const QuorumNode *node, int index);
 
 /* Whom this node could not follow, as its answers say it. */
-extern uint16_t quorum_lacks_refused(const QuorumNode *node);
+extern uint16_t quorum_unfollowable_members_mask(const QuorumNode *node);
 
 /* ---- quorum_removed.c --------------------------------------------------- */
 
@@ -71,7 +71,7 @@ extern uint16_t quorum_lacks_refused(const QuorumNode *node);
 extern bool quorum_is_removed(const QuorumNode *node);
 
 /* The term of a leader that has removed it, if later than all it knows and said lately; or 0. */
-extern QuorumTerm quorum_removed_in(const QuorumNode *node);
+extern QuorumTerm quorum_removal_term(const QuorumNode *node);
 
 /* ---- quorum_emit.c: things that go out ---------------------------------- */
 
@@ -184,7 +184,7 @@ typedef struct QuorumCandidate
 	QuorumNodeId id;
 	uint8_t		priority;
 	QuorumWalPos position;		/* as the leader told it to everybody; zero = not known */
-	QuorumLacks lacks;			/* likewise */
+	QuorumDegradation lacks;			/* likewise */
 } QuorumCandidate;
 
 extern QuorumCandidate quorum_candidate(const QuorumNode *node, int index);
@@ -223,27 +223,27 @@ extern void quorum_rewind_heard(QuorumNode *node, const QuorumMessage *ack);
 /* ---- quorum_wal_loss.c --------------------------------------------------- */
 
 /* The end that a candidate's log is compared with; zero = this node cannot vote by its log. */
-extern QuorumWalPos quorum_claim(const QuorumNode *node);
+extern QuorumWalPos quorum_voting_position(const QuorumNode *node);
 
 /* Has the log lost something, or is it whole again? */
-extern void quorum_recovery_facts(QuorumNode *node);
+extern void quorum_wal_loss_on_facts(QuorumNode *node);
 
 /* From before it loses the first byte, what is about to lose WAL is marked. */
 extern void quorum_rewind_if_granted(QuorumNode *node, QuorumUpdate *update);
 
 /* ---- quorum_loss_estimate.c: how far this node is behind its leader -------------- */
 
-extern void quorum_trail_note(QuorumNode *node, const QuorumMessage *beat);
-extern void quorum_trail_loss(const QuorumNode *node, QuorumLoss *loss);
+extern void quorum_loss_record_heartbeat(QuorumNode *node, const QuorumMessage *beat);
+extern void quorum_estimate_loss(const QuorumNode *node, QuorumLoss *loss);
 
 /* ---- quorum_forecast.c: what would become of the cluster without its leader ---- */
 
-extern void quorum_outlook(const QuorumNode *node, QuorumOutlook *outlook);
+extern void quorum_failover_forecast(const QuorumNode *node, QuorumOutlook *outlook);
 
 /* ---- quorum_stepdown.c: how a node leaves a role ----------------------------- */
 
 /* What a leader has told goes with it: it says nothing of the next one. */
-extern void quorum_follow_nobody(QuorumNode *node);
+extern void quorum_clear_leader(QuorumNode *node);
 
 /* From any role but the leader's; a later term ends whatever was promised or asked in this one. */
 extern void quorum_become_follower(QuorumNode *node, QuorumTerm term);
@@ -253,8 +253,8 @@ extern void quorum_close_gate(QuorumNode *node, QuorumUpdate *update);
  * G8: a leader gave up because it failed its clients, though it had its lease, as so many before it
  * had done; within minutes.
  */
-extern void quorum_leader_failed(QuorumNode *node, int before);
-extern bool quorum_failed_lately(const QuorumNode *node);
+extern void quorum_count_leader_failure(QuorumNode *node, int before);
+extern bool quorum_has_recent_leader_failure(const QuorumNode *node);
 
 /* Give up leadership; resign != 0 tells the others. */
 extern void quorum_step_down(QuorumNode *node, QuorumUpdate *update, QuorumLossReason why,
@@ -263,10 +263,10 @@ extern void quorum_step_down(QuorumNode *node, QuorumUpdate *update, QuorumLossR
 /* ---- quorum_reconfig.c: the steps of one change of the member set ---------- */
 
 /* First the rule of both sets, then the next one (M3). */
-extern void quorum_change_start(QuorumNode *node, const QuorumMemberSet *next);
+extern void quorum_reconfig_start_joint_rule(QuorumNode *node, const QuorumMemberSet *next);
 
 /* Make `next` the set of this leader; the old rule stays in force until M4. */
-extern void quorum_set_publish(QuorumNode *node, QuorumUpdate *update,
+extern void quorum_publish_member_set(QuorumNode *node, QuorumUpdate *update,
 							   const QuorumMemberSet *next);
 
 /* ---- quorum_syncset.c: whom commits wait for ----------------------------- */
@@ -286,16 +286,16 @@ extern void quorum_syncset_note(const QuorumNode *node, QuorumUpdate *update,
 /* ---- quorum_site.c: of which site members are ---- */
 
 /* The site of this leader, and so of the voters with data; may be empty. */
-extern const char *quorum_site_home(const QuorumNode *node);
+extern const char *quorum_site_of_self(const QuorumNode *node);
 
 /* Has it data, at another site?  Then it gets a vote by a takeover alone (M12). */
-extern bool quorum_site_is_other(const QuorumNode *node, const QuorumMember *member);
+extern bool quorum_site_is_remote_member(const QuorumNode *node, const QuorumMember *member);
 
 /* Are voters with data of two sites?  Then a takeover is under way, or was cut short. */
-extern bool quorum_site_mixed(const QuorumNode *node);
+extern bool quorum_site_has_mixed_voters(const QuorumNode *node);
 
 /* The next set with that site for a member; empty: the site of the voters. */
-extern QuorumRefusal quorum_site_set(QuorumNode *node, QuorumMemberSet *next, int index,
+extern QuorumRefusal quorum_site_assign(QuorumNode *node, QuorumMemberSet *next, int index,
 									 const char *site);
 
 /* ---- quorum_membership.c: how a change of the set goes on --------------- */
@@ -342,27 +342,27 @@ extern QuorumTime quorum_leave_deadline(const QuorumNode *node);
 
 /* ---- quorum_remote_switchover.c: a switchover that an operator orders on another node than the leader ---- */
 
-extern void quorum_order_give(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin *admin);
-extern void quorum_order_tick(QuorumNode *node);
-extern QuorumTime quorum_order_deadline(const QuorumNode *node);
+extern void quorum_remote_switchover_request(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin *admin);
+extern void quorum_remote_switchover_tick(QuorumNode *node);
+extern QuorumTime quorum_remote_switchover_deadline(const QuorumNode *node);
 
 /* Leader: true when it has given its term up for that. */
-extern bool quorum_order_obey(QuorumNode *node, QuorumUpdate *update);
+extern bool quorum_remote_switchover_execute(QuorumNode *node, QuorumUpdate *update);
 
 /* ---- quorum_cutover.c: two clusters that follow each other ------------------ */
 
 extern bool quorum_clients_may_commit(const QuorumNode *node);
 
-extern void quorum_turn_ask(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin *admin);
-extern void quorum_turn_tick(QuorumNode *node, QuorumUpdate *update);
-extern QuorumTime quorum_turn_deadline(const QuorumNode *node);
+extern void quorum_cutover_request(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin *admin);
+extern void quorum_cutover_tick(QuorumNode *node, QuorumUpdate *update);
+extern QuorumTime quorum_cutover_deadline(const QuorumNode *node);
 
 /* Why the set cannot say yet what members of earlier releases would drop (Z3). */
-extern QuorumRefusal quorum_refuse_older(QuorumNode *node);
+extern QuorumRefusal quorum_check_member_versions(QuorumNode *node);
 
 /* ---- quorum_placement.c: zones and preferred members, as an operator wants them ---- */
 
-extern void quorum_place_ask(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin *admin);
+extern void quorum_placement_request(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin *admin);
 
 /* ---- quorum_preferred.c: a preferred member takes the leadership back ---- */
 
@@ -419,14 +419,14 @@ extern void quorum_follower_facts(QuorumNode *node, QuorumUpdate *update);
 /* ---- quorum_force.c: a leader without a majority ------------------------ */
 
 /* site: its site takes over, so its members become the voters; else all that were. */
-extern void quorum_force(QuorumNode *node, QuorumUpdate *update, bool site);
+extern void quorum_force_leadership(QuorumNode *node, QuorumUpdate *update, bool site);
 
 /* ---- quorum_takeover.c: does a leader live, when a site is to take over? -- */
 
-extern void quorum_takeover_ask(QuorumNode *node, const QuorumAdmin *admin);
-extern void quorum_takeover_answer(QuorumNode *node, QuorumUpdate *update,
+extern void quorum_takeover_request(QuorumNode *node, const QuorumAdmin *admin);
+extern void quorum_takeover_reply_to_query(QuorumNode *node, QuorumUpdate *update,
 								   const QuorumMessage *question);
-extern void quorum_takeover_answered(QuorumNode *node, const QuorumMessage *answer);
+extern void quorum_takeover_on_reply(QuorumNode *node, const QuorumMessage *answer);
 extern void quorum_takeover_tick(QuorumNode *node, QuorumUpdate *update);
 extern QuorumTime quorum_takeover_deadline(const QuorumNode *node);
 

@@ -23,9 +23,9 @@ send_heartbeat(QuorumNode *node, QuorumUpdate *update, QuorumPeer *receiver)
 	QuorumNodeId to = receiver->id;
 	QuorumMessage *beat = quorum_emit_message(node, update, QUORUM_MSG_HEARTBEAT, to);
 
-	quorum_pace_asks_peer(node, receiver);
+	quorum_lease_record_heartbeat_sent(node, receiver);
 	beat->sent_at = node->now.boot;
-	quorum_pace_tell(node, beat);
+	quorum_lease_fill_message(node, beat);
 	beat->gate_open = node->leading.gate_open;
 	beat->rewind_granted = quorum_rewind_grant(node, to);
 	beat->quorum_lsn = node->quorum_lsn;
@@ -33,7 +33,7 @@ send_heartbeat(QuorumNode *node, QuorumUpdate *update, QuorumPeer *receiver)
 	beat->bound = node->facts.bound;
 	beat->slots = node->facts.slots;
 	beat->secret = node->facts.secret;
-	quorum_clock_ask(node, receiver, beat);
+	quorum_clock_fill_heartbeat(node, receiver, beat);
 	for (int i = 0; i < node->hard.members.count; i++)
 	{
 		const QuorumPeer *peer = &node->peers[i];
@@ -51,7 +51,7 @@ send_heartbeat(QuorumNode *node, QuorumUpdate *update, QuorumPeer *receiver)
 		gossip->deputy = peer->deputy;
 		gossip->source = peer->source;
 		gossip->passes_on = peer->passes_on;
-		gossip->lacks = quorum_lacks(node, i);
+		gossip->lacks = quorum_member_degradation(node, i);
 		gossip->data_age_us = peer->data_age_us;
 		gossip->heard_ago_us = peer->heard_at != 0 ? node->now.mono - peer->heard_at :
 			QUORUM_NEVER;
@@ -73,7 +73,7 @@ is_calm(const QuorumNode *node)
 		const QuorumPeer *peer = &node->peers[i];
 
 		if (peer->id != node->hard.node_id &&
-			(!quorum_pace_in_touch(node, peer) || peer->asked_at != 0))
+			(!quorum_peer_is_responsive(node, peer) || peer->asked_at != 0))
 			return false;
 	}
 	return true;
@@ -120,8 +120,8 @@ broadcast_heartbeat(QuorumNode *node, QuorumUpdate *update)
 {
 	bool		calm = is_calm(node);
 
-	quorum_clock_agree(node);
-	quorum_pace_asks(node);
+	quorum_clock_compute_median(node);
+	quorum_lease_adapt_on_heartbeat(node);
 	if (calm)
 		send_in_turn(node, update);
 	else
@@ -131,7 +131,7 @@ broadcast_heartbeat(QuorumNode *node, QuorumUpdate *update)
 	node->leading.caught_up_lsn = node->leading.heartbeat_lsn;
 	node->leading.heartbeat_lsn = node->quorum_lsn;
 	node->leading.heartbeat_sent = node->now.mono;
-	node->leading.heartbeat_at = node->now.mono + quorum_pace_interval(node);
+	node->leading.heartbeat_at = node->now.mono + quorum_heartbeat_interval(node);
 	if (!node->leading.gate_open)
 	{
 		if (node->config.heartbeat_us > QUORUM_OPENING_INTERVAL_US)
@@ -183,14 +183,14 @@ quorum_on_heartbeat_ack(QuorumNode *node, QuorumUpdate *update, const QuorumMess
 	 */
 	if (node->role != QUORUM_ROLE_LEADER || peer == NULL || message->term != node->hard.term)
 		return;
-	quorum_clock_answered(node, peer, message);
+	quorum_clock_on_ack(node, peer, message);
 	peer->ordered = message->ordered;
 	if (message->sent_at > 0 && message->sent_at <= node->now.boot &&
 		message->lease_us <= QUORUM_NEVER / 4)
 	{
 		QuorumTime	until = quorum_lease_end(message->sent_at, message->lease_us);
 
-		quorum_pace_answered(node, peer, message->sent_at);
+		quorum_lease_record_ack(node, peer, message->sent_at);
 		if (until > peer->acked_until)
 			peer->acked_until = until;
 		if (message->sent_at > peer->acked_sent)
@@ -319,7 +319,7 @@ quorum_leader_tick(QuorumNode *node, QuorumUpdate *update)
 		return;
 	}
 	quorum_syncset_tick(node, update);
-	quorum_turn_tick(node, update);
+	quorum_cutover_tick(node, update);
 	quorum_preferred_tick(node, update);
 	quorum_membership_tick(node, update);
 	if (node->leading.promoted && quorum_membership_restamped(node))
@@ -346,7 +346,7 @@ quorum_leader_deadline(const QuorumNode *node)
 		deadline = quorum_syncset_deadline(node);
 	if (quorum_transfer_deadline(node) < deadline)
 		deadline = quorum_transfer_deadline(node);
-	if (quorum_turn_deadline(node) < deadline)
-		deadline = quorum_turn_deadline(node);
+	if (quorum_cutover_deadline(node) < deadline)
+		deadline = quorum_cutover_deadline(node);
 	return deadline;
 }

@@ -13,7 +13,7 @@
 
 /* How many of the last marks are at or below the end of this log?  The latest of them counts. */
 static int
-reached(const QuorumNode *node)
+count_reached_samples(const QuorumNode *node)
 {
 	int			count = 0;
 
@@ -25,7 +25,7 @@ reached(const QuorumNode *node)
 
 /* Fewer marks make what is reckoned larger, never smaller. */
 static void
-thin_out(QuorumTrail *trail)
+halve_samples(QuorumTrail *trail)
 {
 	int			kept = 0;
 
@@ -40,28 +40,28 @@ thin_out(QuorumTrail *trail)
  * its term.  When a shorter one is seen, the marks of this term were earlier, too.
  */
 static QuorumTime
-left_at(QuorumTrail *trail, const QuorumMessage *beat, QuorumTime now)
+estimate_send_time(QuorumTrail *trail, const QuorumMessage *beat, QuorumTime now)
 {
-	QuorumTime	way = now - beat->sent_at;
-	QuorumTime	longest = trail->way + (now - trail->read_at) / QUORUM_TRAIL_DRIFT;
+	QuorumTime	offset = now - beat->sent_at;
+	QuorumTime	max_offset = trail->way + (now - trail->read_at) / QUORUM_TRAIL_DRIFT;
 
-	if (beat->position.tli == trail->leader.tli && way > longest)
-		way = longest;
-	for (int i = 0; i < trail->count && way < trail->way; i++)
+	if (beat->position.tli == trail->leader.tli && offset > max_offset)
+		offset = max_offset;
+	for (int i = 0; i < trail->count && offset < trail->way; i++)
 	{
 		if (trail->marks[i].position.tli == beat->position.tli)
-			trail->marks[i].at -= trail->way - way;
+			trail->marks[i].at -= trail->way - offset;
 	}
-	trail->way = way;
+	trail->way = offset;
 	trail->read_at = now;
-	return beat->sent_at + way;
+	return beat->sent_at + offset;
 }
 
 void
-quorum_trail_note(QuorumNode *node, const QuorumMessage *beat)
+quorum_loss_record_heartbeat(QuorumNode *node, const QuorumMessage *beat)
 {
 	QuorumTrail *trail = &node->trail;
-	int			passed;
+	int			reached;
 
 	/* Elected and not promoted yet: it has acknowledged nothing in this term. */
 	if (beat->position.tli != beat->term || !node->facts_known)
@@ -70,52 +70,52 @@ quorum_trail_note(QuorumNode *node, const QuorumMessage *beat)
 		beat->position.lsn > trail->leader.lsn)
 	{
 		QuorumLsn	written = beat->position.lsn - trail->leader.lsn;
-		QuorumLsn	faded = trail->burst - trail->burst / 64;
+		QuorumLsn	decayed = trail->burst - trail->burst / 64;
 
-		trail->burst = written > faded ? written : faded;
+		trail->burst = written > decayed ? written : decayed;
 	}
-	trail->heard_at = left_at(trail, beat, node->now.mono);
+	trail->heard_at = estimate_send_time(trail, beat, node->now.mono);
 
 	/* One that was forced may have led beside the last one: what that said proves nothing. */
 	if (beat->position.tli >= trail->leader.tli + QUORUM_FORCE_TERM_GAP)
 		trail->count = 0;
 	trail->leader = beat->position;
 	trail->lease_us = beat->lease_us;
-	passed = reached(node);
-	if (passed > 1)
+	reached = count_reached_samples(node);
+	if (reached > 1)
 	{
-		trail->count -= passed - 1;
-		memmove(trail->marks, trail->marks + passed - 1,
+		trail->count -= reached - 1;
+		memmove(trail->marks, trail->marks + reached - 1,
 				sizeof(trail->marks[0]) * (size_t) trail->count);
 	}
 	if (trail->count == QUORUM_TRAIL_MARKS)
-		thin_out(trail);
+		halve_samples(trail);
 	trail->marks[trail->count++] = (QuorumMark) {trail->heard_at, beat->position};
 }
 
 /* Commits wait for this site when it is further behind than this; 0 = they do not. */
 static QuorumTime
-bound(const QuorumNode *node)
+enforced_site_lag_limit(const QuorumNode *node)
 {
-	const QuorumSiteBound *told = &node->bound;
+	const QuorumSiteBound *reported = &node->bound;
 	const QuorumMemberSet *set = &node->hard.members;
 	const char *site = set->members[quorum_members_find(set, node->hard.node_id)].site;
 
-	if (told->timeout_us != 0 && node->now.mono - node->trail.heard_at >= told->timeout_us)
+	if (reported->timeout_us != 0 && node->now.mono - node->trail.heard_at >= reported->timeout_us)
 		return 0;
-	for (int i = 0; i < told->count; i++)
+	for (int i = 0; i < reported->count; i++)
 	{
-		if (quorum_text_equal(told->sites[i].site, site, QUORUM_SITE_SIZE))
-			return told->sites[i].given_up_at == 0 ? told->max_lag_us : 0;
+		if (quorum_text_equal(reported->sites[i].site, site, QUORUM_SITE_SIZE))
+			return reported->sites[i].given_up_at == 0 ? reported->max_lag_us : 0;
 	}
 	return 0;
 }
 
 void
-quorum_trail_loss(const QuorumNode *node, QuorumLoss *loss)
+quorum_estimate_loss(const QuorumNode *node, QuorumLoss *loss)
 {
 	const QuorumTrail *trail = &node->trail;
-	int			passed = reached(node);
+	int			reached = count_reached_samples(node);
 
 	memset(loss, 0, sizeof(*loss));
 
@@ -126,14 +126,14 @@ quorum_trail_loss(const QuorumNode *node, QuorumLoss *loss)
 		return;
 	}
 	loss->heard_ago_us = trail->heard_at == 0 ? QUORUM_NEVER : node->now.mono - trail->heard_at;
-	loss->time_us = trail->heard_at == 0 ? 0 : bound(node);
+	loss->time_us = trail->heard_at == 0 ? 0 : enforced_site_lag_limit(node);
 	loss->certain = loss->time_us > 0;
-	loss->known = loss->certain || passed > 0;
-	if (passed == 0)
+	loss->known = loss->certain || reached > 0;
+	if (reached == 0)
 		return;
 	loss->known = true;
 	if (!loss->certain)
-		loss->time_us = trail->heard_at - trail->marks[passed - 1].at + trail->lease_us;
+		loss->time_us = trail->heard_at - trail->marks[reached - 1].at + trail->lease_us;
 	loss->bytes = QUORUM_TRAIL_BEATS * trail->burst;
 	if (trail->leader.lsn > node->facts.position.lsn)
 		loss->bytes += trail->leader.lsn - node->facts.position.lsn;

@@ -39,7 +39,7 @@ quorum_membership_restamp(QuorumNode *node)
 		same.paused_until = 0;
 	node->change.step = QUORUM_CHANGE_NONE;
 	quorum_invite_now(node);
-	quorum_set_publish(node, NULL, &same);
+	quorum_publish_member_set(node, NULL, &same);
 }
 
 /*
@@ -172,7 +172,7 @@ take_back_invitation(QuorumNode *node, QuorumUpdate *update, int index, const ch
 	for (int i = index; i + 1 < next.count; i++)
 		next.members[i] = next.members[i + 1];
 	next.count--;
-	quorum_set_publish(node, update, &next);
+	quorum_publish_member_set(node, update, &next);
 }
 
 void
@@ -189,7 +189,7 @@ quorum_on_invite_reply(QuorumNode *node, QuorumUpdate *update, const QuorumMessa
 	{
 		memcpy(next.members[index].uuid, message->uuid, QUORUM_UUID_SIZE);
 		next.members[index].pg_port = message->pg_port;
-		quorum_set_publish(node, update, &next);
+		quorum_publish_member_set(node, update, &next);
 		return;
 	}
 	take_back_invitation(node, update, index, message->accepted ?
@@ -247,7 +247,7 @@ start_if_held(QuorumNode *node, const QuorumMemberSet *next)
 	}
 	if (node->leading.caught_up_lsn == 0 || held < rule.need)
 		return false;
-	quorum_change_start(node, next);
+	quorum_reconfig_start_joint_rule(node, next);
 	return true;
 }
 
@@ -266,7 +266,7 @@ static bool
 fits_zones(QuorumNode *node, const QuorumMemberSet *next, QuorumNodeId id)
 {
 	QuorumNodeId about;
-	QuorumRefusal why = quorum_zones_kept(&node->hard.members, next, &about);
+	QuorumRefusal why = quorum_zones_check_change(&node->hard.members, next, &about);
 
 	if (why != QUORUM_REFUSAL_NONE)
 		tell_no_vote(node, id, why, about);
@@ -333,11 +333,11 @@ propose_change(QuorumNode *node, QuorumUpdate *update)
 		{
 			next = node->hard.members;
 			next.members[i].pg_port = peer->pg_port;
-			quorum_set_publish(node, update, &next);
+			quorum_publish_member_set(node, update, &next);
 			return;
 		}
 		if (member->kind == QUORUM_LEARNER && member->becomes == QUORUM_WITNESS &&
-			quorum_members_room_for_witness(&node->hard.members) && !quorum_site_mixed(node) &&
+			quorum_members_room_for_witness(&node->hard.members) && !quorum_site_has_mixed_voters(node) &&
 			quorum_peer_is_here(node, peer))
 		{
 			next = node->hard.members;
@@ -358,8 +358,8 @@ propose_change(QuorumNode *node, QuorumUpdate *update)
 		{
 			next = node->hard.members;
 			next.members[i].becomes = 0;
-			tell_no_vote(node, member->id, QUORUM_REFUSAL_LATE, member->id);
-			quorum_set_publish(node, update, &next);
+			tell_no_vote(node, member->id, QUORUM_REFUSAL_DELAYED_STANDBY, member->id);
+			quorum_publish_member_set(node, update, &next);
 			return;
 		}
 		if (member->kind == QUORUM_LEARNER && member->becomes == QUORUM_VOTER &&
@@ -458,7 +458,7 @@ give_up_change(QuorumNode *node)
 	if (quorum_members_find(&node->change.next, id) < 0 ||
 		(quorum_members_votes(&node->hard.members, id) &&
 		 !quorum_members_votes(&node->change.next, id)))
-		quorum_outcome_failed(node, QUORUM_REFUSAL_NOT_HELD);
+		quorum_outcome_failed(node, QUORUM_REFUSAL_NOT_REPLICATED);
 }
 
 void
@@ -487,7 +487,7 @@ quorum_membership_tick(QuorumNode *node, QuorumUpdate *update)
 				/* What the old rule holds beyond that is held by both: the rule of now. */
 				quorum_members_sync_rule(&node->change.next, node->hard.node_id, &rule);
 				if (quorum_rule_held(node, &rule, node->change.lsn))
-					quorum_set_publish(node, update, &node->change.next);
+					quorum_publish_member_set(node, update, &node->change.next);
 			}
 			break;
 		case QUORUM_CHANGE_WAIT_SET:

@@ -21,11 +21,11 @@
 #define NEXT_MINOR_FIELD UINT64_C(0x7478656e)
 
 static void
-next_field(QuorumBytes *b)
+next_field(QuorumCodec *b)
 {
 	uint64_t	field = NEXT_MINOR_FIELD;
 
-	if (b->writes || b->minor >= QUORUM_FORMAT_MINOR)
+	if (b->encoding || b->minor >= QUORUM_FORMAT_MINOR)
 		QUORUM_RANGE(b, field, 8, NEXT_MINOR_FIELD, NEXT_MINOR_FIELD);
 }
 #else
@@ -34,21 +34,21 @@ next_field(QuorumBytes *b)
 
 /* Does the input have what this minor version brought?  What is written always has it. */
 static bool
-since(const QuorumBytes *b, int minor)
+since(const QuorumCodec *b, int minor)
 {
-	return b->writes || b->minor >= minor;
+	return b->encoding || b->minor >= minor;
 }
 
 /* Valid as a whole; only a later version may have said more than was read. */
 static bool
-is_read(const QuorumBytes *b)
+is_read(const QuorumCodec *b)
 {
 	return !b->failed && (b->used == b->size || b->minor > QUORUM_FORMAT_MINOR);
 }
 
 /* A message or a state is written: returns its size. */
 static size_t
-written(QuorumBytes *b)
+written(QuorumCodec *b)
 {
 	next_field(b);
 	quorum_assert(!b->failed);
@@ -57,27 +57,27 @@ written(QuorumBytes *b)
 }
 
 /* What belongs together, with its length before it. */
-static QuorumBytes
-block_begin(QuorumBytes *b)
+static QuorumCodec
+block_begin(QuorumCodec *b)
 {
-	QuorumBytes block = *b;
+	QuorumCodec block = *b;
 	uint64_t	length = 0;
 
 	QUORUM_NUMBER(b, length, 2);
-	if (!b->writes && b->size - b->used < length)
+	if (!b->encoding && b->size - b->used < length)
 		b->failed = true;
 	block.bytes = b->bytes + b->used;
-	block.size = b->writes ? b->size - b->used : (size_t) length;
+	block.size = b->encoding ? b->size - b->used : (size_t) length;
 	block.used = 0;
 	block.failed = b->failed;
 	return block;
 }
 
 static void
-block_end(QuorumBytes *b, QuorumBytes *block)
+block_end(QuorumCodec *b, QuorumCodec *block)
 {
 	next_field(block);
-	if (b->writes)
+	if (b->encoding)
 	{
 		quorum_assert(!block->failed);
 		quorum_assert(block->used <= UINT16_MAX);
@@ -92,16 +92,16 @@ block_end(QuorumBytes *b, QuorumBytes *block)
 }
 
 static void
-position(QuorumBytes *b, QuorumWalPos *at)
+position(QuorumCodec *b, QuorumWalPos *at)
 {
 	QUORUM_NUMBER(b, at->tli, 4);
 	QUORUM_NUMBER(b, at->lsn, 8);
 }
 
 static void
-one_member(QuorumBytes *b, QuorumMember *member)
+one_member(QuorumCodec *b, QuorumMember *member)
 {
-	QuorumBytes block = block_begin(b);
+	QuorumCodec block = block_begin(b);
 
 	QUORUM_RANGE(&block, member->id, 4, 1, UINT32_MAX);
 	QUORUM_RANGE(&block, member->kind, 1, QUORUM_VOTER, QUORUM_LEARNER);
@@ -109,22 +109,22 @@ one_member(QuorumBytes *b, QuorumMember *member)
 	QUORUM_BOOL(&block, member->left_out);
 	QUORUM_NUMBER(&block, member->quorum_port, 2);
 	QUORUM_NUMBER(&block, member->pg_port, 2);
-	quorum_bytes_raw(&block, member->uuid, QUORUM_UUID_SIZE);
-	quorum_bytes_text(&block, member->name, QUORUM_NAME_SIZE);
-	quorum_bytes_text(&block, member->host, QUORUM_HOST_SIZE);
+	quorum_codec_bytes(&block, member->uuid, QUORUM_UUID_SIZE);
+	quorum_codec_string(&block, member->name, QUORUM_NAME_SIZE);
+	quorum_codec_string(&block, member->host, QUORUM_HOST_SIZE);
 	if (since(&block, 2))
 	{
-		quorum_bytes_text(&block, member->zone, QUORUM_ZONE_SIZE);
-		quorum_bytes_text(&block, member->site, QUORUM_ZONE_SIZE);
+		quorum_codec_string(&block, member->zone, QUORUM_ZONE_SIZE);
+		quorum_codec_string(&block, member->site, QUORUM_ZONE_SIZE);
 		QUORUM_BOOL(&block, member->preferred);
 	}
 	block_end(b, &block);
 }
 
 static void
-members(QuorumBytes *b, QuorumMemberSet *set)
+members(QuorumCodec *b, QuorumMemberSet *set)
 {
-	QuorumBytes block = block_begin(b);
+	QuorumCodec block = block_begin(b);
 
 	QUORUM_NUMBER(&block, set->id.term, 4);
 	QUORUM_NUMBER(&block, set->id.version, 4);
@@ -136,7 +136,7 @@ members(QuorumBytes *b, QuorumMemberSet *set)
 	for (int i = 0; i < set->count; i++)
 	{
 		one_member(&block, &set->members[i]);
-		for (int j = 0; j < i && !b->writes; j++)
+		for (int j = 0; j < i && !b->encoding; j++)
 		{
 			if (set->members[j].id == set->members[i].id)
 				block.failed = true;
@@ -153,14 +153,14 @@ members(QuorumBytes *b, QuorumMemberSet *set)
 }
 
 static void
-gossip(QuorumBytes *b, QuorumMessage *message)
+gossip(QuorumCodec *b, QuorumMessage *message)
 {
 	QUORUM_RANGE(b, message->gossip_count, 1, 0, QUORUM_MAX_NODES);
 	quorum_assert(message->gossip_count >= 0);
 	quorum_assert(message->gossip_count <= QUORUM_MAX_NODES);
 	for (int i = 0; i < message->gossip_count; i++)
 	{
-		QuorumBytes block = block_begin(b);
+		QuorumCodec block = block_begin(b);
 
 		QUORUM_NUMBER(&block, message->gossip[i].id, 4);
 		QUORUM_NUMBER(&block, message->gossip[i].priority, 1);
@@ -185,16 +185,16 @@ gossip(QuorumBytes *b, QuorumMessage *message)
 }
 
 static void
-site_bound(QuorumBytes *b, QuorumSiteBound *bound)
+site_bound(QuorumCodec *b, QuorumSiteBound *bound)
 {
 	QUORUM_TIME(b, bound->max_lag_us);
 	QUORUM_TIME(b, bound->timeout_us);
 	QUORUM_RANGE(b, bound->count, 1, 0, QUORUM_MAX_SITES);
 	for (int i = 0; i < bound->count; i++)
 	{
-		QuorumBytes block = block_begin(b);
+		QuorumCodec block = block_begin(b);
 
-		quorum_bytes_text(&block, bound->sites[i].site, QUORUM_SITE_SIZE);
+		quorum_codec_string(&block, bound->sites[i].site, QUORUM_SITE_SIZE);
 		QUORUM_TIME(&block, bound->sites[i].lag_us);
 		QUORUM_TIME(&block, bound->sites[i].given_up_at);
 		block_end(b, &block);
@@ -203,19 +203,19 @@ site_bound(QuorumBytes *b, QuorumSiteBound *bound)
 
 /* A later version may refuse for a reason of its own: refused is what counts. */
 static void
-verdict(QuorumBytes *b, QuorumVerdict *given)
+verdict(QuorumCodec *b, QuorumVerdict *given)
 {
 	uint64_t	value = (uint64_t) *given;
 
 	QUORUM_RANGE(b, value, 1, 0, b->minor > QUORUM_FORMAT_MINOR ? UINT8_MAX :
 				 QUORUM_REFUSED_NOT_READY);
-	if (!b->writes)
+	if (!b->encoding)
 		*given = value > QUORUM_REFUSED_NOT_READY ? QUORUM_REFUSED_NOT_READY :
 			(QuorumVerdict) value;
 }
 
 static void
-acknowledgement(QuorumBytes *b, QuorumMessage *message)
+acknowledgement(QuorumCodec *b, QuorumMessage *message)
 {
 	QUORUM_TIME(b, message->sent_at);
 	QUORUM_TIME(b, message->lease_us);
@@ -251,12 +251,12 @@ acknowledgement(QuorumBytes *b, QuorumMessage *message)
 		QUORUM_TIME(b, message->wall);
 		QUORUM_NUMBER(b, message->ordered, 4);
 		QUORUM_NUMBER(b, message->secret, 8);
-		quorum_bytes_text(b, message->reason, QUORUM_REASON_SIZE);
+		quorum_codec_string(b, message->reason, QUORUM_REASON_SIZE);
 	}
 }
 
 static void
-body(QuorumBytes *b, QuorumMessage *message)
+body(QuorumCodec *b, QuorumMessage *message)
 {
 	switch (message->type)
 	{
@@ -307,7 +307,7 @@ body(QuorumBytes *b, QuorumMessage *message)
 			members(b, &message->members);
 			break;
 		case QUORUM_MSG_INVITE:
-			quorum_bytes_raw(b, message->cluster_id, QUORUM_UUID_SIZE);
+			quorum_codec_bytes(b, message->cluster_id, QUORUM_UUID_SIZE);
 			QUORUM_NUMBER(b, message->system_identifier, 8);
 			QUORUM_NUMBER(b, message->node_id, 4);
 			members(b, &message->members);
@@ -315,14 +315,14 @@ body(QuorumBytes *b, QuorumMessage *message)
 		case QUORUM_MSG_INVITE_REPLY:
 			QUORUM_BOOL(b, message->accepted);
 			QUORUM_NUMBER(b, message->pg_port, 2);
-			quorum_bytes_raw(b, message->uuid, QUORUM_UUID_SIZE);
-			quorum_bytes_text(b, message->reason, QUORUM_REASON_SIZE);
+			quorum_codec_bytes(b, message->uuid, QUORUM_UUID_SIZE);
+			quorum_codec_string(b, message->reason, QUORUM_REASON_SIZE);
 			break;
 	}
 }
 
 static void
-version(QuorumBytes *b)
+version(QuorumCodec *b)
 {
 	int			major = QUORUM_FORMAT_MAJOR;
 
@@ -331,34 +331,34 @@ version(QuorumBytes *b)
 }
 
 /* To write: at least QUORUM_ENCODED_MAX bytes. */
-static QuorumBytes
+static QuorumCodec
 writer(uint8_t *bytes, size_t size)
 {
-	QuorumBytes b = {.bytes = bytes, .size = size, .writes = true, .minor = QUORUM_FORMAT_MINOR};
+	QuorumCodec b = {.bytes = bytes, .size = size, .encoding = true, .minor = QUORUM_FORMAT_MINOR};
 
 	quorum_assert(size >= QUORUM_ENCODED_MAX);
 	version(&b);
 	return b;
 }
 
-static QuorumBytes
+static QuorumCodec
 reader(const uint8_t *bytes, size_t size)
 {
-	QuorumBytes b = {.bytes = (uint8_t *) (uintptr_t) bytes, .size = size};
+	QuorumCodec b = {.bytes = (uint8_t *) (uintptr_t) bytes, .size = size};
 
 	version(&b);
 	return b;
 }
 
 static void
-address(QuorumBytes *b, QuorumMessage *message)
+address(QuorumCodec *b, QuorumMessage *message)
 {
 	QUORUM_NUMBER(b, message->from, 4);
 	QUORUM_NUMBER(b, message->to, 4);
 }
 
 static void
-rest(QuorumBytes *b, QuorumMessage *message)
+rest(QuorumCodec *b, QuorumMessage *message)
 {
 	QUORUM_NUMBER(b, message->term, 4);
 	QUORUM_RANGE(b, message->role, 1, QUORUM_ROLE_FOLLOWER, QUORUM_ROLE_LEADER);
@@ -378,10 +378,10 @@ quorum_message_clear(QuorumMessage *message)
 size_t
 quorum_message_encode(const QuorumMessage *message, uint8_t *bytes, size_t size)
 {
-	QuorumBytes b = writer(bytes, size);
+	QuorumCodec b = writer(bytes, size);
 	QuorumMessage *fields = (QuorumMessage *) (uintptr_t) message;	/* not changed */
 
-	quorum_bytes_put(&b, (uint64_t) message->type, 1);
+	quorum_codec_put_uint(&b, (uint64_t) message->type, 1);
 	address(&b, fields);
 	rest(&b, fields);
 	return written(&b);
@@ -390,8 +390,8 @@ quorum_message_encode(const QuorumMessage *message, uint8_t *bytes, size_t size)
 bool
 quorum_message_decode(QuorumMessage *message, const uint8_t *bytes, size_t size)
 {
-	QuorumBytes b = reader(bytes, size);
-	uint64_t	type = quorum_bytes_get(&b, 1, 0, UINT64_MAX);
+	QuorumCodec b = reader(bytes, size);
+	uint64_t	type = quorum_codec_get_uint(&b, 1, 0, UINT64_MAX);
 
 	quorum_message_clear(message);
 	message->minor = (uint8_t) b.minor;
@@ -416,12 +416,12 @@ quorum_message_other_major(const uint8_t *bytes, size_t size, int *major)
 }
 
 static void
-hard_state(QuorumBytes *b, QuorumHardState *hard)
+hard_state(QuorumCodec *b, QuorumHardState *hard)
 {
-	quorum_bytes_raw(b, hard->cluster_id, QUORUM_UUID_SIZE);
+	quorum_codec_bytes(b, hard->cluster_id, QUORUM_UUID_SIZE);
 	QUORUM_NUMBER(b, hard->system_identifier, 8);
 	QUORUM_RANGE(b, hard->node_id, 4, 1, UINT32_MAX);
-	quorum_bytes_raw(b, hard->uuid, QUORUM_UUID_SIZE);
+	quorum_codec_bytes(b, hard->uuid, QUORUM_UUID_SIZE);
 	QUORUM_NUMBER(b, hard->term, 4);
 	QUORUM_NUMBER(b, hard->vote, 4);
 	QUORUM_BOOL(b, hard->recovering);
@@ -435,7 +435,7 @@ hard_state(QuorumBytes *b, QuorumHardState *hard)
 size_t
 quorum_hard_state_encode(const QuorumHardState *hard, uint8_t *bytes, size_t size)
 {
-	QuorumBytes b = writer(bytes, size);
+	QuorumCodec b = writer(bytes, size);
 
 	hard_state(&b, (QuorumHardState *) (uintptr_t) hard);
 	return written(&b);
@@ -444,7 +444,7 @@ quorum_hard_state_encode(const QuorumHardState *hard, uint8_t *bytes, size_t siz
 bool
 quorum_hard_state_decode(QuorumHardState *hard, const uint8_t *bytes, size_t size)
 {
-	QuorumBytes b = reader(bytes, size);
+	QuorumCodec b = reader(bytes, size);
 
 	memset(hard, 0, sizeof(*hard));
 	hard_state(&b, hard);

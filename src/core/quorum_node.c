@@ -72,7 +72,7 @@ on_facts(QuorumNode *node, QuorumUpdate *update, const QuorumFacts *facts)
 
 	node->facts = *facts;
 	node->facts_known = true;
-	quorum_recovery_facts(node);
+	quorum_wal_loss_on_facts(node);
 	quorum_follower_facts(node, update);
 	quorum_leader_facts(node, update);
 	quorum_membership_facts(node);
@@ -116,7 +116,7 @@ gossip_members(QuorumNode *node, QuorumUpdate *update, const QuorumMessage *mess
 			node->hard.members;
 
 	/* Of that set this node knows the id alone.  While it says so, who asks does not stand (F9). */
-	else if (message->type == QUORUM_MSG_STATUS && message->set_id.term < quorum_removed_in(node))
+	else if (message->type == QUORUM_MSG_STATUS && message->set_id.term < quorum_removal_term(node))
 		quorum_emit_ack(node, update, QUORUM_MSG_STATUS, message->from, 0);
 }
 
@@ -145,13 +145,13 @@ on_message(QuorumNode *node, QuorumUpdate *update, const QuorumMessage *message)
 			break;
 		case QUORUM_MSG_PRE_VOTE_REQUEST:
 			if (message->proposed_term == 0)
-				quorum_takeover_answer(node, update, message);
+				quorum_takeover_reply_to_query(node, update, message);
 			else
 				quorum_on_pre_vote_request(node, update, message);
 			break;
 		case QUORUM_MSG_PRE_VOTE_REPLY:
 			if (message->proposed_term == 0)
-				quorum_takeover_answered(node, message);
+				quorum_takeover_on_reply(node, message);
 			else
 				quorum_on_pre_vote_reply(node, update, message);
 			break;
@@ -228,7 +228,7 @@ on_closing(QuorumNode *node, QuorumUpdate *update, QuorumClosing closing)
 	if (node->role == QUORUM_ROLE_LEADER)
 		quorum_step_down(node, update, QUORUM_LOSS_CLOSING, reason);
 	node->role = QUORUM_ROLE_FOLLOWER;
-	quorum_follow_nobody(node);
+	quorum_clear_leader(node);
 	node->pending_vote.candidate = QUORUM_NO_NODE;
 	node->closed = true;
 }
@@ -303,7 +303,7 @@ quorum_step(QuorumNode *node, const QuorumEvent *event, QuorumUpdate *update)
 			quorum_takeover_tick(node, update);
 			quorum_election_tick(node, update);
 			quorum_stop_tick(node, update);
-			quorum_order_tick(node);
+			quorum_remote_switchover_tick(node);
 			quorum_leave_primary(node, update);
 		}
 		quorum_pause_tick(node, update);
@@ -336,8 +336,8 @@ quorum_next_deadline(const QuorumNode *node)
 	deadline = quorum_election_deadline(node);
 	leave = quorum_leave_deadline(node);
 	deadline = leave < deadline ? leave : deadline;
-	if (quorum_order_deadline(node) < deadline)
-		deadline = quorum_order_deadline(node);
+	if (quorum_remote_switchover_deadline(node) < deadline)
+		deadline = quorum_remote_switchover_deadline(node);
 	return quorum_takeover_deadline(node) < deadline ? quorum_takeover_deadline(node) : deadline;
 }
 
@@ -352,7 +352,7 @@ view_member(const QuorumNode *node, int index, const QuorumSyncRule *rule,
 	memset(view, 0, sizeof(*view));
 	view->member = node->hard.members.members[index];
 	view->is_leader = node->leader == view->member.id;
-	view->lacks = quorum_lacks(node, index);
+	view->lacks = quorum_member_degradation(node, index);
 	for (int i = 0; i < rule->count; i++)
 		view->in_sync_rule = view->in_sync_rule || rule->ids[i] == view->member.id;
 	if (view->member.id == node->hard.node_id)
@@ -414,8 +414,8 @@ quorum_view_state(const QuorumNode *node, QuorumView *view)
 	view->phase = node->facts_known ? node->facts.phase : QUORUM_PHASE_STARTING;
 	view->lease_until_boot = node->role == QUORUM_ROLE_LEADER ? node->leading.lease_until : 0;
 	view->promise_until_mono = node->promise_until;
-	view->lease_us = node->role == QUORUM_ROLE_LEADER ? quorum_pace_length(node) : 0;
-	view->lease_reason = quorum_pace_reason(node);
+	view->lease_us = node->role == QUORUM_ROLE_LEADER ? quorum_lease_duration(node) : 0;
+	view->lease_reason = quorum_lease_duration_reason(node);
 	view->hold_wal = quorum_transfer_holds(node);
 	view->gate_open = node->leading.gate_open;
 	view->clients_commit = quorum_clients_may_commit(node);
@@ -456,8 +456,8 @@ void
 quorum_view(const QuorumNode *node, QuorumView *view)
 {
 	quorum_view_state(node, view);
-	quorum_outlook(node, &view->outlook);
-	quorum_trail_loss(node, &view->loss);
+	quorum_failover_forecast(node, &view->outlook);
+	quorum_estimate_loss(node, &view->loss);
 	view->member_count = node->hard.members.count;
 	for (int i = 0; i < view->member_count; i++)
 		view_member(node, i, &view->sync, &view->members[i]);

@@ -59,7 +59,7 @@ resume_add(QuorumNode *node, QuorumUpdate *update, int index, const QuorumAdmin 
 	if (admin->kind != QUORUM_LEARNER && member->becomes != admin->kind)
 	{
 		member->becomes = admin->kind;
-		quorum_set_publish(node, update, &next);
+		quorum_publish_member_set(node, update, &next);
 	}
 }
 
@@ -91,12 +91,12 @@ add_member(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin *admin)
 	member->becomes = admin->kind == QUORUM_LEARNER ? 0 : admin->kind;
 	member->quorum_port = admin->quorum_port;
 	if (admin->kind != QUORUM_WITNESS)
-		quorum_text_copy(member->site, quorum_site_home(node), QUORUM_ZONE_SIZE);
+		quorum_text_copy(member->site, quorum_site_of_self(node), QUORUM_ZONE_SIZE);
 	quorum_text_copy(member->name, admin->name, QUORUM_NAME_SIZE);
 	quorum_text_copy(member->host, admin->host, QUORUM_HOST_SIZE);
 	quorum_outcome_is_about(node, member->id);
 	quorum_emit_note(update, QUORUM_NOTE_MEMBER_ADDED, node->hard.term, member->id, 0);
-	quorum_set_publish(node, update, &next);
+	quorum_publish_member_set(node, update, &next);
 	quorum_invite_now(node);
 }
 
@@ -142,16 +142,16 @@ lose_vote(QuorumNode *node, int index, const QuorumMemberSet *next)
 {
 	QuorumNodeId about = QUORUM_NO_NODE;
 	QuorumRefusal why = quorum_peer_is_here(node, &node->peers[index]) ?
-		quorum_zones_kept(&node->hard.members, next, &about) : QUORUM_REFUSAL_NONE;
+		quorum_zones_check_change(&node->hard.members, next, &about) : QUORUM_REFUSAL_NONE;
 
 	if (leaves_too_few_whole(node, next))
-		why = QUORUM_REFUSAL_TOO_FEW_WHOLE;
+		why = QUORUM_REFUSAL_TOO_FEW_INTACT;
 	else if (why != QUORUM_REFUSAL_NONE)
 		node->outcome.in_the_way = about;
 	if (why != QUORUM_REFUSAL_NONE)
 		quorum_outcome_failed(node, why);
 	else
-		quorum_change_start(node, next);
+		quorum_reconfig_start_joint_rule(node, next);
 }
 
 /* The set without one member; a voter goes by way of the joint rule (M3). */
@@ -210,8 +210,8 @@ refuse_vote(QuorumNode *node, int index, bool takeover)
 	QuorumRefusal why = QUORUM_REFUSAL_NONE;
 
 	if (node->peers[index].late)
-		why = QUORUM_REFUSAL_LATE;
-	else if (!takeover && member->kind == QUORUM_LEARNER && quorum_site_is_other(node, member))
+		why = QUORUM_REFUSAL_DELAYED_STANDBY;
+	else if (!takeover && member->kind == QUORUM_LEARNER && quorum_site_is_remote_member(node, member))
 		why = QUORUM_REFUSAL_OTHER_SITE;
 	if (why != QUORUM_REFUSAL_NONE)
 		node->outcome.in_the_way = member->id;
@@ -254,7 +254,7 @@ change_kind(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin *admin, in
 	else if (member->kind == QUORUM_LEARNER)
 	{
 		next.members[index].becomes = admin->kind == QUORUM_VOTER ? QUORUM_VOTER : 0;
-		quorum_set_publish(node, update, &next);
+		quorum_publish_member_set(node, update, &next);
 	}
 	else
 	{
@@ -306,7 +306,7 @@ change_address(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin *admin,
 	quorum_text_copy(next.members[index].host, admin->host, QUORUM_HOST_SIZE);
 	if (node->role == QUORUM_ROLE_LEADER)
 	{
-		quorum_set_publish(node, update, &next);
+		quorum_publish_member_set(node, update, &next);
 		return;
 	}
 	node->hard.members = next;
@@ -353,7 +353,7 @@ pause(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin *admin)
 		return;
 	}
 	next.paused_until = admin->limit_us == 0 ? 0 : node->now.wall + admin->limit_us;
-	quorum_set_publish(node, update, &next);
+	quorum_publish_member_set(node, update, &next);
 }
 
 /*
@@ -434,24 +434,24 @@ quorum_on_admin(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin *admin
 				resume_without_leader(node);
 			break;
 		case QUORUM_ADMIN_FORCE:
-			quorum_force(node, update, false);
+			quorum_force_leadership(node, update, false);
 			break;
 		case QUORUM_ADMIN_TAKE_OVER:
-			quorum_takeover_ask(node, admin);
+			quorum_takeover_request(node, admin);
 			break;
 		case QUORUM_ADMIN_DEMOTE_CLUSTER:
 		case QUORUM_ADMIN_DECLINE_TURN:
 		case QUORUM_ADMIN_PROMOTE_CLUSTER:
-			quorum_turn_ask(node, update, admin);
+			quorum_cutover_request(node, update, admin);
 			break;
 		case QUORUM_ADMIN_SET_ZONE:
 		case QUORUM_ADMIN_SET_SITE:
 		case QUORUM_ADMIN_PREFER:
 		case QUORUM_ADMIN_SURVIVE_ZONE:
-			quorum_place_ask(node, update, admin);
+			quorum_placement_request(node, update, admin);
 			break;
 		case QUORUM_ADMIN_ORDER:
-			quorum_order_give(node, update, admin);
+			quorum_remote_switchover_request(node, update, admin);
 			break;
 	}
 }

@@ -53,5 +53,5 @@ quorum_outcome_told(QuorumNode *node, const char *reason)
 {
 	if (quorum_outcome_awaited(node))
 		quorum_text_copy(node->outcome.reason, reason, QUORUM_REASON_SIZE);
-	quorum_outcome_failed(node, QUORUM_REFUSAL_TOLD);
+	quorum_outcome_failed(node, QUORUM_REFUSAL_CUSTOM);
 }

@@ -100,8 +100,8 @@ quorum_peer_heard(QuorumNode *node, const QuorumMessage *message)
 
 	if (peer == NULL)
 		return;
-	quorum_pace_heard_again(node, peer);
-	quorum_pace_told(node, message);
+	quorum_lease_detect_false_failover(node, peer);
+	quorum_lease_learn_from_message(node, message);
 	peer->heard_at = node->now.mono;
 	peer->gone = false;
 	peer->returns = false;
@@ -150,7 +150,7 @@ quorum_peer_heard(QuorumNode *node, const QuorumMessage *message)
 		peer->passes_on = message->passes_on;
 		peer->slots = message->slots;
 		peer->warm = message->warm;
-		peer->lacks = message->lacks | (peer->lacks & QUORUM_LACKS_TOLD);
+		peer->lacks = message->lacks | (peer->lacks & QUORUM_DEGRADED_SET_BY_LEADER);
 		peer->refused_by = message->refused_by;
 		quorum_text_copy(peer->reason, message->reason, QUORUM_REASON_SIZE);
 		peer->stream_term = message->stream_term;

@@ -10,18 +10,18 @@
 static QuorumRefusal
 set_zone(QuorumNode *node, QuorumMemberSet *next, int index, const char *zone)
 {
-	QuorumNodeId about = QUORUM_NO_NODE;
-	QuorumRefusal why;
+	QuorumNodeId culprit = QUORUM_NO_NODE;
+	QuorumRefusal refusal;
 
 	quorum_text_copy(next->members[index].zone, zone, QUORUM_ZONE_SIZE);
-	why = quorum_zones_kept(&node->hard.members, next, &about);
-	if (why != QUORUM_REFUSAL_NONE)
-		node->outcome.in_the_way = about;
-	return why;
+	refusal = quorum_zones_check_change(&node->hard.members, next, &culprit);
+	if (refusal != QUORUM_REFUSAL_NONE)
+		node->outcome.in_the_way = culprit;
+	return refusal;
 }
 
 static QuorumRefusal
-prefer(QuorumNode *node, QuorumMemberSet *next, int index, bool on)
+set_preferred(QuorumNode *node, QuorumMemberSet *next, int index, bool on)
 {
 	QuorumMember *member = &next->members[index];
 
@@ -35,38 +35,38 @@ prefer(QuorumNode *node, QuorumMemberSet *next, int index, bool on)
 }
 
 static QuorumRefusal
-survive_zone(QuorumNode *node, QuorumMemberSet *next, bool on)
+set_zone_survival(QuorumNode *node, QuorumMemberSet *next, bool on)
 {
-	QuorumNodeId about = QUORUM_NO_NODE;
-	QuorumRefusal why = on ? quorum_zones_refusal(next, &about) : QUORUM_REFUSAL_NONE;
+	QuorumNodeId culprit = QUORUM_NO_NODE;
+	QuorumRefusal refusal = on ? quorum_zones_check_survival(next, &culprit) : QUORUM_REFUSAL_NONE;
 
 	next->survives_zone = on;
-	if (why != QUORUM_REFUSAL_NONE)
-		node->outcome.in_the_way = about;
-	return why;
+	if (refusal != QUORUM_REFUSAL_NONE)
+		node->outcome.in_the_way = culprit;
+	return refusal;
 }
 
 void
-quorum_place_ask(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin *admin)
+quorum_placement_request(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin *admin)
 {
 	QuorumMemberSet next = node->hard.members;
 	int			index = quorum_members_find_name(&next, admin->name);
-	QuorumRefusal why = QUORUM_REFUSAL_NO_MEMBER;
+	QuorumRefusal refusal = QUORUM_REFUSAL_NO_MEMBER;
 
 	/* It is done when the set is stored, whatever else the member waits for. */
 	quorum_outcome_is_about(node, node->hard.node_id);
 	if (admin->type == QUORUM_ADMIN_SURVIVE_ZONE)
-		why = survive_zone(node, &next, admin->on);
+		refusal = set_zone_survival(node, &next, admin->on);
 	else if (index >= 0 && admin->type == QUORUM_ADMIN_SET_ZONE)
-		why = set_zone(node, &next, index, admin->zone);
+		refusal = set_zone(node, &next, index, admin->zone);
 	else if (index >= 0 && admin->type == QUORUM_ADMIN_SET_SITE)
-		why = quorum_site_set(node, &next, index, admin->zone);
+		refusal = quorum_site_assign(node, &next, index, admin->zone);
 	else if (index >= 0)
-		why = prefer(node, &next, index, admin->on);
-	if (why == QUORUM_REFUSAL_NONE && quorum_members_older_forget(&next))
-		why = quorum_refuse_older(node);
-	if (why != QUORUM_REFUSAL_NONE)
-		quorum_outcome_failed(node, why);
+		refusal = set_preferred(node, &next, index, admin->on);
+	if (refusal == QUORUM_REFUSAL_NONE && quorum_members_older_forget(&next))
+		refusal = quorum_check_member_versions(node);
+	if (refusal != QUORUM_REFUSAL_NONE)
+		quorum_outcome_failed(node, refusal);
 	else
-		quorum_set_publish(node, update, &next);
+		quorum_publish_member_set(node, update, &next);
 }

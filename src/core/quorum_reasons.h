@@ -38,13 +38,13 @@ typedef enum QuorumResignReason
 } QuorumResignReason;
 
 /* Why a lease is as long as it is (L7). */
-typedef enum QuorumPaceReason
+typedef enum QuorumLeaseReason
 {
-	QUORUM_PACE_FIXED = 1,		/* a setting says how long */
-	QUORUM_PACE_CALM,			/* answers are fast: the shortest */
-	QUORUM_PACE_DELAYS,			/* answers were late */
-	QUORUM_PACE_CAREFUL,		/* a leader was replaced that had only paused */
-	QUORUM_PACE_NEW				/* not measured for long enough: it gets shorter */
-} QuorumPaceReason;
+	QUORUM_LEASE_FIXED = 1,		/* a setting says how long */
+	QUORUM_LEASE_MINIMUM,			/* answers are fast: the shortest */
+	QUORUM_LEASE_SLOW_REPLIES,			/* answers were late */
+	QUORUM_LEASE_BACKOFF,		/* a leader was replaced that had only paused */
+	QUORUM_LEASE_MEASURING				/* not measured for long enough: it gets shorter */
+} QuorumLeaseReason;
 
 #endif							/* QUORUM_REASONS_H */

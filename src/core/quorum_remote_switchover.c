@@ -12,12 +12,12 @@
 #include "quorum_internal.h"
 
 /* How long the hand-over may take before a leader that hangs gives its term up. */
-#define QUORUM_ORDER_LIMIT_US	2500000
+#define REMOTE_SWITCHOVER_TIMEOUT_US	2500000
 
 /* ---- where it was given ------------------------------------------------- */
 
 static QuorumRefusal
-refuse(const QuorumNode *node, int index)
+check_switchover_target(const QuorumNode *node, int index)
 {
 	if (node->role == QUORUM_ROLE_LEADER || node->leader == QUORUM_NO_NODE)
 		return QUORUM_REFUSAL_NOT_LEADER;
@@ -31,17 +31,17 @@ refuse(const QuorumNode *node, int index)
 }
 
 void
-quorum_order_give(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin *admin)
+quorum_remote_switchover_request(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin *admin)
 {
 	int			index = quorum_members_find_name(&node->hard.members, admin->name);
-	QuorumRefusal why = refuse(node, index);
+	QuorumRefusal refusal = check_switchover_target(node, index);
 
 	memset(&node->order, 0, sizeof(node->order));
-	if (why != QUORUM_REFUSAL_NONE)
+	if (refusal != QUORUM_REFUSAL_NONE)
 	{
 		node->outcome.in_the_way = index < 0 ? QUORUM_NO_NODE :
 			node->hard.members.members[index].id;
-		quorum_outcome_failed(node, why);
+		quorum_outcome_failed(node, refusal);
 		return;
 	}
 	node->order.successor = node->hard.members.members[index].id;
@@ -51,7 +51,7 @@ quorum_order_give(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin *adm
 
 /* Whoever leads in a later term is what the operator wanted, also if others elected another one. */
 void
-quorum_order_tick(QuorumNode *node)
+quorum_remote_switchover_tick(QuorumNode *node)
 {
 	if (node->order.successor == QUORUM_NO_NODE)
 		return;
@@ -63,14 +63,14 @@ quorum_order_tick(QuorumNode *node)
 	else if (node->now.mono >= node->outcome_until)
 	{
 		node->outcome.in_the_way = node->leader;
-		quorum_outcome_failed(node, QUORUM_REFUSAL_NOT_OBEYED);
+		quorum_outcome_failed(node, QUORUM_REFUSAL_LEADER_TIMEOUT);
 	}
 	if (!quorum_outcome_awaited(node))
 		memset(&node->order, 0, sizeof(node->order));
 }
 
 QuorumTime
-quorum_order_deadline(const QuorumNode *node)
+quorum_remote_switchover_deadline(const QuorumNode *node)
 {
 	return node->order.successor == QUORUM_NO_NODE ? QUORUM_NEVER : node->outcome_until;
 }
@@ -79,7 +79,7 @@ quorum_order_deadline(const QuorumNode *node)
 
 /* The place of the member that shall lead instead; -1 = there is no order. */
 static int
-ordered(const QuorumNode *node)
+find_requested_successor(const QuorumNode *node)
 {
 	for (int i = 0; i < node->hard.members.count; i++)
 	{
@@ -92,31 +92,31 @@ ordered(const QuorumNode *node)
 
 /* Its server does not do what a leader has to, so nobody loses anything with it. */
 static bool
-hangs(const QuorumNode *node)
+is_server_hung(const QuorumNode *node)
 {
 	return node->facts.postmaster_hangs || node->facts.wal_stalled || node->leading.log_stuck;
 }
 
 /* As an operator would here; it may be refused, as the successor is not ready. */
 static void
-hand_over(QuorumNode *node, QuorumUpdate *update, int successor)
+start_switchover(QuorumNode *node, QuorumUpdate *update, int successor)
 {
 	QuorumAdmin admin;
 
 	memset(&admin, 0, sizeof(admin));
 	admin.type = QUORUM_ADMIN_SWITCHOVER;
-	admin.limit_us = QUORUM_ORDER_LIMIT_US;
-	admin.keeps_slots = !hangs(node);
+	admin.limit_us = REMOTE_SWITCHOVER_TIMEOUT_US;
+	admin.keeps_slots = !is_server_hung(node);
 	memcpy(admin.name, node->hard.members.members[successor].name, sizeof(admin.name));
 	quorum_outcome_failed(node, QUORUM_REFUSAL_HANDS_OVER);
 	(void) quorum_transfer_start(node, update, &admin);
 }
 
 bool
-quorum_order_obey(QuorumNode *node, QuorumUpdate *update)
+quorum_remote_switchover_execute(QuorumNode *node, QuorumUpdate *update)
 {
-	int			successor = ordered(node);
-	QuorumOutlook outlook;
+	int			successor = find_requested_successor(node);
+	QuorumOutlook forecast;
 
 	quorum_assert(node->role == QUORUM_ROLE_LEADER);
 	if (successor < 0 || node->hard.members.members[successor].id == node->hard.node_id)
@@ -132,16 +132,16 @@ quorum_order_obey(QuorumNode *node, QuorumUpdate *update)
 	{
 		node->leading.obeyed = true;
 		node->leading.log_stuck = false;
-		hand_over(node, update, successor);
+		start_switchover(node, update, successor);
 		if (node->transfer.target != QUORUM_NO_NODE)
 			return false;
 	}
 
 	/* One that works stays, as it does when it is asked itself: whoever gave the order hears so. */
-	if (!hangs(node))
+	if (!is_server_hung(node))
 		return false;
-	quorum_outlook(node, &outlook);
-	if (!outlook.works)
+	quorum_failover_forecast(node, &forecast);
+	if (!forecast.works)
 		return false;
 	node->transfer.target = node->hard.members.members[successor].id;
 	quorum_step_down(node, update, QUORUM_LOSS_FACTS, QUORUM_RESIGN_ORDERED);

@@ -16,7 +16,7 @@
 #include "quorum_internal.h"
 
 /* Longer than a host needs to boot. */
-#define TOLD_US			INT64_C(600000000)
+#define REMOVAL_NOTICE_TTL_US			INT64_C(600000000)
 
 bool
 quorum_is_removed(const QuorumNode *node)
@@ -25,8 +25,8 @@ quorum_is_removed(const QuorumNode *node)
 }
 
 QuorumTerm
-quorum_removed_in(const QuorumNode *node)
+quorum_removal_term(const QuorumNode *node)
 {
-	return node->now.mono < node->removed_told + TOLD_US &&
+	return node->now.mono < node->removed_told + REMOVAL_NOTICE_TTL_US &&
 		node->removed_by.term > node->hard.term ? node->removed_by.term : 0;
 }

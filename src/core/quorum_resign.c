@@ -89,7 +89,7 @@ left_behind(const QuorumNode *node)
 		any = any || node->peers[i].later_term_since != 0;
 	if (!any)
 		return 0;
-	quorum_outlook(node, &outlook);
+	quorum_failover_forecast(node, &outlook);
 	elect = outlook.votes + 1 >= outlook.needed;
 	patience = !can_be_followed(node) ? 0 : node->config.lease_us *
 		(node->leading.gate_open ? QUORUM_LEFT_BEHIND_LEASES : QUORUM_HELD_UP_LEASES);
@@ -114,7 +114,7 @@ can_be_done_without(const QuorumNode *node)
 {
 	QuorumOutlook outlook;
 
-	quorum_outlook(node, &outlook);
+	quorum_failover_forecast(node, &outlook);
 	return outlook.works;
 }
 
@@ -153,7 +153,7 @@ quorum_can_be_replaced(const QuorumNode *node)
 {
 	QuorumOutlook outlook;
 
-	quorum_outlook(node, &outlook);
+	quorum_failover_forecast(node, &outlook);
 	return outlook.votes + 1 >= outlook.needed && outlook.heir != QUORUM_NO_NODE;
 }
 
@@ -164,7 +164,7 @@ quorum_can_be_replaced(const QuorumNode *node)
 static QuorumTime
 patience(const QuorumNode *node, QuorumTime first)
 {
-	return quorum_failed_lately(node) ? first << node->failed_leaders : first;
+	return quorum_has_recent_leader_failure(node) ? first << node->failed_leaders : first;
 }
 
 /* G2, over time. */
@@ -226,14 +226,14 @@ hand_over_for_space(QuorumNode *node, QuorumUpdate *update)
 static int
 find_better(const QuorumNode *node)
 {
-	QuorumLacks fewest = node->facts.lacks & QUORUM_LACKS_GRAVE;
+	QuorumDegradation fewest = node->facts.lacks & QUORUM_DEGRADED_SEVERE;
 	int			better = -1;
 
 	for (int i = 0; i < node->hard.members.count && fewest != 0; i++)
 	{
-		QuorumLacks lacks = quorum_lacks_handed(node, i) & QUORUM_LACKS_GRAVE;
+		QuorumDegradation lacks = quorum_degradation_after_handover(node, i) & QUORUM_DEGRADED_SEVERE;
 
-		if (lacks >= fewest || node->peers[i].minor < QUORUM_LACKS_MINOR ||
+		if (lacks >= fewest || node->peers[i].minor < QUORUM_DEGRADATION_MIN_MINOR ||
 			!quorum_transfer_possible(node, i))
 			continue;
 		fewest = lacks;
@@ -379,7 +379,7 @@ quorum_resign_tick(QuorumNode *node, QuorumUpdate *update)
 		quorum_step_down(node, update, QUORUM_LOSS_HIGHER_TERM, 0);
 		return true;
 	}
-	if (quorum_order_obey(node, update))
+	if (quorum_remote_switchover_execute(node, update))
 		return true;
 	if ((!node->leading.gate_open && node->leading.opened) || quorum_paused(node))
 	{

@@ -16,14 +16,14 @@ has_data(const QuorumMember *member)
 }
 
 static bool
-same_site(const char *a, const char *b)
+is_same_site(const char *a, const char *b)
 {
 	return quorum_text_equal(a, b, QUORUM_ZONE_SIZE);
 }
 
 /* During a takeover voters are of two sites: the one that counts is the leader's. */
 const char *
-quorum_site_home(const QuorumNode *node)
+quorum_site_of_self(const QuorumNode *node)
 {
 	const QuorumMemberSet *set = &node->hard.members;
 
@@ -31,13 +31,13 @@ quorum_site_home(const QuorumNode *node)
 }
 
 bool
-quorum_site_is_other(const QuorumNode *node, const QuorumMember *member)
+quorum_site_is_remote_member(const QuorumNode *node, const QuorumMember *member)
 {
-	return has_data(member) && !same_site(member->site, quorum_site_home(node));
+	return has_data(member) && !is_same_site(member->site, quorum_site_of_self(node));
 }
 
 bool
-quorum_site_mixed(const QuorumNode *node)
+quorum_site_has_mixed_voters(const QuorumNode *node)
 {
 	bool		mixed = false;
 
@@ -45,18 +45,18 @@ quorum_site_mixed(const QuorumNode *node)
 	{
 		const QuorumMember *member = &node->hard.members.members[i];
 
-		mixed = mixed || (member->kind == QUORUM_VOTER && quorum_site_is_other(node, member));
+		mixed = mixed || (member->kind == QUORUM_VOTER && quorum_site_is_remote_member(node, member));
 	}
 	return mixed;
 }
 
 /* A learner of another site stays one. */
 static QuorumRefusal
-move_learner(QuorumNode *node, QuorumMember *member, const char *site)
+set_learner_site(QuorumNode *node, QuorumMember *member, const char *site)
 {
-	const char *home = quorum_site_home(node);
+	const char *home = quorum_site_of_self(node);
 
-	if (site[0] == '\0' || same_site(site, home))
+	if (site[0] == '\0' || is_same_site(site, home))
 	{
 		quorum_text_copy(member->site, home, QUORUM_ZONE_SIZE);
 		return QUORUM_REFUSAL_NONE;
@@ -79,13 +79,13 @@ rename_site(QuorumNode *node, QuorumMemberSet *next, const char *before, const c
 	{
 		QuorumMember *member = &next->members[i];
 
-		if (same_site(member->site, before))
+		if (is_same_site(member->site, before))
 		{
 			if (has_data(member) || before[0] != '\0')
 				quorum_text_copy(member->site, site, QUORUM_ZONE_SIZE);
 			continue;
 		}
-		if (!has_data(member) || (site[0] != '\0' && !same_site(member->site, site)))
+		if (!has_data(member) || (site[0] != '\0' && !is_same_site(member->site, site)))
 			continue;
 		node->outcome.in_the_way = member->id;
 		return site[0] == '\0' ? QUORUM_REFUSAL_SITE_NEEDED : QUORUM_REFUSAL_SITE_TAKEN;
@@ -94,11 +94,11 @@ rename_site(QuorumNode *node, QuorumMemberSet *next, const char *before, const c
 }
 
 QuorumRefusal
-quorum_site_set(QuorumNode *node, QuorumMemberSet *next, int index, const char *site)
+quorum_site_assign(QuorumNode *node, QuorumMemberSet *next, int index, const char *site)
 {
 	QuorumMember *member = &next->members[index];
 
-	if (same_site(member->site, site))
+	if (is_same_site(member->site, site))
 		return QUORUM_REFUSAL_NONE;
 	if (!has_data(member))
 	{
@@ -106,6 +106,6 @@ quorum_site_set(QuorumNode *node, QuorumMemberSet *next, int index, const char *
 		return QUORUM_REFUSAL_NONE;
 	}
 	if (member->kind == QUORUM_LEARNER)
-		return move_learner(node, member, site);
+		return set_learner_site(node, member, site);
 	return rename_site(node, next, node->hard.members.members[index].site, site);
 }

@@ -164,18 +164,18 @@ quorum_candidate(const QuorumNode *node, int index)
 
 	if (peer->id != node->hard.node_id)
 		return (QuorumCandidate) {peer->id, peer->priority, peer->position,
-			quorum_lacks(node, index)};
+			quorum_member_degradation(node, index)};
 	return (QuorumCandidate) {peer->id, node->config.priority,
 		quorum_walpos_known(node->following.gossip_position) ?
-		node->following.gossip_position : node->facts.position, quorum_lacks(node, index)};
+		node->following.gossip_position : node->facts.position, quorum_member_degradation(node, index)};
 }
 
 bool
 quorum_stands_before(const QuorumCandidate *a, const QuorumCandidate *b)
 {
 	int			order = quorum_walpos_compare(a->position, b->position);
-	QuorumLacks first_a = a->lacks & QUORUM_LACKS_FIRST;
-	QuorumLacks first_b = b->lacks & QUORUM_LACKS_FIRST;
+	QuorumDegradation first_a = a->lacks & QUORUM_DEGRADED_OUTRANKS_WAL;
+	QuorumDegradation first_b = b->lacks & QUORUM_DEGRADED_OUTRANKS_WAL;
 
 	/*
 	 * E14.  While WAL flows nobody's log ends where another one's does.  If the one that stands

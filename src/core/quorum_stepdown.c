@@ -11,7 +11,7 @@
 #include "quorum_internal.h"
 
 void
-quorum_follow_nobody(QuorumNode *node)
+quorum_clear_leader(QuorumNode *node)
 {
 	node->leader = QUORUM_NO_NODE;
 	memset(&node->following, 0, sizeof(node->following));
@@ -33,7 +33,7 @@ quorum_become_follower(QuorumNode *node, QuorumTerm term)
 		/* The promise to a leader that stops as planned is over (L5), not just asleep. */
 		if (node->following.closing)
 			node->promise_until = 0;
-		quorum_follow_nobody(node);
+		quorum_clear_leader(node);
 		node->pending_vote.candidate = QUORUM_NO_NODE;
 	}
 }
@@ -46,33 +46,33 @@ quorum_close_gate(QuorumNode *node, QuorumUpdate *update)
 	node->leading.gate_open = false;
 }
 
-#define QUORUM_FAILED_LATELY_US		(INT64_C(600) * 1000000)
-#define QUORUM_FAILED_MAX			5	/* then the patience of the next one grows no more */
+#define LEADER_FAILURE_WINDOW_US		(INT64_C(600) * 1000000)
+#define MAX_LEADER_FAILURES			5	/* then the patience of the next one grows no more */
 
 bool
-quorum_failed_lately(const QuorumNode *node)
+quorum_has_recent_leader_failure(const QuorumNode *node)
 {
-	return node->failed_leaders > 0 && node->now.mono - node->failed_at < QUORUM_FAILED_LATELY_US;
+	return node->failed_leaders > 0 && node->now.mono - node->failed_at < LEADER_FAILURE_WINDOW_US;
 }
 
 /* A server that gives up restarts, and has forgotten its own count: the next leader tells it. */
 void
-quorum_leader_failed(QuorumNode *node, int before)
+quorum_count_leader_failure(QuorumNode *node, int prior_failures)
 {
-	if (!quorum_failed_lately(node))
+	if (!quorum_has_recent_leader_failure(node))
 		node->failed_leaders = 0;
-	if (node->failed_leaders < before)
-		node->failed_leaders = before;
-	if (node->failed_leaders < QUORUM_FAILED_MAX)
+	if (node->failed_leaders < prior_failures)
+		node->failed_leaders = prior_failures;
+	if (node->failed_leaders < MAX_LEADER_FAILURES)
 		node->failed_leaders++;
 	else
-		node->failed_leaders = QUORUM_FAILED_MAX;
+		node->failed_leaders = MAX_LEADER_FAILURES;
 	node->failed_at = node->now.mono;
 }
 
 /* 1.2 and earlier refuse a message with a reason that they do not know. */
 static QuorumResignReason
-word_for_all(QuorumResignReason resign)
+compatible_resign_reason(QuorumResignReason resign)
 {
 	switch (resign)
 	{
@@ -89,23 +89,23 @@ word_for_all(QuorumResignReason resign)
 }
 
 void
-quorum_step_down(QuorumNode *node, QuorumUpdate *update, QuorumLossReason why,
+quorum_step_down(QuorumNode *node, QuorumUpdate *update, QuorumLossReason reason,
 				 QuorumResignReason resign)
 {
-	bool		failed = word_for_all(resign) == QUORUM_RESIGN_UNFOLLOWED ||
+	bool		failed = compatible_resign_reason(resign) == QUORUM_RESIGN_UNFOLLOWED ||
 		(resign == QUORUM_RESIGN_HANDED_OVER && node->transfer.fails_clients);
 
 	quorum_assert(node->role == QUORUM_ROLE_LEADER);
 	quorum_close_gate(node, update);
 	node->role = QUORUM_ROLE_FOLLOWER;
-	quorum_follow_nobody(node);
+	quorum_clear_leader(node);
 	memset(&node->leading, 0, sizeof(node->leading));
 	node->change.step = QUORUM_CHANGE_NONE;
 	node->standing.election_at = QUORUM_NEVER;
 	node->promise_until = 0;
 	quorum_outcome_failed(node, QUORUM_REFUSAL_LEADS_NO_MORE);
 	if (failed)
-		quorum_leader_failed(node, 0);
+		quorum_count_leader_failure(node, 0);
 	if (resign != 0)
 	{
 		quorum_emit_note(update, QUORUM_NOTE_RESIGNED, node->hard.term, QUORUM_NO_NODE,
@@ -118,7 +118,7 @@ quorum_step_down(QuorumNode *node, QuorumUpdate *update, QuorumLossReason why,
 			{
 				QuorumMessage *message = quorum_emit_message(node, update, QUORUM_MSG_RESIGN, id);
 
-				message->resign = word_for_all(resign);
+				message->resign = compatible_resign_reason(resign);
 				message->node_id = node->transfer.target;
 				message->failed_leaders = failed ? node->failed_leaders : 0;
 			}
@@ -126,6 +126,6 @@ quorum_step_down(QuorumNode *node, QuorumUpdate *update, QuorumLossReason why,
 	}
 	else
 		quorum_emit_note(update, QUORUM_NOTE_STEPPED_DOWN, node->hard.term, QUORUM_NO_NODE,
-						 (int) why);
+						 (int) reason);
 	memset(&node->transfer, 0, sizeof(node->transfer));
 }

@@ -133,7 +133,7 @@ exchange(QuorumNode *node, int lost)
 		next = node->hard.members;
 		next.members[lost].left_out = true;
 		next.members[i].left_out = false;
-		quorum_change_start(node, &next);
+		quorum_reconfig_start_joint_rule(node, &next);
 		return;
 	}
 }
@@ -161,7 +161,7 @@ quorum_syncset_tick(QuorumNode *node, QuorumUpdate *update)
 	}
 	next = node->hard.members;
 	next.members[index].left_out = true;
-	quorum_set_publish(node, update, &next);
+	quorum_publish_member_set(node, update, &next);
 }
 
 /* The change under way waits for somebody who is lost, or keeps that one from being left out. */

@@ -9,76 +9,76 @@
  */
 #include "quorum_internal.h"
 
-#define QUORUM_ASK_LIMIT_US		1500000
-#define QUORUM_ASK_AGAIN_US		250000
+#define TAKEOVER_QUERY_TIMEOUT_US		1500000
+#define TAKEOVER_QUERY_RETRY_US		250000
 
 /* Another node wants to know: may a leader have its lease, as far as this one can tell? */
 void
-quorum_takeover_answer(QuorumNode *node, QuorumUpdate *update, const QuorumMessage *question)
+quorum_takeover_reply_to_query(QuorumNode *node, QuorumUpdate *update, const QuorumMessage *query)
 {
-	QuorumMessage *answer = quorum_emit_message(node, update, QUORUM_MSG_PRE_VOTE_REPLY,
-												question->from);
+	QuorumMessage *reply = quorum_emit_message(node, update, QUORUM_MSG_PRE_VOTE_REPLY,
+												query->from);
 
-	answer->verdict = quorum_promise_active(node) ? QUORUM_REFUSED_PROMISE : QUORUM_GRANTED;
+	reply->verdict = quorum_promise_active(node) ? QUORUM_REFUSED_PROMISE : QUORUM_GRANTED;
 }
 
 static QuorumRefusal
-refuse_takeover(const QuorumNode *node)
+check_takeover_allowed(const QuorumNode *node)
 {
 	if (node->role == QUORUM_ROLE_LEADER)
 		return QUORUM_REFUSAL_LEADS_ALREADY;
 	if (node->leader != QUORUM_NO_NODE)
-		return QUORUM_REFUSAL_SITE_LIVES;
+		return QUORUM_REFUSAL_LEADER_ALIVE;
 	if (quorum_promise_active(node))
 		return QUORUM_REFUSAL_OLD_LEASE;
 	return QUORUM_REFUSAL_NONE;
 }
 
 static void
-refuse(QuorumNode *node, QuorumRefusal why, QuorumNodeId about)
+fail_takeover(QuorumNode *node, QuorumRefusal refusal, QuorumNodeId culprit)
 {
 	node->takeover.until = 0;
-	node->outcome.in_the_way = about;
-	quorum_outcome_failed(node, why);
+	node->outcome.in_the_way = culprit;
+	quorum_outcome_failed(node, refusal);
 }
 
 void
-quorum_takeover_ask(QuorumNode *node, const QuorumAdmin *admin)
+quorum_takeover_request(QuorumNode *node, const QuorumAdmin *admin)
 {
-	QuorumRefusal why = refuse_takeover(node);
+	QuorumRefusal refusal = check_takeover_allowed(node);
 
 	quorum_outcome_is_about(node, node->hard.node_id);
-	if (why != QUORUM_REFUSAL_NONE)
+	if (refusal != QUORUM_REFUSAL_NONE)
 	{
-		refuse(node, why, node->leader);
+		fail_takeover(node, refusal, node->leader);
 		return;
 	}
 	for (int i = 0; i < QUORUM_MAX_NODES; i++)
 		node->peers[i].answered = false;
 	node->takeover.act = admin->on;
-	node->takeover.until = node->now.mono + QUORUM_ASK_LIMIT_US;
+	node->takeover.until = node->now.mono + TAKEOVER_QUERY_TIMEOUT_US;
 	node->takeover.ask_at = node->now.mono;
 }
 
 void
-quorum_takeover_answered(QuorumNode *node, const QuorumMessage *answer)
+quorum_takeover_on_reply(QuorumNode *node, const QuorumMessage *reply)
 {
-	QuorumPeer *peer = quorum_peer_find(node, answer->from);
+	QuorumPeer *peer = quorum_peer_find(node, reply->from);
 
 	if (peer == NULL || node->takeover.until == 0)
 		return;
 	peer->answered = true;
-	if (answer->verdict == QUORUM_REFUSED_PROMISE)
-		refuse(node, QUORUM_REFUSAL_SITE_LIVES, answer->from);
+	if (reply->verdict == QUORUM_REFUSED_PROMISE)
+		fail_takeover(node, QUORUM_REFUSAL_LEADER_ALIVE, reply->from);
 }
 
 /* Those that have answered could elect a leader, who would have more than this node. */
 static bool
-others_elect(const QuorumNode *node)
+responders_can_elect(const QuorumNode *node)
 {
 	const QuorumMemberSet *set = &node->hard.members;
 	int			votes = 0;
-	int			holders = 0;
+	int			sync_voters = 0;
 
 	for (int i = 0; i < set->count; i++)
 	{
@@ -86,15 +86,15 @@ others_elect(const QuorumNode *node)
 			!(node->peers[i].answered || node->peers[i].id == node->hard.node_id))
 			continue;
 		votes++;
-		holders += quorum_members_is_in(set, node->peers[i].id);
+		sync_voters += quorum_members_is_in(set, node->peers[i].id);
 	}
-	return votes >= quorum_members_majority(set) && holders >= quorum_members_read_need(set);
+	return votes >= quorum_members_majority(set) && sync_voters >= quorum_members_read_need(set);
 }
 
 static bool
-ask_voters(QuorumNode *node, QuorumUpdate *update)
+query_pending_voters(QuorumNode *node, QuorumUpdate *update)
 {
-	bool		open = false;
+	bool		pending = false;
 
 	for (int i = 0; i < node->hard.members.count; i++)
 	{
@@ -103,32 +103,32 @@ ask_voters(QuorumNode *node, QuorumUpdate *update)
 		if (id == node->hard.node_id || node->peers[i].answered ||
 			!quorum_members_votes(&node->hard.members, id))
 			continue;
-		open = true;
+		pending = true;
 		if (node->now.mono >= node->takeover.ask_at)
 			(void) quorum_emit_message(node, update, QUORUM_MSG_PRE_VOTE_REQUEST, id);
 	}
 	if (node->now.mono >= node->takeover.ask_at)
-		node->takeover.ask_at = node->now.mono + QUORUM_ASK_AGAIN_US;
-	return open;
+		node->takeover.ask_at = node->now.mono + TAKEOVER_QUERY_RETRY_US;
+	return pending;
 }
 
 void
 quorum_takeover_tick(QuorumNode *node, QuorumUpdate *update)
 {
-	QuorumRefusal why;
+	QuorumRefusal refusal;
 
 	if (node->takeover.until == 0)
 		return;
-	why = refuse_takeover(node);
-	if (why != QUORUM_REFUSAL_NONE)
-		refuse(node, why, node->leader);
-	else if (node->now.mono >= node->takeover.until || !ask_voters(node, update))
+	refusal = check_takeover_allowed(node);
+	if (refusal != QUORUM_REFUSAL_NONE)
+		fail_takeover(node, refusal, node->leader);
+	else if (node->now.mono >= node->takeover.until || !query_pending_voters(node, update))
 	{
 		node->takeover.until = 0;
-		if (others_elect(node))
-			refuse(node, QUORUM_REFUSAL_SITE_ELECTS, QUORUM_NO_NODE);
+		if (responders_can_elect(node))
+			fail_takeover(node, QUORUM_REFUSAL_CAN_ELECT, QUORUM_NO_NODE);
 		else if (node->takeover.act)
-			quorum_force(node, update, true);
+			quorum_force_leadership(node, update, true);
 		else
 			quorum_outcome_done(node, node->hard.node_id);
 	}

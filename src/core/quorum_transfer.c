@@ -68,8 +68,8 @@ is_better_target(const QuorumNode *node, int index, int than)
 	const QuorumPeer *a = &node->peers[index];
 	const QuorumPeer *b = &node->peers[than];
 
-	if (quorum_lacks(node, index) != quorum_lacks(node, than))
-		return quorum_lacks(node, index) < quorum_lacks(node, than);
+	if (quorum_member_degradation(node, index) != quorum_member_degradation(node, than))
+		return quorum_member_degradation(node, index) < quorum_member_degradation(node, than);
 	return a->priority != b->priority ? a->priority > b->priority :
 		a->stream_flush > b->stream_flush;
 }
@@ -97,7 +97,7 @@ quorum_transfer_loses_slots(const QuorumNode *node)
 {
 	int			best = best_target(node);
 
-	return best >= 0 && (quorum_lacks(node, best) & QUORUM_LACKS_SLOTS) != 0;
+	return best >= 0 && (quorum_member_degradation(node, best) & QUORUM_DEGRADED_SLOTS) != 0;
 }
 
 static void
@@ -146,7 +146,7 @@ quorum_transfer_start(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin 
 			QUORUM_REFUSAL_NO_MEMBER;
 	why = not_ready(node, index);
 	if (why == QUORUM_REFUSAL_NONE && admin->keeps_slots &&
-		(quorum_lacks(node, index) & QUORUM_LACKS_SLOTS) != 0)
+		(quorum_member_degradation(node, index) & QUORUM_DEGRADED_SLOTS) != 0)
 		why = QUORUM_REFUSAL_TARGET_SLOTS;
 	if (why != QUORUM_REFUSAL_NONE)
 	{
@@ -198,7 +198,7 @@ quorum_transfer_tick(QuorumNode *node, QuorumUpdate *update)
 	}
 	if (node->now.mono < transfer->give_up_at)
 		return;
-	give_up(node, update, QUORUM_REFUSAL_TARGET_LATE);
+	give_up(node, update, QUORUM_REFUSAL_TARGET_TIMEOUT);
 }
 
 bool

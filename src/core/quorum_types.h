@@ -176,7 +176,7 @@ typedef struct QuorumGossip
 	bool		deputy;			/* somebody speaks for it meanwhile */
 	QuorumNodeId source;		/* the member that it streams from; 0 = none, or not known */
 	bool		passes_on;		/* others may stream from it (I1) */
-	QuorumLacks lacks;
+	QuorumDegradation lacks;
 	QuorumTime	heard_ago_us;	/* QUORUM_NEVER = never heard */
 	QuorumTime	data_age_us;	/* of a late member; 0 = it replays at once, or is not known */
 } QuorumGossip;
@@ -233,7 +233,7 @@ typedef struct QuorumMessage
 								 * answer that came before `position` was read; 0 = none (Q6) */
 	QuorumTime	wall;			/* ACK: the sender's clock; HEARTBEAT: the time of the cluster, when
 								 * this message left; 0 = not known (Q7) */
-	QuorumLacks lacks;			/* ACK, STATUS: what clients would miss with it as their leader */
+	QuorumDegradation lacks;			/* ACK, STATUS: what clients would miss with it as their leader */
 	uint16_t	refused_by;		/* ACK, STATUS: whom it could not follow: places in set_id */
 	QuorumNodeId ordered;		/* ACK, STATUS: who shall lead, says an operator; 0 = no order */
 	QuorumResignReason resign;	/* RESIGN */
@@ -283,7 +283,7 @@ typedef struct QuorumFacts
 	bool		fsync_off;		/* fsync or full_page_writes is off: nothing it writes is durable */
 	bool		wal_stalled;	/* primary: the flush of its WAL has not moved for a lease */
 	bool		wal_unheld;		/* primary: the quorum lacks WAL, and has got none for a lease */
-	QuorumLacks lacks;			/* what clients would miss with this server as their leader */
+	QuorumDegradation lacks;			/* what clients would miss with this server as their leader */
 	char		reason[QUORUM_REASON_SIZE]; /* why a standby gets no WAL; empty: it does */
 	int			refused_count;	/* members that this server could not follow, as it has tried */
 	QuorumNodeId refused_by[QUORUM_MAX_NODES];
@@ -414,7 +414,7 @@ typedef struct QuorumOutcome
 	QuorumNodeId node_id;		/* the member it was about */
 	QuorumRefusal refusal;		/* when failed */
 	QuorumNodeId in_the_way;	/* the member that it failed over; 0 = none */
-	char		reason[QUORUM_REASON_SIZE]; /* QUORUM_REFUSAL_TOLD */
+	char		reason[QUORUM_REASON_SIZE]; /* QUORUM_REFUSAL_CUSTOM */
 } QuorumOutcome;
 
 /*
@@ -477,7 +477,7 @@ typedef struct QuorumMemberView
 	uint64_t	slots;			/* leader's view only: see QuorumFacts */
 	uint8_t		warm;			/* QuorumFacts.warm */
 	uint64_t	secret;			/* likewise; 0 = not told */
-	QuorumLacks lacks;			/* as its leader has added it up (E14) */
+	QuorumDegradation lacks;			/* as its leader has added it up (E14) */
 	char		reason[QUORUM_REASON_SIZE]; /* leader's view only: why it gets no WAL, as it says */
 	bool		answered;		/* it has said that it knows of no leader (F4) */
 	bool		in_sync_rule;
@@ -491,7 +491,7 @@ typedef struct QuorumOutlook
 	int			reachable;		/* were heard within a lease, this node and the leader with them */
 	int			votes;			/* without the leader; who recovers votes by its claim (W7) */
 	QuorumNodeId heir;			/* would win; 0 = no member could lead */
-	QuorumLacks lacks;			/* what clients would miss with it */
+	QuorumDegradation lacks;			/* what clients would miss with it */
 	bool		works;			/* a failover would work now */
 	char		fatal_zone[QUORUM_ZONE_SIZE];	/* its loss would stop the cluster now; empty: none,
 												 * or nobody asked for that (Y11) */
@@ -519,7 +519,7 @@ typedef struct QuorumView
 	QuorumTime	lease_until_boot;	/* leader: on this node's boot clock; 0 = no lease */
 	QuorumTime	promise_until_mono; /* follower: votes for nobody before */
 	QuorumTime	lease_us;		/* leader: the length that it asks for */
-	QuorumPaceReason lease_reason;	/* leader: why */
+	QuorumLeaseReason lease_reason;	/* leader: why */
 	bool		hold_wal;		/* see QuorumFence; false: the log may grow again */
 	bool		gate_open;
 	bool		clients_commit; /* the gate is open for them, too (Z1) */

@@ -17,7 +17,7 @@
 #include "quorum_walpos.h"
 
 static const QuorumMemberView *
-find(const QuorumView *view, QuorumNodeId id)
+find_member(const QuorumView *view, QuorumNodeId id)
 {
 	for (int i = 0; i < view->member_count; i++)
 	{
@@ -28,16 +28,16 @@ find(const QuorumView *view, QuorumNodeId id)
 }
 
 static bool
-same_site(const QuorumMember *a, const QuorumMember *b)
+is_same_site(const QuorumMember *a, const QuorumMember *b)
 {
 	return quorum_text_equal(a->site, b->site, QUORUM_ZONE_SIZE);
 }
 
 /* Without a leader all voters with data are of one site (M12). */
 bool
-quorum_upstream_is_remote(const QuorumView *view, const QuorumMember *member)
+quorum_is_remote_site_learner(const QuorumView *view, const QuorumMember *member)
 {
-	const QuorumMemberView *home = find(view, view->leader);
+	const QuorumMemberView *home = find_member(view, view->leader);
 
 	for (int i = 0; i < view->member_count && home == NULL; i++)
 	{
@@ -45,26 +45,26 @@ quorum_upstream_is_remote(const QuorumView *view, const QuorumMember *member)
 			home = &view->members[i];
 	}
 	return home != NULL && member->kind == QUORUM_LEARNER && member->becomes == 0 &&
-		!same_site(member, &home->member);
+		!is_same_site(member, &home->member);
 }
 
 /* Does its WAL come from outside its site?  From the last leader counts: it will from the next. */
 static bool
-is_direct(const QuorumView *view, const QuorumMemberView *member)
+streams_from_other_site(const QuorumView *view, const QuorumMemberView *member)
 {
-	const QuorumMemberView *source = find(view, member->source);
+	const QuorumMemberView *source = find_member(view, member->source);
 
-	return source != NULL && !same_site(&source->member, &member->member);
+	return source != NULL && !is_same_site(&source->member, &member->member);
 }
 
 /* Is a the better one to pass WAL on?  Total, and the same for all who know the same. */
 static bool
-is_better(const QuorumView *view, const QuorumMemberView *a, const QuorumMemberView *b)
+is_better_upstream(const QuorumView *view, const QuorumMemberView *a, const QuorumMemberView *b)
 {
-	bool		direct = is_direct(view, a);
+	bool		direct = streams_from_other_site(view, a);
 	int			order = quorum_walpos_compare(a->position, b->position);
 
-	if (direct != is_direct(view, b))
+	if (direct != streams_from_other_site(view, b))
 		return direct;
 	if (!direct && order != 0)
 		return order > 0;
@@ -72,29 +72,29 @@ is_better(const QuorumView *view, const QuorumMemberView *a, const QuorumMemberV
 }
 
 static bool
-is_fit(const QuorumMemberView *member, QuorumWalPos best)
+can_be_upstream(const QuorumMemberView *member, QuorumWalPos best)
 {
 	return member->heard && member->passes_on && !member->recovering && !member->diverged &&
 		member->position.tli != 0 &&
 		(member->position.tli != best.tli ||
-		 member->position.lsn + QUORUM_UPSTREAM_BEHIND_MAX >= best.lsn);
+		 member->position.lsn + QUORUM_UPSTREAM_MAX_LAG_BYTES >= best.lsn);
 }
 
 QuorumNodeId
-quorum_upstream(const QuorumView *view, const bool *refused)
+quorum_upstream_choose(const QuorumView *view, const bool *refused)
 {
-	const QuorumMemberView *self = find(view, view->node_id);
+	const QuorumMemberView *self = find_member(view, view->node_id);
 	const QuorumMemberView *chosen = NULL;
 	QuorumWalPos best = {0, 0};
 
 	if (view->leader == QUORUM_NO_NODE || self == NULL ||
-		!quorum_upstream_is_remote(view, &self->member))
+		!quorum_is_remote_site_learner(view, &self->member))
 		return view->leader;
 	for (int i = 0; i < view->member_count; i++)
 	{
 		const QuorumMemberView *member = &view->members[i];
 
-		if (same_site(&member->member, &self->member) && member->heard &&
+		if (is_same_site(&member->member, &self->member) && member->heard &&
 			quorum_walpos_compare(member->position, best) > 0)
 			best = member->position;
 	}
@@ -102,9 +102,9 @@ quorum_upstream(const QuorumView *view, const bool *refused)
 	{
 		const QuorumMemberView *member = &view->members[i];
 
-		if (same_site(&member->member, &self->member) && !refused[i] &&
-			quorum_upstream_is_remote(view, &member->member) && is_fit(member, best) &&
-			(chosen == NULL || is_better(view, member, chosen)))
+		if (is_same_site(&member->member, &self->member) && !refused[i] &&
+			quorum_is_remote_site_learner(view, &member->member) && can_be_upstream(member, best) &&
+			(chosen == NULL || is_better_upstream(view, member, chosen)))
 			chosen = member;
 	}
 	return chosen == NULL || chosen == self ? view->leader : chosen->member.id;

@@ -8,15 +8,15 @@
 #include "quorum_types.h"
 
 /* A member this far behind the others of its site passes nothing on. */
-#define QUORUM_UPSTREAM_BEHIND_MAX	(UINT64_C(64) * 1024 * 1024)
+#define QUORUM_UPSTREAM_MAX_LAG_BYTES	(UINT64_C(64) * 1024 * 1024)
 
 /* Is it a learner of another site than that of the voters? */
-extern bool quorum_upstream_is_remote(const QuorumView *view, const QuorumMember *member);
+extern bool quorum_is_remote_site_learner(const QuorumView *view, const QuorumMember *member);
 
 /*
  * From whom this node streams; 0 = there is no leader.  refused: members that it could not stream
  * from, by their place in the view.
  */
-extern QuorumNodeId quorum_upstream(const QuorumView *view, const bool *refused);
+extern QuorumNodeId quorum_upstream_choose(const QuorumView *view, const bool *refused);
 
 #endif							/* QUORUM_UPSTREAM_H */

@@ -15,10 +15,10 @@
 #include "quorum_internal.h"
 
 /* The log has grown this much since ack_floor was last made durable: one WAL segment. */
-#define QUORUM_FLOOR_STEP	(UINT64_C(16) * 1024 * 1024)
+#define ACK_FLOOR_STEP_BYTES	(UINT64_C(16) * 1024 * 1024)
 
 static void
-begin_recovery(QuorumNode *node, QuorumWalPos votes_by)
+set_recovering(QuorumNode *node, QuorumWalPos votes_by)
 {
 	node->hard.recovering = true;
 	node->hard.votes_by = votes_by;
@@ -26,7 +26,7 @@ begin_recovery(QuorumNode *node, QuorumWalPos votes_by)
 }
 
 static void
-end_recovery(QuorumNode *node)
+clear_recovering(QuorumNode *node)
 {
 	node->hard.recovering = false;
 	node->hard.votes_by = (QuorumWalPos) {0, 0};
@@ -34,7 +34,7 @@ end_recovery(QuorumNode *node)
 }
 
 QuorumWalPos
-quorum_claim(const QuorumNode *node)
+quorum_voting_position(const QuorumNode *node)
 {
 	return node->hard.recovering ? node->hard.votes_by : node->facts.position;
 }
@@ -47,7 +47,7 @@ quorum_claim(const QuorumNode *node)
  * has been flushed then: a power cut could take away what is only written.
  */
 static bool
-is_whole_after_rewind(const QuorumNode *node, QuorumWalPos replayed)
+is_caught_up_after_rewind(const QuorumNode *node, QuorumWalPos replayed)
 {
 	return quorum_walpos_known(node->hard.votes_by) && node->facts.consistent &&
 		quorum_walpos_compare(node->facts.streaming ? replayed : node->facts.position,
@@ -60,7 +60,7 @@ is_whole_after_rewind(const QuorumNode *node, QuorumWalPos replayed)
  * tell, but never beyond the leader's own flush.
  */
 static bool
-is_whole_after_loss(const QuorumNode *node)
+is_caught_up_after_loss(const QuorumNode *node)
 {
 	return node->facts.stream_term == node->hard.term && node->leader != QUORUM_NO_NODE &&
 		node->following.gate_open && node->leader_lsn != 0 &&
@@ -69,19 +69,19 @@ is_whole_after_loss(const QuorumNode *node)
 
 /* A log that ends before what it is known to have held has lost something. */
 static void
-compare_with_floor(QuorumNode *node)
+detect_wal_loss_at_boot(QuorumNode *node)
 {
 	if (node->floor_checked)
 		return;
 	node->floor_checked = true;
 	if (!node->hard.recovering &&
 		quorum_walpos_compare(node->facts.position, node->hard.ack_floor) < 0)
-		begin_recovery(node, (QuorumWalPos) {0, 0});
+		set_recovering(node, (QuorumWalPos) {0, 0});
 }
 
 /* The floor follows the log, a segment or a timeline behind. */
 static void
-raise_floor(QuorumNode *node, QuorumWalPos replayed)
+advance_ack_floor(QuorumNode *node, QuorumWalPos replayed)
 {
 	const QuorumWalPos *floor = &node->hard.ack_floor;
 
@@ -93,7 +93,7 @@ raise_floor(QuorumNode *node, QuorumWalPos replayed)
 	}
 	if (!node->hard.recovering && quorum_walpos_known(replayed) &&
 		quorum_walpos_compare(replayed, *floor) > 0 &&
-		(replayed.tli != floor->tli || replayed.lsn - floor->lsn >= QUORUM_FLOOR_STEP))
+		(replayed.tli != floor->tli || replayed.lsn - floor->lsn >= ACK_FLOOR_STEP_BYTES))
 	{
 		node->hard.ack_floor = replayed;
 		node->hard_dirty = true;
@@ -105,21 +105,21 @@ raise_floor(QuorumNode *node, QuorumWalPos replayed)
  * that of another leader by then: who waits for one is not whole (W2).
  */
 static void
-check_log(QuorumNode *node)
+update_recovering_state(QuorumNode *node)
 {
 	QuorumWalPos replayed = {node->facts.replay_tli, node->facts.replay_lsn};
 
 	if (node->facts.phase != QUORUM_PHASE_STANDBY ||
 		!quorum_walpos_known(node->facts.position))
 		return;
-	compare_with_floor(node);
+	detect_wal_loss_at_boot(node);
 	if (node->hard.recovering && !node->rewind_awaited && !node->facts.rewind_begun &&
-		(is_whole_after_rewind(node, replayed) || is_whole_after_loss(node)))
+		(is_caught_up_after_rewind(node, replayed) || is_caught_up_after_loss(node)))
 	{
-		end_recovery(node);
+		clear_recovering(node);
 		node->hard.ack_floor = replayed;
 	}
-	raise_floor(node, replayed);
+	advance_ack_floor(node, replayed);
 }
 
 /*
@@ -127,7 +127,7 @@ check_log(QuorumNode *node)
  * server has a reason to wait.  Asked with fresh facts only, which tell of a beginning.
  */
 static void
-check_rewind_awaited(QuorumNode *node)
+cancel_unstarted_rewind(QuorumNode *node)
 {
 	if (node->facts.rewind_begun)
 		node->rewind_awaited = false;
@@ -135,14 +135,14 @@ check_rewind_awaited(QuorumNode *node)
 		return;
 	node->rewind_awaited = false;
 	if (node->hard.recovering)
-		end_recovery(node);
+		clear_recovering(node);
 }
 
 void
-quorum_recovery_facts(QuorumNode *node)
+quorum_wal_loss_on_facts(QuorumNode *node)
 {
-	check_rewind_awaited(node);
-	check_log(node);
+	cancel_unstarted_rewind(node);
+	update_recovering_state(node);
 }
 
 void
@@ -155,7 +155,7 @@ quorum_rewind_if_granted(QuorumNode *node, QuorumUpdate *update)
 	if (!node->hard.recovering)
 	{
 		node->rewind_awaited = node->rewind_awaited || node->floor_checked;
-		begin_recovery(node, node->floor_checked ? node->facts.position : (QuorumWalPos) {0, 0});
+		set_recovering(node, node->floor_checked ? node->facts.position : (QuorumWalPos) {0, 0});
 	}
 
 	/* W1: the leader must not let another one go while nothing is heard of this one. */

@@ -10,73 +10,73 @@
 #include "quorum_assert.h"
 
 void
-quorum_walclock_begin(QuorumWalClock *clock, QuorumTime since)
+quorum_walage_init(QuorumWalAge *map, QuorumTime since)
 {
-	clock->since = since;
-	clock->step = 0;
-	clock->count = 0;
+	map->since = since;
+	map->min_interval = 0;
+	map->count = 0;
 }
 
 static void
-thin_out(QuorumWalClock *clock)
+halve_samples(QuorumWalAge *map)
 {
 	int			kept = 0;
 
-	for (int i = 0; i < clock->count; i += 2)
-		clock->marks[kept++] = clock->marks[i];
-	clock->step = 2 * (clock->marks[kept - 1].at - clock->marks[0].at) / kept;
-	clock->count = kept;
+	for (int i = 0; i < map->count; i += 2)
+		map->samples[kept++] = map->samples[i];
+	map->min_interval = 2 * (map->samples[kept - 1].at - map->samples[0].at) / kept;
+	map->count = kept;
 }
 
 /* The last mark is always of now: it makes room for the next one unless it is far enough behind. */
 void
-quorum_walclock_mark(QuorumWalClock *clock, QuorumTime at, QuorumLsn end)
+quorum_walage_add_sample(QuorumWalAge *map, QuorumTime at, QuorumLsn end)
 {
-	int			last = clock->count - 1;
+	int			last = map->count - 1;
 
 	if (last >= 0)
-		quorum_assert(clock->marks[last].end <= end);
-	if (last >= 0 && clock->marks[last].end == end)
+		quorum_assert(map->samples[last].end <= end);
+	if (last >= 0 && map->samples[last].end == end)
 	{
-		clock->marks[last].at = at;
+		map->samples[last].at = at;
 		return;
 	}
-	if (last >= 1 && clock->marks[last].at - clock->marks[last - 1].at < clock->step)
-		clock->count--;
-	else if (clock->count == QUORUM_WALCLOCK_MARKS)
-		thin_out(clock);
-	clock->marks[clock->count].at = at;
-	clock->marks[clock->count++].end = end;
+	if (last >= 1 && map->samples[last].at - map->samples[last - 1].at < map->min_interval)
+		map->count--;
+	else if (map->count == QUORUM_WALAGE_MAX_SAMPLES)
+		halve_samples(map);
+	map->samples[map->count].at = at;
+	map->samples[map->count++].end = end;
 }
 
 static int
-find(const QuorumWalClock *clock, QuorumLsn lsn)
+find_sample_by_lsn(const QuorumWalAge *map, QuorumLsn lsn)
 {
-	int			i = clock->count - 1;
+	int			i = map->count - 1;
 
-	while (i >= 0 && clock->marks[i].end > lsn)
+	while (i >= 0 && map->samples[i].end > lsn)
 		i--;
 	return i;
 }
 
 QuorumTime
-quorum_walclock_held(const QuorumWalClock *clock, QuorumLsn lsn)
+quorum_walage_time_at_lsn(const QuorumWalAge *map, QuorumLsn lsn)
 {
-	int			i = find(clock, lsn);
+	int			i = find_sample_by_lsn(map, lsn);
 
-	return i >= 0 ? clock->marks[i].at : clock->since;
+	return i >= 0 ? map->samples[i].at : map->since;
 }
 
 void
-quorum_walclock_forget(QuorumWalClock *clock, QuorumLsn lsn)
+quorum_walage_discard_before(QuorumWalAge *map, QuorumLsn lsn)
 {
-	int			first = find(clock, lsn);
+	int			first = find_sample_by_lsn(map, lsn);
 
 	if (first <= 0)
 		return;
-	for (int i = first; i < clock->count; i++)
-		clock->marks[i - first] = clock->marks[i];
-	clock->count -= first;
-	if (clock->count < QUORUM_WALCLOCK_MARKS / 4)
-		clock->step = 0;
+	for (int i = first; i < map->count; i++)
+		map->samples[i - first] = map->samples[i];
+	map->count -= first;
+	if (map->count < QUORUM_WALAGE_MAX_SAMPLES / 4)
+		map->min_interval = 0;
 }

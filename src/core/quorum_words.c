@@ -88,40 +88,40 @@ quorum_verdict_text(QuorumVerdict verdict)
 }
 
 const char *
-quorum_pace_text(QuorumPaceReason reason)
+quorum_pace_text(QuorumLeaseReason reason)
 {
 	switch (reason)
 	{
-		case QUORUM_PACE_FIXED:
+		case QUORUM_LEASE_FIXED:
 			return "quorum.lease_duration is set";
-		case QUORUM_PACE_CALM:
+		case QUORUM_LEASE_MINIMUM:
 			return "members answer at once";
-		case QUORUM_PACE_DELAYS:
+		case QUORUM_LEASE_SLOW_REPLIES:
 			return "members have answered late";
-		case QUORUM_PACE_CAREFUL:
+		case QUORUM_LEASE_BACKOFF:
 			return "a leader was replaced that had only paused";
-		case QUORUM_PACE_NEW:
+		case QUORUM_LEASE_MEASURING:
 			return "the leader still measures";
 	}
 	return "reason not known";
 }
 
 void
-quorum_lacks_text(QuorumLacks lacks, char *text, size_t size)
+quorum_lacks_text(QuorumDegradation lacks, char *text, size_t size)
 {
 	static const struct
 	{
-		QuorumLacks lack;
+		QuorumDegradation lack;
 		const char *words;
 	}			all[] = {
-		{QUORUM_LACKS_SESSIONS, "new sessions hang or are refused"},
-		{QUORUM_LACKS_FOLLOWERS, "other members cannot stream from it"},
-		{QUORUM_LACKS_FILES, "no file can be made in its data directory"},
-		{QUORUM_LACKS_DATABASE, "its host lacks the locale of a database"},
-		{QUORUM_LACKS_SPACE, "its disk is nearly full"},
-		{QUORUM_LACKS_SETTINGS, "wal_level is lower than on the leader"},
-		{QUORUM_LACKS_SLOTS, "subscribers would not find their slots"},
-		{QUORUM_LACKS_REPLAY, "it has much WAL to replay first"}
+		{QUORUM_DEGRADED_SESSIONS, "new sessions hang or are refused"},
+		{QUORUM_DEGRADED_FOLLOWERS, "other members cannot stream from it"},
+		{QUORUM_DEGRADED_FILES, "no file can be made in its data directory"},
+		{QUORUM_DEGRADED_DATABASE, "its host lacks the locale of a database"},
+		{QUORUM_DEGRADED_SPACE, "its disk is nearly full"},
+		{QUORUM_DEGRADED_SETTINGS, "wal_level is lower than on the leader"},
+		{QUORUM_DEGRADED_SLOTS, "subscribers would not find their slots"},
+		{QUORUM_DEGRADED_REPLAY, "it has much WAL to replay first"}
 	};
 	size_t		used = 0;
 
@@ -141,7 +141,7 @@ quorum_lacks_text(QuorumLacks lacks, char *text, size_t size)
 	"Hand its term over with quorum.switchover() first, then call this on the new leader."
 
 static const QuorumRefusalWords refusals[QUORUM_REFUSALS] = {
-	[QUORUM_REFUSAL_TOLD] = {"55000", "the request was refused"},
+	[QUORUM_REFUSAL_CUSTOM] = {"55000", "the request was refused"},
 	[QUORUM_REFUSAL_NOT_LEADER] = {"55000", "this node does not lead its cluster",
 		NULL, "See quorum.leader()."},
 	[QUORUM_REFUSAL_LEADS_NO_MORE] = {"55000", "this node does not lead its cluster any more",
@@ -153,7 +153,7 @@ static const QuorumRefusalWords refusals[QUORUM_REFUSALS] = {
 	[QUORUM_REFUSAL_OTHER_REQUEST] = {"55006", "another request is under way",
 		NULL, "Try again later."},
 	[QUORUM_REFUSAL_NOT_DONE_YET] = {"55000", "it is not done yet and continues; see quorum.members"},
-	[QUORUM_REFUSAL_NOT_HELD] = {"55000", "the members that stay do not hold all WAL in time"},
+	[QUORUM_REFUSAL_NOT_REPLICATED] = {"55000", "the members that stay do not hold all WAL in time"},
 	[QUORUM_REFUSAL_NO_MEMBER] = {"42704", "no member has that name",
 		NULL, "See quorum.members."},
 	[QUORUM_REFUSAL_SET_FULL] = {"53400", "the cluster has as many members as it can"},
@@ -175,13 +175,13 @@ static const QuorumRefusalWords refusals[QUORUM_REFUSALS] = {
 		NULL, "Remove it, and add a server instead."},
 	[QUORUM_REFUSAL_KIND] = {"22023", "a member can become a voter or a learner"},
 	[QUORUM_REFUSAL_NOT_JOINED] = {"55000", "that member has not joined yet"},
-	[QUORUM_REFUSAL_TOO_FEW_WHOLE] = {"55000", "too many of the members that stay are being rewound or copied",
+	[QUORUM_REFUSAL_TOO_FEW_INTACT] = {"55000", "too many of the members that stay are being rewound or copied",
 		NULL, "Wait until they have caught up."},
 	[QUORUM_REFUSAL_LEADER_REMOVED] = {"55006", "the leader cannot be removed",
 		NULL, HAND_OVER},
 	[QUORUM_REFUSAL_LEADER_LEARNER] = {"55006", "the leader cannot become a learner",
 		NULL, HAND_OVER},
-	[QUORUM_REFUSAL_LATE] = {"55000", "member \"%n\" replays its WAL late, and cannot become a voter",
+	[QUORUM_REFUSAL_DELAYED_STANDBY] = {"55000", "member \"%n\" replays its WAL late, and cannot become a voter",
 		NULL, "Set quorum.replay_delay to 0 there, and restart it first."},
 	[QUORUM_REFUSAL_LEADER_MOVED] = {"55006", "the address of the leader cannot change",
 		NULL, HAND_OVER},
@@ -204,15 +204,15 @@ static const QuorumRefusalWords refusals[QUORUM_REFUSALS] = {
 	[QUORUM_REFUSAL_TARGET_FULL] = {"55000", "the disk of that member is nearly full"},
 	[QUORUM_REFUSAL_TARGET_IDLE] = {"55000", "that member does not stream from this leader"},
 	[QUORUM_REFUSAL_TARGET_BEHIND] = {"55000", "that member is too far behind"},
-	[QUORUM_REFUSAL_TARGET_LATE] = {"55000", "the target did not confirm the last WAL in time; this node stays the leader"},
-	[QUORUM_REFUSAL_NOT_OBEYED] = {"55000", "the leader has not handed its term over in time",
+	[QUORUM_REFUSAL_TARGET_TIMEOUT] = {"55000", "the target did not confirm the last WAL in time; this node stays the leader"},
+	[QUORUM_REFUSAL_LEADER_TIMEOUT] = {"55000", "the leader has not handed its term over in time",
 		"Member \"%n\" leads, and was asked through its quorum port.",
 		"\"pg_quorum status -D %d\" says who could lead instead."},
 	[QUORUM_REFUSAL_TARGET_SLOTS] = {"55000", "member \"%n\" does not have every logical replication slot yet",
 		"The subscribers of the missing slots could not continue there.",
 		"Try again in some seconds."},
-	[QUORUM_REFUSAL_NO_TURN] = {"22023", "the number of a turn must be greater than zero"},
-	[QUORUM_REFUSAL_TURN_OVER] = {"55000", "that turn is over",
+	[QUORUM_REFUSAL_CUTOVER_ZERO] = {"22023", "the number of a turn must be greater than zero"},
+	[QUORUM_REFUSAL_CUTOVER_STALE] = {"55000", "that turn is over",
 		NULL, "Another change of direction has begun since: see quorum.get_turn()."},
 	[QUORUM_REFUSAL_NO_STANDBY_CLUSTER] = {"55000", "this cluster accepts writes of clients already"},
 	[QUORUM_REFUSAL_OLDER_RELEASE] = {"55000", "member \"%n\" is away, or runs an older release of pg_quorum",
@@ -224,7 +224,7 @@ static const QuorumRefusalWords refusals[QUORUM_REFUSALS] = {
 	[QUORUM_REFUSAL_ZONE_LARGE] = {"55000", "zone \"%z\" has %v of %t votes",
 		"If it is lost, the other members cannot elect a leader.",
 		"Add a member or a witness in another zone, or move one there."},
-	[QUORUM_REFUSAL_ZONE_KEPT] = {"55000", "the cluster would not survive the loss of zone \"%z\" any more",
+	[QUORUM_REFUSAL_ZONE_UNSAFE] = {"55000", "the cluster would not survive the loss of zone \"%z\" any more",
 		"Without that zone the other members could not elect a leader.",
 		"Change another member first, or run \"pg_quorum survive server -D %d\"."},
 	[QUORUM_REFUSAL_NO_VOTER_PREFERRED] = {"55000", "member \"%n\" has no data, so it cannot lead"},
@@ -236,10 +236,10 @@ static const QuorumRefusalWords refusals[QUORUM_REFUSALS] = {
 		"To move one voter only, make it a learner first: \"pg_quorum set NAME --kind=learner -D %d\"."},
 	[QUORUM_REFUSAL_SITE_NEEDED] = {"55000", "the site of the voters needs a name",
 		"Member \"%n\" is at another site, \"%s\"."},
-	[QUORUM_REFUSAL_SITE_LIVES] = {"55000", "a leader lives, or did a moment ago",
+	[QUORUM_REFUSAL_LEADER_ALIVE] = {"55000", "a leader lives, or did a moment ago",
 		"Member \"%n\" has heard from it, or is the leader.",
 		"Run the same command where the leader can be reached: then no commit is lost."},
-	[QUORUM_REFUSAL_SITE_ELECTS] = {"55000", "enough voters are reachable to elect a leader",
+	[QUORUM_REFUSAL_CAN_ELECT] = {"55000", "enough voters are reachable to elect a leader",
 		NULL, "Wait until they have one, then run the same command again: no commit is lost."},
 	[QUORUM_REFUSAL_OTHER_SITE] = {"55000", "member \"%n\" is at site \"%s\", and cannot become a voter",
 		"All voters with data are at one site.",
@@ -250,12 +250,12 @@ const QuorumRefusalWords *
 quorum_refusal_words(QuorumRefusal refusal)
 {
 	return &refusals[refusal > QUORUM_REFUSAL_NONE && refusal < QUORUM_REFUSALS ?
-					 refusal : QUORUM_REFUSAL_TOLD];
+					 refusal : QUORUM_REFUSAL_CUSTOM];
 }
 
 const char *
 quorum_outcome_text(const QuorumOutcome *outcome)
 {
-	return outcome->refusal == QUORUM_REFUSAL_TOLD ? outcome->reason :
+	return outcome->refusal == QUORUM_REFUSAL_CUSTOM ? outcome->reason :
 		quorum_refusal_words(outcome->refusal)->message;
 }

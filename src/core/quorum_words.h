@@ -7,13 +7,13 @@
 
 #include "quorum_types.h"
 
-extern const char *quorum_pace_text(QuorumPaceReason reason);
+extern const char *quorum_pace_text(QuorumLeaseReason reason);
 extern const char *quorum_loss_text(QuorumLossReason reason);
 extern const char *quorum_resign_text(QuorumResignReason reason);
 extern const char *quorum_verdict_text(QuorumVerdict verdict);
 
 /* All of them, the gravest first, as far as there is room. */
-extern void quorum_lacks_text(QuorumLacks lacks, char *text, size_t size);
+extern void quorum_lacks_text(QuorumDegradation lacks, char *text, size_t size);
 
 /*
  * What a refusal means; %n, %i, %a and %z are name, id, address and zone of the member that is in

@@ -11,7 +11,7 @@
 #include "quorum_members.h"
 
 int
-quorum_zone_votes(const QuorumMemberSet *set, const char *zone)
+quorum_zone_count_votes(const QuorumMemberSet *set, const char *zone)
 {
 	int			votes = 0;
 
@@ -25,10 +25,10 @@ quorum_zone_votes(const QuorumMemberSet *set, const char *zone)
 }
 
 QuorumRefusal
-quorum_zones_refusal(const QuorumMemberSet *set, QuorumNodeId *about)
+quorum_zones_check_survival(const QuorumMemberSet *set, QuorumNodeId *culprit)
 {
 	int			spare = quorum_members_vote_count(set) - quorum_members_majority(set);
-	QuorumRefusal why = QUORUM_REFUSAL_NONE;
+	QuorumRefusal refusal = QUORUM_REFUSAL_NONE;
 
 	for (int i = 0; i < set->count; i++)
 	{
@@ -38,26 +38,26 @@ quorum_zones_refusal(const QuorumMemberSet *set, QuorumNodeId *about)
 			continue;
 		if (member->zone[0] == '\0')
 		{
-			*about = member->id;
+			*culprit = member->id;
 			return QUORUM_REFUSAL_ZONE_MISSING;
 		}
-		if (why == QUORUM_REFUSAL_NONE && quorum_zone_votes(set, member->zone) > spare)
+		if (refusal == QUORUM_REFUSAL_NONE && quorum_zone_count_votes(set, member->zone) > spare)
 		{
-			*about = member->id;
-			why = QUORUM_REFUSAL_ZONE_LARGE;
+			*culprit = member->id;
+			refusal = QUORUM_REFUSAL_ZONE_LARGE;
 		}
 	}
-	return why;
+	return refusal;
 }
 
 QuorumRefusal
-quorum_zones_kept(const QuorumMemberSet *now, const QuorumMemberSet *next, QuorumNodeId *about)
+quorum_zones_check_change(const QuorumMemberSet *current, const QuorumMemberSet *next, QuorumNodeId *culprit)
 {
 	QuorumNodeId before;
-	QuorumRefusal why;
+	QuorumRefusal refusal;
 
-	if (!now->survives_zone || quorum_zones_refusal(now, &before) != QUORUM_REFUSAL_NONE)
+	if (!current->survives_zone || quorum_zones_check_survival(current, &before) != QUORUM_REFUSAL_NONE)
 		return QUORUM_REFUSAL_NONE;
-	why = quorum_zones_refusal(next, about);
-	return why == QUORUM_REFUSAL_ZONE_LARGE ? QUORUM_REFUSAL_ZONE_KEPT : why;
+	refusal = quorum_zones_check_survival(next, culprit);
+	return refusal == QUORUM_REFUSAL_ZONE_LARGE ? QUORUM_REFUSAL_ZONE_UNSAFE : refusal;
 }

@@ -68,7 +68,7 @@ typedef struct Binding
 static PgqMembership read_state(QuorumHardState *hard, bool any_instance, char *why);
 static bool read_file(uint8 *bytes, size_t *size, char *why);
 static bool open_envelope(const uint8 *bytes, size_t size, Binding *binding,
-						  QuorumBytes *payload, char *why);
+						  QuorumCodec *payload, char *why);
 static bool find_binding(Binding *binding, int state_fd);
 static bool same_instance(const Binding *written, const Binding *here, char *why);
 static bool same_file(const FileIdentity *a, const FileIdentity *b);
@@ -102,7 +102,7 @@ read_state(QuorumHardState *hard, bool any_instance, char *why)
 	static uint8 bytes[STATE_BYTES_MAX];
 	static Binding written;
 	static Binding here;
-	QuorumBytes payload;
+	QuorumCodec payload;
 	uint64		system_identifier;
 	size_t		size = 0;
 
@@ -165,7 +165,7 @@ pgq_state_read_members(QuorumMemberSet *members)
 	static uint8 bytes[STATE_BYTES_MAX];
 	static Binding written;
 	static QuorumHardState hard;
-	QuorumBytes payload;
+	QuorumCodec payload;
 	size_t		size = 0;
 	char		why[QUORUM_REASON_SIZE];
 
@@ -316,7 +316,7 @@ read_file(uint8 *bytes, size_t *size, char *why)
 }
 
 static void
-file_identity(QuorumBytes *b, FileIdentity *identity)
+file_identity(QuorumCodec *b, FileIdentity *identity)
 {
 	QUORUM_NUMBER(b, identity->inode, 8);
 	QUORUM_NUMBER(b, identity->birth_ns, 8);
@@ -324,19 +324,19 @@ file_identity(QuorumBytes *b, FileIdentity *identity)
 
 /* Then follow the length of the payload, the payload, and the CRC32C of all before it. */
 static void
-envelope(QuorumBytes *b, char *magic, uint32 *version, Binding *binding)
+envelope(QuorumCodec *b, char *magic, uint32 *version, Binding *binding)
 {
-	quorum_bytes_raw(b, magic, 8);
+	quorum_codec_bytes(b, magic, 8);
 	QUORUM_NUMBER(b, *version, 4);
 	file_identity(b, &binding->data_directory);
 	file_identity(b, &binding->state_directory);
 	file_identity(b, &binding->state_file);
 	QUORUM_NUMBER(b, binding->machine, 8);
-	quorum_bytes_text(b, binding->path, sizeof(binding->path));
+	quorum_codec_string(b, binding->path, sizeof(binding->path));
 }
 
 static pg_crc32c
-checksum(const QuorumBytes *b)
+checksum(const QuorumCodec *b)
 {
 	pg_crc32c	crc;
 
@@ -350,23 +350,23 @@ static size_t
 seal_envelope(uint8 *bytes, Binding *binding, const QuorumHardState *hard)
 {
 	static uint8 payload[QUORUM_ENCODED_MAX];
-	QuorumBytes b = {.bytes = bytes, .size = STATE_BYTES_MAX, .writes = true};
+	QuorumCodec b = {.bytes = bytes, .size = STATE_BYTES_MAX, .encoding = true};
 	size_t		length = quorum_hard_state_encode(hard, payload, sizeof(payload));
 	char		magic[] = STATE_MAGIC;
 	uint32		version = STATE_VERSION;
 
 	envelope(&b, magic, &version, binding);
-	quorum_bytes_put(&b, length, 4);
-	quorum_bytes_raw(&b, payload, length);
-	quorum_bytes_put(&b, checksum(&b), 4);
+	quorum_codec_put_uint(&b, length, 4);
+	quorum_codec_bytes(&b, payload, length);
+	quorum_codec_put_uint(&b, checksum(&b), 4);
 	return b.failed ? 0 : b.used;
 }
 
 static bool
-open_envelope(const uint8 *bytes, size_t size, Binding *binding, QuorumBytes *payload,
+open_envelope(const uint8 *bytes, size_t size, Binding *binding, QuorumCodec *payload,
 			  char *why)
 {
-	QuorumBytes b = {.bytes = unconstify(uint8 *, bytes), .size = size};
+	QuorumCodec b = {.bytes = unconstify(uint8 *, bytes), .size = size};
 	char		magic[8];
 	uint32		version;
 	pg_crc32c	crc;
@@ -378,14 +378,14 @@ open_envelope(const uint8 *bytes, size_t size, Binding *binding, QuorumBytes *pa
 				QUORUM_REASON_SIZE);
 		return false;
 	}
-	payload->size = quorum_bytes_get(&b, 4, 0, size);
+	payload->size = quorum_codec_get_uint(&b, 4, 0, size);
 	payload->bytes = b.bytes + b.used;
 	if (b.failed || payload->size > size - b.used)
 		b.failed = true;
 	else
 		b.used += payload->size;
 	crc = checksum(&b);
-	if (quorum_bytes_get(&b, 4, 0, UINT32_MAX) != crc || b.failed || b.used != size ||
+	if (quorum_codec_get_uint(&b, 4, 0, UINT32_MAX) != crc || b.failed || b.used != size ||
 		memcmp(magic, STATE_MAGIC, 8) != 0 || version != STATE_VERSION)
 	{
 		strlcpy(why, "pg_quorum/state is damaged (checksum or length)", QUORUM_REASON_SIZE);

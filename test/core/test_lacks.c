@@ -10,7 +10,7 @@ static TestHost host;
 /* What members 2 and 3 say of themselves. */
 static struct
 {
-	QuorumLacks lacks;
+	QuorumDegradation lacks;
 	uint16_t	refused_by;
 	bool		old_release;
 	QuorumLsn	flush;
@@ -24,7 +24,7 @@ they_answer(void)
 	{
 		QuorumMessage ack = test_ack(&host, id, 2, others[id].flush);
 
-		ack.minor = others[id].old_release ? QUORUM_LACKS_MINOR - 1 : QUORUM_LACKS_MINOR;
+		ack.minor = others[id].old_release ? QUORUM_DEGRADATION_MIN_MINOR - 1 : QUORUM_DEGRADATION_MIN_MINOR;
 		ack.lacks = others[id].lacks;
 		ack.refused_by = others[id].refused_by;
 		ack.position.lsn = others[id].written != 0 ? others[id].written : others[id].flush;
@@ -111,14 +111,14 @@ static void
 sessions_hang(void)
 {
 	serving_leader();
-	host.facts.lacks = QUORUM_LACKS_SESSIONS;
-	others[2].lacks = others[3].lacks = QUORUM_LACKS_SESSIONS;
+	host.facts.lacks = QUORUM_DEGRADED_SESSIONS;
+	others[2].lacks = others[3].lacks = QUORUM_DEGRADED_SESSIONS;
 	(void) test_facts(&host);
 	test_claim(leads_for(30), "G7: sessions hang on all members: nobody gives up");
 	others[2].lacks = 0;
 	others[2].old_release = true;
 	test_claim(leads_for(30), "... a release that says nothing has not said that they work there");
-	others[3].lacks = QUORUM_LACKS_SPACE;
+	others[3].lacks = QUORUM_DEGRADED_SPACE;
 	(void) leads_for(3);
 	test_claim(host.node.transfer.target == 3, "... one where they work is to take over");
 	test_claim(!leads_for(5) && host.view.role == QUORUM_ROLE_LEADER,
@@ -133,7 +133,7 @@ sessions_hang(void)
 
 	/* the better member takes the term */
 	serving_leader();
-	host.facts.lacks = QUORUM_LACKS_SESSIONS;
+	host.facts.lacks = QUORUM_DEGRADED_SESSIONS;
 	(void) test_facts(&host);
 	others[3].lacks = 0;
 	(void) leads_for(3);
@@ -145,14 +145,14 @@ sessions_hang(void)
 			   "G8: ... and is told that one has failed before it");
 
 	serving_leader();
-	host.facts.lacks = QUORUM_LACKS_SETTINGS | QUORUM_LACKS_SLOTS;
+	host.facts.lacks = QUORUM_DEGRADED_SETTINGS | QUORUM_DEGRADED_SLOTS;
 	(void) test_facts(&host);
 	test_claim(leads_for(30), "what does not stop clients is no reason for a change");
 }
 
 /* What its leader told of members 1, 2 and 3, before it was lost. */
 static QuorumTime
-stands_after(QuorumLacks own, QuorumLacks other, QuorumLsn others_end)
+stands_after(QuorumDegradation own, QuorumDegradation other, QuorumLsn others_end)
 {
 	QuorumMessage beat;
 	QuorumTime	lost_at;
@@ -177,15 +177,15 @@ static void
 the_best_one_stands_first(void)
 {
 	test_claim(stands_after(0, 0, 1000) == 0, "of equals the one with the lower id stands first");
-	test_claim(stands_after(QUORUM_LACKS_SETTINGS, 0, 1000) > 0, "E14: ... but for one that lacks something");
-	test_claim(stands_after(QUORUM_LACKS_SETTINGS, 0, 900) == 0, "... and has no longer log");
-	test_claim(stands_after(QUORUM_LACKS_SLOTS, QUORUM_LACKS_DATABASE, 1100) == 0,
+	test_claim(stands_after(QUORUM_DEGRADED_SETTINGS, 0, 1000) > 0, "E14: ... but for one that lacks something");
+	test_claim(stands_after(QUORUM_DEGRADED_SETTINGS, 0, 900) == 0, "... and has no longer log");
+	test_claim(stands_after(QUORUM_DEGRADED_SLOTS, QUORUM_DEGRADED_DATABASE, 1100) == 0,
 			   "a subscriber that copies its tables again is better than clients that cannot work");
-	test_claim(stands_after(QUORUM_LACKS_DATABASE, 0, 900) > 0,
+	test_claim(stands_after(QUORUM_DEGRADED_DATABASE, 0, 900) > 0,
 			   "with what stops clients it lets others try first, also with a longer log");
-	test_claim(stands_after(QUORUM_LACKS_DATABASE, QUORUM_LACKS_FOLLOWERS, 1100) == 0,
+	test_claim(stands_after(QUORUM_DEGRADED_DATABASE, QUORUM_DEGRADED_FOLLOWERS, 1100) == 0,
 			   "... unless they lack what is worse");
-	test_claim(stands_after(QUORUM_LACKS_GRAVE, 0, 900) < LEASE / 10 && host.view.electable,
+	test_claim(stands_after(QUORUM_DEGRADED_SEVERE, 0, 900) < LEASE / 10 && host.view.electable,
 			   "no lack keeps it from standing in the end");
 }
 
@@ -195,10 +195,10 @@ nobody_could_follow_it(void)
 	serving_leader();
 	others[3].refused_by = 1 << 1;
 	they_answer();
-	test_claim((host.view.members[1].lacks & QUORUM_LACKS_FOLLOWERS) != 0,
+	test_claim((host.view.members[1].lacks & QUORUM_DEGRADED_FOLLOWERS) != 0,
 			   "a member that the only other one could not follow lacks followers");
 	test_claim(host.view.members[2].lacks == 0, "... that other one does not");
-	host.facts.lacks = others[3].lacks = QUORUM_LACKS_SESSIONS;
+	host.facts.lacks = others[3].lacks = QUORUM_DEGRADED_SESSIONS;
 	(void) test_facts(&host);
 	(void) leads_for(3);
 	test_claim(host.node.transfer.target == 2,
@@ -210,7 +210,7 @@ nobody_could_follow_it(void)
 			   "... and would lead next, though its id is higher");
 	(void) test_tick_at(&host, host.now.mono + LEASE / 2);
 	test_claim(test_sent(&host, QUORUM_MSG_HEARTBEAT) != NULL &&
-			   test_sent(&host, QUORUM_MSG_HEARTBEAT)->gossip[0].lacks == QUORUM_LACKS_FOLLOWERS,
+			   test_sent(&host, QUORUM_MSG_HEARTBEAT)->gossip[0].lacks == QUORUM_DEGRADED_FOLLOWERS,
 			   "... as all members are told");
 	others[3].refused_by = 0;
 	they_answer();
@@ -224,7 +224,7 @@ tells_of_itself(void)
 	QuorumMessage beat;
 
 	test_host_init(&host, 3);
-	host.facts.lacks = QUORUM_LACKS_REPLAY;
+	host.facts.lacks = QUORUM_DEGRADED_REPLAY;
 	host.facts.refused_count = 2;
 	host.facts.refused_by[0] = 9;
 	host.facts.refused_by[1] = 3;
@@ -233,7 +233,7 @@ tells_of_itself(void)
 	beat.sent_at = host.now.boot;
 	(void) test_message(&host, &beat);
 	ack = test_sent(&host, QUORUM_MSG_HEARTBEAT_ACK);
-	test_claim(ack != NULL && ack->lacks == QUORUM_LACKS_REPLAY && ack->refused_by == 1 << 2,
+	test_claim(ack != NULL && ack->lacks == QUORUM_DEGRADED_REPLAY && ack->refused_by == 1 << 2,
 			   "a member says what it lacks, and whom it could not follow; who has left is not named");
 }
 

@@ -102,7 +102,7 @@ fill_answer(QuorumMessage *message)
 	message->source = (QuorumNodeId) some(0, 99);
 	message->passes_on = some(0, 1) == 1;
 	message->warm = message->secret = some(0, 255);
-	message->lacks = (QuorumLacks) some(0, UINT16_MAX);
+	message->lacks = (QuorumDegradation) some(0, UINT16_MAX);
 	message->ordered = message->refused_by = (uint16_t) some(0, UINT16_MAX);
 	message->data_age_us = (QuorumTime) some(0, INT64_MAX);
 	message->clock = message->wall = (QuorumTime) some(0, INT64_MAX);
@@ -134,7 +134,7 @@ fill_body(QuorumMessage *message)
 				message->gossip[i] = (QuorumGossip) {(QuorumNodeId) some(0, 99),
 					(uint8_t) some(0, 255), {(QuorumTerm) some(0, 99), some(0, INT64_MAX)},
 				some(0, INT64_MAX), some(0, 1) == 1, some(0, 1) == 1, (QuorumNodeId) some(0, 99),
-				some(0, 1) == 1, (QuorumLacks) some(0, UINT16_MAX), some(0, INT64_MAX), some(0, INT64_MAX)};
+				some(0, 1) == 1, (QuorumDegradation) some(0, UINT16_MAX), some(0, INT64_MAX), some(0, INT64_MAX)};
 			fill_bound(&message->bound);
 			message->wall = message->bound.timeout_us;
 			break;

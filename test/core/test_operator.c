@@ -371,7 +371,7 @@ kinds(void)
 	(void) test_message(&host, &ack);
 	wait_us(LEASE / 10);
 	wait_us(LEASE / 10);
-	test_claim(host.node.outcome.failed && host.node.outcome.refusal == QUORUM_REFUSAL_LATE &&
+	test_claim(host.node.outcome.failed && host.node.outcome.refusal == QUORUM_REFUSAL_DELAYED_STANDBY &&
 			   host.node.outcome.in_the_way == 3 && member(3)->becomes == 0,
 			   "a vote is refused when its member turns out to be a late one");
 	acknowledge();

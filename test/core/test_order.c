@@ -66,7 +66,7 @@ where_it_is_given(void)
 	(void) test_tick_at(&host, host.now.mono + LEASE);
 	(void) beat_from(2, 1);
 	(void) test_tick_at(&host, host.now.mono + LEASE);
-	test_claim(host.node.outcome.refusal == QUORUM_REFUSAL_NOT_OBEYED, "a leader that stays is a failure");
+	test_claim(host.node.outcome.refusal == QUORUM_REFUSAL_LEADER_TIMEOUT, "a leader that stays is a failure");
 	test_claim(beat_from(2, 1)->ordered == QUORUM_NO_NODE, "... after which the order is over");
 
 	follow();

@@ -63,13 +63,13 @@ lengths(void)
 	beat_for(4 * LEASE, MS);
 	test_claim(host.view.lease_us == LEASE, "it gets shorter only after a while");
 	beat_for(100 * LEASE, MS);
-	test_claim(host.view.lease_us == SHORTEST && host.view.lease_reason == QUORUM_PACE_CALM,
+	test_claim(host.view.lease_us == SHORTEST && host.view.lease_reason == QUORUM_LEASE_MINIMUM,
 			   "where answers are fast it ends at the shortest");
 	before = host.now.mono;
 	(void) test_tick_at(&host, quorum_next_deadline(&host.node));
 	test_claim(host.now.mono - before <= SHORTEST / 3, "three heartbeats leave within it");
 	beat_for(MS, 80 * MS);
-	test_claim(host.view.lease_us >= 400 * MS && host.view.lease_reason == QUORUM_PACE_DELAYS,
+	test_claim(host.view.lease_us >= 400 * MS && host.view.lease_reason == QUORUM_LEASE_SLOW_REPLIES,
 			   "one late answer makes it longer at once");
 	beat_for(100 * LEASE, MS);
 	test_claim(host.view.lease_us >= 400 * MS, "and is remembered for hours");
@@ -85,7 +85,7 @@ lengths(void)
 
 	host.node.config.lease_min_us = 0;
 	(void) test_tick_at(&host, quorum_next_deadline(&host.node));
-	test_claim(host.view.lease_us == LEASE && host.view.lease_reason == QUORUM_PACE_FIXED,
+	test_claim(host.view.lease_us == LEASE && host.view.lease_reason == QUORUM_LEASE_FIXED,
 			   "a fixed length stays what the setting says");
 }
 

@@ -119,7 +119,7 @@ stands_after(bool own_lacks, bool other_lacks)
 	{
 		message.gossip[i].id = (QuorumNodeId) i + 1;
 		message.gossip[i].position = (QuorumWalPos) {1, i == 0 ? 1000 : 900};
-		message.gossip[i].lacks = (i == 0 ? own_lacks : other_lacks) ? QUORUM_LACKS_SLOTS : 0;
+		message.gossip[i].lacks = (i == 0 ? own_lacks : other_lacks) ? QUORUM_DEGRADED_SLOTS : 0;
 	}
 	(void) test_message(&host, &message);
 	message = test_from(&host, 3, QUORUM_MSG_RESIGN, 1);

@@ -84,19 +84,19 @@ asks(void)
 	be_at_west();
 	beat(1000);
 	take_over(true);
-	test_claim(refused(QUORUM_REFUSAL_SITE_LIVES), "a site does not take over from a leader that it hears (F4)");
+	test_claim(refused(QUORUM_REFUSAL_LEADER_ALIVE), "a site does not take over from a leader that it hears (F4)");
 	wait_us(2 * LEASE);
 	take_over(true);
 	test_claim(test_sent(&host, QUORUM_MSG_PRE_VOTE_REQUEST) != NULL && !host.node.outcome.done,
 			   "without one it asks the voters");
 	answer(4, QUORUM_REFUSED_PROMISE);
-	test_claim(refused(QUORUM_REFUSAL_SITE_LIVES) && host.node.outcome.in_the_way == 4 &&
+	test_claim(refused(QUORUM_REFUSAL_LEADER_ALIVE) && host.node.outcome.in_the_way == 4 &&
 			   host.node.role == QUORUM_ROLE_FOLLOWER, "a witness that hears a leader is enough to refuse");
 	take_over(true);
 	answer(4, QUORUM_GRANTED);
 	answer(3, QUORUM_GRANTED);
 	wait_us(LEASE);
-	test_claim(refused(QUORUM_REFUSAL_SITE_ELECTS), "so are voters that can elect");
+	test_claim(refused(QUORUM_REFUSAL_CAN_ELECT), "so are voters that can elect");
 	take_over(false);
 	answer(4, QUORUM_GRANTED);
 	wait_us(LEASE);

@@ -65,7 +65,7 @@ one_cluster(void)
 	test_claim(ask(&host, QUORUM_ADMIN_PROMOTE_CLUSTER, 1) == QUORUM_REFUSAL_NO_STANDBY_CLUSTER &&
 			   ask(&host, QUORUM_ADMIN_DECLINE_TURN, 1) == QUORUM_REFUSAL_NO_STANDBY_CLUSTER,
 			   "a cluster that clients write to neither takes a turn nor declines one");
-	test_claim(ask(&host, QUORUM_ADMIN_DEMOTE_CLUSTER, 0) == QUORUM_REFUSAL_NO_TURN,
+	test_claim(ask(&host, QUORUM_ADMIN_DEMOTE_CLUSTER, 0) == QUORUM_REFUSAL_CUTOVER_ZERO,
 			   "each turn has a number");
 
 	host.facts.busy = true;
@@ -84,7 +84,7 @@ one_cluster(void)
 	test_claim(host.disk.members.standby_cluster && host.disk.members.turn == 3, "with its turn");
 	test_claim(ask(&host, QUORUM_ADMIN_DEMOTE_CLUSTER, 3) == QUORUM_REFUSAL_NONE && done(&host),
 			   "whoever lost the answer may ask again");
-	test_claim(ask(&host, QUORUM_ADMIN_PROMOTE_CLUSTER, 3) == QUORUM_REFUSAL_TURN_OVER,
+	test_claim(ask(&host, QUORUM_ADMIN_PROMOTE_CLUSTER, 3) == QUORUM_REFUSAL_CUTOVER_STALE,
 			   "a turn that was given away does not come back");
 
 	(void) ask(&host, QUORUM_ADMIN_PROMOTE_CLUSTER, 4);

@@ -33,7 +33,7 @@ static QuorumNodeId
 upstream_of(QuorumNodeId id)
 {
 	view.node_id = id;
-	return quorum_upstream(&view, refused);
+	return quorum_upstream_choose(&view, refused);
 }
 
 static bool
@@ -69,7 +69,7 @@ try_unfit(void)
 	view.members[2].recovering = true;
 	test_claim(upstream_of(4) == 1 && upstream_of(5) == 4, "so is one that recovers");
 	view.members[2].recovering = false;
-	view.members[3].position.lsn += QUORUM_UPSTREAM_BEHIND_MAX;
+	view.members[3].position.lsn += QUORUM_UPSTREAM_MAX_LAG_BYTES;
 	test_claim(is(1, 3, 3), "one that is a bit behind is not");
 	view.members[3].position.lsn++;
 	test_claim(is(4, 1, 4), "... but one that is far behind");

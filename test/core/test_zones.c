@@ -128,7 +128,7 @@ every_layout(void)
 											bits(alive) >= quorum_members_majority(&set));
 				}
 				tight = tight && survives ==
-					(quorum_zones_refusal(&set, &about) == QUORUM_REFUSAL_NONE);
+					(quorum_zones_check_survival(&set, &about) == QUORUM_REFUSAL_NONE);
 				if (!survives)
 					continue;
 				layouts++;
@@ -249,11 +249,11 @@ requests(void)
 	test_claim(done() && host.view.outlook.fatal_zone[0] == '\0', "... at this moment, too");
 
 	test_claim(ask((QuorumAdmin) {.type = QUORUM_ADMIN_SET_ZONE,.name = "n3",.zone = "a"}) ==
-			   QUORUM_REFUSAL_ZONE_KEPT, "then no member moves where it would be missed");
+			   QUORUM_REFUSAL_ZONE_UNSAFE, "then no member moves where it would be missed");
 	test_claim(ask((QuorumAdmin) {.type = QUORUM_ADMIN_REMOVE_MEMBER,.name = "n3"}) ==
-			   QUORUM_REFUSAL_ZONE_KEPT, "... or is removed");
+			   QUORUM_REFUSAL_ZONE_UNSAFE, "... or is removed");
 	test_claim(ask((QuorumAdmin) {.type = QUORUM_ADMIN_CHANGE_KIND,.name = "n3",.kind = QUORUM_LEARNER}) ==
-			   QUORUM_REFUSAL_ZONE_KEPT, "... or loses its vote");
+			   QUORUM_REFUSAL_ZONE_UNSAFE, "... or loses its vote");
 	pass(2 * LEASE, 4);
 	test_claim(strcmp(host.view.outlook.fatal_zone, "a") == 0, "without one of them another zone must not be lost");
 	test_claim(ask((QuorumAdmin) {.type = QUORUM_ADMIN_REMOVE_MEMBER,.name = "n3"}) ==

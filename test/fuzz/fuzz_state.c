@@ -84,7 +84,7 @@ check_state(const QuorumHardState *hard)
 	static Binding binding;
 	static uint8 again[STATE_BYTES_MAX];
 	char		why[QUORUM_REASON_SIZE];
-	QuorumBytes payload;
+	QuorumCodec payload;
 	size_t		size;
 
 	check_set(&hard->members);

@@ -18,7 +18,7 @@ enum
 
 typedef struct Said
 {
-	QuorumLacks lacks;
+	QuorumDegradation lacks;
 	uint32_t	refuses;
 	uint64_t	slots;
 	bool		unheld;
@@ -28,9 +28,9 @@ typedef struct Said
 static Said
 draw(Sim *sim)
 {
-	static const QuorumLacks kinds[] = {
-		0, QUORUM_LACKS_SESSIONS, QUORUM_LACKS_FILES, QUORUM_LACKS_DATABASE,
-		QUORUM_LACKS_SESSIONS | QUORUM_LACKS_REPLAY, QUORUM_LACKS_SETTINGS, QUORUM_LACKS_SPACE
+	static const QuorumDegradation kinds[] = {
+		0, QUORUM_DEGRADED_SESSIONS, QUORUM_DEGRADED_FILES, QUORUM_DEGRADED_DATABASE,
+		QUORUM_DEGRADED_SESSIONS | QUORUM_DEGRADED_REPLAY, QUORUM_DEGRADED_SETTINGS, QUORUM_DEGRADED_SPACE
 	};
 	Said		said = {.lacks = kinds[sim_below(sim, (int) (sizeof(kinds) / sizeof(kinds[0])))]};
 

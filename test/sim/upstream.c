@@ -20,7 +20,7 @@ sim_upstream(const Sim *sim, const SimNode *node, const QuorumView *view)
 		return view->leader;
 	for (int i = 0; i < view->member_count; i++)
 		refused[i] = sim->now < node->refused_until[view->members[i].member.id - 1];
-	return quorum_upstream(view, refused);
+	return quorum_upstream_choose(view, refused);
 }
 
 void

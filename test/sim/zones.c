@@ -76,7 +76,7 @@ sim_zones_begin(const SimOptions *options, QuorumMemberSet *set)
 	for (int i = 0; i < set->count; i++)
 		set->members[i].zone[0] = options->zone[i];
 	set->survives_zone = options->survives_zone &&
-		quorum_zones_refusal(set, &about) == QUORUM_REFUSAL_NONE;
+		quorum_zones_check_survival(set, &about) == QUORUM_REFUSAL_NONE;
 }
 
 /* What the operator asks about them, some of the time. */

@@ -24,7 +24,7 @@ reason_unfit_as_source(const Survey *survey, const Member *member)
 		return member->reason != NULL ? member->reason : "it does not stream";
 	if (member_query_is_delayed(survey, member))
 		return "it replays its WAL later";
-	if (atoll(lag) > (long long) QUORUM_UPSTREAM_BEHIND_MAX)
+	if (atoll(lag) > (long long) QUORUM_UPSTREAM_MAX_LAG_BYTES)
 		return psprintf("it is %lld MB behind", atoll(lag) / (1024 * 1024));
 	return NULL;
 }

@@ -27,7 +27,7 @@ judge(const QuorumView *view, HttpVerdict *verdict)
 
 	snapshot.takes_part = true;
 	snapshot.view = *view;
-	quorum_lacks_text(view->outlook.lacks & QUORUM_LACKS_GRAVE, snapshot.heir_lacks,
+	quorum_lacks_text(view->outlook.lacks & QUORUM_DEGRADED_SEVERE, snapshot.heir_lacks,
 					  sizeof(snapshot.heir_lacks));
 	pgq_sample_members(&snapshot);
 	http_verdict(&snapshot, &live, verdict);

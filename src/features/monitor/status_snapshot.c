@@ -352,7 +352,7 @@ pgq_sample(HttpSnapshot *snapshot, HttpNeed need)
 		quorum_pace_text(snapshot->view.lease_reason) : NULL;
 	snapshot->membership = pgq_membership_name();
 	snapshot->directory = DataDir;
-	quorum_lacks_text(snapshot->view.outlook.lacks & QUORUM_LACKS_GRAVE, snapshot->heir_lacks,
+	quorum_lacks_text(snapshot->view.outlook.lacks & QUORUM_DEGRADED_SEVERE, snapshot->heir_lacks,
 					  sizeof(snapshot->heir_lacks));
 	strlcpy(snapshot->name, pgq_node_name, sizeof(snapshot->name));
 	sample_server(&snapshot->server, &snapshot->view);

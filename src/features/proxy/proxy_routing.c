@@ -24,7 +24,7 @@ is_eligible_standby(const QuorumView *view, const QuorumMemberView *member)
 		member->member.kind != QUORUM_WITNESS && !member->late && !member->recovering &&
 		!member->diverged && !member->is_leader &&
 		(view->role != QUORUM_ROLE_LEADER || member->stream_term == view->term) &&
-		(member->lacks & (QUORUM_LACKS_SESSIONS | QUORUM_LACKS_DATABASE)) == 0;
+		(member->lacks & (QUORUM_DEGRADED_SESSIONS | QUORUM_DEGRADED_DATABASE)) == 0;
 }
 
 /* Lower is better. */

@@ -27,7 +27,7 @@ best_of_site(const QuorumView *view, const QuorumMemberView *member)
 		const QuorumMemberView *other = &view->members[i];
 
 		if (strcmp(other->member.site, member->member.site) != 0 || other->late ||
-			!quorum_upstream_is_remote(view, &other->member))
+			!quorum_is_remote_site_learner(view, &other->member))
 			continue;
 		if (best == NULL && other != member)
 			return NULL;

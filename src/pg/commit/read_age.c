@@ -31,7 +31,7 @@ static struct
 {
 	slock_t		mutex;			/* for all but `moved` */
 	TimeLineID	tli;			/* whose log the marks are of; 0 = nothing is known */
-	QuorumWalClock marks;		/* times of CLOCK_BOOTTIME */
+	QuorumWalAge marks;		/* times of CLOCK_BOOTTIME */
 	ConditionVariable moved;
 }		   *shared = NULL;
 
@@ -54,7 +54,7 @@ pgq_read_age_init(void)
 static uint64
 shown_at(TimeLineID tli, XLogRecPtr lsn)
 {
-	return (uint64) (tli == shared->tli ? quorum_walclock_held(&shared->marks, lsn) :
+	return (uint64) (tli == shared->tli ? quorum_walage_time_at_lsn(&shared->marks, lsn) :
 					 shared->marks.since);
 }
 
@@ -65,7 +65,7 @@ forget(const QuorumView *view)
 	if (view->leader == QUORUM_NO_NODE || view->term == shared->tli)
 		return;
 	SpinLockAcquire(&shared->mutex);
-	quorum_walclock_begin(&shared->marks, 0);
+	quorum_walage_init(&shared->marks, 0);
 	shared->tli = 0;
 	SpinLockRelease(&shared->mutex);
 }
@@ -87,17 +87,17 @@ pgq_read_age_publish(const QuorumView *view)
 	SpinLockAcquire(&shared->mutex);
 	if (shared->tli != view->term)
 	{
-		quorum_walclock_begin(&shared->marks, (QuorumTime) shown_at(tli, replayed));
+		quorum_walage_init(&shared->marks, (QuorumTime) shown_at(tli, replayed));
 		shared->tli = view->term;
 	}
 	last = shared->marks.count - 1;
-	moved = last < 0 || (shared->marks.marks[last].at < view->shown_at &&
-						 shared->marks.marks[last].end <= view->shown_lsn);
+	moved = last < 0 || (shared->marks.samples[last].at < view->shown_at &&
+						 shared->marks.samples[last].end <= view->shown_lsn);
 	if (moved)
 	{
-		quorum_walclock_mark(&shared->marks, view->shown_at, view->shown_lsn);
+		quorum_walage_add_sample(&shared->marks, view->shown_at, view->shown_lsn);
 		if (tli == shared->tli)
-			quorum_walclock_forget(&shared->marks, replayed);
+			quorum_walage_discard_before(&shared->marks, replayed);
 	}
 	SpinLockRelease(&shared->mutex);
 	if (moved)

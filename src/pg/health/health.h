@@ -53,6 +53,6 @@ extern void pgq_serving_let_in(void);
 extern void pgq_serving_try_host(void);
 
 /* What that has found. */
-extern QuorumLacks pgq_serving_host_lacks(void);
+extern QuorumDegradation pgq_serving_host_lacks(void);
 
 #endif							/* PGQ_HEALTH_H */

@@ -114,13 +114,13 @@ pgq_serving_try_host(void)
 				 errhint("Install the locale, as on the host of the leader, and restart this server.")));
 }
 
-QuorumLacks
+QuorumDegradation
 pgq_serving_host_lacks(void)
 {
 	if (pgq_serving == NULL)
 		return 0;
 
 	/* no lock: a name that is being written counts a moment later */
-	return (pgq_serving->closed[0] != '\0' ? QUORUM_LACKS_DATABASE : 0) |
-		(pg_atomic_read_u32(&pgq_serving->less_wal) != 0 ? QUORUM_LACKS_SETTINGS : 0);
+	return (pgq_serving->closed[0] != '\0' ? QUORUM_DEGRADED_DATABASE : 0) |
+		(pg_atomic_read_u32(&pgq_serving->less_wal) != 0 ? QUORUM_DEGRADED_SETTINGS : 0);
 }

@@ -165,7 +165,7 @@ pgq_get_next_leader(PG_FUNCTION_ARGS)
 	InitMaterializedSRF(fcinfo, 0);
 	pgq_row_text(&row, heir != NULL ? heir->member.name : NULL);
 	pgq_row_text(&row, lacks);
-	pgq_row_bool(&row, heir != NULL && (view->outlook.lacks & QUORUM_LACKS_GRAVE) != 0,
+	pgq_row_bool(&row, heir != NULL && (view->outlook.lacks & QUORUM_DEGRADED_SEVERE) != 0,
 				 heir != NULL);
 	pgq_row_put(&row, fcinfo);
 	return (Datum) 0;

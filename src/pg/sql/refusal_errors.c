@@ -73,7 +73,7 @@ pgq_refuse(QuorumRefusal refusal, QuorumNodeId in_the_way, const char *reason)
 
 	ereport(ERROR,
 			(errcode(MAKE_SQLSTATE(state[0], state[1], state[2], state[3], state[4])),
-			 errmsg("%s", refusal == QUORUM_REFUSAL_TOLD ? reason :
+			 errmsg("%s", refusal == QUORUM_REFUSAL_CUSTOM ? reason :
 					about(words->message, view, member)),
 			 words->detail != NULL && member != NULL ?
 			 errdetail("%s", about(words->detail, view, member)) : 0,

@@ -202,7 +202,7 @@ pgq_reason_of_node(const QuorumView *view, char *buffer)
 		address_differs(view, buffer);
 	self = quorum_view_find(view, view->node_id);
 	if (buffer[0] == '\0' && self != NULL)
-		quorum_lacks_text(self->lacks & QUORUM_LACKS_GRAVE, buffer, QUORUM_REASON_SIZE);
+		quorum_lacks_text(self->lacks & QUORUM_DEGRADED_SEVERE, buffer, QUORUM_REASON_SIZE);
 	if (buffer[0] == '\0')
 		archive_fills_disk(buffer);
 	return buffer;

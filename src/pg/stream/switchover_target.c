@@ -149,7 +149,7 @@ pgq_successor_lacking(const QuorumView *view, const char *name)
 			member->member.left_out || member->stream_term != view->term ||
 			(name[0] != '\0' && strcmp(name, member->member.name) != 0))
 			continue;
-		if ((member->lacks & QUORUM_LACKS_SLOTS) == 0)
+		if ((member->lacks & QUORUM_DEGRADED_SLOTS) == 0)
 			return NULL;
 		lacking = member;
 	}
@@ -199,11 +199,11 @@ static void
 refuse_lacking(const QuorumView *view, const char *name)
 {
 	const QuorumMemberView *self = quorum_view_find(view, view->node_id);
-	QuorumLacks here = self != NULL ? self->lacks & QUORUM_LACKS_GRAVE : 0;
+	QuorumDegradation here = self != NULL ? self->lacks & QUORUM_DEGRADED_SEVERE : 0;
 
 	/* This server will follow, which is tried next: where one is enough, the others need not. */
-	QuorumLacks grave = QUORUM_LACKS_GRAVE &
-		~(view->sync.need <= 1 ? QUORUM_LACKS_FOLLOWERS : 0);
+	QuorumDegradation grave = QUORUM_DEGRADED_SEVERE &
+		~(view->sync.need <= 1 ? QUORUM_DEGRADED_FOLLOWERS : 0);
 
 	for (int i = 0; i < view->member_count; i++)
 	{

@@ -54,24 +54,24 @@ wal_unheld(void)
 	return now - since >= UNHELD_US;
 }
 
-static QuorumLacks
+static QuorumDegradation
 lacks(const QuorumFacts *facts)
 {
 	bool		leads = facts->phase == QUORUM_PHASE_PRIMARY;
 	uint64		patience = leads ? STUCK_LEADER_US : STUCK_STANDBY_US;
-	QuorumLacks found = pgq_serving_host_lacks();
+	QuorumDegradation found = pgq_serving_host_lacks();
 
 	if (pgq_serving_log_stuck() >= patience || pgq_door_doubted(leads))
-		found |= QUORUM_LACKS_SESSIONS;
+		found |= QUORUM_DEGRADED_SESSIONS;
 	if (pg_atomic_read_u32(&pgq_serving->file_error) != 0)
-		found |= QUORUM_LACKS_FILES;
+		found |= QUORUM_DEGRADED_FILES;
 	if (facts->space_low)
-		found |= QUORUM_LACKS_SPACE;
+		found |= QUORUM_DEGRADED_SPACE;
 	if (leads)
 		return found;
 	if ((!facts->late && facts->position.lsn > facts->replay_lsn + REPLAY_BYTES) ||
 		pg_atomic_read_u32(&pgq_shared->replay_awaits_restart) != 0)
-		found |= QUORUM_LACKS_REPLAY;
+		found |= QUORUM_DEGRADED_REPLAY;
 	return found;
 }
 

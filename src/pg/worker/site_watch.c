@@ -27,7 +27,7 @@
 /* Beside what others are told of it; of the same index as there. */
 typedef struct SiteProgress
 {
-	QuorumWalClock clock;		/* of its own: a site that is away for long leaves few marks */
+	QuorumWalAge clock;		/* of its own: a site that is away for long leaves few marks */
 	XLogRecPtr	flushed;
 	QuorumNodeId by;			/* the member that has it */
 	uint64		held;			/* mono: it has what was acknowledged by then */
@@ -78,9 +78,9 @@ pgq_site_watch_step(const QuorumView *view)
 	find_sites(view, now);
 	for (int i = 0; i < bound.count; i++)
 	{
-		quorum_walclock_mark(&progress[i].clock, (QuorumTime) now, end);
+		quorum_walage_add_sample(&progress[i].clock, (QuorumTime) now, end);
 		until = Min(until, judge(i, now, view));
-		quorum_walclock_forget(&progress[i].clock, progress[i].flushed);
+		quorum_walage_discard_before(&progress[i].clock, progress[i].flushed);
 	}
 	pgq_site_lag_publish(until);
 	pgq_site_keep(&bound);
@@ -134,7 +134,7 @@ static void
 begin_site(SiteProgress *site, uint64 now, uint64 held)
 {
 	*site = (SiteProgress) {.moved_at = now};
-	quorum_walclock_begin(&site->clock, (QuorumTime) held);
+	quorum_walage_init(&site->clock, (QuorumTime) held);
 }
 
 /* I8: what the last leader had acknowledged, and the site did not have, is not forgotten. */
@@ -173,7 +173,7 @@ find_sites(const QuorumView *view, uint64 now)
 		while (place < bound.count && strcmp(bound.sites[place].site, member->site) != 0)
 			place++;
 		if (place < bound.count || place == QUORUM_MAX_SITES || view->members[i].late ||
-			!quorum_upstream_is_remote(view, member))
+			!quorum_is_remote_site_learner(view, member))
 			continue;
 		bound.count++;
 		strlcpy(bound.sites[place].site, member->site, QUORUM_SITE_SIZE);
@@ -270,7 +270,7 @@ judge(int i, uint64 now, const QuorumView *view)
 {
 	QuorumSiteLag *site = &bound.sites[i];
 	XLogRecPtr	flushed = flushed_there(view, site->site, &progress[i]);
-	uint64		held = (uint64) quorum_walclock_held(&progress[i].clock, flushed);
+	uint64		held = (uint64) quorum_walage_time_at_lsn(&progress[i].clock, flushed);
 	uint64		max_lag = (uint64) bound.max_lag_us;
 	const char *why;
 	bool		back;
