@@ -28,7 +28,7 @@ static void (*const steps[]) (const QuorumView *view) = {
 static const struct
 {
 	const char *topic;
-	void		(*check) (PgqFound found, const QuorumView *view);
+	void		(*check) (PgqReportFinding found, const QuorumView *view);
 }			checks[] = {
 	{"failover", pgq_check_warm},
 	{"sites", pgq_check_sites},
@@ -100,7 +100,7 @@ pgq_guests_remember(const List *said)
 }
 
 void
-pgq_guests_check(const char *topic, PgqFound found, const QuorumView *view)
+pgq_guests_check(const char *topic, PgqReportFinding found, const QuorumView *view)
 {
 	for (int i = 0; i < (int) lengthof(checks); i++)
 	{

@@ -54,7 +54,7 @@ extern void pgq_guests_found(void);
 extern void pgq_guests_remember(const List *said);
 
 /* From quorum.check(): what the guests find out about this topic. */
-extern void pgq_guests_check(const char *topic, PgqFound found, const QuorumView *view);
+extern void pgq_guests_check(const char *topic, PgqReportFinding found, const QuorumView *view);
 
 /* Into a buffer of QUORUM_REASON_SIZE: how a late member replays its WAL. */
 extern void pgq_guests_say_late(char *buffer);

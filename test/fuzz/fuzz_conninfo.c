@@ -89,7 +89,7 @@ check_options(const char *options)
 	static char all[4 * PGQ_CONNINFO_VALUE_SIZE];
 	static char own[PGQ_CONNINFO_VALUE_SIZE];
 	size_t		length = split_options(options, all);
-	size_t		expected = split_options(SESSION_SETTINGS ROLE_SETTINGS " -c jit=off"
+	size_t		expected = split_options(SESSION_SETTINGS ROLE_OVERRIDE_OPTIONS " -c jit=off"
 										 " -c quorum.read_consistency=local"
 										 " -c quorum.read_timeout=5000", own);
 
@@ -136,7 +136,7 @@ check_source(const char *text)
 	char		value[PGQ_CONNINFO_VALUE_SIZE];
 
 	pgq_conninfo = unconstify(char *, text);
-	if (!pgq_source_make(&source, "n2", "10.0.0.1", 5432))
+	if (!pgq_source_init(&source, "n2", "10.0.0.1", 5432))
 		return;
 	options = PQconninfoParse(source.conninfo.text, &error);
 	PQfreemem(error);

@@ -59,9 +59,9 @@ fuzz_one(const uint8_t *bytes, size_t size)
 	void	   *extra = NULL;
 	int			count = 0;
 
-	if (check_consoles(&value, &extra, PGC_S_FILE))
+	if (check_pgbouncer_setting(&value, &extra, PGC_S_FILE))
 	{
-		while ((console = next_console(&rest)) != NULL && hides_nothing(console))
+		while ((console = next_conninfo(&rest)) != NULL && hides_nothing(console))
 			count++;
 		fuzz_require(count <= POOLERS_MAX);
 	}

@@ -76,7 +76,7 @@ check_about(void)
 	rollback.term = 5;
 	rollback.fork = (QuorumWalPos) {3, 0x1000};
 	rollback.end = (QuorumWalPos) {4, 0x2000};
-	rollback.asked_at = 7;
+	rollback.requested_at = 7;
 	strlcpy(rollback.source, "n2", sizeof(rollback.source));
 	fuzz_enter_directory();
 	fuzz_require(write_about(".", &rollback));

@@ -385,12 +385,12 @@ pgq_get_lease(PG_FUNCTION_ARGS)
 	{
 		left = (int64) (pgq_hold_until(&row.key, PG_GETARG_INTERVAL_P(2)->time) - pgq_now_mono());
 		pgq_row_add(&result, TimestampTzGetDatum(GetCurrentTimestamp() + left), true);
-		pgq_row_int4(&result, pgq_hold_queue_length(&row.key), true);
+		pgq_row_add_int4(&result, pgq_hold_queue_length(&row.key), true);
 	}
 	else
 	{
-		pgq_row_null(&result);
-		pgq_row_null(&result);
+		pgq_row_add_null(&result);
+		pgq_row_add_null(&result);
 	}
 	PG_RETURN_DATUM(HeapTupleGetDatum(heap_form_tuple(BlessTupleDesc(columns), result.values,
 													  result.nulls)));

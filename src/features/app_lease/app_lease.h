@@ -19,7 +19,7 @@
 /* ---- check_leases.c ---------------------------------------------------- */
 
 /* Topic leases. */
-extern void pgq_check_leases(PgqFound found, const QuorumView *view);
+extern void pgq_check_leases(PgqReportFinding found, const QuorumView *view);
 
 /* ---- app_lease.c ------------------------------------------------------------ */
 

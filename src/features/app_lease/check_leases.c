@@ -10,7 +10,7 @@
 
 /* Only a leader knows them. */
 void
-pgq_check_leases(PgqFound found, const QuorumView *view)
+pgq_check_leases(PgqReportFinding found, const QuorumView *view)
 {
 	int			held = pgq_hold_count();
 

@@ -72,17 +72,17 @@ pgq_accident_list_emit(FunctionCallInfo out, bool overflowed)
 		PgqRow		row = {0};
 
 		pgq_row_add(&row, TimestampTzGetDatum(accident->commit_time), true);
-		pgq_row_int8(&row, accident->xid, true);
-		pgq_row_text(&row, accident->what);
+		pgq_row_add_int8(&row, accident->xid, true);
+		pgq_row_add_text(&row, accident->what);
 		pgq_row_add(&row, ObjectIdGetDatum(pgq_locator_database(files)), true);
 		pgq_row_add(&row, ObjectIdGetDatum(pgq_locator_tablespace(files)),
 					OidIsValid(pgq_locator_tablespace(files)));
 		pgq_row_add(&row, ObjectIdGetDatum(pgq_locator_relnumber(files)),
 					OidIsValid(pgq_locator_relnumber(files)));
 		pgq_row_add(&row, ObjectIdGetDatum(accident->first_locked), OidIsValid(accident->first_locked));
-		pgq_row_int8(&row, accident->rows, accident->rows >= 0);
-		pgq_row_lsn(&row, accident->stop_lsn);
-		pgq_row_put(&row, out);
+		pgq_row_add_int8(&row, accident->rows, accident->rows >= 0);
+		pgq_row_add_lsn(&row, accident->stop_lsn);
+		pgq_row_emit(&row, out);
 	}
 	if (accident_count > ROWS_MAX)
 		ereport(WARNING,

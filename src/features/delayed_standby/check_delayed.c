@@ -57,7 +57,7 @@ static const char locked_out_members_sql[] =
 
 /* It is known long before a table is lost, which is when somebody needs it. */
 static void
-check_superuser_access(PgqFound found)
+check_superuser_access(PgqReportFinding found)
 {
 	char	   *names = NULL;
 	int			level;
@@ -80,7 +80,7 @@ check_superuser_access(PgqFound found)
 }
 
 void
-pgq_check_delayed_standby(PgqFound found, const QuorumView *view)
+pgq_check_delayed_standby(PgqReportFinding found, const QuorumView *view)
 {
 	(void) view;
 	if (!pgq_delayed_is_active())

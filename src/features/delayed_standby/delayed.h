@@ -62,7 +62,7 @@ pgq_delayed_is_backup_copy(void)
 extern void pgq_delayed_describe(char *buffer);
 
 /* Topic replay. */
-extern void pgq_check_delayed_standby(PgqFound found, const QuorumView *view);
+extern void pgq_check_delayed_standby(PgqReportFinding found, const QuorumView *view);
 
 /* ---- delayed_locks.c ------------------------------------------------------ */
 

@@ -52,11 +52,11 @@ pgq_get_late(PG_FUNCTION_ARGS)
 	if (!pgq_delayed_is_active())
 		return (Datum) 0;
 	stopped_by = pg_atomic_read_u32(&pgq_delayed->stopped_by);
-	pgq_row_interval(&row, pgq_replay_delay * USECS_PER_SEC, true);
+	pgq_row_add_interval(&row, pgq_replay_delay * USECS_PER_SEC, true);
 	pgq_row_add(&row, TimestampTzGetDatum(replayed), replayed != 0);
-	pgq_row_lsn(&row, pg_atomic_read_u64(&pgq_delayed->received_lsn));
-	pgq_row_int4(&row, (int32) stopped_by, stopped_by != 0);
-	pgq_row_put(&row, fcinfo);
+	pgq_row_add_lsn(&row, pg_atomic_read_u64(&pgq_delayed->received_lsn));
+	pgq_row_add_int4(&row, (int32) stopped_by, stopped_by != 0);
+	pgq_row_emit(&row, fcinfo);
 	return (Datum) 0;
 }
 

@@ -343,6 +343,6 @@ pgq_drill(PG_FUNCTION_ARGS)
 	if (fault == FAULT_KILL)
 		kill_postmaster();
 	else
-		pgq_drill_freeze(2 * pgq_lease_duration + PGQ_FREEZE_MORE_MS);
+		pgq_drill_freeze(2 * pgq_lease_duration + PGQ_DRILL_FREEZE_EXTRA_MS);
 	PG_RETURN_NULL();
 }

@@ -323,7 +323,7 @@ sample_reason(HttpSnapshot *snapshot)
 	char		buffer[QUORUM_REASON_SIZE];
 
 	strlcpy(snapshot->notice,
-			pgq_reason_of_node(snapshot->takes_part ? &snapshot->view : NULL, buffer),
+			pgq_reason_for_node_status(snapshot->takes_part ? &snapshot->view : NULL, buffer),
 			sizeof(snapshot->notice));
 	snapshot->says[0] = '\0';
 	if (strncmp(snapshot->notice, PGQ_STILL_TEXT, strlen(PGQ_STILL_TEXT)) == 0)

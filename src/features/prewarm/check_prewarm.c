@@ -9,7 +9,7 @@
 
 /* Only a leader knows it; a member that has had no list yet says nothing. */
 void
-pgq_check_warm(PgqFound found, const QuorumView *view)
+pgq_check_warm(PgqReportFinding found, const QuorumView *view)
 {
 	const QuorumMemberView *heir = quorum_view_find(view, view->outlook.heir);
 	int			percent = heir == NULL ? -1 : pgq_warm_percent(heir->warm);

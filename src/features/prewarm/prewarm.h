@@ -65,7 +65,7 @@ extern int	pgq_warm_percent(uint8 level);
 
 /* ---- check_prewarm.c ------------------------------------------------------ */
 
-extern void pgq_check_warm(PgqFound found, const QuorumView *view);
+extern void pgq_check_warm(PgqReportFinding found, const QuorumView *view);
 
 /* What the background worker does. */
 #define PGQ_WARM_TELL_COUNTERS	1

@@ -18,7 +18,7 @@
 #include "wal/controlfile.h"
 
 void
-pgq_check_proxy_capacity(PgqFound found, const QuorumView *view)
+pgq_check_proxy_capacity(PgqReportFinding found, const QuorumView *view)
 {
 	ControlFileData control;
 

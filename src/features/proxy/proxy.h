@@ -85,7 +85,7 @@ extern void pgq_proxy_forward_cancel(int server, const PgqProxyCancelKey *key);
 /* ---- check_proxy.c -------------------------------------------------------------------------- */
 
 /* Topic settings. */
-extern void pgq_check_proxy_capacity(PgqFound found, const QuorumView *view);
+extern void pgq_check_proxy_capacity(PgqReportFinding found, const QuorumView *view);
 
 /* ---- proxy_ticket.c ------------------------------------------------------------------------ */
 

@@ -33,7 +33,7 @@ shell_quote_assignment(const char *name, const char *value)
 }
 
 static void
-report_setting_drift(PgqFound found, const PgqItem *setting, const char *file_value)
+report_setting_drift(PgqReportFinding found, const PgqItem *setting, const char *file_value)
 {
 	const char *member_option = setting->member[0] != '\0' ? psprintf("--member=%s ", setting->member) : "";
 
@@ -55,7 +55,7 @@ report_setting_drift(PgqFound found, const PgqItem *setting, const char *file_va
 }
 
 void
-pgq_settings_check_drift(PgqFound found, const QuorumView *view)
+pgq_settings_check_drift(PgqReportFinding found, const QuorumView *view)
 {
 	List	   *all = pgq_broadcast_said();
 	ConfigVariable *files = pgq_config_read_files();

@@ -58,7 +58,7 @@ extern void pgq_settings_override_after_restore(void);
 /* ---- check_common.c ---------------------------------------------------- */
 
 /* Topics settings and access. */
-extern void pgq_settings_check_drift(PgqFound found, const QuorumView *view);
+extern void pgq_settings_check_drift(PgqReportFinding found, const QuorumView *view);
 
 /* ---- canary.c ----------------------------------------------------------- */
 

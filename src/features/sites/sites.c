@@ -64,12 +64,12 @@ row_of_bound(PgqRow *row, const QuorumView *view, const char *site)
 			lag = &view->bound.sites[i];
 	}
 	bounded = lag != NULL && view->bound.max_lag_us > 0;
-	pgq_row_interval(row, bounded ? lag->lag_us : 0, bounded);
-	pgq_row_interval(row, view->bound.max_lag_us, bounded);
-	pgq_row_text(row, !bounded ? NULL : lag->given_up_at != 0 ? "given up" : "kept");
-	pgq_row_wall(row, bounded ? lag->given_up_at : 0);
-	pgq_row_interval(row, view->bound.timeout_us, bounded && view->bound.timeout_us > 0);
-	pgq_row_interval(row, view->bound_ago_us, view->bound_ago_us != QUORUM_NEVER);
+	pgq_row_add_interval(row, bounded ? lag->lag_us : 0, bounded);
+	pgq_row_add_interval(row, view->bound.max_lag_us, bounded);
+	pgq_row_add_text(row, !bounded ? NULL : lag->given_up_at != 0 ? "given up" : "kept");
+	pgq_row_add_unix_time(row, bounded ? lag->given_up_at : 0);
+	pgq_row_add_interval(row, view->bound.timeout_us, bounded && view->bound.timeout_us > 0);
+	pgq_row_add_interval(row, view->bound_ago_us, view->bound_ago_us != QUORUM_NEVER);
 }
 
 /* quorum.get_sites(): a row for each site but that of the leader */
@@ -89,18 +89,18 @@ pgq_get_sites(PG_FUNCTION_ARGS)
 
 		if (best == NULL)
 			continue;
-		pgq_row_text(&row, best->member.site);
-		pgq_row_text(&row, best->member.name);
-		pgq_row_int8(&row, end > best->position.lsn ? (int64) (end - best->position.lsn) : 0,
+		pgq_row_add_text(&row, best->member.site);
+		pgq_row_add_text(&row, best->member.name);
+		pgq_row_add_int8(&row, end > best->position.lsn ? (int64) (end - best->position.lsn) : 0,
 					 end != 0 && best->position.lsn != 0);
 		row_of_bound(&row, view, best->member.site);
-		pgq_row_put(&row, fcinfo);
+		pgq_row_emit(&row, fcinfo);
 	}
 	return (Datum) 0;
 }
 
 void
-pgq_check_sites(PgqFound found, const QuorumView *view)
+pgq_check_sites(PgqReportFinding found, const QuorumView *view)
 {
 	const QuorumSiteBound *bound = &view->bound;
 

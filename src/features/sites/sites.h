@@ -10,6 +10,6 @@
 /* ---- sites.c ----------------------------------------------------- */
 
 /* Topic sites. */
-extern void pgq_check_sites(PgqFound found, const QuorumView *view);
+extern void pgq_check_sites(PgqReportFinding found, const QuorumView *view);
 
 #endif							/* PGQ_SITES_H */

@@ -78,14 +78,14 @@ pgq_check_takeover(PG_FUNCTION_ARGS)
 
 	ask(fcinfo, false, view);
 	InitMaterializedSRF(fcinfo, 0);
-	pgq_row_text(&row, voters(view, true));
-	pgq_row_text(&row, voters(view, false));
+	pgq_row_add_text(&row, voters(view, true));
+	pgq_row_add_text(&row, voters(view, false));
 	pgq_row_add(&row, TimestampTzGetDatum(GetCurrentTimestamp() - loss->heard_ago_us),
 				loss->heard_ago_us != QUORUM_NEVER);
 	pgq_row_add(&row, Float8GetDatum((double) loss->time_us / USECS_PER_SEC), loss->known);
-	pgq_row_int8(&row, (int64) loss->bytes, loss->known);
-	pgq_row_bool(&row, loss->certain, true);
-	pgq_row_put(&row, fcinfo);
+	pgq_row_add_int8(&row, (int64) loss->bytes, loss->known);
+	pgq_row_add_bool(&row, loss->certain, true);
+	pgq_row_emit(&row, fcinfo);
 	return (Datum) 0;
 }
 

@@ -22,7 +22,7 @@ PG_FUNCTION_INFO_V1(pgq_get_turn);
 PG_FUNCTION_INFO_V1(pgq_expect_clients);
 
 static void
-ask(FunctionCallInfo fcinfo, QuorumAdminType type)
+send_cutover_request(FunctionCallInfo fcinfo, QuorumAdminType type)
 {
 	QuorumAdmin request = {.type = type};
 	int64		turn = PG_GETARG_INT64(0);
@@ -41,7 +41,7 @@ pgq_demote_cluster(PG_FUNCTION_ARGS)
 {
 	int64		timeout_us = pgq_timeout_arg(fcinfo, 1);
 
-	ask(fcinfo, QUORUM_ADMIN_DEMOTE_CLUSTER);
+	send_cutover_request(fcinfo, QUORUM_ADMIN_DEMOTE_CLUSTER);
 	if (!pgq_standby_cluster_drain(timeout_us))
 		ereport(ERROR,
 				(errcode(ERRCODE_QUERY_CANCELED),
@@ -55,7 +55,7 @@ pgq_demote_cluster(PG_FUNCTION_ARGS)
 Datum
 pgq_decline_turn(PG_FUNCTION_ARGS)
 {
-	ask(fcinfo, QUORUM_ADMIN_DECLINE_TURN);
+	send_cutover_request(fcinfo, QUORUM_ADMIN_DECLINE_TURN);
 	pgq_standby_cluster_settled();
 	PG_RETURN_VOID();
 }
@@ -64,7 +64,7 @@ pgq_decline_turn(PG_FUNCTION_ARGS)
 Datum
 pgq_promote_cluster(PG_FUNCTION_ARGS)
 {
-	ask(fcinfo, QUORUM_ADMIN_PROMOTE_CLUSTER);
+	send_cutover_request(fcinfo, QUORUM_ADMIN_PROMOTE_CLUSTER);
 	PG_RETURN_VOID();
 }
 

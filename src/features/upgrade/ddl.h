@@ -33,59 +33,59 @@ enum
 #define PGQ_COMMAND_TIME	PGQ_COMMANDS_SCHEMA ".time"
 
 /* A setting of roles that have been renamed: the name before.  src/bin/upgrade/globals.c ends it. */
-#define PGQ_ROLE_NAME		PGQ_COMMANDS_SCHEMA ".name"
+#define PGQ_OLD_ROLE_NAME_SETTING		PGQ_COMMANDS_SCHEMA ".name"
 
 /* A command that runs in this process, on the stack of whoever runs it. */
-typedef struct PgqCommand
+typedef struct PgqDdlCommand
 {
-	struct PgqCommand *outer;
+	struct PgqDdlCommand *outer;
 	const PlannedStmt *stmt;
-	const char *text;			/* the query that it is a part of */
-	bool		drops;			/* something that is not temporary */
-	const char *then;			/* a command that its success calls for; NULL = none */
-} PgqCommand;
+	const char *query_string;			/* the query that it is a part of */
+	bool		drops_permanent;			/* something that is not temporary */
+	const char *followup_sql;			/* a command that its success calls for; NULL = none */
+} PgqDdlCommand;
 
-extern void pgq_command_begin(PgqCommand *command, const PlannedStmt *stmt, const char *text,
+extern void pgq_ddl_before_utility(PgqDdlCommand *command, const PlannedStmt *stmt, const char *text,
 							  ProcessUtilityContext context) pg_attribute_hot;
-extern void pgq_command_end(const PgqCommand *command) pg_attribute_hot;
+extern void pgq_ddl_after_utility(const PgqDdlCommand *command) pg_attribute_hot;
 
 /* keyless_tables.c: around each command; the second one only if that has succeeded. */
-extern void pgq_unlogged_begin(PgqCommand *command) pg_attribute_hot;
-extern void pgq_unlogged_end(const PgqCommand *command) pg_attribute_hot;
+extern void pgq_keyless_before_set_unlogged(PgqDdlCommand *command) pg_attribute_hot;
+extern void pgq_ddl_run_followup_sql(const PgqDdlCommand *command) pg_attribute_hot;
 
 /* ddl_capture.c: by its name. */
-extern bool pgq_is_temporary(const RangeVar *relation);
+extern bool pgq_ddl_is_temp_relation(const RangeVar *relation);
 
 /* ddl_ctas.c: the command that makes the table of a query, and does not need the query. */
-extern char *pgq_table_of_query(const CreateTableAsStmt *stmt);
+extern char *pgq_ddl_ctas_to_create_table(const CreateTableAsStmt *stmt);
 
 /* Of EXPLAIN ANALYZE, which makes one without an event; and what has to follow it. */
-extern const CreateTableAsStmt *pgq_explained_table(const Node *stmt);
-extern char *pgq_behind_explained(const CreateTableAsStmt *stmt);
+extern const CreateTableAsStmt *pgq_ddl_get_explain_analyze_ctas(const Node *stmt);
+extern char *pgq_ddl_explain_ctas_followup_sql(const CreateTableAsStmt *stmt);
 
 /* ddl_partition.c: see there. */
-extern char *pgq_constraint_of_partition(const Node *stmt, Oid *owner);
+extern char *pgq_ddl_detach_constraint_sql(const Node *stmt, Oid *owner);
 
 /* ddl_timestamp.c: now() from here on; and whether a value depends on more than that. */
-extern void pgq_set_time(TimestampTz transaction, TimestampTz statement);
-extern void pgq_expect_time(void);
-extern void pgq_take_time(TimestampTz at);
-extern bool pgq_varies(Node *value, void *context);
+extern void pgq_ddl_set_start_timestamps(TimestampTz transaction, TimestampTz statement);
+extern void pgq_ddl_forget_origin_timestamp(void);
+extern void pgq_ddl_use_origin_timestamp(TimestampTz at);
+extern bool pgq_ddl_expr_is_nondeterministic(Node *value, void *context);
 
 /*
  * ddl_roles.c: roles that have another name than the command knows have that one while it runs.
  * The names are given back in the same transaction.
  */
-extern bool pgq_is_of_cluster(const Node *stmt);
-extern void pgq_run_as_superuser(const char *sql);
-extern void pgq_note_role_name(const char *role, const char *name);
-extern List *pgq_borrow_role_names(const char *giver, const char *command);
-extern void pgq_return_role_names(const List *borrowed);
+extern bool pgq_ddl_is_replicated_global_command(const Node *stmt);
+extern void pgq_ddl_run_as_superuser(const char *sql);
+extern void pgq_ddl_save_old_role_name(const char *role, const char *old_name);
+extern List *pgq_ddl_rename_roles_to_old_names(const char *issuer, const char *command);
+extern void pgq_ddl_restore_current_role_names(const List *renamed);
 
 /* keyless_tables.c: see there. */
-extern void pgq_comparable_on_xact(XactEvent event);
+extern void pgq_keyless_install_binary_equality(XactEvent event);
 
 /* From the hook on objects: a relation was made. */
-extern void pgq_command_made(Oid relation);
+extern void pgq_ddl_on_relation_created(Oid relation);
 
 #endif							/* PGQ_DDL_H */

@@ -46,30 +46,30 @@
 
 PG_FUNCTION_INFO_V1(pgq_run_command);
 
-static List *made = NIL;		/* relations of the command that runs */
-static bool notes_made = false;
+static List *created_relations = NIL;		/* relations of the command that runs */
+static bool tracking_created_relations = false;
 
-static Datum column(const TriggerData *data, int number);
-static bool is_done(int64 id);
-static void say_command(void *text);
-static void run_as(const char *role, Datum settings, const char *text);
-static void take_settings(Datum settings, const char *command);
-static void silence_event_triggers(const Node *stmt);
-static RawStmt *only_command(const char *text);
-static Node *run(const char *text);
-static void try(PlannedStmt *planned, const char *text);
-static void trust(Constraint *constraint);
-static void suit(Node *stmt);
-static void follow_made(void);
-static void copy_again(const AlterTableStmt *stmt);
-static bool differs(const AlterTableStmt *stmt, Oid relation);
+static Datum get_command_column(const TriggerData *data, int number);
+static bool is_command_marked_done(int64 id);
+static void command_error_callback(void *text);
+static void apply_command_as_role(const char *role, Datum settings, const char *text);
+static void apply_command_settings(Datum settings, const char *command);
+static void disable_user_event_triggers(const Node *stmt);
+static RawStmt *parse_single_statement(const char *text);
+static Node *execute_utility_command(const char *text);
+static void try_global_command(PlannedStmt *planned, const char *text);
+static void skip_constraint_validation(Constraint *constraint);
+static void adapt_statement_for_apply(Node *stmt);
+static void subscribe_created_tables(void);
+static void unsubscribe_if_rows_may_differ(const AlterTableStmt *stmt);
+static bool may_produce_different_rows(const AlterTableStmt *stmt, Oid relation);
 
 /* quorum_upgrade.run_command() */
 Datum
 pgq_run_command(PG_FUNCTION_ARGS)
 {
 	TriggerData *data = (TriggerData *) fcinfo->context;
-	ErrorContextCallback context = {.callback = say_command};
+	ErrorContextCallback context = {.callback = command_error_callback};
 	char	   *command;
 	int64		id;
 
@@ -79,14 +79,14 @@ pgq_run_command(PG_FUNCTION_ARGS)
 		ereport(ERROR,
 				(errcode(ERRCODE_E_R_I_E_TRIGGER_PROTOCOL_VIOLATED),
 				 errmsg("this function works for a subscription only")));
-	id = DatumGetInt64(column(data, PGQ_COMMAND_ID));
-	if (is_done(id))
+	id = DatumGetInt64(get_command_column(data, PGQ_COMMAND_ID));
+	if (is_command_marked_done(id))
 		return PointerGetDatum(NULL);
-	command = TextDatumGetCString(column(data, PGQ_COMMAND_TEXT));
+	command = TextDatumGetCString(get_command_column(data, PGQ_COMMAND_TEXT));
 	context.arg = psprintf(INT64_FORMAT ": %s", id, command);
 	context.previous = error_context_stack;
 	error_context_stack = &context;
-	run_as(TextDatumGetCString(column(data, PGQ_COMMAND_ROLE)), column(data, PGQ_COMMAND_SETTINGS),
+	apply_command_as_role(TextDatumGetCString(get_command_column(data, PGQ_COMMAND_ROLE)), get_command_column(data, PGQ_COMMAND_SETTINGS),
 		   command);
 	error_context_stack = context.previous;
 	return PointerGetDatum(NULL);
@@ -94,7 +94,7 @@ pgq_run_command(PG_FUNCTION_ARGS)
 
 /* Not by heap_getattr(): it needs a function that older minor releases do not have. */
 static Datum
-column(const TriggerData *data, int number)
+get_command_column(const TriggerData *data, int number)
 {
 	bool		is_null;
 	TupleDesc	columns = RelationGetDescr(data->tg_relation);
@@ -107,7 +107,7 @@ column(const TriggerData *data, int number)
 
 /* An operator may have done the same in another way, where the command itself does not work. */
 static bool
-is_done(int64 id)
+is_command_marked_done(int64 id)
 {
 	Oid			type = INT8OID;
 	Datum		value = Int64GetDatum(id);
@@ -123,7 +123,7 @@ is_done(int64 id)
 }
 
 static void
-say_command(void *text)
+command_error_callback(void *text)
 {
 	errcontext("schema command %s", (const char *) text);
 }
@@ -131,21 +131,21 @@ say_command(void *text)
 /* ---- a command -------------------------------------------------------------------------- */
 
 static void
-be(Oid role, int context)
+switch_to_role(Oid role, int context)
 {
 	SetUserIdAndSecContext(role, superuser_arg(role) ? context :
 						   context | SECURITY_LOCAL_USERID_CHANGE | SECURITY_RESTRICTED_OPERATION);
 }
 
 static void
-run_as(const char *role, Datum settings, const char *text)
+apply_command_as_role(const char *role, Datum settings, const char *text)
 {
 	int			level = NewGUCNestLevel();
 	List	   *names;
 	Oid			id;
 	Oid			user;
 	int			context;
-	const Node *given;
+	const Node *parsed;
 	Node	   *stmt;
 	TimestampTz transaction = GetCurrentTransactionStartTimestamp();
 	TimestampTz statement = GetCurrentStatementStartTimestamp();
@@ -153,43 +153,43 @@ run_as(const char *role, Datum settings, const char *text)
 
 	/* The owner of a database may have set that for it: rows come all the same. */
 	XactReadOnly = false;
-	take_settings(settings, text);
-	given = only_command(text)->stmt;
-	names = pgq_is_of_cluster(given) ? NIL : pgq_borrow_role_names(role, text);
+	apply_command_settings(settings, text);
+	parsed = parse_single_statement(text)->stmt;
+	names = pgq_ddl_is_replicated_global_command(parsed) ? NIL : pgq_ddl_rename_roles_to_old_names(role, text);
 	id = get_role_oid(role, false);
 	GetUserIdAndSecContext(&user, &context);
-	be(id, context);
-	made = NIL;
-	notes_made = true;
+	switch_to_role(id, context);
+	created_relations = NIL;
+	tracking_created_relations = true;
 	PG_TRY();
 	{
 		Oid			owner = id;
-		const char *constraint = pgq_constraint_of_partition(given, &owner);
+		const char *constraint = pgq_ddl_detach_constraint_sql(parsed, &owner);
 
 		if (constraint != NULL)
 		{
-			be(owner, context);
-			(void) run(constraint);
-			be(id, context);
+			switch_to_role(owner, context);
+			(void) execute_utility_command(constraint);
+			switch_to_role(id, context);
 		}
-		stmt = run(text);
+		stmt = execute_utility_command(text);
 	}
 	PG_FINALLY();
 	{
-		notes_made = false;
+		tracking_created_relations = false;
 	}
 	PG_END_TRY();
 	SetUserIdAndSecContext(user, context);
 
 	/* What the script of an extension writes is there already, and comes once more as rows. */
 	if (!IsA(stmt, CreateExtensionStmt))
-		follow_made();
+		subscribe_created_tables();
 	if (IsA(stmt, AlterTableStmt))
-		copy_again((AlterTableStmt *) stmt);
-	silence_event_triggers(stmt);
-	pgq_return_role_names(names);
+		unsubscribe_if_rows_may_differ((AlterTableStmt *) stmt);
+	disable_user_event_triggers(stmt);
+	pgq_ddl_restore_current_role_names(names);
 	AtEOXact_GUC(true, level);
-	pgq_set_time(transaction, statement);
+	pgq_ddl_set_start_timestamps(transaction, statement);
 	XactReadOnly = read_only;
 }
 
@@ -198,7 +198,7 @@ run_as(const char *role, Datum settings, const char *text)
  * The script of an extension may have made some.
  */
 static void
-silence_event_triggers(const Node *stmt)
+disable_user_event_triggers(const Node *stmt)
 {
 	static const char silence[] =
 		"DO $$ DECLARE one name; BEGIN FOR one IN SELECT evtname FROM pg_event_trigger JOIN pg_proc p ON p.oid = evtfoid"
@@ -207,11 +207,11 @@ silence_event_triggers(const Node *stmt)
 
 	if (IsA(stmt, CreateEventTrigStmt) || IsA(stmt, AlterEventTrigStmt) ||
 		IsA(stmt, CreateExtensionStmt) || IsA(stmt, AlterExtensionStmt))
-		pgq_run_as_superuser(silence);
+		pgq_ddl_run_as_superuser(silence);
 }
 
 static void
-set(const char *name, const char *value)
+set_setting_locally(const char *name, const char *value)
 {
 	(void) set_config_option(name, value, PGC_SUSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0,
 							 false);
@@ -219,7 +219,7 @@ set(const char *name, const char *value)
 
 /* PostgreSQL 19 refuses old string literals.  Without a backslash they mean the same. */
 static bool
-is_of_old_literals(const char *name, const char *value, const char *text)
+can_ignore_nonstandard_strings(const char *name, const char *value, const char *text)
 {
 	return strcmp(name, "standard_conforming_strings") == 0 && strcmp(value, "off") == 0 &&
 		strchr(text, '\\') == NULL;
@@ -227,26 +227,26 @@ is_of_old_literals(const char *name, const char *value, const char *text)
 
 /* Functions are made as a dump is read: what they name may come later, or be of another release. */
 static void
-take_settings(Datum settings, const char *command)
+apply_command_settings(Datum settings, const char *command)
 {
 	Datum	   *texts;
 	int			count;
 
 	deconstruct_array(DatumGetArrayTypeP(settings), TEXTOID, -1, false, TYPALIGN_INT, &texts, NULL,
 					  &count);
-	pgq_expect_time();
+	pgq_ddl_forget_origin_timestamp();
 	for (int i = 0; i + 1 < count; i += 2)
 	{
 		const char *name = TextDatumGetCString(texts[i]);
 		const char *value = TextDatumGetCString(texts[i + 1]);
 
 		if (strcmp(name, PGQ_COMMAND_TIME) == 0)
-			pgq_take_time(strtoll(value, NULL, 10));
+			pgq_ddl_use_origin_timestamp(strtoll(value, NULL, 10));
 		else if (GetConfigOption(name, true, false) != NULL &&
-				 !is_of_old_literals(name, value, command))
-			set(name, value);
+				 !can_ignore_nonstandard_strings(name, value, command))
+			set_setting_locally(name, value);
 	}
-	set("check_function_bodies", "off");
+	set_setting_locally("check_function_bodies", "off");
 }
 
 /*
@@ -254,7 +254,7 @@ take_settings(Datum settings, const char *command)
  * the command, and the rows behind it come all the same.
  */
 static void
-try(PlannedStmt *planned, const char *text)
+try_global_command(PlannedStmt *planned, const char *text)
 {
 	MemoryContext context = CurrentMemoryContext;
 	ResourceOwner owner = CurrentResourceOwner;
@@ -265,7 +265,7 @@ try(PlannedStmt *planned, const char *text)
 	{
 		ProcessUtility(planned, text, true, PROCESS_UTILITY_QUERY, NULL, NULL, None_Receiver, NULL);
 		if (IsA(planned->utilityStmt, RenameStmt))
-			pgq_note_role_name(((const RenameStmt *) planned->utilityStmt)->newname,
+			pgq_ddl_save_old_role_name(((const RenameStmt *) planned->utilityStmt)->newname,
 							   ((const RenameStmt *) planned->utilityStmt)->subname);
 		ReleaseCurrentSubTransaction();
 	}
@@ -286,7 +286,7 @@ try(PlannedStmt *planned, const char *text)
 }
 
 static RawStmt *
-only_command(const char *text)
+parse_single_statement(const char *text)
 {
 	List	   *parsed = pg_parse_query(text);
 
@@ -297,24 +297,24 @@ only_command(const char *text)
 
 /* Returns what it was. */
 static Node *
-run(const char *text)
+execute_utility_command(const char *text)
 {
 	PlannedStmt *planned = makeNode(PlannedStmt);
-	RawStmt    *raw = only_command(text);
+	RawStmt    *raw = parse_single_statement(text);
 	Query	   *query;
 
 	PushActiveSnapshot(GetTransactionSnapshot());
 	query = linitial_node(Query, pg_analyze_and_rewrite_fixedparams(raw, text, NULL, 0, NULL));
 	if (query->commandType != CMD_UTILITY)
 		elog(ERROR, "this command does not change the schema");
-	suit(query->utilityStmt);
+	adapt_statement_for_apply(query->utilityStmt);
 	planned->commandType = CMD_UTILITY;
 	planned->canSetTag = true;
 	planned->utilityStmt = query->utilityStmt;
 	planned->stmt_location = raw->stmt_location;
 	planned->stmt_len = raw->stmt_len;
-	if (pgq_is_of_cluster(query->utilityStmt))
-		try(planned, text);
+	if (pgq_ddl_is_replicated_global_command(query->utilityStmt))
+		try_global_command(planned, text);
 	else
 		ProcessUtility(planned, text, true, PROCESS_UTILITY_QUERY, NULL, NULL, None_Receiver, NULL);
 	PopActiveSnapshot();
@@ -327,7 +327,7 @@ run(const char *text)
  * again.  As for a new table, the constraint is valid all the same.
  */
 static void
-trust(Constraint *constraint)
+skip_constraint_validation(Constraint *constraint)
 {
 	if (constraint->contype == CONSTR_CHECK || constraint->contype == CONSTR_FOREIGN)
 		constraint->skip_validation = true;
@@ -335,7 +335,7 @@ trust(Constraint *constraint)
 
 /* The same for VALIDATE CONSTRAINT, where no other table has a part in it. */
 static void
-trust_noted(const RangeVar *table, const char *name)
+mark_constraint_validated(const RangeVar *table, const char *name)
 {
 	Oid			relation = RangeVarGetRelid(table, AccessExclusiveLock, true);
 	Oid			id = OidIsValid(relation) && get_rel_relkind(relation) == RELKIND_RELATION &&
@@ -364,7 +364,7 @@ trust_noted(const RangeVar *table, const char *name)
  * is to work on replicated rows has done so where they were written.
  */
 static void
-suit(Node *stmt)
+adapt_statement_for_apply(Node *stmt)
 {
 	ListCell   *cell;
 
@@ -390,9 +390,9 @@ suit(Node *stmt)
 			else if (command->subtype == AT_EnableReplicaTrig)
 				command->subtype = AT_DisableTrig;
 			else if (command->subtype == AT_AddConstraint)
-				trust((Constraint *) command->def);
+				skip_constraint_validation((Constraint *) command->def);
 			else if (command->subtype == AT_ValidateConstraint)
-				trust_noted(((AlterTableStmt *) stmt)->relation, command->name);
+				mark_constraint_validated(((AlterTableStmt *) stmt)->relation, command->name);
 		}
 	}
 }
@@ -400,24 +400,24 @@ suit(Node *stmt)
 /* ---- tables ----------------------------------------------------------------------------- */
 
 void
-pgq_command_made(Oid relation)
+pgq_ddl_on_relation_created(Oid relation)
 {
 	MemoryContext before;
 
-	if (!notes_made)
+	if (!tracking_created_relations)
 		return;
 	before = MemoryContextSwitchTo(TopTransactionContext);
-	made = lappend_oid(made, relation);
+	created_relations = lappend_oid(created_relations, relation);
 	MemoryContextSwitchTo(before);
 }
 
 /* Whatever was written to such a table since it was made comes through this subscription. */
 static void
-follow_made(void)
+subscribe_created_tables(void)
 {
 	ListCell   *cell;
 
-	foreach(cell, made)
+	foreach(cell, created_relations)
 	{
 		Oid			relation = lfirst_oid(cell);
 
@@ -430,13 +430,13 @@ follow_made(void)
 
 /* The table and its children, of which each row got a value of its own. */
 static void
-copy_again(const AlterTableStmt *stmt)
+unsubscribe_if_rows_may_differ(const AlterTableStmt *stmt)
 {
 	Oid			relation = stmt->objtype != OBJECT_TABLE ? InvalidOid :
 		RangeVarGetRelid(stmt->relation, NoLock, true);
 	ListCell   *cell;
 
-	if (!OidIsValid(relation) || !differs(stmt, relation))
+	if (!OidIsValid(relation) || !may_produce_different_rows(stmt, relation))
 		return;
 	foreach(cell, find_all_inheritors(relation, NoLock, NULL))
 	{
@@ -458,21 +458,21 @@ is_mutable_default(Oid relation, const char *name)
 	table = table_open(relation, NoLock);
 	value = build_column_default(table, number);
 	table_close(table, NoLock);
-	return pgq_varies(value, NULL);
+	return pgq_ddl_expr_is_nondeterministic(value, NULL);
 }
 
 static bool
-calls(Node *node, void *arg)
+contains_function_or_subquery(Node *node, void *arg)
 {
 	if (node == NULL)
 		return false;
 	return IsA(node, FuncCall) || IsA(node, SQLValueFunction) || IsA(node, SubLink) ||
-		raw_expression_tree_walker(node, calls, arg);
+		raw_expression_tree_walker(node, contains_function_or_subquery, arg);
 }
 
 /* Does the command write rows that need not be the same in both clusters? */
 static bool
-differs(const AlterTableStmt *stmt, Oid relation)
+may_produce_different_rows(const AlterTableStmt *stmt, Oid relation)
 {
 	bool		adds = false;
 	bool		changes_default = false;
@@ -484,7 +484,7 @@ differs(const AlterTableStmt *stmt, Oid relation)
 		const ColumnDef *column = (const ColumnDef *) command->def;
 
 		if (command->subtype == AT_SetLogged ||
-			(command->subtype == AT_AlterColumnType && calls(column->raw_default, NULL)) ||
+			(command->subtype == AT_AlterColumnType && contains_function_or_subquery(column->raw_default, NULL)) ||
 			(command->subtype == AT_AddColumn && is_mutable_default(relation, column->colname)))
 			return true;
 		adds |= command->subtype == AT_AddColumn;

@@ -41,54 +41,54 @@
 PG_FUNCTION_INFO_V1(pgq_note_command);
 
 /* The meaning of a command depends on them. */
-static const char *const settings[] = {
+static const char *const captured_settings[] = {
 	"search_path", "standard_conforming_strings", "DateStyle", "IntervalStyle", "TimeZone", "xmloption",
 	"array_nulls", "transform_null_equals", "default_tablespace", "default_table_access_method",
 	"default_toast_compression"
 };
 
-static PgqCommand *running = NULL;
+static PgqDdlCommand *current_command = NULL;
 
-static bool has_no_event(const Node *stmt);
+static bool bypasses_event_triggers(const Node *stmt);
 static bool concerns_event_trigger(const Node *stmt);
-static bool notes_commands(void);
-static bool finds(const char *question);
-static bool writes_rows(const Node *stmt);
-static bool concerns_one_cluster(const Node *stmt);
-static bool grants_on_temporary(const Node *stmt);
-static void forget_names(const Node *stmt);
-static void note(const PgqCommand *command);
-static Datum current_settings(void);
+static bool is_capture_enabled(void);
+static bool query_returns_rows(const char *sql);
+static bool populates_new_tables(const Node *stmt);
+static bool is_excluded_from_replication(const Node *stmt);
+static bool is_grant_on_temp_relation(const Node *stmt);
+static void invalidate_relcache_on_schema_rename(const Node *stmt);
+static void insert_command_row(const PgqDdlCommand *command);
+static Datum build_settings_array(void);
 
 /* ---- what runs -------------------------------------------------------------------------- */
 
 /* Event triggers fire for a whole command, and not for what it consists of. */
 void
-pgq_command_begin(PgqCommand *command, const PlannedStmt *stmt, const char *text,
+pgq_ddl_before_utility(PgqDdlCommand *command, const PlannedStmt *stmt, const char *text,
 				  ProcessUtilityContext context)
 {
-	command->outer = running;
+	command->outer = current_command;
 	command->stmt = stmt;
-	command->text = text;
-	command->drops = false;
-	command->then = NULL;
-	if (unlikely(has_no_event(stmt->utilityStmt)) && notes_commands())
+	command->query_string = text;
+	command->drops_permanent = false;
+	command->followup_sql = NULL;
+	if (unlikely(bypasses_event_triggers(stmt->utilityStmt)) && is_capture_enabled())
 	{
-		const CreateTableAsStmt *table = pgq_explained_table(stmt->utilityStmt);
+		const CreateTableAsStmt *table = pgq_ddl_get_explain_analyze_ctas(stmt->utilityStmt);
 
-		note(command);
+		insert_command_row(command);
 		if (table != NULL)
-			command->then = pgq_behind_explained(table);
+			command->followup_sql = pgq_ddl_explain_ctas_followup_sql(table);
 	}
 	if (context != PROCESS_UTILITY_SUBCOMMAND)
-		running = command;
+		current_command = command;
 }
 
 static bool
-has_no_event(const Node *stmt)
+bypasses_event_triggers(const Node *stmt)
 {
-	return IsA(stmt, ReassignOwnedStmt) || pgq_is_of_cluster(stmt) ||
-		concerns_event_trigger(stmt) || pgq_explained_table(stmt) != NULL;
+	return IsA(stmt, ReassignOwnedStmt) || pgq_ddl_is_replicated_global_command(stmt) ||
+		concerns_event_trigger(stmt) || pgq_ddl_get_explain_analyze_ctas(stmt) != NULL;
 }
 
 static bool
@@ -113,9 +113,9 @@ concerns_event_trigger(const Node *stmt)
 }
 
 void
-pgq_command_end(const PgqCommand *command)
+pgq_ddl_after_utility(const PgqDdlCommand *command)
 {
-	running = command->outer;
+	current_command = command->outer;
 }
 
 /*
@@ -123,7 +123,7 @@ pgq_command_end(const PgqCommand *command)
  * these.
  */
 static bool
-notes_commands(void)
+is_capture_enabled(void)
 {
 	return !XactReadOnly && !creating_extension &&
 		SessionReplicationRole != SESSION_REPLICATION_ROLE_REPLICA &&
@@ -149,23 +149,23 @@ pgq_note_command(PG_FUNCTION_ARGS)
 		ereport(ERROR,
 				(errcode(ERRCODE_E_R_I_E_EVENT_TRIGGER_PROTOCOL_VIOLATED),
 				 errmsg("this function works in an event trigger only")));
-	if (running == NULL || creating_extension || pgq_standby_cluster_may_write() ||
-		concerns_one_cluster(data->parsetree))
+	if (current_command == NULL || creating_extension || pgq_standby_cluster_may_write() ||
+		is_excluded_from_replication(data->parsetree))
 		PG_RETURN_NULL();
 	if (strcmp(data->event, "sql_drop") == 0)
-		running->drops |= finds(dropped);
-	else if (writes_rows(data->parsetree))
+		current_command->drops_permanent |= query_returns_rows(dropped);
+	else if (populates_new_tables(data->parsetree))
 	{
 		if (strcmp(data->event, "ddl_command_start") == 0)
-			note(running);
+			insert_command_row(current_command);
 	}
 	else if (strcmp(data->event, "ddl_command_end") == 0 &&
 			 /* DROP OWNED may take rights away and nothing else */
-			 (running->drops || IsA(data->parsetree, DropOwnedStmt) ||
-			  (!grants_on_temporary(data->parsetree) && finds(changed))))
+			 (current_command->drops_permanent || IsA(data->parsetree, DropOwnedStmt) ||
+			  (!is_grant_on_temp_relation(data->parsetree) && query_returns_rows(changed))))
 	{
-		note(running);
-		forget_names(data->parsetree);
+		insert_command_row(current_command);
+		invalidate_relcache_on_schema_rename(data->parsetree);
 	}
 	PG_RETURN_NULL();
 }
@@ -175,19 +175,19 @@ pgq_note_command(PG_FUNCTION_ARGS)
  * renamed (pgoutput.c before 18).  The rows would go into a table that has the old name by then.
  */
 static void
-forget_names(const Node *stmt)
+invalidate_relcache_on_schema_rename(const Node *stmt)
 {
 	if (IsA(stmt, RenameStmt) && ((const RenameStmt *) stmt)->renameType == OBJECT_SCHEMA)
 		CacheInvalidateRelcacheAll();
 }
 
 static bool
-finds(const char *question)
+query_returns_rows(const char *sql)
 {
 	bool		found;
 
 	SPI_connect();
-	if (SPI_execute(question, true, 1) != SPI_OK_SELECT)
+	if (SPI_execute(sql, true, 1) != SPI_OK_SELECT)
 		elog(ERROR, "could not see what a command has changed");
 	found = SPI_processed > 0;
 	SPI_finish();
@@ -195,7 +195,7 @@ finds(const char *question)
 }
 
 bool
-pgq_is_temporary(const RangeVar *relation)
+pgq_ddl_is_temp_relation(const RangeVar *relation)
 {
 	return relation->relpersistence == RELPERSISTENCE_TEMP ||
 		(relation->schemaname != NULL && strcmp(relation->schemaname, "pg_temp") == 0);
@@ -203,7 +203,7 @@ pgq_is_temporary(const RangeVar *relation)
 
 /* Before it has ended: CREATE TABLE AS, SELECT INTO, and the script of an extension. */
 static bool
-writes_rows(const Node *stmt)
+populates_new_tables(const Node *stmt)
 {
 	return IsA(stmt, CreateExtensionStmt) ||
 		(IsA(stmt, CreateTableAsStmt) &&
@@ -211,7 +211,7 @@ writes_rows(const Node *stmt)
 }
 
 static bool
-concerns_one_cluster(const Node *stmt)
+is_excluded_from_replication(const Node *stmt)
 {
 	switch (nodeTag(stmt))
 	{
@@ -222,7 +222,7 @@ concerns_one_cluster(const Node *stmt)
 		case T_ReindexStmt:
 			return true;
 		case T_CreateTableAsStmt:
-			return pgq_is_temporary(((const CreateTableAsStmt *) stmt)->into->rel);
+			return pgq_ddl_is_temp_relation(((const CreateTableAsStmt *) stmt)->into->rel);
 			/* The other one has no large object yet that was made meanwhile. */
 		case T_GrantStmt:
 			return ((const GrantStmt *) stmt)->objtype == OBJECT_LARGEOBJECT;
@@ -239,7 +239,7 @@ concerns_one_cluster(const Node *stmt)
 
 /* PostgreSQL does not say on what a right was given. */
 static bool
-grants_on_temporary(const Node *stmt)
+is_grant_on_temp_relation(const Node *stmt)
 {
 	const GrantStmt *grant = (const GrantStmt *) stmt;
 	ListCell   *cell;
@@ -261,10 +261,10 @@ grants_on_temporary(const Node *stmt)
 
 /* Blanks take the place of a password: up to the next option, or the end. */
 static void
-blank_password(text *given, int begin, List *options)
+blank_password(text *sql, int begin, List *options)
 {
 	int			password = -1;
-	int			end = begin + VARSIZE_ANY_EXHDR(given);
+	int			end = begin + VARSIZE_ANY_EXHDR(sql);
 	ListCell   *cell;
 
 	foreach(cell, options)
@@ -280,34 +280,34 @@ blank_password(text *given, int begin, List *options)
 		}
 	}
 	if (password >= 0)
-		memset(VARDATA_ANY(given) + password - begin, ' ', end - password);
+		memset(VARDATA_ANY(sql) + password - begin, ' ', end - password);
 }
 
 /* As it was given, but for a password, and for what only its session knows. */
 static text *
-words(const PgqCommand *command)
+command_text_for_replication(const PgqDdlCommand *command)
 {
 	int			begin = Max(command->stmt->stmt_location, 0);
 	int			length = command->stmt->stmt_len > 0 ? command->stmt->stmt_len :
-		(int) strlen(command->text + begin);
+		(int) strlen(command->query_string + begin);
 	Node	   *stmt = command->stmt->utilityStmt;
-	const CreateTableAsStmt *explained = pgq_explained_table(stmt);
-	text	   *given = cstring_to_text_with_len(command->text + begin, length);
+	const CreateTableAsStmt *explained = pgq_ddl_get_explain_analyze_ctas(stmt);
+	text	   *sql = cstring_to_text_with_len(command->query_string + begin, length);
 
-	if (IsA(stmt, CreateTableAsStmt) && writes_rows(stmt))
-		return cstring_to_text(pgq_table_of_query((CreateTableAsStmt *) stmt));
+	if (IsA(stmt, CreateTableAsStmt) && populates_new_tables(stmt))
+		return cstring_to_text(pgq_ddl_ctas_to_create_table((CreateTableAsStmt *) stmt));
 	if (explained != NULL && explained->objtype == OBJECT_TABLE)
-		return cstring_to_text(pgq_table_of_query(explained));
+		return cstring_to_text(pgq_ddl_ctas_to_create_table(explained));
 	if (IsA(stmt, CreateRoleStmt))
-		blank_password(given, begin, ((CreateRoleStmt *) stmt)->options);
+		blank_password(sql, begin, ((CreateRoleStmt *) stmt)->options);
 	else if (IsA(stmt, AlterRoleStmt))
-		blank_password(given, begin, ((AlterRoleStmt *) stmt)->options);
-	return given;
+		blank_password(sql, begin, ((AlterRoleStmt *) stmt)->options);
+	return sql;
 }
 
 /* Whoever runs the command needs no right on this table, so it is written directly. */
 static void
-note(const PgqCommand *command)
+insert_command_row(const PgqDdlCommand *command)
 {
 	Oid			schema = get_namespace_oid(PGQ_COMMANDS_SCHEMA, false);
 	Relation	table = table_open(get_relname_relid(PGQ_COMMANDS_TABLE, schema), RowExclusiveLock);
@@ -319,28 +319,28 @@ note(const PgqCommand *command)
 			 PGQ_COMMANDS_TABLE);
 	values[PGQ_COMMAND_ID - 1] = Int64GetDatum(GetCurrentTimestamp());
 	values[PGQ_COMMAND_ROLE - 1] = CStringGetTextDatum(GetUserNameFromId(GetUserId(), false));
-	values[PGQ_COMMAND_SETTINGS - 1] = current_settings();
-	values[PGQ_COMMAND_TEXT - 1] = PointerGetDatum(words(command));
+	values[PGQ_COMMAND_SETTINGS - 1] = build_settings_array();
+	values[PGQ_COMMAND_TEXT - 1] = PointerGetDatum(command_text_for_replication(command));
 	simple_heap_insert(table, heap_form_tuple(RelationGetDescr(table), values, nulls));
 	table_close(table, NoLock);
 }
 
 static Datum
-current_settings(void)
+build_settings_array(void)
 {
-	Datum		texts[(lengthof(settings) + 1) * 2];
+	Datum		texts[(lengthof(captured_settings) + 1) * 2];
 	int			count = 0;
 
 	texts[count++] = CStringGetTextDatum(PGQ_COMMAND_TIME);
 	texts[count++] = CStringGetTextDatum(psprintf(INT64_FORMAT,
 												  GetCurrentTransactionStartTimestamp()));
-	for (size_t i = 0; i < lengthof(settings); i++)
+	for (size_t i = 0; i < lengthof(captured_settings); i++)
 	{
-		const char *value = GetConfigOption(settings[i], true, false);
+		const char *value = GetConfigOption(captured_settings[i], true, false);
 
 		if (value == NULL)
 			continue;
-		texts[count++] = CStringGetTextDatum(settings[i]);
+		texts[count++] = CStringGetTextDatum(captured_settings[i]);
 		texts[count++] = CStringGetTextDatum(value);
 	}
 	return PointerGetDatum(construct_array(texts, count, TEXTOID, -1, false, TYPALIGN_INT));

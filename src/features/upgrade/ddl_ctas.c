@@ -21,7 +21,7 @@
 
 /* EXECUTE has them where the statement was prepared. */
 static List *
-columns(const Query *query)
+get_query_target_list(const Query *query)
 {
 	const char *name;
 
@@ -32,7 +32,7 @@ columns(const Query *query)
 }
 
 static void
-add_column(StringInfo text, const char *name, const Node *value)
+append_column_definition(StringInfo text, const char *name, const Node *value)
 {
 	Oid			type = exprType(value);
 	Oid			collation = exprCollation(value);
@@ -44,7 +44,7 @@ add_column(StringInfo text, const char *name, const Node *value)
 }
 
 static void
-add_options(StringInfo text, List *options)
+append_storage_options(StringInfo text, List *options)
 {
 	const char *before = " WITH (";
 	ListCell   *cell;
@@ -63,7 +63,7 @@ add_options(StringInfo text, List *options)
 }
 
 char *
-pgq_table_of_query(const CreateTableAsStmt *stmt)
+pgq_ddl_ctas_to_create_table(const CreateTableAsStmt *stmt)
 {
 	const IntoClause *into = stmt->into;
 	ListCell   *name = list_head(into->colNames);
@@ -75,20 +75,20 @@ pgq_table_of_query(const CreateTableAsStmt *stmt)
 					 into->rel->relpersistence == RELPERSISTENCE_UNLOGGED ? "UNLOGGED " : "",
 					 stmt->if_not_exists ? "IF NOT EXISTS " : "",
 					 quote_qualified_identifier(into->rel->schemaname, into->rel->relname));
-	foreach(cell, columns(castNode(Query, stmt->query)))
+	foreach(cell, get_query_target_list(castNode(Query, stmt->query)))
 	{
 		TargetEntry *entry = lfirst_node(TargetEntry, cell);
 
 		if (entry->resjunk)
 			continue;
-		add_column(&text, name != NULL ? strVal(lfirst(name)) : entry->resname,
+		append_column_definition(&text, name != NULL ? strVal(lfirst(name)) : entry->resname,
 				   (Node *) entry->expr);
 		name = name != NULL ? lnext(into->colNames, name) : NULL;
 	}
 	appendStringInfoChar(&text, ')');
 	if (into->accessMethod != NULL)
 		appendStringInfo(&text, " USING %s", quote_identifier(into->accessMethod));
-	add_options(&text, into->options);
+	append_storage_options(&text, into->options);
 	if (into->tableSpaceName != NULL)
 		appendStringInfo(&text, " TABLESPACE %s", quote_identifier(into->tableSpaceName));
 	return text.data;
@@ -97,7 +97,7 @@ pgq_table_of_query(const CreateTableAsStmt *stmt)
 /* ---- EXPLAIN ANALYZE -------------------------------------------------------------------- */
 
 static bool
-runs(const ExplainStmt *stmt)
+has_analyze_option(const ExplainStmt *stmt)
 {
 	bool		analyze = false;
 	ListCell   *cell;
@@ -114,7 +114,7 @@ runs(const ExplainStmt *stmt)
 
 /* A new one that is not temporary; or NULL. */
 const CreateTableAsStmt *
-pgq_explained_table(const Node *stmt)
+pgq_ddl_get_explain_analyze_ctas(const Node *stmt)
 {
 	const ExplainStmt *explain = (const ExplainStmt *) stmt;
 	const Query *query;
@@ -123,16 +123,16 @@ pgq_explained_table(const Node *stmt)
 	if (likely(!IsA(stmt, ExplainStmt)))
 		return NULL;
 	query = castNode(Query, explain->query);
-	if (query->utilityStmt == NULL || !IsA(query->utilityStmt, CreateTableAsStmt) || !runs(explain))
+	if (query->utilityStmt == NULL || !IsA(query->utilityStmt, CreateTableAsStmt) || !has_analyze_option(explain))
 		return NULL;
 	table = (const CreateTableAsStmt *) query->utilityStmt;
-	return pgq_is_temporary(table->into->rel) ||
+	return pgq_ddl_is_temp_relation(table->into->rel) ||
 		OidIsValid(RangeVarGetRelid(table->into->rel, NoLock, true)) ? NULL : table;
 }
 
 /* It changes nothing, but for what the event trigger of replica_identity.c sees to for such a table. */
 char *
-pgq_behind_explained(const CreateTableAsStmt *stmt)
+pgq_ddl_explain_ctas_followup_sql(const CreateTableAsStmt *stmt)
 {
 	const RangeVar *name = stmt->into->rel;
 

@@ -20,7 +20,7 @@
 
 /* FINALIZE ends what was interrupted. */
 static bool
-is_concurrent(const AlterTableCmd *command)
+is_concurrent_detach(const AlterTableCmd *command)
 {
 	return command->subtype == AT_DetachPartitionFinalize ||
 		(command->subtype == AT_DetachPartition &&
@@ -29,7 +29,7 @@ is_concurrent(const AlterTableCmd *command)
 
 /* As DetachAddConstraintIfNeeded() has it. */
 static bool
-needs_constraint(Relation parent, Relation partition)
+needs_partition_constraint(Relation parent, Relation partition)
 {
 	PartitionKey key = RelationGetPartitionKey(parent);
 	Node	   *bounds = eval_const_expressions(NULL, (Node *) RelationGetPartitionQual(partition));
@@ -43,34 +43,34 @@ needs_constraint(Relation parent, Relation partition)
  * asks for the owner of the table only, who need not own the partition.
  */
 char *
-pgq_constraint_of_partition(const Node *stmt, Oid *owner)
+pgq_ddl_detach_constraint_sql(const Node *stmt, Oid *owner)
 {
 	const AlterTableStmt *alter = (const AlterTableStmt *) stmt;
 	const AlterTableCmd *command;
 	Relation	parent;
 	Relation	partition;
-	char	   *made = NULL;
+	char	   *sql = NULL;
 
 	if (!IsA(stmt, AlterTableStmt))
 		return NULL;
 	/* PostgreSQL takes no other one beside it. */
 	command = linitial_node(AlterTableCmd, alter->cmds);
-	if (!is_concurrent(command))
+	if (!is_concurrent_detach(command))
 		return NULL;
 	parent = table_openrv(alter->relation, AccessExclusiveLock);
 	partition = table_openrv(((const PartitionCmd *) command->def)->name, AccessExclusiveLock);
-	if (needs_constraint(parent, partition))
+	if (needs_partition_constraint(parent, partition))
 	{
 		char	   *schema = get_namespace_name(RelationGetNamespace(partition));
 		Datum		bounds = OidFunctionCall1(F_PG_GET_PARTITION_CONSTRAINTDEF,
 											  ObjectIdGetDatum(RelationGetRelid(partition)));
 
 		*owner = partition->rd_rel->relowner;
-		made = psprintf("ALTER TABLE %s ADD CHECK (%s)",
+		sql = psprintf("ALTER TABLE %s ADD CHECK (%s)",
 						quote_qualified_identifier(schema, RelationGetRelationName(partition)),
 						TextDatumGetCString(bounds));
 	}
 	table_close(partition, NoLock);
 	table_close(parent, NoLock);
-	return made;
+	return sql;
 }

@@ -26,7 +26,7 @@
  * dropped, may have commands on their way from other databases: pg_quorum upgrade does that later.
  */
 bool
-pgq_is_of_cluster(const Node *stmt)
+pgq_ddl_is_replicated_global_command(const Node *stmt)
 {
 	const GrantStmt *grant = (const GrantStmt *) stmt;
 
@@ -50,18 +50,18 @@ pgq_is_of_cluster(const Node *stmt)
 }
 
 /* A role, and the name that it had. */
-typedef struct Borrowed
+typedef struct RenamedRole
 {
-	char	   *role;
-	char	   *name;
-} Borrowed;
+	char	   *current_name;
+	char	   *old_name;
+} RenamedRole;
 
 /*
  * Until AtEOXact_GUC(): nothing that a role has made is found by its name alone, and no event
  * trigger of users gets these rights.
  */
 static int
-find_only_catalogs(void)
+push_secure_settings(void)
 {
 	int			level = NewGUCNestLevel();
 
@@ -73,9 +73,9 @@ find_only_catalogs(void)
 }
 
 void
-pgq_run_as_superuser(const char *sql)
+pgq_ddl_run_as_superuser(const char *sql)
 {
-	int			level = find_only_catalogs();
+	int			level = push_secure_settings();
 	Oid			user;
 	int			context;
 
@@ -93,31 +93,31 @@ pgq_run_as_superuser(const char *sql)
 static void
 rename_role(const char *from, const char *to)
 {
-	pgq_run_as_superuser(psprintf("ALTER ROLE %s RENAME TO %s", quote_identifier(from),
+	pgq_ddl_run_as_superuser(psprintf("ALTER ROLE %s RENAME TO %s", quote_identifier(from),
 								  quote_identifier(to)));
 }
 
 void
-pgq_note_role_name(const char *role, const char *name)
+pgq_ddl_save_old_role_name(const char *role, const char *old_name)
 {
-	pgq_run_as_superuser(psprintf("ALTER ROLE %s SET " PGQ_ROLE_NAME " = %s", quote_identifier(role),
-								  quote_literal_cstr(name)));
+	pgq_ddl_run_as_superuser(psprintf("ALTER ROLE %s SET " PGQ_OLD_ROLE_NAME_SETTING " = %s", quote_identifier(role),
+								  quote_literal_cstr(old_name)));
 }
 
 static bool
-is_in_word(char letter)
+is_identifier_char(char letter)
 {
 	return isalnum((unsigned char) letter) || letter == '_' || (letter & 0x80) != 0;
 }
 
 static bool
-uses(const char *giver, const char *command, const char *name)
+command_mentions_role(const char *issuer, const char *command, const char *name)
 {
-	if (strcmp(giver, name) == 0)
+	if (strcmp(issuer, name) == 0)
 		return true;
-	for (const char *place = command; (place = strstr(place, name)) != NULL; place++)
+	for (const char *match = command; (match = strstr(match, name)) != NULL; match++)
 	{
-		if ((place == command || !is_in_word(place[-1])) && !is_in_word(place[strlen(name)]))
+		if ((match == command || !is_identifier_char(match[-1])) && !is_identifier_char(match[strlen(name)]))
 			return true;
 	}
 	return false;
@@ -125,20 +125,20 @@ uses(const char *giver, const char *command, const char *name)
 
 /* Those that nobody has now, as far as the command uses them and not the new ones. */
 List *
-pgq_borrow_role_names(const char *giver, const char *command)
+pgq_ddl_rename_roles_to_old_names(const char *issuer, const char *command)
 {
-	static const char question[] =
+	static const char sql[] =
 		"SELECT r.rolname, n.name FROM pg_catalog.pg_db_role_setting s JOIN pg_catalog.pg_roles r ON r.oid = s.setrole,"
-		" pg_catalog.unnest(s.setconfig) AS one, pg_catalog.substr(one, pg_catalog.length('" PGQ_ROLE_NAME "=') + 1)"
-		" AS n (name) WHERE s.setdatabase = 0 AND pg_catalog.starts_with(one, '" PGQ_ROLE_NAME "=')"
+		" pg_catalog.unnest(s.setconfig) AS one, pg_catalog.substr(one, pg_catalog.length('" PGQ_OLD_ROLE_NAME_SETTING "=') + 1)"
+		" AS n (name) WHERE s.setdatabase = 0 AND pg_catalog.starts_with(one, '" PGQ_OLD_ROLE_NAME_SETTING "=')"
 		" AND NOT EXISTS (SELECT FROM pg_catalog.pg_roles o WHERE o.rolname = n.name)";
 	MemoryContext context = CurrentMemoryContext;
-	int			level = find_only_catalogs();
-	List	   *borrowed = NIL;
+	int			level = push_secure_settings();
+	List	   *renamed = NIL;
 	ListCell   *cell;
 
 	SPI_connect();
-	if (SPI_execute(question, true, 0) != SPI_OK_SELECT)
+	if (SPI_execute(sql, true, 0) != SPI_OK_SELECT)
 		elog(ERROR, "could not read which names roles had");
 	for (uint64 i = 0; i < SPI_processed; i++)
 	{
@@ -146,35 +146,35 @@ pgq_borrow_role_names(const char *giver, const char *command)
 		const char *role = SPI_getvalue(row, SPI_tuptable->tupdesc, 1);
 		const char *name = SPI_getvalue(row, SPI_tuptable->tupdesc, 2);
 
-		if (uses(giver, command, name) && !uses(giver, command, role))
+		if (command_mentions_role(issuer, command, name) && !command_mentions_role(issuer, command, role))
 		{
 			MemoryContext before = MemoryContextSwitchTo(context);
-			Borrowed   *one = palloc(sizeof(Borrowed));
+			RenamedRole   *one = palloc(sizeof(RenamedRole));
 
-			one->role = pstrdup(role);
-			one->name = pstrdup(name);
-			borrowed = lappend(borrowed, one);
+			one->current_name = pstrdup(role);
+			one->old_name = pstrdup(name);
+			renamed = lappend(renamed, one);
 			MemoryContextSwitchTo(before);
 		}
 	}
 	SPI_finish();
 	AtEOXact_GUC(true, level);
-	foreach(cell, borrowed)
-		rename_role(((Borrowed *) lfirst(cell))->role, ((Borrowed *) lfirst(cell))->name);
-	return borrowed;
+	foreach(cell, renamed)
+		rename_role(((RenamedRole *) lfirst(cell))->current_name, ((RenamedRole *) lfirst(cell))->old_name);
+	return renamed;
 }
 
 void
-pgq_return_role_names(const List *borrowed)
+pgq_ddl_restore_current_role_names(const List *renamed)
 {
 	ListCell   *cell;
 
-	foreach(cell, borrowed)
+	foreach(cell, renamed)
 	{
-		const Borrowed *one = lfirst(cell);
+		const RenamedRole *one = lfirst(cell);
 
 		/* unless the command has dropped or renamed it */
-		if (OidIsValid(get_role_oid(one->name, true)))
-			rename_role(one->name, one->role);
+		if (OidIsValid(get_role_oid(one->old_name, true)))
+			rename_role(one->old_name, one->current_name);
 	}
 }

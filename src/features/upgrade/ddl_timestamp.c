@@ -21,7 +21,7 @@
  * asserts that this is one of them.
  */
 void
-pgq_set_time(TimestampTz transaction, TimestampTz statement)
+pgq_ddl_set_start_timestamps(TimestampTz transaction, TimestampTz statement)
 {
 	int			number = ParallelWorkerNumber;
 
@@ -31,24 +31,24 @@ pgq_set_time(TimestampTz transaction, TimestampTz statement)
 }
 
 /* Commands that release 1.2 has noted come without their time. */
-static bool time_came = false;
+static bool have_origin_timestamp = false;
 
 void
-pgq_expect_time(void)
+pgq_ddl_forget_origin_timestamp(void)
 {
-	time_came = false;
+	have_origin_timestamp = false;
 }
 
 void
-pgq_take_time(TimestampTz at)
+pgq_ddl_use_origin_timestamp(TimestampTz at)
 {
-	pgq_set_time(at, at);
-	time_came = true;
+	pgq_ddl_set_start_timestamps(at, at);
+	have_origin_timestamp = true;
 }
 
 /* The casts depend on the time zone, which comes with a command as well. */
 static bool
-is_variable(Oid function, void *context)
+is_nondeterministic_function(Oid function, void *context)
 {
 	(void) context;
 	switch (function)
@@ -57,19 +57,19 @@ is_variable(Oid function, void *context)
 		case F_TRANSACTION_TIMESTAMP:
 		case F_TIMESTAMP_TIMESTAMPTZ:
 		case F_DATE_TIMESTAMPTZ:
-			return !time_came;
+			return !have_origin_timestamp;
 		default:
 			return func_volatile(function) != PROVOLATILE_IMMUTABLE;
 	}
 }
 
 bool
-pgq_varies(Node *value, void *context)
+pgq_ddl_expr_is_nondeterministic(Node *value, void *context)
 {
 	if (value == NULL)
 		return false;
 	if (IsA(value, SQLValueFunction))
-		return !time_came || ((SQLValueFunction *) value)->op > SVFOP_LOCALTIMESTAMP_N;
-	return IsA(value, NextValueExpr) || check_functions_in_node(value, is_variable, context) ||
-		expression_tree_walker(value, pgq_varies, context);
+		return !have_origin_timestamp || ((SQLValueFunction *) value)->op > SVFOP_LOCALTIMESTAMP_N;
+	return IsA(value, NextValueExpr) || check_functions_in_node(value, is_nondeterministic_function, context) ||
+		expression_tree_walker(value, pgq_ddl_expr_is_nondeterministic, context);
 }

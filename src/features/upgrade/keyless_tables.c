@@ -37,12 +37,12 @@
 #include "ddl.h"
 
 /* src/bin/upgrade/database_check.c has them as well. */
-static const Oid types[] = {
+static const Oid types_without_equality[] = {
 	JSONOID, POINTOID, LSEGOID, PATHOID, BOXOID, POLYGONOID, LINEOID, CIRCLEOID
 };
 
 static Datum
-have_same_bytes(PG_FUNCTION_ARGS)
+binary_equal(PG_FUNCTION_ARGS)
 {
 	const TypeCacheEntry *type = fcinfo->flinfo->fn_extra;
 
@@ -52,7 +52,7 @@ have_same_bytes(PG_FUNCTION_ARGS)
 
 /* Before its first row a worker has read its subscription, in a transaction of its own. */
 void
-pgq_comparable_on_xact(XactEvent event)
+pgq_keyless_install_binary_equality(XactEvent event)
 {
 	static bool done = false;
 
@@ -61,14 +61,14 @@ pgq_comparable_on_xact(XactEvent event)
 		strcmp(MySubscription->name, PGQ_COMMANDS_SCHEMA) != 0)
 		return;
 	done = true;
-	for (size_t i = 0; i < lengthof(types); i++)
+	for (size_t i = 0; i < lengthof(types_without_equality); i++)
 	{
-		TypeCacheEntry *type = lookup_type_cache(types[i], TYPECACHE_EQ_OPR_FINFO);
+		TypeCacheEntry *type = lookup_type_cache(types_without_equality[i], TYPECACHE_EQ_OPR_FINFO);
 
 		if (!OidIsValid(type->eq_opr_finfo.fn_oid))
 			type->eq_opr_finfo = (FmgrInfo)
 		{
-			.fn_addr = have_same_bytes,.fn_oid = types[i],.fn_nargs = 2,.fn_strict = true,
+			.fn_addr = binary_equal,.fn_oid = types_without_equality[i],.fn_nargs = 2,.fn_strict = true,
 				.fn_extra = type,.fn_mcxt = CacheMemoryContext
 		};
 	}
@@ -78,13 +78,13 @@ static const struct
 {
 	const char *publication;
 	const char *identity;
-}			notes[] = {
+}			identity_publications[] = {
 	{PGQ_COMMANDS_SCHEMA "_was_default", "DEFAULT"},
 	{PGQ_COMMANDS_SCHEMA "_was_nothing", "NOTHING"},
 };
 
 static bool
-makes_unlogged(const Node *stmt)
+is_set_unlogged_command(const Node *stmt)
 {
 	ListCell   *cell;
 
@@ -99,7 +99,7 @@ makes_unlogged(const Node *stmt)
 }
 
 static bool
-may_change(Oid relation)
+user_owns_relation(Oid relation)
 {
 	HeapTuple	row = SearchSysCache1(RELOID, ObjectIdGetDatum(relation));
 	bool		may = HeapTupleIsValid(row) &&
@@ -111,37 +111,37 @@ may_change(Oid relation)
 }
 
 void
-pgq_unlogged_begin(PgqCommand *command)
+pgq_keyless_before_set_unlogged(PgqDdlCommand *command)
 {
 	const Node *stmt = command->stmt->utilityStmt;
 	Oid			relation;
 	char	   *name;
 
-	if (likely(!makes_unlogged(stmt)) || XactReadOnly)
+	if (likely(!is_set_unlogged_command(stmt)) || XactReadOnly)
 		return;
 	relation = RangeVarGetRelid(((const AlterTableStmt *) stmt)->relation, NoLock, true);
-	if (!OidIsValid(relation) || !may_change(relation))
+	if (!OidIsValid(relation) || !user_owns_relation(relation))
 		return;
 	name = quote_qualified_identifier(get_namespace_name(get_rel_namespace(relation)),
 									  get_rel_name(relation));
-	for (size_t i = 0; i < lengthof(notes); i++)
+	for (size_t i = 0; i < lengthof(identity_publications); i++)
 	{
 		Oid			publication = GetSysCacheOid1(PUBLICATIONNAME, Anum_pg_publication_oid,
-												  CStringGetDatum(notes[i].publication));
+												  CStringGetDatum(identity_publications[i].publication));
 
 		if (!SearchSysCacheExists2(PUBLICATIONRELMAP, ObjectIdGetDatum(relation),
 								   ObjectIdGetDatum(publication)))
 			continue;
 		/* its owner has no right on them */
-		pgq_run_as_superuser(psprintf("ALTER PUBLICATION %s DROP TABLE ONLY %s", notes[i].publication, name));
-		command->then = psprintf("ALTER TABLE ONLY %s REPLICA IDENTITY %s", name, notes[i].identity);
+		pgq_ddl_run_as_superuser(psprintf("ALTER PUBLICATION %s DROP TABLE ONLY %s", identity_publications[i].publication, name));
+		command->followup_sql = psprintf("ALTER TABLE ONLY %s REPLICA IDENTITY %s", name, identity_publications[i].identity);
 	}
 }
 
 /* It is done.  Before that, the event trigger for new tables would take the identity away again. */
 void
-pgq_unlogged_end(const PgqCommand *command)
+pgq_ddl_run_followup_sql(const PgqDdlCommand *command)
 {
-	if (unlikely(command->then != NULL))
-		pgq_run_as_superuser(command->then);
+	if (unlikely(command->followup_sql != NULL))
+		pgq_ddl_run_as_superuser(command->followup_sql);
 }

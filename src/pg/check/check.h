@@ -12,38 +12,38 @@
 /* ---- check_archive.c --------------------------------------------------- */
 
 /* Tells one finding; detail and hint may be NULL. */
-typedef void (*PgqFound) (const char *severity, const char *detail, const char *hint,
+typedef void (*PgqReportFinding) (const char *severity, const char *detail, const char *hint,
 						  const char *format,...) pg_attribute_printf(4, 5);
 
 /* Topic archive. */
-extern void pgq_check_archive(PgqFound found);
+extern void pgq_check_archive(PgqReportFinding report);
 
 /* Topic slots: those that are not the cluster's. */
-extern void pgq_check_idle_slots(PgqFound found);
-extern void pgq_check_logical_slots(PgqFound found, const QuorumView *view);
+extern void pgq_check_idle_slots(PgqReportFinding report);
+extern void pgq_check_logical_slots(PgqReportFinding report, const QuorumView *view);
 
 /* ---- check_certificates.c ---------------------------------------------- */
 
 /* Topic certificates. */
-extern void pgq_check_certificates(PgqFound found);
+extern void pgq_check_certificates(PgqReportFinding report);
 
 /* ---- check_members.c --------------------------------------------------- */
 
 /* Topic clients. */
-extern void pgq_check_clients(PgqFound found, const QuorumView *view);
+extern void pgq_check_degraded_members(PgqReportFinding report, const QuorumView *view);
 
 /* ---- check_members.c ------------------------------------------------ */
 
 /* Topic members. */
-extern void pgq_check_identities(PgqFound found, const QuorumView *view);
+extern void pgq_check_member_identities(PgqReportFinding report, const QuorumView *view);
 
 /* ---- check_logical.c --------------------------------------------- */
 
 /* Of a leader. */
-extern void pgq_check_subscriptions(PgqFound found);
+extern void pgq_check_subscriptions(PgqReportFinding report);
 
 /* ---- check_histories.c ------------------------------------------------- */
 
-extern void pgq_check_histories(PgqFound found);
+extern void pgq_check_history_file_size(PgqReportFinding report);
 
 #endif							/* PGQ_CHECK_H */

@@ -27,17 +27,17 @@
 #include "walarchive/walarchive.h"
 #include "worker/worker.h"
 
-#define SEGMENT_OPEN_S	3600
+#define MAX_UNARCHIVED_AGE_S	3600
 
-static const char *until_full(bool fails);
-static const char *make_backup(const char *hint);
-static bool archiver_fails(PgqFound found);
-static void check_hole(PgqFound found, const PgqArchiveProgress *archived);
-static void check_backup(PgqFound found, const PgqArchiveProgress *archived);
-static bool waits_for_full_segment(PgqFound found);
+static const char *disk_full_forecast_text(bool fails);
+static const char *add_standby_backup_hint(const char *hint);
+static bool check_archiver_failure(PgqReportFinding report);
+static void check_archive_gap(PgqReportFinding report, const PgqArchiveProgress *archived);
+static void check_backup_after_archive_change(PgqReportFinding report, const PgqArchiveProgress *archived);
+static bool check_stale_open_segment(PgqReportFinding report);
 
 void
-pgq_check_archive(PgqFound found)
+pgq_check_archive(PgqReportFinding report)
 {
 	PgqArchiveProgress archived;
 	char		detail[QUORUM_REASON_SIZE];
@@ -47,18 +47,18 @@ pgq_check_archive(PgqFound found)
 	if (!XLogArchivingActive())
 		return;
 	pgq_archive_get(&archived);
-	check_hole(found, &archived);
-	check_backup(found, &archived);
+	check_archive_gap(report, &archived);
+	check_backup_after_archive_change(report, &archived);
 	if (RecoveryInProgress() && !pgq_shared->is_delayed && archived.command_hash != 0 &&
 		archived.command_hash != pgq_archive_command_hash())
-		found("warning", "After a change of the leader WAL would go elsewhere, and a restore would end there.",
+		report("warning", "After a change of the leader WAL would go elsewhere, and a restore would end there.",
 			  "Set archive_command or archive_library alike on every member.",
 			  "the leader archives with another command than this server would");
-	if ((!RecoveryInProgress() || XLogArchivingAlways()) && archiver_fails(found))
+	if ((!RecoveryInProgress() || XLogArchivingAlways()) && check_archiver_failure(report))
 		return;
 	if (archived.lsn == InvalidXLogRecPtr)
 	{
-		found("warning", "A leader with archive_mode = on says so within a second.",
+		report("warning", "A leader with archive_mode = on says so within a second.",
 			  "Set archive_mode and archive_command alike on every member.",
 			  "it is not known how far the WAL archive has come");
 		return;
@@ -67,11 +67,11 @@ pgq_check_archive(PgqFound found)
 	snprintf(detail, sizeof(detail), "It is complete up to %X/%X, " INT64_FORMAT " MB behind.",
 			 LSN_FORMAT_ARGS(archived.lsn), behind / (1024 * 1024));
 	if (pgq_archive_is_behind())
-		found("warning", psprintf("%s%s", detail, until_full(false)),
+		report("warning", psprintf("%s%s", detail, disk_full_forecast_text(false)),
 			  "See pg_stat_archiver on the leader, and how long one file takes.",
 			  "the WAL archive is behind");
-	else if (!waits_for_full_segment(found))
-		found("ok", detail, NULL, "the WAL archive follows");
+	else if (!check_stale_open_segment(report))
+		report("ok", detail, NULL, "the WAL archive follows");
 }
 
 /*
@@ -80,18 +80,18 @@ pgq_check_archive(PgqFound found)
  * (CheckArchiveTimeout()).
  */
 static bool
-waits_for_full_segment(PgqFound found)
+check_stale_open_segment(PgqReportFinding report)
 {
-	XLogRecPtr	begins;
+	XLogRecPtr	switch_lsn;
 	pg_time_t	since;
 
 	if (RecoveryInProgress() || XLogArchiveTimeout > 0)
 		return false;
-	since = GetLastSegSwitchData(&begins);
-	if (GetLastImportantRecPtr() <= begins ||
-		timestamptz_to_time_t(GetCurrentTimestamp()) < since + SEGMENT_OPEN_S)
+	since = GetLastSegSwitchData(&switch_lsn);
+	if (GetLastImportantRecPtr() <= switch_lsn ||
+		timestamptz_to_time_t(GetCurrentTimestamp()) < since + MAX_UNARCHIVED_AGE_S)
 		return false;
-	found("warning", psprintf("Nothing was archived since %s: archive_timeout is 0, so a WAL segment is archived only when it is full. A restore from the archive would lose the rest.",
+	report("warning", psprintf("Nothing was archived since %s: archive_timeout is 0, so a WAL segment is archived only when it is full. A restore from the archive would lose the rest.",
 							  timestamptz_to_str(time_t_to_timestamptz(since))),
 		  psprintf("Run: pg_quorum settings -D %s archive_timeout=5min", DataDir),
 		  "the last changes are not in the WAL archive");
@@ -103,7 +103,7 @@ waits_for_full_segment(PgqFound found)
  * one that is slow has more.
  */
 static const char *
-until_full(bool fails)
+disk_full_forecast_text(bool fails)
 {
 	char		when[64];
 
@@ -114,7 +114,7 @@ until_full(bool fails)
 }
 
 static bool
-archiver_fails(PgqFound found)
+check_archiver_failure(PgqReportFinding report)
 {
 	PgStat_ArchiverStats *archiver = pgstat_fetch_stat_archiver();
 	char		detail[QUORUM_REASON_SIZE];
@@ -125,7 +125,7 @@ archiver_fails(PgqFound found)
 			 timestamptz_to_str(archiver->last_failed_timestamp),
 			 archiver->last_archived_timestamp == 0 ? "nothing was archived before" :
 			 psprintf("\"%s\" was archived last", archiver->last_archived_wal));
-	found("error", psprintf("%s%s", detail, until_full(true)),
+	report("error", psprintf("%s%s", detail, disk_full_forecast_text(true)),
 		  "The server log says why. An archive must accept a file that it has already with the same contents. Until it works members keep WAL, and a restore ends there.",
 		  "the WAL archive does not take \"%s\"", archiver->last_failed_wal);
 	return true;
@@ -133,14 +133,14 @@ archiver_fails(PgqFound found)
 
 /* A backup of a standby leaves no trace on the leader; this one, of nothing, does. */
 static const char *
-make_backup(const char *hint)
+add_standby_backup_hint(const char *hint)
 {
 	return psprintf("%s After a backup of a standby: pg_quorum psql -D %s -c \"SELECT pg_backup_start('of a standby')\" -c \"SELECT pg_backup_stop()\"",
 					hint, DataDir);
 }
 
 static void
-check_hole(PgqFound found, const PgqArchiveProgress *archived)
+check_archive_gap(PgqReportFinding report, const PgqArchiveProgress *archived)
 {
 	char		detail[QUORUM_REASON_SIZE];
 
@@ -149,14 +149,14 @@ check_hole(PgqFound found, const PgqArchiveProgress *archived)
 	snprintf(detail, sizeof(detail), "WAL from %X/%X to %X/%X was not archived, and no member has it; known since %s.",
 			 LSN_FORMAT_ARGS(archived->hole_from), LSN_FORMAT_ARGS(archived->hole_to),
 			 timestamptz_to_str(archived->hole_since));
-	found("error", detail,
-		  make_backup("Bring back the member that led then, or make a new base backup: older ones cannot be restored beyond that point."),
+	report("error", detail,
+		  add_standby_backup_hint("Bring back the member that led then, or make a new base backup: older ones cannot be restored beyond that point."),
 		  "the WAL archive is incomplete");
 }
 
 /* On the leader alone: every member knows it. */
 static void
-check_backup(PgqFound found, const PgqArchiveProgress *archived)
+check_backup_after_archive_change(PgqReportFinding report, const PgqArchiveProgress *archived)
 {
 	char		detail[QUORUM_REASON_SIZE];
 
@@ -165,32 +165,32 @@ check_backup(PgqFound found, const PgqArchiveProgress *archived)
 		return;
 	snprintf(detail, sizeof(detail), "WAL from %X/%X on was archived with another archive_command than before, since %s.",
 			 LSN_FORMAT_ARGS(archived->moved_lsn), timestamptz_to_str(archived->moved_since));
-	found("warning", detail,
-		  make_backup("Make a base backup: a restore of an older one may need both archives."),
+	report("warning", detail,
+		  add_standby_backup_hint("Make a base backup: a restore of an older one may need both archives."),
 		  "there is no base backup from after the change of the WAL archive");
 }
 
 /* A logical slot of the time when this node led. */
 static bool
-is_left_behind(ReplicationSlot *slot)
+is_leftover_logical_slot(ReplicationSlot *slot)
 {
 	return RecoveryInProgress() && SlotIsLogical(slot) && !pgq_slot_is_synced(slot) &&
 		!pgq_slot_is_of_standby(NameStr(slot->data.name));
 }
 
 void
-pgq_check_idle_slots(PgqFound found)
+pgq_check_idle_slots(PgqReportFinding report)
 {
 	XLogRecPtr	end = RecoveryInProgress() ? GetXLogReplayRecPtr(NULL) : GetFlushRecPtr(NULL);
 	XLogRecPtr	redo = GetRedoRecPtr();
-	PgqRoom		room;
+	PgqRoom		space;
 	int64		seconds;
 	char		when[64];
 	bool		soon;
 
 	/* O2 */
-	pgq_room_look(&room);
-	seconds = pgq_room_seconds(room.left - (RecoveryInProgress() ? room.scarce : room.tight));
+	pgq_room_look(&space);
+	seconds = pgq_room_seconds(space.left - (RecoveryInProgress() ? space.scarce : space.tight));
 	soon = pgq_room_when(seconds, when, sizeof(when));
 	for (int i = 0; i < max_replication_slots; i++)
 	{
@@ -200,14 +200,14 @@ pgq_check_idle_slots(PgqFound found)
 		const char *drop;
 		XLogRecPtr	from = InvalidXLogRecPtr;
 		bool		logical = false;
-		bool		left = false;
+		bool		leftover = false;
 
 		LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
 		if (slot->in_use && slot->data.persistency == RS_PERSISTENT &&
-			(SlotIsPhysical(slot) || is_left_behind(slot) || soon))
+			(SlotIsPhysical(slot) || is_leftover_logical_slot(slot) || soon))
 		{
 			logical = SlotIsLogical(slot);
-			left = is_left_behind(slot);
+			leftover = is_leftover_logical_slot(slot);
 			SpinLockAcquire(&slot->mutex);
 			if (pgq_slot_active_pid(slot) == 0 && !pgq_slot_is_invalidated(slot))
 				from = slot->data.restart_lsn;
@@ -224,8 +224,8 @@ pgq_check_idle_slots(PgqFound found)
 				 LSN_FORMAT_ARGS(from), (int64) (end - from) / (1024 * 1024),
 				 soon ? " The disk has no room for more " : "", soon ? when : "",
 				 soon ? ": then this WAL is removed." : "");
-		found("warning", detail,
-			  logical && !left ?
+		report("warning", detail,
+			  logical && !leftover ?
 			  psprintf("Start its subscriber, or drop it: %s", drop) : logical ?
 			  psprintf("Its subscriber continues with the leader, and with hot_standby_feedback it keeps VACUUM there from cleaning the system catalogs. Drop it here: %s", drop) :
 			  psprintf("If its user streams from the leader, name it in quorum.keep_slots. Else drop it here: %s", drop),

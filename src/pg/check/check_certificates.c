@@ -24,15 +24,15 @@
 #include "base/guc.h"
 #include "check.h"
 
-#define DAY			INT64CONST(86400)
-#define SOON_MAX	(21 * DAY)
-#define SOON_PART	5			/* of its whole time */
+#define SECONDS_PER_DAY			INT64CONST(86400)
+#define WARN_MAX_SECONDS	(21 * SECONDS_PER_DAY)
+#define WARN_LIFETIME_DIVISOR	5			/* of its whole time */
 
 /* Seconds. */
 typedef struct Validity
 {
-	int64		left;			/* < 0: it has expired */
-	int64		whole;
+	int64		remaining_s;			/* < 0: it has expired */
+	int64		lifetime_s;
 } Validity;
 
 static int64
@@ -42,7 +42,7 @@ seconds_between(const ASN1_TIME *from, const ASN1_TIME *to)
 	int			seconds = 0;
 
 	(void) ASN1_TIME_diff(&days, &seconds, from, to);
-	return days * DAY + seconds;
+	return days * SECONDS_PER_DAY + seconds;
 }
 
 /*
@@ -51,11 +51,11 @@ seconds_between(const ASN1_TIME *from, const ASN1_TIME *to)
  * counts.  False: there is none in this file, or it cannot be read.
  */
 static bool
-read_validity(const char *path, bool authorities, Validity *validity)
+read_certificate_validity(const char *path, bool is_ca_file, Validity *validity)
 {
 	FILE	   *file = AllocateFile(path, "r");
 	X509	   *certificate;
-	bool		found = false;
+	bool		any_read = false;
 
 	if (file == NULL)
 		return false;
@@ -64,41 +64,41 @@ read_validity(const char *path, bool authorities, Validity *validity)
 		const ASN1_TIME *end = X509_get0_notAfter(certificate);
 		int64		left = seconds_between(NULL, end);
 
-		if (!found || (authorities ? left > validity->left : left < validity->left))
+		if (!any_read || (is_ca_file ? left > validity->remaining_s : left < validity->remaining_s))
 			*validity = (Validity) {left, seconds_between(X509_get0_notBefore(certificate), end)};
-		found = true;
+		any_read = true;
 		X509_free(certificate);
 	}
 	ERR_clear_error();			/* the end of the file is one */
 	FreeFile(file);
-	return found;
+	return any_read;
 }
 
 static void
-check_file(PgqFound found, const char *path, bool authorities, const char *setting)
+check_certificate_expiry(PgqReportFinding report, const char *path, bool is_ca_file, const char *setting)
 {
 	Validity	validity;
 	char		detail[MAXPGPATH];
 
-	if (path == NULL || path[0] == '\0' || !read_validity(path, authorities, &validity))
+	if (path == NULL || path[0] == '\0' || !read_certificate_validity(path, is_ca_file, &validity))
 		return;
 	snprintf(detail, sizeof(detail), "It is the file of %s.", setting);
-	if (validity.left < 0)
-		found("error", detail, "Replace the file, and reload the server.",
+	if (validity.remaining_s < 0)
+		report("error", detail, "Replace the file, and reload the server.",
 			  "the certificate \"%s\" has expired", path);
-	else if (validity.left < Min(SOON_MAX, validity.whole / SOON_PART))
-		found("warning", detail, "Replace the file, and reload the server.",
+	else if (validity.remaining_s < Min(WARN_MAX_SECONDS, validity.lifetime_s / WARN_LIFETIME_DIVISOR))
+		report("warning", detail, "Replace the file, and reload the server.",
 			  "the certificate \"%s\" expires in " INT64_FORMAT " %s", path,
-			  validity.left < 2 * DAY ? validity.left / 3600 : validity.left / DAY,
-			  validity.left < 2 * DAY ? "hours" : "days");
+			  validity.remaining_s < 2 * SECONDS_PER_DAY ? validity.remaining_s / 3600 : validity.remaining_s / SECONDS_PER_DAY,
+			  validity.remaining_s < 2 * SECONDS_PER_DAY ? "hours" : "days");
 	else
-		found("ok", detail, NULL, "the certificate \"%s\" is valid for " INT64_FORMAT " days more", path,
-			  validity.left / DAY);
+		report("ok", detail, NULL, "the certificate \"%s\" is valid for " INT64_FORMAT " days more", path,
+			  validity.remaining_s / SECONDS_PER_DAY);
 }
 
 /* A tool that replaces a file may give it an older time of change, but not another ctime. */
 static void
-check_is_in_use(PgqFound found, const char *path, const char *setting)
+check_file_changed_since_reload(PgqReportFinding report, const char *path, const char *setting)
 {
 	struct stat file;
 	char		detail[MAXPGPATH];
@@ -107,13 +107,13 @@ check_is_in_use(PgqFound found, const char *path, const char *setting)
 		time_t_to_timestamptz(file.st_ctim.tv_sec) + file.st_ctim.tv_nsec / 1000 <= PgReloadTime)
 		return;
 	snprintf(detail, sizeof(detail), "It is the file of %s.", setting);
-	found("warning", detail, "Reload the server.",
+	report("warning", detail, "Reload the server.",
 		  "the file \"%s\" was replaced, and is not in use yet", path);
 }
 
 /* Of the server itself.  A file that is not in use yet is looked at, too: a reload changes that. */
 static void
-check_own_files(PgqFound found)
+check_server_ssl_files(PgqReportFinding report)
 {
 	static const struct
 	{
@@ -131,23 +131,23 @@ check_own_files(PgqFound found)
 	{
 		const char *path = GetConfigOption(files[i].setting, false, false);
 
-		check_is_in_use(found, path, files[i].setting);
+		check_file_changed_since_reload(report, path, files[i].setting);
 		if (files[i].certificate)
-			check_file(found, path, files[i].authorities, files[i].setting);
+			check_certificate_expiry(report, path, files[i].authorities, files[i].setting);
 	}
 }
 
 void
-pgq_check_certificates(PgqFound found)
+pgq_check_certificates(PgqReportFinding report)
 {
 	const char *conninfo = pgq_conninfo != NULL ? pgq_conninfo : "";
 	char		path[PGQ_CONNINFO_VALUE_SIZE];
 
 	if (strcmp(GetConfigOption("ssl", false, false), "on") == 0)
-		check_own_files(found);
+		check_server_ssl_files(report);
 	pgq_conninfo_get_value(conninfo, "sslcert", path, sizeof(path));
-	check_file(found, path, false, "sslcert in quorum.conninfo");
+	check_certificate_expiry(report, path, false, "sslcert in quorum.conninfo");
 	pgq_conninfo_get_value(conninfo, "sslrootcert", path, sizeof(path));
 	if (strcmp(path, "system") != 0)
-		check_file(found, path, true, "sslrootcert in quorum.conninfo");
+		check_certificate_expiry(report, path, true, "sslrootcert in quorum.conninfo");
 }

@@ -14,10 +14,10 @@
 
 #include "check.h"
 
-#define MANY_MB		256			/* 600 timelines with WAL, after 10,000 changes of the leader */
+#define WARN_TOTAL_MB		256			/* 600 timelines with WAL, after 10,000 changes of the leader */
 
 void
-pgq_check_histories(PgqFound found)
+pgq_check_history_file_size(PgqReportFinding report)
 {
 	DIR		   *directory = AllocateDir("pg_wal");
 	struct dirent *entry;
@@ -39,8 +39,8 @@ pgq_check_histories(PgqFound found)
 		count++;
 	}
 	FreeDir(directory);
-	if (bytes / (1024 * 1024) >= MANY_MB)
-		found("warning",
+	if (bytes / (1024 * 1024) >= WARN_TOTAL_MB)
+		report("warning",
 			  "Each change of the leader adds a file that lists all changes before it. The file is shortened when the WAL from before that change has been removed.",
 			  "See in quorum.history why the leader changes so often, and in pg_replication_slots which slots keep old WAL.",
 			  "%d history files in pg_wal take " UINT64_FORMAT " MB", count, bytes / (1024 * 1024));

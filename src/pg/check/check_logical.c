@@ -27,7 +27,7 @@
  * (G6).  One that nobody reads is never copied, if its WAL is older than what is there.
  */
 static void
-check_preferred(PgqFound found, const QuorumView *view)
+check_preferred_member_has_slots(PgqReportFinding report, const QuorumView *view)
 {
 	const QuorumMemberView *lacking = NULL;
 
@@ -41,14 +41,14 @@ check_preferred(PgqFound found, const QuorumView *view)
 			lacking = pgq_successor_lacking(view, member->member.name);
 	}
 	if (lacking != NULL)
-		found("warning", psprintf("It is preferred, and waits until no slot would be lost: there is no copy of %s there.",
+		report("warning", psprintf("It is preferred, and waits until no slot would be lost: there is no copy of %s there.",
 								  pgq_logical_slots_missing(lacking->slots)),
 			  "A new slot is ready within seconds. If nobody needs the slot, drop it on the leader: SELECT pg_drop_replication_slot('NAME')",
 			  "a logical replication slot keeps \"%s\" from leading", lacking->member.name);
 }
 
 void
-pgq_check_logical_slots(PgqFound found, const QuorumView *view)
+pgq_check_logical_slots(PgqReportFinding report, const QuorumView *view)
 {
 	const QuorumMemberView *lacking;
 	const char *missing;
@@ -60,23 +60,23 @@ pgq_check_logical_slots(PgqFound found, const QuorumView *view)
 		missing = pgq_logical_slots_are_copied() ? NULL :
 			pgq_logical_slots_missing(PGQ_SLOTS_NEVER);
 		if (missing != NULL)
-			found("warning", "After a change of the leader its subscriber has to copy its tables again.",
+			report("warning", "After a change of the leader its subscriber has to copy its tables again.",
 				  PGQ_COPIES_HINT, "no standby copies logical replication slot %s", missing);
 		return;
 	}
 	lacking = pgq_successor_lacking(view, "");
 	missing = lacking != NULL ? pgq_logical_slots_missing(lacking->slots) : NULL;
 	if (missing == NULL)
-		found("ok", NULL, NULL, "a standby has every logical replication slot");
+		report("ok", NULL, NULL, "a standby has every logical replication slot");
 	else
-		found("warning", "After a failover its subscriber could not continue, and would have to copy its tables again.",
+		report("warning", "After a failover its subscriber could not continue, and would have to copy its tables again.",
 			  "A new slot is ready within seconds. If this stays, look for \"could not synchronize replication slot\" in the logs of the standbys, or drop the slot if nobody needs it.",
 			  "no standby has logical replication slot %s yet", missing);
-	check_preferred(found, view);
+	check_preferred_member_has_slots(report, view);
 }
 
 void
-pgq_check_subscriptions(PgqFound found)
+pgq_check_subscriptions(PgqReportFinding report)
 {
 	Relation	catalog;
 	SysScanDesc scan;
@@ -92,7 +92,7 @@ pgq_check_subscriptions(PgqFound found)
 	systable_endscan(scan);
 	table_close(catalog, AccessShareLock);
 	if (enabled > 0)
-		found("warning", "max_logical_replication_workers is 0, as after a restore. The publishers keep their WAL.",
+		report("warning", "max_logical_replication_workers is 0, as after a restore. The publishers keep their WAL.",
 			  psprintf("\"pg_quorum settings -D %s max_logical_replication_workers=4\" sets it on every member, and restarts them. If the old cluster still runs, end them here instead, without its slots: ALTER SUBSCRIPTION NAME DISABLE, ALTER SUBSCRIPTION NAME SET (slot_name = NONE), DROP SUBSCRIPTION NAME, in the database of each.",
 					   DataDir),
 			  "%d subscription%s enabled, and receive%s nothing", enabled, enabled == 1 ? " is" : "s are",

@@ -15,7 +15,7 @@
 
 /* E14.  Others lead first, and when they cannot, clients miss this. */
 void
-pgq_check_clients(PgqFound found, const QuorumView *view)
+pgq_check_degraded_members(PgqReportFinding report, const QuorumView *view)
 {
 	pgq_serving_try_host();
 	for (int i = 0; i < view->member_count; i++)
@@ -23,22 +23,22 @@ pgq_check_clients(PgqFound found, const QuorumView *view)
 		const QuorumMemberView *member = &view->members[i];
 		QuorumDegradation all = member->is_self ? member->lacks | pgq_serving_host_lacks() :
 			view->role == QUORUM_ROLE_LEADER ? member->lacks & QUORUM_DEGRADED_FOLLOWERS : 0;
-		char		lacks[2 * QUORUM_REASON_SIZE];
+		char		description[2 * QUORUM_REASON_SIZE];
 
 		if (all == 0 || member->member.kind != QUORUM_VOTER)
 			continue;
-		quorum_lacks_text(all, lacks, sizeof(lacks));
-		found((all & QUORUM_DEGRADED_SEVERE) != 0 && member->is_leader ? "error" : "warning",
+		quorum_lacks_text(all, description, sizeof(description));
+		report((all & QUORUM_DEGRADED_SEVERE) != 0 && member->is_leader ? "error" : "warning",
 			  member->is_leader ? "Another member leads as soon as one is ready that does not lack it." :
 			  "Members that lack less lead first.", "Its server log says more.",
 			  member->is_leader ? "%s leads, and clients miss something: %s" :
-			  "clients would miss something if %s led: %s", member->member.name, lacks);
+			  "clients would miss something if %s led: %s", member->member.name, description);
 	}
 }
 
 /* Connections last through a reload: a secret that does not fit shows when one breaks. */
 static bool
-has_other_secret(const QuorumView *view, int index)
+has_mismatched_secret(const QuorumView *view, int index)
 {
 	const QuorumMemberView *member = &view->members[index];
 
@@ -47,18 +47,18 @@ has_other_secret(const QuorumView *view, int index)
 }
 
 void
-pgq_check_identities(PgqFound found, const QuorumView *view)
+pgq_check_member_identities(PgqReportFinding report, const QuorumView *view)
 {
 	for (int i = 0; i < view->member_count; i++)
 	{
 		const char *name = view->members[i].member.name;
 
-		if (pgq_member_is_twice(view, &view->members[i]))
-			found("error", "One of them is a copy, maybe of the whole machine. The server log says where it is.",
+		if (pgq_member_is_duplicated(view, &view->members[i]))
+			report("error", "One of them is a copy, maybe of the whole machine. The server log says where it is.",
 				  "Stop the copy. Then restart the other one if it is refused, too.",
 				  PGQ_TWICE_TEXT " %s", name);
-		if (has_other_secret(view, i))
-			found("error", "This server will refuse its next connection.",
+		if (has_mismatched_secret(view, i))
+			report("error", "This server will refuse its next connection.",
 				  "Correct the files with the secret, and reload.", "%s has another secret", name);
 	}
 }

@@ -162,13 +162,13 @@ static bool
 is_refused(const QuorumMember *member, PgqProbeFailure *refusal)
 {
 	static PgqSource source;
-	PgqSourceFacts facts;
+	PgqSourceInfo facts;
 
 	refusal->id = member->id;
-	if (!pgq_source_make(&source, member->name, member->host, member->pg_port))
+	if (!pgq_source_init(&source, member->name, member->host, member->pg_port))
 	{
 		refusal->stream_failed = true;
-		strlcpy(refusal->reason, source.why_not, sizeof(refusal->reason));
+		strlcpy(refusal->reason, source.conninfo_error, sizeof(refusal->reason));
 		return true;
 	}
 	for (int tried = 0; tried < TRIES; tried++)
@@ -176,13 +176,13 @@ is_refused(const QuorumMember *member, PgqProbeFailure *refusal)
 		if (tried > 0)
 			pgq_program_pause(TRY_AGAIN_MS);
 		memset(&facts, 0, sizeof(facts));
-		refusal->stream_failed = !pgq_source_streams(&source, refusal->reason);
+		refusal->stream_failed = !pgq_source_allows_replication(&source, refusal->reason);
 		if (refusal->stream_failed)
 			continue;
-		(void) pgq_source_ask(&source, &facts, refusal->reason);
+		(void) pgq_source_probe(&source, &facts, refusal->reason);
 		if (facts.may_rewind)
 			return false;
-		if (facts.follows || facts.term != 0)
+		if (facts.is_standby || facts.term != 0)
 			snprintf(refusal->reason, sizeof(refusal->reason),
 					 "%s: the role lacks the grants for pg_rewind", source.name);
 	}
@@ -194,7 +194,7 @@ pgq_trial_look(void)
 {
 	static QuorumView view;
 	static PgqSource source;
-	PgqSourceFacts facts = {0};
+	PgqSourceInfo facts = {0};
 	char		why[QUORUM_REASON_SIZE];
 
 	if (!pgq_shmem_copy_view(&view))
@@ -204,9 +204,9 @@ pgq_trial_look(void)
 		const QuorumMember *member = &view.members[i].member;
 
 		if (member->id == view.leader && member->id != view.node_id &&
-			pgq_source_make(&source, member->name, member->host, member->pg_port) &&
-			pgq_source_ask(&source, &facts, why) != PGQ_SOURCE_SILENT &&
-			pgq_source_has_place(&source, why))
+			pgq_source_init(&source, member->name, member->host, member->pg_port) &&
+			pgq_source_probe(&source, &facts, why) != PGQ_SOURCE_NO_LEADER &&
+			pgq_source_accepts_connection(&source, why))
 			pg_atomic_write_u32(&pgq_shared->rewind_source_term, facts.term);
 	}
 }

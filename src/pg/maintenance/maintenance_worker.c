@@ -102,14 +102,14 @@ pgq_complaint_send(void)
 {
 	static PgqSource source;
 	QuorumMember leader;
-	PgqSourceFacts facts = {0};
+	PgqSourceInfo facts = {0};
 	char		reason[QUORUM_REASON_SIZE];
 	char		why[QUORUM_REASON_SIZE];
 
 	if (pgq_complaint_find(&leader, reason) &&
-		pgq_source_make(&source, leader.name, leader.host, leader.pg_port) &&
-		pgq_source_ask(&source, &facts, why) != PGQ_SOURCE_SILENT)
-		pgq_source_tell(&source, reason);
+		pgq_source_init(&source, leader.name, leader.host, leader.pg_port) &&
+		pgq_source_probe(&source, &facts, why) != PGQ_SOURCE_NO_LEADER)
+		pgq_source_log_follow_failure(&source, reason);
 }
 
 /* ---------------------------------------------------------------------------------------------- */
@@ -137,7 +137,7 @@ pgq_errand_step(void)
 		(trial_is_due() ? PGQ_ERRAND_LISTS | PGQ_ERRAND_TRIAL_TURN : 0) |
 		(complaint_is_due() ? PGQ_ERRAND_COMPLAIN : 0) |
 		(segment_is_due() ? PGQ_ERRAND_SEGMENT : 0) |
-		(pgq_request_looks() ? PGQ_ERRAND_LOOK : 0);
+		(pgq_rejoin_should_probe_source() ? PGQ_ERRAND_LOOK : 0);
 	if (what != 0 && pgq_errand_send(what, &errand))
 		lists_made = true;
 }

@@ -146,19 +146,19 @@ find_leader(PgqJournal *journal, const QuorumHardState *hard, QuorumTerm oldest,
 	for (int i = 0; i < hard->members.count; i++)
 	{
 		const QuorumMember *member = &hard->members.members[i];
-		PgqSourceFacts facts = {.tablespaces = tablespaces};
+		PgqSourceInfo facts = {.tablespaces = tablespaces};
 		char		said[QUORUM_REASON_SIZE];
 
 		if (member->id == hard->node_id || member->pg_port == 0)
 			continue;
-		if (!pgq_source_make(&source, member->name, member->host, member->pg_port))
+		if (!pgq_source_init(&source, member->name, member->host, member->pg_port))
 		{
-			strlcpy(why, source.why_not, QUORUM_REASON_SIZE);
+			strlcpy(why, source.conninfo_error, QUORUM_REASON_SIZE);
 			return false;
 		}
-		if (pgq_source_ask(&source, &facts, said) == PGQ_SOURCE_SILENT)
+		if (pgq_source_probe(&source, &facts, said) == PGQ_SOURCE_NO_LEADER)
 		{
-			int			its = facts.follows ? 0 : member->id == journal->source ? 2 : 1;
+			int			its = facts.is_standby ? 0 : member->id == journal->source ? 2 : 1;
 
 			if (its > weight)
 				strlcpy(why, said, QUORUM_REASON_SIZE);
@@ -226,16 +226,16 @@ static bool
 drop_old(PgqJournal *journal, char *why)
 {
 	static PgqSource source;
-	PgqSourceFacts facts = {.confirmed = true};
+	PgqSourceInfo facts = {.require_quorum = true};
 	PgqRejoinPhase phase = journal->phase;
 
-	if (!pgq_source_make(&source, journal->source_name, journal->source_host,
+	if (!pgq_source_init(&source, journal->source_name, journal->source_host,
 						 journal->source_port))
 	{
-		strlcpy(why, source.why_not, QUORUM_REASON_SIZE);
+		strlcpy(why, source.conninfo_error, QUORUM_REASON_SIZE);
 		return false;
 	}
-	if (pgq_source_ask(&source, &facts, why) == PGQ_SOURCE_SILENT)
+	if (pgq_source_probe(&source, &facts, why) == PGQ_SOURCE_NO_LEADER)
 		return false;
 	ereport(LOG,
 			(errmsg("quorum: the old data are removed: there is no room for them and a copy")));
@@ -300,16 +300,16 @@ copy(const PgqJournal *journal, QuorumNodeId self, const char **arguments, int c
 					journal->source_name, journal->source, journal->term)));
 	*no_space = false;
 	memcpy(arguments + count, fixed, sizeof(fixed));
-	if (!pgq_source_make(&source, journal->source_name, journal->source_host,
+	if (!pgq_source_init(&source, journal->source_name, journal->source_host,
 						 journal->source_port))
 	{
-		strlcpy(why, source.why_not, QUORUM_REASON_SIZE);
+		strlcpy(why, source.conninfo_error, QUORUM_REASON_SIZE);
 		return false;
 	}
 	strlcpy(why, "the copy could not be made", QUORUM_REASON_SIZE);
-	pgq_source_renew_slot(&source, self);
+	pgq_source_drop_lost_slot(&source, self);
 	told.program = "pg_basebackup";
-	if (!pgq_source_run(&source, told.program, arguments, note_line, &told))
+	if (!pgq_source_run_program(&source, told.program, arguments, note_line, &told))
 	{
 		*no_space = told.no_space;
 		return false;

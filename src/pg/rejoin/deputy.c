@@ -30,43 +30,43 @@
 #include "net/state.h"
 #include "rejoin.h"
 
-#define PROGRAM			"pg_quorum_witness"
-#define PATIENCE_MS		2000	/* for a state that is being written */
+#define DEPUTY_PROGRAM			"pg_quorum_witness"
+#define STOP_TIMEOUT_MS		2000	/* for a state that is being written */
 
 /* Its process id, for the next life of this process. */
-#define VARIABLE		"PG_QUORUM_DEPUTY"
+#define DEPUTY_PID_ENV		"PG_QUORUM_DEPUTY"
 
 static pid_t deputy_pid = 0;
 static bool stopping = false;
 
-static void on_stopping(const char *message);
-static void on_child_ended(const char *message);
-static void end_with_server(int code, Datum arg);
-static void settle_state(void);
+static void on_shutdown_started(const char *message);
+static void start_deputy_on_worker_exit(const char *message);
+static void stop_deputy_at_exit(int code, Datum arg);
+static void make_state_file_durable(void);
 
 bool
-pgq_deputy_possible(void)
+pgq_deputy_is_installed(void)
 {
 	char		path[MAXPGPATH];
 
-	return pgq_program_find(PROGRAM, path);
+	return pgq_program_find(DEPUTY_PROGRAM, path);
 }
 
 void
 pgq_deputy_init(void)
 {
-	const char *handed = getenv(VARIABLE);
+	const char *inherited_pid = getenv(DEPUTY_PID_ENV);
 
-	if (handed != NULL)
-		deputy_pid = atoi(handed);
-	pgq_deputy_end();
-	on_proc_exit(end_with_server, 0);
-	pgq_log_watch_register(PGQ_LOG_EVENT_FAST_SHUTDOWN, on_stopping);
-	pgq_log_watch_register(PGQ_LOG_EVENT_CHILD_EXITED, on_child_ended);
+	if (inherited_pid != NULL)
+		deputy_pid = atoi(inherited_pid);
+	pgq_deputy_stop();
+	on_proc_exit(stop_deputy_at_exit, 0);
+	pgq_log_watch_register(PGQ_LOG_EVENT_FAST_SHUTDOWN, on_shutdown_started);
+	pgq_log_watch_register(PGQ_LOG_EVENT_CHILD_EXITED, start_deputy_on_worker_exit);
 }
 
 static void
-on_stopping(const char *message)
+on_shutdown_started(const char *message)
 {
 	(void) message;
 	stopping = true;
@@ -77,7 +77,7 @@ on_stopping(const char *message)
  * what the deputy promises forbids it to acknowledge anything (S2).
  */
 static void
-on_child_ended(const char *message)
+start_deputy_on_worker_exit(const char *message)
 {
 	(void) message;
 	if (!stopping || deputy_pid != 0 || pgq_shared == NULL || pgq_shared->worker_pid != 0 ||
@@ -92,7 +92,7 @@ on_child_ended(const char *message)
 void
 pgq_deputy_start(void)
 {
-	PgqReport	why;
+	PgqReport	report;
 	char		path[MAXPGPATH];
 	const char *argv[] = {
 		path, "--deputy",
@@ -108,8 +108,8 @@ pgq_deputy_start(void)
 	};
 
 	/* with such settings the worker takes no part either */
-	if (deputy_pid != 0 || !pgq_program_find(PROGRAM, path) ||
-		!pgq_guc_check_current(&why))
+	if (deputy_pid != 0 || !pgq_program_find(DEPUTY_PROGRAM, path) ||
+		!pgq_guc_check_current(&report))
 		return;
 	fflush(NULL);
 	deputy_pid = fork();
@@ -121,11 +121,11 @@ pgq_deputy_start(void)
 		deputy_pid = 0;
 	}
 	else
-		(void) setenv(VARIABLE, psprintf("%d", (int) deputy_pid), 1);
+		(void) setenv(DEPUTY_PID_ENV, psprintf("%d", (int) deputy_pid), 1);
 }
 
 void
-pgq_deputy_end(void)
+pgq_deputy_stop(void)
 {
 	pid_t		ended;
 	int			status = -1;	/* not known: somebody else has reaped it */
@@ -135,7 +135,7 @@ pgq_deputy_end(void)
 	ended = waitpid(deputy_pid, &status, WNOHANG);
 	if (ended == 0)
 		(void) kill(deputy_pid, SIGTERM);
-	for (int waited = 0; ended == 0 && waited < PATIENCE_MS; waited++)
+	for (int waited = 0; ended == 0 && waited < STOP_TIMEOUT_MS; waited++)
 	{
 		ended = waitpid(deputy_pid, &status, WNOHANG);
 		if (ended == 0)
@@ -148,23 +148,23 @@ pgq_deputy_end(void)
 			;
 	}
 	deputy_pid = 0;
-	(void) unsetenv(VARIABLE);
+	(void) unsetenv(DEPUTY_PID_ENV);
 	if (WIFEXITED(status) && WEXITSTATUS(status) == 0)
 		return;
 
 	/* what asks it to end ends it at once while it waits for its port */
 	if (!WIFSIGNALED(status) || WTERMSIG(status) != SIGTERM)
 		ereport(LOG, (errmsg("quorum: the deputy of this node has failed")));
-	settle_state();
+	make_state_file_durable();
 }
 
 static void
-end_with_server(int code, Datum arg)
+stop_deputy_at_exit(int code, Datum arg)
 {
 	(void) code;
 	(void) arg;
 	if (MyProcPid == PostmasterPid)
-		pgq_deputy_end();
+		pgq_deputy_stop();
 }
 
 /*
@@ -172,12 +172,12 @@ end_with_server(int code, Datum arg)
  * cache and not on the disk.  What can be read is made durable before the worker promises by it.
  */
 static void
-settle_state(void)
+make_state_file_durable(void)
 {
 	static QuorumHardState hard;
-	char		why[QUORUM_REASON_SIZE];
+	char		reason[QUORUM_REASON_SIZE];
 
-	if (pgq_state_read(&hard, why) == PGQ_MEMBER && !pgq_state_write(&hard))
+	if (pgq_state_read(&hard, reason) == PGQ_MEMBER && !pgq_state_write(&hard))
 		ereport(FATAL,
 				(errcode(ERRCODE_IO_ERROR),
 				 errmsg("quorum: the state of this node could not be written"),

@@ -16,27 +16,27 @@
 #include "wal/consistent.h"
 #include "wal/timeline.h"
 
-static PgqTimelines theirs;
+static PgqTimelines leader_history;
 
 bool
-pgq_fork_point_find(PgqJournal *journal, const char *their_history, char *why)
+pgq_fork_point_find(PgqJournal *journal, const char *history_text, char *reason)
 {
-	static PgqTimelines ours;
+	static PgqTimelines local_history;
 
-	strlcpy(why, "the timeline histories of the two servers cannot be compared", QUORUM_REASON_SIZE);
-	if (!pgq_timeline_parse(&theirs, journal->term, their_history, strlen(their_history)) ||
-		!pgq_timeline_load(&ours, journal->end.tli))
+	strlcpy(reason, "the timeline histories of the two servers cannot be compared", QUORUM_REASON_SIZE);
+	if (!pgq_timeline_parse(&leader_history, journal->term, history_text, strlen(history_text)) ||
+		!pgq_timeline_load(&local_history, journal->end.tli))
 		return false;
-	for (int i = 0; i < theirs.count && i < ours.count; i++)
+	for (int i = 0; i < leader_history.count && i < local_history.count; i++)
 	{
-		XLogRecPtr	end = i + 1 < ours.count ? ours.parts[i].end : journal->end.lsn;
+		XLogRecPtr	end = i + 1 < local_history.count ? local_history.parts[i].end : journal->end.lsn;
 
-		if (theirs.parts[i].tli != ours.parts[i].tli)
+		if (leader_history.parts[i].tli != local_history.parts[i].tli)
 			break;
-		journal->fork.tli = ours.parts[i].tli;
-		journal->fork.lsn = theirs.parts[i].end != InvalidXLogRecPtr ?
-			Min(end, theirs.parts[i].end) : end;
-		if (end != theirs.parts[i].end)
+		journal->fork.tli = local_history.parts[i].tli;
+		journal->fork.lsn = leader_history.parts[i].end != InvalidXLogRecPtr ?
+			Min(end, leader_history.parts[i].end) : end;
+		if (end != leader_history.parts[i].end)
 			break;
 	}
 	return journal->fork.tli != 0;
@@ -44,28 +44,28 @@ pgq_fork_point_find(PgqJournal *journal, const char *their_history, char *why)
 
 /* As the walreceiver judges (stream_fit.c): else the two would send each other round in circles. */
 bool
-pgq_fork_point_is_none(const PgqJournal *journal)
+pgq_fork_point_wal_is_prefix(const PgqJournal *journal)
 {
 	QuorumWalPos needed = pgq_data_needed_log();
 
-	return pgq_timeline_contains_ours(&theirs, journal->end.tli, journal->end.lsn) &&
+	return pgq_timeline_contains_ours(&leader_history, journal->end.tli, journal->end.lsn) &&
 		(needed.lsn == InvalidXLogRecPtr ||
-		 pgq_timeline_contains_ours(&theirs, needed.tli, needed.lsn));
+		 pgq_timeline_contains_ours(&leader_history, needed.tli, needed.lsn));
 }
 
 /* As a walsender does (WalSndSegmentOpen() in walsender.c). */
 TimeLineID
-pgq_fork_point_sent_from(const PgqJournal *journal)
+pgq_fork_point_next_segment_tli(const PgqJournal *journal)
 {
-	for (int i = 0; i + 1 < theirs.count; i++)
+	for (int i = 0; i + 1 < leader_history.count; i++)
 	{
 		XLogSegNo	wanted;
 		XLogSegNo	last;
 
 		XLByteToSeg(journal->end.lsn, wanted, wal_segment_size);
-		XLByteToSeg(theirs.parts[i].end, last, wal_segment_size);
-		if (theirs.parts[i].tli == journal->end.tli && wanted == last)
-			return theirs.parts[i + 1].tli;
+		XLByteToSeg(leader_history.parts[i].end, last, wal_segment_size);
+		if (leader_history.parts[i].tli == journal->end.tli && wanted == last)
+			return leader_history.parts[i + 1].tli;
 	}
 	return journal->end.tli;
 }

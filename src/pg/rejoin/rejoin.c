@@ -67,7 +67,7 @@ static PgqRejoinPhase examine(PgqJournal *journal);
 static PgqRejoinPhase park(PgqJournal *journal);
 static PgqRejoinPhase rewind_parked(PgqJournal *journal, QuorumHardState *hard,
 									bool interrupted);
-static PgqRejoinPhase not_begun(PgqJournal *journal, const PgqRewindTold *told);
+static PgqRejoinPhase not_begun(PgqJournal *journal, const PgqRewindResult *told);
 static bool wait_for_source(PgqJournal *journal, QuorumHardState *hard);
 static bool someone_else_leads(const PgqJournal *journal, const QuorumHardState *hard,
 							   char *why);
@@ -118,7 +118,7 @@ pgq_rejoin_boot(void)
 	if (journal.phase != PGQ_REJOIN_PLACED)
 		pgq_deputy_start();
 	carry_out(&journal, &hard);
-	pgq_deputy_end();
+	pgq_deputy_stop();
 	pgq_program_unlock();
 	if (journal.phase == PGQ_REJOIN_PLACED)
 		pgq_log_watch_register(PGQ_LOG_EVENT_UNRECOVERABLE, on_no_recovery);
@@ -280,13 +280,13 @@ needs_no_clone(PgqJournal *journal)
 	static PgqSource source;
 	char		why[QUORUM_REASON_SIZE];
 
-	if (!pgq_source_leads(journal, &source_history, NULL, NULL, why) ||
+	if (!pgq_source_wait_until_ready(journal, &source_history, NULL, NULL, why) ||
 		!pgq_fork_point_find(journal, source_history.data, why))
 		return false;
-	if (pgq_fork_point_is_none(journal) &&
-		pgq_source_make(&source, journal->source_name, journal->source_host,
+	if (pgq_fork_point_wal_is_prefix(journal) &&
+		pgq_source_init(&source, journal->source_name, journal->source_host,
 						 journal->source_port) &&
-		pgq_source_has_wal(&source, pgq_fork_point_sent_from(journal), journal->end.lsn))
+		pgq_source_has_segment(&source, pgq_fork_point_next_segment_tli(journal), journal->end.lsn))
 		return true;
 	if (!pgq_parking_has_wal())
 		(void) pgq_parking_save(journal->fork.lsn, journal->end.lsn);
@@ -329,7 +329,7 @@ examine(PgqJournal *journal)
 	pgq_parking_clean();
 	if (!pgq_control_shut_down(DataDir))
 		strlcpy(why, "the server was not shut down cleanly", sizeof(why));
-	else if (!pgq_source_leads(journal, &source_history, &tablespaces, &asked, why))
+	else if (!pgq_source_wait_until_ready(journal, &source_history, &tablespaces, &asked, why))
 	{
 		if (!asked)
 			pgq_journal_record_unreachable(journal);
@@ -337,7 +337,7 @@ examine(PgqJournal *journal)
 	else if (!pgq_fork_point_find(journal, source_history.data, why) ||
 			 !pgq_linked_fits(&tablespaces, why))
 		phase = PGQ_REJOIN_HOPELESS;
-	else if (!pgq_source_admits(journal, why))
+	else if (!pgq_source_accepts_rewind_connection(journal, why))
 		pgq_journal_record_unreachable(journal);
 	else
 	{
@@ -368,7 +368,7 @@ park(PgqJournal *journal)
 		return give_up(journal, PGQ_REJOIN_FAILED, "its WAL could not be copied aside");
 	if (!pgq_parking_has_wal() && pgq_rollback_keep_size > 0)
 		pgq_parking_save_end(journal->fork.lsn, journal->end.lsn);
-	pgq_redo_dbcopy_prepare_for_rewind(pgq_source_log_end());
+	pgq_redo_dbcopy_prepare_for_rewind(pgq_source_last_insert_lsn());
 	enter(journal, PGQ_REJOIN_PARKING);
 	if (pgq_parking_away())
 		return PGQ_REJOIN_REWINDING;
@@ -383,7 +383,7 @@ park(PgqJournal *journal)
 static PgqRejoinPhase
 rewind_parked(PgqJournal *journal, QuorumHardState *hard, bool interrupted)
 {
-	PgqRewindTold told;
+	PgqRewindResult told;
 	char		why[QUORUM_REASON_SIZE];
 
 	for (int i = 0; i < RERUNS_MAX; i++)
@@ -393,10 +393,10 @@ rewind_parked(PgqJournal *journal, QuorumHardState *hard, bool interrupted)
 		memset(&told, 0, sizeof(told));
 		if (pgq_rewind_run(journal, &told) && !told.nothing_to_do)
 		{
-			pgq_common_wal_complete(journal, hard);
+			pgq_rewind_fetch_recovery_wal(journal, hard);
 			return PGQ_REJOIN_REWOUND;
 		}
-		if (!told.writing && pgq_common_wal_get(journal, hard, &told))
+		if (!told.writing && pgq_rewind_fetch_missing_wal(journal, hard, &told))
 		{
 			i--;				/* it gets further each time (W9) */
 			continue;
@@ -409,15 +409,15 @@ rewind_parked(PgqJournal *journal, QuorumHardState *hard, bool interrupted)
 				continue;
 			return not_begun(journal, &told);
 		}
-		if (told.no_room)
-			pgq_full_disk_wait_for_space(told.needed);
+		if (told.disk_full)
+			pgq_full_disk_wait_for_space(told.needed_bytes);
 		strlcpy(journal->reason, told.error[0] != '\0' ? told.error : "pg_rewind was ended",
 				sizeof(journal->reason));
 		enter(journal, PGQ_REJOIN_REWINDING);
 		interrupted = true;
-		if (told.no_room || (!told.connected && !pgq_source_admits(journal, why)))
+		if (told.disk_full || (!told.connected && !pgq_source_accepts_rewind_connection(journal, why)))
 			i--;				/* the wait goes on */
-		if (told.hopeless)
+		if (told.permanent_failure)
 			break;
 	}
 	return PGQ_REJOIN_NEEDS_CLONE;
@@ -425,13 +425,13 @@ rewind_parked(PgqJournal *journal, QuorumHardState *hard, bool interrupted)
 
 /* The data are aside, and whole. */
 static PgqRejoinPhase
-not_begun(PgqJournal *journal, const PgqRewindTold *told)
+not_begun(PgqJournal *journal, const PgqRewindResult *told)
 {
 	char		why[QUORUM_REASON_SIZE];
 	const char *reason = told->nothing_to_do ? "pg_rewind saw nothing to rewind" : told->error;
 
 	/* its log is not the leader's, as streaming found, whatever pg_rewind makes of it */
-	bool		hopeless = told->hopeless || told->nothing_to_do;
+	bool		hopeless = told->permanent_failure || told->nothing_to_do;
 
 	if (!told->connected)
 		pgq_journal_record_unreachable(journal);
@@ -470,7 +470,7 @@ wait_for_source(PgqJournal *journal, QuorumHardState *hard)
 				sizeof(journal->reason));
 		return false;
 	}
-	while (!pgq_source_leads(journal, NULL, NULL, NULL, why))
+	while (!pgq_source_wait_until_ready(journal, NULL, NULL, NULL, why))
 	{
 		if (someone_else_leads(journal, hard, journal->reason))
 			return false;
@@ -496,11 +496,11 @@ someone_else_leads(const PgqJournal *journal, const QuorumHardState *hard, char 
 	for (int i = 0; i < hard->members.count; i++)
 	{
 		const QuorumMember *member = &hard->members.members[i];
-		PgqSourceFacts facts = {0};
+		PgqSourceInfo facts = {0};
 
 		if (member->id == hard->node_id || member->pg_port == 0 ||
-			!pgq_source_make(&source, member->name, member->host, member->pg_port) ||
-			pgq_source_ask(&source, &facts, answer) == PGQ_SOURCE_SILENT ||
+			!pgq_source_init(&source, member->name, member->host, member->pg_port) ||
+			pgq_source_probe(&source, &facts, answer) == PGQ_SOURCE_NO_LEADER ||
 			facts.term <= journal->term)
 			continue;
 		snprintf(why, QUORUM_REASON_SIZE,
@@ -544,7 +544,7 @@ enter(PgqJournal *journal, PgqRejoinPhase phase)
 {
 	journal->phase = phase;
 	if (!is_under_way(journal))
-		pgq_deputy_end();		/* the next boot would not wait for its lock */
+		pgq_deputy_stop();		/* the next boot would not wait for its lock */
 	if (!pgq_full_disk_retry_journal_write(journal))
 		refuse_to_start("the journal of the rewind could not be written");
 }

@@ -50,20 +50,20 @@ extern bool pgq_clone_undo(const PgqCloneLinks *linked);
 /* ---- rewind.c ---------------------------------------------------------- */
 
 /* What pg_rewind has said so far. */
-typedef struct PgqRewindTold
+typedef struct PgqRewindResult
 {
 	bool		connected;		/* to the source */
 	bool		nothing_to_do;
 	bool		writing;		/* from here on the target is changed */
-	bool		hopeless;		/* it would say the same the next time */
-	bool		no_room;		/* on this disk */
-	int64		needed;			/* bytes that it copies: some of them over others */
-	char		missing[MAXFNAMELEN];	/* a segment of WAL that it has not found; "" = none */
+	bool		permanent_failure;		/* it would say the same the next time */
+	bool		disk_full;		/* on this disk */
+	int64		needed_bytes;			/* bytes that it copies: some of them over others */
+	char		missing_segment[MAXFNAMELEN];	/* a segment of WAL that it has not found; "" = none */
 	char		error[QUORUM_REASON_SIZE];	/* empty: it has not even complained */
-} PgqRewindTold;
+} PgqRewindResult;
 
 /* Durable when it returns true. */
-extern bool pgq_rewind_run(const PgqJournal *journal, PgqRewindTold *told);
+extern bool pgq_rewind_run(const PgqJournal *journal, PgqRewindResult *told);
 
 /* ---- rewind_wal_fetch.c ------------------------------------------------------ */
 
@@ -71,19 +71,19 @@ extern bool pgq_rewind_run(const PgqJournal *journal, PgqRewindTold *told);
  * With the data aside: is a segment there now that pg_rewind has not found?  If not, its error says
  * where that is missing, and is hopeless only when everybody has been asked.
  */
-extern bool pgq_common_wal_get(const PgqJournal *journal, const QuorumHardState *hard,
-							   PgqRewindTold *told);
+extern bool pgq_rewind_fetch_missing_wal(const PgqJournal *journal, const QuorumHardState *hard,
+							   PgqRewindResult *result);
 
 /*
  * With the data aside, and rewound: what recovery reads up to the fork is there, as far as anybody
  * has it.
  */
-extern void pgq_common_wal_complete(const PgqJournal *journal, const QuorumHardState *hard);
+extern void pgq_rewind_fetch_recovery_wal(const PgqJournal *journal, const QuorumHardState *hard);
 
 /* ---- deputy.c ---------------------------------------------------------- */
 
 /* Would this node have one?  Its leader counts on that before it allows a rewind (W8). */
-extern bool pgq_deputy_possible(void);
+extern bool pgq_deputy_is_installed(void);
 
 /*
  * From _PG_init, postmaster only.  Ends the deputy of the last life of this process, and sees to
@@ -95,7 +95,7 @@ extern void pgq_deputy_init(void);
 extern void pgq_deputy_start(void);
 
 /* When it returns nobody but this process writes the state of the node. */
-extern void pgq_deputy_end(void);
+extern void pgq_deputy_stop(void);
 
 /* ---- fork_point.c ------------------------------------------------------ */
 
@@ -103,27 +103,27 @@ extern void pgq_deputy_end(void);
  * With the data in place.  their_history: the text of the leader's history file, of the term in
  * the journal, which is told the place.  False when the two cannot be compared: why.
  */
-extern bool pgq_fork_point_find(PgqJournal *journal, const char *their_history, char *why);
+extern bool pgq_fork_point_find(PgqJournal *journal, const char *history_text, char *reason);
 
 /* Then: are both the log of this node and what its data need within the leader's? */
-extern bool pgq_fork_point_is_none(const PgqJournal *journal);
+extern bool pgq_fork_point_wal_is_prefix(const PgqJournal *journal);
 
 /* The timeline from whose file the leader sends what comes next; after pgq_fork_point_find(). */
-extern TimeLineID pgq_fork_point_sent_from(const PgqJournal *journal);
+extern TimeLineID pgq_fork_point_next_segment_tli(const PgqJournal *journal);
 
 /* ---- rewind_file_list.c --------------------------------------------------------- */
 
 /* In the session of a member's pg_rewind: `query` becomes ours when `text` asks for all files. */
-extern bool pgq_listing_answers(const char *text, Query *query);
+extern bool pgq_rewind_replace_file_list_query(const char *text, Query *query);
 
 /* ---- rewind_pg15.c ---------------------------------------------------- */
 
 /* In the session of a member's pg_rewind: `query` becomes ours when `text` asks for a file. */
-extern bool pgq_early_rewind_answers(const char *text, Query *query);
+extern bool pgq_rewind_replace_read_file_query(const char *text, Query *query);
 
 /* Before and behind pg_rewind, on the data that it works on.  term: of the leader. */
-extern void pgq_early_rewind_begin(void);
-extern bool pgq_early_rewind_end(QuorumTerm term);
+extern void pgq_rewind_patch_target_timeline(void);
+extern bool pgq_rewind_restore_checkpoint_tli(QuorumTerm term);
 
 /* ---- rejoin.c ---------------------------------------------------------- */
 
@@ -141,36 +141,36 @@ extern void pgq_rejoin_boot(void);
  * now, and why (QUORUM_REASON_SIZE bytes) says for what reason; asking again is cheap,
  * and right: after a failure there is another attempt, later and later.
  */
-extern bool pgq_request_rejoin(const QuorumMember *source, QuorumTerm term, char *why);
+extern bool pgq_rejoin_request(const QuorumMember *source, QuorumTerm term, char *reason);
 
 /* Anywhere in a running server: does this node have what a rewind needs here? */
-extern bool pgq_request_possible(char *why);
+extern bool pgq_rejoin_can_rewind(char *reason);
 
 /* From the worker: is it of use to see whether the leader can be asked? */
-extern bool pgq_request_looks(void);
+extern bool pgq_rejoin_should_probe_source(void);
 
 /* From the worker: may the next boot cut the log, because this one asked for it? */
-extern bool pgq_request_begun(void);
+extern bool pgq_rejoin_is_requested(void);
 
-/* Does a rewind wait for pgq_request_verified()?  Cheap. */
-extern bool pgq_request_unverified(void);
+/* Does a rewind wait for pgq_rejoin_finish()?  Cheap. */
+extern bool pgq_rejoin_awaits_verification(void);
 
 /*
  * From the worker, when this node acknowledges WAL of the accepted term, which it does not
  * before recovery is consistent, or has opened its gate: the rewind is over, the journal goes,
  * log and history tell of it.
  */
-extern void pgq_request_verified(QuorumTerm term);
+extern void pgq_rejoin_finish(QuorumTerm term);
 
 /* From the worker, now and then: the history tells of it when the list of what was lost is made. */
-extern void pgq_request_tell(void);
+extern void pgq_rejoin_record_history(void);
 
 /* ---- reserved_connection.c -------------------------------------------------------- */
 
 struct Port;
 
 /* From a session that begins: is it that of a member's pg_rewind?  Then there is room for it. */
-extern bool pgq_reserved_admit(const struct Port *port);
+extern bool pgq_rewind_allow_reserved_connection(const struct Port *port);
 
 /* ---- rollback.c -------------------------------------------------------- */
 
@@ -188,7 +188,7 @@ extern bool pgq_reserved_admit(const struct Port *port);
 typedef struct PgqRollback
 {
 	char		id[PGQ_ROLLBACK_ID_SIZE];
-	int64		asked_at;		/* TimestampTz */
+	int64		requested_at;		/* TimestampTz */
 	QuorumWalPos fork;
 	QuorumWalPos end;
 	QuorumTerm	term;			/* of the leader that the node was rewound against */
@@ -242,37 +242,37 @@ typedef struct PgqSource
 	char		name[QUORUM_NAME_SIZE]; /* of the member */
 	PgqConninfo conninfo;		/* without secrets: others see it in ps */
 	PgqConninfoSecrets secrets;
-	char		why_not[QUORUM_REASON_SIZE];	/* when quorum.conninfo cannot be used */
+	char		conninfo_error[QUORUM_REASON_SIZE];	/* when quorum.conninfo cannot be used */
 } PgqSource;
 
-typedef enum PgqSourceAnswer
+typedef enum PgqSourceStatus
 {
-	PGQ_SOURCE_SILENT,			/* no answer, or not one of a leader */
-	PGQ_SOURCE_CLOSED,			/* it leads, but does not tell what it was asked for */
-	PGQ_SOURCE_LEADS,			/* it leads, and its pg_control says so */
+	PGQ_SOURCE_NO_LEADER,			/* no answer, or not one of a leader */
+	PGQ_SOURCE_QUERY_FAILED,			/* it leads, but does not tell what it was asked for */
+	PGQ_SOURCE_READY,			/* it leads, and its pg_control says so */
 	PGQ_SOURCE_NOT_READY		/* it leads, but no checkpoint of its term is done yet (H46) */
-} PgqSourceAnswer;
+} PgqSourceStatus;
 
 /* What a leader says of itself, all at once: every question costs a program and a connection. */
-typedef struct PgqSourceFacts
+typedef struct PgqSourceInfo
 {
 	QuorumTerm	term;			/* of which it says that it is the leader */
 	QuorumTerm	checkpoint_term;
-	bool		follows;		/* it is a standby */
+	bool		is_standby;		/* it is a standby */
 	bool		may_rewind;		/* it lets this node read its files */
-	bool		confirmed;		/* in: asks for a majority that confirms it */
+	bool		require_quorum;		/* in: asks for a majority that confirms it */
 	PgqLinks   *tablespaces;	/* in: for those outside of its data directory; or NULL */
 	StringInfo	history;		/* in: for the text of its timeline's history file; or NULL */
-} PgqSourceFacts;
+} PgqSourceInfo;
 
 /* False, and source->why_not, when quorum.conninfo cannot be used. */
-extern bool pgq_source_make(PgqSource *source, const char *name, const char *host, uint16 port);
+extern bool pgq_source_init(PgqSource *source, const char *name, const char *host, uint16 port);
 
 /*
  * Run a program that fetches something from it (program.h).  It ends when the source does not
  * answer as a leader any more, be it frozen or deposed.
  */
-extern bool pgq_source_run(const PgqSource *source, const char *name, const char *const *arguments,
+extern bool pgq_source_run_program(const PgqSource *source, const char *program, const char *const *arguments,
 						   PgqProgramLineCallback line, void *arg);
 
 /*
@@ -281,45 +281,45 @@ extern bool pgq_source_run(const PgqSource *source, const char *name, const char
  * from it ends (H70).  facts->history: zeroed before it is used first;
  * only with the grants for pg_rewind.  why (QUORUM_REASON_SIZE bytes): what it said instead.
  */
-extern PgqSourceAnswer pgq_source_ask(const PgqSource *source, PgqSourceFacts *facts, char *why);
+extern PgqSourceStatus pgq_source_probe(const PgqSource *source, PgqSourceInfo *info, char *reason);
 
 /*
  * Does the source of the journal lead the term of the journal, with a checkpoint of that term?
  * Asked some times, if need be.  history, tablespaces: as above, or NULL.  asked (or NULL): it has
  * given an answer, whatever that is.
  */
-extern bool pgq_source_leads(const PgqJournal *journal, StringInfo history, PgqLinks *tablespaces,
-							 bool *asked, char *why);
+extern bool pgq_source_wait_until_ready(const PgqJournal *journal, StringInfo history, PgqLinks *tablespaces,
+							 bool *reached, char *reason);
 
 /* Where the log of the leader that was asked last ended then. */
-extern XLogRecPtr pgq_source_log_end(void);
+extern XLogRecPtr pgq_source_last_insert_lsn(void);
 
 /*
- * Has it a connection to spare for pg_rewind?  Asked for some seconds.  Behind pgq_source_ask().
+ * Has it a connection to spare for pg_rewind?  Asked for some seconds.  Behind pgq_source_probe().
  */
-extern bool pgq_source_has_place(const PgqSource *source, char *why);
+extern bool pgq_source_accepts_connection(const PgqSource *source, char *reason);
 
 /* Has that of the journal? */
-extern bool pgq_source_admits(const PgqJournal *journal, char *why);
+extern bool pgq_source_accepts_rewind_connection(const PgqJournal *journal, char *reason);
 
 /*
  * Get a segment of WAL from it, a leader or not, into a directory of its own.  asked: has it been
  * there?  why (QUORUM_REASON_SIZE bytes): what it said instead.
  */
-extern bool pgq_source_receive(const PgqSource *source, const char *directory, const char *segment,
-							   bool *asked, char *why);
+extern bool pgq_source_fetch_segment(const PgqSource *source, const char *directory, const char *segment,
+							   bool *reached, char *reason);
 
 /* Does it let this node stream? */
-extern bool pgq_source_streams(const PgqSource *source, char *why);
+extern bool pgq_source_allows_replication(const PgqSource *source, char *reason);
 
 /* Have it write to its log that this node does not follow, and why. */
-extern void pgq_source_tell(const PgqSource *source, const char *reason);
+extern void pgq_source_log_follow_failure(const PgqSource *source, const char *reason);
 
 /* Does it still have that segment of WAL?  False when it could not be asked. */
-extern bool pgq_source_has_wal(const PgqSource *source, TimeLineID tli, XLogRecPtr lsn);
+extern bool pgq_source_has_segment(const PgqSource *source, TimeLineID tli, XLogRecPtr lsn);
 
 /* Let its worker make the slot of this node anew, if that has lost its WAL. */
-extern void pgq_source_renew_slot(const PgqSource *source, QuorumNodeId id);
+extern void pgq_source_drop_lost_slot(const PgqSource *source, QuorumNodeId id);
 
 /* ---- written_alone.c --------------------------------------------------- */
 

@@ -27,17 +27,17 @@
 
 #define ATTEMPTS_MAX	3		/* rewinds in a term; then a clone */
 #define RETRY_MS		2000	/* after the first attempt that failed; doubled each time */
-#define UNASKED_MS		60000	/* while nobody has seen that the source can be asked */
-#define LOOK_US			UINT64CONST(5000000)	/* the core asks for a rewind more often */
-#define LOOK_PAUSE_US	UINT64CONST(1000000)	/* between two looks; doubled each time */
-#define LOOK_PAUSE_US_MAX	UINT64CONST(16000000)
-#define CLONE_MS		20000	/* before a clone; doubled after each that failed */
-#define HOPELESS_MS		3600000 /* between two attempts where no clone may be made */
+#define UNREACHABLE_RETRY_MS		60000	/* while nobody has seen that the source can be asked */
+#define PROBE_WINDOW_US			UINT64CONST(5000000)	/* the core asks for a rewind more often */
+#define PROBE_INTERVAL_US	UINT64CONST(1000000)	/* between two looks; doubled each time */
+#define PROBE_INTERVAL_MAX_US	UINT64CONST(16000000)
+#define CLONE_RETRY_MS		20000	/* before a clone; doubled after each that failed */
+#define MAX_RETRY_MS		3600000 /* between two attempts where no clone may be made */
 #define LIST_WAIT_US	UINT64CONST(60000000)
 
-static bool begun = false;
+static bool rewind_flagged = false;
 static bool requested = false;
-static uint64 look_until = 0;	/* mono: for a source that can be asked */
+static uint64 probe_until = 0;	/* mono: for a source that can be asked */
 
 /* A return that worked, for quorum.history. */
 static struct
@@ -46,27 +46,27 @@ static struct
 	QuorumTerm	term;			/* 0 = none */
 	double		ms;				/* since it was asked for */
 	uint64		until;			/* mono: do not wait longer for the list of what was lost */
-}			untold;
+}			pending_history;
 
-static bool wal_is_missing(void);
-static bool clone_instead(PgqJournal *journal, const PgqJournal *last, QuorumTerm term,
-						  char *why);
-static bool attempt_again(PgqJournal *journal, const PgqJournal *last, char *why);
-static const char *event_of(const PgqJournal *journal);
-static void tell_at_exit(int code, Datum arg);
-static void tell(void);
+static bool leader_removed_needed_wal(void);
+static bool plan_clone_for_missing_wal(PgqJournal *journal, const PgqJournal *last, QuorumTerm term,
+						  char *reason);
+static bool plan_retry_or_clone(PgqJournal *journal, const PgqJournal *last, char *reason);
+static const char *history_event_name(const PgqJournal *journal);
+static void write_history_at_exit(int code, Datum arg);
+static void write_history_entry(void);
 
 /* Before another leader can be accepted: whatever is acknowledged to that one has to stay. */
 static void
-say_begun(bool now)
+set_rewind_flag(bool value)
 {
-	begun = now;
-	pg_atomic_write_u32(&pgq_shared->rewind_begun, now);
+	rewind_flagged = value;
+	pg_atomic_write_u32(&pgq_shared->rewind_begun, value);
 }
 
 /* Some of a write that failed can have reached the disk. */
 static bool
-may_be_found(const PgqJournal *journal)
+journal_may_be_on_disk(const PgqJournal *journal)
 {
 	PgqJournal	found;
 
@@ -74,37 +74,37 @@ may_be_found(const PgqJournal *journal)
 }
 
 bool
-pgq_request_rejoin(const QuorumMember *source, QuorumTerm term, char *why)
+pgq_rejoin_request(const QuorumMember *source, QuorumTerm term, char *reason)
 {
 	PgqJournal	journal;
 	PgqJournal	last = {0};
 
 	if (requested)
 		return true;
-	why[0] = '\0';
+	reason[0] = '\0';
 	if (!RecoveryInProgress())
-		strlcpy(why, "it is no standby yet", QUORUM_REASON_SIZE);
+		strlcpy(reason, "it is no standby yet", QUORUM_REASON_SIZE);
 	else if (source->id == pgq_shared->boot_node_id || source->pg_port == 0)
-		strlcpy(why, "no leader to rewind from is known", QUORUM_REASON_SIZE);
+		strlcpy(reason, "no leader to rewind from is known", QUORUM_REASON_SIZE);
 	else if (term < pg_atomic_read_u64(&pgq_shared->fence_term))
-		strlcpy(why, "a newer term than that of the leader was promised", QUORUM_REASON_SIZE);
+		strlcpy(reason, "a newer term than that of the leader was promised", QUORUM_REASON_SIZE);
 	else if (!pgq_journal_read(&last))
-		strlcpy(why, "the journal of the last rewind cannot be read", QUORUM_REASON_SIZE);
-	if (why[0] != '\0' || !pgq_request_possible(why))
+		strlcpy(reason, "the journal of the last rewind cannot be read", QUORUM_REASON_SIZE);
+	if (reason[0] != '\0' || !pgq_rejoin_can_rewind(reason))
 		return false;
 
 	memset(&journal, 0, sizeof(journal));
 	journal.phase = PGQ_REJOIN_REQUESTED;
 	journal.attempts = 1;
 	journal.requested_at = GetCurrentTimestamp();
-	if (wal_is_missing())
+	if (leader_removed_needed_wal())
 	{
-		if (!clone_instead(&journal, &last, term, why))
+		if (!plan_clone_for_missing_wal(&journal, &last, term, reason))
 			return false;
 	}
 	else if (last.phase != PGQ_REJOIN_NONE && last.term == term)
 	{
-		if (!attempt_again(&journal, &last, why))
+		if (!plan_retry_or_clone(&journal, &last, reason))
 			return false;
 	}
 	journal.term = term;
@@ -113,11 +113,11 @@ pgq_request_rejoin(const QuorumMember *source, QuorumTerm term, char *why)
 	strlcpy(journal.source_host, source->host, sizeof(journal.source_host));
 	journal.source_port = source->pg_port;
 	journal.end.lsn = GetXLogReplayRecPtr(&journal.end.tli);
-	say_begun(true);
-	if (!pgq_journal_write(&journal) && !may_be_found(&journal))
+	set_rewind_flag(true);
+	if (!pgq_journal_write(&journal) && !journal_may_be_on_disk(&journal))
 	{
-		say_begun(false);
-		return pgq_because(why, "its journal could not be written");
+		set_rewind_flag(false);
+		return pgq_because(reason, "its journal could not be written");
 	}
 	requested = true;
 	pgq_request_restart(PGQ_RESTART_FAST, "the leader does not have all of its WAL, it has to be rewound");
@@ -125,28 +125,28 @@ pgq_request_rejoin(const QuorumMember *source, QuorumTerm term, char *why)
 }
 
 bool
-pgq_request_possible(char *why)
+pgq_rejoin_can_rewind(char *reason)
 {
 	char		path[MAXPGPATH];
 
 	if (!XLogHintBitIsNeeded())
-		strlcpy(why, "neither wal_log_hints nor data checksums are on", QUORUM_REASON_SIZE);
+		strlcpy(reason, "neither wal_log_hints nor data checksums are on", QUORUM_REASON_SIZE);
 	else if (!pgq_program_find("pg_rewind", path) || !pgq_program_find("psql", path))
-		snprintf(why, QUORUM_REASON_SIZE, "there is no program \"%.100s\"", path);
+		snprintf(reason, QUORUM_REASON_SIZE, "there is no program \"%.100s\"", path);
 	else
-		return pgq_parking_possible(why) && pgq_preflight_can_start(why);	/* H242 */
+		return pgq_parking_possible(reason) && pgq_preflight_can_start(reason);	/* H242 */
 	return false;
 }
 
 bool
-pgq_request_begun(void)
+pgq_rejoin_is_requested(void)
 {
-	return begun;
+	return rewind_flagged;
 }
 
 /* H57: has the walreceiver been told that what comes next is gone? */
 static bool
-wal_is_missing(void)
+leader_removed_needed_wal(void)
 {
 	bool		missing;
 
@@ -158,7 +158,7 @@ wal_is_missing(void)
 
 /* A clock that was set back meanwhile says nothing, and must not make the wait hours longer. */
 static bool
-is_over(const PgqJournal *last, const PgqJournal *journal, int wait_ms)
+has_retry_delay_elapsed(const PgqJournal *last, const PgqJournal *journal, int wait_ms)
 {
 	return journal->requested_at < last->requested_at ||
 		TimestampDifferenceExceeds(last->requested_at, journal->requested_at, wait_ms);
@@ -171,54 +171,54 @@ is_over(const PgqJournal *last, const PgqJournal *journal, int wait_ms)
  * succeeds leads to a restart, where this server can send errands.
  */
 static int
-unasked_wait_ms(const PgqJournal *last)
+unreachable_retry_delay_ms(const PgqJournal *last)
 {
 	/* a severity, in any language */
 	bool		refused = strstr(last->reason, ":  ") != NULL;
 
-	look_until = pgq_now_mono() + LOOK_US;
+	probe_until = pgq_now_mono() + PROBE_WINDOW_US;
 	if (pg_atomic_read_u32(&pgq_shared->rewind_source_term) == last->term)
 		return RETRY_MS;
-	return refused && EnableHotStandby ? HOPELESS_MS : UNASKED_MS;
+	return refused && EnableHotStandby ? MAX_RETRY_MS : UNREACHABLE_RETRY_MS;
 }
 
 /* Each look that fails is a line in the log of the leader. */
 bool
-pgq_request_looks(void)
+pgq_rejoin_should_probe_source(void)
 {
 	static uint64 next = 0;
 	static uint64 pause = 0;
 	uint64		now = pgq_now_mono();
 
-	if (now >= look_until)
+	if (now >= probe_until)
 		next = pause = 0;
-	if (now >= look_until || now < next)
+	if (now >= probe_until || now < next)
 		return false;
-	pause = Min(Max(2 * pause, LOOK_PAUSE_US), LOOK_PAUSE_US_MAX);
+	pause = Min(Max(2 * pause, PROBE_INTERVAL_US), PROBE_INTERVAL_MAX_US);
 	next = now + pause;
 	return true;
 }
 
 /* A clone that cannot be made does no harm, but costs a restart. */
 static int
-clone_wait_ms(const PgqJournal *last)
+clone_retry_delay_ms(const PgqJournal *last)
 {
 	if (last->unreachable_count > 0)
-		return unasked_wait_ms(last);
-	return Min(CLONE_MS << Min(Max(last->attempts - ATTEMPTS_MAX, 0), 8), HOPELESS_MS);
+		return unreachable_retry_delay_ms(last);
+	return Min(CLONE_RETRY_MS << Min(Max(last->attempts - ATTEMPTS_MAX, 0), 8), MAX_RETRY_MS);
 }
 
 /* Its log is right, only too short for this leader: no rewind would help. */
 static bool
-clone_instead(PgqJournal *journal, const PgqJournal *last, QuorumTerm term, char *why)
+plan_clone_for_missing_wal(PgqJournal *journal, const PgqJournal *last, QuorumTerm term, char *reason)
 {
-	if (!pgq_clone_possible(why))
+	if (!pgq_clone_possible(reason))
 		return false;
 	if (last->phase != PGQ_REJOIN_NONE && last->term == term)
 	{
-		if (!is_over(last, journal, clone_wait_ms(last)))
+		if (!has_retry_delay_elapsed(last, journal, clone_retry_delay_ms(last)))
 		{
-			strlcpy(why, last->reason, QUORUM_REASON_SIZE);
+			strlcpy(reason, last->reason, QUORUM_REASON_SIZE);
 			return false;
 		}
 		journal->attempts = last->attempts + 1;
@@ -232,7 +232,7 @@ clone_instead(PgqJournal *journal, const PgqJournal *last, QuorumTerm term, char
 
 /* After one that failed in this term: is it time for another one, or for a clone? */
 static bool
-attempt_again(PgqJournal *journal, const PgqJournal *last, char *why)
+plan_retry_or_clone(PgqJournal *journal, const PgqJournal *last, char *reason)
 {
 	bool		hopeless = last->phase == PGQ_REJOIN_HOPELESS;
 	bool		clone = hopeless || last->attempts >= ATTEMPTS_MAX;
@@ -240,20 +240,20 @@ attempt_again(PgqJournal *journal, const PgqJournal *last, char *why)
 	int			wait_ms = RETRY_MS << Min(Max(last->attempts - 1, 0), ATTEMPTS_MAX);
 
 	if (clone && !pgq_clone_possible(no_clone))
-		wait_ms = HOPELESS_MS;
+		wait_ms = MAX_RETRY_MS;
 	else if (last->unreachable_count > 0)
-		wait_ms = unasked_wait_ms(last);
+		wait_ms = unreachable_retry_delay_ms(last);
 	else if (clone)
-		wait_ms = hopeless ? 0 : clone_wait_ms(last);
-	if (wait_ms > 0 && !is_over(last, journal, wait_ms))
+		wait_ms = hopeless ? 0 : clone_retry_delay_ms(last);
+	if (wait_ms > 0 && !has_retry_delay_elapsed(last, journal, wait_ms))
 	{
-		const char *reason = last->phase == PGQ_REJOIN_FAILED || hopeless ? last->reason :
+		const char *last_reason = last->phase == PGQ_REJOIN_FAILED || hopeless ? last->reason :
 			"the last rewind did not help";
 
 		if (no_clone[0] != '\0')
-			snprintf(why, QUORUM_REASON_SIZE, "needs a clone: %.110s; %.60s", reason, no_clone);
+			snprintf(reason, QUORUM_REASON_SIZE, "needs a clone: %.110s; %.60s", last_reason, no_clone);
 		else
-			strlcpy(why, reason, QUORUM_REASON_SIZE);
+			strlcpy(reason, last_reason, QUORUM_REASON_SIZE);
 		return false;
 	}
 	journal->attempts = last->attempts + 1;
@@ -268,7 +268,7 @@ attempt_again(PgqJournal *journal, const PgqJournal *last, char *why)
 }
 
 bool
-pgq_request_unverified(void)
+pgq_rejoin_awaits_verification(void)
 {
 	static int	known = -1;
 	PgqJournal	journal;
@@ -284,63 +284,63 @@ pgq_request_unverified(void)
 }
 
 void
-pgq_request_verified(QuorumTerm term)
+pgq_rejoin_finish(QuorumTerm term)
 {
 	PgqJournal	journal;
 	long		seconds;
 	int			microseconds;
 
-	if (!pgq_request_unverified() || !pgq_journal_read(&journal))
+	if (!pgq_rejoin_awaits_verification() || !pgq_journal_read(&journal))
 		return;
 	TimestampDifference(journal.requested_at, GetCurrentTimestamp(), &seconds, &microseconds);
 	pgq_parking_clean();
 	(void) unlink(PGQ_REJOIN_LOCK);
 	pgq_journal_remove();
-	untold.journal = journal;
-	untold.term = term;
-	untold.ms = seconds * 1000.0 + microseconds / 1000.0;
-	untold.until = pgq_now_mono() + LIST_WAIT_US;
+	pending_history.journal = journal;
+	pending_history.term = term;
+	pending_history.ms = seconds * 1000.0 + microseconds / 1000.0;
+	pending_history.until = pgq_now_mono() + LIST_WAIT_US;
 	ereport(LOG,
-			(errmsg("quorum: %s and %s in term %u, %.0f ms", event_of(&journal),
-					RecoveryInProgress() ? "following" : "leading", term, untold.ms)));
-	before_shmem_exit(tell_at_exit, (Datum) 0);
-	pgq_request_tell();
+			(errmsg("quorum: %s and %s in term %u, %.0f ms", history_event_name(&journal),
+					RecoveryInProgress() ? "following" : "leading", term, pending_history.ms)));
+	before_shmem_exit(write_history_at_exit, (Datum) 0);
+	pgq_rejoin_record_history();
 }
 
 static const char *
-event_of(const PgqJournal *journal)
+history_event_name(const PgqJournal *journal)
 {
 	return journal->cloned ? "cloned" : "rewound";
 }
 
 /* The history has one row for it, so that waits until it is known what was lost. */
 void
-pgq_request_tell(void)
+pgq_rejoin_record_history(void)
 {
 	char		id[PGQ_ROLLBACK_ID_SIZE];
 
-	if (untold.term == 0)
+	if (pending_history.term == 0)
 		return;
-	pgq_rollback_id(&untold.journal, id);
-	if (pgq_rollback_is_listed(id) || pgq_now_mono() >= untold.until)
-		tell();
+	pgq_rollback_id(&pending_history.journal, id);
+	if (pgq_rollback_is_listed(id) || pgq_now_mono() >= pending_history.until)
+		write_history_entry();
 }
 
 static void
-tell_at_exit(int code, Datum arg)
+write_history_at_exit(int code, Datum arg)
 {
 	(void) code;
 	(void) arg;
-	if (untold.term != 0)
-		tell();
+	if (pending_history.term != 0)
+		write_history_entry();
 }
 
 /* What it cost: the log of this node between the fork and its end. */
 static void
-tell(void)
+write_history_entry(void)
 {
 	static PgqRollback rollback;
-	const PgqJournal *journal = &untold.journal;
+	const PgqJournal *journal = &pending_history.journal;
 	char		lost[PGQ_HISTORY_DETAIL_SIZE];
 	char		id[PGQ_ROLLBACK_ID_SIZE];
 
@@ -360,8 +360,8 @@ tell(void)
 				 LSN_FORMAT_ARGS(journal->fork.lsn), LSN_FORMAT_ARGS(journal->end.lsn),
 				 rollback.end.tli != 0 ? "kept as " : "not kept", rollback.end.tli != 0 ? id : "");
 	ereport(LOG,
-			(errmsg("quorum: %s against %s (%u): %s", event_of(journal), journal->source_name,
+			(errmsg("quorum: %s against %s (%u): %s", history_event_name(journal), journal->source_name,
 					journal->source, lost)));
-	pgq_history_tell(event_of(journal), untold.term, journal->source_name, lost, untold.ms);
-	untold.term = 0;
+	pgq_history_tell(history_event_name(journal), pending_history.term, journal->source_name, lost, pending_history.ms);
+	pending_history.term = 0;
 }

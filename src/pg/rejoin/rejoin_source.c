@@ -26,38 +26,38 @@
 #include "base/slot_name.h"
 #include "rejoin.h"
 
-#define READY_MS		30000	/* for the leader's first checkpoint */
+#define READY_TIMEOUT_MS		30000	/* for the leader's first checkpoint */
 #define READY_POLL_MS	100
-#define SILENT_MAX		3		/* a question that gets no answer is asked again */
-#define SILENT_MS		500
-#define QUICK_US		UINT64CONST(2000000)	/* later refusals are not those of a database */
-#define RECEIVE_US_MAX	(600 * UINT64CONST(1000000))	/* for one segment of WAL */
-#define PLACE_TRIES		5		/* for a connection */
-#define PLACE_MS		500
+#define PROBE_TRIES		3		/* a question that gets no answer is asked again */
+#define PROBE_RETRY_MS		500
+#define DATABASE_SEARCH_US		UINT64CONST(2000000)	/* later refusals are not those of a database */
+#define RECEIVE_TIMEOUT_US	(600 * UINT64CONST(1000000))	/* for one segment of WAL */
+#define CONNECT_TRIES		5		/* for a connection */
+#define CONNECT_RETRY_MS		500
 
 /*
  * H46: which timeline pg_rewind finds.  Nobody waits for the first checkpoint of a new leader,
  * which syncs all new files; but before 16 one of release 1.1, without this setting, needs it.
  */
-#define REPLAYED \
+#define REPLAYED_TIMELINE_SQL \
 	"(SELECT greatest(timeline_id, min_recovery_end_timeline) FROM pg_control_recovery())"
-#define REWINDS_TO \
-	(PGQ_REWIND_KNOWS_REPLAYED_TIMELINE ? REPLAYED : \
+#define REWIND_TIMELINE_SQL \
+	(PGQ_REWIND_KNOWS_REPLAYED_TIMELINE ? REPLAYED_TIMELINE_SQL : \
 	 "CASE WHEN current_setting('quorum.switchover_check', true) IS NULL THEN timeline_id" \
-	 " ELSE " REPLAYED " END")
+	 " ELSE " REPLAYED_TIMELINE_SQL " END")
 
 /*
  * What a line tells is its first word: the order is nobody's.  pg_rewind reads files, and what it
  * needs for that is granted in each database of its own.
  */
-#define LEADS_SQL \
+#define STATUS_SQL \
 	"SELECT CASE WHEN pg_is_in_recovery() THEN 'follows' ELSE 'leads ' ||" \
 	" pg_walfile_name(pg_current_wal_lsn()) || ' ' || %s END || ' ' ||" \
 	" has_function_privilege('pg_read_binary_file(text, bigint, bigint, boolean)', 'execute')::int" \
 	" || CASE WHEN pg_is_in_recovery() THEN '' ELSE ' ' || pg_current_wal_insert_lsn()::text END" \
 	" FROM pg_control_checkpoint()"
 /* What ALTER ROLE ... SET may say to programs that read files, and answers line by line. */
-#define ROLE_SETTINGS \
+#define ROLE_OVERRIDE_OPTIONS \
 	" -c role=none -c client_min_messages=warning" \
 	" -c default_transaction_isolation=read\\ committed"
 
@@ -65,11 +65,11 @@
  * The majority confirms the answer, whether the gate is open or not: it may wait for the member
  * that asks.  Only release 1.2 and older, without the second setting, need an open one.
  */
-#define CONFIRMED_SQL \
+#define REQUIRE_QUORUM_SQL \
 	" WHERE set_config('quorum.read_consistency', CASE WHEN" \
 	" current_setting('quorum.read_max_age', true) IS NULL THEN 'quorum' ELSE 'elected' END, false)" \
 	" IS NOT NULL"
-#define MORE_SQL		"SELECT NULL WHERE false"
+#define EMPTY_RESULT_SQL		"SELECT NULL WHERE false"
 #define TABLESPACES_SQL \
 	" UNION ALL SELECT 'tablespace ' || oid || ' ' || pg_tablespace_location(oid)" \
 	" FROM pg_tablespace WHERE oid >= 16384"
@@ -78,84 +78,84 @@
 	" (pg_stat_file(name, true)).size, true), 'LATIN1'), E'\\n', E'\\nhistory ')" \
 	" FROM concat('pg_wal/', left(pg_walfile_name(pg_current_wal_lsn()), 8), '.history') AS name"
 
-static bool join_service(PgqConninfoSecrets *secrets);
-static bool copy_service(const char *path, const char *service, PgqConninfoSecrets *secrets);
-static bool answers(const void *source);
-static bool streams_on(const void *stream);
-static bool ask_through(const PgqSource *source, const char *name, PgqSourceFacts *facts,
-						char *why);
-static bool run_psql(const PgqSource *source, const char *name, const char *replication,
+static bool merge_user_service_entry(PgqConninfoSecrets *secrets);
+static bool append_service_section(const char *path, const char *service, PgqConninfoSecrets *secrets);
+static bool source_is_still_leader(const void *source);
+static bool should_continue_receiving(const void *stream);
+static bool probe_via_database(const PgqSource *source, const char *dbname, PgqSourceInfo *info,
+						char *reason);
+static bool run_psql(const PgqSource *source, const char *dbname, const char *replication,
 					 const char *sql, const char *more, PgqProgramLineCallback line, void *arg);
-static const char *without_address(const char *line);
-static bool ask(const PgqSource *source, const char *sql, char *line);
-static void note_line(const char *line, void *arg);
-static void note_first_line(const char *line, void *arg);
-static void note_answer(const char *line, void *arg);
-static void note_tablespace(const char *line, PgqLinks *tablespaces);
+static const char *strip_psql_error_prefix(const char *line);
+static bool query_single_value(const PgqSource *source, const char *sql, char *line);
+static void save_last_line(const char *line, void *arg);
+static void save_first_line(const char *line, void *arg);
+static void parse_probe_line(const char *line, void *arg);
+static void parse_tablespace_line(const char *line, PgqLinks *tablespaces);
 
 /* What psql says: an answer or a complaint. */
-typedef struct Answer
+typedef struct ProbeContext
 {
-	PgqSourceFacts *facts;
-	char	   *why;
-} Answer;
+	PgqSourceInfo *info;
+	char	   *error;
+} ProbeContext;
 
 /* A stream of which the end is waited for. */
-typedef struct Stream
+typedef struct ReceiveContext
 {
 	const PgqSource *source;
 	uint64		until;
-} Stream;
+} ReceiveContext;
 
 /* The one that was asked last, and through which a rewind is possible; "" = not known. */
-static char database[NAMEDATALEN] = "";
+static char last_database[NAMEDATALEN] = "";
 
 /* Of the leader that was asked last. */
-static XLogRecPtr log_end = InvalidXLogRecPtr;
+static XLogRecPtr last_insert_lsn = InvalidXLogRecPtr;
 
 bool
-pgq_source_make(PgqSource *source, const char *name, const char *host, uint16 port)
+pgq_source_init(PgqSource *source, const char *name, const char *host, uint16 port)
 {
 	static PgqDatabaseList databases;
-	PgqConninfo *made = &source->conninfo;
+	PgqConninfo *conninfo = &source->conninfo;
 	char		named[PGQ_CONNINFO_VALUE_SIZE];
 	char		number[16];
 
 	strlcpy(source->name, name, sizeof(source->name));
-	pgq_database_list_load(&databases, database);
-	pgq_conninfo_build_start(made, &source->secrets);
+	pgq_database_list_load(&databases, last_database);
+	pgq_conninfo_build_start(conninfo, &source->secrets);
 	if (source->secrets.service[0] != '\0')
 	{
-		if (!join_service(&source->secrets))
-			made->error = "The service that it names was not found, or is too long.";
-		pgq_conninfo_add(made, "service", PGQ_PROGRAM_SERVICE);
+		if (!merge_user_service_entry(&source->secrets))
+			conninfo->error = "The service that it names was not found, or is too long.";
+		pgq_conninfo_add(conninfo, "service", PGQ_PROGRAM_SERVICE);
 
 		/* libpq 19 looks there first; older ones refuse the keyword */
 		pgq_conninfo_get_value(pgq_conninfo, "servicefile", named, sizeof(named));
 		if (named[0] != '\0')
-			pgq_conninfo_add(made, "servicefile", PGQ_PROGRAM_SERVICE_FILE);
+			pgq_conninfo_add(conninfo, "servicefile", PGQ_PROGRAM_SERVICE_FILE);
 	}
-	pgq_conninfo_add(made, "host", host);
-	pgq_conninfo_add(made, "hostaddr", "");
+	pgq_conninfo_add(conninfo, "host", host);
+	pgq_conninfo_add(conninfo, "hostaddr", "");
 	snprintf(number, sizeof(number), "%u", port);
-	pgq_conninfo_add(made, "port", number);
-	pgq_conninfo_add(made, "dbname", databases.names[0]);
-	pgq_conninfo_add(made, "application_name", PGQ_PROGRAM_NAME);
-	pgq_conninfo_add(made, "target_session_attrs", "primary");
+	pgq_conninfo_add(conninfo, "port", number);
+	pgq_conninfo_add(conninfo, "dbname", databases.names[0]);
+	pgq_conninfo_add(conninfo, "application_name", PGQ_PROGRAM_NAME);
+	pgq_conninfo_add(conninfo, "target_session_attrs", "primary");
 
 	/* paths are compared, and used, as they are */
-	pgq_conninfo_add(made, "client_encoding", "SQL_ASCII");
+	pgq_conninfo_add(conninfo, "client_encoding", "SQL_ASCII");
 
 	/*
 	 * pg_rewind lists files with a query that looks costly enough to be compiled for a
 	 * second.  The gate of a new leader may wait for just this node: it reads files there,
 	 * not rows, and is served before the gate opens (W1).
 	 */
-	if (pgq_conninfo_build_finish(made, ROLE_SETTINGS " -c jit=off -c quorum.read_consistency=local"
+	if (pgq_conninfo_build_finish(conninfo, ROLE_OVERRIDE_OPTIONS " -c jit=off -c quorum.read_consistency=local"
 						 " -c quorum.read_timeout=5000"))
 		return true;
-	snprintf(source->why_not, sizeof(source->why_not), "quorum.conninfo cannot be used: %s",
-			 made->error);
+	snprintf(source->conninfo_error, sizeof(source->conninfo_error), "quorum.conninfo cannot be used: %s",
+			 conninfo->error);
 	return false;
 }
 
@@ -165,7 +165,7 @@ pgq_source_make(PgqSource *source, const char *name, const char *host, uint16 po
  * keywords counts there.
  */
 static bool
-join_service(PgqConninfoSecrets *secrets)
+merge_user_service_entry(PgqConninfoSecrets *secrets)
 {
 	const char *file = getenv("PGSERVICEFILE");
 	const char *directory = getenv("PGSYSCONFDIR");
@@ -177,20 +177,20 @@ join_service(PgqConninfoSecrets *secrets)
 		return true;
 	pgq_conninfo_get_value(pgq_conninfo, "servicefile", path, sizeof(path));
 	if (path[0] != '\0')
-		return copy_service(path, service, secrets);
+		return append_service_section(path, service, secrets);
 	if (file != NULL)
 		strlcpy(path, file, sizeof(path));
 	else if (get_home_path(path))
 		strlcat(path, "/.pg_service.conf", sizeof(path));
-	if (copy_service(path, service, secrets))
+	if (append_service_section(path, service, secrets))
 		return true;
 	snprintf(path, sizeof(path), "%s/pg_service.conf", directory ? directory : "");
-	return copy_service(path, service, secrets);
+	return append_service_section(path, service, secrets);
 }
 
 /* As libpq looks for it (fe-connect.c, parseServiceFile). */
 static bool
-copy_service(const char *path, const char *service, PgqConninfoSecrets *secrets)
+append_service_section(const char *path, const char *service, PgqConninfoSecrets *secrets)
 {
 	FILE	   *file = fopen(path, "r");
 	size_t		length = strlen(service);
@@ -216,148 +216,148 @@ copy_service(const char *path, const char *service, PgqConninfoSecrets *secrets)
 }
 
 bool
-pgq_source_run(const PgqSource *source, const char *name, const char *const *arguments,
+pgq_source_run_program(const PgqSource *source, const char *program, const char *const *arguments,
 			   PgqProgramLineCallback line, void *arg)
 {
 	PgqProgramServer server = {
 		.secrets = &source->secrets,
-		.is_responsive = answers,
+		.is_responsive = source_is_still_leader,
 		.arg = source
 	};
 
-	return pgq_program_run(name, arguments, &server, line, arg);
+	return pgq_program_run(program, arguments, &server, line, arg);
 }
 
 static bool
-answers(const void *source)
+source_is_still_leader(const void *source)
 {
-	PgqSourceFacts facts = {0};
-	char		why[QUORUM_REASON_SIZE];
+	PgqSourceInfo info = {0};
+	char		reason[QUORUM_REASON_SIZE];
 
-	return pgq_source_ask(source, &facts, why) != PGQ_SOURCE_SILENT;
+	return pgq_source_probe(source, &info, reason) != PGQ_SOURCE_NO_LEADER;
 }
 
-PgqSourceAnswer
-pgq_source_ask(const PgqSource *source, PgqSourceFacts *facts, char *why)
+PgqSourceStatus
+pgq_source_probe(const PgqSource *source, PgqSourceInfo *info, char *reason)
 {
 	static PgqDatabaseList databases;
 	const char *other = NULL;	/* it answers, but nobody could rewind through it */
-	uint64		begun = pgq_now_mono();
-	char		said[QUORUM_REASON_SIZE];
+	uint64		started_at = pgq_now_mono();
+	char		message[QUORUM_REASON_SIZE];
 	bool		answered = false;
-	bool		closed = false;
+	bool		query_failed = false;
 
-	why[0] = '\0';
-	pgq_database_list_load(&databases, database);
-	for (int i = 0; i < databases.count && pgq_now_mono() - begun < QUICK_US; i++)
+	reason[0] = '\0';
+	pgq_database_list_load(&databases, last_database);
+	for (int i = 0; i < databases.count && pgq_now_mono() - started_at < DATABASE_SEARCH_US; i++)
 	{
-		if (ask_through(source, databases.names[i], facts, said))
+		if (probe_via_database(source, databases.names[i], info, message))
 		{
-			answered = facts->may_rewind;
+			answered = info->may_rewind;
 			if (answered)
 			{
-				strlcpy(database, databases.names[i], sizeof(database));
+				strlcpy(last_database, databases.names[i], sizeof(last_database));
 				break;
 			}
 			if (other == NULL)
 				other = databases.names[i];
 			continue;
 		}
-		closed |= facts->term != 0;
+		query_failed |= info->term != 0;
 
 		/* who was let in knows best what is wrong */
-		if (i == 0 || facts->term != 0)
-			snprintf(why, QUORUM_REASON_SIZE, "%s: %s", source->name, said);
+		if (i == 0 || info->term != 0)
+			snprintf(reason, QUORUM_REASON_SIZE, "%s: %s", source->name, message);
 
 		/* a severity, in any language: else there was no server that could refuse a database */
-		if (strstr(said, ":  ") == NULL)
+		if (strstr(message, ":  ") == NULL)
 			break;
 	}
 	if (!answered && other != NULL)
-		answered = ask_through(source, other, facts, said);
+		answered = probe_via_database(source, other, info, message);
 	if (!answered && MyProcPid == PostmasterPid)
-		(void) pgq_passfile_swap_on_auth_error(why);
+		(void) pgq_passfile_swap_on_auth_error(reason);
 	if (!answered)
-		return closed ? PGQ_SOURCE_CLOSED : PGQ_SOURCE_SILENT;
-	if (facts->follows)
+		return query_failed ? PGQ_SOURCE_QUERY_FAILED : PGQ_SOURCE_NO_LEADER;
+	if (info->is_standby)
 	{
-		snprintf(why, QUORUM_REASON_SIZE, "%s does not lead", source->name);
-		return PGQ_SOURCE_SILENT;
+		snprintf(reason, QUORUM_REASON_SIZE, "%s does not lead", source->name);
+		return PGQ_SOURCE_NO_LEADER;
 	}
-	return facts->checkpoint_term == facts->term ? PGQ_SOURCE_LEADS : PGQ_SOURCE_NOT_READY;
+	return info->checkpoint_term == info->term ? PGQ_SOURCE_READY : PGQ_SOURCE_NOT_READY;
 }
 
 /* why: QUORUM_REASON_SIZE bytes. */
 static bool
-ask_through(const PgqSource *source, const char *name, PgqSourceFacts *facts, char *why)
+probe_via_database(const PgqSource *source, const char *dbname, PgqSourceInfo *info, char *reason)
 {
-	Answer		answer = {.facts = facts, .why = why};
+	ProbeContext		answer = {.info = info, .error = reason};
 	char		first[1024];
 	char		more[1024];
 
-	snprintf(first, sizeof(first), LEADS_SQL "%s", REWINDS_TO,
-			 facts->confirmed ? CONFIRMED_SQL : "");
-	snprintf(more, sizeof(more), MORE_SQL "%s%s", facts->tablespaces ? TABLESPACES_SQL : "",
-			 facts->history ? HISTORY_SQL : "");
-	why[0] = '\0';
-	facts->term = 0;
-	facts->follows = false;
-	facts->may_rewind = false;
-	if (facts->history && facts->history->data == NULL)
-		initStringInfo(facts->history);
-	else if (facts->history)
-		resetStringInfo(facts->history);
-	if (facts->tablespaces)
-		pgq_linked_empty(facts->tablespaces);
-	if (run_psql(source, name, "database", first, facts->tablespaces || facts->history ? more : NULL,
-				 note_answer, &answer) &&
-		(facts->term != 0 || facts->follows))
+	snprintf(first, sizeof(first), STATUS_SQL "%s", REWIND_TIMELINE_SQL,
+			 info->require_quorum ? REQUIRE_QUORUM_SQL : "");
+	snprintf(more, sizeof(more), EMPTY_RESULT_SQL "%s%s", info->tablespaces ? TABLESPACES_SQL : "",
+			 info->history ? HISTORY_SQL : "");
+	reason[0] = '\0';
+	info->term = 0;
+	info->is_standby = false;
+	info->may_rewind = false;
+	if (info->history && info->history->data == NULL)
+		initStringInfo(info->history);
+	else if (info->history)
+		resetStringInfo(info->history);
+	if (info->tablespaces)
+		pgq_linked_empty(info->tablespaces);
+	if (run_psql(source, dbname, "database", first, info->tablespaces || info->history ? more : NULL,
+				 parse_probe_line, &answer) &&
+		(info->term != 0 || info->is_standby))
 		return true;
-	if (why[0] == '\0')
-		strlcpy(why, "no answer", QUORUM_REASON_SIZE);
-	return facts->follows;
+	if (reason[0] == '\0')
+		strlcpy(reason, "no answer", QUORUM_REASON_SIZE);
+	return info->is_standby;
 }
 
 bool
-pgq_source_leads(const PgqJournal *journal, StringInfo history, PgqLinks *tablespaces, bool *asked,
-				 char *why)
+pgq_source_wait_until_ready(const PgqJournal *journal, StringInfo history, PgqLinks *tablespaces, bool *reached,
+				 char *reason)
 {
 	static PgqSource source;
-	PgqSourceFacts facts = {.history = history, .tablespaces = tablespaces};
-	PgqSourceAnswer answer;
-	int			silent = 0;
+	PgqSourceInfo info = {.history = history, .tablespaces = tablespaces};
+	PgqSourceStatus answer;
+	int			failures = 0;
 
-	if (!pgq_source_make(&source, journal->source_name, journal->source_host,
+	if (!pgq_source_init(&source, journal->source_name, journal->source_host,
 						 journal->source_port))
 	{
-		strlcpy(why, source.why_not, QUORUM_REASON_SIZE);
+		strlcpy(reason, source.conninfo_error, QUORUM_REASON_SIZE);
 		return false;
 	}
-	for (int waited = 0; waited < READY_MS; waited += READY_POLL_MS)
+	for (int waited = 0; waited < READY_TIMEOUT_MS; waited += READY_POLL_MS)
 	{
-		answer = pgq_source_ask(&source, &facts, why);
-		if (asked != NULL)
-			*asked = answer != PGQ_SOURCE_SILENT;
-		if (answer == PGQ_SOURCE_SILENT || answer == PGQ_SOURCE_CLOSED)
+		answer = pgq_source_probe(&source, &info, reason);
+		if (reached != NULL)
+			*reached = answer != PGQ_SOURCE_NO_LEADER;
+		if (answer == PGQ_SOURCE_NO_LEADER || answer == PGQ_SOURCE_QUERY_FAILED)
 		{
-			if (++silent == SILENT_MAX)
+			if (++failures == PROBE_TRIES)
 				return false;
-			pgq_program_pause(SILENT_MS);
+			pgq_program_pause(PROBE_RETRY_MS);
 			continue;
 		}
-		if (facts.term != journal->term)
-			return pgq_because(why, "%s leads term %u now", journal->source_name, facts.term);
-		if (answer == PGQ_SOURCE_LEADS)
+		if (info.term != journal->term)
+			return pgq_because(reason, "%s leads term %u now", journal->source_name, info.term);
+		if (answer == PGQ_SOURCE_READY)
 			return true;
 		pgq_program_pause(READY_POLL_MS);
 	}
-	return pgq_because(why, "%s has made no checkpoint yet", journal->source_name);
+	return pgq_because(reason, "%s has made no checkpoint yet", journal->source_name);
 }
 
 XLogRecPtr
-pgq_source_log_end(void)
+pgq_source_last_insert_lsn(void)
 {
-	return log_end;
+	return last_insert_lsn;
 }
 
 /*
@@ -365,40 +365,40 @@ pgq_source_log_end(void)
  * may have taken every other connection.
  */
 bool
-pgq_source_has_place(const PgqSource *source, char *why)
+pgq_source_accepts_connection(const PgqSource *source, char *reason)
 {
-	char		said[QUORUM_REASON_SIZE];
+	char		message[QUORUM_REASON_SIZE];
 
-	for (int tried = 0; tried < PLACE_TRIES; tried++)
+	for (int tried = 0; tried < CONNECT_TRIES; tried++)
 	{
 		if (tried > 0)
-			pgq_program_pause(PLACE_MS);
-		said[0] = '\0';
-		if (run_psql(source, database, "false", "SELECT 1", NULL, note_first_line, said))
+			pgq_program_pause(CONNECT_RETRY_MS);
+		message[0] = '\0';
+		if (run_psql(source, last_database, "false", "SELECT 1", NULL, save_first_line, message))
 			return true;
 	}
-	return pgq_because(why, "%s: %s", source->name, said);
+	return pgq_because(reason, "%s: %s", source->name, message);
 }
 
 bool
-pgq_source_admits(const PgqJournal *journal, char *why)
+pgq_source_accepts_rewind_connection(const PgqJournal *journal, char *reason)
 {
 	static PgqSource source;
 
-	return !pgq_source_make(&source, journal->source_name, journal->source_host,
-							journal->source_port) || pgq_source_has_place(&source, why);
+	return !pgq_source_init(&source, journal->source_name, journal->source_host,
+							journal->source_port) || pgq_source_accepts_connection(&source, reason);
 }
 
 /* pg_receivewal begins with the segment of which there is an empty beginning. */
 bool
-pgq_source_receive(const PgqSource *source, const char *directory, const char *segment,
-				   bool *asked, char *why)
+pgq_source_fetch_segment(const PgqSource *source, const char *directory, const char *segment,
+				   bool *reached, char *reason)
 {
-	static PgqConninfo made;
-	Stream		stream = {source, pgq_now_mono() + RECEIVE_US_MAX};
-	PgqProgramServer server = {.secrets = &source->secrets, .is_responsive = streams_on, .arg = &stream};
+	static PgqConninfo conninfo;
+	ReceiveContext		stream = {source, pgq_now_mono() + RECEIVE_TIMEOUT_US};
+	PgqProgramServer server = {.secrets = &source->secrets, .is_responsive = should_continue_receiving, .arg = &stream};
 	char		end[64];
-	const char *arguments[] = {"-D", directory, "-d", made.text, end, "-n", "-w", NULL};
+	const char *arguments[] = {"-D", directory, "-d", conninfo.text, end, "-n", "-w", NULL};
 	char		path[MAXPGPATH];
 	TimeLineID	tli;
 	XLogSegNo	segno;
@@ -415,49 +415,49 @@ pgq_source_receive(const PgqSource *source, const char *directory, const char *s
 		return pgq_file_complain("create file", path);
 	close(file);
 
-	made = source->conninfo;
-	pgq_conninfo_add(&made, "target_session_attrs", "any");
-	why[0] = '\0';
-	(void) pgq_program_run("pg_receivewal", arguments, &server, note_first_line, why);
-	*asked = pgq_program_find("pg_receivewal", path) &&
-		strstr(why, "connection to server") == NULL && strstr(why, "does not answer") == NULL;
+	conninfo = source->conninfo;
+	pgq_conninfo_add(&conninfo, "target_session_attrs", "any");
+	reason[0] = '\0';
+	(void) pgq_program_run("pg_receivewal", arguments, &server, save_first_line, reason);
+	*reached = pgq_program_find("pg_receivewal", path) &&
+		strstr(reason, "connection to server") == NULL && strstr(reason, "does not answer") == NULL;
 	snprintf(path, sizeof(path), "%s/%s", directory, segment);
 	return pgq_file_exists(path);
 }
 
 static bool
-streams_on(const void *stream)
+should_continue_receiving(const void *stream)
 {
-	const Stream *waiting = stream;
-	PgqSourceFacts facts = {0};
-	char		why[QUORUM_REASON_SIZE];
+	const ReceiveContext *waiting = stream;
+	PgqSourceInfo info = {0};
+	char		reason[QUORUM_REASON_SIZE];
 
 	return pgq_now_mono() < waiting->until &&
-		(pgq_source_ask(waiting->source, &facts, why) != PGQ_SOURCE_SILENT || facts.follows);
+		(pgq_source_probe(waiting->source, &info, reason) != PGQ_SOURCE_NO_LEADER || info.is_standby);
 }
 
 bool
-pgq_source_streams(const PgqSource *source, char *why)
+pgq_source_allows_replication(const PgqSource *source, char *reason)
 {
-	static PgqConninfo made;
-	const char *arguments[] = {"-XAtqw", "-d", made.text, "-c", "IDENTIFY_SYSTEM", NULL};
+	static PgqConninfo conninfo;
+	const char *arguments[] = {"-XAtqw", "-d", conninfo.text, "-c", "IDENTIFY_SYSTEM", NULL};
 	PgqProgramServer server = {.secrets = &source->secrets};
-	char		said[QUORUM_REASON_SIZE] = "";
+	char		message[QUORUM_REASON_SIZE] = "";
 
-	made = source->conninfo;
-	pgq_conninfo_add(&made, "replication", "true");
-	pgq_conninfo_add(&made, "target_session_attrs", "any");
-	if (pgq_program_run("psql", arguments, &server, note_first_line, said))
+	conninfo = source->conninfo;
+	pgq_conninfo_add(&conninfo, "replication", "true");
+	pgq_conninfo_add(&conninfo, "target_session_attrs", "any");
+	if (pgq_program_run("psql", arguments, &server, save_first_line, message))
 		return true;
-	return pgq_because(why, "%s: %s", source->name, said);
+	return pgq_because(reason, "%s: %s", source->name, message);
 }
 
 /* No function of ours: the extension may be in another database. */
 void
-pgq_source_tell(const PgqSource *source, const char *reason)
+pgq_source_log_follow_failure(const PgqSource *source, const char *reason)
 {
 	char		text[QUORUM_REASON_SIZE];
-	char		why[QUORUM_REASON_SIZE] = "";
+	char		error[QUORUM_REASON_SIZE] = "";
 	char		sql[2 * QUORUM_REASON_SIZE + QUORUM_NAME_SIZE];
 
 	strlcpy(text, reason, sizeof(text));
@@ -468,13 +468,13 @@ pgq_source_tell(const PgqSource *source, const char *reason)
 	}
 	snprintf(sql, sizeof(sql), "DO $do$ BEGIN RAISE LOG USING MESSAGE ="
 			 " $text$quorum: %s does not follow: %s$text$; END $do$", pgq_node_name, text);
-	(void) run_psql(source, database, "database", sql, NULL, note_first_line, why);
+	(void) run_psql(source, last_database, "database", sql, NULL, save_first_line, error);
 }
 
 bool
-pgq_source_has_wal(const PgqSource *source, TimeLineID tli, XLogRecPtr lsn)
+pgq_source_has_segment(const PgqSource *source, TimeLineID tli, XLogRecPtr lsn)
 {
-	char		why[QUORUM_REASON_SIZE] = "";
+	char		reason[QUORUM_REASON_SIZE] = "";
 	char		segment[MAXFNAMELEN];
 	char		sql[200];
 	XLogSegNo	number;
@@ -483,30 +483,30 @@ pgq_source_has_wal(const PgqSource *source, TimeLineID tli, XLogRecPtr lsn)
 	XLogFileName(segment, tli, number, wal_segment_size);
 	snprintf(sql, sizeof(sql), "SELECT ((pg_stat_file('pg_wal/%s', true)).size IS NOT NULL)::int",
 			 segment);
-	return ask(source, sql, why) && strcmp(why, "1") == 0;
+	return query_single_value(source, sql, reason) && strcmp(reason, "1") == 0;
 }
 
 void
-pgq_source_renew_slot(const PgqSource *source, QuorumNodeId id)
+pgq_source_drop_lost_slot(const PgqSource *source, QuorumNodeId id)
 {
-	char		why[QUORUM_REASON_SIZE] = "";
-	char		name[NAMEDATALEN];
+	char		reason[QUORUM_REASON_SIZE] = "";
+	char		slot_name[NAMEDATALEN];
 	char		sql[256];
 
-	pgq_slot_name_for_node(id, name);
+	pgq_slot_name_for_node(id, slot_name);
 	snprintf(sql, sizeof(sql), "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots"
-			 " WHERE slot_name = '%s' AND NOT active AND wal_status = 'lost'", name);
-	if (!ask(source, sql, why))
+			 " WHERE slot_name = '%s' AND NOT active AND wal_status = 'lost'", slot_name);
+	if (!query_single_value(source, sql, reason))
 		ereport(LOG,
 				(errmsg("quorum: the slot \"%s\" on the leader has lost its WAL and could not be dropped: %s",
-						name, why)));
+						slot_name, reason)));
 }
 
 /* line: the last one of the answer, QUORUM_REASON_SIZE bytes. */
 static bool
-ask(const PgqSource *source, const char *sql, char *line)
+query_single_value(const PgqSource *source, const char *sql, char *line)
 {
-	return run_psql(source, database, "database", sql, NULL, note_line, line);
+	return run_psql(source, last_database, "database", sql, NULL, save_last_line, line);
 }
 
 /*
@@ -514,39 +514,39 @@ ask(const PgqSource *source, const char *sql, char *line)
  * programs, no name is looked up where users may write.  more: another statement, or NULL.
  */
 static bool
-run_psql(const PgqSource *source, const char *name, const char *replication, const char *sql,
+run_psql(const PgqSource *source, const char *dbname, const char *replication, const char *sql,
 		 const char *more, PgqProgramLineCallback line, void *arg)
 {
-	static PgqConninfo made;
-	const char *arguments[] = {"-XAtqw", "-v", "ON_ERROR_STOP=1", "-d", made.text,
+	static PgqConninfo conninfo;
+	const char *arguments[] = {"-XAtqw", "-v", "ON_ERROR_STOP=1", "-d", conninfo.text,
 	"-c", ALWAYS_SECURE_SEARCH_PATH_SQL, "-c", sql, more ? "-c" : NULL, more, NULL};
 	PgqProgramServer server = {.secrets = &source->secrets};
 
-	made = source->conninfo;
-	if (name[0] != '\0')
-		pgq_conninfo_add(&made, "dbname", name);
-	pgq_conninfo_add(&made, "replication", replication);
-	pgq_conninfo_add(&made, "target_session_attrs", "any");
+	conninfo = source->conninfo;
+	if (dbname[0] != '\0')
+		pgq_conninfo_add(&conninfo, "dbname", dbname);
+	pgq_conninfo_add(&conninfo, "replication", replication);
+	pgq_conninfo_add(&conninfo, "target_session_attrs", "any");
 	return pgq_program_run("psql", arguments, &server, line, arg);
 }
 
 static void
-note_line(const char *line, void *arg)
+save_last_line(const char *line, void *arg)
 {
-	strlcpy(arg, without_address(line), QUORUM_REASON_SIZE);
+	strlcpy(arg, strip_psql_error_prefix(line), QUORUM_REASON_SIZE);
 }
 
 /* Of a complaint: what follows are details. */
 static void
-note_first_line(const char *line, void *arg)
+save_first_line(const char *line, void *arg)
 {
 	if (((char *) arg)[0] == '\0')
-		note_line(line, arg);
+		save_last_line(line, arg);
 }
 
 /* Of a failed connection: the name of the member says it in less room. */
 static const char *
-without_address(const char *line)
+strip_psql_error_prefix(const char *line)
 {
 	static const char prefix[] = "psql: error: ";
 	const char *failed;
@@ -558,10 +558,10 @@ without_address(const char *line)
 }
 
 static void
-note_answer(const char *line, void *arg)
+parse_probe_line(const char *line, void *arg)
 {
-	Answer	   *answer = arg;
-	PgqSourceFacts *facts = answer->facts;
+	ProbeContext	   *answer = arg;
+	PgqSourceInfo *info = answer->info;
 	unsigned int current;
 	unsigned int checkpoint;
 	int			granted;
@@ -570,31 +570,31 @@ note_answer(const char *line, void *arg)
 	if (sscanf(line, "leads %8X%*s %u %d %X/%X", &current, &checkpoint, &granted, &lsn[0],
 			   &lsn[1]) == 5)
 	{
-		log_end = ((uint64) lsn[0] << 32) | lsn[1];
-		facts->term = current;
-		facts->checkpoint_term = checkpoint;
-		facts->may_rewind = granted != 0;
+		last_insert_lsn = ((uint64) lsn[0] << 32) | lsn[1];
+		info->term = current;
+		info->checkpoint_term = checkpoint;
+		info->may_rewind = granted != 0;
 	}
 	else if (sscanf(line, "follows %d", &granted) == 1)
 	{
-		facts->follows = true;
-		facts->may_rewind = granted != 0;
+		info->is_standby = true;
+		info->may_rewind = granted != 0;
 	}
-	else if (strncmp(line, "tablespace ", 11) == 0 && facts->tablespaces)
-		note_tablespace(line + 11, facts->tablespaces);
-	else if (strncmp(line, "history ", 8) == 0 && facts->history)
-		appendStringInfo(facts->history, "%s\n", line + 8);
-	else if (answer->why[0] == '\0')
-		strlcpy(answer->why, without_address(line), QUORUM_REASON_SIZE);
+	else if (strncmp(line, "tablespace ", 11) == 0 && info->tablespaces)
+		parse_tablespace_line(line + 11, info->tablespaces);
+	else if (strncmp(line, "history ", 8) == 0 && info->history)
+		appendStringInfo(info->history, "%s\n", line + 8);
+	else if (answer->error[0] == '\0')
+		strlcpy(answer->error, strip_psql_error_prefix(line), QUORUM_REASON_SIZE);
 }
 
 /* "<number> <path>"; those within the data directory have a relative path. */
 static void
-note_tablespace(const char *line, PgqLinks *tablespaces)
+parse_tablespace_line(const char *line, PgqLinks *tablespaces)
 {
-	char		name[32];
+	char		oid[32];
 	const char *path = strchr(line, ' ');
 
-	if (path != NULL && path[1] == '/' && sscanf(line, "%31[0-9]", name) == 1)
-		pgq_linked_add(tablespaces, name, path + 1);
+	if (path != NULL && path[1] == '/' && sscanf(line, "%31[0-9]", oid) == 1)
+		pgq_linked_add(tablespaces, oid, path + 1);
 }

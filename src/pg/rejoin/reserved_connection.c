@@ -27,7 +27,7 @@
 
 /* The server counts the free ones right after this (InitPostgres()): of this process only. */
 bool
-pgq_reserved_admit(const struct Port *port)
+pgq_rewind_allow_reserved_connection(const struct Port *port)
 {
 	if (!pgq_is_member() || port->application_name == NULL ||
 		strcmp(port->application_name, PGQ_PROGRAM_NAME) != 0 ||

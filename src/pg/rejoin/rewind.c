@@ -23,19 +23,19 @@ static void note_line(const char *line, void *arg);
 static void note_missing(const char *error, char *name);
 
 bool
-pgq_rewind_run(const PgqJournal *journal, PgqRewindTold *told)
+pgq_rewind_run(const PgqJournal *journal, PgqRewindResult *told)
 {
 	static PgqSource source;
 	const char *arguments[] = {"--no-ensure-shutdown", "--no-sync", "--progress",
 	"-D", PGQ_PARKED_DATA, "--source-server", source.conninfo.text, NULL};
 	TimestampTz start = GetCurrentTimestamp();
 
-	pgq_early_rewind_begin();
-	if (!pgq_source_make(&source, journal->source_name, journal->source_host,
+	pgq_rewind_patch_target_timeline();
+	if (!pgq_source_init(&source, journal->source_name, journal->source_host,
 						 journal->source_port))
-		strlcpy(told->error, source.why_not, sizeof(told->error));
-	else if (pgq_source_run(&source, "pg_rewind", arguments, note_line, told) &&
-			 (told->nothing_to_do || pgq_early_rewind_end(journal->term)) && pgq_parking_sync())
+		strlcpy(told->error, source.conninfo_error, sizeof(told->error));
+	else if (pgq_source_run_program(&source, "pg_rewind", arguments, note_line, told) &&
+			 (told->nothing_to_do || pgq_rewind_restore_checkpoint_tli(journal->term)) && pgq_parking_sync())
 	{
 		ereport(LOG,
 				(errmsg("quorum: pg_rewind took %.1f s",
@@ -48,7 +48,7 @@ pgq_rewind_run(const PgqJournal *journal, PgqRewindTold *told)
 static void
 note_line(const char *line, void *arg)
 {
-	PgqRewindTold *told = arg;
+	PgqRewindResult *told = arg;
 	const char *text = strncmp(line, "pg_rewind: ", 11) == 0 ? line + 11 : line;
 
 	if (strncmp(text, "connected to server", 19) == 0)
@@ -58,15 +58,15 @@ note_line(const char *line, void *arg)
 	else if (strncmp(text, "need to copy", 12) == 0)
 	{
 		told->writing = true;
-		told->needed = strtoll(text + 12, NULL, 10) * 1024 * 1024;
+		told->needed_bytes = strtoll(text + 12, NULL, 10) * 1024 * 1024;
 	}
 	else if (strncmp(text, "error: ", 7) == 0 || strncmp(text, "fatal: ", 7) == 0)
 	{
 		snprintf(told->error, sizeof(told->error), "pg_rewind: %s", text + 7);
-		told->no_room = strstr(text, ": No space left on device") != NULL;
-		note_missing(text + 7, told->missing);
+		told->disk_full = strstr(text, ": No space left on device") != NULL;
+		note_missing(text + 7, told->missing_segment);
 		for (int i = 0; i < (int) lengthof(hopeless_errors); i++)
-			told->hopeless |= strncmp(text + 7, hopeless_errors[i],
+			told->permanent_failure |= strncmp(text + 7, hopeless_errors[i],
 									  strlen(hopeless_errors[i])) == 0;
 	}
 	ereport(LOG, (errmsg("quorum: pg_rewind: %s", text)));

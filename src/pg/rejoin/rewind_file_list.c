@@ -23,10 +23,10 @@
 #include "rejoin.h"
 
 /* How the query of pg_rewind begins. */
-#define QUESTION	"WITH RECURSIVE files (path, filename, size, isdir) AS"
+#define FILE_LIST_QUERY_PREFIX	"WITH RECURSIVE files (path, filename, size, isdir) AS"
 
 /* Path, size, whether it is a directory, and where a tablespace lies. */
-#define ANSWER \
+#define REPLACEMENT_SQL \
 	"WITH RECURSIVE entries AS (" \
 	"SELECT name AS path, file.size, file.isdir" \
 	" FROM unnest('{%s}'::text[]) AS name, pg_stat_file(name, true) AS file" \
@@ -43,19 +43,19 @@
 	"SELECT path, size, isdir, pg_tablespace_location(oid)" \
 	" FROM entries LEFT JOIN pg_tablespace ON path = 'pg_tblspc/' || oid"
 
-static Query *parse_answer(void);
+static Query *build_replacement_query(void);
 
 bool
-pgq_listing_answers(const char *text, Query *query)
+pgq_rewind_replace_file_list_query(const char *text, Query *query)
 {
-	if (strncmp(text, QUESTION, strlen(QUESTION)) != 0)
+	if (strncmp(text, FILE_LIST_QUERY_PREFIX, strlen(FILE_LIST_QUERY_PREFIX)) != 0)
 		return false;
-	*query = *parse_answer();
+	*query = *build_replacement_query();
 	return true;
 }
 
 static Query *
-parse_answer(void)
+build_replacement_query(void)
 {
 	StringInfoData names;
 	const char *name;
@@ -65,7 +65,7 @@ parse_answer(void)
 	appendStringInfoString(&names, "PG_VERSION");
 	for (int i = 0; (name = pgq_parking_entry(i)) != NULL; i++)
 		appendStringInfo(&names, ",%s", name);
-	text = psprintf(ANSWER, names.data);
+	text = psprintf(REPLACEMENT_SQL, names.data);
 	return parse_analyze_fixedparams(linitial_node(RawStmt, raw_parser(text, RAW_PARSE_DEFAULT)),
 									 text, NULL, 0, NULL);
 }

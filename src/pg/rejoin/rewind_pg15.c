@@ -30,50 +30,50 @@
 #include "wal/timeline.h"
 
 /* How pg_rewind asks for a file. */
-#define QUESTION	"SELECT pg_read_binary_file($1)"
+#define READ_FILE_QUERY	"SELECT pg_read_binary_file($1)"
 
 /* Who gets here may stream, and so read everything. */
-#define ANSWER \
+#define REPLACEMENT_SQL \
 	"SELECT CASE WHEN $1 = 'global/pg_control' THEN decode('%s' || repeat('00', %d), 'hex')" \
 	" ELSE pg_read_binary_file($1) END"
 
-#define LABEL			PGQ_PARKED_DATA "/backup_label"
+#define PARKED_BACKUP_LABEL			PGQ_PARKED_DATA "/backup_label"
 
-static bool name_timeline(ControlFileData *control);
-static bool correct_label(const PgqTimelines *history);
+static bool advance_checkpoint_timeline(ControlFileData *control);
+static bool fix_backup_label_timeline(const PgqTimelines *history);
 
 /* ---- in a backend of the leader ------------------------------------------------------------- */
 
 bool
-pgq_early_rewind_answers(const char *text, Query *query)
+pgq_rewind_replace_read_file_query(const char *text, Query *query)
 {
 	ControlFileData control;
 	char		hex[2 * sizeof(control) + 1];
 	Oid			types[] = {TEXTOID};
-	const char *answer;
-	bool		whole;
+	const char *sql;
+	bool		crc_ok;
 
-	if (PGQ_REWIND_KNOWS_REPLAYED_TIMELINE || strcmp(text, QUESTION) != 0 || RecoveryInProgress())
+	if (PGQ_REWIND_KNOWS_REPLAYED_TIMELINE || strcmp(text, READ_FILE_QUERY) != 0 || RecoveryInProgress())
 		return false;
 	LWLockAcquire(ControlFileLock, LW_SHARED);
-	whole = pgq_control_read(DataDir, &control);
+	crc_ok = pgq_control_read(DataDir, &control);
 	LWLockRelease(ControlFileLock);
-	if (!whole || !name_timeline(&control))
+	if (!crc_ok || !advance_checkpoint_timeline(&control))
 		return false;
 	INIT_CRC32C(control.crc);
 	COMP_CRC32C(control.crc, &control, offsetof(ControlFileData, crc));
 	FIN_CRC32C(control.crc);
 	hex[hex_encode((const char *) &control, sizeof(control), hex)] = '\0';
-	answer = psprintf(ANSWER, hex, (int) (PG_CONTROL_FILE_SIZE - sizeof(control)));
+	sql = psprintf(REPLACEMENT_SQL, hex, (int) (PG_CONTROL_FILE_SIZE - sizeof(control)));
 	*query = *parse_analyze_fixedparams(linitial_node(RawStmt,
-													  raw_parser(answer, RAW_PARSE_DEFAULT)),
-										answer, types, lengthof(types), NULL);
+													  raw_parser(sql, RAW_PARSE_DEFAULT)),
+										sql, types, lengthof(types), NULL);
 	return true;
 }
 
 /* False when the last checkpoint names the newest one already. */
 static bool
-name_timeline(ControlFileData *control)
+advance_checkpoint_timeline(ControlFileData *control)
 {
 	if (control->minRecoveryPointTLI <= control->checkPointCopy.ThisTimeLineID)
 		return false;
@@ -88,17 +88,17 @@ name_timeline(ControlFileData *control)
  * wrong place, or not at all.  Data that are moved back get their own pg_control again.
  */
 void
-pgq_early_rewind_begin(void)
+pgq_rewind_patch_target_timeline(void)
 {
 	ControlFileData control;
 
 	if (!PGQ_REWIND_KNOWS_REPLAYED_TIMELINE && pgq_control_read(PGQ_PARKED_DATA, &control) &&
-		name_timeline(&control))
+		advance_checkpoint_timeline(&control))
 		update_controlfile(PGQ_PARKED_DATA, &control, true);
 }
 
 bool
-pgq_early_rewind_end(QuorumTerm term)
+pgq_rewind_restore_checkpoint_tli(QuorumTerm term)
 {
 	static PgqTimelines history;
 	ControlFileData control;
@@ -106,7 +106,7 @@ pgq_early_rewind_end(QuorumTerm term)
 	if (PGQ_REWIND_KNOWS_REPLAYED_TIMELINE)
 		return true;
 	if (!pgq_timeline_load_from(&history, PGQ_PARKED_DATA "/" XLOGDIR, term) ||
-		!pgq_control_read(PGQ_PARKED_DATA, &control) || !correct_label(&history))
+		!pgq_control_read(PGQ_PARKED_DATA, &control) || !fix_backup_label_timeline(&history))
 		return false;
 	control.checkPointCopy.ThisTimeLineID = pgq_timeline_of(&history, control.checkPoint + 1);
 	update_controlfile(PGQ_PARKED_DATA, &control, true);
@@ -115,20 +115,20 @@ pgq_early_rewind_end(QuorumTerm term)
 
 /* Recovery takes the timeline of the checkpoint from the name of the segment. */
 static bool
-correct_label(const PgqTimelines *history)
+fix_backup_label_timeline(const PgqTimelines *history)
 {
-	FILE	   *label = fopen(LABEL, "r+");
+	FILE	   *label = fopen(PARKED_BACKUP_LABEL, "r+");
 	uint32		high;
 	uint32		low;
-	int			name = 0;
+	int			name_offset = 0;
 	bool		good;
 
 	if (label == NULL)
-		return pgq_file_complain("open file", LABEL);
-	good = fscanf(label, "START WAL LOCATION: %*X/%*X (file %n", &name) == 0 && name > 0 &&
+		return pgq_file_complain("open file", PARKED_BACKUP_LABEL);
+	good = fscanf(label, "START WAL LOCATION: %*X/%*X (file %n", &name_offset) == 0 && name_offset > 0 &&
 		fscanf(label, "%*s CHECKPOINT LOCATION: %X/%X", &high, &low) == 2 &&
-		fseek(label, name, SEEK_SET) == 0 &&
+		fseek(label, name_offset, SEEK_SET) == 0 &&
 		fprintf(label, "%08X", pgq_timeline_of(history, ((uint64) high << 32 | low) + 1)) == 8;
 	good = fclose(label) == 0 && good;
-	return good || pgq_file_complain("write file", LABEL);
+	return good || pgq_file_complain("write file", PARKED_BACKUP_LABEL);
 }

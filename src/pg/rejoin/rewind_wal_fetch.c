@@ -30,192 +30,192 @@
 
 #define PARKED_XLOGDIR	PGQ_PARKED_DATA "/" XLOGDIR
 
-#define ROOM_SEGMENTS	4		/* that fit on the disk before one more comes */
-#define MOST_AT_ONCE	1024
+#define MIN_FREE_SEGMENTS	4		/* that fit on the disk before one more comes */
+#define MAX_BATCH_SEGMENTS	1024
 
 /* A segment that is looked for. */
-typedef struct Wanted
+typedef struct SegmentSearch
 {
 	const QuorumHardState *hard;
 	QuorumNodeId leader;
 	PgqTimelines history;		/* of the log that it is a part of */
 	XLogSegNo	segno;
 	char		name[MAXFNAMELEN];
-	char		missing[QUORUM_REASON_SIZE];	/* where it is not */
-	XLogSegNo	lacks[QUORUM_MAX_NODES];	/* that member has no WAL up to there; 0 = not known */
-	bool		unasked;		/* a member that may have it gave no answer */
-} Wanted;
+	char		searched[QUORUM_REASON_SIZE];	/* where it is not */
+	XLogSegNo	missing_up_to[QUORUM_MAX_NODES];	/* that member has no WAL up to there; 0 = not known */
+	bool		any_unreachable;		/* a member that may have it gave no answer */
+} SegmentSearch;
 
-static int	get_some(Wanted *wanted, int most);
-static bool get(Wanted *wanted);
-static bool get_from_member(Wanted *wanted, const QuorumMember *member, XLogSegNo *lacks);
-static bool get_from_archive(Wanted *wanted);
-static bool place(const Wanted *wanted, const char *origin);
-static XLogRecPtr recovery_begins_at(void);
+static int	fetch_segments_backward(SegmentSearch *search, int batch_size);
+static bool fetch_segment(SegmentSearch *search);
+static bool fetch_from_member(SegmentSearch *search, const QuorumMember *member, XLogSegNo *missing_up_to);
+static bool fetch_from_archive(SegmentSearch *search);
+static bool verify_and_install_segment(const SegmentSearch *search, const char *origin);
+static XLogRecPtr read_backup_label_start_lsn(void);
 
 /*
  * pg_rewind names one segment, and reads everything behind it again the next time.  So twice as
  * many come each time, and it runs a few times however many are missing.
  */
 bool
-pgq_common_wal_get(const PgqJournal *journal, const QuorumHardState *hard, PgqRewindTold *told)
+pgq_rewind_fetch_missing_wal(const PgqJournal *journal, const QuorumHardState *hard, PgqRewindResult *result)
 {
-	static int	most = 1;
-	static Wanted wanted;
+	static int	batch_size = 1;
+	static SegmentSearch search;
 	TimeLineID	tli;
 	int			got;
 
-	if (told->missing[0] == '\0')
+	if (result->missing_segment[0] == '\0')
 		return false;
-	memset(&wanted, 0, sizeof(wanted));
-	wanted.hard = hard;
-	wanted.leader = journal->source;
-	XLogFromFileName(told->missing, &tli, &wanted.segno, wal_segment_size);
-	if ((wanted.segno + 1) * wal_segment_size > journal->fork.lsn)
+	memset(&search, 0, sizeof(search));
+	search.hard = hard;
+	search.leader = journal->source;
+	XLogFromFileName(result->missing_segment, &tli, &search.segno, wal_segment_size);
+	if ((search.segno + 1) * wal_segment_size > journal->fork.lsn)
 	{
-		snprintf(told->error, sizeof(told->error),
+		snprintf(result->error, sizeof(result->error),
 				 "WAL segment %s is missing here, and no other member has had all of it",
-				 told->missing);
+				 result->missing_segment);
 		return false;
 	}
-	if (pgq_file_room(PGQ_REJOIN_DIR) < (int64) ROOM_SEGMENTS * wal_segment_size)
+	if (pgq_file_room(PGQ_REJOIN_DIR) < (int64) MIN_FREE_SEGMENTS * wal_segment_size)
 	{
-		snprintf(told->error, sizeof(told->error), "there is no room here for WAL segment %s",
-				 told->missing);
-		told->hopeless = false;
+		snprintf(result->error, sizeof(result->error), "there is no room here for WAL segment %s",
+				 result->missing_segment);
+		result->permanent_failure = false;
 		return false;
 	}
-	if (!pgq_timeline_load_from(&wanted.history, PARKED_XLOGDIR, journal->end.tli))
+	if (!pgq_timeline_load_from(&search.history, PARKED_XLOGDIR, journal->end.tli))
 		return false;
-	got = get_some(&wanted, most);
-	free(wanted.history.parts);
+	got = fetch_segments_backward(&search, batch_size);
+	free(search.history.parts);
 	if (got == 0)
 	{
-		snprintf(told->error, sizeof(told->error), "WAL segment %s is missing here%s",
-				 told->missing, wanted.missing);
-		told->hopeless = !wanted.unasked;
+		snprintf(result->error, sizeof(result->error), "WAL segment %s is missing here%s",
+				 result->missing_segment, search.searched);
+		result->permanent_failure = !search.any_unreachable;
 		return false;
 	}
-	most = Min(2 * most, MOST_AT_ONCE);
+	batch_size = Min(2 * batch_size, MAX_BATCH_SEGMENTS);
 	ereport(LOG,
 			(errmsg_plural("quorum: got %d segment of WAL that the rewind reads: \"%s\"",
 						   "quorum: got %d segments of WAL that the rewind reads, up to \"%s\"",
-						   got, got, told->missing)));
+						   got, got, result->missing_segment)));
 	return true;
 }
 
 /* From that one back; how many. */
 static int
-get_some(Wanted *wanted, int most)
+fetch_segments_backward(SegmentSearch *search, int batch_size)
 {
 	int			got = 0;
 
-	while (got < most && wanted->segno > 0 && get(wanted))
+	while (got < batch_size && search->segno > 0 && fetch_segment(search))
 	{
 		got++;
-		wanted->segno--;
+		search->segno--;
 	}
 	return got;
 }
 
 void
-pgq_common_wal_complete(const PgqJournal *journal, const QuorumHardState *hard)
+pgq_rewind_fetch_recovery_wal(const PgqJournal *journal, const QuorumHardState *hard)
 {
-	static Wanted wanted;
-	XLogRecPtr	redo = recovery_begins_at();
-	bool		there = true;
+	static SegmentSearch search;
+	XLogRecPtr	redo = read_backup_label_start_lsn();
+	bool		present = true;
 
-	memset(&wanted, 0, sizeof(wanted));
-	wanted.hard = hard;
-	wanted.leader = journal->source;
-	wanted.segno = redo / wal_segment_size;
+	memset(&search, 0, sizeof(search));
+	search.hard = hard;
+	search.leader = journal->source;
+	search.segno = redo / wal_segment_size;
 	if (redo == InvalidXLogRecPtr ||
-		!pgq_timeline_load_from(&wanted.history, PARKED_XLOGDIR, journal->term))
+		!pgq_timeline_load_from(&search.history, PARKED_XLOGDIR, journal->term))
 		return;
-	while (there && (wanted.segno + 1) * wal_segment_size <= journal->fork.lsn)
+	while (present && (search.segno + 1) * wal_segment_size <= journal->fork.lsn)
 	{
-		there = get(&wanted);
-		wanted.segno++;
+		present = fetch_segment(&search);
+		search.segno++;
 	}
-	if (!there)
+	if (!present)
 		ereport(LOG,
 				(errmsg("quorum: WAL segment \"%s\", which recovery reads, is missing here%s",
-						wanted.name, wanted.missing)));
-	free(wanted.history.parts);
+						search.name, search.searched)));
+	free(search.history.parts);
 }
 
 /* ---- one segment -------------------------------------------------------------------------- */
 
 static bool
-get(Wanted *wanted)
+fetch_segment(SegmentSearch *search)
 {
-	const QuorumMemberSet *set = &wanted->hard->members;
+	const QuorumMemberSet *set = &search->hard->members;
 	char		path[MAXPGPATH];
 
-	(void) pgq_archive_segment(&wanted->history, wanted->segno, PG_UINT64_MAX, wanted->name);
-	snprintf(path, sizeof(path), PARKED_XLOGDIR "/%s", wanted->name);
+	(void) pgq_archive_segment(&search->history, search->segno, PG_UINT64_MAX, search->name);
+	snprintf(path, sizeof(path), PARKED_XLOGDIR "/%s", search->name);
 	if (pgq_file_exists(path))
 		return true;
-	snprintf(path, sizeof(path), PGQ_PARKED_WAL "/%s", wanted->name);
-	if (pgq_file_exists(path) && place(wanted, path))
+	snprintf(path, sizeof(path), PGQ_PARKED_WAL "/%s", search->name);
+	if (pgq_file_exists(path) && verify_and_install_segment(search, path))
 		return true;
 
-	wanted->missing[0] = '\0';
-	for (int turn = 0; turn < 2; turn++)
+	search->searched[0] = '\0';
+	for (int pass = 0; pass < 2; pass++)
 	{
 		for (int i = 0; i < set->count; i++)
 		{
 			const QuorumMember *member = &set->members[i];
 
-			if (member->id != wanted->hard->node_id && member->pg_port != 0 &&
-				(member->id == wanted->leader) == (turn == 0) &&
-				get_from_member(wanted, member, &wanted->lacks[i]))
+			if (member->id != search->hard->node_id && member->pg_port != 0 &&
+				(member->id == search->leader) == (pass == 0) &&
+				fetch_from_member(search, member, &search->missing_up_to[i]))
 				return true;
 		}
 	}
-	return get_from_archive(wanted);
+	return fetch_from_archive(search);
 }
 
 static bool
-get_from_member(Wanted *wanted, const QuorumMember *member, XLogSegNo *lacks)
+fetch_from_member(SegmentSearch *search, const QuorumMember *member, XLogSegNo *missing_up_to)
 {
 	static PgqSource source;
 	char		path[MAXPGPATH];
-	char		why[QUORUM_REASON_SIZE] = "";
-	size_t		length = strlen(wanted->missing);
-	bool		asked = *lacks >= wanted->segno;
+	char		reason[QUORUM_REASON_SIZE] = "";
+	size_t		length = strlen(search->searched);
+	bool		reached = *missing_up_to >= search->segno;
 
-	if (!asked && pgq_source_make(&source, member->name, member->host, member->pg_port) &&
+	if (!reached && pgq_source_init(&source, member->name, member->host, member->pg_port) &&
 		pgq_file_remove(PGQ_FETCHED_WAL) && pgq_directory_make(PGQ_FETCHED_WAL) &&
-		pgq_source_receive(&source, PGQ_FETCHED_WAL, wanted->name, &asked, why))
+		pgq_source_fetch_segment(&source, PGQ_FETCHED_WAL, search->name, &reached, reason))
 	{
-		snprintf(path, sizeof(path), PGQ_FETCHED_WAL "/%s", wanted->name);
-		if (place(wanted, path))
+		snprintf(path, sizeof(path), PGQ_FETCHED_WAL "/%s", search->name);
+		if (verify_and_install_segment(search, path))
 			return true;
 	}
-	if (why[0] != '\0')
-		ereport(LOG, (errmsg("quorum: no WAL segment \"%s\" from %s: %s", wanted->name,
-							 member->name, why)));
-	if (asked)
-		*lacks = Max(*lacks, wanted->segno);
-	wanted->unasked |= !asked;
-	snprintf(wanted->missing + length, sizeof(wanted->missing) - length, ", on %s", member->name);
+	if (reason[0] != '\0')
+		ereport(LOG, (errmsg("quorum: no WAL segment \"%s\" from %s: %s", search->name,
+							 member->name, reason)));
+	if (reached)
+		*missing_up_to = Max(*missing_up_to, search->segno);
+	search->any_unreachable |= !reached;
+	snprintf(search->searched + length, sizeof(search->searched) - length, ", on %s", member->name);
 	return false;
 }
 
 static bool
-get_from_archive(Wanted *wanted)
+fetch_from_archive(SegmentSearch *search)
 {
-	size_t		length = strlen(wanted->missing);
+	size_t		length = strlen(search->searched);
 	char		path[MAXPGPATH];
 
 	if (pgq_restore_command[0] == '\0')
 		return false;
-	snprintf(path, sizeof(path), PGQ_FETCHED_WAL "/%s", wanted->name);
+	snprintf(path, sizeof(path), PGQ_FETCHED_WAL "/%s", search->name);
 	if (pgq_file_remove(PGQ_FETCHED_WAL) && pgq_directory_make(PGQ_FETCHED_WAL) &&
-		pgq_archive_restore(&wanted->history, wanted->segno, path) && place(wanted, path))
+		pgq_archive_restore(&search->history, search->segno, path) && verify_and_install_segment(search, path))
 		return true;
-	snprintf(wanted->missing + length, sizeof(wanted->missing) - length, ", in the archive");
+	snprintf(search->searched + length, sizeof(search->searched) - length, ", in the archive");
 	return false;
 }
 
@@ -224,34 +224,34 @@ get_from_archive(Wanted *wanted)
  * there is anything.
  */
 static bool
-place(const Wanted *wanted, const char *origin)
+verify_and_install_segment(const SegmentSearch *search, const char *origin)
 {
 	int			file = BasicOpenFile(origin, O_RDONLY | PG_BINARY);
-	const char *misfit = file < 0 ? "it cannot be read" :
-		pgq_archive_misfit(&wanted->history, wanted->segno, file, InvalidXLogRecPtr);
+	const char *mismatch = file < 0 ? "it cannot be read" :
+		pgq_archive_misfit(&search->history, search->segno, file, InvalidXLogRecPtr);
 	char		path[MAXPGPATH];
-	bool		placed;
+	bool		installed;
 
 	if (file >= 0)
 		close(file);
-	if (misfit != NULL)
+	if (mismatch != NULL)
 	{
 		ereport(LOG,
-				(errmsg("quorum: WAL segment \"%s\" is not used: %s", wanted->name, misfit)));
+				(errmsg("quorum: WAL segment \"%s\" is not used: %s", search->name, mismatch)));
 		return false;
 	}
-	snprintf(path, sizeof(path), PARKED_XLOGDIR "/%s", wanted->name);
-	placed = pgq_file_copy(origin, path);
-	snprintf(path, sizeof(path), PGQ_PARKED_WAL "/%s", wanted->name);
-	if (placed && pgq_parking_has_wal() && !pgq_file_exists(path))
-		placed = rename(origin, path) == 0 && pgq_directory_sync(PGQ_PARKED_WAL);
+	snprintf(path, sizeof(path), PARKED_XLOGDIR "/%s", search->name);
+	installed = pgq_file_copy(origin, path);
+	snprintf(path, sizeof(path), PGQ_PARKED_WAL "/%s", search->name);
+	if (installed && pgq_parking_has_wal() && !pgq_file_exists(path))
+		installed = rename(origin, path) == 0 && pgq_directory_sync(PGQ_PARKED_WAL);
 	(void) pgq_file_remove(PGQ_FETCHED_WAL);
-	return placed;
+	return installed;
 }
 
 /* As the label says that pg_rewind makes. */
 static XLogRecPtr
-recovery_begins_at(void)
+read_backup_label_start_lsn(void)
 {
 	FILE	   *label = fopen(PGQ_PARKED_DATA "/backup_label", "r");
 	uint32		high;

@@ -60,7 +60,7 @@ pgq_rollback_keep(const PgqJournal *journal)
 	rollback.fork = journal->fork;
 	rollback.end = journal->end;
 	rollback.term = journal->term;
-	rollback.asked_at = journal->requested_at;
+	rollback.requested_at = journal->requested_at;
 	rollback.commits = -1;
 	strlcpy(rollback.source, journal->source_name, sizeof(rollback.source));
 	snprintf(path, sizeof(path), PGQ_ROLLBACK_DIR "/%s", rollback.id);
@@ -145,7 +145,7 @@ write_about(const char *path, const PgqRollback *rollback)
 					 "\ncommits " INT64_FORMAT "\n",
 					 rollback->fork.tli, LSN_FORMAT_ARGS(rollback->fork.lsn),
 					 rollback->end.tli, LSN_FORMAT_ARGS(rollback->end.lsn),
-					 rollback->term, rollback->source, rollback->asked_at, rollback->commits);
+					 rollback->term, rollback->source, rollback->requested_at, rollback->commits);
 	for (int i = 0; i < rollback->relation_count; i++)
 		appendStringInfo(&text, "relation %s\n", rollback->relations[i]);
 	snprintf(name, sizeof(name), "%s/about", path);
@@ -208,7 +208,7 @@ read_about(FILE *file, PgqRollback *rollback)
 			rollback->relation_count++;
 		else if (sscanf(line, "term %u", &rollback->term) != 1 &&
 				 sscanf(line, "source %63s", rollback->source) != 1 &&
-				 sscanf(line, "asked " INT64_FORMAT, &rollback->asked_at) != 1)
+				 sscanf(line, "asked " INT64_FORMAT, &rollback->requested_at) != 1)
 			(void) sscanf(line, "commits " INT64_FORMAT, &rollback->commits);
 		if (rollback->relation_count == PGQ_ROLLBACK_RELATIONS)
 			break;

@@ -29,7 +29,7 @@ pgq_ask_worker(const QuorumAdmin *wanted, int64 timeout_us)
 
 	wait_for_outcome(put_request(wanted), timeout_us, &outcome);
 	if (outcome.failed && outcome.refusal != QUORUM_REFUSAL_NONE)
-		pgq_refuse(outcome.refusal, outcome.blocking_member, outcome.reason);
+		pgq_raise_refusal_error(outcome.refusal, outcome.blocking_member, outcome.reason);
 	if (outcome.failed)
 		ereport(ERROR,
 				(errcode(outcome.sqlerrcode != 0 ? outcome.sqlerrcode :

@@ -23,20 +23,20 @@ PG_FUNCTION_INFO_V1(pgq_get_learners);
 PG_FUNCTION_INFO_V1(pgq_get_next_leader);
 
 static void
-set_place(QuorumAdminType type, FunctionCallInfo fcinfo)
+set_member_zone_or_site(QuorumAdminType type, FunctionCallInfo fcinfo)
 {
 	QuorumAdmin request = {.type = type};
 	char	   *name = pgq_text_arg(fcinfo, 0, "name");
-	char	   *place = PG_ARGISNULL(1) ? "" : text_to_cstring(PG_GETARG_TEXT_PP(1));
+	char	   *value = PG_ARGISNULL(1) ? "" : text_to_cstring(PG_GETARG_TEXT_PP(1));
 
-	if (place[0] != '\0' && (!pgq_guc_is_valid_node_name(place) || strlen(place) >= QUORUM_ZONE_SIZE))
+	if (value[0] != '\0' && (!pgq_guc_is_valid_node_name(value) || strlen(value) >= QUORUM_ZONE_SIZE))
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_NAME),
 				 errmsg(type == QUORUM_ADMIN_SET_ZONE ? "\"%s\" is not a valid name of a zone" :
-						"\"%s\" is not a valid name of a site", place),
+						"\"%s\" is not a valid name of a site", value),
 				 errhint("Use lower case letters, digits, _ and -, at most %d of them.",
 						 QUORUM_ZONE_SIZE - 1)));
-	strlcpy(request.zone, place, sizeof(request.zone));
+	strlcpy(request.zone, value, sizeof(request.zone));
 	pgq_ask_leader(&request, name, pgq_timeout_arg(fcinfo, 2));
 }
 
@@ -44,7 +44,7 @@ set_place(QuorumAdminType type, FunctionCallInfo fcinfo)
 Datum
 pgq_set_member_zone(PG_FUNCTION_ARGS)
 {
-	set_place(QUORUM_ADMIN_SET_ZONE, fcinfo);
+	set_member_zone_or_site(QUORUM_ADMIN_SET_ZONE, fcinfo);
 	PG_RETURN_VOID();
 }
 
@@ -52,7 +52,7 @@ pgq_set_member_zone(PG_FUNCTION_ARGS)
 Datum
 pgq_set_member_site(PG_FUNCTION_ARGS)
 {
-	set_place(QUORUM_ADMIN_SET_SITE, fcinfo);
+	set_member_zone_or_site(QUORUM_ADMIN_SET_SITE, fcinfo);
 	PG_RETURN_VOID();
 }
 
@@ -100,12 +100,12 @@ pgq_get_places(PG_FUNCTION_ARGS)
 		const QuorumMemberView *upstream = quorum_view_find(view, view->members[i].source);
 		PgqRow		row = {0};
 
-		pgq_row_int4(&row, (int32) member->id, true);
-		pgq_row_text(&row, member->zone);
-		pgq_row_bool(&row, member->preferred, true);
-		pgq_row_text(&row, member->site);
-		pgq_row_text(&row, upstream != NULL ? upstream->member.name : NULL);
-		pgq_row_put(&row, fcinfo);
+		pgq_row_add_int4(&row, (int32) member->id, true);
+		pgq_row_add_text(&row, member->zone);
+		pgq_row_add_bool(&row, member->preferred, true);
+		pgq_row_add_text(&row, member->site);
+		pgq_row_add_text(&row, upstream != NULL ? upstream->member.name : NULL);
+		pgq_row_emit(&row, fcinfo);
 	}
 	return (Datum) 0;
 }
@@ -126,11 +126,11 @@ pgq_get_learners(PG_FUNCTION_ARGS)
 
 		if (member->data_age_us == 0 && member->member.becomes == 0)
 			continue;
-		pgq_row_int4(&row, (int32) member->member.id, true);
-		pgq_row_interval(&row, member->data_age_us, member->data_age_us != 0);
-		pgq_row_text(&row, member->member.becomes != 0 ?
+		pgq_row_add_int4(&row, (int32) member->member.id, true);
+		pgq_row_add_interval(&row, member->data_age_us, member->data_age_us != 0);
+		pgq_row_add_text(&row, member->member.becomes != 0 ?
 					 quorum_kind_names[member->member.becomes] : NULL);
-		pgq_row_put(&row, fcinfo);
+		pgq_row_emit(&row, fcinfo);
 	}
 	return (Datum) 0;
 }
@@ -144,9 +144,9 @@ pgq_get_survival(PG_FUNCTION_ARGS)
 	bool		known = pgq_sql_view(view);
 
 	InitMaterializedSRF(fcinfo, 0);
-	pgq_row_text(&row, !known ? NULL : view->survives_zone ? "zone" : "server");
-	pgq_row_text(&row, known ? view->outlook.fatal_zone : NULL);
-	pgq_row_put(&row, fcinfo);
+	pgq_row_add_text(&row, !known ? NULL : view->survives_zone ? "zone" : "server");
+	pgq_row_add_text(&row, known ? view->outlook.fatal_zone : NULL);
+	pgq_row_emit(&row, fcinfo);
 	return (Datum) 0;
 }
 
@@ -156,17 +156,17 @@ pgq_get_next_leader(PG_FUNCTION_ARGS)
 {
 	PgqRow		row = {0};
 	QuorumView *view = palloc(sizeof(QuorumView));
-	const QuorumMemberView *heir = pgq_sql_view(view) ?
+	const QuorumMemberView *successor = pgq_sql_view(view) ?
 		quorum_view_find(view, view->outlook.heir) : NULL;
-	char		lacks[4 * QUORUM_REASON_SIZE] = "";
+	char		degradation[4 * QUORUM_REASON_SIZE] = "";
 
-	if (heir != NULL)
-		quorum_lacks_text(view->outlook.lacks, lacks, sizeof(lacks));
+	if (successor != NULL)
+		quorum_lacks_text(view->outlook.lacks, degradation, sizeof(degradation));
 	InitMaterializedSRF(fcinfo, 0);
-	pgq_row_text(&row, heir != NULL ? heir->member.name : NULL);
-	pgq_row_text(&row, lacks);
-	pgq_row_bool(&row, heir != NULL && (view->outlook.lacks & QUORUM_DEGRADED_SEVERE) != 0,
-				 heir != NULL);
-	pgq_row_put(&row, fcinfo);
+	pgq_row_add_text(&row, successor != NULL ? successor->member.name : NULL);
+	pgq_row_add_text(&row, degradation);
+	pgq_row_add_bool(&row, successor != NULL && (view->outlook.lacks & QUORUM_DEGRADED_SEVERE) != 0,
+				 successor != NULL);
+	pgq_row_emit(&row, fcinfo);
 	return (Datum) 0;
 }

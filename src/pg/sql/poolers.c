@@ -28,68 +28,68 @@
 #include "sql.h"
 
 #define POOLERS_MAX		16
-#define LIMIT_US		(6 * UINT64CONST(1000000))	/* until they stand still */
+#define PAUSE_TIMEOUT_US		(6 * UINT64CONST(1000000))	/* until they stand still */
 #define POLL_MS			50
 #define PROGRAM			"pg_quorum"
 #define SUBCOMMAND		"pgbouncer"
-#define END_US			(15 * UINT64CONST(1000000))	/* it tries 10 s to find the next leader */
+#define EXIT_WAIT_US			(15 * UINT64CONST(1000000))	/* it tries 10 s to find the next leader */
 
-static char *consoles = "";
-static int	keeper = -1;		/* its input */
+static char *pgbouncer_conninfos = "";
+static int	helper_stdin = -1;		/* its input */
 
 /* Takes the next connection string off the text; NULL: there is none. */
 static char *
-next_console(char **text)
+next_conninfo(char **text)
 {
-	char	   *console;
+	char	   *conninfo;
 
 	*text += strspn(*text, "; \t\n");
 	if (**text == '\0')
 		return NULL;
-	console = *text;
+	conninfo = *text;
 	*text += strcspn(*text, ";");
 	if (**text != '\0')
 		*(*text)++ = '\0';
-	return console;
+	return conninfo;
 }
 
 /* Every user may read the arguments of a program, and who may monitor reads settings. */
 static const char *
-what_is_wrong(const char *console)
+validate_conninfo(const char *conninfo)
 {
 	char		keyword[PGQ_CONNINFO_KEYWORD_SIZE];
 	char		value[PGQ_CONNINFO_VALUE_SIZE];
 
-	while (pgq_conninfo_parse_next_pair(&console, keyword, value))
+	while (pgq_conninfo_parse_next_pair(&conninfo, keyword, value))
 	{
 		if (strcmp(keyword, "password") == 0 || strcmp(keyword, "sslpassword") == 0)
 			return "A password belongs into the password file of the user that runs the server.";
 	}
-	if (*console == '\0')
+	if (*conninfo == '\0')
 		return NULL;
 	return "A connection string has keywords and values, such as \"host=pool1 port=6432 user=admin\".";
 }
 
 static bool
-check_consoles(char **value, void **extra, GucSource source)
+check_pgbouncer_setting(char **value, void **extra, GucSource source)
 {
 	char	   *copy = pstrdup(*value);
 	char	   *text = copy;
-	const char *console;
-	const char *wrong = NULL;
+	const char *conninfo;
+	const char *error = NULL;
 	int			count = 0;
 
 	(void) extra;
 	(void) source;
-	while (wrong == NULL && (console = next_console(&text)) != NULL)
+	while (error == NULL && (conninfo = next_conninfo(&text)) != NULL)
 	{
-		wrong = ++count > POOLERS_MAX ? "It can have 16 connection strings." :
-			what_is_wrong(console);
+		error = ++count > POOLERS_MAX ? "It can have 16 connection strings." :
+			validate_conninfo(conninfo);
 	}
 	pfree(copy);
-	if (wrong != NULL)
-		GUC_check_errdetail("%s", wrong);
-	return wrong == NULL;
+	if (error != NULL)
+		GUC_check_errdetail("%s", error);
+	return error == NULL;
 }
 
 void
@@ -98,15 +98,15 @@ pgq_poolers_init(void)
 	DefineCustomStringVariable("quorum.pgbouncer",
 							   "Admin consoles of the pgbouncers that wait while the leader changes as planned.",
 							   "Connection strings without a password, with semicolons between them. Empty: none.",
-							   &consoles, "", PGC_SUSET, GUC_SUPERUSER_ONLY, check_consoles, NULL,
+							   &pgbouncer_conninfos, "", PGC_SUSET, GUC_SUPERUSER_ONLY, check_pgbouncer_setting, NULL,
 							   NULL);
 }
 
 /* The program writes one byte when it has done what it could: 'y' if all of them stand still. */
 static bool
-stand_still(int output)
+wait_until_paused(int output)
 {
-	uint64		until = pgq_now_mono() + LIMIT_US;
+	uint64		until = pgq_now_mono() + PAUSE_TIMEOUT_US;
 	struct pollfd line = {.fd = output, .events = POLLIN};
 	char		answer = 'n';
 
@@ -120,19 +120,19 @@ void
 pgq_poolers_pause(void)
 {
 	const char *arguments[POOLERS_MAX + 2] = {SUBCOMMAND};
-	char	   *text = pstrdup(consoles);
+	char	   *text = pstrdup(pgbouncer_conninfos);
 	int			count = 1;
 	int			output;
 	bool		done = false;
 
-	while (count <= POOLERS_MAX && (arguments[count] = next_console(&text)) != NULL)
+	while (count <= POOLERS_MAX && (arguments[count] = next_conninfo(&text)) != NULL)
 		count++;
 	if (count == 1)
 		return;
 	pgq_poolers_resume();
-	if (pgq_program_send_off(PROGRAM, arguments, &keeper, &output))
+	if (pgq_program_send_off(PROGRAM, arguments, &helper_stdin, &output))
 	{
-		done = stand_still(output);
+		done = wait_until_paused(output);
 		close(output);
 	}
 	CHECK_FOR_INTERRUPTS();
@@ -145,22 +145,22 @@ pgq_poolers_pause(void)
 void
 pgq_poolers_resume(void)
 {
-	if (keeper >= 0)
-		close(keeper);
-	keeper = -1;
+	if (helper_stdin >= 0)
+		close(helper_stdin);
+	helper_stdin = -1;
 }
 
 /* ---- in the postmaster, at its end ---------------------------------------------------------- */
 
 /* One that this server has sent off, in an earlier life perhaps: it has the same directory. */
 static bool
-is_keeper(pid_t pid)
+is_pause_helper(pid_t pid)
 {
 	char		path[64];
 	char		arguments[MAXPGPATH + sizeof(SUBCOMMAND)] = "";
 	const char *first;
-	struct stat ours;
-	struct stat theirs;
+	struct stat data_dir;
+	struct stat helper_cwd;
 	int			file;
 
 	snprintf(path, sizeof(path), "/proc/%d/cmdline", (int) pid);
@@ -174,31 +174,31 @@ is_keeper(pid_t pid)
 		strcmp(first - strlen(PROGRAM), PROGRAM) != 0 || strcmp(first + 1, SUBCOMMAND) != 0)
 		return false;
 	snprintf(path, sizeof(path), "/proc/%d/cwd", (int) pid);
-	return stat(path, &theirs) == 0 && stat(".", &ours) == 0 && theirs.st_dev == ours.st_dev &&
-		theirs.st_ino == ours.st_ino;
+	return stat(path, &helper_cwd) == 0 && stat(".", &data_dir) == 0 && helper_cwd.st_dev == data_dir.st_dev &&
+		helper_cwd.st_ino == data_dir.st_ino;
 }
 
 static void
-wait_for_keeper(int code, Datum arg)
+wait_for_pause_helper_exit(int code, Datum arg)
 {
-	uint64		until = pgq_now_mono() + END_US;
-	bool		said = false;
+	uint64		until = pgq_now_mono() + EXIT_WAIT_US;
+	bool		logged = false;
 
 	(void) code;
 	(void) arg;
 	if (MyProcPid != PostmasterPid || getpid() != PostmasterPid)
 		return;
-	while (pgq_program_signal(is_keeper, 0) > 0 && pgq_now_mono() < until)
+	while (pgq_program_signal(is_pause_helper, 0) > 0 && pgq_now_mono() < until)
 	{
-		if (!said)
+		if (!logged)
 			ereport(LOG, (errmsg("quorum: waiting until the pgbouncers of quorum.pgbouncer go on")));
-		said = true;
+		logged = true;
 		pg_usleep(POLL_MS * 1000);
 	}
 }
 
 void
-pgq_poolers_end_first(void)
+pgq_poolers_register_exit_wait(void)
 {
-	on_proc_exit(wait_for_keeper, 0);
+	on_proc_exit(wait_for_pause_helper_exit, 0);
 }

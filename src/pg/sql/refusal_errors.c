@@ -15,7 +15,7 @@
 
 /* Votes of a zone; NULL: all. */
 static int
-votes_in(const QuorumView *view, const char *zone)
+count_votes_in_zone(const QuorumView *view, const char *zone)
 {
 	int			votes = 0;
 
@@ -31,7 +31,7 @@ votes_in(const QuorumView *view, const char *zone)
 
 /* A text of the table, with what it says of that member. */
 static const char *
-about(const char *text, const QuorumView *view, const QuorumMember *member)
+expand_message_template(const char *text, const QuorumView *view, const QuorumMember *member)
 {
 	StringInfoData result;
 
@@ -54,7 +54,7 @@ about(const char *text, const QuorumView *view, const QuorumMember *member)
 		else if (*text == 's')
 			appendStringInfoString(&result, member->site);
 		else if (*text == 'v' || *text == 't')
-			appendStringInfo(&result, "%d", votes_in(view, *text == 'v' ? member->zone : NULL));
+			appendStringInfo(&result, "%d", count_votes_in_zone(view, *text == 'v' ? member->zone : NULL));
 		else
 			appendStringInfo(&result, "%s:%u", member->host, member->quorum_port);
 	}
@@ -62,28 +62,28 @@ about(const char *text, const QuorumView *view, const QuorumMember *member)
 }
 
 void
-pgq_refuse(QuorumRefusal refusal, QuorumNodeId in_the_way, const char *reason)
+pgq_raise_refusal_error(QuorumRefusal refusal, QuorumNodeId blocking_member, const char *reason)
 {
 	const QuorumRefusalWords *words = quorum_refusal_words(refusal);
 	const char *state = words->sqlstate;
 	QuorumView *view = palloc(sizeof(QuorumView));
 	const QuorumMemberView *found = pgq_sql_view(view) ?
-		quorum_view_find(view, in_the_way) : NULL;
+		quorum_view_find(view, blocking_member) : NULL;
 	const QuorumMember *member = found != NULL ? &found->member : NULL;
 
 	ereport(ERROR,
 			(errcode(MAKE_SQLSTATE(state[0], state[1], state[2], state[3], state[4])),
 			 errmsg("%s", refusal == QUORUM_REFUSAL_CUSTOM ? reason :
-					about(words->message, view, member)),
+					expand_message_template(words->message, view, member)),
 			 words->detail != NULL && member != NULL ?
-			 errdetail("%s", about(words->detail, view, member)) : 0,
-			 words->hint != NULL ? errhint("%s", about(words->hint, view, member)) : 0));
+			 errdetail("%s", expand_message_template(words->detail, view, member)) : 0,
+			 words->hint != NULL ? errhint("%s", expand_message_template(words->hint, view, member)) : 0));
 }
 
 /* ---- a server that takes no part --------------------------------------------------------- */
 
 const char *
-pgq_part_hint(void)
+pgq_nonparticipant_hint(void)
 {
 	if (pgq_shared == NULL)
 		return "Put it into shared_preload_libraries, and restart.";

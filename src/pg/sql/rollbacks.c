@@ -74,20 +74,20 @@ row_of_rollback(const PgqRollback *rollback, FunctionCallInfo fcinfo)
 
 	for (int i = 0; i < rollback->relation_count; i++)
 		names[i] = CStringGetTextDatum(rollback->relations[i]);
-	pgq_row_text(&row, rollback->id);
-	pgq_row_add(&row, TimestampTzGetDatum(rollback->asked_at), rollback->asked_at != 0);
-	pgq_row_int8(&row, rollback->fork.tli, true);
-	pgq_row_lsn(&row, rollback->fork.lsn);
-	pgq_row_int8(&row, rollback->end.tli, true);
-	pgq_row_lsn(&row, rollback->end.lsn);
-	pgq_row_int8(&row, rollback->bytes, true);
-	pgq_row_text(&row, rollback->source);
-	pgq_row_int8(&row, rollback->term, rollback->term != 0);
-	pgq_row_int8(&row, rollback->commits, rollback->commits >= 0);
+	pgq_row_add_text(&row, rollback->id);
+	pgq_row_add(&row, TimestampTzGetDatum(rollback->requested_at), rollback->requested_at != 0);
+	pgq_row_add_int8(&row, rollback->fork.tli, true);
+	pgq_row_add_lsn(&row, rollback->fork.lsn);
+	pgq_row_add_int8(&row, rollback->end.tli, true);
+	pgq_row_add_lsn(&row, rollback->end.lsn);
+	pgq_row_add_int8(&row, rollback->bytes, true);
+	pgq_row_add_text(&row, rollback->source);
+	pgq_row_add_int8(&row, rollback->term, rollback->term != 0);
+	pgq_row_add_int8(&row, rollback->commits, rollback->commits >= 0);
 	pgq_row_add(&row, PointerGetDatum(construct_array(names, rollback->relation_count, TEXTOID, -1,
 													  false, TYPALIGN_INT)),
 				rollback->commits >= 0);
-	pgq_row_put(&row, fcinfo);
+	pgq_row_emit(&row, fcinfo);
 }
 
 Datum
@@ -209,15 +209,15 @@ rows_of_transaction(const ListedTransaction *transaction, char *relations,
 
 		if (!known && item != NULL)
 			continue;
-		pgq_row_int8(&row, transaction->xid, true);
-		pgq_row_text(&row, transaction->fate);
+		pgq_row_add_int8(&row, transaction->xid, true);
+		pgq_row_add_text(&row, transaction->fate);
 		pgq_row_add(&row, TimestampTzGetDatum(transaction->at), transaction->at_known);
-		pgq_row_lsn(&row, transaction->lsn);
+		pgq_row_add_lsn(&row, transaction->lsn);
 		for (int i = 0; i < 3; i++)
 			pgq_row_add(&row, ObjectIdGetDatum(n[i]), known);
 		for (int i = 3; i < 6; i++)
-			pgq_row_int8(&row, n[i], known);
-		pgq_row_put(&row, fcinfo);
+			pgq_row_add_int8(&row, n[i], known);
+		pgq_row_emit(&row, fcinfo);
 		told = true;
 	}
 }

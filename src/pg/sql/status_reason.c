@@ -18,18 +18,18 @@
 #include "wal/wal_space.h"
 #include "walarchive/walarchive.h"
 
-#define STILL_SECONDS	30	/* that replay may take for one record, with a slow disk */
+#define REPLAY_STALL_SECONDS	30	/* that replay may take for one record, with a slow disk */
 
 static void
-paused_text(const QuorumView *view, char *buffer)
+describe_pause(const QuorumView *view, char *buffer)
 {
 	snprintf(buffer, QUORUM_REASON_SIZE, "%s until %s", QUORUM_PAUSED_TEXT,
-			 timestamptz_to_str(pgq_wall_timestamp(view->paused_until)));
+			 timestamptz_to_str(pgq_unix_us_to_timestamptz(view->paused_until)));
 }
 
 /* The others dial what the member set says, this node listens on its setting. */
 static void
-address_differs(const QuorumView *view, char *buffer)
+describe_address_mismatch(const QuorumView *view, char *buffer)
 {
 	const QuorumMemberView *self = quorum_view_find(view, view->node_id);
 	char		host[QUORUM_HOST_SIZE];
@@ -45,7 +45,7 @@ address_differs(const QuorumView *view, char *buffer)
 
 /* Who could open the gate of this leader does not stream: that node knows why. */
 static void
-gate_waits(const QuorumView *view, char *buffer)
+describe_closed_gate(const QuorumView *view, char *buffer)
 {
 	for (int i = 0; i < view->member_count; i++)
 	{
@@ -64,23 +64,23 @@ gate_waits(const QuorumView *view, char *buffer)
 
 /* It answers on its quorum port, and neither side believes the other one. */
 static bool
-is_stranger(const QuorumView *view, const QuorumMemberView *member)
+has_different_secret(const QuorumView *view, const QuorumMemberView *member)
 {
 	return (pg_atomic_read_u32(&pgq_shared->secret_mismatch_mask) >> (member - view->members) & 1) != 0;
 }
 
 bool
-pgq_member_is_twice(const QuorumView *view, const QuorumMemberView *member)
+pgq_member_is_duplicated(const QuorumView *view, const QuorumMemberView *member)
 {
 	return (pg_atomic_read_u32(&pgq_shared->duplicate_id_mask) >> (member - view->members) & 1) != 0;
 }
 
 static void
-name_twins(const QuorumView *view, char *buffer)
+describe_duplicated_member(const QuorumView *view, char *buffer)
 {
 	for (int i = 0; i < view->member_count; i++)
 	{
-		if (pgq_member_is_twice(view, &view->members[i]))
+		if (pgq_member_is_duplicated(view, &view->members[i]))
 			snprintf(buffer, QUORUM_REASON_SIZE, PGQ_TWICE_TEXT " %s",
 					 view->members[i].member.name);
 	}
@@ -91,14 +91,14 @@ name_twins(const QuorumView *view, char *buffer)
  * first.  "pg_quorum status" and "check" print this, and quorum.check().
  */
 static void
-lacks_voters(const QuorumView *view, char *buffer)
+describe_missing_voters(const QuorumView *view, char *buffer)
 {
 	const QuorumMemberView *lost[QUORUM_MAX_NODES];
-	const QuorumOutlook *outlook = &view->outlook;
-	int			missing = outlook->needed - outlook->reachable;
+	const QuorumOutlook *forecast = &view->outlook;
+	int			missing = forecast->needed - forecast->reachable;
 	const char *last = missing == 1 ? " or " : " and ";
 	int			count = 0;
-	int			strangers = 0;
+	int			wrong_secret_count = 0;
 
 	/* in a pause members ask each other nothing, and do not know who runs */
 	if (view->leader != QUORUM_NO_NODE || view->paused_until != 0 || missing <= 0)
@@ -110,7 +110,7 @@ lacks_voters(const QuorumView *view, char *buffer)
 
 		if (member->member.kind == QUORUM_LEARNER || member->is_self || member->heard)
 			continue;
-		strangers += is_stranger(view, member);
+		wrong_secret_count += has_different_secret(view, member);
 		for (at = count++; at > 0 &&
 			 quorum_walpos_compare(member->position, lost[at - 1]->position) > 0; at--)
 			lost[at] = lost[at - 1];
@@ -118,9 +118,9 @@ lacks_voters(const QuorumView *view, char *buffer)
 	}
 	snprintf(buffer, QUORUM_REASON_SIZE,
 			 "%u of %u voters %s reachable, %u are needed to elect a leader: %s",
-			 outlook->reachable, outlook->voters, outlook->reachable == 1 ? "is" : "are",
-			 outlook->needed, strangers == count ? "another secret is in use on " : "start ");
-	if (strangers == count)
+			 forecast->reachable, forecast->voters, forecast->reachable == 1 ? "is" : "are",
+			 forecast->needed, wrong_secret_count == count ? "another secret is in use on " : "start ");
+	if (wrong_secret_count == count)
 		last = " and ";
 	else if (missing > 1 && missing < count)
 		snprintf(buffer + strlen(buffer), QUORUM_REASON_SIZE - strlen(buffer), "%u of ", missing);
@@ -134,10 +134,10 @@ lacks_voters(const QuorumView *view, char *buffer)
 
 /* Readers may hold replay up for as long as max_standby_streaming_delay lets them. */
 static void
-replays_nothing(char *buffer)
+describe_stalled_replay(char *buffer)
 {
 	uint64		since = pg_atomic_read_u64(&pgq_shared->replay_stalled_since);
-	int			limit = STILL_SECONDS + Max(max_standby_streaming_delay, 0) / 1000;
+	int			limit = REPLAY_STALL_SECONDS + Max(max_standby_streaming_delay, 0) / 1000;
 	int			seconds = since != 0 ? (int) ((pgq_now_mono() - since) / 1000000) : 0;
 
 	if (seconds >= limit)
@@ -145,7 +145,7 @@ replays_nothing(char *buffer)
 }
 
 static void
-archive_fills_disk(char *buffer)
+describe_archive_backlog(char *buffer)
 {
 	char		when[64];
 
@@ -157,7 +157,7 @@ archive_fills_disk(char *buffer)
 
 /* The most serious thing first. */
 const char *
-pgq_reason_of_node(const QuorumView *view, char *buffer)
+pgq_reason_for_node_status(const QuorumView *view, char *buffer)
 {
 	const QuorumMemberView *self;
 
@@ -171,12 +171,12 @@ pgq_reason_of_node(const QuorumView *view, char *buffer)
 	if (buffer[0] != '\0' || view == NULL)
 		return buffer;
 
-	name_twins(view, buffer);
+	describe_duplicated_member(view, buffer);
 	/* others that look for this node elsewhere are not heard */
 	if (buffer[0] == '\0' && view->leader == QUORUM_NO_NODE)
-		address_differs(view, buffer);
+		describe_address_mismatch(view, buffer);
 	if (buffer[0] == '\0')
-		lacks_voters(view, buffer);
+		describe_missing_voters(view, buffer);
 	if (buffer[0] != '\0')
 		return buffer;
 
@@ -189,22 +189,22 @@ pgq_reason_of_node(const QuorumView *view, char *buffer)
 	if (buffer[0] == '\0' && pgq_shared->is_delayed)
 		pgq_guests_say_late(buffer);
 	else if (buffer[0] == '\0' && strcmp(view->not_electable, QUORUM_PAUSED_TEXT) == 0)
-		paused_text(view, buffer);
+		describe_pause(view, buffer);
 	else if (buffer[0] == '\0' && !view->electable)
 		strlcpy(buffer, view->not_electable, QUORUM_REASON_SIZE);
 	if (buffer[0] == '\0')
-		replays_nothing(buffer);
+		describe_stalled_replay(buffer);
 	if (buffer[0] == '\0' && view->role == QUORUM_ROLE_LEADER && !view->gate_open)
-		gate_waits(view, buffer);
+		describe_closed_gate(view, buffer);
 	if (buffer[0] == '\0' && view->role == QUORUM_ROLE_LEADER && view->standby_cluster)
 		strlcpy(buffer, PGQ_FOLLOWS_TEXT, QUORUM_REASON_SIZE);
 	if (buffer[0] == '\0')
-		address_differs(view, buffer);
+		describe_address_mismatch(view, buffer);
 	self = quorum_view_find(view, view->node_id);
 	if (buffer[0] == '\0' && self != NULL)
 		quorum_lacks_text(self->lacks & QUORUM_DEGRADED_SEVERE, buffer, QUORUM_REASON_SIZE);
 	if (buffer[0] == '\0')
-		archive_fills_disk(buffer);
+		describe_archive_backlog(buffer);
 	return buffer;
 }
 
@@ -215,12 +215,12 @@ pgq_reason_not_electable(const QuorumView *view, const QuorumMemberView *member,
 	char		when[64];
 
 	if (view->paused_until != 0)
-		paused_text(view, buffer);
+		describe_pause(view, buffer);
 	if (member->is_self && view->electable)
 		return NULL;
 	if (member->is_self)
 		return strcmp(view->not_electable, QUORUM_PAUSED_TEXT) == 0 ? buffer : view->not_electable;
-	if (!member->heard && is_stranger(view, member))
+	if (!member->heard && has_different_secret(view, member))
 		return "not heard: has another secret";
 	if (member->member.kind == QUORUM_VOTER && !member->member.left_out && !member->heard &&
 		pgq_slots_deadline(member, when, sizeof(when)))

@@ -179,7 +179,7 @@ rewind_against(const QuorumNode *node, QuorumNodeId leader, QuorumTerm term)
 		return;
 	tried = term;
 	again_at = now + REWIND_RETRY_US;
-	if (pgq_request_rejoin(&node->hard.members.members[index], term, why))
+	if (pgq_rejoin_request(&node->hard.members.members[index], term, why))
 		return;
 	pgq_follow_report_refusal(term, why);
 	if (now < say_at && strcmp(said, why) == 0)
