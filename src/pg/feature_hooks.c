@@ -20,7 +20,7 @@
 static void (*const steps[]) (const QuorumView *view) = {
 	pgq_delayed_tick,
 	pgq_rolling_restart_tick,
-	pgq_warm_step,
+	pgq_prewarm_tick,
 	pgq_outcome_step,
 	pgq_verdict_step,
 };
@@ -30,7 +30,7 @@ static const struct
 	const char *topic;
 	void		(*check) (PgqReportFinding found, const QuorumView *view);
 }			checks[] = {
-	{"failover", pgq_check_warm},
+	{"failover", pgq_check_prewarm},
 	{"sites", pgq_check_sites},
 	{"settings", pgq_settings_check_drift},
 	{"settings", pgq_check_proxy_capacity},
@@ -48,7 +48,7 @@ pgq_guests_step(const QuorumView *view)
 void
 pgq_guests_finish(void)
 {
-	pgq_warm_last();
+	pgq_prewarm_log_final_counters();
 }
 
 void
@@ -60,13 +60,13 @@ pgq_guests_promote(void)
 uint8
 pgq_guests_warmth(void)
 {
-	return pgq_warm_level();
+	return pgq_prewarm_poll_level();
 }
 
 void
 pgq_guests_change_leader(const char *successor, uint64 give_up_at)
 {
-	pgq_warm_up(successor, give_up_at);
+	pgq_prewarm_before_switchover(successor, give_up_at);
 }
 
 void

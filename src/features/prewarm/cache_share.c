@@ -13,15 +13,15 @@
 #include "prewarm.h"
 
 /* Readers that have only just begun find a tenth of the memory, and none get more than half. */
-#define LEAST_SHARE		10
-#define MOST_SHARE		2
+#define MIN_SHARE_DIVISOR		10
+#define MAX_SHARE_DIVISOR		2
 
 /* Each list forgets a sixteenth of what was read before it: after an hour half is forgotten. */
-#define FORGETS			16
+#define DECAY_DIVISOR			16
 
 /* Bytes that sessions did not find in PostgreSQL's buffers, since its statistics began. */
 static uint64
-read_from_files(void)
+total_buffer_miss_bytes(void)
 {
 	dshash_seq_status scan;
 	PgStatShared_HashEntry *entry;
@@ -45,17 +45,17 @@ read_from_files(void)
 }
 
 uint64
-pgq_readers_share(uint64 memory)
+pgq_prewarm_reserve_for_sessions(uint64 memory)
 {
-	uint64		by_now = read_from_files();
-	uint64		before = pg_atomic_exchange_u64(&pgq_warm->readers_read, by_now);
-	uint64		lately = pg_atomic_read_u64(&pgq_warm->readers_lately);
+	uint64		total = total_buffer_miss_bytes();
+	uint64		before = pg_atomic_exchange_u64(&pgq_prewarm->session_bytes_total, total);
+	uint64		recent = pg_atomic_read_u64(&pgq_prewarm->session_bytes_recent);
 
 	/* The sum falls when somebody resets the statistics, or drops a database. */
-	lately += by_now - (by_now >= before ? before : 0) - lately / FORGETS;
-	lately = Min(lately, memory);
-	pg_atomic_write_u64(&pgq_warm->readers_lately, lately);
+	recent += total - (total >= before ? before : 0) - recent / DECAY_DIVISOR;
+	recent = Min(recent, memory);
+	pg_atomic_write_u64(&pgq_prewarm->session_bytes_recent, recent);
 	if (!pgstat_track_counts)
-		return memory / MOST_SHARE;
-	return Min(Max(lately, memory / LEAST_SHARE), memory / MOST_SHARE);
+		return memory / MAX_SHARE_DIVISOR;
+	return Min(Max(recent, memory / MIN_SHARE_DIVISOR), memory / MAX_SHARE_DIVISOR);
 }

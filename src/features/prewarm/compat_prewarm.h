@@ -53,9 +53,9 @@
 
 /* How often its page was used since the clock hand came by.  19 has a wider state. */
 #if PG_VERSION_NUM >= 190000
-#define pgq_buffer_uses(buffer)		BUF_STATE_GET_USAGECOUNT(pg_atomic_read_u64(&(buffer)->state))
+#define pgq_buffer_usage_count(buffer)		BUF_STATE_GET_USAGECOUNT(pg_atomic_read_u64(&(buffer)->state))
 #else
-#define pgq_buffer_uses(buffer)		BUF_STATE_GET_USAGECOUNT(pg_atomic_read_u32(&(buffer)->state))
+#define pgq_buffer_usage_count(buffer)		BUF_STATE_GET_USAGECOUNT(pg_atomic_read_u32(&(buffer)->state))
 #endif
 
 #endif							/* PGQ_COMPAT_PREWARM_H */

@@ -14,7 +14,7 @@
 #include "prewarm.h"
 
 bool
-pgq_pieces_open(PgqPieces *pieces, const char *path)
+pgq_residency_open(PgqFileResidency *residency, const char *path)
 {
 	static long page = 0;
 	struct stat st;
@@ -22,56 +22,56 @@ pgq_pieces_open(PgqPieces *pieces, const char *path)
 
 	if (page == 0)
 		page = sysconf(_SC_PAGESIZE);
-	memset(pieces, 0, sizeof(*pieces));
-	pieces->fd = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
-	if (pieces->fd < 0)
+	memset(residency, 0, sizeof(*residency));
+	residency->fd = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
+	if (residency->fd < 0)
 		return false;
-	if (fstat(pieces->fd, &st) == 0 && S_ISREG(st.st_mode) && st.st_size > 0)
+	if (fstat(residency->fd, &st) == 0 && S_ISREG(st.st_mode) && st.st_size > 0)
 	{
-		pieces->pages = (st.st_size + page - 1) / page;
-		pieces->each = PGQ_PIECE_SIZE / page;
-		pieces->count = (st.st_size + PGQ_PIECE_SIZE - 1) / PGQ_PIECE_SIZE;
-		pieces->cached = malloc(pieces->pages);
-		map = mmap(NULL, st.st_size, PROT_READ, MAP_SHARED, pieces->fd, 0);
-		if (map != MAP_FAILED && pieces->cached != NULL &&
-			mincore(map, st.st_size, pieces->cached) != 0)
-			memset(pieces->cached, 0, pieces->pages);
+		residency->page_count = (st.st_size + page - 1) / page;
+		residency->pages_per_chunk = PGQ_CHUNK_SIZE / page;
+		residency->chunk_count = (st.st_size + PGQ_CHUNK_SIZE - 1) / PGQ_CHUNK_SIZE;
+		residency->cached = malloc(residency->page_count);
+		map = mmap(NULL, st.st_size, PROT_READ, MAP_SHARED, residency->fd, 0);
+		if (map != MAP_FAILED && residency->cached != NULL &&
+			mincore(map, st.st_size, residency->cached) != 0)
+			memset(residency->cached, 0, residency->page_count);
 		if (map != MAP_FAILED)
 			munmap(map, st.st_size);
-		if (map != MAP_FAILED && pieces->cached != NULL)
+		if (map != MAP_FAILED && residency->cached != NULL)
 			return true;
 	}
-	pgq_pieces_close(pieces);
+	pgq_residency_close(residency);
 	return false;
 }
 
 /* The last piece of a file may have fewer. */
 static int
-count_pages(const PgqPieces *pieces, int piece)
+pages_in_chunk(const PgqFileResidency *residency, int chunk)
 {
-	return Min(pieces->each, pieces->pages - piece * pieces->each);
+	return Min(residency->pages_per_chunk, residency->page_count - chunk * residency->pages_per_chunk);
 }
 
 int
-pgq_pieces_size(const PgqPieces *pieces, int piece)
+pgq_residency_chunk_bytes(const PgqFileResidency *residency, int chunk)
 {
-	return count_pages(pieces, piece) * (PGQ_PIECE_SIZE / pieces->each);
+	return pages_in_chunk(residency, chunk) * (PGQ_CHUNK_SIZE / residency->pages_per_chunk);
 }
 
 int
-pgq_pieces_cached(const PgqPieces *pieces, int piece)
+pgq_residency_cached_percent(const PgqFileResidency *residency, int chunk)
 {
-	int			count = count_pages(pieces, piece);
+	int			count = pages_in_chunk(residency, chunk);
 	int			cached = 0;
 
 	for (int i = 0; i < count; i++)
-		cached += pieces->cached[piece * pieces->each + i] & 1;
+		cached += residency->cached[chunk * residency->pages_per_chunk + i] & 1;
 	return 100 * cached / count;
 }
 
 void
-pgq_pieces_close(PgqPieces *pieces)
+pgq_residency_close(PgqFileResidency *residency)
 {
-	free(pieces->cached);
-	close(pieces->fd);
+	free(residency->cached);
+	close(residency->fd);
 }

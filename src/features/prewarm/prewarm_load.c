@@ -38,45 +38,45 @@
 #define LIST_FILE		"pg_quorum/cached"
 
 /* While nobody waits: 50 MB a second at most, and a quarter of the time. */
-#define PIECE_US		2600
-#define PAUSES			3
+#define CHUNK_MIN_SLEEP_US		2600
+#define SLEEP_FACTOR			3
 
 /* What is there takes a twentieth of the time: it is only a copy in memory. */
-#define PAUSES_THERE	20
+#define REREAD_SLEEP_FACTOR	20
 
 /* A leader needs a part of the memory for WAL.  Without it the pieces that came first would go. */
-#define LEADER_SHARE	16
+#define LEADER_RESERVE_DIVISOR	16
 
 /* A new leader reads at full speed until no more than a quarter is missing. */
-#define LACKS_LITTLE	4
+#define FULL_SPEED_DIVISOR	4
 
 /* Every so many pieces it looks around. */
-#define LOOK_EACH		64
+#define CHECK_EVERY_CHUNKS		64
 
 /* The list is gone through once for each. */
-typedef enum Pass
+typedef enum LoadPass
 {
-	COUNTS,						/* a percentage needs the whole */
-	READS,						/* what is missing */
-	READS_AGAIN					/* what is there */
-} Pass;
+	PASS_COUNT,						/* a percentage needs the whole */
+	PASS_READ_MISSING,						/* what is missing */
+	PASS_REREAD_CACHED					/* what is there */
+} LoadPass;
 
-typedef struct Round
+typedef struct LoadState
 {
-	Pass		pass;
+	LoadPass		pass;
 	uint64		wanted;
 	uint64		missing;
 	uint64		size;			/* of all pieces, in bytes */
-	uint64		room;			/* so many bytes of them may be kept */
-	uint64		left;			/* ... and of these behind the pieces that this pass has come by */
+	uint64		budget;			/* so many bytes of them may be kept */
+	uint64		budget_left;			/* ... and of these behind the pieces that this pass has come by */
 	uint64		tried;
 	bool		stopped;
-	char	   *piece;
-} Round;
+	char	   *buffer;
+} LoadState;
 
 /* The class "idle" of the kernel, for this process; no header has a name for it. */
 static void
-set_priority(bool low)
+set_io_priority(bool low)
 {
 	(void) syscall(SYS_ioprio_set, 1, 0, low ? 3 << 13 : 0);
 }
@@ -84,120 +84,120 @@ set_priority(bool low)
 static bool
 is_about_to_lead(void)
 {
-	return pg_atomic_read_u32(&pgq_warm->hurry) == pg_atomic_read_u32(&pgq_warm->lists);
+	return pg_atomic_read_u32(&pgq_prewarm->urgent_list) == pg_atomic_read_u32(&pgq_prewarm->latest_list);
 }
 
 static bool
-leads(void)
+is_leader_or_about_to_be(void)
 {
 	return is_about_to_lead() || !RecoveryInProgress();
 }
 
 /* Clients of a new leader that lacks little would lose more by these reads than they gain. */
 static bool
-is_in_a_hurry(const Round *round)
+should_load_at_full_speed(const LoadState *state)
 {
-	return is_about_to_lead() || (leads() && round->missing > round->wanted / LACKS_LITTLE);
+	return is_about_to_lead() || (is_leader_or_about_to_be() && state->missing > state->wanted / FULL_SPEED_DIVISOR);
 }
 
 /* Also sets the priority: a change of the leader may come at any time. */
 static bool
-may_go_on(const Round *round)
+may_continue_loading(const LoadState *state)
 {
-	set_priority(!is_in_a_hurry(round));
+	set_io_priority(!should_load_at_full_speed(state));
 	return !ShutdownRequestPending && PostmasterIsAlive() &&
-		(is_in_a_hurry(round) || !pgq_memory_is_short());
+		(should_load_at_full_speed(state) || !pgq_memory_is_under_pressure());
 }
 
 static void
-say(const Round *round)
+publish_progress(const LoadState *state)
 {
-	uint32		percent = round->wanted == 0 ? 100 :
-		(uint32) ((round->wanted - round->missing) * 100 / round->wanted);
-	bool		reads = round->pass == READS ||
-		pg_atomic_read_u32(&pgq_warm->begun) != pg_atomic_read_u32(&pgq_warm->lists);
+	uint32		percent = state->wanted == 0 ? 100 :
+		(uint32) ((state->wanted - state->missing) * 100 / state->wanted);
+	bool		reads = state->pass == PASS_READ_MISSING ||
+		pg_atomic_read_u32(&pgq_prewarm->started_list) != pg_atomic_read_u32(&pgq_prewarm->latest_list);
 
-	pg_atomic_write_u32(&pgq_warm->level, (percent + 1) | (reads ? PGQ_WARM_READS : 0));
+	pg_atomic_write_u32(&pgq_prewarm->level, (percent + 1) | (reads ? PGQ_PREWARM_LOADING : 0));
 }
 
 static void
-read_piece(Round *round, const PgqPieces *pieces, int i)
+read_chunk_throttled(LoadState *state, const PgqFileResidency *residency, int i)
 {
 	uint64		began = pgq_now_mono();
 	uint64		took;
-	bool		again = round->pass == READS_AGAIN;
+	bool		again = state->pass == PASS_REREAD_CACHED;
 
-	if ((again && leads()) || (round->tried++ % LOOK_EACH == 0 && !may_go_on(round)))
+	if ((again && is_leader_or_about_to_be()) || (state->tried++ % CHECK_EVERY_CHUNKS == 0 && !may_continue_loading(state)))
 	{
-		round->stopped = true;
+		state->stopped = true;
 		return;
 	}
 
 	/* more may have gone since they were counted */
-	if (pread(pieces->fd, round->piece, PGQ_PIECE_SIZE, (off_t) i * PGQ_PIECE_SIZE) >= 0 &&
-		!again && round->missing > 0 && --round->missing % LOOK_EACH == 0)
-		say(round);
+	if (pread(residency->fd, state->buffer, PGQ_CHUNK_SIZE, (off_t) i * PGQ_CHUNK_SIZE) >= 0 &&
+		!again && state->missing > 0 && --state->missing % CHECK_EVERY_CHUNKS == 0)
+		publish_progress(state);
 	took = pgq_now_mono() - began;
-	if (!is_in_a_hurry(round))
-		pg_usleep(again ? took * PAUSES_THERE : Max(took * PAUSES, PIECE_US));
+	if (!should_load_at_full_speed(state))
+		pg_usleep(again ? took * REREAD_SLEEP_FACTOR : Max(took * SLEEP_FACTOR, CHUNK_MIN_SLEEP_US));
 }
 
 static void
-come_by(Round *round, const PgqPieces *pieces, int i)
+process_chunk(LoadState *state, const PgqFileResidency *residency, int i)
 {
-	bool		there = pgq_pieces_cached(pieces, i) == 100;
-	uint64		size = pgq_pieces_size(pieces, i);
+	bool		cached = pgq_residency_cached_percent(residency, i) == 100;
+	uint64		size = pgq_residency_chunk_bytes(residency, i);
 
-	if (round->pass == COUNTS)
+	if (state->pass == PASS_COUNT)
 	{
-		round->wanted++;
-		round->missing += !there;
-		round->size += size;
+		state->wanted++;
+		state->missing += !cached;
+		state->size += size;
 		return;
 	}
 
 	/* what is there counts as memory that could be had, too */
-	round->stopped |= size > round->left;
-	if (round->stopped)
+	state->stopped |= size > state->budget_left;
+	if (state->stopped)
 		return;
-	round->left -= size;
-	if (there == (round->pass == READS_AGAIN))
-		read_piece(round, pieces, i);
+	state->budget_left -= size;
+	if (cached == (state->pass == PASS_REREAD_CACHED))
+		read_chunk_throttled(state, residency, i);
 }
 
 static void
-go_through_file(Round *round, const char *path, const unsigned char **next,
+process_file_entry(LoadState *state, const char *path, const unsigned char **next,
 				const unsigned char *end)
 {
-	PgqPieces	pieces;
-	bool		is_open = pgq_pieces_open(&pieces, path);
+	PgqFileResidency	residency;
+	bool		is_open = pgq_residency_open(&residency, path);
 	uint64		at = 0;
 	uint64		gap;
 	uint64		count;
 
 	/* What the system reads ahead is faster, but takes memory for pieces that nobody wants. */
-	if (is_open && round->pass != COUNTS && round->size > round->room / 2)
-		(void) posix_fadvise(pieces.fd, 0, 0, POSIX_FADV_RANDOM);
-	while (pgq_packed_get(next, end, &gap) && pgq_packed_get(next, end, &count) && count != 0)
+	if (is_open && state->pass != PASS_COUNT && state->size > state->budget / 2)
+		(void) posix_fadvise(residency.fd, 0, 0, POSIX_FADV_RANDOM);
+	while (pgq_varint_decode(next, end, &gap) && pgq_varint_decode(next, end, &count) && count != 0)
 	{
 		at += gap;
-		for (uint64 i = at; is_open && i < at + count && i < (uint64) pieces.count; i++)
-			come_by(round, &pieces, (int) i);
+		for (uint64 i = at; is_open && i < at + count && i < (uint64) residency.chunk_count; i++)
+			process_chunk(state, &residency, (int) i);
 		at += count;
 	}
 	if (is_open)
-		pgq_pieces_close(&pieces);
+		pgq_residency_close(&residency);
 }
 
 /* Names come from the leader's WAL: none leads out of the data directory. */
 static void
-go_through(Round *round, const unsigned char *next, const unsigned char *end)
+process_page_list(LoadState *state, const unsigned char *next, const unsigned char *end)
 {
 	char		path[MAXPGPATH];
 	uint64		length;
 
-	while (!round->stopped && !ShutdownRequestPending &&
-		   pgq_packed_get(&next, end, &length) && length > 0 &&
+	while (!state->stopped && !ShutdownRequestPending &&
+		   pgq_varint_decode(&next, end, &length) && length > 0 &&
 		   length < sizeof(path) && length <= (uint64) (end - next))
 	{
 		memcpy(path, next, length);
@@ -205,50 +205,50 @@ go_through(Round *round, const unsigned char *next, const unsigned char *end)
 		next += length;
 		if (path[0] == '/' || strstr(path, "..") != NULL || strlen(path) != length)
 			return;
-		go_through_file(round, path, &next, end);
+		process_file_entry(state, path, &next, end);
 	}
 }
 
 static void
-go_on(Round *round, Pass pass, const unsigned char *list, size_t length)
+run_read_pass(LoadState *state, LoadPass pass, const unsigned char *list, size_t length)
 {
-	round->pass = pass;
-	round->left = round->room;
-	round->stopped = false;
-	say(round);
-	go_through(round, list, list + length);
+	state->pass = pass;
+	state->budget_left = state->budget;
+	state->stopped = false;
+	publish_progress(state);
+	process_page_list(state, list, list + length);
 }
 
 static void
-keep_once(const unsigned char *list, size_t length)
+load_page_list(const unsigned char *list, size_t length)
 {
-	Round		round = {.pass = COUNTS,.piece = palloc(PGQ_PIECE_SIZE)};
-	uint64		memory = pgq_memory_for_files();
+	LoadState		state = {.pass = PASS_COUNT,.buffer = palloc(PGQ_CHUNK_SIZE)};
+	uint64		memory = pgq_memory_available_for_cache();
 
-	round.room = memory - (leads() ? memory / LEADER_SHARE : pgq_readers_share(memory));
-	go_through(&round, list, list + length);
-	if (round.missing > 0)
-		go_on(&round, READS, list, length);
-	go_on(&round, READS_AGAIN, list, length);
-	pfree(round.piece);
+	state.budget = memory - (is_leader_or_about_to_be() ? memory / LEADER_RESERVE_DIVISOR : pgq_prewarm_reserve_for_sessions(memory));
+	process_page_list(&state, list, list + length);
+	if (state.missing > 0)
+		run_read_pass(&state, PASS_READ_MISSING, list, length);
+	run_read_pass(&state, PASS_REREAD_CACHED, list, length);
+	pfree(state.buffer);
 }
 
 void
-pgq_pages_keep(void)
+pgq_prewarm_load_pages(void)
 {
-	char	   *list = palloc(PGQ_PAGES_MAX + 1);
+	char	   *list = palloc(PGQ_PAGE_LIST_MAX_BYTES + 1);
 	uint32		number;
 
 	do
 	{
 		ssize_t		length;
 
-		number = pg_atomic_read_u32(&pgq_warm->lists);
-		pg_atomic_write_u32(&pgq_warm->begun, number);
-		length = pgq_file_read(LIST_FILE, list, PGQ_PAGES_MAX + 1);
+		number = pg_atomic_read_u32(&pgq_prewarm->latest_list);
+		pg_atomic_write_u32(&pgq_prewarm->started_list, number);
+		length = pgq_file_read(LIST_FILE, list, PGQ_PAGE_LIST_MAX_BYTES + 1);
 		if (length > 0)
-			keep_once((unsigned char *) list, length);
-	} while (number != pg_atomic_read_u32(&pgq_warm->lists) && !ShutdownRequestPending);
+			load_page_list((unsigned char *) list, length);
+	} while (number != pg_atomic_read_u32(&pgq_prewarm->latest_list) && !ShutdownRequestPending);
 }
 
 /* ---- in the worker of pg_quorum ------------------------------------------------------------- */
@@ -258,35 +258,35 @@ pgq_pages_keep(void)
  * The target of a planned change has read everything just now.
  */
 static bool
-leads_anew(void)
+should_reload_after_failover(void)
 {
 	static bool led = false;
 
 	if (led || pg_atomic_read_u64(&pgq_shared->gate_first_opened_at) == 0 || pgq_gate_just_opened())
 		return false;
 	led = true;
-	return pg_atomic_read_u32(&pgq_warm->lists) != pg_atomic_read_u32(&pgq_warm->hurry);
+	return pg_atomic_read_u32(&pgq_prewarm->latest_list) != pg_atomic_read_u32(&pgq_prewarm->urgent_list);
 }
 
 void
-pgq_pages_step(void)
+pgq_prewarm_start_loader_if_needed(void)
 {
 	static BackgroundWorkerHandle *process = NULL;
 	PgqBgworkerSpec		job = {"pg_quorum warm", "pgq_warm_main", BgWorkerStart_PostmasterStart, false,
-	Int32GetDatum(PGQ_WARM_KEEP)};
+	Int32GetDatum(PGQ_PREWARM_LOAD_PAGES)};
 
-	if (leads_anew())
-		pg_atomic_fetch_add_u32(&pgq_warm->lists, 1);
-	if (pg_atomic_read_u32(&pgq_warm->begun) != pg_atomic_read_u32(&pgq_warm->lists) &&
+	if (should_reload_after_failover())
+		pg_atomic_fetch_add_u32(&pgq_prewarm->latest_list, 1);
+	if (pg_atomic_read_u32(&pgq_prewarm->started_list) != pg_atomic_read_u32(&pgq_prewarm->latest_list) &&
 		!pgq_bgworker_is_running(&process) && !pgq_bgworker_start(&job, &process))
-		pg_atomic_write_u32(&pgq_warm->level, 0);
+		pg_atomic_write_u32(&pgq_prewarm->level, 0);
 }
 
 /* ---- in the startup process ----------------------------------------------------------------- */
 
 /* Not synced: after a crash the next one is as good. */
 static bool
-write_list(const unsigned char *list, size_t length)
+write_page_list_file(const unsigned char *list, size_t length)
 {
 	int			fd = BasicOpenFile(LIST_FILE ".new", O_WRONLY | O_CREAT | O_TRUNC | PG_BINARY);
 	bool		written = fd >= 0 && write(fd, list, length) == (ssize_t) length;
@@ -300,7 +300,7 @@ write_list(const unsigned char *list, size_t length)
 }
 
 static bool
-could_lead(const QuorumView *view)
+is_eligible_to_lead(const QuorumView *view)
 {
 	const QuorumMemberView *self = quorum_view_find(view, view->node_id);
 
@@ -308,28 +308,28 @@ could_lead(const QuorumView *view)
 }
 
 void
-pgq_pages_take(const char *data, uint32 length)
+pgq_prewarm_redo_pages(const char *data, uint32 length)
 {
 	static QuorumView view;
 	const unsigned char *next = (const unsigned char *) data;
 	const unsigned char *end = next + length;
-	uint32		level = pg_atomic_read_u32(&pgq_warm->level);
-	uint64		whom;
+	uint32		level = pg_atomic_read_u32(&pgq_prewarm->level);
+	uint64		target_id;
 
-	if (!pgq_packed_get(&next, end, &whom) || !pgq_shmem_copy_view_lockless(&view))
+	if (!pgq_varint_decode(&next, end, &target_id) || !pgq_shmem_copy_view_lockless(&view))
 		return;
-	if (whom != 0 ? whom != view.node_id : !pgq_keep_warm || !could_lead(&view))
+	if (target_id != 0 ? target_id != view.node_id : !pgq_keep_warm || !is_eligible_to_lead(&view))
 	{
-		pg_atomic_write_u32(&pgq_warm->level, 0);
+		pg_atomic_write_u32(&pgq_prewarm->level, 0);
 		return;
 	}
-	if (!write_list(next, end - next))
+	if (!write_page_list_file(next, end - next))
 		return;
-	if (whom != 0)
+	if (target_id != 0)
 	{
-		pg_atomic_write_u32(&pgq_warm->level, PGQ_WARM_READS | Max(level, 1));
-		pg_atomic_write_u32(&pgq_warm->hurry, pg_atomic_read_u32(&pgq_warm->lists) + 1);
+		pg_atomic_write_u32(&pgq_prewarm->level, PGQ_PREWARM_LOADING | Max(level, 1));
+		pg_atomic_write_u32(&pgq_prewarm->urgent_list, pg_atomic_read_u32(&pgq_prewarm->latest_list) + 1);
 	}
-	pg_atomic_fetch_add_u32(&pgq_warm->lists, 1);
+	pg_atomic_fetch_add_u32(&pgq_prewarm->latest_list, 1);
 	pgq_shmem_wake_worker();
 }

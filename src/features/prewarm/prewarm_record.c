@@ -23,8 +23,8 @@
 #define MAGIC_SIZE		8
 
 static const char *const magic[] = {
-	[PGQ_WARM_COUNTERS] = "pgqcount",
-	[PGQ_WARM_PAGES] = "pgqpages"
+	[PGQ_PREWARM_RECORD_COUNTERS] = "pgqcount",
+	[PGQ_PREWARM_RECORD_PAGES] = "pgqpages"
 };
 
 /*
@@ -32,7 +32,7 @@ static const char *const magic[] = {
  * the WAL writer takes care of it.
  */
 XLogRecPtr
-pgq_warm_record(PgqWarmRecord kind, const char *data, int length, bool flush)
+pgq_prewarm_write_record(PgqPrewarmRecordKind kind, const char *data, int length, bool flush)
 {
 	XLogRecPtr	end;
 
@@ -48,35 +48,35 @@ pgq_warm_record(PgqWarmRecord kind, const char *data, int length, bool flush)
 	return end;
 }
 
-typedef struct Told
+typedef struct RecordPayload
 {
-	PgqWarmRecord kind;
+	PgqPrewarmRecordKind kind;
 	const char *data;
 	uint32		length;
-} Told;
+} RecordPayload;
 
 static void
-take(void *argument)
+redo_payload(void *argument)
 {
-	const Told *told = argument;
+	const RecordPayload *payload = argument;
 
-	switch (told->kind)
+	switch (payload->kind)
 	{
-		case PGQ_WARM_COUNTERS:
-			pgq_counters_take(told->data, told->length);
+		case PGQ_PREWARM_RECORD_COUNTERS:
+			pgq_vacuum_stats_redo(payload->data, payload->length);
 			break;
-		case PGQ_WARM_PAGES:
-			pgq_pages_take(told->data, told->length);
+		case PGQ_PREWARM_RECORD_PAGES:
+			pgq_prewarm_redo_pages(payload->data, payload->length);
 			break;
 	}
 }
 
 /* Between two records the startup process has no lock. */
 static void
-take_safely(Told told)
+redo_payload_catching_errors(RecordPayload payload)
 {
 	static bool failed = false;
-	const ErrorData *error = pgq_try_catch(take, &told);
+	const ErrorData *error = pgq_try_catch(redo_payload, &payload);
 
 	if (error != NULL)
 		LWLockReleaseAll();
@@ -88,7 +88,7 @@ take_safely(Told told)
 }
 
 void
-pgq_warm_after_xlog(XLogReaderState *record)
+pgq_prewarm_redo(XLogReaderState *record)
 {
 	const char *data = XLogRecGetData(record);
 	uint32		length = XLogRecGetDataLen(record);
@@ -98,6 +98,6 @@ pgq_warm_after_xlog(XLogReaderState *record)
 	for (int kind = 0; kind < (int) lengthof(magic); kind++)
 	{
 		if (memcmp(data, magic[kind], MAGIC_SIZE) == 0)
-			take_safely((Told) {kind, data + MAGIC_SIZE, length - MAGIC_SIZE});
+			redo_payload_catching_errors((RecordPayload) {kind, data + MAGIC_SIZE, length - MAGIC_SIZE});
 	}
 }

@@ -40,53 +40,53 @@
 #define BUFFERS_MAX 1000000
 
 /* So many percent of a piece are in the system's cache, if it is in use, and if it is used most. */
-#define CACHED_USED 50
-#define CACHED_MOST 75
+#define WARM_CACHED_PERCENT 50
+#define HOT_CACHED_PERCENT 75
 
 /* The parts of the list, in their order. */
-typedef enum Part
+typedef enum Tier
 {
-	USED_MOST,
-	USED,
-	UNUSED						/* in none of them */
-} Part;
+	TIER_HOT,
+	TIER_WARM,
+	TIER_COLD						/* in none of them */
+} Tier;
 
 /* A page in shared buffers, by its file and its piece of that. */
-typedef struct Held
+typedef struct ChunkTag
 {
 	Oid			tablespace;
 	Oid			database;
 	uint32		relation;
 	uint32		fork;
-	uint32		piece;			/* of the whole relation */
-	uint32		part;			/* USED_MOST, if the page was asked for more than once */
-} Held;
+	uint32		chunk;			/* of the whole relation */
+	uint32		tier;			/* TIER_HOT, if the page was asked for more than once */
+} ChunkTag;
 
-typedef struct Walk
+typedef struct PageScan
 {
-	StringInfoData parts[UNUSED];
-	Held	   *held;
-	int			held_count;
-	uint64		pieces;			/* in use */
-	bool		large;			/* files of more than one piece, else the others */
-	uint64		until;			/* then the list ends */
-	bool		cut;			/* there was no room, or no time, for all */
-} Walk;
+	StringInfoData tiers[TIER_COLD];
+	ChunkTag	   *buffered;
+	int			buffered_count;
+	uint64		chunk_count;			/* in use */
+	bool		large_files;			/* files of more than one piece, else the others */
+	uint64		deadline;			/* then the list ends */
+	bool		truncated;			/* there was no room, or no time, for all */
+} PageScan;
 
 static int
-by_place(const void *a, const void *b)
+compare_chunk_tags(const void *a, const void *b)
 {
-	return memcmp(a, b, sizeof(Held));	/* any order does */
+	return memcmp(a, b, sizeof(ChunkTag));	/* any order does */
 }
 
 /* No lock: a buffer that changes just then is a wrong piece among thousands. */
 static void
-collect_buffers(Walk *walk)
+sample_shared_buffers(PageScan *scan)
 {
 	int			step = NBuffers / BUFFERS_MAX + 1;
 
-	walk->held = palloc(sizeof(Held) * (NBuffers / step + 1));
-	walk->held_count = 0;
+	scan->buffered = palloc(sizeof(ChunkTag) * (NBuffers / step + 1));
+	scan->buffered_count = 0;
 	for (int i = 0; i < NBuffers; i += step)
 	{
 		BufferDesc *buffer = GetBufferDescriptor(i);
@@ -95,18 +95,18 @@ collect_buffers(Walk *walk)
 		files = pgq_buffer_files(buffer);
 		if (pgq_locator_relnumber(&files) == 0)
 			continue;
-		walk->held[walk->held_count++] = (Held) {
+		scan->buffered[scan->buffered_count++] = (ChunkTag) {
 			pgq_locator_tablespace(&files), pgq_locator_database(&files), pgq_locator_relnumber(&files),
-			pgq_buffer_fork(buffer), buffer->tag.blockNum / PGQ_PIECE_BLOCKS,
-			pgq_buffer_uses(buffer) > 1 ? USED_MOST : USED
+			pgq_buffer_fork(buffer), buffer->tag.blockNum / PGQ_CHUNK_BLOCKS,
+			pgq_buffer_usage_count(buffer) > 1 ? TIER_HOT : TIER_WARM
 		};
 	}
-	qsort(walk->held, walk->held_count, sizeof(Held), by_place);
+	qsort(scan->buffered, scan->buffered_count, sizeof(ChunkTag), compare_chunk_tags);
 }
 
 /* The relation, its fork and the number of the first piece, out of the name of a file. */
 static bool
-read_name(const char *name, Held *first)
+parse_relation_file_name(const char *name, ChunkTag *first)
 {
 	char	   *end;
 	unsigned long number = strtoul(name, &end, 10);
@@ -125,108 +125,108 @@ read_name(const char *name, Held *first)
 		end += length + 1;
 	}
 	number = *end == '.' ? strtoul(end + 1, &end, 10) : 0;
-	first->piece = (uint32) (number * (RELSEG_SIZE / PGQ_PIECE_BLOCKS));
+	first->chunk = (uint32) (number * (RELSEG_SIZE / PGQ_CHUNK_BLOCKS));
 	return *end == '\0';
 }
 
 static void
-append_number(StringInfo list, uint64 value)
+append_varint(StringInfo list, uint64 value)
 {
-	enlargeStringInfo(list, PGQ_PACKED_NUMBER);
-	list->len += pgq_packed_put((unsigned char *) list->data + list->len, value);
+	enlargeStringInfo(list, PGQ_VARINT_MAX_BYTES);
+	list->len += pgq_varint_encode((unsigned char *) list->data + list->len, value);
 }
 
 static bool
-is_held(const Walk *walk, Held piece, Part part)
+is_in_shared_buffers(const PageScan *scan, ChunkTag chunk, Tier tier)
 {
-	piece.part = part;
-	return bsearch(&piece, walk->held, walk->held_count, sizeof(Held), by_place) != NULL;
+	chunk.tier = tier;
+	return bsearch(&chunk, scan->buffered, scan->buffered_count, sizeof(ChunkTag), compare_chunk_tags) != NULL;
 }
 
-static Part
-part_of(const Walk *walk, Held piece, int cached)
+static Tier
+classify_chunk(const PageScan *scan, ChunkTag chunk, int cached)
 {
-	if (cached >= CACHED_MOST || is_held(walk, piece, USED_MOST))
-		return USED_MOST;
-	if (cached >= CACHED_USED || is_held(walk, piece, USED))
-		return walk->large ? USED : USED_MOST;
-	return UNUSED;
+	if (cached >= HOT_CACHED_PERCENT || is_in_shared_buffers(scan, chunk, TIER_HOT))
+		return TIER_HOT;
+	if (cached >= WARM_CACHED_PERCENT || is_in_shared_buffers(scan, chunk, TIER_WARM))
+		return scan->large_files ? TIER_WARM : TIER_HOT;
+	return TIER_COLD;
 }
 
 /* Those pieces of a file that belong to this part. */
 static void
-append_pieces(Walk *walk, Part part, const char *path, const char *parts, int count)
+append_chunk_runs(PageScan *scan, Tier tier, const char *path, const char *tiers, int count)
 {
-	StringInfo	list = &walk->parts[part];
+	StringInfo	list = &scan->tiers[tier];
 	int			before = 0;		/* pieces that do not */
 	int			used = 0;
 	bool		named = false;
 
 	for (int i = 0; i <= count; i++)
 	{
-		if (i < count && parts[i] == (char) part)
+		if (i < count && tiers[i] == (char) tier)
 		{
 			used++;
-			walk->pieces++;
+			scan->chunk_count++;
 			continue;
 		}
 		if (used > 0)
 		{
 			if (!named)
 			{
-				append_number(list, strlen(path));
+				append_varint(list, strlen(path));
 				appendStringInfoString(list, path);
 			}
 			named = true;
-			append_number(list, before);
-			append_number(list, used);
+			append_varint(list, before);
+			append_varint(list, used);
 			before = used = 0;
 		}
 		before++;
 	}
 	if (named)
 	{
-		append_number(list, 0);
-		append_number(list, 0);
+		append_varint(list, 0);
+		append_varint(list, 0);
 	}
 }
 
 static void
-append_file(Walk *walk, const char *path, Held piece)
+scan_file(PageScan *scan, const char *path, ChunkTag chunk)
 {
-	PgqPieces	pieces;
-	char	   *parts;
+	PgqFileResidency	residency;
+	char	   *tiers;
 
-	if (!pgq_pieces_open(&pieces, path))
+	if (!pgq_residency_open(&residency, path))
 		return;
-	parts = palloc(pieces.count);
-	for (int i = 0; i < pieces.count; i++, piece.piece++)
-		parts[i] = (char) part_of(walk, piece, pgq_pieces_cached(&pieces, i));
-	append_pieces(walk, USED_MOST, path, parts, pieces.count);
-	append_pieces(walk, USED, path, parts, pieces.count);
-	pfree(parts);
-	pgq_pieces_close(&pieces);
+	tiers = palloc(residency.chunk_count);
+	for (int i = 0; i < residency.chunk_count; i++, chunk.chunk++)
+		tiers[i] = (char) classify_chunk(scan, chunk, pgq_residency_cached_percent(&residency, i));
+	append_chunk_runs(scan, TIER_HOT, path, tiers, residency.chunk_count);
+	append_chunk_runs(scan, TIER_WARM, path, tiers, residency.chunk_count);
+	pfree(tiers);
+	pgq_residency_close(&residency);
 }
 
 /* The files of one database, or those that all share. */
 static void
-walk_directory(Walk *walk, const char *directory, Held first)
+scan_relation_files(PageScan *scan, const char *directory, ChunkTag first)
 {
 	DIR		   *dir = opendir(directory);
 	struct dirent *entry;
 	char		path[MAXPGPATH];
 
-	while (dir != NULL && !walk->cut && (entry = readdir(dir)) != NULL && !ShutdownRequestPending)
+	while (dir != NULL && !scan->truncated && (entry = readdir(dir)) != NULL && !ShutdownRequestPending)
 	{
 		struct stat file;
 
 		snprintf(path, sizeof(path), "%s/%s", directory, entry->d_name);
-		if (!read_name(entry->d_name, &first) || stat(path, &file) != 0 ||
-			(file.st_size > PGQ_PIECE_SIZE) != walk->large)
+		if (!parse_relation_file_name(entry->d_name, &first) || stat(path, &file) != 0 ||
+			(file.st_size > PGQ_CHUNK_SIZE) != scan->large_files)
 			continue;
-		append_file(walk, path, first);
-		walk->cut = walk->parts[USED_MOST].len + walk->parts[USED].len >= PGQ_PAGES_MAX / 2 ||
-			QueryCancelPending || ProcDiePending || pgq_now_mono() >= walk->until;
+		scan_file(scan, path, first);
+		scan->truncated = scan->tiers[TIER_HOT].len + scan->tiers[TIER_WARM].len >= PGQ_PAGE_LIST_MAX_BYTES / 2 ||
+			QueryCancelPending || ProcDiePending || pgq_now_mono() >= scan->deadline;
 	}
 	if (dir != NULL)
 		closedir(dir);
@@ -234,7 +234,7 @@ walk_directory(Walk *walk, const char *directory, Held first)
 
 /* Each directory below that one is a database. */
 static void
-walk_databases(Walk *walk, const char *directory, Oid tablespace)
+scan_databases(PageScan *scan, const char *directory, Oid tablespace)
 {
 	DIR		   *dir = opendir(directory);
 	struct dirent *entry;
@@ -242,18 +242,18 @@ walk_databases(Walk *walk, const char *directory, Oid tablespace)
 
 	while (dir != NULL && (entry = readdir(dir)) != NULL)
 	{
-		Held		first = {tablespace, (Oid) strtoul(entry->d_name, NULL, 10), 0, 0, 0, 0};
+		ChunkTag		first = {tablespace, (Oid) strtoul(entry->d_name, NULL, 10), 0, 0, 0, 0};
 
 		snprintf(path, sizeof(path), "%s/%s", directory, entry->d_name);
 		if (first.database != 0)
-			walk_directory(walk, path, first);
+			scan_relation_files(scan, path, first);
 	}
 	if (dir != NULL)
 		closedir(dir);
 }
 
 static void
-walk_tablespaces(Walk *walk)
+scan_tablespaces(PageScan *scan)
 {
 	DIR		   *dir = opendir("pg_tblspc");
 	struct dirent *entry;
@@ -263,7 +263,7 @@ walk_tablespaces(Walk *walk)
 	{
 		snprintf(path, sizeof(path), "pg_tblspc/%s/%s", entry->d_name, TABLESPACE_VERSION_DIRECTORY);
 		if (entry->d_name[0] != '.')
-			walk_databases(walk, path, (Oid) strtoul(entry->d_name, NULL, 10));
+			scan_databases(scan, path, (Oid) strtoul(entry->d_name, NULL, 10));
 	}
 	if (dir != NULL)
 		closedir(dir);
@@ -271,36 +271,36 @@ walk_tablespaces(Walk *walk)
 
 /* Numbers of one file take 50 kB at most. */
 XLogRecPtr
-pgq_pages_tell(uint32 whom, uint64 until, uint64 *bytes)
+pgq_prewarm_log_pages(uint32 target_id, uint64 deadline, uint64 *bytes)
 {
 	MemoryContext scratch = AllocSetContextCreate(TopMemoryContext, "pages for the WAL",
 												  ALLOCSET_DEFAULT_SIZES);
 	MemoryContext caller = MemoryContextSwitchTo(scratch);
 	uint64		began = pgq_now_mono();
-	Walk		walk = {.until = until};
-	StringInfo	list = &walk.parts[USED_MOST];
+	PageScan		scan = {.deadline = deadline};
+	StringInfo	list = &scan.tiers[TIER_HOT];
 	XLogRecPtr	end;
 
 	initStringInfo(list);
-	initStringInfo(&walk.parts[USED]);
-	append_number(list, whom);
-	collect_buffers(&walk);
+	initStringInfo(&scan.tiers[TIER_WARM]);
+	append_varint(list, target_id);
+	sample_shared_buffers(&scan);
 	for (int round = 0; round < 2; round++)
 	{
-		walk.large = round == 0;
-		walk_directory(&walk, "global", (Held) {GLOBALTABLESPACE_OID, 0, 0, 0, 0, 0});
-		walk_databases(&walk, "base", DEFAULTTABLESPACE_OID);
-		walk_tablespaces(&walk);
+		scan.large_files = round == 0;
+		scan_relation_files(&scan, "global", (ChunkTag) {GLOBALTABLESPACE_OID, 0, 0, 0, 0, 0});
+		scan_databases(&scan, "base", DEFAULTTABLESPACE_OID);
+		scan_tablespaces(&scan);
 	}
-	appendBinaryStringInfo(list, walk.parts[USED].data, walk.parts[USED].len);
-	end = pgq_warm_record(PGQ_WARM_PAGES, list->data, list->len, whom != 0);
-	*bytes = walk.pieces * PGQ_PIECE_SIZE;
+	appendBinaryStringInfo(list, scan.tiers[TIER_WARM].data, scan.tiers[TIER_WARM].len);
+	end = pgq_prewarm_write_record(PGQ_PREWARM_RECORD_PAGES, list->data, list->len, target_id != 0);
+	*bytes = scan.chunk_count * PGQ_CHUNK_SIZE;
 	MemoryContextSwitchTo(caller);
 	MemoryContextDelete(scratch);
-	pg_atomic_write_u64(&pgq_warm->pages_end, end);
-	pg_atomic_write_u32(&pgq_warm->pages_size, list->len);
-	if (whom == 0)
-		pg_atomic_write_u32(&pgq_warm->pages_cut, walk.cut);
-	pg_atomic_write_u32(&pgq_warm->pages_us, (uint32) (pgq_now_mono() - began));
+	pg_atomic_write_u64(&pgq_prewarm->pages_end, end);
+	pg_atomic_write_u32(&pgq_prewarm->pages_size, list->len);
+	if (target_id == 0)
+		pg_atomic_write_u32(&pgq_prewarm->pages_truncated, scan.truncated);
+	pg_atomic_write_u32(&pgq_prewarm->scan_duration_us, (uint32) (pgq_now_mono() - began));
 	return end;
 }

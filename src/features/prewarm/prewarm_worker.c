@@ -16,7 +16,7 @@
 
 /* Since a record that ends there: but for what is told here, and the like. */
 static bool
-was_written(pg_atomic_uint64 *end)
+has_important_wal_since(pg_atomic_uint64 *end)
 {
 	return GetLastImportantRecPtr() >= pg_atomic_read_u64(end);
 }
@@ -24,23 +24,23 @@ was_written(pg_atomic_uint64 *end)
 void
 pgq_warm_main(Datum arg)
 {
-	int			what = DatumGetInt32(arg);
+	int			tasks = DatumGetInt32(arg);
 	uint64		bytes;
 
 	pqsignal(SIGTERM, SignalHandlerForShutdownRequest);
 	BackgroundWorkerUnblockSignals();
-	if ((what & PGQ_WARM_KEEP) != 0)
-		pgq_pages_keep();
+	if ((tasks & PGQ_PREWARM_LOAD_PAGES) != 0)
+		pgq_prewarm_load_pages();
 	else if (!RecoveryInProgress())
 	{
 		/* recovery may begin at the last checkpoint: then it would not read them */
-		if ((what & PGQ_WARM_TELL_COUNTERS) != 0 &&
-			(pg_atomic_read_u64(&pgq_warm->counters_end) <= GetRedoRecPtr() ||
-			 was_written(&pgq_warm->counters_end)))
-			pgq_counters_tell(false);
-		if ((what & PGQ_WARM_TELL_PAGES) != 0 &&
-			((what & PGQ_WARM_IF_WRITTEN) == 0 || was_written(&pgq_warm->pages_end)))
-			(void) pgq_pages_tell(0, PG_UINT64_MAX, &bytes);
+		if ((tasks & PGQ_PREWARM_LOG_COUNTERS) != 0 &&
+			(pg_atomic_read_u64(&pgq_prewarm->counters_end) <= GetRedoRecPtr() ||
+			 has_important_wal_since(&pgq_prewarm->counters_end)))
+			pgq_vacuum_stats_log(false);
+		if ((tasks & PGQ_PREWARM_LOG_PAGES) != 0 &&
+			((tasks & PGQ_PREWARM_ONLY_IF_WRITTEN) == 0 || has_important_wal_since(&pgq_prewarm->pages_end)))
+			(void) pgq_prewarm_log_pages(0, PG_UINT64_MAX, &bytes);
 	}
 	proc_exit(0);
 }

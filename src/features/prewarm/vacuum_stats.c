@@ -32,42 +32,42 @@
 #define RELATIONS_MAX	700000
 
 /* More than one piece of PostgreSQL's shared memory for statistics. */
-#define MAPPING_SIZE	(256 * 1024 * 1024)
+#define ADDRESS_SPACE_PROBE_BYTES	(256 * 1024 * 1024)
 
-typedef enum Way
+typedef enum MergeMode
 {
-	AS_TOLD,
-	LARGER,						/* this server counts, too */
-	TIME_AS_TOLD,				/* sent in seconds */
-	TIME_LARGER
-} Way;
+	MERGE_REPLACE,
+	MERGE_MAX,						/* this server counts, too */
+	MERGE_TIME_REPLACE,				/* sent in seconds */
+	MERGE_TIME_MAX
+} MergeMode;
 
 /* The place of a field here is that in the record: new ones come last. */
 static const struct
 {
 	Size		offset;
-	Way			way;
+	MergeMode			merge;
 }			fields[] = {
-	{offsetof(PgStat_StatTabEntry, PGQ_STAT_LIVE), AS_TOLD},
-	{offsetof(PgStat_StatTabEntry, PGQ_STAT_DEAD), AS_TOLD},
-	{offsetof(PgStat_StatTabEntry, PGQ_STAT_CHANGED), AS_TOLD},
-	{offsetof(PgStat_StatTabEntry, PGQ_STAT_INSERTED), AS_TOLD},
-	{offsetof(PgStat_StatTabEntry, numscans), LARGER},
-	{offsetof(PgStat_StatTabEntry, vacuum_count), AS_TOLD},
-	{offsetof(PgStat_StatTabEntry, PGQ_STAT_AUTOVACUUMS), AS_TOLD},
-	{offsetof(PgStat_StatTabEntry, analyze_count), AS_TOLD},
-	{offsetof(PgStat_StatTabEntry, PGQ_STAT_AUTOANALYZES), AS_TOLD},
-	{offsetof(PgStat_StatTabEntry, PGQ_STAT_VACUUM_AT), TIME_AS_TOLD},
-	{offsetof(PgStat_StatTabEntry, PGQ_STAT_AUTOVACUUM_AT), TIME_AS_TOLD},
-	{offsetof(PgStat_StatTabEntry, PGQ_STAT_ANALYZE_AT), TIME_AS_TOLD},
-	{offsetof(PgStat_StatTabEntry, PGQ_STAT_AUTOANALYZE_AT), TIME_AS_TOLD},
+	{offsetof(PgStat_StatTabEntry, PGQ_STAT_LIVE), MERGE_REPLACE},
+	{offsetof(PgStat_StatTabEntry, PGQ_STAT_DEAD), MERGE_REPLACE},
+	{offsetof(PgStat_StatTabEntry, PGQ_STAT_CHANGED), MERGE_REPLACE},
+	{offsetof(PgStat_StatTabEntry, PGQ_STAT_INSERTED), MERGE_REPLACE},
+	{offsetof(PgStat_StatTabEntry, numscans), MERGE_MAX},
+	{offsetof(PgStat_StatTabEntry, vacuum_count), MERGE_REPLACE},
+	{offsetof(PgStat_StatTabEntry, PGQ_STAT_AUTOVACUUMS), MERGE_REPLACE},
+	{offsetof(PgStat_StatTabEntry, analyze_count), MERGE_REPLACE},
+	{offsetof(PgStat_StatTabEntry, PGQ_STAT_AUTOANALYZES), MERGE_REPLACE},
+	{offsetof(PgStat_StatTabEntry, PGQ_STAT_VACUUM_AT), MERGE_TIME_REPLACE},
+	{offsetof(PgStat_StatTabEntry, PGQ_STAT_AUTOVACUUM_AT), MERGE_TIME_REPLACE},
+	{offsetof(PgStat_StatTabEntry, PGQ_STAT_ANALYZE_AT), MERGE_TIME_REPLACE},
+	{offsetof(PgStat_StatTabEntry, PGQ_STAT_AUTOANALYZE_AT), MERGE_TIME_REPLACE},
 #ifdef PGQ_STAT_SCAN_AT
-	{offsetof(PgStat_StatTabEntry, PGQ_STAT_SCAN_AT), TIME_LARGER},
+	{offsetof(PgStat_StatTabEntry, PGQ_STAT_SCAN_AT), MERGE_TIME_MAX},
 #endif
 };
 
 static int64 *
-field_of(PgStat_StatTabEntry *entry, int i)
+stats_field_ptr(PgStat_StatTabEntry *entry, int i)
 {
 	return (int64 *) ((char *) entry + fields[i].offset);
 }
@@ -75,13 +75,13 @@ field_of(PgStat_StatTabEntry *entry, int i)
 /* ---- on the leader -------------------------------------------------------------------------- */
 
 static int
-by_name(const void *a, const void *b)
+compare_by_relation(const void *a, const void *b)
 {
-	return pgq_packed_compare(a, b);
+	return pgq_varint_compare_relations(a, b);
 }
 
 static void
-copy_out(PgStatShared_HashEntry *entry, PgqRelationCounters *counters)
+read_shared_counters(PgStatShared_HashEntry *entry, PgqRelationCounters *counters)
 {
 	PgStatShared_Relation *shared = dsa_get_address(pgStatLocal.dsa, entry->body);
 	PgStat_StatTabEntry stats;
@@ -94,19 +94,19 @@ copy_out(PgStatShared_HashEntry *entry, PgqRelationCounters *counters)
 	counters->object = (uint32) entry->key.PGQ_STAT_OBJECT;
 	for (int i = 0; i < (int) lengthof(fields); i++)
 	{
-		int64		value = Max(*field_of(&stats, i), 0);
+		int64		value = Max(*stats_field_ptr(&stats, i), 0);
 
-		counters->values[i] = fields[i].way >= TIME_AS_TOLD ? value / USECS_PER_SEC : value;
+		counters->values[i] = fields[i].merge >= MERGE_TIME_REPLACE ? value / USECS_PER_SEC : value;
 	}
 }
 
 static PgqRelationCounters *
-collect(int *count)
+collect_relation_counters(int *count)
 {
 	dshash_seq_status scan;
 	PgStatShared_HashEntry *entry;
-	Size		room = 1024;
-	PgqRelationCounters *all = palloc(room * sizeof(*all));
+	Size		capacity = 1024;
+	PgqRelationCounters *all = palloc(capacity * sizeof(*all));
 
 	*count = 0;
 	dshash_seq_init(&scan, pgStatLocal.shared_hash, false);
@@ -115,44 +115,44 @@ collect(int *count)
 		if (entry->key.kind != PGSTAT_KIND_RELATION || entry->dropped ||
 			!DsaPointerIsValid(entry->body) || *count >= RELATIONS_MAX)
 			continue;
-		if (*count == (int) room)
-			all = repalloc(all, (room *= 2) * sizeof(*all));
-		copy_out(entry, &all[(*count)++]);
+		if (*count == (int) capacity)
+			all = repalloc(all, (capacity *= 2) * sizeof(*all));
+		read_shared_counters(entry, &all[(*count)++]);
 	}
 	dshash_seq_term(&scan);
-	qsort(all, *count, sizeof(*all), by_name);
+	qsort(all, *count, sizeof(*all), compare_by_relation);
 	return all;
 }
 
 void
-pgq_counters_tell(bool last)
+pgq_vacuum_stats_log(bool force)
 {
 	static const PgqRelationCounters none = {0};
 	MemoryContext scratch = AllocSetContextCreate(TopMemoryContext, "counters for the WAL",
 												  ALLOCSET_DEFAULT_SIZES);
 	MemoryContext caller = MemoryContextSwitchTo(scratch);
 	int			count;
-	PgqRelationCounters *all = collect(&count);
-	StringInfoData text;
+	PgqRelationCounters *all = collect_relation_counters(&count);
+	StringInfoData payload;
 	uint64		hash;
 
-	initStringInfo(&text);
+	initStringInfo(&payload);
 	for (int i = 0; i < count; i++)
 	{
-		enlargeStringInfo(&text, PGQ_PACKED_COUNTERS);
-		text.len += pgq_packed_put_counters((unsigned char *) text.data + text.len, &all[i],
+		enlargeStringInfo(&payload, PGQ_VARINT_COUNTERS_MAX_BYTES);
+		payload.len += pgq_varint_encode_counters((unsigned char *) payload.data + payload.len, &all[i],
 											i > 0 ? &all[i - 1] : &none);
 	}
-	hash = hash_bytes_extended((unsigned char *) text.data, text.len, 0);
-	if (text.len > 0 && (last || hash != pg_atomic_read_u64(&pgq_warm->counters_hash) ||
-						 pg_atomic_read_u64(&pgq_warm->counters_end) <= GetRedoRecPtr()))
+	hash = hash_bytes_extended((unsigned char *) payload.data, payload.len, 0);
+	if (payload.len > 0 && (force || hash != pg_atomic_read_u64(&pgq_prewarm->counters_hash) ||
+						 pg_atomic_read_u64(&pgq_prewarm->counters_end) <= GetRedoRecPtr()))
 	{
-		XLogRecPtr	end = pgq_warm_record(PGQ_WARM_COUNTERS, text.data, text.len, last);
+		XLogRecPtr	end = pgq_prewarm_write_record(PGQ_PREWARM_RECORD_COUNTERS, payload.data, payload.len, force);
 
-		pg_atomic_write_u64(&pgq_warm->counters_hash, hash);
-		pg_atomic_write_u64(&pgq_warm->counters_end, end);
+		pg_atomic_write_u64(&pgq_prewarm->counters_hash, hash);
+		pg_atomic_write_u64(&pgq_prewarm->counters_end, end);
 	}
-	pg_atomic_write_u32(&pgq_warm->counters_size, text.len);
+	pg_atomic_write_u32(&pgq_prewarm->counters_size, payload.len);
 	MemoryContextSwitchTo(caller);
 	MemoryContextDelete(scratch);
 }
@@ -160,7 +160,7 @@ pgq_counters_tell(bool last)
 /* ---- on a standby --------------------------------------------------------------------------- */
 
 static PgStat_HashKey
-key_of(uint32 database, uint32 object)
+make_stats_key(uint32 database, uint32 object)
 {
 	PgStat_HashKey key;
 
@@ -176,18 +176,18 @@ key_of(uint32 database, uint32 object)
  * behind when memory is short, so there has to be enough before it is made.
  */
 static PgStatShared_HashEntry *
-make_entry(const PgStat_HashKey *key)
+create_stats_entry(const PgStat_HashKey *key)
 {
-	dsa_pointer room = dsa_allocate_extended(pgStatLocal.dsa, sizeof(PgStatShared_Relation),
+	dsa_pointer probe = dsa_allocate_extended(pgStatLocal.dsa, sizeof(PgStatShared_Relation),
 											 DSA_ALLOC_NO_OOM);
 	PgStatShared_HashEntry *entry;
 	bool		found;
 
-	if (!DsaPointerIsValid(room))
+	if (!DsaPointerIsValid(probe))
 		ereport(ERROR,
 				(errcode(ERRCODE_OUT_OF_MEMORY),
 				 errmsg("out of shared memory")));
-	dsa_free(pgStatLocal.dsa, room);
+	dsa_free(pgStatLocal.dsa, probe);
 	entry = dshash_find_or_insert(pgStatLocal.shared_hash, key, &found);
 	if (found || pgstat_init_entry(PGSTAT_KIND_RELATION, entry) != NULL)
 		return entry;
@@ -196,27 +196,27 @@ make_entry(const PgStat_HashKey *key)
 }
 
 static void
-copy_in(const PgqRelationCounters *counters)
+merge_into_shared_stats(const PgqRelationCounters *counters)
 {
-	PgStat_HashKey key = key_of(counters->database, counters->object);
+	PgStat_HashKey key = make_stats_key(counters->database, counters->object);
 	PgStatShared_HashEntry *entry = dshash_find(pgStatLocal.shared_hash, &key, false);
 	PgStatShared_Relation *shared;
 
 	if (entry == NULL)
-		entry = make_entry(&key);
+		entry = create_stats_entry(&key);
 	if (entry == NULL)
 		return;
 	shared = dsa_get_address(pgStatLocal.dsa, entry->body);
 	LWLockAcquire(&shared->header.lock, LW_EXCLUSIVE);
 	for (int i = 0; i < (int) lengthof(fields); i++)
 	{
-		int64	   *value = field_of(&shared->stats, i);
-		int64		told = Min(counters->values[i], PG_INT64_MAX / USECS_PER_SEC);
+		int64	   *value = stats_field_ptr(&shared->stats, i);
+		int64		received = Min(counters->values[i], PG_INT64_MAX / USECS_PER_SEC);
 
-		if (fields[i].way >= TIME_AS_TOLD)
-			told *= USECS_PER_SEC;
-		if (fields[i].way == AS_TOLD || fields[i].way == TIME_AS_TOLD || told > *value)
-			*value = told;
+		if (fields[i].merge >= MERGE_TIME_REPLACE)
+			received *= USECS_PER_SEC;
+		if (fields[i].merge == MERGE_REPLACE || fields[i].merge == MERGE_TIME_REPLACE || received > *value)
+			*value = received;
 	}
 	LWLockRelease(&shared->header.lock);
 	dshash_release_lock(pgStatLocal.shared_hash, entry);
@@ -227,9 +227,9 @@ copy_in(const PgqRelationCounters *counters)
  * an error if it dropped a table whose entry is marked as dropped.
  */
 static void
-forget(uint32 database, uint32 object)
+drop_unreferenced_entry(uint32 database, uint32 object)
 {
-	PgStat_HashKey key = key_of(database, object);
+	PgStat_HashKey key = make_stats_key(database, object);
 	PgStatShared_HashEntry *entry = dshash_find(pgStatLocal.shared_hash, &key, true);
 	dsa_pointer body;
 
@@ -245,59 +245,59 @@ forget(uint32 database, uint32 object)
 	dsa_free(pgStatLocal.dsa, body);
 }
 
-typedef struct Named
+typedef struct RelationKey
 {
 	uint32		database;
 	uint32		object;
-} Named;
+} RelationKey;
 
 /* The relations that a record has named, in order. */
-typedef struct Names
+typedef struct RelationKeyList
 {
 	int			count;
-	Named	   *list;
-} Names;
+	RelationKey	   *list;
+} RelationKeyList;
 
 /* An error when the record makes no sense: then nothing of it is taken. */
 static void
-read_names(const unsigned char *next, const unsigned char *end, Names *names)
+decode_relation_keys(const unsigned char *next, const unsigned char *end, RelationKeyList *keys)
 {
 	PgqRelationCounters counters = {0};
-	Size		room = 0;
+	Size		capacity = 0;
 
-	names->count = 0;
+	keys->count = 0;
 	while (next < end)
 	{
-		if (!pgq_packed_get_counters(&next, end, &counters))
+		if (!pgq_varint_decode_counters(&next, end, &counters))
 			ereport(ERROR,
 					(errcode(ERRCODE_DATA_CORRUPTED),
 					 errmsg("the record is damaged")));
-		if (names->count == (int) room)
+		if (keys->count == (int) capacity)
 		{
-			room = Max(1024, 2 * room);
-			names->list = names->list != NULL ? repalloc(names->list, room * sizeof(Named)) :
-				MemoryContextAlloc(TopMemoryContext, room * sizeof(Named));
+			capacity = Max(1024, 2 * capacity);
+			keys->list = keys->list != NULL ? repalloc(keys->list, capacity * sizeof(RelationKey)) :
+				MemoryContextAlloc(TopMemoryContext, capacity * sizeof(RelationKey));
 		}
-		names->list[names->count++] = (Named) {counters.database, counters.object};
+		keys->list[keys->count++] = (RelationKey) {counters.database, counters.object};
 	}
 }
 
 static void
-forget_missing(const Names *before, const Names *now)
+drop_unlisted_entries(const RelationKeyList *before, const RelationKeyList *now)
 {
 	int			next = 0;
 
 	for (int i = 0; i < before->count; i++)
 	{
-		Named		name = before->list[i];
+		RelationKey		relation = before->list[i];
 
-		while (next < now->count && (now->list[next].database < name.database ||
-									 (now->list[next].database == name.database &&
-									  now->list[next].object < name.object)))
+		while (next < now->count && (now->list[next].database < relation.database ||
+									 (now->list[next].database == relation.database &&
+									  now->list[next].object < relation.object)))
 			next++;
-		if (next == now->count || now->list[next].database != name.database ||
-			now->list[next].object != name.object)
-			forget(name.database, name.object);
+		if (next == now->count || now->list[next].database != relation.database ||
+			now->list[next].object != relation.object)
+			drop_unreferenced_entry(relation.database, relation.object);
 	}
 }
 
@@ -306,31 +306,31 @@ forget_missing(const Names *before, const Names *now)
  * there the next time.  Recovery needs it, too, when it drops a table, and would end with an error.
  */
 static void
-look_for_room(void)
+require_address_space(void)
 {
-	void	   *room = mmap(NULL, MAPPING_SIZE, PROT_NONE,
+	void	   *mapping = mmap(NULL, ADDRESS_SPACE_PROBE_BYTES, PROT_NONE,
 							MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
 
-	if (room == MAP_FAILED)
+	if (mapping == MAP_FAILED)
 		ereport(ERROR,
 				(errcode(ERRCODE_OUT_OF_MEMORY),
 				 errmsg("out of memory")));
-	(void) munmap(room, MAPPING_SIZE);
+	(void) munmap(mapping, ADDRESS_SPACE_PROBE_BYTES);
 }
 
 void
-pgq_counters_take(const char *data, uint32 length)
+pgq_vacuum_stats_redo(const char *data, uint32 length)
 {
-	static Names names[2];		/* of this record and of the one before, by turns */
+	static RelationKeyList keys[2];		/* of this record and of the one before, by turns */
 	static int	current = 0;
 	const unsigned char *next = (const unsigned char *) data;
 	const unsigned char *end = next + length;
 	PgqRelationCounters counters = {0};
 
-	look_for_room();
-	read_names(next, end, &names[!current]);
+	require_address_space();
+	decode_relation_keys(next, end, &keys[!current]);
 	current = !current;
-	forget_missing(&names[!current], &names[current]);
-	while (next < end && pgq_packed_get_counters(&next, end, &counters))
-		copy_in(&counters);
+	drop_unlisted_entries(&keys[!current], &keys[current]);
+	while (next < end && pgq_varint_decode_counters(&next, end, &counters))
+		merge_into_shared_stats(&counters);
 }

@@ -13,7 +13,7 @@
 #include "varint.h"
 
 size_t
-pgq_packed_put(unsigned char *to, uint64 value)
+pgq_varint_encode(unsigned char *to, uint64 value)
 {
 	size_t		length = 0;
 
@@ -24,7 +24,7 @@ pgq_packed_put(unsigned char *to, uint64 value)
 }
 
 bool
-pgq_packed_get(const unsigned char **next, const unsigned char *end, uint64 *value)
+pgq_varint_decode(const unsigned char **next, const unsigned char *end, uint64 *value)
 {
 	*value = 0;
 	for (int shift = 0; *next < end && shift < 64; shift += 7)
@@ -41,7 +41,7 @@ pgq_packed_get(const unsigned char **next, const unsigned char *end, uint64 *val
 }
 
 int
-pgq_packed_compare(const PgqRelationCounters *one, const PgqRelationCounters *other)
+pgq_varint_compare_relations(const PgqRelationCounters *one, const PgqRelationCounters *other)
 {
 	if (one->database != other->database)
 		return one->database < other->database ? -1 : 1;
@@ -49,56 +49,56 @@ pgq_packed_compare(const PgqRelationCounters *one, const PgqRelationCounters *ot
 }
 
 size_t
-pgq_packed_put_counters(unsigned char *to, const PgqRelationCounters *counters,
-						const PgqRelationCounters *before)
+pgq_varint_encode_counters(unsigned char *to, const PgqRelationCounters *counters,
+						const PgqRelationCounters *previous)
 {
-	bool		same = before->database == counters->database;
+	bool		same = previous->database == counters->database;
 	size_t		length = 0;
-	uint64		which = 0;
+	uint64		nonzero_mask = 0;
 
 	for (int i = 0; i < PGQ_COUNTERS_FIELDS; i++)
-		which |= (uint64) (counters->values[i] != 0) << i;
+		nonzero_mask |= (uint64) (counters->values[i] != 0) << i;
 	if (!same)
 	{
-		length += pgq_packed_put(to, 0);
-		length += pgq_packed_put(to + length, counters->database);
+		length += pgq_varint_encode(to, 0);
+		length += pgq_varint_encode(to + length, counters->database);
 	}
-	length += pgq_packed_put(to + length, counters->object - (same ? before->object : 0));
-	length += pgq_packed_put(to + length, which);
+	length += pgq_varint_encode(to + length, counters->object - (same ? previous->object : 0));
+	length += pgq_varint_encode(to + length, nonzero_mask);
 	for (int i = 0; i < PGQ_COUNTERS_FIELDS; i++)
 	{
 		if (counters->values[i] != 0)
-			length += pgq_packed_put(to + length, counters->values[i]);
+			length += pgq_varint_encode(to + length, counters->values[i]);
 	}
 	return length;
 }
 
 bool
-pgq_packed_get_counters(const unsigned char **next, const unsigned char *end,
+pgq_varint_decode_counters(const unsigned char **next, const unsigned char *end,
 						PgqRelationCounters *counters)
 {
 	uint64		distance;
 	uint64		database;
-	uint64		which;
+	uint64		nonzero_mask;
 
-	if (!pgq_packed_get(next, end, &distance))
+	if (!pgq_varint_decode(next, end, &distance))
 		return false;
 	if (distance == 0)
 	{
-		if (!pgq_packed_get(next, end, &database) || !pgq_packed_get(next, end, &distance) ||
+		if (!pgq_varint_decode(next, end, &database) || !pgq_varint_decode(next, end, &distance) ||
 			database <= counters->database || database > PG_UINT32_MAX)
 			return false;
 		counters->database = (uint32) database;
 		counters->object = 0;
 	}
 	if (distance == 0 || distance > PG_UINT32_MAX - counters->object ||
-		!pgq_packed_get(next, end, &which) || which >> PGQ_COUNTERS_FIELDS != 0)
+		!pgq_varint_decode(next, end, &nonzero_mask) || nonzero_mask >> PGQ_COUNTERS_FIELDS != 0)
 		return false;
 	counters->object += (uint32) distance;
 	memset(counters->values, 0, sizeof(counters->values));
 	for (int i = 0; i < PGQ_COUNTERS_FIELDS; i++)
 	{
-		if ((which >> i & 1) != 0 && !pgq_packed_get(next, end, &counters->values[i]))
+		if ((nonzero_mask >> i & 1) != 0 && !pgq_varint_decode(next, end, &counters->values[i]))
 			return false;
 	}
 	return true;

@@ -11,7 +11,7 @@
 #define PGQ_COUNTERS_FIELDS	32
 
 /* A number takes so many bytes at most. */
-#define PGQ_PACKED_NUMBER	10
+#define PGQ_VARINT_MAX_BYTES	10
 
 /* Of a table or an index. */
 typedef struct PgqRelationCounters
@@ -21,26 +21,26 @@ typedef struct PgqRelationCounters
 	uint64		values[PGQ_COUNTERS_FIELDS];
 } PgqRelationCounters;
 
-#define PGQ_PACKED_COUNTERS	((PGQ_COUNTERS_FIELDS + 4) * PGQ_PACKED_NUMBER)
+#define PGQ_VARINT_COUNTERS_MAX_BYTES	((PGQ_COUNTERS_FIELDS + 4) * PGQ_VARINT_MAX_BYTES)
 
 /* Writes a number, and returns how many bytes it takes. */
-extern size_t pgq_packed_put(unsigned char *to, uint64 value);
+extern size_t pgq_varint_encode(unsigned char *to, uint64 value);
 
 /* False at the end, and when there is no such number. */
-extern bool pgq_packed_get(const unsigned char **next, const unsigned char *end, uint64 *value);
+extern bool pgq_varint_decode(const unsigned char **next, const unsigned char *end, uint64 *value);
 
 /*
- * The same with the counters of a relation.  They come in the order of pgq_packed_compare(); before
+ * The same with the counters of a relation.  They come in the order of pgq_varint_compare_relations(); before
  * is the one that was written last, zeros for the first.
  */
-extern size_t pgq_packed_put_counters(unsigned char *to, const PgqRelationCounters *counters,
-									  const PgqRelationCounters *before);
+extern size_t pgq_varint_encode_counters(unsigned char *to, const PgqRelationCounters *counters,
+									  const PgqRelationCounters *previous);
 
 /* counters has the one that was read last, and gets the next one. */
-extern bool pgq_packed_get_counters(const unsigned char **next, const unsigned char *end,
+extern bool pgq_varint_decode_counters(const unsigned char **next, const unsigned char *end,
 									PgqRelationCounters *counters);
 
 /* < 0: one comes before the other. */
-extern int	pgq_packed_compare(const PgqRelationCounters *one, const PgqRelationCounters *other);
+extern int	pgq_varint_compare_relations(const PgqRelationCounters *one, const PgqRelationCounters *other);
 
 #endif							/* PGQ_VARINT_H */
