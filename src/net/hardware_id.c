@@ -20,25 +20,25 @@
 #include <stdio.h>
 #include <string.h>
 
-#define OWN_DIGITS	6			/* a name with fewer of them, but for zeros, is a default */
+#define MIN_NONZERO_DIGITS	6			/* a name with fewer of them, but for zeros, is a default */
 
-static bool begins(const char *text, const char *with);
-static bool is_drawn(const char *digits);
-static bool begins_as_uuid(const char *text);
+static bool starts_with(const char *text, const char *prefix);
+static bool looks_random(const char *digits);
+static bool starts_with_uuid(const char *text);
 
-PgqDiskName
-pgq_disk_name(const char *name)
+PgqDiskIdKind
+pgq_disk_id_classify(const char *name)
 {
 	/* the identifier of a virtual disk stands in its file, and "cp" takes it along */
-	if (begins(name, "naa.6000c29") || begins(name, "naa.600224"))
-		return PGQ_DISK_OF_IMAGE;
+	if (starts_with(name, "naa.6000c29") || starts_with(name, "naa.600224"))
+		return PGQ_DISK_ID_PER_IMAGE;
 	/* an IEEE number, unless it is one that the owner assigns (naa.3) or of QEMU */
-	if (begins(name, "naa.") || begins(name, "eui.") || begins(name, "uuid."))
-		return is_drawn(strchr(name, '.') + 1) && !begins(name, "naa.3") &&
-			!begins(name, "eui.525400") ? PGQ_DISK_OF_ONE : PGQ_DISK_OF_MANY;
+	if (starts_with(name, "naa.") || starts_with(name, "eui.") || starts_with(name, "uuid."))
+		return looks_random(strchr(name, '.') + 1) && !starts_with(name, "naa.3") &&
+			!starts_with(name, "eui.525400") ? PGQ_DISK_ID_UNIQUE : PGQ_DISK_ID_GENERIC;
 	/* Amazon's volumes have their "vol..." for a serial number, OpenStack's the UUID */
-	return begins(name, "nvme.1d0f-766f6c") || begins_as_uuid(name) ? PGQ_DISK_OF_ONE :
-		PGQ_DISK_OF_MANY;
+	return starts_with(name, "nvme.1d0f-766f6c") || starts_with_uuid(name) ? PGQ_DISK_ID_UNIQUE :
+		PGQ_DISK_ID_GENERIC;
 }
 
 /*
@@ -46,31 +46,31 @@ pgq_disk_name(const char *name)
  * of libvirt and OpenStack are drawn for each machine; QEMU alone begins with the same one in all.
  */
 bool
-pgq_card_is_own(const char *address)
+pgq_mac_address_is_unique(const char *address)
 {
 	unsigned int first;
 
-	if (sscanf(address, "%2x:", &first) != 1 || begins(address, "00:00:00:00:00:00") ||
-		begins(address, "52:54:00:12:34:"))
+	if (sscanf(address, "%2x:", &first) != 1 || starts_with(address, "00:00:00:00:00:00") ||
+		starts_with(address, "52:54:00:12:34:"))
 		return false;
-	return (first & 2) == 0 || begins(address, "52:54:00:") || begins(address, "fa:16:3e:");
+	return (first & 2) == 0 || starts_with(address, "52:54:00:") || starts_with(address, "fa:16:3e:");
 }
 
 /* An image may say "uninitialized" until its system has started once. */
 bool
-pgq_machine_id_is_own(const char *id)
+pgq_machine_id_is_unique(const char *id)
 {
-	return strspn(id, "0123456789abcdefABCDEF") == 32 && is_drawn(id);
+	return strspn(id, "0123456789abcdefABCDEF") == 32 && looks_random(id);
 }
 
 static bool
-begins(const char *text, const char *with)
+starts_with(const char *text, const char *prefix)
 {
-	return strncmp(text, with, strlen(with)) == 0;
+	return strncmp(text, prefix, strlen(prefix)) == 0;
 }
 
 static bool
-is_drawn(const char *digits)
+looks_random(const char *digits)
 {
 	int			found = 0;
 	bool		differ = false;
@@ -80,12 +80,12 @@ is_drawn(const char *digits)
 		found += isxdigit((unsigned char) *at) && *at != '0';
 		differ |= *at != *digits;
 	}
-	return differ && found >= OWN_DIGITS;
+	return differ && found >= MIN_NONZERO_DIGITS;
 }
 
 /* A virtio disk shows 20 characters of its serial number. */
 static bool
-begins_as_uuid(const char *text)
+starts_with_uuid(const char *text)
 {
 	static const char form[] = "xxxxxxxx-xxxx-xxxx-x";
 
@@ -94,5 +94,5 @@ begins_as_uuid(const char *text)
 		if (form[i] == '-' ? text[i] != '-' : !isxdigit((unsigned char) text[i]))
 			return false;
 	}
-	return is_drawn(text);
+	return looks_random(text);
 }

@@ -5,6 +5,6 @@
 #ifndef PGQ_JOIN_MARKER_H
 #define PGQ_JOIN_MARKER_H
 
-#define PGQ_JOIN_MARK	"pg_quorum.joining"
+#define PGQ_JOIN_MARKER_FILE	"pg_quorum.joining"
 
 #endif

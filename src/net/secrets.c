@@ -12,53 +12,53 @@
 #include <unistd.h>
 
 /* Longest file: two secrets with some white space around them. */
-#define SECRET_FILE_MAX	(PGQ_SECRETS * PGQ_SECRET_MAX + 1024)
+#define SECRET_FILE_MAX	(PGQ_MAX_SECRETS * PGQ_SECRET_MAX + 1024)
 
-static ssize_t read_file(const char *path, char *text, size_t capacity, PgqReport *why);
-static bool is_private(int fd, const char *path, PgqReport *why);
-static void add_writings(PgqSecrets *secrets, int line);
-static bool take_secret(const char *path, PgqSecrets *secrets, const char *line, size_t size,
-						PgqReport *why);
+static ssize_t read_secret_file(const char *path, char *text, size_t capacity, PgqReport *report);
+static bool ensure_file_is_private(int fd, const char *path, PgqReport *report);
+static void add_encoding_variants(PgqSecrets *secrets, int line);
+static bool parse_secret_line(const char *path, PgqSecrets *secrets, const char *line, size_t size,
+						PgqReport *report);
 
 bool
-pgq_secrets_load(const char *path, PgqSecrets *secrets, PgqReport *why)
+pgq_secrets_load(const char *path, PgqSecrets *secrets, PgqReport *report)
 {
 	char		text[SECRET_FILE_MAX];
-	ssize_t		size = read_file(path, text, sizeof(text), why);
+	ssize_t		size = read_secret_file(path, text, sizeof(text), report);
 	ssize_t		start = 0;
-	bool		good = size >= 0;
+	bool		ok = size >= 0;
 
 	memset(secrets, 0, sizeof(*secrets));
-	for (ssize_t at = 0; at <= size && good; at++)
+	for (ssize_t at = 0; at <= size && ok; at++)
 	{
 		if (at < size && text[at] != '\n')
 			continue;
-		good = take_secret(path, secrets, text + start, (size_t) (at - start), why);
+		ok = parse_secret_line(path, secrets, text + start, (size_t) (at - start), report);
 		start = at + 1;
 	}
 	explicit_bzero(text, sizeof(text));
 	secrets->lines = secrets->count;
-	for (int i = 0; i < secrets->lines && good; i++)
-		add_writings(secrets, i);
-	if (good && secrets->count == 0)
+	for (int i = 0; i < secrets->lines && ok; i++)
+		add_encoding_variants(secrets, i);
+	if (ok && secrets->count == 0)
 	{
-		pgq_report(why, 0, "the file with the secret of the cluster is empty");
-		pgq_report_detail(why, "It is \"%s\".", path);
-		pgq_report_hint(why, "Copy it from another node, or make the first one with openssl rand -hex 32.");
-		good = false;
+		pgq_report(report, 0, "the file with the secret of the cluster is empty");
+		pgq_report_detail(report, "It is \"%s\".", path);
+		pgq_report_hint(report, "Copy it from another node, or make the first one with openssl rand -hex 32.");
+		ok = false;
 	}
-	return good;
+	return ok;
 }
 
 /* Read the file into text; how many bytes, -1 and a report when that is not possible. */
 static ssize_t
-read_file(const char *path, char *text, size_t capacity, PgqReport *why)
+read_secret_file(const char *path, char *text, size_t capacity, PgqReport *report)
 {
 	size_t		size = 0;
 	ssize_t		got = -1;
 	int			fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
 
-	if (fd >= 0 && !is_private(fd, path, why))
+	if (fd >= 0 && !ensure_file_is_private(fd, path, report))
 	{
 		close(fd);
 		return -1;
@@ -67,17 +67,17 @@ read_file(const char *path, char *text, size_t capacity, PgqReport *why)
 		size += got;
 	if (got < 0)
 	{
-		pgq_report(why, errno, "the file with the secret of the cluster cannot be read: %m");
-		pgq_report_detail(why, "It is \"%s\".", path);
-		pgq_report_hint(why, "Copy the file from another member, with the owner of the server and mode 0600. Only for a new cluster: openssl rand -hex 32.");
+		pgq_report(report, errno, "the file with the secret of the cluster cannot be read: %m");
+		pgq_report_detail(report, "It is \"%s\".", path);
+		pgq_report_hint(report, "Copy the file from another member, with the owner of the server and mode 0600. Only for a new cluster: openssl rand -hex 32.");
 	}
 	if (fd >= 0)
 		close(fd);
 	if (got > 0)
 	{
-		pgq_report(why, 0, "the file with the secret of the cluster is too long");
-		pgq_report_detail(why, "\"%s\" has more than %zu bytes.", path, capacity - 1);
-		pgq_report_hint(why, "Write one secret, or two, one on each line.");
+		pgq_report(report, 0, "the file with the secret of the cluster is too long");
+		pgq_report_detail(report, "\"%s\" has more than %zu bytes.", path, capacity - 1);
+		pgq_report_hint(report, "Write one secret, or two, one on each line.");
 		explicit_bzero(text, capacity);
 	}
 	return got == 0 ? (ssize_t) size : -1;
@@ -88,41 +88,41 @@ read_file(const char *path, char *text, size_t capacity, PgqReport *why)
  * else has got in so far, and the file is ours.
  */
 static bool
-take_from_group(int fd, const char *path, const struct stat *status)
+revoke_group_access(int fd, const char *path, const struct stat *status)
 {
-	PgqReport	told;
+	PgqReport	notice;
 
 	if (status->st_uid != geteuid() || (status->st_mode & S_IRWXO) != 0 ||
 		fchmod(fd, status->st_mode & S_IRWXU) != 0)
 		return false;
-	pgq_report(&told, 0, "the file with the secret of the cluster was open to its group: its mode is %04o now",
+	pgq_report(&notice, 0, "the file with the secret of the cluster was open to its group: its mode is %04o now",
 			   (unsigned) (status->st_mode & S_IRWXU));
-	pgq_report_detail(&told, "It is \"%s\".", path);
-	pgq_report_hint(&told, "In Kubernetes, set fsGroupChangePolicy to OnRootMismatch.");
-	pgq_host_log(&told);
+	pgq_report_detail(&notice, "It is \"%s\".", path);
+	pgq_report_hint(&notice, "In Kubernetes, set fsGroupChangePolicy to OnRootMismatch.");
+	pgq_host_log(&notice);
 	return true;
 }
 
 /* Is it a file that only its owner can read? */
 static bool
-is_private(int fd, const char *path, PgqReport *why)
+ensure_file_is_private(int fd, const char *path, PgqReport *report)
 {
 	struct stat status;
 
 	if (fstat(fd, &status) != 0 || !S_ISREG(status.st_mode))
 	{
-		pgq_report(why, 0, "the file with the secret of the cluster is not a regular file");
-		pgq_report_detail(why, "It is \"%s\".", path);
-		pgq_report_hint(why, "Name a file that holds the secret.");
+		pgq_report(report, 0, "the file with the secret of the cluster is not a regular file");
+		pgq_report_detail(report, "It is \"%s\".", path);
+		pgq_report_hint(report, "Name a file that holds the secret.");
 		return false;
 	}
 	if ((status.st_uid != geteuid() || (status.st_mode & (S_IRWXG | S_IRWXO)) != 0) &&
-		!take_from_group(fd, path, &status))
+		!revoke_group_access(fd, path, &status))
 	{
-		pgq_report(why, 0, "the file with the secret of the cluster is open to others");
-		pgq_report_detail(why, "\"%s\" has mode %04o and belongs to user id %u.", path,
+		pgq_report(report, 0, "the file with the secret of the cluster is open to others");
+		pgq_report_detail(report, "\"%s\" has mode %04o and belongs to user id %u.", path,
 						  (unsigned) (status.st_mode & 07777), (unsigned) status.st_uid);
-		pgq_report_hint(why, "Give it to the user that runs this node, chmod 600; make a new secret if others may have read it.");
+		pgq_report_hint(report, "Give it to the user that runs this node, chmod 600; make a new secret if others may have read it.");
 		return false;
 	}
 	return true;
@@ -130,7 +130,7 @@ is_private(int fd, const char *path, PgqReport *why)
 
 /* Take one line, without the white space around it; empty lines do not count. */
 static bool
-take_secret(const char *path, PgqSecrets *secrets, const char *line, size_t size, PgqReport *why)
+parse_secret_line(const char *path, PgqSecrets *secrets, const char *line, size_t size, PgqReport *report)
 {
 	while (size > 0 && strchr(" \t\r", line[size - 1]) != NULL)
 		size--;
@@ -141,20 +141,20 @@ take_secret(const char *path, PgqSecrets *secrets, const char *line, size_t size
 	}
 	if (size == 0)
 		return true;
-	if (secrets->count == PGQ_SECRETS)
+	if (secrets->count == PGQ_MAX_SECRETS)
 	{
-		pgq_report(why, 0, "the file with the secret of the cluster holds more than %d secrets",
-				   PGQ_SECRETS);
-		pgq_report_detail(why, "It is \"%s\".", path);
-		pgq_report_hint(why, "Write one secret on each line: the one in use, then one still accepted.");
+		pgq_report(report, 0, "the file with the secret of the cluster holds more than %d secrets",
+				   PGQ_MAX_SECRETS);
+		pgq_report_detail(report, "It is \"%s\".", path);
+		pgq_report_hint(report, "Write one secret on each line: the one in use, then one still accepted.");
 		return false;
 	}
 	if (size < PGQ_SECRET_MIN || size > PGQ_SECRET_MAX)
 	{
-		pgq_report(why, 0, "the secret of the cluster is too short or too long");
-		pgq_report_detail(why, "Secret %d of \"%s\" has %zu bytes, %d to %d are accepted.",
+		pgq_report(report, 0, "the secret of the cluster is too short or too long");
+		pgq_report_detail(report, "Secret %d of \"%s\" has %zu bytes, %d to %d are accepted.",
 						  secrets->count + 1, path, size, PGQ_SECRET_MIN, PGQ_SECRET_MAX);
-		pgq_report_hint(why, "Copy the file from another member, with the owner of the server and mode 0600. Only for a new cluster: openssl rand -hex 32.");
+		pgq_report_hint(report, "Copy the file from another member, with the owner of the server and mode 0600. Only for a new cluster: openssl rand -hex 32.");
 		return false;
 	}
 	memcpy(secrets->item[secrets->count].bytes, line, size);
@@ -165,18 +165,18 @@ take_secret(const char *path, PgqSecrets *secrets, const char *line, size_t size
 
 /* ---- other writings ------------------------------------------------------- */
 
-static const uint8 utf8_mark[] = {0xef, 0xbb, 0xbf};
-static const uint8 utf16_mark[] = {0xff, 0xfe};
+static const uint8 utf8_bom[] = {0xef, 0xbb, 0xbf};
+static const uint8 utf16_bom[] = {0xff, 0xfe};
 
 /* Into text, one byte for two; false when that is no plain text in UTF-16 of this order. */
 static bool
-narrow(uint8 *text, size_t *size, const uint8 *bytes, size_t length, int at)
+narrow_utf16(uint8 *text, size_t *size, const uint8 *bytes, size_t length, int low_byte)
 {
 	*size = 0;
 	for (size_t i = 0; i < length; i++)
 	{
 		/* the last byte of the file may have gone as white space */
-		if (i % 2 == (size_t) at)
+		if (i % 2 == (size_t) low_byte)
 			text[(*size)++] = bytes[i];
 		else if (bytes[i] != 0)
 			return false;
@@ -186,22 +186,22 @@ narrow(uint8 *text, size_t *size, const uint8 *bytes, size_t length, int at)
 
 /* What somebody meant by a line; how many bytes. */
 static size_t
-meant(uint8 *text, const uint8 *bytes, size_t length)
+normalize_secret(uint8 *text, const uint8 *bytes, size_t length)
 {
 	size_t		size = length;
 
 	if (length > 2 && bytes[0] == 0xff && bytes[1] == 0xfe &&
-		narrow(text, &size, bytes + 2, length - 2, 0))
+		narrow_utf16(text, &size, bytes + 2, length - 2, 0))
 		length = size;
 	else if (length > 2 && bytes[0] == 0xfe && bytes[1] == 0xff &&
-			 narrow(text, &size, bytes + 2, length - 2, 1))
+			 narrow_utf16(text, &size, bytes + 2, length - 2, 1))
 		length = size;
-	else if (length > 2 && bytes[1] == 0 && narrow(text, &size, bytes, length, 0))
+	else if (length > 2 && bytes[1] == 0 && narrow_utf16(text, &size, bytes, length, 0))
 		length = size;
-	else if (length > sizeof(utf8_mark) && memcmp(bytes, utf8_mark, sizeof(utf8_mark)) == 0)
+	else if (length > sizeof(utf8_bom) && memcmp(bytes, utf8_bom, sizeof(utf8_bom)) == 0)
 	{
-		length -= sizeof(utf8_mark);
-		memmove(text, bytes + sizeof(utf8_mark), length);
+		length -= sizeof(utf8_bom);
+		memmove(text, bytes + sizeof(utf8_bom), length);
 	}
 	else
 		memmove(text, bytes, length);
@@ -214,44 +214,44 @@ meant(uint8 *text, const uint8 *bytes, size_t length)
 }
 
 static void
-add_writing(PgqSecrets *secrets, const uint8 *bytes, size_t size)
+add_variant(PgqSecrets *secrets, const uint8 *bytes, size_t size)
 {
 	if (size < PGQ_SECRET_MIN || size > PGQ_SECRET_MAX)
 		return;
 	for (int i = 0; i < secrets->count; i++)
 		if (secrets->item[i].size == size && memcmp(secrets->item[i].bytes, bytes, size) == 0)
 			return;
-	Assert(secrets->count < PGQ_WRITINGS);
+	Assert(secrets->count < PGQ_MAX_SECRET_VARIANTS);
 	memcpy(secrets->item[secrets->count].bytes, bytes, size);
 	secrets->item[secrets->count++].size = size;
 }
 
 static void
-add_writings(PgqSecrets *secrets, int line)
+add_encoding_variants(PgqSecrets *secrets, int line)
 {
 	uint8		text[PGQ_SECRET_MAX];
 	uint8		other[2 * PGQ_SECRET_MAX + 4];
-	size_t		size = meant(text, secrets->item[line].bytes, secrets->item[line].size);
+	size_t		size = normalize_secret(text, secrets->item[line].bytes, secrets->item[line].size);
 
 	/* too short: what is around it is a part of it; and a compiler cannot see that it fits */
 	if (size < PGQ_SECRET_MIN || size > sizeof(text))
 		return;
-	add_writing(secrets, text, size);
-	memcpy(other, utf8_mark, sizeof(utf8_mark));
-	memcpy(other + sizeof(utf8_mark), text, size);
-	add_writing(secrets, other, size + sizeof(utf8_mark));
+	add_variant(secrets, text, size);
+	memcpy(other, utf8_bom, sizeof(utf8_bom));
+	memcpy(other + sizeof(utf8_bom), text, size);
+	add_variant(secrets, other, size + sizeof(utf8_bom));
 	for (int i = 0; i < 2; i++)
 	{
 		other[0] = other[size + 1] = i == 0 ? '"' : '\'';
 		memcpy(other + 1, text, size);
-		add_writing(secrets, other, size + 2);
+		add_variant(secrets, other, size + 2);
 	}
 	memset(other, 0, sizeof(other));
-	memcpy(other, utf16_mark, sizeof(utf16_mark));
+	memcpy(other, utf16_bom, sizeof(utf16_bom));
 	for (size_t i = 0; i < size; i++)
-		other[sizeof(utf16_mark) + 2 * i] = text[i];
+		other[sizeof(utf16_bom) + 2 * i] = text[i];
 	/* without the last byte, which 1.0 takes for white space */
-	add_writing(secrets, other, sizeof(utf16_mark) + 2 * size - 1);
+	add_variant(secrets, other, sizeof(utf16_bom) + 2 * size - 1);
 	explicit_bzero(text, sizeof(text));
 	explicit_bzero(other, sizeof(other));
 }

@@ -17,8 +17,8 @@
 
 #define PGQ_SECRET_MIN		16
 #define PGQ_SECRET_MAX		1024
-#define PGQ_SECRETS			2
-#define PGQ_WRITINGS		(PGQ_SECRETS * 6)
+#define PGQ_MAX_SECRETS			2
+#define PGQ_MAX_SECRET_VARIANTS		(PGQ_MAX_SECRETS * 6)
 
 typedef struct PgqSecrets
 {
@@ -28,10 +28,10 @@ typedef struct PgqSecrets
 	{
 		size_t		size;
 		uint8		bytes[PGQ_SECRET_MAX];
-	}			item[PGQ_WRITINGS];
+	}			item[PGQ_MAX_SECRET_VARIANTS];
 } PgqSecrets;
 
 /* False and a report with a hint when the file cannot be used.  No report says what a secret is. */
-extern bool pgq_secrets_load(const char *path, PgqSecrets *secrets, PgqReport *why);
+extern bool pgq_secrets_load(const char *path, PgqSecrets *secrets, PgqReport *report);
 
 #endif							/* PGQ_SECRETS_H */

@@ -9,35 +9,35 @@
 
 #include "host.h"
 
-#define PGQ_CHANGING_READS	1000
+#define PGQ_SEQLOCK_MAX_TRIES	1000
 
 /* A writer that ended in the middle has left an odd number. */
 static inline void
-pgq_changing_begin(uint32 *changes)
+pgq_seqlock_write_begin(uint32 *sequence)
 {
-	__atomic_store_n(changes, *changes | 1, __ATOMIC_RELAXED);
+	__atomic_store_n(sequence, *sequence | 1, __ATOMIC_RELAXED);
 	__atomic_thread_fence(__ATOMIC_SEQ_CST);
 }
 
 static inline void
-pgq_changing_end(uint32 *changes)
+pgq_seqlock_write_end(uint32 *sequence)
 {
 	__atomic_thread_fence(__ATOMIC_SEQ_CST);
-	__atomic_store_n(changes, *changes + 1, __ATOMIC_RELAXED);
+	__atomic_store_n(sequence, *sequence + 1, __ATOMIC_RELAXED);
 }
 
 /* False: it was written each time. */
 static inline bool
-pgq_changing_read(const uint32 *changes, void *copy, const void *from, size_t size)
+pgq_seqlock_read(const uint32 *sequence, void *copy, const void *from, size_t size)
 {
-	for (int tries = 0; tries < PGQ_CHANGING_READS; tries++)
+	for (int tries = 0; tries < PGQ_SEQLOCK_MAX_TRIES; tries++)
 	{
-		uint32		before = __atomic_load_n(changes, __ATOMIC_RELAXED);
+		uint32		before = __atomic_load_n(sequence, __ATOMIC_RELAXED);
 
 		__atomic_thread_fence(__ATOMIC_SEQ_CST);
 		memcpy(copy, from, size);
 		__atomic_thread_fence(__ATOMIC_SEQ_CST);
-		if (before % 2 == 0 && __atomic_load_n(changes, __ATOMIC_RELAXED) == before)
+		if (before % 2 == 0 && __atomic_load_n(sequence, __ATOMIC_RELAXED) == before)
 			return true;
 	}
 	return false;

@@ -155,7 +155,7 @@ read_state(QuorumHardState *hard, bool any_instance, char *why)
 	/* a crash may have come in between, or have taken the mark with it */
 	mark_previous();
 	if (!any_instance && written.machine == here.machine)
-		pgq_state_disk_note(here.machine);
+		pgq_host_id_save(here.machine);
 	return PGQ_MEMBER;
 }
 
@@ -207,7 +207,7 @@ pgq_state_write(const QuorumHardState *hard)
 		return false;
 	mark_previous();
 	keep_reserve();
-	pgq_state_disk_note(machine_hash());
+	pgq_host_id_save(machine_hash());
 	return true;
 }
 
@@ -421,10 +421,10 @@ same_instance(const Binding *written, const Binding *here, char *why)
 	else if (!same_file(&written->state_directory, &here->state_directory) ||
 			 !same_file(&written->state_file, &here->state_file))
 		strlcpy(why, "pg_quorum/state is a copy or was restored", QUORUM_REASON_SIZE);
-	else if (!differs && pgq_state_disk_is_other(here->machine))
+	else if (!differs && pgq_host_id_is_other_disk(here->machine))
 		strlcpy(why, "pg_quorum/state was written on another disk: this one may be made of a snapshot",
 				QUORUM_REASON_SIZE);
-	else if (differs && !pgq_state_disk_was_on(written->machine))
+	else if (differs && !pgq_host_id_is_same_hardware(written->machine))
 		strlcpy(why, "pg_quorum/state was written on another machine (other machine-id and disk)",
 				QUORUM_REASON_SIZE);
 	else
@@ -464,7 +464,7 @@ machine_hash(void)
 	int			fd = pgq_host_open("/etc/machine-id", O_RDONLY);
 	ssize_t		got = fd >= 0 ? read(fd, id, sizeof(id) - 1) : 0;
 
-	if (got > 0 && (is_of_image(fd) || !pgq_machine_id_is_own(id)))
+	if (got > 0 && (is_of_image(fd) || !pgq_machine_id_is_unique(id)))
 		got = 0;
 	if (fd >= 0)
 		close(fd);

@@ -44,55 +44,55 @@
 #define DISK_TEMP	"pg_quorum/disk.tmp"
 #define HEX			"%016" PRIx64
 #define HEX_IN		"%16" SCNx64
-#define NOTE_SIZE	256
-#define CARDS		"/sys/class/net"
+#define HOST_ID_FILE_SIZE	256
+#define SYSFS_NET_DIR		"/sys/class/net"
 #define LAYERS_MAX	5			/* a partition of a RAID of encrypted disks ... */
 #define ZFS_MAGIC	0x2fc12fc1
 
 /* Hashes; 0 = nothing is known. */
-typedef struct Note
+typedef struct HostId
 {
 	uint64		machine;
 	uint64		disk;			/* of names that only one disk has, also below volumes */
-	uint64		cards;			/* without one: of network cards with an address of their own */
+	uint64		unique_nics;			/* without one: of network cards with an address of their own */
 	uint64		plain_disk;		/* of a disk without layers; its image may have copies */
-	uint64		all_cards;
+	uint64		all_nics;
 	uint64		volume;			/* of btrfs or ZFS */
-} Note;
+} HostId;
 
-static void look(Note *note);
-static uint64 find_cards(bool own_only);
-static uint64 find_disk(PgqDiskName least, int layers);
-static uint64 find_volume(void);
+static void collect_host_id(HostId *id);
+static uint64 hash_mac_addresses(bool unique_only);
+static uint64 hash_data_disk_id(PgqDiskIdKind min_kind, int layers);
+static uint64 get_subvolume_id(void);
 static uint64 hash_text(const char *text);
-static uint64 name_of(const char *device, PgqDiskName least, int layers);
-static uint64 hash_of(const char *path, PgqDiskName least);
-static bool read_note(Note *note);
-static bool read_text(const char *path, char *text, size_t size);
-static bool differ(uint64 a, uint64 b);
+static uint64 hash_device_id(const char *device, PgqDiskIdKind min_kind, int layers);
+static uint64 hash_disk_id_file(const char *path, PgqDiskIdKind min_kind);
+static bool read_host_id_file(HostId *id);
+static bool read_small_file(const char *path, char *text, size_t size);
+static bool known_and_different(uint64 a, uint64 b);
 
 void
-pgq_state_disk_note(uint64 machine)
+pgq_host_id_save(uint64 machine)
 {
-	static bool noted = false;
-	static uint64 noted_machine;
-	Note		before;
-	Note		note = {.machine = machine};
+	static bool saved = false;
+	static uint64 saved_machine;
+	HostId		before;
+	HostId		id = {.machine = machine};
 	int			fd;
 	bool		written;
 
-	if (noted && machine == noted_machine)
+	if (saved && machine == saved_machine)
 		return;
-	noted = true;
-	noted_machine = machine;
-	look(&note);
-	if ((note.disk | note.cards | note.plain_disk | note.volume) == 0 ||
-		(read_note(&before) && memcmp(&before, &note, sizeof(note)) == 0))
+	saved = true;
+	saved_machine = machine;
+	collect_host_id(&id);
+	if ((id.disk | id.unique_nics | id.plain_disk | id.volume) == 0 ||
+		(read_host_id_file(&before) && memcmp(&before, &id, sizeof(id)) == 0))
 		return;
 	fd = pgq_host_open(DISK_TEMP, O_WRONLY | O_CREAT | O_TRUNC);
 	written = fd >= 0 &&
-		dprintf(fd, HEX " " HEX " " HEX "\n" HEX " " HEX " " HEX "\n", note.machine, note.disk,
-				note.cards, note.plain_disk, note.all_cards, note.volume) > 0 &&
+		dprintf(fd, HEX " " HEX " " HEX "\n" HEX " " HEX " " HEX "\n", id.machine, id.disk,
+				id.unique_nics, id.plain_disk, id.all_nics, id.volume) > 0 &&
 		fsync(fd) == 0;
 	if (fd >= 0)
 		close(fd);
@@ -101,56 +101,56 @@ pgq_state_disk_note(uint64 machine)
 }
 
 bool
-pgq_state_disk_was_on(uint64 machine)
+pgq_host_id_is_same_hardware(uint64 machine)
 {
-	Note		note;
-	Note		here;
+	HostId		id;
+	HostId		here;
 
-	if (!read_note(&note) || note.machine != machine || (note.disk == 0 && note.cards == 0))
+	if (!read_host_id_file(&id) || id.machine != machine || (id.disk == 0 && id.unique_nics == 0))
 		return false;
-	look(&here);
-	return note.disk == here.disk && note.cards == here.cards &&
-		!differ(note.volume, here.volume);
+	collect_host_id(&here);
+	return id.disk == here.disk && id.unique_nics == here.unique_nics &&
+		!known_and_different(id.volume, here.volume);
 }
 
 bool
-pgq_state_disk_is_other(uint64 machine)
+pgq_host_id_is_other_disk(uint64 machine)
 {
-	Note		note;
-	Note		here;
+	HostId		id;
+	HostId		here;
 
-	if (!read_note(&note))
+	if (!read_host_id_file(&id))
 		return false;
-	look(&here);
-	if (differ(note.volume, here.volume))
+	collect_host_id(&here);
+	if (known_and_different(id.volume, here.volume))
 		return true;
-	if (!differ(note.plain_disk, here.plain_disk))
+	if (!known_and_different(id.plain_disk, here.plain_disk))
 		return false;
-	return machine != 0 && note.machine == machine ? differ(note.all_cards, here.all_cards) :
-		differ(note.disk, here.disk);
+	return machine != 0 && id.machine == machine ? known_and_different(id.all_nics, here.all_nics) :
+		known_and_different(id.disk, here.disk);
 }
 
 static bool
-differ(uint64 a, uint64 b)
+known_and_different(uint64 a, uint64 b)
 {
 	return a != 0 && b != 0 && a != b;
 }
 
 static void
-look(Note *note)
+collect_host_id(HostId *id)
 {
-	note->disk = find_disk(PGQ_DISK_OF_ONE, LAYERS_MAX);
-	note->cards = note->disk == 0 ? find_cards(true) : 0;
-	note->plain_disk = find_disk(PGQ_DISK_OF_IMAGE, 0);
-	note->all_cards = find_cards(false);
-	note->volume = find_volume();
+	id->disk = hash_data_disk_id(PGQ_DISK_ID_UNIQUE, LAYERS_MAX);
+	id->unique_nics = id->disk == 0 ? hash_mac_addresses(true) : 0;
+	id->plain_disk = hash_data_disk_id(PGQ_DISK_ID_PER_IMAGE, 0);
+	id->all_nics = hash_mac_addresses(false);
+	id->volume = get_subvolume_id();
 }
 
 /* Of all of them, in any order. */
 static uint64
-find_cards(bool own_only)
+hash_mac_addresses(bool unique_only)
 {
-	DIR		   *directory = opendir(CARDS);
+	DIR		   *directory = opendir(SYSFS_NET_DIR);
 	struct dirent *entry;
 	uint64		hash = 0;
 
@@ -160,12 +160,12 @@ find_cards(bool own_only)
 		char		address[32];
 
 		/* bridges, tunnels and the like are no devices */
-		snprintf(path, sizeof(path), CARDS "/%s/device/uevent", entry->d_name);
-		if (entry->d_name[0] == '.' || !read_text(path, address, sizeof(address)))
+		snprintf(path, sizeof(path), SYSFS_NET_DIR "/%s/device/uevent", entry->d_name);
+		if (entry->d_name[0] == '.' || !read_small_file(path, address, sizeof(address)))
 			continue;
-		snprintf(path, sizeof(path), CARDS "/%s/address", entry->d_name);
-		if (read_text(path, address, sizeof(address)) &&
-			(!own_only || pgq_card_is_own(address)))
+		snprintf(path, sizeof(path), SYSFS_NET_DIR "/%s/address", entry->d_name);
+		if (read_small_file(path, address, sizeof(address)) &&
+			(!unique_only || pgq_mac_address_is_unique(address)))
 			hash += hash_text(address);
 	}
 	if (directory != NULL)
@@ -175,19 +175,19 @@ find_cards(bool own_only)
 
 /* What release 1.2 wrote has one line. */
 static bool
-read_note(Note *note)
+read_host_id_file(HostId *id)
 {
-	char		text[NOTE_SIZE];
+	char		text[HOST_ID_FILE_SIZE];
 
-	memset(note, 0, sizeof(*note));
-	return read_text(DISK_FILE, text, sizeof(text)) &&
-		sscanf(text, HEX_IN HEX_IN HEX_IN HEX_IN HEX_IN HEX_IN, &note->machine, &note->disk,
-			   &note->cards, &note->plain_disk, &note->all_cards, &note->volume) >= 3;
+	memset(id, 0, sizeof(*id));
+	return read_small_file(DISK_FILE, text, sizeof(text)) &&
+		sscanf(text, HEX_IN HEX_IN HEX_IN HEX_IN HEX_IN HEX_IN, &id->machine, &id->disk,
+			   &id->unique_nics, &id->plain_disk, &id->all_nics, &id->volume) >= 3;
 }
 
 /* Of the file system with the data. */
 static uint64
-find_disk(PgqDiskName least, int layers)
+hash_data_disk_id(PgqDiskIdKind min_kind, int layers)
 {
 	struct stat here;
 	char		device[MAXPGPATH];
@@ -196,12 +196,12 @@ find_disk(PgqDiskName least, int layers)
 		return 0;
 	snprintf(device, sizeof(device), "/sys/dev/block/%u:%u", major(here.st_dev),
 			 minor(here.st_dev));
-	return name_of(device, least, layers);
+	return hash_device_id(device, min_kind, layers);
 }
 
 /* Its number is made of that of the subvolume or dataset, and lasts. */
 static uint64
-find_volume(void)
+get_subvolume_id(void)
 {
 	struct statfs system;
 	uint64		number = 0;
@@ -214,19 +214,19 @@ find_volume(void)
 
 /* Of a disk, of the one that a partition is on, or of all that a volume lies on, in any order. */
 static uint64
-name_of(const char *device, PgqDiskName least, int layers)
+hash_device_id(const char *device, PgqDiskIdKind min_kind, int layers)
 {
-	static const char *const places[] = {"serial", "wwid", "device/serial", "device/wwid",
+	static const char *const id_files[] = {"serial", "wwid", "device/serial", "device/wwid",
 	"../serial", "../wwid", "../device/serial", "../device/wwid"};
 	char		path[MAXPGPATH];
 	uint64		hash = 0;
 	DIR		   *directory;
 	struct dirent *entry;
 
-	for (size_t i = 0; i < lengthof(places) && hash == 0; i++)
+	for (size_t i = 0; i < lengthof(id_files) && hash == 0; i++)
 	{
-		if (snprintf(path, sizeof(path), "%s/%s", device, places[i]) < (int) sizeof(path))
-			hash = hash_of(path, least);
+		if (snprintf(path, sizeof(path), "%s/%s", device, id_files[i]) < (int) sizeof(path))
+			hash = hash_disk_id_file(path, min_kind);
 	}
 	if (hash != 0 || layers == 0 ||
 		snprintf(path, sizeof(path), "%s/slaves", device) >= (int) sizeof(path))
@@ -237,7 +237,7 @@ name_of(const char *device, PgqDiskName least, int layers)
 		if (entry->d_name[0] != '.' &&
 			snprintf(path, sizeof(path), "%s/slaves/%s", device, entry->d_name) <
 			(int) sizeof(path))
-			hash += name_of(path, least, layers - 1);
+			hash += hash_device_id(path, min_kind, layers - 1);
 	}
 	if (directory != NULL)
 		closedir(directory);
@@ -245,11 +245,11 @@ name_of(const char *device, PgqDiskName least, int layers)
 }
 
 static uint64
-hash_of(const char *path, PgqDiskName least)
+hash_disk_id_file(const char *path, PgqDiskIdKind min_kind)
 {
 	char		text[256];
 
-	return read_text(path, text, sizeof(text)) && pgq_disk_name(text) >= least ?
+	return read_small_file(path, text, sizeof(text)) && pgq_disk_id_classify(text) >= min_kind ?
 		hash_text(text) : 0;
 }
 
@@ -266,7 +266,7 @@ hash_text(const char *text)
 
 /* What a file of sysfs says, without the end of the line; false: nothing. */
 static bool
-read_text(const char *path, char *text, size_t size)
+read_small_file(const char *path, char *text, size_t size)
 {
 	int			fd = pgq_host_open(path, O_RDONLY);
 	ssize_t		got = fd >= 0 ? read(fd, text, size - 1) : 0;

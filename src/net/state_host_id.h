@@ -8,12 +8,12 @@
 #include "host.h"
 
 /* After the state was read or written here.  machine: hash of the machine-id; 0 = there is none. */
-extern void pgq_state_disk_note(uint64 machine);
+extern void pgq_host_id_save(uint64 machine);
 
 /* Is the disk here the one that was used under that machine-id? */
-extern bool pgq_state_disk_was_on(uint64 machine);
+extern bool pgq_host_id_is_same_hardware(uint64 machine);
 
 /* The machine-id says nothing against it, or there is none: is this another disk all the same? */
-extern bool pgq_state_disk_is_other(uint64 machine);
+extern bool pgq_host_id_is_other_disk(uint64 machine);
 
 #endif							/* PGQ_STATE_HOST_ID_H */

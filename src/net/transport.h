@@ -54,10 +54,10 @@ struct PgqSecrets;
 extern const struct PgqSecrets *pgq_transport_secrets(void);
 
 /* Stands for the secret that connections are made with from now on. */
-extern uint64 pgq_transport_secret_mark(void);
+extern uint64 pgq_transport_secret_fingerprint(void);
 
 /* Would this node accept what is made with that one?  0 = not known: no reason to doubt it. */
-extern bool pgq_transport_accepts(uint64 mark);
+extern bool pgq_transport_accepts_fingerprint(uint64 mark);
 
 /* Identity or member set changed: dial the new ones, drop those that are gone. */
 extern void pgq_transport_set_members(const PgqIdentity *identity, const QuorumMemberSet *members);
@@ -81,7 +81,7 @@ extern int	pgq_transport_addresses(QuorumNodeId peer, char *text, size_t size);
 extern bool pgq_transport_is_stranger(QuorumNodeId peer);
 
 /* For some seconds two servers have said that they are this member, or this node is one of them. */
-extern bool pgq_transport_is_twice(QuorumNodeId id);
+extern bool pgq_transport_has_duplicate_id(QuorumNodeId id);
 
 /* Try both ports of a peer with fresh connections; dead() is called if both refuse. */
 extern void pgq_transport_probe(QuorumNodeId peer);

@@ -19,14 +19,14 @@
 
 #include "transport_log.h"
 
-#define SETTLED_US	(1000 * 1000)	/* what a dead host had sent has arrived; a proxy may be late */
-#define SILENT_US	(2500 * 1000)
-#define IDLE_US		(500 * 1000)	/* followers have nothing to say to each other */
-#define FRESH_US	(10 * 1000 * 1000)	/* who is refused asks each second */
+#define IN_FLIGHT_GRACE_US	(1000 * 1000)	/* what a dead host had sent has arrived; a proxy may be late */
+#define SILENCE_TIMEOUT_US	(2500 * 1000)
+#define LINK_IDLE_US		(500 * 1000)	/* followers have nothing to say to each other */
+#define DUPLICATE_REPORT_TTL_US	(10 * 1000 * 1000)	/* who is refused asks each second */
 
 /* The connection that this life of a member has made; with several, the one that spoke last. */
 static const PgqLink *
-find_incoming(QuorumNodeId id, uint64 nonce)
+find_incoming_link(QuorumNodeId id, uint64 nonce)
 {
 	const PgqLink *found = NULL;
 
@@ -44,7 +44,7 @@ find_incoming(QuorumNodeId id, uint64 nonce)
 
 /* Ours to it; NULL = there is none. */
 static PgqLink *
-find_outgoing(QuorumNodeId id, uint64 nonce)
+find_outgoing_link(QuorumNodeId id, uint64 nonce)
 {
 	PgqPeer    *peer = pgq_peer_find(id);
 
@@ -55,7 +55,7 @@ find_outgoing(QuorumNodeId id, uint64 nonce)
 
 /* The loop closes them. */
 static void
-break_links(QuorumNodeId id)
+mark_links_broken(QuorumNodeId id)
 {
 	PgqPeer    *peer = pgq_peer_find(id);
 
@@ -71,7 +71,7 @@ break_links(QuorumNodeId id)
 }
 
 static PgqVerdict
-refuse(PgqBoot *boot, uint64 nonce, const char *from, uint64 now)
+reject_duplicate(PgqBoot *boot, uint64 nonce, const char *from, uint64 now)
 {
 	const PgqPeer *peer = pgq_peer_find(boot->id);
 	bool		both = nonce == boot->previous;
@@ -81,7 +81,7 @@ refuse(PgqBoot *boot, uint64 nonce, const char *from, uint64 now)
 	boot->twins[0] = nonce;
 	boot->twin_at = now;
 	if (both)
-		break_links(boot->id);
+		mark_links_broken(boot->id);
 	pgq_host_count(PGQ_COUNT_REJECTED_IDENTITY);
 	pgq_report(&report, 0, "two servers run as node \"%s\" (%u): %s refused",
 			   peer != NULL ? peer->member.name : "", boot->id, both ? "both are" : "one is");
@@ -93,10 +93,10 @@ refuse(PgqBoot *boot, uint64 nonce, const char *from, uint64 now)
 
 /* A newcomer, while there are connections to another life of the member. */
 static PgqVerdict
-judge_rival(PgqBoot *boot, uint64 nonce, const char *from, uint64 now)
+check_new_incarnation(PgqBoot *boot, uint64 nonce, const char *from, uint64 now)
 {
-	const PgqLink *incoming = find_incoming(boot->id, boot->nonce);
-	PgqLink    *outgoing = find_outgoing(boot->id, boot->nonce);
+	const PgqLink *incoming = find_incoming_link(boot->id, boot->nonce);
+	PgqLink    *outgoing = find_outgoing_link(boot->id, boot->nonce);
 
 	if (incoming == NULL && outgoing == NULL)
 		return PGQ_VERDICT_ACCEPTED;
@@ -106,28 +106,28 @@ judge_rival(PgqBoot *boot, uint64 nonce, const char *from, uint64 now)
 		boot->rival_since = now;
 		boot->rival_doubted = false;
 		/* connected again, it proves that it lives */
-		if (outgoing != NULL && (incoming == NULL || now > incoming->heard_at + IDLE_US))
+		if (outgoing != NULL && (incoming == NULL || now > incoming->heard_at + LINK_IDLE_US))
 			outgoing->broken = true;
 		return PGQ_VERDICT_OBSOLETE;
 	}
 	if (outgoing != NULL && outgoing->opened_at > boot->rival_since)
-		return refuse(boot, nonce, from, now);
-	if (incoming != NULL && incoming->heard_at > boot->rival_since + SETTLED_US)
+		return reject_duplicate(boot, nonce, from, now);
+	if (incoming != NULL && incoming->heard_at > boot->rival_since + IN_FLIGHT_GRACE_US)
 	{
 		/* a burst of old frames comes once */
 		if (boot->rival_doubted)
-			return refuse(boot, nonce, from, now);
+			return reject_duplicate(boot, nonce, from, now);
 		boot->rival_doubted = true;
 		boot->rival_since = now;
 	}
-	return now < boot->rival_since + SILENT_US ? PGQ_VERDICT_OBSOLETE : PGQ_VERDICT_ACCEPTED;
+	return now < boot->rival_since + SILENCE_TIMEOUT_US ? PGQ_VERDICT_OBSOLETE : PGQ_VERDICT_ACCEPTED;
 }
 
 PgqVerdict
-pgq_twin_judge(const PgqIdentity *who, const PgqSocket *sock, const char *from, uint64 now)
+pgq_duplicate_id_check(const PgqIdentity *identity, const PgqSocket *sock, const char *from, uint64 now)
 {
-	PgqBoot    *boot = who->member ? pgq_boot_find(who->node_id) : NULL;
-	uint64		nonce = who->boot_nonce;
+	PgqBoot    *boot = identity->member ? pgq_boot_find(identity->node_id) : NULL;
+	uint64		nonce = identity->boot_nonce;
 
 	if (boot == NULL || nonce == 0)
 		return PGQ_VERDICT_ACCEPTED;
@@ -140,16 +140,16 @@ pgq_twin_judge(const PgqIdentity *who, const PgqSocket *sock, const char *from, 
 		return PGQ_VERDICT_ACCEPTED;
 	if (pgq_socket_has_ended(sock))
 		return PGQ_VERDICT_OBSOLETE;	/* this server stood still, and its sender is gone */
-	return nonce == boot->previous ? refuse(boot, nonce, from, now) :
-		judge_rival(boot, nonce, from, now);
+	return nonce == boot->previous ? reject_duplicate(boot, nonce, from, now) :
+		check_new_incarnation(boot, nonce, from, now);
 }
 
 bool
-pgq_transport_is_twice(QuorumNodeId id)
+pgq_transport_has_duplicate_id(QuorumNodeId id)
 {
 	const PgqBoot *boot = pgq_boot_find(id);
 	uint64		at = id == pgq_transport->identity.node_id ? pgq_transport->refused_as_twin :
 		boot != NULL ? boot->twin_at : 0;
 
-	return at != 0 && pgq_now_mono() < at + FRESH_US;
+	return at != 0 && pgq_now_mono() < at + DUPLICATE_REPORT_TTL_US;
 }

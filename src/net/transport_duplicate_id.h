@@ -12,7 +12,7 @@
  * one that was heard before has answered, or not, or its connection has ended.  from: where it is,
  * for the log.
  */
-extern PgqVerdict pgq_twin_judge(const PgqIdentity *who, const PgqSocket *sock,
+extern PgqVerdict pgq_duplicate_id_check(const PgqIdentity *identity, const PgqSocket *sock,
 								 const char *from, uint64 now);
 
 #endif							/* PGQ_TRANSPORT_DUPLICATE_ID_H */

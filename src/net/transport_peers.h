@@ -76,7 +76,7 @@ typedef struct PgqTransport
 	PgqTransportHandler handler;
 	PgqSecrets	secrets;
 	PgqSecrets	former;			/* keys of these and earlier ones: nobody is accepted with them */
-	uint64		marks[PGQ_WRITINGS];	/* what stands for them */
+	uint64		marks[PGQ_MAX_SECRET_VARIANTS];	/* what stands for them */
 	PgqSocket	listener[PGQ_MAX_LISTENERS];
 	uint64		accept_at;		/* 0 = accepting */
 	PgqAddress	own;			/* the host that others look for this node at */
@@ -95,7 +95,7 @@ extern PgqTransport *pgq_transport;
 extern PgqPeer *pgq_peer_find(QuorumNodeId id);
 
 /* Adds the keys of the secrets in front of the former ones, and those noted on disk behind them. */
-extern void pgq_former_note(const PgqSecrets *now, PgqSecrets *former);
+extern void pgq_retired_keys_update(const PgqSecrets *now, PgqSecrets *former);
 
 /* Dial it at the next turn, and after a failure again with the shortest pause. */
 extern void pgq_peer_dial_now(PgqPeer *peer, uint64 now);

@@ -24,28 +24,28 @@
 #include "transport_peers.h"
 
 /* Beside the state: who has none was in no cluster. */
-#define FORMER_FILE		"pg_quorum/pgsql_tmp.former"
-#define FORMER_TEMP		FORMER_FILE ".tmp"
+#define RETIRED_KEYS_FILE		"pg_quorum/pgsql_tmp.former"
+#define RETIRED_KEYS_TEMP		RETIRED_KEYS_FILE ".tmp"
 
 /* Of the present secrets. */
 static void
-make_marks(void)
+compute_fingerprints(void)
 {
 	for (int i = 0; i < pgq_transport->secrets.count; i++)
 		pgq_transport->marks[i] = pgq_secret_mark(&pgq_transport->secrets, i);
 }
 
 bool
-pgq_transport_reload_secret(const char *secret_file, PgqReport *why)
+pgq_transport_reload_secret(const char *secret_file, PgqReport *report)
 {
 	PgqSecrets	secrets;
-	bool		good = pgq_secrets_load(secret_file, &secrets, why);
+	bool		good = pgq_secrets_load(secret_file, &secrets, report);
 
 	if (good)
 	{
 		pgq_transport->secrets = secrets;
-		pgq_former_note(&secrets, &pgq_transport->former);
-		make_marks();
+		pgq_retired_keys_update(&secrets, &pgq_transport->former);
+		compute_fingerprints();
 	}
 	explicit_bzero(&secrets, sizeof(secrets));
 	return good;
@@ -58,55 +58,55 @@ pgq_transport_secrets(void)
 }
 
 uint64
-pgq_transport_secret_mark(void)
+pgq_transport_secret_fingerprint(void)
 {
 	return pgq_transport->marks[0];
 }
 
 bool
-pgq_transport_accepts(uint64 mark)
+pgq_transport_accepts_fingerprint(uint64 fingerprint)
 {
 	for (int i = 0; i < pgq_transport->secrets.count; i++)
-		if (pgq_transport->marks[i] == mark)
+		if (pgq_transport->marks[i] == fingerprint)
 			return true;
-	return mark == 0;
+	return fingerprint == 0;
 }
 
 /* Behind those that are there, if it is new, and there is room. */
 static void
-add(PgqSecrets *keys, const uint8 *key)
+append_key(PgqSecrets *keys, const uint8 *key)
 {
 	for (int i = 0; i < keys->count; i++)
 	{
 		if (memcmp(keys->item[i].bytes, key, PGQ_MAC_SIZE) == 0)
 			return;
 	}
-	if (keys->count == PGQ_WRITINGS)
+	if (keys->count == PGQ_MAX_SECRET_VARIANTS)
 		return;
 	memcpy(keys->item[keys->count].bytes, key, PGQ_MAC_SIZE);
 	keys->item[keys->count++].size = PGQ_MAC_SIZE;
 }
 
 static void
-read_noted(PgqSecrets *keys)
+read_retired_keys(PgqSecrets *keys)
 {
-	uint8		bytes[PGQ_WRITINGS * PGQ_MAC_SIZE];
-	int			fd = pgq_host_open(FORMER_FILE, O_RDONLY);
+	uint8		bytes[PGQ_MAX_SECRET_VARIANTS * PGQ_MAC_SIZE];
+	int			fd = pgq_host_open(RETIRED_KEYS_FILE, O_RDONLY);
 	ssize_t		size = fd >= 0 ? read(fd, bytes, sizeof(bytes)) : 0;
 
 	if (fd >= 0)
 		close(fd);
 	for (ssize_t at = 0; at + PGQ_MAC_SIZE <= size; at += PGQ_MAC_SIZE)
-		add(keys, bytes + at);
+		append_key(keys, bytes + at);
 }
 
 /* Without any fsync, for which the heartbeats of this process would wait. */
 static bool
-write_noted(const PgqSecrets *keys)
+write_retired_keys(const PgqSecrets *keys)
 {
-	uint8		bytes[PGQ_WRITINGS * PGQ_MAC_SIZE];
+	uint8		bytes[PGQ_MAX_SECRET_VARIANTS * PGQ_MAC_SIZE];
 	ssize_t		size = (ssize_t) keys->count * PGQ_MAC_SIZE;
-	int			fd = pgq_host_open(FORMER_TEMP, O_WRONLY | O_CREAT | O_TRUNC);
+	int			fd = pgq_host_open(RETIRED_KEYS_TEMP, O_WRONLY | O_CREAT | O_TRUNC);
 	bool		written;
 
 	for (int i = 0; i < keys->count; i++)
@@ -115,31 +115,31 @@ write_noted(const PgqSecrets *keys)
 	written = fd >= 0 && write(fd, bytes, size) == size;
 	if (fd >= 0)
 		close(fd);
-	return written && rename(FORMER_TEMP, FORMER_FILE) == 0;
+	return written && rename(RETIRED_KEYS_TEMP, RETIRED_KEYS_FILE) == 0;
 }
 
 void
-pgq_former_note(const PgqSecrets *now, PgqSecrets *former)
+pgq_retired_keys_update(const PgqSecrets *current, PgqSecrets *retired)
 {
 	PgqSecrets	keys = {0};
-	PgqSecrets	noted = {0};
+	PgqSecrets	on_disk = {0};
 	uint8		key[PGQ_MAC_SIZE];
 	PgqReport	report;
 
-	for (int i = 0; i < now->lines; i++)
+	for (int i = 0; i < current->lines; i++)
 	{
-		if (pgq_former_key(key, now, i))
-			add(&keys, key);
+		if (pgq_former_key(key, current, i))
+			append_key(&keys, key);
 	}
-	for (int i = 0; i < former->count; i++)
-		add(&keys, former->item[i].bytes);
-	read_noted(&noted);
-	for (int i = 0; i < noted.count; i++)
-		add(&keys, noted.item[i].bytes);
-	*former = keys;
-	if (memcmp(&keys, &noted, sizeof(keys)) == 0 || write_noted(&keys) || errno == ENOENT)
+	for (int i = 0; i < retired->count; i++)
+		append_key(&keys, retired->item[i].bytes);
+	read_retired_keys(&on_disk);
+	for (int i = 0; i < on_disk.count; i++)
+		append_key(&keys, on_disk.item[i].bytes);
+	*retired = keys;
+	if (memcmp(&keys, &on_disk, sizeof(keys)) == 0 || write_retired_keys(&keys) || errno == ENOENT)
 		return;
-	pgq_report(&report, errno, "could not write file \"%s\": %m", FORMER_FILE);
+	pgq_report(&report, errno, "could not write file \"%s\": %m", RETIRED_KEYS_FILE);
 	pgq_report_detail(&report, "After a restart with another secret, members that were removed while they were away could not be told so.");
 	pgq_report_hint(&report, "Correct this, and reload.");
 	pgq_host_log(&report);

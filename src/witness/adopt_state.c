@@ -21,7 +21,7 @@
 
 /* For a member that was removed since: the member set of the others has forgotten it. */
 static void
-print_seat(const QuorumMember *self)
+print_member_attributes(const QuorumMember *self)
 {
 	bool		votes = self->kind == QUORUM_VOTER || self->becomes == QUORUM_VOTER;
 
@@ -41,7 +41,7 @@ print_members(const QuorumHardState *hard)
 
 	printf("self %s\n", self >= 0 ? hard->members.members[self].name : "-");
 	if (self >= 0)
-		print_seat(&hard->members.members[self]);
+		print_member_attributes(&hard->members.members[self]);
 	for (int i = 0; i < hard->members.count; i++)
 	{
 		const QuorumMember *member = &hard->members.members[i];
@@ -52,10 +52,10 @@ print_members(const QuorumHardState *hard)
 }
 
 int
-claim_main(const char *directory, bool take)
+adopt_state_main(const char *directory, bool adopt)
 {
 	static QuorumHardState hard;
-	char		why[QUORUM_REASON_SIZE];
+	char		reason[QUORUM_REASON_SIZE];
 	struct stat st;
 
 	if (chdir(directory) != 0 || stat(".", &st) != 0)
@@ -63,15 +63,15 @@ claim_main(const char *directory, bool take)
 	if (st.st_uid != geteuid())
 		return refuse_exit("directory \"%s\" belongs to another user",
 						   "Run this as its owner.", directory);
-	if (pgq_state_read(&hard, why) == PGQ_MEMBER)
+	if (pgq_state_read(&hard, reason) == PGQ_MEMBER)
 		return refuse_exit("the server in \"%s\" is a member",
 						   psprintf("\"%s status\" shows whether it follows.", progname),
 						   directory);
-	if (pgq_state_read_any(&hard, why) != PGQ_MEMBER)
+	if (pgq_state_read_any(&hard, reason) != PGQ_MEMBER)
 		return refuse_exit("the data in \"%s\" are not those of a member: %s",
 						   psprintf("Let the server join with \"%s join\".", progname), directory,
-						   why);
-	if (!take)
+						   reason);
+	if (!adopt)
 	{
 		print_members(&hard);
 		return EXIT_FINE;

@@ -20,7 +20,7 @@
 
 /* The server that runs on these data is our parent, and has no other voice. */
 static bool
-started_by_server(void)
+is_child_of_postmaster(void)
 {
 	char	   *text = file_read_if_possible(LOCK_FILE);
 	bool		ours = text != NULL && atoi(text) == (int) getppid();
@@ -32,18 +32,18 @@ started_by_server(void)
 }
 
 static bool
-take_number(const char *value, int most, int *number)
+take_number(const char *value, int max, int *number)
 {
 	char	   *end;
 	long		read = strtol(value, &end, 10);
 
 	*number = (int) read;
-	return end != value && *end == '\0' && read >= 0 && read <= most;
+	return end != value && *end == '\0' && read >= 0 && read <= max;
 }
 
 /* name=value, as src/pg/rejoin/deputy.c writes it. */
 static bool
-take_setting(WitnessSettings *settings, char *argument)
+parse_setting(WitnessSettings *settings, char *argument)
 {
 	char	   *value = strchr(argument, '=');
 	int			number;
@@ -67,10 +67,10 @@ deputy_main(int count, char **arguments)
 	int			seen = 0;
 
 	witness_title = "deputy";
-	if (!started_by_server())
+	if (!is_child_of_postmaster())
 		return EXIT_DEGRADED;
 	for (int i = 0; i < count; i++)
-		if (!take_setting(&settings, arguments[i]))
+		if (!parse_setting(&settings, arguments[i]))
 			return EXIT_DEGRADED;
 	pg_prng_strong_seed(&pg_global_prng_state);
 	if (!witness_node_start(&settings))

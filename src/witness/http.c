@@ -15,30 +15,30 @@
 #include "http/http.h"
 #include "net/seqlock.h"
 
-#define RESTART_US		INT64CONST(1000000)
-#define NODE_LATE_US	UINT64CONST(30000000)	/* as of the worker of a server */
+#define RESTART_DELAY_US		INT64CONST(1000000)
+#define NODE_STALL_TIMEOUT_US	UINT64CONST(30000000)	/* as of the worker of a server */
 #define FILES_MAX		4096	/* more than the node ever has open */
 
-typedef struct Board
+typedef struct SharedStatus
 {
-	uint32		changes;		/* of the snapshot (net/seqlock.h) */
-	uint64		turned;			/* monotonic clock: the last turn of the node; 0 = none yet */
+	uint32		sequence;		/* of the snapshot (net/seqlock.h) */
+	uint64		last_loop_at;			/* monotonic clock: the last turn of the node; 0 = none yet */
 	HttpSnapshot snapshot;
-} Board;
+} SharedStatus;
 
-static Board *board;
+static SharedStatus *shared_status;
 static char addresses[lengthof(((WitnessSettings *) 0)->http_address)];
-static pid_t port = -1;			/* the process; -1 = none */
+static pid_t http_pid = -1;			/* the process; -1 = none */
 static int	lifeline;			/* closed, it ends */
 static uint64 started_at;
 
-static void start(void);
+static void start_http_process(void);
 
 /* ---- in the node ------------------------------------------------------------------------- */
 
 /* What the members have said of themselves, as a follower compares it. */
 static void
-tell_lags(HttpSnapshot *snapshot)
+compute_member_lags(HttpSnapshot *snapshot)
 {
 	const QuorumView *view = &snapshot->view;
 	QuorumLsn	end = 0;
@@ -57,20 +57,20 @@ tell_lags(HttpSnapshot *snapshot)
 }
 
 void
-witness_http_tell(const char *kind, const char *name, const char *membership,
+witness_http_publish_status(const char *kind, const char *name, const char *membership,
 				  const QuorumView *view)
 {
 	HttpSnapshot *snapshot;
 
-	if (board == NULL)
+	if (shared_status == NULL)
 	{
-		board = mmap(NULL, sizeof(Board), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS,
+		shared_status = mmap(NULL, sizeof(SharedStatus), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS,
 					 -1, 0);
-		if (board == MAP_FAILED)
+		if (shared_status == MAP_FAILED)
 			pg_fatal("could not map memory: %m");
 	}
-	snapshot = &board->snapshot;
-	pgq_changing_begin(&board->changes);
+	snapshot = &shared_status->snapshot;
+	pgq_seqlock_write_begin(&shared_status->sequence);
 	snapshot->kind = kind;
 	snapshot->version = PGQ_VERSION;
 	snapshot->membership = membership;
@@ -80,80 +80,80 @@ witness_http_tell(const char *kind, const char *name, const char *membership,
 	if (view != NULL)
 	{
 		snapshot->view = *view;
-		tell_lags(snapshot);
+		compute_member_lags(snapshot);
 	}
 	snapshot->counts.frames_in = witness_counter(PGQ_COUNT_FRAMES_IN);
 	snapshot->counts.frames_out = witness_counter(PGQ_COUNT_FRAMES_OUT);
 	snapshot->counts.rejected_frames = witness_counter(PGQ_COUNT_REJECTED_AUTH) +
 		witness_counter(PGQ_COUNT_REJECTED_GARBAGE) + witness_counter(PGQ_COUNT_REJECTED_IDENTITY);
-	pgq_changing_end(&board->changes);
+	pgq_seqlock_write_end(&shared_status->sequence);
 }
 
 static void
-end(void)
+stop_http_process(void)
 {
 	(void) close(lifeline);
-	(void) kill(port, SIGKILL);
-	while (waitpid(port, NULL, 0) < 0 && errno == EINTR)
+	(void) kill(http_pid, SIGKILL);
+	while (waitpid(http_pid, NULL, 0) < 0 && errno == EINTR)
 		;
-	port = -1;
+	http_pid = -1;
 }
 
 void
-witness_http_open(const char *wanted)
+witness_http_set_addresses(const char *wanted)
 {
 	if (strcmp(wanted, addresses) == 0)
 		return;
-	if (port >= 0)
-		end();
+	if (http_pid >= 0)
+		stop_http_process();
 	strlcpy(addresses, wanted, sizeof(addresses));
-	start();
+	start_http_process();
 }
 
 QuorumTime
 witness_http_deadline(void)
 {
-	return addresses[0] != '\0' && port < 0 ? (QuorumTime) started_at + RESTART_US : QUORUM_NEVER;
+	return addresses[0] != '\0' && http_pid < 0 ? (QuorumTime) started_at + RESTART_DELAY_US : QUORUM_NEVER;
 }
 
 void
-witness_http_step(void)
+witness_http_tick(void)
 {
-	__atomic_store_n(&board->turned, pgq_now_mono(), __ATOMIC_RELAXED);
-	if (port >= 0 && waitpid(port, NULL, WNOHANG) == port)
+	__atomic_store_n(&shared_status->last_loop_at, pgq_now_mono(), __ATOMIC_RELAXED);
+	if (http_pid >= 0 && waitpid(http_pid, NULL, WNOHANG) == http_pid)
 	{
 		(void) close(lifeline);
-		port = -1;
+		http_pid = -1;
 		pgq_say("the process of the HTTP port has ended: starting another");
 	}
 	if ((QuorumTime) pgq_now_mono() >= witness_http_deadline())
-		start();
+		start_http_process();
 }
 
 /* ---- in the process of the port ----------------------------------------------------------- */
 
 /* It serves nobody.  This process ends with the node, and goes on while that one stands still. */
 static void
-look_live(HttpLive *live)
+get_live_status(HttpLive *live)
 {
-	uint64		turned = __atomic_load_n(&board->turned, __ATOMIC_RELAXED);
+	uint64		last_loop_at = __atomic_load_n(&shared_status->last_loop_at, __ATOMIC_RELAXED);
 
 	memset(live, 0, sizeof(*live));
-	live->works = turned == 0 || pgq_now_mono() < turned + NODE_LATE_US;
+	live->works = last_loop_at == 0 || pgq_now_mono() < last_loop_at + NODE_STALL_TIMEOUT_US;
 }
 
 static const HttpSnapshot *
-look(HttpNeed need)
+get_snapshot(HttpNeed need)
 {
 	static HttpSnapshot copy;
 
 	(void) need;
-	return pgq_changing_read(&board->changes, &copy, &board->snapshot, sizeof(copy)) ? &copy : NULL;
+	return pgq_seqlock_read(&shared_status->sequence, &copy, &shared_status->snapshot, sizeof(copy)) ? &copy : NULL;
 }
 
 /* What it has of the node would keep the quorum port open, and the lock taken, behind its end. */
 static void
-forget_node(int keep)
+close_inherited_fds(int keep)
 {
 	for (int fd = STDERR_FILENO + 1; fd < FILES_MAX; fd++)
 		if (fd != keep)
@@ -161,31 +161,31 @@ forget_node(int keep)
 }
 
 static void
-say(const char *text)
+log_message(const char *text)
 {
 	pgq_say("%s", text);
 }
 
 static void
-start(void)
+start_http_process(void)
 {
-	static const HttpHost host = {look_live, look, say};
+	static const HttpHost host = {get_live_status, get_snapshot, log_message};
 	int			ends[2];
 
 	started_at = pgq_now_mono();
 	if (addresses[0] == '\0' || pipe(ends) != 0)
 		return;
 	fflush(NULL);
-	port = fork();
-	if (port == 0)
+	http_pid = fork();
+	if (http_pid == 0)
 	{
 		http_port_prepare();
-		forget_node(ends[0]);
+		close_inherited_fds(ends[0]);
 		http_port_run(addresses, ends[0], &host);
 		_exit(0);
 	}
 	(void) close(ends[0]);
 	lifeline = ends[1];
-	if (port < 0)
+	if (http_pid < 0)
 		(void) close(ends[1]);
 }

@@ -72,7 +72,7 @@ driver_read_facts(void *arg, QuorumEvent *facts)
 	facts->u.facts.phase = QUORUM_PHASE_STANDBY;
 	facts->u.facts.fence_term = fence_term;
 	facts->u.facts.sync_ready = true;
-	facts->u.facts.secret = pgq_transport_secret_mark();
+	facts->u.facts.secret = pgq_transport_secret_fingerprint();
 	facts->u.facts.space_low = !settings.deputy && witness_disk_is_full();
 	return true;
 }
@@ -121,7 +121,7 @@ driver_publish(void *arg, const QuorumView *view)
 	(void) arg;
 	if (!settings.deputy)
 		witness_status_changed("member", view, &node.hard.members);
-	witness_http_tell(witness_title, settings.name, "member", view);
+	witness_http_publish_status(witness_title, settings.name, "member", view);
 	if (quorum_set_id_compare(dialled_set, view->set_id) == 0)
 		return true;
 	dialled_set = view->set_id;
@@ -374,7 +374,7 @@ open_port(const PgqIdentity *identity)
 		if (!said)
 			pgq_host_log(&report);
 		said = true;
-		witness_http_step();
+		witness_http_tick();
 		(void) poll(NULL, 0, RETRY_MS);
 	}
 	return true;
@@ -388,8 +388,8 @@ witness_node_start(const WitnessSettings *initial)
 	PgqIdentity identity;
 
 	settings = *initial;
-	witness_http_tell(witness_title, settings.name, "none", NULL);
-	witness_http_open(settings.http_address);
+	witness_http_publish_status(witness_title, settings.name, "none", NULL);
+	witness_http_set_addresses(settings.http_address);
 	if (!pg_strong_random(&boot_nonce, sizeof(boot_nonce)))
 		pg_fatal("could not get random numbers");
 	if (!(settings.deputy ? read_state_of_member : read_state) (&hard, &membership))
@@ -430,7 +430,7 @@ witness_node_wait(void)
 	if (running)
 		deadline = Min(deadline, quorum_next_deadline(&node));
 	seen = pgq_transport_wait(Min(deadline, look_at));
-	witness_http_step();
+	witness_http_tick();
 	now = (QuorumTime) pgq_now_mono();
 	if (running && now >= Min(quorum_next_deadline(&node), look_at))
 	{
@@ -457,7 +457,7 @@ witness_node_reconfigure(const WitnessSettings *changed)
 		pgq_say("name and address change when the witness is started again");
 	settings.lease_ms = changed->lease_ms;
 	settings.death_proof = changed->death_proof;
-	witness_http_open(changed->http_address);
+	witness_http_set_addresses(changed->http_address);
 	strlcpy(settings.secret_file, changed->secret_file, sizeof(settings.secret_file));
 	if (running)
 		node.config = configuration();

@@ -92,7 +92,7 @@ extern int	deputy_main(int count, char **arguments);
  * the others, a line each.  With `take` the state is written anew, for the directory that it is in.
  * An exit code.
  */
-extern int	claim_main(const char *directory, bool take);
+extern int	adopt_state_main(const char *directory, bool take);
 
 /* ---- http.c ---------------------------------------------------------------- */
 
@@ -100,12 +100,12 @@ extern int	claim_main(const char *directory, bool take);
  * Have a process answer there, empty: none.  It knows what it was told last, and nothing that
  * happens to it matters here.
  */
-extern void witness_http_open(const char *addresses);
-extern void witness_http_tell(const char *kind, const char *name, const char *membership,
+extern void witness_http_set_addresses(const char *addresses);
+extern void witness_http_publish_status(const char *kind, const char *name, const char *membership,
 							  const QuorumView *view);
 
 /* It is started again when it has ended: step at the deadline, and when a child has ended. */
-extern void witness_http_step(void);
+extern void witness_http_tick(void);
 extern QuorumTime witness_http_deadline(void);
 
 /* ---- witness_host.c ---------------------------------------------------------------- */

@@ -190,7 +190,7 @@ main(int argc, char **argv)
 	if (argc > 1 && strcmp(argv[1], "--deputy") == 0)
 		return deputy_main(argc - 2, argv + 2);
 	if (argc == 3 && (strcmp(argv[1], "--whose") == 0 || strcmp(argv[1], "--claim") == 0))
-		return claim_main(argv[2], strcmp(argv[1], "--claim") == 0);
+		return adopt_state_main(argv[2], strcmp(argv[1], "--claim") == 0);
 	if (!parse(&witness, argc, argv))
 	{
 		pg_log_error_hint("Try \"pg_quorum witness --help\" for more information.");

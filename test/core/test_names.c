@@ -36,25 +36,25 @@ test_disks(void)
 	};
 
 	for (int i = 0; of_many[i] != NULL; i++)
-		test_claim(pgq_disk_name(of_many[i]) == PGQ_DISK_OF_MANY, "a name that other disks have proves nothing");
+		test_claim(pgq_disk_id_classify(of_many[i]) == PGQ_DISK_ID_GENERIC, "a name that other disks have proves nothing");
 	for (int i = 0; of_one[i] != NULL; i++)
-		test_claim(pgq_disk_name(of_one[i]) == PGQ_DISK_OF_ONE, "a name that one disk has is believed");
-	test_claim(pgq_disk_name("naa.6000c29a1b2c3d4e5f60718293a4b5c6") == PGQ_DISK_OF_IMAGE &&
-			   pgq_disk_name("naa.60022480a1b2c3d4e5f60718293a4b5c") == PGQ_DISK_OF_IMAGE,
+		test_claim(pgq_disk_id_classify(of_one[i]) == PGQ_DISK_ID_UNIQUE, "a name that one disk has is believed");
+	test_claim(pgq_disk_id_classify("naa.6000c29a1b2c3d4e5f60718293a4b5c6") == PGQ_DISK_ID_PER_IMAGE &&
+			   pgq_disk_id_classify("naa.60022480a1b2c3d4e5f60718293a4b5c") == PGQ_DISK_ID_PER_IMAGE,
 			   "a copy of an image is called as the image");
 }
 
 static void
 test_machines(void)
 {
-	test_claim(pgq_card_is_own("00:0d:3a:12:34:56") && pgq_card_is_own("52:54:00:ab:cd:ef") &&
-			   pgq_card_is_own("fa:16:3e:ab:cd:ef"), "a card with an address of its own");
-	test_claim(!pgq_card_is_own("42:01:0a:80:00:02") && !pgq_card_is_own("52:54:00:12:34:56") &&
-			   !pgq_card_is_own("00:00:00:00:00:00") && !pgq_card_is_own(""),
+	test_claim(pgq_mac_address_is_unique("00:0d:3a:12:34:56") && pgq_mac_address_is_unique("52:54:00:ab:cd:ef") &&
+			   pgq_mac_address_is_unique("fa:16:3e:ab:cd:ef"), "a card with an address of its own");
+	test_claim(!pgq_mac_address_is_unique("42:01:0a:80:00:02") && !pgq_mac_address_is_unique("52:54:00:12:34:56") &&
+			   !pgq_mac_address_is_unique("00:00:00:00:00:00") && !pgq_mac_address_is_unique(""),
 			   "an address that is made of another one, or a default, proves nothing");
-	test_claim(pgq_machine_id_is_own("3d1219c7c4c5404aaa1f6d2a48adfda4\n"), "a machine-id");
-	test_claim(!pgq_machine_id_is_own("uninitialized\n") && !pgq_machine_id_is_own("") &&
-			   !pgq_machine_id_is_own("00000000000000000000000000000000\n"),
+	test_claim(pgq_machine_id_is_unique("3d1219c7c4c5404aaa1f6d2a48adfda4\n"), "a machine-id");
+	test_claim(!pgq_machine_id_is_unique("uninitialized\n") && !pgq_machine_id_is_unique("") &&
+			   !pgq_machine_id_is_unique("00000000000000000000000000000000\n"),
 			   "an image whose system has not started yet has no machine-id");
 }
 

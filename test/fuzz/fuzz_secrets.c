@@ -42,7 +42,7 @@ static void
 check_round_trip(const PgqSecrets *secrets)
 {
 	static PgqSecrets again;
-	static char text[PGQ_SECRETS * (PGQ_SECRET_MAX + 1)];
+	static char text[PGQ_MAX_SECRETS * (PGQ_SECRET_MAX + 1)];
 	size_t		used = 0;
 
 	for (int i = 0; i < secrets->lines; i++)
@@ -66,8 +66,8 @@ fuzz_one(const uint8_t *bytes, size_t size)
 	good = load(secrets);
 	if (good)
 	{
-		fuzz_require(secrets->lines >= 1 && secrets->lines <= PGQ_SECRETS);
-		fuzz_require(secrets->count >= secrets->lines && secrets->count <= PGQ_WRITINGS);
+		fuzz_require(secrets->lines >= 1 && secrets->lines <= PGQ_MAX_SECRETS);
+		fuzz_require(secrets->count >= secrets->lines && secrets->count <= PGQ_MAX_SECRET_VARIANTS);
 		for (int i = 0; i < secrets->count; i++)
 		{
 			fuzz_require(secrets->item[i].size >= PGQ_SECRET_MIN);
@@ -88,7 +88,7 @@ fuzz_seed(int number, uint8_t *bytes)
 
 	if (number >= (int) lengthof(sizes))
 		return 0;
-	for (int i = 0; i < PGQ_SECRETS && sizes[number][i] > 0; i++)
+	for (int i = 0; i < PGQ_MAX_SECRETS && sizes[number][i] > 0; i++)
 	{
 		memset(bytes + used, 'a' + i, sizes[number][i]);
 		used += sizes[number][i];

@@ -58,10 +58,10 @@ get_reported_problem(const Member *member)
 		return ": " QUORUM_FULL_TEXT;
 	if (reason == NULL)
 		return NULL;
-	if (strncmp(reason, PGQ_STILL_TEXT, strlen(PGQ_STILL_TEXT)) == 0)
+	if (strncmp(reason, PGQ_REPLAY_STALLED_TEXT, strlen(PGQ_REPLAY_STALLED_TEXT)) == 0)
 		return psprintf(" %s", reason);
 	return strncmp(reason, PGQ_ARCHIVE_TEXT, strlen(PGQ_ARCHIVE_TEXT)) == 0 ||
-		strncmp(reason, PGQ_TWICE_TEXT, strlen(PGQ_TWICE_TEXT)) == 0 ?
+		strncmp(reason, PGQ_DUPLICATE_ID_TEXT, strlen(PGQ_DUPLICATE_ID_TEXT)) == 0 ?
 		psprintf(": %s", reason) : NULL;
 }
 
@@ -210,7 +210,7 @@ note_standby_cluster(Survey *survey)
 {
 	const char *reason = survey->leader != NULL ? survey->leader->reason : NULL;
 
-	if (reason != NULL && strncmp(reason, PGQ_FOLLOWS_TEXT, strlen(PGQ_FOLLOWS_TEXT)) == 0)
+	if (reason != NULL && strncmp(reason, PGQ_STANDBY_CLUSTER_TEXT, strlen(PGQ_STANDBY_CLUSTER_TEXT)) == 0)
 		add_problem(survey, "clients cannot write here: they write to another cluster, which this one follows",
 					 psprintf("If all servers of that one are lost for good, on the host of %s:", survey->leader->name),
 					 survey_command_for_member_host(survey, survey->leader, "upgrade --lost"));

@@ -80,7 +80,7 @@ write_join_marker(const Clone *clone)
 {
 	char	   *copied = file_read(path_in_data_directory(clone, AUTO_CONF));
 
-	file_write(path_in_data_directory(clone, PGQ_JOIN_MARK),
+	file_write(path_in_data_directory(clone, PGQ_JOIN_MARKER_FILE),
 			   psprintf("%s\n%s", clone->name, copied != NULL ? copied : ""));
 }
 
@@ -88,7 +88,7 @@ write_join_marker(const Clone *clone)
 static char *
 read_settings_from_marker(const Clone *clone)
 {
-	char	   *marker = file_read(path_in_data_directory(clone, PGQ_JOIN_MARK));
+	char	   *marker = file_read(path_in_data_directory(clone, PGQ_JOIN_MARKER_FILE));
 	char	   *name = marker != NULL ? strsep(&marker, "\n") : NULL;
 
 	return name != NULL && strcmp(name, clone->name) == 0 ? marker : NULL;
@@ -103,7 +103,7 @@ clone_has_join_marker(const Clone *clone)
 void
 clone_remove_join_marker(const Clone *clone)
 {
-	(void) unlink(path_in_data_directory(clone, PGQ_JOIN_MARK));
+	(void) unlink(path_in_data_directory(clone, PGQ_JOIN_MARKER_FILE));
 	clone_remove_lock_file(clone);		/* a run that was killed may have left that */
 }
 

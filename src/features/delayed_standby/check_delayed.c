@@ -24,7 +24,7 @@ pgq_delayed_describe(char *buffer)
 	int			stalled_s = pgq_delayed_replay_stalled_seconds();
 
 	if (stalled_s > 0)
-		snprintf(buffer, QUORUM_REASON_SIZE, PGQ_STILL_TEXT " for %d s", stalled_s);
+		snprintf(buffer, QUORUM_REASON_SIZE, PGQ_REPLAY_STALLED_TEXT " for %d s", stalled_s);
 	else if (pg_atomic_read_u32(&pgq_delayed->low_disk_space) != 0 &&
 			 pg_atomic_read_u64(&pgq_delayed->stop_lsn) == 0)
 		strlcpy(buffer, "replays its WAL at once: the disk is short of room", QUORUM_REASON_SIZE);

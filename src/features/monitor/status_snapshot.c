@@ -326,10 +326,10 @@ sample_reason(HttpSnapshot *snapshot)
 			pgq_reason_for_node_status(snapshot->takes_part ? &snapshot->view : NULL, buffer),
 			sizeof(snapshot->notice));
 	snapshot->says[0] = '\0';
-	if (strncmp(snapshot->notice, PGQ_STILL_TEXT, strlen(PGQ_STILL_TEXT)) == 0)
+	if (strncmp(snapshot->notice, PGQ_REPLAY_STALLED_TEXT, strlen(PGQ_REPLAY_STALLED_TEXT)) == 0)
 		snprintf(snapshot->says, sizeof(snapshot->says), " %s", snapshot->notice);
 	else if (strncmp(snapshot->notice, PGQ_ARCHIVE_TEXT, strlen(PGQ_ARCHIVE_TEXT)) == 0 ||
-			 strncmp(snapshot->notice, PGQ_TWICE_TEXT, strlen(PGQ_TWICE_TEXT)) == 0)
+			 strncmp(snapshot->notice, PGQ_DUPLICATE_ID_TEXT, strlen(PGQ_DUPLICATE_ID_TEXT)) == 0)
 		snprintf(snapshot->says, sizeof(snapshot->says), ": %s", snapshot->notice);
 	for (int i = 0; snapshot->takes_part && i < snapshot->view.member_count; i++)
 	{

@@ -111,8 +111,8 @@ update_secret_file(const Rotation *rotation)
 {
 	PgqSecrets	secrets;
 	PgqReport	report;
-	char	   *lines[PGQ_SECRETS];
-	const char *wanted[PGQ_SECRETS];
+	char	   *lines[PGQ_MAX_SECRETS];
+	const char *wanted[PGQ_MAX_SECRETS];
 	char	   *text;
 	int			count;
 	int			next;
@@ -190,7 +190,7 @@ PgqRotationStep
 pgq_rotation_local_step(const char *value)
 {
 	PgqSecrets	secrets;
-	char	   *lines[PGQ_SECRETS];
+	char	   *lines[PGQ_MAX_SECRETS];
 	PgqPasswords passwords;
 	const char *found[2] = {passwords.text[0], passwords.text[1]};
 	char		role[PGQ_CONNINFO_VALUE_SIZE];

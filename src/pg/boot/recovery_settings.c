@@ -71,7 +71,7 @@ static bool
 is_own_copy(void)
 {
 	return access(PGQ_UNDO_COPY_FILE, F_OK) == 0 ||
-		(access(PGQ_JOIN_MARK, F_OK) == 0 && access(STANDBY_SIGNAL_FILE, F_OK) == 0);
+		(access(PGQ_JOIN_MARKER_FILE, F_OK) == 0 && access(STANDBY_SIGNAL_FILE, F_OK) == 0);
 }
 
 /* Recovery has paused, for whatever reason, or ends the server before it is consistent. */

@@ -56,7 +56,7 @@ pgq_check_member_identities(PgqReportFinding report, const QuorumView *view)
 		if (pgq_member_is_duplicated(view, &view->members[i]))
 			report("error", "One of them is a copy, maybe of the whole machine. The server log says where it is.",
 				  "Stop the copy. Then restart the other one if it is refused, too.",
-				  PGQ_TWICE_TEXT " %s", name);
+				  PGQ_DUPLICATE_ID_TEXT " %s", name);
 		if (has_mismatched_secret(view, i))
 			report("error", "This server will refuse its next connection.",
 				  "Correct the files with the secret, and reload.", "%s has another secret", name);

@@ -81,7 +81,7 @@ describe_duplicated_member(const QuorumView *view, char *buffer)
 	for (int i = 0; i < view->member_count; i++)
 	{
 		if (pgq_member_is_duplicated(view, &view->members[i]))
-			snprintf(buffer, QUORUM_REASON_SIZE, PGQ_TWICE_TEXT " %s",
+			snprintf(buffer, QUORUM_REASON_SIZE, PGQ_DUPLICATE_ID_TEXT " %s",
 					 view->members[i].member.name);
 	}
 }
@@ -141,7 +141,7 @@ describe_stalled_replay(char *buffer)
 	int			seconds = since != 0 ? (int) ((pgq_now_mono() - since) / 1000000) : 0;
 
 	if (seconds >= limit)
-		snprintf(buffer, QUORUM_REASON_SIZE, PGQ_STILL_TEXT " for %u s", (unsigned int) seconds);
+		snprintf(buffer, QUORUM_REASON_SIZE, PGQ_REPLAY_STALLED_TEXT " for %u s", (unsigned int) seconds);
 }
 
 static void
@@ -197,7 +197,7 @@ pgq_reason_for_node_status(const QuorumView *view, char *buffer)
 	if (buffer[0] == '\0' && view->role == QUORUM_ROLE_LEADER && !view->gate_open)
 		describe_closed_gate(view, buffer);
 	if (buffer[0] == '\0' && view->role == QUORUM_ROLE_LEADER && view->standby_cluster)
-		strlcpy(buffer, PGQ_FOLLOWS_TEXT, QUORUM_REASON_SIZE);
+		strlcpy(buffer, PGQ_STANDBY_CLUSTER_TEXT, QUORUM_REASON_SIZE);
 	if (buffer[0] == '\0')
 		describe_address_mismatch(view, buffer);
 	self = quorum_view_find(view, view->node_id);
