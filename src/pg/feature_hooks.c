@@ -21,7 +21,7 @@ static void (*const steps[]) (const QuorumView *view) = {
 	pgq_delayed_tick,
 	pgq_rolling_restart_tick,
 	pgq_prewarm_tick,
-	pgq_outcome_step,
+	pgq_outcome_tick,
 	pgq_verdict_step,
 };
 
@@ -54,7 +54,7 @@ pgq_guests_finish(void)
 void
 pgq_guests_promote(void)
 {
-	pgq_clock_keep();
+	pgq_clock_save_recovered_bound();
 }
 
 uint8

@@ -29,7 +29,7 @@
 #include "commit/replay_deadlock.h"
 #include "consistency.h"
 
-#define SQLSTATE_OLD	MAKE_SQLSTATE('Q', 'R', '0', '0', '3')
+#define SQLSTATE_DATA_TOO_OLD	MAKE_SQLSTATE('Q', 'R', '0', '0', '3')
 
 #define AGE_MS_MAX		(24 * 60 * 60 * 1000)
 
@@ -38,46 +38,46 @@ static int	read_max_age = -1;
 /* What the snapshot of a transaction that keeps it shows at least. */
 static struct
 {
-	uint64		at;				/* when that was so; 0 = not known */
-	uint64		shown;			/* the moment of which the data are */
-}			kept;
+	uint64		checked_at;				/* when that was so; 0 = not known */
+	uint64		data_time;			/* the moment of which the data are */
+}			xact_snapshot;
 
 static void
-note_kept(void)
+record_xact_snapshot_age(void)
 {
-	kept.at = pgq_now_boot();
-	kept.shown = pgq_read_age_wait(0, 0);
+	xact_snapshot.checked_at = pgq_now_boot();
+	xact_snapshot.data_time = pgq_read_age_wait(0, 0);
 }
 
 void
-pgq_max_age_on_xact(XactEvent event)
+pgq_staleness_on_xact(XactEvent event)
 {
 	if (event == XACT_EVENT_COMMIT || event == XACT_EVENT_ABORT)
-		kept.at = 0;
+		xact_snapshot.checked_at = 0;
 }
 
 static bool
-is_new_enough(uint64 shown, uint64 at)
+is_within_max_age(uint64 data_time, uint64 checked_at)
 {
 	return read_max_age < 0 ||
-		(shown != 0 && (shown >= at || at - shown <= (uint64) read_max_age * 1000));
+		(data_time != 0 && (data_time >= checked_at || checked_at - data_time <= (uint64) read_max_age * 1000));
 }
 
 static void
-refuse(uint64 shown, uint64 at, const char *hint)
+raise_data_too_old(uint64 data_time, uint64 checked_at, const char *hint)
 {
 	ereport(ERROR,
-			(errcode(SQLSTATE_OLD),
+			(errcode(SQLSTATE_DATA_TOO_OLD),
 			 errmsg("the data of this server are older than quorum.read_max_age allows"),
-			 shown == 0 ? errdetail("It is not known how old they are.") :
+			 data_time == 0 ? errdetail("It is not known how old they are.") :
 			 errdetail("They are " UINT64_FORMAT " ms old, and %d ms are allowed.",
-					   (at - shown + 999) / 1000, read_max_age),
+					   (checked_at - data_time + 999) / 1000, read_max_age),
 			 errhint("%s", hint)));
 }
 
 /* Until a read shows all that was acknowledged so long before now. */
 static uint64
-wait_for_age(uint64 now)
+wait_for_fresh_data(uint64 now)
 {
 	uint64		wanted = read_max_age < 0 ? 0 : now - Min(now - 1, (uint64) read_max_age * 1000);
 
@@ -85,49 +85,49 @@ wait_for_age(uint64 now)
 }
 
 static void
-wait_or_refuse(void)
+require_fresh_data(void)
 {
 	uint64		now = pgq_now_boot();
-	uint64		shown = wait_for_age(now);
+	uint64		data_time = wait_for_fresh_data(now);
 
-	if (!is_new_enough(shown, now))
-		refuse(shown, pgq_now_boot(), pgq_is_in_the_way() ?
+	if (!is_within_max_age(data_time, now))
+		raise_data_too_old(data_time, pgq_now_boot(), pgq_is_in_the_way() ?
 			   "Run the transaction again: replay waits for one of its locks." :
 			   "Ask another member, or the leader.");
 }
 
 /* A statement without BEGIN has its snapshot before anything can wait. */
 static void
-judge_kept(void)
+check_xact_snapshot_age(void)
 {
-	if (!is_new_enough(kept.shown, kept.at))
-		refuse(kept.shown, kept.at, IsTransactionBlock() ?
+	if (!is_within_max_age(xact_snapshot.data_time, xact_snapshot.checked_at))
+		raise_data_too_old(xact_snapshot.data_time, xact_snapshot.checked_at, IsTransactionBlock() ?
 			   "Ask another member, or the leader." :
 			   "Begin a transaction with BEGIN, which waits for newer data.");
 }
 
 /* A statement of the client: what functions run, and the planner, sees what that one sees. */
 static bool
-is_bound(void)
+max_age_applies(void)
 {
 	return read_max_age >= 0 && MyBackendType == B_BACKEND && RecoveryInProgress() &&
 		pgq_fence_is_outermost() && ActivePortal != NULL;
 }
 
 void
-pgq_max_age_before_query(QueryDesc *query)
+pgq_staleness_before_query(QueryDesc *query)
 {
 	/* A function that chooses partitions runs while the portal's own statement begins. */
-	if (!is_bound() || !list_member_ptr(ActivePortal->stmts, query->plannedstmt) ||
+	if (!max_age_applies() || !list_member_ptr(ActivePortal->stmts, query->plannedstmt) ||
 		!ActiveSnapshotSet() || query->operation != CMD_SELECT)
 		return;
-	if (IsolationUsesXactSnapshot() && kept.at == 0)
-		note_kept();
+	if (IsolationUsesXactSnapshot() && xact_snapshot.checked_at == 0)
+		record_xact_snapshot_age();
 	if (pgq_fence_shows_only_status(query->plannedstmt))
 		return;
 	if (IsolationUsesXactSnapshot())
 	{
-		judge_kept();
+		check_xact_snapshot_age();
 		return;
 	}
 	PopActiveSnapshot();
@@ -139,7 +139,7 @@ pgq_max_age_before_query(QueryDesc *query)
 	UnregisterSnapshot(query->snapshot);
 	query->snapshot = InvalidSnapshot;
 	InvalidateCatalogSnapshot();
-	wait_or_refuse();
+	require_fresh_data();
 	PushActiveSnapshot(GetTransactionSnapshot());
 	query->snapshot = RegisterSnapshot(GetActiveSnapshot());
 }
@@ -155,29 +155,29 @@ wait_without_snapshot(Portal portal)
 	portal->holdSnapshot = InvalidSnapshot;
 	ForgetPortalSnapshots();
 	InvalidateCatalogSnapshot();
-	wait_or_refuse();
+	require_fresh_data();
 	EnsurePortalSnapshotExists();
 	if (held)
 		portal->holdSnapshot = RegisterSnapshotOnOwner(GetActiveSnapshot(), portal->resowner);
 }
 
 static void
-before_command(void)
+enforce_max_age_for_utility(void)
 {
-	if (!is_bound() || ActivePortal->portalSnapshot == InvalidSnapshot)
+	if (!max_age_applies() || ActivePortal->portalSnapshot == InvalidSnapshot)
 		return;
 	if (!IsolationUsesXactSnapshot())
 		wait_without_snapshot(ActivePortal);
 	else
 	{
-		if (kept.at == 0)
-			note_kept();
-		judge_kept();
+		if (xact_snapshot.checked_at == 0)
+			record_xact_snapshot_age();
+		check_xact_snapshot_age();
 	}
 }
 
 bool
-pgq_max_age_begin_utility(const Node *stmt, ProcessUtilityContext context)
+pgq_staleness_before_utility(const Node *stmt, ProcessUtilityContext context)
 {
 	if (context != PROCESS_UTILITY_TOPLEVEL)
 		return false;
@@ -189,7 +189,7 @@ pgq_max_age_begin_utility(const Node *stmt, ProcessUtilityContext context)
 		case T_DoStmt:
 		case T_ExecuteStmt:
 		case T_ExplainStmt:
-			before_command();
+			enforce_max_age_for_utility();
 			return false;
 		case T_TransactionStmt:
 			return ((const TransactionStmt *) stmt)->kind == TRANS_STMT_BEGIN ||
@@ -205,29 +205,29 @@ pgq_max_age_begin_utility(const Node *stmt, ProcessUtilityContext context)
 
 /* Only a query is refused: until then a client can allow for older data. */
 void
-pgq_max_age_behind_begin(void)
+pgq_staleness_after_begin_or_set(void)
 {
 	uint64		now;
 
 	if (!IsolationUsesXactSnapshot() || !RecoveryInProgress() || MyBackendType != B_BACKEND ||
-		!IsTransactionBlock() || (kept.at != 0 && is_new_enough(kept.shown, kept.at)))
+		!IsTransactionBlock() || (xact_snapshot.checked_at != 0 && is_within_max_age(xact_snapshot.data_time, xact_snapshot.checked_at)))
 		return;
 	now = pgq_now_boot();
 	if (!FirstSnapshotSet)
 	{
 		InvalidateCatalogSnapshot();
-		kept.shown = wait_for_age(now);
-		kept.at = now;
+		xact_snapshot.data_time = wait_for_fresh_data(now);
+		xact_snapshot.checked_at = now;
 	}
-	else if (kept.at == 0)		/* behind COMMIT AND CHAIN nobody has looked */
+	else if (xact_snapshot.checked_at == 0)		/* behind COMMIT AND CHAIN nobody has looked */
 	{
-		kept.shown = 0;
-		kept.at = now;
+		xact_snapshot.data_time = 0;
+		xact_snapshot.checked_at = now;
 	}
 }
 
 void
-pgq_max_age_init(void)
+pgq_staleness_init(void)
 {
 	DefineCustomIntVariable("quorum.read_max_age",
 							"How old the data may be that a query on a standby sees.",

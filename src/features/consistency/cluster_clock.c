@@ -31,11 +31,11 @@
 #include "consistency.h"
 
 /* A new leader may be ahead of the time by so much, until the time has come there. */
-#define AHEAD_US		UINT64CONST(400000)
+#define BOUND_AHEAD_US		UINT64CONST(400000)
 #define FILE_AHEAD_US	UINT64CONST(5000000)
 
 /* For so long a new leader may have heard too few clocks. */
-#define UNKNOWN_US		UINT64CONST(10000000)
+#define CLUSTER_TIME_WAIT_US		UINT64CONST(10000000)
 
 #define CLOCK_FILE		"pg_logical/quorum_clock"
 #define BLOCK_NAME		"pg_quorum clock"
@@ -54,31 +54,31 @@ static const char magic[8] = {'p', 'g', 'q', 'c', 'l', 'o', 'c', 'k'};
 /* Microseconds since 1970.  A server leads once in the life of this memory: no term is needed. */
 static struct
 {
-	pg_atomic_uint64 found;		/* in the WAL, else in the file */
-	pg_atomic_uint64 saved;		/* in the file */
-	pg_atomic_uint64 last;		/* given out */
+	pg_atomic_uint64 recovered_bound;		/* in the WAL, else in the file */
+	pg_atomic_uint64 saved_bound;		/* in the file */
+	pg_atomic_uint64 last_value;		/* given out */
 	pg_atomic_uint64 bound;		/* held by the quorum; 0 = this server has given out nothing */
-	pg_atomic_uint64 next;		/* changes only while next_at is 0 */
-	pg_atomic_uint64 next_at;	/* where its record ends */
+	pg_atomic_uint64 next_bound;		/* changes only while next_at is 0 */
+	pg_atomic_uint64 next_bound_lsn;	/* where its record ends */
 }		   *shared = NULL;
 
 PG_FUNCTION_INFO_V1(pgq_clock);
 
 static void
-fill(void)
+load_clock_file(void)
 {
 	char		text[32];
 	uint64		saved = pgq_file_read(CLOCK_FILE, text, sizeof(text)) > 0 ?
 		strtoull(text, NULL, 10) : 0;
 
-	pg_atomic_init_u64(&shared->found, saved);
-	pg_atomic_init_u64(&shared->saved, saved);
+	pg_atomic_init_u64(&shared->recovered_bound, saved);
+	pg_atomic_init_u64(&shared->saved_bound, saved);
 }
 
 void
 pgq_clock_init(void)
 {
-	static const PgqBlock block = {BLOCK_NAME, &shared, sizeof(*shared), 0, fill};
+	static const PgqBlock block = {BLOCK_NAME, &shared, sizeof(*shared), 0, load_clock_file};
 
 	pgq_shmem_register_block(&block);
 }
@@ -86,53 +86,53 @@ pgq_clock_init(void)
 /* ---- what outlives a leader ----------------------------------------------------------------- */
 
 static bool
-save(uint64 bound)
+save_bound_to_file(uint64 bound)
 {
 	char		text[32];
 	int			length = snprintf(text, sizeof(text), UINT64_FORMAT "\n", bound);
 
 	if (!pgq_file_try_replace(CLOCK_FILE, text, length))
 		return false;
-	pg_atomic_write_u64(&shared->saved, bound);
+	pg_atomic_write_u64(&shared->saved_bound, bound);
 	return true;
 }
 
 void
-pgq_clock_keep(void)
+pgq_clock_save_recovered_bound(void)
 {
-	uint64		found = pg_atomic_read_u64(&shared->found);
+	uint64		found = pg_atomic_read_u64(&shared->recovered_bound);
 
-	if (found > pg_atomic_read_u64(&shared->saved) && !save(found))
+	if (found > pg_atomic_read_u64(&shared->saved_bound) && !save_bound_to_file(found))
 		(void) pgq_file_complain("write file", CLOCK_FILE);
 }
 
 void
-pgq_clock_before_xlog(XLogReaderState *record)
+pgq_clock_before_redo(XLogReaderState *record)
 {
 	uint8		info = XLogRecGetInfo(record) & ~XLR_INFO_MASK;
 
 	if (shared != NULL && (info == XLOG_CHECKPOINT_ONLINE || info == XLOG_CHECKPOINT_SHUTDOWN))
-		pgq_clock_keep();
+		pgq_clock_save_recovered_bound();
 }
 
 /* Bounds only grow along the WAL, so the last one says more than any file. */
 void
-pgq_clock_after_xlog(XLogReaderState *record)
+pgq_clock_after_redo(XLogReaderState *record)
 {
-	ClockRecord told;
+	ClockRecord payload;
 
 	if (shared == NULL || (XLogRecGetInfo(record) & ~XLR_INFO_MASK) != XLOG_NOOP ||
-		XLogRecGetDataLen(record) != sizeof(told))
+		XLogRecGetDataLen(record) != sizeof(payload))
 		return;
-	memcpy(&told, XLogRecGetData(record), sizeof(told));
-	if (memcmp(told.magic, magic, sizeof(magic)) == 0)
-		pg_atomic_write_u64(&shared->found, told.bound);
+	memcpy(&payload, XLogRecGetData(record), sizeof(payload));
+	if (memcmp(payload.magic, magic, sizeof(magic)) == 0)
+		pg_atomic_write_u64(&shared->recovered_bound, payload.bound);
 }
 
 /* ---- on the leader -------------------------------------------------------------------------- */
 
 static XLogRecPtr
-write_record(uint64 bound)
+write_bound_record(uint64 bound)
 {
 	ClockRecord record = {.bound = bound};
 	XLogRecPtr	end;
@@ -148,48 +148,48 @@ write_record(uint64 bound)
 
 /* Somebody writes the next bound, while the others use what is left of this one. */
 static void
-push_bound(uint64 value)
+try_log_next_bound(uint64 value)
 {
 	LWLock	   *lock = &GetNamedLWLockTranche(BLOCK_NAME)->lock;
 
 	if (!LWLockConditionalAcquire(lock, LW_EXCLUSIVE))
 		return;
-	if (pg_atomic_read_u64(&shared->next) == 0)
-		pg_atomic_write_u64(&shared->last, pg_atomic_read_u64(&shared->found));
-	if (pg_atomic_read_u64(&shared->next) <= pg_atomic_read_u64(&shared->bound))
+	if (pg_atomic_read_u64(&shared->next_bound) == 0)
+		pg_atomic_write_u64(&shared->last_value, pg_atomic_read_u64(&shared->recovered_bound));
+	if (pg_atomic_read_u64(&shared->next_bound) <= pg_atomic_read_u64(&shared->bound))
 	{
-		uint64		wanted = Max(value, pg_atomic_read_u64(&shared->last)) + AHEAD_US;
+		uint64		wanted = Max(value, pg_atomic_read_u64(&shared->last_value)) + BOUND_AHEAD_US;
 		XLogRecPtr	end;
 
 		/* the next leader believes the last record, and this value may be an old one */
-		wanted = Max(wanted, pg_atomic_read_u64(&shared->next));
-		if (wanted > pg_atomic_read_u64(&shared->saved) && !save(wanted + FILE_AHEAD_US))
+		wanted = Max(wanted, pg_atomic_read_u64(&shared->next_bound));
+		if (wanted > pg_atomic_read_u64(&shared->saved_bound) && !save_bound_to_file(wanted + FILE_AHEAD_US))
 			ereport(ERROR,
 					(errcode_for_file_access(),
 					 errmsg("could not write file \"%s\": %m", CLOCK_FILE)));
-		end = write_record(wanted);
-		pg_atomic_write_u64(&shared->next_at, 0);
+		end = write_bound_record(wanted);
+		pg_atomic_write_u64(&shared->next_bound_lsn, 0);
 		pg_memory_barrier();
-		pg_atomic_write_u64(&shared->next, wanted);
+		pg_atomic_write_u64(&shared->next_bound, wanted);
 		pg_memory_barrier();
-		pg_atomic_write_u64(&shared->next_at, end);
+		pg_atomic_write_u64(&shared->next_bound_lsn, end);
 	}
 	LWLockRelease(lock);
 }
 
 /* Whoever finds that the quorum holds the next bound puts it in force. */
 static uint64
-held_bound(void)
+refresh_confirmed_bound(void)
 {
-	uint64		at = pg_atomic_read_u64(&shared->next_at);
+	uint64		at = pg_atomic_read_u64(&shared->next_bound_lsn);
 	uint64		bound = pg_atomic_read_u64(&shared->bound);
 	uint64		next;
 
 	pg_memory_barrier();
-	next = pg_atomic_read_u64(&shared->next);
+	next = pg_atomic_read_u64(&shared->next_bound);
 	pg_memory_barrier();
 	if (at == 0 || next <= bound || !pgq_ledger_satisfied(at) ||
-		pg_atomic_read_u64(&shared->next_at) != at)
+		pg_atomic_read_u64(&shared->next_bound_lsn) != at)
 		return bound;
 	while (bound < next && !pg_atomic_compare_exchange_u64(&shared->bound, &bound, next))
 		;
@@ -197,22 +197,22 @@ held_bound(void)
 }
 
 static bool
-leads(void)
+is_serving_leader(void)
 {
 	return !RecoveryInProgress() && pgq_gate_may_serve();
 }
 
 static void
-check_leads(void)
+require_serving_leader(void)
 {
 	bool		member = pgq_is_member();
 
-	if (member && leads())
+	if (member && is_serving_leader())
 		return;
 	if (member)
 	{
 		pgq_fence_check_read(); /* waits for the gate of a new leader */
-		if (leads())
+		if (is_serving_leader())
 			return;
 	}
 	ereport(ERROR,
@@ -223,20 +223,20 @@ check_leads(void)
 
 /* Members of releases before 1.3 do not say what time it is there. */
 static uint64
-time_of_cluster(void)
+get_cluster_time_us(void)
 {
 	uint64		begun = pgq_now_mono();
 	uint64		offset;
 
 	while ((offset = pg_atomic_read_u64(&pgq_shared->clock_offset)) == 0)
 	{
-		if (pgq_now_mono() - begun >= UNKNOWN_US)
+		if (pgq_now_mono() - begun >= CLUSTER_TIME_WAIT_US)
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 errmsg("the cluster does not know the time yet"),
 					 errdetail("A majority of the members has to say what time it is there."),
 					 errhint("Install release 1.3 of pg_quorum on every member, and start those that are away.")));
-		check_leads();
+		require_serving_leader();
 		pgq_latch_sleep(1);
 	}
 	return pgq_now_boot() + offset;
@@ -252,30 +252,30 @@ pgq_clock(PG_FUNCTION_ARGS)
 	uint64		now;
 
 	(void) fcinfo;
-	check_leads();
-	now = time_of_cluster();
+	require_serving_leader();
+	now = get_cluster_time_us();
 	for (;;)
 	{
-		uint64		last = pg_atomic_read_u64(&shared->last);
+		uint64		last = pg_atomic_read_u64(&shared->last_value);
 		uint64		value = Max(now, last + 1);
 		uint64		bound = pg_atomic_read_u64(&shared->bound);
 
-		if (value + AHEAD_US / 2 > bound)
+		if (value + BOUND_AHEAD_US / 2 > bound)
 		{
-			bound = held_bound();
-			if (value + AHEAD_US / 2 > bound)
-				push_bound(Max(value, time_of_cluster()));
+			bound = refresh_confirmed_bound();
+			if (value + BOUND_AHEAD_US / 2 > bound)
+				try_log_next_bound(Max(value, get_cluster_time_us()));
 		}
 		if (value > bound)
 		{
-			check_leads();
-			if (value > held_bound())
+			require_serving_leader();
+			if (value > refresh_confirmed_bound())
 				pgq_latch_sleep(1);
 			continue;
 		}
-		if (!pg_atomic_compare_exchange_u64(&shared->last, &last, value))
+		if (!pg_atomic_compare_exchange_u64(&shared->last_value, &last, value))
 			continue;
-		check_leads();			/* the next leader may have begun */
+		require_serving_leader();			/* the next leader may have begun */
 		PG_RETURN_TIMESTAMPTZ((TimestampTz) (value - UNIX_TO_POSTGRES_US));
 	}
 }

@@ -34,14 +34,14 @@
 #define TOKEN_SIZE		(PGQ_POSITION_SIZE + 24)
 
 /* How long the leader waits until the quorum holds what it answers. */
-#define CONFIRM_US		UINT64CONST(5000000)
+#define CONFIRM_TIMEOUT_US		UINT64CONST(5000000)
 
 PG_FUNCTION_INFO_V1(pgq_transaction);
 PG_FUNCTION_INFO_V1(pgq_outcome);
 
 /* PostgreSQL and all releases of pg_quorum pass over it.  Where it ends. */
 static XLogRecPtr
-write_record(void)
+write_noop_record(void)
 {
 	char		nothing = 0;
 
@@ -54,12 +54,12 @@ write_record(void)
 Datum
 pgq_transaction(PG_FUNCTION_ARGS)
 {
-	static FullTransactionId known;
+	static FullTransactionId token_xid;
 	static char token[TOKEN_SIZE];
 	FullTransactionId top = GetTopFullTransactionId();
 
 	(void) fcinfo;
-	if (!FullTransactionIdEquals(top, known))
+	if (!FullTransactionIdEquals(top, token_xid))
 	{
 		if (!pgq_position_prepare())
 			ereport(ERROR,
@@ -68,9 +68,9 @@ pgq_transaction(PG_FUNCTION_ARGS)
 
 		/* The record names the current subtransaction, so that one needs a number as well. */
 		(void) GetCurrentTransactionId();
-		pgq_position_write(write_record(), token);
+		pgq_position_format(write_noop_record(), token);
 		snprintf(token + strlen(token), 24, ":" UINT64_FORMAT, U64FromFullTransactionId(top));
-		known = top;
+		token_xid = top;
 	}
 	PG_RETURN_TEXT_P(cstring_to_text(token));
 }
@@ -80,10 +80,10 @@ pgq_transaction(PG_FUNCTION_ARGS)
  * asked before its gate is open, and one that is replaced ends the session.
  */
 static void
-confirm_on_leader(void)
+wait_for_quorum_confirmation(void)
 {
-	XLogRecPtr	end = write_record();
-	uint64		deadline = pgq_now_mono() + CONFIRM_US;
+	XLogRecPtr	end = write_noop_record();
+	uint64		deadline = pgq_now_mono() + CONFIRM_TIMEOUT_US;
 
 	XLogFlush(end);
 	while (!pgq_ledger_satisfied(end))
@@ -100,7 +100,7 @@ confirm_on_leader(void)
 
 /* NULL: so old that nobody knows. */
 static Datum
-status_of(FullTransactionId id, bool *is_null)
+get_xact_status(FullTransactionId id, bool *is_null)
 {
 	LOCAL_FCINFO(call, 1);
 	Datum		status;
@@ -114,17 +114,17 @@ status_of(FullTransactionId id, bool *is_null)
 }
 
 static void
-refuse_token(const char *token, const char *why)
+raise_invalid_token(const char *token, const char *reason)
 {
 	ereport(ERROR,
 			(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-			 errmsg("\"%s\" %s", token, why),
+			 errmsg("\"%s\" %s", token, reason),
 			 errhint("Pass what quorum.transaction() has returned in the transaction.")));
 }
 
 /* Who is told that asks again; a late member would say it for hours. */
 static Datum
-in_progress(void)
+in_progress_or_error(void)
 {
 	if (pgq_shared->is_delayed)
 		ereport(ERROR,
@@ -139,40 +139,40 @@ pgq_outcome(PG_FUNCTION_ARGS)
 {
 	char	   *token = text_to_cstring(PG_GETARG_TEXT_PP(0));
 	PgqPosition position;
-	const char *rest = pgq_position_read(token, &position);
+	const char *rest = pgq_position_parse(token, &position);
 	char	   *end = NULL;
 	uint64		id = rest != NULL && *rest == ':' ? strtoull(rest + 1, &end, 10) : 0;
 	Datum		status;
 	bool		is_null;
 
 	if (end == NULL || *end != '\0' || !TransactionIdIsNormal((TransactionId) id))
-		refuse_token(token, "is not the token of a transaction");
+		raise_invalid_token(token, "is not the token of a transaction");
 	if (!pgq_is_member())
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("this server is no member of a cluster")));
-	switch (pgq_position_judge(&position))
+	switch (pgq_position_get_status(&position))
 	{
-		case PGQ_PLACE_ELSEWHERE:
-			refuse_token(token, "is of a transaction in another cluster");
+		case PGQ_POSITION_OTHER_CLUSTER:
+			raise_invalid_token(token, "is of a transaction in another cluster");
 			break;
-		case PGQ_PLACE_LOST:
+		case PGQ_POSITION_LOST:
 			PG_RETURN_TEXT_P(cstring_to_text("aborted"));
-		case PGQ_PLACE_LATE:
-			PG_RETURN_DATUM(in_progress());
-		case PGQ_PLACE_HERE:
+		case PGQ_POSITION_PENDING:
+			PG_RETURN_DATUM(in_progress_or_error());
+		case PGQ_POSITION_VISIBLE:
 			break;
 	}
-	status = status_of(FullTransactionIdFromU64(id), &is_null);
+	status = get_xact_status(FullTransactionIdFromU64(id), &is_null);
 	if (is_null)
 		PG_RETURN_NULL();
 	if (strcmp(TextDatumGetCString(status), "in progress") == 0)
-		PG_RETURN_DATUM(in_progress());
+		PG_RETURN_DATUM(in_progress_or_error());
 
 	/* What is said now no failover may take back.  A promotion may end meanwhile. */
 	if (!RecoveryInProgress() || !pgq_read_level_confirm(pgq_gate_may_serve) ||
 		!RecoveryInProgress())
-		confirm_on_leader();
+		wait_for_quorum_confirmation();
 	PG_RETURN_DATUM(status);
 }
 
@@ -182,17 +182,17 @@ pgq_outcome(PG_FUNCTION_ARGS)
  * the worker answers for the lease.
  */
 void
-pgq_outcome_step(const QuorumView *view)
+pgq_outcome_tick(const QuorumView *view)
 {
 	static BackgroundWorkerHandle *process = NULL;
-	static QuorumTerm told = 0;
+	static QuorumTerm logged_term = 0;
 	PgqBgworkerSpec		job = {"pg_quorum snapshot", "pgq_outcome_main", BgWorkerStart_RecoveryFinished, false, 0};
 
-	if (!view->gate_open || view->term == told || pgq_gate_just_opened() ||
+	if (!view->gate_open || view->term == logged_term || pgq_gate_just_opened() ||
 		pgq_bgworker_is_running(&process))
 		return;
 	if (pgq_bgworker_start(&job, &process))
-		told = view->term;
+		logged_term = view->term;
 }
 
 void

@@ -20,34 +20,34 @@
 #include "wal/timeline.h"
 
 static PgqTimelines history;
-static TimeLineID loaded = 0;	/* whose history that is */
+static TimeLineID history_tli = 0;	/* whose history that is */
 
 /*
  * Of a leader's timeline: its number, and as the lower half where it began.  Histories get long,
  * and some clients connect for each commit.
  */
-static pg_atomic_uint64 *shared = NULL;
-static uint64 own = 0;
+static pg_atomic_uint64 *shared_timeline_tag = NULL;
+static uint64 local_timeline_tag = 0;
 
 void
 pgq_position_init(void)
 {
-	static const PgqBlock block = {"pg_quorum position", &shared, sizeof(*shared), 0, NULL};
+	static const PgqBlock block = {"pg_quorum position", &shared_timeline_tag, sizeof(*shared_timeline_tag), 0, NULL};
 
 	pgq_shmem_register_block(&block);
 }
 
 static bool
-load(TimeLineID tli)
+load_timeline_history(TimeLineID tli)
 {
-	if (loaded != tli)
-		loaded = pgq_timeline_load(&history, tli) ? tli : 0;
-	return loaded != 0;
+	if (history_tli != tli)
+		history_tli = pgq_timeline_load(&history, tli) ? tli : 0;
+	return history_tli != 0;
 }
 
 /* A part that was clipped, or has no parent, does not tell where its timeline began. */
 static uint32
-began(TimeLineID tli)
+timeline_branch_hash(TimeLineID tli)
 {
 	for (int i = history.count - 1; i > 0; i--)
 	{
@@ -66,27 +66,27 @@ pgq_position_prepare(void)
 
 	if (!pgq_is_member() || pg_atomic_read_u32(&pgq_shared->cluster_tag) == 0)
 		return false;
-	if (own >> 32 == tli)
+	if (local_timeline_tag >> 32 == tli)
 		return true;
-	own = pg_atomic_read_u64(shared);
-	if (own >> 32 == tli)
+	local_timeline_tag = pg_atomic_read_u64(shared_timeline_tag);
+	if (local_timeline_tag >> 32 == tli)
 		return true;
-	if (!load(tli))
+	if (!load_timeline_history(tli))
 		return false;
-	own = (uint64) tli << 32 | began(tli);
-	pg_atomic_write_u64(shared, own);
+	local_timeline_tag = (uint64) tli << 32 | timeline_branch_hash(tli);
+	pg_atomic_write_u64(shared_timeline_tag, local_timeline_tag);
 	return true;
 }
 
 void
-pgq_position_write(XLogRecPtr lsn, char *text)
+pgq_position_format(XLogRecPtr lsn, char *text)
 {
-	snprintf(text, PGQ_POSITION_SIZE, "%u:%X/%X:%08x%08x", (uint32) (own >> 32),
-			 LSN_FORMAT_ARGS(lsn), pg_atomic_read_u32(&pgq_shared->cluster_tag), (uint32) own);
+	snprintf(text, PGQ_POSITION_SIZE, "%u:%X/%X:%08x%08x", (uint32) (local_timeline_tag >> 32),
+			 LSN_FORMAT_ARGS(lsn), pg_atomic_read_u32(&pgq_shared->cluster_tag), (uint32) local_timeline_tag);
 }
 
 const char *
-pgq_position_read(const char *text, PgqPosition *position)
+pgq_position_parse(const char *text, PgqPosition *position)
 {
 	uint32		high;
 	uint32		low;
@@ -95,7 +95,7 @@ pgq_position_read(const char *text, PgqPosition *position)
 	/* sscanf() would take blanks and signs */
 	if (strspn(text, "0123456789abcdefABCDEF:/") != strlen(text) ||
 		sscanf(text, "%10u:%8X/%8X:%8x%8x%n", &position->tli, &high, &low, &position->cluster,
-			   &position->began, &length) != 5 || length == 0 || position->tli == 0)
+			   &position->branch_hash, &length) != 5 || length == 0 || position->tli == 0)
 		return NULL;
 	position->lsn = ((uint64) high << 32) | low;
 	return text + length;
@@ -103,7 +103,7 @@ pgq_position_read(const char *text, PgqPosition *position)
 
 /* Does the quorum hold some of the history that this server has? */
 static bool
-history_counts(XLogRecPtr end)
+is_history_confirmed(XLogRecPtr end)
 {
 	if (!RecoveryInProgress())
 		return pgq_gate_may_serve();
@@ -114,16 +114,16 @@ history_counts(XLogRecPtr end)
 	return false;
 }
 
-PgqPlace
-pgq_position_judge(const PgqPosition *position)
+PgqPositionStatus
+pgq_position_get_status(const PgqPosition *position)
 {
 	uint32		cluster = pg_atomic_read_u32(&pgq_shared->cluster_tag);
 	TimeLineID	tli;
 	XLogRecPtr	end;
-	uint32		ours;
+	uint32		local_hash;
 
 	if (cluster != 0 && cluster != position->cluster)
-		return PGQ_PLACE_ELSEWHERE;
+		return PGQ_POSITION_OTHER_CLUSTER;
 	if (RecoveryInProgress())
 		end = GetXLogReplayRecPtr(&tli);
 	else
@@ -131,11 +131,11 @@ pgq_position_judge(const PgqPosition *position)
 		tli = GetWALInsertionTimeLine();
 		end = GetXLogInsertRecPtr();
 	}
-	if (cluster == 0 || position->tli > tli || !load(tli))
-		return PGQ_PLACE_LATE;
-	ours = began(position->tli);
+	if (cluster == 0 || position->tli > tli || !load_timeline_history(tli))
+		return PGQ_POSITION_PENDING;
+	local_hash = timeline_branch_hash(position->tli);
 	if (pgq_timeline_contains(&history, position->tli, position->lsn) &&
-		(ours == 0 || position->began == 0 || ours == position->began))
-		return position->lsn <= end ? PGQ_PLACE_HERE : PGQ_PLACE_LATE;
-	return history_counts(end) ? PGQ_PLACE_LOST : PGQ_PLACE_LATE;
+		(local_hash == 0 || position->branch_hash == 0 || local_hash == position->branch_hash))
+		return position->lsn <= end ? PGQ_POSITION_VISIBLE : PGQ_POSITION_PENDING;
+	return is_history_confirmed(end) ? PGQ_POSITION_LOST : PGQ_POSITION_PENDING;
 }

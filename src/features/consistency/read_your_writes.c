@@ -23,43 +23,43 @@
 #include "commit/replay_deadlock.h"
 #include "consistency.h"
 
-#define SQLSTATE_LATE	MAKE_SQLSTATE('Q', 'R', '0', '0', '1')
-#define SQLSTATE_LOST	MAKE_SQLSTATE('Q', 'R', '0', '0', '2')
+#define SQLSTATE_POSITION_TIMEOUT	MAKE_SQLSTATE('Q', 'R', '0', '0', '1')
+#define SQLSTATE_POSITION_LOST	MAKE_SQLSTATE('Q', 'R', '0', '0', '2')
 
 #define TIMEOUT_MS_MAX	(10 * 60 * 1000)
-#define NAP_MS_MAX		10
+#define POLL_MS_MAX		10
 
-static bool marked;				/* what it is set to says nothing */
-static bool reports = true;
+static bool position_guc_dummy;				/* what it is set to says nothing */
+static bool report_position = true;
 static char *read_after;
 static int	read_after_timeout = 5000;
 
-static char position[PGQ_POSITION_SIZE] = "";
-static bool reports_this = false;	/* the commit that is under way */
+static char last_commit_position[PGQ_POSITION_SIZE] = "";
+static bool report_this_commit = false;	/* the commit that is under way */
 
 static const char *
 show_position(void)
 {
-	return position;
+	return last_commit_position;
 }
 
 /* Only a commit with a transaction number changes the position: reads and rollbacks do not. */
 void
-pgq_own_writes_on_xact(XactEvent event)
+pgq_read_your_writes_on_xact(XactEvent event)
 {
 	if (event == XACT_EVENT_PRE_COMMIT)
 	{
-		reports_this = reports && whereToSendOutput == DestRemote && !RecoveryInProgress() &&
+		report_this_commit = report_position && whereToSendOutput == DestRemote && !RecoveryInProgress() &&
 			pgq_fence_writes() && pgq_position_prepare();
-		if (reports_this)
+		if (report_this_commit)
 			SetConfigOption("quorum.position", "on", PGC_INTERNAL, PGC_S_OVERRIDE);
 	}
-	else if (event == XACT_EVENT_COMMIT && reports_this)
-		pgq_position_write(XactLastCommitEnd, position);
+	else if (event == XACT_EVENT_COMMIT && report_this_commit)
+		pgq_position_format(XactLastCommitEnd, last_commit_position);
 }
 
 static bool
-refuse(int sqlstate, const char *message, const char *detail, const char *hint)
+reject_guc_value(int sqlstate, const char *message, const char *detail, const char *hint)
 {
 	GUC_check_errcode(sqlstate);
 	GUC_check_errmsg("%s", message);
@@ -70,17 +70,17 @@ refuse(int sqlstate, const char *message, const char *detail, const char *hint)
 	return false;
 }
 
-static PgqPlace
-wait_for(const PgqPosition *wanted)
+static PgqPositionStatus
+wait_for_position(const PgqPosition *wanted)
 {
 	uint64		deadline = pgq_now_mono() + (uint64) read_after_timeout * 1000;
-	PgqPlace	place;
+	PgqPositionStatus	status;
 
 	InvalidateCatalogSnapshot();
-	for (long nap_ms = 1; (place = pgq_position_judge(wanted)) == PGQ_PLACE_LATE &&
-		 pgq_now_mono() < deadline && !pgq_is_in_the_way(); nap_ms = Min(nap_ms + 1, NAP_MS_MAX))
-		pgq_latch_sleep(nap_ms);
-	return place;
+	for (long poll_ms = 1; (status = pgq_position_get_status(wanted)) == PGQ_POSITION_PENDING &&
+		 pgq_now_mono() < deadline && !pgq_is_in_the_way(); poll_ms = Min(poll_ms + 1, POLL_MS_MAX))
+		pgq_latch_sleep(poll_ms);
+	return status;
 }
 
 /* Files, roles and parallel workers bring a value that somebody has waited for, or nobody will. */
@@ -92,52 +92,52 @@ check_read_after(char **value, void **extra pg_attribute_unused(), GucSource sou
 
 	if (**value == '\0')
 		return true;
-	rest = pgq_position_read(*value, &wanted);
+	rest = pgq_position_parse(*value, &wanted);
 	if (rest == NULL || *rest != '\0')
-		return refuse(ERRCODE_INVALID_PARAMETER_VALUE,
+		return reject_guc_value(ERRCODE_INVALID_PARAMETER_VALUE,
 					  psprintf("\"%s\" is no position in the WAL of a cluster", *value),
 					  "It is what quorum.position was after a commit.", NULL);
 	if (source < PGC_S_CLIENT || source == PGC_S_TEST || !IsUnderPostmaster ||
 		InitializingParallelWorker)
 		return true;
 	if (FirstSnapshotSet && IsolationUsesXactSnapshot())
-		return refuse(ERRCODE_ACTIVE_SQL_TRANSACTION,
+		return reject_guc_value(ERRCODE_ACTIVE_SQL_TRANSACTION,
 					  "quorum.read_after must be set before the first query of this transaction",
 					  NULL, "Use SET: set_config() is called by a query.");
-	switch (wait_for(&wanted))
+	switch (wait_for_position(&wanted))
 	{
-		case PGQ_PLACE_HERE:
+		case PGQ_POSITION_VISIBLE:
 			return true;
-		case PGQ_PLACE_LATE:
-			return refuse(SQLSTATE_LATE,
+		case PGQ_POSITION_PENDING:
+			return reject_guc_value(SQLSTATE_POSITION_TIMEOUT,
 						  psprintf("the commit at %s has not arrived here in time", *value), NULL,
 						  ActiveSnapshotSet() ?
 						  "Use SET: replay may have to wait for a query that calls set_config()." :
 						  "Ask another member, or the leader.");
-		case PGQ_PLACE_LOST:
-			return refuse(SQLSTATE_LOST,
+		case PGQ_POSITION_LOST:
+			return reject_guc_value(SQLSTATE_POSITION_LOST,
 						  psprintf("the commit at %s was lost in a change of the leader", *value),
 						  "The present leader does not have it.", NULL);
-		case PGQ_PLACE_ELSEWHERE:
+		case PGQ_POSITION_OTHER_CLUSTER:
 			break;
 	}
-	return refuse(ERRCODE_INVALID_PARAMETER_VALUE,
+	return reject_guc_value(ERRCODE_INVALID_PARAMETER_VALUE,
 				  psprintf("the commit at %s belongs to another cluster", *value), NULL, NULL);
 }
 
 void
-pgq_own_writes_init(void)
+pgq_read_your_writes_init(void)
 {
 	pgq_position_init();
 	DefineCustomBoolVariable("quorum.position", "Where the last commit of this session is in the WAL.",
 							 "Clients are told with the answer of each commit.",
-							 &marked, false, PGC_INTERNAL,
+							 &position_guc_dummy, false, PGC_INTERNAL,
 							 GUC_REPORT | GUC_NOT_IN_SAMPLE | GUC_DISALLOW_IN_FILE |
 							 GUC_NO_RESET_ALL,
 							 NULL, NULL, show_position);
 	DefineCustomBoolVariable("quorum.report_position",
 							 "Clients are told where each commit is in the WAL.",
-							 NULL, &reports, true, PGC_USERSET, 0, NULL, NULL, NULL);
+							 NULL, &report_position, true, PGC_USERSET, 0, NULL, NULL, NULL);
 	DefineCustomStringVariable("quorum.read_after",
 							   "Reads see the commit at this position: SET waits until it is here.",
 							   "A value of quorum.position.", &read_after, "", PGC_USERSET, 0,
