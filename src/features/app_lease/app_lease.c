@@ -165,7 +165,7 @@ pgq_hold_require_leader(void)
 	ereport(ERROR,
 			(errcode(ERRCODE_READ_ONLY_SQL_TRANSACTION),
 			 errmsg("this node does not lead its cluster"),
-			 errdetail_internal("%s", pgq_gate_reason()),
+			 errdetail_internal("%s", pgq_gate_refusal_reason()),
 			 errhint("Reconnect with a connection string that names all nodes and "
 					 "target_session_attrs=read-write.")));
 }

@@ -91,7 +91,7 @@ require_fresh_data(void)
 	uint64		data_time = wait_for_fresh_data(now);
 
 	if (!is_within_max_age(data_time, now))
-		raise_data_too_old(data_time, pgq_now_boot(), pgq_is_in_the_way() ?
+		raise_data_too_old(data_time, pgq_now_boot(), pgq_session_blocks_replay() ?
 			   "Run the transaction again: replay waits for one of its locks." :
 			   "Ask another member, or the leader.");
 }

@@ -78,7 +78,7 @@ wait_for_position(const PgqPosition *wanted)
 
 	InvalidateCatalogSnapshot();
 	for (long poll_ms = 1; (status = pgq_position_get_status(wanted)) == PGQ_POSITION_PENDING &&
-		 pgq_now_mono() < deadline && !pgq_is_in_the_way(); poll_ms = Min(poll_ms + 1, POLL_MS_MAX))
+		 pgq_now_mono() < deadline && !pgq_session_blocks_replay(); poll_ms = Min(poll_ms + 1, POLL_MS_MAX))
 		pgq_latch_sleep(poll_ms);
 	return status;
 }

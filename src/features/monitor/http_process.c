@@ -75,7 +75,7 @@ look_live(HttpLive *live)
 	live->lease_left_us = until > now ? (int64) (until - now) : 0;
 	live->serves = pgq_is_member() && pg_atomic_read_u32(&pgq_shared->gate_open) != 0 &&
 		until > now && PostmasterIsAliveInternal();
-	live->standby_cluster = pgq_standby_cluster_is_one();
+	live->standby_cluster = pgq_is_standby_cluster();
 	live->works = turned == 0 || (int64) (pgq_now_mono() - turned) < WORKER_LATE_US;
 }
 

@@ -160,7 +160,7 @@ pgq_proxy_on_xact(XactEvent event)
 	else if (session_belongs_elsewhere() && pgq_is_member() && may_forward_session())
 		forward_session();
 	if (connect_to == TO_LEADER && pgq_is_member())
-		pgq_rest_session_be_patient();
+		pgq_drain_defer_disconnect();
 }
 
 /* J4 */

@@ -42,7 +42,7 @@ pgq_demote_cluster(PG_FUNCTION_ARGS)
 	int64		timeout_us = pgq_timeout_arg(fcinfo, 1);
 
 	send_cutover_request(fcinfo, QUORUM_ADMIN_DEMOTE_CLUSTER);
-	if (!pgq_standby_cluster_drain(timeout_us))
+	if (!pgq_standby_cluster_drain_writers(timeout_us))
 		ereport(ERROR,
 				(errcode(ERRCODE_QUERY_CANCELED),
 				 errmsg("transactions of clients have not ended yet"),
@@ -56,7 +56,7 @@ Datum
 pgq_decline_turn(PG_FUNCTION_ARGS)
 {
 	send_cutover_request(fcinfo, QUORUM_ADMIN_DECLINE_TURN);
-	pgq_standby_cluster_settled();
+	pgq_standby_cluster_resume_new_sessions();
 	PG_RETURN_VOID();
 }
 
@@ -77,7 +77,7 @@ pgq_expect_clients(PG_FUNCTION_ARGS)
 	(void) fcinfo;
 	pgq_require_leader(view);
 	if (view->standby_cluster)
-		pgq_standby_cluster_expect();
+		pgq_standby_cluster_pause_new_sessions();
 	PG_RETURN_VOID();
 }
 

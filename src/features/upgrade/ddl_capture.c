@@ -127,7 +127,7 @@ is_capture_enabled(void)
 {
 	return !XactReadOnly && !creating_extension &&
 		SessionReplicationRole != SESSION_REPLICATION_ROLE_REPLICA &&
-		!pgq_standby_cluster_may_write() && OidIsValid(get_event_trigger_oid("!quorum_note_end", true));
+		!pgq_standby_cluster_has_write_override() && OidIsValid(get_event_trigger_oid("!quorum_note_end", true));
 }
 
 /* ---- the event trigger ------------------------------------------------------------------ */
@@ -149,7 +149,7 @@ pgq_note_command(PG_FUNCTION_ARGS)
 		ereport(ERROR,
 				(errcode(ERRCODE_E_R_I_E_EVENT_TRIGGER_PROTOCOL_VIOLATED),
 				 errmsg("this function works in an event trigger only")));
-	if (current_command == NULL || creating_extension || pgq_standby_cluster_may_write() ||
+	if (current_command == NULL || creating_extension || pgq_standby_cluster_has_write_override() ||
 		is_excluded_from_replication(data->parsetree))
 		PG_RETURN_NULL();
 	if (strcmp(data->event, "sql_drop") == 0)

@@ -43,29 +43,29 @@
  * may wait, on a machine that is busy with the next leader: they look again after a quarter of the
  * time that they have waited.
  */
-#define DOOR_LIMIT_US	INT64CONST(2000000)
-#define DOOR_NAP_US		UINT64CONST(5000)
-#define DOOR_NAP_US_MAX	UINT64CONST(40000)
+#define ADMISSION_TIMEOUT_US	INT64CONST(2000000)
+#define ADMISSION_POLL_MIN_US		UINT64CONST(5000)
+#define ADMISSION_POLL_MAX_US	UINT64CONST(40000)
 
 /*
  * How long whoever read here before waits for the gate.  Most open within some 10 ms, and the
  * worker says so: hundreds of sessions that look again and again would keep the standbys from
  * connecting, for which the gate waits.
  */
-#define GATE_LIMIT_US	INT64CONST(2000000)
-#define GATE_LOOK_MS	100
+#define GATE_TIMEOUT_US	INT64CONST(2000000)
+#define GATE_POLL_MS	100
 
 /*
  * For so long after the boot of a server that was a primary before, a load balancer may take it for
  * the leader still.  Clients of other hosts are sent away until this server follows the next
  * leader: then its reads are right, and a write ends the session.
  */
-#define AWAY_US			UINT64CONST(1000000)
+#define MISROUTED_WINDOW_US			UINT64CONST(1000000)
 
-static uint64 away_until;		/* the postmaster's; sessions inherit it */
+static uint64 misrouted_until;		/* the postmaster's; sessions inherit it */
 
 bool
-pgq_farewell_has_led(void)
+pgq_was_primary_before_boot(void)
 {
 	ControlFileData control;
 
@@ -75,23 +75,23 @@ pgq_farewell_has_led(void)
 }
 
 void
-pgq_farewell_begin(bool has_led)
+pgq_disconnect_shmem_startup(bool was_primary)
 {
-	away_until = has_led ? pgq_now_mono() + AWAY_US : 0;
+	misrouted_until = was_primary ? pgq_now_mono() + MISROUTED_WINDOW_US : 0;
 }
 
 /* It may want the leader.  Whoever takes over again is to be waited for (session_wait.c). */
 static bool
-comes_by_mistake(const Port *port)
+may_be_misrouted(const Port *port)
 {
-	return away_until > pgq_now_mono() && pgq_is_member() &&
+	return misrouted_until > pgq_now_mono() && pgq_is_member() &&
 		port->raddr.addr.ss_family != AF_UNIX && RecoveryInProgress() &&
 		pg_atomic_read_u32(&pgq_shared->taking_over) == 0;
 }
 
 /* Its WAL fits that of the leader of this term: no row is here that the cluster does not have. */
 static bool
-follows(void)
+is_following_leader(void)
 {
 	QuorumTerm	term;
 
@@ -103,29 +103,29 @@ follows(void)
 
 /* It led, and does not serve: either it restarts in a moment, or a hand-over fails. */
 static bool
-led_before(void)
+is_former_leader(void)
 {
 	return pgq_is_member() && pg_atomic_read_u32(&pgq_shared->gate_has_opened) != 0 &&
 		!pgq_gate_may_serve() && !RecoveryInProgress();
 }
 
 int
-pgq_farewell_level(void)
+pgq_not_leader_elevel(void)
 {
-	return (MyBackendType == B_BACKEND || MyBackendType == B_WAL_SENDER) && led_before() ?
+	return (MyBackendType == B_BACKEND || MyBackendType == B_WAL_SENDER) && is_former_leader() ?
 		FATAL : ERROR;
 }
 
 int
-pgq_farewell_sqlstate(int level)
+pgq_not_leader_sqlstate(int elevel)
 {
-	return level == FATAL ? ERRCODE_ADMIN_SHUTDOWN : ERRCODE_READ_ONLY_SQL_TRANSACTION;
+	return elevel == FATAL ? ERRCODE_ADMIN_SHUTDOWN : ERRCODE_READ_ONLY_SQL_TRANSACTION;
 }
 
 bool
-pgq_farewell_gate_opens(void)
+pgq_wait_for_first_gate_open(void)
 {
-	uint64		until = pgq_now_mono() + GATE_LIMIT_US;
+	uint64		until = pgq_now_mono() + GATE_TIMEOUT_US;
 	bool		opens;
 
 	if (pgq_gate_may_serve())
@@ -133,7 +133,7 @@ pgq_farewell_gate_opens(void)
 	ConditionVariablePrepareToSleep(&pgq_shared->taking_over_cv);
 	while (!(opens = pgq_gate_may_serve()) && pg_atomic_read_u32(&pgq_shared->gate_has_opened) == 0 &&
 		   PostmasterIsAlive() && pgq_now_mono() < until)
-		(void) ConditionVariableTimedSleep(&pgq_shared->taking_over_cv, GATE_LOOK_MS,
+		(void) ConditionVariableTimedSleep(&pgq_shared->taking_over_cv, GATE_POLL_MS,
 										   PG_WAIT_EXTENSION);
 	ConditionVariableCancelSleep();
 	return opens;
@@ -141,23 +141,23 @@ pgq_farewell_gate_opens(void)
 
 /* libpq goes on to its next host at 57P03.  A restart waits until all have gone (listener_drain.c). */
 static void
-refuse_if_leaving(void)
+reject_if_restarting(void)
 {
 	if (pg_atomic_read_u32(&pgq_shared->stepping_down) == 0)
 		return;
 	ereport(FATAL,
 			(errcode(ERRCODE_CANNOT_CONNECT_NOW),
-			 led_before() ?
+			 is_former_leader() ?
 			 errmsg("this node does not lead its cluster any more, and restarts") :
 			 errmsg("this node restarts")));
 }
 
 static void
-nap_at_door(uint64 since)
+sleep_before_admission_retry(uint64 since)
 {
-	uint64		nap = (pgq_now_mono() - since) / 4;
+	uint64		sleep_us = (pgq_now_mono() - since) / 4;
 
-	pg_usleep((long) Max(DOOR_NAP_US, Min(nap, DOOR_NAP_US_MAX)));
+	pg_usleep((long) Max(ADMISSION_POLL_MIN_US, Min(sleep_us, ADMISSION_POLL_MAX_US)));
 }
 
 /*
@@ -169,41 +169,41 @@ nap_at_door(uint64 since)
  * and a client may know one name only, a former leader lets it wait instead.
  */
 bool
-pgq_farewell_meet(const struct Port *port, bool (*passes_on) (void))
+pgq_disconnect_on_client_auth(const struct Port *port, bool (*proxy_in_use) (void))
 {
-	bool		mistaken = comes_by_mistake(port);
+	bool		misrouted = may_be_misrouted(port);
 	uint64		since = pgq_now_mono();
 	uint64		until;
 
-	while (comes_by_mistake(port) && !follows())
+	while (may_be_misrouted(port) && !is_following_leader())
 	{
-		if (!passes_on())
+		if (!proxy_in_use())
 			ereport(FATAL,
 					(errcode(ERRCODE_CANNOT_CONNECT_NOW),
 					 errmsg("this node has just stopped leading its cluster")));
-		nap_at_door(since);
+		sleep_before_admission_retry(since);
 	}
-	refuse_if_leaving();
-	while (!pgq_rest_session_enter() && !led_before() && PostmasterIsAlive())
-		nap_at_door(since);
-	until = pgq_now_mono() + DOOR_LIMIT_US;
-	while (led_before() && PostmasterIsAlive() && pgq_now_mono() < until)
+	reject_if_restarting();
+	while (!pgq_drain_admit_session() && !is_former_leader() && PostmasterIsAlive())
+		sleep_before_admission_retry(since);
+	until = pgq_now_mono() + ADMISSION_TIMEOUT_US;
+	while (is_former_leader() && PostmasterIsAlive() && pgq_now_mono() < until)
 	{
-		refuse_if_leaving();
-		nap_at_door(since);
+		reject_if_restarting();
+		sleep_before_admission_retry(since);
 	}
 	if (pgq_is_member())
 		pgq_listener_drain_set_session_starting(true);
-	return mistaken;
+	return misrouted;
 }
 
 /* PostgreSQL refuses writes on a standby with this code, and nothing else. */
 void
-pgq_wrong_server_judge(MemoryContext caller)
+pgq_misrouted_escalate_error(MemoryContext caller_context)
 {
 	if (geterrcode() != ERRCODE_READ_ONLY_SQL_TRANSACTION || !RecoveryInProgress())
 		return;
-	MemoryContextSwitchTo(caller);
+	MemoryContextSwitchTo(caller_context);
 	FlushErrorState();
 	ereport(FATAL,
 			(errcode(ERRCODE_ADMIN_SHUTDOWN),

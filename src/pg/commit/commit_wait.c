@@ -234,7 +234,7 @@ watch_commit(void)
 		pgq_held_signals_deliver();
 		return;
 	}
-	if (pgq_gate_lease_over())
+	if (pgq_gate_revoke_lease_if_expired())
 	{
 		let_client_go("connection cut");
 		if (pgq_held_signals_terminate())
@@ -284,11 +284,11 @@ pgq_commit_wait_for(XLogRecPtr lsn)
 	if (commit_wait.shielded)
 		disable_timeout(watch_timeout, false);
 
-	while (!pgq_ledger_satisfied(lsn) || !pgq_site_lag_kept())
+	while (!pgq_ledger_satisfied(lsn) || !pgq_site_lag_is_within_limit())
 	{
-		if (pgq_gate_lease_over())
+		if (pgq_gate_revoke_lease_if_expired())
 		{
-			cut_connection(pgq_gate_reason());
+			cut_connection(pgq_gate_refusal_reason());
 			break;
 		}
 		if (pg_atomic_read_u64(&pgq_shared->fence_term) != commit_wait.fence_term)

@@ -53,82 +53,82 @@
 #include "wal/wal_write_block.h"
 
 /* For how long new sessions wait after each step: the worker may be late for the next one. */
-#define DOOR_US			UINT64CONST(100000)
+#define DRAIN_EXTENSION_US			UINT64CONST(100000)
 
 /* How long a restart waits for the sessions that it ends. */
-#define LEAVE_LIMIT_US	UINT64CONST(50000)
-#define LEAVE_NAP_US	500L
+#define TERMINATE_TIMEOUT_US	UINT64CONST(50000)
+#define TERMINATE_POLL_US	500L
 
-static pid_t *told;				/* who was told to go, by its place among the processes */
-static pid_t spared;
+static pid_t *signaled_pids;				/* who was told to go, by its place among the processes */
+static pid_t exempt_pid;
 
-static void send_away(int *going, int *working);
-static bool may_go(const volatile PGPROC *proc, int place);
-static bool may_begin(int place);
-static bool is_patient(const volatile PGPROC *proc, int place);
+static void terminate_idle_sessions(int *exiting, int *active);
+static bool can_terminate_session(const volatile PGPROC *proc, int procno);
+static bool can_start_transaction(int procno);
+static bool is_disconnect_deferred(const volatile PGPROC *proc, int procno);
 
 /*
  * A pool hands a tested connection on at once, but while hundreds of sessions end and connect again
  * its process may wait for a processor for so long.
  */
-#define PROMISE_US		UINT64CONST(300000)
+#define GRACE_PERIOD_US		UINT64CONST(300000)
 
 /* A change is over by then, or it has failed. */
-#define OUTCOME_US		UINT64CONST(2000000)
-#define OUTCOME_NAP_US	2000L
+#define SWITCHOVER_TIMEOUT_US		UINT64CONST(2000000)
+#define SWITCHOVER_POLL_US	2000L
 
 void
-pgq_rest_step(pid_t whom)
+pgq_drain_tick(pid_t outcome_waiter_pid)
 {
-	int			going;
-	int			working;
+	int			exiting;
+	int			active;
 
-	spared = whom;
-	pgq_rest_session_spare(whom);
-	pg_atomic_write_u64(&pgq_shared->drain_until, pgq_now_mono() + DOOR_US);
+	exempt_pid = outcome_waiter_pid;
+	pgq_drain_exempt_backend(outcome_waiter_pid);
+	pg_atomic_write_u64(&pgq_shared->drain_until, pgq_now_mono() + DRAIN_EXTENSION_US);
 	pg_memory_barrier();
-	send_away(&going, &working);
+	terminate_idle_sessions(&exiting, &active);
 }
 
 bool
-pgq_rest_is_under_way(void)
+pgq_drain_in_progress(void)
 {
 	return pg_atomic_read_u64(&pgq_shared->drain_until) > pgq_now_mono();
 }
 
 bool
-pgq_rest_clients_go_on(void)
+pgq_drain_clients_can_fail_over(void)
 {
 	return pgq_listener_drain_has_started() || pg_atomic_read_u32(&pgq_shared->stepping_down) != 0;
 }
 
 bool
-pgq_rest_is_busy(void)
+pgq_drain_has_active_sessions(void)
 {
-	int			going = 0;
-	int			working = 0;
+	int			exiting = 0;
+	int			active = 0;
 
-	if (!pgq_rest_is_under_way())
+	if (!pgq_drain_in_progress())
 		return true;
-	send_away(&going, &working);
-	return going + working > 0;
+	terminate_idle_sessions(&exiting, &active);
+	return exiting + active > 0;
 }
 
 void
-pgq_rest_leave(void)
+pgq_drain_terminate_sessions(void)
 {
-	uint64		until = pgq_now_mono() + LEAVE_LIMIT_US;
-	int			going;
-	int			working;
+	uint64		until = pgq_now_mono() + TERMINATE_TIMEOUT_US;
+	int			exiting;
+	int			active;
 
 	if (RecoveryInProgress() || pg_atomic_exchange_u32(&pgq_shared->stepping_down, 1) != 0)
 		return;
-	spared = 0;
-	send_away(&going, &working);
-	while (going > 0 && pgq_now_mono() < until)
+	exempt_pid = 0;
+	terminate_idle_sessions(&exiting, &active);
+	while (exiting > 0 && pgq_now_mono() < until)
 	{
-		pg_usleep(LEAVE_NAP_US);
-		send_away(&going, &working);
+		pg_usleep(TERMINATE_POLL_US);
+		terminate_idle_sessions(&exiting, &active);
 	}
 }
 
@@ -137,26 +137,26 @@ pgq_rest_leave(void)
  * host may have that by now: only who is among the running ones gets a signal.
  */
 static void
-send_away(int *going, int *working)
+terminate_idle_sessions(int *exiting, int *active)
 {
-	if (told == NULL)
-		told = MemoryContextAllocZero(TopMemoryContext, sizeof(pid_t) * MaxBackends);
-	*going = *working = 0;
+	if (signaled_pids == NULL)
+		signaled_pids = MemoryContextAllocZero(TopMemoryContext, sizeof(pid_t) * MaxBackends);
+	*exiting = *active = 0;
 	for (int i = 0; i < MaxBackends; i++)
 	{
 		PGPROC	   *proc = &ProcGlobal->allProcs[i];
 		pid_t		pid = ((volatile PGPROC *) proc)->pid;
 
-		if (pid == 0 || pid == spared || !pgq_proc_is_client_backend(proc) || kill(pid, 0) != 0 ||
-			(!OidIsValid(proc->databaseId) && !may_begin(i)) || is_patient(proc, i))
+		if (pid == 0 || pid == exempt_pid || !pgq_proc_is_client_backend(proc) || kill(pid, 0) != 0 ||
+			(!OidIsValid(proc->databaseId) && !can_start_transaction(i)) || is_disconnect_deferred(proc, i))
 			continue;
-		if (told[i] != pid && may_go(proc, i) && BackendPidGetProc(pid) == proc &&
+		if (signaled_pids[i] != pid && can_terminate_session(proc, i) && BackendPidGetProc(pid) == proc &&
 			kill(pid, SIGTERM) == 0)
-			told[i] = pid;
-		if (told[i] == pid)
-			(*going)++;
+			signaled_pids[i] = pid;
+		if (signaled_pids[i] == pid)
+			(*exiting)++;
 		else
-			(*working)++;
+			(*active)++;
 	}
 }
 
@@ -166,122 +166,122 @@ send_away(int *going, int *working)
  * so only while no WAL can reach the disk.
  */
 static bool
-may_go(const volatile PGPROC *proc, int place)
+can_terminate_session(const volatile PGPROC *proc, int procno)
 {
 	if (proc->wait_event_info != WAIT_EVENT_CLIENT_READ)
 		return false;
 	pg_read_barrier();
 	if (pgq_proc_lxid(proc) == InvalidLocalTransactionId)
-		return !may_begin(place);
+		return !can_start_transaction(procno);
 	return !pgq_gate_is_open() && (!TransactionIdIsValid(proc->xid) || pgq_walhold_held());
 }
 
 /* It has no work, and does not end yet (drain.c). */
 static bool
-is_patient(const volatile PGPROC *proc, int place)
+is_disconnect_deferred(const volatile PGPROC *proc, int procno)
 {
-	PgqPatience patience = pgq_rest_session_patience(place);
+	PgqDisconnectMode mode = pgq_drain_get_disconnect_mode(procno);
 
-	return patience != PGQ_PATIENCE_NONE && !pgq_rest_clients_go_on() &&
-		(patience == PGQ_PATIENCE_WAITS || may_go(proc, place));
+	return mode != PGQ_DISCONNECT_WHEN_IDLE && !pgq_drain_clients_can_fail_over() &&
+		(mode == PGQ_DISCONNECT_DEFERRED_WAITING || can_terminate_session(proc, procno));
 }
 
 /* It was let in, or tested, right before.  That is worth nothing once the gate is shut. */
 static bool
-may_begin(int place)
+can_start_transaction(int procno)
 {
-	return pgq_gate_is_open() && pgq_rest_session_may_begin(place);
+	return pgq_gate_is_open() && pgq_drain_in_grace_period(procno);
 }
 
-typedef struct RestSession
+typedef struct DrainSession
 {
-	pg_atomic_uint64 promise;	/* mono, until when */
-	pg_atomic_uint32 patience;	/* PgqPatience */
-} RestSession;
+	pg_atomic_uint64 grace_until;	/* mono, until when */
+	pg_atomic_uint32 disconnect_mode;	/* PgqDisconnectMode */
+} DrainSession;
 
-typedef struct RestShared
+typedef struct DrainShared
 {
-	pg_atomic_uint32 spared;	/* pid; 0 = nobody */
-	RestSession sessions[FLEXIBLE_ARRAY_MEMBER];	/* by place among the processes */
-} RestShared;
+	pg_atomic_uint32 exempt_pid;	/* pid; 0 = nobody */
+	DrainSession sessions[FLEXIBLE_ARRAY_MEMBER];	/* by place among the processes */
+} DrainShared;
 
-PgqRestTransaction pgq_rest_transaction;
+PgqDrainXact pgq_drain_xact;
 
-static RestShared *shared = NULL;
-static uint64 promised = 0;		/* what this session has written down as its promise */
-static bool unused = false;		/* ... was in vain, and nobody has worked here since */
-static bool started = false;	/* the first transaction of a session is PostgreSQL's own */
+static DrainShared *shared = NULL;
+static uint64 my_grace_until = 0;		/* what this session has written down as its promise */
+static bool grace_period_wasted = false;		/* ... was in vain, and nobody has worked here since */
+static bool startup_xact_done = false;	/* the first transaction of a session is PostgreSQL's own */
 
-static void transaction_over(void) pg_attribute_hot;
-static void promise(uint64 until);
-static bool leader_stays(void);
+static void update_grace_period_at_xact_end(void) pg_attribute_hot;
+static void set_grace_period(uint64 until);
+static bool wait_for_switchover_abort(void);
 
 void
-pgq_rest_session_init(void)
+pgq_drain_init(void)
 {
-	static const PgqBlock block = {"pg_quorum rest", &shared, offsetof(RestShared, sessions),
-	sizeof(RestSession), NULL};
+	static const PgqBlock block = {"pg_quorum rest", &shared, offsetof(DrainShared, sessions),
+	sizeof(DrainSession), NULL};
 
 	pgq_shmem_register_block(&block);
 }
 
 void
-pgq_rest_session_spare(pid_t pid)
+pgq_drain_exempt_backend(pid_t pid)
 {
-	pg_atomic_write_u32(&shared->spared, (uint32) pid);
+	pg_atomic_write_u32(&shared->exempt_pid, (uint32) pid);
 }
 
 bool
-pgq_rest_session_may_begin(int place)
+pgq_drain_in_grace_period(int procno)
 {
-	return pg_atomic_read_u64(&shared->sessions[place].promise) > pgq_now_mono();
+	return pg_atomic_read_u64(&shared->sessions[procno].grace_until) > pgq_now_mono();
 }
 
-PgqPatience
-pgq_rest_session_patience(int place)
+PgqDisconnectMode
+pgq_drain_get_disconnect_mode(int procno)
 {
-	return (PgqPatience) pg_atomic_read_u32(&shared->sessions[place].patience);
+	return (PgqDisconnectMode) pg_atomic_read_u32(&shared->sessions[procno].disconnect_mode);
 }
 
 static void
-be_patient(PgqPatience patience)
+set_disconnect_mode(PgqDisconnectMode mode)
 {
-	pg_atomic_write_u32(&shared->sessions[pgq_my_proc_number()].patience, patience);
+	pg_atomic_write_u32(&shared->sessions[pgq_my_proc_number()].disconnect_mode, mode);
 	pg_memory_barrier();
 }
 
 void
-pgq_rest_session_be_patient(void)
+pgq_drain_defer_disconnect(void)
 {
-	be_patient(PGQ_PATIENCE_RESTS);
+	set_disconnect_mode(PGQ_DISCONNECT_DEFERRED);
 }
 
 bool
-pgq_rest_session_enter(void)
+pgq_drain_admit_session(void)
 {
 	if (!pgq_is_member())
 		return true;
-	be_patient(PGQ_PATIENCE_NONE);
-	promise(pgq_now_mono() + PROMISE_US);
+	set_disconnect_mode(PGQ_DISCONNECT_WHEN_IDLE);
+	set_grace_period(pgq_now_mono() + GRACE_PERIOD_US);
 	pg_memory_barrier();
-	if (!pgq_rest_is_under_way())
+	if (!pgq_drain_in_progress())
 		return true;
-	promise(0);
+	set_grace_period(0);
 	return false;
 }
 
 void
-pgq_rest_session_begin(void)
+pgq_drain_check_xact_start(void)
 {
-	pgq_rest_transaction.begun = true;
+	pgq_drain_xact.admitted = true;
 	if (MyBackendType != B_BACKEND || !pgq_is_member())
 		return;
-	pgq_rest_transaction.late = promised != 0 && promised < pgq_now_mono();
+	pgq_drain_xact.grace_expired = my_grace_until != 0 && my_grace_until < pgq_now_mono();
 	pg_memory_barrier();
-	pgq_rest_transaction.promises = !pgq_rest_is_under_way();
-	if (pgq_rest_transaction.promises || pgq_rest_session_may_begin(pgq_my_proc_number()) ||
-		pg_atomic_read_u32(&shared->spared) == (uint32) MyProcPid ||
-		(pgq_rest_session_patience(pgq_my_proc_number()) != PGQ_PATIENCE_NONE && leader_stays()))
+	pgq_drain_xact.before_drain = !pgq_drain_in_progress();
+	if (pgq_drain_xact.before_drain || pgq_drain_in_grace_period(pgq_my_proc_number()) ||
+		pg_atomic_read_u32(&shared->exempt_pid) == (uint32) MyProcPid ||
+		(pgq_drain_get_disconnect_mode(pgq_my_proc_number()) != PGQ_DISCONNECT_WHEN_IDLE && wait_for_switchover_abort()))
 		return;
 	ereport(FATAL,
 			(errcode(ERRCODE_ADMIN_SHUTDOWN),
@@ -294,40 +294,40 @@ pgq_rest_session_begin(void)
  * error may leave this.
  */
 static bool
-leader_stays(void)
+wait_for_switchover_abort(void)
 {
-	uint64		until = pgq_now_mono() + OUTCOME_US;
+	uint64		until = pgq_now_mono() + SWITCHOVER_TIMEOUT_US;
 
-	be_patient(PGQ_PATIENCE_WAITS);
-	while (!pgq_rest_clients_go_on() && !pgq_standby_cluster_refuses() && !ProcDiePending &&
+	set_disconnect_mode(PGQ_DISCONNECT_DEFERRED_WAITING);
+	while (!pgq_drain_clients_can_fail_over() && !pgq_standby_cluster_forbids_commit() && !ProcDiePending &&
 		   PostmasterIsAlive() && pgq_now_mono() < until)
 	{
-		if (pgq_gate_is_open() && !pgq_rest_is_under_way())
+		if (pgq_gate_is_open() && !pgq_drain_in_progress())
 		{
-			be_patient(PGQ_PATIENCE_RESTS);
-			if (!pgq_rest_is_under_way())
+			set_disconnect_mode(PGQ_DISCONNECT_DEFERRED);
+			if (!pgq_drain_in_progress())
 				return true;
-			be_patient(PGQ_PATIENCE_WAITS);
+			set_disconnect_mode(PGQ_DISCONNECT_DEFERRED_WAITING);
 		}
-		pg_usleep(OUTCOME_NAP_US);
+		pg_usleep(SWITCHOVER_POLL_US);
 	}
 	return false;
 }
 
 /* An empty query comes by here only. */
 void
-pgq_rest_session_on_xact(XactEvent event)
+pgq_drain_xact_callback(XactEvent event)
 {
 	switch (event)
 	{
 		case XACT_EVENT_PRE_COMMIT:
-			if (!pgq_rest_transaction.begun && started)
-				pgq_rest_session_begin();
+			if (!pgq_drain_xact.admitted && startup_xact_done)
+				pgq_drain_check_xact_start();
 			break;
 		case XACT_EVENT_COMMIT:
 		case XACT_EVENT_PREPARE:
 		case XACT_EVENT_ABORT:
-			transaction_over();
+			update_grace_period_at_xact_end();
 			break;
 		default:
 			break;
@@ -341,34 +341,34 @@ pgq_rest_session_on_xact(XactEvent event)
  * nothing here.  A procedure that commits goes on: for its client it is one statement.
  */
 static void
-transaction_over(void)
+update_grace_period_at_xact_end(void)
 {
-	PgqRestTransaction ended = pgq_rest_transaction;
+	PgqDrainXact ended = pgq_drain_xact;
 
 	if (ActivePortal != NULL)
 		return;
-	memset(&pgq_rest_transaction, 0, sizeof(pgq_rest_transaction));
+	memset(&pgq_drain_xact, 0, sizeof(pgq_drain_xact));
 	if (MyBackendType != B_BACKEND || !pgq_is_member())
 		return;
-	if (ended.worked)
+	if (ended.did_work)
 	{
-		unused = false;
-		if (promised != 0)
-			promise(0);
+		grace_period_wasted = false;
+		if (my_grace_until != 0)
+			set_grace_period(0);
 	}
-	else if (ended.promises || !started)
+	else if (ended.before_drain || !startup_xact_done)
 	{
-		unused = unused || ended.late;
-		promise(unused ? 0 : pgq_now_mono() + PROMISE_US);
+		grace_period_wasted = grace_period_wasted || ended.grace_expired;
+		set_grace_period(grace_period_wasted ? 0 : pgq_now_mono() + GRACE_PERIOD_US);
 	}
-	if (!started)
+	if (!startup_xact_done)
 		pgq_listener_drain_set_session_starting(false);
-	started = true;
+	startup_xact_done = true;
 }
 
 static void
-promise(uint64 until)
+set_grace_period(uint64 until)
 {
-	pg_atomic_write_u64(&shared->sessions[pgq_my_proc_number()].promise, until);
-	promised = until;
+	pg_atomic_write_u64(&shared->sessions[pgq_my_proc_number()].grace_until, until);
+	my_grace_until = until;
 }

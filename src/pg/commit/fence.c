@@ -134,14 +134,14 @@ before_two_phase(const TransactionStmt *stmt, ProcessUtilityContext context)
 	pgq_commit_wait_begin(stmt->gid, postgresql_waits());
 	if (!pgq_gate_may_serve())
 		refuse_commit(true);
-	if (pgq_standby_cluster_refuses())
-		pgq_standby_cluster_refuse();
+	if (pgq_standby_cluster_forbids_commit())
+		pgq_standby_cluster_reject_commit();
 }
 
 PgqUtility
 pgq_fence_begin_utility(Node *stmt, ProcessUtilityContext context)
 {
-	pgq_rest_session_statement(works(stmt));
+	pgq_drain_before_statement(works(stmt));
 	switch (nodeTag(stmt))
 	{
 		case T_TransactionStmt:
@@ -232,11 +232,11 @@ before_commit(void)
 
 	if (IsLogicalWorker() && applied_two_phase())
 		return;
-	pgq_numbers_before_commit();
+	pgq_sequence_pre_commit();
 
-	if ((pgq_numbers_are_drawn() || TransactionIdIsValid(GetTopTransactionIdIfAny())) &&
-		pgq_standby_cluster_refuses())
-		pgq_standby_cluster_refuse();
+	if ((pgq_sequence_was_used() || TransactionIdIsValid(GetTopTransactionIdIfAny())) &&
+		pgq_standby_cluster_forbids_commit())
+		pgq_standby_cluster_reject_commit();
 
 	/* NOTIFY alone gets its xid later; PostgreSQL does not wait for it, as nothing can be lost */
 	if (!TransactionIdIsValid(GetTopTransactionIdIfAny()))
@@ -245,7 +245,7 @@ before_commit(void)
 	if (!commit_fence.local_commit)
 		pgq_site_lag_wait();
 	if (postgresql_waits())
-		pgq_gather_wait();		/* it takes time, so gate and lease are looked at behind it */
+		pgq_group_commit_delay();		/* it takes time, so gate and lease are looked at behind it */
 	pgq_commit_wait_begin(NULL, postgresql_waits());
 	if (!pgq_gate_may_serve())
 		refuse_commit(false);
@@ -297,9 +297,9 @@ after_commit(XLogRecPtr lsn)
 
 	if (!commit_fence.armed || commit_fence.local_commit || XLogRecPtrIsInvalid(lsn))
 		return;
-	if (pgq_ledger_satisfied(what_must_be_held(lsn)) && pgq_site_lag_kept())
+	if (pgq_ledger_satisfied(what_must_be_held(lsn)) && pgq_site_lag_is_within_limit())
 	{
-		pgq_gather_landed();
+		pgq_group_commit_acknowledged();
 		return;
 	}
 
@@ -330,14 +330,14 @@ commit_over(void)
 
 	memset(&commit_fence, 0, sizeof(commit_fence));
 	pgq_fence_forget_calls();
-	pgq_numbers_forget();
+	pgq_sequence_reset_used();
 	if (ended.level_set)
 	{
 		synchronous_commit = ended.session_level;
 		assign_synchronous_commit(synchronous_commit, NULL);
 	}
 	keep_level_of_subscription();
-	pgq_gather_over();
+	pgq_group_commit_end_xact();
 	pgq_commit_wait_end();
 }
 
@@ -366,15 +366,15 @@ arm(void)
 static void
 refuse_commit(bool prepared)
 {
-	int			level = pgq_farewell_level();
+	int			level = pgq_not_leader_elevel();
 
 	(void) pg_atomic_fetch_add_u64(&pgq_shared->event_counters.refused_commits, 1);
 	ereport(level,
-			(errcode(pgq_farewell_sqlstate(level)),
+			(errcode(pgq_not_leader_sqlstate(level)),
 			 level == FATAL ?
 			 errmsg("terminating connection: this node does not lead its cluster: commit refused") :
 			 errmsg("this node does not lead its cluster: commit refused"),
-			 errdetail_internal("%s", pgq_gate_reason()),
+			 errdetail_internal("%s", pgq_gate_refusal_reason()),
 			 prepared ?
 			 errhint("Reconnect with a connection string that names all nodes and target_session_attrs=read-write; the transaction stays prepared.") :
 			 errhint("Reconnect with a connection string that names all nodes and target_session_attrs=read-write; the transaction was rolled back.")));

@@ -58,7 +58,7 @@ void
 pgq_fence_call(Oid function)
 {
 	if (function == F_NEXTVAL)
-		pgq_numbers_drawn();
+		pgq_sequence_mark_used();
 	if (ActivePortal != NULL || !pgq_is_member() ||
 		MyBackendType != B_BACKEND || func_volatile(function) != PROVOLATILE_VOLATILE)
 		return;
@@ -93,7 +93,7 @@ pgq_fence_check_read(void)
 {
 	if (!is_client() || pgq_read_level_is_local())
 		return;
-	if (!pgq_gate_may_serve() && !RecoveryInProgress() && !pgq_farewell_gate_opens())
+	if (!pgq_gate_may_serve() && !RecoveryInProgress() && !pgq_wait_for_first_gate_open())
 		refuse("read");
 }
 
@@ -117,7 +117,7 @@ pgq_fence_begin_query(PlannedStmt *pstmt)
 	bool		served;
 	bool		judged;
 
-	pgq_rest_session_statement(pstmt->relationOids != NIL || writes(pstmt));
+	pgq_drain_before_statement(pstmt->relationOids != NIL || writes(pstmt));
 	served = may_begin(pstmt);
 	judged = served && !is_request(pstmt);
 	if (!served)
@@ -207,7 +207,7 @@ confirm_query(PlannedStmt *pstmt)
 static bool
 may_show_status(PlannedStmt *pstmt)
 {
-	return (pstmt->invalItems != NIL || !pgq_rest_is_under_way()) &&
+	return (pstmt->invalItems != NIL || !pgq_drain_in_progress()) &&
 		pgq_fence_shows_only_status(pstmt);
 }
 
@@ -218,21 +218,21 @@ check_query(PlannedStmt *pstmt)
 		return;
 	if (!writes(pstmt) && (pgq_read_level_is_local() || may_show_status(pstmt)))
 		return;
-	if (!pgq_farewell_gate_opens())
+	if (!pgq_wait_for_first_gate_open())
 		refuse(writes(pstmt) ? "write" : "read");
 }
 
 static void
 refuse(const char *what)
 {
-	int			level = pgq_farewell_level();
+	int			level = pgq_not_leader_elevel();
 
 	ereport(level,
-			(errcode(pgq_farewell_sqlstate(level)),
+			(errcode(pgq_not_leader_sqlstate(level)),
 			 level == FATAL ?
 			 errmsg("terminating connection: this node does not lead its cluster: %s refused", what) :
 			 errmsg("this node does not lead its cluster: %s refused", what),
-			 errdetail_internal("%s", pgq_gate_reason()),
+			 errdetail_internal("%s", pgq_gate_refusal_reason()),
 			 errhint("Reconnect with a connection string that names all nodes and target_session_attrs=read-write.")));
 }
 

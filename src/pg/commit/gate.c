@@ -28,7 +28,7 @@ pgq_gate_may_serve(void)
 }
 
 const char *
-pgq_gate_reason(void)
+pgq_gate_refusal_reason(void)
 {
 	if (!PostmasterIsAlive())
 		return "The postmaster of this node is gone.";
@@ -38,7 +38,7 @@ pgq_gate_reason(void)
 }
 
 uint64
-pgq_gate_lease_left(void)
+pgq_gate_lease_remaining_us(void)
 {
 	uint64		until = pg_atomic_read_u64(&pgq_shared->lease_until);
 	uint64		now = pgq_now_boot();
@@ -52,7 +52,7 @@ pgq_gate_lease_left(void)
  * up because of it.  So it is ended here.  A gate alone says nothing.
  */
 bool
-pgq_gate_lease_over(void)
+pgq_gate_revoke_lease_if_expired(void)
 {
 	uint64		until = pg_atomic_read_u64(&pgq_shared->lease_until);
 
@@ -69,13 +69,13 @@ pgq_gate_lease_over(void)
 }
 
 void
-pgq_gate_begin(void)
+pgq_gate_reset_published_lease(void)
 {
 	published_lease = 0;
 }
 
 void
-pgq_gate_set(bool open)
+pgq_gate_set_open(bool open)
 {
 	if (open && pg_atomic_read_u64(&pgq_shared->gate_first_opened_at) == 0)
 		pg_atomic_write_u64(&pgq_shared->gate_first_opened_at, pgq_now_mono());
@@ -89,11 +89,11 @@ pgq_gate_set(bool open)
  * majority by itself needs nobody's promise.
  */
 void
-pgq_gate_renew(uint64 lease_until, bool alone)
+pgq_gate_renew_lease(uint64 lease_until, bool sole_voter)
 {
 	uint64		expected = published_lease;
 
-	if (lease_until == 0 || published_lease == 0 || alone)
+	if (lease_until == 0 || published_lease == 0 || sole_voter)
 		pg_atomic_write_u64(&pgq_shared->lease_until, lease_until);
 	else if (!pg_atomic_compare_exchange_u64(&pgq_shared->lease_until, &expected, lease_until))
 		return;
@@ -101,13 +101,13 @@ pgq_gate_renew(uint64 lease_until, bool alone)
 }
 
 bool
-pgq_gate_lease_given_up(void)
+pgq_gate_lease_was_revoked(void)
 {
 	return published_lease != 0 && pg_atomic_read_u64(&pgq_shared->lease_until) == 0;
 }
 
 void
-pgq_gate_shut(void)
+pgq_gate_close_and_revoke_lease(void)
 {
 	pg_atomic_write_u32(&pgq_shared->gate_open, 0);
 	pg_atomic_write_u32(&pgq_shared->taking_over, 0);

@@ -43,91 +43,91 @@
  * Flushes until the other way is tried.  The better way has more of them each time that it is
  * better.  The first ones do not count: commits that went the other way are still in the air.
  */
-#define TRIAL				30
-#define TRIAL_WARM_UP		6
-#define TURN_MIN			200
-#define TURN_MAX			4000
-#define TURN_MAX_US			UINT64CONST(5000000)
+#define TRIAL_FLUSHES				30
+#define WARM_UP_FLUSHES		6
+#define PHASE_MIN_FLUSHES			200
+#define PHASE_MAX_FLUSHES			4000
+#define PHASE_MAX_US			UINT64CONST(5000000)
 
 /* Both ways are tried by turns, and what a commit takes is compared. */
 static void
-next_turn(PgqGather *gather, uint64 now, uint32 flush_us)
+switch_measurement_phase(PgqGroupCommit *state, uint64 now, uint32 flush_us)
 {
-	bool		together = pg_atomic_read_u32(&gather->together) != 0;
-	bool		before = pg_atomic_read_u32(&gather->better) != 0;
-	uint32		turn = pg_atomic_read_u32(&gather->turn);
-	uint64		took = now - pg_atomic_read_u64(&gather->counted_since);
-	bool		better;
+	bool		grouping = pg_atomic_read_u32(&state->grouping) != 0;
+	bool		was_faster = pg_atomic_read_u32(&state->grouping_is_faster) != 0;
+	uint32		phase_flushes = pg_atomic_read_u32(&state->phase_flushes);
+	uint64		elapsed_us = now - pg_atomic_read_u64(&state->counted_since);
+	bool		is_faster;
 
-	pg_atomic_write_u64(&gather->cost[together],
-						took * 1000 / (pg_atomic_read_u32(&gather->counted) + 1));
-	better = pg_atomic_read_u64(&gather->cost[true]) <
-		pg_atomic_read_u64(&gather->cost[false]) / 10 * 9;
-	if (better != before)
-		turn = TURN_MIN;
-	else if (better == together)
-		turn = Min(2 * turn, TURN_MAX);
-	together = !together;
-	pg_atomic_write_u32(&gather->better, better);
-	pg_atomic_write_u32(&gather->turn, turn);
-	pg_atomic_write_u32(&gather->counted, 0);
-	pg_atomic_write_u64(&gather->counted_since, now + (uint64) TRIAL_WARM_UP * flush_us);
-	pg_atomic_write_u32(&gather->together, together);
-	pg_atomic_write_u64(&gather->until, now + (better == together ?
-											   Min((uint64) turn * flush_us, TURN_MAX_US) :
-											   (uint64) TRIAL * flush_us));
+	pg_atomic_write_u64(&state->commit_cost_ns[grouping],
+						elapsed_us * 1000 / (pg_atomic_read_u32(&state->commit_count) + 1));
+	is_faster = pg_atomic_read_u64(&state->commit_cost_ns[true]) <
+		pg_atomic_read_u64(&state->commit_cost_ns[false]) / 10 * 9;
+	if (is_faster != was_faster)
+		phase_flushes = PHASE_MIN_FLUSHES;
+	else if (is_faster == grouping)
+		phase_flushes = Min(2 * phase_flushes, PHASE_MAX_FLUSHES);
+	grouping = !grouping;
+	pg_atomic_write_u32(&state->grouping_is_faster, is_faster);
+	pg_atomic_write_u32(&state->phase_flushes, phase_flushes);
+	pg_atomic_write_u32(&state->commit_count, 0);
+	pg_atomic_write_u64(&state->counted_since, now + (uint64) WARM_UP_FLUSHES * flush_us);
+	pg_atomic_write_u32(&state->grouping, grouping);
+	pg_atomic_write_u64(&state->phase_until, now + (is_faster == grouping ?
+											   Min((uint64) phase_flushes * flush_us, PHASE_MAX_US) :
+											   (uint64) TRIAL_FLUSHES * flush_us));
 }
 
 /* Asked for each commit; a flush takes flush_us. */
 static bool
-pgq_gather_pays(PgqGather *gather, uint32 flush_us)
+should_group_commits(PgqGroupCommit *state, uint32 flush_us)
 {
 	uint64		now = pgq_now_mono();
-	uint64		idle = now - pg_atomic_exchange_u64(&gather->seen_at, now);
-	uint64		until = pg_atomic_read_u64(&gather->until);
+	uint64		idle = now - pg_atomic_exchange_u64(&state->last_commit_at, now);
+	uint64		until = pg_atomic_read_u64(&state->phase_until);
 
 	if (idle > 4 * flush_us)
 	{
-		pg_atomic_fetch_add_u64(&gather->counted_since, idle);
-		pg_atomic_fetch_add_u64(&gather->until, idle);
+		pg_atomic_fetch_add_u64(&state->counted_since, idle);
+		pg_atomic_fetch_add_u64(&state->phase_until, idle);
 	}
 	else if (now >= until &&
-			 pg_atomic_compare_exchange_u64(&gather->until, &until, UINT64_MAX))
-		next_turn(gather, now, flush_us);
-	else if (now >= pg_atomic_read_u64(&gather->counted_since))
-		(void) pg_atomic_fetch_add_u32(&gather->counted, 1);
-	return pg_atomic_read_u32(&gather->together) != 0;
+			 pg_atomic_compare_exchange_u64(&state->phase_until, &until, UINT64_MAX))
+		switch_measurement_phase(state, now, flush_us);
+	else if (now >= pg_atomic_read_u64(&state->counted_since))
+		(void) pg_atomic_fetch_add_u32(&state->commit_count, 1);
+	return pg_atomic_read_u32(&state->grouping) != 0;
 }
 
 /* ---------------------------------------------------------------------------------------------- */
 
 /* Of the time of a flush: so long the next one waits for whoever comes back. */
-#define GATHER_SHARE		2
+#define JOIN_WAIT_DIVISOR		2
 
 /* Then they all write their commit records: so long the flush waits for that. */
-#define RECORDS_SHARE		16
-#define RECORDS_MIN_US		50
-#define RECORDS_MAX_US		500
+#define INSERT_WAIT_DIVISOR		16
+#define INSERT_WAIT_MIN_US		50
+#define INSERT_WAIT_MAX_US		500
 
 /* A flush is over by then, or something else is wrong. */
-#define FLIGHT_FLUSHES		3
-#define FLIGHT_MAX_US		100000
+#define GROUP_TIMEOUT_FLUSHES		3
+#define GROUP_TIMEOUT_MAX_US		100000
 
 /* Headers of PostgreSQL have them since release 18. */
 extern PGDLLIMPORT int CommitDelay;
 extern PGDLLIMPORT int CommitSiblings;
 
-PgqGather  *pgq_gather = NULL;
+PgqGroupCommit  *pgq_group_commit = NULL;
 
 static bool gather_commits = true;
-static bool delay_set = false;	/* commit_delay is ours for this commit */
-static int	session_siblings;
+static bool commit_delay_overridden = false;	/* commit_delay is ours for this commit */
+static int	saved_commit_siblings;
 static uint32 next_group;		/* after the last one of this session */
 
 void
-pgq_gather_init(void)
+pgq_group_commit_init(void)
 {
-	static const PgqBlock block = {"pg_quorum commits", &pgq_gather, sizeof(PgqGather), 0, NULL};
+	static const PgqBlock block = {"pg_quorum commits", &pgq_group_commit, sizeof(PgqGroupCommit), 0, NULL};
 
 	pgq_shmem_register_block(&block);
 	DefineCustomBoolVariable("quorum.gather_commits",
@@ -141,17 +141,17 @@ pgq_gather_init(void)
  * nobody else, as when its only follower is left out, hears of no quorum.
  */
 static bool
-is_flying(PgqGather *gather)
+last_group_is_flushing(PgqGroupCommit *state)
 {
-	uint64		departed = pg_atomic_read_u64(&gather->departed);
+	uint64		start_lsn = pg_atomic_read_u64(&state->last_start_lsn);
 
-	return GetFlushRecPtr(NULL) <= departed ||
+	return GetFlushRecPtr(NULL) <= start_lsn ||
 		(pgq_shared->sync_rule.need > 0 &&
-		 ((volatile WalSndCtlData *) WalSndCtl)->lsn[SYNC_REP_WAIT_FLUSH] <= departed);
+		 ((volatile WalSndCtlData *) WalSndCtl)->lsn[SYNC_REP_WAIT_FLUSH] <= start_lsn);
 }
 
 static void
-sleep_until(PgqGather *gather, uint32 group, uint64 now, uint64 until)
+wait_for_group_release(PgqGroupCommit *state, uint32 group, uint64 now, uint64 until)
 {
 	struct timespec left;
 
@@ -159,119 +159,119 @@ sleep_until(PgqGather *gather, uint32 group, uint64 now, uint64 until)
 		return;
 	left.tv_sec = (until - now) / USECS_PER_SEC;
 	left.tv_nsec = (until - now) % USECS_PER_SEC * 1000;
-	(void) syscall(SYS_futex, &gather->group, FUTEX_WAIT, group, &left, NULL, 0);
+	(void) syscall(SYS_futex, &state->group_number, FUTEX_WAIT, group, &left, NULL, 0);
 }
 
 static void
-wake_everybody(PgqGather *gather)
+wake_group_waiters(PgqGroupCommit *state)
 {
-	(void) syscall(SYS_futex, &gather->group, FUTEX_WAKE, INT_MAX, NULL, NULL, 0);
+	(void) syscall(SYS_futex, &state->group_number, FUTEX_WAKE, INT_MAX, NULL, NULL, 0);
 }
 
 /* Nobody flies: since when, is said once for all. */
 static void
-note_landing(PgqGather *gather, uint64 now)
+mark_last_group_flushed(PgqGroupCommit *state, uint64 now)
 {
 	uint64		none = 0;
 
-	if (pg_atomic_compare_exchange_u64(&gather->landed_at, &none, now) &&
-		pg_atomic_read_u32(&gather->waiting) > 0)
-		wake_everybody(gather);
+	if (pg_atomic_compare_exchange_u64(&state->last_flushed_at, &none, now) &&
+		pg_atomic_read_u32(&state->waiting) > 0)
+		wake_group_waiters(state);
 }
 
 /* Everybody who waits goes, with one of them saying so. */
 static void
-depart(PgqGather *gather, uint32 group, uint64 now, uint32 flush_us)
+release_group(PgqGroupCommit *state, uint32 group, uint64 now, uint32 flush_us)
 {
-	uint32		size = pg_atomic_read_u32(&gather->waiting);
-	uint32		records_us = Max(RECORDS_MIN_US, Min(flush_us / RECORDS_SHARE, RECORDS_MAX_US));
+	uint32		size = pg_atomic_read_u32(&state->waiting);
+	uint32		insert_wait_us = Max(INSERT_WAIT_MIN_US, Min(flush_us / INSERT_WAIT_DIVISOR, INSERT_WAIT_MAX_US));
 
-	if (!pg_atomic_compare_exchange_u32(&gather->group, &group, group + 1))
+	if (!pg_atomic_compare_exchange_u32(&state->group_number, &group, group + 1))
 		return;
-	pg_atomic_write_u32(&gather->size, size);
-	pg_atomic_write_u32(&gather->waiting, 0);
-	pg_atomic_write_u32(&gather->returned, 0);
-	pg_atomic_write_u64(&gather->departed, GetXLogInsertRecPtr());
-	pg_atomic_write_u64(&gather->landed_at, 0);
-	pg_atomic_write_u64(&pgq_shared->early_send.group_flush_at, size > 1 ? now + records_us : 0);
+	pg_atomic_write_u32(&state->last_size, size);
+	pg_atomic_write_u32(&state->waiting, 0);
+	pg_atomic_write_u32(&state->returned, 0);
+	pg_atomic_write_u64(&state->last_start_lsn, GetXLogInsertRecPtr());
+	pg_atomic_write_u64(&state->last_flushed_at, 0);
+	pg_atomic_write_u64(&pgq_shared->early_send.group_flush_at, size > 1 ? now + insert_wait_us : 0);
 	if (size > 1)
-		wake_everybody(gather);
+		wake_group_waiters(state);
 }
 
 /* PostgreSQL's own means to let others join a flush; who has set it is left with it. */
 static void
-delay_flush(void)
+set_commit_delay(void)
 {
 	uint64		flush_at = pg_atomic_read_u64(&pgq_shared->early_send.group_flush_at);
 	uint64		now = pgq_now_mono();
 
 	if (CommitDelay != 0 || flush_at <= now)
 		return;
-	delay_set = true;
-	session_siblings = CommitSiblings;
-	CommitDelay = (int) Min(flush_at - now, RECORDS_MAX_US);
+	commit_delay_overridden = true;
+	saved_commit_siblings = CommitSiblings;
+	CommitDelay = (int) Min(flush_at - now, INSERT_WAIT_MAX_US);
 	CommitSiblings = 0;
 }
 
 void
-pgq_gather_wait(void)
+pgq_group_commit_delay(void)
 {
-	PgqGather  *gather = pgq_gather;
+	PgqGroupCommit  *state = pgq_group_commit;
 	uint32		flush_us = pg_atomic_read_u32(&pgq_shared->early_send.flush_us);
 	uint32		group;
 	uint64		limit;
 	uint64		now;
 
 	if (!gather_commits || flush_us == 0 || pg_atomic_read_u32(&pgq_shared->early_send.flush_is_slow) == 0 ||
-		!pgq_gather_pays(gather, flush_us))
+		!should_group_commits(state, flush_us))
 		return;
-	group = pg_atomic_read_u32(&gather->group);
-	(void) pg_atomic_fetch_add_u32(&gather->waiting, 1);
+	group = pg_atomic_read_u32(&state->group_number);
+	(void) pg_atomic_fetch_add_u32(&state->waiting, 1);
 	if (group == next_group)
-		(void) pg_atomic_fetch_add_u32(&gather->returned, 1);
+		(void) pg_atomic_fetch_add_u32(&state->returned, 1);
 	next_group = group + 1;
 	now = pgq_now_mono();
-	limit = now + Min(flush_us * FLIGHT_FLUSHES, FLIGHT_MAX_US);
+	limit = now + Min(flush_us * GROUP_TIMEOUT_FLUSHES, GROUP_TIMEOUT_MAX_US);
 	for (;;)
 	{
 		uint64		until = limit;
-		uint64		landed_at;
+		uint64		flushed_at;
 
-		if (!is_flying(gather))
+		if (!last_group_is_flushing(state))
 		{
-			note_landing(gather, now);
-			landed_at = pg_atomic_read_u64(&gather->landed_at);
-			until = Min(limit, landed_at + flush_us / GATHER_SHARE);
-			if (pg_atomic_read_u32(&gather->returned) >= pg_atomic_read_u32(&gather->size))
+			mark_last_group_flushed(state, now);
+			flushed_at = pg_atomic_read_u64(&state->last_flushed_at);
+			until = Min(limit, flushed_at + flush_us / JOIN_WAIT_DIVISOR);
+			if (pg_atomic_read_u32(&state->returned) >= pg_atomic_read_u32(&state->last_size))
 				until = now;
 		}
 		if (now >= until)
-			depart(gather, group, now, flush_us);
+			release_group(state, group, now, flush_us);
 		else
-			sleep_until(gather, group, now, until);
-		if (pg_atomic_read_u32(&gather->group) != group)
+			wait_for_group_release(state, group, now, until);
+		if (pg_atomic_read_u32(&state->group_number) != group)
 			break;
 		CHECK_FOR_INTERRUPTS();
 		now = pgq_now_mono();
 	}
-	delay_flush();
+	set_commit_delay();
 }
 
 void
-pgq_gather_landed(void)
+pgq_group_commit_acknowledged(void)
 {
-	PgqGather  *gather = pgq_gather;
+	PgqGroupCommit  *state = pgq_group_commit;
 
-	if (pg_atomic_read_u64(&gather->landed_at) == 0 && !is_flying(gather))
-		note_landing(gather, pgq_now_mono());
+	if (pg_atomic_read_u64(&state->last_flushed_at) == 0 && !last_group_is_flushing(state))
+		mark_last_group_flushed(state, pgq_now_mono());
 }
 
 void
-pgq_gather_over(void)
+pgq_group_commit_end_xact(void)
 {
-	if (!delay_set)
+	if (!commit_delay_overridden)
 		return;
-	delay_set = false;
+	commit_delay_overridden = false;
 	CommitDelay = 0;
-	CommitSiblings = session_siblings;
+	CommitSiblings = saved_commit_siblings;
 }

@@ -18,19 +18,19 @@
 #include "base/shmem.h"
 #include "ledger.h"
 
-#define NAP_MS		1
+#define QUORUM_POLL_MS		1
 
 /* A server that stops waits for this process, and no quorum may come back. */
-#define HELD_US_MAX	UINT64CONST(5000000)
+#define QUORUM_TIMEOUT_US	UINT64CONST(5000000)
 
 extern PGDLLEXPORT void _PG_output_plugin_init(OutputPluginCallbacks *callbacks);
 
 static OutputPluginCallbacks pgoutput;
 
 static void
-wait_until_held(XLogRecPtr lsn)
+wait_until_quorum_flushed(XLogRecPtr lsn)
 {
-	uint64		until = pgq_now_mono() + HELD_US_MAX;
+	uint64		until = pgq_now_mono() + QUORUM_TIMEOUT_US;
 
 	while (pgq_is_member() && !pgq_ledger_satisfied(lsn))
 	{
@@ -39,14 +39,14 @@ wait_until_held(XLogRecPtr lsn)
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 errmsg("no quorum holds the next commit"),
 					 errdetail("Subscribers receive only commits that each later leader has.")));
-		pgq_latch_sleep(NAP_MS);
+		pgq_latch_sleep(QUORUM_POLL_MS);
 	}
 }
 
 static void
-on_begin(LogicalDecodingContext *ctx, ReorderBufferTXN *txn)
+on_begin_txn(LogicalDecodingContext *ctx, ReorderBufferTXN *txn)
 {
-	wait_until_held(txn->end_lsn);
+	wait_until_quorum_flushed(txn->end_lsn);
 	pgoutput.begin_cb(ctx, txn);
 }
 
@@ -54,7 +54,7 @@ on_begin(LogicalDecodingContext *ctx, ReorderBufferTXN *txn)
 static void
 on_stream_commit(LogicalDecodingContext *ctx, ReorderBufferTXN *txn, XLogRecPtr commit_lsn)
 {
-	wait_until_held(txn->end_lsn);
+	wait_until_quorum_flushed(txn->end_lsn);
 	pgoutput.stream_commit_cb(ctx, txn, commit_lsn);
 }
 
@@ -66,6 +66,6 @@ _PG_output_plugin_init(OutputPluginCallbacks *callbacks)
 
 	init(callbacks);
 	pgoutput = *callbacks;
-	callbacks->begin_cb = on_begin;
+	callbacks->begin_cb = on_begin_txn;
 	callbacks->stream_commit_cb = on_stream_commit;
 }

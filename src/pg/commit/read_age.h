@@ -16,13 +16,13 @@ extern void pgq_read_age_init(void);
 extern void pgq_read_age_publish(const QuorumView *view);
 
 /* On a standby: how old is what a read shows?  False: not known since this server started. */
-extern bool pgq_read_age(uint64 *age_us);
+extern bool pgq_read_age_get(uint64 *age_us);
 
 /*
  * Wait until a read shows all that was acknowledged by `wanted` (CLOCK_BOOTTIME).  The moment of
  * which the data are then: before `wanted` if `deadline` (mono) is over, or this session holds up
  * the replay that it waits for.
  */
-extern uint64 pgq_read_age_wait(uint64 wanted, uint64 deadline);
+extern uint64 pgq_read_age_wait(uint64 min_data_time, uint64 deadline);
 
 #endif							/* PGQ_READ_AGE_H */

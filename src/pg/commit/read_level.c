@@ -95,7 +95,7 @@ give_up(bool standby)
 static bool
 is_elected(void)
 {
-	return pgq_gate_lease_left() > 0 && PostmasterIsAlive();
+	return pgq_gate_lease_remaining_us() > 0 && PostmasterIsAlive();
 }
 
 bool

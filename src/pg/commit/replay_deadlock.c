@@ -20,11 +20,11 @@
 #include "replay_deadlock.h"
 
 /* Whose snapshot is in the way is not known, and most of them go by themselves. */
-#define PATIENCE_US		UINT64CONST(100000)
+#define SNAPSHOT_CONFLICT_GRACE_US		UINT64CONST(100000)
 
 /* A read has this one; all stronger ones that a standby allows come with it. */
 static bool
-has_lock(const PGPROC *startup)
+holds_lock_awaited_by_replay(const PGPROC *startup)
 {
 	const LOCK *lock = startup->waitLock;
 	LOCKTAG		tag;
@@ -37,22 +37,22 @@ has_lock(const PGPROC *startup)
 
 /* Replay has stood still since this session began to ask. */
 static bool
-holds_snapshot(void)
+snapshot_may_block_replay(void)
 {
 	static XLogRecPtr replayed;
 	static uint64 since;
-	XLogRecPtr	now_at = GetXLogReplayRecPtr(NULL);
+	XLogRecPtr	current_lsn = GetXLogReplayRecPtr(NULL);
 
 	if (!TransactionIdIsValid(MyProc->xmin))
 		return false;
-	if (now_at != replayed)
+	if (current_lsn != replayed)
 		since = pgq_now_mono();
-	replayed = now_at;
-	return pgq_now_mono() - since >= PATIENCE_US;
+	replayed = current_lsn;
+	return pgq_now_mono() - since >= SNAPSHOT_CONFLICT_GRACE_US;
 }
 
 bool
-pgq_is_in_the_way(void)
+pgq_session_blocks_replay(void)
 {
 	for (int i = 0; i < NUM_AUXILIARY_PROCS; i++)
 	{
@@ -60,9 +60,9 @@ pgq_is_in_the_way(void)
 		uint32		event = proc->pid != 0 ? proc->wait_event_info : 0;
 
 		if ((event & 0xFF000000U) == PG_WAIT_LOCK)
-			return has_lock(proc);
+			return holds_lock_awaited_by_replay(proc);
 		if (event == WAIT_EVENT_RECOVERY_CONFLICT_SNAPSHOT)
-			return holds_snapshot();
+			return snapshot_may_block_replay();
 	}
 	return false;
 }

@@ -8,6 +8,6 @@
 #include "postgres.h"
 
 /* Who waits for replay has to give up then. */
-extern bool pgq_is_in_the_way(void);
+extern bool pgq_session_blocks_replay(void);
 
 #endif							/* PGQ_REPLAY_DEADLOCK_H */

@@ -22,24 +22,24 @@
 #include "ledger.h"
 #include "sequence_durability.h"
 
-static bool drawn = false;
+static bool nextval_called = false;
 
 void
-pgq_numbers_drawn(void)
+pgq_sequence_mark_used(void)
 {
-	drawn = true;
+	nextval_called = true;
 }
 
 bool
-pgq_numbers_are_drawn(void)
+pgq_sequence_was_used(void)
 {
-	return drawn;
+	return nextval_called;
 }
 
 void
-pgq_numbers_forget(void)
+pgq_sequence_reset_used(void)
 {
-	drawn = false;
+	nextval_called = false;
 }
 
 /*
@@ -47,14 +47,14 @@ pgq_numbers_forget(void)
  * takes for the switch to another segment, and a server with assertions ends.
  */
 void
-pgq_numbers_before_commit(void)
+pgq_sequence_pre_commit(void)
 {
-	if (!drawn || TransactionIdIsValid(GetTopTransactionIdIfAny()) ||
+	if (!nextval_called || TransactionIdIsValid(GetTopTransactionIdIfAny()) ||
 		pgq_commit_level_is_async() || pgq_ledger_satisfied(GetXLogInsertRecPtr()))
 		return;
 	(void) GetTopTransactionId();
 	XLogBeginInsert();
-	XLogRegisterData((char *) &drawn, sizeof(drawn));
+	XLogRegisterData((char *) &nextval_called, sizeof(nextval_called));
 	XLogSetRecordFlags(XLOG_MARK_UNIMPORTANT);
 	(void) XLogInsert(RM_XLOG_ID, XLOG_NOOP);
 }

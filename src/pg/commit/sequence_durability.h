@@ -8,11 +8,11 @@
 #include "postgres.h"
 
 /* This transaction calls nextval(). */
-extern void pgq_numbers_drawn(void);
-extern bool pgq_numbers_are_drawn(void) pg_attribute_hot;
+extern void pgq_sequence_mark_used(void);
+extern bool pgq_sequence_was_used(void) pg_attribute_hot;
 
 /* Before a commit, which becomes one that waits for the quorum if it has to. */
-extern void pgq_numbers_before_commit(void) pg_attribute_hot;
-extern void pgq_numbers_forget(void) pg_attribute_hot;
+extern void pgq_sequence_pre_commit(void) pg_attribute_hot;
+extern void pgq_sequence_reset_used(void) pg_attribute_hot;
 
 #endif							/* PGQ_SEQUENCE_DURABILITY_H */

@@ -43,21 +43,21 @@
 #include "libpq/libpq.h"
 
 /* A promotion that takes longer is in trouble: then the client had better ask elsewhere. */
-#define WAIT_US_MAX		INT64CONST(5000000)
+#define GATE_TIMEOUT_US		INT64CONST(5000000)
 
 /* An election that can succeed is over by then. */
-#define ELECTION_US_MAX INT64CONST(300000)
+#define ELECTION_TIMEOUT_US INT64CONST(300000)
 
 /* How often a waiting session looks whether its client is still there. */
-#define LOOK_AGAIN_MS	200
+#define CLIENT_CHECK_INTERVAL_MS	200
 
 /* So many connections are left to those that do not wait. */
-#define CONNECTIONS_LEFT	(3 + MaxConnections / 10)
+#define MIN_FREE_CONNECTIONS	(3 + MaxConnections / 10)
 
-static bool starting = false;	/* a session of a client, up to the end of its first transaction */
+static bool in_startup_xact = false;	/* a session of a client, up to the end of its first transaction */
 
-static bool takes_over(void);
-static bool is_needed(void);
+static bool is_becoming_leader(void);
+static bool is_admin_or_monitor_session(void);
 static void wait_for_gate(void);
 
 /*
@@ -65,59 +65,59 @@ static void wait_for_gate(void);
  * majority does so again and again: that is no reason to wait.
  */
 void
-pgq_session_wait_publish(const QuorumView *view)
+pgq_session_wait_publish_takeover(const QuorumView *view)
 {
-	static uint64 stands_since = 0;
-	bool		stands = view->role == QUORUM_ROLE_PRE_CANDIDATE ||
+	static uint64 candidate_since = 0;
+	bool		is_candidate = view->role == QUORUM_ROLE_PRE_CANDIDATE ||
 		view->role == QUORUM_ROLE_CANDIDATE;
 	uint64		now = pgq_now_mono();
 	uint32		taking_over;
 
-	if (!stands && (uint64) view->promise_until_mono > now)
-		stands_since = 0;
-	else if (stands && stands_since == 0)
-		stands_since = now;
+	if (!is_candidate && (uint64) view->promise_until_mono > now)
+		candidate_since = 0;
+	else if (is_candidate && candidate_since == 0)
+		candidate_since = now;
 	taking_over = !view->gate_open && pg_atomic_read_u32(&pgq_shared->gate_has_opened) == 0 &&
 		(view->role == QUORUM_ROLE_LEADER || view->leads_next ||
-		 (stands && now - stands_since < ELECTION_US_MAX));
+		 (is_candidate && now - candidate_since < ELECTION_TIMEOUT_US));
 
 	if (pg_atomic_exchange_u32(&pgq_shared->taking_over, taking_over) != taking_over)
 		ConditionVariableBroadcast(&pgq_shared->taking_over_cv);
 }
 
 void
-pgq_session_wait_begin(void)
+pgq_session_wait_on_client_auth(void)
 {
-	starting = true;
+	in_startup_xact = true;
 }
 
 void
-pgq_session_wait_on_xact(XactEvent event)
+pgq_session_wait_xact_callback(XactEvent event)
 {
-	if (!starting || event != XACT_EVENT_PRE_COMMIT)
+	if (!in_startup_xact || event != XACT_EVENT_PRE_COMMIT)
 		return;
-	starting = false;
-	if (takes_over() && !is_needed())
+	in_startup_xact = false;
+	if (is_becoming_leader() && !is_admin_or_monitor_session())
 		wait_for_gate();
-	pgq_standby_cluster_begin_session(is_needed);
+	pgq_standby_cluster_on_session_start(is_admin_or_monitor_session);
 	pgq_serving_let_in();
 }
 
 void
 pgq_session_wait_for_gate(void)
 {
-	if (takes_over())
+	if (is_becoming_leader())
 		wait_for_gate();
 }
 
 static bool
-takes_over(void)
+is_becoming_leader(void)
 {
 	return pgq_is_member() && pg_atomic_read_u32(&pgq_shared->taking_over) != 0;
 }
 
 static bool
-is_needed(void)
+is_admin_or_monitor_session(void)
 {
 	Oid			user = GetSessionUserId();
 	Oid			schema = get_namespace_oid("quorum", true);
@@ -132,7 +132,7 @@ is_needed(void)
 static void
 wait_for_gate(void)
 {
-	uint64		until = pgq_now_mono() + WAIT_US_MAX;
+	uint64		until = pgq_now_mono() + GATE_TIMEOUT_US;
 
 	/* replay must not have to wait for what this session could still see */
 	InvalidateCatalogSnapshot();
@@ -140,9 +140,9 @@ wait_for_gate(void)
 	(void) pq_flush();
 
 	ConditionVariablePrepareToSleep(&pgq_shared->taking_over_cv);
-	while (takes_over() && pgq_now_mono() < until && pgq_have_free_procs(CONNECTIONS_LEFT) &&
+	while (is_becoming_leader() && pgq_now_mono() < until && pgq_have_free_procs(MIN_FREE_CONNECTIONS) &&
 		   pq_check_connection())
-		(void) ConditionVariableTimedSleep(&pgq_shared->taking_over_cv, LOOK_AGAIN_MS,
+		(void) ConditionVariableTimedSleep(&pgq_shared->taking_over_cv, CLIENT_CHECK_INTERVAL_MS,
 										   PG_WAIT_EXTENSION);
 	ConditionVariableCancelSleep();
 }

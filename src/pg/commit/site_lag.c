@@ -17,7 +17,7 @@
 #include "gate.h"
 #include "site_lag.h"
 
-#define LOOK_MS		50			/* for a gate that shuts meanwhile */
+#define GATE_POLL_MS		50			/* for a gate that shuts meanwhile */
 
 int			pgq_site_max_lag = 0;
 int			pgq_site_lag_timeout = 10000;
@@ -25,20 +25,20 @@ int			pgq_site_lag_timeout = 10000;
 static struct
 {
 	pg_atomic_uint64 until;
-	ConditionVariable moved;
+	ConditionVariable until_changed;
 }		   *shared = NULL;
 
 static void
-fill(void)
+init_shared_state(void)
 {
 	pg_atomic_init_u64(&shared->until, PG_UINT64_MAX);
-	ConditionVariableInit(&shared->moved);
+	ConditionVariableInit(&shared->until_changed);
 }
 
 void
 pgq_site_lag_init(void)
 {
-	static const PgqBlock block = {"pg_quorum site lag", &shared, sizeof(*shared), 0, fill};
+	static const PgqBlock block = {"pg_quorum site lag", &shared, sizeof(*shared), 0, init_shared_state};
 
 	DefineCustomIntVariable("quorum.site_max_lag",
 							"Commits wait while another site is further behind.",
@@ -54,7 +54,7 @@ pgq_site_lag_init(void)
 }
 
 bool
-pgq_site_lag_kept(void)
+pgq_site_lag_is_within_limit(void)
 {
 	uint64		until = pg_atomic_read_u64(&shared->until);
 
@@ -64,19 +64,19 @@ pgq_site_lag_kept(void)
 void
 pgq_site_lag_wait(void)
 {
-	if (pgq_site_lag_kept())
+	if (pgq_site_lag_is_within_limit())
 		return;
-	ConditionVariablePrepareToSleep(&shared->moved);
-	while (!pgq_site_lag_kept() && pgq_gate_may_serve())
-		(void) ConditionVariableTimedSleep(&shared->moved, LOOK_MS, WAIT_EVENT_SYNC_REP);
+	ConditionVariablePrepareToSleep(&shared->until_changed);
+	while (!pgq_site_lag_is_within_limit() && pgq_gate_may_serve())
+		(void) ConditionVariableTimedSleep(&shared->until_changed, GATE_POLL_MS, WAIT_EVENT_SYNC_REP);
 	ConditionVariableCancelSleep();
 }
 
 void
-pgq_site_lag_publish(uint64 until)
+pgq_site_lag_publish_deadline(uint64 until)
 {
 	if (pg_atomic_read_u64(&shared->until) == until)
 		return;
 	pg_atomic_write_u64(&shared->until, until);
-	ConditionVariableBroadcast(&shared->moved);
+	ConditionVariableBroadcast(&shared->until_changed);
 }

@@ -15,12 +15,12 @@ extern int	pgq_site_lag_timeout;
 extern void pgq_site_lag_init(void);
 
 /* May a commit be acknowledged now?  The one place that answers. */
-extern bool pgq_site_lag_kept(void) pg_attribute_hot;
+extern bool pgq_site_lag_is_within_limit(void) pg_attribute_hot;
 
 /* Before the commit record: wait for that.  Whoever is cancelled has not committed. */
 extern void pgq_site_lag_wait(void) pg_attribute_hot;
 
 /* From the worker: commits may be acknowledged until then (mono); PG_UINT64_MAX = always. */
-extern void pgq_site_lag_publish(uint64 until);
+extern void pgq_site_lag_publish_deadline(uint64 until);
 
 #endif							/* PGQ_SITE_LAG_H */

@@ -33,35 +33,35 @@
 #include "standby_cluster.h"
 
 /* Another cluster serves by then, or something is wrong and clients had better know. */
-#define CHANGE_US_MAX	UINT64CONST(5000000)
-#define CHANGE_NAP_MS	100
+#define CUTOVER_TIMEOUT_US	UINT64CONST(5000000)
+#define CUTOVER_POLL_MS	100
 
-#define DRAIN_NAP_MS	2
+#define DRAIN_POLL_MS	2
 
 /* A commit that had begun is over by then, and its client knows. */
-#define COMMIT_US_MAX	UINT64CONST(200000)
+#define COMMIT_GRACE_US	UINT64CONST(200000)
 
 typedef struct StandbyCluster
 {
 	pg_atomic_uint32 clients_commit;	/* on a leader whose gate is open */
 	pg_atomic_uint64 wait_until;	/* mono: new sessions wait for the other cluster; 0 = not */
-	ConditionVariable settled;	/* that has changed */
-	pg_atomic_uint32 read_only[FLEXIBLE_ARRAY_MEMBER];	/* pids of sessions that began as such */
+	ConditionVariable wait_ended;	/* that has changed */
+	pg_atomic_uint32 read_only_pids[FLEXIBLE_ARRAY_MEMBER];	/* pids of sessions that began as such */
 } StandbyCluster;
 
 static StandbyCluster *shared = NULL;
 static bool writes_allowed = false;
-static bool read_only_left = true;	/* the worker's: some may have to end */
+static bool read_only_sessions_remain = true;	/* the worker's: some may have to end */
 
-static void fill(void);
-static bool is_exempt(void) pg_attribute_hot;
-static bool end_read_only(void);
+static void init_shared_state(void);
+static bool process_may_write_in_standby(void) pg_attribute_hot;
+static bool terminate_read_only_sessions(void);
 
 void
 pgq_standby_cluster_init(void)
 {
 	static const PgqBlock block = {"pg_quorum standby cluster", (void *) &shared,
-	offsetof(StandbyCluster, read_only), sizeof(pg_atomic_uint32), fill};
+	offsetof(StandbyCluster, read_only_pids), sizeof(pg_atomic_uint32), init_shared_state};
 
 	pgq_shmem_register_block(&block);
 	DefineCustomBoolVariable("quorum.write_in_standby",
@@ -72,14 +72,14 @@ pgq_standby_cluster_init(void)
 }
 
 static void
-fill(void)
+init_shared_state(void)
 {
-	ConditionVariableInit(&shared->settled);
+	ConditionVariableInit(&shared->wait_ended);
 }
 
 /* What the other cluster sends, what keeps tables in order, and what this library does itself. */
 static bool
-is_exempt(void)
+process_may_write_in_standby(void)
 {
 	return writes_allowed || IsLogicalWorker() || MyBackendType == B_AUTOVAC_WORKER ||
 		(MyBackendType == B_BG_WORKER && MyBgworkerEntry != NULL &&
@@ -87,28 +87,28 @@ is_exempt(void)
 }
 
 bool
-pgq_standby_cluster_may_write(void)
+pgq_standby_cluster_has_write_override(void)
 {
 	return writes_allowed;
 }
 
 bool
-pgq_standby_cluster_is_one(void)
+pgq_is_standby_cluster(void)
 {
 	return pgq_is_member() && pg_atomic_read_u32(&pgq_shared->standby_cluster) != 0;
 }
 
 /* A gate that is shut is another matter (gate.c). */
 bool
-pgq_standby_cluster_refuses(void)
+pgq_standby_cluster_forbids_commit(void)
 {
 	return shared != NULL && pg_atomic_read_u32(&shared->clients_commit) == 0 && pgq_is_member() &&
-		pgq_gate_is_open() && !is_exempt();
+		pgq_gate_is_open() && !process_may_write_in_standby();
 }
 
 /* Drivers and pools connect again after 57P01, and find the other cluster then. */
 void
-pgq_standby_cluster_refuse(void)
+pgq_standby_cluster_reject_commit(void)
 {
 	int			level = MyBackendType == B_BACKEND ? FATAL : ERROR;
 
@@ -124,7 +124,7 @@ pgq_standby_cluster_refuse(void)
 /* ---- a change of direction ----------------------------------------------------------------- */
 
 void
-pgq_standby_cluster_shut(void)
+pgq_standby_cluster_disable_commits(void)
 {
 	pg_atomic_write_u32(&shared->clients_commit, 0);
 }
@@ -132,19 +132,19 @@ pgq_standby_cluster_shut(void)
 void
 pgq_standby_cluster_publish(const QuorumView *view)
 {
-	bool		was = pg_atomic_exchange_u32(&pgq_shared->standby_cluster,
+	bool		was_standby = pg_atomic_exchange_u32(&pgq_shared->standby_cluster,
 										 view->standby_cluster) != 0;
 
-	if (!was && view->standby_cluster && view->role == QUORUM_ROLE_LEADER)
-		pg_atomic_write_u64(&shared->wait_until, pgq_now_mono() + CHANGE_US_MAX);
-	else if (was && !view->standby_cluster)
-		pgq_standby_cluster_settled();
+	if (!was_standby && view->standby_cluster && view->role == QUORUM_ROLE_LEADER)
+		pg_atomic_write_u64(&shared->wait_until, pgq_now_mono() + CUTOVER_TIMEOUT_US);
+	else if (was_standby && !view->standby_cluster)
+		pgq_standby_cluster_resume_new_sessions();
 	pg_atomic_write_u32(&shared->clients_commit, view->clients_commit);
 
 	/* Clients commit only when a majority has stored that the cluster is no standby any more. */
-	read_only_left |= was;
-	if (read_only_left && view->clients_commit)
-		read_only_left = end_read_only();
+	read_only_sessions_remain |= was_standby;
+	if (read_only_sessions_remain && view->clients_commit)
+		read_only_sessions_remain = terminate_read_only_sessions();
 }
 
 /*
@@ -152,40 +152,40 @@ pgq_standby_cluster_publish(const QuorumView *view)
  * their clients come back and may write.  Are some still at work?
  */
 static bool
-end_read_only(void)
+terminate_read_only_sessions(void)
 {
-	bool		left = false;
+	bool		remaining = false;
 
 	for (int i = 0; i < MaxBackends; i++)
 	{
 		PGPROC	   *proc = &ProcGlobal->allProcs[i];
-		const volatile PGPROC *seen = proc;
-		pid_t		pid = (pid_t) pg_atomic_read_u32(&shared->read_only[i]);
+		const volatile PGPROC *vproc = proc;
+		pid_t		pid = (pid_t) pg_atomic_read_u32(&shared->read_only_pids[i]);
 
 		if (pid == 0)
 			continue;
-		if (seen->pid != pid || BackendPidGetProc(pid) != proc)
-			pg_atomic_write_u32(&shared->read_only[i], 0);
-		else if (seen->wait_event_info == WAIT_EVENT_CLIENT_READ &&
-				 pgq_proc_lxid(seen) == InvalidLocalTransactionId)
+		if (vproc->pid != pid || BackendPidGetProc(pid) != proc)
+			pg_atomic_write_u32(&shared->read_only_pids[i], 0);
+		else if (vproc->wait_event_info == WAIT_EVENT_CLIENT_READ &&
+				 pgq_proc_lxid(vproc) == InvalidLocalTransactionId)
 			(void) kill(pid, SIGTERM);
 		else
-			left = true;
+			remaining = true;
 	}
-	return left;
+	return remaining;
 }
 
 void
-pgq_standby_cluster_expect(void)
+pgq_standby_cluster_pause_new_sessions(void)
 {
-	pg_atomic_write_u64(&shared->wait_until, pgq_now_mono() + CHANGE_US_MAX);
+	pg_atomic_write_u64(&shared->wait_until, pgq_now_mono() + CUTOVER_TIMEOUT_US);
 }
 
 void
-pgq_standby_cluster_settled(void)
+pgq_standby_cluster_resume_new_sessions(void)
 {
 	pg_atomic_write_u64(&shared->wait_until, 0);
-	ConditionVariableBroadcast(&shared->settled);
+	ConditionVariableBroadcast(&shared->wait_ended);
 }
 
 /*
@@ -193,25 +193,25 @@ pgq_standby_cluster_settled(void)
  * and ends now.  One that works may be in the middle of its commit, and has a moment.
  */
 static int
-end_writers(bool all)
+terminate_writers(bool include_active)
 {
 	int			writers = 0;
 
 	for (int i = 0; i < MaxBackends; i++)
 	{
 		PGPROC	   *proc = &ProcGlobal->allProcs[i];
-		const volatile PGPROC *seen = proc;
-		pid_t		pid = seen->pid;
-		bool		writes = TransactionIdIsValid(seen->xid);
-		bool		idle = seen->wait_event_info == WAIT_EVENT_CLIENT_READ;
-		bool		between = pgq_proc_lxid(seen) == InvalidLocalTransactionId;
+		const volatile PGPROC *vproc = proc;
+		pid_t		pid = vproc->pid;
+		bool		writes = TransactionIdIsValid(vproc->xid);
+		bool		idle = vproc->wait_event_info == WAIT_EVENT_CLIENT_READ;
+		bool		between_xacts = pgq_proc_lxid(vproc) == InvalidLocalTransactionId;
 
 		if (pid == 0 || pid == MyProcPid || !OidIsValid(proc->databaseId) ||
 			!pgq_proc_is_client_backend(proc) || BackendPidGetProc(pid) != proc)
 			continue;
 		if (writes)
 			writers++;
-		if ((writes && all) || (idle && (writes || between)))
+		if ((writes && include_active) || (idle && (writes || between_xacts)))
 			(void) kill(pid, SIGTERM);
 	}
 	return writers;
@@ -222,15 +222,15 @@ end_writers(bool all)
  * commit is over.  All others are refused.  So when none of those is left, none will commit.
  */
 bool
-pgq_standby_cluster_drain(int64 timeout_us)
+pgq_standby_cluster_drain_writers(int64 timeout_us)
 {
-	uint64		begun = pgq_now_mono();
+	uint64		start_time = pgq_now_mono();
 
-	while (end_writers(pgq_now_mono() - begun > COMMIT_US_MAX) > 0)
+	while (terminate_writers(pgq_now_mono() - start_time > COMMIT_GRACE_US) > 0)
 	{
-		if (pgq_now_mono() - begun > (uint64) timeout_us)
+		if (pgq_now_mono() - start_time > (uint64) timeout_us)
 			return false;
-		pgq_latch_sleep(DRAIN_NAP_MS);
+		pgq_latch_sleep(DRAIN_POLL_MS);
 	}
 	return true;
 }
@@ -241,25 +241,25 @@ pgq_standby_cluster_drain(int64 timeout_us)
  * Called at the end of the first transaction, before the client hears which settings are in force.
  */
 void
-pgq_standby_cluster_begin_session(bool (*is_needed) (void))
+pgq_standby_cluster_on_session_start(bool (*is_exempt_from_wait) (void))
 {
-	pg_atomic_uint32 *mark;
+	pg_atomic_uint32 *my_pid_entry;
 
-	if (!pgq_standby_cluster_is_one() || RecoveryInProgress() || writes_allowed)
+	if (!pgq_is_standby_cluster() || RecoveryInProgress() || writes_allowed)
 		return;
-	mark = &shared->read_only[MyProc - ProcGlobal->allProcs];
-	if (pg_atomic_read_u64(&shared->wait_until) > pgq_now_mono() && !is_needed())
+	my_pid_entry = &shared->read_only_pids[MyProc - ProcGlobal->allProcs];
+	if (pg_atomic_read_u64(&shared->wait_until) > pgq_now_mono() && !is_exempt_from_wait())
 	{
-		ConditionVariablePrepareToSleep(&shared->settled);
+		ConditionVariablePrepareToSleep(&shared->wait_ended);
 		while (pg_atomic_read_u64(&shared->wait_until) > pgq_now_mono())
-			(void) ConditionVariableTimedSleep(&shared->settled, CHANGE_NAP_MS, PG_WAIT_EXTENSION);
+			(void) ConditionVariableTimedSleep(&shared->wait_ended, CUTOVER_POLL_MS, PG_WAIT_EXTENSION);
 		ConditionVariableCancelSleep();
 	}
 
 	/* The mark comes first: the worker looks for marks only once, if it finds none. */
-	(void) pg_atomic_exchange_u32(mark, (uint32) MyProcPid);
-	if (pgq_standby_cluster_is_one())
+	(void) pg_atomic_exchange_u32(my_pid_entry, (uint32) MyProcPid);
+	if (pgq_is_standby_cluster())
 		SetConfigOption("default_transaction_read_only", "on", PGC_USERSET, PGC_S_OVERRIDE);
 	else
-		pg_atomic_write_u32(mark, 0);
+		pg_atomic_write_u32(my_pid_entry, 0);
 }

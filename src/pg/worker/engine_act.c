@@ -47,7 +47,7 @@ pgq_engine_act_last(void)
 	demoted = false;
 	if (!disk_hangs && pgq_engine_view()->leader == QUORUM_NO_NODE)
 		pgq_peer_positions_save(pgq_engine_view());
-	pgq_rest_leave();
+	pgq_drain_terminate_sessions();
 	pgq_request_restart(PGQ_RESTART_IMMEDIATE,
 						"this node does not lead its cluster and must be a standby");
 }
@@ -96,7 +96,7 @@ pgq_engine_act(void *arg, const QuorumAction *action)
 				pgq_engine_note_requester();
 			else if (node->hard.term > action->term && !node->hard_dirty)
 				pgq_listener_drain_start();	/* the successor has the vote that it may wait for */
-			pgq_rest_step(requester_pid);
+			pgq_drain_tick(requester_pid);
 			break;
 	}
 	return true;
@@ -158,7 +158,7 @@ hand_over(QuorumTerm term)
 	}
 	if (now < stop_at && !answer_sent())
 		return;
-	pgq_rest_leave();
+	pgq_drain_terminate_sessions();
 	if (pgq_listener_drain_poll())
 		pgq_request_restart(PGQ_RESTART_IMMEDIATE, "it has handed its term over");
 }

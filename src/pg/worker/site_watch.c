@@ -82,7 +82,7 @@ pgq_site_watch_step(const QuorumView *view)
 		until = Min(until, judge(i, now, view));
 		quorum_walage_discard_before(&progress[i].clock, progress[i].flushed);
 	}
-	pgq_site_lag_publish(until);
+	pgq_site_lag_publish_deadline(until);
 	pgq_site_keep(&bound);
 	look_at = now + (until < now ? LOOK_US_MIN :
 					 Max(Min((uint64) bound.max_lag_us / 10, LOOK_US_MAX), LOOK_US_MIN));
@@ -118,7 +118,7 @@ rest(const QuorumView *view, uint64 now)
 	if (watches)
 		told_at = led_at = now;
 	watches = false;
-	pgq_site_lag_publish(pgq_site_max_lag == 0 ? PG_UINT64_MAX : 0);
+	pgq_site_lag_publish_deadline(pgq_site_max_lag == 0 ? PG_UINT64_MAX : 0);
 	if (heard_at > led_at)
 	{
 		bound = view->bound;
