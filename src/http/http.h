@@ -24,29 +24,29 @@
 #define HTTP_FINDING_SIZE	320
 
 /* What is true at the moment of the answer, whatever the age of the rest. */
-typedef struct HttpLive
+typedef struct HttpLiveStatus
 {
 	bool		serves;			/* gate open, lease valid, postmaster alive */
 	bool		standby_cluster;	/* but clients write to another cluster */
 	int64_t		lease_left_us;	/* 0 = none */
-	bool		works;			/* the worker that speaks for this node has turned lately */
-} HttpLive;
+	bool		worker_alive;			/* the worker that speaks for this node has turned lately */
+} HttpLiveStatus;
 
 /* What a member is to this node beside what its view says; of the same index as there. */
-typedef struct HttpMember
+typedef struct HttpMemberStats
 {
 	bool		lag_known;
 	int64_t		lag_bytes;		/* WAL of the leader that it has not replayed */
 	bool		delay_known;
 	int64_t		delay_us;		/* the same as time */
-	bool		wants_wal;		/* on the leader: a standby, which has to get WAL */
-	const char *stream;			/* on the leader: state of its walsender; NULL = none */
+	bool		needs_wal;		/* on the leader: a standby, which has to get WAL */
+	const char *walsender_state;			/* on the leader: state of its walsender; NULL = none */
 	const char *wal_status;		/* what its slot here keeps for it; NULL = no slot */
 	bool		wal_limited;	/* by max_slot_wal_keep_size, or by the room on the disk */
 	int64_t		wal_seconds;	/* until it is gone; INT64_MAX = not known */
 	int64_t		wal_left;		/* limited: bytes until that is lost */
-	char		unfit[QUORUM_REASON_SIZE];	/* why it could not lead; empty: it could, or unknown */
-} HttpMember;
+	char		unelectable_reason[QUORUM_REASON_SIZE];	/* why it could not lead; empty: it could, or unknown */
+} HttpMemberStats;
 
 /* One line of quorum.history. */
 typedef struct HttpEvent
@@ -85,13 +85,13 @@ typedef struct HttpCounts
 } HttpCounts;
 
 /* PostgreSQL here; a witness and a deputy have none. */
-typedef struct HttpServer
+typedef struct HttpPostgresStatus
 {
-	bool		there;
-	bool		open;			/* takes queries */
+	bool		present;
+	bool		accepts_queries;			/* takes queries */
 	bool		recovery;
 	bool		streams;		/* standby: receives WAL of the leader */
-	bool		counted;		/* standby: its acknowledgements count for commits */
+	bool		counts_for_quorum;		/* standby: its acknowledgements count for commits */
 	bool		replay_paused;
 	int			version;		/* 150016 */
 	int64_t		started_at;		/* microseconds since 1970, like the next one */
@@ -104,10 +104,10 @@ typedef struct HttpServer
 	bool		archives;
 	bool		archive_known;	/* ... how far it is complete */
 	uint64_t	archived;		/* up to here */
-	bool		archive_hole;	/* WAL is missing that nobody had any more */
+	bool		archive_has_gap;	/* WAL is missing that nobody had any more */
 	bool		archive_fails;	/* the last try failed */
 	int64_t		archive_seconds;	/* room for what it does not take; INT64_MAX = it does */
-} HttpServer;
+} HttpPostgresStatus;
 
 typedef struct HttpSnapshot
 {
@@ -116,17 +116,17 @@ typedef struct HttpSnapshot
 	const char *membership;		/* as in quorum.status */
 	char		name[QUORUM_NAME_SIZE];
 	char		notice[QUORUM_REASON_SIZE]; /* what is wrong with this node; empty = nothing */
-	char		plan[QUORUM_REASON_SIZE];	/* how far a rolling restart is; empty = none */
-	char		says[QUORUM_REASON_SIZE + 2];	/* what of the notice degrades it, behind the
+	char		restart_progress[QUORUM_REASON_SIZE];	/* how far a rolling restart is; empty = none */
+	char		problem_suffix[QUORUM_REASON_SIZE + 2];	/* what of the notice degrades it, behind the
 											 * name of this node; empty = nothing */
-	char		heir_lacks[2 * QUORUM_REASON_SIZE]; /* what stops clients on who would lead next */
+	char		successor_problems[2 * QUORUM_REASON_SIZE]; /* what stops clients on who would lead next */
 	const char *directory;		/* of the data; NULL = there is none */
 	int64_t		taken_at;		/* microseconds since 1970 */
-	bool		takes_part;		/* else there is no view */
+	bool		is_member;		/* else there is no view */
 	QuorumView	view;
 	const char *lease_reason;	/* why the lease is that long; NULL: this node does not lead */
-	HttpMember	members[QUORUM_MAX_NODES];
-	HttpServer	server;
+	HttpMemberStats	members[QUORUM_MAX_NODES];
+	HttpPostgresStatus	server;
 	HttpCounts	counts;
 
 	/* Only when everything was asked for. */
@@ -139,33 +139,33 @@ typedef struct HttpSnapshot
 
 /* ---- http_buffer.c -------------------------------------------------------- */
 
-typedef struct HttpText
+typedef struct HttpBuffer
 {
 	char	   *bytes;
 	size_t		size;			/* of bytes */
 	size_t		length;			/* used */
-	bool		full;			/* something was left out */
-} HttpText;
+	bool		overflowed;			/* something was left out */
+} HttpBuffer;
 
-extern void http_text_init(HttpText *text, char *bytes, size_t size);
-extern void http_text_add(HttpText *text, const char *more);
-extern void http_text_add_bytes(HttpText *text, const char *more, size_t length);
-extern void http_text_format(HttpText *text, const char *format,...)
+extern void http_buf_init(HttpBuffer *buf, char *bytes, size_t size);
+extern void http_buf_append(HttpBuffer *buf, const char *data);
+extern void http_buf_append_bytes(HttpBuffer *buf, const char *data, size_t length);
+extern void http_buf_printf(HttpBuffer *buf, const char *format,...)
 			__attribute__((format(printf, 2, 3)));
 
 /*
  * What comes from the cluster, such that it stays text where it is put: between the quotes of a
  * JSON string, between the quotes of a label of Prometheus, in HTML.
  */
-extern void http_text_json(HttpText *text, const char *value);
-extern void http_text_label(HttpText *text, const char *value);
-extern void http_text_html(HttpText *text, const char *value);
+extern void http_buf_append_json(HttpBuffer *buf, const char *value);
+extern void http_buf_append_label(HttpBuffer *buf, const char *value);
+extern void http_buf_append_html(HttpBuffer *buf, const char *value);
 
 /* A moment in UTC, in microseconds since 1970, with so many digits behind the seconds. */
-extern void http_text_time(HttpText *text, int64_t wall_us, int digits);
+extern void http_buf_append_timestamp(HttpBuffer *buf, int64_t wall_us, int digits);
 
 /* Likewise as headers of HTTP have it. */
-extern void http_text_date(HttpText *text, time_t at);
+extern void http_buf_append_http_date(HttpBuffer *buf, time_t at);
 
 /* ---- http_address.c ----------------------------------------------------- */
 
@@ -178,7 +178,7 @@ typedef struct HttpAddress
 } HttpAddress;
 
 /* How many there are; 0 = the text is empty; -1 = it makes no sense. */
-extern int	http_address_split(const char *text, HttpAddress *addresses);
+extern int	http_address_parse_list(const char *text, HttpAddress *addresses);
 
 /* ---- http_request.c ----------------------------------------------------- */
 
@@ -211,61 +211,61 @@ extern int	http_request_parse(const char *bytes, size_t length, HttpRequest *req
 							   size_t *used);
 
 /* A parameter of the query, decoded; false: it is not there, or does not fit into `value`. */
-extern bool http_request_parameter(const HttpRequest *request, const char *name, char *value,
+extern bool http_request_get_parameter(const HttpRequest *request, const char *name, char *value,
 								   size_t size);
 
 /* ---- http_router.c ------------------------------------------------------ */
 
 /* The longest answer: a page about a full cluster and its history. */
-#define HTTP_ANSWER_MAX		(512 * 1024)
+#define HTTP_RESPONSE_MAX		(512 * 1024)
 
 /* How much of a snapshot an answer is made of. */
-typedef enum HttpNeed
+typedef enum HttpSnapshotLevel
 {
-	HTTP_NEED_LIVE,				/* nothing but HttpLive */
-	HTTP_NEED_STATE,
-	HTTP_NEED_ALL,				/* events and findings, too */
-	HTTP_NEED_CHECKUP			/* ... and findings shall not be old */
-} HttpNeed;
+	HTTP_SNAPSHOT_NONE,				/* nothing but HttpLiveStatus */
+	HTTP_SNAPSHOT_BASIC,
+	HTTP_SNAPSHOT_FULL,				/* events and findings, too */
+	HTTP_SNAPSHOT_WITH_CHECK			/* ... and findings shall not be old */
+} HttpSnapshotLevel;
 
-extern HttpNeed http_answer_need(const HttpRequest *request);
+extern HttpSnapshotLevel http_required_snapshot_level(const HttpRequest *request);
 
 /* snapshot: NULL = not known now, which only answers that need it show. */
-extern void http_answer(const HttpRequest *request, const HttpSnapshot *snapshot,
-						const HttpLive *live, HttpText *answer);
+extern void http_build_response(const HttpRequest *request, const HttpSnapshot *snapshot,
+						const HttpLiveStatus *live, HttpBuffer *response);
 
 /* To what is no good request; the connection ends behind it. */
-extern void http_answer_refuse(int status, HttpMethod method, HttpText *answer);
+extern void http_build_error_response(int status, HttpMethod method, HttpBuffer *response);
 
 /* ---- http_server.c -------------------------------------------------------- */
 
 /* What the port needs of the process that it lives in. */
-typedef struct HttpHost
+typedef struct HttpCallbacks
 {
-	void		(*live) (HttpLive *live);
-	const HttpSnapshot *(*look) (HttpNeed need);	/* NULL = not known now */
-	void		(*say) (const char *text);	/* one line for the log */
-} HttpHost;
+	void		(*get_live_status) (HttpLiveStatus *live);
+	const HttpSnapshot *(*get_snapshot) (HttpSnapshotLevel need);	/* NULL = not known now */
+	void		(*log_message) (const char *text);	/* one line for the log */
+} HttpCallbacks;
 
 /*
  * In a child that has just been forked: it forgets the signals of its parent, and ends with it.  It
  * always ends of its own accord, since a postmaster that is process 1 inherits it, and takes an
  * orphan that a signal has killed for a crashed backend.
  */
-extern void http_port_prepare(void);
+extern void http_server_setup_signals(void);
 
 /*
  * Answer on these addresses until the other end of `lifeline` is closed.  It is the whole life of a
  * process: what it is asked for it does one after the other, and waits for nobody.
  */
-extern void http_port_run(const char *addresses, int lifeline, const HttpHost *host);
+extern void http_server_run(const char *addresses, int lifeline, const HttpCallbacks *host);
 
 /* ---- http_health.c ------------------------------------------------------ */
 
 /* What a node is to those who look for one. */
 typedef enum HttpRole
 {
-	HTTP_NOTHING,				/* no member, not ready, or without a leader to follow */
+	HTTP_NOT_READY,				/* no member, not ready, or without a leader to follow */
 	HTTP_PRIMARY,				/* serves */
 	HTTP_REPLICA,				/* commits do not wait for it */
 	HTTP_QUORUM_STANDBY,		/* commits wait for some standbys, of which it is one */
@@ -274,25 +274,25 @@ typedef enum HttpRole
 	HTTP_STANDBY_LEADER			/* leads a cluster that follows another one */
 } HttpRole;
 
-extern HttpRole http_health_role(const HttpSnapshot *snapshot, const HttpLive *live);
+extern HttpRole http_health_local_role(const HttpSnapshot *snapshot, const HttpLiveStatus *live);
 
 /* Likewise of any member, as this node knows. */
-extern HttpRole http_health_role_of(const HttpSnapshot *snapshot, const HttpLive *live, int index);
+extern HttpRole http_health_member_role(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int index);
 
 /* 200 or 503; 0 = this path is no health check. */
-extern int	http_health_status(const HttpRequest *request, const HttpSnapshot *snapshot,
-							   const HttpLive *live);
+extern int	http_health_status_code(const HttpRequest *request, const HttpSnapshot *snapshot,
+							   const HttpLiveStatus *live);
 
 /* Can it be answered from `live` alone? */
-extern bool http_health_is_live(const HttpRequest *request);
+extern bool http_health_needs_no_snapshot(const HttpRequest *request);
 
 /* ---- http_health_input.c ----------------------------------------------------- */
 
 /* Of its names only the leader's lives as long as the snapshot: the texts are copies. */
-extern void http_verdict(const HttpSnapshot *snapshot, const HttpLive *live, HttpVerdict *verdict);
+extern void http_build_health_report(const HttpSnapshot *snapshot, const HttpLiveStatus *live, HttpHealthReport *report);
 
 /* Or nobody can know. */
-extern bool http_reachable(const QuorumView *view, const QuorumMemberView *member);
+extern bool http_member_is_reachable(const QuorumView *view, const QuorumMemberView *member);
 
 /* ---- http_failover.c ---------------------------------------------------- */
 
@@ -305,21 +305,21 @@ typedef struct HttpFailover
 } HttpFailover;
 
 /* The newest `limit` of them that are over, newest first; how many there are. */
-extern int	http_failovers(const HttpSnapshot *snapshot, HttpFailover *failovers, int limit);
+extern int	http_find_failovers(const HttpSnapshot *snapshot, HttpFailover *failovers, int limit);
 
 /* Does this event belong to a change of the leader? */
-extern bool http_failover_has(const HttpEvent *event);
+extern bool http_is_failover_event(const HttpEvent *event);
 
 /* ---- http_json.c -------------------------------------------------------- */
 
 /* /patroni, and the body of every health check */
-extern void http_json_node(const HttpSnapshot *snapshot, const HttpLive *live, HttpText *body);
+extern void http_render_node_json(const HttpSnapshot *snapshot, const HttpLiveStatus *live, HttpBuffer *body);
 
 /* /cluster */
-extern void http_json_cluster(const HttpSnapshot *snapshot, const HttpLive *live, HttpText *body);
+extern void http_render_cluster_json(const HttpSnapshot *snapshot, const HttpLiveStatus *live, HttpBuffer *body);
 
 /* ---- http_metrics.c ----------------------------------------------------- */
 
-extern void http_metrics(const HttpSnapshot *snapshot, const HttpLive *live, HttpText *body);
+extern void http_render_metrics(const HttpSnapshot *snapshot, const HttpLiveStatus *live, HttpBuffer *body);
 
 #endif							/* PGQ_HTTP_H */

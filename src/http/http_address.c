@@ -7,11 +7,11 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define BLANKS	" \t"
+#define WHITESPACE	" \t"
 
 /* *:8008, host:8008, [::1]:8008 */
 static bool
-split_one(const char *text, size_t length, HttpAddress *address)
+parse_address(const char *text, size_t length, HttpAddress *address)
 {
 	const char *colon = NULL;
 	size_t		host;
@@ -40,7 +40,7 @@ split_one(const char *text, size_t length, HttpAddress *address)
 	}
 	else if (memchr(text, ':', host) != NULL)
 		return false;			/* IPv6 without brackets: where does the port begin? */
-	if (host == 0 || host >= sizeof(address->host) || strcspn(text, BLANKS "[]/") < host)
+	if (host == 0 || host >= sizeof(address->host) || strcspn(text, WHITESPACE "[]/") < host)
 		return false;
 	memcpy(address->host, text, host);
 	address->host[host] = '\0';
@@ -50,26 +50,26 @@ split_one(const char *text, size_t length, HttpAddress *address)
 }
 
 int
-http_address_split(const char *text, HttpAddress *addresses)
+http_address_parse_list(const char *text, HttpAddress *addresses)
 {
 	int			count = 0;
 
-	text += strspn(text, BLANKS);
+	text += strspn(text, WHITESPACE);
 	while (*text != '\0')
 	{
 		size_t		length = strcspn(text, ",");
 		size_t		used = length;
 
-		while (used > 0 && strchr(BLANKS, text[used - 1]) != NULL)
+		while (used > 0 && strchr(WHITESPACE, text[used - 1]) != NULL)
 			used--;
-		if (count == HTTP_ADDRESSES_MAX || !split_one(text, used, &addresses[count]))
+		if (count == HTTP_ADDRESSES_MAX || !parse_address(text, used, &addresses[count]))
 			return -1;
 		count++;
 		text += length;
 		if (*text != ',')
 			break;
 		text++;
-		text += strspn(text, BLANKS);
+		text += strspn(text, WHITESPACE);
 		if (*text == '\0')
 			return -1;
 	}

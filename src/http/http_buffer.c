@@ -10,34 +10,34 @@
 #include <time.h>
 
 void
-http_text_init(HttpText *text, char *bytes, size_t size)
+http_buf_init(HttpBuffer *buf, char *bytes, size_t size)
 {
-	text->bytes = bytes;
-	text->size = size;
-	text->length = 0;
-	text->full = false;
+	buf->bytes = bytes;
+	buf->size = size;
+	buf->length = 0;
+	buf->overflowed = false;
 }
 
 void
-http_text_add_bytes(HttpText *text, const char *more, size_t length)
+http_buf_append_bytes(HttpBuffer *buf, const char *data, size_t length)
 {
-	if (text->full || length > text->size - text->length)
+	if (buf->overflowed || length > buf->size - buf->length)
 	{
-		text->full = true;
+		buf->overflowed = true;
 		return;
 	}
-	memcpy(text->bytes + text->length, more, length);
-	text->length += length;
+	memcpy(buf->bytes + buf->length, data, length);
+	buf->length += length;
 }
 
 void
-http_text_add(HttpText *text, const char *more)
+http_buf_append(HttpBuffer *buf, const char *data)
 {
-	http_text_add_bytes(text, more, strlen(more));
+	http_buf_append_bytes(buf, data, strlen(data));
 }
 
 void
-http_text_format(HttpText *text, const char *format,...)
+http_buf_printf(HttpBuffer *buf, const char *format,...)
 {
 	char		line[512];
 	va_list		args;
@@ -47,9 +47,9 @@ http_text_format(HttpText *text, const char *format,...)
 	length = vsnprintf(line, sizeof(line), format, args);
 	va_end(args);
 	if (length < 0 || (size_t) length >= sizeof(line))
-		text->full = true;
+		buf->overflowed = true;
 	else
-		http_text_add_bytes(text, line, (size_t) length);
+		http_buf_append_bytes(buf, line, (size_t) length);
 }
 
 /*
@@ -57,7 +57,7 @@ http_text_format(HttpText *text, const char *format,...)
  * operating system may be in another encoding, which a reader of JSON refuses.
  */
 static size_t
-character_length(const unsigned char *at)
+utf8_char_length(const unsigned char *at)
 {
 	size_t		length = at[0] < 0x80 ? 1 : at[0] < 0xC2 ? 0 : at[0] < 0xE0 ? 2 :
 		at[0] < 0xF0 ? 3 : at[0] < 0xF5 ? 4 : 0;
@@ -73,7 +73,7 @@ character_length(const unsigned char *at)
 
 /* escape returns what stands for a character, NULL: the character itself. */
 static void
-add_escaped(HttpText *text, const char *value,
+append_escaped(HttpBuffer *buf, const char *value,
 			const char *(*escape) (unsigned char c, char *buffer))
 {
 	const unsigned char *at = (const unsigned char *) value;
@@ -81,13 +81,13 @@ add_escaped(HttpText *text, const char *value,
 
 	while (*at != '\0')
 	{
-		size_t		length = character_length(at);
-		const char *instead = length == 1 ? escape(*at, buffer) : length == 0 ? "?" : NULL;
+		size_t		length = utf8_char_length(at);
+		const char *replacement = length == 1 ? escape(*at, buffer) : length == 0 ? "?" : NULL;
 
-		if (instead != NULL)
-			http_text_add(text, instead);
+		if (replacement != NULL)
+			http_buf_append(buf, replacement);
 		else
-			http_text_add_bytes(text, (const char *) at, length);
+			http_buf_append_bytes(buf, (const char *) at, length);
 		at += length == 0 ? 1 : length;
 	}
 }
@@ -121,25 +121,25 @@ escape_html(unsigned char c, char *buffer)
 }
 
 void
-http_text_json(HttpText *text, const char *value)
+http_buf_append_json(HttpBuffer *buf, const char *value)
 {
-	add_escaped(text, value, escape_json);
+	append_escaped(buf, value, escape_json);
 }
 
 void
-http_text_label(HttpText *text, const char *value)
+http_buf_append_label(HttpBuffer *buf, const char *value)
 {
-	add_escaped(text, value, escape_label);
+	append_escaped(buf, value, escape_label);
 }
 
 void
-http_text_html(HttpText *text, const char *value)
+http_buf_append_html(HttpBuffer *buf, const char *value)
 {
-	add_escaped(text, value, escape_html);
+	append_escaped(buf, value, escape_html);
 }
 
 void
-http_text_time(HttpText *text, int64_t wall_us, int digits)
+http_buf_append_timestamp(HttpBuffer *buf, int64_t wall_us, int digits)
 {
 	time_t		seconds = (time_t) (wall_us / 1000000);
 	int			fraction = (int) (wall_us % 1000000);
@@ -149,16 +149,16 @@ http_text_time(HttpText *text, int64_t wall_us, int digits)
 	memset(&tm, 0, sizeof(tm));
 	(void) gmtime_r(&seconds, &tm);
 	(void) strftime(second, sizeof(second), "%Y-%m-%d %H:%M:%S", &tm);
-	http_text_add(text, second);
+	http_buf_append(buf, second);
 	for (int i = digits; i < 6; i++)
 		fraction /= 10;
 	if (digits > 0)
-		http_text_format(text, ".%0*d", digits, fraction);
+		http_buf_printf(buf, ".%0*d", digits, fraction);
 }
 
 /* By hand, since strftime() names the days in the language of the host. */
 void
-http_text_date(HttpText *text, time_t at)
+http_buf_append_http_date(HttpBuffer *buf, time_t at)
 {
 	static const char names[] = "SunMonTueWedThuFriSat";
 	static const char months[] = "JanFebMarAprMayJunJulAugSepOctNovDec";
@@ -166,7 +166,7 @@ http_text_date(HttpText *text, time_t at)
 
 	memset(&tm, 0, sizeof(tm));
 	(void) gmtime_r(&at, &tm);
-	http_text_format(text, "%.3s, %02d %.3s %04d %02d:%02d:%02d GMT", names + 3 * tm.tm_wday,
+	http_buf_printf(buf, "%.3s, %02d %.3s %04d %02d:%02d:%02d GMT", names + 3 * tm.tm_wday,
 					 tm.tm_mday, months + 3 * tm.tm_mon, tm.tm_year + 1900, tm.tm_hour, tm.tm_min,
 					 tm.tm_sec);
 }

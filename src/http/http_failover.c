@@ -32,7 +32,7 @@ static const struct
 };
 
 static int
-step_of(const HttpEvent *event)
+find_failover_step(const HttpEvent *event)
 {
 	for (int i = 0; i < (int) (sizeof(steps) / sizeof(steps[0])); i++)
 		if (strcmp(event->event, steps[i].event) == 0)
@@ -41,20 +41,20 @@ step_of(const HttpEvent *event)
 }
 
 bool
-http_failover_has(const HttpEvent *event)
+http_is_failover_event(const HttpEvent *event)
 {
-	return step_of(event) >= 0;
+	return find_failover_step(event) >= 0;
 }
 
 int
-http_failovers(const HttpSnapshot *snapshot, HttpFailover *failovers, int limit)
+http_find_failovers(const HttpSnapshot *snapshot, HttpFailover *failovers, int limit)
 {
 	int			first = -1;
 	int			count = 0;
 
 	for (int i = 0; i < snapshot->event_count; i++)
 	{
-		int			step = step_of(&snapshot->events[i]);
+		int			step = find_failover_step(&snapshot->events[i]);
 
 		if (step < 0)
 			continue;

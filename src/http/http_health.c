@@ -13,7 +13,7 @@
 
 #include "core/quorum_members.h"
 
-#define READY_LAG	(1024 * 1024)	/* of /readiness without a parameter */
+#define DEFAULT_READINESS_LAG_BYTES	(1024 * 1024)	/* of /readiness without a parameter */
 
 /* Sets of roles. */
 #define PRIMARY		(1 << HTTP_PRIMARY)
@@ -49,7 +49,7 @@ static const struct
 
 /* Does a commit wait for every data voter, so that all of them have it? */
 static bool
-all_must_hold(const QuorumView *view)
+commits_need_all_standbys(const QuorumView *view)
 {
 	static QuorumMemberSet set;
 	QuorumSyncRule rule;
@@ -63,7 +63,7 @@ all_must_hold(const QuorumView *view)
 }
 
 HttpRole
-http_health_role_of(const HttpSnapshot *snapshot, const HttpLive *live, int index)
+http_health_member_role(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int index)
 {
 	const QuorumView *view = &snapshot->view;
 	const QuorumMemberView *member = &view->members[index];
@@ -76,42 +76,42 @@ http_health_role_of(const HttpSnapshot *snapshot, const HttpLive *live, int inde
 	if (member->is_leader && !member->is_self && view->leader_serves)
 		return view->standby_cluster ? HTTP_STANDBY_LEADER : HTTP_PRIMARY;
 	if (member->is_leader)
-		return HTTP_NOTHING;
+		return HTTP_NOT_READY;
 	if (view->leader == QUORUM_NO_NODE || member->diverged || member->recovering ||
 		!(member->is_self || member->heard))
-		return HTTP_NOTHING;
+		return HTTP_NOT_READY;
 	counted = member->member.kind == QUORUM_VOTER && !member->member.left_out &&
-		(!member->is_self || snapshot->server.counted);
-	return !counted ? HTTP_REPLICA : all_must_hold(view) ? HTTP_SYNC_STANDBY : HTTP_QUORUM_STANDBY;
+		(!member->is_self || snapshot->server.counts_for_quorum);
+	return !counted ? HTTP_REPLICA : commits_need_all_standbys(view) ? HTTP_SYNC_STANDBY : HTTP_QUORUM_STANDBY;
 }
 
 HttpRole
-http_health_role(const HttpSnapshot *snapshot, const HttpLive *live)
+http_health_local_role(const HttpSnapshot *snapshot, const HttpLiveStatus *live)
 {
 	if (live->serves)
 		return live->standby_cluster ? HTTP_STANDBY_LEADER : HTTP_PRIMARY;
-	if (!snapshot->takes_part)
-		return HTTP_NOTHING;
+	if (!snapshot->is_member)
+		return HTTP_NOT_READY;
 	for (int i = 0; i < snapshot->view.member_count; i++)
 	{
 		HttpRole	role;
 
 		if (!snapshot->view.members[i].is_self)
 			continue;
-		role = http_health_role_of(snapshot, live, i);
-		if (role != HTTP_WITNESS && !(snapshot->server.open && snapshot->server.recovery))
-			return HTTP_NOTHING;
+		role = http_health_member_role(snapshot, live, i);
+		if (role != HTTP_WITNESS && !(snapshot->server.accepts_queries && snapshot->server.recovery))
+			return HTTP_NOT_READY;
 		return role;
 	}
-	return HTTP_NOTHING;
+	return HTTP_NOT_READY;
 }
 
 /* The most that a standby may be behind; -1 = any. */
-typedef struct Limit
+typedef struct LagLimit
 {
 	int64_t		bytes;
 	int64_t		us;
-} Limit;
+} LagLimit;
 
 typedef struct Unit
 {
@@ -128,7 +128,7 @@ static const Unit times[] = {{"ms", 1e3}, {"s", 1e6}, {"min", 6e7}, {"h", 3.6e9}
  * host's language.
  */
 static int64_t
-parse(const char *text, const Unit *units)
+parse_with_unit(const char *text, const Unit *units)
 {
 	const char *at = text;
 	double		number = 0;
@@ -151,37 +151,37 @@ parse(const char *text, const Unit *units)
 }
 
 /* Like Patroni, it ignores what is neither a size nor a time. */
-static Limit
-lag_limit(const HttpRequest *request, int64_t otherwise)
+static LagLimit
+get_lag_limit(const HttpRequest *request, int64_t default_bytes)
 {
 	char		text[32];
-	Limit		limit = {-1, -1};
+	LagLimit		limit = {-1, -1};
 
-	if (http_request_parameter(request, "lag", text, sizeof(text)))
-		limit = (Limit) {parse(text, sizes), parse(text, times)};
+	if (http_request_get_parameter(request, "lag", text, sizeof(text)))
+		limit = (LagLimit) {parse_with_unit(text, sizes), parse_with_unit(text, times)};
 	if (limit.bytes < 0 && limit.us < 0)
-		limit.bytes = otherwise;
+		limit.bytes = default_bytes;
 	return limit;
 }
 
 /* Does it ask for a tag?  No node has one. */
 static bool
-wants_tag(const HttpRequest *request)
+has_tag_parameter(const HttpRequest *request)
 {
 	return strncmp(request->query, "tag_", 4) == 0 || strstr(request->query, "&tag_") != NULL;
 }
 
 static bool
-near_enough(const HttpSnapshot *snapshot, Limit limit, bool received_counts)
+is_within_lag_limit(const HttpSnapshot *snapshot, LagLimit limit, bool received_counts)
 {
 	const QuorumView *view = &snapshot->view;
-	const HttpServer *server = &snapshot->server;
+	const HttpPostgresStatus *server = &snapshot->server;
 
 	if (limit.bytes < 0 && limit.us < 0)
 		return true;
 	for (int i = 0; i < view->member_count; i++)
 	{
-		const HttpMember *self = &snapshot->members[i];
+		const HttpMemberStats *self = &snapshot->members[i];
 		int64_t		lag = self->lag_bytes;
 
 		if (!view->members[i].is_self)
@@ -197,7 +197,7 @@ near_enough(const HttpSnapshot *snapshot, Limit limit, bool received_counts)
 
 /* The data of a late member are hours old: only who says how old they may be reads them. */
 static bool
-is_late(const QuorumView *view)
+is_delayed_standby(const QuorumView *view)
 {
 	for (int i = 0; i < view->member_count; i++)
 	{
@@ -209,59 +209,59 @@ is_late(const QuorumView *view)
 
 /* Conditions on a standby beside its role. */
 static int
-standby_status(const HttpRequest *request, const HttpSnapshot *snapshot)
+standby_status_code(const HttpRequest *request, const HttpSnapshot *snapshot)
 {
-	Limit		limit = lag_limit(request, -1);
+	LagLimit		limit = get_lag_limit(request, -1);
 	char		state[32];
 
-	if (http_request_parameter(request, "replication_state", state, sizeof(state)) &&
+	if (http_request_get_parameter(request, "replication_state", state, sizeof(state)) &&
 		!(strcmp(state, "streaming") == 0 && snapshot->server.streams))
 		return 503;
-	if (limit.bytes < 0 && limit.us < 0 && is_late(&snapshot->view))
+	if (limit.bytes < 0 && limit.us < 0 && is_delayed_standby(&snapshot->view))
 		return 503;
-	return near_enough(snapshot, limit, false) ? 200 : 503;
+	return is_within_lag_limit(snapshot, limit, false) ? 200 : 503;
 }
 
 static int
-readiness(const HttpRequest *request, const HttpSnapshot *snapshot, HttpRole role)
+readiness_status_code(const HttpRequest *request, const HttpSnapshot *snapshot, HttpRole role)
 {
-	Limit		limit = lag_limit(request, READY_LAG);
+	LagLimit		limit = get_lag_limit(request, DEFAULT_READINESS_LAG_BYTES);
 	char		mode[16] = "apply";
 
-	(void) http_request_parameter(request, "mode", mode, sizeof(mode));
+	(void) http_request_get_parameter(request, "mode", mode, sizeof(mode));
 	if (role == HTTP_PRIMARY || role == HTTP_STANDBY_LEADER || role == HTTP_WITNESS)
 		return 200;
 	return ((1 << role) & STANDBY) != 0 && snapshot->server.streams &&
-		near_enough(snapshot, limit, strcmp(mode, "write") == 0) ? 200 : 503;
+		is_within_lag_limit(snapshot, limit, strcmp(mode, "write") == 0) ? 200 : 503;
 }
 
 int
-http_health_status(const HttpRequest *request, const HttpSnapshot *snapshot, const HttpLive *live)
+http_health_status_code(const HttpRequest *request, const HttpSnapshot *snapshot, const HttpLiveStatus *live)
 {
-	HttpRole	role = http_health_role(snapshot, live);
+	HttpRole	role = http_health_local_role(snapshot, live);
 
 	if (strcmp(request->path, "/liveness") == 0)
-		return live->works ? 200 : 503;
+		return live->worker_alive ? 200 : 503;
 	if (strcmp(request->path, "/readiness") == 0)
-		return readiness(request, snapshot, role);
+		return readiness_status_code(request, snapshot, role);
 	if (strcmp(request->path, "/health") == 0)
-		return (snapshot->server.open || role == HTTP_WITNESS) && !wants_tag(request) ? 200 : 503;
+		return (snapshot->server.accepts_queries || role == HTTP_WITNESS) && !has_tag_parameter(request) ? 200 : 503;
 	for (size_t i = 0; i < sizeof(checks) / sizeof(checks[0]); i++)
 	{
 		if (strcmp(request->path, checks[i].path) != 0)
 			continue;
 		/* who looks for the leader alone takes it whatever its tags */
 		if ((checks[i].roles & (1 << role)) == 0 ||
-			((checks[i].roles & STANDBY) != 0 && wants_tag(request)))
+			((checks[i].roles & STANDBY) != 0 && has_tag_parameter(request)))
 			return 503;
 		return role == HTTP_PRIMARY || role == HTTP_STANDBY_LEADER ? 200 :
-			standby_status(request, snapshot);
+			standby_status_code(request, snapshot);
 	}
 	return 0;
 }
 
 bool
-http_health_is_live(const HttpRequest *request)
+http_health_needs_no_snapshot(const HttpRequest *request)
 {
 	if (strcmp(request->path, "/liveness") == 0)
 		return true;

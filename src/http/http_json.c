@@ -15,73 +15,73 @@
  * The release of Patroni that has these fields, roles and states.  Its clients ask for it before
  * they read the rest: to one of before 3.0.4 a standby that is "streaming" would be unhealthy.
  */
-#define PATRONI		"4.1.4"
+#define PATRONI_VERSION		"4.1.4"
 
 /* "name": "value", with what comes before it. */
 static void
-add_text(HttpText *body, const char *name, const char *value)
+add_string_field(HttpBuffer *body, const char *name, const char *value)
 {
-	http_text_format(body, "\"%s\": \"", name);
-	http_text_json(body, value);
-	http_text_add(body, "\"");
+	http_buf_printf(body, "\"%s\": \"", name);
+	http_buf_append_json(body, value);
+	http_buf_append(body, "\"");
 }
 
 static void
-add_time(HttpText *body, const char *name, int64_t at)
+add_timestamp_field(HttpBuffer *body, const char *name, int64_t at)
 {
-	http_text_format(body, "\"%s\": ", name);
+	http_buf_printf(body, "\"%s\": ", name);
 	if (at == 0)
 	{
-		http_text_add(body, "null");
+		http_buf_append(body, "null");
 		return;
 	}
-	http_text_add(body, "\"");
-	http_text_time(body, at, 6);
-	http_text_add(body, "+00:00\"");
+	http_buf_append(body, "\"");
+	http_buf_append_timestamp(body, at, 6);
+	http_buf_append(body, "+00:00\"");
 }
 
 static const char *
-state_of_node(const HttpSnapshot *snapshot, const HttpLive *live)
+node_state_name(const HttpSnapshot *snapshot, const HttpLiveStatus *live)
 {
-	if (live->serves || snapshot->server.open || strcmp(snapshot->kind, "witness") == 0)
+	if (live->serves || snapshot->server.accepts_queries || strcmp(snapshot->kind, "witness") == 0)
 		return "running";
-	return snapshot->server.there ? "starting" : "stopped";
+	return snapshot->server.present ? "starting" : "stopped";
 }
 
 /* Patroni knows two roles here, and which standby is a synchronous one from a field of its own. */
 static void
-add_role(const HttpSnapshot *snapshot, const HttpLive *live, HttpText *body)
+add_role_fields(const HttpSnapshot *snapshot, const HttpLiveStatus *live, HttpBuffer *body)
 {
-	HttpRole	role = http_health_role(snapshot, live);
+	HttpRole	role = http_health_local_role(snapshot, live);
 
-	add_text(body, "role", role == HTTP_PRIMARY ? "primary" :
+	add_string_field(body, "role", role == HTTP_PRIMARY ? "primary" :
 			 role == HTTP_STANDBY_LEADER ? "standby_leader" :
 			 role == HTTP_WITNESS ? "witness" : "replica");
 	if (role == HTTP_SYNC_STANDBY)
-		http_text_add(body, ", \"sync_standby\": true");
+		http_buf_append(body, ", \"sync_standby\": true");
 	if (role == HTTP_QUORUM_STANDBY)
-		http_text_add(body, ", \"quorum_standby\": true");
+		http_buf_append(body, ", \"quorum_standby\": true");
 }
 
 static void
-add_xlog(const HttpServer *server, HttpText *body)
+add_xlog_fields(const HttpPostgresStatus *server, HttpBuffer *body)
 {
 	if (!server->recovery)
 	{
-		http_text_format(body, ", \"xlog\": {\"location\": %" PRIu64 "}", server->flushed);
+		http_buf_printf(body, ", \"xlog\": {\"location\": %" PRIu64 "}", server->flushed);
 		return;
 	}
-	http_text_format(body, ", \"xlog\": {\"received_location\": %" PRIu64 ", \"replayed_location\": %"
+	http_buf_printf(body, ", \"xlog\": {\"received_location\": %" PRIu64 ", \"replayed_location\": %"
 					 PRIu64 ", ", server->received, server->replayed);
-	add_time(body, "replayed_timestamp", server->replayed_at);
-	http_text_format(body, ", \"paused\": %s}", server->replay_paused ? "true" : "false");
+	add_timestamp_field(body, "replayed_timestamp", server->replayed_at);
+	http_buf_printf(body, ", \"paused\": %s}", server->replay_paused ? "true" : "false");
 	if (server->streams)
-		http_text_add(body, ", \"replication_state\": \"streaming\"");
+		http_buf_append(body, ", \"replication_state\": \"streaming\"");
 }
 
 /* Whom this server streams to, as far as they are members. */
 static void
-add_streams(const HttpSnapshot *snapshot, HttpText *body)
+add_replication_array(const HttpSnapshot *snapshot, HttpBuffer *body)
 {
 	const QuorumView *view = &snapshot->view;
 	const char *separator = ", \"replication\": [";
@@ -90,66 +90,66 @@ add_streams(const HttpSnapshot *snapshot, HttpText *body)
 	{
 		const QuorumMemberView *member = &view->members[i];
 
-		if (snapshot->members[i].stream == NULL)
+		if (snapshot->members[i].walsender_state == NULL)
 			continue;
-		http_text_add(body, separator);
+		http_buf_append(body, separator);
 		separator = ", ";
 		/* the name of the role is in a catalog, which nobody reads here */
-		http_text_add(body, "{\"usename\": null, ");
-		add_text(body, "application_name", member->member.name);
-		http_text_add(body, ", ");
-		add_text(body, "client_addr", member->member.host);
-		http_text_add(body, ", ");
-		add_text(body, "state", snapshot->members[i].stream);
-		http_text_format(body, ", \"sync_state\": \"%s\", \"sync_priority\": %d}",
+		http_buf_append(body, "{\"usename\": null, ");
+		add_string_field(body, "application_name", member->member.name);
+		http_buf_append(body, ", ");
+		add_string_field(body, "client_addr", member->member.host);
+		http_buf_append(body, ", ");
+		add_string_field(body, "state", snapshot->members[i].walsender_state);
+		http_buf_printf(body, ", \"sync_state\": \"%s\", \"sync_priority\": %d}",
 						 member->in_sync_rule ? "quorum" : "async", member->in_sync_rule);
 	}
 	if (separator[2] == '\0')
-		http_text_add(body, "]");
+		http_buf_append(body, "]");
 }
 
 void
-http_json_node(const HttpSnapshot *snapshot, const HttpLive *live, HttpText *body)
+http_render_node_json(const HttpSnapshot *snapshot, const HttpLiveStatus *live, HttpBuffer *body)
 {
-	const HttpServer *server = &snapshot->server;
+	const HttpPostgresStatus *server = &snapshot->server;
 
-	http_text_add(body, "{");
-	add_text(body, "state", state_of_node(snapshot, live));
-	http_text_add(body, ", ");
-	add_role(snapshot, live, body);
-	if (server->there)
+	http_buf_append(body, "{");
+	add_string_field(body, "state", node_state_name(snapshot, live));
+	http_buf_append(body, ", ");
+	add_role_fields(snapshot, live, body);
+	if (server->present)
 	{
-		http_text_add(body, ", ");
-		add_time(body, "postmaster_start_time", server->started_at);
-		http_text_format(body, ", \"server_version\": %d", server->version);
-		add_xlog(server, body);
-		http_text_format(body, ", \"timeline\": %" PRIu32, server->timeline);
-		http_text_format(body, ", \"database_system_identifier\": \"%" PRIu64 "\"",
+		http_buf_append(body, ", ");
+		add_timestamp_field(body, "postmaster_start_time", server->started_at);
+		http_buf_printf(body, ", \"server_version\": %d", server->version);
+		add_xlog_fields(server, body);
+		http_buf_printf(body, ", \"timeline\": %" PRIu32, server->timeline);
+		http_buf_printf(body, ", \"database_system_identifier\": \"%" PRIu64 "\"",
 						 server->system_identifier);
 	}
-	if (snapshot->takes_part)
+	if (snapshot->is_member)
 	{
-		add_streams(snapshot, body);
+		add_replication_array(snapshot, body);
 		if (snapshot->view.leader == QUORUM_NO_NODE)
-			http_text_add(body, ", \"cluster_unlocked\": true");
+			http_buf_append(body, ", \"cluster_unlocked\": true");
 		if (snapshot->view.paused_until != 0)
-			http_text_add(body, ", \"pause\": true");
-		http_text_format(body, ", \"term\": %" PRIu32, snapshot->view.term);
+			http_buf_append(body, ", \"pause\": true");
+		http_buf_printf(body, ", \"term\": %" PRIu32, snapshot->view.term);
 	}
-	http_text_add(body, ", \"pg_quorum\": {");
-	add_text(body, "version", snapshot->version);
-	http_text_add(body, "}, \"patroni\": {");
-	add_text(body, "version", PATRONI);
-	http_text_add(body, ", ");
-	add_text(body, "scope", "pg_quorum");
-	http_text_add(body, ", ");
-	add_text(body, "name", snapshot->name);
-	http_text_add(body, "}}\n");
+	http_buf_append(body, ", \"pg_quorum\": {");
+	add_string_field(body, "version", snapshot->version);
+	http_buf_append(body, "}, \"patroni\": {");
+	add_string_field(body, "version", PATRONI_VERSION);
+	http_buf_append(body, ", ");
+	add_string_field(body, "scope", "pg_quorum");
+	http_buf_append(body, ", ");
+	add_string_field(body, "name", snapshot->name);
+	http_buf_append(body, "}}\n");
 }
 
 /* Where the leader's WAL ends, as far as this node knows; 0 = it does not. */
 static uint64_t
-end_of_leader(const HttpSnapshot *snapshot)
+leader_end_lsn(const HttpSnapshot *snapshot)
 {
 	const QuorumView *view = &snapshot->view;
 
@@ -162,32 +162,32 @@ end_of_leader(const HttpSnapshot *snapshot)
 
 /* "replay_lsn": …, "replay_lag": …, and so on. */
 static void
-add_position(const char *which, uint64_t lsn, bool lag_known, int64_t lag, HttpText *body)
+add_lsn_and_lag_fields(const char *prefix, uint64_t lsn, bool lag_known, int64_t lag, HttpBuffer *body)
 {
 	if (lsn == 0)
-		http_text_format(body, ", \"%slsn\": \"unknown\"", which);
+		http_buf_printf(body, ", \"%slsn\": \"unknown\"", prefix);
 	else
-		http_text_format(body, ", \"%slsn\": \"%X/%X\"", which, (unsigned) (lsn >> 32),
+		http_buf_printf(body, ", \"%slsn\": \"%X/%X\"", prefix, (unsigned) (lsn >> 32),
 						 (unsigned) lsn);
 	if (lsn == 0 || !lag_known)
-		http_text_format(body, ", \"%slag\": \"unknown\"", which);
+		http_buf_printf(body, ", \"%slag\": \"unknown\"", prefix);
 	else
-		http_text_format(body, ", \"%slag\": %" PRId64, which, lag);
+		http_buf_printf(body, ", \"%slag\": %" PRId64, prefix, lag);
 }
 
 /* The position without a name is the larger one: WAL that waits for its replay is not missing. */
 static void
-add_lag(const HttpSnapshot *snapshot, int index, HttpText *body)
+add_member_lag_fields(const HttpSnapshot *snapshot, int index, HttpBuffer *body)
 {
 	const QuorumMemberView *member = &snapshot->view.members[index];
-	const HttpMember *more = &snapshot->members[index];
-	uint64_t	end = end_of_leader(snapshot);
+	const HttpMemberStats *stats = &snapshot->members[index];
+	uint64_t	end = leader_end_lsn(snapshot);
 	uint64_t	replayed = member->replay_lsn;
 	uint64_t	received = member->stream_flush > member->position.lsn ? member->stream_flush :
 		member->position.lsn;
-	int64_t		lag = more->lag_bytes;	/* may be newer than both positions */
+	int64_t		lag = stats->lag_bytes;	/* may be newer than both positions */
 
-	if (member->is_self && snapshot->server.there)
+	if (member->is_self && snapshot->server.present)
 	{
 		replayed = snapshot->server.replayed;
 		received = snapshot->server.received;
@@ -198,50 +198,50 @@ add_lag(const HttpSnapshot *snapshot, int index, HttpText *body)
 		lag = 0;
 	else if (end != 0 && (int64_t) (end - received) < lag)
 		lag = (int64_t) (end - received);
-	add_position("", received, more->lag_known, lag, body);
-	add_position("receive_", received, more->lag_known, lag, body);
-	add_position("replay_", replayed, more->lag_known, more->lag_bytes, body);
+	add_lsn_and_lag_fields("", received, stats->lag_known, lag, body);
+	add_lsn_and_lag_fields("receive_", received, stats->lag_known, lag, body);
+	add_lsn_and_lag_fields("replay_", replayed, stats->lag_known, stats->lag_bytes, body);
 }
 
 static void
-add_member(const HttpSnapshot *snapshot, const HttpLive *live, int index, HttpText *body)
+add_member_object(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int index, HttpBuffer *body)
 {
 	static const char *const roles[] = {
 		"replica", "leader", "replica", "quorum_standby", "sync_standby", "witness", "standby_leader"
 	};
 	const QuorumMemberView *member = &snapshot->view.members[index];
-	HttpRole	role = http_health_role_of(snapshot, live, index);
-	bool		there = member->is_self || member->heard;
+	HttpRole	role = http_health_member_role(snapshot, live, index);
+	bool		reachable = member->is_self || member->heard;
 
-	http_text_add(body, "{");
-	add_text(body, "name", member->member.name);
-	http_text_format(body, ", \"role\": \"%s\", ", role == HTTP_STANDBY_LEADER ? roles[role] :
+	http_buf_append(body, "{");
+	add_string_field(body, "name", member->member.name);
+	http_buf_printf(body, ", \"role\": \"%s\", ", role == HTTP_STANDBY_LEADER ? roles[role] :
 					 member->is_leader ? "leader" : roles[role]);
-	add_text(body, "state", !there ? "stopped" : member->recovering ? "starting" :
-			 role == HTTP_NOTHING ? "not ready" :
+	add_string_field(body, "state", !reachable ? "stopped" : member->recovering ? "starting" :
+			 role == HTTP_NOT_READY ? "not ready" :
 			 member->is_leader || role == HTTP_WITNESS ? "running" : "streaming");
-	http_text_add(body, ", ");
-	add_text(body, "host", member->member.host);
+	http_buf_append(body, ", ");
+	add_string_field(body, "host", member->member.host);
 	if (member->member.pg_port != 0)
-		http_text_format(body, ", \"port\": %d", member->member.pg_port);
+		http_buf_printf(body, ", \"port\": %d", member->member.pg_port);
 	if (member->position.tli != 0)
-		http_text_format(body, ", \"timeline\": %" PRIu32, member->position.tli);
+		http_buf_printf(body, ", \"timeline\": %" PRIu32, member->position.tli);
 	if (!member->is_leader && role != HTTP_WITNESS)
-		add_lag(snapshot, index, body);
-	http_text_add(body, "}");
+		add_member_lag_fields(snapshot, index, body);
+	http_buf_append(body, "}");
 }
 
 void
-http_json_cluster(const HttpSnapshot *snapshot, const HttpLive *live, HttpText *body)
+http_render_cluster_json(const HttpSnapshot *snapshot, const HttpLiveStatus *live, HttpBuffer *body)
 {
-	http_text_add(body, "{\"members\": [");
-	for (int i = 0; snapshot->takes_part && i < snapshot->view.member_count; i++)
+	http_buf_append(body, "{\"members\": [");
+	for (int i = 0; snapshot->is_member && i < snapshot->view.member_count; i++)
 	{
-		http_text_add(body, i > 0 ? ", " : "");
-		add_member(snapshot, live, i, body);
+		http_buf_append(body, i > 0 ? ", " : "");
+		add_member_object(snapshot, live, i, body);
 	}
-	http_text_add(body, "], \"scope\": \"pg_quorum\"");
-	if (snapshot->takes_part && snapshot->view.paused_until != 0)
-		http_text_add(body, ", \"pause\": true");
-	http_text_add(body, "}\n");
+	http_buf_append(body, "], \"scope\": \"pg_quorum\"");
+	if (snapshot->is_member && snapshot->view.paused_until != 0)
+		http_buf_append(body, ", \"pause\": true");
+	http_buf_append(body, "}\n");
 }

@@ -14,6 +14,6 @@
 	"script-src '" \
 	PAGE_SCRIPT_HASH "'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
-extern void http_page(const HttpSnapshot *snapshot, const HttpLive *live, HttpText *body);
+extern void http_render_status_page(const HttpSnapshot *snapshot, const HttpLiveStatus *live, HttpBuffer *body);
 
 #endif							/* HTTP_PAGE_H */

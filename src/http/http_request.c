@@ -19,7 +19,7 @@ typedef struct Line
 } Line;
 
 static int
-digit_of(char c)
+hex_digit_value(char c)
 {
 	if (c >= '0' && c <= '9')
 		return c - '0';
@@ -56,7 +56,7 @@ next_line(Line *rest, Line *line)
 }
 
 static bool
-is_word(const char *bytes, size_t length, const char *word)
+equals_ignore_case(const char *bytes, size_t length, const char *word)
 {
 	return length == strlen(word) && strncasecmp(bytes, word, length) == 0;
 }
@@ -76,7 +76,7 @@ next_word(Line *line)
 
 /* http://host/path is the same as /path. */
 static void
-skip_host(Line *target)
+strip_scheme_and_host(Line *target)
 {
 	const char *slash;
 
@@ -90,33 +90,33 @@ skip_host(Line *target)
 }
 
 static int
-take_target(Line target, HttpRequest *request)
+parse_request_target(Line target, HttpRequest *request)
 {
-	const char *mark;
+	const char *question_mark;
 	size_t		length;
 
-	skip_host(&target);
-	if (is_word(target.bytes, target.length, "*") && request->method == HTTP_OPTIONS)
+	strip_scheme_and_host(&target);
+	if (equals_ignore_case(target.bytes, target.length, "*") && request->method == HTTP_OPTIONS)
 		target.bytes = "/";
 	if (target.length == 0 || target.bytes[0] != '/')
 		return 400;
-	mark = memchr(target.bytes, '?', target.length);
-	length = mark == NULL ? target.length : (size_t) (mark - target.bytes);
+	question_mark = memchr(target.bytes, '?', target.length);
+	length = question_mark == NULL ? target.length : (size_t) (question_mark - target.bytes);
 	if (length >= sizeof(request->path))
 		return 404;				/* nothing here has so long a name */
 	memcpy(request->path, target.bytes, length);
 	request->path[length] = '\0';
-	length = mark == NULL ? 0 : target.length - length - 1;
+	length = question_mark == NULL ? 0 : target.length - length - 1;
 	if (length >= sizeof(request->query))
 		return 414;
-	if (mark != NULL)
-		memcpy(request->query, mark + 1, length);
+	if (question_mark != NULL)
+		memcpy(request->query, question_mark + 1, length);
 	request->query[length] = '\0';
 	return 200;
 }
 
 static int
-take_request_line(Line line, HttpRequest *request)
+parse_request_line(Line line, HttpRequest *request)
 {
 	static const struct
 	{
@@ -143,14 +143,14 @@ take_request_line(Line line, HttpRequest *request)
 			memcmp(method.bytes, methods[i].name, method.length) != 0)
 			continue;
 		request->method = methods[i].method;
-		return methods[i].taken ? take_target(target, request) : 405;
+		return methods[i].taken ? parse_request_target(target, request) : 405;
 	}
 	return 501;
 }
 
 /* Does a list such as "keep-alive, Upgrade" have this word? */
 static bool
-has_word(Line value, const char *word)
+list_has_token(Line value, const char *word)
 {
 	while (value.length > 0)
 	{
@@ -163,7 +163,7 @@ has_word(Line value, const char *word)
 			start++, length--;
 		while (length > 0 && (start[length - 1] == ' ' || start[length - 1] == '\t'))
 			length--;
-		if (is_word(start, length, word))
+		if (equals_ignore_case(start, length, word))
 			return true;
 		value.bytes += taken;
 		value.length -= taken;
@@ -173,7 +173,7 @@ has_word(Line value, const char *word)
 
 /* 0, or the same more than once, as a proxy may have put it together. */
 static bool
-is_zero(Line value)
+is_zero_content_length(Line value)
 {
 	char		last = ',';
 
@@ -195,7 +195,7 @@ is_zero(Line value)
  * here it changes nothing.
  */
 static int
-take_header(Line line, HttpRequest *request, bool *has_host)
+parse_header(Line line, HttpRequest *request, bool *has_host)
 {
 	const char *colon = memchr(line.bytes, ':', line.length);
 	size_t		name = colon == NULL ? 0 : (size_t) (colon - line.bytes);
@@ -204,18 +204,18 @@ take_header(Line line, HttpRequest *request, bool *has_host)
 	if (name == 0 || memchr(line.bytes, ' ', name) != NULL ||
 		memchr(line.bytes, '\t', name) != NULL)
 		return 400;
-	if (is_word(line.bytes, name, "Connection"))
+	if (equals_ignore_case(line.bytes, name, "Connection"))
 	{
-		if (has_word(value, "close"))
+		if (list_has_token(value, "close"))
 			request->keep_alive = false;
-		else if (has_word(value, "keep-alive"))
+		else if (list_has_token(value, "keep-alive"))
 			request->keep_alive = true;
 	}
-	else if (is_word(line.bytes, name, "Transfer-Encoding"))
+	else if (equals_ignore_case(line.bytes, name, "Transfer-Encoding"))
 		return 400;
-	else if (is_word(line.bytes, name, "Content-Length") && !is_zero(value))
+	else if (equals_ignore_case(line.bytes, name, "Content-Length") && !is_zero_content_length(value))
 		return 400;
-	else if (is_word(line.bytes, name, "Host"))
+	else if (equals_ignore_case(line.bytes, name, "Host"))
 	{
 		if (*has_host)
 			return 400;
@@ -240,7 +240,7 @@ http_request_parse(const char *bytes, size_t length, HttpRequest *request, size_
 	seen = next_line(&rest, &line);
 	if (seen < 0)
 		return 400;
-	if (seen > 0 && (status = take_request_line(line, request)) != 200)
+	if (seen > 0 && (status = parse_request_line(line, request)) != 200)
 		return status;
 	while (seen > 0)
 	{
@@ -252,7 +252,7 @@ http_request_parse(const char *bytes, size_t length, HttpRequest *request, size_
 			*used = (size_t) (rest.bytes - bytes);
 			return 200;
 		}
-		if (seen > 0 && (status = take_header(line, request, &has_host)) != 200)
+		if (seen > 0 && (status = parse_header(line, request, &has_host)) != 200)
 			return status;
 	}
 	return length >= HTTP_REQUEST_MAX ? 431 : 0;
@@ -260,7 +260,7 @@ http_request_parse(const char *bytes, size_t length, HttpRequest *request, size_
 
 /* %41 is A, + is a blank. */
 static bool
-decode(const char *from, size_t length, char *value, size_t size)
+url_decode(const char *from, size_t length, char *value, size_t size)
 {
 	size_t		written = 0;
 
@@ -270,8 +270,8 @@ decode(const char *from, size_t length, char *value, size_t size)
 
 		if (c == '%')
 		{
-			int			high = i + 2 < length ? digit_of(from[i + 1]) : -1;
-			int			low = high < 0 ? -1 : digit_of(from[i + 2]);
+			int			high = i + 2 < length ? hex_digit_value(from[i + 1]) : -1;
+			int			low = high < 0 ? -1 : hex_digit_value(from[i + 2]);
 
 			if (low < 0 || high * 16 + low == 0)
 				return false;
@@ -287,7 +287,7 @@ decode(const char *from, size_t length, char *value, size_t size)
 }
 
 bool
-http_request_parameter(const HttpRequest *request, const char *name, char *value, size_t size)
+http_request_get_parameter(const HttpRequest *request, const char *name, char *value, size_t size)
 {
 	const char *at = request->query;
 	size_t		name_length = strlen(name);
@@ -297,7 +297,7 @@ http_request_parameter(const HttpRequest *request, const char *name, char *value
 		size_t		length = strcspn(at, "&");
 
 		if (length > name_length && at[name_length] == '=' && memcmp(at, name, name_length) == 0)
-			return decode(at + name_length + 1, length - name_length - 1, value, size);
+			return url_decode(at + name_length + 1, length - name_length - 1, value, size);
 		at += length + (at[length] == '&');
 	}
 	return false;

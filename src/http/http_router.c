@@ -16,13 +16,13 @@ static const struct
 {
 	const char *path;
 	const char *type;
-	HttpNeed	need;
-	void		(*write) (const HttpSnapshot *snapshot, const HttpLive *live, HttpText *body);
+	HttpSnapshotLevel	need;
+	void		(*write) (const HttpSnapshot *snapshot, const HttpLiveStatus *live, HttpBuffer *body);
 }			documents[] = {
-	{"/patroni", JSON, HTTP_NEED_STATE, http_json_node},
-	{"/cluster", JSON, HTTP_NEED_STATE, http_json_cluster},
-	{"/metrics", "text/plain; version=0.0.4; charset=utf-8", HTTP_NEED_CHECKUP, http_metrics},
-	{"/status", "text/html; charset=utf-8", HTTP_NEED_CHECKUP, http_page},
+	{"/patroni", JSON, HTTP_SNAPSHOT_BASIC, http_render_node_json},
+	{"/cluster", JSON, HTTP_SNAPSHOT_BASIC, http_render_cluster_json},
+	{"/metrics", "text/plain; version=0.0.4; charset=utf-8", HTTP_SNAPSHOT_WITH_CHECK, http_render_metrics},
+	{"/status", "text/html; charset=utf-8", HTTP_SNAPSHOT_WITH_CHECK, http_render_status_page},
 };
 
 #define DOCUMENTS	(sizeof(documents) / sizeof(documents[0]))
@@ -56,18 +56,18 @@ status_text(int status)
 }
 
 static void
-write_head(int status, const char *type, size_t length, bool keep_alive, HttpText *answer)
+write_response_header(int status, const char *type, size_t length, bool keep_alive, HttpBuffer *response)
 {
-	http_text_format(answer, "HTTP/1.1 %d %s\r\nDate: ", status, status_text(status));
-	http_text_date(answer, time(NULL));
-	http_text_format(answer, "\r\nContent-Type: %s\r\nContent-Length: %zu\r\nConnection: %s\r\n",
+	http_buf_printf(response, "HTTP/1.1 %d %s\r\nDate: ", status, status_text(status));
+	http_buf_append_http_date(response, time(NULL));
+	http_buf_printf(response, "\r\nContent-Type: %s\r\nContent-Length: %zu\r\nConnection: %s\r\n",
 					 type, length, keep_alive ? "keep-alive" : "close");
-	http_text_add(answer, "Cache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\n");
+	http_buf_append(response, "Cache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\n");
 	if (status == 405)
-		http_text_add(answer, "Allow: GET, HEAD, OPTIONS\r\n");
+		http_buf_append(response, "Allow: GET, HEAD, OPTIONS\r\n");
 	if (strncmp(type, "text/html", 9) == 0)
-		http_text_add(answer, "Content-Security-Policy: " HTTP_PAGE_POLICY "\r\n");
-	http_text_add(answer, "\r\n");
+		http_buf_append(response, "Content-Security-Policy: " HTTP_PAGE_POLICY "\r\n");
+	http_buf_append(response, "\r\n");
 }
 
 static int
@@ -80,45 +80,45 @@ find_document(const char *path)
 	return found;
 }
 
-HttpNeed
-http_answer_need(const HttpRequest *request)
+HttpSnapshotLevel
+http_required_snapshot_level(const HttpRequest *request)
 {
 	int			found = find_document(request->path);
 
 	if (found < (int) DOCUMENTS)
 		return documents[found].need;
-	return http_health_is_live(request) && request->method == HTTP_OPTIONS ? HTTP_NEED_LIVE :
-		HTTP_NEED_STATE;
+	return http_health_needs_no_snapshot(request) && request->method == HTTP_OPTIONS ? HTTP_SNAPSHOT_NONE :
+		HTTP_SNAPSHOT_BASIC;
 }
 
 void
-http_answer(const HttpRequest *request, const HttpSnapshot *snapshot, const HttpLive *live,
-			HttpText *answer)
+http_build_response(const HttpRequest *request, const HttpSnapshot *snapshot, const HttpLiveStatus *live,
+			HttpBuffer *response)
 {
-	static char bytes[HTTP_ANSWER_MAX - 1024];
-	static const HttpSnapshot nothing = {.kind = "", .version = "", .membership = "not known"};
+	static char bytes[HTTP_RESPONSE_MAX - 1024];
+	static const HttpSnapshot empty_snapshot = {.kind = "", .version = "", .membership = "not known"};
 	int			found = find_document(request->path);
 	int			status = 200;
 	const char *type = found < (int) DOCUMENTS ? documents[found].type : JSON;
-	HttpText	body;
+	HttpBuffer	body;
 
-	http_text_init(&body, bytes, sizeof(bytes));
+	http_buf_init(&body, bytes, sizeof(bytes));
 	if (found == (int) DOCUMENTS)
-		status = http_health_status(request, snapshot != NULL ? snapshot : &nothing, live);
+		status = http_health_status_code(request, snapshot != NULL ? snapshot : &empty_snapshot, live);
 	else if (snapshot == NULL)
 		status = 503;
 	if (status == 0)
 	{
 		status = 404;
 		type = PLAIN;
-		http_text_add(&body, "There is nothing of this name.\n");
+		http_buf_append(&body, "There is nothing of this name.\n");
 	}
 	else if (snapshot == NULL)
-		http_text_format(&body, "{\"state\": \"%s\"}\n", live->serves ? "running" : "not known");
+		http_buf_printf(&body, "{\"state\": \"%s\"}\n", live->serves ? "running" : "not known");
 	else
-		(found == (int) DOCUMENTS ? http_json_node :
+		(found == (int) DOCUMENTS ? http_render_node_json :
 		 documents[found].write) (snapshot, live, &body);
-	if (body.full)
+	if (body.overflowed)
 	{
 		status = 503;
 		type = PLAIN;
@@ -127,17 +127,17 @@ http_answer(const HttpRequest *request, const HttpSnapshot *snapshot, const Http
 	/* HEAD tells how long the answer to GET would be, OPTIONS has an answer of its own: none */
 	if (request->method == HTTP_OPTIONS)
 		body.length = 0;
-	write_head(status, type, body.length, request->keep_alive, answer);
+	write_response_header(status, type, body.length, request->keep_alive, response);
 	if (request->method == HTTP_GET)
-		http_text_add_bytes(answer, body.bytes, body.length);
+		http_buf_append_bytes(response, body.bytes, body.length);
 }
 
 void
-http_answer_refuse(int status, HttpMethod method, HttpText *answer)
+http_build_error_response(int status, HttpMethod method, HttpBuffer *response)
 {
 	const char *text = status_text(status);
 
-	write_head(status, PLAIN, strlen(text) + 1, false, answer);
+	write_response_header(status, PLAIN, strlen(text) + 1, false, response);
 	if (method != HTTP_HEAD)
-		http_text_format(answer, "%s\n", text);
+		http_buf_printf(response, "%s\n", text);
 }

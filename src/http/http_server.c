@@ -29,32 +29,32 @@
 #define LISTENERS_MAX	(2 * HTTP_ADDRESSES_MAX)
 
 /* Milliseconds. */
-#define REQUEST_LIMIT	5000	/* from its first byte to its end */
-#define ANSWER_LIMIT	10000	/* until all of it was taken */
-#define IDLE_LIMIT		90000	/* between two requests: longer than one scrape from the next */
-#define END_LIMIT		1000	/* for what still comes behind the last answer */
-#define AGE_LIMIT		600000	/* then the client connects anew: it may have been told of others */
-#define BIND_INTERVAL	1000
-#define ACCEPT_PAUSE	100		/* when this process can open nothing more */
+#define REQUEST_TIMEOUT_MS	5000	/* from its first byte to its end */
+#define RESPONSE_TIMEOUT_MS	10000	/* until all of it was taken */
+#define IDLE_TIMEOUT_MS		90000	/* between two requests: longer than one scrape from the next */
+#define LINGER_TIMEOUT_MS		1000	/* for what still comes behind the last answer */
+#define MAX_CONNECTION_AGE_MS		600000	/* then the client connects anew: it may have been told of others */
+#define BIND_RETRY_MS	1000
+#define ACCEPT_PAUSE_MS	100		/* when this process can open nothing more */
 
 #define ACCEPTS_MAX		16		/* of one turn: each may ask before it could have to give way */
 
 typedef struct Connection
 {
 	int64_t		opened_at;
-	int64_t		since;			/* it waits for its client since then */
-	int64_t		until;			/* and at most until then */
-	char	   *answer;			/* what the client has not taken at once; NULL = nothing */
+	int64_t		waiting_since;			/* it waits for its client since then */
+	int64_t		deadline;			/* and at most until then */
+	char	   *unsent;			/* what the client has not taken at once; NULL = nothing */
 	size_t		length;
 	size_t		sent;
 	size_t		received;		/* of the next request */
 	int			fd;				/* -1 = free */
-	bool		ends;			/* nothing is read any more but the end */
-	bool		more;			/* what has been received may hold another request */
+	bool		closing;			/* nothing is read any more but the end */
+	bool		has_pending_input;			/* what has been received may hold another request */
 	char		request[HTTP_REQUEST_MAX];
 } Connection;
 
-static const HttpHost *host;
+static const HttpCallbacks *callbacks;
 static Connection connections[CONNECTIONS_MAX];
 static int	listeners[LISTENERS_MAX];
 static int	listener_count;
@@ -73,26 +73,26 @@ now_ms(void)
 
 /* A kernel without IPv6, or a host that has none: "localhost" may have both addresses all the same. */
 static bool
-is_never_there(const struct addrinfo *where)
+is_family_unavailable(const struct addrinfo *info)
 {
-	const struct sockaddr_in6 *address = (const void *) where->ai_addr;
+	const struct sockaddr_in6 *address = (const void *) info->ai_addr;
 
-	return errno == EAFNOSUPPORT || (errno == EADDRNOTAVAIL && where->ai_family == AF_INET6 &&
+	return errno == EAFNOSUPPORT || (errno == EADDRNOTAVAIL && info->ai_family == AF_INET6 &&
 									 IN6_IS_ADDR_LOOPBACK(&address->sin6_addr));
 }
 
 static bool
-listen_on(const struct addrinfo *where)
+open_listen_socket(const struct addrinfo *info)
 {
 	int			on = 1;
-	int			fd = socket(where->ai_family, SOCK_STREAM, 0);
+	int			fd = socket(info->ai_family, SOCK_STREAM, 0);
 
 	if (fd < 0)
 		return false;
 	(void) setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on));
-	if (where->ai_family == AF_INET6)
+	if (info->ai_family == AF_INET6)
 		(void) setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &on, sizeof(on));
-	if (bind(fd, where->ai_addr, where->ai_addrlen) == 0 && listen(fd, CONNECTIONS_MAX) == 0 &&
+	if (bind(fd, info->ai_addr, info->ai_addrlen) == 0 && listen(fd, CONNECTIONS_MAX) == 0 &&
 		fcntl(fd, F_SETFL, O_NONBLOCK) == 0 && fcntl(fd, F_SETFD, FD_CLOEXEC) == 0)
 	{
 		listeners[listener_count++] = fd;
@@ -103,80 +103,80 @@ listen_on(const struct addrinfo *where)
 }
 
 static bool
-listen_at(const HttpAddress *address, char *why, size_t size)
+listen_on_address(const HttpAddress *address, char *reason, size_t size)
 {
 	struct addrinfo wanted = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_PASSIVE};
 	struct addrinfo *found = NULL;
 	int			error = getaddrinfo(address->host[0] == '\0' ? NULL : address->host, address->port,
 									&wanted, &found);
-	bool		good = error == 0;
+	bool		ok = error == 0;
 	int			before = listener_count;
 
-	if (!good)
-		snprintf(why, size, "%s", gai_strerror(error));
-	for (const struct addrinfo *one = found; one != NULL && good; one = one->ai_next)
+	if (!ok)
+		snprintf(reason, size, "%s", gai_strerror(error));
+	for (const struct addrinfo *one = found; one != NULL && ok; one = one->ai_next)
 	{
-		if (listener_count < LISTENERS_MAX && listen_on(one))
+		if (listener_count < LISTENERS_MAX && open_listen_socket(one))
 			continue;
-		snprintf(why, size, "%s", strerror(errno));
-		good = is_never_there(one);
+		snprintf(reason, size, "%s", strerror(errno));
+		ok = is_family_unavailable(one);
 	}
-	good = good && listener_count > before;
+	ok = ok && listener_count > before;
 	if (found != NULL)
 		freeaddrinfo(found);
-	return good;
+	return ok;
 }
 
 /* All of them or none: half a port would be found out too late. */
 static bool
-open_port(const char *text)
+open_all_listeners(const char *text)
 {
-	static bool said;
+	static bool error_logged;
 	HttpAddress addresses[HTTP_ADDRESSES_MAX];
-	int			count = http_address_split(text, addresses);
-	char		why[128];
+	int			count = http_address_parse_list(text, addresses);
+	char		reason[128];
 	char		line[1280];
 
 	for (int i = 0; i < count; i++)
 	{
-		if (listen_at(&addresses[i], why, sizeof(why)))
+		if (listen_on_address(&addresses[i], reason, sizeof(reason)))
 			continue;
 		while (listener_count > 0)
 			(void) close(listeners[--listener_count]);
 		snprintf(line, sizeof(line), "could not open HTTP port \"%s:%s\": %s; trying again",
-				 addresses[i].host[0] == '\0' ? "*" : addresses[i].host, addresses[i].port, why);
-		if (!said)
-			host->say(line);
-		said = true;
+				 addresses[i].host[0] == '\0' ? "*" : addresses[i].host, addresses[i].port, reason);
+		if (!error_logged)
+			callbacks->log_message(line);
+		error_logged = true;
 		return false;
 	}
 	snprintf(line, sizeof(line), "HTTP port is open: %s", text);
-	host->say(line);
-	said = false;
+	callbacks->log_message(line);
+	error_logged = false;
 	return true;
 }
 
 /* ---- connections ------------------------------------------------------------------------ */
 
 static void
-drop(Connection *connection)
+close_connection(Connection *connection)
 {
 	(void) close(connection->fd);
-	free(connection->answer);
-	connection->answer = NULL;
+	free(connection->unsent);
+	connection->unsent = NULL;
 	connection->fd = -1;
 }
 
 static void
-wait_for_client(Connection *connection, int64_t now, int64_t limit)
+start_client_timeout(Connection *connection, int64_t now, int64_t limit)
 {
-	connection->since = now;
-	connection->until = now + limit;
+	connection->waiting_since = now;
+	connection->deadline = now + limit;
 }
 
 /* A free place, or that of the one which has waited longest. */
 static Connection *
-find_place(void)
+get_free_or_evict_connection(void)
 {
 	Connection *longest = &connections[0];
 
@@ -184,15 +184,15 @@ find_place(void)
 	{
 		if (connections[i].fd < 0)
 			return &connections[i];
-		if (connections[i].since < longest->since)
+		if (connections[i].waiting_since < longest->waiting_since)
 			longest = &connections[i];
 	}
-	drop(longest);
+	close_connection(longest);
 	return longest;
 }
 
 static void
-take_connections(int listener, int64_t now)
+accept_connections(int listener, int64_t now)
 {
 	for (int i = 0; i < ACCEPTS_MAX; i++)
 	{
@@ -202,7 +202,7 @@ take_connections(int listener, int64_t now)
 		if (fd < 0)
 		{
 			if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM)
-				accept_again_at = now + ACCEPT_PAUSE;
+				accept_again_at = now + ACCEPT_PAUSE_MS;
 			return;
 		}
 		if (fcntl(fd, F_SETFL, O_NONBLOCK) != 0 || fcntl(fd, F_SETFD, FD_CLOEXEC) != 0)
@@ -210,13 +210,13 @@ take_connections(int listener, int64_t now)
 			(void) close(fd);
 			continue;
 		}
-		connection = find_place();
+		connection = get_free_or_evict_connection();
 		connection->fd = fd;
 		connection->opened_at = now;
-		connection->ends = false;
-		connection->more = false;
+		connection->closing = false;
+		connection->has_pending_input = false;
 		connection->received = 0;
-		wait_for_client(connection, now, REQUEST_LIMIT);
+		start_client_timeout(connection, now, REQUEST_TIMEOUT_MS);
 	}
 }
 
@@ -225,141 +225,141 @@ take_connections(int listener, int64_t now)
  * was not read here.  So its end is waited for, for a moment.
  */
 static void
-end_politely(Connection *connection, int64_t now)
+start_lingering_close(Connection *connection, int64_t now)
 {
 	if (shutdown(connection->fd, SHUT_WR) != 0)
-		drop(connection);
+		close_connection(connection);
 	else
-		wait_for_client(connection, now, END_LIMIT);
+		start_client_timeout(connection, now, LINGER_TIMEOUT_MS);
 }
 
 /* False when the connection is gone, or has to wait for its client. */
 static bool
-send_answer(Connection *connection, const HttpText *answer, int64_t now)
+send_response(Connection *connection, const HttpBuffer *response, int64_t now)
 {
-	ssize_t		sent = send(connection->fd, answer->bytes, answer->length, MSG_NOSIGNAL);
+	ssize_t		sent = send(connection->fd, response->bytes, response->length, MSG_NOSIGNAL);
 
 	if (sent < 0 && errno != EAGAIN && errno != EWOULDBLOCK && errno != EINTR)
 	{
-		drop(connection);
+		close_connection(connection);
 		return false;
 	}
 	sent = sent < 0 ? 0 : sent;
-	if ((size_t) sent == answer->length)
+	if ((size_t) sent == response->length)
 	{
-		if (connection->ends)
-			end_politely(connection, now);
-		return !connection->ends;
+		if (connection->closing)
+			start_lingering_close(connection, now);
+		return !connection->closing;
 	}
-	connection->length = answer->length - (size_t) sent;
+	connection->length = response->length - (size_t) sent;
 	connection->sent = 0;
-	connection->answer = malloc(connection->length);
-	if (connection->answer == NULL)
-		drop(connection);
+	connection->unsent = malloc(connection->length);
+	if (connection->unsent == NULL)
+		close_connection(connection);
 	else
 	{
-		memcpy(connection->answer, answer->bytes + sent, connection->length);
-		wait_for_client(connection, now, ANSWER_LIMIT);
+		memcpy(connection->unsent, response->bytes + sent, connection->length);
+		start_client_timeout(connection, now, RESPONSE_TIMEOUT_MS);
 	}
 	return false;
 }
 
 /* The last answer has been taken: what comes next is a matter of the next turn. */
 static void
-expect_request(Connection *connection, int64_t now)
+prepare_for_next_request(Connection *connection, int64_t now)
 {
-	connection->more = connection->received > 0;
-	wait_for_client(connection, now, connection->more ? REQUEST_LIMIT : IDLE_LIMIT);
+	connection->has_pending_input = connection->received > 0;
+	start_client_timeout(connection, now, connection->has_pending_input ? REQUEST_TIMEOUT_MS : IDLE_TIMEOUT_MS);
 }
 
 /* Answer the next request, if it is complete. */
 static void
-answer_request(Connection *connection, int64_t now)
+handle_request(Connection *connection, int64_t now)
 {
-	static char bytes[HTTP_ANSWER_MAX];
+	static char bytes[HTTP_RESPONSE_MAX];
 	static HttpRequest request;
-	HttpText	answer;
+	HttpBuffer	response;
 	size_t		used = 0;
 	int			status = http_request_parse(connection->request, connection->received, &request,
 											&used);
 
-	connection->more = false;
+	connection->has_pending_input = false;
 	if (status == 0)
 		return;
-	http_text_init(&answer, bytes, sizeof(bytes));
-	request.keep_alive = request.keep_alive && now - connection->opened_at < AGE_LIMIT;
-	connection->ends = status != 200 || !request.keep_alive;
+	http_buf_init(&response, bytes, sizeof(bytes));
+	request.keep_alive = request.keep_alive && now - connection->opened_at < MAX_CONNECTION_AGE_MS;
+	connection->closing = status != 200 || !request.keep_alive;
 	if (status == 200)
 	{
-		HttpNeed	need = http_answer_need(&request);
-		const HttpSnapshot *snapshot = need == HTTP_NEED_LIVE ? NULL : host->look(need);
-		HttpLive	live;
+		HttpSnapshotLevel	level = http_required_snapshot_level(&request);
+		const HttpSnapshot *snapshot = level == HTTP_SNAPSHOT_NONE ? NULL : callbacks->get_snapshot(level);
+		HttpLiveStatus	live;
 
-		host->live(&live);		/* last: it is the part that must be of now */
-		http_answer(&request, snapshot, &live, &answer);
+		callbacks->get_live_status(&live);		/* last: it is the part that must be of now */
+		http_build_response(&request, snapshot, &live, &response);
 		connection->received -= used;
 		memmove(connection->request, connection->request + used, connection->received);
 	}
 	else
-		http_answer_refuse(status, request.method, &answer);
-	if (send_answer(connection, &answer, now))
-		expect_request(connection, now);
+		http_build_error_response(status, request.method, &response);
+	if (send_response(connection, &response, now))
+		prepare_for_next_request(connection, now);
 }
 
 static void
 read_request(Connection *connection, int64_t now)
 {
-	size_t		room = sizeof(connection->request) - connection->received;
-	ssize_t		got = recv(connection->fd, connection->request + connection->received, room, 0);
+	size_t		space = sizeof(connection->request) - connection->received;
+	ssize_t		got = recv(connection->fd, connection->request + connection->received, space, 0);
 
 	if (got < 0 && (errno == EAGAIN || errno == EWOULDBLOCK || errno == EINTR))
 		return;
 	if (got <= 0)
-		drop(connection);
-	else if (!connection->ends)
+		close_connection(connection);
+	else if (!connection->closing)
 	{
 		if (connection->received == 0)
-			wait_for_client(connection, now, REQUEST_LIMIT);
+			start_client_timeout(connection, now, REQUEST_TIMEOUT_MS);
 		connection->received += (size_t) got;
-		answer_request(connection, now);
+		handle_request(connection, now);
 	}
 }
 
 static void
-send_rest(Connection *connection, int64_t now)
+send_remaining_response(Connection *connection, int64_t now)
 {
-	ssize_t		sent = send(connection->fd, connection->answer + connection->sent,
+	ssize_t		sent = send(connection->fd, connection->unsent + connection->sent,
 							connection->length - connection->sent, MSG_NOSIGNAL);
 
 	if (sent < 0 && (errno == EAGAIN || errno == EWOULDBLOCK || errno == EINTR))
 		return;
 	if (sent < 0)
 	{
-		drop(connection);
+		close_connection(connection);
 		return;
 	}
 	connection->sent += (size_t) sent;
 	if (connection->sent < connection->length)
 		return;
-	free(connection->answer);
-	connection->answer = NULL;
-	if (connection->ends)
-		end_politely(connection, now);
+	free(connection->unsent);
+	connection->unsent = NULL;
+	if (connection->closing)
+		start_lingering_close(connection, now);
 	else
-		expect_request(connection, now);
+		prepare_for_next_request(connection, now);
 }
 
 /* ---- the process ------------------------------------------------------------------------- */
 
 static void
-end_now(int number)
+exit_on_signal(int number)
 {
 	(void) number;
 	_exit(0);
 }
 
 void
-http_port_prepare(void)
+http_server_setup_signals(void)
 {
 	static const int ignored[] = {SIGHUP, SIGUSR1, SIGUSR2, SIGALRM, SIGPIPE, SIGURG};
 	static const int ends[] = {SIGTERM, SIGINT, SIGQUIT};
@@ -368,7 +368,7 @@ http_port_prepare(void)
 	for (size_t i = 0; i < sizeof(ignored) / sizeof(ignored[0]); i++)
 		(void) signal(ignored[i], SIG_IGN);
 	for (size_t i = 0; i < sizeof(ends) / sizeof(ends[0]); i++)
-		(void) signal(ends[i], end_now);
+		(void) signal(ends[i], exit_on_signal);
 	(void) signal(SIGCHLD, SIG_DFL);
 	(void) sigemptyset(&none);
 	(void) sigprocmask(SIG_SETMASK, &none, NULL);
@@ -381,33 +381,33 @@ http_port_prepare(void)
 
 /* Whoever has taken too long goes; milliseconds until the next thing to do, -1 = none. */
 static int
-end_late_ones(int64_t now)
+close_expired_connections(int64_t now)
 {
-	int64_t		next = listener_count == 0 ? BIND_INTERVAL :
+	int64_t		next = listener_count == 0 ? BIND_RETRY_MS :
 		accept_again_at > now ? accept_again_at - now : -1;
 
 	for (int i = 0; i < CONNECTIONS_MAX; i++)
 	{
-		if (connections[i].fd >= 0 && connections[i].until <= now)
-			drop(&connections[i]);
-		if (connections[i].fd >= 0 && (next < 0 || connections[i].until - now < next))
-			next = connections[i].until - now;
-		if (connections[i].fd >= 0 && connections[i].more)
+		if (connections[i].fd >= 0 && connections[i].deadline <= now)
+			close_connection(&connections[i]);
+		if (connections[i].fd >= 0 && (next < 0 || connections[i].deadline - now < next))
+			next = connections[i].deadline - now;
+		if (connections[i].fd >= 0 && connections[i].has_pending_input)
 			next = 0;
 	}
 	return (int) next;
 }
 
 static void
-serve(Connection *connection, short seen, int64_t now)
+service_connection(Connection *connection, short revents, int64_t now)
 {
-	if (connection->fd < 0 || (seen == 0 && !connection->more))
+	if (connection->fd < 0 || (revents == 0 && !connection->has_pending_input))
 		return;
-	if (connection->more)
-		answer_request(connection, now);
-	else if (connection->answer != NULL)
-		send_rest(connection, now);
-	else if (connection->ends)
+	if (connection->has_pending_input)
+		handle_request(connection, now);
+	else if (connection->unsent != NULL)
+		send_remaining_response(connection, now);
+	else if (connection->closing)
 	{
 		connection->received = 0;	/* whatever it is, nobody reads it */
 		read_request(connection, now);
@@ -418,7 +418,7 @@ serve(Connection *connection, short seen, int64_t now)
 
 /* The lifeline, the listeners, then the connections. */
 static int
-fill(struct pollfd *polled, int lifeline)
+fill_pollfds(struct pollfd *polled, int lifeline)
 {
 	short		accepts = now_ms() < accept_again_at ? 0 : POLLIN;
 	int			count = 0;
@@ -428,16 +428,16 @@ fill(struct pollfd *polled, int lifeline)
 		polled[count++] = (struct pollfd) {listeners[i], accepts, 0};
 	for (int i = 0; i < CONNECTIONS_MAX; i++)
 		polled[count++] = (struct pollfd) {connections[i].fd,
-			connections[i].answer != NULL ? POLLOUT : POLLIN, 0};
+			connections[i].unsent != NULL ? POLLOUT : POLLIN, 0};
 	return count;
 }
 
 void
-http_port_run(const char *addresses, int lifeline, const HttpHost *of)
+http_server_run(const char *addresses, int lifeline, const HttpCallbacks *process_callbacks)
 {
 	struct pollfd polled[1 + LISTENERS_MAX + CONNECTIONS_MAX] = {{.fd = lifeline}};
 
-	host = of;
+	callbacks = process_callbacks;
 	for (int i = 0; i < CONNECTIONS_MAX; i++)
 		connections[i].fd = -1;
 	while ((polled[0].revents & (POLLHUP | POLLERR | POLLNVAL)) == 0)
@@ -447,16 +447,16 @@ http_port_run(const char *addresses, int lifeline, const HttpHost *of)
 		int			wait;
 
 		if (listener_count == 0)
-			(void) open_port(addresses);
-		wait = end_late_ones(now_ms());
-		if (poll(polled, (nfds_t) fill(polled, lifeline), wait) < 0)
+			(void) open_all_listeners(addresses);
+		wait = close_expired_connections(now_ms());
+		if (poll(polled, (nfds_t) fill_pollfds(polled, lifeline), wait) < 0)
 			continue;
 		now = now_ms();
 		clients = polled + 1 + listener_count;
 		for (int i = 0; i < CONNECTIONS_MAX; i++)
-			serve(&connections[i], clients[i].revents, now);
+			service_connection(&connections[i], clients[i].revents, now);
 		for (int i = 0; i < listener_count; i++)
 			if (polled[1 + i].revents != 0)
-				take_connections(listeners[i], now);
+				accept_connections(listeners[i], now);
 	}
 }

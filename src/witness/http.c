@@ -49,7 +49,7 @@ compute_member_lags(HttpSnapshot *snapshot)
 	for (int i = 0; i < view->member_count; i++)
 	{
 		const QuorumMemberView *member = &view->members[i];
-		HttpMember *to = &snapshot->members[i];
+		HttpMemberStats *to = &snapshot->members[i];
 
 		to->lag_known = end != 0 && member->replay_lsn != 0 && !member->diverged;
 		to->lag_bytes = end > member->replay_lsn ? (int64) (end - member->replay_lsn) : 0;
@@ -76,7 +76,7 @@ witness_http_publish_status(const char *kind, const char *name, const char *memb
 	snapshot->membership = membership;
 	snapshot->taken_at = (int64) pgq_now_wall();
 	strlcpy(snapshot->name, name, sizeof(snapshot->name));
-	snapshot->takes_part = view != NULL;
+	snapshot->is_member = view != NULL;
 	if (view != NULL)
 	{
 		snapshot->view = *view;
@@ -134,16 +134,16 @@ witness_http_tick(void)
 
 /* It serves nobody.  This process ends with the node, and goes on while that one stands still. */
 static void
-get_live_status(HttpLive *live)
+get_live_status(HttpLiveStatus *live)
 {
 	uint64		last_loop_at = __atomic_load_n(&shared_status->last_loop_at, __ATOMIC_RELAXED);
 
 	memset(live, 0, sizeof(*live));
-	live->works = last_loop_at == 0 || pgq_now_mono() < last_loop_at + NODE_STALL_TIMEOUT_US;
+	live->worker_alive = last_loop_at == 0 || pgq_now_mono() < last_loop_at + NODE_STALL_TIMEOUT_US;
 }
 
 static const HttpSnapshot *
-get_snapshot(HttpNeed need)
+get_snapshot(HttpSnapshotLevel need)
 {
 	static HttpSnapshot copy;
 
@@ -169,7 +169,7 @@ log_message(const char *text)
 static void
 start_http_process(void)
 {
-	static const HttpHost host = {get_live_status, get_snapshot, log_message};
+	static const HttpCallbacks host = {get_live_status, get_snapshot, log_message};
 	int			ends[2];
 
 	started_at = pgq_now_mono();
@@ -179,9 +179,9 @@ start_http_process(void)
 	http_pid = fork();
 	if (http_pid == 0)
 	{
-		http_port_prepare();
+		http_server_setup_signals();
 		close_inherited_fds(ends[0]);
-		http_port_run(addresses, ends[0], &host);
+		http_server_run(addresses, ends[0], &host);
 		_exit(0);
 	}
 	(void) close(ends[0]);

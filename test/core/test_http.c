@@ -11,8 +11,8 @@
 #define NASTY "<script>alert(\"1\")</script>'&\\\n\xff"
 
 static HttpSnapshot snapshot;
-static HttpLive live;
-static char answered[HTTP_ANSWER_MAX + 1];
+static HttpLiveStatus live;
+static char answered[HTTP_RESPONSE_MAX + 1];
 
 /* The status of a request that is all there is on a connection; 0 = not complete. */
 static int
@@ -56,10 +56,10 @@ test_requests(void)
 
 	test_claim(parse(whole, &request) == 200 && request.method == HTTP_GET && request.keep_alive &&
 			   strcmp(request.path, "/replica") == 0, "a request is read");
-	test_claim(http_request_parameter(&request, "lag", value, sizeof(value)) &&
-			   strcmp(value, "1MB") == 0 && http_request_parameter(&request, "x", value, sizeof(value)) &&
-			   strcmp(value, "a b") == 0 && !http_request_parameter(&request, "la", value, sizeof(value)) &&
-			   !http_request_parameter(&request, "lag", value, 3), "... and its parameters");
+	test_claim(http_request_get_parameter(&request, "lag", value, sizeof(value)) &&
+			   strcmp(value, "1MB") == 0 && http_request_get_parameter(&request, "x", value, sizeof(value)) &&
+			   strcmp(value, "a b") == 0 && !http_request_get_parameter(&request, "la", value, sizeof(value)) &&
+			   !http_request_get_parameter(&request, "lag", value, 3), "... and its parameters");
 	for (size_t length = 0; length + 1 < sizeof(whole); length++)
 		early |= http_request_parse(whole, length, &request, &used) != 0;
 	test_claim(!early, "no part of a request is taken for one");
@@ -115,14 +115,14 @@ test_addresses(void)
 {
 	HttpAddress found[HTTP_ADDRESSES_MAX];
 
-	test_claim(http_address_split("", found) == 0 && http_address_split(" *:8008 , [::1]:9 ", found) == 2 &&
+	test_claim(http_address_parse_list("", found) == 0 && http_address_parse_list(" *:8008 , [::1]:9 ", found) == 2 &&
 			   found[0].host[0] == '\0' && strcmp(found[0].port, "8008") == 0 &&
 			   strcmp(found[1].host, "::1") == 0, "addresses are read");
-	test_claim(http_address_split("a", found) < 0 && http_address_split("a:", found) < 0 &&
-			   http_address_split("a:0", found) < 0 && http_address_split("a:65536", found) < 0 &&
-			   http_address_split("::1:80", found) < 0 && http_address_split("a:1,", found) < 0 &&
-			   http_address_split("a:1,,b:1", found) < 0 && http_address_split(":80", found) < 0 &&
-			   http_address_split("a b:80", found) < 0 && http_address_split("a:8x", found) < 0,
+	test_claim(http_address_parse_list("a", found) < 0 && http_address_parse_list("a:", found) < 0 &&
+			   http_address_parse_list("a:0", found) < 0 && http_address_parse_list("a:65536", found) < 0 &&
+			   http_address_parse_list("::1:80", found) < 0 && http_address_parse_list("a:1,", found) < 0 &&
+			   http_address_parse_list("a:1,,b:1", found) < 0 && http_address_parse_list(":80", found) < 0 &&
+			   http_address_parse_list("a b:80", found) < 0 && http_address_parse_list("a:8x", found) < 0,
 			   "what is no address is refused");
 }
 
@@ -141,11 +141,11 @@ fill(int self, const char *name)
 	snapshot.membership = "member";
 	snprintf(snapshot.name, sizeof(snapshot.name), "%s", name);
 	snprintf(snapshot.notice, sizeof(snapshot.notice), "%s", name);
-	snapshot.takes_part = true;
-	snapshot.server = (HttpServer) {.there = true, .open = true, .recovery = self != 1,
-		.streams = self != 1, .counted = self != 1, .flushed = 1000, .received = 1000, .replayed = 900};
+	snapshot.is_member = true;
+	snapshot.server = (HttpPostgresStatus) {.present = true, .accepts_queries = true, .recovery = self != 1,
+		.streams = self != 1, .counts_for_quorum = self != 1, .flushed = 1000, .received = 1000, .replayed = 900};
 	live.serves = self == 1;
-	live.works = true;
+	live.worker_alive = true;
 	view->node_id = (QuorumNodeId) self;
 	view->role = self == 1 ? QUORUM_ROLE_LEADER : QUORUM_ROLE_FOLLOWER;
 	view->leader = 1;
@@ -173,16 +173,16 @@ static int
 ask(const char *method, const char *target)
 {
 	HttpRequest request;
-	HttpText	text;
+	HttpBuffer	text;
 	char		line[256];
 
 	snprintf(line, sizeof(line), "%s %s HTTP/1.1\r\n\r\n", method, target);
 	if (parse(line, &request) != 200)
 		return -1;
-	http_text_init(&text, answered, HTTP_ANSWER_MAX);
-	http_answer(&request, &snapshot, &live, &text);
+	http_buf_init(&text, answered, HTTP_RESPONSE_MAX);
+	http_build_response(&request, &snapshot, &live, &text);
 	answered[text.length] = '\0';
-	return text.full ? -1 : atoi(answered + strlen("HTTP/1.1 "));
+	return text.overflowed ? -1 : atoi(answered + strlen("HTTP/1.1 "));
 }
 
 /* "200 503 …" for a list of paths. */
@@ -233,14 +233,14 @@ test_health(void)
 			   "what is not known is not near");
 	snapshot.view.member_count = 2;
 	test_claim(answers("/synchronous /quorum", "200 200"), "the only follower has to hold every commit");
-	snapshot.server.counted = false;
+	snapshot.server.counts_for_quorum = false;
 	test_claim(answers("/synchronous /quorum /async", "503 503 200"), "... unless it acknowledges none");
 	snapshot.view.leader = QUORUM_NO_NODE;
 	test_claim(answers("/replica /read-only /health", "503 503 200"), "who follows nobody is no replica");
 	fill(2, "a");
-	snapshot.server.open = false;
+	snapshot.server.accepts_queries = false;
 	test_claim(answers("/replica /health /liveness", "503 503 200"), "who does not take queries lives");
-	live.works = false;
+	live.worker_alive = false;
 	test_claim(answers("/liveness", "503"), "... until its worker stands still");
 }
 
@@ -294,22 +294,22 @@ static void
 test_head(void)
 {
 	static char refused[512];
-	HttpText	text;
+	HttpBuffer	text;
 	HttpRequest request;
 
 	(void) ask("GET", "/patroni");
 	test_claim(strstr(answered, "\r\nDate: ") != NULL && strstr(answered, " GMT\r\n") != NULL,
 			   "an answer has a date");
-	http_text_init(&text, refused, sizeof(refused));
-	http_text_date(&text, 784111777);
+	http_buf_init(&text, refused, sizeof(refused));
+	http_buf_append_http_date(&text, 784111777);
 	test_claim(strcmp(refused, "Sun, 06 Nov 1994 08:49:37 GMT") == 0, "... as HTTP writes it");
 	for (int i = 0; i < 2; i++)
 	{
 		int			status = parse_line_as(i == 0 ? "HEAD" : "GET", &request);
 
 		memset(refused, 0, sizeof(refused));
-		http_text_init(&text, refused, sizeof(refused));
-		http_answer_refuse(status, request.method, &text);
+		http_buf_init(&text, refused, sizeof(refused));
+		http_build_error_response(status, request.method, &text);
 		test_claim(status == 404 && (strstr(refused, "\r\n\r\n")[4] == '\0') == (i == 0) &&
 				   strstr(refused, "Content-Length: 10\r\n") != NULL,
 				   i == 0 ? "HEAD gets no content, also when it is refused" : "... GET does");
@@ -390,29 +390,29 @@ test_verdict(void)
 	snprintf(snapshot.view.members[1].member.name, QUORUM_NAME_SIZE, "b");
 	snprintf(snapshot.view.members[2].member.name, QUORUM_NAME_SIZE, "c");
 	snapshot.notice[0] = '\0';
-	snapshot.members[1].stream = snapshot.members[2].stream = "streaming";
+	snapshot.members[1].walsender_state = snapshot.members[2].walsender_state = "streaming";
 	find(0, "warning", "settings", "a warning");
 	test_claim(PAGE_HAS("class=\"healthy\"", "Healthy: a leads", "3 of 3 voters are reachable, 1 may fail",
 						"Problems", "a warning", "Members", "Last changes"),
 			   "first how the cluster is, then what is wrong, members, and old changes last");
-	snprintf(snapshot.plan, sizeof(snapshot.plan), "1 of 3 done, b restarts now");
+	snprintf(snapshot.restart_progress, sizeof(snapshot.restart_progress), "1 of 3 done, b restarts now");
 	test_claim(PAGE_HAS("Healthy: a leads", "Rolling restart: 1 of 3 done, b restarts now"), "and how far a rolling restart is");
-	snapshot.plan[0] = '\0';
+	snapshot.restart_progress[0] = '\0';
 	find(1, "error", "ways", "an error");
 	test_claim(PAGE_HAS("class=\"healthy\"", "an error", "a warning"), "what quorum.check() finds stands below the verdict");
 	snapshot.taken_at = snapshot.checked_at + INT64_C(600) * 1000000;
 	test_claim(PAGE_HAS("quorum.check() ran 10 min ago", "an error"), "... with their age, when they are old");
 	snapshot.taken_at = snapshot.checked_at;
-	snprintf(snapshot.heir_lacks, sizeof(snapshot.heir_lacks), "no file can be made");
+	snprintf(snapshot.successor_problems, sizeof(snapshot.successor_problems), "no file can be made");
 	test_claim(PAGE_HAS("class=\"degraded\"", "if a fails, b leads, and clients cannot work there: no file"),
 			   "a successor with which clients could not work makes it degraded");
-	snapshot.heir_lacks[0] = '\0';
+	snapshot.successor_problems[0] = '\0';
 	snapshot.directory = "/srv/pg";
 	snapshot.view.paused_until = INT64_C(1700000000) * 1000000;
 	test_claim(PAGE_HAS("paused until 2023-11-14 22:13:20 UTC", "<code>pg_quorum resume -D /srv/pg</code>"),
 			   "a command can be typed as it stands");
 	snapshot.view.paused_until = 0;
-	snapshot.members[2].stream = NULL;
+	snapshot.members[2].walsender_state = NULL;
 	snprintf(snapshot.view.members[2].reason, QUORUM_REASON_SIZE, "cannot follow a: no password");
 	test_claim(PAGE_HAS("Degraded: a leads", "c receives no WAL: cannot follow a: no password"),
 			   "so does a standby that receives no WAL, with its reason");
@@ -437,7 +437,7 @@ test_verdict(void)
 	snprintf(snapshot.view.members[2].member.name, QUORUM_NAME_SIZE, "c");
 	test_claim(PAGE_HAS("Down: no leader", "1 of 3 voters is reachable, 2 are needed", "b is unreachable", "c is unreachable"),
 			   "without a majority it says how many are missing, and which");
-	snapshot.takes_part = false;
+	snapshot.is_member = false;
 	snapshot.membership = "none";
 	test_claim(PAGE_HAS("class=\"alone\"", "b is not a member of a cluster"), "a server alone is no cluster");
 	snapshot.membership = "foreign copy";
@@ -481,11 +481,11 @@ test_failovers(void)
 		snapshot.events[i].at = i * 1000;
 	}
 	snapshot.event_count = 12;
-	test_claim(http_failovers(&snapshot, found, 4) == 2 && found[1].first == 1 && found[1].last == 5 &&
+	test_claim(http_find_failovers(&snapshot, found, 4) == 2 && found[1].first == 1 && found[1].last == 5 &&
 			   found[1].took_over && found[1].length_us == 4000 && found[0].first == 8 &&
 			   found[0].last == 10 && !found[0].took_over,
 			   "a change of the leader goes from its loss to a leader that serves");
-	test_claim(http_failovers(&snapshot, found, 1) == 1 && found[0].first == 8, "the newest come first");
+	test_claim(http_find_failovers(&snapshot, found, 1) == 1 && found[0].first == 8, "the newest come first");
 }
 
 int

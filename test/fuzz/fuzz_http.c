@@ -17,9 +17,9 @@ check_parameters(const HttpRequest *request)
 	fuzz_require(memchr(request->path, '\0', sizeof(request->path)) != NULL);
 	fuzz_require(memchr(request->query, '\0', sizeof(request->query)) != NULL);
 	fuzz_require(request->path[0] == '/' && strchr(request->path, '?') == NULL);
-	if (http_request_parameter(request, "lag", value, sizeof(value)))
+	if (http_request_get_parameter(request, "lag", value, sizeof(value)))
 		fuzz_require(strlen(value) <= strlen(request->query));
-	(void) http_request_parameter(request, "lag", value, 2);
+	(void) http_request_get_parameter(request, "lag", value, 2);
 }
 
 /* The first line may be the addresses of a port as well. */
@@ -31,7 +31,7 @@ check_addresses(const uint8_t *bytes, size_t size)
 	int			count;
 
 	memcpy(text, bytes, size < sizeof(text) ? size : sizeof(text) - 1);
-	count = http_address_split(text, addresses);
+	count = http_address_parse_list(text, addresses);
 	fuzz_require(count >= -1 && count <= HTTP_ADDRESSES_MAX);
 	for (int i = 0; i < count; i++)
 		fuzz_require(strlen(addresses[i].host) < sizeof(addresses[i].host) &&

@@ -66,7 +66,7 @@ get_reported_problem(const Member *member)
 }
 
 static void
-fill_member_health(Survey *survey, const Member *member, HttpKnown *info)
+fill_member_health(Survey *survey, const Member *member, HttpMemberHealth *info)
 {
 	bool		electable = is_true(member_reported_field(member, "electable"));
 
@@ -76,10 +76,10 @@ fill_member_health(Survey *survey, const Member *member, HttpKnown *info)
 	info->reachable = member->reachable;
 	info->refuses = member->port_closed;
 	if (info->leads && member->endpoint == NULL && !member->denied)
-		info->silent = member->error != NULL ? member->error : "its port is not known";
+		info->connect_error = member->error != NULL ? member->error : "its port is not known";
 	if (!electable && strcmp(member->kind, "voter") == 0)
-		info->unfit = member_reported_field(member, "reason");
-	info->says = get_reported_problem(member);
+		info->unelectable_reason = member_reported_field(member, "reason");
+	info->problem_suffix = get_reported_problem(member);
 	if (info->votes && member->reachable)
 		survey->voters_reachable++;
 	if (info->votes && electable && !info->leads && member->reachable && !member->port_closed)
@@ -87,7 +87,7 @@ fill_member_health(Survey *survey, const Member *member, HttpKnown *info)
 	if (!is_unexpectedly_not_streaming(survey, member))
 		return;
 	survey->not_streaming = member;
-	info->idle = survey->report_not_streaming;
+	info->not_streaming = survey->report_not_streaming;
 	info->reason = member->reason;
 }
 
@@ -99,12 +99,12 @@ fill_successor_health(const Survey *survey, HttpCluster *cluster)
 
 	if (survey->electable == 0)
 		return;
-	cluster->heir = "another member";
+	cluster->successor = "another member";
 	if (result_field(status, 0, "next_leader") == NULL)
 		return;
-	cluster->heir = result_field(status, 0, "next_leader");
+	cluster->successor = result_field(status, 0, "next_leader");
 	if (is_true(result_field(status, 0, "next_fails")))
-		cluster->heir_lacks = result_field(status, 0, "next_lacks");
+		cluster->successor_problems = result_field(status, 0, "next_lacks");
 }
 
 /* ---- without a leader ----------------------------------------------------------------------- */
@@ -232,7 +232,7 @@ void
 survey_evaluate_health(Survey *survey)
 {
 	static HttpCluster cluster;
-	static HttpVerdict verdict;
+	static HttpHealthReport verdict;
 	const PGresult *status = survey->reference->results[0];
 	const char *voters = result_field(status, 0, "voters");
 	const char *quorum = result_field(status, 0, "quorum");
@@ -246,22 +246,22 @@ survey_evaluate_health(Survey *survey)
 	survey->paused_until = result_field(status, 0, "paused_until");
 	if (survey->paused_until != NULL)
 		cluster.paused = strip_fractional_seconds(survey->paused_until);
-	for (int i = 0; i < survey->count && i < HTTP_KNOWN_MAX; i++)
+	for (int i = 0; i < survey->count && i < HTTP_MEMBERS_MAX; i++)
 		fill_member_health(survey, &survey->members[i], &cluster.members[cluster.count++]);
 	cluster.reachable = survey->voters_reachable;
 	cluster.leader = survey->leader != NULL ? survey->leader->name : NULL;
 	cluster.serves = survey->leader != NULL;
 	if (survey->leader == NULL)
-		cluster.leaderless = result_field(status, 0, "reason");
+		cluster.no_leader_reason = result_field(status, 0, "reason");
 	else
 		cluster.fatal_zone = result_field(survey->leader->reporter->results[0], 0, "fatal_zone");
 	fill_successor_health(survey, &cluster);
-	http_judge(&cluster, &verdict);
+	http_classify_cluster_health(&cluster, &verdict);
 	for (int i = 0; i < verdict.problem_count; i++)
 		add_problem(survey, verdict.problems[i].text, verdict.problems[i].advice,
 					 verdict.problems[i].command != NULL ?
 					 psprintf("%s%s", verdict.problems[i].command, survey->spec->command_line_options) : NULL);
-	survey->member_problems = verdict.of_members;
+	survey->member_problems = verdict.member_problem_count;
 	note_standby_cluster(survey);
 	if (survey->leader == NULL && survey->voters_reachable < survey->quorum)
 		advise_force(survey);

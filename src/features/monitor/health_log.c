@@ -20,24 +20,24 @@
 #define VOTERS_MIN	3
 
 static const char *
-judge(const QuorumView *view, HttpVerdict *verdict)
+judge(const QuorumView *view, HttpHealthReport *verdict)
 {
 	static HttpSnapshot snapshot;
-	HttpLive	live = {.serves = true};
+	HttpLiveStatus	live = {.serves = true};
 
-	snapshot.takes_part = true;
+	snapshot.is_member = true;
 	snapshot.view = *view;
-	quorum_lacks_text(view->outlook.lacks & QUORUM_DEGRADED_SEVERE, snapshot.heir_lacks,
-					  sizeof(snapshot.heir_lacks));
+	quorum_lacks_text(view->outlook.lacks & QUORUM_DEGRADED_SEVERE, snapshot.successor_problems,
+					  sizeof(snapshot.successor_problems));
 	pgq_sample_members(&snapshot);
-	http_verdict(&snapshot, &live, verdict);
+	http_build_health_report(&snapshot, &live, verdict);
 	return verdict->problem_count > 0 ? verdict->problems[0].text : "";
 }
 
 void
 pgq_verdict_step(const QuorumView *view)
 {
-	static HttpVerdict verdict;
+	static HttpHealthReport verdict;
 	static char told[HTTP_PROBLEM_SIZE] = "";
 	static char last[HTTP_PROBLEM_SIZE] = "";
 	static uint64 since = 0;

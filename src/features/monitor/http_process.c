@@ -66,7 +66,7 @@ pgq_port_start(const char *addresses, const PgqBoard *shared_board, int *line)
 
 /* As pgq_gate_may_serve(), without the signal by which a backend hears of a death. */
 static void
-look_live(HttpLive *live)
+look_live(HttpLiveStatus *live)
 {
 	uint64		until = pg_atomic_read_u64(&pgq_shared->lease_until);
 	uint64		now = pgq_now_boot();
@@ -76,13 +76,13 @@ look_live(HttpLive *live)
 	live->serves = pgq_is_member() && pg_atomic_read_u32(&pgq_shared->gate_open) != 0 &&
 		until > now && PostmasterIsAliveInternal();
 	live->standby_cluster = pgq_is_standby_cluster();
-	live->works = turned == 0 || (int64) (pgq_now_mono() - turned) < WORKER_LATE_US;
+	live->worker_alive = turned == 0 || (int64) (pgq_now_mono() - turned) < WORKER_LATE_US;
 }
 
 static const HttpSnapshot *
-look(HttpNeed need)
+look(HttpSnapshotLevel need)
 {
-	static uint64 taken_at[HTTP_NEED_CHECKUP + 1];
+	static uint64 taken_at[HTTP_SNAPSHOT_WITH_CHECK + 1];
 	static bool asked = false;	/* and not answered yet */
 	static bool late = false;
 	uint64		now = pgq_now_mono();
@@ -91,7 +91,7 @@ look(HttpNeed need)
 	char		message = wanted;
 
 	if (!asked && taken_at[need] != 0 &&
-		now - taken_at[need] < (need >= HTTP_NEED_ALL ? ALL_AGE_US : STATE_AGE_US))
+		now - taken_at[need] < (need >= HTTP_SNAPSHOT_FULL ? ALL_AGE_US : STATE_AGE_US))
 		return &board->snapshot;
 	if (!asked && send(parent, &message, 1, MSG_NOSIGNAL) != 1)
 		return NULL;
@@ -104,7 +104,7 @@ look(HttpNeed need)
 	asked = late = false;
 	if (message != wanted)
 		return look(need);		/* that was the answer to an earlier question */
-	for (int i = HTTP_NEED_STATE; i <= (int) need; i++)
+	for (int i = HTTP_SNAPSHOT_BASIC; i <= (int) need; i++)
 		taken_at[i] = now;
 	return &board->snapshot;
 }
@@ -123,11 +123,11 @@ say(const char *text)
 static void
 answer_forever(const char *addresses)
 {
-	static const HttpHost host = {look_live, look, say};
+	static const HttpCallbacks host = {look_live, look, say};
 
-	http_port_prepare();
+	http_server_setup_signals();
 	give_back_memory();
-	http_port_run(addresses, parent, &host);
+	http_server_run(addresses, parent, &host);
 	_exit(0);
 }
 

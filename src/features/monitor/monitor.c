@@ -97,9 +97,9 @@ listen_to_port(MemoryContext context, const char *address)
 		ereport(LOG, (errmsg("quorum: %s", message + 1)));
 		return;
 	}
-	if (message[0] == PGQ_PORT_LOOKS + HTTP_NEED_CHECKUP)
+	if (message[0] == PGQ_PORT_LOOKS + HTTP_SNAPSHOT_WITH_CHECK)
 		pgq_checkup_step();
-	pgq_sample(&board->snapshot, (HttpNeed) (message[0] - PGQ_PORT_LOOKS));
+	pgq_sample(&board->snapshot, (HttpSnapshotLevel) (message[0] - PGQ_PORT_LOOKS));
 	(void) send(line, message, 1, MSG_NOSIGNAL | MSG_DONTWAIT);
 	MemoryContextReset(context);
 }

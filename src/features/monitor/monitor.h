@@ -29,7 +29,7 @@ pg_noreturn extern PGDLLEXPORT void pgq_monitor_main(Datum arg);
 
 /* What the child says to its parent: one message each; the answer to a look is one byte. */
 #define PGQ_PORT_SAYS	'!'		/* followed by a line for the log */
-#define PGQ_PORT_LOOKS	'a'		/* + HttpNeed: fill the board */
+#define PGQ_PORT_LOOKS	'a'		/* + HttpSnapshotLevel: fill the board */
 #define PGQ_PORT_MESSAGE_MAX	512
 
 /* Shared by the two, and written by the parent only while the child waits for it. */
@@ -47,7 +47,7 @@ extern pid_t pgq_port_start(const char *addresses, const PgqBoard *board, int *l
 /* ---- status_snapshot.c ---------------------------------------------------------- */
 
 /* From the process that keeps the port.  What `need` does not ask for stays as it was. */
-extern void pgq_sample(HttpSnapshot *snapshot, HttpNeed need);
+extern void pgq_sample(HttpSnapshot *snapshot, HttpSnapshotLevel need);
 
 /* Of its view: what this server sends to whom, and how far that is. */
 extern void pgq_sample_members(HttpSnapshot *snapshot);

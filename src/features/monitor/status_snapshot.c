@@ -39,7 +39,7 @@
 /* ---- PostgreSQL ---------------------------------------------------------------------------- */
 
 static void
-sample_standby(HttpServer *server, const QuorumView *view)
+sample_standby(HttpPostgresStatus *server, const QuorumView *view)
 {
 	TimestampTz replayed_at = GetLatestXTime();
 	TimeLineID	tli = 0;
@@ -51,7 +51,7 @@ sample_standby(HttpServer *server, const QuorumView *view)
 	server->replayed_at = replayed_at != 0 ? WALL(replayed_at) : 0;
 	server->replay_paused = GetRecoveryPauseState() == RECOVERY_PAUSED;
 	SpinLockAcquire(&pgq_shared->stream_mutex);
-	server->counted = pgq_stream_is_acking_term(&pgq_shared->stream, view->term);
+	server->counts_for_quorum = pgq_stream_is_acking_term(&pgq_shared->stream, view->term);
 	SpinLockRelease(&pgq_shared->stream_mutex);
 	SpinLockAcquire(&WalRcv->mutex);
 	server->streams = WalRcv->pid != 0 && WalRcv->walRcvState == WALRCV_STREAMING;
@@ -65,7 +65,7 @@ sample_standby(HttpServer *server, const QuorumView *view)
 }
 
 static void
-sample_archive(HttpServer *server)
+sample_archive(HttpPostgresStatus *server)
 {
 	PgqArchiveProgress archived;
 
@@ -75,22 +75,22 @@ sample_archive(HttpServer *server)
 	pgq_archive_get(&archived);
 	server->archive_known = archived.lsn != InvalidXLogRecPtr;
 	server->archived = archived.lsn;
-	server->archive_hole = archived.hole_from < archived.hole_to;
+	server->archive_has_gap = archived.hole_from < archived.hole_to;
 	pgstat_clear_snapshot();
 	server->archive_fails = pgq_archive_fails();
 	server->archive_seconds = pgq_archive_seconds();
 }
 
 static void
-sample_server(HttpServer *server, const QuorumView *view)
+sample_server(HttpPostgresStatus *server, const QuorumView *view)
 {
 	memset(server, 0, sizeof(*server));
-	server->there = true;
+	server->present = true;
 	server->version = atoi(GetConfigOption("server_version_num", false, false));
 	server->started_at = WALL(PgStartTime);
 	server->system_identifier = GetSystemIdentifier();
 	server->recovery = RecoveryInProgress();
-	server->open = !server->recovery || HotStandbyActive();
+	server->accepts_queries = !server->recovery || HotStandbyActive();
 	if (server->recovery)
 		sample_standby(server, view);
 	else
@@ -123,7 +123,7 @@ stream_state(WalSndState state)
 }
 
 static void
-sample_lag(HttpMember *member, XLogRecPtr replay)
+sample_lag(HttpMemberStats *member, XLogRecPtr replay)
 {
 	XLogRecPtr	end = GetFlushRecPtr(NULL);
 
@@ -137,7 +137,7 @@ sample_lag(HttpMember *member, XLogRecPtr replay)
  * has no end of WAL to compare with.
  */
 static void
-sample_stream(HttpMember *member, pid_t pid)
+sample_stream(HttpMemberStats *member, pid_t pid)
 {
 	for (int i = 0; i < max_wal_senders; i++)
 	{
@@ -155,7 +155,7 @@ sample_stream(HttpMember *member, pid_t pid)
 		SpinLockRelease(&walsnd->mutex);
 		if (!found)
 			continue;
-		member->stream = stream_state(state);
+		member->walsender_state = stream_state(state);
 		if (XLogRecPtrIsInvalid(replay) || RecoveryInProgress())
 			return;
 		sample_lag(member, replay);
@@ -187,7 +187,7 @@ owner_of_slot(QuorumNodeId id)
 }
 
 static void
-sample_member(const HttpSnapshot *snapshot, const QuorumMemberView *member, HttpMember *to)
+sample_member(const HttpSnapshot *snapshot, const QuorumMemberView *member, HttpMemberStats *to)
 {
 	PgqSlotWal	wal = {0};
 	PgqLag		lag;
@@ -205,10 +205,10 @@ sample_member(const HttpSnapshot *snapshot, const QuorumMemberView *member, Http
 		to->wal_seconds = wal.seconds;
 		streams = owner_of_slot(member->member.id);
 	}
-	to->wants_wal = !member->is_self && !snapshot->server.recovery && snapshot->view.gate_open;
+	to->needs_wal = !member->is_self && !snapshot->server.recovery && snapshot->view.gate_open;
 	if (streams != 0)
 		sample_stream(to, streams);
-	else if (to->wants_wal && member->heard && member->source != QUORUM_NO_NODE &&
+	else if (to->needs_wal && member->heard && member->source != QUORUM_NO_NODE &&
 			 member->replay_lsn != 0 && !member->late && !member->diverged)
 		sample_lag(to, member->replay_lsn); /* it streams from another member (I1) */
 	if (to->lag_known || member->diverged ||
@@ -224,7 +224,7 @@ sample_member(const HttpSnapshot *snapshot, const QuorumMemberView *member, Http
 void
 pgq_sample_members(HttpSnapshot *snapshot)
 {
-	for (int i = 0; snapshot->takes_part && i < snapshot->view.member_count; i++)
+	for (int i = 0; snapshot->is_member && i < snapshot->view.member_count; i++)
 		sample_member(snapshot, &snapshot->view.members[i], &snapshot->members[i]);
 }
 
@@ -269,7 +269,7 @@ take_event(const PgqHistoryEntry *entry, void *arg)
 	strlcpy(event->event, entry->event, sizeof(event->event));
 	strlcpy(event->node, entry->node, sizeof(event->node));
 	strlcpy(event->detail, entry->detail, sizeof(event->detail));
-	newest->count += http_failover_has(event);
+	newest->count += http_is_failover_event(event);
 }
 
 /* The file is read again only when something was added to it. */
@@ -297,7 +297,7 @@ static void
 sample_plan(HttpSnapshot *snapshot)
 {
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
-	strlcpy(snapshot->plan, pgq_shared->restart_plan.progress, sizeof(snapshot->plan));
+	strlcpy(snapshot->restart_progress, pgq_shared->restart_plan.progress, sizeof(snapshot->restart_progress));
 	LWLockRelease(pgq_shared->lock);
 }
 
@@ -323,42 +323,42 @@ sample_reason(HttpSnapshot *snapshot)
 	char		buffer[QUORUM_REASON_SIZE];
 
 	strlcpy(snapshot->notice,
-			pgq_reason_for_node_status(snapshot->takes_part ? &snapshot->view : NULL, buffer),
+			pgq_reason_for_node_status(snapshot->is_member ? &snapshot->view : NULL, buffer),
 			sizeof(snapshot->notice));
-	snapshot->says[0] = '\0';
+	snapshot->problem_suffix[0] = '\0';
 	if (strncmp(snapshot->notice, PGQ_REPLAY_STALLED_TEXT, strlen(PGQ_REPLAY_STALLED_TEXT)) == 0)
-		snprintf(snapshot->says, sizeof(snapshot->says), " %s", snapshot->notice);
+		snprintf(snapshot->problem_suffix, sizeof(snapshot->problem_suffix), " %s", snapshot->notice);
 	else if (strncmp(snapshot->notice, PGQ_ARCHIVE_TEXT, strlen(PGQ_ARCHIVE_TEXT)) == 0 ||
 			 strncmp(snapshot->notice, PGQ_DUPLICATE_ID_TEXT, strlen(PGQ_DUPLICATE_ID_TEXT)) == 0)
-		snprintf(snapshot->says, sizeof(snapshot->says), ": %s", snapshot->notice);
-	for (int i = 0; snapshot->takes_part && i < snapshot->view.member_count; i++)
+		snprintf(snapshot->problem_suffix, sizeof(snapshot->problem_suffix), ": %s", snapshot->notice);
+	for (int i = 0; snapshot->is_member && i < snapshot->view.member_count; i++)
 	{
 		const char *unfit = pgq_reason_not_electable(&snapshot->view, &snapshot->view.members[i],
 													 buffer);
 
-		strlcpy(snapshot->members[i].unfit, unfit != NULL ? unfit : "",
-				sizeof(snapshot->members[i].unfit));
+		strlcpy(snapshot->members[i].unelectable_reason, unfit != NULL ? unfit : "",
+				sizeof(snapshot->members[i].unelectable_reason));
 	}
 }
 
 void
-pgq_sample(HttpSnapshot *snapshot, HttpNeed need)
+pgq_sample(HttpSnapshot *snapshot, HttpSnapshotLevel need)
 {
 	snapshot->kind = "member";
 	snapshot->version = PGQ_VERSION;
 	snapshot->taken_at = (int64) pgq_now_wall();
-	snapshot->takes_part = pgq_is_member() && pgq_shmem_copy_view_lockless(&snapshot->view);
-	snapshot->lease_reason = snapshot->takes_part && snapshot->view.role == QUORUM_ROLE_LEADER ?
+	snapshot->is_member = pgq_is_member() && pgq_shmem_copy_view_lockless(&snapshot->view);
+	snapshot->lease_reason = snapshot->is_member && snapshot->view.role == QUORUM_ROLE_LEADER ?
 		quorum_pace_text(snapshot->view.lease_reason) : NULL;
 	snapshot->membership = pgq_membership_name();
 	snapshot->directory = DataDir;
-	quorum_lacks_text(snapshot->view.outlook.lacks & QUORUM_DEGRADED_SEVERE, snapshot->heir_lacks,
-					  sizeof(snapshot->heir_lacks));
+	quorum_lacks_text(snapshot->view.outlook.lacks & QUORUM_DEGRADED_SEVERE, snapshot->successor_problems,
+					  sizeof(snapshot->successor_problems));
 	strlcpy(snapshot->name, pgq_node_name, sizeof(snapshot->name));
 	sample_server(&snapshot->server, &snapshot->view);
 	sample_counts(&snapshot->counts);
 	pgq_sample_members(snapshot);
-	if (need < HTTP_NEED_ALL)
+	if (need < HTTP_SNAPSHOT_FULL)
 		return;
 	sample_reason(snapshot);
 	sample_history(snapshot);

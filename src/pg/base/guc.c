@@ -266,7 +266,7 @@ pgq_guc_split_address(const char *address, char *host, uint16 *port)
 		if (!isalnum((unsigned char) *c) && strchr(".-_:%[]", *c) == NULL)
 			return false;
 	}
-	if (http_address_split(address, found) != 1)
+	if (http_address_parse_list(address, found) != 1)
 		return false;
 	strlcpy(host, found[0].host, QUORUM_HOST_SIZE);
 	*port = (uint16) atoi(found[0].port);
@@ -381,7 +381,7 @@ check_http_address(char **value, void **extra, GucSource source)
 
 	(void) extra;
 	(void) source;
-	if (*value == NULL || http_address_split(*value, addresses) >= 0)
+	if (*value == NULL || http_address_parse_list(*value, addresses) >= 0)
 		return true;
 	GUC_check_errdetail("It is host:port, [address]:port for IPv6 or *:port, at most %d of them with commas between them.",
 						HTTP_ADDRESSES_MAX);
