@@ -17,7 +17,7 @@
 #include "features/delayed_standby/delayed.h"
 #include "features/prewarm/prewarm.h"
 
-static void (*const steps[]) (const QuorumView *view) = {
+static void (*const tick_functions[]) (const QuorumView *view) = {
 	pgq_delayed_tick,
 	pgq_rolling_restart_tick,
 	pgq_prewarm_tick,
@@ -29,7 +29,7 @@ static const struct
 {
 	const char *topic;
 	void		(*check) (PgqReportFinding found, const QuorumView *view);
-}			checks[] = {
+}			check_functions[] = {
 	{"failover", pgq_check_prewarm},
 	{"sites", pgq_check_sites},
 	{"settings", pgq_settings_check_drift},
@@ -39,78 +39,78 @@ static const struct
 };
 
 void
-pgq_guests_step(const QuorumView *view)
+pgq_features_tick(const QuorumView *view)
 {
-	for (int i = 0; i < (int) lengthof(steps); i++)
-		steps[i] (view);
+	for (int i = 0; i < (int) lengthof(tick_functions); i++)
+		tick_functions[i] (view);
 }
 
 void
-pgq_guests_finish(void)
+pgq_features_before_handover(void)
 {
 	pgq_prewarm_log_final_counters();
 }
 
 void
-pgq_guests_promote(void)
+pgq_features_before_promote(void)
 {
 	pgq_clock_save_recovered_bound();
 }
 
 uint8
-pgq_guests_warmth(void)
+pgq_features_prewarm_level(void)
 {
 	return pgq_prewarm_poll_level();
 }
 
 void
-pgq_guests_change_leader(const char *successor, uint64 give_up_at)
+pgq_features_prepare_switchover(const char *successor, uint64 deadline)
 {
-	pgq_prewarm_before_switchover(successor, give_up_at);
+	pgq_prewarm_before_switchover(successor, deadline);
 }
 
 void
-pgq_guests_keep_port(void)
+pgq_features_ensure_http_server(void)
 {
 	pgq_http_step();
 }
 
 void
-pgq_guests_try(const char *text)
+pgq_features_validate_broadcast(const char *payload)
 {
-	pgq_canary_test_change(text);
+	pgq_canary_test_change(payload);
 }
 
 void
-pgq_guests_hear(const char *text, const char *before, const char *source)
+pgq_features_apply_broadcast(const char *payload, const char *previous_payload, const char *source)
 {
-	pgq_settings_apply(text, before, source);
+	pgq_settings_apply(payload, previous_payload, source);
 }
 
 void
-pgq_guests_found(void)
+pgq_features_after_bootstrap(void)
 {
 	pgq_settings_override_after_restore();
 }
 
 void
-pgq_guests_remember(const List *said)
+pgq_features_load_broadcast(const List *items)
 {
-	pgq_restart_plan_init_shared(said);
+	pgq_restart_plan_init_shared(items);
 }
 
 void
-pgq_guests_check(const char *topic, PgqReportFinding found, const QuorumView *view)
+pgq_features_run_checks(const char *topic, PgqReportFinding report, const QuorumView *view)
 {
-	for (int i = 0; i < (int) lengthof(checks); i++)
+	for (int i = 0; i < (int) lengthof(check_functions); i++)
 	{
-		if (strcmp(checks[i].topic, topic) == 0)
-			checks[i].check(found, view);
+		if (strcmp(check_functions[i].topic, topic) == 0)
+			check_functions[i].check(report, view);
 	}
 }
 
 void
-pgq_guests_say_late(char *buffer)
+pgq_features_describe_delay(char *buffer)
 {
 	pgq_delayed_describe(buffer);
 }

@@ -6,6 +6,6 @@
 #define PGQ_HOOKS_H
 
 /* From _PG_init.  `serves`: not only shared memory is wanted, as sessions and recovery will run. */
-extern void pgq_hooks_install(bool serves);
+extern void pgq_hooks_install(bool server_will_run);
 
 #endif							/* PGQ_HOOKS_H */

@@ -30,7 +30,7 @@ static const char *const secrets[] = {
 static bool
 is_allowed(const char *name, const char *value)
 {
-	const PgqItem setting = {"", name, "", value};
+	const PgqBroadcastItem setting = {"", name, "", value};
 
 	if (setjmp(refused) != 0)
 		return false;

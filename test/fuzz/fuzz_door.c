@@ -34,42 +34,42 @@ receive(char *into, size_t size)
 
 int			PostPortNumber;
 char	   *Unix_socket_directories;
-PgqServing *pgq_serving;
+PgqHealthShared *pgq_health_shared;
 
 /* The first byte says how this server was asked. */
-static Answer
+static ProbeResult
 answer_to(const uint8_t *bytes, size_t size, size_t parts, int rest)
 {
-	memset(&door, rest, sizeof(door));
-	door.length = 0;
-	door.way = bytes[0] % 3;
-	door.reason[0] = '\0';
+	memset(&probe, rest, sizeof(probe));
+	probe.length = 0;
+	probe.method = bytes[0] % 3;
+	probe.reason[0] = '\0';
 	coming = bytes + 1;
 	coming_size = size - 1;
 	part = parts;
-	return read_answer();
+	return read_response();
 }
 
 void
-pgq_lock_table_tell(void)
+pgq_lock_table_request_report(void)
 {
 }
 
 bool
 fuzz_one(const uint8_t *bytes, size_t size)
 {
-	char		reason[sizeof(door.reason)];
-	Answer		answer;
+	char		reason[sizeof(probe.reason)];
+	ProbeResult		answer;
 
 	if (size < 2)
 		return false;
 	answer = answer_to(bytes, size, SIZE_MAX, 0);
-	strlcpy(reason, door.reason, sizeof(reason));
+	strlcpy(reason, probe.reason, sizeof(reason));
 	fuzz_require(answer_to(bytes, size, SIZE_MAX, '3') == answer);
-	fuzz_require(strcmp(reason, door.reason) == 0);
+	fuzz_require(strcmp(reason, probe.reason) == 0);
 	for (size_t parts = 1; parts < size; parts = 3 * parts + 1)
 		fuzz_require(answer_to(bytes, size, parts, '3') == answer);
-	return answer == ANSWER_IN;
+	return answer == RESULT_ACCEPTED;
 }
 
 #define READY	"Z\0\0\0\5I"

@@ -47,17 +47,17 @@ let_go(List *list)
 static List *
 parse(const char *text, char **copy, StringInfo again)
 {
-	List	   *items = pgq_items_parse(*copy = strdup(text));
+	List	   *items = pgq_broadcast_parse_items(*copy = strdup(text));
 
 	initStringInfo(again);
 	for (int i = 0; items != NIL && i < items->length; i++)
 	{
-		const PgqItem *item = items->elements[i].ptr_value;
+		const PgqBroadcastItem *item = items->elements[i].ptr_value;
 
 		fuzz_require(strpbrk(item->member, "\t\n") == NULL && strpbrk(item->name, "\t\n") == NULL);
 		fuzz_require(strpbrk(item->version, "\t\n") == NULL && strchr(item->value, '\n') == NULL);
-		fuzz_require(strcmp(pgq_items_find(items, item->name)->name, item->name) == 0);
-		pgq_items_append(again, item);
+		fuzz_require(strcmp(pgq_broadcast_find_item(items, item->name)->name, item->name) == 0);
+		pgq_broadcast_append_item(again, item);
 	}
 	return items;
 }

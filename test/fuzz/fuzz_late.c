@@ -34,7 +34,7 @@ pgq_delayed_reader_close(PgqDelayedReader *wal)
 }
 
 void
-pgq_broadcast_after_xlog(XLogReaderState *record)
+pgq_broadcast_redo(XLogReaderState *record)
 {
 	(void) record;
 }

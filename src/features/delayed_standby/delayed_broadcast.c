@@ -19,7 +19,7 @@
 #include "delayed.h"
 
 #define MAGIC_LENGTH	(sizeof(PGQ_BROADCAST_MAGIC) - 1)
-#define RECORD_LIMIT	(2 * PGQ_BROADCAST_SIZE)
+#define RECORD_LIMIT	(2 * PGQ_BROADCAST_PAYLOAD_SIZE)
 
 /* Places where a record may be that was not read yet; 0 = none. */
 static XLogRecPtr first_match_lsn = InvalidXLogRecPtr;
@@ -97,7 +97,7 @@ apply_broadcasts_in_range(XLogRecPtr from, XLogRecPtr end)
 		while ((record = pgq_delayed_reader_next(&wal)) != NULL && record->ReadRecPtr <= last_match_lsn)
 		{
 			if (XLogRecGetRmid(record) == RM_XLOG_ID)
-				pgq_broadcast_after_xlog(record);
+				pgq_broadcast_redo(record);
 		}
 	}
 	pgq_delayed_reader_close(&wal);

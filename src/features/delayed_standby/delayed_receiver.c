@@ -165,7 +165,7 @@ discard_diverged_wal(void)
 	common = pgq_delayed_find_fork_point(&stream.history, &local, end);
 	pg_atomic_write_u64(&pgq_delayed->received_lsn, common.lsn);
 	pgq_delayed_discard_wal_after(&stream.history, common);
-	pgq_broadcast_leave(common.lsn);
+	pgq_broadcast_lower_saved_lsn(common.lsn);
 	ereport(LOG,
 			(errmsg("quorum: removed WAL from %X/%X on, which the leader does not have",
 					LSN_FORMAT_ARGS(common.lsn)),

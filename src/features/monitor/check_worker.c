@@ -152,7 +152,7 @@ publish(const PgqCheckResults *result)
 static Oid
 told_database(void)
 {
-	const PgqItem *item = pgq_items_find(pgq_broadcast_said(), PGQ_ITEM_DATABASE);
+	const PgqBroadcastItem *item = pgq_broadcast_find_item(pgq_broadcast_last_items(), PGQ_ITEM_DATABASE);
 
 	return item != NULL ? (Oid) strtoul(item->version, NULL, 10) : InvalidOid;
 }

@@ -109,7 +109,7 @@ read_current_step(Step *step)
 	bool		found;
 
 	begin_spi_transaction();
-	found = pgq_broadcast_owns("restart_steps") && SPI_execute(sql, true, 1) == SPI_OK_SELECT &&
+	found = pgq_broadcast_table_is_trusted("restart_steps") && SPI_execute(sql, true, 1) == SPI_OK_SELECT &&
 		SPI_processed == 1;
 	if (found)
 	{
@@ -160,7 +160,7 @@ update_step_state(const Step *step, const char *state, const char *boot_nonce, c
 	if (SPI_execute_with_args(update, 4, types, values, nulls, false, 0) != SPI_OK_UPDATE ||
 		(strcmp(state, "failed") == 0 && SPI_execute(cancel, false, 0) != SPI_OK_UPDATE))
 		elog(ERROR, "could not change quorum.restart_steps");
-	pgq_broadcast_changed();
+	pgq_broadcast_begin_change();
 	commit_spi_transaction();
 	if (strcmp(state, "failed") == 0)
 		ereport(WARNING,
@@ -201,7 +201,7 @@ revert_pending_settings(void)
 	int			count = 0;
 
 	begin_spi_transaction();
-	pgq_broadcast_changed();
+	pgq_broadcast_begin_change();
 	for (const ConfigVariable *setting = pgq_config_list_pending_restart(); setting != NULL;
 		 setting = setting->next)
 	{
@@ -242,7 +242,7 @@ append_restart_step(const Step *step)
 	values[1] = Int32GetDatum(step->timeout_s);
 	if (SPI_execute_with_args(insert, 2, types, values, NULL, false, 0) != SPI_OK_INSERT)
 		elog(ERROR, "could not change quorum.restart_steps");
-	pgq_broadcast_changed();
+	pgq_broadcast_begin_change();
 	commit_spi_transaction();
 }
 
@@ -261,7 +261,7 @@ requeue_skipped_step(const char *member)
 
 	if (SPI_execute_with_args(update, 1, types, values, NULL, false, 0) != SPI_OK_UPDATE)
 		elog(ERROR, "could not change quorum.restart_steps");
-	pgq_broadcast_changed();
+	pgq_broadcast_begin_change();
 }
 
 /*
@@ -457,7 +457,7 @@ rebroadcast_step(Step *step)
 		return;
 	step->repeat_at = now + (now - step->since);
 	begin_spi_transaction();
-	pgq_broadcast_changed();
+	pgq_broadcast_begin_change();
 	commit_spi_transaction();
 }
 
@@ -518,7 +518,7 @@ pgq_plan_main(Datum arg)
 	pqsignal(SIGTERM, die);
 	BackgroundWorkerUnblockSignals();
 	pgq_bgworker_connect(NULL, DatumGetObjectId(arg));
-	pgq_broadcast_repeat();
+	pgq_broadcast_resend_last_payload();
 	if (!OidIsValid(DatumGetObjectId(arg)))
 		proc_exit(0);
 	context = AllocSetContextCreate(TopMemoryContext, "rolling restart", ALLOCSET_DEFAULT_SIZES);

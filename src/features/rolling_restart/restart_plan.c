@@ -228,7 +228,7 @@ pgq_rolling_replan_for_new_leader(const QuorumView *view)
 		SPI_OK_DELETE)
 		elog(ERROR, "could not change quorum.restart_steps");
 	build_plan_steps(&plan);
-	pgq_broadcast_changed();
+	pgq_broadcast_begin_change();
 	ereport(LOG,
 			(errmsg("quorum: the rolling restart is planned again for this leader")));
 }
@@ -260,7 +260,7 @@ pgq_restart(PG_FUNCTION_ARGS)
 		elog(ERROR, "could not change quorum.restart_steps");
 	build_plan_steps(&plan);
 	(void) SPI_finish();
-	pgq_broadcast_changed();
+	pgq_broadcast_begin_change();
 	PG_RETURN_VOID();
 }
 
@@ -285,7 +285,7 @@ pgq_restart_stop(PG_FUNCTION_ARGS)
 	count = (int64) SPI_processed;
 	(void) SPI_finish();
 	if (count > 0)
-		pgq_broadcast_changed();
+		pgq_broadcast_begin_change();
 	PG_RETURN_INT64(count);
 }
 

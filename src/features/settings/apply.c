@@ -113,7 +113,7 @@ try_lock_auto_conf(void)
 static bool
 is_setting(const char *name)
 {
-	return name[0] != '(' && strcmp(name, PGQ_ITEM_RULE) != 0;
+	return name[0] != '(' && strcmp(name, PGQ_ITEM_HBA_RULE) != 0;
 }
 
 /* A value of the member's own beats the common one. */
@@ -129,11 +129,11 @@ pgq_settings_for_member(const List *all, const char *member)
 
 		foreach(cell, all)
 		{
-			PgqItem *setting = lfirst(cell);
+			PgqBroadcastItem *setting = lfirst(cell);
 
 			if (strcmp(setting->member, scopes[i]) == 0 &&
 				is_setting(setting->name) &&
-				pgq_items_find(found, setting->name) == NULL)
+				pgq_broadcast_find_item(found, setting->name) == NULL)
 				found = lappend(found, setting);
 		}
 	}
@@ -153,13 +153,13 @@ read_applied_items(const char *prev_payload, const char *source)
 	ListCell   *cell;
 
 	if (text != NULL)
-		return pgq_items_parse(text);
+		return pgq_broadcast_parse_items(text);
 	if (prev_payload == NULL)
 		return NIL;
 	file = pgq_config_read_auto_file();
-	foreach(cell, pgq_settings_for_member(pgq_items_parse(pstrdup(prev_payload)), source))
+	foreach(cell, pgq_settings_for_member(pgq_broadcast_parse_items(pstrdup(prev_payload)), source))
 	{
-		PgqItem    *setting = lfirst(cell);
+		PgqBroadcastItem    *setting = lfirst(cell);
 		const char *file_value = pgq_config_find_value(file, setting->name);
 
 		if (file_value != NULL && strcmp(file_value, setting->value) == 0)
@@ -253,16 +253,16 @@ apply_valid_settings(ApplyState work)
 	}
 	foreach(cell, work.wanted)
 	{
-		PgqItem    *setting = lfirst(cell);
+		PgqBroadcastItem    *setting = lfirst(cell);
 
-		if (pgq_items_find(refused, setting->name) == NULL)
+		if (pgq_broadcast_find_item(refused, setting->name) == NULL)
 			written = lappend(written, setting);
 	}
 	foreach(cell, work.written)
 	{
-		PgqItem    *setting = lfirst(cell);
+		PgqBroadcastItem    *setting = lfirst(cell);
 
-		if (pgq_items_find(refused, setting->name) != NULL)
+		if (pgq_broadcast_find_item(refused, setting->name) != NULL)
 			written = lappend(written, setting);
 	}
 	return written;
@@ -277,12 +277,12 @@ pgq_settings_serialize(StringInfo buf, const List *items, bool rules)
 
 	foreach(cell, items)
 	{
-		PgqItem		setting = *(const PgqItem *) lfirst(cell);
+		PgqBroadcastItem		setting = *(const PgqBroadcastItem *) lfirst(cell);
 
-		if ((strcmp(setting.name, PGQ_ITEM_RULE) == 0) != rules)
+		if ((strcmp(setting.name, PGQ_ITEM_HBA_RULE) == 0) != rules)
 			continue;
 		setting.member = "";
-		pgq_items_append(buf, &setting);
+		pgq_broadcast_append_item(buf, &setting);
 	}
 }
 
@@ -290,7 +290,7 @@ static void
 apply_payload(const char *payload, const char *prev_payload, const char *source)
 {
 	const char *member = GetConfigOption("quorum.node_name", false, false);
-	List	   *all = pgq_items_parse(pstrdup(payload));
+	List	   *all = pgq_broadcast_parse_items(pstrdup(payload));
 	ApplyState		work = {.all = all, .wanted = pgq_settings_for_member(all, member),
 	.written = read_applied_items(prev_payload, source)};
 	StringInfoData written;
@@ -314,10 +314,10 @@ pgq_settings_compute_changes(const List *all, List **written)
 
 	*written = read_applied_items(NULL, NULL);
 	changes = diff_settings(pgq_settings_for_member(all, member), *written, file);
-	foreach(cell, diff_settings(pgq_settings_for_member(pgq_broadcast_said(), member), *written, file))
+	foreach(cell, diff_settings(pgq_settings_for_member(pgq_broadcast_last_items(), member), *written, file))
 	{
-		const PgqItem *refused = lfirst(cell);
-		const PgqItem *change = pgq_items_find(changes, refused->name);
+		const PgqBroadcastItem *refused = lfirst(cell);
+		const PgqBroadcastItem *change = pgq_broadcast_find_item(changes, refused->name);
 
 		if (change != NULL && strcmp(change->version, refused->version) == 0 &&
 			strcmp(change->value != NULL ? change->value : "",
@@ -356,8 +356,8 @@ diff_settings(const List *wanted, const List *written, const ConfigVariable *fil
 
 	foreach(cell, wanted)
 	{
-		PgqItem *setting = lfirst(cell);
-		const PgqItem *before = pgq_items_find(written, setting->name);
+		PgqBroadcastItem *setting = lfirst(cell);
+		const PgqBroadcastItem *before = pgq_broadcast_find_item(written, setting->name);
 
 		if (before == NULL || strcmp(before->value, setting->value) != 0 ||
 			strcmp(before->version, setting->version) != 0)
@@ -365,15 +365,15 @@ diff_settings(const List *wanted, const List *written, const ConfigVariable *fil
 	}
 	foreach(cell, written)
 	{
-		const PgqItem *before = lfirst(cell);
+		const PgqBroadcastItem *before = lfirst(cell);
 		const char *file_value = pgq_config_find_value(file, before->name);
-		PgqItem *removal;
+		PgqBroadcastItem *removal;
 
-		if (pgq_items_find(wanted, before->name) != NULL || file_value == NULL ||
+		if (pgq_broadcast_find_item(wanted, before->name) != NULL || file_value == NULL ||
 			strcmp(file_value, before->value) != 0)
 			continue;
-		removal = palloc(sizeof(PgqItem));
-		*removal = (PgqItem) {"", before->name, "", value_after_reset(before->name)};
+		removal = palloc(sizeof(PgqBroadcastItem));
+		*removal = (PgqBroadcastItem) {"", before->name, "", value_after_reset(before->name)};
 		changes = lappend(changes, removal);
 	}
 	return changes;
@@ -387,7 +387,7 @@ pgq_settings_write_auto_conf(const List *changes)
 
 	foreach(cell, changes)
 	{
-		const PgqItem *setting = lfirst(cell);
+		const PgqBroadcastItem *setting = lfirst(cell);
 
 		first = pgq_config_prepend(setting->name, setting->value, first);
 	}

@@ -275,7 +275,7 @@ is_canary_candidate(const QuorumView *view, const QuorumMemberView *member)
 }
 
 static bool
-needs_canary_test(const PgqItem *item)
+needs_canary_test(const PgqBroadcastItem *item)
 {
 	return item->name[0] != '(' ||
 		(strcmp(item->name, PGQ_ITEM_SECRETS) == 0 && pgq_rotation_can_decrypt(item->value));
@@ -291,10 +291,10 @@ serialize_testable_items(const List *all)
 	initStringInfo(&text);
 	foreach(cell, all)
 	{
-		const PgqItem *item = lfirst(cell);
+		const PgqBroadcastItem *item = lfirst(cell);
 
 		if (needs_canary_test(item))
-			pgq_items_append(&text, item);
+			pgq_broadcast_append_item(&text, item);
 	}
 	return text.data;
 }
@@ -325,10 +325,10 @@ pgq_canary_test_change(const char *payload)
 	char		reason[QUORUM_REASON_SIZE] = "";
 	CanaryResult		outcome = CANARY_NOT_TESTED;
 
-	payload = serialize_testable_items(pgq_items_parse(pstrdup(payload)));
-	if (!pgq_shmem_copy_view(&view) || strcmp(payload, serialize_testable_items(pgq_broadcast_said())) == 0)
+	payload = serialize_testable_items(pgq_broadcast_parse_items(pstrdup(payload)));
+	if (!pgq_shmem_copy_view(&view) || strcmp(payload, serialize_testable_items(pgq_broadcast_last_items())) == 0)
 		return;
-	validate_change_on_leader(pgq_items_parse(pstrdup(payload)));
+	validate_change_on_leader(pgq_broadcast_parse_items(pstrdup(payload)));
 	for (int i = 0; i < view.member_count && outcome == CANARY_NOT_TESTED; i++)
 	{
 		member = &view.members[i];

@@ -48,11 +48,11 @@ append_previous_values(StringInfo buf, const List *changes)
 
 	foreach(cell, changes)
 	{
-		const PgqItem *change = lfirst(cell);
+		const PgqBroadcastItem *change = lfirst(cell);
 		const char *file_value = pgq_config_find_value(file, change->name);
-		PgqItem	before = {"", change->name, file_value != NULL ? "" : VERSION_ABSENT, file_value != NULL ? file_value : ""};
+		PgqBroadcastItem	before = {"", change->name, file_value != NULL ? "" : VERSION_ABSENT, file_value != NULL ? file_value : ""};
 
-		pgq_items_append(buf, &before);
+		pgq_broadcast_append_item(buf, &before);
 	}
 }
 
@@ -61,7 +61,7 @@ void
 pgq_canary_revert(void)
 {
 	char	   *text = pgq_text_file_read(ROLLBACK_FILE);
-	List	   *before = text != NULL ? pgq_items_parse(text) : NIL;
+	List	   *before = text != NULL ? pgq_broadcast_parse_items(text) : NIL;
 	List	   *changes = NIL;
 	const char *old_secrets = NULL;
 	ListCell   *cell;
@@ -70,18 +70,18 @@ pgq_canary_revert(void)
 		return;
 	foreach(cell, before)
 	{
-		PgqItem *setting = lfirst(cell);
+		PgqBroadcastItem *setting = lfirst(cell);
 
 		if (strcmp(setting->version, VERSION_ABSENT) == 0)
 			setting->value = NULL;
 		if (strcmp(setting->name, PGQ_ITEM_SECRETS) == 0)
 			old_secrets = setting->value;
-		else if (strcmp(setting->name, PGQ_ITEM_RULE) != 0 && strcmp(setting->name, ITEM_RULES_CHANGED) != 0)
+		else if (strcmp(setting->name, PGQ_ITEM_HBA_RULE) != 0 && strcmp(setting->name, ITEM_RULES_CHANGED) != 0)
 			changes = lappend(changes, setting);
 	}
 	if (changes != NIL)
 		pgq_settings_write_auto_conf(changes);
-	if (pgq_items_find(before, ITEM_RULES_CHANGED) != NULL)
+	if (pgq_broadcast_find_item(before, ITEM_RULES_CHANGED) != NULL)
 		(void) pgq_hba_file_write_rules(before, NIL);
 	if (old_secrets != NULL)
 		pgq_rotation_restore_files(old_secrets);
@@ -110,7 +110,7 @@ revert_session_change(int code, Datum arg)
 static void
 wait_for_previous_rotation_step(const char *payload)
 {
-	const PgqItem *rotation = pgq_items_find(pgq_items_parse(pstrdup(payload)), PGQ_ITEM_SECRETS);
+	const PgqBroadcastItem *rotation = pgq_broadcast_find_item(pgq_broadcast_parse_items(pstrdup(payload)), PGQ_ITEM_SECRETS);
 	uint64		deadline = pgq_now_mono() + ROTATION_WAIT_US;
 
 	while (rotation != NULL && (int) pgq_rotation_local_step(rotation->value) + 1 < atoi(rotation->value))
@@ -127,10 +127,10 @@ wait_for_previous_rotation_step(const char *payload)
 static bool
 apply_canary_change(const char *payload)
 {
-	List	   *all = pgq_items_parse(pstrdup(payload));
+	List	   *all = pgq_broadcast_parse_items(pstrdup(payload));
 	List	   *written;
 	List	   *changes;
-	const PgqItem *rotation = pgq_items_find(all, PGQ_ITEM_SECRETS);
+	const PgqBroadcastItem *rotation = pgq_broadcast_find_item(all, PGQ_ITEM_SECRETS);
 	bool		rules;
 	StringInfoData rollback;
 	char		problem[QUORUM_REASON_SIZE];
@@ -145,7 +145,7 @@ apply_canary_change(const char *payload)
 				 errdetail("%s.", problem)));
 	changes = pgq_settings_compute_changes(all, &written);
 	pgq_settings_validate(changes);
-	rules = !pgq_hba_rules_equal(all, written) && !pgq_hba_rules_equal(all, pgq_broadcast_said());
+	rules = !pgq_hba_rules_equal(all, written) && !pgq_hba_rules_equal(all, pgq_broadcast_last_items());
 	if (rules)
 		pgq_hba_validate_rules(all);
 	if (rotation != NULL && (int) pgq_rotation_local_step(rotation->value) >= atoi(rotation->value))
@@ -156,11 +156,11 @@ apply_canary_change(const char *payload)
 	append_previous_values(&rollback, changes);
 	if (rules)
 	{
-		pgq_items_append(&rollback, &(PgqItem) {"", ITEM_RULES_CHANGED, "", ""});
+		pgq_broadcast_append_item(&rollback, &(PgqBroadcastItem) {"", ITEM_RULES_CHANGED, "", ""});
 		pgq_hba_file_serialize_rules(&rollback);
 	}
 	if (rotation != NULL)
-		pgq_items_append(&rollback, &(PgqItem) {"", PGQ_ITEM_SECRETS, "", pgq_rotation_backup_files()});
+		pgq_broadcast_append_item(&rollback, &(PgqBroadcastItem) {"", PGQ_ITEM_SECRETS, "", pgq_rotation_backup_files()});
 	if (!pgq_file_replace(ROLLBACK_FILE, rollback.data, rollback.len))
 		ereport(ERROR,
 				(errcode_for_file_access(),

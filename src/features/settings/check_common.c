@@ -33,7 +33,7 @@ shell_quote_assignment(const char *name, const char *value)
 }
 
 static void
-report_setting_drift(PgqReportFinding found, const PgqItem *setting, const char *file_value)
+report_setting_drift(PgqReportFinding found, const PgqBroadcastItem *setting, const char *file_value)
 {
 	const char *member_option = setting->member[0] != '\0' ? psprintf("--member=%s ", setting->member) : "";
 
@@ -57,7 +57,7 @@ report_setting_drift(PgqReportFinding found, const PgqItem *setting, const char 
 void
 pgq_settings_check_drift(PgqReportFinding found, const QuorumView *view)
 {
-	List	   *all = pgq_broadcast_said();
+	List	   *all = pgq_broadcast_last_items();
 	ConfigVariable *files = pgq_config_read_files();
 	const char *missing_marker = pgq_hba_file_missing_marker();
 	ListCell   *cell;
@@ -65,7 +65,7 @@ pgq_settings_check_drift(PgqReportFinding found, const QuorumView *view)
 	(void) view;
 	foreach(cell, pgq_settings_for_member(all, pgq_node_name))
 	{
-		const PgqItem *common = lfirst(cell);
+		const PgqBroadcastItem *common = lfirst(cell);
 
 		report_setting_drift(found, common, pgq_config_find_value(files, common->name));
 	}
@@ -75,9 +75,9 @@ pgq_settings_check_drift(PgqReportFinding found, const QuorumView *view)
 			  "pg_hba.conf has lost a line that belongs to the common access rules");
 	foreach(cell, missing_marker == NULL ? all : NIL)
 	{
-		const PgqItem *rule = lfirst(cell);
+		const PgqBroadcastItem *rule = lfirst(cell);
 
-		if (strcmp(rule->name, PGQ_ITEM_RULE) == 0 && !pgq_hba_file_has_rule(rule->value))
+		if (strcmp(rule->name, PGQ_ITEM_HBA_RULE) == 0 && !pgq_hba_file_has_rule(rule->value))
 			found("warning", rule->value,
 				  psprintf("To write it there again: pg_quorum hba -D %s add %s", DataDir, shell_quote_assignment("", rule->value)),
 				  "pg_hba.conf lacks a common access rule");

@@ -20,7 +20,7 @@
 #define NONCE_SIZE	16
 #define HMAC_SIZE	PG_SHA256_DIGEST_LENGTH
 #define OVERHEAD_SIZE	(NONCE_SIZE + HMAC_SIZE)
-#define MAX_ENCRYPTED_SIZE	(PGQ_BROADCAST_SIZE + 256)
+#define MAX_ENCRYPTED_SIZE	(PGQ_BROADCAST_PAYLOAD_SIZE + 256)
 
 static const char keystream_label[] = "pg_quorum sealed bytes";
 static const char tag_label[] = "pg_quorum sealed tag";

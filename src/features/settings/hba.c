@@ -33,7 +33,7 @@ modify_hba_rules_table(const char *sql, const char *rule)
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("only a superuser may change the access rules of all members")));
 	pgq_require_leader(&view);
-	pgq_broadcast_changed();
+	pgq_broadcast_begin_change();
 	(void) SPI_connect();
 	if (SPI_execute("LOCK TABLE quorum.setting_values, quorum.hba_rules IN SHARE ROW EXCLUSIVE MODE",
 					false, 0) != SPI_OK_UTILITY ||

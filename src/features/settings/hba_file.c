@@ -97,7 +97,7 @@ pgq_hba_validate_rule(const char *rule)
 	PG_END_TRY();
 	path = resolve_hba_path();
 	validate_file_with_rules(path, pgq_text_file_read(path),
-				   psprintf("%s%s\n", join_rules(pgq_broadcast_said()), rule));
+				   psprintf("%s%s\n", join_rules(pgq_broadcast_last_items()), rule));
 }
 
 void
@@ -140,9 +140,9 @@ join_rules(const List *settings)
 	initStringInfo(&text);
 	foreach(cell, settings)
 	{
-		const PgqItem *setting = lfirst(cell);
+		const PgqBroadcastItem *setting = lfirst(cell);
 
-		if (strcmp(setting->name, PGQ_ITEM_RULE) == 0)
+		if (strcmp(setting->name, PGQ_ITEM_HBA_RULE) == 0)
 			appendStringInfo(&text, "%s\n", setting->value);
 	}
 	return text.data;
@@ -344,7 +344,7 @@ pgq_hba_file_serialize_rules(StringInfo text)
 	while ((line = strsep(&rules, "\n")) != NULL)
 	{
 		if (line[0] != '\0')
-			pgq_items_append(text, &(PgqItem) {"", PGQ_ITEM_RULE, "", line});
+			pgq_broadcast_append_item(text, &(PgqBroadcastItem) {"", PGQ_ITEM_HBA_RULE, "", line});
 	}
 }
 

@@ -23,8 +23,8 @@
 static void
 parse_restart_plan(const List *all, PgqRestartPlanStatus *plan)
 {
-	const PgqItem *item = pgq_items_find(all, PGQ_ITEM_PLAN);
-	const PgqItem *step = pgq_items_find(all, PGQ_ITEM_TURN);
+	const PgqBroadcastItem *item = pgq_broadcast_find_item(all, PGQ_ITEM_RESTART_PLAN);
+	const PgqBroadcastItem *step = pgq_broadcast_find_item(all, PGQ_ITEM_RESTART_STEP);
 
 	memset(plan, 0, sizeof(*plan));
 	if (item == NULL)
@@ -41,16 +41,16 @@ pgq_restart_plan_init_shared(const List *all)
 	parse_restart_plan(all, &pgq_shared->restart_plan);
 }
 
-static const PgqItem *
+static const PgqBroadcastItem *
 find_restart_step(const List *all, const char *member)
 {
 	ListCell   *cell;
 
 	foreach(cell, all)
 	{
-		const PgqItem *item = lfirst(cell);
+		const PgqBroadcastItem *item = lfirst(cell);
 
-		if (strcmp(item->name, PGQ_ITEM_TURN) == 0 && strcmp(item->member, member) == 0)
+		if (strcmp(item->name, PGQ_ITEM_RESTART_STEP) == 0 && strcmp(item->member, member) == 0)
 			return item;
 	}
 	return NULL;
@@ -94,7 +94,7 @@ is_streaming_from_leader(void)
 void
 pgq_restart_step_apply(const List *all, const char *member)
 {
-	const PgqItem *item = find_restart_step(all, member);
+	const PgqBroadcastItem *item = find_restart_step(all, member);
 	PgqRestartStep		step = {0};
 	int			smaller = 0;
 

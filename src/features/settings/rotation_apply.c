@@ -228,7 +228,7 @@ pgq_rotation_local_step(const char *value)
 bool
 pgq_rotation_apply(const List *all)
 {
-	const PgqItem *line = pgq_items_find(all, PGQ_ITEM_SECRETS);
+	const PgqBroadcastItem *line = pgq_broadcast_find_item(all, PGQ_ITEM_SECRETS);
 
 	return line != NULL && (pgq_rotation_write_files(line->value) ||
 							(MyProcPid != PostmasterPid &&

@@ -210,7 +210,7 @@ pgq_rotate(PG_FUNCTION_ARGS)
 				 errhint("\"pg_quorum rotate\" takes the steps in their order.")));
 	execute_rotation_step(step, value, &view);
 	(void) SPI_finish();
-	pgq_broadcast_changed();
+	pgq_broadcast_begin_change();
 	PG_RETURN_VOID();
 }
 
@@ -218,7 +218,7 @@ pgq_rotate(PG_FUNCTION_ARGS)
 Datum
 pgq_rotation_step(PG_FUNCTION_ARGS)
 {
-	const PgqItem *line = pgq_items_find(pgq_broadcast_said(), PGQ_ITEM_SECRETS);
+	const PgqBroadcastItem *line = pgq_broadcast_find_item(pgq_broadcast_last_items(), PGQ_ITEM_SECRETS);
 
 	(void) fcinfo;
 	if (line == NULL)

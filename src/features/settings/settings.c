@@ -152,7 +152,7 @@ has_password(const char *value)
 
 /* An error that says why not.  A value of NULL, which ends one, is always allowed. */
 static void
-require_setting_allowed(const PgqItem *setting)
+require_setting_allowed(const PgqBroadcastItem *setting)
 {
 	const struct config_generic *guc = pgq_find_setting(setting->name);
 
@@ -190,14 +190,14 @@ PG_FUNCTION_INFO_V1(pgq_skip_loaded);
 PG_FUNCTION_INFO_V1(pgq_setting_state);
 
 static const char *canonical_setting_name(const char *name);
-static void store_setting_row(const PgqItem *setting);
+static void store_setting_row(const PgqBroadcastItem *setting);
 
 /* quorum.settings_set(name text, value text, member text DEFAULT NULL) */
 Datum
 pgq_settings_set(PG_FUNCTION_ARGS)
 {
 	static QuorumView view;
-	PgqItem	setting = {"", canonical_setting_name(pgq_text_arg(fcinfo, 0, "name")), "", NULL};
+	PgqBroadcastItem	setting = {"", canonical_setting_name(pgq_text_arg(fcinfo, 0, "name")), "", NULL};
 
 	if (!superuser())
 		ereport(ERROR,
@@ -219,7 +219,7 @@ pgq_settings_set(PG_FUNCTION_ARGS)
 		(setting.member[0] == '\0' ||
 		 strcmp(setting.member, GetConfigOption("quorum.node_name", false, false)) == 0))
 		pgq_settings_validate(list_make1(&setting));
-	pgq_broadcast_changed();
+	pgq_broadcast_begin_change();
 	store_setting_row(&setting);
 	PG_RETURN_VOID();
 }
@@ -242,7 +242,7 @@ pgq_skip_loaded(PG_FUNCTION_ARGS)
 				(errcode(ERRCODE_E_R_I_E_TRIGGER_PROTOCOL_VIOLATED),
 				 errmsg("quorum.skip_loaded() is for triggers of this extension only")));
 	is_update = TRIGGER_FIRED_BY_UPDATE(trigger->tg_event);
-	if (pgq_broadcast_is_changed() ||
+	if (pgq_broadcast_has_pending_change() ||
 		(!IsLogicalWorker() && (TRIGGER_FIRED_BY_DELETE(trigger->tg_event) ||
 								trigger->tg_trigger->tgenabled == TRIGGER_FIRES_ON_REPLICA)))
 		PG_RETURN_POINTER(is_update ? trigger->tg_newtuple : trigger->tg_trigtuple);
@@ -269,7 +269,7 @@ canonical_setting_name(const char *name)
 
 /* One transaction at a time: each tells the members all settings. */
 static void
-store_setting_row(const PgqItem *setting)
+store_setting_row(const PgqBroadcastItem *setting)
 {
 	static const char set[] =
 		"INSERT INTO quorum.setting_values AS s (name, member, version, value, changed_at, changed_by)"
@@ -325,7 +325,7 @@ pgq_settings_try_all(PG_FUNCTION_ARGS)
 				 errmsg("there are %d names and %d values", counts[0], counts[1])));
 	for (int i = 0; i < counts[0]; i++)
 	{
-		PgqItem *setting = palloc0(sizeof(PgqItem));
+		PgqBroadcastItem *setting = palloc0(sizeof(PgqBroadcastItem));
 
 		if (nulls[0][i] || nulls[1][i])
 			continue;

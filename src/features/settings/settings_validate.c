@@ -18,7 +18,7 @@
 
 /* One of a library that is not loaded yet may have any value. */
 static void
-validate_setting_value(const PgqItem *setting)
+validate_setting_value(const PgqBroadcastItem *setting)
 {
 	if (strchr(setting->name, '.') != NULL && pgq_find_setting(setting->name) == NULL)
 		return;
@@ -48,7 +48,7 @@ pgq_settings_validate(const List *changes)
 
 	foreach(cell, changes)
 	{
-		const PgqItem *setting = lfirst(cell);
+		const PgqBroadcastItem *setting = lfirst(cell);
 
 		if (setting->value != NULL)
 			validate_setting_value(setting);

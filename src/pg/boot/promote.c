@@ -269,7 +269,7 @@ guard_check(TimeLineID tli)
 	{
 		pgq_walshort_keep();
 		pgq_archive_marks_make();
-		pgq_guests_promote();
+		pgq_features_before_promote();
 		before_shmem_exit(let_clients_in, (Datum) 0);
 		return;
 	}

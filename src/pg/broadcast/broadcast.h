@@ -15,39 +15,39 @@
 #include "lib/stringinfo.h"
 #include "nodes/pg_list.h"
 
-#define PGQ_BROADCAST_SIZE	65536	/* of the text with all items */
+#define PGQ_BROADCAST_PAYLOAD_SIZE	65536	/* of the text with all items */
 
 /* ---- payload.c ----------------------------------------------------------- */
 
 /* One thing that members hear.  Its name says of which kind it is. */
-typedef struct PgqItem
+typedef struct PgqBroadcastItem
 {
 	const char *member;			/* whose it is; "" = everybody's that has none of its own */
 	const char *name;
 	const char *version;		/* a number: another one makes members take the item once more */
 	const char *value;
-} PgqItem;
+} PgqBroadcastItem;
 
 /*
  * Any other name is that of a setting, and its version counts how often it was set.  record.c has
  * the table of kinds.
  */
-#define PGQ_ITEM_RULE		"pg_hba.conf"	/* version: its place, and when it was added
+#define PGQ_ITEM_HBA_RULE		"pg_hba.conf"	/* version: its place, and when it was added
 											 * last; value: the line */
-#define PGQ_ITEM_TURN		"(restart)" /* version: its number; value: seconds, whether it takes
+#define PGQ_ITEM_RESTART_STEP		"(restart)" /* version: its number; value: seconds, whether it takes
 										 * smaller values */
-#define PGQ_ITEM_PLAN		"(plan)"	/* version: Oid of its database; value: how far it is */
+#define PGQ_ITEM_RESTART_PLAN		"(plan)"	/* version: Oid of its database; value: how far it is */
 #define PGQ_ITEM_SECRETS	"(secrets)" /* value: as in settings/rotation_apply.c */
 #define PGQ_ITEM_DATABASE	"(database)"	/* version: Oid of the one with the tables */
 
 /* One line for each: the fields with tabs between.  None may have a line break. */
-extern void pgq_items_append(StringInfo text, const PgqItem *item);
+extern void pgq_broadcast_append_item(StringInfo payload, const PgqBroadcastItem *item);
 
-/* A list of PgqItem; lines that make no sense are left out.  The text is changed. */
-extern List *pgq_items_parse(char *text);
+/* A list of PgqBroadcastItem; lines that make no sense are left out.  The text is changed. */
+extern List *pgq_broadcast_parse_items(char *payload);
 
 /* The first one of that name; NULL when it is not in the list. */
-extern const PgqItem *pgq_items_find(const List *items, const char *name);
+extern const PgqBroadcastItem *pgq_broadcast_find_item(const List *items, const char *name);
 
 /* ---- record.c ---------------------------------------------------------- */
 
@@ -55,13 +55,13 @@ extern const PgqItem *pgq_items_find(const List *items, const char *name);
 extern void pgq_broadcast_init(void);
 
 /* In the postmaster, when shared memory has been made. */
-extern void pgq_broadcast_boot(void);
+extern void pgq_broadcast_shmem_startup(void);
 
 /* When a transaction has changed the tables. */
 extern void pgq_broadcast_on_xact(XactEvent event);
 
 /* Behind each record of this kind, where it is replayed or received; no ERROR. */
-extern void pgq_broadcast_after_xlog(XLogReaderState *record);
+extern void pgq_broadcast_redo(XLogReaderState *record);
 
 /* The record begins with it, and one more byte. */
 #define PGQ_BROADCAST_MAGIC	"pgqsett"
@@ -70,20 +70,20 @@ extern void pgq_broadcast_after_xlog(XLogReaderState *record);
  * WAL behind `end` is not in the log of the leader, and was heard without being replayed: what the
  * leader says there counts.
  */
-extern void pgq_broadcast_leave(XLogRecPtr end);
+extern void pgq_broadcast_lower_saved_lsn(XLogRecPtr end);
 
-/* What the WAL has said last: a list of PgqItem. */
-extern List *pgq_broadcast_said(void);
+/* What the WAL has said last: a list of PgqBroadcastItem. */
+extern List *pgq_broadcast_last_items(void);
 
 /* On a leader, once: for members that have missed it. */
-extern void pgq_broadcast_repeat(void);
+extern void pgq_broadcast_resend_last_payload(void);
 
 /* The transaction is about to change the tables: its commit tells the members. */
-extern void pgq_broadcast_changed(void);
+extern void pgq_broadcast_begin_change(void);
 
 /* Does that table of schema quorum belong to the extension, and to a superuser? */
-extern bool pgq_broadcast_owns(const char *name);
-extern bool pgq_broadcast_is_changed(void);
+extern bool pgq_broadcast_table_is_trusted(const char *name);
+extern bool pgq_broadcast_has_pending_change(void);
 
 /* ---- home_database.c -------------------------------------------------------- */
 
@@ -94,10 +94,10 @@ extern bool pgq_broadcast_is_changed(void);
 extern void pgq_broadcast_lock(void);
 
 /* An error when the tables of another database say what members have in common. */
-extern void pgq_broadcast_require_database(void);
+extern void pgq_broadcast_require_home_database(void);
 
 /* Rows that members have heard of and the tables lack, from before the first change. */
-extern void pgq_broadcast_complete(void);
+extern void pgq_broadcast_restore_missing_rows(void);
 
 /* ---- text_file.c ------------------------------------------------------- */
 

@@ -38,10 +38,10 @@ pgq_broadcast_lock(void)
  * can have a trigger there, and it is a superuser who writes to it.
  */
 bool
-pgq_broadcast_owns(const char *name)
+pgq_broadcast_table_is_trusted(const char *name)
 {
-	RangeVar   *place = makeRangeVar("quorum", pstrdup(name), -1);
-	Oid			table = RangeVarGetRelid(place, AccessShareLock, true);
+	RangeVar   *relation = makeRangeVar("quorum", pstrdup(name), -1);
+	Oid			table = RangeVarGetRelid(relation, AccessShareLock, true);
 	Oid			extension = get_extension_oid("pg_quorum", true);
 	HeapTuple	row = SearchSysCache1(RELOID, ObjectIdGetDatum(table));
 	bool		safe = HeapTupleIsValid(row) &&
@@ -54,13 +54,13 @@ pgq_broadcast_owns(const char *name)
 }
 
 static void
-require_tables(void)
+require_trusted_tables(void)
 {
 	static const char *const tables[] = {"setting_values", "hba_rules", "restart_steps", "rotation"};
 
 	for (int i = 0; i < (int) lengthof(tables); i++)
 	{
-		if (!pgq_broadcast_owns(tables[i]))
+		if (!pgq_broadcast_table_is_trusted(tables[i]))
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 errmsg("table quorum.%s does not belong to a superuser and to the extension pg_quorum", tables[i]),
@@ -70,13 +70,13 @@ require_tables(void)
 }
 
 void
-pgq_broadcast_require_database(void)
+pgq_broadcast_require_home_database(void)
 {
-	List	   *said = pgq_broadcast_said();
-	const PgqItem *line = pgq_items_find(said, PGQ_ITEM_DATABASE);
-	Oid			place = line != NULL ? (Oid) strtoul(line->version, NULL, 10) : MyDatabaseId;
-	const char *name = list_length(said) > 1 && place != MyDatabaseId ?
-		get_database_name(place) : NULL;
+	List	   *items = pgq_broadcast_last_items();
+	const PgqBroadcastItem *item = pgq_broadcast_find_item(items, PGQ_ITEM_DATABASE);
+	Oid			home_oid = item != NULL ? (Oid) strtoul(item->version, NULL, 10) : MyDatabaseId;
+	const char *name = list_length(items) > 1 && home_oid != MyDatabaseId ?
+		get_database_name(home_oid) : NULL;
 
 	if (name != NULL)
 		ereport(ERROR,
@@ -84,11 +84,11 @@ pgq_broadcast_require_database(void)
 				 errmsg("what all members have in common is in database \"%s\"", name),
 				 errdetail("From here every member would lose its common settings and access rules."),
 				 errhint("Connect to that database for this change, with \"-d %s\" for example. If the extension is not there any more, create it first.", name)));
-	require_tables();
+	require_trusted_tables();
 }
 
 static uint64
-run(const char *statement, const PgqItem *item)
+execute_with_item(const char *statement, const PgqBroadcastItem *item)
 {
 	Oid			types[] = {TEXTOID, TEXTOID, TEXTOID, TEXTOID};
 	Datum		values[] = {CStringGetTextDatum(item->member), CStringGetTextDatum(item->name),
@@ -100,13 +100,13 @@ run(const char *statement, const PgqItem *item)
 }
 
 static bool
-is_rule(const PgqItem *item)
+is_hba_rule(const PgqBroadcastItem *item)
 {
-	return strcmp(item->name, PGQ_ITEM_RULE) == 0;
+	return strcmp(item->name, PGQ_ITEM_HBA_RULE) == 0;
 }
 
 static bool
-is_missing(const PgqItem *item)
+is_missing_from_tables(const PgqBroadcastItem *item)
 {
 	static const char setting[] =
 		"SELECT FROM quorum.setting_values s WHERE s.member OPERATOR(pg_catalog.=) $1"
@@ -114,12 +114,12 @@ is_missing(const PgqItem *item)
 	static const char rule[] =
 		"SELECT FROM quorum.hba_rules r WHERE r.rule OPERATOR(pg_catalog.=) $4";
 
-	return item->name[0] != '(' && run(is_rule(item) ? rule : setting, item) == 0;
+	return item->name[0] != '(' && execute_with_item(is_hba_rule(item) ? rule : setting, item) == 0;
 }
 
 /* Where the isolation level hides a row of another session a conflict is one to try again. */
 static void
-complete(const PgqItem *item)
+insert_item_row(const PgqBroadcastItem *item)
 {
 	static const char setting[] =
 		"INSERT INTO quorum.setting_values (member, name, version, value, changed_at, changed_by)"
@@ -130,7 +130,7 @@ complete(const PgqItem *item)
 		" VALUES ($4, pg_catalog.clock_timestamp(), session_user)"
 		" ON CONFLICT ON CONSTRAINT hba_rules_rule_key DO NOTHING";
 
-	(void) run(is_rule(item) ? rule : setting, item);
+	(void) execute_with_item(is_hba_rule(item) ? rule : setting, item);
 }
 
 /*
@@ -138,19 +138,19 @@ complete(const PgqItem *item)
  * transaction has just removed is not in the way: its members have heard that.
  */
 static bool
-for_each_missing(void (*work) (const PgqItem *item))
+for_each_missing_item(void (*callback) (const PgqBroadcastItem *item))
 {
 	ListCell   *cell;
 	bool		missing = false;
 
 	LockSharedObject(ExtensionRelationId, InvalidOid, 0, ShareLock);
-	foreach(cell, pgq_broadcast_said())
+	foreach(cell, pgq_broadcast_last_items())
 	{
-		if (!is_missing(lfirst(cell)))
+		if (!is_missing_from_tables(lfirst(cell)))
 			continue;
 		missing = true;
-		if (work != NULL)
-			work(lfirst(cell));
+		if (callback != NULL)
+			callback(lfirst(cell));
 	}
 	UnlockSharedObject(ExtensionRelationId, InvalidOid, 0, ShareLock);
 	return missing;
@@ -161,15 +161,15 @@ for_each_missing(void (*work) (const PgqItem *item))
  * other one takes the lock at its commit: so the tables come first then.
  */
 void
-pgq_broadcast_complete(void)
+pgq_broadcast_restore_missing_rows(void)
 {
 	(void) SPI_connect();
-	if (for_each_missing(NULL))
+	if (for_each_missing_item(NULL))
 	{
 		if (SPI_execute("LOCK TABLE quorum.setting_values, quorum.hba_rules"
 						" IN SHARE ROW EXCLUSIVE MODE", false, 0) < 0)
 			elog(ERROR, "could not lock common settings");
-		(void) for_each_missing(complete);
+		(void) for_each_missing_item(insert_item_row);
 	}
 	(void) SPI_finish();
 }

@@ -10,55 +10,55 @@
 
 /* Whoever can write a table could make an item of any kind out of one with a line break. */
 static bool
-is_one_line(const PgqItem *setting)
+item_fits_one_line(const PgqBroadcastItem *item)
 {
-	return strpbrk(setting->member, "\t\n") == NULL && strpbrk(setting->name, "\t\n") == NULL &&
-		strpbrk(setting->version, "\t\n") == NULL && strchr(setting->value, '\n') == NULL;
+	return strpbrk(item->member, "\t\n") == NULL && strpbrk(item->name, "\t\n") == NULL &&
+		strpbrk(item->version, "\t\n") == NULL && strchr(item->value, '\n') == NULL;
 }
 
 void
-pgq_items_append(StringInfo text, const PgqItem *setting)
+pgq_broadcast_append_item(StringInfo payload, const PgqBroadcastItem *item)
 {
-	if (!is_one_line(setting))
+	if (!item_fits_one_line(item))
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("a common setting has a line break in its value, or a tab in its name"),
-				 errdetail("Setting \"%s\" is \"%s\".", setting->name, setting->value)));
-	appendStringInfo(text, "%s\t%s\t%s\t%s\n", setting->member, setting->name, setting->version,
-					 setting->value);
+				 errdetail("Setting \"%s\" is \"%s\".", item->name, item->value)));
+	appendStringInfo(payload, "%s\t%s\t%s\t%s\n", item->member, item->name, item->version,
+					 item->value);
 }
 
 List *
-pgq_items_parse(char *text)
+pgq_broadcast_parse_items(char *payload)
 {
-	List	   *settings = NIL;
+	List	   *items = NIL;
 	char	   *line;
 
-	while ((line = strsep(&text, "\n")) != NULL)
+	while ((line = strsep(&payload, "\n")) != NULL)
 	{
-		PgqItem *setting = palloc(sizeof(PgqItem));
+		PgqBroadcastItem *item = palloc(sizeof(PgqBroadcastItem));
 
-		setting->member = strsep(&line, "\t");
-		setting->name = strsep(&line, "\t");
-		setting->version = strsep(&line, "\t");
-		setting->value = line;
-		if (setting->name != NULL && setting->name[0] != '\0' && setting->value != NULL)
-			settings = lappend(settings, setting);
+		item->member = strsep(&line, "\t");
+		item->name = strsep(&line, "\t");
+		item->version = strsep(&line, "\t");
+		item->value = line;
+		if (item->name != NULL && item->name[0] != '\0' && item->value != NULL)
+			items = lappend(items, item);
 	}
-	return settings;
+	return items;
 }
 
-const PgqItem *
-pgq_items_find(const List *settings, const char *name)
+const PgqBroadcastItem *
+pgq_broadcast_find_item(const List *items, const char *name)
 {
 	ListCell   *cell;
 
-	foreach(cell, settings)
+	foreach(cell, items)
 	{
-		const PgqItem *setting = lfirst(cell);
+		const PgqBroadcastItem *item = lfirst(cell);
 
-		if (strcmp(setting->name, name) == 0)
-			return setting;
+		if (strcmp(item->name, name) == 0)
+			return item;
 	}
 	return NULL;
 }

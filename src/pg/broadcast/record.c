@@ -50,111 +50,111 @@
 #include "preflight/preflight.h"
 
 /* two lines before them: the member in whose data it was written, and where that record ends */
-#define SAID_FILE		"pg_logical/quorum_settings"
+#define LAST_PAYLOAD_FILE		"pg_logical/quorum_settings"
 /* what a server came with that is no member yet, and has heard more since */
-#define GIVEN_FILE		"pg_logical/quorum_given"
+#define INITIAL_PAYLOAD_FILE		"pg_logical/quorum_given"
 #define RECORD_MAGIC	PGQ_BROADCAST_MAGIC "1"
 #define REPEATED_MAGIC	PGQ_BROADCAST_MAGIC "0" /* said before: for members that have missed it */
 #define MAGIC_SIZE		8
 #define LOCK_NAME		"pg_quorum broadcast"
 
 /* The table of kinds: where the items of each one stand. */
-static const char *const kinds[] = {
+static const char *const item_queries[] = {
 	"SELECT member, name, version, value FROM quorum.setting_values",
-	"SELECT '', '" PGQ_ITEM_RULE "', pg_catalog.concat(place, '.', extract(epoch FROM added_at)), rule"
+	"SELECT '', '" PGQ_ITEM_HBA_RULE "', pg_catalog.concat(place, '.', extract(epoch FROM added_at)), rule"
 	" FROM quorum.hba_rules ORDER BY place",
-	"SELECT member, '" PGQ_ITEM_TURN "', step, turn FROM quorum.get_restart_turns()",
-	"SELECT '', '" PGQ_ITEM_PLAN "', database, state FROM quorum.get_restart_plan()",
+	"SELECT member, '" PGQ_ITEM_RESTART_STEP "', step, turn FROM quorum.get_restart_turns()",
+	"SELECT '', '" PGQ_ITEM_RESTART_PLAN "', database, state FROM quorum.get_restart_plan()",
 	"SELECT '', '" PGQ_ITEM_SECRETS "', '', value FROM quorum.rotation",
 	"SELECT '', '" PGQ_ITEM_DATABASE "', oid, '' FROM pg_catalog.pg_database"
 	" WHERE datname OPERATOR(pg_catalog.=) pg_catalog.current_database()",
 };
 
 /* A late member has two processes that may take something; the lock has the name of the block. */
-static uint64 *takers;
-static bool changed = false;	/* by this transaction */
-static char *told = NULL;		/* in the WAL, right before the commit */
-static XLogRecPtr told_end;
+static uint64 *shmem_placeholder;
+static bool tables_changed = false;	/* by this transaction */
+static char *pending_payload = NULL;		/* in the WAL, right before the commit */
+static XLogRecPtr pending_end_lsn;
 
-static char *read_tables(void);
-static XLogRecPtr tell(const char *magic, const char *text);
-static const char *split(char **said, XLogRecPtr *end);
-static bool is_member(void);
-static void hear(const char *text, const char *before, const char *source);
-static void take(const char *text, XLogRecPtr end);
+static char *build_payload_from_tables(void);
+static XLogRecPtr insert_broadcast_record(const char *magic, const char *payload);
+static const char *parse_payload_file_header(char **contents, XLogRecPtr *end);
+static bool server_is_member(void);
+static void apply_payload(const char *payload, const char *previous_payload, const char *source);
+static void store_and_apply_payload(const char *payload, XLogRecPtr end);
 
 List *
-pgq_broadcast_said(void)
+pgq_broadcast_last_items(void)
 {
-	char	   *said = pgq_text_file_read(SAID_FILE);
+	char	   *contents = pgq_text_file_read(LAST_PAYLOAD_FILE);
 	XLogRecPtr	end;
 
-	if (said != NULL)
-		(void) split(&said, &end);
-	return said != NULL ? pgq_items_parse(said) : NIL;
+	if (contents != NULL)
+		(void) parse_payload_file_header(&contents, &end);
+	return contents != NULL ? pgq_broadcast_parse_items(contents) : NIL;
 }
 
 void
-pgq_broadcast_boot(void)
+pgq_broadcast_shmem_startup(void)
 {
 	pgq_shared->boot_nonce = pgq_fallback_tag_boot_nonce(pgq_shared->boot_nonce);
-	pgq_guests_hear(NULL, NULL, NULL);
-	pgq_guests_remember(pgq_broadcast_said());
+	pgq_features_apply_broadcast(NULL, NULL, NULL);
+	pgq_features_load_broadcast(pgq_broadcast_last_items());
 }
 
 void
 pgq_broadcast_init(void)
 {
-	static const PgqBlock block = {LOCK_NAME, &takers, sizeof(*takers), 0, NULL};
-	char	   *said;
+	static const PgqBlock block = {LOCK_NAME, &shmem_placeholder, sizeof(*shmem_placeholder), 0, NULL};
+	char	   *contents;
 	const char *source;
 	XLogRecPtr	end;
 
 	pgq_shmem_register_block(&block);
-	said = pgq_text_file_read(SAID_FILE);
-	if (said == NULL)
+	contents = pgq_text_file_read(LAST_PAYLOAD_FILE);
+	if (contents == NULL)
 		return;
-	source = split(&said, &end);
-	if (said != NULL && is_member())
-		hear(said, said, source);
+	source = parse_payload_file_header(&contents, &end);
+	if (contents != NULL && server_is_member())
+		apply_payload(contents, contents, source);
 }
 
 void
-pgq_broadcast_changed(void)
+pgq_broadcast_begin_change(void)
 {
-	pgq_broadcast_require_database();
-	if (changed)
+	pgq_broadcast_require_home_database();
+	if (tables_changed)
 		return;
-	changed = true;
-	pgq_broadcast_complete();
+	tables_changed = true;
+	pgq_broadcast_restore_missing_rows();
 }
 
 bool
-pgq_broadcast_is_changed(void)
+pgq_broadcast_has_pending_change(void)
 {
-	return changed;
+	return tables_changed;
 }
 
 void
 pgq_broadcast_on_xact(XactEvent event)
 {
-	if (!changed)
+	if (!tables_changed)
 		return;
 	switch (event)
 	{
 		case XACT_EVENT_PRE_COMMIT:
 			pgq_broadcast_lock();
-			told = read_tables();
-			pgq_guests_try(told);
+			pending_payload = build_payload_from_tables();
+			pgq_features_validate_broadcast(pending_payload);
 			pgq_fence_wait_early();
 			HOLD_INTERRUPTS();
-			told_end = tell(RECORD_MAGIC, told);
+			pending_end_lsn = insert_broadcast_record(RECORD_MAGIC, pending_payload);
 			break;
 		case XACT_EVENT_COMMIT:
 			RESUME_INTERRUPTS();
-			changed = false;
-			take(told, told_end);
-			pfree(told);
+			tables_changed = false;
+			store_and_apply_payload(pending_payload, pending_end_lsn);
+			pfree(pending_payload);
 			break;
 		case XACT_EVENT_PRE_PREPARE:
 			ereport(ERROR,
@@ -162,7 +162,7 @@ pgq_broadcast_on_xact(XactEvent event)
 					 errmsg("cannot PREPARE a transaction that has changed common settings")));
 			break;
 		case XACT_EVENT_ABORT:
-			changed = false;
+			tables_changed = false;
 			break;
 		default:
 			break;
@@ -170,7 +170,7 @@ pgq_broadcast_on_xact(XactEvent event)
 }
 
 static bool
-is_of_member(const QuorumView *members, const char *name)
+is_empty_or_member_name(const QuorumView *members, const char *name)
 {
 	for (int i = 0; i < members->member_count; i++)
 	{
@@ -182,19 +182,19 @@ is_of_member(const QuorumView *members, const char *name)
 
 /* members: whose rows count; NULL = all. */
 static void
-append_rows(StringInfo text, const char *question, const QuorumView *members)
+append_query_rows(StringInfo payload, const char *query, const QuorumView *members)
 {
-	if (SPI_execute(question, true, 0) != SPI_OK_SELECT)
+	if (SPI_execute(query, true, 0) != SPI_OK_SELECT)
 		elog(ERROR, "could not read common settings");
 	for (uint64 i = 0; i < SPI_processed; i++)
 	{
 		HeapTuple	row = SPI_tuptable->vals[i];
 		TupleDesc	columns = SPI_tuptable->tupdesc;
-		PgqItem	setting = {SPI_getvalue(row, columns, 1), SPI_getvalue(row, columns, 2),
+		PgqBroadcastItem	item = {SPI_getvalue(row, columns, 1), SPI_getvalue(row, columns, 2),
 		SPI_getvalue(row, columns, 3), SPI_getvalue(row, columns, 4)};
 
-		if (members == NULL || is_of_member(members, setting.member))
-			pgq_items_append(text, &setting);
+		if (members == NULL || is_empty_or_member_name(members, item.member))
+			pgq_broadcast_append_item(payload, &item);
 	}
 }
 
@@ -208,55 +208,55 @@ append_rows(StringInfo text, const char *question, const QuorumView *members)
  * still.
  */
 static char *
-read_tables(void)
+build_payload_from_tables(void)
 {
 	QuorumView *members = palloc(sizeof(QuorumView));
-	StringInfoData text;
+	StringInfoData payload;
 	MemoryContext caller = MemoryContextSwitchTo(TopMemoryContext);
 	Oid			user;
 	int			context;
 
-	initStringInfo(&text);
+	initStringInfo(&payload);
 	MemoryContextSwitchTo(caller);
 	CommandCounterIncrement();
-	pgq_broadcast_require_database();
+	pgq_broadcast_require_home_database();
 	GetUserIdAndSecContext(&user, &context);
 	SetUserIdAndSecContext(BOOTSTRAP_SUPERUSERID, context | SECURITY_LOCAL_USERID_CHANGE);
 	(void) SPI_connect();
 	PushActiveSnapshot(GetLatestSnapshot());
-	for (int i = 0; i < (int) lengthof(kinds); i++)
-		append_rows(&text, kinds[i], NULL);
-	if (text.len >= PGQ_BROADCAST_SIZE && pgq_shmem_copy_view(members))
+	for (int i = 0; i < (int) lengthof(item_queries); i++)
+		append_query_rows(&payload, item_queries[i], NULL);
+	if (payload.len >= PGQ_BROADCAST_PAYLOAD_SIZE && pgq_shmem_copy_view(members))
 	{
-		resetStringInfo(&text);
-		for (int i = 0; i < (int) lengthof(kinds); i++)
-			append_rows(&text, kinds[i], members);
+		resetStringInfo(&payload);
+		for (int i = 0; i < (int) lengthof(item_queries); i++)
+			append_query_rows(&payload, item_queries[i], members);
 	}
 	PopActiveSnapshot();
 	(void) SPI_finish();
 	SetUserIdAndSecContext(user, context);
-	if (text.len >= PGQ_BROADCAST_SIZE)
+	if (payload.len >= PGQ_BROADCAST_PAYLOAD_SIZE)
 		ereport(ERROR,
 				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
-				 errmsg("common settings take more than %d bytes", PGQ_BROADCAST_SIZE)));
-	return text.data;
+				 errmsg("common settings take more than %d bytes", PGQ_BROADCAST_PAYLOAD_SIZE)));
+	return payload.data;
 }
 
 static XLogRecPtr
-tell(const char *magic, const char *text)
+insert_broadcast_record(const char *magic, const char *payload)
 {
 	XLogBeginInsert();
 	XLogRegisterData((char *) magic, MAGIC_SIZE);
-	XLogRegisterData((char *) text, strlen(text) + 1);
+	XLogRegisterData((char *) payload, strlen(payload) + 1);
 	return XLogInsert(RM_XLOG_ID, XLOG_NOOP);
 }
 
 /* What is left of the text are the settings; NULL when it is no such file. */
 static const char *
-split(char **said, XLogRecPtr *end)
+parse_payload_file_header(char **contents, XLogRecPtr *end)
 {
-	const char *source = strsep(said, "\n");
-	const char *position = *said != NULL ? strsep(said, "\n") : "";
+	const char *source = strsep(contents, "\n");
+	const char *position = *contents != NULL ? strsep(contents, "\n") : "";
 	uint32		high;
 	uint32		low;
 
@@ -270,61 +270,61 @@ split(char **said, XLogRecPtr *end)
  * for a copy.
  */
 static bool
-is_member(void)
+server_is_member(void)
 {
 	static QuorumHardState hard;
-	char		why[QUORUM_REASON_SIZE];
+	char		reason[QUORUM_REASON_SIZE];
 
-	return pgq_is_member() || pgq_state_read(&hard, why) == PGQ_MEMBER;
+	return pgq_is_member() || pgq_state_read(&hard, reason) == PGQ_MEMBER;
 }
 
 /* The files of a new member have what it was given, whatever has ended while it was copied. */
 static void
-hear(const char *text, const char *before, const char *source)
+apply_payload(const char *payload, const char *previous_payload, const char *source)
 {
-	const char *given = pgq_text_file_read(GIVEN_FILE);
+	const char *initial_payload = pgq_text_file_read(INITIAL_PAYLOAD_FILE);
 
-	pgq_guests_hear(text, given != NULL ? given : before, source);
-	(void) unlink(GIVEN_FILE);
+	pgq_features_apply_broadcast(payload, initial_payload != NULL ? initial_payload : previous_payload, source);
+	(void) unlink(INITIAL_PAYLOAD_FILE);
 }
 
-typedef struct Told
+typedef struct ReceivedPayload
 {
-	const char *text;
+	const char *payload;
 	XLogRecPtr	end;
-} Told;
+} ReceivedPayload;
 
 /* The file first: who is interrupted applies them when it boots. */
 static void
-take_told(void *argument)
+store_and_apply_callback(void *argument)
 {
-	const Told *now = argument;
-	const char *own = GetConfigOption("quorum.node_name", false, false);
-	bool		applies = is_member();
-	XLogRecPtr	before_end = 0;
-	char	   *before;
+	const ReceivedPayload *received = argument;
+	const char *local_name = GetConfigOption("quorum.node_name", false, false);
+	bool		applies = server_is_member();
+	XLogRecPtr	previous_end = 0;
+	char	   *previous;
 	const char *source;
-	char	   *said;
+	char	   *contents;
 
 	LWLockAcquire(&GetNamedLWLockTranche(LOCK_NAME)->lock, LW_EXCLUSIVE);
-	before = pgq_text_file_read(SAID_FILE);
-	source = before != NULL ? split(&before, &before_end) : own;
-	said = psprintf("%s\n%X/%X\n%s", applies ? own : source, LSN_FORMAT_ARGS(now->end), now->text);
-	if (!applies && before != NULL && access(GIVEN_FILE, F_OK) != 0)
-		(void) pgq_file_replace(GIVEN_FILE, before, strlen(before));
-	if (now->end > before_end && pgq_file_replace(SAID_FILE, said, strlen(said)) && applies)
-		hear(now->text, before, source);
+	previous = pgq_text_file_read(LAST_PAYLOAD_FILE);
+	source = previous != NULL ? parse_payload_file_header(&previous, &previous_end) : local_name;
+	contents = psprintf("%s\n%X/%X\n%s", applies ? local_name : source, LSN_FORMAT_ARGS(received->end), received->payload);
+	if (!applies && previous != NULL && access(INITIAL_PAYLOAD_FILE, F_OK) != 0)
+		(void) pgq_file_replace(INITIAL_PAYLOAD_FILE, previous, strlen(previous));
+	if (received->end > previous_end && pgq_file_replace(LAST_PAYLOAD_FILE, contents, strlen(contents)) && applies)
+		apply_payload(received->payload, previous, source);
 	LWLockRelease(&GetNamedLWLockTranche(LOCK_NAME)->lock);
 }
 
 /* Neither the startup process nor a session behind its commit holds another lock. */
 static void
-take(const char *text, XLogRecPtr end)
+store_and_apply_payload(const char *payload, XLogRecPtr end)
 {
 	MemoryContext scratch = AllocSetContextCreate(TopMemoryContext, "common settings in the WAL",
 												  ALLOCSET_DEFAULT_SIZES);
 	MemoryContext caller = MemoryContextSwitchTo(scratch);
-	const ErrorData *error = pgq_try_catch(take_told, &(Told) {text, end});
+	const ErrorData *error = pgq_try_catch(store_and_apply_callback, &(ReceivedPayload) {payload, end});
 
 	if (error != NULL)
 	{
@@ -340,63 +340,63 @@ take(const char *text, XLogRecPtr end)
 }
 
 void
-pgq_broadcast_leave(XLogRecPtr end)
+pgq_broadcast_lower_saved_lsn(XLogRecPtr end)
 {
-	char	   *text = pgq_text_file_read(SAID_FILE);
-	XLogRecPtr	said_end = 0;
-	const char *source = text != NULL ? split(&text, &said_end) : NULL;
+	char	   *text = pgq_text_file_read(LAST_PAYLOAD_FILE);
+	XLogRecPtr	saved_end = 0;
+	const char *source = text != NULL ? parse_payload_file_header(&text, &saved_end) : NULL;
 
-	if (text == NULL || said_end <= end)
+	if (text == NULL || saved_end <= end)
 		return;
 	text = psprintf("%s\n%X/%X\n%s", source, LSN_FORMAT_ARGS(end), text);
-	(void) pgq_file_replace(SAID_FILE, text, strlen(text));
+	(void) pgq_file_replace(LAST_PAYLOAD_FILE, text, strlen(text));
 }
 
 /* What the WAL has said last, as a text; NULL = nothing. */
 static char *
-read_said(void)
+read_last_payload(void)
 {
-	char	   *said = pgq_text_file_read(SAID_FILE);
+	char	   *contents = pgq_text_file_read(LAST_PAYLOAD_FILE);
 	XLogRecPtr	end;
 
-	if (said != NULL)
-		(void) split(&said, &end);
-	return said;
+	if (contents != NULL)
+		(void) parse_payload_file_header(&contents, &end);
+	return contents;
 }
 
 /* Not between the record of a change and its commit: that one would be taken back on standbys. */
 void
-pgq_broadcast_repeat(void)
+pgq_broadcast_resend_last_payload(void)
 {
-	const char *said;
+	const char *contents;
 
 	StartTransactionCommand();
 	pgq_broadcast_lock();
-	said = read_said();
-	if (said != NULL)
-		XLogFlush(tell(REPEATED_MAGIC, said));
+	contents = read_last_payload();
+	if (contents != NULL)
+		XLogFlush(insert_broadcast_record(REPEATED_MAGIC, contents));
 	CommitTransactionCommand();
 }
 
 /* Then nothing is written: what somebody has changed by hand since stays as it is. */
 static bool
-is_known(const char *text)
+equals_last_payload(const char *payload)
 {
-	char	   *said = read_said();
+	char	   *contents = read_last_payload();
 
-	return said != NULL && strcmp(said, text) == 0;
+	return contents != NULL && strcmp(contents, payload) == 0;
 }
 
 void
-pgq_broadcast_after_xlog(XLogReaderState *record)
+pgq_broadcast_redo(XLogReaderState *record)
 {
 	const char *data = XLogRecGetData(record);
 	uint32		length = XLogRecGetDataLen(record);
 
 	if ((XLogRecGetInfo(record) & ~XLR_INFO_MASK) != XLOG_NOOP || length <= MAGIC_SIZE ||
-		length > MAGIC_SIZE + PGQ_BROADCAST_SIZE || data[length - 1] != '\0' ||
+		length > MAGIC_SIZE + PGQ_BROADCAST_PAYLOAD_SIZE || data[length - 1] != '\0' ||
 		memcmp(data, RECORD_MAGIC, MAGIC_SIZE - 1) != 0 ||
-		(data[MAGIC_SIZE - 1] == REPEATED_MAGIC[MAGIC_SIZE - 1] && is_known(data + MAGIC_SIZE)))
+		(data[MAGIC_SIZE - 1] == REPEATED_MAGIC[MAGIC_SIZE - 1] && equals_last_payload(data + MAGIC_SIZE)))
 		return;
-	take(data + MAGIC_SIZE, record->EndRecPtr);
+	store_and_apply_payload(data + MAGIC_SIZE, record->EndRecPtr);
 }

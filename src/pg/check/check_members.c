@@ -17,11 +17,11 @@
 void
 pgq_check_degraded_members(PgqReportFinding report, const QuorumView *view)
 {
-	pgq_serving_try_host();
+	pgq_health_check_host_compat();
 	for (int i = 0; i < view->member_count; i++)
 	{
 		const QuorumMemberView *member = &view->members[i];
-		QuorumDegradation all = member->is_self ? member->lacks | pgq_serving_host_lacks() :
+		QuorumDegradation all = member->is_self ? member->lacks | pgq_health_host_problems() :
 			view->role == QUORUM_ROLE_LEADER ? member->lacks & QUORUM_DEGRADED_FOLLOWERS : 0;
 		char		description[2 * QUORUM_REASON_SIZE];
 

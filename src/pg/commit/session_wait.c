@@ -100,7 +100,7 @@ pgq_session_wait_xact_callback(XactEvent event)
 	if (is_becoming_leader() && !is_admin_or_monitor_session())
 		wait_for_gate();
 	pgq_standby_cluster_on_session_start(is_admin_or_monitor_session);
-	pgq_serving_let_in();
+	pgq_health_record_session_start();
 }
 
 void

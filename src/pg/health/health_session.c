@@ -27,41 +27,41 @@
  * Base backups, rewinds and clones leave such names alone.  Not in pg_quorum: a server that is no
  * member yet has no such directory, and would hand its first term over for that.
  */
-#define VISIT_FILE	"base/pgsql_tmp.visit"
+#define PROBE_FILE	"base/pgsql_tmp.visit"
 
-PgqServing *pgq_serving = NULL;
+PgqHealthShared *pgq_health_shared = NULL;
 
-static PgqBlock block = {"pg_quorum serving", &pgq_serving, sizeof(PgqServing), 0, NULL};
+static PgqBlock block = {"pg_quorum serving", &pgq_health_shared, sizeof(PgqHealthShared), 0, NULL};
 
 void
-pgq_serving_init(void)
+pgq_health_init(void)
 {
 	pgq_shmem_register_block(&block);
 }
 
 /* Who has connected to a Unix socket cannot lie about its process. */
 bool
-pgq_serving_is_visit(void)
+pgq_health_is_probe_session(void)
 {
-	static int	answer = -1;
+	static int	cached = -1;
 	struct ucred peer;
 	socklen_t	size = sizeof(peer);
 
 	if (MyProcPort == NULL || MyBackendType == B_BG_WORKER || pgq_shared->worker_pid == 0)
 		return false;
-	if (answer < 0)
-		answer = MyProcPort->raddr.addr.ss_family == AF_UNIX &&
+	if (cached < 0)
+		cached = MyProcPort->raddr.addr.ss_family == AF_UNIX &&
 			getsockopt(MyProcPort->sock, SOL_SOCKET, SO_PEERCRED, &peer, &size) == 0 &&
 			peer.pid == pgq_shared->worker_pid;
-	return answer == 1;
+	return cached == 1;
 }
 
 /* errno, or 0.  A quota may count only what was written. */
 static int
-make_file(void)
+write_probe_file(void)
 {
 	static const char page[BLCKSZ] = "";
-	int			file = open(VISIT_FILE, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC,
+	int			file = open(PROBE_FILE, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC,
 							pg_file_create_mode);
 	int			error = 0;
 
@@ -72,28 +72,28 @@ make_file(void)
 		error = errno != 0 ? errno : ENOSPC;
 	if (close(file) != 0 && error == 0)
 		error = errno;
-	(void) unlink(VISIT_FILE);
+	(void) unlink(PROBE_FILE);
 	return error;
 }
 
 void
-pgq_serving_let_in(void)
+pgq_health_record_session_start(void)
 {
-	if (pgq_serving != NULL && !pgq_serving_is_visit())
-		pg_atomic_write_u64(&pgq_serving->let_in_at, pgq_now_mono());
+	if (pgq_health_shared != NULL && !pgq_health_is_probe_session())
+		pg_atomic_write_u64(&pgq_health_shared->last_session_at, pgq_now_mono());
 }
 
 void
-pgq_serving_meet(void)
+pgq_health_on_client_auth(void)
 {
 	uint32		error;
 	uint32		before;
 
-	if (pgq_serving == NULL || !pgq_serving_is_visit())
+	if (pgq_health_shared == NULL || !pgq_health_is_probe_session())
 		return;
 	ereport(DEBUG1, (errmsg_internal("quorum: this server lets its own worker in")));
-	error = (uint32) make_file();
-	before = pg_atomic_exchange_u32(&pgq_serving->file_error, error);
+	error = (uint32) write_probe_file();
+	before = pg_atomic_exchange_u32(&pgq_health_shared->file_error, error);
 	errno = (int) error;
 	if (error != 0 && before == 0)
 		ereport(WARNING,

@@ -24,7 +24,7 @@
 #include "wal/controlfile.h"
 
 static bool
-is_known(int category, const char *name)
+locale_is_installed(int category, const char *name)
 {
 	locale_t	locale = newlocale(category, name, (locale_t) 0);
 
@@ -36,7 +36,7 @@ is_known(int category, const char *name)
 
 /* True: it cannot be opened. */
 static bool
-look_at(HeapTuple tuple, char *locale)
+find_missing_locale(HeapTuple tuple, char *locale)
 {
 	static const struct
 	{
@@ -56,7 +56,7 @@ look_at(HeapTuple tuple, char *locale)
 					 ((Form_pg_database) GETSTRUCT(tuple))->datlocprovider != 'c'))
 			continue;
 		strlcpy(locale, TextDatumGetCString(value), NAMEDATALEN);
-		if (!is_known(parts[i].category, locale))
+		if (!locale_is_installed(parts[i].category, locale))
 			return true;
 	}
 	return false;
@@ -67,60 +67,60 @@ look_at(HeapTuple tuple, char *locale)
  * logical slots lacks nothing.
  */
 static void
-compare_wal_level(void)
+check_wal_level_against_leader(void)
 {
 	ControlFileData control;
 
-	pg_atomic_write_u32(&pgq_serving->less_wal, RecoveryInProgress() &&
+	pg_atomic_write_u32(&pgq_health_shared->wal_level_too_low, RecoveryInProgress() &&
 						pgq_control_read(DataDir, &control) &&
 						wal_level < Min(control.wal_level, PGQ_LOGICAL_WAL_LEVEL));
 }
 
 void
-pgq_serving_try_host(void)
+pgq_health_check_host_compat(void)
 {
-	char		closed[NAMEDATALEN] = "";
+	char		unusable[NAMEDATALEN] = "";
 	char		locale[NAMEDATALEN] = "";
 	Relation	catalog;
 	TableScanDesc scan;
 	HeapTuple	tuple;
-	bool		news;
+	bool		changed;
 
-	if (pgq_serving == NULL)
+	if (pgq_health_shared == NULL)
 		return;
-	compare_wal_level();
+	check_wal_level_against_leader();
 	catalog = table_open(DatabaseRelationId, AccessShareLock);
 	scan = table_beginscan_catalog(catalog, 0, NULL);
-	while (closed[0] == '\0' && (tuple = heap_getnext(scan, ForwardScanDirection)) != NULL)
+	while (unusable[0] == '\0' && (tuple = heap_getnext(scan, ForwardScanDirection)) != NULL)
 	{
 		Form_pg_database database = (Form_pg_database) GETSTRUCT(tuple);
 
-		if (database->datallowconn && look_at(tuple, locale))
-			strlcpy(closed, NameStr(database->datname), sizeof(closed));
+		if (database->datallowconn && find_missing_locale(tuple, locale))
+			strlcpy(unusable, NameStr(database->datname), sizeof(unusable));
 	}
 	table_endscan(scan);
 	table_close(catalog, AccessShareLock);
 
 	LWLockAcquire(pgq_shared->lock, LW_EXCLUSIVE);
-	news = strcmp(pgq_serving->closed, closed) != 0;
-	strlcpy(pgq_serving->closed, closed, sizeof(closed));
-	strlcpy(pgq_serving->locale, closed[0] != '\0' ? locale : "", sizeof(locale));
+	changed = strcmp(pgq_health_shared->unusable_database, unusable) != 0;
+	strlcpy(pgq_health_shared->unusable_database, unusable, sizeof(unusable));
+	strlcpy(pgq_health_shared->missing_locale, unusable[0] != '\0' ? locale : "", sizeof(locale));
 	LWLockRelease(pgq_shared->lock);
-	if (news && closed[0] != '\0')
+	if (changed && unusable[0] != '\0')
 		ereport(WARNING,
 				(errmsg("quorum: database \"%s\" cannot be opened on this host: it has no locale \"%s\"",
-						closed, locale),
+						unusable, locale),
 				 errdetail("Other members lead before this one."),
 				 errhint("Install the locale, as on the host of the leader, and restart this server.")));
 }
 
 QuorumDegradation
-pgq_serving_host_lacks(void)
+pgq_health_host_problems(void)
 {
-	if (pgq_serving == NULL)
+	if (pgq_health_shared == NULL)
 		return 0;
 
 	/* no lock: a name that is being written counts a moment later */
-	return (pgq_serving->closed[0] != '\0' ? QUORUM_DEGRADED_DATABASE : 0) |
-		(pg_atomic_read_u32(&pgq_serving->less_wal) != 0 ? QUORUM_DEGRADED_SETTINGS : 0);
+	return (pgq_health_shared->unusable_database[0] != '\0' ? QUORUM_DEGRADED_DATABASE : 0) |
+		(pg_atomic_read_u32(&pgq_health_shared->wal_level_too_low) != 0 ? QUORUM_DEGRADED_SETTINGS : 0);
 }

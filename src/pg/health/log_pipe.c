@@ -21,12 +21,12 @@
 #include "health.h"
 
 /* For so long the worker waits for a reader that is busy, and the postmaster. */
-#define WORKER_MS		20
-#define POSTMASTER_MS	500
+#define WORKER_WAIT_MS		20
+#define POSTMASTER_WAIT_MS	500
 
 /* A signal ends the wait as well: a line may be missing then, and nobody hangs. */
 static bool
-has_room(int wait_ms)
+stderr_is_writable(int wait_ms)
 {
 	struct pollfd log = {.fd = STDERR_FILENO,.events = POLLOUT};
 
@@ -34,37 +34,37 @@ has_room(int wait_ms)
 }
 
 bool
-pgq_serving_leaves_out(const ErrorData *edata)
+pgq_health_suppress_log(const ErrorData *edata)
 {
-	static pid_t logs = 0;		/* who wrote a line last; a child begins with its parent's */
+	static pid_t last_writer = 0;		/* who wrote a line last; a child begins with its parent's */
 
-	if (!edata->output_to_server || pgq_serving == NULL)
+	if (!edata->output_to_server || pgq_health_shared == NULL)
 		return false;
 
 	/* this process is here again, so its last line has got through */
-	if (logs == MyProcPid)
-		pg_atomic_fetch_add_u64(&pgq_serving->log_lines, 1);
-	logs = 0;
-	if ((MyProcPid == pgq_shared->worker_pid && !has_room(WORKER_MS)) ||
-		(MyProcPid == PostmasterPid && !has_room(POSTMASTER_MS)) ||
-		(edata->elevel == LOG && pgq_serving_is_visit()))
+	if (last_writer == MyProcPid)
+		pg_atomic_fetch_add_u64(&pgq_health_shared->log_lines, 1);
+	last_writer = 0;
+	if ((MyProcPid == pgq_shared->worker_pid && !stderr_is_writable(WORKER_WAIT_MS)) ||
+		(MyProcPid == PostmasterPid && !stderr_is_writable(POSTMASTER_WAIT_MS)) ||
+		(edata->elevel == LOG && pgq_health_is_probe_session()))
 		return true;
-	logs = MyProcPid;
+	last_writer = MyProcPid;
 	return false;
 }
 
 uint64
-pgq_serving_log_stuck(void)
+pgq_health_log_blocked_us(void)
 {
 	static uint64 since = 0;
 	static uint64 lines = 0;
 	uint64		now = pgq_now_mono();
-	uint64		through = pg_atomic_read_u64(&pgq_serving->log_lines);
+	uint64		current_lines = pg_atomic_read_u64(&pgq_health_shared->log_lines);
 
-	if (has_room(0) || through != lines)
+	if (stderr_is_writable(0) || current_lines != lines)
 		since = 0;
 	else if (since == 0)
 		since = now;
-	lines = through;
+	lines = current_lines;
 	return since == 0 ? 0 : now - since;
 }

@@ -23,66 +23,66 @@
 #include "maintenance.h"
 #include "rejoin/rejoin.h"
 
-#define TRIED_MAX		2		/* beside those that refused the last time */
-#define TRIES			2		/* who restarts refuses for a moment */
-#define TRY_AGAIN_MS	500
-#define ANSWER_US		UINT64CONST(8000000)	/* for somebody who waits */
-#define AGAIN_US		UINT64CONST(4000000)	/* then no more of those are tried again */
+#define PROBED_MEMBERS_MAX		2		/* beside those that refused the last time */
+#define ATTEMPTS_MAX			2		/* who restarts refuses for a moment */
+#define RETRY_DELAY_MS	500
+#define REQUEST_TIMEOUT_US		UINT64CONST(8000000)	/* for somebody who waits */
+#define RETRY_BUDGET_US		UINT64CONST(4000000)	/* then no more of those are tried again */
 #define POLL_MS			20
 
-static int	list_others(const QuorumView *view, const QuorumMemberView **others);
-static void put_best_first(const QuorumMemberView **others, int count);
-static bool could_lead(const QuorumMemberView *member);
-static bool refused_before(const PgqProbeResult *last, QuorumNodeId id);
-static bool is_refused(const QuorumMember *member, PgqProbeFailure *refusal);
-static void publish(const PgqProbeResult *trial);
+static int	list_leader_candidates(const QuorumView *view, const QuorumMemberView **candidates);
+static void move_best_successor_first(const QuorumMemberView **candidates, int count);
+static bool is_leader_candidate(const QuorumMemberView *member);
+static bool failed_in_last_probe(const PgqProbeResult *last, QuorumNodeId id);
+static bool member_fails_probe(const QuorumMember *member, PgqProbeFailure *failure);
+static void publish_probe_result(const PgqProbeResult *result);
 
 void
-pgq_trial_run(PgqTrialScope scope)
+pgq_connection_probe_run(PgqProbeScope scope)
 {
 	static QuorumView view;
-	static PgqProbeResult trial;
+	static PgqProbeResult result;
 	static PgqProbeResult last;
-	const QuorumMemberView *others[QUORUM_MAX_NODES];
+	const QuorumMemberView *candidates[QUORUM_MAX_NODES];
 	int			count;
 	int			first;
 
-	memset(&trial, 0, sizeof(trial));
-	trial.started_at = pgq_now_mono();
+	memset(&result, 0, sizeof(result));
+	result.started_at = pgq_now_mono();
 	if (!pgq_shmem_copy_view(&view))
 		return;
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
 	last = pgq_shared->probe_result;
 	LWLockRelease(pgq_shared->lock);
 
-	count = list_others(&view, others);
-	trial.probed_all = scope == PGQ_TRIAL_ALL || count <= TRIED_MAX;
-	trial.best_first = scope == PGQ_TRIAL_BEST;
-	trial.next_index = last.next_index + (scope == PGQ_TRIAL_TURN ? TRIED_MAX : 0);
-	first = scope == PGQ_TRIAL_TURN && count > 0 ? last.next_index % count : 0;
+	count = list_leader_candidates(&view, candidates);
+	result.probed_all = scope == PGQ_PROBE_SCOPE_ALL || count <= PROBED_MEMBERS_MAX;
+	result.best_first = scope == PGQ_PROBE_SCOPE_BEST;
+	result.next_index = last.next_index + (scope == PGQ_PROBE_SCOPE_ROTATING ? PROBED_MEMBERS_MAX : 0);
+	first = scope == PGQ_PROBE_SCOPE_ROTATING && count > 0 ? last.next_index % count : 0;
 	for (int i = 0; i < count; i++)
 	{
 		const QuorumMember *member;
-		bool		again;
+		bool		retry;
 
-		if (trial.best_first)
-			put_best_first(others + i, count - i);
-		member = &others[(first + i) % count]->member;
-		again = refused_before(&last, member->id) && pgq_now_mono() - trial.started_at < AGAIN_US;
-		if (!trial.probed_all && !trial.best_first && i >= TRIED_MAX && !again)
+		if (result.best_first)
+			move_best_successor_first(candidates + i, count - i);
+		member = &candidates[(first + i) % count]->member;
+		retry = failed_in_last_probe(&last, member->id) && pgq_now_mono() - result.started_at < RETRY_BUDGET_US;
+		if (!result.probed_all && !result.best_first && i >= PROBED_MEMBERS_MAX && !retry)
 			continue;
-		if (is_refused(member, &trial.failures[trial.count]))
-			trial.count++;
-		else if (trial.best_first)
+		if (member_fails_probe(member, &result.failures[result.count]))
+			result.count++;
+		else if (result.best_first)
 			break;
 	}
-	pgq_find_backup_blocker(trial.backup_blocker);
-	publish(&trial);
+	pgq_find_backup_blocker(result.backup_blocker);
+	publish_probe_result(&result);
 }
 
 /* Those that could lead, in the order of the member set, from the one behind this server on. */
 static int
-list_others(const QuorumView *view, const QuorumMemberView **others)
+list_leader_candidates(const QuorumView *view, const QuorumMemberView **candidates)
 {
 	int			self = 0;
 	int			count = 0;
@@ -93,31 +93,31 @@ list_others(const QuorumView *view, const QuorumMemberView **others)
 	{
 		const QuorumMemberView *member = &view->members[(self + i) % view->member_count];
 
-		if (could_lead(member))
-			others[count++] = member;
+		if (is_leader_candidate(member))
+			candidates[count++] = member;
 	}
 	return count;
 }
 
 /* As a switchover without a name chooses (quorum_transfer.c). */
 static void
-put_best_first(const QuorumMemberView **others, int count)
+move_best_successor_first(const QuorumMemberView **candidates, int count)
 {
 	for (int i = 1; i < count; i++)
 	{
-		const QuorumMemberView *first = others[0];
+		const QuorumMemberView *first = candidates[0];
 
-		if (others[i]->lacks != first->lacks ? others[i]->lacks > first->lacks :
-			others[i]->priority != first->priority ? others[i]->priority < first->priority :
-			others[i]->stream_flush <= first->stream_flush)
+		if (candidates[i]->lacks != first->lacks ? candidates[i]->lacks > first->lacks :
+			candidates[i]->priority != first->priority ? candidates[i]->priority < first->priority :
+			candidates[i]->stream_flush <= first->stream_flush)
 			continue;
-		others[0] = others[i];
-		others[i] = first;
+		candidates[0] = candidates[i];
+		candidates[i] = first;
 	}
 }
 
 static bool
-refused_before(const PgqProbeResult *last, QuorumNodeId id)
+failed_in_last_probe(const PgqProbeResult *last, QuorumNodeId id)
 {
 	for (int i = 0; i < last->count; i++)
 	{
@@ -129,7 +129,7 @@ refused_before(const PgqProbeResult *last, QuorumNodeId id)
 
 /* And it runs: that somebody is away is told elsewhere. */
 static bool
-could_lead(const QuorumMemberView *member)
+is_leader_candidate(const QuorumMemberView *member)
 {
 	return !member->is_self && member->heard && member->member.kind == QUORUM_VOTER &&
 		member->member.pg_port != 0;
@@ -140,7 +140,7 @@ could_lead(const QuorumMemberView *member)
  * this node.  Members mostly have one language, as their data come from one server.
  */
 static bool
-is_closed(const char *reason)
+is_not_accepting_connections(const char *reason)
 {
 	static const char *const texts[] = {
 		"the database system is starting up",
@@ -159,43 +159,43 @@ is_closed(const char *reason)
 }
 
 static bool
-is_refused(const QuorumMember *member, PgqProbeFailure *refusal)
+member_fails_probe(const QuorumMember *member, PgqProbeFailure *failure)
 {
 	static PgqSource source;
 	PgqSourceInfo facts;
 
-	refusal->id = member->id;
+	failure->id = member->id;
 	if (!pgq_source_init(&source, member->name, member->host, member->pg_port))
 	{
-		refusal->stream_failed = true;
-		strlcpy(refusal->reason, source.conninfo_error, sizeof(refusal->reason));
+		failure->stream_failed = true;
+		strlcpy(failure->reason, source.conninfo_error, sizeof(failure->reason));
 		return true;
 	}
-	for (int tried = 0; tried < TRIES; tried++)
+	for (int tried = 0; tried < ATTEMPTS_MAX; tried++)
 	{
 		if (tried > 0)
-			pgq_program_pause(TRY_AGAIN_MS);
+			pgq_program_pause(RETRY_DELAY_MS);
 		memset(&facts, 0, sizeof(facts));
-		refusal->stream_failed = !pgq_source_allows_replication(&source, refusal->reason);
-		if (refusal->stream_failed)
+		failure->stream_failed = !pgq_source_allows_replication(&source, failure->reason);
+		if (failure->stream_failed)
 			continue;
-		(void) pgq_source_probe(&source, &facts, refusal->reason);
+		(void) pgq_source_probe(&source, &facts, failure->reason);
 		if (facts.may_rewind)
 			return false;
 		if (facts.is_standby || facts.term != 0)
-			snprintf(refusal->reason, sizeof(refusal->reason),
+			snprintf(failure->reason, sizeof(failure->reason),
 					 "%s: the role lacks the grants for pg_rewind", source.name);
 	}
-	return !refusal->stream_failed || !is_closed(refusal->reason);
+	return !failure->stream_failed || !is_not_accepting_connections(failure->reason);
 }
 
 void
-pgq_trial_look(void)
+pgq_connection_probe_rewind_source(void)
 {
 	static QuorumView view;
 	static PgqSource source;
 	PgqSourceInfo facts = {0};
-	char		why[QUORUM_REASON_SIZE];
+	char		reason[QUORUM_REASON_SIZE];
 
 	if (!pgq_shmem_copy_view(&view))
 		return;
@@ -205,85 +205,85 @@ pgq_trial_look(void)
 
 		if (member->id == view.leader && member->id != view.node_id &&
 			pgq_source_init(&source, member->name, member->host, member->pg_port) &&
-			pgq_source_probe(&source, &facts, why) != PGQ_SOURCE_NO_LEADER &&
-			pgq_source_accepts_connection(&source, why))
+			pgq_source_probe(&source, &facts, reason) != PGQ_SOURCE_NO_LEADER &&
+			pgq_source_accepts_connection(&source, reason))
 			pg_atomic_write_u32(&pgq_shared->rewind_source_term, facts.term);
 	}
 }
 
 /* What is news goes to the log, too. */
 static void
-publish(const PgqProbeResult *trial)
+publish_probe_result(const PgqProbeResult *result)
 {
 	static PgqProbeResult last;
 
 	LWLockAcquire(pgq_shared->lock, LW_EXCLUSIVE);
 	last = pgq_shared->probe_result;
-	pgq_shared->probe_result = *trial;
+	pgq_shared->probe_result = *result;
 	LWLockRelease(pgq_shared->lock);
-	for (int i = 0; i < trial->count; i++)
+	for (int i = 0; i < result->count; i++)
 	{
-		const PgqProbeFailure *refusal = &trial->failures[i];
+		const PgqProbeFailure *failure = &result->failures[i];
 		bool		known = false;
 
 		for (int j = 0; j < last.count; j++)
-			known |= last.failures[j].id == refusal->id &&
-				strcmp(last.failures[j].reason, refusal->reason) == 0;
+			known |= last.failures[j].id == failure->id &&
+				strcmp(last.failures[j].reason, failure->reason) == 0;
 		if (!known)
 			ereport(LOG,
 					(errmsg("quorum: this node could not %s another leader: %s",
-							refusal->stream_failed ? "follow" : "rewind against", refusal->reason)));
+							failure->stream_failed ? "follow" : "rewind against", failure->reason)));
 	}
-	if (trial->backup_blocker[0] != '\0' && strcmp(trial->backup_blocker, last.backup_blocker) != 0)
+	if (result->backup_blocker[0] != '\0' && strcmp(result->backup_blocker, last.backup_blocker) != 0)
 		ereport(LOG,
-				(errmsg("quorum: no other node could copy this one: %s", trial->backup_blocker)));
+				(errmsg("quorum: no other node could copy this one: %s", result->backup_blocker)));
 }
 
 static bool
-answered_since(uint64 asked, PgqProbeResult *trial)
+copy_result_started_since(uint64 requested_at, PgqProbeResult *result)
 {
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
-	*trial = pgq_shared->probe_result;
+	*result = pgq_shared->probe_result;
 	LWLockRelease(pgq_shared->lock);
-	return trial->started_at >= asked;
+	return result->started_at >= requested_at;
 }
 
 /* Sessions that ask at the same time share one trial: each takes a place of background workers. */
 static bool
-ask(int errand_kind, PgqProbeResult *trial)
+request_probe_and_wait(int task, PgqProbeResult *result)
 {
-	BackgroundWorkerHandle *errand = NULL;
+	BackgroundWorkerHandle *handle = NULL;
 	uint64		now = pgq_now_mono();
-	uint64		asked = pg_atomic_read_u64(&pgq_shared->probe_requested_at);
-	bool		under_way = asked != 0 && now - asked < ANSWER_US && !answered_since(asked, trial);
+	uint64		requested_at = pg_atomic_read_u64(&pgq_shared->probe_requested_at);
+	bool		under_way = requested_at != 0 && now - requested_at < REQUEST_TIMEOUT_US && !copy_result_started_since(requested_at, result);
 	pid_t		pid;
 
-	if (!under_way && pg_atomic_compare_exchange_u64(&pgq_shared->probe_requested_at, &asked, now))
+	if (!under_way && pg_atomic_compare_exchange_u64(&pgq_shared->probe_requested_at, &requested_at, now))
 	{
-		asked = now;
-		if (!pgq_errand_send(errand_kind, &errand))
+		requested_at = now;
+		if (!pgq_maintenance_start_worker(task, &handle))
 			pg_atomic_write_u64(&pgq_shared->probe_requested_at, 0);
 	}
-	while (!answered_since(asked, trial) && pgq_now_mono() - now < ANSWER_US &&
+	while (!copy_result_started_since(requested_at, result) && pgq_now_mono() - now < REQUEST_TIMEOUT_US &&
 		   pg_atomic_read_u64(&pgq_shared->probe_requested_at) != 0)
 	{
-		if (errand != NULL && GetBackgroundWorkerPid(errand, &pid) == BGWH_STOPPED)
+		if (handle != NULL && GetBackgroundWorkerPid(handle, &pid) == BGWH_STOPPED)
 			break;
 		pgq_latch_sleep(POLL_MS);
 	}
-	return answered_since(asked, trial);
+	return copy_result_started_since(requested_at, result);
 }
 
 bool
-pgq_trial_ask(PgqProbeResult *trial)
+pgq_connection_probe_request(PgqProbeResult *result)
 {
-	return ask(PGQ_ERRAND_TRIAL, trial);
+	return request_probe_and_wait(PGQ_TASK_PROBE_NEXT, result);
 }
 
 /* The one that another session has asked for may have been smaller. */
 bool
-pgq_trial_ask_all(PgqProbeResult *trial)
+pgq_connection_probe_request_all(PgqProbeResult *result)
 {
-	return ask(PGQ_ERRAND_TRIAL_ALL, trial) &&
-		(trial->probed_all || (ask(PGQ_ERRAND_TRIAL_ALL, trial) && trial->probed_all));
+	return request_probe_and_wait(PGQ_TASK_PROBE_ALL, result) &&
+		(result->probed_all || (request_probe_and_wait(PGQ_TASK_PROBE_ALL, result) && result->probed_all));
 }

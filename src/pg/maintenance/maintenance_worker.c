@@ -36,15 +36,15 @@
  * Rules: P8.
  */
 
-#define BEGIN_MAX	8
+#define TIMELINES_PER_SEGMENT_MAX	8
 
 /* On a primary that serves: the log goes on in the next segment, if so many share this one. */
 static void
-pgq_crowded_leave(void)
+switch_segment_if_many_timelines(void)
 {
 	PgqTimelines history = {0};
 	XLogRecPtr	end;
-	int			begin_here = 0;
+	int			timelines_here = 0;
 
 	if (RecoveryInProgress() || !pgq_timeline_load(&history, GetWALInsertionTimeLine()))
 		return;
@@ -53,13 +53,13 @@ pgq_crowded_leave(void)
 	{
 		if (history.parts[i].begin < end - XLogSegmentOffset(end, wal_segment_size))
 			break;
-		begin_here++;
+		timelines_here++;
 	}
 	free(history.parts);
-	if (begin_here < BEGIN_MAX)
+	if (timelines_here < TIMELINES_PER_SEGMENT_MAX)
 		return;
 	ereport(LOG,
-			(errmsg("quorum: %d timelines begin in this WAL segment; the next one is begun", begin_here)));
+			(errmsg("quorum: %d timelines begin in this WAL segment; the next one is begun", timelines_here)));
 	(void) RequestXLogSwitch(false);
 }
 
@@ -73,7 +73,7 @@ pgq_crowded_leave(void)
 
 /* False when there is none, or nobody to hear it; reason: QUORUM_REASON_SIZE bytes. */
 static bool
-pgq_complaint_find(QuorumMember *leader, char *reason)
+find_follow_problem(QuorumMember *leader, char *reason)
 {
 	static QuorumView view;
 	PgqStreamReport *report = &pgq_shared->stream;
@@ -98,111 +98,111 @@ pgq_complaint_find(QuorumMember *leader, char *reason)
 
 /* In an errand: have the leader write it to its log. */
 static void
-pgq_complaint_send(void)
+report_follow_problem_to_leader(void)
 {
 	static PgqSource source;
 	QuorumMember leader;
 	PgqSourceInfo facts = {0};
 	char		reason[QUORUM_REASON_SIZE];
-	char		why[QUORUM_REASON_SIZE];
+	char		error[QUORUM_REASON_SIZE];
 
-	if (pgq_complaint_find(&leader, reason) &&
+	if (find_follow_problem(&leader, reason) &&
 		pgq_source_init(&source, leader.name, leader.host, leader.pg_port) &&
-		pgq_source_probe(&source, &facts, why) != PGQ_SOURCE_NO_LEADER)
+		pgq_source_probe(&source, &facts, error) != PGQ_SOURCE_NO_LEADER)
 		pgq_source_log_follow_failure(&source, reason);
 }
 
 /* ---------------------------------------------------------------------------------------------- */
 
-#define FIRST_TRIAL_US		(60 * UINT64CONST(1000000)) /* others may be starting, too */
-#define TRIAL_INTERVAL_US	(600 * UINT64CONST(1000000))
-#define REFUSED_INTERVAL_US	(60 * UINT64CONST(1000000)) /* while something is wrong */
-#define COMPLAIN_US			(3 * UINT64CONST(1000000))	/* it may pass */
-#define SEGMENT_US			(5 * UINT64CONST(1000000))	/* clients have come back */
+#define FIRST_PROBE_DELAY_US		(60 * UINT64CONST(1000000)) /* others may be starting, too */
+#define PROBE_INTERVAL_US	(600 * UINT64CONST(1000000))
+#define FAILED_PROBE_INTERVAL_US	(60 * UINT64CONST(1000000)) /* while something is wrong */
+#define REPORT_DELAY_US			(3 * UINT64CONST(1000000))	/* it may pass */
+#define SEGMENT_SWITCH_DELAY_US			(5 * UINT64CONST(1000000))	/* clients have come back */
 
-static bool trial_is_due(void);
-static bool complaint_is_due(void);
-static bool segment_is_due(void);
+static bool probe_is_due(void);
+static bool follow_report_is_due(void);
+static bool segment_check_is_due(void);
 
 void
-pgq_errand_step(void)
+pgq_maintenance_tick(void)
 {
-	static BackgroundWorkerHandle *errand = NULL;
+	static BackgroundWorkerHandle *handle = NULL;
 	static bool lists_made = false;
-	int			what;
+	int			tasks;
 
-	if (pgq_bgworker_is_running(&errand))
+	if (pgq_bgworker_is_running(&handle))
 		return;
-	what = (lists_made ? 0 : PGQ_ERRAND_LISTS) |
-		(trial_is_due() ? PGQ_ERRAND_LISTS | PGQ_ERRAND_TRIAL_TURN : 0) |
-		(complaint_is_due() ? PGQ_ERRAND_COMPLAIN : 0) |
-		(segment_is_due() ? PGQ_ERRAND_SEGMENT : 0) |
-		(pgq_rejoin_should_probe_source() ? PGQ_ERRAND_LOOK : 0);
-	if (what != 0 && pgq_errand_send(what, &errand))
+	tasks = (lists_made ? 0 : PGQ_TASK_ROLLBACK_LISTS) |
+		(probe_is_due() ? PGQ_TASK_ROLLBACK_LISTS | PGQ_TASK_PROBE_ROTATING : 0) |
+		(follow_report_is_due() ? PGQ_TASK_REPORT_TO_LEADER : 0) |
+		(segment_check_is_due() ? PGQ_TASK_SWITCH_SEGMENT : 0) |
+		(pgq_rejoin_should_probe_source() ? PGQ_TASK_PROBE_REWIND_SOURCE : 0);
+	if (tasks != 0 && pgq_maintenance_start_worker(tasks, &handle))
 		lists_made = true;
 }
 
 bool
-pgq_errand_send(int what, BackgroundWorkerHandle **errand)
+pgq_maintenance_start_worker(int tasks, BackgroundWorkerHandle **handle)
 {
-	PgqBgworkerSpec		job = {"pg_quorum errand", "pgq_errand_main", BgWorkerStart_ConsistentState, true,
-	Int32GetDatum(what)};
+	PgqBgworkerSpec		spec = {"pg_quorum errand", "pgq_errand_main", BgWorkerStart_ConsistentState, true,
+	Int32GetDatum(tasks)};
 
-	return pgq_bgworker_start(&job, errand);
+	return pgq_bgworker_start(&spec, handle);
 }
 
 static bool
-trial_is_due(void)
+probe_is_due(void)
 {
-	static uint64 born = 0;
+	static uint64 first_call_at = 0;
 	uint64		now = pgq_now_mono();
 	uint64		at;
-	bool		refused;
+	bool		failed;
 
-	if (born == 0)
-		born = now;
+	if (first_call_at == 0)
+		first_call_at = now;
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
 	at = pgq_shared->probe_result.started_at;
-	refused = pgq_shared->probe_result.count > 0;
+	failed = pgq_shared->probe_result.count > 0;
 	LWLockRelease(pgq_shared->lock);
 	if (at == 0)
-		return now - born >= FIRST_TRIAL_US;
-	return now - at >= (refused ? REFUSED_INTERVAL_US : TRIAL_INTERVAL_US);
+		return now - first_call_at >= FIRST_PROBE_DELAY_US;
+	return now - at >= (failed ? FAILED_PROBE_INTERVAL_US : PROBE_INTERVAL_US);
 }
 
 /* Each one once.  What a leader refuses it has logged itself, if it refuses it again. */
 static bool
-complaint_is_due(void)
+follow_report_is_due(void)
 {
-	static char told[QUORUM_REASON_SIZE] = "";
-	static char now[QUORUM_REASON_SIZE] = "";
+	static char reported[QUORUM_REASON_SIZE] = "";
+	static char current[QUORUM_REASON_SIZE] = "";
 	static uint64 since;
 	QuorumMember leader;
 	char		reason[QUORUM_REASON_SIZE];
 
-	if (!pgq_complaint_find(&leader, reason) || strcmp(reason, told) == 0)
+	if (!find_follow_problem(&leader, reason) || strcmp(reason, reported) == 0)
 		return false;
-	if (strcmp(reason, now) != 0)
+	if (strcmp(reason, current) != 0)
 	{
-		strlcpy(now, reason, sizeof(now));
+		strlcpy(current, reason, sizeof(current));
 		since = pgq_now_mono();
 	}
-	if (pgq_now_mono() - since < COMPLAIN_US)
+	if (pgq_now_mono() - since < REPORT_DELAY_US)
 		return false;
-	strlcpy(told, reason, sizeof(told));
+	strlcpy(reported, reason, sizeof(reported));
 	return true;
 }
 
 /* Once for each term that this node leads: the server restarts before the next one. */
 static bool
-segment_is_due(void)
+segment_check_is_due(void)
 {
-	static bool told = false;
+	static bool requested = false;
 	uint64		since = pg_atomic_read_u64(&pgq_shared->gate_first_opened_at);
 
-	if (told || since == 0 || pgq_now_mono() < since + SEGMENT_US)
+	if (requested || since == 0 || pgq_now_mono() < since + SEGMENT_SWITCH_DELAY_US)
 		return false;
-	told = true;
+	requested = true;
 	return true;
 }
 
@@ -215,24 +215,24 @@ pgq_errand_main(Datum arg)
 	pgq_database_list_save();
 	StartTransactionCommand();
 	(void) GetTransactionSnapshot();
-	pgq_serving_try_host();
+	pgq_health_check_host_compat();
 	CommitTransactionCommand();
 	pgq_server_log_rotate();
-	if (DatumGetInt32(arg) & PGQ_ERRAND_LOOK)
-		pgq_trial_look();
-	if (DatumGetInt32(arg) & PGQ_ERRAND_COMPLAIN)
-		pgq_complaint_send();
-	if (DatumGetInt32(arg) & PGQ_ERRAND_SEGMENT)
-		pgq_crowded_leave();
-	if (DatumGetInt32(arg) & PGQ_ERRAND_TRIAL_BEST)
-		pgq_trial_run(PGQ_TRIAL_BEST);
-	else if (DatumGetInt32(arg) & PGQ_ERRAND_TRIAL_ALL)
-		pgq_trial_run(PGQ_TRIAL_ALL);
-	else if (DatumGetInt32(arg) & PGQ_ERRAND_TRIAL)
-		pgq_trial_run(PGQ_TRIAL_NEXT);
-	else if (DatumGetInt32(arg) & PGQ_ERRAND_TRIAL_TURN)
-		pgq_trial_run(PGQ_TRIAL_TURN);
-	if (DatumGetInt32(arg) & PGQ_ERRAND_LISTS)
+	if (DatumGetInt32(arg) & PGQ_TASK_PROBE_REWIND_SOURCE)
+		pgq_connection_probe_rewind_source();
+	if (DatumGetInt32(arg) & PGQ_TASK_REPORT_TO_LEADER)
+		report_follow_problem_to_leader();
+	if (DatumGetInt32(arg) & PGQ_TASK_SWITCH_SEGMENT)
+		switch_segment_if_many_timelines();
+	if (DatumGetInt32(arg) & PGQ_TASK_PROBE_BEST)
+		pgq_connection_probe_run(PGQ_PROBE_SCOPE_BEST);
+	else if (DatumGetInt32(arg) & PGQ_TASK_PROBE_ALL)
+		pgq_connection_probe_run(PGQ_PROBE_SCOPE_ALL);
+	else if (DatumGetInt32(arg) & PGQ_TASK_PROBE_NEXT)
+		pgq_connection_probe_run(PGQ_PROBE_SCOPE_NEXT);
+	else if (DatumGetInt32(arg) & PGQ_TASK_PROBE_ROTATING)
+		pgq_connection_probe_run(PGQ_PROBE_SCOPE_ROTATING);
+	if (DatumGetInt32(arg) & PGQ_TASK_ROLLBACK_LISTS)
 		pgq_rollback_make_lists();
 
 	/* There may be thousands, and nobody waits for it. */

@@ -187,7 +187,7 @@ pgq_reason_for_node_status(const QuorumView *view, char *buffer)
 		memcpy(buffer, pgq_shared->stream.reason, QUORUM_REASON_SIZE);
 	SpinLockRelease(&pgq_shared->stream_mutex);
 	if (buffer[0] == '\0' && pgq_shared->is_delayed)
-		pgq_guests_say_late(buffer);
+		pgq_features_describe_delay(buffer);
 	else if (buffer[0] == '\0' && strcmp(view->not_electable, QUORUM_PAUSED_TEXT) == 0)
 		describe_pause(view, buffer);
 	else if (buffer[0] == '\0' && !view->electable)

@@ -116,7 +116,7 @@ choose_followed(const QuorumView *view, char *name)
 	const char *refused;
 
 	/* a trial that has not ended tells nothing */
-	if (!check || !pgq_trial_ask_all(&trial))
+	if (!check || !pgq_connection_probe_request_all(&trial))
 		return;
 	best = find_best(view, &trial, name, &refusal, &refused);
 	if (refusal == NULL)
@@ -241,7 +241,7 @@ pgq_successor_known(void)
 	if (asked == 0)
 	{
 		asked = pgq_now_mono();
-		sent = check && pgq_errand_send(PGQ_ERRAND_TRIAL_BEST, &errand);
+		sent = check && pgq_maintenance_start_worker(PGQ_TASK_PROBE_BEST, &errand);
 	}
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
 	known = pgq_shared->probe_result.best_first && pgq_shared->probe_result.started_at >= asked;

@@ -47,25 +47,25 @@
 
 #define STATUS_DIR		XLOGDIR "/archive_status"
 
-#define GATE_MS			20		/* between two looks at a gate that is shut */
-#define LOOK_MS			1000	/* the system tells when a mark has changed … */
-#define LOOK_BLIND_MS	100		/* … or does not */
+#define GATE_POLL_MS			20		/* between two looks at a gate that is shut */
+#define INOTIFY_POLL_MS			1000	/* the system tells when a mark has changed … */
+#define FALLBACK_POLL_MS	100		/* … or does not */
 
 /* The archive refused a history file so often, and took others meanwhile: it has one. */
 #define REFUSALS_MAX	3
-#define TRY_AGAIN_US	INT64CONST(60000000)
+#define HISTORY_RETRY_US	INT64CONST(60000000)
 
 /* What this node has not got is asked for so often while the others keep it, and later. */
-#define FETCH_HOPE_US	INT64CONST(60000000)
-#define FETCH_SOON_US	INT64CONST(3000000)
-#define FETCH_LATE_US	INT64CONST(60000000)
+#define HOLE_RETENTION_US	INT64CONST(60000000)
+#define FETCH_FAST_INTERVAL_US	INT64CONST(3000000)
+#define FETCH_SLOW_INTERVAL_US	INT64CONST(60000000)
 
 /*
  * Whether there is a backup from after a change of the archive, or a hole in it.  The next copy for
  * a member takes the note of it away.
  */
-#define BACKUP_LOOK_US	INT64CONST(1000000)
-#define OF_MEMBER		"\nLABEL: pg_quorum " /* a copy that has become a member is no backup */
+#define BACKUP_CHECK_INTERVAL_US	INT64CONST(1000000)
+#define MEMBER_BACKUP_LABEL		"\nLABEL: pg_quorum " /* a copy that has become a member is no backup */
 
 /* Of the term that is watched. */
 static struct
@@ -73,49 +73,49 @@ static struct
 	TimeLineID	tli;			/* 0 = none yet */
 	PgqTimelines history;
 	PgqArchiveProgress archived;
-	XLogRecPtr	redo;			/* of the last checkpoint that it was said after */
-	TimeLineID	sending;		/* whose history file the archiver has got; 0 = none */
-	PgStat_Counter failures;	/* of the archiver, when it got that */
-	uint64		refused_at;		/* mono: it was taken back then; 0 = it was not */
-	PgStat_Counter archived_then;	/* files that the archiver had sent by then */
+	XLogRecPtr	reported_redo;			/* of the last checkpoint that it was said after */
+	TimeLineID	pending_history_tli;		/* whose history file the archiver has got; 0 = none */
+	PgStat_Counter failed_count_at_queue;	/* of the archiver, when it got that */
+	uint64		withdrawn_at;		/* mono: it was taken back then; 0 = it was not */
+	PgStat_Counter archived_count_at_withdrawal;	/* files that the archiver had sent by then */
 	int			refusals;
-	bool		again;			/* an archive of another command may have all of them already */
-	uint64		got_on_at;		/* mono: it began, or mending a hole has got on */
-	uint64		first_asked_at; /* mono: the last try, at either end of the hole */
-	uint64		last_asked_at;
-}			term;
+	bool		resending;			/* an archive of another command may have all of them already */
+	uint64		repair_progress_at;		/* mono: it began, or mending a hole has got on */
+	uint64		hole_start_fetch_at; /* mono: the last try, at either end of the hole */
+	uint64		hole_end_fetch_at;
+}			watch;
 
-static int	watch_marks(void);
-static void forget_events(int events);
-static TimeLineID settled_timeline(void);
-static bool begin_term(TimeLineID tli);
-static bool is_here(const char *name);
-static XLogRecPtr oldest_ready(void);
-static void spare_last_segments(void);
-static void send_partial(void);
-static bool mend_hole(void);
-static bool meet_archive(void);
-static bool meet_backup(void);
-static bool follow_segments(void);
-static bool send_histories(void);
-static bool send_history(TimeLineID tli);
-static bool history_refused(const char *name);
+static int	open_status_dir_inotify(void);
+static void drain_inotify_events(int inotify_fd);
+static TimeLineID get_settled_timeline(void);
+static bool start_watching_timeline(TimeLineID tli);
+static bool wal_file_exists(const char *name);
+static XLogRecPtr oldest_unarchived_lsn(void);
+static void mark_timeline_end_segments_done(void);
+static void queue_partial_segment(void);
+static bool repair_archive_hole(void);
+static bool handle_archive_command_change(void);
+static bool clear_gaps_after_backup(void);
+static bool advance_archived_lsn(void);
+static bool archive_history_files(void);
+static bool queue_history_file(TimeLineID tli);
+static bool give_up_on_refused_history(const char *name);
 
 void
 pgq_archive_watch_register(void)
 {
-	PgqBgworkerSpec		job = {"pg_quorum archive", "pgq_archive_watch_main",
+	PgqBgworkerSpec		spec = {"pg_quorum archive", "pgq_archive_watch_main",
 		XLogArchivingAlways() ? BgWorkerStart_ConsistentState : BgWorkerStart_RecoveryFinished,
 	false, 0};
 
 	if (XLogArchivingActive())
-		pgq_bgworker_register(&job);
+		pgq_bgworker_register(&spec);
 }
 
 void
 pgq_archive_watch_main(Datum arg)
 {
-	int			events = watch_marks();
+	int			inotify_fd = open_status_dir_inotify();
 
 	(void) arg;
 	pqsignal(SIGTERM, SignalHandlerForShutdownRequest);
@@ -124,30 +124,30 @@ pgq_archive_watch_main(Datum arg)
 
 	while (!ShutdownRequestPending)
 	{
-		TimeLineID	tli = settled_timeline();
+		TimeLineID	tli = get_settled_timeline();
 
-		if (tli != 0 && (tli == term.tli || begin_term(tli)))
+		if (tli != 0 && (tli == watch.tli || start_watching_timeline(tli)))
 		{
-			bool		leads = !RecoveryInProgress();
-			bool		news = leads && mend_hole();
+			bool		is_leader = !RecoveryInProgress();
+			bool		changed = is_leader && repair_archive_hole();
 
-			news = (leads && meet_archive()) || news;
-			news = (leads && meet_backup()) || news;
-			news = (leads && follow_segments()) || news;
-			news = send_histories() || news;
-			if (leads && (news || term.redo != GetRedoRecPtr()))
+			changed = (is_leader && handle_archive_command_change()) || changed;
+			changed = (is_leader && clear_gaps_after_backup()) || changed;
+			changed = (is_leader && advance_archived_lsn()) || changed;
+			changed = archive_history_files() || changed;
+			if (is_leader && (changed || watch.reported_redo != GetRedoRecPtr()))
 			{
-				term.redo = GetRedoRecPtr();
-				pgq_archive_tell(&term.archived);
+				watch.reported_redo = GetRedoRecPtr();
+				pgq_archive_tell(&watch.archived);
 			}
-			else if (news)
-				pgq_archive_set_histories(term.archived.histories_tli);
+			else if (changed)
+				pgq_archive_set_histories(watch.archived.histories_tli);
 		}
 
 		(void) WaitLatchOrSocket(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH |
-								 (events >= 0 ? WL_SOCKET_READABLE : 0), events,
-								 tli == 0 && pgq_is_member() ? GATE_MS :
-								 events >= 0 ? LOOK_MS : LOOK_BLIND_MS,
+								 (inotify_fd >= 0 ? WL_SOCKET_READABLE : 0), inotify_fd,
+								 tli == 0 && pgq_is_member() ? GATE_POLL_MS :
+								 inotify_fd >= 0 ? INOTIFY_POLL_MS : FALLBACK_POLL_MS,
 								 PG_WAIT_EXTENSION);
 		ResetLatch(MyLatch);
 		CHECK_FOR_INTERRUPTS();
@@ -156,38 +156,38 @@ pgq_archive_watch_main(Datum arg)
 			ConfigReloadPending = false;
 			ProcessConfigFile(PGC_SIGHUP);
 		}
-		forget_events(events);
+		drain_inotify_events(inotify_fd);
 	}
 	proc_exit(0);
 }
 
 /* Becomes readable when a mark is made or changed; -1 = it has to be looked for. */
 static int
-watch_marks(void)
+open_status_dir_inotify(void)
 {
 #ifdef __linux__
-	int			events = inotify_init1(IN_NONBLOCK | IN_CLOEXEC);
+	int			inotify_fd = inotify_init1(IN_NONBLOCK | IN_CLOEXEC);
 
-	if (events >= 0 && inotify_add_watch(events, STATUS_DIR, IN_CREATE | IN_MOVED_TO) >= 0)
-		return events;
-	if (events >= 0)
-		close(events);
+	if (inotify_fd >= 0 && inotify_add_watch(inotify_fd, STATUS_DIR, IN_CREATE | IN_MOVED_TO) >= 0)
+		return inotify_fd;
+	if (inotify_fd >= 0)
+		close(inotify_fd);
 #endif
 	return -1;
 }
 
 static void
-forget_events(int events)
+drain_inotify_events(int inotify_fd)
 {
-	char		some[4096];
+	char		buffer[4096];
 
-	while (events >= 0 && read(events, some, sizeof(some)) > 0)
+	while (inotify_fd >= 0 && read(inotify_fd, buffer, sizeof(buffer)) > 0)
 		;
 }
 
 /* 0 = none, or this node does not know of it. */
 static TimeLineID
-settled_timeline(void)
+get_settled_timeline(void)
 {
 	PgqArchiveProgress archived;
 
@@ -201,35 +201,35 @@ settled_timeline(void)
 
 /* False when the history of that timeline cannot be read. */
 static bool
-begin_term(TimeLineID tli)
+start_watching_timeline(TimeLineID tli)
 {
-	PgqArchiveProgress *archived = &term.archived;
+	PgqArchiveProgress *archived = &watch.archived;
 
-	if (!pgq_timeline_load(&term.history, tli))
+	if (!pgq_timeline_load(&watch.history, tli))
 		return false;
 	pgq_archive_get(archived);
-	archived->lsn = pgq_archive_reaches(archived, &term.history);
+	archived->lsn = pgq_archive_reaches(archived, &watch.history);
 	if (archived->lsn == InvalidXLogRecPtr && !RecoveryInProgress())
-		archived->lsn = oldest_ready();
+		archived->lsn = oldest_unarchived_lsn();
 
 	/* a primary that has founded a cluster: PostgreSQL has seen to its history files */
 	if (archived->tli == 0)
 		archived->histories_tli = tli;
-	else if (!pgq_timeline_has(&term.history, archived->settled_tli))
+	else if (!pgq_timeline_has(&watch.history, archived->settled_tli))
 		archived->histories_tli = 1;
 	archived->tli = tli;
 	archived->settled_tli = tli;
-	term.tli = tli;
-	term.redo = InvalidXLogRecPtr;
-	term.sending = 0;
-	term.again = false;
-	term.got_on_at = pgq_now_mono();
-	term.first_asked_at = 0;
-	term.last_asked_at = 0;
+	watch.tli = tli;
+	watch.reported_redo = InvalidXLogRecPtr;
+	watch.pending_history_tli = 0;
+	watch.resending = false;
+	watch.repair_progress_at = pgq_now_mono();
+	watch.hole_start_fetch_at = 0;
+	watch.hole_end_fetch_at = 0;
 	if (RecoveryInProgress())
-		spare_last_segments();
+		mark_timeline_end_segments_done();
 	else if (archived->histories_tli < tli)
-		send_partial();
+		queue_partial_segment();
 	return true;
 }
 
@@ -238,24 +238,24 @@ begin_term(TimeLineID tli)
  * when it is to be removed (see archive_status.c).
  */
 static void
-spare_last_segments(void)
+mark_timeline_end_segments_done(void)
 {
-	for (int i = 0; i < term.history.count - 1; i++)
+	for (int i = 0; i < watch.history.count - 1; i++)
 	{
-		const PgqTimelinePart *part = &term.history.parts[i];
+		const PgqTimelinePart *part = &watch.history.parts[i];
 		char		name[MAXFNAMELEN];
 		XLogSegNo	segno;
 
 		XLByteToSeg(part->end, segno, wal_segment_size);
 		XLogFileName(name, part->tli, segno, wal_segment_size);
-		if (XLogSegmentOffset(part->end, wal_segment_size) != 0 && is_here(name) &&
+		if (XLogSegmentOffset(part->end, wal_segment_size) != 0 && wal_file_exists(name) &&
 			pgq_archive_mark(name) == PGQ_MARK_NONE)
 			pgq_archive_mark_as(name, PGQ_MARK_DONE);
 	}
 }
 
 static bool
-is_here(const char *name)
+wal_file_exists(const char *name)
 {
 	char		path[MAXPGPATH];
 
@@ -265,7 +265,7 @@ is_here(const char *name)
 
 /* The begin of the first segment that waits for the archiver, or of the one that is written. */
 static XLogRecPtr
-oldest_ready(void)
+oldest_unarchived_lsn(void)
 {
 	XLogRecPtr	flushed = GetFlushRecPtr(NULL);
 	XLogSegNo	oldest;
@@ -281,9 +281,9 @@ oldest_ready(void)
  * name, as other members may need the file (P8).
  */
 static void
-send_partial(void)
+queue_partial_segment(void)
 {
-	const PgqTimelinePart *part = &term.history.parts[Max(term.history.count - 2, 0)];
+	const PgqTimelinePart *part = &watch.history.parts[Max(watch.history.count - 2, 0)];
 	char		name[MAXFNAMELEN];
 	char		partial[MAXFNAMELEN + 8];
 	char		path[MAXPGPATH];
@@ -291,7 +291,7 @@ send_partial(void)
 	XLogSegNo	first;
 	XLogSegNo	last;
 
-	if (term.history.count < 2 || XLogSegmentOffset(part->end, wal_segment_size) == 0)
+	if (watch.history.count < 2 || XLogSegmentOffset(part->end, wal_segment_size) == 0)
 		return;
 	XLByteToSeg(part->begin, first, wal_segment_size);
 	XLByteToSeg(part->end, last, wal_segment_size);
@@ -301,7 +301,7 @@ send_partial(void)
 	snprintf(path, sizeof(path), XLOGDIR "/%s", name);
 	snprintf(partial, sizeof(partial), "%s.partial", name);
 	snprintf(partial_path, sizeof(partial_path), XLOGDIR "/%s", partial);
-	if (!is_here(name) || durable_rename(path, partial_path, LOG) != 0)
+	if (!wal_file_exists(name) || durable_rename(path, partial_path, LOG) != 0)
 		return;
 	pgq_archive_mark_as(name, PGQ_MARK_NONE);
 	pgq_archive_mark_as(partial, PGQ_MARK_READY);
@@ -310,17 +310,17 @@ send_partial(void)
 static bool
 is_in_hole(XLogRecPtr lsn)
 {
-	return term.archived.hole_from <= lsn && lsn < term.archived.hole_to;
+	return watch.archived.hole_from <= lsn && lsn < watch.archived.hole_to;
 }
 
 static bool
-is_of_member(const char *mark)
+is_member_clone_backup(const char *status_file)
 {
 	char		path[MAXPGPATH];
 	char		text[BLCKSZ];
 
-	snprintf(path, sizeof(path), XLOGDIR "/%.*s", (int) (strrchr(mark, '.') - mark), mark);
-	return pgq_file_read(path, text, sizeof(text)) > 0 && strstr(text, OF_MEMBER) != NULL;
+	snprintf(path, sizeof(path), XLOGDIR "/%.*s", (int) (strrchr(status_file, '.') - status_file), status_file);
+	return pgq_file_read(path, text, sizeof(text)) > 0 && strstr(text, MEMBER_BACKUP_LABEL) != NULL;
 }
 
 /*
@@ -345,7 +345,7 @@ was_backed_up_since(XLogRecPtr lsn)
 		if (!IsXLogFileName(name) || strstr(entry->d_name, ".backup.") == NULL)
 			continue;
 		XLogFromFileName(name, &tli, &segno, wal_segment_size);
-		found = segno * wal_segment_size >= lsn && !is_of_member(entry->d_name);
+		found = segno * wal_segment_size >= lsn && !is_member_clone_backup(entry->d_name);
 	}
 	FreeDir(dir);
 	return found;
@@ -353,7 +353,7 @@ was_backed_up_since(XLogRecPtr lsn)
 
 /* Asks the other members for that segment, now and then, if it is not here. */
 static bool
-is_mended(XLogRecPtr begin, uint64 *asked_at)
+repair_hole_segment(XLogRecPtr begin, uint64 *fetch_failed_at)
 {
 	uint64		now = pgq_now_mono();
 	XLogSegNo	segno;
@@ -361,21 +361,21 @@ is_mended(XLogRecPtr begin, uint64 *asked_at)
 	PgqArchiveMark mark;
 
 	XLByteToSeg(begin, segno, wal_segment_size);
-	if (!pgq_archive_segment(&term.history, segno, GetFlushRecPtr(NULL), name))
+	if (!pgq_archive_segment(&watch.history, segno, GetFlushRecPtr(NULL), name))
 		return false;
 	mark = pgq_archive_mark(name);
-	if (mark == PGQ_MARK_NONE && now > *asked_at +
-		(now < term.got_on_at + FETCH_HOPE_US ? FETCH_SOON_US : FETCH_LATE_US))
+	if (mark == PGQ_MARK_NONE && now > *fetch_failed_at +
+		(now < watch.repair_progress_at + HOLE_RETENTION_US ? FETCH_FAST_INTERVAL_US : FETCH_SLOW_INTERVAL_US))
 	{
-		if (is_here(name) || pgq_segment_fetch(name, "the archive"))
+		if (wal_file_exists(name) || pgq_segment_fetch(name, "the archive"))
 			pgq_archive_mark_as(name, mark = PGQ_MARK_READY);
 		else
-			*asked_at = now;
+			*fetch_failed_at = now;
 	}
 
-	/* The others keep the rest of the hole (follow_segments). */
+	/* The others keep the rest of the hole (advance_archived_lsn). */
 	if (mark != PGQ_MARK_NONE)
-		term.got_on_at = now;
+		watch.repair_progress_at = now;
 	return mark == PGQ_MARK_DONE;
 }
 
@@ -384,26 +384,26 @@ is_mended(XLogRecPtr begin, uint64 *asked_at)
  * ends, as there is one range for all holes: what nobody has must not keep a later hole open.
  */
 static bool
-mend_hole(void)
+repair_archive_hole(void)
 {
-	PgqArchiveProgress *archived = &term.archived;
-	bool		news = false;
+	PgqArchiveProgress *archived = &watch.archived;
+	bool		changed = false;
 
 	while (archived->hole_from < archived->hole_to)
 	{
-		if (is_mended(archived->hole_from, &term.first_asked_at))
+		if (repair_hole_segment(archived->hole_from, &watch.hole_start_fetch_at))
 			archived->hole_from += wal_segment_size;
-		else if (is_mended(archived->hole_to - wal_segment_size, &term.last_asked_at))
+		else if (repair_hole_segment(archived->hole_to - wal_segment_size, &watch.hole_end_fetch_at))
 			archived->hole_to -= wal_segment_size;
 		else
 			break;
-		news = true;
+		changed = true;
 	}
-	return news;
+	return changed;
 }
 
 static uint32
-hash_of(const char *text)
+hash_string_or_null(const char *text)
 {
 	return text == NULL ? 0 : hash_bytes((const unsigned char *) text, (int) strlen(text));
 }
@@ -417,18 +417,18 @@ pgq_archive_command_hash(void)
 		return 0;
 	/* as basic_archive has it */
 	snprintf(directory, sizeof(directory), "%s.archive_directory", XLogArchiveLibrary);
-	return Max(hash_combine(hash_combine(hash_of(XLogArchiveCommand), hash_of(XLogArchiveLibrary)),
-							hash_of(GetConfigOption(directory, true, false))), 1);
+	return Max(hash_combine(hash_combine(hash_string_or_null(XLogArchiveCommand), hash_string_or_null(XLogArchiveLibrary)),
+							hash_string_or_null(GetConfigOption(directory, true, false))), 1);
 }
 
 /* Older backups need WAL of both archives, unless the one before gets it again. */
 static void
-note_move(uint32 archive)
+record_archive_move(uint32 archive)
 {
-	PgqArchiveProgress *archived = &term.archived;
+	PgqArchiveProgress *archived = &watch.archived;
 	bool		unused;
 
-	(void) follow_segments();	/* with the command before */
+	(void) advance_archived_lsn();	/* with the command before */
 	unused = archived->moved_lsn != InvalidXLogRecPtr && archived->lsn <= archived->moved_lsn;
 	if (unused && archive == archived->prev_command_hash)
 		archived->moved_lsn = InvalidXLogRecPtr;
@@ -445,35 +445,35 @@ note_move(uint32 archive)
  * number asks for the history file of that timeline, which was archived when the timeline began.
  */
 static bool
-meet_archive(void)
+handle_archive_command_change(void)
 {
 	uint32		archive = pgq_archive_command_hash();
-	bool		other = term.archived.command_hash != 0;
+	bool		had_archive = watch.archived.command_hash != 0;
 
-	if (archive == 0 || archive == term.archived.command_hash)
+	if (archive == 0 || archive == watch.archived.command_hash)
 		return false;
-	if (other)
-		note_move(archive);
-	term.archived.command_hash = archive;
-	if (!other || term.archived.histories_tli < term.tli)
+	if (had_archive)
+		record_archive_move(archive);
+	watch.archived.command_hash = archive;
+	if (!had_archive || watch.archived.histories_tli < watch.tli)
 		return true;
-	term.archived.histories_tli = term.tli - 1;
-	term.sending = 0;
-	term.again = true;
+	watch.archived.histories_tli = watch.tli - 1;
+	watch.pending_history_tli = 0;
+	watch.resending = true;
 	return true;
 }
 
 static bool
-meet_backup(void)
+clear_gaps_after_backup(void)
 {
-	static uint64 looked_at = 0;
-	PgqArchiveProgress *archived = &term.archived;
+	static uint64 checked_at = 0;
+	PgqArchiveProgress *archived = &watch.archived;
 	bool		incomplete = archived->hole_from < archived->hole_to;
 	bool		moved = archived->moved_lsn != InvalidXLogRecPtr;
 
-	if ((!incomplete && !moved) || pgq_now_mono() < looked_at + BACKUP_LOOK_US)
+	if ((!incomplete && !moved) || pgq_now_mono() < checked_at + BACKUP_CHECK_INTERVAL_US)
 		return false;
-	looked_at = pgq_now_mono();
+	checked_at = pgq_now_mono();
 	incomplete = incomplete && was_backed_up_since(archived->hole_to);
 	moved = moved && was_backed_up_since(archived->moved_lsn);
 	if (incomplete)
@@ -485,57 +485,57 @@ meet_backup(void)
 
 /* Has the archiver got on? */
 static bool
-follow_segments(void)
+advance_archived_lsn(void)
 {
 	XLogRecPtr	flushed = GetFlushRecPtr(NULL); /* first: what is whole by now has its mark */
-	XLogRecPtr	before = term.archived.lsn;
+	XLogRecPtr	before = watch.archived.lsn;
 	XLogSegNo	segno;
 	char		name[MAXFNAMELEN];
 
 	XLByteToSeg(before, segno, wal_segment_size);
-	while (pgq_archive_segment(&term.history, segno, flushed, name))
+	while (pgq_archive_segment(&watch.history, segno, flushed, name))
 	{
 		PgqArchiveMark mark = pgq_archive_mark(name);
 
 		/* without a mark and a file: removed, which is done to what is in the archive */
-		if (mark == PGQ_MARK_READY || (mark == PGQ_MARK_NONE && is_here(name)))
+		if (mark == PGQ_MARK_READY || (mark == PGQ_MARK_NONE && wal_file_exists(name)))
 			break;
 		if (mark == PGQ_MARK_NONE && is_in_hole(segno * wal_segment_size) &&
-			pgq_now_mono() < term.got_on_at + FETCH_HOPE_US)
+			pgq_now_mono() < watch.repair_progress_at + HOLE_RETENTION_US)
 			break;
 		segno++;
 	}
-	term.archived.lsn = segno * wal_segment_size;
-	return term.archived.lsn != before;
+	watch.archived.lsn = segno * wal_segment_size;
+	return watch.archived.lsn != before;
 }
 
 /* Is the archive known to have all of them now? */
 static bool
-send_histories(void)
+archive_history_files(void)
 {
 	char		name[MAXFNAMELEN];
 
-	if (term.archived.histories_tli >= term.tli)
+	if (watch.archived.histories_tli >= watch.tli)
 		return false;
-	if (term.sending != 0)
+	if (watch.pending_history_tli != 0)
 	{
-		TLHistoryFileName(name, term.sending);
-		if (pgq_archive_mark(name) != PGQ_MARK_DONE && !history_refused(name))
+		TLHistoryFileName(name, watch.pending_history_tli);
+		if (pgq_archive_mark(name) != PGQ_MARK_DONE && !give_up_on_refused_history(name))
 			return false;
 	}
-	for (TimeLineID next = term.sending != 0 ? term.sending - 1 : term.tli;
-		 next > Max(term.archived.histories_tli, 1); next--)
+	for (TimeLineID next = watch.pending_history_tli != 0 ? watch.pending_history_tli - 1 : watch.tli;
+		 next > Max(watch.archived.histories_tli, 1); next--)
 	{
-		if (send_history(next))
+		if (queue_history_file(next))
 			return false;
 	}
-	term.archived.histories_tli = term.tli;
-	term.sending = 0;
+	watch.archived.histories_tli = watch.tli;
+	watch.pending_history_tli = 0;
 	return true;
 }
 
 static const PgStat_ArchiverStats *
-archiver_stats(void)
+fetch_fresh_archiver_stats(void)
 {
 	pgstat_clear_snapshot();
 	return pgstat_fetch_stat_archiver();
@@ -543,17 +543,17 @@ archiver_stats(void)
 
 /* False when there is nothing to send. */
 static bool
-send_history(TimeLineID tli)
+queue_history_file(TimeLineID tli)
 {
 	char		name[MAXFNAMELEN];
 
-	if (!pgq_archive_history_prepare(tli, term.tli))
+	if (!pgq_archive_history_prepare(tli, watch.tli))
 		return false;
 	TLHistoryFileName(name, tli);
-	term.sending = tli;
-	term.failures = archiver_stats()->failed_count;
-	term.refused_at = 0;
-	term.refusals = 0;
+	watch.pending_history_tli = tli;
+	watch.failed_count_at_queue = fetch_fresh_archiver_stats()->failed_count;
+	watch.withdrawn_at = 0;
+	watch.refusals = 0;
 	pgq_archive_mark_as(name, PGQ_MARK_READY);
 	return true;
 }
@@ -566,35 +566,35 @@ send_history(TimeLineID tli)
  * through, and given up after some rounds.
  */
 static bool
-history_refused(const char *name)
+give_up_on_refused_history(const char *name)
 {
 	const PgStat_ArchiverStats *archiver;
 	uint64		now = pgq_now_mono();
 
-	if (term.sending == term.tli && !term.again)
+	if (watch.pending_history_tli == watch.tli && !watch.resending)
 		return false;
-	archiver = archiver_stats();
-	if (term.refused_at != 0)
+	archiver = fetch_fresh_archiver_stats();
+	if (watch.withdrawn_at != 0)
 	{
-		bool		others = archiver->archived_count != term.archived_then;
+		bool		others_archived = archiver->archived_count != watch.archived_count_at_withdrawal;
 
-		if (!others && now < term.refused_at + TRY_AGAIN_US)
+		if (!others_archived && now < watch.withdrawn_at + HISTORY_RETRY_US)
 			return false;
-		if (!others)
-			term.refusals--;	/* that time it was not for this file alone */
-		term.refused_at = 0;
-		term.failures = archiver->failed_count;
+		if (!others_archived)
+			watch.refusals--;	/* that time it was not for this file alone */
+		watch.withdrawn_at = 0;
+		watch.failed_count_at_queue = archiver->failed_count;
 		pgq_archive_mark_as(name, PGQ_MARK_READY);
 		return false;
 	}
 	if (strcmp(archiver->last_failed_wal, name) != 0 ||
-		archiver->failed_count == term.failures)
+		archiver->failed_count == watch.failed_count_at_queue)
 		return false;
 	pgq_archive_mark_as(name, PGQ_MARK_NONE);
 	PgArchWakeup();
-	term.refused_at = now;
-	term.archived_then = archiver->archived_count;
-	if (++term.refusals < REFUSALS_MAX)
+	watch.withdrawn_at = now;
+	watch.archived_count_at_withdrawal = archiver->archived_count;
+	if (++watch.refusals < REFUSALS_MAX)
 		return false;
 	ereport(LOG,
 			(errmsg("quorum: the archive refuses history file \"%s\", and accepts others: it is assumed to have that file already",

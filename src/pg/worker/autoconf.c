@@ -16,12 +16,12 @@
 #include "wal/wal_write_block.h"
 #include "worker.h"
 
-#define COMPLAIN_INTERVAL_US	(60 * UINT64CONST(1000000))
+#define ERROR_LOG_INTERVAL_US	(60 * UINT64CONST(1000000))
 
 bool
-pgq_autoconf_keep(const char *name, const char *value)
+pgq_autoconf_set_value(const char *name, const char *value)
 {
-	static uint64 next_complaint = 0;
+	static uint64 next_log_at = 0;
 	MemoryContext caller = CurrentMemoryContext;
 	MemoryContext scratch;
 	volatile bool done = false;
@@ -38,9 +38,9 @@ pgq_autoconf_keep(const char *name, const char *value)
 	MemoryContextSwitchTo(scratch);
 	PG_TRY();
 	{
-		const char *there = pgq_config_find_value(pgq_config_read_auto_file(), name);
+		const char *current = pgq_config_find_value(pgq_config_read_auto_file(), name);
 
-		if (there == NULL || strcmp(there, value) != 0)
+		if (current == NULL || strcmp(current, value) != 0)
 			pgq_config_update_auto_file(pgq_config_prepend(name, value, NULL));
 		LWLockRelease(AutoFileLock);
 		done = true;
@@ -53,11 +53,11 @@ pgq_autoconf_keep(const char *name, const char *value)
 		error = CopyErrorData();
 		FlushErrorState();
 		LWLockReleaseAll();
-		if (pgq_now_mono() >= next_complaint)
+		if (pgq_now_mono() >= next_log_at)
 			ereport(LOG,
 					(errcode(error->sqlerrcode),
 					 errmsg("could not keep %s: %s", name, error->message)));
-		next_complaint = pgq_now_mono() + COMPLAIN_INTERVAL_US;
+		next_log_at = pgq_now_mono() + ERROR_LOG_INTERVAL_US;
 	}
 	PG_END_TRY();
 	MemoryContextSwitchTo(caller);

@@ -19,78 +19,78 @@
 #include "worker.h"
 
 /* Nobody reads the log, or a session gets no answer: for so long on a leader, and on a standby. */
-#define STUCK_LEADER_US		UINT64CONST(5000000)
-#define STUCK_STANDBY_US	UINT64CONST(1000000)
+#define LOG_BLOCKED_LEADER_US		UINT64CONST(5000000)
+#define LOG_BLOCKED_STANDBY_US	UINT64CONST(1000000)
 
 /* A line that loses packets, or a host that is short of processors, brings nothing for a second. */
-#define UNHELD_US			UINT64CONST(3000000)
+#define REPLICATION_STALL_US			UINT64CONST(3000000)
 
 /* So much WAL takes a second or so to replay. */
-#define REPLAY_BYTES		(UINT64CONST(128) * 1024 * 1024)
+#define REPLAY_LAG_MAX_BYTES		(UINT64CONST(128) * 1024 * 1024)
 
 /*
  * G2.  Walsenders tell what has arrived, and so does the ledger by which commits wait: what members
  * say by the quorum port may come on a way that lets only small messages through.
  */
 static bool
-wal_unheld(void)
+quorum_replication_is_stalled(void)
 {
 	static XLogRecPtr best = InvalidXLogRecPtr;
 	static uint64 since = 0;
 	uint64		now = pgq_now_mono();
-	XLogRecPtr	held = pgq_ledger_held();
+	XLogRecPtr	replicated = pgq_ledger_held();
 
 	/* the member that was ahead is lost: what the others get from here on is progress */
-	if (held != InvalidXLogRecPtr && held < best)
-		best = held;
-	if (held > best || held >= GetFlushRecPtr(NULL) || pgq_walhold_held())
+	if (replicated != InvalidXLogRecPtr && replicated < best)
+		best = replicated;
+	if (replicated > best || replicated >= GetFlushRecPtr(NULL) || pgq_walhold_held())
 	{
-		best = held;
+		best = replicated;
 		since = 0;
 		return false;
 	}
 	if (since == 0)
 		since = now;
-	return now - since >= UNHELD_US;
+	return now - since >= REPLICATION_STALL_US;
 }
 
 static QuorumDegradation
-lacks(const QuorumFacts *facts)
+collect_health_problems(const QuorumFacts *facts)
 {
-	bool		leads = facts->phase == QUORUM_PHASE_PRIMARY;
-	uint64		patience = leads ? STUCK_LEADER_US : STUCK_STANDBY_US;
-	QuorumDegradation found = pgq_serving_host_lacks();
+	bool		is_primary = facts->phase == QUORUM_PHASE_PRIMARY;
+	uint64		timeout_us = is_primary ? LOG_BLOCKED_LEADER_US : LOG_BLOCKED_STANDBY_US;
+	QuorumDegradation problems = pgq_health_host_problems();
 
-	if (pgq_serving_log_stuck() >= patience || pgq_door_doubted(leads))
-		found |= QUORUM_DEGRADED_SESSIONS;
-	if (pg_atomic_read_u32(&pgq_serving->file_error) != 0)
-		found |= QUORUM_DEGRADED_FILES;
+	if (pgq_health_log_blocked_us() >= timeout_us || pgq_health_probe_is_unresponsive(is_primary))
+		problems |= QUORUM_DEGRADED_SESSIONS;
+	if (pg_atomic_read_u32(&pgq_health_shared->file_error) != 0)
+		problems |= QUORUM_DEGRADED_FILES;
 	if (facts->space_low)
-		found |= QUORUM_DEGRADED_SPACE;
-	if (leads)
-		return found;
-	if ((!facts->late && facts->position.lsn > facts->replay_lsn + REPLAY_BYTES) ||
+		problems |= QUORUM_DEGRADED_SPACE;
+	if (is_primary)
+		return problems;
+	if ((!facts->late && facts->position.lsn > facts->replay_lsn + REPLAY_LAG_MAX_BYTES) ||
 		pg_atomic_read_u32(&pgq_shared->replay_awaits_restart) != 0)
-		found |= QUORUM_DEGRADED_REPLAY;
-	return found;
+		problems |= QUORUM_DEGRADED_REPLAY;
+	return problems;
 }
 
 /* Whom this server could not follow, as it has tried (trial.c); no lock, as above. */
 static void
-add_refusals(QuorumFacts *facts)
+add_stream_probe_failures(QuorumFacts *facts)
 {
-	const PgqProbeResult *trial = &pgq_shared->probe_result;
+	const PgqProbeResult *probe = &pgq_shared->probe_result;
 
-	for (int i = 0; i < trial->count && i < QUORUM_MAX_NODES; i++)
+	for (int i = 0; i < probe->count && i < QUORUM_MAX_NODES; i++)
 	{
-		if (trial->failures[i].stream_failed)
-			facts->refused_by[facts->refused_count++] = trial->failures[i].id;
+		if (probe->failures[i].stream_failed)
+			facts->refused_by[facts->refused_count++] = probe->failures[i].id;
 	}
 }
 
 /* Its leader shows it on its page: the log of this server may be far away. */
 static void
-add_reason(QuorumFacts *facts)
+add_stream_error(QuorumFacts *facts)
 {
 	SpinLockAcquire(&pgq_shared->stream_mutex);
 	if (!pgq_shared->stream.connected || pgq_shared->stream.diverged_term != 0 ||
@@ -100,13 +100,13 @@ add_reason(QuorumFacts *facts)
 }
 
 void
-pgq_serves_read(QuorumFacts *facts)
+pgq_degradation_collect_facts(QuorumFacts *facts)
 {
-	if (pgq_serving == NULL)
+	if (pgq_health_shared == NULL)
 		return;
-	facts->wal_unheld = facts->phase == QUORUM_PHASE_PRIMARY && wal_unheld();
-	facts->lacks = lacks(facts);
-	add_refusals(facts);
+	facts->wal_unheld = facts->phase == QUORUM_PHASE_PRIMARY && quorum_replication_is_stalled();
+	facts->lacks = collect_health_problems(facts);
+	add_stream_probe_failures(facts);
 	if (facts->phase != QUORUM_PHASE_PRIMARY)
-		add_reason(facts);
+		add_stream_error(facts);
 }

@@ -30,48 +30,48 @@
 #include "wal/wal_space.h"
 #include "worker.h"
 
-#define INTERVAL_US		INT64CONST(1000000) /* how often the file systems are asked */
-#define CALM_US			(600 * USECS_PER_SEC)	/* between two hand-overs */
+#define CHECK_INTERVAL_US		INT64CONST(1000000) /* how often the file systems are asked */
+#define HANDOVER_COOLDOWN_US			(600 * USECS_PER_SEC)	/* between two hand-overs */
 #define CANCELS_MAX		3		/* then the session is ended */
-#define TRIES_MAX		10		/* then its files count like others */
-#define USERS_MAX		64
+#define SIGNALS_MAX		10		/* then its files count like others */
+#define OWNERS_MAX		64
 #define STANDBY_FACTOR	2		/* only who has more room than the leader takes over */
 #define MB				(1024 * 1024)
 
-typedef struct User
+typedef struct TempFileOwner
 {
 	pid_t		pid;
 	int64		bytes;			/* of its temporary files */
-} User;
+} TempFileOwner;
 
 /* What is temporary on the file system of the data. */
-typedef struct Temporary
+typedef struct TempFileUsage
 {
 	dev_t		device;
 	int64		bytes;
 	int			count;
-	User		users[USERS_MAX];
-} Temporary;
+	TempFileOwner		owners[OWNERS_MAX];
+} TempFileUsage;
 
 /* ---- temporary files ------------------------------------------------------------------------ */
 
 /* More users than there is room for are counted together with the last one. */
-static User *
-user_of(Temporary *temporary, pid_t pid)
+static TempFileOwner *
+find_or_add_owner(TempFileUsage *usage, pid_t pid)
 {
-	for (int i = 0; i < temporary->count; i++)
+	for (int i = 0; i < usage->count; i++)
 	{
-		if (temporary->users[i].pid == pid)
-			return &temporary->users[i];
+		if (usage->owners[i].pid == pid)
+			return &usage->owners[i];
 	}
-	if (temporary->count < USERS_MAX)
-		temporary->users[temporary->count++] = (User) {.pid = pid};
-	return &temporary->users[temporary->count - 1];
+	if (usage->count < OWNERS_MAX)
+		usage->owners[usage->count++] = (TempFileOwner) {.pid = pid};
+	return &usage->owners[usage->count - 1];
 }
 
 /* Files of one process; those that parallel workers share lie in a directory. */
 static int64
-size_of(const char *path, dev_t device)
+temp_file_disk_bytes(const char *path, dev_t device)
 {
 	struct stat status;
 	struct dirent *entry;
@@ -96,7 +96,7 @@ size_of(const char *path, dev_t device)
 }
 
 static void
-add_directory(Temporary *temporary, const char *path)
+scan_temp_directory(TempFileUsage *usage, const char *path)
 {
 	DIR		   *directory = opendir(path);
 	struct dirent *entry;
@@ -110,27 +110,27 @@ add_directory(Temporary *temporary, const char *path)
 		if (sscanf(entry->d_name, PG_TEMP_FILE_PREFIX "%d", &pid) != 1)
 			continue;
 		snprintf(file, sizeof(file), "%s/%s", path, entry->d_name);
-		size = size_of(file, temporary->device);
-		temporary->bytes += size;
-		user_of(temporary, pid)->bytes += size;
+		size = temp_file_disk_bytes(file, usage->device);
+		usage->bytes += size;
+		find_or_add_owner(usage, pid)->bytes += size;
 	}
 	if (directory != NULL)
 		closedir(directory);
 }
 
 static void
-find_temporary(Temporary *temporary)
+collect_temp_file_usage(TempFileUsage *usage)
 {
 	DIR		   *tablespaces = opendir("pg_tblspc");
 	struct dirent *entry;
 	struct stat status;
 
-	temporary->bytes = 0;
-	temporary->count = 0;
+	usage->bytes = 0;
+	usage->count = 0;
 	if (stat(".", &status) == 0)
 	{
-		temporary->device = status.st_dev;
-		add_directory(temporary, "base/" PG_TEMP_FILES_DIR);
+		usage->device = status.st_dev;
+		scan_temp_directory(usage, "base/" PG_TEMP_FILES_DIR);
 	}
 	while (tablespaces != NULL && (entry = readdir(tablespaces)) != NULL)
 	{
@@ -139,7 +139,7 @@ find_temporary(Temporary *temporary)
 		snprintf(path, sizeof(path), "pg_tblspc/%s/%s/%s", entry->d_name,
 				 TABLESPACE_VERSION_DIRECTORY, PG_TEMP_FILES_DIR);
 		if (entry->d_name[0] != '.')
-			add_directory(temporary, path);
+			scan_temp_directory(usage, path);
 	}
 	if (tablespaces != NULL)
 		closedir(tablespaces);
@@ -150,24 +150,24 @@ find_temporary(Temporary *temporary)
  * cursor WITH HOLD for example, cannot be cancelled: a hand-over would end it as well.
  */
 static bool
-end_largest(const Temporary *temporary)
+cancel_largest_temp_file_owner(const TempFileUsage *usage)
 {
 	static pid_t last = 0;
 	static int	tries = 0;
-	const User *largest = NULL;
+	const TempFileOwner *largest = NULL;
 	bool		cancel;
 
-	for (int i = 0; i < temporary->count; i++)
+	for (int i = 0; i < usage->count; i++)
 	{
-		if (largest == NULL || temporary->users[i].bytes > largest->bytes)
-			largest = &temporary->users[i];
+		if (largest == NULL || usage->owners[i].bytes > largest->bytes)
+			largest = &usage->owners[i];
 	}
 	if (largest == NULL || BackendPidGetProc(largest->pid) == NULL)
 		return false;
 	tries = largest->pid == last ? tries + 1 : 0;
 	last = largest->pid;
 	cancel = tries < CANCELS_MAX;
-	if (tries >= TRIES_MAX || kill(largest->pid, cancel ? SIGINT : SIGTERM) != 0)
+	if (tries >= SIGNALS_MAX || kill(largest->pid, cancel ? SIGINT : SIGTERM) != 0)
 		return false;
 	if (tries == 0 || tries == CANCELS_MAX)
 		ereport(WARNING,
@@ -187,24 +187,24 @@ end_largest(const Temporary *temporary)
  * room: the limit also rises with what is written, to gigabytes.
  */
 static int64
-lasting_room(int64 limit)
+free_space_ignoring_temp_files(int64 limit)
 {
-	static Temporary temporary;
-	int64		room = pgq_file_room(".");
-	int64		least = (int64) pgq_min_free_space * MB;
+	static TempFileUsage usage;
+	int64		free_bytes = pgq_file_room(".");
+	int64		min_free = (int64) pgq_min_free_space * MB;
 
-	if (room >= limit + limit / 4)
-		return room;
-	find_temporary(&temporary);
-	if (room < least && room + temporary.bytes >= least && !end_largest(&temporary))
-		return room;
-	return room + temporary.bytes;
+	if (free_bytes >= limit + limit / 4)
+		return free_bytes;
+	collect_temp_file_usage(&usage);
+	if (free_bytes < min_free && free_bytes + usage.bytes >= min_free && !cancel_largest_temp_file_owner(&usage))
+		return free_bytes;
+	return free_bytes + usage.bytes;
 }
 
 /* ---- an earlier hand-over ----------------------------------------------------------------- */
 
 static void
-note_hand_over(const PgqHistoryEntry *entry, void *arg)
+track_latest_handover(const PgqHistoryEntry *entry, void *arg)
 {
 	TimestampTz *at = arg;
 
@@ -214,7 +214,7 @@ note_hand_over(const PgqHistoryEntry *entry, void *arg)
 
 /* A history that cannot be read must not end this process, which answers for the lease. */
 static bool
-handed_over_lately(void)
+handed_over_recently(void)
 {
 	MemoryContext context = CurrentMemoryContext;
 	TimestampTz at = 0;
@@ -222,7 +222,7 @@ handed_over_lately(void)
 
 	PG_TRY();
 	{
-		pgq_history_read(note_hand_over, &at);
+		pgq_history_read(track_latest_handover, &at);
 	}
 	PG_CATCH();
 	{
@@ -230,13 +230,13 @@ handed_over_lately(void)
 		FlushErrorState();
 	}
 	PG_END_TRY();
-	return at != 0 && at <= now && now - at < CALM_US;
+	return at != 0 && at <= now && now - at < HANDOVER_COOLDOWN_US;
 }
 
 /* ---- together ---------------------------------------------------------------------------- */
 
 static bool
-wal_is_elsewhere(void)
+wal_is_on_other_file_system(void)
 {
 	struct stat data;
 	struct stat wal;
@@ -246,32 +246,32 @@ wal_is_elsewhere(void)
 
 /* A quarter more before it is enough again: no to and fro at the edge. */
 static bool
-has_little_room(void)
+free_space_is_below_limit(void)
 {
 	static bool low = false;
-	PgqRoom		marks;
+	PgqRoom		thresholds;
 	int64		limit;
-	int64		room;
+	int64		free_bytes;
 
-	pgq_room_look(&marks);
-	limit = marks.hand_over * (RecoveryInProgress() ? STANDBY_FACTOR : 1);
-	room = lasting_room(limit);
+	pgq_room_look(&thresholds);
+	limit = thresholds.hand_over * (RecoveryInProgress() ? STANDBY_FACTOR : 1);
+	free_bytes = free_space_ignoring_temp_files(limit);
 
-	if (wal_is_elsewhere())
-		room = Min(room, pgq_file_room(XLOGDIR));
+	if (wal_is_on_other_file_system())
+		free_bytes = Min(free_bytes, pgq_file_room(XLOGDIR));
 
-	if (low && room >= limit + limit / 4)
+	if (low && free_bytes >= limit + limit / 4)
 	{
 		low = false;
 		ereport(LOG, (errmsg("quorum: there is enough room on the disk again")));
 	}
-	else if (!low && room < limit)
+	else if (!low && free_bytes < limit)
 	{
 		low = true;
 		ereport(WARNING,
 				(errmsg("quorum: less than %d MB are left for WAL or data", (int) (limit / MB)),
 				 errdetail("A leader in this state hands its term over to a member that has more room."),
-				 marks.hand_over > (int64) pgq_min_free_space * MB ?
+				 thresholds.hand_over > (int64) pgq_min_free_space * MB ?
 				 errhint("Make room: WAL is written fast.") :
 				 errhint("Make room, or lower quorum.min_free_space.")));
 	}
@@ -279,15 +279,15 @@ has_little_room(void)
 }
 
 bool
-pgq_space_low(void)
+pgq_disk_space_is_low(void)
 {
 	static bool low = false;
-	static uint64 asked_at = 0;
+	static uint64 checked_at = 0;
 	uint64		now = pgq_now_mono();
 
-	if (asked_at != 0 && now - asked_at < INTERVAL_US)
+	if (checked_at != 0 && now - checked_at < CHECK_INTERVAL_US)
 		return low;
-	asked_at = now;
-	low = has_little_room() && (RecoveryInProgress() || !handed_over_lately());
+	checked_at = now;
+	low = free_space_is_below_limit() && (RecoveryInProgress() || !handed_over_recently());
 	return low;
 }

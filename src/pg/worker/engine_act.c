@@ -89,7 +89,7 @@ pgq_engine_act(void *arg, const QuorumAction *action)
 			rewind_against(node, action->peer, action->term);
 			break;
 		case QUORUM_ACTION_STOP:
-			pgq_planned_stop_let();
+			pgq_planned_stop_release_signal();
 			break;
 		case QUORUM_ACTION_REST:
 			if (pgq_gate_is_open())

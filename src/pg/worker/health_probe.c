@@ -36,84 +36,84 @@
 #include "health/health.h"
 #include "worker.h"
 
-#define INTERVAL_US		UINT64CONST(10000000)
-#define AGAIN_US		UINT64CONST(1000000)	/* after a refusal, and while the server starts */
-#define PATIENCE_US		UINT64CONST(10000000)	/* a slow server refuses nobody */
-#define HANGS_US		UINT64CONST(15000000)	/* no session has got an answer: of a leader, ... */
-#define DOUBT_US		UINT64CONST(2000000)	/* ... and of a standby, which nobody misses */
-#define WAY_US			UINT64CONST(3600000000)
-#define REFUSED_MAX		3
+#define PROBE_INTERVAL_US		UINT64CONST(10000000)
+#define RETRY_INTERVAL_US		UINT64CONST(1000000)	/* after a refusal, and while the server starts */
+#define PROBE_TIMEOUT_US		UINT64CONST(10000000)	/* a slow server refuses nobody */
+#define LEADER_UNRESPONSIVE_US		UINT64CONST(15000000)	/* no session has got an answer: of a leader, ... */
+#define STANDBY_UNRESPONSIVE_US		UINT64CONST(2000000)	/* ... and of a standby, which nobody misses */
+#define METHOD_RESET_US			UINT64CONST(3600000000)
+#define REFUSALS_MAX		3
 
 /* From the one that touches least to the one that nobody can forbid. */
-typedef enum Way
+typedef enum ProbeMethod
 {
-	WAY_REPLICATION,			/* no database, and so no trigger on logins */
-	WAY_DATABASE,
-	WAY_KNOCK					/* asks for encryption: a process answers, and looks at nothing */
-} Way;
+	METHOD_REPLICATION,			/* no database, and so no trigger on logins */
+	METHOD_DATABASE,
+	METHOD_SSL_REQUEST					/* asks for encryption: a process answers, and looks at nothing */
+} ProbeMethod;
 
-typedef enum Answer
+typedef enum ProbeResult
 {
-	ANSWER_NONE,				/* not yet */
-	ANSWER_IN,
-	ANSWER_NO_ENTRY,			/* for this role in this way */
-	ANSWER_OTHER,				/* says nothing about this server */
-	ANSWER_SILENCE,				/* for as long as anybody would wait */
-	ANSWER_REFUSED
-} Answer;
+	RESULT_PENDING,				/* not yet */
+	RESULT_ACCEPTED,
+	RESULT_NOT_AUTHORIZED,			/* for this role in this way */
+	RESULT_INCONCLUSIVE,				/* says nothing about this server */
+	RESULT_TIMEOUT,				/* for as long as anybody would wait */
+	RESULT_REFUSED
+} ProbeResult;
 
 /* That of the system's user, mostly a superuser; empty = the user has no name. */
-static char role[NAMEDATALEN];
+static char probe_role[NAMEDATALEN];
 
 static struct
 {
 	int			sock;			/* -1: no session is under way */
-	uint64		begun_at;
+	uint64		started_at;
 	uint64		next_at;
-	Way			way;
-	uint64		way_since;
-	char		text[4096];		/* what the server said, and was not understood yet */
+	ProbeMethod			method;
+	uint64		method_reset_at;
+	char		buffer[4096];		/* what the server said, and was not understood yet */
 	size_t		length;
 	char		reason[QUORUM_REASON_SIZE];
-	int			refused;		/* in a row */
-	uint64		silent_since;	/* the first of those in a row that got no answer; 0 = they do */
-	bool		welcomed;		/* once, since this server started */
-}			door = {.sock = -1};
+	int			refusals;		/* in a row */
+	uint64		timed_out_since;	/* the first of those in a row that got no answer; 0 = they do */
+	bool		has_succeeded;		/* once, since this server started */
+}			probe = {.sock = -1};
 
-static void begin(uint64 now);
-static size_t make_request(char *request, size_t size);
-static Answer read_answer(void);
-static Answer understand(void);
-static Answer understand_error(const char *fields, size_t length);
-static void conclude(Answer answer, uint64 now);
-static void restart_standby(void);
+static void start_probe(uint64 now);
+static size_t build_startup_packet(char *request, size_t size);
+static ProbeResult read_response(void);
+static ProbeResult parse_response(void);
+static ProbeResult classify_error_response(const char *fields, size_t length);
+static void finish_probe(ProbeResult result, uint64 now);
+static void maybe_restart_standby(void);
 
 /* Asking for the name may take a while where a directory service knows it. */
 void
-pgq_door_init(void)
+pgq_health_probe_init(void)
 {
 	struct passwd *owner = getpwuid(geteuid());
 
-	strlcpy(role, owner != NULL ? owner->pw_name : "", sizeof(role));
+	strlcpy(probe_role, owner != NULL ? owner->pw_name : "", sizeof(probe_role));
 }
 
 bool
-pgq_door_closed(void)
+pgq_health_probe_poll_failure(void)
 {
 	uint64		now = pgq_now_mono();
-	Answer		answer;
+	ProbeResult		result;
 
-	if (door.sock < 0 && now >= door.next_at)
-		begin(now);
-	if (door.sock >= 0)
+	if (probe.sock < 0 && now >= probe.next_at)
+		start_probe(now);
+	if (probe.sock >= 0)
 	{
-		answer = read_answer();
-		if (answer == ANSWER_NONE && now - door.begun_at >= PATIENCE_US)
-			answer = ANSWER_SILENCE;
-		if (answer != ANSWER_NONE)
-			conclude(answer, now);
+		result = read_response();
+		if (result == RESULT_PENDING && now - probe.started_at >= PROBE_TIMEOUT_US)
+			result = RESULT_TIMEOUT;
+		if (result != RESULT_PENDING)
+			finish_probe(result, now);
 	}
-	return door.refused >= REFUSED_MAX;
+	return probe.refusals >= REFUSALS_MAX;
 }
 
 /*
@@ -121,35 +121,35 @@ pgq_door_closed(void)
  * several have waited and nobody else was let in either: else it is slow, or busy.
  */
 bool
-pgq_door_doubted(bool leads)
+pgq_health_probe_is_unresponsive(bool is_leader)
 {
-	uint64		since = door.silent_since != 0 ? door.silent_since :
-		door.sock >= 0 ? door.begun_at : 0;
+	uint64		since = probe.timed_out_since != 0 ? probe.timed_out_since :
+		probe.sock >= 0 ? probe.started_at : 0;
 
 	if (since == 0)
-		return !leads && door.refused > 0;
-	if (!leads)
-		return pgq_now_mono() - since >= (door.welcomed ? DOUBT_US : DOUBT_US / 2);
-	return door.welcomed && door.silent_since != 0 && pgq_now_mono() - since >= HANGS_US &&
-		pg_atomic_read_u64(&pgq_serving->let_in_at) < since;
+		return !is_leader && probe.refusals > 0;
+	if (!is_leader)
+		return pgq_now_mono() - since >= (probe.has_succeeded ? STANDBY_UNRESPONSIVE_US : STANDBY_UNRESPONSIVE_US / 2);
+	return probe.has_succeeded && probe.timed_out_since != 0 && pgq_now_mono() - since >= LEADER_UNRESPONSIVE_US &&
+		pg_atomic_read_u64(&pgq_health_shared->last_session_at) < since;
 }
 
 static void
-begin(uint64 now)
+start_probe(uint64 now)
 {
 	struct sockaddr_un address = {.sun_family = AF_UNIX};
 	const char *directories = Unix_socket_directories ? Unix_socket_directories : "";
 	char		request[256];
 	size_t		length;
 
-	if (door.way_since == 0 || now - door.way_since >= WAY_US)
+	if (probe.method_reset_at == 0 || now - probe.method_reset_at >= METHOD_RESET_US)
 	{
-		door.way = role[0] != '\0' ? WAY_REPLICATION : WAY_KNOCK;
-		door.way_since = now;
+		probe.method = probe_role[0] != '\0' ? METHOD_REPLICATION : METHOD_SSL_REQUEST;
+		probe.method_reset_at = now;
 	}
-	door.next_at = now + INTERVAL_US;
-	door.begun_at = now;
-	door.length = 0;
+	probe.next_at = now + PROBE_INTERVAL_US;
+	probe.started_at = now;
+	probe.length = 0;
 
 	/* the first one; it may be quoted, or in the abstract namespace: then nobody is asked */
 	if (directories[0] != '/' ||
@@ -157,39 +157,39 @@ begin(uint64 now)
 				 (int) strcspn(directories, ", "), directories, PostPortNumber) >=
 		(int) sizeof(address.sun_path))
 		return;
-	length = make_request(request, sizeof(request));
-	door.sock = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-	if (door.sock < 0)
+	length = build_startup_packet(request, sizeof(request));
+	probe.sock = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+	if (probe.sock < 0)
 		return;
 
 	/* a queue that is full is the business of local_state.c: the postmaster hangs */
-	if (connect(door.sock, (struct sockaddr *) &address, sizeof(address)) != 0)
-		conclude(ANSWER_OTHER, now);
+	if (connect(probe.sock, (struct sockaddr *) &address, sizeof(address)) != 0)
+		finish_probe(RESULT_INCONCLUSIVE, now);
 	else
 	{
 		/* a server that has refused and closed meanwhile has said why: that can still be read */
-		(void) send(door.sock, request, length, MSG_NOSIGNAL);
+		(void) send(probe.sock, request, length, MSG_NOSIGNAL);
 	}
 }
 
 /* Length, code, then names and values, and an empty name. */
 static size_t
-make_request(char *request, size_t size)
+build_startup_packet(char *request, size_t size)
 {
-	uint32		code = pg_hton32(door.way == WAY_KNOCK ? NEGOTIATE_SSL_CODE : PG_PROTOCOL(3, 0));
+	uint32		code = pg_hton32(probe.method == METHOD_SSL_REQUEST ? NEGOTIATE_SSL_CODE : PG_PROTOCOL(3, 0));
 	uint32		total;
 	size_t		length = 8;
 
 	memset(request, 0, size);
-	if (door.way != WAY_KNOCK)
+	if (probe.method != METHOD_SSL_REQUEST)
 	{
 		length += sprintf(request + length, "user") + 1;
-		length += sprintf(request + length, "%s", role) + 1;
+		length += sprintf(request + length, "%s", probe_role) + 1;
 		length += sprintf(request + length, "application_name") + 1;
 		length += sprintf(request + length, "%s", PGQ_HEALTH_PROBE_APPNAME) + 1;
-		length += sprintf(request + length, door.way == WAY_REPLICATION ? "replication" :
+		length += sprintf(request + length, probe.method == METHOD_REPLICATION ? "replication" :
 						  "database") + 1;
-		length += sprintf(request + length, door.way == WAY_REPLICATION ? "true" :
+		length += sprintf(request + length, probe.method == METHOD_REPLICATION ? "true" :
 						  "postgres") + 1;
 		length++;
 	}
@@ -199,44 +199,44 @@ make_request(char *request, size_t size)
 	return length;
 }
 
-static Answer
-read_answer(void)
+static ProbeResult
+read_response(void)
 {
 	for (;;)
 	{
-		ssize_t		got = recv(door.sock, door.text + door.length,
-							   sizeof(door.text) - door.length, MSG_DONTWAIT);
-		Answer		answer;
+		ssize_t		got = recv(probe.sock, probe.buffer + probe.length,
+							   sizeof(probe.buffer) - probe.length, MSG_DONTWAIT);
+		ProbeResult		result;
 
 		if (got < 0 && (errno == EAGAIN || errno == EWOULDBLOCK || errno == EINTR))
-			return ANSWER_NONE;
+			return RESULT_PENDING;
 		if (got <= 0)
 		{
 			/* it ended without a word, or in the middle of one */
-			strlcpy(door.reason, "no answer", sizeof(door.reason));
-			return ANSWER_REFUSED;
+			strlcpy(probe.reason, "no answer", sizeof(probe.reason));
+			return RESULT_REFUSED;
 		}
-		door.length += got;
-		answer = understand();
-		if (answer != ANSWER_NONE)
-			return answer;
-		if (door.length == sizeof(door.text))
-			return ANSWER_OTHER;
+		probe.length += got;
+		result = parse_response();
+		if (result != RESULT_PENDING)
+			return result;
+		if (probe.length == sizeof(probe.buffer))
+			return RESULT_INCONCLUSIVE;
 	}
 }
 
-static Answer
-understand(void)
+static ProbeResult
+parse_response(void)
 {
 	uint32		length;
 	uint32		code;
 	size_t		at = 0;
 
-	if (door.way == WAY_KNOCK && door.text[0] != 'E')
-		return ANSWER_IN;
-	for (; door.length - at >= 5; at += 1 + length)
+	if (probe.method == METHOD_SSL_REQUEST && probe.buffer[0] != 'E')
+		return RESULT_ACCEPTED;
+	for (; probe.length - at >= 5; at += 1 + length)
 	{
-		const char *message = door.text + at;
+		const char *message = probe.buffer + at;
 
 		memcpy(&length, message + 1, 4);
 		length = pg_ntoh32(length);
@@ -244,68 +244,68 @@ understand(void)
 		/* a postmaster that cannot make a process says so in words alone */
 		if (message[0] == 'E' && length > 0xFFFFFF)
 		{
-			snprintf(door.reason, sizeof(door.reason), "%.*s", (int) (door.length - at - 1),
+			snprintf(probe.reason, sizeof(probe.reason), "%.*s", (int) (probe.length - at - 1),
 					 message + 1);
-			door.reason[strcspn(door.reason, "\n")] = '\0';
-			return ANSWER_REFUSED;
+			probe.reason[strcspn(probe.reason, "\n")] = '\0';
+			return RESULT_REFUSED;
 		}
-		if (length < 4 || length >= sizeof(door.text))
-			return ANSWER_OTHER;
-		if (door.length - at < 1 + length)
+		if (length < 4 || length >= sizeof(probe.buffer))
+			return RESULT_INCONCLUSIVE;
+		if (probe.length - at < 1 + length)
 			break;
 		if (message[0] == 'E')
-			return understand_error(message + 5, length - 4);
+			return classify_error_response(message + 5, length - 4);
 		if (message[0] == 'R' && length >= 8)
 		{
 			memcpy(&code, message + 5, 4);
 			if (code != 0)
-				return ANSWER_IN;	/* it wants a password */
+				return RESULT_ACCEPTED;	/* it wants a password */
 		}
 		if (message[0] == 'Z')
-			return ANSWER_IN;
+			return RESULT_ACCEPTED;
 	}
-	memmove(door.text, door.text + at, door.length - at);
-	door.length -= at;
-	return ANSWER_NONE;
+	memmove(probe.buffer, probe.buffer + at, probe.length - at);
+	probe.length -= at;
+	return RESULT_PENDING;
 }
 
 /* Each field is a letter and a text with its end, and there is one more end. */
-static Answer
-understand_error(const char *fields, size_t length)
+static ProbeResult
+classify_error_response(const char *fields, size_t length)
 {
-	const char *state = "";
+	const char *sqlstate = "";
 	const char *file = "";
 
 	if (length == 0 || fields[length - 1] != '\0')
-		return ANSWER_OTHER;
+		return RESULT_INCONCLUSIVE;
 	for (const char *field = fields; field < fields + length && field[0] != '\0';
 		 field += strnlen(field, fields + length - field) + 1)
 	{
 		if (field[0] == 'C')
-			state = field + 1;
+			sqlstate = field + 1;
 		else if (field[0] == 'F')
 			file = field + 1;
 		else if (field[0] == 'M')
-			strlcpy(door.reason, field + 1, sizeof(door.reason));
+			strlcpy(probe.reason, field + 1, sizeof(probe.reason));
 	}
 
 	/* authorization, a database that is missing or closed to this role */
-	if (strncmp(state, "28", 2) == 0 || strncmp(state, "3D", 2) == 0 ||
-		strncmp(state, "42", 2) == 0)
-		return ANSWER_NO_ENTRY;
+	if (strncmp(sqlstate, "28", 2) == 0 || strncmp(sqlstate, "3D", 2) == 0 ||
+		strncmp(sqlstate, "42", 2) == 0)
+		return RESULT_NOT_AUTHORIZED;
 
 	/* PostgreSQL says "out of shared memory" of this, too */
-	if (strncmp(state, "53", 2) == 0 && strcmp(file, "lock.c") == 0)
+	if (strncmp(sqlstate, "53", 2) == 0 && strcmp(file, "lock.c") == 0)
 	{
-		pgq_lock_table_tell();
-		return ANSWER_OTHER;
+		pgq_lock_table_request_report();
+		return RESULT_INCONCLUSIVE;
 	}
 
 	/* resources but for connections, and the system */
-	if ((strncmp(state, "53", 2) == 0 && strcmp(state, "53300") != 0) ||
-		strncmp(state, "58", 2) == 0)
-		return ANSWER_REFUSED;
-	return ANSWER_OTHER;
+	if ((strncmp(sqlstate, "53", 2) == 0 && strcmp(sqlstate, "53300") != 0) ||
+		strncmp(sqlstate, "58", 2) == 0)
+		return RESULT_REFUSED;
+	return RESULT_INCONCLUSIVE;
 }
 
 /*
@@ -313,45 +313,45 @@ understand_error(const char *fields, size_t length)
  * and would do so again and again.
  */
 static void
-conclude(Answer answer, uint64 now)
+finish_probe(ProbeResult result, uint64 now)
 {
-	bool		closed = door.refused >= REFUSED_MAX;
+	bool		was_failing = probe.refusals >= REFUSALS_MAX;
 
-	close(door.sock);
-	door.sock = -1;
-	if (answer != ANSWER_SILENCE)
-		door.silent_since = 0;
+	close(probe.sock);
+	probe.sock = -1;
+	if (result != RESULT_TIMEOUT)
+		probe.timed_out_since = 0;
 	else
 	{
-		door.silent_since = door.silent_since != 0 ? door.silent_since : door.begun_at;
-		door.next_at = now;
+		probe.timed_out_since = probe.timed_out_since != 0 ? probe.timed_out_since : probe.started_at;
+		probe.next_at = now;
 	}
-	if (answer == ANSWER_NO_ENTRY && door.way != WAY_KNOCK)
+	if (result == RESULT_NOT_AUTHORIZED && probe.method != METHOD_SSL_REQUEST)
 	{
-		door.way++;
-		door.next_at = now;
+		probe.method++;
+		probe.next_at = now;
 	}
-	if (answer == ANSWER_IN || answer == ANSWER_NO_ENTRY)
+	if (result == RESULT_ACCEPTED || result == RESULT_NOT_AUTHORIZED)
 	{
-		door.welcomed = true;
-		door.refused = 0;
+		probe.has_succeeded = true;
+		probe.refusals = 0;
 	}
-	else if (answer == ANSWER_REFUSED && door.welcomed)
+	else if (result == RESULT_REFUSED && probe.has_succeeded)
 	{
-		door.refused++;
-		door.next_at = now + AGAIN_US;
+		probe.refusals++;
+		probe.next_at = now + RETRY_INTERVAL_US;
 	}
-	else if (answer == ANSWER_OTHER && !door.welcomed)
-		door.next_at = now + AGAIN_US;
-	if (!closed && door.refused >= REFUSED_MAX)
+	else if (result == RESULT_INCONCLUSIVE && !probe.has_succeeded)
+		probe.next_at = now + RETRY_INTERVAL_US;
+	if (!was_failing && probe.refusals >= REFUSALS_MAX)
 		ereport(WARNING,
-				(errmsg("quorum: this server refuses new sessions: %s", door.reason),
+				(errmsg("quorum: this server refuses new sessions: %s", probe.reason),
 				 errdetail("A leader in this state gives its term up when the others can elect without it. A standby restarts in place."),
 				 errhint("See whether the system limits its processes or memory, or removes shared memory when a user logs out (RemoveIPC in logind.conf).")));
-	else if (closed && door.refused == 0)
+	else if (was_failing && probe.refusals == 0)
 		ereport(LOG, (errmsg("quorum: this server accepts new sessions again")));
-	if (door.refused >= REFUSED_MAX)
-		restart_standby();
+	if (probe.refusals >= REFUSALS_MAX)
+		maybe_restart_standby();
 }
 
 /*
@@ -359,7 +359,7 @@ conclude(Answer answer, uint64 now)
  * acknowledgements.
  */
 static void
-restart_standby(void)
+maybe_restart_standby(void)
 {
 	QuorumNodeId leader;
 	QuorumNodeId self = pgq_shared->boot_node_id;
@@ -368,6 +368,6 @@ restart_standby(void)
 	leader = pgq_shared->view.leader;
 	LWLockRelease(pgq_shared->lock);
 	if (leader != QUORUM_NO_NODE && leader != self && RecoveryInProgress() &&
-		door.refused >= REFUSED_MAX + 5 * (int) (self % 5))
+		probe.refusals >= REFUSALS_MAX + 5 * (int) (self % 5))
 		pgq_request_restart(PGQ_RESTART_IMMEDIATE, "it refuses new sessions");
 }

@@ -20,11 +20,11 @@
 #include "preflight/preflight.h"
 #include "worker.h"
 
-static bool accepted;			/* the next life of this server is that of a member */
+static bool restart_requested;			/* the next life of this server is that of a member */
 
 /* Always false. */
 static bool
-refuse_bootstrap(PgqRequest *request, int sqlerrcode, const char *reason, const char *hint)
+set_bootstrap_error(PgqRequest *request, int sqlerrcode, const char *reason, const char *hint)
 {
 	request->sqlerrcode = sqlerrcode;
 	strlcpy(request->reason, reason, sizeof(request->reason));
@@ -33,20 +33,20 @@ refuse_bootstrap(PgqRequest *request, int sqlerrcode, const char *reason, const 
 }
 
 bool
-pgq_join_bootstrap(PgqRequest *request)
+pgq_join_start_bootstrap(PgqRequest *request)
 {
 	static QuorumHardState hard;
 	QuorumMember *self = &hard.members.members[0];
-	PgqReport	why;
+	PgqReport	report;
 
 	if (pgq_engine_running())
-		return refuse_bootstrap(request, ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE,
+		return set_bootstrap_error(request, ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE,
 								"this server is a member of a cluster already", "");
 	if (RecoveryInProgress())
-		return refuse_bootstrap(request, ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE,
+		return set_bootstrap_error(request, ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE,
 								"a standby cannot found a cluster", "Run it on the primary.");
-	if (!pgq_guc_check_current(&why))
-		return refuse_bootstrap(request, ERRCODE_INVALID_PARAMETER_VALUE, why.message, why.hint);
+	if (!pgq_guc_check_current(&report))
+		return set_bootstrap_error(request, ERRCODE_INVALID_PARAMETER_VALUE, report.message, report.hint);
 
 	memset(&hard, 0, sizeof(hard));
 	if (!pgq_new_uuid(hard.cluster_id) || !pgq_new_uuid(hard.uuid))
@@ -66,7 +66,7 @@ pgq_join_bootstrap(PgqRequest *request)
 	strlcpy(self->name, pgq_node_name, sizeof(self->name));
 	if (!pgq_guc_split_address(pgq_address, self->host, &self->quorum_port) ||
 		!pgq_state_write(&hard))
-		return refuse_bootstrap(request, ERRCODE_IO_ERROR,
+		return set_bootstrap_error(request, ERRCODE_IO_ERROR,
 								"the state of the new cluster could not be written",
 								"See the server log.");
 
@@ -80,7 +80,7 @@ pgq_join_bootstrap(PgqRequest *request)
 }
 
 bool
-pgq_join_founded(void)
+pgq_join_try_finish_bootstrap(void)
 {
 	if (!pgq_engine_running() || !pgq_engine_view()->gate_open)
 		return false;
@@ -90,9 +90,9 @@ pgq_join_founded(void)
 
 /* Why this server does not accept; NULL when it does.  buffer: QUORUM_REASON_SIZE bytes. */
 static const char *
-refuse_invitation(const QuorumMessage *invite, char *buffer)
+find_invitation_problem(const QuorumMessage *invite, char *buffer)
 {
-	PgqReport	why;
+	PgqReport	report;
 	char		problem[QUORUM_REASON_SIZE];
 	const char *flaw = pgq_invitation_flaw(invite, pgq_node_name, false, buffer);
 
@@ -102,9 +102,9 @@ refuse_invitation(const QuorumMessage *invite, char *buffer)
 		return "the server is no copy of this cluster: its system identifier differs";
 	if (!RecoveryInProgress())
 		return "the server is not a standby";
-	if (!pgq_guc_check_current(&why))
+	if (!pgq_guc_check_current(&report))
 	{
-		strlcpy(buffer, why.message, QUORUM_REASON_SIZE);
+		strlcpy(buffer, report.message, QUORUM_REASON_SIZE);
 		return buffer;
 	}
 
@@ -116,25 +116,25 @@ refuse_invitation(const QuorumMessage *invite, char *buffer)
 }
 
 static void
-refuse(const QuorumMessage *invite, const char *reason)
+send_invitation_refusal(const QuorumMessage *invite, const char *reason)
 {
-	PgqIdentity nobody;
+	PgqIdentity anonymous;
 
-	memset(&nobody, 0, sizeof(nobody));
-	nobody.system_identifier = GetSystemIdentifier();
-	nobody.boot_nonce = pgq_shared->boot_nonce;
-	pgq_invitation_refuse(invite, reason, &nobody);
+	memset(&anonymous, 0, sizeof(anonymous));
+	anonymous.system_identifier = GetSystemIdentifier();
+	anonymous.boot_nonce = pgq_shared->boot_nonce;
+	pgq_invitation_refuse(invite, reason, &anonymous);
 }
 
 void
-pgq_join_invited(const QuorumMessage *invite)
+pgq_join_handle_invitation(const QuorumMessage *invite)
 {
 	static QuorumHardState hard;
 	char		buffer[QUORUM_REASON_SIZE];
-	const char *why;
-	bool		again;
+	const char *reason;
+	bool		was_member;
 
-	if (accepted || !pgq_invitation_screen(invite, pgq_engine_running(), &hard))
+	if (restart_requested || !pgq_invitation_screen(invite, pgq_engine_running(), &hard))
 		return;
 
 	/* Who led when it was removed becomes a standby first. */
@@ -148,22 +148,22 @@ pgq_join_invited(const QuorumMessage *invite)
 	/* A member that was removed has ended before it is another one. */
 	if (pgq_engine_running())
 		pgq_engine_closing(QUORUM_CLOSING_SHUTDOWN);
-	again = hard.node_id != QUORUM_NO_NODE;
-	why = refuse_invitation(invite, buffer);
-	if (why != NULL)
+	was_member = hard.node_id != QUORUM_NO_NODE;
+	reason = find_invitation_problem(invite, buffer);
+	if (reason != NULL)
 	{
-		refuse(invite, why);
+		send_invitation_refusal(invite, reason);
 		return;
 	}
 	if (!pgq_invitation_accept(invite, &hard))
 	{
-		refuse(invite, "its state file could not be written");
+		send_invitation_refusal(invite, "its state file could not be written");
 		return;
 	}
 
 	/* A copied directory brings the story of the node it was copied from. */
-	accepted = true;
-	if (!again)
+	restart_requested = true;
+	if (!was_member)
 		pgq_history_forget();
 	ereport(LOG, (errmsg("quorum: invited as node %u, joining", hard.node_id)));
 
@@ -172,22 +172,22 @@ pgq_join_invited(const QuorumMessage *invite)
 }
 
 void
-pgq_join_confirmed(void)
+pgq_join_poll_operator_confirmation(void)
 {
 	static QuorumHardState hard;
-	char		why[QUORUM_REASON_SIZE];
+	char		reason[QUORUM_REASON_SIZE];
 	char		notice[QUORUM_REASON_SIZE];
 
-	if (accepted || pgq_shared->boot_membership != PGQ_STATE_FOREIGN || pgq_engine_running() ||
-		pgq_state_read(&hard, why) != PGQ_MEMBER)
+	if (restart_requested || pgq_shared->boot_membership != PGQ_STATE_FOREIGN || pgq_engine_running() ||
+		pgq_state_read(&hard, reason) != PGQ_MEMBER)
 		return;
-	if (!pgq_preflight_can_start(why))
+	if (!pgq_preflight_can_start(reason))
 	{
-		pgq_because(notice, "it takes part again after a restart, and could not start again: %s", why);
+		pgq_because(notice, "it takes part again after a restart, and could not start again: %s", reason);
 		pgq_shmem_set_notice(notice);
 		return;
 	}
-	accepted = true;
+	restart_requested = true;
 	ereport(LOG, (errmsg("quorum: the operator confirms that this is node %u", hard.node_id)));
 	pgq_request_restart(PGQ_RESTART_FAST, "this server takes part in its cluster again");
 }

@@ -46,8 +46,8 @@
  * The postmaster is asked once a lease, but not more often than this; so many questions in a row
  * may stay without an answer.
  */
-#define ASK_INTERVAL_MS_MIN	1000
-#define UNANSWERED_MAX		3
+#define HANG_CHECK_INTERVAL_MIN_MS	1000
+#define FAILED_CHECKS_MAX		3
 
 /*
  * WAL waits to be flushed, the flush position stands still, and whoever flushes holds the
@@ -55,7 +55,7 @@
  * nor is a log that this worker holds itself.
  */
 static bool
-pgq_health_wal_stalled(void)
+wal_flush_is_stalled(void)
 {
 	static XLogRecPtr flushed = InvalidXLogRecPtr;
 	static uint64 since = 0;
@@ -87,24 +87,24 @@ pgq_health_wal_stalled(void)
  * Questions are counted, not time: when the whole host stood still, nobody was asked meanwhile.
  */
 static bool
-leaves_unanswered(void)
+postmaster_ignores_signals(void)
 {
-	static uint64 asked_at = 0;
+	static uint64 signaled_at = 0;
 	static int	unanswered = 0;
 	uint64		now = pgq_now_mono();
-	uint64		interval = (uint64) Max(pgq_lease_duration, ASK_INTERVAL_MS_MIN) * 1000;
-	bool		hung = unanswered >= UNANSWERED_MAX;
+	uint64		interval = (uint64) Max(pgq_lease_duration, HANG_CHECK_INTERVAL_MIN_MS) * 1000;
+	bool		hung = unanswered >= FAILED_CHECKS_MAX;
 
-	if (asked_at != 0 && now - asked_at < interval)
+	if (signaled_at != 0 && now - signaled_at < interval)
 		return hung;
 
 	/* true = still there; whoever else made the same request is served by the next one */
-	unanswered = asked_at != 0 && CheckPostmasterSignal(PMSIGNAL_ADVANCE_STATE_MACHINE) ?
+	unanswered = signaled_at != 0 && CheckPostmasterSignal(PMSIGNAL_ADVANCE_STATE_MACHINE) ?
 		unanswered + 1 : 0;
 	SendPostmasterSignal(PMSIGNAL_ADVANCE_STATE_MACHINE);
-	asked_at = now;
+	signaled_at = now;
 
-	if (!hung && unanswered >= UNANSWERED_MAX)
+	if (!hung && unanswered >= FAILED_CHECKS_MAX)
 		ereport(LOG,
 				(errmsg("quorum: the postmaster of this server has not answered for %d ms",
 						(int) (unanswered * interval / 1000)),
@@ -112,20 +112,20 @@ leaves_unanswered(void)
 				 errhint("It is stopped, or waits for a disk. If it does not continue, end it with SIGKILL and start the server again.")));
 	else if (hung && unanswered == 0)
 		ereport(LOG, (errmsg("quorum: the postmaster of this server answers again")));
-	return unanswered >= UNANSWERED_MAX;
+	return unanswered >= FAILED_CHECKS_MAX;
 }
 
 /* A standby that lets nobody in helps itself (health_probe.c). */
 static bool
-pgq_health_postmaster_hangs(void)
+postmaster_is_unresponsive(void)
 {
-	bool		closed = pgq_door_closed();
+	bool		refuses_sessions = pgq_health_probe_poll_failure();
 
-	return leaves_unanswered() || (closed && !RecoveryInProgress());
+	return postmaster_ignores_signals() || (refuses_sessions && !RecoveryInProgress());
 }
 
 static pid_t
-startup_pid(void)
+find_startup_process_pid(void)
 {
 	pid_t		pid = 0;
 
@@ -145,13 +145,13 @@ startup_pid(void)
  * interrupted.
  */
 static uint64
-turns_of_stuck(pid_t pid)
+context_switches_if_blocked(pid_t pid)
 {
 	char		path[64];
 	char		line[256];
 	FILE	   *file;
 	char		state = 'S';
-	uint64		turns = 1;
+	uint64		switches = 1;
 
 	snprintf(path, sizeof(path), "/proc/%d/status", (int) pid);
 	file = AllocateFile(path, "r");
@@ -162,11 +162,11 @@ turns_of_stuck(pid_t pid)
 		if (strncmp(line, "State:", 6) == 0)
 			state = line[6 + strspn(line + 6, " \t")];
 		else if (count != NULL)
-			turns += strtoull(count + strlen("_ctxt_switches:"), NULL, 10);
+			switches += strtoull(count + strlen("_ctxt_switches:"), NULL, 10);
 	}
 	if (file != NULL)
 		FreeFile(file);
-	return strchr("TtD", state) != NULL ? turns : 0;
+	return strchr("TtD", state) != NULL ? switches : 0;
 }
 
 /*
@@ -175,39 +175,39 @@ turns_of_stuck(pid_t pid)
  * waits for WAL sleeps otherwise.  Looks are counted for the same reason as questions above.
  */
 static bool
-pgq_health_recovery_hangs(void)
+startup_process_is_hung(void)
 {
 	static pid_t pid = 0;
-	static uint64 looked_at = 0;
-	static uint64 turns = 0;
-	static int	still = 0;
+	static uint64 checked_at = 0;
+	static uint64 switches = 0;
+	static int	stuck_checks = 0;
 	uint64		now = pgq_now_mono();
-	uint64		interval = (uint64) Max(pgq_lease_duration, ASK_INTERVAL_MS_MIN) * 1000;
-	uint64		before = turns;
-	bool		hung = still >= UNANSWERED_MAX;
+	uint64		interval = (uint64) Max(pgq_lease_duration, HANG_CHECK_INTERVAL_MIN_MS) * 1000;
+	uint64		before = switches;
+	bool		hung = stuck_checks >= FAILED_CHECKS_MAX;
 
-	if (looked_at != 0 && now - looked_at < interval)
+	if (checked_at != 0 && now - checked_at < interval)
 		return hung;
-	looked_at = now;
-	if (pid == 0 && (pid = startup_pid()) == 0)
+	checked_at = now;
+	if (pid == 0 && (pid = find_startup_process_pid()) == 0)
 		return false;
-	turns = turns_of_stuck(pid);
-	still = turns != 0 && turns == before ? still + 1 : 0;
-	if (!hung && still >= UNANSWERED_MAX)
+	switches = context_switches_if_blocked(pid);
+	stuck_checks = switches != 0 && switches == before ? stuck_checks + 1 : 0;
+	if (!hung && stuck_checks >= FAILED_CHECKS_MAX)
 		ereport(LOG,
 				(errmsg("quorum: the startup process of this server has not run for %d ms",
-						(int) (still * interval / 1000)),
+						(int) (stuck_checks * interval / 1000)),
 				 errdetail("Nothing is replayed, and this server cannot be promoted: others lead when they can."),
 				 errhint("It is stopped, or its disk hangs.")));
-	else if (hung && still == 0)
+	else if (hung && stuck_checks == 0)
 		ereport(LOG, (errmsg("quorum: the startup process of this server continues")));
-	return still >= UNANSWERED_MAX;
+	return stuck_checks >= FAILED_CHECKS_MAX;
 }
 
 /* ---------------------------------------------------------------------------------------------- */
 
-static TimeLineID facts_newest_timeline(const QuorumFacts *facts, const PgqStreamReport *report);
-static bool facts_promotable(const QuorumFacts *facts);
+static TimeLineID get_newest_timeline_cached(const QuorumFacts *facts, const PgqStreamReport *report);
+static bool is_promotable_cached(const QuorumFacts *facts);
 
 static bool
 position_is_later(QuorumWalPos a, QuorumWalPos b)
@@ -217,7 +217,7 @@ position_is_later(QuorumWalPos a, QuorumWalPos b)
 
 /* G6.  No lock: what has just changed is seen in the next moment, which is early enough. */
 static bool
-is_occupied(void)
+switchover_would_disrupt_work(void)
 {
 	bool		occupied = !RecoveryInProgress() &&
 		(pgq_shared->restart_plan.database != 0 || pgq_logical_is_bound());
@@ -236,7 +236,7 @@ is_occupied(void)
  * waits for the replay of a late member, nor keeps WAL for it that it has.
  */
 static void
-facts_of_log(QuorumFacts *facts, const PgqStreamReport *report)
+collect_standby_wal_facts(QuorumFacts *facts, const PgqStreamReport *report)
 {
 	facts->consistent = report->acked_end.tli != 0 || report->written.tli != 0 ||
 		pgq_data_consistent();
@@ -253,7 +253,7 @@ facts_of_log(QuorumFacts *facts, const PgqStreamReport *report)
  * what a walreceiver has brought, and that of a late member brings nothing.
  */
 static bool
-passes_on(const QuorumFacts *facts)
+can_cascade_wal(const QuorumFacts *facts)
 {
 	return facts->phase == QUORUM_PHASE_STANDBY && facts->consistent && !facts->late &&
 		!facts->diverged && EnableHotStandby && max_wal_senders > 0 && max_replication_slots > 0 &&
@@ -261,7 +261,7 @@ passes_on(const QuorumFacts *facts)
 }
 
 void
-pgq_facts_read(QuorumFacts *facts)
+pgq_local_state_collect_facts(QuorumFacts *facts)
 {
 	PgqStreamReport report;
 
@@ -293,7 +293,7 @@ pgq_facts_read(QuorumFacts *facts)
 		if (position_is_later(report.written, facts->position))
 			facts->position = report.written;
 
-		facts_of_log(facts, &report);
+		collect_standby_wal_facts(facts, &report);
 	}
 	else
 	{
@@ -314,14 +314,14 @@ pgq_facts_read(QuorumFacts *facts)
 	facts->log_damaged = pg_atomic_read_u32(&pgq_shared->wal_damaged) != 0;
 	facts->diverged = report.diverged_term != 0 && report.diverged_term == facts->fence_term;
 
-	facts->newest_tli = facts_newest_timeline(facts, &report);
-	facts->promotable = facts_promotable(facts);
+	facts->newest_tli = get_newest_timeline_cached(facts, &report);
+	facts->promotable = is_promotable_cached(facts);
 	facts->fsync_off = !enableFsync || !fullPageWrites ||
 		(facts->phase == QUORUM_PHASE_STANDBY && !pgq_walsync_settled());
-	facts->wal_stalled = facts->phase == QUORUM_PHASE_PRIMARY && pgq_health_wal_stalled();
-	facts->space_low = pgq_space_low();
-	facts->postmaster_hangs = pgq_health_postmaster_hangs();
-	if (facts->phase != QUORUM_PHASE_PRIMARY && pgq_health_recovery_hangs())
+	facts->wal_stalled = facts->phase == QUORUM_PHASE_PRIMARY && wal_flush_is_stalled();
+	facts->space_low = pgq_disk_space_is_low();
+	facts->postmaster_hangs = postmaster_is_unresponsive();
+	if (facts->phase != QUORUM_PHASE_PRIMARY && startup_process_is_hung())
 		facts->postmaster_hangs = true;
 	/* H241: nobody could connect to it as a leader, either */
 	if (facts->phase != QUORUM_PHASE_PRIMARY &&
@@ -329,8 +329,8 @@ pgq_facts_read(QuorumFacts *facts)
 		facts->postmaster_hangs = true;
 	facts->sync_ready = true;
 	facts->source = facts->phase == QUORUM_PHASE_PRIMARY ? QUORUM_NO_NODE : report.last_source;
-	facts->passes_on = passes_on(facts);
-	facts->occupied = is_occupied();
+	facts->passes_on = can_cascade_wal(facts);
+	facts->occupied = switchover_would_disrupt_work();
 }
 
 /*
@@ -339,7 +339,7 @@ pgq_facts_read(QuorumFacts *facts)
  * second.
  */
 static TimeLineID
-facts_newest_timeline(const QuorumFacts *facts, const PgqStreamReport *report)
+get_newest_timeline_cached(const QuorumFacts *facts, const PgqStreamReport *report)
 {
 	static struct
 	{
@@ -349,55 +349,55 @@ facts_newest_timeline(const QuorumFacts *facts, const PgqStreamReport *report)
 		pid_t		pid;
 		QuorumTerm	term;
 		TimeLineID	tli;
-		struct timespec changed;	/* of pg_wal */
-		uint64		looked_at;
-	}			seen;
+		struct timespec mtime;	/* of pg_wal */
+		uint64		checked_at;
+	}			cache;
 	struct stat st;
-	bool		moved;
+	bool		inputs_changed;
 	uint64		now = pgq_now_mono();
 
-	moved = seen.newest == 0 || seen.phase != facts->phase ||
-		seen.position_tli != facts->position.tli || seen.pid != report->pid ||
-		seen.term != report->term || seen.tli != report->tli;
-	if (!moved && now - seen.looked_at < USECS_PER_SEC)
-		return Max(seen.newest, facts->position.tli);
-	seen.looked_at = now;
+	inputs_changed = cache.newest == 0 || cache.phase != facts->phase ||
+		cache.position_tli != facts->position.tli || cache.pid != report->pid ||
+		cache.term != report->term || cache.tli != report->tli;
+	if (!inputs_changed && now - cache.checked_at < USECS_PER_SEC)
+		return Max(cache.newest, facts->position.tli);
+	cache.checked_at = now;
 	memset(&st, 0, sizeof(st));
 	(void) stat(XLOGDIR, &st);
-	if (!moved && seen.changed.tv_sec == st.st_mtim.tv_sec &&
-		seen.changed.tv_nsec == st.st_mtim.tv_nsec)
-		return Max(seen.newest, facts->position.tli);
+	if (!inputs_changed && cache.mtime.tv_sec == st.st_mtim.tv_sec &&
+		cache.mtime.tv_nsec == st.st_mtim.tv_nsec)
+		return Max(cache.newest, facts->position.tli);
 
-	seen.newest = pgq_walfiles_newest(false);
-	seen.phase = facts->phase;
-	seen.position_tli = facts->position.tli;
-	seen.pid = report->pid;
-	seen.term = report->term;
-	seen.tli = report->tli;
-	seen.changed = st.st_mtim;
-	return Max(seen.newest, facts->position.tli);
+	cache.newest = pgq_walfiles_newest(false);
+	cache.phase = facts->phase;
+	cache.position_tli = facts->position.tli;
+	cache.pid = report->pid;
+	cache.term = report->term;
+	cache.tli = report->tli;
+	cache.mtime = st.st_mtim;
+	return Max(cache.newest, facts->position.tli);
 }
 
 /* R17; the answer depends on nothing but these three. */
 static bool
-facts_promotable(const QuorumFacts *facts)
+is_promotable_cached(const QuorumFacts *facts)
 {
-	static QuorumWalPos asked;
-	static TimeLineID asked_newest = 0;
-	static bool answer;
-	char		why[QUORUM_REASON_SIZE];
+	static QuorumWalPos cached_position;
+	static TimeLineID cached_newest_tli = 0;
+	static bool cached_result;
+	char		reason[QUORUM_REASON_SIZE];
 
 	if (facts->phase != QUORUM_PHASE_STANDBY)
 		return false;
 	if (facts->newest_tli == facts->position.tli)
 		return true;
 
-	if (asked_newest != facts->newest_tli || asked.tli != facts->position.tli ||
-		asked.lsn != facts->position.lsn)
+	if (cached_newest_tli != facts->newest_tli || cached_position.tli != facts->position.tli ||
+		cached_position.lsn != facts->position.lsn)
 	{
-		asked_newest = facts->newest_tli;
-		asked = facts->position;
-		answer = pgq_promote_possible(facts->position, why);
+		cached_newest_tli = facts->newest_tli;
+		cached_position = facts->position;
+		cached_result = pgq_promote_possible(facts->position, reason);
 	}
-	return answer;
+	return cached_result;
 }

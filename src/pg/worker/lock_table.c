@@ -19,24 +19,24 @@
 #include "base/background_worker.h"
 #include "worker.h"
 
-#define TELL_AGAIN_US	UINT64CONST(600000000)
+#define REPORT_INTERVAL_US	UINT64CONST(600000000)
 
-#define MORE_ROOM		"A higher max_locks_per_transaction makes room for more locks."
+#define MAX_LOCKS_HINT		"A higher max_locks_per_transaction makes room for more locks."
 
 void
-pgq_lock_table_tell(void)
+pgq_lock_table_request_report(void)
 {
-	static BackgroundWorkerHandle *process = NULL;
-	static uint64 told_at = 0;
-	PgqBgworkerSpec		job = {"pg_quorum locks", "pgq_lock_table_main", BgWorkerStart_ConsistentState, false, 0};
+	static BackgroundWorkerHandle *handle = NULL;
+	static uint64 reported_at = 0;
+	PgqBgworkerSpec		spec = {"pg_quorum locks", "pgq_lock_table_main", BgWorkerStart_ConsistentState, false, 0};
 
-	if ((told_at == 0 || pgq_now_mono() >= told_at + TELL_AGAIN_US) &&
-		!pgq_bgworker_is_running(&process) && pgq_bgworker_start(&job, &process))
-		told_at = pgq_now_mono();
+	if ((reported_at == 0 || pgq_now_mono() >= reported_at + REPORT_INTERVAL_US) &&
+		!pgq_bgworker_is_running(&handle) && pgq_bgworker_start(&spec, &handle))
+		reported_at = pgq_now_mono();
 }
 
 static int
-by_process(const void *one, const void *other)
+compare_locks_by_pid(const void *one, const void *other)
 {
 	int			a = ((const LockInstanceData *) one)->pid;
 	int			b = ((const LockInstanceData *) other)->pid;
@@ -46,51 +46,51 @@ by_process(const void *one, const void *other)
 
 /* Prepared transactions have no process, and replay has one that nobody may end. */
 static void
-tell(int process, int most, int all)
+log_top_lock_holder(int pid, int held, int total)
 {
 	const char *full = "quorum: no new session gets in, as the table of locks is full";
 
-	if (process == 0)
+	if (pid == 0)
 		ereport(WARNING,
 				(errmsg("%s", full),
-				 errdetail("Prepared transactions hold %d of %d locks.", most, all),
-				 errhint("A session that is there finds them in pg_prepared_xacts, and ends them with ROLLBACK PREPARED. " MORE_ROOM)));
-	else if (BackendPidGetProc(process) == NULL)
+				 errdetail("Prepared transactions hold %d of %d locks.", held, total),
+				 errhint("A session that is there finds them in pg_prepared_xacts, and ends them with ROLLBACK PREPARED. " MAX_LOCKS_HINT)));
+	else if (BackendPidGetProc(pid) == NULL)
 		ereport(WARNING,
 				(errmsg("%s", full),
-				 errdetail("Process %d, which is no session, holds %d of %d locks.", process, most, all),
-				 errhint(MORE_ROOM)));
+				 errdetail("Process %d, which is no session, holds %d of %d locks.", pid, held, total),
+				 errhint(MAX_LOCKS_HINT)));
 	else
 		ereport(WARNING,
 				(errmsg("%s", full),
-				 errdetail("Process %d holds %d of %d locks.", process, most, all),
-				 errhint("To end its session type \"kill %d\" on this host. " MORE_ROOM, process)));
+				 errdetail("Process %d holds %d of %d locks.", pid, held, total),
+				 errhint("To end its session type \"kill %d\" on this host. " MAX_LOCKS_HINT, pid)));
 }
 
 void
 pgq_lock_table_main(Datum arg)
 {
-	LockData   *all;
-	int			process = 0;
-	int			most = 0;
+	LockData   *lock_data;
+	int			top_pid = 0;
+	int			top_count = 0;
 
 	(void) arg;
 	BackgroundWorkerUnblockSignals();
-	all = GetLockStatusData();
+	lock_data = GetLockStatusData();
 
 	/* Whoever filled it may have ended by now: the one with most of the rest did not. */
-	if (all->nelements < max_locks_per_xact * (MaxBackends + max_prepared_xacts) / 2)
+	if (lock_data->nelements < max_locks_per_xact * (MaxBackends + max_prepared_xacts) / 2)
 		proc_exit(0);
-	qsort(all->locks, (size_t) all->nelements, sizeof(all->locks[0]), by_process);
-	for (int i = 0, count = 0; i < all->nelements; i++)
+	qsort(lock_data->locks, (size_t) lock_data->nelements, sizeof(lock_data->locks[0]), compare_locks_by_pid);
+	for (int i = 0, count = 0; i < lock_data->nelements; i++)
 	{
-		count = i > 0 && all->locks[i].pid == all->locks[i - 1].pid ? count + 1 : 1;
-		if (count > most)
+		count = i > 0 && lock_data->locks[i].pid == lock_data->locks[i - 1].pid ? count + 1 : 1;
+		if (count > top_count)
 		{
-			most = count;
-			process = all->locks[i].pid;
+			top_count = count;
+			top_pid = lock_data->locks[i].pid;
 		}
 	}
-	tell(process, most, all->nelements);
+	log_top_lock_holder(top_pid, top_count, lock_data->nelements);
 	proc_exit(0);
 }

@@ -30,7 +30,7 @@
 #include "base/shmem.h"
 #include "worker.h"
 
-#define LOOK_AGAIN_MS	10
+#define POLL_INTERVAL_MS	10
 #define DIRECTORY_LOCK_FILE	"postmaster.pid"
 
 /* What is sent to those that are left, and how long they have to end then. */
@@ -38,42 +38,42 @@ static const struct
 {
 	int			signal;			/* 0: most end by themselves, and a walsender has WAL to send */
 	int			limit_ms;
-}			steps[] = {{0, 100}, {SIGQUIT, 2000}, {SIGKILL, 2000}};
+}			escalation_steps[] = {{0, 100}, {SIGQUIT, 2000}, {SIGKILL, 2000}};
 
-static int	count_survivors(void);
-static bool is_survivor(pid_t pid);
-static bool read_mapping(pid_t pid, char *line, int size);
+static int	count_orphans(void);
+static bool is_orphan(pid_t pid);
+static bool read_shmem_mapping(pid_t pid, char *line, int size);
 
 void
-pgq_survivors_end(void)
+pgq_terminate_orphans(void)
 {
-	int			left = 0;
+	int			remaining = 0;
 
 	/* what their clients are told */
 	SetQuitSignalReason(PMQUIT_FOR_STOP);
-	for (int i = 0; i < (int) lengthof(steps); i++)
+	for (int i = 0; i < (int) lengthof(escalation_steps); i++)
 	{
-		left = steps[i].signal == 0 ? count_survivors() :
-			pgq_program_signal(is_survivor, steps[i].signal);
-		if (left > 0 && steps[i].signal != 0)
+		remaining = escalation_steps[i].signal == 0 ? count_orphans() :
+			pgq_program_signal(is_orphan, escalation_steps[i].signal);
+		if (remaining > 0 && escalation_steps[i].signal != 0)
 			ereport(LOG,
-					(errmsg("quorum: ending %d processes that the postmaster has left behind", left)));
-		for (int ms = 0; left > 0 && ms < steps[i].limit_ms; ms += LOOK_AGAIN_MS)
+					(errmsg("quorum: ending %d processes that the postmaster has left behind", remaining)));
+		for (int ms = 0; remaining > 0 && ms < escalation_steps[i].limit_ms; ms += POLL_INTERVAL_MS)
 		{
-			pg_usleep(LOOK_AGAIN_MS * 1000);
-			left = count_survivors();
+			pg_usleep(POLL_INTERVAL_MS * 1000);
+			remaining = count_orphans();
 		}
-		if (left == 0)
+		if (remaining == 0)
 			return;
 	}
 	ereport(LOG,
-			(errmsg("quorum: %d processes of this server do not end", left),
+			(errmsg("quorum: %d processes of this server do not end", remaining),
 			 errhint("It cannot be started before they have.")));
 }
 
 /* The lock file names the segment: key and id. */
 static int
-count_survivors(void)
+count_orphans(void)
 {
 	FILE	   *file = fopen(DIRECTORY_LOCK_FILE, "r");
 	char		line[MAXPGPATH] = "";
@@ -88,24 +88,24 @@ count_survivors(void)
 		fclose(file);
 	if (number < LOCK_FILE_LINE_SHMEM_KEY || sscanf(line, "%*u %d", &id) != 1 ||
 		shmctl(id, IPC_STAT, &segment) != 0 || segment.shm_nattch == 0)
-		return pgq_program_signal(is_survivor, 0);
+		return pgq_program_signal(is_orphan, 0);
 	return (int) segment.shm_nattch - 1;
 }
 
 static bool
-is_survivor(pid_t pid)
+is_orphan(pid_t pid)
 {
-	static char ours[MAXPGPATH];
-	char		theirs[MAXPGPATH];
+	static char local_mapping[MAXPGPATH];
+	char		other_mapping[MAXPGPATH];
 
 	return pid != MyProcPid &&
-		(ours[0] != '\0' || read_mapping(MyProcPid, ours, sizeof(ours))) &&
-		read_mapping(pid, theirs, sizeof(theirs)) && strcmp(theirs, ours) == 0;
+		(local_mapping[0] != '\0' || read_shmem_mapping(MyProcPid, local_mapping, sizeof(local_mapping))) &&
+		read_shmem_mapping(pid, other_mapping, sizeof(other_mapping)) && strcmp(other_mapping, local_mapping) == 0;
 }
 
 /* What a process has where our shared memory is: addresses, device and inode, as a line. */
 static bool
-read_mapping(pid_t pid, char *line, int size)
+read_shmem_mapping(pid_t pid, char *line, int size)
 {
 	char		path[64];
 	FILE	   *maps;

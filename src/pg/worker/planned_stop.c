@@ -26,7 +26,7 @@
 #include "worker.h"
 
 static bool
-somebody_writes(void)
+has_writing_transactions(void)
 {
 	for (int i = 0; i < MaxBackends; i++)
 	{
@@ -39,12 +39,12 @@ somebody_writes(void)
 }
 
 bool
-pgq_planned_stop_due(void)
+pgq_planned_stop_is_due(void)
 {
 	static uint64 since = 0;
-	uint32		kept = pg_atomic_read_u32(&pgq_shared->deferred_stop_signal);
+	uint32		signo = pg_atomic_read_u32(&pgq_shared->deferred_stop_signal);
 
-	if (kept == 0)
+	if (signo == 0)
 		return false;
 	if (since == 0)
 	{
@@ -53,17 +53,17 @@ pgq_planned_stop_due(void)
 	}
 	if (!pgq_successor_known())
 		return false;
-	return kept != SIGTERM || !somebody_writes() ||
+	return signo != SIGTERM || !has_writing_transactions() ||
 		pgq_now_mono() - since > (uint64) pgq_lease_duration * 1000;
 }
 
 void
-pgq_planned_stop_let(void)
+pgq_planned_stop_release_signal(void)
 {
-	uint32		kept = pg_atomic_read_u32(&pgq_shared->deferred_stop_signal);
+	uint32		signo = pg_atomic_read_u32(&pgq_shared->deferred_stop_signal);
 
-	if (kept == 0 || pg_atomic_exchange_u32(&pgq_shared->stop_released, 1) != 0)
+	if (signo == 0 || pg_atomic_exchange_u32(&pgq_shared->stop_released, 1) != 0)
 		return;
-	if (kill(PostmasterPid, (int) kept) != 0)
+	if (kill(PostmasterPid, (int) signo) != 0)
 		ereport(LOG, (errmsg("could not send a signal to the postmaster: %m")));
 }

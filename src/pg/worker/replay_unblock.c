@@ -28,21 +28,21 @@
 #include "base/compat.h"
 #include "worker.h"
 
-#define PATIENCE_US		UINT64CONST(20000)	/* before the first, and between two cancellations */
-#define STALLED_US		UINT64CONST(500000) /* a client that is alive takes something meanwhile */
+#define CANCEL_DELAY_US		UINT64CONST(20000)	/* before the first, and between two cancellations */
+#define STALLED_CLIENT_US		UINT64CONST(500000) /* a client that is alive takes something meanwhile */
 
-typedef enum Obstacle
+typedef enum ReplayBlocker
 {
-	NOTHING,
-	SESSIONS,					/* have to notice something */
-	QUERIES
-} Obstacle;
+	BLOCKER_NONE,
+	BLOCKER_BARRIER,					/* have to notice something */
+	BLOCKER_QUERIES
+} ReplayBlocker;
 
 /* What does an auxiliary process wait for as only the startup process does? */
-static Obstacle
-obstacle(void)
+static ReplayBlocker
+find_replay_blocker(void)
 {
-	Obstacle	found = NOTHING;
+	ReplayBlocker	found = BLOCKER_NONE;
 
 	for (int i = 0; i < NUM_AUXILIARY_PROCS; i++)
 	{
@@ -56,16 +56,16 @@ obstacle(void)
 			event == WAIT_EVENT_RECOVERY_CONFLICT_TABLESPACE ||
 			(event & 0xFF000000U) == PG_WAIT_LOCK ||
 			pgq_is_buffer_pin_wait(event))
-			return QUERIES;
+			return BLOCKER_QUERIES;
 		if (event == WAIT_EVENT_PROC_SIGNAL_BARRIER)
-			found = SESSIONS;
+			found = BLOCKER_BARRIER;
 	}
 	return found;
 }
 
 /* Who has no role yet is logging in. */
 static bool
-waits_for_client(const PGPROC *proc)
+is_blocked_on_client(const PGPROC *proc)
 {
 	uint32		event = proc->wait_event_info;
 
@@ -75,9 +75,9 @@ waits_for_client(const PGPROC *proc)
 
 /* Whoever is not stopped does not notice that it is continued. */
 static void
-free_stalled_processes(void)
+terminate_or_resume_stalled(void)
 {
-	int			ended = 0;
+	int			terminated = 0;
 
 	for (int i = 0; i < MaxBackends + NUM_AUXILIARY_PROCS; i++)
 	{
@@ -86,13 +86,13 @@ free_stalled_processes(void)
 
 		if (pid == 0)
 			continue;
-		if (i < MaxBackends && waits_for_client(proc) && kill(pid, SIGTERM) == 0)
-			ended++;
+		if (i < MaxBackends && is_blocked_on_client(proc) && kill(pid, SIGTERM) == 0)
+			terminated++;
 		(void) kill(pid, SIGCONT);
 	}
-	if (ended > 0)
+	if (terminated > 0)
 		ereport(LOG,
-				(errmsg("quorum: ended %d sessions whose clients do not read", ended),
+				(errmsg("quorum: ended %d sessions whose clients do not read", terminated),
 				 errdetail("The leader has changed, and this node cannot take over before they have "
 						   "gone on.")));
 }
@@ -102,15 +102,15 @@ free_stalled_processes(void)
  * the part of a record.  Whoever pauses or delays replay knows.
  */
 static void
-watch(const QuorumFacts *facts)
+track_replay_stall(const QuorumFacts *facts)
 {
 	static XLogRecPtr last;
 	const char *delay = GetConfigOption("recovery_min_apply_delay", true, false);
-	bool		waits = facts->phase == QUORUM_PHASE_STANDBY && !facts->late &&
+	bool		replay_pending = facts->phase == QUORUM_PHASE_STANDBY && !facts->late &&
 		facts->position.lsn > facts->replay_lsn + XLOG_BLCKSZ &&
 		GetRecoveryPauseState() == RECOVERY_NOT_PAUSED && (delay == NULL || atoi(delay) == 0);
 
-	if (!waits)
+	if (!replay_pending)
 		pg_atomic_write_u64(&pgq_shared->replay_stalled_since, 0);
 	else if (facts->replay_lsn != last || pg_atomic_read_u64(&pgq_shared->replay_stalled_since) == 0)
 		pg_atomic_write_u64(&pgq_shared->replay_stalled_since, pgq_now_mono());
@@ -123,9 +123,9 @@ pgq_replay_unblock(const QuorumFacts *facts, bool elected, bool leader_known)
 	static uint64 blocked_since;
 	static uint64 stalled_since;
 	uint64		now = pgq_now_mono();
-	Obstacle	in_the_way;
+	ReplayBlocker	blocker;
 
-	watch(facts);
+	track_replay_stall(facts);
 	if (facts->late)
 		return;					/* it receives WAL while replay stands still, and never leads */
 	if (facts->phase != QUORUM_PHASE_STANDBY || facts->streaming || facts->diverged ||
@@ -145,19 +145,19 @@ pgq_replay_unblock(const QuorumFacts *facts, bool elected, bool leader_known)
 	}
 
 	/* What passes by itself is not touched. */
-	in_the_way = obstacle();
-	if (in_the_way == NOTHING || stalled_since == 0)
+	blocker = find_replay_blocker();
+	if (blocker == BLOCKER_NONE || stalled_since == 0)
 		stalled_since = now;
-	if (now - stalled_since >= STALLED_US)
+	if (now - stalled_since >= STALLED_CLIENT_US)
 	{
 		stalled_since = now;
-		free_stalled_processes();
+		terminate_or_resume_stalled();
 	}
-	if (in_the_way != QUERIES)
+	if (blocker != BLOCKER_QUERIES)
 		return;
 	if (blocked_since == 0)
 		blocked_since = now;
-	if (now - blocked_since < PATIENCE_US)
+	if (now - blocked_since < CANCEL_DELAY_US)
 		return;
 	blocked_since = now;
 	ereport(LOG,

@@ -13,41 +13,41 @@
 #include "base/files.h"
 #include "worker.h"
 
-#define NOTED_FILE	"pg_quorum/sites"	/* since when (wall), and a site, in each line */
-#define NOTED_SIZE	(QUORUM_MAX_SITES * (QUORUM_SITE_SIZE + 24) + 1)
+#define SITE_STATE_FILE	"pg_quorum/sites"	/* since when (wall), and a site, in each line */
+#define SITE_STATE_FILE_SIZE	(QUORUM_MAX_SITES * (QUORUM_SITE_SIZE + 24) + 1)
 
-static char noted[NOTED_SIZE] = "";
+static char saved_contents[SITE_STATE_FILE_SIZE] = "";
 
 void
-pgq_site_keep(const QuorumSiteBound *bound)
+pgq_site_state_save(const QuorumSiteBound *bound)
 {
-	char		text[NOTED_SIZE] = "";
+	char		text[SITE_STATE_FILE_SIZE] = "";
 
 	for (int i = 0; i < bound->count; i++)
 	{
 		size_t		length = strlen(text);
 
 		if (bound->sites[i].given_up_at != 0)
-			snprintf(text + length, NOTED_SIZE - length, INT64_FORMAT " %s\n",
+			snprintf(text + length, SITE_STATE_FILE_SIZE - length, INT64_FORMAT " %s\n",
 					 (int64) bound->sites[i].given_up_at, bound->sites[i].site);
 	}
-	if (strcmp(text, noted) == 0)
+	if (strcmp(text, saved_contents) == 0)
 		return;
-	strlcpy(noted, text, sizeof(noted));
+	strlcpy(saved_contents, text, sizeof(saved_contents));
 	if (text[0] != '\0')
-		(void) pgq_file_replace(NOTED_FILE, text, strlen(text));
+		(void) pgq_file_replace(SITE_STATE_FILE, text, strlen(text));
 	else
-		(void) unlink(NOTED_FILE);
+		(void) unlink(SITE_STATE_FILE);
 }
 
 /* A name may be empty. */
 void
-pgq_site_keep_boot(QuorumSiteBound *bound)
+pgq_site_state_load(QuorumSiteBound *bound)
 {
-	const char *line = noted;
+	const char *line = saved_contents;
 	const char *name;
 
-	(void) pgq_file_read(NOTED_FILE, noted, sizeof(noted));
+	(void) pgq_file_read(SITE_STATE_FILE, saved_contents, sizeof(saved_contents));
 	while (bound->count < QUORUM_MAX_SITES && (name = strchr(line, ' ')) != NULL)
 	{
 		QuorumSiteLag *site = &bound->sites[bound->count];
