@@ -1,8 +1,10 @@
 /*
  * arguments.c
- *	  Reads the options of a subcommand into where its table wants them.
+ *	  Table-driven parsing of subcommand options.
  *
- * Hands options on to initdb and pg_basebackup, which know best what is right for them.
+ * Each subcommand describes its options in an array of Option, and read_options() calls the handler
+ * of each option that it finds.  This file has the generic handlers.  Options meant for initdb or
+ * pg_basebackup are only collected here; those programs validate them.
  */
 #include "postgres_fe.h"
 
@@ -10,9 +12,15 @@
 
 #define OPTIONS_MAX 64
 
-/* What getopt_long() returns for the first row, beyond every letter. */
+/*
+ * getopt_long() returns this plus the table index for a long option.  The value cannot collide with
+ * an option letter.
+ */
 #define FIRST_LONG_OPTION_CODE	1000
 
+/*
+ * Option handler: set the target bool to true.
+ */
 bool
 option_set_flag(const Option *option, char *value)
 {
@@ -20,6 +28,9 @@ option_set_flag(const Option *option, char *value)
 	return *(bool *) option->target = true;
 }
 
+/*
+ * Option handler: store the value in the target char pointer, without copying it.
+ */
 bool
 option_set_string(const Option *option, char *value)
 {
@@ -27,6 +38,9 @@ option_set_string(const Option *option, char *value)
 	return true;
 }
 
+/*
+ * Option handler: convert the value to an absolute path and store it in the target char pointer.
+ */
 bool
 option_set_path(const Option *option, char *value)
 {
@@ -34,6 +48,10 @@ option_set_path(const Option *option, char *value)
 	return true;
 }
 
+/*
+ * Option handler: parse a duration such as "30" or "5min" into the target int, in seconds.  Exits
+ * unless it is between 1 and SECONDS_MAX.
+ */
 bool
 option_set_seconds(const Option *option, char *value)
 {
@@ -44,12 +62,19 @@ option_set_seconds(const Option *option, char *value)
 	return true;
 }
 
+/*
+ * Option handler: parse a port number into the target int.  Logs an error and returns false if it
+ * is invalid.
+ */
 bool
 option_set_port(const Option *option, char *value)
 {
 	return port_option(value, option->target);
 }
 
+/*
+ * Option handler for --verbose: raise the logging verbosity by one level.
+ */
 bool
 option_increase_verbosity(const Option *option, char *value)
 {
@@ -59,7 +84,10 @@ option_increase_verbosity(const Option *option, char *value)
 	return true;
 }
 
-/* The row that getopt_long() has found; NULL = it found none, and said so. */
+/*
+ * Return the table entry for a result of getopt_long().  Returns NULL for an invalid option, which
+ * getopt_long() has already reported.
+ */
 static const Option *
 find_option_by_code(const Option *options, int code)
 {
@@ -70,6 +98,14 @@ find_option_by_code(const Option *options, int code)
 	return options->name != NULL ? options : NULL;
 }
 
+/*
+ * Parse the options of the subcommand argv[0], calling the handler of each one.  On return, optind
+ * is the index of the first non-option argument.
+ *
+ * max_args is the maximum number of non-option arguments, or ANY_ARGUMENTS or COMMAND_ARGUMENTS.
+ * If the first argument is --help, prints "help" and exits.  Exits with EXIT_USAGE if the command
+ * line is invalid.
+ */
 void
 read_options(int argc, char **argv, const Option *options, const char *help, int max_args)
 {
@@ -84,7 +120,7 @@ read_options(int argc, char **argv, const Option *options, const char *help, int
 		exit(fflush(stdout) == 0 ? EXIT_FINE : EXIT_DEGRADED);
 	}
 	if (max_args == COMMAND_ARGUMENTS)
-		*end++ = '+';			/* the first argument ends the options */
+		*end++ = '+';			/* stop parsing at the first non-option argument */
 	for (int i = 0; options[i].name != NULL; i++)
 	{
 		Assert(i + 1 < OPTIONS_MAX);
@@ -109,6 +145,10 @@ read_options(int argc, char **argv, const Option *options, const char *help, int
 	}
 }
 
+/*
+ * Option handler: append the option unchanged to the target ForwardedOptions.  Exits if the list is
+ * full.
+ */
 bool
 option_forward(const Option *option, char *value)
 {
@@ -121,13 +161,20 @@ option_forward(const Option *option, char *value)
 	return true;
 }
 
+/*
+ * Option handler: append the option to the target ForwardedOptions with its value made an absolute
+ * path, as the receiving program requires.
+ */
 bool
 option_forward_path(const Option *option, char *value)
 {
 	return option_forward(option, absolute_path(value));
 }
 
-/* The copy is made as plain files: only the way to here can be compressed. */
+/*
+ * Option handler: forward --compress to pg_basebackup as server-side compression.  We take the
+ * backup in plain format, so only the transfer can be compressed.
+ */
 bool
 option_forward_compression(const Option *option, char *value)
 {

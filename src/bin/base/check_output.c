@@ -1,11 +1,18 @@
 /*
  * check_output.c
- *	  One line for each finding of a check: ok, WARN or FAIL, and what to do about it.
+ *	  Print the results of checks, one ok, WARN or FAIL line each.
+ *
+ * Used by the subcommands that run a list of checks, such as "pg_quorum check" and "pg_quorum
+ * upgrade".
  */
 #include "check_output.h"
 
 #include "command.h"
 
+/*
+ * Print one check result to stdout: the level label, then the formatted message, wrapped to the
+ * terminal width.  FAIL and WARN are coloured.  Callers normally use the macros in check_output.h.
+ */
 void
 print_check_result(const char *level, const char *format,...)
 {
@@ -21,6 +28,10 @@ print_check_result(const char *level, const char *format,...)
 	terminal_print_wrapped(5, text);
 }
 
+/*
+ * Print the number of failures and warnings.  Returns the exit code: EXIT_FINE if both are zero,
+ * otherwise EXIT_DEGRADED.
+ */
 int
 print_check_summary(const CheckCounts *report)
 {

@@ -1,13 +1,13 @@
 /*
  * check_output.h
- *	  One line for each finding of a check: ok, WARN or FAIL, and what to do about it.
+ *	  Print the results of checks, one ok, WARN or FAIL line each.
  */
 #ifndef PGQ_CHECK_OUTPUT_H
 #define PGQ_CHECK_OUTPUT_H
 
 #include "command.h"
 
-/* How many there were. */
+/* Number of warnings and failures printed so far with WARN() and FAIL(). */
 typedef struct CheckCounts
 {
 	int			warnings;
@@ -22,7 +22,6 @@ extern void print_check_result(const char *level, const char *format,...) pg_att
 #define WARN(report, ...) ((report)->warnings++, print_check_result("WARN", __VA_ARGS__))
 #define FAIL(report, ...) ((report)->failures++, print_check_result("FAIL", __VA_ARGS__))
 
-/* The last line, and the exit code that goes with it. */
 extern int	print_check_summary(const CheckCounts *report);
 
 #endif							/* PGQ_CHECK_OUTPUT_H */

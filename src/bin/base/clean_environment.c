@@ -1,17 +1,15 @@
 /*
  * clean_environment.c
- *	  Keeps libpq's environment variables away from connections as a member.
+ *	  Hide libpq's environment variables from connections that use a member's credentials.
  *
- * An operator who connects with a role of his own has them as psql does: PGUSER, PGPASSWORD,
- * PGSSLMODE and all others.  A token, and the role with which members stream, say themselves how
- * members connect to each other.  There the variables of a shell would decide in their place:
- * PGHOSTADDR leads a copy to another server, PGTARGETSESSIONATTRS or PGREQUIREAUTH refuses the
- * right one.
+ * If the operator connects with a personal role, PGUSER, PGPASSWORD, PGSSLMODE and the other
+ * variables apply as they do in psql.  With a join token or the replication role, however, the
+ * cluster's own configuration specifies how to connect, and variables that happen to be set in the
+ * shell must not interfere.  For example, PGHOSTADDR would direct a base backup to the wrong
+ * server, and PGTARGETSESSIONATTRS or PGREQUIREAUTH could reject the right one (hazard H273).
  *
- * PGSERVICEFILE and PGSYSCONFDIR stay.  They say where a service is described, and which one is for
- * the connection string to say.
- *
- * Rules: H273.
+ * PGSERVICEFILE and PGSYSCONFDIR are left alone.  They only specify where services are defined; the
+ * connection string selects the service.
  */
 #include "command.h"
 
@@ -19,7 +17,7 @@
 
 #include "clean_environment.h"
 
-#define HIDDEN_MAX	64			/* more than libpq has options */
+#define HIDDEN_MAX	64			/* exceeds the number of libpq options */
 
 static struct
 {
@@ -28,6 +26,7 @@ static struct
 }			hidden[HIDDEN_MAX];
 static int	hidden_count = 0;
 
+/* Unset an environment variable, saving its value for libpq_env_restore(). */
 static void
 save_and_unset_variable(const char *name)
 {
@@ -40,10 +39,16 @@ save_and_unset_variable(const char *name)
 	unsetenv(name);
 }
 
+/*
+ * Temporarily remove libpq's variables from the environment.  Each call must be paired with
+ * libpq_env_restore().
+ */
 void
 libpq_env_hide(void)
 {
-	/* those that stand for no keyword of a connection string */
+	/*
+	 * libpq variables that PQconninfoParse() does not list, because they have no connection keyword
+	 */
 	static const char *const others[] = {"PGREQUIRESSL", "PGDATESTYLE", "PGTZ", "PGGEQO",
 	"PGOAUTHDEBUG"};
 	PQconninfoOption *options = PQconninfoParse("", NULL);
@@ -58,6 +63,9 @@ libpq_env_hide(void)
 		save_and_unset_variable(others[i]);
 }
 
+/*
+ * Restore the environment variables that libpq_env_hide() removed.
+ */
 void
 libpq_env_restore(void)
 {
@@ -70,6 +78,10 @@ libpq_env_restore(void)
 	}
 }
 
+/*
+ * Permanently remove libpq's variables from the environment, so that a server that we start does
+ * not inherit them.  PGPORT is preserved, because the server uses it as its default port.
+ */
 void
 libpq_env_clear(void)
 {

@@ -1,6 +1,7 @@
 /*
  * command.h
- *	  What the parts of the command pg_quorum share: exit codes, options, messages.
+ *	  Exit codes, option parsing and error reporting shared by all subcommands of the pg_quorum
+ *	  command.
  */
 #ifndef PGQ_COMMAND_H
 #define PGQ_COMMAND_H
@@ -15,30 +16,31 @@
 
 /* ---- command.h ---------------------------------------------------------- */
 
-/* The same for every subcommand; documented in docs/command.md. */
+/* Exit codes common to all subcommands; documented in docs/command.md. */
 typedef enum ExitCode
 {
-	EXIT_FINE = 0,				/* done; the cluster is healthy */
-	EXIT_DEGRADED = 1,			/* no redundancy; or what was asked for failed */
-	EXIT_NO_LEADER = 2,			/* nobody serves */
-	EXIT_UNREACHABLE = 3,			/* no node could be asked */
-	EXIT_USAGE = 4,				/* wrong options */
+	EXIT_FINE = 0,				/* success; the cluster is healthy */
+	EXIT_DEGRADED = 1,			/* no redundancy, or the requested action failed */
+	EXIT_NO_LEADER = 2,			/* no leader accepts clients */
+	EXIT_UNREACHABLE = 3,		/* no member could be queried */
+	EXIT_USAGE = 4,				/* invalid command line */
 	EXIT_RESTART = 5,			/* the server must be restarted first */
 	EXIT_INTERRUPTED = 130
 } ExitCode;
 
-/* Where to connect, as given in options, environment or a token. */
+/* Connection options accepted by most subcommands (see COMMON_HELP). */
 typedef struct CommonOptions
 {
-	char	   *dbname;			/* name or connection string; NULL = default */
+	char	   *dbname;			/* database name or connection string; NULL = default */
 	char	   *host;
 	char	   *port;
 	char	   *username;
-	char	   *token;			/* as given: text, @file or - */
+	char	   *token;			/* join token as given: the token itself, @file, or - for stdin */
 	const char *directory;		/* data directory of a member on this host */
-	int			timeout;		/* seconds that a node may take to answer; 0 = default */
-	bool		rotating_passwords;		/* passwords do at this moment: a refusal is no news */
-	bool		no_prompt;		/* for a password: clients wait */
+	int			timeout;		/* response timeout in seconds; 0 = default */
+	bool		rotating_passwords;	/* passwords are being rotated, so authentication failures are
+									 * expected */
+	bool		no_prompt;		/* never prompt for a password, because clients are waiting */
 } CommonOptions;
 
 #define COMMON_HELP \
@@ -54,19 +56,25 @@ typedef struct CommonOptions
 	"Passwords come from ~/.pgpass, PGPASSFILE, PGPASSWORD or a prompt.\n"
 
 extern const char *progname;
-#define QUORUM_PORT_OFFSET 2000 /* default of the quorum port: that of PostgreSQL and this */
+#define QUORUM_PORT_OFFSET 2000	/* default quorum port = PostgreSQL port + this offset */
 
-extern char *program_path;		/* of this program, absolute */
+extern char *program_path;		/* absolute path of this executable */
 
-/* main.c */
+/*
+ * Defined in main.c.  usage_error() prints the "Try --help" hint and returns EXIT_USAGE.
+ * interrupted() returns true after SIGINT, SIGTERM or SIGHUP.
+ */
 extern int	usage_error(const char *subcommand);
 extern bool interrupted(void);
 
-/* For what has to be put in order behind an interrupt; another one ends that, too. */
+/*
+ * Clear the interrupt flag so that cleanup can run after an interrupt.  A second interrupt aborts
+ * the cleanup too.
+ */
 extern void forget_interrupt(void);
 
-/* options.c */
-#define SECONDS_MAX (7 * 86400)	/* in milliseconds it still fits into an int */
+/* Option validation and prompts, defined in options.c. */
+#define SECONDS_MAX (7 * 86400)	/* maximum for time options; still fits an int in milliseconds */
 extern int	seconds_option(const char *name, const char *value, int max);
 extern bool ask_yes(const char *question);
 extern char *ask_text(const char *prompt, bool echo);
@@ -78,20 +86,24 @@ extern bool valid_network(const char *network);
 extern char *absolute_path(const char *path);
 
 /*
- * An error with a hint (NULL = none): the values behind it belong to the message.  Returns false,
- * or the exit code of a command that did not do what it was asked for.
+ * Log an error with an optional hint (NULL for none).  The variable arguments are formatted into
+ * the message, not into the hint.  refuse() returns false and refuse_exit() returns EXIT_DEGRADED,
+ * so that callers can return the result directly; neither exits.
  */
 extern bool refuse(const char *message, const char *hint,...) pg_attribute_printf(1, 3);
 extern int	refuse_exit(const char *message, const char *hint,...) pg_attribute_printf(1, 3);
 
-/* The same for wrong options of a subcommand: another hint leads to its help. */
+/*
+ * Log an error about invalid options, with an optional hint, and refer to the subcommand's --help.
+ * The variable arguments are formatted into the message.  Returns EXIT_USAGE.
+ */
 extern int	refuse_usage(const char *subcommand, const char *message, const char *hint,...)
 			pg_attribute_printf(2, 4);
 
-/* Exits with a hint: neither a server nor its files may belong to root. */
+/* Exit with an error if running as root, because root must not own a server or its files. */
 extern void refuse_root(const char *subcommand);
 
-/* the subcommands: argv[0] is the name of the subcommand */
+/* Subcommand entry points.  argv[0] is the subcommand name; the result is the exit code. */
 extern int	cmd_status(int argc, char **argv);
 extern int	cmd_uri(int argc, char **argv);
 extern int	cmd_init(int argc, char **argv);
@@ -106,7 +118,6 @@ extern int	cmd_set(int argc, char **argv);
 extern int	cmd_survive(int argc, char **argv);
 extern int	cmd_takeover(int argc, char **argv);
 
-/* cmd_join.c: the member `old` leaves first; NULL = nobody does. */
 extern int	join_replacing_member(const char *old, int argc, char **argv);
 extern int	cmd_remove(int argc, char **argv);
 extern int	cmd_replace(int argc, char **argv);
@@ -128,23 +139,28 @@ extern int	cmd_drill(int argc, char **argv);
 
 /* ---- arguments.c -------------------------------------------------------- */
 
+/* One entry in a subcommand's option table, as passed to read_options(). */
 typedef struct Option
 {
-	const char *name;			/* --name; NULL ends the table */
-	int			letter;			/* -l; 0 = it has none */
-	int			has_arg;			/* no_argument, required_argument or optional_argument */
-	/* Puts the value into place.  False: it is wrong, which was said. */
+	const char *name;			/* long name without "--"; NULL terminates the table */
+	int			letter;			/* short option letter; 0 = none */
+	int			has_arg;		/* no_argument, required_argument or optional_argument */
+	/*
+	 * Validates the value and stores it in "target".  Logs an error and returns false if it is
+	 * invalid.
+	 */
 	bool		(*handler) (const struct Option *option, char *value);
 	void	   *target;
 } Option;
 
-extern bool option_set_flag(const Option *option, char *value);	/* into a bool */
-extern bool option_set_string(const Option *option, char *value);	/* char * */
-extern bool option_set_path(const Option *option, char *value);	/* char *, as an absolute path */
-extern bool option_set_seconds(const Option *option, char *value);	/* int, at most SECONDS_MAX */
-extern bool option_set_port(const Option *option, char *value);	/* int */
+extern bool option_set_flag(const Option *option, char *value);
+extern bool option_set_string(const Option *option, char *value);
+extern bool option_set_path(const Option *option, char *value);
+extern bool option_set_seconds(const Option *option, char *value);
+extern bool option_set_port(const Option *option, char *value);
 extern bool option_increase_verbosity(const Option *option, char *value);
 
+/* Initializers for the entries of an option table. */
 #define FLAG(name, letter, into) {name, letter, no_argument, option_set_flag, into}
 #define TEXT(name, letter, into) {name, letter, required_argument, option_set_string, into}
 #define DIRECTORY(name, letter, into) {name, letter, required_argument, option_set_path, into}
@@ -153,7 +169,7 @@ extern bool option_increase_verbosity(const Option *option, char *value);
 
 #define VERBOSE {"verbose", 'v', no_argument, option_increase_verbosity, NULL}
 
-/* What COMMON_HELP explains. */
+/* Option table entries for the options described in COMMON_HELP. */
 #define COMMON_OPTIONS(common) \
 	TEXT("pgdata", 'D', &(common)->directory), \
 	CONNECTION_OPTIONS(common)
@@ -169,17 +185,17 @@ extern bool option_increase_verbosity(const Option *option, char *value);
 
 #define END_OF_OPTIONS {NULL, 0, 0, NULL, NULL}
 
-/* Arguments beside the options: any number, or a command with options of its own. */
+/*
+ * Special values for the max_args parameter of read_options().  ANY_ARGUMENTS allows any number of
+ * non-option arguments.  COMMAND_ARGUMENTS also stops option parsing at the first of them, because
+ * the rest is a command with its own options.
+ */
 #define ANY_ARGUMENTS	(-1)
 #define COMMAND_ARGUMENTS		(-2)
 
-/*
- * Reads the options of argv[0], and leaves optind at the first of at most `most` arguments.  Ends
- * the program after --help, and with EXIT_USAGE after a mistake.
- */
 extern void read_options(int argc, char **argv, const Option *options, const char *help, int max_args);
 
-/* ---- arguments.c ----------------------------------------------------------- */
+/* Options that are collected and passed through to initdb or pg_basebackup. */
 
 #define FORWARDED_OPTIONS_MAX 32
 
@@ -190,7 +206,7 @@ typedef struct ForwardedOptions
 } ForwardedOptions;
 
 extern bool option_forward(const Option *option, char *value);
-extern bool option_forward_path(const Option *option, char *value);	/* the program wants it from the root */
+extern bool option_forward_path(const Option *option, char *value);
 extern bool option_forward_compression(const Option *option, char *value);
 
 #define INITDB_OPTIONS(passed) \
@@ -217,20 +233,15 @@ extern bool option_forward_compression(const Option *option, char *value);
 
 /* ---- privileges.c ----------------------------------------------------------- */
 
-/*
- * For root: goes on as the owner of the server, in another process, and returns -1 there.  In this
- * one it returns the exit code at the end.  For everybody else: -1.
- */
 extern int	privileges_drop(int argc, char **argv);
 
-/* Has root do that, if root has typed the command; action: start, stop or restart. */
 extern bool privileged_systemctl(const char *action, const char *unit);
 
-/* Writes the token into a file that root has opened; false: it is no such file. */
 extern bool privileged_write_token(const char *path, const char *text);
 
 /* ---- terminal.c ----------------------------------------------------------- */
 
+/* ANSI SGR parameters for terminal_colour_escape(): green, yellow, red, reset. */
 #define COLOUR_GOOD "32"
 #define COLOUR_WARNING "33"
 #define COLOUR_BAD "31"
@@ -240,12 +251,8 @@ extern int	terminal_width(void);
 extern const char *terminal_colour_escape(const char *colour);
 extern void terminal_print_wrapped(int indent, const char *text);
 
-/* ---- terminal.c --------------------------------------------------------- */
-
-/* From main(): a terminal gets text and colours from now on, whatever is printed. */
 extern void terminal_sanitize_output(void);
 
-/* An empty screen, for what is printed again and again. */
 extern void terminal_clear(void);
 
 #endif							/* PGQ_COMMAND_H */

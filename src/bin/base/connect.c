@@ -1,9 +1,10 @@
 /*
  * connect.c
- *	  Connects to many servers at once, with one limit of time for all.
+ *	  Connect to many servers in parallel and run a query on each, under one common timeout.
  *
- * A node that is frozen accepts connections and never answers, so nothing here uses
- * the blocking calls of libpq.
+ * A frozen server still accepts TCP connections but never responds, so this file uses only libpq's
+ * non-blocking functions.  Each Endpoint goes through the steps listed in ConnectStep, driven by a
+ * single poll() loop.  All subcommands that query the cluster connect through endpoints_query().
  */
 #include "connect.h"
 
@@ -17,8 +18,12 @@
 
 #include "clean_environment.h"
 
-#define NEXT_ADDRESS_DELAY_MS	1000		/* then the next address of a name is tried */
+#define NEXT_ADDRESS_DELAY_MS	1000	/* how long to wait before trying a host name's next
+										 * address */
 
+/*
+ * Return the time in milliseconds on a monotonic clock, for timeouts.
+ */
 int64
 monotonic_ms(void)
 {
@@ -28,6 +33,10 @@ monotonic_ms(void)
 	return (int64) INSTR_TIME_GET_MILLISEC(now);
 }
 
+/*
+ * Return CLOCK_BOOTTIME in microseconds.  This clock is monotonic and keeps running while the host
+ * is suspended, which matters for lease deadlines.
+ */
 uint64
 boottime_us(void)
 {
@@ -37,6 +46,10 @@ boottime_us(void)
 	return (uint64) now.tv_sec * 1000000 + now.tv_nsec / 1000;
 }
 
+/*
+ * Set a libpq connection option to a copy of "value", or unset it if "value" is NULL.  Unknown
+ * keywords are ignored.
+ */
 void
 spec_set_option(ConnSpec *spec, const char *keyword, const char *value)
 {
@@ -47,6 +60,9 @@ spec_set_option(ConnSpec *spec, const char *keyword, const char *value)
 	}
 }
 
+/*
+ * Return the value of a libpq connection option, or NULL if it is unset or empty.
+ */
 const char *
 spec_get_option(const ConnSpec *spec, const char *keyword)
 {
@@ -58,6 +74,10 @@ spec_get_option(const ConnSpec *spec, const char *keyword)
 	return NULL;
 }
 
+/*
+ * Append an endpoint unless it is already listed or the list is full.  An empty host or port means
+ * libpq's default.
+ */
 static void
 add_endpoint_if_new(Endpoints *endpoints, const char *host, const char *port)
 {
@@ -77,7 +97,10 @@ add_endpoint_if_new(Endpoints *endpoints, const char *host, const char *port)
 	e->port = port[0] != '\0' ? pg_strdup(port) : NULL;
 }
 
-/* Lists as libpq has them: one port for all hosts, or one for each. */
+/*
+ * Add an endpoint for each host in a comma-separated list, skipping duplicates.  As in libpq,
+ * "ports" is either one port for all hosts or one per host.  NULL means the default.
+ */
 void
 endpoints_add(Endpoints *endpoints, const char *hosts, const char *ports)
 {
@@ -96,6 +119,9 @@ endpoints_add(Endpoints *endpoints, const char *hosts, const char *ports)
 	}
 }
 
+/*
+ * Return "host:port" of an endpoint as an allocated string, for messages.
+ */
 char *
 endpoint_name(const Endpoint *endpoint)
 {
@@ -106,8 +132,11 @@ endpoint_name(const Endpoint *endpoint)
 }
 
 /*
- * What libpq says of the last attempt that a server answered, else of the first one: a name may
- * stand for several addresses.
+ * Return the relevant part of a libpq connection error message.
+ *
+ * If a host name has several addresses, libpq reports one failure per address.  We choose the last
+ * failure that is an error from a server, and copy its SQLSTATE to "sqlstate".  If no server
+ * responded, we choose the first failure.
  */
 static const char *
 extract_connect_error(const char *message, char *sqlstate)
@@ -121,7 +150,10 @@ extract_connect_error(const char *message, char *sqlstate)
 		const char *severity = at + strlen(end);
 		const char *code = strstr(severity, ":  ");
 
-		/* "FATAL:  53300: …", whatever the language; a server before the check of passwords, too */
+		/*
+		 * Recognize a server error by the SQLSTATE in "FATAL:  53300: ...".  This works in any
+		 * language, and for errors raised before authentication.
+		 */
 		if (code == NULL || code > severity + strcspn(severity, "\n") ||
 			strspn(code + 3, "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZ") != 5 || code[8] != ':')
 			continue;
@@ -131,7 +163,10 @@ extract_connect_error(const char *message, char *sqlstate)
 	return chosen;
 }
 
-/* The first line of it, without what we say ourselves. */
+/*
+ * Mark the endpoint as failed.  Stores the first line of the libpq message, without libpq's
+ * "connection to server ... failed" prefix and without the SQLSTATE.
+ */
 static void
 set_endpoint_error(Endpoint *e, const char *message)
 {
@@ -144,15 +179,21 @@ set_endpoint_error(Endpoint *e, const char *message)
 		code = strstr(e->error, e->sqlstate);
 	if (code != NULL)
 		memmove(code, code + SQLSTATE_SIZE + 1, strlen(code + SQLSTATE_SIZE + 1) + 1);
-	/* A server that says why runs, unless it is about to start or to end. */
+	/*
+	 * A server that requested a password or sent an error is running and has rejected us.  The
+	 * exception is 57P03 (cannot_connect_now): that server is starting up or shutting down.
+	 */
 	e->denied = PQconnectionNeedsPassword(e->conn) || PQconnectionUsedPassword(e->conn) ||
 		(e->sqlstate[0] != '\0' && strcmp(e->sqlstate, "57P03") != 0);
 	e->done = true;
 }
 
 /*
- * "NOTICE:  … already exists, skipping" is for those who asked for more, and so is the end of a
- * session between two queries: its member restarts, and the next query says what matters of that.
+ * Notice processor: print server messages to stderr, but NOTICE and FATAL only in verbose mode.
+ *
+ * Notices such as "already exists, skipping" are noise.  A FATAL arrives here if the session is
+ * terminated between two queries, typically by a restart of the member; the next query reports that
+ * failure if it matters.
  */
 static void
 print_server_notice(void *arg, const char *message)
@@ -163,7 +204,11 @@ print_server_notice(void *arg, const char *message)
 		fprintf(stderr, "%s", message);
 }
 
-/* One of the addresses that its name stands for; NULL = there are not so many. */
+/*
+ * Resolve the endpoint's host name and return its address number "index" (from 0) in numeric form,
+ * in a static buffer.  Returns NULL if there is no such address or the host is a Unix socket
+ * directory.
+ */
 static const char *
 resolve_nth_address(const Endpoint *e, int index)
 {
@@ -184,6 +229,10 @@ resolve_nth_address(const Endpoint *e, int index)
 	return resolved ? text : NULL;
 }
 
+/*
+ * Start a non-blocking connection attempt to the endpoint.  If it fails immediately, the endpoint
+ * is marked as failed.
+ */
 static void
 start_connecting(Endpoint *e, const ConnSpec *spec)
 {
@@ -223,17 +272,22 @@ start_connecting(Endpoint *e, const ConnSpec *spec)
 	if (e->conn == NULL)
 		pg_fatal("out of memory");
 	PQsetNoticeProcessor(e->conn, print_server_notice, NULL);
-	(void) PQsetErrorVerbosity(e->conn, PQERRORS_VERBOSE);	/* with the SQLSTATE */
+	(void) PQsetErrorVerbosity(e->conn, PQERRORS_VERBOSE);	/* makes connection errors include the
+															 * SQLSTATE */
 	if (PQstatus(e->conn) == CONNECTION_BAD)
 		set_endpoint_error(e, PQerrorMessage(e->conn));
 }
 
 /*
- * The queries of this command mean PostgreSQL's own operators and functions: a user who may create
- * objects in schema public must not put others in their place, least of all for a superuser.  Nor
- * may settings of a role or a database end them, refuse them or change how values are written.
+ * Return the SET commands that we run at the start of each session.
  *
- * SET needs no snapshot: a standby whose default is serializable gives none.
+ * The empty search_path ensures that our queries use PostgreSQL's built-in functions and operators.
+ * Otherwise a user who can create objects in schema public could have them run in our session,
+ * possibly as a superuser.  The other commands override role and database settings that could
+ * cancel or reject our queries or change the output format.
+ *
+ * We use SET rather than set_config() because SET needs no snapshot: a standby cannot take one if
+ * the default isolation level is serializable.
  */
 static const char *
 session_setup_sql(const PGconn *conn)
@@ -249,13 +303,19 @@ session_setup_sql(const PGconn *conn)
 					PQserverVersion(conn) < 170000 ? "" : "; SET transaction_timeout = 0");
 }
 
-/* Release 1.0 does not know it. */
+/*
+ * Sent as a separate step whose errors are ignored, because pg_quorum 1.0 does not have this
+ * setting.
+ */
 static const char read_consistency_sql[] = "SET quorum.read_consistency = local";
 
 /*
- * The owner of a database may make a schema "quorum" there, and functions that a superuser would
- * call.  So may who was given that of the extension, by the REASSIGN OWNED of a superuser who left.
- * A server of release 1.0 that does not serve reads no catalog: its error does not count.
+ * Returns a row, with the reason, if schema "quorum" cannot be trusted.  A database owner could
+ * create a schema of that name, with functions that a superuser would then call.  A non-superuser
+ * who became the owner of the extension's schema through REASSIGN OWNED could do the same.
+ *
+ * Errors from this query are ignored, because a pg_quorum 1.0 server that does not accept clients
+ * refuses to read the catalogs.
  */
 static const char schema_check_sql[] =
 "SELECT 'does not belong to the extension pg_quorum'"
@@ -276,7 +336,10 @@ send_sql(Endpoint *e, const char *sql)
 		set_endpoint_error(e, PQerrorMessage(e->conn));
 }
 
-/* What a session is told, one after the other; a stream knows no SQL, and has the last only. */
+/*
+ * Advance the endpoint to its next ConnectStep and send the SQL for that step.  "sql" is the
+ * caller's query, which is the last step.
+ */
 static void
 send_next_step(Endpoint *e, const char *sql)
 {
@@ -286,6 +349,10 @@ send_next_step(Endpoint *e, const char *sql)
 					e->step == STEP_SCHEMA_CHECK ? schema_check_sql : sql);
 }
 
+/*
+ * Handle one result of the current step: record an error or a recovery conflict, and keep the
+ * result if it belongs to the caller's query.
+ */
 static void
 process_step_result(Endpoint *e, PGresult *result)
 {
@@ -306,6 +373,10 @@ process_step_result(Endpoint *e, PGresult *result)
 		PQclear(result);
 }
 
+/*
+ * Discard the results of a step that a recovery conflict canceled, and go back one step so that it
+ * is sent again.
+ */
 static void
 prepare_step_retry(Endpoint *e)
 {
@@ -317,6 +388,10 @@ prepare_step_retry(Endpoint *e)
 	e->step--;
 }
 
+/*
+ * Read the available input without blocking.  When the current step is complete, send the next one
+ * or mark the endpoint as done.
+ */
 static void
 collect_results(Endpoint *e, const char *sql)
 {
@@ -344,8 +419,8 @@ collect_results(Endpoint *e, const char *sql)
 }
 
 /*
- * All connections of a server may be taken by those that it serves.  Streams have places of their
- * own, and SQL works there, too.
+ * If the server rejected us with "too many connections", reconnect with replication=database and
+ * return true.  Walsenders have their own connection slots and can also execute SQL.
  */
 static bool
 retry_as_walsender(Endpoint *e, const ConnSpec *spec)
@@ -363,18 +438,25 @@ retry_as_walsender(Endpoint *e, const ConnSpec *spec)
 	return true;
 }
 
+/*
+ * Record a failed connection attempt, and retry as a walsender if the server is out of connection
+ * slots.
+ */
 static void
 handle_connect_failure(Endpoint *e, const ConnSpec *spec)
 {
 	set_endpoint_error(e, PQerrorMessage(e->conn));
 	if (retry_as_walsender(e, spec) || e->no_slots_error == NULL)
 		return;
-	/* What was wrong first is what there is to mend. */
+	/* The walsender attempt failed too.  Report the original error, which is the one to fix. */
 	e->error = e->no_slots_error;
 	strlcpy(e->sqlstate, "53300", SQLSTATE_SIZE);
 }
 
-/* The socket is ready, or this is the first look; returns what to wait for. */
+/*
+ * Continue connecting or reading results on an endpoint whose socket is ready.  Returns the poll()
+ * events to wait for next.
+ */
 static short
 advance_endpoint(Endpoint *e, const ConnSpec *spec, const char *sql)
 {
@@ -386,7 +468,7 @@ advance_endpoint(Endpoint *e, const ConnSpec *spec, const char *sql)
 		collect_results(e, sql);
 		return POLLIN;
 	}
-	/* libpq looks at PGTZ and its kin when the connection is made */
+	/* libpq reads PGTZ and similar variables only now, when it builds the startup packet. */
 	if (spec->as_member)
 		libpq_env_hide();
 	status = PQconnectPoll(e->conn);
@@ -407,8 +489,11 @@ advance_endpoint(Endpoint *e, const ConnSpec *spec, const char *sql)
 }
 
 /*
- * A name may stand for several addresses, of which one leads nowhere: IPv6 that is lost on the way.
- * libpq goes on when the first one refuses, and here that may never happen.
+ * If the TCP connection has been pending for NEXT_ADDRESS_DELAY_MS and the host name has another
+ * address, restart the attempt with that address and return true.
+ *
+ * In non-blocking mode libpq moves on only when an address fails.  That may never happen in time if
+ * packets are silently dropped, as with broken IPv6 routing.
  */
 static bool
 try_next_address(Endpoint *e, const ConnSpec *spec)
@@ -422,6 +507,10 @@ try_next_address(Endpoint *e, const ConnSpec *spec)
 	return true;
 }
 
+/*
+ * Connect to all endpoints that are not done yet and run "sql" on them, in parallel.  Endpoints
+ * that have not finished by the timeout or an interrupt are marked as failed.
+ */
 static void
 connect_and_query_all(Endpoints *endpoints, const ConnSpec *spec, const char *sql)
 {
@@ -475,8 +564,12 @@ connect_and_query_all(Endpoints *endpoints, const ConnSpec *spec, const char *sq
 
 #define PASSWORD_SIZE 1024
 
-static char *prompted_password;				/* a password, "" before it is known; NULL = no place for it yet */
+static char *prompted_password;	/* in shared memory; "" until entered, NULL until allocated */
 
+/*
+ * Allocate the buffer for the prompted password in shared memory.  Call this before forking, so
+ * that a password entered in one child process is available to the others.
+ */
 void
 share_prompted_password(void)
 {
@@ -485,7 +578,7 @@ share_prompted_password(void)
 		pg_fatal("out of memory");
 }
 
-/* Asked for once, however many connections need it. */
+/* Return the user's password, prompting for it only on the first call. */
 static const char *
 prompt_password_once(const char *user)
 {
@@ -502,6 +595,7 @@ prompt_password_once(const char *user)
 	return prompted_password;
 }
 
+/* Close the endpoint's connection and clear everything except its host and port. */
 static void
 reset_endpoint(Endpoint *e)
 {
@@ -511,7 +605,10 @@ reset_endpoint(Endpoint *e)
 	*e = (Endpoint) {.host = e->host, .port = e->port};
 }
 
-/* If they refuse that as well, the first refusal is what there is to mend. */
+/*
+ * Retry the endpoints that rejected us, using the fallback connection parameters.  If a server
+ * rejects those too, we keep the first error, which is the one to fix.
+ */
 static void
 retry_denied_with_fallback(Endpoints *endpoints, const ConnSpec *fallback, const char *sql)
 {
@@ -540,7 +637,13 @@ retry_denied_with_fallback(Endpoints *endpoints, const ConnSpec *fallback, const
 	}
 }
 
-/* Asks everyone who has not been asked yet. */
+/*
+ * Connect to all endpoints that have not been queried yet, in parallel, and run "sql" on each.  The
+ * results or the error are stored in each Endpoint, and the connections stay open.
+ *
+ * Servers that reject the connection are retried with spec->fallback.  If a server requires a
+ * password that we do not have and stdin is a terminal, we prompt once and retry.
+ */
 void
 endpoints_query(Endpoints *endpoints, ConnSpec *spec, const char *sql)
 {
@@ -566,6 +669,10 @@ endpoints_query(Endpoints *endpoints, ConnSpec *spec, const char *sql)
 		connect_and_query_all(endpoints, spec, sql);
 }
 
+/*
+ * Close all connections and discard their results, but keep the list of hosts, so that it can be
+ * queried again.
+ */
 void
 endpoints_reset(Endpoints *endpoints)
 {
@@ -573,6 +680,9 @@ endpoints_reset(Endpoints *endpoints)
 		reset_endpoint(&endpoints->list[i]);
 }
 
+/*
+ * Close all connections, free their results and empty the list.
+ */
 void
 endpoints_close(Endpoints *endpoints)
 {

@@ -1,8 +1,8 @@
 /*
  * file_io.c
- *	  Reads and writes small files in one go.
+ *	  Read small files into memory and replace them atomically.
  *
- * Without libpq: the witness uses it, too.
+ * This file is also linked into the witness, so it must not depend on libpq.
  */
 #include "file_io.h"
 
@@ -12,6 +12,7 @@
 
 #include "lib/stringinfo.h"
 
+/* Initialize "text" with the contents of the file.  Returns false, with errno set, on failure. */
 static bool
 read_whole_file(const char *path, StringInfo text)
 {
@@ -35,6 +36,10 @@ read_whole_file(const char *path, StringInfo text)
 	return false;
 }
 
+/*
+ * Return the contents of a file as an allocated string.  Returns NULL, with errno set, on any
+ * failure.
+ */
 char *
 file_read_if_possible(const char *path)
 {
@@ -43,6 +48,10 @@ file_read_if_possible(const char *path)
 	return read_whole_file(path, &text) ? text.data : NULL;
 }
 
+/*
+ * Read a file that a user may have saved with an editor, and return it as converted by
+ * normalize_text_input().  Returns NULL, with errno set, on any failure.
+ */
 char *
 file_read_normalized(const char *path)
 {
@@ -56,6 +65,10 @@ file_read_normalized(const char *path)
 	return normalized;
 }
 
+/*
+ * Return the contents of a text file as an allocated string, or NULL if the file does not exist.
+ * Exits on any other failure, or if the file contains a NUL byte.
+ */
 char *
 file_read(const char *path)
 {
@@ -67,7 +80,7 @@ file_read(const char *path)
 			pg_fatal("could not read \"%s\": %m", path);
 		return NULL;
 	}
-	/* who writes it again would lose what is behind */
+	/* A caller that rewrites the file would lose everything after a NUL byte. */
 	if (strlen(text.data) != (size_t) text.len)
 		pg_fatal("\"%s\" is no text: byte %zu is 0", path, strlen(text.data) + 1);
 	return text.data;
@@ -92,8 +105,11 @@ fsync_parent_directory(const char *path)
 }
 
 /*
- * Of a file that its owner has put elsewhere only a link is here, and others may be meant to read
- * it.  A new one is for those who may read the directory.
+ * Resolve symbolic links in "path" and return the result, allocated.  *st receives the owner, group
+ * and mode that a replacement file must have.
+ *
+ * An existing file keeps its attributes, since other users may need to read it.  A new file gets
+ * mode 0600, or 0640 if its directory is readable by the group and closed to others.
  */
 static char *
 resolve_path_and_attributes(const char *path, struct stat *st)
@@ -124,8 +140,11 @@ overwrite_and_fsync(int fd, const char *text)
 }
 
 /*
- * False when the new file cannot be like the old one, or not take its place: its owner or its
- * directory is another's, or a container has it by a mount of its own.
+ * Replace a file by writing a temporary file with the given attributes and renaming it.
+ *
+ * Returns false if the file cannot be replaced this way: another user owns it, its group or mode
+ * cannot be reproduced, its directory is not writable, or it is a mount point (as in a container).
+ * Exits on other errors.
  */
 static bool
 try_replace_atomically(const char *path, const char *text, const struct stat *attributes)
@@ -153,6 +172,13 @@ try_replace_atomically(const char *path, const char *text, const struct stat *at
 	return replaced;
 }
 
+/*
+ * Durably write "text" to a file, following symbolic links.  Exits on failure.
+ *
+ * An existing file keeps its owner, group and mode.  It is replaced atomically if possible, and
+ * otherwise overwritten in place.  A new file is group-readable if its directory allows group
+ * access.
+ */
 void
 file_write(const char *path, const char *text)
 {
@@ -163,7 +189,7 @@ file_write(const char *path, const char *text)
 	if (!try_replace_atomically(real, text, &st))
 	{
 		fd = open(real, O_WRONLY);
-		/* without room for all of it the old text stays whole */
+		/* Reserve the space first, so that a full disk leaves the old contents intact. */
 		if (fd < 0 ||
 			(fallocate(fd, FALLOC_FL_KEEP_SIZE, 0, (off_t) strlen(text)) != 0 && errno == ENOSPC) ||
 			!overwrite_and_fsync(fd, text))
@@ -173,6 +199,10 @@ file_write(const char *path, const char *text)
 	free(real);
 }
 
+/*
+ * Atomically and durably write "text" to a file with mode 0600, following symbolic links.  Exits on
+ * failure.
+ */
 void
 file_write_secret(const char *path, const char *text)
 {

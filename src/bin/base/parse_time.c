@@ -1,11 +1,14 @@
 /*
  * parse_time.c
- *	  A moment as people type it.
+ *	  Parse a point in time given on the command line.
+ *
+ * Used by "pg_quorum history" and "pg_quorum undo".  The parsing itself is done by a server.
  */
 #include "parse_time.h"
 
 #include <time.h>
 
+/* Return this host's offset from UTC, in seconds, at the given Unix time. */
 static long
 utc_offset_at(double epoch)
 {
@@ -16,10 +19,13 @@ utc_offset_at(double epoch)
 }
 
 /*
- * An interval lies in the past, with or without the word "ago", which makes it negative.
+ * Convert a time such as "10:42", "8 hours", "yesterday" or "2026-12-21 22:00" to Unix time in
+ * *epoch.  Logs an error and returns false if the text is invalid.
  *
- * PostgreSQL reads the time, in the time zone of this host.  That has another offset in summer, so
- * the first answer tells which one to ask with.
+ * An interval always means that long ago, with or without the word "ago".  The server behind "conn"
+ * parses the text in this host's time zone, which changes the session's TimeZone setting.  Because
+ * the UTC offset depends on daylight saving time, we parse twice: the first result determines the
+ * offset for the second attempt.
  */
 bool
 parse_time_argument(PGconn *conn, const char *text, int timeout_ms, double *epoch)

@@ -1,11 +1,15 @@
 /*
  * privileges.c
- *	  What root has typed runs as the owner of the server, and asks root for systemctl only.
+ *	  Drop root privileges, keeping a root helper process for systemctl.
  *
- * Neither a server nor its files may belong to root, and where systemd runs a server only root may
- * restart it.  So the command goes on in a process without rights.  The one that keeps them starts,
- * stops and restarts units, and nothing else.  Files of root that are named on the command line are
- * read, or opened, before.
+ * Root must not own a server or its files, but only root can restart a server that systemd manages.
+ * If root runs a subcommand that works on a data directory, we therefore fork.  The child switches
+ * to the owner of the data directory and executes the subcommand.  The parent stays root and serves
+ * the child's requests on a socket pair: it starts, stops or restarts a systemd unit of that owner,
+ * and renames the token file into place.
+ *
+ * Files named on the command line may be accessible to root only, so they are read or opened before
+ * the fork.
  */
 #include "command.h"
 
@@ -23,15 +27,19 @@
 #define DEFAULT_OWNER		"postgres"
 #define REQUEST_SIZE	256
 
-#define INSTALL_TOKEN_REQUEST		"keep token"	/* besides "action unit" */
+#define INSTALL_TOKEN_REQUEST		"keep token"	/* the other requests have the form "ACTION
+													 * UNIT" */
 
-static int	helper_socket = -1;			/* to the process that has the rights */
+static int	helper_socket = -1;	/* connection to the root helper; -1 = none */
 static const struct passwd *owner;
 static const char *token_path = NULL;
-static char *token_temp_path;	/* until the token is written whole */
+static char *token_temp_path;	/* used until the token is completely written */
 static int	token_fd = -1;
 
-/* The value of -D, --pgdata=… or such an option; NULL = it is not there. */
+/*
+ * Return the value of an option such as -D or --pgdata from a command line that has not been parsed
+ * yet, or NULL if it is absent.  The last occurrence wins.
+ */
 static const char *
 find_option_value(int argc, char **argv, const char *name, char letter)
 {
@@ -53,7 +61,11 @@ find_option_value(int argc, char **argv, const char *name, char letter)
 	return value;
 }
 
-/* Of the directory, or of what it will be made in; as packages have it where that is root's. */
+/*
+ * Return the owner of the directory or, if it does not exist yet, of its nearest existing ancestor.
+ * If that is root, return the "postgres" user that packages create.  Returns NULL if there is no
+ * such user.
+ */
 static const struct passwd *
 find_directory_owner(const char *directory)
 {
@@ -67,8 +79,12 @@ find_directory_owner(const char *directory)
 	return getpwnam(DEFAULT_OWNER);
 }
 
-/* ---- with the rights ------------------------------------------------------------------------- */
+/* ---- root helper process ---- */
 
+/*
+ * Return true if the action is start, stop or restart and the unit is a well-formed service name
+ * that is safe to put on a command line.
+ */
 static bool
 is_valid_systemctl_request(const char *action, const char *unit)
 {
@@ -86,7 +102,10 @@ is_valid_systemctl_request(const char *action, const char *unit)
 	return false;
 }
 
-/* What systemd says about a unit whose name is_valid_systemctl_request(); "" = nothing. */
+/*
+ * Fetch a property of a systemd unit into "value", which is left empty on failure.  The unit name
+ * goes into a shell command, so it must have passed is_valid_systemctl_request().
+ */
 static void
 get_unit_property(const char *property, const char *unit, char *value, size_t size)
 {
@@ -100,6 +119,7 @@ get_unit_property(const char *property, const char *unit, char *value, size_t si
 		pclose(output);
 }
 
+/* Return true if the process runs under the user ID of the data directory's owner. */
 static bool
 runs_as_owner(const char *pid)
 {
@@ -116,8 +136,11 @@ runs_as_owner(const char *pid)
 }
 
 /*
- * The name of the unit comes from files of the owner, who could write that of any other there.  At
- * rest Debian's units are root's, and start a server as the owner of its data.
+ * Return true if the systemd unit runs, or would run, as the owner of the data directory.
+ *
+ * The unit name is derived from files that the unprivileged owner can modify, so it could name any
+ * service.  A stopped postgresql@ unit of Debian is accepted although it has no User property: it
+ * starts the server as the owner of its data directory.
  */
 static bool
 is_unit_of_owner(const char *unit)
@@ -147,7 +170,10 @@ run_systemctl(const char *action, const char *unit)
 	return pid > 0 && WIFEXITED(status) && WEXITSTATUS(status) == 0;
 }
 
-/* In place of an older file, which others may be allowed to read, or have open. */
+/*
+ * Rename the temporary token file into place; returns false on failure.  We replace an existing
+ * file rather than overwrite it, because other users may be able to read it or may have it open.
+ */
 static bool
 install_token_file(void)
 {
@@ -156,6 +182,7 @@ install_token_file(void)
 	return token_fd < 0;
 }
 
+/* Validate and execute one request from the unprivileged child.  Returns true on success. */
 static bool
 execute_root_request(char *request)
 {
@@ -169,7 +196,9 @@ execute_root_request(char *request)
 	return is_valid_systemctl_request(request, unit) && is_unit_of_owner(unit) && run_systemctl(request, unit);
 }
 
-/* One request at a time until the other end is closed. */
+/*
+ * Serve the child's requests until it closes the socket, then wait for it and return its exit code.
+ */
 static int
 root_helper_main(int socket, pid_t pid)
 {
@@ -177,7 +206,7 @@ root_helper_main(int socket, pid_t pid)
 	ssize_t		length;
 	int			status = 0;
 
-	signal(SIGINT, SIG_IGN);	/* the other process ends by itself */
+	signal(SIGINT, SIG_IGN);	/* the child handles Ctrl-C, and we exit after it */
 	while ((length = recv(socket, request, sizeof(request) - 1, 0)) > 0)
 	{
 		request[length] = '\0';
@@ -188,7 +217,10 @@ root_helper_main(int socket, pid_t pid)
 	return WIFEXITED(status) ? WEXITSTATUS(status) : EXIT_DEGRADED;
 }
 
-/* The token is for whoever has typed the command.  What cannot be written is told at once. */
+/*
+ * Create the temporary file for --token-file while we are still root.  Under sudo it is given to
+ * the invoking user.  Exits on failure, before the subcommand has changed anything.
+ */
 static void
 open_token_file(const char *path)
 {
@@ -206,7 +238,9 @@ open_token_file(const char *path)
 		pg_fatal("could not write \"%s\": %m", path);
 }
 
-/* "@FILE" becomes what the file says. */
+/*
+ * Replace each "@FILE" argument by the contents of that file, which may be readable by root only.
+ */
 static void
 expand_file_arguments(int argc, char **argv)
 {
@@ -219,8 +253,11 @@ expand_file_arguments(int argc, char **argv)
 	}
 }
 
-/* ---- without them ---------------------------------------------------------------------------- */
+/* ---- unprivileged process ---- */
 
+/*
+ * Irrevocably switch to the given user, and set HOME, USER and LOGNAME to match.  Exits on failure.
+ */
 static void
 switch_to_user(const struct passwd *owner)
 {
@@ -232,6 +269,14 @@ switch_to_user(const struct passwd *owner)
 	setenv("LOGNAME", owner->pw_name, 1);
 }
 
+/*
+ * If running as root, fork a child that continues as the owner of the data directory (-D or
+ * PGDATA).
+ *
+ * Returns -1 if the caller should go on to execute the subcommand: in the child, or if we did not
+ * fork.  The parent acts as the root helper until the child exits, and returns the child's exit
+ * code.
+ */
 int
 privileges_drop(int argc, char **argv)
 {
@@ -246,7 +291,7 @@ privileges_drop(int argc, char **argv)
 		return -1;
 	owner = find_directory_owner(directory);
 	if (owner == NULL || owner->pw_uid == 0)
-		return -1;				/* refuse_root() says what to do */
+		return -1;				/* the subcommand's refuse_root() call reports this */
 	if (token_file != NULL)
 		open_token_file(token_file);
 	expand_file_arguments(argc, argv);
@@ -263,7 +308,7 @@ privileges_drop(int argc, char **argv)
 		close(sockets[1]);
 		code = root_helper_main(sockets[0], pid);
 		if (token_fd >= 0)
-			(void) unlink(token_temp_path);	/* nothing was written */
+			(void) unlink(token_temp_path);	/* the child never wrote a token */
 		return code;
 	}
 	close(sockets[0]);
@@ -273,6 +318,10 @@ privileges_drop(int argc, char **argv)
 	return -1;
 }
 
+/*
+ * Send a request to the root helper and wait for the reply.  Returns false if the request failed or
+ * there is no helper.
+ */
 static bool
 send_root_request(const char *verb, const char *argument)
 {
@@ -285,12 +334,21 @@ send_root_request(const char *verb, const char *argument)
 		answer == 'y';
 }
 
+/*
+ * Have the root helper run "systemctl ACTION UNIT", where the action is start, stop or restart.
+ * Returns false if that fails or the command was not started by root.
+ */
 bool
 privileged_systemctl(const char *action, const char *unit)
 {
 	return send_root_request(psprintf("%s ", action), unit);
 }
 
+/*
+ * Write the token to the --token-file that was opened before dropping root privileges.  Returns
+ * false if "path" was not opened that way, in which case the caller must write it.  Exits if the
+ * write fails.
+ */
 bool
 privileged_write_token(const char *path, const char *text)
 {

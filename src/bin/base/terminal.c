@@ -1,12 +1,14 @@
 /*
  * terminal.c
- *	  What a terminal shows better than a file: lines that end between words, and colours.
+ *	  Terminal output: word wrapping, colours, and filtering of control characters.
  *
- * Text of users that comes to a terminal stays text.
+ * Wrapping and colours are used only if stdout is a terminal, so that files and pipes get plain
+ * lines.
  *
- * Names, messages and queries of a database come from its users.  A terminal obeys some characters:
- * they move the cursor, overwrite lines, change the title or paste.  So what this command prints to
- * one goes through here, where only colours are left of them.
+ * We print names, messages and queries that untrusted database users control.  Control characters
+ * in them could move the cursor, overwrite lines, change the window title or inject input.  All
+ * output to a terminal therefore passes through a filter that replaces control characters by "?"
+ * and lets only colour sequences through.
  */
 #include "postgres_fe.h"
 
@@ -17,10 +19,13 @@
 
 #include "command.h"
 
-#define COLOUR_MAX	12			/* "\033[1;31m" */
+#define COLOUR_MAX	12			/* length limit for a colour sequence such as "\033[1;31m" */
 #define ESCAPE		'\033'
 
-/* Columns of the terminal on standard output; 0: it is none, and a program may read the lines. */
+/*
+ * Return the width of the terminal on stdout, in columns.  Returns 0, meaning that lines must not
+ * be wrapped, if stdout is not a terminal or is narrower than 40 columns.
+ */
 int
 terminal_width(void)
 {
@@ -33,7 +38,10 @@ terminal_width(void)
 	return size.ws_col;
 }
 
-/* As https://no-color.org asks: a value of NO_COLOR that is not empty turns colours off. */
+/*
+ * Return the escape sequence that selects a COLOUR_* value.  Returns "" if stdout is not a colour
+ * terminal, or if NO_COLOR is set to a non-empty value (see https://no-color.org).
+ */
 const char *
 terminal_colour_escape(const char *colour)
 {
@@ -46,7 +54,10 @@ terminal_colour_escape(const char *colour)
 	return psprintf("\033[%sm", colour);
 }
 
-/* The rest of a line that has so many columns already; further lines begin below it. */
+/*
+ * Print text and a newline, wrapping at spaces to fit the terminal.  The caller has already printed
+ * "indent" columns of the first line; continuation lines are indented to match.
+ */
 void
 terminal_print_wrapped(int indent, const char *text)
 {
@@ -59,7 +70,8 @@ terminal_print_wrapped(int indent, const char *text)
 		while (end > 0 && text[end] != ' ')
 			end--;
 		if (end == 0)
-			end = (int) strcspn(text, " ");	/* longer than a line: a path that can be copied */
+			end = (int) strcspn(text, " ");	/* do not split an overlong word: it may be a path to
+											 * copy */
 		printf("%.*s\n", end, text);
 		text += end + strspn(text + end, " ");
 		if (*text == '\0')
@@ -69,13 +81,15 @@ terminal_print_wrapped(int indent, const char *text)
 	printf("%s\n", text);
 }
 
+/* State of the control character filter for one output stream. */
 typedef struct Terminal
 {
 	int			fd;
-	bool		allows_cr;	/* progress is shown there */
+	bool		allows_cr;		/* allow carriage returns, for progress output */
 	unsigned char last_byte;
 } Terminal;
 
+/* Return the length of the colour escape sequence at the start of "text", or 0 if there is none. */
 static size_t
 colour_escape_length(const char *text, size_t size)
 {
@@ -89,7 +103,10 @@ colour_escape_length(const char *text, size_t size)
 	return length < size && text[length] == 'm' ? length + 1 : 0;
 }
 
-/* Some terminals obey U+0080 to U+009F as well; in UTF-8 these are 0xC2 and one of these bytes. */
+/*
+ * Return true if a terminal could interpret this byte as a command.  That includes the C1 controls
+ * U+0080 to U+009F, which UTF-8 encodes as 0xC2 followed by a byte from 0x80 to 0x9F.
+ */
 static bool
 is_unsafe_control_byte(const Terminal *to, unsigned char c)
 {
@@ -115,6 +132,10 @@ write_all(int file, const char *text, size_t size)
 	return true;
 }
 
+/*
+ * Write callback for fopencookie(): write the text with unsafe control bytes replaced by "?".
+ * Colour sequences are preserved.
+ */
 static ssize_t
 write_sanitized(void *terminal, const char *text, size_t size)
 {
@@ -140,6 +161,10 @@ write_sanitized(void *terminal, const char *text, size_t size)
 	return done ? (ssize_t) size : 0;
 }
 
+/*
+ * Return a filtering replacement for "stream" if it is a terminal, otherwise "stream" itself.
+ * "mode" is the buffering mode for setvbuf().
+ */
 static FILE *
 open_sanitizing_stream(FILE *stream, Terminal *terminal, int mode)
 {
@@ -153,6 +178,10 @@ open_sanitizing_stream(FILE *stream, Terminal *terminal, int mode)
 	return guarded;
 }
 
+/*
+ * Replace stdout and stderr, if they are terminals, by streams that filter out control characters.
+ * Called once at the start of main().
+ */
 void
 terminal_sanitize_output(void)
 {
@@ -163,6 +192,10 @@ terminal_sanitize_output(void)
 	stderr = open_sanitizing_stream(stderr, &err, _IONBF);
 }
 
+/*
+ * Clear the screen, for displays that refresh periodically.  Writes to the file descriptor
+ * directly, because the filter on stdout would block the escape sequence.
+ */
 void
 terminal_clear(void)
 {

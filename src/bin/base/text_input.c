@@ -1,14 +1,20 @@
 /*
  * text_input.c
- *	  What people have typed or saved, as plain text.
+ *	  Normalize text that a user has pasted or saved with an editor.
  *
- * Without libpq: the witness uses it, too.
+ * Tokens and secrets are often copied through Windows tools or mail, which add byte order marks,
+ * UTF-16 encoding, CRLF line endings or non-breaking spaces.  This file is also linked into the
+ * witness, so it must not depend on libpq.
  */
 #include "file_io.h"
 
 #include "lib/stringinfo.h"
 
-/* at: where the high byte of a pair is.  What is beyond 16 bits stays out: no name has it. */
+/*
+ * Convert UTF-16 to an allocated UTF-8 string.  high_offset is the position of the high byte in
+ * each code unit: 0 for big-endian, 1 for little-endian.  Surrogate pairs are not combined; the
+ * names that we read do not need them.
+ */
 static char *
 utf16_to_utf8(const unsigned char *bytes, size_t length, int high_offset)
 {
@@ -30,6 +36,10 @@ utf16_to_utf8(const unsigned char *bytes, size_t length, int high_offset)
 	return text.data;
 }
 
+/*
+ * Detect whether the input is UTF-16 or UTF-8, and return it as an allocated UTF-8 string without a
+ * byte order mark.
+ */
 static char *
 decode_to_utf8(const char *bytes, size_t length)
 {
@@ -39,7 +49,7 @@ decode_to_utf8(const char *bytes, size_t length)
 		return utf16_to_utf8(raw + 2, length - 2, 1);
 	if (length >= 2 && raw[0] == 0xfe && raw[1] == 0xff)
 		return utf16_to_utf8(raw + 2, length - 2, 0);
-	/* no text has a NUL, plain letters in UTF-16 have one each */
+	/* Without a byte order mark, recognize UTF-16 by the NUL byte in its first ASCII character. */
 	if (length >= 2 && raw[0] != 0 && raw[1] == 0)
 		return utf16_to_utf8(raw, length, 1);
 	if (length >= 2 && raw[0] == 0 && raw[1] != 0)
@@ -49,7 +59,10 @@ decode_to_utf8(const char *bytes, size_t length)
 	return pnstrdup(bytes, length);
 }
 
-/* Lines end with \n, and a blank that does not break is a blank. */
+/*
+ * Return the input as an allocated UTF-8 string.  Converts UTF-16, removes a byte order mark, turns
+ * CRLF and CR into LF, and replaces non-breaking spaces by ordinary ones.
+ */
 char *
 normalize_text_input(const char *bytes, size_t length)
 {

@@ -1,14 +1,18 @@
 /*
  * watchdog.c
- *	  Runs a command that has to end in time, whatever becomes of this program.
+ *	  Run a command under a deadline that is enforced even if this process dies.
  *
- * Two processes watch over the command: this one, which learns how long it may run, and the
- * guard, its parent, which does nothing else than to end it.  When this one is stopped or
- * killed, the guard gets no new limit.  When the guard is killed, the kernel kills the command,
- * and this one the rest of its group.
+ * "pg_quorum hold" uses this to terminate a command before its application lease expires.  Two
+ * processes supervise the command.  The calling process renews the lease and extends the deadline.
+ * It forks a watchdog process, which is the parent of the command and does nothing but enforce the
+ * latest deadline.
  *
- * What is guarded is the process group of the command: a program that leaves it to become a
- * daemon is not.
+ * If the calling process is stopped or killed, the deadline is no longer extended and the watchdog
+ * terminates the command.  If the watchdog is killed, the kernel kills the command
+ * (PR_SET_PDEATHSIG), and the calling process kills the rest of its process group.
+ *
+ * Signals go to the command's process group, so a program that leaves the group to become a daemon
+ * escapes supervision.
  */
 #include "watchdog.h"
 
@@ -23,12 +27,15 @@
 
 #include "connect.h"
 
-#define EXIT_CANNOT_RUN	126		/* as shells have them */
+#define EXIT_CANNOT_RUN	126		/* 126 and 127 are the shell's exit codes for these failures */
 #define EXIT_NOT_FOUND	127
 
-/* ---- the command -------------------------------------------------------------------------- */
+/* ---- command process ---- */
 
-/* Whoever has the terminal hands it on: Ctrl-C is for the command, which may also read. */
+/*
+ * Make "group" the foreground process group of the terminal, so that it receives Ctrl-C and can
+ * read input.
+ */
 static void
 set_foreground_group(pid_t group)
 {
@@ -37,7 +44,10 @@ set_foreground_group(pid_t group)
 	(void) signal(SIGTTOU, SIG_DFL);
 }
 
-/* execvp() says EACCES of a directory of PATH, too, that this user may not search. */
+/*
+ * Return true if the command file exists, searching PATH if necessary.  execvp() cannot tell us: it
+ * also reports EACCES if some directory in PATH is not searchable.
+ */
 static bool
 command_exists(const char *command)
 {
@@ -55,7 +65,10 @@ command_exists(const char *command)
 	return false;
 }
 
-/* Does not return. */
+/*
+ * Execute the command in a new process group, arranging for it to be killed if the watchdog dies.
+ * Runs in a child of the watchdog and does not return.
+ */
 static void
 exec_command(char **command, pid_t watchdog_pid, bool has_terminal)
 {
@@ -66,7 +79,7 @@ exec_command(char **command, pid_t watchdog_pid, bool has_terminal)
 	if (has_terminal)
 		set_foreground_group(getpid());
 	(void) prctl(PR_SET_PDEATHSIG, SIGKILL);
-	if (getppid() != watchdog_pid)		/* it has died before the kernel was told */
+	if (getppid() != watchdog_pid)	/* the watchdog died before the prctl() call */
 		_exit(EXIT_CANNOT_RUN);
 	(void) signal(SIGINT, SIG_DFL);
 	(void) signal(SIGTERM, SIG_DFL);
@@ -83,32 +96,36 @@ exec_command(char **command, pid_t watchdog_pid, bool has_terminal)
 	_exit(code);
 }
 
-/* ---- the guard ---------------------------------------------------------------------------- */
+/* ---- watchdog process ---- */
 
 typedef struct WatchdogState
 {
 	pid_t		command_pid;
 	WatchdogDeadline	deadline;
-	bool		sigterm_sent;			/* to end */
+	bool		sigterm_sent;	/* SIGTERM has been sent to the command */
 	bool		killed;
-	int			deadline_fd;			/* -1 = nobody gives any more */
+	int			deadline_fd;	/* pipe that delivers new deadlines; -1 after EOF */
 	int			timer_fd;
-	int			sigchld_fd;		/* readable when one has changed */
+	int			sigchld_fd;		/* signalfd for SIGCHLD */
 } WatchdogState;
 
+/* Set the timer to the time of the next signal that is due: SIGTERM first, then SIGKILL. */
 static void
 arm_deadline_timer(const WatchdogState *watch)
 {
 	uint64		next = watch->sigterm_sent ? watch->deadline.kill_at : watch->deadline.term_at;
 	struct itimerspec at = {0};
 
-	next = watch->killed ? 0 : Max(next, 1);	/* 0 turns it off */
+	next = watch->killed ? 0 : Max(next, 1);	/* a value of 0 disarms the timer */
 	at.it_value.tv_sec = next / 1000000;
 	at.it_value.tv_nsec = next % 1000000 * 1000;
 	(void) timerfd_settime(watch->timer_fd, TFD_TIMER_ABSTIME, &at, NULL);
 }
 
-/* The end of this pipe is the end of who gives orders: no renewal will come. */
+/*
+ * Read a new deadline from the pipe.  EOF means that the calling process has died and will not
+ * renew the lease, so SIGTERM becomes due immediately.
+ */
 static void
 read_new_deadline(WatchdogState *watch)
 {
@@ -124,6 +141,7 @@ read_new_deadline(WatchdogState *watch)
 	}
 }
 
+/* Send SIGTERM or SIGKILL to the command's process group if the time for it has come. */
 static void
 enforce_deadline(WatchdogState *watch)
 {
@@ -137,12 +155,15 @@ enforce_deadline(WatchdogState *watch)
 	else if (now >= watch->deadline.term_at && !watch->sigterm_sent)
 	{
 		(void) kill(-watch->command_pid, SIGTERM);
-		(void) kill(-watch->command_pid, SIGCONT);	/* one that is stopped has to hear it */
+		(void) kill(-watch->command_pid, SIGCONT);	/* a stopped process cannot handle SIGTERM */
 		watch->sigterm_sent = true;
 	}
 }
 
-/* Its status when it has ended.  Nobody could wake one that Ctrl-Z has stopped: it goes on. */
+/*
+ * Return true, and set *status, if the command has exited.  A command stopped by Ctrl-Z is
+ * continued, because no shell knows about it and could resume it.
+ */
 static bool
 reap_command_if_exited(const WatchdogState *watch, int *status)
 {
@@ -157,6 +178,7 @@ reap_command_if_exited(const WatchdogState *watch, int *status)
 	return false;
 }
 
+/* Enforce the deadline until the command exits, and return its wait status. */
 static int
 supervise_until_exit(WatchdogState *watch)
 {
@@ -177,14 +199,17 @@ supervise_until_exit(WatchdogState *watch)
 		enforce_deadline(watch);
 	}
 
-	/* What it has left in its group would go on without a lease. */
+	/* Kill any processes left in the command's group; they would keep running without the lease. */
 	(void) kill(-watch->command_pid, SIGKILL);
 	while (waitpid(-watch->command_pid, NULL, 0) > 0)
 		continue;
 	return status;
 }
 
-/* Does not return. */
+/*
+ * Main function of the watchdog process; does not return.  Starts the command and writes its PID to
+ * the status pipe, then supervises it and finally writes its wait status.
+ */
 static void
 watchdog_main(int deadline_pipe, int status_pipe, char **command, WatchdogDeadline deadline, bool has_terminal)
 {
@@ -194,7 +219,8 @@ watchdog_main(int deadline_pipe, int status_pipe, char **command, WatchdogDeadli
 	sigset_t	child;
 	int			status;
 
-	(void) prctl(PR_SET_CHILD_SUBREAPER, 1);	/* to see the end of the whole group */
+	(void) prctl(PR_SET_CHILD_SUBREAPER, 1);	/* adopt orphans, so that we can wait for the whole
+												 * group */
 	(void) sigemptyset(&child);
 	(void) sigaddset(&child, SIGCHLD);
 	(void) sigprocmask(SIG_BLOCK, &child, NULL);
@@ -208,7 +234,7 @@ watchdog_main(int deadline_pipe, int status_pipe, char **command, WatchdogDeadli
 	if (watch.command_pid == 0)
 		exec_command(command, self, has_terminal);
 	(void) setpgid(watch.command_pid, watch.command_pid);
-	(void) setpgid(0, 0);		/* Ctrl-C and Ctrl-Z are not for the guard */
+	(void) setpgid(0, 0);		/* leave the foreground group, to avoid Ctrl-C and Ctrl-Z */
 	for (size_t i = 0; i < lengthof(ignored_signals); i++)
 		(void) signal(ignored_signals[i], SIG_IGN);
 	(void) !write(status_pipe, &watch.command_pid, sizeof(watch.command_pid));
@@ -217,8 +243,12 @@ watchdog_main(int deadline_pipe, int status_pipe, char **command, WatchdogDeadli
 	_exit(0);
 }
 
-/* ---- who gives the orders ----------------------------------------------------------------- */
+/* ---- calling process ---- */
 
+/*
+ * Fork a watchdog process that runs "command" (an argv array) under the given deadline, and fill in
+ * *watchdog.  Exits if the processes cannot be created.
+ */
 void
 watchdog_start_command(Watchdog *watchdog, char **command, WatchdogDeadline deadline)
 {
@@ -247,6 +277,9 @@ watchdog_start_command(Watchdog *watchdog, char **command, WatchdogDeadline dead
 		pg_fatal("could not start \"%s\"", command[0]);
 }
 
+/*
+ * Replace the command's deadline.  A deadline in the past terminates the command immediately.
+ */
 void
 watchdog_set_deadline(Watchdog *watchdog, WatchdogDeadline deadline)
 {
@@ -254,23 +287,34 @@ watchdog_set_deadline(Watchdog *watchdog, WatchdogDeadline deadline)
 	(void) !write(watchdog->deadline_fd, &deadline, sizeof(deadline));
 }
 
+/*
+ * Wait up to timeout_ms for the command to exit, and return true if it has, or if the watchdog has
+ * died.  A signal ends the wait early.
+ */
 bool
 watchdog_wait_for_exit(const Watchdog *watchdog, int timeout_ms)
 {
 	struct pollfd fd = {watchdog->status_fd, POLLIN, 0};
 
-	/* the guard does so itself, unless somebody has stopped it */
+	/* Normally the watchdog sends SIGKILL, but it might have been stopped. */
 	if (boottime_us() >= watchdog->deadline.kill_at)
 		(void) kill(-watchdog->command_pid, SIGKILL);
 	return poll(&fd, 1, timeout_ms) > 0;
 }
 
+/*
+ * Kill whatever is left of the command, reap the watchdog and take back the terminal.  Returns the
+ * command's exit code, or 128 plus the signal number if a signal terminated it.
+ */
 int
 watchdog_kill_and_reap(Watchdog *watchdog)
 {
 	int			status = SIGKILL;
 
-	/* without an answer the guard was killed, and its command with it, but not the group of that */
+	/*
+	 * Without a status from the watchdog, kill the process group ourselves.  If the watchdog was
+	 * killed, the kernel has killed only the command, not the rest of its group.
+	 */
 	if (!watchdog_wait_for_exit(watchdog, 0) || read(watchdog->status_fd, &status, sizeof(status)) != sizeof(status))
 	{
 		(void) kill(-watchdog->command_pid, SIGKILL);

@@ -1,40 +1,36 @@
 /*
  * watchdog.h
- *	  Runs a command that has to end in time, whatever becomes of this program.
+ *	  Run a command under a deadline that is enforced even if this process dies.
  */
 #ifndef PGQ_WATCHDOG_H
 #define PGQ_WATCHDOG_H
 
 #include "command.h"
 
-/* When a command is asked to end, and when it is killed; by boottime_us(). */
+/* When the command's process group receives SIGTERM and SIGKILL, as boottime_us() values. */
 typedef struct WatchdogDeadline
 {
 	uint64		term_at;
 	uint64		kill_at;
 } WatchdogDeadline;
 
-/* A command that runs, as seen from the program that allows it to. */
+/* The caller's handle for a running command and its watchdog process. */
 typedef struct Watchdog
 {
-	pid_t		pid;			/* of the process that watches over it */
-	pid_t		command_pid;		/* leads a process group of its own */
-	int			deadline_fd;			/* to that process: another limit */
-	int			status_fd;		/* from it; readable when the command has ended */
+	pid_t		pid;			/* PID of the watchdog process */
+	pid_t		command_pid;	/* PID of the command; also its process group ID */
+	int			deadline_fd;	/* pipe that sends new deadlines to the watchdog */
+	int			status_fd;		/* pipe from the watchdog; readable once the command has exited */
 	WatchdogDeadline	deadline;
-	bool		has_terminal;	/* the command, until it ends */
+	bool		has_terminal;	/* the command is the terminal's foreground process group */
 } Watchdog;
 
-/* Exits when there can be no process. */
 extern void watchdog_start_command(Watchdog *watchdog, char **command, WatchdogDeadline deadline);
 
-/* Another limit from now on. */
 extern void watchdog_set_deadline(Watchdog *watchdog, WatchdogDeadline deadline);
 
-/* Has the command ended, within so many milliseconds?  A signal ends the wait, too. */
 extern bool watchdog_wait_for_exit(const Watchdog *watchdog, int timeout_ms);
 
-/* Nothing of the command runs any more, then: its exit code, 128 + the number of a signal. */
 extern int	watchdog_kill_and_reap(Watchdog *watchdog);
 
 #endif							/* PGQ_WATCHDOG_H */
