@@ -1,14 +1,14 @@
 /*
  * address_wait.c
- *	  Lets a member wait until its host has the address by which the others know it.
+ *	  Wait at startup until the host has the member's IP address.
  *
- * After a power cut hosts are there before their switch, and some have no address until then.  Or
- * they are there before the server that knows their names.
- * PostgreSQL ends when it can listen nowhere.  When "localhost" is in listen_addresses as well it
- * starts, and never tries the other address again: whoever is elected has no followers, and the
- * cluster stands still although the network is back.
+ * After a power failure a host may boot before its switch or its name server, and then has no
+ * address or cannot resolve its own name.  PostgreSQL exits if it cannot listen on any address.  If
+ * listen_addresses also contains "localhost", it starts instead and never retries the missing
+ * address.  No standby could stream from that member if it were elected, so the cluster would stay
+ * unavailable after the network is back (hazard H258).
  *
- * Rules: H258.
+ * Runs in the postmaster, before it opens its listen sockets.
  */
 #include "postgres.h"
 
@@ -23,13 +23,22 @@
 #define POLL_MS		200
 #define LOG_INTERVAL_MS		30000
 
-/* Whoever tries new ones with a wrong name ends, as there is a way back. */
+/*
+ * Return the required entry of listen_addresses that this host lacks, or NULL.
+ *
+ * Host names are not resolved while new listen_addresses are being tested.  A misspelled name
+ * should then make the startup fail, so that restart_fallback.c restores the old value.
+ */
 static char *
 find_missing_address(void)
 {
 	return pgq_find_missing_listen_address(ListenAddresses, pgq_address, !pgq_fallback_covers_listen_addresses());
 }
 
+/*
+ * On a member, wait without a time limit until this host has the address that other members connect
+ * to.  Called from _PG_init() in the postmaster.  A shutdown request ends the wait and the server.
+ */
 void
 pgq_wait_for_listen_address(void)
 {

@@ -1,13 +1,14 @@
 /*
  * boot.c
- *	  What a boot does first: reads the state, sees whether the settings fit.
+ *	  Initialize a member's shared state at startup.
  *
- * It decides nothing about terms: it publishes what the state file promises (the fence) before
- * any other process exists, and lets restart.c prepare the data directory for the startup
- * process that comes next.
+ * Reads the state file and checks that the settings are valid for a member.  The term in the state
+ * file is published as the fence before any other process exists, so that no walreceiver can
+ * acknowledge WAL of an older term (rule S2).  A member that cannot read its state does not
+ * participate in the cluster (rule S9).  Finally restart.c prepares the data directory so that the
+ * server starts as a standby (rule R19).
  *
- * Rules: S2 (the promised term is in force from the first instant), S9 (no readable
- * state: no part), R19, H44 (recovery targets have no place on a member).
+ * Runs in the postmaster, from shmem_startup_hook.  No election decisions are made here.
  */
 #include "postgres.h"
 
@@ -28,6 +29,11 @@
 static void publish_persistent_state(PgqShared *shared);
 static bool check_member_settings(char *notice);
 
+/*
+ * Load the member's persistent state into shared memory and prepare the data directory for
+ * recovery.  Called in the postmaster each time shared memory is created, at startup and after a
+ * crash, before any child process exists.
+ */
 void
 pgq_boot_shmem_startup(void)
 {
@@ -40,12 +46,16 @@ pgq_boot_shmem_startup(void)
 	pgq_restart_prepare_boot();
 }
 
+/*
+ * Read the state file and publish the membership, node ID and fence term in shared memory.  If the
+ * server cannot act as a member, shared->notice receives the reason.
+ */
 static void
 publish_persistent_state(PgqShared *shared)
 {
 	static QuorumHardState hard;
 
-	/* pg_upgrade starts the old server alone and only for itself */
+	/* pg_upgrade runs the server standalone, so it must not act as a member. */
 	if (IsBinaryUpgrade)
 		return;
 	shared->boot_membership = pgq_restored_detect_at_boot(pgq_state_read(&hard, shared->notice), &hard,
@@ -53,11 +63,14 @@ publish_persistent_state(PgqShared *shared)
 	if (shared->boot_membership != PGQ_MEMBER)
 		return;
 
-	/* a member whose settings are wrong obeys the rules of a member all the same */
+	/* Set the fence first: the restrictions on a member apply even if its settings are invalid. */
 	pg_atomic_write_u64(&shared->fence_term, hard.term);
 	pg_atomic_write_u32(&shared->is_member, 1);
 
-	/* at every start of shared memory: a server may have become a member while it ran */
+	/*
+	 * Repeat this at every crash restart, because the server may have become a member since the
+	 * postmaster started.
+	 */
 	pgq_guc_override_managed(hard.node_id);
 	if (check_member_settings(shared->notice))
 		shared->boot_node_id = hard.node_id;
@@ -65,12 +78,18 @@ publish_persistent_state(PgqShared *shared)
 		shared->boot_membership = PGQ_MISCONFIGURED;
 }
 
+/*
+ * Return true if the settings allow this server to participate in the cluster.  Otherwise "notice"
+ * (QUORUM_REASON_SIZE bytes) receives the reason.
+ */
 static bool
 check_member_settings(char *notice)
 {
 	PgqReport	report;
 
-	/* H44: recovery would stop somewhere, not where the cluster's log ends */
+	/*
+	 * With a recovery target, replay would stop before the end of the cluster's WAL (hazard H44).
+	 */
 	if (recoveryTarget != RECOVERY_TARGET_UNSET || access(RECOVERY_SIGNAL_FILE, F_OK) == 0)
 		return pgq_because(notice,
 						   "a recovery target or recovery.signal is set on a member of a cluster");

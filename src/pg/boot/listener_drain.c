@@ -1,23 +1,25 @@
 /*
  * listener_drain.c
- *	  Before a planned restart every client that has reached this server gets an answer.
+ *	  Refuse new connections and answer pending ones before a planned restart.
  *
- * PostgreSQL ends without a word to a client that it has not let in yet: its process still reads
- * the first packet, or a password, or the postmaster has not accepted the connection.  libpq takes
- * a connection that was closed for its final answer, and asks none of its other hosts.
+ * When PostgreSQL shuts down, it silently closes connections that are still in the accept queue or
+ * in the startup or authentication exchange.  libpq treats a closed connection as a final error and
+ * does not try its remaining hosts.
  *
- * So the ports of the server refuse new clients first, as they do while it restarts: these go on to
- * their next host at once.  The postmaster accepts those that were there before, and their
- * processes send them on with 57P03 (client_disconnect.c).  When none is left the server may end.
+ * We therefore first make the listen sockets refuse new connections, so that new clients move on to
+ * their next host at once.  The postmaster still accepts the queued connections, and their backends
+ * reject them with SQLSTATE 57P03 (see client_disconnect.c).  The server may restart when no
+ * pending client is left (rule T7).
  *
- * A port that was closed would drop the clients that wait in its queue.  One that is bound to a
- * network interface that does not exist keeps them, and the kernel refuses all others.  Linux
- * allows that without privileges since 5.7, and nobody can undo it: from there on the server has to
+ * Closing a listen socket would drop the queued connections.  Instead we bind it to a network
+ * interface that does not exist: the kernel then keeps the queue and refuses new connections.
+ * Linux allows this without privileges since 5.7.  It cannot be undone, so the server must restart
+ * afterwards.
+ *
+ * Only the postmaster has the listen sockets.  The process that wants the restart, usually the
+ * quorum worker, sends it requests with SIGUSR2 and reads the replies from a shared memory block.
+ * No locks are used.  Established sessions are handled in drain.c, and engine_act.c decides when to
  * restart.
- *
- * Not here: sessions that were let in (drain.c), and when the server restarts (engine_act.c).
- *
- * Rule: T7.
  */
 #include "postgres.h"
 
@@ -42,37 +44,52 @@
 #define SO_BINDTOIFINDEX	62
 #endif
 
-#define NONEXISTENT_IFINDEX	0x7ffffff0	/* the kernel counts them from 1 */
-#define LISTEN_SOCKETS_MAX		64			/* as PostgreSQL */
-#define SCANNED_FDS_MAX		1024		/* the ports are among the first files of a postmaster */
+#define NONEXISTENT_IFINDEX	0x7ffffff0	/* far above any real interface index; the kernel counts
+										 * from 1 */
+#define LISTEN_SOCKETS_MAX		64	/* same as MAXLISTEN in postmaster.c */
+#define SCANNED_FDS_MAX		1024	/* listen sockets have low descriptor numbers in the
+									 * postmaster */
 
 /*
- * A client that says nothing is not waited for.  The others may be hundreds, and each needs a
- * process on a machine that is busy with the next leader.  No new ones come, so they become fewer:
- * only a server where none has got an answer for some time ends without the rest of them.
+ * Time limits of the drain.  There may be hundreds of pending clients, each needing a new process
+ * on a busy host, but their number can only shrink, so we wait as long as there is progress.
+ *
+ * - IDLE_TIMEOUT_US: give up if no pending backend has run for this long, because its client is
+ *   silent.
+ * - PROGRESS_TIMEOUT_US: give up if no pending client has been answered for this long.
+ * - DRAIN_TIMEOUT_US: overall limit.
  */
 #define IDLE_TIMEOUT_US		UINT64CONST(100000)
 #define PROGRESS_TIMEOUT_US		UINT64CONST(500000)
 #define DRAIN_TIMEOUT_US		UINT64CONST(5000000)
 
-/* The worker has other work, too, and a look at hundreds of processes takes time from them. */
+/*
+ * Time limit for one call of pgq_listener_drain_poll(), because the quorum worker has other work.
+ * Between scans we sleep at least MIN_SLEEP_US, since scanning hundreds of processes takes CPU time
+ * away from them.
+ */
 #define TIME_SLICE_US			UINT64CONST(10000)
 #define MIN_SLEEP_US			UINT64CONST(200)
 
 typedef struct ListenerDrainShared
 {
-	pg_atomic_uint32 request_count;		/* worker -> postmaster: how often it was asked ... */
-	pg_atomic_uint32 reply_count;	/* ... and which of these it has answered last: */
-	pg_atomic_uint32 accept_pending;		/* does anybody wait to be accepted? */
-	volatile bool session_starting[FLEXIBLE_ARRAY_MEMBER];	/* by place among the processes: its client was
-													 * let in, and has no first answer yet */
+	pg_atomic_uint32 request_count;	/* number of requests sent to the postmaster */
+	pg_atomic_uint32 reply_count;	/* value of request_count that the postmaster last replied to */
+	pg_atomic_uint32 accept_pending;	/* in the last reply, an accept queue was not empty */
+
+	/* by proc number: the client is authenticated, but has not had its first response */
+	volatile bool session_starting[FLEXIBLE_ARRAY_MEMBER];
 } ListenerDrainShared;
 
 static ListenerDrainShared *shared = NULL;
 
-/* The postmaster's. */
+/*
+ * State local to the postmaster.  The signal handler must not touch shared memory unless
+ * shmem_attached is set.
+ */
 static volatile sig_atomic_t shmem_attached = false;
-static bool inherited[SCANNED_FDS_MAX];	/* ports of whoever has started this server */
+static bool inherited[SCANNED_FDS_MAX];	/* by descriptor: listen sockets inherited from the parent
+										 * process */
 static struct pollfd listen_sockets[LISTEN_SOCKETS_MAX];
 static int	listen_socket_count = 0;
 
@@ -87,7 +104,13 @@ is_listen_socket(int fd)
 	return getsockopt(fd, SOL_SOCKET, SO_ACCEPTCONN, &listens, &length) == 0 && listens != 0;
 }
 
-/* PostgreSQL opens its own ports later. */
+/*
+ * Request the shared memory block and install the SIGUSR2 handler.  Called from _PG_init() in the
+ * postmaster.
+ *
+ * PostgreSQL has not opened its listen sockets yet, so any that are open now were inherited and are
+ * recorded to be left alone.
+ */
 void
 pgq_listener_drain_init(void)
 {
@@ -99,7 +122,7 @@ pgq_listener_drain_init(void)
 	for (int file = 0; file < SCANNED_FDS_MAX; file++)
 		inherited[file] = is_listen_socket(file);
 
-	/* PostgreSQL keeps this signal free in the postmaster, so that children may have it */
+	/* The postmaster itself does not use SIGUSR2; PostgreSQL reserves it for child processes. */
 	(void) sigfillset(&action.sa_mask);
 	(void) sigaction(SIGUSR2, &action, NULL);
 }
@@ -112,6 +135,12 @@ mark_shmem_detached(int code pg_attribute_unused(), Datum arg pg_attribute_unuse
 	shmem_attached = false;
 }
 
+/*
+ * Record that shared memory is available.  Called in the postmaster at startup and after a crash.
+ *
+ * Returns true if the listen sockets were already disabled.  That cannot be undone, so the caller
+ * must restart the server.
+ */
 bool
 pgq_listener_drain_shmem_startup(void)
 {
@@ -120,6 +149,10 @@ pgq_listener_drain_shmem_startup(void)
 	return listen_socket_count > 0;
 }
 
+/*
+ * Make a listen socket refuse new connections without dropping the queued ones.  A TCP socket is
+ * bound to a nonexistent interface; the file of a Unix socket is removed.
+ */
 static void
 disable_listen_socket(int fd)
 {
@@ -135,6 +168,10 @@ disable_listen_socket(int fd)
 		(void) unlink(address.sun_path);
 }
 
+/*
+ * Find the postmaster's listen sockets among its file descriptors, disable them, and record them in
+ * listen_sockets.
+ */
 static void
 disable_all_listen_sockets(void)
 {
@@ -147,7 +184,11 @@ disable_all_listen_sockets(void)
 	}
 }
 
-/* Between any two instructions of the postmaster: nothing but system calls. */
+/*
+ * SIGUSR2 handler of the postmaster.  Disables the listen sockets on the first request, and replies
+ * to every request with whether connections are waiting to be accepted.  It can interrupt the
+ * postmaster anywhere, so it must be async-signal-safe.
+ */
 static void
 handle_drain_signal(int signal pg_attribute_unused())
 {
@@ -166,21 +207,29 @@ handle_drain_signal(int signal pg_attribute_unused())
 	errno = saved_errno;
 }
 
-/* ---- in a session --------------------------------------------------------------------------- */
+/* ---- in a backend ---- */
 
+/*
+ * Return true once the postmaster has disabled its listen sockets.
+ */
 bool
 pgq_listener_drain_has_started(void)
 {
 	return pg_atomic_read_u32(&shared->reply_count) != 0;
 }
 
+/*
+ * Set or clear the flag that makes the drain wait for this backend.  A client backend sets it after
+ * authentication and clears it at the end of its first transaction, when session startup is
+ * complete.
+ */
 void
 pgq_listener_drain_set_session_starting(bool starting)
 {
 	shared->session_starting[pgq_my_proc_number()] = starting;
 }
 
-/* ---- in the worker -------------------------------------------------------------------------- */
+/* ---- in the process that requests the restart ---- */
 
 static int
 compare_pids(const void *a, const void *b)
@@ -191,16 +240,22 @@ compare_pids(const void *a, const void *b)
 	return (one > other) - (one < other);
 }
 
-/* Clients that were not let in yet. */
+/*
+ * Summary of the backends whose clients are still waiting for the result of their connection
+ * attempt.
+ */
 typedef struct PendingClients
 {
 	int			count;
-	uint64		pid_checksum;			/* changes when one of them has its answer */
+	uint64		pid_checksum;	/* changes when the set of these backends changes */
 	uint64		context_switches;
-	bool		any_runnable;			/* one of them works, or waits for a core */
+	bool		any_runnable;	/* at least one is running or waiting for a CPU */
 } PendingClients;
 
-/* How often a process has stopped for something, which it does with each packet of its client. */
+/*
+ * Return the number of context switches of a process, which grows with every packet that it
+ * receives from its client.  Also sets *runnable if the process is running or waiting for a CPU.
+ */
 static uint64
 count_context_switches(pid_t pid, bool *runnable)
 {
@@ -221,7 +276,10 @@ count_context_switches(pid_t pid, bool *runnable)
 	return switches;
 }
 
-/* More processes want to run than there are cores: a client on this machine may be one of them. */
+/*
+ * Return true if there are more runnable processes than CPUs.  A client on this host may then be
+ * silent only because it is waiting for a CPU.
+ */
 static bool
 is_machine_busy(void)
 {
@@ -236,8 +294,9 @@ is_machine_busy(void)
 }
 
 /*
- * Any other process of this server is in shared memory.  A session that begins is there, too, and
- * its client still waits for the first answer.
+ * Find the backends whose clients have not had a first response.  These are the children of the
+ * postmaster that have no PGPROC yet, and the client backends that have not completed session
+ * startup.
  */
 static void
 scan_pending_clients(PendingClients *found)
@@ -252,7 +311,7 @@ scan_pending_clients(PendingClients *found)
 	{
 		const volatile PGPROC *proc = &ProcGlobal->allProcs[i];
 
-		/* PostgreSQL gives the first places to clients */
+		/* The first MaxConnections PGPROC entries belong to client backends. */
 		if (proc->pid != 0 && (i >= (uint32) MaxConnections ||
 							   (OidIsValid(proc->databaseId) && !shared->session_starting[i])))
 			known[count++] = proc->pid;
@@ -277,20 +336,25 @@ scan_pending_clients(PendingClients *found)
 }
 
 /*
- * A postmaster that was asked between accept() and fork() knows of no client in its queue, and has
- * no process for it.  The next answer comes behind the fork.
+ * Return true if no client is waiting in an accept queue or in session startup; otherwise send the
+ * postmaster a new request if it has replied to the last one.  Advances *activity_at if a pending
+ * backend may have run, and *progress_at if the set of pending backends changed.
+ *
+ * Two consecutive replies must report empty queues.  If the signal arrives between accept() and
+ * fork(), the client is neither in the queue nor visible as a process, but it has a process by the
+ * next reply.
  */
 static bool
 all_clients_answered(uint64 *activity_at, uint64 *progress_at)
 {
-	static int	empty_replies = 0;		/* answers in a row */
+	static int	empty_replies = 0;	/* consecutive replies that reported empty accept queues */
 	static PendingClients before = {.count = -1};
 	PendingClients	now;
 	uint32		requests = pg_atomic_read_u32(&shared->request_count);
 
 	if (pg_atomic_read_u32(&shared->reply_count) != requests)
 	{
-		*activity_at = pgq_now_mono(); /* the postmaster waits for a core */
+		*activity_at = pgq_now_mono();	/* no reply yet: the postmaster is waiting for a CPU */
 		return false;
 	}
 	pg_read_barrier();
@@ -308,7 +372,11 @@ all_clients_answered(uint64 *activity_at, uint64 *progress_at)
 	return false;
 }
 
-/* One that could not start again begins anew with its ports (H242). */
+/*
+ * Return true if the postmaster will really exit or re-execute, so that its listen sockets may be
+ * disabled.  A server that fails the preflight check does a crash restart instead and needs its
+ * existing sockets (hazard H242).
+ */
 static bool
 is_restart_certain(void)
 {
@@ -317,6 +385,11 @@ is_restart_certain(void)
 	return pg_atomic_read_u32(&pgq_shared->deferred_stop_signal) != 0 || pgq_preflight_can_start(problem);
 }
 
+/*
+ * Ask the postmaster to disable its listen sockets, without waiting for pending clients.  The
+ * quorum worker calls this as soon as it knows that the server must restart.  Does nothing if the
+ * drain has already started or the server could not start again.
+ */
 void
 pgq_listener_drain_start(void)
 {
@@ -331,6 +404,13 @@ pgq_listener_drain_start(void)
 	(void) kill(PostmasterPid, SIGUSR2);
 }
 
+/*
+ * Start or continue the listener drain, for about TIME_SLICE_US.  Call this repeatedly right before
+ * a restart until it returns true.
+ *
+ * Returns true when every pending client has been answered or a time limit has expired.  If the
+ * server could not start again, it returns true at once and leaves the listen sockets alone.
+ */
 bool
 pgq_listener_drain_poll(void)
 {

@@ -1,15 +1,15 @@
 /*
  * origin_capacity.c
- *	  Gives this server a place for each replication origin that its WAL has.
+ *	  Raise the number of replication origin slots to what the WAL needs.
  *
- * A server that subscribes keeps for each origin how far it is, in places whose number is a
- * setting.  Its followers replay that, and need a place for each one, too.  PostgreSQL ends a
- * standby that has too few, and again at each start.  Nothing that a standby reads has the number.
+ * A logical subscriber tracks the progress of each replication origin in a shared memory array
+ * whose size is a setting (PGQ_ORIGINS_SETTING).  Its standbys replay that progress and need as
+ * many entries.  A standby with too few fails with an error, and fails again at every start.
+ * Neither pg_control nor the WAL contains the required number (hazard H48).
  *
- * So a member that has no place left starts again with twice as many.  Those that its data have are
- * counted at each start.
- *
- * Rules: H48.
+ * When the startup process of a member runs out of entries, it therefore writes twice the current
+ * number to a file and requests an in-place restart.  At each start the postmaster raises the
+ * setting to that number, or to the number of origins in the last checkpoint.
  */
 #include "postgres.h"
 
@@ -24,11 +24,14 @@
 #include "boot.h"
 #include "preflight/preflight.h"
 
-#define CAPACITY_FILE		"pg_quorum/origins"	/* so many places were needed */
+#define CAPACITY_FILE		"pg_quorum/origins"	/* holds the required number of origin slots */
 #define CAPACITY_MIN		10
-#define CAPACITY_MAX		0x3FFFF				/* of the setting */
+#define CAPACITY_MAX		0x3FFFF	/* upper limit of the setting */
 
-/* What PostgreSQL writes with each checkpoint: 16 bytes for each origin, and 8 more. */
+/*
+ * File in which each checkpoint saves the progress of replication origins: 16 bytes per origin,
+ * plus a magic number and a checksum.
+ */
 #define ORIGIN_CHECKPOINT_FILE		"pg_logical/replorigin_checkpoint"
 #define ORIGIN_ENTRY_BYTES		16
 #define ORIGIN_OVERHEAD_BYTES		8
@@ -39,7 +42,10 @@ current_origin_capacity(void)
 	return atoi(GetConfigOption(PGQ_ORIGINS_SETTING, false, false));
 }
 
-/* In the startup process, which is about to end. */
+/*
+ * Save a doubled origin capacity for the next start and request an in-place restart.  Runs in the
+ * startup process, while it reports the error that no replication origin slot is free.
+ */
 static void
 on_origin_slots_exhausted(const char *message)
 {
@@ -49,13 +55,19 @@ on_origin_slots_exhausted(const char *message)
 	if (!pgq_is_member())
 		return;
 	snprintf(text, sizeof(text), "%d\n", Min(Max(2 * current_origin_capacity(), CAPACITY_MIN), CAPACITY_MAX));
-	LWLockReleaseAll();			/* this process ends, but the request may wait before that */
+	LWLockReleaseAll();			/* the process is about to exit, but may wait for the restart
+								 * first */
 	if (!pgq_file_replace(CAPACITY_FILE, text, strlen(text)))
 		return;
 	pgq_stagger_restart();
 	pgq_request_restart(PGQ_RESTART_IMMEDIATE, "the WAL has more replication origins than this server has places for");
 }
 
+/*
+ * Raise the number of replication origin slots if the data directory needs more than is configured,
+ * and watch for replay running out of them.  Called from _PG_init() in the postmaster, after any
+ * rewind or clone.
+ */
 void
 pgq_origin_capacity_init(void)
 {

@@ -1,24 +1,28 @@
 /*
  * restored_backup.c
- *	  Makes an ordinary server of a member's data that were restored from a backup.
+ *	  Start a restored backup of a member as a standalone server.
  *
- * A backup of a member brings everything along that makes a member: its state, standby.signal,
- * synchronous_standby_names, and where the cluster archives its WAL.  PostgreSQL's manual asks
- * for recovery.signal and a restore_command, and for nothing to be removed.
+ * A base backup of a member contains the member's state file, standby.signal,
+ * synchronous_standby_names and the cluster's archive settings.  PostgreSQL's PITR procedure only
+ * adds recovery.signal and a restore_command, and removes nothing.  This file removes what ties the
+ * restored server to the cluster (rule W20).
  *
- * A backup that is recovered to a moment ends in a promotion with standby.signal, too.  A member
- * has that file, so its backup brings it along, and whoever sets a target may add no other one.
+ * A live member must never become a primary just because recovery.signal was put into its data
+ * directory (rule S10).  The conversion therefore needs two conditions that coincide only in a
+ * restore:
  *
- * A member of a living cluster never becomes a primary because somebody put recovery.signal into
- * its directory.  It takes two things that only a restore brings together: such a recovery, and
- * data that are not those which the state was written for.  That is so when the state is another
- * instance's, or when backup_label is there and the node has not noted that it recovers: a tool
- * that restores in place leaves files alone which have not changed since the backup, and the
- * state of a member may be one of them.
+ * 1. Recovery will end in a promotion.  Either recovery.signal exists, or a recovery target is set
+ *    together with the standby.signal that came with the backup.
+ * 2. The state file was not written for this data.  Either it belongs to another instance, or
+ *    backup_label exists and the state does not show that the member is recovering.  The latter
+ *    happens when a tool restores in place and skips unchanged files, such as the state file
+ *    (hazard H230).
  *
- * The steps can be repeated: what tells a restored copy goes last.
+ * If data is restored in place without such a recovery, the server remains a member but is marked
+ * as recovering (rule S8).
  *
- * Rules: W20, H230, S8, S10.
+ * The conversion runs in the postmaster at startup.  It can be repeated after a crash, because the
+ * state file, by which a restored copy is recognized, is removed last.
  */
 #include "postgres.h"
 
@@ -40,11 +44,12 @@
 #include "wal/walfiles.h"
 
 #define STATE_DIR	"pg_quorum"
-#define MARKER_FILE	STATE_DIR "/restored"	/* how the cluster archives that it was copied from */
+#define MARKER_FILE	STATE_DIR "/restored"	/* marks a restored copy; holds the original archive
+											 * settings */
 
 static const char *const state_files[] = {
 	STATE_DIR "/history",
-	STATE_DIR "/state.prev",	/* alone it would be that of a member whose state is lost */
+	STATE_DIR "/state.prev",	/* if left behind, it would indicate a member that lost its state */
 	STATE_DIR "/state"
 };
 
@@ -60,12 +65,24 @@ static void remove_unused_history_files(void);
 static void log_standalone_conversion(void);
 static char *archive_config_string(void);
 
+/*
+ * Detect whether the data directory was restored from a backup, and return the membership to start
+ * with.  The arguments are the results of pgq_state_read().
+ *
+ * If recovery will end in a promotion, the server is converted to a standalone one, "reason" is
+ * set, and PGQ_NO_MEMBER is returned.  Otherwise a member restored in place is marked as recovering
+ * in *hard and on disk.  A failed write is FATAL.  Called in the postmaster before any member
+ * setting is overridden.
+ */
 PgqMembership
 pgq_restored_detect_at_boot(PgqMembership membership, QuorumHardState *hard, char *reason)
 {
 	bool		label = access(BACKUP_LABEL_FILE, F_OK) == 0;
 
-	/* a member that restores itself has a label, too, but is never told to end its recovery */
+	/*
+	 * A member that was rewound or cloned also has a backup_label, but it is marked as recovering
+	 * and never has recovery.signal.
+	 */
 	bool		own_copy = hard->recovering && access(RECOVERY_SIGNAL_FILE, F_OK) != 0;
 	bool		other_data = membership == PGQ_STATE_FOREIGN ||
 		(membership == PGQ_MEMBER && label && !own_copy);
@@ -88,7 +105,7 @@ pgq_restored_detect_at_boot(PgqMembership membership, QuorumHardState *hard, cha
 	return PGQ_NO_MEMBER;
 }
 
-/* Does PostgreSQL end what comes next with a promotion, without being asked? */
+/* Return true if the coming recovery will end in a promotion without anyone requesting it. */
 static bool
 recovery_will_promote(void)
 {
@@ -96,14 +113,18 @@ recovery_will_promote(void)
 		(recoveryTarget != RECOVERY_TARGET_UNSET && access(STANDBY_SIGNAL_FILE, F_OK) == 0);
 }
 
-/* S8: its log ends where that of the backup does.  Who is alone has nobody to get more from. */
+/*
+ * Mark a member that was restored in place as recovering.  Its WAL ends where the backup's does, so
+ * it may have lost commits that it acknowledged (rule S8).  A sole voter is exempt, because it has
+ * no other member to catch up from.
+ */
 static void
 persist_recovering_flag(QuorumHardState *hard)
 {
 	if (!has_other_voters(hard))
 		return;
 	hard->recovering = true;
-	hard->votes_by = (QuorumWalPos) {0, 0}; /* nobody knows what it has lost (W7) */
+	hard->votes_by = (QuorumWalPos) {0, 0};	/* the former end of its WAL is unknown (rule W7) */
 	if (!pgq_state_write(hard))
 		ereport(FATAL,
 				(errmsg("quorum: the data of this member come from a backup, and its state could not be written")));
@@ -123,7 +144,7 @@ has_other_voters(const QuorumHardState *hard)
 	return false;
 }
 
-/* ---- out of the cluster ------------------------------------------------------------------ */
+/* ---- conversion to a standalone server ---- */
 
 static bool
 convert_to_standalone(void)
@@ -131,6 +152,7 @@ convert_to_standalone(void)
 	return write_restored_marker() && disable_cluster_settings() && remove_member_files();
 }
 
+/* Write the marker file of a restored copy, with the archive settings of the original cluster. */
 static bool
 write_restored_marker(void)
 {
@@ -140,13 +162,17 @@ write_restored_marker(void)
 }
 
 /*
- * On the disk for every boot that follows, as ALTER SYSTEM would, and in force in this one.  A
- * value from the command line is the operator's, and stays.
+ * Turn off the settings that tie this server to the original cluster, both in postgresql.auto.conf
+ * and for the current start.  Values from the command line still take precedence.  Returns false if
+ * the file cannot be written.
  *
- * The cluster may go on, and its next term is the timeline that this server begins: two files of
- * one name would go to one archive, where the second is refused for ever or replaces the first.
- * Publishers send each change once: what this server takes, the cluster never gets.  Nor are the
- * pgbouncers of the cluster to stop when this one changes its leader.
+ * - synchronous_standby_names: commits would wait for the members.
+ * - archive_mode: the cluster's next term has the same number as this server's new timeline.  Both
+ *   would archive files of the same name, and the second would be refused forever or overwrite the
+ *   first.
+ * - quorum.pgbouncer: a switchover here must not pause the cluster's pgbouncers.
+ * - max_logical_replication_workers: a publisher sends each change once, so the cluster would miss
+ *   what this server consumes.
  */
 static bool
 disable_cluster_settings(void)
@@ -180,6 +206,9 @@ disable_cluster_settings(void)
 	return true;
 }
 
+/*
+ * Atomically append lines to postgresql.auto.conf.  On failure, logs the error and returns false.
+ */
 static bool
 append_to_auto_conf(const char *lines)
 {
@@ -208,7 +237,11 @@ append_to_auto_conf(const char *lines)
 	return pgq_file_replace(PG_AUTOCONF_FILENAME, text.data, text.len);
 }
 
-/* standby.signal would win over recovery.signal; alone it is what the recovery goes by. */
+/*
+ * Durably remove the state files, unused history files and, if recovery.signal exists,
+ * standby.signal, which would override it.  Without recovery.signal, standby.signal stays because
+ * it is what starts recovery.
+ */
 static bool
 remove_member_files(void)
 {
@@ -226,7 +259,10 @@ remove_member_files(void)
 	return pgq_directory_sync(STATE_DIR);
 }
 
-/* V6: a placeholder that nothing follows would be the newest timeline to recover to. */
+/*
+ * Remove timeline history files that no local WAL belongs to.  Recovery would otherwise choose the
+ * placeholder of a skipped term as the latest timeline (hazard V6).
+ */
 static void
 remove_unused_history_files(void)
 {
@@ -249,8 +285,12 @@ log_standalone_conversion(void)
 			 errhint("Turn both on again when the cluster is gone for good, or archive_mode when this server has an archive of its own. When it accepts writes, \"SELECT quorum.bootstrap()\" makes a new cluster of it.")));
 }
 
-/* ---- what it is afterwards ---------------------------------------------------------------- */
+/* ---- after the conversion ---- */
 
+/*
+ * Return true if this server was restored from a backup of a member and has not bootstrapped a
+ * cluster since.  In that case "reason" (QUORUM_REASON_SIZE bytes) receives a message that says so.
+ */
 bool
 pgq_restored_is_standalone_copy(char *reason)
 {
@@ -261,6 +301,10 @@ pgq_restored_is_standalone_copy(char *reason)
 	return true;
 }
 
+/*
+ * Return true if this restored copy archives WAL with the same archive_library and archive_command
+ * as the cluster that it was copied from.
+ */
 bool
 pgq_restored_shares_archive(void)
 {
@@ -272,16 +316,24 @@ pgq_restored_shares_archive(void)
 		memcmp(now, then, length) == 0;
 }
 
+/*
+ * Remove the marker file of a restored copy.  Called when the server bootstraps a cluster of its
+ * own.
+ */
 void
 pgq_restored_remove_marker(void)
 {
 	(void) unlink(MARKER_FILE);
 }
 
+/* Return archive_library and archive_command as two lines, in the format of the marker file. */
 static char *
 archive_config_string(void)
 {
-	/* archive_command is shown as disabled while archive_mode is off */
+	/*
+	 * Read the variable, because GetConfigOption() shows archive_command as "(disabled)" while
+	 * archive_mode is off.
+	 */
 	return psprintf("%s\n%s", GetConfigOption("archive_library", false, false),
 					XLogArchiveCommand != NULL ? XLogArchiveCommand : "");
 }

@@ -1,19 +1,19 @@
 /*
  * shmem_release.c
- *	  Lets the kernel free the shared memory of one life while the next one begins.
+ *	  Release old shared memory asynchronously during an in-place restart.
  *
- * It takes a quarter of a second and more for each gigabyte of shared_buffers that was in use, and
- * whoever unmaps the memory last has to wait for it.  During a restart in place that would be the
- * postmaster, and a new leader may hang on this node: its lease does not wait for 8 GB.  So a
- * process is left behind that has nothing but this memory, and ends as soon as the next life has
- * begun.
+ * The kernel needs a quarter of a second or more to free each gigabyte of shared_buffers that was
+ * in use, and the last process to unmap the memory waits for that.  In an in-place restart this
+ * would be the postmaster, while a new leader may need this member to renew its lease (hazard
+ * H122).  The postmaster therefore forks a helper that keeps the memory mapped and exits once the
+ * postmaster has re-executed itself.
  *
- * Of PostgreSQL's System V segment, by which a starting server sees whether another one is still
- * there, it lets go before the postmaster goes on.  It has no parent, no file and no directory
- * of the server, so nobody waits for it.  Huge pages are freed fast, and the next life needs the
- * same ones: then there is no such process.
+ * Before the postmaster continues, the helper detaches from the System V segment by which a
+ * starting server detects processes of an old one.  The helper is not a child of the postmaster and
+ * holds no file or directory of the server, so nothing waits for it.
  *
- * Rules: H122.
+ * No helper is used with huge pages: they are freed quickly, and the restarted server needs the
+ * same pages.
  */
 #include "postgres.h"
 
@@ -30,12 +30,18 @@
 #include "base/files.h"
 #include "boot.h"
 
-#define DETACH_TIMEOUT_MS	10000		/* a server that starts earlier would take it for another one */
+#define DETACH_TIMEOUT_MS	10000	/* while the helper is attached, a new server would refuse to
+									 * start */
 
 static bool has_huge_pages(void);
 pg_noreturn static void hold_shmem_until_exec(int ready_pipe, int exec_pipe);
 static bool detach_sysv_segments(void);
 
+/*
+ * Fork a helper process that takes over the cost of freeing shared memory.  Called in a postmaster
+ * that is about to restart in place, with shared memory still attached.  If anything fails, the
+ * postmaster simply frees the memory itself.
+ */
 void
 pgq_shmem_release_async(void)
 {
@@ -60,14 +66,21 @@ pgq_shmem_release_async(void)
 	while (pid > 0 && waitpid(pid, NULL, 0) < 0 && errno == EINTR)
 		;
 
-	/* the other end is closed when it has let go of the segment, or has ended */
+	/*
+	 * The pipe becomes readable when the helper has detached from the System V segment or has
+	 * exited.
+	 */
 	answer = (struct pollfd) {.fd = ready_pipe[0], .events = POLLIN};
 	if (pid < 0 || poll(&answer, 1, DETACH_TIMEOUT_MS) <= 0)
-		close(exec_pipe[1]);		/* else the exec does it */
+		close(exec_pipe[1]);	/* makes the helper exit now; normally exec closes this pipe */
 	close(ready_pipe[0]);
 }
 
-/* What this process has mapped of them; the postmaster uses its memory from the first instant. */
+/*
+ * Return true if this process has huge pages mapped, or if that cannot be determined.  The
+ * postmaster touches shared memory when it initializes it, so any huge pages show up in its
+ * counter.
+ */
 static bool
 has_huge_pages(void)
 {
@@ -79,8 +92,11 @@ has_huge_pages(void)
 }
 
 /*
- * Between fork and end: the memory is that of a server which may go on, and stays as it is.  The
- * first process ends at once, so that the second one is no child of the postmaster.
+ * Main function of the helper.  Detach from the System V segment, report that on ready_pipe, and
+ * exit when the postmaster's exec closes exec_pipe.
+ *
+ * We fork a second time so that the helper is not a child of the postmaster.  It must not modify
+ * shared memory, which the server may still be using.
  */
 static void
 hold_shmem_until_exec(int ready_pipe, int exec_pipe)
@@ -91,7 +107,10 @@ hold_shmem_until_exec(int ready_pipe, int exec_pipe)
 	if (fork() != 0)
 		_exit(0);
 
-	/* who looks for processes that hold the next life up passes over one that ignores it */
+	/*
+	 * pgq_relaunch_is_child() skips processes that ignore SIGQUIT, so the restart neither kills nor
+	 * waits for the helper.
+	 */
 	(void) signal(SIGQUIT, SIG_IGN);
 	sigfillset(&all);
 	(void) sigprocmask(SIG_SETMASK, &all, NULL);
@@ -111,7 +130,12 @@ hold_shmem_until_exec(int ready_pipe, int exec_pipe)
 	_exit(0);
 }
 
-/* "7f95bfe00000-7f95bfe01000 rw-s 00000000 00:01 32769    /SYSV0052e2c1 (deleted)" */
+/*
+ * Detach from all System V shared memory segments.  Returns false on failure.  They are found in
+ * /proc/self/maps, in lines such as:
+ *
+ * 7f95bfe00000-7f95bfe01000 rw-s 00000000 00:01 32769 /SYSV0052e2c1 (deleted)
+ */
 static bool
 detach_sysv_segments(void)
 {
@@ -121,7 +145,7 @@ detach_sysv_segments(void)
 	ssize_t		length = pgq_file_read("/proc/self/maps", text, sizeof(text));
 
 	if (length <= 0 || length == sizeof(text) - 1)
-		return false;			/* there may be more */
+		return false;			/* unreadable or truncated, so a segment could be missed */
 	for (char *line = text; line != NULL; line = strchr(line, '\n'))
 	{
 		size_t		length;

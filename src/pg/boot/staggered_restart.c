@@ -1,12 +1,13 @@
 /*
  * staggered_restart.c
- *	  Standbys that restart over the same record of the WAL do so one after the other.
+ *	  Stagger restarts of standbys that the same WAL record triggers.
  *
- * They come to it at the same moment.  If all restarted then, no client could read, and commits
- * would wait.  Those whose turn has not come replay nothing, but they receive WAL, and commits
- * count on them.
+ * A WAL record can require larger settings than the standbys have, and all of them reach it at the
+ * same time (hazard H48).  If they restarted together, no client could read from a standby and
+ * commits would wait.  They therefore restart in order of node ID.  A waiting standby replays
+ * nothing, but it still receives WAL and counts toward the commit quorum.
  *
- * Rules: H48.
+ * Runs in the startup process.
  */
 #include "postgres.h"
 
@@ -17,13 +18,17 @@
 #include "base/shmem.h"
 #include "boot.h"
 
-/* A voter that takes longer, or has been away for longer, is not waited for. */
+/*
+ * Longest wait for other voters.  A voter that has been silent for longer than this is not waited
+ * for at all.
+ */
 #define MAX_WAIT_US	(60 * INT64CONST(1000000))
 #define POLL_US		100000L
 
 /*
- * Has a voter with a lower number not replayed the record yet?  Nobody waits without a leader, nor
- * who has just been elected: others wait for him.
+ * Return true if a standby voter with a lower node ID has not yet replayed past the record at which
+ * we stopped.  Returns false if there is no leader or this member has just been elected, because
+ * the cluster is then waiting for us.
  */
 static bool
 other_voter_restarts_first(void)
@@ -45,6 +50,11 @@ other_voter_restarts_first(void)
 	return false;
 }
 
+/*
+ * Wait, for at most MAX_WAIT_US, until the voters with lower node IDs have restarted and replayed
+ * the current record.  Called in the startup process before it requests a restart that the other
+ * standbys need as well.
+ */
 void
 pgq_stagger_restart(void)
 {

@@ -1,15 +1,14 @@
 /*
  * startup_wal_cleanup.c
- *	  In the postmaster: removes old WAL when the disk is too full to start.
+ *	  Remove old WAL when the disk is too full to start.
  *
- * Recovery begins at the last checkpoint or restartpoint.  What is older was kept for others: an
- * absent member can be cloned, and a server that does not start keeps nothing for anybody.  It goes
- * at the end of a server, too: the next one could not even write its lock file.
+ * Recovery starts at the last checkpoint or restartpoint.  Older WAL is retained only for other
+ * members, which can be cloned instead, and it is of no use to them on a server that cannot start
+ * (rule O5).  The postmaster does this cleanup at startup and also at exit, because the next
+ * postmaster might not even be able to write its lock file.
  *
- * Segments that the archiver has still to send stay.  So do all of them in data that begin with a
- * backup label, or whose last checkpoint cannot be read.
- *
- * Rules: O5.
+ * Segments that are not yet archived are kept.  Nothing is removed if backup_label exists or the
+ * last checkpoint cannot be read.
  */
 #include "postgres.h"
 
@@ -29,16 +28,23 @@
 #include "wal/walread.h"
 #include "walarchive/walarchive.h"
 
-#define NEEDED_SEGMENTS	2		/* what PostgreSQL writes before the worker looks for room */
+#define NEEDED_SEGMENTS	2		/* free space that PostgreSQL needs until the quorum worker monitors
+								 * the disk */
 
-/* A leader whose disk was full may not even have written that a segment is to be archived. */
+/*
+ * Return true if archiving is on and the segment has no .done file.  We cannot rely on .ready
+ * files, because a leader with a full disk may have failed to create them.
+ */
 static bool
 segment_needs_archiving(const char *segment)
 {
 	return XLogArchivingActive() && pgq_archive_mark(segment) != PGQ_MARK_DONE;
 }
 
-/* If recovery cannot begin there, older WAL may be what somebody saves these data with. */
+/*
+ * Return true if the last checkpoint record and the record at its redo LSN can be read.  If not,
+ * the operator may need the older WAL to rescue the data.
+ */
 static bool
 is_checkpoint_readable(const ControlFileData *control)
 {
@@ -62,7 +68,7 @@ is_checkpoint_readable(const ControlFileData *control)
 			XLogRecGetDataLen(reader) == sizeof(checkpoint))
 			memcpy(&checkpoint, XLogRecGetData(reader), sizeof(checkpoint));
 
-		/* ... and so is the record from which it reads on */
+		/* Check the checkpoint's contents, and that the record at its redo LSN is readable too. */
 		XLogBeginRead(reader, control->checkPointCopy.redo);
 		readable = checkpoint.redo == control->checkPointCopy.redo &&
 			XLogReadRecord(reader, &error) != NULL;
@@ -73,6 +79,10 @@ is_checkpoint_readable(const ControlFileData *control)
 	return readable;
 }
 
+/*
+ * Remove the WAL segments before the last checkpoint if pg_wal has free space for fewer than
+ * NEEDED_SEGMENTS.  Called in the postmaster of a member while no other server process is running.
+ */
 void
 pgq_remove_old_wal_if_disk_full(void)
 {
