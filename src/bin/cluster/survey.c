@@ -415,7 +415,7 @@ query_via_local_socket(Survey *survey)
 		return;
 	endpoints_query(&survey->endpoints, survey->spec->fallback, status_sql);
 	survey->reference = find_reference_endpoint(survey);
-	if (survey->reference == NULL || refused->error == NULL || survey->rotating_password)
+	if (survey->reference == NULL || refused->error == NULL || survey->rotating_passwords)
 		return;
 	pg_log_warning("could not connect as members do, only through the socket: %s", refused->error);
 	pg_log_warning_hint("%s", endpoint_error_hint(survey->spec, refused));
@@ -490,7 +490,7 @@ survey_collect_with_hosts(const CommonOptions *common, const char *hosts, const 
 	Survey	   *survey = pg_malloc0(sizeof(Survey));
 
 	survey->spec = spec_create(common, &survey->endpoints);
-	survey->rotating_password = common->rotating_passwords;
+	survey->rotating_passwords = common->rotating_passwords;
 	if (hosts != NULL)
 		endpoints_add(&survey->endpoints, hosts, ports);
 	return run_survey(survey, survey->spec->source == FROM_DIRECTORY ? common->directory : NULL);

@@ -39,7 +39,7 @@ typedef struct Survey
 	Endpoints	endpoints;
 	ConnSpec   *spec;
 	bool		spec_borrowed;		/* that is another survey's */
-	bool		rotating_password;		/* as in Common */
+	bool		rotating_passwords;		/* as in Common */
 	Member		members[MEMBERS_MAX];
 	int			count;
 	const Endpoint *reference;	/* whose list of members counts; NULL = nobody answers */
