@@ -12,16 +12,16 @@
 #include "bin/cluster/leader.h"
 
 #define UP_TO_DATE_S	30		/* the last heartbeat, and a lease */
-#define UNKNOWN "(a table that was made or rewritten since)"
+#define UNKNOWN_TABLE "(a table that was made or rewritten since)"
 #define IS_TABLE "IN ('r', 'm', 'p')"
 
-static const char accidents[] =
+static const char accidents_sql[] =
 "SELECT extract(epoch FROM a.at) AS at, a.xid, a.what, a.rows, d.datname, a.database,"
 " coalesce(a.tablespace, 0) AS tablespace, coalesce(a.filenode, 0) AS filenode,"
 " a.relation"
 " FROM quorum.accidents($1::pg_catalog.int8) a LEFT JOIN pg_catalog.pg_database d ON d.oid = a.database";
 
-static const char name_of_files[] =
+static const char relation_by_filenode_sql[] =
 "SELECT pg_catalog.pg_filenode_relation($1::pg_catalog.oid, $2::pg_catalog.oid) IS NOT NULL AS known, c.oid,"
 " pg_catalog.quote_ident(n.nspname) || '.' || pg_catalog.quote_ident(c.relname) AS name,"
 " c.relkind " IS_TABLE " AND n.nspname NOT IN ('pg_catalog', 'information_schema') AS is_table,"
@@ -31,7 +31,7 @@ static const char name_of_files[] =
 " WHERE c.oid = coalesce(pg_catalog.pg_filenode_relation($1::pg_catalog.oid, $2::pg_catalog.oid), $3::pg_catalog.oid)";
 
 /* The table with these files, or else that relation: the one that has them here, or is locked. */
-static const char made_since[] =
+static const char pending_relation_sql[] =
 "SELECT t.relation, t.schema, t.name, t.kind = '' OR t.kind " IS_TABLE " AS is_table,"
 " (SELECT s.name FROM quorum.get_tables_since() s WHERE s.kind = 'n' AND s.database = t.database"
 "  AND s.relation = t.schema LIMIT 1) AS new_schema"
@@ -40,20 +40,20 @@ static const char made_since[] =
 " ORDER BY t.filenode = $2::pg_catalog.oid DESC, t.name = '', t.ordinality DESC LIMIT 1";
 
 /* Sessions in the databases of the late member, by name. */
-typedef struct Sessions
+typedef struct ConnCache
 {
 	const char *database;
 	PGconn	   *conn;			/* NULL: it cannot be looked at, which was said */
-} Sessions;
+} ConnCache;
 
 static PGconn *
-session_in(const Undo *undo, Sessions *last, const char *database)
+get_database_connection(const Undo *undo, ConnCache *last, const char *database)
 {
 	if (last->database != NULL && strcmp(last->database, database) == 0)
 		return last->conn;
 	PQfinish(last->conn);
 	last->database = database;
-	last->conn = leader_connect_database(undo->late_conninfo, database, STATEMENT_TIMEOUT_MS);
+	last->conn = leader_connect_database(undo->source_conninfo, database, STATEMENT_TIMEOUT_MS);
 	return last->conn;
 }
 
@@ -81,9 +81,9 @@ print_row(const PGresult *result, int row, const char *rows, const char *table)
 
 /* Of a table that was made since; NULL = not known, empty = it is an index or the like. */
 static const char *
-name_since(const PGresult *result, int row, PGconn *conn, PGconn *there, const char *locked)
+lookup_pending_table_name(const PGresult *result, int row, PGconn *conn, PGconn *db_conn, const char *locked)
 {
-	static const char question[] =
+	static const char sql[] =
 		"SELECT pg_catalog.concat(pg_catalog.quote_ident(coalesce((SELECT nspname FROM"
 		" pg_catalog.pg_namespace WHERE oid = $1::pg_catalog.oid), $4)) || '.', pg_catalog.quote_ident($2))"
 		" WHERE $2 <> ''"
@@ -92,7 +92,7 @@ name_since(const PGresult *result, int row, PGconn *conn, PGconn *there, const c
 		" FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace"
 		" WHERE $2 = '' AND c.oid = $3::pg_catalog.oid";
 	const char *values[] = {result_field(result, row, "database"), result_field(result, row, "filenode"), locked};
-	PGresult   *since = query(conn, made_since, 3, values, STATEMENT_TIMEOUT_MS, NULL, NULL);
+	PGresult   *since = query(conn, pending_relation_sql, 3, values, STATEMENT_TIMEOUT_MS, NULL, NULL);
 	const char *name = NULL;
 
 	if (since != NULL && PQresultStatus(since) == PGRES_TUPLES_OK && PQntuples(since) > 0)
@@ -101,7 +101,7 @@ name_since(const PGresult *result, int row, PGconn *conn, PGconn *there, const c
 		result_field(since, 0, "relation"), result_field(since, 0, "new_schema")};
 
 		name = is_true(result_field(since, 0, "is_table")) ?
-			query_value(there, question, 4, of, STATEMENT_TIMEOUT_MS) : "";
+			query_value(db_conn, sql, 4, of, STATEMENT_TIMEOUT_MS) : "";
 		if (name != NULL && strncmp(name, "pg_catalog.", strlen("pg_catalog.")) == 0)
 			name = "";
 	}
@@ -110,22 +110,22 @@ name_since(const PGresult *result, int row, PGconn *conn, PGconn *there, const c
 }
 
 /* What was printed of one transaction. */
-typedef struct Told
+typedef struct PrintedLines
 {
 	const char *xid;
-	bool		unknown;		/* a table without a name */
+	bool		printed_unknown;		/* a table without a name */
 	char	   *lines;			/* the others, each with a newline */
-} Told;
+} PrintedLines;
 
 /* Several files may lead to one table. */
 static bool
-is_news(Told *told, const char *what, const char *table)
+remember_if_new(PrintedLines *printed, const char *what, const char *table)
 {
 	char	   *line = psprintf("\n%s %s\n", what, table);
 
-	if (strstr(told->lines, line) != NULL)
+	if (strstr(printed->lines, line) != NULL)
 		return false;
-	told->lines = psprintf("%s%s", told->lines, line);
+	printed->lines = psprintf("%s%s", printed->lines, line);
 	return true;
 }
 
@@ -134,18 +134,18 @@ is_news(Told *told, const char *what, const char *table)
  * one table together.
  */
 static void
-print_accident(const PGresult *result, int row, PGconn *conn, PGconn *there, Told *told)
+print_accident(const PGresult *result, int row, PGconn *conn, PGconn *db_conn, PrintedLines *printed)
 {
 	const char *what = result_field(result, row, "what");
 	bool		empties = strcmp(what, "truncate") == 0;
 	const char *values[] = {result_field(result, row, "tablespace"), result_field(result, row, "filenode"),
 	empties || strcmp(what, "drop") == 0 ? result_field(result, row, "relation") : NULL};
 	const char *rows = result_field(result, row, "rows");
-	PGresult   *found = there == NULL ? NULL :
-		query_checked(there, name_of_files, 3, values, STATEMENT_TIMEOUT_MS);
+	PGresult   *found = db_conn == NULL ? NULL :
+		query_checked(db_conn, relation_by_filenode_sql, 3, values, STATEMENT_TIMEOUT_MS);
 	bool		known = is_true(result_field(found, 0, "known"));
-	const char *name = there == NULL || (known && !is_true(result_field(found, 0, "is_table"))) ? NULL :
-		name_since(result, row, conn, there, known ? result_field(found, 0, "oid") : values[2]);
+	const char *name = db_conn == NULL || (known && !is_true(result_field(found, 0, "is_table"))) ? NULL :
+		lookup_pending_table_name(result, row, conn, db_conn, known ? result_field(found, 0, "oid") : values[2]);
 	bool		is_index = empties && is_true(result_field(found, 0, "is_index"));	/* REINDEX */
 
 	if (rows == NULL && result_field(found, 0, "rows") != NULL)
@@ -157,21 +157,21 @@ print_accident(const PGresult *result, int row, PGconn *conn, PGconn *there, Tol
 	if (name != NULL && name[0] != '\0')
 	{
 		name = psprintf("%s.%s", result_field(result, row, "datname"), name);
-		if (is_news(told, what, name))
+		if (remember_if_new(printed, what, name))
 			print_row(result, row, rows, name);
 	}
-	else if (name == NULL && !told->unknown)
+	else if (name == NULL && !printed->printed_unknown)
 	{
-		told->unknown = true;
-		print_row(result, row, rows, there != NULL || result_field(result, row, "datname") == NULL ?
-				  UNKNOWN : psprintf("(a table of %s)", result_field(result, row, "datname")));
+		printed->printed_unknown = true;
+		print_row(result, row, rows, db_conn != NULL || result_field(result, row, "datname") == NULL ?
+				  UNKNOWN_TABLE : psprintf("(a table of %s)", result_field(result, row, "datname")));
 	}
 	PQclear(found);
 }
 
 /* In the time zone of this host. */
 static const char *
-clock_text(double at)
+format_local_time(double at)
 {
 	time_t		seconds = (time_t) at;
 	char		text[32];
@@ -185,44 +185,44 @@ clock_text(double at)
  * 1.2 cannot tell.
  */
 static bool
-print_range(const Undo *undo, PGconn *conn, bool nothing)
+print_covered_range(const Undo *undo, PGconn *conn, bool nothing)
 {
-	static const char question[] =
+	static const char sql[] =
 		"SELECT extract(epoch FROM begins) AS begins, extract(epoch FROM ends) AS ends"
 		" FROM quorum.get_accidents_range()";
 	static const char none[] = "nothing was dropped, truncated, deleted or updated in bulk";
-	PGresult   *range = query(conn, question, 0, NULL, STATEMENT_TIMEOUT_MS, NULL, NULL);
-	bool		told = range != NULL && PQresultStatus(range) == PGRES_TUPLES_OK;
-	const char *begins = told ? result_field(range, 0, "begins") : NULL;
-	const char *ends = told ? result_field(range, 0, "ends") : NULL;
-	bool		whole = undo->sockets != NULL ||
+	PGresult   *range = query(conn, sql, 0, NULL, STATEMENT_TIMEOUT_MS, NULL, NULL);
+	bool		succeeded = range != NULL && PQresultStatus(range) == PGRES_TUPLES_OK;
+	const char *begins = succeeded ? result_field(range, 0, "begins") : NULL;
+	const char *ends = succeeded ? result_field(range, 0, "ends") : NULL;
+	bool		complete = undo->socket_dir != NULL ||
 		(ends != NULL && atof(ends) > (double) time(NULL) - UP_TO_DATE_S);
 
 	if (ends != NULL && begins != NULL)
 		printf("%s between %s and %s (from %s rows on)\n", nothing ? none : "that is all",
-			   clock_text(atof(begins)), clock_text(atof(ends)), undo->rows);
+			   format_local_time(atof(begins)), format_local_time(atof(ends)), undo->rows);
 	else if (nothing && ends != NULL)
-		printf("%s in the WAL that \"%s\" has not replayed, up to %s\n", none, undo->late,
-			   clock_text(atof(ends)));
+		printf("%s in the WAL that \"%s\" has not replayed, up to %s\n", none, undo->source_name,
+			   format_local_time(atof(ends)));
 	fflush(stdout);
-	if (!whole && ends != NULL)
-		pg_log_warning("\"%s\" does not know what happened after %s", undo->late,
-					   clock_text(atof(ends)));
-	else if (!whole)
-		pg_log_warning("\"%s\" does not know up to when it has all WAL", undo->late);
-	if (!whole)
+	if (!complete && ends != NULL)
+		pg_log_warning("\"%s\" does not know what happened after %s", undo->source_name,
+					   format_local_time(atof(ends)));
+	else if (!complete)
+		pg_log_warning("\"%s\" does not know up to when it has all WAL", undo->source_name);
+	if (!complete)
 		pg_log_warning_hint("It gets no WAL, or not fast enough: \"%s\" shows why.", command_line_for_hint("status"));
 	PQclear(range);
-	return whole;
+	return complete;
 }
 
 int
-undo_list(const Undo *undo, PGconn *conn)
+undo_list_accidents(const Undo *undo, PGconn *conn)
 {
 	const char *values[] = {undo->rows};
-	Told		told = {.xid = "", .lines = ""};
-	PGresult   *result = query_checked(conn, accidents, 1, values, WAL_MS);
-	Sessions	last = {0};
+	PrintedLines		printed = {.xid = "", .lines = ""};
+	PGresult   *result = query_checked(conn, accidents_sql, 1, values, LONG_STATEMENT_MS);
+	ConnCache	last = {0};
 
 	if (result == NULL)
 		return EXIT_DEGRADED;
@@ -231,15 +231,15 @@ undo_list(const Undo *undo, PGconn *conn)
 	for (int i = 0; i < PQntuples(result) && !interrupted(); i++)
 	{
 		const char *database = result_field(result, i, "datname");
-		PGconn	   *there = database != NULL ? session_in(undo, &last, database) : NULL;
+		PGconn	   *db_conn = database != NULL ? get_database_connection(undo, &last, database) : NULL;
 
-		if (strcmp(told.xid, result_field(result, i, "xid")) != 0)
-			told = (Told) {.xid = result_field(result, i, "xid"), .lines = ""};
+		if (strcmp(printed.xid, result_field(result, i, "xid")) != 0)
+			printed = (PrintedLines) {.xid = result_field(result, i, "xid"), .lines = ""};
 		if (strcmp(result_field(result, i, "what"), "drop database") == 0)
 			print_row(result, i, NULL, database != NULL ? database : "(a database that was made since)");
 		else
-			print_accident(result, i, conn, there, &told);
+			print_accident(result, i, conn, db_conn, &printed);
 	}
 	PQfinish(last.conn);
-	return print_range(undo, conn, PQntuples(result) == 0) ? EXIT_FINE : UNDO_NOT_KNOWN;
+	return print_covered_range(undo, conn, PQntuples(result) == 0) ? EXIT_FINE : UNDO_TRY_NEXT_STANDBY;
 }

@@ -21,15 +21,15 @@
 #include "bin/member/target_directories.h"
 #include "bin/restore/archive_end.h"
 
-#define ARCHIVE_MS		60000	/* until the last segment is there */
-#define FAILING_MS		5000	/* ... while archive_command fails */
+#define ARCHIVE_TIMEOUT_MS		60000	/* until the last segment is there */
+#define ARCHIVE_FAILING_TIMEOUT_MS		5000	/* ... while archive_command fails */
 #define POLL_MS			200
 #define STATE_DIRECTORY "pg_quorum"
-#define COPY_MARK		STATE_DIRECTORY "/copy_for_undo"	/* src/features/delayed_standby/delayed.h */
-#define FROM			"quorum.restore_command"	/* keeps --from for the next run */
+#define UNDO_MARKER_FILE		STATE_DIRECTORY "/copy_for_undo"	/* src/features/delayed_standby/delayed.h */
+#define RESTORE_COMMAND_SETTING			"quorum.restore_command"	/* keeps --from for the next run */
 
 static char *
-path_of(const Undo *undo, const char *name)
+backup_path(const Undo *undo, const char *name)
 {
 	return psprintf("%s/%s", undo->restored.directory, name);
 }
@@ -41,7 +41,7 @@ path_of(const Undo *undo, const char *name)
 static bool
 lock_directory(const Undo *undo)
 {
-	int			file = open(path_of(undo, "PG_VERSION"), O_RDWR | O_CLOEXEC);
+	int			file = open(backup_path(undo, "PG_VERSION"), O_RDWR | O_CLOEXEC);
 
 	return file < 0 || flock(file, LOCK_EX | LOCK_NB) == 0 || errno != EWOULDBLOCK ||
 		refuse("another \"%s undo\" uses \"%s\"",
@@ -53,50 +53,50 @@ lock_directory(const Undo *undo)
 
 /* What was written a minute ago is in no archive before its segment has ended. */
 static void
-archive_newest(PGconn *leader)
+switch_wal_and_await_archive(PGconn *leader)
 {
 	static const char switch_wal[] =
 		"SELECT pg_catalog.pg_walfile_name(pg_catalog.pg_switch_wal())";
-	static const char is_there[] =
+	static const char is_archived_sql[] =
 		"SELECT pg_catalog.current_setting('archive_mode') = 'off' OR"
 		" pg_catalog.substr(last_archived_wal, 9, 16) >= pg_catalog.substr($1, 9) AS there,"
 		" last_failed_time > coalesce(last_archived_time, '-infinity') AS fails"
 		" FROM pg_catalog.pg_stat_archiver";
 	PGresult   *result = query(leader, switch_wal, 0, NULL, STATEMENT_TIMEOUT_MS, NULL, NULL);
 	const char *name[] = {NULL};
-	bool		there = false;
+	bool		archived_all = false;
 
 	if (result != NULL && PQresultStatus(result) == PGRES_TUPLES_OK)
 		name[0] = PQgetvalue(result, 0, 0);
-	for (int waited = 0; name[0] != NULL && !there && waited < ARCHIVE_MS && !interrupted();
+	for (int waited = 0; name[0] != NULL && !archived_all && waited < ARCHIVE_TIMEOUT_MS && !interrupted();
 		 waited += POLL_MS)
 	{
-		PGresult   *archived = query_checked(leader, is_there, 1, name, STATEMENT_TIMEOUT_MS);
+		PGresult   *archived = query_checked(leader, is_archived_sql, 1, name, STATEMENT_TIMEOUT_MS);
 
-		there = archived == NULL || is_true(PQgetvalue(archived, 0, 0));
-		if (!there && waited >= FAILING_MS && is_true(result_field(archived, 0, "fails")))
-			waited = ARCHIVE_MS;
+		archived_all = archived == NULL || is_true(PQgetvalue(archived, 0, 0));
+		if (!archived_all && waited >= ARCHIVE_FAILING_TIMEOUT_MS && is_true(result_field(archived, 0, "fails")))
+			waited = ARCHIVE_TIMEOUT_MS;
 		PQclear(archived);
-		if (!there)
+		if (!archived_all)
 			pg_usleep(POLL_MS * 1000);
 	}
-	if (!there && !interrupted())
+	if (!archived_all && !interrupted())
 		pg_log_warning("the newest WAL is not in the archive yet: what happened last is not known");
 	PQclear(result);
 }
 
 static bool
-bring_wal(Undo *undo, const char *from)
+fetch_archived_wal(Undo *undo, const char *restore_command)
 {
 	BackupInfo		backup = {0};
 	ArchiveScanResult		found;
-	bool		begun = access(path_of(undo, COPY_MARK), F_OK) == 0;
+	bool		is_rerun = access(backup_path(undo, UNDO_MARKER_FILE), F_OK) == 0;
 
-	if (!backup_read_info(&backup, undo->restored.directory, begun))
+	if (!backup_read_info(&backup, undo->restored.directory, is_rerun))
 		return false;
 	printf("backup     of %s\n", backup.started_at);
 	fflush(stdout);
-	if (!archive_copy_to_pg_wal(undo->restored.directory, from, &backup, &found))
+	if (!archive_copy_to_pg_wal(undo->restored.directory, restore_command, &backup, &found))
 		return false;
 	if (found.unreachable)
 		return refuse("the archive does not answer any more", "Run the same command again.");
@@ -108,7 +108,7 @@ bring_wal(Undo *undo, const char *from)
 	if (found.segments > 0)
 		return true;
 	pg_log_error("the archive has no WAL for this backup");
-	pg_log_error_hint("Check the command: %s", from);
+	pg_log_error_hint("Check the command: %s", restore_command);
 	return false;
 }
 
@@ -116,13 +116,13 @@ bring_wal(Undo *undo, const char *from)
 
 /* A standby needs as much room for transactions as the server whose WAL it replays. */
 static bool
-add_sizes(Settings *settings, PGconn *leader)
+copy_hot_standby_limits(Settings *settings, PGconn *leader)
 {
-	static const char question[] =
+	static const char sql[] =
 		"SELECT name, setting FROM pg_catalog.pg_settings WHERE name IN ('max_connections',"
 		" 'max_worker_processes', 'max_wal_senders', 'max_prepared_transactions',"
 		" 'max_locks_per_transaction')";
-	PGresult   *result = sql_get_rows(leader, question);
+	PGresult   *result = sql_get_rows(leader, sql);
 
 	for (int i = 0; result != NULL && i < PQntuples(result); i++)
 		settings_add(settings, pg_strdup(PQgetvalue(result, i, 0)),
@@ -133,7 +133,7 @@ add_sizes(Settings *settings, PGconn *leader)
 
 /* Nothing of the member's configuration.  Only who owns the files reaches the socket. */
 static bool
-configure(const Undo *undo, const char *from, PGconn *leader)
+write_backup_config(const Undo *undo, const char *restore_command, PGconn *leader)
 {
 	PQExpBuffer text = createPQExpBuffer();
 	Settings	settings = {0};
@@ -141,42 +141,42 @@ configure(const Undo *undo, const char *from, PGconn *leader)
 	settings_add(&settings, "shared_preload_libraries", "pg_quorum");
 	settings_add(&settings, "listen_addresses", "");
 	settings_add(&settings, "port", DEF_PGPORT_STR);
-	settings_add(&settings, "unix_socket_directories", undo->sockets);
+	settings_add(&settings, "unix_socket_directories", undo->socket_dir);
 	settings_add(&settings, "unix_socket_permissions", "0700");
 	settings_add(&settings, "archive_mode", "off");
 	settings_add(&settings, "wal_recycle", "off");
-	settings_add(&settings, FROM, from);
-	if (!add_sizes(&settings, leader))
+	settings_add(&settings, RESTORE_COMMAND_SETTING, restore_command);
+	if (!copy_hot_standby_limits(&settings, leader))
 		return false;
 	conf_append_settings(text, &settings);
-	file_write(path_of(undo, "postgresql.conf"), text->data);
-	file_write(path_of(undo, "postgresql.auto.conf"), "");
-	file_write(path_of(undo, "pg_hba.conf"), "local all all trust\n");
-	file_write(path_of(undo, "pg_ident.conf"), "");
+	file_write(backup_path(undo, "postgresql.conf"), text->data);
+	file_write(backup_path(undo, "postgresql.auto.conf"), "");
+	file_write(backup_path(undo, "pg_hba.conf"), "local all all trust\n");
+	file_write(backup_path(undo, "pg_ident.conf"), "");
 	destroyPQExpBuffer(text);
 	return true;
 }
 
 /* The state of the member goes: this server is none. */
 static void
-leave_cluster(const Undo *undo, const char *databases)
+convert_to_undo_copy(const Undo *undo, const char *databases)
 {
-	const char *clean[] = {"/bin/rm", "-rf", path_of(undo, STATE_DIRECTORY),
-	path_of(undo, "recovery.signal"), path_of(undo, SECRET_FILE), NULL};
+	const char *clean[] = {"/bin/rm", "-rf", backup_path(undo, STATE_DIRECTORY),
+	backup_path(undo, "recovery.signal"), backup_path(undo, SECRET_FILE), NULL};
 
 	(void) run_program(clean, NULL, NULL);
-	if (mkdir(path_of(undo, STATE_DIRECTORY), S_IRWXU) != 0)
-		pg_fatal("could not create directory \"%s\": %m", path_of(undo, STATE_DIRECTORY));
-	file_write(path_of(undo, STATE_DIRECTORY "/databases"), databases);
-	file_write(path_of(undo, COPY_MARK), "");
-	file_write(path_of(undo, "standby.signal"), "");
+	if (mkdir(backup_path(undo, STATE_DIRECTORY), S_IRWXU) != 0)
+		pg_fatal("could not create directory \"%s\": %m", backup_path(undo, STATE_DIRECTORY));
+	file_write(backup_path(undo, STATE_DIRECTORY "/databases"), databases);
+	file_write(backup_path(undo, UNDO_MARKER_FILE), "");
+	file_write(backup_path(undo, "standby.signal"), "");
 }
 
 /* The database with the extension, which was another one if it has moved since. */
 static PGconn *
-find_extension(Undo *undo, char *databases)
+connect_to_extension_db(Undo *undo, char *databases)
 {
-	static const char question[] =
+	static const char sql[] =
 		"SELECT FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_depend d ON d.objid = p.oid"
 		" AND d.classid = 'pg_catalog.pg_proc'::pg_catalog.regclass AND d.deptype = 'e'"
 		" JOIN pg_catalog.pg_extension e ON e.oid = d.refobjid AND e.extname = 'pg_quorum'"
@@ -186,13 +186,13 @@ find_extension(Undo *undo, char *databases)
 	while ((name = strsep(&databases, "\n")) != NULL)
 	{
 		PGconn	   *conn = name[0] != '\0' ?
-			leader_connect_database(undo->late_conninfo, name, STATEMENT_TIMEOUT_MS) : NULL;
+			leader_connect_database(undo->source_conninfo, name, STATEMENT_TIMEOUT_MS) : NULL;
 		PGresult   *result = conn == NULL ? NULL :
-			sql_get_rows(conn, question);
-		bool		there = result != NULL && PQntuples(result) > 0;
+			sql_get_rows(conn, sql);
+		bool		has_extension = result != NULL && PQntuples(result) > 0;
 
 		PQclear(result);
-		if (there)
+		if (has_extension)
 			return conn;
 		PQfinish(conn);
 	}
@@ -204,7 +204,7 @@ find_extension(Undo *undo, char *databases)
 
 /* Until replay stands where the backup is whole; NULL with a message. */
 static PGconn *
-start(Undo *undo, char *databases)
+start_backup_server(Undo *undo, char *databases)
 {
 	char	   *host;
 	char	   *port;
@@ -217,7 +217,7 @@ start(Undo *undo, char *databases)
 		const char *status = pid_file_line(undo->restored.directory, 8);
 
 		if (status != NULL && strncmp(status, "ready", 5) == 0)
-			return find_extension(undo, databases);
+			return connect_to_extension_db(undo, databases);
 		pg_usleep(POLL_MS * 1000);
 	}
 	if (!interrupted())
@@ -230,10 +230,10 @@ start(Undo *undo, char *databases)
 /* -------------------------------------------------------------------------------------- */
 
 PGconn *
-undo_open_backup(Undo *undo, PGconn *leader)
+undo_start_backup_server(Undo *undo, PGconn *leader)
 {
 	static char sockets[] = "/tmp/pg_quorum-undo-XXXXXX";
-	bool		again = access(path_of(undo, COPY_MARK), F_OK) == 0;
+	bool		is_rerun = access(backup_path(undo, UNDO_MARKER_FILE), F_OK) == 0;
 	char	   *databases = read_database_list(undo->restored.directory);
 	char	   *host;
 	char	   *port;
@@ -244,7 +244,7 @@ undo_open_backup(Undo *undo, PGconn *leader)
 		return NULL;
 
 	/* An earlier run was killed. */
-	if (again && server_address(undo->restored.directory, &host, &port))
+	if (is_rerun && server_address(undo->restored.directory, &host, &port))
 		(void) server_stop(&undo->restored);
 	if (server_address(undo->restored.directory, &host, &port))
 	{
@@ -253,42 +253,42 @@ undo_open_backup(Undo *undo, PGconn *leader)
 	}
 	if (!target_dirs_check_tablespace_links(undo->restored.directory))
 		return NULL;
-	undo->restored.log = path_of(undo, "server.log");
-	if (undo->from == NULL && access(path_of(undo, "postgresql.conf"), F_OK) == 0)
-		undo->from = server_setting(&undo->restored, again ? FROM : "restore_command");
-	if (undo->from == NULL || undo->from[0] == '\0')
+	undo->restored.log = backup_path(undo, "server.log");
+	if (undo->restore_command == NULL && access(backup_path(undo, "postgresql.conf"), F_OK) == 0)
+		undo->restore_command = server_setting(&undo->restored, is_rerun ? RESTORE_COMMAND_SETTING : "restore_command");
+	if (undo->restore_command == NULL || undo->restore_command[0] == '\0')
 	{
 		pg_log_error("it is not known how to get WAL out of the archive");
 		pg_log_error_hint("Use --from=COMMAND, for example --from='cp /archive/%%f %%p'.");
 		return NULL;
 	}
-	archive_newest(leader);
+	switch_wal_and_await_archive(leader);
 	owner = sql_get_rows(leader, "SELECT rolname FROM pg_catalog.pg_roles WHERE oid = 10");
-	if (owner == NULL || !bring_wal(undo, undo->from))
+	if (owner == NULL || !fetch_archived_wal(undo, undo->restore_command))
 		return NULL;
 	if (mkdtemp(sockets) == NULL)
 		pg_fatal("could not create directory \"%s\": %m", sockets);
-	undo->sockets = sockets;
+	undo->socket_dir = sockets;
 	conninfo = createPQExpBuffer();
 	append_conninfo_keyword(conninfo, "host", sockets);
 	append_conninfo_keyword(conninfo, "port", DEF_PGPORT_STR);
 	append_conninfo_keyword(conninfo, "user", PQgetvalue(owner, 0, 0));
-	undo->late_conninfo = conninfo->data;
-	if (!configure(undo, undo->from, leader))
+	undo->source_conninfo = conninfo->data;
+	if (!write_backup_config(undo, undo->restore_command, leader))
 		return NULL;
-	leave_cluster(undo, databases);
-	return start(undo, databases);
+	convert_to_undo_copy(undo, databases);
+	return start_backup_server(undo, databases);
 }
 
 void
-undo_close_backup(const Undo *undo)
+undo_stop_backup_server(const Undo *undo)
 {
 	char	   *host;
 	char	   *port;
 
-	if (undo->sockets == NULL)
+	if (undo->socket_dir == NULL)
 		return;
 	if (server_address(undo->restored.directory, &host, &port))
 		(void) server_stop(&undo->restored);
-	(void) rmdir(undo->sockets);
+	(void) rmdir(undo->socket_dir);
 }

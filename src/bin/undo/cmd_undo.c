@@ -41,7 +41,7 @@ COMMON_HELP
 
 /* What the learners lack that do not answer: any of them may be late.  What to do about it. */
 static const char *
-tell_silent(const Survey *survey)
+report_unreachable_learners(const Survey *survey)
 {
 	const char *hint = "Without one, restore a backup into an empty directory, and use --restored=DIRECTORY. "
 		"\"%s join --delay=6h\" makes a late member for the next time.";
@@ -66,7 +66,7 @@ tell_silent(const Survey *survey)
 
 /* How far it has replayed, in bytes of WAL. */
 static double
-replayed(const Member *member)
+query_replay_lsn(const Member *member)
 {
 	PGresult   *result = sql_get_rows(member->endpoint->conn, "SELECT pg_catalog.pg_last_wal_replay_lsn() - '0/0' AS lsn");
 	double		lsn = result_field(result, 0, "lsn") != NULL ? atof(result_field(result, 0, "lsn")) : 0;
@@ -77,19 +77,19 @@ replayed(const Member *member)
 
 /* Of those that were not asked yet the one that knows the earliest accidents, or NULL. */
 static const Member *
-find_late(const Survey *survey, const bool *asked)
+choose_delayed_standby(const Survey *survey, const bool *tried)
 {
-	const Member *late = NULL;
+	const Member *standby = NULL;
 
 	for (int i = 0; i < survey->count; i++)
 	{
 		const Member *member = &survey->members[i];
 
-		if (!asked[i] && member_query_is_delayed(survey, member) &&
-			(late == NULL || replayed(member) < replayed(late)))
-			late = member;
+		if (!tried[i] && member_query_is_delayed(survey, member) &&
+			(standby == NULL || query_replay_lsn(member) < query_replay_lsn(standby)))
+			standby = member;
 	}
-	return late;
+	return standby;
 }
 
 /*
@@ -97,7 +97,7 @@ find_late(const Survey *survey, const bool *asked)
  * Its sessions are read-only, whatever they ask for.
  */
 static bool
-takes_tables(PGconn *leader)
+leader_is_writable(PGconn *leader)
 {
 	char	   *read_only = sql_get_value(leader, "SELECT pg_catalog.current_setting("
 										  "'default_transaction_read_only')::pg_catalog.bool");
@@ -112,7 +112,7 @@ takes_tables(PGconn *leader)
 static PGconn *
 connect_to_leader(const Undo *undo)
 {
-	const char *database = undo_database(undo);
+	const char *database = undo_target_database(undo);
 	PGconn	   *leader = leader_connect_database(undo->leader_conninfo, database, STATEMENT_TIMEOUT_MS);
 
 	return leader != NULL || strcmp(database, "postgres") == 0 ? leader :
@@ -120,20 +120,20 @@ connect_to_leader(const Undo *undo)
 }
 
 static bool
-is_wanted_here(const Undo *undo, const Member *late)
+check_restore_target(const Undo *undo, const Member *standby)
 {
 	PGconn	   *leader = connect_to_leader(undo);
-	bool		wanted = leader != NULL && takes_tables(leader);
+	bool		wanted = leader != NULL && leader_is_writable(leader);
 
 	PQfinish(leader);
 	if (leader == NULL || wanted)
 		return wanted;
 	if (undo->query != NULL)
-		pg_log_error_hint("\"%s\" has the data as they were, on port %s of %s: run the query there.", late->name,
-						  late->pg_port, late->host);
+		pg_log_error_hint("\"%s\" has the data as they were, on port %s of %s: run the query there.", standby->name,
+						  standby->pg_port, standby->host);
 	else
 		pg_log_error_hint("\"%s\" still has what was lost: pg_dump -h %s -p %s %s '%s' DATABASE | psql -h LEADER DATABASE, "
-						  "with the leader of that cluster.", late->name, late->host, late->pg_port,
+						  "with the leader of that cluster.", standby->name, standby->host, standby->pg_port,
 						  undo->table != NULL ? "-t" : "-n",
 						  undo->table != NULL ? undo->table : undo->schema);
 	return false;
@@ -141,52 +141,52 @@ is_wanted_here(const Undo *undo, const Member *late)
 
 /* Or the same of another late member, if this one has not got all WAL. */
 static int
-ask_late(Undo *undo, const Member *late)
+undo_from_standby(Undo *undo, const Member *standby)
 {
 	int			code = EXIT_DEGRADED;
 
-	undo->late = late->name;
-	undo->extension = PQdb(late->endpoint->conn);
-	undo->late_conninfo = standby_conninfo(&undo->common, late->name, &code);
-	if (undo->late_conninfo == NULL)
+	undo->source_name = standby->name;
+	undo->extension_db = PQdb(standby->endpoint->conn);
+	undo->source_conninfo = standby_conninfo(&undo->common, standby->name, &code);
+	if (undo->source_conninfo == NULL)
 		return code;
 	if (undo->list)
-		return undo_list(undo, late->endpoint->conn);
+		return undo_list_accidents(undo, standby->endpoint->conn);
 	undo->leader_conninfo = leader_conninfo(&undo->common, &code);
 	if (undo->leader_conninfo == NULL)
 		return code;
-	return is_wanted_here(undo, late) ? undo_bring_back(undo) : EXIT_DEGRADED;
+	return check_restore_target(undo, standby) ? undo_restore_objects(undo) : EXIT_DEGRADED;
 }
 
 static int
-run_with_backup(Undo *undo)
+undo_from_backup(Undo *undo)
 {
 	int			code = EXIT_DEGRADED;
 	PGconn	   *leader;
-	PGconn	   *late;
+	PGconn	   *standby;
 
 	refuse_root("undo");
 	undo->leader_conninfo = leader_conninfo(&undo->common, &code);
 	if (undo->leader_conninfo == NULL)
 		return code;
 	leader = connect_to_leader(undo);
-	if (leader != NULL && !undo->list && !takes_tables(leader))
+	if (leader != NULL && !undo->list && !leader_is_writable(leader))
 	{
 		pg_log_error_hint("Name a server of that one with -h, instead of -D.");
 		return EXIT_DEGRADED;
 	}
-	late = leader != NULL ? undo_open_backup(undo, leader) : NULL;
+	standby = leader != NULL ? undo_start_backup_server(undo, leader) : NULL;
 	PQfinish(leader);
 	code = EXIT_DEGRADED;
-	if (late != NULL)
+	if (standby != NULL)
 	{
-		undo->late = undo->restored.directory;
-		undo->extension = PQdb(late);
-		code = undo->list ? undo_list(undo, late) : undo_bring_back(undo);
-		if (code == UNDO_NOT_KNOWN)
+		undo->source_name = undo->restored.directory;
+		undo->extension_db = PQdb(standby);
+		code = undo->list ? undo_list_accidents(undo, standby) : undo_restore_objects(undo);
+		if (code == UNDO_TRY_NEXT_STANDBY)
 			code = EXIT_DEGRADED;
 	}
-	undo_close_backup(undo);
+	undo_stop_backup_server(undo);
 	return interrupted() ? EXIT_INTERRUPTED : code;
 }
 
@@ -195,7 +195,7 @@ run_with_backup(Undo *undo)
  * directory only says where they are, and the named role asks them.
  */
 static void
-ask_by_address(CommonOptions *common)
+use_member_addresses(CommonOptions *common)
 {
 	static const char *const kept[][2] = {{"sslmode", "PGSSLMODE"}, {"sslrootcert", "PGSSLROOTCERT"}};
 	CommonOptions		lookup = {.directory = common->directory, .timeout = common->timeout};
@@ -224,16 +224,16 @@ ask_by_address(CommonOptions *common)
 }
 
 static int
-run(Undo *undo)
+undo_from_delayed_standbys(Undo *undo)
 {
 	CommonOptions		lookup;
 	Survey	   *survey;
-	const Member *late;
-	bool	   *asked;
-	int			code = UNDO_NOT_KNOWN;
+	const Member *standby;
+	bool	   *tried;
+	int			code = UNDO_TRY_NEXT_STANDBY;
 
 	if (role_needs_tcp_connection(&undo->common))
-		ask_by_address(&undo->common);
+		use_member_addresses(&undo->common);
 	lookup = undo->common;
 
 	/* The extension may be in another database than the table. */
@@ -243,23 +243,23 @@ run(Undo *undo)
 	if (lookup.directory != NULL)
 		lookup.username = NULL;
 	survey = survey_collect_or_exit(&lookup);
-	asked = pg_malloc0(survey->count * sizeof(bool));
-	late = find_late(survey, asked);
-	if (late == NULL)
+	tried = pg_malloc0(survey->count * sizeof(bool));
+	standby = choose_delayed_standby(survey, tried);
+	if (standby == NULL)
 	{
 		pg_log_error("no late member answers");
-		pg_log_error_hint(tell_silent(survey), progname);
+		pg_log_error_hint(report_unreachable_learners(survey), progname);
 	}
-	for (; late != NULL && code == UNDO_NOT_KNOWN; late = find_late(survey, asked))
+	for (; standby != NULL && code == UNDO_TRY_NEXT_STANDBY; standby = choose_delayed_standby(survey, tried))
 	{
-		asked[late - survey->members] = true;
-		code = ask_late(undo, late);
+		tried[standby - survey->members] = true;
+		code = undo_from_standby(undo, standby);
 	}
-	return code == UNDO_NOT_KNOWN ? EXIT_DEGRADED : code;
+	return code == UNDO_TRY_NEXT_STANDBY ? EXIT_DEGRADED : code;
 }
 
 static bool
-take_source(const Option *option, char *value)
+parse_from_option(const Option *option, char *value)
 {
 	return option_set_string(option, value) && check_no_newline("restore_command", value);
 }
@@ -278,7 +278,7 @@ cmd_undo(int argc, char **argv)
 		TEXT("before", 0, &undo.before),
 		TEXT("as", 0, &undo.as),
 		DIRECTORY("restored", 0, &undo.restored.directory),
-		CUSTOM_OPTION("from", 0, take_source, &undo.from),
+		CUSTOM_OPTION("from", 0, parse_from_option, &undo.restore_command),
 		COMMON_OPTIONS(&undo.common),
 		END_OF_OPTIONS
 	};
@@ -302,5 +302,5 @@ cmd_undo(int argc, char **argv)
 		pg_log_error("\"%s\" is not a number of rows", undo.rows);
 		return usage_error(argv[0]);
 	}
-	return undo.restored.directory != NULL ? run_with_backup(&undo) : run(&undo);
+	return undo.restored.directory != NULL ? undo_from_backup(&undo) : undo_from_delayed_standbys(&undo);
 }

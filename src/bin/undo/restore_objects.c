@@ -24,7 +24,7 @@
 
 /* ---- the new table -------------------------------------------------------------------------- */
 
-static const char description[] =
+static const char describe_table_sql[] =
 "SELECT pg_catalog.quote_ident(n.nspname) AS schema, pg_catalog.quote_ident(c.relname) AS name,"
 " r.rolname AS owner, c.relkind IN ('r', 'p', 'm') AS is_table, c.relkind = 'p' AS is_partitioned,"
 " c.relpersistence = 'p' AS is_logged, c.oid, EXISTS (SELECT FROM pg_catalog.pg_attribute a"
@@ -37,7 +37,7 @@ static const char description[] =
  * From release 18 on a column may be NOT NULL for new rows only: old ones have NULLs.  So has a
  * generated one whose values stay out (source_relations.c).
  */
-static const char definition[] =
+static const char create_table_sql[] =
 "SELECT pg_catalog.format('CREATE TABLE %s (%s)', $2::pg_catalog.text, pg_catalog.string_agg("
 "  pg_catalog.format('%I %s', a.attname, pg_catalog.format_type(a.atttypid, a.atttypmod))"
 "  || CASE WHEN a.attcollation <> t.typcollation THEN (SELECT pg_catalog.format(' COLLATE %I.%I', n.nspname,"
@@ -54,7 +54,7 @@ static const char definition[] =
  * sequence stay out: it may be gone, or serve the present table.  So do those of columns that
  * become plain (rows.c).
  */
-static const char additions[] =
+static const char table_extras_sql[] =
 "SELECT pg_catalog.format('ALTER TABLE %s ADD %s%s', $2::pg_catalog.text, pg_catalog.pg_get_constraintdef(c.oid),"
 "  CASE WHEN c.contype = 'c' AND c.convalidated THEN ' NOT VALID' END)"
 " FROM pg_catalog.pg_constraint c WHERE c.conrelid = $1::pg_catalog.oid AND c.contype IN ('p', 'u', 'c')"
@@ -79,10 +79,10 @@ static const char additions[] =
 
 /* What the table was; NULL with a message. */
 static PGresult *
-describe(const Copy *copy, const char *name)
+describe_table(const TableCopy *copy, const char *name)
 {
 	const char *values[] = {name};
-	PGresult   *result = query_checked(copy->from, description, 1, values, STATEMENT_TIMEOUT_MS);
+	PGresult   *result = query_checked(copy->from, describe_table_sql, 1, values, STATEMENT_TIMEOUT_MS);
 
 	if (result == NULL || (PQntuples(result) > 0 && is_true(result_field(result, 0, "is_table")) &&
 						   is_true(result_field(result, 0, "is_logged")) &&
@@ -103,21 +103,21 @@ describe(const Copy *copy, const char *name)
 }
 
 static bool
-make_table(const Copy *copy, const char *schema, const char *oid)
+create_target_table(const TableCopy *copy, const char *schema, const char *oid)
 {
 	const char *values[] = {oid, copy->target};
-	char	   *statement = query_value(copy->from, definition, 2, values, STATEMENT_TIMEOUT_MS);
-	char	   *there = query_value(copy->to, "SELECT pg_catalog.to_regnamespace($1) IS NOT NULL", 1,
+	char	   *statement = query_value(copy->from, create_table_sql, 2, values, STATEMENT_TIMEOUT_MS);
+	char	   *schema_exists = query_value(copy->to, "SELECT pg_catalog.to_regnamespace($1) IS NOT NULL", 1,
 								   &schema, STATEMENT_TIMEOUT_MS);
 
-	return statement != NULL && there != NULL &&
-		(is_true(there) || sql_exec(copy->to, psprintf("CREATE SCHEMA %s", schema))) &&
+	return statement != NULL && schema_exists != NULL &&
+		(is_true(schema_exists) || sql_exec(copy->to, psprintf("CREATE SCHEMA %s", schema))) &&
 		sql_exec(copy->to, statement);
 }
 
 /* A role that is gone owns nothing. */
 static bool
-give_to_owner(const Copy *copy, const char *owner)
+restore_owner(const TableCopy *copy, const char *owner)
 {
 	const char *values[] = {owner};
 	PGresult   *role = query_checked(copy->to, "SELECT pg_catalog.quote_ident(rolname) FROM pg_catalog.pg_roles"
@@ -132,17 +132,17 @@ give_to_owner(const Copy *copy, const char *owner)
 
 /* One that does not fit any more, such as a check with a function that is gone, is left out. */
 static bool
-add_rest(const Copy *copy, const char *oid)
+restore_table_extras(const TableCopy *copy, const char *oid)
 {
 	const char *values[] = {oid, copy->target};
-	PGresult   *result = query_checked(copy->from, additions, 2, values, STATEMENT_TIMEOUT_MS);
+	PGresult   *result = query_checked(copy->from, table_extras_sql, 2, values, STATEMENT_TIMEOUT_MS);
 	bool		done = result != NULL;
 
 	for (int i = 0; done && i < PQntuples(result); i++)
 	{
 		const char *statement = PQgetvalue(result, i, 0);
 		PGresult   *added = sql_exec(copy->to, "SAVEPOINT addition") ?
-			query_checked(copy->to, statement, 0, NULL, WAL_MS) : NULL;
+			query_checked(copy->to, statement, 0, NULL, LONG_STATEMENT_MS) : NULL;
 
 		if (added == NULL && !interrupted() && sql_exec(copy->to, "ROLLBACK TO addition"))
 			pg_log_warning("left out: %s", statement);
@@ -159,9 +159,9 @@ add_rest(const Copy *copy, const char *oid)
  * schema come, each with its own name.  False with a message.
  */
 static bool
-table_copy(Copy *copy, const char *name, const char *schema, const char *as)
+restore_table(TableCopy *copy, const char *name, const char *schema, const char *as)
 {
-	PGresult   *old = describe(copy, name);
+	PGresult   *old = describe_table(copy, name);
 	const char *oid;
 	bool		done;
 
@@ -173,9 +173,9 @@ table_copy(Copy *copy, const char *name, const char *schema, const char *as)
 	fflush(stdout);
 
 	/* In a schema the tables that inherit from this one come by themselves. */
-	done = sources_find(copy, oid, as != NULL || is_true(result_field(old, 0, "is_partitioned"))) &&
-		make_table(copy, schema, oid) && rows_copy(copy) &&
-		give_to_owner(copy, result_field(old, 0, "owner")) && add_rest(copy, oid);
+	done = undo_find_copy_sources(copy, oid, as != NULL || is_true(result_field(old, 0, "is_partitioned"))) &&
+		create_target_table(copy, schema, oid) && undo_copy_rows(copy) &&
+		restore_owner(copy, result_field(old, 0, "owner")) && restore_table_extras(copy, oid);
 	PQclear(old);
 	return done;
 }
@@ -183,28 +183,28 @@ table_copy(Copy *copy, const char *name, const char *schema, const char *as)
 /* ---------------------------------------------------------------------------------------------- */
 
 #define POLL_MS		100
-#define PATIENCE_MS	30000		/* replay may have to wait for a query or a lock */
-#define RESTART_MS	120000		/* replay begins at the last restartpoint */
-#define CLOCKS_DIFFER_S	60
+#define STALL_WARNING_MS	30000		/* replay may have to wait for a query or a lock */
+#define RESTART_TIMEOUT_MS	120000		/* replay begins at the last restartpoint */
+#define CLOCK_SKEW_S	60
 
 /* What comes back, and where. */
-typedef struct Back
+typedef struct RestoreState
 {
 	PGconn	   *control;		/* its end lets replay go on */
-	Copy		copy;
+	TableCopy		copy;
 	char	   *schema;			/* of what is new, as PostgreSQL writes it */
 	char	   *name;			/* NULL = the schema is new */
-	char	   *moment;			/* seconds since 1970; NULL = a transaction is given */
-	bool		not_there;		/* the late member does not know the accident */
-	bool		unknown;		/* whether the leader has committed it */
-} Back;
+	char	   *target_time;			/* seconds since 1970; NULL = a transaction is given */
+	bool		point_not_found;		/* the late member does not know the accident */
+	bool		commit_unknown;		/* whether the leader has committed it */
+} RestoreState;
 
 /*
  * One session only waits while another one copies, and may do so for hours.  Values are written as
  * pg_dump does it, whatever the database has been set to.
  */
 static PGconn *
-connect_to(const char *conninfo, const char *database)
+connect_for_copy(const char *conninfo, const char *database)
 {
 	static const char no_limits[] =
 		"SELECT pg_catalog.set_config(name, '0', false) FROM pg_catalog.pg_settings"
@@ -224,17 +224,17 @@ connect_to(const char *conninfo, const char *database)
 /* ---- replay of the late member stops -------------------------------------------------------- */
 
 static PGresult *
-ask_point(const Back *back, const char *xid)
+query_undo_point(const RestoreState *state, const char *xid)
 {
-	const char *values[] = {back->moment, xid};
+	const char *values[] = {state->target_time, xid};
 
-	return query_checked(back->control, "SELECT quorum.undo_point(pg_catalog.to_timestamp($1::float8),"
-					" $2::int8) AS point", 2, values, WAL_MS);
+	return query_checked(state->control, "SELECT quorum.undo_point(pg_catalog.to_timestamp($1::float8),"
+					" $2::int8) AS point", 2, values, LONG_STATEMENT_MS);
 }
 
 /* Where replay has to stop, as text; NULL with a message. */
 static char *
-find_point(const Undo *undo, Back *back)
+find_undo_point(const Undo *undo, RestoreState *state)
 {
 	bool		is_xid = strspn(undo->before, "0123456789") == strlen(undo->before);
 	double		at = 0;
@@ -242,96 +242,96 @@ find_point(const Undo *undo, Back *back)
 	char	   *point;
 
 	/* "10 minutes" are minutes of the leader, whose clock the commits have */
-	if (!is_xid && (!parse_time_argument(back->copy.to, undo->before, STATEMENT_TIMEOUT_MS, &at) ||
-					!sql_exec(back->copy.to, "RESET TIME ZONE")))
+	if (!is_xid && (!parse_time_argument(state->copy.to, undo->before, STATEMENT_TIMEOUT_MS, &at) ||
+					!sql_exec(state->copy.to, "RESET TIME ZONE")))
 		return NULL;
-	if (!is_xid && at > (double) time(NULL) + CLOCKS_DIFFER_S)
+	if (!is_xid && at > (double) time(NULL) + CLOCK_SKEW_S)
 	{
 		pg_log_error("%s is in the future", undo->before);
 		pg_log_error_hint("For a time of yesterday use --before='yesterday 23:50'.");
 		return NULL;
 	}
 	if (!is_xid)
-		back->moment = psprintf("%.6f", at);
-	result = ask_point(back, is_xid ? undo->before : NULL);
+		state->target_time = psprintf("%.6f", at);
+	result = query_undo_point(state, is_xid ? undo->before : NULL);
 	if (result == NULL)
 		return NULL;
 	point = result_field(result, 0, "point") != NULL ? pg_strdup(result_field(result, 0, "point")) : NULL;
 	PQclear(result);
 	if (point != NULL)
 		return point;
-	back->not_there = true;
+	state->point_not_found = true;
 	pg_log_error(is_xid ? "transaction %s is not in the WAL that \"%s\" has not replayed yet" :
-				 "nothing was committed since %s, as far as \"%s\" knows", undo->before, undo->late);
+				 "nothing was committed since %s, as far as \"%s\" knows", undo->before, undo->source_name);
 	pg_log_error_hint("See \"%s\".", command_line_for_hint("undo --list"));
 	return NULL;
 }
 
 /* A query there, or a session that was left open, may hold it up for ever. */
 static void
-tell_what_waits(const Undo *undo, const Back *back)
+warn_replay_stalled(const Undo *undo, const RestoreState *state)
 {
-	char	   *event = query_value(back->control, "SELECT coalesce((SELECT wait_event FROM pg_catalog.pg_stat_activity"
+	char	   *event = query_value(state->control, "SELECT coalesce((SELECT wait_event FROM pg_catalog.pg_stat_activity"
 									" WHERE backend_type = 'startup'), 'nothing')", 0, NULL, STATEMENT_TIMEOUT_MS);
 
-	pg_log_warning("replay on \"%s\" has not moved for %d s: it waits for %s", undo->late,
-				   PATIENCE_MS / 1000, event != NULL ? event : "something");
+	pg_log_warning("replay on \"%s\" has not moved for %d s: it waits for %s", undo->source_name,
+				   STALL_WARNING_MS / 1000, event != NULL ? event : "something");
 	pg_log_warning_hint("If this is a lock or a conflict, end the sessions there that have been open for long: see pg_stat_activity.");
 }
 
-static const char life[] = "SELECT pg_catalog.pg_postmaster_start_time()";
+static const char start_time_sql[] = "SELECT pg_catalog.pg_postmaster_start_time()";
 
 /*
  * A late member restarts when its WAL asks for larger settings (src/pg/boot/recovery_settings.c),
  * and knows no more where it has to stop.  Who has ended this session alone has meant it.
  */
 static bool
-has_restarted(const Undo *undo, Back *back, const char *before)
+reconnect_after_restart(const Undo *undo, RestoreState *state, const char *before)
 {
-	int64		give_up_at = monotonic_ms() + RESTART_MS;
+	int64		deadline = monotonic_ms() + RESTART_TIMEOUT_MS;
 	char	   *now;
 
-	if (PQstatus(back->control) != CONNECTION_BAD)
+	if (PQstatus(state->control) != CONNECTION_BAD)
 		return false;
-	pg_log_info("\"%s\" may be restarting: this goes on when it is back", undo->late);
+	pg_log_info("\"%s\" may be restarting: this goes on when it is back", undo->source_name);
 	do
 		pg_usleep(POLL_MS * 1000);
-	while (PQping(psprintf("%s connect_timeout=2", undo->late_conninfo)) != PQPING_OK &&
-		   monotonic_ms() < give_up_at && !interrupted());
-	PQfinish(back->control);
-	back->control = interrupted() ? NULL : connect_to(undo->late_conninfo, undo->extension);
-	now = back->control != NULL ? sql_get_value(back->control, life) : NULL;
+	while (PQping(psprintf("%s connect_timeout=2", undo->source_conninfo)) != PQPING_OK &&
+		   monotonic_ms() < deadline && !interrupted());
+	PQfinish(state->control);
+	state->control = interrupted() ? NULL : connect_for_copy(undo->source_conninfo, undo->extension_db);
+	now = state->control != NULL ? sql_get_value(state->control, start_time_sql) : NULL;
 	return now != NULL && strcmp(now, before) != 0;
 }
 
 static bool
-stop_replay(const Undo *undo, Back *back, const char *point)
+stop_replay_and_wait(const Undo *undo, RestoreState *state, const char *point)
 {
 	static const char position[] = "SELECT pg_catalog.pg_last_wal_replay_lsn()";
 	const char *values[] = {point};
-	char	   *begun = sql_get_value(back->control, life);
+	char	   *start_time = sql_get_value(state->control, start_time_sql);
 	char	   *last = NULL;
 	int			waited = 0;
 
-	printf("\"%s\" replays its WAL up to %s%s\n", undo->late, point,
-		   undo->sockets != NULL ? "" : ", and stays there for an hour after this undo");
-	while (begun != NULL && !interrupted())
+	printf("\"%s\" replays its WAL up to %s%s\n", undo->source_name, point,
+		   undo->socket_dir != NULL ? "" : ", and stays there for an hour after this undo");
+	while (start_time != NULL && !interrupted())
 	{
-		char	   *there = query_value(back->control, "SELECT quorum.stop_replay($1::pg_catalog.pg_lsn)",
+		char	   *reply = query_value(state->control, "SELECT quorum.stop_replay($1::pg_catalog.pg_lsn)",
 										1, values, STATEMENT_TIMEOUT_MS);
 
-		if (there == NULL && !has_restarted(undo, back, begun))
+		if (reply == NULL && !reconnect_after_restart(undo, state, start_time))
 			return false;
-		if (there != NULL && is_true(there))
+		if (reply != NULL && is_true(reply))
 			return true;
 		pg_usleep(POLL_MS * 1000);
 		waited += POLL_MS;
-		if (waited % PATIENCE_MS != 0)
+		if (waited % STALL_WARNING_MS != 0)
 			continue;
-		there = query_value(back->control, position, 0, NULL, STATEMENT_TIMEOUT_MS);
-		if (there != NULL && last != NULL && strcmp(there, last) == 0)
-			tell_what_waits(undo, back);
-		last = there;
+		reply = query_value(state->control, position, 0, NULL, STATEMENT_TIMEOUT_MS);
+		if (reply != NULL && last != NULL && strcmp(reply, last) == 0)
+			warn_replay_stalled(undo, state);
+		last = reply;
 	}
 	return false;
 }
@@ -341,10 +341,10 @@ stop_replay(const Undo *undo, Back *back, const char *point)
  * So replay stands still by now.
  */
 static bool
-moment_comes_once(const Back *back)
+check_time_is_unambiguous(const RestoreState *state)
 {
-	PGresult   *result = back->moment != NULL ? ask_point(back, NULL) : NULL;
-	bool		once = back->moment == NULL || result != NULL;
+	PGresult   *result = state->target_time != NULL ? query_undo_point(state, NULL) : NULL;
+	bool		once = state->target_time == NULL || result != NULL;
 
 	PQclear(result);
 	return once;
@@ -353,44 +353,44 @@ moment_comes_once(const Back *back)
 /* ---- what is new ---------------------------------------------------------------------------- */
 
 /* The default names end with _before, also where the old ones are as long as a name can be. */
-static const char of_table[] =
+static const char table_target_sql[] =
 "SELECT coalesce(a[pg_catalog.cardinality(a) - 1], p[n - 1]) AS schema,"
 " coalesce(a[pg_catalog.cardinality(a)], $2::pg_catalog.text, p[n] || '_before')::pg_catalog.name AS name,"
 " n = 2 OR (n = 3 AND p[1] = pg_catalog.current_database()) AS fits"
 " FROM pg_catalog.parse_ident($1) p, pg_catalog.cardinality(p) n,"
 " (SELECT CASE WHEN $2 ~ '[.]' THEN pg_catalog.parse_ident($2) END) o (a)";
-static const char of_schema[] =
+static const char schema_target_sql[] =
 "SELECT coalesce($2::pg_catalog.text, p[1] || '_before')::pg_catalog.name AS schema,"
 " NULL::pg_catalog.name AS name, pg_catalog.cardinality(p) = 1 AS fits FROM pg_catalog.parse_ident($1) p";
-static const char of_query[] =
+static const char query_target_sql[] =
 "SELECT p[1] AS schema, p[2] AS name, pg_catalog.cardinality(p) = 2 AS fits"
 " FROM pg_catalog.parse_ident($2) p WHERE $1::pg_catalog.text IS NOT NULL";
 
 /* Before replay moves on: it cannot go back. */
 static bool
-choose_names(const Undo *undo, Back *back)
+choose_target_names(const Undo *undo, RestoreState *state)
 {
 	const char *old = undo->table != NULL ? undo->table :
 		undo->schema != NULL ? undo->schema : undo->query;
 	const char *values[] = {old, undo->as};
-	const char *question =
+	const char *sql =
 		psprintf("SELECT fits, schema, name, CASE WHEN name IS NULL THEN pg_catalog.to_regnamespace(schema)"
 				 " IS NOT NULL ELSE pg_catalog.to_regclass(schema || '.' || name) IS NOT NULL END AS taken"
 				 " FROM (SELECT fits, pg_catalog.quote_ident(schema::pg_catalog.text) AS schema,"
 				 " pg_catalog.quote_ident(name::pg_catalog.text) AS name FROM (%s) o) n",
-				 undo->table != NULL ? of_table : undo->schema != NULL ? of_schema : of_query);
-	PGresult   *result = query_checked(back->copy.to, question, 2, values, STATEMENT_TIMEOUT_MS);
-	bool		fits = result != NULL && is_true(result_field(result, 0, "fits"));
-	bool		taken = fits && is_true(result_field(result, 0, "taken"));
+				 undo->table != NULL ? table_target_sql : undo->schema != NULL ? schema_target_sql : query_target_sql);
+	PGresult   *result = query_checked(state->copy.to, sql, 2, values, STATEMENT_TIMEOUT_MS);
+	bool		valid = result != NULL && is_true(result_field(result, 0, "fits"));
+	bool		taken = valid && is_true(result_field(result, 0, "taken"));
 
 	if (result == NULL)
 		pg_log_error_hint("Write names as in SQL, unusual ones in quotes: 'shop.\"My orders\"'.");
-	else if (!fits)
+	else if (!valid)
 	{
 		pg_log_error(undo->schema != NULL ? "%s is not the name of a schema" :
 					 result_field(result, 0, "schema") == NULL ? "%s has no schema" :
 					 "%s is no table of database \"%s\"", undo->query != NULL ? undo->as : old,
-					 PQdb(back->copy.to));
+					 PQdb(state->copy.to));
 		pg_log_error_hint("Write names as in SQL: shop, shop.orders, or 'shop.\"Orders\"'. -d names the database.");
 	}
 	else if (taken)
@@ -398,18 +398,18 @@ choose_names(const Undo *undo, Back *back)
 		pg_log_error("the new %s exists already", undo->schema != NULL ? "schema" : "table");
 		pg_log_error_hint("Choose another name with --as, or rename the one that is there.");
 	}
-	else if (fits)
+	else if (valid)
 	{
-		back->schema = pg_strdup(result_field(result, 0, "schema"));
-		back->name = result_field(result, 0, "name") != NULL ? pg_strdup(result_field(result, 0, "name")) : NULL;
+		state->schema = pg_strdup(result_field(result, 0, "schema"));
+		state->name = result_field(result, 0, "name") != NULL ? pg_strdup(result_field(result, 0, "name")) : NULL;
 	}
 	PQclear(result);
-	return back->schema != NULL;
+	return state->schema != NULL;
 }
 
 /* Partitions come with their table, if that is in the schema, too. */
 static bool
-bring_schema(const Undo *undo, Back *back)
+restore_schema(const Undo *undo, RestoreState *state)
 {
 	static const char tables[] =
 		"SELECT pg_catalog.quote_ident(n.nspname) || '.' || pg_catalog.quote_ident(c.relname)"
@@ -420,21 +420,21 @@ bring_schema(const Undo *undo, Back *back)
 		" WHERE a.relnamespace = n.oid) AND EXISTS (SELECT FROM"
 		" pg_catalog.pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped)"
 		" ORDER BY c.relname";
-	PGresult   *result = query_checked(back->copy.from, tables, 1, &undo->schema, STATEMENT_TIMEOUT_MS);
+	PGresult   *result = query_checked(state->copy.from, tables, 1, &undo->schema, STATEMENT_TIMEOUT_MS);
 	bool		done = result != NULL && PQntuples(result) > 0;
 
 	if (result != NULL && !done)
 		pg_log_error("there was no table in schema %s of database \"%s\" then", undo->schema,
-					 PQdb(back->copy.from));
+					 PQdb(state->copy.from));
 	for (int i = 0; done && i < PQntuples(result); i++)
-		done = table_copy(&back->copy, PQgetvalue(result, i, 0), back->schema, NULL);
+		done = restore_table(&state->copy, PQgetvalue(result, i, 0), state->schema, NULL);
 	PQclear(result);
 	return done;
 }
 
 /* COPY takes no semicolon, which people end a query with. */
 static const char *
-without_end(const char *query)
+strip_trailing_semicolons(const char *query)
 {
 	size_t		length = strlen(query);
 
@@ -445,9 +445,9 @@ without_end(const char *query)
 
 /* The columns are those that PostgreSQL would return. */
 static bool
-bring_query(const Undo *undo, Back *back)
+restore_query_result(const Undo *undo, RestoreState *state)
 {
-	Copy	   *copy = &back->copy;
+	TableCopy	   *copy = &state->copy;
 	PQExpBuffer columns = createPQExpBuffer();
 	PQExpBuffer definition = createPQExpBuffer();
 	PGresult   *result = PQprepare(copy->from, "", undo->query, 0, NULL);
@@ -474,11 +474,11 @@ bring_query(const Undo *undo, Back *back)
 		PQclear(column);
 	}
 	PQclear(result);
-	copy->query = psprintf("(%s\n)", without_end(undo->query));
+	copy->query = psprintf("(%s\n)", strip_trailing_semicolons(undo->query));
 	copy->columns = columns->data;
-	copy->target = psprintf("%s.%s", back->schema, back->name);
+	copy->target = psprintf("%s.%s", state->schema, state->name);
 	return done && sql_exec(copy->to, psprintf("CREATE TABLE %s (%s)", copy->target, definition->data)) &&
-		rows_copy(copy);
+		undo_copy_rows(copy);
 }
 
 /* ---- all of it ------------------------------------------------------------------------------ */
@@ -488,7 +488,7 @@ bring_query(const Undo *undo, Back *back)
  * what comes, or says that it cannot.
  */
 static bool
-speak_alike(const Copy *copy)
+match_client_encoding(const TableCopy *copy)
 {
 	return sql_exec(copy->to, psprintf("SET client_encoding = '%s'",
 										  PQparameterStatus(copy->from, "client_encoding")));
@@ -496,12 +496,12 @@ speak_alike(const Copy *copy)
 
 /* The standbys may still have to receive all of the copy. */
 static bool
-commit(Back *back)
+commit_restore(RestoreState *state)
 {
-	PGresult   *result = query(back->copy.to, "COMMIT", 0, NULL, WAL_MS, NULL, NULL);
+	PGresult   *result = query(state->copy.to, "COMMIT", 0, NULL, LONG_STATEMENT_MS, NULL, NULL);
 	bool		done = result != NULL && PQresultStatus(result) == PGRES_COMMAND_OK;
 
-	back->unknown = result == NULL || PQstatus(back->copy.to) != CONNECTION_OK;
+	state->commit_unknown = result == NULL || PQstatus(state->copy.to) != CONNECTION_OK;
 	if (result != NULL && !done)
 		report_sql_error(result);
 	PQclear(result);
@@ -509,23 +509,23 @@ commit(Back *back)
 }
 
 static bool
-bring_back(const Undo *undo, Back *back, const char *database)
+stop_replay_and_restore(const Undo *undo, RestoreState *state, const char *database)
 {
-	char	   *point = choose_names(undo, back) ? find_point(undo, back) : NULL;
+	char	   *point = choose_target_names(undo, state) ? find_undo_point(undo, state) : NULL;
 
 	/* The database may have been made within the WAL that is replayed now. */
-	if (point != NULL && stop_replay(undo, back, point) && moment_comes_once(back))
-		back->copy.from = connect_to(undo->late_conninfo, database);
-	return back->copy.from != NULL && speak_alike(&back->copy) &&
-		sql_exec(back->copy.from, "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY") &&
-		sql_exec(back->copy.to, "BEGIN") &&
-		(undo->table != NULL ? table_copy(&back->copy, undo->table, back->schema, back->name) :
-		 undo->schema != NULL ? bring_schema(undo, back) : bring_query(undo, back)) &&
-		!interrupted() && commit(back);
+	if (point != NULL && stop_replay_and_wait(undo, state, point) && check_time_is_unambiguous(state))
+		state->copy.from = connect_for_copy(undo->source_conninfo, database);
+	return state->copy.from != NULL && match_client_encoding(&state->copy) &&
+		sql_exec(state->copy.from, "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY") &&
+		sql_exec(state->copy.to, "BEGIN") &&
+		(undo->table != NULL ? restore_table(&state->copy, undo->table, state->schema, state->name) :
+		 undo->schema != NULL ? restore_schema(undo, state) : restore_query_result(undo, state)) &&
+		!interrupted() && commit_restore(state);
 }
 
 const char *
-undo_database(const Undo *undo)
+undo_target_database(const Undo *undo)
 {
 	PQconninfoOption *options = PQconninfoParse(undo->leader_conninfo, NULL);
 
@@ -538,24 +538,24 @@ undo_database(const Undo *undo)
 }
 
 int
-undo_bring_back(const Undo *undo)
+undo_restore_objects(const Undo *undo)
 {
-	const char *database = undo_database(undo);
-	Back		back = {0};
+	const char *database = undo_target_database(undo);
+	RestoreState		state = {0};
 	bool		done;
 
-	back.control = connect_to(undo->late_conninfo, undo->extension);
-	back.copy.to = back.control != NULL ? connect_to(undo->leader_conninfo, database) : NULL;
-	done = back.copy.to != NULL && bring_back(undo, &back, database);
+	state.control = connect_for_copy(undo->source_conninfo, undo->extension_db);
+	state.copy.to = state.control != NULL ? connect_for_copy(undo->leader_conninfo, database) : NULL;
+	done = state.copy.to != NULL && stop_replay_and_restore(undo, &state, database);
 	if (done)
-		published_report(&back.copy);
-	PQfinish(back.copy.to);
-	PQfinish(back.copy.from);
-	PQfinish(back.control);
-	if (back.unknown && !done)
+		skip_publication_warn(&state.copy);
+	PQfinish(state.copy.to);
+	PQfinish(state.copy.from);
+	PQfinish(state.control);
+	if (state.commit_unknown && !done)
 		pg_log_error_hint("It is not known whether the leader has committed it: look for %s there.",
-						  back.name != NULL ? back.copy.target : back.schema);
+						  state.name != NULL ? state.copy.target : state.schema);
 	else if (!done && !interrupted())
 		pg_log_error_hint("Nothing has changed on the leader.");
-	return done ? EXIT_FINE : back.not_there ? UNDO_NOT_KNOWN : EXIT_DEGRADED;
+	return done ? EXIT_FINE : state.point_not_found ? UNDO_TRY_NEXT_STANDBY : EXIT_DEGRADED;
 }

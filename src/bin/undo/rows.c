@@ -11,7 +11,7 @@
  * it.  Types that may have a domain within them become text.  The present types of the leader
  * count: somebody may have made others of the same names.
  */
-static const char plain_types[] =
+static const char strip_domains_sql[] =
 "WITH RECURSIVE part AS (SELECT a.attnum, a.attname, a.atttypid AS type, a.atttypmod AS modifier, false AS is_base"
 "  FROM pg_catalog.pg_attribute a"
 "  WHERE a.attrelid = pg_catalog.to_regclass($1) AND a.attnum > 0 AND NOT a.attisdropped"
@@ -29,7 +29,7 @@ static const char plain_types[] =
  * Default privileges may open each new table of the schema to roles that could not read the old
  * one, or not all of its rows.
  */
-static const char revocation[] =
+static const char revoke_defaults_sql[] =
 "SELECT pg_catalog.format('REVOKE ALL ON %s FROM %s', $1::pg_catalog.text, pg_catalog.string_agg(DISTINCT"
 "  CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE pg_catalog.quote_ident(pg_catalog.pg_get_userbyid(a.grantee)) END, ', '))"
 " FROM pg_catalog.pg_class c, pg_catalog.aclexplode(c.relacl) a"
@@ -51,7 +51,7 @@ begin_copy(PGconn *conn, const char *sql, ExecStatusType wanted)
 
 /* Until the end of the rows; false with a message, or interrupted. */
 static bool
-pass_rows(const Copy *copy)
+stream_copy_data(const TableCopy *copy)
 {
 	for (;;)
 	{
@@ -79,13 +79,13 @@ pass_rows(const Copy *copy)
 
 /* All of a source; false with a message. */
 static bool
-pass_source(const Copy *copy, const char *source)
+copy_from_source(const TableCopy *copy, const char *source)
 {
 	PGresult   *result;
 	bool		done;
 
 	if (!begin_copy(copy->from, psprintf("COPY %s TO STDOUT", source), PGRES_COPY_OUT) ||
-		!pass_rows(copy))
+		!stream_copy_data(copy))
 		return false;
 	result = PQgetResult(copy->from);
 	done = PQresultStatus(result) == PGRES_COMMAND_OK;
@@ -101,7 +101,7 @@ pass_source(const Copy *copy, const char *source)
 
 /* How many rows came, as text; NULL with a message. */
 static char *
-pass_all(const Copy *copy)
+copy_from_all_sources(const TableCopy *copy)
 {
 	char	   *rows = NULL;
 	PGresult   *result;
@@ -110,11 +110,11 @@ pass_all(const Copy *copy)
 		return pg_strdup("0");
 	if (!begin_copy(copy->to, psprintf("COPY %s (%s) FROM STDIN", copy->target, copy->columns),
 					PGRES_COPY_IN) ||
-		(copy->sources == NULL && !pass_source(copy, copy->query)))
+		(copy->sources == NULL && !copy_from_source(copy, copy->query)))
 		return NULL;
 	for (int i = 0; copy->sources != NULL && i < PQntuples(copy->sources); i++)
 	{
-		if (!pass_source(copy, PQgetvalue(copy->sources, i, 0)))
+		if (!copy_from_source(copy, PQgetvalue(copy->sources, i, 0)))
 			return NULL;
 	}
 	(void) PQputCopyEnd(copy->to, NULL);
@@ -130,13 +130,13 @@ pass_all(const Copy *copy)
 }
 
 bool
-rows_copy(Copy *copy)
+undo_copy_rows(TableCopy *copy)
 {
 	const char *target[] = {copy->target};
-	char	   *rows = sql_exec_generated(copy->to, plain_types, 1, target, copy->to) &&
-		sql_exec_generated(copy->to, revocation, 1, target, copy->to) && published_begin(copy) ?
-		pass_all(copy) : NULL;
-	bool		done = rows != NULL && published_end(copy);
+	char	   *rows = sql_exec_generated(copy->to, strip_domains_sql, 1, target, copy->to) &&
+		sql_exec_generated(copy->to, revoke_defaults_sql, 1, target, copy->to) && skip_publication_begin(copy) ?
+		copy_from_all_sources(copy) : NULL;
+	bool		done = rows != NULL && skip_publication_end(copy);
 
 	if (done)
 		printf("%s has %s rows\n", copy->target, rows);

@@ -9,17 +9,17 @@
 #include "undo.h"
 
 /* That of "pg_quorum upgrade" also sends the command which makes the table. */
-static const char publications[] =
+static const char publications_sql[] =
 "SELECT pg_catalog.string_agg(pg_catalog.format('\"%s\"', p.pubname), ', ' ORDER BY p.pubname)"
 " FROM pg_catalog.pg_publication_tables p JOIN pg_catalog.pg_namespace n ON n.nspname = p.schemaname"
 " JOIN pg_catalog.pg_class c ON c.relnamespace = n.oid AND c.relname = p.tablename"
 " WHERE c.oid = pg_catalog.to_regclass($1) AND p.pubname !~ '^quorum_upgrade'";
 
 bool
-published_begin(Copy *copy)
+skip_publication_begin(TableCopy *copy)
 {
 	const char *values[] = {copy->target};
-	PGresult   *result = query_checked(copy->to, publications, 1, values, STATEMENT_TIMEOUT_MS);
+	PGresult   *result = query_checked(copy->to, publications_sql, 1, values, STATEMENT_TIMEOUT_MS);
 	bool		done = result != NULL;
 
 	copy->is_published = done && !PQgetisnull(result, 0, 0);
@@ -33,19 +33,19 @@ published_begin(Copy *copy)
 }
 
 bool
-published_end(const Copy *copy)
+skip_publication_end(const TableCopy *copy)
 {
 	PGresult   *result;
 
 	if (!copy->is_published)
 		return true;
-	result = query_checked(copy->to, psprintf("ALTER TABLE %s SET LOGGED", copy->target), 0, NULL, WAL_MS);
+	result = query_checked(copy->to, psprintf("ALTER TABLE %s SET LOGGED", copy->target), 0, NULL, LONG_STATEMENT_MS);
 	PQclear(result);
 	return result != NULL;
 }
 
 void
-published_report(const Copy *copy)
+skip_publication_warn(const TableCopy *copy)
 {
 	if (copy->publications == NULL)
 		return;

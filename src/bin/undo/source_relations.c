@@ -11,7 +11,7 @@
 #include "undo.h"
 
 /* $1: the table, $2: with those that inherit from it.  pg_depend has nothing that is built in. */
-static const char tree[] =
+static const char inheritance_cte_sql[] =
 "WITH RECURSIVE tree AS (SELECT $1::pg_catalog.oid AS oid UNION SELECT i.inhrelid FROM tree t"
 "  JOIN pg_catalog.pg_inherits i ON i.inhparent = t.oid WHERE $2::pg_catalog.bool),"
 " planned AS (SELECT 'pg_catalog.pg_class'::pg_catalog.regclass AS kind, oid FROM tree"
@@ -30,20 +30,20 @@ static const char tree[] =
 " named AS (SELECT c.oid, c.relkind, pg_catalog.format('%I.%I', n.nspname, c.relname) AS name"
 "  FROM tree t JOIN pg_catalog.pg_class c ON c.oid = t.oid JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace)";
 
-static const char columns[] =
+static const char columns_sql[] =
 " SELECT pg_catalog.string_agg(name, ', ' ORDER BY attnum) FILTER (WHERE NOT stays_out) AS columns,"
 " pg_catalog.string_agg(name, ', ' ORDER BY attnum) FILTER (WHERE stays_out) AS stays_out,"
 " (SELECT name FROM named WHERE oid = $1::pg_catalog.oid) AS name,"
 " (SELECT pg_catalog.string_agg(name, ', ') FROM named, calls WHERE found AND relkind = 'f') AS elsewhere,"
 " (SELECT found FROM calls) AND 'm' = (SELECT relkind FROM named WHERE oid = $1::pg_catalog.oid) AS is_view FROM own";
 
-static const char sources[] =
+static const char sources_sql[] =
 " SELECT pg_catalog.format('(SELECT %s FROM %s%s)', $3::pg_catalog.text, CASE WHEN NOT $2 THEN 'ONLY ' END, name)"
 " FROM named, calls WHERE NOT found AND oid = $1::pg_catalog.oid"
 " UNION ALL SELECT pg_catalog.format('%s (%s)', name, $3::pg_catalog.text) FROM named, calls WHERE found AND relkind = 'r'";
 
 static void
-tell(const char *what, const PGresult *table)
+warn_data_omitted(const char *what, const PGresult *table)
 {
 	pg_log_warning("left out: %s of %s", what, result_field(table, 0, "name"));
 	pg_log_warning_detail("To read it PostgreSQL would call functions of an index, of statistics or of a partition "
@@ -53,23 +53,23 @@ tell(const char *what, const PGresult *table)
 }
 
 bool
-sources_find(Copy *copy, const char *oid, bool recurse)
+undo_find_copy_sources(TableCopy *copy, const char *oid, bool recurse)
 {
 	const char *values[] = {oid, recurse ? "true" : "false", NULL};
-	PGresult   *table = query_checked(copy->from, psprintf("%s%s", tree, columns), 2, values, STATEMENT_TIMEOUT_MS);
+	PGresult   *table = query_checked(copy->from, psprintf("%s%s", inheritance_cte_sql, columns_sql), 2, values, STATEMENT_TIMEOUT_MS);
 
 	if (table == NULL)
 		return false;
 	copy->columns = values[2] = result_field(table, 0, "columns") != NULL ?
 		pg_strdup(result_field(table, 0, "columns")) : NULL;
 	if (is_true(result_field(table, 0, "is_view")))
-		tell("all rows", table);
+		warn_data_omitted("all rows", table);
 	else if (result_field(table, 0, "stays_out") != NULL)
-		tell(psprintf("the values of generated columns (%s)", result_field(table, 0, "stays_out")), table);
+		warn_data_omitted(psprintf("the values of generated columns (%s)", result_field(table, 0, "stays_out")), table);
 	if (result_field(table, 0, "elsewhere") != NULL)
-		tell(psprintf("the rows in foreign tables (%s)", result_field(table, 0, "elsewhere")), table);
+		warn_data_omitted(psprintf("the rows in foreign tables (%s)", result_field(table, 0, "elsewhere")), table);
 	PQclear(table);
 	PQclear(copy->sources);
-	copy->sources = query_checked(copy->from, psprintf("%s%s", tree, sources), 3, values, STATEMENT_TIMEOUT_MS);
+	copy->sources = query_checked(copy->from, psprintf("%s%s", inheritance_cte_sql, sources_sql), 3, values, STATEMENT_TIMEOUT_MS);
 	return copy->sources != NULL;
 }

@@ -19,33 +19,33 @@ typedef struct Undo
 	const char *as;				/* name of the new table or schema; NULL = default */
 	const char *rows;			/* --rows */
 	bool		list;
-	const char *late;			/* name of the late member */
-	const char *extension;		/* the database where the extension is */
-	char	   *late_conninfo;	/* of the user's role there */
+	const char *source_name;			/* name of the late member */
+	const char *extension_db;		/* the database where the extension is */
+	char	   *source_conninfo;	/* of the user's role there */
 	char	   *leader_conninfo;
 
 	/* without a late member */
 	LocalServer restored;		/* directory NULL: there is one */
-	char	   *from;			/* how to get WAL out of the archive; NULL = as configured */
-	const char *sockets;		/* of that server; NULL = it was not started */
+	char	   *restore_command;			/* how to get WAL out of the archive; NULL = as configured */
+	const char *socket_dir;		/* of that server; NULL = it was not started */
 } Undo;
 
-#define WAL_MS			(6 * 3600 * 1000)	/* to read it all */
+#define LONG_STATEMENT_MS			(6 * 3600 * 1000)	/* to read it all */
 
 /* Instead of an exit code: this late member has not got the WAL, but another one may have. */
-#define UNDO_NOT_KNOWN	(-1)
+#define UNDO_TRY_NEXT_STANDBY	(-1)
 
 /* accident_list.c: prints what the late member knows; conn: any role there that may monitor. */
-extern int	undo_list(const Undo *undo, PGconn *conn);
+extern int	undo_list_accidents(const Undo *undo, PGconn *conn);
 
 /* restore_objects.c: brings back what was asked for, beside what is there. */
-extern int	undo_bring_back(const Undo *undo);
+extern int	undo_restore_objects(const Undo *undo);
 
 /* On the leader: the one of the table.  Any other may be gone. */
-extern const char *undo_database(const Undo *undo);
+extern const char *undo_target_database(const Undo *undo);
 
 /* One table on its way.  Names are as PostgreSQL writes them. */
-typedef struct Copy
+typedef struct TableCopy
 {
 	PGconn	   *from;			/* the late member, in a transaction that only reads */
 	PGconn	   *to;				/* the leader, in one that makes all of it */
@@ -55,30 +55,30 @@ typedef struct Copy
 	const char *target;			/* the new one, with its schema */
 	bool		is_published;	/* the new one */
 	char	   *publications;	/* that have the last published one; NULL = none was */
-} Copy;
+} TableCopy;
 
 /*
  * source_relations.c: sets columns and sources for a table of the late member.  recurse: with those that
  * inherit from it.  Warns of what stays out.  False with a message.
  */
-extern bool sources_find(Copy *copy, const char *oid, bool recurse);
+extern bool undo_find_copy_sources(TableCopy *copy, const char *oid, bool recurse);
 
 /*
  * rows.c: all rows, into a table that has no domains; how many came is printed.  False with a
  * message.
  */
-extern bool rows_copy(Copy *copy);
+extern bool undo_copy_rows(TableCopy *copy);
 
 /* skip_publication.c: before and after the rows, and when all is done.  False with a message. */
-extern bool published_begin(Copy *copy);
-extern bool published_end(const Copy *copy);
-extern void published_report(const Copy *copy);
+extern bool skip_publication_begin(TableCopy *copy);
+extern bool skip_publication_end(const TableCopy *copy);
+extern void skip_publication_warn(const TableCopy *copy);
 
 /*
  * backup_source.c: a session on the server of a restored backup, in the database of the extension, as on a
  * late member; NULL with a message.  Sets late_conninfo.  Always to be closed.
  */
-extern PGconn *undo_open_backup(Undo *undo, PGconn *leader);
-extern void undo_close_backup(const Undo *undo);
+extern PGconn *undo_start_backup_server(Undo *undo, PGconn *leader);
+extern void undo_stop_backup_server(const Undo *undo);
 
 #endif							/* PGQ_UNDO_H */
