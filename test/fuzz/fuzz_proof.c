@@ -13,14 +13,14 @@ bool		am_walsender;
 int			MyProcPid;
 
 void
-pgq_places_examine(const struct Port *port)
+pgq_walsender_check_admission(const struct Port *port)
 {
 	(void) port;
 }
 
 /* Whoever has proved who it is may be sent WAL early. */
 void
-pgq_early_serve(QuorumNodeId member)
+pgq_early_send_install_hooks(QuorumNodeId member)
 {
 	(void) member;
 }

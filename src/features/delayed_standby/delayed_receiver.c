@@ -179,7 +179,7 @@ discard_diverged_wal(void)
 static void
 error_if_stream_must_end(void)
 {
-	const char *reason = pgq_follow_over(stream.term);
+	const char *reason = pgq_follow_stop_reason(stream.term);
 
 	if (reason != NULL)
 		ereport(ERROR,
@@ -200,19 +200,19 @@ connect_to_leader(void)
 	char	  **err = &reason;
 	char	   *text;
 
-	pgq_follow_report_process(MyProcPid, MyLatch);
-	while (!pgq_follow_take_upstream(&leader, &stream.term))
-		pgq_stream_pause(1000);
+	pgq_follow_register_receiver(MyProcPid, MyLatch);
+	while (!pgq_follow_choose_upstream(&leader, &stream.term))
+		pgq_stream_sleep(1000);
 	text = pgq_follow_stream_conninfo(&leader, err);
 	if (text == NULL)
 		ereport(ERROR, (errmsg("could not connect to the leader: %s", reason)));
 	pgq_slot_name_for_node(pgq_shared->boot_node_id, appname);
-	pgq_stream_limit(CONNECT_TIMEOUT_MS);
+	pgq_stream_set_timeout(CONNECT_TIMEOUT_MS);
 	stream.conn = (WalReceiverFunctions->walrcv_connect) (PGQ_WALRCV_CONNECT_ARGS(text));
-	pgq_stream_limit(0);
+	pgq_stream_set_timeout(0);
 	if (stream.conn == NULL)
 	{
-		pgq_follow_report_failure(&leader, reason, &refused_since);
+		pgq_follow_report_connect_failure(&leader, reason, &refused_since);
 		ereport(ERROR,
 				(errcode(ERRCODE_CONNECTION_FAILURE),
 				 errmsg("could not connect to the leader: %s", reason)));
@@ -230,16 +230,16 @@ wait_for_promotion(void)
 	TimeLineID *primary_tli = &tli;
 	WalReceiverConn *conn = stream.conn;
 
-	pgq_stream_limit(PGQ_STREAM_COMMAND_MS);
+	pgq_stream_set_timeout(PGQ_STREAM_COMMAND_MS);
 	for (;;)
 	{
 		pfree((WalReceiverFunctions->walrcv_identify_system) (PGQ_WALRCV_IDENTIFY_ARGS()));
 		if (tli == stream.term)
 			break;
 		error_if_stream_must_end();
-		pgq_stream_pause(PROMOTION_POLL_MS);
+		pgq_stream_sleep(PROMOTION_POLL_MS);
 	}
-	pgq_stream_limit(0);
+	pgq_stream_set_timeout(0);
 }
 
 /* Recovery looks for the history of each timeline up to the newest one. */
@@ -252,7 +252,7 @@ fetch_timeline_histories(void)
 	TimeLineID	replayed;
 
 	(void) GetXLogReplayRecPtr(&replayed);
-	pgq_stream_limit(PGQ_STREAM_COMMAND_MS);
+	pgq_stream_set_timeout(PGQ_STREAM_COMMAND_MS);
 	if (stream.term > 1)
 		(WalReceiverFunctions->walrcv_readtimelinehistoryfile) (stream.conn, stream.term, &name,
 																&content, &length);
@@ -269,7 +269,7 @@ fetch_timeline_histories(void)
 																&length);
 		writeTimeLineHistoryFile(tli, content, length);
 	}
-	pgq_stream_limit(0);
+	pgq_stream_set_timeout(0);
 }
 
 static void
@@ -285,7 +285,7 @@ process_stream_message(const char *message, int length)
 		start = pg_ntoh64(start);
 		end.lsn = start + length - header;
 		end.tli = pgq_timeline_of(&stream.history, end.lsn);
-		if (!pgq_follow_claim(end, stream.term))
+		if (!pgq_follow_claim_wal_position(end, stream.term))
 			error_if_stream_must_end();
 		wal_missing_since = 0;
 		pgq_delayed_write_wal(stream.tli, message + header, length - header, start);
@@ -324,7 +324,7 @@ receive_until_timeline_end(void)
 			 WL_SOCKET_READABLE) == 0)
 			pgq_delayed_check_recv_timeout();
 		ResetLatch(MyLatch);
-		pgq_stream_pause(0);
+		pgq_stream_sleep(0);
 	}
 }
 
@@ -343,9 +343,9 @@ stream_from_segment(XLogSegNo segno)
 	options.slotname = slot;
 	options.startpoint = stream.written;
 	options.proto.physical.startpointTLI = stream.tli;
-	pgq_stream_limit(PGQ_STREAM_COMMAND_MS);
+	pgq_stream_set_timeout(PGQ_STREAM_COMMAND_MS);
 	started = (WalReceiverFunctions->walrcv_startstreaming) (stream.conn, &options);
-	pgq_stream_limit(0);
+	pgq_stream_set_timeout(0);
 
 	pg_atomic_write_u64(&pgq_delayed->last_message_at, pgq_now_mono());
 	SpinLockAcquire(&pgq_shared->stream_mutex);
@@ -404,7 +404,7 @@ on_receiver_exit(int code, Datum arg)
 {
 	(void) code;
 	(void) arg;
-	pgq_follow_report_process(0, NULL);
+	pgq_follow_register_receiver(0, NULL);
 	pgq_shmem_wake_worker();
 }
 
@@ -431,7 +431,7 @@ handle_unavailable_wal(void)
 	else
 		pgq_follow_report_missing_wal();
 	for (int i = 0; i < Min(MISSING_WAL_RETRY_S, pgq_replay_delay); i++)
-		pgq_stream_pause(1000);
+		pgq_stream_sleep(1000);
 }
 
 /* The leader has removed what comes next.  False when no member has it, nor the archive. */
@@ -445,7 +445,7 @@ try_fetch_removed_wal(void)
 	set_stream_reason("the leader has removed the WAL that comes next: looks for it elsewhere");
 	next = pgq_delayed_fetch_missing_wal(&stream.history, stream.term, from);
 	if (next == from)
-		return pgq_follow_over(stream.term) != NULL;
+		return pgq_follow_stop_reason(stream.term) != NULL;
 	wal_missing_since = 0;
 	stream.flushed = next * wal_segment_size;
 	publish_received_lsn(pgq_timeline_of(&stream.history, stream.flushed), stream.flushed);
@@ -464,13 +464,13 @@ cleanup_after_stream_error(MemoryContext context)
 	FlushErrorState();
 	LWLockReleaseAll();
 	ereport(LOG, (errmsg("quorum: %s", pchomp(error->message))));
-	removed = pgq_follow_names_segment(error->message);
+	removed = pgq_follow_is_missing_wal_error(error->message);
 	SpinLockAcquire(&pgq_shared->stream_mutex);
 	pgq_shared->stream.connected = false;
 	pgq_shared->stream.acking_term = 0;
 	SpinLockRelease(&pgq_shared->stream_mutex);
 	set_stream_reason(error->message);
-	pgq_stream_limit(0);
+	pgq_stream_set_timeout(0);
 	if (stream.conn != NULL)
 		(WalReceiverFunctions->walrcv_disconnect) (stream.conn);
 	stream.conn = NULL;
@@ -494,13 +494,13 @@ pgq_late_receive_main(Datum arg)
 	BackgroundWorkerUnblockSignals();
 	before_shmem_exit(on_receiver_exit, (Datum) 0);
 	while (pg_atomic_read_u32(&pgq_delayed->receiver_may_start) == 0)
-		pgq_stream_pause(100);
+		pgq_stream_sleep(100);
 	context = AllocSetContextCreate(TopMemoryContext, "pg_quorum late", ALLOCSET_DEFAULT_SIZES);
 	MemoryContextSwitchTo(context);
 	begin = pgq_delayed_find_wal_end();
 	if (begin.lsn != InvalidXLogRecPtr)
 	{
-		(void) pgq_follow_claim(begin, PG_UINT32_MAX);
+		(void) pgq_follow_claim_wal_position(begin, PG_UINT32_MAX);
 		publish_received_lsn(begin.tli, begin.lsn);
 	}
 	pg_atomic_write_u32(&pgq_shared->local_wal_read, 1);
@@ -509,7 +509,7 @@ pgq_late_receive_main(Datum arg)
 	for (;;)
 	{
 		while (pgq_room_is_full())
-			pgq_stream_pause(1000);
+			pgq_stream_sleep(1000);
 		removed = false;
 		PG_TRY();
 		{
@@ -523,7 +523,7 @@ pgq_late_receive_main(Datum arg)
 		MemoryContextReset(context);
 		pause_ms = stream.flushed != before ? RETRY_MS : Min(2 * pause_ms, RETRY_MS_MAX);
 		before = stream.flushed;
-		pgq_stream_pause(pause_ms);
+		pgq_stream_sleep(pause_ms);
 		if (removed && !try_fetch_removed_wal())
 			handle_unavailable_wal();
 	}
@@ -614,12 +614,12 @@ pgq_delayed_fetch_missing_wal(const PgqTimelines *history, QuorumTerm term, XLog
 	char		name[MAXFNAMELEN];
 	XLogSegNo	segno = from;
 
-	while (pgq_follow_over(term) == NULL && !pgq_room_is_full() &&
+	while (pgq_follow_stop_reason(term) == NULL && !pgq_room_is_full() &&
 		   pgq_archive_segment(history, segno, leader_wal_end(), name) &&
 		   (pgq_segment_fetch(name, "this late member") || fetch_from_archive(history, segno, name)))
 	{
 		segno++;
-		pgq_stream_pause(0);
+		pgq_stream_sleep(0);
 	}
 	return segno;
 }

@@ -67,12 +67,12 @@ copy_single_line_reason(char *reason, const char *message)
 static PGconn *
 connect_with_either_password(const char *conninfo, uint64 deadline)
 {
-	PGconn	   *conn = pgq_ask_connect(conninfo, deadline);
+	PGconn	   *conn = pgq_remote_connect(conninfo, deadline);
 
 	if (PQstatus(conn) == CONNECTION_OK || !pgq_passfile_swap_on_auth_error(PQerrorMessage(conn)))
 		return conn;
 	PQfinish(conn);
-	return pgq_ask_connect(conninfo, deadline);
+	return pgq_remote_connect(conninfo, deadline);
 }
 
 /* A limit of time that is too short ends a statement, or the session behind it. */
@@ -83,7 +83,7 @@ can_run_queries(PGconn *conn, uint64 deadline)
 
 	for (int i = 0; i < 2 && done; i++)
 	{
-		PGresult   *result = pgq_ask(conn, "SELECT pg_catalog.pg_sleep(0.02)", NULL, deadline);
+		PGresult   *result = pgq_remote_query(conn, "SELECT pg_catalog.pg_sleep(0.02)", NULL, deadline);
 
 		done = result != NULL && PQresultStatus(result) == PGRES_TUPLES_OK;
 		PQclear(result);
@@ -110,7 +110,7 @@ can_connect_as_client(const char *conninfo, const char *prev_load_time, char *re
 		PGresult   *result = NULL;
 
 		if (PQstatus(conn) == CONNECTION_OK)
-			result = pgq_ask(conn, CONFIG_RELOADED_SQL, prev_load_time, deadline);
+			result = pgq_remote_query(conn, CONFIG_RELOADED_SQL, prev_load_time, deadline);
 		ok = result != NULL && PQresultStatus(result) == PGRES_TUPLES_OK;
 		loaded = ok && PQgetvalue(result, 0, 0)[0] == 't';
 		ok = ok && (!loaded || can_run_queries(conn, deadline));
@@ -143,7 +143,7 @@ static CanaryResult
 run_canary_test(PGconn *conn, const char *conninfo, const char *payload, char *reason)
 {
 	char	   *encrypted = pgq_encrypt_string(psprintf("%d\n%s", PQbackendPID(conn), payload));
-	PGresult   *result = pgq_ask(conn, CANARY_APPLY_SQL, encrypted, pgq_now_mono() + RESPONSE_TIMEOUT_US);
+	PGresult   *result = pgq_remote_query(conn, CANARY_APPLY_SQL, encrypted, pgq_now_mono() + RESPONSE_TIMEOUT_US);
 	CanaryResult		outcome = CANARY_NOT_TESTED;
 
 	if (PQresultStatus(result) != PGRES_TUPLES_OK)
@@ -153,7 +153,7 @@ run_canary_test(PGconn *conn, const char *conninfo, const char *payload, char *r
 		outcome = can_connect_as_client(conninfo, PQgetvalue(result, 0, 0), reason) ? CANARY_PASSED :
 			CANARY_CLIENTS_LOCKED_OUT;
 		PQclear(result);
-		result = pgq_ask(conn, "SELECT quorum.settings_trial(NULL)", NULL,
+		result = pgq_remote_query(conn, "SELECT quorum.settings_trial(NULL)", NULL,
 						 pgq_now_mono() + REVERT_TIMEOUT_US);
 		if (outcome == CANARY_PASSED && classify_canary_error(result, reason) == CANARY_CHANGE_REJECTED)
 			outcome = CANARY_CHANGE_REJECTED;
@@ -206,7 +206,7 @@ pgq_canary_member_accepts_clients(const QuorumMember *member, char *reason)
 static bool
 query_returns_true(PGconn *conn, const char *sql)
 {
-	PGresult   *result = pgq_ask(conn, sql, NULL, pgq_now_mono() + RESPONSE_TIMEOUT_US);
+	PGresult   *result = pgq_remote_query(conn, sql, NULL, pgq_now_mono() + RESPONSE_TIMEOUT_US);
 	bool		yes = result != NULL && PQresultStatus(result) == PGRES_TUPLES_OK &&
 		PQgetvalue(result, 0, 0)[0] == 't';
 

@@ -302,13 +302,13 @@ static bool
 can_connect_to_leader(char *problem)
 {
 	char	   *conninfo = RecoveryInProgress() ?
-		pgq_follow_replication_conninfo("pg_quorum trial") : NULL;
+		pgq_follow_leader_repl_conninfo("pg_quorum trial") : NULL;
 	PGconn	   *conn;
 	bool		connected;
 
 	if (conninfo == NULL)
 		return true;
-	conn = pgq_ask_connect(conninfo, pgq_now_mono() + VERIFY_TIMEOUT_US);
+	conn = pgq_remote_connect(conninfo, pgq_now_mono() + VERIFY_TIMEOUT_US);
 	connected = PQstatus(conn) == CONNECTION_OK;
 	if (!connected)
 		strlcpy(problem, PQerrorMessage(conn), QUORUM_REASON_SIZE);

@@ -38,7 +38,7 @@ check_preferred_member_has_slots(PgqReportFinding report, const QuorumView *view
 		if (member->member.preferred && member->is_self)
 			return;
 		if (member->member.preferred && lacking == NULL)
-			lacking = pgq_successor_lacking(view, member->member.name);
+			lacking = pgq_switchover_target_missing_slots(view, member->member.name);
 	}
 	if (lacking != NULL)
 		report("warning", psprintf("It is preferred, and waits until no slot would be lost: there is no copy of %s there.",
@@ -64,7 +64,7 @@ pgq_check_logical_slots(PgqReportFinding report, const QuorumView *view)
 				  PGQ_COPIES_HINT, "no standby copies logical replication slot %s", missing);
 		return;
 	}
-	lacking = pgq_successor_lacking(view, "");
+	lacking = pgq_switchover_target_missing_slots(view, "");
 	missing = lacking != NULL ? pgq_logical_slots_missing(lacking->slots) : NULL;
 	if (missing == NULL)
 		report("ok", NULL, NULL, "a standby has every logical replication slot");

@@ -250,7 +250,7 @@ before_commit(void)
 	if (!pgq_gate_may_serve())
 		refuse_commit(false);
 	if (postgresql_waits())
-		pgq_early_announce();
+		pgq_early_send_announce_commit();
 }
 
 /*

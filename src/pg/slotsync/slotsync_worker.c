@@ -398,7 +398,7 @@ has_wal(const Slot *slot)
 	XLogSegNo	segment;
 
 	XLByteToSeg(slot->restart, segment, wal_segment_size);
-	return segment >= pgq_slots_oldest_segment();
+	return segment >= pgq_oldest_available_segment();
 }
 
 /*

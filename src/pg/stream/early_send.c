@@ -43,14 +43,14 @@
 #include "libpq/libpq.h"
 
 #define HEADER_SIZE		25		/* 'w', start, end of WAL, time */
-#define PAGES_MAX		64		/* of one message; more waits for the flush */
+#define MESSAGE_MAX_PAGES		64		/* of one message; more waits for the flush */
 #define RECORD_WAIT_US	300
-#define NAP_NS			10000	/* the first, then twice as long each time */
-#define WORTH_US		150		/* auto begins when flushes take this long */
-#define NOT_WORTH_US	100		/* ... and ends when they are faster than this */
-#define FLUSHES			8		/* that are looked at for it */
-#define ENOUGH_FLUSHES	7		/* of them have to agree */
-#define PROBE_EVERY		64		/* commits, while it is off */
+#define RECORD_POLL_NS			10000	/* the first, then twice as long each time */
+#define SLOW_FLUSH_US		150		/* auto begins when flushes take this long */
+#define FAST_FLUSH_US	100		/* ... and ends when they are faster than this */
+#define FLUSH_SAMPLES			8		/* that are looked at for it */
+#define FLUSH_SAMPLES_TO_AGREE	7		/* of them have to agree */
+#define PROBE_INTERVAL_COMMITS		64		/* commits, while it is off */
 
 enum
 {
@@ -59,7 +59,7 @@ enum
 	EARLY_AUTO
 };
 
-static const struct config_enum_entry choices[] = {
+static const struct config_enum_entry early_wal_options[] = {
 	{"auto", EARLY_AUTO, false},
 	{"on", EARLY_ON, false},
 	{"off", EARLY_OFF, false},
@@ -68,24 +68,24 @@ static const struct config_enum_entry choices[] = {
 
 static int	early_wal = EARLY_AUTO;
 
-static const PQcommMethods *real;
-static QuorumNodeId member;		/* whose stream this is */
-static int	place = -1;			/* of our latch */
+static const PQcommMethods *real_methods;
+static QuorumNodeId standby_id;		/* whose stream this is */
+static int	latch_index = -1;			/* of our latch */
 static bool streaming = false;
-static bool leaving = false;	/* between the two calls of U3 */
-static XLogRecPtr wire_end;		/* how far this stream has gone; 0 = has not begun */
+static bool sending_unflushed = false;	/* between the two calls of U3 */
+static XLogRecPtr sent_upto;		/* how far this stream has gone; 0 = has not begun */
 static uint64 seen_announcement;
-static XLogRecPtr known_record; /* a record begins here */
-static XLogRecPtr watched;		/* a flush that is measured; 0 = none */
-static instr_time watched_since;
+static XLogRecPtr known_record_start; /* a record begins here */
+static XLogRecPtr timed_flush_lsn;		/* a flush that is measured; 0 = none */
+static instr_time timed_flush_start;
 
 void
-pgq_early_init(void)
+pgq_early_send_init(void)
 {
 	DefineCustomEnumVariable("quorum.early_wal",
 							 "Sends WAL to the other members while this server flushes it.",
 							 "auto: where a flush takes long enough to be worth it.",
-							 &early_wal, EARLY_AUTO, choices, PGC_SIGHUP, 0, NULL, NULL, NULL);
+							 &early_wal, EARLY_AUTO, early_wal_options, PGC_SIGHUP, 0, NULL, NULL, NULL);
 }
 
 /* ---- in the backends -------------------------------------------------------------------- */
@@ -95,7 +95,7 @@ pgq_early_init(void)
  * Sessions begin to count at different numbers: each may have no more than one commit.
  */
 static bool
-worth_it(void)
+should_send_commit_early(void)
 {
 	static uint32 commits = 0;
 
@@ -103,17 +103,17 @@ worth_it(void)
 		return true;
 	if (commits == 0)
 		commits = (uint32) MyProcPid;
-	return ++commits % PROBE_EVERY == 0;
+	return ++commits % PROBE_INTERVAL_COMMITS == 0;
 }
 
 void
-pgq_early_announce(void)
+pgq_early_send_announce_commit(void)
 {
 	PgqEarlySend   *early = &pgq_shared->early_send;
 	uint64		record;
 	uint64		before;
 
-	if (early_wal == EARLY_OFF || !worth_it())
+	if (early_wal == EARLY_OFF || !should_send_commit_early())
 		return;
 	record = GetXLogInsertRecPtr();
 	before = pg_atomic_read_u64(&early->announced_lsn);
@@ -132,58 +132,58 @@ pgq_early_announce(void)
 
 /* U2: learners and who is left out get what is flushed. */
 static bool
-commits_wait_for_it(void)
+is_synchronous_standby(void)
 {
 	static uint64 version = 0;
-	static bool answer = false;
+	static bool is_sync = false;
 	uint64		current = pg_atomic_read_u64(&pgq_shared->rule_version);
 
 	if (current == version)
-		return answer;
-	answer = false;
+		return is_sync;
+	is_sync = false;
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
 	version = pg_atomic_read_u64(&pgq_shared->rule_version);
 	for (int i = 0; i < pgq_shared->sync_rule.count; i++)
-		answer = answer || pgq_shared->sync_rule.ids[i] == member;
+		is_sync = is_sync || pgq_shared->sync_rule.ids[i] == standby_id;
 	LWLockRelease(pgq_shared->lock);
-	return answer;
+	return is_sync;
 }
 
 /* Backends wake who may send early, and nobody else. */
 static void
-keep_latch(bool wanted)
+set_latch_registered(bool wanted)
 {
 	pg_atomic_uint64 *latches = pgq_shared->early_send.latches;
 
-	if (wanted == (place >= 0))
+	if (wanted == (latch_index >= 0))
 		return;
 	if (!wanted)
 	{
-		pg_atomic_write_u64(&latches[place], 0);
-		place = -1;
+		pg_atomic_write_u64(&latches[latch_index], 0);
+		latch_index = -1;
 		return;
 	}
-	for (int i = 0; place < 0 && i < PGQ_EARLY_SENDERS_MAX; i++)
+	for (int i = 0; latch_index < 0 && i < PGQ_EARLY_SENDERS_MAX; i++)
 	{
 		uint64		none = 0;
 
 		if (pg_atomic_compare_exchange_u64(&latches[i], &none, (uint64) (uintptr_t) MyLatch))
-			place = i;
+			latch_index = i;
 	}
 }
 
 /* The disks of all are to begin with a group at the same time. */
 static void
-wait_for_group(void)
+wait_for_group_commit(void)
 {
 	uint64		flush_at = pg_atomic_read_u64(&pgq_shared->early_send.group_flush_at);
 	uint64		now = pgq_now_mono();
-	struct timespec nap = {0, 0};
+	struct timespec delay = {0, 0};
 
 	if (flush_at <= now)
 		return;
-	nap.tv_nsec = (long) Min(flush_at - now, RECORD_WAIT_US) * 1000;
-	(void) nanosleep(&nap, NULL);
+	delay.tv_nsec = (long) Min(flush_at - now, RECORD_WAIT_US) * 1000;
+	(void) nanosleep(&delay, NULL);
 }
 
 /*
@@ -191,11 +191,11 @@ wait_for_group(void)
  * followers busy when it comes.  The backend that woke us may not have got there yet.
  */
 static bool
-commit_is_there(void)
+wait_for_announced_commit(void)
 {
 	static bool precise = false;
 	static bool pending = false;
-	struct timespec nap = {0, NAP_NS};
+	struct timespec delay = {0, RECORD_POLL_NS};
 	uint64		announced = pg_atomic_read_u64(&pgq_shared->early_send.announced_lsn);
 	instr_time	start,
 				now;
@@ -210,15 +210,15 @@ commit_is_there(void)
 		if (!precise)
 			(void) prctl(PR_SET_TIMERSLACK, 1L, 0, 0, 0);
 		precise = true;
-		(void) nanosleep(&nap, NULL);
-		nap.tv_nsec *= 2;
+		(void) nanosleep(&delay, NULL);
+		delay.tv_nsec *= 2;
 		INSTR_TIME_SET_CURRENT(now);
 		INSTR_TIME_SUBTRACT(now, start);
 		if (INSTR_TIME_GET_MICROSEC(now) >= RECORD_WAIT_US)
 			return false;
 	}
 	pending = false;
-	wait_for_group();
+	wait_for_group_commit();
 	return true;
 }
 
@@ -227,49 +227,49 @@ commit_is_there(void)
  * figures say little.  So nearly all of the last ones have to agree before anything changes.
  */
 static void
-judge_flushes(int64 took)
+record_flush_duration(int64 duration)
 {
-	static int64 flushes[FLUSHES];
+	static int64 flushes[FLUSH_SAMPLES];
 	static uint64 seen = 0;
 	pg_atomic_uint32 *worth_it = &pgq_shared->early_send.flush_is_slow;
-	int64		shortest = took;
+	int64		shortest = duration;
 	int			slow = 0;
 	int			fast = 0;
 
-	flushes[seen++ % FLUSHES] = took;
-	if (seen < FLUSHES)
+	flushes[seen++ % FLUSH_SAMPLES] = duration;
+	if (seen < FLUSH_SAMPLES)
 		return;
-	for (int i = 0; i < FLUSHES; i++)
+	for (int i = 0; i < FLUSH_SAMPLES; i++)
 	{
-		slow += flushes[i] >= WORTH_US;
-		fast += flushes[i] < NOT_WORTH_US;
+		slow += flushes[i] >= SLOW_FLUSH_US;
+		fast += flushes[i] < FAST_FLUSH_US;
 		shortest = Min(shortest, flushes[i]);
 	}
 	pg_atomic_write_u32(&pgq_shared->early_send.flush_us, (uint32) Min(shortest, 1000000));
-	if (slow >= ENOUGH_FLUSHES && pg_atomic_exchange_u32(worth_it, 1) == 0)
+	if (slow >= FLUSH_SAMPLES_TO_AGREE && pg_atomic_exchange_u32(worth_it, 1) == 0)
 		elog(DEBUG1, "a flush of WAL takes long enough to send it before");
-	if (fast >= ENOUGH_FLUSHES && pg_atomic_exchange_u32(worth_it, 0) == 1)
+	if (fast >= FLUSH_SAMPLES_TO_AGREE && pg_atomic_exchange_u32(worth_it, 0) == 1)
 		elog(DEBUG1, "a flush of WAL is too fast to send it before");
 }
 
 /* From a message of ours to the flush that covers it: each flush wakes us, so we hear of it. */
 static void
-measure_flush(void)
+finish_flush_timing(void)
 {
-	instr_time	took;
+	instr_time	duration;
 
-	if (watched == InvalidXLogRecPtr || GetFlushRecPtr(NULL) < watched)
+	if (timed_flush_lsn == InvalidXLogRecPtr || GetFlushRecPtr(NULL) < timed_flush_lsn)
 		return;
-	INSTR_TIME_SET_CURRENT(took);
-	INSTR_TIME_SUBTRACT(took, watched_since);
-	watched = InvalidXLogRecPtr;
-	judge_flushes((int64) INSTR_TIME_GET_MICROSEC(took));
+	INSTR_TIME_SET_CURRENT(duration);
+	INSTR_TIME_SUBTRACT(duration, timed_flush_start);
+	timed_flush_lsn = InvalidXLogRecPtr;
+	record_flush_duration((int64) INSTR_TIME_GET_MICROSEC(duration));
 }
 
 /* ---- in the walsender: the stream --------------------------------------------------------- */
 
 static void
-put64(char *at, uint64 value)
+write_uint64_be(char *at, uint64 value)
 {
 	value = pg_hton64(value);
 	memcpy(at, &value, sizeof(value));
@@ -277,7 +277,7 @@ put64(char *at, uint64 value)
 
 /* The assumptions of walbuffers.c do not hold on this server. */
 static void
-give_up(XLogRecPtr at)
+disable_early_send(XLogRecPtr at)
 {
 	if (pg_atomic_exchange_u32(&pgq_shared->early_send.layout_mismatch, 1) == 0)
 		ereport(LOG,
@@ -286,108 +286,108 @@ give_up(XLogRecPtr at)
 						   LSN_FORMAT_ARGS(at))));
 }
 
-/* U1.  The WAL from wire_end to the result, behind the header of a message; wire_end = none. */
+/* U1.  The WAL from sent_upto to the result, behind the header of a message; sent_upto = none. */
 static XLogRecPtr
-read_inserted(char **message)
+read_unflushed_wal(char **message)
 {
 	static char *memory = NULL;
 	XLogRecPtr	next;
 	XLogRecPtr	end = pgq_walbuffers_complete(&next);
-	XLogRecPtr	record = known_record;
+	XLogRecPtr	record = known_record_start;
 	XLogRecPtr	from;
-	PgqWalJudgement judgement;
+	PgqWalJudgement result;
 
 	if (record < seen_announcement)
 		record = seen_announcement;
-	from = Min(wire_end, record);
-	if (end <= wire_end || record >= end || end - from > PAGES_MAX * XLOG_BLCKSZ)
-		return wire_end;
+	from = Min(sent_upto, record);
+	if (end <= sent_upto || record >= end || end - from > MESSAGE_MAX_PAGES * XLOG_BLCKSZ)
+		return sent_upto;
 	if (memory == NULL)
-		memory = MemoryContextAlloc(TopMemoryContext, HEADER_SIZE + PAGES_MAX * XLOG_BLCKSZ);
-	judgement = pgq_walbuffers_copy(memory + HEADER_SIZE, from, end);
-	if (judgement == PGQ_WAL_GOOD)
-		judgement = pgq_walbuffers_judge(memory + HEADER_SIZE, from, record, end);
-	switch (judgement)
+		memory = MemoryContextAlloc(TopMemoryContext, HEADER_SIZE + MESSAGE_MAX_PAGES * XLOG_BLCKSZ);
+	result = pgq_walbuffers_copy(memory + HEADER_SIZE, from, end);
+	if (result == PGQ_WAL_GOOD)
+		result = pgq_walbuffers_judge(memory + HEADER_SIZE, from, record, end);
+	switch (result)
 	{
 		case PGQ_WAL_GOOD:
-			known_record = next;
-			*message = memory + (wire_end - from);
+			known_record_start = next;
+			*message = memory + (sent_upto - from);
 			return end;
 		case PGQ_WAL_BAD:
-			give_up(end);
+			disable_early_send(end);
 			break;
 		case PGQ_WAL_GONE:
 		case PGQ_WAL_SWITCHED:
 			break;
 	}
-	return wire_end;
+	return sent_upto;
 }
 
 static void
-send_inserted(void)
+send_unflushed_wal(void)
 {
 	char	   *message = NULL;
-	XLogRecPtr	end = read_inserted(&message);
+	XLogRecPtr	end = read_unflushed_wal(&message);
 
-	if (end == wire_end)
+	if (end == sent_upto)
 		return;
 	message[0] = 'w';
-	put64(message + 1, wire_end);
-	put64(message + 9, end);
-	put64(message + 17, GetCurrentTimestamp());
-	real->putmessage_noblock('d', message, HEADER_SIZE + (end - wire_end));
-	wire_end = end;
-	if (watched == InvalidXLogRecPtr)
+	write_uint64_be(message + 1, sent_upto);
+	write_uint64_be(message + 9, end);
+	write_uint64_be(message + 17, GetCurrentTimestamp());
+	real_methods->putmessage_noblock('d', message, HEADER_SIZE + (end - sent_upto));
+	sent_upto = end;
+	if (timed_flush_lsn == InvalidXLogRecPtr)
 	{
-		watched = end;
-		INSTR_TIME_SET_CURRENT(watched_since);
+		timed_flush_lsn = end;
+		INSTR_TIME_SET_CURRENT(timed_flush_start);
 	}
 }
 
 static void
-send_early(void)
+try_send_early(void)
 {
-	bool		may = early_wal != EARLY_OFF && streaming && MyWalSnd != NULL &&
+	bool		allowed = early_wal != EARLY_OFF && streaming && MyWalSnd != NULL &&
 		MyWalSnd->state == WALSNDSTATE_STREAMING && !RecoveryInProgress() &&
 		pg_atomic_read_u32(&pgq_shared->early_send.paused) == 0 &&
-		pg_atomic_read_u32(&pgq_shared->early_send.layout_mismatch) == 0 && commits_wait_for_it();
+		pg_atomic_read_u32(&pgq_shared->early_send.layout_mismatch) == 0 && is_synchronous_standby();
 
-	keep_latch(may);
-	if (!may || real->is_send_pending())
+	set_latch_registered(allowed);
+	if (!allowed || real_methods->is_send_pending())
 		return;
-	measure_flush();
-	if (wire_end < MyWalSnd->sentPtr)
-		wire_end = MyWalSnd->sentPtr;
-	if (!commit_is_there() || !pgq_walhold_may_leave())
+	finish_flush_timing();
+	if (sent_upto < MyWalSnd->sentPtr)
+		sent_upto = MyWalSnd->sentPtr;
+	if (!wait_for_announced_commit() || !pgq_walhold_may_leave())
 		return;
-	leaving = true;
-	send_inserted();
-	leaving = false;
-	pgq_walhold_has_left(wire_end);
+	sending_unflushed = true;
+	send_unflushed_wal();
+	sending_unflushed = false;
+	pgq_walhold_has_left(sent_upto);
 }
 
 static int
-flush_if_writable(void)
+early_flush_if_writable(void)
 {
-	pgq_sync_names_follow();
-	send_early();
-	return real->flush_if_writable();
+	pgq_sync_names_apply_in_walsender();
+	try_send_early();
+	return real_methods->flush_if_writable();
 }
 
 static int
-putmessage(char type, const char *text, size_t size)
+early_putmessage(char type, const char *data, size_t size)
 {
 	if (type == 'W')			/* START_REPLICATION has been granted */
 	{
-		wire_end = InvalidXLogRecPtr;
+		sent_upto = InvalidXLogRecPtr;
 		streaming = true;
 	}
-	return real->putmessage(type, text, size);
+	return real_methods->putmessage(type, data, size);
 }
 
 /* What the loop sends: WAL that is flushed, of which some may have left before. */
 static void
-putmessage_noblock(char type, const char *text, size_t size)
+early_putmessage_noblock(char type, const char *data, size_t size)
 {
 	uint64		start;
 	uint64		end;
@@ -395,53 +395,53 @@ putmessage_noblock(char type, const char *text, size_t size)
 
 	if (type == 'c')
 		streaming = false;
-	if (type != 'd' || size <= HEADER_SIZE || text[0] != 'w' || !streaming)
+	if (type != 'd' || size <= HEADER_SIZE || data[0] != 'w' || !streaming)
 	{
-		real->putmessage_noblock(type, text, size);
+		real_methods->putmessage_noblock(type, data, size);
 		return;
 	}
 
-	memcpy(&start, text + 1, sizeof(start));
+	memcpy(&start, data + 1, sizeof(start));
 	start = pg_ntoh64(start);
 	end = start + (size - HEADER_SIZE);
-	if (end <= wire_end)
+	if (end <= sent_upto)
 		return;
-	if (start >= wire_end)
-		real->putmessage_noblock(type, text, size);
+	if (start >= sent_upto)
+		real_methods->putmessage_noblock(type, data, size);
 	else
 	{
 		rest = palloc(size);
-		memcpy(rest, text, HEADER_SIZE);
-		put64(rest + 1, wire_end);
-		memcpy(rest + HEADER_SIZE, text + HEADER_SIZE + (wire_end - start), end - wire_end);
-		real->putmessage_noblock(type, rest, HEADER_SIZE + (end - wire_end));
+		memcpy(rest, data, HEADER_SIZE);
+		write_uint64_be(rest + 1, sent_upto);
+		memcpy(rest + HEADER_SIZE, data + HEADER_SIZE + (sent_upto - start), end - sent_upto);
+		real_methods->putmessage_noblock(type, rest, HEADER_SIZE + (end - sent_upto));
 		pfree(rest);
 	}
-	wire_end = end;
+	sent_upto = end;
 }
 
 static void
-stop_serving(int code, Datum arg)
+on_walsender_exit(int code, Datum arg)
 {
 	(void) code;
 	(void) arg;
-	keep_latch(false);
-	if (leaving)
-		pgq_walhold_has_left(wire_end);
-	leaving = false;
+	set_latch_registered(false);
+	if (sending_unflushed)
+		pgq_walhold_has_left(sent_upto);
+	sending_unflushed = false;
 }
 
 void
-pgq_early_serve(QuorumNodeId id)
+pgq_early_send_install_hooks(QuorumNodeId id)
 {
-	static PQcommMethods ours;
+	static PQcommMethods wrapped;
 
-	member = id;
-	real = PqCommMethods;
-	ours = *real;
-	ours.flush_if_writable = flush_if_writable;
-	ours.putmessage = putmessage;
-	ours.putmessage_noblock = putmessage_noblock;
-	PqCommMethods = &ours;
-	before_shmem_exit(stop_serving, (Datum) 0);
+	standby_id = id;
+	real_methods = PqCommMethods;
+	wrapped = *real_methods;
+	wrapped.flush_if_writable = early_flush_if_writable;
+	wrapped.putmessage = early_putmessage;
+	wrapped.putmessage_noblock = early_putmessage_noblock;
+	PqCommMethods = &wrapped;
+	before_shmem_exit(on_walsender_exit, (Datum) 0);
 }

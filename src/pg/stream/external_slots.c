@@ -40,10 +40,10 @@
 #include "wal/old_segments.h"
 #include "wal/wal_space.h"
 
-#define ASK_INTERVAL_MS		5000
-#define ANSWER_MS			10000	/* for a connection, and for an answer */
+#define SYNC_INTERVAL_MS		5000
+#define LEADER_TIMEOUT_MS			10000	/* for a connection, and for an answer */
 #define START_INTERVAL_US	(5 * UINT64CONST(1000000))
-#define SAY_INTERVAL_US		(300 * UINT64CONST(1000000))
+#define LOG_INTERVAL_US		(300 * UINT64CONST(1000000))
 
 /* A slot as its leader has it. */
 typedef struct LeaderSlot
@@ -54,32 +54,32 @@ typedef struct LeaderSlot
 } LeaderSlot;
 
 /* The slot of that name on this server. */
-typedef struct OwnSlot
+typedef struct LocalSlot
 {
 	bool		exists;
-	bool		used;			/* by a stream from here, or it is a logical one */
-	bool		lost;			/* or keeps no WAL, which 15 does not tell apart */
+	bool		in_use;			/* by a stream from here, or it is a logical one */
+	bool		invalidated;			/* or keeps no WAL, which 15 does not tell apart */
 	XLogRecPtr	restart_lsn;	/* invalid: it keeps no WAL */
-} OwnSlot;
+} LocalSlot;
 
 /* Names that the leader of this term has had: one that is gone was dropped there. */
-static List *seen;
-static QuorumTerm seen_in;
+static List *leader_slot_names;
+static QuorumTerm leader_slot_names_term;
 
-static bool is_told_to_end(void);
-static void look(void);
+static bool should_exit(void);
+static void sync_slots_from_leader(void);
 static PGconn *connect_to_leader(const char *conninfo, uint64 until);
-static bool ask(PGconn *conn, const char *name, LeaderSlot *slot);
-static void say_failure(const char *what);
-static void keep(const char *name, const LeaderSlot *there);
-static bool was_seen(const char *name, bool exists);
-static OwnSlot find_here(const char *name);
-static void reserve(const char *name, XLogRecPtr lsn);
+static bool read_leader_slot(PGconn *conn, const char *name, LeaderSlot *slot);
+static void log_sync_failure(const char *reason);
+static void sync_local_slot(const char *name, const LeaderSlot *remote);
+static bool remember_leader_slot(const char *name, bool exists);
+static LocalSlot read_local_slot(const char *name);
+static void set_slot_restart_lsn(const char *name, XLogRecPtr lsn);
 
 /* ---- in the worker ---------------------------------------------------------------------- */
 
 void
-pgq_kept_slots_step(const QuorumView *view)
+pgq_external_slots_tick(const QuorumView *view)
 {
 	static const PgqBgworkerSpec job = {"pg_quorum slots", "pgq_kept_slots_main",
 	BgWorkerStart_PostmasterStart, false, 0};
@@ -94,7 +94,7 @@ pgq_kept_slots_step(const QuorumView *view)
 		return;
 	next_start = pgq_now_mono() + START_INTERVAL_US;
 	if (!pgq_bgworker_start(&job, &process))
-		say_failure("max_worker_processes leaves no room for another process");
+		log_sync_failure("max_worker_processes leaves no room for another process");
 }
 
 /* ---- the process ------------------------------------------------------------------------ */
@@ -102,26 +102,26 @@ pgq_kept_slots_step(const QuorumView *view)
 void
 pgq_kept_slots_main(Datum arg)
 {
-	MemoryContext round;
+	MemoryContext cycle_context;
 
 	(void) arg;
 	pqsignal(SIGHUP, SignalHandlerForConfigReload);
 	pqsignal(SIGTERM, SignalHandlerForShutdownRequest);
 	BackgroundWorkerUnblockSignals();
-	seen = NIL;
-	round = AllocSetContextCreate(TopMemoryContext, "pg_quorum slots", ALLOCSET_DEFAULT_SIZES);
-	while (!is_told_to_end())
+	leader_slot_names = NIL;
+	cycle_context = AllocSetContextCreate(TopMemoryContext, "pg_quorum slots", ALLOCSET_DEFAULT_SIZES);
+	while (!should_exit())
 	{
-		MemoryContextSwitchTo(round);
-		look();
-		MemoryContextReset(round);
-		pgq_latch_sleep(ASK_INTERVAL_MS);
+		MemoryContextSwitchTo(cycle_context);
+		sync_slots_from_leader();
+		MemoryContextReset(cycle_context);
+		pgq_latch_sleep(SYNC_INTERVAL_MS);
 	}
 	proc_exit(0);
 }
 
 static bool
-is_told_to_end(void)
+should_exit(void)
 {
 	if (ConfigReloadPending)
 	{
@@ -132,11 +132,11 @@ is_told_to_end(void)
 }
 
 static void
-look(void)
+sync_slots_from_leader(void)
 {
-	uint64		until = pgq_now_mono() + ANSWER_MS * UINT64CONST(1000);
+	uint64		until = pgq_now_mono() + LEADER_TIMEOUT_MS * UINT64CONST(1000);
 	char	   *names = pstrdup(pgq_keep_slots);
-	char	   *conninfo = pgq_follow_replication_conninfo("pg_quorum_slots");
+	char	   *conninfo = pgq_follow_leader_repl_conninfo("pg_quorum_slots");
 	PGconn	   *conn;
 
 	if (conninfo == NULL)
@@ -147,9 +147,9 @@ look(void)
 	{
 		LeaderSlot	slot = {0};
 
-		if (!ask(conn, name, &slot))
+		if (!read_leader_slot(conn, name, &slot))
 			break;
-		keep(name, &slot);
+		sync_local_slot(name, &slot);
 	}
 	PQfinish(conn);
 }
@@ -159,38 +159,38 @@ look(void)
 static PGconn *
 connect_to_leader(const char *conninfo, uint64 until)
 {
-	PGconn	   *conn = pgq_ask_connect(conninfo, until);
+	PGconn	   *conn = pgq_remote_connect(conninfo, until);
 
 	if (PQstatus(conn) == CONNECTION_OK)
 		return conn;
 	if (!ShutdownRequestPending)
-		say_failure(conn != NULL ? PQerrorMessage(conn) : "out of memory");
+		log_sync_failure(conn != NULL ? PQerrorMessage(conn) : "out of memory");
 	PQfinish(conn);
 	return NULL;
 }
 
 /* False when there is no answer.  A logical slot is none that could be kept. */
 static bool
-ask(PGconn *conn, const char *name, LeaderSlot *slot)
+read_leader_slot(PGconn *conn, const char *name, LeaderSlot *slot)
 {
 	char		command[NAMEDATALEN + 64];
-	uint64		until = pgq_now_mono() + ANSWER_MS * UINT64CONST(1000);
+	uint64		until = pgq_now_mono() + LEADER_TIMEOUT_MS * UINT64CONST(1000);
 	PGresult   *result;
 	uint32		high;
 	uint32		low;
 
 	snprintf(command, sizeof(command), "READ_REPLICATION_SLOT \"%s\"", name);
-	result = pgq_ask(conn, command, NULL, until);
+	result = pgq_remote_query(conn, command, NULL, until);
 	if (result == NULL)
 	{
 		if (!ShutdownRequestPending)
-			say_failure(PQerrorMessage(conn));
+			log_sync_failure(PQerrorMessage(conn));
 		return false;
 	}
 	slot->exists = PQresultStatus(result) != PGRES_TUPLES_OK || !PQgetisnull(result, 0, 0);
 	slot->physical = PQresultStatus(result) == PGRES_TUPLES_OK;
 	if (!slot->physical)
-		say_failure(PQresultErrorMessage(result));
+		log_sync_failure(PQresultErrorMessage(result));
 	else if (sscanf(PQgetvalue(result, 0, 1), "%X/%X", &high, &low) == 2)
 		slot->restart_lsn = (uint64) high << 32 | low;
 	PQclear(result);
@@ -198,76 +198,76 @@ ask(PGconn *conn, const char *name, LeaderSlot *slot)
 }
 
 static void
-say_failure(const char *what)
+log_sync_failure(const char *reason)
 {
 	static uint64 next = 0;
 
 	if (pgq_now_mono() < next)
 		return;
-	next = pgq_now_mono() + SAY_INTERVAL_US;
+	next = pgq_now_mono() + LOG_INTERVAL_US;
 	ereport(LOG,
 			(errmsg("quorum: the slots of quorum.keep_slots could not be kept here: %s",
-					pchomp(what))));
+					pchomp(reason))));
 }
 
 /* ---- the slots here ----------------------------------------------------------------------- */
 
 static void
-keep(const char *name, const LeaderSlot *there)
+sync_local_slot(const char *name, const LeaderSlot *remote)
 {
-	OwnSlot		here = find_here(name);
-	bool		known = was_seen(name, there->exists);
-	bool		keeps = there->exists && !XLogRecPtrIsInvalid(there->restart_lsn);
+	LocalSlot		local = read_local_slot(name);
+	bool		existed_before = remember_leader_slot(name, remote->exists);
+	bool		reserves_wal = remote->exists && !XLogRecPtrIsInvalid(remote->restart_lsn);
 	XLogRecPtr	wanted;
-	PgqRoom		room;
-	XLogSegNo	has;
-	XLogSegNo	shall;
+	PgqRoom		space;
+	XLogSegNo	current_segno;
+	XLogSegNo	wanted_segno;
 
-	if (here.used || (there->exists && !there->physical))
+	if (local.in_use || (remote->exists && !remote->physical))
 		return;
-	pgq_room_look(&room);
-	if (here.lost && room.left < room.is_short)
+	pgq_room_look(&space);
+	if (local.invalidated && space.left < space.is_short)
 		return;					/* O2: it was let go */
-	if (here.exists && ((!there->exists && known) || (keeps && here.lost) ||
-						(there->exists && !keeps && !XLogRecPtrIsInvalid(here.restart_lsn))))
+	if (local.exists && ((!remote->exists && existed_before) || (reserves_wal && local.invalidated) ||
+						(remote->exists && !reserves_wal && !XLogRecPtrIsInvalid(local.restart_lsn))))
 	{
 		ReplicationSlotDrop(name, true);
-		here = (OwnSlot) {0};
+		local = (LocalSlot) {0};
 	}
-	if (!there->exists)
+	if (!remote->exists)
 		return;
-	if (!here.exists)
+	if (!local.exists)
 	{
 		pgq_slot_create_physical(name);
 		ReplicationSlotSave();
 		ReplicationSlotRelease();
 	}
-	if (!keeps)
+	if (!reserves_wal)
 		return;
 
 	/* newer WAL is kept anyway, and whoever has more than the next leader needs it, too */
-	wanted = Min(there->restart_lsn, GetRedoRecPtr());
-	XLByteToSeg(here.restart_lsn, has, wal_segment_size);
-	XLByteToSeg(wanted, shall, wal_segment_size);
-	if (has != shall)
-		reserve(name, wanted);
+	wanted = Min(remote->restart_lsn, GetRedoRecPtr());
+	XLByteToSeg(local.restart_lsn, current_segno, wal_segment_size);
+	XLByteToSeg(wanted, wanted_segno, wal_segment_size);
+	if (current_segno != wanted_segno)
+		set_slot_restart_lsn(name, wanted);
 }
 
 /* Has the leader of this term had it before?  Notes that it has now. */
 static bool
-was_seen(const char *name, bool exists)
+remember_leader_slot(const char *name, bool exists)
 {
 	QuorumTerm	term = pg_atomic_read_u64(&pgq_shared->fence_term);
 	MemoryContext context;
 	ListCell   *cell;
 
-	if (term != seen_in)
+	if (term != leader_slot_names_term)
 	{
-		list_free_deep(seen);
-		seen = NIL;
-		seen_in = term;
+		list_free_deep(leader_slot_names);
+		leader_slot_names = NIL;
+		leader_slot_names_term = term;
 	}
-	foreach(cell, seen)
+	foreach(cell, leader_slot_names)
 	{
 		if (strcmp(lfirst(cell), name) == 0)
 			return true;
@@ -275,31 +275,31 @@ was_seen(const char *name, bool exists)
 	if (exists)
 	{
 		context = MemoryContextSwitchTo(TopMemoryContext);
-		seen = lappend(seen, pstrdup(name));
+		leader_slot_names = lappend(leader_slot_names, pstrdup(name));
 		MemoryContextSwitchTo(context);
 	}
 	return false;
 }
 
-static OwnSlot
-find_here(const char *name)
+static LocalSlot
+read_local_slot(const char *name)
 {
-	OwnSlot		here = {0};
+	LocalSlot		local = {0};
 	ReplicationSlot *slot;
 
 	LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
 	slot = SearchNamedReplicationSlot(name, false);
 	if (slot != NULL)
 	{
-		here.exists = true;
+		local.exists = true;
 		SpinLockAcquire(&slot->mutex);
-		here.used = !SlotIsPhysical(slot) || pgq_slot_active_pid(slot) != 0;
-		here.lost = pgq_slot_is_invalidated(slot);
-		here.restart_lsn = slot->data.restart_lsn;
+		local.in_use = !SlotIsPhysical(slot) || pgq_slot_active_pid(slot) != 0;
+		local.invalidated = pgq_slot_is_invalidated(slot);
+		local.restart_lsn = slot->data.restart_lsn;
 		SpinLockRelease(&slot->mutex);
 	}
 	LWLockRelease(ReplicationSlotControlLock);
-	return here;
+	return local;
 }
 
 /*
@@ -307,7 +307,7 @@ find_here(const char *name)
  * slot does not say yet what it needs, so that is looked at afterwards, as slot.c does it.
  */
 static void
-reserve(const char *name, XLogRecPtr lsn)
+set_slot_restart_lsn(const char *name, XLogRecPtr lsn)
 {
 	XLogSegNo	oldest;
 	XLogSegNo	segment;
@@ -323,7 +323,7 @@ reserve(const char *name, XLogRecPtr lsn)
 		ReplicationSlotSave();
 		ReplicationSlotsComputeRequiredLSN();
 
-		oldest = pgq_slots_oldest_segment();
+		oldest = pgq_oldest_available_segment();
 		XLByteToSeg(lsn, segment, wal_segment_size);
 		if (segment >= oldest)
 			break;
@@ -333,7 +333,7 @@ reserve(const char *name, XLogRecPtr lsn)
 }
 
 XLogSegNo
-pgq_slots_oldest_segment(void)
+pgq_oldest_available_segment(void)
 {
 	XLogSegNo	oldest = pgq_old_segments_first();
 

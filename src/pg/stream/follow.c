@@ -27,34 +27,34 @@
 #include "stream.h"
 #include "upstream.h"
 
-#define MISSING_RETRY_US	(10 * UINT64CONST(1000000))
+#define MISSING_WAL_RETRY_US	(10 * UINT64CONST(1000000))
 
 /* Who restarts refuses for a moment. */
-#define REFUSAL_SAY_US		UINT64CONST(1000000)
+#define FAILURE_LOG_DELAY_US		UINT64CONST(1000000)
 
 /* Looks, a second apart at most, that find no worker before the server starts anew. */
 #define WORKER_MISSING_MAX	3
 
-static void say_refusal(const char *reason, uint64 *since);
-static void on_hidden_wal(const char *message);
-static void on_stream_ended(const char *message);
+static void log_connect_failure_once(const char *reason, uint64 *failing_since);
+static void on_hidden_wal_error(const char *message);
+static void on_stream_error(const char *message);
 
 void
 pgq_follow_init(void)
 {
-	pgq_log_watch_register(PGQ_LOG_EVENT_HIDDEN_WAL, on_hidden_wal);
-	pgq_log_watch_register(PGQ_LOG_EVENT_STREAM_ENDED, on_stream_ended);
+	pgq_log_watch_register(PGQ_LOG_EVENT_HIDDEN_WAL, on_hidden_wal_error);
+	pgq_log_watch_register(PGQ_LOG_EVENT_STREAM_ENDED, on_stream_error);
 }
 
 void
-pgq_follow_changed(void)
+pgq_follow_notify_walreceiver(void)
 {
 	PgqStreamReport *report = &pgq_shared->stream;
 	uint64		fence = pg_atomic_read_u64(&pgq_shared->fence_term);
 	QuorumNodeId upstream;
 	QuorumTerm	term;
 	Latch	   *latch;
-	pid_t		leaver = 0;
+	pid_t		receiver_pid = 0;
 	bool		busy = false;
 
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
@@ -71,7 +71,7 @@ pgq_follow_changed(void)
 		 (upstream != QUORUM_NO_NODE && upstream != report->source)))
 	{
 		report->must_disconnect = true;
-		leaver = report->pid;
+		receiver_pid = report->pid;
 		busy = report->in_libpq;
 	}
 	SpinLockRelease(&pgq_shared->stream_mutex);
@@ -80,10 +80,10 @@ pgq_follow_changed(void)
 	 * Recovery, and so a promotion, waits for the end of the walreceiver.  One that somebody has
 	 * stopped, with a debugger or by SIGSTOP, would never end (H86).
 	 */
-	if (leaver != 0)
-		(void) kill(leaver, SIGCONT);
+	if (receiver_pid != 0)
+		(void) kill(receiver_pid, SIGCONT);
 	if (busy)
-		(void) kill(leaver, SIGTERM);
+		(void) kill(receiver_pid, SIGTERM);
 	else if (latch != NULL)
 		SetLatch(latch);
 
@@ -99,18 +99,18 @@ pgq_follow_changed(void)
  * record could be read, the postmaster starts none when asked, either: then it starts anew.
  */
 void
-pgq_follow_want_worker(void)
+pgq_follow_ensure_worker_running(void)
 {
 	static int	missing = 0;
 	static uint32 starts = 0;
-	bool		runs;
+	bool		running;
 
 	/* A worker that came and went between two looks was started, too. */
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
-	runs = pgq_shared->worker_pid != 0 || pgq_shared->worker_starts != starts;
+	running = pgq_shared->worker_pid != 0 || pgq_shared->worker_starts != starts;
 	starts = pgq_shared->worker_starts;
 	LWLockRelease(pgq_shared->lock);
-	missing = runs ? 0 : missing + 1;
+	missing = running ? 0 : missing + 1;
 	if (missing > WORKER_MISSING_MAX)
 		pgq_request_restart(PGQ_RESTART_IMMEDIATE, "its worker is gone and is not started again");
 	else if (missing > 0)
@@ -138,12 +138,12 @@ find_upstream(QuorumView *view, QuorumMember *upstream)
 
 /* Point this process at its upstream, if there is one and our log fits the log of the leader. */
 bool
-pgq_follow_take_upstream(QuorumMember *upstream, QuorumTerm *term)
+pgq_follow_choose_upstream(QuorumMember *upstream, QuorumTerm *term)
 {
 	static QuorumView view;		/* too large for the stack's taste */
 	PgqStreamReport *report = &pgq_shared->stream;
-	QuorumMember again;
-	bool		taken = true;
+	QuorumMember rechecked;
+	bool		chosen = true;
 
 	if (!find_upstream(&view, upstream))
 		return false;
@@ -151,7 +151,7 @@ pgq_follow_take_upstream(QuorumMember *upstream, QuorumTerm *term)
 	SpinLockAcquire(&pgq_shared->stream_mutex);
 	if (report->diverged_term == view.term ||
 		(report->wal_missing_term == view.term && pgq_now_mono() < report->wal_missing_retry_at))
-		taken = false;
+		chosen = false;
 	else
 	{
 		report->diverged_term = 0;
@@ -162,13 +162,13 @@ pgq_follow_take_upstream(QuorumMember *upstream, QuorumTerm *term)
 		report->in_libpq = true;
 	}
 	SpinLockRelease(&pgq_shared->stream_mutex);
-	if (!taken)
+	if (!chosen)
 		return false;
 
 	*term = view.term;
 
 	/* one that was published before our choice was visible did not find us: look again */
-	if (find_upstream(&view, &again) && again.id == upstream->id && view.term == *term)
+	if (find_upstream(&view, &rechecked) && rechecked.id == upstream->id && view.term == *term)
 		return true;
 
 	SpinLockAcquire(&pgq_shared->stream_mutex);
@@ -179,7 +179,7 @@ pgq_follow_take_upstream(QuorumMember *upstream, QuorumTerm *term)
 }
 
 void
-pgq_follow_report_process(pid_t pid, Latch *latch)
+pgq_follow_register_receiver(pid_t pid, Latch *latch)
 {
 	PgqStreamReport *report = &pgq_shared->stream;
 
@@ -201,7 +201,7 @@ pgq_follow_report_process(pid_t pid, Latch *latch)
  * either finds the claim, or nothing is written.
  */
 bool
-pgq_follow_claim(QuorumWalPos claim, QuorumTerm term)
+pgq_follow_claim_wal_position(QuorumWalPos claim, QuorumTerm term)
 {
 	PgqStreamReport *report = &pgq_shared->stream;
 	bool		fenced;
@@ -216,7 +216,7 @@ pgq_follow_claim(QuorumWalPos claim, QuorumTerm term)
 }
 
 const char *
-pgq_follow_over(QuorumTerm term)
+pgq_follow_stop_reason(QuorumTerm term)
 {
 	bool		leave;
 
@@ -231,7 +231,7 @@ pgq_follow_over(QuorumTerm term)
 
 /* err: what libpq says, which names an address and then the cause. */
 void
-pgq_follow_report_failure(const QuorumMember *upstream, const char *err, uint64 *since)
+pgq_follow_report_connect_failure(const QuorumMember *upstream, const char *err, uint64 *failing_since)
 {
 	PgqStreamReport *report = &pgq_shared->stream;
 	const char *cause = strstr(err, " failed: ");
@@ -245,8 +245,8 @@ pgq_follow_report_failure(const QuorumMember *upstream, const char *err, uint64 
 	memcpy(report->reason, reason, sizeof(reason));
 	SpinLockRelease(&pgq_shared->stream_mutex);
 	if (!pgq_follow_is_leader(upstream->id))
-		pgq_upstream_refuse(upstream->id, reason);
-	say_refusal(reason, since);
+		pgq_upstream_mark_failed(upstream->id, reason);
+	log_connect_failure_once(reason, failing_since);
 }
 
 /*
@@ -254,15 +254,15 @@ pgq_follow_report_failure(const QuorumMember *upstream, const char *err, uint64 
  * may wait.
  */
 static void
-say_refusal(const char *reason, uint64 *since)
+log_connect_failure_once(const char *reason, uint64 *failing_since)
 {
 	uint64		now = pgq_now_mono();
 
-	if (*since == 0)
-		*since = now;
-	if (*since == PG_UINT64_MAX || now - *since < REFUSAL_SAY_US)
+	if (*failing_since == 0)
+		*failing_since = now;
+	if (*failing_since == PG_UINT64_MAX || now - *failing_since < FAILURE_LOG_DELAY_US)
 		return;
-	*since = PG_UINT64_MAX;
+	*failing_since = PG_UINT64_MAX;
 	ereport(LOG,
 			(errmsg("quorum: %s", reason),
 			 pgq_environment_has_hidden_vars() ?
@@ -284,13 +284,13 @@ pgq_follow_is_leader(QuorumNodeId id)
 
 /* It holds no longer than the misfit does. */
 void
-pgq_follow_report_refusal(QuorumTerm term, const char *why)
+pgq_follow_report_rejoin_blocked(QuorumTerm term, const char *reason)
 {
 	PgqStreamReport *report = &pgq_shared->stream;
 
 	SpinLockAcquire(&pgq_shared->stream_mutex);
 	if (report->diverged_term == term || report->wal_missing_term == term)
-		strlcpy(report->reason, why, QUORUM_REASON_SIZE);
+		strlcpy(report->reason, reason, QUORUM_REASON_SIZE);
 	SpinLockRelease(&pgq_shared->stream_mutex);
 }
 
@@ -318,7 +318,7 @@ pgq_follow_find_leader(const QuorumView *view, QuorumMember *leader)
  * by reading the older file instead (V4, V12).
  */
 static void
-on_hidden_wal(const char *message)
+on_hidden_wal_error(const char *message)
 {
 	TimeLineID	tli = 0;
 
@@ -328,9 +328,9 @@ on_hidden_wal(const char *message)
 }
 
 static void
-on_stream_ended(const char *message)
+on_stream_error(const char *message)
 {
-	if (pgq_is_member() && pgq_follow_names_segment(message))
+	if (pgq_is_member() && pgq_follow_is_missing_wal_error(message))
 		pgq_follow_report_missing_wal();
 }
 
@@ -340,13 +340,13 @@ on_stream_ended(const char *message)
  * does no harm: the boot looks before it clones (rejoin.c).
  */
 bool
-pgq_follow_names_segment(const char *text)
+pgq_follow_is_missing_wal_error(const char *message)
 {
-	for (const char *c = text; *c != '\0'; c++)
+	for (const char *c = message; *c != '\0'; c++)
 	{
 		size_t		digits = strspn(c, "0123456789ABCDEF");
 
-		if (digits == 24 && (c == text || c[-1] != '/'))
+		if (digits == 24 && (c == message || c[-1] != '/'))
 			return true;
 		if (digits > 0)
 			c += digits - 1;
@@ -362,26 +362,26 @@ void
 pgq_follow_report_missing_wal(void)
 {
 	PgqStreamReport *report = &pgq_shared->stream;
-	char		why[QUORUM_REASON_SIZE] = "";
+	char		clone_obstacle[QUORUM_REASON_SIZE] = "";
 	QuorumNodeId source = report->source;	/* of this process */
-	bool		possible = pgq_auto_rewind && pgq_clone_possible(why);
+	bool		can_clone = pgq_auto_rewind && pgq_clone_possible(clone_obstacle);
 
 	if (!pgq_follow_is_leader(source))
 	{
-		pgq_upstream_refuse(source, "it has removed the WAL that comes next");
+		pgq_upstream_mark_failed(source, "it has removed the WAL that comes next");
 		return;					/* H280: the leader may have it */
 	}
-	if (pgq_stream_archive_missing())
+	if (pgq_stream_archive_request_fallback())
 		return;
 	if (!pgq_auto_rewind)
-		strlcpy(why, "quorum.auto_rewind is off", sizeof(why));
+		strlcpy(clone_obstacle, "quorum.auto_rewind is off", sizeof(clone_obstacle));
 	SpinLockAcquire(&pgq_shared->stream_mutex);
 	report->wal_missing_term = report->term;
-	report->wal_missing_retry_at = pgq_now_mono() + MISSING_RETRY_US;
-	if (possible)
+	report->wal_missing_retry_at = pgq_now_mono() + MISSING_WAL_RETRY_US;
+	if (can_clone)
 		report->diverged_term = report->term;
 	snprintf(report->reason, QUORUM_REASON_SIZE,
 			 "needs a clone: its leader has removed the WAL that comes next%s%.80s",
-			 possible ? "" : "; ", possible ? "" : why);
+			 can_clone ? "" : "; ", can_clone ? "" : clone_obstacle);
 	SpinLockRelease(&pgq_shared->stream_mutex);
 }

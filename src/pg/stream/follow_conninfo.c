@@ -24,7 +24,7 @@
  * password files are for; libpq wants it once for each address.
  */
 static void
-append_host(PgqConninfo *made, const QuorumMember *leader)
+append_host(PgqConninfo *builder, const QuorumMember *leader)
 {
 	char		addresses[PGQ_ADDRESSES_SIZE] = "";
 	StringInfoData names;
@@ -44,78 +44,78 @@ append_host(PgqConninfo *made, const QuorumMember *leader)
 	appendStringInfoString(&names, leader->host);
 	for (int i = 1; i < count; i++)
 		appendStringInfo(&names, ",%s", leader->host);
-	pgq_conninfo_add(made, "host", names.data);
-	pgq_conninfo_add(made, "hostaddr", addresses);
+	pgq_conninfo_add(builder, "host", names.data);
+	pgq_conninfo_add(builder, "hostaddr", addresses);
 	pfree(names.data);
 }
 
 static PgqConninfo *
-begin(const QuorumMember *leader, const char *appname)
+start_member_conninfo(const QuorumMember *leader, const char *appname)
 {
-	PgqConninfo *made = palloc(sizeof(*made));
+	PgqConninfo *builder = palloc(sizeof(*builder));
 	char		number[16];
 
 	pgq_environment_hide_libpq_vars();
-	pgq_conninfo_build_start(made, NULL);
-	append_host(made, leader);
+	pgq_conninfo_build_start(builder, NULL);
+	append_host(builder, leader);
 	snprintf(number, sizeof(number), "%u", leader->pg_port);
-	pgq_conninfo_add(made, "port", number);
-	pgq_conninfo_add(made, "application_name", appname);
-	pgq_conninfo_add(made, "target_session_attrs", "any");
-	return made;
+	pgq_conninfo_add(builder, "port", number);
+	pgq_conninfo_add(builder, "application_name", appname);
+	pgq_conninfo_add(builder, "target_session_attrs", "any");
+	return builder;
 }
 
 /* NULL and why, when it cannot be used. */
 static char *
-end(PgqConninfo *made, const char *settings, char **why)
+finish_conninfo(PgqConninfo *builder, const char *settings, char **error)
 {
-	char	   *text = pgq_conninfo_build_finish(made, settings) ? pstrdup(made->text) : NULL;
+	char	   *conninfo = pgq_conninfo_build_finish(builder, settings) ? pstrdup(builder->text) : NULL;
 
-	if (text == NULL)
-		*why = psprintf("quorum.conninfo cannot be used: %s", made->error);
-	pfree(made);
-	return text;
+	if (conninfo == NULL)
+		*error = psprintf("quorum.conninfo cannot be used: %s", builder->error);
+	pfree(builder);
+	return conninfo;
 }
 
 /* K1: whose stream it is, is shown once more for each connection. */
 char *
-pgq_follow_stream_conninfo(const QuorumMember *leader, char **why)
+pgq_follow_stream_conninfo(const QuorumMember *leader, char **error)
 {
 	char		proof[1 + PGQ_PROOF_SIZE] = " ";
 	char		name[NAMEDATALEN];
-	const char *missing;
+	const char *proof_error;
 
-	if (!pgq_proof_make(leader->id, proof + 1, &missing))
+	if (!pgq_proof_make(leader->id, proof + 1, &proof_error))
 	{
-		*why = pstrdup(missing);
+		*error = pstrdup(proof_error);
 		return NULL;
 	}
 	pgq_slot_name_for_node(pgq_shared->boot_node_id, name);
-	return end(begin(leader, name), proof, why);
+	return finish_conninfo(start_member_conninfo(leader, name), proof, error);
 }
 
 char *
-pgq_follow_copy_conninfo(const QuorumMember *member, char **why)
+pgq_follow_fetch_conninfo(const QuorumMember *member, char **error)
 {
-	return end(begin(member, "pg_quorum archive"), "", why);
+	return finish_conninfo(start_member_conninfo(member, "pg_quorum archive"), "", error);
 }
 
 /* Not a stream: what it says of the leader's slots is checked by PostgreSQL against our log. */
 char *
-pgq_follow_database_conninfo(const char *appname)
+pgq_follow_leader_db_conninfo(const char *appname)
 {
 	static QuorumView view;
 	QuorumMember leader;
-	PgqConninfo *made;
+	PgqConninfo *builder;
 	char		database[NAMEDATALEN];
-	char	   *why;
+	char	   *error;
 
 	if (!pgq_shmem_copy_view(&view) || !pgq_follow_find_leader(&view, &leader))
 		return NULL;
-	made = begin(&leader, appname);
+	builder = start_member_conninfo(&leader, appname);
 	pgq_conninfo_get_value(pgq_conninfo, "dbname", database, sizeof(database));
-	pgq_conninfo_add(made, "dbname", database[0] != '\0' ? database : "postgres");
-	return end(made, "", &why);
+	pgq_conninfo_add(builder, "dbname", database[0] != '\0' ? database : "postgres");
+	return finish_conninfo(builder, "", &error);
 }
 
 /*
@@ -124,27 +124,27 @@ pgq_follow_database_conninfo(const char *appname)
  */
 char *
 pgq_follow_session_conninfo(const QuorumMember *member, const char *database, const char *appname,
-							char **why)
+							char **error)
 {
-	PgqConninfo *made = begin(member, appname);
+	PgqConninfo *builder = start_member_conninfo(member, appname);
 
-	pgq_conninfo_add(made, "dbname", database);
-	return end(made, " -c idle_session_timeout=15000 -c default_transaction_isolation=read\\ committed",
-			   why);
+	pgq_conninfo_add(builder, "dbname", database);
+	return finish_conninfo(builder, " -c idle_session_timeout=15000 -c default_transaction_isolation=read\\ committed",
+			   error);
 }
 
 /* For a question of the replication protocol, which takes no database. */
 char *
-pgq_follow_replication_conninfo(const char *appname)
+pgq_follow_leader_repl_conninfo(const char *appname)
 {
 	static QuorumView view;
 	QuorumMember leader;
-	PgqConninfo *made;
-	char	   *why;
+	PgqConninfo *builder;
+	char	   *error;
 
 	if (!pgq_shmem_copy_view(&view) || !pgq_follow_find_leader(&view, &leader))
 		return NULL;
-	made = begin(&leader, appname);
-	pgq_conninfo_add(made, "replication", "true");
-	return end(made, "", &why);
+	builder = start_member_conninfo(&leader, appname);
+	pgq_conninfo_add(builder, "replication", "true");
+	return finish_conninfo(builder, "", &error);
 }

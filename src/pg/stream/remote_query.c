@@ -17,13 +17,13 @@
 
 /* False when it is time, or a background worker has to end. */
 static bool
-wait_for(PGconn *conn, int events, uint64 until)
+wait_for_socket(PGconn *conn, int events, uint64 deadline)
 {
-	while (!ShutdownRequestPending && pgq_now_mono() < until)
+	while (!ShutdownRequestPending && pgq_now_mono() < deadline)
 	{
 		int			happened = WaitLatchOrSocket(MyLatch, WL_LATCH_SET | WL_TIMEOUT |
 												 WL_EXIT_ON_PM_DEATH | events, PQsocket(conn),
-												 (long) ((until - pgq_now_mono()) / 1000) + 1,
+												 (long) ((deadline - pgq_now_mono()) / 1000) + 1,
 												 PG_WAIT_EXTENSION);
 
 		ResetLatch(MyLatch);
@@ -35,7 +35,7 @@ wait_for(PGconn *conn, int events, uint64 until)
 }
 
 PGconn *
-pgq_ask_connect(const char *conninfo, uint64 until)
+pgq_remote_connect(const char *conninfo, uint64 deadline)
 {
 	PGconn	   *conn = PQconnectStart(conninfo);
 	PostgresPollingStatusType status = PGRES_POLLING_WRITING;
@@ -44,8 +44,8 @@ pgq_ask_connect(const char *conninfo, uint64 until)
 	{
 		while (conn != NULL && PQstatus(conn) != CONNECTION_BAD && status != PGRES_POLLING_OK &&
 			   status != PGRES_POLLING_FAILED &&
-			   wait_for(conn, status == PGRES_POLLING_READING ? WL_SOCKET_READABLE :
-						WL_SOCKET_WRITEABLE, until))
+			   wait_for_socket(conn, status == PGRES_POLLING_READING ? WL_SOCKET_READABLE :
+						WL_SOCKET_WRITEABLE, deadline))
 			status = PQconnectPoll(conn);
 	}
 	PG_CATCH();
@@ -58,20 +58,20 @@ pgq_ask_connect(const char *conninfo, uint64 until)
 }
 
 PGresult *
-pgq_ask(PGconn *conn, const char *sql, const char *value, uint64 until)
+pgq_remote_query(PGconn *conn, const char *sql, const char *param, uint64 deadline)
 {
 	PGresult   *last = NULL;
 	PGresult   *result;
 
 	/* commands of a replication connection know no other protocol */
-	if (value == NULL ? !PQsendQuery(conn, sql) :
-		!PQsendQueryParams(conn, sql, 1, NULL, &value, NULL, NULL, 0))
+	if (param == NULL ? !PQsendQuery(conn, sql) :
+		!PQsendQueryParams(conn, sql, 1, NULL, &param, NULL, NULL, 0))
 		return NULL;
 	for (;;)
 	{
 		while (PQisBusy(conn))
 		{
-			if (!wait_for(conn, WL_SOCKET_READABLE, until) || !PQconsumeInput(conn))
+			if (!wait_for_socket(conn, WL_SOCKET_READABLE, deadline) || !PQconsumeInput(conn))
 			{
 				PQclear(last);
 				return NULL;

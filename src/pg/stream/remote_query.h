@@ -11,10 +11,10 @@ struct pg_conn;
 struct pg_result;
 
 /* Look at its status: it may have failed, or not be there in time (pgq_now_mono()). */
-extern struct pg_conn *pgq_ask_connect(const char *conninfo, uint64 until);
+extern struct pg_conn *pgq_remote_connect(const char *conninfo, uint64 deadline);
 
 /* value: of $1, or NULL.  The last result; NULL when there is no answer in time. */
-extern struct pg_result *pgq_ask(struct pg_conn *conn, const char *sql, const char *value,
-								 uint64 until);
+extern struct pg_result *pgq_remote_query(struct pg_conn *conn, const char *sql, const char *param,
+								 uint64 deadline);
 
 #endif							/* PGQ_REMOTE_QUERY_H */

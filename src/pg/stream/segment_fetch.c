@@ -33,14 +33,14 @@
 #include "wal/walfiles.h"
 
 #define FETCHED_FILE	PGQ_WALFILES_TEMP ".fetched"
-#define ANSWER_MS		10000	/* so long nothing comes */
+#define RECEIVE_TIMEOUT_MS		10000	/* so long nothing comes */
 
 /* A message with WAL: its kind, where it begins, two more numbers, the bytes. */
 #define HEADER_SIZE		(1 + 3 * sizeof(uint64))
 
-static bool fetch_from(const QuorumMember *member, const char *name);
-static bool stream_segment(const QuorumMember *member, TimeLineID tli, XLogRecPtr begin, int file);
-static bool receive_segment(WalReceiverConn *conn, XLogRecPtr begin, int file);
+static bool fetch_segment_from_member(const QuorumMember *member, const char *name);
+static bool stream_segment_to_file(const QuorumMember *member, TimeLineID tli, XLogRecPtr begin, int fd);
+static bool receive_segment(WalReceiverConn *conn, XLogRecPtr begin, int fd);
 
 bool
 pgq_segment_fetch(const char *name, const char *purpose)
@@ -54,7 +54,7 @@ pgq_segment_fetch(const char *name, const char *purpose)
 		const QuorumMemberView *member = &view.members[i];
 
 		if (!member->is_self && member->heard && member->member.kind != QUORUM_WITNESS &&
-			!member->late && fetch_from(&member->member, name))
+			!member->late && fetch_segment_from_member(&member->member, name))
 		{
 			ereport(LOG,
 					(errmsg("quorum: got WAL segment \"%s\" from %s for %s", name,
@@ -67,28 +67,28 @@ pgq_segment_fetch(const char *name, const char *purpose)
 
 /* What cannot be had is an ERROR in libpqwalreceiver; another member may have it. */
 static bool
-fetch_from(const QuorumMember *member, const char *name)
+fetch_segment_from_member(const QuorumMember *member, const char *name)
 {
-	MemoryContext caller = CurrentMemoryContext;
-	MemoryContext own = AllocSetContextCreate(caller, "pg_quorum fetch", ALLOCSET_DEFAULT_SIZES);
+	MemoryContext caller_context = CurrentMemoryContext;
+	MemoryContext fetch_context = AllocSetContextCreate(caller_context, "pg_quorum fetch", ALLOCSET_DEFAULT_SIZES);
 	TimeLineID	tli;
 	XLogSegNo	segno;
 	char		path[MAXPGPATH];
 	volatile bool fetched = false;
-	int			file = BasicOpenFile(FETCHED_FILE, O_WRONLY | O_CREAT | O_TRUNC | PG_BINARY);
+	int			fd = BasicOpenFile(FETCHED_FILE, O_WRONLY | O_CREAT | O_TRUNC | PG_BINARY);
 
 	XLogFromFileName(name, &tli, &segno, wal_segment_size);
 	snprintf(path, sizeof(path), XLOGDIR "/%s", name);
-	MemoryContextSwitchTo(own);
+	MemoryContextSwitchTo(fetch_context);
 	PG_TRY();
 	{
-		fetched = file >= 0 && stream_segment(member, tli, segno * wal_segment_size, file);
+		fetched = fd >= 0 && stream_segment_to_file(member, tli, segno * wal_segment_size, fd);
 	}
 	PG_CATCH();
 	{
 		ErrorData  *error;
 
-		MemoryContextSwitchTo(own);
+		MemoryContextSwitchTo(fetch_context);
 		error = CopyErrorData();
 		FlushErrorState();
 		ereport(DEBUG1,
@@ -96,65 +96,65 @@ fetch_from(const QuorumMember *member, const char *name)
 						error->message)));
 	}
 	PG_END_TRY();
-	MemoryContextSwitchTo(caller);
-	MemoryContextDelete(own);
+	MemoryContextSwitchTo(caller_context);
+	MemoryContextDelete(fetch_context);
 
-	fetched = fetched && fsync(file) == 0 && rename(FETCHED_FILE, path) == 0 &&
+	fetched = fetched && fsync(fd) == 0 && rename(FETCHED_FILE, path) == 0 &&
 		pgq_directory_sync(XLOGDIR);
-	if (file >= 0)
-		close(file);
+	if (fd >= 0)
+		close(fd);
 	if (!fetched)
 		(void) unlink(FETCHED_FILE);
 	return fetched;
 }
 
 static bool
-stream_segment(const QuorumMember *member, TimeLineID tli, XLogRecPtr begin, int file)
+stream_segment_to_file(const QuorumMember *member, TimeLineID tli, XLogRecPtr begin, int fd)
 {
 	const bool	replication = true; /* names that PGQ_WALRCV_CONNECT_ARGS() expects */
 	const bool	logical = false;
 	const bool	must_use_password = false;
 	const char *appname = "pg_quorum archive";
-	char	   *why = NULL;
-	char	  **err = &why;
-	char	   *text = pgq_follow_copy_conninfo(member, err);
+	char	   *error = NULL;
+	char	  **err = &error;
+	char	   *conninfo = pgq_follow_fetch_conninfo(member, err);
 	WalRcvStreamOptions options = {.logical = false, .startpoint = begin};
 	WalReceiverConn *conn;
-	volatile bool whole = false;
+	volatile bool complete = false;
 
 	(void) replication;
 	(void) must_use_password;
 	options.proto.physical.startpointTLI = tli;
-	if (text == NULL)
+	if (conninfo == NULL)
 		return false;
-	conn = (WalReceiverFunctions->walrcv_connect) (PGQ_WALRCV_CONNECT_ARGS(text));
+	conn = (WalReceiverFunctions->walrcv_connect) (PGQ_WALRCV_CONNECT_ARGS(conninfo));
 	if (conn == NULL)
 		return false;
 	PG_TRY();
 	{
-		whole = walrcv_startstreaming(conn, &options) &&
-			receive_segment(conn, begin, file);
+		complete = walrcv_startstreaming(conn, &options) &&
+			receive_segment(conn, begin, fd);
 	}
 	PG_FINALLY();
 	{
 		walrcv_disconnect(conn);
 	}
 	PG_END_TRY();
-	return whole;
+	return complete;
 }
 
 /* The stream goes on behind the segment: that is left alone. */
 static bool
-receive_segment(WalReceiverConn *conn, XLogRecPtr begin, int file)
+receive_segment(WalReceiverConn *conn, XLogRecPtr begin, int fd)
 {
-	XLogRecPtr	got = begin;
+	XLogRecPtr	received_upto = begin;
 	XLogRecPtr	end = begin + wal_segment_size;
 
-	while (got < end)
+	while (received_upto < end)
 	{
 		char	   *message;
-		pgsocket	wait_for = PGINVALID_SOCKET;
-		int			length = walrcv_receive(conn, &message, &wait_for);
+		pgsocket	wait_fd = PGINVALID_SOCKET;
+		int			length = walrcv_receive(conn, &message, &wait_fd);
 		uint64		from;
 
 		if (length < 0)
@@ -162,8 +162,8 @@ receive_segment(WalReceiverConn *conn, XLogRecPtr begin, int file)
 		if (length == 0)
 		{
 			int			events = WaitLatchOrSocket(MyLatch, WL_SOCKET_READABLE | WL_LATCH_SET |
-												   WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, wait_for,
-												   ANSWER_MS, PG_WAIT_EXTENSION);
+												   WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, wait_fd,
+												   RECEIVE_TIMEOUT_MS, PG_WAIT_EXTENSION);
 
 			ResetLatch(MyLatch);
 			CHECK_FOR_INTERRUPTS();
@@ -174,12 +174,12 @@ receive_segment(WalReceiverConn *conn, XLogRecPtr begin, int file)
 		if (message[0] != 'w' || length <= (int) HEADER_SIZE)
 			continue;
 		memcpy(&from, message + 1, sizeof(from));
-		if (pg_ntoh64(from) != got)
+		if (pg_ntoh64(from) != received_upto)
 			return false;
-		length = Min((uint64) length - HEADER_SIZE, end - got);
-		if (pwrite(file, message + HEADER_SIZE, length, got - begin) != length)
+		length = Min((uint64) length - HEADER_SIZE, end - received_upto);
+		if (pwrite(fd, message + HEADER_SIZE, length, received_upto - begin) != length)
 			return false;
-		got += length;
+		received_upto += length;
 	}
 	return true;
 }

@@ -42,10 +42,10 @@ extern void pgq_slots_give_rows_free(void);
 /* ---- slots_disk_limit.c ------------------------------------------------- */
 
 /* From the worker, once a second: when room gets short, slots keep less. */
-extern void pgq_slots_make_room(const QuorumView *view);
+extern void pgq_slots_enforce_disk_limit(const QuorumView *view);
 
 /* A process that removes WAL, up to that segment. */
-extern PGDLLEXPORT void pgq_slots_room_main(Datum keep);
+extern PGDLLEXPORT void pgq_slots_room_main(Datum keep_segno);
 
 /* ---- slots_wal.c -------------------------------------------------------- */
 

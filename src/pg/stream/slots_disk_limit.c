@@ -34,33 +34,33 @@
 #include "walarchive/walarchive.h"
 
 #define MB					((int64) 1024 * 1024)
-#define AWAY_US				(20 * UINT64CONST(1000000)) /* less is a restart */
-#define CHECKPOINT_SEGMENTS	4	/* what a checkpoint of the leader must make room for */
-#define CHECKPOINT_US		(10 * UINT64CONST(1000000)) /* from one of a leader to the next */
-#define CHECKPOINT_US_MAX	(300 * UINT64CONST(1000000))
+#define MEMBER_DOWN_US				(20 * UINT64CONST(1000000)) /* less is a restart */
+#define CHECKPOINT_MIN_SEGMENTS	4	/* what a checkpoint of the leader must make room for */
+#define CHECKPOINT_INTERVAL_MIN_US		(10 * UINT64CONST(1000000)) /* from one of a leader to the next */
+#define CHECKPOINT_INTERVAL_MAX_US	(300 * UINT64CONST(1000000))
 
 /* Who needs the oldest WAL. */
-typedef struct Holder
+typedef struct RetainingSlot
 {
 	char		name[NAMEDATALEN];
-	XLogRecPtr	from;			/* invalid: nobody needs any */
-} Holder;
+	XLogRecPtr	restart_lsn;			/* invalid: nobody needs any */
+} RetainingSlot;
 
 /* Of this look: the first segment that the archiver of this server has still to send. */
-static XLogSegNo archive_needs = PG_UINT64_MAX;
+static XLogSegNo first_unarchived_segno = PG_UINT64_MAX;
 
 static void
-ask_archive(void)
+update_first_unarchived_segno(void)
 {
-	bool		works = XLogArchivingActive() && (!RecoveryInProgress() || XLogArchivingAlways());
+	bool		archiving = XLogArchivingActive() && (!RecoveryInProgress() || XLogArchivingAlways());
 
-	archive_needs = works ? pgq_archive_first_ready() : PG_UINT64_MAX;
+	first_unarchived_segno = archiving ? pgq_archive_first_ready() : PG_UINT64_MAX;
 }
 
-static Holder
-find_oldest(void)
+static RetainingSlot
+find_oldest_slot(void)
 {
-	Holder		oldest = {.from = InvalidXLogRecPtr};
+	RetainingSlot		oldest = {.restart_lsn = InvalidXLogRecPtr};
 
 	LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
 	for (int i = 0; i < max_replication_slots; i++)
@@ -74,9 +74,9 @@ find_oldest(void)
 		if (!pgq_slot_is_invalidated(slot))
 			from = slot->data.restart_lsn;
 		SpinLockRelease(&slot->mutex);
-		if (from == InvalidXLogRecPtr || (oldest.from != InvalidXLogRecPtr && from >= oldest.from))
+		if (from == InvalidXLogRecPtr || (oldest.restart_lsn != InvalidXLogRecPtr && from >= oldest.restart_lsn))
 			continue;
-		oldest.from = from;
+		oldest.restart_lsn = from;
 		strlcpy(oldest.name, NameStr(slot->data.name), NAMEDATALEN);
 	}
 	LWLockRelease(ReplicationSlotControlLock);
@@ -88,7 +88,7 @@ find_oldest(void)
  * what recovery would begin with.
  */
 static XLogSegNo
-first_needed(const Holder *oldest)
+first_needed_segment(const RetainingSlot *oldest)
 {
 	XLogRecPtr	end = pgq_room_wal_end();
 	XLogRecPtr	needed = end - Min(end, (uint64) wal_keep_size_mb * MB);
@@ -96,40 +96,40 @@ first_needed(const Holder *oldest)
 	TimeLineID	tli;
 	XLogSegNo	first;
 
-	if (oldest->from != InvalidXLogRecPtr)
-		needed = Min(needed, oldest->from);
+	if (oldest->restart_lsn != InvalidXLogRecPtr)
+		needed = Min(needed, oldest->restart_lsn);
 	if (RecoveryInProgress())
 	{
 		GetOldestRestartPoint(&redo, &tli);
 		needed = Min(needed, redo);
 	}
 	XLByteToSeg(needed, first, wal_segment_size);
-	return Min(first, archive_needs);
+	return Min(first, first_unarchived_segno);
 }
 
 /* What goes as soon as there is a checkpoint. */
 static int64
-room_to_come(const Holder *oldest)
+reclaimable_wal_bytes(const RetainingSlot *oldest)
 {
 	XLogSegNo	first = pgq_old_segments_first();
-	XLogSegNo	needed = first_needed(oldest);
+	XLogSegNo	needed = first_needed_segment(oldest);
 
 	return first < needed ? (int64) (needed - first) * wal_segment_size : 0;
 }
 
 /* Without it the archiver still needs that WAL: its owner would lose it, and no room would come. */
 static bool
-waits_for_archive(const Holder *holder)
+archiver_needs_slot_wal(const RetainingSlot *retaining)
 {
 	XLogSegNo	segment;
 
-	XLByteToSeg(holder->from, segment, wal_segment_size);
-	return archive_needs <= segment;
+	XLByteToSeg(retaining->restart_lsn, segment, wal_segment_size);
+	return first_unarchived_segno <= segment;
 }
 
 /* O3: commits that wait for this member wait on, and then hardly any WAL is written. */
 static bool
-commits_need(const QuorumView *view, const QuorumMemberView *member)
+commits_depend_on_member(const QuorumView *view, const QuorumMemberView *member)
 {
 	int			others = 0;
 	bool		counts = false;
@@ -147,40 +147,40 @@ commits_need(const QuorumView *view, const QuorumMemberView *member)
 }
 
 static bool
-is_away(const QuorumMemberView *member)
+is_member_down(const QuorumMemberView *member)
 {
 	static uint64 begun = 0;
 
 	if (begun == 0)
 		begun = pgq_now_mono();
-	return !member->heard && member->heard_ago_us > (QuorumTime) AWAY_US &&
-		pgq_now_mono() - begun > AWAY_US;
+	return !member->heard && member->heard_ago_us > (QuorumTime) MEMBER_DOWN_US &&
+		pgq_now_mono() - begun > MEMBER_DOWN_US;
 }
 
 /* O2: with less room than this the holder is let go. */
 static int64
-mark_of(const QuorumView *view, const Holder *holder, const PgqRoom *room)
+invalidation_threshold(const QuorumView *view, const RetainingSlot *retaining, const PgqRoom *space)
 {
-	bool		leads = view->role == QUORUM_ROLE_LEADER;
-	QuorumNodeId id = pgq_slot_name_to_node_id(holder->name);
+	bool		is_leader = view->role == QUORUM_ROLE_LEADER;
+	QuorumNodeId id = pgq_slot_name_to_node_id(retaining->name);
 	const QuorumMemberView *member = id == QUORUM_NO_NODE ? NULL : quorum_view_find(view, id);
 
-	if (member != NULL && is_away(member))
-		return leads ? room->scarce : room->is_short;
-	if (member != NULL && leads && commits_need(view, member))
+	if (member != NULL && is_member_down(member))
+		return is_leader ? space->scarce : space->is_short;
+	if (member != NULL && is_leader && commits_depend_on_member(view, member))
 		return 0;
-	return leads ? room->tight : room->scarce;
+	return is_leader ? space->tight : space->scarce;
 }
 
 /* Who streams from it begins anew, and finds what is missing. */
 static void
-let_go(const Holder *holder)
+invalidate_slot(const RetainingSlot *retaining)
 {
 	ReplicationSlot *slot;
 	pid_t		owner = 0;
 
 	LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
-	slot = SearchNamedReplicationSlot(holder->name, false);
+	slot = SearchNamedReplicationSlot(retaining->name, false);
 	if (slot != NULL)
 	{
 		SpinLockAcquire(&slot->mutex);
@@ -198,25 +198,25 @@ let_go(const Holder *holder)
 }
 
 static void
-say_let_go(const QuorumView *view, const Holder *holder, const PgqRoom *room)
+log_slot_invalidation(const QuorumView *view, const RetainingSlot *retaining, const PgqRoom *space)
 {
-	QuorumNodeId id = pgq_slot_name_to_node_id(holder->name);
+	QuorumNodeId id = pgq_slot_name_to_node_id(retaining->name);
 	const QuorumMemberView *member = id == QUORUM_NO_NODE ? NULL : quorum_view_find(view, id);
-	int			kept = (int) ((pgq_room_wal_end() - holder->from) / MB);
-	int			left = (int) (room->left / MB);
+	int			retained_mb = (int) ((pgq_room_wal_end() - retaining->restart_lsn) / MB);
+	int			free_mb = (int) (space->left / MB);
 
 	if (member != NULL)
 		ereport(view->role == QUORUM_ROLE_LEADER ? WARNING : LOG,
 				(errmsg("quorum: the disk is short of room: keeps no more WAL for member \"%s\"",
 						member->member.name),
-				 errdetail("%d MB of WAL were kept for it, and %d MB are free.", kept, left),
+				 errdetail("%d MB of WAL were kept for it, and %d MB are free.", retained_mb, free_mb),
 				 view->role == QUORUM_ROLE_LEADER ?
 				 errhint("Start it. It is cloned automatically if it needs WAL that is gone.") : 0));
 	else
 		ereport(WARNING,
 				(errmsg("quorum: the disk is short of room: keeps no more WAL for replication slot \"%s\"",
-						holder->name),
-				 errdetail("%d MB of WAL were kept for it, and %d MB are free.", kept, left),
+						retaining->name),
+				 errdetail("%d MB of WAL were kept for it, and %d MB are free.", retained_mb, free_mb),
 				 errhint("Drop the slot if nobody uses it. Otherwise set up again what reads from it.")));
 }
 
@@ -225,7 +225,7 @@ say_let_go(const QuorumView *view, const Holder *holder, const PgqRoom *room)
  * one, nor when it receives nothing any more (O4); and a late one comes to it hours later.
  */
 static bool
-needs_checkpoint(const QuorumView *view, const QuorumMemberView *member)
+standby_needs_checkpoint(const QuorumView *view, const QuorumMemberView *member)
 {
 	return member->heard && member->space_low && !member->late &&
 		member->stream_term == view->term && member->replay_lsn >= GetRedoRecPtr();
@@ -233,10 +233,10 @@ needs_checkpoint(const QuorumView *view, const QuorumMemberView *member)
 
 /* One whose disk stays nearly full all the same is asked for less and less often. */
 static bool
-is_due_for_others(const QuorumView *view, bool wrote_enough)
+is_checkpoint_due_for_standbys(const QuorumView *view, bool wrote_enough)
 {
 	static uint64 next = 0;
-	static uint64 pause = CHECKPOINT_US;
+	static uint64 interval_us = CHECKPOINT_INTERVAL_MIN_US;
 	uint64		now = pgq_now_mono();
 	bool		any = false;
 	bool		due = false;
@@ -245,14 +245,14 @@ is_due_for_others(const QuorumView *view, bool wrote_enough)
 	{
 		any = any || (view->members[i].heard && view->members[i].space_low &&
 					  view->members[i].member.kind != QUORUM_WITNESS);
-		due = due || needs_checkpoint(view, &view->members[i]);
+		due = due || standby_needs_checkpoint(view, &view->members[i]);
 	}
 	if (!any)
-		pause = CHECKPOINT_US;
+		interval_us = CHECKPOINT_INTERVAL_MIN_US;
 	if (!due || !wrote_enough || now < next)
 		return false;
-	next = now + pause;
-	pause = Min(2 * pause, CHECKPOINT_US_MAX);
+	next = now + interval_us;
+	interval_us = Min(2 * interval_us, CHECKPOINT_INTERVAL_MAX_US);
 	return true;
 }
 
@@ -263,47 +263,47 @@ is_due_for_others(const QuorumView *view, bool wrote_enough)
  * soon need one that has some (G3).
  */
 static bool
-is_checkpoint_due(const QuorumView *view, const PgqRoom *room, int64 to_come, uint64 pause)
+is_checkpoint_due(const QuorumView *view, const PgqRoom *space, int64 reclaimable, uint64 since_last_us)
 {
-	int64		least = (int64) CHECKPOINT_SEGMENTS * wal_segment_size;
+	int64		min_bytes = (int64) CHECKPOINT_MIN_SEGMENTS * wal_segment_size;
 	int64		written = (int64) (pgq_room_wal_end() - GetRedoRecPtr());
-	bool		is_short = room->left < room->scarce;
+	bool		low_on_space = space->left < space->scarce;
 
-	if (is_short && to_come >= Max(least, room->left / 2))
+	if (low_on_space && reclaimable >= Max(min_bytes, space->left / 2))
 		return true;
-	if (pause < CHECKPOINT_US)
+	if (since_last_us < CHECKPOINT_INTERVAL_MIN_US)
 		return false;
-	return is_due_for_others(view, written > least) ||
-		(is_short && (to_come >= least || written > Max(least, room->left / 4)));
+	return is_checkpoint_due_for_standbys(view, written > min_bytes) ||
+		(low_on_space && (reclaimable >= min_bytes || written > Max(min_bytes, space->left / 4)));
 }
 
 static void
-make_checkpoint(const QuorumView *view, const PgqRoom *room, bool is_short, int64 to_come)
+request_checkpoint_if_due(const QuorumView *view, const PgqRoom *space, bool low_on_space, int64 reclaimable)
 {
-	static uint64 asked_at = 0;
+	static uint64 requested_at = 0;
 	uint64		now = pgq_now_mono();
 
-	if (RecoveryInProgress() ? !is_short :
-		!is_checkpoint_due(view, room, to_come, now - asked_at))
+	if (RecoveryInProgress() ? !low_on_space :
+		!is_checkpoint_due(view, space, reclaimable, now - requested_at))
 		return;
-	asked_at = now;
+	requested_at = now;
 	RequestCheckpoint(CHECKPOINT_FAST);
 }
 
 static bool
-archive_waits(const char *segment)
+segment_awaits_archiving(const char *segment)
 {
 	return !XLogArchiveCheckDone(segment);
 }
 
 /* A process of its own: there may be thousands, and the worker must not wait for a disk. */
 void
-pgq_slots_room_main(Datum keep)
+pgq_slots_room_main(Datum keep_segno)
 {
 	int			removed;
 
 	BackgroundWorkerUnblockSignals();
-	removed = pgq_old_segments_remove((XLogSegNo) keep, archive_waits);
+	removed = pgq_old_segments_remove((XLogSegNo) keep_segno, segment_awaits_archiving);
 	ereport(LOG,
 			(errmsg("quorum: the disk is short of room: removed %d WAL segments that nobody needs",
 					removed)));
@@ -316,11 +316,11 @@ pgq_slots_room_main(Datum keep)
  * way, which does it, or there is no process for it.
  */
 static bool
-remove_old(const Holder *oldest)
+start_wal_removal_worker(const RetainingSlot *oldest)
 {
 	static BackgroundWorkerHandle *process = NULL;
 	PgqBgworkerSpec		job = {"pg_quorum room", "pgq_slots_room_main", BgWorkerStart_PostmasterStart,
-	false, (Datum) first_needed(oldest)};
+	false, (Datum) first_needed_segment(oldest)};
 	XLogRecPtr	redo;
 	TimeLineID	tli;
 
@@ -334,58 +334,58 @@ remove_old(const Holder *oldest)
  * not know that, and would keep WAL for them on.
  */
 static void
-let_go_of_lost(void)
+invalidate_slots_without_wal(void)
 {
-	static bool looked = false;
-	XLogSegNo	first = looked ? 0 : pgq_old_segments_first();
+	static bool checked = false;
+	XLogSegNo	first = checked ? 0 : pgq_old_segments_first();
 
-	for (int i = 0; i < max_replication_slots && !looked; i++)
+	for (int i = 0; i < max_replication_slots && !checked; i++)
 	{
-		Holder		oldest = find_oldest();
+		RetainingSlot		oldest = find_oldest_slot();
 		XLogSegNo	segment;
 
-		XLByteToSeg(oldest.from, segment, wal_segment_size);
-		if (oldest.from == InvalidXLogRecPtr || segment >= first)
+		XLByteToSeg(oldest.restart_lsn, segment, wal_segment_size);
+		if (oldest.restart_lsn == InvalidXLogRecPtr || segment >= first)
 			break;
-		let_go(&oldest);
+		invalidate_slot(&oldest);
 		ereport(LOG,
 				(errmsg("quorum: the WAL that replication slot \"%s\" needs was removed", oldest.name)));
 	}
-	looked = true;
+	checked = true;
 }
 
 void
-pgq_slots_make_room(const QuorumView *view)
+pgq_slots_enforce_disk_limit(const QuorumView *view)
 {
-	PgqRoom		room;
-	Holder		oldest;
-	int64		to_come;
-	bool		is_short;
+	PgqRoom		space;
+	RetainingSlot		oldest;
+	int64		reclaimable;
+	bool		low_on_space;
 
 	pgq_room_measure();
 	if (view->phase == QUORUM_PHASE_STARTING || XLogRecPtrIsInvalid(GetRedoRecPtr()))
 		return;
-	let_go_of_lost();
-	pgq_room_look(&room);
-	is_short = room.left < (view->role == QUORUM_ROLE_LEADER ? room.scarce : room.is_short);
-	if (is_short)
-		ask_archive();
-	oldest = find_oldest();
-	to_come = is_short ? room_to_come(&oldest) : 0;
-	for (int i = 0; i < max_replication_slots && is_short; i++)
+	invalidate_slots_without_wal();
+	pgq_room_look(&space);
+	low_on_space = space.left < (view->role == QUORUM_ROLE_LEADER ? space.scarce : space.is_short);
+	if (low_on_space)
+		update_first_unarchived_segno();
+	oldest = find_oldest_slot();
+	reclaimable = low_on_space ? reclaimable_wal_bytes(&oldest) : 0;
+	for (int i = 0; i < max_replication_slots && low_on_space; i++)
 	{
 		XLogRecPtr	redo = GetRedoRecPtr();
 
-		if (oldest.from == InvalidXLogRecPtr || oldest.from >= redo ||
-			(int64) (redo - oldest.from) < room.left / 4 || waits_for_archive(&oldest) ||
-			room.left + to_come >= mark_of(view, &oldest, &room))
+		if (oldest.restart_lsn == InvalidXLogRecPtr || oldest.restart_lsn >= redo ||
+			(int64) (redo - oldest.restart_lsn) < space.left / 4 || archiver_needs_slot_wal(&oldest) ||
+			space.left + reclaimable >= invalidation_threshold(view, &oldest, &space))
 			break;
-		let_go(&oldest);
-		say_let_go(view, &oldest, &room);
-		oldest = find_oldest();
-		to_come = room_to_come(&oldest);
+		invalidate_slot(&oldest);
+		log_slot_invalidation(view, &oldest, &space);
+		oldest = find_oldest_slot();
+		reclaimable = reclaimable_wal_bytes(&oldest);
 	}
-	pgq_slots_keep_less(is_short);
-	if (!is_short || !RecoveryInProgress() || to_come == 0 || !remove_old(&oldest))
-		make_checkpoint(view, &room, is_short, to_come);
+	pgq_slots_keep_less(low_on_space);
+	if (!low_on_space || !RecoveryInProgress() || reclaimable == 0 || !start_wal_removal_worker(&oldest))
+		request_checkpoint_if_due(view, &space, low_on_space, reclaimable);
 }

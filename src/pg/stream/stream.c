@@ -142,7 +142,7 @@ stream_connect(PGQ_WALRCV_CONNECT_PARAMS)
 		char	   *to_leader;
 
 		pgq_logical_copy_await_leader();
-		to_leader = pgq_follow_database_conninfo(appname);
+		to_leader = pgq_follow_leader_db_conninfo(appname);
 		if (to_leader != NULL)
 			return (real_functions->walrcv_connect) (PGQ_WALRCV_CONNECT_ARGS(to_leader));
 		*err = pstrdup("no leader is known that this node could follow");
@@ -176,9 +176,9 @@ stream_identify_system(PGQ_WALRCV_IDENTIFY_PARAMS)
 	{
 		stream_leave_if_told();
 
-		pgq_stream_limit(PGQ_STREAM_COMMAND_MS);
+		pgq_stream_set_timeout(PGQ_STREAM_COMMAND_MS);
 		sysid = (real_functions->walrcv_identify_system) (PGQ_WALRCV_IDENTIFY_ARGS());
-		pgq_stream_limit(0);
+		pgq_stream_set_timeout(0);
 
 		/* the caller says what is wrong with a foreign system */
 		if (strcmp(sysid, own_sysid) != 0)
@@ -191,18 +191,18 @@ stream_identify_system(PGQ_WALRCV_IDENTIFY_PARAMS)
 					 errmsg("node %u is on timeline %u in term %u", stream.source, *primary_tli,
 							stream.term)));
 		pfree(sysid);
-		pgq_stream_pause(pgq_now_mono() < usual ? PROMOTION_POLL_MS : 10 * PROMOTION_POLL_MS);
+		pgq_stream_sleep(pgq_now_mono() < usual ? PROMOTION_POLL_MS : 10 * PROMOTION_POLL_MS);
 	}
 
 	if (!stream.checked)
 	{
-		pgq_stream_limit(PGQ_STREAM_COMMAND_MS);
+		pgq_stream_set_timeout(PGQ_STREAM_COMMAND_MS);
 		stream_check_history(conn);
-		pgq_stream_limit(0);
+		pgq_stream_set_timeout(0);
 		stream.checked = true;
 	}
 	stream.asking = false;
-	pgq_stream_wait_for_room(stream.term);
+	pgq_stream_wait_for_disk_space(stream.term);
 	stream_leave_if_told();
 
 	/* P5: stream_gap.c says where the stream begins; the caller would wait, maybe for ever */
@@ -210,7 +210,7 @@ stream_identify_system(PGQ_WALRCV_IDENTIFY_PARAMS)
 
 	/* the caller fetches missing history files next, which may hang as well */
 	pgq_archive_receives(false);
-	pgq_stream_limit(PGQ_STREAM_COMMAND_MS);
+	pgq_stream_set_timeout(PGQ_STREAM_COMMAND_MS);
 	return sysid;
 }
 
@@ -243,7 +243,7 @@ stream_startstreaming(WalReceiverConn *conn, const WalRcvStreamOptions *options)
 	pgq_shared->stream.acked_flush = InvalidXLogRecPtr;
 	pgq_shared->stream.reason[0] = '\0';
 	SpinLockRelease(&pgq_shared->stream_mutex);
-	pgq_upstream_works(stream.source);
+	pgq_upstream_clear_failure(stream.source);
 
 	/*
 	 * The leader's gate waits for the first record of its timeline to reach our disk, in a file
@@ -274,19 +274,19 @@ stream_receive(WalReceiverConn *conn, char **buffer, pgsocket *wait_fd)
 		stream_go_over(conn);
 		return -1;
 	}
-	if (!pgq_stream_has_room(stream.claimed))
+	if (!pgq_stream_has_disk_space(stream.claimed))
 		stream_leave("the disk is nearly full");
 	if (!stream_may_stay())
 	{
 		stream_leave_if_told();
 		length = (real_functions->walrcv_receive) (conn, buffer, wait_fd);
 	}
-	else if ((why = pgq_follow_over(stream.term)) != NULL ||
-			 pgq_stream_conn_lost(real_functions, conn, buffer, wait_fd, &length))
+	else if ((why = pgq_follow_stop_reason(stream.term)) != NULL ||
+			 pgq_stream_conn_receive_or_lost(real_functions, conn, buffer, wait_fd, &length))
 	{
 		/* the caller flushes what it has, and comes back */
 		stream_part(why != NULL ? why : "it has closed the connection");
-		*wait_fd = pgq_stream_always_readable();
+		*wait_fd = pgq_stream_always_readable_fd();
 		return 0;
 	}
 	if (length > WAL_HEADER_SIZE && (*buffer)[0] == 'w')
@@ -326,7 +326,7 @@ stream_send(WalReceiverConn *conn, const char *buffer, int nbytes)
 
 	/* S2: what is promised above must be visible before the fence is looked at */
 	pg_memory_barrier();
-	if (flush < stream.claimed && pgq_follow_over(stream.term) != NULL)
+	if (flush < stream.claimed && pgq_follow_stop_reason(stream.term) != NULL)
 		return;					/* P2: the rest of a message that was claimed is written first */
 	stream_leave_if_told();
 	(real_functions->walrcv_send) (conn, reply, nbytes);
@@ -366,10 +366,10 @@ stream_endstreaming(WalReceiverConn *conn, TimeLineID *next_tli)
 	SpinLockAcquire(&pgq_shared->stream_mutex);
 	pgq_shared->stream.in_libpq = true;
 	SpinLockRelease(&pgq_shared->stream_mutex);
-	pgq_stream_limit(PGQ_STREAM_COMMAND_MS);
+	pgq_stream_set_timeout(PGQ_STREAM_COMMAND_MS);
 	(real_functions->walrcv_endstreaming) (conn, next_tli);
 	pgq_archive_receives(false);
-	pgq_stream_limit(0);
+	pgq_stream_set_timeout(0);
 }
 
 /* ---- before the stream -------------------------------------------------- */
@@ -384,7 +384,7 @@ stream_begin(void)
 		stream.active = true;
 	}
 
-	pgq_follow_report_process(MyProcPid, MyLatch);
+	pgq_follow_register_receiver(MyProcPid, MyLatch);
 	stream_note_local_wal();
 }
 
@@ -407,12 +407,12 @@ stream_exit(int code, Datum arg)
 	(void) arg;
 
 	if (code != 0 && stream.asking && !pgq_follow_is_leader(stream.source) &&
-		pgq_follow_over(stream.term) == NULL)
-		pgq_upstream_refuse(stream.source, "it serves no stream");
+		pgq_follow_stop_reason(stream.term) == NULL)
+		pgq_upstream_mark_failed(stream.source, "it serves no stream");
 	stream_arrived();
-	pgq_follow_report_process(0, NULL);
+	pgq_follow_register_receiver(0, NULL);
 
-	if (pgq_stream_limit_hit())
+	if (pgq_stream_timed_out())
 		ereport(LOG,
 				(errmsg("gave up on node %u, which did not answer in time", stream.source)));
 	pgq_shmem_wake_worker();
@@ -463,10 +463,10 @@ stream_start(WalReceiverConn *conn, const WalRcvStreamOptions *options)
 		PgqStreamStart result;
 
 		stream_leave_if_told();
-		result = pgq_stream_conn_start(real_functions, conn, options, i == retries);
+		result = pgq_stream_conn_start_streaming(real_functions, conn, options, i == retries);
 		if (result != PGQ_STREAM_TRY_AGAIN)
 			return result;
-		pgq_stream_pause(START_RETRY_MS << i);
+		pgq_stream_sleep(START_RETRY_MS << i);
 	}
 }
 
@@ -529,7 +529,7 @@ stream_claim(XLogRecPtr end)
 
 	if (!pgq_data_consistent() || !pgq_stream_gap_closed())
 		claim.tli = 0;			/* counts no more than an ack would */
-	if (!pgq_follow_claim(claim, stream.term))
+	if (!pgq_follow_claim_wal_position(claim, stream.term))
 		stream_leave_if_told();
 	stream.claimed = end;
 }
@@ -537,7 +537,7 @@ stream_claim(XLogRecPtr end)
 static void
 stream_leave_if_told(void)
 {
-	const char *why = pgq_follow_over(stream.term);
+	const char *why = pgq_follow_stop_reason(stream.term);
 
 	if (why != NULL)
 		stream_leave(why);
@@ -559,7 +559,7 @@ static bool
 stream_may_stay(void)
 {
 	return stream.tli == stream.term && XLogArchiveMode != ARCHIVE_MODE_ALWAYS &&
-		!WalRcv->is_temp_slot && !pgq_stream_archive_reads() && pgq_stream_gap_closed();
+		!WalRcv->is_temp_slot && !pgq_stream_archive_is_reading() && pgq_stream_gap_closed();
 }
 
 static void
@@ -571,7 +571,7 @@ stream_part(const char *why)
 	stream.parted = true;
 	stream.left = (QuorumWalPos) {stream.tli, stream.claimed};
 	pgq_stream_conn_close();
-	pgq_follow_report_process(MyProcPid, MyLatch);
+	pgq_follow_register_receiver(MyProcPid, MyLatch);
 	pgq_shmem_wake_worker();
 }
 
@@ -595,7 +595,7 @@ stream_go_over(WalReceiverConn *conn)
 				 errmsg("could not connect to the primary server: %s", err)));
 	stream.checked = false;
 	pfree(stream_identify_system(PGQ_WALRCV_IDENTIFY_ARGS()));
-	pgq_stream_limit(0);
+	pgq_stream_set_timeout(0);
 }
 
 static void

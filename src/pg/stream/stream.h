@@ -32,10 +32,10 @@ extern const WalReceiverFunctionsType *pgq_stream_archive_init(const WalReceiver
  * The leader has removed what this stream began with.  True when the next one is to ask the archive
  * first; false when there is none, or it was of no use.
  */
-extern bool pgq_stream_archive_missing(void);
+extern bool pgq_stream_archive_request_fallback(void);
 
 /* Is that what comes now? */
-extern bool pgq_stream_archive_reads(void);
+extern bool pgq_stream_archive_is_reading(void);
 
 /* ---- stream_conn.c ------------------------------------------------------ */
 
@@ -61,12 +61,12 @@ extern WalReceiverConn *pgq_stream_conn_open(const char *appname, QuorumNodeId *
 											 QuorumTerm *term, char **err);
 
 /* As walrcv_startstreaming.  The last try does not ask for another: its error goes on. */
-extern PgqStreamStart pgq_stream_conn_start(const WalReceiverFunctionsType *functions,
+extern PgqStreamStart pgq_stream_conn_start_streaming(const WalReceiverFunctionsType *functions,
 											WalReceiverConn *conn,
-											const WalRcvStreamOptions *options, bool last);
+											const WalRcvStreamOptions *options, bool last_attempt);
 
 /* As walrcv_receive; true: the connection has broken, which is in the log. */
-extern bool pgq_stream_conn_lost(const WalReceiverFunctionsType *functions, WalReceiverConn *conn,
+extern bool pgq_stream_conn_receive_or_lost(const WalReceiverFunctionsType *functions, WalReceiverConn *conn,
 								 char **buffer, pgsocket *wait_fd, int *length);
 
 extern void pgq_stream_conn_close(void);

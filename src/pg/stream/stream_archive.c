@@ -48,22 +48,22 @@
 
 /* In a row from one place: an archive may be out of reach for a moment. */
 #define TRIES_MAX		3
-#define TRY_AGAIN_MS	2000
+#define RETRY_DELAY_MS	2000
 
-#define COMMAND_MS_MAX	600000	/* for one file */
-#define COMMAND_LOOK_MS 20		/* whether it has ended: at first more often */
-#define START_LIMIT_MS	10000
+#define COMMAND_TIMEOUT_MS	600000	/* for one file */
+#define COMMAND_POLL_MS 20		/* whether it has ended: at first more often */
+#define START_TIMEOUT_MS	10000
 
 /* The archive may be quicker than recovery: no more lies in pg_wal than this. */
-#define AHEAD_MAX		64
+#define MAX_SEGMENTS_AHEAD		64
 
 /* A message with WAL: its kind, where it begins, where the log ends, the time, the bytes. */
 #define HEADER_SIZE		(1 + 3 * sizeof(uint64))
-#define MESSAGE_WAL		(16 * XLOG_BLCKSZ)
+#define MESSAGE_WAL_BYTES		(16 * XLOG_BLCKSZ)
 
 static const WalReceiverFunctionsType *real_functions;
 static const PgqTimelines *history; /* of the leader */
-static const QuorumTerm *followed;	/* its term */
+static const QuorumTerm *leader_term;	/* its term */
 
 /* In shared memory: a stream that the leader could not send, as the next walreceiver sees it. */
 static struct ArchiveRead
@@ -72,51 +72,51 @@ static struct ArchiveRead
 	TimeLineID	tli;
 	XLogRecPtr	from;
 	int			tries;			/* how often the archive was asked for it */
-	bool		wanted;			/* the next stream asks the archive */
-}		   *read_next = NULL;
+	bool		pending;			/* the next stream asks the archive */
+}		   *archive_request = NULL;
 
 /* The stream that was asked for last. */
 static struct
 {
 	WalRcvStreamOptions options;	/* with which the leader is asked, from `at` on */
 	char		slot[NAMEDATALEN];
-	XLogRecPtr	at;				/* what comes next */
-	bool		reads;			/* from the archive */
-	bool		ended;			/* ... to the end of the timeline: no stream has to end */
-	bool		flush;			/* the caller is to look after what it has got */
-	bool		again;			/* the archive lacked it a moment ago */
+	XLogRecPtr	next_lsn;				/* what comes next */
+	bool		from_archive;			/* from the archive */
+	bool		timeline_ended;			/* ... to the end of the timeline: no stream has to end */
+	bool		needs_flush;			/* the caller is to look after what it has got */
+	bool		is_retry;			/* the archive lacked it a moment ago */
 	int			segments;		/* that came */
-	int			file;			/* the segment that is read; -1 = none */
-	TimeLineID	checked;		/* the archive has no other history of this timeline */
-	pid_t		command;		/* 0 = none runs */
-}			stream = {.file = -1};
+	int			fd;			/* the segment that is read; -1 = none */
+	TimeLineID	verified_tli;		/* the archive has no other history of this timeline */
+	pid_t		command_pid;		/* 0 = none runs */
+}			stream = {.fd = -1};
 
 static bool archive_startstreaming(WalReceiverConn *conn, const WalRcvStreamOptions *options);
 static int	archive_receive(WalReceiverConn *conn, char **buffer, pgsocket *wait_fd);
 static void archive_send(WalReceiverConn *conn, const char *buffer, int nbytes);
 static void archive_endstreaming(WalReceiverConn *conn, TimeLineID *next_tli);
 
-static bool begin_to_read(void);
+static bool accept_archive_request(void);
 static XLogRecPtr end_of_timeline(TimeLineID tli, TimeLineID *next_tli);
-static bool is_far_ahead(void);
-static bool open_segment(void);
-static bool belongs(const char *name, TimeLineID tli, XLogSegNo segno);
-static bool fetch(const char *name);
-static void end_command(int code, Datum arg);
-static int	read_message(XLogRecPtr end, char **buffer);
-static int	go_on_with_leader(WalReceiverConn *conn, char **buffer, pgsocket *wait_fd);
+static bool is_far_ahead_of_replay(void);
+static bool open_next_archived_segment(void);
+static bool restore_and_validate_segment(const char *name, TimeLineID tli, XLogSegNo segno);
+static bool run_restore_command(const char *name);
+static void kill_restore_command(int code, Datum arg);
+static int	build_wal_message(XLogRecPtr end, char **buffer);
+static int	switch_to_leader_stream(WalReceiverConn *conn, char **buffer, pgsocket *wait_fd);
 
 const WalReceiverFunctionsType *
 pgq_stream_archive_init(const WalReceiverFunctionsType *real, const PgqTimelines *leader_history,
 						const QuorumTerm *term)
 {
 	static WalReceiverFunctionsType wrapped;
-	static const PgqBlock block = {"pg_quorum archive", &read_next, sizeof(*read_next), 0, NULL};
+	static const PgqBlock block = {"pg_quorum archive", &archive_request, sizeof(*archive_request), 0, NULL};
 
 	pgq_shmem_register_block(&block);
 	real_functions = real;
 	history = leader_history;
-	followed = term;
+	leader_term = term;
 	wrapped = *real;
 	wrapped.walrcv_startstreaming = archive_startstreaming;
 	wrapped.walrcv_receive = archive_receive;
@@ -126,25 +126,25 @@ pgq_stream_archive_init(const WalReceiverFunctionsType *real, const PgqTimelines
 }
 
 bool
-pgq_stream_archive_missing(void)
+pgq_stream_archive_request_fallback(void)
 {
-	struct ArchiveRead *read = read_next;
+	struct ArchiveRead *request = archive_request;
 	TimeLineID	tli = stream.options.proto.physical.startpointTLI;
 
-	if (pgq_restore_command[0] == '\0' || stream.at == InvalidXLogRecPtr)
+	if (pgq_restore_command[0] == '\0' || stream.next_lsn == InvalidXLogRecPtr)
 		return false;
-	if (read->term != *followed || read->tli != tli || read->from != stream.at)
-		*read = (struct ArchiveRead) {.term = *followed, .tli = tli, .from = stream.at};
-	read->wanted = read->tries < TRIES_MAX;
-	if (!read->wanted)
-		read->tries = 0;		/* where no clone can be made it is asked again, later */
-	return read->wanted;
+	if (request->term != *leader_term || request->tli != tli || request->from != stream.next_lsn)
+		*request = (struct ArchiveRead) {.term = *leader_term, .tli = tli, .from = stream.next_lsn};
+	request->pending = request->tries < TRIES_MAX;
+	if (!request->pending)
+		request->tries = 0;		/* where no clone can be made it is asked again, later */
+	return request->pending;
 }
 
 bool
-pgq_stream_archive_reads(void)
+pgq_stream_archive_is_reading(void)
 {
-	return stream.reads;
+	return stream.from_archive;
 }
 
 /* ---- what stream.c calls ------------------------------------------------------------------ */
@@ -152,22 +152,22 @@ pgq_stream_archive_reads(void)
 static bool
 archive_startstreaming(WalReceiverConn *conn, const WalRcvStreamOptions *options)
 {
-	bool		goes_on = stream.ended;
+	bool		continue_from_archive = stream.timeline_ended;
 
 	if (!AmWalReceiverProcess() || history->count == 0)
 		return (real_functions->walrcv_startstreaming) (conn, options);
 	stream.options = *options;
 	stream.options.slotname = stream.slot;
 	strlcpy(stream.slot, options->slotname, sizeof(stream.slot));
-	stream.at = options->startpoint;
-	stream.ended = false;
+	stream.next_lsn = options->startpoint;
+	stream.timeline_ended = false;
 	stream.segments = 0;
-	stream.reads = begin_to_read() || goes_on;
+	stream.from_archive = accept_archive_request() || continue_from_archive;
 
 	/* what is behind comes anew */
-	if (pg_atomic_read_u64(&pgq_shared->archive_restored_lsn) > stream.at)
-		pg_atomic_write_u64(&pgq_shared->archive_restored_lsn, stream.at);
-	return stream.reads || (real_functions->walrcv_startstreaming) (conn, options);
+	if (pg_atomic_read_u64(&pgq_shared->archive_restored_lsn) > stream.next_lsn)
+		pg_atomic_write_u64(&pgq_shared->archive_restored_lsn, stream.next_lsn);
+	return stream.from_archive || (real_functions->walrcv_startstreaming) (conn, options);
 }
 
 static int
@@ -176,38 +176,38 @@ archive_receive(WalReceiverConn *conn, char **buffer, pgsocket *wait_fd)
 	XLogRecPtr	end;
 	TimeLineID	next;
 
-	if (!stream.reads)
+	if (!stream.from_archive)
 		return (real_functions->walrcv_receive) (conn, buffer, wait_fd);
-	*wait_fd = pgq_stream_always_readable();
-	if (stream.flush || pgq_follow_over(*followed) != NULL)
+	*wait_fd = pgq_stream_always_readable_fd();
+	if (stream.needs_flush || pgq_follow_stop_reason(*leader_term) != NULL)
 	{
-		stream.flush = false;
+		stream.needs_flush = false;
 		return 0;
 	}
 	end = end_of_timeline(stream.options.proto.physical.startpointTLI, &next);
-	if (stream.at >= end)
+	if (stream.next_lsn >= end)
 	{
-		stream.reads = false;
-		stream.ended = true;
+		stream.from_archive = false;
+		stream.timeline_ended = true;
 		return -1;
 	}
-	if (stream.file < 0 && !open_segment())
-		return pgq_follow_over(*followed) != NULL ? 0 : go_on_with_leader(conn, buffer, wait_fd);
-	return read_message(end, buffer);
+	if (stream.fd < 0 && !open_next_archived_segment())
+		return pgq_follow_stop_reason(*leader_term) != NULL ? 0 : switch_to_leader_stream(conn, buffer, wait_fd);
+	return build_wal_message(end, buffer);
 }
 
 /* The leader knows of no stream yet. */
 static void
 archive_send(WalReceiverConn *conn, const char *buffer, int nbytes)
 {
-	if (!stream.reads)
+	if (!stream.from_archive)
 		(real_functions->walrcv_send) (conn, buffer, nbytes);
 }
 
 static void
 archive_endstreaming(WalReceiverConn *conn, TimeLineID *next_tli)
 {
-	if (stream.ended)
+	if (stream.timeline_ended)
 		(void) end_of_timeline(stream.options.proto.physical.startpointTLI, next_tli);
 	else
 		(real_functions->walrcv_endstreaming) (conn, next_tli);
@@ -216,20 +216,20 @@ archive_endstreaming(WalReceiverConn *conn, TimeLineID *next_tli)
 /* ---- from the archive --------------------------------------------------------------------- */
 
 static bool
-begin_to_read(void)
+accept_archive_request(void)
 {
-	struct ArchiveRead *read = read_next;
+	struct ArchiveRead *request = archive_request;
 
-	if (!read->wanted)
+	if (!request->pending)
 		return false;
-	read->wanted = false;
-	if (read->from != stream.at || read->term != *followed || pgq_restore_command[0] == '\0')
+	request->pending = false;
+	if (request->from != stream.next_lsn || request->term != *leader_term || pgq_restore_command[0] == '\0')
 		return false;
-	stream.again = read->tries > 0;
-	if (read->tries++ == 0)
+	stream.is_retry = request->tries > 0;
+	if (request->tries++ == 0)
 		ereport(LOG,
 				(errmsg("quorum: the leader has removed WAL from %X/%X on: the archive is asked for it",
-						LSN_FORMAT_ARGS(stream.at))));
+						LSN_FORMAT_ARGS(stream.next_lsn))));
 	return true;
 }
 
@@ -253,80 +253,80 @@ end_of_timeline(TimeLineID tli, TimeLineID *next_tli)
  * in any of these segments.
  */
 static bool
-is_far_ahead(void)
+is_far_ahead_of_replay(void)
 {
 	XLogRecPtr	replayed = GetXLogReplayRecPtr(NULL);
 
 	return replayed != InvalidXLogRecPtr &&
-		stream.at > replayed + (uint64) AHEAD_MAX * wal_segment_size;
+		stream.next_lsn > replayed + (uint64) MAX_SEGMENTS_AHEAD * wal_segment_size;
 }
 
 /* False when the archive has not got it, or this process has to go. */
 static bool
-open_segment(void)
+open_next_archived_segment(void)
 {
 	char		name[MAXFNAMELEN];
 	XLogSegNo	segno;
 	TimeLineID	tli;
 
-	uint64		until = stream.again ? pgq_now_mono() + TRY_AGAIN_MS * UINT64CONST(1000) : 0;
+	uint64		until = stream.is_retry ? pgq_now_mono() + RETRY_DELAY_MS * UINT64CONST(1000) : 0;
 
-	stream.again = false;
-	while (pgq_now_mono() < until || is_far_ahead())
+	stream.is_retry = false;
+	while (pgq_now_mono() < until || is_far_ahead_of_replay())
 	{
-		if (pgq_follow_over(*followed) != NULL)
+		if (pgq_follow_stop_reason(*leader_term) != NULL)
 			return false;
-		pgq_stream_pause(COMMAND_LOOK_MS);
+		pgq_stream_sleep(COMMAND_POLL_MS);
 	}
 
 	/* the leader has the segment that it writes: only whole ones are in the archive */
-	XLByteToSeg(stream.at, segno, wal_segment_size);
+	XLByteToSeg(stream.next_lsn, segno, wal_segment_size);
 	if (!pgq_archive_segment(history, segno, PG_UINT64_MAX, name))
 		return false;
 	tli = pgq_timeline_of(history, (segno + 1) * wal_segment_size);
-	if (!belongs(name, tli, segno))
+	if (!restore_and_validate_segment(name, tli, segno))
 	{
-		if (stream.file >= 0)
-			close(stream.file);
-		stream.file = -1;
+		if (stream.fd >= 0)
+			close(stream.fd);
+		stream.fd = -1;
 	}
 	(void) unlink(FETCHED_FILE);
-	return stream.file >= 0;
+	return stream.fd >= 0;
 }
 
 static bool
-belongs(const char *name, TimeLineID tli, XLogSegNo segno)
+restore_and_validate_segment(const char *name, TimeLineID tli, XLogSegNo segno)
 {
-	const char *misfit;
-	char		begin[MAXFNAMELEN];
+	const char *problem;
+	char		history_name[MAXFNAMELEN];
 
-	TLHistoryFileName(begin, tli);
-	if (tli > 1 && tli != stream.checked && fetch(begin) &&
+	TLHistoryFileName(history_name, tli);
+	if (tli > 1 && tli != stream.verified_tli && run_restore_command(history_name) &&
 		!pgq_archive_history_fits(history, tli, FETCHED_FILE))
 	{
 		ereport(LOG,
 				(errmsg("quorum: WAL segment \"%s\" of the archive is not used: \"%s\" there is not that of the leader",
-						name, begin)));
+						name, history_name)));
 		return false;
 	}
-	stream.checked = tli;
-	if (!fetch(name))
+	stream.verified_tli = tli;
+	if (!run_restore_command(name))
 		return false;
-	stream.file = BasicOpenFile(FETCHED_FILE, O_RDONLY | PG_BINARY);
-	misfit = stream.file < 0 ? "it cannot be read" :
-		pgq_archive_misfit(history, segno, stream.file, GetXLogReplayRecPtr(NULL));
-	if (misfit != NULL)
+	stream.fd = BasicOpenFile(FETCHED_FILE, O_RDONLY | PG_BINARY);
+	problem = stream.fd < 0 ? "it cannot be read" :
+		pgq_archive_misfit(history, segno, stream.fd, GetXLogReplayRecPtr(NULL));
+	if (problem != NULL)
 		ereport(LOG,
-				(errmsg("quorum: WAL segment \"%s\" of the archive is not used: %s", name, misfit)));
-	return misfit == NULL;
+				(errmsg("quorum: WAL segment \"%s\" of the archive is not used: %s", name, problem)));
+	return problem == NULL;
 }
 
 /* As recovery runs restore_command, but for signals: whoever ends this process does not wait. */
 static bool
-fetch(const char *name)
+run_restore_command(const char *name)
 {
 	static bool registered = false;
-	uint64		until = pgq_now_mono() + COMMAND_MS_MAX * UINT64CONST(1000);
+	uint64		until = pgq_now_mono() + COMMAND_TIMEOUT_MS * UINT64CONST(1000);
 	const char *argv[] = {"/bin/sh", "-c", NULL, NULL};
 	char		oldest[MAXFNAMELEN];
 	XLogRecPtr	redo;
@@ -340,92 +340,92 @@ fetch(const char *name)
 	argv[2] = BuildRestoreCommand(pgq_restore_command, FETCHED_FILE, name, oldest);
 	(void) unlink(FETCHED_FILE);
 	if (!registered)
-		before_shmem_exit(end_command, (Datum) 0);
+		before_shmem_exit(kill_restore_command, (Datum) 0);
 	registered = true;
 
 	fflush(NULL);
-	stream.command = fork();
-	if (stream.command == 0)
+	stream.command_pid = fork();
+	if (stream.command_pid == 0)
 		pgq_program_become(argv, NULL, STDERR_FILENO);
-	if (stream.command < 0)
+	if (stream.command_pid < 0)
 	{
-		stream.command = 0;
+		stream.command_pid = 0;
 		ereport(LOG, (errmsg("could not fork: %m")));
 		return false;
 	}
-	for (int pause_ms = 1; waitpid(stream.command, &status, WNOHANG) == 0;
-		 pause_ms = Min(2 * pause_ms, COMMAND_LOOK_MS))
+	for (int pause_ms = 1; waitpid(stream.command_pid, &status, WNOHANG) == 0;
+		 pause_ms = Min(2 * pause_ms, COMMAND_POLL_MS))
 	{
-		if (pgq_follow_over(*followed) != NULL || pgq_now_mono() >= until)
+		if (pgq_follow_stop_reason(*leader_term) != NULL || pgq_now_mono() >= until)
 		{
-			end_command(0, (Datum) 0);
+			kill_restore_command(0, (Datum) 0);
 			return false;
 		}
-		pgq_stream_pause(pause_ms);
+		pgq_stream_sleep(pause_ms);
 	}
-	stream.command = 0;
+	stream.command_pid = 0;
 	return status == 0 && access(FETCHED_FILE, F_OK) == 0;
 }
 
 static void
-end_command(int code, Datum arg)
+kill_restore_command(int code, Datum arg)
 {
 	(void) code;
 	(void) arg;
-	if (stream.command == 0)
+	if (stream.command_pid == 0)
 		return;
-	(void) kill(-stream.command, SIGKILL);
-	(void) kill(stream.command, SIGKILL);
-	while (waitpid(stream.command, NULL, 0) < 0 && errno == EINTR)
+	(void) kill(-stream.command_pid, SIGKILL);
+	(void) kill(stream.command_pid, SIGKILL);
+	while (waitpid(stream.command_pid, NULL, 0) < 0 && errno == EINTR)
 		;
-	stream.command = 0;
+	stream.command_pid = 0;
 }
 
 /* As a leader would send it. */
 static int
-read_message(XLogRecPtr end, char **buffer)
+build_wal_message(XLogRecPtr end, char **buffer)
 {
-	static char message[HEADER_SIZE + MESSAGE_WAL];
-	uint32		offset = XLogSegmentOffset(stream.at, wal_segment_size);
-	int			length = Min(MESSAGE_WAL, Min(end - stream.at, wal_segment_size - offset));
-	uint64		header[3] = {pg_hton64(stream.at), pg_hton64(stream.at + length),
+	static char message[HEADER_SIZE + MESSAGE_WAL_BYTES];
+	uint32		offset = XLogSegmentOffset(stream.next_lsn, wal_segment_size);
+	int			length = Min(MESSAGE_WAL_BYTES, Min(end - stream.next_lsn, wal_segment_size - offset));
+	uint64		header[3] = {pg_hton64(stream.next_lsn), pg_hton64(stream.next_lsn + length),
 	pg_hton64(GetCurrentTimestamp())};
 
-	if (pread(stream.file, message + HEADER_SIZE, length, offset) != length)
+	if (pread(stream.fd, message + HEADER_SIZE, length, offset) != length)
 		ereport(ERROR,
 				(errcode_for_file_access(),
 				 errmsg("could not read file \"%s\": %m", FETCHED_FILE)));
 	message[0] = 'w';
 	memcpy(message + 1, header, sizeof(header));
-	stream.at += length;
-	pg_atomic_write_u64(&pgq_shared->archive_restored_lsn, stream.at);
-	if (XLogSegmentOffset(stream.at, wal_segment_size) == 0 || stream.at == end)
+	stream.next_lsn += length;
+	pg_atomic_write_u64(&pgq_shared->archive_restored_lsn, stream.next_lsn);
+	if (XLogSegmentOffset(stream.next_lsn, wal_segment_size) == 0 || stream.next_lsn == end)
 	{
-		close(stream.file);
-		stream.file = -1;
+		close(stream.fd);
+		stream.fd = -1;
 		stream.segments++;
-		stream.flush = true;
+		stream.needs_flush = true;
 	}
 	*buffer = message;
 	return HEADER_SIZE + length;
 }
 
 static int
-go_on_with_leader(WalReceiverConn *conn, char **buffer, pgsocket *wait_fd)
+switch_to_leader_stream(WalReceiverConn *conn, char **buffer, pgsocket *wait_fd)
 {
 	bool		started;
 
 	if (stream.segments > 0)
 		ereport(LOG,
 				(errmsg("quorum: got WAL up to %X/%X from the archive, the rest comes from the leader",
-						LSN_FORMAT_ARGS(stream.at)),
+						LSN_FORMAT_ARGS(stream.next_lsn)),
 				 errdetail_plural("It was %d segment.", "It was %d segments.", stream.segments,
 								  stream.segments)));
-	stream.options.startpoint = stream.at;
-	pgq_stream_limit(START_LIMIT_MS);
+	stream.options.startpoint = stream.next_lsn;
+	pgq_stream_set_timeout(START_TIMEOUT_MS);
 	started = (real_functions->walrcv_startstreaming) (conn, &stream.options);
-	pgq_stream_limit(0);
-	stream.reads = false;
-	stream.ended = !started;
+	pgq_stream_set_timeout(0);
+	stream.from_archive = false;
+	stream.timeline_ended = !started;
 	return started ? (real_functions->walrcv_receive) (conn, buffer, wait_fd) : -1;
 }

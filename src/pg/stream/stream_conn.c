@@ -24,73 +24,73 @@
 #include "wal/walsync.h"
 
 #define LEADER_WAIT_MS		60000	/* then let the startup process ask again */
-#define CONNECT_LIMIT_MS	5000	/* libpq's own limit does not apply to polled connections */
+#define CONNECT_TIMEOUT_MS	5000	/* libpq's own limit does not apply to polled connections */
 #define CONNECT_RETRY_MS	10
 #define CONNECT_RETRY_MS_MAX	500
 
 static const WalReceiverFunctionsType *real_functions;
-static WalReceiverConn *first;	/* what PostgreSQL has; NULL: this process has had none */
-static WalReceiverConn *present;	/* NULL while there is none */
+static WalReceiverConn *first_conn;	/* what PostgreSQL has; NULL: this process has had none */
+static WalReceiverConn *current_conn;	/* NULL while there is none */
 
 static WalReceiverConn *connect_once(const char *appname, const char *conninfo, char **err);
-static long retry_pause(uint64 refused_since);
-static void use(WalReceiverConn *conn);
+static long connect_retry_delay_ms(uint64 refused_since);
+static void set_current_connection(WalReceiverConn *conn);
 static bool wait_for_leader(QuorumMember *leader, QuorumTerm *term, uint64 deadline);
 
 static WalReceiverConn *
-of(WalReceiverConn *conn)
+resolve_connection(WalReceiverConn *conn)
 {
-	return conn == first ? present : conn;
+	return conn == first_conn ? current_conn : conn;
 }
 
 static char *
 conn_identify_system(PGQ_WALRCV_IDENTIFY_PARAMS)
 {
-	conn = of(conn);
+	conn = resolve_connection(conn);
 	return (real_functions->walrcv_identify_system) (PGQ_WALRCV_IDENTIFY_ARGS());
 }
 
 static int
 conn_server_version(WalReceiverConn *conn)
 {
-	return (real_functions->walrcv_server_version) (of(conn));
+	return (real_functions->walrcv_server_version) (resolve_connection(conn));
 }
 
 static void
 conn_readtimelinehistoryfile(WalReceiverConn *conn, TimeLineID tli, char **filename,
 							 char **content, int *size)
 {
-	(real_functions->walrcv_readtimelinehistoryfile) (of(conn), tli, filename, content, size);
+	(real_functions->walrcv_readtimelinehistoryfile) (resolve_connection(conn), tli, filename, content, size);
 }
 
 static bool
 conn_startstreaming(WalReceiverConn *conn, const WalRcvStreamOptions *options)
 {
-	return (real_functions->walrcv_startstreaming) (of(conn), options);
+	return (real_functions->walrcv_startstreaming) (resolve_connection(conn), options);
 }
 
 static void
 conn_endstreaming(WalReceiverConn *conn, TimeLineID *next_tli)
 {
-	(real_functions->walrcv_endstreaming) (of(conn), next_tli);
+	(real_functions->walrcv_endstreaming) (resolve_connection(conn), next_tli);
 }
 
 static int
 conn_receive(WalReceiverConn *conn, char **buffer, pgsocket *wait_fd)
 {
-	return (real_functions->walrcv_receive) (of(conn), buffer, wait_fd);
+	return (real_functions->walrcv_receive) (resolve_connection(conn), buffer, wait_fd);
 }
 
 static void
 conn_send(WalReceiverConn *conn, const char *buffer, int nbytes)
 {
-	(real_functions->walrcv_send) (of(conn), buffer, nbytes);
+	(real_functions->walrcv_send) (resolve_connection(conn), buffer, nbytes);
 }
 
 static void
 conn_disconnect(WalReceiverConn *conn)
 {
-	if (conn == first)
+	if (conn == first_conn)
 		pgq_stream_conn_close();
 	else
 		(real_functions->walrcv_disconnect) (conn);
@@ -117,9 +117,9 @@ pgq_stream_conn_init(const WalReceiverFunctionsType *real)
 void
 pgq_stream_conn_close(void)
 {
-	WalReceiverConn *conn = present;
+	WalReceiverConn *conn = current_conn;
 
-	present = NULL;
+	current_conn = NULL;
 	if (conn != NULL)
 		(real_functions->walrcv_disconnect) (conn);
 }
@@ -136,7 +136,7 @@ pgq_stream_conn_open(const char *appname, QuorumNodeId *source, QuorumTerm *term
 	{
 		WalReceiverConn *conn;
 		QuorumMember leader;
-		char	   *text;
+		char	   *conninfo;
 
 		if (!wait_for_leader(&leader, term, deadline))
 		{
@@ -146,21 +146,21 @@ pgq_stream_conn_open(const char *appname, QuorumNodeId *source, QuorumTerm *term
 		*source = leader.id;
 		pgq_stream_gap_begin();
 
-		text = pgq_follow_stream_conninfo(&leader, err);
-		if (text == NULL)
+		conninfo = pgq_follow_stream_conninfo(&leader, err);
+		if (conninfo == NULL)
 			return NULL;
 
-		pgq_stream_limit(CONNECT_LIMIT_MS);
-		conn = connect_once(appname, text, err);
-		pgq_stream_limit(0);
-		pfree(text);
+		pgq_stream_set_timeout(CONNECT_TIMEOUT_MS);
+		conn = connect_once(appname, conninfo, err);
+		pgq_stream_set_timeout(0);
+		pfree(conninfo);
 		if (conn != NULL)
 		{
-			use(conn);
-			return first;
+			set_current_connection(conn);
+			return first_conn;
 		}
 
-		pgq_follow_report_failure(&leader, *err, &refused_at);
+		pgq_follow_report_connect_failure(&leader, *err, &refused_at);
 		(void) pgq_passfile_swap_on_auth_error(*err);
 
 		/* a leader that restarts refuses for a moment: no process need die for that */
@@ -170,7 +170,7 @@ pgq_stream_conn_open(const char *appname, QuorumNodeId *source, QuorumTerm *term
 		if (refused_since == 0 || refused_term != *term)
 			refused_since = pgq_now_mono();
 		refused_term = *term;
-		pgq_stream_pause(retry_pause(refused_since));
+		pgq_stream_sleep(connect_retry_delay_ms(refused_since));
 	}
 }
 
@@ -179,7 +179,7 @@ pgq_stream_conn_open(const char *appname, QuorumNodeId *source, QuorumTerm *term
  * refuses until then, and no commit is acknowledged before somebody follows.
  */
 static long
-retry_pause(uint64 refused_since)
+connect_retry_delay_ms(uint64 refused_since)
 {
 	long		refused_ms = (long) ((pgq_now_mono() - refused_since) / 1000);
 
@@ -199,15 +199,15 @@ connect_once(const char *appname, const char *conninfo, char **err)
 
 /* PostgreSQL shows the address of the first one. */
 static void
-use(WalReceiverConn *conn)
+set_current_connection(WalReceiverConn *conn)
 {
 	char	   *host = NULL;
 	int			port = 0;
 
-	present = conn;
-	if (first == NULL)
+	current_conn = conn;
+	if (first_conn == NULL)
 	{
-		first = conn;
+		first_conn = conn;
 		return;
 	}
 	(real_functions->walrcv_get_senderinfo) (conn, &host, &port);
@@ -222,22 +222,22 @@ use(WalReceiverConn *conn)
 static bool
 wait_for_leader(QuorumMember *leader, QuorumTerm *term, uint64 deadline)
 {
-	while (!pgq_follow_take_upstream(leader, term))
+	while (!pgq_follow_choose_upstream(leader, term))
 	{
 		if (pgq_now_mono() >= deadline)
 			return false;
-		pgq_follow_want_worker();
+		pgq_follow_ensure_worker_running();
 		pgq_walsync_make_durable(); /* A4: nobody stands before */
 
 		/* the worker sets our latch; the limit is for a worker that is gone */
-		pgq_stream_pause(1000);
+		pgq_stream_sleep(1000);
 	}
 	return true;
 }
 
 /* Any other error goes on: the leader is there and says what is wrong. */
 bool
-pgq_stream_conn_lost(const WalReceiverFunctionsType *functions, WalReceiverConn *conn,
+pgq_stream_conn_receive_or_lost(const WalReceiverFunctionsType *functions, WalReceiverConn *conn,
 					 char **buffer, pgsocket *wait_fd, int *length)
 {
 	MemoryContext context = CurrentMemoryContext;
@@ -261,13 +261,13 @@ pgq_stream_conn_lost(const WalReceiverFunctionsType *functions, WalReceiverConn 
 }
 
 PgqStreamStart
-pgq_stream_conn_start(const WalReceiverFunctionsType *functions, WalReceiverConn *conn,
-					  const WalRcvStreamOptions *options, bool last)
+pgq_stream_conn_start_streaming(const WalReceiverFunctionsType *functions, WalReceiverConn *conn,
+					  const WalRcvStreamOptions *options, bool last_attempt)
 {
 	MemoryContext context = CurrentMemoryContext;
 	volatile PgqStreamStart result = PGQ_STREAM_TRY_AGAIN;
 
-	pgq_stream_limit(PGQ_STREAM_COMMAND_MS);
+	pgq_stream_set_timeout(PGQ_STREAM_COMMAND_MS);
 	PG_TRY();
 	{
 		result = (functions->walrcv_startstreaming) (conn, options) ?
@@ -275,12 +275,12 @@ pgq_stream_conn_start(const WalReceiverFunctionsType *functions, WalReceiverConn
 	}
 	PG_CATCH();
 	{
-		if (last || (functions->walrcv_server_version) (conn) == 0)
+		if (last_attempt || (functions->walrcv_server_version) (conn) == 0)
 			PG_RE_THROW();
 		MemoryContextSwitchTo(context);
 		FlushErrorState();
 	}
 	PG_END_TRY();
-	pgq_stream_limit(0);
+	pgq_stream_set_timeout(0);
 	return result;
 }

@@ -24,22 +24,22 @@
 #include "stream_wait.h"
 #include "wal/wal_space.h"
 
-#define ROOM_STEP	(1024 * 1024)	/* between two looks at the disk */
+#define DISK_CHECK_INTERVAL_BYTES	(1024 * 1024)	/* between two looks at the disk */
 
-static TimeoutId limit;
-static volatile sig_atomic_t limit_hit = false;
+static TimeoutId timeout_id;
+static volatile sig_atomic_t timed_out = false;
 
-static void on_limit(void);
+static void on_timeout(void);
 
 void
 pgq_stream_wait_init(void)
 {
 	InitializeTimeouts();
-	limit = RegisterTimeout(USER_TIMEOUT, on_limit);
+	timeout_id = RegisterTimeout(USER_TIMEOUT, on_timeout);
 }
 
 void
-pgq_stream_pause(long timeout_ms)
+pgq_stream_sleep(long timeout_ms)
 {
 	(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH,
 					 timeout_ms, PG_WAIT_EXTENSION);
@@ -56,13 +56,13 @@ pgq_stream_pause(long timeout_ms)
 }
 
 bool
-pgq_stream_has_room(XLogRecPtr written)
+pgq_stream_has_disk_space(XLogRecPtr written)
 {
-	static XLogRecPtr looked_at = InvalidXLogRecPtr;
+	static XLogRecPtr checked_lsn = InvalidXLogRecPtr;
 
-	if (written - looked_at < ROOM_STEP)
+	if (written - checked_lsn < DISK_CHECK_INTERVAL_BYTES)
 		return true;
-	looked_at = written;
+	checked_lsn = written;
 	return !pgq_room_is_full();
 }
 
@@ -71,24 +71,24 @@ pgq_stream_has_room(XLogRecPtr written)
  * leader's: those that do not may have to give way, and make room.
  */
 void
-pgq_stream_wait_for_room(QuorumTerm term)
+pgq_stream_wait_for_disk_space(QuorumTerm term)
 {
-	static const char why[] = "the disk is nearly full: receives no WAL until there is room";
-	bool		said = false;
+	static const char reason[] = "the disk is nearly full: receives no WAL until there is room";
+	bool		reported = false;
 
-	for (; pgq_room_is_full() && pgq_follow_over(term) == NULL; pgq_stream_pause(1000))
+	for (; pgq_room_is_full() && pgq_follow_stop_reason(term) == NULL; pgq_stream_sleep(1000))
 	{
-		if (said)
+		if (reported)
 			continue;
-		said = true;
+		reported = true;
 		SpinLockAcquire(&pgq_shared->stream_mutex);
-		strlcpy(pgq_shared->stream.reason, why, QUORUM_REASON_SIZE);
+		strlcpy(pgq_shared->stream.reason, reason, QUORUM_REASON_SIZE);
 		SpinLockRelease(&pgq_shared->stream_mutex);
 		ereport(WARNING,
-				(errmsg("quorum: %s", why),
+				(errmsg("quorum: %s", reason),
 				 errhint("Make room. This member keeps its vote, and continues by itself.")));
 	}
-	if (!said)
+	if (!reported)
 		return;
 	SpinLockAcquire(&pgq_shared->stream_mutex);
 	pgq_shared->stream.reason[0] = '\0';
@@ -97,29 +97,29 @@ pgq_stream_wait_for_room(QuorumTerm term)
 }
 
 void
-pgq_stream_limit(int limit_ms)
+pgq_stream_set_timeout(int timeout_ms)
 {
-	if (limit_ms > 0)
-		enable_timeout_after(limit, limit_ms);
+	if (timeout_ms > 0)
+		enable_timeout_after(timeout_id, timeout_ms);
 	else
-		disable_timeout(limit, false);
+		disable_timeout(timeout_id, false);
 }
 
 bool
-pgq_stream_limit_hit(void)
+pgq_stream_timed_out(void)
 {
-	return limit_hit;
+	return timed_out;
 }
 
 static void
-on_limit(void)
+on_timeout(void)
 {
-	limit_hit = true;
+	timed_out = true;
 	(void) kill(MyProcPid, SIGTERM);
 }
 
 pgsocket
-pgq_stream_always_readable(void)
+pgq_stream_always_readable_fd(void)
 {
 	static int	ends[2] = {-1, -1};
 

@@ -15,21 +15,21 @@
 extern void pgq_stream_wait_init(void);
 
 /* Until the latch is set, or for so long.  Does not return when this process is told to end. */
-extern void pgq_stream_pause(long timeout_ms);
+extern void pgq_stream_sleep(long timeout_ms);
 
 /* Is there room behind what was written so far?  Cheap. */
-extern bool pgq_stream_has_room(XLogRecPtr written);
+extern bool pgq_stream_has_disk_space(XLogRecPtr written);
 
 /* Returns when the disk has room for more WAL, or another leader is to be followed. */
-extern void pgq_stream_wait_for_room(QuorumTerm term);
+extern void pgq_stream_wait_for_disk_space(QuorumTerm term);
 
 /* End this process unless the limit is changed in time; 0 = no limit. */
-extern void pgq_stream_limit(int limit_ms);
+extern void pgq_stream_set_timeout(int timeout_ms);
 
 /* Did this process end for that? */
-extern bool pgq_stream_limit_hit(void);
+extern bool pgq_stream_timed_out(void);
 
 /* For a caller that waits for a socket when there is nothing to wait for. */
-extern pgsocket pgq_stream_always_readable(void);
+extern pgsocket pgq_stream_always_readable_fd(void);
 
 #endif							/* PGQ_STREAM_WAIT_H */

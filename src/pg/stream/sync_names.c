@@ -23,7 +23,7 @@
 
 /* Commas, numbers and names of our own only: never anything to quote. */
 void
-pgq_sync_names(const QuorumSyncRule *rule, char *names)
+pgq_sync_names_format(const QuorumSyncRule *rule, char *names)
 {
 	int			used;
 
@@ -45,7 +45,7 @@ pgq_sync_names(const QuorumSyncRule *rule, char *names)
 
 /* A rule that needs nobody is no business of a walsender: the worker lets all commits go. */
 void
-pgq_sync_names_follow(void)
+pgq_sync_names_apply_in_walsender(void)
 {
 	static uint64 version = 0;
 	QuorumSyncRule rule;
@@ -57,7 +57,7 @@ pgq_sync_names_follow(void)
 	version = pg_atomic_read_u64(&pgq_shared->rule_version);
 	rule = pgq_shared->sync_rule;
 	LWLockRelease(pgq_shared->lock);
-	pgq_sync_names(&rule, names);
+	pgq_sync_names_format(&rule, names);
 	if (names[0] == '\0')
 		return;
 

@@ -30,7 +30,7 @@
 
 /* One member of each other site streams from here, and the others from that one (I1). */
 static bool
-has_neighbour(const QuorumView *view, int index)
+streams_from_site_peer(const QuorumView *view, int index)
 {
 	const char *site = view->members[index].member.site;
 	bool		found = false;
@@ -49,42 +49,42 @@ has_neighbour(const QuorumView *view, int index)
 
 /* For programs; all of them in a cluster that is too large for the setting. */
 static int
-places_of_programs(const QuorumView *view)
+max_external_walsenders(const QuorumView *view)
 {
 	int			members = 0;
 
 	for (int i = 0; i < view->member_count; i++)
 		members += !view->members[i].is_self && view->members[i].member.kind != QUORUM_WITNESS &&
-			!has_neighbour(view, i);
+			!streams_from_site_peer(view, i);
 	return members < max_wal_senders ? max_wal_senders - members : max_wal_senders;
 }
 
 /* The cluster's own programs copy the data for a member, which has no stream then. */
 static bool
-is_own(const char *application)
+is_internal_application(const char *application)
 {
 	return application != NULL &&
 		strncmp(application, PGQ_PROGRAM_NAME, strlen(PGQ_PROGRAM_NAME)) == 0;
 }
 
 static bool
-is_own_process(pid_t pid)
+is_internal_walsender(pid_t pid)
 {
-	bool		own = false;
+	bool		internal = false;
 
-	for (int i = 1; i <= pgstat_fetch_stat_numbackends() && !own; i++)
+	for (int i = 1; i <= pgstat_fetch_stat_numbackends() && !internal; i++)
 	{
 		const LocalPgBackendStatus *backend = pgq_backend_status(i);
 
-		own = backend != NULL && backend->backendStatus.st_procpid == pid &&
-			is_own(backend->backendStatus.st_appname);
+		internal = backend != NULL && backend->backendStatus.st_procpid == pid &&
+			is_internal_application(backend->backendStatus.st_appname);
 	}
-	return own;
+	return internal;
 }
 
 /* Those that did not prove to be a member's; *last is one of them. */
 static int
-count_programs(const QuorumView *view, pid_t *last)
+count_external_walsenders(const QuorumView *view, pid_t *last_pid)
 {
 	int			count = 0;
 
@@ -100,9 +100,9 @@ count_programs(const QuorumView *view, pid_t *last)
 		SpinLockRelease(&walsnd->mutex);
 		for (int j = 0; j < view->member_count && !proved && pid != 0; j++)
 			proved = pgq_proof_is_owner(view->members[j].member.id, pid, &hint);
-		if (pid == 0 || proved || is_own_process(pid))
+		if (pid == 0 || proved || is_internal_walsender(pid))
 			continue;
-		*last = pid;
+		*last_pid = pid;
 		count++;
 	}
 	pgstat_clear_backend_activity_snapshot();
@@ -110,35 +110,35 @@ count_programs(const QuorumView *view, pid_t *last)
 }
 
 void
-pgq_places_examine(const struct Port *port)
+pgq_walsender_check_admission(const struct Port *port)
 {
 	static QuorumView view;
-	pid_t		last;
-	int			places;
+	pid_t		last_pid;
+	int			max_external;
 
-	if (is_own(port->application_name) || !pgq_shmem_copy_view(&view))
+	if (is_internal_application(port->application_name) || !pgq_shmem_copy_view(&view))
 		return;
-	places = places_of_programs(&view);
-	if (count_programs(&view, &last) >= places)
+	max_external = max_external_walsenders(&view);
+	if (count_external_walsenders(&view, &last_pid) >= max_external)
 		ereport(FATAL,
 				(errcode(ERRCODE_TOO_MANY_CONNECTIONS),
 				 errmsg("remaining replication connections are reserved for members of the cluster"),
 				 errdetail("max_wal_senders is %d, and %d programs stream already.",
-						   max_wal_senders, places),
+						   max_wal_senders, max_external),
 				 errhint("Raise max_wal_senders on every member.")));
 }
 
 /* Several may have come at the same moment. */
 void
-pgq_places_keep(const QuorumView *view)
+pgq_walsender_enforce_reserve(const QuorumView *view)
 {
-	pid_t		last = 0;
+	pid_t		last_pid = 0;
 
-	if (count_programs(view, &last) <= places_of_programs(view))
+	if (count_external_walsenders(view, &last_pid) <= max_external_walsenders(view))
 		return;
 	ereport(LOG,
 			(errmsg("ending walsender %d: its place is reserved for a member of the cluster",
-					(int) last),
+					(int) last_pid),
 			 errhint("Raise max_wal_senders on every member.")));
-	(void) kill(last, SIGTERM);
+	(void) kill(last_pid, SIGTERM);
 }

@@ -13,9 +13,9 @@ struct Port;
 
 /* From a walsender that begins, and is no member's: ends it when members need the places left. */
 struct Port;
-extern void pgq_places_examine(const struct Port *port);
+extern void pgq_walsender_check_admission(const struct Port *port);
 
 /* From the worker, now and then. */
-extern void pgq_places_keep(const QuorumView *view);
+extern void pgq_walsender_enforce_reserve(const QuorumView *view);
 
 #endif							/* PGQ_WALSENDER_RESERVE_H */

@@ -181,7 +181,7 @@ rewind_against(const QuorumNode *node, QuorumNodeId leader, QuorumTerm term)
 	again_at = now + REWIND_RETRY_US;
 	if (pgq_rejoin_request(&node->hard.members.members[index], term, why))
 		return;
-	pgq_follow_report_refusal(term, why);
+	pgq_follow_report_rejoin_blocked(term, why);
 	if (now < say_at && strcmp(said, why) == 0)
 		return;
 	say_at = now + REWIND_SAY_US;

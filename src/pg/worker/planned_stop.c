@@ -51,7 +51,7 @@ pgq_planned_stop_is_due(void)
 		since = pgq_now_mono();
 		ereport(LOG, (errmsg("quorum: this server was told to stop")));
 	}
-	if (!pgq_successor_known())
+	if (!pgq_switchover_poll_target_probe())
 		return false;
 	return signo != SIGTERM || !has_writing_transactions() ||
 		pgq_now_mono() - since > (uint64) pgq_lease_duration * 1000;
