@@ -22,7 +22,7 @@ static void (*const tick_functions[]) (const QuorumView *view) = {
 	pgq_rolling_restart_tick,
 	pgq_prewarm_tick,
 	pgq_outcome_tick,
-	pgq_verdict_step,
+	pgq_health_log_tick,
 };
 
 static const struct
@@ -72,7 +72,7 @@ pgq_features_prepare_switchover(const char *successor, uint64 deadline)
 void
 pgq_features_ensure_http_server(void)
 {
-	pgq_http_step();
+	pgq_monitor_launch_if_needed();
 }
 
 void

@@ -46,26 +46,26 @@ PG_FUNCTION_INFO_V1(pgq_check_value);
  * Somebody else's statement or commit has the name locked.  Most last some milliseconds, so who
  * does not want to wait for a lease still waits for its outcome, this long at most.
  */
-#define BUSY_MAX_US		(100 * UINT64CONST(1000))
-#define BUSY_NAP_US		UINT64CONST(1000)	/* doubled from one look to the next */
-#define BUSY_NAP_MAX_US	(50 * UINT64CONST(1000))
+#define BUSY_TIMEOUT_US		(100 * UINT64CONST(1000))
+#define BUSY_SLEEP_MIN_US		UINT64CONST(1000)	/* doubled from one look to the next */
+#define BUSY_SLEEP_MAX_US	(50 * UINT64CONST(1000))
 
 static char *name_prefix = "";
 
 void
-pgq_hold_init(void)
+pgq_app_lease_init(void)
 {
 	DefineCustomStringVariable("quorum.name_prefix",
 							   "What a session may hold, and set in quorum.config, begins with this.",
 							   "For ALTER ROLE ... SET. Empty: any name.",
 							   &name_prefix, "", PGC_SUSET, 0, NULL, NULL, NULL);
-	pgq_hold_shared_init();
+	pgq_app_lease_shmem_request();
 }
 
 /* ---- arguments ---------------------------------------------------------------------------- */
 
 void
-pgq_hold_check_name(const char *name)
+pgq_app_lease_check_name(const char *name)
 {
 	if (name[0] == '\0' || strlen(name) > NAME_SIZE_MAX)
 		ereport(ERROR,
@@ -82,7 +82,7 @@ pgq_hold_check_name(const char *name)
 Datum
 pgq_check_name(PG_FUNCTION_ARGS)
 {
-	pgq_hold_check_name(pgq_text_arg(fcinfo, 0, "name"));
+	pgq_app_lease_check_name(pgq_text_arg(fcinfo, 0, "name"));
 	PG_RETURN_DATUM(PG_GETARG_DATUM(0));
 }
 
@@ -105,7 +105,7 @@ pgq_check_value(PG_FUNCTION_ARGS)
 }
 
 static int64
-duration_arg(FunctionCallInfo fcinfo, int arg, const char *what, int64 min_us, int64 max_us)
+get_duration_arg(FunctionCallInfo fcinfo, int arg, const char *arg_name, int64 min_us, int64 max_us)
 {
 	const Interval *given;
 	int64		us = -1;
@@ -120,13 +120,13 @@ duration_arg(FunctionCallInfo fcinfo, int arg, const char *what, int64 min_us, i
 	if (us < min_us || us > max_us)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("%s must be between %s and %s", what,
+				 errmsg("%s must be between %s and %s", arg_name,
 						min_us == 0 ? "0" : "100 ms", max_us == TTL_MAX_US ? "7 days" : "1 hour")));
 	return us;
 }
 
 int64
-pgq_hold_token_arg(FunctionCallInfo fcinfo, int arg)
+pgq_app_lease_get_token_arg(FunctionCallInfo fcinfo, int arg)
 {
 	if (PG_ARGISNULL(arg))
 		ereport(ERROR,
@@ -138,7 +138,7 @@ pgq_hold_token_arg(FunctionCallInfo fcinfo, int arg)
 
 /* ... so that a person finds the process; it decides nothing, and is cut where it is too long. */
 static const char *
-holder_arg(FunctionCallInfo fcinfo, int arg)
+get_holder_arg(FunctionCallInfo fcinfo, int arg)
 {
 	char	   *holder;
 
@@ -157,7 +157,7 @@ holder_arg(FunctionCallInfo fcinfo, int arg)
 /* ---- who may answer --------------------------------------------------------------------- */
 
 void
-pgq_hold_require_leader(void)
+pgq_app_lease_require_leader(void)
 {
 	if (pgq_is_member() && !RecoveryInProgress() && pgq_gate_may_serve())
 		return;
@@ -175,7 +175,7 @@ pgq_hold_require_leader(void)
  * others of the session may do.
  */
 static void
-commit_with_quorum(void)
+force_quorum_commit(void)
 {
 	if (pgq_commit_level_is_async())
 		(void) set_config_option("quorum.commit", "quorum", PGC_SUSET, PGC_S_SESSION,
@@ -192,49 +192,49 @@ commit_with_quorum(void)
  * came from another cluster (app_lease_apply.c).
  */
 static int64
-next_token(const PgqHoldRow *row)
+next_token(const PgqAppLeaseRow *row)
 {
-	return Max(Max(row->key.token, pgq_hold_row_floor(row)) + 1, (int64) pgq_now_wall());
+	return Max(Max(row->key.token, pgq_app_lease_max_replicated_token(row)) + 1, (int64) pgq_now_wall());
 }
 
-typedef enum Outcome
+typedef enum AcquireResult
 {
 	ACQUIRED,
 	HELD,						/* by somebody else */
 	BUSY						/* a statement of somebody else decides that just now */
-} Outcome;
+} AcquireResult;
 
 /* row->key.token is the new token then; HELD: until *ends_at at least. */
-static Outcome
-try_to_acquire(PgqHoldRow *row, int64 ttl_us, const char *holder, uint64 *ends_at)
+static AcquireResult
+try_to_acquire(PgqAppLeaseRow *row, int64 ttl_us, const char *holder, uint64 *expires_at)
 {
-	PgqHoldKey	next;
+	PgqAppLeaseKey	next;
 
-	if (!pgq_hold_row_try_lock(row, ExclusiveLock))
+	if (!pgq_app_lease_row_try_lock_and_read(row, ExclusiveLock))
 		return BUSY;
 	if (row->held)
 	{
-		*ends_at = pgq_hold_until(&row->key, row->ttl_us);
-		if (pgq_now_mono() < *ends_at)
+		*expires_at = pgq_app_lease_expiry_time(&row->key, row->ttl_us);
+		if (pgq_now_mono() < *expires_at)
 		{
-			pgq_hold_row_unlock(row, ExclusiveLock);
+			pgq_app_lease_row_unlock(row, ExclusiveLock);
 			return HELD;
 		}
-		pgq_hold_forget(&row->key);
+		pgq_app_lease_remove_entry(&row->key);
 	}
-	pgq_hold_row_inherit(row);
+	pgq_app_lease_inherit_from_table(row);
 	next = row->key;
 	next.token = next_token(row);
-	pgq_hold_give(&next, ttl_us);
-	commit_with_quorum();
-	pgq_hold_row_write(row, next.token, ttl_us, holder);
+	pgq_app_lease_grant(&next, ttl_us);
+	force_quorum_commit();
+	pgq_app_lease_row_write(row, next.token, ttl_us, holder);
 	row->key = next;
 	return ACQUIRED;
 }
 
 /* Until then, or (true) the latch is set; whoever has lost its client ends here. */
 static bool
-wait_for_turn(uint64 until)
+wait_on_latch_until(uint64 until)
 {
 	uint64		now = pgq_now_mono();
 	long		ms = until > now ? (long) Min((until - now + 999) / 1000, INT_MAX) : 0;
@@ -259,35 +259,35 @@ wait_for_turn(uint64 until)
 
 /* Whether the name is held now, within that time. */
 static bool
-acquire(PgqHoldRow *row, int64 ttl_us, const char *holder, int64 wait_us)
+acquire_with_wait(PgqAppLeaseRow *row, int64 ttl_us, const char *holder, int64 wait_us)
 {
-	uint64		begun = pgq_now_mono();
-	uint64		give_up_at = begun + wait_us;
-	uint64		nap = BUSY_NAP_US;
-	Outcome		outcome;
+	uint64		started_at = pgq_now_mono();
+	uint64		deadline = started_at + wait_us;
+	uint64		sleep_us = BUSY_SLEEP_MIN_US;
+	AcquireResult		outcome;
 
 	if (wait_us > 0)
-		pgq_hold_queue_join(&row->key, give_up_at);
+		pgq_app_lease_queue_join(&row->key, deadline);
 	for (;;)
 	{
-		uint64		limit = give_up_at;
-		uint64		again_at = give_up_at;
+		uint64		limit = deadline;
+		uint64		retry_at = deadline;
 
-		outcome = pgq_hold_queue_is_first(&row->key) ?
-			try_to_acquire(row, ttl_us, holder, &again_at) : HELD;
+		outcome = pgq_app_lease_queue_is_first(&row->key) ?
+			try_to_acquire(row, ttl_us, holder, &retry_at) : HELD;
 		if (outcome == BUSY)
 		{
-			limit = Max(give_up_at, begun + BUSY_MAX_US);
-			again_at = pgq_now_mono() + nap;
-			nap = Min(2 * nap, BUSY_NAP_MAX_US);
+			limit = Max(deadline, started_at + BUSY_TIMEOUT_US);
+			retry_at = pgq_now_mono() + sleep_us;
+			sleep_us = Min(2 * sleep_us, BUSY_SLEEP_MAX_US);
 		}
 		if (outcome == ACQUIRED || pgq_now_mono() >= limit)
 			break;
-		if (wait_for_turn(Min(again_at, limit)))
-			nap = BUSY_NAP_US;
-		pgq_hold_require_leader();
+		if (wait_on_latch_until(Min(retry_at, limit)))
+			sleep_us = BUSY_SLEEP_MIN_US;
+		pgq_app_lease_require_leader();
 	}
-	pgq_hold_queue_leave();
+	pgq_app_lease_queue_leave();
 	return outcome == ACQUIRED;
 }
 
@@ -296,17 +296,17 @@ Datum
 pgq_acquire(PG_FUNCTION_ARGS)
 {
 	char	   *name = pgq_text_arg(fcinfo, 0, "name");
-	int64		ttl_us = duration_arg(fcinfo, 1, "ttl", TTL_MIN_US, TTL_MAX_US);
-	const char *holder = holder_arg(fcinfo, 2);
-	int64		wait_us = duration_arg(fcinfo, 3, "wait", 0, WAIT_MAX_US);
-	PgqHoldRow	row;
+	int64		ttl_us = get_duration_arg(fcinfo, 1, "ttl", TTL_MIN_US, TTL_MAX_US);
+	const char *holder = get_holder_arg(fcinfo, 2);
+	int64		wait_us = get_duration_arg(fcinfo, 3, "wait", 0, WAIT_MAX_US);
+	PgqAppLeaseRow	row;
 
-	pgq_hold_check_name(name);
-	pgq_hold_require_leader();
+	pgq_app_lease_check_name(name);
+	pgq_app_lease_require_leader();
 	PreventCommandIfReadOnly("quorum.acquire()");
 	PreventInTransactionBlock(true, "quorum.acquire()");
-	pgq_hold_row_init(&row, name);
-	if (!acquire(&row, ttl_us, holder, wait_us))
+	pgq_app_lease_row_init(&row, name);
+	if (!acquire_with_wait(&row, ttl_us, holder, wait_us))
 		PG_RETURN_NULL();
 	PG_RETURN_INT64(row.key.token);
 }
@@ -318,26 +318,26 @@ Datum
 pgq_renew(PG_FUNCTION_ARGS)
 {
 	char	   *name = pgq_text_arg(fcinfo, 0, "name");
-	int64		token = pgq_hold_token_arg(fcinfo, 1);
+	int64		token = pgq_app_lease_get_token_arg(fcinfo, 1);
 	bool		renewed;
-	PgqHoldRow	row;
+	PgqAppLeaseRow	row;
 
-	pgq_hold_check_name(name);
-	pgq_hold_require_leader();
-	pgq_hold_row_init(&row, name);
+	pgq_app_lease_check_name(name);
+	pgq_app_lease_require_leader();
+	pgq_app_lease_row_init(&row, name);
 	row.key.token = token;
-	renewed = pgq_hold_extend(&row.key);
+	renewed = pgq_app_lease_try_extend(&row.key);
 	if (!renewed)
 	{
-		pgq_hold_row_lock(&row, ShareLock);
-		renewed = pgq_hold_row_is_held_by(&row, token);
+		pgq_app_lease_row_lock_and_read(&row, ShareLock);
+		renewed = pgq_app_lease_row_is_held_by(&row, token);
 		if (renewed)
-			pgq_hold_begin(&row.key, row.ttl_us, false);
-		pgq_hold_row_unlock(&row, ShareLock);
+			pgq_app_lease_start_ttl(&row.key, row.ttl_us, false);
+		pgq_app_lease_row_unlock(&row, ShareLock);
 	}
 
 	/* N2: the next leader counts from when its gate opened, which is later than this moment */
-	pgq_hold_require_leader();
+	pgq_app_lease_require_leader();
 	PG_RETURN_BOOL(renewed);
 }
 
@@ -346,23 +346,23 @@ Datum
 pgq_release(PG_FUNCTION_ARGS)
 {
 	char	   *name = pgq_text_arg(fcinfo, 0, "name");
-	int64		token = pgq_hold_token_arg(fcinfo, 1);
-	PgqHoldRow	row;
+	int64		token = pgq_app_lease_get_token_arg(fcinfo, 1);
+	PgqAppLeaseRow	row;
 
-	pgq_hold_check_name(name);
-	pgq_hold_require_leader();
+	pgq_app_lease_check_name(name);
+	pgq_app_lease_require_leader();
 	PreventCommandIfReadOnly("quorum.release()");
 	PreventInTransactionBlock(true, "quorum.release()");
-	pgq_hold_row_init(&row, name);
-	pgq_hold_row_lock(&row, ExclusiveLock);
+	pgq_app_lease_row_init(&row, name);
+	pgq_app_lease_row_lock_and_read(&row, ExclusiveLock);
 	if (!row.held || row.key.token != token)
 	{
-		pgq_hold_row_unlock(&row, ExclusiveLock);
+		pgq_app_lease_row_unlock(&row, ExclusiveLock);
 		PG_RETURN_BOOL(false);
 	}
-	pgq_hold_take_back(&row.key);
-	commit_with_quorum();
-	pgq_hold_row_write(&row, token, row.ttl_us, NULL);
+	pgq_app_lease_release_at_commit(&row.key);
+	force_quorum_commit();
+	pgq_app_lease_row_write(&row, token, row.ttl_us, NULL);
 	PG_RETURN_BOOL(true);
 }
 
@@ -373,19 +373,19 @@ Datum
 pgq_get_lease(PG_FUNCTION_ARGS)
 {
 	TupleDesc	columns;
-	PgqHoldRow	row;
+	PgqAppLeaseRow	row;
 	PgqRow		result = {0};
 	int64		left;
 
 	if (get_call_result_type(fcinfo, NULL, &columns) != TYPEFUNC_COMPOSITE)
 		elog(ERROR, "return type must be a row type");
-	pgq_hold_row_init(&row, text_to_cstring(PG_GETARG_TEXT_PP(0)));
+	pgq_app_lease_row_init(&row, text_to_cstring(PG_GETARG_TEXT_PP(0)));
 	row.key.token = PG_GETARG_INT64(1);
 	if (pgq_is_member() && !RecoveryInProgress())
 	{
-		left = (int64) (pgq_hold_until(&row.key, PG_GETARG_INTERVAL_P(2)->time) - pgq_now_mono());
+		left = (int64) (pgq_app_lease_expiry_time(&row.key, PG_GETARG_INTERVAL_P(2)->time) - pgq_now_mono());
 		pgq_row_add(&result, TimestampTzGetDatum(GetCurrentTimestamp() + left), true);
-		pgq_row_add_int4(&result, pgq_hold_queue_length(&row.key), true);
+		pgq_row_add_int4(&result, pgq_app_lease_queue_length(&row.key), true);
 	}
 	else
 	{

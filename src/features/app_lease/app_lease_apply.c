@@ -26,11 +26,11 @@
 
 #include "app_lease.h"
 
-#define UPGRADE		"quorum_upgrade"	/* the subscription of "pg_quorum upgrade" */
-#define ELSEWHERE	" in another cluster"	/* behind the role that has set a value */
+#define UPGRADE_SUBSCRIPTION		"quorum_upgrade"	/* the subscription of "pg_quorum upgrade" */
+#define REMOTE_ORIGIN_SUFFIX	" in another cluster"	/* behind the role that has set a value */
 
 /* A row of that name is there from now on: without one the next UPDATE would not come here. */
-static const char take_token[] =
+static const char merge_token_sql[] =
 "INSERT INTO quorum.lease_tokens AS l (name, token, ttl, since)"
 " SELECT DISTINCT n, ($1).token, ($1).ttl, ($1).since"
 " FROM pg_catalog.unnest(ARRAY[($1).name, '']) AS n"
@@ -39,25 +39,25 @@ static const char take_token[] =
 " WHERE l.name OPERATOR(pg_catalog.=) ''";
 
 /* The row of the empty key has the largest version of those that were forgotten. */
-static const char take_value[] =
+static const char merge_value_sql[] =
 "INSERT INTO quorum.config_values AS c (key, value, version, changed_at, changed_by)"
 " VALUES (($1).key, ($1).value, ($1).version, ($1).changed_at,"
-"  ($1).changed_by OPERATOR(pg_catalog.||) '" ELSEWHERE "')"
+"  ($1).changed_by OPERATOR(pg_catalog.||) '" REMOTE_ORIGIN_SUFFIX "')"
 " ON CONFLICT ON CONSTRAINT config_values_pkey DO UPDATE SET value = excluded.value,"
 " version = excluded.version, changed_at = excluded.changed_at, changed_by = excluded.changed_by"
 " WHERE c.version OPERATOR(pg_catalog.<) excluded.version AND (c.key OPERATOR(pg_catalog.=) ''"
-"  OR c.changed_by OPERATOR(pg_catalog.~~) '%" ELSEWHERE "')";
+"  OR c.changed_by OPERATOR(pg_catalog.~~) '%" REMOTE_ORIGIN_SUFFIX "')";
 
 static bool
-is_of_other_cluster(void)
+is_applying_foreign_row(void)
 {
 	return IsLogicalWorker() &&
-		(MySubscription == NULL || strcmp(MySubscription->name, UPGRADE) != 0) &&
+		(MySubscription == NULL || strcmp(MySubscription->name, UPGRADE_SUBSCRIPTION) != 0) &&
 		DatumGetInt32(DirectFunctionCall1(pg_trigger_depth, (Datum) 0)) == 1;
 }
 
 static void
-take(const char *statement, Relation table, HeapTuple row)
+merge_replicated_row(const char *statement, Relation table, HeapTuple row)
 {
 	Oid			type = table->rd_rel->reltype;
 	Datum		value = heap_copy_tuple_as_datum(row, RelationGetDescr(table));
@@ -82,11 +82,11 @@ pgq_take_replicated(PG_FUNCTION_ARGS)
 				(errcode(ERRCODE_E_R_I_E_TRIGGER_PROTOCOL_VIOLATED),
 				 errmsg("quorum.take_replicated() is for triggers of this extension only")));
 	row = TRIGGER_FIRED_BY_UPDATE(trigger->tg_event) ? trigger->tg_newtuple : trigger->tg_trigtuple;
-	if (!is_of_other_cluster())
+	if (!is_applying_foreign_row())
 		PG_RETURN_POINTER(row);
 	/* what is forgotten there is still larger than what this cluster would begin with */
 	if (!TRIGGER_FIRED_BY_DELETE(trigger->tg_event))
-		take(strcmp(RelationGetRelationName(trigger->tg_relation), "lease_tokens") == 0 ?
-			 take_token : take_value, trigger->tg_relation, row);
+		merge_replicated_row(strcmp(RelationGetRelationName(trigger->tg_relation), "lease_tokens") == 0 ?
+			 merge_token_sql : merge_value_sql, trigger->tg_relation, row);
 	PG_RETURN_POINTER(NULL);
 }

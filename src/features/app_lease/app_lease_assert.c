@@ -20,23 +20,23 @@ PG_FUNCTION_INFO_V1(pgq_assert_lease);
 
 #define ASSERTED_MAX	64
 
-typedef struct Asserted
+typedef struct AssertedLease
 {
 	char	   *name;
 	int64		token;
-} Asserted;
+} AssertedLease;
 
-static List *asserted = NIL;	/* by this transaction, in its memory */
+static List *asserted_leases = NIL;	/* by this transaction, in its memory */
 
 static void
-check(const Asserted *lease, bool commits)
+verify_lease_held(const AssertedLease *lease, bool at_commit)
 {
-	PgqHoldRow	row;
+	PgqAppLeaseRow	row;
 
-	pgq_hold_require_leader();
-	pgq_hold_row_init(&row, lease->name);
-	pgq_hold_row_lock(&row, ShareLock);
-	if (!pgq_hold_row_is_held_by(&row, lease->token))
+	pgq_app_lease_require_leader();
+	pgq_app_lease_row_init(&row, lease->name);
+	pgq_app_lease_row_lock_and_read(&row, ShareLock);
+	if (!pgq_app_lease_row_is_held_by(&row, lease->token))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("the lease of \"%s\" with token " INT64_FORMAT " is over", lease->name,
@@ -44,27 +44,27 @@ check(const Asserted *lease, bool commits)
 				 row.key.token > lease->token ?
 				 errdetail("The newest token of that name is " INT64_FORMAT ".", row.key.token) :
 				 errdetail("It was not renewed in time, or was given back."),
-				 commits ? errhint("The transaction was rolled back.") : 0));
-	if (commits)
-		pgq_hold_row_keep_lock(&row);
+				 at_commit ? errhint("The transaction was rolled back.") : 0));
+	if (at_commit)
+		pgq_app_lease_row_close_keep_lock(&row);
 	else
-		pgq_hold_row_unlock(&row, ShareLock);
+		pgq_app_lease_row_unlock(&row, ShareLock);
 }
 
 void
-pgq_hold_assert_on_xact(XactEvent event)
+pgq_app_lease_assert_on_xact(XactEvent event)
 {
 	ListCell   *cell;
 
 	if (event == XACT_EVENT_ABORT)
-		pgq_hold_queue_leave(); /* cancelled, or without a client, while it waited */
-	if (asserted == NIL)
+		pgq_app_lease_queue_leave(); /* cancelled, or without a client, while it waited */
+	if (asserted_leases == NIL)
 		return;
 	switch (event)
 	{
 		case XACT_EVENT_PRE_COMMIT:
-			foreach(cell, asserted)
-				check(lfirst(cell), true);
+			foreach(cell, asserted_leases)
+				verify_lease_held(lfirst(cell), true);
 			break;
 
 			/* COMMIT PREPARED may come at any time, and would have to keep the lock until then. */
@@ -76,7 +76,7 @@ pgq_hold_assert_on_xact(XactEvent event)
 
 		case XACT_EVENT_COMMIT:
 		case XACT_EVENT_ABORT:
-			asserted = NIL;
+			asserted_leases = NIL;
 			break;
 
 		default:
@@ -86,29 +86,29 @@ pgq_hold_assert_on_xact(XactEvent event)
 
 /* Checked at once, so that nobody works in vain, and again by the commit. */
 static void
-remember(const Asserted *lease)
+remember_asserted_lease(const AssertedLease *lease)
 {
 	MemoryContext memory = MemoryContextSwitchTo(TopTransactionContext);
-	Asserted   *copy;
+	AssertedLease   *copy;
 	ListCell   *cell;
 
-	foreach(cell, asserted)
+	foreach(cell, asserted_leases)
 	{
-		Asserted   *known = lfirst(cell);
+		AssertedLease   *known = lfirst(cell);
 
 		if (known->token == lease->token && strcmp(known->name, lease->name) == 0)
 			break;
 	}
 	if (cell == NULL)
 	{
-		if (list_length(asserted) >= ASSERTED_MAX)
+		if (list_length(asserted_leases) >= ASSERTED_MAX)
 			ereport(ERROR,
 					(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
 					 errmsg("a transaction can assert at most %d leases", ASSERTED_MAX)));
-		copy = palloc(sizeof(Asserted));
+		copy = palloc(sizeof(AssertedLease));
 		copy->name = pstrdup(lease->name);
 		copy->token = lease->token;
-		asserted = lappend(asserted, copy);
+		asserted_leases = lappend(asserted_leases, copy);
 	}
 	MemoryContextSwitchTo(memory);
 }
@@ -117,10 +117,10 @@ remember(const Asserted *lease)
 Datum
 pgq_assert_lease(PG_FUNCTION_ARGS)
 {
-	Asserted	lease = {pgq_text_arg(fcinfo, 0, "name"), pgq_hold_token_arg(fcinfo, 1)};
+	AssertedLease	lease = {pgq_text_arg(fcinfo, 0, "name"), pgq_app_lease_get_token_arg(fcinfo, 1)};
 
-	pgq_hold_check_name(lease.name);
-	check(&lease, false);
-	remember(&lease);
+	pgq_app_lease_check_name(lease.name);
+	verify_lease_held(&lease, false);
+	remember_asserted_lease(&lease);
 	PG_RETURN_VOID();
 }

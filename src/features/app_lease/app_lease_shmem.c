@@ -26,62 +26,62 @@
 #include "base/compat.h"
 
 #define TRANCHE_NAME	"pg_quorum leases"
-#define PLACES			(2 * PGQ_HOLD_MAX)	/* a power of two */
-#define HOLD_NONE		(-1)
+#define NUM_ENTRIES			(2 * PGQ_APP_LEASE_MAX)	/* a power of two */
+#define INVALID_INDEX		(-1)
 #define DATABASES_MAX	64
 
 /* N1: clocks may differ in rate by 1 %, as between the nodes of the cluster (L2). */
-#define DRIFT_PARTS		50
+#define DRIFT_DIVISOR		50
 #define MARGIN_US		1000
 
-typedef struct Hold
+typedef struct LeaseEntry
 {
-	PgqHoldKey	key;
-	uint64		until;			/* monotonic clock */
+	PgqAppLeaseKey	key;
+	uint64		expires_at;			/* monotonic clock */
 	int64		ttl_us;
-	int			next;			/* in its list; HOLD_NONE = last */
-} Hold;
+	int			next;			/* in its list; INVALID_INDEX = last */
+} LeaseEntry;
 
 typedef struct Waiter
 {
-	PgqHoldKey	key;			/* whatever its token */
+	PgqAppLeaseKey	key;			/* whatever its token */
 	uint64		ticket;			/* lower: came earlier; 0 = does not wait */
-	uint64		give_up_at;		/* monotonic clock: is passed over from then on */
+	uint64		deadline;		/* monotonic clock: is passed over from then on */
 } Waiter;
 
 /* All guarded by lock. */
-typedef struct HoldShared
+typedef struct AppLeaseShared
 {
 	LWLock	   *lock;
 	uint64		last_ticket;
 	int			free;			/* first of the free places */
 	int			used;			/* how many are not */
-	uint32		databases;		/* so many had their leases of earlier leaders read */
+	uint32		inherited_count;		/* so many had their leases of earlier leaders read */
 	Oid			inherited[DATABASES_MAX];	/* the newest of them */
-	int			lists[PLACES];
-	Hold		holds[PLACES];
+	int			buckets[NUM_ENTRIES];
+	LeaseEntry		entries[NUM_ENTRIES];
 	Waiter		waiters[FLEXIBLE_ARRAY_MEMBER]; /* one for each backend */
-} HoldShared;
+} AppLeaseShared;
 
-static HoldShared *shared = NULL;
-static bool waits = false;		/* this process has a ticket */
+static AppLeaseShared *shared = NULL;
+static bool is_waiting = false;		/* this process has a ticket */
 
 static void
-fill(void)
+init_shared_state(void)
 {
 	shared->lock = &GetNamedLWLockTranche(TRANCHE_NAME)->lock;
-	for (int i = 0; i < PLACES; i++)
+	for (int i = 0; i < NUM_ENTRIES; i++)
 	{
-		shared->lists[i] = HOLD_NONE;
-		shared->holds[i].next = i + 1 < PLACES ? i + 1 : HOLD_NONE;
+		shared->buckets[i] = INVALID_INDEX;
+		shared->entries[i].next = i + 1 < NUM_ENTRIES ? i + 1 : INVALID_INDEX;
 	}
 }
 
 void
-pgq_hold_shared_init(void)
+pgq_app_lease_shmem_request(void)
 {
-	static const PgqBlock block = {TRANCHE_NAME, &shared, offsetof(HoldShared, waiters),
-	sizeof(Waiter), fill};
+	static const PgqBlock block = {TRANCHE_NAME, &shared, offsetof(AppLeaseShared, waiters),
+	sizeof(Waiter), init_shared_state};
 
 	pgq_shmem_register_block(&block);
 }
@@ -89,149 +89,149 @@ pgq_hold_shared_init(void)
 /* ---- until when ------------------------------------------------------------------------- */
 
 static uint64
-end_of(uint64 begin, int64 ttl_us)
+compute_expiry(uint64 begin, int64 ttl_us)
 {
-	return begin + ttl_us + ttl_us / DRIFT_PARTS + MARGIN_US;
+	return begin + ttl_us + ttl_us / DRIFT_DIVISOR + MARGIN_US;
 }
 
 static int *
-list_of(const PgqHoldKey *key)
+hash_bucket(const PgqAppLeaseKey *key)
 {
-	return &shared->lists[(key->name ^ (uint64) key->token ^ key->database) & (PLACES - 1)];
+	return &shared->buckets[(key->name_hash ^ (uint64) key->token ^ key->database) & (NUM_ENTRIES - 1)];
 }
 
 static bool
-same_name(const PgqHoldKey *a, const PgqHoldKey *b)
+is_same_name(const PgqAppLeaseKey *a, const PgqAppLeaseKey *b)
 {
-	return a->name == b->name && a->database == b->database;
+	return a->name_hash == b->name_hash && a->database == b->database;
 }
 
-/* Where the number of its place stands; there is HOLD_NONE when it has none. */
+/* Where the number of its place stands; there is INVALID_INDEX when it has none. */
 static int *
-find(const PgqHoldKey *key)
+find_entry_link(const PgqAppLeaseKey *key)
 {
-	int		   *link = list_of(key);
+	int		   *link = hash_bucket(key);
 
-	while (*link != HOLD_NONE && (shared->holds[*link].key.token != key->token ||
-								  !same_name(&shared->holds[*link].key, key)))
-		link = &shared->holds[*link].next;
+	while (*link != INVALID_INDEX && (shared->entries[*link].key.token != key->token ||
+								  !is_same_name(&shared->entries[*link].key, key)))
+		link = &shared->entries[*link].next;
 	return link;
 }
 
 static void
-take_out(int *link)
+remove_entry(int *link)
 {
-	int			place = *link;
+	int			index = *link;
 
-	*link = shared->holds[place].next;
-	shared->holds[place].next = shared->free;
-	shared->free = place;
+	*link = shared->entries[index].next;
+	shared->entries[index].next = shared->free;
+	shared->free = index;
 	shared->used--;
 }
 
 /* What is over has the same end here and as one that is not known: in the past. */
 static void
-sweep(uint64 now)
+remove_expired_entries(uint64 now)
 {
-	for (int i = 0; i < PLACES; i++)
+	for (int i = 0; i < NUM_ENTRIES; i++)
 	{
-		int		   *link = &shared->lists[i];
+		int		   *link = &shared->buckets[i];
 
-		while (*link != HOLD_NONE)
+		while (*link != INVALID_INDEX)
 		{
-			if (shared->holds[*link].until <= now)
-				take_out(link);
+			if (shared->entries[*link].expires_at <= now)
+				remove_entry(link);
 			else
-				link = &shared->holds[*link].next;
+				link = &shared->entries[*link].next;
 		}
 	}
 }
 
 uint64
-pgq_hold_until(const PgqHoldKey *key, int64 ttl_us)
+pgq_app_lease_expiry_time(const PgqAppLeaseKey *key, int64 ttl_us)
 {
 	uint64		until;
-	int			place;
+	int			index;
 
 	LWLockAcquire(shared->lock, LW_SHARED);
-	place = *find(key);
-	until = place != HOLD_NONE ? shared->holds[place].until :
-		end_of(pg_atomic_read_u64(&pgq_shared->gate_first_opened_at), ttl_us);
+	index = *find_entry_link(key);
+	until = index != INVALID_INDEX ? shared->entries[index].expires_at :
+		compute_expiry(pg_atomic_read_u64(&pgq_shared->gate_first_opened_at), ttl_us);
 	LWLockRelease(shared->lock);
 	return until;
 }
 
-/* Its place, new if it has none and fewer than that are used; HOLD_NONE: there is none. */
+/* Its place, new if it has none and fewer than that are used; INVALID_INDEX: there is none. */
 static int
-find_or_add(const PgqHoldKey *key, int limit)
+find_or_add_entry(const PgqAppLeaseKey *key, int limit)
 {
-	int		   *link = find(key);
-	int			place = *link;
+	int		   *link = find_entry_link(key);
+	int			index = *link;
 
-	if (place != HOLD_NONE)
-		return place;
+	if (index != INVALID_INDEX)
+		return index;
 	if (shared->used >= limit)
 	{
-		sweep(pgq_now_mono());
-		link = find(key);
+		remove_expired_entries(pgq_now_mono());
+		link = find_entry_link(key);
 	}
 	if (shared->used >= limit)
-		return HOLD_NONE;
-	*link = place = shared->free;
-	shared->free = shared->holds[place].next;
-	shared->holds[place] = (Hold) {.key = *key, .next = HOLD_NONE};
+		return INVALID_INDEX;
+	*link = index = shared->free;
+	shared->free = shared->entries[index].next;
+	shared->entries[index] = (LeaseEntry) {.key = *key, .next = INVALID_INDEX};
 	shared->used++;
-	return place;
+	return index;
 }
 
 void
-pgq_hold_begin(const PgqHoldKey *key, int64 ttl_us, bool is_new)
+pgq_app_lease_start_ttl(const PgqAppLeaseKey *key, int64 ttl_us, bool is_new)
 {
-	int			place;
+	int			index;
 
 	LWLockAcquire(shared->lock, LW_EXCLUSIVE);
-	place = find_or_add(key, is_new ? PGQ_HOLD_MAX : PLACES);
-	if (place != HOLD_NONE)
+	index = find_or_add_entry(key, is_new ? PGQ_APP_LEASE_MAX : NUM_ENTRIES);
+	if (index != INVALID_INDEX)
 	{
-		shared->holds[place].until = end_of(pgq_now_mono(), ttl_us);
-		shared->holds[place].ttl_us = ttl_us;
+		shared->entries[index].expires_at = compute_expiry(pgq_now_mono(), ttl_us);
+		shared->entries[index].ttl_us = ttl_us;
 	}
 	LWLockRelease(shared->lock);
-	if (place == HOLD_NONE)
+	if (index == INVALID_INDEX)
 		ereport(ERROR,
 				(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
-				 errmsg("%d leases are held: there is no room for another one", PGQ_HOLD_MAX),
+				 errmsg("%d leases are held: there is no room for another one", PGQ_APP_LEASE_MAX),
 				 errdetail("The limit is one for all roles and databases."),
 				 errhint("View quorum.leases of each database shows who holds them.")));
 }
 
 void
-pgq_hold_inherit(const PgqHoldKey *key, int64 ttl_us)
+pgq_app_lease_inherit(const PgqAppLeaseKey *key, int64 ttl_us)
 {
-	uint64		until = end_of(pg_atomic_read_u64(&pgq_shared->gate_first_opened_at), ttl_us);
-	int			place;
+	uint64		until = compute_expiry(pg_atomic_read_u64(&pgq_shared->gate_first_opened_at), ttl_us);
+	int			index;
 
 	LWLockAcquire(shared->lock, LW_EXCLUSIVE);
-	place = *find(key);
-	if (place == HOLD_NONE && until > pgq_now_mono())
+	index = *find_entry_link(key);
+	if (index == INVALID_INDEX && until > pgq_now_mono())
 	{
-		place = find_or_add(key, PLACES);
-		if (place != HOLD_NONE)
+		index = find_or_add_entry(key, NUM_ENTRIES);
+		if (index != INVALID_INDEX)
 		{
-			shared->holds[place].until = until;
-			shared->holds[place].ttl_us = ttl_us;
+			shared->entries[index].expires_at = until;
+			shared->entries[index].ttl_us = ttl_us;
 		}
 	}
 	LWLockRelease(shared->lock);
 }
 
 bool
-pgq_hold_has_inherited(Oid database)
+pgq_app_lease_is_db_inherited(Oid database)
 {
 	bool		has = false;
 
 	LWLockAcquire(shared->lock, LW_SHARED);
-	for (uint32 i = 0; i < Min(shared->databases, DATABASES_MAX) && !has; i++)
+	for (uint32 i = 0; i < Min(shared->inherited_count, DATABASES_MAX) && !has; i++)
 		has = shared->inherited[i] == database;
 	LWLockRelease(shared->lock);
 	return has;
@@ -239,15 +239,15 @@ pgq_hold_has_inherited(Oid database)
 
 /* An old number makes room: most such databases were dropped.  The table of one is read again. */
 void
-pgq_hold_note_inherited(Oid database)
+pgq_app_lease_mark_db_inherited(Oid database)
 {
 	LWLockAcquire(shared->lock, LW_EXCLUSIVE);
-	shared->inherited[shared->databases++ % DATABASES_MAX] = database;
+	shared->inherited[shared->inherited_count++ % DATABASES_MAX] = database;
 	LWLockRelease(shared->lock);
 }
 
 int
-pgq_hold_count(void)
+pgq_app_lease_count_active(void)
 {
 	uint64		now = pgq_now_mono();
 	int			count = 0;
@@ -255,28 +255,28 @@ pgq_hold_count(void)
 	if (shared == NULL)
 		return 0;
 	LWLockAcquire(shared->lock, LW_SHARED);
-	for (int i = 0; i < PLACES; i++)
+	for (int i = 0; i < NUM_ENTRIES; i++)
 	{
-		for (int place = shared->lists[i]; place != HOLD_NONE; place = shared->holds[place].next)
-			count += shared->holds[place].until > now;
+		for (int index = shared->buckets[i]; index != INVALID_INDEX; index = shared->entries[index].next)
+			count += shared->entries[index].expires_at > now;
 	}
 	LWLockRelease(shared->lock);
 	return count;
 }
 
 bool
-pgq_hold_extend(const PgqHoldKey *key)
+pgq_app_lease_try_extend(const PgqAppLeaseKey *key)
 {
 	uint64		now;
 	bool		extended = false;
-	int			place;
+	int			index;
 
 	LWLockAcquire(shared->lock, LW_EXCLUSIVE);
 	now = pgq_now_mono();		/* under the lock: whoever finds it over takes it out */
-	place = *find(key);
-	if (place != HOLD_NONE && now < shared->holds[place].until)
+	index = *find_entry_link(key);
+	if (index != INVALID_INDEX && now < shared->entries[index].expires_at)
 	{
-		shared->holds[place].until = end_of(now, shared->holds[place].ttl_us);
+		shared->entries[index].expires_at = compute_expiry(now, shared->entries[index].ttl_us);
 		extended = true;
 	}
 	LWLockRelease(shared->lock);
@@ -284,148 +284,148 @@ pgq_hold_extend(const PgqHoldKey *key)
 }
 
 void
-pgq_hold_forget(const PgqHoldKey *key)
+pgq_app_lease_remove_entry(const PgqAppLeaseKey *key)
 {
 	int		   *link;
 
 	LWLockAcquire(shared->lock, LW_EXCLUSIVE);
-	link = find(key);
-	if (*link != HOLD_NONE)
-		take_out(link);
+	link = find_entry_link(key);
+	if (*link != INVALID_INDEX)
+		remove_entry(link);
 	LWLockRelease(shared->lock);
 }
 
 /* ---- who waits -------------------------------------------------------------------------- */
 
-/* The place of who came first, of those that still wait; HOLD_NONE: nobody does. */
+/* The place of who came first, of those that still wait; INVALID_INDEX: nobody does. */
 static int
-first_waiter(const PgqHoldKey *key)
+find_first_waiter(const PgqAppLeaseKey *key)
 {
 	uint64		now = pgq_now_mono();
-	int			first = HOLD_NONE;
+	int			first = INVALID_INDEX;
 
 	for (int i = 0; i < MaxBackends; i++)
 	{
 		const Waiter *waiter = &shared->waiters[i];
 
-		if (waiter->ticket != 0 && same_name(&waiter->key, key) && now < waiter->give_up_at &&
-			(first == HOLD_NONE || waiter->ticket < shared->waiters[first].ticket))
+		if (waiter->ticket != 0 && is_same_name(&waiter->key, key) && now < waiter->deadline &&
+			(first == INVALID_INDEX || waiter->ticket < shared->waiters[first].ticket))
 			first = i;
 	}
 	return first;
 }
 
 static void
-wake(int place)
+wake_backend(int procno)
 {
-	if (place != HOLD_NONE)
-		SetLatch(&GetPGProcByNumber(place)->procLatch);
+	if (procno != INVALID_INDEX)
+		SetLatch(&GetPGProcByNumber(procno)->procLatch);
 }
 
 void
-pgq_hold_queue_join(const PgqHoldKey *key, uint64 give_up_at)
+pgq_app_lease_queue_join(const PgqAppLeaseKey *key, uint64 deadline)
 {
-	Waiter	   *own = &shared->waiters[pgq_my_proc_number()];
+	Waiter	   *self = &shared->waiters[pgq_my_proc_number()];
 
 	LWLockAcquire(shared->lock, LW_EXCLUSIVE);
-	*own = (Waiter) {*key, ++shared->last_ticket, give_up_at};
-	waits = true;
+	*self = (Waiter) {*key, ++shared->last_ticket, deadline};
+	is_waiting = true;
 	LWLockRelease(shared->lock);
 }
 
 void
-pgq_hold_queue_leave(void)
+pgq_app_lease_queue_leave(void)
 {
-	Waiter	   *own;
+	Waiter	   *self;
 	int			next;
 
-	if (!waits)
+	if (!is_waiting)
 		return;
-	waits = false;
-	own = &shared->waiters[pgq_my_proc_number()];
+	is_waiting = false;
+	self = &shared->waiters[pgq_my_proc_number()];
 	LWLockAcquire(shared->lock, LW_EXCLUSIVE);
-	own->ticket = 0;
-	next = first_waiter(&own->key);
+	self->ticket = 0;
+	next = find_first_waiter(&self->key);
 	LWLockRelease(shared->lock);
-	wake(next);
+	wake_backend(next);
 }
 
 bool
-pgq_hold_queue_is_first(const PgqHoldKey *key)
+pgq_app_lease_queue_is_first(const PgqAppLeaseKey *key)
 {
 	int			first;
 
 	LWLockAcquire(shared->lock, LW_SHARED);
-	first = first_waiter(key);
+	first = find_first_waiter(key);
 	LWLockRelease(shared->lock);
-	return first == HOLD_NONE || first == pgq_my_proc_number();
+	return first == INVALID_INDEX || first == pgq_my_proc_number();
 }
 
 void
-pgq_hold_queue_wake(const PgqHoldKey *key)
+pgq_app_lease_queue_wake_first(const PgqAppLeaseKey *key)
 {
 	int			first;
 
 	LWLockAcquire(shared->lock, LW_SHARED);
-	first = first_waiter(key);
+	first = find_first_waiter(key);
 	LWLockRelease(shared->lock);
-	wake(first);
+	wake_backend(first);
 }
 
 int
-pgq_hold_queue_length(const PgqHoldKey *key)
+pgq_app_lease_queue_length(const PgqAppLeaseKey *key)
 {
 	int			length = 0;
 
 	LWLockAcquire(shared->lock, LW_SHARED);
 	for (int i = 0; i < MaxBackends; i++)
-		length += shared->waiters[i].ticket != 0 && same_name(&shared->waiters[i].key, key);
+		length += shared->waiters[i].ticket != 0 && is_same_name(&shared->waiters[i].key, key);
 	LWLockRelease(shared->lock);
 	return length;
 }
 
-typedef struct Change
+typedef struct PendingChange
 {
-	PgqHoldKey	key;
+	PgqAppLeaseKey	key;
 	bool		is_new;			/* else it is given back */
-	struct Change *next;
-} Change;
+	struct PendingChange *next;
+} PendingChange;
 
-static Change *changes = NULL;	/* of this transaction, in its memory */
+static PendingChange *pending_changes = NULL;	/* of this transaction, in its memory */
 
 void
-pgq_hold_on_xact(XactEvent event)
+pgq_app_lease_on_xact_end(XactEvent event)
 {
-	if (changes == NULL || (event != XACT_EVENT_COMMIT && event != XACT_EVENT_ABORT))
+	if (pending_changes == NULL || (event != XACT_EVENT_COMMIT && event != XACT_EVENT_ABORT))
 		return;
-	for (const Change *change = changes; change != NULL; change = change->next)
+	for (const PendingChange *change = pending_changes; change != NULL; change = change->next)
 	{
 		if (change->is_new == (event == XACT_EVENT_COMMIT))
 			continue;
-		pgq_hold_forget(&change->key);
-		pgq_hold_queue_wake(&change->key);
+		pgq_app_lease_remove_entry(&change->key);
+		pgq_app_lease_queue_wake_first(&change->key);
 	}
-	changes = NULL;
+	pending_changes = NULL;
 }
 
 static void
-remember(const PgqHoldKey *key, bool is_new)
+add_pending_change(const PgqAppLeaseKey *key, bool is_new)
 {
-	Change	   *change = MemoryContextAlloc(TopTransactionContext, sizeof(Change));
+	PendingChange	   *change = MemoryContextAlloc(TopTransactionContext, sizeof(PendingChange));
 
-	*change = (Change) {*key, is_new, changes};
-	changes = change;
+	*change = (PendingChange) {*key, is_new, pending_changes};
+	pending_changes = change;
 }
 
 void
-pgq_hold_give(const PgqHoldKey *key, int64 ttl_us)
+pgq_app_lease_grant(const PgqAppLeaseKey *key, int64 ttl_us)
 {
-	remember(key, true);
-	pgq_hold_begin(key, ttl_us, true);
+	add_pending_change(key, true);
+	pgq_app_lease_start_ttl(key, ttl_us, true);
 }
 
 void
-pgq_hold_take_back(const PgqHoldKey *key)
+pgq_app_lease_release_at_commit(const PgqAppLeaseKey *key)
 {
-	remember(key, false);
+	add_pending_change(key, false);
 }

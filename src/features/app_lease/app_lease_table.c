@@ -34,7 +34,7 @@
 #define INDEX	"lease_tokens_pkey"
 
 /* Statements and commits of others that take longer than this to let a name go end the wait. */
-#define LOCK_MAX_MS	10000
+#define MAX_LOCK_TIMEOUT_MS	10000
 
 /* The columns, in their order. */
 enum
@@ -47,33 +47,33 @@ enum
 	COLUMNS = COLUMN_SINCE
 };
 
-static PgqHoldKey
-key_of(const char *name)
+static PgqAppLeaseKey
+make_lease_key(const char *name)
 {
-	return (PgqHoldKey) {
-		.name = hash_bytes_extended((const unsigned char *) name, (int) strlen(name), 0),
+	return (PgqAppLeaseKey) {
+		.name_hash = hash_bytes_extended((const unsigned char *) name, (int) strlen(name), 0),
 		.database = MyDatabaseId
 	};
 }
 
 void
-pgq_hold_row_init(PgqHoldRow *row, const char *name)
+pgq_app_lease_row_init(PgqAppLeaseRow *row, const char *name)
 {
-	*row = (PgqHoldRow) {.name = name, .key = key_of(name)};
+	*row = (PgqAppLeaseRow) {.name = name, .key = make_lease_key(name)};
 }
 
 /* Shown in pg_locks as an object of the table.  Two names may share one: then they wait longer. */
 static LOCKTAG
-lock_of(const PgqHoldRow *row)
+make_name_locktag(const PgqAppLeaseRow *row)
 {
 	LOCKTAG		tag;
 
-	SET_LOCKTAG_OBJECT(tag, MyDatabaseId, RelationGetRelid(row->table), (uint32) row->key.name, 0);
+	SET_LOCKTAG_OBJECT(tag, MyDatabaseId, RelationGetRelid(row->table), (uint32) row->key.name_hash, 0);
 	return tag;
 }
 
 static Oid
-relation(const char *name)
+lookup_relation_oid(const char *name)
 {
 	Oid			oid = get_relname_relid(name, get_namespace_oid(SCHEMA, false));
 
@@ -85,7 +85,7 @@ relation(const char *name)
 }
 
 static void
-read_columns(PgqHoldRow *row)
+read_columns(PgqAppLeaseRow *row)
 {
 	Datum		values[COLUMNS];
 	bool		nulls[COLUMNS];
@@ -95,7 +95,7 @@ read_columns(PgqHoldRow *row)
 	{
 		char	   *name = TextDatumGetCString(values[COLUMN_NAME - 1]);
 
-		row->key = key_of(name);
+		row->key = make_lease_key(name);
 		pfree(name);
 	}
 	row->key.token = DatumGetInt64(values[COLUMN_TOKEN - 1]);
@@ -108,13 +108,13 @@ read_columns(PgqHoldRow *row)
  * with a snapshot of its own.
  */
 static void
-read_row(PgqHoldRow *row)
+read_row(PgqAppLeaseRow *row)
 {
 	ScanKeyData key;
 	SysScanDesc scan;
 
 	ScanKeyInit(&key, COLUMN_NAME, BTEqualStrategyNumber, F_TEXTEQ, CStringGetTextDatum(row->name));
-	scan = systable_beginscan(row->table, relation(INDEX), true, SnapshotSelf, 1, &key);
+	scan = systable_beginscan(row->table, lookup_relation_oid(INDEX), true, SnapshotSelf, 1, &key);
 	row->tuple = systable_getnext(scan);
 	if (HeapTupleIsValid(row->tuple))
 	{
@@ -126,14 +126,14 @@ read_row(PgqHoldRow *row)
 
 /* A subscription writes that row, without the lock of its name. */
 int64
-pgq_hold_row_floor(const PgqHoldRow *row)
+pgq_app_lease_max_replicated_token(const PgqAppLeaseRow *row)
 {
-	PgqHoldRow	floor = {.table = row->table};
+	PgqAppLeaseRow	floor = {.table = row->table};
 	ScanKeyData key;
 	SysScanDesc scan;
 
 	ScanKeyInit(&key, COLUMN_NAME, BTEqualStrategyNumber, F_TEXTEQ, CStringGetTextDatum(""));
-	scan = systable_beginscan(row->table, relation(INDEX), true, NULL, 1, &key);
+	scan = systable_beginscan(row->table, lookup_relation_oid(INDEX), true, NULL, 1, &key);
 	floor.tuple = systable_getnext(scan);
 	if (HeapTupleIsValid(floor.tuple))
 		read_columns(&floor);
@@ -143,34 +143,34 @@ pgq_hold_row_floor(const PgqHoldRow *row)
 
 /* As if the session had that lock_timeout: an error says so when the time is up. */
 void
-pgq_hold_row_lock(PgqHoldRow *row, LOCKMODE mode)
+pgq_app_lease_row_lock_and_read(PgqAppLeaseRow *row, LOCKMODE mode)
 {
-	int			limit_of_session = LockTimeout;
+	int			saved_lock_timeout = LockTimeout;
 	LOCKTAG		tag;
 
-	row->table = table_open(relation(TABLE), RowExclusiveLock);
-	tag = lock_of(row);
-	if (LockTimeout <= 0 || LockTimeout > LOCK_MAX_MS)
-		LockTimeout = LOCK_MAX_MS;
+	row->table = table_open(lookup_relation_oid(TABLE), RowExclusiveLock);
+	tag = make_name_locktag(row);
+	if (LockTimeout <= 0 || LockTimeout > MAX_LOCK_TIMEOUT_MS)
+		LockTimeout = MAX_LOCK_TIMEOUT_MS;
 	PG_TRY();
 	{
 		(void) LockAcquire(&tag, mode, false, false);
 	}
 	PG_FINALLY();
 	{
-		LockTimeout = limit_of_session;
+		LockTimeout = saved_lock_timeout;
 	}
 	PG_END_TRY();
 	read_row(row);
 }
 
 bool
-pgq_hold_row_try_lock(PgqHoldRow *row, LOCKMODE mode)
+pgq_app_lease_row_try_lock_and_read(PgqAppLeaseRow *row, LOCKMODE mode)
 {
 	LOCKTAG		tag;
 
-	row->table = table_open(relation(TABLE), RowExclusiveLock);
-	tag = lock_of(row);
+	row->table = table_open(lookup_relation_oid(TABLE), RowExclusiveLock);
+	tag = make_name_locktag(row);
 	if (LockAcquire(&tag, mode, false, true) == LOCKACQUIRE_NOT_AVAIL)
 	{
 		table_close(row->table, RowExclusiveLock);
@@ -186,12 +186,12 @@ pgq_hold_row_try_lock(PgqHoldRow *row, LOCKMODE mode)
  * worst.
  */
 void
-pgq_hold_row_inherit(const PgqHoldRow *row)
+pgq_app_lease_inherit_from_table(const PgqAppLeaseRow *row)
 {
-	PgqHoldRow	other = {.table = row->table};
+	PgqAppLeaseRow	other = {.table = row->table};
 	SysScanDesc scan;
 
-	if (pgq_hold_has_inherited(MyDatabaseId))
+	if (pgq_app_lease_is_db_inherited(MyDatabaseId))
 		return;
 	scan = systable_beginscan(row->table, InvalidOid, false, SnapshotSelf, 0, NULL);
 	while (HeapTupleIsValid(other.tuple = systable_getnext(scan)))
@@ -199,16 +199,16 @@ pgq_hold_row_inherit(const PgqHoldRow *row)
 		CHECK_FOR_INTERRUPTS();
 		read_columns(&other);
 		if (other.held)
-			pgq_hold_inherit(&other.key, other.ttl_us);
+			pgq_app_lease_inherit(&other.key, other.ttl_us);
 	}
 	systable_endscan(scan);
-	pgq_hold_note_inherited(MyDatabaseId);
+	pgq_app_lease_mark_db_inherited(MyDatabaseId);
 }
 
 void
-pgq_hold_row_unlock(PgqHoldRow *row, LOCKMODE mode)
+pgq_app_lease_row_unlock(PgqAppLeaseRow *row, LOCKMODE mode)
 {
-	LOCKTAG		tag = lock_of(row);
+	LOCKTAG		tag = make_name_locktag(row);
 
 	(void) LockRelease(&tag, mode, false);
 	table_close(row->table, RowExclusiveLock);
@@ -216,21 +216,21 @@ pgq_hold_row_unlock(PgqHoldRow *row, LOCKMODE mode)
 }
 
 void
-pgq_hold_row_keep_lock(PgqHoldRow *row)
+pgq_app_lease_row_close_keep_lock(PgqAppLeaseRow *row)
 {
 	table_close(row->table, NoLock);
 	row->table = NULL;
 }
 
 bool
-pgq_hold_row_is_held_by(const PgqHoldRow *row, int64 token)
+pgq_app_lease_row_is_held_by(const PgqAppLeaseRow *row, int64 token)
 {
 	return row->held && row->key.token == token &&
-		pgq_now_mono() < pgq_hold_until(&row->key, row->ttl_us);
+		pgq_now_mono() < pgq_app_lease_expiry_time(&row->key, row->ttl_us);
 }
 
 void
-pgq_hold_row_write(PgqHoldRow *row, int64 token, int64 ttl_us, const char *holder)
+pgq_app_lease_row_write(PgqAppLeaseRow *row, int64 token, int64 ttl_us, const char *holder)
 {
 	Datum		values[COLUMNS];
 	bool		nulls[COLUMNS] = {false};
@@ -249,5 +249,5 @@ pgq_hold_row_write(PgqHoldRow *row, int64 token, int64 ttl_us, const char *holde
 		CatalogTupleUpdate(row->table, &row->tuple->t_self, tuple);
 	else
 		CatalogTupleInsert(row->table, tuple);
-	pgq_hold_row_keep_lock(row);
+	pgq_app_lease_row_close_keep_lock(row);
 }

@@ -6,17 +6,17 @@
 
 #include "app_lease.h"
 
-#define HELD_PERCENT	80		/* of all leases that there may be: so are more */
+#define WARN_PERCENT	80		/* of all leases that there may be: so are more */
 
 /* Only a leader knows them. */
 void
 pgq_check_leases(PgqReportFinding found, const QuorumView *view)
 {
-	int			held = pgq_hold_count();
+	int			held = pgq_app_lease_count_active();
 
 	(void) view;
-	if (held * 100 >= PGQ_HOLD_MAX * HELD_PERCENT)
+	if (held * 100 >= PGQ_APP_LEASE_MAX * WARN_PERCENT)
 		found("warning", "When all are, no other name can be acquired, in any database.",
 			  "View quorum.leases of each database shows their holders. Give back what is not needed, or use a shorter ttl.",
-			  "%d of %d leases are held", held, PGQ_HOLD_MAX);
+			  "%d of %d leases are held", held, PGQ_APP_LEASE_MAX);
 }

@@ -42,7 +42,7 @@
  * of which is enough, for one may be killed.  Whoever asked for the freeze need not live.
  */
 
-#define OTHERS_MAX	1000		/* beside backends: programs that the server runs */
+#define EXTRA_PROCESSES_MAX	1000		/* beside backends: programs that the server runs */
 #define PASSES_MAX	20
 
 /* A number of a process comes back, but not with the same start. */
@@ -63,7 +63,7 @@ typedef struct Processes
 
 /* False: there is no such process. */
 static bool
-look_at(pid_t pid, pid_t *parent, unsigned long long *started)
+read_proc_stat(pid_t pid, pid_t *parent, unsigned long long *started)
 {
 	char		path[64];
 	char		text[1024];
@@ -78,7 +78,7 @@ look_at(pid_t pid, pid_t *parent, unsigned long long *started)
 }
 
 static bool
-has(const Processes *processes, pid_t pid)
+contains_pid(const Processes *processes, pid_t pid)
 {
 	for (int i = 0; i < processes->count; i++)
 		if (processes->list[i].pid == pid)
@@ -88,9 +88,9 @@ has(const Processes *processes, pid_t pid)
 
 /* False: it is stopped already, or gone, or there is no room to remember it. */
 static bool
-stop_one(Processes *processes, pid_t pid, unsigned long long started)
+suspend_process(Processes *processes, pid_t pid, unsigned long long started)
 {
-	if (has(processes, pid) || processes->count == processes->max || kill(pid, SIGSTOP) != 0)
+	if (contains_pid(processes, pid) || processes->count == processes->max || kill(pid, SIGSTOP) != 0)
 		return false;
 	processes->list[processes->count++] = (Process) {pid, started};
 	return true;
@@ -98,7 +98,7 @@ stop_one(Processes *processes, pid_t pid, unsigned long long started)
 
 /* The children of those that are stopped.  True: there were some, who may have children, too. */
 static bool
-stop_children(Processes *processes)
+suspend_children(Processes *processes)
 {
 	DIR		   *dir = opendir("/proc");
 	struct dirent *entry;
@@ -110,8 +110,8 @@ stop_children(Processes *processes)
 		pid_t		parent;
 		unsigned long long started;
 
-		if (pid > 0 && look_at(pid, &parent, &started) && has(processes, parent))
-			found |= stop_one(processes, pid, started);
+		if (pid > 0 && read_proc_stat(pid, &parent, &started) && contains_pid(processes, parent))
+			found |= suspend_process(processes, pid, started);
 	}
 	if (dir != NULL)
 		(void) closedir(dir);
@@ -120,19 +120,19 @@ stop_children(Processes *processes)
 
 /* The postmaster first: from then on it starts nobody. */
 static void
-stop_all(Processes *processes, pid_t postmaster)
+suspend_process_tree(Processes *processes, pid_t postmaster)
 {
 	pid_t		parent;
 	unsigned long long started;
 
-	if (!look_at(postmaster, &parent, &started) || !stop_one(processes, postmaster, started))
+	if (!read_proc_stat(postmaster, &parent, &started) || !suspend_process(processes, postmaster, started))
 		return;
-	for (int pass = 0; pass < PASSES_MAX && stop_children(processes); pass++)
+	for (int pass = 0; pass < PASSES_MAX && suspend_children(processes); pass++)
 		continue;
 }
 
 static void
-continue_all(const Processes *processes)
+resume_processes(const Processes *processes)
 {
 	for (int i = 0; i < processes->count; i++)
 	{
@@ -140,7 +140,7 @@ continue_all(const Processes *processes)
 		pid_t		parent;
 		unsigned long long started;
 
-		if (look_at(process->pid, &parent, &started) && started == process->started)
+		if (read_proc_stat(process->pid, &parent, &started) && started == process->started)
 			(void) kill(process->pid, SIGCONT);
 	}
 }
@@ -149,7 +149,7 @@ continue_all(const Processes *processes)
 
 /* Nothing of the server stays open here: its clients see who leaves, and it can be started. */
 static void
-leave_server(void)
+detach_from_server(void)
 {
 	long		files = Min(sysconf(_SC_OPEN_MAX), 65536);
 
@@ -162,27 +162,27 @@ leave_server(void)
 
 /* In a process of its own.  Does not return. */
 pg_noreturn static void
-freeze(Processes *processes, pid_t starter, int ms)
+freezer_main(Processes *processes, pid_t starter, int ms)
 {
 	uint64		until;
 
-	leave_server();
+	detach_from_server();
 	while (getppid() == starter)	/* as long as it lives this one belongs to the server */
 		(void) poll(NULL, 0, 1);
 	until = pgq_now_mono() + (uint64) ms * 1000;
-	stop_all(processes, PostmasterPid);
+	suspend_process_tree(processes, PostmasterPid);
 	(void) fork();				/* both go on from here */
 	while (pgq_now_mono() < until)
 		(void) poll(NULL, 0, (int) ((until - pgq_now_mono()) / 1000) + 1);
-	continue_all(processes);
+	resume_processes(processes);
 	_exit(0);
 }
 
 /* Stops every process of this server; it goes on by itself after so many milliseconds. */
 static void
-pgq_drill_freeze(int ms)
+freeze_server(int ms)
 {
-	Processes	processes = {.max = MaxBackends + OTHERS_MAX};
+	Processes	processes = {.max = MaxBackends + EXTRA_PROCESSES_MAX};
 	sigset_t	all;
 	sigset_t	before;
 	pid_t		starter;
@@ -200,7 +200,7 @@ pgq_drill_freeze(int ms)
 		pid_t		child = fork();
 
 		if (child == 0)
-			freeze(&processes, self, ms);
+			freezer_main(&processes, self, ms);
 		_exit(child > 0 ? 0 : 1);
 	}
 	(void) sigprocmask(SIG_SETMASK, &before, NULL);
@@ -215,8 +215,8 @@ pgq_drill_freeze(int ms)
 
 /* ---------------------------------------------------------------------------------------------- */
 
-#define SWITCHOVER_LIMIT_US	(30 * USECS_PER_SEC)
-#define END_LIMIT_MS		10000	/* of a session whose postmaster was killed */
+#define SWITCHOVER_TIMEOUT_US	(30 * USECS_PER_SEC)
+#define POSTMASTER_DEATH_WAIT_MS		10000	/* of a session whose postmaster was killed */
 
 PG_FUNCTION_INFO_V1(pgq_drill);
 
@@ -230,7 +230,7 @@ typedef enum Fault
 } Fault;
 
 static Fault
-fault_of(const char *name)
+parse_fault(const char *name)
 {
 	static const char *const names[] = {"switchover", "kill", "freeze"};
 
@@ -268,11 +268,11 @@ require_permission(Fault fault)
 static void
 require_successor(const QuorumView *view)
 {
-	const QuorumOutlook *outlook = &view->outlook;
+	const QuorumOutlook *forecast = &view->outlook;
 	char		buffer[QUORUM_REASON_SIZE];
-	const char *why = "there is no other voter with data";
+	const char *detail = "there is no other voter with data";
 
-	if (outlook->works)
+	if (forecast->works)
 		return;
 	for (int i = 0; i < view->member_count; i++)
 	{
@@ -281,22 +281,22 @@ require_successor(const QuorumView *view)
 			pgq_reason_not_electable(view, member, buffer);
 
 		if (reason != NULL)
-			why = psprintf("%s: %s", member->member.name, reason);
+			detail = psprintf("%s: %s", member->member.name, reason);
 	}
 	ereport(ERROR,
 			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 			 errmsg("no other member could take over from this server"),
-			 outlook->heir != QUORUM_NO_NODE && view->paused_until == 0 ?
-			 errdetail("Without it %d of %d voters are reachable.", outlook->votes, outlook->voters) :
-			 errdetail("%s.", why),
+			 forecast->heir != QUORUM_NO_NODE && view->paused_until == 0 ?
+			 errdetail("Without it %d of %d voters are reachable.", forecast->votes, forecast->voters) :
+			 errdetail("%s.", detail),
 			 errhint("See quorum.members and quorum.check().")));
 }
 
 static Datum
-switch_over(FunctionCallInfo fcinfo)
+call_switchover(FunctionCallInfo fcinfo)
 {
 	LOCAL_FCINFO(call, 2);
-	Interval	limit = {.time = SWITCHOVER_LIMIT_US};
+	Interval	limit = {.time = SWITCHOVER_TIMEOUT_US};
 	Datum		successor;
 
 	InitFunctionCallInfoData(*call, fcinfo->flinfo, 2, InvalidOid, NULL, NULL);
@@ -316,7 +316,7 @@ kill_postmaster(void)
 	if (kill(PostmasterPid, SIGKILL) != 0)
 		ereport(ERROR,
 				(errmsg("could not kill the postmaster: %m")));
-	(void) WaitLatch(NULL, WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, END_LIMIT_MS, PG_WAIT_EXTENSION);
+	(void) WaitLatch(NULL, WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, POSTMASTER_DEATH_WAIT_MS, PG_WAIT_EXTENSION);
 }
 
 /* quorum.drill(fault text, dry_run bool) returns the next leader after a switchover */
@@ -325,7 +325,7 @@ pgq_drill(PG_FUNCTION_ARGS)
 {
 	QuorumView *view = palloc(sizeof(QuorumView));
 	char	   *name = pgq_text_arg(fcinfo, 0, "fault");
-	Fault		fault = fault_of(name);
+	Fault		fault = parse_fault(name);
 
 	pgq_require_part(view);
 	require_permission(fault);
@@ -333,7 +333,7 @@ pgq_drill(PG_FUNCTION_ARGS)
 		PG_RETURN_NULL();
 	pgq_require_leader(view);
 	if (fault == FAULT_SWITCHOVER)
-		return switch_over(fcinfo);
+		return call_switchover(fcinfo);
 
 	require_successor(view);
 	ereport(LOG,
@@ -343,6 +343,6 @@ pgq_drill(PG_FUNCTION_ARGS)
 	if (fault == FAULT_KILL)
 		kill_postmaster();
 	else
-		pgq_drill_freeze(2 * pgq_lease_duration + PGQ_DRILL_FREEZE_EXTRA_MS);
+		freeze_server(2 * pgq_lease_duration + PGQ_DRILL_FREEZE_EXTRA_MS);
 	PG_RETURN_NULL();
 }

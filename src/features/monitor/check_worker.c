@@ -34,48 +34,48 @@
 #include "broadcast/broadcast.h"
 #include "monitor.h"
 
-#define INTERVAL_US		(60 * UINT64CONST(1000000))
-#define AGAIN_US		(10 * UINT64CONST(1000000)) /* something was wrong */
-#define TRY_NEXT_US		(2 * UINT64CONST(1000000))	/* another database */
+#define CHECK_INTERVAL_US		(60 * UINT64CONST(1000000))
+#define RECHECK_INTERVAL_US		(10 * UINT64CONST(1000000)) /* something was wrong */
+#define NEXT_DATABASE_DELAY_US		(2 * UINT64CONST(1000000))	/* another database */
 #define FAILURES_MAX	100		/* of processes that end before they have looked */
 
 /* From the beginning of one check to that of the next. */
 static uint64
-interval(int failures)
+check_interval_us(int failures)
 {
 	const PgqCheckResults *last = &pgq_shared->check_results;
 	uint64		us;
 
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
 	if (last->checked_at == 0 || last->database == 0)
-		us = last->extension_not_found || failures > FAILURES_MAX ? INTERVAL_US : TRY_NEXT_US;
+		us = last->extension_not_found || failures > FAILURES_MAX ? CHECK_INTERVAL_US : NEXT_DATABASE_DELAY_US;
 	else if (last->count > 0 && strcmp(last->findings[0].severity, "ok") != 0)
-		us = AGAIN_US;			/* what is wrong comes first */
+		us = RECHECK_INTERVAL_US;			/* what is wrong comes first */
 	else
-		us = INTERVAL_US;
+		us = CHECK_INTERVAL_US;
 	LWLockRelease(pgq_shared->lock);
 	return us;
 }
 
 void
-pgq_checkup_step(void)
+pgq_check_worker_launch_if_due(void)
 {
 	static BackgroundWorkerHandle *checkup = NULL;
-	static uint64 begun_at = 0;
+	static uint64 launched_at = 0;
 	static int	failures = 0;	/* in a row, and one for the first try */
 	uint64		now = pgq_now_mono();
 	PgqBgworkerSpec		job = {"pg_quorum check", "pgq_checkup_main", BgWorkerStart_ConsistentState, true, 0};
 
-	if ((begun_at != 0 && now - begun_at < interval(failures)) || pgq_bgworker_is_running(&checkup))
+	if ((launched_at != 0 && now - launched_at < check_interval_us(failures)) || pgq_bgworker_is_running(&checkup))
 		return;
-	begun_at = now;
+	launched_at = now;
 	failures = pgq_shared->check_results.database != 0 ? 0 : failures + 1;
 	job.arg = Int32GetDatum(failures);
 	(void) pgq_bgworker_start(&job, &checkup);
 }
 
 static void
-take_column(int row, int column, char *to, size_t size)
+copy_result_column(int row, int column, char *to, size_t size)
 {
 	char	   *value = SPI_getvalue(SPI_tuptable->vals[row], SPI_tuptable->tupdesc, column);
 
@@ -84,7 +84,7 @@ take_column(int row, int column, char *to, size_t size)
 
 /* The lock keeps it what it is until the end of the transaction. */
 static bool
-extension_is_here(void)
+is_extension_installed(void)
 {
 	List	   *name = list_make2(makeString(pstrdup("quorum")), makeString(pstrdup("check")));
 	Oid			extension = get_extension_oid("pg_quorum", true);
@@ -98,23 +98,23 @@ extension_is_here(void)
 
 /* By number, and the first one after the last. */
 static Oid
-next_database(void)
+next_database_oid(void)
 {
-	static const char question[] =
+	static const char query[] =
 		"SELECT oid FROM pg_database WHERE datallowconn AND datconnlimit <> -2"
 		" ORDER BY oid <= (SELECT oid FROM pg_database WHERE datname = current_database()), oid";
-	bool		none;
+	bool		isnull;
 
-	if (SPI_execute(question, true, 1) != SPI_OK_SELECT || SPI_processed == 0)
+	if (SPI_execute(query, true, 1) != SPI_OK_SELECT || SPI_processed == 0)
 		return InvalidOid;
-	return DatumGetObjectId(SPI_getbinval(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, 1, &none));
+	return DatumGetObjectId(SPI_getbinval(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, 1, &isnull));
 }
 
 /* There is no room for more: what is wrong comes first. */
 static void
-check(PgqCheckResults *result)
+run_quorum_check(PgqCheckResults *result)
 {
-	static const char question[] =
+	static const char query[] =
 		"SELECT severity, topic, what, detail, hint FROM quorum.check() WITH ORDINALITY"
 		" ORDER BY array_position(ARRAY['error', 'warning'], severity), ordinality";
 	Oid			user;
@@ -123,7 +123,7 @@ check(PgqCheckResults *result)
 	GetUserIdAndSecContext(&user, &context);
 	SetUserIdAndSecContext(ROLE_PG_MONITOR, context | SECURITY_LOCAL_USERID_CHANGE |
 						   SECURITY_RESTRICTED_OPERATION);
-	if (SPI_execute(question, false, HTTP_FINDINGS_MAX) != SPI_OK_SELECT)
+	if (SPI_execute(query, false, HTTP_FINDINGS_MAX) != SPI_OK_SELECT)
 		elog(ERROR, "quorum.check() gives no rows");
 	SetUserIdAndSecContext(user, context);
 	result->count = (int) SPI_processed;
@@ -131,17 +131,17 @@ check(PgqCheckResults *result)
 	{
 		HttpFinding *finding = &result->findings[i];
 
-		take_column(i, 1, finding->severity, sizeof(finding->severity));
-		take_column(i, 2, finding->topic, sizeof(finding->topic));
-		take_column(i, 3, finding->what, sizeof(finding->what));
-		take_column(i, 4, finding->detail, sizeof(finding->detail));
-		take_column(i, 5, finding->hint, sizeof(finding->hint));
+		copy_result_column(i, 1, finding->severity, sizeof(finding->severity));
+		copy_result_column(i, 2, finding->topic, sizeof(finding->topic));
+		copy_result_column(i, 3, finding->what, sizeof(finding->what));
+		copy_result_column(i, 4, finding->detail, sizeof(finding->detail));
+		copy_result_column(i, 5, finding->hint, sizeof(finding->hint));
 	}
 	result->checked_at = pgq_now_wall();
 }
 
 static void
-publish(const PgqCheckResults *result)
+publish_result(const PgqCheckResults *result)
 {
 	LWLockAcquire(pgq_shared->lock, LW_EXCLUSIVE);
 	pgq_shared->check_results = *result;
@@ -150,7 +150,7 @@ publish(const PgqCheckResults *result)
 
 /* That with the common settings, if there are some. */
 static Oid
-told_database(void)
+settings_database_oid(void)
 {
 	const PgqBroadcastItem *item = pgq_broadcast_find_item(pgq_broadcast_last_items(), PGQ_ITEM_DATABASE);
 
@@ -172,7 +172,7 @@ connect_to_database(PgqCheckResults *result, int failures)
 	pgq_shared->check_results.database = 0;
 	LWLockRelease(pgq_shared->lock);
 	if (result->database == 0 && failures == 1)
-		result->database = (int) told_database();
+		result->database = (int) settings_database_oid();
 	if (result->database == 0)
 	{
 		pgq_database_list_load(&databases, "");
@@ -185,7 +185,7 @@ void
 pgq_checkup_main(Datum arg)
 {
 	static PgqCheckResults result;
-	bool		here;
+	bool		installed;
 
 	pqsignal(SIGTERM, die);
 	BackgroundWorkerUnblockSignals();
@@ -196,16 +196,16 @@ pgq_checkup_main(Datum arg)
 	PushActiveSnapshot(GetTransactionSnapshot());
 
 	/* whatever becomes of the check, the next one comes here as well */
-	here = extension_is_here();
-	result.database = (int) (here ? MyDatabaseId : next_database());
-	result.extension_not_found = !here && (result.extension_not_found || (Oid) result.database <= MyDatabaseId);
-	if (!here)
+	installed = is_extension_installed();
+	result.database = (int) (installed ? MyDatabaseId : next_database_oid());
+	result.extension_not_found = !installed && (result.extension_not_found || (Oid) result.database <= MyDatabaseId);
+	if (!installed)
 		result.checked_at = 0;
-	publish(&result);
-	if (here)
+	publish_result(&result);
+	if (installed)
 	{
-		check(&result);
-		publish(&result);
+		run_quorum_check(&result);
+		publish_result(&result);
 	}
 	PopActiveSnapshot();
 	(void) SPI_finish();

@@ -14,13 +14,13 @@
 #include "http/http.h"
 #include "monitor.h"
 
-#define LASTS_US	UINT64CONST(10000000)
+#define STABLE_PERIOD_US	UINT64CONST(10000000)
 
 /* One voter or two are no event, but a choice. */
 #define VOTERS_MIN	3
 
 static const char *
-judge(const QuorumView *view, HttpHealthReport *verdict)
+first_health_problem(const QuorumView *view, HttpHealthReport *report)
 {
 	static HttpSnapshot snapshot;
 	HttpLiveStatus	live = {.serves = true};
@@ -29,16 +29,16 @@ judge(const QuorumView *view, HttpHealthReport *verdict)
 	snapshot.view = *view;
 	quorum_lacks_text(view->outlook.lacks & QUORUM_DEGRADED_SEVERE, snapshot.successor_problems,
 					  sizeof(snapshot.successor_problems));
-	pgq_sample_members(&snapshot);
-	http_build_health_report(&snapshot, &live, verdict);
-	return verdict->problem_count > 0 ? verdict->problems[0].text : "";
+	pgq_monitor_collect_member_stats(&snapshot);
+	http_build_health_report(&snapshot, &live, report);
+	return report->problem_count > 0 ? report->problems[0].text : "";
 }
 
 void
-pgq_verdict_step(const QuorumView *view)
+pgq_health_log_tick(const QuorumView *view)
 {
-	static HttpHealthReport verdict;
-	static char told[HTTP_PROBLEM_SIZE] = "";
+	static HttpHealthReport report;
+	static char logged[HTTP_PROBLEM_SIZE] = "";
 	static char last[HTTP_PROBLEM_SIZE] = "";
 	static uint64 since = 0;
 	const char *text;
@@ -46,21 +46,21 @@ pgq_verdict_step(const QuorumView *view)
 	if (view->role != QUORUM_ROLE_LEADER || !pgq_gate_is_open() ||
 		view->outlook.voters < VOTERS_MIN)
 		return;
-	text = judge(view, &verdict);
+	text = first_health_problem(view, &report);
 	if (strcmp(text, last) != 0)
 	{
 		strlcpy(last, text, sizeof(last));
 		since = pgq_now_mono();
 	}
-	if (strcmp(last, told) == 0 || pgq_now_mono() - since < LASTS_US)
+	if (strcmp(last, logged) == 0 || pgq_now_mono() - since < STABLE_PERIOD_US)
 		return;
-	strlcpy(told, last, sizeof(told));
-	if (told[0] == '\0')
+	strlcpy(logged, last, sizeof(logged));
+	if (logged[0] == '\0')
 		ereport(LOG, (errmsg("quorum: the cluster is healthy")));
 	else
 		ereport(WARNING,
-				(errmsg("quorum: the cluster is degraded: %s", told),
-				 verdict.problems[0].command != NULL ?
-				 errhint("Run \"pg_quorum %s -D %s\".", verdict.problems[0].command, DataDir) :
+				(errmsg("quorum: the cluster is degraded: %s", logged),
+				 report.problems[0].command != NULL ?
+				 errhint("Run \"pg_quorum %s -D %s\".", report.problems[0].command, DataDir) :
 				 errhint("\"pg_quorum status -D %s\" shows all members.", DataDir)));
 }

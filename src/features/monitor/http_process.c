@@ -24,22 +24,22 @@
 #include "http/http.h"
 #include "monitor.h"
 
-#define WORKER_LATE_US	INT64CONST(30000000)	/* it does its chores once a second */
-#define PARENT_LATE_MS	1000
+#define WORKER_STALL_TIMEOUT_US	INT64CONST(30000000)	/* it does its chores once a second */
+#define PARENT_TIMEOUT_MS	1000
 #define MAPS_SIZE		(256 * 1024)
 
 /* How old a snapshot may be: a flood of requests costs few of them. */
-#define STATE_AGE_US	20000
-#define ALL_AGE_US		200000
+#define BASIC_SNAPSHOT_TTL_US	20000
+#define FULL_SNAPSHOT_TTL_US		200000
 
-static const PgqBoard *board;
-static int	parent;				/* the line to it */
+static const PgqHttpShared *http_shared;
+static int	parent_sock;				/* the line to it */
 
-pg_noreturn static void answer_forever(const char *addresses);
-static void give_back_memory(void);
+pg_noreturn static void http_process_main(const char *addresses);
+static void unmap_shared_memory(void);
 
 pid_t
-pgq_port_start(const char *addresses, const PgqBoard *shared_board, int *line)
+pgq_http_process_start(const char *addresses, const PgqHttpShared *shared, int *sock)
 {
 	int			ends[2];
 	pid_t		pid;
@@ -51,12 +51,12 @@ pgq_port_start(const char *addresses, const PgqBoard *shared_board, int *line)
 	if (pid == 0)
 	{
 		(void) close(ends[0]);
-		board = shared_board;
-		parent = ends[1];
-		answer_forever(addresses);
+		http_shared = shared;
+		parent_sock = ends[1];
+		http_process_main(addresses);
 	}
 	(void) close(ends[1]);
-	*line = ends[0];
+	*sock = ends[0];
 	if (pid < 0)
 		(void) close(ends[0]);
 	return pid;
@@ -66,80 +66,80 @@ pgq_port_start(const char *addresses, const PgqBoard *shared_board, int *line)
 
 /* As pgq_gate_may_serve(), without the signal by which a backend hears of a death. */
 static void
-look_live(HttpLiveStatus *live)
+get_live_status(HttpLiveStatus *live)
 {
 	uint64		until = pg_atomic_read_u64(&pgq_shared->lease_until);
 	uint64		now = pgq_now_boot();
-	uint64		turned = pg_atomic_read_u64(&pgq_shared->worker_alive_at);
+	uint64		last_loop_at = pg_atomic_read_u64(&pgq_shared->worker_alive_at);
 
 	live->lease_left_us = until > now ? (int64) (until - now) : 0;
 	live->serves = pgq_is_member() && pg_atomic_read_u32(&pgq_shared->gate_open) != 0 &&
 		until > now && PostmasterIsAliveInternal();
 	live->standby_cluster = pgq_is_standby_cluster();
-	live->worker_alive = turned == 0 || (int64) (pgq_now_mono() - turned) < WORKER_LATE_US;
+	live->worker_alive = last_loop_at == 0 || (int64) (pgq_now_mono() - last_loop_at) < WORKER_STALL_TIMEOUT_US;
 }
 
 static const HttpSnapshot *
-look(HttpSnapshotLevel need)
+get_snapshot(HttpSnapshotLevel level)
 {
 	static uint64 taken_at[HTTP_SNAPSHOT_WITH_CHECK + 1];
-	static bool asked = false;	/* and not answered yet */
-	static bool late = false;
+	static bool request_pending = false;	/* and not answered yet */
+	static bool timed_out = false;
 	uint64		now = pgq_now_mono();
-	struct pollfd line = {parent, POLLIN, 0};
-	const char	wanted = (char) (PGQ_PORT_LOOKS + (int) need);
+	struct pollfd pfd = {parent_sock, POLLIN, 0};
+	const char	wanted = (char) (PGQ_HTTP_MSG_SNAPSHOT + (int) level);
 	char		message = wanted;
 
-	if (!asked && taken_at[need] != 0 &&
-		now - taken_at[need] < (need >= HTTP_SNAPSHOT_FULL ? ALL_AGE_US : STATE_AGE_US))
-		return &board->snapshot;
-	if (!asked && send(parent, &message, 1, MSG_NOSIGNAL) != 1)
+	if (!request_pending && taken_at[level] != 0 &&
+		now - taken_at[level] < (level >= HTTP_SNAPSHOT_FULL ? FULL_SNAPSHOT_TTL_US : BASIC_SNAPSHOT_TTL_US))
+		return &http_shared->snapshot;
+	if (!request_pending && send(parent_sock, &message, 1, MSG_NOSIGNAL) != 1)
 		return NULL;
-	asked = true;
-	if (poll(&line, 1, late ? 0 : PARENT_LATE_MS) <= 0 || recv(parent, &message, 1, 0) != 1)
+	request_pending = true;
+	if (poll(&pfd, 1, timed_out ? 0 : PARENT_TIMEOUT_MS) <= 0 || recv(parent_sock, &message, 1, 0) != 1)
 	{
-		late = true;
+		timed_out = true;
 		return NULL;
 	}
-	asked = late = false;
+	request_pending = timed_out = false;
 	if (message != wanted)
-		return look(need);		/* that was the answer to an earlier question */
-	for (int i = HTTP_SNAPSHOT_BASIC; i <= (int) need; i++)
+		return get_snapshot(level);		/* that was the answer to an earlier question */
+	for (int i = HTTP_SNAPSHOT_BASIC; i <= (int) level; i++)
 		taken_at[i] = now;
-	return &board->snapshot;
+	return &http_shared->snapshot;
 }
 
 static void
-say(const char *text)
+log_message(const char *text)
 {
-	char		message[PGQ_PORT_MESSAGE_MAX];
+	char		message[PGQ_HTTP_MSG_MAX];
 
-	snprintf(message, sizeof(message), "%c%s", PGQ_PORT_SAYS, text);
-	(void) send(parent, message, strlen(message), MSG_NOSIGNAL | MSG_DONTWAIT);
+	snprintf(message, sizeof(message), "%c%s", PGQ_HTTP_MSG_LOG, text);
+	(void) send(parent_sock, message, strlen(message), MSG_NOSIGNAL | MSG_DONTWAIT);
 }
 
 /* ---- its life ------------------------------------------------------------------------------ */
 
 static void
-answer_forever(const char *addresses)
+http_process_main(const char *addresses)
 {
-	static const HttpCallbacks host = {look_live, look, say};
+	static const HttpCallbacks host = {get_live_status, get_snapshot, log_message};
 
 	http_server_setup_signals();
-	give_back_memory();
-	http_server_run(addresses, parent, &host);
+	unmap_shared_memory();
+	http_server_run(addresses, parent_sock, &host);
 	_exit(0);
 }
 
 /* One mapping that the server shares and writes to. */
 static void
-give_back(uintptr_t from, uintptr_t to)
+unmap_shared_range(uintptr_t from, uintptr_t to)
 {
 	uintptr_t	page = (uintptr_t) sysconf(_SC_PAGESIZE);
 	uintptr_t	keep = (uintptr_t) pgq_shared / page * page;
 	uintptr_t	keep_end = ((uintptr_t) (pgq_shared + 1) + page - 1) / page * page;
 
-	if ((uintptr_t) board >= from && (uintptr_t) board < to)
+	if ((uintptr_t) http_shared >= from && (uintptr_t) http_shared < to)
 		return;
 	if (keep >= to || keep_end <= from)
 	{
@@ -159,7 +159,7 @@ give_back(uintptr_t from, uintptr_t to)
  * it is the same program.
  */
 static void
-give_back_memory(void)
+unmap_shared_memory(void)
 {
 	static char maps[MAPS_SIZE];
 	char	   *rest = maps;
@@ -170,10 +170,10 @@ give_back_memory(void)
 	{
 		unsigned long from;
 		unsigned long to;
-		char		rights[5];
+		char		perms[5];
 
-		if (sscanf(line, "%lx-%lx %4s", &from, &to, rights) == 3 && rights[1] == 'w' &&
-			rights[3] == 's')
-			give_back(from, to);
+		if (sscanf(line, "%lx-%lx %4s", &from, &to, perms) == 3 && perms[1] == 'w' &&
+			perms[3] == 's')
+			unmap_shared_range(from, to);
 	}
 }

@@ -33,87 +33,87 @@
 #include "base/guc.h"
 #include "monitor.h"
 
-#define RESTART_MS	1000		/* between two starts of the port */
+#define RESTART_DELAY_MS	1000		/* between two starts of the port */
 
-static PgqBoard *board;
-static pid_t port = -1;			/* the process; -1 = none */
-static int	line;				/* to it */
+static PgqHttpShared *http_shared;
+static pid_t child_pid = -1;			/* the process; -1 = none */
+static int	child_sock;				/* to it */
 static uint64 started_at;
 
 /* It has ended, or shall: whatever it was doing, nobody depends on it. */
 static void
-end_port(void)
+stop_http_process(void)
 {
 	int			status = 0;
 
-	(void) close(line);
-	(void) kill(port, SIGKILL);
-	while (waitpid(port, &status, 0) < 0 && errno == EINTR)
+	(void) close(child_sock);
+	(void) kill(child_pid, SIGKILL);
+	while (waitpid(child_pid, &status, 0) < 0 && errno == EINTR)
 		;
-	port = -1;
+	child_pid = -1;
 }
 
 static void
-leave(int code, Datum arg)
+monitor_on_exit(int code, Datum arg)
 {
 	uint32		self = (uint32) MyProcPid;
 
 	(void) code;
 	(void) arg;
-	if (port >= 0)
-		end_port();
+	if (child_pid >= 0)
+		stop_http_process();
 	(void) pg_atomic_compare_exchange_u32(&pgq_shared->http_pid, &self, 0);
 }
 
 static void
-start_port(const char *address)
+start_http_process(const char *address)
 {
 	started_at = pgq_now_mono();
-	port = pgq_port_start(address, board, &line);
-	if (port < 0)
+	child_pid = pgq_http_process_start(address, http_shared, &child_sock);
+	if (child_pid < 0)
 		ereport(LOG, (errmsg("quorum: could not start the process of the HTTP port: %m")));
 }
 
 /* One message of the port. */
 static void
-listen_to_port(MemoryContext context, const char *address)
+handle_child_message(MemoryContext context, const char *address)
 {
-	char		message[PGQ_PORT_MESSAGE_MAX + 1];
-	ssize_t		length = recv(line, message, PGQ_PORT_MESSAGE_MAX, MSG_DONTWAIT);
+	char		message[PGQ_HTTP_MSG_MAX + 1];
+	ssize_t		length = recv(child_sock, message, PGQ_HTTP_MSG_MAX, MSG_DONTWAIT);
 
 	if (length < 0 && (errno == EAGAIN || errno == EWOULDBLOCK || errno == EINTR))
 		return;
 	if (length <= 0)
 	{
-		end_port();
+		stop_http_process();
 		ereport(LOG, (errmsg("quorum: the process of the HTTP port has ended: starting another")));
-		if (pgq_now_mono() - started_at > RESTART_MS * UINT64CONST(1000))
-			start_port(address);
+		if (pgq_now_mono() - started_at > RESTART_DELAY_MS * UINT64CONST(1000))
+			start_http_process(address);
 		return;
 	}
 	message[length] = '\0';
-	if (message[0] == PGQ_PORT_SAYS)
+	if (message[0] == PGQ_HTTP_MSG_LOG)
 	{
 		ereport(LOG, (errmsg("quorum: %s", message + 1)));
 		return;
 	}
-	if (message[0] == PGQ_PORT_LOOKS + HTTP_SNAPSHOT_WITH_CHECK)
-		pgq_checkup_step();
-	pgq_sample(&board->snapshot, (HttpSnapshotLevel) (message[0] - PGQ_PORT_LOOKS));
-	(void) send(line, message, 1, MSG_NOSIGNAL | MSG_DONTWAIT);
+	if (message[0] == PGQ_HTTP_MSG_SNAPSHOT + HTTP_SNAPSHOT_WITH_CHECK)
+		pgq_check_worker_launch_if_due();
+	pgq_monitor_take_snapshot(&http_shared->snapshot, (HttpSnapshotLevel) (message[0] - PGQ_HTTP_MSG_SNAPSHOT));
+	(void) send(child_sock, message, 1, MSG_NOSIGNAL | MSG_DONTWAIT);
 	MemoryContextReset(context);
 }
 
 /* A new address is a new port; none at all is the end of this process. */
 static void
-reload(char **address)
+reload_config(char **address)
 {
 	ConfigReloadPending = false;
 	ProcessConfigFile(PGC_SIGHUP);
 	if (strcmp(*address, pgq_http_address) == 0)
 		return;
-	if (port >= 0)
-		end_port();
+	if (child_pid >= 0)
+		stop_http_process();
 	if (pgq_http_address[0] == '\0')
 	{
 		ereport(LOG, (errmsg("quorum: HTTP port is closed")));
@@ -125,7 +125,7 @@ reload(char **address)
 void
 pgq_monitor_main(Datum arg)
 {
-	uint32		nobody = 0;
+	uint32		no_pid = 0;
 	char	   *address = MemoryContextStrdup(TopMemoryContext, pgq_http_address);
 	MemoryContext context = AllocSetContextCreate(TopMemoryContext, "pg_quorum http",
 												  ALLOCSET_DEFAULT_SIZES);
@@ -135,49 +135,49 @@ pgq_monitor_main(Datum arg)
 	pqsignal(SIGTERM, SignalHandlerForShutdownRequest);
 	BackgroundWorkerUnblockSignals();
 	if (address[0] == '\0' ||
-		!pg_atomic_compare_exchange_u32(&pgq_shared->http_pid, &nobody, (uint32) MyProcPid))
+		!pg_atomic_compare_exchange_u32(&pgq_shared->http_pid, &no_pid, (uint32) MyProcPid))
 		proc_exit(0);
-	before_shmem_exit(leave, (Datum) 0);
-	board = mmap(NULL, sizeof(PgqBoard), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
-	if (board == MAP_FAILED)
+	before_shmem_exit(monitor_on_exit, (Datum) 0);
+	http_shared = mmap(NULL, sizeof(PgqHttpShared), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+	if (http_shared == MAP_FAILED)
 		ereport(FATAL,
 				(errcode(ERRCODE_OUT_OF_MEMORY),
 				 errmsg("could not map memory for the HTTP port: %m")));
 	MemoryContextSwitchTo(context);
-	start_port(address);
+	start_http_process(address);
 
 	while (!ShutdownRequestPending)
 	{
 		int			events = WL_LATCH_SET | WL_EXIT_ON_PM_DEATH |
-			(port >= 0 ? WL_SOCKET_READABLE : WL_TIMEOUT);
-		int			seen = WaitLatchOrSocket(MyLatch, events, port >= 0 ? line : PGINVALID_SOCKET,
-											 RESTART_MS, PG_WAIT_EXTENSION);
+			(child_pid >= 0 ? WL_SOCKET_READABLE : WL_TIMEOUT);
+		int			seen = WaitLatchOrSocket(MyLatch, events, child_pid >= 0 ? child_sock : PGINVALID_SOCKET,
+											 RESTART_DELAY_MS, PG_WAIT_EXTENSION);
 
 		if (seen & WL_LATCH_SET)
 			ResetLatch(MyLatch);
 		CHECK_FOR_INTERRUPTS();
 		if (ConfigReloadPending)
-			reload(&address);
+			reload_config(&address);
 		if (ShutdownRequestPending)
 			break;
-		if (port >= 0 && (seen & WL_SOCKET_READABLE))
-			listen_to_port(context, address);
-		else if (port < 0 && (seen & WL_TIMEOUT))
-			start_port(address);
+		if (child_pid >= 0 && (seen & WL_SOCKET_READABLE))
+			handle_child_message(context, address);
+		else if (child_pid < 0 && (seen & WL_TIMEOUT))
+			start_http_process(address);
 	}
 	proc_exit(0);
 }
 
 void
-pgq_http_step(void)
+pgq_monitor_launch_if_needed(void)
 {
 	static const PgqBgworkerSpec job = {"pg_quorum http", "pgq_monitor_main", BgWorkerStart_PostmasterStart,
 	false, 0};
-	static BackgroundWorkerHandle *keeper = NULL;
+	static BackgroundWorkerHandle *handle = NULL;
 
 	/* one with a number may be from the time of another worker */
 	if (pgq_http_address[0] == '\0' || pg_atomic_read_u32(&pgq_shared->http_pid) != 0 ||
-		pgq_bgworker_is_running(&keeper))
+		pgq_bgworker_is_running(&handle))
 		return;
-	(void) pgq_bgworker_start(&job, &keeper);
+	(void) pgq_bgworker_start(&job, &handle);
 }

@@ -34,12 +34,12 @@
 #include "walarchive/walarchive.h"
 
 #define HISTORY_FILE	"pg_quorum/history"
-#define WALL(at)	((int64) (at) + (POSTGRES_EPOCH_JDATE - UNIX_EPOCH_JDATE) * USECS_PER_DAY)
+#define TO_UNIX_US(at)	((int64) (at) + (POSTGRES_EPOCH_JDATE - UNIX_EPOCH_JDATE) * USECS_PER_DAY)
 
 /* ---- PostgreSQL ---------------------------------------------------------------------------- */
 
 static void
-sample_standby(HttpPostgresStatus *server, const QuorumView *view)
+collect_standby_status(HttpPostgresStatus *server, const QuorumView *view)
 {
 	TimestampTz replayed_at = GetLatestXTime();
 	TimeLineID	tli = 0;
@@ -48,7 +48,7 @@ sample_standby(HttpPostgresStatus *server, const QuorumView *view)
 	server->timeline = tli;
 	server->received = Max(GetWalRcvFlushRecPtr(NULL, NULL), server->replayed);
 	server->flushed = server->received;
-	server->replayed_at = replayed_at != 0 ? WALL(replayed_at) : 0;
+	server->replayed_at = replayed_at != 0 ? TO_UNIX_US(replayed_at) : 0;
 	server->replay_paused = GetRecoveryPauseState() == RECOVERY_PAUSED;
 	SpinLockAcquire(&pgq_shared->stream_mutex);
 	server->counts_for_quorum = pgq_stream_is_acking_term(&pgq_shared->stream, view->term);
@@ -65,7 +65,7 @@ sample_standby(HttpPostgresStatus *server, const QuorumView *view)
 }
 
 static void
-sample_archive(HttpPostgresStatus *server)
+collect_archive_status(HttpPostgresStatus *server)
 {
 	PgqArchiveProgress archived;
 
@@ -82,29 +82,29 @@ sample_archive(HttpPostgresStatus *server)
 }
 
 static void
-sample_server(HttpPostgresStatus *server, const QuorumView *view)
+collect_postgres_status(HttpPostgresStatus *server, const QuorumView *view)
 {
 	memset(server, 0, sizeof(*server));
 	server->present = true;
 	server->version = atoi(GetConfigOption("server_version_num", false, false));
-	server->started_at = WALL(PgStartTime);
+	server->started_at = TO_UNIX_US(PgStartTime);
 	server->system_identifier = GetSystemIdentifier();
 	server->recovery = RecoveryInProgress();
 	server->accepts_queries = !server->recovery || HotStandbyActive();
 	if (server->recovery)
-		sample_standby(server, view);
+		collect_standby_status(server, view);
 	else
 	{
 		server->timeline = GetWALInsertionTimeLine();
 		server->flushed = GetFlushRecPtr(NULL);
 	}
-	sample_archive(server);
+	collect_archive_status(server);
 }
 
 /* ---- members ------------------------------------------------------------------------------- */
 
 static const char *
-stream_state(WalSndState state)
+walsender_state_name(WalSndState state)
 {
 	switch (state)
 	{
@@ -123,7 +123,7 @@ stream_state(WalSndState state)
 }
 
 static void
-sample_lag(HttpMemberStats *member, XLogRecPtr replay)
+compute_replay_lag(HttpMemberStats *member, XLogRecPtr replay)
 {
 	XLogRecPtr	end = GetFlushRecPtr(NULL);
 
@@ -137,7 +137,7 @@ sample_lag(HttpMemberStats *member, XLogRecPtr replay)
  * has no end of WAL to compare with.
  */
 static void
-sample_stream(HttpMemberStats *member, pid_t pid)
+collect_walsender_stats(HttpMemberStats *member, pid_t pid)
 {
 	for (int i = 0; i < max_wal_senders; i++)
 	{
@@ -155,10 +155,10 @@ sample_stream(HttpMemberStats *member, pid_t pid)
 		SpinLockRelease(&walsnd->mutex);
 		if (!found)
 			continue;
-		member->walsender_state = stream_state(state);
+		member->walsender_state = walsender_state_name(state);
 		if (XLogRecPtrIsInvalid(replay) || RecoveryInProgress())
 			return;
-		sample_lag(member, replay);
+		compute_replay_lag(member, replay);
 		if (member->lag_bytes > 0 && delay >= 0)
 		{
 			member->delay_known = true;
@@ -170,7 +170,7 @@ sample_stream(HttpMemberStats *member, pid_t pid)
 
 /* Who streams from the slot of a member; 0 = nobody. */
 static pid_t
-owner_of_slot(QuorumNodeId id)
+slot_active_pid(QuorumNodeId id)
 {
 	char		name[NAMEDATALEN];
 	ReplicationSlot *slot;
@@ -187,11 +187,11 @@ owner_of_slot(QuorumNodeId id)
 }
 
 static void
-sample_member(const HttpSnapshot *snapshot, const QuorumMemberView *member, HttpMemberStats *to)
+collect_member_stats(const HttpSnapshot *snapshot, const QuorumMemberView *member, HttpMemberStats *to)
 {
 	PgqSlotWal	wal = {0};
 	PgqLag		lag;
-	pid_t		streams = 0;
+	pid_t		walsender_pid = 0;
 
 	memset(to, 0, sizeof(*to));
 	if (member->member.kind == QUORUM_WITNESS)
@@ -203,14 +203,14 @@ sample_member(const HttpSnapshot *snapshot, const QuorumMemberView *member, Http
 		to->wal_limited = wal.limited;
 		to->wal_left = wal.left;
 		to->wal_seconds = wal.seconds;
-		streams = owner_of_slot(member->member.id);
+		walsender_pid = slot_active_pid(member->member.id);
 	}
 	to->needs_wal = !member->is_self && !snapshot->server.recovery && snapshot->view.gate_open;
-	if (streams != 0)
-		sample_stream(to, streams);
+	if (walsender_pid != 0)
+		collect_walsender_stats(to, walsender_pid);
 	else if (to->needs_wal && member->heard && member->source != QUORUM_NO_NODE &&
 			 member->replay_lsn != 0 && !member->late && !member->diverged)
-		sample_lag(to, member->replay_lsn); /* it streams from another member (I1) */
+		compute_replay_lag(to, member->replay_lsn); /* it streams from another member (I1) */
 	if (to->lag_known || member->diverged ||
 		!(member->is_self || member->is_leader || snapshot->server.recovery))
 		return;
@@ -222,27 +222,27 @@ sample_member(const HttpSnapshot *snapshot, const QuorumMemberView *member, Http
 }
 
 void
-pgq_sample_members(HttpSnapshot *snapshot)
+pgq_monitor_collect_member_stats(HttpSnapshot *snapshot)
 {
 	for (int i = 0; snapshot->is_member && i < snapshot->view.member_count; i++)
-		sample_member(snapshot, &snapshot->view.members[i], &snapshot->members[i]);
+		collect_member_stats(snapshot, &snapshot->view.members[i], &snapshot->members[i]);
 }
 
 /* ---- all of it ----------------------------------------------------------------------------- */
 
 static void
-sample_counts(HttpCounts *counts)
+collect_counters(HttpCounts *counts)
 {
-	PgqEventCounters  *of = &pgq_shared->event_counters;
+	PgqEventCounters  *shared_counts = &pgq_shared->event_counters;
 	pg_atomic_uint64 *port = pgq_shared->transport_counters;
 
-	counts->candidacies = pg_atomic_read_u64(&of->candidacies);
-	counts->elections = pg_atomic_read_u64(&of->elections_won);
-	counts->unplanned = pg_atomic_read_u64(&of->unplanned_failovers);
-	counts->leaders_lost = pg_atomic_read_u64(&of->leaders_lost);
-	counts->rewinds = pg_atomic_read_u64(&of->rewinds);
-	counts->clones = pg_atomic_read_u64(&of->clones);
-	counts->refused_commits = pg_atomic_read_u64(&of->refused_commits);
+	counts->candidacies = pg_atomic_read_u64(&shared_counts->candidacies);
+	counts->elections = pg_atomic_read_u64(&shared_counts->elections_won);
+	counts->unplanned = pg_atomic_read_u64(&shared_counts->unplanned_failovers);
+	counts->leaders_lost = pg_atomic_read_u64(&shared_counts->leaders_lost);
+	counts->rewinds = pg_atomic_read_u64(&shared_counts->rewinds);
+	counts->clones = pg_atomic_read_u64(&shared_counts->clones);
+	counts->refused_commits = pg_atomic_read_u64(&shared_counts->refused_commits);
 	counts->frames_in = pg_atomic_read_u64(&port[PGQ_COUNT_FRAMES_IN]);
 	counts->frames_out = pg_atomic_read_u64(&port[PGQ_COUNT_FRAMES_OUT]);
 	counts->rejected_frames = pg_atomic_read_u64(&port[PGQ_COUNT_REJECTED_AUTH]) +
@@ -251,33 +251,33 @@ sample_counts(HttpCounts *counts)
 }
 
 /* The newest changes of the leader, in a ring: the file has more than anybody wants to see. */
-typedef struct Newest
+typedef struct EventRing
 {
 	uint32		count;
 	HttpEvent	events[HTTP_EVENTS_MAX];
-} Newest;
+} EventRing;
 
 static void
-take_event(const PgqHistoryEntry *entry, void *arg)
+add_event_to_ring(const PgqHistoryEntry *entry, void *arg)
 {
-	Newest	   *newest = arg;
-	HttpEvent  *event = &newest->events[newest->count % HTTP_EVENTS_MAX];
+	EventRing	   *ring = arg;
+	HttpEvent  *event = &ring->events[ring->count % HTTP_EVENTS_MAX];
 
-	event->at = WALL(entry->at);
+	event->at = TO_UNIX_US(entry->at);
 	event->term = entry->term;
 	event->phase_ms = entry->phase_ms;
 	strlcpy(event->event, entry->event, sizeof(event->event));
 	strlcpy(event->node, entry->node, sizeof(event->node));
 	strlcpy(event->detail, entry->detail, sizeof(event->detail));
-	newest->count += http_is_failover_event(event);
+	ring->count += http_is_failover_event(event);
 }
 
 /* The file is read again only when something was added to it. */
 static void
-sample_history(HttpSnapshot *snapshot)
+collect_failover_events(HttpSnapshot *snapshot)
 {
 	static struct stat seen;
-	static Newest newest;
+	static EventRing ring;
 	struct stat now;
 
 	if (stat(HISTORY_FILE, &now) != 0 || access(HISTORY_FILE, R_OK) != 0 ||
@@ -285,16 +285,16 @@ sample_history(HttpSnapshot *snapshot)
 		 now.st_mtim.tv_sec == seen.st_mtim.tv_sec && now.st_mtim.tv_nsec == seen.st_mtim.tv_nsec))
 		return;
 	seen = now;
-	newest.count = 0;
-	pgq_history_read(take_event, &newest);
-	snapshot->event_count = (int) Min(newest.count, HTTP_EVENTS_MAX);
+	ring.count = 0;
+	pgq_history_read(add_event_to_ring, &ring);
+	snapshot->event_count = (int) Min(ring.count, HTTP_EVENTS_MAX);
 	for (uint32 i = 0; i < (uint32) snapshot->event_count; i++)
 		snapshot->events[i] =
-			newest.events[(newest.count - (uint32) snapshot->event_count + i) % HTTP_EVENTS_MAX];
+			ring.events[(ring.count - (uint32) snapshot->event_count + i) % HTTP_EVENTS_MAX];
 }
 
 static void
-sample_plan(HttpSnapshot *snapshot)
+collect_restart_progress(HttpSnapshot *snapshot)
 {
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
 	strlcpy(snapshot->restart_progress, pgq_shared->restart_plan.progress, sizeof(snapshot->restart_progress));
@@ -302,7 +302,7 @@ sample_plan(HttpSnapshot *snapshot)
 }
 
 static void
-sample_checkup(HttpSnapshot *snapshot)
+collect_check_findings(HttpSnapshot *snapshot)
 {
 	const PgqCheckResults *checkup = &pgq_shared->check_results;
 
@@ -318,7 +318,7 @@ sample_checkup(HttpSnapshot *snapshot)
 
 /* With the lock that the worker needs, as a SELECT from quorum.status: not for a health check. */
 static void
-sample_reason(HttpSnapshot *snapshot)
+collect_status_reasons(HttpSnapshot *snapshot)
 {
 	char		buffer[QUORUM_REASON_SIZE];
 
@@ -333,16 +333,16 @@ sample_reason(HttpSnapshot *snapshot)
 		snprintf(snapshot->problem_suffix, sizeof(snapshot->problem_suffix), ": %s", snapshot->notice);
 	for (int i = 0; snapshot->is_member && i < snapshot->view.member_count; i++)
 	{
-		const char *unfit = pgq_reason_not_electable(&snapshot->view, &snapshot->view.members[i],
+		const char *reason = pgq_reason_not_electable(&snapshot->view, &snapshot->view.members[i],
 													 buffer);
 
-		strlcpy(snapshot->members[i].unelectable_reason, unfit != NULL ? unfit : "",
+		strlcpy(snapshot->members[i].unelectable_reason, reason != NULL ? reason : "",
 				sizeof(snapshot->members[i].unelectable_reason));
 	}
 }
 
 void
-pgq_sample(HttpSnapshot *snapshot, HttpSnapshotLevel need)
+pgq_monitor_take_snapshot(HttpSnapshot *snapshot, HttpSnapshotLevel level)
 {
 	snapshot->kind = "member";
 	snapshot->version = PGQ_VERSION;
@@ -355,13 +355,13 @@ pgq_sample(HttpSnapshot *snapshot, HttpSnapshotLevel need)
 	quorum_lacks_text(snapshot->view.outlook.lacks & QUORUM_DEGRADED_SEVERE, snapshot->successor_problems,
 					  sizeof(snapshot->successor_problems));
 	strlcpy(snapshot->name, pgq_node_name, sizeof(snapshot->name));
-	sample_server(&snapshot->server, &snapshot->view);
-	sample_counts(&snapshot->counts);
-	pgq_sample_members(snapshot);
-	if (need < HTTP_SNAPSHOT_FULL)
+	collect_postgres_status(&snapshot->server, &snapshot->view);
+	collect_counters(&snapshot->counts);
+	pgq_monitor_collect_member_stats(snapshot);
+	if (level < HTTP_SNAPSHOT_FULL)
 		return;
-	sample_reason(snapshot);
-	sample_history(snapshot);
-	sample_checkup(snapshot);
-	sample_plan(snapshot);
+	collect_status_reasons(snapshot);
+	collect_failover_events(snapshot);
+	collect_check_findings(snapshot);
+	collect_restart_progress(snapshot);
 }

@@ -18,7 +18,7 @@ PG_FUNCTION_INFO_V1(pgq_get_sites);
 
 /* The member with most WAL of the site of `member`, if that one is the first of its site. */
 static const QuorumMemberView *
-best_of_site(const QuorumView *view, const QuorumMemberView *member)
+site_most_advanced_member(const QuorumView *view, const QuorumMemberView *member)
 {
 	const QuorumMemberView *best = NULL;
 
@@ -39,7 +39,7 @@ best_of_site(const QuorumView *view, const QuorumMemberView *member)
 
 /* Also of one that was lost: no voter has more than it had. */
 static uint64
-end_of_leader(const QuorumView *view)
+leader_end_lsn(const QuorumView *view)
 {
 	QuorumWalPos end = {0, 0};
 
@@ -53,7 +53,7 @@ end_of_leader(const QuorumView *view)
 }
 
 static void
-row_of_bound(PgqRow *row, const QuorumView *view, const char *site)
+add_lag_bound_columns(PgqRow *row, const QuorumView *view, const char *site)
 {
 	const QuorumSiteLag *lag = NULL;
 	bool		bounded;
@@ -83,9 +83,9 @@ pgq_get_sites(PG_FUNCTION_ARGS)
 		return (Datum) 0;
 	for (int i = 0; i < view->member_count; i++)
 	{
-		const QuorumMemberView *best = best_of_site(view, &view->members[i]);
+		const QuorumMemberView *best = site_most_advanced_member(view, &view->members[i]);
 		PgqRow		row = {0};
-		uint64		end = end_of_leader(view);
+		uint64		end = leader_end_lsn(view);
 
 		if (best == NULL)
 			continue;
@@ -93,7 +93,7 @@ pgq_get_sites(PG_FUNCTION_ARGS)
 		pgq_row_add_text(&row, best->member.name);
 		pgq_row_add_int8(&row, end > best->position.lsn ? (int64) (end - best->position.lsn) : 0,
 					 end != 0 && best->position.lsn != 0);
-		row_of_bound(&row, view, best->member.site);
+		add_lag_bound_columns(&row, view, best->member.site);
 		pgq_row_emit(&row, fcinfo);
 	}
 	return (Datum) 0;

@@ -13,7 +13,7 @@
 #include "sql/sql.h"
 #include "core/quorum_members.h"
 
-#define ASK_LIMIT_US	(10 * USECS_PER_SEC)
+#define REQUEST_TIMEOUT_US	(10 * USECS_PER_SEC)
 
 PG_FUNCTION_INFO_V1(pgq_takeover_vote);
 PG_FUNCTION_INFO_V1(pgq_check_takeover);
@@ -33,9 +33,9 @@ pgq_takeover_vote(PG_FUNCTION_ARGS)
 
 /* Asks whether a leader lives, and leads if so wanted; view is as it was after that. */
 static void
-ask(FunctionCallInfo fcinfo, bool act, QuorumView *view)
+request_takeover(FunctionCallInfo fcinfo, bool execute, QuorumView *view)
 {
-	QuorumAdmin request = {.type = QUORUM_ADMIN_TAKE_OVER,.on = act};
+	QuorumAdmin request = {.type = QUORUM_ADMIN_TAKE_OVER,.on = execute};
 	char	   *site = pgq_text_arg(fcinfo, 0, "site");
 	const QuorumMemberView *self;
 
@@ -46,13 +46,13 @@ ask(FunctionCallInfo fcinfo, bool act, QuorumView *view)
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("this server is not at site \"%s\"", site),
 				 errhint("Call this on a member of that site: see quorum.members.")));
-	(void) pgq_ask_worker(&request, ASK_LIMIT_US);
+	(void) pgq_ask_worker(&request, REQUEST_TIMEOUT_US);
 	pgq_require_part(view);
 }
 
 /* The other voters that have answered, or those that have not. */
 static const char *
-voters(const QuorumView *view, bool answered)
+format_voter_names(const QuorumView *view, bool answered)
 {
 	StringInfoData names;
 
@@ -76,10 +76,10 @@ pgq_check_takeover(PG_FUNCTION_ARGS)
 	const QuorumLoss *loss = &view->loss;
 	PgqRow		row = {0};
 
-	ask(fcinfo, false, view);
+	request_takeover(fcinfo, false, view);
 	InitMaterializedSRF(fcinfo, 0);
-	pgq_row_add_text(&row, voters(view, true));
-	pgq_row_add_text(&row, voters(view, false));
+	pgq_row_add_text(&row, format_voter_names(view, true));
+	pgq_row_add_text(&row, format_voter_names(view, false));
 	pgq_row_add(&row, TimestampTzGetDatum(GetCurrentTimestamp() - loss->heard_ago_us),
 				loss->heard_ago_us != QUORUM_NEVER);
 	pgq_row_add(&row, Float8GetDatum((double) loss->time_us / USECS_PER_SEC), loss->known);
@@ -96,7 +96,7 @@ pgq_takeover(PG_FUNCTION_ARGS)
 	QuorumView *view = palloc(sizeof(QuorumView));
 	int64		timeout_us = pgq_timeout_arg(fcinfo, 1);
 
-	ask(fcinfo, true, view);
+	request_takeover(fcinfo, true, view);
 	pgq_wait_until_it_serves(timeout_us);
 	PG_RETURN_VOID();
 }
