@@ -1,8 +1,11 @@
 /*
  * cmd_hold.c
- *	  pg_quorum hold: runs a command on one host at a time.
+ *	  pg_quorum hold: run a command on only one host at a time.
  *
- * Not here: how the command is ended in time (watchdog.c).
+ * We acquire an application lease with quorum.acquire(), start the command, and renew the lease
+ * every third of its TTL, reconnecting if the leader changes.  If the lease cannot be renewed, the
+ * command is terminated before the lease expires.  That deadline is enforced by base/watchdog.c,
+ * even if this process dies.
  */
 #include "bin/cluster/survey.h"
 
@@ -12,28 +15,31 @@
 #include "bin/base/watchdog.h"
 
 #define DEFAULT_TTL_SECONDS		10
-#define ACQUIRE_WAIT_SECONDS	60		/* in one call: then another one begins, which sees a new leader */
+#define ACQUIRE_WAIT_SECONDS	60	/* longest wait in one quorum.acquire() call; the next call can
+									 * find a new leader */
 #define RETRY_MS		200
-#define RETRY_MS_MAX	5000	/* a leader that refuses is asked less and less often */
-#define WATCHDOG_POLL_MS			1000	/* a guard that does not do its duty is noticed so soon */
+#define RETRY_MS_MAX	5000	/* limit of the exponential backoff after errors from the leader */
+#define WATCHDOG_POLL_MS			1000	/* how often we check the deadline, in case the watchdog
+											 * is stopped */
 
 typedef struct Hold
 {
 	ConnSpec   *spec;
-	PGconn	   *conn;			/* NULL = none */
+	PGconn	   *conn;			/* NULL if not connected */
 	const char *name;
 	char	   *holder;
-	int			ttl;			/* seconds */
-	int			wait;			/* seconds; -1 = for ever */
+	int			ttl;			/* lifetime of the lease, in seconds */
+	int			wait;			/* seconds to wait for the lease; -1 = forever */
 	bool		keep;
-	int			conflict_code;	/* when it cannot be held */
-	char		token[32];		/* "" = not held */
-	uint64		lease_start_us;			/* before the request was sent that holds it now: boottime_us() */
-	char	   *last_error;		/* the error of the last answer; NULL = it had none */
-	bool		permanent_error;		/* ... and it will be the same whenever it is asked */
+	int			conflict_code;	/* exit code if the lease is not acquired or is lost */
+	char		token[32];		/* fencing token from quorum.acquire(); "" = not held */
+	uint64		lease_start_us;	/* boottime_us() before sending the request that last acquired or
+								 * renewed the lease */
+	char	   *last_error;		/* error message of the last response; NULL = none */
+	bool		permanent_error;	/* the last error will not go away by retrying */
 } Hold;
 
-static volatile pid_t command_group = 0;	/* the command, while it runs */
+static volatile pid_t command_group = 0;	/* process group to forward signals to; 0 = none */
 
 static const char help[] =
 "pg_quorum hold: run a command on one host at a time.\n\n"
@@ -51,7 +57,7 @@ COMMON_HELP
 "\nExit codes: that of the command; 128 + N when signal N has ended it; 126, 127 when it\n"
 "could not be run.\n";
 
-/* ---- requests ----------------------------------------------------------------------------- */
+/* ---- lease requests ---- */
 
 static void
 disconnect(Hold *hold)
@@ -61,7 +67,10 @@ disconnect(Hold *hold)
 	hold->conn = NULL;
 }
 
-/* Who tries again and again hears of an error when it is another one; NULL: there is none. */
+/*
+ * Log a server error unless it repeats the previous one, so that retries do not flood the output.
+ * Pass NULL after a success.
+ */
 static void
 report_error_if_changed(Hold *hold, const PGresult *error)
 {
@@ -74,7 +83,10 @@ report_error_if_changed(Hold *hold, const PGresult *error)
 	hold->last_error = message != NULL ? pg_strdup(message) : NULL;
 }
 
-/* No right to call the function, no such function, no such schema. */
+/*
+ * Return true if the error is insufficient_privilege, undefined_function or invalid_schema_name,
+ * which a retry cannot fix.
+ */
 static bool
 is_permanent_error(const PGresult *result)
 {
@@ -90,8 +102,11 @@ is_permanent_error(const PGresult *result)
 }
 
 /*
- * The answer of a function, "" for null.  NULL: there is none, and so no connection any more.
- * begin: when it was asked.
+ * Run a query that returns one value on the leader, connecting first if necessary.  *start_us is
+ * set to the time just before the query is sent.
+ *
+ * Returns the value as an allocated string, which is empty for SQL NULL.  On any failure, closes
+ * the connection and returns NULL.
  */
 static char *
 call_lease_function(Hold *hold, const char *sql, int count, const char *const *values, int timeout_ms,
@@ -117,7 +132,10 @@ call_lease_function(Hold *hold, const char *sql, int count, const char *const *v
 	return value;
 }
 
-/* False: there was no answer, or it was no.  lost: it was no. */
+/*
+ * Renew the lease and return true on success.  On failure, *lost is true if the leader replied that
+ * we no longer hold the lease, and false if the request itself failed.
+ */
 static bool
 renew_lease(Hold *hold, bool *lost)
 {
@@ -134,7 +152,13 @@ renew_lease(Hold *hold, bool *lost)
 	return renewed;
 }
 
-/* One call.  Whoever has waited renews first: its time has been counted since it asked. */
+/*
+ * Call quorum.acquire() once, letting it wait up to "wait" seconds.  Returns true if we hold the
+ * lease.
+ *
+ * We measure the TTL from when the request was sent, so waiting may have used it up.  If the call
+ * was allowed to wait, we therefore renew the lease immediately.
+ */
 static bool
 try_acquire_lease(Hold *hold, int wait)
 {
@@ -152,6 +176,10 @@ try_acquire_lease(Hold *hold, int wait)
 	return hold->token[0] != '\0' && (wait == 0 || renew_lease(hold, &lost));
 }
 
+/*
+ * Try to acquire the lease until --wait expires, reconnecting as needed.  Returns false on timeout,
+ * interrupt or a permanent error.
+ */
 static bool
 acquire_lease_with_retry(Hold *hold)
 {
@@ -164,7 +192,7 @@ acquire_lease_with_retry(Hold *hold)
 		int			waited = (int) ((boottime_us() - start_us) / 1000000);
 		int			left = hold->wait < 0 ? ACQUIRE_WAIT_SECONDS : Max(0, hold->wait - waited);
 
-		/* a token whose renewal got no answer may still be good */
+		/* If we got a token but its first renewal failed, the lease may still be ours. */
 		if ((hold->token[0] != '\0' && renew_lease(hold, &lost)) ||
 			try_acquire_lease(hold, Min(left, ACQUIRE_WAIT_SECONDS)))
 			return true;
@@ -177,9 +205,12 @@ acquire_lease_with_retry(Hold *hold)
 	}
 }
 
-/* ---- the command -------------------------------------------------------------------------- */
+/* ---- running the command ---- */
 
-/* A command that ignores SIGTERM has a quarter of the ttl less a tenth for it. */
+/*
+ * Return the deadline for the command: SIGTERM after 75% of the TTL and SIGKILL after 90%, both
+ * measured from the last successful acquire or renew request.
+ */
 static WatchdogDeadline
 compute_command_deadline(const Hold *hold)
 {
@@ -188,6 +219,7 @@ compute_command_deadline(const Hold *hold)
 	return (WatchdogDeadline) {hold->lease_start_us + ttl_us / 4 * 3, hold->lease_start_us + ttl_us / 10 * 9};
 }
 
+/* Signal handler: pass the signal on to the command's process group. */
 static void
 forward_signal(int number)
 {
@@ -195,6 +227,10 @@ forward_signal(int number)
 		(void) kill(-command_group, number);
 }
 
+/*
+ * Start the command under the watchdog, with QUORUM_NAME and QUORUM_TOKEN in its environment, and
+ * forward SIGINT, SIGTERM and SIGHUP to it.
+ */
 static void
 start_command(Hold *hold, Watchdog *watchdog, char **command)
 {
@@ -208,7 +244,10 @@ start_command(Hold *hold, Watchdog *watchdog, char **command)
 		(void) signal(SIGHUP, SIG_IGN);
 }
 
-/* Its exit code; cut: it had to end, for the name was not sure to be held any longer. */
+/*
+ * Run the command, renewing the lease until it exits, and return its exit code.  *lease_expired is
+ * set if the command had to be terminated because we could no longer be sure of holding the lease.
+ */
 static int
 run_command_while_renewing(Hold *hold, char **command, bool *lease_expired)
 {
@@ -244,6 +283,10 @@ run_command_while_renewing(Hold *hold, char **command, bool *lease_expired)
 	return watchdog_kill_and_reap(&watchdog);
 }
 
+/*
+ * Acquire the lease, run the command, and release the lease unless --keep was given.  Returns the
+ * exit code for "pg_quorum hold".
+ */
 static int
 hold_and_run(Hold *hold, char **command)
 {
@@ -271,8 +314,9 @@ hold_and_run(Hold *hold, char **command)
 	return code;
 }
 
-/* ------------------------------------------------------------------------------------------- */
+/* ---- options ---- */
 
+/* Return the description of this process that is shown as the holder of the lease. */
 static char *
 build_holder_name(void)
 {
@@ -282,6 +326,7 @@ build_holder_name(void)
 	return psprintf("%s, process %d", host, (int) getpid());
 }
 
+/* Option handler for --wait and --no-wait.  Unlike other time options, it accepts 0. */
 static bool
 option_set_wait(const Option *option, char *value)
 {
@@ -301,6 +346,10 @@ option_set_exit_code(const Option *option, char *value)
 	return refuse("an exit code is a number from 0 to 255", NULL);
 }
 
+/*
+ * Entry point of "pg_quorum hold".  Returns the command's exit code, or the --conflict-exit-code if
+ * the lease was not acquired or was lost.
+ */
 int
 cmd_hold(int argc, char **argv)
 {

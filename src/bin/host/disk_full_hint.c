@@ -1,6 +1,10 @@
 /*
  * disk_full_hint.c
- *	  What to type when a full disk keeps the server of this host from starting.
+ *	  Advise the operator when a full disk prevents the local server from starting.
+ *
+ * If the full disk holds pg_wal, the hint includes a pg_archivecleanup command that removes only
+ * WAL segments older than the redo point of the last checkpoint.  We never remove anything
+ * ourselves.
  */
 #include "bin/host/member_files.h"
 
@@ -12,10 +16,15 @@
 #include "common/controldata_utils.h"
 #include "fe_utils/string_utils.h"
 
-#define FULL_DISK_BYTES	((uint64) 1024 * 1024)	/* less is left when PostgreSQL has failed to write */
-#define TIMELINE_DIGITS	8				/* the order of segments is that of the rest of their names */
+#define FULL_DISK_BYTES	((uint64) 1024 * 1024)	/* a disk with less free space than this counts as
+												 * full */
+#define TIMELINE_DIGITS	8		/* skipped when comparing WAL file names by segment number */
 
-/* What recovery needs begins there; NULL = that is not known. */
+/*
+ * Return the name of the WAL segment that contains the redo point in pg_control, which is the
+ * oldest one that recovery needs.  Returns NULL if we cannot be sure: there is a backup_label,
+ * pg_control is unreadable or corrupt, or the segment is missing.
+ */
 static char *
 find_redo_segment(const char *directory)
 {
@@ -35,7 +44,11 @@ find_redo_segment(const char *directory)
 	return access(psprintf("%s/pg_wal/%s", directory, name), F_OK) == 0 ? pg_strdup(name) : NULL;
 }
 
-/* The oldest segment with that at the end of its name, if it is older than this one. */
+/*
+ * Scan a directory for WAL file names that end in "suffix", and return the oldest, without the
+ * suffix.  Returns the pointer "oldest" itself if no file is older than that segment.  Timelines
+ * are ignored.
+ */
 static char *
 find_oldest_segment(const char *path, const char *suffix, char *oldest)
 {
@@ -58,7 +71,11 @@ find_oldest_segment(const char *path, const char *suffix, char *oldest)
 	return oldest;
 }
 
-/* Removes what neither recovery nor, if it counts, the archiver needs; NULL: there is none. */
+/*
+ * Return a pg_archivecleanup command that removes the WAL segments that recovery does not need, or
+ * NULL if there are none.  If keep_unarchived is true, segments that still have to be archived are
+ * retained too.
+ */
 static char *
 build_wal_cleanup_command(const char *directory, bool keep_unarchived)
 {
@@ -87,7 +104,11 @@ is_disk_full(const char *path)
 	return statvfs(path, &space) == 0 && (uint64) space.f_bavail * space.f_frsize < FULL_DISK_BYTES;
 }
 
-/* The WAL may have a disk of its own: there it makes room, or nowhere. */
+/*
+ * If the server in "directory" is down and the disk of its data or WAL is full, log a warning with
+ * advice.  Removing WAL is suggested only if pg_wal is on the full disk.  Does nothing if
+ * "directory" is NULL.
+ */
 void
 warn_if_disk_full(const char *directory)
 {

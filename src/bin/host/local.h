@@ -1,6 +1,8 @@
 /*
  * local.h
- *	  Programs, servers and configuration files of this host.
+ *	  Run PostgreSQL programs, and find and control the servers on this host.
+ *
+ * The functions are defined in local.c, debian.c and systemd_unit.c.
  */
 #ifndef PGQ_LOCAL_H
 #define PGQ_LOCAL_H
@@ -9,78 +11,115 @@
 
 /* ---- local.c ------------------------------------------------------------ */
 
-/* A server of this host. */
+/* A PostgreSQL server on this host. */
 typedef struct LocalServer
 {
 	const char *directory;		/* data directory */
-	const char *config_directory;	/* /etc/postgresql/VER/NAME; NULL = in the data directory */
-	const char *bindir;			/* of its release; NULL = beside ours */
-	const char *log;			/* what pg_ctl redirects to; NULL = server.log there */
-	int			standby_port;	/* of the quorum: a standby runs that listens there, though it may
-								 * answer no query for hours; 0 = it has to */
+	const char *config_directory;	/* Debian's /etc/postgresql/VERSION/NAME; NULL = in the data
+									 * directory */
+	const char *bindir;			/* directory of its PostgreSQL programs; NULL = that of this
+								 * executable */
+	const char *log;			/* log file or directory (--log); NULL = server.log in the data
+								 * directory */
+	int			standby_port;	/* if not 0, the quorum port of a standby that may refuse queries
+								 * for hours; it counts as started once it listens there */
 } LocalServer;
 
-/* Path of a program of this PostgreSQL: beside ours. */
+/*
+ * Return the path of a PostgreSQL program in the directory of this executable.  Exits if it is not
+ * installed.
+ */
 extern char *program(const char *name);
 
 /*
- * Runs a program and waits for it.  Its output is shown when it fails; on_line, if not
- * NULL, sees each line meanwhile, and those it returns true for are not kept.  True
- * when it ended with status 0.
+ * Run a program, wait for it, and return true if it exits with status 0.  If it fails, log an error
+ * and print its output.  on_line, if not NULL, is called for each output line, and returns true to
+ * omit that line from the failure output.
  */
 extern bool run_program(const char *const *arguments, bool (*on_line) (const char *line, void *arg),
 						void *arg);
 
-/* Likewise, without a word; answer, if not NULL, gets the last line it prints, or NULL. */
+/*
+ * Run a program silently, and return true if it exits with status 0.  If "answer" is not NULL, it
+ * receives the last line of output, or NULL if there was none.
+ */
 extern bool ask_program(const char *const *arguments, char **answer);
 
-/* Likewise, without a word, and with each line for on_line. */
+/*
+ * Run a program silently, calling on_line for each line of its output.  Returns true if it exits
+ * with status 0.
+ */
 extern bool hear_program(const char *const *arguments,
 						 bool (*on_line) (const char *line, void *arg), void *arg);
 
-/* What the files of a server say of a setting, all that they include among them; NULL = nothing. */
+/*
+ * Return the value of a setting according to the server's configuration files, including included
+ * files ("postgres -C").  Returns NULL if the value is empty or cannot be determined.
+ */
 extern char *server_setting(const LocalServer *server, const char *setting);
 
+/*
+ * Start, restart or stop the server with pg_ctl, pg_ctlcluster or systemctl, as appropriate.  These
+ * log an error and return false on failure.
+ */
 extern bool server_start(const LocalServer *server);
 extern bool server_restart(const LocalServer *server);
 extern bool server_stop(const LocalServer *server);
 
-/* systemd_unit.c: the unit of systemd that runs the server; NULL = it is none's. */
 extern char *systemd_unit_of_running_server(const LocalServer *server);
 
-/* The one that starts a server of Debian's with the host; NULL = none. */
 extern char *systemd_unit_for_server_start(const LocalServer *server);
 extern bool systemd_control_unit(const char *action, const char *unit);
 
-/* Line of postmaster.pid, from 1; NULL when there is none. */
+/* Return line "number" (from 1) of postmaster.pid, or NULL if the file or line does not exist. */
 extern char *pid_file_line(const char *directory, int number);
 
-/* It reads its configuration files again; false when none runs there. */
+/*
+ * Send SIGHUP to the postmaster of a data directory.  Returns false if no server is running there.
+ */
 extern bool server_reload(const char *directory);
 
-/* From postmaster.pid: a connection option for it; false when none runs there. */
+/*
+ * Get the host (preferably the socket directory) and port of a running server from postmaster.pid.
+ * Returns false if no server is running in that data directory.
+ */
 extern bool server_address(const char *directory, char **host, char **port);
 
-/* Likewise, where it listens for TCP, as seen from this host. */
+/*
+ * Return a host name or address at which this host can reach the server over TCP, according to
+ * postmaster.pid.
+ */
 extern char *server_tcp_host(const char *directory);
 
 extern bool port_is_free(int port);
 
-/* Why nobody answers there; NULL: somebody listens. */
+/* Try to open a TCP connection.  Returns NULL on success, otherwise the reason for the failure. */
 extern const char *port_refuses(const char *host, int port, int timeout_ms);
 
-/* 0: there is no such process here, or none that may be looked at. */
+/*
+ * Return the parent PID of a process, or 0 if the process does not exist or is not visible in
+ * /proc.
+ */
 extern int	process_parent(int pid);
 
 /* ---- debian.c ----------------------------------------------------------- */
 
-/* Sets config_directory when the data directory is that of such a server. */
+/*
+ * Set server->config_directory if the data directory belongs to a cluster created by Debian's
+ * pg_createcluster.
+ */
 extern void find_config_directory(LocalServer *server);
 
-/* What its postgresql.conf says of a setting; NULL = nothing.  Included files are not read. */
+/*
+ * Return the value of a setting in postgresql.conf, or NULL if it is not set there.  Does not read
+ * included files.
+ */
 extern char *config_value(const char *config_directory, const char *name);
 
-/* Likewise what ALTER SYSTEM has set in a data directory. */
+/*
+ * Return the value of a setting in a data directory's postgresql.auto.conf, or NULL if it is not
+ * set there.
+ */
 extern char *config_system_value(const char *directory, const char *name);
 
 #endif							/* PGQ_LOCAL_H */

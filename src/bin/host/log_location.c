@@ -1,11 +1,18 @@
 /*
  * log_location.c
- *	  Where the logs of servers go that the command starts.
+ *	  Choose the log destination of servers that the pg_quorum command starts.
+ *
+ * The --log option names either a file, to which pg_ctl redirects the server's output, or a
+ * directory for the logging collector.
  */
 #include "member_files.h"
 
 #include <sys/stat.h>
 
+/*
+ * Return true if the --log value names a directory: an existing one, or any path with a trailing
+ * slash.
+ */
 static bool
 is_directory(const char *log)
 {
@@ -15,10 +22,14 @@ is_directory(const char *log)
 						   log[strlen(log) - 1] == '/');
 }
 
+/*
+ * Return the file name to pass to "pg_ctl -l".  If --log names a directory, creates it if
+ * necessary, and exits if that fails.
+ */
 char *
 log_prepare_startup_file(const LocalServer *server)
 {
-	/* what the server says before it has read where its log goes */
+	/* start.log receives the messages written before the logging collector has started. */
 	if (is_directory(server->log))
 	{
 		if (mkdir(server->log, S_IRWXU) != 0 && errno != EEXIST)
@@ -29,6 +40,10 @@ log_prepare_startup_file(const LocalServer *server)
 		psprintf("%s/server.log", server->directory);
 }
 
+/*
+ * If --log names a directory, add settings that make the logging collector write one file there for
+ * each day of the week.
+ */
 void
 log_add_collector_settings(const LocalServer *server, Settings *settings)
 {

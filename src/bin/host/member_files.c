@@ -1,6 +1,11 @@
 /*
  * member_files.c
- *	  Reads and writes the few files of a data directory that a member needs.
+ *	  Read and write the files that a member needs in its data directory.
+ *
+ * These are postgresql.auto.conf, the password file of the replication role, pg_hba.conf and
+ * pg_ident.conf.  The files are edited as text, so the server need not be running.  Used by the
+ * subcommands that create a member, such as init, join and restore.  I/O errors terminate the
+ * program.
  */
 #include "member_files.h"
 
@@ -12,6 +17,9 @@
 
 #include "common/username.h"
 
+/*
+ * Append a setting to the list, without copying the strings.  Exits if the list is full.
+ */
 void
 settings_add(Settings *settings, const char *name, const char *value)
 {
@@ -21,6 +29,10 @@ settings_add(Settings *settings, const char *name, const char *value)
 	settings->values[settings->count++] = value;
 }
 
+/*
+ * Append a NAME=VALUE assignment from the command line to the list.  Exits with EXIT_USAGE if it is
+ * malformed.
+ */
 void
 settings_parse(Settings *settings, const char *assignment)
 {
@@ -40,6 +52,9 @@ settings_parse(Settings *settings, const char *assignment)
 	settings_add(settings, pnstrdup(assignment, equals - assignment), equals + 1);
 }
 
+/*
+ * Option handler for --set=NAME=VALUE: append the setting to the target Settings.
+ */
 bool
 option_add_setting(const Option *option, char *value)
 {
@@ -47,6 +62,9 @@ option_add_setting(const Option *option, char *value)
 	return true;
 }
 
+/*
+ * Option handler for --http: append quorum.http_address to the target Settings.
+ */
 bool
 option_set_http_address(const Option *option, char *value)
 {
@@ -54,6 +72,10 @@ option_set_http_address(const Option *option, char *value)
 	return true;
 }
 
+/*
+ * Return true if the value has no newline, which PostgreSQL's configuration files cannot represent.
+ * Otherwise log an error that names the value as "what", and return false.
+ */
 bool
 check_no_newline(const char *what, const char *value)
 {
@@ -63,9 +85,12 @@ check_no_newline(const char *what, const char *value)
 				  "The configuration files of PostgreSQL cannot hold it.", what);
 }
 
-/* ---- configuration ---------------------------------------------------------------------- */
+/* ---- configuration files ---- */
 
-/* As guc-file.l reads it: between name and value nothing needs to stand. */
+/*
+ * Return true if this configuration file line sets the named parameter.  As in guc-file.l, the
+ * value may follow the name without a separator.
+ */
 static bool
 line_sets_parameter(const char *line, const char *name)
 {
@@ -73,9 +98,13 @@ line_sets_parameter(const char *line, const char *name)
 
 	line += strspn(line, " \t\r");
 	return pg_strncasecmp(line, name, length) == 0 &&
-		strchr("= \t\r\n'+", line[length]) != NULL;	/* also at the end of the text */
+		strchr("= \t\r\n'+", line[length]) != NULL;	/* strchr() also matches the terminating NUL */
 }
 
+/*
+ * Return a copy of the contents of a configuration file without the lines that set any of "names",
+ * a NULL-terminated array.
+ */
 char *
 conf_remove_settings(const char *text, const char *const *names)
 {
@@ -96,6 +125,9 @@ conf_remove_settings(const char *text, const char *const *names)
 	return kept->data;
 }
 
+/*
+ * Append the settings to "text" as quoted configuration file lines.
+ */
 void
 conf_append_settings(PQExpBuffer text, const Settings *settings)
 {
@@ -116,6 +148,11 @@ conf_append_settings(PQExpBuffer text, const Settings *settings)
 	}
 }
 
+/*
+ * Rewrite a configuration file: remove the settings named in "drop" (a NULL-terminated array, or
+ * NULL), and append "settings" in place of any earlier lines that set them.  Creates the file if
+ * necessary.
+ */
 void
 conf_update_file(const char *path, const char *const *drop, const Settings *settings)
 {
@@ -134,7 +171,10 @@ conf_update_file(const char *path, const char *const *drop, const Settings *sett
 	destroyPQExpBuffer(text);
 }
 
-/* A server in Debian's layout keeps these elsewhere, so that they are in no copy of its data. */
+/*
+ * Create minimal postgresql.conf, pg_hba.conf and pg_ident.conf files where they are missing.
+ * Debian keeps these files outside the data directory, so a backup of such a server lacks them.
+ */
 void
 conf_create_missing_files(const char *directory)
 {
@@ -150,8 +190,12 @@ conf_create_missing_files(const char *directory)
 		file_write(hba, "local all all peer\nlocal replication all peer\n");
 }
 
-/* ---- secrets ---------------------------------------------------------------------------- */
+/* ---- secrets ---- */
 
+/*
+ * Return "bytes" cryptographically random bytes (at most 64) as an allocated hex string.  Exits on
+ * failure.
+ */
 char *
 random_hex(int bytes)
 {
@@ -165,7 +209,10 @@ random_hex(int bytes)
 	return text;
 }
 
-/* A field of a password file: a colon ends it unless a backslash is before it. */
+/*
+ * Return the value with colons and backslashes escaped, for use as a field in a libpq password
+ * file.
+ */
 static char *
 passfile_escape_field(const char *value)
 {
@@ -180,7 +227,10 @@ passfile_escape_field(const char *value)
 	return text->data;
 }
 
-/* What libpq makes of the last field. */
+/*
+ * Return the password field of a password file line with its escapes removed, as libpq would read
+ * it.
+ */
 static char *
 passfile_unescape_field(const char *written)
 {
@@ -195,6 +245,10 @@ passfile_unescape_field(const char *written)
 	return text->data;
 }
 
+/*
+ * Return the user's password from the PASSWORD_FILE in a data directory, or NULL if it has no entry
+ * for that user.
+ */
 char *
 passfile_read_password(const char *directory, const char *user)
 {
@@ -210,6 +264,10 @@ passfile_read_password(const char *directory, const char *user)
 	return NULL;
 }
 
+/*
+ * Replace the PASSWORD_FILE in a data directory by a single entry for the user, valid for all
+ * hosts.
+ */
 void
 passfile_write(const char *directory, const char *user, const char *password)
 {
@@ -217,7 +275,10 @@ passfile_write(const char *directory, const char *user, const char *password)
 			   psprintf("*:*:*:%s:%s\n", passfile_escape_field(user), passfile_escape_field(password)));
 }
 
-/* As initdb and pg_basebackup see it: lost+found of a file system is in their way, too. */
+/*
+ * Return true if the directory is empty or does not exist.  As for initdb and pg_basebackup, a
+ * directory that contains only lost+found is not empty.  Exits if the directory cannot be read.
+ */
 bool
 directory_is_empty(const char *path)
 {
@@ -228,7 +289,7 @@ directory_is_empty(const char *path)
 	return found <= 1;
 }
 
-/* ---- who may come in -------------------------------------------------------------------- */
+/* ---- network access and pg_hba.conf ---- */
 
 static bool
 is_loopback(const char *host)
@@ -237,6 +298,11 @@ is_loopback(const char *host)
 		strcmp(host, "::1") == 0;
 }
 
+/*
+ * Return the listen_addresses value that lets other members reach this server at "host", or NULL if
+ * the current value can stay.  Only an empty value, or "localhost" with a non-loopback host, is
+ * replaced.
+ */
 const char *
 needed_listen_addresses(const char *host, const char *current)
 {
@@ -245,7 +311,10 @@ needed_listen_addresses(const char *host, const char *current)
 	return is_loopback(host) ? host : "*";
 }
 
-/* A bare address needs a mask, a host name must not have one. */
+/*
+ * Format a host or network for pg_hba.conf.  A bare IP address needs a mask length; a host name
+ * must not have one.
+ */
 static char *
 hba_format_address(const char *network)
 {
@@ -258,6 +327,7 @@ hba_format_address(const char *network)
 	return pg_strdup(network);
 }
 
+/* Append a pg_hba.conf regular expression that matches exactly "name". */
 static void
 append_exact_match_regex(PQExpBuffer text, const char *name)
 {
@@ -271,7 +341,11 @@ append_exact_match_regex(PQExpBuffer text, const char *name)
 	appendPQExpBufferChar(text, '$');
 }
 
-/* Noted by the server (src/pg/base/database_list.c), one name a line. */
+/*
+ * Return the databases to try when connecting to the member in "directory", one per line, with
+ * "postgres" first if it exists.  The server maintains the list (see src/pg/base/database_list.c);
+ * without it we return just "postgres".
+ */
 char *
 read_database_list(const char *directory)
 {
@@ -290,8 +364,9 @@ read_database_list(const char *directory)
 }
 
 /*
- * A database or a role in pg_hba.conf.  In quotes it is neither a keyword nor a group or a file;
- * but from 16 on one that begins with a slash is a regular expression there, too.
+ * Quote a database or role name for pg_hba.conf, so that it is not taken for a keyword, a +group or
+ * an @file.  Since PostgreSQL 16 a name that starts with a slash is a regular expression even in
+ * quotes, so we write such a name as an expression that matches only itself.
  */
 static char *
 hba_quote_name(const char *name)
@@ -317,7 +392,10 @@ hba_quote_name(const char *name)
 	return text->data;
 }
 
-/* Whole lines: those of a comment do not count. */
+/*
+ * Return true if "lines" occurs in "text" at the start of a line, so that commented-out copies do
+ * not match.  "text" may be NULL.
+ */
 static bool
 contains_whole_lines(const char *text, const char *lines)
 {
@@ -329,7 +407,12 @@ contains_whole_lines(const char *text, const char *lines)
 	return false;
 }
 
-/* True when the file has changed. */
+/*
+ * Add rules to the pg_hba.conf file at "path" that let members connect from the given networks.
+ * "user" is allowed for replication and for "dbname", and PROXY_ROLE for all databases.
+ *
+ * Rules that already exist are skipped.  Returns true if the file was changed.
+ */
 bool
 hba_allow_members(const char *path, const char *user, const char *dbname, const char *const *networks,
 		  int count)
@@ -354,7 +437,7 @@ hba_allow_members(const char *path, const char *user, const char *dbname, const 
 	}
 	if (text->len > 0)
 	{
-		/* first: the first rule that fits counts */
+		/* Put the new rules at the top, because the first matching rule wins. */
 		appendPQExpBufferStr(text, old != NULL ? old : "");
 		file_write(path, text->data);
 		destroyPQExpBuffer(text);
@@ -364,7 +447,11 @@ hba_allow_members(const char *path, const char *user, const char *dbname, const 
 	return false;
 }
 
-/* Beside PostgreSQL's "local all all peer", which asks for the same name. */
+/*
+ * Let the current operating system user connect as "role" over the Unix socket, by adding a
+ * pg_ident.conf map and peer rules that use it.  Does nothing if the two names are equal, since
+ * "local all all peer" covers that case.
+ */
 void
 hba_allow_owner(const char *directory, const char *role)
 {

@@ -1,14 +1,19 @@
 /*
  * role_ownership.c
- *	  Is a role that the members use nobody else's?
+ *	  Check that no other role has access to a role that the members use.
  *
- * From PostgreSQL 16 on who creates a role may always use it.  So somebody who may create roles
- * could make one with the name of ours first, and would get all that it is granted later.
+ * Since PostgreSQL 16, a role with CREATEROLE automatically becomes a member of each role that it
+ * creates.  Such a user could create our role before we do, and so obtain all privileges that we
+ * grant to it later.
  */
 #include "postgres_fe.h"
 
 #include "setup.h"
 
+/*
+ * Return true unless "role" has been granted to a role that is not a superuser.  In that case, log
+ * an error with the REVOKE command to run, and return false.
+ */
 bool
 check_role_has_no_grantees(PGconn *conn, const char *role)
 {

@@ -1,6 +1,9 @@
 /*
  * systemd_unit.c
- *	  Servers that systemd runs: whoever else restarts them takes them out of its hands.
+ *	  Find and control the systemd unit of a local server.
+ *
+ * A server that systemd manages must be restarted with systemctl.  After "pg_ctl restart", systemd
+ * would no longer supervise it.
  */
 #include "local.h"
 
@@ -11,7 +14,10 @@
 
 #define SYSTEMCTL "/usr/bin/env", "systemctl"
 
-/* The last part of "0::/system.slice/postgresql.service"; NULL when that is no service. */
+/*
+ * Return the service that a process belongs to, taken from a /proc/PID/cgroup line such as
+ * "0::/system.slice/postgresql.service".  Returns NULL if the process is not in a service.
+ */
 static char *
 systemd_unit_of_process(const char *pid)
 {
@@ -29,7 +35,10 @@ systemd_unit_of_process(const char *pid)
 	return NULL;
 }
 
-/* systemd tells each process that it runs so, from release 248 on. */
+/*
+ * Return true if systemd executed this process directly.  Since version 248, systemd sets
+ * SYSTEMD_EXEC_PID in the environment of such a process to its PID.
+ */
 static bool
 is_systemd_main_process(const char *pid)
 {
@@ -46,7 +55,10 @@ is_systemd_main_process(const char *pid)
 	return found;
 }
 
-/* postgresql@VERSION-NAME for /etc/postgresql/VERSION/NAME */
+/*
+ * Return "postgresql@VERSION-NAME.service" for the configuration directory
+ * /etc/postgresql/VERSION/NAME.
+ */
 static char *
 debian_unit_name(const char *directory)
 {
@@ -56,6 +68,10 @@ debian_unit_name(const char *directory)
 	return psprintf("postgresql@%s-%s.service", strrchr(version, '/') + 1, name + 1);
 }
 
+/*
+ * Return the systemd unit whose main process is this server's postmaster.  Returns NULL if the
+ * server is not running or is not managed by systemd.
+ */
 char *
 systemd_unit_of_running_server(const LocalServer *server)
 {
@@ -68,14 +84,24 @@ systemd_unit_of_running_server(const LocalServer *server)
 
 	if (unit == NULL)
 		return NULL;
-	/* Without a message bus only root gets an answer.  Debian's name is no accident. */
+	/*
+	 * Without D-Bus, "systemctl show" works only for root.  Fall back on the postmaster's cgroup,
+	 * if it is the expected Debian unit or if systemd executed the postmaster directly.
+	 */
 	if (!ask_program(arguments, &main_pid) || main_pid == NULL)
 		return group != NULL && strcmp(group, unit) == 0 &&
 			(server->config_directory != NULL || is_systemd_main_process(pid)) ? unit : NULL;
-	/* Whoever starts a server by hand may itself be run by systemd. */
+	/*
+	 * Compare PIDs, because a manually started server inherits the cgroup of whichever service
+	 * started it.
+	 */
 	return strcmp(main_pid, pid) == 0 ? unit : NULL;
 }
 
+/*
+ * Return the systemd unit that starts this Debian cluster at boot.  Returns NULL if the server is
+ * not a Debian cluster under /etc/postgresql, or the host does not run systemd.
+ */
 char *
 systemd_unit_for_server_start(const LocalServer *server)
 {
@@ -85,6 +111,10 @@ systemd_unit_for_server_start(const LocalServer *server)
 	return debian_unit_name(server->config_directory);
 }
 
+/*
+ * Run "systemctl ACTION UNIT", through the root helper (see base/privileges.c) if there is one,
+ * otherwise as the current user.  Returns true on success; logs nothing.
+ */
 bool
 systemd_control_unit(const char *action, const char *unit)
 {

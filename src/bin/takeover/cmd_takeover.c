@@ -1,16 +1,22 @@
 /*
  * cmd_takeover.c
- *	  pg_quorum takeover: another site leads, and its members vote.
+ *	  pg_quorum takeover: move the leader and the votes to another site (data center).
  *
- * Where the first site lives, this is a row of safe steps; what is left to do is seen in the member
- * set, so a run that was cut short is finished by the next one.
+ * If the cluster has a leader, the takeover is planned and loses no commits: we switch over to a
+ * member at the new site, make that site's learners voters, and take the votes from the voters
+ * elsewhere.  Each step is safe on its own, and the next step is derived from the current
+ * membership, so an interrupted run can simply be repeated.
+ *
+ * If there is no leader, the takeover is forced with quorum.takeover(), after we have shown the
+ * operator the possible data loss and the risk of split brain.
  */
 #include "bin/cluster/admin_call.h"
 #include "bin/host/setup.h"
 
 #include <time.h>
 
-#define FOLLOW_TIMEOUT_SECONDS	10		/* until members follow a new leader */
+#define FOLLOW_TIMEOUT_SECONDS	10	/* how long to wait for learners to stream from the new
+									 * leader */
 
 static const char help[] =
 "pg_quorum takeover: let another site (data centre) lead.\n\n"
@@ -24,6 +30,7 @@ static const char help[] =
 "Exit codes: 0 done, 1 refused or failed, 2 no leader, 3 no answer, 4 invalid options.\n\n"
 COMMON_HELP;
 
+/* Return true if the member is at the given site and is not a witness. */
 static bool
 is_data_member_at_site(const Member *member, const char *site)
 {
@@ -32,7 +39,10 @@ is_data_member_at_site(const Member *member, const char *site)
 	return own != NULL && strcmp(own, site) == 0 && strcmp(member->kind, "witness") != 0;
 }
 
-/* By the end of its WAL, the timeline first (P1). */
+/*
+ * Return true if member a has a later WAL position than member b, comparing the timeline first and
+ * then the LSN (rule P1).
+ */
 static bool
 has_more_wal(const Member *a, const Member *b)
 {
@@ -51,8 +61,10 @@ has_more_wal(const Member *a, const Member *b)
 }
 
 /*
- * A voter before a learner, then whoever has the most WAL; NULL with a message: none answers that
- * could lead.  A late member would have to replay hours of WAL first.
+ * Return the reachable member at "site" that has the most WAL.  If voters_first is true, any voter
+ * is preferred to a learner.  Logs an error and returns NULL if there is no candidate.
+ *
+ * Delayed standbys are not candidates, because they would have to replay hours of WAL first.
  */
 static const Member *
 choose_leader_at_site(const Survey *survey, const char *site, bool voters_first)
@@ -87,8 +99,12 @@ choose_leader_at_site(const Survey *survey, const char *site, bool voters_first)
 	return best;
 }
 
-/* ---- the first site lives ------------------------------------------------------------------- */
+/* ---- planned takeover: the cluster has a leader ---- */
 
+/*
+ * Run a membership function on the leader, with "name" as $1 and the --wait timeout as $2.  Logs an
+ * error and returns false on failure.
+ */
 static bool
 change_membership_step(const AdminOptions *admin, PGconn *leader, const char *sql, const char *name)
 {
@@ -101,7 +117,7 @@ change_membership_step(const AdminOptions *admin, PGconn *leader, const char *sq
 		PGresult   *result = query(leader, sql, 2, values, (seconds + 5) * 1000, NULL, NULL);
 		bool		lost;
 
-		/* the leader may be changing the set by itself */
+		/* Retry on object_in_use: the leader may be making an automatic membership change. */
 		if (!has_sqlstate(result, "55006") || interrupted() || time(NULL) >= deadline)
 			return admin_check_result(leader, result, &lost) != NULL;
 		PQclear(result);
@@ -109,6 +125,11 @@ change_membership_step(const AdminOptions *admin, PGconn *leader, const char *sq
 	}
 }
 
+/*
+ * Make the best member at the new site a voter if necessary, and switch over to it.  If the cluster
+ * is configured to survive the loss of a zone, that is first reduced to the loss of a server.
+ * Returns false on failure.
+ */
 static bool
 switch_over_to_site(AdminOptions *admin, const Survey *survey, PGconn *leader)
 {
@@ -133,7 +154,10 @@ switch_over_to_site(AdminOptions *admin, const Survey *survey, PGconn *leader)
 	return admin_switchover(admin, 0) != NULL;
 }
 
-/* Late members never have a vote. */
+/*
+ * Return true if the member is a learner at the new site that should become a voter.  Delayed
+ * standbys never vote.
+ */
 static bool
 needs_promotion_to_voter(const AdminOptions *admin, const Survey *survey, const Member *member)
 {
@@ -141,6 +165,10 @@ needs_promotion_to_voter(const AdminOptions *admin, const Survey *survey, const 
 		!member_query_is_delayed(survey, member) && !member_is_delayed(member);
 }
 
+/*
+ * Report the completion of a planned takeover, with a warning for each member at the new site that
+ * is still without a vote.
+ */
 static void
 print_takeover_result(const AdminOptions *admin, const Survey *survey)
 {
@@ -159,7 +187,13 @@ print_takeover_result(const AdminOptions *admin, const Survey *survey)
 		   "site %s leads; no commit was lost\n", admin->site);
 }
 
-/* Those at the site get a vote.  Then the others lose theirs: first who is away. */
+/*
+ * Make one membership change once the leader is at the new site.  Sets *done if none is left;
+ * returns false on failure.
+ *
+ * The site's learners become voters first.  Then the voters at other sites lose their votes,
+ * starting with those that are unreachable.
+ */
 static bool
 move_next_vote_to_site(const AdminOptions *admin, const Survey *survey, PGconn *leader, bool *done)
 {
@@ -198,6 +232,10 @@ move_next_vote_to_site(const AdminOptions *admin, const Survey *survey, PGconn *
 		change_membership_step(admin, leader, "SELECT quorum.takeover_vote($1, false, $2::interval)", next->name);
 }
 
+/*
+ * Carry out a planned takeover step by step, querying the cluster again after each step.  Returns
+ * the exit code.
+ */
 static int
 take_over_planned(AdminOptions *admin)
 {
@@ -222,8 +260,12 @@ take_over_planned(AdminOptions *admin)
 	return EXIT_FINE;
 }
 
-/* ---- the first site is lost ----------------------------------------------------------------- */
+/* ---- forced takeover: the leader's site is lost ---- */
 
+/*
+ * Print how many commits a forced takeover by "next" would lose at most.  "found" is the result of
+ * quorum.check_takeover().
+ */
 static void
 print_data_loss_estimate(const PGresult *found, const Member *next)
 {
@@ -240,7 +282,10 @@ print_data_loss_estimate(const PGresult *found, const Member *next)
 			   "  lost, too\n", result_field(found, 0, "heard"));
 }
 
-/* Of these names those with data: a witness serves no clients. */
+/*
+ * Return a comma-separated list of member names without the witnesses.  Witnesses have no clients,
+ * so the operator need not fence them.
+ */
 static const char *
 filter_out_witnesses(const Survey *survey, const char *names)
 {
@@ -257,6 +302,10 @@ filter_out_witnesses(const Survey *survey, const char *names)
 	return servers->data;
 }
 
+/*
+ * Print which voters and witnesses confirm that there is no leader, and which unreachable servers
+ * the operator must fence.  "found" is the result of quorum.check_takeover().
+ */
 static void
 print_split_brain_risk(const Survey *survey, const PGresult *found)
 {
@@ -272,6 +321,10 @@ print_split_brain_risk(const Survey *survey, const PGresult *found)
 		printf("Make sure that these servers are off, or stay cut off from all clients: %s\n", silent);
 }
 
+/*
+ * Force the member with the most WAL at the new site to become the leader, after showing the risks
+ * and asking for confirmation.  Returns the exit code.
+ */
 static int
 take_over_forced(const AdminOptions *admin, const Survey *survey)
 {
@@ -313,8 +366,11 @@ take_over_forced(const AdminOptions *admin, const Survey *survey)
 	return EXIT_FINE;
 }
 
-/* --------------------------------------------------------------------------------------------- */
+/* ---- entry point ---- */
 
+/*
+ * Entry point of "pg_quorum takeover".  Returns the exit code.
+ */
 int
 cmd_takeover(int argc, char **argv)
 {
