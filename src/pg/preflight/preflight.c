@@ -1,15 +1,17 @@
 /*
  * preflight.c
- *	  Whether this server could start again.
+ *	  Check that the server could start with its current files.
  *
- * A server that runs goes on when somebody spoils its files: a reload leaves out what it cannot
- * use.  One that starts ends over the same line, which may be on every node.
+ * A running server survives a broken configuration file, because a reload skips what it cannot use.
+ * A starting server exits on the same line, and the mistake may be on every member (hazard H242).
  *
- * Only what people get wrong is looked at.  Here: lines, names, values, pg_hba.conf, the mode of
- * the data directory.  Not here: what values that are fine by themselves need (preflight_settings.c),
- * libraries and certificates (preflight_libraries.c), another PostgreSQL (preflight_binary.c).
+ * The checks cover common operator mistakes.  This file checks syntax, setting names and values,
+ * pg_hba.conf and the permissions of the data directory.  preflight_settings.c checks settings
+ * against each other and the host, preflight_libraries.c checks libraries and certificates, and
+ * preflight_binary.c checks the installed postgres executable.
  *
- * Rules: H242.
+ * The checks run in the calling process.  Each returns false and writes the first problem to a
+ * buffer of QUORUM_REASON_SIZE bytes.
  */
 #include "postgres.h"
 
@@ -29,7 +31,7 @@
 #include "core/quorum_types.h"
 #include "preflight.h"
 
-/* What these include wants the GSSAPI headers, which a build need not have. */
+/* The libpq headers below would include the GSSAPI headers, which may not be installed. */
 #undef ENABLE_GSS
 #include "libpq/hba.h"
 #include "libpq/libpq.h"
@@ -40,12 +42,21 @@ static bool check_setting_value(const ConfigVariable *setting, char *problem);
 static bool shared_buffers_fit_in_ram(const char *buffers, char *problem);
 static bool check_datadir_permissions(char *problem);
 
+/*
+ * Return true if this server could start again with the current configuration files and the
+ * installed postgres executable.  Otherwise "problem" (QUORUM_REASON_SIZE bytes) receives the first
+ * problem.  Must not be called in the postmaster.
+ */
 bool
 pgq_preflight_can_start(char *problem)
 {
 	return pgq_preflight_check_config(NULL, problem) && pgq_preflight_check_binary(problem);
 }
 
+/*
+ * Check the settings, the data directory permissions and pg_hba.conf, in a temporary memory
+ * context.
+ */
 static bool
 check_config_files(const ConfigVariable *changes, char *problem)
 {
@@ -62,7 +73,10 @@ check_config_files(const ConfigVariable *changes, char *problem)
 
 static emit_log_hook_type next_hook = NULL;
 
-/* An error may end this process, and is always told. */
+/*
+ * emit_log_hook that suppresses messages below ERROR.  Errors may terminate the process, so they
+ * are always logged.
+ */
 static void
 suppress_log_hook(ErrorData *message)
 {
@@ -92,8 +106,13 @@ check_config_files_silently(const ConfigVariable *changes, char *problem)
 }
 
 /*
- * The functions of the server log what they find.  Some processes ask once a second until it is
- * mended, so that is looked for in silence, and again when it is another problem than last time.
+ * Return true if this server could start with its configuration files, after applying "changes"
+ * (may be NULL) to postgresql.auto.conf.  A change with a NULL value removes the setting.  On
+ * failure "problem" (QUORUM_REASON_SIZE bytes) receives the first problem.  The executable is not
+ * checked, and this may be called in a starting postmaster.
+ *
+ * PostgreSQL's parsers log what they find, and some callers poll once a second.  The check
+ * therefore runs silently, and is repeated with logging only if it finds a new problem.
  */
 bool
 pgq_preflight_check_config(const ConfigVariable *changes, char *problem)
@@ -107,14 +126,17 @@ pgq_preflight_check_config(const ConfigVariable *changes, char *problem)
 	return usable;
 }
 
-/* A reason has room for little. */
+/* Return the last component of a path, to keep problem messages short. */
 static const char *
 base_name(const char *path)
 {
 	return last_dir_separator(path) != NULL ? last_dir_separator(path) + 1 : path;
 }
 
-/* As if the changes were written into postgresql.auto.conf, of which these are the lines. */
+/*
+ * Apply "changes" to "lines", the parsed contents of postgresql.auto.conf, in memory only.
+ * Replaced lines get a NULL name.  Returns the new lines, for the caller to append.
+ */
 static ConfigVariable *
 overlay_auto_conf_changes(ConfigVariable *lines, const ConfigVariable *changes)
 {
@@ -137,7 +159,10 @@ overlay_auto_conf_changes(ConfigVariable *lines, const ConfigVariable *changes)
 	return first;
 }
 
-/* The server log has the reason of each error that is found here. */
+/*
+ * Parse the configuration files, apply "changes", and check every setting and its requirements.
+ * The details of an error go to the server log.
+ */
 static bool
 check_all_settings(const ConfigVariable *changes, char *problem)
 {
@@ -164,7 +189,7 @@ check_all_settings(const ConfigVariable *changes, char *problem)
 	return pgq_preflight_check_requirements(settings, problem) && pgq_preflight_check_libs_and_ssl(settings, problem);
 }
 
-/* The server looks at the last line for each setting only. */
+/* Return true if a later line sets the same parameter.  PostgreSQL validates only the last one. */
 static bool
 is_overridden_by_later_line(const ConfigVariable *setting)
 {
@@ -176,12 +201,13 @@ is_overridden_by_later_line(const ConfigVariable *setting)
 	return false;
 }
 
+/* Return true if a starting server would accept the name and value of this setting. */
 static bool
 check_setting_value(const ConfigVariable *setting, char *problem)
 {
 	/*
-	 * Nothing is changed: the value is only looked at, as a starting server would.  That goes on
-	 * with any setting of a library, which it has not loaded yet.
+	 * Validate the value without applying it.  Names with a dot are skipped: a starting server
+	 * accepts them, because it has not loaded the libraries that define them yet.
 	 */
 	if (strchr(setting->name, '.') == NULL &&
 		set_config_option(setting->name, setting->value, PGC_POSTMASTER, PGC_S_FILE,
@@ -201,7 +227,10 @@ check_setting_value(const ConfigVariable *setting, char *problem)
 	return true;
 }
 
-/* What a slip of the finger asks for: the kernel gives no more than there is. */
+/*
+ * Return true unless shared_buffers exceeds the physical memory of this host, as it might after a
+ * typo.
+ */
 static bool
 shared_buffers_fit_in_ram(const char *buffers, char *problem)
 {
@@ -214,7 +243,10 @@ shared_buffers_fit_in_ram(const char *buffers, char *problem)
 					   size / (1024 * 1024));
 }
 
-/* A "chmod -R" that was meant well. */
+/*
+ * Return true if the data directory has a mode that PostgreSQL accepts at startup.  A careless
+ * "chmod -R" can break this.
+ */
 static bool
 check_datadir_permissions(char *problem)
 {
@@ -226,6 +258,10 @@ check_datadir_permissions(char *problem)
 					   (unsigned int) st.st_mode & 07777);
 }
 
+/*
+ * Return true if a server could load the file at "path" as its pg_hba.conf.  Otherwise "problem"
+ * (QUORUM_REASON_SIZE bytes, may be NULL) receives the first error.
+ */
 bool
 pgq_preflight_check_hba(const char *path, char *problem)
 {

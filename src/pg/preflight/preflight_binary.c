@@ -1,11 +1,11 @@
 /*
  * preflight_binary.c
- *	  Whether the PostgreSQL that a restart would load could take the place of this one.
+ *	  Check that the installed postgres executable can replace the running one.
  *
- * Packages replace the program while this server runs.  Minor releases work together, standbys
- * first, but for a few: their release notes say that a standby can crash again and again behind a
- * leader of an older one.  A program that does not run at all is found here as well, while the
- * server still has the old one.
+ * A package update replaces the executable while the server runs.  Minor versions are normally
+ * compatible if standbys are updated first, but according to the release notes a few of them crash
+ * repeatedly when replaying the WAL of an older leader.  This check also detects an executable that
+ * does not run at all, while the old one is still serving.
  */
 #include "postgres.h"
 
@@ -25,8 +25,8 @@ typedef struct PgVersion
 } PgVersion;
 
 /*
- * Minor releases that fail to replay what an older one has written, from the first to the last.
- * The next one has the correction: its release notes say so.
+ * Ranges of minor versions, from first to last, that fail to replay WAL written by an older minor
+ * version.  The release notes of the following version describe the fix.
  */
 static const struct
 {
@@ -34,19 +34,25 @@ static const struct
 	int			first;
 	int			last;
 }			replay_bug_versions[] = {
-	/* "failure after replaying a multixid truncation record": 15.18, 16.14, 17.10, 18.4 */
+	/*
+	 * failure after replaying a multixid truncation record; fixed in 15.18, 16.14, 17.10 and 18.4
+	 */
 	{15, 16, 17}, {16, 12, 13}, {17, 8, 9}, {18, 2, 3},
-	/* a deadlock in replay: 15.19, 16.15 */
+	/* deadlock during replay; fixed in 15.19 and 16.15 */
 	{15, 18, 18}, {16, 14, 14},
 };
 
+/* Parse the first "major.minor" in a string that starts with at least one non-digit. */
 static bool
 parse_version(const char *text, PgVersion *version)
 {
 	return sscanf(text, "%*[^0-9]%d.%d", &version->major, &version->minor) == 2;
 }
 
-/* Has its file another content by now? */
+/*
+ * Return true if the executable file of this process was deleted or replaced after the server
+ * started.
+ */
 static bool
 is_executable_replaced(void)
 {
@@ -60,6 +66,7 @@ is_executable_replaced(void)
 	return strcmp(path + length - strlen(gone), gone) == 0;
 }
 
+/* Run "postgres --version" and parse its output.  Returns false if the program fails. */
 static bool
 get_installed_version(PgVersion *version)
 {
@@ -76,7 +83,10 @@ get_installed_version(PgVersion *version)
 	return ClosePipeStream(output) == 0 && parse_version(line, version);
 }
 
-/* The first release from `next` on that replays what `now` writes. */
+/*
+ * Return the lowest minor version, not below the installed one, that can replay WAL written by the
+ * running version.
+ */
 static int
 first_compatible_minor(const PgVersion *running, const PgVersion *installed)
 {
@@ -91,13 +101,21 @@ first_compatible_minor(const PgVersion *running, const PgVersion *installed)
 	return minor;
 }
 
+/*
+ * Return true if the postgres executable that a restart would load runs, has the same major
+ * version, and can replay the WAL of the running version.  Otherwise "problem" (QUORUM_REASON_SIZE
+ * bytes) receives the reason.
+ */
 bool
 pgq_preflight_check_binary(char *problem)
 {
 	PgVersion		running;
 	PgVersion		installed;
 
-	/* a beta has no minor number */
+	/*
+	 * Nothing to check if the executable is unchanged, or if this is a beta, which has no minor
+	 * version.
+	 */
 	if (!is_executable_replaced() ||
 		!parse_version(psprintf(" %s", GetConfigOption("server_version", false, false)), &running))
 		return true;

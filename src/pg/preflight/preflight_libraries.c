@@ -1,10 +1,9 @@
 /*
  * preflight_libraries.c
- *	  Whether the libraries and certificates that the next start loads can be used.
+ *	  Check that the configured libraries and certificates can be loaded.
  *
- * A library that is missing ends the start of a server, or the start of each of its sessions.
- *
- * Rules: H242.
+ * A missing preload library prevents the server, or every session, from starting.  So does an
+ * unusable SSL certificate or key for the server (hazard H242).  Called from preflight.c.
  */
 #include "postgres.h"
 
@@ -20,13 +19,16 @@
 #include "core/quorum_types.h"
 #include "preflight.h"
 
-/* What this includes wants the GSSAPI headers, which a build need not have. */
+/* The libpq headers below would include the GSSAPI headers, which may not be installed. */
 #undef ENABLE_GSS
 #include "libpq/libpq.h"
 
 /* ---- libraries ------------------------------------------------------------------------------- */
 
-/* With or without its suffix. */
+/*
+ * Return true if the library exists in the directory, with or without DLSUFFIX.  A path that is too
+ * long to check is assumed to exist.
+ */
 static bool
 library_file_exists(const char *directory, const char *name)
 {
@@ -39,7 +41,10 @@ library_file_exists(const char *directory, const char *name)
 	return access(path, F_OK) == 0;
 }
 
-/* As the server looks for it: a name with a directory is not searched for. */
+/*
+ * Return true if PostgreSQL would find the library.  As in dfmgr.c, only a name without a directory
+ * is looked up in search_path.
+ */
 static bool
 library_exists(const char *name, const char *search_path)
 {
@@ -55,13 +60,17 @@ library_exists(const char *name, const char *search_path)
 	{
 		if (strncmp(directory, macro, strlen(macro)) == 0)
 			directory = psprintf("%s%s", pkglib_path, directory + strlen(macro));
-		/* an empty one would be the data directory, which has a "pg_quorum" of its own */
+		/*
+		 * Skip relative entries.  An empty one would mean the data directory, where the directory
+		 * "pg_quorum" would be mistaken for the library.
+		 */
 		if (is_absolute_path(directory) && library_file_exists(directory, name))
 			return true;
 	}
 	return false;
 }
 
+/* Check that every library in the three preload settings is installed. */
 static bool
 check_preload_libraries(const ConfigVariable *settings, char *problem)
 {
@@ -81,7 +90,10 @@ check_preload_libraries(const ConfigVariable *settings, char *problem)
 		{
 			const char *name = lfirst(cell);
 
-			/* anybody may set the last one */
+			/*
+			 * Any user can set local_preload_libraries, so PostgreSQL restricts it to
+			 * $libdir/plugins.
+			 */
 			if (i == 2 && first_dir_separator(name) == NULL)
 				name = psprintf("$libdir/plugins/%s", name);
 			if (!library_exists(name, search_path))
@@ -94,7 +106,10 @@ check_preload_libraries(const ConfigVariable *settings, char *problem)
 
 /* ---- certificates ---------------------------------------------------------------------------- */
 
-/* The files that the next start reads, not those of today.  Their names are put back. */
+/*
+ * Return true if secure_initialize() succeeds with the SSL files that the next start would use.
+ * The variables with the file names are changed temporarily and then restored.
+ */
 static bool
 try_load_ssl_files(const ConfigVariable *settings)
 {
@@ -123,7 +138,10 @@ try_load_ssl_files(const ConfigVariable *settings)
 	return usable;
 }
 
-/* A reload may not ask for the passphrase of a key, which a start would. */
+/*
+ * Check the SSL certificate and key if ssl will be on.  The check is skipped if
+ * ssl_passphrase_command may only be run at startup, because the key cannot be loaded now.
+ */
 static bool
 check_ssl_files(const ConfigVariable *settings, char *problem)
 {
@@ -136,6 +154,11 @@ check_ssl_files(const ConfigVariable *settings, char *problem)
 	return pgq_because(problem, "ssl is on, and the certificate of this server or its key cannot be used");
 }
 
+/*
+ * Return true if the preload libraries named in "settings", the parsed configuration files, exist
+ * and the SSL files load.  Otherwise "problem" (QUORUM_REASON_SIZE bytes) receives the first
+ * problem.
+ */
 bool
 pgq_preflight_check_libs_and_ssl(const ConfigVariable *settings, char *problem)
 {

@@ -1,14 +1,14 @@
 /*
  * preflight_settings.c
- *	  What the settings of the next start need: of each other, of this host, and of a member.
+ *	  Check the settings of the next start against each other and against the host.
  *
- * Each value is fine by itself (preflight.c), and the server that runs does not miss anything:
- * it has its sockets, its log and its memory.  One that starts ends when the directory of a socket
- * is gone or there are more slots than it may have; or it starts, and takes no part.
+ * preflight.c validates each value on its own, but valid values can still prevent a start (hazard
+ * H242).  A running server already has its sockets, log file and memory.  A starting one exits if,
+ * for example, the socket directory is gone or there are more replication slots than
+ * max_replication_slots.  It may also start but be unable to act as a member.
  *
- * Names of hosts are not looked up here, which may take long, and ports are not tried.
- *
- * Rules: H242.
+ * These checks do not resolve host names, which could block, and do not test whether ports are
+ * free.
  */
 #include "postgres.h"
 
@@ -47,6 +47,11 @@ static double extra_session_shmem_bytes(const ConfigVariable *settings);
 static bool check_huge_pages_available(const ConfigVariable *settings, char *problem);
 static long read_proc_number(const char *path, const char *key);
 
+/*
+ * Return true if "settings", the parsed configuration files, are valid for a member, consistent
+ * with each other, and usable on this host.  Otherwise "problem" (QUORUM_REASON_SIZE bytes)
+ * receives the first problem.
+ */
 bool
 pgq_preflight_check_requirements(const ConfigVariable *settings, char *problem)
 {
@@ -56,9 +61,12 @@ pgq_preflight_check_requirements(const ConfigVariable *settings, char *problem)
 		check_log_file_writable(settings, problem) && check_huge_pages_available(settings, problem);
 }
 
-/* ---- a member ----------------------------------------------------------------- */
+/* ---- requirements of a member ---- */
 
-/* ALTER SYSTEM RESET ALL, for example, takes away what `pg_quorum init` has written. */
+/*
+ * Check that pg_quorum will be preloaded and has the settings that a member needs.  ALTER SYSTEM
+ * RESET ALL, for example, removes what "pg_quorum init" wrote.
+ */
 static bool
 check_membership_settings(const ConfigVariable *settings, char *problem)
 {
@@ -73,8 +81,9 @@ check_membership_settings(const ConfigVariable *settings, char *problem)
 	return pgq_because(problem, "%s", report.message);
 }
 
-/* ---- each other, and the data -------------------------------------------------- */
+/* ---- consistency with other settings and with the data ---- */
 
+/* Check that the reserved connections are fewer than max_connections. */
 static bool
 check_reserved_connections(const ConfigVariable *settings, char *problem)
 {
@@ -87,7 +96,10 @@ check_reserved_connections(const ConfigVariable *settings, char *problem)
 	return pgq_because(problem, "max_connections is %d, and %d are reserved", all, reserved);
 }
 
-/* Who does without logical replication lowers wal_level, and may forget a slot. */
+/*
+ * Check that wal_level and max_replication_slots allow the existing replication slots.  An operator
+ * who lowers wal_level may have forgotten a logical slot.  Takes ReplicationSlotControlLock.
+ */
 static bool
 check_slot_settings(const ConfigVariable *settings, char *problem)
 {
@@ -98,7 +110,7 @@ check_slot_settings(const ConfigVariable *settings, char *problem)
 	int			count = 0;
 	char		name[NAMEDATALEN] = "";
 
-	/* a postmaster that boots has none yet */
+	/* A starting postmaster has not loaded the slots yet. */
 	if (ReplicationSlotCtl == NULL)
 		return true;
 	LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
@@ -124,9 +136,13 @@ check_slot_settings(const ConfigVariable *settings, char *problem)
 	return false;
 }
 
-/* ---- this host ---------------------------------------------------------------- */
+/* ---- requirements on the host ---- */
 
-/* Below /run and /tmp somebody cleans up.  A name that begins with "@" is no file. */
+/*
+ * Check the group, permissions and directories of the Unix sockets.  Directories under /run and
+ * /tmp are often removed by cleanup jobs.  Names that start with "@" are abstract sockets and need
+ * no directory.
+ */
 static bool
 check_unix_socket_settings(const ConfigVariable *settings, char *problem)
 {
@@ -137,11 +153,11 @@ check_unix_socket_settings(const ConfigVariable *settings, char *problem)
 	List	   *directories = NIL;
 	ListCell   *cell;
 
-	/* a number is taken as it is */
+	/* PostgreSQL accepts a numeric group ID without looking it up. */
 	if (group[strspn(group, "0123456789")] != '\0' && getgrnam(group) == NULL)
 		return pgq_because(problem, "unix_socket_group is \"%.60s\", which this host has not", group);
 
-	/* 777 without a 0 before it is another number */
+	/* This catches 777 written without the leading 0, which is read as decimal. */
 	if ((mode & S_IWUSR) == 0)
 		return pgq_because(problem, "unix_socket_permissions is %04o, which would let no local client in",
 						   (unsigned) mode);
@@ -171,8 +187,13 @@ check_listen_addresses(const ConfigVariable *settings, char *problem)
 }
 
 /*
- * A server that starts does with any of them, and never tries the others again: without the one by
- * which it is known nobody could ever stream from it.
+ * Return an entry of listen_addresses that this host lacks but needs, as a palloc'd string, or NULL
+ * if there is none.
+ *
+ * PostgreSQL starts if it can listen on any one entry, and never retries the others.  An entry is
+ * therefore needed if it is the host in own_address (host:port, as in quorum.address), which
+ * standbys stream from, or if no entry is usable.  Host names are checked only if resolve_names is
+ * true, which may block.
  */
 char *
 pgq_find_missing_listen_address(const char *listen_addresses, const char *own_address, bool resolve_names)
@@ -186,7 +207,7 @@ pgq_find_missing_listen_address(const char *listen_addresses, const char *own_ad
 	bool		any_local = false;
 
 	(void) pgq_guc_split_address(own_address, own, &port);
-	(void) SplitGUCList(list, ',', &addresses); /* as the postmaster does */
+	(void) SplitGUCList(list, ',', &addresses);	/* same parsing as in PostmasterMain() */
 	foreach(cell, addresses)
 	{
 		const char *address = lfirst(cell);
@@ -203,7 +224,10 @@ pgq_find_missing_listen_address(const char *listen_addresses, const char *own_ad
 	return missing;
 }
 
-/* names: looks them up, as the server does when it starts; otherwise each of them is here. */
+/*
+ * Return true if a socket can be bound to this address.  A host name is resolved only if
+ * resolve_names is true; otherwise it is assumed to be local.
+ */
 static bool
 is_local_address(const char *address, bool resolve_names)
 {
@@ -230,8 +254,9 @@ is_local_address(const char *address, bool resolve_names)
 }
 
 /*
- * The collector that runs has its file open, whatever became of the directory.  The next one makes
- * the last directory of the path, but none above it.
+ * Check that the next logging collector could create its log file.  The running collector has its
+ * file open and does not notice if the directory is gone.  A new one creates the last component of
+ * log_directory, but no parent directories.
  */
 static bool
 check_log_file_writable(const ConfigVariable *settings, char *problem)
@@ -254,7 +279,7 @@ check_log_file_writable(const ConfigVariable *settings, char *problem)
 	if (access(path, W_OK | X_OK) != 0)
 		return pgq_because(problem, "log_directory is \"%.80s\": %s", directory, strerror(errno));
 
-	/* made by root, for example, when it rotated the log */
+	/* The log file may exist but belong to root, for example after an external log rotation. */
 	pg_strftime(name, sizeof(name), pattern, pg_localtime(&now, log_timezone));
 	snprintf(path, sizeof(path), "%s/%s", directory, name);
 	if (pattern[0] == '\0' || access(path, W_OK) == 0 || errno == ENOENT)
@@ -263,8 +288,9 @@ check_log_file_writable(const ConfigVariable *settings, char *problem)
 }
 
 /*
- * What the next start takes for sessions and locks, beyond that of today.  A standby has as many as
- * its WAL asks for, whatever the files say (boot/recovery_settings.c).
+ * Estimate how much more shared memory the next start needs for backends and locks than the running
+ * server.  A standby uses at least the values in pg_control, whatever is configured (see
+ * boot/recovery_settings.c).
  */
 static double
 extra_session_shmem_bytes(const ConfigVariable *settings)
@@ -295,7 +321,10 @@ extra_session_shmem_bytes(const ConfigVariable *settings)
 	return next * PGQ_SHMEM_BYTES_PER_SESSION(locks) - now * PGQ_SHMEM_BYTES_PER_SESSION(max_locks_per_xact);
 }
 
-/* What this server has of them is free when it ends. */
+/*
+ * With huge_pages = on, check that the host has enough huge pages for the next start.  The pages
+ * that this server uses now count as available, because it frees them on exit.
+ */
 static bool
 check_huge_pages_available(const ConfigVariable *settings, char *problem)
 {
@@ -309,7 +338,10 @@ check_huge_pages_available(const ConfigVariable *settings, char *problem)
 	long		needed;
 	int			buffers = NBuffers;
 
-	/* pages of another size are somewhere else */
+	/*
+	 * /proc/meminfo counts only pages of the default size, so we cannot check another
+	 * huge_page_size.
+	 */
 	if (!pgq_config_get_bool(settings, "huge_pages", false) || size <= 0 || now <= 0 ||
 		pgq_config_get_int(settings, "huge_page_size", 0) != 0)
 		return true;
@@ -325,7 +357,10 @@ check_huge_pages_available(const ConfigVariable *settings, char *problem)
 					   Max(available, 0));
 }
 
-/* Of the first line that begins with it; 0 when there is none. */
+/*
+ * Return the number that follows "key" on the first line of the file that starts with it, or 0 if
+ * there is no such line.
+ */
 static long
 read_proc_number(const char *path, const char *key)
 {

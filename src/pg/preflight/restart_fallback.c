@@ -1,21 +1,22 @@
 /*
  * restart_fallback.c
- *	  A planned restart, and the way back to the old settings when this server is not healthy.
+ *	  Restart with new settings, and revert them if the server does not become healthy.
  *
- * What can be tried before a restart is tried (preflight.c).  The rest shows when the server
- * starts: memory that the kernel does not give, a library that ends the server, a standby that does
- * not stream any more.  Nobody may be there to see it.  So the settings that were in force are
- * noted before the restart.  A postmaster that ends by itself, or is not healthy in time, writes
- * them into postgresql.auto.conf and starts once more.  If it does not start with these either,
- * something else is wrong, such as a port that is taken: then the new ones stand there again.
+ * Some problems escape preflight.c and appear only at startup: the kernel refuses the memory, a
+ * library crashes, or the standby no longer streams.  No operator may be present (hazard H275).
+ * Before a planned restart we therefore save the old values of the pending settings in a file.  If
+ * the postmaster then fails, or the server is not healthy in time, the old values are written to
+ * postgresql.auto.conf and the server starts again.  If that start fails too, the cause is
+ * something else, such as a port in use, and the new values are restored.
  *
- * The same goes for the next start after common settings were written that wait for one: it may
- * come unplanned, on all hosts at once.  A life that is on trial itself neither ends the trial of
- * the next one nor goes back from it: its worker may start again at any time, after a crash.
+ * The fallback is also armed whenever cluster-wide settings that need a restart are written,
+ * because the next start may be unplanned and hit all hosts at once.  An incarnation that is
+ * testing settings changes the file only while it is in state FALLBACK_TESTING.  It thus leaves
+ * alone a fallback that was armed for the next start, even if its quorum worker restarts after a
+ * crash.
  *
- * Not here: whose turn it is (settings/restart_step.c).
- *
- * Rules: H275.
+ * The postmaster reads the file at startup, and its children inherit the result.  The quorum worker
+ * monitors health.  settings/restart_step.c decides which member restarts.
  */
 #include "postgres.h"
 
@@ -35,8 +36,9 @@
 #include "preflight.h"
 
 /*
- * "<number> <seconds> <smaller> <trial>", then a line for each setting: name, tab, value; the name
- * alone for one that has no line of its own
+ * File with the fallback state.  The first line is "<step_id> <timeout_s> <lowers_limits> <state>".
+ * Each further line holds a setting's name, a tab and its value, or only the name if the setting is
+ * to be removed from postgresql.auto.conf.
  */
 #define FALLBACK_FILE	"pg_quorum/restart"
 #define LINE_SIZE	8192
@@ -44,25 +46,29 @@
 typedef enum FallbackState
 {
 	FALLBACK_NONE,
-	FALLBACK_ARMED,					/* the next boot */
-	FALLBACK_REVERTED,				/* the next boot has the old settings; the new ones are noted */
-	FALLBACK_TESTING					/* this life; the next one, too, if it ends before it was healthy */
+	FALLBACK_ARMED,				/* the next start tests the new settings */
+	FALLBACK_REVERTED,			/* the old settings were restored; the file holds the new ones */
+	FALLBACK_TESTING			/* this incarnation tests the new settings, as does the next if this
+								 * one never becomes healthy */
 } FallbackState;
 
 typedef struct FallbackFile
 {
 	PgqRestartStep		step;
 	FallbackState		state;
-	ConfigVariable *saved_settings;		/* what was in force, or tried */
+	ConfigVariable *saved_settings;	/* the old values, or the new ones in state FALLBACK_REVERTED */
 } FallbackFile;
 
-static bool testing_settings = false;	/* this life, as noted when it began */
+static bool testing_settings = false;	/* from the file, as read at postmaster start */
 static bool testing_listen_addresses = false;
 static bool settings_reverted = false;
 static bool lowering_limits = false;
 static int	health_timeout_s = 0;
 
-/* In the current memory context.  What has no line break only was noted. */
+/*
+ * Read the fallback file, allocating in the current memory context.  Returns false if it is missing
+ * or its first line is invalid.  Incomplete setting lines are ignored.
+ */
 static bool
 read_fallback_file(FallbackFile *saved)
 {
@@ -101,6 +107,10 @@ read_fallback_file(FallbackFile *saved)
 	return found;
 }
 
+/*
+ * Atomically replace the fallback file.  Values that contain a newline or are too long are left
+ * out.  Returns false if the write fails.
+ */
 static bool
 write_fallback_file(const PgqRestartStep *step, FallbackState state, const ConfigVariable *saved_settings)
 {
@@ -119,6 +129,10 @@ write_fallback_file(const PgqRestartStep *step, FallbackState state, const Confi
 	return pgq_file_replace(FALLBACK_FILE, text.data, text.len);
 }
 
+/*
+ * Return the ID of the last rolling restart step that this server has handled, or 0 if there is
+ * none.
+ */
 uint64
 pgq_fallback_last_step_id(void)
 {
@@ -127,12 +141,22 @@ pgq_fallback_last_step_id(void)
 	return read_fallback_file(&saved) ? saved.step.step_id : 0;
 }
 
+/*
+ * Save the current values of the settings that await a restart, so that they can be restored if the
+ * restart for this step fails.  Returns false, after logging the error, if the file cannot be
+ * written.
+ */
 bool
 pgq_fallback_arm_for_step(const PgqRestartStep *step)
 {
 	return write_fallback_file(step, FALLBACK_ARMED, pgq_config_list_pending_restart());
 }
 
+/*
+ * Record the rolling restart step as done, with no settings to revert.  This is also used if the
+ * server learns of its step while it is starting anyway.  Returns false if the file cannot be
+ * written.
+ */
 bool
 pgq_fallback_record_step_done(const PgqRestartStep *step)
 {
@@ -140,8 +164,11 @@ pgq_fallback_record_step_done(const PgqRestartStep *step)
 }
 
 /*
- * Only a start that fails goes back, whenever it comes: there is no limit in time.  To release 1.2
- * no seconds would be no time.
+ * Save the current values of the settings that await a restart, to be restored if the next start
+ * fails, whenever it happens.  Called after cluster-wide settings were written.
+ *
+ * There is no health timeout in this case.  It is stored as INT_MAX, because release 1.2 would read
+ * 0 as an immediate timeout.
  */
 void
 pgq_fallback_arm_for_next_start(void)
@@ -153,6 +180,11 @@ pgq_fallback_arm_for_next_start(void)
 		(void) write_fallback_file(&step, FALLBACK_ARMED, saved_settings);
 }
 
+/*
+ * Record a rolling restart step for which this server did not restart.  If settings still await a
+ * restart, the fallback stays armed for the next start, without a health timeout.  Returns false if
+ * the file cannot be written.
+ */
 bool
 pgq_fallback_record_step_skipped(const PgqRestartStep *step)
 {
@@ -162,6 +194,13 @@ pgq_fallback_record_step_skipped(const PgqRestartStep *step)
 	return write_fallback_file(&next, saved_settings != NULL ? FALLBACK_ARMED : FALLBACK_NONE, saved_settings);
 }
 
+/*
+ * Read the fallback file and, if it is armed, mark this incarnation as testing the new settings.
+ * Called from _PG_init() in the postmaster.
+ *
+ * If the restart lowers settings such as max_connections, hot_standby is forced off, because a hot
+ * standby refuses values below the primary's.
+ */
 void
 pgq_fallback_init(void)
 {
@@ -182,30 +221,47 @@ pgq_fallback_init(void)
 		SetConfigOption("hot_standby", "off", PGC_POSTMASTER, PGC_S_OVERRIDE);
 }
 
+/*
+ * Return the boot nonce, tagged for PGQ_NONCE_SHOWS_FALLBACK() if this incarnation started with
+ * reverted settings.
+ */
 uint64
 pgq_fallback_tag_boot_nonce(uint64 nonce)
 {
 	return settings_reverted ? (nonce & ~UINT64CONST(0xFFFF)) | UINT64CONST(0xBACC) : nonce;
 }
 
+/*
+ * Return true if this incarnation is testing a new value of listen_addresses, which will be
+ * reverted if the startup fails.
+ */
 bool
 pgq_fallback_covers_listen_addresses(void)
 {
 	return testing_listen_addresses;
 }
 
+/*
+ * Return true if this incarnation runs with hot_standby forced off in order to lower settings such
+ * as max_connections.
+ */
 bool
 pgq_fallback_is_lowering_limits(void)
 {
 	return lowering_limits;
 }
 
+/* Argument of swap_auto_conf_settings(). */
 typedef struct SettingsSwap
 {
 	const ConfigVariable *new_values;
-	ConfigVariable *old_values;		/* what stood there for the same settings */
+	ConfigVariable *old_values;	/* output: previous values of the same settings */
 } SettingsSwap;
 
+/*
+ * Write new_values to postgresql.auto.conf and return the values that they replace in old_values.
+ * Raises an error if the file cannot be written.
+ */
 static void
 swap_auto_conf_settings(void *argument)
 {
@@ -219,8 +275,11 @@ swap_auto_conf_settings(void *argument)
 }
 
 /*
- * True when there was something to go back to.  The note keeps that until it is written.  An error
- * in a postmaster that ends cannot be caught, and ends it as well.
+ * Write the saved old settings to postgresql.auto.conf, and log a warning with "reason".  Returns
+ * false if there is nothing to revert or a write fails.
+ *
+ * The fallback file keeps the old values until postgresql.auto.conf has been written.  In an
+ * exiting postmaster an error cannot be caught and terminates the process.
  */
 static bool
 revert_settings(const char *reason)
@@ -251,7 +310,10 @@ revert_settings(const char *reason)
 	return true;
 }
 
-/* The next start tries them once more: nothing was wrong with them. */
+/*
+ * Restore the new settings after the server also failed to start with the old ones, which shows
+ * that the settings were not the cause.  The next start tests them again.
+ */
 static void
 reapply_new_settings(void)
 {
@@ -268,6 +330,11 @@ reapply_new_settings(void)
 				(errmsg("quorum: this server keeps its new settings, as it does not start with the old ones either")));
 }
 
+/*
+ * Handle an unrequested exit of the postmaster with an error.  Returns true if the settings under
+ * test were reverted, in which case the caller should restart the server.  If this start already
+ * used reverted settings, the new ones are restored and false is returned.
+ */
 bool
 pgq_fallback_on_startup_failure(void)
 {
@@ -279,7 +346,11 @@ pgq_fallback_on_startup_failure(void)
 	return revert_settings("It did not start with the new ones");
 }
 
-/* H242.  A server that is not healthy is still more than one that does not start. */
+/*
+ * Return true if the server passes the preflight check with its old settings; otherwise log a
+ * warning, once per problem.  An unhealthy server is better than one that does not start (hazard
+ * H242).
+ */
 static bool
 can_start_with_old_settings(void)
 {
@@ -299,7 +370,10 @@ can_start_with_old_settings(void)
 	return false;
 }
 
-/* An ALTER SYSTEM that is under way is waited for until the next step. */
+/*
+ * Revert the settings of a running but unhealthy server and request an in-place restart.  If ALTER
+ * SYSTEM holds AutoFileLock, do nothing; the next tick tries again.
+ */
 static void
 revert_settings_and_restart(void)
 {
@@ -321,7 +395,10 @@ revert_settings_and_restart(void)
 		pgq_request_restart(PGQ_RESTART_FAST, "it was not healthy in time after a planned restart");
 }
 
-/* Replay of what is here takes as long as it takes, whatever the settings are. */
+/*
+ * Return true if WAL replay has advanced since the last call.  Time spent replaying does not depend
+ * on the new settings, so it does not count toward the health timeout.
+ */
 static bool
 has_replay_advanced(void)
 {
@@ -333,6 +410,11 @@ has_replay_advanced(void)
 	return more;
 }
 
+/*
+ * Disarm the fallback once the server is healthy, or revert the settings and restart when the
+ * health timeout expires.  Called by the quorum worker once a second.  The timeout does not advance
+ * while there is no leader or while replay makes progress.
+ */
 void
 pgq_fallback_tick(bool healthy, bool has_leader)
 {
@@ -340,7 +422,7 @@ pgq_fallback_tick(bool healthy, bool has_leader)
 	static bool begun = false;
 	FallbackFile		saved;
 
-	/* it runs with the old settings, so the new ones were the reason */
+	/* The server runs with the old settings, so the new ones caused the failure.  Discard them. */
 	if (settings_reverted && !begun && read_fallback_file(&saved) && saved.state == FALLBACK_REVERTED)
 		(void) pgq_fallback_record_step_done(&saved.step);
 	begun = true;

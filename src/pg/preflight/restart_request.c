@@ -1,11 +1,13 @@
 /*
  * restart_request.c
- *	  Asks the postmaster for the next start of this server.
+ *	  Request an in-place restart from the postmaster.
  *
- * Nobody may be there to see it.  So a server that could not start again begins anew in its own
- * process, with the settings and the program that it has.
+ * A restart is often unattended, so it must not leave the server down.  If the preflight check
+ * fails, we force a crash restart instead: the postmaster stays alive and reinitializes with the
+ * settings and the executable that it already has (hazard H242).
  *
- * Rules: R16, H242.
+ * Runs in children of the postmaster, mostly the quorum worker and the startup process.  The
+ * request is passed in pgq_shared and followed by a shutdown signal.
  */
 #include "postgres.h"
 
@@ -22,12 +24,22 @@
 #include "preflight.h"
 
 #define POLL_US	100000L
-/* Without a reload: a package may just have been replaced. */
+/*
+ * How often to repeat the preflight check without a reload, since a package update may have fixed
+ * the problem.
+ */
 #define RECHECK_INTERVAL_US	(10 * UINT64CONST(1000000))
 
-/* The worker has to end for it, and does when it has told what led to it (worker/engine.c). */
+/*
+ * True if this process must exit to force a crash restart.  The quorum worker does so in
+ * worker/engine.c, after sending its pending messages.
+ */
 static bool crash_restart_pending = false;
 
+/*
+ * Return true if the calling quorum worker must exit with _exit(2) to force a crash restart of the
+ * server.
+ */
 bool
 pgq_crash_restart_is_pending(void)
 {
@@ -35,8 +47,9 @@ pgq_crash_restart_is_pending(void)
 }
 
 /*
- * H242.  As after the crash of a backend: everything but the postmaster ends, and the server boots
- * with the settings that the postmaster has.
+ * Make the postmaster do a crash restart, in which it keeps its current settings and executable
+ * (hazard H242).  The quorum worker only sets a flag and exits later; any other process exits at
+ * once.
  */
 static void
 force_crash_restart(const char *reason, const char *problem)
@@ -51,8 +64,12 @@ force_crash_restart(const char *reason, const char *problem)
 }
 
 /*
- * H242.  The end of a startup process would end the server.  While it waits, WAL still comes, and
- * commits count on this member.
+ * Wait until the server passes the preflight check.  "reason" explains in the warning why a restart
+ * is needed.
+ *
+ * Called in the startup process before it exits, since its exit would shut down a server that
+ * cannot start again (hazard H242).  Meanwhile the member still receives WAL and counts toward the
+ * commit quorum.
  */
 void
 pgq_wait_until_restart_possible(const char *reason)
@@ -82,8 +99,12 @@ pgq_wait_until_restart_possible(const char *reason)
 }
 
 /*
- * The mode only ever gets stricter, so each mode is asked for once.  Signals are counted
- * so that the postmaster can tell ours from an operator's (restart.c).
+ * Ask the postmaster for an in-place restart, and log "reason".  A request is ignored unless its
+ * mode is stricter than that of an earlier one.  The signals are counted so that restart.c can tell
+ * them from an operator's shutdown request.
+ *
+ * If the server fails the preflight check before an immediate restart, the startup process waits
+ * for a fix, and other processes force a crash restart instead.
  */
 void
 pgq_request_restart(PgqRestartMode mode, const char *reason)
@@ -112,7 +133,9 @@ pgq_request_restart(PgqRestartMode mode, const char *reason)
 			return;
 	} while (!pg_atomic_compare_exchange_u32(&pgq_shared->restart_mode, &current, wanted));
 
-	/* what an operator has asked for is the stronger wish (restart.c) */
+	/*
+	 * A pending shutdown request of the operator takes precedence over the restart (see restart.c).
+	 */
 	ereport(LOG,
 			(stops ? errmsg("quorum: stopping: %s", reason) :
 			 errmsg("quorum: restarting in place as a standby: %s", reason)));
@@ -121,6 +144,10 @@ pgq_request_restart(PgqRestartMode mode, const char *reason)
 		ereport(LOG, (errmsg("could not send a signal to the postmaster: %m")));
 }
 
+/*
+ * Request an immediate in-place restart that removes the history files and WAL of all timelines
+ * above last_kept_tli before recovery starts (rule R16).
+ */
 void
 pgq_request_restart_discard_timelines(TimeLineID last_kept_tli, const char *reason)
 {
