@@ -1,11 +1,19 @@
 /*
  * apply.c
- *	  Writes what has changed of the common settings into postgresql.auto.conf of this server.
+ *	  Apply the cluster-wide configuration to this server's files.
  *
- * pg_quorum/settings has what was written before.  Only a difference to that is written: what
- * somebody has changed here by hand since stays until the common value changes, too.
+ * The broadcast record (broadcast/record.c) carries all cluster-wide settings, pg_hba.conf rules
+ * and rotated secrets.  This module writes the settings to postgresql.auto.conf, and calls
+ * hba_file.c, rotation_apply.c and restart_step.c for the other items.  The SQL functions that
+ * change the settings are in settings.c.
  *
- * Not here: how a member hears of them (record.c), who may set them (settings.c).
+ * The file pg_quorum/settings records what was applied last, and only differences from it are
+ * written.  A value that an operator changed locally is therefore preserved until the cluster-wide
+ * value changes too.
+ *
+ * The code runs in the postmaster at startup, in the process that replays or receives the record on
+ * a standby, and in the committing backend on the leader.  All but the postmaster hold AutoFileLock
+ * while writing.
  */
 #include "postgres.h"
 
@@ -25,16 +33,16 @@
 #include "settings.h"
 
 #define APPLIED_SETTINGS_FILE	"pg_quorum/settings"
-#define LOCK_ATTEMPTS		100		/* of 10 ms: replay must not wait for a session that is frozen */
+#define LOCK_ATTEMPTS		100	/* 10 ms apart; WAL replay must not block on a hung ALTER SYSTEM */
 
-/* What the members have in common, and what this one had of it before. */
+/* State shared by the tasks that apply one broadcast payload. */
 typedef struct ApplyState
 {
-	const List *all;
-	const List *wanted;			/* settings for this member */
+	const List *all;			/* all items of the payload */
+	const List *wanted;			/* the settings that apply to this member */
 	const List *written;
-	const List *changes;		/* of settings, that are taken together */
-	bool		retry_singly;			/* when that fails, each is tried by itself */
+	const List *changes;		/* setting changes to validate and write as one batch */
+	bool		retry_singly;	/* if the batch fails, each change will be retried separately */
 } ApplyState;
 
 static bool run_task_or_warn(void (*task) (ApplyState *), ApplyState *work);
@@ -43,6 +51,19 @@ static void apply_payload(const char *payload, const char *prev_payload, const c
 static List *diff_settings(const List *wanted, const List *written, const ConfigVariable *file);
 static bool try_lock_auto_conf(void);
 
+/*
+ * Apply a broadcast payload (see broadcast/payload.c) to the local configuration files.
+ *
+ * If payload is NULL, only revert an unfinished canary test; the postmaster does this after it
+ * creates shared memory.  prev_payload is the previous payload on the member named "source", or
+ * NULL if there was none.  It is used only on a server that was copied from that member and has not
+ * applied a payload itself yet.
+ *
+ * Called in the postmaster at startup, in the process that replays or receives the broadcast
+ * record, or in a backend after its commit.  Anything that this server cannot use is skipped with a
+ * WARNING instead of an error.  If AutoFileLock is not free within about a second, nothing is
+ * applied.
+ */
 void
 pgq_settings_apply(const char *payload, const char *prev_payload, const char *source)
 {
@@ -68,6 +89,7 @@ pgq_settings_apply(const char *payload, const char *prev_payload, const char *so
 	MemoryContextDelete(scratch);
 }
 
+/* A task and its argument, packed into the single pointer that invoke_task() receives. */
 typedef struct TaskCall
 {
 	void		(*run) (ApplyState *work);
@@ -82,7 +104,10 @@ invoke_task(void *argument)
 	call->run(call->work);
 }
 
-/* False, and a warning, when it has failed: the other parts do not depend on it. */
+/*
+ * Run a task and catch any error, so that the remaining tasks can still run.  Returns false on
+ * error, after logging it as a WARNING (DEBUG1 if the caller is going to retry).
+ */
 static bool
 run_task_or_warn(void (*task) (ApplyState *), ApplyState *work)
 {
@@ -98,6 +123,7 @@ run_task_or_warn(void (*task) (ApplyState *), ApplyState *work)
 	return error == NULL;
 }
 
+/* Acquire AutoFileLock exclusively, giving up after about a second.  Returns true if acquired. */
 static bool
 try_lock_auto_conf(void)
 {
@@ -110,13 +136,21 @@ try_lock_auto_conf(void)
 	return false;
 }
 
+/*
+ * Return true if this payload item name is a configuration parameter.  Names of control items are
+ * in parentheses, and pg_hba.conf rules use PGQ_ITEM_HBA_RULE.
+ */
 static bool
 is_setting(const char *name)
 {
 	return name[0] != '(' && strcmp(name, PGQ_ITEM_HBA_RULE) != 0;
 }
 
-/* A value of the member's own beats the common one. */
+/*
+ * Return the settings among the payload items that apply to the named member, one per name.  A
+ * member-specific value takes precedence over the value for all members.  pg_hba.conf rules and
+ * control items are left out.
+ */
 List *
 pgq_settings_for_member(const List *all, const char *member)
 {
@@ -141,8 +175,12 @@ pgq_settings_for_member(const List *all, const char *member)
 }
 
 /*
- * A copy has what its source had written, unless it has kept a file of its own: a host that began
- * with an old backup may have to be cloned before it has heard of anything.
+ * Return the items that were last applied on this server, from APPLIED_SETTINGS_FILE.
+ *
+ * A server that was copied from another member may not have that file yet; for example, a host set
+ * up from an old backup may be cloned before it applies any payload.  Its postgresql.auto.conf then
+ * comes from the member "source".  In that case return those of the source's settings in
+ * prev_payload whose values are present in postgresql.auto.conf.
  */
 static List *
 read_applied_items(const char *prev_payload, const char *source)
@@ -168,6 +206,7 @@ read_applied_items(const char *prev_payload, const char *source)
 	return written;
 }
 
+/* Log which part of the configuration has changed, and send SIGHUP to the postmaster. */
 static void
 request_config_reload(const char *what)
 {
@@ -175,7 +214,7 @@ request_config_reload(const char *what)
 	(void) kill(PostmasterPid, SIGHUP);
 }
 
-/* ---- the parts ------------------------------------------------------------------------------- */
+/* ---- tasks for run_task_or_warn() ---- */
 
 static void
 revert_canary_change(ApplyState *work)
@@ -198,16 +237,25 @@ apply_hba_rules(ApplyState *work)
 		request_config_reload("access rules");
 }
 
+/*
+ * Validate a batch of setting changes, write it to postgresql.auto.conf and request a reload.  Also
+ * saves the running values of changed parameters that need a restart, as a fallback in case the
+ * next start fails.
+ */
 static void
 apply_setting_changes(ApplyState *work)
 {
-	/* in the postmaster, too: it has read its files before, and the next start would fail */
+	/*
+	 * Validate in the postmaster too: it has already read its configuration, so a bad value would
+	 * only show up at the next start.
+	 */
 	pgq_settings_validate(work->changes);
 	pgq_settings_write_auto_conf(work->changes);
 	pgq_fallback_arm_for_next_start();
 	request_config_reload("settings");
 }
 
+/* Raise an error if the server could not start with its configuration files as they are. */
 static void
 validate_current_config(ApplyState *work)
 {
@@ -215,7 +263,7 @@ validate_current_config(ApplyState *work)
 	pgq_settings_validate(NIL);
 }
 
-/* Also an error when somebody has spoiled the file. */
+/* Compute the changes needed in postgresql.auto.conf.  Raises an error if that file is corrupt. */
 static void
 compute_setting_changes(ApplyState *work)
 {
@@ -223,8 +271,12 @@ compute_setting_changes(ApplyState *work)
 }
 
 /*
- * All at once, as one may need another.  When this host cannot use one of them it takes those that
- * it can.  Returns what has been written here then.
+ * Apply as many of the changed settings as this server can use, and return the list of settings
+ * that are applied afterwards.
+ *
+ * All changes are first tried as one batch, because one may depend on another.  If that fails, and
+ * the existing configuration is not the cause, each change is tried separately.  A rejected setting
+ * keeps its previous entry in the result.
  */
 static const List *
 apply_valid_settings(ApplyState work)
@@ -268,8 +320,12 @@ apply_valid_settings(ApplyState work)
 	return written;
 }
 
-/* ---------------------------------------------------------------------------------------------- */
+/* ---- serializing, comparing and writing ---- */
 
+/*
+ * Append items to buf in the format of APPLIED_SETTINGS_FILE, which omits the member name.  Appends
+ * only the pg_hba.conf rules if "rules" is true, and only the other items otherwise.
+ */
 void
 pgq_settings_serialize(StringInfo buf, const List *items, bool rules)
 {
@@ -286,6 +342,11 @@ pgq_settings_serialize(StringInfo buf, const List *items, bool rules)
 	}
 }
 
+/*
+ * Apply the secrets, pg_hba.conf rules and settings of a payload, record what was applied, and then
+ * act on any rolling restart step for this member.  An unfinished canary test is reverted first.  A
+ * failure in one part does not prevent the others.
+ */
 static void
 apply_payload(const char *payload, const char *prev_payload, const char *source)
 {
@@ -304,6 +365,13 @@ apply_payload(const char *payload, const char *prev_payload, const char *source)
 	pgq_restart_step_apply(all, member);
 }
 
+/*
+ * Return the changes that the given payload items would make to postgresql.auto.conf.
+ *
+ * Changes that the last broadcast already asked for, and that this server could not apply, are left
+ * out so that they do not fail the validation of an unrelated change.  *written is set to the items
+ * that were last applied on this server.
+ */
 List *
 pgq_settings_compute_changes(const List *all, List **written)
 {
@@ -328,8 +396,11 @@ pgq_settings_compute_changes(const List *all, List **written)
 }
 
 /*
- * What stands here in the place of a common value that has ended; NULL = no line.  Without the
- * library, which "pg_quorum init" had written into the same line, the server would be no member.
+ * Return the value to leave in postgresql.auto.conf when a cluster-wide setting is reset, or NULL
+ * to remove the line.
+ *
+ * Only shared_preload_libraries may need a value.  "pg_quorum init" added pg_quorum to that same
+ * line, and the server would stop being a member without the library.
  */
 static const char *
 value_after_reset(const char *name)
@@ -347,7 +418,13 @@ value_after_reset(const char *name)
 	return strstr(libraries, "pg_quorum") != NULL ? NULL : psprintf("%s, pg_quorum", libraries);
 }
 
-/* What has ended goes, unless somebody has written another value there. */
+/*
+ * Return the changes that turn the "written" settings into the "wanted" ones.
+ *
+ * A setting is included if it is new or its value or version differs.  A setting that is no longer
+ * wanted is reset, unless "file" (the parsed postgresql.auto.conf) shows that an operator has
+ * changed or removed it since.
+ */
 static List *
 diff_settings(const List *wanted, const List *written, const ConfigVariable *file)
 {
@@ -379,6 +456,10 @@ diff_settings(const List *wanted, const List *written, const ConfigVariable *fil
 	return changes;
 }
 
+/*
+ * Write a list of setting changes to postgresql.auto.conf; a NULL value removes the line.  Raises
+ * an error on failure.  The caller must hold AutoFileLock, unless it is the postmaster at startup.
+ */
 void
 pgq_settings_write_auto_conf(const List *changes)
 {

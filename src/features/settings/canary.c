@@ -1,20 +1,23 @@
 /*
  * canary.c
- *	  One member first: a change of common settings, access rules or secrets is in force on one
- *	  member, and a client connects there, before the transaction that makes the change commits.
+ *	  Test a cluster-wide configuration change on one member before it commits.
  *
- * A standby is asked, or the leader itself where no standby can be.  Whatever comes out of it, that
- * member has its old state back (canary_apply.c) before the WAL tells all of them the new one.  So a
- * change that lets nobody in fails with its transaction, and no other member has had it.
+ * A bad setting, pg_hba.conf rule or secret could lock clients out of every member at once (hazard
+ * H277).  Just before the changing transaction commits, the leader therefore applies the change
+ * temporarily on one member, the canary, and connects to it as a client would.  The canary always
+ * reverts the change (canary_apply.c) before the broadcast record distributes it.  If the test
+ * fails, the transaction aborts and no other member ever sees the change.
  *
- * Members of releases before 1.3 cannot be asked.  A member that does not answer now says nothing
- * of the change, nor does one for which it makes no difference: the next one is asked.  One that is
- * lost with the change in force may have crashed over it, so no other member gets it.
+ * The canary is a standby if possible, otherwise the leader itself.  A member is skipped if it runs
+ * a release before 1.3, does not respond, or is not affected by the change.  If the connection to
+ * the canary is lost during the test, the change may have crashed it, so the test fails and no
+ * other member is tried.
  *
- * Turns and plans of restarts travel with the settings, and are not tried: no member reads them
- * from a file.
+ * Rolling restart items in the broadcast record are not tested, because they are not written to
+ * configuration files.  This file also provides the checks that a rolling restart runs over a
+ * connection to a member.
  *
- * Rules: H277.
+ * The code runs on the leader, in the committing backend or in the rolling restart worker.
  */
 #include "postgres.h"
 
@@ -31,28 +34,30 @@
 #include "stream/follow.h"
 #include "stream/remote_query.h"
 
-#define RESPONSE_TIMEOUT_US	UINT64CONST(5000000)	/* for a connection, and for an answer */
-#define REVERT_TIMEOUT_US		UINT64CONST(15000000)	/* new secrets are tried there then */
-#define RETRY_INTERVAL_MS	20						/* until the member has read its files */
+#define RESPONSE_TIMEOUT_US	UINT64CONST(5000000)	/* for connecting, and for each query */
+#define REVERT_TIMEOUT_US		UINT64CONST(15000000)	/* longer, as the canary verifies new
+														 * secrets before it reverts */
+#define RETRY_INTERVAL_MS	20	/* while waiting for the canary to reload its configuration */
 
 #define CANARY_APPLY_SQL		"SELECT quorum.settings_trial($1)"
 #define CONFIG_RELOADED_SQL \
 	"SELECT extract(epoch FROM pg_catalog.pg_conf_load_time()) OPERATOR(pg_catalog.*) 1000000" \
 	" OPERATOR(pg_catalog.>) $1::pg_catalog.numeric"
 
-/* Everybody sees that there is a row. */
+/* Is a base backup running?  Needs no privileges: every role can see that the view has a row. */
 #define BACKUP_RUNNING_SQL	"SELECT EXISTS (SELECT FROM pg_catalog.pg_stat_progress_basebackup)"
 #define RESTART_PENDING_SQL	"SELECT quorum.get_restart_reason() IS NOT NULL"
 #define UNDO_RUNNING_SQL	"SELECT EXISTS (SELECT FROM quorum.get_late() WHERE stopped_by IS NOT NULL)"
 
 typedef enum CanaryResult
 {
-	CANARY_NOT_TESTED,				/* it could not be asked, or has nothing to try */
+	CANARY_NOT_TESTED,			/* member could not be tested, or the change does not affect it */
 	CANARY_PASSED,
-	CANARY_CHANGE_REJECTED,			/* it cannot use the change */
-	CANARY_CLIENTS_LOCKED_OUT				/* it can, and lets no client in */
+	CANARY_CHANGE_REJECTED,		/* member reported that it cannot use the change */
+	CANARY_CLIENTS_LOCKED_OUT	/* member applied the change, but then failed to serve a client */
 } CanaryResult;
 
+/* Copy an error message into reason (QUORUM_REASON_SIZE bytes) as a single line. */
 static void
 copy_single_line_reason(char *reason, const char *message)
 {
@@ -63,7 +68,10 @@ copy_single_line_reason(char *reason, const char *message)
 		*c = *c == '\n' ? ' ' : *c;
 }
 
-/* While the members get a new password their file has two, and one of them is right. */
+/*
+ * Connect to a member.  During a password rotation the password file holds two passwords, only one
+ * of which is valid, so retry with the other one if authentication fails.
+ */
 static PGconn *
 connect_with_either_password(const char *conninfo, uint64 deadline)
 {
@@ -75,7 +83,10 @@ connect_with_either_password(const char *conninfo, uint64 deadline)
 	return pgq_remote_connect(conninfo, deadline);
 }
 
-/* A limit of time that is too short ends a statement, or the session behind it. */
+/*
+ * Return true if the session survives two short queries with a pause between them.  This detects a
+ * statement or idle-session timeout that is too short to be usable.
+ */
 static bool
 can_run_queries(PGconn *conn, uint64 deadline)
 {
@@ -93,11 +104,22 @@ can_run_queries(PGconn *conn, uint64 deadline)
 	return done;
 }
 
-/* As any client does, through the port.  before: when the files were read last. */
+/*
+ * Return true if an ordinary connection to the member works after it has reloaded its
+ * configuration.  On failure, the libpq error is stored in reason.
+ *
+ * prev_load_time is the member's pg_conf_load_time() before the change, in microseconds since the
+ * Unix epoch.  We reconnect until a session shows a later load time.  If none does within
+ * RESPONSE_TIMEOUT_US but all of them worked, the result is still true.
+ */
 static bool
 can_connect_as_client(const char *conninfo, const char *prev_load_time, char *reason)
 {
-	/* sessions of members have limits of time of their own; H257 */
+	/*
+	 * Replace the options of internal connections, which override timeouts that a real client would
+	 * be subject to.  Keep READ COMMITTED, because a standby rejects serializable transactions
+	 * (hazard H257).
+	 */
 	char	   *as_client = psprintf("%s options='-c default_transaction_isolation=read\\\\ committed'",
 									 conninfo);
 	uint64		deadline = pgq_now_mono() + RESPONSE_TIMEOUT_US;
@@ -124,7 +146,12 @@ can_connect_as_client(const char *conninfo, const char *prev_load_time, char *re
 	return ok;
 }
 
-/* What the member has against the change; CANARY_NOT_TESTED: its answer is about something else. */
+/*
+ * Classify a result of quorum.settings_trial().  A configuration file error (class F0), data
+ * exception (class 22) or undefined object (42704) means that the member rejects the change; its
+ * message is stored in reason.  Anything else says nothing about the change and yields
+ * CANARY_NOT_TESTED.
+ */
 static CanaryResult
 classify_canary_error(const PGresult *result, char *reason)
 {
@@ -138,7 +165,11 @@ classify_canary_error(const PGresult *result, char *reason)
 	return CANARY_CHANGE_REJECTED;
 }
 
-/* The session keeps the change in force: it ends with it. */
+/*
+ * Apply the payload on the canary through conn, test a client connection, and revert.  The change
+ * stays in effect only as long as the session on conn lives.  The encrypted payload includes that
+ * session's PID, so no other session can replay it.
+ */
 static CanaryResult
 run_canary_test(PGconn *conn, const char *conninfo, const char *payload, char *reason)
 {
@@ -160,7 +191,10 @@ run_canary_test(PGconn *conn, const char *conninfo, const char *payload, char *r
 	}
 	PQclear(result);
 
-	/* a session that crashes takes all others of its server along, also this one */
+	/*
+	 * A backend crash terminates all sessions of the server, so a lost connection counts as a
+	 * failure.
+	 */
 	if (PQstatus(conn) != CONNECTION_OK && outcome != CANARY_CHANGE_REJECTED)
 	{
 		copy_single_line_reason(reason, PQerrorMessage(conn));
@@ -169,6 +203,10 @@ run_canary_test(PGconn *conn, const char *conninfo, const char *payload, char *r
 	return outcome;
 }
 
+/*
+ * Connect to a member and run the canary test there.  Returns CANARY_NOT_TESTED if the member is
+ * unreachable.
+ */
 static CanaryResult
 test_change_on_member(const QuorumMember *member, const char *payload, char *reason)
 {
@@ -192,6 +230,11 @@ test_change_on_member(const QuorumMember *member, const char *payload, char *rea
 	return outcome;
 }
 
+/*
+ * Return true if a client can connect to the member and run queries.  If the connection or a query
+ * fails, the error is stored in reason (QUORUM_REASON_SIZE bytes).  Must be called in a
+ * transaction.
+ */
 bool
 pgq_canary_member_accepts_clients(const QuorumMember *member, char *reason)
 {
@@ -202,7 +245,7 @@ pgq_canary_member_accepts_clients(const QuorumMember *member, char *reason)
 	return conninfo != NULL && can_connect_as_client(conninfo, "0", reason);
 }
 
-/* Who cannot be asked says nothing against it. */
+/* Run a boolean query.  An error or a timeout counts as false. */
 static bool
 query_returns_true(PGconn *conn, const char *sql)
 {
@@ -214,13 +257,17 @@ query_returns_true(PGconn *conn, const char *sql)
 	return yes;
 }
 
-/* Each of them ends the search with its reason; NULL = none does, or it cannot be asked. */
+/* A boolean query to run on a member, and the reason to report if it returns true. */
 typedef struct MemberCheck
 {
 	const char *sql;
 	const char *reason;
 } MemberCheck;
 
+/*
+ * Run the checks on a member in order, and return the reason of the first one that is true.
+ * Returns NULL if none is true or the member is unreachable.
+ */
 static const char *
 first_matching_check_reason(const QuorumMember *member, const MemberCheck *checks, int count)
 {
@@ -247,6 +294,11 @@ first_matching_check_reason(const QuorumMember *member, const MemberCheck *check
 	return reason;
 }
 
+/*
+ * Return a description of long-running work that a restart of the member would abort: a base backup
+ * or, on a delayed standby, "pg_quorum undo".  Either may have been running for hours.  Returns
+ * NULL if there is none or the member is unreachable.  Must be called in a transaction.
+ */
 const char *
 pgq_member_restart_blocker(const QuorumMember *member, bool delayed)
 {
@@ -258,6 +310,10 @@ pgq_member_restart_blocker(const QuorumMember *member, bool delayed)
 	return first_matching_check_reason(member, checks, delayed ? 2 : 1);
 }
 
+/*
+ * Return true if the member has changed settings or updated package files that only take effect
+ * after a restart.  Returns false if it is unreachable.  Must be called in a transaction.
+ */
 bool
 pgq_member_has_pending_restart(const QuorumMember *member)
 {
@@ -266,6 +322,10 @@ pgq_member_has_pending_restart(const QuorumMember *member)
 	return first_matching_check_reason(member, &check, 1) != NULL;
 }
 
+/*
+ * Return true if the member is a reachable standby that streams in the current term, and is neither
+ * delayed nor recovering.
+ */
 static bool
 is_canary_candidate(const QuorumView *view, const QuorumMemberView *member)
 {
@@ -274,6 +334,10 @@ is_canary_candidate(const QuorumView *view, const QuorumMemberView *member)
 		member->stream_term == view->term;
 }
 
+/*
+ * Return true if the payload item ends up in a file on each member: a setting, a pg_hba.conf rule,
+ * or new secrets that we can decrypt.
+ */
 static bool
 needs_canary_test(const PgqBroadcastItem *item)
 {
@@ -281,7 +345,7 @@ needs_canary_test(const PgqBroadcastItem *item)
 		(strcmp(item->name, PGQ_ITEM_SECRETS) == 0 && pgq_rotation_can_decrypt(item->value));
 }
 
-/* What a member reads from files, one line each. */
+/* Serialize the payload items that need a canary test, one per line. */
 static char *
 serialize_testable_items(const List *all)
 {
@@ -300,8 +364,11 @@ serialize_testable_items(const List *all)
 }
 
 /*
- * The leader alone may have what needs a setting that is about to end: a logical slot, for example.
- * What somebody has spoiled here is no fault of the change.
+ * Raise an error if the leader could not start with the changed settings.
+ *
+ * A standby cannot check this for us, because only the leader may have objects that depend on a
+ * setting, such as a logical replication slot.  The check is skipped if the leader's configuration
+ * is already broken, as that is not the fault of the change.
  */
 static void
 validate_change_on_leader(const List *all)
@@ -317,6 +384,14 @@ validate_change_on_leader(const List *all)
 		pgq_settings_validate(changes);
 }
 
+/*
+ * Test a new broadcast payload on one member.  Raises an error if a server could not start with it,
+ * or if clients could not connect to the canary.
+ *
+ * Called on the leader at pre-commit, before the broadcast record is written.  Does nothing if the
+ * testable items are unchanged since the last broadcast.  The change is accepted if no member can
+ * test it.
+ */
 void
 pgq_canary_test_change(const char *payload)
 {

@@ -1,14 +1,17 @@
 /*
  * canary_apply.c
- *	  Common settings, access rules and secrets that are in force on this member for a trial.
+ *	  Apply a configuration change temporarily on the canary member.
  *
- * The leader has them tried here before it tells all members (canary.c).  They are written as those
- * that the WAL brings, and the way back is in a file before.  The session that the leader has here
- * goes back when it ends, whatever common settings come next does so first, and so does a server
- * that starts.
+ * The leader tests changed settings, pg_hba.conf rules and secrets on one member before it commits
+ * them (canary.c).  It calls quorum.settings_trial() there, which saves the previous state in
+ * ROLLBACK_FILE and then writes the change to the real configuration files.
  *
- * The text is sealed with the secret of the cluster: whoever may call the function can try nothing
- * of his own.
+ * The change is reverted when the leader requests it or its session ends.  As a safety net, it is
+ * also reverted before the next broadcast payload is applied and when the server starts.
+ *
+ * The payload is encrypted and authenticated with the cluster secret, so permission to call the
+ * function is not enough to change the configuration.  The code runs in the backend that serves the
+ * leader's connection, and holds AutoFileLock while it writes.
  */
 #include "postgres.h"
 
@@ -31,15 +34,23 @@
 
 PG_FUNCTION_INFO_V1(pgq_settings_trial);
 
-#define ROLLBACK_FILE		"pg_quorum/trying"	/* settings and rules from before, as in payload.c */
+#define ROLLBACK_FILE		"pg_quorum/trying"	/* state before the test, in the format of
+												 * broadcast/payload.c */
 #define ROTATION_WAIT_US			UINT64CONST(3000000)
 #define ROTATION_POLL_MS			20
-#define VERSION_ABSENT			"gone"				/* version of a setting that had no line */
-#define ITEM_RULES_CHANGED			"(rules)"			/* an item: access rules were tried, too */
+#define VERSION_ABSENT			"gone"	/* version field of a setting that was not in
+										 * postgresql.auto.conf */
+#define ITEM_RULES_CHANGED			"(rules)"	/* item present if the test also changes pg_hba.conf
+												 * rules */
 
-static bool canary_active = false;		/* this session */
-static char *canary_rotation = NULL;	/* among them: as in rotation_apply.c */
+static bool canary_active = false;	/* this session has applied a change and not yet reverted it */
+static char *canary_rotation = NULL;	/* rotation value under test (see rotation_apply.c), or
+										 * NULL */
 
+/*
+ * For each setting that is about to change, append its current value in postgresql.auto.conf to the
+ * rollback data.
+ */
 static void
 append_previous_values(StringInfo buf, const List *changes)
 {
@@ -56,7 +67,11 @@ append_previous_values(StringInfo buf, const List *changes)
 	}
 }
 
-/* The caller has the lock, if there are others. */
+/*
+ * Restore the settings, pg_hba.conf rules and secrets saved in ROLLBACK_FILE, remove that file and
+ * request a configuration reload.  Does nothing if no canary test is in effect.  The caller must
+ * hold AutoFileLock, unless it is the postmaster at startup.
+ */
 void
 pgq_canary_revert(void)
 {
@@ -89,6 +104,9 @@ pgq_canary_revert(void)
 	(void) kill(PostmasterPid, SIGHUP);
 }
 
+/*
+ * Revert the change that this session applied, if any.  Also used as a before_shmem_exit callback.
+ */
 static void
 revert_session_change(int code, Datum arg)
 {
@@ -104,8 +122,11 @@ revert_session_change(int code, Datum arg)
 }
 
 /*
- * The way back is sealed with the secret that is in use, so no step of new secrets is tried before
- * the last one is in force.  That one may have come a moment ago.
+ * If the payload contains a secret rotation step, wait until the preceding step is in effect on
+ * this server; it may have arrived only just now.  Raises an error after ROTATION_WAIT_US.
+ *
+ * The wait is needed because the rollback data is encrypted with the secret currently in use, which
+ * must still be accepted when we revert.
  */
 static void
 wait_for_previous_rotation_step(const char *payload)
@@ -123,7 +144,11 @@ wait_for_previous_rotation_step(const char *payload)
 	}
 }
 
-/* False when the change makes no difference here.  An error when this server cannot use it. */
+/*
+ * Validate the payload, save the current state in ROLLBACK_FILE, write the change and request a
+ * reload.  Returns false if the change makes no difference on this server, and raises an error if
+ * the server cannot use it.  The caller must hold AutoFileLock.
+ */
 static bool
 apply_canary_change(const char *payload)
 {
@@ -137,7 +162,10 @@ apply_canary_change(const char *payload)
 
 	pgq_canary_revert();
 
-	/* what somebody has spoiled here is no fault of the change: another member is asked */
+	/*
+	 * If our configuration is already broken, use an SQLSTATE that makes the leader try another
+	 * member instead of blaming the change.
+	 */
 	if (!pgq_preflight_check_config(NULL, problem))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
@@ -176,7 +204,10 @@ apply_canary_change(const char *payload)
 	return true;
 }
 
-/* An error when new secrets did not work here; all that was tried has gone then, too. */
+/*
+ * End the canary test: verify any new secrets, then revert the whole change.  If the new secrets
+ * did not work, an error is raised after reverting.
+ */
 static void
 verify_secrets_and_revert(void)
 {
@@ -192,8 +223,12 @@ verify_secrets_and_revert(void)
 }
 
 /*
- * quorum.settings_trial(sealed text): in force until it is called with NULL, or the session ends.
- * Returns when this server had read its files last, in microseconds; null: nothing is different.
+ * SQL function quorum.settings_trial(sealed text).
+ *
+ * Apply an encrypted payload until the function is called with NULL or the session ends.  The
+ * plaintext is the PID of this backend, a newline and the payload.  Returns the time of the last
+ * configuration load before the change, in microseconds since the Unix epoch, or NULL if the
+ * payload changes nothing here.
  */
 Datum
 pgq_settings_trial(PG_FUNCTION_ARGS)

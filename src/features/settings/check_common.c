@@ -1,9 +1,11 @@
 /*
  * check_common.c
- *	  What quorum.check() finds out about settings and access rules that members have in common.
+ *	  quorum.check() findings for local deviations from the cluster-wide configuration.
  *
- * Whoever changes a file of one member by hand is not overruled.  The next leader has that value,
- * so it is told, with both ways out.
+ * If an operator edits a configuration file on one member, pg_quorum does not overwrite the edit.
+ * That member could become the leader with the deviating value, so quorum.check() warns about it.
+ * The hint shows how to restore the cluster-wide value or make the local one official.  Runs in the
+ * backend that calls quorum.check().
  */
 #include "postgres.h"
 
@@ -13,7 +15,7 @@
 #include "base/guc.h"
 #include "settings.h"
 
-/* In quotes for a shell. */
+/* Return name=value in single quotes for a shell, or just the quoted value if name is empty. */
 static char *
 shell_quote_assignment(const char *name, const char *value)
 {
@@ -32,6 +34,10 @@ shell_quote_assignment(const char *name, const char *value)
 	return text.data;
 }
 
+/*
+ * Report a warning if file_value, the value in the local configuration files (NULL if absent),
+ * differs from the cluster-wide setting.
+ */
 static void
 report_setting_drift(PgqReportFinding found, const PgqBroadcastItem *setting, const char *file_value)
 {
@@ -54,6 +60,10 @@ report_setting_drift(PgqReportFinding found, const PgqBroadcastItem *setting, co
 		  "%s was changed by hand", setting->name);
 }
 
+/*
+ * Report to quorum.check() each cluster-wide setting or pg_hba.conf rule that the local files lack
+ * or contradict, and a missing marker line in pg_hba.conf.
+ */
 void
 pgq_settings_check_drift(PgqReportFinding found, const QuorumView *view)
 {

@@ -1,10 +1,18 @@
 /*
  * encrypt.c
- *	  A short text that only who has the secret of the cluster can read, for the WAL.
+ *	  Authenticated encryption of short strings with the cluster secret.
  *
- * HMAC-SHA256 under the secret makes the bytes that are added to the text, from a number that is
- * used once and a counter, and a tag over both.  PostgreSQL has HMAC in every build, a cipher only
- * with OpenSSL.
+ * Used to put new secrets into the WAL, and for the payload and rollback data of a canary test.
+ * The construction uses only HMAC-SHA256, because every PostgreSQL build has HMAC whereas ciphers
+ * require OpenSSL.
+ *
+ * The plaintext is XORed with a keystream whose blocks are HMACs of a counter and a random nonce.
+ * An HMAC tag over the nonce and the ciphertext authenticates the result.  Different labels
+ * separate the two uses of the key.  The output is the hex encoding of:
+ *
+ *  nonce (16 bytes) | ciphertext | tag (32 bytes)
+ *
+ * The code can run in any server process, including the postmaster.
  */
 #include "postgres.h"
 
@@ -25,6 +33,10 @@
 static const char keystream_label[] = "pg_quorum sealed bytes";
 static const char tag_label[] = "pg_quorum sealed tag";
 
+/*
+ * Compute the HMAC-SHA256 of label, counter and bytes, keyed with the cluster secret at index
+ * "secret".  result must hold HMAC_SIZE bytes.
+ */
 static void
 compute_hmac(uint8 *result, const PgqSecrets *secrets, int secret, const char *label, const uint8 *bytes,
 	size_t size, uint32 counter)
@@ -33,7 +45,7 @@ compute_hmac(uint8 *result, const PgqSecrets *secrets, int secret, const char *l
 	uint8		number[4] = {counter >> 24, counter >> 16, counter >> 8, counter};
 
 	if (context == NULL)
-		context = pgq_host_hmac();	/* also in the postmaster, where nobody owns resources */
+		context = pgq_host_hmac();	/* also works in the postmaster, which has no resource owner */
 	if (context == NULL ||
 		pg_hmac_init(context, secrets->item[secret].bytes, secrets->item[secret].size) < 0 ||
 		pg_hmac_update(context, (const uint8 *) label, strlen(label) + 1) < 0 ||
@@ -42,7 +54,7 @@ compute_hmac(uint8 *result, const PgqSecrets *secrets, int secret, const char *l
 		elog(ERROR, "could not compute an HMAC");
 }
 
-/* To and fro. */
+/* XOR the buffer in place with the keystream for this nonce.  This both encrypts and decrypts. */
 static void
 xor_keystream(uint8 *text, size_t size, const uint8 *nonce, const PgqSecrets *secrets, int secret)
 {
@@ -57,6 +69,7 @@ xor_keystream(uint8 *text, size_t size, const uint8 *nonce, const PgqSecrets *se
 	explicit_bzero(block, sizeof(block));
 }
 
+/* Read the cluster secrets from the secret file, or raise an error. */
 static void
 load_cluster_secrets(PgqSecrets *secrets)
 {
@@ -68,6 +81,10 @@ load_cluster_secrets(PgqSecrets *secrets)
 				 errmsg("%s", report.message)));
 }
 
+/*
+ * Encrypt and authenticate a string with the cluster secret currently in use.  Returns a palloc'd
+ * hex string.  Raises an error if the string is too long or the secret file cannot be read.
+ */
 char *
 pgq_encrypt_string(const char *text)
 {
@@ -87,6 +104,11 @@ pgq_encrypt_string(const char *text)
 	return hex;
 }
 
+/*
+ * Decrypt a result of pgq_encrypt_string(), trying every secret that this member accepts.  Returns
+ * the palloc'd plaintext, or NULL if the input is malformed or no secret authenticates it.  Raises
+ * an error if the secret file cannot be read.
+ */
 char *
 pgq_decrypt_string(const char *encrypted)
 {

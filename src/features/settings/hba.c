@@ -1,8 +1,10 @@
 /*
  * hba.c
- *	  SQL functions for the access rules that all members have in common.
+ *	  SQL functions for cluster-wide pg_hba.conf rules.
  *
- * Not here: how members hear of them (record.c), and where they stand (hba_file.c).
+ * The rules are stored in the table quorum.hba_rules.  At commit, the broadcast record
+ * (broadcast/record.c) carries them to all members, and hba_file.c writes them to each member's
+ * pg_hba.conf.  The functions run in ordinary backends.
  */
 #include "postgres.h"
 
@@ -19,7 +21,10 @@ PG_FUNCTION_INFO_V1(pgq_hba_remove);
 PG_FUNCTION_INFO_V1(pgq_hba_try);
 PG_FUNCTION_INFO_V1(pgq_hba_state);
 
-/* The number of rows that the statement has changed. */
+/*
+ * Run a statement on quorum.hba_rules with the rule as $1, and arrange for a broadcast at commit.
+ * Returns the number of rows affected.  Raises an error unless called by a superuser on the leader.
+ */
 static uint64
 modify_hba_rules_table(const char *sql, const char *rule)
 {
@@ -44,7 +49,9 @@ modify_hba_rules_table(const char *sql, const char *rule)
 	return rows;
 }
 
-/* quorum.hba_add(rule text) */
+/*
+ * SQL function quorum.hba_add(rule text): validate a pg_hba.conf line and add it on all members.
+ */
 Datum
 pgq_hba_add(PG_FUNCTION_ARGS)
 {
@@ -55,7 +62,7 @@ pgq_hba_add(PG_FUNCTION_ARGS)
 			   " VALUES ($1, pg_catalog.clock_timestamp(), session_user)"
 			   " ON CONFLICT ON CONSTRAINT hba_rules_rule_key DO NOTHING", rule) == 0)
 	{
-		/* a member whose file lacks it writes it again */
+		/* Updating added_at makes any member whose file has lost the rule write it again. */
 		ereport(NOTICE, (errmsg("that rule exists already")));
 		(void) modify_hba_rules_table("UPDATE quorum.hba_rules SET added_at = pg_catalog.clock_timestamp()"
 					  " WHERE rule OPERATOR(pg_catalog.=) $1", rule);
@@ -63,7 +70,10 @@ pgq_hba_add(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
-/* quorum.hba_remove(rule text) */
+/*
+ * SQL function quorum.hba_remove(rule text): remove a rule from all members.  Raises an error if
+ * there is no such rule.
+ */
 Datum
 pgq_hba_remove(PG_FUNCTION_ARGS)
 {
@@ -77,7 +87,10 @@ pgq_hba_remove(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
-/* quorum.hba_try(rule text): an error when this server could not use it. */
+/*
+ * SQL function quorum.hba_try(rule text): raise an error if this server could not use the rule.
+ * Changes nothing.
+ */
 Datum
 pgq_hba_try(PG_FUNCTION_ARGS)
 {
@@ -86,7 +99,10 @@ pgq_hba_try(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
-/* quorum.get_hba_state(rule text) */
+/*
+ * SQL function quorum.get_hba_state(rule text): return "applied" if this server's pg_hba.conf
+ * contains the cluster-wide rule, otherwise "differs".
+ */
 Datum
 pgq_hba_state(PG_FUNCTION_ARGS)
 {

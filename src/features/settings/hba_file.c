@@ -1,11 +1,16 @@
 /*
  * hba_file.c
- *	  Common access rules in pg_hba.conf of this server.
+ *	  Maintain the cluster-wide rules in this server's pg_hba.conf.
  *
- * They are its last lines, between two marks; all others are people's and stay as they are.  From
- * 16 on the rules themselves are in a file of their own, which is included there.  The
- * first rule that fits a connection counts.  So a common rule locks out nobody whom a line of the
- * member's own lets in, the other members least of all.
+ * The rules form a managed block at the end of the file, between the marker lines PGQ_HBA_BEGIN and
+ * PGQ_HBA_END.  All other lines belong to the operator and are preserved.  On PostgreSQL 16 and
+ * later, the block holds only an include directive and the rules are in RULES_FILE.
+ *
+ * PostgreSQL uses the first rule that matches a connection.  Because the block comes last, a
+ * cluster-wide rule cannot lock out a client, or another member, that a local line accepts.
+ *
+ * Validation runs in backends.  The file is written by whichever process applies a broadcast
+ * payload or a canary test (apply.c, canary_apply.c), under AutoFileLock.
  */
 #include "postgres.h"
 
@@ -23,12 +28,12 @@
 #include "preflight/preflight.h"
 #include "settings.h"
 
-/* What these include wants the GSSAPI headers, which a build need not have. */
+/* libpq's backend headers would otherwise need the GSSAPI headers, which may not be installed. */
 #undef ENABLE_GSS
 #include "libpq/hba.h"
 #include "libpq/libpq.h"
 
-#define RULES_FILE	"pg_quorum.hba"	/* in the data directory */
+#define RULES_FILE	"pg_quorum.hba"	/* relative to the data directory */
 
 static void validate_rule_syntax(const char *path);
 static char *resolve_hba_path(void);
@@ -37,7 +42,10 @@ static bool replace_preserving_mode(const char *path, const char *text);
 static void validate_file_with_rules(const char *path, const char *contents, const char *rules);
 static char *join_rules(const List *settings);
 
-/* PostgreSQL reads a word that begins with "@" from a file; a blank is not only " ". */
+/*
+ * Return true if the rule has a token that starts with "@", which PostgreSQL would read from a
+ * file.  A token can follow a comma or any whitespace character.
+ */
 static bool
 has_file_reference(const char *rule)
 {
@@ -49,6 +57,13 @@ has_file_reference(const char *rule)
 	return false;
 }
 
+/*
+ * Raise an error unless the rule can be added as a cluster-wide pg_hba.conf rule.
+ *
+ * It must be a single line that this server can parse, both on its own and as part of the complete
+ * file.  It must not refer to a file, which could differ between hosts, or contain a password,
+ * which would end up in every copy of the data.
+ */
 void
 pgq_hba_validate_rule(const char *rule)
 {
@@ -100,6 +115,10 @@ pgq_hba_validate_rule(const char *rule)
 				   psprintf("%s%s\n", join_rules(pgq_broadcast_last_items()), rule));
 }
 
+/*
+ * Raise an error if this server could not write or load its pg_hba.conf with the current
+ * cluster-wide rules replaced by the rules among the given payload items.
+ */
 void
 pgq_hba_validate_rules(const List *settings)
 {
@@ -108,7 +127,10 @@ pgq_hba_validate_rules(const List *settings)
 	validate_file_with_rules(path, pgq_text_file_read(path), join_rules(settings));
 }
 
-/* As a server reads it. */
+/*
+ * Parse a file that holds one rule with PostgreSQL's own pg_hba.conf parser.  Raises an error
+ * unless it contains exactly one valid rule.
+ */
 static void
 validate_rule_syntax(const char *path)
 {
@@ -131,6 +153,7 @@ validate_rule_syntax(const char *path)
 	pgq_hba_close(file);
 }
 
+/* Return the pg_hba.conf rules among the payload items as one string, one rule per line. */
 static char *
 join_rules(const List *settings)
 {
@@ -148,9 +171,12 @@ join_rules(const List *settings)
 	return text.data;
 }
 
-/* ---- the file as a whole --------------------------------------------------------------------- */
+/* ---- the managed block in pg_hba.conf ---- */
 
-/* Without its end, which an editor may have changed: PostgreSQL does not mind. */
+/*
+ * Return true if the first line of text equals "line".  Like PostgreSQL, ignore trailing whitespace
+ * and carriage returns, which an editor may have added.
+ */
 static bool
 line_equals(const char *text, const char *line)
 {
@@ -161,6 +187,7 @@ line_equals(const char *text, const char *line)
 	return length == strlen(line) && strncmp(text, line, length) == 0;
 }
 
+/* Return a pointer to the first line in text that equals "line", or NULL.  text may be NULL. */
 static char *
 find_line(char *text, const char *line)
 {
@@ -178,7 +205,10 @@ next_line(char *line)
 	return line + strcspn(line, "\n") + (strchr(line, '\n') != NULL);
 }
 
-/* False when there are none.  An error when nobody can tell which lines they are. */
+/*
+ * Find the marker lines of the managed block.  Returns false if there is no block.  Raises an error
+ * if only one marker is present, because the extent of the block is then unknown.
+ */
 static bool
 find_managed_block(char *text, char **begin, char **end)
 {
@@ -199,7 +229,10 @@ build_include_directive(const char *file)
 	return psprintf("include_if_exists \"%s/%s\"", DataDir, file);
 }
 
-/* Does the file include the rules of another data directory, from before a move or a copy? */
+/*
+ * Return true if the managed block includes the rules file of another data directory, as it does
+ * after the data directory was moved or copied.
+ */
 static bool
 includes_foreign_rules_file(const char *text)
 {
@@ -209,7 +242,11 @@ includes_foreign_rules_file(const char *text)
 		!line_equals(next_line(begin), build_include_directive(RULES_FILE));
 }
 
-/* Other lines stay as they are.  file: where the rules are, if they are included. */
+/*
+ * Return a copy of the pg_hba.conf text with any managed block removed, and a new block appended
+ * unless "rules" is empty.  On PostgreSQL 16 and later the block includes "file" instead of listing
+ * the rules.
+ */
 static char *
 replace_managed_block(const char *text, const char *rules, const char *file)
 {
@@ -234,6 +271,7 @@ replace_managed_block(const char *text, const char *rules, const char *file)
 	return result.data;
 }
 
+/* Raise an error saying that the cluster-wide rules cannot be written to this file. */
 static void
 report_unwritable_file(const char *path)
 {
@@ -244,8 +282,11 @@ report_unwritable_file(const char *path)
 }
 
 /*
- * An error when these rules are why a server could not read the file.  What it includes is found
- * from its own directory.
+ * Raise an error if the pg_hba.conf at "path" cannot be written, or could no longer be loaded with
+ * these cluster-wide rules.  A file that is already invalid is not blamed on the rules.
+ *
+ * "contents" is the current text of the file; if it is NULL, nothing is checked.  The test copy is
+ * created next to the original, because included files are looked up relative to that directory.
  */
 static void
 validate_file_with_rules(const char *path, const char *contents, const char *rules)
@@ -276,6 +317,10 @@ validate_file_with_rules(const char *path, const char *contents, const char *rul
 				 errdetail("%s.", problem)));
 }
 
+/*
+ * Return true if two lists of payload items have the same pg_hba.conf rules, in the same order and
+ * with the same time of addition.
+ */
 bool
 pgq_hba_rules_equal(const List *one, const List *other)
 {
@@ -289,6 +334,14 @@ pgq_hba_rules_equal(const List *one, const List *other)
 	return strcmp(texts[0].data, texts[1].data) == 0;
 }
 
+/*
+ * Write the rules among the payload items to pg_hba.conf.  Returns true if a file was changed; the
+ * caller must then request a reload.
+ *
+ * "written" holds the items applied last.  If its rules are the same, the file is left alone.
+ * Raises an error if the file cannot be written or would become invalid.  The caller must hold
+ * AutoFileLock, unless it is the postmaster at startup.
+ */
 bool
 pgq_hba_file_write_rules(const List *settings, const List *written)
 {
@@ -302,7 +355,7 @@ pgq_hba_file_write_rules(const List *settings, const List *written)
 	if (contents == NULL)
 		return false;
 
-	/* what somebody has mended here since stays */
+	/* The rules are unchanged: preserve local edits, and only repair an outdated include path. */
 	if (rules[0] != '\0' && pgq_hba_rules_equal(settings, written))
 	{
 		if (!includes_foreign_rules_file(contents))
@@ -321,7 +374,10 @@ pgq_hba_file_write_rules(const List *settings, const List *written)
 	return true;
 }
 
-/* One a line; NULL when the file has none. */
+/*
+ * Return the cluster-wide rules currently in this server's files, one per line, or NULL if there is
+ * no usable managed block.
+ */
 static char *
 read_managed_rules(void)
 {
@@ -335,6 +391,10 @@ read_managed_rules(void)
 	return PGQ_HBA_INCLUDES ? pgq_text_file_read(RULES_FILE) : next_line(begin);
 }
 
+/*
+ * Append the cluster-wide rules currently in this server's pg_hba.conf to the buffer, as payload
+ * items.  They can differ from the last broadcast if an operator has edited the file.
+ */
 void
 pgq_hba_file_serialize_rules(StringInfo text)
 {
@@ -348,6 +408,10 @@ pgq_hba_file_serialize_rules(StringInfo text)
 	}
 }
 
+/*
+ * If pg_hba.conf has only one of the two marker lines around the cluster-wide rules, return the
+ * missing one.  Otherwise return NULL.
+ */
 const char *
 pgq_hba_file_missing_marker(void)
 {
@@ -359,6 +423,10 @@ pgq_hba_file_missing_marker(void)
 	return begins ? PGQ_HBA_END : PGQ_HBA_BEGIN;
 }
 
+/*
+ * Return true if the rule is among the cluster-wide rules in this server's pg_hba.conf.  Trailing
+ * whitespace is ignored.
+ */
 bool
 pgq_hba_file_has_rule(const char *rule)
 {
@@ -370,7 +438,10 @@ pgq_hba_file_has_rule(const char *rule)
 	return find_line(read_managed_rules(), trimmed) != NULL;
 }
 
-/* The file itself, where a link leads to it. */
+/*
+ * Return the path of pg_hba.conf with symbolic links resolved, so that we replace the file and not
+ * the link.
+ */
 static char *
 resolve_hba_path(void)
 {
@@ -381,7 +452,7 @@ resolve_hba_path(void)
 	return path;
 }
 
-/* Whoever could read the file can do so again. */
+/* Atomically replace the file, preserving its group and mode.  Returns false if the write fails. */
 static bool
 replace_preserving_mode(const char *path, const char *text)
 {

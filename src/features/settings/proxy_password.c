@@ -1,10 +1,12 @@
 /*
  * proxy_password.c
- *	  The password with which members log in to pass on the sessions of clients.
+ *	  Derive the password of the role that members use to forward client sessions.
  *
- * It is made from that of the members' own role, so every member knows it, and it is changed with
- * that one.  A line of pg_hba.conf may make a server ask for it in clear text, or hand it to
- * another service: who reads it there does not know the one that copies all data.
+ * The password of PGQ_PROXY_ROLE is derived from that of the replication role, so every member
+ * knows it and both change together.  The derivation is one-way, because a pg_hba.conf rule may
+ * make the server request the password in clear text or pass it to an external authentication
+ * service.  Anyone who sees it there must not learn the replication password, which allows copying
+ * all data.
  */
 #include "postgres.h"
 
@@ -15,6 +17,11 @@
 #include "net/host.h"
 #include "settings.h"
 
+/*
+ * Replace the replication role's password, in place, with the password of PGQ_PROXY_ROLE: the
+ * hex-encoded HMAC-SHA256 of the role name, keyed with the replication password.  The buffer must
+ * hold PGQ_PASSWORD_SIZE bytes.
+ */
 void
 pgq_proxy_derive_password(char *password)
 {

@@ -1,13 +1,16 @@
 /*
  * restart_step.c
- *	  On each member: obeys when its turn in a rolling restart has come.
+ *	  Restart this member when a rolling restart reaches it.
  *
- * A turn comes in the WAL, beside the common settings.  So a standby needs neither a session nor a
- * command on its host, and systemd does not notice: the server restarts in place.  It also says
- * how far the plan is, which each member shows.
+ * The leader announces the current step of a rolling restart in the broadcast record, together with
+ * the cluster-wide settings.  A standby that finds its own name there restarts in place.  No
+ * session or command on its host is needed, and systemd does not notice the restart.  The record
+ * also carries the progress of the plan, which is copied to shared memory (under pgq_shared->lock)
+ * so that every member can show it.
  *
- * Not here: whose turn it is (rolling_restart/plan_run.c), nor what becomes of a member that is not healthy
- * with its new settings (preflight/restart_fallback.c).
+ * The code runs in whichever process applies the broadcast payload (apply.c).  See
+ * rolling_restart/plan_run.c for the order of the steps, and preflight/restart_fallback.c for what
+ * happens if a member is unhealthy with its new settings.
  */
 #include "postgres.h"
 
@@ -20,6 +23,10 @@
 #include "preflight/preflight.h"
 #include "settings.h"
 
+/*
+ * Fill *plan with the rolling restart progress found in the payload items, or zero it if there is
+ * no plan.
+ */
 static void
 parse_restart_plan(const List *all, PgqRestartPlanStatus *plan)
 {
@@ -35,6 +42,10 @@ parse_restart_plan(const List *all, PgqRestartPlanStatus *plan)
 		strlcpy(plan->member, step->member, sizeof(plan->member));
 }
 
+/*
+ * Initialize the rolling restart progress in shared memory from the items of the last broadcast.
+ * Called in the postmaster after it creates shared memory, so no lock is taken.
+ */
 void
 pgq_restart_plan_init_shared(const List *all)
 {
@@ -56,6 +67,10 @@ find_restart_step(const List *all, const char *member)
 	return NULL;
 }
 
+/*
+ * Save the running settings as a fallback, drain the listen sockets and request an in-place
+ * restart.  Only logs a WARNING if the server could not start again.
+ */
 static void
 restart_for_step(const PgqRestartStep *step)
 {
@@ -74,8 +89,11 @@ restart_for_step(const PgqRestartStep *step)
 }
 
 /*
- * Its leader may have been lost while this record waited for replay.  Then a successor is needed,
- * not a restart.  The next leader says it again, or hands over first if it is its own turn
+ * Return true if this standby is streaming from the leader of the current term.
+ *
+ * The leader may have failed while the record with our restart step was waiting for replay.  The
+ * cluster then needs this member for the election, so it must not restart.  The next leader
+ * announces the step again, or hands over first if the step is its own
  * (rolling_restart/plan_run.c).
  */
 static bool
@@ -91,6 +109,14 @@ is_streaming_from_leader(void)
 	return streams;
 }
 
+/*
+ * Publish the rolling restart progress from the payload items, and restart this server if they
+ * contain a new step for "member", the local member's name.
+ *
+ * Call this after the settings of the same payload have been written.  Each step is executed at
+ * most once.  Only a standby restarts here; the leader's own step is handled in
+ * rolling_restart/plan_run.c.
+ */
 void
 pgq_restart_step_apply(const List *all, const char *member)
 {
@@ -114,7 +140,8 @@ pgq_restart_step_apply(const List *all, const char *member)
 	if (step.step_id == pgq_fallback_last_step_id())
 		return;
 	if (MyProcPid == PostmasterPid)
-		(void) pgq_fallback_record_step_done(&step);	/* it starts just now */
+		(void) pgq_fallback_record_step_done(&step);	/* the server is starting anyway, so count
+														 * the step as done */
 	else if (RecoveryInProgress() && is_streaming_from_leader())
 		restart_for_step(&step);
 }

@@ -1,11 +1,14 @@
 /*
  * restored_settings.c
- *	  What a restored copy does not take of the old cluster's common settings when it founds one.
+ *	  Override dangerous cluster-wide settings when a restored backup bootstraps a new cluster.
  *
- * Its tables have them all.  The next start would bring back what is off in a copy
- * (boot/restored_backup.c), and each server that joins would have it: they would write into the archive of
- * a cluster that may live, and stop its pgbouncers.  So what this server has of the two becomes
- * common.
+ * A restored server runs with archive_mode and quorum.pgbouncer turned off
+ * (boot/restored_backup.c), but its tables still hold the old cluster's values.  The next start,
+ * and every server that joins, would apply those values.  They would then write to the WAL archive
+ * of a cluster that may still be running, and pause its PgBouncer instances.  To prevent that, this
+ * server's current values of the two parameters become the cluster-wide ones.
+ *
+ * The code runs in the backend that bootstraps the cluster.
  */
 #include "postgres.h"
 
@@ -27,7 +30,14 @@ static const char *const statements[] = {
 	" AND value OPERATOR(pg_catalog.<>) pg_catalog.current_setting(name)"
 };
 
-/* Whoever may found a cluster need not be a superuser, and these are no settings of his choice. */
+/*
+ * Set the cluster-wide archive_mode and quorum.pgbouncer to this server's current values, and
+ * remove member-specific values of both.
+ *
+ * Called in the transaction in which a restored backup bootstraps a cluster.  The statements run as
+ * the bootstrap superuser because the caller need not be a superuser; that is safe, as the caller
+ * does not choose the values.
+ */
 void
 pgq_settings_override_after_restore(void)
 {
@@ -35,7 +45,7 @@ pgq_settings_override_after_restore(void)
 	Oid			user;
 	int			context;
 
-	/* the extension may be older than the library */
+	/* The installed extension may be older than this library and lack the table. */
 	if (!OidIsValid(schema) || !OidIsValid(get_relname_relid("setting_values", schema)))
 		return;
 	GetUserIdAndSecContext(&user, &context);

@@ -1,15 +1,19 @@
 /*
  * rotation_apply.c
- *	  New secrets on this member: of the quorum port, and the password of the members' role.
+ *	  Apply a step of a secret rotation on this member.
  *
- * They come in the WAL, sealed with the secret that is in use, so a member that is away finds them
- * when it is back.  Each step says what the two files have to hold, whatever they hold now, so one
- * that is taken twice changes nothing.  A cluster with a witness changes the password only, as no
- * WAL reaches the witness.
+ * A rotation replaces the cluster secret, which protects the quorum port, and the password of the
+ * replication role.  The new credentials arrive in the broadcast record, encrypted with the secret
+ * in use, so a member that was down finds them in the WAL when it rejoins (hazard H276).  The
+ * "rotation value" in that record is the step number (PgqRotationStep), a space, and the encryption
+ * of "secret\npassword".
  *
- * Not here: when the next step comes (settings/rotation_funcs.c).
+ * Each step defines the resulting contents of the secret file and the password file, so applying a
+ * step twice is harmless.  In a cluster with a witness only the password changes, because a witness
+ * receives no WAL.
  *
- * Rules: H276.
+ * The code runs in whichever process applies a broadcast payload or a canary test, and in the
+ * backend that calls quorum.rotate() (rotation_funcs.c), which advances the steps.
  */
 #include "postgres.h"
 
@@ -30,14 +34,17 @@
 #define VERIFY_TIMEOUT_US	UINT64CONST(5000000)
 #define POLL_INTERVAL_MS	20
 
-/* New ones; the text has both. */
+/* A decrypted rotation value: the step and the new credentials. */
 typedef struct Rotation
 {
 	PgqRotationStep step;
-	char	   *secret;			/* empty = it stays */
-	char	   *password;		/* likewise */
+	char	   *secret;			/* new cluster secret; empty if unchanged */
+	char	   *password;		/* new replication password; empty if unchanged */
 } Rotation;
 
+/*
+ * Parse and decrypt a rotation value.  Returns false if none of this member's secrets decrypts it.
+ */
 static bool
 decrypt_rotation(const char *value, Rotation *rotation)
 {
@@ -51,6 +58,10 @@ decrypt_rotation(const char *value, Rotation *rotation)
 	return true;
 }
 
+/*
+ * Return true if this member can decrypt the rotation value.  It cannot if the value comes from
+ * another cluster, or if the cluster secret has been replaced since.
+ */
 bool
 pgq_rotation_can_decrypt(const char *value)
 {
@@ -59,7 +70,11 @@ pgq_rotation_can_decrypt(const char *value)
 	return decrypt_rotation(value, &rotation);
 }
 
-/* What both files have: the one that is used, then the one that is accepted. */
+/*
+ * Store in result[] the credentials that the secret file or password file must hold at this step:
+ * first the one to use, then the one that is merely accepted, if any.  Returns their number.  "old"
+ * is NULL if there is no old credential.
+ */
 static int
 order_credentials_for_step(const char **result, PgqRotationStep step, const char *old, const char *new_value)
 {
@@ -73,9 +88,12 @@ order_credentials_for_step(const char **result, PgqRotationStep step, const char
 	return 2;
 }
 
-/* ---- the secret ------------------------------------------------------------------------------ */
+/* ---- cluster secret file ---- */
 
-/* As they stand in the file: other writings of them are not looked at. */
+/*
+ * Copy the secrets, exactly as they are written in the secret file, into lines[] and return their
+ * number.  Alternative spellings of them in "secrets" are ignored.
+ */
 static int
 copy_secret_lines(const PgqSecrets *secrets, char **lines)
 {
@@ -84,6 +102,7 @@ copy_secret_lines(const PgqSecrets *secrets, char **lines)
 	return secrets->lines;
 }
 
+/* Return the first line that differs from the new credential, or NULL if there is none. */
 static const char *
 find_old_credential(const char *new_value, const char *const *lines, int count)
 {
@@ -106,6 +125,10 @@ string_arrays_equal(const char *const *one, int count, const char *const *other,
 	return count == other_count;
 }
 
+/*
+ * Rewrite the secret file as the rotation step requires.  Returns true if it changed, and raises an
+ * error if it cannot be read or written.
+ */
 static bool
 update_secret_file(const Rotation *rotation)
 {
@@ -136,8 +159,12 @@ update_secret_file(const Rotation *rotation)
 	return true;
 }
 
-/* ---- the password ---------------------------------------------------------------------------- */
+/* ---- password file ---- */
 
+/*
+ * Rewrite the replication role's entries in the password file as the rotation step requires.
+ * Returns true if they changed, and raises an error if the file cannot be written.
+ */
 static bool
 update_password_file(const Rotation *rotation)
 {
@@ -166,8 +193,13 @@ update_password_file(const Rotation *rotation)
 	return true;
 }
 
-/* ---- together -------------------------------------------------------------------------------- */
+/* ---- applying and inspecting a step ---- */
 
+/*
+ * Update the secret file and the password file for a rotation value.  Returns true if either
+ * changed; the caller must then request a reload.  Raises an error if the value cannot be decrypted
+ * or a file cannot be written.
+ */
 bool
 pgq_rotation_write_files(const char *value)
 {
@@ -183,8 +215,11 @@ pgq_rotation_write_files(const char *value)
 }
 
 /*
- * Which step would change nothing here?  None behind the one that was told: where the password
- * alone changes, as with a witness, the files are the same in the first two.
+ * Return the rotation step that is in effect on this server, or PGQ_ROTATION_NONE if there is none
+ * or the value cannot be decrypted.
+ *
+ * This is the latest step that would change nothing here.  Steps beyond the one in "value" are not
+ * considered: if only the password changes, as with a witness, the first two steps look the same.
  */
 PgqRotationStep
 pgq_rotation_local_step(const char *value)
@@ -199,7 +234,8 @@ pgq_rotation_local_step(const char *value)
 
 	if (!decrypt_rotation(value, &rotation))
 		return PGQ_ROTATION_NONE;
-	pgq_proof_copy_secrets(&secrets);	/* in force: a file is read a moment later */
+	pgq_proof_copy_secrets(&secrets);	/* use the loaded secrets; the file is reloaded with a
+										 * delay */
 	count = copy_secret_lines(&secrets, lines);
 	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", role, sizeof(role));
 	pgq_passfile_read(role, &passwords);
@@ -212,7 +248,10 @@ pgq_rotation_local_step(const char *value)
 		bool		secret_matches = rotation.secret[0] == '\0' ||
 			string_arrays_equal(wanted, next, (const char *const *) lines, count);
 
-		/* which of two passwords is the first one changes with each refusal (passfile.c) */
+		/*
+		 * Accept two passwords in either order, since each failed login swaps them
+		 * (base/passfile.c).
+		 */
 		next = order_credentials_for_step(wanted, step, find_old_credential(rotation.password, found, passwords.count),
 					   rotation.password);
 		if (secret_matches && (rotation.password[0] == '\0' || string_arrays_equal(wanted, next, found, passwords.count) ||
@@ -224,7 +263,11 @@ pgq_rotation_local_step(const char *value)
 	return PGQ_ROTATION_NONE;
 }
 
-/* The leader has written its files before, and reads them now. */
+/*
+ * Apply the rotation step among the payload items, if any.  Returns true if the server must reload
+ * its configuration.  That is also the case if the files are up to date but not yet loaded, as on
+ * the leader, which writes them before it commits.
+ */
 bool
 pgq_rotation_apply(const List *all)
 {
@@ -235,7 +278,7 @@ pgq_rotation_apply(const List *all)
 							 (int) pgq_rotation_local_step(line->value) != atoi(line->value)));
 }
 
-/* ---- on trial (canary_apply.c) --------------------------------------------------------------------- */
+/* ---- support for canary tests (canary_apply.c) ---- */
 
 static void
 get_password_file_path(char *path)
@@ -251,7 +294,11 @@ read_file_or_empty(const char *path)
 	return text != NULL ? text : pstrdup("");
 }
 
-/* The length of the first file, a line break, both files. */
+/*
+ * Return an encrypted backup of the secret file and the password file, for
+ * pgq_rotation_restore_files().  The plaintext is the length of the secret file, a newline, and the
+ * contents of both files.
+ */
 char *
 pgq_rotation_backup_files(void)
 {
@@ -262,6 +309,10 @@ pgq_rotation_backup_files(void)
 	return pgq_encrypt_string(psprintf("%zu\n%s%s", strlen(secret), secret, read_file_or_empty(path)));
 }
 
+/*
+ * Write the contents to a secret or password file, unless it already has them or the path is empty.
+ * Raises an error on failure.
+ */
 static void
 restore_file_contents(const char *path, const char *text, size_t length)
 {
@@ -274,6 +325,11 @@ restore_file_contents(const char *path, const char *text, size_t length)
 				 errmsg("could not write file \"%s\"", path)));
 }
 
+/*
+ * Restore the secret file and the password file from a result of pgq_rotation_backup_files().  Logs
+ * a WARNING and changes nothing if the backup cannot be decrypted.  Raises an error if a file
+ * cannot be written.
+ */
 void
 pgq_rotation_restore_files(const char *backup)
 {
@@ -284,7 +340,10 @@ pgq_rotation_restore_files(const char *backup)
 
 	if (files == NULL || strlen(++files) < length)
 	{
-		/* after a crash, when a person has replaced them: these count */
+		/*
+		 * An operator may have replaced the secret after a crash during the test; keep the
+		 * operator's files.
+		 */
 		ereport(WARNING,
 				(errmsg("quorum: the secrets of this member stay as they are: those from before a trial cannot be read")));
 		return;
@@ -295,8 +354,12 @@ pgq_rotation_restore_files(const char *backup)
 }
 
 /*
- * Streams go on without a password.  So the last step is proved by a new connection to the leader:
- * in those before it the role still has the old one there.
+ * Return true if a new replication connection to the leader succeeds, or if there is no leader to
+ * connect to.  Otherwise store the error in problem.
+ *
+ * An established WAL stream never authenticates again, so only a new connection proves that the new
+ * password works.  This is checked in the last rotation step only, because the role still has its
+ * old password on the leader while the earlier steps are tested.
  */
 static bool
 can_connect_to_leader(char *problem)
@@ -316,6 +379,11 @@ can_connect_to_leader(char *problem)
 	return connected;
 }
 
+/*
+ * Wait until this server has loaded the rotation step that was just written, and for the last step
+ * check that it can still connect to the leader.  On failure, returns false with the reason in
+ * problem (QUORUM_REASON_SIZE bytes).
+ */
 bool
 pgq_rotation_verify_step(const char *value, char *problem)
 {

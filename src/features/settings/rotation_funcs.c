@@ -1,10 +1,12 @@
 /*
  * rotation_funcs.c
- *	  SQL functions that give the members a new secret and their role a new password.
+ *	  SQL functions that rotate the cluster secret and the replication role's password.
  *
- * The old ones are accepted until every member has the new ones, so each step waits for all of
- * them: "pg_quorum rotate" looks after that (src/bin/settings/cmd_rotate.c).  What a member does is in
- * settings/rotation_apply.c.
+ * The old credentials must stay valid until every member has the new ones, so a rotation has
+ * several steps (PgqRotationStep).  Each call of quorum.rotate() on the leader advances the row in
+ * quorum.rotation by one step, and the broadcast record carries it to the members
+ * (rotation_apply.c).  Waiting for all members between the steps is the job of "pg_quorum rotate"
+ * (src/bin/settings/cmd_rotate.c).
  */
 #include "postgres.h"
 
@@ -27,6 +29,10 @@ PG_FUNCTION_INFO_V1(pgq_rotation_step);
 #define SECRET_BYTES	32
 #define PASSWORD_BYTES	24
 
+/*
+ * Return "size" cryptographically strong random bytes, hex-encoded.  size must not exceed
+ * SECRET_BYTES.
+ */
 static char *
 random_hex_string(int size)
 {
@@ -42,8 +48,11 @@ random_hex_string(int size)
 }
 
 /*
- * No WAL reaches a witness, and a role may prove itself by a certificate.  A password file that is
- * named and not there is made.
+ * Generate new credentials and return them as "secret\npassword"; an empty part stays unchanged.
+ *
+ * The secret is not changed if the cluster has a witness, which receives no WAL.  The password is
+ * not changed if quorum.conninfo names no password file, as with certificate authentication; a file
+ * that is named but missing will be created.  Raises an error if neither can be changed.
  */
 static char *
 generate_credentials(const QuorumView *view, const char *role)
@@ -66,6 +75,7 @@ generate_credentials(const QuorumView *view, const char *role)
 	return psprintf("%s\n%s", secret, passwords.path[0] != '\0' ? random_hex_string(PASSWORD_BYTES) : "");
 }
 
+/* Run a statement on quorum.rotation with value as $1.  The caller must be connected to SPI. */
 static void
 modify_rotation_table(const char *sql, const char *value)
 {
@@ -86,7 +96,11 @@ set_role_password(const char *role, const char *password)
 		elog(ERROR, "could not change the password of role \"%s\"", role);
 }
 
-/* The leader has it first: one that the members do not have is refused (auth/protect_password.c). */
+/*
+ * Set the passwords of the replication role and, if it exists, the proxy role, based on the first
+ * entry in the local password file.  The file must be updated first, because
+ * auth/protect_password.c rejects a password that is not in it.
+ */
 static void
 set_role_passwords_from_file(const char *role)
 {
@@ -102,7 +116,10 @@ set_role_passwords_from_file(const char *role)
 	explicit_bzero(&passwords, sizeof(passwords));
 }
 
-/* The step that is under way, and its value; 0 = none. */
+/*
+ * Return the step of the rotation in progress and set *value to its row in quorum.rotation.
+ * Returns PGQ_ROTATION_NONE if no rotation is in progress.
+ */
 static int
 read_current_rotation(char **value)
 {
@@ -115,8 +132,11 @@ read_current_rotation(char **value)
 }
 
 /*
- * Nobody knows what the password was: the new one is the only one at once.  A member that is away
- * could not get it, as it could not connect.
+ * If the password file has no entry for the replication role, switch to the new password
+ * immediately, since there is no old one to keep accepting.
+ *
+ * Raises an error if a member is unreachable: it could not connect afterwards, and so would never
+ * receive the new password.
  */
 static void
 replace_lost_password(const char *value, const char *role, const QuorumView *view)
@@ -150,6 +170,13 @@ delete_rotation_row(void)
 	modify_rotation_table("DELETE FROM quorum.rotation WHERE $1 <> ''", "all");
 }
 
+/*
+ * Perform a rotation step on the leader and record it in quorum.rotation.
+ *
+ * The first step generates the credentials.  The second changes the role's password.  The third
+ * encrypts the credentials again, now with the new secret, because the old one is being revoked.
+ * The fourth deletes the row.
+ */
 static void
 execute_rotation_step(int step, char *value, const QuorumView *view)
 {
@@ -177,7 +204,12 @@ execute_rotation_step(int step, char *value, const QuorumView *view)
 		delete_rotation_row();
 }
 
-/* quorum.rotate(step int4) */
+/*
+ * SQL function quorum.rotate(step int4): advance the secret rotation to the given step.
+ *
+ * Steps 1 to 3 are those of PgqRotationStep, and step 4 ends the rotation.  Raises an error unless
+ * a superuser calls it on the leader with the next step in order.
+ */
 Datum
 pgq_rotate(PG_FUNCTION_ARGS)
 {
@@ -197,7 +229,10 @@ pgq_rotate(PG_FUNCTION_ARGS)
 		elog(ERROR, "could not lock quorum.rotation");
 	current_step = read_current_rotation(&value);
 
-	/* a backup had it, or a person has replaced the secret since: no member can take it any more */
+	/*
+	 * Discard a rotation that no member can decrypt: it was restored from a backup, or an operator
+	 * has replaced the secret since.
+	 */
 	if (current_step != PGQ_ROTATION_NONE && !pgq_rotation_can_decrypt(value))
 	{
 		delete_rotation_row();
@@ -214,7 +249,10 @@ pgq_rotate(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
-/* quorum.get_rotation_step() */
+/*
+ * SQL function quorum.get_rotation_step(): return the rotation step in effect on this member, or
+ * NULL if the last broadcast contains no rotation.
+ */
 Datum
 pgq_rotation_step(PG_FUNCTION_ARGS)
 {

@@ -1,8 +1,11 @@
 /*
  * settings.c
- *	  SQL functions for the settings that all members have in common.
+ *	  SQL functions for cluster-wide settings.
  *
- * Not here: how members hear of them (record.c) and write them down (apply.c).
+ * The settings are stored in the table quorum.setting_values.  This file decides which parameters
+ * and values may be set cluster-wide, and changes the table.  At commit, the broadcast record
+ * (broadcast/record.c) carries the settings to all members, and apply.c writes them to
+ * postgresql.auto.conf.  The functions run in ordinary backends.
  */
 #include "postgres.h"
 
@@ -22,13 +25,14 @@
 #include "settings.h"
 #include "sql/sql.h"
 
-/* ---- Which settings members may have in common ---------------------------------------------- */
+/* ---- parameters and values that cannot be set cluster-wide ---- */
 
+/* Reasons why a parameter cannot be set cluster-wide. */
 typedef enum Restriction
 {
-	RESTRICTION_MANAGED,				/* pg_quorum sets it */
-	RESTRICTION_PER_HOST,					/* each member has its own */
-	RESTRICTION_SECRET				/* others could read it */
+	RESTRICTION_MANAGED,		/* pg_quorum manages the parameter itself */
+	RESTRICTION_PER_HOST,		/* each host needs its own value */
+	RESTRICTION_SECRET			/* the value may contain a password */
 } Restriction;
 
 static const struct
@@ -73,7 +77,10 @@ reject_restricted_setting(const char *name, Restriction restriction)
 			 errhint("Set it on the host itself with ALTER SYSTEM.")));
 }
 
-/* What stands behind "=" or a blank there: the path of a file, or a variable, is no secret. */
+/*
+ * Return true if the text after "=" or a separator is a literal that could be a secret.  An empty
+ * value, an absolute path, a shell expansion or a % placeholder is not.
+ */
 static bool
 is_literal_value(const char *value)
 {
@@ -81,7 +88,11 @@ is_literal_value(const char *value)
 	return *value != '\0' && strchr("/$`%", *value) == NULL;
 }
 
-/* Does the word that ends there name a secret, as in AWS_SECRET_ACCESS_KEY? */
+/*
+ * Return true if the "=" at position "end" in text appears to assign a secret, as in
+ * AWS_SECRET_ACCESS_KEY=abc.  A name ending in "password" always counts; the other suffixes count
+ * only if a literal value follows.
+ */
 static bool
 is_secret_assignment(const char *text, const char *end)
 {
@@ -104,7 +115,7 @@ is_secret_assignment(const char *text, const char *end)
 	return false;
 }
 
-/* "curl -u user:password" */
+/* Return true if the value contains a command like "curl -u user:password". */
 static bool
 has_curl_password(const char *value)
 {
@@ -124,7 +135,7 @@ has_curl_password(const char *value)
 	return false;
 }
 
-/* "postgresql://user:password@host" */
+/* Return true if the value contains a URI like "postgresql://user:password@host". */
 static bool
 has_uri_password(const char *value)
 {
@@ -138,7 +149,10 @@ has_uri_password(const char *value)
 	return false;
 }
 
-/* As a connection string, an address, an option or a variable of the environment has it. */
+/*
+ * Return true if a setting's value appears to contain a password: in a connection string, a URI, a
+ * command-line option or an environment variable.  This is a heuristic.
+ */
 static bool
 has_password(const char *value)
 {
@@ -150,7 +164,10 @@ has_password(const char *value)
 	return has_curl_password(value) || has_uri_password(value);
 }
 
-/* An error that says why not.  A value of NULL, which ends one, is always allowed. */
+/*
+ * Raise an error if this parameter or value cannot be set cluster-wide.  A reset (NULL value) is
+ * always allowed.
+ */
 static void
 require_setting_allowed(const PgqBroadcastItem *setting)
 {
@@ -166,7 +183,8 @@ require_setting_allowed(const PgqBroadcastItem *setting)
 	if (pg_strncasecmp(setting->name, "quorum.", 7) == 0 &&
 		pg_strcasecmp(setting->name, "quorum.connect_to") != 0 &&
 		pg_strcasecmp(setting->name, "quorum.pgbouncer") != 0 &&
-		pg_strncasecmp(setting->name, "quorum.site_", 12) != 0)	/* whoever leads next needs it, too */
+		pg_strncasecmp(setting->name, "quorum.site_", 12) != 0)	/* any future leader needs these
+																 * too */
 		reject_restricted_setting(setting->name, RESTRICTION_PER_HOST);
 	for (int i = 0; i < (int) lengthof(restricted_settings); i++)
 	{
@@ -182,7 +200,7 @@ require_setting_allowed(const PgqBroadcastItem *setting)
 				 errmsg("parameter \"%s\" cannot be changed", setting->name)));
 }
 
-/* ---------------------------------------------------------------------------------------------- */
+/* ---- SQL functions ---- */
 
 PG_FUNCTION_INFO_V1(pgq_settings_set);
 PG_FUNCTION_INFO_V1(pgq_settings_try_all);
@@ -192,7 +210,12 @@ PG_FUNCTION_INFO_V1(pgq_setting_state);
 static const char *canonical_setting_name(const char *name);
 static void store_setting_row(const PgqBroadcastItem *setting);
 
-/* quorum.settings_set(name text, value text, member text DEFAULT NULL) */
+/*
+ * SQL function quorum.settings_set(name text, value text, member text DEFAULT NULL).
+ *
+ * Set a parameter for all members or for the named one; a NULL value resets it.  The change is
+ * tested and distributed at commit.  Requires a superuser on the leader.
+ */
 Datum
 pgq_settings_set(PG_FUNCTION_ARGS)
 {
@@ -209,12 +232,15 @@ pgq_settings_set(PG_FUNCTION_ARGS)
 	if (!PG_ARGISNULL(2))
 	{
 		setting.member = text_to_cstring(PG_GETARG_TEXT_PP(2));
-		/* what a member had of its own can go when the member is gone */
+		/* A reset may name a member that has already been removed. */
 		if (setting.value != NULL)
 			(void) pgq_require_member(&view, setting.member);
 	}
 	require_setting_allowed(&setting);
-	/* what counts here when one ends is known when all changes have been made (canary.c) */
+	/*
+	 * Validate a new value now if it applies to this server.  The effect of a reset depends on the
+	 * other changes in the transaction, so canary.c validates that at commit.
+	 */
 	if (setting.value != NULL &&
 		(setting.member[0] == '\0' ||
 		 strcmp(setting.member, GetConfigOption("quorum.node_name", false, false)) == 0))
@@ -225,11 +251,15 @@ pgq_settings_set(PG_FUNCTION_ARGS)
 }
 
 /*
- * Rows of these tables that no function of ours writes are those of another cluster, in a dump or a
- * subscription.  An error would end a subscription for good.  Nor may anybody change them who has
- * BYPASSRLS: settings_set() and hba_add() ask what is allowed.
+ * Trigger function quorum.skip_loaded(): keep foreign rows out of the tables that are broadcast.
  *
- * Plans and rotations have the trigger for subscriptions only (ENABLE REPLICA).
+ * A row that is not written by one of our SQL functions comes from another cluster, through a dump
+ * or a subscription.  Such rows are skipped with a NOTICE, because an error would stop a
+ * subscription permanently.  A direct UPDATE raises an error, so that even a role with BYPASSRLS
+ * cannot avoid the checks in settings_set() and hba_add().  A direct DELETE is allowed.
+ *
+ * On quorum.restart_steps and quorum.rotation the trigger is ENABLE REPLICA, and filters only
+ * changes from subscriptions.
  */
 Datum
 pgq_skip_loaded(PG_FUNCTION_ARGS)
@@ -257,7 +287,10 @@ pgq_skip_loaded(PG_FUNCTION_ARGS)
 	PG_RETURN_POINTER(NULL);
 }
 
-/* "TimeZone", however it is typed. */
+/*
+ * Return PostgreSQL's spelling of a parameter name, for example "TimeZone" for "timezone".  An
+ * unknown name is returned unchanged.
+ */
 static const char *
 canonical_setting_name(const char *name)
 {
@@ -267,7 +300,11 @@ canonical_setting_name(const char *name)
 	return proper != NULL ? proper : name;
 }
 
-/* One transaction at a time: each tells the members all settings. */
+/*
+ * Insert or update the setting's row in quorum.setting_values, or delete it if the value is NULL.
+ * Raises an error if there is no row to delete.  The table lock serializes writers, because each
+ * commit broadcasts all settings.
+ */
 static void
 store_setting_row(const PgqBroadcastItem *setting)
 {
@@ -303,8 +340,10 @@ store_setting_row(const PgqBroadcastItem *setting)
 }
 
 /*
- * quorum.settings_try(names text[], vals text[]): an error when this server could not start so.
- * Without a setting it is the question before a restart, which loads what is installed.
+ * SQL function quorum.settings_try(names text[], vals text[]).
+ *
+ * Raise an error if this server could not start with the given settings; nothing is changed.  With
+ * empty arrays, run the check that precedes a restart, which also covers the installed binaries.
  */
 Datum
 pgq_settings_try_all(PG_FUNCTION_ARGS)
@@ -345,8 +384,11 @@ pgq_settings_try_all(PG_FUNCTION_ARGS)
 }
 
 /*
- * quorum.get_setting_state(name text, value text): what this server makes of it.  The files count,
- * not this session, whose role may have a value of its own.
+ * SQL function quorum.get_setting_state(name text, value text).
+ *
+ * Return "applied", "needs restart" or "differs", according to whether the value is in effect on
+ * this server.  We compare with the configuration files, because the session's value may come from
+ * a per-role setting.
  */
 Datum
 pgq_setting_state(PG_FUNCTION_ARGS)

@@ -1,9 +1,11 @@
 /*
  * settings_validate.c
- *	  Whether this server could start with other settings.
+ *	  Check that this server could start with changed settings.
  *
- * Each value is looked at as PostgreSQL would; then all of them together with the files, this host
- * and what a member needs (preflight/preflight.c).
+ * Each value is first checked by PostgreSQL's own GUC code.  Then preflight/preflight.c checks all
+ * values together against the configuration files, the resources of this host and the requirements
+ * of a member.  The code runs in backends and in any process that applies a broadcast payload,
+ * including the postmaster.
  */
 #include "postgres.h"
 
@@ -16,7 +18,10 @@
 #include "preflight/preflight.h"
 #include "settings.h"
 
-/* One of a library that is not loaded yet may have any value. */
+/*
+ * Raise an error if PostgreSQL would reject the value in a configuration file.  A parameter of a
+ * library that is not loaded cannot be checked, and is accepted.
+ */
 static void
 validate_setting_value(const PgqBroadcastItem *setting)
 {
@@ -27,8 +32,11 @@ validate_setting_value(const PgqBroadcastItem *setting)
 }
 
 /*
- * A refusal says something about the files of this host, and may quote one of them.  Other roles
- * with pg_monitor, which is granted the functions for the members' role, may not read those.
+ * Raise an error unless the current user is a superuser or has REPLICATION.
+ *
+ * The SQL functions that test settings and pg_hba.conf rules are granted to pg_monitor so that the
+ * replication role can call them.  Their error messages may quote files on this host, which other
+ * members of pg_monitor must not see.
  */
 void
 pgq_settings_require_test_privilege(void)
@@ -39,6 +47,10 @@ pgq_settings_require_test_privilege(void)
 				 errmsg("only a superuser or a role with REPLICATION may try settings and access rules")));
 }
 
+/*
+ * Raise an error if this server could not start with the given changes (a list of PgqBroadcastItem)
+ * made to postgresql.auto.conf.  A NULL value stands for removing the line.  Nothing is modified.
+ */
 void
 pgq_settings_validate(const List *changes)
 {
