@@ -105,7 +105,7 @@ pgq_proxy_ticket_context(QuorumNodeId from, QuorumNodeId to, const char *challen
 char *
 pgq_proxy_password_fingerprint(const char *role)
 {
-	char	   *verifier = pgq_password_stored(role);
+	char	   *verifier = pgq_password_get_verifier(role);
 
 	if (verifier == NULL)
 		return pstrdup("");

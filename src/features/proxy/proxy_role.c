@@ -77,7 +77,7 @@ static bool
 is_role_up_to_date(const PgqPasswords *passwords)
 {
 	const char *detail = NULL;
-	char	   *verifier = pgq_password_stored(PGQ_PROXY_ROLE);
+	char	   *verifier = pgq_password_get_verifier(PGQ_PROXY_ROLE);
 
 	for (int i = 0; verifier != NULL && i < passwords->count; i++)
 	{

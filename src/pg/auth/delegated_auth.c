@@ -34,7 +34,7 @@
 #undef ENABLE_GSS
 #include "libpq/auth.h"
 
-#define SETTING			"quorum.owner_proof"
+#define PROOF_SETTING			"quorum.owner_proof"
 
 static char *proof_setting = NULL;	/* only so that the server takes the option */
 
@@ -48,45 +48,45 @@ show_proof(void)
 {
 	static char text[PGQ_PROOF_TEXT_SIZE];
 	static QuorumView view;
-	const char *why;
+	const char *reason;
 
 	if (!IsTransactionState() || !superuser() || !superuser_arg(GetOuterUserId()) ||
 		!pgq_is_member() || pgq_shared->is_delayed || !pgq_shmem_copy_view(&view) ||
 		view.role == QUORUM_ROLE_LEADER || view.leader == QUORUM_NO_NODE ||
-		!pgq_proof_write(view.leader, true, text, &why))
+		!pgq_proof_write(view.leader, true, text, &reason))
 		return "";
 	return text;
 }
 
 void
-pgq_owner_init(void)
+pgq_delegated_auth_init(void)
 {
-	DefineCustomStringVariable(SETTING, "Lets a superuser of this member be one on its leader, once.",
+	DefineCustomStringVariable(PROOF_SETTING, "Lets a superuser of this member be one on its leader, once.",
 							   "For the command pg_quorum.", &proof_setting, "", PGC_BACKEND,
 							   GUC_NO_SHOW_ALL | GUC_NOT_IN_SAMPLE | GUC_DISALLOW_IN_FILE,
 							   NULL, NULL, show_proof);
 }
 
 static bool
-may_log_in(Oid role)
+role_can_login(Oid role)
 {
 	HeapTuple	tuple = SearchSysCache1(AUTHOID, ObjectIdGetDatum(role));
-	bool		may = HeapTupleIsValid(tuple) && ((Form_pg_authid) GETSTRUCT(tuple))->rolcanlogin;
+	bool		can_login = HeapTupleIsValid(tuple) && ((Form_pg_authid) GETSTRUCT(tuple))->rolcanlogin;
 
 	if (HeapTupleIsValid(tuple))
 		ReleaseSysCache(tuple);
-	return may;
+	return can_login;
 }
 
 /* False: it has more bytes than the name that it replaces, or PostgreSQL would refuse it. */
 static bool
-take_name(const struct Port *port, const char *owner)
+replace_user_name(const struct Port *port, const char *superuser_name)
 {
 	size_t		size = strlen(port->user_name) + 1;
 
-	if (strlen(owner) >= size || !may_log_in(BOOTSTRAP_SUPERUSERID))
+	if (strlen(superuser_name) >= size || !role_can_login(BOOTSTRAP_SUPERUSERID))
 		return false;
-	strlcpy(port->user_name, owner, size);
+	strlcpy(port->user_name, superuser_name, size);
 	return true;
 }
 
@@ -95,49 +95,49 @@ take_name(const struct Port *port, const char *owner)
  * as after SET ROLE.  Its options wait until here, as some are for superusers only.
  */
 static void
-take_role(XactEvent event, void *arg)
+set_superuser_role_at_startup(XactEvent event, void *arg)
 {
-	static bool taken = false;
+	static bool done = false;
 	char	   *options = arg;
-	char	  **words;
+	char	  **argv;
 	int			count = 0;
 
-	if (event != XACT_EVENT_PRE_COMMIT || taken)
+	if (event != XACT_EVENT_PRE_COMMIT || done)
 		return;
-	taken = true;
-	words = palloc(sizeof(char *) * (strlen(options) / 2 + 3));
-	words[count++] = "postgres";
-	pg_split_opts(words, &count, options);
-	words[count] = NULL;
-	process_postgres_switches(count, words, PGC_SU_BACKEND, NULL);
+	done = true;
+	argv = palloc(sizeof(char *) * (strlen(options) / 2 + 3));
+	argv[count++] = "postgres";
+	pg_split_opts(argv, &count, options);
+	argv[count] = NULL;
+	process_postgres_switches(count, argv, PGC_SU_BACKEND, NULL);
 	SetCurrentRoleId(BOOTSTRAP_SUPERUSERID, true);
 }
 
 void
-pgq_owner_meet(struct Port *port)
+pgq_delegated_auth_on_client_auth(struct Port *port)
 {
 	const char *proof = port->cmdline_options != NULL ?
-		strstr(port->cmdline_options, SETTING "=") : NULL;
+		strstr(port->cmdline_options, PROOF_SETTING "=") : NULL;
 	QuorumNodeId id = QUORUM_NO_NODE;
 	const QuorumMemberView *member;
 	char		role[PGQ_CONNINFO_VALUE_SIZE];
-	const char *why;
+	const char *reason;
 	static QuorumView view;
 
 	if (proof == NULL || !pgq_is_member())
 		return;
 	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", role, sizeof(role));
-	why = strcmp(port->user_name, role) != 0 ?
+	reason = strcmp(port->user_name, role) != 0 ?
 		"Only the role of the members, which quorum.conninfo names, can use one." :
-		pgq_proof_of_owner(proof + strlen(SETTING "="), &id);
-	if (why != NULL)
+		pgq_proof_of_owner(proof + strlen(PROOF_SETTING "="), &id);
+	if (reason != NULL)
 		ereport(FATAL,
 				(errcode(ERRCODE_INVALID_AUTHORIZATION_SPECIFICATION),
 				 errmsg("the proof of a member's superuser is refused"),
-				 errdetail("%s", why)));
-	if (!take_name(port, GetUserNameFromId(BOOTSTRAP_SUPERUSERID, false)))
+				 errdetail("%s", reason)));
+	if (!replace_user_name(port, GetUserNameFromId(BOOTSTRAP_SUPERUSERID, false)))
 	{
-		RegisterXactCallback(take_role, port->cmdline_options);
+		RegisterXactCallback(set_superuser_role_at_startup, port->cmdline_options);
 		port->cmdline_options = NULL;
 	}
 	member = pgq_shmem_copy_view(&view) ? quorum_view_find(&view, id) : NULL;

@@ -32,11 +32,11 @@
 #include "libpq/hba.h"
 #include "libpq/libpq-be.h"
 
-static bool find_own(const char *role, char *password, char *place);
+static bool find_configured_password(const char *role, char *password, char *source);
 
 /* From 19 on get_role_password() warns the client, too, and fails once its session has begun. */
 char *
-pgq_password_stored(const char *role)
+pgq_password_get_verifier(const char *role)
 {
 	HeapTuple	tuple = SearchSysCache1(AUTHNAME, CStringGetDatum(role));
 	char	   *stored = NULL;
@@ -57,24 +57,24 @@ pgq_password_stored(const char *role)
 }
 
 void
-pgq_password_check(const char *role, const char *given, PasswordType type)
+pgq_password_check_change(const char *role, const char *new_password, PasswordType type)
 {
 	char		user[PGQ_CONNINFO_VALUE_SIZE];
-	char		own[PGQ_PASSWORD_SIZE];
-	char		place[MAXPGPATH + 16];
+	char		configured[PGQ_PASSWORD_SIZE];
+	char		source[MAXPGPATH + 16];
 	const char *detail;
 
 	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", user, sizeof(user));
-	if (!pgq_is_member() || strcmp(user, role) != 0 || !find_own(role, own, place))
+	if (!pgq_is_member() || strcmp(user, role) != 0 || !find_configured_password(role, configured, source))
 		return;
 	if (type == PASSWORD_TYPE_PLAINTEXT)
-		given = encrypt_password(PASSWORD_TYPE_SCRAM_SHA_256, role, given);
-	if (plain_crypt_verify(role, given, own, &detail) == STATUS_OK)
+		new_password = encrypt_password(PASSWORD_TYPE_SCRAM_SHA_256, role, new_password);
+	if (plain_crypt_verify(role, new_password, configured, &detail) == STATUS_OK)
 		return;
 	ereport(ERROR,
 			(errcode(ERRCODE_OBJECT_IN_USE),
 			 errmsg("the members of the cluster have another password for role \"%s\"", role),
-			 errdetail("They connect to each other with the password in %s. With another one no member could follow the next leader.", place),
+			 errdetail("They connect to each other with the password in %s. With another one no member could follow the next leader.", source),
 			 errhint("\"pg_quorum rotate -D %s\" gives all of them a new one.", DataDir)));
 }
 
@@ -83,10 +83,10 @@ pgq_password_check(const char *role, const char *given, PasswordType type)
  * may have it.  While the members still change theirs (settings/rotation_apply.c), the file has both.
  */
 void
-pgq_password_meet(struct Port *port)
+pgq_password_on_client_auth(struct Port *port)
 {
 	char		user[PGQ_CONNINFO_VALUE_SIZE];
-	PgqPasswords own;
+	PgqPasswords configured;
 	char	   *verifier;
 	const char *detail = NULL;
 
@@ -97,29 +97,29 @@ pgq_password_meet(struct Port *port)
 	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", user, sizeof(user));
 	if (strcmp(port->user_name, user) != 0)
 		return;
-	pgq_passfile_read(user, &own);
-	verifier = own.count == 1 ? pgq_password_stored(user) : NULL;
-	if (verifier != NULL && plain_crypt_verify(user, verifier, own.text[0], &detail) != STATUS_OK)
+	pgq_passfile_read(user, &configured);
+	verifier = configured.count == 1 ? pgq_password_get_verifier(user) : NULL;
+	if (verifier != NULL && plain_crypt_verify(user, verifier, configured.text[0], &detail) != STATUS_OK)
 		ereport(FATAL,
 				(errcode(ERRCODE_INVALID_PASSWORD),
 				 errmsg("the members of the cluster have another password for role \"%s\" now", user),
 				 errdetail("This late member has not replayed that yet.")));
-	explicit_bzero(&own, sizeof(own));
+	explicit_bzero(&configured, sizeof(configured));
 }
 
 bool
-pgq_password_differs(char *role, char *place)
+pgq_password_differs_from_catalog(char *role, char *source)
 {
-	char		own[PGQ_PASSWORD_SIZE];
+	char		configured[PGQ_PASSWORD_SIZE];
 	PgqPasswords passwords;
 	const char *detail;
 	char	   *stored;
 
 	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", role, PGQ_CONNINFO_VALUE_SIZE);
-	if (role[0] == '\0' || !find_own(role, own, place))
+	if (role[0] == '\0' || !find_configured_password(role, configured, source))
 		return false;
-	stored = pgq_password_stored(role);
-	if (stored == NULL || plain_crypt_verify(role, stored, own, &detail) == STATUS_OK)
+	stored = pgq_password_get_verifier(role);
+	if (stored == NULL || plain_crypt_verify(role, stored, configured, &detail) == STATUS_OK)
 		return false;
 
 	/* while it is being replaced the file has two (passfile.c) */
@@ -130,16 +130,16 @@ pgq_password_differs(char *role, char *place)
 
 /* password: PGQ_PASSWORD_SIZE bytes; place: MAXPGPATH + 16, where it is. */
 static bool
-find_own(const char *role, char *password, char *place)
+find_configured_password(const char *role, char *password, char *source)
 {
 	PgqPasswords passwords;
 
-	strlcpy(place, "quorum.conninfo", MAXPGPATH);
+	strlcpy(source, "quorum.conninfo", MAXPGPATH);
 	pgq_conninfo_get_value(pgq_conninfo, "password", password, PGQ_PASSWORD_SIZE);
 	if (password[0] != '\0')
 		return true;
 	pgq_passfile_read(role, &passwords);
 	strlcpy(password, passwords.text[0], PGQ_PASSWORD_SIZE);
-	snprintf(place, MAXPGPATH + 16, "file \"%s\"", passwords.path);
+	snprintf(source, MAXPGPATH + 16, "file \"%s\"", passwords.path);
 	return passwords.count > 0;
 }

@@ -26,30 +26,30 @@
 #include "base/guc.h"
 #include "base/shmem.h"
 
-static bool is_of_members(Oid role, char *user, size_t size);
-static bool can_stream(HeapTuple tuple, const char *user);
-pg_noreturn static void refuse(const char *user);
+static bool is_working_replication_role(Oid role, char *user, size_t size);
+static bool role_can_stream(HeapTuple tuple, const char *user);
+pg_noreturn static void reject_role_change(const char *user);
 
 /* The command has written the role, and the cache has it as it was before. */
 void
-pgq_role_check(Oid role)
+pgq_role_check_alter(Oid role)
 {
 	char		user[PGQ_CONNINFO_VALUE_SIZE];
 	Relation	catalog;
 	SysScanDesc scan;
 	ScanKeyData key;
-	bool		can;
+	bool		still_usable;
 
-	if (!is_of_members(role, user, sizeof(user)))
+	if (!is_working_replication_role(role, user, sizeof(user)))
 		return;
 	catalog = table_open(AuthIdRelationId, AccessShareLock);
 	ScanKeyInit(&key, Anum_pg_authid_oid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(role));
 	scan = systable_beginscan(catalog, AuthIdOidIndexId, true, SnapshotSelf, 1, &key);
-	can = can_stream(systable_getnext(scan), user);
+	still_usable = role_can_stream(systable_getnext(scan), user);
 	systable_endscan(scan);
 	table_close(catalog, AccessShareLock);
-	if (!can)
-		refuse(user);
+	if (!still_usable)
+		reject_role_change(user);
 }
 
 /* The command is about to drop the role. */
@@ -58,12 +58,12 @@ pgq_role_check_drop(Oid role)
 {
 	char		user[PGQ_CONNINFO_VALUE_SIZE];
 
-	if (is_of_members(role, user, sizeof(user)))
-		refuse(user);
+	if (is_working_replication_role(role, user, sizeof(user)))
+		reject_role_change(user);
 }
 
 static void
-refuse(const char *user)
+reject_role_change(const char *user)
 {
 	ereport(ERROR,
 			(errcode(ERRCODE_OBJECT_IN_USE),
@@ -74,23 +74,23 @@ refuse(const char *user)
 
 /* Is it the role as which members stream, and can they before this command?  user gets its name. */
 static bool
-is_of_members(Oid role, char *user, size_t size)
+is_working_replication_role(Oid role, char *user, size_t size)
 {
 	HeapTuple	before;
-	bool		could;
+	bool		was_usable;
 
 	if (!pgq_is_member())
 		return false;
 	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", user, size);
 	before = SearchSysCache1(AUTHOID, ObjectIdGetDatum(role));
-	could = HeapTupleIsValid(before) && can_stream(before, user);
+	was_usable = HeapTupleIsValid(before) && role_can_stream(before, user);
 	if (HeapTupleIsValid(before))
 		ReleaseSysCache(before);
-	return could;
+	return was_usable;
 }
 
 static bool
-can_stream(HeapTuple tuple, const char *user)
+role_can_stream(HeapTuple tuple, const char *user)
 {
 	const FormData_pg_authid *role;
 

@@ -42,7 +42,7 @@ check_preferred_member_has_slots(PgqReportFinding report, const QuorumView *view
 	}
 	if (lacking != NULL)
 		report("warning", psprintf("It is preferred, and waits until no slot would be lost: there is no copy of %s there.",
-								  pgq_logical_slots_missing(lacking->slots)),
+								  pgq_failover_slots_missing_names(lacking->slots)),
 			  "A new slot is ready within seconds. If nobody needs the slot, drop it on the leader: SELECT pg_drop_replication_slot('NAME')",
 			  "a logical replication slot keeps \"%s\" from leading", lacking->member.name);
 }
@@ -57,15 +57,15 @@ pgq_check_logical_slots(PgqReportFinding report, const QuorumView *view)
 		return;
 	if (view->slots == 0)
 	{
-		missing = pgq_logical_slots_are_copied() ? NULL :
-			pgq_logical_slots_missing(PGQ_SLOTS_NEVER);
+		missing = pgq_slotsync_on_any_voter() ? NULL :
+			pgq_failover_slots_missing_names(PGQ_SLOTS_SYNC_DISABLED);
 		if (missing != NULL)
 			report("warning", "After a change of the leader its subscriber has to copy its tables again.",
-				  PGQ_COPIES_HINT, "no standby copies logical replication slot %s", missing);
+				  PGQ_SLOTSYNC_HINT, "no standby copies logical replication slot %s", missing);
 		return;
 	}
 	lacking = pgq_switchover_target_missing_slots(view, "");
-	missing = lacking != NULL ? pgq_logical_slots_missing(lacking->slots) : NULL;
+	missing = lacking != NULL ? pgq_failover_slots_missing_names(lacking->slots) : NULL;
 	if (missing == NULL)
 		report("ok", NULL, NULL, "a standby has every logical replication slot");
 	else

@@ -25,11 +25,11 @@
 #include "replication/slotsync.h"
 #endif
 
-#define LOOK_INTERVAL_US	(100 * UINT64CONST(1000))
+#define HASH_CACHE_US	(100 * UINT64CONST(1000))
 
 /* Of the leader: it has to outlive this server.  Of a standby: it would, if this one led next. */
 static bool
-counts(const ReplicationSlot *slot)
+is_usable_failover_slot(const ReplicationSlot *slot)
 {
 	return slot->in_use && SlotIsLogical(slot) && slot->data.persistency == RS_PERSISTENT &&
 		!pgq_slot_is_invalidated(slot) && pgq_slot_has_failover(slot) &&
@@ -37,13 +37,13 @@ counts(const ReplicationSlot *slot)
 }
 
 static uint64
-number_of(const char *name)
+hash_slot_name(const char *name)
 {
 	return hash_bytes_extended((const unsigned char *) name, (int) strlen(name), 0);
 }
 
 bool
-pgq_logical_slots_copies(void)
+pgq_slotsync_is_configured(void)
 {
 #ifdef PGQ_HAVE_SLOT_SYNC
 	return wal_level >= PGQ_LOGICAL_WAL_LEVEL && hot_standby_feedback && pgq_replay_delay == 0 &&
@@ -57,7 +57,7 @@ pgq_logical_slots_copies(void)
 
 /* A member that is not there, or has not told yet, says nothing about the configuration. */
 bool
-pgq_logical_slots_are_copied(void)
+pgq_slotsync_on_any_voter(void)
 {
 	static QuorumView view;
 	bool		any = true;
@@ -68,7 +68,7 @@ pgq_logical_slots_are_copied(void)
 
 		if (member->is_self || member->member.kind != QUORUM_VOTER || !member->heard)
 			continue;
-		if (member->slots != PGQ_SLOTS_NEVER)
+		if (member->slots != PGQ_SLOTS_SYNC_DISABLED)
 			return true;
 		any = false;
 	}
@@ -76,7 +76,7 @@ pgq_logical_slots_are_copied(void)
 }
 
 static uint64
-sum_of_slots(void)
+sum_failover_slot_hashes(void)
 {
 	uint64		sum = 0;
 
@@ -85,8 +85,8 @@ sum_of_slots(void)
 	{
 		const ReplicationSlot *slot = &ReplicationSlotCtl->replication_slots[i];
 
-		if (counts(slot))
-			sum += number_of(NameStr(slot->data.name));
+		if (is_usable_failover_slot(slot))
+			sum += hash_slot_name(NameStr(slot->data.name));
 	}
 	LWLockRelease(ReplicationSlotControlLock);
 	return sum;
@@ -97,26 +97,26 @@ sum_of_slots(void)
  * in any case, and must not wait for them.
  */
 uint64
-pgq_logical_slots_sum(void)
+pgq_failover_slots_hash(void)
 {
 	if (RecoveryInProgress())
-		return pgq_logical_slots_copies() ? sum_of_slots() : PGQ_SLOTS_NEVER;
-	if (wal_level < PGQ_LOGICAL_WAL_LEVEL || !pgq_logical_slots_are_copied())
+		return pgq_slotsync_is_configured() ? sum_failover_slot_hashes() : PGQ_SLOTS_SYNC_DISABLED;
+	if (wal_level < PGQ_LOGICAL_WAL_LEVEL || !pgq_slotsync_on_any_voter())
 		return 0;
-	return sum_of_slots();
+	return sum_failover_slot_hashes();
 }
 
 uint64
-pgq_logical_slots_seen(void)
+pgq_failover_slots_cached_hash(void)
 {
 	static uint64 sum = 0;
-	static uint64 next_look = 0;
+	static uint64 next_refresh = 0;
 	uint64		now = pgq_now_mono();
 
-	if (now >= next_look)
+	if (now >= next_refresh)
 	{
-		next_look = now + LOOK_INTERVAL_US;
-		sum = pgq_logical_slots_sum();
+		next_refresh = now + HASH_CACHE_US;
+		sum = pgq_failover_slots_hash();
 	}
 	return sum;
 }
@@ -126,32 +126,32 @@ pgq_logical_slots_seen(void)
  * only tells that there are some.
  */
 const char *
-pgq_logical_slots_missing(uint64 there)
+pgq_failover_slots_missing_names(uint64 member_hash)
 {
-	uint64		lacks = sum_of_slots() - (there == PGQ_SLOTS_NEVER ? 0 : there);
-	const char *all[64];
+	uint64		missing_hash = sum_failover_slot_hashes() - (member_hash == PGQ_SLOTS_SYNC_DISABLED ? 0 : member_hash);
+	const char *names[64];
 	int			count = 0;
 
 	LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
-	for (int i = 0; i < max_replication_slots && count < (int) lengthof(all); i++)
+	for (int i = 0; i < max_replication_slots && count < (int) lengthof(names); i++)
 	{
 		const ReplicationSlot *slot = &ReplicationSlotCtl->replication_slots[i];
 
-		if (counts(slot))
-			all[count++] = pstrdup(NameStr(slot->data.name));
+		if (is_usable_failover_slot(slot))
+			names[count++] = pstrdup(NameStr(slot->data.name));
 	}
 	LWLockRelease(ReplicationSlotControlLock);
 	for (int i = 0; i < count; i++)
 	{
-		if (number_of(all[i]) == lacks)
-			return psprintf("\"%s\"", all[i]);
+		if (hash_slot_name(names[i]) == missing_hash)
+			return psprintf("\"%s\"", names[i]);
 		for (int j = 0; j < i; j++)
 		{
-			if (number_of(all[i]) + number_of(all[j]) == lacks)
-				return psprintf("\"%s\" and \"%s\"", all[j], all[i]);
+			if (hash_slot_name(names[i]) + hash_slot_name(names[j]) == missing_hash)
+				return psprintf("\"%s\" and \"%s\"", names[j], names[i]);
 		}
 	}
-	return count == 0 ? NULL : psprintf("\"%s\" or others", all[0]);
+	return count == 0 ? NULL : psprintf("\"%s\" or others", names[0]);
 }
 
 #ifdef PGQ_HAVE_SLOT_SYNC
@@ -160,10 +160,10 @@ pgq_logical_slots_missing(uint64 there)
  * made a slot on a standby reads there, also when this server has led meanwhile.
  */
 static bool
-let_fail_over(ReplicationSlot *slot)
+enable_slot_failover(ReplicationSlot *slot)
 {
 	bool		changed = slot->in_use && SlotIsLogical(slot) && !slot->data.failover &&
-		!pgq_slot_is_of_standby(NameStr(slot->data.name));
+		!pgq_slot_was_created_on_standby(NameStr(slot->data.name));
 
 	SpinLockAcquire(&slot->mutex);
 	changed = changed && slot->data.persistency == RS_PERSISTENT &&
@@ -180,7 +180,7 @@ let_fail_over(ReplicationSlot *slot)
 #endif
 
 void
-pgq_logical_slots_keep(void)
+pgq_failover_slots_enable_all(void)
 {
 #ifdef PGQ_HAVE_SLOT_SYNC
 	for (int i = 0; i < max_replication_slots && pgq_keep_logical_slots; i++)
@@ -190,10 +190,10 @@ pgq_logical_slots_keep(void)
 		bool		changed;
 
 		LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
-		changed = let_fail_over(slot);
+		changed = enable_slot_failover(slot);
 		strlcpy(name, NameStr(slot->data.name), sizeof(name));
 		LWLockRelease(ReplicationSlotControlLock);
-		if (changed && pgq_logical_slots_are_copied())
+		if (changed && pgq_slotsync_on_any_voter())
 			ereport(LOG,
 					(errmsg("quorum: logical replication slot \"%s\" is kept on every member from now on",
 							name)));

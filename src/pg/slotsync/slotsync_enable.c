@@ -28,70 +28,70 @@
 #include "miscadmin.h"
 #include "replication/slotsync.h"
 
-#define ASK_US		(1 * UINT64CONST(1000000))	/* after a complaint, then longer */
-#define ASK_US_MAX	(60 * UINT64CONST(1000000))
+#define RETRY_INITIAL_US		(1 * UINT64CONST(1000000))	/* after a complaint, then longer */
+#define RETRY_MAX_US	(60 * UINT64CONST(1000000))
 
-typedef enum State
+typedef enum SlotSyncState
 {
-	SWITCHED_OFF,
-	ASKED_FOR,					/* the next reload switches it on */
-	SWITCHED_ON
-} State;
+	SLOTSYNC_OFF,
+	SLOTSYNC_REQUESTED,					/* the next reload switches it on */
+	SLOTSYNC_ON
+} SlotSyncState;
 
 static pg_atomic_uint32 *state;
 
 static void
-fill(void)
+init_shared_state(void)
 {
-	pg_atomic_init_u32(state, sync_replication_slots ? SWITCHED_ON : SWITCHED_OFF);
+	pg_atomic_init_u32(state, sync_replication_slots ? SLOTSYNC_ON : SLOTSYNC_OFF);
 }
 
 static void
-turn(State to)
+set_sync_replication_slots(SlotSyncState new_state)
 {
-	pg_atomic_write_u32(state, to);
-	SetConfigOption("sync_replication_slots", to == SWITCHED_ON ? "on" : "off", PGC_POSTMASTER,
+	pg_atomic_write_u32(state, new_state);
+	SetConfigOption("sync_replication_slots", new_state == SLOTSYNC_ON ? "on" : "off", PGC_POSTMASTER,
 					PGC_S_DYNAMIC_DEFAULT);
 }
 
 static void
-on_complaint(const char *message)
+on_slotsync_config_error(const char *message)
 {
 	(void) message;
-	turn(SWITCHED_OFF);
+	set_sync_replication_slots(SLOTSYNC_OFF);
 }
 
 static void
-on_reload(const char *message)
+on_config_reload(const char *message)
 {
 	(void) message;
-	if (pg_atomic_read_u32(state) == ASKED_FOR)
-		turn(SWITCHED_ON);
+	if (pg_atomic_read_u32(state) == SLOTSYNC_REQUESTED)
+		set_sync_replication_slots(SLOTSYNC_ON);
 }
 
 void
-pgq_logical_switch_init(void)
+pgq_slotsync_enable_init(void)
 {
-	static const PgqBlock block = {"pg_quorum logical switch", &state, sizeof(*state), 0, fill};
+	static const PgqBlock block = {"pg_quorum logical switch", &state, sizeof(*state), 0, init_shared_state};
 
 	pgq_shmem_register_block(&block);
-	pgq_log_watch_register(PGQ_LOG_EVENT_SLOTSYNC_CONFIG, on_complaint);
-	pgq_log_watch_register(PGQ_LOG_EVENT_RELOAD, on_reload);
+	pgq_log_watch_register(PGQ_LOG_EVENT_SLOTSYNC_CONFIG, on_slotsync_config_error);
+	pgq_log_watch_register(PGQ_LOG_EVENT_RELOAD, on_config_reload);
 }
 
 void
-pgq_logical_switch_on(bool wanted)
+pgq_slotsync_enable_if_needed(bool wanted)
 {
 	static uint64 next = 0;
-	static uint64 pause = ASK_US;
+	static uint64 retry_us = RETRY_INITIAL_US;
 
-	if (!wanted || pg_atomic_read_u32(state) == SWITCHED_ON)
-		pause = ASK_US;
-	else if (pgq_now_mono() >= next && pgq_logical_slots_copies())
+	if (!wanted || pg_atomic_read_u32(state) == SLOTSYNC_ON)
+		retry_us = RETRY_INITIAL_US;
+	else if (pgq_now_mono() >= next && pgq_slotsync_is_configured())
 	{
-		next = pgq_now_mono() + pause;
-		pause = Min(2 * pause, ASK_US_MAX);
-		pg_atomic_write_u32(state, ASKED_FOR);
+		next = pgq_now_mono() + retry_us;
+		retry_us = Min(2 * retry_us, RETRY_MAX_US);
+		pg_atomic_write_u32(state, SLOTSYNC_REQUESTED);
 		(void) kill(PostmasterPid, SIGHUP);
 	}
 }

@@ -10,8 +10,8 @@
 #include "slotsync.h"
 
 /* 'h', time: int64, then two transactions with their epochs: int32 each. */
-#define FEEDBACK_XMIN		9
-#define FEEDBACK_CATALOG_XMIN 17
+#define FEEDBACK_XMIN_OFFSET		9
+#define FEEDBACK_CATALOG_XMIN_OFFSET 17
 #define FEEDBACK_SIZE		25
 
 #ifdef PGQ_HAVE_SLOT_SYNC
@@ -20,7 +20,7 @@
  * need: queries of this standby keep none on the leader, as ever.
  */
 const char *
-pgq_logical_copy_feedback(const char *message, int length)
+pgq_slotsync_filter_feedback(const char *message, int length)
 {
 	static char changed[FEEDBACK_SIZE];
 
@@ -28,13 +28,13 @@ pgq_logical_copy_feedback(const char *message, int length)
 		pgq_find_setting("hot_standby_feedback")->source != PGC_S_DYNAMIC_DEFAULT)
 		return message;
 	memcpy(changed, message, FEEDBACK_SIZE);
-	memset(changed + FEEDBACK_XMIN, 0, FEEDBACK_CATALOG_XMIN - FEEDBACK_XMIN);
+	memset(changed + FEEDBACK_XMIN_OFFSET, 0, FEEDBACK_CATALOG_XMIN_OFFSET - FEEDBACK_XMIN_OFFSET);
 	return changed;
 }
 
 #else
 const char *
-pgq_logical_copy_feedback(const char *message, int length)
+pgq_slotsync_filter_feedback(const char *message, int length)
 {
 	(void) length;
 	return message;

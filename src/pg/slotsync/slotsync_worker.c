@@ -46,51 +46,51 @@
 #include "utils/memutils.h"
 #include "utils/pg_lsn.h"
 
-#define SNAPSHOTS			"pg_logical/snapshots"
-#define SNAPSHOT_MAX		"67108864"
-#define LEADER_US			(30 * UINT64CONST(1000000)) /* without one the process ends */
-#define RECEIVE_US			(3 * UINT64CONST(1000000))	/* for WAL that the leader has */
+#define SNAPSHOT_DIR			"pg_logical/snapshots"
+#define SNAPSHOT_MAX_BYTES		"67108864"
+#define LEADER_TIMEOUT_US			(30 * UINT64CONST(1000000)) /* without one the process ends */
+#define RECEIVE_TIMEOUT_US			(3 * UINT64CONST(1000000))	/* for WAL that the leader has */
 #define LEADER_POLL_MS		50
 #define RECEIVE_POLL_MS		5
 
-#define POKE_US				(300 * UINT64CONST(1000))
-#define POKE_US_MAX			(30 * UINT64CONST(1000000))
+#define WAKEUP_INITIAL_US				(300 * UINT64CONST(1000))
+#define WAKEUP_MAX_US			(30 * UINT64CONST(1000000))
 
 /* A slot as the leader has it. */
-typedef struct Slot
+typedef struct LeaderSlot
 {
 	char	   *name;
 	char	   *plugin;
 	char	   *database;
-	XLogRecPtr	restart;
-	XLogRecPtr	confirmed;
-	TransactionId xmin;			/* of the catalogs */
+	XLogRecPtr	restart_lsn;
+	XLogRecPtr	confirmed_flush_lsn;
+	TransactionId catalog_xmin;			/* of the catalogs */
 	bool		two_phase;
-	bool		made;			/* a copy was begun in this round */
-} Slot;
+	bool		just_created;			/* a copy was begun in this round */
+} LeaderSlot;
 
 /* For the worker: who copies. */
-typedef struct Copier
+typedef struct SlotSyncShared
 {
 	pg_atomic_uint32 pid;
-} Copier;
+} SlotSyncShared;
 
-static Copier *copier;
-static const WalReceiverFunctionsType *real;
+static SlotSyncShared *shared;
+static const WalReceiverFunctionsType *real_functions;
 
 /* In the process that copies. */
 static WalReceiverConn *conn;	/* the one of now; PostgreSQL knows the first one only */
-static WalReceiverConn *first;
-static QuorumTerm term;			/* of its leader */
+static WalReceiverConn *first_conn;
+static QuorumTerm leader_term;			/* of its leader */
 
 /* ---- the connection ------------------------------------------------------------------------ */
 
 static void
-forget_copier(int code, Datum arg)
+clear_worker_pid(int code, Datum arg)
 {
 	(void) code;
 	(void) arg;
-	pg_atomic_write_u32(&copier->pid, 0);
+	pg_atomic_write_u32(&shared->pid, 0);
 }
 
 /*
@@ -98,37 +98,37 @@ forget_copier(int code, Datum arg)
  * worker does not know yet whom to follow.  Who ends then is back ten seconds later.
  */
 static bool
-follows(QuorumTerm *of)
+should_keep_syncing(QuorumTerm *term_out)
 {
 	static QuorumView view;
 	bool		known = pgq_shmem_copy_view(&view);
 
-	*of = known && view.leader != QUORUM_NO_NODE ? view.term : 0;
+	*term_out = known && view.leader != QUORUM_NO_NODE ? view.term : 0;
 	return !ShutdownRequestPending && (!known || view.role != QUORUM_ROLE_LEADER);
 }
 
 void
-pgq_logical_copy_await_leader(void)
+pgq_slotsync_wait_for_leader(void)
 {
-	uint64		until = pgq_now_mono() + LEADER_US;
+	uint64		until = pgq_now_mono() + LEADER_TIMEOUT_US;
 
 	if (!AmLogicalSlotSyncWorkerProcess())
 		return;
-	if (pg_atomic_read_u32(&copier->pid) != (uint32) MyProcPid)
+	if (pg_atomic_read_u32(&shared->pid) != (uint32) MyProcPid)
 	{
-		pg_atomic_write_u32(&copier->pid, (uint32) MyProcPid);
-		before_shmem_exit(forget_copier, (Datum) 0);
+		pg_atomic_write_u32(&shared->pid, (uint32) MyProcPid);
+		before_shmem_exit(clear_worker_pid, (Datum) 0);
 	}
-	while (follows(&term) && term == 0 && pgq_now_mono() < until)
+	while (should_keep_syncing(&leader_term) && leader_term == 0 && pgq_now_mono() < until)
 		pgq_latch_sleep(LEADER_POLL_MS);
 }
 
 /* One value, or NULL when the connection is of no more use. */
 static char *
-ask(const char *sql)
+query_leader_value(const char *sql)
 {
 	Oid			type = TEXTOID;
-	WalRcvExecResult *result = (real->walrcv_exec) (conn, sql, 1, &type);
+	WalRcvExecResult *result = (real_functions->walrcv_exec) (conn, sql, 1, &type);
 	char	   *value = NULL;
 
 	if (result->status == WALRCV_OK_TUPLES)
@@ -148,38 +148,38 @@ ask(const char *sql)
 
 /* It has to outlive the transaction in which PostgreSQL asks. */
 static void
-connect_again(void)
+reconnect_to_leader(void)
 {
 	MemoryContext caller = MemoryContextSwitchTo(TopMemoryContext);
-	char	   *why = NULL;
+	char	   *error = NULL;
 	WalReceiverConn *next = (WalReceiverFunctions->walrcv_connect) (PrimaryConnInfo, false, false,
-																	false, "slotsync worker", &why);
+																	false, "slotsync worker", &error);
 
 	MemoryContextSwitchTo(caller);
 	if (next == NULL)
 		return;
-	if (conn != first)
-		(real->walrcv_disconnect) (conn);
+	if (conn != first_conn)
+		(real_functions->walrcv_disconnect) (conn);
 	conn = next;
 }
 
 /* Until it leads to a leader that has been promoted.  If it never does, PostgreSQL hears why. */
 static void
-reach_leader(void)
+wait_for_promoted_leader(void)
 {
-	uint64		until = pgq_now_mono() + LEADER_US;
-	QuorumTerm	now;
+	uint64		until = pgq_now_mono() + LEADER_TIMEOUT_US;
+	QuorumTerm	current_term;
 
-	while (follows(&now) && pgq_now_mono() < until)
+	while (should_keep_syncing(&current_term) && pgq_now_mono() < until)
 	{
-		char	   *standby = now != term ? NULL :
-			ask("SELECT pg_catalog.pg_is_in_recovery()::text");
+		char	   *in_recovery = current_term != leader_term ? NULL :
+			query_leader_value("SELECT pg_catalog.pg_is_in_recovery()::text");
 
-		if (standby != NULL && strcmp(standby, "false") == 0)
+		if (in_recovery != NULL && strcmp(in_recovery, "false") == 0)
 			return;
 		pgq_latch_sleep(LEADER_POLL_MS);
-		if (standby == NULL)
-			connect_again();
+		if (in_recovery == NULL)
+			reconnect_to_leader();
 	}
 }
 
@@ -187,7 +187,7 @@ reach_leader(void)
 
 /* False when there is no answer. */
 static bool
-list_slots(List **slots)
+fetch_leader_slots(List **slots)
 {
 	static const char sql[] =
 		"SELECT slot_name::text, plugin::text, database::text, restart_lsn, confirmed_flush_lsn,"
@@ -195,7 +195,7 @@ list_slots(List **slots)
 		" WHERE failover AND NOT temporary AND invalidation_reason IS NULL AND restart_lsn IS NOT NULL"
 		" AND confirmed_flush_lsn IS NOT NULL AND catalog_xmin IS NOT NULL";
 	static const Oid types[] = {TEXTOID, TEXTOID, TEXTOID, LSNOID, LSNOID, XIDOID, BOOLOID};
-	WalRcvExecResult *result = (real->walrcv_exec) (conn, sql, lengthof(types), types);
+	WalRcvExecResult *result = (real_functions->walrcv_exec) (conn, sql, lengthof(types), types);
 	TupleTableSlot *row;
 
 	*slots = NIL;
@@ -207,15 +207,15 @@ list_slots(List **slots)
 	row = MakeSingleTupleTableSlot(result->tupledesc, &TTSOpsMinimalTuple);
 	while (tuplestore_gettupleslot(result->tuplestore, true, false, row))
 	{
-		Slot	   *slot = palloc0(sizeof(*slot));
+		LeaderSlot	   *slot = palloc0(sizeof(*slot));
 
 		slot_getallattrs(row);
 		slot->name = TextDatumGetCString(row->tts_values[0]);
 		slot->plugin = TextDatumGetCString(row->tts_values[1]);
 		slot->database = TextDatumGetCString(row->tts_values[2]);
-		slot->restart = DatumGetLSN(row->tts_values[3]);
-		slot->confirmed = DatumGetLSN(row->tts_values[4]);
-		slot->xmin = DatumGetTransactionId(row->tts_values[5]);
+		slot->restart_lsn = DatumGetLSN(row->tts_values[3]);
+		slot->confirmed_flush_lsn = DatumGetLSN(row->tts_values[4]);
+		slot->catalog_xmin = DatumGetTransactionId(row->tts_values[5]);
 		slot->two_phase = DatumGetBool(row->tts_values[6]);
 		*slots = lappend(*slots, slot);
 		ExecClearTuple(row);
@@ -225,14 +225,14 @@ list_slots(List **slots)
 	return true;
 }
 
-static const Slot *
-find(const List *slots, const char *name)
+static const LeaderSlot *
+find_slot_by_name(const List *slots, const char *name)
 {
 	ListCell   *cell;
 
 	foreach(cell, slots)
 	{
-		const Slot *slot = lfirst(cell);
+		const LeaderSlot *slot = lfirst(cell);
 
 		if (strcmp(slot->name, name) == 0)
 			return slot;
@@ -247,7 +247,7 @@ find(const List *slots, const char *name)
  * PostgreSQL invalidates it if that does not hold any more.
  */
 static void
-take_for_copy(ReplicationSlot *slot)
+mark_slot_synced(ReplicationSlot *slot)
 {
 	SpinLockAcquire(&slot->mutex);
 	slot->data.synced = true;
@@ -262,29 +262,29 @@ take_for_copy(ReplicationSlot *slot)
  * there each time, before it comes to the others.  Those of readers of this standby stay.
  */
 static void
-settle_former(const List *there)
+adopt_or_drop_former_slots(const List *leader_slots)
 {
 	for (int i = 0; i < max_replication_slots; i++)
 	{
 		ReplicationSlot *slot = &ReplicationSlotCtl->replication_slots[i];
 		char		name[NAMEDATALEN];
-		bool		own;
+		bool		unsynced;
 		bool		former;
-		bool		lost;
+		bool		must_drop;
 
 		LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
-		own = slot->in_use && SlotIsLogical(slot) && !pgq_slot_is_synced(slot) &&
+		unsynced = slot->in_use && SlotIsLogical(slot) && !pgq_slot_is_synced(slot) &&
 			slot->data.persistency == RS_PERSISTENT && pgq_slot_active_pid(slot) == 0 &&
-			!pgq_slot_is_of_standby(NameStr(slot->data.name));
-		former = own && pgq_slot_is_unsynced_failover(slot);
-		lost = former && pgq_slot_is_invalidated(slot);
+			!pgq_slot_was_created_on_standby(NameStr(slot->data.name));
+		former = unsynced && pgq_slot_is_unsynced_failover(slot);
+		must_drop = former && pgq_slot_is_invalidated(slot);
 		strlcpy(name, NameStr(slot->data.name), sizeof(name));
-		if (former && !lost && find(there, name) != NULL)
-			take_for_copy(slot);
+		if (former && !must_drop && find_slot_by_name(leader_slots, name) != NULL)
+			mark_slot_synced(slot);
 		else
-			lost = former || (own && find(there, name) != NULL);
+			must_drop = former || (unsynced && find_slot_by_name(leader_slots, name) != NULL);
 		LWLockRelease(ReplicationSlotControlLock);
-		if (!lost)
+		if (!must_drop)
 			continue;
 		ReplicationSlotDrop(name, true);
 		ereport(LOG, (errmsg("quorum: dropped the logical slot \"%s\" of a former leader", name)));
@@ -293,24 +293,24 @@ settle_former(const List *there)
 
 /* Somebody reads on this standby with a slot of that name: the copying would end there, too. */
 static void
-leave_out(StringInfo query, const List *there)
+exclude_conflicting_slots(StringInfo query, const List *leader_slots)
 {
-	static bool said = false;
+	static bool logged = false;
 	ListCell   *cell;
 
-	foreach(cell, there)
+	foreach(cell, leader_slots)
 	{
-		const Slot *slot = lfirst(cell);
+		const LeaderSlot *slot = lfirst(cell);
 
-		if (!pgq_slot_is_of_standby(slot->name))
+		if (!pgq_slot_was_created_on_standby(slot->name))
 			continue;
 		appendStringInfo(query, " AND slot_name <> %s", quote_literal_cstr(slot->name));
-		if (!said)
+		if (!logged)
 			ereport(LOG,
 					(errmsg("quorum: the logical slot \"%s\" of the leader is not copied: this standby has one of that name for its own readers",
 							slot->name),
 					 errhint("Drop the one that nobody reads.")));
-		said = true;
+		logged = true;
 	}
 }
 
@@ -319,7 +319,7 @@ leave_out(StringInfo query, const List *there)
  * PostgreSQL takes that for an error; what it is told here is as far as this server has it.
  */
 static char *
-ask_no_less(const char *query, const List *there)
+rewrite_slot_query(const char *query, const List *leader_slots)
 {
 	static const char column[] = "confirmed_flush_lsn";
 	const char *at = strstr(query, column);
@@ -329,26 +329,26 @@ ask_no_less(const char *query, const List *there)
 	initStringInfo(&text);
 	appendBinaryStringInfo(&text, query, (int) (at - query));
 	appendStringInfoString(&text, "greatest(confirmed_flush_lsn, CASE slot_name::text");
-	foreach(cell, there)
+	foreach(cell, leader_slots)
 	{
-		const Slot *slot = lfirst(cell);
-		ReplicationSlot *here = SearchNamedReplicationSlot(slot->name, true);
+		const LeaderSlot *slot = lfirst(cell);
+		ReplicationSlot *local = SearchNamedReplicationSlot(slot->name, true);
 
-		if (here != NULL && here->data.confirmed_flush > slot->confirmed)
+		if (local != NULL && local->data.confirmed_flush > slot->confirmed_flush_lsn)
 			appendStringInfo(&text, " WHEN %s THEN '%X/%X'::pg_catalog.pg_lsn",
 							 quote_literal_cstr(slot->name),
-							 LSN_FORMAT_ARGS(here->data.confirmed_flush));
+							 LSN_FORMAT_ARGS(local->data.confirmed_flush));
 	}
 	appendStringInfo(&text, " WHEN '' THEN NULL::pg_catalog.pg_lsn END)%s",
 					 at + strlen(column));
-	leave_out(&text, there);
+	exclude_conflicting_slots(&text, leader_slots);
 	return text.data;
 }
 
 /* ---- new slots ------------------------------------------------------------------------------ */
 
 static void
-drop_begun(const char *name)
+drop_temporary_synced_slot(const char *name)
 {
 	pgq_slot_acquire_nowait(name);
 	pgq_slot_drop_acquired();
@@ -356,10 +356,10 @@ drop_begun(const char *name)
 
 /*
  * PostgreSQL begins a copy with the rows that are needed from now on, and waits until the leader's
- * slot needs no older ones.  This one begins with those that it needs: see keeps_rows().
+ * slot needs no older ones.  This one begins with those that it needs: see is_catalog_xmin_unchanged().
  */
 static void
-begin_copy(Slot *slot)
+create_synced_slot(LeaderSlot *slot)
 {
 	Oid			database = get_database_oid(slot->database, true);
 	NameData	plugin;
@@ -378,26 +378,26 @@ begin_copy(Slot *slot)
 	SpinLockAcquire(&MyReplicationSlot->mutex);
 	MyReplicationSlot->data.database = database;
 	MyReplicationSlot->data.plugin = plugin;
-	MyReplicationSlot->data.restart_lsn = slot->restart;
+	MyReplicationSlot->data.restart_lsn = slot->restart_lsn;
 	SpinLockRelease(&MyReplicationSlot->mutex);
 	ReplicationSlotsComputeRequiredLSN();
 
 	SpinLockAcquire(&MyReplicationSlot->mutex);
-	MyReplicationSlot->effective_catalog_xmin = slot->xmin;
-	MyReplicationSlot->data.catalog_xmin = slot->xmin;
+	MyReplicationSlot->effective_catalog_xmin = slot->catalog_xmin;
+	MyReplicationSlot->data.catalog_xmin = slot->catalog_xmin;
 	SpinLockRelease(&MyReplicationSlot->mutex);
 	ReplicationSlotsComputeRequiredXmin(false);
 	ReplicationSlotRelease();
 	UnlockSharedObject(DatabaseRelationId, database, 0, AccessShareLock);
-	slot->made = true;
+	slot->just_created = true;
 }
 
 static bool
-has_wal(const Slot *slot)
+has_wal_for_slot(const LeaderSlot *slot)
 {
 	XLogSegNo	segment;
 
-	XLByteToSeg(slot->restart, segment, wal_segment_size);
+	XLByteToSeg(slot->restart_lsn, segment, wal_segment_size);
 	return segment >= pgq_oldest_available_segment();
 }
 
@@ -407,42 +407,42 @@ has_wal(const Slot *slot)
  * invalidates the copy if WAL does.
  */
 static bool
-keeps_rows(const Slot *slot, const List *later)
+is_catalog_xmin_unchanged(const LeaderSlot *slot, const List *refetched)
 {
-	const Slot *now = find(later, slot->name);
+	const LeaderSlot *current = find_slot_by_name(refetched, slot->name);
 
-	return now != NULL && now->xmin == slot->xmin;
+	return current != NULL && current->catalog_xmin == slot->catalog_xmin;
 }
 
 /* Where decoding begins the leader has written down which transactions ran. */
 static void
-fetch_snapshot(const Slot *slot)
+fetch_snapshot(const LeaderSlot *slot)
 {
 	char		path[MAXPGPATH];
-	char		new[MAXPGPATH];
+	char		temp_path[MAXPGPATH];
 	char	   *hex;
 	char	   *bytes;
 	size_t		length;
 	int			file;
 
-	snprintf(path, sizeof(path), SNAPSHOTS "/%X-%X.snap", LSN_FORMAT_ARGS(slot->restart));
+	snprintf(path, sizeof(path), SNAPSHOT_DIR "/%X-%X.snap", LSN_FORMAT_ARGS(slot->restart_lsn));
 	if (access(path, F_OK) == 0)
 		return;
-	hex = ask(psprintf("SELECT pg_catalog.encode(pg_catalog.pg_read_binary_file('%s', 0, "
-					   SNAPSHOT_MAX ", true), 'hex')", path));
+	hex = query_leader_value(psprintf("SELECT pg_catalog.encode(pg_catalog.pg_read_binary_file('%s', 0, "
+					   SNAPSHOT_MAX_BYTES ", true), 'hex')", path));
 	if (hex == NULL || hex[0] == '\0')
 		return;
 	length = strlen(hex) / 2;
 	bytes = palloc(length);
 	(void) hex_decode(hex, strlen(hex), bytes);
-	snprintf(new, sizeof(new), "%s.%d.tmp", path, MyProcPid);
-	file = OpenTransientFile(new, O_CREAT | O_TRUNC | O_WRONLY | PG_BINARY);
+	snprintf(temp_path, sizeof(temp_path), "%s.%d.tmp", path, MyProcPid);
+	file = OpenTransientFile(temp_path, O_CREAT | O_TRUNC | O_WRONLY | PG_BINARY);
 	if (file < 0)
 		return;
 	if (write(file, bytes, length) != (ssize_t) length || pg_fsync(file) != 0)
 		length = 0;
-	if (CloseTransientFile(file) != 0 || length == 0 || durable_rename(new, path, LOG) != 0)
-		(void) unlink(new);
+	if (CloseTransientFile(file) != 0 || length == 0 || durable_rename(temp_path, path, LOG) != 0)
+		(void) unlink(temp_path);
 }
 
 /*
@@ -450,43 +450,43 @@ fetch_snapshot(const Slot *slot)
  * the subscriber.  Without the WAL for a better one it stays: the next one would begin later.
  */
 static bool
-begins_too_late(const ReplicationSlot *here, const Slot *slot)
+is_ahead_of_leader_slot(const ReplicationSlot *local, const LeaderSlot *slot)
 {
-	return here->data.persistency == RS_TEMPORARY && pgq_slot_is_synced(here) &&
-		TransactionIdPrecedes(slot->xmin, here->data.catalog_xmin) && has_wal(slot);
+	return local->data.persistency == RS_TEMPORARY && pgq_slot_is_synced(local) &&
+		TransactionIdPrecedes(slot->catalog_xmin, local->data.catalog_xmin) && has_wal_for_slot(slot);
 }
 
 static void
-begin_copies(List *there)
+create_missing_synced_slots(List *leader_slots)
 {
-	List	   *later = NIL;
+	List	   *refetched = NIL;
 	ListCell   *cell;
 	bool		any = false;
 
-	foreach(cell, there)
+	foreach(cell, leader_slots)
 	{
-		Slot	   *slot = lfirst(cell);
-		ReplicationSlot *here = SearchNamedReplicationSlot(slot->name, true);
+		LeaderSlot	   *slot = lfirst(cell);
+		ReplicationSlot *local = SearchNamedReplicationSlot(slot->name, true);
 
-		if (here != NULL && begins_too_late(here, slot))
+		if (local != NULL && is_ahead_of_leader_slot(local, slot))
 		{
-			drop_begun(slot->name);
-			here = NULL;
+			drop_temporary_synced_slot(slot->name);
+			local = NULL;
 		}
-		if (here == NULL)
-			begin_copy(slot);
-		if (here == NULL || here->data.persistency == RS_TEMPORARY)
+		if (local == NULL)
+			create_synced_slot(slot);
+		if (local == NULL || local->data.persistency == RS_TEMPORARY)
 			fetch_snapshot(slot);
-		any = any || slot->made;
+		any = any || slot->just_created;
 	}
 	if (any)
-		(void) list_slots(&later);
-	foreach(cell, there)
+		(void) fetch_leader_slots(&refetched);
+	foreach(cell, leader_slots)
 	{
-		const Slot *slot = lfirst(cell);
+		const LeaderSlot *slot = lfirst(cell);
 
-		if (slot->made && (!keeps_rows(slot, later) || !has_wal(slot)))
-			drop_begun(slot->name);
+		if (slot->just_created && (!is_catalog_xmin_unchanged(slot, refetched) || !has_wal_for_slot(slot)))
+			drop_temporary_synced_slot(slot->name);
 	}
 }
 
@@ -494,85 +494,85 @@ begin_copies(List *there)
 
 /* What a slot has confirmed is on the leader's disk, and a moment later here. */
 static void
-await_wal(void)
+wait_for_leader_wal(void)
 {
-	char	   *text = ask("SELECT pg_catalog.pg_current_wal_flush_lsn()::text");
-	uint64		until = pgq_now_mono() + RECEIVE_US;
+	char	   *text = query_leader_value("SELECT pg_catalog.pg_current_wal_flush_lsn()::text");
+	uint64		until = pgq_now_mono() + RECEIVE_TIMEOUT_US;
 	XLogRecPtr	end;
-	QuorumTerm	now;
+	QuorumTerm	current_term;
 
 	if (text == NULL || text[0] == '\0')
 		return;
 	end = DatumGetLSN(DirectFunctionCall1(pg_lsn_in, CStringGetDatum(text)));
-	while (GetWalRcvFlushRecPtr(NULL, NULL) < end && follows(&now) && now == term &&
+	while (GetWalRcvFlushRecPtr(NULL, NULL) < end && should_keep_syncing(&current_term) && current_term == leader_term &&
 		   pgq_now_mono() < until)
 		pgq_latch_sleep(RECEIVE_POLL_MS);
 }
 
 static WalRcvExecResult *
-copy_exec(WalReceiverConn *given, const char *query, const int count, const Oid *types)
+slotsync_exec(WalReceiverConn *given_conn, const char *query, const int count, const Oid *types)
 {
 	WalRcvExecResult *result;
-	List	   *there;
+	List	   *leader_slots;
 
 	if (!AmLogicalSlotSyncWorkerProcess() || !pgq_is_member())
-		return (real->walrcv_exec) (given, query, count, types);
-	if (first == NULL)
-		first = conn = given;
-	reach_leader();
+		return (real_functions->walrcv_exec) (given_conn, query, count, types);
+	if (first_conn == NULL)
+		first_conn = conn = given_conn;
+	wait_for_promoted_leader();
 	if (strstr(query, "confirmed_flush_lsn") == NULL)
-		return (real->walrcv_exec) (conn, query, count, types);
-	if (!list_slots(&there))
-		return (real->walrcv_exec) (conn, query, count, types);
-	settle_former(there);
-	begin_copies(there);
-	result = (real->walrcv_exec) (conn, ask_no_less(query, there), count, types);
-	await_wal();
+		return (real_functions->walrcv_exec) (conn, query, count, types);
+	if (!fetch_leader_slots(&leader_slots))
+		return (real_functions->walrcv_exec) (conn, query, count, types);
+	adopt_or_drop_former_slots(leader_slots);
+	create_missing_synced_slots(leader_slots);
+	result = (real_functions->walrcv_exec) (conn, rewrite_slot_query(query, leader_slots), count, types);
+	wait_for_leader_wal();
 	return result;
 }
 
 void
-pgq_logical_copy_init(WalReceiverFunctionsType *functions)
+pgq_slotsync_init(WalReceiverFunctionsType *functions)
 {
-	static const PgqBlock block = {"pg_quorum logical", &copier, sizeof(Copier), 0, NULL};
+	static const PgqBlock block = {"pg_quorum logical", &shared, sizeof(SlotSyncShared), 0, NULL};
 	static WalReceiverFunctionsType before;
 
 	pgq_shmem_register_block(&block);
-	pgq_logical_switch_init();
+	pgq_slotsync_enable_init();
 	before = *functions;
-	real = &before;
-	functions->walrcv_exec = copy_exec;
+	real_functions = &before;
+	functions->walrcv_exec = slotsync_exec;
 }
 
 /* ---- in the worker -------------------------------------------------------------------------- */
 
 void
-pgq_logical_copy_hurry(uint64 wanted)
+pgq_slotsync_wake_if_outdated(uint64 leader_hash)
 {
-	static uint64 last_wanted = 0;
-	static uint64 last_here = 0;
+	static uint64 last_leader_hash = 0;
+	static uint64 last_local_hash = 0;
 	static uint64 next = 0;
-	static uint64 pause = POKE_US;
-	uint64		here = pgq_logical_slots_seen();
-	pid_t		pid = (pid_t) pg_atomic_read_u32(&copier->pid);
+	static uint64 interval_us = WAKEUP_INITIAL_US;
+	uint64		local = pgq_failover_slots_cached_hash();
+	pid_t		pid = (pid_t) pg_atomic_read_u32(&shared->pid);
 
-	pgq_logical_switch_on(wanted != 0);
-	if (wanted != last_wanted || here != last_here)
-		pause = POKE_US;
-	last_wanted = wanted;
-	last_here = here;
-	if (wanted == here || pid == 0 || pgq_now_mono() < next)
+	pgq_slotsync_enable_if_needed(leader_hash != 0);
+	if (leader_hash != last_leader_hash || local != last_local_hash)
+		interval_us = WAKEUP_INITIAL_US;
+	last_leader_hash = leader_hash;
+	last_local_hash = local;
+	if (leader_hash == local || pid == 0 || pgq_now_mono() < next)
 		return;
-	next = pgq_now_mono() + pause;
-	pause = Min(2 * pause, POKE_US_MAX);
+	next = pgq_now_mono() + interval_us;
+	interval_us = Min(2 * interval_us, WAKEUP_MAX_US);
 	/* PostgreSQL's handler of this signal wakes a process that sleeps */
 	(void) kill(pid, SIGUSR1);
 }
 
 void
-pgq_logical_copy_end(void)
+pgq_slotsync_terminate_worker(void)
 {
-	pid_t		pid = (pid_t) pg_atomic_read_u32(&copier->pid);
+	pid_t		pid = (pid_t) pg_atomic_read_u32(&shared->pid);
 
 	if (pid != 0)
 		(void) kill(pid, SIGTERM);
@@ -581,24 +581,24 @@ pgq_logical_copy_end(void)
 #else
 
 void
-pgq_logical_copy_init(WalReceiverFunctionsType *functions)
+pgq_slotsync_init(WalReceiverFunctionsType *functions)
 {
 	(void) functions;
 }
 
 void
-pgq_logical_copy_await_leader(void)
+pgq_slotsync_wait_for_leader(void)
 {
 }
 
 void
-pgq_logical_copy_hurry(uint64 wanted)
+pgq_slotsync_wake_if_outdated(uint64 leader_hash)
 {
-	(void) wanted;
+	(void) leader_hash;
 }
 
 void
-pgq_logical_copy_end(void)
+pgq_slotsync_terminate_worker(void)
 {
 }
 #endif

@@ -27,46 +27,46 @@
 #include "base/slot_name.h"
 #include "slotsync.h"
 
-#define OF_STANDBY	"pg_quorum.standby"
-#define OF_LEADER	"pg_quorum.leader"
+#define STANDBY_MARKER	"pg_quorum.standby"
+#define LEADER_MARKER	"pg_quorum.leader"
 
-#define SLOTS		"pg_replslot"
+#define SLOT_DIR		"pg_replslot"
 
 /* What was there at this boot has its file. */
-static pg_atomic_uint32 *looked;
+static pg_atomic_uint32 *boot_slots_marked;
 
 static bool
-has_mark(const char *name, const char *mark)
+has_marker_file(const char *name, const char *marker)
 {
 	char		path[MAXPGPATH];
 
-	snprintf(path, sizeof(path), SLOTS "/%s/%s", name, mark);
+	snprintf(path, sizeof(path), SLOT_DIR "/%s/%s", name, marker);
 	return access(path, F_OK) == 0;
 }
 
 static bool
-make_mark(const char *name, const char *mark)
+create_marker_file(const char *name, const char *marker)
 {
 	char		path[MAXPGPATH];
 	int			fd;
 
-	snprintf(path, sizeof(path), SLOTS "/%s/%s", name, mark);
+	snprintf(path, sizeof(path), SLOT_DIR "/%s/%s", name, marker);
 	fd = BasicOpenFile(path, O_CREAT | O_WRONLY | PG_BINARY);
 	if (fd < 0)
 		return false;
 	close(fd);
 
 	/* without a file the next boot takes it for one of a leader in any case */
-	snprintf(path, sizeof(path), SLOTS "/%s", name);
-	if (strcmp(mark, OF_STANDBY) == 0)
+	snprintf(path, sizeof(path), SLOT_DIR "/%s", name);
+	if (strcmp(marker, STANDBY_MARKER) == 0)
 		(void) fsync_fname_ext(path, true, true, LOG);
 	return true;
 }
 
 static bool
-has_origin(const char *name)
+has_origin_marker(const char *name)
 {
-	return has_mark(name, OF_LEADER) || has_mark(name, OF_STANDBY);
+	return has_marker_file(name, LEADER_MARKER) || has_marker_file(name, STANDBY_MARKER);
 }
 
 /*
@@ -74,34 +74,34 @@ has_origin(const char *name)
  * ones are logical.  If that fails, as on a full disk, the first look of the worker does it.
  */
 static void
-note_old_ones(void)
+mark_existing_slots_at_boot(void)
 {
-	DIR		   *directory = access("pg_quorum", F_OK) == 0 ? opendir(SLOTS) : NULL;
+	DIR		   *directory = access("pg_quorum", F_OK) == 0 ? opendir(SLOT_DIR) : NULL;
 	struct dirent *entry;
-	bool		all = directory != NULL;
+	bool		all_marked = directory != NULL;
 
 	while (directory != NULL && (entry = readdir(directory)) != NULL)
 	{
-		if (strchr(entry->d_name, '.') == NULL && !has_origin(entry->d_name) &&
+		if (strchr(entry->d_name, '.') == NULL && !has_origin_marker(entry->d_name) &&
 			pgq_slot_name_to_node_id(entry->d_name) == QUORUM_NO_NODE)
-			all &= make_mark(entry->d_name, OF_LEADER);
+			all_marked &= create_marker_file(entry->d_name, LEADER_MARKER);
 	}
 	if (directory != NULL)
 		closedir(directory);
-	pg_atomic_write_u32(looked, all ? 1 : 0);
+	pg_atomic_write_u32(boot_slots_marked, all_marked ? 1 : 0);
 }
 
 bool
-pgq_slot_is_of_standby(const char *name)
+pgq_slot_was_created_on_standby(const char *name)
 {
-	return has_mark(name, OF_STANDBY);
+	return has_marker_file(name, STANDBY_MARKER);
 }
 
 void
-pgq_slot_origins_note(void)
+pgq_slot_origins_mark_new_slots(void)
 {
-	const char *mark = pg_atomic_read_u32(looked) == 0 ? OF_LEADER : OF_STANDBY;
-	bool		all = true;
+	const char *marker = pg_atomic_read_u32(boot_slots_marked) == 0 ? LEADER_MARKER : STANDBY_MARKER;
+	bool		all_marked = true;
 
 	if (!RecoveryInProgress())
 		return;
@@ -109,26 +109,26 @@ pgq_slot_origins_note(void)
 	{
 		const ReplicationSlot *slot = &ReplicationSlotCtl->replication_slots[i];
 		char		name[NAMEDATALEN];
-		bool		asks;
+		bool		needs_marker;
 
 		LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
-		asks = slot->in_use && SlotIsLogical(slot) && slot->data.persistency == RS_PERSISTENT;
-		asks = asks && !pgq_slot_is_synced(slot);
-		asks = asks && !pgq_slot_has_failover(slot);
+		needs_marker = slot->in_use && SlotIsLogical(slot) && slot->data.persistency == RS_PERSISTENT;
+		needs_marker = needs_marker && !pgq_slot_is_synced(slot);
+		needs_marker = needs_marker && !pgq_slot_has_failover(slot);
 		strlcpy(name, NameStr(slot->data.name), sizeof(name));
 		LWLockRelease(ReplicationSlotControlLock);
-		if (asks && !has_origin(name))
-			all &= make_mark(name, mark);
+		if (needs_marker && !has_origin_marker(name))
+			all_marked &= create_marker_file(name, marker);
 	}
-	if (all)
-		pg_atomic_write_u32(looked, 1);
+	if (all_marked)
+		pg_atomic_write_u32(boot_slots_marked, 1);
 }
 
 void
 pgq_slot_origins_init(void)
 {
-	static const PgqBlock block = {"pg_quorum slot origins", &looked, sizeof(*looked), 0,
-	note_old_ones};
+	static const PgqBlock block = {"pg_quorum slot origins", &boot_slots_marked, sizeof(*boot_slots_marked), 0,
+	mark_existing_slots_at_boot};
 
 	pgq_shmem_register_block(&block);
 }

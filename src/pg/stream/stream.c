@@ -128,7 +128,7 @@ pgq_stream_init(void)
 	wrapped.walrcv_receive = stream_receive;
 	wrapped.walrcv_send = stream_send;
 	wrapped.walrcv_endstreaming = stream_endstreaming;
-	pgq_logical_copy_init(&wrapped);
+	pgq_slotsync_init(&wrapped);
 	pgq_slot_origins_init();
 	WalReceiverFunctions = &wrapped;
 }
@@ -141,7 +141,7 @@ stream_connect(PGQ_WALRCV_CONNECT_PARAMS)
 		/* 17: the copying of logical slots means the leader when it says primary */
 		char	   *to_leader;
 
-		pgq_logical_copy_await_leader();
+		pgq_slotsync_wait_for_leader();
 		to_leader = pgq_follow_leader_db_conninfo(appname);
 		if (to_leader != NULL)
 			return (real_functions->walrcv_connect) (PGQ_WALRCV_CONNECT_ARGS(to_leader));
@@ -308,7 +308,7 @@ stream_send(WalReceiverConn *conn, const char *buffer, int nbytes)
 		return;
 	if (!stream.active || nbytes < 1 || buffer[0] != 'r')
 	{
-		(real_functions->walrcv_send) (conn, pgq_logical_copy_feedback(buffer, nbytes), nbytes);
+		(real_functions->walrcv_send) (conn, pgq_slotsync_filter_feedback(buffer, nbytes), nbytes);
 		return;
 	}
 	if (nbytes < REPLY_POSITIONS_END || nbytes > REPLY_SIZE_MAX)

@@ -171,7 +171,7 @@ pgq_switchover_wait_for_slots(const char *name, uint64 until)
 			return true;
 
 		/* a slot that was made a moment ago: the worker has not looked yet */
-		if (view.slots == pgq_logical_slots_sum())
+		if (view.slots == pgq_failover_slots_hash())
 		{
 			lacking = pgq_switchover_target_missing_slots(&view, name);
 			if (lacking == NULL)
@@ -183,13 +183,13 @@ pgq_switchover_wait_for_slots(const char *name, uint64 until)
 			return true;
 		pgq_latch_sleep(POLL_MS);
 	}
-	missing = pgq_logical_slots_missing(lacking->slots);
+	missing = pgq_failover_slots_missing_names(lacking->slots);
 	ereport(ERROR,
 			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 			 errmsg("member \"%s\" does not have logical replication slot %s yet",
 					lacking->member.name, missing != NULL ? missing : "of this leader"),
 			 errdetail("After a switchover its subscriber could not continue, and would have to copy its tables again."),
-			 lacking->slots == PGQ_SLOTS_NEVER ?
+			 lacking->slots == PGQ_SLOTS_SYNC_DISABLED ?
 			 errhint("Its configuration keeps it from copying slots: set hot_standby_feedback and sync_replication_slots to on there. " SKIP_CHECK_HINT, lacking->member.name) :
 			 errhint("Try again in some seconds. If nobody needs the slot, drop it. " SKIP_CHECK_HINT, lacking->member.name)));
 }

@@ -61,8 +61,8 @@ pgq_engine_act(void *arg, const QuorumAction *action)
 	switch (action->type)
 	{
 		case QUORUM_ACTION_PROMOTE:
-			pgq_logical_copy_end();
-			pgq_slot_origins_note();
+			pgq_slotsync_terminate_worker();
+			pgq_slot_origins_mark_new_slots();
 			if (promotion_failed_term != action->term && !pgq_promote(action->term, why))
 			{
 				promotion_failed_term = action->term;

@@ -266,7 +266,7 @@ pgq_local_state_collect_facts(QuorumFacts *facts)
 	PgqStreamReport report;
 
 	memset(facts, 0, sizeof(*facts));
-	facts->slots = pgq_logical_slots_seen();
+	facts->slots = pgq_failover_slots_cached_hash();
 	/* S2: what was acknowledged before the fence is seen by the reads below */
 	pg_memory_barrier();
 	facts->fence_term = pg_atomic_read_u64(&pgq_shared->fence_term);
