@@ -1,13 +1,15 @@
 /*
  * backup_blockers.c
- *	  What lies in the data directory of this node and keeps others from copying it.
+ *	  Find files that would make a base backup of this member fail.
  *
- * A base backup reads nearly every file of its source, whosever it is, and ends at one that the
- * server may not read.  It sends them as an archive, in which names have a limit, and its copy gets
- * the modes of the directories before the files in them.  Files whose names are numbers are
- * PostgreSQL's own: it would have complained itself.
+ * A base backup reads almost every file in the data directory, including foreign ones, and fails on
+ * a file that the server cannot read.  It also fails on a path that is too long for the tar format,
+ * and on a non-empty directory without write permission, because the copy gets a directory's mode
+ * before its files are written.  Relation files are not checked, since PostgreSQL would have
+ * reported a problem with them itself.
  *
- * A rewind sees PostgreSQL's own files only (rewind_file_list.c).
+ * Runs in the maintenance worker.  A rewind is not affected, because it sees only PostgreSQL's own
+ * files (see rewind_file_list.c).
  */
 #include "postgres.h"
 
@@ -23,10 +25,13 @@
 #include "net/host.h"
 #include "datadir.h"
 
-/* Bytes of a name in the archive, from the data directory on. */
+/* Longest path, relative to the data directory, that fits into the tar header of a base backup. */
 #define NAME_MAX_BYTES	99
 
-/* A base backup does not look into these, nor at names that begin with PG_TEMP_FILE_PREFIX. */
+/*
+ * Top-level entries that a base backup does not read.  It also skips all names that start with
+ * PG_TEMP_FILE_PREFIX.
+ */
 static const char *const backup_excluded_names[] = {
 	"pg_dynshmem", "pg_notify", "pg_replslot", "pg_serial", "pg_snapshots", "pg_stat_tmp",
 	"pg_subtrans", XLOGDIR, "postmaster.opts", "postmaster.pid"
@@ -38,6 +43,11 @@ static bool is_backup_blocker(const char *path, char *description);
 static bool describe_read_only_directory(const char *directory, char *description);
 static bool describe_unreadable_path(const char *path, char *description);
 
+/*
+ * Search the data directory for a file that would make a base backup fail.  "description"
+ * (QUORUM_REASON_SIZE bytes) receives a message about the first one, or an empty string if there is
+ * none.
+ */
 void
 pgq_find_backup_blocker(char *description)
 {
@@ -45,7 +55,11 @@ pgq_find_backup_blocker(char *description)
 	(void) find_blocker_in_directory(".", true, description);
 }
 
-/* writable: by its owner, whoever that is. */
+/*
+ * Search a directory recursively, and return true if something in it would make a base backup fail.
+ * "writable" says whether the directory's mode gives its owner full access; if not, any entry in it
+ * is a problem.
+ */
 static bool
 find_blocker_in_directory(const char *directory, bool writable, char *description)
 {
@@ -85,7 +99,10 @@ is_excluded_from_backup(const char *directory, const char *name)
 	return false;
 }
 
-/* What is gone by now was none.  Links, sockets and pipes are left out. */
+/*
+ * Return true, and fill "description", if this file or anything under this directory would make a
+ * base backup fail.  Symbolic links, sockets, pipes and files that have disappeared are ignored.
+ */
 static bool
 is_backup_blocker(const char *path, char *description)
 {
@@ -103,6 +120,7 @@ is_backup_blocker(const char *path, char *description)
 	return true;
 }
 
+/* Write the message for a directory without write permission.  Always returns true. */
 static bool
 describe_read_only_directory(const char *directory, char *description)
 {
@@ -111,6 +129,7 @@ describe_read_only_directory(const char *directory, char *description)
 	return true;
 }
 
+/* Write the message for a path that cannot be read, using errno.  Always returns true. */
 static bool
 describe_unreadable_path(const char *path, char *description)
 {

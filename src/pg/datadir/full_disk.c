@@ -1,10 +1,13 @@
 /*
  * full_disk.c
- *	  Waits for room on the disk of a node that comes back.
+ *	  Wait for free disk space during a rewind or clone.
  *
- * Many a leader is lost because its disk is full.  When that fills up in the middle of a rewind,
- * the data are of no use for the moment, but nothing is lost: somebody makes room, and the rewind
- * is repeated.  A server that ended would have to be started as well.
+ * A full disk is a common reason for losing a leader.  If the disk fills up during the subsequent
+ * rewind, the data is unusable for the moment, but nothing is lost: once the operator frees space,
+ * the rewind is repeated.  We wait instead of exiting, so that the operator does not have to start
+ * the server as well.
+ *
+ * Runs in the postmaster, at startup.
  */
 #include "postgres.h"
 
@@ -16,13 +19,19 @@
 
 #define POLL_MS			1000
 #define LOG_INTERVAL_MS			30000
-#define MAX_WAIT_MS			60000	/* what a program says that it needs may be too much */
+#define MAX_WAIT_MS			60000	/* then try anyway, since pg_rewind may overestimate the space
+									 * that it needs */
 #define JOURNAL_SPACE_BYTES	(64 * 1024)
 
+/*
+ * Wait until needed_bytes are free in PGQ_REJOIN_DIR, but for at most MAX_WAIT_MS.  Called in the
+ * postmaster at startup.
+ */
 void
 pgq_full_disk_wait_for_space(int64 needed_bytes)
 {
-	static int64 max_needed = 0;		/* what comes next needs more than the journal does */
+	static int64 max_needed = 0;	/* log the largest requirement so far, not just that of the
+									 * journal */
 
 	max_needed = Max(max_needed, needed_bytes);
 	for (int waited = 0; waited < MAX_WAIT_MS; waited += POLL_MS)
@@ -40,6 +49,10 @@ pgq_full_disk_wait_for_space(int64 needed_bytes)
 	}
 }
 
+/*
+ * Write the rejoin journal, retrying for as long as the disk is full.  Returns false if the write
+ * fails for another reason.  Called in the postmaster at startup.
+ */
 bool
 pgq_full_disk_retry_journal_write(const PgqJournal *journal)
 {
@@ -52,6 +65,10 @@ pgq_full_disk_retry_journal_write(const PgqJournal *journal)
 	return true;
 }
 
+/*
+ * Call pgq_parking_restore_saved(), retrying for as long as the disk is full.  Returns false if it
+ * fails for another reason.  Called in the postmaster at startup.
+ */
 bool
 pgq_full_disk_retry_wal_restore(void)
 {

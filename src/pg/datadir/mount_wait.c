@@ -1,13 +1,14 @@
 /*
  * mount_wait.c
- *	  Lets a member wait until the data are there that links in its data directory lead to.
+ *	  Wait at startup for the file systems of tablespaces and WAL.
  *
- * When a host starts, a file system may be mounted after the server has started, or not at all.
- * Recovery does not mind when it is that of a tablespace: it makes the files that it misses, below
- * the mount point.  The node would acknowledge commits, and lose what they changed as soon as the
- * right files are back.  Without its WAL the server would end.
+ * When a host boots, a file system may be mounted after the server starts, or not at all.  Recovery
+ * does not notice an unmounted tablespace: it creates the missing files under the mount point.  The
+ * member would acknowledge commits and lose their changes once the file system is mounted (hazard
+ * H251).  Without its WAL the server would exit.
  *
- * Rules: H251.
+ * A tablespace that held only temporary files is not waited for.  The checkpointer and the exiting
+ * postmaster record which tablespaces those are.  The wait itself runs in the postmaster.
  */
 #include "postgres.h"
 
@@ -31,15 +32,15 @@
 #include "net/state.h"
 #include "wal/controlfile.h"
 
-/* ---- Remembers which tablespaces hold nothing but temporary files --------------------------- */
+/* ---- tablespaces that hold only temporary files ---- */
 
 /*
- * In many clouds the fastest disk of a host is empty whenever the host was stopped, or has failed.
- * Temporary files may lie there, and a member need not wait for such a disk.
+ * File that lists the tablespaces with only temporary files.  In many clouds the fastest disk is
+ * empty after every stop of the host, and a member need not wait for its contents.
  *
- * The note says where recovery would have begun at that moment, and is good for as long as recovery
- * begins there.  It is written behind each checkpoint, and when this server ends.  What has been
- * made in a tablespace since stands in the WAL (tablespace_wal.c).
+ * The first line is the redo LSN at the time of writing, and the list is valid only while recovery
+ * starts there.  Each further line is a tablespace OID.  The file is written after each checkpoint
+ * and at server exit.  Files created since then are found in the WAL (see tablespace_wal.c).
  */
 
 #define TEMP_ONLY_FILE	"pg_quorum/temporary"
@@ -54,7 +55,11 @@ static bool database_has_permanent_files(const char *path, const char *name);
 static bool is_permanent_file(const char *path, const char *name);
 static uint64 read_checkpoint_redo_lsn(void);
 
-/* In the postmaster, behind pgq_restart_init(): what ends last is registered first. */
+/*
+ * Arrange for TEMP_ONLY_FILE to be written after each checkpoint and at exit.  Must be called after
+ * pgq_restart_init(): exit callbacks run in reverse order, and ours must run before the in-place
+ * restart.
+ */
 static void
 register_temp_only_callbacks(void)
 {
@@ -62,7 +67,10 @@ register_temp_only_callbacks(void)
 	pgq_log_watch_register(PGQ_LOG_EVENT_CHECKPOINT_END, save_temp_only_list_at_checkpoint);
 }
 
-/* Not in children: they forget what their postmaster has registered. */
+/*
+ * on_proc_exit callback that writes TEMP_ONLY_FILE.  It runs only in the postmaster, because
+ * children reset the inherited callbacks.
+ */
 static void
 save_temp_only_list_at_exit(int code, Datum arg)
 {
@@ -78,10 +86,12 @@ save_temp_only_list_at_checkpoint(const char *message)
 	save_temp_only_tablespace_list();
 }
 
+/* Rewrite TEMP_ONLY_FILE.  The file is removed if no tablespace qualifies or the write fails. */
 static void
 save_temp_only_tablespace_list(void)
 {
-	uint64		redo_lsn = read_checkpoint_redo_lsn(); /* first: what is made from now on comes from the WAL */
+	uint64		redo_lsn = read_checkpoint_redo_lsn();	/* read before the scan, so that the WAL
+														 * covers files created during it */
 	DIR		   *directory = access("pg_quorum", F_OK) == 0 ? opendir(TABLESPACES) : NULL;
 	struct dirent *entry;
 	FILE	   *file = NULL;
@@ -108,7 +118,10 @@ save_temp_only_tablespace_list(void)
 		closedir(directory);
 }
 
-/* What is not there now may come back: nothing is known of it. */
+/*
+ * Return true if the tablespace contains any non-temporary file.  Also returns true if its
+ * directory is missing, because it may just be unmounted.
+ */
 static bool
 tablespace_has_permanent_files(const char *oid)
 {
@@ -118,7 +131,10 @@ tablespace_has_permanent_files(const char *oid)
 	return access(path, F_OK) != 0 || directory_has_permanent_entry(path, database_has_permanent_files);
 }
 
-/* What cannot be read counts as lasting. */
+/*
+ * Return true if is_permanent() accepts any entry of the directory, or if the directory cannot be
+ * read.
+ */
 static bool
 directory_has_permanent_entry(const char *path, bool (*is_permanent) (const char *path, const char *name))
 {
@@ -143,7 +159,10 @@ database_has_permanent_files(const char *path, const char *name)
 	return strcmp(name, PG_TEMP_FILES_DIR) != 0 && directory_has_permanent_entry(inside, is_permanent_file);
 }
 
-/* Files of temporary tables are called t3_16384. */
+/*
+ * Return true unless the file belongs to a temporary relation, whose files have names such as
+ * t3_16384.
+ */
 static bool
 is_permanent_file(const char *path, const char *name)
 {
@@ -151,18 +170,22 @@ is_permanent_file(const char *path, const char *name)
 	return name[0] != 't' || !isdigit((unsigned char) name[1]);
 }
 
+/* Return the redo LSN of the last checkpoint in pg_control, or 0 if that cannot be read. */
 static uint64
 read_checkpoint_redo_lsn(void)
 {
 	ControlFileData control;
 
-	/* a rewind has moved it aside */
+	/* pg_control may have been moved away for a rewind. */
 	if (access(XLOG_CONTROL_FILE, F_OK) != 0)
 		return 0;
 	return pgq_control_read(".", &control) ? control.checkPointCopy.redo : 0;
 }
 
-/* The tablespace is in the note of a checkpoint from which recovery begins now. */
+/*
+ * Return true if TEMP_ONLY_FILE lists the tablespace and was written for the checkpoint at
+ * redo_lsn.
+ */
 static bool
 is_listed_as_temp_only(const char *oid, uint64 redo_lsn)
 {
@@ -183,13 +206,15 @@ is_listed_as_temp_only(const char *oid, uint64 redo_lsn)
 }
 
 /*
- * The directory that the link pg_tblspc/oid leads to is empty: was there nothing to lose?  Then
- * PostgreSQL's own directory is made there again.
+ * Recreate the missing version directory of a tablespace, provided that it held only temporary
+ * files at the last checkpoint and the WAL creates no files in it since.  Returns true if the
+ * directory exists afterwards.
  */
 static bool
 recreate_temp_only_tablespace(const char *oid)
 {
-	static Oid	in_use = InvalidOid;	/* to read the WAL once is enough while this server waits */
+	static Oid	in_use = InvalidOid;	/* caches the result, so that polling does not reread the
+										 * WAL */
 	uint64		redo_lsn = read_checkpoint_redo_lsn();
 	char		path[MAXPGPATH];
 
@@ -209,7 +234,7 @@ recreate_temp_only_tablespace(const char *oid)
 	return true;
 }
 
-/* ---------------------------------------------------------------------------------------------- */
+/* ---- waiting for mounts ---- */
 
 #define POLL_MS		500
 #define LOG_INTERVAL_MS		30000
@@ -218,6 +243,10 @@ static void log_waiting_for_mount(const PgqLink *missing);
 static const PgqLink *find_unmounted_link(void);
 static bool link_target_has_data(const PgqLink *link);
 
+/*
+ * On a member, wait without a time limit until the targets of all tablespace and pg_wal links
+ * contain their data.  Called from _PG_init() in the postmaster, before anything accesses them.
+ */
 void
 pgq_wait_for_mounts(void)
 {
@@ -256,7 +285,11 @@ log_waiting_for_mount(const PgqLink *missing)
 						 missing->path, missing->name)));
 }
 
-/* While a clone takes its place they may be on their way (linked.c). */
+/*
+ * Return the first tablespace or pg_wal link whose data is missing, or NULL.  Nothing is checked
+ * during a rewind, a clone or the restore of a backup, when the data may not be at its final
+ * location (see linked.c).
+ */
 static const PgqLink *
 find_unmounted_link(void)
 {
@@ -273,6 +306,7 @@ find_unmounted_link(void)
 	return NULL;
 }
 
+/* Return true if the tablespace has its version directory, or if pg_wal contains a WAL segment. */
 static bool
 link_target_has_data(const PgqLink *link)
 {
@@ -292,6 +326,9 @@ link_target_has_data(const PgqLink *link)
 	if (dir != NULL)
 		closedir(dir);
 
-	/* a backup that was restored without its WAL gets that from the leader, or from the archive */
+	/*
+	 * A backup restored without WAL has an empty pg_wal.  It gets the WAL from the leader or the
+	 * archive.
+	 */
 	return found || pgq_file_exists(BACKUP_LABEL_FILE);
 }

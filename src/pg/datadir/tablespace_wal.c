@@ -1,11 +1,10 @@
 /*
  * tablespace_wal.c
- *	  In the postmaster: does the WAL from which recovery begins make files in a tablespace?
+ *	  Check whether recovery will create files in a tablespace.
  *
- * One that was empty at the last checkpoint may have tables since.  If its file system has not been
- * mounted yet, recovery would write below the mount point.
- *
- * Rules: H251.
+ * A tablespace that was empty at the last checkpoint may have received tables since.  If its file
+ * system is not mounted yet, recovery would write them under the mount point (hazard H251).  Used
+ * by mount_wait.c in the postmaster.
  */
 #include "postgres.h"
 
@@ -20,7 +19,10 @@
 #include "wal/walfiles.h"
 #include "wal/walread.h"
 
-/* Each file that lasts begins with such a record, also those of unlogged tables. */
+/*
+ * Return true if the WAL record creates a relation file or a database in the tablespace.  Every
+ * non-temporary file starts with such a record, including those of unlogged tables.
+ */
 static bool
 record_creates_files_in(XLogReaderState *record, Oid tablespace)
 {
@@ -37,7 +39,10 @@ record_creates_files_in(XLogReaderState *record, Oid tablespace)
 		((const xl_dbase_create_wal_log_rec *) data)->tablespace_id == tablespace;
 }
 
-/* True also when the WAL cannot be read: nothing is known then. */
+/*
+ * Return true if any local WAL record at or after "from" creates files in the tablespace.  Also
+ * returns true if no record can be read, since the answer is then unknown.
+ */
 bool
 pgq_wal_creates_files_in_tablespace(Oid tablespace, XLogRecPtr from)
 {

@@ -1,8 +1,9 @@
 /*
  * redo.h
- *	  Records that need more than PostgreSQL's recovery does for them.
+ *	  Declarations for WAL records that need extra handling during replay.
  *
- * All of it runs in the startup process, before or behind PostgreSQL's own function for a record.
+ * These functions run in the startup process, before or after PostgreSQL's redo function for a
+ * record.  The exception is pgq_redo_dbcopy_prepare_for_rewind(), which runs in the postmaster.
  */
 #ifndef PGQ_REDO_H
 #define PGQ_REDO_H
@@ -11,18 +12,12 @@
 
 /* ---- redo_dbcopy_rewind.c ---------------------------------------------------- */
 
-/* The record copies a database that is here already: it is not to be replayed. */
 extern bool pgq_redo_dbcopy_should_skip(XLogReaderState *record);
 
-/*
- * Right before a rewind, with whole data in place.  source_end: where the log of the source ended
- * when it was asked last.
- */
 extern void pgq_redo_dbcopy_prepare_for_rewind(XLogRecPtr source_end);
 
 /* ---- redo_dbcopy.c ------------------------------------------------------- */
 
-/* Notes a copy; waits at the checkpoint that comes next. */
 extern void pgq_redo_dbcopy_remember_lsn(XLogReaderState *record);
 extern void pgq_redo_dbcopy_force_restartpoint(XLogReaderState *record);
 

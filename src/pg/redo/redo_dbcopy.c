@@ -1,19 +1,16 @@
 /*
  * redo_dbcopy.c
- *	  A follower does not copy a database a second time.
+ *	  Keep a standby from replaying a file-level database copy twice.
  *
- * ALTER DATABASE ... SET TABLESPACE, and CREATE DATABASE with the strategy file_copy, log that
- * files were copied, and not what was in them.  Whoever replays that removes the copy that is
- * there, and makes another one of the source as it is now: changed since, or gone.  So a primary
- * makes a checkpoint before anybody may change the source, and never replays such a record again.
- * PostgreSQL does nothing of the kind on a standby: one that crashed within minutes had an empty
- * database, and could be elected with it.
+ * ALTER DATABASE ... SET TABLESPACE and CREATE DATABASE with STRATEGY file_copy WAL-log that files
+ * were copied, but not their contents.  Replay removes the existing copy and copies the source
+ * again, although the source may have changed or been removed since.  A primary avoids a second
+ * replay by checkpointing before the source can change.  A standby has no such protection: after a
+ * crash within the next minutes it could have an empty database, and be elected with it (hazard
+ * H252).
  *
- * Here replay waits at that checkpoint of the leader for one of this node.
- *
- * Not here: data that came from the leader with such a copy in them (redo/redo_dbcopy_rewind.c).
- *
- * Rules: H252.
+ * The startup process therefore waits at that checkpoint record of the leader until a restartpoint
+ * has completed.  redo_dbcopy_rewind.c handles copies that arrive through a rewind or base backup.
  */
 #include "postgres.h"
 
@@ -33,12 +30,19 @@
 #include "wal/controlfile.h"
 
 #define POLL_MS		10
-#define REQUEST_RETRY_US	UINT64CONST(1000000)	/* one that failed is not tried again by itself */
+#define REQUEST_RETRY_US	UINT64CONST(1000000)	/* the checkpointer does not retry a failed
+													 * restartpoint by itself */
 
-static XLogRecPtr last_copy_end_lsn = InvalidXLogRecPtr;	/* the last copy ends here; no checkpoint since */
+static XLogRecPtr last_copy_end_lsn = InvalidXLogRecPtr;	/* end of the last copy record that no
+															 * restartpoint covers yet */
 
 static void wait_for_restartpoint(XLogRecPtr redo);
 
+/*
+ * If the record is a file-level database copy, remember its LSN so that the next checkpoint record
+ * forces a restartpoint.  Called in the startup process after every database record; does nothing
+ * outside standby mode.
+ */
 void
 pgq_redo_dbcopy_remember_lsn(XLogReaderState *record)
 {
@@ -47,7 +51,10 @@ pgq_redo_dbcopy_remember_lsn(XLogReaderState *record)
 		last_copy_end_lsn = record->EndRecPtr;
 }
 
-/* One that had begun before the copy does not count. */
+/*
+ * If the record is the first checkpoint that started after a file-level database copy, force a
+ * restartpoint and wait for it.  Called in the startup process after every XLOG record.
+ */
 void
 pgq_redo_dbcopy_force_restartpoint(XLogReaderState *record)
 {
@@ -59,13 +66,17 @@ pgq_redo_dbcopy_force_restartpoint(XLogReaderState *record)
 		return;
 	memcpy(&checkpoint, XLogRecGetData(record), sizeof(checkpoint));
 
-	/* with pages missing, which only data have that are not consistent, there can be none */
+	/*
+	 * A checkpoint that started before the copy does not cover it.  And no restartpoint is possible
+	 * while there are invalid pages, which happens only before consistency.
+	 */
 	if (checkpoint.redo < last_copy_end_lsn || XLogHaveInvalidPages())
 		return;
 	wait_for_restartpoint(checkpoint.redo);
 	last_copy_end_lsn = InvalidXLogRecPtr;
 }
 
+/* Request restartpoints until the redo LSN in pg_control has reached "redo". */
 static void
 wait_for_restartpoint(XLogRecPtr redo)
 {

@@ -1,22 +1,23 @@
 /*
  * redo_dbcopy_rewind.c
- *	  Data that came from a leader may have a database already that their WAL copies again.
+ *	  Skip the replay of a database copy that a rewind already delivered.
  *
- * redo_dbcopy.c tells of those records.  A rewind takes the data as they are on the leader now,
- * and recovery begins at a checkpoint before the failover: it comes by every database that was
- * moved or copied since.  The files of its source are as they are now, too, if there are any.  So
- * replay would leave an empty database, or one with rows that were never in it.
+ * A rewind copies the leader's current files, but recovery starts at a checkpoint before the
+ * failover.  It therefore replays every file-level database copy (see redo_dbcopy.c) made since,
+ * from a source that has changed or is gone.  The result would be an empty database, or one with
+ * rows that it never had (hazard H253).
  *
- * What is here stays, when a rewind brought all of it after the copy was done: the rest of the WAL
- * makes it right, as it does with every file that is copied while it changes.  Otherwise the data
- * are of no use, and the node needs a new copy.
+ * We keep the existing database if the rewind copied all of it after the leader's copy was
+ * complete.  The remaining WAL then makes it consistent, as for any file that changes while it is
+ * backed up.  Otherwise the data is unusable and the member must be cloned.
  *
- * A base backup is the same on a small scale: a database that is moved while it is made.  Its copy
- * may have been half done then, so a standby does not begin with that; who restores a backup may
- * have no other one, and keeps what is there.  That a source has changed meanwhile PostgreSQL's
- * manual warns of: here only one that is gone counts.
+ * A base backup has the same problem if a database is moved while it runs.  The copy in the backup
+ * may be incomplete, so a standby refuses to start with it.  A restore keeps the copy, since there
+ * may be no other backup.  For backups we only detect a source that is gone; PostgreSQL's manual
+ * warns about one that has changed.
  *
- * Rules: H253.
+ * Runs in the startup process, which inherits the state that the postmaster recorded before the
+ * rewind.
  */
 #include "postgres.h"
 
@@ -36,11 +37,14 @@
 #include "redo.h"
 #include "wal/controlfile.h"
 
-/* Of a rewind in this life of the server: what was here before, one path a line, and since when. */
+/*
+ * State from before a rewind in this incarnation: the paths of the local databases, one per line,
+ * and the source's WAL insert LSN.
+ */
 static StringInfoData databases_before_rewind;
 static XLogRecPtr rewind_source_end_lsn = InvalidXLogRecPtr;
 
-static List *empty_copies = NIL;		/* databases copied from a source that was gone: there is nothing */
+static List *empty_copies = NIL;	/* OIDs of databases that replay copied from a missing source */
 
 static bool can_keep_existing_copy(XLogReaderState *record);
 static bool is_recovering_from_backup(void);
@@ -48,6 +52,11 @@ static void set_empty_copy_flag(Oid database, bool is_empty);
 static bool was_fully_copied_by_rewind(const char *path, XLogRecPtr copy_end_lsn);
 static void record_database_paths(const char *directory);
 
+/*
+ * Record which database directories exist locally, and source_end, the last known end of the
+ * source's WAL.  Called in the postmaster right before a rewind, while the data is intact and not
+ * yet parked.
+ */
 void
 pgq_redo_dbcopy_prepare_for_rewind(XLogRecPtr source_end)
 {
@@ -74,6 +83,7 @@ pgq_redo_dbcopy_prepare_for_rewind(XLogRecPtr source_end)
 	rewind_source_end_lsn = source_end;
 }
 
+/* Append the path of every entry in "directory" to databases_before_rewind. */
 static void
 record_database_paths(const char *directory)
 {
@@ -86,6 +96,11 @@ record_database_paths(const char *directory)
 		closedir(databases);
 }
 
+/*
+ * Return true if the record is a file-level database copy that must not be replayed, because the
+ * target already exists and the source is no longer as it was.  Raises FATAL if the existing target
+ * cannot be trusted either.  Applies only before recovery is consistent.
+ */
 bool
 pgq_redo_dbcopy_should_skip(XLogReaderState *record)
 {
@@ -94,7 +109,13 @@ pgq_redo_dbcopy_should_skip(XLogReaderState *record)
 		can_keep_existing_copy(record);
 }
 
-/* After a crash alone the copy is whole: else its source would not have been removed. */
+/*
+ * Decide for a database copy record whether to keep the existing target (true) or replay the copy
+ * (false).  Raises FATAL if neither is safe.
+ *
+ * After a plain crash, a missing source proves that the target is complete, because the source is
+ * removed only after the copy.
+ */
 static bool
 can_keep_existing_copy(XLogReaderState *record)
 {
@@ -133,6 +154,7 @@ is_recovering_from_backup(void)
 	return !XLogRecPtrIsInvalid(control.backupStartPoint);
 }
 
+/* Add the database to empty_copies, or remove it from that list. */
 static void
 set_empty_copy_flag(Oid database, bool is_empty)
 {
@@ -144,7 +166,11 @@ set_empty_copy_flag(Oid database, bool is_empty)
 	MemoryContextSwitchTo(context);
 }
 
-/* Of what was here before, a rewind brings only pages that this node had changed. */
+/*
+ * Return true if the rewind copied the entire database at "path", after the leader had finished
+ * creating it at copy_end_lsn.  For a database that already existed locally, pg_rewind copies only
+ * the pages that this member had changed.
+ */
 static bool
 was_fully_copied_by_rewind(const char *path, XLogRecPtr copy_end_lsn)
 {

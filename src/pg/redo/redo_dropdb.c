@@ -1,15 +1,14 @@
 /*
  * redo_dropdb.c
- *	  A standby that replays DROP DATABASE takes the slots of that database from who copies them.
+ *	  Release synchronized slots before DROP DATABASE is replayed.
  *
- * PostgreSQL drops these slots, too.  If one has an owner just then, that is an error, which ends
- * the server.  The process that copies logical slots from the leader (17) owns each copy until it
- * is ready.  While a standby catches up that takes long, and the copy may be in a database that was
- * dropped and made again under the same name since.
+ * Replay of DROP DATABASE also drops the logical slots of that database.  If one is in use, it
+ * raises an error that shuts down the standby (hazard H294).  The slot sync worker of PostgreSQL 17
+ * holds each slot that it copies until the slot is ready.  That takes long while a standby catches
+ * up, and the slot may really belong to a newer database of the same name.
  *
- * So that process ends first.  PostgreSQL starts it again, and it begins the copy anew.
- *
- * Rules: H294.
+ * The startup process therefore terminates the slot's owner first.  PostgreSQL restarts the worker,
+ * which then copies the slot again.
  */
 #include "postgres.h"
 
@@ -28,10 +27,14 @@
 #include "base/shmem.h"
 #include "redo.h"
 
-#define TERMINATE_TIMEOUT_US	UINT64CONST(10000000)	/* who takes longer is stopped by a debugger */
+#define TERMINATE_TIMEOUT_US	UINT64CONST(10000000)	/* only a stopped process takes longer to
+														 * exit */
 #define POLL_US 1000
 
-/* 0 = nobody has one. */
+/*
+ * Return the PID of a process that holds a synchronized slot of the database, or 0 if there is
+ * none.
+ */
 static pid_t
 find_synced_slot_owner(Oid database)
 {
@@ -49,7 +52,11 @@ find_synced_slot_owner(Oid database)
 	return owner;
 }
 
-/* As PostgreSQL does it.  Were it done behind the loop, another copy could begin meanwhile. */
+/*
+ * Terminate the sessions in the database, as dbase_redo() does.  We do this before releasing the
+ * slots, because a new slot synchronization could otherwise start while dbase_redo() waits for the
+ * sessions.
+ */
 static void
 terminate_database_sessions(Oid database)
 {
@@ -60,6 +67,11 @@ terminate_database_sessions(Oid database)
 	UnlockSharedObjectForSession(DatabaseRelationId, database, 0, AccessExclusiveLock);
 }
 
+/*
+ * If the record drops a database, terminate the processes that hold its synchronized slots, and
+ * wait up to TERMINATE_TIMEOUT_US for them.  Called in the startup process before every database
+ * record.
+ */
 void
 pgq_redo_dropdb_release_synced_slots(XLogReaderState *record)
 {

@@ -1,21 +1,21 @@
 /*
  * redo_tablespace.c
- *	  Tablespaces that the log makes and drops: their directories, and the links that lead there.
+ *	  Create directories and remove stale links when tablespace records are replayed.
  *
- * PostgreSQL ends a standby that replays CREATE TABLESPACE without the directory.  Every follower
- * would end at the same record, and the leader with its quorum.
+ * The startup process handles three cases:
  *
- * A tablespace that was dropped, and made anew at the same place, leaves its link where the log is
- * replayed a second time: the data of the new one are there already.  Two links to one directory
- * stop base backups, and a rewind that removes what is behind the old one takes the new data along.
+ * - A standby shuts down if it replays CREATE TABLESPACE and the directory does not exist.  All
+ *   standbys would fail at the same record and the leader would lose its quorum, so we create the
+ *   directory (hazard H105).
+ * - If a tablespace was dropped and another created at the same location, replaying the drop a
+ *   second time leaves the old link, because the directory is not empty.  Two links to one
+ *   directory break base backups, and a rewind would delete the new data through the old link, so
+ *   we remove it (hazard H254).
+ * - A backup restored on a member's host would replay CREATE TABLESPACE with that member's path and
+ *   overwrite its files.  It therefore keeps the link from the backup, or uses a directory of its
+ *   own.
  *
- * A copy that is restored beside a member would replay CREATE TABLESPACE with the path of that
- * member, and write over its files.  So it keeps the link that its backup came with, or makes a
- * directory of its own.
- *
- * Not here: the tablespaces of data that are copied (linked.c).
- *
- * Rules: H105, H254.
+ * linked.c handles tablespaces during a clone.
  */
 #include "postgres.h"
 
@@ -34,7 +34,7 @@
 #include "redo.h"
 
 #define TABLESPACES "pg_tblspc"
-#define RELOCATED_TABLESPACES_DIR	"tablespaces"	/* in the data directory of a copy */
+#define RELOCATED_TABLESPACES_DIR	"tablespaces"	/* in the data directory of a restored copy */
 
 static void create_location_if_missing(const char *location);
 static void relocate_tablespace_of_copy(xl_tblspc_create_rec *create);
@@ -48,18 +48,27 @@ record_info(XLogReaderState *record)
 	return XLogRecGetInfo(record) & ~XLR_INFO_MASK;
 }
 
+/*
+ * Before CREATE TABLESPACE is replayed, create its directory if necessary.  On a server that is not
+ * a member, the tablespace may be redirected to another directory first.  Other tablespace records
+ * are ignored.
+ */
 void
 pgq_redo_tablespace_prepare_location(XLogReaderState *record)
 {
 	xl_tblspc_create_rec *create = (xl_tblspc_create_rec *) XLogRecGetData(record);
 
 	if (record_info(record) != XLOG_TBLSPC_CREATE || create->ts_path[0] == '\0')
-		return;					/* one within the data directory has no location */
+		return;					/* an in-place tablespace has an empty path */
 	if (!pgq_is_member())
 		relocate_tablespace_of_copy(create);
 	create_location_if_missing(create->ts_path);
 }
 
+/*
+ * After DROP TABLESPACE is replayed on a member, remove the tablespace's link if it remains and
+ * another tablespace uses the same location.  Other tablespace records are ignored.
+ */
 void
 pgq_redo_tablespace_remove_stale_link(XLogReaderState *record)
 {
@@ -67,7 +76,10 @@ pgq_redo_tablespace_remove_stale_link(XLogReaderState *record)
 		remove_duplicate_link(((xl_tblspc_drop_rec *) XLogRecGetData(record))->ts_id);
 }
 
-/* Where that fails the server ends, and says what to do. */
+/*
+ * Create the directory of a tablespace, with its parents.  A failure is only logged; PostgreSQL's
+ * redo function then shuts down the server with a suitable hint.
+ */
 static void
 create_location_if_missing(const char *location)
 {
@@ -87,8 +99,12 @@ create_location_if_missing(const char *location)
 }
 
 /*
- * Without a location PostgreSQL takes the link that is there.  It would accept a directory with the
- * files of another tablespace.
+ * Keep a restored copy from writing into a tablespace of the original server; PostgreSQL itself
+ * would accept a directory that is in use.
+ *
+ * An existing link is kept.  Otherwise, in archive recovery, we link to a directory under
+ * RELOCATED_TABLESPACES_DIR if the location is in use or this is a copy for "pg_quorum undo".  In
+ * both cases we clear the path in the record, which makes PostgreSQL use the existing link.
  */
 static void
 relocate_tablespace_of_copy(xl_tblspc_create_rec *create)
@@ -116,6 +132,7 @@ relocate_tablespace_of_copy(xl_tblspc_create_rec *create)
 	create->ts_path[0] = '\0';
 }
 
+/* Remove the link of a dropped tablespace if another tablespace's link has the same target. */
 static void
 remove_duplicate_link(Oid tablespace)
 {
@@ -133,7 +150,7 @@ remove_duplicate_link(Oid tablespace)
 						location)));
 }
 
-/* Does the link of another tablespace lead there, too? */
+/* Return true if a link in pg_tblspc other than "name" points to "location". */
 static bool
 is_location_shared(const char *name, const char *location)
 {
