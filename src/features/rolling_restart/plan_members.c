@@ -1,8 +1,10 @@
 /*
  * plan_members.c
- *	  What the leader of a rolling restart sees of the members: who is healthy, who can be spared.
+ *	  Health and availability checks on members during a rolling restart.
  *
- * Not here: what follows from it (plan_run.c).
+ * These functions tell from the cluster view whether a member can be restarted without losing the
+ * quorum, and whether it has recovered from its restart.  They run on the leader, mostly in the
+ * rolling restart worker (plan_run.c), which acts on the results.
  */
 #include "postgres.h"
 
@@ -14,6 +16,10 @@
 #include "rolling.h"
 #include "sql/sql.h"
 
+/*
+ * Return the member's boot nonce, a random number that changes whenever its server starts, or 0 if
+ * it is unknown.  Takes pgq_shared->lock in shared mode.
+ */
 uint64
 pgq_member_boot_nonce(const QuorumMemberView *member)
 {
@@ -31,6 +37,9 @@ pgq_member_boot_nonce(const QuorumMemberView *member)
 	return boot_nonce;
 }
 
+/*
+ * Return true if no other member is a voter with data, so that none could take over as leader.
+ */
 bool
 pgq_rolling_is_only_voter(const QuorumView *view)
 {
@@ -42,12 +51,21 @@ pgq_rolling_is_only_voter(const QuorumView *view)
 	return true;
 }
 
+/*
+ * Return true if the member has recovered from its restart.  Otherwise store the cause in reason
+ * (QUORUM_REASON_SIZE bytes).
+ *
+ * The member must be streaming and must have flushed all WAL that existed when we first saw its
+ * current incarnation.  A voter must also have replayed that WAL and count as a synchronous
+ * standby.  The leader itself is always healthy.  The target LSN is remembered across calls for one
+ * member at a time.
+ */
 bool
 pgq_rolling_member_is_healthy(const QuorumView *view, const QuorumMemberView *member, char *reason)
 {
-	static QuorumNodeId id;		/* which one was seen to come back … */
+	static QuorumNodeId id;		/* member that target_lsn was recorded for */
 	static uint64 boot_nonce;
-	static XLogRecPtr target_lsn;		/* … when the log had this length */
+	static XLogRecPtr target_lsn;	/* our flush LSN when we first saw this incarnation */
 	const char *problem = pgq_reason_not_electable(view, member, reason);
 
 	if (member->is_self)
@@ -70,6 +88,9 @@ pgq_rolling_member_is_healthy(const QuorumView *view, const QuorumMemberView *me
 	return false;
 }
 
+/*
+ * Return true if the member is reachable, streams in the current term and can acknowledge commits.
+ */
 static bool
 is_active_sync_standby(const QuorumView *view, const QuorumMemberView *member)
 {
@@ -78,8 +99,12 @@ is_active_sync_standby(const QuorumView *view, const QuorumMemberView *member)
 }
 
 /*
- * Without a majority of the votes nobody can be left out (M4): commits would wait for that member,
- * and a lease would end.  NULL = the others have one, or never could.
+ * If the reachable voters and witnesses would have no majority without "member", return one that is
+ * unreachable.  Returns NULL if they keep a majority, or if there are only two votes, in which case
+ * they never could.
+ *
+ * Without a majority the restarting member cannot be excluded from the synchronous standbys (rule
+ * M4), so commits would wait for it and the leader lease would expire.
  */
 static const QuorumMemberView *
 find_missing_majority_voter(const QuorumView *view, const QuorumMemberView *member)
@@ -104,9 +129,13 @@ find_missing_majority_voter(const QuorumView *view, const QuorumMemberView *memb
 }
 
 /*
- * With two voters nobody is spare: then it is enough that no third one is missing.  Behind a leader
- * that restarts one of the others leads, and needs as many beside itself, unless there are enough
- * witnesses to leave one more server out.
+ * Return true if commits and elections can continue while the member restarts.  Otherwise store the
+ * cause in reason (QUORUM_REASON_SIZE bytes).
+ *
+ * Enough other standbys must be in sync, but we never require more than exist; otherwise a cluster
+ * of two voters could not be restarted.  If the member is the leader, one more is required because
+ * one standby becomes the new leader.  That does not apply if there are enough witnesses to exclude
+ * another server from the synchronous standbys.
  */
 bool
 pgq_rolling_member_can_restart(const QuorumView *view, const QuorumMemberView *member, char *reason)

@@ -1,18 +1,20 @@
 /*
  * plan_run.c
- *	  On the leader: carries a rolling restart out, one step after the other.
+ *	  Background worker that executes a rolling restart on the leader.
  *
- * It is a background worker with a session in the database of the plan.  Everything that it knows
- * stands in the table, so the next leader carries on where the last one was.  A step has been done
- * when another life of the member is healthy, whoever has restarted it: a person, or a failover.
+ * The worker connects to the database that holds the plan and processes the rows of
+ * quorum.restart_steps in order.  All persistent state is in that table, so after a failover or
+ * switchover the next leader's worker continues the plan.  A step is done when its member is
+ * healthy with a new boot nonce, no matter whether the plan, an operator or a failover caused the
+ * restart.  If a member fails with its new settings, the plan stops and the cluster-wide settings
+ * are reverted.
  *
- * Not here: how a plan is made (restart_plan.c), how a standby hears of its turn (restart_step.c).
+ * The quorum worker starts this worker from pgq_rolling_restart_tick().  Even without a plan, it is
+ * started once after this server becomes the leader, to repeat the last broadcast record for
+ * members that missed it (broadcast/record.c).
  *
- * On the leader: starts the background worker that carries a rolling restart on.
- *
- * The same worker repeats what members have in common, once for each leader (broadcast/record.c).
- * It also tells the trial of new settings whether this server is healthy (preflight/restart_fallback.c).
- * Not here: what comes next in a plan (plan_run.c).
+ * See restart_plan.c for how a plan is built, and settings/restart_step.c for how a standby
+ * executes its step.  The plan summary in shared memory is protected by pgq_shared->lock.
  */
 #include "postgres.h"
 
@@ -44,33 +46,41 @@
 #include "sql/sql.h"
 
 #define POLL_MS			100
-#define REPORT_DELAY_US			(15 * UINT64CONST(1000000)) /* until the reason of a delay is written */
-#define MEMBER_DOWN_US			(30 * UINT64CONST(1000000)) /* who is not heard for so long is down */
-#define RETRY_INTERVAL_US		(2 * UINT64CONST(1000000))	/* between two tries to hand over */
+#define REPORT_DELAY_US			(15 * UINT64CONST(1000000))	/* wait this long before recording why a
+															 * step is delayed */
+#define MEMBER_DOWN_US			(30 * UINT64CONST(1000000))	/* skip a member that is unreachable for
+															 * this long */
+#define RETRY_INTERVAL_US		(2 * UINT64CONST(1000000))	/* between switchover attempts, and
+															 * between other costly retries */
 
+/* How long a new leader serves clients before it repeats the last broadcast record. */
 #define REBROADCAST_DELAY_US	(5 * UINT64CONST(1000000))
 
+/* The current row of quorum.restart_steps, and the worker's in-memory state for it. */
 typedef struct Step
 {
 	int64		number;
 	char		member[QUORUM_NAME_SIZE];
-	char		successor[QUORUM_NAME_SIZE];	/* empty = the best one */
-	bool		lowers_limits;
+	char		successor[QUORUM_NAME_SIZE];	/* member to hand over to; empty to pick the best */
+	bool		lowers_limits;	/* restart with lower max_connections etc.; see restart_plan.c */
 	int			timeout_s;
 	bool		started;
-	uint64		boot_nonce;			/* that has to end */
-	uint64		since;			/* mono: when this process saw it first as it is */
-	uint64		progress_at;			/* mono: when its member had last replayed some of what it lacks */
-	uint64		replayed;		/* by then */
-	uint64		repeat_at;		/* mono: its turn is told once more then */
-	bool		reason_recorded;			/* what it waits for */
-	bool		accepted_clients;			/* clients got in before its restart */
+	uint64		boot_nonce;		/* the member's boot nonce before its restart */
+	uint64		since;			/* monotonic time when we first saw the step in this state */
+	uint64		progress_at;	/* monotonic time when the member's replay last advanced */
+	uint64		replayed;		/* the member's replay LSN at the last check */
+	uint64		repeat_at;		/* monotonic time at which to broadcast the step again */
+	bool		reason_recorded;	/* the reason for a delay has been written to the table */
+	bool		accepted_clients;	/* the member accepted clients before its restart */
 } Step;
 
-/* Behind the number of that life, for the next process of the plan; 1.2 does not look there. */
+/*
+ * Appended to the boot nonce in the column "life" to persist Step.accepted_clients for the next
+ * worker.  Release 1.2 ignores the suffix.
+ */
 #define ACCEPTED_CLIENTS_MARK			"+"
 
-/* ---- the table ------------------------------------------------------------------------------ */
+/* ---- access to quorum.restart_steps ---- */
 
 static void
 begin_spi_transaction(void)
@@ -89,6 +99,9 @@ commit_spi_transaction(void)
 	CommitTransactionCommand();
 }
 
+/*
+ * Return a column (numbered from 1) of the first row of the last SPI result, or "" if it is null.
+ */
 static const char *
 get_spi_column(int number)
 {
@@ -97,7 +110,10 @@ get_spi_column(int number)
 	return value != NULL ? value : "";
 }
 
-/* False when the plan has ended. */
+/*
+ * Load the first unfinished step into *step, resetting the timers if it is a different step or has
+ * changed state.  Returns false if the plan has ended.
+ */
 static bool
 read_current_step(Step *step)
 {
@@ -136,7 +152,11 @@ read_current_step(Step *step)
 	return found;
 }
 
-/* And lets every member know.  life, reason: NULL = none. */
+/*
+ * Set the state of a step in a transaction of its own, and broadcast it to all members.  A NULL
+ * boot_nonce leaves that column unchanged; a NULL reason clears the reason.  The state "failed"
+ * also cancels all waiting steps.
+ */
 static void
 update_step_state(const Step *step, const char *state, const char *boot_nonce, const char *reason)
 {
@@ -168,9 +188,12 @@ update_step_state(const Step *step, const char *state, const char *boot_nonce, c
 				 errdetail("%s.", reason)));
 }
 
-/* ---- settings that a member could not live with ---------------------------------------------- */
+/* ---- reverting settings after a failed restart ---- */
 
-/* A common value that has ended has no row any more, and no line where members write them. */
+/*
+ * Return true if the parameter's running value came from postgresql.auto.conf but is no longer in
+ * that file.  This is the case after a cluster-wide setting was reset, which also deletes its row.
+ */
 static bool
 was_removed_from_auto_conf(const ConfigVariable *written, const struct config_generic *guc)
 {
@@ -182,8 +205,12 @@ was_removed_from_auto_conf(const ConfigVariable *written, const struct config_ge
 }
 
 /*
- * This leader has not restarted yet, so what is in force here is what all had before.  Members take
- * it from the WAL, and nobody restarts with the new values later, when no one looks.
+ * Revert the cluster-wide settings that are pending a restart on this leader to their running
+ * values.  Returns the number of settings reverted.
+ *
+ * The leader has not restarted yet, so its running values are the ones that all members had before
+ * the change.  Reverting them everywhere prevents a later, unattended restart from picking up the
+ * bad values.
  */
 static int
 revert_pending_settings(void)
@@ -227,7 +254,7 @@ revert_pending_settings(void)
 	return count;
 }
 
-/* With the values from before, if there are such. */
+/* Append a step that restarts the same member again, so that it picks up the reverted settings. */
 static void
 append_restart_step(const Step *step)
 {
@@ -246,9 +273,12 @@ append_restart_step(const Step *step)
 	commit_spi_transaction();
 }
 
-/* ---- who was away when its turn came --------------------------------------------------------- */
+/* ---- members that were down when their step was due ---- */
 
-/* A plan that was stopped, or has failed, begins nothing more. */
+/*
+ * Set the step that was skipped because the member was down back to "waiting", unless the plan was
+ * stopped or has failed.  The caller must be connected to SPI.
+ */
 static void
 requeue_skipped_step(const char *member)
 {
@@ -265,9 +295,11 @@ requeue_skipped_step(const char *member)
 }
 
 /*
- * It has started with the settings that it knew, and may lead next.  So this is looked at before a
- * step ends, and with the last one the plan.  Who has not caught up by then keeps a row that says
- * what to type.
+ * Queue the skipped steps again for members that have rejoined and still need a restart.
+ *
+ * Such a member started with its old settings and could become the next leader.  We check before
+ * completing each step, because completing the last one ends the plan.  For a member that has not
+ * caught up by then, the reason in its row tells the operator what to run.
  */
 static void
 requeue_rejoined_members(const QuorumView *view)
@@ -296,15 +328,19 @@ requeue_rejoined_members(const QuorumView *view)
 	commit_spi_transaction();
 }
 
-/* ---- what comes next ------------------------------------------------------------------------- */
+/* ---- executing a step ---- */
 
+/* Return true if the step's timeout has elapsed since its last state change or replay progress. */
 static bool
 has_step_timed_out(const Step *step)
 {
 	return pgq_now_mono() - Max(step->since, step->progress_at) > (uint64) step->timeout_s * 1000000;
 }
 
-/* A busy server has much to replay behind its last checkpoint, whatever its settings are. */
+/*
+ * Restart the step's timeout if the member's replay has advanced.  A busy server has much WAL to
+ * replay after its last checkpoint, and that says nothing about its new settings.
+ */
 static void
 track_replay_progress(Step *step, const QuorumMemberView *member)
 {
@@ -313,7 +349,10 @@ track_replay_progress(Step *step, const QuorumMemberView *member)
 	step->replayed = member->replay_lsn;
 }
 
-/* It waits: after a while people are told for what, and when it takes too long the plan ends. */
+/*
+ * Handle a step that cannot proceed yet.  Records the reason once after REPORT_DELAY_US, and fails
+ * the step, and with it the plan, when the step times out.
+ */
 static void
 wait_or_fail(Step *step, const char *reason)
 {
@@ -326,6 +365,10 @@ wait_or_fail(Step *step, const char *reason)
 	}
 }
 
+/*
+ * Test a client connection to the member, in a transaction of its own.  On failure the error is
+ * stored in reason.
+ */
 static bool
 member_accepts_clients(const QuorumMemberView *member, char *reason)
 {
@@ -337,7 +380,10 @@ member_accepts_clients(const QuorumMemberView *member, char *reason)
 	return accepted;
 }
 
-/* Each question is a connection. */
+/*
+ * Return a description of work that a restart of the member would abort, or NULL.  Each check opens
+ * a connection, so a non-NULL result is cached for RETRY_INTERVAL_US.
+ */
 static const char *
 get_restart_blocker(const QuorumMemberView *member)
 {
@@ -353,6 +399,10 @@ get_restart_blocker(const QuorumMemberView *member)
 	return reason;
 }
 
+/*
+ * Move a waiting step to "restarting" if the cluster can do without the member and no long-running
+ * work would be aborted.  The step is skipped if the member stays unreachable for MEMBER_DOWN_US.
+ */
 static void
 start_step_if_safe(Step *step, const QuorumView *view, const QuorumMemberView *member)
 {
@@ -364,13 +414,19 @@ start_step_if_safe(Step *step, const QuorumView *view, const QuorumMemberView *m
 			 (uint32) pgq_member_boot_nonce(member));
 	if (!member->is_self && !member->heard)
 	{
-		/* packages are new when it comes back; settings come with the WAL, behind its start */
+		/*
+		 * Skip it.  It will load new packages when it starts, but new settings reach it only
+		 * afterwards, through the WAL.
+		 */
 		if (pgq_now_mono() - step->since > MEMBER_DOWN_US)
 			update_step_state(step, "done", NULL, REASON_NOT_RUNNING ": when it is back, \"pg_quorum restart --pending\" restarts it if a setting waits for that");
 	}
 	else if (pgq_rolling_member_can_restart(view, member, reason) && (blocker = get_restart_blocker(member)) == NULL)
 	{
-		/* A late member knows no password that is changed from now on. */
+		/*
+		 * Remember whether the member accepts clients, to compare after its restart.  Not for a
+		 * delayed standby: it would not know a password that is changed in the meantime.
+		 */
 		if (!member->is_self && !member->late && !step->lowers_limits && member_accepts_clients(member, reason))
 			strlcat(boot_nonce, ACCEPTED_CLIENTS_MARK, sizeof(boot_nonce));
 		update_step_state(step, "restarting", boot_nonce, NULL);
@@ -379,7 +435,10 @@ start_step_if_safe(Step *step, const QuorumView *view, const QuorumMemberView *m
 		wait_or_fail(step, blocker != NULL ? blocker : reason);
 }
 
-/* An error is no end of this process: it is the reason why the leader stays. */
+/*
+ * Call quorum.switchover(); an empty successor lets that function choose.  An error must not
+ * terminate the worker, so it is caught: we return false and store its message in reason.
+ */
 static bool
 call_switchover(const char *successor, char *reason)
 {
@@ -413,7 +472,11 @@ call_switchover(const char *successor, char *reason)
 	return done;
 }
 
-/* It leads: its restart is that of a leader that has handed its term over. */
+/*
+ * Execute the leader's own step.  The leader hands over to another voter, which makes it restart in
+ * place as a standby.  If it is the only voter, it restarts directly.  Attempts are at least
+ * RETRY_INTERVAL_US apart.
+ */
 static void
 restart_leader(Step *step, const QuorumView *view, const QuorumMemberView *self)
 {
@@ -447,7 +510,10 @@ restart_leader(Step *step, const QuorumView *view, const QuorumMemberView *self)
 	tried_at = pgq_now_mono();
 }
 
-/* A standby that had no leader when its turn came has not obeyed (settings/restart_step.c). */
+/*
+ * Broadcast the current step again, at doubling intervals.  A standby ignores its step if it has no
+ * leader when it replays the record (settings/restart_step.c).
+ */
 static void
 rebroadcast_step(Step *step)
 {
@@ -461,6 +527,11 @@ rebroadcast_step(Step *step)
 	commit_spi_transaction();
 }
 
+/*
+ * Take the next action for the current step: start it, wait for the member's new boot nonce, then
+ * wait until the member is healthy and accepts clients.  If the member fails with its new settings,
+ * revert them and fail the plan.
+ */
 static void
 advance_step(Step *step, const QuorumView *view)
 {
@@ -487,7 +558,8 @@ advance_step(Step *step, const QuorumView *view)
 	{
 		track_replay_progress(step, member);
 		if (has_step_timed_out(step) && member->heard && member->stream_term != view->term)
-			revert_pending_settings();	/* it goes back by itself at about the same time */
+			revert_pending_settings();	/* the member falls back to its old settings at about the
+										 * same time */
 		wait_or_fail(step, reason);
 	}
 	else if (!step->accepted_clients || member_accepts_clients(member, reason))
@@ -507,6 +579,13 @@ advance_step(Step *step, const QuorumView *view)
 	}
 }
 
+/*
+ * Entry point of the rolling restart background worker.
+ *
+ * Repeats the last broadcast record, then executes the plan until it ends or this server stops
+ * being a leader with an open gate.  arg is the OID of the database that holds the plan, or
+ * InvalidOid to only repeat the broadcast.
+ */
 void
 pgq_plan_main(Datum arg)
 {
@@ -548,7 +627,10 @@ pgq_plan_main(Datum arg)
 	proc_exit(0);
 }
 
-/* Without a leader nobody is healthy, whatever the settings are. */
+/*
+ * Return true if this server is a leader with an open gate, or a standby that acknowledges WAL in
+ * the current term.  Without a leader no member is healthy, whatever its settings.
+ */
 static bool
 is_local_server_healthy(const QuorumView *view)
 {
@@ -562,7 +644,11 @@ is_local_server_healthy(const QuorumView *view)
 	return follows;
 }
 
-/* Once for each term that this node leads, when clients have come back. */
+/*
+ * Return true if the last broadcast record should be repeated now.  This is true at most once per
+ * quorum worker process, REBROADCAST_DELAY_US after this leader began to serve clients, and only if
+ * there has been a broadcast.
+ */
 static bool
 is_rebroadcast_due(void)
 {
@@ -575,6 +661,15 @@ is_rebroadcast_due(void)
 	return access("pg_logical/quorum_settings", F_OK) == 0;
 }
 
+/*
+ * Do the periodic work for rolling restarts.  Called by the quorum worker once a second, on every
+ * member.
+ *
+ * Reports this server's health to the restart fallback (preflight/restart_fallback.c).  Restarts a
+ * standby that was started without hot_standby to become the next leader, if the plan ended before
+ * it did.  On the leader, starts the rolling restart worker if there is a plan or the broadcast
+ * record must be repeated.
+ */
 void
 pgq_rolling_restart_tick(const QuorumView *view)
 {

@@ -1,15 +1,20 @@
 /*
  * restart_plan.c
- *	  SQL functions for rolling restarts: make a plan, end it, and why a server wants one.
+ *	  SQL functions that create and stop a rolling restart, and report why a server needs a
+ *	  restart.
  *
- * A plan is rows of quorum.restart_steps.  Standbys restart first, then the leader hands over.
+ * A plan is a list of rows in quorum.restart_steps, executed by plan_run.c.  Normally the standbys
+ * restart first, and then the leader hands over.
  *
- * Five settings must not be smaller on a standby than on its leader, so standbys boot with what
- * the WAL asks for.  Larger values need no other order.  For smaller ones a standby boots without
- * hot_standby, which lets it have them, and is the next leader.  Its WAL asks for less, so the
- * others restart behind it.  A leader that nobody can succeed boots so itself.
+ * Five parameters, called "limits" here, must not be lower on a hot standby than on its primary:
+ * max_connections, max_worker_processes, max_wal_senders, max_prepared_transactions and
+ * max_locks_per_transaction.  A standby therefore starts with at least the values recorded in the
+ * WAL.  Raising a limit works with the normal order.  To lower one, a standby restarts with
+ * hot_standby off, which permits the lower value, and becomes the next leader.  Its WAL then
+ * records the lower value, and the other members restart afterwards.  A leader without a possible
+ * successor restarts with hot_standby off itself.
  *
- * Not here: who carries it out (plan_run.c).
+ * The code runs in ordinary backends, and in the rolling restart worker when it rebuilds a plan.
  */
 #include "postgres.h"
 
@@ -37,10 +42,11 @@ PG_FUNCTION_INFO_V1(pgq_restart);
 PG_FUNCTION_INFO_V1(pgq_restart_stop);
 PG_FUNCTION_INFO_V1(pgq_restart_reason);
 
+/* Working state while the steps of a plan are inserted. */
 typedef struct RollingPlan
 {
 	const QuorumView *view;
-	bool		included[QUORUM_MAX_NODES];	/* by index of the view */
+	bool		included[QUORUM_MAX_NODES];	/* members to restart, indexed like view->members */
 	int			seconds;
 	int			steps;
 } RollingPlan;
@@ -54,7 +60,13 @@ require_superuser(void)
 				 errmsg("only a superuser may restart members")));
 }
 
-/* Each step has a number that no plan before had: a member obeys each once. */
+/*
+ * Append a step to quorum.restart_steps.  successor is the member that a leader hands over to, or
+ * NULL.  If "smaller" is true, the member restarts with hot_standby off to adopt lower limits.
+ *
+ * The step number is derived from the clock so that no earlier plan has used it; a member executes
+ * each number only once.
+ */
 static void
 add_step(RollingPlan *plan, const QuorumMemberView *member, const QuorumMemberView *successor,
 		 bool smaller)
@@ -72,9 +84,12 @@ add_step(RollingPlan *plan, const QuorumMemberView *member, const QuorumMemberVi
 		elog(ERROR, "could not change quorum.restart_steps");
 }
 
-/* ---- in which order ------------------------------------------------------------------------ */
+/* ---- order of the steps ---- */
 
-/* Would a restart make one of the five settings smaller here, or larger? */
+/*
+ * Determine whether a restart of this server would raise or lower any of the parameters that a hot
+ * standby must not set lower than its primary (max_connections etc.).
+ */
 static void
 detect_limit_changes(bool *larger, bool *smaller)
 {
@@ -95,7 +110,10 @@ detect_limit_changes(bool *larger, bool *smaller)
 	}
 }
 
-/* Who leads with the smaller values first; NULL = nobody can. */
+/*
+ * Choose the standby that becomes the first leader with the lowered limits: the reachable voter in
+ * the plan with the highest priority.  Returns NULL if there is none.
+ */
 static const QuorumMemberView *
 choose_successor(const RollingPlan *plan)
 {
@@ -112,6 +130,7 @@ choose_successor(const RollingPlan *plan)
 	return best;
 }
 
+/* Append a step for each standby in the plan other than "except", which may be NULL. */
 static void
 add_standby_steps(RollingPlan *plan, const QuorumMemberView *except)
 {
@@ -124,6 +143,14 @@ add_standby_steps(RollingPlan *plan, const QuorumMemberView *except)
 	}
 }
 
+/*
+ * Insert the steps of the plan in execution order.
+ *
+ * Normally that is the standbys and then the leader.  If the leader's restart lowers a limit such
+ * as max_connections, the order is: the successor, the handover to it, the other standbys, and the
+ * old leader once more.  If another limit is raised at the same time, the other standbys also
+ * restart at the beginning.
+ */
 static void
 build_plan_steps(RollingPlan *plan)
 {
@@ -141,7 +168,10 @@ build_plan_steps(RollingPlan *plan)
 	detect_limit_changes(&larger, &smaller);
 	if (self != NULL && smaller)
 	{
-		/* A late member would boot with the larger ones again, as its old WAL asks for them. */
+		/*
+		 * All members must restart to adopt lower limits, except delayed standbys: their old WAL
+		 * would force the higher values again.
+		 */
 		for (int i = 0; i < plan->view->member_count; i++)
 			plan->included[i] |= plan->view->members[i].member.kind != QUORUM_WITNESS &&
 				!plan->view->members[i].late;
@@ -160,9 +190,12 @@ build_plan_steps(RollingPlan *plan)
 		add_step(plan, self, NULL, false);
 }
 
-/* ---- functions ----------------------------------------------------------------------------- */
+/* ---- creating and stopping a plan ---- */
 
-/* NULL: every member that has data. */
+/*
+ * Mark the named members as included in the plan, or all members except witnesses if names is NULL.
+ * Raises an error for an unknown name, a witness or an empty array.
+ */
 static void
 choose_members(RollingPlan *plan, ArrayType *names)
 {
@@ -193,10 +226,13 @@ choose_members(RollingPlan *plan, ArrayType *names)
 }
 
 /*
- * A plan for smaller values counts on its successor.  After a failover a server may lead that has
- * the larger ones.  Its WAL asks for them, so members that restart behind it keep them.  So what is
- * left of the plan is made again for this leader, also if it has restarted since its own step
- * began, and nobody has noted that.
+ * Rebuild the unfinished part of the plan if a failover has invalidated it.  Called on a server
+ * that became the leader during a rolling restart, in a transaction connected to SPI.
+ *
+ * A plan that lowers limits such as max_connections relies on its chosen successor becoming the
+ * leader.  If a server with the higher values leads instead, its WAL forces them on every member
+ * that restarts.  The remaining steps are then planned again for this leader.  That includes the
+ * original leader, if it has restarted since its own step began and the step was not marked done.
  */
 void
 pgq_rolling_replan_for_new_leader(const QuorumView *view)
@@ -233,7 +269,13 @@ pgq_rolling_replan_for_new_leader(const QuorumView *view)
 			(errmsg("quorum: the rolling restart is planned again for this leader")));
 }
 
-/* quorum.restart(members text[], timeout interval) */
+/*
+ * SQL function quorum.restart(members text[], timeout interval).
+ *
+ * Create a rolling restart plan for the named members, or for all members with data if the array is
+ * NULL.  timeout applies to each step.  Returns without waiting for the restarts.  Requires a
+ * superuser on the leader, and raises an error if a plan is still running.
+ */
 Datum
 pgq_restart(PG_FUNCTION_ARGS)
 {
@@ -264,7 +306,10 @@ pgq_restart(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
-/* quorum.restart_stop() */
+/*
+ * SQL function quorum.restart_stop(): cancel the steps that have not started, and return their
+ * number.  A member that is already restarting continues.  Requires a superuser on the leader.
+ */
 Datum
 pgq_restart_stop(PG_FUNCTION_ARGS)
 {
@@ -289,9 +334,12 @@ pgq_restart_stop(PG_FUNCTION_ARGS)
 	PG_RETURN_INT64(count);
 }
 
-/* ---- why a server wants a restart ------------------------------------------------------------ */
+/* ---- reasons for a pending restart ---- */
 
-/* The files that this process has mapped and that have been replaced since: packages do that. */
+/*
+ * Append the names of the server executable and libraries that have been replaced on disk since
+ * this process mapped them, as a package update does.  Relies on /proc/self/maps.
+ */
 static void
 append_replaced_files(StringInfo text)
 {
@@ -318,7 +366,10 @@ append_replaced_files(StringInfo text)
 		fclose(maps);
 }
 
-/* A server has as much as its WAL asks for, whatever its configuration says. */
+/*
+ * Return true if a restart would not lower this pending parameter, because the WAL requires the
+ * higher running value regardless of the configuration.
+ */
 static bool
 is_held_up_by_wal(const ConfigVariable *settings, const ConfigVariable *pending)
 {
@@ -332,7 +383,10 @@ is_held_up_by_wal(const ConfigVariable *settings, const ConfigVariable *pending)
 		next < atoi(pending->value);
 }
 
-/* quorum.get_restart_reason() */
+/*
+ * SQL function quorum.get_restart_reason(): return a comma-separated list of the changed parameters
+ * and replaced files that a restart of this server would pick up, or NULL if there are none.
+ */
 Datum
 pgq_restart_reason(PG_FUNCTION_ARGS)
 {
