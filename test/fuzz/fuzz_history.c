@@ -15,7 +15,7 @@
 static void
 check_history(const PgqTimelines *history, TimeLineID tli)
 {
-	fuzz_require(history->count > 0 && history->count <= history->room);
+	fuzz_require(history->count > 0 && history->count <= history->capacity);
 	for (int i = 0; i < history->count; i++)
 	{
 		const PgqTimelinePart *part = &history->parts[i];

@@ -32,16 +32,16 @@
 void
 pgq_delayed_check_disk_space(void)
 {
-	PgqRoom		space;
+	PgqWalSpace		space;
 	bool		low_space = pg_atomic_read_u32(&pgq_delayed->low_disk_space) != 0;
 
-	pgq_room_look(&space);
-	if (low_space && space.left >= space.is_short + space.is_short / 4)
+	pgq_wal_space_get(&space);
+	if (low_space && space.free_bytes >= space.low_threshold + space.low_threshold / 4)
 	{
 		pg_atomic_write_u32(&pgq_delayed->low_disk_space, 0);
 		ereport(LOG, (errmsg("quorum: there is enough room again: WAL is replayed late")));
 	}
-	else if (!low_space && space.left < space.is_short)
+	else if (!low_space && space.free_bytes < space.low_threshold)
 	{
 		pg_atomic_write_u32(&pgq_delayed->low_disk_space, 1);
 		RequestCheckpoint(CHECKPOINT_FAST);
@@ -49,7 +49,7 @@ pgq_delayed_check_disk_space(void)
 		ereport(WARNING,
 				(errmsg("quorum: the disk is short of room: this late member replays its WAL at once"),
 				 errdetail("%d MB are left. It begins below %d MB.",
-						   (int) (space.left / MB), (int) (space.is_short / MB)),
+						   (int) (space.free_bytes / MB), (int) (space.low_threshold / MB)),
 				 errhint("Make room, or set a smaller quorum.replay_delay.")));
 	}
 }

@@ -143,7 +143,7 @@ flush_and_reply(void)
 		pgq_delayed_apply_broadcasts(stream.flushed);
 	}
 	send_status_reply(false);
-	if (pgq_room_is_full())
+	if (pgq_wal_disk_is_full())
 		ereport(ERROR,
 				(errcode(ERRCODE_DISK_FULL),
 				 errmsg("the disk is nearly full: receives no WAL until there is room")));
@@ -508,7 +508,7 @@ pgq_late_receive_main(Datum arg)
 
 	for (;;)
 	{
-		while (pgq_room_is_full())
+		while (pgq_wal_disk_is_full())
 			pgq_stream_sleep(1000);
 		removed = false;
 		PG_TRY();
@@ -586,11 +586,11 @@ fetch_from_archive(const PgqTimelines *history, XLogSegNo segno, const char *nam
 	const char *problem;
 	int			file;
 
-	if (!pgq_archive_restore(history, segno, RESTORED_FILE))
+	if (!pgq_archive_restore_segment(history, segno, RESTORED_FILE))
 		return false;
 	file = BasicOpenFile(RESTORED_FILE, O_RDWR | PG_BINARY);
 	problem = file < 0 ? "it cannot be read" :
-		pgq_archive_misfit(history, segno, file, GetXLogReplayRecPtr(NULL));
+		pgq_archive_validate_segment(history, segno, file, GetXLogReplayRecPtr(NULL));
 	if (problem == NULL && pg_fsync(file) != 0)
 		problem = "it cannot be written to the disk";
 	if (file >= 0)
@@ -614,8 +614,8 @@ pgq_delayed_fetch_missing_wal(const PgqTimelines *history, QuorumTerm term, XLog
 	char		name[MAXFNAMELEN];
 	XLogSegNo	segno = from;
 
-	while (pgq_follow_stop_reason(term) == NULL && !pgq_room_is_full() &&
-		   pgq_archive_segment(history, segno, leader_wal_end(), name) &&
+	while (pgq_follow_stop_reason(term) == NULL && !pgq_wal_disk_is_full() &&
+		   pgq_archive_segment_name(history, segno, leader_wal_end(), name) &&
 		   (pgq_segment_fetch(name, "this late member") || fetch_from_archive(history, segno, name)))
 	{
 		segno++;

@@ -72,13 +72,13 @@ collect_archive_status(HttpPostgresStatus *server)
 	server->archives = XLogArchivingActive();
 	if (!server->archives)
 		return;
-	pgq_archive_get(&archived);
+	pgq_archive_get_progress(&archived);
 	server->archive_known = archived.lsn != InvalidXLogRecPtr;
 	server->archived = archived.lsn;
 	server->archive_has_gap = archived.hole_from < archived.hole_to;
 	pgstat_clear_snapshot();
-	server->archive_fails = pgq_archive_fails();
-	server->archive_seconds = pgq_archive_seconds();
+	server->archive_fails = pgq_archive_is_failing();
+	server->archive_seconds = pgq_archive_secs_until_disk_full();
 }
 
 static void

@@ -23,7 +23,7 @@ pgq_check_proxy_capacity(PgqReportFinding found, const QuorumView *view)
 	ControlFileData control;
 
 	if (view->role == QUORUM_ROLE_LEADER || pgq_shared->is_delayed || !pgq_proxy_role_exists() ||
-		!pgq_control_read(DataDir, &control) || control.MaxConnections >= MaxConnections)
+		!pgq_controlfile_read(DataDir, &control) || control.MaxConnections >= MaxConnections)
 		return;
 	found("warning", "A session that this member passes on takes a connection on both.",
 		  psprintf("\"pg_quorum settings -D %s max_connections=%d\" sets it on every member.", DataDir,

@@ -40,7 +40,7 @@ pgq_boot_shmem_startup(void)
 	if (pgq_walsync_missed())
 		pg_atomic_write_u32(&pgq_shared->wal_unsynced, 1);
 	publish_persistent_state(pgq_shared);
-	pgq_archive_load();
+	pgq_archive_load_progress();
 	if (pgq_shared->boot_membership != PGQ_NO_MEMBER)
 		pgq_promote_keep_log_level();
 	pgq_restart_prepare_boot();

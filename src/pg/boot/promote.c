@@ -267,8 +267,8 @@ guard_check(TimeLineID tli)
 		pg_atomic_read_u64(&pgq_shared->fence_term) == tli;
 	if (elected && pgq_logend_reached())
 	{
-		pgq_walshort_keep();
-		pgq_archive_marks_make();
+		pgq_short_timeline_ensure_segments();
+		pgq_archive_rebuild_status_files();
 		pgq_features_before_promote();
 		before_shmem_exit(let_clients_in, (Datum) 0);
 		return;

@@ -122,7 +122,7 @@ static bool
 read_needed(int *needed)
 {
 	ControlFileData control;
-	bool		whole = pgq_control_read(DataDir, &control);
+	bool		whole = pgq_controlfile_read(DataDir, &control);
 	const int	values[PGQ_RECOVERY_SETTINGS] = {
 		control.MaxConnections, control.max_worker_processes, control.max_wal_senders,
 		control.max_prepared_xacts, control.max_locks_per_xact

@@ -268,7 +268,7 @@ remove_unused_history_files(void)
 {
 	ControlFileData control;
 
-	if (pgq_control_read(DataDir, &control))
+	if (pgq_controlfile_read(DataDir, &control))
 		pgq_walfiles_clean(Max(control.checkPointCopy.ThisTimeLineID,
 							   control.minRecoveryPointTLI));
 }

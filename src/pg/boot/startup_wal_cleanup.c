@@ -38,7 +38,7 @@
 static bool
 segment_needs_archiving(const char *segment)
 {
-	return XLogArchivingActive() && pgq_archive_mark(segment) != PGQ_MARK_DONE;
+	return XLogArchivingActive() && pgq_archive_get_file_status(segment) != PGQ_ARCHIVE_STATUS_DONE;
 }
 
 /*
@@ -91,11 +91,11 @@ pgq_remove_old_wal_if_disk_full(void)
 	int			removed;
 
 	if (pgq_file_room(XLOGDIR) >= (int64) NEEDED_SEGMENTS * wal_segment_size ||
-		access(BACKUP_LABEL_FILE, F_OK) == 0 || !pgq_control_read(DataDir, &control) ||
+		access(BACKUP_LABEL_FILE, F_OK) == 0 || !pgq_controlfile_read(DataDir, &control) ||
 		!is_checkpoint_readable(&control))
 		return;
 	XLByteToSeg(control.checkPointCopy.redo, redo, wal_segment_size);
-	removed = pgq_old_segments_remove(redo, segment_needs_archiving);
+	removed = pgq_wal_remove_segments_before(redo, segment_needs_archiving);
 	if (removed > 0)
 		ereport(LOG,
 				(errmsg("quorum: the disk is full: removed %d WAL segments from before the last checkpoint",

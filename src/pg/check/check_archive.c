@@ -46,7 +46,7 @@ pgq_check_archive(PgqReportFinding report)
 
 	if (!XLogArchivingActive())
 		return;
-	pgq_archive_get(&archived);
+	pgq_archive_get_progress(&archived);
 	check_archive_gap(report, &archived);
 	check_backup_after_archive_change(report, &archived);
 	if (RecoveryInProgress() && !pgq_shared->is_delayed && archived.command_hash != 0 &&
@@ -107,7 +107,7 @@ disk_full_forecast_text(bool fails)
 {
 	char		when[64];
 
-	if (!pgq_room_when(pgq_archive_seconds(), when, sizeof(when)))
+	if (!pgq_format_time_until(pgq_archive_secs_until_disk_full(), when, sizeof(when)))
 		return "";
 	return psprintf(" The disk of this server is full %s%s. Then another member leads, and the archive lacks WAL.",
 					when, fails ? "" : " at the earliest");
@@ -119,7 +119,7 @@ check_archiver_failure(PgqReportFinding report)
 	PgStat_ArchiverStats *archiver = pgstat_fetch_stat_archiver();
 	char		detail[QUORUM_REASON_SIZE];
 
-	if (!pgq_archive_fails())
+	if (!pgq_archive_is_failing())
 		return false;
 	snprintf(detail, sizeof(detail), "The last failure was at %s; %s.",
 			 timestamptz_to_str(archiver->last_failed_timestamp),
@@ -183,15 +183,15 @@ pgq_check_idle_slots(PgqReportFinding report)
 {
 	XLogRecPtr	end = RecoveryInProgress() ? GetXLogReplayRecPtr(NULL) : GetFlushRecPtr(NULL);
 	XLogRecPtr	redo = GetRedoRecPtr();
-	PgqRoom		space;
+	PgqWalSpace		space;
 	int64		seconds;
 	char		when[64];
 	bool		soon;
 
 	/* O2 */
-	pgq_room_look(&space);
-	seconds = pgq_room_seconds(space.left - (RecoveryInProgress() ? space.scarce : space.tight));
-	soon = pgq_room_when(seconds, when, sizeof(when));
+	pgq_wal_space_get(&space);
+	seconds = pgq_wal_secs_to_write(space.free_bytes - (RecoveryInProgress() ? space.very_low_threshold : space.critical_threshold));
+	soon = pgq_format_time_until(seconds, when, sizeof(when));
 	for (int i = 0; i < max_replication_slots; i++)
 	{
 		ReplicationSlot *slot = &ReplicationSlotCtl->replication_slots[i];

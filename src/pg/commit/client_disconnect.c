@@ -69,7 +69,7 @@ pgq_was_primary_before_boot(void)
 {
 	ControlFileData control;
 
-	return pgq_control_read(DataDir, &control) &&
+	return pgq_controlfile_read(DataDir, &control) &&
 		(control.state == DB_IN_PRODUCTION || control.state == DB_SHUTDOWNING ||
 		 control.state == DB_SHUTDOWNED);
 }

@@ -173,7 +173,7 @@ can_terminate_session(const volatile PGPROC *proc, int procno)
 	pg_read_barrier();
 	if (pgq_proc_lxid(proc) == InvalidLocalTransactionId)
 		return !can_start_transaction(procno);
-	return !pgq_gate_is_open() && (!TransactionIdIsValid(proc->xid) || pgq_walhold_held());
+	return !pgq_gate_is_open() && (!TransactionIdIsValid(proc->xid) || pgq_wal_writes_are_blocked());
 }
 
 /* It has no work, and does not end yet (drain.c). */

@@ -179,7 +179,7 @@ read_checkpoint_redo_lsn(void)
 	/* pg_control may have been moved away for a rewind. */
 	if (access(XLOG_CONTROL_FILE, F_OK) != 0)
 		return 0;
-	return pgq_control_read(".", &control) ? control.checkPointCopy.redo : 0;
+	return pgq_controlfile_read(".", &control) ? control.checkPointCopy.redo : 0;
 }
 
 /*

@@ -199,7 +199,7 @@ save(const char *directory, XLogRecPtr from, XLogRecPtr to)
 	char		control_copy[MAXPGPATH];
 	bool		saved = true;
 
-	if (!pgq_control_read(".", &control))
+	if (!pgq_controlfile_read(".", &control))
 		return false;
 	if (!pgq_file_remove(directory) || !pgq_directory_make(directory))
 		return false;

@@ -72,7 +72,7 @@ check_wal_level_against_leader(void)
 	ControlFileData control;
 
 	pg_atomic_write_u32(&pgq_health_shared->wal_level_too_low, RecoveryInProgress() &&
-						pgq_control_read(DataDir, &control) &&
+						pgq_controlfile_read(DataDir, &control) &&
 						wal_level < Min(control.wal_level, PGQ_LOGICAL_WAL_LEVEL));
 }
 

@@ -237,6 +237,6 @@ pgq_errand_main(Datum arg)
 
 	/* There may be thousands, and nobody waits for it. */
 	if (pgq_is_member())
-		pgq_old_histories_shorten();
+		pgq_archive_trim_old_history_files();
 	proc_exit(0);
 }

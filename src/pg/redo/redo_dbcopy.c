@@ -83,7 +83,7 @@ wait_for_restartpoint(XLogRecPtr redo)
 	uint64		requested_at = 0;
 	ControlFileData control;
 
-	while (!pgq_control_read(DataDir, &control) || control.checkPointCopy.redo < redo)
+	while (!pgq_controlfile_read(DataDir, &control) || control.checkPointCopy.redo < redo)
 	{
 		uint64		now = pgq_now_mono();
 

@@ -150,7 +150,7 @@ is_recovering_from_backup(void)
 {
 	ControlFileData control;
 
-	(void) pgq_control_read(DataDir, &control);
+	(void) pgq_controlfile_read(DataDir, &control);
 	return !XLogRecPtrIsInvalid(control.backupStartPoint);
 }
 

@@ -327,7 +327,7 @@ examine(PgqJournal *journal)
 	bool		asked;
 
 	pgq_parking_clean();
-	if (!pgq_control_shut_down(DataDir))
+	if (!pgq_controlfile_is_clean_shutdown(DataDir))
 		strlcpy(why, "the server was not shut down cleanly", sizeof(why));
 	else if (!pgq_source_wait_until_ready(journal, &source_history, &tablespaces, &asked, why))
 	{
@@ -356,7 +356,7 @@ park(PgqJournal *journal)
 	ControlFileData control;
 
 	pgq_linked_remove_lost_found();
-	(void) pgq_control_read(DataDir, &control);
+	(void) pgq_controlfile_read(DataDir, &control);
 	end = Max(journal->end.lsn, Max(control.minRecoveryPoint, control.checkPoint));
 
 	/* pg_rewind reads from the last checkpoint before the fork */

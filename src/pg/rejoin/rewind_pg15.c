@@ -56,7 +56,7 @@ pgq_rewind_replace_read_file_query(const char *text, Query *query)
 	if (PGQ_REWIND_KNOWS_REPLAYED_TIMELINE || strcmp(text, READ_FILE_QUERY) != 0 || RecoveryInProgress())
 		return false;
 	LWLockAcquire(ControlFileLock, LW_SHARED);
-	crc_ok = pgq_control_read(DataDir, &control);
+	crc_ok = pgq_controlfile_read(DataDir, &control);
 	LWLockRelease(ControlFileLock);
 	if (!crc_ok || !advance_checkpoint_timeline(&control))
 		return false;
@@ -92,7 +92,7 @@ pgq_rewind_patch_target_timeline(void)
 {
 	ControlFileData control;
 
-	if (!PGQ_REWIND_KNOWS_REPLAYED_TIMELINE && pgq_control_read(PGQ_PARKED_DATA, &control) &&
+	if (!PGQ_REWIND_KNOWS_REPLAYED_TIMELINE && pgq_controlfile_read(PGQ_PARKED_DATA, &control) &&
 		advance_checkpoint_timeline(&control))
 		update_controlfile(PGQ_PARKED_DATA, &control, true);
 }
@@ -106,7 +106,7 @@ pgq_rewind_restore_checkpoint_tli(QuorumTerm term)
 	if (PGQ_REWIND_KNOWS_REPLAYED_TIMELINE)
 		return true;
 	if (!pgq_timeline_load_from(&history, PGQ_PARKED_DATA "/" XLOGDIR, term) ||
-		!pgq_control_read(PGQ_PARKED_DATA, &control) || !fix_backup_label_timeline(&history))
+		!pgq_controlfile_read(PGQ_PARKED_DATA, &control) || !fix_backup_label_timeline(&history))
 		return false;
 	control.checkPointCopy.ThisTimeLineID = pgq_timeline_of(&history, control.checkPoint + 1);
 	update_controlfile(PGQ_PARKED_DATA, &control, true);

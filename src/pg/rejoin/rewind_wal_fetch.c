@@ -152,7 +152,7 @@ fetch_segment(SegmentSearch *search)
 	const QuorumMemberSet *set = &search->hard->members;
 	char		path[MAXPGPATH];
 
-	(void) pgq_archive_segment(&search->history, search->segno, PG_UINT64_MAX, search->name);
+	(void) pgq_archive_segment_name(&search->history, search->segno, PG_UINT64_MAX, search->name);
 	snprintf(path, sizeof(path), PARKED_XLOGDIR "/%s", search->name);
 	if (pgq_file_exists(path))
 		return true;
@@ -213,7 +213,7 @@ fetch_from_archive(SegmentSearch *search)
 		return false;
 	snprintf(path, sizeof(path), PGQ_FETCHED_WAL "/%s", search->name);
 	if (pgq_file_remove(PGQ_FETCHED_WAL) && pgq_directory_make(PGQ_FETCHED_WAL) &&
-		pgq_archive_restore(&search->history, search->segno, path) && verify_and_install_segment(search, path))
+		pgq_archive_restore_segment(&search->history, search->segno, path) && verify_and_install_segment(search, path))
 		return true;
 	snprintf(search->searched + length, sizeof(search->searched) - length, ", in the archive");
 	return false;
@@ -228,7 +228,7 @@ verify_and_install_segment(const SegmentSearch *search, const char *origin)
 {
 	int			file = BasicOpenFile(origin, O_RDONLY | PG_BINARY);
 	const char *mismatch = file < 0 ? "it cannot be read" :
-		pgq_archive_misfit(&search->history, search->segno, file, InvalidXLogRecPtr);
+		pgq_archive_validate_segment(&search->history, search->segno, file, InvalidXLogRecPtr);
 	char		path[MAXPGPATH];
 	bool		installed;
 

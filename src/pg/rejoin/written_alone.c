@@ -67,7 +67,7 @@ static bool
 was_written_alone(const QuorumHardState *hard, char *why)
 {
 	ControlFileData control;
-	bool		whole = pgq_control_read(DataDir, &control);
+	bool		whole = pgq_controlfile_read(DataDir, &control);
 	TimeLineID	tli = control.checkPointCopy.ThisTimeLineID;
 	TimeLineID	newest = Max(tli, pgq_walfiles_newest(true));
 

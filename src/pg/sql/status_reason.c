@@ -149,8 +149,8 @@ describe_archive_backlog(char *buffer)
 {
 	char		when[64];
 
-	if (pgq_room_when(pgq_archive_seconds(), when, sizeof(when)))
-		snprintf(buffer, QUORUM_REASON_SIZE, pgq_archive_fails() ?
+	if (pgq_format_time_until(pgq_archive_secs_until_disk_full(), when, sizeof(when)))
+		snprintf(buffer, QUORUM_REASON_SIZE, pgq_archive_is_failing() ?
 				 PGQ_ARCHIVE_TEXT " fails: the disk is full %s" :
 				 PGQ_ARCHIVE_TEXT " is behind: the disk is full %s at the earliest", when);
 }

@@ -292,10 +292,10 @@ read_unflushed_wal(char **message)
 {
 	static char *memory = NULL;
 	XLogRecPtr	next;
-	XLogRecPtr	end = pgq_walbuffers_complete(&next);
+	XLogRecPtr	end = pgq_walbuffers_wait_for_insertions(&next);
 	XLogRecPtr	record = known_record_start;
 	XLogRecPtr	from;
-	PgqWalJudgement result;
+	PgqWalBufferResult result;
 
 	if (record < seen_announcement)
 		record = seen_announcement;
@@ -305,19 +305,19 @@ read_unflushed_wal(char **message)
 	if (memory == NULL)
 		memory = MemoryContextAlloc(TopMemoryContext, HEADER_SIZE + MESSAGE_MAX_PAGES * XLOG_BLCKSZ);
 	result = pgq_walbuffers_copy(memory + HEADER_SIZE, from, end);
-	if (result == PGQ_WAL_GOOD)
-		result = pgq_walbuffers_judge(memory + HEADER_SIZE, from, record, end);
+	if (result == PGQ_WALBUF_OK)
+		result = pgq_walbuffers_validate_records(memory + HEADER_SIZE, from, record, end);
 	switch (result)
 	{
-		case PGQ_WAL_GOOD:
+		case PGQ_WALBUF_OK:
 			known_record_start = next;
 			*message = memory + (sent_upto - from);
 			return end;
-		case PGQ_WAL_BAD:
+		case PGQ_WALBUF_INVALID:
 			disable_early_send(end);
 			break;
-		case PGQ_WAL_GONE:
-		case PGQ_WAL_SWITCHED:
+		case PGQ_WALBUF_EVICTED:
+		case PGQ_WALBUF_SEGMENT_SWITCH:
 			break;
 	}
 	return sent_upto;
@@ -358,12 +358,12 @@ try_send_early(void)
 	finish_flush_timing();
 	if (sent_upto < MyWalSnd->sentPtr)
 		sent_upto = MyWalSnd->sentPtr;
-	if (!wait_for_announced_commit() || !pgq_walhold_may_leave())
+	if (!wait_for_announced_commit() || !pgq_wal_try_begin_early_send())
 		return;
 	sending_unflushed = true;
 	send_unflushed_wal();
 	sending_unflushed = false;
-	pgq_walhold_has_left(sent_upto);
+	pgq_wal_end_early_send(sent_upto);
 }
 
 static int
@@ -427,7 +427,7 @@ on_walsender_exit(int code, Datum arg)
 	(void) arg;
 	set_latch_registered(false);
 	if (sending_unflushed)
-		pgq_walhold_has_left(sent_upto);
+		pgq_wal_end_early_send(sent_upto);
 	sending_unflushed = false;
 }
 

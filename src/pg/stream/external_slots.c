@@ -219,14 +219,14 @@ sync_local_slot(const char *name, const LeaderSlot *remote)
 	bool		existed_before = remember_leader_slot(name, remote->exists);
 	bool		reserves_wal = remote->exists && !XLogRecPtrIsInvalid(remote->restart_lsn);
 	XLogRecPtr	wanted;
-	PgqRoom		space;
+	PgqWalSpace		space;
 	XLogSegNo	current_segno;
 	XLogSegNo	wanted_segno;
 
 	if (local.in_use || (remote->exists && !remote->physical))
 		return;
-	pgq_room_look(&space);
-	if (local.invalidated && space.left < space.is_short)
+	pgq_wal_space_get(&space);
+	if (local.invalidated && space.free_bytes < space.low_threshold)
 		return;					/* O2: it was let go */
 	if (local.exists && ((!remote->exists && existed_before) || (reserves_wal && local.invalidated) ||
 						(remote->exists && !reserves_wal && !XLogRecPtrIsInvalid(local.restart_lsn))))
@@ -335,7 +335,7 @@ set_slot_restart_lsn(const char *name, XLogRecPtr lsn)
 XLogSegNo
 pgq_oldest_available_segment(void)
 {
-	XLogSegNo	oldest = pgq_old_segments_first();
+	XLogSegNo	oldest = pgq_wal_find_oldest_segment();
 
 	return Max(oldest == PG_UINT64_MAX ? 0 : oldest, XLogGetLastRemovedSegno() + 1);
 }

@@ -54,7 +54,7 @@ update_first_unarchived_segno(void)
 {
 	bool		archiving = XLogArchivingActive() && (!RecoveryInProgress() || XLogArchivingAlways());
 
-	first_unarchived_segno = archiving ? pgq_archive_first_ready() : PG_UINT64_MAX;
+	first_unarchived_segno = archiving ? pgq_archive_first_ready_segment() : PG_UINT64_MAX;
 }
 
 static RetainingSlot
@@ -90,7 +90,7 @@ find_oldest_slot(void)
 static XLogSegNo
 first_needed_segment(const RetainingSlot *oldest)
 {
-	XLogRecPtr	end = pgq_room_wal_end();
+	XLogRecPtr	end = pgq_wal_end_lsn();
 	XLogRecPtr	needed = end - Min(end, (uint64) wal_keep_size_mb * MB);
 	XLogRecPtr	redo;
 	TimeLineID	tli;
@@ -111,7 +111,7 @@ first_needed_segment(const RetainingSlot *oldest)
 static int64
 reclaimable_wal_bytes(const RetainingSlot *oldest)
 {
-	XLogSegNo	first = pgq_old_segments_first();
+	XLogSegNo	first = pgq_wal_find_oldest_segment();
 	XLogSegNo	needed = first_needed_segment(oldest);
 
 	return first < needed ? (int64) (needed - first) * wal_segment_size : 0;
@@ -159,17 +159,17 @@ is_member_down(const QuorumMemberView *member)
 
 /* O2: with less room than this the holder is let go. */
 static int64
-invalidation_threshold(const QuorumView *view, const RetainingSlot *retaining, const PgqRoom *space)
+invalidation_threshold(const QuorumView *view, const RetainingSlot *retaining, const PgqWalSpace *space)
 {
 	bool		is_leader = view->role == QUORUM_ROLE_LEADER;
 	QuorumNodeId id = pgq_slot_name_to_node_id(retaining->name);
 	const QuorumMemberView *member = id == QUORUM_NO_NODE ? NULL : quorum_view_find(view, id);
 
 	if (member != NULL && is_member_down(member))
-		return is_leader ? space->scarce : space->is_short;
+		return is_leader ? space->very_low_threshold : space->low_threshold;
 	if (member != NULL && is_leader && commits_depend_on_member(view, member))
 		return 0;
-	return is_leader ? space->tight : space->scarce;
+	return is_leader ? space->critical_threshold : space->very_low_threshold;
 }
 
 /* Who streams from it begins anew, and finds what is missing. */
@@ -198,12 +198,12 @@ invalidate_slot(const RetainingSlot *retaining)
 }
 
 static void
-log_slot_invalidation(const QuorumView *view, const RetainingSlot *retaining, const PgqRoom *space)
+log_slot_invalidation(const QuorumView *view, const RetainingSlot *retaining, const PgqWalSpace *space)
 {
 	QuorumNodeId id = pgq_slot_name_to_node_id(retaining->name);
 	const QuorumMemberView *member = id == QUORUM_NO_NODE ? NULL : quorum_view_find(view, id);
-	int			retained_mb = (int) ((pgq_room_wal_end() - retaining->restart_lsn) / MB);
-	int			free_mb = (int) (space->left / MB);
+	int			retained_mb = (int) ((pgq_wal_end_lsn() - retaining->restart_lsn) / MB);
+	int			free_mb = (int) (space->free_bytes / MB);
 
 	if (member != NULL)
 		ereport(view->role == QUORUM_ROLE_LEADER ? WARNING : LOG,
@@ -263,22 +263,22 @@ is_checkpoint_due_for_standbys(const QuorumView *view, bool wrote_enough)
  * soon need one that has some (G3).
  */
 static bool
-is_checkpoint_due(const QuorumView *view, const PgqRoom *space, int64 reclaimable, uint64 since_last_us)
+is_checkpoint_due(const QuorumView *view, const PgqWalSpace *space, int64 reclaimable, uint64 since_last_us)
 {
 	int64		min_bytes = (int64) CHECKPOINT_MIN_SEGMENTS * wal_segment_size;
-	int64		written = (int64) (pgq_room_wal_end() - GetRedoRecPtr());
-	bool		low_on_space = space->left < space->scarce;
+	int64		written = (int64) (pgq_wal_end_lsn() - GetRedoRecPtr());
+	bool		low_on_space = space->free_bytes < space->very_low_threshold;
 
-	if (low_on_space && reclaimable >= Max(min_bytes, space->left / 2))
+	if (low_on_space && reclaimable >= Max(min_bytes, space->free_bytes / 2))
 		return true;
 	if (since_last_us < CHECKPOINT_INTERVAL_MIN_US)
 		return false;
 	return is_checkpoint_due_for_standbys(view, written > min_bytes) ||
-		(low_on_space && (reclaimable >= min_bytes || written > Max(min_bytes, space->left / 4)));
+		(low_on_space && (reclaimable >= min_bytes || written > Max(min_bytes, space->free_bytes / 4)));
 }
 
 static void
-request_checkpoint_if_due(const QuorumView *view, const PgqRoom *space, bool low_on_space, int64 reclaimable)
+request_checkpoint_if_due(const QuorumView *view, const PgqWalSpace *space, bool low_on_space, int64 reclaimable)
 {
 	static uint64 requested_at = 0;
 	uint64		now = pgq_now_mono();
@@ -303,7 +303,7 @@ pgq_slots_room_main(Datum keep_segno)
 	int			removed;
 
 	BackgroundWorkerUnblockSignals();
-	removed = pgq_old_segments_remove((XLogSegNo) keep_segno, segment_awaits_archiving);
+	removed = pgq_wal_remove_segments_before((XLogSegNo) keep_segno, segment_awaits_archiving);
 	ereport(LOG,
 			(errmsg("quorum: the disk is short of room: removed %d WAL segments that nobody needs",
 					removed)));
@@ -337,7 +337,7 @@ static void
 invalidate_slots_without_wal(void)
 {
 	static bool checked = false;
-	XLogSegNo	first = checked ? 0 : pgq_old_segments_first();
+	XLogSegNo	first = checked ? 0 : pgq_wal_find_oldest_segment();
 
 	for (int i = 0; i < max_replication_slots && !checked; i++)
 	{
@@ -357,17 +357,17 @@ invalidate_slots_without_wal(void)
 void
 pgq_slots_enforce_disk_limit(const QuorumView *view)
 {
-	PgqRoom		space;
+	PgqWalSpace		space;
 	RetainingSlot		oldest;
 	int64		reclaimable;
 	bool		low_on_space;
 
-	pgq_room_measure();
+	pgq_wal_rate_update();
 	if (view->phase == QUORUM_PHASE_STARTING || XLogRecPtrIsInvalid(GetRedoRecPtr()))
 		return;
 	invalidate_slots_without_wal();
-	pgq_room_look(&space);
-	low_on_space = space.left < (view->role == QUORUM_ROLE_LEADER ? space.scarce : space.is_short);
+	pgq_wal_space_get(&space);
+	low_on_space = space.free_bytes < (view->role == QUORUM_ROLE_LEADER ? space.very_low_threshold : space.low_threshold);
 	if (low_on_space)
 		update_first_unarchived_segno();
 	oldest = find_oldest_slot();
@@ -377,8 +377,8 @@ pgq_slots_enforce_disk_limit(const QuorumView *view)
 		XLogRecPtr	redo = GetRedoRecPtr();
 
 		if (oldest.restart_lsn == InvalidXLogRecPtr || oldest.restart_lsn >= redo ||
-			(int64) (redo - oldest.restart_lsn) < space.left / 4 || archiver_needs_slot_wal(&oldest) ||
-			space.left + reclaimable >= invalidation_threshold(view, &oldest, &space))
+			(int64) (redo - oldest.restart_lsn) < space.free_bytes / 4 || archiver_needs_slot_wal(&oldest) ||
+			space.free_bytes + reclaimable >= invalidation_threshold(view, &oldest, &space))
 			break;
 		invalidate_slot(&oldest);
 		log_slot_invalidation(view, &oldest, &space);

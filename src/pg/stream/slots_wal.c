@@ -53,7 +53,7 @@ pgq_slots_wal(const QuorumMemberView *member, PgqSlotWal *wal)
 	bool		active = false;
 	bool		invalid = false;
 	XLogSegNo	needed = 0;
-	XLogRecPtr	end = pgq_room_wal_end();
+	XLogRecPtr	end = pgq_wal_end_lsn();
 
 	memset(wal, 0, sizeof(*wal));
 	pgq_slot_name_for_node(member->member.id, name);
@@ -93,7 +93,7 @@ pgq_slots_wal(const QuorumMemberView *member, PgqSlotWal *wal)
 	if (!active && !member->heard && member->heard_ago_us > AWAY_US)
 		limit_by_disk(wal);
 	if (wal->limited && (!active || wal->low) && !streams_elsewhere(member))
-		wal->seconds = pgq_room_seconds(wal->left);
+		wal->seconds = pgq_wal_secs_to_write(wal->left);
 	wal->low = wal->low || (wal->by_disk && wal->seconds < LOW_SECONDS);
 }
 
@@ -124,11 +124,11 @@ limit_by_setting(PgqSlotWal *wal, XLogRecPtr end)
 static void
 limit_by_disk(PgqSlotWal *wal)
 {
-	PgqRoom		room;
+	PgqWalSpace		room;
 	int64		left;
 
-	pgq_room_look(&room);
-	left = room.left - (RecoveryInProgress() ? room.is_short : room.scarce);
+	pgq_wal_space_get(&room);
+	left = room.free_bytes - (RecoveryInProgress() ? room.low_threshold : room.very_low_threshold);
 	if (wal->limited && wal->left <= left)
 		return;
 	wal->limited = wal->by_disk = true;
@@ -143,7 +143,7 @@ pgq_slots_deadline(const QuorumMemberView *member, char *text, size_t size)
 	if (member->is_self || member->member.kind == QUORUM_WITNESS || max_replication_slots == 0)
 		return false;
 	pgq_slots_wal(member, &wal);
-	return wal.state == PGQ_WAL_RESERVED && pgq_room_when(wal.seconds, text, size);
+	return wal.state == PGQ_WAL_RESERVED && pgq_format_time_until(wal.seconds, text, size);
 }
 
 static int64

@@ -209,7 +209,7 @@ stream_identify_system(PGQ_WALRCV_IDENTIFY_PARAMS)
 	pgq_walrcv_set_source_lsn_max();
 
 	/* the caller fetches missing history files next, which may hang as well */
-	pgq_archive_receives(false);
+	pgq_archive_set_receiver_archiving(false);
 	pgq_stream_set_timeout(PGQ_STREAM_COMMAND_MS);
 	return sysid;
 }
@@ -232,7 +232,7 @@ stream_startstreaming(WalReceiverConn *conn, const WalRcvStreamOptions *options)
 	stream.asking = true;
 	started = stream_start(conn, &own) == PGQ_STREAM_STARTED;
 	stream.asking = false;
-	pgq_archive_receives(started);
+	pgq_archive_set_receiver_archiving(started);
 
 	SpinLockAcquire(&pgq_shared->stream_mutex);
 	pgq_shared->stream.tli = stream.tli;
@@ -368,7 +368,7 @@ stream_endstreaming(WalReceiverConn *conn, TimeLineID *next_tli)
 	SpinLockRelease(&pgq_shared->stream_mutex);
 	pgq_stream_set_timeout(PGQ_STREAM_COMMAND_MS);
 	(real_functions->walrcv_endstreaming) (conn, next_tli);
-	pgq_archive_receives(false);
+	pgq_archive_set_receiver_archiving(false);
 	pgq_stream_set_timeout(0);
 }
 
@@ -602,6 +602,6 @@ static void
 stream_arrived(void)
 {
 	if (!stream.parted && stream.left.tli != 0)
-		pgq_archive_unmark_end(stream.left);
+		pgq_archive_clear_last_segment_status(stream.left);
 	stream.left.tli = stream.parted ? stream.left.tli : 0;
 }

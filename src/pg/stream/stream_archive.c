@@ -281,7 +281,7 @@ open_next_archived_segment(void)
 
 	/* the leader has the segment that it writes: only whole ones are in the archive */
 	XLByteToSeg(stream.next_lsn, segno, wal_segment_size);
-	if (!pgq_archive_segment(history, segno, PG_UINT64_MAX, name))
+	if (!pgq_archive_segment_name(history, segno, PG_UINT64_MAX, name))
 		return false;
 	tli = pgq_timeline_of(history, (segno + 1) * wal_segment_size);
 	if (!restore_and_validate_segment(name, tli, segno))
@@ -302,7 +302,7 @@ restore_and_validate_segment(const char *name, TimeLineID tli, XLogSegNo segno)
 
 	TLHistoryFileName(history_name, tli);
 	if (tli > 1 && tli != stream.verified_tli && run_restore_command(history_name) &&
-		!pgq_archive_history_fits(history, tli, FETCHED_FILE))
+		!pgq_archive_history_matches(history, tli, FETCHED_FILE))
 	{
 		ereport(LOG,
 				(errmsg("quorum: WAL segment \"%s\" of the archive is not used: \"%s\" there is not that of the leader",
@@ -314,7 +314,7 @@ restore_and_validate_segment(const char *name, TimeLineID tli, XLogSegNo segno)
 		return false;
 	stream.fd = BasicOpenFile(FETCHED_FILE, O_RDONLY | PG_BINARY);
 	problem = stream.fd < 0 ? "it cannot be read" :
-		pgq_archive_misfit(history, segno, stream.fd, GetXLogReplayRecPtr(NULL));
+		pgq_archive_validate_segment(history, segno, stream.fd, GetXLogReplayRecPtr(NULL));
 	if (problem != NULL)
 		ereport(LOG,
 				(errmsg("quorum: WAL segment \"%s\" of the archive is not used: %s", name, problem)));

@@ -76,7 +76,7 @@ pgq_stream_gap_start(const PgqTimelines *history, TimeLineID tli, XLogRecPtr sta
 	stream_start = start;
 	gap_from = InvalidXLogRecPtr;
 	if (pg_atomic_exchange_u32(&pgq_shared->abort_page_present, 0) != 0)
-		pgq_endpage_remove();	/* recovery has seen it, or never will */
+		pgq_contrecord_remove_abort_pages();	/* recovery has seen it, or never will */
 	if (replayed == InvalidXLogRecPtr)
 		return start;			/* recovery has not begun */
 
@@ -144,7 +144,7 @@ note_new(TimeLineID tli, XLogRecPtr lsn)
 static void
 send_recovery_back(TimeLineID tli, XLogRecPtr replayed, XLogRecPtr start)
 {
-	if (pg_atomic_read_u32(&pgq_shared->record_aborted_tli) == tli || !pgq_endpage_make(tli, start))
+	if (pg_atomic_read_u32(&pgq_shared->record_aborted_tli) == tli || !pgq_contrecord_create_abort_page(tli, start))
 		return;
 	pg_atomic_write_u32(&pgq_shared->record_aborted_tli, tli);
 	pg_atomic_write_u32(&pgq_shared->abort_page_present, 1);

@@ -63,7 +63,7 @@ pgq_stream_has_disk_space(XLogRecPtr written)
 	if (written - checked_lsn < DISK_CHECK_INTERVAL_BYTES)
 		return true;
 	checked_lsn = written;
-	return !pgq_room_is_full();
+	return !pgq_wal_disk_is_full();
 }
 
 /*
@@ -76,7 +76,7 @@ pgq_stream_wait_for_disk_space(QuorumTerm term)
 	static const char reason[] = "the disk is nearly full: receives no WAL until there is room";
 	bool		reported = false;
 
-	for (; pgq_room_is_full() && pgq_follow_stop_reason(term) == NULL; pgq_stream_sleep(1000))
+	for (; pgq_wal_disk_is_full() && pgq_follow_stop_reason(term) == NULL; pgq_stream_sleep(1000))
 	{
 		if (reported)
 			continue;

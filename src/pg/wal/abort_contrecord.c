@@ -26,14 +26,14 @@
 #include "walfiles.h"
 
 bool
-pgq_endpage_make(TimeLineID tli, XLogRecPtr start)
+pgq_contrecord_create_abort_page(TimeLineID tli, XLogRecPtr start)
 {
 	PGAlignedXLogBlock page;
 	XLogLongPageHeader header = (XLogLongPageHeader) page.data;
 	char		path[MAXPGPATH];
 	XLogSegNo	segment;
 	int			fd;
-	bool		made;
+	bool		created;
 
 	memset(&page, 0, sizeof(page));
 	header->std.xlp_magic = XLOG_PAGE_MAGIC;
@@ -48,18 +48,18 @@ pgq_endpage_make(TimeLineID tli, XLogRecPtr start)
 	XLogFilePath(path, tli, segment, wal_segment_size);
 	(void) unlink(PGQ_WALFILES_TEMP);
 	fd = BasicOpenFile(PGQ_WALFILES_TEMP, O_WRONLY | O_CREAT | O_EXCL | PG_BINARY);
-	made = fd >= 0 && write(fd, page.data, sizeof(page)) == sizeof(page);
+	created = fd >= 0 && write(fd, page.data, sizeof(page)) == sizeof(page);
 	if (fd >= 0 && close(fd) != 0)
-		made = false;
+		created = false;
 
 	/* a segment that is there is left alone */
-	made = made && link(PGQ_WALFILES_TEMP, path) == 0;
+	created = created && link(PGQ_WALFILES_TEMP, path) == 0;
 	(void) unlink(PGQ_WALFILES_TEMP);
-	return made;
+	return created;
 }
 
 void
-pgq_endpage_remove(void)
+pgq_contrecord_remove_abort_pages(void)
 {
 	DIR		   *dir = opendir(XLOGDIR);
 	struct dirent *entry;

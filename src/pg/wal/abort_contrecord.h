@@ -14,9 +14,9 @@
  * read the beginning of: let it find there, on timeline tli, that the record does not.  False when
  * there is such a segment, or the file could not be written.
  */
-extern bool pgq_endpage_make(TimeLineID tli, XLogRecPtr start);
+extern bool pgq_contrecord_create_abort_page(TimeLineID tli, XLogRecPtr start);
 
 /* Remove what the function above has made, in this boot or an earlier one. */
-extern void pgq_endpage_remove(void);
+extern void pgq_contrecord_remove_abort_pages(void);
 
 #endif							/* PGQ_ABORT_CONTRECORD_H */

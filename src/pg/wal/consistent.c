@@ -37,7 +37,7 @@ pgq_data_consistent(void)
 
 	if (consistent)
 		return true;
-	consistent = !XLogRecPtrIsInvalid(replayed) && pgq_control_read(DataDir, &control) &&
+	consistent = !XLogRecPtrIsInvalid(replayed) && pgq_controlfile_read(DataDir, &control) &&
 		XLogRecPtrIsInvalid(control.backupStartPoint) &&
 		control.minRecoveryPoint <= replayed;
 	return consistent;
@@ -53,7 +53,7 @@ pgq_data_needed_log(void)
 	QuorumWalPos needed = {0, InvalidXLogRecPtr};
 	ControlFileData control;
 
-	if (!pgq_control_read(DataDir, &control))
+	if (!pgq_controlfile_read(DataDir, &control))
 		ereport(ERROR,
 				(errcode(ERRCODE_DATA_CORRUPTED),
 				 errmsg("\"pg_control\" was being written")));

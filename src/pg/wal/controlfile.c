@@ -9,21 +9,21 @@
 #include "controlfile.h"
 
 bool
-pgq_control_read(const char *data, ControlFileData *control)
+pgq_controlfile_read(const char *datadir, ControlFileData *control)
 {
-	bool		whole;
-	ControlFileData *found = get_controlfile(data, &whole);
+	bool		crc_ok;
+	ControlFileData *found = get_controlfile(datadir, &crc_ok);
 
 	*control = *found;
 	pfree(found);
-	return whole;
+	return crc_ok;
 }
 
 bool
-pgq_control_shut_down(const char *data)
+pgq_controlfile_is_clean_shutdown(const char *datadir)
 {
 	ControlFileData control;
 
-	return pgq_control_read(data, &control) &&
+	return pgq_controlfile_read(datadir, &control) &&
 		(control.state == DB_SHUTDOWNED || control.state == DB_SHUTDOWNED_IN_RECOVERY);
 }

@@ -18,7 +18,7 @@
 #include "old_segments.h"
 
 int
-pgq_old_segments_remove(XLogSegNo keep, PgqSegmentWaits waits)
+pgq_wal_remove_segments_before(XLogSegNo keep_segno, PgqSegmentIsNeeded is_needed)
 {
 	DIR		   *directory = opendir(XLOGDIR);
 	struct dirent *entry;
@@ -34,7 +34,7 @@ pgq_old_segments_remove(XLogSegNo keep, PgqSegmentWaits waits)
 			continue;
 		XLogFromFileName(entry->d_name, &tli, &segment, wal_segment_size);
 		snprintf(path, sizeof(path), XLOGDIR "/%s", entry->d_name);
-		if (segment >= keep || waits(entry->d_name) || unlink(path) != 0)
+		if (segment >= keep_segno || is_needed(entry->d_name) || unlink(path) != 0)
 			continue;
 		XLogArchiveCleanup(entry->d_name);
 		removed++;
@@ -45,7 +45,7 @@ pgq_old_segments_remove(XLogSegNo keep, PgqSegmentWaits waits)
 }
 
 XLogSegNo
-pgq_old_segments_first(void)
+pgq_wal_find_oldest_segment(void)
 {
 	DIR		   *directory = opendir(XLOGDIR);
 	struct dirent *entry;

@@ -10,12 +10,12 @@
 #include "access/xlogdefs.h"
 
 /* Somebody still has to get this one. */
-typedef bool (*PgqSegmentWaits) (const char *segment);
+typedef bool (*PgqSegmentIsNeeded) (const char *segment);
 
 /* All segments before that number but those that wait: how many. */
-extern int	pgq_old_segments_remove(XLogSegNo keep, PgqSegmentWaits waits);
+extern int	pgq_wal_remove_segments_before(XLogSegNo keep_segno, PgqSegmentIsNeeded is_needed);
 
 /* The oldest one that is here. */
-extern XLogSegNo pgq_old_segments_first(void);
+extern XLogSegNo pgq_wal_find_oldest_segment(void);
 
 #endif							/* PGQ_OLD_SEGMENTS_H */

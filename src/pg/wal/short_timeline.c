@@ -32,15 +32,15 @@
 #include "walcopy.h"
 #include "walfiles.h"
 
-static bool is_short(const PgqTimelinePart *part, XLogRecPtr end);
+static bool is_within_one_segment(const PgqTimelinePart *part, XLogRecPtr end);
 static bool has_segment(TimeLineID tli, XLogRecPtr end);
-static bool same_end(TimeLineID a, TimeLineID b, XLogRecPtr end);
-static bool read_end(TimeLineID tli, XLogRecPtr end, char *bytes, size_t length);
-static bool make_segment(TimeLineID tli, TimeLineID next, XLogRecPtr end);
+static bool segments_match_before(TimeLineID a, TimeLineID b, XLogRecPtr end);
+static bool read_bytes_before(TimeLineID tli, XLogRecPtr end, char *bytes, size_t length);
+static bool copy_segment_from_next_timeline(TimeLineID tli, TimeLineID next, XLogRecPtr end);
 
 /* The newest first: the file that is made for one may be what the one before it is made from. */
 void
-pgq_walshort_keep(void)
+pgq_short_timeline_ensure_segments(void)
 {
 	PgqTimelines	history = {0};
 	XLogRecPtr	end = GetXLogReplayRecPtr(NULL);
@@ -52,11 +52,11 @@ pgq_walshort_keep(void)
 	{
 		const PgqTimelinePart *part = &history.parts[i];
 
-		if (is_short(part, end))
+		if (is_within_one_segment(part, end))
 		{
 			if (!has_segment(next != 0 ? next : part->tli, end))
 				break;			/* removed, and so is what is older */
-			if (next != 0 && !same_end(part->tli, next, end) && !make_segment(part->tli, next, end))
+			if (next != 0 && !segments_match_before(part->tli, next, end) && !copy_segment_from_next_timeline(part->tli, next, end))
 				break;
 		}
 		next = part->tli;
@@ -67,7 +67,7 @@ pgq_walshort_keep(void)
 
 /* One that began with a segment has nothing of the timeline before. */
 static bool
-is_short(const PgqTimelinePart *part, XLogRecPtr end)
+is_within_one_segment(const PgqTimelinePart *part, XLogRecPtr end)
 {
 	XLogSegNo	first;
 	XLogSegNo	last;
@@ -90,18 +90,18 @@ has_segment(TimeLineID tli, XLogRecPtr end)
 
 /* A segment is written from its begin on: one that has these bytes has what is before them. */
 static bool
-same_end(TimeLineID a, TimeLineID b, XLogRecPtr end)
+segments_match_before(TimeLineID a, TimeLineID b, XLogRecPtr end)
 {
 	char		bytes_a[XLOG_BLCKSZ];
 	char		bytes_b[XLOG_BLCKSZ];
 	size_t		length = Min(XLogSegmentOffset(end, wal_segment_size), XLOG_BLCKSZ);
 
-	return read_end(a, end, bytes_a, length) && read_end(b, end, bytes_b, length) &&
+	return read_bytes_before(a, end, bytes_a, length) && read_bytes_before(b, end, bytes_b, length) &&
 		memcmp(bytes_a, bytes_b, length) == 0;
 }
 
 static bool
-read_end(TimeLineID tli, XLogRecPtr end, char *bytes, size_t length)
+read_bytes_before(TimeLineID tli, XLogRecPtr end, char *bytes, size_t length)
 {
 	char		path[MAXPGPATH];
 	XLogSegNo	segno;
@@ -120,7 +120,7 @@ read_end(TimeLineID tli, XLogRecPtr end, char *bytes, size_t length)
 }
 
 static bool
-make_segment(TimeLineID tli, TimeLineID next, XLogRecPtr end)
+copy_segment_from_next_timeline(TimeLineID tli, TimeLineID next, XLogRecPtr end)
 {
 	if (!pgq_walcopy_make(next, tli, end))
 		return false;

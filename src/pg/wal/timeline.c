@@ -152,9 +152,9 @@ pgq_timeline_of(const PgqTimelines *history, XLogRecPtr lsn)
 static bool
 history_add(PgqTimelines *history, TimeLineID tli, XLogRecPtr begin, XLogRecPtr end)
 {
-	if (history->count == history->room)
+	if (history->count == history->capacity)
 	{
-		int			room = history->room == 0 ? 16 : 2 * history->room;
+		int			room = history->capacity == 0 ? 16 : 2 * history->capacity;
 		PgqTimelinePart *parts = realloc(history->parts, room * sizeof(PgqTimelinePart));
 
 		if (parts == NULL)
@@ -163,7 +163,7 @@ history_add(PgqTimelines *history, TimeLineID tli, XLogRecPtr begin, XLogRecPtr 
 			return false;
 		}
 		history->parts = parts;
-		history->room = room;
+		history->capacity = room;
 	}
 	history->parts[history->count].tli = tli;
 	history->parts[history->count].begin = begin;

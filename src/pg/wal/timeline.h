@@ -21,7 +21,7 @@ typedef struct PgqTimelinePart
 typedef struct PgqTimelines
 {
 	int			count;			/* parts, oldest first; 0 = not loaded */
-	int			room;
+	int			capacity;
 	PgqTimelinePart *parts;
 } PgqTimelines;
 

@@ -31,17 +31,17 @@
 #include "wal_write_block.h"
 
 /* Somebody may write, but not flush, between our flush and our lock: rare, so few tries. */
-#define TRIES	20
+#define MAX_TRIES	20
 
-static bool held = false;
+static bool writes_blocked = false;
 
 /* U3: false when a walsender is still at it. */
 static bool
-nothing_leaves(void)
+stop_early_sends(void)
 {
 	pg_atomic_write_u32(&pgq_shared->early_send.blocked, 1);
 	pg_memory_barrier();		/* a walsender counts itself, then looks at it */
-	for (int i = 0; i < TRIES; i++)
+	for (int i = 0; i < MAX_TRIES; i++)
 	{
 		if (pg_atomic_read_u32(&pgq_shared->early_send.active_senders) == 0)
 			return true;
@@ -52,7 +52,7 @@ nothing_leaves(void)
 
 /* With the lock: nobody writes this page. */
 static void
-wipe_behind(XLogRecPtr end)
+zero_rest_of_page(XLogRecPtr end)
 {
 	static const char zeros[XLOG_BLCKSZ];
 	uint32		rest = (XLOG_BLCKSZ - end % XLOG_BLCKSZ) % XLOG_BLCKSZ;
@@ -77,50 +77,50 @@ wipe_behind(XLogRecPtr end)
 }
 
 bool
-pgq_walhold_take(void)
+pgq_wal_block_writes(void)
 {
-	if (held)
+	if (writes_blocked)
 		return true;
-	if (!nothing_leaves())
+	if (!stop_early_sends())
 		return false;
-	for (int i = 0; !held && i < TRIES; i++)
+	for (int i = 0; !writes_blocked && i < MAX_TRIES; i++)
 	{
-		XLogRecPtr	left = pg_atomic_read_u64(&pgq_shared->early_send.sent_lsn);
+		XLogRecPtr	sent_upto = pg_atomic_read_u64(&pgq_shared->early_send.sent_lsn);
 
 		/* What is written and not flushed would be read by the next boot, and known to nobody. */
-		XLogFlush(Max(GetXLogWriteRecPtr(), left));
+		XLogFlush(Max(GetXLogWriteRecPtr(), sent_upto));
 		LWLockAcquire(WALWriteLock, LW_EXCLUSIVE);
 		if (GetXLogWriteRecPtr() == GetFlushRecPtr(NULL))
-			held = true;
+			writes_blocked = true;
 		else
 			LWLockRelease(WALWriteLock);
-		if (held)
-			wipe_behind(GetFlushRecPtr(NULL));
+		if (writes_blocked)
+			zero_rest_of_page(GetFlushRecPtr(NULL));
 	}
-	return held;
+	return writes_blocked;
 }
 
 void
-pgq_walhold_release(void)
+pgq_wal_unblock_writes(void)
 {
 	if (pg_atomic_read_u32(&pgq_shared->early_send.blocked) != 0)	/* maybe by a worker before this one */
 		pg_atomic_write_u32(&pgq_shared->early_send.blocked, 0);
-	if (!held)
+	if (!writes_blocked)
 		return;
-	held = false;
+	writes_blocked = false;
 	LWLockRelease(WALWriteLock);
 }
 
 bool
-pgq_walhold_held(void)
+pgq_wal_writes_are_blocked(void)
 {
-	return held;
+	return writes_blocked;
 }
 
 /* ---- in a walsender ------------------------------------------------------------------------ */
 
 bool
-pgq_walhold_may_leave(void)
+pgq_wal_try_begin_early_send(void)
 {
 	PgqEarlySend   *early = &pgq_shared->early_send;
 
@@ -132,7 +132,7 @@ pgq_walhold_may_leave(void)
 }
 
 void
-pgq_walhold_has_left(XLogRecPtr end)
+pgq_wal_end_early_send(XLogRecPtr end)
 {
 	PgqEarlySend   *early = &pgq_shared->early_send;
 	uint64		before = pg_atomic_read_u64(&early->sent_lsn);

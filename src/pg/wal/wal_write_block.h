@@ -10,15 +10,15 @@
 #include "access/xlogdefs.h"
 
 /* False when the log did not come to rest: to be tried again. */
-extern bool pgq_walhold_take(void);
-extern void pgq_walhold_release(void);
-extern bool pgq_walhold_held(void);
+extern bool pgq_wal_block_writes(void);
+extern void pgq_wal_unblock_writes(void);
+extern bool pgq_wal_writes_are_blocked(void);
 
 /*
  * In a walsender that wants to send what is not flushed.  When it may, it does so at once and says
  * how far it has gone.
  */
-extern bool pgq_walhold_may_leave(void);
-extern void pgq_walhold_has_left(XLogRecPtr end);
+extern bool pgq_wal_try_begin_early_send(void);
+extern void pgq_wal_end_early_send(XLogRecPtr end);
 
 #endif							/* PGQ_WAL_WRITE_BLOCK_H */

@@ -29,18 +29,18 @@
 
 static const char *buffers = NULL;
 
-static const char *find_buffers(XLogRecPtr position);
-static bool is_page(const char *page, XLogRecPtr position);
+static const char *find_wal_buffers(XLogRecPtr lsn);
+static bool is_page_for_lsn(const char *page, XLogRecPtr lsn);
 
 static Size
-header_size(XLogRecPtr position)
+page_header_size(XLogRecPtr lsn)
 {
-	return XLogSegmentOffset(position, wal_segment_size) < XLOG_BLCKSZ ?
+	return XLogSegmentOffset(lsn, wal_segment_size) < XLOG_BLCKSZ ?
 		SizeOfXLogLongPHD : SizeOfXLogShortPHD;
 }
 
 XLogRecPtr
-pgq_walbuffers_complete(XLogRecPtr *next)
+pgq_walbuffers_wait_for_insertions(XLogRecPtr *next)
 {
 	XLogRecPtr	end = GetXLogInsertRecPtr();
 
@@ -48,60 +48,60 @@ pgq_walbuffers_complete(XLogRecPtr *next)
 	*next = end;
 
 	/* right behind a page header: that page need not be there yet */
-	if (end % XLOG_BLCKSZ == header_size(end))
+	if (end % XLOG_BLCKSZ == page_header_size(end))
 		end -= end % XLOG_BLCKSZ;
 	return end;
 }
 
 /* A buffer is used again when its page has been written, to its end. */
 static bool
-may_be_gone(XLogRecPtr position)
+may_be_evicted(XLogRecPtr lsn)
 {
-	XLogRecPtr	page_end = position - position % XLOG_BLCKSZ + XLOG_BLCKSZ;
+	XLogRecPtr	page_end = lsn - lsn % XLOG_BLCKSZ + XLOG_BLCKSZ;
 
 	pg_read_barrier();
 	return GetXLogWriteRecPtr() >= page_end;
 }
 
-PgqWalJudgement
+PgqWalBufferResult
 pgq_walbuffers_copy(char *to, XLogRecPtr from, XLogRecPtr end)
 {
 	XLogRecPtr	begin = from;
 
 	if (buffers == NULL)
-		buffers = find_buffers(from - from % XLOG_BLCKSZ);
+		buffers = find_wal_buffers(from - from % XLOG_BLCKSZ);
 	if (buffers == NULL)
-		return may_be_gone(from) ? PGQ_WAL_GONE : PGQ_WAL_BAD;
+		return may_be_evicted(from) ? PGQ_WALBUF_EVICTED : PGQ_WALBUF_INVALID;
 	if (end - from > (Size) XLOG_BLCKSZ * (XLOGbuffers - 1))
-		return PGQ_WAL_GONE;
+		return PGQ_WALBUF_EVICTED;
 	while (from < end)
 	{
 		Size		offset = from % XLOG_BLCKSZ;
 		Size		size = Min(XLOG_BLCKSZ - offset, end - from);
 		const char *page = buffers + from / XLOG_BLCKSZ % XLOGbuffers * XLOG_BLCKSZ;
 
-		if (!is_page(page, from - offset))
-			return may_be_gone(from) ? PGQ_WAL_GONE : PGQ_WAL_BAD;
+		if (!is_page_for_lsn(page, from - offset))
+			return may_be_evicted(from) ? PGQ_WALBUF_EVICTED : PGQ_WALBUF_INVALID;
 		memcpy(to, page + offset, size);
 		to += size;
 		from += size;
 	}
 
 	/* They are used again in order: while the first page has to stay, all have stayed. */
-	return may_be_gone(begin) ? PGQ_WAL_GONE : PGQ_WAL_GOOD;
+	return may_be_evicted(begin) ? PGQ_WALBUF_EVICTED : PGQ_WALBUF_OK;
 }
 
 static bool
-is_page(const char *page, XLogRecPtr position)
+is_page_for_lsn(const char *page, XLogRecPtr lsn)
 {
 	XLogPageHeader header = (XLogPageHeader) page;
 
-	return header->xlp_magic == XLOG_PAGE_MAGIC && header->xlp_pageaddr == position;
+	return header->xlp_magic == XLOG_PAGE_MAGIC && header->xlp_pageaddr == lsn;
 }
 
 /* The server throws where the size is not the expected one, which would end the stream. */
 static const char *
-find_control(void)
+find_xlog_ctl(void)
 {
 	const char *volatile control = NULL;
 	MemoryContext memory = CurrentMemoryContext;
@@ -124,20 +124,20 @@ find_control(void)
  * array with the end of each page.  The pointer to it is the one at which the right page lies.
  */
 static const char *
-find_buffers(XLogRecPtr position)
+find_wal_buffers(XLogRecPtr lsn)
 {
-	const char *control = find_control();
+	const char *control = find_xlog_ctl();
 	uintptr_t	lowest = (uintptr_t) control;
 	uintptr_t	highest = lowest + CONTROL_SIZE_MAX + LOCKS_SIZE_MAX + XLOG_BLCKSZ +
 		(Size) XLOGbuffers * sizeof(uint64);
-	Size		offset = position / XLOG_BLCKSZ % XLOGbuffers * XLOG_BLCKSZ;
+	Size		offset = lsn / XLOG_BLCKSZ % XLOGbuffers * XLOG_BLCKSZ;
 
 	for (Size at = 0; control != NULL && at < CONTROL_SIZE_MAX; at += sizeof(uintptr_t))
 	{
 		uintptr_t	value = *(const uintptr_t *) (control + at);
 
 		if (value % XLOG_BLCKSZ == 0 && value > lowest && value < highest &&
-			is_page((const char *) value + offset, position))
+			is_page_for_lsn((const char *) value + offset, lsn))
 			return (const char *) value;
 	}
 	return NULL;
@@ -145,66 +145,66 @@ find_buffers(XLogRecPtr position)
 
 /* ---- records in a copy ------------------------------------------------------------------ */
 
-typedef struct Reader
+typedef struct RecordReader
 {
 	const char *copy;
 	XLogRecPtr	from;			/* where the copy begins */
 	XLogRecPtr	at;
 	XLogRecPtr	end;
-} Reader;
+} RecordReader;
 
 /* The next `size` bytes of a record, which page headers interrupt. */
 static bool
-take(Reader *reader, char *to, Size size, pg_crc32c *crc)
+read_record_bytes(RecordReader *reader, char *to, Size size, pg_crc32c *crc)
 {
 	while (size > 0)
 	{
-		Size		piece;
+		Size		chunk;
 		const char *bytes;
 
 		if (reader->at % XLOG_BLCKSZ == 0)
-			reader->at += header_size(reader->at);
+			reader->at += page_header_size(reader->at);
 		if (reader->at >= reader->end)
 			return false;
-		piece = Min(size, XLOG_BLCKSZ - reader->at % XLOG_BLCKSZ);
-		piece = Min(piece, reader->end - reader->at);
+		chunk = Min(size, XLOG_BLCKSZ - reader->at % XLOG_BLCKSZ);
+		chunk = Min(chunk, reader->end - reader->at);
 		bytes = reader->copy + (reader->at - reader->from);
 		if (to != NULL)
 		{
-			memcpy(to, bytes, piece);
-			to += piece;
+			memcpy(to, bytes, chunk);
+			to += chunk;
 		}
 		if (crc != NULL)
-			COMP_CRC32C(*crc, bytes, piece);
-		reader->at += piece;
-		size -= piece;
+			COMP_CRC32C(*crc, bytes, chunk);
+		reader->at += chunk;
+		size -= chunk;
 	}
 	return true;
 }
 
-PgqWalJudgement
-pgq_walbuffers_judge(const char *copy, XLogRecPtr from, XLogRecPtr record, XLogRecPtr end)
+PgqWalBufferResult
+pgq_walbuffers_validate_records(const char *copy, XLogRecPtr from, XLogRecPtr record, XLogRecPtr end)
 {
-	Reader		reader = {.copy = copy,.from = from,.at = record,.end = end};
+	RecordReader		reader = {.copy = copy,.from = from,.at = record,.end = end};
 
 	while (reader.at < end)
 	{
 		XLogRecord	header;
 		pg_crc32c	crc;
 
-		if (!take(&reader, (char *) &header, SizeOfXLogRecord, NULL) ||
+		if (!read_record_bytes(&reader, (char *) &header, SizeOfXLogRecord, NULL) ||
 			header.xl_tot_len < SizeOfXLogRecord)
-			return PGQ_WAL_BAD;
+			return PGQ_WALBUF_INVALID;
 		if (header.xl_rmid == RM_XLOG_ID && (header.xl_info & ~XLR_INFO_MASK) == XLOG_SWITCH)
-			return PGQ_WAL_SWITCHED;
+			return PGQ_WALBUF_SEGMENT_SWITCH;
 		INIT_CRC32C(crc);
-		if (!take(&reader, NULL, header.xl_tot_len - SizeOfXLogRecord, &crc))
-			return PGQ_WAL_BAD;
+		if (!read_record_bytes(&reader, NULL, header.xl_tot_len - SizeOfXLogRecord, &crc))
+			return PGQ_WALBUF_INVALID;
 		COMP_CRC32C(crc, &header, offsetof(XLogRecord, xl_crc));
 		FIN_CRC32C(crc);
 		if (!EQ_CRC32C(crc, header.xl_crc))
-			return PGQ_WAL_BAD;
+			return PGQ_WALBUF_INVALID;
 		reader.at = MAXALIGN(reader.at);
 	}
-	return reader.at == end ? PGQ_WAL_GOOD : PGQ_WAL_BAD;
+	return reader.at == end ? PGQ_WALBUF_OK : PGQ_WALBUF_INVALID;
 }

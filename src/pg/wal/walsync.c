@@ -34,7 +34,7 @@ bool
 pgq_walsync_missed(void)
 {
 	ControlFileData control;
-	bool		clean = !pgq_control_read(DataDir, &control) ||
+	bool		clean = !pgq_controlfile_read(DataDir, &control) ||
 		control.state == DB_SHUTDOWNED || control.state == DB_SHUTDOWNED_IN_RECOVERY;
 
 	return clean || !enableFsync;

@@ -46,53 +46,53 @@
 #include "wal/walfiles.h"
 #include "walarchive.h"
 
-static char *read_history(TimeLineID tli, size_t *length);
-static size_t length_of_ancestor(const char *text, TimeLineID tli);
+static char *read_history_file(TimeLineID tli, size_t *length);
+static size_t ancestor_history_length(const char *text, TimeLineID tli);
 
-#define SHORT_TEXT	"# pg_quorum: the newest history file has these lines, too\n"
+#define TRIMMED_HISTORY_TEXT	"# pg_quorum: the newest history file has these lines, too\n"
 
-static TimeLineID oldest_with_wal(void);
-static TimeLineID last_archived(void);
-static void shorten(const char *name);
+static TimeLineID oldest_timeline_with_wal(void);
+static TimeLineID last_archived_history_tli(void);
+static void trim_history_file(const char *name);
 
 bool
-pgq_archive_history_prepare(TimeLineID tli, TimeLineID own)
+pgq_archive_prepare_history_file(TimeLineID tli, TimeLineID leader_tli)
 {
 	char		path[MAXPGPATH];
 	char		placeholder[PGQ_PLACEHOLDER_SIZE];
 	PgqTimelines history = {0};
 	size_t		length;
-	size_t		has_length = 0;
-	char	   *text = read_history(own, &length);
-	char	   *has = tli == own ? NULL : read_history(tli, &has_length);
-	const char *right = text;
-	bool		prepared = text != NULL && pgq_timeline_parse(&history, own, text, length);
+	size_t		existing_length = 0;
+	char	   *text = read_history_file(leader_tli, &length);
+	char	   *existing = tli == leader_tli ? NULL : read_history_file(tli, &existing_length);
+	const char *expected = text;
+	bool		prepared = text != NULL && pgq_timeline_parse(&history, leader_tli, text, length);
 
 	TLHistoryFilePath(path, tli);
-	if (prepared && tli != own)
+	if (prepared && tli != leader_tli)
 	{
 		if (pgq_timeline_has(&history, tli))
-			length = length_of_ancestor(text, tli);
+			length = ancestor_history_length(text, tli);
 		else
 		{
 			length = pgq_walfiles_placeholder(tli, placeholder);
-			right = placeholder;
+			expected = placeholder;
 		}
 
 		/* the oldest timeline that is known may have a history from before the cluster */
 		if (length == 0)
-			prepared = has != NULL;
-		else if (has == NULL || has_length != length || memcmp(has, right, length) != 0)
-			prepared = pgq_file_replace(path, right, length);
+			prepared = existing != NULL;
+		else if (existing == NULL || existing_length != length || memcmp(existing, expected, length) != 0)
+			prepared = pgq_file_replace(path, expected, length);
 	}
 	free(history.parts);
 	free(text);
-	free(has);
+	free(existing);
 	return prepared;
 }
 
 static char *
-read_history(TimeLineID tli, size_t *length)
+read_history_file(TimeLineID tli, size_t *length)
 {
 	char		path[MAXPGPATH];
 
@@ -102,7 +102,7 @@ read_history(TimeLineID tli, size_t *length)
 
 /* What was there before the line of tli was added, with a newline in front; 0 = it is the first. */
 static size_t
-length_of_ancestor(const char *text, TimeLineID tli)
+ancestor_history_length(const char *text, TimeLineID tli)
 {
 	const char *line = text;
 
@@ -116,9 +116,9 @@ length_of_ancestor(const char *text, TimeLineID tli)
 }
 
 void
-pgq_old_histories_shorten(void)
+pgq_archive_trim_old_history_files(void)
 {
-	TimeLineID	end = Min(oldest_with_wal(), last_archived());
+	TimeLineID	end = Min(oldest_timeline_with_wal(), last_archived_history_tli());
 	DIR		   *directory = AllocateDir(XLOGDIR);
 	struct dirent *entry;
 
@@ -126,8 +126,8 @@ pgq_old_histories_shorten(void)
 	{
 		if (IsTLHistoryFileName(entry->d_name) &&
 			strtoul(entry->d_name, NULL, 16) < end &&
-			pgq_archive_mark(entry->d_name) != PGQ_MARK_READY)
-			shorten(entry->d_name);
+			pgq_archive_get_file_status(entry->d_name) != PGQ_ARCHIVE_STATUS_READY)
+			trim_history_file(entry->d_name);
 	}
 	FreeDir(directory);
 }
@@ -137,7 +137,7 @@ pgq_old_histories_shorten(void)
  * begins with a copy of the one before.
  */
 static TimeLineID
-oldest_with_wal(void)
+oldest_timeline_with_wal(void)
 {
 	PgqTimelines history = {0};
 	char		oldest[MAXFNAMELEN] = "";
@@ -170,7 +170,7 @@ oldest_with_wal(void)
  * from a timeline that does not have the last one in its history (archive_watch.c).
  */
 static TimeLineID
-last_archived(void)
+last_archived_history_tli(void)
 {
 	PgqTimelines history = {0};
 	PgqArchiveProgress archived;
@@ -178,7 +178,7 @@ last_archived(void)
 
 	if (!XLogArchivingActive())
 		return PG_UINT32_MAX;
-	pgq_archive_get(&archived);
+	pgq_archive_get_progress(&archived);
 	known = pgq_timeline_load(&history, pgq_walfiles_newest(true)) &&
 		pgq_timeline_has(&history, archived.settled_tli);
 	free(history.parts);
@@ -187,7 +187,7 @@ last_archived(void)
 
 /* A crash between the two leaves an empty file, which says the same. */
 static void
-shorten(const char *name)
+trim_history_file(const char *name)
 {
 	char		path[MAXPGPATH];
 	struct stat file;
@@ -198,7 +198,7 @@ shorten(const char *name)
 		return;
 	fd = BasicOpenFile(path, O_WRONLY | PG_BINARY);
 	if (fd < 0 || ftruncate(fd, 0) != 0 ||
-		write(fd, SHORT_TEXT, strlen(SHORT_TEXT)) != (ssize_t) strlen(SHORT_TEXT))
+		write(fd, TRIMMED_HISTORY_TEXT, strlen(TRIMMED_HISTORY_TEXT)) != (ssize_t) strlen(TRIMMED_HISTORY_TEXT))
 		(void) pgq_file_complain("shorten", path);
 	if (fd >= 0)
 		close(fd);

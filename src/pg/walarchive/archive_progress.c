@@ -48,7 +48,7 @@
 #define ARCHIVED_FORMAT	"pg_quorum archive 1: %u %X/%X %u %u %X/%X %X/%X " INT64_FORMAT " %X/%X %u" \
 						" %X/%X " INT64_FORMAT " %u\n"
 
-#define KNOWN_TO_1_2	12			/* fields that release 1.2 writes */
+#define NUM_FIELDS_IN_1_2	12			/* fields that release 1.2 writes */
 
 #define RECORD_MAGIC	"pgqarch1"
 
@@ -69,10 +69,10 @@ typedef struct ArchiveRecord
 /* Of release 1.2. */
 #define RECORD_SIZE_MIN	offsetof(ArchiveRecord, archived.moved_lsn)
 
-static void archive_save(const PgqArchiveProgress *archived);
+static void write_progress_file(const PgqArchiveProgress *archived);
 
 void
-pgq_archive_load(void)
+pgq_archive_load_progress(void)
 {
 	PgqArchiveProgress archived = {0};
 	char		text[256];
@@ -84,7 +84,7 @@ pgq_archive_load(void)
 		sscanf(text, ARCHIVED_FORMAT, &archived.tli, &lsn[0], &lsn[1], &archived.histories_tli,
 			   &archived.settled_tli, &lsn[2], &lsn[3], &lsn[4], &lsn[5], &archived.hole_since,
 			   &lsn[6], &lsn[7], &archived.command_hash, &lsn[8], &lsn[9], &archived.moved_since,
-			   &archived.prev_command_hash) < KNOWN_TO_1_2)
+			   &archived.prev_command_hash) < NUM_FIELDS_IN_1_2)
 		return;
 	archived.lsn = ((uint64) lsn[0] << 32) | lsn[1];
 	archived.hole_from = ((uint64) lsn[2] << 32) | lsn[3];
@@ -97,7 +97,7 @@ pgq_archive_load(void)
 }
 
 void
-pgq_archive_get(PgqArchiveProgress *archived)
+pgq_archive_get_progress(PgqArchiveProgress *archived)
 {
 	SpinLockAcquire(&pgq_shared->archive_mutex);
 	*archived = pgq_shared->archive_progress;
@@ -105,16 +105,16 @@ pgq_archive_get(PgqArchiveProgress *archived)
 }
 
 void
-pgq_archive_set(const PgqArchiveProgress *archived)
+pgq_archive_set_progress(const PgqArchiveProgress *archived)
 {
 	SpinLockAcquire(&pgq_shared->archive_mutex);
 	pgq_shared->archive_progress = *archived;
 	SpinLockRelease(&pgq_shared->archive_mutex);
-	archive_save(archived);
+	write_progress_file(archived);
 }
 
 void
-pgq_archive_set_histories(TimeLineID histories)
+pgq_archive_set_history_progress(TimeLineID histories)
 {
 	PgqArchiveProgress archived;
 
@@ -122,12 +122,12 @@ pgq_archive_set_histories(TimeLineID histories)
 	pgq_shared->archive_progress.histories_tli = histories;
 	archived = pgq_shared->archive_progress;
 	SpinLockRelease(&pgq_shared->archive_mutex);
-	archive_save(&archived);
+	write_progress_file(&archived);
 }
 
 /* Unimportant: a server that does nothing else need not switch to a new segment for it. */
 void
-pgq_archive_tell(const PgqArchiveProgress *archived)
+pgq_archive_wal_log_progress(const PgqArchiveProgress *archived)
 {
 	ArchiveRecord record = {.archived = *archived};
 
@@ -137,11 +137,11 @@ pgq_archive_tell(const PgqArchiveProgress *archived)
 	XLogSetRecordFlags(XLOG_MARK_UNIMPORTANT);
 	record.archived.record_lsn = XLogInsert(RM_XLOG_ID, XLOG_NOOP);
 	XLogFlush(record.archived.record_lsn);
-	pgq_archive_set(&record.archived);
+	pgq_archive_set_progress(&record.archived);
 }
 
 XLogRecPtr
-pgq_archive_reaches(const PgqArchiveProgress *archived, const PgqTimelines *history)
+pgq_archive_complete_upto(const PgqArchiveProgress *archived, const PgqTimelines *history)
 {
 	for (int i = 0; i < history->count; i++)
 	{
@@ -161,21 +161,21 @@ pgq_archive_reaches(const PgqArchiveProgress *archived, const PgqTimelines *hist
 
 /* O6: the leader keeps it until its own disk is nearly full. */
 static bool
-has_room_for(const PgqArchiveProgress *archived)
+has_space_to_retain_wal(const PgqArchiveProgress *archived)
 {
-	static bool had = true;
-	PgqRoom		room;
-	bool		has;
+	static bool had_space = true;
+	PgqWalSpace		space;
+	bool		has_space;
 
-	pgq_room_look(&room);
-	has = room.left >= room.is_short;
-	if (had && !has && archived->lsn + wal_segment_size < GetRedoRecPtr())
+	pgq_wal_space_get(&space);
+	has_space = space.free_bytes >= space.low_threshold;
+	if (had_space && !has_space && archived->lsn + wal_segment_size < GetRedoRecPtr())
 		ereport(LOG,
 				(errmsg("quorum: the disk is short of room: keeps no more WAL for the archive"),
 				 errdetail("The archive has WAL up to %X/%X. It gets the rest only if the leader has that.",
 						   LSN_FORMAT_ARGS(archived->lsn))));
-	had = has;
-	return has;
+	had_space = has_space;
+	return has_space;
 }
 
 /*
@@ -184,17 +184,17 @@ has_room_for(const PgqArchiveProgress *archived)
  * is full (G3).  With archive_mode = always PostgreSQL keeps what its own archiver has not sent.
  */
 XLogRecPtr
-pgq_archive_keeps_from(void)
+pgq_archive_keep_lsn(void)
 {
 	PgqArchiveProgress archived;
-	uint64		silent = Max((uint64) SILENT_SEGMENTS * wal_segment_size,
+	uint64		max_silence_bytes = Max((uint64) SILENT_SEGMENTS * wal_segment_size,
 							 (uint64) SILENT_CHECKPOINTS * max_wal_size_mb * 1024 * 1024);
 
 	if (!XLogArchivingActive() || XLogArchivingAlways() || !RecoveryInProgress())
 		return PG_UINT64_MAX;
-	pgq_archive_get(&archived);
+	pgq_archive_get_progress(&archived);
 	if (archived.lsn == InvalidXLogRecPtr ||
-		GetXLogReplayRecPtr(NULL) > archived.record_lsn + silent || !has_room_for(&archived))
+		GetXLogReplayRecPtr(NULL) > archived.record_lsn + max_silence_bytes || !has_space_to_retain_wal(&archived))
 		return PG_UINT64_MAX;
 	return archived.lsn;
 }
@@ -204,7 +204,7 @@ pgq_archive_keeps_from(void)
  * that does not count on a standby.
  */
 XLogRecPtr
-pgq_archive_mends_from(void)
+pgq_archive_gap_keep_lsn(void)
 {
 	PgqArchiveProgress archived;
 	XLogSegNo	first;
@@ -212,12 +212,12 @@ pgq_archive_mends_from(void)
 
 	if (!XLogArchivingActive() || XLogArchivingAlways() || !RecoveryInProgress())
 		return PG_UINT64_MAX;
-	pgq_archive_get(&archived);
-	if (archived.hole_from >= archived.hole_to || !has_room_for(&archived))
+	pgq_archive_get_progress(&archived);
+	if (archived.hole_from >= archived.hole_to || !has_space_to_retain_wal(&archived))
 		return PG_UINT64_MAX;
 	XLByteToSeg(archived.hole_from, first, wal_segment_size);
 	XLByteToSeg(archived.hole_to, hole_end, wal_segment_size);
-	first = Max(first, pgq_old_segments_first());
+	first = Max(first, pgq_wal_find_oldest_segment());
 
 	/* PostgreSQL gives up a slot that keeps more. */
 	if (first >= hole_end ||
@@ -228,39 +228,39 @@ pgq_archive_mends_from(void)
 }
 
 void
-pgq_archive_receives(bool segments)
+pgq_archive_set_receiver_archiving(bool enable)
 {
 	static bool always = false;
 
 	if (XLogArchivingAlways())
 		always = true;
 	if (always)
-		XLogArchiveMode = segments ? ARCHIVE_MODE_ALWAYS : ARCHIVE_MODE_ON;
+		XLogArchiveMode = enable ? ARCHIVE_MODE_ALWAYS : ARCHIVE_MODE_ON;
 }
 
 /* In the startup process; no ERROR. */
 void
-pgq_archive_after_xlog(XLogReaderState *record)
+pgq_archive_progress_redo(XLogReaderState *record)
 {
-	ArchiveRecord told = {0};
+	ArchiveRecord payload = {0};
 
 	if ((XLogRecGetInfo(record) & ~XLR_INFO_MASK) != XLOG_NOOP || pgq_shared == NULL ||
 		XLogRecGetDataLen(record) < RECORD_SIZE_MIN)
 		return;
-	memcpy(&told, XLogRecGetData(record), Min(XLogRecGetDataLen(record), sizeof(told)));
-	if (memcmp(told.magic, RECORD_MAGIC, sizeof(told.magic)) != 0)
+	memcpy(&payload, XLogRecGetData(record), Min(XLogRecGetDataLen(record), sizeof(payload)));
+	if (memcmp(payload.magic, RECORD_MAGIC, sizeof(payload.magic)) != 0)
 		return;
-	told.archived.record_lsn = record->EndRecPtr;
+	payload.archived.record_lsn = record->EndRecPtr;
 
 	/* this node sends them itself, maybe to an archive of its own */
 	if (XLogArchivingAlways())
-		told.archived.histories_tli = pgq_shared->archive_progress.histories_tli;
-	pgq_archive_set(&told.archived);
+		payload.archived.histories_tli = pgq_shared->archive_progress.histories_tli;
+	pgq_archive_set_progress(&payload.archived);
 }
 
 /* Not durable: it is written once a segment, and an older one, or none, does no harm. */
 static void
-archive_save(const PgqArchiveProgress *archived)
+write_progress_file(const PgqArchiveProgress *archived)
 {
 	char		text[256];
 	int			length = snprintf(text, sizeof(text), ARCHIVED_FORMAT, archived->tli,
@@ -287,7 +287,7 @@ archive_save(const PgqArchiveProgress *archived)
 }
 
 void
-pgq_archive_unmark_end(QuorumWalPos end)
+pgq_archive_clear_last_segment_status(QuorumWalPos end)
 {
 	char		name[MAXFNAMELEN];
 	XLogSegNo	segment;
@@ -300,7 +300,7 @@ pgq_archive_unmark_end(QuorumWalPos end)
 }
 
 bool
-pgq_archive_fails(void)
+pgq_archive_is_failing(void)
 {
 	PgStat_ArchiverStats *archiver = pgstat_fetch_stat_archiver();
 
@@ -311,21 +311,21 @@ bool
 pgq_archive_is_behind(void)
 {
 	PgqArchiveProgress archived;
-	XLogRecPtr	end = pgq_room_wal_end();
+	XLogRecPtr	end = pgq_wal_end_lsn();
 
-	pgq_archive_get(&archived);
+	pgq_archive_get_progress(&archived);
 	return archived.lsn != InvalidXLogRecPtr &&
-		end > archived.lsn + (uint64) PGQ_BEHIND_SEGMENTS * wal_segment_size;
+		end > archived.lsn + (uint64) PGQ_ARCHIVE_LAG_SEGMENTS * wal_segment_size;
 }
 
 int64
-pgq_archive_seconds(void)
+pgq_archive_secs_until_disk_full(void)
 {
-	PgqRoom		room;
+	PgqWalSpace		space;
 
 	if (!XLogArchivingActive() || (RecoveryInProgress() && !XLogArchivingAlways()) ||
-		(!pgq_archive_fails() && !pgq_archive_is_behind()))
+		(!pgq_archive_is_failing() && !pgq_archive_is_behind()))
 		return PG_INT64_MAX;
-	pgq_room_look(&room);
-	return pgq_room_seconds(room.left - room.hand_over);
+	pgq_wal_space_get(&space);
+	return pgq_wal_secs_to_write(space.free_bytes - space.handover_threshold);
 }

@@ -37,67 +37,67 @@
 #include "wal/walread.h"
 #include "walarchive.h"
 
-#define RESTORE_US_MAX	(600 * UINT64CONST(1000000))	/* for one file */
+#define RESTORE_TIMEOUT_US	(600 * UINT64CONST(1000000))	/* for one file */
 
-static bool is_of_this_cluster(const XLogLongPageHeaderData *page);
-static bool has_what_is_here(const PgqTimelines *history, XLogRecPtr begin, int file,
+static bool page_belongs_to_cluster(const XLogLongPageHeaderData *page);
+static bool matches_local_wal(const PgqTimelines *history, XLogRecPtr begin, int fd,
 							 XLogRecPtr replayed);
 
 static bool
-is_in_time(const void *until)
+is_before_deadline(const void *until)
 {
 	return pgq_now_mono() < *(const uint64 *) until;
 }
 
 static void
-ignore_line(const char *line, void *arg)
+log_command_output(const char *line, void *arg)
 {
 	(void) arg;
 	ereport(DEBUG1, (errmsg("quorum.restore_command: %s", line)));
 }
 
 static bool
-restore(const char *name, const char *file)
+run_restore_command(const char *name, const char *path)
 {
-	uint64		until = pgq_now_mono() + RESTORE_US_MAX;
-	PgqProgramServer archive = {.is_responsive = is_in_time, .arg = &until};
+	uint64		until = pgq_now_mono() + RESTORE_TIMEOUT_US;
+	PgqProgramServer archive = {.is_responsive = is_before_deadline, .arg = &until};
 	const char *arguments[] = {"-c", NULL, NULL};
 
-	arguments[1] = BuildRestoreCommand(pgq_restore_command, file, name, name);
-	return pgq_file_remove(file) &&
-		pgq_program_run("/bin/sh", arguments, &archive, ignore_line, NULL) &&
-		pgq_file_exists(file);
+	arguments[1] = BuildRestoreCommand(pgq_restore_command, path, name, name);
+	return pgq_file_remove(path) &&
+		pgq_program_run("/bin/sh", arguments, &archive, log_command_output, NULL) &&
+		pgq_file_exists(path);
 }
 
 bool
-pgq_archive_restore(const PgqTimelines *history, XLogSegNo segno, const char *file)
+pgq_archive_restore_segment(const PgqTimelines *history, XLogSegNo segno, const char *path)
 {
 	char		name[MAXFNAMELEN];
-	char		begin[MAXFNAMELEN];
+	char		history_name[MAXFNAMELEN];
 	TimeLineID	tli = pgq_timeline_of(history, (segno + 1) * wal_segment_size);
 
-	if (pgq_restore_command[0] == '\0' || !pgq_archive_segment(history, segno, PG_UINT64_MAX, name))
+	if (pgq_restore_command[0] == '\0' || !pgq_archive_segment_name(history, segno, PG_UINT64_MAX, name))
 		return false;
-	TLHistoryFileName(begin, tli);
-	return (tli == 1 || !restore(begin, file) || pgq_archive_history_fits(history, tli, file)) &&
-		restore(name, file);
+	TLHistoryFileName(history_name, tli);
+	return (tli == 1 || !run_restore_command(history_name, path) || pgq_archive_history_matches(history, tli, path)) &&
+		run_restore_command(name, path);
 }
 
 const char *
-pgq_archive_misfit(const PgqTimelines *history, XLogSegNo segno, int file, XLogRecPtr replayed)
+pgq_archive_validate_segment(const PgqTimelines *history, XLogSegNo segno, int fd, XLogRecPtr replayed)
 {
 	XLogRecPtr	begin = segno * wal_segment_size;
 	struct stat st;
 
-	if (fstat(file, &st) != 0 || st.st_size != wal_segment_size)
+	if (fstat(fd, &st) != 0 || st.st_size != wal_segment_size)
 		return "it has not the size of a segment";
 	for (int offset = 0; offset < wal_segment_size; offset += XLOG_BLCKSZ)
 	{
 		XLogLongPageHeaderData page;
 
-		if (pread(file, &page, sizeof(page), offset) != sizeof(page))
+		if (pread(fd, &page, sizeof(page), offset) != sizeof(page))
 			return "it cannot be read";
-		if (offset == 0 && !is_of_this_cluster(&page))
+		if (offset == 0 && !page_belongs_to_cluster(&page))
 			return "it is of another cluster";
 		if (offset > 0 && page.std.xlp_magic == 0)
 			break;				/* what is behind a change of segment has no pages */
@@ -106,12 +106,12 @@ pgq_archive_misfit(const PgqTimelines *history, XLogSegNo segno, int file, XLogR
 		if (page.std.xlp_tli != pgq_timeline_of(history, begin + offset + 1))
 			return "it has WAL of a timeline that the leader does not have there";
 	}
-	return has_what_is_here(history, begin, file, replayed) ? NULL :
+	return matches_local_wal(history, begin, fd, replayed) ? NULL :
 		"it is not the same as what is here";
 }
 
 static bool
-is_of_this_cluster(const XLogLongPageHeaderData *page)
+page_belongs_to_cluster(const XLogLongPageHeaderData *page)
 {
 	return page->std.xlp_magic == XLOG_PAGE_MAGIC && (page->std.xlp_info & XLP_LONG_HEADER) != 0 &&
 		page->xlp_sysid == GetSystemIdentifier() &&
@@ -120,7 +120,7 @@ is_of_this_cluster(const XLogLongPageHeaderData *page)
 
 /* What this node has acknowledged would be replaced by it. */
 static bool
-has_what_is_here(const PgqTimelines *history, XLogRecPtr begin, int file, XLogRecPtr replayed)
+matches_local_wal(const PgqTimelines *history, XLogRecPtr begin, int fd, XLogRecPtr replayed)
 {
 	PgqWalPages pages = {.history = history, .part = history->count - 1, .fd = -1};
 	XLogRecPtr	end = Min(replayed, begin + wal_segment_size);
@@ -130,34 +130,34 @@ has_what_is_here(const PgqTimelines *history, XLogRecPtr begin, int file, XLogRe
 		pages.part--;
 	for (XLogRecPtr at = begin; same && at < end; at += XLOG_BLCKSZ)
 	{
-		char		here[XLOG_BLCKSZ];
-		char		there[XLOG_BLCKSZ];
+		char		local_page[XLOG_BLCKSZ];
+		char		archived_page[XLOG_BLCKSZ];
 		int			length = Min(XLOG_BLCKSZ, end - at);
 
-		if (!pgq_walread_page(&pages, at, here, length))
+		if (!pgq_walread_page(&pages, at, local_page, length))
 			break;				/* removed: nothing is replaced */
-		same = pread(file, there, length, at - begin) == length && memcmp(here, there, length) == 0;
+		same = pread(fd, archived_page, length, at - begin) == length && memcmp(local_page, archived_page, length) == 0;
 	}
 	pgq_walread_close(&pages);
 	return same;
 }
 
 bool
-pgq_archive_history_fits(const PgqTimelines *history, TimeLineID tli, const char *path)
+pgq_archive_history_matches(const PgqTimelines *history, TimeLineID tli, const char *path)
 {
 	PgqTimelines archived = {0};
 	struct stat st;
 	int			fd = BasicOpenFile(path, O_RDONLY | PG_BINARY);
 	char	   *text = fd >= 0 && fstat(fd, &st) == 0 ? malloc(st.st_size + 1) : NULL;
-	bool		fits = text != NULL && read(fd, text, st.st_size) == st.st_size &&
+	bool		matches = text != NULL && read(fd, text, st.st_size) == st.st_size &&
 		pgq_timeline_parse(&archived, tli, text, st.st_size) && archived.count <= history->count;
 
-	for (int i = 0; fits && i < archived.count; i++)
-		fits = archived.parts[i].tli == history->parts[i].tli &&
+	for (int i = 0; matches && i < archived.count; i++)
+		matches = archived.parts[i].tli == history->parts[i].tli &&
 			archived.parts[i].begin == history->parts[i].begin;
 	if (fd >= 0)
 		close(fd);
 	free(text);
 	free(archived.parts);
-	return fits;
+	return matches;
 }

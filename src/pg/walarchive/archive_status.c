@@ -34,43 +34,43 @@
 #include "wal/walfiles.h"
 #include "walarchive.h"
 
-static void mark_files(const PgqTimelines *history, const PgqArchiveProgress *archived, XLogRecPtr from,
+static void update_status_files(const PgqTimelines *history, const PgqArchiveProgress *archived, XLogRecPtr from,
 					   XLogRecPtr end);
-static void mark_file(const PgqTimelines *history, const char *name, const PgqArchiveProgress *archived,
+static void update_segment_status(const PgqTimelines *history, const char *name, const PgqArchiveProgress *archived,
 					  XLogRecPtr from, XLogRecPtr end);
-static XLogRecPtr find_hole(const PgqTimelines *history, XLogRecPtr from, XLogRecPtr end);
+static XLogRecPtr find_end_of_gap(const PgqTimelines *history, XLogRecPtr from, XLogRecPtr end);
 
 void
-pgq_archive_marks_make(void)
+pgq_archive_rebuild_status_files(void)
 {
 	PgqTimelines history = {0};
 	PgqArchiveProgress archived;
 	XLogRecPtr	end = GetXLogReplayRecPtr(NULL);
 	XLogRecPtr	from;
-	XLogRecPtr	rest;
+	XLogRecPtr	gap_end;
 
 	if (!XLogArchivingActive())
 		return;
-	pgq_archive_get(&archived);
+	pgq_archive_get_progress(&archived);
 	if (pgq_timeline_load(&history, pgq_walfiles_newest(true)))
 	{
-		from = pgq_archive_reaches(&archived, &history);
-		mark_files(&history, &archived, from, end);
-		rest = from != InvalidXLogRecPtr ? find_hole(&history, from, end) : from;
-		if (rest != from)
+		from = pgq_archive_complete_upto(&archived, &history);
+		update_status_files(&history, &archived, from, end);
+		gap_end = from != InvalidXLogRecPtr ? find_end_of_gap(&history, from, end) : from;
+		if (gap_end != from)
 		{
 			ereport(LOG,
 					(errmsg("quorum: WAL from %X/%X to %X/%X is not known to be in the archive, and not here",
-							LSN_FORMAT_ARGS(from), LSN_FORMAT_ARGS(rest)),
+							LSN_FORMAT_ARGS(from), LSN_FORMAT_ARGS(gap_end)),
 					 errdetail("It is asked for from the other members.")));
 			if (archived.hole_from == archived.hole_to)
 				archived.hole_from = from;
-			archived.hole_to = rest;
+			archived.hole_to = gap_end;
 			archived.hole_since = GetCurrentTimestamp();
 		}
 		archived.lsn = from;
 		archived.tli = history.parts[history.count - 1].tli;
-		pgq_archive_set(&archived);
+		pgq_archive_set_progress(&archived);
 	}
 	free(history.parts);
 
@@ -82,7 +82,7 @@ pgq_archive_marks_make(void)
 }
 
 static void
-mark_files(const PgqTimelines *history, const PgqArchiveProgress *archived, XLogRecPtr from,
+update_status_files(const PgqTimelines *history, const PgqArchiveProgress *archived, XLogRecPtr from,
 		   XLogRecPtr end)
 {
 	DIR		   *dir = opendir(XLOGDIR);
@@ -96,10 +96,10 @@ mark_files(const PgqTimelines *history, const PgqArchiveProgress *archived, XLog
 	while ((entry = readdir(dir)) != NULL)
 	{
 		if (IsTLHistoryFileName(entry->d_name) &&
-			pgq_archive_mark(entry->d_name) == PGQ_MARK_READY)
-			pgq_archive_mark_as(entry->d_name, PGQ_MARK_NONE);
+			pgq_archive_get_file_status(entry->d_name) == PGQ_ARCHIVE_STATUS_READY)
+			pgq_archive_set_file_status(entry->d_name, PGQ_ARCHIVE_STATUS_NONE);
 		else if (IsXLogFileName(entry->d_name))
-			mark_file(history, entry->d_name, archived, from, end);
+			update_segment_status(history, entry->d_name, archived, from, end);
 	}
 	closedir(dir);
 }
@@ -111,37 +111,37 @@ mark_files(const PgqTimelines *history, const PgqArchiveProgress *archived, XLog
  * of its own: its marks are true.
  */
 static void
-mark_file(const PgqTimelines *history, const char *name, const PgqArchiveProgress *archived,
+update_segment_status(const PgqTimelines *history, const char *name, const PgqArchiveProgress *archived,
 		  XLogRecPtr from, XLogRecPtr end)
 {
 	char		wanted[MAXFNAMELEN];
 	TimeLineID	tli;
 	XLogSegNo	segno;
 	XLogRecPtr	begin;
-	PgqArchiveMark now = pgq_archive_mark(name);
-	PgqArchiveMark right = PGQ_MARK_DONE;
+	PgqArchiveStatus current = pgq_archive_get_file_status(name);
+	PgqArchiveStatus correct = PGQ_ARCHIVE_STATUS_DONE;
 
 	XLogFromFileName(name, &tli, &segno, wal_segment_size);
 	begin = segno * wal_segment_size;
-	if (pgq_archive_segment(history, segno, end, wanted) && strcmp(wanted, name) == 0 &&
+	if (pgq_archive_segment_name(history, segno, end, wanted) && strcmp(wanted, name) == 0 &&
 		(begin >= from || (archived->hole_from <= begin && begin < archived->hole_to) ||
 		 XLogArchivingAlways()))
-		right = PGQ_MARK_READY;
-	if (XLogArchivingAlways() && now == PGQ_MARK_DONE)
-		right = now;
-	if (now != right)
-		pgq_archive_mark_as(name, right);
+		correct = PGQ_ARCHIVE_STATUS_READY;
+	if (XLogArchivingAlways() && current == PGQ_ARCHIVE_STATUS_DONE)
+		correct = current;
+	if (current != correct)
+		pgq_archive_set_file_status(name, correct);
 }
 
 /* Up to where the segments from there on are missing. */
 static XLogRecPtr
-find_hole(const PgqTimelines *history, XLogRecPtr from, XLogRecPtr end)
+find_end_of_gap(const PgqTimelines *history, XLogRecPtr from, XLogRecPtr end)
 {
 	char		name[MAXFNAMELEN];
 	XLogSegNo	segno;
 
 	XLByteToSeg(from, segno, wal_segment_size);
-	for (; pgq_archive_segment(history, segno, end, name); segno++)
+	for (; pgq_archive_segment_name(history, segno, end, name); segno++)
 	{
 		char		path[MAXPGPATH];
 
@@ -152,21 +152,21 @@ find_hole(const PgqTimelines *history, XLogRecPtr from, XLogRecPtr end)
 	return segno * wal_segment_size;
 }
 
-PgqArchiveMark
-pgq_archive_mark(const char *name)
+PgqArchiveStatus
+pgq_archive_get_file_status(const char *name)
 {
 	char		path[MAXPGPATH];
 
 	/* the archiver makes a file that is ready a done one: in this order none of them is missed */
 	StatusFilePath(path, name, ".ready");
 	if (access(path, F_OK) == 0)
-		return PGQ_MARK_READY;
+		return PGQ_ARCHIVE_STATUS_READY;
 	StatusFilePath(path, name, ".done");
-	return access(path, F_OK) == 0 ? PGQ_MARK_DONE : PGQ_MARK_NONE;
+	return access(path, F_OK) == 0 ? PGQ_ARCHIVE_STATUS_DONE : PGQ_ARCHIVE_STATUS_NONE;
 }
 
 XLogSegNo
-pgq_archive_first_ready(void)
+pgq_archive_first_ready_segment(void)
 {
 	DIR		   *directory = opendir(XLOGDIR "/archive_status");
 	struct dirent *entry;
@@ -191,12 +191,12 @@ pgq_archive_first_ready(void)
 
 /* Not durable, as it is at a promotion: what is lost is made again, or sent once more. */
 void
-pgq_archive_mark_as(const char *name, PgqArchiveMark mark)
+pgq_archive_set_file_status(const char *name, PgqArchiveStatus status)
 {
 	char		path[MAXPGPATH];
 	int			fd;
 
-	if (mark == PGQ_MARK_DONE)
+	if (status == PGQ_ARCHIVE_STATUS_DONE)
 	{
 		StatusFilePath(path, name, ".done");
 		fd = BasicOpenFile(path, O_WRONLY | O_CREAT | PG_BINARY);
@@ -205,24 +205,24 @@ pgq_archive_mark_as(const char *name, PgqArchiveMark mark)
 		else
 			close(fd);
 	}
-	StatusFilePath(path, name, mark == PGQ_MARK_READY ? ".done" : ".ready");
+	StatusFilePath(path, name, status == PGQ_ARCHIVE_STATUS_READY ? ".done" : ".ready");
 	if (unlink(path) != 0 && errno != ENOENT)
 		(void) pgq_file_complain("remove file", path);
-	if (mark == PGQ_MARK_NONE)
+	if (status == PGQ_ARCHIVE_STATUS_NONE)
 	{
 		StatusFilePath(path, name, ".done");
 		(void) unlink(path);
 	}
-	if (mark == PGQ_MARK_READY)
+	if (status == PGQ_ARCHIVE_STATUS_READY)
 		XLogArchiveNotify(name);
 }
 
 bool
-pgq_archive_segment(const PgqTimelines *history, XLogSegNo segno, XLogRecPtr log_end, char *name)
+pgq_archive_segment_name(const PgqTimelines *history, XLogSegNo segno, XLogRecPtr wal_end, char *name)
 {
 	XLogRecPtr	end = (segno + 1) * wal_segment_size;
 
-	if (end > log_end)
+	if (end > wal_end)
 		return false;
 	XLogFileName(name, pgq_timeline_of(history, end), segno, wal_segment_size);
 	return true;

@@ -138,10 +138,10 @@ pgq_archive_watch_main(Datum arg)
 			if (is_leader && (changed || watch.reported_redo != GetRedoRecPtr()))
 			{
 				watch.reported_redo = GetRedoRecPtr();
-				pgq_archive_tell(&watch.archived);
+				pgq_archive_wal_log_progress(&watch.archived);
 			}
 			else if (changed)
-				pgq_archive_set_histories(watch.archived.histories_tli);
+				pgq_archive_set_history_progress(watch.archived.histories_tli);
 		}
 
 		(void) WaitLatchOrSocket(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH |
@@ -195,7 +195,7 @@ get_settled_timeline(void)
 		return 0;
 	if (!RecoveryInProgress())
 		return pgq_gate_is_open() ? GetWALInsertionTimeLine() : 0;
-	pgq_archive_get(&archived);
+	pgq_archive_get_progress(&archived);
 	return archived.settled_tli;
 }
 
@@ -207,8 +207,8 @@ start_watching_timeline(TimeLineID tli)
 
 	if (!pgq_timeline_load(&watch.history, tli))
 		return false;
-	pgq_archive_get(archived);
-	archived->lsn = pgq_archive_reaches(archived, &watch.history);
+	pgq_archive_get_progress(archived);
+	archived->lsn = pgq_archive_complete_upto(archived, &watch.history);
 	if (archived->lsn == InvalidXLogRecPtr && !RecoveryInProgress())
 		archived->lsn = oldest_unarchived_lsn();
 
@@ -249,8 +249,8 @@ mark_timeline_end_segments_done(void)
 		XLByteToSeg(part->end, segno, wal_segment_size);
 		XLogFileName(name, part->tli, segno, wal_segment_size);
 		if (XLogSegmentOffset(part->end, wal_segment_size) != 0 && wal_file_exists(name) &&
-			pgq_archive_mark(name) == PGQ_MARK_NONE)
-			pgq_archive_mark_as(name, PGQ_MARK_DONE);
+			pgq_archive_get_file_status(name) == PGQ_ARCHIVE_STATUS_NONE)
+			pgq_archive_set_file_status(name, PGQ_ARCHIVE_STATUS_DONE);
 	}
 }
 
@@ -271,7 +271,7 @@ oldest_unarchived_lsn(void)
 	XLogSegNo	oldest;
 
 	XLByteToSeg(flushed, oldest, wal_segment_size);
-	oldest = Min(oldest, pgq_archive_first_ready());
+	oldest = Min(oldest, pgq_archive_first_ready_segment());
 	return oldest * wal_segment_size;
 }
 
@@ -303,8 +303,8 @@ queue_partial_segment(void)
 	snprintf(partial_path, sizeof(partial_path), XLOGDIR "/%s", partial);
 	if (!wal_file_exists(name) || durable_rename(path, partial_path, LOG) != 0)
 		return;
-	pgq_archive_mark_as(name, PGQ_MARK_NONE);
-	pgq_archive_mark_as(partial, PGQ_MARK_READY);
+	pgq_archive_set_file_status(name, PGQ_ARCHIVE_STATUS_NONE);
+	pgq_archive_set_file_status(partial, PGQ_ARCHIVE_STATUS_READY);
 }
 
 static bool
@@ -358,25 +358,25 @@ repair_hole_segment(XLogRecPtr begin, uint64 *fetch_failed_at)
 	uint64		now = pgq_now_mono();
 	XLogSegNo	segno;
 	char		name[MAXFNAMELEN];
-	PgqArchiveMark mark;
+	PgqArchiveStatus mark;
 
 	XLByteToSeg(begin, segno, wal_segment_size);
-	if (!pgq_archive_segment(&watch.history, segno, GetFlushRecPtr(NULL), name))
+	if (!pgq_archive_segment_name(&watch.history, segno, GetFlushRecPtr(NULL), name))
 		return false;
-	mark = pgq_archive_mark(name);
-	if (mark == PGQ_MARK_NONE && now > *fetch_failed_at +
+	mark = pgq_archive_get_file_status(name);
+	if (mark == PGQ_ARCHIVE_STATUS_NONE && now > *fetch_failed_at +
 		(now < watch.repair_progress_at + HOLE_RETENTION_US ? FETCH_FAST_INTERVAL_US : FETCH_SLOW_INTERVAL_US))
 	{
 		if (wal_file_exists(name) || pgq_segment_fetch(name, "the archive"))
-			pgq_archive_mark_as(name, mark = PGQ_MARK_READY);
+			pgq_archive_set_file_status(name, mark = PGQ_ARCHIVE_STATUS_READY);
 		else
 			*fetch_failed_at = now;
 	}
 
 	/* The others keep the rest of the hole (advance_archived_lsn). */
-	if (mark != PGQ_MARK_NONE)
+	if (mark != PGQ_ARCHIVE_STATUS_NONE)
 		watch.repair_progress_at = now;
-	return mark == PGQ_MARK_DONE;
+	return mark == PGQ_ARCHIVE_STATUS_DONE;
 }
 
 /*
@@ -493,14 +493,14 @@ advance_archived_lsn(void)
 	char		name[MAXFNAMELEN];
 
 	XLByteToSeg(before, segno, wal_segment_size);
-	while (pgq_archive_segment(&watch.history, segno, flushed, name))
+	while (pgq_archive_segment_name(&watch.history, segno, flushed, name))
 	{
-		PgqArchiveMark mark = pgq_archive_mark(name);
+		PgqArchiveStatus mark = pgq_archive_get_file_status(name);
 
 		/* without a mark and a file: removed, which is done to what is in the archive */
-		if (mark == PGQ_MARK_READY || (mark == PGQ_MARK_NONE && wal_file_exists(name)))
+		if (mark == PGQ_ARCHIVE_STATUS_READY || (mark == PGQ_ARCHIVE_STATUS_NONE && wal_file_exists(name)))
 			break;
-		if (mark == PGQ_MARK_NONE && is_in_hole(segno * wal_segment_size) &&
+		if (mark == PGQ_ARCHIVE_STATUS_NONE && is_in_hole(segno * wal_segment_size) &&
 			pgq_now_mono() < watch.repair_progress_at + HOLE_RETENTION_US)
 			break;
 		segno++;
@@ -520,7 +520,7 @@ archive_history_files(void)
 	if (watch.pending_history_tli != 0)
 	{
 		TLHistoryFileName(name, watch.pending_history_tli);
-		if (pgq_archive_mark(name) != PGQ_MARK_DONE && !give_up_on_refused_history(name))
+		if (pgq_archive_get_file_status(name) != PGQ_ARCHIVE_STATUS_DONE && !give_up_on_refused_history(name))
 			return false;
 	}
 	for (TimeLineID next = watch.pending_history_tli != 0 ? watch.pending_history_tli - 1 : watch.tli;
@@ -547,14 +547,14 @@ queue_history_file(TimeLineID tli)
 {
 	char		name[MAXFNAMELEN];
 
-	if (!pgq_archive_history_prepare(tli, watch.tli))
+	if (!pgq_archive_prepare_history_file(tli, watch.tli))
 		return false;
 	TLHistoryFileName(name, tli);
 	watch.pending_history_tli = tli;
 	watch.failed_count_at_queue = fetch_fresh_archiver_stats()->failed_count;
 	watch.withdrawn_at = 0;
 	watch.refusals = 0;
-	pgq_archive_mark_as(name, PGQ_MARK_READY);
+	pgq_archive_set_file_status(name, PGQ_ARCHIVE_STATUS_READY);
 	return true;
 }
 
@@ -584,13 +584,13 @@ give_up_on_refused_history(const char *name)
 			watch.refusals--;	/* that time it was not for this file alone */
 		watch.withdrawn_at = 0;
 		watch.failed_count_at_queue = archiver->failed_count;
-		pgq_archive_mark_as(name, PGQ_MARK_READY);
+		pgq_archive_set_file_status(name, PGQ_ARCHIVE_STATUS_READY);
 		return false;
 	}
 	if (strcmp(archiver->last_failed_wal, name) != 0 ||
 		archiver->failed_count == watch.failed_count_at_queue)
 		return false;
-	pgq_archive_mark_as(name, PGQ_MARK_NONE);
+	pgq_archive_set_file_status(name, PGQ_ARCHIVE_STATUS_NONE);
 	PgArchWakeup();
 	watch.withdrawn_at = now;
 	watch.archived_count_at_withdrawal = archiver->archived_count;

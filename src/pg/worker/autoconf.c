@@ -27,7 +27,7 @@ pgq_autoconf_set_value(const char *name, const char *value)
 	volatile bool done = false;
 
 	/* an error gives every lock back, also the one that keeps the log from growing */
-	if (pgq_walhold_held())
+	if (pgq_wal_writes_are_blocked())
 		return false;
 
 	/* an ALTER SYSTEM is under way: rather come back than stop the worker */

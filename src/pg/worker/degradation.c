@@ -43,7 +43,7 @@ quorum_replication_is_stalled(void)
 	/* the member that was ahead is lost: what the others get from here on is progress */
 	if (replicated != InvalidXLogRecPtr && replicated < best)
 		best = replicated;
-	if (replicated > best || replicated >= GetFlushRecPtr(NULL) || pgq_walhold_held())
+	if (replicated > best || replicated >= GetFlushRecPtr(NULL) || pgq_wal_writes_are_blocked())
 	{
 		best = replicated;
 		since = 0;

@@ -249,12 +249,12 @@ static bool
 free_space_is_below_limit(void)
 {
 	static bool low = false;
-	PgqRoom		thresholds;
+	PgqWalSpace		thresholds;
 	int64		limit;
 	int64		free_bytes;
 
-	pgq_room_look(&thresholds);
-	limit = thresholds.hand_over * (RecoveryInProgress() ? STANDBY_FACTOR : 1);
+	pgq_wal_space_get(&thresholds);
+	limit = thresholds.handover_threshold * (RecoveryInProgress() ? STANDBY_FACTOR : 1);
 	free_bytes = free_space_ignoring_temp_files(limit);
 
 	if (wal_is_on_other_file_system())
@@ -271,7 +271,7 @@ free_space_is_below_limit(void)
 		ereport(WARNING,
 				(errmsg("quorum: less than %d MB are left for WAL or data", (int) (limit / MB)),
 				 errdetail("A leader in this state hands its term over to a member that has more room."),
-				 thresholds.hand_over > (int64) pgq_min_free_space * MB ?
+				 thresholds.handover_threshold > (int64) pgq_min_free_space * MB ?
 				 errhint("Make room: WAL is written fast.") :
 				 errhint("Make room, or lower quorum.min_free_space.")));
 	}

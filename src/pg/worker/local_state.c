@@ -61,7 +61,7 @@ wal_flush_is_stalled(void)
 	static uint64 since = 0;
 	XLogRecPtr	flush = GetFlushRecPtr(NULL);
 
-	if (flush != flushed || GetXLogInsertRecPtr() <= flush || pgq_walhold_held())
+	if (flush != flushed || GetXLogInsertRecPtr() <= flush || pgq_wal_writes_are_blocked())
 	{
 		flushed = flush;
 		since = 0;
