@@ -1,8 +1,9 @@
 /*
  * cmd_history.c
- *	  pg_quorum history: what happened, on all members, in order of time.
+ *	  pg_quorum history: print the events of all members in chronological order.
  *
- * Each member keeps its own history (quorum.history) and tells it by its own clock.
+ * Each member records its own events (quorum.history) with timestamps from its own clock.  This
+ * subcommand queries all members and merges the results.
  */
 #include "bin/base/parse_time.h"
 #include "bin/cluster/survey.h"
@@ -11,9 +12,10 @@
 
 #define DEFAULT_SINCE	"1 day"
 
+/* One row of a member's quorum.history. */
 typedef struct Event
 {
-	double		at;				/* seconds since 1970, by the clock of the member */
+	double		at;				/* seconds since the Unix epoch, by the member's clock */
 	const char *member;
 	const PGresult *rows;
 	int			row;
@@ -29,8 +31,12 @@ COMMON_HELP
 "\nTimes are those of this host's time zone. A member has only what it saw itself.\n"
 "\nExit codes: 0 done, 1 a member did not answer, 3 no answer, 4 invalid options.\n";
 
-/* ---- what ------------------------------------------------------------------------------- */
+/* ---- collecting and printing events ---- */
 
+/*
+ * qsort comparator: order events by time.  Ties keep their order within one member, and are
+ * otherwise ordered by member name.
+ */
 static int
 compare_events_by_time(const void *a, const void *b)
 {
@@ -95,7 +101,10 @@ print_events(const Event *events, int count, bool json)
 		pg_log_warning("nothing has happened since then");
 }
 
-/* Of every member that answers; *missing: one with data does not. */
+/*
+ * Fetch the events at or after "since" from every member that responds, and return their number.
+ * If a member other than a witness does not respond, print a warning and set *missing.
+ */
 static int
 collect_events(const Survey *survey, double since, Event **events, bool *missing)
 {
@@ -134,6 +143,7 @@ collect_events(const Survey *survey, double since, Event **events, bool *missing
 	return count;
 }
 
+/* Print the merged history from the given time on, and return the exit code. */
 static int
 show_history(const CommonOptions *common, const char *since_text, bool json)
 {
@@ -151,6 +161,10 @@ show_history(const CommonOptions *common, const char *since_text, bool json)
 	return missing ? EXIT_DEGRADED : EXIT_FINE;
 }
 
+/*
+ * Run "pg_quorum history".  Returns the exit code, which is EXIT_DEGRADED if a member's history is
+ * missing.
+ */
 int
 cmd_history(int argc, char **argv)
 {

@@ -1,14 +1,19 @@
 /*
  * cmd_pgbouncer.c
- *	  pg_quorum pgbouncer: a server runs this while it hands over (src/pg/sql/poolers.c).
+ *	  pg_quorum pgbouncer: internal subcommand that pauses PgBouncer during a switchover.
  *
- * It stops the pgbouncers whose connection strings are its arguments, writes a byte that says
- * whether all of them stand still, and lets them go on when its input ends.
+ * The leader runs this as a child process while it hands over (src/pg/sql/poolers.c).  The
+ * arguments are the connection strings of the PgBouncer admin consoles.
  */
 #include "bin/cluster/admin_call.h"
 
 #include <unistd.h>
 
+/*
+ * Run "pg_quorum pgbouncer": pause the PgBouncer instances, write 'y' to standard output if all of
+ * them were paused or 'n' if not, and resume them when standard input is closed.  Returns the exit
+ * code.
+ */
 int
 cmd_pgbouncer(int argc, char **argv)
 {

@@ -1,9 +1,10 @@
 /*
  * cmd_psql.c
- *	  pg_quorum psql: a session of psql on the leader, wherever it is.
+ *	  pg_quorum psql: start psql on the current leader.
  *
- * This program finds the members and becomes psql, which knows all of them: after a failover it
- * reconnects to the next leader.  No secret is in its arguments, which others on this host can see.
+ * The subcommand discovers the members and executes psql with a connection string that lists all of
+ * them, so psql reconnects to the new leader after a failover.  No password is put on the command
+ * line, where other users of the host could see it.
  */
 #include "bin/cluster/leader.h"
 
@@ -22,13 +23,17 @@ static const char help[] =
 "All other options, -d, -h, -p and -U among them, are those of psql:\n"
 "see \"psql --help\". The exit code is that of psql.\n";
 
+/* The argument vector being built for psql. */
 typedef struct Arguments
 {
 	char	  **list;
 	int			count;
 } Arguments;
 
-/* Written anew, so that each is whole: "-c" and its value, "--csv". */
+/*
+ * Option callback: append the option to psql's arguments in normalized form, with the option ("-c",
+ * "--csv") and its value as separate arguments.
+ */
 static bool
 append_psql_option(const Option *option, char *value)
 {
@@ -41,9 +46,12 @@ append_psql_option(const Option *option, char *value)
 	return true;
 }
 
-/* Those of psql, as 15 to 19 have them. */
+/* Declare an option that is passed through to psql.  The list below covers PostgreSQL 15 to 19. */
 #define PSQL(value, name, letter) {name, letter, value##_argument, append_psql_option, &arguments}
 
+/*
+ * Run "pg_quorum psql": replace this process with psql.  Returns an exit code only on failure.
+ */
 int
 cmd_psql(int argc, char **argv)
 {

@@ -1,6 +1,7 @@
 /*
  * cmd_survive.c
- *	  pg_quorum survive: may a whole zone be lost, or one server?
+ *	  pg_quorum survive: choose whether the cluster must tolerate the loss of a zone or of one
+ *	  server.
  */
 #include "bin/cluster/admin_call.h"
 
@@ -13,6 +14,9 @@ static const char help[] =
 "Exit codes: 0 done, 1 refused or failed, 2 no leader, 3 no answer, 4 invalid options.\n\n"
 COMMON_HELP;
 
+/*
+ * Run "pg_quorum survive" by calling quorum.survive() on the leader.  Returns the exit code.
+ */
 int
 cmd_survive(int argc, char **argv)
 {

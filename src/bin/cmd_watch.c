@@ -1,9 +1,10 @@
 /*
  * cmd_watch.c
- *	  pg_quorum watch: prints a value of quorum.config, or who leads, whenever it changes.
+ *	  pg_quorum watch: print a value of quorum.config, or the current leader, whenever it changes.
  *
- * Changes of a value are told by LISTEN.  Now and then it is read all the same: a server that has
- * vanished tells nothing.  Who leads is known to every member, and read often.
+ * Changes of a value are received through LISTEN on the leader.  The value is also read
+ * periodically, because a server that has disappeared sends no notification.  Every member knows
+ * the current leader, so --leader simply polls one of them.
  */
 #include "bin/cluster/survey.h"
 
@@ -12,17 +13,18 @@
 #define REREAD_INTERVAL_MS	10000
 #define LEADER_POLL_MS	250
 #define RETRY_MS		500
-#define INTERRUPT_POLL_MS			500		/* an interruption is noticed so soon */
+#define INTERRUPT_POLL_MS			500	/* longest delay before Ctrl-C is noticed */
 
+/* Options and progress of the watch, preserved across reconnections. */
 typedef struct WatchState
 {
 	const char *key;
 	bool		with_version;
 	bool		once;
-	bool		initialized;			/* something was read already */
-	int			wait_seconds;	/* for a leader; 0 = for ever */
-	int64		leader_seen_at;			/* monotonic_ms() when there was one last */
-	char		version[256];	/* of what was printed last; "" = there was no such key */
+	bool		initialized;	/* the initial value has been printed */
+	int			wait_seconds;	/* how long to tolerate having no leader; 0 = forever */
+	int64		leader_seen_at;	/* monotonic_ms() when a leader was last seen */
+	char		version[256];	/* version or leader printed last; "" if the key did not exist */
 } WatchState;
 
 static const char help[] =
@@ -37,7 +39,10 @@ COMMON_HELP
 "\nAn empty line: there is no such key. After a failover it continues with the next leader,\n"
 "and prints the newest value if that has changed meanwhile.\n";
 
-/* False: no answer.  changed: another version than the one before. */
+/*
+ * Read the watched key, and print its value on the first call or if its version has changed.
+ * *changed tells whether it was printed.  Returns false if the query fails.
+ */
 static bool
 print_value_if_changed(PGconn *conn, const ConnSpec *spec, WatchState *watched, bool *changed)
 {
@@ -60,7 +65,10 @@ print_value_if_changed(PGconn *conn, const ConnSpec *spec, WatchState *watched, 
 	return true;
 }
 
-/* Until this key has changed, or it is time to read it again.  False: the connection is lost. */
+/*
+ * Wait for a notification about this key, for at most REREAD_INTERVAL_MS or until interrupted.
+ * Returns false if the connection is lost.
+ */
 static bool
 wait_for_change(PGconn *conn, const char *key)
 {
@@ -84,7 +92,11 @@ wait_for_change(PGconn *conn, const char *key)
 	return true;
 }
 
-/* With one server, until it is gone.  True: that was all. */
+/*
+ * Print changes of the watched key as seen on one server.  Returns true if the watch is finished
+ * (--once is satisfied or output failed), and false if the connection was lost or the user
+ * interrupted.
+ */
 static bool
 watch_config_key(PGconn *conn, const ConnSpec *spec, WatchState *watched)
 {
@@ -109,13 +121,17 @@ watch_config_key(PGconn *conn, const ConnSpec *spec, WatchState *watched)
 	return false;
 }
 
-/* ---- who leads -------------------------------------------------------------------------- */
+/* ---- watching the leader ---- */
 
 static const char leader_sql[] =
 "SELECT s.term, pg_catalog.concat_ws(' ', m.name, m.host, m.pg_port) AS leader"
 " FROM quorum.status s JOIN quorum.members m ON m.node_id OPERATOR(pg_catalog.=) s.leader_id";
 
-/* With one server, until it knows no leader.  True: that was all. */
+/*
+ * Poll one server and print the leader whenever it changes.  Returns true if the watch is finished
+ * (--once is satisfied or output failed), and false if the server stops responding or knows no
+ * leader, or the user interrupted.
+ */
 static bool
 watch_leader(PGconn *conn, const ConnSpec *spec, WatchState *watched)
 {
@@ -152,6 +168,10 @@ has_leader_wait_expired(const WatchState *watched)
 		monotonic_ms() - watched->leader_seen_at >= watched->wait_seconds * INT64CONST(1000);
 }
 
+/*
+ * Run "pg_quorum watch", reconnecting after each failover.  Returns the exit code, which is
+ * EXIT_NO_LEADER if there was no leader for the time given by --wait.
+ */
 int
 cmd_watch(int argc, char **argv)
 {

@@ -1,13 +1,14 @@
 /*
  * cmd_hba.c
- *	  pg_quorum hba: access rules that all members have in common.
+ *	  pg_quorum hba: list, add and remove cluster-wide pg_hba.conf rules.
  *
- * Every member that answers tries a rule before it is added.  The servers write them into their
- * pg_hba.conf, also one that is down now: src/features/settings.
+ * Every reachable member validates a new rule before it is added on the leader.  The servers then
+ * update their own pg_hba.conf; a member that is down does so when it rejoins (see
+ * src/features/settings).
  */
 #include "cluster_settings.h"
 
-#define APPLY_TIMEOUT_MS	5000		/* how long members may take to write them */
+#define APPLY_TIMEOUT_MS	5000	/* how long to wait for the members to apply a change */
 
 static const MemberValuesQuery rules_query = {
 	.table_sql = "SELECT place AS name, NULL AS member, rule AS value, state FROM quorum.hba ORDER BY place",
@@ -26,6 +27,10 @@ COMMON_HELP
 "\nExit codes: 0 done, 1 refused, or a member does not have a rule, 2 no leader,\n"
 "3 no answer, 4 invalid options.\n";
 
+/*
+ * Print each rule and the members that lack it.  Returns the exit code, which is EXIT_DEGRADED if a
+ * responding member lacks a rule or lags behind, or if no member responded.
+ */
 static int
 print_rules(const Survey *survey, const MemberValues *states)
 {
@@ -68,6 +73,10 @@ print_members_with_rule(const Survey *survey, const MemberValues *states, const 
 	}
 }
 
+/*
+ * Perform the action "add" or "remove", or none if rule is NULL, and then list the rules.  Returns
+ * the exit code.
+ */
 static int
 run_hba_action(const CommonOptions *common, const char *action, const char *rule)
 {
@@ -100,6 +109,9 @@ run_hba_action(const CommonOptions *common, const char *action, const char *rule
 	return code;
 }
 
+/*
+ * Run "pg_quorum hba [list | add RULE | remove RULE]".  Returns the exit code.
+ */
 int
 cmd_hba(int argc, char **argv)
 {

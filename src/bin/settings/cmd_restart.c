@@ -1,13 +1,17 @@
 /*
  * cmd_restart.c
- *	  pg_quorum restart: members restart one after the other, the leader last.
+ *	  pg_quorum restart: start, stop or show a rolling restart.
+ *
+ * The subcommand selects the members and checks that each could start again.  The leader then
+ * executes the restart (see restart_progress.c).  Afterwards the extension is updated if new
+ * packages were installed (extension_update.c).
  */
 #include "cluster_settings.h"
 #include "extension_update.h"
 
 typedef enum RestartMode
 {
-	RESTART_SHOW,					/* shows the last plan */
+	RESTART_SHOW,				/* only show the last plan */
 	RESTART_PENDING,
 	RESTART_ALL,
 	RESTART_NAMED,
@@ -32,6 +36,7 @@ COMMON_HELP
 "\nExit codes: 0 done, 1 refused, or a member was not healthy in time, 2 no leader,\n"
 "3 no answer, 4 invalid options.\n";
 
+/* Cancel the steps that have not started and print their number.  Returns the exit code. */
 static int
 stop_rolling_restart(const CommonOptions *common, const Survey *survey)
 {
@@ -50,6 +55,10 @@ stop_rolling_restart(const CommonOptions *common, const Survey *survey)
 	return EXIT_FINE;
 }
 
+/*
+ * Fill in the members to restart for --pending or --all, or check the names that the user gave.
+ * Returns false after printing an error.
+ */
 static bool
 select_members(const Survey *survey, RestartMode mode, RestartRequest *restart)
 {
@@ -78,14 +87,20 @@ confirm_restart(const RestartRequest *restart)
 	return ask_yes("Restart them?");
 }
 
-/* The release of before knows nothing of later SQL objects. */
+/*
+ * Update the extension in all databases, and return the exit code.  --keep-extension skips this to
+ * keep a downgrade possible, since the previous release cannot use newer SQL objects.
+ */
 static int
 update_extension_unless_kept(const CommonOptions *common, const Survey *survey, RestartMode mode, bool keep_extension)
 {
 	return keep_extension ? EXIT_FINE : extension_update_all_databases(common, survey, mode == RESTART_NAMED);
 }
 
-/* From a release without this command. */
+/*
+ * Update a cluster whose release of pg_quorum has no rolling restart: restart the voters through
+ * switchovers, then update the extension.  Returns the exit code.
+ */
 static int
 update_old_release(const CommonOptions *common, const Survey *survey, bool yes, bool keep_extension)
 {
@@ -98,6 +113,7 @@ update_old_release(const CommonOptions *common, const Survey *survey, bool yes, 
 	return code == EXIT_FINE ? update_extension_unless_kept(common, survey, RESTART_ALL, keep_extension) : code;
 }
 
+/* Carry out the selected mode of "pg_quorum restart", and return the exit code. */
 static int
 run_restart_command(const CommonOptions *common, RestartMode mode, RestartRequest *restart, bool yes, bool keep_extension)
 {
@@ -131,6 +147,9 @@ run_restart_command(const CommonOptions *common, RestartMode mode, RestartReques
 	return code == EXIT_FINE ? update_extension_unless_kept(common, survey, mode, keep_extension) : code;
 }
 
+/*
+ * Run "pg_quorum restart".  Returns the exit code.
+ */
 int
 cmd_restart(int argc, char **argv)
 {

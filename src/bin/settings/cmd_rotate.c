@@ -1,18 +1,23 @@
 /*
  * cmd_rotate.c
- *	  pg_quorum rotate: a new secret of the quorum ports, and a new password of the members' role.
+ *	  pg_quorum rotate: replace the cluster secret and the replication role's password.
  *
- * Three steps, each of which waits for every member: the new ones are accepted, then in use, then
- * the only ones.  The members have them from the WAL (src/features/settings/rotation_apply.c).  One that is
- * away keeps the old ones in force: this command waits for it, or continues when it is run again.
- * Who runs it again may want new ones, months later, and gets them: others may know the first ones.
+ * A rotation has three steps: the new credentials are accepted, then they are used, and finally the
+ * old ones are rejected.  Members receive each step through the WAL
+ * (src/features/settings/rotation_apply.c), and this subcommand waits for all of them before it
+ * starts the next.  While a member is down, the old credentials therefore stay valid.
+ *
+ * If the wait times out, running the subcommand again completes the unfinished rotation.  It then
+ * offers to start a new one, because months may have passed and the credentials of the first
+ * attempt may have leaked.
  */
 #include "cluster_settings.h"
 
 #define ROTATION_STEPS		3
-#define DEFAULT_WAIT_SECONDS	15		/* how long members may take for a step */
+#define DEFAULT_WAIT_SECONDS	15	/* how long to wait for the members in each step */
 #define POLL_INTERVAL_MS		100
 
+/* Progress messages, indexed by the step that all members have completed. */
 static const char *const step_messages[ROTATION_STEPS + 1] = {
 	NULL, "every member accepts the new ones", "the new ones are in use", "the old ones are refused"
 };
@@ -30,7 +35,10 @@ COMMON_HELP
 "\nExit codes: 0 done, 1 refused, or a member is missing, 2 no leader,\n"
 "3 no member answers, 4 wrong options.\n";
 
-/* 0 = none is under way there; -1 = it does not answer, or cannot tell. */
+/*
+ * Return the rotation step in effect on the member: 0 if there is none, or -1 if the member does
+ * not respond or the query fails.
+ */
 static int
 query_rotation_step(const Member *member, int timeout_ms)
 {
@@ -53,6 +61,7 @@ query_rotation_step(const Member *member, int timeout_ms)
 	return number;
 }
 
+/* Parse an LSN in "%X/%X" form.  Returns 0 for NULL or invalid input. */
 static uint64
 parse_lsn(const char *lsn)
 {
@@ -62,7 +71,7 @@ parse_lsn(const char *lsn)
 	return lsn != NULL && sscanf(lsn, "%X/%X", &high, &low) == 2 ? (uint64) high << 32 | low : 0;
 }
 
-/* Where the leader's WAL ends; 0 = not known. */
+/* Return the leader's WAL flush LSN, or 0 if it cannot be determined. */
 static uint64
 query_leader_flush_lsn(const Survey *survey)
 {
@@ -77,8 +86,12 @@ query_leader_flush_lsn(const Survey *survey)
 }
 
 /*
- * A late member cannot be asked before it has replayed the last new password, hours later.  It
- * takes each step when the WAL with it comes (src/features/delayed_standby/delayed_broadcast.c).
+ * Return true if this is a delayed standby that rejects our password but has received the WAL up to
+ * "end".
+ *
+ * A delayed standby cannot be queried until it has replayed the last password change, hours later.
+ * It applies each rotation step as soon as it receives the WAL
+ * (src/features/delayed_standby/delayed_broadcast.c), so its WAL position is sufficient proof.
  */
 static bool
 delayed_standby_received_step(const Member *member, uint64 end)
@@ -87,8 +100,9 @@ delayed_standby_received_step(const Member *member, uint64 end)
 }
 
 /*
- * The members that have not taken the step, whose WAL ends there, or for 0 have not ended an
- * earlier change; NULL = each one has.
+ * Return a comma-separated list of the members that have not applied the step, or NULL if all have.
+ * "end" is an LSN after the step's WAL record.  For step 0, list the members that are still in an
+ * earlier rotation.
  */
 static char *
 list_members_missing_step(const Survey *survey, int step, uint64 end)
@@ -96,7 +110,8 @@ list_members_missing_step(const Survey *survey, int step, uint64 end)
 	PQExpBuffer names = createPQExpBuffer();
 
 	if (survey->leader == NULL)
-		return pg_strdup("there is no leader");	/* who is a member nobody can tell for sure */
+		return pg_strdup("there is no leader");	/* without a leader the member list is not
+												 * reliable */
 	for (int i = 0; i < survey->count; i++)
 	{
 		const Member *member = &survey->members[i];
@@ -110,8 +125,11 @@ list_members_missing_step(const Survey *survey, int step, uint64 end)
 }
 
 /*
- * A host that joins has the secrets of its token, and can connect with them until the new ones are
- * in use.  It takes those as a member.  Until then it has a slot where it is copied (cmd_join.c).
+ * Return a description of a host that is currently being cloned to join the cluster, or NULL.
+ *
+ * Such a host has only the old credentials from its token, which work until the new ones are in
+ * use.  It receives the new ones once it is a member.  Until then, we detect it by its temporary
+ * replication slot on the clone source (member/cmd_join.c).
  */
 static char *
 find_joining_host(const Survey *survey)
@@ -135,6 +153,10 @@ find_joining_host(const Survey *survey)
 	return joining;
 }
 
+/*
+ * Return true if there is a leader and we have a working connection to every member except
+ * witnesses.
+ */
 static bool
 has_all_connections(const Survey *survey)
 {
@@ -149,7 +171,13 @@ has_all_connections(const Survey *survey)
 	return survey->leader != NULL;
 }
 
-/* Who was away has no connection, and the password may be another one by now. */
+/*
+ * Wait up to "seconds" until all members have applied the step; in step 1, also wait for joining
+ * hosts.  Returns false after printing an error.
+ *
+ * *survey is replaced as needed, because a member that was down has no connection and the password
+ * may have changed in the meantime.
+ */
 static bool
 wait_for_step_on_members(const CommonOptions *common, Survey **survey, int step, int seconds)
 {
@@ -191,7 +219,10 @@ wait_for_step_on_members(const CommonOptions *common, Survey **survey, int step,
 	return false;
 }
 
-/* Another member may lead by now. */
+/*
+ * Call quorum.rotate(step) on the leader, and return the exit code.  Connects anew for each step,
+ * because the leader may have changed.
+ */
 static int
 start_step_on_leader(const CommonOptions *common, int step, int timeout_ms)
 {
@@ -208,6 +239,7 @@ start_step_on_leader(const CommonOptions *common, int step, int timeout_ms)
 	return result != NULL ? EXIT_FINE : EXIT_DEGRADED;
 }
 
+/* If the cluster has a witness, warn that only the password will change, not the cluster secret. */
 static void
 warn_about_witnesses(const Survey *survey)
 {
@@ -219,7 +251,10 @@ warn_about_witnesses(const Survey *survey)
 	}
 }
 
-/* From a step that has begun to the end. */
+/*
+ * Complete a rotation whose given step has been started: wait for all members, start the next step,
+ * and repeat.  Returns the exit code.
+ */
 static int
 complete_rotation(const CommonOptions *common, Survey **survey, int step, int seconds)
 {
@@ -235,6 +270,10 @@ complete_rotation(const CommonOptions *common, Survey **survey, int step, int se
 	return code;
 }
 
+/*
+ * Complete any unfinished rotation, then ask for confirmation and perform a new one.  Returns the
+ * exit code.
+ */
 static int
 run_rotation(const CommonOptions *common, int seconds, bool yes)
 {
@@ -256,13 +295,19 @@ run_rotation(const CommonOptions *common, int seconds, bool yes)
 	if (!yes && !ask_yes("Give every member a new secret and password?"))
 		return current_step > 0 ? EXIT_FINE : EXIT_DEGRADED;
 
-	/* Who has not replayed the end of an earlier change seems to have taken these steps. */
+	/*
+	 * A member that has not replayed the end of the previous rotation would appear to have
+	 * completed our steps, so wait for it first.
+	 */
 	if (!wait_for_step_on_members(&rotating, &survey, 0, seconds))
 		return EXIT_DEGRADED;
 	code = start_step_on_leader(&rotating, 1, timeout_ms * 3);
 	return code == EXIT_FINE ? complete_rotation(&rotating, &survey, 1, seconds) : code;
 }
 
+/*
+ * Run "pg_quorum rotate".  Returns the exit code.
+ */
 int
 cmd_rotate(int argc, char **argv)
 {

@@ -1,25 +1,27 @@
 /*
  * cmd_settings.c
- *	  pg_quorum settings: settings of PostgreSQL that all members have in common.
+ *	  pg_quorum settings: show and change cluster-wide settings.
  *
- * Every member that answers tries new values before any of them is set.  The servers write them
- * into their configuration, also one that is down now: src/features/settings.
+ * Every reachable member validates new values before any of them is set on the leader.  The servers
+ * then update their own postgresql.auto.conf; a member that is down does so when it rejoins (see
+ * src/features/settings).  If a parameter needs a restart, a rolling restart follows.
  */
 #include "cluster_settings.h"
 #include "local_override.h"
 #include "bin/host/member_files.h"
 
 #define RESETS_MAX	32
-#define APPLY_TIMEOUT_MS	5000		/* how long members may take to write them */
+#define APPLY_TIMEOUT_MS	5000	/* how long to wait for the members to apply a change */
 
+/* The change requested on the command line. */
 typedef struct Change
 {
 	Settings	settings;
 	const char *resets[RESETS_MAX];
 	int			reset_count;
-	const char *member;			/* NULL = all */
+	const char *member;			/* member to change; NULL for all */
 	bool		yes;
-	bool		restarts;		/* members, where the change needs that */
+	bool		restarts;		/* do a rolling restart if the change needs one */
 } Change;
 
 static const char help[] =
@@ -40,7 +42,10 @@ COMMON_HELP
 "\nExit codes: 0 done, 1 refused, or not in force on a member, 2 no leader,\n"
 "3 no answer, 4 invalid options.\n";
 
-/* Some settings a member manages itself, whatever its files say (base/guc.c). */
+/*
+ * Wrap a source of setting rows so that the state is "keeps <value>" for a parameter that pg_quorum
+ * overrides on the member, regardless of the configuration files (src/pg/base/guc.c).
+ */
 #define WITH_OVERRIDE_STATE(rows) \
 "SELECT name, member, value, CASE WHEN state OPERATOR(pg_catalog.=) 'applied'" \
 " AND kept OPERATOR(pg_catalog.<>) value THEN pg_catalog.concat('keeps ', kept) ELSE state END AS state" \
@@ -49,7 +54,11 @@ COMMON_HELP
 " AND context OPERATOR(pg_catalog.<>) 'postmaster') AS managed USING (name)" \
 " ORDER BY name, member NULLS FIRST"
 
-/* Where a restart would change nothing, a late member has more for its old WAL (rolling_restart/restart_plan.c). */
+/*
+ * Setting rows with their state on a delayed standby.  The state is "replays with <value>" instead
+ * of "needs restart" if a restart would not help, because the old WAL being replayed requires a
+ * higher value (see src/features/rolling_restart/restart_plan.c).
+ */
 #define DELAYED_STANDBY_ROWS \
 "(SELECT name, member, value, CASE WHEN state = 'needs restart' AND source <> 'command line'" \
 " AND NOT name = ANY (string_to_array(coalesce(quorum.get_restart_reason(), ''), ', '))" \
@@ -64,9 +73,13 @@ static const MemberValuesQuery settings_query = {
 	.delayed_sql = WITH_OVERRIDE_STATE(DELAYED_STANDBY_ROWS)
 };
 
-/* ---- what there is ---------------------------------------------------------------------- */
+/* ---- showing settings ---- */
 
-/* restarted: what waited for a restart has had it. */
+/*
+ * Print one setting and the members on which it is not in effect.  Returns false if a member has a
+ * different value, or still needs a restart although "restarted" says that the rolling restart is
+ * over.
+ */
 static bool
 print_setting_row(const Survey *survey, const MemberValues *states, const PGresult *rows, int row, int width,
 		 bool restarted)
@@ -97,6 +110,10 @@ print_setting_row(const Survey *survey, const MemberValues *states, const PGresu
 	return differs == NULL && (restart == NULL || !restarted);
 }
 
+/*
+ * If a member's configuration files have a different value for this setting, print the commands
+ * that resolve the difference.
+ */
 static void
 print_drift_hint(const Survey *survey, const MemberValues *states, const PGresult *rows, int row)
 {
@@ -116,6 +133,10 @@ print_drift_hint(const Survey *survey, const MemberValues *states, const PGresul
 		printf(" To keep the other one: %s\n", command_line_for_hint(psprintf("settings --member=NAME %s=VALUE", name)));
 }
 
+/*
+ * Print all cluster-wide settings with their state on the members.  Returns the exit code, which is
+ * EXIT_DEGRADED if a responding member deviates or lags behind, or if no member responded.
+ */
 static int
 print_settings(const Survey *survey, const MemberValues *states, bool restarted)
 {
@@ -137,7 +158,7 @@ print_settings(const Survey *survey, const MemberValues *states, bool restarted)
 	return everywhere ? EXIT_FINE : EXIT_DEGRADED;
 }
 
-/* ---- a change --------------------------------------------------------------------------- */
+/* ---- changing settings ---- */
 
 static char *
 build_array_literal(const char *const *values, int count)
@@ -160,19 +181,23 @@ build_array_literal(const char *const *values, int count)
 	return text->data;
 }
 
+/*
+ * Have each affected member check that it could start with the new values.  Returns false after
+ * printing an error.
+ */
 static bool
 validate_change_on_members(const Survey *survey, const Change *change)
 {
 	const char *values[] = {build_array_literal(change->settings.names, change->settings.count),
 	build_array_literal(change->settings.values, change->settings.count)};
 
-	/* a member that was removed may have left values of its own */
+	/* Allow resetting the leftover values of a member that has been removed. */
 	if (change->member != NULL && survey_find_member(survey, change->member) == NULL)
 		return change->settings.count == 0 || report_unknown_member(change->member);
 	return validate_on_members(survey, change->member, "SELECT quorum.settings_try($1, $2)", 2, values);
 }
 
-/* Are there settings that a server reads only when it starts? */
+/* Return true if the change sets or resets a parameter that takes effect only at server start. */
 static bool
 change_needs_restart(const Survey *survey, const Change *change)
 {
@@ -210,9 +235,11 @@ confirm_change(const Change *change)
 }
 
 /*
- * As with ALTER SYSTEM RESET, the same command again does no harm.  A name that no setting has is
- * an error; of a class that the server does not know, such as "app.user", any name may have been
- * set.
+ * Return true if resetting this parameter can be skipped because it has no cluster-wide value.  As
+ * with ALTER SYSTEM RESET, repeating a reset is not an error.
+ *
+ * Returns false for an invalid parameter name, so that the server reports it.  Any name with a
+ * prefix unknown to the server, such as "app.user", counts as valid.
  */
 static bool
 is_reset_redundant(PGconn *leader, const char *name, const char *member, int timeout_ms)
@@ -233,6 +260,10 @@ is_reset_redundant(PGconn *leader, const char *name, const char *member, int tim
 	return unset;
 }
 
+/*
+ * Apply all new values and resets in one transaction on the leader.  Returns false after printing
+ * an error.
+ */
 static bool
 commit_change(PGconn *leader, const Change *change, int timeout_ms)
 {
@@ -261,6 +292,10 @@ commit_change(PGconn *leader, const Change *change, int timeout_ms)
 	return result != NULL;
 }
 
+/*
+ * Wait for any running rolling restart, then restart the members that have changes pending.
+ * Returns the exit code.
+ */
 static int
 restart_pending_members(const CommonOptions *common, Survey *survey)
 {
@@ -274,6 +309,10 @@ restart_pending_members(const CommonOptions *common, Survey *survey)
 	return restart.count > 0 ? restart_pending_and_recheck(common, survey, &restart) : EXIT_FINE;
 }
 
+/*
+ * Validate, confirm and commit the change, if there is one, and restart members as needed.  Then
+ * print the settings and return the exit code.
+ */
 static int
 show_or_change_settings(const CommonOptions *common, Change *change)
 {
@@ -320,6 +359,9 @@ parse_reset_option(const Option *option, char *value)
 	return true;
 }
 
+/*
+ * Run "pg_quorum settings".  Returns the exit code.
+ */
 int
 cmd_settings(int argc, char **argv)
 {

@@ -1,18 +1,25 @@
 /*
  * extension_update.c
- *	  Behind new packages: members of an older release restart, and the SQL objects follow.
+ *	  Restart members and run ALTER EXTENSION UPDATE after a package update.
  *
- * Releases 1.0 and 1.1 have no rolling restart.  But each leader that hands over restarts in place,
- * and that loads the files which are installed.  So every voter leads once, and has the new release
- * behind it.
+ * Used by "pg_quorum restart".  The extension is updated only after every member runs the new
+ * library.
+ *
+ * Releases 1.0 and 1.1 have no rolling restart.  However, a leader that hands over restarts in
+ * place, which loads the newly installed files.  To update such a cluster, we make each voter the
+ * leader once and have it hand over.
  */
 #include "extension_update.h"
 
 #include "bin/cluster/admin_call.h"
 
-#define HEALTHY_TIMEOUT_MS	120000
-#define RECONNECT_TIMEOUT_MS		10000		/* a server that was restarted answers sooner */
+#define HEALTHY_TIMEOUT_MS	120000	/* how long to wait for the cluster to become ready */
+#define RECONNECT_TIMEOUT_MS		10000	/* enough for a restarted server to respond again */
 
+/*
+ * Return true if the installed extension predates rolling restarts, that is, it has no
+ * quorum.restart_stop().
+ */
 bool
 extension_lacks_rolling_restart(const Survey *survey)
 {
@@ -25,7 +32,9 @@ extension_lacks_rolling_restart(const Survey *survey)
 	return due;
 }
 
-/* The release that runs there; "?" = it does not answer. */
+/*
+ * Return the version of the pg_quorum library running on the member, or "?" if it does not respond.
+ */
 static const char *
 query_library_version(const Member *member, int timeout_ms)
 {
@@ -38,6 +47,10 @@ query_library_version(const Member *member, int timeout_ms)
 	return version;
 }
 
+/*
+ * Return true if the member's library version differs from this program's or cannot be determined.
+ * Witnesses are ignored.
+ */
 static bool
 runs_other_version(const Member *member, int timeout_ms)
 {
@@ -45,7 +58,10 @@ runs_other_version(const Member *member, int timeout_ms)
 		strcmp(query_library_version(member, timeout_ms), PGQ_VERSION) != 0;
 }
 
-/* A former leader streams again a moment before it answers. */
+/*
+ * Return true if every member except witnesses responds to SQL.  Streaming alone is not enough: a
+ * former leader streams again shortly before it accepts connections.
+ */
 static bool
 all_data_members_respond(const Survey *survey)
 {
@@ -57,7 +73,10 @@ all_data_members_respond(const Survey *survey)
 	return true;
 }
 
-/* Each member streams and answers.  One of two voters, which never is healthy, is ready as well. */
+/*
+ * Readiness test: there is a leader, and every member streams and responds.  Cluster-level problems
+ * are ignored, because a cluster of two voters is never reported as healthy.
+ */
 static bool
 is_cluster_healthy(const Survey *survey, const Survey *previous, int64 waited_ms)
 {
@@ -67,8 +86,9 @@ is_cluster_healthy(const Survey *survey, const Survey *previous, int64 waited_ms
 }
 
 /*
- * Whoever answered before does so again, or has failed meanwhile.  A member that was away may
- * stay away, and a pause may last: there is mostly nothing to update.
+ * Readiness test: the leader responds, and so does every member that responded in the previous
+ * survey, unless RECONNECT_TIMEOUT_MS has passed.  We do not wait for members that were already
+ * down or for the end of a failover pause, because usually there is nothing to update.
  */
 static bool
 have_members_reconnected(const Survey *survey, const Survey *previous, int64 waited_ms)
@@ -85,7 +105,10 @@ have_members_reconnected(const Survey *survey, const Survey *previous, int64 wai
 	return true;
 }
 
-/* The survey of a cluster that is ready; NULL with a message. */
+/*
+ * Repeat the survey until ready() accepts it, and return that survey.  Returns NULL if interrupted,
+ * or after printing an error when HEALTHY_TIMEOUT_MS has passed.
+ */
 static Survey *
 wait_until_cluster_ready(bool (*ready) (const Survey *survey, const Survey *known, int64 waited_ms),
 		   const Survey *previous)
@@ -112,7 +135,10 @@ wait_until_cluster_ready(bool (*ready) (const Survey *survey, const Survey *know
 	return NULL;
 }
 
-/* A voter that has to lead once; NULL = there is none but the leader. */
+/*
+ * Return a voter other than the leader that still runs another version and has not been restarted,
+ * or NULL if there is none.
+ */
 static const Member *
 next_outdated_voter(const Survey *survey, const bool *restarted)
 {
@@ -127,10 +153,16 @@ next_outdated_voter(const Survey *survey, const bool *restarted)
 	return NULL;
 }
 
+/*
+ * Restart every voter that runs another version of pg_quorum, by making it the leader and switching
+ * over again.  Used for releases that have no rolling restart.  Returns the exit code; fails if a
+ * member still runs another version after its restart.
+ */
 int
 restart_voters_by_switchover(const CommonOptions *common, const Survey *previous)
 {
-	bool		restarted[MEMBERS_MAX] = {false};	/* by index: members keep their order */
+	bool		restarted[MEMBERS_MAX] = {false};	/* indexed like Survey.members, whose order is
+													 * stable */
 	Survey	   *survey;
 
 	while ((survey = wait_until_cluster_ready(is_cluster_healthy, previous)) != NULL)
@@ -152,16 +184,18 @@ restart_voters_by_switchover(const CommonOptions *common, const Survey *previous
 	return survey != NULL ? EXIT_FINE : EXIT_DEGRADED;
 }
 
-/* ---- SQL objects ---------------------------------------------------------------------------- */
+/* ---- ALTER EXTENSION UPDATE ---- */
 
 static const char extension_version_sql[] =
 "SELECT installed_version, default_version FROM pg_catalog.pg_available_extensions"
 " WHERE name = 'pg_quorum' AND installed_version IS NOT NULL";
 
 /*
- * All databases are updated together, so the one in which the members ask each other tells of all.
- * Looking into the others takes a role that may need a password there.  The leader's host may be
- * the one that has not got the new packages.
+ * Return true if the extension needs no update.
+ *
+ * All databases are updated together, so we check only the one that the survey is connected to;
+ * connecting to the others might need a password.  We also compare with this program's version,
+ * because the leader's host may not have the new packages yet.
  */
 static bool
 is_extension_up_to_date(const Survey *survey, int timeout_ms)
@@ -176,6 +210,10 @@ is_extension_up_to_date(const Survey *survey, int timeout_ms)
 	return current;
 }
 
+/*
+ * Update pg_quorum to this program's version in one database, if it is installed there.  Returns
+ * false on failure.
+ */
 static bool
 update_extension_in_database(const char *conninfo, const char *database, int timeout_ms)
 {
@@ -204,6 +242,13 @@ update_extension_in_database(const char *conninfo, const char *database, int tim
 	return done;
 }
 
+/*
+ * Run ALTER EXTENSION pg_quorum UPDATE in every database that needs it, provided that all members
+ * run this program's version.  Returns the exit code.
+ *
+ * partial_restart means that the user restarted only some members.  A member with another version
+ * then causes a warning instead of an error.
+ */
 int
 extension_update_all_databases(const CommonOptions *common, const Survey *previous, bool partial_restart)
 {
@@ -247,7 +292,10 @@ extension_update_all_databases(const CommonOptions *common, const Survey *previo
 	}
 	PQclear(databases);
 
-	/* last: is_extension_up_to_date() then knows that there is nothing left to do */
+	/*
+	 * Update this database last, because is_extension_up_to_date() takes it to represent all of
+	 * them.
+	 */
 	if (done && update_extension_in_database(conninfo, home_database, timeout_ms))
 		return EXIT_FINE;
 	return refuse_exit("extension pg_quorum is not updated in every database yet",

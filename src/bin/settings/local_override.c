@@ -1,9 +1,11 @@
 /*
  * local_override.c
- *	  pg_quorum settings --own: a server goes without the common settings and access rules.
+ *	  pg_quorum settings --own: remove the cluster-wide configuration from one server.
  *
- * It needs no session: the server may let nobody in, or not start.  The files are changed as a
- * person would do it, so the server does not write the same lines again (src/features/settings/apply.c).
+ * This is the way to recover when a cluster-wide setting or pg_hba.conf rule prevents the server
+ * from starting or accepting connections, so it edits the files directly and needs no session.  The
+ * server treats the edits like an operator's, and does not write the same lines again
+ * (src/features/settings/apply.c).
  */
 #include "bin/cluster/leader.h"
 #include "local_override.h"
@@ -12,7 +14,11 @@
 #include "bin/host/local.h"
 #include "net/shared_strings.h"
 
-/* In the file with what was written here a line has a member, a name, a version and a value. */
+/*
+ * Return true if the parameter name, of the given length, is listed in "written", the contents of
+ * pg_quorum/settings.  Each line of that file has the tab-separated fields member, name, version
+ * and value.
+ */
 static bool
 is_cluster_wide_setting(const char *written, const char *name, size_t length)
 {
@@ -28,6 +34,10 @@ is_cluster_wide_setting(const char *written, const char *name, size_t length)
 	return false;
 }
 
+/*
+ * Remove the cluster-wide settings from postgresql.auto.conf, printing each line.  Returns the
+ * number removed.
+ */
 static int
 remove_cluster_settings(const char *directory)
 {
@@ -50,7 +60,7 @@ remove_cluster_settings(const char *directory)
 		count++;
 		printf("  without %s\n", line);
 
-		/* it would be no member */
+		/* Keep pg_quorum preloaded, or the server would stop being a member. */
 		if (pg_strncasecmp(line, "shared_preload_libraries", length) == 0)
 			appendPQExpBufferStr(text, "shared_preload_libraries = 'pg_quorum'\n");
 	}
@@ -60,7 +70,10 @@ remove_cluster_settings(const char *directory)
 	return count;
 }
 
-/* An editor may have changed its end. */
+/*
+ * Return true if the line is the given marker, ignoring trailing whitespace that an editor may have
+ * added.
+ */
 static bool
 is_marker_line(const char *line, const char *mark)
 {
@@ -69,7 +82,10 @@ is_marker_line(const char *line, const char *mark)
 	return strncmp(line, mark, length) == 0 && line[length + strspn(line + length, " \t\r")] == '\0';
 }
 
-/* From release 16 on they stand in a file of their own, which one line names in quotes. */
+/*
+ * Print a line that is being removed from pg_hba.conf.  On PostgreSQL 16 and later the line is an
+ * include directive; print the rules in the included file instead.
+ */
 static void
 print_removed_rules(char *line)
 {
@@ -92,6 +108,10 @@ print_removed_rules(char *line)
 	}
 }
 
+/*
+ * Remove the block of cluster-wide rules from the pg_hba.conf at "path".  Returns the number of
+ * lines removed, not counting comments.
+ */
 static int
 remove_cluster_hba_rules(const char *path)
 {
@@ -122,6 +142,11 @@ remove_cluster_hba_rules(const char *path)
 	return count;
 }
 
+/*
+ * Remove the cluster-wide settings and pg_hba.conf rules from the files of the server in
+ * "directory", and make it reload them if it is running.  Needs no connection.  Returns the exit
+ * code.
+ */
 int
 remove_cluster_config_locally(const char *directory)
 {

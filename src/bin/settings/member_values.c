@@ -1,10 +1,17 @@
 /*
  * member_values.c
- *	  What each member makes of settings and access rules that all have in common.
+ *	  Query the state of cluster-wide settings and pg_hba.conf rules on each member.
+ *
+ * Each member reports a state such as "applied" or "differs" for each row.  The rows of one member,
+ * normally the leader, serve as the reference; a member that lacks one of them has the state
+ * "behind" for it.  Used by the subcommands settings, hba and restart.
  */
 #include "cluster_settings.h"
 
-/* A query on a standby may hold its replay up for max_standby_streaming_delay, 30 s by default. */
+/*
+ * Extra time to wait for a standby to replay a change.  A query there can block replay for
+ * max_standby_streaming_delay, 30 s by default.
+ */
 #define REPLAY_TIMEOUT_MS	30000
 
 static bool
@@ -13,11 +20,14 @@ nullable_strings_equal(const char *one, const char *other)
 	return one == other || (one != NULL && other != NULL && strcmp(one, other) == 0);
 }
 
-/* The place of that row among those of a member; -1 = it has not come there yet. */
+/*
+ * Return the index in member_rows of the row with the same name, member and value as the given
+ * reference row, or -1 if the member does not have it yet.
+ */
 static int
 find_row(const PGresult *member_rows, const PGresult *rows, int row)
 {
-	/* the rows are sorted alike, so mostly it is the first one that is looked at */
+	/* Both results are sorted the same way, so start at the same index. */
 	for (int i = 0; i < PQntuples(member_rows); i++)
 	{
 		int			at = (row + i) % PQntuples(member_rows);
@@ -30,7 +40,10 @@ find_row(const PGresult *member_rows, const PGresult *rows, int row)
 	return -1;
 }
 
-/* What has been changed or removed is in force until the member has replayed that. */
+/*
+ * Return true if a member's rows differ from the reference rows, meaning that it has not replayed
+ * the latest addition, change or removal.
+ */
 static bool
 has_outdated_rows(const PGresult *member_rows, const PGresult *rows)
 {
@@ -41,7 +54,10 @@ has_outdated_rows(const PGresult *member_rows, const PGresult *rows)
 	return behind;
 }
 
-/* A late member is given the rows, and says itself which of them have not come there. */
+/*
+ * Return true if the member itself reports a row as "behind".  Only a delayed standby that receives
+ * no WAL does so; see query_delayed_standby().
+ */
 static bool
 reports_missing_wal(const PGresult *member_rows)
 {
@@ -53,7 +69,10 @@ reports_missing_wal(const PGresult *member_rows)
 	return false;
 }
 
-/* NULL: the row is not for this member. */
+/*
+ * Return a member's state for a reference row: "behind" if it lacks the row, or NULL if the row
+ * does not apply to it.
+ */
 static const char *
 get_row_state(const PGresult *member_rows, const PGresult *rows, int row)
 {
@@ -62,6 +81,10 @@ get_row_state(const PGresult *member_rows, const PGresult *rows, int row)
 	return at >= 0 ? result_field(member_rows, at, "state") : "behind";
 }
 
+/*
+ * Return a comma-separated list of the members on which the given reference row has this state, or
+ * NULL if there are none.
+ */
 char *
 member_values_names_in_state(const Survey *survey, const MemberValues *states, const PGresult *rows, int row,
 				   const char *state)
@@ -76,6 +99,10 @@ member_values_names_in_state(const Survey *survey, const MemberValues *states, c
 	return list->len > 0 ? list->data : NULL;
 }
 
+/*
+ * Return the first state that starts with "prefix" among the members' states for the given
+ * reference row, or NULL.
+ */
 const char *
 member_values_find_state(const Survey *survey, const MemberValues *states, const PGresult *rows, int row,
 			  const char *prefix)
@@ -90,7 +117,10 @@ member_values_find_state(const Survey *survey, const MemberValues *states, const
 	return NULL;
 }
 
-/* The leader, or else the first member that answers; -1 = nobody does. */
+/*
+ * Return the index of the member whose rows serve as the reference: the leader, otherwise the first
+ * responding member that is not delayed.  Returns -1 if there is none.
+ */
 static int
 find_reference_member(const Survey *survey, const MemberValues *states)
 {
@@ -105,6 +135,11 @@ find_reference_member(const Survey *survey, const MemberValues *states)
 	return found;
 }
 
+/*
+ * Print a warning for each member that did not respond or has not received the latest changes.
+ * Returns false if any member lags behind; a member that did not respond does not affect the
+ * result.
+ */
 bool
 member_values_warn_missing(const Survey *survey, const MemberValues *states)
 {
@@ -137,6 +172,10 @@ member_values_warn_missing(const Survey *survey, const MemberValues *states)
 	return replayed;
 }
 
+/*
+ * Return the rows that the members are compared against: the leader's, otherwise those of the first
+ * responding member that is not delayed.  Returns NULL if there is none.
+ */
 const PGresult *
 member_values_reference_rows(const Survey *survey, const MemberValues *states)
 {
@@ -146,8 +185,11 @@ member_values_reference_rows(const Survey *survey, const MemberValues *states)
 }
 
 /*
- * A late member has the newest values in its files, and tables of hours ago.  So it is given the
- * rows of another member.  While it receives no WAL, what it lacks has not come there yet.
+ * Query a delayed standby for the state of the reference rows.  Returns NULL on failure.
+ *
+ * Its configuration files are current but its tables are hours old, so we pass the rows in the
+ * query.  While it receives no WAL, a differing value has simply not arrived yet, and is reported
+ * as "behind".
  */
 static PGresult *
 query_delayed_standby(const Survey *survey, PGconn *conn, const char *state_sql, const PGresult *rows)
@@ -180,6 +222,11 @@ query_delayed_standby(const Survey *survey, PGconn *conn, const char *state_sql,
 	return NULL;
 }
 
+/*
+ * Query all members and fill *states.  Repeats for up to wait_ms until no responding member differs
+ * or lags behind.  If wait_ms is positive and a member has not replayed the change, waits up to
+ * REPLAY_TIMEOUT_MS longer.
+ */
 void
 member_values_collect(const Survey *survey, const MemberValuesQuery *queries, int wait_ms, MemberValues *states)
 {
@@ -231,6 +278,7 @@ member_values_collect(const Survey *survey, const MemberValuesQuery *queries, in
 	}
 }
 
+/* Run a validation query on one member.  Returns false after printing an error if it fails. */
 static bool
 validate_on_member(const Member *member, const char *sql, int count, const char *const *values, int timeout_ms)
 {
@@ -247,6 +295,13 @@ validate_on_member(const Member *member, const char *sql, int count, const char 
 	return false;
 }
 
+/*
+ * Run a validation query, which raises an error if a change is unusable, on every member with data,
+ * or just on the one named "only".
+ *
+ * Returns false if interrupted, or after printing an error that names the first member to reject
+ * the change.  An unreachable member causes only a warning.
+ */
 bool
 validate_on_members(const Survey *survey, const char *only, const char *sql, int count,
 			   const char *const *values)

@@ -1,20 +1,27 @@
 /*
  * restart_progress.c
- *	  Restarts members one after the other, and tells how far that is.
+ *	  Start a rolling restart and report its progress.
  *
- * The leader carries the plan out, and the next one after a failover (src/features/rolling_restart/plan_run.c).
- * This program only looks, and may be ended.
+ * The leader executes the plan, and its successor continues it after a failover
+ * (src/features/rolling_restart/plan_run.c).  This program only polls quorum.restarts, so
+ * interrupting it does not stop the restart.  Used by the subcommands restart and settings.
  */
 #include "cluster_settings.h"
 
 #define POLL_INTERVAL_MS		300
-#define NO_RESPONSE_TIMEOUT_MS	60000		/* nobody answers for so long: the user shall see why */
-#define START_TIMEOUT_MS	45000		/* longer than the leader takes to begin, or to say why not */
+#define NO_RESPONSE_TIMEOUT_MS	60000	/* give up if no member reports progress for this long */
+#define START_TIMEOUT_MS	45000	/* longer than the leader needs to start a step or record a
+									 * reason */
 
 static const char plan_sql[] =
 "SELECT member, state, reason, round(extract(epoch FROM ended_at - begun_at)::numeric, 1) AS seconds,"
 " begun_at IS NOT NULL AS begun FROM quorum.restarts";
 
+/*
+ * Add to the request each member that has changed settings or updated packages waiting for a
+ * restart, and print what they are.  Unreachable members are skipped with a warning.  Returns false
+ * after printing an error if a query fails.
+ */
 bool
 restart_add_pending_members(RestartRequest *restart, const Survey *survey)
 {
@@ -51,11 +58,11 @@ restart_add_pending_members(RestartRequest *restart, const Survey *survey)
 	return true;
 }
 
-/* ---- how far it is ------------------------------------------------------------------------ */
+/* ---- reporting progress ---- */
 
 /*
- * The leader's rows, or else those of whoever answers; NULL = nobody does.  A late member has those
- * of an old plan, or none.
+ * Return the rows of quorum.restarts from the leader, otherwise from any member that responds, or
+ * NULL if none does.  Delayed standbys are skipped, because their table is out of date.
  */
 static PGresult *
 fetch_plan_steps(const Survey *survey)
@@ -110,7 +117,11 @@ is_step_unchanged(const PGresult *one, const PGresult *other, int row)
 	return true;
 }
 
-/* What is news; true when nothing is left to do. */
+/*
+ * Print the steps that have changed since "before" or, if that is NULL, all steps that are not
+ * waiting.  Returns true if the plan has ended.  *failed tells whether a step failed or was
+ * canceled.
+ */
 static bool
 print_plan_progress(const PGresult *rows, const PGresult *before, bool *failed)
 {
@@ -132,6 +143,10 @@ print_plan_progress(const PGresult *rows, const PGresult *before, bool *failed)
 	return ended;
 }
 
+/*
+ * If a rolling restart is in progress, show it until it ends and replace *survey with a fresh one.
+ * Returns EXIT_INTERRUPTED if the user interrupts the wait, otherwise EXIT_FINE.
+ */
 int
 restart_wait_for_running_plan(Survey **survey)
 {
@@ -150,7 +165,10 @@ restart_wait_for_running_plan(Survey **survey)
 	return interrupted() ? EXIT_INTERRUPTED : EXIT_FINE;
 }
 
-/* Who waits for a process of the leader that cannot start would wait for ever. */
+/*
+ * Return true if no step has started or has a reason for a delay.  If this persists, the leader's
+ * rolling restart worker probably cannot start, and we would wait forever.
+ */
 static bool
 is_plan_unstarted(const PGresult *rows)
 {
@@ -162,7 +180,7 @@ is_plan_unstarted(const PGresult *rows)
 	return true;
 }
 
-/* Each rolling restart moves the leader. */
+/* Print the new leader if it has changed, as it normally does in a rolling restart. */
 static void
 print_leader_if_changed(const Survey *before, const Survey *now)
 {
@@ -171,6 +189,11 @@ print_leader_if_changed(const Survey *before, const Survey *now)
 		printf("%s leads now\n", now->leader->name);
 }
 
+/*
+ * Print the state of the most recent rolling restart.  If wait_for_end is true, keep printing
+ * changes until it ends or the user interrupts.  Returns the exit code, which is EXIT_DEGRADED if a
+ * step failed or was canceled.
+ */
 int
 restart_show_progress(const Survey *survey, bool wait_for_end)
 {
@@ -219,20 +242,24 @@ restart_show_progress(const Survey *survey, bool wait_for_end)
 	return EXIT_INTERRUPTED;
 }
 
-/* ---- begin ---------------------------------------------------------------------------------- */
+/* ---- starting a rolling restart ---- */
 
 static char *
 build_name_array_literal(const RestartRequest *restart)
 {
 	PQExpBuffer text = createPQExpBuffer();
 
-	/* names have lower case letters, digits, _ and - only */
+	/* No quoting is needed: member names contain only lowercase letters, digits, "_" and "-". */
 	for (int i = 0; i < restart->count; i++)
 		appendPQExpBuffer(text, "%s%s", i > 0 ? "," : "{", restart->names[i]);
 	appendPQExpBufferChar(text, '}');
 	return text->data;
 }
 
+/*
+ * Start a rolling restart of the requested members, without asking for confirmation, and show its
+ * progress until it ends or the user interrupts.  Returns the exit code.
+ */
 int
 restart_start_and_wait(const CommonOptions *common, const Survey *survey, const RestartRequest *restart)
 {
@@ -254,8 +281,12 @@ restart_start_and_wait(const CommonOptions *common, const Survey *survey, const 
 }
 
 /*
- * When they were asked another member may have led, which alone could tell of a smaller value, or
- * one may just have been starting.
+ * Restart the requested members, then restart any members that still have changes pending.  Returns
+ * the exit code.
+ *
+ * The first list can be incomplete.  A member may have been starting when we queried it, or the
+ * leader may have changed, and only the leader reports a lowered limit such as max_connections as
+ * pending.
  */
 int
 restart_pending_and_recheck(const CommonOptions *common, const Survey *survey, const RestartRequest *restart)
