@@ -1,9 +1,16 @@
 /*
  * admin_call.c
- *	  What the subcommands that call one function have in common.
+ *	  Helpers for subcommands that call one SQL function of the extension.
+ *
+ * They provide uniform error messages for a missing privilege and an outdated extension.  Used by
+ * switchover, pause, resume, set, force and similar subcommands.
  */
 #include "admin_call.h"
 
+/*
+ * Return the member name that follows the options on the command line.  Exits with a usage error if
+ * there is none.
+ */
 const char *
 admin_require_member_argument(int argc, char **argv)
 {
@@ -13,6 +20,10 @@ admin_require_member_argument(int argc, char **argv)
 	exit(usage_error(argv[0]));
 }
 
+/*
+ * Run a query that calls a function of the extension, and return its result.  Returns NULL on
+ * failure, after reporting any SQL error.  *lost is set to true if the connection was lost.
+ */
 PGresult *
 admin_call_function(PGconn *conn, const char *sql, int count, const char *const *values, int timeout_ms,
 		   bool *lost)
@@ -20,6 +31,13 @@ admin_call_function(PGconn *conn, const char *sql, int count, const char *const 
 	return admin_check_result(conn, query(conn, sql, count, values, timeout_ms, NULL, NULL), lost);
 }
 
+/*
+ * Return a connection to the member that has EXECUTE privilege on "function".
+ *
+ * We try the survey's connection first and then, for the local server, a Unix-socket connection as
+ * the operating system user, who needs no password there.  If neither has the privilege, returns
+ * NULL after printing an error with a hint to run "command" on the member's host.
+ */
 PGconn *
 admin_get_privileged_session(const Survey *survey, const Member *member, const char *function, const char *command)
 {
@@ -41,6 +59,11 @@ admin_get_privileged_session(const Survey *survey, const Member *member, const c
 	return NULL;
 }
 
+/*
+ * Check the result of a call to a function of the extension.  Returns the result if the call
+ * succeeded, otherwise NULL.  An SQL error is reported, with a hint if the function does not exist
+ * or permission was denied.  *lost is set to true if the connection was lost.
+ */
 PGresult *
 admin_check_result(PGconn *conn, PGresult *result, bool *lost)
 {

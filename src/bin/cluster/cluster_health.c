@@ -1,9 +1,11 @@
 /*
  * cluster_health.c
- *	  What the answers of the members mean: is the cluster healthy, and what is wrong.
+ *	  Derive the health of the cluster from a survey of its members.
  *
- * The verdict itself is that of the servers (src/http/http_cluster_health.c): this fills in what the members
- * say, and what is seen from here.
+ * The classification itself is shared with the servers' HTTP endpoint
+ * (src/http/http_cluster_health.c).  This file supplies its input from the members' responses and
+ * from our own connection attempts, and adds advice on which pg_quorum command to run.  It is part
+ * of every survey (survey.c).
  */
 #include "survey.h"
 
@@ -11,6 +13,10 @@
 #include "http/http_health_input.h"
 #include "net/shared_strings.h"
 
+/*
+ * Append a problem to the survey, unless the list is full.  The text is copied.  advice and command
+ * may be NULL.
+ */
 static void
 add_problem(Survey *survey, const char *text, const char *advice, const char *command)
 {
@@ -25,7 +31,8 @@ add_problem(Survey *survey, const char *text, const char *advice, const char *co
 }
 
 /*
- * Whether a learner gets WAL it knows itself, or else the leader, if that is who sends it.
+ * Return true if we can tell whether a learner is streaming: either it responded itself, or the
+ * leader reports on it and is its upstream server.
  */
 static bool
 is_streaming_state_known(const Survey *survey, const Member *member)
@@ -37,7 +44,7 @@ is_streaming_state_known(const Survey *survey, const Member *member)
 		 (upstream == NULL || strcmp(upstream, survey->leader->name) == 0));
 }
 
-/* It has data, and should get WAL. */
+/* Return true if the member is a running standby that should be receiving WAL but is not. */
 static bool
 is_unexpectedly_not_streaming(const Survey *survey, const Member *member)
 {
@@ -48,7 +55,10 @@ is_unexpectedly_not_streaming(const Survey *survey, const Member *member)
 		is_streaming_state_known(survey, member);
 }
 
-/* What its own word adds, behind its name. */
+/*
+ * Return the problem that the member itself reports, formatted to follow its name in a message, or
+ * NULL.  Only a few kinds of reason are passed on, those that affect the cluster's health.
+ */
 static const char *
 get_reported_problem(const Member *member)
 {
@@ -65,6 +75,10 @@ get_reported_problem(const Member *member)
 		psprintf(": %s", reason) : NULL;
 }
 
+/*
+ * Fill in one member's input for the health classification, and update the survey's counts of
+ * reachable voters and electable standbys.
+ */
 static void
 fill_member_health(Survey *survey, const Member *member, HttpMemberHealth *info)
 {
@@ -91,7 +105,10 @@ fill_member_health(Survey *survey, const Member *member, HttpMemberHealth *info)
 	info->reason = member->reason;
 }
 
-/* Releases up to 1.2 do not say who it would be. */
+/*
+ * Fill in which member would become the next leader, and what would make it fail.  Releases up to
+ * 1.2 do not report the name, so it defaults to "another member".
+ */
 static void
 fill_successor_health(const Survey *survey, HttpCluster *cluster)
 {
@@ -107,9 +124,12 @@ fill_successor_health(const Survey *survey, HttpCluster *cluster)
 		cluster->successor_problems = result_field(status, 0, "next_lacks");
 }
 
-/* ---- without a leader ----------------------------------------------------------------------- */
+/* ---- advice when there is no leader ---- */
 
-/* A number that grows with the end of its WAL, as far as that is known: timeline, then LSN. */
+/*
+ * Return true if the WAL of "one" ends after that of "other", comparing timelines first and then
+ * LSNs.  An unknown value counts as zero.
+ */
 static bool
 has_more_wal(const Member *one, const Member *other)
 {
@@ -126,8 +146,9 @@ has_more_wal(const Member *one, const Member *other)
 }
 
 /*
- * On its own host, where its owner may do that without a password.  Who may not see where the data
- * are has to put that in.
+ * Return "command" with a -D option for the member's data directory, for a hint that the operator
+ * should run it on that host.  The server's owner needs no password there.  If we may not read
+ * data_directory, the placeholder DIRECTORY is used.
  */
 const char *
 survey_command_for_member_host(const Survey *survey, const Member *member, const char *command)
@@ -143,8 +164,8 @@ survey_command_for_member_host(const Survey *survey, const Member *member, const
 }
 
 /*
- * Without a voter: a learner with data as new as they can be, at a site that could take over.  The
- * voters are all at one site.
+ * Suggest a site takeover; called when no voter responds.  All voters are at one site, so we look
+ * for a responding learner at another site that is not a delayed standby.
  */
 static void
 advise_takeover(Survey *survey)
@@ -169,7 +190,11 @@ advise_takeover(Survey *survey)
 	}
 }
 
-/* The voter to be forced, if it has to be, and whether others had more. */
+/*
+ * Suggest forcing the responding voter with the most WAL to become the leader, and mention it if an
+ * unreachable voter is known to have had more.  If no voter responds, suggest a site takeover
+ * instead.
+ */
 static void
 advise_force(Survey *survey)
 {
@@ -204,7 +229,10 @@ advise_force(Survey *survey)
 				 survey_command_for_member_host(survey, best, psprintf("force %s", best->name)));
 }
 
-/* As during a major upgrade.  No fault, so it changes nothing about the health. */
+/*
+ * Add a note if this cluster is read-only because it follows another cluster, as during a major
+ * upgrade.  This is not a fault, so it does not affect the health status.
+ */
 static void
 note_standby_cluster(Survey *survey)
 {
@@ -216,9 +244,9 @@ note_standby_cluster(Survey *survey)
 					 survey_command_for_member_host(survey, survey->leader, "upgrade --lost"));
 }
 
-/* -------------------------------------------------------------------------------------- */
+/* ---- overall health ---- */
 
-/* With its zone, which is that of the server. */
+/* Remove the fractional seconds from a timestamp string, keeping the server's time zone suffix. */
 static const char *
 strip_fractional_seconds(const char *timestamp)
 {
@@ -228,6 +256,10 @@ strip_fractional_seconds(const char *timestamp)
 	return timestamp[length] == '\0' ? timestamp : psprintf("%.*s%s", (int) length, timestamp, zone);
 }
 
+/*
+ * Evaluate the members of a survey and fill in its voter counts, problem list and exit code.  At
+ * least one member must have responded.
+ */
 void
 survey_evaluate_health(Survey *survey)
 {
@@ -269,6 +301,11 @@ survey_evaluate_health(Survey *survey)
 		verdict.health == HTTP_DEGRADED ? EXIT_DEGRADED : EXIT_NO_LEADER;
 }
 
+/*
+ * Evaluate the survey again, this time reporting members that are not streaming as problems.  Call
+ * it once a member has not streamed for several seconds: it then provides no redundancy, whereas a
+ * brief gap may just be a restart.
+ */
 void
 survey_flag_not_streaming(Survey *survey)
 {

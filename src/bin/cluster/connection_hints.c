@@ -1,9 +1,10 @@
 /*
  * connection_hints.c
- *	  What to do about a server that does not answer, or does not let us in.
+ *	  Map connection failures to hints for the user.
  *
- * The cause is told by the SQLSTATE, which every language has.  What libpq finds by itself has
- * none: there its words decide, and in another language the hint is a general one.
+ * Where the server sent an SQLSTATE, we use it, because it does not depend on the message language.
+ * Errors that libpq detects itself have no SQLSTATE, so we match the English message text; in other
+ * languages the user gets a generic hint.
  */
 #include "bin/base/connect.h"
 
@@ -15,6 +16,7 @@ error_contains(const Endpoint *e, const char *substring)
 	return strstr(e->error, substring) != NULL;
 }
 
+/* Return a hint for a wrong or missing password, depending on where the password came from. */
 static const char *
 hint_for_password_failure(const ConnSpec *spec, const char *role)
 {
@@ -28,6 +30,7 @@ hint_for_password_failure(const ConnSpec *spec, const char *role)
 					role);
 }
 
+/* Return a hint for an authorization failure (SQLSTATE class 28) other than a wrong password. */
 static const char *
 hint_for_auth_failure(const ConnSpec *spec, const Endpoint *e, const char *role, const char *dbname)
 {
@@ -43,7 +46,7 @@ hint_for_auth_failure(const ConnSpec *spec, const Endpoint *e, const char *role,
 	return psprintf("Role \"%s\" needs LOGIN and REPLICATION: \"%s init\" makes it.", role, progname);
 }
 
-/* The server has answered, and said why not. */
+/* Return a hint for a connection that the server rejected with an SQLSTATE. */
 static const char *
 hint_for_sqlstate(const ConnSpec *spec, const Endpoint *e, const char *role, const char *dbname)
 {
@@ -65,6 +68,10 @@ hint_for_sqlstate(const ConnSpec *spec, const Endpoint *e, const char *role, con
 	return "See the log of that server.";
 }
 
+/*
+ * Return a hint on what to do about a server that did not respond or rejected our connection.
+ * e->error must be set.  Never returns NULL.
+ */
 const char *
 endpoint_error_hint(const ConnSpec *spec, const Endpoint *e)
 {

@@ -1,8 +1,11 @@
 /*
  * connection_spec.c
- *	  How to connect to any member: from options, the environment, a token, or a member's directory.
+ *	  Build the connection parameters (ConnSpec) that work for any member.
  *
- * Not here: the connections themselves (connect.c).
+ * The parameters come from the command line, the environment, a cluster token, or the data
+ * directory of a local member.  This file also formats the user's connection options for use in
+ * hints.  Every subcommand that connects to a cluster uses it; the connections themselves are made
+ * in base/connect.c.
  */
 #include "bin/base/connect.h"
 
@@ -17,9 +20,12 @@
 #include "bin/base/token.h"
 
 /*
- * The account of a server has written it, and root may use it here.  With some words libpq writes a
- * file, loads a library, or reads more words from a file, and each of its releases knows new ones.
- * So root takes those that are known to do nothing else than to connect.
+ * Return true if we may use this libpq option from a token or from a server's configuration.
+ *
+ * The server's operating system account controls those sources, and this program may run as root.
+ * Some options make libpq write a file, load a library or read further options from a file, and
+ * each libpq release adds new ones.  Root therefore accepts only a fixed list of harmless options;
+ * other users accept all.
  */
 static bool
 is_option_safe_to_use(const PQconninfoOption *option)
@@ -43,6 +49,11 @@ is_option_safe_to_use(const PQconninfoOption *option)
 	return false;
 }
 
+/*
+ * Copy the options of a connection string into the spec.  Exits if the string is invalid, or if it
+ * comes from the command line and contains a password.  For other sources, unsafe options are
+ * skipped.
+ */
 static void
 spec_merge_conninfo(ConnSpec *spec, const char *conninfo, bool from_command_line)
 {
@@ -69,7 +80,10 @@ spec_merge_conninfo(ConnSpec *spec, const char *conninfo, bool from_command_line
 	PQconninfoFree(given);
 }
 
-/* What it has from the environment is libpq's own default again, but for where to connect. */
+/*
+ * Reset the options to libpq's built-in defaults, ignoring environment variables, so that we
+ * connect the way members do.  The port and database name are kept.
+ */
 static void
 spec_ignore_environment(ConnSpec *spec)
 {
@@ -89,6 +103,7 @@ spec_ignore_environment(ConnSpec *spec)
 	spec->as_member = true;
 }
 
+/* Take the hosts, ports, database, role and password from a cluster token. */
 static void
 spec_use_token(ConnSpec *spec, const Token *token)
 {
@@ -96,7 +111,7 @@ spec_use_token(ConnSpec *spec, const Token *token)
 	if (token->conninfo != NULL)
 	{
 		spec_merge_conninfo(spec, token->conninfo, false);
-		/* a path on a member, relative to its data directory */
+		/* The passfile path is relative to a member's data directory, so it is useless here. */
 		spec_set_option(spec, "passfile", NULL);
 	}
 	spec_set_option(spec, "host", token->hosts);
@@ -108,7 +123,11 @@ spec_use_token(ConnSpec *spec, const Token *token)
 		spec_set_option(spec, "password", token->password);
 }
 
-/* A file that a member names: its server works in its data directory. */
+/*
+ * Return the value of an option from quorum.conninfo, adjusted for use by this program.  The server
+ * resolves a relative file name against its data directory, so we prepend that directory if the
+ * file exists there.
+ */
 static const char *
 resolve_option_path(const char *directory, const PQconninfoOption *option)
 {
@@ -120,8 +139,9 @@ resolve_option_path(const char *directory, const PQconninfoOption *option)
 }
 
 /*
- * The role with which the members stream may also look, and ask for changes, when init has made
- * it: with its password, or whatever else quorum.conninfo has for it.
+ * Connect as the replication role, with the local member's password and its options from
+ * quorum.conninfo.  The role that "pg_quorum init" creates may also read the cluster status and
+ * request changes.  Returns false if the member does not use that role.
  */
 static bool
 spec_use_replication_role(ConnSpec *spec, const LocalServer *server)
@@ -150,6 +170,14 @@ spec_use_replication_role(ConnSpec *spec, const LocalServer *server)
 	return known;
 }
 
+/*
+ * Return true if connecting as "role" through the Unix socket in "directory" fails for a reason
+ * other than the password.
+ *
+ * Typically "local all all peer" rejects a role named differently from the operating system user,
+ * although the role could log in over TCP.  Returns false if role is NULL, which means the user's
+ * default role.
+ */
 bool
 socket_rejects_role(const char *directory, const char *port, const char *role)
 {
@@ -164,8 +192,9 @@ socket_rejects_role(const char *directory, const char *port, const char *role)
 }
 
 /*
- * Such a role comes as it would from any other host: by the address that the members know, and with
- * the same proof of who the server is.
+ * Return the TCP host name of the local server, for a role that its Unix socket rejects.  The role
+ * connects as it would from another host: to the address that the members use, and with their
+ * sslmode and sslrootcert, which are copied into the spec.
  */
 static char *
 spec_prepare_tcp_host(ConnSpec *spec, const LocalServer *server)
@@ -187,6 +216,10 @@ spec_prepare_tcp_host(ConnSpec *spec, const LocalServer *server)
 		server_tcp_host(server->directory);
 }
 
+/*
+ * Switch the spec to the next database in which the extension might be installed.  Returns false if
+ * no candidates remain.
+ */
 bool
 spec_next_database(ConnSpec *spec)
 {
@@ -200,11 +233,16 @@ spec_next_database(ConnSpec *spec)
 	return true;
 }
 
+/*
+ * Set up the spec for the server that runs in the data directory given with -D.  Without -U we use
+ * the replication role over TCP if possible, with the Unix socket as a fallback (spec->other).
+ * Exits if no server runs there.
+ */
 static void
 spec_use_data_directory(ConnSpec *spec, const CommonOptions *common)
 {
 	LocalServer server = {.directory = common->directory};
-	static char *known_host;	/* a former leader restarts while this program goes on */
+	static char *known_host;	/* cached, as a former leader may be restarting on a later call */
 	static char *known_port;
 	const char *mode;
 	bool		as_member;
@@ -238,7 +276,7 @@ spec_use_data_directory(ConnSpec *spec, const CommonOptions *common)
 	{
 		host = server_tcp_host(common->directory);
 		mode = spec_get_option(spec, "sslmode");
-		/* The certificate is for the host as the others know it. */
+		/* The server's certificate is issued for the host name that the other members use. */
 		if (mode != NULL && strcmp(mode, "verify-full") == 0 &&
 			(address = server_setting(&server, "quorum.address")) != NULL)
 			(void) split_address(address, &host, &quorum_port);
@@ -256,7 +294,7 @@ spec_use_data_directory(ConnSpec *spec, const CommonOptions *common)
 								.dbname = pg_strdup(spec_get_option(spec, "dbname"))}, NULL);
 }
 
-/* A name of a role that this user has not got from the system. */
+/* Return true if the spec names a role other than the operating system user. */
 static bool
 has_explicit_role(const ConnSpec *spec)
 {
@@ -267,6 +305,14 @@ has_explicit_role(const ConnSpec *spec)
 	return user != NULL && os_user != NULL && strcmp(user, os_user) != 0;
 }
 
+/*
+ * If conn leads to a local member whose password file we can read, add the replication role as a
+ * fallback (spec->other).
+ *
+ * The owner of a server can log in through its Unix socket, but usually not on the other members,
+ * which do accept the replication role.  Does nothing if the spec already has a fallback, names a
+ * role, or comes from a token or -D.
+ */
 void
 spec_find_fallback_role(ConnSpec *spec, PGconn *conn)
 {
@@ -284,6 +330,10 @@ spec_find_fallback_role(ConnSpec *spec, PGconn *conn)
 	PQclear(rows);
 }
 
+/*
+ * Add the local server's Unix socket to the endpoints, for use when the replication role cannot
+ * connect.  Returns false unless the spec was built from -D and has such a fallback.
+ */
 bool
 spec_add_socket_endpoint(const ConnSpec *spec, Endpoints *endpoints)
 {
@@ -293,7 +343,10 @@ spec_add_socket_endpoint(const ConnSpec *spec, Endpoints *endpoints)
 	return true;
 }
 
-/* Without a word of where, the server of PGDATA is meant, whatever its port is. */
+/*
+ * If neither the options nor the environment name a host, connect to the server running in $PGDATA,
+ * on whatever port it uses.
+ */
 static void
 spec_use_pgdata_env(ConnSpec *spec)
 {
@@ -313,6 +366,7 @@ spec_use_pgdata_env(ConnSpec *spec)
 		(void) spec_next_database(spec);
 }
 
+/* Return the number of items in a comma-separated list.  NULL or an empty string counts as one. */
 static int
 count_list_items(const char *list)
 {
@@ -324,8 +378,9 @@ count_list_items(const char *list)
 }
 
 /*
- * libpq refuses lists that do not match.  Release 1.0 accepted them, and took the first ports: so
- * somebody hears which servers are missing in the answer.
+ * Warn once if the port list does not match the host list.  libpq rejects that, but release 1.0
+ * accepted it and used the first ports, so we only warn that servers may be missing from the
+ * result.
  */
 static void
 warn_if_port_count_differs(const char *hosts, const char *ports)
@@ -342,6 +397,9 @@ warn_if_port_count_differs(const char *hosts, const char *ports)
 	pg_log_warning_hint("Give one port for all hosts, or one for each: -h alpha,beta -p 5432,5433.");
 }
 
+/*
+ * Return true if a -d argument is a connection string or URI rather than a database name.
+ */
 bool
 is_connection_string(const char *text)
 {
@@ -349,6 +407,9 @@ is_connection_string(const char *text)
 		strncmp(text, "postgresql://", 13) == 0;
 }
 
+/*
+ * Quote a word for a POSIX shell.  Returns the argument itself if it needs no quoting.
+ */
 const char *
 shell_quote_word(const char *word)
 {
@@ -364,7 +425,10 @@ shell_quote_word(const char *word)
 	return text->data;
 }
 
-/* A token in a command would be a secret on the screen: only its file is named. */
+/*
+ * Format the user's connection options for use in a hint, each preceded by a space.  A literal
+ * token is a secret, so it is shown as TOKEN; a token file is shown by name.
+ */
 static const char *
 format_connection_options(const CommonOptions *common)
 {
@@ -389,21 +453,33 @@ format_connection_options(const CommonOptions *common)
 	return text->data;
 }
 
-static const char *user_connection_options;	/* others are made of it */
+static const char *user_connection_options;	/* from the first spec, which has the options that the
+											 * user gave */
 
+/*
+ * Return a pg_quorum command line for a hint: the subcommand followed by the user's connection
+ * options, so that it reaches the same cluster.
+ */
 const char *
 command_line_for_hint(const char *subcommand)
 {
 	return psprintf("%s %s%s", progname, subcommand, user_connection_options != NULL ? user_connection_options : "");
 }
 
+/*
+ * Build the connection parameters from the common options.  Exits if the options are invalid.
+ *
+ * The base is the token, the data directory or the environment, in that order of preference.
+ * Explicit -d, -h, -p and -U options override it, except that -p is ignored with a token.  If
+ * endpoints is not NULL, the resulting hosts and ports are added to it.
+ */
 ConnSpec *
 spec_create(const CommonOptions *common, Endpoints *endpoints)
 {
 	ConnSpec   *spec = pg_malloc0(sizeof(ConnSpec));
 	bool		is_conninfo = common->dbname != NULL && is_connection_string(common->dbname);
 
-	/* The environment is in the defaults. */
+	/* PQconndefaults() includes the values from environment variables. */
 	spec->options = PQconndefaults();
 	if (spec->options == NULL)
 		pg_fatal("out of memory");
@@ -412,7 +488,7 @@ spec_create(const CommonOptions *common, Endpoints *endpoints)
 		user_connection_options = spec->command_line_options;
 	spec->asked_password = common->no_prompt;
 	spec->timeout_ms = (common->timeout > 0 ? common->timeout : DEFAULT_TIMEOUT_SECONDS) * 1000;
-	/* The default name is that of the role, where the extension seldom is. */
+	/* libpq would default to the role's name, which is rarely the database with the extension. */
 	if (getenv("PGDATABASE") == NULL)
 		spec_set_option(spec, "dbname", "postgres");
 	if (common->token != NULL)

@@ -1,9 +1,16 @@
 /*
  * delegated_session.c
- *	  Sessions on the leader of a superuser of this host's server, whom the leader does not know.
+ *	  Open superuser sessions on the leader by delegated authentication.
  *
- * That server vouches for him (src/pg/auth/delegated_auth.c), anew for each session, and the way there is
- * that of the members.
+ * A superuser of the local member may have no way to log in on the leader's host.  The local server
+ * then issues a single-use proof (src/pg/auth/delegated_auth.c).  We connect to the leader as the
+ * replication role and present the proof, which turns the session into a superuser session.  Each
+ * session needs a new proof.
+ *
+ * pg_hba.conf usually admits the replication role to only one database.  To reach the others, a
+ * helper process adds a temporary cluster-wide rule, and removes it when this program exits.
+ *
+ * Used through leader.c by the subcommands that change the cluster.
  */
 #include "delegated_session.h"
 
@@ -16,13 +23,19 @@
 #include "leader.h"
 #include "uri_format.h"
 
-#define PROOF_TIMEOUT_MS		3000	/* members have heard of a new leader, or of a server's start */
+#define PROOF_TIMEOUT_MS		3000	/* time for members to learn of a new leader or a server
+										 * restart */
 #define PROOF_REJECTED_MESSAGE			"the proof of a member's superuser is refused"
 #define RETRY_INTERVAL_US			100000
-#define CONNECT_TIMEOUT_MS		5000	/* a new access rule is in force */
-#define RULE_CHANGE_TIMEOUT_MS			30000	/* a standby tries it first */
-#define FILES_MAX		1024	/* more than this command ever has open */
+#define CONNECT_TIMEOUT_MS		5000	/* time for a new pg_hba.conf rule to take effect */
+#define RULE_CHANGE_TIMEOUT_MS			30000	/* includes the canary test of the rule on a
+												 * standby */
+#define FILES_MAX		1024	/* more file descriptors than this program ever has open */
 
+/*
+ * How to reach the leader of one cluster by delegated authentication: the leader's connection
+ * string and password for the replication role, and the local server that issues the proofs.
+ */
 typedef struct Delegation
 {
 	char	   *conninfo;
@@ -31,19 +44,26 @@ typedef struct Delegation
 	CommonOptions		common;
 } Delegation;
 
-/* One for each cluster: an upgrade has two. */
+/* One entry per cluster; a major upgrade works with two clusters. */
 static Delegation	delegations[2];
 
-/* They have added a rule for the members' role, and remove it when their line is closed. */
+/*
+ * Helper processes, indexed like delegations[].  Each has added a temporary pg_hba.conf rule for
+ * the replication role, and removes it when we close its channel.
+ */
 static struct
 {
-	pid_t		pid;			/* 0 = none was needed */
+	pid_t		pid;			/* 0 if no helper is running */
 	int			channel;
 }			rule_helpers[lengthof(delegations)];
 
-static pid_t parent_pid;				/* the process that has started them */
+static pid_t parent_pid;		/* the process that forked the helpers */
 
-/* Empty: it gives none, as a server of an older release, or to somebody who is no superuser. */
+/*
+ * Get a proof from the local server and return it as a startup option, " -c
+ * quorum.owner_proof=...".  Returns an empty string if the server issues none, for example because
+ * it runs an older release or the user is not a superuser.
+ */
 static char *
 fetch_proof_option(const char *server)
 {
@@ -53,7 +73,7 @@ fetch_proof_option(const char *server)
 	bool		known;
 
 	if (!is_superuser(conn))
-		PQclear(PQexec(conn, "SET role = none"));	/* another one by default may be in the way */
+		PQclear(PQexec(conn, "SET role = none"));	/* a default role may mask the superuser */
 	deadline = monotonic_ms() + (is_superuser(conn) ? PROOF_TIMEOUT_MS : 0);
 	do
 	{
@@ -70,7 +90,10 @@ fetch_proof_option(const char *server)
 	return option;
 }
 
-/* That of a text which has it; NULL = nobody needs to vouch. */
+/*
+ * Return the delegation whose connection string is contained in conninfo, or NULL if conninfo does
+ * not use delegated authentication.
+ */
 static const Delegation *
 find_delegation(const char *conninfo)
 {
@@ -82,7 +105,10 @@ find_delegation(const char *conninfo)
 	return NULL;
 }
 
-/* NULL = none.  Returns what it was. */
+/*
+ * Set an environment variable, or unset it if value is NULL.  Returns a copy of the previous value,
+ * or NULL.
+ */
 static char *
 swap_env_variable(const char *name, const char *value)
 {
@@ -95,7 +121,10 @@ swap_env_variable(const char *name, const char *value)
 	return before;
 }
 
-/* libpq takes the last value of a keyword. */
+/*
+ * Connect with the given startup options.  They replace any in conninfo, since libpq uses the last
+ * value of a keyword.
+ */
 static PGconn *
 connect_with_options(const char *conninfo, const char *options)
 {
@@ -109,6 +138,11 @@ connect_with_options(const char *conninfo, const char *options)
 	return conn;
 }
 
+/*
+ * Connect with the given startup options, which take precedence over PGOPTIONS.  If conninfo
+ * belongs to a delegation, add a fresh proof, and retry for up to PROOF_TIMEOUT_MS while the leader
+ * rejects it.  The caller must check PQstatus().
+ */
 PGconn *
 delegated_session_connect(const char *conninfo, const char *options)
 {
@@ -134,6 +168,13 @@ delegated_session_connect(const char *conninfo, const char *options)
 	return conn;
 }
 
+/*
+ * Register delegated authentication for a cluster, and return the first session on its leader.
+ *
+ * conninfo reaches the leader as the replication role, whose password is "password" (may be NULL).
+ * "server" is the connection string for the local server's Unix socket.  Returns NULL if the local
+ * server issues no proof or the connection to the leader fails.
+ */
 PGconn *
 delegated_session_init(const CommonOptions *common, char *conninfo, const char *password, char *server)
 {
@@ -143,7 +184,7 @@ delegated_session_init(const CommonOptions *common, char *conninfo, const char *
 
 	if (conninfo == NULL || fetch_proof_option(server)[0] == '\0')
 		return NULL;
-	/* its leader may have changed */
+	/* Reuse the entry for the same data directory, since that cluster's leader may have changed. */
 	while (delegation + 1 < delegations + lengthof(delegations) && delegation->common.directory != NULL &&
 		   strcmp(delegation->common.directory, common->directory) != 0)
 		delegation++;
@@ -156,8 +197,9 @@ delegated_session_init(const CommonOptions *common, char *conninfo, const char *
 	return NULL;
 }
 
-/* ---- into other databases ------------------------------------------------------------------- */
+/* ---- sessions in other databases ---- */
 
+/* A cached result of get_role_startup_option(). */
 typedef struct RoleCacheEntry
 {
 	struct RoleCacheEntry *next;
@@ -177,6 +219,14 @@ find_cached_role(const char *text)
 	return role;
 }
 
+/*
+ * Return the startup option " -c role=..." that preserves the superuser role that conninfo has by
+ * default, or "" if none is needed.  The result is cached.
+ *
+ * A user may be a superuser only through a default "role" setting.  Naming that role at session
+ * start permits superuser-only startup options, and overrides any role that a database's owner has
+ * configured.
+ */
 const char *
 get_role_startup_option(const char *conninfo)
 {
@@ -186,7 +236,7 @@ get_role_startup_option(const char *conninfo)
 	RoleCacheEntry	   *role;
 
 	if (find_delegation(conninfo) != NULL)
-		return "";				/* it is the first superuser */
+		return "";				/* a delegated session already runs as the bootstrap superuser */
 	if (find_cached_role(conninfo) != NULL)
 		return find_cached_role(conninfo)->option;
 	conn = PQconnectdb(conninfo);
@@ -201,11 +251,15 @@ get_role_startup_option(const char *conninfo)
 	return role->option;
 }
 
-/* Somebody may have that rule for himself. */
+/* Add the rule only if it is new, so that we never remove a rule that someone else added. */
 static const char add_rule_sql[] =
 "SELECT quorum.hba_add($1) WHERE NOT EXISTS (SELECT FROM quorum.hba_rules WHERE rule = $1)";
 
-/* On whichever member leads now, also where clients may not write.  False: nothing has changed. */
+/*
+ * Run a statement that adds or removes *rule on the current leader, even if the cluster is
+ * read-only for clients.  If *rule is NULL, first set it to a rule that admits the replication role
+ * from our address to all databases.  Returns false if nothing was changed.
+ */
 static bool
 change_hba_rule_on_leader(const Delegation *delegation, const char *sql, char **rule)
 {
@@ -231,7 +285,10 @@ change_hba_rule_on_leader(const Delegation *delegation, const char *sql, char **
 	return changed;
 }
 
-/* What it shares with its parent would keep sessions and locks of that one alive. */
+/*
+ * Close all inherited file descriptors except the standard streams and "kept".  Inherited sockets
+ * would keep the parent's sessions, and their locks, alive.
+ */
 static void
 close_other_descriptors(int kept)
 {
@@ -242,7 +299,11 @@ close_other_descriptors(int kept)
 	}
 }
 
-/* Whatever becomes of this command, its rule ends with it. */
+/*
+ * Main function of the helper process; does not return.  Adds the temporary pg_hba.conf rule,
+ * reports success on the channel, and removes the rule when the channel is closed.  It ignores
+ * termination signals, so the rule is removed however the parent exits.
+ */
 static void
 rule_helper_main(const Delegation *delegation, int channel)
 {
@@ -268,6 +329,10 @@ rule_helper_main(const Delegation *delegation, int channel)
 	_exit(0);
 }
 
+/*
+ * atexit callback: make each helper remove its temporary rule, and wait for it to exit.  Does
+ * nothing in a forked child.
+ */
 static void
 stop_rule_helpers(void)
 {
@@ -281,7 +346,11 @@ stop_rule_helpers(void)
 	}
 }
 
-/* False: the next database may try again. */
+/*
+ * Start a helper process that adds the temporary pg_hba.conf rule, and wait for its result.
+ * Returns false if a helper is already running or no rule was added; in the latter case a later
+ * call can try again.
+ */
 static bool
 add_temporary_hba_rule(const Delegation *delegation)
 {
@@ -309,7 +378,7 @@ add_temporary_hba_rule(const Delegation *delegation)
 	if (!added)
 	{
 		(void) close(channel[0]);
-		/* what it still adds on Ctrl-C it removes by itself */
+		/* After Ctrl-C do not wait: if the helper still adds the rule, it also removes it. */
 		if (answer.revents != 0)
 			(void) waitpid(rule_helpers[index].pid, NULL, 0);
 		rule_helpers[index].pid = 0;
@@ -317,6 +386,11 @@ add_temporary_hba_rule(const Delegation *delegation)
 	return added;
 }
 
+/*
+ * Connect to any database like delegated_session_connect().  If pg_hba.conf rejects the replication
+ * role for that database, add a cluster-wide rule for the lifetime of this program and retry.  The
+ * caller must check PQstatus().
+ */
 PGconn *
 delegated_session_connect_database(const char *conninfo, const char *options)
 {
@@ -337,6 +411,14 @@ delegated_session_connect_database(const char *conninfo, const char *options)
 	return conn;
 }
 
+/*
+ * Run a PostgreSQL client program, such as pg_dump, that connects to a database with a possibly
+ * untrusted owner.
+ *
+ * For the duration of the call, PGOPTIONS is set to SAFE_SESSION_OPTIONS plus "options".  If an
+ * argument contains a delegated connection string, a proof and the password are passed in the
+ * environment too.  "run" executes the program, and its result is returned.
+ */
 bool
 run_client_with_safe_options(const char *const *arguments, const char *options,
 				 bool (*run) (const char *const *, LineCallback, void *), LineCallback on_line, void *arg)

@@ -1,11 +1,13 @@
 /*
  * find_primary.c
- *	  A connection to the server that takes writes, for roles that may not look at the cluster;
- *	  or to one that knows who does.
+ *	  Connect to the primary, or to a member that knows the leader, without a full survey.
  *
- * All servers are asked at once, so one that is frozen costs no more than its limit of time.
- * Members that the options do not name are found for roles that may look at the cluster.  Others
- * get a string with all of them from pg_quorum uri.
+ * Finding the primary needs no privilege to read the cluster status, so it works for application
+ * roles.  All servers are queried concurrently, so a hung server costs at most one timeout.  If the
+ * role may read quorum.members, we also remember the members that the options did not name.  Other
+ * roles should use a connection string from "pg_quorum uri", which lists all members.
+ *
+ * Used by the long-running subcommands watch and hold.
  */
 #include "survey.h"
 
@@ -17,12 +19,19 @@
 #define WARNING_INTERVAL_US	(10 * INT64CONST(1000000))
 #define SERVER_START_WAIT_US		(10 * UINT64CONST(1000000))
 
+/*
+ * Sleep for ms milliseconds, or until a signal arrives.
+ */
 void
 sleep_ms(int ms)
 {
 	(void) poll(NULL, 0, ms);
 }
 
+/*
+ * Wait up to SERVER_START_WAIT_US for a server to be running in the data directory, since it may be
+ * restarting.  Returns immediately if directory is NULL.
+ */
 void
 wait_for_local_server(const char *directory)
 {
@@ -35,7 +44,10 @@ wait_for_local_server(const char *directory)
 		sleep_ms(50);
 }
 
-/* One line for each server, and not again for every try. */
+/*
+ * Print a warning with one detail line per server: its error, or server_detail if it responded.
+ * Rate-limited to one warning per WARNING_INTERVAL_US.
+ */
 static void
 warn_no_server_found(const Endpoints *endpoints, const char *message, const char *server_detail)
 {
@@ -50,11 +62,17 @@ warn_no_server_found(const Endpoints *endpoints, const char *message, const char
 							  endpoints->list[i].error != NULL ? endpoints->list[i].error : server_detail);
 }
 
-/* All members that one has named; it may be down when the next leader is looked for. */
+/*
+ * Comma-separated hosts and ports of all members, as last reported by a server.  We cache them
+ * because that server may be down when we look for the next leader.
+ */
 static char *known_hosts = NULL;
 static char *known_ports = NULL;
 
-/* A role without that right would only leave errors in the server log. */
+/*
+ * Update known_hosts and known_ports from quorum.members, and return true on success.  The
+ * privilege is checked first, to avoid filling the server log with permission errors.
+ */
 static bool
 cache_member_addresses(PGconn *conn, const ConnSpec *spec)
 {
@@ -80,10 +98,14 @@ cache_member_addresses(PGconn *conn, const ConnSpec *spec)
 	return found;
 }
 
-/* Which of the servers that have answered; the caller gets its connection.  NULL: none. */
+/* Callback that picks one of the servers that responded, or returns NULL if none is suitable. */
 typedef Endpoint *(*ChooseEndpointFn) (Endpoints *endpoints);
 
-/* Whoever is found is asked for the others at once: it may be the only one that was named. */
+/*
+ * Run the query on all endpoints and return the connection of the one that choose() picks, or NULL.
+ * The caller owns the connection.  Also caches the member list right away, because the responding
+ * server may be the only one that the user named.
+ */
 static PGconn *
 query_and_choose_server(Endpoints *endpoints, ConnSpec *spec, const char *sql, ChooseEndpointFn choose)
 {
@@ -107,7 +129,11 @@ query_and_choose_server(Endpoints *endpoints, ConnSpec *spec, const char *sql, C
 	return conn;
 }
 
-/* what, of_one: what is said when there is none, and of each that has answered. */
+/*
+ * Connect to the server that choose() picks among the hosts in the spec or, failing that, among the
+ * cached members.  If there is none, returns NULL and warns with "message"; server_detail describes
+ * each server that responded but was not suitable.
+ */
 static PGconn *
 find_server(ConnSpec *spec, const char *sql, ChooseEndpointFn choose, const char *message,
 			const char *server_detail)
@@ -150,10 +176,15 @@ choose_primary(Endpoints *endpoints)
 	return NULL;
 }
 
+/*
+ * Return a connection to the server that accepts writes, among the hosts in the spec and the
+ * members discovered earlier.  Returns NULL, with a rate-limited warning, if there is none right
+ * now.
+ */
 PGconn *
 connect_to_primary(ConnSpec *spec)
 {
-	/* a leader whose lease is over refuses to read */
+	/* This cannot pick a stale leader: a leader whose lease has expired rejects reads. */
 	return find_server(spec, "SELECT pg_is_in_recovery()", choose_primary,
 					   "no server takes writes now", "it is a standby");
 }
@@ -176,6 +207,11 @@ choose_highest_term(Endpoints *endpoints)
 	return best;
 }
 
+/*
+ * Return a connection to the member that knows the most recent leader.  leader_sql must return one
+ * row with a column "term" if the member knows a leader, and no row otherwise.  Returns NULL, with
+ * a rate-limited warning, if no member knows a leader.
+ */
 PGconn *
 connect_to_highest_term_member(ConnSpec *spec, const char *leader_sql)
 {

@@ -1,12 +1,14 @@
 /*
  * leader.c
- *	  How a role of the user's reaches the leader, wherever it is.
+ *	  Connect to the current leader as the user's own role.
  *
- * With -D or a token the members are found through the role that they have in common; the session
- * on the leader is the user's all the same, as that role may not do everything.
+ * With -D or a token, the members are discovered using the replication role.  The session on the
+ * leader nevertheless uses the user's role, because the replication role has limited privileges.
+ * If the leader does not accept a superuser of the local server, we fall back to delegated
+ * authentication (delegated_session.c).
  *
- * A superuser of the server in that directory may be unknown on the leader's host.  Then that
- * server vouches for him (delegated_session.c).
+ * Used by the subcommands that need more than the survey's connections, such as psql, settings,
+ * hba, restart, rotate, undo and upgrade.
  */
 #include "leader.h"
 
@@ -18,6 +20,10 @@
 #include "uri_format.h"
 #include "delegated_session.h"
 
+/*
+ * Return true if -D and -U were given without -h, and the local server's Unix socket rejects that
+ * role.
+ */
 bool
 role_needs_tcp_connection(const CommonOptions *common)
 {
@@ -30,8 +36,11 @@ role_needs_tcp_connection(const CommonOptions *common)
 }
 
 /*
- * The owner of the server on this host is known at its socket, and often nowhere else.  Where a
- * member has answered, it can be reached again.
+ * Append a member's address to the comma-separated host and port lists, unless it is a witness or
+ * its port is unknown.
+ *
+ * For the local server we prefer the Unix socket, which is often the only place where its owner can
+ * log in.  For other members we prefer the address at which they responded to the survey.
  */
 static void
 append_member_address(PQExpBuffer hosts, PQExpBuffer ports, const Survey *survey, const Member *member,
@@ -61,7 +70,10 @@ append_member_address(PQExpBuffer hosts, PQExpBuffer ports, const Survey *survey
 	appendPQExpBuffer(ports, "%s%s", ports->len > 0 ? "," : "", port);
 }
 
-/* The leader first: libpq asks them in turn, and stays at the primary. */
+/*
+ * Append the host and port keywords for all members.  The leader comes first, because libpq tries
+ * the hosts in order until it finds the primary.
+ */
 static void
 append_all_hosts(PQExpBuffer text, const Survey *survey, const CommonOptions *common)
 {
@@ -76,9 +88,11 @@ append_all_hosts(PQExpBuffer text, const Survey *survey, const CommonOptions *co
 	}
 	append_conninfo_keyword(text, "host", hosts->data);
 	append_conninfo_keyword(text, "port", ports->data);
-	append_conninfo_keyword(text, "hostaddr", "");	/* of the environment: it would be for one host */
+	append_conninfo_keyword(text, "hostaddr", "");	/* override PGHOSTADDR, which would name a
+													 * single host */
 }
 
+/* Append the host and port keywords for one member.  They are empty if member is NULL. */
 static void
 append_single_host(PQExpBuffer text, const Survey *survey, const Member *member, const CommonOptions *common)
 {
@@ -93,8 +107,11 @@ append_single_host(PQExpBuffer text, const Survey *survey, const Member *member,
 }
 
 /*
- * What libpq does not find by itself.  The role, certificate and password of a member's directory
- * are for members; how its servers prove who they are holds for everybody.
+ * Append the spec's options that differ from libpq's defaults, other than address, database and
+ * password, and require a primary.
+ *
+ * The role and client certificate found in a member's data directory are used only if as_member is
+ * true.  Its sslmode and sslrootcert, which verify the server, apply to every role.
  */
 static void
 append_other_options(PQExpBuffer text, const ConnSpec *spec, bool as_member)
@@ -122,7 +139,10 @@ append_other_options(PQExpBuffer text, const ConnSpec *spec, bool as_member)
 	append_conninfo_keyword(text, "connect_timeout", "3");
 }
 
-/* A role that may not look at the cluster gets the one of the named hosts that serves. */
+/*
+ * Append the hosts and ports that the user specified.  Used if the role may not read the member
+ * list; libpq then picks the primary among them.
+ */
 static void
 append_named_hosts(PQExpBuffer text, const ConnSpec *spec)
 {
@@ -135,7 +155,10 @@ append_named_hosts(PQExpBuffer text, const ConnSpec *spec)
 	}
 }
 
-/* False with a message: there is no leader, or nobody who could be asked. */
+/*
+ * Return true if the survey found a leader, or if it reached no member but libpq can still try the
+ * hosts that the user specified.  Otherwise print an error and return false.
+ */
 static bool
 check_leader_discoverable(const Survey *survey)
 {
@@ -149,12 +172,13 @@ check_leader_discoverable(const Survey *survey)
 	return false;
 }
 
-/* The session in which that was tried; leader_connect() goes on with it. */
+/* Session opened by try_delegated_login(), kept so that leader_connect() can reuse it. */
 static PGconn *delegated_conn = NULL;
 
 /*
- * The own role is not let in by the leader, and the server on this host vouches for it: then the
- * way there is that of the members.  False: text is as it was.
+ * Check that the connection string in "text" is accepted by the leader.  If not, try delegated
+ * authentication through the local server, and on success replace "text" with the delegated
+ * connection string.  Returns false, leaving "text" unchanged, if neither works.
  */
 static bool
 try_delegated_login(PQExpBuffer text, const Survey *survey, const CommonOptions *common)
@@ -190,8 +214,9 @@ try_delegated_login(PQExpBuffer text, const Survey *survey, const CommonOptions 
 }
 
 /*
- * The owner of a server needs no password there, and may have none for the other members.  What
- * libpq says of that names neither the member nor a way out.
+ * Print a warning and a hint if the leader rejects the role for lack of a password or a pg_hba.conf
+ * entry.  A server's owner needs no password locally and may not have one for other members, and
+ * libpq's error names neither the member nor a remedy.
  */
 static void
 warn_if_leader_rejects_role(const char *conninfo, const Survey *survey)
@@ -211,6 +236,10 @@ warn_if_leader_rejects_role(const char *conninfo, const Survey *survey)
 	PQfinish(conn);
 }
 
+/*
+ * Connect, prompting for a password if one is required and standard input is a terminal.  The
+ * password is stored in PGPASSWORD for later connections.
+ */
 static PGconn *
 connect_with_password_prompt(const char *conninfo)
 {
@@ -228,7 +257,10 @@ connect_with_password_prompt(const char *conninfo)
 	return PQconnectdb(conninfo);
 }
 
-/* With quorum.connect_to of its role the session could be on another server than that one. */
+/*
+ * Add quorum.connect_to=here to the user's startup options, if the members support it.  Otherwise a
+ * per-role setting could forward the session to a server other than the one we connect to.
+ */
 static void
 append_no_proxy_option(PQExpBuffer text, const Survey *survey)
 {
@@ -240,7 +272,11 @@ append_no_proxy_option(PQExpBuffer text, const Survey *survey)
 					   psprintf("%s -c quorum.connect_to=here", user_options != NULL ? user_options : ""));
 }
 
-/* standby: the only one to connect to; NULL = the leader.  owner: leader_admin_conninfo() */
+/*
+ * Survey the cluster and build a connection string for the leader or, if "standby" is not NULL, for
+ * the member of that name.  allow_delegation permits falling back to delegated authentication.  A
+ * password is passed in PGPASSWORD.  On failure, returns NULL with the exit code in *code.
+ */
 static char *
 build_conninfo(const CommonOptions *common, const char *standby, bool allow_delegation, int *code)
 {
@@ -249,9 +285,9 @@ build_conninfo(const CommonOptions *common, const char *standby, bool allow_dele
 	Survey	   *survey;
 	PQExpBuffer text = createPQExpBuffer();
 	bool		as_member;
-	bool		may_need_password;			/* the own role may need a password there */
+	bool		may_need_password;	/* the user's role may need one on the target server */
 
-	/* The extension, which knows the members, may be in another database. */
+	/* Do not use the user's database for the survey: the extension may be in another one. */
 	if (common->dbname != NULL && !is_connection_string(common->dbname))
 	{
 		database = common->dbname;
@@ -288,18 +324,27 @@ build_conninfo(const CommonOptions *common, const char *standby, bool allow_dele
 		try_delegated_login(text, survey, common))
 		may_need_password = false;
 	if (may_need_password && common->username != NULL)
-		PQfinish(connect_with_password_prompt(text->data));	/* which the sessions after it have, too */
+		PQfinish(connect_with_password_prompt(text->data));	/* prompts once; later connections use
+															 * PGPASSWORD */
 	else if (may_need_password && survey->leader != NULL && standby == NULL)
 		warn_if_leader_rejects_role(text->data, survey);
 	endpoints_close(&survey->endpoints);
 	return text->data;
 }
 
+/*
+ * If no connection options other than a port were given, and the default Unix socket leads to a
+ * local member whose password file we can read, return a copy of the options with -D set to its
+ * data directory.  Otherwise return "common" unchanged.
+ *
+ * This lets the owner of a server omit -D, as our hints do.  The data directory tells us how to
+ * reach the other members.
+ */
 const CommonOptions *
 default_to_local_server(const CommonOptions *common)
 {
 	static const char *const variables[] = {"PGHOST", "PGHOSTADDR", "PGSERVICE", "PGUSER"};
-	static CommonOptions local;			/* found once */
+	static CommonOptions local;	/* cached result */
 	PQExpBuffer text = createPQExpBuffer();
 	PGconn	   *conn;
 	PGresult   *result;
@@ -333,12 +378,23 @@ default_to_local_server(const CommonOptions *common)
 	return local.directory != NULL ? &local : common;
 }
 
+/*
+ * Return a connection string that lists all members, the leader first, so that it also finds the
+ * new leader after a failover.  Any password is put in PGPASSWORD, not in the string.  On failure,
+ * prints an error and returns NULL with the exit code in *code.
+ */
 char *
 leader_conninfo(const CommonOptions *common, int *code)
 {
 	return build_conninfo(common, NULL, false, code);
 }
 
+/*
+ * Return a connection string for making cluster-wide changes on the leader.  Unlike
+ * leader_conninfo(), it falls back to delegated authentication if the leader rejects a superuser of
+ * the local server, so it must be used through leader_connect_database() or delegated_session.c.
+ * On failure, returns NULL with the exit code in *code.
+ */
 char *
 leader_admin_conninfo(const CommonOptions *common, int *code)
 {
@@ -349,12 +405,20 @@ leader_admin_conninfo(const CommonOptions *common, int *code)
 	return conninfo;
 }
 
+/*
+ * Return a connection string for the named member, which need not be the leader.  On failure,
+ * prints an error and returns NULL with the exit code in *code.
+ */
 char *
 standby_conninfo(const CommonOptions *common, const char *name, int *code)
 {
 	return build_conninfo(common, name, false, code);
 }
 
+/*
+ * Return "t" if this cluster follows another cluster that takes the clients' writes, as during a
+ * major upgrade, and "f" if not.  Returns NULL if the query gives no answer.
+ */
 const char *
 query_is_standby_cluster(PGconn *conn)
 {
@@ -366,8 +430,10 @@ query_is_standby_cluster(PGconn *conn)
 }
 
 /*
- * While clients write to another cluster this one is changed all the same: it has settings, rules
- * and secrets of its own.  Members of 1.1 do not know that.
+ * Turn on quorum.write_in_standby in a superuser's session.  A cluster that follows another cluster
+ * is read-only, but its own settings, pg_hba.conf rules and secrets must remain changeable.
+ * Release 1.1 lacks the parameter, which is not an error.  Returns false if the connection was
+ * lost.
  */
 static bool
 allow_standby_cluster_writes(PGconn *conn)
@@ -380,6 +446,11 @@ allow_standby_cluster_writes(PGconn *conn)
 	return PQstatus(conn) == CONNECTION_OK;
 }
 
+/*
+ * Reset session settings that could interfere with a change, and check that the schema "quorum"
+ * belongs to the pg_quorum extension.  Otherwise the database's owner could have created functions
+ * with the same names.  Returns false after printing an error.
+ */
 static bool
 reset_session_and_check_extension(PGconn *conn)
 {
@@ -390,7 +461,7 @@ reset_session_and_check_extension(PGconn *conn)
 		" AND d.refclassid = 'pg_catalog.pg_extension'::pg_catalog.regclass"
 		" JOIN pg_catalog.pg_extension e ON e.oid = d.refobjid"
 		" WHERE n.nspname = 'quorum' AND e.extname = 'pg_quorum')";
-	/* what is to be corrected may be a setting that stands in the way */
+	/* The setting that the user wants to correct may be the one that would block the correction. */
 	PGresult   *result = query_checked(conn, psprintf("SELECT pg_catalog.set_config(name, value, false) FROM (VALUES"
 										   " %s('search_path', ''), ('default_transaction_read_only', 'off'),"
 										   " ('statement_timeout', '0')) AS s (name, value)",
@@ -409,7 +480,10 @@ reset_session_and_check_extension(PGconn *conn)
 	return ours;
 }
 
-/* A session there, if it is one for the functions of the extension. */
+/*
+ * Prepare a new connection for calling the extension's functions, and return it.  If it is
+ * unusable, print an error, close it and return NULL with the exit code in *code.
+ */
 static PGconn *
 prepare_admin_session(PGconn *conn, int *code)
 {
@@ -422,6 +496,12 @@ prepare_admin_session(PGconn *conn, int *code)
 	return NULL;
 }
 
+/*
+ * Open a session on the leader for calling the extension's administrative functions, using
+ * delegated authentication if necessary.  A database in which the schema "quorum" does not belong
+ * to the extension is rejected.  On failure, prints an error and returns NULL with the exit code in
+ * *code.
+ */
 PGconn *
 leader_connect(const CommonOptions *common, int *code)
 {
@@ -437,7 +517,11 @@ leader_connect(const CommonOptions *common, int *code)
 	return conninfo != NULL ? prepare_admin_session(conn, code) : NULL;
 }
 
-/* The leader is late.  Says what became of the order; NULL = it was not carried out. */
+/*
+ * Cancel a statement that the leader did not complete in time, and tell the user its outcome.
+ * Returns the result if it succeeded after all.  Returns NULL if it was canceled or failed, or if
+ * the outcome is unknown.
+ */
 static PGresult *
 cancel_timed_out_change(PGconn *leader)
 {
@@ -457,7 +541,13 @@ cancel_timed_out_change(PGconn *leader)
 	return NULL;
 }
 
-/* The next leader may have the change, or not. */
+/*
+ * Run one statement of a cluster-wide change on the leader.  Returns its result, or NULL after
+ * printing an error.
+ *
+ * A statement that times out is canceled.  If the connection is lost, the next leader may or may
+ * not have the change, so the user is told to repeat the command.
+ */
 PGresult *
 leader_execute_change(PGconn *leader, const char *sql, int count, const char *const *values, int timeout_ms)
 {
@@ -470,6 +560,11 @@ leader_execute_change(PGconn *leader, const char *sql, int count, const char *co
 	return result;
 }
 
+/*
+ * Open a session in another database of the server that conninfo names, with SAFE_SESSION_OPTIONS
+ * plus the given startup options.  The database's owner may be untrusted, so search_path is empty.
+ * On failure, prints a message and returns NULL.
+ */
 PGconn *
 leader_connect_database_with_options(const char *conninfo, const char *database, const char *options,
 					 int timeout_ms)
@@ -494,6 +589,10 @@ leader_connect_database_with_options(const char *conninfo, const char *database,
 	return NULL;
 }
 
+/*
+ * Open a session in another database of the server that conninfo names, with SAFE_SESSION_OPTIONS
+ * and an empty search_path.  On failure, prints a message and returns NULL.
+ */
 PGconn *
 leader_connect_database(const char *conninfo, const char *database, int timeout_ms)
 {

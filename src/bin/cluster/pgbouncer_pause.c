@@ -1,16 +1,21 @@
 /*
  * pgbouncer_pause.c
- *	  Stops pgbouncer while the leader changes: its clients wait, and see no error.
+ *	  Pause PgBouncer during a switchover, so that its clients wait instead of getting errors.
  *
- * PAUSE lets transactions end, then keeps what clients ask until RESUME.  pgbouncer would wait for
- * that for ever.  So a process of its own sends it, the keeper: when this program says so or ends,
- * however it ends, and after a limit.
+ * PAUSE lets running transactions finish and then queues client queries until RESUME, with no time
+ * limit.  RESUME is therefore sent by a separate process, the resumer.  It acts when this program
+ * tells it to or exits for any reason, and at the latest after MAX_PAUSE_MS.
  *
- * pgbouncer does not look for the leader: something between them does, mostly HAProxy.  If it logs
- * in where nobody leads yet, its clients get the error.  So the keeper tries its way first.
+ * PgBouncer does not look for the leader itself; a load balancer behind it does, usually HAProxy.
+ * If PgBouncer logs in to a server that is not the leader yet, its clients get the error.  So
+ * before resuming, the resumer waits until each route (a server address in PgBouncer's
+ * configuration) leads to the primary.
  *
- * Where members pass sessions on (quorum.connect_to), the old leader leads there as well.  But
- * HAProxy ends what goes through it as soon as it has seen that this one does not lead any more.
+ * If members forward sessions (quorum.connect_to), a route through the old leader reaches the
+ * primary too.  But HAProxy closes those connections as soon as it notices the leader change, so we
+ * first wait for a route that needs no forwarding.
+ *
+ * Used by "pg_quorum switchover --pause" and "pg_quorum pgbouncer".
  */
 #include "admin_call.h"
 
@@ -19,16 +24,17 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#define CONSOLE_TIMEOUT_MS		3000	/* for an answer of a console */
-#define LOGIN_WAIT_MS		3000	/* for logins that are under way */
-#define DRAIN_WAIT_MS			1000	/* for transactions; the leader gives them a second more */
-#define ROUTE_TIMEOUT_MS			10000	/* until a way leads to the new leader */
-#define SETTLE_MS		5000	/* ... and not through another member: two checks of HAProxy */
-#define RESUME_TIMEOUT_MS		30000	/* for a console that cannot be reached */
-#define MAX_PAUSE_MS			900000	/* for all that this program does meanwhile */
+#define CONSOLE_TIMEOUT_MS		3000	/* for a response from an admin console */
+#define LOGIN_WAIT_MS		3000	/* for server logins in progress to finish before PAUSE */
+#define DRAIN_WAIT_MS			1000	/* for running transactions; the leader allows another
+										 * second */
+#define ROUTE_TIMEOUT_MS			10000	/* for the routes to reach the new leader */
+#define SETTLE_MS		5000	/* for a route without forwarding: two HAProxy checks */
+#define RESUME_TIMEOUT_MS		30000	/* how long to retry an unreachable admin console */
+#define MAX_PAUSE_MS			900000	/* resume after this long even if the parent still runs */
 #define ROUTES_MAX		32
 
-/* How a pgbouncer reaches its server, as seen from here. */
+/* A server address that PgBouncer connects to, and the credentials with which we test it. */
 typedef struct Route
 {
 	char	   *host;
@@ -36,7 +42,7 @@ typedef struct Route
 	char	   *user;
 	char	   *password;
 	char	   *database;
-	bool		load_balanced;		/* something that looks for the leader listens there, no server */
+	bool		load_balanced;	/* the address is a load balancer, not a PostgreSQL server */
 } Route;
 
 static const char *consoles[PGBOUNCERS_MAX];
@@ -46,6 +52,7 @@ static int	route_count;
 static pid_t resumer_pid;
 static int	resumer_pipe = -1;
 
+/* Connect to a PgBouncer admin console.  The caller must check PQstatus(). */
 static PGconn *
 open_console(const char *conninfo)
 {
@@ -55,7 +62,10 @@ open_console(const char *conninfo)
 	return PQconnectdbParams(keywords, values, 1);
 }
 
-/* Has the console answered by then? */
+/*
+ * Wait until the admin console has responded.  Returns false at the deadline, on interrupt, or if
+ * the connection is lost.
+ */
 static bool
 wait_for_console_response(PGconn *console, int64 deadline)
 {
@@ -70,7 +80,10 @@ wait_for_console_response(PGconn *console, int64 deadline)
 	return !PQisBusy(console);
 }
 
-/* The console knows no other protocol than that of PQsendQuery().  NULL: no answer. */
+/*
+ * Run a command on the admin console, which supports only the simple query protocol.  Returns the
+ * last result, or NULL if there was no response in time.
+ */
 static PGresult *
 run_console_command(PGconn *console, const char *sql)
 {
@@ -87,6 +100,7 @@ run_console_command(PGconn *console, const char *sql)
 	return result;
 }
 
+/* Run a SHOW command on the admin console.  Returns its rows, or NULL after printing an error. */
 static PGresult *
 run_show_command(PGconn *console, const char *sql)
 {
@@ -110,8 +124,11 @@ is_loopback(const char *host)
 }
 
 /*
- * An address of pgbouncer's own host is another one from here.  Without a leader the role is that
- * of the console.
+ * Add the server address in a row of SHOW DATABASES to routes[], unless it is already there.
+ *
+ * A loopback address refers to PgBouncer's host, so it is replaced with the console's address.  The
+ * route is tested with the credentials of the leader connection, or with the console's if "leader"
+ * is NULL.
  */
 static void
 add_route(const PGconn *console, const PGconn *leader, const PGresult *databases, int row)
@@ -137,7 +154,10 @@ add_route(const PGconn *console, const PGconn *leader, const PGresult *databases
 		pg_strdup(PQpass(role)), pg_strdup(database), false};
 }
 
-/* Does the session end where the connection does?  By a socket of the server it has no address. */
+/*
+ * Return true if the server's own address, given in "row", is the one that we connected to, so that
+ * no load balancer is in between.  A Unix-socket session has no address and counts as direct.
+ */
 static bool
 is_direct_connection(PGconn *conn, const PGresult *row)
 {
@@ -149,8 +169,9 @@ is_direct_connection(PGconn *conn, const PGresult *row)
 }
 
 /*
- * Does it lead to a server that takes writes?  If not, *why tells what is there.  itself: to no
- * other one than the member that is reached.
+ * Return true if connecting through the route reaches a primary; *direct then tells whether no load
+ * balancer is in between.  Otherwise *reason describes the failure.  If no_proxy is true, the
+ * member that we reach must not forward the session.
  */
 static bool
 route_reaches_primary(const Route *route, bool no_proxy, bool *direct, char **reason)
@@ -180,7 +201,11 @@ route_reaches_primary(const Route *route, bool no_proxy, bool *direct, char **re
 	return leads;
 }
 
-/* Older members, and another pgbouncer on the way, refuse to be asked for themselves. */
+/*
+ * Check that the route reaches the primary, and determine whether it goes through a load balancer.
+ * Older members, and another PgBouncer on the route, reject the option that disables forwarding, so
+ * we also try without it.
+ */
 static bool
 probe_route(Route *route, char **reason)
 {
@@ -190,6 +215,10 @@ probe_route(Route *route, char **reason)
 	return route->load_balanced || route_reaches_primary(route, false, &direct, reason);
 }
 
+/*
+ * Add the server addresses of one PgBouncer to routes[], and check that each reaches the primary.
+ * On failure, prints an error, adds nothing and returns false.
+ */
 static bool
 discover_routes(const char *conninfo, const PGconn *leader)
 {
@@ -226,7 +255,7 @@ discover_routes(const char *conninfo, const PGconn *leader)
 	return databases != NULL;
 }
 
-/* Does the console refuse, and in these words? */
+/* Return true if the result is an error whose message contains the substring. */
 static bool
 failed_with_message(const PGresult *result, const char *substring)
 {
@@ -234,7 +263,10 @@ failed_with_message(const PGresult *result, const char *substring)
 		strstr(PQresultErrorMessage(result), substring) != NULL;
 }
 
-/* One that does not answer is asked again: it may be that only the connection was lost. */
+/*
+ * Send RESUME to one PgBouncer, and return true on success.  Retries for up to RESUME_TIMEOUT_MS,
+ * because it may be only our connection that failed.
+ */
 static bool
 send_resume(const char *conninfo)
 {
@@ -247,7 +279,7 @@ send_resume(const char *conninfo)
 		PGresult   *result = PQstatus(console) != CONNECTION_OK ? NULL :
 			run_console_command(console, "RESUME");
 
-		/* one that was started again is not paused */
+		/* "not paused" counts as success: PgBouncer may have been restarted. */
 		resumed = PQresultStatus(result) == PGRES_COMMAND_OK || failed_with_message(result, "not paused");
 		PQclear(result);
 		PQfinish(console);
@@ -260,8 +292,9 @@ send_resume(const char *conninfo)
 }
 
 /*
- * Until the other end of the pipe is closed.  A byte is the number of a pgbouncer that others have
- * paused, or that refused: it is not resumed here.
+ * In the resumer, wait until the parent closes the pipe or MAX_PAUSE_MS has passed.  Each byte
+ * received is the index of a PgBouncer that must not be resumed, because it was already paused or
+ * rejected PAUSE.
  */
 static void
 wait_for_pipe_close(int pipe_fd, bool *skip_resume)
@@ -275,6 +308,10 @@ wait_for_pipe_close(int pipe_fd, bool *skip_resume)
 		skip_resume[number % PGBOUNCERS_MAX] = true;
 }
 
+/*
+ * Main function of the resumer process.  Waits for the parent to close the pipe and for the routes
+ * to reach the primary, then resumes each PgBouncer.  Exits with the number of failures.
+ */
 static void
 resumer_main(int pipe_fd)
 {
@@ -304,7 +341,11 @@ resumer_main(int pipe_fd)
 	_exit(failed);
 }
 
-/* What ends this program from a terminal or a service manager shall not end the keeper. */
+/*
+ * Fork the resumer process.  It starts a new session and ignores termination signals, so that it
+ * survives when a terminal or service manager stops this program.  Returns false after printing an
+ * error.
+ */
 static bool
 start_resumer(const PGconn *leader)
 {
@@ -329,7 +370,10 @@ start_resumer(const PGconn *leader)
 	return true;
 }
 
-/* pgbouncer would send away the clients that wait for a login that then fails. */
+/*
+ * Return true if PgBouncer is in the middle of logging in to a server.  If that login failed during
+ * the switchover, PgBouncer would disconnect the clients waiting for it.
+ */
 static bool
 has_pending_server_logins(PGconn *console)
 {
@@ -346,7 +390,11 @@ has_pending_server_logins(PGconn *console)
 	return found;
 }
 
-/* What the console says to PAUSE, when it has answered.  False: clients are not held. */
+/*
+ * Read the console's response to PAUSE, and return true if that PgBouncer is paused.  If it was
+ * already paused or rejected the command, tell the resumer not to resume it.  "number" is its index
+ * in consoles[].
+ */
 static bool
 check_pause_result(PGconn *console, unsigned char number)
 {
@@ -368,10 +416,20 @@ check_pause_result(PGconn *console, unsigned char number)
 	return paused;
 }
 
+/*
+ * Pause the PgBouncer instances with the given admin console connection strings, and start the
+ * process that will resume them.  Returns false if interrupted, or after printing an error.
+ *
+ * Each server address of each PgBouncer must lead to the leader when tested from this host.  If
+ * "leader" is given, the test uses that connection's role, and nothing is paused if any test fails.
+ * If it is NULL, the test uses the console's role, and the instances that pass are paused
+ * regardless of the others.
+ */
 bool
 pgbouncer_pause_all(const char *const *conninfos, int count, PGconn *leader)
 {
-	static PGconn *opened[PGBOUNCERS_MAX]; /* until this program ends: PAUSE may still wait */
+	static PGconn *opened[PGBOUNCERS_MAX];	/* left open until exit, as PAUSE may still be
+											 * running */
 	int64		login_deadline = monotonic_ms() + LOGIN_WAIT_MS;
 	int64		drain_deadline;
 	bool		held = true;
@@ -405,6 +463,11 @@ pgbouncer_pause_all(const char *const *conninfos, int count, PGconn *leader)
 	return held && console_count == count && !interrupted();
 }
 
+/*
+ * Resume the paused PgBouncer instances as soon as their routes reach a primary, and wait until
+ * that is done.  Returns false if one could not be resumed; the error has been printed.  Without
+ * this call, they are resumed when this program exits or after MAX_PAUSE_MS.
+ */
 bool
 pgbouncer_resume_all(void)
 {

@@ -1,16 +1,22 @@
 /*
  * survey.c
- *	  Asks every member, also those that only other members know of, who is what.
+ *	  Query the status of all members of a cluster.
  *
- * A node speaks for itself; for one that does not answer the leader speaks, or else the
- * node that heard it last.  Not here: what follows from it (cluster_health.c), how it is shown
- * (cmd_status.c).
+ * A survey starts with the servers that the user named, and adds the members that those report.  A
+ * member that responds describes itself.  For one that does not, we use the report of the leader
+ * or, without a leader, of the member that heard from it most recently.
+ *
+ * Nearly every subcommand begins with a survey.  cluster_health.c derives the cluster's health from
+ * it, and cmd_status.c displays it.
  */
 #include "survey.h"
 
 #include "bin/base/file_io.h"
 
-/* Two results: the node itself, then its members. */
+/*
+ * Query sent to every server.  It yields two results: the server's own status (one row), and its
+ * view of all members.
+ */
 static const char status_sql[] =
 "SELECT s.*, extract(epoch FROM s.lease_left)::float8 AS lease_left_seconds,"
 " pg_catalog.current_setting('server_version') AS version, r.stream, r.counted, r.why_not"
@@ -22,6 +28,10 @@ static const char status_sql[] =
 " FROM quorum.members m LEFT JOIN (SELECT DISTINCT node FROM quorum.replication"
 " WHERE direction = 'to' AND state = 'streaming') r ON r.node = m.name ORDER BY m.node_id";
 
+/*
+ * Return a column of the server's own status row, or NULL if the value is null or the server did
+ * not respond.
+ */
 static const char *
 endpoint_status_field(const Endpoint *e, const char *column)
 {
@@ -52,7 +62,7 @@ endpoint_member_name(const Endpoint *e)
 	return is_member(e) ? endpoint_status_field(e, "node_name") : NULL;
 }
 
-/* Why a server that answers is none. */
+/* Explain why a server that responded at a member's address is not that member. */
 static char *
 describe_unexpected_server(const Endpoint *e)
 {
@@ -64,7 +74,10 @@ describe_unexpected_server(const Endpoint *e)
 					endpoint_status_field(e, "membership"));
 }
 
-/* The one that serves, else the one that knows of the latest term. */
+/*
+ * Return the responding member with the highest term, preferring a leader that accepts writes.  Its
+ * member list is the one that we use.  Returns NULL if no member responded.
+ */
 static const Endpoint *
 find_reference_endpoint(const Survey *survey)
 {
@@ -102,7 +115,10 @@ find_member_endpoint(const Survey *survey, const char *name)
 	return NULL;
 }
 
-/* True when there is somebody to ask whom nobody asked. */
+/*
+ * Add an endpoint for each member in the reference member list that has not responded yet.  Returns
+ * true if there are new endpoints to query.
+ */
 static bool
 add_discovered_endpoints(Survey *survey)
 {
@@ -119,6 +135,7 @@ add_discovered_endpoints(Survey *survey)
 	return survey->endpoints.count > before;
 }
 
+/* Return the index of the named member in a server's member list, or -1. */
 static int
 find_member_row(const Endpoint *e, const char *name)
 {
@@ -130,7 +147,10 @@ find_member_row(const Endpoint *e, const char *name)
 	return -1;
 }
 
-/* Who tells about this member: the leader, or else who heard it last, or else itself. */
+/*
+ * Choose the server whose quorum.members row describes this member.  In order of preference: the
+ * leader, the member itself, the server that heard from it most recently, the reference server.
+ */
 static void
 choose_reporter(const Survey *survey, Member *member)
 {
@@ -160,19 +180,30 @@ choose_reporter(const Survey *survey, Member *member)
 	}
 }
 
+/*
+ * Return a column of the member's row in quorum.members, as seen by its reporter.  Returns NULL if
+ * the value is null or the column does not exist.
+ */
 const char *
 member_reported_field(const Member *member, const char *column)
 {
 	return result_field(member->reporter->results[1], member->row, column);
 }
 
+/*
+ * Return a column of the member's own quorum.status.  Returns NULL if the member did not respond,
+ * the value is null or the column does not exist.
+ */
 const char *
 member_status_field(const Member *member, const char *column)
 {
 	return endpoint_status_field(member->endpoint, column);
 }
 
-/* An older release does not know the question. */
+/*
+ * Query the member to find out whether it is a delayed standby.  Returns false if it does not
+ * respond, or runs an older release without quorum.get_late().
+ */
 bool
 member_query_is_delayed(const Survey *survey, const Member *member)
 {
@@ -186,7 +217,10 @@ member_query_is_delayed(const Survey *survey, const Member *member)
 	return delayed;
 }
 
-/* A member of release 1.2 is known by its own word alone. */
+/*
+ * Return true if the survey shows that the member is a delayed standby; no query is sent.  A member
+ * running release 1.2 can be recognized only by the reason in its own status.
+ */
 bool
 member_is_delayed(const Member *member)
 {
@@ -196,6 +230,10 @@ member_is_delayed(const Member *member)
 		(reason != NULL && strncmp(reason, "replays its WAL ", 16) == 0);
 }
 
+/*
+ * Return true if the member is a delayed standby that rejected our password.  It knows a new
+ * password of the replication role only after replaying the change, hours later.
+ */
 bool
 member_has_old_password(const Member *member)
 {
@@ -203,6 +241,10 @@ member_has_old_password(const Member *member)
 		strstr(member->error, "password authentication failed") != NULL;
 }
 
+/*
+ * Return the member's state in the wording of the human-readable status output.  JSON output keeps
+ * the original values, on which programs depend.
+ */
 char *
 member_state_text(const Member *member)
 {
@@ -230,6 +272,10 @@ status_field_equals(const Member *member, const char *column, const char *value)
 	return found != NULL && strcmp(found, value) == 0;
 }
 
+/*
+ * Fill in the state of a member that did not respond to us, from its reporter's row and our
+ * connection error.
+ */
 static void
 derive_state_from_reporter(Member *member)
 {
@@ -240,7 +286,10 @@ derive_state_from_reporter(Member *member)
 	member->port_closed = member->error != NULL &&
 		strncmp(member->error, strerror(ECONNREFUSED), strlen(strerror(ECONNREFUSED))) == 0;
 	member->streaming = is_true(member_reported_field(member, "streamed_to"));
-	/* others count on a server that has just died for a lease more */
+	/*
+	 * Trust a refused connection: other members consider a crashed server reachable for up to one
+	 * more lease period.
+	 */
 	if (!member->reachable || member->port_closed)
 	{
 		member->state = member->reachable ? "refuses" : "unreachable";
@@ -258,7 +307,10 @@ derive_state_from_reporter(Member *member)
 		member->reason = psprintf("not asked: %s", member->error);
 }
 
-/* In another site one member streams from the leader, the others from that one. */
+/*
+ * Return true if the member is a learner that streams from another standby.  At a remote site, one
+ * member streams from the leader and the others cascade from it.
+ */
 static bool
 is_cascading_standby(const Member *member)
 {
@@ -268,6 +320,10 @@ is_cascading_standby(const Member *member)
 		strcmp(upstream, member_status_field(member, "leader")) != 0;
 }
 
+/*
+ * Fill in the member's WAL position, state and reason, from its own status if it responded and
+ * otherwise from its reporter.
+ */
 static void
 derive_member_state(Member *member)
 {
@@ -283,7 +339,7 @@ derive_member_state(Member *member)
 	member->reachable = true;
 	member->accepts_writes = is_writable_leader(member->endpoint);
 	member->streaming = status_field_equals(member, "stream", "streaming");
-	/* Its own word on where its log ends is newer than what others heard. */
+	/* The member's own WAL position is more recent than what the others have heard. */
 	if (find_member_row(member->endpoint, member->name) >= 0)
 	{
 		int			row = find_member_row(member->endpoint, member->name);
@@ -302,7 +358,10 @@ derive_member_state(Member *member)
 		member->state = "stands";
 	else if (status_field_equals(member, "phase", "starting"))
 		member->state = "starts";
-	/* of a leader that is gone a stream may not have noticed it yet */
+	/*
+	 * Also require a known leader, since the WAL stream may not have noticed yet that the leader is
+	 * gone.
+	 */
 	else if (member->streaming && member_status_field(member, "leader") != NULL && member_is_delayed(member))
 		member->state = "replays late";
 	else if (member->streaming && member_status_field(member, "leader") != NULL)
@@ -325,8 +384,9 @@ derive_member_state(Member *member)
 }
 
 /*
- * A leader that does not let us in, perhaps for want of a password, leads when a
- * follower says so whose acknowledgements count.
+ * Identify a leader that we could not query, for example for lack of a password.  We accept the
+ * leader named by a streaming standby whose acknowledgments count for commits.  Returns NULL if
+ * there is none.
  */
 static const Member *
 infer_leader_from_standbys(const Survey *survey)
@@ -344,6 +404,7 @@ infer_leader_from_standbys(const Survey *survey)
 	return NULL;
 }
 
+/* Build survey->members from the reference server's member list, and determine the leader. */
 static void
 collect_members(Survey *survey)
 {
@@ -380,8 +441,9 @@ collect_members(Survey *survey)
 }
 
 /*
- * The session was ended, or the server could not answer for now.  That says nothing of the
- * database, and the tables of the extension in the next one are not those of the cluster.
+ * Return true if the query failed because the session was terminated or the server had a temporary
+ * problem (SQLSTATE classes 57, 53 and 40).  Such a failure is no reason to try another database,
+ * whose extension tables would not be the cluster's.
  */
 static bool
 is_transient_failure(const Endpoint *e)
@@ -393,7 +455,10 @@ is_transient_failure(const Endpoint *e)
 		(strncmp(code, "57", 2) == 0 || strncmp(code, "53", 2) == 0 || strncmp(code, "40", 2) == 0));
 }
 
-/* The server answers, but the extension is not in this database, or the role may not look. */
+/*
+ * Return true if the first server is running but we seem to be in the wrong database: it does not
+ * exist, lacks the extension, or is not accessible to the role.
+ */
 static bool
 should_try_next_database(const Survey *survey)
 {
@@ -405,7 +470,10 @@ should_try_next_database(const Survey *survey)
 		 strcmp(e->sqlstate, "28000") == 0);
 }
 
-/* Where the role of the members is locked out, the owner of the server still gets in. */
+/*
+ * Query the local server through its Unix socket.  The server's owner can still log in there when
+ * the replication role is locked out.
+ */
 static void
 query_via_local_socket(Survey *survey)
 {
@@ -422,8 +490,11 @@ query_via_local_socket(Survey *survey)
 }
 
 /*
- * The server of this directory hangs.  It has noted where the others are, itself first: it needs
- * not be asked again by the address that the others know.
+ * If the server in the -D directory hangs, add the other members from the file pg_quorum/members
+ * that it maintains.  Returns true if there are other endpoints to query.
+ *
+ * The first line is the server itself.  We relabel its endpoint with that address, so that it is
+ * not queried again under the name that the others use.
  */
 static bool
 add_endpoints_from_members_file(Survey *survey, const char *directory)
@@ -453,11 +524,19 @@ add_endpoints_from_members_file(Survey *survey, const char *directory)
 	return survey->endpoints.count > 1;
 }
 
+/*
+ * Query the survey's endpoints and any members that they report, then evaluate the results.
+ * "directory" is the local member's data directory, or NULL.  Returns the survey, whose reference
+ * is NULL if no member responded.
+ */
 static Survey *
 run_survey(Survey *survey, const char *directory)
 {
 	survey->code = EXIT_UNREACHABLE;
-	/* A node knows others, those may know newer ones: twice is enough but for a race. */
+	/*
+	 * Each round can reveal more members.  Two rounds suffice unless the membership changes
+	 * concurrently.
+	 */
 	for (int round = 0; round < 3; round++)
 	{
 		endpoints_query(&survey->endpoints, survey->spec, status_sql);
@@ -484,6 +563,10 @@ run_survey(Survey *survey, const char *directory)
 	return survey;
 }
 
+/*
+ * Survey the cluster like survey_collect(), but also query the given servers.  hosts and ports are
+ * comma-separated lists as in a connection string; hosts may be NULL.
+ */
 Survey *
 survey_collect_with_hosts(const CommonOptions *common, const char *hosts, const char *ports)
 {
@@ -496,12 +579,22 @@ survey_collect_with_hosts(const CommonOptions *common, const char *hosts, const 
 	return run_survey(survey, survey->spec->source == FROM_DIRECTORY ? common->directory : NULL);
 }
 
+/*
+ * Connect to all members of the cluster and collect their status.  Never returns NULL; if no member
+ * responds, the survey's reference is NULL and its code is EXIT_UNREACHABLE.  Release the result
+ * with survey_free().
+ */
 Survey *
 survey_collect(const CommonOptions *common)
 {
 	return survey_collect_with_hosts(common, NULL, NULL);
 }
 
+/*
+ * Make a new survey of all servers known to the previous one, so that it works even while the
+ * server that the user named is restarting.  The new survey shares the previous one's ConnSpec,
+ * which must not be freed before it.
+ */
 Survey *
 survey_repeat(const Survey *previous)
 {
@@ -515,6 +608,9 @@ survey_repeat(const Survey *previous)
 	return run_survey(survey, NULL);
 }
 
+/*
+ * Close the survey's connections and free it.
+ */
 void
 survey_free(Survey *survey)
 {
@@ -529,6 +625,9 @@ survey_free(Survey *survey)
 	free(survey);
 }
 
+/*
+ * Return the member with this name, or NULL if there is none.
+ */
 const Member *
 survey_find_member(const Survey *survey, const char *name)
 {
@@ -540,6 +639,13 @@ survey_find_member(const Survey *survey, const char *name)
 	return NULL;
 }
 
+/*
+ * Return true if every responding member knows the parameter quorum.connect_to.
+ *
+ * A session can then use it to stay on the member that it reaches; a member that forwards all
+ * sessions would otherwise look like the leader.  Members up to release 1.2 reject the option and
+ * never forward sessions.
+ */
 bool
 survey_members_support_proxy(const Survey *survey)
 {

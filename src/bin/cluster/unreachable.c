@@ -1,19 +1,25 @@
 /*
  * unreachable.c
- *	  What a command says, and how it ends, when it finds no member, no leader, or one that hangs.
+ *	  Report an unreachable cluster or a missing leader, and exit.
+ *
+ * This file has the error messages and hints for these cases, and the wrappers around survey.c for
+ * subcommands that cannot continue without a member or a leader.
  */
 #include "survey.h"
 
 #include <time.h>
 
-/* Of a server that has answered. */
+/* Return a column of the status row of a server that has responded. */
 static const char *
 get_status_field(const Endpoint *e, const char *column)
 {
 	return result_field(e->results[0], 0, column);
 }
 
-/* A server that answers, but takes no part: "none", "misconfigured", "not preloaded", … */
+/*
+ * Return a hint for a server that responds but is not a member.  Its membership is, for example,
+ * "none", "misconfigured" or "not preloaded".
+ */
 static const char *
 hint_for_non_member(const Survey *survey, const Endpoint *e)
 {
@@ -31,12 +37,13 @@ hint_for_non_member(const Survey *survey, const Endpoint *e)
 	return "Fix that, and restart the server; quorum.check() there shows more.";
 }
 
+/* Return the most useful hint for a survey in which no member responded. */
 static const char *
 hint_for_unreachable_cluster(const Survey *survey)
 {
 	const Endpoint *chosen = NULL;
 
-	/* Who runs, and does not let us in, is nearer than who may be gone. */
+	/* Prefer a server that is running but rejects us over one that may be down. */
 	for (int i = 0; i < survey->endpoints.count; i++)
 	{
 		const Endpoint *e = &survey->endpoints.list[i];
@@ -54,6 +61,9 @@ hint_for_unreachable_cluster(const Survey *survey)
 	return chosen != NULL ? endpoint_error_hint(survey->spec, chosen) : "Name the hosts with -h or -d.";
 }
 
+/*
+ * Print an error saying that no member could be queried, with the cause for each server and a hint.
+ */
 void
 survey_report_unreachable(const Survey *survey)
 {
@@ -72,6 +82,9 @@ survey_report_unreachable(const Survey *survey)
 	pg_log_error_hint("%s", hint_for_unreachable_cluster(survey));
 }
 
+/*
+ * Print an error saying that there is no member with this name.  Always returns false.
+ */
 bool
 report_unknown_member(const char *name)
 {
@@ -79,6 +92,9 @@ report_unknown_member(const char *name)
 				  psprintf("\"%s\" shows their names.", command_line_for_hint("status")), name);
 }
 
+/*
+ * Exit if the user has interrupted, or with an error message if no member responded to the survey.
+ */
 static void
 exit_if_unreachable(const Survey *survey)
 {
@@ -90,6 +106,10 @@ exit_if_unreachable(const Survey *survey)
 	exit(EXIT_UNREACHABLE);
 }
 
+/*
+ * Survey the cluster.  Exits if the user interrupts, or with an error message and EXIT_UNREACHABLE
+ * if no member responds.
+ */
 Survey *
 survey_collect_or_exit(const CommonOptions *common)
 {
@@ -99,6 +119,9 @@ survey_collect_or_exit(const CommonOptions *common)
 	return survey;
 }
 
+/*
+ * Print an error saying that there is no leader, with the survey's problems as details.
+ */
 void
 survey_report_leaderless(const Survey *survey)
 {
@@ -108,6 +131,10 @@ survey_report_leaderless(const Survey *survey)
 	pg_log_error_hint("See \"%s\".", command_line_for_hint("status"));
 }
 
+/*
+ * Return the survey's connection to the leader.  Exits with an error message if there is no leader
+ * or we could not connect to it.  At least one member must have responded to the survey.
+ */
 PGconn *
 survey_leader_conn_or_exit(const Survey *survey)
 {
@@ -129,6 +156,11 @@ survey_leader_conn_or_exit(const Survey *survey)
 	exit(EXIT_UNREACHABLE);
 }
 
+/*
+ * Survey the cluster until the leader responds, for up to wait_seconds, and return the connection
+ * to it.  *survey is set to the survey that owns the connection.  Exits with an error message if no
+ * leader responds.
+ */
 PGconn *
 survey_connect_leader_or_exit(Survey **survey, const CommonOptions *common, int wait_seconds)
 {

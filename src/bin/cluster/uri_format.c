@@ -1,9 +1,10 @@
 /*
  * uri_format.c
- *	  How to reach the cluster, in the words of a driver, a pool or a load balancer.
+ *	  Format the cluster's connection information for drivers, connection pools and load
+ *	  balancers.
  *
- * Every value is escaped as the reader of its format takes it.  docs/clients.md has for each format
- * what to do with it.
+ * Implements the formats of "pg_quorum uri" other than uri, conninfo and jdbc.  Values are escaped
+ * as the consumer of each format expects.  docs/clients.md explains how to use each one.
  */
 #include "uri_format.h"
 
@@ -11,7 +12,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#define LEADER_PORT		5000	/* of the load balancer */
+#define LEADER_PORT		5000	/* ports on which the load balancer listens */
 #define READERS_PORT	5001
 #define KEEPALIVE_OPTIONS "keepalives_idle=5 keepalives_interval=2 keepalives_count=3 tcp_user_timeout=10000"
 
@@ -49,7 +50,10 @@ swap(const Member **one, const Member **other)
 	*other = member;
 }
 
-/* The leader goes to the end, the standbys are in another order each time. */
+/*
+ * Move the leader to the end of the member list and put the standbys in random order, to spread
+ * read-only clients.
+ */
 static void
 shuffle_standbys(UriTarget *target)
 {
@@ -62,6 +66,11 @@ shuffle_standbys(UriTarget *target)
 		swap(&target->members[i], &target->members[random() % (i + 1)]);
 }
 
+/*
+ * Append the connection information for "target" in the named format, without a trailing newline.
+ * Returns false if the format is unknown.  If target is NULL, only the name is checked.  The
+ * members of a read-only target are reordered.
+ */
 bool
 uri_format(PQExpBuffer text, const char *format, UriTarget *target)
 {
@@ -80,6 +89,9 @@ uri_format(PQExpBuffer text, const char *format, UriTarget *target)
 	return false;
 }
 
+/*
+ * Append the names of all formats as a list for use in a message.
+ */
 void
 uri_append_format_names(PQExpBuffer text)
 {
@@ -88,8 +100,11 @@ uri_append_format_names(PQExpBuffer text)
 		appendPQExpBuffer(text, "%s%s", i + 1 < lengthof(formats) ? ", " : " or ", formats[i].name);
 }
 
-/* ---- escapes ------------------------------------------------------------------------------- */
+/* ---- quoting and escaping ---- */
 
+/*
+ * Append the value, percent-encoding every character that is not unreserved in a URI.
+ */
 void
 append_percent_encoded(PQExpBuffer text, const char *value)
 {
@@ -102,7 +117,10 @@ append_percent_encoded(PQExpBuffer text, const char *value)
 	}
 }
 
-/* Between two quotes; each character of `escaped` gets `escape` before it. */
+/*
+ * Append the value between two "quote" characters, putting "escape" before each character that
+ * occurs in "escaped".
+ */
 static void
 append_escaped(PQExpBuffer text, char quote, const char *value, const char *escaped, char escape)
 {
@@ -116,6 +134,10 @@ append_escaped(PQExpBuffer text, char quote, const char *value, const char *esca
 	appendPQExpBufferChar(text, quote);
 }
 
+/*
+ * Append keyword='value' to a libpq connection string, with escaping, and with a space before it
+ * unless the buffer is empty.
+ */
 void
 append_conninfo_keyword(PQExpBuffer text, const char *keyword, const char *value)
 {
@@ -144,7 +166,7 @@ append_hex(PQExpBuffer text, const char *bytes, size_t length)
 		appendPQExpBuffer(text, "%02x", (unsigned char) bytes[i]);
 }
 
-/* Hosts or ports with a comma between them. */
+/* Append the members' ports, or their hosts if "ports" is false, separated by commas. */
 static void
 append_host_or_port_list(PQExpBuffer text, const UriTarget *target, bool ports)
 {
@@ -153,9 +175,12 @@ append_host_or_port_list(PQExpBuffer text, const UriTarget *target, bool ports)
 						  ports ? target->members[i]->pg_port : target->members[i]->host);
 }
 
-/* ---- drivers ------------------------------------------------------------------------------- */
+/* ---- drivers ---- */
 
-/* 16 has it.  Who prints it for another host has the same release there, or leaves it out. */
+/*
+ * Return true if our libpq supports load_balance_hosts, which was added in PostgreSQL 16.  If the
+ * client's libpq is older than ours, the user has to remove that option.
+ */
 static bool
 libpq_has_load_balancing(void)
 {
@@ -186,7 +211,10 @@ format_libpq(PQExpBuffer text, const UriTarget *target)
 	destroyPQExpBuffer(hosts);
 }
 
-/* All in the query: its values are decoded, which the name of the database before it is not. */
+/*
+ * Format an SQLAlchemy URL.  Everything goes into the query string, because SQLAlchemy
+ * percent-decodes query values but not the database name in the path.
+ */
 static void
 format_sqlalchemy(PQExpBuffer text, const UriTarget *target)
 {
@@ -211,7 +239,7 @@ format_sqlalchemy(PQExpBuffer text, const UriTarget *target)
 	destroyPQExpBuffer(hosts);
 }
 
-/* The URL of libpq, with the words that this driver has for its options. */
+/* Append a libpq-style multi-host URL, with the driver-specific options as its query string. */
 static void
 append_url(PQExpBuffer text, const UriTarget *target, const char *options)
 {
@@ -229,7 +257,10 @@ append_url(PQExpBuffer text, const UriTarget *target, const char *options)
 	appendPQExpBuffer(text, "?%s", options);
 }
 
-/* With read-write it takes a standby, too: it looks at default_transaction_read_only alone. */
+/*
+ * Format a URL for Postgres.js.  We use "primary" because with "read-write" this driver checks only
+ * default_transaction_read_only, and would accept a standby.
+ */
 static void
 format_postgresjs(PQExpBuffer text, const UriTarget *target)
 {
@@ -237,7 +268,10 @@ format_postgresjs(PQExpBuffer text, const UriTarget *target)
 			   "target_session_attrs=primary&connect_timeout=3");
 }
 
-/* It sends what it does not know to the server as a setting, such as a timeout. */
+/*
+ * Format a URL for asyncpg.  It has no timeout option, because this driver sends any parameter that
+ * it does not know to the server as a setting.
+ */
 static void
 format_asyncpg(PQExpBuffer text, const UriTarget *target)
 {
@@ -245,7 +279,10 @@ format_asyncpg(PQExpBuffer text, const UriTarget *target)
 			   "target_session_attrs=read-write");
 }
 
-/* It takes one host: a configuration for each. */
+/*
+ * Format a JSON array for node-postgres, with one configuration per member because the driver
+ * accepts only one host.
+ */
 static void
 format_node_postgres(PQExpBuffer text, const UriTarget *target)
 {
@@ -265,9 +302,12 @@ format_node_postgres(PQExpBuffer text, const UriTarget *target)
 	appendPQExpBufferStr(text, "]");
 }
 
-/* ---- pools and load balancers -------------------------------------------------------------- */
+/* ---- connection pools and load balancers ---- */
 
-/* It does not look who leads: it goes through a load balancer on its host. */
+/*
+ * Format a PgBouncer configuration.  PgBouncer cannot find the leader, so it connects through a
+ * load balancer on its own host.
+ */
 static void
 format_pgbouncer(PQExpBuffer text, const UriTarget *target)
 {
@@ -285,7 +325,10 @@ format_pgbouncer(PQExpBuffer text, const UriTarget *target)
 						 "server_login_retry = 0.1\nserver_connect_timeout = 3\nquery_wait_timeout = 30");
 }
 
-/* The bytes of a session that asks one question, and of the row "t". */
+/*
+ * Append an HAProxy tcp-check that speaks the PostgreSQL protocol.  It sends a startup packet and
+ * one boolean query, expects a DataRow with "t", and sends Terminate.
+ */
 static void
 append_sql_check(PQExpBuffer text, const UriTarget *target)
 {
@@ -318,13 +361,17 @@ append_sql_check(PQExpBuffer text, const UriTarget *target)
 }
 
 /*
- * Until it has checked them HAProxy takes all servers for good ones, and no two can lead: then it
- * sends nobody anywhere.  It would hold a session that a server refuses for a second and more, in
- * which another one may lead; the client comes back sooner.
+ * Format an HAProxy "listen" section for the leader or for the standbys.
  *
- * One lost packet fails a check.  So a server is down after three, and those after the first one
- * come soon.  Together they take less than a lease: a server that stands still is down before
- * another one can lead.  A check by SQL costs a process, hence fewer of them.
+ * HAProxy considers all servers up until it has checked them.  There is only one leader, so the
+ * leader section rejects connections while more than one server is up.  It also disables retries,
+ * which would hold a rejected connection for a second or more; the client reaches a new leader
+ * sooner by reconnecting.
+ *
+ * One lost packet can fail a check, so a server is marked down only after three failures, with the
+ * repeats following quickly.  Together they take less than a leader lease, so a hung leader is
+ * marked down before another can be elected.  An SQL check costs a backend process, so it runs less
+ * often and needs only two failures.
  */
 static void
 format_haproxy(PQExpBuffer text, const UriTarget *target)

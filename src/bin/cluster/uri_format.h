@@ -1,34 +1,33 @@
 /*
  * uri_format.h
- *	  How to reach the cluster, in the words of a driver, a pool or a load balancer.
+ *	  Format the cluster's connection information for drivers, connection pools and load
+ *	  balancers.
  */
 #ifndef PGQ_URI_FORMAT_H
 #define PGQ_URI_FORMAT_H
 
 #include "survey.h"
 
-/* What an application wants to connect to. */
+/* The servers, database and role that an application wants to connect to. */
 typedef struct UriTarget
 {
-	const Member *members[MEMBERS_MAX]; /* with data, the leader first */
+	const Member *members[MEMBERS_MAX];	/* members with data, the leader first */
 	int			count;
 	const char *database;
-	const char *user;			/* NULL = not named */
-	const char *check_database; /* has the extension; for a load balancer */
-	bool		proxy_supported;		/* members may pass sessions on: a check has to say that it stays */
+	const char *user;			/* NULL if not specified */
+	const char *check_database;	/* database with the extension, for SQL health checks */
+	bool		proxy_supported;	/* members can forward sessions, so a health check must opt
+									 * out */
 	bool		read_only;
-	int			http_port;		/* of every member; 0 = none */
+	int			http_port;		/* HTTP port, the same on all members; 0 if none */
 } UriTarget;
 
-/* Text without a line feed at its end; false when there is no such format. */
 extern bool uri_format(PQExpBuffer text, const char *format, UriTarget *target);
 
-/* The names of all formats, for messages. */
 extern void uri_append_format_names(PQExpBuffer text);
 
 extern void append_percent_encoded(PQExpBuffer text, const char *value);
 
-/* keyword='value', as libpq reads it, with a blank before it unless it is the first. */
 extern void append_conninfo_keyword(PQExpBuffer text, const char *keyword, const char *value);
 
 #endif							/* PGQ_URI_FORMAT_H */
