@@ -64,7 +64,7 @@ static void collect_host_id(HostId *id);
 static uint64 hash_mac_addresses(bool unique_only);
 static uint64 hash_data_disk_id(PgqDiskIdKind min_kind, int layers);
 static uint64 get_subvolume_id(void);
-static uint64 hash_text(const char *text);
+static uint64 fnv1a_hash(const char *text);
 static uint64 hash_device_id(const char *device, PgqDiskIdKind min_kind, int layers);
 static uint64 hash_disk_id_file(const char *path, PgqDiskIdKind min_kind);
 static bool read_host_id_file(HostId *id);
@@ -166,7 +166,7 @@ hash_mac_addresses(bool unique_only)
 		snprintf(path, sizeof(path), SYSFS_NET_DIR "/%s/address", entry->d_name);
 		if (read_small_file(path, address, sizeof(address)) &&
 			(!unique_only || pgq_mac_address_is_unique(address)))
-			hash += hash_text(address);
+			hash += fnv1a_hash(address);
 	}
 	if (directory != NULL)
 		closedir(directory);
@@ -250,12 +250,12 @@ hash_disk_id_file(const char *path, PgqDiskIdKind min_kind)
 	char		text[256];
 
 	return read_small_file(path, text, sizeof(text)) && pgq_disk_id_classify(text) >= min_kind ?
-		hash_text(text) : 0;
+		fnv1a_hash(text) : 0;
 }
 
 /* FNV-1a */
 static uint64
-hash_text(const char *text)
+fnv1a_hash(const char *text)
 {
 	uint64		hash = UINT64CONST(0xcbf29ce484222325);
 

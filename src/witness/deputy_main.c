@@ -32,7 +32,7 @@ is_child_of_postmaster(void)
 }
 
 static bool
-take_number(const char *value, int max, int *number)
+parse_bounded_int(const char *value, int max, int *number)
 {
 	char	   *end;
 	long		read = strtol(value, &end, 10);
@@ -50,10 +50,10 @@ parse_setting(WitnessSettings *settings, char *argument)
 
 	if (value != NULL)
 		*value++ = '\0';
-	if (value != NULL && strcmp(argument, "priority") == 0 && take_number(value, 255, &number))
+	if (value != NULL && strcmp(argument, "priority") == 0 && parse_bounded_int(value, 255, &number))
 		settings->priority = (uint8) number;
 	else if (value != NULL && strcmp(argument, "pg_port") == 0 &&
-			 take_number(value, 65535, &number))
+			 parse_bounded_int(value, 65535, &number))
 		settings->pg_port = (uint16) number;
 	else
 		return value != NULL && witness_set(settings, argument, value, NULL);
