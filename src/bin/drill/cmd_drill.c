@@ -207,9 +207,9 @@ check_no_all_tables_publication(PGconn *leader)
 	PGresult   *result = query_checked(leader, "SELECT pubname, pg_catalog.current_database() AS name"
 								  " FROM pg_catalog.pg_publication WHERE puballtables LIMIT 1",
 								  0, NULL, QUERY_TIMEOUT_MS);
-	bool		nobody = result != NULL && PQntuples(result) == 0;
+	bool		none_found = result != NULL && PQntuples(result) == 0;
 
-	if (result != NULL && !nobody)
+	if (result != NULL && !none_found)
 	{
 		pg_log_error("publication \"%s\" has all tables of database \"%s\"",
 					 result_field(result, 0, "pubname"), result_field(result, 0, "name"));
@@ -217,7 +217,7 @@ check_no_all_tables_publication(PGconn *leader)
 		pg_log_error_hint("Run CREATE EXTENSION pg_quorum in another database, and name that with -d.");
 	}
 	PQclear(result);
-	return nobody;
+	return none_found;
 }
 
 /* What a drill has left that was killed goes; whatever else has that name is left alone. */
@@ -229,10 +229,10 @@ check_no_other_drill(PGconn *leader)
 								  " pg_catalog.pg_roles r WHERE r.rolname = current_user)"
 								  " FROM pg_catalog.pg_namespace WHERE nspname = '" DRILL_SCHEMA "'",
 								  0, NULL, QUERY_TIMEOUT_MS);
-	bool		there = result != NULL && PQntuples(result) > 0;
+	bool		schema_exists = result != NULL && PQntuples(result) > 0;
 	bool		busy;
 
-	if (result == NULL || !there)
+	if (result == NULL || !schema_exists)
 		return result != NULL;
 	if (!is_true(PQgetvalue(result, 0, 0)))
 		return refuse("there is a schema \"%s\" that no drill has made",
@@ -271,7 +271,7 @@ static bool
 confirm_drill(const Options *options, const Survey *survey)
 {
 	const char *leader = survey->leader->name;
-	char	   *answer;
+	char	   *response;
 	bool		confirmed;
 
 	if (options->yes || all_members_on_loopback(survey))
@@ -285,11 +285,11 @@ confirm_drill(const Options *options, const Survey *survey)
 	for (int i = 0; i < survey->count; i++)
 		printf("  %s (%s)%s\n", survey->members[i].name, survey->members[i].host,
 			   survey->leader == &survey->members[i] ? ", the leader" : "");
-	answer = ask_text("To continue, type the name of the leader: ", true);
-	confirmed = answer != NULL && strcmp(answer, leader) == 0;
+	response = ask_text("To continue, type the name of the leader: ", true);
+	confirmed = response != NULL && strcmp(response, leader) == 0;
 	if (!confirmed)
 		pg_log_error("not confirmed, nothing was changed");
-	free(answer);
+	free(response);
 	return confirmed;
 }
 
@@ -297,11 +297,11 @@ confirm_drill(const Options *options, const Survey *survey)
 
 /* Opened before anything happens.  What is there stays until there is something new to write. */
 static int
-open_report_file(const char *path, bool *made)
+open_report_file(const char *path, bool *created)
 {
 	int			file = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0644);
 
-	*made = file >= 0;
+	*created = file >= 0;
 	if (file < 0 && errno == EEXIST)
 		file = open(path, O_WRONLY | O_CLOEXEC);
 	if (file >= 0)
@@ -413,14 +413,14 @@ run_statements(PGconn *leader, const char *const *statements)
 
 /* Whoever leads now.  What cannot be removed is named. */
 static bool
-drop_drill_schema(const Survey *known)
+drop_drill_schema(const Survey *initial_survey)
 {
-	int64		give_up_at = monotonic_ms() + CLEAN_UP_SECONDS * 1000;
+	int64		deadline = monotonic_ms() + CLEAN_UP_SECONDS * 1000;
 	bool		done = false;
 
-	while (!done && !interrupted() && monotonic_ms() < give_up_at)
+	while (!done && !interrupted() && monotonic_ms() < deadline)
 	{
-		Survey	   *survey = survey_repeat(known);
+		Survey	   *survey = survey_repeat(initial_survey);
 
 		done = survey->leader != NULL && survey->leader->endpoint != NULL &&
 			run_statements(survey->leader->endpoint->conn, drop_schema_statements);
@@ -461,10 +461,10 @@ run_drill(const Options *options, const Survey *survey, int report)
 	Drill		drill = {.initial_survey = survey, .wait_seconds = options->wait_seconds, .next_id = 1};
 	int			count = options->fault_count * options->rounds;
 	DrillRound *rounds = pg_malloc0(sizeof(DrillRound) * count);
-	int64		begun_at = wall_clock_us();
+	int64		started_at = wall_clock_us();
 	bool		done = true;
 	bool		passed;
-	char	   *verdict;
+	char	   *summary;
 
 	if (!run_statements(survey->leader->endpoint->conn, create_schema_statements))
 		return EXIT_DEGRADED;
@@ -476,14 +476,14 @@ run_drill(const Options *options, const Survey *survey, int report)
 	}
 	if (!clean_up_after_drill(&drill, done) || !done)
 		return interrupted() ? EXIT_INTERRUPTED : EXIT_DEGRADED;
-	verdict = summarize_rounds(rounds, count, options->max_gap_us, &passed);
-	printf("%s: %s\n", passed ? "passed" : "NOT PASSED", verdict);
+	summary = summarize_rounds(rounds, count, options->max_gap_us, &passed);
+	printf("%s: %s\n", passed ? "passed" : "NOT PASSED", summary);
 	if (report >= 0)
 	{
 		DrillReport page = {
-			.initial_survey = survey, .rounds = rounds, .count = count, .passed = passed, .summary = verdict,
+			.initial_survey = survey, .rounds = rounds, .count = count, .passed = passed, .summary = summary,
 			.role = PQuser(survey->leader->endpoint->conn), .database = PQdb(survey->leader->endpoint->conn),
-			.started_at = begun_at, .ended_at = wall_clock_us()
+			.started_at = started_at, .ended_at = wall_clock_us()
 		};
 
 		passed &= write_report_file(report, options->report, drill_render_html_report(&page));
@@ -500,10 +500,10 @@ cmd_drill(int argc, char **argv)
 	};
 	Survey	   *survey;
 	PGconn	   *leader;
-	bool		made = false;
+	bool		created = false;
 	int			report = -1;
 	int			code;
-	const Option known[] = {
+	const Option option_table[] = {
 		COMMON_OPTIONS(&options.common),
 		CUSTOM_OPTION("fault", 0, parse_fault_option, &options),
 		CUSTOM_OPTION("rounds", 0, parse_rounds_option, &options.rounds),
@@ -514,18 +514,18 @@ cmd_drill(int argc, char **argv)
 		END_OF_OPTIONS
 	};
 
-	read_options(argc, argv, known, help, 0);
+	read_options(argc, argv, option_table, help, 0);
 	leader = survey_connect_leader_or_exit(&survey, &options.common, 0);
 	if (!check_cluster_is_healthy(survey) || !check_all_members_allow_drill(&options, survey) ||
 		!check_no_all_tables_publication(leader) || !check_no_other_drill(leader))
 		return EXIT_DEGRADED;
 	if (!confirm_drill(&options, survey) ||
-		(options.report != NULL && (report = open_report_file(options.report, &made)) < 0))
+		(options.report != NULL && (report = open_report_file(options.report, &created)) < 0))
 		return EXIT_DEGRADED;
 	code = run_drill(&options, survey, report);
 
 	/* An empty page would be no report. */
-	if (made && lseek(report, 0, SEEK_CUR) == 0)
+	if (created && lseek(report, 0, SEEK_CUR) == 0)
 		(void) unlink(options.report);
 	return code;
 }

@@ -90,7 +90,7 @@ extern void drill_victim_inspect(DrillVictim *victim, const Member *leader);
  * Called again and again while it is away: starts it, or says who has to.  heard: by the others,
  * to whom somebody speaks for it while it is rewound.
  */
-extern void drill_victim_try_restart(DrillVictim *victim, bool heard);
+extern void drill_victim_try_restart(DrillVictim *victim, bool reachable_by_peers);
 
 /* ---- one round: cmd_drill_round.c --------------------------------------------------------- */
 

@@ -225,13 +225,13 @@ append_round_section(PQExpBuffer page, const DrillRound *round, int number)
 }
 
 static void
-append_members_table(PQExpBuffer page, const Survey *known)
+append_members_table(PQExpBuffer page, const Survey *survey)
 {
 	appendPQExpBufferStr(page, "<section aria-labelledby=\"members\">\n<h2 id=\"members\">Members</h2>\n"
 						 TABLE(COLUMN("Name") COLUMN("Kind") COLUMN("Host") COLUMN("PostgreSQL")));
-	for (int i = 0; i < known->count; i++)
+	for (int i = 0; i < survey->count; i++)
 	{
-		const Member *member = &known->members[i];
+		const Member *member = &survey->members[i];
 
 		appendPQExpBufferStr(page, "<tr role=\"row\"><th scope=\"row\" role=\"rowheader\">");
 		append_html_escaped(page, member->name);

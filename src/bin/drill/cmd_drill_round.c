@@ -27,11 +27,11 @@ const char *const drill_fault_names[DRILL_FAULTS] = {"switchover", "kill", "free
 static bool
 wait_for_warmup_rows(const DrillLog *log)
 {
-	int64		give_up_at = drill_now_us() + WARMUP_TIMEOUT_US;
+	int64		deadline = drill_now_us() + WARMUP_TIMEOUT_US;
 
 	while (drill_log_count(log) < WARMUP_ROWS && !interrupted())
 	{
-		if (drill_now_us() > give_up_at)
+		if (drill_now_us() > deadline)
 		{
 			pg_log_error("only %d rows were written within %d s", drill_log_count(log),
 						 (int) (WARMUP_TIMEOUT_US / 1000000));
@@ -138,25 +138,25 @@ report_cluster_unhealthy(const Survey *survey, int seconds)
 bool
 drill_wait_until_healthy(Drill *drill)
 {
-	int64		give_up_at = drill_now_us() + drill->wait_seconds * INT64CONST(1000000);
+	int64		deadline = drill_now_us() + drill->wait_seconds * INT64CONST(1000000);
 
 	while (!interrupted())
 	{
 		Survey	   *survey = survey_repeat(drill->initial_survey);
 		const Member *old = drill->victim.name != NULL ?
 			survey_find_member(survey, drill->victim.name) : NULL;
-		bool		whole = cluster_has_recovered(survey, drill->victim.name);
-		bool		late = drill_now_us() > give_up_at;
+		bool		healthy = cluster_has_recovered(survey, drill->victim.name);
+		bool		timed_out = drill_now_us() > deadline;
 
-		if (!whole && late && !interrupted())
+		if (!healthy && timed_out && !interrupted())
 			report_cluster_unhealthy(survey, drill->wait_seconds);
-		if (!whole && !late)
+		if (!healthy && !timed_out)
 			drill_victim_try_restart(&drill->victim, old != NULL && old->reachable);
 		survey_free(survey);
-		if (whole)
+		if (healthy)
 			drill->victim.down = false;
-		if (whole || late)
-			return whole;
+		if (healthy || timed_out)
+			return healthy;
 		sleep_ms(POLL_INTERVAL_MS);
 	}
 	return false;
@@ -225,15 +225,15 @@ split_gap_into_phases(DrillRound *round, PGconn *leader, int64 begin)
 		{"PostgreSQL is promoted", {"promoted", NULL}, true},
 		{"a majority follows", {"gate_open", NULL}, true},
 	};
-	int64		asked_at = drill_now_us();
-	const char *values[] = {psprintf(INT64_FORMAT " ms", (asked_at - begin + HISTORY_MARGIN_US) / 1000)};
+	int64		queried_at = drill_now_us();
+	const char *values[] = {psprintf(INT64_FORMAT " ms", (queried_at - begin + HISTORY_MARGIN_US) / 1000)};
 	PGresult   *rows = query_checked(leader, history_sql, 1, values, QUERY_TIMEOUT_MS);
 	int64		before = 0;
 	int64		offset;
 
 	if (rows == NULL || PQntuples(rows) == 0)
 		return;
-	offset = strtoll(result_field(rows, 0, "now"), NULL, 10) - (asked_at + drill_now_us()) / 2;
+	offset = strtoll(result_field(rows, 0, "now"), NULL, 10) - (queried_at + drill_now_us()) / 2;
 	for (size_t i = 0; i < lengthof(steps); i++)
 	{
 		int64		at = find_event_time(rows, offset, begin, steps[i].events, steps[i].last);

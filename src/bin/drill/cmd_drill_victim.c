@@ -68,10 +68,10 @@ unit_restarts_automatically(const char *unit)
 {
 	const char *arguments[] = {"/usr/bin/env", "systemctl", "show", "--property=Restart", "--value",
 	unit, NULL};
-	char	   *answer;
+	char	   *response;
 
-	return ask_program(arguments, &answer) && answer != NULL &&
-		strcmp(answer, "no") != 0 && strcmp(answer, "on-success") != 0;
+	return ask_program(arguments, &response) && response != NULL &&
+		strcmp(response, "no") != 0 && strcmp(response, "on-success") != 0;
 }
 
 void
@@ -138,15 +138,15 @@ warn_manual_start_needed(DrillVictim *victim)
 }
 
 void
-drill_victim_try_restart(DrillVictim *victim, bool heard)
+drill_victim_try_restart(DrillVictim *victim, bool reachable_by_peers)
 {
-	int64		away = drill_now_us() - victim->fault_at;
+	int64		down_us = drill_now_us() - victim->fault_at;
 
 	if (!victim->down || victim->operator_warned)
 		return;
 	if (victim->server.directory == NULL || victim->unit_restarts)
 	{
-		if (away > WARN_OPERATOR_AFTER_US && !heard)
+		if (down_us > WARN_OPERATOR_AFTER_US && !reachable_by_peers)
 			warn_manual_start_needed(victim);
 		return;
 	}
@@ -155,7 +155,7 @@ drill_victim_try_restart(DrillVictim *victim, bool heard)
 		victim->down = false;
 		return;
 	}
-	if (!old_processes_have_exited(victim) || (victim->unit == NULL && victim->supervised && away < SUPERVISOR_GRACE_US))
+	if (!old_processes_have_exited(victim) || (victim->unit == NULL && victim->supervised && down_us < SUPERVISOR_GRACE_US))
 		return;
 	victim->down = false;
 	if (victim->unit != NULL ? systemd_control_unit("start", victim->unit) :

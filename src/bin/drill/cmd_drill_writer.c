@@ -69,7 +69,7 @@ static const char session_options[] =
 "-c default_transaction_read_only=off -c synchronous_commit=on -c statement_timeout=0";
 
 static void
-start_connection(const Writer *writer, MemberConn *way)
+start_connection(const Writer *writer, MemberConn *member_conn)
 {
 	const char *keywords[64];
 	const char *values[64];
@@ -82,9 +82,9 @@ start_connection(const Writer *writer, MemberConn *way)
 		if (strcmp(o->keyword, "hostaddr") == 0 || strcmp(o->keyword, "replication") == 0)
 			continue;
 		if (strcmp(o->keyword, "host") == 0)
-			value = way->host;
+			value = member_conn->host;
 		else if (strcmp(o->keyword, "port") == 0)
-			value = way->port;
+			value = member_conn->port;
 		else if (strcmp(o->keyword, "target_session_attrs") == 0)
 			value = "primary";
 		else if (strcmp(o->keyword, "options") == 0)
@@ -97,20 +97,20 @@ start_connection(const Writer *writer, MemberConn *way)
 		values[n++] = value;
 	}
 	keywords[n] = values[n] = NULL;
-	way->conn = PQconnectStartParams(keywords, values, 0);
-	way->poll_status = PGRES_POLLING_WRITING;
-	way->started_at = drill_now_us();
-	if (way->conn != NULL)
-		PQsetNoticeProcessor(way->conn, drill_ignore_notice, NULL);
+	member_conn->conn = PQconnectStartParams(keywords, values, 0);
+	member_conn->poll_status = PGRES_POLLING_WRITING;
+	member_conn->started_at = drill_now_us();
+	if (member_conn->conn != NULL)
+		PQsetNoticeProcessor(member_conn->conn, drill_ignore_notice, NULL);
 }
 
 static void
-close_connection(MemberConn *way)
+close_connection(MemberConn *member_conn)
 {
-	PQfinish(way->conn);
-	way->conn = NULL;
-	way->retry_at = drill_now_us() + way->retry_delay_us;
-	way->retry_delay_us = Min(way->retry_delay_us + way->retry_delay_us / 10, RETRY_US_MAX);
+	PQfinish(member_conn->conn);
+	member_conn->conn = NULL;
+	member_conn->retry_at = drill_now_us() + member_conn->retry_delay_us;
+	member_conn->retry_delay_us = Min(member_conn->retry_delay_us + member_conn->retry_delay_us / 10, RETRY_US_MAX);
 }
 
 /* What was sent there has no known outcome. */
@@ -142,13 +142,13 @@ switch_to_connection(Writer *writer, int index)
 static void
 poll_pending_connection(Writer *writer, int index)
 {
-	MemberConn		   *way = &writer->conns[index];
+	MemberConn		   *member_conn = &writer->conns[index];
 
-	way->poll_status = PQconnectPoll(way->conn);
-	if (way->poll_status == PGRES_POLLING_OK)
+	member_conn->poll_status = PQconnectPoll(member_conn->conn);
+	if (member_conn->poll_status == PGRES_POLLING_OK)
 		switch_to_connection(writer, index);
-	else if (way->poll_status == PGRES_POLLING_FAILED)
-		close_connection(way);
+	else if (member_conn->poll_status == PGRES_POLLING_FAILED)
+		close_connection(member_conn);
 }
 
 /* ---- rows ------------------------------------------------------------------------------------ */
@@ -229,14 +229,14 @@ start_connections_if_needed(Writer *writer, int64 now)
 		return;
 	for (int i = 0; i < writer->count; i++)
 	{
-		MemberConn		   *way = &writer->conns[i];
+		MemberConn		   *member_conn = &writer->conns[i];
 
-		if (i == writer->current || way->port == NULL)
+		if (i == writer->current || member_conn->port == NULL)
 			continue;
-		if (way->conn != NULL && now - way->started_at > CONNECT_TIMEOUT_US)
-			close_connection(way);
-		if (way->conn == NULL && now >= way->retry_at)
-			start_connection(writer, way);
+		if (member_conn->conn != NULL && now - member_conn->started_at > CONNECT_TIMEOUT_US)
+			close_connection(member_conn);
+		if (member_conn->conn == NULL && now >= member_conn->retry_at)
+			start_connection(writer, member_conn);
 	}
 }
 
@@ -252,10 +252,10 @@ writer_loop_iteration(Writer *writer)
 	start_connections_if_needed(writer, now);
 	for (int i = 0; i < writer->count; i++)
 	{
-		const MemberConn  *way = &writer->conns[i];
+		const MemberConn  *member_conn = &writer->conns[i];
 
-		fds[i].fd = way->conn != NULL ? PQsocket(way->conn) : -1;
-		fds[i].events = i != writer->current && way->poll_status == PGRES_POLLING_WRITING ? POLLOUT :
+		fds[i].fd = member_conn->conn != NULL ? PQsocket(member_conn->conn) : -1;
+		fds[i].events = i != writer->current && member_conn->poll_status == PGRES_POLLING_WRITING ? POLLOUT :
 			POLLIN;
 		fds[i].revents = 0;
 	}
@@ -277,7 +277,7 @@ static void
 writer_process_main(const Survey *survey, DrillLog *log, pid_t parent)
 {
 	Writer	   *writer = pg_malloc0(sizeof(Writer));
-	int64		until;
+	int64		deadline;
 
 	(void) signal(SIGINT, SIG_IGN); /* Ctrl-C reaches the drill, whose end is ours */
 	(void) signal(SIGTERM, SIG_DFL);
@@ -298,8 +298,8 @@ writer_process_main(const Survey *survey, DrillLog *log, pid_t parent)
 	while (!__atomic_load_n(&log->stop, __ATOMIC_ACQUIRE) && getppid() == parent &&
 		   log->count < DRILL_ACKS_MAX)
 		writer_loop_iteration(writer);
-	until = drill_now_us() + LAST_RESPONSE_TIMEOUT_US;
-	while (writer->current >= 0 && writer->sent_at != 0 && drill_now_us() < until)
+	deadline = drill_now_us() + LAST_RESPONSE_TIMEOUT_US;
+	while (writer->current >= 0 && writer->sent_at != 0 && drill_now_us() < deadline)
 	{
 		struct pollfd fd = {PQsocket(writer->conns[writer->current].conn), POLLIN, 0};
 

@@ -8,9 +8,9 @@
 
 /* What it says of turns. */
 static bool
-read_cutover_state(Cluster *side)
+read_cutover_state(Cluster *cluster)
 {
-	PGresult   *row = sql_get_rows(side->leader, "SELECT standby_cluster, turn FROM quorum.get_turn()");
+	PGresult   *row = sql_get_rows(cluster->leader, "SELECT standby_cluster, turn FROM quorum.get_turn()");
 
 	if (row == NULL || PQntuples(row) == 0)
 	{
@@ -18,16 +18,16 @@ read_cutover_state(Cluster *side)
 		PQclear(row);
 		return false;
 	}
-	side->is_standby_cluster = is_true(result_field(row, 0, "standby_cluster"));
-	side->turn = atoll(result_field(row, 0, "turn"));
+	cluster->is_standby_cluster = is_true(result_field(row, 0, "standby_cluster"));
+	cluster->turn = atoll(result_field(row, 0, "turn"));
 	PQclear(row);
 	return true;
 }
 
 PGconn *
-cluster_connect_database(const Cluster *side, const char *database)
+cluster_connect_database(const Cluster *cluster, const char *database)
 {
-	return connect_superuser_by_conninfo(side->conninfo, database, side->version);
+	return connect_superuser_by_conninfo(cluster->conninfo, database, cluster->version);
 }
 
 /*
@@ -35,53 +35,53 @@ cluster_connect_database(const Cluster *side, const char *database)
  * writes to tables of the extension, whose triggers have to work (physical_copy.c).
  */
 static bool
-reconnect_with_write_access(Cluster *side)
+reconnect_with_write_access(Cluster *cluster)
 {
-	char	   *database = pg_strdup(PQdb(side->leader));
+	char	   *database = pg_strdup(PQdb(cluster->leader));
 
-	PQfinish(side->leader);
-	side->leader = cluster_connect_database(side, database);
-	return side->leader != NULL && sql_exec(side->leader, "SET session_replication_role = origin");
+	PQfinish(cluster->leader);
+	cluster->leader = cluster_connect_database(cluster, database);
+	return cluster->leader != NULL && sql_exec(cluster->leader, "SET session_replication_role = origin");
 }
 
 static bool
-connect_cluster(const CommonOptions *common, Cluster *side)
+connect_cluster(const CommonOptions *common, Cluster *cluster)
 {
 	CommonOptions		lookup = *common;
 	int			code;
 
-	side->conninfo = leader_admin_conninfo(common, &code);
-	if (side->conninfo == NULL)
+	cluster->conninfo = leader_admin_conninfo(common, &code);
+	if (cluster->conninfo == NULL)
 		return false;
-	side->leader = leader_connect(common, &code);
-	if (side->leader == NULL)
+	cluster->leader = leader_connect(common, &code);
+	if (cluster->leader == NULL)
 		return false;
 	lookup.username = NULL;		/* members look at each other as themselves */
-	side->survey = survey_collect(&lookup);
-	if (!read_cutover_state(side))
+	cluster->survey = survey_collect(&lookup);
+	if (!read_cutover_state(cluster))
 		return false;
-	return reconnect_with_write_access(side);
+	return reconnect_with_write_access(cluster);
 }
 
 bool
-cluster_pair_connect(const UpgradeState *prepare, ClusterPair *sides)
+cluster_pair_connect(const UpgradeState *upgrade, ClusterPair *pair)
 {
-	CommonOptions		common = prepare->common;
+	CommonOptions		common = upgrade->common;
 
-	*sides = (ClusterPair) {.upgrade = prepare};
-	common.directory = prepare->new_server.directory;
+	*pair = (ClusterPair) {.upgrade = upgrade};
+	common.directory = upgrade->new_server.directory;
 	common.host = common.port = NULL;
-	common.username = pg_strdup(prepare->bootstrap_superuser);
-	common.dbname = pg_strdup(PQdb(prepare->env.leader));
-	sides->old.version = PQserverVersion(prepare->env.leader) / 10000;
-	sides->new.version = prepare->env.new_version;
-	return connect_cluster(&prepare->common, &sides->old) && switchover_to_slot_owner(&common, sides->old.version) &&
-		connect_cluster(&common, &sides->new) &&
-		(sides->old.is_standby_cluster || sides->new.is_standby_cluster ||
+	common.username = pg_strdup(upgrade->bootstrap_superuser);
+	common.dbname = pg_strdup(PQdb(upgrade->env.leader));
+	pair->old.version = PQserverVersion(upgrade->env.leader) / 10000;
+	pair->new.version = upgrade->env.new_version;
+	return connect_cluster(&upgrade->common, &pair->old) && switchover_to_slot_owner(&common, pair->old.version) &&
+		connect_cluster(&common, &pair->new) &&
+		(pair->old.is_standby_cluster || pair->new.is_standby_cluster ||
 		 refuse("both PostgreSQL %d and PostgreSQL %d accept writes",
 				"Stop the servers of one of them at once, and remove its data before you type this again. Rows that clients "
 				"have written there are in no other cluster.",
-				sides->old.version, sides->new.version));
+				pair->old.version, pair->new.version));
 }
 
 bool
@@ -97,22 +97,22 @@ cluster_revert_demotion(PGconn *leader, int64 turn)
 }
 
 char *
-cluster_subscription_conninfo(const ClusterPair *sides, const Cluster *side, const char *database)
+cluster_subscription_conninfo(const ClusterPair *pair, const Cluster *cluster, const char *database)
 {
-	UpgradeState		other = *sides->upgrade;
+	UpgradeState		other = *pair->upgrade;
 
-	other.survey = side->survey;
+	other.survey = cluster->survey;
 	return psprintf("%s password=%s", upgrade_role_leader_conninfo(&other, database, NULL), upgrade_role_read_password(&other));
 }
 
 void
-cluster_pair_print_client_conninfo(const ClusterPair *sides)
+cluster_pair_print_client_conninfo(const ClusterPair *pair)
 {
 	PQExpBuffer hosts = createPQExpBuffer();
 	PQExpBuffer ports = createPQExpBuffer();
 
-	append_member_hosts_and_ports(hosts, ports, sides->old.survey);
-	append_member_hosts_and_ports(hosts, ports, sides->new.survey);
+	append_member_hosts_and_ports(hosts, ports, pair->old.survey);
+	append_member_hosts_and_ports(hosts, ports, pair->new.survey);
 	printf("before the change, applications need the servers of both releases:\n"
 		   "  host=%s port=%s target_session_attrs=read-write\n", hosts->data, ports->data);
 	destroyPQExpBuffer(hosts);

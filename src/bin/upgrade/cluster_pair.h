@@ -25,10 +25,10 @@ typedef struct ClusterPair
 } ClusterPair;
 
 /* False with a message when one of them has no leader. */
-extern bool cluster_pair_connect(const UpgradeState *prepare, ClusterPair *sides);
+extern bool cluster_pair_connect(const UpgradeState *upgrade, ClusterPair *pair);
 
 /* A session in a database that may write, also where clients may not. */
-extern PGconn *cluster_connect_database(const Cluster *side, const char *database);
+extern PGconn *cluster_connect_database(const Cluster *cluster, const char *database);
 
 /*
  * A cluster that was asked to give the turn away accepts writes again.  Without an answer it may
@@ -37,19 +37,19 @@ extern PGconn *cluster_connect_database(const Cluster *side, const char *databas
 extern bool cluster_revert_demotion(PGconn *leader, int64 turn);
 
 /* Which connection string leads clients to whichever of the two accepts writes. */
-extern void cluster_pair_print_client_conninfo(const ClusterPair *sides);
+extern void cluster_pair_print_client_conninfo(const ClusterPair *pair);
 
 /* settings_diff.c: what clients would miss in `to`, where they are to go. */
 extern void report_cluster_differences(const Cluster *from, const Cluster *to);
 
 /* For a subscription of the other cluster; it holds the password. */
-extern char *cluster_subscription_conninfo(const ClusterPair *sides, const Cluster *side, const char *database);
+extern char *cluster_subscription_conninfo(const ClusterPair *pair, const Cluster *cluster, const char *database);
 
 /*
  * sequences.c: in the databases of these sessions.  certain: clients wrote to `from` when this run
  * began, so no number of `to` counts.
  */
-extern bool sync_sequences(PGconn *from, PGconn *to, bool certain);
+extern bool sync_sequences(PGconn *from, PGconn *to, bool source_is_authoritative);
 
 /* Behind the rows that have come from a cluster that is lost; prints statements for the rest. */
 extern bool advance_sequences_past_rows(PGconn *conn);
@@ -62,6 +62,6 @@ typedef bool (*ParallelJobFunc) (int first, int step, const void *job);
 extern bool run_job_in_parallel(int databases, ParallelJobFunc run, const void *job);
 
 /* slot_consumers.c: false with a message when users' own slots are left in the old cluster. */
-extern bool check_no_user_logical_slots(const Cluster *old, int release);
+extern bool check_no_user_logical_slots(const Cluster *old, int version);
 
 #endif							/* PGQ_CLUSTER_PAIR_H */

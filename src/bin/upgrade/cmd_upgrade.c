@@ -58,69 +58,69 @@ typedef struct UpgradeOptions
 
 /* Sets major.conninfo and major.leader. */
 static bool
-connect_old_leader(UpgradeEnv *major, const CommonOptions *common, int *code)
+connect_old_leader(UpgradeEnv *env, const CommonOptions *common, int *code)
 {
-	major->leader = leader_connect(common, code);
-	major->conninfo = major->leader != NULL ? leader_admin_conninfo(common, code) : NULL;
-	if (major->conninfo == NULL)
+	env->leader = leader_connect(common, code);
+	env->conninfo = env->leader != NULL ? leader_admin_conninfo(common, code) : NULL;
+	if (env->conninfo == NULL)
 		return false;
-	if (PQserverVersion(major->leader) / 10000 < major->new_version || major->new_version == 0)
+	if (PQserverVersion(env->leader) / 10000 < env->new_version || env->new_version == 0)
 		return true;
-	pg_log_error("this cluster runs PostgreSQL %d already", PQserverVersion(major->leader) / 10000);
-	PQfinish(major->leader);
+	pg_log_error("this cluster runs PostgreSQL %d already", PQserverVersion(env->leader) / 10000);
+	PQfinish(env->leader);
 	*code = EXIT_USAGE;
 	return false;
 }
 
 /* The package of a release may have made a server that took the next port. */
 static void
-check_new_port_is_free(UpgradeOptions *asked)
+check_new_port_is_free(UpgradeOptions *opts)
 {
-	UpgradeEnv	   *major = &asked->upgrade.env;
-	int			wanted = asked->upgrade.port;
+	UpgradeEnv	   *env = &opts->upgrade.env;
+	int			wanted = opts->upgrade.port;
 	char	   *host;
 	char	   *port;
 
-	if (wanted == 0 && server_address(major->old_server.directory, &host, &port))
+	if (wanted == 0 && server_address(env->old_server.directory, &host, &port))
 		wanted = atoi(port) + 1;
 	if (wanted != 0 && !port_is_free(wanted))
-		FAIL(&major->report, "another server has port %d, which the copy would get - name another one with "
+		FAIL(&env->report, "another server has port %d, which the copy would get - name another one with "
 			 "--new-port", wanted);
 }
 
 /* True when nothing stands in the way. */
 static bool
-run_preflight_checks(UpgradeOptions *asked)
+run_preflight_checks(UpgradeOptions *opts)
 {
-	UpgradeEnv	   *major = &asked->upgrade.env;
+	UpgradeEnv	   *env = &opts->upgrade.env;
 
-	if (major->old_server.directory == NULL)
+	if (env->old_server.directory == NULL)
 		NOT_TESTED("whether this host has the new release and room for it: name a member here with -D");
 	else
 	{
-		if (upgrade_find_new_bindir(major, asked->bindir))
-			upgrade_check_new_version(major);
-		if (major->in_place)
-			upgrade_check_service(major);
+		if (upgrade_find_new_bindir(env, opts->bindir))
+			upgrade_check_new_version(env);
+		if (env->in_place)
+			upgrade_check_service(env);
 		else
 		{
-			upgrade_check_disk_and_memory(major);
-			if (!upgrade_copy_is_started(&asked->upgrade))
-				check_new_port_is_free(asked);
+			upgrade_check_disk_and_memory(env);
+			if (!upgrade_copy_is_started(&opts->upgrade))
+				check_new_port_is_free(opts);
 		}
 	}
-	upgrade_check_databases(major);
-	return major->report.failures == 0;
+	upgrade_check_databases(env);
+	return env->report.failures == 0;
 }
 
 /* Do clients write to another cluster?  Where the answer matters none is no reason to go on. */
 static bool
-old_cluster_is_demoted(const UpgradeState *prepare)
+old_cluster_is_demoted(const UpgradeState *upgrade)
 {
-	const char *elsewhere = query_is_standby_cluster(prepare->env.leader);
+	const char *old_is_demoted = query_is_standby_cluster(upgrade->env.leader);
 
-	if (elsewhere != NULL)
-		return is_true(elsewhere);
+	if (old_is_demoted != NULL)
+		return is_true(old_is_demoted);
 	pg_log_error("the leader does not say which cluster clients write to");
 	pg_log_error_hint("Run the same command again.");
 	exit(EXIT_DEGRADED);
@@ -131,9 +131,9 @@ old_cluster_is_demoted(const UpgradeState *prepare)
  * does not run.
  */
 static bool
-refuse_if_copy_is_active(const UpgradeState *prepare)
+refuse_if_copy_is_active(const UpgradeState *upgrade)
 {
-	if (!old_cluster_is_demoted(prepare))
+	if (!old_cluster_is_demoted(upgrade))
 		return false;
 	pg_log_error("clients write to the copy");
 	pg_log_error_hint("Lead them back with --back first, or end the way back with --finish.");
@@ -145,25 +145,25 @@ refuse_if_copy_is_active(const UpgradeState *prepare)
  * What it kept for a copy may have been removed on another host: then that could not follow either.
  */
 static bool
-refuse_if_copy_abandoned(const UpgradeState *prepare)
+refuse_if_copy_abandoned(const UpgradeState *upgrade)
 {
-	const char *directory = prepare->new_server.directory;
-	const char *remove = psprintf("If one of its servers runs, stop it at once. Then type \"%s\".", build_remove_command(prepare));
+	const char *directory = upgrade->new_server.directory;
+	const char *remove = psprintf("If one of its servers runs, stop it at once. Then type \"%s\".", build_remove_command(upgrade));
 
-	if (find_abandoned_copy_location(prepare) != NULL)
+	if (find_abandoned_copy_location(upgrade) != NULL)
 		return !refuse("the servers of the other release were given up with --lost, and must not start again",
 					   remove);
-	return exists_in_directory(directory, UPGRADE_MARKER_FILE) && !upgrade_role_exists(prepare) &&
-		!old_cluster_is_demoted(prepare) &&
+	return exists_in_directory(directory, UPGRADE_MARKER_FILE) && !upgrade_role_exists(upgrade) &&
+		!old_cluster_is_demoted(upgrade) &&
 		!refuse("this cluster keeps nothing any more for the copy \"%s\", which must not start again",
 				remove, directory);
 }
 
 /* Another server of a new release would accept writes beside the one that has taken over. */
 static bool
-refuse_if_old_cluster_demoted(const UpgradeState *prepare)
+refuse_if_old_cluster_demoted(const UpgradeState *upgrade)
 {
-	if (!old_cluster_is_demoted(prepare))
+	if (!old_cluster_is_demoted(upgrade))
 		return false;
 	pg_log_error("clients write to another cluster, which has taken over from this one");
 	pg_log_error_hint("Let this host join that one: \"pg_quorum token\" there prints what \"pg_quorum join\" needs. "
@@ -172,36 +172,36 @@ refuse_if_old_cluster_demoted(const UpgradeState *prepare)
 }
 
 static int
-confirm_and_remove_copy(UpgradeOptions *asked)
+confirm_and_remove_copy(UpgradeOptions *opts)
 {
-	bool		is_here = exists_in_directory(asked->upgrade.new_server.directory, UPGRADE_MARKER_FILE);
-	char	   *other = is_here && find_abandoned_copy_location(&asked->upgrade) != NULL ? NULL :
-		find_other_copy_location(&asked->upgrade);
+	bool		copy_is_local = exists_in_directory(opts->upgrade.new_server.directory, UPGRADE_MARKER_FILE);
+	char	   *other = copy_is_local && find_abandoned_copy_location(&opts->upgrade) != NULL ? NULL :
+		find_other_copy_location(&opts->upgrade);
 
-	if (refuse_if_copy_is_active(&asked->upgrade))
+	if (refuse_if_copy_is_active(&opts->upgrade))
 		return EXIT_DEGRADED;
-	if (!asked->yes && !ask_yes(other != NULL && find_abandoned_copy_location(&asked->upgrade) != NULL ?
+	if (!opts->yes && !ask_yes(other != NULL && find_abandoned_copy_location(&opts->upgrade) != NULL ?
 								"Remove what this cluster keeps for the other release?" : other != NULL ?
 								psprintf("Remove what the cluster keeps for %s? That is of no use then.", other) :
 								psprintf("Remove the copy in \"%s\", with everything that was written there?",
-										 asked->upgrade.new_server.directory)))
+										 opts->upgrade.new_server.directory)))
 		return EXIT_DEGRADED;
-	return upgrade_remove_copy(&asked->upgrade);
+	return upgrade_remove_copy(&opts->upgrade);
 }
 
 static bool
-confirm(const UpgradeOptions *asked, const char *question)
+confirm(const UpgradeOptions *opts, const char *prompt)
 {
-	return asked->yes || ask_yes(question);
+	return opts->yes || ask_yes(prompt);
 }
 
 /* Each database takes about a tenth of a second while clients wait (docs/upgrade.md). */
 static bool
-confirm_cutover(const UpgradeOptions *asked, const char *way, int release)
+confirm_cutover(const UpgradeOptions *opts, const char *direction, int version)
 {
-	int			seconds = (asked->upgrade.database_count + 5) / 10;
+	int			seconds = (opts->upgrade.database_count + 5) / 10;
 
-	return confirm(asked, psprintf("%s to PostgreSQL %d? Writes wait for about %s.", way, release,
+	return confirm(opts, psprintf("%s to PostgreSQL %d? Writes wait for about %s.", direction, version,
 							   seconds > 1 ? psprintf("%d seconds", seconds) : "a second"));
 }
 
@@ -213,11 +213,11 @@ exit_code_for(bool done)
 
 /* The command has started it, and what starts servers with their hosts does not know it. */
 static void
-warn_if_no_systemd_unit(const UpgradeState *prepare)
+warn_if_no_systemd_unit(const UpgradeState *upgrade)
 {
-	char	   *unit = systemd_unit_of_running_server(&prepare->env.old_server);
+	char	   *unit = systemd_unit_of_running_server(&upgrade->env.old_server);
 
-	if (unit == NULL || systemd_unit_of_running_server(&prepare->new_server) != NULL)
+	if (unit == NULL || systemd_unit_of_running_server(&upgrade->new_server) != NULL)
 		return;
 	pg_log_warning("\"%s\" starts the old server with this host, and nothing starts the new one yet", unit);
 	pg_log_warning_hint("Make a unit for each new server: docs/upgrade.md, \"Start with the host\".");
@@ -225,60 +225,60 @@ warn_if_no_systemd_unit(const UpgradeState *prepare)
 
 /* The copy has everything: clients go there when its user says so. */
 static int
-run_cutover_or_finish(const UpgradeOptions *asked)
+run_cutover_or_finish(const UpgradeOptions *opts)
 {
-	ClusterPair		sides;
+	ClusterPair		pair;
 
-	if (!cluster_pair_connect(&asked->upgrade, &sides))
+	if (!cluster_pair_connect(&opts->upgrade, &pair))
 		return exit_code_for(false);
-	if (asked->finish)
-		return exit_code_for(confirm(asked, "End the way back?") && cutover_finalize_upgrade(&sides));
-	if (asked->back && sides.old.is_standby_cluster)
-		report_cluster_differences(&sides.new, &sides.old);
-	if (asked->back)
-		return exit_code_for(confirm_cutover(asked, "Back", sides.old.version) && cutover_run(&sides, false));
-	if (sides.new.is_standby_cluster)
+	if (opts->finish)
+		return exit_code_for(confirm(opts, "End the way back?") && cutover_finalize_upgrade(&pair));
+	if (opts->back && pair.old.is_standby_cluster)
+		report_cluster_differences(&pair.new, &pair.old);
+	if (opts->back)
+		return exit_code_for(confirm_cutover(opts, "Back", pair.old.version) && cutover_run(&pair, false));
+	if (pair.new.is_standby_cluster)
 	{
-		report_cluster_differences(&sides.old, &sides.new);
-		cluster_pair_print_client_conninfo(&sides);
+		report_cluster_differences(&pair.old, &pair.new);
+		cluster_pair_print_client_conninfo(&pair);
 	}
-	if (sides.new.is_standby_cluster && !asked->yes && !isatty(STDIN_FILENO))
+	if (pair.new.is_standby_cluster && !opts->yes && !isatty(STDIN_FILENO))
 	{
-		printf("to change to PostgreSQL %d, add --yes\n", sides.new.version);
+		printf("to change to PostgreSQL %d, add --yes\n", pair.new.version);
 		return EXIT_FINE;
 	}
-	if (sides.new.is_standby_cluster && !confirm_cutover(asked, "Change", sides.new.version))
+	if (pair.new.is_standby_cluster && !confirm_cutover(opts, "Change", pair.new.version))
 		return EXIT_FINE;
-	if (!cutover_run(&sides, true))
+	if (!cutover_run(&pair, true))
 		return exit_code_for(false);
-	warn_if_no_systemd_unit(&asked->upgrade);
+	warn_if_no_systemd_unit(&opts->upgrade);
 	return EXIT_FINE;
 }
 
 /* An earlier run has made a copy, which may have taken over. */
 static bool
-upgraded_copy_exists(const UpgradeState *prepare)
+upgraded_copy_exists(const UpgradeState *upgrade)
 {
-	return !prepare->env.in_place && exists_in_directory(prepare->new_server.directory, UPGRADE_MARKER_FILE);
+	return !upgrade->env.in_place && exists_in_directory(upgrade->new_server.directory, UPGRADE_MARKER_FILE);
 }
 
 /* The same, and it runs. */
 static bool
-copy_is_complete_and_running(const UpgradeState *prepare)
+copy_is_complete_and_running(const UpgradeState *upgrade)
 {
-	char	   *text = file_read_if_possible(path_join(prepare->new_server.directory, UPGRADE_MARKER_FILE));
+	char	   *text = file_read_if_possible(path_join(upgrade->new_server.directory, UPGRADE_MARKER_FILE));
 	char	   *host;
 	char	   *port;
 
 	return text != NULL && strstr(text, "\ncomplete\n") != NULL &&
-		server_address(prepare->new_server.directory, &host, &port);
+		server_address(upgrade->new_server.directory, &host, &port);
 }
 
 /* One at a time: the cluster keeps slots and a role for it. */
 static bool
-refuse_if_other_copy_exists(const UpgradeState *prepare)
+refuse_if_other_copy_exists(const UpgradeState *upgrade)
 {
-	char	   *other = find_other_copy_location(prepare);
+	char	   *other = find_other_copy_location(upgrade);
 
 	if (other == NULL)
 		return false;
@@ -290,60 +290,60 @@ refuse_if_other_copy_exists(const UpgradeState *prepare)
 
 /* The copy continues where it was before a failover. */
 static bool
-reconnect_to_slot_owner(UpgradeOptions *asked, int *code)
+reconnect_to_slot_owner(UpgradeOptions *opts, int *code)
 {
-	UpgradeEnv	   *major = &asked->upgrade.env;
+	UpgradeEnv	   *env = &opts->upgrade.env;
 
 	*code = EXIT_DEGRADED;
-	if (!switchover_to_slot_owner(&asked->upgrade.common, major->new_version))
+	if (!switchover_to_slot_owner(&opts->upgrade.common, env->new_version))
 		return false;
-	PQfinish(major->leader);
-	return connect_old_leader(major, &asked->upgrade.common, code);
+	PQfinish(env->leader);
+	return connect_old_leader(env, &opts->upgrade.common, code);
 }
 
 /* For clusters that cannot be copied: the server of this host itself. */
 static int
-check_and_upgrade_in_place(UpgradeOptions *asked)
+check_and_upgrade_in_place(UpgradeOptions *opts)
 {
-	UpgradeState    *prepare = &asked->upgrade;
+	UpgradeState    *upgrade = &opts->upgrade;
 
-	if (upgrade_copy_is_started(prepare) || exists_in_directory(prepare->new_server.directory, ""))
+	if (upgrade_copy_is_started(upgrade) || exists_in_directory(upgrade->new_server.directory, ""))
 	{
-		pg_log_error("\"%s\" is there already", exists_in_directory(prepare->new_server.directory, "") ?
-					 prepare->new_server.directory : prepare->work_dir);
+		pg_log_error("\"%s\" is there already", exists_in_directory(upgrade->new_server.directory, "") ?
+					 upgrade->new_server.directory : upgrade->work_dir);
 		pg_log_error_hint("If an upgrade has made it, remove it with --remove, and without --in-place.");
 		return EXIT_DEGRADED;
 	}
-	if (prepare->local_member != prepare->survey->leader)
+	if (upgrade->local_member != upgrade->survey->leader)
 	{
-		pg_log_error("\"%s\" does not lead", prepare->local_member->name);
+		pg_log_error("\"%s\" does not lead", upgrade->local_member->name);
 		pg_log_error_hint("Run \"%s\" first, or this on the host of \"%s\".",
-						  command_line_for_hint(psprintf("switchover --to=%s", prepare->local_member->name)),
-						  prepare->survey->leader->name);
+						  command_line_for_hint(psprintf("switchover --to=%s", upgrade->local_member->name)),
+						  upgrade->survey->leader->name);
 		return EXIT_DEGRADED;
 	}
-	if (refuse_if_other_copy_exists(prepare) || !service_check_stop_permission(prepare))
+	if (refuse_if_other_copy_exists(upgrade) || !service_check_stop_permission(upgrade))
 		return EXIT_DEGRADED;
-	if (!run_preflight_checks(asked))
-		return interrupted() ? EXIT_INTERRUPTED : print_check_summary(&prepare->env.report);
-	if (!confirm(asked, psprintf("Upgrade in place? Clients cannot write meanwhile, and there is no way back "
-							 "when PostgreSQL %d has started.", prepare->env.new_version)))
+	if (!run_preflight_checks(opts))
+		return interrupted() ? EXIT_INTERRUPTED : print_check_summary(&upgrade->env.report);
+	if (!confirm(opts, psprintf("Upgrade in place? Clients cannot write meanwhile, and there is no way back "
+							 "when PostgreSQL %d has started.", upgrade->env.new_version)))
 		return EXIT_FINE;
-	return in_place_upgrade_run(prepare);
+	return in_place_upgrade_run(upgrade);
 }
 
 /* No server of the cluster may answer. */
 static int
-resume_in_place_upgrade(UpgradeOptions *asked)
+resume_in_place_upgrade(UpgradeOptions *opts)
 {
-	UpgradeState    *prepare = &asked->upgrade;
+	UpgradeState    *upgrade = &opts->upgrade;
 
-	if (!upgrade_acquire_lock(prepare))
+	if (!upgrade_acquire_lock(upgrade))
 		return EXIT_DEGRADED;
-	if (!upgrade_find_new_bindir(&prepare->env, asked->bindir))
-		return print_check_summary(&prepare->env.report);
-	prepare->env.in_place = true;
-	return in_place_resume_or_roll_back(prepare, asked->back || asked->remove);
+	if (!upgrade_find_new_bindir(&upgrade->env, opts->bindir))
+		return print_check_summary(&upgrade->env.report);
+	upgrade->env.in_place = true;
+	return in_place_resume_or_roll_back(upgrade, opts->back || opts->remove);
 }
 
 /* Without the slash at the end that a shell completes: what is beside it is named after it. */
@@ -358,97 +358,97 @@ canonical_absolute_path(const char *path)
 
 /* Of the member, and of the new release. */
 static bool
-resolve_data_directories(UpgradeOptions *asked)
+resolve_data_directories(UpgradeOptions *opts)
 {
-	UpgradeState    *prepare = &asked->upgrade;
-	UpgradeEnv	   *major = &prepare->env;
-	const char *directory = prepare->common.directory != NULL ? prepare->common.directory :
+	UpgradeState    *upgrade = &opts->upgrade;
+	UpgradeEnv	   *env = &upgrade->env;
+	const char *directory = upgrade->common.directory != NULL ? upgrade->common.directory :
 		getenv("PGDATA");
 
-	if (directory == NULL && !asked->check)
+	if (directory == NULL && !opts->check)
 	{
 		pg_log_error("no member of this host given");
 		pg_log_error_hint("Use -D.");
 		return false;
 	}
 	if (directory != NULL)
-		major->old_server.directory = canonical_absolute_path(directory);
-	if (prepare->new_server.directory != NULL)
-		major->new_pgdata = prepare->new_server.directory = canonical_absolute_path(prepare->new_server.directory);
+		env->old_server.directory = canonical_absolute_path(directory);
+	if (upgrade->new_server.directory != NULL)
+		env->new_pgdata = upgrade->new_server.directory = canonical_absolute_path(upgrade->new_server.directory);
 	else if (directory != NULL)
-		prepare->new_server.directory = psprintf("%s.%d", major->old_server.directory, major->new_version);
+		upgrade->new_server.directory = psprintf("%s.%d", env->old_server.directory, env->new_version);
 	return directory == NULL ||
-		!is_same_directory(prepare->new_server.directory, major->old_server.directory) ||
-		refuse("\"%s\" is the directory of the member itself", NULL, prepare->new_server.directory);
+		!is_same_directory(upgrade->new_server.directory, env->old_server.directory) ||
+		refuse("\"%s\" is the directory of the member itself", NULL, upgrade->new_server.directory);
 }
 
 static int
-dispatch_upgrade_action(UpgradeOptions *asked)
+dispatch_upgrade_action(UpgradeOptions *opts)
 {
-	UpgradeState    *prepare = &asked->upgrade;
-	UpgradeEnv	   *major = &prepare->env;
+	UpgradeState    *upgrade = &opts->upgrade;
+	UpgradeEnv	   *env = &upgrade->env;
 	int			code;
 
-	if (!resolve_data_directories(asked))
+	if (!resolve_data_directories(opts))
 		return EXIT_USAGE;
-	if (!asked->check)
+	if (!opts->check)
 	{
 		refuse_root("upgrade");
-		prepare->common.directory = major->old_server.directory;
-		if (!asked->lost && in_place_is_in_progress(prepare))
-			return resume_in_place_upgrade(asked);
+		upgrade->common.directory = env->old_server.directory;
+		if (!opts->lost && in_place_is_in_progress(upgrade))
+			return resume_in_place_upgrade(opts);
 	}
-	if (major->in_place && (asked->back || asked->finish || asked->remove))
+	if (env->in_place && (opts->back || opts->finish || opts->remove))
 	{
 		pg_log_error("no upgrade in place is under way");
 		return EXIT_DEGRADED;
 	}
-	if (!connect_old_leader(major, &prepare->common, &code))
+	if (!connect_old_leader(env, &upgrade->common, &code))
 		return code;
-	if (asked->check)
+	if (opts->check)
 	{
-		(void) run_preflight_checks(asked);
-		PQfinish(major->leader);
-		return interrupted() ? EXIT_INTERRUPTED : print_check_summary(&major->report);
+		(void) run_preflight_checks(opts);
+		PQfinish(env->leader);
+		return interrupted() ? EXIT_INTERRUPTED : print_check_summary(&env->report);
 	}
-	if (!asked->remove && copy_is_complete_and_running(prepare) && !reconnect_to_slot_owner(asked, &code))
+	if (!opts->remove && copy_is_complete_and_running(upgrade) && !reconnect_to_slot_owner(opts, &code))
 		return code;
-	if (!upgrade_init_state(prepare))
+	if (!upgrade_init_state(upgrade))
 		return EXIT_DEGRADED;
-	if (asked->lost)
-		return exit_code_for(forced_cutover_run(prepare));
-	if (!asked->remove && refuse_if_copy_abandoned(prepare))
+	if (opts->lost)
+		return exit_code_for(forced_cutover_run(upgrade));
+	if (!opts->remove && refuse_if_copy_abandoned(upgrade))
 		return EXIT_DEGRADED;
-	if (!asked->remove && !upgraded_copy_exists(prepare) && refuse_if_old_cluster_demoted(prepare))
+	if (!opts->remove && !upgraded_copy_exists(upgrade) && refuse_if_old_cluster_demoted(upgrade))
 		return EXIT_DEGRADED;
-	if (prepare->env.in_place)
-		return check_and_upgrade_in_place(asked);
-	if (asked->remove)
-		return confirm_and_remove_copy(asked);
-	if (copy_is_complete_and_running(prepare) && (asked->back || asked->finish || cutover_has_started(prepare)))
-		return !upgrade_find_new_bindir(major, asked->bindir) ? print_check_summary(&major->report) :
-			exclude_databases_missing_in_copy(prepare) ? run_cutover_or_finish(asked) : EXIT_DEGRADED;
-	if (asked->back || asked->finish)
+	if (upgrade->env.in_place)
+		return check_and_upgrade_in_place(opts);
+	if (opts->remove)
+		return confirm_and_remove_copy(opts);
+	if (copy_is_complete_and_running(upgrade) && (opts->back || opts->finish || cutover_has_started(upgrade)))
+		return !upgrade_find_new_bindir(env, opts->bindir) ? print_check_summary(&env->report) :
+			exclude_databases_missing_in_copy(upgrade) ? run_cutover_or_finish(opts) : EXIT_DEGRADED;
+	if (opts->back || opts->finish)
 	{
-		pg_log_error("there is no server of PostgreSQL %d that runs and is ready", major->new_version);
+		pg_log_error("there is no server of PostgreSQL %d that runs and is ready", env->new_version);
 		return EXIT_DEGRADED;
 	}
-	if (refuse_if_other_copy_exists(prepare))
+	if (refuse_if_other_copy_exists(upgrade))
 		return EXIT_DEGRADED;
-	if (upgrade_copy_is_started(prepare) ? !upgrade_find_new_bindir(major, asked->bindir) :
-		!run_preflight_checks(asked))
-		return interrupted() ? EXIT_INTERRUPTED : print_check_summary(&major->report);
-	code = upgrade_prepare_new_cluster(prepare);
-	return code == EXIT_FINE ? run_cutover_or_finish(asked) : code;
+	if (upgrade_copy_is_started(upgrade) ? !upgrade_find_new_bindir(env, opts->bindir) :
+		!run_preflight_checks(opts))
+		return interrupted() ? EXIT_INTERRUPTED : print_check_summary(&env->report);
+	code = upgrade_prepare_new_cluster(upgrade);
+	return code == EXIT_FINE ? run_cutover_or_finish(opts) : code;
 }
 
 static bool
 parse_version_option(const Option *option, char *value)
 {
-	int		   *release = option->target;
+	int		   *version = option->target;
 
-	*release = strspn(value, "0123456789") == strlen(value) ? atoi(value) : 0;
-	if (*release >= 10 && *release <= 99)
+	*version = strspn(value, "0123456789") == strlen(value) ? atoi(value) : 0;
+	if (*version >= 10 && *version <= 99)
 		return true;
 	pg_log_error("\"%s\" is no major release of PostgreSQL", value);
 	pg_log_error_hint("Write --%s=17 or the like.", option->name);
@@ -458,12 +458,12 @@ parse_version_option(const Option *option, char *value)
 static bool
 parse_address_option(const Option *option, char *value)
 {
-	UpgradeState    *prepare = option->target;
+	UpgradeState    *upgrade = option->target;
 	char	   *host;
 
-	if (!split_address(value, &host, &prepare->quorum_port))
+	if (!split_address(value, &host, &upgrade->quorum_port))
 		return false;
-	prepare->host = host;
+	upgrade->host = host;
 	return true;
 }
 
@@ -476,31 +476,31 @@ parse_tablespace_mapping_option(const Option *option, char *value)
 int
 cmd_upgrade(int argc, char **argv)
 {
-	UpgradeOptions		asked = {.upgrade.env.timeout_ms = CHECK_QUERY_TIMEOUT_MS};
-	UpgradeState    *prepare = &asked.upgrade;
+	UpgradeOptions		opts = {.upgrade.env.timeout_ms = CHECK_QUERY_TIMEOUT_MS};
+	UpgradeState    *upgrade = &opts.upgrade;
 	const Option options[] = {
-		COMMON_OPTIONS(&prepare->common),
-		FLAG("check", 0, &asked.check),
-		FLAG("remove", 0, &asked.remove),
-		FLAG("back", 0, &asked.back),
-		FLAG("finish", 0, &asked.finish),
-		FLAG("lost", 0, &asked.lost),
-		FLAG("in-place", 0, &prepare->env.in_place),
-		FLAG("yes", 'y', &asked.yes),
-		CUSTOM_OPTION("to", 0, parse_version_option, &prepare->env.new_version),
-		DIRECTORY("new-bindir", 0, &asked.bindir),
-		DIRECTORY("new-pgdata", 0, &prepare->new_server.directory),
-		CUSTOM_OPTION("new-port", 0, option_set_port, &prepare->port),
-		CUSTOM_OPTION("address", 0, parse_address_option, prepare),
-		CUSTOM_OPTION("tablespace-mapping", 0, parse_tablespace_mapping_option, &prepare->clone),
+		COMMON_OPTIONS(&upgrade->common),
+		FLAG("check", 0, &opts.check),
+		FLAG("remove", 0, &opts.remove),
+		FLAG("back", 0, &opts.back),
+		FLAG("finish", 0, &opts.finish),
+		FLAG("lost", 0, &opts.lost),
+		FLAG("in-place", 0, &upgrade->env.in_place),
+		FLAG("yes", 'y', &opts.yes),
+		CUSTOM_OPTION("to", 0, parse_version_option, &upgrade->env.new_version),
+		DIRECTORY("new-bindir", 0, &opts.bindir),
+		DIRECTORY("new-pgdata", 0, &upgrade->new_server.directory),
+		CUSTOM_OPTION("new-port", 0, option_set_port, &upgrade->port),
+		CUSTOM_OPTION("address", 0, parse_address_option, upgrade),
+		CUSTOM_OPTION("tablespace-mapping", 0, parse_tablespace_mapping_option, &upgrade->clone),
 		END_OF_OPTIONS
 	};
 
 	read_options(argc, argv, options, help, 0);
-	if ((prepare->env.new_version != 0 || asked.lost) &&
-		asked.check + asked.remove + asked.back + asked.finish + asked.lost <= 1)
-		return dispatch_upgrade_action(&asked);
-	if (prepare->env.new_version == 0 && !asked.lost)
+	if ((upgrade->env.new_version != 0 || opts.lost) &&
+		opts.check + opts.remove + opts.back + opts.finish + opts.lost <= 1)
+		return dispatch_upgrade_action(&opts);
+	if (upgrade->env.new_version == 0 && !opts.lost)
 		pg_log_error("no release given");
 	else
 		pg_log_error("--check, --back, --finish, --remove and --lost exclude each other");

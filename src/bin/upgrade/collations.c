@@ -49,13 +49,13 @@ reindex_icu_indexes(PGconn *conn)
 
 /* In all databases, as each one is open until the copy is complete. */
 static bool
-reindex_all_databases_if_needed(const UpgradeState *prepare, PGconn *conn)
+reindex_all_databases_if_needed(const UpgradeState *upgrade, PGconn *conn)
 {
 	PGresult   *rows;
 	bool		differ;
 	bool		done;
 
-	if (!collations_compare_icu_versions(prepare->env.leader, conn, &differ))
+	if (!collations_compare_icu_versions(upgrade->env.leader, conn, &differ))
 		return false;
 	if (!differ)
 		return true;
@@ -63,7 +63,7 @@ reindex_all_databases_if_needed(const UpgradeState *prepare, PGconn *conn)
 	done = rows != NULL;
 	for (int i = 0; done && i < PQntuples(rows); i++)
 	{
-		PGconn	   *other = new_cluster_connect(prepare, PQgetvalue(rows, i, 0));
+		PGconn	   *other = new_cluster_connect(upgrade, PQgetvalue(rows, i, 0));
 
 		done = other != NULL && reindex_icu_indexes(other);
 		PQfinish(other);
@@ -73,19 +73,19 @@ reindex_all_databases_if_needed(const UpgradeState *prepare, PGconn *conn)
 }
 
 bool
-collations_reindex_if_icu_changed(const UpgradeState *prepare)
+collations_reindex_if_icu_changed(const UpgradeState *upgrade)
 {
-	char	   *mark = path_join(prepare->new_server.directory, UPGRADE_MARKER_FILE);
-	char	   *text = file_read(mark);
+	char	   *marker_path = path_join(upgrade->new_server.directory, UPGRADE_MARKER_FILE);
+	char	   *text = file_read(marker_path);
 	PGconn	   *conn;
 	bool		done;
 
 	if (text == NULL || strchr(text, '\n') != strrchr(text, '\n'))
 		return text != NULL;
-	conn = new_cluster_connect(prepare, prepare->database);
-	done = conn != NULL && reindex_all_databases_if_needed(prepare, conn);
+	conn = new_cluster_connect(upgrade, upgrade->database);
+	done = conn != NULL && reindex_all_databases_if_needed(upgrade, conn);
 	PQfinish(conn);
 	if (done)
-		file_write(mark, psprintf("%s\nsorted\n", prepare->start_lsn));
+		file_write(marker_path, psprintf("%s\nsorted\n", upgrade->start_lsn));
 	return done;
 }

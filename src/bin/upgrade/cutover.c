@@ -28,9 +28,9 @@ typedef struct Cutover
 
 /* The slot on `source` that the other cluster reads, in the database of this session. */
 static char *
-upgrade_slot_name(PGconn *source, int reader)
+upgrade_slot_name(PGconn *source, int subscriber_version)
 {
-	return psprintf("quorum_to_%d_%s", reader,
+	return psprintf("quorum_to_%d_%s", subscriber_version,
 					sql_get_value(source, "SELECT oid FROM pg_catalog.pg_database"
 								  " WHERE datname = pg_catalog.current_database()"));
 }
@@ -47,16 +47,16 @@ static bool
 run_step_in_databases(int first, int step, const void *arg)
 {
 	const DatabaseJob  *job = arg;
-	const UpgradeState *prepare = job->change->pair->upgrade;
+	const UpgradeState *upgrade = job->change->pair->upgrade;
 
-	for (int i = first; i < prepare->database_count; i += step)
+	for (int i = first; i < upgrade->database_count; i += step)
 	{
-		const char *name = prepare->databases[i].name;
+		const char *name = upgrade->databases[i].name;
 		PGconn	   *from;
 		PGconn	   *to;
 		bool		done;
 
-		if (prepare->databases[i].disallows_connections)
+		if (upgrade->databases[i].disallows_connections)
 			continue;
 		from = cluster_connect_database(job->change->from, name);
 		to = from != NULL ? cluster_connect_database(job->change->to, name) : NULL;
@@ -71,16 +71,16 @@ run_step_in_databases(int first, int step, const void *arg)
 
 /* For every database that has changes; false as soon as one fails. */
 static bool
-for_each_database(const Cutover *change, DatabaseStep step)
+for_each_database(const Cutover *cutover, DatabaseStep step)
 {
-	return run_step_in_databases(0, 1, &(DatabaseJob) {change, step});
+	return run_step_in_databases(0, 1, &(DatabaseJob) {cutover, step});
 }
 
 /* The same while clients wait. */
 static bool
-for_each_database_parallel(const Cutover *change, DatabaseStep step)
+for_each_database_parallel(const Cutover *cutover, DatabaseStep step)
 {
-	return run_job_in_parallel(change->pair->upgrade->database_count, run_step_in_databases, &(DatabaseJob) {change, step});
+	return run_job_in_parallel(cutover->pair->upgrade->database_count, run_step_in_databases, &(DatabaseJob) {cutover, step});
 }
 
 /*
@@ -113,22 +113,22 @@ has_usable_slot(PGconn *source, const char *slot)
 
 /* The subscription that will bring what clients write in `to`; it does nothing yet. */
 static bool
-create_reverse_subscription(const Cutover *change, PGconn *from, PGconn *to)
+create_reverse_subscription(const Cutover *cutover, PGconn *from, PGconn *to)
 {
-	char	   *slot = upgrade_slot_name(to, change->from->version);
-	char	   *conninfo = cluster_subscription_conninfo(change->pair, change->to, PQdb(to));
-	const char *failover17 = change->to->version >= 17 ? ", failover => true" : "";
+	char	   *slot = upgrade_slot_name(to, cutover->from->version);
+	char	   *conninfo = cluster_subscription_conninfo(cutover->pair, cutover->to, PQdb(to));
+	const char *failover17 = cutover->to->version >= 17 ? ", failover => true" : "";
 
 	if (!has_usable_slot(to, slot) &&
 		sql_get_value(to, psprintf("SELECT lsn FROM pg_catalog.pg_create_logical_replication_slot("
-								   "'%s', '%s'%s)", slot, SLOT_PLUGIN(change->to->version), failover17)) == NULL)
+								   "'%s', '%s'%s)", slot, SLOT_PLUGIN(cutover->to->version), failover17)) == NULL)
 		return false;
 	return subscriber_protect_extension_tables(from) &&
 		sql_exec(from, psprintf("CREATE SUBSCRIPTION " UPGRADE_NAME " CONNECTION %s PUBLICATION "
 								   UPGRADE_NAME " WITH (create_slot = false, slot_name = '%s',"
 								   " copy_data = false, enabled = false%s)",
 								   PQescapeLiteral(from, conninfo, strlen(conninfo)), slot,
-								   change->from->version >= 17 ? ", failover = true" : "")) &&
+								   cutover->from->version >= 17 ? ", failover = true" : "")) &&
 		subscriber_set_apply_options(from, true);
 }
 
@@ -167,11 +167,11 @@ check_no_user_subscriptions(const Cluster *from)
 
 /* The slot on `source` that nobody reads any more: it would keep all WAL there. */
 static bool
-drop_inactive_slot(PGconn *source, int reader)
+drop_inactive_slot(PGconn *source, int subscriber_version)
 {
 	return sql_exec(source, psprintf("SELECT pg_catalog.pg_drop_replication_slot(slot_name)"
 										" FROM pg_catalog.pg_replication_slots WHERE slot_name = '%s'"
-										" AND NOT active", upgrade_slot_name(source, reader)));
+										" AND NOT active", upgrade_slot_name(source, subscriber_version)));
 }
 
 /*
@@ -179,17 +179,17 @@ drop_inactive_slot(PGconn *source, int reader)
  * an earlier run has made knows no table that is new since.
  */
 static bool
-reset_to_forward_replication(const Cutover *change, PGconn *from, PGconn *to)
+reset_to_forward_replication(const Cutover *cutover, PGconn *from, PGconn *to)
 {
 	return triggers_transfer_enabled(to, from) && drop_upgrade_subscription(from) &&
-		drop_inactive_slot(to, change->from->version) && subscriber_pin_worker_role(to) && subscriber_set_apply_options(to, false) &&
+		drop_inactive_slot(to, cutover->from->version) && subscriber_pin_worker_role(to) && subscriber_set_apply_options(to, false) &&
 		sql_exec(to, "ALTER SUBSCRIPTION " UPGRADE_NAME " ENABLE");
 }
 
 static bool
-reset_replication_and_empty_unsynced(const Cutover *change, PGconn *from, PGconn *to)
+reset_replication_and_empty_unsynced(const Cutover *cutover, PGconn *from, PGconn *to)
 {
-	return reset_to_forward_replication(change, from, to) && table_sync_empty_unsynced(from, to);
+	return reset_to_forward_replication(cutover, from, to) && table_sync_empty_unsynced(from, to);
 }
 
 /* A commit that changes nothing; NULL = it was not possible. */
@@ -201,32 +201,32 @@ emit_end_marker(PGconn *conn)
 
 /* All that clients were told is before the mark, which the other one has to reach. */
 static bool
-wait_for_catchup(const Cutover *change, PGconn *from, PGconn *to)
+wait_for_catchup(const Cutover *cutover, PGconn *from, PGconn *to)
 {
-	int64		until = monotonic_ms() + CATCHUP_TIMEOUT_MS;
-	char	   *slot = upgrade_slot_name(from, change->to->version);
+	int64		deadline = monotonic_ms() + CATCHUP_TIMEOUT_MS;
+	char	   *slot = upgrade_slot_name(from, cutover->to->version);
 	char	   *end = emit_end_marker(from);
 
-	while (end != NULL && monotonic_ms() < until && !interrupted())
+	while (end != NULL && monotonic_ms() < deadline && !interrupted())
 	{
-		char	   *there = sql_get_value(from, psprintf("SELECT confirmed_flush_lsn >= '%s'"
+		char	   *caught_up = sql_get_value(from, psprintf("SELECT confirmed_flush_lsn >= '%s'"
 														 " FROM pg_catalog.pg_replication_slots"
 														 " WHERE slot_name = '%s'", end, slot));
 
-		if (there == NULL)
+		if (caught_up == NULL)
 		{
 			pg_log_error("database \"%s\": PostgreSQL %d has lost its slot on the leader", PQdb(from),
-						 change->to->version);
+						 cutover->to->version);
 			return false;
 		}
-		if (is_true(there))
+		if (is_true(caught_up))
 			return true;
 		pg_usleep(POLL_INTERVAL_US);
 	}
 	if (interrupted())
 		return false;
 	pg_log_error("database \"%s\": PostgreSQL %d does not have the last change after %d s", PQdb(from),
-				 change->to->version, CATCHUP_TIMEOUT_MS / 1000);
+				 cutover->to->version, CATCHUP_TIMEOUT_MS / 1000);
 	report_last_apply_error(to);
 	return false;
 }
@@ -244,7 +244,7 @@ count_captured_ddl_commands(PGconn *from)
  * difference counts when it was there each time, and the last time without such a command.
  */
 static bool
-check_schemas_match(const Cutover *change, PGconn *from, PGconn *to)
+check_schemas_match(const Cutover *cutover, PGconn *from, PGconn *to)
 {
 	SchemaObjects		found = {0};
 
@@ -253,8 +253,8 @@ check_schemas_match(const Cutover *change, PGconn *from, PGconn *to)
 		char	   *before = count_captured_ddl_commands(from);
 		char	   *after;
 
-		if (before == NULL || !wait_for_catchup(change, from, to) ||
-			!schema_diff_compute(change->pair, PQdb(from), &found))
+		if (before == NULL || !wait_for_catchup(cutover, from, to) ||
+			!schema_diff_compute(cutover->pair, PQdb(from), &found))
 			return false;
 		if (found.count == 0)
 			return true;
@@ -270,11 +270,11 @@ check_schemas_match(const Cutover *change, PGconn *from, PGconn *to)
 
 /* Tables that are new since the check (database_check.c). */
 static bool
-check_no_generated_keys(const Cutover *change, PGconn *from)
+check_no_generated_keys(const Cutover *cutover, PGconn *from)
 {
 	char	   *column = sql_get_value(from, GENERATED_KEY_COLUMNS_SQL " LIMIT 1");
 
-	if (column == NULL && Max(change->from->version, change->to->version) >= GENERATED_IDENTITY_CHECK_VERSION)
+	if (column == NULL && Max(cutover->from->version, cutover->to->version) >= GENERATED_IDENTITY_CHECK_VERSION)
 		column = sql_get_value(from, GENERATED_KEYLESS_COLUMNS_SQL " LIMIT 1");
 	if (column == NULL)
 		return true;
@@ -286,9 +286,9 @@ check_no_generated_keys(const Cutover *change, PGconn *from)
 
 /* What `to` would lack although it has every change. */
 static bool
-verify_and_sync_database(const Cutover *change, PGconn *from, PGconn *to)
+verify_and_sync_database(const Cutover *cutover, PGconn *from, PGconn *to)
 {
-	return check_no_generated_keys(change, from) && check_schemas_match(change, from, to) &&
+	return check_no_generated_keys(cutover, from) && check_schemas_match(cutover, from, to) &&
 		sync_clustered_indexes(from, to) && sync_trigger_states(from, to) && table_sync_start(from, to) &&
 		table_sync_wait(to, CATCHUP_TIMEOUT_MS) && sync_large_objects(from, to);
 }
@@ -312,12 +312,12 @@ reenable_subscription_after_lost(PGconn *follower, PGconn *source)
 
 /* Disabled by an earlier run means that this one had found everything there. */
 static bool
-catch_up_and_disable_subscription(const Cutover *change, PGconn *from, PGconn *to)
+catch_up_and_disable_subscription(const Cutover *cutover, PGconn *from, PGconn *to)
 {
 	if (!reenable_subscription_after_lost(to, from))
 		return false;
 	return !subscription_is_enabled(to) ||
-		(wait_for_catchup(change, from, to) && table_sync_check_all_subscribed(from, to) &&
+		(wait_for_catchup(cutover, from, to) && table_sync_check_all_subscribed(from, to) &&
 		 sql_exec(to, "ALTER SUBSCRIPTION " UPGRADE_NAME " DISABLE"));
 }
 
@@ -326,22 +326,22 @@ catch_up_and_disable_subscription(const Cutover *change, PGconn *from, PGconn *t
  * nothing that came from `from` is behind it, and nothing of theirs before it.
  */
 static bool
-start_reverse_replication(const Cutover *change, PGconn *from, PGconn *to)
+start_reverse_replication(const Cutover *cutover, PGconn *from, PGconn *to)
 {
 	const char *position = NULL;
 
 	/* A run that was killed may have made it when another one had dropped its slot. */
-	if (!has_usable_slot(to, upgrade_slot_name(to, change->from->version)) && !drop_upgrade_subscription(from))
+	if (!has_usable_slot(to, upgrade_slot_name(to, cutover->from->version)) && !drop_upgrade_subscription(from))
 		return false;
 	/* A run that was going back has dropped it. */
 	if (sql_get_value(from, "SELECT 1 " FROM_CURRENT_DB_SUBSCRIPTION) == NULL &&
-		!create_reverse_subscription(change, from, to))
+		!create_reverse_subscription(cutover, from, to))
 		return false;
 	if (!reenable_subscription_after_lost(from, to))
 		return false;
 	if (subscription_is_enabled(from))
 		return true;
-	if (!sync_sequences(from, to, !change->from->is_standby_cluster) || !sync_large_objects(from, to) ||
+	if (!sync_sequences(from, to, !cutover->from->is_standby_cluster) || !sync_large_objects(from, to) ||
 		!triggers_transfer_enabled(from, to))
 		return false;
 	/* The worker of the subscription may still have to end. */
@@ -362,49 +362,49 @@ start_reverse_replication(const Cutover *change, PGconn *from, PGconn *to)
 }
 
 static bool
-call_cutover_function(const Cluster *side, const char *function, int64 turn)
+call_cutover_function(const Cluster *cluster, const char *function, int64 turn)
 {
-	return sql_exec(side->leader, psprintf("SELECT quorum.%s(" INT64_FORMAT ")", function, turn));
+	return sql_exec(cluster->leader, psprintf("SELECT quorum.%s(" INT64_FORMAT ")", function, turn));
 }
 
 /* ---- afterwards --------------------------------------------------------------------------- */
 
 /* What brought the changes until now.  The cluster that gave writes up keeps no WAL for it. */
 static bool
-drop_forward_replication(const Cutover *change, PGconn *from, PGconn *to)
+drop_forward_replication(const Cutover *cutover, PGconn *from, PGconn *to)
 {
 	return drop_upgrade_subscription(to) && ddl_replication_truncate_queue(to) &&
-		drop_inactive_slot(from, change->to->version);
+		drop_inactive_slot(from, cutover->to->version);
 }
 
 /* To refresh them here would keep their readers waiting. */
 static bool
-report_stale_matviews(const Cutover *change, PGconn *from, PGconn *to)
+report_stale_matviews(const Cutover *cutover, PGconn *from, PGconn *to)
 {
 	/* One that was filled since the copy was made has no rows in `to`, and cannot even be read. */
 	char	   *names = sql_get_value(from, "SELECT pg_catalog.string_agg(oid::pg_catalog.regclass::text, ', ')"
 									  " FROM pg_catalog.pg_class WHERE relkind = 'm' AND relispopulated");
 
-	(void) change;
+	(void) cutover;
 	if (names != NULL)
 		printf("%s: these materialized views are older, refresh them: %s\n", PQdb(to), names);
 	return true;
 }
 
 static bool
-reenable_reverse_subscription(const Cutover *change, PGconn *from, PGconn *to)
+reenable_reverse_subscription(const Cutover *cutover, PGconn *from, PGconn *to)
 {
-	(void) change;
+	(void) cutover;
 	return reenable_subscription_after_lost(from, to);
 }
 
 /* It accepts writes already: what is left of that change. */
 static bool
-clean_up_after_cutover(const Cutover *change)
+clean_up_after_cutover(const Cutover *cutover)
 {
 	/* New sessions have waited there until now.  It may have declined a later turn meanwhile. */
-	return call_cutover_function(change->from, "decline_turn", Max(change->from->turn, change->to->turn)) &&
-		for_each_database(change, drop_forward_replication) && for_each_database(change, reenable_reverse_subscription);
+	return call_cutover_function(cutover->from, "decline_turn", Max(cutover->from->turn, cutover->to->turn)) &&
+		for_each_database(cutover, drop_forward_replication) && for_each_database(cutover, reenable_reverse_subscription);
 }
 
 /*
@@ -413,13 +413,13 @@ clean_up_after_cutover(const Cutover *change)
  * written in the other one last, and this one may lack that.
  */
 static void
-abort_cutover(const Cutover *change)
+abort_cutover(const Cutover *cutover)
 {
 	forget_interrupt();
-	if (!change->from->is_standby_cluster && for_each_database(change, reset_to_forward_replication) &&
-		call_cutover_function(change->to, "decline_turn", change->turn + 1) &&
-		cluster_revert_demotion(change->from->leader, change->turn))
-		pg_log_info("PostgreSQL %d accepts writes again", change->from->version);
+	if (!cutover->from->is_standby_cluster && for_each_database(cutover, reset_to_forward_replication) &&
+		call_cutover_function(cutover->to, "decline_turn", cutover->turn + 1) &&
+		cluster_revert_demotion(cutover->from->leader, cutover->turn))
+		pg_log_info("PostgreSQL %d accepts writes again", cutover->from->version);
 	else
 		pg_log_error_hint("No cluster accepts writes now. Run the command again as soon as both have a leader, "
 						  "with --back or without it.");
@@ -427,120 +427,120 @@ abort_cutover(const Cutover *change)
 
 /* As long as clients write in `from`: then nothing but the last rows is left for later. */
 static bool
-prepare_reverse_replication(const Cutover *change)
+prepare_reverse_replication(const Cutover *cutover)
 {
-	return for_each_database(change, create_reverse_subscription) && for_each_database(change, wait_for_catchup) &&
-		sync_global_objects(change->from, change->to, true);
+	return for_each_database(cutover, create_reverse_subscription) && for_each_database(cutover, wait_for_catchup) &&
+		sync_global_objects(cutover->from, cutover->to, true);
 }
 
 static bool
-perform_cutover(Cutover *change)
+perform_cutover(Cutover *cutover)
 {
-	int64		begun;
+	int64		started_ms;
 
-	if (!change->from->is_standby_cluster && (!check_no_prepared_xacts(change->from) ||
-								   !check_no_user_subscriptions(change->from) ||
-								   !sync_global_objects(change->from, change->to, false) ||
-								   !for_each_database(change, reset_replication_and_empty_unsynced) || !for_each_database(change, wait_for_catchup) ||
-								   !for_each_database(change, verify_and_sync_database)))
+	if (!cutover->from->is_standby_cluster && (!check_no_prepared_xacts(cutover->from) ||
+								   !check_no_user_subscriptions(cutover->from) ||
+								   !sync_global_objects(cutover->from, cutover->to, false) ||
+								   !for_each_database(cutover, reset_replication_and_empty_unsynced) || !for_each_database(cutover, wait_for_catchup) ||
+								   !for_each_database(cutover, verify_and_sync_database)))
 		return false;
-	if ((!change->from->is_standby_cluster && !prepare_reverse_replication(change)) ||
-		!sql_exec(change->to->leader, "SELECT quorum.expect_clients()"))
+	if ((!cutover->from->is_standby_cluster && !prepare_reverse_replication(cutover)) ||
+		!sql_exec(cutover->to->leader, "SELECT quorum.expect_clients()"))
 	{
 		/* Slots of a way back that nobody reads would keep all WAL of the other cluster. */
 		forget_interrupt();
-		if (!change->from->is_standby_cluster)
-			(void) for_each_database(change, reset_to_forward_replication);
+		if (!cutover->from->is_standby_cluster)
+			(void) for_each_database(cutover, reset_to_forward_replication);
 		return false;
 	}
-	change->turn = Max(change->from->turn, change->to->turn) + 1;
-	begun = monotonic_ms();
+	cutover->turn = Max(cutover->from->turn, cutover->to->turn) + 1;
+	started_ms = monotonic_ms();
 	/* prepared since the first look: now none can be any more */
-	if (!call_cutover_function(change->from, "demote_cluster", change->turn) ||
-		!check_no_prepared_xacts(change->from) || !for_each_database_parallel(change, catch_up_and_disable_subscription) ||
+	if (!call_cutover_function(cutover->from, "demote_cluster", cutover->turn) ||
+		!check_no_prepared_xacts(cutover->from) || !for_each_database_parallel(cutover, catch_up_and_disable_subscription) ||
 		/* a role may have lost its rights a moment ago */
-		(!change->from->is_standby_cluster && !sync_global_objects(change->from, change->to, false)) ||
-		!for_each_database_parallel(change, start_reverse_replication))
+		(!cutover->from->is_standby_cluster && !sync_global_objects(cutover->from, cutover->to, false)) ||
+		!for_each_database_parallel(cutover, start_reverse_replication))
 	{
-		abort_cutover(change);
+		abort_cutover(cutover);
 		return false;
 	}
-	if (!call_cutover_function(change->to, "promote_cluster", change->turn))
+	if (!call_cutover_function(cutover->to, "promote_cluster", cutover->turn))
 	{
 		pg_log_error_hint("No cluster may accept writes now. Run the same command again.");
 		return false;
 	}
-	printf("PostgreSQL %d accepts writes after %.1f s\n", change->to->version,
-		   (monotonic_ms() - begun) / 1000.0);
-	change->to->turn = change->turn;
-	return clean_up_after_cutover(change) && for_each_database(change, report_stale_matviews);
+	printf("PostgreSQL %d accepts writes after %.1f s\n", cutover->to->version,
+		   (monotonic_ms() - started_ms) / 1000.0);
+	cutover->to->turn = cutover->turn;
+	return clean_up_after_cutover(cutover) && for_each_database(cutover, report_stale_matviews);
 }
 
 bool
-cutover_run(ClusterPair *sides, bool new)
+cutover_run(ClusterPair *pair, bool to_new_cluster)
 {
-	Cutover		change = {.pair = sides,.from = new ? &sides->old : &sides->new,
-	.to = new ? &sides->new : &sides->old};
+	Cutover		cutover = {.pair = pair,.from = to_new_cluster ? &pair->old : &pair->new,
+	.to = to_new_cluster ? &pair->new : &pair->old};
 
-	if (change.to->is_standby_cluster)
-		return perform_cutover(&change);
-	printf("PostgreSQL %d accepts writes already\n", change.to->version);
-	return change.to->turn == 0 || clean_up_after_cutover(&change);
+	if (cutover.to->is_standby_cluster)
+		return perform_cutover(&cutover);
+	printf("PostgreSQL %d accepts writes already\n", cutover.to->version);
+	return cutover.to->turn == 0 || clean_up_after_cutover(&cutover);
 }
 
 /* ---- the end ------------------------------------------------------------------------------ */
 
 /* What brought the clients' changes back. */
 static bool
-drop_reverse_replication(const Cutover *change, PGconn *from, PGconn *to)
+drop_reverse_replication(const Cutover *cutover, PGconn *from, PGconn *to)
 {
-	Cutover		other = {.pair = change->pair,.from = change->to,.to = change->from};
+	Cutover		other = {.pair = cutover->pair,.from = cutover->to,.to = cutover->from};
 
 	return drop_forward_replication(&other, to, from);
 }
 
 static bool
-report_outdated_extensions_step(const Cutover *change, PGconn *from, PGconn *to)
+report_outdated_extensions_step(const Cutover *cutover, PGconn *from, PGconn *to)
 {
-	(void) change;
+	(void) cutover;
 	(void) from;
 	report_outdated_extensions(to);
 	return true;
 }
 
 static bool
-remove_upgrade_objects(const ClusterPair *sides, const Cluster *side, int reader)
+remove_upgrade_objects(const ClusterPair *pair, const Cluster *cluster, int subscriber_version)
 {
-	UpgradeState		prepare = *sides->upgrade;
+	UpgradeState		upgrade = *pair->upgrade;
 
-	prepare.env.conninfo = side->conninfo;
-	prepare.env.leader = side->leader;
-	prepare.survey = side->survey;
-	prepare.env.new_version = reader;
-	prepare.write_in_standby = true;
-	return publisher_drop_upgrade_objects(&prepare) && upgrade_role_drop(&prepare);
+	upgrade.env.conninfo = cluster->conninfo;
+	upgrade.env.leader = cluster->leader;
+	upgrade.survey = cluster->survey;
+	upgrade.env.new_version = subscriber_version;
+	upgrade.write_in_standby = true;
+	return publisher_drop_upgrade_objects(&upgrade) && upgrade_role_drop(&upgrade);
 }
 
 bool
-cutover_finalize_upgrade(ClusterPair *sides)
+cutover_finalize_upgrade(ClusterPair *pair)
 {
-	Cutover		change = {.pair = sides,.from = &sides->old,.to = &sides->new};
+	Cutover		cutover = {.pair = pair,.from = &pair->old,.to = &pair->new};
 
-	if (sides->new.is_standby_cluster)
+	if (pair->new.is_standby_cluster)
 	{
-		pg_log_error("PostgreSQL %d accepts writes", sides->old.version);
+		pg_log_error("PostgreSQL %d accepts writes", pair->old.version);
 		pg_log_error_hint("Change to PostgreSQL %d first, or remove the copy with --remove.",
-						  sides->new.version);
+						  pair->new.version);
 		return false;
 	}
-	if (!check_no_user_logical_slots(&sides->old, sides->new.version))
+	if (!check_no_user_logical_slots(&pair->old, pair->new.version))
 		return false;
-	if (!clean_up_after_cutover(&change) || !for_each_database(&change, drop_reverse_replication) ||
-		!remove_upgrade_objects(sides, &sides->new, sides->old.version) ||
-		!remove_upgrade_objects(sides, &sides->old, sides->new.version))
+	if (!clean_up_after_cutover(&cutover) || !for_each_database(&cutover, drop_reverse_replication) ||
+		!remove_upgrade_objects(pair, &pair->new, pair->old.version) ||
+		!remove_upgrade_objects(pair, &pair->old, pair->new.version))
 		return false;
 	printf("the way back has ended: stop the members of PostgreSQL %d, and remove their data\n",
-		   sides->old.version);
-	report_old_tablespace_dirs(sides->old.leader, sides->old.version);
-	return for_each_database(&change, report_outdated_extensions_step);
+		   pair->old.version);
+	report_old_tablespace_dirs(pair->old.leader, pair->old.version);
+	return for_each_database(&cutover, report_outdated_extensions_step);
 }

@@ -19,15 +19,15 @@
 #define DISABLED_BY_LOST_COMMENT "disabled by --lost"
 
 /* To the new release, or back to the old one; false with a message. */
-extern bool cutover_run(ClusterPair *sides, bool new);
+extern bool cutover_run(ClusterPair *pair, bool to_new_cluster);
 
 /* Drops the subscription of this database, without its slot. */
 extern bool drop_upgrade_subscription(PGconn *conn);
 
 /* forced_cutover.c: clients write to this cluster again, without the other one. */
-extern bool forced_cutover_run(UpgradeState *prepare);
+extern bool forced_cutover_run(UpgradeState *upgrade);
 
 /* The way back ends; the old cluster is left without a purpose. */
-extern bool cutover_finalize_upgrade(ClusterPair *sides);
+extern bool cutover_finalize_upgrade(ClusterPair *pair);
 
 #endif							/* PGQ_CUTOVER_H */

@@ -263,57 +263,57 @@ static const CatalogCheck cluster_checks[] = {
 };
 
 static void
-report_check_findings(UpgradeEnv *major, const CatalogCheck *question, const char *database, const PGresult *rows)
+report_check_findings(UpgradeEnv *env, const CatalogCheck *check, const char *database, const PGresult *rows)
 {
 	PQExpBuffer names = createPQExpBuffer();
-	PQExpBuffer typed = createPQExpBuffer();
-	int			others = atoi(PQgetvalue(rows, 0, 0)) - PQntuples(rows);
-	bool		sets = question->severity == SEVERITY_FAIL_SETTING;
+	PQExpBuffer command = createPQExpBuffer();
+	int			unlisted = atoi(PQgetvalue(rows, 0, 0)) - PQntuples(rows);
+	bool		is_setting = check->severity == SEVERITY_FAIL_SETTING;
 	char	   *text;
 
-	if (sets)
-		appendPQExpBuffer(typed, "\"%s", command_line_for_hint("settings"));
+	if (is_setting)
+		appendPQExpBuffer(command, "\"%s", command_line_for_hint("settings"));
 	for (int i = 0; i < PQntuples(rows); i++)
 	{
 		char	   *found = PQgetvalue(rows, i, 1);
-		size_t		length = sets ? strcspn(found, "\t") : strlen(found);
+		size_t		length = is_setting ? strcspn(found, "\t") : strlen(found);
 
 		appendPQExpBuffer(names, "%s%.*s", i > 0 ? ", " : "", (int) length, found);
-		if (sets)
-			appendPQExpBuffer(typed, " %s", shell_quote_word(found + length + 1));
+		if (is_setting)
+			appendPQExpBuffer(command, " %s", shell_quote_word(found + length + 1));
 	}
-	if (sets)
-		appendPQExpBufferStr(typed, "\" ");
-	if (others > 0)
-		appendPQExpBuffer(names, " and %d more", others);
+	if (is_setting)
+		appendPQExpBufferStr(command, "\" ");
+	if (unlisted > 0)
+		appendPQExpBuffer(names, " and %d more", unlisted);
 	text = psprintf("%s%s%s: %s - %s%s", database != NULL ? database : "",
-					database != NULL ? ": " : "", question->description, names->data, typed->data,
-					question->hint);
-	if (question->severity >= SEVERITY_FAIL)
-		FAIL(&major->report, "%s", text);
-	else if (question->severity == SEVERITY_WARN)
-		WARN(&major->report, "%s", text);
+					database != NULL ? ": " : "", check->description, names->data, command->data,
+					check->hint);
+	if (check->severity >= SEVERITY_FAIL)
+		FAIL(&env->report, "%s", text);
+	else if (check->severity == SEVERITY_WARN)
+		WARN(&env->report, "%s", text);
 	else
 		NOTE("%s", text);
 	destroyPQExpBuffer(names);
-	destroyPQExpBuffer(typed);
+	destroyPQExpBuffer(command);
 	free(text);
 }
 
 static void
-run_catalog_checks(UpgradeEnv *major, PGconn *conn, const char *database, const CatalogCheck *questions, int count)
+run_catalog_checks(UpgradeEnv *env, PGconn *conn, const char *database, const CatalogCheck *checks, int count)
 {
 	for (int i = 0; i < count && !interrupted(); i++)
 	{
 		char	   *sql = psprintf("SELECT count(*) OVER () AS count, which FROM (%s) AS found (which)"
-								   " ORDER BY which LIMIT " LISTED_NAMES_MAX, questions[i].sql);
-		PGresult   *rows = query_checked(conn, sql, 0, NULL, major->timeout_ms);
+								   " ORDER BY which LIMIT " LISTED_NAMES_MAX, checks[i].sql);
+		PGresult   *rows = query_checked(conn, sql, 0, NULL, env->timeout_ms);
 
 		if (rows == NULL)
-			WARN(&major->report, "%s%s%s could not be looked for", database != NULL ? database : "",
-				 database != NULL ? ": " : "", questions[i].description);
+			WARN(&env->report, "%s%s%s could not be looked for", database != NULL ? database : "",
+				 database != NULL ? ": " : "", checks[i].description);
 		else if (PQntuples(rows) > 0)
-			report_check_findings(major, &questions[i], database, rows);
+			report_check_findings(env, &checks[i], database, rows);
 		PQclear(rows);
 		free(sql);
 	}
@@ -321,55 +321,55 @@ run_catalog_checks(UpgradeEnv *major, PGconn *conn, const char *database, const 
 
 /* Whoever only looks may have no right to.  A copy is made by a superuser, who needs it. */
 static void
-report_inaccessible_database(UpgradeEnv *major, const char *database)
+report_inaccessible_database(UpgradeEnv *env, const char *database)
 {
-	const char *super = PQparameterStatus(major->leader, "is_superuser");
+	const char *superuser_setting = PQparameterStatus(env->leader, "is_superuser");
 
-	if (super != NULL && strcmp(super, "on") == 0)
-		FAIL(&major->report, "%s: the leader lets no superuser into this database from here", database);
+	if (superuser_setting != NULL && strcmp(superuser_setting, "on") == 0)
+		FAIL(&env->report, "%s: the leader lets no superuser into this database from here", database);
 	else
-		WARN(&major->report, "%s: this database could not be looked at", database);
+		WARN(&env->report, "%s: this database could not be looked at", database);
 }
 
 static void
-run_database_checks(UpgradeEnv *major, const char *database)
+run_database_checks(UpgradeEnv *env, const char *database)
 {
-	PGconn	   *conn = old_cluster_connect_for_checks(major, database);
+	PGconn	   *conn = old_cluster_connect_for_checks(env, database);
 
 	if (conn == NULL)
-		report_inaccessible_database(major, database);
+		report_inaccessible_database(env, database);
 	else
 	{
-		if (major->icu_version_differs)
-			run_catalog_checks(major, conn, database, &icu_index_checks[major->in_place], 1);
-		if (!major->in_place)
+		if (env->icu_version_differs)
+			run_catalog_checks(env, conn, database, &icu_index_checks[env->in_place], 1);
+		if (!env->in_place)
 		{
-			run_catalog_checks(major, conn, database, &no_equality_checks[major->has_equality_fallback], 1);
-			run_catalog_checks(major, conn, database, database_checks, lengthof(database_checks));
+			run_catalog_checks(env, conn, database, &no_equality_checks[env->has_equality_fallback], 1);
+			run_catalog_checks(env, conn, database, database_checks, lengthof(database_checks));
 		}
-		if (!major->in_place && major->new_version >= GENERATED_IDENTITY_CHECK_VERSION)
-			run_catalog_checks(major, conn, database, database_checks_v18, lengthof(database_checks_v18));
+		if (!env->in_place && env->new_version >= GENERATED_IDENTITY_CHECK_VERSION)
+			run_catalog_checks(env, conn, database, database_checks_v18, lengthof(database_checks_v18));
 	}
 	PQfinish(conn);
 }
 
 void
-upgrade_check_databases(UpgradeEnv *major)
+upgrade_check_databases(UpgradeEnv *env)
 {
 	PGresult   *databases;
 
-	if (major->in_place)
-		run_catalog_checks(major, major->leader, NULL, in_place_checks, lengthof(in_place_checks));
+	if (env->in_place)
+		run_catalog_checks(env, env->leader, NULL, in_place_checks, lengthof(in_place_checks));
 	else
-		run_catalog_checks(major, major->leader, NULL, cluster_checks, lengthof(cluster_checks));
-	if (major->in_place && !major->icu_version_differs)
+		run_catalog_checks(env, env->leader, NULL, cluster_checks, lengthof(cluster_checks));
+	if (env->in_place && !env->icu_version_differs)
 		return;
-	major->has_equality_fallback = is_true(query_value(major->leader, has_equality_fallback_sql, 0, NULL,
-										  major->timeout_ms));
-	databases = query_checked(major->leader, "SELECT datname FROM pg_catalog.pg_database"
+	env->has_equality_fallback = is_true(query_value(env->leader, has_equality_fallback_sql, 0, NULL,
+										  env->timeout_ms));
+	databases = query_checked(env->leader, "SELECT datname FROM pg_catalog.pg_database"
 						 " WHERE datallowconn AND datname <> 'template0' ORDER BY datname",
-						 0, NULL, major->timeout_ms);
+						 0, NULL, env->timeout_ms);
 	for (int i = 0; databases != NULL && i < PQntuples(databases) && !interrupted(); i++)
-		run_database_checks(major, PQgetvalue(databases, i, 0));
+		run_database_checks(env, PQgetvalue(databases, i, 0));
 	PQclear(databases);
 }

@@ -15,10 +15,10 @@
 /* ---- one line ------------------------------------------------------------------------------- */
 
 static void
-remove_substring(char *line, const char *words)
+remove_substring(char *line, const char *substring)
 {
-	for (char *place = line; (place = strstr(place, words)) != NULL;)
-		memmove(place, place + strlen(words), strlen(place + strlen(words)) + 1);
+	for (char *pos = line; (pos = strstr(pos, substring)) != NULL;)
+		memmove(pos, pos + strlen(substring), strlen(pos + strlen(substring)) + 1);
 }
 
 /* From 18 on NOT NULL has a name, which an older server cannot give. */
@@ -48,18 +48,18 @@ static void
 normalize_privileges(char *line)
 {
 	static const char all[] = "SELECT,INSERT,REFERENCES,DELETE,TRIGGER,TRUNCATE,UPDATE ON";
-	char	   *place;
+	char	   *pos;
 
 	if (strncmp(line, "GRANT ", 6) != 0 && strncmp(line, "REVOKE ", 7) != 0 &&
 		strncmp(line, "ALTER DEFAULT PRIVILEGES ", 25) != 0)
 		return;
 	remove_substring(line, ",MAINTAIN");
 	remove_substring(line, "MAINTAIN,");
-	place = strstr(line, all);
-	if (place != NULL)
+	pos = strstr(line, all);
+	if (pos != NULL)
 	{
-		memcpy(place, "ALL ON", 6);
-		memmove(place + 6, place + strlen(all), strlen(place + strlen(all)) + 1);
+		memcpy(pos, "ALL ON", 6);
+		memmove(pos + 6, pos + strlen(all), strlen(pos + strlen(all)) + 1);
 	}
 }
 
@@ -69,9 +69,9 @@ normalize_negative_numbers(char *line)
 {
 	static const char *const types[] = {"'::integer", "'::bigint", "'::numeric"};
 
-	for (char *place = line; (place = strstr(place, "'-")) != NULL; place++)
+	for (char *pos = line; (pos = strstr(pos, "'-")) != NULL; pos++)
 	{
-		char	   *end = place + 2 + strspn(place + 2, "0123456789.");
+		char	   *end = pos + 2 + strspn(pos + 2, "0123456789.");
 
 		for (size_t i = 0; i < lengthof(types); i++)
 		{
@@ -80,8 +80,8 @@ normalize_negative_numbers(char *line)
 			if (strncmp(end, types[i], length) != 0)
 				continue;
 			memmove(end, end + length, strlen(end + length) + 1);
-			place[0] = '-';
-			place[1] = ' ';
+			pos[0] = '-';
+			pos[1] = ' ';
 			break;
 		}
 	}
@@ -93,12 +93,12 @@ normalize_lsn_literals(char *line)
 {
 	static const char type[] = "'::pg_lsn";
 
-	for (char *place = line; (place = strstr(place, "/0")) != NULL;)
+	for (char *pos = line; (pos = strstr(pos, "/0")) != NULL;)
 	{
-		size_t		zeros = strspn(++place, "0");
+		size_t		zeros = strspn(++pos, "0");
 
-		if (strncmp(place + strspn(place, "0123456789ABCDEF"), type, strlen(type)) == 0)
-			memmove(place, place + zeros, strlen(place + zeros) + 1);
+		if (strncmp(pos + strspn(pos, "0123456789ABCDEF"), type, strlen(type)) == 0)
+			memmove(pos, pos + zeros, strlen(pos + zeros) + 1);
 	}
 }
 
@@ -154,11 +154,11 @@ strip_parentheses_and_casts(char *line)
 /* ---- one object ------------------------------------------------------------------------------ */
 
 static bool
-starts_with_any(const char *line, const char *const *words, size_t count)
+starts_with_any(const char *line, const char *const *prefixes, size_t count)
 {
 	for (size_t i = 0; i < count; i++)
 	{
-		if (strncmp(line, words[i], strlen(words[i])) == 0)
+		if (strncmp(line, prefixes[i], strlen(prefixes[i])) == 0)
 			return true;
 	}
 	return false;
@@ -201,12 +201,12 @@ static char *
 normalize_object(char *object)
 {
 	static const char *const queries[] = {"VIEW;", "MATERIALIZED VIEW;", "RULE;"};
-	static const char *const programs[] = {"FUNCTION;", "PROCEDURE;"};
+	static const char *const routines[] = {"FUNCTION;", "PROCEDURE;"};
 	static const char *const triggers[] = {"TRIGGER;"};
 	PQExpBuffer text = createPQExpBuffer();
 	char	   *name = strsep(&object, "\n");
 	bool		has_parents = object != NULL && strstr(object, "\nINHERITS (") != NULL;
-	bool		is_program = object_has_type(name, programs, lengthof(programs));
+	bool		is_routine = object_has_type(name, routines, lengthof(routines));
 	bool		in_query = object_has_type(name, queries, lengthof(queries));
 	PQExpBuffer query = createPQExpBuffer();
 
@@ -217,7 +217,7 @@ normalize_object(char *object)
 		in_query = in_query || strcmp(line, "BEGIN ATOMIC") == 0;
 		if (strncmp(line, "--", 2) == 0 || is_cluster_specific_line(line))
 			continue;
-		if (in_query || !is_program)
+		if (in_query || !is_routine)
 		{
 			normalize_negative_numbers(line);
 			normalize_lsn_literals(line);
@@ -234,7 +234,7 @@ normalize_object(char *object)
 			continue;
 		if (has_parents)
 			remove_substring(line, " NOT NULL");
-		if (!is_program)
+		if (!is_routine)
 			strip_parentheses_and_casts(line);
 		if (line[0] != '\0')
 			appendPQExpBuffer(text, "%s\n", line);
@@ -260,7 +260,7 @@ SchemaObjects
 dump_parse_objects(char *dump)
 {
 	SchemaObjects		objects = {0};
-	int			room = 0;
+	int			capacity = 0;
 	char	   *begin = strstr(dump, "\n" OBJECT_HEADER_PREFIX);
 
 	while (begin != NULL)
@@ -274,10 +274,10 @@ dump_parse_objects(char *dump)
 		begin = end;
 		if (text[0] == '\0')
 			continue;
-		if (objects.count == room)
+		if (objects.count == capacity)
 		{
-			room = room * 2 + 1000;
-			objects.texts = pg_realloc(objects.texts, room * sizeof(char *));
+			capacity = capacity * 2 + 1000;
+			objects.texts = pg_realloc(objects.texts, capacity * sizeof(char *));
 		}
 		objects.texts[objects.count++] = text;
 	}

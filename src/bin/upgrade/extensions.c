@@ -22,16 +22,16 @@ report_outdated_extensions(PGconn *conn)
 }
 
 void
-report_all_outdated_extensions(const UpgradeState *prepare)
+report_all_outdated_extensions(const UpgradeState *upgrade)
 {
-	PGconn	   *conn = new_cluster_connect(prepare, prepare->database);
+	PGconn	   *conn = new_cluster_connect(upgrade, upgrade->database);
 	PGresult   *rows = conn == NULL ? NULL :
 		sql_get_rows(conn, "SELECT datname FROM pg_catalog.pg_database WHERE datallowconn AND NOT datistemplate"
 					 " ORDER BY datname");
 
 	for (int i = 0; rows != NULL && i < PQntuples(rows); i++)
 	{
-		PGconn	   *other = new_cluster_connect(prepare, PQgetvalue(rows, i, 0));
+		PGconn	   *other = new_cluster_connect(upgrade, PQgetvalue(rows, i, 0));
 
 		if (other != NULL)
 			report_outdated_extensions(other);

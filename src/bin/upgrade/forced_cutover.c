@@ -16,9 +16,9 @@
 
 /* Where this cluster has its rows from, and where members were that are none now. */
 static void
-collect_lost_server_endpoints(const UpgradeState *prepare, Endpoints *servers)
+collect_lost_server_endpoints(const UpgradeState *upgrade, Endpoints *servers)
 {
-	char	   *source = sql_get_value(prepare->env.leader, "SELECT s.subconninfo " FROM_UPGRADE_SUBSCRIPTIONS " LIMIT 1");
+	char	   *source = sql_get_value(upgrade->env.leader, "SELECT s.subconninfo " FROM_UPGRADE_SUBSCRIPTIONS " LIMIT 1");
 	PQconninfoOption *options = source != NULL ? PQconninfoParse(source, NULL) : NULL;
 	const char *hosts = NULL;
 	const char *ports = NULL;
@@ -33,9 +33,9 @@ collect_lost_server_endpoints(const UpgradeState *prepare, Endpoints *servers)
 	if (hosts != NULL)
 		endpoints_add(servers, hosts, ports);
 	PQconninfoFree(options);
-	for (int i = 0; i < prepare->survey->count; i++)
+	for (int i = 0; i < upgrade->survey->count; i++)
 	{
-		const Member *member = &prepare->survey->members[i];
+		const Member *member = &upgrade->survey->members[i];
 
 		if (!member->reachable && member->pg_port != NULL)
 			endpoints_add(servers, member->host, member->pg_port);
@@ -63,19 +63,19 @@ check_servers_are_down(const Endpoints *servers)
 }
 
 static bool
-confirm_forced_cutover(const UpgradeState *prepare, const Endpoints *servers)
+confirm_forced_cutover(const UpgradeState *upgrade, const Endpoints *servers)
 {
-	const char *leader = prepare->survey->leader->name;
-	char	   *answer;
+	const char *leader = upgrade->survey->leader->name;
+	char	   *response;
 
 	printf("Clients would write to PostgreSQL %d again, which \"%s\" leads. Commits that only the lost servers have\n"
 		   "are lost. These servers must never start again: there would be two clusters that accept writes.\n",
-		   PQserverVersion(prepare->env.leader) / 10000, leader);
+		   PQserverVersion(upgrade->env.leader) / 10000, leader);
 	for (int i = 0; i < servers->count; i++)
 		printf("%s%s", i == 0 ? "These do not answer: " : ", ", endpoint_name(&servers->list[i]));
 	printf(servers->count > 0 ? ".\nMembers that joined them after the change are not known here.\n" : "");
-	answer = ask_text("To continue, type the name of the leader: ", true);
-	return (answer != NULL && strcmp(answer, leader) == 0) ||
+	response = ask_text("To continue, type the name of the leader: ", true);
+	return (response != NULL && strcmp(response, leader) == 0) ||
 		refuse("not confirmed, nothing was changed", NULL);
 }
 
@@ -83,14 +83,14 @@ confirm_forced_cutover(const UpgradeState *prepare, const Endpoints *servers)
 
 /* Only where the other cluster was followed. */
 static bool
-for_each_subscribed_database(const UpgradeState *prepare, bool (*step) (PGconn *conn))
+for_each_subscribed_database(const UpgradeState *upgrade, bool (*step) (PGconn *conn))
 {
-	PGresult   *rows = sql_get_rows(prepare->env.leader, "SELECT d.datname " FROM_UPGRADE_SUBSCRIPTIONS " AND d.datallowconn ORDER BY d.oid");
+	PGresult   *rows = sql_get_rows(upgrade->env.leader, "SELECT d.datname " FROM_UPGRADE_SUBSCRIPTIONS " AND d.datallowconn ORDER BY d.oid");
 	bool		done = rows != NULL;
 
 	for (int i = 0; done && i < PQntuples(rows); i++)
 	{
-		PGconn	   *conn = old_cluster_connect(prepare, PQgetvalue(rows, i, 0));
+		PGconn	   *conn = old_cluster_connect(upgrade, PQgetvalue(rows, i, 0));
 
 		done = conn != NULL && step(conn) && !interrupted();
 		PQfinish(conn);
@@ -118,20 +118,20 @@ disable_and_mark_subscription(PGconn *conn)
 static bool
 stop_apply_workers(PGconn *leader)
 {
-	int64		until = monotonic_ms() + APPLY_WORKER_GRACE_MS;
-	char	   *rest;
+	int64		deadline = monotonic_ms() + APPLY_WORKER_GRACE_MS;
+	char	   *remaining;
 
 	do
 	{
-		rest = sql_get_value(leader, psprintf("SELECT pg_catalog.count(CASE WHEN a.wait_event ~* 'receiver_?connect' OR %s"
+		remaining = sql_get_value(leader, psprintf("SELECT pg_catalog.count(CASE WHEN a.wait_event ~* 'receiver_?connect' OR %s"
 											  " THEN pg_catalog.pg_terminate_backend(a.pid) ELSE true END)"
 											  " FROM pg_catalog.pg_stat_subscription w JOIN pg_catalog.pg_stat_activity a"
 											  " ON a.pid = w.pid WHERE w.subid IN (SELECT s.oid " FROM_UPGRADE_SUBSCRIPTIONS ")",
-											  monotonic_ms() < until ? "false" : "true"));
-		if (rest != NULL && strcmp(rest, "0") == 0)
+											  monotonic_ms() < deadline ? "false" : "true"));
+		if (remaining != NULL && strcmp(remaining, "0") == 0)
 			return true;
 		pg_usleep(50 * 1000);
-	} while (rest != NULL && monotonic_ms() < until + APPLY_WORKER_GRACE_MS && !interrupted());
+	} while (remaining != NULL && monotonic_ms() < deadline + APPLY_WORKER_GRACE_MS && !interrupted());
 	return false;
 }
 
@@ -142,31 +142,31 @@ fix_sequences_and_triggers(PGconn *conn)
 }
 
 bool
-forced_cutover_run(UpgradeState *prepare)
+forced_cutover_run(UpgradeState *upgrade)
 {
-	PGconn	   *leader = prepare->env.leader;
-	int			release = PQserverVersion(leader) / 10000;
+	PGconn	   *leader = upgrade->env.leader;
+	int			version = PQserverVersion(leader) / 10000;
 	char	   *turn = sql_get_value(leader, "SELECT turn + 1 FROM quorum.get_turn() WHERE standby_cluster");
 	Endpoints	servers = {0};
 
 	if (turn == NULL)
-		return refuse("PostgreSQL %d accepts writes already", NULL, release);
-	collect_lost_server_endpoints(prepare, &servers);
-	if (!check_servers_are_down(&servers) || !confirm_forced_cutover(prepare, &servers))
+		return refuse("PostgreSQL %d accepts writes already", NULL, version);
+	collect_lost_server_endpoints(upgrade, &servers);
+	if (!check_servers_are_down(&servers) || !confirm_forced_cutover(upgrade, &servers))
 		return false;
-	prepare->write_in_standby = true;
-	if (!for_each_subscribed_database(prepare, disable_and_mark_subscription) || !stop_apply_workers(leader) || !for_each_subscribed_database(prepare, fix_sequences_and_triggers) ||
+	upgrade->write_in_standby = true;
+	if (!for_each_subscribed_database(upgrade, disable_and_mark_subscription) || !stop_apply_workers(leader) || !for_each_subscribed_database(upgrade, fix_sequences_and_triggers) ||
 		!sql_exec(leader, "SELECT quorum.resume()") ||
 		!sql_exec(leader, psprintf("SELECT quorum.promote_cluster(%s)", turn)))
 	{
 		pg_log_error_hint("Run the command again to go on. If the other servers are back, lead clients here with --back.");
 		return false;
 	}
-	printf("PostgreSQL %d accepts writes again\n", release);
+	printf("PostgreSQL %d accepts writes again\n", version);
 	/* The next upgrade does not start its server then.  Until here clients may still go there. */
-	(void) mark_copy_abandoned(prepare);
-	if (upgrade_role_exists(prepare))
-		printf("to remove what it has kept for the other release: %s\n", build_remove_command(prepare));
+	(void) mark_copy_abandoned(upgrade);
+	if (upgrade_role_exists(upgrade))
+		printf("to remove what it has kept for the other release: %s\n", build_remove_command(upgrade));
 	return true;
 }
 
@@ -177,17 +177,17 @@ forced_cutover_run(UpgradeState *prepare)
  * the old one were lost, which are back.  A member knows that when it has read its own files.
  */
 bool
-stop_copy_if_diverged(const UpgradeState *prepare)
+stop_copy_if_diverged(const UpgradeState *upgrade)
 {
 	char	   *host;
 	char	   *port;
-	PGconn	   *conn = server_address(prepare->new_server.directory, &host, &port) ?
-		connect_superuser_local(host, port, prepare->bootstrap_superuser, prepare->database, prepare->env.new_version) : NULL;
-	int64		until = monotonic_ms() + CUTOVER_STATE_TIMEOUT_MS;
-	bool		is_member = exists_in_directory(prepare->new_server.directory, "pg_quorum/members");
+	PGconn	   *conn = server_address(upgrade->new_server.directory, &host, &port) ?
+		connect_superuser_local(host, port, upgrade->bootstrap_superuser, upgrade->database, upgrade->env.new_version) : NULL;
+	int64		deadline = monotonic_ms() + CUTOVER_STATE_TIMEOUT_MS;
+	bool		is_member = exists_in_directory(upgrade->new_server.directory, "pg_quorum/members");
 	char	   *writes = is_member ? NULL : pg_strdup("f");
 
-	while (conn != NULL && writes == NULL && monotonic_ms() < until && !interrupted())
+	while (conn != NULL && writes == NULL && monotonic_ms() < deadline && !interrupted())
 	{
 		writes = sql_get_value(conn, "SELECT turn > 0 AND NOT standby_cluster FROM quorum.get_turn()");
 		if (writes == NULL)
@@ -196,11 +196,11 @@ stop_copy_if_diverged(const UpgradeState *prepare)
 	PQfinish(conn);
 	if (writes != NULL && !is_true(writes))
 		return true;
-	(void) server_stop(&prepare->new_server);
+	(void) server_stop(&upgrade->new_server);
 	if (writes == NULL)
 		return refuse("the copy does not say whether clients have written to it", NULL);
-	return mark_copy_abandoned(prepare) &&
+	return mark_copy_abandoned(upgrade) &&
 		refuse("clients have written to the copy in \"%s\", and write to this cluster now",
 			   psprintf("Its server was stopped again, and must not start. If you need none of its rows, type \"%s\".",
-						build_remove_command(prepare)), prepare->new_server.directory);
+						build_remove_command(upgrade)), upgrade->new_server.directory);
 }

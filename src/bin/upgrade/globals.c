@@ -144,14 +144,14 @@ static const char drop_role_prefix[] = "DROP ROLE ";
 
 /* The error of a statement that was refused; NULL = it was carried out. */
 static PGresult *
-execute_as_role(PGconn *conn, const char *giver, const char *statement)
+execute_as_role(PGconn *conn, const char *grantor, const char *statement)
 {
 	PGresult   *result;
 
-	if (giver != NULL && !sql_exec(conn, psprintf("SET ROLE %s", escape_identifier(conn, giver))))
+	if (grantor != NULL && !sql_exec(conn, psprintf("SET ROLE %s", escape_identifier(conn, grantor))))
 		return PQmakeEmptyPGresult(conn, PGRES_FATAL_ERROR);
 	result = query(conn, statement, 0, NULL, STATEMENT_TIMEOUT_MS, NULL, NULL);
-	if (giver != NULL)
+	if (grantor != NULL)
 		(void) sql_exec(conn, "RESET ROLE");
 	if (result == NULL)
 		return PQmakeEmptyPGresult(conn, PGRES_FATAL_ERROR);
@@ -173,12 +173,12 @@ disable_role_login(PGconn *conn, const char *role)
 
 /* False when the change cannot go on like this. */
 static bool
-tolerate_sync_error(const Cluster *to, const char *statement, const PGresult *error, bool settled)
+tolerate_sync_error(const Cluster *to, const char *statement, const PGresult *error, bool caught_up)
 {
 	/* A setting or a role of PostgreSQL itself that came with a release, or went with one. */
 	if (has_sqlstate(error, "42704"))
 	{
-		if (settled)
+		if (caught_up)
 			pg_log_warning("PostgreSQL %d cannot have this: %s", to->version, statement);
 		return true;
 	}
@@ -194,7 +194,7 @@ tolerate_sync_error(const Cluster *to, const char *statement, const PGresult *er
 
 /* Runs them all.  Returns how many were carried out, or -1 when none was and one has to be. */
 static int
-run_sync_pass(const Cluster *to, const PGresult *rows, bool settled)
+run_sync_pass(const Cluster *to, const PGresult *rows, bool caught_up)
 {
 	int			count = 0;
 	bool		stuck = false;
@@ -204,21 +204,21 @@ run_sync_pass(const Cluster *to, const PGresult *rows, bool settled)
 		for (int i = 0; i < PQntuples(rows) && !stuck && !interrupted(); i++)
 		{
 			const char *statement = PQgetvalue(rows, i, 0);
-			const char *giver = PQgetisnull(rows, i, 1) ? NULL : PQgetvalue(rows, i, 1);
+			const char *grantor = PQgetisnull(rows, i, 1) ? NULL : PQgetvalue(rows, i, 1);
 			PGresult   *error;
 
-			if (!settled && strncmp(statement, drop_role_prefix, strlen(drop_role_prefix)) == 0)
+			if (!caught_up && strncmp(statement, drop_role_prefix, strlen(drop_role_prefix)) == 0)
 			{
 				stuck = last && !disable_role_login(to->leader, statement + strlen(drop_role_prefix));
 				continue;
 			}
-			if (!settled && strstr(statement, " RESET " FORMER_ROLE_NAME_GUC) != NULL)
+			if (!caught_up && strstr(statement, " RESET " FORMER_ROLE_NAME_GUC) != NULL)
 				continue;
-			error = execute_as_role(to->leader, giver, statement);
+			error = execute_as_role(to->leader, grantor, statement);
 			if (error == NULL)
 				count++;
 			else if (last)
-				stuck = !tolerate_sync_error(to, statement, error, settled);
+				stuck = !tolerate_sync_error(to, statement, error, caught_up);
 			PQclear(error);
 		}
 	}
@@ -230,23 +230,23 @@ run_sync_pass(const Cluster *to, const PGresult *rows, bool settled)
  * does.
  */
 static int
-report_not_converged(const Cluster *to, const char *statement, bool settled)
+report_not_converged(const Cluster *to, const char *statement, bool caught_up)
 {
-	const enum pg_log_level level = settled ? PG_LOG_ERROR : PG_LOG_WARNING;
+	const enum pg_log_level level = caught_up ? PG_LOG_ERROR : PG_LOG_WARNING;
 	const char *secret = strstr(statement, " PASSWORD ");
 	int			length = secret != NULL ? (int) (secret - statement) : (int) strlen(statement);
 
 	pg_log_generic(level, PG_LOG_PRIMARY, "PostgreSQL %d does not get the same roles and rights", to->version);
 	pg_log_generic(level, PG_LOG_DETAIL, "It has carried this out, and still differs: %.*s",
 				   length, statement);
-	return settled ? -1 : 0;
+	return caught_up ? -1 : 0;
 }
 
 bool
-sync_global_objects(const Cluster *from, const Cluster *to, bool settled)
+sync_global_objects(const Cluster *from, const Cluster *to, bool caught_up)
 {
 	const char *values[2 + FACT_ARRAY_COUNT] = {psprintf("%d", from->version), psprintf("%d", to->version)};
-	PGresult   *theirs;
+	PGresult   *source_facts;
 	int			count = 1;
 
 	/* From 18 on it warns of each MD5 password, which the check has named (database_check.c). */
@@ -254,19 +254,19 @@ sync_global_objects(const Cluster *from, const Cluster *to, bool settled)
 		!sync_renamed_objects(from->leader, to->leader, RENAME_ROLE, "pg_roles", "rolname") ||
 		!sync_renamed_objects(from->leader, to->leader, RENAME_TABLESPACE, "pg_tablespace", "spcname"))
 		return false;
-	theirs = query_checked(from->leader, fact_arrays_sql, 2, values, STATEMENT_TIMEOUT_MS);
-	for (int i = 0; theirs != NULL && i < FACT_ARRAY_COUNT; i++)
-		values[2 + i] = PQgetvalue(theirs, 0, i);
-	for (int pass = 0; theirs != NULL && count > 0 && pass < SYNC_PASSES_MAX && !interrupted(); pass++)
+	source_facts = query_checked(from->leader, fact_arrays_sql, 2, values, STATEMENT_TIMEOUT_MS);
+	for (int i = 0; source_facts != NULL && i < FACT_ARRAY_COUNT; i++)
+		values[2 + i] = PQgetvalue(source_facts, 0, i);
+	for (int pass = 0; source_facts != NULL && count > 0 && pass < SYNC_PASSES_MAX && !interrupted(); pass++)
 	{
 		PGresult   *rows = query_checked(to->leader, sync_commands_sql, 2 + FACT_ARRAY_COUNT, values, STATEMENT_TIMEOUT_MS);
 
-		count = rows != NULL ? run_sync_pass(to, rows, settled) : -1;
+		count = rows != NULL ? run_sync_pass(to, rows, caught_up) : -1;
 		if (count > 0 && pass == SYNC_PASSES_MAX - 1)
-			count = report_not_converged(to, PQgetvalue(rows, 0, 0), settled);
+			count = report_not_converged(to, PQgetvalue(rows, 0, 0), caught_up);
 		PQclear(rows);
 	}
-	PQclear(theirs);
-	return theirs != NULL && count >= 0 && !interrupted() &&
+	PQclear(source_facts);
+	return source_facts != NULL && count >= 0 && !interrupted() &&
 		sql_exec(to->leader, "SET client_min_messages = warning");
 }

@@ -34,35 +34,35 @@
 /* ---- notes ------------------------------------------------------------------------------ */
 
 static char *
-find_state_file_directory(const UpgradeState *prepare)
+find_state_file_directory(const UpgradeState *upgrade)
 {
-	char	   *work = psprintf("%s.work", prepare->new_server.directory);
+	char	   *work = psprintf("%s.work", upgrade->new_server.directory);
 
-	return exists_in_directory(prepare->new_server.directory, STATE_FILE) ? pg_strdup(prepare->new_server.directory) :
+	return exists_in_directory(upgrade->new_server.directory, STATE_FILE) ? pg_strdup(upgrade->new_server.directory) :
 		exists_in_directory(work, STATE_FILE) ? work : NULL;
 }
 
 bool
-in_place_is_in_progress(const UpgradeState *prepare)
+in_place_is_in_progress(const UpgradeState *upgrade)
 {
-	return find_state_file_directory(prepare) != NULL;
+	return find_state_file_directory(upgrade) != NULL;
 }
 
 static void
-write_state_file(const UpgradeState *prepare, const char *directory, int64 turn)
+write_state_file(const UpgradeState *upgrade, const char *directory, int64 turn)
 {
-	const char *configuration = prepare->env.old_server.config_directory;
+	const char *configuration = upgrade->env.old_server.config_directory;
 
 	file_write(path_join(directory, STATE_FILE),
-			   psprintf(INT64_FORMAT "\n%s\n%s\n%s\n%s\n%s\n%d\n%s\n%d\n%s\n", turn, prepare->bootstrap_superuser,
-						prepare->database, configuration != NULL ? configuration : "",
-						prepare->member_name, prepare->host, prepare->quorum_port, prepare->socket_dir,
-						prepare->port, prepare->unit != NULL ? prepare->unit : ""));
+			   psprintf(INT64_FORMAT "\n%s\n%s\n%s\n%s\n%s\n%d\n%s\n%d\n%s\n", turn, upgrade->bootstrap_superuser,
+						upgrade->database, configuration != NULL ? configuration : "",
+						upgrade->member_name, upgrade->host, upgrade->quorum_port, upgrade->socket_dir,
+						upgrade->port, upgrade->unit != NULL ? upgrade->unit : ""));
 }
 
 /* The turn that the old cluster has given away. */
 static int64
-read_state_file(UpgradeState *prepare, const char *directory)
+read_state_file(UpgradeState *upgrade, const char *directory)
 {
 	char	   *text = file_read(path_join(directory, STATE_FILE));
 	const char *lines[10] = {0};
@@ -73,145 +73,145 @@ read_state_file(UpgradeState *prepare, const char *directory)
 		if (lines[i] == NULL)
 			pg_fatal("\"%s/%s\" is not complete", directory, STATE_FILE);
 	}
-	prepare->bootstrap_superuser = lines[1];
-	prepare->database = lines[2];
-	prepare->env.old_server.config_directory = lines[3][0] != '\0' ? lines[3] : NULL;
-	prepare->member_name = lines[4];
-	prepare->host = lines[5];
-	prepare->quorum_port = atoi(lines[6]);
-	prepare->socket_dir = lines[7];
-	prepare->port = atoi(lines[8]);
-	prepare->unit = lines[9][0] != '\0' ? lines[9] : NULL;
+	upgrade->bootstrap_superuser = lines[1];
+	upgrade->database = lines[2];
+	upgrade->env.old_server.config_directory = lines[3][0] != '\0' ? lines[3] : NULL;
+	upgrade->member_name = lines[4];
+	upgrade->host = lines[5];
+	upgrade->quorum_port = atoi(lines[6]);
+	upgrade->socket_dir = lines[7];
+	upgrade->port = atoi(lines[8]);
+	upgrade->unit = lines[9][0] != '\0' ? lines[9] : NULL;
 	return atoll(lines[0]);
 }
 
 /* With the sockets of a run that was killed, which may be elsewhere. */
 static void
-remove_work_directories(const UpgradeState *prepare)
+remove_work_directories(const UpgradeState *upgrade)
 {
-	remove_directory_tree(prepare->work_dir);
-	remove_directory_tree(prepare->socket_dir);
+	remove_directory_tree(upgrade->work_dir);
+	remove_directory_tree(upgrade->socket_dir);
 }
 
 /* ---- the way back ----------------------------------------------------------------------- */
 
 /* A session on whichever member leads as soon as one does. */
 static PGconn *
-wait_for_old_leader(const UpgradeState *prepare)
+wait_for_old_leader(const UpgradeState *upgrade)
 {
-	CommonOptions		lookup = prepare->common;
+	CommonOptions		lookup = upgrade->common;
 	Survey	   *survey;
 	int			code;
 	char	   *conninfo;
 	PGconn	   *leader;
-	int			release;
+	int			version;
 
 	lookup.username = NULL;		/* members look at each other as themselves */
 	leader = survey_connect_leader_or_exit(&survey, &lookup, OLD_LEADER_WAIT_SECONDS);
-	release = leader != NULL ? PQserverVersion(leader) / 10000 : 0;
+	version = leader != NULL ? PQserverVersion(leader) / 10000 : 0;
 	PQfinish(leader);
-	conninfo = leader_admin_conninfo(&prepare->common, &code);
-	return conninfo != NULL ? connect_superuser_by_conninfo(conninfo, prepare->database, release) : NULL;
+	conninfo = leader_admin_conninfo(&upgrade->common, &code);
+	return conninfo != NULL ? connect_superuser_by_conninfo(conninfo, upgrade->database, version) : NULL;
 }
 
 static bool
-restart_and_promote_old_cluster(const UpgradeState *prepare, int64 turn)
+restart_and_promote_old_cluster(const UpgradeState *upgrade, int64 turn)
 {
-	const LocalServer *server = &prepare->env.old_server;
+	const LocalServer *server = &upgrade->env.old_server;
 	char	   *host;
 	char	   *port;
 	PGconn	   *leader;
-	bool		serves;
+	bool		accepts_writes;
 
-	pg_upgrade_undo_unfinished(prepare, server->directory);
-	if (!server_address(server->directory, &host, &port) && !service_start_old_server(prepare))
+	pg_upgrade_undo_unfinished(upgrade, server->directory);
+	if (!server_address(server->directory, &host, &port) && !service_start_old_server(upgrade))
 		return false;
-	leader = wait_for_old_leader(prepare);
-	serves = leader != NULL && cluster_revert_demotion(leader, turn) &&
+	leader = wait_for_old_leader(upgrade);
+	accepts_writes = leader != NULL && cluster_revert_demotion(leader, turn) &&
 		sql_exec(leader, "SELECT quorum.resume()");
-	if (serves)
+	if (accepts_writes)
 		printf("PostgreSQL %d accepts writes again\n", PQserverVersion(leader) / 10000);
 	PQfinish(leader);
-	return serves;
+	return accepts_writes;
 }
 
 static bool
-roll_back_upgrade(const UpgradeState *prepare, int64 turn)
+roll_back_upgrade(const UpgradeState *upgrade, int64 turn)
 {
-	bool		serves;
+	bool		accepts_writes;
 
 	forget_interrupt();
-	serves = restart_and_promote_old_cluster(prepare, turn);
-	if (serves)
-		remove_work_directories(prepare);
+	accepts_writes = restart_and_promote_old_cluster(upgrade, turn);
+	if (accepts_writes)
+		remove_work_directories(upgrade);
 	else
 		pg_log_error_hint("Clients cannot write now. Run the command with --back.");
-	return serves;
+	return accepts_writes;
 }
 
 /* ---- ahead of the stop ------------------------------------------------------------------ */
 
 /* pg_upgrade starts it without its configuration: no client comes in, and no library works. */
 static void
-write_old_server_config(const UpgradeState *prepare)
+write_old_server_config(const UpgradeState *upgrade)
 {
 	PQExpBuffer text = createPQExpBuffer();
 	Settings	settings = {0};
 
-	settings_add(&settings, "hba_file", path_join(prepare->work_dir, "old_hba.conf"));
-	settings_add(&settings, "ident_file", path_join(prepare->work_dir, "old_ident.conf"));
+	settings_add(&settings, "hba_file", path_join(upgrade->work_dir, "old_hba.conf"));
+	settings_add(&settings, "ident_file", path_join(upgrade->work_dir, "old_ident.conf"));
 	settings_add(&settings, "max_locks_per_transaction", "1024");
 	/* Without a command it keeps what has to be archived, for the way back. */
 	settings_add(&settings, "archive_mode",
-				 sql_get_value(prepare->env.leader, "SHOW archive_mode"));
+				 sql_get_value(upgrade->env.leader, "SHOW archive_mode"));
 	settings_add(&settings, "max_replication_slots",
-				 sql_get_value(prepare->env.leader, "SHOW max_replication_slots"));
+				 sql_get_value(upgrade->env.leader, "SHOW max_replication_slots"));
 	settings_add(&settings, "wal_level",
-				 sql_get_value(prepare->env.leader, "SHOW wal_level"));
-	if (PQserverVersion(prepare->env.leader) >= 170000)
+				 sql_get_value(upgrade->env.leader, "SHOW wal_level"));
+	if (PQserverVersion(upgrade->env.leader) >= 170000)
 		settings_add(&settings, "event_triggers", "off");	/* of logins */
 	conf_append_settings(text, &settings);
-	file_write(path_join(prepare->work_dir, "old.conf"), text->data);
-	file_write(path_join(prepare->work_dir, "old_hba.conf"), "local all all trust\n");
-	file_write(path_join(prepare->work_dir, "old_ident.conf"), "");
+	file_write(path_join(upgrade->work_dir, "old.conf"), text->data);
+	file_write(path_join(upgrade->work_dir, "old_hba.conf"), "local all all trust\n");
+	file_write(path_join(upgrade->work_dir, "old_ident.conf"), "");
 	destroyPQExpBuffer(text);
 }
 
 static bool
-check_same_file_system(const UpgradeState *prepare)
+check_same_file_system(const UpgradeState *upgrade)
 {
 	struct stat old;
 	struct stat new;
 
-	if (stat(prepare->env.old_server.directory, &old) == 0 && stat(prepare->work_dir, &new) == 0 &&
+	if (stat(upgrade->env.old_server.directory, &old) == 0 && stat(upgrade->work_dir, &new) == 0 &&
 		old.st_dev == new.st_dev)
 		return true;
 	pg_log_error("\"%s\" is on another file system than the data of the server",
-				 prepare->new_server.directory);
+				 upgrade->new_server.directory);
 	pg_log_error_hint("Name a directory beside them with --new-pgdata.");
 	return false;
 }
 
 /* All that needs the old server, and takes time. */
 static bool
-prepare_before_downtime(UpgradeState *prepare)
+prepare_before_downtime(UpgradeState *upgrade)
 {
-	char	   *new = path_join(prepare->work_dir, "new");
-	char	   *conf = path_join(prepare->work_dir, "conf");
+	char	   *new = path_join(upgrade->work_dir, "new");
+	char	   *conf = path_join(upgrade->work_dir, "conf");
 	PGresult   *row;
 	bool		ready;
 
-	upgrade_create_work_dir(prepare);
-	if (!check_same_file_system(prepare))
+	upgrade_create_work_dir(upgrade);
+	if (!check_same_file_system(upgrade))
 		return false;
-	row = sql_get_rows(prepare->env.leader, initdb_params_sql);
+	row = sql_get_rows(upgrade->env.leader, initdb_params_sql);
 	if (mkdir(conf, S_IRWXU) != 0)
 		pg_fatal("could not create directory \"%s\": %m", conf);
-	write_old_server_config(prepare);
+	write_old_server_config(upgrade);
 	/* What is written to disk now need not be during the stop. */
-	ready = row != NULL && new_version_initdb(&prepare->env, new, row) &&
-		new_server_write_config(prepare, conf) && user_subscriptions_save(prepare, conf) &&
-		query_command(prepare->env.leader, "CHECKPOINT", 0, NULL, CHECKPOINT_TIMEOUT_MS);
+	ready = row != NULL && new_version_initdb(&upgrade->env, new, row) &&
+		new_server_write_config(upgrade, conf) && user_subscriptions_save(upgrade, conf) &&
+		query_command(upgrade->env.leader, "CHECKPOINT", 0, NULL, CHECKPOINT_TIMEOUT_MS);
 	PQclear(row);
 	return ready;
 }
@@ -220,13 +220,13 @@ prepare_before_downtime(UpgradeState *prepare)
 
 /* Since the first look another member may have been elected, which has what this one lacks. */
 static bool
-check_still_leader(const UpgradeState *prepare, PGconn *leader)
+check_still_leader(const UpgradeState *upgrade, PGconn *leader)
 {
 	char	   *name = sql_get_value(leader, "SELECT node_name FROM quorum.status");
 
-	if (name != NULL && strcmp(name, prepare->member_name) == 0)
+	if (name != NULL && strcmp(name, upgrade->member_name) == 0)
 		return true;
-	pg_log_error("\"%s\" leads no longer", prepare->member_name);
+	pg_log_error("\"%s\" leads no longer", upgrade->member_name);
 	return false;
 }
 
@@ -235,36 +235,36 @@ check_still_leader(const UpgradeState *prepare, PGconn *leader)
  * else is elected, and a leader that stops leaves complete files.
  */
 static bool
-demote_and_pause_old_cluster(const UpgradeState *prepare, int64 turn)
+demote_and_pause_old_cluster(const UpgradeState *upgrade, int64 turn)
 {
-	PGconn	   *leader = connect_superuser_by_conninfo(prepare->env.conninfo, prepare->database,
-									PQserverVersion(prepare->env.leader) / 10000);
-	bool		refuses = leader != NULL && check_still_leader(prepare, leader) &&
+	PGconn	   *leader = connect_superuser_by_conninfo(upgrade->env.conninfo, upgrade->database,
+									PQserverVersion(upgrade->env.leader) / 10000);
+	bool		demoted = leader != NULL && check_still_leader(upgrade, leader) &&
 		sql_exec(leader, psprintf("SELECT quorum.demote_cluster(" INT64_FORMAT ")", turn)) &&
 		sql_exec(leader, "SELECT quorum.pause('1 day')");
 
 	PQfinish(leader);
-	return refuses;
+	return demoted;
 }
 
 /* pg_upgrade wants a server that was no standby. */
 static bool
-upgrade_old_data_directory(const UpgradeState *prepare)
+upgrade_old_data_directory(const UpgradeState *upgrade)
 {
-	char	   *signal = path_join(prepare->env.old_server.directory, "standby.signal");
+	char	   *signal = path_join(upgrade->env.old_server.directory, "standby.signal");
 
 	if (unlink(signal) != 0 && errno != ENOENT)
 		pg_fatal("could not remove file \"%s\": %m", signal);
-	return pg_upgrade_run_link_mode(prepare, prepare->env.old_server.directory,
-						   path_join(prepare->work_dir, "new"));
+	return pg_upgrade_run_link_mode(upgrade, upgrade->env.old_server.directory,
+						   path_join(upgrade->work_dir, "new"));
 }
 
 /* The files of the configuration take the places of those that initdb made. */
 static void
-install_new_config_files(const UpgradeState *prepare, const char *new)
+install_new_config_files(const UpgradeState *upgrade, const char *new)
 {
 	static const char script[] = "cp -Rp \"$1\"/* \"$2\"";
-	const char *arguments[] = {"/bin/sh", "-c", script, "sh", path_join(prepare->work_dir, "conf"), new,
+	const char *arguments[] = {"/bin/sh", "-c", script, "sh", path_join(upgrade->work_dir, "conf"), new,
 	NULL};
 
 	if (!run_program(arguments, NULL, NULL))
@@ -286,9 +286,9 @@ read_control_file(const char *path, char *bytes)
 
 /* As pg_upgrade has left it: the first that a server does with its data is to note that here. */
 static void
-save_control_file_copy(const UpgradeState *prepare, const char *new)
+save_control_file_copy(const UpgradeState *upgrade, const char *new)
 {
-	const char *arguments[] = {"/bin/cp", path_join(new, CONTROL_FILE), path_join(prepare->work_dir, "control"),
+	const char *arguments[] = {"/bin/cp", path_join(new, CONTROL_FILE), path_join(upgrade->work_dir, "control"),
 	NULL};
 
 	(void) run_program(arguments, NULL, NULL);
@@ -296,52 +296,52 @@ save_control_file_copy(const UpgradeState *prepare, const char *new)
 
 /* Its files are still those of the old server, which can serve again. */
 static bool
-new_server_never_started(const UpgradeState *prepare)
+new_server_never_started(const UpgradeState *upgrade)
 {
 	static char before[CONTROL_BYTES];
 	static char now[CONTROL_BYTES];
 	char	   *host;
 	char	   *port;
 
-	return !server_address(prepare->new_server.directory, &host, &port) &&
-		read_control_file(path_join(prepare->work_dir, "control"), before) &&
-		read_control_file(path_join(prepare->new_server.directory, CONTROL_FILE), now) &&
+	return !server_address(upgrade->new_server.directory, &host, &port) &&
+		read_control_file(path_join(upgrade->work_dir, "control"), before) &&
+		read_control_file(path_join(upgrade->new_server.directory, CONTROL_FILE), now) &&
 		memcmp(before, now, CONTROL_BYTES) == 0;
 }
 
 /* To where a run stands that pg_upgrade has not ended yet. */
 static bool
-roll_back_after_pg_upgrade(UpgradeState *prepare, int64 turn)
+roll_back_after_pg_upgrade(UpgradeState *upgrade, int64 turn)
 {
 	forget_interrupt();
-	service_restore_debian_config(prepare);
-	rename_directory_durably(prepare->new_server.directory, path_join(prepare->work_dir, "new"));
-	return roll_back_upgrade(prepare, turn);
+	service_restore_debian_config(upgrade);
+	rename_directory_durably(upgrade->new_server.directory, path_join(upgrade->work_dir, "new"));
+	return roll_back_upgrade(upgrade, turn);
 }
 
 static bool
-start_new_server(UpgradeState *prepare)
+start_new_server(UpgradeState *upgrade)
 {
 	char	   *host;
 	char	   *port;
 
-	return server_address(prepare->new_server.directory, &host, &port) ||
-		(service_switch_debian_config(prepare) && start_server_reporting_failure(&prepare->new_server));
+	return server_address(upgrade->new_server.directory, &host, &port) ||
+		(service_switch_debian_config(upgrade) && start_server_reporting_failure(&upgrade->new_server));
 }
 
 /* ---- what has happened meanwhile -------------------------------------------------------- */
 
 /* The way to the other members, as the old server has noted it; false = there is none. */
 static bool
-build_old_members_lookup(const UpgradeState *prepare, CommonOptions *lookup)
+build_old_members_lookup(const UpgradeState *upgrade, CommonOptions *lookup)
 {
-	const LocalServer *server = &prepare->env.old_server;
+	const LocalServer *server = &upgrade->env.old_server;
 	char	   *text = file_read_if_possible(path_join(server->directory, "pg_quorum/members"));
 	PQExpBuffer hosts = createPQExpBuffer();
 	PQExpBuffer ports = createPQExpBuffer();
-	Token		token = {.dbname = pg_strdup(prepare->database),.user = pg_strdup(REPLICATION_ROLE),
+	Token		token = {.dbname = pg_strdup(upgrade->database),.user = pg_strdup(REPLICATION_ROLE),
 	.secret = pg_strdup("-")};
-	PQExpBuffer own = createPQExpBuffer();
+	PQExpBuffer passfile_conninfo = createPQExpBuffer();
 	PQconninfoOption *options;
 
 	(void) (text != NULL ? strsep(&text, "\n") : NULL);	/* itself */
@@ -366,9 +366,9 @@ build_old_members_lookup(const UpgradeState *prepare, CommonOptions *lookup)
 		/* A token has no file.  This one is where its members work: see survey_old_members(). */
 		if (strcmp(o->keyword, "passfile") == 0 && o->val != NULL)
 		{
-			appendPQExpBufferStr(own, "passfile=");
-			appendConnStrVal(own, o->val);
-			lookup->dbname = own->data;
+			appendPQExpBufferStr(passfile_conninfo, "passfile=");
+			appendConnStrVal(passfile_conninfo, o->val);
+			lookup->dbname = passfile_conninfo->data;
 		}
 	}
 	PQconninfoFree(options);
@@ -379,13 +379,13 @@ build_old_members_lookup(const UpgradeState *prepare, CommonOptions *lookup)
 
 /* The names of files in quorum.conninfo are relative to the data. */
 static const Survey *
-survey_old_members(const UpgradeState *prepare, const CommonOptions *lookup)
+survey_old_members(const UpgradeState *upgrade, const CommonOptions *lookup)
 {
 	int			here = open(".", O_RDONLY | O_CLOEXEC);
 	const Survey *survey;
 
-	if (chdir(prepare->env.old_server.directory) != 0)
-		pg_fatal("could not change to directory \"%s\": %m", prepare->env.old_server.directory);
+	if (chdir(upgrade->env.old_server.directory) != 0)
+		pg_fatal("could not change to directory \"%s\": %m", upgrade->env.old_server.directory);
 	survey = survey_collect(lookup);
 	if (here >= 0)
 		(void) (fchdir(here) == 0 && close(here) == 0);
@@ -393,18 +393,18 @@ survey_old_members(const UpgradeState *prepare, const CommonOptions *lookup)
 }
 
 static bool
-confirm_start_despite_no_reply(const UpgradeState *prepare, const Endpoint *silent)
+confirm_start_despite_no_reply(const UpgradeState *upgrade, const Endpoint *silent)
 {
-	char	   *answer;
+	char	   *response;
 
 	printf("%s does not say whether clients write to the old release: %s\n"
 		   "If they do, there would be two clusters that accept writes.\n", endpoint_name(silent),
 		   silent->error != NULL ? silent->error : "it is no member");
-	answer = ask_text(psprintf("To start PostgreSQL %d, type the name of this member: ", prepare->env.new_version), true);
-	return (answer != NULL && strcmp(answer, prepare->member_name) == 0) ||
+	response = ask_text(psprintf("To start PostgreSQL %d, type the name of this member: ", upgrade->env.new_version), true);
+	return (response != NULL && strcmp(response, upgrade->member_name) == 0) ||
 		refuse("not confirmed, PostgreSQL %d was not started",
 			   "See \"pg_quorum status\" on the other hosts. With --back the server of this host follows them.",
-			   prepare->env.new_version);
+			   upgrade->env.new_version);
 }
 
 /*
@@ -414,62 +414,62 @@ confirm_start_despite_no_reply(const UpgradeState *prepare, const Endpoint *sile
  * clients wait: then no person is asked.
  */
 static bool
-check_old_cluster_still_demoted(const UpgradeState *prepare, int64 waited_ms)
+check_old_cluster_still_demoted(const UpgradeState *upgrade, int64 waited_ms)
 {
-	bool		lately = waited_ms < NO_CONFIRMATION_PERIOD_MS;
+	bool		is_recent = waited_ms < NO_CONFIRMATION_PERIOD_MS;
 	CommonOptions		lookup = {.timeout = waited_ms < SHORT_TIMEOUT_PERIOD_MS ? 1 : MEMBER_TIMEOUT_SECONDS,.no_prompt = true};
 	const Survey *survey;
 	const Endpoint *silent = NULL;
-	const Endpoint *away = NULL;
-	bool		said = false;
+	const Endpoint *unreachable = NULL;
+	bool		demotion_confirmed = false;
 	char	   *host;
 	char	   *port;
 
-	if (!build_old_members_lookup(prepare, &lookup) || server_address(prepare->new_server.directory, &host, &port))
+	if (!build_old_members_lookup(upgrade, &lookup) || server_address(upgrade->new_server.directory, &host, &port))
 		return true;
-	survey = survey_old_members(prepare, &lookup);
+	survey = survey_old_members(upgrade, &lookup);
 	for (int i = 0; i < survey->endpoints.count; i++)
 	{
-		const Endpoint *one = &survey->endpoints.list[i];
-		const char *refuses = one->error == NULL ? query_is_standby_cluster(one->conn) : NULL;
+		const Endpoint *endpoint = &survey->endpoints.list[i];
+		const char *is_demoted = endpoint->error == NULL ? query_is_standby_cluster(endpoint->conn) : NULL;
 
-		if (refuses != NULL && !is_true(refuses))
+		if (is_demoted != NULL && !is_true(is_demoted))
 			return refuse("clients write to the old release again, as %s says",
-						  "With --back the server of this host follows it.", endpoint_name(one));
-		if (refuses != NULL)
-			said = true;
-		else if (lately || port_refuses(one->host, atoi(one->port), MEMBER_TIMEOUT_SECONDS * 1000) != NULL)
-			away = one;
+						  "With --back the server of this host follows it.", endpoint_name(endpoint));
+		if (is_demoted != NULL)
+			demotion_confirmed = true;
+		else if (is_recent || port_refuses(endpoint->host, atoi(endpoint->port), MEMBER_TIMEOUT_SECONDS * 1000) != NULL)
+			unreachable = endpoint;
 		else
-			silent = one;
+			silent = endpoint;
 	}
-	if (silent == NULL && !said && !lately)
-		silent = away;
-	return silent == NULL || confirm_start_despite_no_reply(prepare, silent);
+	if (silent == NULL && !demotion_confirmed && !is_recent)
+		silent = unreachable;
+	return silent == NULL || confirm_start_despite_no_reply(upgrade, silent);
 }
 
 /* ---- the new server --------------------------------------------------------------------- */
 
 static bool
-bootstrap_and_allow_writes(const UpgradeState *prepare)
+bootstrap_and_allow_writes(const UpgradeState *upgrade)
 {
-	PGconn	   *conn = new_cluster_connect(prepare, prepare->database);
+	PGconn	   *conn = new_cluster_connect(upgrade, upgrade->database);
 	bool		open = conn != NULL &&
-		(exists_in_directory(prepare->work_dir, MEMBER_STATE_CLEARED_FILE) || clear_old_member_state(conn));
+		(exists_in_directory(upgrade->work_dir, MEMBER_STATE_CLEARED_FILE) || clear_old_member_state(conn));
 
 	PQfinish(conn);
 	if (!open)
 		return false;
-	file_write(path_join(prepare->work_dir, MEMBER_STATE_CLEARED_FILE), "");
-	return new_cluster_bootstrap(prepare) && new_server_clear_read_only(prepare);
+	file_write(path_join(upgrade->work_dir, MEMBER_STATE_CLEARED_FILE), "");
+	return new_cluster_bootstrap(upgrade) && new_server_clear_read_only(upgrade);
 }
 
 static void
-report_remaining_cleanup(const UpgradeState *prepare)
+report_remaining_cleanup(const UpgradeState *upgrade)
 {
-	PGconn	   *conn = new_cluster_connect(prepare, prepare->database);
+	PGconn	   *conn = new_cluster_connect(upgrade, upgrade->database);
 
-	report_all_outdated_extensions(prepare);
+	report_all_outdated_extensions(upgrade);
 	if (conn != NULL)
 		report_old_tablespace_dirs(conn, PG_VERSION_NUM / 10000);
 	PQfinish(conn);
@@ -477,96 +477,96 @@ report_remaining_cleanup(const UpgradeState *prepare)
 
 /* From its first start on its files are no longer those of the old server. */
 static int
-start_new_server_and_finish(UpgradeState *prepare, int64 turn, int64 since)
+start_new_server_and_finish(UpgradeState *upgrade, int64 turn, int64 since)
 {
-	const char *directory = prepare->new_server.directory;
+	const char *directory = upgrade->new_server.directory;
 	bool		started;
 	char	   *host;
 	char	   *port;
 
-	if (!check_old_cluster_still_demoted(prepare, since != 0 ? monotonic_ms() - since : INT64_MAX))
+	if (!check_old_cluster_still_demoted(upgrade, since != 0 ? monotonic_ms() - since : INT64_MAX))
 		return EXIT_DEGRADED;
-	started = start_new_server(prepare);
-	if (!started && new_server_never_started(prepare))
+	started = start_new_server(upgrade);
+	if (!started && new_server_never_started(upgrade))
 	{
-		(void) roll_back_after_pg_upgrade(prepare, turn);
+		(void) roll_back_after_pg_upgrade(upgrade, turn);
 		return EXIT_DEGRADED;
 	}
-	if (!started || !bootstrap_and_allow_writes(prepare) || !server_address(directory, &host, &port))
+	if (!started || !bootstrap_and_allow_writes(upgrade) || !server_address(directory, &host, &port))
 	{
 		pg_log_error_hint("Run the command again to go on. There is no way back.");
 		return EXIT_DEGRADED;
 	}
-	printf("PostgreSQL %d accepts writes on port %s", prepare->env.new_version, port);
+	printf("PostgreSQL %d accepts writes on port %s", upgrade->env.new_version, port);
 	printf(since != 0 ? " after %.0f s\n" : "\n", (monotonic_ms() - since) / 1000.0);
-	if (!user_subscriptions_restore(prepare))
+	if (!user_subscriptions_restore(upgrade))
 		return EXIT_DEGRADED;
 	printf("statistics\n");
-	if (!new_cluster_analyze(prepare))
+	if (!new_cluster_analyze(upgrade))
 		return EXIT_DEGRADED;
-	report_remaining_cleanup(prepare);
-	remove_work_directories(prepare);
+	report_remaining_cleanup(upgrade);
+	remove_work_directories(upgrade);
 	(void) unlink(path_join(directory, STATE_FILE));
 	printf("it has no standby yet: on each other host stop the old server, and type\n"
 		   "  %s/pg_quorum join -D %s --port=%s @token\n"
 		   "where the file \"token\" has what \"pg_quorum token -D %s\" prints here\n",
-		   prepare->env.new_bindir, directory, port, directory);
-	service_print_unit_instructions(prepare);
+		   upgrade->env.new_bindir, directory, port, directory);
+	service_print_unit_instructions(upgrade);
 	return EXIT_FINE;
 }
 
 /* ----------------------------------------------------------------------------------------- */
 
 int
-in_place_upgrade_run(UpgradeState *prepare)
+in_place_upgrade_run(UpgradeState *upgrade)
 {
-	char	   *new = path_join(prepare->work_dir, "new");
+	char	   *new = path_join(upgrade->work_dir, "new");
 	int64		since;
 	int64		turn;
 
-	prepare->new_server.bindir = prepare->env.new_bindir;
-	if (!prepare_before_downtime(prepare))
+	upgrade->new_server.bindir = upgrade->env.new_bindir;
+	if (!prepare_before_downtime(upgrade))
 	{
-		remove_directory_tree(prepare->work_dir);
+		remove_directory_tree(upgrade->work_dir);
 		return EXIT_DEGRADED;
 	}
-	turn = 1 + atoll(sql_get_value(prepare->env.leader, "SELECT turn FROM quorum.get_turn()"));
-	write_state_file(prepare, prepare->work_dir, turn);
+	turn = 1 + atoll(sql_get_value(upgrade->env.leader, "SELECT turn FROM quorum.get_turn()"));
+	write_state_file(upgrade, upgrade->work_dir, turn);
 	since = monotonic_ms();
-	printf("PostgreSQL %d accepts no more writes\n", PQserverVersion(prepare->env.leader) / 10000);
-	if (!demote_and_pause_old_cluster(prepare, turn) || !service_stop_old_server(prepare) || !upgrade_old_data_directory(prepare) ||
+	printf("PostgreSQL %d accepts no more writes\n", PQserverVersion(upgrade->env.leader) / 10000);
+	if (!demote_and_pause_old_cluster(upgrade, turn) || !service_stop_old_server(upgrade) || !upgrade_old_data_directory(upgrade) ||
 		interrupted())
 	{
-		(void) roll_back_upgrade(prepare, turn);
+		(void) roll_back_upgrade(upgrade, turn);
 		return EXIT_DEGRADED;
 	}
-	install_new_config_files(prepare, new);
-	save_control_file_copy(prepare, new);
-	write_state_file(prepare, new, turn);
-	rename_directory_durably(new, prepare->new_server.directory);
-	return start_new_server_and_finish(prepare, turn, since);
+	install_new_config_files(upgrade, new);
+	save_control_file_copy(upgrade, new);
+	write_state_file(upgrade, new, turn);
+	rename_directory_durably(new, upgrade->new_server.directory);
+	return start_new_server_and_finish(upgrade, turn, since);
 }
 
 int
-in_place_resume_or_roll_back(UpgradeState *prepare, bool back)
+in_place_resume_or_roll_back(UpgradeState *upgrade, bool back)
 {
-	const char *directory = find_state_file_directory(prepare);
-	int64		turn = read_state_file(prepare, directory);
+	const char *directory = find_state_file_directory(upgrade);
+	int64		turn = read_state_file(upgrade, directory);
 
-	prepare->new_server.bindir = prepare->env.new_bindir;
-	prepare->work_dir = psprintf("%s.work", prepare->new_server.directory);
-	if (strcmp(directory, prepare->new_server.directory) != 0)
+	upgrade->new_server.bindir = upgrade->env.new_bindir;
+	upgrade->work_dir = psprintf("%s.work", upgrade->new_server.directory);
+	if (strcmp(directory, upgrade->new_server.directory) != 0)
 	{
-		if (!roll_back_upgrade(prepare, turn))
+		if (!roll_back_upgrade(upgrade, turn))
 			return EXIT_DEGRADED;
 		if (!back)
 			pg_log_info("the upgrade was interrupted: run the command again to begin it again");
 		return back ? EXIT_FINE : EXIT_DEGRADED;
 	}
 	if (!back)
-		return start_new_server_and_finish(prepare, turn, 0);
-	if (new_server_never_started(prepare))
-		return roll_back_after_pg_upgrade(prepare, turn) ? EXIT_FINE : EXIT_DEGRADED;
-	pg_log_error("PostgreSQL %d has started: there is no way back", prepare->env.new_version);
+		return start_new_server_and_finish(upgrade, turn, 0);
+	if (new_server_never_started(upgrade))
+		return roll_back_after_pg_upgrade(upgrade, turn) ? EXIT_FINE : EXIT_DEGRADED;
+	pg_log_error("PostgreSQL %d has started: there is no way back", upgrade->env.new_version);
 	return EXIT_DEGRADED;
 }

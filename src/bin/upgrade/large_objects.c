@@ -40,7 +40,7 @@ find_differing_large_objects(PGconn *from, PGconn *to)
 static bool
 copy_large_object_metadata(PGconn *from, PGconn *to, const char *id)
 {
-	static const char question[] =
+	static const char sql[] =
 		"SELECT pg_catalog.format('ALTER LARGE OBJECT %s OWNER TO %s', oid, lomowner::pg_catalog.regrole),"
 		" 0 AS place FROM pg_catalog.pg_largeobject_metadata WHERE oid = $1::oid"
 		" UNION ALL SELECT pg_catalog.format('GRANT %s ON LARGE OBJECT %s TO %s%s', a.privilege_type, m.oid,"
@@ -51,7 +51,7 @@ copy_large_object_metadata(PGconn *from, PGconn *to, const char *id)
 		" UNION ALL SELECT pg_catalog.format('COMMENT ON LARGE OBJECT %s IS %L', $1::oid, c), 2"
 		" FROM pg_catalog.obj_description($1::oid, 'pg_largeobject') c WHERE c IS NOT NULL ORDER BY place";
 
-	return sql_exec_generated(from, question, 1, &id, to);
+	return sql_exec_generated(from, sql, 1, &id, to);
 }
 
 static bool

@@ -15,29 +15,29 @@
 
 /* Each goes beside the one that it is a copy of, unless --tablespace-mapping names a place. */
 static bool
-build_tablespace_mappings(UpgradeState *prepare, PGconn *source)
+build_tablespace_mappings(UpgradeState *upgrade, PGconn *source)
 {
-	Clone	   *clone = &prepare->clone;
+	Clone	   *clone = &upgrade->clone;
 	PGresult   *rows = sql_get_rows(source, "SELECT spcname AS name, l AS location FROM "
 									"pg_catalog.pg_tablespace, pg_catalog.pg_tablespace_location(oid) l"
 									" WHERE l LIKE '/%'");
 
 	for (int i = 0; rows != NULL && i < PQntuples(rows); i++)
 	{
-		const char *there = pg_strdup(result_field(rows, i, "location"));
-		TablespaceMapping	   *place = clone->tablespaces;
+		const char *source_path = pg_strdup(result_field(rows, i, "location"));
+		TablespaceMapping	   *mapping = clone->tablespaces;
 
-		while (place < clone->tablespaces + clone->tablespace_count && strcmp(place->leader_path, there) != 0)
-			place++;
-		if (place == clone->tablespaces + clone->tablespace_count)
+		while (mapping < clone->tablespaces + clone->tablespace_count && strcmp(mapping->leader_path, source_path) != 0)
+			mapping++;
+		if (mapping == clone->tablespaces + clone->tablespace_count)
 		{
 			if (clone->tablespace_count == TABLESPACES_MAX || clone->basebackup_options.count == FORWARDED_OPTIONS_MAX)
 				pg_fatal("too many tablespaces");
 			clone->tablespace_count++;
-			*place = (TablespaceMapping) {.leader_path = there,.local_path = psprintf("%s.%d", there, prepare->env.new_version)};
+			*mapping = (TablespaceMapping) {.leader_path = source_path,.local_path = psprintf("%s.%d", source_path, upgrade->env.new_version)};
 		}
-		place->name = pg_strdup(result_field(rows, i, "name"));
-		clone->basebackup_options.arguments[clone->basebackup_options.count++] = format_tablespace_mapping(there, place->local_path);
+		mapping->name = pg_strdup(result_field(rows, i, "name"));
+		clone->basebackup_options.arguments[clone->basebackup_options.count++] = format_tablespace_mapping(source_path, mapping->local_path);
 	}
 	PQclear(rows);
 	return rows != NULL;
@@ -53,54 +53,54 @@ drop_copy_slot(PGconn *source)
 }
 
 bool
-physical_copy_create(UpgradeState *prepare)
+physical_copy_create(UpgradeState *upgrade)
 {
-	Clone	   *clone = &prepare->clone;
+	Clone	   *clone = &upgrade->clone;
 	PGconn	   *source;
 	bool		ready;
 
 	if (clone_has_join_marker(clone))
 		return true;
-	source = upgrade_role_connect_local(prepare);
+	source = upgrade_role_connect_local(upgrade);
 	remove_directory_tree(clone->server.directory);	/* what a run has left that was killed */
-	ready = source != NULL && build_tablespace_mappings(prepare, source) && drop_copy_slot(source) &&
-		clone_read_leader_settings(clone, prepare->env.leader) && target_dirs_check(clone, false) &&
+	ready = source != NULL && build_tablespace_mappings(upgrade, source) && drop_copy_slot(source) &&
+		clone_read_leader_settings(clone, upgrade->env.leader) && target_dirs_check(clone, false) &&
 		target_dirs_prepare(clone);
 	PQfinish(source);
 	if (!ready)
 		return false;
 	clone->basebackup_options.arguments[clone->basebackup_options.count++] = "--create-slot";
 	clone->basebackup_options.arguments[clone->basebackup_options.count++] = "--slot=" UPGRADE_NAME;
-	printf("copying \"%s\" to %s\n", prepare->local_member->name, clone->server.directory);
-	return clone_take_base_backup(clone, upgrade_role_build_token(prepare));
+	printf("copying \"%s\" to %s\n", upgrade->local_member->name, clone->server.directory);
+	return clone_take_base_backup(clone, upgrade_role_build_token(upgrade));
 }
 
 /* ---- recovery --------------------------------------------------------------------------- */
 
 /* Nothing of the member's configuration: this server has no clients, and no workers of others. */
 static void
-write_recovery_config(const UpgradeState *prepare)
+write_recovery_config(const UpgradeState *upgrade)
 {
-	const char *directory = prepare->clone.server.directory;
+	const char *directory = upgrade->clone.server.directory;
 	PQExpBuffer text = createPQExpBuffer();
 	Settings	settings = {0};
 
 	settings_add(&settings, "listen_addresses", "");
 	settings_add(&settings, "port", DEF_PGPORT_STR);	/* $PGPORT would be its default */
-	settings_add(&settings, "unix_socket_directories", prepare->socket_dir);
+	settings_add(&settings, "unix_socket_directories", upgrade->socket_dir);
 	settings_add(&settings, "unix_socket_permissions", "0700");
 	settings_add(&settings, "hot_standby", "off");
 	settings_add(&settings, "autovacuum", "off");
 	settings_add(&settings, "max_logical_replication_workers", "0");
 	settings_add(&settings, "max_prepared_transactions",
-				 sql_get_value(prepare->env.leader, "SELECT pg_catalog.current_setting("
+				 sql_get_value(upgrade->env.leader, "SELECT pg_catalog.current_setting("
 							   "'max_prepared_transactions')"));
 	settings_add(&settings, "max_locks_per_transaction", "1024");
 	settings_add(&settings, "primary_conninfo",
-				 psprintf("%s passfile='%s'", upgrade_role_local_conninfo(prepare),
-						  path_join(prepare->work_dir, UPGRADE_PASSFILE)));
+				 psprintf("%s passfile='%s'", upgrade_role_local_conninfo(upgrade),
+						  path_join(upgrade->work_dir, UPGRADE_PASSFILE)));
 	settings_add(&settings, "primary_slot_name", UPGRADE_NAME);
-	settings_add(&settings, "recovery_target_lsn", prepare->start_lsn);
+	settings_add(&settings, "recovery_target_lsn", upgrade->start_lsn);
 	settings_add(&settings, "recovery_target_inclusive", "off");
 	settings_add(&settings, "recovery_target_action", "promote");
 	conf_append_settings(text, &settings);
@@ -113,30 +113,30 @@ write_recovery_config(const UpgradeState *prepare)
 
 /* Only the owner of these files can reach its socket. */
 static PGconn *
-connect_to_physical_copy(const UpgradeState *prepare, const char *database)
+connect_to_physical_copy(const UpgradeState *upgrade, const char *database)
 {
-	return connect_superuser_local(prepare->socket_dir, DEF_PGPORT_STR, prepare->bootstrap_superuser, database,
-					  PQserverVersion(prepare->env.leader) / 10000);
+	return connect_superuser_local(upgrade->socket_dir, DEF_PGPORT_STR, upgrade->bootstrap_superuser, database,
+					  PQserverVersion(upgrade->env.leader) / 10000);
 }
 
 /* Its receiver would try again for ever. */
 static bool
-check_log_for_disk_full(const UpgradeState *prepare)
+check_log_for_disk_full(const UpgradeState *upgrade)
 {
-	char	   *log = file_read_if_possible(path_join(prepare->clone.server.directory, "server.log"));
+	char	   *log = file_read_if_possible(path_join(upgrade->clone.server.directory, "server.log"));
 	bool		full = log != NULL && strstr(log, strerror(ENOSPC)) != NULL;
 
 	free(log);
 	if (full)
-		pg_log_error("the disk of \"%s\" is full", prepare->work_dir);
+		pg_log_error("the disk of \"%s\" is full", upgrade->work_dir);
 	return !full;
 }
 
 /* Until it has ended its recovery; false when it has ended altogether. */
 static bool
-wait_for_recovery_end(const UpgradeState *prepare)
+wait_for_recovery_end(const UpgradeState *upgrade)
 {
-	const char *directory = prepare->clone.server.directory;
+	const char *directory = upgrade->clone.server.directory;
 	char	   *host;
 	char	   *port;
 
@@ -146,16 +146,16 @@ wait_for_recovery_end(const UpgradeState *prepare)
 
 		if (status != NULL && strncmp(status, "ready", 5) == 0)
 			return true;
-		if (!check_log_for_disk_full(prepare))
+		if (!check_log_for_disk_full(upgrade))
 		{
-			(void) server_stop(&prepare->clone.server);
+			(void) server_stop(&upgrade->clone.server);
 			return false;
 		}
 		pg_usleep(200 * 1000);
 	}
-	if (!interrupted() && check_log_for_disk_full(prepare))
+	if (!interrupted() && check_log_for_disk_full(upgrade))
 	{
-		pg_log_error("the copy could not replay up to %s", prepare->start_lsn);
+		pg_log_error("the copy could not replay up to %s", upgrade->start_lsn);
 		pg_log_error_hint("See \"%s/server.log\".", directory);
 	}
 	return false;
@@ -236,11 +236,11 @@ static const char *const skip_triggers_sql[] = {
 
 /* Runs what these questions answer. */
 static bool
-run_generated_commands(PGconn *conn, const char *const *questions, size_t count)
+run_generated_commands(PGconn *conn, const char *const *queries, size_t count)
 {
 	for (size_t i = 0; i < count; i++)
 	{
-		PGresult   *rows = sql_get_rows(conn, questions[i]);
+		PGresult   *rows = sql_get_rows(conn, queries[i]);
 		bool		done = rows != NULL;
 
 		for (int r = 0; done && r < PQntuples(rows); r++)
@@ -293,9 +293,9 @@ prepare_copied_database(PGconn *conn)
 
 /* pg_upgrade wants to connect to each database. */
 static bool
-prepare_all_copied_databases(const UpgradeState *prepare)
+prepare_all_copied_databases(const UpgradeState *upgrade)
 {
-	PGconn	   *conn = connect_to_physical_copy(prepare, "template1");
+	PGconn	   *conn = connect_to_physical_copy(upgrade, "template1");
 	PGresult   *rows = conn == NULL ? NULL :
 		sql_get_rows(conn, "SELECT datname, datallowconn, datconnlimit = -2 FROM pg_catalog.pg_database"
 					 " WHERE datname <> 'template0'");
@@ -314,7 +314,7 @@ prepare_all_copied_databases(const UpgradeState *prepare)
 		if (!is_true(PQgetvalue(rows, i, 1)))
 			done = sql_exec(conn, psprintf("ALTER DATABASE %s ALLOW_CONNECTIONS true",
 											  escape_identifier(conn, name)));
-		other = done ? connect_to_physical_copy(prepare, name) : NULL;
+		other = done ? connect_to_physical_copy(upgrade, name) : NULL;
 		done = other != NULL && prepare_copied_database(other);
 		PQfinish(other);
 	}
@@ -324,21 +324,21 @@ prepare_all_copied_databases(const UpgradeState *prepare)
 }
 
 bool
-physical_copy_recover_to_start_lsn(UpgradeState *prepare)
+physical_copy_recover_to_start_lsn(UpgradeState *upgrade)
 {
-	const LocalServer *server = &prepare->clone.server;
+	const LocalServer *server = &upgrade->clone.server;
 	char	   *host;
 	char	   *port;
 	PGconn	   *source;
 
 	if (server_address(server->directory, &host, &port) && !server_stop(server))
 		return false;
-	write_recovery_config(prepare);
+	write_recovery_config(upgrade);
 	(void) unlink(path_join(server->directory, "server.log"));	/* check_log_for_disk_full() reads it */
-	printf("the copy replays up to %s\n", prepare->start_lsn);
-	if (!server_start(server) || !wait_for_recovery_end(prepare) || !prepare_all_copied_databases(prepare))
+	printf("the copy replays up to %s\n", upgrade->start_lsn);
+	if (!server_start(server) || !wait_for_recovery_end(upgrade) || !prepare_all_copied_databases(upgrade))
 		return false;
-	source = upgrade_role_connect_local(prepare);
+	source = upgrade_role_connect_local(upgrade);
 	if (source != NULL)
 		(void) drop_copy_slot(source);
 	PQfinish(source);
@@ -348,17 +348,17 @@ physical_copy_recover_to_start_lsn(UpgradeState *prepare)
 /* ---- away with it ----------------------------------------------------------------------- */
 
 bool
-physical_copy_remove(const UpgradeState *prepare)
+physical_copy_remove(const UpgradeState *upgrade)
 {
-	const LocalServer *server = &prepare->clone.server;
+	const LocalServer *server = &upgrade->clone.server;
 	char	   *host;
 	char	   *port;
 
 	if (server_address(server->directory, &host, &port) && !server_stop(server))
 		return false;
-	if (!drop_copy_slot(prepare->local_member->endpoint->conn))
+	if (!drop_copy_slot(upgrade->local_member->endpoint->conn))
 		return false;
 	remove_tablespace_version_dirs(server->directory, "PG_*", true);
-	remove_directory_tree(prepare->work_dir);
+	remove_directory_tree(upgrade->work_dir);
 	return true;
 }

@@ -21,14 +21,14 @@
 
 /* Two runs at a time would remove each other's files.  The lock ends with the process. */
 bool
-upgrade_acquire_lock(const UpgradeState *prepare)
+upgrade_acquire_lock(const UpgradeState *upgrade)
 {
-	int			fd = open(prepare->env.old_server.directory, O_RDONLY | O_CLOEXEC);
+	int			fd = open(upgrade->env.old_server.directory, O_RDONLY | O_CLOEXEC);
 
 	if (fd >= 0 && flock(fd, LOCK_EX | LOCK_NB) == 0)
 		return true;
 	pg_log_error(fd < 0 ? "could not open directory \"%s\": %m" :
-				 "another upgrade of \"%s\" is under way", prepare->env.old_server.directory);
+				 "another upgrade of \"%s\" is under way", upgrade->env.old_server.directory);
 	return false;
 }
 
@@ -56,61 +56,61 @@ create_temp_socket_dir(void)
 
 /* The socket of a server that is in work is for this user alone. */
 static void
-create_socket_dir(UpgradeState *prepare)
+create_socket_dir(UpgradeState *upgrade)
 {
-	char	   *directory = path_join(prepare->work_dir, "s");
+	char	   *directory = path_join(upgrade->work_dir, "s");
 
 	if (strlen(directory) > SOCKET_DIR_LENGTH_MAX)
-		prepare->socket_dir = create_temp_socket_dir();
+		upgrade->socket_dir = create_temp_socket_dir();
 	else if (mkdir(directory, S_IRWXU) == 0 || errno == EEXIST)
-		prepare->socket_dir = directory;
+		upgrade->socket_dir = directory;
 	else
 		pg_fatal("could not create directory \"%s\": %m", directory);
 }
 
 void
-upgrade_create_work_dir(UpgradeState *prepare)
+upgrade_create_work_dir(UpgradeState *upgrade)
 {
-	char	   *parent = pg_strdup(prepare->work_dir);
+	char	   *parent = pg_strdup(upgrade->work_dir);
 
 	/* Debian has a directory for each release, with the first server that it makes there. */
 	get_parent_directory(parent);
 	(void) pg_mkdir_p(parent, S_IRWXU);
-	if (mkdir(prepare->work_dir, S_IRWXU) != 0 && errno != EEXIST)
-		pg_fatal("could not create directory \"%s\": %m", prepare->work_dir);
-	if (!exists_in_directory(prepare->work_dir, UPGRADE_MARKER_FILE))
-		file_write(path_join(prepare->work_dir, UPGRADE_MARKER_FILE), "");
-	create_socket_dir(prepare);
+	if (mkdir(upgrade->work_dir, S_IRWXU) != 0 && errno != EEXIST)
+		pg_fatal("could not create directory \"%s\": %m", upgrade->work_dir);
+	if (!exists_in_directory(upgrade->work_dir, UPGRADE_MARKER_FILE))
+		file_write(path_join(upgrade->work_dir, UPGRADE_MARKER_FILE), "");
+	create_socket_dir(upgrade);
 }
 
 /* The member that runs in the directory; its quorum address is that of the host. */
 static bool
-find_local_member(UpgradeState *prepare)
+find_local_member(UpgradeState *upgrade)
 {
-	Survey	   *survey = prepare->survey;
+	Survey	   *survey = upgrade->survey;
 
 	for (int i = 0; i < survey->count; i++)
 	{
 		const Member *member = &survey->members[i];
 
 		if (member->endpoint == &survey->endpoints.list[0] && member->endpoint->error == NULL)
-			prepare->local_member = member;
+			upgrade->local_member = member;
 	}
-	if (prepare->local_member != NULL && prepare->local_member->pg_port != NULL && survey->leader != NULL)
+	if (upgrade->local_member != NULL && upgrade->local_member->pg_port != NULL && survey->leader != NULL)
 		return true;
 	pg_log_error("the server in \"%s\" does not answer as a member of a cluster with a leader",
-				 prepare->env.old_server.directory);
+				 upgrade->env.old_server.directory);
 	pg_log_error_hint("See \"%s\".", command_line_for_hint("status"));
 	return false;
 }
 
 /* It may be elsewhere, as Debian has it: the copy takes rules and certificates from there. */
 static void
-detect_old_config_directory(UpgradeState *prepare)
+detect_old_config_directory(UpgradeState *upgrade)
 {
-	LocalServer *server = &prepare->env.old_server;
+	LocalServer *server = &upgrade->env.old_server;
 	char	   *file = exists_in_directory(server->directory, "postgresql.conf") ? NULL :
-		sql_get_value(prepare->local_member->endpoint->conn, "SHOW config_file");
+		sql_get_value(upgrade->local_member->endpoint->conn, "SHOW config_file");
 
 	if (file == NULL)
 		return;
@@ -120,93 +120,93 @@ detect_old_config_directory(UpgradeState *prepare)
 
 /* Clients and new members find the new server where the old one was. */
 static void
-reuse_old_member_address(UpgradeState *prepare)
+reuse_old_member_address(UpgradeState *upgrade)
 {
-	char	   *address = sql_get_value(prepare->local_member->endpoint->conn, "SHOW quorum.address");
+	char	   *address = sql_get_value(upgrade->local_member->endpoint->conn, "SHOW quorum.address");
 	char	   *host;
 
-	prepare->port = atoi(prepare->local_member->pg_port);
+	upgrade->port = atoi(upgrade->local_member->pg_port);
 	if (address != NULL && address[0] != '\0' &&
-		split_address(address, &host, &prepare->quorum_port))
-		prepare->host = host;
+		split_address(address, &host, &upgrade->quorum_port))
+		upgrade->host = host;
 }
 
 /* Of a server that an earlier run has made, unless its user says otherwise now. */
 static void
-load_new_server_address(UpgradeState *prepare)
+load_new_server_address(UpgradeState *upgrade)
 {
-	const char *directory = prepare->new_server.directory;
+	const char *directory = upgrade->new_server.directory;
 	char	   *port = config_system_value(directory, "port");
 	char	   *address = config_system_value(directory, "quorum.address");
 	char	   *host;
 
-	if (prepare->port == 0 && port != NULL)
-		prepare->port = atoi(port);
-	if (prepare->host == NULL && address != NULL &&
-		split_address(address, &host, &prepare->quorum_port))
-		prepare->host = host;
+	if (upgrade->port == 0 && port != NULL)
+		upgrade->port = atoi(port);
+	if (upgrade->host == NULL && address != NULL &&
+		split_address(address, &host, &upgrade->quorum_port))
+		upgrade->host = host;
 }
 
 bool
-upgrade_init_state(UpgradeState *prepare)
+upgrade_init_state(UpgradeState *upgrade)
 {
-	CommonOptions		lookup = prepare->common;
-	char	   *super;
+	CommonOptions		lookup = upgrade->common;
+	char	   *superuser_setting;
 
-	if (!upgrade_acquire_lock(prepare))
+	if (!upgrade_acquire_lock(upgrade))
 		return false;
 	lookup.username = NULL;		/* members look at each other as themselves */
-	prepare->survey = survey_collect(&lookup);
-	if (!find_local_member(prepare))
+	upgrade->survey = survey_collect(&lookup);
+	if (!find_local_member(upgrade))
 		return false;
-	detect_old_config_directory(prepare);
-	super = sql_get_value(prepare->env.leader, "SELECT pg_catalog.current_setting('is_superuser')");
-	if (super == NULL || strcmp(super, "on") != 0)
+	detect_old_config_directory(upgrade);
+	superuser_setting = sql_get_value(upgrade->env.leader, "SELECT pg_catalog.current_setting('is_superuser')");
+	if (superuser_setting == NULL || strcmp(superuser_setting, "on") != 0)
 	{
-		pg_log_error("role \"%s\" is no superuser", PQuser(prepare->env.leader));
+		pg_log_error("role \"%s\" is no superuser", PQuser(upgrade->env.leader));
 		pg_log_error_hint("Connect as a superuser with -U.");
 		return false;
 	}
-	prepare->bootstrap_superuser = sql_get_value(prepare->env.leader, "SELECT rolname FROM pg_catalog.pg_roles"
+	upgrade->bootstrap_superuser = sql_get_value(upgrade->env.leader, "SELECT rolname FROM pg_catalog.pg_roles"
 								   " WHERE oid = 10");
-	prepare->database = PQdb(prepare->env.leader);
-	prepare->work_dir = psprintf("%s.work", prepare->new_server.directory);
-	prepare->clone.server.directory = path_join(prepare->work_dir, "copy");
-	prepare->clone.name = UPGRADE_NAME;
-	prepare->clone.source_host = prepare->local_member->host;
-	prepare->clone.source_port = prepare->local_member->pg_port;
-	if (prepare->env.in_place)
-		reuse_old_member_address(prepare);
-	else if (exists_in_directory(prepare->new_server.directory, UPGRADE_MARKER_FILE))
-		load_new_server_address(prepare);
-	if (prepare->port == 0)
-		prepare->port = atoi(prepare->local_member->pg_port) + 1;
-	if (prepare->host == NULL)
-		prepare->host = prepare->local_member->host;
-	if (prepare->quorum_port == 0)
-		prepare->quorum_port = default_quorum_port(prepare->port);
-	prepare->member_name = prepare->local_member->name;
-	return sql_exec(prepare->env.leader, "SET client_min_messages = warning") &&
-		publisher_load_databases(prepare);
+	upgrade->database = PQdb(upgrade->env.leader);
+	upgrade->work_dir = psprintf("%s.work", upgrade->new_server.directory);
+	upgrade->clone.server.directory = path_join(upgrade->work_dir, "copy");
+	upgrade->clone.name = UPGRADE_NAME;
+	upgrade->clone.source_host = upgrade->local_member->host;
+	upgrade->clone.source_port = upgrade->local_member->pg_port;
+	if (upgrade->env.in_place)
+		reuse_old_member_address(upgrade);
+	else if (exists_in_directory(upgrade->new_server.directory, UPGRADE_MARKER_FILE))
+		load_new_server_address(upgrade);
+	if (upgrade->port == 0)
+		upgrade->port = atoi(upgrade->local_member->pg_port) + 1;
+	if (upgrade->host == NULL)
+		upgrade->host = upgrade->local_member->host;
+	if (upgrade->quorum_port == 0)
+		upgrade->quorum_port = default_quorum_port(upgrade->port);
+	upgrade->member_name = upgrade->local_member->name;
+	return sql_exec(upgrade->env.leader, "SET client_min_messages = warning") &&
+		publisher_load_databases(upgrade);
 }
 
 /* By an earlier run, which has looked for what is in the way. */
 bool
-upgrade_copy_is_started(const UpgradeState *prepare)
+upgrade_copy_is_started(const UpgradeState *upgrade)
 {
-	return exists_in_directory(prepare->new_server.directory, UPGRADE_MARKER_FILE) ||
-		exists_in_directory(psprintf("%s.work", prepare->new_server.directory), UPGRADE_MARKER_FILE);
+	return exists_in_directory(upgrade->new_server.directory, UPGRADE_MARKER_FILE) ||
+		exists_in_directory(psprintf("%s.work", upgrade->new_server.directory), UPGRADE_MARKER_FILE);
 }
 
 /* ---- the steps -------------------------------------------------------------------------- */
 
 /* P of an earlier run, which it has noted before the copy began to replay. */
 static void
-load_start_lsn(UpgradeState *prepare, const char *directory)
+load_start_lsn(UpgradeState *upgrade, const char *directory)
 {
 	char	   *text = file_read(path_join(directory, UPGRADE_MARKER_FILE));
 
-	prepare->start_lsn = text != NULL && text[0] != '\0' && text[0] != '\n' ?
+	upgrade->start_lsn = text != NULL && text[0] != '\0' && text[0] != '\n' ?
 		pnstrdup(text, strcspn(text, "\n")) : NULL;
 }
 
@@ -215,26 +215,26 @@ load_start_lsn(UpgradeState *prepare, const char *directory)
  * use for them: what was committed between the two would be missing.
  */
 static bool
-reuse_or_create_slots(UpgradeState *prepare)
+reuse_or_create_slots(UpgradeState *upgrade)
 {
-	load_start_lsn(prepare, prepare->work_dir);
-	if (prepare->start_lsn != NULL && publisher_has_all_slots(prepare, prepare->start_lsn))
+	load_start_lsn(upgrade, upgrade->work_dir);
+	if (upgrade->start_lsn != NULL && publisher_has_all_slots(upgrade, upgrade->start_lsn))
 		return true;
-	if (exists_in_directory(prepare->work_dir, RECOVERY_STARTED_FILE))
+	if (exists_in_directory(upgrade->work_dir, RECOVERY_STARTED_FILE))
 	{
 		printf("the slots of an earlier run are gone: beginning again\n");
-		if (!physical_copy_remove(prepare))
+		if (!physical_copy_remove(upgrade))
 			return false;
-		upgrade_create_work_dir(prepare);
-		if (!upgrade_role_create(prepare) || !physical_copy_create(prepare))
+		upgrade_create_work_dir(upgrade);
+		if (!upgrade_role_create(upgrade) || !physical_copy_create(upgrade))
 			return false;
 	}
 	/* Not for a moment may the old position stand there beside new slots. */
-	file_write(path_join(prepare->work_dir, UPGRADE_MARKER_FILE), "");
-	if (!publisher_create_slots(prepare))
+	file_write(path_join(upgrade->work_dir, UPGRADE_MARKER_FILE), "");
+	if (!publisher_create_slots(upgrade))
 		return false;
-	file_write(path_join(prepare->work_dir, UPGRADE_MARKER_FILE), psprintf("%s\n", prepare->start_lsn));
-	printf("the slots begin at %s\n", prepare->start_lsn);
+	file_write(path_join(upgrade->work_dir, UPGRADE_MARKER_FILE), psprintf("%s\n", upgrade->start_lsn));
+	printf("the slots begin at %s\n", upgrade->start_lsn);
 	return true;
 }
 
@@ -243,15 +243,15 @@ reuse_or_create_slots(UpgradeState *prepare)
  * position up to which the copy replays is known by now, so no later one matters.
  */
 static bool
-check_copy_has_all_tablespaces(const UpgradeState *prepare)
+check_copy_has_all_tablespaces(const UpgradeState *upgrade)
 {
-	PGresult   *rows = sql_get_rows(prepare->env.leader, "SELECT oid, spcname FROM pg_catalog.pg_tablespace"
+	PGresult   *rows = sql_get_rows(upgrade->env.leader, "SELECT oid, spcname FROM pg_catalog.pg_tablespace"
 									" WHERE oid >= 16384");
 	const char *missing = NULL;
 
 	for (int i = 0; rows != NULL && i < PQntuples(rows); i++)
 	{
-		if (!exists_in_directory(prepare->clone.server.directory, psprintf("pg_tblspc/%s", PQgetvalue(rows, i, 0))))
+		if (!exists_in_directory(upgrade->clone.server.directory, psprintf("pg_tblspc/%s", PQgetvalue(rows, i, 0))))
 			missing = pg_strdup(PQgetvalue(rows, i, 1));
 	}
 	PQclear(rows);
@@ -261,45 +261,45 @@ check_copy_has_all_tablespaces(const UpgradeState *prepare)
 }
 
 static bool
-create_upgraded_copy(UpgradeState *prepare)
+create_upgraded_copy(UpgradeState *upgrade)
 {
-	upgrade_create_work_dir(prepare);
-	if (!upgrade_role_create(prepare) || !publisher_create_publications(prepare) || !physical_copy_create(prepare) ||
-		!reuse_or_create_slots(prepare))
+	upgrade_create_work_dir(upgrade);
+	if (!upgrade_role_create(upgrade) || !publisher_create_publications(upgrade) || !physical_copy_create(upgrade) ||
+		!reuse_or_create_slots(upgrade))
 		return false;
-	if (!exists_in_directory(prepare->work_dir, RECOVERY_DONE_FILE))
+	if (!exists_in_directory(upgrade->work_dir, RECOVERY_DONE_FILE))
 	{
-		if (!exists_in_directory(prepare->work_dir, RECOVERY_STARTED_FILE) && !check_copy_has_all_tablespaces(prepare))
+		if (!exists_in_directory(upgrade->work_dir, RECOVERY_STARTED_FILE) && !check_copy_has_all_tablespaces(upgrade))
 			return false;
-		file_write(path_join(prepare->work_dir, RECOVERY_STARTED_FILE), "");
-		if (!physical_copy_recover_to_start_lsn(prepare))
+		file_write(path_join(upgrade->work_dir, RECOVERY_STARTED_FILE), "");
+		if (!physical_copy_recover_to_start_lsn(upgrade))
 			return false;
-		file_write(path_join(prepare->work_dir, RECOVERY_DONE_FILE), "");
+		file_write(path_join(upgrade->work_dir, RECOVERY_DONE_FILE), "");
 	}
-	return pg_upgrade_convert_copy(prepare);
+	return pg_upgrade_convert_copy(upgrade);
 }
 
 /* The new server has links to what it needs of it. */
 static void
-remove_old_version_files(const UpgradeState *prepare)
+remove_old_version_files(const UpgradeState *upgrade)
 {
-	int			release = PQserverVersion(prepare->env.leader) / 10000;
+	int			version = PQserverVersion(upgrade->env.leader) / 10000;
 
-	remove_tablespace_version_dirs(prepare->clone.server.directory, psprintf("PG_%d_*", release), false);
-	remove_directory_tree(prepare->work_dir);
+	remove_tablespace_version_dirs(upgrade->clone.server.directory, psprintf("PG_%d_*", version), false);
+	remove_directory_tree(upgrade->work_dir);
 }
 
 static int
-report_result(const UpgradeState *prepare, bool done)
+report_result(const UpgradeState *upgrade, bool done)
 {
 	char	   *host;
 	char	   *port;
 
-	if (done && server_address(prepare->new_server.directory, &host, &port))
+	if (done && server_address(upgrade->new_server.directory, &host, &port))
 	{
 		printf("PostgreSQL %d on port %s has everything that the cluster has%s, and follows it\n",
-			   prepare->env.new_version, port,
-			   prepare->missing_database_count > 0 ? " but for new databases" : "");
+			   upgrade->env.new_version, port,
+			   upgrade->missing_database_count > 0 ? " but for new databases" : "");
 		return EXIT_FINE;
 	}
 	if (interrupted())
@@ -314,46 +314,46 @@ report_result(const UpgradeState *prepare, bool done)
  * has commands of that time.
  */
 static bool
-catch_up_and_sync_globals(const UpgradeState *prepare)
+catch_up_and_sync_globals(const UpgradeState *upgrade)
 {
-	ClusterPair		sides = {0};
-	bool		brought = new_cluster_catch_up_briefly(prepare) && cluster_pair_connect(prepare, &sides) &&
-		sync_global_objects(&sides.old, &sides.new, false);
+	ClusterPair		pair = {0};
+	bool		synced = new_cluster_catch_up_briefly(upgrade) && cluster_pair_connect(upgrade, &pair) &&
+		sync_global_objects(&pair.old, &pair.new, false);
 
-	PQfinish(sides.old.leader);
-	PQfinish(sides.new.leader);
-	return brought;
+	PQfinish(pair.old.leader);
+	PQfinish(pair.new.leader);
+	return synced;
 }
 
 int
-upgrade_prepare_new_cluster(UpgradeState *prepare)
+upgrade_prepare_new_cluster(UpgradeState *upgrade)
 {
 	bool		done = true;
 
-	prepare->new_server.bindir = prepare->env.new_bindir;
-	if (!exists_in_directory(prepare->new_server.directory, UPGRADE_MARKER_FILE))
-		done = create_upgraded_copy(prepare);
+	upgrade->new_server.bindir = upgrade->env.new_bindir;
+	if (!exists_in_directory(upgrade->new_server.directory, UPGRADE_MARKER_FILE))
+		done = create_upgraded_copy(upgrade);
 	if (done)
-		remove_old_version_files(prepare);
+		remove_old_version_files(upgrade);
 	if (done)
-		load_start_lsn(prepare, prepare->new_server.directory);
-	done = done && new_cluster_start(prepare) && exclude_databases_missing_in_copy(prepare);
+		load_start_lsn(upgrade, upgrade->new_server.directory);
+	done = done && new_cluster_start(upgrade) && exclude_databases_missing_in_copy(upgrade);
 	/* After the change it has only been started again, as its host has been. */
-	if (done && cutover_has_started(prepare))
+	if (done && cutover_has_started(upgrade))
 		return EXIT_FINE;
-	return report_result(prepare, done && catch_up_and_sync_globals(prepare) && collations_reindex_if_icu_changed(prepare) &&
-			   new_cluster_subscribe(prepare) && new_cluster_finish_setup(prepare) &&
-			   for_each_database_pair(prepare, table_sync_empty_unsynced) && new_cluster_wait_for_catchup(prepare) &&
-			   for_each_database_pair(prepare, copy_unsynced_tables));
+	return report_result(upgrade, done && catch_up_and_sync_globals(upgrade) && collations_reindex_if_icu_changed(upgrade) &&
+			   new_cluster_subscribe(upgrade) && new_cluster_finish_setup(upgrade) &&
+			   for_each_database_pair(upgrade, table_sync_empty_unsynced) && new_cluster_wait_for_catchup(upgrade) &&
+			   for_each_database_pair(upgrade, copy_unsynced_tables));
 }
 
 int
-upgrade_remove_copy(UpgradeState *prepare)
+upgrade_remove_copy(UpgradeState *upgrade)
 {
-	if (!stop_and_remove_new_server(prepare) || !physical_copy_remove(prepare) || !publisher_drop_upgrade_objects(prepare) ||
-		!upgrade_role_drop(prepare))
-		return report_result(prepare, false);
+	if (!stop_and_remove_new_server(upgrade) || !physical_copy_remove(upgrade) || !publisher_drop_upgrade_objects(upgrade) ||
+		!upgrade_role_drop(upgrade))
+		return report_result(upgrade, false);
 	printf("removed: the copy on PostgreSQL %d, and what the cluster kept for it\n",
-		   prepare->env.new_version);
+		   upgrade->env.new_version);
 	return EXIT_FINE;
 }

@@ -16,17 +16,17 @@
  * DROP DATABASE was cut short.
  */
 bool
-publisher_load_databases(UpgradeState *prepare)
+publisher_load_databases(UpgradeState *upgrade)
 {
-	PGresult   *rows = sql_get_rows(prepare->env.leader, "SELECT datname, oid, NOT datallowconn AS closed"
+	PGresult   *rows = sql_get_rows(upgrade->env.leader, "SELECT datname, oid, NOT datallowconn AS closed"
 									" FROM pg_catalog.pg_database WHERE NOT datistemplate AND datconnlimit <> -2 ORDER BY oid");
 
 	if (rows == NULL)
 		return false;
-	prepare->database_count = PQntuples(rows);
-	prepare->databases = pg_malloc0((prepare->database_count + 1) * sizeof(Database));
-	for (int i = 0; i < prepare->database_count; i++)
-		prepare->databases[i] = (Database)
+	upgrade->database_count = PQntuples(rows);
+	upgrade->databases = pg_malloc0((upgrade->database_count + 1) * sizeof(Database));
+	for (int i = 0; i < upgrade->database_count; i++)
+		upgrade->databases[i] = (Database)
 	{
 		.name = pg_strdup(result_field(rows, i, "datname")),.oid = pg_strdup(result_field(rows, i, "oid")),
 		.disallows_connections = is_true(result_field(rows, i, "closed"))
@@ -39,14 +39,14 @@ publisher_load_databases(UpgradeState *prepare)
 
 /* One step after the other, in each database that takes connections. */
 static bool
-for_each_old_database(const UpgradeState *prepare, bool (*step) (PGconn *conn))
+for_each_old_database(const UpgradeState *upgrade, bool (*step) (PGconn *conn))
 {
 	bool		done = true;
 
-	for (int i = 0; done && i < prepare->database_count; i++)
+	for (int i = 0; done && i < upgrade->database_count; i++)
 	{
-		const Database *database = &prepare->databases[i];
-		PGconn	   *conn = database->disallows_connections ? NULL : old_cluster_connect(prepare, database->name);
+		const Database *database = &upgrade->databases[i];
+		PGconn	   *conn = database->disallows_connections ? NULL : old_cluster_connect(upgrade, database->name);
 
 		done = database->disallows_connections || (conn != NULL && step(conn));
 		PQfinish(conn);
@@ -64,52 +64,52 @@ publish_database(PGconn *conn)
 }
 
 bool
-publisher_create_publications(const UpgradeState *prepare)
+publisher_create_publications(const UpgradeState *upgrade)
 {
-	return for_each_old_database(prepare, publish_database);
+	return for_each_old_database(upgrade, publish_database);
 }
 
 /* ---- slots ------------------------------------------------------------------------------ */
 
 /* By number: a name may have any character, and can be changed. */
 char *
-publisher_slot_name(const UpgradeState *prepare, const Database *database)
+publisher_slot_name(const UpgradeState *upgrade, const Database *database)
 {
-	return psprintf("quorum_to_%d_%s", prepare->env.new_version, database->oid);
+	return psprintf("quorum_to_%d_%s", upgrade->env.new_version, database->oid);
 }
 
 /* Is there one for each database?  position, if not NULL: and none begins behind it. */
 bool
-publisher_has_all_slots(const UpgradeState *prepare, const char *position)
+publisher_has_all_slots(const UpgradeState *upgrade, const char *max_lsn)
 {
-	char	   *count = sql_get_value(prepare->env.leader,
+	char	   *count = sql_get_value(upgrade->env.leader,
 									  psprintf("SELECT pg_catalog.count(*) FROM pg_catalog.pg_replication_slots"
 											   " WHERE slot_name ~ '^quorum_to_%d_[0-9]+$'"
 											   " AND wal_status IS DISTINCT FROM 'lost' AND confirmed_flush_lsn <= '%s'",
-											   prepare->env.new_version, position != NULL ? position :
+											   upgrade->env.new_version, max_lsn != NULL ? max_lsn :
 											   "FFFFFFFF/FFFFFFFF"));
 	int			wanted = 0;
 
-	for (int i = 0; i < prepare->database_count; i++)
-		wanted += !prepare->databases[i].disallows_connections;
+	for (int i = 0; i < upgrade->database_count; i++)
+		wanted += !upgrade->databases[i].disallows_connections;
 	return count != NULL && atoi(count) == wanted;
 }
 
 /* reader: its release, as a regular expression. */
 static bool
-drop_upgrade_slots(const UpgradeState *prepare, const char *reader)
+drop_upgrade_slots(const UpgradeState *upgrade, const char *subscriber_version)
 {
 	/* A walsender notices only after a moment that its subscriber has gone. */
-	static const char question[] =
+	static const char sql[] =
 		"SELECT pg_catalog.count(pg_catalog.pg_terminate_backend(active_pid, 10000))"
 		" FROM pg_catalog.pg_replication_slots WHERE active AND slot_name ~ '^quorum_to_%s_[0-9]+$'";
 	static const char drop[] =
 		"SELECT pg_catalog.pg_drop_replication_slot(slot_name) FROM pg_catalog.pg_replication_slots"
 		" WHERE slot_name ~ '^quorum_to_%s_[0-9]+$'";
-	PGconn	   *leader = prepare->env.leader;
+	PGconn	   *leader = upgrade->env.leader;
 
-	return sql_exec(leader, psprintf(question, reader)) &&
-		sql_exec(leader, psprintf(drop, reader));
+	return sql_exec(leader, psprintf(sql, subscriber_version)) &&
+		sql_exec(leader, psprintf(drop, subscriber_version));
 }
 
 /*
@@ -117,35 +117,35 @@ drop_upgrade_slots(const UpgradeState *prepare, const char *reader)
  * at P or behind it.  Recovery ends before the first record from there on, so there has to be one.
  */
 bool
-publisher_create_slots(UpgradeState *prepare)
+publisher_create_slots(UpgradeState *upgrade)
 {
-	int			release = PQserverVersion(prepare->env.leader) / 10000;
+	int			version = PQserverVersion(upgrade->env.leader) / 10000;
 
-	if (!drop_upgrade_slots(prepare, psprintf("%d", prepare->env.new_version)))
+	if (!drop_upgrade_slots(upgrade, psprintf("%d", upgrade->env.new_version)))
 		return false;
 	printf("making a slot for each database: it begins when every transaction that writes now has ended\n");
-	for (int i = 0; i < prepare->database_count; i++)
+	for (int i = 0; i < upgrade->database_count; i++)
 	{
-		const Database *database = &prepare->databases[i];
+		const Database *database = &upgrade->databases[i];
 		PGconn	   *conn;
 
 		if (database->disallows_connections)
 			continue;
-		conn = old_cluster_connect(prepare, database->name);
+		conn = old_cluster_connect(upgrade, database->name);
 		if (conn == NULL)
 			return false;
-		prepare->start_lsn = query_value(conn, psprintf("SELECT lsn FROM pg_catalog."
+		upgrade->start_lsn = query_value(conn, psprintf("SELECT lsn FROM pg_catalog."
 													   "pg_create_logical_replication_slot('%s', '%s'%s)",
-													   publisher_slot_name(prepare, database),
-													   SLOT_PLUGIN(release),
-													   release >= 17 ? ", failover => true" : ""),
+													   publisher_slot_name(upgrade, database),
+													   SLOT_PLUGIN(version),
+													   version >= 17 ? ", failover => true" : ""),
 										0, NULL, CREATE_SLOT_TIMEOUT_MS);
 		PQfinish(conn);
-		if (prepare->start_lsn == NULL)
+		if (upgrade->start_lsn == NULL)
 			return false;
 	}
-	return prepare->start_lsn != NULL &&
-		sql_get_value(prepare->env.leader, "SELECT pg_catalog.pg_logical_emit_message(true, '"
+	return upgrade->start_lsn != NULL &&
+		sql_get_value(upgrade->env.leader, "SELECT pg_catalog.pg_logical_emit_message(true, '"
 					  UPGRADE_NAME "', 'behind the copy')") != NULL;
 }
 
@@ -171,10 +171,10 @@ static const char untrusted_schema_count_sql[] =
 static bool
 drop_upgrade_objects_in_database(PGconn *conn)
 {
-	char	   *strange = sql_get_value(conn, untrusted_schema_count_sql);
+	char	   *untrusted = sql_get_value(conn, untrusted_schema_count_sql);
 
-	if (strange == NULL || strcmp(strange, "0") != 0)
-		return strange != NULL;
+	if (untrusted == NULL || strcmp(untrusted, "0") != 0)
+		return untrusted != NULL;
 	return drop_upgrade_subscription(conn) &&
 		sql_exec(conn, "DROP PUBLICATION IF EXISTS " UPGRADE_NAME) && ddl_replication_uninstall(conn) &&
 		replica_identity_restore(conn) &&
@@ -182,11 +182,11 @@ drop_upgrade_objects_in_database(PGconn *conn)
 }
 
 bool
-publisher_drop_upgrade_objects(const UpgradeState *prepare)
+publisher_drop_upgrade_objects(const UpgradeState *upgrade)
 {
 	/* A change that was cut short has left some in the other direction. */
-	if (!drop_upgrade_slots(prepare, "[0-9]+"))
+	if (!drop_upgrade_slots(upgrade, "[0-9]+"))
 		return false;
-	drop_upgrade_slots_on_standbys(prepare->survey, prepare->env.new_version);
-	return for_each_old_database(prepare, drop_upgrade_objects_in_database);
+	drop_upgrade_slots_on_standbys(upgrade->survey, upgrade->env.new_version);
+	return for_each_old_database(upgrade, drop_upgrade_objects_in_database);
 }

@@ -51,9 +51,9 @@ skip_quoted(const char *text)
 }
 
 static SqlToken
-read_token(const char **place)
+read_token(const char **cursor)
 {
-	const char *begin = *place + strspn(*place, " \t\n");
+	const char *begin = *cursor + strspn(*cursor, " \t\n");
 	const char *end = begin + 1;
 	SqlTokenKind		kind = strchr("(,.;[]", *begin) != NULL ? TOKEN_PUNCTUATION : *begin == ')' ? TOKEN_CLOSE_PAREN : TOKEN_VALUE;
 
@@ -61,8 +61,8 @@ read_token(const char **place)
 		return (SqlToken) {TOKEN_END, begin, 0};
 	if (*begin == '"')
 	{
-		*place = skip_quoted(begin);
-		return (SqlToken) {TOKEN_IDENTIFIER, begin + 1, Max((int) (*place - begin) - 2, 0)};
+		*cursor = skip_quoted(begin);
+		return (SqlToken) {TOKEN_IDENTIFIER, begin + 1, Max((int) (*cursor - begin) - 2, 0)};
 	}
 	if (*begin == '\'')
 		end = skip_quoted(begin);
@@ -79,78 +79,78 @@ read_token(const char **place)
 			end++;
 		kind = is_number ? TOKEN_VALUE : isupper((unsigned char) *begin) ? TOKEN_KEYWORD : TOKEN_IDENTIFIER;
 	}
-	*place = end;
+	*cursor = end;
 	return (SqlToken) {kind, begin, (int) (end - begin)};
 }
 
 /* Without the schema or table before a name. */
 static SqlToken
-read_unqualified_token(const char **place)
+read_unqualified_token(const char **cursor)
 {
-	SqlToken		word = read_token(place);
+	SqlToken		token = read_token(cursor);
 
-	while (word.kind == TOKEN_IDENTIFIER && **place == '.')
+	while (token.kind == TOKEN_IDENTIFIER && **cursor == '.')
 	{
-		(*place)++;
-		word = read_token(place);
+		(*cursor)++;
+		token = read_token(cursor);
 	}
-	return word;
+	return token;
 }
 
 static bool
-token_equals(SqlToken word, const char *text)
+token_equals(SqlToken token, const char *text)
 {
-	return (size_t) word.length == strlen(text) && strncmp(word.text, text, word.length) == 0;
+	return (size_t) token.length == strlen(text) && strncmp(token.text, text, token.length) == 0;
 }
 
 /* "public.t", "character varying(10)", "timestamp(3) with time zone" */
 static void
-skip_type_name(const char **place)
+skip_type_name(const char **cursor)
 {
 	for (;;)
 	{
-		const char *behind = *place + strspn(*place, "(0123456789,");
+		const char *lookahead = *cursor + strspn(*cursor, "(0123456789,");
 
-		if (**place == '(' && *behind == ')')
-			*place = behind + 1;
-		behind = *place;
-		if (read_unqualified_token(&behind).kind != TOKEN_IDENTIFIER)
+		if (**cursor == '(' && *lookahead == ')')
+			*cursor = lookahead + 1;
+		lookahead = *cursor;
+		if (read_unqualified_token(&lookahead).kind != TOKEN_IDENTIFIER)
 			return;
-		*place = behind;
+		*cursor = lookahead;
 	}
 }
 
 /* Of a table, or of a column: PostgreSQL makes some of them up, as "?column?". */
 static bool
-is_alias(SqlToken before, SqlToken word)
+is_alias(SqlToken before, SqlToken token)
 {
-	return word.kind == TOKEN_IDENTIFIER && (before.kind == TOKEN_IDENTIFIER || before.kind == TOKEN_CLOSE_PAREN ||
+	return token.kind == TOKEN_IDENTIFIER && (before.kind == TOKEN_IDENTIFIER || before.kind == TOKEN_CLOSE_PAREN ||
 								 token_equals(before, "AS") || token_equals(before, "ORDINALITY"));
 }
 
 /* Behind the alias of a function stand all of its columns, and a newer release may have more. */
 static void
-skip_column_alias_list(const char **place)
+skip_column_alias_list(const char **cursor)
 {
-	const char *behind = *place;
-	SqlToken		word;
+	const char *lookahead = *cursor;
+	SqlToken		token;
 
-	if (*behind++ != '(')
+	if (*lookahead++ != '(')
 		return;
 	do
-		word = read_unqualified_token(&behind);
-	while (word.kind == TOKEN_IDENTIFIER || token_equals(word, ","));
-	if (word.kind == TOKEN_CLOSE_PAREN)
-		*place = behind;
+		token = read_unqualified_token(&lookahead);
+	while (token.kind == TOKEN_IDENTIFIER || token_equals(token, ","));
+	if (token.kind == TOKEN_CLOSE_PAREN)
+		*cursor = lookahead;
 }
 
 /* From 16 on XMLSERIALIZE prints NO INDENT.  A row in a row is one row when it is read again. */
 static bool
-token_affects_digest(SqlToken word)
+token_affects_digest(SqlToken token)
 {
-	if (word.kind == TOKEN_KEYWORD)
-		return !token_equals(word, "AS") && !token_equals(word, "NO") && !token_equals(word, "INDENT") && !token_equals(word, "ROW");
-	return word.kind == TOKEN_VALUE || word.kind == TOKEN_IDENTIFIER;
+	if (token.kind == TOKEN_KEYWORD)
+		return !token_equals(token, "AS") && !token_equals(token, "NO") && !token_equals(token, "INDENT") && !token_equals(token, "ROW");
+	return token.kind == TOKEN_VALUE || token.kind == TOKEN_IDENTIFIER;
 }
 
 uint64
@@ -159,14 +159,14 @@ query_digest(const char *query)
 	SqlToken		before = {TOKEN_END, "", 0};
 	uint64		digest = 0;
 
-	for (SqlToken word; (word = read_unqualified_token(&query)).kind != TOKEN_END; before = word)
+	for (SqlToken token; (token = read_unqualified_token(&query)).kind != TOKEN_END; before = token)
 	{
-		if (word.kind == TOKEN_CAST)
+		if (token.kind == TOKEN_CAST)
 			skip_type_name(&query);
-		else if (is_alias(before, word))
+		else if (is_alias(before, token))
 			skip_column_alias_list(&query);
-		else if (token_affects_digest(word))
-			digest = hash_bytes_extended((const unsigned char *) word.text, word.length, digest);
+		else if (token_affects_digest(token))
+			digest = hash_bytes_extended((const unsigned char *) token.text, token.length, digest);
 	}
 	return digest;
 }

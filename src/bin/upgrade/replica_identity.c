@@ -118,20 +118,20 @@ replica_identity_set_full(PGconn *conn)
 	PGresult   *rows = !install_identity_event_trigger(conn) ? NULL :
 		sql_get_rows(conn, "SELECT c.oid::pg_catalog.regclass, c.relreplident"
 									" FROM pg_catalog.pg_class c JOIN (" KEYLESS_TABLES_SQL ") k ON k.oid = c.oid");
-	bool		given = rows != NULL;
+	bool		done = rows != NULL;
 
-	for (int i = 0; given && i < PQntuples(rows); i++)
+	for (int i = 0; done && i < PQntuples(rows); i++)
 	{
 		const char *table = PQgetvalue(rows, i, 0);
-		const char *note = original_identities[PQgetvalue(rows, i, 1)[0] == original_identities[1].identity ? 1 : 0].name;
+		const char *publication = original_identities[PQgetvalue(rows, i, 1)[0] == original_identities[1].identity ? 1 : 0].name;
 
-		given = run_transaction_with_lock_retry(conn, psprintf("ALTER PUBLICATION %s ADD TABLE ONLY %s", note, table),
+		done = run_transaction_with_lock_retry(conn, psprintf("ALTER PUBLICATION %s ADD TABLE ONLY %s", publication, table),
 								  psprintf("ALTER TABLE ONLY %s REPLICA IDENTITY FULL", table), table);
 	}
-	if (given && PQntuples(rows) > 0)
+	if (done && PQntuples(rows) > 0)
 		printf("%s: REPLICA IDENTITY FULL for %d tables without a key\n", PQdb(conn), PQntuples(rows));
 	PQclear(rows);
-	return given;
+	return done;
 }
 
 bool

@@ -27,14 +27,14 @@ append_conninfo_option(PQExpBuffer text, const char *keyword, const char *value)
 
 /* What the servers prove of themselves holds for everybody. */
 static void
-append_ssl_options(PQExpBuffer text, const UpgradeState *prepare)
+append_ssl_options(PQExpBuffer text, const UpgradeState *upgrade)
 {
-	append_conninfo_option(text, "sslmode", spec_get_option(prepare->survey->spec, "sslmode"));
-	append_conninfo_option(text, "sslrootcert", spec_get_option(prepare->survey->spec, "sslrootcert"));
+	append_conninfo_option(text, "sslmode", spec_get_option(upgrade->survey->spec, "sslmode"));
+	append_conninfo_option(text, "sslrootcert", spec_get_option(upgrade->survey->spec, "sslrootcert"));
 }
 
 static char *
-build_conninfo(const UpgradeState *prepare, const char *host, const char *port, const char *database)
+build_conninfo(const UpgradeState *upgrade, const char *host, const char *port, const char *database)
 {
 	PQExpBuffer text = createPQExpBuffer();
 
@@ -43,7 +43,7 @@ build_conninfo(const UpgradeState *prepare, const char *host, const char *port, 
 	append_conninfo_option(text, "user", UPGRADE_NAME);
 	append_conninfo_option(text, "dbname", database);
 	append_conninfo_option(text, "connect_timeout", "10");
-	append_ssl_options(text, prepare);
+	append_ssl_options(text, upgrade);
 	return text->data;
 }
 
@@ -68,14 +68,14 @@ append_member_hosts_and_ports(PQExpBuffer hosts, PQExpBuffer ports, const Survey
 
 /* Of the subscription: whichever member leads, from any host to which the copy may move. */
 char *
-upgrade_role_leader_conninfo(const UpgradeState *prepare, const char *database, const char *passfile)
+upgrade_role_leader_conninfo(const UpgradeState *upgrade, const char *database, const char *passfile)
 {
 	PQExpBuffer hosts = createPQExpBuffer();
 	PQExpBuffer ports = createPQExpBuffer();
 	PQExpBuffer text = createPQExpBuffer();
 
-	append_member_hosts_and_ports(hosts, ports, prepare->survey);
-	appendPQExpBufferStr(text, build_conninfo(prepare, hosts->data, ports->data, database));
+	append_member_hosts_and_ports(hosts, ports, upgrade->survey);
+	appendPQExpBufferStr(text, build_conninfo(upgrade, hosts->data, ports->data, database));
 	append_conninfo_option(text, "passfile", passfile);
 	append_conninfo_option(text, "target_session_attrs", "primary");
 	destroyPQExpBuffer(hosts);
@@ -84,15 +84,15 @@ upgrade_role_leader_conninfo(const UpgradeState *prepare, const char *database, 
 }
 
 Token *
-upgrade_role_build_token(const UpgradeState *prepare)
+upgrade_role_build_token(const UpgradeState *upgrade)
 {
 	Token	   *token = pg_malloc0(sizeof(Token));
 	PQExpBuffer text = createPQExpBuffer();
 
-	append_ssl_options(text, prepare);
+	append_ssl_options(text, upgrade);
 	token->conninfo = text->data;
 	token->user = pg_strdup(UPGRADE_NAME);
-	token->password = pg_strdup(prepare->password);
+	token->password = pg_strdup(upgrade->password);
 	return token;
 }
 
@@ -113,17 +113,17 @@ connect_with_password(const char *conninfo, const char *password, bool physical)
 
 /* The member of this host. */
 char *
-upgrade_role_local_conninfo(const UpgradeState *prepare)
+upgrade_role_local_conninfo(const UpgradeState *upgrade)
 {
-	return build_conninfo(prepare, prepare->local_member->host, prepare->local_member->pg_port,
-					   PQdb(prepare->env.leader));
+	return build_conninfo(upgrade, upgrade->local_member->host, upgrade->local_member->pg_port,
+					   PQdb(upgrade->env.leader));
 }
 
 /* A session there; NULL with a message. */
 PGconn *
-upgrade_role_connect_local(const UpgradeState *prepare)
+upgrade_role_connect_local(const UpgradeState *upgrade)
 {
-	PGconn	   *conn = connect_with_password(upgrade_role_local_conninfo(prepare), prepare->password, false);
+	PGconn	   *conn = connect_with_password(upgrade_role_local_conninfo(upgrade), upgrade->password, false);
 
 	if (PQstatus(conn) == CONNECTION_OK && sql_exec(conn, "SET search_path = ''"))
 		return conn;
@@ -136,9 +136,9 @@ upgrade_role_connect_local(const UpgradeState *prepare)
 
 /* A copy that is there has the password already, and goes on with it. */
 char *
-upgrade_role_read_password(const UpgradeState *prepare)
+upgrade_role_read_password(const UpgradeState *upgrade)
 {
-	const char *const directories[] = {prepare->new_server.directory, prepare->work_dir};
+	const char *const directories[] = {upgrade->new_server.directory, upgrade->work_dir};
 
 	for (size_t i = 0; i < lengthof(directories); i++)
 	{
@@ -173,20 +173,20 @@ configure_role_in_database(PGconn *leader, const char *database)
 }
 
 static bool
-create_or_update_role(const UpgradeState *prepare)
+create_or_update_role(const UpgradeState *upgrade)
 {
-	PGconn	   *leader = prepare->env.leader;
-	char	   *verifier = PQencryptPasswordConn(leader, prepare->password, UPGRADE_NAME,
+	PGconn	   *leader = upgrade->env.leader;
+	char	   *verifier = PQencryptPasswordConn(leader, upgrade->password, UPGRADE_NAME,
 												 "scram-sha-256");
 
 	if (verifier == NULL || !check_role_has_no_grantees(leader, UPGRADE_NAME) ||
 		!sql_exec(leader, psprintf("%s ROLE " UPGRADE_NAME " LOGIN REPLICATION BYPASSRLS PASSWORD '%s'",
-									  upgrade_role_exists(prepare) ? "ALTER" : "CREATE", verifier)) ||
+									  upgrade_role_exists(upgrade) ? "ALTER" : "CREATE", verifier)) ||
 		!sql_exec(leader, "GRANT pg_read_all_data TO " UPGRADE_NAME))
 		return false;
-	for (int i = 0; i < prepare->database_count; i++)
+	for (int i = 0; i < upgrade->database_count; i++)
 	{
-		if (!configure_role_in_database(leader, prepare->databases[i].name))
+		if (!configure_role_in_database(leader, upgrade->databases[i].name))
 			return false;
 	}
 	return true;
@@ -196,33 +196,33 @@ create_or_update_role(const UpgradeState *prepare)
 
 /* Noted with the role.  Another copy would take the slots of this one, and the rows in between. */
 static char *
-describe_copy_location(const UpgradeState *prepare)
+describe_copy_location(const UpgradeState *upgrade)
 {
-	return psprintf("the copy \"%s\" on the host of \"%s\"", prepare->new_server.directory,
-					prepare->member_name);
+	return psprintf("the copy \"%s\" on the host of \"%s\"", upgrade->new_server.directory,
+					upgrade->member_name);
 }
 
 static bool
-record_copy_location(const UpgradeState *prepare)
+record_copy_location(const UpgradeState *upgrade)
 {
-	PGconn	   *leader = prepare->env.leader;
-	char	   *place = describe_copy_location(prepare);
+	PGconn	   *leader = upgrade->env.leader;
+	char	   *location = describe_copy_location(upgrade);
 
-	place = PQescapeLiteral(leader, place, strlen(place));
-	return sql_exec(leader, psprintf("COMMENT ON ROLE " UPGRADE_NAME " IS %s", place));
+	location = PQescapeLiteral(leader, location, strlen(location));
+	return sql_exec(leader, psprintf("COMMENT ON ROLE " UPGRADE_NAME " IS %s", location));
 }
 
 #define COPY_LOCATION_SQL \
 "(SELECT pg_catalog.shobj_description(oid, 'pg_authid') FROM pg_catalog.pg_roles WHERE rolname = '" UPGRADE_NAME "')"
 
 char *
-find_other_copy_location(const UpgradeState *prepare)
+find_other_copy_location(const UpgradeState *upgrade)
 {
-	char	   *place = sql_get_value(prepare->env.leader, "SELECT " COPY_LOCATION_SQL);
+	char	   *location = sql_get_value(upgrade->env.leader, "SELECT " COPY_LOCATION_SQL);
 
-	if (place == NULL || (!prepare->env.in_place && strcmp(place, describe_copy_location(prepare)) == 0))
+	if (location == NULL || (!upgrade->env.in_place && strcmp(location, describe_copy_location(upgrade)) == 0))
 		return NULL;
-	return place;
+	return location;
 }
 
 /* ---- a copy whose servers are lost -------------------------------------------------------- */
@@ -234,17 +234,17 @@ find_other_copy_location(const UpgradeState *prepare)
  * copy has this note as well, for the one that it was made of.
  */
 bool
-mark_copy_abandoned(const UpgradeState *prepare)
+mark_copy_abandoned(const UpgradeState *upgrade)
 {
-	return sql_exec_generated(prepare->env.leader, "SELECT pg_catalog.format('COMMENT ON ROLE " UPGRADE_NAME " IS %L',"
+	return sql_exec_generated(upgrade->env.leader, "SELECT pg_catalog.format('COMMENT ON ROLE " UPGRADE_NAME " IS %L',"
 							" place || '" ABANDONED_SUFFIX "') FROM " COPY_LOCATION_SQL " AS p (place)"
-							" WHERE pg_catalog.strpos(place, '" ABANDONED_SUFFIX "') = 0", 0, NULL, prepare->env.leader);
+							" WHERE pg_catalog.strpos(place, '" ABANDONED_SUFFIX "') = 0", 0, NULL, upgrade->env.leader);
 }
 
 char *
-find_abandoned_copy_location(const UpgradeState *prepare)
+find_abandoned_copy_location(const UpgradeState *upgrade)
 {
-	return sql_get_value(prepare->env.leader, "SELECT place FROM " COPY_LOCATION_SQL " AS p (place)"
+	return sql_get_value(upgrade->env.leader, "SELECT place FROM " COPY_LOCATION_SQL " AS p (place)"
 						 " WHERE pg_catalog.strpos(place, '" ABANDONED_SUFFIX "') > 0");
 }
 
@@ -253,26 +253,26 @@ find_abandoned_copy_location(const UpgradeState *prepare)
  * its path, unless somebody has chosen another name.  The copy has the note as well, of itself.
  */
 const char *
-build_remove_command(const UpgradeState *prepare)
+build_remove_command(const UpgradeState *upgrade)
 {
-	const char *own = prepare->env.old_server.directory;
-	const char *copy = sql_get_value(prepare->env.leader, "SELECT pg_catalog.substring(" COPY_LOCATION_SQL ", '\"(.*)\" on the')");
-	int			release = prepare->env.new_version;
+	const char *own = upgrade->env.old_server.directory;
+	const char *copy = sql_get_value(upgrade->env.leader, "SELECT pg_catalog.substring(" COPY_LOCATION_SQL ", '\"(.*)\" on the')");
+	int			version = upgrade->env.new_version;
 	const char *directory = "";
 
 	if (copy == NULL)
-		copy = prepare->env.new_pgdata;
-	for (const char *at = copy; prepare->env.new_version == 0 && at != NULL && *at != '\0'; at++)
+		copy = upgrade->env.new_pgdata;
+	for (const char *at = copy; upgrade->env.new_version == 0 && at != NULL && *at != '\0'; at++)
 	{
 		if ((at[0] == '.' || at[0] == '/') && strspn(at + 1, "0123456789") == 2 &&
-			atoi(at + 1) > PQserverVersion(prepare->env.leader) / 10000)
-			release = atoi(at + 1);
+			atoi(at + 1) > PQserverVersion(upgrade->env.leader) / 10000)
+			version = atoi(at + 1);
 	}
-	if (release == 0)
-		release = PQserverVersion(prepare->env.leader) / 10000 + 1;
-	if (copy != NULL && !is_same_directory(copy, own) && strcmp(copy, psprintf("%s.%d", own, release)) != 0)
+	if (version == 0)
+		version = PQserverVersion(upgrade->env.leader) / 10000 + 1;
+	if (copy != NULL && !is_same_directory(copy, own) && strcmp(copy, psprintf("%s.%d", own, version)) != 0)
 		directory = psprintf(" --new-pgdata=%s", shell_quote_word(copy));
-	return command_line_for_hint(psprintf("upgrade --remove --to=%d%s", release, directory));
+	return command_line_for_hint(psprintf("upgrade --remove --to=%d%s", version, directory));
 }
 
 /* ---- its way in ------------------------------------------------------------------------- */
@@ -325,16 +325,16 @@ add_hba_rule(PGconn *leader, const char *databases, const char *host)
 
 /* On all members, and for each host to which the copy may move. */
 static bool
-add_hba_rules_for_role(const UpgradeState *prepare, const char *address)
+add_hba_rules_for_role(const UpgradeState *upgrade, const char *address)
 {
-	PGconn	   *leader = prepare->env.leader;
+	PGconn	   *leader = upgrade->env.leader;
 
 	printf("letting role \"" UPGRADE_NAME "\" in on all members (pg_quorum hba)\n");
 	if (!add_hba_rule(leader, "all", address) || !add_hba_rule(leader, "replication", address))
 		return false;
-	for (int i = 0; i < prepare->survey->count; i++)
+	for (int i = 0; i < upgrade->survey->count; i++)
 	{
-		const char *host = prepare->survey->members[i].host;
+		const char *host = upgrade->survey->members[i].host;
 
 		if (strcmp(host, address) != 0 && !add_hba_rule(leader, "all", host))
 			return false;
@@ -343,14 +343,14 @@ add_hba_rules_for_role(const UpgradeState *prepare, const char *address)
 }
 
 static bool
-ensure_role_can_connect(const UpgradeState *prepare, const Member *member, const char *database)
+ensure_role_can_connect(const UpgradeState *upgrade, const Member *member, const char *database)
 {
-	char	   *conninfo = build_conninfo(prepare, member->host, member->pg_port, database);
+	char	   *conninfo = build_conninfo(upgrade, member->host, member->pg_port, database);
 	bool		added = false;
 
 	for (int i = 0; i < LOGIN_RETRY_SECONDS * 5 && !interrupted(); i++)
 	{
-		PGconn	   *conn = connect_with_password(conninfo, prepare->password, database == NULL);
+		PGconn	   *conn = connect_with_password(conninfo, upgrade->password, database == NULL);
 		bool		connected = PQstatus(conn) == CONNECTION_OK;
 		char	   *address = connected ? NULL : parse_rejected_client_address(PQerrorMessage(conn));
 		char	   *message = pg_strdup(PQerrorMessage(conn));
@@ -358,7 +358,7 @@ ensure_role_can_connect(const UpgradeState *prepare, const Member *member, const
 		PQfinish(conn);
 		if (connected)
 			return true;
-		if (address != NULL && !added && !add_hba_rules_for_role(prepare, address))
+		if (address != NULL && !added && !add_hba_rules_for_role(upgrade, address))
 			return false;
 		added |= address != NULL;
 		if (i == LOGIN_RETRY_SECONDS * 5 - 1)
@@ -374,37 +374,37 @@ ensure_role_can_connect(const UpgradeState *prepare, const Member *member, const
 }
 
 bool
-upgrade_role_create(UpgradeState *prepare)
+upgrade_role_create(UpgradeState *upgrade)
 {
-	prepare->password = upgrade_role_read_password(prepare);
-	if (prepare->password == NULL)
-		prepare->password = random_hex(24);
-	file_write_secret(path_join(prepare->work_dir, UPGRADE_PASSFILE),
-					  psprintf("*:*:*:" UPGRADE_NAME ":%s\n", prepare->password));
-	if (!create_or_update_role(prepare) || !record_copy_location(prepare) || !ensure_role_can_connect(prepare, prepare->local_member, NULL))
+	upgrade->password = upgrade_role_read_password(upgrade);
+	if (upgrade->password == NULL)
+		upgrade->password = random_hex(24);
+	file_write_secret(path_join(upgrade->work_dir, UPGRADE_PASSFILE),
+					  psprintf("*:*:*:" UPGRADE_NAME ":%s\n", upgrade->password));
+	if (!create_or_update_role(upgrade) || !record_copy_location(upgrade) || !ensure_role_can_connect(upgrade, upgrade->local_member, NULL))
 		return false;
-	for (int i = 0; i < prepare->database_count; i++)
+	for (int i = 0; i < upgrade->database_count; i++)
 	{
-		if (!prepare->databases[i].disallows_connections &&
-			!ensure_role_can_connect(prepare, prepare->survey->leader, prepare->databases[i].name))
+		if (!upgrade->databases[i].disallows_connections &&
+			!ensure_role_can_connect(upgrade, upgrade->survey->leader, upgrade->databases[i].name))
 			return false;
 	}
 	return true;
 }
 
 bool
-upgrade_role_exists(const UpgradeState *prepare)
+upgrade_role_exists(const UpgradeState *upgrade)
 {
-	return sql_get_value(prepare->env.leader, "SELECT 1 FROM pg_catalog.pg_roles WHERE rolname = '"
+	return sql_get_value(upgrade->env.leader, "SELECT 1 FROM pg_catalog.pg_roles WHERE rolname = '"
 						 UPGRADE_NAME "'") != NULL;
 }
 
 bool
-upgrade_role_drop(const UpgradeState *prepare)
+upgrade_role_drop(const UpgradeState *upgrade)
 {
-	PGconn	   *leader = prepare->env.leader;
+	PGconn	   *leader = upgrade->env.leader;
 
-	if (!upgrade_role_exists(prepare))
+	if (!upgrade_role_exists(upgrade))
 		return true;
 	if (sql_get_value(leader, "SELECT pg_catalog.to_regclass('quorum.hba_rules')") != NULL &&
 		!sql_exec(leader, "SELECT quorum.hba_remove(rule) FROM quorum.hba_rules WHERE rule LIKE"

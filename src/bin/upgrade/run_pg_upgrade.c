@@ -20,39 +20,39 @@
 
 /* Held by whoever has this descriptor, so also by pg_upgrade and its servers when we are killed. */
 static int
-open_work_dir_for_lock(const UpgradeState *prepare)
+open_work_dir_for_lock(const UpgradeState *upgrade)
 {
-	int			fd = open(prepare->work_dir, O_RDONLY);
+	int			fd = open(upgrade->work_dir, O_RDONLY);
 
 	if (fd < 0)
-		pg_fatal("could not open directory \"%s\": %m", prepare->work_dir);
+		pg_fatal("could not open directory \"%s\": %m", upgrade->work_dir);
 	return fd;
 }
 
 /* In place the server of the cluster may run in the old directory; it has sockets of its own. */
 static void
-stop_leftover_server(const UpgradeState *prepare, const char *directory, bool any)
+stop_leftover_server(const UpgradeState *upgrade, const char *directory, bool any)
 {
 	char	   *host;
 	char	   *port;
 
-	if (server_address(directory, &host, &port) && (any || strcmp(host, prepare->socket_dir) == 0))
+	if (server_address(directory, &host, &port) && (any || strcmp(host, upgrade->socket_dir) == 0))
 		(void) kill(atoi(pid_file_line(directory, 1)), SIGINT);
 }
 
 /* What an interrupted run has started would go on with these files. */
 static void
-wait_for_earlier_pg_upgrade(const UpgradeState *prepare, const char *old)
+wait_for_earlier_pg_upgrade(const UpgradeState *upgrade, const char *old)
 {
-	int			fd = open_work_dir_for_lock(prepare);
-	int64		until = monotonic_ms() + EARLIER_RUN_TIMEOUT_MS;
+	int			fd = open_work_dir_for_lock(upgrade);
+	int64		deadline = monotonic_ms() + EARLIER_RUN_TIMEOUT_MS;
 
 	while (flock(fd, LOCK_EX | LOCK_NB) != 0)
 	{
-		if (monotonic_ms() > until)
+		if (monotonic_ms() > deadline)
 			pg_fatal("an earlier run of pg_upgrade still uses \"%s\"", old);
-		stop_leftover_server(prepare, old, !prepare->env.in_place);
-		stop_leftover_server(prepare, path_join(prepare->work_dir, "new"), true);
+		stop_leftover_server(upgrade, old, !upgrade->env.in_place);
+		stop_leftover_server(upgrade, path_join(upgrade->work_dir, "new"), true);
 		pg_usleep(200 * 1000);
 	}
 	close(fd);
@@ -60,47 +60,47 @@ wait_for_earlier_pg_upgrade(const UpgradeState *prepare, const char *old)
 
 /* What a run has left that was interrupted here: the old files are as they were. */
 void
-pg_upgrade_undo_unfinished(const UpgradeState *prepare, const char *old)
+pg_upgrade_undo_unfinished(const UpgradeState *upgrade, const char *old)
 {
 	char	   *control = path_join(old, "global/pg_control");
 
-	wait_for_earlier_pg_upgrade(prepare, old);
-	remove_directory_tree(path_join(prepare->work_dir, "new"));
-	remove_tablespace_version_dirs(old, psprintf("PG_%d_*", prepare->env.new_version), false);
+	wait_for_earlier_pg_upgrade(upgrade, old);
+	remove_directory_tree(path_join(upgrade->work_dir, "new"));
+	remove_tablespace_version_dirs(old, psprintf("PG_%d_*", upgrade->env.new_version), false);
 	if (access(control, F_OK) != 0)
 		(void) rename(psprintf("%s.old", control), control);
 }
 
 bool
-pg_upgrade_run_link_mode(const UpgradeState *prepare, const char *old, const char *directory)
+pg_upgrade_run_link_mode(const UpgradeState *upgrade, const char *old, const char *directory)
 {
 	char	   *old_bindir = pg_strdup(program("postgres"));
-	int			jobs = Min((int) sysconf(_SC_NPROCESSORS_ONLN), prepare->database_count + 1);
-	const char *arguments[] = {psprintf("%s/pg_upgrade", prepare->env.new_bindir), "--link",
-		"--old-bindir", old_bindir, "--new-bindir", prepare->env.new_bindir,
+	int			jobs = Min((int) sysconf(_SC_NPROCESSORS_ONLN), upgrade->database_count + 1);
+	const char *arguments[] = {psprintf("%s/pg_upgrade", upgrade->env.new_bindir), "--link",
+		"--old-bindir", old_bindir, "--new-bindir", upgrade->env.new_bindir,
 		"--old-datadir", old, "--new-datadir", directory,
 		"--old-port", "50432", "--new-port", "50433", "--jobs", psprintf("%d", jobs),
-		"--username", prepare->bootstrap_superuser, "--socketdir", prepare->socket_dir,
-		prepare->env.in_place ? "--old-options" : NULL,
-		psprintf("-c config_file=%s/old.conf", prepare->work_dir),
-	prepare->env.new_version >= 17 ? "--new-options" : NULL, "-c event_triggers=off", NULL};
-	int			lock = open_work_dir_for_lock(prepare);
-	char	   *complaint;
+		"--username", upgrade->bootstrap_superuser, "--socketdir", upgrade->socket_dir,
+		upgrade->env.in_place ? "--old-options" : NULL,
+		psprintf("-c config_file=%s/old.conf", upgrade->work_dir),
+	upgrade->env.new_version >= 17 ? "--new-options" : NULL, "-c event_triggers=off", NULL};
+	int			lock = open_work_dir_for_lock(upgrade);
+	char	   *error;
 
 	*strrchr(old_bindir, '/') = '\0';
-	printf("%s: pg_upgrade %d\n", prepare->env.in_place ? "upgrading the server" : "upgrading the copy",
-		   prepare->env.new_version);
-	if (chdir(prepare->work_dir) != 0 || flock(lock, LOCK_SH | LOCK_NB) != 0)
-		pg_fatal("could not work in directory \"%s\": %m", prepare->work_dir);
-	complaint = pg_upgrade_run_collect_errors(arguments, directory, "");
+	printf("%s: pg_upgrade %d\n", upgrade->env.in_place ? "upgrading the server" : "upgrading the copy",
+		   upgrade->env.new_version);
+	if (chdir(upgrade->work_dir) != 0 || flock(lock, LOCK_SH | LOCK_NB) != 0)
+		pg_fatal("could not work in directory \"%s\": %m", upgrade->work_dir);
+	error = pg_upgrade_run_collect_errors(arguments, directory, "");
 	close(lock);
-	if (chdir("/") != 0 || complaint == NULL)
-		return complaint == NULL;
+	if (chdir("/") != 0 || error == NULL)
+		return error == NULL;
 	if (!interrupted())
 	{
-		pg_log_error("pg_upgrade %d refuses the %s: %s", prepare->env.new_version,
-					 prepare->env.in_place ? "server" : "copy", complaint);
-		if (!prepare->env.in_place)
+		pg_log_error("pg_upgrade %d refuses the %s: %s", upgrade->env.new_version,
+					 upgrade->env.in_place ? "server" : "copy", error);
+		if (!upgrade->env.in_place)
 			pg_log_error_hint("The cluster is as it was. Correct the cause there, then run this with --remove, "
 						  "and again without.");
 	}
@@ -114,17 +114,17 @@ pg_upgrade_run_link_mode(const UpgradeState *prepare, const char *old, const cha
  * next epoch is ahead of these.
  */
 static bool
-advance_lsn_and_xid_epoch(const UpgradeState *prepare, const char *directory)
+advance_lsn_and_xid_epoch(const UpgradeState *upgrade, const char *directory)
 {
 	unsigned int high;
 	unsigned int low;
-	const char *epoch = sql_get_value(prepare->env.leader,
+	const char *epoch = sql_get_value(upgrade->env.leader,
 									  "SELECT pg_catalog.div(pg_catalog.pg_snapshot_xmax("
 									  "pg_catalog.pg_current_snapshot())::text::numeric, 4294967296) + 1");
-	const char *arguments[] = {psprintf("%s/pg_resetwal", prepare->env.new_bindir), "-l", NULL, "-e", epoch,
+	const char *arguments[] = {psprintf("%s/pg_resetwal", upgrade->env.new_bindir), "-l", NULL, "-e", epoch,
 	directory, NULL};
 
-	if (epoch == NULL || sscanf(prepare->start_lsn, "%X/%X", &high, &low) != 2)
+	if (epoch == NULL || sscanf(upgrade->start_lsn, "%X/%X", &high, &low) != 2)
 		return false;
 	arguments[2] = psprintf("00000001%08X00000001", high + WAL_SKIP_XLOGIDS);
 	return run_program(arguments, NULL, NULL);
@@ -156,34 +156,34 @@ const char copy_settings_sql[] = INHERITED_SETTINGS_SQL EXCEPT_PER_SERVER_SETTIN
 
 /* Each database has a worker here that follows the old one, and a position that it has reached. */
 static void
-add_replication_settings(const UpgradeState *prepare, Settings *settings)
+add_replication_settings(const UpgradeState *upgrade, Settings *settings)
 {
 	static const char *const names[] = {"max_logical_replication_workers", "max_worker_processes",
 	"max_replication_slots"};
 
-	int			more = prepare->env.in_place ? 0 : prepare->database_count + 2;
+	int			more = upgrade->env.in_place ? 0 : upgrade->database_count + 2;
 	char	   *slots;
 	PGresult   *row;
 
 	for (size_t i = 0; i < lengthof(names); i++)
 		settings_add(settings, names[i],
-					 sql_get_value(prepare->env.leader,
+					 sql_get_value(upgrade->env.leader,
 								   psprintf("SELECT pg_catalog.current_setting('%s')::int4 + %d", names[i],
 											more)));
-	slots = prepare->env.new_version < 18 ? NULL :
-		sql_get_value(prepare->env.leader, "SELECT w.setting FROM pg_catalog.pg_settings w WHERE w.name = 'autovacuum_max_workers'"
+	slots = upgrade->env.new_version < 18 ? NULL :
+		sql_get_value(upgrade->env.leader, "SELECT w.setting FROM pg_catalog.pg_settings w WHERE w.name = 'autovacuum_max_workers'"
 					  " AND w.setting::int4 > coalesce(pg_catalog.current_setting('autovacuum_worker_slots', true)::int4, 16)");
 	if (slots != NULL)			/* the limit of these workers, whose default is 16 */
 		settings_add(settings, "autovacuum_worker_slots", slots);
-	if (prepare->env.new_version >= 18)
+	if (upgrade->env.new_version >= 18)
 		settings_add(settings, "max_active_replication_origins",
-					 sql_get_value(prepare->env.leader,
+					 sql_get_value(upgrade->env.leader,
 								   psprintf("SELECT greatest(pg_catalog.current_setting("
 											"'max_active_replication_origins', true)::int4,"
 											" %d + pg_catalog.count(*)) FROM pg_catalog.pg_subscription",
-											prepare->database_count + 10)));
-	row = sql_get_rows(prepare->env.leader, initdb_params_sql);
-	if (row != NULL && new_version_has_setting(&prepare->env, "output_plugin_libraries"))
+											upgrade->database_count + 10)));
+	row = sql_get_rows(upgrade->env.leader, initdb_params_sql);
+	if (row != NULL && new_version_has_setting(&upgrade->env, "output_plugin_libraries"))
 		settings_add(settings, "output_plugin_libraries", pg_strdup(result_field(row, 0, "plugins")));
 	PQclear(row);
 }
@@ -201,20 +201,20 @@ create_parent_directory(const char *directory, const char *name)
 
 /* Certificates, as far as the member has its own. */
 static void
-copy_certificate_settings(const UpgradeState *prepare, const char *directory, Settings *settings)
+copy_certificate_settings(const UpgradeState *upgrade, const char *directory, Settings *settings)
 {
 	static const char *const names[] = {"ssl_cert_file", "ssl_key_file", "ssl_ca_file", "ssl_crl_file",
 	"ssl_dh_params_file", "krb_server_keyfile"};
 
 	for (size_t i = 0; i < lengthof(names); i++)
 	{
-		const char *value = server_setting(&prepare->env.old_server, names[i]);
+		const char *value = server_setting(&upgrade->env.old_server, names[i]);
 		char	   *text;
 
 		if (value == NULL || value[0] == '\0')
 			continue;
 		text = value[0] == '/' ? NULL :
-			file_read_if_possible(path_join(prepare->env.old_server.directory, value));
+			file_read_if_possible(path_join(upgrade->env.old_server.directory, value));
 		if (text != NULL)
 		{
 			create_parent_directory(directory, value);
@@ -225,13 +225,13 @@ copy_certificate_settings(const UpgradeState *prepare, const char *directory, Se
 	}
 }
 
-static void copy_referenced_files(const char *beside, const char *directory, const char *text);
+static void copy_referenced_files(const char *source_dir, const char *directory, const char *text);
 
 /* What is there already has been copied, and may name itself. */
 static void
-copy_referenced_file(const char *beside, const char *directory, const char *name)
+copy_referenced_file(const char *source_dir, const char *directory, const char *name)
 {
-	const char *arguments[] = {"/bin/cp", "-Rp", path_join(beside, name), path_join(directory, name),
+	const char *arguments[] = {"/bin/cp", "-Rp", path_join(source_dir, name), path_join(directory, name),
 	NULL};
 	char	   *text;
 
@@ -241,12 +241,12 @@ copy_referenced_file(const char *beside, const char *directory, const char *name
 	create_parent_directory(directory, name);
 	text = run_program(arguments, NULL, NULL) ? file_read_if_possible(arguments[3]) : NULL;
 	if (text != NULL)
-		copy_referenced_files(beside, directory, text);
+		copy_referenced_files(source_dir, directory, text);
 }
 
 /* Beside the rules: a list of roles or databases (@admins), and more rules (include more.conf). */
 static void
-copy_referenced_files(const char *beside, const char *directory, const char *text)
+copy_referenced_files(const char *source_dir, const char *directory, const char *text)
 {
 	char	   *rest = pg_strdup(text);
 	char	   *line;
@@ -259,7 +259,7 @@ copy_referenced_files(const char *beside, const char *directory, const char *tex
 		while ((word = strsep(&line, " \t\r,\"")) != NULL && word[0] != '#')
 		{
 			if (word[0] == '@' || includes)
-				copy_referenced_file(beside, directory, word + (word[0] == '@' ? 1 : 0));
+				copy_referenced_file(source_dir, directory, word + (word[0] == '@' ? 1 : 0));
 		}
 	}
 }
@@ -310,37 +310,37 @@ inline_cluster_hba_rules(const char *text)
 
 /* Whoever may come in there may come in here; this user does so in any case, as the owner. */
 static void
-copy_auth_config_files(const UpgradeState *prepare, const char *directory)
+copy_auth_config_files(const UpgradeState *upgrade, const char *directory)
 {
 	const char *const names[] = {"hba_file", "ident_file"};
 	const char *const files[] = {"pg_hba.conf", "pg_ident.conf"};
 
 	for (size_t i = 0; i < lengthof(names); i++)
 	{
-		const char *path = server_setting(&prepare->env.old_server, names[i]);
+		const char *path = server_setting(&upgrade->env.old_server, names[i]);
 		char	   *text = path != NULL ? file_read_if_possible(path) : NULL;
-		char	   *beside = pg_strdup(path != NULL ? path : "");
+		char	   *source_dir = pg_strdup(path != NULL ? path : "");
 
 		file_write(path_join(directory, files[i]),
 				   text != NULL ? inline_cluster_hba_rules(text) : "");
-		get_parent_directory(beside);
+		get_parent_directory(source_dir);
 		if (text != NULL)
-			copy_referenced_files(beside, directory, text);
+			copy_referenced_files(source_dir, directory, text);
 	}
-	hba_allow_owner(directory, prepare->bootstrap_superuser);
+	hba_allow_owner(directory, upgrade->bootstrap_superuser);
 }
 
 bool
-new_server_write_config(const UpgradeState *prepare, const char *directory)
+new_server_write_config(const UpgradeState *upgrade, const char *directory)
 {
-	PGresult   *rows = sql_get_rows(prepare->env.leader, prepare->env.in_place ?
+	PGresult   *rows = sql_get_rows(upgrade->env.leader, upgrade->env.in_place ?
 									INHERITED_SETTINGS_SQL : copy_settings_sql);
 	char	   *host;
 	char	   *port;
 	Settings	settings = {0};
 	PQExpBuffer text = createPQExpBuffer();
 
-	if (rows == NULL || !server_address(prepare->env.old_server.directory, &host, &port))
+	if (rows == NULL || !server_address(upgrade->env.old_server.directory, &host, &port))
 		return false;
 	for (int i = 0; i < PQntuples(rows); i++)
 	{
@@ -349,24 +349,24 @@ new_server_write_config(const UpgradeState *prepare, const char *directory)
 		conf_append_settings(text, &settings);
 	}
 	settings.count = 0;
-	settings_add(&settings, "port", psprintf("%d", prepare->port));
-	if (!prepare->env.in_place)
-		settings_add(&settings, "listen_addresses", needed_listen_addresses(prepare->host, ""));
+	settings_add(&settings, "port", psprintf("%d", upgrade->port));
+	if (!upgrade->env.in_place)
+		settings_add(&settings, "listen_addresses", needed_listen_addresses(upgrade->host, ""));
 	if (host[0] == '/')
 		settings_add(&settings, "unix_socket_directories", host);
-	settings_add(&settings, "quorum.node_name", prepare->member_name);
-	settings_add(&settings, "quorum.address", format_address(prepare->host, prepare->quorum_port));
+	settings_add(&settings, "quorum.node_name", upgrade->member_name);
+	settings_add(&settings, "quorum.address", format_address(upgrade->host, upgrade->quorum_port));
 	/* Applications that look for a server which takes writes pass it by. */
 	settings_add(&settings, "default_transaction_read_only", "on");
-	add_replication_settings(prepare, &settings);
-	copy_certificate_settings(prepare, directory, &settings);
+	add_replication_settings(upgrade, &settings);
+	copy_certificate_settings(upgrade, directory, &settings);
 	conf_append_settings(text, &settings);
 	file_write(path_join(directory, "postgresql.auto.conf"), text->data);
-	copy_auth_config_files(prepare, directory);
+	copy_auth_config_files(upgrade, directory);
 	setup_secrets(&(Setup) {.server.directory = directory});
-	if (!prepare->env.in_place)
+	if (!upgrade->env.in_place)
 		file_write_secret(path_join(directory, UPGRADE_PASSFILE),
-						  psprintf("*:*:*:" UPGRADE_NAME ":%s\n", prepare->password));
+						  psprintf("*:*:*:" UPGRADE_NAME ":%s\n", upgrade->password));
 	PQclear(rows);
 	destroyPQExpBuffer(text);
 	return true;
@@ -375,22 +375,22 @@ new_server_write_config(const UpgradeState *prepare, const char *directory)
 /* ------------------------------------------------------------------------------------------ */
 
 bool
-pg_upgrade_convert_copy(UpgradeState *prepare)
+pg_upgrade_convert_copy(UpgradeState *upgrade)
 {
-	char	   *directory = path_join(prepare->work_dir, "new");
-	PGresult   *row = sql_get_rows(prepare->env.leader, initdb_params_sql);
+	char	   *directory = path_join(upgrade->work_dir, "new");
+	PGresult   *row = sql_get_rows(upgrade->env.leader, initdb_params_sql);
 	bool		made;
 
 	if (row == NULL)
 		return false;
-	pg_upgrade_undo_unfinished(prepare, prepare->clone.server.directory);
-	made = new_version_initdb(&prepare->env, directory, row) &&
-		pg_upgrade_run_link_mode(prepare, prepare->clone.server.directory, directory) &&
-		advance_lsn_and_xid_epoch(prepare, directory) && new_server_write_config(prepare, directory);
+	pg_upgrade_undo_unfinished(upgrade, upgrade->clone.server.directory);
+	made = new_version_initdb(&upgrade->env, directory, row) &&
+		pg_upgrade_run_link_mode(upgrade, upgrade->clone.server.directory, directory) &&
+		advance_lsn_and_xid_epoch(upgrade, directory) && new_server_write_config(upgrade, directory);
 	PQclear(row);
 	if (!made)
 		return false;
-	file_write(path_join(directory, UPGRADE_MARKER_FILE), psprintf("%s\n", prepare->start_lsn));
-	rename_directory_durably(directory, prepare->new_server.directory);
+	file_write(path_join(directory, UPGRADE_MARKER_FILE), psprintf("%s\n", upgrade->start_lsn));
+	rename_directory_durably(directory, upgrade->new_server.directory);
 	return true;
 }

@@ -12,16 +12,16 @@
 
 /* Into a file: a server may have warnings for each session, and the program prints them. */
 static bool
-dump_schema_objects(const ClusterPair *sides, const Cluster *side, const char *database, SchemaObjects *objects)
+dump_schema_objects(const ClusterPair *pair, const Cluster *cluster, const char *database, SchemaObjects *objects)
 {
 	PQExpBuffer target = createPQExpBuffer();
-	char	   *path = path_join(sides->upgrade->new_server.directory, "pg_quorum.schema");
-	const char *arguments[] = {psprintf("%s/pg_dump", sides->upgrade->env.new_bindir), "-w", "-d", NULL,
+	char	   *path = path_join(pair->upgrade->new_server.directory, "pg_quorum.schema");
+	const char *arguments[] = {psprintf("%s/pg_dump", pair->upgrade->env.new_bindir), "-w", "-d", NULL,
 		"-f", path, "--schema-only", "--no-subscriptions", "--exclude-schema=quorum", NULL};
-	const char *options = psprintf(WRITE_IN_STANDBY_OPTION " %s", no_triggers_session_options(side->version));
+	const char *options = psprintf(WRITE_IN_STANDBY_OPTION " %s", no_triggers_session_options(cluster->version));
 	char	   *text = NULL;
 
-	appendPQExpBuffer(target, "%s dbname=", side->conninfo);
+	appendPQExpBuffer(target, "%s dbname=", cluster->conninfo);
 	appendConnStrVal(target, database);
 	arguments[3] = target->data;
 	file_write_secret(path, "");	/* options of a user mapping may have a password */
@@ -90,14 +90,14 @@ intersect_objects(SchemaObjects *first, const SchemaObjects *second)
 }
 
 bool
-schema_diff_compute(const ClusterPair *sides, const char *database, SchemaObjects *found)
+schema_diff_compute(const ClusterPair *pair, const char *database, SchemaObjects *found)
 {
 	bool		again = found->texts != NULL;
 	SchemaObjects		old = {0};
 	SchemaObjects		new = {0};
 	SchemaObjects		now = {0};
-	bool		read = dump_schema_objects(sides, &sides->old, database, &old) &&
-		dump_schema_objects(sides, &sides->new, database, &new);
+	bool		read = dump_schema_objects(pair, &pair->old, database, &old) &&
+		dump_schema_objects(pair, &pair->new, database, &new);
 
 	if (read)
 		move_symmetric_difference(&old, &new, &now);

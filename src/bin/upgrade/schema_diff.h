@@ -13,7 +13,7 @@
  * still differ: one cluster may have been read a moment before a command reached it.  False with a
  * message.
  */
-extern bool schema_diff_compute(const ClusterPair *sides, const char *database, SchemaObjects *found);
+extern bool schema_diff_compute(const ClusterPair *pair, const char *database, SchemaObjects *found);
 
 /* There is at least one. */
 extern void schema_diff_report(const char *database, const SchemaObjects *found);
@@ -23,6 +23,6 @@ extern void schema_diff_report(const char *database, const SchemaObjects *found)
  * the other one has, and no others.  settled: it has every command of the other one, so a role
  * that is gone owns nothing.
  */
-extern bool sync_global_objects(const Cluster *from, const Cluster *to, bool settled);
+extern bool sync_global_objects(const Cluster *from, const Cluster *to, bool caught_up);
 
 #endif							/* PGQ_SCHEMA_DIFF_H */

@@ -38,24 +38,24 @@ static const char advance_commands_sql[] =
 "  q.seqincrement, sign(q.seqincrement))" FROM_SEQUENCE_PARAMS;
 
 bool
-sync_sequences(PGconn *from, PGconn *to, bool certain)
+sync_sequences(PGconn *from, PGconn *to, bool source_is_authoritative)
 {
-	PGresult   *questions = sql_get_rows(from, sequence_state_queries_sql);
-	bool		done = questions != NULL;
+	PGresult   *queries = sql_get_rows(from, sequence_state_queries_sql);
+	bool		done = queries != NULL;
 
-	for (int i = 0; done && i < PQntuples(questions) && !interrupted(); i++)
+	for (int i = 0; done && i < PQntuples(queries) && !interrupted(); i++)
 	{
-		PGresult   *rows = sql_get_rows(from, PQgetvalue(questions, i, 0));
+		PGresult   *rows = sql_get_rows(from, PQgetvalue(queries, i, 0));
 		const char *values[3];
 
 		done = rows != NULL;
 		for (int v = 0; done && v < 3; v++)
 			values[v] = PQgetisnull(rows, 0, v) ? "{}" : PQgetvalue(rows, 0, v);
-		done = done && (certain ? query_command(to, set_sequences_sql, 3, values, STATEMENT_TIMEOUT_MS) :
+		done = done && (source_is_authoritative ? query_command(to, set_sequences_sql, 3, values, STATEMENT_TIMEOUT_MS) :
 						sql_exec_generated(to, advance_commands_sql, 3, values, to));
 		PQclear(rows);
 	}
-	PQclear(questions);
+	PQclear(queries);
 	return done && !interrupted();
 }
 
@@ -124,22 +124,22 @@ bool
 advance_sequences_past_rows(PGconn *conn)
 {
 	PGresult   *rows = sql_get_rows(conn, column_sequences_sql);
-	PGresult   *rest = sql_get_rows(conn, standalone_sequences_sql);
+	PGresult   *standalone = sql_get_rows(conn, standalone_sequences_sql);
 	PQExpBuffer later = createPQExpBuffer();
-	int64		until = monotonic_ms() + ADVANCE_ALL_TIMEOUT_MS;
+	int64		deadline = monotonic_ms() + ADVANCE_ALL_TIMEOUT_MS;
 
 	for (int i = 0; i < PQntuples(rows) && !interrupted(); i++)
 	{
-		if (!is_true(result_field(rows, i, "indexed")) || monotonic_ms() > until || !advance_sequence_past_column(conn, rows, i))
+		if (!is_true(result_field(rows, i, "indexed")) || monotonic_ms() > deadline || !advance_sequence_past_column(conn, rows, i))
 			appendPQExpBuffer(later, "  %s\n", result_field(rows, i, "typed"));
 	}
-	for (int i = 0; i < PQntuples(rest); i++)
-		appendPQExpBuffer(later, "  %s\n", result_field(rest, i, "typed"));
+	for (int i = 0; i < PQntuples(standalone); i++)
+		appendPQExpBuffer(later, "  %s\n", result_field(standalone, i, "typed"));
 	if (later->len > 0)
 		printf("%s: these sequences may give numbers again that were given since the change. Set them soon, each in a session of the owner of its table, whose functions it may call:\n%s",
 			   PQdb(conn), later->data);
 	destroyPQExpBuffer(later);
 	PQclear(rows);
-	PQclear(rest);
-	return rows != NULL && rest != NULL && !interrupted() && PQstatus(conn) == CONNECTION_OK;
+	PQclear(standalone);
+	return rows != NULL && standalone != NULL && !interrupted() && PQstatus(conn) == CONNECTION_OK;
 }

@@ -30,22 +30,22 @@ report_differing_settings(const Cluster *from, const Cluster *to)
 {
 	char	   *sql = psprintf(setting_values_template, copy_settings_sql);
 	const char *values[2] = {"{}", NULL};
-	PGresult   *theirs = query_checked(to->leader, sql, 1, values, STATEMENT_TIMEOUT_MS);
-	PGresult   *ours;
+	PGresult   *to_settings = query_checked(to->leader, sql, 1, values, STATEMENT_TIMEOUT_MS);
+	PGresult   *from_settings;
 	char	   *found;
 
-	values[0] = theirs != NULL ? result_field(theirs, 0, "names") : NULL;
-	ours = values[0] != NULL ? query_checked(from->leader, sql, 1, values, STATEMENT_TIMEOUT_MS) : NULL;
-	if (ours != NULL)
+	values[0] = to_settings != NULL ? result_field(to_settings, 0, "names") : NULL;
+	from_settings = values[0] != NULL ? query_checked(from->leader, sql, 1, values, STATEMENT_TIMEOUT_MS) : NULL;
+	if (from_settings != NULL)
 	{
-		values[0] = result_field(ours, 0, "names");
-		values[1] = result_field(ours, 0, "list");
+		values[0] = result_field(from_settings, 0, "names");
+		values[1] = result_field(from_settings, 0, "list");
 		found = query_value(to->leader, differing_settings_sql, 2, values, STATEMENT_TIMEOUT_MS);
 		if (found != NULL)
 			printf("PostgreSQL %d has other values of these settings: %s\n", to->version, found);
 	}
-	PQclear(theirs);
-	PQclear(ours);
+	PQclear(to_settings);
+	PQclear(from_settings);
 }
 
 static void
@@ -80,13 +80,13 @@ static const struct
 
 /* Of the names of `one` those that the other one does not have; NULL = none. */
 static char *
-list_names_only_in(PGconn *one, PGconn *other, const char *question)
+list_names_only_in(PGconn *one, PGconn *other, const char *sql)
 {
-	const char *names = sql_get_value(one, question);
+	const char *names = sql_get_value(one, sql);
 
 	return names == NULL ? NULL :
 		query_value(other, psprintf("SELECT string_agg(name, ', ' ORDER BY name) FROM unnest($1::text[]) AS n (name)"
-									" WHERE name <> ALL (coalesce((%s), '{}'))", question), 1, &names, STATEMENT_TIMEOUT_MS);
+									" WHERE name <> ALL (coalesce((%s), '{}'))", sql), 1, &names, STATEMENT_TIMEOUT_MS);
 }
 
 static void

@@ -14,7 +14,7 @@ static const char user_slots_sql[] =
 " AND slot_name !~ '^quorum_to_[0-9]+_' ORDER BY slot_name";
 
 bool
-check_no_user_logical_slots(const Cluster *old, int release)
+check_no_user_logical_slots(const Cluster *old, int version)
 {
 	PGresult   *rows = sql_get_rows(old->leader, user_slots_sql);
 	int			count = rows != NULL ? PQntuples(rows) : 0;
@@ -25,7 +25,7 @@ check_no_user_logical_slots(const Cluster *old, int release)
 	{
 		pg_log_error_detail("After the end of the way back a reader gets no more changes there.");
 		pg_log_error_hint("Make slots for the readers in PostgreSQL %d, and drop these: docs/upgrade.md, "
-						  "\"Readers of your own slots\". Then run this again.", release);
+						  "\"Readers of your own slots\". Then run this again.", version);
 	}
 	PQclear(rows);
 	return rows != NULL && count == 0;

@@ -25,48 +25,48 @@ is_in_recovery(PGconn *conn)
 
 /* Of a server that others have joined, after a failover there. */
 static PGconn *
-find_and_connect_new_leader(const UpgradeState *prepare, const char *database)
+find_and_connect_new_leader(const UpgradeState *upgrade, const char *database)
 {
-	CommonOptions		common = prepare->common;
+	CommonOptions		common = upgrade->common;
 	char	   *conninfo;
 	int			code;
 
-	common.directory = prepare->new_server.directory;
+	common.directory = upgrade->new_server.directory;
 	common.host = common.port = NULL;
-	common.username = pg_strdup(prepare->bootstrap_superuser);
-	common.dbname = pg_strdup(prepare->database);
+	common.username = pg_strdup(upgrade->bootstrap_superuser);
+	common.dbname = pg_strdup(upgrade->database);
 	conninfo = leader_admin_conninfo(&common, &code);
-	return conninfo != NULL ? connect_superuser_by_conninfo(conninfo, database, prepare->env.new_version) : NULL;
+	return conninfo != NULL ? connect_superuser_by_conninfo(conninfo, database, upgrade->env.new_version) : NULL;
 }
 
 /* On the leader of the new cluster: that is the server of this host until others join. */
 PGconn *
-new_cluster_connect(const UpgradeState *prepare, const char *database)
+new_cluster_connect(const UpgradeState *upgrade, const char *database)
 {
 	char	   *host;
 	char	   *port;
 	PGconn	   *conn;
 
-	if (!server_address(prepare->new_server.directory, &host, &port))
+	if (!server_address(upgrade->new_server.directory, &host, &port))
 	{
-		pg_log_error("no server runs in \"%s\"", prepare->new_server.directory);
+		pg_log_error("no server runs in \"%s\"", upgrade->new_server.directory);
 		return NULL;
 	}
-	conn = connect_superuser_local(host, port, prepare->bootstrap_superuser, database, prepare->env.new_version);
+	conn = connect_superuser_local(host, port, upgrade->bootstrap_superuser, database, upgrade->env.new_version);
 	if (conn == NULL || !is_in_recovery(conn))
 		return conn;
 	PQfinish(conn);
-	return find_and_connect_new_leader(prepare, database);
+	return find_and_connect_new_leader(upgrade, database);
 }
 
 /* Its cluster has been founded then. */
 static bool
-new_server_is_standby(const UpgradeState *prepare)
+new_server_is_standby(const UpgradeState *upgrade)
 {
 	char	   *host;
 	char	   *port;
-	PGconn	   *conn = server_address(prepare->new_server.directory, &host, &port) ?
-		connect_superuser_local(host, port, prepare->bootstrap_superuser, prepare->database, prepare->env.new_version) : NULL;
+	PGconn	   *conn = server_address(upgrade->new_server.directory, &host, &port) ?
+		connect_superuser_local(host, port, upgrade->bootstrap_superuser, upgrade->database, upgrade->env.new_version) : NULL;
 	bool		standby = conn != NULL && is_in_recovery(conn);
 
 	PQfinish(conn);
@@ -83,16 +83,16 @@ suppress_init_output(const char *line, void *arg)
 
 /* By the command of that release, which knows what its own servers need. */
 bool
-new_cluster_bootstrap(const UpgradeState *prepare)
+new_cluster_bootstrap(const UpgradeState *upgrade)
 {
 	char	   *host;
 	char	   *port;
-	const char *arguments[] = {psprintf("%s/pg_quorum", prepare->env.new_bindir), "init", "--yes", "-D",
-		prepare->new_server.directory, "-h", NULL, "-p", NULL, "-U", prepare->bootstrap_superuser, "-d",
-		prepare->database, "--restart", "--name", prepare->member_name, "--address",
-	format_address(prepare->host, prepare->quorum_port), NULL};
+	const char *arguments[] = {psprintf("%s/pg_quorum", upgrade->env.new_bindir), "init", "--yes", "-D",
+		upgrade->new_server.directory, "-h", NULL, "-p", NULL, "-U", upgrade->bootstrap_superuser, "-d",
+		upgrade->database, "--restart", "--name", upgrade->member_name, "--address",
+	format_address(upgrade->host, upgrade->quorum_port), NULL};
 
-	if (!server_address(prepare->new_server.directory, &host, &port))
+	if (!server_address(upgrade->new_server.directory, &host, &port))
 		return false;
 	arguments[6] = host;
 	arguments[8] = port;
@@ -101,12 +101,12 @@ new_cluster_bootstrap(const UpgradeState *prepare)
 
 /* Not by ALTER SYSTEM, which may be forbidden (allow_alter_system). */
 bool
-new_server_clear_read_only(const UpgradeState *prepare)
+new_server_clear_read_only(const UpgradeState *upgrade)
 {
 	static const char *const drop[] = {"default_transaction_read_only", NULL};
 
-	conf_update_file(path_join(prepare->new_server.directory, "postgresql.auto.conf"), drop, &(Settings) {0});
-	return server_reload(prepare->new_server.directory);
+	conf_update_file(path_join(upgrade->new_server.directory, "postgresql.auto.conf"), drop, &(Settings) {0});
+	return server_reload(upgrade->new_server.directory);
 }
 
 /*
@@ -114,12 +114,12 @@ new_server_clear_read_only(const UpgradeState *prepare)
  * its default was what kept them away.
  */
 static bool
-demote_new_cluster(const UpgradeState *prepare)
+demote_new_cluster(const UpgradeState *upgrade)
 {
-	PGconn	   *conn = new_cluster_connect(prepare, prepare->database);
+	PGconn	   *conn = new_cluster_connect(upgrade, upgrade->database);
 	bool		done = conn != NULL &&
 		sql_exec(conn, "SELECT quorum.demote_cluster(1) FROM quorum.get_turn() WHERE turn = 0") &&
-		new_server_clear_read_only(prepare);
+		new_server_clear_read_only(upgrade);
 
 	PQfinish(conn);
 	return done;
@@ -127,48 +127,48 @@ demote_new_cluster(const UpgradeState *prepare)
 
 /* A server that has just started is elected first. */
 static bool
-wait_for_new_leader(const UpgradeState *prepare)
+wait_for_new_leader(const UpgradeState *upgrade)
 {
-	CommonOptions		lookup = {.directory = prepare->new_server.directory};
+	CommonOptions		lookup = {.directory = upgrade->new_server.directory};
 	Survey	   *survey;
 
 	return survey_connect_leader_or_exit(&survey, &lookup, ELECTION_WAIT_SECONDS) != NULL;
 }
 
 bool
-new_cluster_start(UpgradeState *prepare)
+new_cluster_start(UpgradeState *upgrade)
 {
 	char	   *host;
 	char	   *port;
 
-	if (!server_address(prepare->new_server.directory, &host, &port))
+	if (!server_address(upgrade->new_server.directory, &host, &port))
 	{
-		const char *elsewhere = query_is_standby_cluster(prepare->env.leader);
+		const char *old_is_demoted = query_is_standby_cluster(upgrade->env.leader);
 		Settings	settings = {0};
 
-		if (elsewhere == NULL)
+		if (old_is_demoted == NULL)
 			return false;
 		/* Until it may stay, clients that look for a primary pass it by. */
-		if (!is_true(elsewhere))
+		if (!is_true(old_is_demoted))
 			settings_add(&settings, "default_transaction_read_only", "on");
 		/* The one that it was made with may have been taken since. */
-		settings_add(&settings, "port", psprintf("%d", prepare->port));
-		conf_update_file(path_join(prepare->new_server.directory, "postgresql.auto.conf"), NULL, &settings);
-		printf("starting PostgreSQL %d on port %d\n", prepare->env.new_version, prepare->port);
-		if (!start_server_reporting_failure(&prepare->new_server) || (!is_true(elsewhere) && !stop_copy_if_diverged(prepare)))
+		settings_add(&settings, "port", psprintf("%d", upgrade->port));
+		conf_update_file(path_join(upgrade->new_server.directory, "postgresql.auto.conf"), NULL, &settings);
+		printf("starting PostgreSQL %d on port %d\n", upgrade->env.new_version, upgrade->port);
+		if (!start_server_reporting_failure(&upgrade->new_server) || (!is_true(old_is_demoted) && !stop_copy_if_diverged(upgrade)))
 			return false;
 	}
-	return (new_server_is_standby(prepare) ? wait_for_new_leader(prepare) : new_cluster_bootstrap(prepare)) &&
-		demote_new_cluster(prepare);
+	return (new_server_is_standby(upgrade) ? wait_for_new_leader(upgrade) : new_cluster_bootstrap(upgrade)) &&
+		demote_new_cluster(upgrade);
 }
 
 /* A change that was cut off may have ended it, though clients can write in neither of the two. */
 bool
-cutover_has_started(const UpgradeState *prepare)
+cutover_has_started(const UpgradeState *upgrade)
 {
-	const char *elsewhere = query_is_standby_cluster(prepare->env.leader);
-	PGconn	   *conn = new_cluster_connect(prepare, prepare->database);
-	bool		over = conn != NULL && ((elsewhere != NULL && is_true(elsewhere)) ||
+	const char *old_is_demoted = query_is_standby_cluster(upgrade->env.leader);
+	PGconn	   *conn = new_cluster_connect(upgrade, upgrade->database);
+	bool		over = conn != NULL && ((old_is_demoted != NULL && is_true(old_is_demoted)) ||
 										is_true(sql_get_value(conn, "SELECT turn > 0 AND NOT standby_cluster"
 															  " FROM quorum.get_turn()")));
 
@@ -192,25 +192,25 @@ warn_database_not_replicated(PGconn *conn, const char *database)
 
 /* A database that was made after the copy is not in it.  pg_upgrade keeps the numbers of others. */
 bool
-exclude_databases_missing_in_copy(UpgradeState *prepare)
+exclude_databases_missing_in_copy(UpgradeState *upgrade)
 {
-	PGconn	   *conn = new_cluster_connect(prepare, "template1");
+	PGconn	   *conn = new_cluster_connect(upgrade, "template1");
 	int			count = 0;
 
-	for (int i = 0; conn != NULL && i < prepare->database_count; i++)
+	for (int i = 0; conn != NULL && i < upgrade->database_count; i++)
 	{
-		const Database *database = &prepare->databases[i];
+		const Database *database = &upgrade->databases[i];
 
 		if (sql_get_value(conn, psprintf("SELECT 1 FROM pg_catalog.pg_database WHERE oid = %s",
 										 database->oid)) != NULL)
-			prepare->databases[count++] = *database;
+			upgrade->databases[count++] = *database;
 		else
 		{
-			prepare->missing_database_count++;
+			upgrade->missing_database_count++;
 			warn_database_not_replicated(conn, database->name);
 		}
 	}
-	prepare->database_count = count;
+	upgrade->database_count = count;
 	PQfinish(conn);
 	return conn != NULL;
 }
@@ -219,19 +219,19 @@ exclude_databases_missing_in_copy(UpgradeState *prepare)
 
 /* All or nothing: one that is enabled begins at P. */
 static bool
-create_subscription(const UpgradeState *prepare, const Database *database, PGconn *conn)
+create_subscription(const UpgradeState *upgrade, const Database *database, PGconn *conn)
 {
-	char	   *conninfo = upgrade_role_leader_conninfo(prepare, database->name, UPGRADE_PASSFILE);
+	char	   *conninfo = upgrade_role_leader_conninfo(upgrade, database->name, UPGRADE_PASSFILE);
 	const char *const statements[] = {
 		"BEGIN",
 		psprintf("CREATE SUBSCRIPTION " UPGRADE_NAME " CONNECTION %s PUBLICATION " UPGRADE_NAME
 				 " WITH (create_slot = false, slot_name = '%s', copy_data = false, enabled = false%s)",
-				 PQescapeLiteral(conn, conninfo, strlen(conninfo)), publisher_slot_name(prepare, database),
-				 PQserverVersion(prepare->env.leader) >= 170000 ? ", failover = true" : ""),
+				 PQescapeLiteral(conn, conninfo, strlen(conninfo)), publisher_slot_name(upgrade, database),
+				 PQserverVersion(upgrade->env.leader) >= 170000 ? ", failover = true" : ""),
 		psprintf("SELECT pg_catalog.pg_replication_origin_advance('pg_' || s.oid, '%s')"
 				 " FROM pg_catalog.pg_subscription s JOIN pg_catalog.pg_database d ON d.oid = s.subdbid"
 				 " WHERE s.subname = '" UPGRADE_NAME "' AND d.datname = pg_catalog.current_database()",
-				 prepare->start_lsn),
+				 upgrade->start_lsn),
 		psprintf("ALTER SUBSCRIPTION %s ENABLE", UPGRADE_NAME),
 		"COMMIT"
 	};
@@ -245,24 +245,24 @@ create_subscription(const UpgradeState *prepare, const Database *database, PGcon
 }
 
 bool
-new_cluster_subscribe(const UpgradeState *prepare)
+new_cluster_subscribe(const UpgradeState *upgrade)
 {
-	static const char question[] =
+	static const char sql[] =
 		"SELECT 1 FROM pg_catalog.pg_subscription s JOIN pg_catalog.pg_database d ON d.oid = s.subdbid"
 		" WHERE s.subname = '" UPGRADE_NAME "' AND d.datname = pg_catalog.current_database()";
 
-	for (int i = 0; i < prepare->database_count; i++)
+	for (int i = 0; i < upgrade->database_count; i++)
 	{
-		const Database *database = &prepare->databases[i];
-		PGconn	   *conn = database->disallows_connections ? NULL : new_cluster_connect(prepare, database->name);
+		const Database *database = &upgrade->databases[i];
+		PGconn	   *conn = database->disallows_connections ? NULL : new_cluster_connect(upgrade, database->name);
 		bool		is_new;
 		bool		done;
 
 		if (database->disallows_connections)
 			continue;
-		is_new = conn != NULL && sql_get_value(conn, question) == NULL;
+		is_new = conn != NULL && sql_get_value(conn, sql) == NULL;
 		done = conn != NULL && subscriber_pin_worker_role(conn) &&
-			(!is_new || create_subscription(prepare, database, conn)) && subscriber_set_apply_options(conn, is_new);
+			(!is_new || create_subscription(upgrade, database, conn)) && subscriber_set_apply_options(conn, is_new);
 		PQfinish(conn);
 		if (!done)
 			return false;
@@ -317,16 +317,16 @@ analyze_remaining_tables(PGconn *conn)
 }
 
 static bool
-analyze_remaining_in_all_databases(const UpgradeState *prepare)
+analyze_remaining_in_all_databases(const UpgradeState *upgrade)
 {
-	PGconn	   *conn = new_cluster_connect(prepare, prepare->database);
+	PGconn	   *conn = new_cluster_connect(upgrade, upgrade->database);
 	PGresult   *rows = conn == NULL ? NULL :
 		sql_get_rows(conn, "SELECT datname FROM pg_catalog.pg_database WHERE datallowconn AND datconnlimit <> -2");
 	bool		done = rows != NULL;
 
 	for (int i = 0; done && i < PQntuples(rows); i++)
 	{
-		PGconn	   *other = new_cluster_connect(prepare, PQgetvalue(rows, i, 0));
+		PGconn	   *other = new_cluster_connect(upgrade, PQgetvalue(rows, i, 0));
 
 		done = other != NULL && !interrupted();
 		if (done)
@@ -339,15 +339,15 @@ analyze_remaining_in_all_databases(const UpgradeState *prepare)
 }
 
 static bool
-run_vacuumdb_analyze(const UpgradeState *prepare, const char *which)
+run_vacuumdb_analyze(const UpgradeState *upgrade, const char *extra_option)
 {
 	char	   *host;
 	char	   *port;
-	const char *arguments[] = {psprintf("%s/vacuumdb", prepare->env.new_bindir), "--all", "--analyze-only",
-	"-q", "-U", prepare->bootstrap_superuser, "-h", NULL, "-p", NULL, which, NULL};
-	const char *options = psprintf(WRITE_IN_STANDBY_OPTION " %s", no_triggers_session_options(prepare->env.new_version));
+	const char *arguments[] = {psprintf("%s/vacuumdb", upgrade->env.new_bindir), "--all", "--analyze-only",
+	"-q", "-U", upgrade->bootstrap_superuser, "-h", NULL, "-p", NULL, extra_option, NULL};
+	const char *options = psprintf(WRITE_IN_STANDBY_OPTION " %s", no_triggers_session_options(upgrade->env.new_version));
 
-	if (!server_address(prepare->new_server.directory, &host, &port))
+	if (!server_address(upgrade->new_server.directory, &host, &port))
 		return false;
 	arguments[7] = host;
 	arguments[9] = port;
@@ -359,32 +359,32 @@ run_vacuumdb_analyze(const UpgradeState *prepare, const char *which)
  * before would stay.  So all tables are analyzed, behind those that queries wait for.
  */
 bool
-new_cluster_analyze(const UpgradeState *prepare)
+new_cluster_analyze(const UpgradeState *upgrade)
 {
-	if (prepare->env.in_place && prepare->env.new_version >= 18)
-		(void) run_vacuumdb_analyze(prepare, "--missing-stats-only");
-	return run_vacuumdb_analyze(prepare, NULL) || (!interrupted() && analyze_remaining_in_all_databases(prepare));
+	if (upgrade->env.in_place && upgrade->env.new_version >= 18)
+		(void) run_vacuumdb_analyze(upgrade, "--missing-stats-only");
+	return run_vacuumdb_analyze(upgrade, NULL) || (!interrupted() && analyze_remaining_in_all_databases(upgrade));
 }
 
 bool
-new_cluster_finish_setup(const UpgradeState *prepare)
+new_cluster_finish_setup(const UpgradeState *upgrade)
 {
-	char	   *mark = path_join(prepare->new_server.directory, UPGRADE_MARKER_FILE);
-	char	   *text = file_read(mark);
+	char	   *marker_path = path_join(upgrade->new_server.directory, UPGRADE_MARKER_FILE);
+	char	   *text = file_read(marker_path);
 
 	if (text != NULL && strstr(text, "\ncomplete\n") != NULL)
 		return true;
 	printf("statistics and materialized views\n");
-	if (!new_cluster_analyze(prepare))
+	if (!new_cluster_analyze(upgrade))
 		return false;
-	for (int i = 0; i < prepare->database_count; i++)
+	for (int i = 0; i < upgrade->database_count; i++)
 	{
-		const char *name = prepare->databases[i].name;
-		PGconn	   *conn = new_cluster_connect(prepare, prepare->databases[i].disallows_connections ? "template1" : name);
+		const char *name = upgrade->databases[i].name;
+		PGconn	   *conn = new_cluster_connect(upgrade, upgrade->databases[i].disallows_connections ? "template1" : name);
 
 		if (conn == NULL)
 			return false;
-		if (!prepare->databases[i].disallows_connections)
+		if (!upgrade->databases[i].disallows_connections)
 			refresh_matviews(conn);
 		else if (!sql_exec(conn, psprintf("ALTER DATABASE %s ALLOW_CONNECTIONS false",
 											 escape_identifier(conn, name))))
@@ -392,7 +392,7 @@ new_cluster_finish_setup(const UpgradeState *prepare)
 		PQfinish(conn);
 	}
 	if (!interrupted())
-		file_write(mark, psprintf("%s\ncomplete\n", prepare->start_lsn));
+		file_write(marker_path, psprintf("%s\ncomplete\n", upgrade->start_lsn));
 	return !interrupted();
 }
 
@@ -407,26 +407,26 @@ print_lag_progress(double bytes)
 
 /* Of all databases the one that is farthest back, behind the position; NULL with a message. */
 static PGresult *
-query_replication_lag(const UpgradeState *prepare, const char *position)
+query_replication_lag(const UpgradeState *upgrade, const char *lsn)
 {
-	return sql_get_rows(prepare->env.leader,
+	return sql_get_rows(upgrade->env.leader,
 						psprintf("SELECT coalesce(pg_catalog.max(pg_catalog.pg_wal_lsn_diff('%s',"
 								 " confirmed_flush_lsn)), 0) AS bytes, pg_catalog.count(*) FILTER (WHERE active)"
 								 " AS active, pg_catalog.count(*) AS count FROM pg_catalog.pg_replication_slots"
-								 " WHERE slot_name ~ '^quorum_to_%d_[0-9]+$'", position,
-								 prepare->env.new_version));
+								 " WHERE slot_name ~ '^quorum_to_%d_[0-9]+$'", lsn,
+								 upgrade->env.new_version));
 }
 
 bool
-new_cluster_catch_up_briefly(const UpgradeState *prepare)
+new_cluster_catch_up_briefly(const UpgradeState *upgrade)
 {
-	char	   *position = sql_get_value(prepare->env.leader, "SELECT pg_catalog.pg_current_wal_insert_lsn()");
-	int64		until = monotonic_ms() + BRIEF_CATCHUP_MS;
+	char	   *lsn = sql_get_value(upgrade->env.leader, "SELECT pg_catalog.pg_current_wal_insert_lsn()");
+	int64		deadline = monotonic_ms() + BRIEF_CATCHUP_MS;
 	double		bytes = 1;
 
-	while (position != NULL && bytes > 0 && monotonic_ms() < until && !interrupted())
+	while (lsn != NULL && bytes > 0 && monotonic_ms() < deadline && !interrupted())
 	{
-		PGresult   *row = query_replication_lag(prepare, position);
+		PGresult   *row = query_replication_lag(upgrade, lsn);
 
 		if (row == NULL)
 			return false;
@@ -436,21 +436,21 @@ new_cluster_catch_up_briefly(const UpgradeState *prepare)
 		if (bytes > 0)
 			pg_usleep(50 * 1000);
 	}
-	return position != NULL && !interrupted();
+	return lsn != NULL && !interrupted();
 }
 
 /* A database that has a slot and takes no connections any more, or the other way round; or NULL. */
 static char *
-find_database_with_changed_access(const UpgradeState *prepare)
+find_database_with_changed_access(const UpgradeState *upgrade)
 {
 	PQExpBuffer copied = createPQExpBuffer();
 	char	   *slots = psprintf("pg_catalog.pg_replication_slots WHERE slot_name ~ '^quorum_to_%d_'",
-								 prepare->env.new_version);
+								 upgrade->env.new_version);
 	char	   *name;
 
-	for (int i = 0; i < prepare->database_count; i++)
-		appendPQExpBuffer(copied, "%s, ", prepare->databases[i].oid);
-	name = sql_get_value(prepare->env.leader,
+	for (int i = 0; i < upgrade->database_count; i++)
+		appendPQExpBuffer(copied, "%s, ", upgrade->databases[i].oid);
+	name = sql_get_value(upgrade->env.leader,
 						 psprintf("SELECT datname FROM pg_catalog.pg_database d, LATERAL (SELECT EXISTS (SELECT FROM %s"
 								  " AND database = datname)) AS s (has_slot) WHERE datconnlimit <> -2 AND EXISTS"
 								  " (SELECT FROM %s) AND has_slot <> (datallowconn AND NOT datistemplate)"
@@ -461,13 +461,13 @@ find_database_with_changed_access(const UpgradeState *prepare)
 
 /* Before 17 a slot stays on the server that has made it, and later also until it was copied. */
 static bool
-check_leader_has_slots(const UpgradeState *prepare)
+check_leader_has_slots(const UpgradeState *upgrade)
 {
 	char	   *reopened;
 
-	if (publisher_has_all_slots(prepare, NULL))
+	if (publisher_has_all_slots(upgrade, NULL))
 		return true;
-	reopened = find_database_with_changed_access(prepare);
+	reopened = find_database_with_changed_access(upgrade);
 	if (reopened != NULL)
 	{
 		pg_log_error("database \"%s\" has been opened or closed to connections since the copy was made", reopened);
@@ -475,7 +475,7 @@ check_leader_has_slots(const UpgradeState *prepare)
 		return false;
 	}
 	pg_log_error("\"%s\" leads, and does not have the slots that the copy reads",
-				 prepare->survey->leader->name);
+				 upgrade->survey->leader->name);
 	pg_log_error_hint("Start the member that led before, and run this again: it leads again, and the copy "
 					  "continues. If that server is lost, begin again with --remove.");
 	return false;
@@ -486,9 +486,9 @@ check_leader_has_slots(const UpgradeState *prepare)
  * transaction.  -1 = nobody knows.
  */
 static int64
-count_apply_errors(const UpgradeState *prepare)
+count_apply_errors(const UpgradeState *upgrade)
 {
-	PGconn	   *conn = new_cluster_connect(prepare, prepare->database);
+	PGconn	   *conn = new_cluster_connect(upgrade, upgrade->database);
 	char	   *count = conn == NULL ? NULL :
 		sql_get_value(conn, "SELECT pg_catalog.sum(apply_error_count) FROM pg_catalog.pg_stat_subscription_stats"
 					  " WHERE subname = '" UPGRADE_NAME "'");
@@ -507,51 +507,51 @@ typedef struct CatchupProgress
 
 /* A long transaction takes its time, and one that fails in the end never gets there. */
 static bool
-replication_is_stalled(const UpgradeState *prepare, CatchupProgress *pace, double bytes, bool all)
+replication_is_stalled(const UpgradeState *upgrade, CatchupProgress *progress, double bytes, bool all_slots_active)
 {
 	int64		errors;
 
-	if (pace->last_progress_ms == 0 || bytes < pace->min_lag_bytes)
+	if (progress->last_progress_ms == 0 || bytes < progress->min_lag_bytes)
 	{
-		*pace = (CatchupProgress) {.min_lag_bytes = bytes,.last_progress_ms = monotonic_ms(),.baseline_errors = -1};
+		*progress = (CatchupProgress) {.min_lag_bytes = bytes,.last_progress_ms = monotonic_ms(),.baseline_errors = -1};
 		return false;
 	}
-	errors = count_apply_errors(prepare);
-	if (pace->baseline_errors < 0)
-		pace->baseline_errors = errors;
-	else if (all && errors == pace->last_errors)
-		pace->last_progress_ms = monotonic_ms();
-	pace->last_errors = errors;
-	return monotonic_ms() - pace->last_progress_ms > STALL_TIMEOUT_MS ||
-		(pace->baseline_errors >= 0 && errors >= pace->baseline_errors + APPLY_ERRORS_MAX);
+	errors = count_apply_errors(upgrade);
+	if (progress->baseline_errors < 0)
+		progress->baseline_errors = errors;
+	else if (all_slots_active && errors == progress->last_errors)
+		progress->last_progress_ms = monotonic_ms();
+	progress->last_errors = errors;
+	return monotonic_ms() - progress->last_progress_ms > STALL_TIMEOUT_MS ||
+		(progress->baseline_errors >= 0 && errors >= progress->baseline_errors + APPLY_ERRORS_MAX);
 }
 
 bool
-new_cluster_wait_for_catchup(const UpgradeState *prepare)
+new_cluster_wait_for_catchup(const UpgradeState *upgrade)
 {
-	char	   *position = !check_leader_has_slots(prepare) ? NULL:
-		sql_get_value(prepare->env.leader, "SELECT pg_catalog.pg_current_wal_insert_lsn()");
-	CatchupProgress		pace = {0};
+	char	   *lsn = !check_leader_has_slots(upgrade) ? NULL:
+		sql_get_value(upgrade->env.leader, "SELECT pg_catalog.pg_current_wal_insert_lsn()");
+	CatchupProgress		progress = {0};
 
-	while (position != NULL && !interrupted())
+	while (lsn != NULL && !interrupted())
 	{
-		PGresult   *row = query_replication_lag(prepare, position);
+		PGresult   *row = query_replication_lag(upgrade, lsn);
 		PGconn	   *conn;
 		double		bytes;
-		bool		all;
+		bool		all_slots_active;
 
 		if (row == NULL)
 			return false;
 		bytes = atof(result_field(row, 0, "bytes"));
-		all = strcmp(result_field(row, 0, "active"), result_field(row, 0, "count")) == 0;
+		all_slots_active = strcmp(result_field(row, 0, "active"), result_field(row, 0, "count")) == 0;
 		PQclear(row);
 		if (bytes <= 0)
 			return true;
 		print_lag_progress(bytes);
-		if (replication_is_stalled(prepare, &pace, bytes, all))
+		if (replication_is_stalled(upgrade, &progress, bytes, all_slots_active))
 		{
 			pg_log_error("the copy does not follow the cluster");
-			conn = new_cluster_connect(prepare, prepare->database);
+			conn = new_cluster_connect(upgrade, upgrade->database);
 			if (conn != NULL)
 				report_last_apply_error(conn);
 			PQfinish(conn);
@@ -570,13 +570,13 @@ copy_unsynced_tables(PGconn *from, PGconn *to)
 }
 
 bool
-for_each_database_pair(const UpgradeState *prepare, bool (*step) (PGconn *from, PGconn *to))
+for_each_database_pair(const UpgradeState *upgrade, bool (*step) (PGconn *from, PGconn *to))
 {
-	for (int i = 0; i < prepare->database_count; i++)
+	for (int i = 0; i < upgrade->database_count; i++)
 	{
-		const Database *database = &prepare->databases[i];
-		PGconn	   *from = database->disallows_connections ? NULL : old_cluster_connect(prepare, database->name);
-		PGconn	   *to = from != NULL ? new_cluster_connect(prepare, database->name) : NULL;
+		const Database *database = &upgrade->databases[i];
+		PGconn	   *from = database->disallows_connections ? NULL : old_cluster_connect(upgrade, database->name);
+		PGconn	   *to = from != NULL ? new_cluster_connect(upgrade, database->name) : NULL;
 		bool		done = database->disallows_connections || (to != NULL && step(from, to));
 
 		PQfinish(from);

@@ -52,25 +52,25 @@ append_subscription_states(PGconn *conn, PQExpBuffer text)
 }
 
 bool
-user_subscriptions_save(const UpgradeState *prepare, const char *directory)
+user_subscriptions_save(const UpgradeState *upgrade, const char *directory)
 {
 	PQExpBuffer text = createPQExpBuffer();
-	bool		noted = true;
+	bool		saved = true;
 
-	if (PQserverVersion(prepare->env.leader) >= 170000)
+	if (PQserverVersion(upgrade->env.leader) >= 170000)
 		return true;
-	for (int i = 0; noted && i < prepare->database_count; i++)
+	for (int i = 0; saved && i < upgrade->database_count; i++)
 	{
-		PGconn	   *conn = prepare->databases[i].disallows_connections ? NULL :
-			old_cluster_connect(prepare, prepare->databases[i].name);
+		PGconn	   *conn = upgrade->databases[i].disallows_connections ? NULL :
+			old_cluster_connect(upgrade, upgrade->databases[i].name);
 
-		noted = prepare->databases[i].disallows_connections || (conn != NULL && append_subscription_states(conn, text));
+		saved = upgrade->databases[i].disallows_connections || (conn != NULL && append_subscription_states(conn, text));
 		PQfinish(conn);
 	}
-	if (noted && text->len > 0)
+	if (saved && text->len > 0)
 		file_write(path_join(directory, SAVED_SUBSCRIPTIONS_FILE), text->data);
 	destroyPQExpBuffer(text);
-	return noted;
+	return saved;
 }
 
 /* Its end is a checksum, shorter than an entry.  0 = nothing has come from there yet. */
@@ -113,7 +113,7 @@ static const char restore_origin_sql[] =
 static const char enable_command_sql[] = "SELECT format('ALTER SUBSCRIPTION %I ENABLE', s.subname)" FROM_NAMED_SUBSCRIPTION;
 
 static bool
-restore_subscription(const UpgradeState *prepare, const char *line)
+restore_subscription(const UpgradeState *upgrade, const char *line)
 {
 	unsigned int database;
 	int			origin;
@@ -122,15 +122,15 @@ restore_subscription(const UpgradeState *prepare, const char *line)
 	const char *given[2] = {values[0], values[1]};
 	char	   *name;
 	uint64		lsn;
-	PGconn	   *conn = new_cluster_connect(prepare, prepare->database);
+	PGconn	   *conn = new_cluster_connect(upgrade, upgrade->database);
 	bool		done;
 
 	if (conn == NULL || sscanf(line, "%u %d %c %s %s", &database, &origin, &enabled, values[0], values[1]) != 5)
 		return false;
 	name = sql_get_value(conn, psprintf("SELECT datname FROM pg_catalog.pg_database WHERE oid = %u", database));
 	PQfinish(conn);
-	conn = name != NULL ? new_cluster_connect(prepare, name) : NULL;
-	lsn = read_origin_lsn(prepare->env.old_server.directory, origin);
+	conn = name != NULL ? new_cluster_connect(upgrade, name) : NULL;
+	lsn = read_origin_lsn(upgrade->env.old_server.directory, origin);
 	done = conn != NULL && sql_exec(conn, "BEGIN") &&
 		query_command(conn, restore_tables_sql, 2, given, STATEMENT_TIMEOUT_MS);
 	given[1] = psprintf("%X/%X", (uint32) (lsn >> 32), (uint32) lsn);
@@ -141,14 +141,14 @@ restore_subscription(const UpgradeState *prepare, const char *line)
 }
 
 bool
-user_subscriptions_restore(const UpgradeState *prepare)
+user_subscriptions_restore(const UpgradeState *upgrade)
 {
-	char	   *path = path_join(prepare->new_server.directory, SAVED_SUBSCRIPTIONS_FILE);
+	char	   *path = path_join(upgrade->new_server.directory, SAVED_SUBSCRIPTIONS_FILE);
 	char	   *rest = file_read_if_possible(path);
 
 	for (char *line; rest != NULL && (line = strsep(&rest, "\n")) != NULL;)
 	{
-		if (line[0] != '\0' && !restore_subscription(prepare, line))
+		if (line[0] != '\0' && !restore_subscription(upgrade, line))
 		{
 			pg_log_error_hint("A subscription does not continue yet. Run the command again to go on.");
 			return false;

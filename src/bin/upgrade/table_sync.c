@@ -21,7 +21,7 @@
 static PGresult *
 find_unsynced_tables(PGconn *from, PGconn *to)
 {
-	static const char question[] =
+	static const char sql[] =
 		"SELECT c.oid::pg_catalog.regclass AS name, EXISTS (SELECT FROM pg_catalog.pg_constraint f"
 		"  WHERE f.confrelid = c.oid AND f.conrelid <> c.oid) AS referenced"
 		" FROM pg_catalog.pg_class c WHERE c.relkind = 'r' AND c.relpersistence = 'p' AND " IS_USER_RELATION
@@ -33,7 +33,7 @@ find_unsynced_tables(PGconn *from, PGconn *to)
 										  " WHERE pubname = '" UPGRADE_NAME "'");
 	const char *values[] = {published};
 
-	return published == NULL ? NULL : query_checked(to, question, 1, values, STATEMENT_TIMEOUT_MS);
+	return published == NULL ? NULL : query_checked(to, sql, 1, values, STATEMENT_TIMEOUT_MS);
 }
 
 bool
@@ -84,7 +84,7 @@ delete_all_rows(PGconn *to, const char *name, const char *literal)
 static bool
 empty_table(PGconn *to, const char *name, bool referenced)
 {
-	static const char question[] =
+	static const char sql[] =
 		"SELECT pg_catalog.format('ALTER TABLE %%s DISABLE %%s %%I', relation::pg_catalog.regclass, kind, name),"
 		" pg_catalog.format('ALTER TABLE %%s ENABLE ALWAYS %%s %%I', relation::pg_catalog.regclass, kind, name)"
 		" FROM (SELECT tgrelid, 'TRIGGER', tgname FROM pg_catalog.pg_trigger"
@@ -97,7 +97,7 @@ empty_table(PGconn *to, const char *name, bool referenced)
 	bool		done = sql_exec(to, "BEGIN") &&
 		query_command(to, psprintf("LOCK TABLE ONLY %s", name), 0, NULL, EMPTY_TABLE_TIMEOUT_MS) &&
 		check_still_plain_table(to, name, literal) &&
-		(always = sql_get_rows(to, psprintf(question, literal))) != NULL;
+		(always = sql_get_rows(to, psprintf(sql, literal))) != NULL;
 
 	for (int i = 0; done && i < PQntuples(always); i++)
 		done = sql_exec(to, PQgetvalue(always, i, 0));
@@ -114,14 +114,14 @@ empty_table(PGconn *to, const char *name, bool referenced)
 static bool
 refresh_subscription(PGconn *to)
 {
-	int64		until = monotonic_ms() + REFRESH_RETRY_MS;
+	int64		deadline = monotonic_ms() + REFRESH_RETRY_MS;
 
 	while (!interrupted())
 	{
 		PGresult   *result = query(to, "ALTER SUBSCRIPTION " UPGRADE_NAME " REFRESH PUBLICATION", 0, NULL,
 								   STATEMENT_TIMEOUT_MS, NULL, NULL);
 		bool		done = PQresultStatus(result) == PGRES_COMMAND_OK;
-		bool		again = !done && has_sqlstate(result, "42P01") && monotonic_ms() < until;
+		bool		again = !done && has_sqlstate(result, "42P01") && monotonic_ms() < deadline;
 
 		if (!done && !again && result != NULL)
 			report_sql_error(result);
@@ -164,7 +164,7 @@ table_sync_start(PGconn *from, PGconn *to)
 bool
 table_sync_wait(PGconn *to, int timeout_ms)
 {
-	int64		until = monotonic_ms() + timeout_ms;
+	int64		deadline = monotonic_ms() + timeout_ms;
 
 	while (!interrupted())
 	{
@@ -173,7 +173,7 @@ table_sync_wait(PGconn *to, int timeout_ms)
 
 		if (table == NULL)
 			return PQstatus(to) == CONNECTION_OK;
-		if (monotonic_ms() >= until)
+		if (monotonic_ms() >= deadline)
 		{
 			pg_log_error("database \"%s\": table %s is still being copied", PQdb(to), table);
 			pg_log_error_hint("Run this again when it is there.");

@@ -38,13 +38,13 @@ detect_unrecognized_parameter(const char *line, void *arg)
 
 /* In an empty data directory of the new release, whose server needs no port for this. */
 static bool
-accepts_column_option(const UpgradeEnv *major, const char *directory, const char *option)
+accepts_column_option(const UpgradeEnv *env, const char *directory, const char *option)
 {
 	static const char script[] =
 		"printf 'CREATE TABLE pg_temp.t (i int)\\nALTER TABLE pg_temp.t ALTER i SET (%s = 1)\\n' \"$1\" |"
 		" \"$2\" --single -D \"$3\" template1";
 	const char *arguments[] = {"/bin/sh", "-c", script, "sh", option,
-	psprintf("%s/postgres", major->new_bindir), directory, NULL};
+	psprintf("%s/postgres", env->new_bindir), directory, NULL};
 	bool		refused = false;
 
 	return !hear_program(arguments, detect_unrecognized_parameter, &refused) || !refused;
@@ -52,10 +52,10 @@ accepts_column_option(const UpgradeEnv *major, const char *directory, const char
 
 /* What all databases have in common is asked once: each answer takes the start of a server. */
 static bool
-check_column_options_in_database(UpgradeEnv *major, const char *directory, const char *database, PQExpBuffer asked)
+check_column_options_in_database(UpgradeEnv *env, const char *directory, const char *database, PQExpBuffer tested_options)
 {
-	PGconn	   *conn = old_cluster_connect_for_checks(major, database);
-	PGresult   *rows = conn != NULL ? query_checked(conn, column_options_sql, 0, NULL, major->timeout_ms) : NULL;
+	PGconn	   *conn = old_cluster_connect_for_checks(env, database);
+	PGresult   *rows = conn != NULL ? query_checked(conn, column_options_sql, 0, NULL, env->timeout_ms) : NULL;
 	bool		known = true;
 
 	for (int i = 0; known && rows != NULL && i < PQntuples(rows); i++)
@@ -63,14 +63,14 @@ check_column_options_in_database(UpgradeEnv *major, const char *directory, const
 		const char *option = PQgetvalue(rows, i, 0);
 		const char *word = psprintf(" %s ", option);
 
-		if (strstr(asked->data, word) != NULL)
+		if (strstr(tested_options->data, word) != NULL)
 			continue;
-		appendPQExpBufferStr(asked, word);
-		known = accepts_column_option(major, directory, option);
+		appendPQExpBufferStr(tested_options, word);
+		known = accepts_column_option(env, directory, option);
 		if (!known)
-			FAIL(&major->report, "this minor release of PostgreSQL %d is too old: it refuses columns with the "
-				 "option %s, which PostgreSQL %s gives them - install a newer one", major->new_version, option,
-				 PQparameterStatus(major->leader, "server_version"));
+			FAIL(&env->report, "this minor release of PostgreSQL %d is too old: it refuses columns with the "
+				 "option %s, which PostgreSQL %s gives them - install a newer one", env->new_version, option,
+				 PQparameterStatus(env->leader, "server_version"));
 	}
 	PQclear(rows);
 	PQfinish(conn);
@@ -79,20 +79,20 @@ check_column_options_in_database(UpgradeEnv *major, const char *directory, const
 
 /* target_version.c: asks the new release, in an empty data directory of it. */
 static void
-check_column_options(UpgradeEnv *major, const char *directory)
+check_column_options(UpgradeEnv *env, const char *directory)
 {
-	PGresult   *databases = query_checked(major->leader, "SELECT datname FROM pg_catalog.pg_database"
+	PGresult   *databases = query_checked(env->leader, "SELECT datname FROM pg_catalog.pg_database"
 									 " WHERE datallowconn AND datname <> 'template0' ORDER BY oid",
-									 0, NULL, major->timeout_ms);
-	PQExpBuffer asked = createPQExpBuffer();
+									 0, NULL, env->timeout_ms);
+	PQExpBuffer tested_options = createPQExpBuffer();
 
 	for (int i = 0; databases != NULL && i < PQntuples(databases) && !interrupted(); i++)
 	{
-		if (!check_column_options_in_database(major, directory, PQgetvalue(databases, i, 0), asked))
+		if (!check_column_options_in_database(env, directory, PQgetvalue(databases, i, 0), tested_options))
 			break;
 	}
 	PQclear(databases);
-	destroyPQExpBuffer(asked);
+	destroyPQExpBuffer(tested_options);
 }
 
 /* ---------------------------------------------------------------------------------------------- */
@@ -108,44 +108,44 @@ static int
 major_version_in_bindir(const char *bindir)
 {
 	const char *arguments[] = {psprintf("%s/postgres", bindir), "--version", NULL};
-	char	   *answer = NULL;
+	char	   *response = NULL;
 	const char *number;
 
-	if (access(arguments[0], X_OK) != 0 || !ask_program(arguments, &answer) || answer == NULL)
+	if (access(arguments[0], X_OK) != 0 || !ask_program(arguments, &response) || response == NULL)
 		return 0;
-	number = strstr(answer, "(PostgreSQL) ");
+	number = strstr(response, "(PostgreSQL) ");
 	return number != NULL ? atoi(number + strlen("(PostgreSQL) ")) : 0;
 }
 
 bool
-upgrade_find_new_bindir(UpgradeEnv *major, const char *given)
+upgrade_find_new_bindir(UpgradeEnv *env, const char *given)
 {
 	for (size_t i = 0; given == NULL && i < lengthof(bindir_patterns); i++)
 	{
-		char	   *place = pg_malloc(MAXPGPATH);
+		char	   *candidate = pg_malloc(MAXPGPATH);
 
-		snprintf(place, MAXPGPATH, bindir_patterns[i], major->new_version);
-		if (major_version_in_bindir(place) == major->new_version)
+		snprintf(candidate, MAXPGPATH, bindir_patterns[i], env->new_version);
+		if (major_version_in_bindir(candidate) == env->new_version)
 		{
-			major->new_bindir = place;
+			env->new_bindir = candidate;
 			break;
 		}
 	}
-	if (given != NULL && major_version_in_bindir(given) == major->new_version)
-		major->new_bindir = given;
-	if (major->new_bindir == NULL)
-		FAIL(&major->report, "PostgreSQL %d was not found on this host - install its server and "
-			 "pg_quorum for it, or name the directory of its programs with --new-bindir", major->new_version);
-	else if (access(psprintf("%s/pg_upgrade", major->new_bindir), X_OK) != 0 ||
-			 access(psprintf("%s/initdb", major->new_bindir), X_OK) != 0)
+	if (given != NULL && major_version_in_bindir(given) == env->new_version)
+		env->new_bindir = given;
+	if (env->new_bindir == NULL)
+		FAIL(&env->report, "PostgreSQL %d was not found on this host - install its server and "
+			 "pg_quorum for it, or name the directory of its programs with --new-bindir", env->new_version);
+	else if (access(psprintf("%s/pg_upgrade", env->new_bindir), X_OK) != 0 ||
+			 access(psprintf("%s/initdb", env->new_bindir), X_OK) != 0)
 	{
-		FAIL(&major->report, "\"%s\" lacks pg_upgrade or initdb - install the server packages",
-			 major->new_bindir);
-		major->new_bindir = NULL;
+		FAIL(&env->report, "\"%s\" lacks pg_upgrade or initdb - install the server packages",
+			 env->new_bindir);
+		env->new_bindir = NULL;
 	}
 	else
-		OK("PostgreSQL %d is installed here: %s", major->new_version, major->new_bindir);
-	return major->new_bindir != NULL;
+		OK("PostgreSQL %d is installed here: %s", env->new_version, env->new_bindir);
+	return env->new_bindir != NULL;
 }
 
 /* ---- settings --------------------------------------------------------------------------- */
@@ -174,7 +174,7 @@ typedef struct CollectedErrors
 static bool
 collect_setting_error(const char *line, void *arg)
 {
-	CollectedErrors *complaints = arg;
+	CollectedErrors *errors = arg;
 	const char *text = strstr(line, "LOG:  ");
 	const char *name = strstr(line, "parameter \"");
 	const char *file;			/* one that is removed again */
@@ -183,12 +183,12 @@ collect_setting_error(const char *line, void *arg)
 		return true;
 	text += strlen("LOG:  ");
 	file = strstr(text, " in file \"");
-	appendPQExpBuffer(complaints->text, "%s%.*s", complaints->count++ > 0 ? "; " : "",
+	appendPQExpBuffer(errors->text, "%s%.*s", errors->count++ > 0 ? "; " : "",
 					  file != NULL ? (int) (file - text) : (int) strcspn(text, "\r\n"), text);
 	if (name != NULL)
 	{
 		name = strchr(name, '"') + 1;
-		appendPQExpBuffer(complaints->names, "%s%.*s", complaints->names->len > 1 ? "," : "",
+		appendPQExpBuffer(errors->names, "%s%.*s", errors->names->len > 1 ? "," : "",
 						  (int) strspn(name, SETTING_NAME_CHARS), name);
 	}
 	return true;
@@ -196,12 +196,12 @@ collect_setting_error(const char *line, void *arg)
 
 /* Only what this extension has set can it take back. */
 static const char *
-build_settings_hint(UpgradeEnv *major, const CollectedErrors *complaints)
+build_settings_hint(UpgradeEnv *env, const CollectedErrors *errors)
 {
-	const char *values[] = {psprintf("%s}", complaints->names->data)};
-	char	   *resets = query_value(major->leader, "SELECT pg_catalog.string_agg(DISTINCT ' --reset=' || name, '')"
+	const char *values[] = {psprintf("%s}", errors->names->data)};
+	char	   *resets = query_value(env->leader, "SELECT pg_catalog.string_agg(DISTINCT ' --reset=' || name, '')"
 									 " FROM quorum.setting_values WHERE name = ANY ($1::text[]) AND member = ''",
-									 1, values, major->timeout_ms);
+									 1, values, env->timeout_ms);
 
 	if (resets == NULL)
 		return "change them first where they are set: in a configuration file, or by ALTER ROLE or ALTER DATABASE";
@@ -226,31 +226,31 @@ write_settings_file(const char *directory, const PGresult *rows)
 }
 
 static bool
-check_settings_accepted(UpgradeEnv *major, const char *directory)
+check_settings_accepted(UpgradeEnv *env, const char *directory)
 {
-	const char *arguments[] = {psprintf("%s/postgres", major->new_bindir), "-C", "max_connections", "-D",
+	const char *arguments[] = {psprintf("%s/postgres", env->new_bindir), "-C", "max_connections", "-D",
 	directory, NULL};
-	PGresult   *rows = query_checked(major->leader, settings_in_use_sql, 0, NULL, major->timeout_ms);
-	CollectedErrors	complaints = {.text = createPQExpBuffer(), .names = createPQExpBuffer()};
-	bool		taken;
+	PGresult   *rows = query_checked(env->leader, settings_in_use_sql, 0, NULL, env->timeout_ms);
+	CollectedErrors	errors = {.text = createPQExpBuffer(), .names = createPQExpBuffer()};
+	bool		accepted;
 
 	if (rows == NULL)
 	{
-		WARN(&major->report, "the settings could not be read");
+		WARN(&env->report, "the settings could not be read");
 		return false;
 	}
 	write_settings_file(directory, rows);
-	appendPQExpBufferChar(complaints.names, '{');
-	taken = hear_program(arguments, collect_setting_error, &complaints);
-	if (taken)
-		OK("PostgreSQL %d knows the %d settings that are in use", major->new_version, PQntuples(rows));
+	appendPQExpBufferChar(errors.names, '{');
+	accepted = hear_program(arguments, collect_setting_error, &errors);
+	if (accepted)
+		OK("PostgreSQL %d knows the %d settings that are in use", env->new_version, PQntuples(rows));
 	else
-		FAIL(&major->report, "PostgreSQL %d does not take these settings: %s - %s", major->new_version,
-			 complaints.text->data, build_settings_hint(major, &complaints));
+		FAIL(&env->report, "PostgreSQL %d does not take these settings: %s - %s", env->new_version,
+			 errors.text->data, build_settings_hint(env, &errors));
 	PQclear(rows);
-	destroyPQExpBuffer(complaints.text);
-	destroyPQExpBuffer(complaints.names);
-	return taken;
+	destroyPQExpBuffer(errors.text);
+	destroyPQExpBuffer(errors.names);
+	return accepted;
 }
 
 /* ---- data ------------------------------------------------------------------------------- */
@@ -285,9 +285,9 @@ match_setting_name(const char *line, void *arg)
 }
 
 bool
-new_version_has_setting(const UpgradeEnv *major, const char *name)
+new_version_has_setting(const UpgradeEnv *env, const char *name)
 {
-	const char *arguments[] = {psprintf("%s/postgres", major->new_bindir), "--describe-config", NULL};
+	const char *arguments[] = {psprintf("%s/postgres", env->new_bindir), "--describe-config", NULL};
 	SettingLookup		setting = {.name = name};
 
 	(void) hear_program(arguments, match_setting_name, &setting);
@@ -296,7 +296,7 @@ new_version_has_setting(const UpgradeEnv *major, const char *name)
 
 /* pg_upgrade asks the new server whether it has room for the slots and subscriptions. */
 static void
-configure_slot_capacity(const UpgradeEnv *major, const char *directory, const PGresult *row)
+configure_slot_capacity(const UpgradeEnv *env, const char *directory, const PGresult *row)
 {
 	const char *origins = "max_active_replication_origins";
 	const char *plugins = "output_plugin_libraries";
@@ -304,25 +304,25 @@ configure_slot_capacity(const UpgradeEnv *major, const char *directory, const PG
 
 	settings_add(&settings, "wal_level", "logical");
 	settings_add(&settings, "max_replication_slots", result_field(row, 0, "positions"));
-	if (new_version_has_setting(major, origins))
+	if (new_version_has_setting(env, origins))
 		settings_add(&settings, origins, result_field(row, 0, "positions"));
-	if (new_version_has_setting(major, plugins))
+	if (new_version_has_setting(env, plugins))
 		settings_add(&settings, plugins, result_field(row, 0, "plugins"));
 	conf_update_file(psprintf("%s/postgresql.auto.conf", directory), NULL, &settings);
 }
 
 bool
-new_version_initdb(const UpgradeEnv *major, const char *directory, const PGresult *row)
+new_version_initdb(const UpgradeEnv *env, const char *directory, const PGresult *row)
 {
 	bool		checksums = strcmp(result_field(row, 0, "checksums"), "on") == 0;
-	const char *arguments[] = {psprintf("%s/initdb", major->new_bindir), "-D", directory, "-U",
+	const char *arguments[] = {psprintf("%s/initdb", env->new_bindir), "-D", directory, "-U",
 		result_field(row, 0, "owner"), "--auth=trust", "--no-sync",
 		psprintf("--wal-segsize=%s", result_field(row, 0, "segment")),
-	checksums ? "--data-checksums" : major->new_version >= 18 ? "--no-data-checksums" : NULL, NULL};
+	checksums ? "--data-checksums" : env->new_version >= 18 ? "--no-data-checksums" : NULL, NULL};
 
 	if (!run_program(arguments, NULL, NULL))
 		return false;
-	configure_slot_capacity(major, directory, row);
+	configure_slot_capacity(env, directory, row);
 	return true;
 }
 
@@ -389,80 +389,80 @@ append_pg_upgrade_reports(PQExpBuffer text, const char *directory, int depth)
 static bool
 collect_pg_upgrade_error(const char *line, void *arg)
 {
-	CollectedErrors *complaints = arg;
+	CollectedErrors *errors = arg;
 	size_t		length = strlen(line);
 
 	if (strncmp(line, "If pg_upgrade fails", 19) == 0 || strncmp(line, "new cluster before", 18) == 0)
 		return true;
-	if (complaints->count == 0 && (length < 2 || strcmp(line + length - 2, "ok") == 0 ||
+	if (errors->count == 0 && (length < 2 || strcmp(line + length - 2, "ok") == 0 ||
 								   line[0] == '-' || strncmp(line, "Performing", 10) == 0))
 		return true;
 	if (strstr(line, ".txt") == NULL && strstr(line, "is in the file") == NULL &&
-		strncmp(line, "Failure", 7) != 0 && complaints->count++ < 12)
-		append_collapsing_whitespace(complaints->text, line);
+		strncmp(line, "Failure", 7) != 0 && errors->count++ < 12)
+		append_collapsing_whitespace(errors->text, line);
 	return true;
 }
 
 char *
 pg_upgrade_run_collect_errors(const char *const *arguments, const char *directory, const char *options)
 {
-	CollectedErrors	complaints = {.text = createPQExpBuffer()};
+	CollectedErrors	errors = {.text = createPQExpBuffer()};
 
-	if (run_client_with_safe_options(arguments, options, hear_program, collect_pg_upgrade_error, &complaints))
+	if (run_client_with_safe_options(arguments, options, hear_program, collect_pg_upgrade_error, &errors))
 		return NULL;
-	append_pg_upgrade_reports(complaints.text, psprintf("%s/pg_upgrade_output.d", directory), 2);
-	return complaints.text->data;
+	append_pg_upgrade_reports(errors.text, psprintf("%s/pg_upgrade_output.d", directory), 2);
+	return errors.text->data;
 }
 
 static void
-check_data_and_startup(UpgradeEnv *major, const char *directory, bool takes_settings)
+check_data_and_startup(UpgradeEnv *env, const char *directory, bool settings_accepted)
 {
 	char	   *host;
 	char	   *port;
 	char	   *empty = psprintf("%s/new", directory);
-	const char *quietly = no_triggers_session_options(PQserverVersion(major->leader) / 10000);
+	const char *session_options = no_triggers_session_options(PQserverVersion(env->leader) / 10000);
 	char	   *old_bindir = pg_strdup(program("postgres"));
 	PGresult   *row;
-	char	   *complaint;
+	char	   *error;
 
 	*strrchr(old_bindir, '/') = '\0';
-	if (!server_address(major->old_server.directory, &host, &port))
+	if (!server_address(env->old_server.directory, &host, &port))
 	{
-		WARN(&major->report, "pg_upgrade was not asked: no server runs in \"%s\"",
-			 major->old_server.directory);
+		WARN(&env->report, "pg_upgrade was not asked: no server runs in \"%s\"",
+			 env->old_server.directory);
 		return;
 	}
-	row = query_checked(major->leader, initdb_params_sql, 0, NULL, major->timeout_ms);
-	if (row == NULL || !new_version_initdb(major, empty, row))
-		WARN(&major->report, "pg_upgrade was not asked: there is nothing to compare the data with");
+	row = query_checked(env->leader, initdb_params_sql, 0, NULL, env->timeout_ms);
+	if (row == NULL || !new_version_initdb(env, empty, row))
+		WARN(&env->report, "pg_upgrade was not asked: there is nothing to compare the data with");
 	else
 	{
-		const char *arguments[] = {psprintf("%s/pg_upgrade", major->new_bindir), "--check",
-			"--old-bindir", old_bindir, "--new-bindir", major->new_bindir,
-			"--old-datadir", major->old_server.directory, "--new-datadir", empty,
+		const char *arguments[] = {psprintf("%s/pg_upgrade", env->new_bindir), "--check",
+			"--old-bindir", old_bindir, "--new-bindir", env->new_bindir,
+			"--old-datadir", env->old_server.directory, "--new-datadir", empty,
 			"--old-port", port, "--new-port", psprintf("%d", atoi(port) == 50432 ? 50433 : 50432),
 		"--username", result_field(row, 0, "owner"), "--socketdir", directory, NULL};
 
-		check_column_options(major, empty);
-		complaint = pg_upgrade_run_collect_errors(arguments, empty, quietly);
-		if (complaint == NULL)
-			OK("pg_upgrade %d finds nothing in the way", major->new_version);
+		check_column_options(env, empty);
+		error = pg_upgrade_run_collect_errors(arguments, empty, session_options);
+		if (error == NULL)
+			OK("pg_upgrade %d finds nothing in the way", env->new_version);
 		/* a copy has none of them */
-		else if (!major->in_place && strstr(complaint, "logical replication slots") != NULL)
-			OK("pg_upgrade %d finds nothing in the way but logical slots, which stay", major->new_version);
-		else if (!major->in_place && strstr(complaint, "must allow connections") != NULL)
+		else if (!env->in_place && strstr(error, "logical replication slots") != NULL)
+			OK("pg_upgrade %d finds nothing in the way but logical slots, which stay", env->new_version);
+		else if (!env->in_place && strstr(error, "must allow connections") != NULL)
 			NOT_TESTED("pg_upgrade %d wants to connect to each database: only in a copy it can, where "
-					   "each is open", major->new_version);
+					   "each is open", env->new_version);
 		else
-			FAIL(&major->report, "pg_upgrade %d refuses: %s", major->new_version, complaint);
-		if (upgrade_check_preload_libraries(major, empty) && takes_settings)
-			upgrade_check_server_starts(major, empty, directory, result_field(row, 0, "owner"));
+			FAIL(&env->report, "pg_upgrade %d refuses: %s", env->new_version, error);
+		if (upgrade_check_preload_libraries(env, empty) && settings_accepted)
+			upgrade_check_server_starts(env, empty, directory, result_field(row, 0, "owner"));
 	}
 	PQclear(row);
 }
 
 void
-upgrade_check_new_version(UpgradeEnv *major)
+upgrade_check_new_version(UpgradeEnv *env)
 {
 	const char *temp = getenv("TMPDIR");
 	char	   *directory = psprintf("%s/pg_quorum-XXXXXX", temp != NULL ? temp : "/tmp");
@@ -471,12 +471,12 @@ upgrade_check_new_version(UpgradeEnv *major)
 
 	if (mkdtemp(directory) == NULL || getcwd(here, sizeof(here)) == NULL || chdir(directory) != 0)
 	{
-		WARN(&major->report, "could not make a directory \"%s\": %m - settings and data were not "
+		WARN(&env->report, "could not make a directory \"%s\": %m - settings and data were not "
 			 "tested with the new release", directory);
 		return;
 	}
 	setenv("LC_ALL", "C", 1);	/* what these programs say is read here */
-	check_data_and_startup(major, directory, check_settings_accepted(major, directory));
+	check_data_and_startup(env, directory, check_settings_accepted(env, directory));
 	if (chdir(here) == 0)
 		(void) run_program(removal, NULL, NULL);
 }

@@ -40,67 +40,67 @@ collect_load_error(const char *line, void *arg)
 {
 	static const char *const missing[] = {"could not access file", "could not load library",
 	"incompatible library"};
-	char	  **complaint = arg;
+	char	  **error = arg;
 
-	for (size_t i = 0; *complaint == NULL && i < lengthof(missing); i++)
+	for (size_t i = 0; *error == NULL && i < lengthof(missing); i++)
 	{
 		const char *text = strstr(line, missing[i]);
 
 		if (text != NULL)
-			*complaint = pg_strdup(text);
+			*error = pg_strdup(text);
 	}
 	return true;
 }
 
 /* NULL when the new release has it; no server needs to run for this. */
 static char *
-try_load_library(const UpgradeEnv *major, const char *directory, const char *library, const char *path)
+try_load_library(const UpgradeEnv *env, const char *directory, const char *library, const char *path)
 {
 	static const char script[] =
 		"printf \"LOAD '%s'\\n\" \"$1\" | \"$2\" --single -c \"dynamic_library_path=$3\" -D \"$4\" template1";
 	const char *arguments[] = {"/bin/sh", "-c", script, "sh", library,
-	psprintf("%s/postgres", major->new_bindir), path, directory, NULL};
-	char	   *complaint = NULL;
+	psprintf("%s/postgres", env->new_bindir), path, directory, NULL};
+	char	   *error = NULL;
 
-	(void) hear_program(arguments, collect_load_error, &complaint);
-	return complaint;
+	(void) hear_program(arguments, collect_load_error, &error);
+	return error;
 }
 
 /* Packages are named after the release that they are for; NULL = not on this host. */
 static char *
-guess_new_package_name(const UpgradeEnv *major, const char *file)
+guess_new_package_name(const UpgradeEnv *env, const char *file)
 {
 	const char *arguments[] = {"/usr/bin/dpkg-query", "-S", file, NULL};
-	char	   *old = psprintf("-%d", PQserverVersion(major->leader) / 10000);
-	char	   *answer = NULL;
+	char	   *old = psprintf("-%d", PQserverVersion(env->leader) / 10000);
+	char	   *response = NULL;
 	char	   *number;
 
-	if (access(arguments[0], X_OK) != 0 || !ask_program(arguments, &answer) || answer == NULL)
+	if (access(arguments[0], X_OK) != 0 || !ask_program(arguments, &response) || response == NULL)
 		return NULL;
-	answer[strcspn(answer, ":")] = '\0';
-	number = strstr(answer, old);
+	response[strcspn(response, ":")] = '\0';
+	number = strstr(response, old);
 	return number == NULL ? NULL :
-		psprintf("%.*s-%d%s", (int) (number - answer), answer, major->new_version, number + strlen(old));
+		psprintf("%.*s-%d%s", (int) (number - response), response, env->new_version, number + strlen(old));
 }
 
 bool
-upgrade_check_preload_libraries(UpgradeEnv *major, const char *directory)
+upgrade_check_preload_libraries(UpgradeEnv *env, const char *directory)
 {
-	PGresult   *rows = query_checked(major->leader, preload_libraries_sql, 0, NULL, major->timeout_ms);
+	PGresult   *rows = query_checked(env->leader, preload_libraries_sql, 0, NULL, env->timeout_ms);
 	bool		all = true;
 
 	for (int i = 0; rows != NULL && i < PQntuples(rows) && !interrupted(); i++)
 	{
 		const char *library = result_field(rows, i, "library");
-		char	   *complaint = try_load_library(major, directory, library, result_field(rows, i, "path"));
+		char	   *error = try_load_library(env, directory, library, result_field(rows, i, "path"));
 		char	   *package;
 
-		if (complaint == NULL)
+		if (error == NULL)
 			continue;
-		package = guess_new_package_name(major, psprintf("%s/%s.so", result_field(rows, i, "old_place"), library));
-		FAIL(&major->report, "PostgreSQL %d lacks the library \"%s\" of %s: %s - install %s, or take it out of "
-			 "that setting", major->new_version, library, result_field(rows, i, "settings"), complaint,
-			 package != NULL ? package : psprintf("it for PostgreSQL %d", major->new_version));
+		package = guess_new_package_name(env, psprintf("%s/%s.so", result_field(rows, i, "old_place"), library));
+		FAIL(&env->report, "PostgreSQL %d lacks the library \"%s\" of %s: %s - install %s, or take it out of "
+			 "that setting", env->new_version, library, result_field(rows, i, "settings"), error,
+			 package != NULL ? package : psprintf("it for PostgreSQL %d", env->new_version));
 		all = false;
 	}
 	PQclear(rows);
@@ -127,13 +127,13 @@ read_startup_failure_reason(const char *log)
 	for (char *line; rest != NULL && (line = strsep(&rest, "\n")) != NULL;)
 	{
 		const char *fatal = log_line_error_message(line, true);
-		const char *said = strstr(line, "LOG:  ");
+		const char *log_message = strstr(line, "LOG:  ");
 		const char *where = strstr(line, "CONTEXT:  ");
 
 		if (fatal != NULL)
 			append_unique_message(text, fatal);
-		else if (said != NULL)
-			before = said + strlen("LOG:  ");
+		else if (log_message != NULL)
+			before = log_message + strlen("LOG:  ");
 		else if (where != NULL && before != NULL)
 			append_unique_message(text, psprintf("%s (%s)", before, where + strlen("CONTEXT:  ")));
 	}
@@ -178,10 +178,10 @@ isolate_test_server(const char *directory, const char *sockets)
 
 /* As pg_upgrade starts it, so the library of this extension keeps still. */
 static char *
-start_and_stop_test_server(UpgradeState *prepare, const char *directory)
+start_and_stop_test_server(UpgradeState *upgrade, const char *directory)
 {
 	char	   *log = path_join(directory, "trial.log");
-	char	   *ctl = psprintf("%s/pg_ctl", prepare->env.new_bindir);
+	char	   *ctl = psprintf("%s/pg_ctl", upgrade->env.new_bindir);
 	const char *start[] = {ctl, "start", "-D", directory, "-l", log, "-o", "-b", "-w", "-s", NULL};
 	const char *stop[] = {ctl, "stop", "-D", directory, "-m", "immediate", "-w", "-s", NULL};
 	char	   *reason = NULL;
@@ -197,7 +197,7 @@ start_and_stop_test_server(UpgradeState *prepare, const char *directory)
 	else if (server_address(directory, &host, &port))
 	{
 		const char *const keywords[] = {"host", "port", "user", "dbname", "options", NULL};
-		const char *const values[] = {host, port, prepare->bootstrap_superuser, "template1", SAFE_SESSION_OPTIONS, NULL};
+		const char *const values[] = {host, port, upgrade->bootstrap_superuser, "template1", SAFE_SESSION_OPTIONS, NULL};
 		PGconn	   *conn = PQconnectdbParams(keywords, values, false);
 
 		/* An empty server has no passwords: one that asks for them, or refuses one, has started. */
@@ -205,7 +205,7 @@ start_and_stop_test_server(UpgradeState *prepare, const char *directory)
 			!PQconnectionUsedPassword(conn))
 			reason = pg_strdup(PQerrorMessage(conn));
 		if (PQstatus(conn) == CONNECTION_OK)
-			(void) collations_compare_icu_versions(prepare->env.leader, conn, &prepare->env.icu_version_differs);
+			(void) collations_compare_icu_versions(upgrade->env.leader, conn, &upgrade->env.icu_version_differs);
 		PQfinish(conn);
 	}
 	if (server_address(directory, &host, &port))
@@ -214,9 +214,9 @@ start_and_stop_test_server(UpgradeState *prepare, const char *directory)
 }
 
 void
-upgrade_check_server_starts(UpgradeEnv *major, const char *directory, const char *sockets, const char *owner)
+upgrade_check_server_starts(UpgradeEnv *env, const char *directory, const char *sockets, const char *owner)
 {
-	UpgradeState		trial = {.env = *major,.bootstrap_superuser = owner,.member_name = "trial",.host = "localhost",
+	UpgradeState		trial = {.env = *env,.bootstrap_superuser = owner,.member_name = "trial",.host = "localhost",
 	.port = 5432,.quorum_port = default_quorum_port(5432),.password = ""};
 	char	   *reason;
 
@@ -225,10 +225,10 @@ upgrade_check_server_starts(UpgradeEnv *major, const char *directory, const char
 		return;
 	isolate_test_server(directory, sockets);
 	reason = start_and_stop_test_server(&trial, directory);
-	major->icu_version_differs = trial.env.icu_version_differs;
+	env->icu_version_differs = trial.env.icu_version_differs;
 	if (reason != NULL && !interrupted())
-		FAIL(&major->report, "PostgreSQL %d does not start with the configuration of this cluster: %s - correct that "
-			 "in the cluster first", major->new_version, reason);
+		FAIL(&env->report, "PostgreSQL %d does not start with the configuration of this cluster: %s - correct that "
+			 "in the cluster first", env->new_version, reason);
 	else if (!interrupted())
-		OK("PostgreSQL %d starts with the configuration of this cluster", major->new_version);
+		OK("PostgreSQL %d starts with the configuration of this cluster", env->new_version);
 }

@@ -93,20 +93,20 @@ GENERATED_COLUMNS_SQL " AND EXISTS (SELECT FROM pg_catalog.pg_index i WHERE i.in
  * superuser_session.c: options of a superuser's session in which no trigger of users works, not even at the
  * login.  It may forbid changes of the schema, need a search_path, or write to a table.
  */
-extern const char *no_triggers_session_options(int release);
-extern PGconn *old_cluster_connect_for_checks(const UpgradeEnv *major, const char *database);
+extern const char *no_triggers_session_options(int version);
+extern PGconn *old_cluster_connect_for_checks(const UpgradeEnv *env, const char *database);
 
 /* database_check.c: what neither pg_upgrade nor logical replication takes along. */
-extern void upgrade_check_databases(UpgradeEnv *major);
+extern void upgrade_check_databases(UpgradeEnv *env);
 
 /* target_version.c: finds the new release on this host, and has it look at the settings and the data. */
-extern bool upgrade_find_new_bindir(UpgradeEnv *major, const char *given);
-extern void upgrade_check_new_version(UpgradeEnv *major);
+extern bool upgrade_find_new_bindir(UpgradeEnv *env, const char *given);
+extern void upgrade_check_new_version(UpgradeEnv *env);
 
 /* An empty data directory of the new release that pg_upgrade takes: row of initdb_params_sql. */
 extern const char initdb_params_sql[];
-extern bool new_version_initdb(const UpgradeEnv *major, const char *directory, const PGresult *row);
-extern bool new_version_has_setting(const UpgradeEnv *major, const char *name);
+extern bool new_version_initdb(const UpgradeEnv *env, const char *directory, const PGresult *row);
+extern bool new_version_has_setting(const UpgradeEnv *env, const char *name);
 
 /* pg_upgrade into that directory: NULL when it succeeds, else what it says. */
 extern char *pg_upgrade_run_collect_errors(const char *const *arguments, const char *directory,
@@ -116,14 +116,14 @@ extern char *pg_upgrade_run_collect_errors(const char *const *arguments, const c
  * test_start.c: whether the new release has the libraries that are preloaded, and starts as it
  * will be configured. Both need an empty data directory of it.
  */
-extern bool upgrade_check_preload_libraries(UpgradeEnv *major, const char *directory);
-extern void upgrade_check_server_starts(UpgradeEnv *major, const char *directory, const char *sockets,
+extern bool upgrade_check_preload_libraries(UpgradeEnv *env, const char *directory);
+extern void upgrade_check_server_starts(UpgradeEnv *env, const char *directory, const char *sockets,
 							const char *owner);
 
 /* service_switch.c: whether the new server can have its place among those that Debian starts. */
-extern void upgrade_check_service(UpgradeEnv *major);
+extern void upgrade_check_service(UpgradeEnv *env);
 
 /* work_directories.c: room for a second copy, beside a server that goes on. */
-extern void upgrade_check_disk_and_memory(UpgradeEnv *major);
+extern void upgrade_check_disk_and_memory(UpgradeEnv *env);
 
 #endif							/* PGQ_UPGRADE_CHECKS_H */

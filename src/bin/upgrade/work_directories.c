@@ -88,7 +88,7 @@ remove_matching_entries(const char *tablespace, const char *pattern)
  * tablespace as well, when nothing else is in it.
  */
 void
-remove_tablespace_version_dirs(const char *data, const char *pattern, bool whole)
+remove_tablespace_version_dirs(const char *data, const char *pattern, bool remove_if_empty)
 {
 	char	   *links = path_join(data, "pg_tblspc");
 	DIR		   *dir = opendir(links);
@@ -104,7 +104,7 @@ remove_tablespace_version_dirs(const char *data, const char *pattern, bool whole
 		{
 			target[length] = '\0';
 			remove_matching_entries(target, pattern);
-			if (whole)
+			if (remove_if_empty)
 				(void) rmdir(target);
 		}
 		free(link);
@@ -116,20 +116,20 @@ remove_tablespace_version_dirs(const char *data, const char *pattern, bool whole
 
 /* In place they are links, and keep what the new server deletes. */
 void
-report_old_tablespace_dirs(PGconn *conn, int release)
+report_old_tablespace_dirs(PGconn *conn, int version)
 {
 	char	   *names = sql_get_value(conn, psprintf("SELECT pg_catalog.string_agg(l || '/PG_%d_*', ' ' ORDER BY l)"
 													 " FROM pg_catalog.pg_tablespace, pg_catalog.pg_tablespace_location(oid) l"
-													 " WHERE l LIKE '/%%'", release));
+													 " WHERE l LIKE '/%%'", version));
 
 	if (names != NULL)
-		printf("with the data of PostgreSQL %d, remove what it has in tablespaces: %s\n", release, names);
+		printf("with the data of PostgreSQL %d, remove what it has in tablespaces: %s\n", version, names);
 }
 
 bool
-stop_and_remove_new_server(const UpgradeState *prepare)
+stop_and_remove_new_server(const UpgradeState *upgrade)
 {
-	const char *directory = prepare->new_server.directory;
+	const char *directory = upgrade->new_server.directory;
 	char	   *host;
 	char	   *port;
 
@@ -140,7 +140,7 @@ stop_and_remove_new_server(const UpgradeState *prepare)
 		!server_stop(&(LocalServer) {.directory = directory}))
 		return false;
 	/* The member of this host may have files of its own at the same place. */
-	remove_tablespace_version_dirs(directory, psprintf("PG_%d_*", prepare->env.new_version), true);
+	remove_tablespace_version_dirs(directory, psprintf("PG_%d_*", upgrade->env.new_version), true);
 	remove_directory_tree(directory);
 	return true;
 }
@@ -152,31 +152,31 @@ format_size(double bytes)
 }
 
 void
-upgrade_check_disk_and_memory(UpgradeEnv *major)
+upgrade_check_disk_and_memory(UpgradeEnv *env)
 {
-	PGresult   *row = query_checked(major->leader, resource_needs_sql, 0, NULL, major->timeout_ms);
+	PGresult   *row = query_checked(env->leader, resource_needs_sql, 0, NULL, env->timeout_ms);
 	double		memory = (double) sysconf(_SC_PHYS_PAGES) * sysconf(_SC_PAGESIZE);
-	char	   *beside = pg_strdup(major->new_pgdata != NULL ? major->new_pgdata : major->old_server.directory);
+	char	   *parent_dir = pg_strdup(env->new_pgdata != NULL ? env->new_pgdata : env->old_server.directory);
 	struct statvfs disk;
 
-	get_parent_directory(beside);
-	if (row == NULL || statvfs(beside, &disk) != 0)
-		WARN(&major->report, "the room that a second copy needs could not be compared");
+	get_parent_directory(parent_dir);
+	if (row == NULL || statvfs(parent_dir, &disk) != 0)
+		WARN(&env->report, "the room that a second copy needs could not be compared");
 	else
 	{
 		double		data = atof(result_field(row, 0, "data"));
-		double		room = (double) disk.f_bavail * disk.f_frsize;
+		double		free_bytes = (double) disk.f_bavail * disk.f_frsize;
 		double		buffers = 2 * atof(result_field(row, 0, "buffers"));
 
-		if (room < data)
-			WARN(&major->report, "a second copy needs %s in \"%s\", where %s are free - name "
-				 "another disk for it with --new-pgdata", format_size(data), beside, format_size(room));
+		if (free_bytes < data)
+			WARN(&env->report, "a second copy needs %s in \"%s\", where %s are free - name "
+				 "another disk for it with --new-pgdata", format_size(data), parent_dir, format_size(free_bytes));
 		else
-			OK("a second copy needs %s, and %s are free", format_size(data), format_size(room));
+			OK("a second copy needs %s, and %s are free", format_size(data), format_size(free_bytes));
 		if (buffers > memory / 2)
-			WARN(&major->report, "two servers need %s of shared_buffers, and this host has %s of "
+			WARN(&env->report, "two servers need %s of shared_buffers, and this host has %s of "
 				 "memory - give the new one less until it leads", format_size(buffers), format_size(memory));
 	}
 	PQclear(row);
-	free(beside);
+	free(parent_dir);
 }
