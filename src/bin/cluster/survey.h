@@ -93,7 +93,7 @@ extern PGconn *survey_connect_leader_or_exit(Survey **survey, const CommonOption
 
 extern PGconn *survey_leader_conn_or_exit(const Survey *survey);
 
-/* ---- survey.c, too ------------------------------------------------------ */
+/* ---- survey.c: accessors for members ---- */
 
 extern const Member *survey_find_member(const Survey *survey, const char *name);
 
