@@ -1,21 +1,20 @@
 /*
  * client_disconnect.c
- *	  How a server that stops leading parts with its clients: they are told to connect again.
+ *	  Disconnect or reject the clients of a former leader with a retryable SQLSTATE.
  *
- * Drivers and pools give a connection up when it ends, or at SQLSTATE 57P01, and connect again.
- * They keep one that reports 25006, which is an error of the application for them.
+ * Drivers and pools discard a connection and reconnect when it is closed or reports SQLSTATE 57P01
+ * (admin_shutdown).  They keep a connection that reports 25006 (read_only_sql_transaction), which
+ * they regard as an application error.  A former leader therefore terminates its sessions with
+ * 57P01, and rejects new connections with 57P03 (cannot_connect_now), which makes libpq try its
+ * next host.
  *
- * Not here: which statements need the leader (fence.c, fence_reads.c), when sessions are told to go
- * (drain.c), writes on a former leader (client_disconnect.c), nor when the server restarts
- * (engine_act.c).
+ * A load balancer needs some time to notice a leader change.  Until then it routes writers to the
+ * former leader, which may already have restarted as a standby.  We call such a session misrouted,
+ * and terminate it at its first write.
  *
- * A session that came to a former leader by mistake ends at its first write.
- *
- * A load balancer needs a moment to notice that a server leads no more.  Until then it sends
- * clients that want to write there, and the server is a standby by then.  Drivers and pools keep a
- * session that fails with 25006, and connect again after 57P01.
- *
- * Which session that is client_disconnect.c decides.
+ * This code runs in client backends, except for two functions that the postmaster calls at boot.
+ * fence.c and fence_reads.c decide which statements need the leader, drain.c terminates sessions
+ * before a switchover, and engine_act.c restarts the server.
  */
 #include "postgres.h"
 
@@ -34,36 +33,41 @@
 #include "gate.h"
 #include "wal/controlfile.h"
 
-/* Port keeps its layout without the GSSAPI headers, which a build need not have. */
+/* Build without the GSSAPI headers, which may not be installed.  struct Port keeps its layout. */
 #undef ENABLE_GSS
 #include "libpq/auth.h"
 
 /*
- * How long a new session waits for what becomes of a leader that does not serve.  Hundreds of them
- * may wait, on a machine that is busy with the next leader: they look again after a quarter of the
- * time that they have waited.
+ * How long a new connection waits on a former leader, which will either restart or resume service.
+ * Hundreds of connections may wait on a host that is busy promoting the next leader, so the polling
+ * interval is a quarter of the time waited so far, within the bounds below.
  */
 #define ADMISSION_TIMEOUT_US	INT64CONST(2000000)
 #define ADMISSION_POLL_MIN_US		UINT64CONST(5000)
 #define ADMISSION_POLL_MAX_US	UINT64CONST(40000)
 
 /*
- * How long whoever read here before waits for the gate.  Most open within some 10 ms, and the
- * worker says so: hundreds of sessions that look again and again would keep the standbys from
- * connecting, for which the gate waits.
+ * How long a session that was connected before the promotion waits for the commit gate to open.
+ * The gate usually opens within tens of milliseconds, and the quorum worker then wakes the waiters.
+ * Polling is only a fallback: hundreds of busy sessions would delay the standbys' connections,
+ * which the gate is waiting for.
  */
 #define GATE_TIMEOUT_US	INT64CONST(2000000)
 #define GATE_POLL_MS	100
 
 /*
- * For so long after the boot of a server that was a primary before, a load balancer may take it for
- * the leader still.  Clients of other hosts are sent away until this server follows the next
- * leader: then its reads are right, and a write ends the session.
+ * For this long after a former primary has booted, a load balancer may still regard it as the
+ * leader.  In this window, TCP clients are not admitted until the server follows the new leader.
+ * From then on reads are correct, and a write terminates the session.
  */
 #define MISROUTED_WINDOW_US			UINT64CONST(1000000)
 
-static uint64 misrouted_until;		/* the postmaster's; sessions inherit it */
+static uint64 misrouted_until;	/* set in the postmaster, inherited by backends */
 
+/*
+ * Return true if pg_control shows that this server last ran as a primary.  The postmaster must call
+ * this before the boot processing, because a rewind overwrites pg_control.
+ */
 bool
 pgq_was_primary_before_boot(void)
 {
@@ -74,13 +78,21 @@ pgq_was_primary_before_boot(void)
 		 control.state == DB_SHUTDOWNED);
 }
 
+/*
+ * Start the window in which new connections count as misrouted, if this server was a primary before
+ * this boot.  Called in the postmaster after the boot processing, at startup and after a crash.
+ */
 void
 pgq_disconnect_shmem_startup(bool was_primary)
 {
 	misrouted_until = was_primary ? pgq_now_mono() + MISROUTED_WINDOW_US : 0;
 }
 
-/* It may want the leader.  Whoever takes over again is to be waited for (session_wait.c). */
+/*
+ * Return true if this TCP client may be looking for the leader, and has reached a former leader
+ * that has just restarted as a standby.  That does not apply if this member is becoming the leader
+ * again; session_wait.c then makes the client wait.
+ */
 static bool
 may_be_misrouted(const Port *port)
 {
@@ -89,7 +101,10 @@ may_be_misrouted(const Port *port)
 		pg_atomic_read_u32(&pgq_shared->taking_over) == 0;
 }
 
-/* Its WAL fits that of the leader of this term: no row is here that the cluster does not have. */
+/*
+ * Return true if the walreceiver acknowledges WAL to the leader of the current term.  The local WAL
+ * is then part of the leader's history, so no row here is unknown to the cluster.
+ */
 static bool
 is_following_leader(void)
 {
@@ -101,7 +116,10 @@ is_following_leader(void)
 	return term != 0 && term == pg_atomic_read_u64(&pgq_shared->fence_term);
 }
 
-/* It led, and does not serve: either it restarts in a moment, or a hand-over fails. */
+/*
+ * Return true if this primary has served as the leader since boot but may not serve now.  It will
+ * either restart shortly, or resume service if a handover fails.
+ */
 static bool
 is_former_leader(void)
 {
@@ -109,6 +127,11 @@ is_former_leader(void)
 		!pgq_gate_may_serve() && !RecoveryInProgress();
 }
 
+/*
+ * Return the error level for a statement that needs the leader while this server may not serve.  It
+ * is FATAL for a client of a former leader, so that the client reconnects.  It is ERROR for other
+ * processes, and on a server that has not served as the leader since boot.
+ */
 int
 pgq_not_leader_elevel(void)
 {
@@ -116,12 +139,22 @@ pgq_not_leader_elevel(void)
 		FATAL : ERROR;
 }
 
+/*
+ * Return the SQLSTATE for a not-leader error of the given level: 57P01 for FATAL, otherwise 25006.
+ */
 int
 pgq_not_leader_sqlstate(int elevel)
 {
 	return elevel == FATAL ? ERRCODE_ADMIN_SHUTDOWN : ERRCODE_READ_ONLY_SQL_TRANSACTION;
 }
 
+/*
+ * On a newly promoted leader, wait up to GATE_TIMEOUT_US for the commit gate to open.  This lets
+ * sessions that were connected to the standby survive the promotion.
+ *
+ * Returns true if the server may serve.  Returns false on timeout, and without waiting if the gate
+ * has been open before and is closed again.
+ */
 bool
 pgq_wait_for_first_gate_open(void)
 {
@@ -139,7 +172,11 @@ pgq_wait_for_first_gate_open(void)
 	return opens;
 }
 
-/* libpq goes on to its next host at 57P03.  A restart waits until all have gone (listener_drain.c). */
+/*
+ * Reject the connection if this server is about to restart in place.  SQLSTATE 57P03 makes libpq
+ * try its next host.  The restart waits until all pending connections are gone (see
+ * listener_drain.c).
+ */
 static void
 reject_if_restarting(void)
 {
@@ -152,6 +189,7 @@ reject_if_restarting(void)
 			 errmsg("this node restarts")));
 }
 
+/* Sleep for a quarter of the time waited so far, within fixed bounds. */
 static void
 sleep_before_admission_retry(uint64 since)
 {
@@ -161,12 +199,19 @@ sleep_before_admission_retry(uint64 since)
 }
 
 /*
- * Whoever was just sent away would come back here at once, for this server is a primary until it
- * restarts.  libpq goes on to its next host at 57P03, and by then another one leads.  Who wants to
- * know how this server is gets in after a while: it may be that nobody restarts it.
+ * Delay or reject a new client connection around a leader change.  Called from
+ * ClientAuthentication_hook.  Returns true if the session may be misrouted; the caller must then
+ * pass its errors to pgq_misrouted_escalate_error().
  *
- * libpq does not ask the other addresses of the same name then.  So where members pass sessions on,
- * and a client may know one name only, a former leader lets it wait instead.
+ * A former leader remains a primary until it restarts, so the clients that it has just disconnected
+ * would reconnect to it immediately.  They wait here during a drain, and are rejected with 57P03
+ * once the restart is certain.  libpq then tries its next host, and by then there is a new leader.
+ * If no restart follows, the client is admitted after ADMISSION_TIMEOUT_US, so that an operator can
+ * inspect the server.
+ *
+ * After 57P03, libpq does not try other addresses of the same host name.  If proxy_in_use() reports
+ * that members forward sessions, a client may know only one name for all members.  A former leader
+ * that has restarted then makes the client wait instead of rejecting it.
  */
 bool
 pgq_disconnect_on_client_auth(const struct Port *port, bool (*proxy_in_use) (void))
@@ -197,7 +242,13 @@ pgq_disconnect_on_client_auth(const struct Port *port, bool (*proxy_in_use) (voi
 	return misrouted;
 }
 
-/* PostgreSQL refuses writes on a standby with this code, and nothing else. */
+/*
+ * If the current error rejects a write on a standby, replace it by FATAL 57P01, so that the client
+ * reconnects.  On a standby, PostgreSQL uses SQLSTATE 25006 for rejected writes only.
+ *
+ * Call in PG_CATCH of a misrouted session.  caller_context is the memory context that was current
+ * before PG_TRY.
+ */
 void
 pgq_misrouted_escalate_error(MemoryContext caller_context)
 {

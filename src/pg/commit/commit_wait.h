@@ -1,6 +1,6 @@
 /*
  * commit_wait.h
- *	  In a backend whose commit waits for the quorum: who may end the wait, and how.
+ *	  Keep signals from interrupting a commit that waits for the quorum.
  */
 #ifndef PGQ_COMMIT_WAIT_H
 #define PGQ_COMMIT_WAIT_H
@@ -10,19 +10,25 @@
 #include "access/xlogdefs.h"
 
 /*
- * Right before the commit record, for this transaction or the prepared one of that name.  With
- * shield nothing ends PostgreSQL's own wait any more but the end of the lease.  What came just
- * before is obeyed in here, as an error.
+ * Prepare for the wait; call right before the commit record is written.  "prepared" is the GID of
+ * the prepared transaction that is being finished, or NULL for the session's own transaction.
+ *
+ * If "shield" is true, SIGINT and SIGTERM are deferred from now on, so that PostgreSQL's
+ * synchronous replication wait cannot be interrupted until the leader lease has expired.  An
+ * interrupt that is already pending is processed here, and may raise an error.
  */
 extern void pgq_commit_wait_begin(const char *prepared, bool shield) pg_attribute_hot;
 
 /*
- * PostgreSQL's wait is over, but the ledger does not agree: wait for the members themselves.
- * Returns when they have `lsn`, or when the client has lost its connection without an answer.
+ * Wait until enough members have flushed lsn and quorum.site_max_lag is satisfied.  Used when
+ * PostgreSQL's synchronous replication wait has ended before that was the case.
+ *
+ * Never raises an error.  If the lease expires, the term changes or the backend is terminated, the
+ * outcome is unknown, and the client's connection is closed without a response.
  */
 extern void pgq_commit_wait_for(XLogRecPtr lsn);
 
-/* The transaction is over: signals that were held back arrive in here.  Idempotent. */
+/* End the wait at transaction end, and deliver any deferred signals.  Idempotent. */
 extern void pgq_commit_wait_end(void) pg_attribute_hot;
 
 #endif							/* PGQ_COMMIT_WAIT_H */

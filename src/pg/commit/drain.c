@@ -1,33 +1,28 @@
 /*
  * drain.c
- *	  A leader comes to rest before it hands over: its sessions end between two transactions.
+ *	  Drain client sessions before a switchover.
  *
- * A client whose session ends between two transactions has lost nothing: drivers and pools connect
- * again.  In the middle of one it has to know what to repeat.  So transactions that run may end,
- * for as long as the core lets them (quorum_transfer.c), and no other one begins (drain.c).
+ * Drivers and pools reconnect safely if a session ends between transactions; in the middle of one,
+ * the application would have to know what to repeat.  The leader therefore lets running
+ * transactions finish, up to the deadline set in quorum_transfer.c, and terminates sessions with
+ * SQLSTATE 57P01 before they start another.  New connections wait in client_disconnect.c until the
+ * outcome is known (rule T6).
  *
- * A session that has ended waits for nobody.  One that begins waits at the door (client_disconnect.c), where
- * it learns who leads then.
+ * There are two exceptions:
  *
- * Rules: T6.
+ * - Grace period.  A pool tests a connection right before it hands it to the application, with
+ *   SELECT 1, an empty query or by connecting.  After such a test, the session may still start a
+ *   transaction for GRACE_PERIOD_US, even if a drain has begun meanwhile.  Without a grace period
+ *   the test itself fails, the pool reconnects, and the application notices nothing.
+ * - Deferred disconnect.  A client that knows only one address for all members would reconnect to
+ *   this server.  Its session is terminated only once the listen sockets refuse clients, and its
+ *   next transaction waits for the outcome of the switchover.
  *
- * Which sessions may still begin a transaction while their leader comes to rest.
- *
- * A pool tests a connection before the application gets it: SELECT 1, an empty query, a new
- * connection.  The answer promises that the next transaction can begin.  So the promise is kept for
- * a moment, also when the leader has begun to come to rest meanwhile.  All others end with 57P01
- * before their next transaction, a test included: a pool connects again then, and its application
- * notices nothing.
- *
- * The client of a patient session may know one address only, and find this server again when its
- * session ends.  So that one ends when the ports refuse clients, and its next transaction waits for
- * the outcome.
- *
- * Each session writes down its own promise, before it waits for its client.  The worker says that
- * the leader comes to rest before it looks at the sessions (drain.c), and a session looks whether it
- * does when its transaction can be seen.  So one of them notices the other.
- *
- * Rule: T6.
+ * The first half of this file runs mostly in the quorum worker, the second half in the backends.
+ * They share atomic variables and use no locks.  The worker announces the drain before it scans the
+ * sessions.  A backend publishes its grace period before it waits for its client, and checks for a
+ * drain after its transaction has become visible in its PGPROC.  So at least one of them sees the
+ * other.
  */
 #include "postgres.h"
 
@@ -52,14 +47,14 @@
 #include "standby_cluster.h"
 #include "wal/wal_write_block.h"
 
-/* For how long new sessions wait after each step: the worker may be late for the next one. */
+/* Each pgq_drain_tick() extends the drain by this much, as the next tick may be late. */
 #define DRAIN_EXTENSION_US			UINT64CONST(100000)
 
-/* How long a restart waits for the sessions that it ends. */
+/* How long a restart waits for terminated sessions to exit, and its polling interval. */
 #define TERMINATE_TIMEOUT_US	UINT64CONST(50000)
 #define TERMINATE_POLL_US	500L
 
-static pid_t *signaled_pids;				/* who was told to go, by its place among the processes */
+static pid_t *signaled_pids;	/* by proc number: PID that we have sent SIGTERM to */
 static pid_t exempt_pid;
 
 static void terminate_idle_sessions(int *exiting, int *active);
@@ -68,15 +63,23 @@ static bool can_start_transaction(int procno);
 static bool is_disconnect_deferred(const volatile PGPROC *proc, int procno);
 
 /*
- * A pool hands a tested connection on at once, but while hundreds of sessions end and connect again
- * its process may wait for a processor for so long.
+ * How long a tested connection may still start a transaction.  A pool hands the connection over
+ * immediately, but while hundreds of sessions reconnect, its process may wait this long for a CPU.
  */
 #define GRACE_PERIOD_US		UINT64CONST(300000)
 
-/* A change is over by then, or it has failed. */
+/* A switchover has either completed or failed within this time. */
 #define SWITCHOVER_TIMEOUT_US		UINT64CONST(2000000)
 #define SWITCHOVER_POLL_US	2000L
 
+/*
+ * Start or extend the drain, and terminate the sessions that are idle between transactions.  New
+ * connections wait until DRAIN_EXTENSION_US after the last call.  Called repeatedly by the quorum
+ * worker.
+ *
+ * outcome_waiter_pid is a backend that waits for the result of the switchover and must not be
+ * terminated, or 0.
+ */
 void
 pgq_drain_tick(pid_t outcome_waiter_pid)
 {
@@ -90,18 +93,30 @@ pgq_drain_tick(pid_t outcome_waiter_pid)
 	terminate_idle_sessions(&exiting, &active);
 }
 
+/*
+ * Return true if the leader is draining its sessions.  Can be called in any process.
+ */
 bool
 pgq_drain_in_progress(void)
 {
 	return pg_atomic_read_u64(&pgq_shared->drain_until) > pgq_now_mono();
 }
 
+/*
+ * Return true if a client that is disconnected now will move on to another member, because the
+ * listen sockets refuse connections or this server is about to restart.  Can be called in any
+ * process.
+ */
 bool
 pgq_drain_clients_can_fail_over(void)
 {
 	return pgq_listener_drain_has_started() || pg_atomic_read_u32(&pgq_shared->stepping_down) != 0;
 }
 
+/*
+ * Return true if any session is still working or exiting, or if no drain is in progress.  As a side
+ * effect, terminates sessions that have become idle.  Called by the quorum worker.
+ */
 bool
 pgq_drain_has_active_sessions(void)
 {
@@ -114,6 +129,13 @@ pgq_drain_has_active_sessions(void)
 	return exiting + active > 0;
 }
 
+/*
+ * Disconnect clients cleanly right before an immediate restart of a former leader.  Sessions that
+ * wait for client input are terminated with 57P01, and connections that wait for admission are
+ * rejected.  Waits up to TERMINATE_TIMEOUT_US for the sessions to exit.
+ *
+ * Called by the quorum worker.  Does nothing on a standby, or when called again.
+ */
 void
 pgq_drain_terminate_sessions(void)
 {
@@ -133,8 +155,11 @@ pgq_drain_terminate_sessions(void)
 }
 
 /*
- * Release 15 leaves its pid in the place of a process that has ended, and another process of this
- * host may have that by now: only who is among the running ones gets a signal.
+ * Send SIGTERM to each session that can be terminated safely.  Sets *exiting to the number of
+ * sessions that were signaled and still exist, and *active to the number that must be left running.
+ *
+ * PostgreSQL 15 leaves the PID in the PGPROC of an exited backend, and an unrelated process may
+ * have reused that PID.  We therefore signal only backends that are still in the proc array.
  */
 static void
 terminate_idle_sessions(int *exiting, int *active)
@@ -161,9 +186,12 @@ terminate_idle_sessions(int *exiting, int *active)
 }
 
 /*
- * It waits for its client, between two transactions.  Once this server has given its term up, the
- * others can only fail.  An aborted transaction writes a record, which nobody else has: it may do
- * so only while no WAL can reach the disk.
+ * Return true if the backend is waiting for client input and loses nothing by being terminated.
+ *
+ * That is the case between transactions, outside a grace period.  Once the commit gate is closed,
+ * an open transaction can only fail, so it may be terminated too.  But aborting a transaction with
+ * an XID writes a WAL record that no other member has, so that is allowed only while WAL writes are
+ * blocked.
  */
 static bool
 can_terminate_session(const volatile PGPROC *proc, int procno)
@@ -176,7 +204,10 @@ can_terminate_session(const volatile PGPROC *proc, int procno)
 	return !pgq_gate_is_open() && (!TransactionIdIsValid(proc->xid) || pgq_wal_writes_are_blocked());
 }
 
-/* It has no work, and does not end yet (drain.c). */
+/*
+ * Return true if the drain should ignore this backend for now: it has no work in progress, and has
+ * asked not to be terminated until its client can fail over to another member.
+ */
 static bool
 is_disconnect_deferred(const volatile PGPROC *proc, int procno)
 {
@@ -186,36 +217,44 @@ is_disconnect_deferred(const volatile PGPROC *proc, int procno)
 		(mode == PGQ_DISCONNECT_DEFERRED_WAITING || can_terminate_session(proc, procno));
 }
 
-/* It was let in, or tested, right before.  That is worth nothing once the gate is shut. */
+/*
+ * Return true if the backend is in its grace period.  A grace period is void once the commit gate
+ * is closed.
+ */
 static bool
 can_start_transaction(int procno)
 {
 	return pgq_gate_is_open() && pgq_drain_in_grace_period(procno);
 }
 
+/* Per-backend drain state in shared memory, written by the backend itself. */
 typedef struct DrainSession
 {
-	pg_atomic_uint64 grace_until;	/* mono, until when */
-	pg_atomic_uint32 disconnect_mode;	/* PgqDisconnectMode */
+	pg_atomic_uint64 grace_until;	/* end of the grace period (CLOCK_MONOTONIC); 0 if none */
+	pg_atomic_uint32 disconnect_mode;	/* a PgqDisconnectMode */
 } DrainSession;
 
 typedef struct DrainShared
 {
-	pg_atomic_uint32 exempt_pid;	/* pid; 0 = nobody */
-	DrainSession sessions[FLEXIBLE_ARRAY_MEMBER];	/* by place among the processes */
+	pg_atomic_uint32 exempt_pid;	/* backend that the drain must not terminate; 0 if none */
+	DrainSession sessions[FLEXIBLE_ARRAY_MEMBER];	/* indexed by proc number */
 } DrainShared;
 
 PgqDrainXact pgq_drain_xact;
 
 static DrainShared *shared = NULL;
-static uint64 my_grace_until = 0;		/* what this session has written down as its promise */
-static bool grace_period_wasted = false;		/* ... was in vain, and nobody has worked here since */
-static bool startup_xact_done = false;	/* the first transaction of a session is PostgreSQL's own */
+static uint64 my_grace_until = 0;	/* local copy of this backend's grace_until */
+static bool grace_period_wasted = false;	/* a grace period expired unused, and no work was done
+											 * since */
+static bool startup_xact_done = false;	/* PostgreSQL's session startup transaction has ended */
 
 static void update_grace_period_at_xact_end(void) pg_attribute_hot;
 static void set_grace_period(uint64 until);
 static bool wait_for_switchover_abort(void);
 
+/*
+ * Request shared memory.  Called from _PG_init() in the postmaster.
+ */
 void
 pgq_drain_init(void)
 {
@@ -225,18 +264,29 @@ pgq_drain_init(void)
 	pgq_shmem_register_block(&block);
 }
 
+/*
+ * Allow the backend with this PID to start transactions during the drain; 0 exempts none.  Called
+ * by the quorum worker.
+ */
 void
 pgq_drain_exempt_backend(pid_t pid)
 {
 	pg_atomic_write_u32(&shared->exempt_pid, (uint32) pid);
 }
 
+/*
+ * Return true if the backend with this proc number was admitted or tested so recently that it may
+ * still start a transaction during a drain.
+ */
 bool
 pgq_drain_in_grace_period(int procno)
 {
 	return pg_atomic_read_u64(&shared->sessions[procno].grace_until) > pgq_now_mono();
 }
 
+/*
+ * Return the disconnect mode of the backend with this proc number.
+ */
 PgqDisconnectMode
 pgq_drain_get_disconnect_mode(int procno)
 {
@@ -250,12 +300,20 @@ set_disconnect_mode(PgqDisconnectMode mode)
 	pg_memory_barrier();
 }
 
+/*
+ * Keep a drain from terminating the calling backend until the listen sockets refuse clients.  Only
+ * then is its client certain to reconnect to another member.
+ */
 void
 pgq_drain_defer_disconnect(void)
 {
 	set_disconnect_mode(PGQ_DISCONNECT_DEFERRED);
 }
 
+/*
+ * Try to admit the calling backend's new session, and give it a grace period for its first
+ * transaction.  Returns false if a drain is in progress; the caller must wait and retry.
+ */
 bool
 pgq_drain_admit_session(void)
 {
@@ -270,6 +328,11 @@ pgq_drain_admit_session(void)
 	return false;
 }
 
+/*
+ * Check whether this backend may run the transaction that it has just started.  During a drain,
+ * terminate the session with FATAL 57P01 unless it is exempt or in its grace period.  A session
+ * with deferred disconnect waits here, and continues if the switchover is abandoned.
+ */
 void
 pgq_drain_check_xact_start(void)
 {
@@ -290,8 +353,11 @@ pgq_drain_check_xact_start(void)
 }
 
 /*
- * Waits for the outcome.  Whoever looks at the session takes it for one at rest meanwhile, so no
- * error may leave this.
+ * Wait for the outcome of the switchover.  Returns true if the drain has ended and this server is
+ * still the leader.  Returns false if the client should reconnect elsewhere, or on timeout.
+ *
+ * The quorum worker regards this session as idle while it waits, so this function must not raise an
+ * error.
  */
 static bool
 wait_for_switchover_abort(void)
@@ -314,7 +380,10 @@ wait_for_switchover_abort(void)
 	return false;
 }
 
-/* An empty query comes by here only. */
+/*
+ * Transaction callback: update the grace period at transaction end.  It also applies the drain
+ * check to an empty query, which passes through no executor or utility hook.
+ */
 void
 pgq_drain_xact_callback(XactEvent event)
 {
@@ -335,10 +404,15 @@ pgq_drain_xact_callback(XactEvent event)
 }
 
 /*
- * A test that began while the leader came to rest makes no promise: a client that does nothing else
- * would keep the leader from it.  Nor does the next test of a session that was tested and not used,
- * such as that of a monitor: it would delay each planned change.  Most transactions work, and write
- * nothing here.  A procedure that commits goes on: for its client it is one statement.
+ * Grant a grace period if the transaction that has just ended was only a connection test, or clear
+ * it if the transaction did real work.  In the common case, successive working transactions,
+ * nothing is written to shared memory.
+ *
+ * A test that started during a drain earns no grace period, or a client that only runs tests could
+ * prolong the drain.  Nor does a test in a session that let its previous grace period expire
+ * unused, such as a monitoring session: it would delay every switchover.
+ *
+ * A COMMIT inside a procedure is ignored, because the client sees the whole call as one statement.
  */
 static void
 update_grace_period_at_xact_end(void)
@@ -366,6 +440,7 @@ update_grace_period_at_xact_end(void)
 	startup_xact_done = true;
 }
 
+/* Publish the end of this backend's grace period; 0 means none. */
 static void
 set_grace_period(uint64 until)
 {

@@ -1,6 +1,10 @@
 /*
  * fence.h
- *	  In every backend: no commit without gate and lease, no acknowledgement without the quorum.
+ *	  Fence commits and reads on a server that is not the leader.
+ *
+ * These functions run in every backend, mostly from the hooks in hooks.c.  A commit requires an
+ * open commit gate and a valid leader lease, and is acknowledged only after the quorum has flushed
+ * it.
  */
 #ifndef PGQ_FENCE_H
 #define PGQ_FENCE_H
@@ -14,31 +18,43 @@
 /* ---- fence.c ------------------------------------------------------------ */
 
 /*
- * Needs no living worker: it reads the gate, the lease and the rule for commits in
- * shared memory.
+ * Transaction callback.  Before a commit or PREPARE that wrote data, check the gate and the lease,
+ * and raise an error if this server may not serve.  After the commit record, wait until the quorum
+ * has flushed it.  Uses shared memory only, so it works even if the quorum worker is down.
  */
 
 extern void pgq_fence_on_xact(XactEvent event) pg_attribute_hot;
 
 /*
- * Before a record that others act upon although its transaction has not committed: waits for other
- * sites as long as that can be cancelled, and fails where the commit would.
+ * Perform the pre-commit checks ahead of time, before writing a WAL record that standbys act on
+ * although its transaction has not committed yet.  Waits for quorum.site_max_lag while the wait can
+ * still be canceled, and raises an error if the gate or the lease would refuse the commit.
  */
 extern void pgq_fence_wait_early(void);
 
-/* Before and at its commit: has this transaction, or COMMIT PREPARED in it, written something? */
+/*
+ * Return true if the current transaction has an XID, or has finished a prepared transaction.
+ * Meaningful in the pre-commit and commit callbacks.
+ */
 extern bool pgq_fence_writes(void) pg_attribute_hot;
 
-/* What the fence has to know of a statement that passes no executor, when it has ended. */
+/* Classification of a utility statement, which tells the fence what to check after it has run. */
 typedef enum PgqUtility
 {
 	PGQ_UTILITY_OTHER,
-	PGQ_UTILITY_READS,
-	PGQ_UTILITY_COPIES_IN,
-	PGQ_UTILITY_ANSWERS			/* with what was read before */
+	PGQ_UTILITY_READS,			/* COPY TO, DO, CALL: may read without the executor */
+	PGQ_UTILITY_COPIES_IN,		/* COPY FROM */
+	PGQ_UTILITY_ANSWERS			/* FETCH, NOTIFY: only recheck the gate and the lease */
 } PgqUtility;
 
-/* Around each of these.  The second one is for a PG_CATCH; `caller`: before the PG_TRY. */
+/*
+ * Fence checks around ProcessUtility().
+ *
+ * pgq_fence_begin_utility() checks that the statement may run, and returns the classification to
+ * pass to the other two.  Call pgq_fence_fail_utility() in PG_CATCH, with the memory context that
+ * was current before PG_TRY, and pgq_fence_end_utility() after success.  Each raises an error if
+ * the statement needs the leader and this server may not serve.
+ */
 extern PgqUtility pgq_fence_begin_utility(Node *stmt, ProcessUtilityContext context)
 			pg_attribute_hot;
 extern void pgq_fence_fail_utility(PgqUtility kind, MemoryContext caller);
@@ -47,35 +63,56 @@ extern void pgq_fence_end_utility(PgqUtility kind) pg_attribute_hot;
 /* ---- fence_reads.c ------------------------------------------------------ */
 
 /*
- * Around each query.  The first one returns whether an error of the query is to be judged by the
- * second, in a PG_CATCH; `caller` is the context of before the PG_TRY.
+ * Fence checks around ExecutorRun().
+ *
+ * pgq_fence_begin_query() checks that the query may run.  If the query fails, call
+ * pgq_fence_fail_query() in PG_CATCH, with the first function's result as "judged" and the memory
+ * context that was current before PG_TRY.  If "judged" is true and this server may no longer serve,
+ * the query's error is replaced by a not-leader error.  After success, pgq_fence_end_query()
+ * rechecks the lease and waits as quorum.read_consistency requires.
  */
 extern bool pgq_fence_begin_query(PlannedStmt *pstmt) pg_attribute_hot;
 extern void pgq_fence_fail_query(const PlannedStmt *pstmt, bool judged, MemoryContext caller);
 extern void pgq_fence_end_query(PlannedStmt *pstmt) pg_attribute_hot;
 
-/* No query of this session runs yet. */
+/* Return true if no query is currently executing in this backend. */
 extern bool pgq_fence_is_outermost(void);
 
-/* It reads no table, so it is answered whoever leads. */
+/*
+ * Return true if the plan scans no relation and calls only functions of schema quorum and harmless
+ * built-in ones.  Such a query returns no stale rows, so it is allowed on a fenced server.
+ */
 extern bool pgq_fence_shows_only_status(PlannedStmt *pstmt);
 
-/* Before a function is called. */
+/*
+ * Handle OAT_FUNCTION_EXECUTE.  Records calls of nextval(), and applies the read check to volatile
+ * functions called through the fast-path protocol, which bypasses the executor.
+ */
 extern void pgq_fence_call(Oid function) pg_attribute_hot;
 
-/* ERROR unless this server may answer a read now; a standby may always. */
+/*
+ * Raise an error unless this server may answer a read now.  A standby always may, and so may a
+ * session with quorum.read_consistency = local.
+ */
 extern void pgq_fence_check_read(void) pg_attribute_hot;
 
-/* Likewise, and wait until it is as sure as quorum.read_consistency wants. */
+/*
+ * Check that this server may answer a read, as pgq_fence_check_read() does, then wait for the
+ * confirmation that quorum.read_consistency requires.  Call after the data has been read.
+ */
 extern void pgq_fence_confirm_read(void);
 
 /*
- * In a PG_CATCH, for a statement that began while this server served: an ERROR of
- * our own instead when it does not any more.  `context` is that of before the PG_TRY.
+ * Replace the current error by a not-leader error if this server may no longer serve, because the
+ * original error may be based on stale data.  Call in PG_CATCH for a statement that started while
+ * the server was serving; "context" is the memory context that was current before PG_TRY.
  */
 extern void pgq_fence_judge_error(MemoryContext context, bool write);
 
-/* Before a commit: ERROR when a function call of the client was not confirmed. */
+/*
+ * Before commit, apply pgq_fence_confirm_read() if the transaction has made a fast-path function
+ * call.  pgq_fence_forget_calls() resets that state at transaction end.
+ */
 extern void pgq_fence_confirm_calls(void) pg_attribute_hot;
 extern void pgq_fence_forget_calls(void) pg_attribute_hot;
 

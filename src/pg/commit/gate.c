@@ -1,13 +1,14 @@
 /*
  * gate.c
- *	  Gate and lease: whether this server may serve, for as long as it may.
+ *	  The commit gate and the leader lease, which decide whether this server may serve clients.
  *
- * Not here: when the gate may open and how long a lease is (the core), nor what is refused
- * without them (fence.c, fence_reads.c).
+ * Reads and writes on a primary require an open gate, a valid lease and a live postmaster (rules
+ * S6, S7).  Gate and lease are atomic variables in shared memory.  The quorum worker opens and
+ * closes the gate and renews the lease.  Any backend may read them, and may revoke a lease that it
+ * finds expired; a revoked lease stays revoked (rule L6).
  *
- * Rules:
- *	S6, S7		reads and writes need an open gate, a valid lease and a living postmaster
- *	L6			a lease that somebody has found to be over stays over
+ * The consensus state machine decides when the gate opens and how long a lease lasts.  fence.c and
+ * fence_reads.c reject statements while the server may not serve.
  */
 #include "postgres.h"
 
@@ -15,8 +16,14 @@
 
 #include "gate.h"
 
-static uint64 published_lease;	/* the worker's; 0 = none */
+static uint64 published_lease;	/* quorum worker only: last lease end it stored; 0 if none */
 
+/*
+ * Return true if the gate is open, the lease is valid and the postmaster is alive.  Always true on
+ * a server that is not a member.  Callers must handle a server in recovery separately.
+ *
+ * The symbol is exported so that "make bench" can time it.
+ */
 bool
 pgq_gate_may_serve(void)
 {
@@ -27,6 +34,9 @@ pgq_gate_may_serve(void)
 		PostmasterIsAlive();
 }
 
+/*
+ * Return a sentence for errdetail() that explains why pgq_gate_may_serve() is false.
+ */
 const char *
 pgq_gate_refusal_reason(void)
 {
@@ -37,6 +47,9 @@ pgq_gate_refusal_reason(void)
 	return "Its lease lapsed: it has not heard from a majority of the voters in time.";
 }
 
+/*
+ * Return the time left until the leader lease expires, or 0 if there is no valid lease.
+ */
 uint64
 pgq_gate_lease_remaining_us(void)
 {
@@ -47,9 +60,14 @@ pgq_gate_lease_remaining_us(void)
 }
 
 /*
- * A gate that is shut may open again in the same term (a hand-over that fails), and a worker that
- * stood still may renew a lease that has lapsed meanwhile.  Then others would read what was given
- * up because of it.  So it is ended here.  A gate alone says nothing.
+ * Return true if the leader lease has expired or the postmaster has died.  An expired lease is
+ * revoked for good: the quorum worker cannot renew it, and resigns (rule L6).  Safe to call in a
+ * signal handler.
+ *
+ * A caller that gets true may abandon its commit wait, which makes an unreplicated commit visible
+ * on this server.  Other sessions could read that commit if a stalled worker later renewed the
+ * expired lease, hence the revocation.  A closed gate is no such guarantee, because it reopens in
+ * the same term if a handover fails.
  */
 bool
 pgq_gate_revoke_lease_if_expired(void)
@@ -68,12 +86,20 @@ pgq_gate_revoke_lease_if_expired(void)
 	return true;
 }
 
+/*
+ * Forget the lease that was last published.  Called by the quorum worker when it starts a new
+ * consensus state machine.
+ */
 void
 pgq_gate_reset_published_lease(void)
 {
 	published_lease = 0;
 }
 
+/*
+ * Open or close the commit gate, leaving the lease unchanged.  Called by the quorum worker, which
+ * must publish all restrictions and the sync rule before it opens the gate (rule D1).
+ */
 void
 pgq_gate_set_open(bool open)
 {
@@ -85,8 +111,12 @@ pgq_gate_set_open(bool open)
 }
 
 /*
- * A lease that a backend has ended stays over, whatever its heartbeats say.  Only who is the
- * majority by itself needs nobody's promise.
+ * Publish the end of the leader lease (CLOCK_BOOTTIME), or 0 for no lease.  Called by the quorum
+ * worker.
+ *
+ * A lease that a backend has revoked is not renewed, even if heartbeats are being acknowledged.
+ * The exception is sole_voter: a leader that is a majority by itself depends on no other member's
+ * promise.
  */
 void
 pgq_gate_renew_lease(uint64 lease_until, bool sole_voter)
@@ -100,12 +130,20 @@ pgq_gate_renew_lease(uint64 lease_until, bool sole_voter)
 	published_lease = lease_until;
 }
 
+/*
+ * Return true if a backend has revoked the lease that was last published (rule L6).  Called by the
+ * quorum worker.
+ */
 bool
 pgq_gate_lease_was_revoked(void)
 {
 	return published_lease != 0 && pg_atomic_read_u64(&pgq_shared->lease_until) == 0;
 }
 
+/*
+ * Close the gate and clear the lease, without involving the consensus state machine.  The quorum
+ * worker calls this whenever it exits, for whatever reason.
+ */
 void
 pgq_gate_close_and_revoke_lease(void)
 {

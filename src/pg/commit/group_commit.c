@@ -1,16 +1,22 @@
 /*
  * group_commit.c
- *	  Lets the commits of clients that come back together share one flush.
+ *	  Delay commits briefly so that they share one WAL flush.
  *
- * On a slow disk the clients of a server fall into two groups that take turns: when the clients of
- * one flush come back, the next flush has begun without them, so that each commit takes the time of
- * two.  Here the next flush waits until they are back, and all of them go in one group.  Both
- * disks, that of the leader and that of the quorum, begin with it at the same time.
+ * On a slow disk, clients tend to split into two alternating groups.  By the time the clients of
+ * one flush send their next commit, the following flush has started without them, so each commit
+ * waits for two flushes.  We delay the next flush until those clients have returned, and release
+ * all waiting backends as one group.  The leader and the synchronous standbys then start flushing
+ * the group at the same time.
  *
- * Who waits has no commit record yet, and may be cancelled.  Nothing depends on these waits but
- * time, so the counters need no lock, and a group that does not come together goes as it is.
+ * Grouping does not always pay.  If the CPUs are saturated, an individual commit already waits less
+ * for the disk, and nothing is gained when clients pause between transactions.  No server statistic
+ * distinguishes these cases, so we alternate between grouped and individual commits, measure the
+ * time per commit, and spend most of the time in the faster mode.  Idle periods are excluded from
+ * the measurement.
  *
- * Whether that pays is not decided here (group_commit.c).
+ * This code runs in committing backends, before the commit record is written, so the wait can be
+ * canceled.  Only performance depends on it.  The shared counters therefore need no lock, and an
+ * incomplete group is simply released after a timeout.
  */
 #include "postgres.h"
 
@@ -28,20 +34,11 @@
 #include "base/shmem.h"
 #include "group_commit.h"
 
-/* ---- group_commit.c -------------------------------------------------------------------------- */
-
-/* Whether commits are faster when they share a flush (group_commit.c): both ways are tried by turns. */
-
 /*
- * By itself a commit takes two flushes as long as the processors have time, and less than that of
- * the disk when they have not: then nothing is gained by waiting.  Nor is it where clients think
- * between two transactions.  No figure of the server says which it is, so what a commit takes is
- * measured both ways.  Pauses of the load do not count.
- */
-
-/*
- * Flushes until the other way is tried.  The better way has more of them each time that it is
- * better.  The first ones do not count: commits that went the other way are still in the air.
+ * Lengths of the measurement phases, in multiples of the flush time.  The slower mode is tried for
+ * TRIAL_FLUSHES.  The faster mode runs for PHASE_MIN_FLUSHES, doubled each time it wins again, up
+ * to the maximums below.  The first WARM_UP_FLUSHES of a phase are not measured, because commits
+ * from the previous mode are still in progress.
  */
 #define TRIAL_FLUSHES				30
 #define WARM_UP_FLUSHES		6
@@ -49,7 +46,10 @@
 #define PHASE_MAX_FLUSHES			4000
 #define PHASE_MAX_US			UINT64CONST(5000000)
 
-/* Both ways are tried by turns, and what a commit takes is compared. */
+/*
+ * Record the time per commit of the phase that has ended, and start a phase in the other mode.
+ * Grouping counts as faster only if it wins by more than 10%.
+ */
 static void
 switch_measurement_phase(PgqGroupCommit *state, uint64 now, uint32 flush_us)
 {
@@ -78,7 +78,10 @@ switch_measurement_phase(PgqGroupCommit *state, uint64 now, uint32 flush_us)
 											   (uint64) TRIAL_FLUSHES * flush_us));
 }
 
-/* Asked for each commit; a flush takes flush_us. */
+/*
+ * Count this commit for the measurement, and return true if commits are currently being grouped.
+ * flush_us is the duration of one WAL flush.
+ */
 static bool
 should_group_commits(PgqGroupCommit *state, uint32 flush_us)
 {
@@ -99,31 +102,37 @@ should_group_commits(PgqGroupCommit *state, uint32 flush_us)
 	return pg_atomic_read_u32(&state->grouping) != 0;
 }
 
-/* ---------------------------------------------------------------------------------------------- */
-
-/* Of the time of a flush: so long the next one waits for whoever comes back. */
+/* Wait at most flush time / JOIN_WAIT_DIVISOR for the previous group's clients to return. */
 #define JOIN_WAIT_DIVISOR		2
 
-/* Then they all write their commit records: so long the flush waits for that. */
+/*
+ * After a group is released, delay the flush by flush time / INSERT_WAIT_DIVISOR, within the bounds
+ * below, so that all its backends can insert their commit records.
+ */
 #define INSERT_WAIT_DIVISOR		16
 #define INSERT_WAIT_MIN_US		50
 #define INSERT_WAIT_MAX_US		500
 
-/* A flush is over by then, or something else is wrong. */
+/* Upper bound on the wait for a group.  A healthy flush completes within this time. */
 #define GROUP_TIMEOUT_FLUSHES		3
 #define GROUP_TIMEOUT_MAX_US		100000
 
-/* Headers of PostgreSQL have them since release 18. */
+/* PostgreSQL's headers declare these GUC variables only from version 18 on. */
 extern PGDLLIMPORT int CommitDelay;
 extern PGDLLIMPORT int CommitSiblings;
 
 PgqGroupCommit  *pgq_group_commit = NULL;
 
 static bool gather_commits = true;
-static bool commit_delay_overridden = false;	/* commit_delay is ours for this commit */
+static bool commit_delay_overridden = false;	/* we have set commit_delay for the current
+												 * commit */
 static int	saved_commit_siblings;
-static uint32 next_group;		/* after the last one of this session */
+static uint32 next_group;		/* number of the group after this backend's last one */
 
+/*
+ * Request shared memory and define quorum.gather_commits.  Called from _PG_init() in the
+ * postmaster, before the GUC prefix is reserved.
+ */
 void
 pgq_group_commit_init(void)
 {
@@ -137,8 +146,9 @@ pgq_group_commit_init(void)
 }
 
 /*
- * What the last group wrote is not flushed yet, here or by the quorum.  A leader whose commits need
- * nobody else, as when its only follower is left out, hears of no quorum.
+ * Return true if the previous group's WAL has not been flushed yet, locally or by the quorum.  The
+ * quorum is ignored if commits need no standby, for example when the only standby is excluded from
+ * the sync set, because its flush position is then not reported.
  */
 static bool
 last_group_is_flushing(PgqGroupCommit *state)
@@ -150,6 +160,10 @@ last_group_is_flushing(PgqGroupCommit *state)
 		 ((volatile WalSndCtlData *) WalSndCtl)->lsn[SYNC_REP_WAIT_FLUSH] <= start_lsn);
 }
 
+/*
+ * Sleep on the futex until woken or until the deadline; return at once if the group was already
+ * released.
+ */
 static void
 wait_for_group_release(PgqGroupCommit *state, uint32 group, uint64 now, uint64 until)
 {
@@ -168,7 +182,10 @@ wake_group_waiters(PgqGroupCommit *state)
 	(void) syscall(SYS_futex, &state->group_number, FUTEX_WAKE, INT_MAX, NULL, NULL, 0);
 }
 
-/* Nobody flies: since when, is said once for all. */
+/*
+ * Record when the previous group's flush completed.  The first backend to notice sets the time and
+ * wakes the waiting backends.
+ */
 static void
 mark_last_group_flushed(PgqGroupCommit *state, uint64 now)
 {
@@ -179,7 +196,10 @@ mark_last_group_flushed(PgqGroupCommit *state, uint64 now)
 		wake_group_waiters(state);
 }
 
-/* Everybody who waits goes, with one of them saying so. */
+/*
+ * Release the forming group, so that its backends write their commit records, and start a new
+ * group.  If several backends try this concurrently, only one succeeds.
+ */
 static void
 release_group(PgqGroupCommit *state, uint32 group, uint64 now, uint32 flush_us)
 {
@@ -198,7 +218,10 @@ release_group(PgqGroupCommit *state, uint32 group, uint64 now, uint32 flush_us)
 		wake_group_waiters(state);
 }
 
-/* PostgreSQL's own means to let others join a flush; who has set it is left with it. */
+/*
+ * Set commit_delay for this commit, so that XLogFlush() waits for the rest of the group to insert
+ * their records.  A nonzero commit_delay configured by the user is left unchanged.
+ */
 static void
 set_commit_delay(void)
 {
@@ -213,6 +236,14 @@ set_commit_delay(void)
 	CommitSiblings = 0;
 }
 
+/*
+ * Join the forming commit group and wait until it is released.  That happens when the previous
+ * group has been flushed and its clients have returned, or after a timeout.  Returns immediately if
+ * grouping is disabled or does not currently pay.
+ *
+ * Call right before writing the commit record of a transaction that will wait for standbys.
+ * Processes interrupts, so it may raise an error.
+ */
 void
 pgq_group_commit_delay(void)
 {
@@ -257,6 +288,9 @@ pgq_group_commit_delay(void)
 	set_commit_delay();
 }
 
+/*
+ * Report that the quorum has flushed this backend's commit, so that the next group can proceed.
+ */
 void
 pgq_group_commit_acknowledged(void)
 {
@@ -266,6 +300,10 @@ pgq_group_commit_acknowledged(void)
 		mark_last_group_flushed(state, pgq_now_mono());
 }
 
+/*
+ * Restore commit_delay and commit_siblings if we changed them.  Called at transaction end, on
+ * commit or abort.
+ */
 void
 pgq_group_commit_end_xact(void)
 {

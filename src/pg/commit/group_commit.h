@@ -1,44 +1,45 @@
 /*
  * group_commit.h
- *	  Lets the commits of clients that come back together share one flush.
+ *	  Delay commits briefly so that they share one WAL flush.
  */
 #ifndef PGQ_GROUP_COMMIT_H
 #define PGQ_GROUP_COMMIT_H
 
 #include "postgres.h"
 
-/* In shared memory.  No lock. */
+/*
+ * Shared state of group commit.  All fields are accessed without a lock, and timestamps are
+ * CLOCK_MONOTONIC microseconds.  The first six fields form the groups; the others measure whether
+ * grouping is faster than committing individually.
+ */
 typedef struct PgqGroupCommit
 {
-	pg_atomic_uint32 group_number;		/* the next one: who waits for it sleeps on this word */
-	pg_atomic_uint32 waiting;	/* for it */
-	pg_atomic_uint32 returned;	/* of them were in the last one */
-	pg_atomic_uint32 last_size;		/* of the last one */
-	pg_atomic_uint64 last_start_lsn;	/* where its records began */
-	pg_atomic_uint64 last_flushed_at; /* mono: when they were held; 0 = they fly */
+	pg_atomic_uint32 group_number;	/* group now forming; its members wait on this futex */
+	pg_atomic_uint32 waiting;	/* backends in the forming group */
+	pg_atomic_uint32 returned;	/* how many of those were also in the previous group */
+	pg_atomic_uint32 last_size;	/* backends in the previous group */
+	pg_atomic_uint64 last_start_lsn;	/* WAL insert position when the previous group was
+										 * released */
+	pg_atomic_uint64 last_flushed_at;	/* when the previous group was flushed; 0 if not yet */
 
-	pg_atomic_uint32 grouping;	/* 1: commits gather, 0: each goes by itself */
-	pg_atomic_uint32 grouping_is_faster;	/* of the two */
-	pg_atomic_uint32 phase_flushes;		/* flushes that the better way has in a row */
-	pg_atomic_uint64 phase_until;		/* mono: the other way's turn, but for pauses of the load */
-	pg_atomic_uint64 counted_since; /* likewise */
-	pg_atomic_uint32 commit_count;	/* commits since then */
-	pg_atomic_uint64 last_commit_at;	/* mono: the last commit */
-	pg_atomic_uint64 commit_cost_ns[2];	/* nanoseconds of a commit, by itself and together */
+	pg_atomic_uint32 grouping;	/* current mode: 1 = group commits, 0 = commit individually */
+	pg_atomic_uint32 grouping_is_faster;	/* result of the last comparison of the two modes */
+	pg_atomic_uint32 phase_flushes;	/* length of a phase in the faster mode, in flushes */
+	pg_atomic_uint64 phase_until;	/* end of the current phase; idle time postpones it */
+	pg_atomic_uint64 counted_since;	/* start of the measurement; idle time postpones it */
+	pg_atomic_uint32 commit_count;	/* commits since counted_since */
+	pg_atomic_uint64 last_commit_at;	/* time of the most recent commit */
+	pg_atomic_uint64 commit_cost_ns[2];	/* average time per commit: [0] individual, [1] grouped */
 } PgqGroupCommit;
 
 extern PgqGroupCommit *pgq_group_commit;
 
-/* From _PG_init in the postmaster, before the prefix of the settings is reserved. */
 extern void pgq_group_commit_init(void);
 
-/* Right before the commit record of a transaction that will wait for others. */
 extern void pgq_group_commit_delay(void);
 
-/* The quorum has that commit. */
 extern void pgq_group_commit_acknowledged(void);
 
-/* The transaction is over, whatever became of it. */
 extern void pgq_group_commit_end_xact(void);
 
 #endif							/* PGQ_GROUP_COMMIT_H */

@@ -1,6 +1,10 @@
 /*
  * ledger.h
- *	  The ledger of commits: which members hold which WAL, and whether they are enough.
+ *	  Determine whether enough members have flushed a given LSN.
+ *
+ * The sync rule (QuorumSyncRule) lists the members that count for a commit and how many of them are
+ * needed.  The ledger evaluates it independently of synchronous_standby_names, from the flush
+ * positions of the members' walsenders.
  */
 #ifndef PGQ_LEDGER_H
 #define PGQ_LEDGER_H
@@ -11,16 +15,23 @@
 
 #include "core/quorum_types.h"
 
-/* From the worker, after rule or slots changed: publish rule and slot indexes for the backends. */
+/*
+ * Publish the sync rule, and the array index of each listed member's replication slot, for use by
+ * backends.  Called by the quorum worker after the rule or the slots have changed.
+ */
 extern void pgq_ledger_publish(const QuorumSyncRule *rule);
 
 /*
- * V2: how many members of the rule hold the WAL up to lsn, as told by the one
- * walsender that owns the member's slot?  True when the rule is satisfied.
+ * Return true if as many members as the sync rule requires have flushed WAL up to lsn.  For each
+ * member only one walsender counts: the one that owns the member's slot and has authenticated as
+ * that member (hazard V2).  Returns false while no rule has been published.
  */
 extern bool pgq_ledger_satisfied(XLogRecPtr lsn) pg_attribute_hot;
 
-/* Up to where enough members hold the log; the own flush of this server where none are needed. */
+/*
+ * Return the LSN up to which enough members have flushed WAL to satisfy the sync rule.  If the rule
+ * needs no other member, or none is published yet, return the local flush position.
+ */
 extern XLogRecPtr pgq_ledger_held(void);
 
 #endif							/* PGQ_LEDGER_H */

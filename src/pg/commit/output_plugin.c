@@ -1,11 +1,15 @@
 /*
  * output_plugin.c
- *	  The output plugin "pg_quorum": pgoutput, for commits that a quorum holds.
+ *	  Logical decoding output plugin "pg_quorum": pgoutput, restricted to quorum-committed
+ *	  transactions.
  *
- * A logical walsender sends what is committed on this server.  The next leader may not have it, and
- * a subscriber would then be ahead of the cluster (H96).  From 17 on the walsender waits for the
- * slots of members (worker/logical.c).  Before, this plugin does, for the slots that a cluster on
- * another major release reads: wherever it is, each later leader has been there.
+ * A logical walsender sends whatever is committed locally.  The next leader may not have such a
+ * commit, and the subscriber would then be ahead of the cluster (hazard H96).  From PostgreSQL 17
+ * on, the walsender can wait for the members' slots (see worker/logical.c).  On older versions this
+ * plugin does the waiting.  It is used for the slots that the other cluster reads during a major
+ * upgrade, so that the subscriber's position is in the history of every later leader.
+ *
+ * Runs in the process that decodes, normally a logical walsender.
  */
 #include "postgres.h"
 
@@ -20,13 +24,16 @@
 
 #define QUORUM_POLL_MS		1
 
-/* A server that stops waits for this process, and no quorum may come back. */
+/*
+ * The wait must be bounded: a shutdown waits for this walsender, and the quorum may never return.
+ */
 #define QUORUM_TIMEOUT_US	UINT64CONST(5000000)
 
 extern PGDLLEXPORT void _PG_output_plugin_init(OutputPluginCallbacks *callbacks);
 
 static OutputPluginCallbacks pgoutput;
 
+/* Wait until the quorum has flushed lsn.  Raises an error after QUORUM_TIMEOUT_US. */
 static void
 wait_until_quorum_flushed(XLogRecPtr lsn)
 {
@@ -43,6 +50,7 @@ wait_until_quorum_flushed(XLogRecPtr lsn)
 	}
 }
 
+/* Begin callback: send a transaction only after the quorum has flushed its commit record. */
 static void
 on_begin_txn(LogicalDecodingContext *ctx, ReorderBufferTXN *txn)
 {
@@ -50,7 +58,11 @@ on_begin_txn(LogicalDecodingContext *ctx, ReorderBufferTXN *txn)
 	pgoutput.begin_cb(ctx, txn);
 }
 
-/* Until here the subscriber has kept it apart. */
+/*
+ * Stream commit callback: wait for the quorum before committing a streamed transaction.  Its
+ * changes could be sent earlier, because the subscriber does not make them visible before the
+ * commit.
+ */
 static void
 on_stream_commit(LogicalDecodingContext *ctx, ReorderBufferTXN *txn, XLogRecPtr commit_lsn)
 {
@@ -58,6 +70,9 @@ on_stream_commit(LogicalDecodingContext *ctx, ReorderBufferTXN *txn, XLogRecPtr 
 	pgoutput.stream_commit_cb(ctx, txn, commit_lsn);
 }
 
+/*
+ * Plugin entry point: use the callbacks of pgoutput, and wrap two of them.
+ */
 void
 _PG_output_plugin_init(OutputPluginCallbacks *callbacks)
 {

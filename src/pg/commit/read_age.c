@@ -1,16 +1,17 @@
 /*
  * read_age.c
- *	  How old is what a standby shows?
+ *	  Measure the age of the data that a standby shows.
  *
- * The leader says where its log ended at which moment of this host's clock
- * (src/core/quorum_clock.c).  When replay has come there, a read sees all that was acknowledged by
- * that moment.  While no word of the leader arrives, nothing gets younger here, whatever the
- * walreceiver knows.
+ * The leader's heartbeats tell a standby where the leader's WAL ended at a given time of the
+ * standby's own clock (see src/core/quorum_clock.c).  Once replay has reached that LSN, a read sees
+ * every commit acknowledged up to that time, which we call the data time.  Without heartbeats the
+ * data time does not advance past the last sample, whatever the walreceiver receives (rule Q6).
  *
- * This is the only answer to "how far behind": quorum.lag_interval(), /replica?lag= and
- * quorum.read_max_age use it.
+ * This is the only source of replication lag expressed as a time: quorum.lag_interval(), the HTTP
+ * endpoint /replica?lag= and quorum.read_max_age all use it.
  *
- * Rules: Q6.
+ * The quorum worker stores the (time, LSN) samples in shared memory under a spinlock, and backends
+ * read them.
  */
 #include "postgres.h"
 
@@ -23,15 +24,15 @@
 #include "read_age.h"
 #include "replay_deadlock.h"
 
-/* How long a read that waits sleeps before it asks the leader again. */
+/* How often a waiting read asks the leader for a new sample. */
 #define REQUEST_INTERVAL_MS	20
 #define POLL_MAX_MS		5
 
 static struct
 {
-	slock_t		mutex;			/* for all but `moved` */
-	TimeLineID	tli;			/* whose log the marks are of; 0 = nothing is known */
-	QuorumWalAge marks;		/* times of CLOCK_BOOTTIME */
+	slock_t		mutex;			/* protects tli and the samples */
+	TimeLineID	tli;			/* timeline of the samples; 0 if there are none */
+	QuorumWalAge marks;			/* (time, LSN) samples; times are CLOCK_BOOTTIME */
 	ConditionVariable sample_added;
 }		   *shared = NULL;
 
@@ -42,6 +43,9 @@ init_shared_state(void)
 	ConditionVariableInit(&shared->sample_added);
 }
 
+/*
+ * Request shared memory.  Called from _PG_init() in the postmaster.
+ */
 void
 pgq_read_age_init(void)
 {
@@ -50,7 +54,10 @@ pgq_read_age_init(void)
 	pgq_shmem_register_block(&block);
 }
 
-/* The moment of which the data at this place of the log are; 0 = not known.  With the lock. */
+/*
+ * Return the time up to which all acknowledged commits are visible after replay to this WAL
+ * position, or 0 if unknown.  The caller must hold the spinlock.
+ */
 static uint64
 data_time_at_lsn(TimeLineID tli, XLogRecPtr lsn)
 {
@@ -58,7 +65,10 @@ data_time_at_lsn(TimeLineID tli, XLogRecPtr lsn)
 					 shared->marks.since);
 }
 
-/* A leader of release 1.2 does not say: what is known is of another one. */
+/*
+ * Discard samples from an earlier leader if the current leader sends none, as is the case with
+ * release 1.2.
+ */
 static void
 discard_old_term_samples(const QuorumView *view)
 {
@@ -70,6 +80,10 @@ discard_old_term_samples(const QuorumView *view)
 	SpinLockRelease(&shared->mutex);
 }
 
+/*
+ * Store the leader's latest (time, LSN) sample from the view, and wake waiting backends.  Called by
+ * the quorum worker.
+ */
 void
 pgq_read_age_publish(const QuorumView *view)
 {
@@ -104,7 +118,10 @@ pgq_read_age_publish(const QuorumView *view)
 		ConditionVariableBroadcast(&shared->sample_added);
 }
 
-/* The moment of which the data are that a read shows from now on; 0 = not known. */
+/*
+ * Return the time up to which all acknowledged commits are visible on this standby, or 0 if
+ * unknown.
+ */
 static uint64
 current_data_time(void)
 {
@@ -118,6 +135,10 @@ current_data_time(void)
 	return at;
 }
 
+/*
+ * Set *age_us to the age of the data that a read on this standby would see.  Returns false if the
+ * age is unknown, for example because the leader has sent no sample since this server started.
+ */
 bool
 pgq_read_age_get(uint64 *age_us)
 {
@@ -127,7 +148,13 @@ pgq_read_age_get(uint64 *age_us)
 	return at != 0;
 }
 
-/* The leader is asked where its log ends now, as the next heartbeat may come too late. */
+/*
+ * Wait until this standby shows all commits acknowledged up to min_data_time (CLOCK_BOOTTIME).  The
+ * next regular heartbeat may come too late, so we ask the leader for its current WAL position.
+ *
+ * Returns the time up to which commits are visible.  It is earlier than min_data_time if the
+ * deadline (CLOCK_MONOTONIC) has passed, or if this session blocks the replay that it waits for.
+ */
 uint64
 pgq_read_age_wait(uint64 min_data_time, uint64 deadline)
 {

@@ -1,6 +1,6 @@
 /*
  * read_level.h
- *	  How sure a read is of being the newest: quorum.read_consistency, and waiting for it.
+ *	  Consistency level of a read: quorum.read_consistency, and waiting for its confirmation.
  */
 #ifndef PGQ_READ_LEVEL_H
 #define PGQ_READ_LEVEL_H
@@ -11,30 +11,45 @@
 
 #include "core/quorum_types.h"
 
-/* Defines the settings; from _PG_init in the postmaster. */
+/*
+ * Define quorum.read_consistency and quorum.read_timeout.  Called from _PG_init() in the
+ * postmaster.
+ */
 extern void pgq_read_level_init(void);
 
-/* quorum.read_timeout, in milliseconds. */
+/* GUC quorum.read_timeout, in milliseconds */
 extern int	pgq_read_timeout;
 
-/* This session takes what is here, whoever leads. */
+/* Return true if this session may read local data even while the commit gate is closed. */
 extern bool pgq_read_level_is_local(void) pg_attribute_hot;
 
-/* The read waits for more than the lease. */
+/*
+ * Return true if this session's reads must wait for pgq_read_level_confirm(), because a valid
+ * leader lease is not enough for its quorum.read_consistency.
+ */
 extern bool pgq_read_level_waits(void) pg_attribute_hot;
 
 /*
- * After the last row: wait until what was read is confirmed as the session asked for;
- * ERROR when the time is over.  false: this node does not lead any more.
+ * Wait until a read is confirmed; call after its last row was produced.  On the leader, a majority
+ * must acknowledge a heartbeat sent after this call.  On a standby, the quorum must have flushed
+ * all WAL replayed so far.
+ *
+ * Returns false if this server is a primary and may no longer serve, according to may_serve().
+ * Raises an error after quorum.read_timeout.
  */
 extern bool pgq_read_level_confirm(bool (*may_serve) (void));
 
-/* In the worker: does somebody wait?  Asks only once for all that do. */
+/*
+ * Return true if any backend has requested a read confirmation since the last call, and clear the
+ * request.  Called by the quorum worker, which serves all waiting backends with one round trip.
+ */
 extern bool pgq_read_level_wanted(void);
 
 /*
- * In the worker: leader: a majority acknowledged a heartbeat sent at `confirmed_at` (boot
- * clock); follower: the quorum holds its leader's WAL up to `held`.
+ * Publish read confirmations and wake the waiting backends.  Called by the quorum worker.  On the
+ * leader, confirmed_at is the send time (CLOCK_BOOTTIME) of the latest heartbeat that a majority
+ * acknowledged.  On a standby, "held" is the LSN up to which the quorum has flushed the leader's
+ * WAL.
  */
 extern void pgq_read_level_publish(QuorumTime confirmed_at, XLogRecPtr held);
 

@@ -1,11 +1,12 @@
 /*
  * replay_deadlock.c
- *	  Does replay wait for this session, which waits for replay?
+ *	  Detect a deadlock between a standby session and WAL replay.
  *
- * PostgreSQL finds such a pair only when the session waits for a lock.  One that waits for newer
- * data would hold up all readers for as long as it may wait.
+ * A session that waits for replay may hold a lock or snapshot that blocks the startup process.
+ * PostgreSQL detects this only if the session waits for a lock, so we check it here.  Otherwise the
+ * session would stall replay for all readers until its wait times out (rule Q6).
  *
- * Rules: Q6.
+ * Runs in the waiting backend, and reads the PGPROC of the startup process without a lock.
  */
 #include "postgres.h"
 
@@ -19,10 +20,17 @@
 #include "net/clock.h"
 #include "replay_deadlock.h"
 
-/* Whose snapshot is in the way is not known, and most of them go by themselves. */
+/*
+ * How long replay must be stalled on a snapshot conflict before we assume that our snapshot is the
+ * cause.  We cannot tell which backend conflicts, and most conflicts resolve quickly.
+ */
 #define SNAPSHOT_CONFLICT_GRACE_US		UINT64CONST(100000)
 
-/* A read has this one; all stronger ones that a standby allows come with it. */
+/*
+ * Return true if this backend holds the lock that the startup process is waiting for.  We test only
+ * for AccessShareLock, which every read takes; the stronger modes allowed on a standby are held
+ * together with it.
+ */
 static bool
 holds_lock_awaited_by_replay(const PGPROC *startup)
 {
@@ -31,11 +39,14 @@ holds_lock_awaited_by_replay(const PGPROC *startup)
 
 	if (lock == NULL)
 		return false;
-	tag = lock->tag;			/* of another lock, if that one was just released */
+	tag = lock->tag;			/* may be another lock's tag, if the wait has just ended */
 	return pgq_has_lock(&tag, AccessShareLock);
 }
 
-/* Replay has stood still since this session began to ask. */
+/*
+ * Return true if this backend holds a snapshot and has seen no replay progress for
+ * SNAPSHOT_CONFLICT_GRACE_US.
+ */
 static bool
 snapshot_may_block_replay(void)
 {
@@ -51,6 +62,10 @@ snapshot_may_block_replay(void)
 	return pgq_now_mono() - since >= SNAPSHOT_CONFLICT_GRACE_US;
 }
 
+/*
+ * Return true if the startup process appears to be waiting for a lock or snapshot of this backend.
+ * A backend that waits for replay must then stop waiting.
+ */
 bool
 pgq_session_blocks_replay(void)
 {

@@ -1,15 +1,16 @@
 /*
  * sequence_durability.c
- *	  A number of a sequence that a client was told is not handed out again by the next leader.
+ *	  Keep sequence values from being reissued after a failover.
  *
- * PostgreSQL logs 32 numbers at a time, and lets the transaction that did it wait for the quorum.
- * Whoever draws one of the others writes nothing, and is answered at once, maybe before anybody
- * else has that record.  Programs draw numbers in one transaction and use them in the next ones.
+ * PostgreSQL WAL-logs 32 sequence values at a time, and only the transaction that writes the record
+ * waits for the quorum.  A transaction that gets one of the other values writes no WAL and returns
+ * immediately, possibly before any standby has that record.  The next leader could then issue the
+ * value again.  This matters because applications often call nextval() in one transaction and use
+ * the value in a later one (hazard H255).
  *
- * So a transaction that has drawn a number, and written nothing, commits as if it had written.
- * Where the quorum holds all there is, it has nothing to wait for.
- *
- * Rules: H255.
+ * A transaction that has called nextval() without writing anything therefore commits as if it had
+ * written, unless the quorum has already flushed all WAL.  Runs in the backend, and has no shared
+ * state.
  */
 #include "postgres.h"
 
@@ -24,18 +25,27 @@
 
 static bool nextval_called = false;
 
+/*
+ * Record that the current transaction calls nextval().
+ */
 void
 pgq_sequence_mark_used(void)
 {
 	nextval_called = true;
 }
 
+/*
+ * Return true if the current transaction has called nextval().
+ */
 bool
 pgq_sequence_was_used(void)
 {
 	return nextval_called;
 }
 
+/*
+ * Forget any call of nextval().  Called at transaction end.
+ */
 void
 pgq_sequence_reset_used(void)
 {
@@ -43,8 +53,12 @@ pgq_sequence_reset_used(void)
 }
 
 /*
- * A record that says nothing: PostgreSQL waits for no transaction without any.  One without data it
- * takes for the switch to another segment, and a server with assertions ends.
+ * Make a transaction that called nextval() but has no XID wait for the quorum at commit.  Does
+ * nothing for an asynchronous commit, or if the quorum has flushed all WAL.
+ *
+ * PostgreSQL waits for standbys only if the transaction has an XID and has written WAL, so we
+ * assign an XID and insert an XLOG_NOOP record.  The record needs a dummy payload: PostgreSQL takes
+ * a record without data for a segment switch, which fails an assertion.
  */
 void
 pgq_sequence_pre_commit(void)

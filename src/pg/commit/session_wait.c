@@ -1,21 +1,22 @@
 /*
  * session_wait.c
- *	  Lets a new session wait on a node that takes over, until it may write there.
+ *	  Delay new sessions on a member that is about to become the leader.
  *
- * The clients of a failed leader come back at once, all of them, and so do those of one that is
- * about to hand over (T6).  libpq asks each server whether it takes writes (target_session_attrs),
- * and whom all of them turn away begins anew: a process each time, just when a promotion needs the
- * processor.  So the session waits, and its client gets the answer of the node that leads.
+ * After a failover or switchover (rule T6), all clients reconnect at once.  libpq asks each server
+ * whether it accepts writes (target_session_attrs), and a client that finds none starts over.  Each
+ * attempt forks a backend, just when the promotion needs the CPU.  We therefore make a new session
+ * wait until the commit gate opens, so that its client finds a writable server (rule J1).
  *
- * It waits at the end of the transaction in which a session starts: PostgreSQL knows the user and
- * what may be asked of it, and has not said yet whether it is in recovery.  The client hears that
- * it was let in, so it can tell the server from one that hangs.
+ * The backend waits at the end of its startup transaction.  By then PostgreSQL knows the user and
+ * its privileges, but has not yet reported whether the server is in recovery.  The client has been
+ * told that authentication succeeded, so it can distinguish this server from one that hangs.
  *
- * Nobody waits who may be needed for the node to take over, or wants to know how it does: streams
- * and whoever may replicate, monitoring, who may read quorum.status.  Some connections stay free
- * for these.
+ * Sessions that the promotion may depend on, or that monitor it, never wait: walsenders,
+ * superusers, roles with REPLICATION or pg_monitor, and roles that may read quorum.status.  Some
+ * connection slots are kept free for them.
  *
- * Rule: J1.
+ * The quorum worker publishes the state in an atomic flag, and wakes the backends with a condition
+ * variable.
  */
 #include "postgres.h"
 
@@ -37,32 +38,39 @@
 #include "session_wait.h"
 #include "standby_cluster.h"
 
-/* Port keeps its layout without the GSSAPI headers, which a build need not have. */
+/* Build without the GSSAPI headers, which may not be installed.  struct Port keeps its layout. */
 #undef ENABLE_GSS
 #include "libpq/auth.h"
 #include "libpq/libpq.h"
 
-/* A promotion that takes longer is in trouble: then the client had better ask elsewhere. */
+/*
+ * A promotion that takes longer than this is in trouble, and the client should try another server.
+ */
 #define GATE_TIMEOUT_US		INT64CONST(5000000)
 
-/* An election that can succeed is over by then. */
+/* An election that can succeed is normally decided within this time. */
 #define ELECTION_TIMEOUT_US INT64CONST(300000)
 
-/* How often a waiting session looks whether its client is still there. */
+/* How often a waiting session checks that its client is still connected. */
 #define CLIENT_CHECK_INTERVAL_MS	200
 
-/* So many connections are left to those that do not wait. */
+/* Sessions stop waiting if fewer connection slots are free, to leave them to exempt sessions. */
 #define MIN_FREE_CONNECTIONS	(3 + MaxConnections / 10)
 
-static bool in_startup_xact = false;	/* a session of a client, up to the end of its first transaction */
+static bool in_startup_xact = false;	/* true in a client backend until its first transaction
+										 * commits */
 
 static bool is_becoming_leader(void);
 static bool is_admin_or_monitor_session(void);
 static void wait_for_gate(void);
 
 /*
- * A node that has served since it booted shuts its gate to lead no more.  Who stands and finds no
- * majority does so again and again: that is no reason to wait.
+ * Publish whether this member is about to become the leader, and wake waiting sessions when that
+ * changes.  Called by the quorum worker after it has updated the commit gate.
+ *
+ * A member that has already served since boot does not qualify, because it closes its gate only to
+ * step down.  A candidate qualifies for ELECTION_TIMEOUT_US only, because without a majority it
+ * would campaign indefinitely.
  */
 void
 pgq_session_wait_publish_takeover(const QuorumView *view)
@@ -85,12 +93,20 @@ pgq_session_wait_publish_takeover(const QuorumView *view)
 		ConditionVariableBroadcast(&pgq_shared->taking_over_cv);
 }
 
+/*
+ * Arrange for this client backend to wait, if necessary, at the end of its startup transaction.
+ * Called from ClientAuthentication_hook.
+ */
 void
 pgq_session_wait_on_client_auth(void)
 {
 	in_startup_xact = true;
 }
 
+/*
+ * Transaction callback.  At pre-commit of the session's startup transaction, wait if this member is
+ * becoming the leader, or if a cutover between two clusters is in progress.
+ */
 void
 pgq_session_wait_xact_callback(XactEvent event)
 {
@@ -103,6 +119,10 @@ pgq_session_wait_xact_callback(XactEvent event)
 	pgq_health_record_session_start();
 }
 
+/*
+ * Wait while this member is becoming the leader, for at most GATE_TIMEOUT_US.  No role is exempt
+ * from this wait.
+ */
 void
 pgq_session_wait_for_gate(void)
 {
@@ -116,6 +136,10 @@ is_becoming_leader(void)
 	return pgq_is_member() && pg_atomic_read_u32(&pgq_shared->taking_over) != 0;
 }
 
+/*
+ * Return true if the session user is a superuser, has REPLICATION or the privileges of pg_monitor,
+ * or may read quorum.status.
+ */
 static bool
 is_admin_or_monitor_session(void)
 {
@@ -129,12 +153,16 @@ is_admin_or_monitor_session(void)
 	return OidIsValid(status) && pg_class_aclcheck(status, user, ACL_SELECT) == ACLCHECK_OK;
 }
 
+/*
+ * Wait until this member is no longer becoming the leader.  Stops early on timeout, if connection
+ * slots run low, or if the client disconnects.
+ */
 static void
 wait_for_gate(void)
 {
 	uint64		until = pgq_now_mono() + GATE_TIMEOUT_US;
 
-	/* replay must not have to wait for what this session could still see */
+	/* Release the catalog snapshot, so that it cannot block WAL replay while we wait. */
 	InvalidateCatalogSnapshot();
 	pgq_disable_transaction_timeout();
 	(void) pq_flush();

@@ -1,12 +1,14 @@
 /*
  * site_lag.c
- *	  In every backend: commits wait while another site is too far behind (quorum.site_max_lag).
+ *	  Delay commits while another site lags by more than quorum.site_max_lag.
  *
- * How far it is behind, and whether the bound has been given up, is the worker's matter
- * (site_watch.c).  It says until when commits may be acknowledged.  When it does not say so in time
- * they wait (S9).
+ * The quorum worker measures the lag of each site and decides when to stop waiting for one (see
+ * site_watch.c).  It publishes a deadline until which commits may be acknowledged.  If it does not
+ * extend the deadline in time, commits wait, which is the safe default (rule S9).
  *
- * Rules: I5 (each commit is looked at twice, before its record and before its answer).
+ * A backend checks the deadline twice per commit: before writing the commit record, and before
+ * responding to the client (rule I5).  The deadline is an atomic variable, with a condition
+ * variable for the waiters.
  */
 #include "postgres.h"
 
@@ -17,7 +19,7 @@
 #include "gate.h"
 #include "site_lag.h"
 
-#define GATE_POLL_MS		50			/* for a gate that shuts meanwhile */
+#define GATE_POLL_MS		50	/* how often a waiter checks that the gate is still open */
 
 int			pgq_site_max_lag = 0;
 int			pgq_site_lag_timeout = 10000;
@@ -35,6 +37,9 @@ init_shared_state(void)
 	ConditionVariableInit(&shared->until_changed);
 }
 
+/*
+ * Define the GUCs and request shared memory.  Called from _PG_init() in the postmaster.
+ */
 void
 pgq_site_lag_init(void)
 {
@@ -53,6 +58,9 @@ pgq_site_lag_init(void)
 	pgq_shmem_register_block(&block);
 }
 
+/*
+ * Return true if quorum.site_max_lag allows a commit to be acknowledged now.
+ */
 bool
 pgq_site_lag_is_within_limit(void)
 {
@@ -61,6 +69,10 @@ pgq_site_lag_is_within_limit(void)
 	return until == PG_UINT64_MAX || pgq_now_mono() <= until;
 }
 
+/*
+ * Wait until quorum.site_max_lag allows a commit, or until this server may no longer serve.  Call
+ * before the commit record is written, so that canceling the wait aborts the transaction.
+ */
 void
 pgq_site_lag_wait(void)
 {
@@ -72,6 +84,10 @@ pgq_site_lag_wait(void)
 	ConditionVariableCancelSleep();
 }
 
+/*
+ * Allow commits to be acknowledged until the given time (CLOCK_MONOTONIC), and wake waiting
+ * backends.  PG_UINT64_MAX means no limit.  Called by the quorum worker.
+ */
 void
 pgq_site_lag_publish_deadline(uint64 until)
 {

@@ -1,16 +1,18 @@
 /*
  * standby_cluster.c
- *	  In a standby cluster only what comes from the other cluster commits.
+ *	  Reject client writes in a standby cluster, which follows another cluster by logical
+ *	  replication.
  *
- * Two clusters that follow each other, as in a major upgrade, must not both take the writes of
- * clients.  Which one does is in its member set (src/core/quorum_cutover.c).  The leader of the other
- * one refuses their commits, and answers reads.  A session that begins there is read-only, so
- * libpq and other drivers go on to a server that takes writes (target_session_attrs).
+ * During a major upgrade two clusters replicate to each other, and only one may accept client
+ * writes.  The member set records which one (see src/core/quorum_cutover.c).  The leader of the
+ * standby cluster serves reads but rejects client commits.  New sessions there are read-only, so
+ * that libpq and other drivers move on to a writable server (target_session_attrs).  Implements
+ * rules Z1 and Z4.
  *
- * During a change of direction new sessions wait in both until one of them serves: else they would
- * find no server for their writes anywhere.
+ * During a cutover, new sessions wait in both clusters until one of them accepts writes.  Otherwise
+ * clients would find no writable server at all.
  *
- * Rules: Z1, Z4.
+ * The quorum worker publishes the state in atomic variables, and backends read it without locks.
  */
 #include "postgres.h"
 
@@ -32,31 +34,42 @@
 #include "gate.h"
 #include "standby_cluster.h"
 
-/* Another cluster serves by then, or something is wrong and clients had better know. */
+/*
+ * How long new sessions wait for a cutover.  If it takes longer, something is wrong and clients
+ * should find out.
+ */
 #define CUTOVER_TIMEOUT_US	UINT64CONST(5000000)
 #define CUTOVER_POLL_MS	100
 
 #define DRAIN_POLL_MS	2
 
-/* A commit that had begun is over by then, and its client knows. */
+/* Time allowed for a commit in progress to complete and be reported to its client. */
 #define COMMIT_GRACE_US	UINT64CONST(200000)
 
 typedef struct StandbyCluster
 {
-	pg_atomic_uint32 clients_commit;	/* on a leader whose gate is open */
-	pg_atomic_uint64 wait_until;	/* mono: new sessions wait for the other cluster; 0 = not */
-	ConditionVariable wait_ended;	/* that has changed */
-	pg_atomic_uint32 read_only_pids[FLEXIBLE_ARRAY_MEMBER];	/* pids of sessions that began as such */
+	pg_atomic_uint32 clients_commit;	/* client commits are allowed, provided that the gate is
+										 * open */
+	pg_atomic_uint64 wait_until;	/* new sessions wait until then (CLOCK_MONOTONIC); 0 = no
+									 * wait */
+	ConditionVariable wait_ended;	/* broadcast when wait_until is cleared */
+	pg_atomic_uint32 read_only_pids[FLEXIBLE_ARRAY_MEMBER];	/* by proc number: PID of a session that
+															 * we made read-only */
 } StandbyCluster;
 
 static StandbyCluster *shared = NULL;
 static bool writes_allowed = false;
-static bool read_only_sessions_remain = true;	/* the worker's: some may have to end */
+static bool read_only_sessions_remain = true;	/* quorum worker only: read_only_pids may have
+												 * entries */
 
 static void init_shared_state(void);
 static bool process_may_write_in_standby(void) pg_attribute_hot;
 static bool terminate_read_only_sessions(void);
 
+/*
+ * Request shared memory and define quorum.write_in_standby.  Called from _PG_init() in the
+ * postmaster.
+ */
 void
 pgq_standby_cluster_init(void)
 {
@@ -77,7 +90,10 @@ init_shared_state(void)
 	ConditionVariableInit(&shared->wait_ended);
 }
 
-/* What the other cluster sends, what keeps tables in order, and what this library does itself. */
+/*
+ * Return true if this process may commit in a standby cluster: a logical replication worker,
+ * autovacuum, a pg_quorum background worker, or a session with quorum.write_in_standby.
+ */
 static bool
 process_may_write_in_standby(void)
 {
@@ -86,19 +102,31 @@ process_may_write_in_standby(void)
 		 strcmp(MyBgworkerEntry->bgw_library_name, "pg_quorum") == 0);
 }
 
+/*
+ * Return true if this session has set quorum.write_in_standby, which allows it to write in a
+ * standby cluster.
+ */
 bool
 pgq_standby_cluster_has_write_override(void)
 {
 	return writes_allowed;
 }
 
+/*
+ * Return true if this server is a member of a standby cluster, so that clients must write
+ * elsewhere.
+ */
 bool
 pgq_is_standby_cluster(void)
 {
 	return pgq_is_member() && pg_atomic_read_u32(&pgq_shared->standby_cluster) != 0;
 }
 
-/* A gate that is shut is another matter (gate.c). */
+/*
+ * Return true if this process must not commit writes because clients write to the other cluster.
+ * Returns false while the commit gate is closed, because the gate check reports that case (see
+ * gate.c).
+ */
 bool
 pgq_standby_cluster_forbids_commit(void)
 {
@@ -106,7 +134,10 @@ pgq_standby_cluster_forbids_commit(void)
 		pgq_gate_is_open() && !process_may_write_in_standby();
 }
 
-/* Drivers and pools connect again after 57P01, and find the other cluster then. */
+/*
+ * Reject a commit in a standby cluster.  A client backend is terminated with SQLSTATE 57P01, so
+ * that its driver or pool reconnects and finds the other cluster.  Other processes get an ERROR.
+ */
 void
 pgq_standby_cluster_reject_commit(void)
 {
@@ -121,14 +152,25 @@ pgq_standby_cluster_reject_commit(void)
 			 errhint("Reconnect with a connection string that names the servers of both clusters and target_session_attrs=read-write; the transaction was rolled back.")));
 }
 
-/* ---- a change of direction ----------------------------------------------------------------- */
+/* ---- cutover ---- */
 
+/*
+ * Forbid client commits immediately.  The quorum worker calls this before it persists or sends
+ * anything that relies on the restriction.
+ */
 void
 pgq_standby_cluster_disable_commits(void)
 {
 	pg_atomic_write_u32(&shared->clients_commit, 0);
 }
 
+/*
+ * Publish the cluster's role from the view.  Called by the quorum worker.
+ *
+ * When the cluster becomes a standby cluster, new sessions on its leader start waiting for the
+ * cutover.  When client commits are allowed again, the sessions that were made read-only are
+ * terminated.
+ */
 void
 pgq_standby_cluster_publish(const QuorumView *view)
 {
@@ -141,15 +183,19 @@ pgq_standby_cluster_publish(const QuorumView *view)
 		pgq_standby_cluster_resume_new_sessions();
 	pg_atomic_write_u32(&shared->clients_commit, view->clients_commit);
 
-	/* Clients commit only when a majority has stored that the cluster is no standby any more. */
+	/*
+	 * Client commits resume only after a majority has stored the new role, so terminate the
+	 * read-only sessions no earlier.
+	 */
 	read_only_sessions_remain |= was_standby;
 	if (read_only_sessions_remain && view->clients_commit)
 		read_only_sessions_remain = terminate_read_only_sessions();
 }
 
 /*
- * Sessions that began in a standby cluster stay read-only.  They end between two transactions, so
- * their clients come back and may write.  Are some still at work?
+ * Terminate idle sessions that were made read-only while this was a standby cluster, so that their
+ * clients reconnect and can write.  Returns true if some are still busy, and must be terminated by
+ * a later call.
  */
 static bool
 terminate_read_only_sessions(void)
@@ -175,12 +221,20 @@ terminate_read_only_sessions(void)
 	return remaining;
 }
 
+/*
+ * Make new sessions wait for up to CUTOVER_TIMEOUT_US, because this standby cluster is about to
+ * start accepting client writes.
+ */
 void
 pgq_standby_cluster_pause_new_sessions(void)
 {
 	pg_atomic_write_u64(&shared->wait_until, pgq_now_mono() + CUTOVER_TIMEOUT_US);
 }
 
+/*
+ * Release the sessions that wait for a cutover.  Call once the cutover has completed or has been
+ * abandoned.
+ */
 void
 pgq_standby_cluster_resume_new_sessions(void)
 {
@@ -189,8 +243,9 @@ pgq_standby_cluster_resume_new_sessions(void)
 }
 
 /*
- * How many sessions have a transaction that wrote.  One that waits for its client can only fail,
- * and ends now.  One that works may be in the middle of its commit, and has a moment.
+ * Terminate sessions that are idle between transactions, or idle in a transaction with an XID,
+ * which can only fail.  A running transaction with an XID may be committing, and is terminated only
+ * if include_active is true.  Returns the number of sessions that have an XID.
  */
 static int
 terminate_writers(bool include_active)
@@ -218,8 +273,12 @@ terminate_writers(bool include_active)
 }
 
 /*
- * Whoever looked whether it may commit before the cluster became a standby has an xid until its
- * commit is over.  All others are refused.  So when none of those is left, none will commit.
+ * Terminate sessions and wait until no client transaction can commit any more.  Returns false on
+ * timeout.  Called in a backend, after the cluster has become a standby cluster.
+ *
+ * A transaction that passed the commit check before the role changed keeps its XID until its commit
+ * is complete, and all later commits are rejected.  So it is enough to wait until no session has an
+ * XID.
  */
 bool
 pgq_standby_cluster_drain_writers(int64 timeout_us)
@@ -235,10 +294,14 @@ pgq_standby_cluster_drain_writers(int64 timeout_us)
 	return true;
 }
 
-/* ---- sessions that begin -------------------------------------------------------------------- */
+/* ---- new sessions ---- */
 
 /*
- * Called at the end of the first transaction, before the client hears which settings are in force.
+ * Make a new session on the leader of a standby cluster read-only by default.  If a cutover is in
+ * progress, first wait for its outcome, unless is_exempt_from_wait() returns true.
+ *
+ * Called at the end of the session's startup transaction, before the settings are reported to the
+ * client.
  */
 void
 pgq_standby_cluster_on_session_start(bool (*is_exempt_from_wait) (void))
@@ -256,7 +319,10 @@ pgq_standby_cluster_on_session_start(bool (*is_exempt_from_wait) (void))
 		ConditionVariableCancelSleep();
 	}
 
-	/* The mark comes first: the worker looks for marks only once, if it finds none. */
+	/*
+	 * Register our PID before rechecking the role: if the quorum worker finds no entries after a
+	 * cutover, it does not scan again.
+	 */
 	(void) pg_atomic_exchange_u32(my_pid_entry, (uint32) MyProcPid);
 	if (pgq_is_standby_cluster())
 		SetConfigOption("default_transaction_read_only", "on", PGC_USERSET, PGC_S_OVERRIDE);
