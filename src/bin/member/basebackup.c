@@ -1,8 +1,14 @@
 /*
  * basebackup.c
- *	  Copies the leader with pg_basebackup, then gives the copy its own identity.
+ *	  Clone a member with pg_basebackup and configure the copy as a new member.
  *
- * Not here: the order of joining, and what is asked of the leader (cmd_join.c).
+ * The copy contains the source's identity: its node name, address, consensus state and recovery
+ * settings.  We remove those and write the new member's own.  A backup that an external tool has
+ * restored (--restored) can be used instead of pg_basebackup.
+ *
+ * A complete copy gets a marker file, PGQ_JOIN_MARKER_FILE, which stays until the member has joined
+ * and lets an interrupted join resume without copying again.  The overall sequence of a join is in
+ * cmd_join.c.
  */
 #include "basebackup.h"
 
@@ -23,7 +29,9 @@
 #define AUTO_CONF "postgresql.auto.conf"
 #define BAR_CELLS 30
 
-/* Of one node only: a copy must not have them. */
+/*
+ * Settings that are specific to one server, and are removed from the copied postgresql.auto.conf.
+ */
 static const char *const node_local_settings[] = {
 	"quorum.node_name", "quorum.address", "quorum.secret_file", "quorum.priority",
 	"primary_conninfo", "primary_slot_name", "promote_trigger_file", "recovery_target",
@@ -35,8 +43,9 @@ static const char *const node_local_settings[] = {
 };
 
 /*
- * Of the cluster, or such that a standby may not have less than its primary.  As they were
- * written: quorum.lease_duration is shown as a time, also when it is auto.
+ * Fetches the settings that must be the same throughout the cluster, or at least as high on a
+ * standby as on its primary.  We use reset_val to get the values as configured: the "setting"
+ * column would show quorum.lease_duration as a time even if it is "auto".
  */
 static const char leader_settings_sql[] =
 "SELECT name, reset_val AS setting FROM pg_catalog.pg_settings WHERE name IN ('shared_preload_libraries',"
@@ -47,6 +56,10 @@ static const char leader_settings_sql[] =
 " 'quorum.death_proof', 'quorum.allow_local_commit', 'quorum.conninfo') AND source <> 'default'"
 " ORDER BY name";
 
+/*
+ * Fetch the leader's data directory mode and the settings that the new member must share with it.
+ * Logs an error and returns false on failure.
+ */
 bool
 clone_read_leader_settings(Clone *clone, PGconn *leader)
 {
@@ -72,8 +85,9 @@ path_in_data_directory(const Clone *clone, const char *name)
 }
 
 /*
- * The mark of a copy that is no member yet: the name of the node in the first line, then the
- * settings as they were copied, from which a later run begins again.
+ * Write the marker file that identifies a complete clone that has not joined yet.  Its first line
+ * is the member name.  The rest is postgresql.auto.conf as it was copied, from which a repeated run
+ * can configure the clone again.
  */
 static void
 write_join_marker(const Clone *clone)
@@ -84,7 +98,10 @@ write_join_marker(const Clone *clone)
 			   psprintf("%s\n%s", clone->name, copied != NULL ? copied : ""));
 }
 
-/* The settings as they were copied; NULL when no copy for this node is there. */
+/*
+ * Return the original postgresql.auto.conf saved in the join marker, or NULL if there is no marker
+ * for this member name.
+ */
 static char *
 read_settings_from_marker(const Clone *clone)
 {
@@ -94,24 +111,36 @@ read_settings_from_marker(const Clone *clone)
 	return name != NULL && strcmp(name, clone->name) == 0 ? marker : NULL;
 }
 
+/*
+ * Return true if the data directory holds a complete clone that was made for this member name and
+ * has not finished joining.
+ */
 bool
 clone_has_join_marker(const Clone *clone)
 {
 	return read_settings_from_marker(clone) != NULL;
 }
 
+/*
+ * Remove the join marker, once the member has joined.
+ */
 void
 clone_remove_join_marker(const Clone *clone)
 {
 	(void) unlink(path_in_data_directory(clone, PGQ_JOIN_MARKER_FILE));
-	clone_remove_lock_file(clone);		/* a run that was killed may have left that */
+	clone_remove_lock_file(clone);	/* a killed run may have left the lock file behind */
 }
 
-/* ---- copying ---------------------------------------------------------------------------- */
+/* ---- running pg_basebackup ---- */
 
 /*
- * "  1234/56789 kB (2%), 0/1 tablespace", as pg_basebackup --progress writes it.  What the server
- * says begins with a severity, in any language, and two blanks: then its disk is full, not ours.
+ * Output callback for pg_basebackup.  Turns progress lines such as "1234/56789 kB (2%), 0/1
+ * tablespace" into a progress bar, and returns true for lines that need not be shown after a
+ * failure.
+ *
+ * Sets the bool at "arg" if the line reports a full disk on this host.  An error from the server
+ * concerns the source's disk instead; we recognize it, in any language, by the two spaces after the
+ * severity.
  */
 static bool
 process_basebackup_line(const char *line, void *arg)
@@ -136,8 +165,11 @@ process_basebackup_line(const char *line, void *arg)
 }
 
 /*
- * Connection options for libpq; a password never appears among them.  What else libpq takes for
- * secret goes to `secrets` instead, as lines of a service file, unless that is NULL.
+ * Return a connection string for the clone source, based on the token's options.  It never contains
+ * a password.
+ *
+ * If "secrets" is not NULL, other options that libpq marks as secret, such as sslpassword, are
+ * appended there in service file format instead of being included.
  */
 static char *
 build_source_conninfo(const Clone *clone, const Token *token, const char *passfile, PQExpBuffer secrets)
@@ -184,7 +216,10 @@ set_or_unset_env(const char *name, const char *value)
 		unsetenv(name);
 }
 
-/* What the service that conninfo or the environment names stands for, as lines of such a file. */
+/*
+ * If "conninfo" or PGSERVICE names a connection service, append the options of that service to
+ * "text" in service file format.
+ */
 static void
 append_service_options(PQExpBuffer text, const char *conninfo)
 {
@@ -210,9 +245,12 @@ append_service_options(PQExpBuffer text, const char *conninfo)
 }
 
 /*
- * Everyone on this host sees the arguments of a program.  Secrets among the options are in a
- * service file of its own: one in memory, without a name, which ends with the processes that have
- * it open.  Libpq reads one service file only, so what another one says has to be in it, too.
+ * Run pg_basebackup, passing the secret connection options in a service file.
+ * arguments[conninfo_index] is the connection string.  Returns true on success.
+ *
+ * Command-line arguments are visible to all users on the host.  The service file is an anonymous
+ * memory file, which disappears with the processes that have it open.  Because libpq reads only one
+ * service definition, we also copy into it any service that the connection string refers to.
  */
 static bool
 run_with_secret_service_file(const char **arguments, int conninfo_index, PQExpBuffer secrets, bool *disk_full)
@@ -236,6 +274,10 @@ run_with_secret_service_file(const char **arguments, int conninfo_index, PQExpBu
 	return done;
 }
 
+/*
+ * Run pg_basebackup against the clone source, showing its progress.  On failure, logs an error,
+ * sets clone->disk_full if that was the cause, and returns false.
+ */
 static bool
 run_pg_basebackup(Clone *clone, const Token *token)
 {
@@ -251,7 +293,10 @@ run_pg_basebackup(Clone *clone, const Token *token)
 	if (clone->wal_directory != NULL)
 		arguments[count++] = psprintf("--waldir=%s", clone->wal_directory);
 
-	/* Only its owner sees the environment of a process, and it leaves no file behind. */
+	/*
+	 * Pass the password in the environment, which other users cannot read and which leaves no file
+	 * behind.
+	 */
 	libpq_env_hide();
 	if (token->password != NULL)
 		setenv("PGPASSWORD", token->password, 1);
@@ -266,12 +311,12 @@ run_pg_basebackup(Clone *clone, const Token *token)
 	return copied;
 }
 
-/* ---- its own identity ------------------------------------------------------------------- */
+/* ---- configuring the copy as a new member ---- */
 
 static void
 remove_source_member_files(const Clone *clone)
 {
-	/* State, journal and history belong to the node the copy was made of. */
+	/* The consensus state, rewind journal, history and server log belong to the source member. */
 	static const char *const names[] = {"pg_quorum", "server.log", "server.log.1",
 	"postmaster.opts"};
 
@@ -283,7 +328,10 @@ remove_source_member_files(const Clone *clone)
 	}
 }
 
-/* True when they differ from those that are there. */
+/*
+ * Build postgresql.auto.conf from the version that was copied, replacing the source's own settings
+ * by those of the new member.  Returns true if the file has changed.
+ */
 static bool
 write_auto_conf(const Clone *clone, const Token *token)
 {
@@ -295,7 +343,10 @@ write_auto_conf(const Clone *clone, const Token *token)
 
 	file_write(path_in_data_directory(clone, AUTO_CONF), read_settings_from_marker(clone));
 	conf_update_file(path_in_data_directory(clone, AUTO_CONF), node_local_settings, &none);
-	/* A backup may begin before what the leader still has: its tool has the way to the archive. */
+	/*
+	 * Keep restore_command for a restored backup, which may need archived WAL that the leader no
+	 * longer has.
+	 */
 	if (!clone->restored)
 		conf_update_file(path_in_data_directory(clone, AUTO_CONF), restore_command, &none);
 	if (clone->server.config_directory != NULL)
@@ -317,6 +368,10 @@ write_auto_conf(const Clone *clone, const Token *token)
 	return before == NULL || strcmp(before, file_read(path_in_data_directory(clone, AUTO_CONF))) != 0;
 }
 
+/*
+ * Create any missing configuration files, and add pg_hba.conf rules for the --allow networks and,
+ * if necessary, for the existing members.
+ */
 static void
 write_hba_and_missing_config(const Clone *clone, const Token *token)
 {
@@ -324,7 +379,10 @@ write_hba_and_missing_config(const Clone *clone, const Token *token)
 									 clone->server.config_directory : clone->server.directory);
 	char	   *hba = psprintf("%s/pg_hba.conf", directory);
 
-	/* only a copy of the leader has its lines: restored data may be those of an old standby */
+	/*
+	 * Only a pg_hba.conf copied from a current member already admits all members.  A restored
+	 * backup may have an outdated one.
+	 */
 	bool		own_hba = access(hba, F_OK) != 0 || clone->server.config_directory != NULL ||
 		clone->restored;
 
@@ -333,6 +391,11 @@ write_hba_and_missing_config(const Clone *clone, const Token *token)
 					 clone->network_count + (own_hba ? clone->member_count : 0));
 }
 
+/*
+ * Copy the source member into the empty target directories, remove the source's own state from the
+ * copy, and write standby.signal and the join marker.  On failure, removes the partial copy and
+ * returns false.
+ */
 bool
 clone_take_base_backup(Clone *clone, const Token *token)
 {
@@ -349,7 +412,13 @@ clone_take_base_backup(Clone *clone, const Token *token)
 	return true;
 }
 
-/* Only recovery from the backup's label, or one that went on before, leads to the leader's log. */
+/*
+ * Check that the data directory holds a usable backup of the cluster with the given system
+ * identifier.  Logs an error and returns false if not.
+ *
+ * It must have a backup_label or have been in recovery.  The data directory of a former primary may
+ * contain WAL that the leader does not have.
+ */
 static bool
 check_restored_backup(const Clone *clone, const char *system_id)
 {
@@ -379,6 +448,11 @@ check_restored_backup(const Clone *clone, const char *system_id)
 	return false;
 }
 
+/*
+ * Use a backup of this cluster that an external tool has restored in place of a fresh base backup:
+ * validate it, make it a standby and write the join marker.  Logs an error and returns false if it
+ * is unsuitable or a server is running on it.
+ */
 bool
 clone_adopt_restored_backup(const Clone *clone, PGconn *leader)
 {
@@ -403,6 +477,11 @@ clone_adopt_restored_backup(const Clone *clone, PGconn *leader)
 	return true;
 }
 
+/*
+ * Write the new member's settings, cluster secret, password file and pg_hba.conf rules into the
+ * clone.  Can be repeated with different options.  Returns true if the settings or the secret
+ * changed, so that a running server needs a restart.
+ */
 bool
 clone_configure(const Clone *clone, const Token *token)
 {

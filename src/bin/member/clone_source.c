@@ -1,16 +1,18 @@
 /*
  * clone_source.c
- *	  Whom a new member copies: the leader, or at another site a member that is there already.
+ *	  Choose the member from which a new member is cloned.
  *
- * The line between two sites is long, so it carries the data once.  PostgreSQL makes a base backup
- * of a standby, too.  It refuses one, or breaks it off, if the standby is promoted, or if the
- * leader has run with full_page_writes = off.  Then the leader is copied (cmd_join.c).
+ * Normally that is the leader.  For a member at a remote site we prefer a standby that is already
+ * at that site, so that the data crosses the slow link between sites only once.
+ *
+ * PostgreSQL rejects or aborts a base backup of a standby if the standby is promoted, or if the
+ * leader has run with full_page_writes = off.  In that case cmd_join.c falls back on the leader.
  */
 #include "join.h"
 
 #include "core/quorum_upstream.h"
 
-/* NULL: it can be copied. */
+/* Return why this standby cannot be cloned, as text for the user, or NULL if it can. */
 static const char *
 reason_unfit_as_source(const Survey *survey, const Member *member)
 {
@@ -29,7 +31,10 @@ reason_unfit_as_source(const Survey *survey, const Member *member)
 	return NULL;
 }
 
-/* A member with data at the site of the new one, which is neither that one nor about to leave. */
+/*
+ * Return true if the member is a standby at the new member's site, other than the new member itself
+ * and the member being replaced.
+ */
 static bool
 is_candidate_at_same_site(const Join *join, const Survey *survey, const Member *member)
 {
@@ -40,6 +45,11 @@ is_candidate_at_same_site(const Join *join, const Survey *survey, const Member *
 		(join->replaces == NULL || strcmp(member->name, join->replaces) != 0);
 }
 
+/*
+ * Return the member to clone.  At a remote site that is the usable standby there with the least
+ * lag; otherwise it is the leader.  If the site has standbys but none is usable, prints the
+ * reasons.
+ */
 const Member *
 join_choose_clone_source(const Join *join, const Survey *survey)
 {

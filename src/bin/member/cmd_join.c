@@ -1,10 +1,13 @@
 /*
  * cmd_join.c
- *	  pg_quorum join: makes a new member on this host, from nothing to a voter.
+ *	  pg_quorum join: create a new member on this host and add it to the cluster.
  *
- * Every step can be repeated: a run that broke off after the copy goes on from there.
- * Not here: whether it can end well (join_check.c), how the copy is made and configured
- * (basebackup.c).
+ * We check the preconditions (join_check.c), clone an existing member and configure the copy
+ * (basebackup.c), start it as a standby, and call quorum.add_member() on the leader.  "pg_quorum
+ * replace" does the same, but removes the old member before cloning.
+ *
+ * Every step can be repeated.  If a run is interrupted after the clone is complete, the next run
+ * resumes with that clone.
  */
 #include "join.h"
 
@@ -16,9 +19,10 @@
 #include "bin/host/setup.h"
 
 #define DEFAULT_JOIN_SECONDS 600
-#define MEMBER_RESPONSE_SECONDS 60		/* that it may take to answer as a member … */
-#define HOT_STANDBY_WAIT_SECONDS 10		/* … or to show that it answers no queries */
-#define DELAY_DAYS_MAX 24L		/* of quorum.replay_delay */
+#define MEMBER_RESPONSE_SECONDS 60	/* how long an added member may take to respond as a member */
+#define HOT_STANDBY_WAIT_SECONDS 10	/* how long a standby must refuse queries before we stop waiting
+									 * for it */
+#define DELAY_DAYS_MAX 24L		/* upper limit of quorum.replay_delay */
 #define HOT_STANDBY_OFF "hot_standby is off"
 
 static const char help[] =
@@ -58,9 +62,12 @@ static const char help[] =
 "It can be run again when it was interrupted. Exit codes: 0 a member, 1 failed,\n"
 "2 no leader, 3 no answer, 4 invalid options.\n";
 
-/* ---- the steps -------------------------------------------------------------------------- */
+/* ---- steps of a join ---- */
 
-/* The member whose place this one takes; NULL when it has left, or is this one. */
+/*
+ * Return the member to be replaced.  Returns NULL if there is none, if it was already removed, or
+ * if that name now belongs to the new member from an earlier run.
+ */
 static const Member *
 find_replaced_member(const Join *join, const Survey *survey)
 {
@@ -69,6 +76,10 @@ find_replaced_member(const Join *join, const Survey *survey)
 	return old != NULL && join->resumes && strcmp(old->name, join->clone.name) == 0 ? NULL : old;
 }
 
+/*
+ * Check that the member to be replaced may be removed, asking the user if it is still running.
+ * Returns false for the leader, for a witness unless --kind was given, or if the user declines.
+ */
 static bool
 confirm_replaced_member_removal(const Join *join, const Survey *survey)
 {
@@ -91,8 +102,10 @@ confirm_replaced_member_removal(const Join *join, const Survey *survey)
 }
 
 /*
- * What the user does not say is as it was with that member.  One that was late would be so no more,
- * and nothing would be left for an undo.
+ * Take the attributes that the user did not specify from the member being replaced.
+ *
+ * If that member is a delayed standby, we require --delay or --kind, and otherwise log an error and
+ * return false.  The cluster would silently lose the delayed copy that "pg_quorum undo" relies on.
  */
 static bool
 inherit_replaced_attributes(Join *join, const Survey *survey)
@@ -112,7 +125,11 @@ inherit_replaced_attributes(Join *join, const Survey *survey)
 	return true;
 }
 
-/* The next run of an interrupted one cannot know it: nobody does, once the old member has left. */
+/*
+ * After a failure, print the options and commands needed to give the new member the attributes of
+ * the replaced one.  Once that member has been removed, they are recorded nowhere, so a second run
+ * cannot inherit them.
+ */
 static void
 print_attribute_retry_hint(const Join *join)
 {
@@ -137,6 +154,10 @@ remove_member(PGconn *leader, const char *name)
 	return query_command(leader, "SELECT quorum.remove_member($1, $2::interval)", 2, values, 65000);
 }
 
+/*
+ * Remove the member being replaced from the cluster, if there is one.  Logs an error and returns
+ * false on failure.
+ */
 static bool
 remove_replaced_member(Join *join, const Survey *survey, PGconn *leader)
 {
@@ -150,8 +171,12 @@ remove_replaced_member(Join *join, const Survey *survey, PGconn *leader)
 }
 
 /*
- * pg_basebackup reserves the WAL that it needs after its checkpoint only: that of another copy may
- * remove it before.  The slot ends with the connection.  The last free one is for pg_basebackup.
+ * Retain WAL on the clone source with a temporary replication slot, which lasts until the
+ * connection closes.  Errors are ignored.
+ *
+ * pg_basebackup creates its own slot only after its checkpoint, and in between a concurrent
+ * backup's checkpoint could remove the WAL that it needs.  We create no slot if that would leave
+ * none free for pg_basebackup.
  */
 static void
 reserve_wal(PGconn *source)
@@ -164,12 +189,13 @@ reserve_wal(PGconn *source)
 				  " pg_catalog.current_setting('max_replication_slots')::int4", 1, values, 10000, NULL, NULL));
 }
 
+/* Take a base backup of the given member.  Returns false on failure or interrupt. */
 static bool
 clone_from_member(Join *join, const Member *source)
 {
 	Clone	   *clone = &join->clone;
 
-	/* what a survey has found ends with it */
+	/* Copy the strings, because they may have to outlive the survey. */
 	clone->source_host = pg_strdup(source->host);
 	clone->source_port = pg_strdup(source->pg_port);
 	printf("copying %s (%s:%s) to %s\n", source->name, clone->source_host, clone->source_port,
@@ -182,6 +208,10 @@ clone_from_member(Join *join, const Member *source)
 	return false;
 }
 
+/*
+ * Clone the best source member, unless the directory already holds a clone.  If cloning a standby
+ * fails, fall back on the leader.  Returns false on failure.
+ */
 static bool
 clone_from_best_source(Join *join, const Survey *survey)
 {
@@ -204,14 +234,17 @@ clone_from_best_source(Join *join, const Survey *survey)
 	printf("%s could not be copied: the leader is copied instead\n", nearest->name);
 	join->clone.basebackup_options = saved_options;
 
-	/* That may have taken long, and another one may lead. */
+	/* The failed attempt may have taken long, so look up the current leader. */
 	(void) survey_connect_leader_or_exit(&fresh_survey, &join->common, 60);
 	copied = clone_from_member(join, fresh_survey->leader);
 	survey_free(fresh_survey);
 	return copied;
 }
 
-/* A member has settings that it looks after itself. */
+/*
+ * Write the clone's configuration files.  Skipped if an earlier run has already made it a member,
+ * since a member manages its own settings.
+ */
 static bool
 configure_new_member(Join *join, const Survey *survey)
 {
@@ -221,7 +254,10 @@ configure_new_member(Join *join, const Survey *survey)
 		return true;
 	join->clone.networks = join->networks;
 	join->clone.network_count = join->network_count;
-	/* Whoever is a member now, and this host, from where the new node is asked. */
+	/*
+	 * Allow connections from all current members, and from this host so that we can query the new
+	 * member.
+	 */
 	for (int i = 0; i < survey->count; i++)
 		join->networks[join->network_count++] = survey->members[i].host;
 	join->networks[join->network_count++] = join->clone.host;
@@ -230,6 +266,10 @@ configure_new_member(Join *join, const Survey *survey)
 	return true;
 }
 
+/*
+ * Start the new member's server.  If it is already running, restart it only if its configuration
+ * has changed.  Returns false on failure.
+ */
 static bool
 start_or_restart_server(Join *join)
 {
@@ -259,8 +299,9 @@ show_catch_up_spinner(void *arg)
 }
 
 /*
- * Why a standby that works answers no queries, as its lock file tells; NULL: it does.  PostgreSQL
- * opens one only when it knows every transaction that runs.
+ * Return why the new standby does not accept queries, judging by the status in postmaster.pid, or
+ * NULL if it does.  Hot standby starts only once the standby knows all running transactions, which
+ * an overflowed subtransaction list on the leader can delay.
  */
 static const char *
 reason_queries_refused(const Join *join)
@@ -275,7 +316,11 @@ reason_queries_refused(const Join *join)
 	return NULL;
 }
 
-/* By its own word; without one by that of the leader, which sends it WAL. */
+/*
+ * Query the cluster and return true if the new member is listed with the requested kind and
+ * responds to us.  If must_respond is false, it is enough that the leader hears from it and streams
+ * WAL to it.
+ */
 static bool
 has_joined_with_requested_kind(const Join *join, bool must_respond)
 {
@@ -288,7 +333,10 @@ has_joined_with_requested_kind(const Join *join, bool must_respond)
 	return full;
 }
 
-/* Other refusals have nothing to do with the address. */
+/*
+ * Return true if the leader has registered the new member at our address but has not heard from it.
+ * Only then does a failed quorum.add_member() suggest a wrong or blocked address.
+ */
 static bool
 is_pending_at_own_address(const Join *join)
 {
@@ -300,6 +348,10 @@ is_pending_at_own_address(const Join *join)
 	return invited;
 }
 
+/*
+ * Call quorum.add_member() on the leader and wait until the new member has caught up, unless an
+ * earlier run already added it.  Returns false on error or interrupt.
+ */
 static bool
 add_member_on_leader(const Join *join, const Survey *survey, PGconn *leader)
 {
@@ -312,11 +364,14 @@ add_member_on_leader(const Join *join, const Survey *survey, PGconn *leader)
 
 	if (join->resumes && has_joined_with_requested_kind(join, reason_queries_refused(join) == NULL))
 		return true;
-	/* Interrupted before it got its vote. */
+	/*
+	 * An earlier run added the member but was interrupted before making it a voter;
+	 * member_attributes_apply() does that.
+	 */
 	if (join->resumes && same != NULL && same->endpoint != NULL &&
 		strcmp(member_attributes_get(survey, same).kind, join->kind) != 0)
 		return true;
-	/* Invited to where it is not. */
+	/* An earlier run registered the member with a different address.  Remove that entry first. */
 	if (same != NULL && member_is_pending_learner(same) && !join_has_same_address(join, same) &&
 		!remove_member(leader, same->name))
 		return false;
@@ -339,7 +394,11 @@ add_member_on_leader(const Join *join, const Survey *survey, PGconn *leader)
 	return added;
 }
 
-/* The node restarts in place when it becomes a member: wait until it answers as one. */
+/*
+ * Wait until the new server responds as a member; it does an in-place restart when it is added.  If
+ * it cannot accept queries yet, rely on the leader's report instead.  Returns false on interrupt,
+ * or after logging a timeout.
+ */
 static bool
 wait_until_member(const Join *join)
 {
@@ -372,7 +431,11 @@ wait_until_member(const Join *join)
 	return false;
 }
 
-/* The connection to the leader may not outlast the copy. */
+/*
+ * Run all checks, prepare the directories, remove the replaced member and clone the data.  Returns
+ * false on failure.  The connection to the leader may be dead afterwards, because cloning can take
+ * long.
+ */
 static bool
 check_and_clone(Join *join, const Survey *survey, PGconn *leader)
 {
@@ -395,6 +458,7 @@ check_and_clone(Join *join, const Survey *survey, PGconn *leader)
 		target_dirs_prepare(&join->clone) && remove_replaced_member(join, survey, leader) && clone_from_best_source(join, survey);
 }
 
+/* Perform all steps of the join and return the exit code. */
 static int
 run_join(Join *join)
 {
@@ -412,12 +476,13 @@ run_join(Join *join)
 	before = survey;
 	if (joined)
 	{
-		/* The copy may have taken long: whoever leads now has to add it. */
+		/* Cloning may have taken long, so look up the current leader. */
 		leader = survey_connect_leader_or_exit(&survey, &join->common, 60);
 		joined = add_member_on_leader(join, survey, leader) &&
 			member_attributes_apply(&join->attributes, join->clone.name, leader, join->wait_seconds) &&
 			wait_until_member(join);
-		survey_free(before);	/* with its slot: "rotate" waits for that, and then sees the member */
+		survey_free(before);	/* drops our temporary slot; "pg_quorum rotate" waits for that and
+								 * then sees the new member */
 		survey_free(survey);
 	}
 	if (!joined)
@@ -438,8 +503,9 @@ run_join(Join *join)
 	return EXIT_FINE;
 }
 
-/* -------------------------------------------------------------------------------------- */
+/* ---- options ---- */
 
+/* Return the port configured for a Debian cluster, or else PostgreSQL's default port. */
 static int
 default_port(const LocalServer *server)
 {
@@ -449,6 +515,10 @@ default_port(const LocalServer *server)
 	return port != NULL && atoi(port) > 0 ? atoi(port) : DEF_PGPORT;
 }
 
+/*
+ * Fill in the defaults and validate the combination of options.  Logs an error and returns false if
+ * they are invalid.
+ */
 static bool
 check_options(Join *join)
 {
@@ -506,7 +576,10 @@ option_add_network(const Option *option, char *value)
 	return valid_network(value);
 }
 
-/* As PostgreSQL takes it.  It would start with a value that it refuses, and not be late. */
+/*
+ * Option handler for --delay: set quorum.replay_delay.  We validate the value here, because a
+ * server would start despite an invalid value and then replay without any delay.
+ */
 static bool
 option_set_delay(const Option *option, char *value)
 {
@@ -543,12 +616,19 @@ option_add_tablespace_mapping(const Option *option, char *value)
 	return target_dirs_add_mapping(clone, value);
 }
 
+/*
+ * Entry point of "pg_quorum join".  Returns the exit code.
+ */
 int
 cmd_join(int argc, char **argv)
 {
 	return join_replacing_member(NULL, argc, argv);
 }
 
+/*
+ * Parse the options of "pg_quorum join" and run it, first removing the member named "old" unless
+ * that is NULL.  Also used by "pg_quorum replace".  Returns the exit code.
+ */
 int
 join_replacing_member(const char *old, int argc, char **argv)
 {
@@ -586,7 +666,7 @@ join_replacing_member(const char *old, int argc, char **argv)
 	if (!check_options(&join))
 		return usage_error(argv[0]);
 	join.token = token_read(optind < argc ? argv[optind] : NULL);
-	/* It is read only once: the rest of the program gets it as text. */
+	/* A token on stdin can be read only once, so pass it on as text. */
 	join.common.token = token_encode(join.token);
 	return run_join(&join);
 }

@@ -1,12 +1,15 @@
 /*
  * cmd_rejoin.c
- *	  pg_quorum rejoin: a member whose data or operating system were moved takes part again.
+ *	  pg_quorum rejoin: readmit a member whose data directory or operating system was moved.
  *
- * With a leader nothing has to be believed: it removes the member and adds this server, which
- * streams what it lacks.  Without one a person has to say that these are the newest data of the
- * member and that no other copy runs; the members that can be asked are asked first.
+ * A server that finds itself on a different file system or machine reports the membership state
+ * "foreign copy" and does not vote, because it might be an outdated or duplicate copy of the
+ * member.
  *
- * Rules: F3, M8 (docs/internals/protocol.md).
+ * If the cluster has a leader, we need not trust the copy: the leader removes the member and adds
+ * this server, which then streams the WAL that it lacks.  Without a leader, the operator must
+ * confirm that this is the member's newest data and that no other copy is running.  In both cases
+ * we first query the reachable members for such a copy (rules F3, M8).
  */
 #include "bin/cluster/leader.h"
 #include "bin/cluster/admin_call.h"
@@ -14,14 +17,18 @@
 #include "member_attributes.h"
 
 #define RESTART_TIMEOUT_MS		60000
+
+/* How long a stopped server may still appear to be alive to the other members. */
 #define DUPLICATE_GRACE_MS			5000
 
-/* Whose state the directory has, and where the others were. */
+/*
+ * The member's identity, and the addresses of the other members, as stored in the data directory.
+ */
 typedef struct StoredMembership
 {
 	char	   *name;
-	MemberAttributes		attributes;			/* when it was a member */
-	char	   *hosts;			/* lists as in a connection string; NULL = none */
+	MemberAttributes		attributes;	/* the attributes that it had as a member */
+	char	   *hosts;			/* comma-separated, as for libpq; NULL = none */
 	char	   *ports;
 } StoredMembership;
 
@@ -37,8 +44,12 @@ static const char help[] =
 "Exit codes: 0 done, 1 refused or failed, 4 invalid options.\n\n"
 COMMON_HELP;
 
-/* ---- what the directory says ----------------------------------------------------------------- */
+/* ---- reading the stored state ---- */
 
+/*
+ * Output callback for "pg_quorum_witness --whose": parse one line into the StoredMembership at
+ * "arg".  Returns false for an unknown line.
+ */
 static bool
 parse_membership_line(const char *line, void *arg)
 {
@@ -68,6 +79,11 @@ parse_membership_line(const char *line, void *arg)
 	return true;
 }
 
+/*
+ * Run pg_quorum_witness on the consensus state file of a data directory.  Mode "--whose" reads the
+ * membership into *stored; "--claim" also makes the state valid for this copy.  Logs an error and
+ * returns false on failure.
+ */
 static bool
 run_witness_state_tool(const char *mode, const char *directory, StoredMembership *stored)
 {
@@ -76,7 +92,11 @@ run_witness_state_tool(const char *mode, const char *directory, StoredMembership
 	return run_program(arguments, parse_membership_line, stored);
 }
 
-/* A server of that name that others hear.  They do so for a moment after it has stopped. */
+/*
+ * Query the cluster and return the survey.  *duplicate is set to the member with our name if other
+ * members are in contact with it, otherwise to NULL.  We retry for DUPLICATE_GRACE_MS, in case that
+ * server has only just stopped.
+ */
 static Survey *
 survey_for_running_duplicate(const CommonOptions *common, const StoredMembership *stored, const Member **duplicate)
 {
@@ -96,9 +116,13 @@ survey_for_running_duplicate(const CommonOptions *common, const StoredMembership
 	}
 }
 
-/* ---- with a leader --------------------------------------------------------------------------- */
+/* ---- rejoining through a leader ---- */
 
-/* An earlier run may have removed the member, and have got no further. */
+/*
+ * Have the leader remove the old member and add this server with the same attributes.  If an
+ * earlier run has already removed the member, we use the attributes stored in the data directory.
+ * Returns the exit code.
+ */
 static int
 remove_and_readd_member(const AdminOptions *admin, const Survey *survey, const StoredMembership *stored)
 {
@@ -124,7 +148,7 @@ remove_and_readd_member(const AdminOptions *admin, const Survey *survey, const S
 	values[1] = result_field(local, 0, "address");
 	values[2] = member_attributes_initial_kind(&attributes);
 	values[3] = psprintf("%d s", seconds);
-	/* the leader may take the vote of a witness first, as a server has just left */
+	/* Retry if the leader is busy: after the removal it may first take away a witness's vote. */
 	added = change_membership_with_retry(leader, "SELECT quorum.add_member($1, $2, $3, $4::interval)", 4, values,
 						   seconds, NULL);
 	if (admin_check_result(leader, added, &lost) == NULL)
@@ -144,8 +168,12 @@ remove_and_readd_member(const AdminOptions *admin, const Survey *survey, const S
 	return EXIT_FINE;
 }
 
-/* ---- without one ----------------------------------------------------------------------------- */
+/* ---- rejoining without a leader ---- */
 
+/*
+ * Explain the risks, and ask the operator to confirm by typing the member's name that this is its
+ * newest data and only running copy.  Returns true if confirmed.
+ */
 static bool
 confirm_newest_data(const Survey *survey, const char *name)
 {
@@ -169,8 +197,9 @@ confirm_newest_data(const Survey *survey, const char *name)
 }
 
 /*
- * A server that refuses this host runs: it may lead, or be the original.  The first one that was
- * asked is that of the directory, and so is one behind a socket.
+ * Return a remote server that is running but rejected our connection, or NULL.  Such a server could
+ * be the leader, or the original of this copy.  The first endpoint and Unix sockets are skipped,
+ * because they are the local server.
  */
 static const Endpoint *
 find_refusing_endpoint(const Survey *survey)
@@ -185,7 +214,11 @@ find_refusing_endpoint(const Survey *survey)
 	return NULL;
 }
 
-/* The word of a person is for members that are gone.  --yes alone is none about one that runs. */
+/*
+ * Check that we may rely on the operator's confirmation, which is meant for members that are down.
+ * Logs an error and returns false if a leader exists but cannot be queried, or if --yes was given
+ * and some running server rejects our connections.
+ */
 static bool
 check_leaderless_rejoin_allowed(const Survey *survey, bool yes)
 {
@@ -212,7 +245,10 @@ reports_foreign_copy(const Endpoint *e)
 	return membership != NULL && strcmp(membership, "foreign copy") == 0;
 }
 
-/* The server sees the new state within a second, and restarts in place. */
+/*
+ * Wait until the local server responds as a member, and return the exit code.  The server notices
+ * the claimed state file within a second and does an in-place restart.
+ */
 static int
 wait_until_member_again(const CommonOptions *common, const StoredMembership *stored)
 {
@@ -238,6 +274,9 @@ wait_until_member_again(const CommonOptions *common, const StoredMembership *sto
 	return refuse_exit("the server does not take part yet", "Its log says why.");
 }
 
+/*
+ * Entry point of "pg_quorum rejoin".  Returns the exit code.
+ */
 int
 cmd_rejoin(int argc, char **argv)
 {

@@ -1,6 +1,10 @@
 /*
  * cmd_token.c
- *	  pg_quorum token: tells how another host can join.
+ *	  pg_quorum token: print the token and the command line with which another host can join.
+ *
+ * The token (see base/token.c) contains the members' addresses, the credentials of the replication
+ * role and the cluster secret.  The secrets are read from files, so this must run on a member's
+ * host.
  */
 #include "bin/host/setup.h"
 
@@ -18,7 +22,10 @@ COMMON_HELP
 "\nWhoever has the token can join the cluster: treat it like a password.\n"
 "Run it as the owner of the server, on a host that is a member.\n";
 
-/* Lists of hosts and ports of the members with data. */
+/*
+ * Set the token's host and port lists to the members that run PostgreSQL, leader first.  Logs an
+ * error and returns false on failure.
+ */
 static bool
 fill_token_hosts(Token *token, PGconn *conn)
 {
@@ -38,6 +45,11 @@ fill_token_hosts(Token *token, PGconn *conn)
 	return true;
 }
 
+/*
+ * Set the token's cluster secret, connection options, user and password from the local server's
+ * settings and files.  Logs an error and returns false on failure, for example if the server is not
+ * on this host.
+ */
 static bool
 fill_token_secrets(Token *token, PGconn *conn, const char *directory)
 {
@@ -56,7 +68,10 @@ fill_token_secrets(Token *token, PGconn *conn, const char *directory)
 	if (file[0] != '/')
 		file = psprintf("%s/%s", directory, file);
 	token->secret = server_is_local(conn, directory) ? file_read(file) : NULL;
-	/* a line of text has no UTF-16; the other nodes know the secret in any writing */
+	/*
+	 * A token cannot carry UTF-16, so convert such a secret file.  Members accept the secret in
+	 * either encoding.
+	 */
 	if (token->secret != NULL &&
 		((unsigned char) token->secret[0] >= 0xfe || token->secret[1] == '\0'))
 		token->secret = file_read_normalized(file);
@@ -81,7 +96,7 @@ fill_token_secrets(Token *token, PGconn *conn, const char *directory)
 	return true;
 }
 
-/* NULL = an error has been told */
+/* Return the join token as text.  Logs an error and returns NULL on failure. */
 static char *
 build_encoded_token(PGconn *conn, const char *directory)
 {
@@ -95,7 +110,10 @@ build_encoded_token(PGconn *conn, const char *directory)
 	return token_encode(&token);
 }
 
-/* Into a file or a program: the token, and nothing that a person would read. */
+/*
+ * Print only the token, without instructions, for output to a file or pipe.  Returns false on
+ * failure.
+ */
 static bool
 print_token(PGconn *conn, const char *directory)
 {
@@ -104,7 +122,10 @@ print_token(PGconn *conn, const char *directory)
 	return text != NULL && printf("%s\n", text) > 0 && fflush(stdout) == 0;
 }
 
-/* Where this server is a Debian cluster the next one is likely to be one, too: docs/command.md. */
+/*
+ * Return extra options to show in the join command.  If this server is a Debian cluster, the new
+ * one probably is too, and needs --overwrite and --allow (see docs/command.md).
+ */
 static const char *
 suggested_join_options(const char *directory)
 {
@@ -115,6 +136,10 @@ suggested_join_options(const char *directory)
 	return server.config_directory != NULL ? " --overwrite --allow=NETWORK" : "";
 }
 
+/*
+ * Print the "pg_quorum join" command to run on another host.  If token_file is not NULL, the token
+ * is written to that file instead of being printed.  Logs an error and returns false on failure.
+ */
 bool
 print_join_line(PGconn *conn, const char *directory, const char *token_file)
 {
@@ -140,6 +165,9 @@ print_join_line(PGconn *conn, const char *directory, const char *token_file)
 	return true;
 }
 
+/*
+ * Entry point of "pg_quorum token".  Returns the exit code.
+ */
 int
 cmd_token(int argc, char **argv)
 {
@@ -158,7 +186,7 @@ cmd_token(int argc, char **argv)
 	read_options(argc, argv, options, help, 0);
 	if (common.directory != NULL)
 		directory = common.directory;
-	common.directory = NULL;	/* the role is that of the caller */
+	common.directory = NULL;	/* connect as the invoking user, not as the replication role */
 	if (directory != NULL && common.host == NULL && common.dbname == NULL)
 		(void) server_address(directory, &common.host, &common.port);
 	spec = spec_create(&common, &endpoints);

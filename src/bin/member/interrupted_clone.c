@@ -1,11 +1,15 @@
 /*
  * interrupted_clone.c
- *	  A copy that broke off: its processes end, and what they have left goes, before another begins.
+ *	  Clean up after an interrupted base backup, so that a new one can start.
  *
- * While a copy is made, a file beside the data directory has the label of its backup.  Each
- * process of the copy has that file open and locked: pg_basebackup has a second one, for WAL, which
- * outlives it for seconds and would write into the next copy.  Where the file cannot be written,
- * what a killed run leaves is in the way like anything else.
+ * During a base backup, the lock file DATADIR.joining next to the data directory holds the label of
+ * the backup.  We flock() it, and all pg_basebackup processes inherit the descriptor.  That matters
+ * because pg_basebackup's WAL streaming process can outlive its parent by several seconds, and
+ * would write into the next clone.
+ *
+ * A later run terminates the processes that still hold the lock, and uses the label to verify that
+ * the files in the directory come from that backup before removing them.  If the lock file cannot
+ * be created, leftover files are treated like any other non-empty directory.
  */
 #include "interrupted_clone.h"
 
@@ -23,7 +27,7 @@
 
 #define LOCK_FILE_SUFFIX ".joining"
 #define BASEBACKUP_PROGRAM "pg_basebackup"
-#define TERMINATE_TIMEOUT_MS 15000			/* that processes which were told to end may take */
+#define TERMINATE_TIMEOUT_MS 15000	/* how long to wait for processes to exit after SIGTERM */
 
 static int	lock_fd = -1;
 
@@ -35,6 +39,10 @@ lock_file_path(const Clone *clone)
 	return psprintf("%s" LOCK_FILE_SUFFIX, real != NULL ? real : clone->server.directory);
 }
 
+/*
+ * Create and lock the lock file before starting a base backup, and return the unique label to give
+ * to that backup.  Exits if another process holds the lock; failure to create the file is ignored.
+ */
 const char *
 clone_create_lock_file(const Clone *clone)
 {
@@ -43,15 +51,19 @@ clone_create_lock_file(const Clone *clone)
 	char	   *text = psprintf("%s\n", label);
 	char	   *file = lock_file_path(clone);
 
-	/* the programs that are started have it, too */
+	/* No O_CLOEXEC: pg_basebackup must inherit the lock. */
 	lock_fd = open(file, O_RDWR | O_CREAT | O_TRUNC | O_NOFOLLOW, S_IRUSR | S_IWUSR);
 	if (lock_fd >= 0 && flock(lock_fd, LOCK_EX | LOCK_NB) != 0)
 		pg_fatal("could not lock file \"%s\": %m", file);
 	if (lock_fd >= 0 && write(lock_fd, text, strlen(text)) != (ssize_t) strlen(text))
-		clone_remove_lock_file(clone); /* the disk beside that of the data is full */
+		clone_remove_lock_file(clone);	/* the parent directory's disk is full; do without the
+										 * file */
 	return label;
 }
 
+/*
+ * Remove and release the lock file, once the base backup is complete.
+ */
 void
 clone_remove_lock_file(const Clone *clone)
 {
@@ -61,7 +73,7 @@ clone_remove_lock_file(const Clone *clone)
 	lock_fd = -1;
 }
 
-/* ---- its processes ---------------------------------------------------------------------- */
+/* ---- terminating leftover processes ---- */
 
 static bool
 process_has_file_open(const char *process, const struct stat *file)
@@ -80,7 +92,10 @@ process_has_file_open(const char *process, const struct stat *file)
 	return found;
 }
 
-/* Tells them to end, unless the program that has started them still runs: then false. */
+/*
+ * Send SIGTERM to the pg_basebackup processes that have the lock file open.  If any other program
+ * has it open, their parent is presumably still running; in that case do nothing and return false.
+ */
 static bool
 terminate_orphaned_basebackups(int file)
 {
@@ -100,7 +115,7 @@ terminate_orphaned_basebackups(int file)
 			continue;
 		name = file_read_if_possible(psprintf("/proc/%s/comm", entry->d_name));
 		if (name == NULL)
-			continue;			/* it has just ended */
+			continue;			/* the process has just exited */
 		orphans = strncmp(name, BASEBACKUP_PROGRAM, strlen(BASEBACKUP_PROGRAM)) == 0;
 		if (orphans && count < (int) lengthof(copiers))
 			copiers[count++] = (pid_t) atoi(entry->d_name);
@@ -112,6 +127,10 @@ terminate_orphaned_basebackups(int file)
 	return orphans;
 }
 
+/*
+ * Acquire the lock on the lock file, terminating orphaned pg_basebackup processes that hold it.
+ * Returns false if another run is still active or the processes do not exit in time.
+ */
 static bool
 lock_after_terminating_orphans(int file)
 {
@@ -126,7 +145,7 @@ lock_after_terminating_orphans(int file)
 	return true;
 }
 
-/* ---- its files -------------------------------------------------------------------------- */
+/* ---- removing leftover files ---- */
 
 static bool
 is_pg_wal_name(const char *name)
@@ -147,6 +166,10 @@ is_wal_directory_entry(const char *name)
 		strcmp(name, "summaries") == 0;
 }
 
+/*
+ * Return true if "matches" accepts the name of every entry in the directory, or if the directory
+ * cannot be opened.
+ */
 static bool
 all_entries_match(const char *directory, bool (*matches) (const char *name))
 {
@@ -163,8 +186,11 @@ all_entries_match(const char *directory, bool (*matches) (const char *name))
 }
 
 /*
- * Somebody may have put other files there since: then nothing is removed.  The label comes behind
- * pg_wal and the tablespaces.
+ * Return true if the target directories appear to hold nothing but the base backup with this label.
+ * The user may have put other data there since, which we must not remove.
+ *
+ * pg_basebackup writes pg_wal and the tablespaces before backup_label, so a data directory without
+ * a label may contain only pg_wal.
  */
 static bool
 contains_only_interrupted_clone(const Clone *clone, const char *label)
@@ -180,6 +206,10 @@ contains_only_interrupted_clone(const Clone *clone, const char *label)
 	return clone->wal_directory == NULL || all_entries_match(clone->wal_directory, is_wal_directory_entry);
 }
 
+/*
+ * If a base backup into this data directory was interrupted, terminate its remaining processes and
+ * remove its files.  Logs an error and returns false if another run is still copying there.
+ */
 bool
 clone_clean_up_interrupted(const Clone *clone)
 {
@@ -195,7 +225,7 @@ clone_clean_up_interrupted(const Clone *clone)
 	if (file < 0)
 		return true;
 
-	/* Others may write to the directory that it is in. */
+	/* Ignore a file that is not ours: other users may be able to write to the parent directory. */
 	if (fstat(file, &status) != 0 || status.st_uid != geteuid() || !S_ISREG(status.st_mode))
 	{
 		close(file);

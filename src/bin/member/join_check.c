@@ -1,6 +1,10 @@
 /*
  * join_check.c
- *	  Looks whether a join can end well, before the leader is copied, and whether it has.
+ *	  Checks before and after "pg_quorum join".
+ *
+ * Cloning can take hours, so we first check everything that we know would make the join fail
+ * afterwards.  Each check_* function logs an error with a hint and returns false if its check
+ * fails.
  */
 #include "join.h"
 
@@ -9,9 +13,12 @@
 #include "core/quorum_types.h"
 #include "bin/host/setup.h"
 
-#define CHECK_TIMEOUT_MS 30000			/* it resolves the names of hosts */
+#define CHECK_TIMEOUT_MS 30000	/* quorum.check() can be slow, because it resolves host names */
 
-/* A server that does not find a library to preload does not start. */
+/*
+ * Check that the leader's shared_preload_libraries are installed on this host; the new server would
+ * not start without them.
+ */
 static bool
 check_preload_libraries(const Join *join)
 {
@@ -40,13 +47,14 @@ check_preload_libraries(const Join *join)
 	return true;
 }
 
+/* Check that the new member's PostgreSQL port and quorum port are not in use on this host. */
 static bool
 check_ports_free(const Join *join)
 {
 	char	   *host;
 	char	   *port;
 
-	/* an earlier run has started it */
+	/* If an earlier run has started the server, that server is using the ports. */
 	if (join->resumes && server_address(join->clone.server.directory, &host, &port))
 		return true;
 	if (!port_is_free(join->clone.pg_port))
@@ -65,6 +73,9 @@ is_member_being_replaced(const Join *join, const Member *member)
 	return join->replaces != NULL && strcmp(member->name, join->replaces) == 0;
 }
 
+/*
+ * Return true if the member has the same host and quorum port as the new member.
+ */
 bool
 join_has_same_address(const Join *join, const Member *member)
 {
@@ -72,14 +83,20 @@ join_has_same_address(const Join *join, const Member *member)
 		atoi(member_reported_field(member, "quorum_port")) == join->quorum_port;
 }
 
-/* By an earlier run: nobody has answered under that name. */
+/*
+ * Return true if the member is a learner that the leader does not hear from.  An earlier run of
+ * join leaves such an entry if the new server never responded.
+ */
 bool
 member_is_pending_learner(const Member *member)
 {
 	return !member->reachable && strcmp(member->kind, "learner") == 0;
 }
 
-/* It would stream and vote, but no command could ask it behind SQL objects of a later release. */
+/*
+ * Check that the cluster does not run a newer pg_quorum version than this host.  An older member
+ * could stream and vote, but could not be queried through the SQL objects of the newer version.
+ */
 static bool
 check_extension_version(PGconn *leader)
 {
@@ -92,7 +109,10 @@ check_extension_version(PGconn *leader)
 			   "Install the release that the other members run.", version, PGQ_VERSION);
 }
 
-/* What add_member would refuse in the end is better said before the copy is made. */
+/*
+ * Check that the pg_quorum version and the PostgreSQL major version match the leader's, and that no
+ * other member has our name or address.  Otherwise the join would fail only after cloning.
+ */
 static bool
 check_versions_name_and_address(const Join *join, const Survey *survey, PGconn *leader)
 {
@@ -115,7 +135,10 @@ check_versions_name_and_address(const Join *join, const Survey *survey, PGconn *
 	}
 	if (same == NULL || is_member_being_replaced(join, same))
 		return true;
-	/* The copy proves that this is its node; an earlier run may have invited it elsewhere. */
+	/*
+	 * The existing entry may stem from an earlier run.  If we have that run's clone, the entry may
+	 * even have a different address, as long as it is still pending.
+	 */
 	if (join->resumes ? join_has_same_address(join, same) || member_is_pending_learner(same) :
 		join_has_same_address(join, same) && member_is_pending_learner(same))
 		return true;
@@ -126,8 +149,9 @@ check_versions_name_and_address(const Join *join, const Survey *survey, PGconn *
 }
 
 /*
- * Streams and slots, of which every member needs one; the copy takes two streams and a slot.  The
- * member that is replaced leaves before the copy begins, with its slot.
+ * Check that the leader has enough walsenders and replication slots.  Each member needs one of
+ * each, and the base backup needs two walsenders and a slot.  A replaced member is not counted,
+ * because it is removed, with its slot, before cloning starts.
  */
 static bool
 check_walsenders_and_slots(const Join *join, const Survey *survey, PGconn *leader)
@@ -174,7 +198,10 @@ check_walsenders_and_slots(const Join *join, const Survey *survey, PGconn *leade
 				  walsenders_used, max_walsenders);
 }
 
-/* A member that does not reach the quorum port of the leader would be waited for in vain. */
+/*
+ * Check that this host can connect to the leader's quorum port.  Otherwise the leader would wait
+ * for the new member until the timeout.
+ */
 static bool
 check_quorum_port_reachable(const Survey *survey)
 {
@@ -189,6 +216,10 @@ check_quorum_port_reachable(const Survey *survey)
 	return false;
 }
 
+/*
+ * Return true if the new member will be at the leader's site, which is the default without --site.
+ * Only that site has voters; members elsewhere are learners.
+ */
 bool
 join_is_at_leader_site(const Join *join, const Survey *survey)
 {
@@ -197,6 +228,10 @@ join_is_at_leader_site(const Join *join, const Survey *survey)
 	return join->site == NULL || (leader_site != NULL && strcmp(leader_site, join->site) == 0);
 }
 
+/*
+ * For a member at a remote site, check that the voters' site has a name and that the new member is
+ * not meant to be a voter.
+ */
 static bool
 check_site(const Join *join, const Survey *survey)
 {
@@ -214,6 +249,9 @@ check_site(const Join *join, const Survey *survey)
 	return false;
 }
 
+/*
+ * Check, before cloning, that the join can succeed.  Logs an error and returns false if it cannot.
+ */
 bool
 join_check_preconditions(const Join *join, const Survey *survey, PGconn *leader)
 {
@@ -230,6 +268,12 @@ join_check_preconditions(const Join *join, const Survey *survey, PGconn *leader)
 	return check_walsenders_and_slots(join, survey, leader) && check_quorum_port_reachable(survey);
 }
 
+/*
+ * Log the warnings that quorum.check() reports on the new member for one topic.
+ *
+ * A misconfigured delayed standby would otherwise go unnoticed until it is needed to recover a
+ * table, and a restored backup starts with the settings from when it was taken.
+ */
 void
 join_show_warnings(const Join *join, const char *topic)
 {

@@ -1,10 +1,10 @@
 /*
  * member_attributes.c
- *	  Who takes the place of a member gets its site, its zone and its vote, and is preferred if that
- *	  one was.
+ *	  Carry a member's kind, site, zone and leader preference over to its replacement.
  *
- * The member set forgets a member that is removed, and one that is added is a voter without a zone
- * at the site of the leader.  So the next one gets all that from here, the vote last.
+ * The cluster forgets the attributes of a removed member, and a newly added member has no zone and
+ * is at the leader's site.  "pg_quorum replace" and "pg_quorum rejoin" therefore save the
+ * attributes before the removal and set them again afterwards, the vote last.
  */
 #include "member_attributes.h"
 
@@ -18,7 +18,11 @@ strdup_or_null(const char *text)
 	return text != NULL ? pg_strdup(text) : NULL;
 }
 
-/* Of a forced leader's voters all others are learners first.  Older releases do not say so. */
+/*
+ * Return true if this learner is due to become a voter automatically.  After a leader has been
+ * forced, the other former voters are learners at first.  Returns false with older pg_quorum
+ * versions, which do not report this.
+ */
 static bool
 is_future_voter(const Survey *survey, const Member *member)
 {
@@ -33,6 +37,10 @@ is_future_voter(const Survey *survey, const Member *member)
 	return votes;
 }
 
+/*
+ * Return the attributes of a member as the leader reports them.  The strings are copied, so they
+ * remain valid after the survey is freed.
+ */
 MemberAttributes
 member_attributes_get(const Survey *survey, const Member *member)
 {
@@ -44,6 +52,10 @@ member_attributes_get(const Survey *survey, const Member *member)
 	return member_attributes_normalize(survey, attributes);
 }
 
+/*
+ * Adapt saved attributes to the current cluster: the kind defaults to "voter", and the site becomes
+ * NULL if it is the leader's.
+ */
 MemberAttributes
 member_attributes_normalize(const Survey *survey, MemberAttributes attributes)
 {
@@ -56,12 +68,23 @@ member_attributes_normalize(const Survey *survey, MemberAttributes attributes)
 	return attributes;
 }
 
+/*
+ * Return the kind to pass to quorum.add_member().  A member with a zone is added as a learner,
+ * because it may need its zone before it can become a voter.
+ */
 const char *
 member_attributes_initial_kind(const MemberAttributes *attributes)
 {
 	return attributes->zone != NULL ? "learner" : attributes->kind;
 }
 
+/*
+ * Run a statement that changes the cluster membership.  The leader allows only one change at a
+ * time, so we retry for up to "seconds" while it fails with object_in_use.
+ *
+ * Returns the last result, which may be an error or NULL as with query().  on_wait, if not NULL, is
+ * called periodically while waiting.
+ */
 PGresult *
 change_membership_with_retry(PGconn *leader, const char *sql, int count, const char *const *values, int seconds,
 			   void (*on_wait) (void *))
@@ -80,6 +103,10 @@ change_membership_with_retry(PGconn *leader, const char *sql, int count, const c
 	}
 }
 
+/*
+ * Run a quorum.set_member_*() call with the member name, value and timeout as parameters.  Logs an
+ * error and returns false on failure.
+ */
 static bool
 set_member_attribute(PGconn *leader, const char *sql, const char *name, const char *value, int seconds)
 {
@@ -93,7 +120,13 @@ set_member_attribute(PGconn *leader, const char *sql, const char *name, const ch
 	return done;
 }
 
-/* A zone may be refused while another member is away.  The vote does not wait for that. */
+/*
+ * Give a newly added member its site, zone and leader preference, and finally its vote.  Logs an
+ * error and returns false if any step fails.
+ *
+ * We continue after a failure: setting a zone can be rejected while another member is down, and the
+ * vote should not wait for that.
+ */
 bool
 member_attributes_apply(const MemberAttributes *attributes, const char *name, PGconn *leader, int seconds)
 {
@@ -112,6 +145,10 @@ member_attributes_apply(const MemberAttributes *attributes, const char *name, PG
 				 seconds)) && all_set;
 }
 
+/*
+ * Return the "pg_quorum set" command that applies these attributes, for a hint after a failure.
+ * Returns NULL if there is nothing to set.
+ */
 char *
 member_attributes_set_command(const MemberAttributes *attributes, const char *name)
 {

@@ -1,9 +1,12 @@
 /*
  * target_directories.c
- *	  Makes room for a copy of the leader: what is in the way is kept under another name.
+ *	  Check, map and clear the directories that a base backup will be written to.
  *
- * A copy has a data directory, and outside of it the tablespaces and perhaps the WAL.  Nothing is
- * moved that a server on this host works with.
+ * A clone needs a data directory and possibly separate directories for tablespaces and WAL.  With
+ * --overwrite, existing contents are not deleted but set aside, by renaming the directory to
+ * NAME.before-join.  We never move a directory that a running server on this host is using.
+ *
+ * "pg_quorum restore" also uses this file, to check the tablespace locations of a backup.
  */
 #include "target_directories.h"
 
@@ -27,7 +30,10 @@ realpath_or_copy(const char *path)
 	return real != NULL ? real : pg_strdup(path);
 }
 
-/* Behind a symbolic link, so that what is moved stays on its file system. */
+/*
+ * Return the name under which a directory is set aside.  Symbolic links are resolved first, so that
+ * the rename stays within one file system.
+ */
 static char *
 set_aside_path(const char *path)
 {
@@ -44,7 +50,9 @@ is_same_file(const char *a, const char *b)
 		of_a.st_ino == of_b.st_ino;
 }
 
-/* What the symbolic link names; NULL: it is none. */
+/*
+ * Return the target of a symbolic link, or NULL if "path" is not a link or its target is relative.
+ */
 static char *
 absolute_link_target(const char *path)
 {
@@ -54,8 +62,12 @@ absolute_link_target(const char *path)
 	return length > 0 && target[0] == '/' ? pnstrdup(target, length) : NULL;
 }
 
-/* ---- what the leader has ---------------------------------------------------------------- */
+/* ---- the leader's tablespaces and WAL directory ---- */
 
+/*
+ * Record the value of a --tablespace-mapping=OLD=NEW option.  Logs an error and returns false
+ * unless both are absolute paths.
+ */
 bool
 target_dirs_add_mapping(Clone *clone, const char *mapping)
 {
@@ -73,7 +85,7 @@ target_dirs_add_mapping(Clone *clone, const char *mapping)
 	return true;
 }
 
-/* An equals sign in a path is escaped for pg_basebackup. */
+/* Escape the equals signs in a path, as pg_basebackup's --tablespace-mapping requires. */
 static char *
 escape_mapping_path(const char *path)
 {
@@ -84,12 +96,19 @@ escape_mapping_path(const char *path)
 	return text->data;
 }
 
+/*
+ * Return the pg_basebackup argument that maps a tablespace from old_path to new_path.
+ */
 const char *
 format_tablespace_mapping(const char *old_path, const char *new_path)
 {
 	return psprintf("--tablespace-mapping=%s=%s", escape_mapping_path(old_path), escape_mapping_path(new_path));
 }
 
+/*
+ * Record one of the leader's tablespaces.  It gets the same path on this host, unless a
+ * --tablespace-mapping applies to it.
+ */
 static void
 add_leader_tablespace(Clone *clone, const char *name, const char *leader_path)
 {
@@ -108,7 +127,13 @@ add_leader_tablespace(Clone *clone, const char *name, const char *leader_path)
 	};
 }
 
-/* The WAL of a leader with release 1.0 is in a place that nobody can ask for. */
+/*
+ * Choose the WAL directory if --waldir was not given.  We use the target of an existing pg_wal link
+ * in the data directory, or else the leader's WAL directory if that path is free on this host.
+ * Otherwise the WAL stays in the data directory.
+ *
+ * A leader that runs pg_quorum 1.0 cannot report its WAL directory.
+ */
 static void
 choose_wal_directory(Clone *clone, PGconn *leader)
 {
@@ -132,7 +157,11 @@ choose_wal_directory(Clone *clone, PGconn *leader)
 	PQclear(rows);
 }
 
-/* Relative ones are within the data directory, where tests may put them. */
+/*
+ * Return the names and locations of a member's tablespaces, or NULL after logging an error.
+ * Relative locations are skipped: those are in-place tablespaces inside the data directory, as used
+ * by tests.
+ */
 static PGresult *
 query_tablespace_locations(PGconn *member)
 {
@@ -140,6 +169,10 @@ query_tablespace_locations(PGconn *member)
 					" pg_catalog.pg_tablespace_location(oid) l WHERE l LIKE '/%'", 0, NULL, 10000);
 }
 
+/*
+ * Query the leader's tablespaces and WAL directory, and determine their locations on this host.
+ * Logs an error and returns false on failure.
+ */
 bool
 target_dirs_read_leader_layout(Clone *clone, PGconn *leader)
 {
@@ -155,6 +188,11 @@ target_dirs_read_leader_layout(Clone *clone, PGconn *leader)
 	return true;
 }
 
+/*
+ * Add the pg_basebackup options needed to clone a standby whose tablespace paths differ from the
+ * leader's, so that each tablespace ends up where it would if we cloned the leader.  Logs an error
+ * and returns false on failure.
+ */
 bool
 target_dirs_map_from_standby(Clone *clone, PGconn *member)
 {
@@ -177,7 +215,10 @@ target_dirs_map_from_standby(Clone *clone, PGconn *member)
 		options.arguments[options.count++] = format_tablespace_mapping(source_path, tablespace->local_path);
 	}
 
-	/* of two for one path the first one counts */
+	/*
+	 * Put the existing options last, because pg_basebackup uses the first mapping that matches a
+	 * path.
+	 */
 	for (int i = 0; i < clone->basebackup_options.count; i++)
 		options.arguments[options.count++] = clone->basebackup_options.arguments[i];
 	clone->basebackup_options = options;
@@ -185,9 +226,9 @@ target_dirs_map_from_standby(Clone *clone, PGconn *member)
 	return rows != NULL;
 }
 
-/* ---- what is in the way ----------------------------------------------------------------- */
+/* ---- checking the directories ---- */
 
-/* Does one of the links in a directory lead there? */
+/* Return true if an entry of the directory "links" resolves to "path". */
 static bool
 has_link_to(const char *links, const char *path)
 {
@@ -203,7 +244,10 @@ has_link_to(const char *links, const char *path)
 	return found;
 }
 
-/* The data directory of a server that runs here, and has its tablespace or WAL there. */
+/*
+ * Return the data directory of a server running on this host that has its WAL or a tablespace at
+ * "path", or NULL.  Servers are found through the working directories of the processes in /proc.
+ */
 static char *
 find_server_using_directory(const char *path)
 {
@@ -227,7 +271,10 @@ find_server_using_directory(const char *path)
 	return found;
 }
 
-/* "/srv/pg_fast" is not in "/srv/pg". */
+/*
+ * Return true if "path" is "directory" or lies below it.  Compares whole components: "/srv/pg_fast"
+ * is not within "/srv/pg".
+ */
 static bool
 is_path_within(const char *path, const char *directory)
 {
@@ -238,7 +285,11 @@ is_path_within(const char *path, const char *directory)
 	return strncmp(path, directory, length) == 0 && (path[length] == '/' || path[length] == '\0');
 }
 
-/* What PostgreSQL makes links of when it starts: a number, a blank and a path on each line. */
+/*
+ * Check that no running server uses this tablespace path of the backup in "directory".  If one
+ * does, logs an error and returns false.  Otherwise prints the path if it is outside the data
+ * directory.
+ */
 static bool
 check_tablespace_not_in_use(const char *path, const char *directory)
 {
@@ -253,6 +304,13 @@ check_tablespace_not_in_use(const char *path, const char *directory)
 	return true;
 }
 
+/*
+ * Check that no tablespace of a restored backup belongs to a server running on this host, and print
+ * the locations that will be written to.  Logs an error and returns false on a conflict.
+ *
+ * Besides the links in pg_tblspc we check tablespace_map, from whose "OID PATH" lines PostgreSQL
+ * creates links at startup.
+ */
 bool
 target_dirs_check_tablespace_links(const char *directory)
 {
@@ -276,7 +334,10 @@ target_dirs_check_tablespace_links(const char *directory)
 	return usable;
 }
 
-/* This user could make the directory. */
+/*
+ * Return true if the directory does not exist and the current user can create it, along with any
+ * missing parents.
+ */
 static bool
 can_create_directory(const char *directory)
 {
@@ -287,7 +348,10 @@ can_create_directory(const char *directory)
 	return strcmp(parent, directory) != 0 && access(parent, W_OK | X_OK) == 0;
 }
 
-/* The backup has that one already: recovery leaves its link as it is. */
+/*
+ * Return true if the backup in "directory" already contains the tablespace.  Recovery then leaves
+ * its link unchanged.
+ */
 static bool
 backup_has_tablespace(const char *directory, uint32 oid)
 {
@@ -301,7 +365,11 @@ backup_has_tablespace(const char *directory, uint32 oid)
 						   strstr(map, psprintf("\n%s", line)) != NULL);
 }
 
-/* What src/pg/redo/redo_tablespace.c does then. */
+/*
+ * For a tablespace that was created after the backup, print where recovery will put it.  Logs an
+ * error and returns false if the current user cannot use that path.  The logic mirrors
+ * src/pg/redo/redo_tablespace.c.
+ */
 bool
 target_dirs_check_new_tablespace(const char *directory, uint32 oid, const char *path)
 {
@@ -320,7 +388,10 @@ target_dirs_check_new_tablespace(const char *directory, uint32 oid, const char *
 	return true;
 }
 
-/* A mount point stays where it is, and beside it is another file system. */
+/*
+ * Return true if the directory is on a different file system than its parent, and so cannot be
+ * renamed.
+ */
 static bool
 is_mount_point(const char *directory)
 {
@@ -331,7 +402,11 @@ is_mount_point(const char *directory)
 		here.st_dev != above.st_dev;
 }
 
-/* Something is there: may it be moved away? */
+/*
+ * Check that a non-empty directory may be set aside: no running server uses it, --overwrite was
+ * given, it is not a mount point, and the new name is free.  Logs an error and returns false if
+ * not.  "purpose" and "option_hint" are inserted into the messages.
+ */
 static bool
 check_can_set_aside(const char *directory, const char *purpose, const char *option_hint, bool overwrite)
 {
@@ -354,7 +429,10 @@ check_can_set_aside(const char *directory, const char *purpose, const char *opti
 	return true;
 }
 
-/* A directory outside of the data directory: it is there and ours, or can be made. */
+/*
+ * Check a tablespace or WAL directory.  Either it belongs to the current user and is empty or can
+ * be set aside, or we must be able to create it.  Logs an error and returns false otherwise.
+ */
 static bool
 check_external_directory(const char *directory, const char *purpose, const char *option_hint, bool overwrite)
 {
@@ -369,6 +447,10 @@ check_external_directory(const char *directory, const char *purpose, const char 
 	return false;
 }
 
+/*
+ * Check that the data directory, if it exists, belongs to the current user or will be set aside.
+ * Logs an error and returns false otherwise.
+ */
 bool
 target_dirs_check_owner(const Clone *clone, bool overwrite)
 {
@@ -377,13 +459,21 @@ target_dirs_check_owner(const Clone *clone, bool overwrite)
 
 	if (stat(directory, &status) != 0 || status.st_uid == geteuid())
 		return true;
-	/* What is in it can be kept under another name. */
+	/*
+	 * With --overwrite a non-empty directory is renamed and recreated, so its owner does not
+	 * matter.
+	 */
 	if (overwrite && access(directory, R_OK | X_OK) == 0 && !directory_is_empty(directory))
 		return true;
 	return refuse("directory \"%s\" belongs to another user",
 				  "Make this user its owner with chown, or name another directory.", directory);
 }
 
+/*
+ * Check that the data, tablespace and WAL directories can receive a base backup, after removing the
+ * remains of an interrupted one.  A non-empty directory requires "overwrite"; target_dirs_prepare()
+ * then sets it aside.  Logs an error and returns false on failure.
+ */
 bool
 target_dirs_check(Clone *clone, bool overwrite)
 {
@@ -406,7 +496,7 @@ target_dirs_check(Clone *clone, bool overwrite)
 	{
 		const TablespaceMapping *tablespace = &clone->tablespaces[i];
 
-		/* a mapping for what the leader has not got */
+		/* Skip mappings that match none of the leader's tablespaces; they have no name. */
 		if (tablespace->name != NULL &&
 			!check_external_directory(tablespace->local_path, psprintf(", for tablespace \"%s\",", tablespace->name),
 						 psprintf(" with --tablespace-mapping=%s=DIRECTORY", tablespace->leader_path), overwrite))
@@ -416,11 +506,12 @@ target_dirs_check(Clone *clone, bool overwrite)
 		check_external_directory(clone->wal_directory, ", for the WAL,", " with --waldir", overwrite);
 }
 
-/* ---- making room ------------------------------------------------------------------------ */
+/* ---- preparing and clearing the directories ---- */
 
 /*
- * No server starts in a directory that others may read, and pg_basebackup leaves the mode of one
- * that is there.  The group keeps its rights when it has them on the leader, and gets none.
+ * Remove the permissions of an existing directory that the leader's data directory does not have.
+ * PostgreSQL refuses to start in a world-accessible directory, and pg_basebackup does not change
+ * the mode of an existing one.  Group permissions are never added.
  */
 static void
 restrict_directory_mode(const Clone *clone, const char *directory)
@@ -435,7 +526,10 @@ restrict_directory_mode(const Clone *clone, const char *directory)
 		pg_fatal("could not change permissions of directory \"%s\": %m", directory);
 }
 
-/* An image of a container has its directories on a layer that is not written to. */
+/*
+ * Rename a directory, or exit with an error.  EXDEV gets a hint: it occurs if the directory is part
+ * of a read-only layer of a container image.
+ */
 static void
 rename_directory_or_exit(const char *directory, const char *kept)
 {
@@ -451,7 +545,10 @@ rename_directory_or_exit(const char *directory, const char *kept)
 	exit(1);
 }
 
-/* The old data directory goes on being whole: its links follow what is moved. */
+/*
+ * If "path" is a symbolic link to "from", make it point to "to".  This keeps the old data directory
+ * usable when its tablespace or WAL directory is set aside.
+ */
 static void
 retarget_symlink(const char *path, const char *from, const char *to)
 {
@@ -460,6 +557,10 @@ retarget_symlink(const char *path, const char *from, const char *to)
 		pg_fatal("could not change the symbolic link \"%s\": %m", path);
 }
 
+/*
+ * If a tablespace or WAL directory is not empty, rename it and create an empty one in its place.
+ * Links to it from the old data directory are updated.  Exits on failure.
+ */
 static void
 set_aside_external_directory(const char *directory, const char *old_data)
 {
@@ -471,7 +572,7 @@ set_aside_external_directory(const char *directory, const char *old_data)
 
 	if (directory_is_empty(directory))
 		return;
-	/* First the links, as long as they lead there. */
+	/* Update the links before the rename, while they can still be resolved. */
 	retarget_symlink(psprintf("%s/pg_wal", old_data), real, kept);
 	dir = opendir(links);
 	while (dir != NULL && (entry = readdir(dir)) != NULL)
@@ -484,6 +585,11 @@ set_aside_external_directory(const char *directory, const char *old_data)
 	printf("what was in %s is kept as %s\n", directory, kept);
 }
 
+/*
+ * Set aside all non-empty target directories and replace them by empty ones.  Call
+ * target_dirs_check() first.  Does nothing if the clone already exists.  Exits on failure,
+ * otherwise returns true.
+ */
 bool
 target_dirs_prepare(const Clone *clone)
 {
@@ -509,6 +615,9 @@ target_dirs_prepare(const Clone *clone)
 	return true;
 }
 
+/*
+ * Recursively delete everything in a directory, but not the directory itself.
+ */
 void
 remove_directory_contents(const char *directory)
 {
@@ -518,7 +627,10 @@ remove_directory_contents(const char *directory)
 		(void) run_program(arguments, NULL, NULL);
 }
 
-/* The directories were empty, so whatever is in them is a part of the copy. */
+/*
+ * Delete the files of an incomplete base backup from the data, tablespace and WAL directories.
+ * They were empty before the backup, so we remove everything in them.
+ */
 void
 target_dirs_remove_partial(const Clone *clone)
 {
