@@ -1,11 +1,14 @@
 /*
  * archive_end.c
- *	  Reads an archive as recovery would, to tell where a restore would end.
+ *	  Scan a WAL archive as recovery would, to predict where a restore will end.
  *
- * Each file is gone when it has been read.  What is in them pg_waldump says.
+ * We fetch the segments in batches (archive_files.c), parse the output of pg_waldump for each
+ * batch, and delete the segments again.  The scan starts where the backup does (backup_label.c) and
+ * applies PostgreSQL's rules for stopping at the target (recovery_target.c).  It also detects gaps
+ * and corrupt segments, which recovery would mistake for the end of the archive.
  *
- * Not here: how files are got (archive_files.c), where recovery begins (backup_label.c), where it
- * is to end (recovery_target.c), the restore itself (cmd_restore.c).
+ * Used by "pg_quorum restore", and by "pg_quorum undo" to copy the archived WAL into a restored
+ * backup.
  */
 #include "archive_files.h"
 
@@ -19,24 +22,28 @@
 
 #include "bin/host/local.h"
 
-#define TIME_LENGTH		26		/* 2026-12-31 23:59:00.000000 */
-#define BATCH_SEGMENTS			8		/* segments that are read at once */
-#define GAP_PROBE_ALL			16		/* segments behind a missing one that are all looked for … */
-#define GAP_PROBE_MAX		4096	/* … and some of those up to this one */
-#define MIN_FREE_SEGMENTS	8		/* that a disk has to have left */
+#define TIME_LENGTH		26		/* length of "2026-12-31 23:59:00.000000" */
+#define BATCH_SEGMENTS			8	/* segments per run of pg_waldump */
+#define GAP_PROBE_ALL			16	/* after a missing segment, try each of the next this many */
+#define GAP_PROBE_MAX		4096	/* then try at growing intervals, up to this distance */
+#define MIN_FREE_SEGMENTS	8	/* free disk space required while copying WAL, in segments */
 #define NO_SEGMENT		PG_UINT64_MAX
-#define WALDUMP_ERROR_FILE		"errors"	/* in the work directory */
+#define WALDUMP_ERROR_FILE		"errors"	/* receives pg_waldump's stderr, in WORK_DIRECTORY */
 
-/* ---- what is in them ----------------------------------------------------------------------- */
+/* ---- reading WAL with pg_waldump ---- */
 
-/* What is behind a word; NULL when the text does not begin with it. */
+/* Return the rest of "text" after "prefix", or NULL if it does not start with that prefix. */
 static char *
 skip_prefix(char *text, const char *prefix)
 {
 	return strncmp(text, prefix, strlen(prefix)) == 0 ? text + strlen(prefix) : NULL;
 }
 
-/* A line of pg_waldump; false when it is none of a record.  What it points to is in the line. */
+/*
+ * Parse a line of pg_waldump output into *record, and set *description to its "desc:" part.
+ * Returns false if the line does not describe a record.  The results point into "line", which is
+ * modified.
+ */
 static bool
 parse_waldump_line(char *line, WalRecordInfo *record, char **description)
 {
@@ -59,7 +66,7 @@ parse_waldump_line(char *line, WalRecordInfo *record, char **description)
 		((time = skip_prefix(*description, "COMMIT_PREPARED ")) != NULL ||
 		 (time = skip_prefix(*description, "ABORT_PREPARED ")) != NULL))
 	{
-		/* of the transaction that was prepared */
+		/* These records name the prepared transaction's XID in their description. */
 		record->xid = (uint32) strtoul(time, &time, 10);
 		time += strspn(time, ": ");
 	}
@@ -71,7 +78,10 @@ parse_waldump_line(char *line, WalRecordInfo *record, char **description)
 	return true;
 }
 
-/* CREATE 16385 "/srv/fast": recovery makes it again. */
+/*
+ * If a tablespace record's description has the form CREATE 16385 "/srv/fast", add it to the list of
+ * tablespaces that recovery will create.
+ */
 static void
 record_new_tablespace(ArchiveScanResult *found, const char *description)
 {
@@ -87,14 +97,24 @@ record_new_tablespace(ArchiveScanResult *found, const char *description)
 	};
 }
 
-/* Of WAL that was read up to there. */
+/*
+ * Return true if the backup is consistent once the WAL up to "lsn", which we have scanned, is
+ * replayed.
+ */
 static bool
 is_consistent_at(const Archive *archive, uint64 lsn)
 {
 	return archive->backup_end_seen && lsn >= archive->backup->min_recovery_lsn;
 }
 
-/* The clock of an earlier leader was ahead: commits of a later one come behind the target. */
+/*
+ * Given a record after the point where recovery stops, remember it if it is a commit with a
+ * timestamp before the target time.  That happens if an earlier leader's clock was ahead of its
+ * successor's.
+ *
+ * The first such commit must be older by a margin, because concurrent commits can be slightly out
+ * of order.
+ */
 static void
 record_skewed_commit(const Archive *archive, const WalRecordInfo *record)
 {
@@ -108,6 +128,10 @@ record_skewed_commit(const Archive *archive, const WalRecordInfo *record)
 	snprintf(found->first_stop_lsn, sizeof(found->first_stop_lsn), "%X/%X", LSN_FORMAT_ARGS(archive->stop_lsn));
 }
 
+/*
+ * Process one record from pg_waldump: check whether recovery would stop at it, and track the last
+ * commit, new tablespaces and the end of the backup.
+ */
 static void
 process_waldump_line(Archive *archive, char *line)
 {
@@ -145,7 +169,10 @@ process_waldump_line(Archive *archive, char *line)
 	archive->target_reached = target_stops_after(target, &record);
 }
 
-/* The segment of which pg_waldump complains, by its name or by a place in it. */
+/*
+ * Return the number of the segment that pg_waldump's error message refers to, by file name or by
+ * LSN, or NO_SEGMENT.
+ */
 static uint64
 segment_from_waldump_error(const Archive *archive)
 {
@@ -154,7 +181,7 @@ segment_from_waldump_error(const Archive *archive)
 	uint32		high;
 	uint32		low;
 
-	/* a record may be longer than all that was read */
+	/* Finding no record is not an error: a single record can span the whole batch. */
 	if (text == NULL || strstr(text, "could not find a valid record") != NULL)
 		return NO_SEGMENT;
 	for (char *c = text; *c != '\0'; c += Max(strspn(c, "0123456789ABCDEF"), 1))
@@ -167,7 +194,10 @@ segment_from_waldump_error(const Archive *archive)
 	return segment;
 }
 
-/* Returns the segment in which the WAL ends before the last one does, or NO_SEGMENT. */
+/*
+ * Run pg_waldump on the fetched segments "first" to "last", and process its records.  Returns the
+ * segment in which the valid WAL ends prematurely, or NO_SEGMENT.
+ */
 static uint64
 run_waldump_on_batch(Archive *archive, uint64 first, uint64 last)
 {
@@ -177,7 +207,10 @@ run_waldump_on_batch(Archive *archive, uint64 first, uint64 last)
 
 	appendPQExpBufferStr(command, "LC_ALL=C TZ=UTC ");
 	appendShellString(command, program("pg_waldump"));
-	/* recovery ends at an LSN with any record */
+	/*
+	 * Only a few resource managers matter, except that any record can be the stop point for an LSN
+	 * target.
+	 */
 	if (archive->target->kind != TARGET_LSN ||
 		archive->target->lsn / archive->segment_size > last)
 		appendPQExpBufferStr(command, " --rmgr=Transaction --rmgr=XLOG --rmgr=Tablespace");
@@ -197,8 +230,10 @@ run_waldump_on_batch(Archive *archive, uint64 first, uint64 last)
 }
 
 /*
- * Is there WAL behind it?  Then it is missing, or damaged; else the archive simply ends.  That a
- * later timeline begins behind it says so, too.
+ * Determine whether a segment that is absent or damaged is a gap or just the end of the archive,
+ * and record a gap in archive->found.
+ *
+ * It is a gap if a later segment exists, or if a later timeline starts after it.
  */
 static void
 probe_for_wal_after_gap(Archive *archive, uint64 segment, bool damaged)
@@ -225,7 +260,7 @@ probe_for_wal_after_gap(Archive *archive, uint64 segment, bool damaged)
 		return;
 	}
 	if (damaged)
-		last = 0;				/* later timelines may have been read */
+		last = 0;				/* the scan may already have moved on to a later timeline */
 	while (index > last && archive->history[index].begin_lsn / archive->segment_size > segment)
 		index--;
 	found->damaged = damaged;
@@ -233,7 +268,10 @@ probe_for_wal_after_gap(Archive *archive, uint64 segment, bool damaged)
 			sizeof(found->missing_segment));
 }
 
-/* Behind the target; true while there may be more commits from before it. */
+/*
+ * Scan one batch of segments after the stop point for commits older than the target time.  Returns
+ * true if the batch was full and had such commits, so that the next one may have more.
+ */
 static bool
 scan_batch_for_skewed_commits(Archive *archive, uint64 first)
 {
@@ -253,8 +291,11 @@ scan_batch_for_skewed_commits(Archive *archive, uint64 first)
 }
 
 /*
- * For a clock that was ahead: the first commits of the next leader show it, wherever that begins.
- * It is no matter whether there is so much.
+ * Scan past the stop point of a time target for commits that are older than that time.
+ *
+ * If a leader's clock was ahead, the first commits of the next leader reveal it.  We therefore
+ * check the WAL right after the stop point, and also the start of the next timeline.  Missing
+ * segments are not an error here.
  */
 static void
 scan_for_skewed_commits(Archive *archive, uint64 first)
@@ -273,6 +314,10 @@ scan_for_skewed_commits(Archive *archive, uint64 first)
 	archive->history_index = index;
 }
 
+/*
+ * Fetch and scan segments from "first" until we reach the target or the WAL ends.  If it ends,
+ * check whether that is due to a gap.
+ */
 static void
 scan_segments(Archive *archive, uint64 first)
 {
@@ -287,7 +332,10 @@ scan_segments(Archive *archive, uint64 first)
 			segment++;
 		if (segment > first && (!fetched || segment - first >= BATCH_SEGMENTS))
 		{
-			/* a record that crosses into the next batch begins in the last segment */
+			/*
+			 * The last segment is kept for the next batch, because a record that starts in it may
+			 * continue there.
+			 */
 			bad_segment = run_waldump_on_batch(archive, first, segment - 1);
 			for (; first + 1 < segment; first++)
 				(void) unlink(archive_work_path(archive, archive_segment_name(archive, 1, first)));
@@ -306,11 +354,12 @@ scan_segments(Archive *archive, uint64 first)
 		probe_for_wal_after_gap(archive, segment, archive->segment_invalid);
 }
 
-/* -------------------------------------------------------------------------------------- */
+/* ---- scanning up to the target ---- */
 
 /*
- * The timeline that has the record at which recovery ends.  Its last segment may be in the archive
- * as that of the next timeline only: who died in it has not archived it.
+ * Return the timeline of the record at which recovery stops, or a later timeline if only that one
+ * has the segment in the archive.  A leader that crashed has not archived its last segment, but its
+ * successor has archived a copy under the next timeline.
  */
 static uint32
 find_stop_timeline(Archive *archive)
@@ -326,7 +375,10 @@ find_stop_timeline(Archive *archive)
 	return archive->history[index].timeline;
 }
 
-/* False with a message when the archive does not lead on from the backup. */
+/*
+ * Create the work directory and read the timeline history.  Logs an error and returns false if the
+ * target timeline does not descend from the backup or cannot be fetched.
+ */
 static bool
 begin_archive_scan(Archive *archive)
 {
@@ -355,6 +407,11 @@ remove_scan_files(const Archive *archive)
 	(void) unlink(psprintf("%s/" RESTORED_FILE, archive->directory));
 }
 
+/*
+ * Scan the archive from the start of the backup in "directory" up to the target, and describe in
+ * *found where recovery would end.  Returns false on interrupt, or after logging that
+ * restore_command cannot be run or the target timeline is unsuitable.
+ */
 bool
 archive_scan_to_target(const char *directory, const char *restore_command, const BackupInfo *backup,
 			 const RecoveryTarget *target, ArchiveScanResult *found)
@@ -380,9 +437,16 @@ archive_scan_to_target(const char *directory, const char *restore_command, const
 	return opened && !archive.failed && !interrupted();
 }
 
-/* ---- the end of it, which recovery has met -------------------------------------------------- */
+/* ---- checking the point at which recovery ran out of WAL ---- */
 
-/* Only the segments right before it are read: they have the newest commit. */
+/*
+ * Check whether the point where a recovery without a target ran out of WAL is really the end of the
+ * archive.  Fills in *found; fails like archive_scan_to_target().
+ *
+ * "name" is the segment that restore_command could not fetch, or NULL to check the first segment
+ * that the backup needs.  If already_replayed is true, "name" was fetched and recovery ended in or
+ * after it.  The scan starts only a few segments earlier, which is enough to find the last commit.
+ */
 bool
 archive_scan_end(const char *directory, const char *restore_command, const BackupInfo *backup,
 				 const RecoveryTarget *target, const char *name, bool already_replayed, ArchiveScanResult *found)
@@ -398,7 +462,8 @@ archive_scan_end(const char *directory, const char *restore_command, const Backu
 	if (name != NULL)
 		segment = Max(archive_segment_number(&archive, name), first);
 	if (opened && segment > first)
-		(void) archive_fetch_segment(&archive, segment - 1);	/* which timeline recovery is on */
+		(void) archive_fetch_segment(&archive, segment - 1);	/* determines the timeline that
+																 * recovery is on */
 	found->segment_available = opened && !already_replayed && archive_fetch_segment(&archive, segment);
 	if (opened && !found->segment_available && !archive.failed)
 	{
@@ -407,9 +472,14 @@ archive_scan_end(const char *directory, const char *restore_command, const Backu
 		found->timeline = archive.history[archive.history_index].timeline;
 		found->consistent = is_consistent_at(&archive, found->end_lsn);
 		found->target_reached = true;
-		found->segment_available = !already_replayed && found->end_lsn > segment * archive.segment_size;	/* meanwhile */
 
-		/* Recovery has got another file than the archive has now. */
+		/* it was archived during the scan */
+		found->segment_available = !already_replayed && found->end_lsn > segment * archive.segment_size;
+
+		/*
+		 * If the archive has valid WAL beyond where recovery ended, recovery must have received a
+		 * different file.
+		 */
 		found->stopped_early = already_replayed && name != NULL && found->missing_count == 0 &&
 			archive.last_record_lsn / archive.segment_size > segment;
 		if (found->stopped_early)
@@ -422,9 +492,12 @@ archive_scan_end(const char *directory, const char *restore_command, const Backu
 	return opened && !archive.failed && !interrupted();
 }
 
-/* ---- all of it, for a server that reads ahead ----------------------------------------------- */
+/* ---- copying all archived WAL into pg_wal ---- */
 
-/* Under its own name, into pg_wal. */
+/*
+ * Move a file that was fetched as work_name into pg_wal under its real name.  Logs an error and
+ * returns false on failure.
+ */
 static bool
 move_into_pg_wal(Archive *archive, const char *name, const char *work_name)
 {
@@ -438,7 +511,11 @@ move_into_pg_wal(Archive *archive, const char *name, const char *work_name)
 	return false;
 }
 
-/* A restore_command that fails on a full disk says that the archive ends there. */
+/*
+ * Check that pg_wal has space for MIN_FREE_SEGMENTS more segments; logs an error and returns false
+ * if not.  If restore_command failed on a full disk, we would mistake that for the end of the
+ * archive.
+ */
 static bool
 check_free_space(Archive *archive)
 {
@@ -453,6 +530,10 @@ check_free_space(Archive *archive)
 	return false;
 }
 
+/*
+ * Fetch consecutive segments into pg_wal, starting at "segment", then check whether the first
+ * absent one is a gap.
+ */
 static void
 copy_segments_to_pg_wal(Archive *archive, uint64 segment)
 {
@@ -469,6 +550,11 @@ copy_segments_to_pg_wal(Archive *archive, uint64 segment)
 		probe_for_wal_after_gap(archive, segment, archive->segment_invalid);
 }
 
+/*
+ * Copy the history files and all WAL since the start of the backup from the archive into its
+ * pg_wal, up to the first gap.  *found reports how far that is.  Returns false on interrupt or
+ * after logging an error.
+ */
 bool
 archive_copy_to_pg_wal(const char *directory, const char *restore_command, const BackupInfo *backup, ArchiveScanResult *found)
 {

@@ -1,6 +1,7 @@
 /*
  * archive_end.h
- *	  A WAL archive: which target of recovery is in it, and what it takes to get there.
+ *	  Recovery targets, backup labels, and scanning a WAL archive to predict where recovery will
+ *	  end.
  */
 #ifndef PGQ_ARCHIVE_H
 #define PGQ_ARCHIVE_H
@@ -11,57 +12,49 @@
 
 typedef enum TargetKind
 {
-	TARGET_IMMEDIATE,			/* as soon as the backup is consistent */
+	TARGET_IMMEDIATE,			/* stop as soon as the backup is consistent */
 	TARGET_TIME,
 	TARGET_LSN,
-	TARGET_NAME,				/* of a restore point */
+	TARGET_NAME,				/* a named restore point */
 	TARGET_XID,
-	TARGET_NONE					/* the end of the archive */
+	TARGET_NONE					/* recover to the end of the archive */
 } TargetKind;
 
+/* Where point-in-time recovery is to stop. */
 typedef struct RecoveryTarget
 {
 	TargetKind	kind;
-	const char *value;			/* of the setting of that kind, as it was written */
-	bool		exclusive;		/* ends just before it */
+	const char *value;			/* value of the recovery_target* setting for this kind, as given */
+	bool		exclusive;		/* stop just before the target instead of just after it */
 	const char *timeline;		/* "latest", "current" or a number */
-	const char *time;			/* what the value means: see target_time_to_utc() … */
-	const char *time_less_margin;	/* … and what is earlier by more than transactions overtake */
+	const char *time;			/* TARGET_TIME: the value in UTC, from target_time_to_utc() */
+	const char *time_less_margin;	/* TARGET_TIME: "time" minus COMMIT_ORDER_MARGIN_SECONDS */
 	uint64		lsn;
-	uint32		xid;			/* … without its epoch */
+	uint32		xid;			/* TARGET_XID: the transaction ID, without epoch */
 } RecoveryTarget;
 
-/* What of a record of WAL matters to where recovery ends. */
+/* The parts of a WAL record that determine whether recovery stops at it. */
 typedef struct WalRecordInfo
 {
-	uint64		lsn;			/* it begins there */
-	uint32		xid;			/* of the transaction that it ends … */
-	const char *time;			/* … and when, as target_time_to_utc(); NULL = it ends none */
+	uint64		lsn;			/* start of the record */
+	uint32		xid;			/* transaction that the record commits or aborts */
+	const char *time;			/* commit or abort time in UTC; NULL for other records */
 	bool		is_commit;
-	const char *restore_point;	/* NULL = it is none */
+	const char *restore_point;	/* name of the restore point; NULL for other records */
 } WalRecordInfo;
 
-/* Every setting of PostgreSQL that says where a recovery ends; NULL behind the last one. */
+/* Names of PostgreSQL's settings that specify a recovery target; NULL-terminated. */
 extern const char *const recovery_target_settings[];
 
-/* The setting that --until stands for: an LSN, a time or a name; NULL with a message. */
 extern const char *target_setting_for_argument(const char *until);
 
-/* True for one of recovery_target_settings, however it is written. */
 extern bool is_recovery_target_setting(const char *name);
 
-/*
- * The target out of what was asked for (options, --set) and, for what was not, out of the
- * configuration: read(name, arg) says what is there.  Who asks for a target replaces the one that
- * is configured.  False with a message.
- */
 extern bool target_resolve(RecoveryTarget *target, const Settings *requested,
 						const char *(*read) (const char *name, void *arg), void *arg);
 
-/* For people: "just before 0/5016F90 on timeline 1"; empty without a target and a timeline. */
 extern char *target_describe(const RecoveryTarget *target);
 
-/* The settings with which PostgreSQL ends there, whatever other files say. */
 extern void target_add_settings(const RecoveryTarget *target, Settings *settings);
 
 extern bool target_stops_before(const RecoveryTarget *target, const WalRecordInfo *record);
@@ -69,77 +62,78 @@ extern bool target_stops_after(const RecoveryTarget *target, const WalRecordInfo
 
 /* ---- backup_label.c --------------------------------------------------------- */
 
-/* What recovery begins with: backup_label or, when it has begun, pg_control. */
+/*
+ * Where recovery starts and when it is consistent.  Read from backup_label or, once recovery has
+ * started, from pg_control.
+ */
 typedef struct BackupInfo
 {
 	uint64		start_lsn;
-	uint64		backup_start_lsn;		/* the record that ends the backup names this as its start */
+	uint64		backup_start_lsn;	/* backup start LSN that the matching BACKUP_END record
+									 * contains */
 	uint32		timeline;
-	uint32		current_timeline;		/* the newest timeline that pg_control knows */
+	uint32		current_timeline;	/* newest timeline recorded in pg_control */
 	char	   *started_at;
-	bool		has_end_record;		/* a record of WAL ends the backup … */
-	uint64		min_recovery_lsn;			/* … and recovery cannot end before this, either */
+	bool		has_end_record;	/* consistency requires replaying a BACKUP_END record */
+	uint64		min_recovery_lsn;	/* consistency requires replaying up to this LSN */
 	uint32		segment_size;
 } BackupInfo;
 
-/*
- * False with a message when no backup that could be recovered is in the directory.  When recovery
- * has begun it goes on where it was.
- */
 extern bool backup_read_info(BackupInfo *backup, const char *directory, bool recovery_started);
 
 /* ---- archive_end.c ---------------------------------------------------------- */
 
 #define NEW_TABLESPACES_MAX 32
 
-/* A tablespace that was made after the backup. */
+/* A tablespace that was created after the backup, as found in the WAL. */
 typedef struct NewTablespace
 {
 	uint32		oid;
 	const char *path;
 } NewTablespace;
 
-/* What recovery would find behind a backup. */
+/* Result of scanning the archive: how far recovery would get, and any problems on the way. */
 typedef struct ArchiveScanResult
 {
-	uint32		timeline;		/* where recovery ends */
-	uint64		end_lsn;			/* of the last segment */
+	uint32		timeline;		/* timeline on which recovery ends */
+	uint64		end_lsn;		/* end of the last segment that was read */
 	int			segments;
-	char		last_commit_time[64];		/* the newest one up to the target; empty = none */
-	bool		target_reached;		/* the target; true without one */
-	bool		consistent;		/* the backup is complete there */
-	char		missing_segment[64];	/* file at which recovery would end, with more WAL behind it */
-	int			missing_count;	/* at most so many, with it */
-	bool		damaged;		/* that file is there, and recovery cannot read all of it */
-	bool		stopped_early;			/* ... and all behind it is there, too: recovery has not read it */
-	bool		unreachable;			/* the command does not bring what it has brought before */
-	bool		nothing_fetched;			/* ... nor has it ever brought a file */
-	bool		segment_available;			/* archive_scan_end: the archive has that segment now */
-	char		skewed_commit_lsn[64];	/* LSN of the last commit from before a time, behind it … */
-	char		first_stop_lsn[64];		/* … and of the record at which recovery would end */
-	uint32		bypassed_timeline;			/* timeline that is left out, 0 = none: an earlier restore … */
-	char		bypass_reason[128];	/* … ended there */
+	char		last_commit_time[64];	/* time of the last commit before the target; "" = none */
+	bool		target_reached;	/* the target is in the archive, or there is no target */
+	bool		consistent;		/* the backup is consistent where recovery ends */
+	char		missing_segment[64];	/* segment at which recovery would stop although later WAL
+										 * exists */
+	int			missing_count;	/* upper bound on the number of missing segments; 0 = no gap */
+	bool		damaged;		/* missing_segment exists but is corrupt */
+	bool		stopped_early;	/* recovery ended in missing_segment although the archive has no gap
+								 * there */
+	bool		unreachable;	/* restore_command now fails for a file that it fetched before */
+	bool		nothing_fetched;	/* restore_command has never fetched a file */
+	bool		segment_available;	/* archive_scan_end(): the requested segment is in the archive
+									 * now */
+	char		skewed_commit_lsn[64];	/* clock skew: last commit after the stop point that is
+										 * older than the target time */
+	char		first_stop_lsn[64];	/* clock skew: LSN of the record at which recovery would stop */
+	uint32		bypassed_timeline;	/* timeline that an earlier restore branched off from; 0 =
+									 * none */
+	char		bypass_reason[128];	/* where that earlier restore stopped, from the history file */
 	NewTablespace		new_tablespaces[NEW_TABLESPACES_MAX];
 	int			new_tablespace_count;
 } ArchiveScanResult;
 
-/* False with a message when the command cannot be run, or the timeline does not suit. */
 extern bool archive_scan_to_target(const char *directory, const char *restore_command, const BackupInfo *backup,
 						 const RecoveryTarget *target, ArchiveScanResult *found);
 
-/* In the data directory: the last segment that restore_command has brought to recovery. */
+/*
+ * File in the data directory that holds the name of the last segment that restore_command fetched
+ * for recovery.
+ */
 #define LAST_SEGMENT_FILE "pg_quorum.segment"
 
-/*
- * The same when recovery is to go to the end of the archive, and restore_command has not brought
- * the segment of that name; NULL = the first one that recovery needs.  read: it has, and recovery
- * has ended in the WAL from there on.
- */
 extern bool archive_scan_end(const char *directory, const char *restore_command,
 							 const BackupInfo *backup, const RecoveryTarget *target, const char *name,
 							 bool already_replayed, ArchiveScanResult *found);
 
-/* All WAL behind the backup comes into pg_wal, as far as the archive has it without a gap. */
 extern bool archive_copy_to_pg_wal(const char *directory, const char *restore_command, const BackupInfo *backup,
 						 ArchiveScanResult *found);
 

@@ -1,10 +1,10 @@
 /*
  * archive_files.c
- *	  Gets files out of a WAL archive as recovery does.
+ *	  Fetch WAL segments and timeline history files from an archive, as recovery does.
  *
- * The same files are asked for, with the same command, into the same place.
- *
- * Not here: what is in them (archive_end.c).
+ * We run restore_command for the same files as the server would, from the same working directory
+ * and with the same %p, so any command that works for recovery works here.  Fetched files are then
+ * moved to WORK_DIRECTORY, where archive_end.c reads them.
  */
 #include "archive_files.h"
 
@@ -15,7 +15,10 @@
 #include "access/xlog_internal.h"
 #include "fe_utils/string_utils.h"
 
-/* restore_command, with what stands for its parts, in the data directory as the server runs it. */
+/*
+ * Return a shell command that runs restore_command for the file "name" in the data directory, with
+ * %f, %p and %r substituted and its output discarded.
+ */
 static char *
 expand_restore_command(const Archive *archive, const char *name)
 {
@@ -38,13 +41,22 @@ expand_restore_command(const Archive *archive, const char *name)
 	return text->data;
 }
 
+/*
+ * Return the path of a file in WORK_DIRECTORY.
+ */
 char *
 archive_work_path(const Archive *archive, const char *name)
 {
 	return psprintf("%s/" WORK_DIRECTORY "/%s", archive->directory, name);
 }
 
-/* False also when the archive does not answer: to PostgreSQL that is one that has no such file. */
+/*
+ * Fetch the file "name" from the archive to "destination", and return true on success.  Like
+ * PostgreSQL, we cannot distinguish an unreachable archive from a missing file.
+ *
+ * If the command is killed or exits with a status above 125, logs an error and sets
+ * archive->failed.
+ */
 static bool
 run_restore_command(Archive *archive, const char *name, const char *destination)
 {
@@ -63,6 +75,10 @@ run_restore_command(Archive *archive, const char *name, const char *destination)
 	return status == 0 && rename(restored, destination) == 0;
 }
 
+/*
+ * Fetch a file into WORK_DIRECTORY as work_name.  If the archive lacks it, look in pg_wal, where a
+ * backup tool may have put it.  Returns false if it is in neither place.
+ */
 bool
 archive_fetch_file(Archive *archive, const char *name, const char *work_name)
 {
@@ -76,7 +92,10 @@ archive_fetch_file(Archive *archive, const char *name, const char *work_name)
 	return !archive->failed && link(psprintf("%s/pg_wal/%s", archive->directory, name), destination) == 0;
 }
 
-/* The timeline that recovery would go to; 0 when the archive does not know it. */
+/*
+ * Return the timeline that recovery_target_timeline selects, or 0 if it is a number for which the
+ * archive has no history file.
+ */
 static uint32
 resolve_target_timeline(Archive *archive)
 {
@@ -98,9 +117,12 @@ resolve_target_timeline(Archive *archive)
 }
 
 /*
- * The timeline of that part began with a restore to a target: what came behind that target is on
- * the one before, which was the newest then.  Where a leader followed another one PostgreSQL writes
- * "no recovery target specified".
+ * If this timeline history entry was created by an earlier point-in-time restore after our backup,
+ * remember it.  Recovery to the latest timeline will then bypass the commits that came after that
+ * restore's target.
+ *
+ * "reason" is the last column of the history file.  After an ordinary change of leader it is "no
+ * recovery target specified".
  */
 static void
 record_earlier_restore(Archive *archive, int index, uint64 switch_lsn, const char *reason)
@@ -117,6 +139,10 @@ record_earlier_restore(Archive *archive, int index, uint64 switch_lsn, const cha
 	strlcpy(found->bypass_reason, reason, sizeof(found->bypass_reason));
 }
 
+/*
+ * Fill archive->history from the history file of the target timeline.  Logs an error and returns
+ * false if that timeline is not in the archive or does not descend from the backup.
+ */
 bool
 archive_read_timeline_history(Archive *archive)
 {
@@ -158,6 +184,9 @@ archive_read_timeline_history(Archive *archive)
 				  backup->timeline);
 }
 
+/*
+ * Return the WAL file name for a timeline and segment number, as an allocated string.
+ */
 char *
 archive_segment_name(const Archive *archive, uint32 timeline, uint64 segment)
 {
@@ -167,6 +196,9 @@ archive_segment_name(const Archive *archive, uint32 timeline, uint64 segment)
 					(uint32) (segment % per_id));
 }
 
+/*
+ * Return the segment number in a WAL file name, or 0 if it cannot be parsed.
+ */
 uint64
 archive_segment_number(const Archive *archive, const char *name)
 {
@@ -179,8 +211,9 @@ archive_segment_number(const Archive *archive, const char *name)
 }
 
 /*
- * PostgreSQL keeps old segments under the names of later ones, and a power cut may leave a file
- * that is short, or full of zeros.  To recovery the WAL ends there.
+ * Return true if a fetched segment has the right size and its first page header has the expected
+ * address.  It could be a recycled segment with old contents, or be truncated or zeroed by a power
+ * failure.  Recovery cannot get past such a file.
  */
 static bool
 is_valid_segment(Archive *archive, uint64 segment)
@@ -199,6 +232,12 @@ is_valid_segment(Archive *archive, uint64 segment)
 	return begins && !archive->segment_wrong_size;
 }
 
+/*
+ * Fetch a segment from the newest timeline that has it, as recovery does.  Returns false if it is
+ * absent, or if it is invalid, which also sets archive->segment_invalid.
+ *
+ * The file is stored under a timeline 1 name, because pg_waldump reads only one timeline in a run.
+ */
 bool
 archive_fetch_segment(Archive *archive, uint64 segment)
 {
@@ -219,8 +258,10 @@ archive_fetch_segment(Archive *archive, uint64 segment)
 }
 
 /*
- * An archive that does not answer has no file, either.  So one that it has brought has to come
- * again, before and after the segment that does not.
+ * Check that the archive is reachable, by fetching a file again that restore_command has fetched
+ * before.  If that fails, or there is no such file, record it in archive->found and return false.
+ *
+ * To restore_command, an unreachable archive looks the same as a missing file.
  */
 bool
 archive_check_reachable(Archive *archive)
@@ -236,6 +277,11 @@ archive_check_reachable(Archive *archive)
 	return !found->nothing_fetched && !found->unreachable;
 }
 
+/*
+ * Try again to fetch a segment that was absent, and return true if it is there now.  We check that
+ * the archive is reachable both before and after, so that an outage is not mistaken for the end of
+ * the WAL.
+ */
 bool
 archive_retry_segment(Archive *archive, uint64 segment)
 {

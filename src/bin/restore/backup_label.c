@@ -1,6 +1,8 @@
 /*
  * backup_label.c
- *	  Where recovery of a backup begins, and what it needs to be whole.
+ *	  Read where recovery of a backup starts, and where it becomes consistent.
+ *
+ * The information comes from backup_label and pg_control in the restored data directory.
  */
 #include "archive_end.h"
 
@@ -10,13 +12,16 @@
 #include "catalog/pg_control.h"
 #include "common/controldata_utils.h"
 
-/* What stands behind a word at the beginning of a line; NULL when there is no such line. */
+/*
+ * Return the rest of the backup_label line that starts with "key", or NULL if there is no such
+ * line.
+ */
 static char *
 find_label_value(const char *text, const char *key)
 {
 	const char *line = strstr(text, key);
 
-	/* people name a backup as they like */
+	/* Match only at the start of a line: the user-supplied LABEL value could contain the key. */
 	while (line != NULL && line != text && line[-1] != '\n')
 		line = strstr(line + 1, key);
 	if (line == NULL)
@@ -26,8 +31,9 @@ find_label_value(const char *text, const char *key)
 }
 
 /*
- * False with a message.  Recovery of a backup of a standby goes as far as that standby was when the
- * backup ended.
+ * Fill in *backup from the contents of backup_label.  A backup taken on a standby has no
+ * end-of-backup record and becomes consistent at min_recovery_lsn, from pg_control.  Logs an error
+ * and returns false for an incremental backup or a malformed file.
  */
 static bool
 parse_backup_label(BackupInfo *backup, char *text, uint64 min_recovery_lsn)
@@ -53,6 +59,11 @@ parse_backup_label(BackupInfo *backup, char *text, uint64 min_recovery_lsn)
 	return true;
 }
 
+/*
+ * Fill in *backup for the backup in "directory".  If recovery_started is true, backup_label may be
+ * gone already; we then use the last restartpoint in pg_control.  Logs an error and returns false
+ * if there is no recoverable backup.
+ */
 bool
 backup_read_info(BackupInfo *backup, const char *directory, bool recovery_started)
 {
@@ -76,7 +87,7 @@ backup_read_info(BackupInfo *backup, const char *directory, bool recovery_starte
 	backup->timeline = control->checkPointCopy.ThisTimeLineID;
 	backup->started_at = pg_malloc(64);
 	(void) strftime(backup->started_at, 64, "%Y-%m-%d %H:%M:%S %Z", localtime(&checkpoint));
-	/* That of a standby ends at a place, and has no record of it. */
+	/* A backup of a standby ends at backupEndPoint, without a BACKUP_END record. */
 	backup->has_end_record = control->backupEndRequired && control->backupEndPoint == 0;
 	backup->min_recovery_lsn = Max(control->minRecoveryPoint, control->backupEndPoint);
 	return true;

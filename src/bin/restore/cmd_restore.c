@@ -1,11 +1,14 @@
 /*
  * cmd_restore.c
- *	  pg_quorum restore: a new cluster of one, out of a backup that a tool has restored.
+ *	  pg_quorum restore: create a new single-member cluster from a backup, by point-in-time
+ *	  recovery.
  *
- * Every step can be repeated: a run that broke off goes on from there.
+ * An external tool restores the base backup.  We then determine the recovery target
+ * (target_options.c), check that the archive can reach it (archive_end.c), and run recovery
+ * (recover.c).  Finally we bootstrap a new cluster on the promoted server, as "pg_quorum init" does
+ * (member/cmd_init.c).
  *
- * Not here: what the archive holds (archive_progress.c), where recovery ends (recovery_target.c), how a server founds
- * a cluster (cmd_init.c).
+ * Every step can be repeated, so an interrupted run is resumed by running the command again.
  */
 #include "bin/host/setup.h"
 
@@ -22,10 +25,12 @@
 #define READY_TIMEOUT_MS	60000
 #define POLL_MS		100
 
-/* Of the cluster that was backed up, and of the restore: gone before recovery, or after it. */
+/* The original cluster's replication settings, which we remove before recovery. */
 static const char *const old_replication_settings[] = {
 	"synchronous_standby_names", "primary_conninfo", "primary_slot_name", NULL
 };
+
+/* Settings that we remove when recovery has finished. */
 static const char *const recovery_only_settings[] = {
 	"recovery_target", "recovery_target_time", "recovery_target_lsn", "recovery_target_name",
 	"recovery_target_xid", "recovery_target_inclusive", "recovery_target_action",
@@ -67,11 +72,16 @@ static const char help[] =
 "It can be run again when it was interrupted. Exit codes: 0 done, 1 failed or, with\n"
 "--dry-run, WAL is missing, 4 invalid options.\n";
 
-/* ---- the backup --------------------------------------------------------------------------- */
+/* ---- restoring the base backup ---- */
 
-/* Beside the directory, which the command needs to be empty, or in it if there is no right to. */
+/*
+ * Marks a --command that has not completed.  The file is created next to the data directory, which
+ * the command needs to be empty.  If we lack permission for that, it is put inside after the
+ * command fails.
+ */
 #define INCOMPLETE_MARKER "pg_quorum.unfinished"
 
+/* Return the path of the INCOMPLETE_MARKER file next to the data directory. */
 static char *
 sibling_marker_path(const Restore *restore)
 {
@@ -86,7 +96,10 @@ create_marker_file(const char *path)
 	return file != NULL && fclose(file) == 0;
 }
 
-/* What a command has left that broke off may look like a backup, and lacks tables. */
+/*
+ * Check that the directory does not hold the remains of a failed --command, which could look like a
+ * backup but lack tables.  Logs an error and returns false if it does.
+ */
 static bool
 check_backup_command_finished(const Restore *restore)
 {
@@ -98,6 +111,10 @@ check_backup_command_finished(const Restore *restore)
 			   restore->setup.server.directory);
 }
 
+/*
+ * Run the --command that restores the base backup into the empty data directory.  Logs an error and
+ * returns false on failure.
+ */
 static bool
 run_backup_command(const Restore *restore)
 {
@@ -124,6 +141,10 @@ run_backup_command(const Restore *restore)
 				  NULL, WIFEXITED(status) ? WEXITSTATUS(status) : status);
 }
 
+/*
+ * Take restore_command from the backup's configuration unless --from was given.  Logs an error and
+ * returns false if there is none.
+ */
 static bool
 resolve_restore_command(Restore *restore)
 {
@@ -136,7 +157,10 @@ resolve_restore_command(Restore *restore)
 				  "Use --from=COMMAND, for example --from='cp /archive/%f %p'.");
 }
 
-/* An earlier run may have ended before it wrote recovery.signal: then the label is there. */
+/*
+ * Return true if neither recovery.signal nor backup_label exists.  We check the label too, because
+ * an earlier run may have been interrupted before it wrote recovery.signal.
+ */
 static bool
 has_finished_recovery(const Restore *restore)
 {
@@ -144,7 +168,10 @@ has_finished_recovery(const Restore *restore)
 		access(restore_path(restore, "backup_label"), F_OK) != 0;
 }
 
-/* Recovery never goes back. */
+/*
+ * Log that an earlier run has already replayed WAL beyond the requested target, which cannot be
+ * undone.  Returns the exit code.
+ */
 static int
 report_target_already_passed(const Restore *restore)
 {
@@ -153,7 +180,7 @@ report_target_already_passed(const Restore *restore)
 					   restore->setup.server.directory, restore->target_description);
 }
 
-/* ---- what would be there ----------------------------------------------------------------- */
+/* ---- checking the archive ---- */
 
 static void
 print_scan_result(const Restore *restore, const ArchiveScanResult *found)
@@ -166,7 +193,10 @@ print_scan_result(const Restore *restore, const ArchiveScanResult *found)
 	restore_print_archive_problems(restore, found);
 }
 
-/* Those that were made after the backup: nothing in it tells of them. */
+/*
+ * Check the locations of the tablespaces that were created after the backup, which appear only in
+ * the WAL.  Returns false if recovery could not use one of them.
+ */
 static bool
 check_new_tablespaces(const Restore *restore, const ArchiveScanResult *found)
 {
@@ -179,8 +209,9 @@ check_new_tablespaces(const Restore *restore, const ArchiveScanResult *found)
 }
 
 /*
- * PostgreSQL asks for the history file of a timeline that is named by its number.  An archive that
- * is younger than the timeline may lack that file, which the timeline of the backup does not need.
+ * Set the target timeline explicitly.  For the backup's own timeline we use "current": given a
+ * number, PostgreSQL insists on the history file, which the archive lacks if archiving was enabled
+ * after that timeline began.
  */
 static void
 pin_target_timeline(Restore *restore, const BackupInfo *backup, uint32 timeline)
@@ -189,9 +220,12 @@ pin_target_timeline(Restore *restore, const BackupInfo *backup, uint32 timeline)
 }
 
 /*
- * A target that is not in the archive is better known before.  The timeline that has it must be
- * named: with a later one as its target PostgreSQL would write a history in which that one ends
- * before it begins, and no member of version 1.0 could follow.
+ * Scan the archive up to the target and print the result, so that we know before recovery whether
+ * it can succeed.  Returns EXIT_FINE if we can proceed, otherwise the exit code.
+ *
+ * We also pin the timeline that contains the target.  With a later target timeline, PostgreSQL
+ * would write a history file in which that timeline ends before it begins, and pg_quorum 1.0
+ * members could not follow it.
  */
 static int
 check_archive_up_to_target(Restore *restore, const BackupInfo *backup)
@@ -214,8 +248,10 @@ check_archive_up_to_target(Restore *restore, const BackupInfo *backup)
 }
 
 /*
- * Recovery to the end of the archive reads all of it anyway.  Now it is only seen that the way
- * there begins; what is missing on it is looked for when recovery gets there (recover.c).
+ * For a recovery without a target, check only that the first segment is available.  Returns
+ * EXIT_FINE if so, otherwise the exit code.
+ *
+ * Recovery reads the whole archive anyway, so recover.c checks for gaps when recovery reaches them.
  */
 static int
 check_first_segment_available(const Restore *restore, const BackupInfo *backup)
@@ -235,11 +271,15 @@ check_first_segment_available(const Restore *restore, const BackupInfo *backup)
 	return EXIT_DEGRADED;
 }
 
-/* ---- recovery --------------------------------------------------------------------------- */
+/* ---- recovery ---- */
 
 /*
- * The state of the member, its secret and what it waited for belong to the old cluster.  Nobody
- * reads what is half recovered, nor do settings matter then that a standby must have.
+ * Write the marker file, the recovery settings and recovery.signal.  The consensus state, cluster
+ * secret and standby.signal belong to the original cluster and are removed; a new secret is
+ * generated.
+ *
+ * We turn hot_standby off, so that no client reads half-recovered data and limits such as
+ * max_connections need not be as high as on the original primary.
  */
 static void
 configure_for_recovery(Restore *restore)
@@ -275,7 +315,11 @@ configure_for_recovery(Restore *restore)
 	file_write(restore_path(restore, "recovery.signal"), "");
 }
 
-/* As a member the server may have no target, and it answers queries as a standby, too. */
+/*
+ * Remove the recovery settings, write the new member's name and address, and restart the server.  A
+ * member must not have a recovery target, and needs hot_standby.  Returns false if the restart
+ * fails.
+ */
 static bool
 restart_without_recovery_settings(Restore *restore)
 {
@@ -305,8 +349,12 @@ restart_without_recovery_settings(Restore *restore)
 	return server_restart(&setup->server);
 }
 
-/* -------------------------------------------------------------------------------------- */
+/* ---- overall sequence ---- */
 
+/*
+ * Run all checks that precede recovery, and ask for confirmation if the new cluster could interfere
+ * with the original.  Returns EXIT_FINE if we can proceed, otherwise the exit code.
+ */
 static int
 check_backup_and_archive(Restore *restore)
 {
@@ -324,7 +372,11 @@ check_backup_and_archive(Restore *restore)
 		EXIT_DEGRADED;
 }
 
-/* From the backup to a primary; an earlier run may have come as far. */
+/*
+ * Check and configure the backup, and recover it until the server is promoted.  If an earlier run
+ * left the server recovering to the same target, just wait for it.  With --dry-run, only check.
+ * Returns the exit code.
+ */
 static int
 recover_to_primary(Restore *restore)
 {
@@ -354,6 +406,10 @@ recover_to_primary(Restore *restore)
 	return restore_run_recovery(restore) ? EXIT_FINE : interrupted() ? EXIT_INTERRUPTED : EXIT_DEGRADED;
 }
 
+/*
+ * Wait until postmaster.pid shows the status "ready" and is_ready, if not NULL, returns true.
+ * Returns false on interrupt, or after logging a timeout.
+ */
 static bool
 wait_until_ready(const Restore *restore, bool (*is_ready) (const Restore *restore))
 {
@@ -371,8 +427,9 @@ wait_until_ready(const Restore *restore, bool (*is_ready) (const Restore *restor
 }
 
 /*
- * The server of an earlier run may have been started without --no-archive.  At the end of recovery
- * it would archive files whose names the old cluster uses next.
+ * If --no-archive is given but an earlier run left archiving enabled, stop the server and turn
+ * archiving off.  After promotion it would archive WAL files under names that the original cluster
+ * uses next.  Returns false if the server cannot be stopped.
  */
 static bool
 disable_archiving_on_resume(const Restore *restore)
@@ -392,7 +449,10 @@ disable_archiving_on_resume(const Restore *restore)
 	return true;
 }
 
-/* After an interruption, or when the host has started again. */
+/*
+ * Start the recovered server if it is not running, as after an interrupted run or a reboot, and
+ * wait until it is ready.  Returns false on failure.
+ */
 static bool
 start_recovered_server(const Restore *restore)
 {
@@ -404,8 +464,8 @@ start_recovered_server(const Restore *restore)
 }
 
 /*
- * An earlier run may have founded the cluster.  Then the server starts as a standby, which is ready
- * for queries, and has to elect itself first.
+ * Wait until the server accepts writes.  If an earlier run has already bootstrapped the cluster,
+ * the server starts as a hot standby and must first elect itself.
  */
 static bool
 wait_until_writable(const Restore *restore)
@@ -413,6 +473,10 @@ wait_until_writable(const Restore *restore)
 	return wait_until_ready(restore, restore_server_accepts_writes);
 }
 
+/*
+ * Perform all steps of the restore, skipping those that an earlier run has completed.  Returns the
+ * exit code.
+ */
 static int
 run_restore(Restore *restore)
 {
@@ -426,13 +490,16 @@ run_restore(Restore *restore)
 		return EXIT_DEGRADED;
 	if (restore->marker == NULL && restore->backup_command != NULL && !run_backup_command(restore))
 		return EXIT_DEGRADED;
-	libpq_env_clear();		/* the backup tool may have needed it */
+	libpq_env_clear();			/* not earlier: the backup tool may need these variables */
 	if (restore->marker == NULL && server_address(setup->server.directory, &host, &port))
 		return refuse_exit("a server runs in \"%s\"",
 						   psprintf("\"%s init\" makes a cluster of a server that runs.", progname),
 						   setup->server.directory);
 
-	/* Reading the archive replaces the file that recovery reads. */
+	/*
+	 * A dry run must not scan the archive during recovery, because that overwrites the file that
+	 * recovery is reading.
+	 */
 	if (restore->dry_run && restore->marker != NULL &&
 		(has_finished_recovery(restore) || server_address(setup->server.directory, &host, &port)))
 		return refuse_exit("a restore has already begun in \"%s\"",
@@ -517,6 +584,9 @@ option_add_restore_setting(const Option *option, char *value)
 	return true;
 }
 
+/*
+ * Entry point of "pg_quorum restore".  Returns the exit code.
+ */
 int
 cmd_restore(int argc, char **argv)
 {

@@ -1,15 +1,22 @@
 /*
  * isolate.c
- *	  What a restored cluster leaves alone while the old one runs: archive, pgbouncers, publishers.
+ *	  Keep a restored cluster from interfering with the original cluster.
  *
- * Its data say that it is the old one.  It would write files of the same names into the archive,
- * stop the pgbouncers of the old one at each change of its own leader, and take changes from the
- * slots of publishers, which the old one never gets then.
+ * The restored data contains the configuration of the original.  If the original is still running,
+ * the new cluster would write files with the same names into its WAL archive, pause its PgBouncers
+ * at each change of leader, and consume changes from its publishers' replication slots.
+ *
+ * With --no-archive we disable all three.  Without it, the operator must confirm that the original
+ * cluster is gone.
  */
 #include "restore.h"
 
-/* ---- before recovery ------------------------------------------------------------------------ */
+/* ---- before recovery ---- */
 
+/*
+ * Tell the operator what the new cluster would do to the original one, and ask whether the original
+ * is gone for good.  Returns true if so.
+ */
 static bool
 confirm_old_cluster_is_gone(const char *consequence)
 {
@@ -31,6 +38,11 @@ has_pgbouncer_configured(const Restore *restore)
 	return poolers != NULL && poolers[0] != '\0';
 }
 
+/*
+ * If the new cluster would use the original's archive or PgBouncers, ask the operator to confirm
+ * that the original is gone.  Returns false if that is declined.  Does not ask with --yes or
+ * --no-archive, or when resuming.
+ */
 bool
 restore_confirm_replacing_cluster(const Restore *restore)
 {
@@ -41,6 +53,10 @@ restore_confirm_replacing_cluster(const Restore *restore)
 	return !has_pgbouncer_configured(restore) || confirm_old_cluster_is_gone("stop the pgbouncers of the old one");
 }
 
+/*
+ * With --no-archive, remove quorum.pgbouncer from postgresql.auto.conf and add archive_mode = off
+ * to "settings", which the caller must write.
+ */
 void
 restore_isolate_from_old_cluster(const Restore *restore, Settings *settings)
 {
@@ -53,8 +69,12 @@ restore_isolate_from_old_cluster(const Restore *restore, Settings *settings)
 	settings_add(settings, "archive_mode", "off");
 }
 
-/* ---- behind it ------------------------------------------------------------------------------ */
+/* ---- after recovery ---- */
 
+/*
+ * Try to connect to the restored server, using "database" unless -d was given.  Returns the
+ * endpoint, whose error field the caller must check, or NULL if the server is not running.
+ */
 static const Endpoint *
 connect_to_restored_server(const Restore *restore, const char *database)
 {
@@ -70,12 +90,16 @@ connect_to_restored_server(const Restore *restore, const char *database)
 	return &endpoints->list[0];
 }
 
+/*
+ * Return a new connection to the restored server.  On failure, logs an error with the given hint
+ * and returns NULL.
+ */
 PGconn *
 restore_connect(const Restore *restore, const char *hint)
 {
 	const Endpoint *endpoint = connect_to_restored_server(restore, "postgres");
 
-	/* which may be gone */
+	/* Database "postgres" may have been dropped. */
 	if (endpoint != NULL && endpoint->error != NULL && restore->common.dbname == NULL)
 		endpoint = connect_to_restored_server(restore, "template1");
 	if (endpoint == NULL)
@@ -85,6 +109,9 @@ restore_connect(const Restore *restore, const char *hint)
 	return endpoint != NULL && endpoint->error == NULL ? endpoint->conn : NULL;
 }
 
+/*
+ * Connect to the restored server and return true if it is a primary that accepts writes.
+ */
 bool
 restore_server_accepts_writes(const Restore *restore)
 {
@@ -96,7 +123,11 @@ restore_server_accepts_writes(const Restore *restore)
 	return takes;
 }
 
-/* A server without an archive has asked nobody yet. */
+/*
+ * If there are enabled subscriptions, ask the operator to confirm that the original cluster is
+ * gone.  We skip the question if it was already asked before recovery, because of archiving or
+ * PgBouncers.  Returns true if we may proceed.
+ */
 static bool
 confirm_keeping_subscriptions(const Restore *restore, PGconn *conn)
 {
@@ -108,7 +139,10 @@ confirm_keeping_subscriptions(const Restore *restore, PGconn *conn)
 							   confirm_old_cluster_is_gone("take what publishers have for the old one"));
 }
 
-/* With the name of its slot, DROP SUBSCRIPTION here would drop that of the old cluster. */
+/*
+ * Disable all subscriptions and clear their slot names.  Otherwise DROP SUBSCRIPTION here would
+ * drop the slot that the original cluster uses on the publisher.  Returns false on error.
+ */
 static bool
 disable_subscriptions(PGconn *conn)
 {
@@ -125,6 +159,10 @@ disable_subscriptions(PGconn *conn)
 	return done;
 }
 
+/*
+ * With --no-archive, disable the restored subscriptions.  Otherwise confirm that they may consume
+ * the changes meant for the original cluster.  Returns false on error or if the operator declines.
+ */
 bool
 restore_disable_or_confirm_subscriptions(const Restore *restore)
 {
@@ -137,7 +175,11 @@ restore_disable_or_confirm_subscriptions(const Restore *restore)
 	return done;
 }
 
-/* value NULL: it has none any more.  A member of the old cluster may have had one of its own. */
+/*
+ * If "name" is stored as a cluster-wide setting, change it to "value", or remove it if "value" is
+ * NULL.  Per-member values from the original cluster are removed.  Logs an error and returns false
+ * on failure.
+ */
 static bool
 override_cluster_setting(PGconn *conn, const char *name, const char *value)
 {
@@ -156,6 +198,11 @@ override_cluster_setting(PGconn *conn, const char *name, const char *value)
 	return done;
 }
 
+/*
+ * Return the settings that must take precedence over the original's cluster-wide settings: those
+ * from --set and those implied by --no-archive.  A NULL value means that the setting is to be
+ * removed.
+ */
 Settings
 restore_setting_overrides(const Restore *restore)
 {
@@ -169,6 +216,11 @@ restore_setting_overrides(const Restore *restore)
 	return own;
 }
 
+/*
+ * Apply restore_setting_overrides() to the restored table of cluster-wide settings, whose old
+ * values would otherwise replace those that this server was given.  The server must be the leader.
+ * Logs an error and returns false on failure.
+ */
 bool
 restore_override_cluster_settings(const Restore *restore)
 {
@@ -179,7 +231,10 @@ restore_override_cluster_settings(const Restore *restore)
 		sql_get_value(conn, "SELECT pg_catalog.to_regclass('quorum.setting_values') IS NOT NULL");
 	bool		done = endpoint != NULL && sql_exec(conn, "BEGIN");
 
-	/* each commit tells all that the tables have */
+	/*
+	 * Use one transaction, because each commit broadcasts and applies the whole table, including
+	 * values not yet corrected.
+	 */
 	for (int i = 0; done && is_true(endpoint) && i < own.count; i++)
 		done = override_cluster_setting(conn, own.names[i], own.values[i]);
 	done = done && sql_exec(conn, "COMMIT");

@@ -1,14 +1,15 @@
 /*
  * recover.c
- *	  Recovers a restored server, and looks at the end of the archive before the server leads.
+ *	  Run recovery on a restored server, and verify the end of the archive before it is promoted.
  *
- * To recovery a segment that is missing in the middle is the end of the archive, and so is one that
- * is damaged, or an archive that does not answer.  Reading all of it before would take as long as
- * recovery does.  So restore_command waits at the first segment that it does not bring, until this
- * command has looked behind that one.  Recovery that has ended asks for the history of a new
- * timeline, before it writes anything: then this command looks, too.
+ * PostgreSQL treats a missing or corrupt segment, or an unreachable archive, as the end of the WAL.
+ * Scanning the whole archive in advance would take as long as recovery itself.  If there is no
+ * recovery target, we therefore wrap restore_command in a script that pauses at the first segment
+ * it cannot fetch, until we have checked for later WAL (see archive_end.c).
  *
- * Not here: what is looked at (archive_end.c).
+ * The script also pauses when PostgreSQL requests the history file of a new timeline.  It does so
+ * at the end of recovery, before writing anything, which covers a recovery that ended in a corrupt
+ * segment.
  */
 #include "restore.h"
 
@@ -20,15 +21,23 @@
 #include "common/controldata_utils.h"
 #include "fe_utils/string_utils.h"
 
-#define MISSING_SEGMENT_FILE	"pg_quorum.no_segment"	/* which one; to be removed as the answer */
-#define RESTORE_PID_FILE	"pg_quorum.restore_pid" /* who answers */
-#define TIMELINE_DIGITS 8		/* with which the name of a segment begins */
+/* names the file that restore_command lacks; we remove it to let recovery continue */
+#define MISSING_SEGMENT_FILE	"pg_quorum.no_segment"
+#define RESTORE_PID_FILE	"pg_quorum.restore_pid"	/* our PID, so that restore_command notices if
+													 * we have exited */
+#define TIMELINE_DIGITS 8		/* length of the timeline prefix of a WAL file name */
 
-/* ---- restore_command ------------------------------------------------------------------------ */
+/* ---- restore_command wrapper ---- */
 
 /*
- * PostgreSQL takes a status above 125 for an error, any other one for the end of the archive.  The
- * history of a timeline that it reads already may be missing, too: that is no end.
+ * Shell code that follows the user's restore_command.  On success it saves the segment name in
+ * LAST_SEGMENT_FILE.  On failure it writes the file name to MISSING_SEGMENT_FILE and waits until we
+ * remove that file.
+ *
+ * If this command is no longer running, the script exits with 126: PostgreSQL treats a status above
+ * 125 as an error, and any other failure as the end of the archive.  A missing history file causes
+ * a wait only if its timeline is later than that of the last segment; others do not indicate the
+ * end of recovery.
  */
 #define WAIT_IF_MISSING_SCRIPT \
 	" && { case %f in *.history) ;; *) echo %f >" LAST_SEGMENT_FILE ";; esac; :; }" \
@@ -39,6 +48,10 @@
 	" while [ -e " MISSING_SEGMENT_FILE " ]; do" \
 	" kill -0 $(cat " RESTORE_PID_FILE ") 2>/dev/null || exit 126; sleep 0.1; done; "
 
+/*
+ * Wrap the user's restore_command so that it waits for our approval when a segment is missing.
+ * Used for a recovery without a target.
+ */
 char *
 restore_build_waiting_command(const char *from)
 {
@@ -47,12 +60,12 @@ restore_build_waiting_command(const char *from)
 	appendPQExpBufferStr(text, "sh -c ");
 	appendShellString(text, from);
 	appendPQExpBufferStr(text, WAIT_IF_MISSING_SCRIPT "sh -c ");
-	appendShellString(text, from);	/* it may have come meanwhile */
+	appendShellString(text, from);	/* retry: the file may have been archived meanwhile */
 	appendPQExpBufferStr(text, "; }");
 	return text->data;
 }
 
-/* ---- progress ------------------------------------------------------------------------------- */
+/* ---- progress ---- */
 
 static void
 show_recovery_spinner(void)
@@ -63,7 +76,10 @@ show_recovery_spinner(void)
 		fprintf(stderr, "\r  recovering %c", "|/-\\"[turn++ % 4]);
 }
 
-/* One that is stopped any earlier may go on with the timeline that it was restored from. */
+/*
+ * Return true if the server has completed its promotion.  If it is stopped any earlier, it might
+ * continue on the timeline of the backup.
+ */
 static bool
 is_primary(const Restore *restore)
 {
@@ -80,8 +96,12 @@ clear_progress(void)
 		fprintf(stderr, "\r%-40s\r", "");
 }
 
-/* ---- the end of the archive ----------------------------------------------------------------- */
+/* ---- end of the archive ---- */
 
+/*
+ * Print whatever the archive scan found that keeps recovery from reaching its target: an
+ * unreachable archive, missing or damaged WAL, or a target outside the recoverable range.
+ */
 void
 restore_print_archive_problems(const Restore *restore, const ArchiveScanResult *found)
 {
@@ -108,7 +128,10 @@ restore_print_archive_problems(const Restore *restore, const ArchiveScanResult *
 			   restore->target_description[0] != '\0' ? restore->target_description : "the end of the archive");
 }
 
-/* Recovery takes another way than people may think. */
+/*
+ * Point out commits that the operator may expect but recovery will leave out: those on a timeline
+ * that an earlier restore branched off from, and those affected by clock skew between leaders.
+ */
 void
 restore_print_excluded_commits(const ArchiveScanResult *found)
 {
@@ -121,8 +144,12 @@ restore_print_excluded_commits(const ArchiveScanResult *found)
 }
 
 /*
- * Who read the time in the log of the leader whose clock was wrong means the first place, others
- * mean the last one.  --yes speaks of the old cluster only.
+ * If clock skew makes the target time occur more than once in the WAL, ask whether to stop at the
+ * first occurrence.  Returns true if we may proceed.
+ *
+ * An operator who took the time from the log of the leader with the wrong clock means the first
+ * occurrence; others mean the last.  --yes only confirms that the original cluster is gone, so with
+ * --yes, or without a terminal, we fail with a hint.
  */
 bool
 restore_confirm_ambiguous_time(const Restore *restore, const ArchiveScanResult *found)
@@ -137,7 +164,13 @@ restore_confirm_ambiguous_time(const Restore *restore, const ArchiveScanResult *
 						   found->skewed_commit_lsn, found->first_stop_lsn));
 }
 
-/* What is behind missing WAL is lost to the new cluster.  --yes speaks of the old one only. */
+/*
+ * Return true if the archive is complete, or if the operator accepts losing the WAL after a gap,
+ * either at a prompt or with --without-missing-wal.
+ *
+ * --yes is not enough, because it only confirms that the original cluster is gone.  An unreachable
+ * archive is never accepted.
+ */
 bool
 restore_confirm_missing_wal(const Restore *restore, const ArchiveScanResult *found)
 {
@@ -153,7 +186,13 @@ restore_confirm_missing_wal(const Restore *restore, const ArchiveScanResult *fou
 				  "If the archive will never have it, use --without-missing-wal.");
 }
 
-/* False: recovery is not to end there.  *ends: it is.  read: it has ended behind that segment. */
+/*
+ * Decide whether recovery may continue after it ran out of WAL at segment "name", and print the
+ * findings.  already_replayed means that the segment was fetched and recovery ended in or after it.
+ *
+ * Returns false if recovery must not end here.  Otherwise sets *ends if it may end, or leaves it
+ * unchanged if the segment has become available.
+ */
 static bool
 check_end_of_archive(const Restore *restore, const char *name, bool already_replayed, bool *ends)
 {
@@ -177,7 +216,10 @@ check_end_of_archive(const Restore *restore, const char *name, bool already_repl
 	return *ends;
 }
 
-/* The name in a file that restore_command has left; NULL = there is none. */
+/*
+ * Return the WAL file name that the restore_command wrapper wrote to the given file, or NULL if
+ * that file does not exist.
+ */
 static char *
 read_wal_name_from_file(const Restore *restore, const char *file)
 {
@@ -189,13 +231,17 @@ read_wal_name_from_file(const Restore *restore, const char *file)
 }
 
 /*
- * Recovery waits when it lacks a segment, of which it asks for the files of several timelines.
- * False when it must not go on without that.
+ * If the restore_command wrapper is waiting because of a missing file, check the archive and let it
+ * continue.  Returns false if recovery must not continue.
+ *
+ * Recovery requests the same segment on several timelines, so we remember which segment we have
+ * approved as the end.
  */
 static bool
 handle_missing_segment_request(const Restore *restore)
 {
-	static char end[XLOG_FNAME_LEN + 1] = "";	/* the segment that recovery may do without */
+	static char end[XLOG_FNAME_LEN + 1] = "";	/* segment already approved as the end of the
+												 * archive */
 	char	   *name = read_wal_name_from_file(restore, MISSING_SEGMENT_FILE);
 	bool		already_replayed = name != NULL && strstr(name, ".history") != NULL;
 	bool		ends = false;
@@ -207,7 +253,7 @@ handle_missing_segment_request(const Restore *restore)
 	if (name == NULL || strlen(name) != XLOG_FNAME_LEN)
 		return refuse("restore_command has left no name of a segment", NULL);
 
-	/* a segment that came late lets recovery go on behind that end */
+	/* Check again if recovery got past the approved end, because that segment was archived late. */
 	if (end[0] == '\0' || strcmp(name + TIMELINE_DIGITS, end + TIMELINE_DIGITS) > 0)
 	{
 		if (!check_end_of_archive(restore, name, already_replayed, &ends))
@@ -218,9 +264,13 @@ handle_missing_segment_request(const Restore *restore)
 	return true;
 }
 
-/* ---- the server ----------------------------------------------------------------------------- */
+/* ---- running the server ---- */
 
-/* In a process of its own: a server has started when it has read its first WAL, or waits for it. */
+/*
+ * Start the server from a child process, and return the child's PID.  We cannot wait for the start
+ * ourselves: it completes only after the first WAL is read, and restore_command may be waiting for
+ * us.
+ */
 static pid_t
 start_server_in_background(const Restore *restore)
 {
@@ -243,8 +293,11 @@ start_server_in_background(const Restore *restore)
 }
 
 /*
- * Recovery ends at a prepared transaction that the backup's settings have no room for.  By then
- * pg_control knows what the old cluster had.
+ * Raise max_prepared_transactions to the value in pg_control if that is higher, and return true if
+ * we did.
+ *
+ * Recovery fails on a prepared transaction if the setting was raised after the backup.  By then it
+ * has recorded the original cluster's value in pg_control, so the caller can retry.
  */
 static bool
 raise_max_prepared_transactions(const Restore *restore)
@@ -262,7 +315,11 @@ raise_max_prepared_transactions(const Restore *restore)
 	return true;
 }
 
-/* Until the server is a primary; *starter: who starts it, 0 = nobody any more. */
+/*
+ * Serve the requests of the restore_command wrapper until the server is promoted.  *starter is the
+ * PID of the child that starts the server, and is reset to 0 when it exits.  Returns false on
+ * failure or interrupt.
+ */
 static bool
 wait_for_primary(const Restore *restore, pid_t *starter)
 {
@@ -290,6 +347,11 @@ wait_for_primary(const Restore *restore, pid_t *starter)
 	return !interrupted();
 }
 
+/*
+ * Start the server unless it is running, and supervise recovery until it is a primary.  Returns
+ * false on interrupt, or after reporting that the server exited or that recovery would end at a gap
+ * that the operator did not accept.
+ */
 bool
 restore_run_recovery(const Restore *restore)
 {
@@ -309,10 +371,16 @@ restore_run_recovery(const Restore *restore)
 		(void) kill(starter, SIGINT);
 	if (starter != 0)
 		(void) waitpid(starter, NULL, 0);
-	/* the same command may go on where this one was interrupted */
+	/*
+	 * Stop the server after a failure, but not after an interrupt: a new run can then continue the
+	 * recovery.
+	 */
 	if (!done && !interrupted() && server_address(directory, &host, &port))
 		(void) server_stop(&restore->setup.server);
-	/* recovery that is still asked about would take its file for an answer */
+	/*
+	 * Remove these only on success.  A waiting restore_command would take the removal as approval
+	 * to end recovery.
+	 */
 	if (done)
 	{
 		(void) unlink(restore_path(restore, MISSING_SEGMENT_FILE));

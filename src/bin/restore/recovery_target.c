@@ -1,8 +1,9 @@
 /*
  * recovery_target.c
- *	  Where a recovery is to end, and whether it ends at a record, as PostgreSQL decides it.
+ *	  Resolve a recovery target, and decide whether recovery stops at a given WAL record.
  *
- * The decisions are those of recoveryStopsBefore() and recoveryStopsAfter() in xlogrecovery.c.
+ * The decisions must match PostgreSQL's recoveryStopsBefore() and recoveryStopsAfter() in
+ * xlogrecovery.c.
  */
 #include "archive_end.h"
 
@@ -10,14 +11,17 @@
 
 #include "target_time.h"
 
-#define LSN_DIGITS	8			/* on each side, at most */
+#define LSN_DIGITS	8			/* maximum hex digits on each side of the slash */
 
-/* In the order of TargetKind; what is behind them belongs to each of them. */
+/* The first entries are indexed by TargetKind.  The last two apply to all kinds of target. */
 const char *const recovery_target_settings[] = {
 	"recovery_target", "recovery_target_time", "recovery_target_lsn", "recovery_target_name",
 	"recovery_target_xid", "recovery_target_inclusive", "recovery_target_timeline", NULL
 };
 
+/*
+ * Return true if "name" is in recovery_target_settings, ignoring case.
+ */
 bool
 is_recovery_target_setting(const char *name)
 {
@@ -39,6 +43,11 @@ is_lsn(const char *text)
 		strspn(text + high + 1, digits) == strlen(text + high + 1);
 }
 
+/*
+ * Return the recovery target setting that a value of --until stands for, depending on whether it
+ * looks like an LSN, a time or a restore point name.  Returns NULL if the value is empty or
+ * invalid; an invalid value is logged.
+ */
 const char *
 target_setting_for_argument(const char *until)
 {
@@ -55,9 +64,9 @@ target_setting_for_argument(const char *until)
 	return NULL;
 }
 
-/* ---- what was asked for ------------------------------------------------------------------- */
+/* ---- resolving the target ---- */
 
-/* The last one counts; NULL = nothing was. */
+/* Return the last value given for a setting, or NULL if there is none. */
 static const char *
 get_requested_value(const Settings *requested, const char *name)
 {
@@ -69,7 +78,10 @@ get_requested_value(const Settings *requested, const char *name)
 	return NULL;
 }
 
-/* As PostgreSQL reads a boolean: any beginning of a word that is no other's. */
+/*
+ * Return true if PostgreSQL would parse the value as boolean false.  Like parse_bool(), we accept
+ * any unambiguous prefix.
+ */
 static bool
 is_false_value(const char *value)
 {
@@ -80,6 +92,7 @@ is_false_value(const char *value)
 						  (length > 1 && pg_strncasecmp(value, "off", length) == 0));
 }
 
+/* Parse the value of an XID or LSN target.  Logs an error and returns false for an invalid LSN. */
 static bool
 parse_target_value(RecoveryTarget *target)
 {
@@ -99,11 +112,18 @@ parse_target_value(RecoveryTarget *target)
 	if (!target->exclusive || target->kind == TARGET_TIME || target->kind == TARGET_LSN ||
 		target->kind == TARGET_XID)
 		return true;
-	/* to PostgreSQL the setting means nothing then */
+	/* PostgreSQL ignores recovery_target_inclusive for the other kinds of target. */
 	target->exclusive = false;
 	return true;
 }
 
+/*
+ * Fill in *target from the "requested" settings (options and --set) and, for the rest, from the
+ * configuration, which we look up with read(name, arg).  A requested target replaces a configured
+ * one of any kind.
+ *
+ * Logs an error and returns false if there is more than one target or its value is invalid.
+ */
 bool
 target_resolve(RecoveryTarget *target, const Settings *requested,
 			const char *(*read) (const char *name, void *arg), void *arg)
@@ -135,6 +155,10 @@ target_resolve(RecoveryTarget *target, const Settings *requested,
 	return parse_target_value(target);
 }
 
+/*
+ * Describe the target for messages, for example "just before 0/5016F90 on timeline 1".  Returns ""
+ * for a recovery to the end of the latest timeline.
+ */
 char *
 target_describe(const RecoveryTarget *target)
 {
@@ -150,8 +174,11 @@ target_describe(const RecoveryTarget *target)
 }
 
 /*
- * All kinds are written, for another file may have one.  The empty ones come first: to PostgreSQL a
- * second kind is an error even when it is set to nothing.
+ * Append the settings that make PostgreSQL stop at this target.
+ *
+ * We set all other kinds of target to empty, to override other configuration files.  Those must
+ * come first: once a target is set, PostgreSQL rejects any assignment to another kind, even an
+ * empty one.
  */
 void
 target_add_settings(const RecoveryTarget *target, Settings *settings)
@@ -170,9 +197,13 @@ target_add_settings(const RecoveryTarget *target, Settings *settings)
 		settings_add(settings, "recovery_target_timeline", target->timeline);
 }
 
-/* ---- a record ------------------------------------------------------------------------------- */
+/* ---- stopping at a record ---- */
 
-/* Many transactions may have ended at one moment: before the first, or behind the last of them. */
+/*
+ * Return true if recovery stops before applying this record, as in recoveryStopsBefore().  Many
+ * transactions can have the same timestamp: an exclusive time target stops before the first of
+ * them, an inclusive one after the last.
+ */
 bool
 target_stops_before(const RecoveryTarget *target, const WalRecordInfo *record)
 {
@@ -190,6 +221,9 @@ target_stops_before(const RecoveryTarget *target, const WalRecordInfo *record)
 	return target->exclusive ? order >= 0 : order > 0;
 }
 
+/*
+ * Return true if recovery stops after applying this record, as in recoveryStopsAfter().
+ */
 bool
 target_stops_after(const RecoveryTarget *target, const WalRecordInfo *record)
 {

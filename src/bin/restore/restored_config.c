@@ -1,12 +1,14 @@
 /*
  * restored_config.c
- *	  What the members of the old cluster had in common, as the restored data bring it along.
+ *	  Adjust the configuration that a restored server inherits from the original cluster.
  *
- * A server takes it at each start from the moment on when it is a member.  The tables behind it can
- * be corrected by a leader only (isolate.c).  So it has to be out of the file before there is one:
- * else a restart between the two would let this server archive as the old cluster does.
+ * The backup contains the original's cluster-wide settings, both in tables and in BROADCAST_FILE.
+ * Once the server is a member, it applies that file at every start, but only a leader can correct
+ * the tables (see isolate.c).  We therefore remove overridden settings from the file before the
+ * bootstrap.  Otherwise a restart in between could, for example, make this server write into the
+ * original's archive.
  *
- * Where a restored server listens: the addresses of the lost host may not be here.
+ * We also correct listen_addresses, since this host may not have the addresses of the original one.
  */
 #include "postgres_fe.h"
 
@@ -17,11 +19,17 @@
 
 #include "restore.h"
 
-/* src/pg/broadcast/record.c: two lines, then one for each thing, which payload.c describes. */
+/*
+ * Holds the latest broadcast record (see src/pg/broadcast/record.c): two header lines, then one
+ * line per item, in the format of src/pg/broadcast/payload.c.
+ */
 #define BROADCAST_FILE	"pg_logical/quorum_settings"
 #define DATABASE_ENTRY	"\t(database)\t"
 
-/* Does it set one of these to something else?  "member, name, version, value", with tabs. */
+/*
+ * Return true if this line of BROADCAST_FILE gives one of the "overrides" a different value.  The
+ * fields of a line are member, name, version and value, separated by tabs.
+ */
 static bool
 is_overridden_entry(const char *line, const Settings *overrides)
 {
@@ -40,6 +48,10 @@ is_overridden_entry(const char *line, const Settings *overrides)
 	return false;
 }
 
+/*
+ * Remove the entries that conflict with "overrides" from BROADCAST_FILE, so that the server does
+ * not apply them.  Must be called before the server becomes a member.
+ */
 void
 restore_remove_overridden_settings(const Restore *restore, const Settings *overrides)
 {
@@ -59,8 +71,12 @@ restore_remove_overridden_settings(const Restore *restore, const Settings *overr
 }
 
 /*
- * With tables in another database than those that the old cluster had, this one would have two, of
- * which nobody corrects the old ones.
+ * Determine the database in which the original cluster had the extension's tables, and use it as
+ * the default for -d.  Logs an error and returns false on failure or if -d names a different
+ * database.
+ *
+ * With a different database, the new cluster would have two sets of tables, and the old set would
+ * never be corrected.
  */
 bool
 restore_find_extension_database(Restore *restore)
@@ -87,7 +103,10 @@ restore_find_extension_database(Restore *restore)
 	return fits;
 }
 
-/* As PostgreSQL finds out: it binds to each address of the name. */
+/*
+ * Return true if this host can listen on the given name.  Like PostgreSQL, we try to bind to each
+ * of its addresses.
+ */
 static bool
 is_local_address(const char *name)
 {
@@ -118,7 +137,11 @@ append_to_list(PQExpBuffer list, const char *name)
 	appendPQExpBuffer(list, "%s%s", list->len > 0 ? "," : "", name);
 }
 
-/* The address of --address takes the place of those that are missing. */
+/*
+ * Return a corrected listen_addresses value, or NULL if this host has all the configured addresses.
+ * Addresses that it lacks are replaced by "host" (from --address; may be NULL), or by "*" if none
+ * would remain.
+ */
 char *
 restore_fix_listen_addresses(const char *configured, const char *host)
 {

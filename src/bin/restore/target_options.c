@@ -1,20 +1,34 @@
 /*
  * target_options.c
- *	  Which target pg_quorum restore has: out of its options, the configuration and an earlier run.
+ *	  Determine the recovery target of "pg_quorum restore" from its options, the configuration and
+ *	  an earlier run.
+ *
+ * An earlier run has already overwritten the recovery settings in postgresql.auto.conf, so it saves
+ * their original values in RESTORE_MARKER_FILE.
  */
 #include "restore.h"
 
 #include "target_time.h"
 
-/* Transactions that commit at once may get their times in another order (undo.c). */
+/*
+ * The timestamps of concurrent commits can be out of WAL order by up to this much.
+ * src/features/delayed_standby/undo.c uses the same margin.
+ */
 #define COMMIT_ORDER_MARGIN_SECONDS	5
 
+/*
+ * Return the path of a file in the data directory being restored.
+ */
 char *
 restore_path(const Restore *restore, const char *name)
 {
 	return psprintf("%s/%s", restore->setup.server.directory, name);
 }
 
+/*
+ * Record a recovery target setting given by an option.  Returns false if "setting" is NULL, or
+ * after logging an invalid timeline.
+ */
 bool
 restore_add_target_option(Restore *restore, const char *setting, const char *value)
 {
@@ -29,6 +43,10 @@ restore_add_target_option(Restore *restore, const char *setting, const char *val
 	return true;
 }
 
+/*
+ * Record a --set option.  Recovery target settings are treated like --until, so that they do not
+ * remain in the new member's configuration.  Exits if the assignment is malformed.
+ */
 void
 restore_add_set_option(Restore *restore, const char *assignment)
 {
@@ -46,7 +64,13 @@ save_last_line(const char *line, void *arg)
 	return false;
 }
 
-/* The value comes last.  Two targets are an error whatever is asked: other questions have none. */
+/*
+ * Return the value of a setting as the server would read it from its configuration files, using
+ * "postgres -C".  Exits if the configuration is invalid.
+ *
+ * The value is the last line of the output.  Conflicting recovery targets would make every lookup
+ * fail, so we clear the targets unless one of them is being looked up.
+ */
 const char *
 restore_get_configured_setting(const Restore *restore, const char *setting)
 {
@@ -66,6 +90,10 @@ restore_get_configured_setting(const Restore *restore, const char *setting)
 	return value;
 }
 
+/*
+ * Return the value that a setting had before an earlier run changed it, from the marker file.  If
+ * it is not saved there, return the configured value.
+ */
 const char *
 restore_get_original_setting(const Restore *restore, const char *setting)
 {
@@ -78,6 +106,10 @@ restore_get_original_setting(const Restore *restore, const char *setting)
 	return pnstrdup(value, strcspn(value, "\n"));
 }
 
+/*
+ * Return the value that the restored server will have for a setting: that from --set if given,
+ * otherwise the configured one.
+ */
 const char *
 restore_get_effective_setting(const Restore *restore, const char *setting)
 {
@@ -103,7 +135,11 @@ read_original_setting_cb(const char *name, void *arg)
 	return restore_get_original_setting(arg, name);
 }
 
-/* Without a word of a target an earlier run goes on to its own. */
+/*
+ * Set restore->target, target_description and target_changed.  If no target option is given and an
+ * earlier run exists, we continue to that run's target.  Logs an error and returns false if the
+ * target is invalid.
+ */
 bool
 restore_resolve_target(Restore *restore)
 {
@@ -121,7 +157,11 @@ restore_resolve_target(Restore *restore)
 	return true;
 }
 
-/* The server reads a time with its own settings, and so do we: in whatever zone this shell is. */
+/*
+ * Convert a time target to UTC and print it.  We interpret it with the restored server's timezone
+ * and datestyle, as recovery would, not with the shell's.  Logs an error and returns false if it is
+ * invalid.
+ */
 bool
 restore_resolve_target_time(Restore *restore)
 {
@@ -142,6 +182,9 @@ restore_resolve_target_time(Restore *restore)
 	return true;
 }
 
+/*
+ * Write RESTORE_MARKER_FILE, from which a later run can resume this restore.
+ */
 void
 restore_write_marker(const Restore *restore)
 {

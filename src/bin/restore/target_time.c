@@ -1,10 +1,11 @@
 /*
  * target_time.c
- *	  Has PostgreSQL read a time as people write it.
+ *	  Let PostgreSQL parse a recovery target time.
  *
- * "2026-12-31 23:59 Europe/Helsinki" is a moment only to PostgreSQL: its parser, its zones and their
- * abbreviations are in the server alone, and a text without a zone depends on settings.  A backup
- * that was not recovered yet cannot be asked, so an empty server is made for the question.
+ * We must interpret a time such as "2026-12-31 23:59 Europe/Helsinki" exactly as recovery will.
+ * The parser, the time zones and their abbreviations exist only in the server, and a time without a
+ * zone depends on its settings.  The backup cannot be queried before recovery, so we create a
+ * temporary instance with initdb and run it in single-user mode.
  */
 #include "target_time.h"
 
@@ -16,7 +17,10 @@
 
 #define RESULT_PREFIX "moment "
 
-/* -C prints a setting, and checks all of them; the order of day and month is not known here. */
+/*
+ * Return true if PostgreSQL accepts the text as recovery_target_time.  We use "postgres -C", which
+ * validates all settings.  The server's datestyle is not known yet, so any field order is accepted.
+ */
 bool
 target_time_is_valid(const char *text)
 {
@@ -35,6 +39,10 @@ target_time_is_valid(const char *text)
 	return valid;
 }
 
+/*
+ * Return a shell command that makes a single-user server in "directory" print the time in UTC,
+ * preceded by RESULT_PREFIX.
+ */
 static char *
 build_conversion_command(const char *text, const char *const *settings, const char *directory)
 {
@@ -57,6 +65,10 @@ build_conversion_command(const char *text, const char *const *settings, const ch
 	return command->data;
 }
 
+/*
+ * Run the shell command and return the text after RESULT_PREFIX in its output, or NULL if there is
+ * none.
+ */
 static char *
 run_conversion_command(const char *command)
 {
@@ -66,7 +78,7 @@ run_conversion_command(const char *command)
 
 	while (output != NULL && fgets(line, sizeof(line), output) != NULL)
 	{
-		char	   *answer = strstr(line, RESULT_PREFIX);	/* behind a prompt */
+		char	   *answer = strstr(line, RESULT_PREFIX);	/* may follow the single-user prompt */
 
 		if (answer != NULL)
 			timestamp = pnstrdup(answer + strlen(RESULT_PREFIX), strcspn(answer + strlen(RESULT_PREFIX), "\n"));
@@ -76,6 +88,13 @@ run_conversion_command(const char *command)
 	return timestamp;
 }
 
+/*
+ * Convert a time to UTC in pg_waldump's format without the zone, such as "2026-12-31
+ * 22:59:00.000000".  Logs an error and returns NULL on failure.
+ *
+ * "settings" is a NULL-terminated array of the NAME=VALUE settings that affect parsing.  A
+ * temporary instance is created in "directory" and removed again.
+ */
 char *
 target_time_to_utc(const char *text, const char *const *settings, const char *directory)
 {
@@ -95,6 +114,10 @@ target_time_to_utc(const char *text, const char *const *settings, const char *di
 	return timestamp;
 }
 
+/*
+ * Return a timestamp in the format of target_time_to_utc(), moved back by the given number of
+ * seconds.
+ */
 char *
 target_time_subtract_seconds(const char *timestamp, int seconds)
 {
