@@ -207,7 +207,7 @@ handle_drain_signal(int signal pg_attribute_unused())
 	errno = saved_errno;
 }
 
-/* ---- in a backend ---- */
+/* ---- in a backend ------------------------------------------------------------------------ */
 
 /*
  * Return true once the postmaster has disabled its listen sockets.
@@ -229,7 +229,7 @@ pgq_listener_drain_set_session_starting(bool starting)
 	shared->session_starting[pgq_my_proc_number()] = starting;
 }
 
-/* ---- in the process that requests the restart ---- */
+/* ---- in the process that requests the restart -------------------------------------------- */
 
 static int
 compare_pids(const void *a, const void *b)

@@ -144,7 +144,7 @@ has_other_voters(const QuorumHardState *hard)
 	return false;
 }
 
-/* ---- conversion to a standalone server ---- */
+/* ---- conversion to a standalone server --------------------------------------------------- */
 
 static bool
 convert_to_standalone(void)
@@ -285,7 +285,7 @@ log_standalone_conversion(void)
 			 errhint("Turn both on again when the cluster is gone for good, or archive_mode when this server has an archive of its own. When it accepts writes, \"SELECT quorum.bootstrap()\" makes a new cluster of it.")));
 }
 
-/* ---- after the conversion ---- */
+/* ---- after the conversion ---------------------------------------------------------------- */
 
 /*
  * Return true if this server was restored from a backup of a member and has not bootstrapped a

@@ -32,7 +32,7 @@
 #include "net/state.h"
 #include "wal/controlfile.h"
 
-/* ---- tablespaces that hold only temporary files ---- */
+/* ---- tablespaces that hold only temporary files ------------------------------------------ */
 
 /*
  * File that lists the tablespaces with only temporary files.  In many clouds the fastest disk is
@@ -234,7 +234,7 @@ recreate_temp_only_tablespace(const char *oid)
 	return true;
 }
 
-/* ---- waiting for mounts ---- */
+/* ---- waiting for mounts ------------------------------------------------------------------ */
 
 #define POLL_MS		500
 #define LOG_INTERVAL_MS		30000

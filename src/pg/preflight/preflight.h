@@ -75,7 +75,7 @@ extern bool pgq_fallback_on_startup_failure(void);
 
 extern void pgq_fallback_tick(bool healthy, bool has_leader);
 
-/* ---- individual checks used by preflight.c ---- */
+/* ---- individual checks used by preflight.c ----------------------------------------------- */
 
 extern bool pgq_preflight_check_binary(char *problem);
 

@@ -61,7 +61,7 @@ pgq_preflight_check_requirements(const ConfigVariable *settings, char *problem)
 		check_log_file_writable(settings, problem) && check_huge_pages_available(settings, problem);
 }
 
-/* ---- requirements of a member ---- */
+/* ---- requirements of a member ------------------------------------------------------------ */
 
 /*
  * Check that pg_quorum will be preloaded and has the settings that a member needs.  ALTER SYSTEM
@@ -81,7 +81,7 @@ check_membership_settings(const ConfigVariable *settings, char *problem)
 	return pgq_because(problem, "%s", report.message);
 }
 
-/* ---- consistency with other settings and with the data ---- */
+/* ---- consistency with other settings and with the data ----------------------------------- */
 
 /* Check that the reserved connections are fewer than max_connections. */
 static bool
@@ -136,7 +136,7 @@ check_slot_settings(const ConfigVariable *settings, char *problem)
 	return false;
 }
 
-/* ---- requirements on the host ---- */
+/* ---- requirements on the host ------------------------------------------------------------ */
 
 /*
  * Check the group, permissions and directories of the Unix sockets.  Directories under /run and

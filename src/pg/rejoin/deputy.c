@@ -1,17 +1,21 @@
 /*
  * deputy.c
- *	  In the postmaster: starts and ends who speaks for this node while its server is down.
+ *	  Start and stop the deputy, which represents this member while its server is down.
  *
- * What the deputy says is src/witness/deputy_main.c: a program of its own, since this process waits
- * for pg_rewind and the like.  It never runs beside the worker of this node: it is ended before
- * the boot goes on, holds the lock of the rewind, for which the next postmaster waits, and is
- * killed with this one.
+ * The deputy acknowledges heartbeats and votes during a rewind, clone or in-place restart, so that
+ * the leader keeps its lease (rule W8, hazard H125).  It is a separate program
+ * (src/witness/deputy_main.c), because the postmaster is busy waiting for pg_rewind and similar
+ * programs.
  *
- * A server that restarts in place has no worker from the moment in which its children are told to
- * end, and a checkpoint may take longer than a lease after that: the deputy begins there, and lives
- * through the exec of this process.
+ * The deputy and the quorum worker must never run together, or the member could vote twice in a
+ * term (rule S1).  The deputy is stopped before the startup continues, holds the rejoin lock for
+ * which the next postmaster waits, and is killed if this postmaster dies.
  *
- * Rules: W8 (H125), S1, S2.
+ * In an in-place restart the quorum worker exits first, and the shutdown checkpoint may then take
+ * longer than a leader lease.  The deputy is therefore started when the worker exits, and survives
+ * the postmaster's exec.
+ *
+ * All functions except pgq_deputy_is_installed() run in the postmaster.
  */
 #include "postgres.h"
 
@@ -31,9 +35,9 @@
 #include "rejoin.h"
 
 #define DEPUTY_PROGRAM			"pg_quorum_witness"
-#define STOP_TIMEOUT_MS		2000	/* for a state that is being written */
+#define STOP_TIMEOUT_MS		2000	/* time after SIGTERM to finish writing the state file */
 
-/* Its process id, for the next life of this process. */
+/* Environment variable that passes the deputy's PID across the exec of an in-place restart. */
 #define DEPUTY_PID_ENV		"PG_QUORUM_DEPUTY"
 
 static pid_t deputy_pid = 0;
@@ -44,6 +48,10 @@ static void start_deputy_on_worker_exit(const char *message);
 static void stop_deputy_at_exit(int code, Datum arg);
 static void make_state_file_durable(void);
 
+/*
+ * Return true if the deputy's executable is installed.  The leader relies on this when it decides
+ * whether to allow a rewind (rule W8).
+ */
 bool
 pgq_deputy_is_installed(void)
 {
@@ -52,6 +60,10 @@ pgq_deputy_is_installed(void)
 	return pgq_program_find(DEPUTY_PROGRAM, path);
 }
 
+/*
+ * Stop the deputy left by the previous incarnation, if any, and arrange for a new one to start when
+ * this incarnation shuts down for an in-place restart.  Called from _PG_init() in the postmaster.
+ */
 void
 pgq_deputy_init(void)
 {
@@ -73,8 +85,12 @@ on_shutdown_started(const char *message)
 }
 
 /*
- * No worker is started any more, and this one has shut the gate.  There may still be a walreceiver:
- * what the deputy promises forbids it to acknowledge anything (S2).
+ * Start the deputy if the quorum worker has exited during the fast shutdown of an in-place restart.
+ * Called whenever the postmaster logs the exit of a child.
+ *
+ * The worker has closed the commit gate and will not be restarted.  A walreceiver may still be
+ * running, so we raise the fence to its maximum first: the deputy may promise a newer term, after
+ * which nothing may be acknowledged (rule S2).
  */
 static void
 start_deputy_on_worker_exit(const char *message)
@@ -89,6 +105,10 @@ start_deputy_on_worker_exit(const char *message)
 	pgq_deputy_start();
 }
 
+/*
+ * Start the deputy, unless it is already running or cannot run.  Must be called in the postmaster
+ * while there is no quorum worker.
+ */
 void
 pgq_deputy_start(void)
 {
@@ -107,7 +127,7 @@ pgq_deputy_start(void)
 		NULL
 	};
 
-	/* with such settings the worker takes no part either */
+	/* With invalid settings the quorum worker would not participate, so neither does the deputy. */
 	if (deputy_pid != 0 || !pgq_program_find(DEPUTY_PROGRAM, path) ||
 		!pgq_guc_check_current(&report))
 		return;
@@ -124,11 +144,15 @@ pgq_deputy_start(void)
 		(void) setenv(DEPUTY_PID_ENV, psprintf("%d", (int) deputy_pid), 1);
 }
 
+/*
+ * Stop the deputy, if there is one, and wait for it to exit; it is killed after STOP_TIMEOUT_MS.
+ * On return no other process can write the state file.
+ */
 void
 pgq_deputy_stop(void)
 {
 	pid_t		ended;
-	int			status = -1;	/* not known: somebody else has reaped it */
+	int			status = -1;	/* stays -1 if the postmaster has already reaped the deputy */
 
 	if (deputy_pid == 0)
 		return;
@@ -152,7 +176,7 @@ pgq_deputy_stop(void)
 	if (WIFEXITED(status) && WEXITSTATUS(status) == 0)
 		return;
 
-	/* what asks it to end ends it at once while it waits for its port */
+	/* Death by SIGTERM is not a failure: it happens if the deputy is still waiting for its port. */
 	if (!WIFSIGNALED(status) || WTERMSIG(status) != SIGTERM)
 		ereport(LOG, (errmsg("quorum: the deputy of this node has failed")));
 	make_state_file_durable();
@@ -168,8 +192,9 @@ stop_deputy_at_exit(int code, Datum arg)
 }
 
 /*
- * R1: who ended in the middle of a write, or could not write, may have left a state that is in the
- * cache and not on the disk.  What can be read is made durable before the worker promises by it.
+ * Rewrite the state file after the deputy exited abnormally.  An interrupted or failed write may
+ * have left a state that is in the page cache but not on disk, and the quorum worker must not make
+ * promises based on it (rule R1).  Raises FATAL if the write fails.
  */
 static void
 make_state_file_durable(void)

@@ -1,11 +1,10 @@
 /*
  * fork_point.c
- *	  Where the log of this node left that of its leader.
+ *	  Find the point at which the local WAL diverges from the leader's.
  *
- * Told by the histories of both (timeline.c).  Not here: whether the leader still has the WAL
- * that comes next (rejoin_source.c).
- *
- * Rules: W4 (what the data need counts, not only what is here).
+ * The fork point is computed from the two timeline histories (see timeline.c).  rejoin_source.c
+ * checks whether the leader still has the WAL that follows it.  Runs in the postmaster, before a
+ * rewind or clone.
  */
 #include "postgres.h"
 
@@ -18,6 +17,12 @@
 
 static PgqTimelines leader_history;
 
+/*
+ * Set journal->fork to the last WAL position that this member has in common with the leader.
+ * history_text is the leader's history file for journal->term; the parsed form is kept for the
+ * other functions in this file.  Returns false, with "reason" set, if the histories cannot be
+ * compared.  The data must not be parked.
+ */
 bool
 pgq_fork_point_find(PgqJournal *journal, const char *history_text, char *reason)
 {
@@ -42,7 +47,13 @@ pgq_fork_point_find(PgqJournal *journal, const char *history_text, char *reason)
 	return journal->fork.tli != 0;
 }
 
-/* As the walreceiver judges (stream_fit.c): else the two would send each other round in circles. */
+/*
+ * Return true if the leader's history contains both the end of the local WAL and the position that
+ * the local data needs to become consistent (rule W4).  Call pgq_fork_point_find() first.
+ *
+ * This must agree with the walreceiver's test in stream_fit.c, or the member would alternate
+ * forever between streaming and rejoining.
+ */
 bool
 pgq_fork_point_wal_is_prefix(const PgqJournal *journal)
 {
@@ -53,7 +64,11 @@ pgq_fork_point_wal_is_prefix(const PgqJournal *journal)
 		 pgq_timeline_contains_ours(&leader_history, needed.tli, needed.lsn));
 }
 
-/* As a walsender does (WalSndSegmentOpen() in walsender.c). */
+/*
+ * Return the timeline of the segment file from which the leader would send the WAL that follows
+ * ours.  Like WalSndSegmentOpen(), we use the newer timeline for a segment that contains a timeline
+ * switch.  Call pgq_fork_point_find() first.
+ */
 TimeLineID
 pgq_fork_point_next_segment_tli(const PgqJournal *journal)
 {

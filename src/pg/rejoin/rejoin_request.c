@@ -1,13 +1,16 @@
 /*
  * rejoin_request.c
- *	  In the worker: how a rewind is asked for, and how it is known to have helped.
+ *	  Request a rewind or clone, and confirm its result.
  *
- * It does not carry it out: the next boot does (rejoin.c).  A rewind that failed is tried
- * again, later and later; when it has failed too often in one term, or cannot help, a clone
- * is asked for.  Where none may be made the server stays up as it is: every attempt is a
- * restart, so there is no more than one an hour then.
+ * The quorum worker writes the rejoin journal and restarts the server in place; rejoin.c does the
+ * work at the next start.  The member is durably marked as recovering before that (rule R14).  The
+ * journal is removed only when the data is consistent and the member streams again, because
+ * pg_rewind can report success for unusable data (rule R11, hazard H65).
  *
- * Rules: R11, R14, H65 (streaming and consistent data prove it, not pg_rewind's word), H68.
+ * A failed rewind is retried with increasing delays.  A clone is requested instead after too many
+ * failures in one term, or if a rewind cannot help, for example because old WAL is gone (hazard
+ * H68).  If cloning is not possible, the server stays up as it is.  It then retries only once an
+ * hour, because every attempt is a restart.
  */
 #include "postgres.h"
 
@@ -25,27 +28,30 @@
 #include "preflight/preflight.h"
 #include "rejoin.h"
 
-#define ATTEMPTS_MAX	3		/* rewinds in a term; then a clone */
-#define RETRY_MS		2000	/* after the first attempt that failed; doubled each time */
-#define UNREACHABLE_RETRY_MS		60000	/* while nobody has seen that the source can be asked */
-#define PROBE_WINDOW_US			UINT64CONST(5000000)	/* the core asks for a rewind more often */
-#define PROBE_INTERVAL_US	UINT64CONST(1000000)	/* between two looks; doubled each time */
+#define ATTEMPTS_MAX	3		/* failed rewinds in one term before we clone instead */
+#define RETRY_MS		2000	/* delay after the first failed rewind; doubled each time */
+#define UNREACHABLE_RETRY_MS		60000	/* delay while no probe has found the source
+											 * reachable */
+#define PROBE_WINDOW_US			UINT64CONST(5000000)	/* probing stops unless the rewind is
+														 * requested again within this time */
+#define PROBE_INTERVAL_US	UINT64CONST(1000000)	/* delay between probes of the source; doubled
+													 * each time */
 #define PROBE_INTERVAL_MAX_US	UINT64CONST(16000000)
-#define CLONE_RETRY_MS		20000	/* before a clone; doubled after each that failed */
-#define MAX_RETRY_MS		3600000 /* between two attempts where no clone may be made */
+#define CLONE_RETRY_MS		20000	/* delay before a clone; doubled after each failure */
+#define MAX_RETRY_MS		3600000	/* longest delay, used if no clone is possible */
 #define LIST_WAIT_US	UINT64CONST(60000000)
 
 static bool rewind_flagged = false;
 static bool requested = false;
-static uint64 probe_until = 0;	/* mono: for a source that can be asked */
+static uint64 probe_until = 0;	/* monotonic time until which the source is probed */
 
-/* A return that worked, for quorum.history. */
+/* A completed rewind or clone that has not been written to quorum.history yet. */
 static struct
 {
 	PgqJournal	journal;
-	QuorumTerm	term;			/* 0 = none */
-	double		ms;				/* since it was asked for */
-	uint64		until;			/* mono: do not wait longer for the list of what was lost */
+	QuorumTerm	term;			/* term in which it completed; 0 if nothing is pending */
+	double		ms;				/* duration from the request to completion */
+	uint64		until;			/* monotonic deadline for the list of lost transactions */
 }			pending_history;
 
 static bool leader_removed_needed_wal(void);
@@ -56,7 +62,11 @@ static const char *history_event_name(const PgqJournal *journal);
 static void write_history_at_exit(int code, Datum arg);
 static void write_history_entry(void);
 
-/* Before another leader can be accepted: whatever is acknowledged to that one has to stay. */
+/*
+ * Set or clear the flag, locally and in shared memory, that says the next start may discard WAL.
+ * While it is set, no WAL is acknowledged.  It must be set before another leader can be accepted,
+ * because WAL acknowledged to that leader must not be lost.
+ */
 static void
 set_rewind_flag(bool value)
 {
@@ -64,7 +74,10 @@ set_rewind_flag(bool value)
 	pg_atomic_write_u32(&pgq_shared->rewind_begun, value);
 }
 
-/* Some of a write that failed can have reached the disk. */
+/*
+ * Return true if the next start might find this journal although writing it failed.  A failed write
+ * can still have reached the disk.
+ */
 static bool
 journal_may_be_on_disk(const PgqJournal *journal)
 {
@@ -73,6 +86,14 @@ journal_may_be_on_disk(const PgqJournal *journal)
 	return !pgq_journal_read(&found) || found.requested_at == journal->requested_at;
 }
 
+/*
+ * Request a rewind or clone from "source", the leader of "term": write the rejoin journal and
+ * restart in place.  Called by the quorum worker after the member's "recovering" flag is durable.
+ *
+ * Returns false, with "reason" (QUORUM_REASON_SIZE bytes) set, if no attempt can be made now, for
+ * example because the retry delay has not elapsed.  The caller should simply call again later; that
+ * is cheap.
+ */
 bool
 pgq_rejoin_request(const QuorumMember *source, QuorumTerm term, char *reason)
 {
@@ -124,6 +145,10 @@ pgq_rejoin_request(const QuorumMember *source, QuorumTerm term, char *reason)
 	return true;
 }
 
+/*
+ * Return true if this member meets the local requirements for a rewind.  Otherwise "reason"
+ * (QUORUM_REASON_SIZE bytes) names what is missing.  Can be called in any child of the postmaster.
+ */
 bool
 pgq_rejoin_can_rewind(char *reason)
 {
@@ -134,17 +159,26 @@ pgq_rejoin_can_rewind(char *reason)
 	else if (!pgq_program_find("pg_rewind", path) || !pgq_program_find("psql", path))
 		snprintf(reason, QUORUM_REASON_SIZE, "there is no program \"%.100s\"", path);
 	else
-		return pgq_parking_possible(reason) && pgq_preflight_can_start(reason);	/* H242 */
+
+		/* a rewind needs a restart (hazard H242) */
+		return pgq_parking_possible(reason) && pgq_preflight_can_start(reason);
 	return false;
 }
 
+/*
+ * Return true if this quorum worker has requested a rewind or clone, so that the next start may
+ * discard WAL.
+ */
 bool
 pgq_rejoin_is_requested(void)
 {
 	return rewind_flagged;
 }
 
-/* H57: has the walreceiver been told that what comes next is gone? */
+/*
+ * Return true if the walreceiver has found that the leader no longer has the next WAL that this
+ * member needs (hazard H57).
+ */
 static bool
 leader_removed_needed_wal(void)
 {
@@ -156,7 +190,10 @@ leader_removed_needed_wal(void)
 	return missing;
 }
 
-/* A clock that was set back meanwhile says nothing, and must not make the wait hours longer. */
+/*
+ * Return true if wait_ms have passed between the last request and the new one.  Also returns true
+ * if the clock was set back in between, which could otherwise extend the wait by hours.
+ */
 static bool
 has_retry_delay_elapsed(const PgqJournal *last, const PgqJournal *journal, int wait_ms)
 {
@@ -165,15 +202,19 @@ has_retry_delay_elapsed(const PgqJournal *last, const PgqJournal *journal, int w
 }
 
 /*
- * The leader may have no connection to spare, or be out of reach for a while.  Every try is a
- * restart, which cuts off whoever reads here, so an errand looks first.  A leader that answers and
- * refuses may do so until somebody changes a right or a rule there: then nothing but a look that
- * succeeds leads to a restart, where this server can send errands.
+ * Return the retry delay after an attempt that could not connect to the source, and enable probing
+ * of the source.
+ *
+ * The leader may be out of connections or temporarily unreachable.  Every attempt is a restart that
+ * disconnects local readers, so the maintenance worker probes the leader first, and success
+ * shortens the delay.  If the leader rejected us, that may last until its privileges or pg_hba.conf
+ * change.  We then rely on the probe and use the longest delay, provided that hot standby lets the
+ * maintenance worker run.
  */
 static int
 unreachable_retry_delay_ms(const PgqJournal *last)
 {
-	/* a severity, in any language */
+	/* A message from the server starts with a severity and a colon, in any language. */
 	bool		refused = strstr(last->reason, ":  ") != NULL;
 
 	probe_until = pgq_now_mono() + PROBE_WINDOW_US;
@@ -182,7 +223,11 @@ unreachable_retry_delay_ms(const PgqJournal *last)
 	return refused && EnableHotStandby ? MAX_RETRY_MS : UNREACHABLE_RETRY_MS;
 }
 
-/* Each look that fails is a line in the log of the leader. */
+/*
+ * Return true if the maintenance worker should now test whether the leader accepts a connection for
+ * a rewind.  Called by the quorum worker.  The interval grows, because each failed probe adds a
+ * line to the leader's server log.
+ */
 bool
 pgq_rejoin_should_probe_source(void)
 {
@@ -199,7 +244,10 @@ pgq_rejoin_should_probe_source(void)
 	return true;
 }
 
-/* A clone that cannot be made does no harm, but costs a restart. */
+/*
+ * Return the delay before the next clone attempt.  It grows with each failure, because a failed
+ * clone does no harm but costs a restart.
+ */
 static int
 clone_retry_delay_ms(const PgqJournal *last)
 {
@@ -208,7 +256,11 @@ clone_retry_delay_ms(const PgqJournal *last)
 	return Min(CLONE_RETRY_MS << Min(Max(last->attempts - ATTEMPTS_MAX, 0), 8), MAX_RETRY_MS);
 }
 
-/* Its log is right, only too short for this leader: no rewind would help. */
+/*
+ * Turn *journal into a clone request because the leader has removed WAL that this member needs; the
+ * local WAL has not diverged, so a rewind would not help.  Returns false, with "reason" set, if
+ * cloning is not possible or the retry delay has not elapsed.
+ */
 static bool
 plan_clone_for_missing_wal(PgqJournal *journal, const PgqJournal *last, QuorumTerm term, char *reason)
 {
@@ -230,7 +282,11 @@ plan_clone_for_missing_wal(PgqJournal *journal, const PgqJournal *last, QuorumTe
 	return true;
 }
 
-/* After one that failed in this term: is it time for another one, or for a clone? */
+/*
+ * After a failed attempt in the same term, set up *journal for another rewind, or for a clone if
+ * rewinding has failed too often or cannot work.  Returns false, with "reason" set, if the retry
+ * delay has not elapsed.
+ */
 static bool
 plan_retry_or_clone(PgqJournal *journal, const PgqJournal *last, char *reason)
 {
@@ -267,13 +323,19 @@ plan_retry_or_clone(PgqJournal *journal, const PgqJournal *last, char *reason)
 	return true;
 }
 
+/*
+ * Return true if a rewind or clone is in place, but pgq_rejoin_finish() has not confirmed it yet.
+ * Cheap once the result is false.
+ */
 bool
 pgq_rejoin_awaits_verification(void)
 {
 	static int	known = -1;
 	PgqJournal	journal;
 
-	/* only the worker of the same boot changes it */
+	/*
+	 * A negative result can be cached, because only a restart can put the journal into this phase.
+	 */
 	if (known < 0)
 		known = pgq_journal_read(&journal) && journal.phase == PGQ_REJOIN_PLACED;
 	if (known > 0 && !pgq_journal_read(&journal))
@@ -283,6 +345,13 @@ pgq_rejoin_awaits_verification(void)
 	return known > 0;
 }
 
+/*
+ * Declare a rewind or clone successful: remove the journal and working files, log the success, and
+ * queue an entry for quorum.history.
+ *
+ * The quorum worker calls this when the member acknowledges WAL of the current term, which implies
+ * that recovery is consistent, or when it has opened the commit gate as leader.
+ */
 void
 pgq_rejoin_finish(QuorumTerm term)
 {
@@ -313,7 +382,11 @@ history_event_name(const PgqJournal *journal)
 	return journal->cloned ? "cloned" : "rewound";
 }
 
-/* The history has one row for it, so that waits until it is known what was lost. */
+/*
+ * Write the pending quorum.history entry for a completed rewind or clone.  Called periodically by
+ * the quorum worker.  The entry includes the number of lost commits, so it is delayed by up to
+ * LIST_WAIT_US until the list of lost transactions is built.
+ */
 void
 pgq_rejoin_record_history(void)
 {
@@ -335,7 +408,10 @@ write_history_at_exit(int code, Datum arg)
 		write_history_entry();
 }
 
-/* What it cost: the log of this node between the fork and its end. */
+/*
+ * Report the completed rewind or clone in the server log and in quorum.history, including how much
+ * local WAL after the fork point was lost.
+ */
 static void
 write_history_entry(void)
 {

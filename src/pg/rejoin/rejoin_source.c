@@ -1,10 +1,13 @@
 /*
  * rejoin_source.c
- *	  The leader as client programs reach it: connection string, and whether it leads.
+ *	  Connect to and check the source of a rewind or clone.
  *
- * Not here: what is fetched from it (rejoin.c), nor who it is (the worker, journal.c).
+ * Builds the connection string for client programs, queries the source by running psql, and
+ * supervises programs that copy from it.  A copy is aborted when the source stops being the leader
+ * (hazard H70).  We also check that pg_rewind will see the source's current timeline (hazard H46).
  *
- * Rules: H70 (never a deposed source), H46.
+ * Runs in the postmaster at startup, and in the maintenance worker.  The quorum worker chooses the
+ * source and records it in the rejoin journal; rejoin.c decides what to copy.
  */
 #include "postgres.h"
 
@@ -26,18 +29,22 @@
 #include "base/slot_name.h"
 #include "rejoin.h"
 
-#define READY_TIMEOUT_MS		30000	/* for the leader's first checkpoint */
+#define READY_TIMEOUT_MS		30000	/* wait for the new leader's first checkpoint */
 #define READY_POLL_MS	100
-#define PROBE_TRIES		3		/* a question that gets no answer is asked again */
+#define PROBE_TRIES		3		/* failed probes before the source is given up */
 #define PROBE_RETRY_MS		500
-#define DATABASE_SEARCH_US		UINT64CONST(2000000)	/* later refusals are not those of a database */
-#define RECEIVE_TIMEOUT_US	(600 * UINT64CONST(1000000))	/* for one segment of WAL */
-#define CONNECT_TRIES		5		/* for a connection */
+#define DATABASE_SEARCH_US		UINT64CONST(2000000)	/* stop trying other databases after this
+														 * time; a rejection is faster */
+#define RECEIVE_TIMEOUT_US	(600 * UINT64CONST(1000000))	/* limit for fetching one WAL segment */
+#define CONNECT_TRIES		5	/* attempts to get an ordinary connection */
 #define CONNECT_RETRY_MS		500
 
 /*
- * H46: which timeline pg_rewind finds.  Nobody waits for the first checkpoint of a new leader,
- * which syncs all new files; but before 16 one of release 1.1, without this setting, needs it.
+ * SQL expressions for the timeline that pg_rewind will see on the source (hazard H46).  Normally
+ * that is the timeline on which recovery ended, so we need not wait for a new leader's first
+ * checkpoint, which syncs all new files.  Before PostgreSQL 16 this needs rewind_pg15.c on the
+ * leader.  A leader with release 1.1, recognized by the missing setting quorum.switchover_check,
+ * shows the timeline of its last checkpoint.
  */
 #define REPLAYED_TIMELINE_SQL \
 	"(SELECT greatest(timeline_id, min_recovery_end_timeline) FROM pg_control_recovery())"
@@ -47,8 +54,10 @@
 	 " ELSE " REPLAYED_TIMELINE_SQL " END")
 
 /*
- * What a line tells is its first word: the order is nobody's.  pg_rewind reads files, and what it
- * needs for that is granted in each database of its own.
+ * Query for the status of the source.  It returns "follows <may_rewind>" on a standby, and "leads
+ * <WAL file> <rewind timeline> <may_rewind> <insert LSN>" on a primary.  Every output line is
+ * identified by its first word, so the order of lines does not matter.  The privilege to read
+ * files, which pg_rewind needs, is granted per database.
  */
 #define STATUS_SQL \
 	"SELECT CASE WHEN pg_is_in_recovery() THEN 'follows' ELSE 'leads ' ||" \
@@ -56,14 +65,18 @@
 	" has_function_privilege('pg_read_binary_file(text, bigint, bigint, boolean)', 'execute')::int" \
 	" || CASE WHEN pg_is_in_recovery() THEN '' ELSE ' ' || pg_current_wal_insert_lsn()::text END" \
 	" FROM pg_control_checkpoint()"
-/* What ALTER ROLE ... SET may say to programs that read files, and answers line by line. */
+/*
+ * Connection options that override any ALTER ROLE ... SET that would break the client programs or
+ * add lines to their output.
+ */
 #define ROLE_OVERRIDE_OPTIONS \
 	" -c role=none -c client_min_messages=warning" \
 	" -c default_transaction_isolation=read\\ committed"
 
 /*
- * The majority confirms the answer, whether the gate is open or not: it may wait for the member
- * that asks.  Only release 1.2 and older, without the second setting, need an open one.
+ * WHERE clause for STATUS_SQL that makes a majority confirm the source's leadership.  This works
+ * with the commit gate closed, which matters because the gate may be waiting for this member.
+ * Releases up to 1.2, recognized by the missing setting quorum.read_max_age, need an open gate.
  */
 #define REQUIRE_QUORUM_SQL \
 	" WHERE set_config('quorum.read_consistency', CASE WHEN" \
@@ -93,26 +106,33 @@ static void save_first_line(const char *line, void *arg);
 static void parse_probe_line(const char *line, void *arg);
 static void parse_tablespace_line(const char *line, PgqLinks *tablespaces);
 
-/* What psql says: an answer or a complaint. */
+/* Argument of parse_probe_line(): where to store the results and the first error. */
 typedef struct ProbeContext
 {
 	PgqSourceInfo *info;
 	char	   *error;
 } ProbeContext;
 
-/* A stream of which the end is waited for. */
+/*
+ * Argument of should_continue_receiving(): the member that pg_receivewal reads from, and a
+ * deadline.
+ */
 typedef struct ReceiveContext
 {
 	const PgqSource *source;
 	uint64		until;
 } ReceiveContext;
 
-/* The one that was asked last, and through which a rewind is possible; "" = not known. */
+/* Database in which the last probe found the privileges for pg_rewind; empty if none is known. */
 static char last_database[NAMEDATALEN] = "";
 
-/* Of the leader that was asked last. */
+/* WAL insert LSN of the leader that was probed last. */
 static XLogRecPtr last_insert_lsn = InvalidXLogRecPtr;
 
+/*
+ * Initialize *source with a connection string for the given member, based on quorum.conninfo.
+ * Returns false, with source->conninfo_error set, if quorum.conninfo cannot be used.
+ */
 bool
 pgq_source_init(PgqSource *source, const char *name, const char *host, uint16 port)
 {
@@ -130,7 +150,10 @@ pgq_source_init(PgqSource *source, const char *name, const char *host, uint16 po
 			conninfo->error = "The service that it names was not found, or is too long.";
 		pgq_conninfo_add(conninfo, "service", PGQ_PROGRAM_SERVICE);
 
-		/* libpq 19 looks there first; older ones refuse the keyword */
+		/*
+		 * In libpq 19 "servicefile" takes precedence, so override it.  Older versions reject the
+		 * keyword, so add it only if the user did.
+		 */
 		pgq_conninfo_get_value(pgq_conninfo, "servicefile", named, sizeof(named));
 		if (named[0] != '\0')
 			pgq_conninfo_add(conninfo, "servicefile", PGQ_PROGRAM_SERVICE_FILE);
@@ -143,13 +166,13 @@ pgq_source_init(PgqSource *source, const char *name, const char *host, uint16 po
 	pgq_conninfo_add(conninfo, "application_name", PGQ_PROGRAM_NAME);
 	pgq_conninfo_add(conninfo, "target_session_attrs", "primary");
 
-	/* paths are compared, and used, as they are */
+	/* Avoid encoding conversion, because file paths are compared and used byte for byte. */
 	pgq_conninfo_add(conninfo, "client_encoding", "SQL_ASCII");
 
 	/*
-	 * pg_rewind lists files with a query that looks costly enough to be compiled for a
-	 * second.  The gate of a new leader may wait for just this node: it reads files there,
-	 * not rows, and is served before the gate opens (W1).
+	 * Turn off JIT, which would spend a second compiling pg_rewind's file list query.  Use local
+	 * reads, because a new leader's commit gate may be waiting for this very member.  That is safe,
+	 * since we read files and not rows (rule W1).
 	 */
 	if (pgq_conninfo_build_finish(conninfo, ROLE_OVERRIDE_OPTIONS " -c jit=off -c quorum.read_consistency=local"
 						 " -c quorum.read_timeout=5000"))
@@ -160,9 +183,11 @@ pgq_source_init(PgqSource *source, const char *name, const char *host, uint16 po
 }
 
 /*
- * The service file that secrets are passed in takes the place of the user's own.  So what that
- * says of the service in quorum.conninfo goes along, behind them, as the first of two equal
- * keywords counts there.
+ * Append the user's definition of the service named in quorum.conninfo to secrets->service.
+ * Returns false if it is not found or too long.
+ *
+ * We pass secrets to client programs in a service file of our own, which hides the user's file.
+ * The user's lines go after ours, because libpq uses the first value of a keyword.
  */
 static bool
 merge_user_service_entry(PgqConninfoSecrets *secrets)
@@ -188,7 +213,10 @@ merge_user_service_entry(PgqConninfoSecrets *secrets)
 	return append_service_section(path, service, secrets);
 }
 
-/* As libpq looks for it (fe-connect.c, parseServiceFile). */
+/*
+ * Append the lines of section [service] in the given service file to secrets->service, parsing the
+ * file as parseServiceFile() in libpq does.  Returns false if the section is missing or too long.
+ */
 static bool
 append_service_section(const char *path, const char *service, PgqConninfoSecrets *secrets)
 {
@@ -215,6 +243,11 @@ append_service_section(const char *path, const char *service, PgqConninfoSecrets
 	return found && fits;
 }
 
+/*
+ * Run a client program that copies from the source, passing each output line to the callback.  The
+ * program is terminated if the source hangs or is no longer a leader.  Returns true if the program
+ * succeeded.
+ */
 bool
 pgq_source_run_program(const PgqSource *source, const char *program, const char *const *arguments,
 			   PgqProgramLineCallback line, void *arg)
@@ -237,11 +270,22 @@ source_is_still_leader(const void *source)
 	return pgq_source_probe(source, &info, reason) != PGQ_SOURCE_NO_LEADER;
 }
 
+/*
+ * Query whether the source is a leader, and fill *info.  info->history, if given, must be zeroed
+ * before its first use, and requires the privileges for pg_rewind.  On failure "reason"
+ * (QUORUM_REASON_SIZE bytes) receives the error.  Several databases are tried, preferring one in
+ * which we may run pg_rewind.
+ *
+ * Any primary counts as a leader.  Its commit gate may be closed, because it may be waiting for
+ * this member (rule W1).  A primary whose lease has expired soon restarts as a standby, which
+ * aborts any copy from it (hazard H70).
+ */
 PgqSourceStatus
 pgq_source_probe(const PgqSource *source, PgqSourceInfo *info, char *reason)
 {
 	static PgqDatabaseList databases;
-	const char *other = NULL;	/* it answers, but nobody could rewind through it */
+	const char *other = NULL;	/* first database that works, but lacks the privileges for
+								 * pg_rewind */
 	uint64		started_at = pgq_now_mono();
 	char		message[QUORUM_REASON_SIZE];
 	bool		answered = false;
@@ -265,11 +309,14 @@ pgq_source_probe(const PgqSource *source, PgqSourceInfo *info, char *reason)
 		}
 		query_failed |= info->term != 0;
 
-		/* who was let in knows best what is wrong */
+		/* Prefer an error from a database in which the status query succeeded. */
 		if (i == 0 || info->term != 0)
 			snprintf(reason, QUORUM_REASON_SIZE, "%s: %s", source->name, message);
 
-		/* a severity, in any language: else there was no server that could refuse a database */
+		/*
+		 * A server error starts with a severity and a colon, in any language.  Without one no
+		 * server responded, so other databases would fail too.
+		 */
 		if (strstr(message, ":  ") == NULL)
 			break;
 	}
@@ -287,7 +334,10 @@ pgq_source_probe(const PgqSource *source, PgqSourceInfo *info, char *reason)
 	return info->checkpoint_term == info->term ? PGQ_SOURCE_READY : PGQ_SOURCE_NOT_READY;
 }
 
-/* why: QUORUM_REASON_SIZE bytes. */
+/*
+ * Run the probe queries in one database of the source, and fill *info.  Returns false, with
+ * "reason" (QUORUM_REASON_SIZE bytes) set, if they fail.
+ */
 static bool
 probe_via_database(const PgqSource *source, const char *dbname, PgqSourceInfo *info, char *reason)
 {
@@ -318,6 +368,14 @@ probe_via_database(const PgqSource *source, const char *dbname, PgqSourceInfo *i
 	return info->is_standby;
 }
 
+/*
+ * Wait until the journal's source is the leader of the journal's term and pg_rewind would see that
+ * timeline.  Returns false, with "reason" set, if it does not respond after a few tries, leads
+ * another term, or is not ready in time.
+ *
+ * "history" and "tablespaces" are filled as in PgqSourceInfo.  *reached is set to whether the
+ * source responded as a leader.  All three may be NULL.
+ */
 bool
 pgq_source_wait_until_ready(const PgqJournal *journal, StringInfo history, PgqLinks *tablespaces, bool *reached,
 				 char *reason)
@@ -354,6 +412,9 @@ pgq_source_wait_until_ready(const PgqJournal *journal, StringInfo history, PgqLi
 	return pgq_because(reason, "%s has made no checkpoint yet", journal->source_name);
 }
 
+/*
+ * Return the WAL insert LSN that a leader reported in the most recent probe.
+ */
 XLogRecPtr
 pgq_source_last_insert_lsn(void)
 {
@@ -361,8 +422,11 @@ pgq_source_last_insert_lsn(void)
 }
 
 /*
- * pg_rewind prepares statements, which a walsender does not allow.  After a failover the clients
- * may have taken every other connection.
+ * Return true if the source accepts an ordinary connection, retrying for a few seconds; otherwise
+ * set "reason".  Call pgq_source_probe() first, which selects the database.
+ *
+ * pg_rewind needs an ordinary connection, because a walsender cannot prepare statements.  After a
+ * failover, clients may have taken all of them.
  */
 bool
 pgq_source_accepts_connection(const PgqSource *source, char *reason)
@@ -380,6 +444,10 @@ pgq_source_accepts_connection(const PgqSource *source, char *reason)
 	return pgq_because(reason, "%s: %s", source->name, message);
 }
 
+/*
+ * Call pgq_source_accepts_connection() for the source named in the journal.  Returns true if
+ * quorum.conninfo is unusable, leaving that error to the rewind.
+ */
 bool
 pgq_source_accepts_rewind_connection(const PgqJournal *journal, char *reason)
 {
@@ -389,7 +457,14 @@ pgq_source_accepts_rewind_connection(const PgqJournal *journal, char *reason)
 							journal->source_port) || pgq_source_accepts_connection(&source, reason);
 }
 
-/* pg_receivewal begins with the segment of which there is an empty beginning. */
+/*
+ * Fetch one WAL segment into "directory" with pg_receivewal.  The member may be a leader or a
+ * standby.  Returns true if the complete segment arrived.  *reached is set to whether the member
+ * responded, and "reason" (QUORUM_REASON_SIZE bytes) to the first line of output.
+ *
+ * We select the starting segment by creating an empty .partial file, from which pg_receivewal
+ * resumes.
+ */
 bool
 pgq_source_fetch_segment(const PgqSource *source, const char *directory, const char *segment,
 				   bool *reached, char *reason)
@@ -406,7 +481,7 @@ pgq_source_fetch_segment(const PgqSource *source, const char *directory, const c
 
 	XLogFromFileName(segment, &tli, &segno, wal_segment_size);
 
-	/* it ends when it has got beyond that */
+	/* pg_receivewal stops only after passing --endpos, so give it the last byte of the segment. */
 	snprintf(end, sizeof(end), "--endpos=%X/%X",
 			 LSN_FORMAT_ARGS((XLogRecPtr) (segno + 1) * wal_segment_size - 1));
 	snprintf(path, sizeof(path), "%s/%s.partial", directory, segment);
@@ -425,6 +500,7 @@ pgq_source_fetch_segment(const PgqSource *source, const char *directory, const c
 	return pgq_file_exists(path);
 }
 
+/* Return true while the deadline for pg_receivewal has not passed and the member still responds. */
 static bool
 should_continue_receiving(const void *stream)
 {
@@ -436,6 +512,10 @@ should_continue_receiving(const void *stream)
 		(pgq_source_probe(waiting->source, &info, reason) != PGQ_SOURCE_NO_LEADER || info.is_standby);
 }
 
+/*
+ * Return true if the source accepts a physical replication connection from this member; otherwise
+ * set "reason".
+ */
 bool
 pgq_source_allows_replication(const PgqSource *source, char *reason)
 {
@@ -452,7 +532,11 @@ pgq_source_allows_replication(const PgqSource *source, char *reason)
 	return pgq_because(reason, "%s: %s", source->name, message);
 }
 
-/* No function of ours: the extension may be in another database. */
+/*
+ * Write to the source's server log that this member cannot stream from it, and why.  Errors are
+ * ignored.  We use a DO block, because the extension may not be installed in the database that we
+ * connect to.
+ */
 void
 pgq_source_log_follow_failure(const PgqSource *source, const char *reason)
 {
@@ -471,6 +555,10 @@ pgq_source_log_follow_failure(const PgqSource *source, const char *reason)
 	(void) run_psql(source, last_database, "database", sql, NULL, save_first_line, error);
 }
 
+/*
+ * Return true if the source's pg_wal still has the segment that contains this WAL position.
+ * Returns false if the query fails.
+ */
 bool
 pgq_source_has_segment(const PgqSource *source, TimeLineID tli, XLogRecPtr lsn)
 {
@@ -486,6 +574,10 @@ pgq_source_has_segment(const PgqSource *source, TimeLineID tli, XLogRecPtr lsn)
 	return query_single_value(source, sql, reason) && strcmp(reason, "1") == 0;
 }
 
+/*
+ * Drop the replication slot of member "id" on the source if it has lost its WAL, so that the
+ * source's quorum worker recreates it.  A failure is only logged.
+ */
 void
 pgq_source_drop_lost_slot(const PgqSource *source, QuorumNodeId id)
 {
@@ -502,7 +594,10 @@ pgq_source_drop_lost_slot(const PgqSource *source, QuorumNodeId id)
 						slot_name, reason)));
 }
 
-/* line: the last one of the answer, QUORUM_REASON_SIZE bytes. */
+/*
+ * Run a query on the source and store the last line of output in "line" (QUORUM_REASON_SIZE bytes).
+ * Returns false if psql fails.
+ */
 static bool
 query_single_value(const PgqSource *source, const char *sql, char *line)
 {
@@ -510,8 +605,11 @@ query_single_value(const PgqSource *source, const char *sql, char *line)
 }
 
 /*
- * Questions use the places of walsenders, which no client can take.  As in PostgreSQL's own
- * programs, no name is looked up where users may write.  more: another statement, or NULL.
+ * Run "sql", and then "more" unless it is NULL, on the source with psql.  Each output line is
+ * passed to the callback.  Returns true on success.
+ *
+ * Most callers pass replication = "database" to use a walsender slot, which ordinary clients cannot
+ * exhaust.  As in PostgreSQL's client programs, search_path is secured first.
  */
 static bool
 run_psql(const PgqSource *source, const char *dbname, const char *replication, const char *sql,
@@ -536,7 +634,7 @@ save_last_line(const char *line, void *arg)
 	strlcpy(arg, strip_psql_error_prefix(line), QUORUM_REASON_SIZE);
 }
 
-/* Of a complaint: what follows are details. */
+/* Line callback that keeps only the first line, which is the primary message of an error. */
 static void
 save_first_line(const char *line, void *arg)
 {
@@ -544,7 +642,10 @@ save_first_line(const char *line, void *arg)
 		save_last_line(line, arg);
 }
 
-/* Of a failed connection: the name of the member says it in less room. */
+/*
+ * Skip "psql: error: " and the server address in a connection error.  Callers add the member's name
+ * instead, which is shorter.
+ */
 static const char *
 strip_psql_error_prefix(const char *line)
 {
@@ -557,6 +658,10 @@ strip_psql_error_prefix(const char *line)
 	return failed != NULL ? failed + strlen(" failed: ") : line + strlen(prefix);
 }
 
+/*
+ * Line callback that parses the output of the probe queries into a PgqSourceInfo.  The first
+ * unrecognized line is saved as the error message.
+ */
 static void
 parse_probe_line(const char *line, void *arg)
 {
@@ -588,7 +693,10 @@ parse_probe_line(const char *line, void *arg)
 		strlcpy(answer->error, strip_psql_error_prefix(line), QUORUM_REASON_SIZE);
 }
 
-/* "<number> <path>"; those within the data directory have a relative path. */
+/*
+ * Add a tablespace given as "<oid> <path>" to the list.  In-place tablespaces have a relative path
+ * and are skipped.
+ */
 static void
 parse_tablespace_line(const char *line, PgqLinks *tablespaces)
 {

@@ -1,12 +1,13 @@
 /*
  * reserved_connection.c
- *	  On the leader: lets a member that comes back use connections reserved for superusers.
+ *	  Let a rejoining member use a connection slot reserved for superusers.
  *
- * pg_rewind needs an ordinary connection, and after a failover the clients have come back first.
- * The role of the members is no superuser; but who may stream reads everything anyway.  The last
- * one stays for a superuser.
+ * pg_rewind needs an ordinary connection to the leader, but after a failover the clients reconnect
+ * first and may take all of them.  The replication role is not a superuser, but it can read all
+ * data anyway.  One reserved slot is left for a real superuser.
  *
- * Not here: what a member does when even these are taken (rejoin_source.c).
+ * Runs in a starting backend on the leader.  rejoin_source.c handles the case that the reserved
+ * slots are taken too.
  */
 #include "postgres.h"
 
@@ -21,11 +22,15 @@
 #include "base/shmem.h"
 #include "rejoin.h"
 
-/* Port keeps its layout without the GSSAPI headers, which a build need not have. */
+/* The GSSAPI headers may not be installed, and struct Port has the same layout without them. */
 #undef ENABLE_GSS
 #include "libpq/auth.h"
 
-/* The server counts the free ones right after this (InitPostgres()): of this process only. */
+/*
+ * If this session comes from a client program of a rejoining member, let it use all but one of the
+ * reserved connection slots, and return true.  Called after authentication, just before
+ * InitPostgres() counts the free slots.  Only this process's copy of the setting is changed.
+ */
 bool
 pgq_rewind_allow_reserved_connection(const struct Port *port)
 {

@@ -1,16 +1,16 @@
 /*
  * rewind_file_list.c
- *	  On the leader: shows pg_rewind PostgreSQL's own files, and no others.
+ *	  Restrict the file list that pg_rewind gets from the leader.
  *
- * pg_rewind asks its source for a list of everything in the data directory, then for every file in
- * it that is no table.  So a copy of postgresql.conf that only root may read would end each rewind,
- * when data have been written over already; so would a socket, or lost+found in a tablespace.  Logs
- * would be copied only to be thrown away, as nothing comes back from where it works but
- * PostgreSQL's data (parking.c).  So would segments of WAL that wait under their next names to be
- * written: up to min_wal_size, whole.  It has no option for that, so another query takes the place
- * of its own.  One that begins with other words is left as it is.
+ * pg_rewind lists the source's entire data directory and then copies every non-relation file.  A
+ * file that only root can read, a socket, or lost+found in a tablespace would make every rewind
+ * fail, possibly after the target was modified (hazard H250).  Server logs would be copied in vain,
+ * because only PostgreSQL's own directories are moved back after a rewind (see parking.c).  So
+ * would recycled WAL segments, up to min_wal_size.
  *
- * Rules: H250.
+ * pg_rewind has no option to exclude files, so the leader's backend replaces its query with one
+ * that lists only PostgreSQL's data.  If a future pg_rewind sends a different query, that query
+ * runs unchanged.
  */
 #include "postgres.h"
 
@@ -22,10 +22,13 @@
 #include "datadir/datadir.h"
 #include "rejoin.h"
 
-/* How the query of pg_rewind begins. */
+/* Start of the query with which pg_rewind lists the files of the source. */
 #define FILE_LIST_QUERY_PREFIX	"WITH RECURSIVE files (path, filename, size, isdir) AS"
 
-/* Path, size, whether it is a directory, and where a tablespace lies. */
+/*
+ * Replacement for pg_rewind's file list query, with the same columns: path, size, is-directory flag
+ * and tablespace location.  %s is the list of top-level entries to include.
+ */
 #define REPLACEMENT_SQL \
 	"WITH RECURSIVE entries AS (" \
 	"SELECT name AS path, file.size, file.isdir" \
@@ -45,6 +48,10 @@
 
 static Query *build_replacement_query(void);
 
+/*
+ * If "text" is pg_rewind's file list query, overwrite *query with our restricted version and return
+ * true.  Called from post_parse_analyze_hook in the session of a member's pg_rewind.
+ */
 bool
 pgq_rewind_replace_file_list_query(const char *text, Query *query)
 {

@@ -1,16 +1,16 @@
 /*
  * rewind_pg15.c
- *	  Before PostgreSQL 16: a rewind need not wait for a checkpoint on the newest timeline.
+ *	  Let pg_rewind 15 run before the new leader's first checkpoint.
  *
- * pg_rewind takes the timeline of a log from the last checkpoint in pg_control.  A new leader makes
- * its first one when all files are synced that were made since its last restartpoint: thousands of
- * tables take many seconds.  From 16 on pg_rewind looks where recovery has ended, too.
+ * pg_rewind 15 takes a server's timeline from the last checkpoint in pg_control (hazard H46).  A
+ * new leader's first checkpoint must sync all files created since its last restartpoint, which
+ * takes many seconds with thousands of tables.  From version 16 on, pg_rewind also considers the
+ * timeline on which recovery ended, and this file does nothing.
  *
- * So the leader shows it a pg_control that names the timeline.  The file on its disk stays as it
- * is: recovery would look for the checkpoint on that timeline.  This is also why the rewound data
- * get the timeline of their checkpoint back, when pg_rewind is done with them.
- *
- * Rule: H46.
+ * The leader's backend therefore serves pg_rewind a pg_control that names the new timeline.  The
+ * file on disk is not changed, because recovery would look for the checkpoint on that timeline.
+ * For the same reason, the rejoining member's postmaster restores the checkpoint's real timeline in
+ * the rewound data.
  */
 #include "postgres.h"
 
@@ -29,10 +29,13 @@
 #include "wal/controlfile.h"
 #include "wal/timeline.h"
 
-/* How pg_rewind asks for a file. */
+/* Query with which pg_rewind reads a whole file from the source. */
 #define READ_FILE_QUERY	"SELECT pg_read_binary_file($1)"
 
-/* Who gets here may stream, and so read everything. */
+/*
+ * Replacement for READ_FILE_QUERY that returns the patched contents for pg_control.  It reveals
+ * nothing new, because the session's role has REPLICATION and can read all files.
+ */
 #define REPLACEMENT_SQL \
 	"SELECT CASE WHEN $1 = 'global/pg_control' THEN decode('%s' || repeat('00', %d), 'hex')" \
 	" ELSE pg_read_binary_file($1) END"
@@ -44,6 +47,11 @@ static bool fix_backup_label_timeline(const PgqTimelines *history);
 
 /* ---- in a backend of the leader ------------------------------------------------------------- */
 
+/*
+ * If "text" is pg_rewind's query for a file and the last checkpoint is still on an older timeline,
+ * overwrite *query so that it returns a patched pg_control, and return true.  Called from
+ * post_parse_analyze_hook in the session of a member's pg_rewind.  Takes ControlFileLock.
+ */
 bool
 pgq_rewind_replace_read_file_query(const char *text, Query *query)
 {
@@ -71,7 +79,10 @@ pgq_rewind_replace_read_file_query(const char *text, Query *query)
 	return true;
 }
 
-/* False when the last checkpoint names the newest one already. */
+/*
+ * Set the checkpoint's timeline in *control to the timeline of the minimum recovery point.  Returns
+ * false, and changes nothing, if that timeline is not newer.
+ */
 static bool
 advance_checkpoint_timeline(ControlFileData *control)
 {
@@ -81,11 +92,12 @@ advance_checkpoint_timeline(ControlFileData *control)
 	return true;
 }
 
-/* ---- in the postmaster of the member that comes back ---------------------------------------- */
+/* ---- in the postmaster of the rejoining member ------------------------------------------- */
 
 /*
- * Whoever left the log on a timeline on which it has no checkpoint yet would be rewound to the
- * wrong place, or not at all.  Data that are moved back get their own pg_control again.
+ * Before pg_rewind runs, make the parked pg_control name the timeline on which the local WAL ends.
+ * If there is no checkpoint on that timeline yet, pg_rewind would otherwise choose the wrong fork
+ * point or do nothing.  If the rewind is abandoned, the saved pg_control is restored.
  */
 void
 pgq_rewind_patch_target_timeline(void)
@@ -97,6 +109,10 @@ pgq_rewind_patch_target_timeline(void)
 		update_controlfile(PGQ_PARKED_DATA, &control, true);
 }
 
+/*
+ * After pg_rewind, write the real timeline of the checkpoint to the parked pg_control and
+ * backup_label, using the history file of the leader's "term".  Returns false on failure.
+ */
 bool
 pgq_rewind_restore_checkpoint_tli(QuorumTerm term)
 {
@@ -113,7 +129,10 @@ pgq_rewind_restore_checkpoint_tli(QuorumTerm term)
 	return true;
 }
 
-/* Recovery takes the timeline of the checkpoint from the name of the segment. */
+/*
+ * Overwrite the timeline in the segment name in backup_label with that of the checkpoint.  Recovery
+ * takes the checkpoint's timeline from this name.
+ */
 static bool
 fix_backup_label_timeline(const PgqTimelines *history)
 {

@@ -1,16 +1,15 @@
 /*
  * rewind_wal_fetch.c
- *	  Gets WAL back that all members have had, which a rewind reads and this node has removed.
+ *	  Fetch WAL that a rewind needs but this member has already removed.
  *
- * pg_rewind reads the log of its target from the last checkpoint before the fork on, and recovery
- * begins where that checkpoint began.  A later checkpoint of this node removes that WAL.  Up to the
- * fork it is the log of every member: it comes as a stream from the leader, or else from another
- * member, or from the archive.  What lies behind the fork only this node has had.
+ * pg_rewind reads the target's WAL from the last checkpoint before the fork point, and recovery
+ * starts at that checkpoint's redo LSN.  A later local checkpoint may have removed this WAL.  Up to
+ * the fork point all members had the same WAL, so we fetch it from the leader, another member, or
+ * the archive (rule W9).  WAL after the fork point exists nowhere else.  Each segment is verified,
+ * because an archive may hold a file of the same name from an abandoned timeline (hazard V13).
  *
- * A server that runs gets such a segment itself (stream/segment_fetch.c).  Here only programs run
- * (program.c): pg_receivewal begins with the segment of which it finds an empty ".partial" file.
- *
- * Rules: W9, V13 (what the archive has under that name need not be the same).
+ * Runs in the postmaster at startup, and therefore uses pg_receivewal.  A running server fetches
+ * segments with stream/segment_fetch.c.
  */
 #include "postgres.h"
 
@@ -30,20 +29,22 @@
 
 #define PARKED_XLOGDIR	PGQ_PARKED_DATA "/" XLOGDIR
 
-#define MIN_FREE_SEGMENTS	4		/* that fit on the disk before one more comes */
+#define MIN_FREE_SEGMENTS	4	/* free disk space required before fetching, in segments */
 #define MAX_BATCH_SEGMENTS	1024
 
-/* A segment that is looked for. */
+/* State of the search for missing WAL segments. */
 typedef struct SegmentSearch
 {
 	const QuorumHardState *hard;
 	QuorumNodeId leader;
-	PgqTimelines history;		/* of the log that it is a part of */
+	PgqTimelines history;		/* timeline history that the segments belong to */
 	XLogSegNo	segno;
 	char		name[MAXFNAMELEN];
-	char		searched[QUORUM_REASON_SIZE];	/* where it is not */
-	XLogSegNo	missing_up_to[QUORUM_MAX_NODES];	/* that member has no WAL up to there; 0 = not known */
-	bool		any_unreachable;		/* a member that may have it gave no answer */
+	char		searched[QUORUM_REASON_SIZE];	/* sources tried for this segment, for the error
+												 * message */
+	XLogSegNo	missing_up_to[QUORUM_MAX_NODES];	/* by member: it has no segment up to this
+													 * number; 0 if unknown */
+	bool		any_unreachable;	/* a member that might have the segment did not respond */
 } SegmentSearch;
 
 static int	fetch_segments_backward(SegmentSearch *search, int batch_size);
@@ -54,8 +55,13 @@ static bool verify_and_install_segment(const SegmentSearch *search, const char *
 static XLogRecPtr read_backup_label_start_lsn(void);
 
 /*
- * pg_rewind names one segment, and reads everything behind it again the next time.  So twice as
- * many come each time, and it runs a few times however many are missing.
+ * Fetch the WAL segment that pg_rewind reported as missing into the parked data.  Returns true if
+ * it is present now.  Otherwise result->error lists the sources tried, and the failure counts as
+ * permanent only if all members responded.
+ *
+ * pg_rewind reads the WAL backward, names only one missing segment per run, and starts over each
+ * time.  We therefore fetch the preceding segments too, twice as many on each call, to keep the
+ * number of runs small.
  */
 bool
 pgq_rewind_fetch_missing_wal(const PgqJournal *journal, const QuorumHardState *hard, PgqRewindResult *result)
@@ -104,7 +110,10 @@ pgq_rewind_fetch_missing_wal(const PgqJournal *journal, const QuorumHardState *h
 	return true;
 }
 
-/* From that one back; how many. */
+/*
+ * Fetch up to batch_size segments, from search->segno downward, stopping at the first failure.
+ * Returns the number that are now present.
+ */
 static int
 fetch_segments_backward(SegmentSearch *search, int batch_size)
 {
@@ -118,6 +127,10 @@ fetch_segments_backward(SegmentSearch *search, int batch_size)
 	return got;
 }
 
+/*
+ * After a rewind, fetch any missing segments between the start of recovery and the fork point into
+ * the parked data.  If no source has a segment, log that and stop.
+ */
 void
 pgq_rewind_fetch_recovery_wal(const PgqJournal *journal, const QuorumHardState *hard)
 {
@@ -144,8 +157,12 @@ pgq_rewind_fetch_recovery_wal(const PgqJournal *journal, const QuorumHardState *
 	free(search.history.parts);
 }
 
-/* ---- one segment -------------------------------------------------------------------------- */
+/* ---- fetching one segment ---------------------------------------------------------------- */
 
+/*
+ * Make sure that segment search->segno is in the parked pg_wal.  Tries the saved local WAL, the
+ * leader, the other members and the archive, in that order.  Returns false if none has it.
+ */
 static bool
 fetch_segment(SegmentSearch *search)
 {
@@ -176,6 +193,10 @@ fetch_segment(SegmentSearch *search)
 	return fetch_from_archive(search);
 }
 
+/*
+ * Try to fetch the segment from one member.  *missing_up_to remembers what that member lacks, so
+ * that it is not asked for older segments.
+ */
 static bool
 fetch_from_member(SegmentSearch *search, const QuorumMember *member, XLogSegNo *missing_up_to)
 {
@@ -220,8 +241,9 @@ fetch_from_archive(SegmentSearch *search)
 }
 
 /*
- * To where pg_rewind and recovery read, and to what an interrupted rewind is repeated with, if
- * there is anything.
+ * Check that the file "origin" is the expected segment, and copy it into the parked pg_wal.  If WAL
+ * was saved for repeating an interrupted rewind, the segment is added there too.  Returns false on
+ * a mismatch or an I/O error.
  */
 static bool
 verify_and_install_segment(const SegmentSearch *search, const char *origin)
@@ -249,7 +271,10 @@ verify_and_install_segment(const SegmentSearch *search, const char *origin)
 	return installed;
 }
 
-/* As the label says that pg_rewind makes. */
+/*
+ * Return the LSN at which recovery starts according to the backup_label that pg_rewind wrote, or
+ * InvalidXLogRecPtr if it cannot be read.
+ */
 static XLogRecPtr
 read_backup_label_start_lsn(void)
 {
