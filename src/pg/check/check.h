@@ -1,6 +1,6 @@
 /*
  * check.h
- *	  What quorum.check() looks at.
+ *	  Declarations of the individual checks behind quorum.check().
  */
 #ifndef PGQ_CHECK_H
 #define PGQ_CHECK_H
@@ -11,35 +11,32 @@
 
 /* ---- check_archive.c --------------------------------------------------- */
 
-/* Tells one finding; detail and hint may be NULL. */
+/*
+ * Callback that reports one finding of quorum.check().  severity is "ok", "warning" or "error";
+ * detail and hint may be NULL.
+ */
 typedef void (*PgqReportFinding) (const char *severity, const char *detail, const char *hint,
 						  const char *format,...) pg_attribute_printf(4, 5);
 
-/* Topic archive. */
 extern void pgq_check_archive(PgqReportFinding report);
 
-/* Topic slots: those that are not the cluster's. */
 extern void pgq_check_idle_slots(PgqReportFinding report);
 extern void pgq_check_logical_slots(PgqReportFinding report, const QuorumView *view);
 
 /* ---- check_certificates.c ---------------------------------------------- */
 
-/* Topic certificates. */
 extern void pgq_check_certificates(PgqReportFinding report);
 
 /* ---- check_members.c --------------------------------------------------- */
 
-/* Topic clients. */
 extern void pgq_check_degraded_members(PgqReportFinding report, const QuorumView *view);
 
 /* ---- check_members.c ------------------------------------------------ */
 
-/* Topic members. */
 extern void pgq_check_member_identities(PgqReportFinding report, const QuorumView *view);
 
 /* ---- check_logical.c --------------------------------------------- */
 
-/* Of a leader. */
 extern void pgq_check_subscriptions(PgqReportFinding report);
 
 /* ---- check_histories.c ------------------------------------------------- */

@@ -1,9 +1,9 @@
 /*
  * check_archive.c
- *	  What quorum.check() finds out about the WAL archive, and about slots that keep WAL for nobody.
+ *	  Checks of quorum.check() for the WAL archive and for unused slots that retain WAL.
  *
- * The archiver of the leader says what fails there.  How far the archive has come is known to every
- * member (walarchive/archive_progress.c).
+ * Archiver failures are visible only on the server that archives.  The progress of the archive is
+ * known to every member (see walarchive/archive_progress.c).
  */
 #include "postgres.h"
 
@@ -36,6 +36,10 @@ static void check_archive_gap(PgqReportFinding report, const PgqArchiveProgress 
 static void check_backup_after_archive_change(PgqReportFinding report, const PgqArchiveProgress *archived);
 static bool check_stale_open_segment(PgqReportFinding report);
 
+/*
+ * Report the findings of the topic "archive": gaps, differing archive commands, archiver failures
+ * and archive lag.  Reports nothing if archive_mode is off.
+ */
 void
 pgq_check_archive(PgqReportFinding report)
 {
@@ -75,9 +79,9 @@ pgq_check_archive(PgqReportFinding report)
 }
 
 /*
- * On a cluster that writes much no segment is open for so long, and archive_timeout does not
- * matter.  What counts as a change is what PostgreSQL would end a segment for
- * (CheckArchiveTimeout()).
+ * Warn, and return true, if archive_timeout is 0 and the current WAL segment has been open for
+ * longer than MAX_UNARCHIVED_AGE_S with changes in it.  A busy cluster fills segments faster and
+ * needs no timeout.  As in CheckArchiveTimeout(), only important WAL records count as changes.
  */
 static bool
 check_stale_open_segment(PgqReportFinding report)
@@ -99,8 +103,9 @@ check_stale_open_segment(PgqReportFinding report)
 }
 
 /*
- * The end of a detail: what happens then.  The time is that of an archive that takes nothing, so
- * one that is slow has more.
+ * Return sentences for an error detail that say when unarchived WAL will fill the disk, or "" if
+ * that is not imminent.  The estimate assumes that nothing is archived, so it is a lower bound if
+ * the archiver is merely slow ("fails" is false).
  */
 static const char *
 disk_full_forecast_text(bool fails)
@@ -113,6 +118,7 @@ disk_full_forecast_text(bool fails)
 					when, fails ? "" : " at the earliest");
 }
 
+/* Report an error, and return true, if the archiver of this server is failing. */
 static bool
 check_archiver_failure(PgqReportFinding report)
 {
@@ -131,7 +137,10 @@ check_archiver_failure(PgqReportFinding report)
 	return true;
 }
 
-/* A backup of a standby leaves no trace on the leader; this one, of nothing, does. */
+/*
+ * Extend a hint to take a base backup.  The leader cannot see a backup taken on a standby, so the
+ * operator must then start and stop an empty backup on the leader to clear the finding.
+ */
 static const char *
 add_standby_backup_hint(const char *hint)
 {
@@ -139,6 +148,7 @@ add_standby_backup_hint(const char *hint)
 					hint, DataDir);
 }
 
+/* Report an error if a range of WAL was never archived and no member has it. */
 static void
 check_archive_gap(PgqReportFinding report, const PgqArchiveProgress *archived)
 {
@@ -154,7 +164,10 @@ check_archive_gap(PgqReportFinding report, const PgqArchiveProgress *archived)
 		  "the WAL archive is incomplete");
 }
 
-/* On the leader alone: every member knows it. */
+/*
+ * Warn if no base backup was taken since the archive command changed.  Every member knows this, so
+ * only the leader reports it.
+ */
 static void
 check_backup_after_archive_change(PgqReportFinding report, const PgqArchiveProgress *archived)
 {
@@ -170,7 +183,10 @@ check_backup_after_archive_change(PgqReportFinding report, const PgqArchiveProgr
 		  "there is no base backup from after the change of the WAL archive");
 }
 
-/* A logical slot of the time when this node led. */
+/*
+ * Return true if this is a logical slot on a standby that remains from when the server was the
+ * leader.
+ */
 static bool
 is_leftover_logical_slot(ReplicationSlot *slot)
 {
@@ -178,6 +194,10 @@ is_leftover_logical_slot(ReplicationSlot *slot)
 		!pgq_slot_was_created_on_standby(NameStr(slot->data.name));
 }
 
+/*
+ * Warn about inactive replication slots that retain old WAL and do not belong to a member.  Logical
+ * slots are reported only if they remain from an earlier leadership or the disk will soon be full.
+ */
 void
 pgq_check_idle_slots(PgqReportFinding report)
 {
@@ -188,7 +208,10 @@ pgq_check_idle_slots(PgqReportFinding report)
 	char		when[64];
 	bool		soon;
 
-	/* O2 */
+	/*
+	 * Estimate when free disk space falls to the level at which the WAL of such slots is discarded
+	 * (rule O2).
+	 */
 	pgq_wal_space_get(&space);
 	seconds = pgq_wal_secs_to_write(space.free_bytes - (RecoveryInProgress() ? space.very_low_threshold : space.critical_threshold));
 	soon = pgq_format_time_until(seconds, when, sizeof(when));

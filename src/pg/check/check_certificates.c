@@ -1,13 +1,13 @@
 /*
  * check_certificates.c
- *	  What quorum.check() finds out about the certificates of this server.
+ *	  Checks of quorum.check() for the SSL certificates of this server.
  *
- * Streams that exist do not notice that a certificate has expired: the next failover does, when
- * every member connects again.  So a certificate is named before, while there is time for another
- * one.  What counts as soon depends on how long it lasts, as some are renewed each day.
+ * An expired certificate does not affect established streams, but it breaks the next failover, when
+ * all members reconnect.  We therefore warn while there is time to renew it.  The warning period
+ * depends on the certificate's lifetime, because some are renewed daily.
  *
- * PostgreSQL reads its own files at a start and a reload.  One that was replaced since is named, as
- * the certificate in memory may expire.
+ * PostgreSQL reads its SSL files only at startup and reload.  We also report files replaced since
+ * then, because the certificate in memory may still expire.
  */
 #include "postgres.h"
 
@@ -26,12 +26,13 @@
 
 #define SECONDS_PER_DAY			INT64CONST(86400)
 #define WARN_MAX_SECONDS	(21 * SECONDS_PER_DAY)
-#define WARN_LIFETIME_DIVISOR	5			/* of its whole time */
+#define WARN_LIFETIME_DIVISOR	5	/* warn in the last fifth of the lifetime, but at most
+									 * WARN_MAX_SECONDS ahead */
 
-/* Seconds. */
+/* Validity period of a certificate, in seconds. */
 typedef struct Validity
 {
-	int64		remaining_s;			/* < 0: it has expired */
+	int64		remaining_s;	/* negative if it has expired */
 	int64		lifetime_s;
 } Validity;
 
@@ -46,9 +47,12 @@ seconds_between(const ASN1_TIME *from, const ASN1_TIME *to)
 }
 
 /*
- * Of a chain each certificate is needed, so that the first one that expires counts.  Of
- * authorities one may do, as a file has the old one beside the new one for a while: the last one
- * counts.  False: there is none in this file, or it cannot be read.
+ * Read the validity of the certificates in a PEM file.  Returns false if the file is unreadable or
+ * contains none.
+ *
+ * A chain needs all its certificates, so we return the one that expires first.  For a CA file we
+ * return the one that expires last, since the old and the new CA are listed together during a
+ * rotation.
  */
 static bool
 read_certificate_validity(const char *path, bool is_ca_file, Validity *validity)
@@ -69,11 +73,15 @@ read_certificate_validity(const char *path, bool is_ca_file, Validity *validity)
 		any_read = true;
 		X509_free(certificate);
 	}
-	ERR_clear_error();			/* the end of the file is one */
+	ERR_clear_error();			/* OpenSSL reports the end of the file as an error */
 	FreeFile(file);
 	return any_read;
 }
 
+/*
+ * Report whether the certificate file has expired or will expire soon.  "setting" names the setting
+ * that refers to it.
+ */
 static void
 check_certificate_expiry(PgqReportFinding report, const char *path, bool is_ca_file, const char *setting)
 {
@@ -96,7 +104,10 @@ check_certificate_expiry(PgqReportFinding report, const char *path, bool is_ca_f
 			  validity.remaining_s / SECONDS_PER_DAY);
 }
 
-/* A tool that replaces a file may give it an older time of change, but not another ctime. */
+/*
+ * Warn if the file changed after the last configuration reload.  We use the ctime, because a tool
+ * that replaces a file can backdate its mtime.
+ */
 static void
 check_file_changed_since_reload(PgqReportFinding report, const char *path, const char *setting)
 {
@@ -111,7 +122,10 @@ check_file_changed_since_reload(PgqReportFinding report, const char *path, const
 		  "the file \"%s\" was replaced, and is not in use yet", path);
 }
 
-/* Of the server itself.  A file that is not in use yet is looked at, too: a reload changes that. */
+/*
+ * Check the files in the server's ssl_ settings.  We check the expiry of the file on disk even if
+ * it is not loaded yet, because the next reload will load it.
+ */
 static void
 check_server_ssl_files(PgqReportFinding report)
 {
@@ -137,6 +151,10 @@ check_server_ssl_files(PgqReportFinding report)
 	}
 }
 
+/*
+ * Report the findings of the topic "certificates", for the server's SSL files and for those named
+ * in quorum.conninfo.
+ */
 void
 pgq_check_certificates(PgqReportFinding report)
 {

@@ -1,10 +1,10 @@
 /*
  * check_histories.c
- *	  What quorum.check() finds out about the history files in pg_wal.
+ *	  Check of quorum.check() for the total size of the timeline history files.
  *
- * Each has a line for every timeline before it, and is shortened when the WAL of its timeline is
- * gone (walarchive/archive_history.c).  So they are large only if the leader changes all the time, or WAL is
- * kept for very long.
+ * Each history file has a line for every earlier timeline, and is truncated once the WAL of its
+ * timeline is gone (see walarchive/archive_history.c).  The files therefore grow large only if the
+ * leader changes constantly or WAL is retained for very long.
  */
 #include "postgres.h"
 
@@ -14,8 +14,11 @@
 
 #include "check.h"
 
-#define WARN_TOTAL_MB		256			/* 600 timelines with WAL, after 10,000 changes of the leader */
+#define WARN_TOTAL_MB		256	/* about 600 timelines with WAL, after 10,000 changes of leader */
 
+/*
+ * Warn if the timeline history files in pg_wal take WARN_TOTAL_MB or more.
+ */
 void
 pgq_check_history_file_size(PgqReportFinding report)
 {

@@ -1,12 +1,12 @@
 /*
  * check_logical.c
- *	  What quorum.check() finds out about logical slots: could their subscribers go on elsewhere?
+ *	  Checks of quorum.check() for logical replication slots and subscriptions.
  *
- * What quorum.check() finds out about subscriptions that no process serves.
+ * The slot checks report whether subscribers could continue after a failover.
  *
- * A server that is restored from a backup takes nothing from the publishers of its old cluster
- * (boot/restored_backup.c).  If that cluster is gone and this server leads a new one, PostgreSQL does not
- * tell that its subscriptions stand still, and publishers keep their WAL.
+ * The subscription check matters after a restore, which sets max_logical_replication_workers to 0
+ * (see boot/restored_backup.c).  If the restored server then leads a new cluster, PostgreSQL does
+ * not report that its subscriptions are stalled, and the publishers retain WAL.
  */
 #include "postgres.h"
 
@@ -23,8 +23,9 @@
 #include "stream/switchover_target.h"
 
 /*
- * A preferred member does not take the leadership back as long as a slot would be lost with that
- * (G6).  One that nobody reads is never copied, if its WAL is older than what is there.
+ * Warn if a preferred member cannot take over as leader because it lacks a copy of a logical slot
+ * (rule G6).  This can last forever: a slot that no client reads is never copied if it needs WAL
+ * that the standby no longer has.
  */
 static void
 check_preferred_member_has_slots(PgqReportFinding report, const QuorumView *view)
@@ -47,6 +48,10 @@ check_preferred_member_has_slots(PgqReportFinding report, const QuorumView *view
 			  "a logical replication slot keeps \"%s\" from leading", lacking->member.name);
 }
 
+/*
+ * On the leader, report whether its logical slots are copied to a standby and would thus survive a
+ * failover.
+ */
 void
 pgq_check_logical_slots(PgqReportFinding report, const QuorumView *view)
 {
@@ -75,6 +80,10 @@ pgq_check_logical_slots(PgqReportFinding report, const QuorumView *view)
 	check_preferred_member_has_slots(report, view);
 }
 
+/*
+ * Warn if there are enabled subscriptions although max_logical_replication_workers is 0.  Called on
+ * the leader.
+ */
 void
 pgq_check_subscriptions(PgqReportFinding report)
 {

@@ -1,8 +1,9 @@
 /*
  * check_members.c
- *	  What quorum.check() finds out about members with which clients would miss something.
+ *	  Checks of quorum.check() for degraded, duplicated and misconfigured members.
  *
- * What quorum.check() says of members that two servers claim to be, or that have another secret.
+ * Reports members that would serve clients poorly as leader, node IDs that two servers claim, and
+ * members with a different cluster secret.
  */
 #include "postgres.h"
 
@@ -13,7 +14,10 @@
 #include "net/shared_strings.h"
 #include "sql/sql.h"
 
-/* E14.  Others lead first, and when they cannot, clients miss this. */
+/*
+ * Report, under the topic "clients", each voter that serves clients in a degraded way as leader, or
+ * would do so.  Elections prefer other members, but choose a degraded one if they must (rule E14).
+ */
 void
 pgq_check_degraded_members(PgqReportFinding report, const QuorumView *view)
 {
@@ -36,7 +40,11 @@ pgq_check_degraded_members(PgqReportFinding report, const QuorumView *view)
 	}
 }
 
-/* Connections last through a reload: a secret that does not fit shows when one breaks. */
+/*
+ * Return true if the member at this index is connected, but has a cluster secret that this server
+ * no longer accepts.  Connections survive a reload, so the mismatch would otherwise show only at
+ * the next reconnect.
+ */
 static bool
 has_mismatched_secret(const QuorumView *view, int index)
 {
@@ -46,6 +54,10 @@ has_mismatched_secret(const QuorumView *view, int index)
 		(pg_atomic_read_u32(&pgq_shared->secret_rejected_mask) >> index & 1) != 0;
 }
 
+/*
+ * Report, under the topic "members", each member that two servers claim to be or that has a
+ * different cluster secret.
+ */
 void
 pgq_check_member_identities(PgqReportFinding report, const QuorumView *view)
 {

@@ -1,8 +1,11 @@
 /*
  * placement.c
- *	  SQL functions about places: zone and site of a member, what loss is survived, who leads next.
+ *	  SQL functions for zones, sites and the preferred leader.
  *
- * Not here: what they mean (src/core/quorum_placement.c, quorum_zones.c, quorum_preferred.c).
+ * These functions set a member's zone, site and leader preference, choose which loss the cluster
+ * must survive, and report these values and the expected next leader.  They run in the calling
+ * backend and pass changes to the quorum worker.  The logic is in src/core: quorum_placement.c,
+ * quorum_zones.c and quorum_preferred.c.
  */
 #include "postgres.h"
 
@@ -22,6 +25,10 @@ PG_FUNCTION_INFO_V1(pgq_get_survival);
 PG_FUNCTION_INFO_V1(pgq_get_learners);
 PG_FUNCTION_INFO_V1(pgq_get_next_leader);
 
+/*
+ * Common code of quorum.set_member_zone() and quorum.set_member_site(): validate the new value and
+ * submit the request on the leader.
+ */
 static void
 set_member_zone_or_site(QuorumAdminType type, FunctionCallInfo fcinfo)
 {
@@ -40,7 +47,10 @@ set_member_zone_or_site(QuorumAdminType type, FunctionCallInfo fcinfo)
 	pgq_ask_leader(&request, name, pgq_timeout_arg(fcinfo, 2));
 }
 
-/* quorum.set_member_zone(name text, zone text, timeout interval): null or empty = none */
+/*
+ * SQL function quorum.set_member_zone(name text, zone text, timeout interval).  Assigns a member to
+ * a zone; NULL or an empty string removes its zone.
+ */
 Datum
 pgq_set_member_zone(PG_FUNCTION_ARGS)
 {
@@ -48,7 +58,10 @@ pgq_set_member_zone(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
-/* quorum.set_member_site(name text, site text, timeout interval): null = that of the voters */
+/*
+ * SQL function quorum.set_member_site(name text, site text, timeout interval).  Assigns a member to
+ * a site; NULL means the site of the voters.
+ */
 Datum
 pgq_set_member_site(PG_FUNCTION_ARGS)
 {
@@ -56,7 +69,10 @@ pgq_set_member_site(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
-/* quorum.set_member_preferred(name text, preferred bool, timeout interval) */
+/*
+ * SQL function quorum.set_member_preferred(name text, preferred bool, timeout interval).  Sets
+ * whether the member is preferred as the leader.
+ */
 Datum
 pgq_set_member_preferred(PG_FUNCTION_ARGS)
 {
@@ -68,7 +84,10 @@ pgq_set_member_preferred(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
-/* quorum.survive(what text, timeout interval) */
+/*
+ * SQL function quorum.survive(what text, timeout interval).  Sets whether the cluster must survive
+ * the loss of a 'zone' or only of a 'server'.
+ */
 Datum
 pgq_survive(PG_FUNCTION_ARGS)
 {
@@ -85,7 +104,10 @@ pgq_survive(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
-/* quorum.get_places(): node_id, zone, preferred, site, upstream of each member */
+/*
+ * SQL function quorum.get_places().  Returns node_id, zone, preferred, site and upstream for each
+ * member.
+ */
 Datum
 pgq_get_places(PG_FUNCTION_ARGS)
 {
@@ -110,7 +132,11 @@ pgq_get_places(PG_FUNCTION_ARGS)
 	return (Datum) 0;
 }
 
-/* quorum.get_learners(): node_id, data_age if it is late, what it becomes when it has caught up */
+/*
+ * SQL function quorum.get_learners().  Returns a row for each delayed standby and each member that
+ * is still catching up: node_id, the age of a delayed standby's data, and the kind that the member
+ * will have once it has caught up.
+ */
 Datum
 pgq_get_learners(PG_FUNCTION_ARGS)
 {
@@ -135,7 +161,11 @@ pgq_get_learners(PG_FUNCTION_ARGS)
 	return (Datum) 0;
 }
 
-/* quorum.get_survival(): survives, fatal_zone; one row, also on a server that is no member */
+/*
+ * SQL function quorum.get_survival().  Returns one row: the loss that the cluster is configured to
+ * survive, and a zone whose loss would stop it now.  Both are NULL on a server that is not a
+ * member.
+ */
 Datum
 pgq_get_survival(PG_FUNCTION_ARGS)
 {
@@ -150,7 +180,11 @@ pgq_get_survival(PG_FUNCTION_ARGS)
 	return (Datum) 0;
 }
 
-/* quorum.get_next_leader(): next_leader, next_lacks; one row, also on a server that is no member */
+/*
+ * SQL function quorum.get_next_leader().  Returns one row: the member expected to win a failover,
+ * how service would be degraded with it as leader, and whether that degradation is severe.  All are
+ * NULL if there is no such member.
+ */
 Datum
 pgq_get_next_leader(PG_FUNCTION_ARGS)
 {

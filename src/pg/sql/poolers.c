@@ -1,15 +1,16 @@
 /*
  * poolers.c
- *	  Stops the pgbouncers of quorum.pgbouncer while the leader changes.
+ *	  Pause the pgbouncers listed in quorum.pgbouncer during a switchover.
  *
- * This server restarts behind the hand-over, and somebody has to let them go on then.  So the
- * command pg_quorum does it, in a process that outlives the server (src/bin/cluster/pgbouncer_pause.c): it
- * stops them, says so, and lets them go on when its input ends.
+ * The old leader restarts after the handover, so it cannot resume the pgbouncers itself.  The
+ * backend that runs the switchover therefore starts the pg_quorum command as a helper process that
+ * outlives the server (src/bin/cluster/pgbouncer_pause.c).  The helper pauses the pgbouncers,
+ * reports the result, and resumes them when its standard input is closed.
  *
- * A service manager or a container kills what is left when the first process of a server has ended.
- * So a server that is told to end meanwhile waits for that process.
+ * A service manager or container runtime kills all remaining processes when the postmaster exits.
+ * A postmaster that is shut down during a switchover therefore waits for the helper.
  *
- * Not here: what the leader does about clients that come another way (commit/drain.c).
+ * Clients that connect directly are handled in commit/drain.c.
  */
 #include "postgres.h"
 
@@ -28,16 +29,20 @@
 #include "sql.h"
 
 #define POOLERS_MAX		16
-#define PAUSE_TIMEOUT_US		(6 * UINT64CONST(1000000))	/* until they stand still */
+#define PAUSE_TIMEOUT_US		(6 * UINT64CONST(1000000))	/* wait for all pgbouncers to pause */
 #define POLL_MS			50
 #define PROGRAM			"pg_quorum"
 #define SUBCOMMAND		"pgbouncer"
-#define EXIT_WAIT_US			(15 * UINT64CONST(1000000))	/* it tries 10 s to find the next leader */
+#define EXIT_WAIT_US			(15 * UINT64CONST(1000000))	/* the helper searches for the new
+															 * leader for up to 10 s */
 
 static char *pgbouncer_conninfos = "";
-static int	helper_stdin = -1;		/* its input */
+static int	helper_stdin = -1;	/* pipe to the helper's standard input, or -1 */
 
-/* Takes the next connection string off the text; NULL: there is none. */
+/*
+ * Return the next entry of a semicolon-separated list of connection strings, or NULL at its end.
+ * Modifies the list and advances *text.
+ */
 static char *
 next_conninfo(char **text)
 {
@@ -53,7 +58,11 @@ next_conninfo(char **text)
 	return conninfo;
 }
 
-/* Every user may read the arguments of a program, and who may monitor reads settings. */
+/*
+ * Return NULL if the connection string is acceptable, or else an error detail.  Passwords are
+ * rejected, because every OS user can read a program's arguments and monitoring roles can read
+ * settings.
+ */
 static const char *
 validate_conninfo(const char *conninfo)
 {
@@ -70,6 +79,7 @@ validate_conninfo(const char *conninfo)
 	return "A connection string has keywords and values, such as \"host=pool1 port=6432 user=admin\".";
 }
 
+/* GUC check hook for quorum.pgbouncer. */
 static bool
 check_pgbouncer_setting(char **value, void **extra, GucSource source)
 {
@@ -92,6 +102,9 @@ check_pgbouncer_setting(char **value, void **extra, GucSource source)
 	return error == NULL;
 }
 
+/*
+ * Define the setting quorum.pgbouncer.  Must be called before the "quorum" prefix is reserved.
+ */
 void
 pgq_poolers_init(void)
 {
@@ -102,7 +115,10 @@ pgq_poolers_init(void)
 							   NULL);
 }
 
-/* The program writes one byte when it has done what it could: 'y' if all of them stand still. */
+/*
+ * Wait for the one-byte reply of the helper, and return true if it is 'y', meaning that all
+ * pgbouncers are paused.  Returns false on timeout, query cancel or termination.
+ */
 static bool
 wait_until_paused(int output)
 {
@@ -116,6 +132,10 @@ wait_until_paused(int output)
 	return line.revents != 0 && read(output, &answer, 1) == 1 && answer == 'y';
 }
 
+/*
+ * Start the helper process and wait until it has paused the pgbouncers in quorum.pgbouncer.  If one
+ * cannot be paused, this only raises a warning.
+ */
 void
 pgq_poolers_pause(void)
 {
@@ -142,6 +162,10 @@ pgq_poolers_pause(void)
 				 errdetail("Its clients may see errors. The server log says why.")));
 }
 
+/*
+ * Tell the helper process to resume the pgbouncers as soon as they can reach a leader.  This also
+ * happens implicitly when the calling process exits.
+ */
 void
 pgq_poolers_resume(void)
 {
@@ -150,9 +174,13 @@ pgq_poolers_resume(void)
 	helper_stdin = -1;
 }
 
-/* ---- in the postmaster, at its end ---------------------------------------------------------- */
+/* ---- at postmaster exit ------------------------------------------------------------------ */
 
-/* One that this server has sent off, in an earlier life perhaps: it has the same directory. */
+/*
+ * Return true if the process is a pgbouncer helper of this server, possibly from an earlier
+ * incarnation.  It is recognized by its command line and by having our data directory as its
+ * working directory.
+ */
 static bool
 is_pause_helper(pid_t pid)
 {
@@ -178,6 +206,10 @@ is_pause_helper(pid_t pid)
 		helper_cwd.st_ino == data_dir.st_ino;
 }
 
+/*
+ * on_proc_exit callback of the postmaster that waits up to EXIT_WAIT_US for all pgbouncer helpers
+ * to finish.
+ */
 static void
 wait_for_pause_helper_exit(int code, Datum arg)
 {
@@ -197,6 +229,11 @@ wait_for_pause_helper_exit(int code, Datum arg)
 	}
 }
 
+/*
+ * Make the postmaster wait for the pgbouncer helper before it exits.  Must be called before
+ * pgq_restart_init(): exit callbacks run in reverse order, so an in-place restart then does not
+ * wait.
+ */
 void
 pgq_poolers_register_exit_wait(void)
 {

@@ -1,8 +1,10 @@
 /*
  * refusal_errors.c
- *	  A refusal of the core as an error, and what a server needs that takes no part.
+ *	  Report a request that the consensus state machine refused as an ERROR.
  *
- * SQLSTATE, text and hint of the former are those of quorum_words.c.
+ * The SQLSTATE, message and hint come from the table in quorum_words.c.  This file also provides
+ * the hint for a server that does not participate in a cluster.  Runs in the backend that made the
+ * request.
  */
 #include "postgres.h"
 
@@ -13,7 +15,7 @@
 #include "sql.h"
 #include "core/quorum_members.h"
 
-/* Votes of a zone; NULL: all. */
+/* Return the number of voting members in the zone, or in the whole cluster if zone is NULL. */
 static int
 count_votes_in_zone(const QuorumView *view, const char *zone)
 {
@@ -29,7 +31,11 @@ count_votes_in_zone(const QuorumView *view, const char *zone)
 	return votes;
 }
 
-/* A text of the table, with what it says of that member. */
+/*
+ * Return a palloc'd copy of a message from quorum_words.c with its placeholders expanded.  %d is
+ * the data directory.  %n, %i, %a, %z and %s are the member's name, ID, address, zone and site.  %v
+ * is the number of votes in its zone, and %t the total number.
+ */
 static const char *
 expand_message_template(const char *text, const QuorumView *view, const QuorumMember *member)
 {
@@ -61,6 +67,11 @@ expand_message_template(const char *text, const QuorumView *view, const QuorumMe
 	return result.data;
 }
 
+/*
+ * Raise the ERROR for a refused request.  blocking_member is the member that caused the refusal, or
+ * 0.  "reason" is the message if the refusal comes with its own text instead of one from
+ * quorum_words.c.
+ */
 void
 pgq_raise_refusal_error(QuorumRefusal refusal, QuorumNodeId blocking_member, const char *reason)
 {
@@ -80,8 +91,11 @@ pgq_raise_refusal_error(QuorumRefusal refusal, QuorumNodeId blocking_member, con
 			 words->hint != NULL ? errhint("%s", expand_message_template(words->hint, view, member)) : 0));
 }
 
-/* ---- a server that takes no part --------------------------------------------------------- */
+/* ---- servers that do not participate in a cluster ---------------------------------------- */
 
+/*
+ * Return a hint that tells the operator how to make this server participate in a cluster.
+ */
 const char *
 pgq_nonparticipant_hint(void)
 {

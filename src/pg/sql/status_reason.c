@@ -1,6 +1,13 @@
 /*
  * status_reason.c
- *	  The texts of the views that say what is wrong, and why something is not so.
+ *	  Build the "reason" texts of the status views.
+ *
+ * The texts explain what is wrong with this server, why a member cannot become the leader, and why
+ * a standby does not count toward the commit quorum.  Runs in the backend that reads a view or
+ * calls quorum.check().
+ *
+ * The describe_ functions write to a buffer of QUORUM_REASON_SIZE bytes, and leave it unchanged if
+ * their condition does not apply.
  */
 #include "sql.h"
 
@@ -18,7 +25,7 @@
 #include "wal/wal_space.h"
 #include "walarchive/walarchive.h"
 
-#define REPLAY_STALL_SECONDS	30	/* that replay may take for one record, with a slow disk */
+#define REPLAY_STALL_SECONDS	30	/* time that replaying one record may take on a slow disk */
 
 static void
 describe_pause(const QuorumView *view, char *buffer)
@@ -27,7 +34,10 @@ describe_pause(const QuorumView *view, char *buffer)
 			 timestamptz_to_str(pgq_unix_us_to_timestamptz(view->paused_until)));
 }
 
-/* The others dial what the member set says, this node listens on its setting. */
+/*
+ * Write a message if quorum.address, on which this server listens, differs from the address in the
+ * member set, to which the other members connect.
+ */
 static void
 describe_address_mismatch(const QuorumView *view, char *buffer)
 {
@@ -43,7 +53,10 @@ describe_address_mismatch(const QuorumView *view, char *buffer)
 			 pgq_address, self->member.host, self->member.quorum_port);
 }
 
-/* Who could open the gate of this leader does not stream: that node knows why. */
+/*
+ * On a leader whose commit gate is closed, name a voter that is reachable but does not stream in
+ * this term.  That voter's own status gives the cause.
+ */
 static void
 describe_closed_gate(const QuorumView *view, char *buffer)
 {
@@ -62,13 +75,19 @@ describe_closed_gate(const QuorumView *view, char *buffer)
 	}
 }
 
-/* It answers on its quorum port, and neither side believes the other one. */
+/*
+ * Return true if the member responds on its quorum port, but authentication fails because it has a
+ * different cluster secret.
+ */
 static bool
 has_different_secret(const QuorumView *view, const QuorumMemberView *member)
 {
 	return (pg_atomic_read_u32(&pgq_shared->secret_mismatch_mask) >> (member - view->members) & 1) != 0;
 }
 
+/*
+ * Return true if two servers claim to be this member.  "member" must point into view->members.
+ */
 bool
 pgq_member_is_duplicated(const QuorumView *view, const QuorumMemberView *member)
 {
@@ -87,8 +106,9 @@ describe_duplicated_member(const QuorumView *view, char *buffer)
 }
 
 /*
- * Without a leader: how many voters are missing, and which ones to start, that with the most WAL
- * first.  "pg_quorum status" and "check" print this, and quorum.check().
+ * If there is no leader because too few voters are reachable, write how many are needed and which
+ * ones to start, the one with the most WAL first.  The text is shown by "pg_quorum status",
+ * "pg_quorum check" and quorum.check().
  */
 static void
 describe_missing_voters(const QuorumView *view, char *buffer)
@@ -100,7 +120,10 @@ describe_missing_voters(const QuorumView *view, char *buffer)
 	int			count = 0;
 	int			wrong_secret_count = 0;
 
-	/* in a pause members ask each other nothing, and do not know who runs */
+	/*
+	 * While failover is paused, members do not request votes and so do not know which others are
+	 * running.
+	 */
 	if (view->leader != QUORUM_NO_NODE || view->paused_until != 0 || missing <= 0)
 		return;
 	for (int i = 0; i < view->member_count; i++)
@@ -132,7 +155,10 @@ describe_missing_voters(const QuorumView *view, char *buffer)
 	}
 }
 
-/* Readers may hold replay up for as long as max_standby_streaming_delay lets them. */
+/*
+ * Write a message if WAL replay has been stalled for too long.  The limit includes
+ * max_standby_streaming_delay, for which queries may legitimately block replay.
+ */
 static void
 describe_stalled_replay(char *buffer)
 {
@@ -144,6 +170,7 @@ describe_stalled_replay(char *buffer)
 		snprintf(buffer, QUORUM_REASON_SIZE, PGQ_REPLAY_STALLED_TEXT " for %u s", (unsigned int) seconds);
 }
 
+/* Write a message if WAL that waits for archiving is going to fill the disk. */
 static void
 describe_archive_backlog(char *buffer)
 {
@@ -155,7 +182,11 @@ describe_archive_backlog(char *buffer)
 				 PGQ_ARCHIVE_TEXT " is behind: the disk is full %s at the earliest", when);
 }
 
-/* The most serious thing first. */
+/*
+ * Return the most serious problem of this server, for the column "reason" of quorum.status, or an
+ * empty string if there is none.  "view" may be NULL.  The result is a constant or points to
+ * "buffer" (QUORUM_REASON_SIZE bytes).
+ */
 const char *
 pgq_reason_for_node_status(const QuorumView *view, char *buffer)
 {
@@ -172,7 +203,7 @@ pgq_reason_for_node_status(const QuorumView *view, char *buffer)
 		return buffer;
 
 	describe_duplicated_member(view, buffer);
-	/* others that look for this node elsewhere are not heard */
+	/* A wrong address explains why no leader is known, so report it before missing voters. */
 	if (buffer[0] == '\0' && view->leader == QUORUM_NO_NODE)
 		describe_address_mismatch(view, buffer);
 	if (buffer[0] == '\0')
@@ -208,6 +239,10 @@ pgq_reason_for_node_status(const QuorumView *view, char *buffer)
 	return buffer;
 }
 
+/*
+ * Return why the member could not become the leader, as far as this server knows, or NULL if it
+ * could.  The result may point to "buffer" (QUORUM_REASON_SIZE bytes).
+ */
 const char *
 pgq_reason_not_electable(const QuorumView *view, const QuorumMemberView *member, char *buffer)
 {
@@ -233,6 +268,10 @@ pgq_reason_not_electable(const QuorumView *view, const QuorumMemberView *member,
 	return view->paused_until != 0 && !member->is_leader ? buffer : NULL;
 }
 
+/*
+ * Return the most fundamental reason why the member's acknowledgements do not count toward the
+ * commit quorum, or NULL if they do.  "state" is the state of its walsender.
+ */
 const char *
 pgq_reason_not_counted(const QuorumView *view, const QuorumMemberView *member, const char *state)
 {
