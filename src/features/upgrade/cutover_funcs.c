@@ -1,9 +1,14 @@
 /*
  * cutover_funcs.c
- *	  SQL functions of two clusters that follow each other: which of them takes writes of clients.
+ *	  SQL functions that switch client writes between two clusters.
  *
- * Not here: what a turn means (src/core/quorum_cutover.c), nor what a standby cluster refuses
- * (commit/standby_cluster.c).
+ * During a major upgrade one cluster accepts client writes, and the other is a standby cluster that
+ * replicates from it.  Each cutover has a number, called the "turn" in SQL, which ensures that at
+ * most one of them accepts writes.
+ *
+ * These functions run in the calling backend and pass requests to the quorum worker.  The protocol
+ * is in src/core/quorum_cutover.c, and commit/standby_cluster.c rejects writes in a standby
+ * cluster.
  */
 #include "postgres.h"
 
@@ -21,6 +26,10 @@ PG_FUNCTION_INFO_V1(pgq_promote_cluster);
 PG_FUNCTION_INFO_V1(pgq_get_turn);
 PG_FUNCTION_INFO_V1(pgq_expect_clients);
 
+/*
+ * Submit a request of the given type on the leader, using the SQL arguments (turn, timeout), and
+ * wait for its result.
+ */
 static void
 send_cutover_request(FunctionCallInfo fcinfo, QuorumAdminType type)
 {
@@ -35,7 +44,10 @@ send_cutover_request(FunctionCallInfo fcinfo, QuorumAdminType type)
 	pgq_ask_leader(&request, NULL, pgq_timeout_arg(fcinfo, 1));
 }
 
-/* quorum.demote_cluster(turn int8, timeout interval): when it returns, no client can commit */
+/*
+ * SQL function quorum.demote_cluster(turn int8, timeout interval).  Makes this cluster a standby
+ * cluster.  When it returns, no client transaction can commit here.
+ */
 Datum
 pgq_demote_cluster(PG_FUNCTION_ARGS)
 {
@@ -51,7 +63,11 @@ pgq_demote_cluster(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
-/* quorum.decline_turn(turn int8, timeout interval) */
+/*
+ * SQL function quorum.decline_turn(turn int8, timeout interval).  Records that this cluster will
+ * not take over client writes in this cutover, and releases new sessions that were waiting for
+ * that.
+ */
 Datum
 pgq_decline_turn(PG_FUNCTION_ARGS)
 {
@@ -60,7 +76,10 @@ pgq_decline_turn(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
-/* quorum.promote_cluster(turn int8, timeout interval) */
+/*
+ * SQL function quorum.promote_cluster(turn int8, timeout interval).  Makes this standby cluster
+ * accept client writes.
+ */
 Datum
 pgq_promote_cluster(PG_FUNCTION_ARGS)
 {
@@ -68,7 +87,10 @@ pgq_promote_cluster(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
-/* quorum.expect_clients(): nothing to wait for where they write already */
+/*
+ * SQL function quorum.expect_clients().  Makes new sessions on the leader of a standby cluster wait
+ * a few seconds for an imminent cutover.  Does nothing if this cluster already accepts writes.
+ */
 Datum
 pgq_expect_clients(PG_FUNCTION_ARGS)
 {
@@ -82,8 +104,9 @@ pgq_expect_clients(PG_FUNCTION_ARGS)
 }
 
 /*
- * quorum.get_turn(): one row on a member, none elsewhere.  A cluster that is about to give its turn
- * away is a standby cluster already, to whoever wants to know where clients write.
+ * SQL function quorum.get_turn().  Returns whether this is a standby cluster and the number of the
+ * last cutover, or NULL on a server that is not a member.  A cluster that is being demoted is
+ * already reported as a standby cluster, so that callers do not send writes to it.
  */
 Datum
 pgq_get_turn(PG_FUNCTION_ARGS)

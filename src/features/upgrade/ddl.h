@@ -1,10 +1,11 @@
 /*
  * ddl.h
- *	  Commands that change the schema go from one cluster to another release with the rows.
+ *	  Declarations for DDL replication during a major upgrade.
  *
- * Both clusters have a table quorum_upgrade.commands, which pg_quorum upgrade makes.  The one that
- * clients write to notes each command there (ddl_capture.c).  The rows are replicated as all
- * others are, so the other cluster carries a command out at its place among them (ddl_apply.c).
+ * "pg_quorum upgrade" links two clusters by logical replication and creates the table
+ * quorum_upgrade.commands in both.  The cluster that accepts client writes inserts each DDL command
+ * into it (ddl_capture.c).  These rows are replicated like any others, so the other cluster
+ * executes each command in order with the data changes (ddl_apply.c).
  */
 #ifndef PGQ_DDL_H
 #define PGQ_DDL_H
@@ -19,73 +20,77 @@
 #define PGQ_COMMANDS_SCHEMA	"quorum_upgrade"
 #define PGQ_COMMANDS_TABLE	"commands"
 
-/* Columns of that table. */
+/* Attribute numbers of the table quorum_upgrade.commands. */
 enum
 {
 	PGQ_COMMAND_ID = 1,
 	PGQ_COMMAND_ROLE,
-	PGQ_COMMAND_SETTINGS,		/* name, value, name, value, ... */
+	PGQ_COMMAND_SETTINGS,		/* text array of alternating setting names and values */
 	PGQ_COMMAND_TEXT,
 	PGQ_COMMAND_COLUMNS = PGQ_COMMAND_TEXT
 };
 
-/* Among the settings of a command: when its transaction began. */
+/*
+ * Pseudo-setting in the settings array of a command that holds the start time of its transaction.
+ */
 #define PGQ_COMMAND_TIME	PGQ_COMMANDS_SCHEMA ".time"
 
-/* A setting of roles that have been renamed: the name before.  src/bin/upgrade/globals.c ends it. */
+/*
+ * Role-level setting that holds the previous name of a renamed role.  src/bin/upgrade/globals.c
+ * removes it.
+ */
 #define PGQ_OLD_ROLE_NAME_SETTING		PGQ_COMMANDS_SCHEMA ".name"
 
-/* A command that runs in this process, on the stack of whoever runs it. */
+/*
+ * A utility command being executed in this process.  It lives on the stack of the ProcessUtility
+ * hook; "outer" links to the enclosing command.
+ */
 typedef struct PgqDdlCommand
 {
 	struct PgqDdlCommand *outer;
 	const PlannedStmt *stmt;
-	const char *query_string;			/* the query that it is a part of */
-	bool		drops_permanent;			/* something that is not temporary */
-	const char *followup_sql;			/* a command that its success calls for; NULL = none */
+	const char *query_string;	/* whole query string, which may contain other statements */
+	bool		drops_permanent;	/* the command dropped a non-temporary object */
+	const char *followup_sql;	/* SQL to run if the command succeeds, or NULL */
 } PgqDdlCommand;
 
 extern void pgq_ddl_before_utility(PgqDdlCommand *command, const PlannedStmt *stmt, const char *text,
 							  ProcessUtilityContext context) pg_attribute_hot;
 extern void pgq_ddl_after_utility(const PgqDdlCommand *command) pg_attribute_hot;
 
-/* keyless_tables.c: around each command; the second one only if that has succeeded. */
+/* keyless_tables.c */
 extern void pgq_keyless_before_set_unlogged(PgqDdlCommand *command) pg_attribute_hot;
 extern void pgq_ddl_run_followup_sql(const PgqDdlCommand *command) pg_attribute_hot;
 
-/* ddl_capture.c: by its name. */
+/* ddl_capture.c */
 extern bool pgq_ddl_is_temp_relation(const RangeVar *relation);
 
-/* ddl_ctas.c: the command that makes the table of a query, and does not need the query. */
+/* ddl_ctas.c */
 extern char *pgq_ddl_ctas_to_create_table(const CreateTableAsStmt *stmt);
 
-/* Of EXPLAIN ANALYZE, which makes one without an event; and what has to follow it. */
 extern const CreateTableAsStmt *pgq_ddl_get_explain_analyze_ctas(const Node *stmt);
 extern char *pgq_ddl_explain_ctas_followup_sql(const CreateTableAsStmt *stmt);
 
-/* ddl_partition.c: see there. */
+/* ddl_partition.c */
 extern char *pgq_ddl_detach_constraint_sql(const Node *stmt, Oid *owner);
 
-/* ddl_timestamp.c: now() from here on; and whether a value depends on more than that. */
+/* ddl_timestamp.c */
 extern void pgq_ddl_set_start_timestamps(TimestampTz transaction, TimestampTz statement);
 extern void pgq_ddl_forget_origin_timestamp(void);
 extern void pgq_ddl_use_origin_timestamp(TimestampTz at);
 extern bool pgq_ddl_expr_is_nondeterministic(Node *value, void *context);
 
-/*
- * ddl_roles.c: roles that have another name than the command knows have that one while it runs.
- * The names are given back in the same transaction.
- */
+/* ddl_roles.c */
 extern bool pgq_ddl_is_replicated_global_command(const Node *stmt);
 extern void pgq_ddl_run_as_superuser(const char *sql);
 extern void pgq_ddl_save_old_role_name(const char *role, const char *old_name);
 extern List *pgq_ddl_rename_roles_to_old_names(const char *issuer, const char *command);
 extern void pgq_ddl_restore_current_role_names(const List *renamed);
 
-/* keyless_tables.c: see there. */
+/* keyless_tables.c */
 extern void pgq_keyless_install_binary_equality(XactEvent event);
 
-/* From the hook on objects: a relation was made. */
+/* ddl_apply.c */
 extern void pgq_ddl_on_relation_created(Oid relation);
 
 #endif							/* PGQ_DDL_H */

@@ -1,15 +1,16 @@
 /*
  * ddl_apply.c
- *	  Carries out the commands that the other cluster has noted, at their place among its rows.
+ *	  Execute replicated DDL in the logical replication apply worker.
  *
- * A trigger on the table of these commands works where a subscription applies its rows.  Each
- * command runs as the role that gave it there, with the settings that its meaning depends on.
- * A role without all rights gets no others by what it may have hidden in a command: functions that
- * run here can neither change the role nor leave anything for the end of the transaction.
+ * A trigger on quorum_upgrade.commands fires when the subscription inserts a row, so each command
+ * runs in order with the data changes.  It runs as the role that issued it, with the settings that
+ * affect its meaning.  For a non-superuser it is a security-restricted operation, so that functions
+ * hidden in the command can neither change the role nor defer work to the end of the transaction.
  *
- * The rows of a table that is made here follow in the stream, so nothing has to be copied.  Where a
- * command gives the rows of a table values that are not the same everywhere, the table leaves the
- * subscription: pg_quorum upgrade copies it whole.
+ * A table that a command creates is added to the subscription without an initial copy, because all
+ * its rows follow in the stream.  If a command fills a table with values that may differ between
+ * the clusters, the table is removed from the subscription, and "pg_quorum upgrade" copies it
+ * again.
  */
 #include "postgres.h"
 
@@ -46,7 +47,7 @@
 
 PG_FUNCTION_INFO_V1(pgq_run_command);
 
-static List *created_relations = NIL;		/* relations of the command that runs */
+static List *created_relations = NIL;	/* OIDs of the relations that the current command created */
 static bool tracking_created_relations = false;
 
 static Datum get_command_column(const TriggerData *data, int number);
@@ -64,7 +65,11 @@ static void subscribe_created_tables(void);
 static void unsubscribe_if_rows_may_differ(const AlterTableStmt *stmt);
 static bool may_produce_different_rows(const AlterTableStmt *stmt, Oid relation);
 
-/* quorum_upgrade.run_command() */
+/*
+ * Trigger function quorum_upgrade.run_command().  Executes the DDL command in the new row, unless
+ * it is marked as done, and suppresses the insert.  Raises an error outside a logical replication
+ * worker.
+ */
 Datum
 pgq_run_command(PG_FUNCTION_ARGS)
 {
@@ -92,7 +97,10 @@ pgq_run_command(PG_FUNCTION_ARGS)
 	return PointerGetDatum(NULL);
 }
 
-/* Not by heap_getattr(): it needs a function that older minor releases do not have. */
+/*
+ * Return a column of the command row, raising an error if it is NULL.  We avoid heap_getattr(),
+ * because it calls a function that older minor versions lack.
+ */
 static Datum
 get_command_column(const TriggerData *data, int number)
 {
@@ -105,7 +113,10 @@ get_command_column(const TriggerData *data, int number)
 	return value;
 }
 
-/* An operator may have done the same in another way, where the command itself does not work. */
+/*
+ * Return true if the command's ID is in the table quorum_upgrade.done.  An operator enters it there
+ * after replacing a command that fails on this version by an equivalent one.
+ */
 static bool
 is_command_marked_done(int64 id)
 {
@@ -128,8 +139,9 @@ command_error_callback(void *text)
 	errcontext("schema command %s", (const char *) text);
 }
 
-/* ---- a command -------------------------------------------------------------------------- */
+/* ---- executing a command ----------------------------------------------------------------- */
 
+/* Set the current user, entering a security-restricted operation unless the role is a superuser. */
 static void
 switch_to_role(Oid role, int context)
 {
@@ -137,6 +149,11 @@ switch_to_role(Oid role, int context)
 						   context | SECURITY_LOCAL_USERID_CHANGE | SECURITY_RESTRICTED_OPERATION);
 }
 
+/*
+ * Execute a replicated command as the given role, with its original settings and timestamp, and
+ * update the subscription's table list.  The worker's user, settings and timestamps are restored
+ * afterwards.
+ */
 static void
 apply_command_as_role(const char *role, Datum settings, const char *text)
 {
@@ -151,7 +168,10 @@ apply_command_as_role(const char *role, Datum settings, const char *text)
 	TimestampTz statement = GetCurrentStatementStartTimestamp();
 	bool		read_only = XactReadOnly;
 
-	/* The owner of a database may have set that for it: rows come all the same. */
+	/*
+	 * The database owner may have set default_transaction_read_only.  That does not stop replicated
+	 * rows, so it must not stop DDL.
+	 */
 	XactReadOnly = false;
 	apply_command_settings(settings, text);
 	parsed = parse_single_statement(text)->stmt;
@@ -181,7 +201,10 @@ apply_command_as_role(const char *role, Datum settings, const char *text)
 	PG_END_TRY();
 	SetUserIdAndSecContext(user, context);
 
-	/* What the script of an extension writes is there already, and comes once more as rows. */
+	/*
+	 * Do not subscribe to an extension's tables.  Its script has filled them here already, and the
+	 * same rows also arrive in the stream.
+	 */
 	if (!IsA(stmt, CreateExtensionStmt))
 		subscribe_created_tables();
 	if (IsA(stmt, AlterTableStmt))
@@ -194,8 +217,9 @@ apply_command_as_role(const char *role, Datum settings, const char *text)
 }
 
 /*
- * Event triggers work where clients write: pg_quorum upgrade enables them here when that is here.
- * The script of an extension may have made some.
+ * Disable all event triggers except ours if the statement may have created or enabled one, directly
+ * or through an extension script.  They must fire only in the cluster that accepts client writes;
+ * "pg_quorum upgrade" enables them here at the cutover.
  */
 static void
 disable_user_event_triggers(const Node *stmt)
@@ -210,6 +234,7 @@ disable_user_event_triggers(const Node *stmt)
 		pgq_ddl_run_as_superuser(silence);
 }
 
+/* Change a setting until the current GUC nest level is popped. */
 static void
 set_setting_locally(const char *name, const char *value)
 {
@@ -217,7 +242,10 @@ set_setting_locally(const char *name, const char *value)
 							 false);
 }
 
-/* PostgreSQL 19 refuses old string literals.  Without a backslash they mean the same. */
+/*
+ * Return true if the setting is standard_conforming_strings = off and the command contains no
+ * backslash, so that the setting makes no difference.  PostgreSQL 19 rejects that value.
+ */
 static bool
 can_ignore_nonstandard_strings(const char *name, const char *value, const char *text)
 {
@@ -225,7 +253,13 @@ can_ignore_nonstandard_strings(const char *name, const char *value, const char *
 		strchr(text, '\\') == NULL;
 }
 
-/* Functions are made as a dump is read: what they name may come later, or be of another release. */
+/*
+ * Apply the settings and the timestamp recorded with a command, skipping settings that this version
+ * lacks.
+ *
+ * Like pg_dump, we turn off check_function_bodies: a function may refer to objects that are created
+ * later or that exist only in the other version.
+ */
 static void
 apply_command_settings(Datum settings, const char *command)
 {
@@ -250,8 +284,9 @@ apply_command_settings(Datum settings, const char *command)
 }
 
 /*
- * pg_quorum upgrade may have made these roles and rights alike before.  An error leaves nothing of
- * the command, and the rows behind it come all the same.
+ * Execute a command on roles or other global objects in a subtransaction, and only log a failure.
+ * "pg_quorum upgrade" may already have made the same change, and an error must not stop the
+ * replication of later rows.
  */
 static void
 try_global_command(PlannedStmt *planned, const char *text)
@@ -295,7 +330,7 @@ parse_single_statement(const char *text)
 	return linitial_node(RawStmt, parsed);
 }
 
-/* Returns what it was. */
+/* Parse, adapt and execute one utility command.  Returns its parse tree. */
 static Node *
 execute_utility_command(const char *text)
 {
@@ -323,8 +358,9 @@ execute_utility_command(const char *text)
 }
 
 /*
- * The other cluster has looked at its rows.  Those here may be older, until the table is copied
- * again.  As for a new table, the constraint is valid all the same.
+ * Add a new CHECK or foreign key constraint without scanning the table; it is still marked as
+ * valid, as for a new table.  The other cluster has validated its rows, and ours may be stale until
+ * the table is copied again.
  */
 static void
 skip_constraint_validation(Constraint *constraint)
@@ -333,7 +369,10 @@ skip_constraint_validation(Constraint *constraint)
 		constraint->skip_validation = true;
 }
 
-/* The same for VALIDATE CONSTRAINT, where no other table has a part in it. */
+/*
+ * Mark a CHECK or foreign key constraint as valid in pg_constraint, so that VALIDATE CONSTRAINT
+ * does not scan possibly stale rows.  Only plain tables without children are handled.
+ */
 static void
 mark_constraint_validated(const RangeVar *table, const char *name)
 {
@@ -359,9 +398,14 @@ mark_constraint_validated(const RangeVar *table, const char *name)
 }
 
 /*
- * Within a transaction nothing is done CONCURRENTLY.  What is dropped may be temporary, or left of
- * a command that failed, such as an index that is not valid: then it is not here.  A trigger that
- * is to work on replicated rows has done so where they were written.
+ * Modify a parse tree so that it can run in the apply worker:
+ *
+ * - CONCURRENTLY is removed, because we are inside a transaction.
+ * - DROP gets IF EXISTS.  The object may have been temporary, or left by a failed command, such as
+ *   an invalid index.
+ * - Triggers are not enabled for replicated rows, because they have already fired in the other
+ *   cluster.
+ * - Constraints are not validated again.
  */
 static void
 adapt_statement_for_apply(Node *stmt)
@@ -397,8 +441,12 @@ adapt_statement_for_apply(Node *stmt)
 	}
 }
 
-/* ---- tables ----------------------------------------------------------------------------- */
+/* ---- maintaining the subscription's table list ------------------------------------------- */
 
+/*
+ * Remember a new relation if a replicated command is being executed.  Called from
+ * object_access_hook.
+ */
 void
 pgq_ddl_on_relation_created(Oid relation)
 {
@@ -411,7 +459,10 @@ pgq_ddl_on_relation_created(Oid relation)
 	MemoryContextSwitchTo(before);
 }
 
-/* Whatever was written to such a table since it was made comes through this subscription. */
+/*
+ * Add the permanent tables that the command created to the subscription.  They need no initial
+ * copy, because every change since their creation arrives in the stream.
+ */
 static void
 subscribe_created_tables(void)
 {
@@ -428,7 +479,10 @@ subscribe_created_tables(void)
 	}
 }
 
-/* The table and its children, of which each row got a value of its own. */
+/*
+ * Remove the table and its children from the subscription if the ALTER TABLE may have given their
+ * rows other values than in the other cluster.  "pg_quorum upgrade" then copies them again.
+ */
 static void
 unsubscribe_if_rows_may_differ(const AlterTableStmt *stmt)
 {
@@ -445,7 +499,10 @@ unsubscribe_if_rows_may_differ(const AlterTableStmt *stmt)
 	}
 }
 
-/* A sequence, or a function that is not immutable: but the time comes with the command. */
+/*
+ * Return true if the column's default uses a sequence or a function that is not immutable.  The
+ * transaction timestamp is exempt, because it is replicated with the command.
+ */
 static bool
 is_mutable_default(Oid relation, const char *name)
 {
@@ -461,6 +518,7 @@ is_mutable_default(Oid relation, const char *name)
 	return pgq_ddl_expr_is_nondeterministic(value, NULL);
 }
 
+/* Tree walker that returns true if a raw expression contains a function call or a subquery. */
 static bool
 contains_function_or_subquery(Node *node, void *arg)
 {
@@ -470,7 +528,11 @@ contains_function_or_subquery(Node *node, void *arg)
 		raw_expression_tree_walker(node, contains_function_or_subquery, arg);
 }
 
-/* Does the command write rows that need not be the same in both clusters? */
+/*
+ * Return true if the table's contents may differ between the two clusters after this ALTER TABLE.
+ * That is the case after SET LOGGED, a type change whose USING clause calls functions, or adding a
+ * column whose default may be nondeterministic.
+ */
 static bool
 may_produce_different_rows(const AlterTableStmt *stmt, Oid relation)
 {

@@ -1,16 +1,18 @@
 /*
  * ddl_capture.c
- *	  Notes each command that changes the schema, for a cluster that follows on another release.
+ *	  Record DDL commands for the other cluster of a major upgrade.
  *
- * An event trigger says that a command has changed something; the hook on utility commands knows
- * its exact text, also where it is one of several in a query, or runs within a function.
+ * Runs in the backend that executes a command.  An event trigger determines whether the command
+ * changed anything permanent.  The ProcessUtility hook supplies its exact text, even if it is one
+ * of several statements or runs inside a function.
  *
- * A command is noted when it has ended, since only then it is known what it was about.  Those
- * that write rows of their own are noted first: the other cluster needs the table before its rows.
- * What concerns roles or event triggers has none, so the hook alone notes it.
+ * A command is normally recorded when it ends, because only then are the affected objects known.
+ * Commands that fill new tables are recorded when they start, since the other cluster needs the
+ * table before its rows.  Commands that fire no event trigger, such as those on roles and event
+ * triggers, are recorded by the hook.
  *
- * Not here: temporary objects, and what concerns one of two clusters (subscriptions).  Large
- * objects, databases and passwords come at a change (src/bin/upgrade).
+ * Temporary objects and subscriptions are not replicated.  Large objects, databases and passwords
+ * are copied at the cutover (src/bin/upgrade).
  */
 #include "postgres.h"
 
@@ -40,7 +42,7 @@
 
 PG_FUNCTION_INFO_V1(pgq_note_command);
 
-/* The meaning of a command depends on them. */
+/* Settings that are recorded with each command, because they affect its meaning. */
 static const char *const captured_settings[] = {
 	"search_path", "standard_conforming_strings", "DateStyle", "IntervalStyle", "TimeZone", "xmloption",
 	"array_nulls", "transform_null_equals", "default_tablespace", "default_table_access_method",
@@ -60,9 +62,15 @@ static void invalidate_relcache_on_schema_rename(const Node *stmt);
 static void insert_command_row(const PgqDdlCommand *command);
 static Datum build_settings_array(void);
 
-/* ---- what runs -------------------------------------------------------------------------- */
+/* ---- tracking the current command -------------------------------------------------------- */
 
-/* Event triggers fire for a whole command, and not for what it consists of. */
+/*
+ * Initialize *command and make it the current command.  If the statement fires no event trigger,
+ * record it now.  Called from the ProcessUtility hook; pgq_ddl_after_utility() must follow, even
+ * after an error.
+ *
+ * A subcommand does not become current, because event triggers fire only for the complete command.
+ */
 void
 pgq_ddl_before_utility(PgqDdlCommand *command, const PlannedStmt *stmt, const char *text,
 				  ProcessUtilityContext context)
@@ -84,6 +92,7 @@ pgq_ddl_before_utility(PgqDdlCommand *command, const PlannedStmt *stmt, const ch
 		current_command = command;
 }
 
+/* Return true for statements that must be replicated but fire no event trigger. */
 static bool
 bypasses_event_triggers(const Node *stmt)
 {
@@ -112,6 +121,10 @@ concerns_event_trigger(const Node *stmt)
 	}
 }
 
+/*
+ * Make the enclosing command current again.  Called from the ProcessUtility hook after the command,
+ * whether it succeeded or not.
+ */
 void
 pgq_ddl_after_utility(const PgqDdlCommand *command)
 {
@@ -119,8 +132,9 @@ pgq_ddl_after_utility(const PgqDdlCommand *command)
 }
 
 /*
- * In a database that another cluster follows, where clients write.  Copies of 1.2 do not expect
- * these.
+ * Return true if the hook should record commands: this is a writable client session, and DDL
+ * replication is installed in the database.  We test for the event trigger "!quorum_note_end",
+ * because an upgrade set up by release 1.2 does not expect these commands.
  */
 static bool
 is_capture_enabled(void)
@@ -132,7 +146,11 @@ is_capture_enabled(void)
 
 /* ---- the event trigger ------------------------------------------------------------------ */
 
-/* quorum_upgrade.note_command(): no name is left to the search path of whoever runs the command */
+/*
+ * Event trigger function quorum_upgrade.note_command().  Records the current command if it changes
+ * a non-temporary object.  Its queries qualify all names, because they run with the user's
+ * search_path.
+ */
 Datum
 pgq_note_command(PG_FUNCTION_ARGS)
 {
@@ -160,7 +178,7 @@ pgq_note_command(PG_FUNCTION_ARGS)
 			insert_command_row(current_command);
 	}
 	else if (strcmp(data->event, "ddl_command_end") == 0 &&
-			 /* DROP OWNED may take rights away and nothing else */
+			 /* DROP OWNED may only revoke privileges, without dropping an object. */
 			 (current_command->drops_permanent || IsA(data->parsetree, DropOwnedStmt) ||
 			  (!is_grant_on_temp_relation(data->parsetree) && query_returns_rows(changed))))
 	{
@@ -171,8 +189,9 @@ pgq_note_command(PG_FUNCTION_ARGS)
 }
 
 /*
- * Whoever sends rows has noted the names of their tables, and does not hear of a schema that is
- * renamed (pgoutput.c before 18).  The rows would go into a table that has the old name by then.
+ * After ALTER SCHEMA ... RENAME, invalidate all relcache entries so that walsenders resend their
+ * table names.  Before PostgreSQL 18, pgoutput does not notice the rename, and would send rows
+ * under the old schema name.
  */
 static void
 invalidate_relcache_on_schema_rename(const Node *stmt)
@@ -194,6 +213,10 @@ query_returns_rows(const char *sql)
 	return found;
 }
 
+/*
+ * Return true if the RangeVar is marked as temporary or names the schema pg_temp.  No catalog
+ * lookup is done.
+ */
 bool
 pgq_ddl_is_temp_relation(const RangeVar *relation)
 {
@@ -201,7 +224,10 @@ pgq_ddl_is_temp_relation(const RangeVar *relation)
 		(relation->schemaname != NULL && strcmp(relation->schemaname, "pg_temp") == 0);
 }
 
-/* Before it has ended: CREATE TABLE AS, SELECT INTO, and the script of an extension. */
+/*
+ * Return true for statements that insert rows into tables that they create: CREATE TABLE AS, SELECT
+ * INTO and CREATE EXTENSION.
+ */
 static bool
 populates_new_tables(const Node *stmt)
 {
@@ -223,7 +249,10 @@ is_excluded_from_replication(const Node *stmt)
 			return true;
 		case T_CreateTableAsStmt:
 			return pgq_ddl_is_temp_relation(((const CreateTableAsStmt *) stmt)->into->rel);
-			/* The other one has no large object yet that was made meanwhile. */
+			/*
+			 * Large objects are copied at the cutover, so the other cluster may not have this one
+			 * yet.
+			 */
 		case T_GrantStmt:
 			return ((const GrantStmt *) stmt)->objtype == OBJECT_LARGEOBJECT;
 		case T_AlterOwnerStmt:
@@ -237,7 +266,10 @@ is_excluded_from_replication(const Node *stmt)
 	}
 }
 
-/* PostgreSQL does not say on what a right was given. */
+/*
+ * Return true if the statement is a GRANT or REVOKE on a temporary table or sequence.
+ * pg_event_trigger_ddl_commands() does not identify the objects of such a statement.
+ */
 static bool
 is_grant_on_temp_relation(const Node *stmt)
 {
@@ -257,9 +289,12 @@ is_grant_on_temp_relation(const Node *stmt)
 	return false;
 }
 
-/* ---- the note --------------------------------------------------------------------------- */
+/* ---- recording a command ----------------------------------------------------------------- */
 
-/* Blanks take the place of a password: up to the next option, or the end. */
+/*
+ * Overwrite the PASSWORD clause in a command's text with spaces, up to the next option or the end.
+ * "begin" is the offset of the command in the query string.
+ */
 static void
 blank_password(text *sql, int begin, List *options)
 {
@@ -283,7 +318,11 @@ blank_password(text *sql, int begin, List *options)
 		memset(VARDATA_ANY(sql) + password - begin, ' ', end - password);
 }
 
-/* As it was given, but for a password, and for what only its session knows. */
+/*
+ * Return the text to record for a command.  It is the original text, except that passwords are
+ * blanked out and CREATE TABLE AS becomes a plain CREATE TABLE, since its query may depend on the
+ * session.
+ */
 static text *
 command_text_for_replication(const PgqDdlCommand *command)
 {
@@ -305,7 +344,10 @@ command_text_for_replication(const PgqDdlCommand *command)
 	return sql;
 }
 
-/* Whoever runs the command needs no right on this table, so it is written directly. */
+/*
+ * Insert the command into quorum_upgrade.commands.  We write to the heap directly, so that the user
+ * needs no privilege on that table.
+ */
 static void
 insert_command_row(const PgqDdlCommand *command)
 {
@@ -325,6 +367,10 @@ insert_command_row(const PgqDdlCommand *command)
 	table_close(table, NoLock);
 }
 
+/*
+ * Return a text array of alternating names and values, with the transaction's start time and the
+ * captured settings.
+ */
 static Datum
 build_settings_array(void)
 {

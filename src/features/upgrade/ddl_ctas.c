@@ -1,9 +1,10 @@
 /*
  * ddl_ctas.c
- *	  CREATE TABLE AS and SELECT INTO as a command that names the columns, for another cluster.
+ *	  Rewrite CREATE TABLE AS and SELECT INTO for DDL replication.
  *
- * Their query may read temporary tables, variables of a function, or parameters of a driver: only
- * its session has them.  Its rows come as rows of other tables do.
+ * The query of such a command may read temporary tables, function variables or bind parameters that
+ * exist only in its session.  We therefore replicate a plain CREATE TABLE with the same columns,
+ * and the rows follow by logical replication.  Runs in the backend that executes the command.
  */
 #include "postgres.h"
 
@@ -19,7 +20,7 @@
 
 #include "ddl.h"
 
-/* EXECUTE has them where the statement was prepared. */
+/* Return the target list of the query or, for EXECUTE, that of the prepared statement. */
 static List *
 get_query_target_list(const Query *query)
 {
@@ -62,6 +63,10 @@ append_storage_options(StringInfo text, List *options)
 		appendStringInfoChar(text, ')');
 }
 
+/*
+ * Return a palloc'd CREATE TABLE command that creates the same table as this CREATE TABLE AS,
+ * without running its query.
+ */
 char *
 pgq_ddl_ctas_to_create_table(const CreateTableAsStmt *stmt)
 {
@@ -112,7 +117,10 @@ has_analyze_option(const ExplainStmt *stmt)
 	return analyze;
 }
 
-/* A new one that is not temporary; or NULL. */
+/*
+ * If the statement is an EXPLAIN ANALYZE that creates a new non-temporary relation, return its
+ * CreateTableAsStmt; otherwise return NULL.  Such a statement fires no event trigger.
+ */
 const CreateTableAsStmt *
 pgq_ddl_get_explain_analyze_ctas(const Node *stmt)
 {
@@ -130,7 +138,11 @@ pgq_ddl_get_explain_analyze_ctas(const Node *stmt)
 		OidIsValid(RangeVarGetRelid(table->into->rel, NoLock, true)) ? NULL : table;
 }
 
-/* It changes nothing, but for what the event trigger of replica_identity.c sees to for such a table. */
+/*
+ * Return the command to run after EXPLAIN ANALYZE has created a table, or NULL if the relation is
+ * not a table.  The command changes nothing, but it fires the event trigger from
+ * replica_identity.c, which gives the new table a replica identity.
+ */
 char *
 pgq_ddl_explain_ctas_followup_sql(const CreateTableAsStmt *stmt)
 {

@@ -1,8 +1,10 @@
 /*
  * ddl_partition.c
- *	  What a partition keeps that has left its table CONCURRENTLY: a constraint with its bounds.
+ *	  Replicate the constraint that DETACH PARTITION CONCURRENTLY leaves behind.
  *
- * In another cluster it leaves within a transaction, where PostgreSQL makes no such constraint.
+ * A concurrent detach adds a CHECK constraint with the partition's bounds.  The apply worker must
+ * detach inside a transaction, without CONCURRENTLY, and PostgreSQL then adds no constraint.  We
+ * add it explicitly so that the schemas stay equal.
  */
 #include "postgres.h"
 
@@ -18,7 +20,10 @@
 
 #include "ddl.h"
 
-/* FINALIZE ends what was interrupted. */
+/*
+ * Return true for DETACH PARTITION CONCURRENTLY, and for FINALIZE, which completes an interrupted
+ * one.
+ */
 static bool
 is_concurrent_detach(const AlterTableCmd *command)
 {
@@ -27,7 +32,10 @@ is_concurrent_detach(const AlterTableCmd *command)
 		 ((const PartitionCmd *) command->def)->concurrent);
 }
 
-/* As DetachAddConstraintIfNeeded() has it. */
+/*
+ * Return true if a concurrent detach would add a constraint to the partition.  The conditions are
+ * those of PostgreSQL's DetachAddConstraintIfNeeded().
+ */
 static bool
 needs_partition_constraint(Relation parent, Relation partition)
 {
@@ -39,8 +47,11 @@ needs_partition_constraint(Relation parent, Relation partition)
 }
 
 /*
- * The command that makes it, before the partition leaves; NULL = there is none to make.  PostgreSQL
- * asks for the owner of the table only, who need not own the partition.
+ * If the statement is a concurrent detach that would add a constraint, return an ALTER TABLE
+ * command that adds it; otherwise return NULL.  Locks the table and the partition.
+ *
+ * The command must run before the detach, as the role returned in *owner.  Detaching requires
+ * ownership of the parent table only, so the issuing role may not own the partition.
  */
 char *
 pgq_ddl_detach_constraint_sql(const Node *stmt, Oid *owner)
@@ -53,7 +64,7 @@ pgq_ddl_detach_constraint_sql(const Node *stmt, Oid *owner)
 
 	if (!IsA(stmt, AlterTableStmt))
 		return NULL;
-	/* PostgreSQL takes no other one beside it. */
+	/* The grammar allows no other subcommand together with DETACH PARTITION. */
 	command = linitial_node(AlterTableCmd, alter->cmds);
 	if (!is_concurrent_detach(command))
 		return NULL;

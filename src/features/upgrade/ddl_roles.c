@@ -1,11 +1,12 @@
 /*
  * ddl_roles.c
- *	  Commands of another database may know a role by the name that it had when they were given.
+ *	  Resolve renamed roles in replicated DDL.
  *
- * Roles belong to the whole cluster, and each database has a stream of its own: one may be behind
- * the other.  So a role keeps its last name in a setting, until every stream has ended
- * (src/bin/upgrade/globals.c).  For a command that uses this name the role has it once more, which no
- * other session sees.
+ * Roles are shared by all databases, but each database has its own replication stream.  One stream
+ * may therefore rename a role while another still has commands that use the old name.  A renamed
+ * role keeps its previous name in a role-level setting until all streams have ended (see
+ * src/bin/upgrade/globals.c).  For a command that uses the old name, the apply worker renames the
+ * role back temporarily, within one transaction, so no other session sees it.
  */
 #include "postgres.h"
 
@@ -22,8 +23,12 @@
 #include "ddl.h"
 
 /*
- * A role may get a right, or another name, for a few commands only.  One that loses a right, or is
- * dropped, may have commands on their way from other databases: pg_quorum upgrade does that later.
+ * Return true for the commands on global objects that we replicate: creating, altering and renaming
+ * roles, granting memberships, granting privileges on databases or tablespaces, and changing a
+ * database's owner.  Later commands may depend on these, even if their effect is soon undone.
+ *
+ * REVOKE and DROP ROLE are left to "pg_quorum upgrade", because the streams of other databases may
+ * still carry commands that need the role or privilege.
  */
 bool
 pgq_ddl_is_replicated_global_command(const Node *stmt)
@@ -49,7 +54,7 @@ pgq_ddl_is_replicated_global_command(const Node *stmt)
 	}
 }
 
-/* A role, and the name that it had. */
+/* A role that temporarily has its previous name. */
 typedef struct RenamedRole
 {
 	char	   *current_name;
@@ -57,8 +62,9 @@ typedef struct RenamedRole
 } RenamedRole;
 
 /*
- * Until AtEOXact_GUC(): nothing that a role has made is found by its name alone, and no event
- * trigger of users gets these rights.
+ * Restrict search_path to the system catalogs and disable user event triggers, so that no
+ * user-defined code runs with our privileges.  Returns the GUC nest level to pass to
+ * AtEOXact_GUC().
  */
 static int
 push_secure_settings(void)
@@ -72,6 +78,10 @@ push_secure_settings(void)
 	return level;
 }
 
+/*
+ * Execute a utility command as the bootstrap superuser, with a secure search_path and without
+ * firing user event triggers.  Raises an error on failure.
+ */
 void
 pgq_ddl_run_as_superuser(const char *sql)
 {
@@ -97,6 +107,9 @@ rename_role(const char *from, const char *to)
 								  quote_identifier(to)));
 }
 
+/*
+ * Store the previous name of a renamed role in its role-level setting PGQ_OLD_ROLE_NAME_SETTING.
+ */
 void
 pgq_ddl_save_old_role_name(const char *role, const char *old_name)
 {
@@ -110,6 +123,10 @@ is_identifier_char(char letter)
 	return isalnum((unsigned char) letter) || letter == '_' || (letter & 0x80) != 0;
 }
 
+/*
+ * Return true if "name" is the role that issued the command, or occurs as a whole word in the
+ * command's text.
+ */
 static bool
 command_mentions_role(const char *issuer, const char *command, const char *name)
 {
@@ -123,7 +140,13 @@ command_mentions_role(const char *issuer, const char *command, const char *name)
 	return false;
 }
 
-/* Those that nobody has now, as far as the command uses them and not the new ones. */
+/*
+ * Give renamed roles their previous names back for one replicated command.  A role is affected if
+ * its old name is free and the command, or its issuer, uses the old name but not the new one.
+ *
+ * Returns a list of RenamedRole that must be passed to pgq_ddl_restore_current_role_names() in the
+ * same transaction.
+ */
 List *
 pgq_ddl_rename_roles_to_old_names(const char *issuer, const char *command)
 {
@@ -164,6 +187,9 @@ pgq_ddl_rename_roles_to_old_names(const char *issuer, const char *command)
 	return renamed;
 }
 
+/*
+ * Undo pgq_ddl_rename_roles_to_old_names() after the command has run.
+ */
 void
 pgq_ddl_restore_current_role_names(const List *renamed)
 {
@@ -173,7 +199,7 @@ pgq_ddl_restore_current_role_names(const List *renamed)
 	{
 		const RenamedRole *one = lfirst(cell);
 
-		/* unless the command has dropped or renamed it */
+		/* Skip a role that the command itself dropped or renamed. */
 		if (OidIsValid(get_role_oid(one->old_name, true)))
 			rename_role(one->old_name, one->current_name);
 	}

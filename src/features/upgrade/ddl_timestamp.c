@@ -1,9 +1,10 @@
 /*
  * ddl_timestamp.c
- *	  The time at which a command was given: it is the current time where the other cluster runs it.
+ *	  Run replicated DDL with the timestamp of its original transaction.
  *
- * The bounds of a partition, a default such as 'today' and the values of a new column may depend
- * on it.
+ * Partition bounds, a default such as 'today', and the values of a new column can depend on the
+ * current time.  The apply worker therefore makes now() return the same value as in the cluster
+ * where the command was issued.
  */
 #include "postgres.h"
 
@@ -17,8 +18,8 @@
 #include "ddl.h"
 
 /*
- * PostgreSQL has this function for processes that work on the transaction of another one, and
- * asserts that this is one of them.
+ * Set the start timestamps of the current transaction and statement.  PostgreSQL offers this only
+ * for parallel workers and asserts that the caller is one, so we briefly pose as one.
  */
 void
 pgq_ddl_set_start_timestamps(TimestampTz transaction, TimestampTz statement)
@@ -30,15 +31,26 @@ pgq_ddl_set_start_timestamps(TimestampTz transaction, TimestampTz statement)
 	ParallelWorkerNumber = number;
 }
 
-/* Commands that release 1.2 has noted come without their time. */
+/*
+ * True if the current command came with its original timestamp.  Commands recorded by release 1.2
+ * have none.
+ */
 static bool have_origin_timestamp = false;
 
+/*
+ * Record that no original timestamp is known yet.  Called before the settings of each replicated
+ * command are applied.
+ */
 void
 pgq_ddl_forget_origin_timestamp(void)
 {
 	have_origin_timestamp = false;
 }
 
+/*
+ * Make "at", the start time of the command's original transaction, the current transaction and
+ * statement timestamp.
+ */
 void
 pgq_ddl_use_origin_timestamp(TimestampTz at)
 {
@@ -46,7 +58,11 @@ pgq_ddl_use_origin_timestamp(TimestampTz at)
 	have_origin_timestamp = true;
 }
 
-/* The casts depend on the time zone, which comes with a command as well. */
+/*
+ * Return true if the function may return different results in the two clusters.  now() and the
+ * casts from timestamptz are deterministic if the command came with its timestamp, because its time
+ * zone is replicated as well.
+ */
 static bool
 is_nondeterministic_function(Oid function, void *context)
 {
@@ -63,6 +79,10 @@ is_nondeterministic_function(Oid function, void *context)
 	}
 }
 
+/*
+ * Tree walker that returns true if the expression may evaluate differently in the two clusters,
+ * although the command's timestamp and settings are replicated.
+ */
 bool
 pgq_ddl_expr_is_nondeterministic(Node *value, void *context)
 {

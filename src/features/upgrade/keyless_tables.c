@@ -1,18 +1,17 @@
 /*
  * keyless_tables.c
- *	  Tables without a key, and with columns of types that PostgreSQL cannot compare, such as json.
+ *	  Support tables without a primary key during a major upgrade.
  *
- * Replication finds a row there by all of its columns, and ends at a type without an operator for
- * that.  For the worker that follows the other cluster two values of such a type are the same if
- * their bytes are.  This holds for types whose text, as it is sent, makes the same bytes again: so
- * not for xml, nor for what consists of other types.
+ * Logical replication finds a row of such a table by comparing all columns, and fails on a type
+ * without an equality operator, such as json.  In the upgrade's apply worker we compare values of
+ * these types byte by byte.  That is correct only if a type's text form converts back to the same
+ * bytes, which excludes xml and container types.
  *
- * Lets a table without a key become unlogged while another cluster follows.
- *
- * Two publications note how the rows of such a table were known before they were replicated
- * (src/bin/upgrade/replica_identity.c), and PostgreSQL refuses the command for members of a publication.  The
- * rows of an unlogged table are not replicated.  So the table leaves the note, and gets back what
- * that says.
+ * This file also allows ALTER TABLE ... SET UNLOGGED on such a table.  Its original replica
+ * identity is recorded by membership in one of two publications (see
+ * src/bin/upgrade/replica_identity.c), and PostgreSQL rejects SET UNLOGGED for a published table.
+ * An unlogged table is not replicated, so we remove it from the publication and restore its
+ * original replica identity.
  */
 #include "postgres.h"
 
@@ -36,11 +35,18 @@
 
 #include "ddl.h"
 
-/* src/bin/upgrade/database_check.c has them as well. */
+/*
+ * Types without an equality operator that we compare bytewise.  Keep in sync with
+ * src/bin/upgrade/database_check.c.
+ */
 static const Oid types_without_equality[] = {
 	JSONOID, POINTOID, LSEGOID, PATHOID, BOXOID, POLYGONOID, LINEOID, CIRCLEOID
 };
 
+/*
+ * Equality function that compares the binary images of two values.  fn_extra points to the type's
+ * TypeCacheEntry.
+ */
 static Datum
 binary_equal(PG_FUNCTION_ARGS)
 {
@@ -50,7 +56,11 @@ binary_equal(PG_FUNCTION_ARGS)
 								  type->typlen));
 }
 
-/* Before its first row a worker has read its subscription, in a transaction of its own. */
+/*
+ * In the upgrade's apply worker, install binary_equal() in the type cache for the types without an
+ * equality operator.  Called for every transaction event.  It acts once, when the worker commits
+ * the transaction that reads its subscription, which precedes the first row.
+ */
 void
 pgq_keyless_install_binary_equality(XactEvent event)
 {
@@ -110,6 +120,11 @@ user_owns_relation(Oid relation)
 	return may;
 }
 
+/*
+ * Before ALTER TABLE ... SET UNLOGGED, remove the table from the publication that records its
+ * original replica identity, and set command->followup_sql to restore that identity.  Called from
+ * the ProcessUtility hook for every command.
+ */
 void
 pgq_keyless_before_set_unlogged(PgqDdlCommand *command)
 {
@@ -132,13 +147,17 @@ pgq_keyless_before_set_unlogged(PgqDdlCommand *command)
 		if (!SearchSysCacheExists2(PUBLICATIONRELMAP, ObjectIdGetDatum(relation),
 								   ObjectIdGetDatum(publication)))
 			continue;
-		/* its owner has no right on them */
+		/* The table's owner has no privileges on the publication. */
 		pgq_ddl_run_as_superuser(psprintf("ALTER PUBLICATION %s DROP TABLE ONLY %s", identity_publications[i].publication, name));
 		command->followup_sql = psprintf("ALTER TABLE ONLY %s REPLICA IDENTITY %s", name, identity_publications[i].identity);
 	}
 }
 
-/* It is done.  Before that, the event trigger for new tables would take the identity away again. */
+/*
+ * Execute command->followup_sql, if any, as a superuser.  Called from the ProcessUtility hook after
+ * the command has succeeded.  A replica identity cannot be restored earlier, because the event
+ * trigger for keyless tables would change it again while the table is still logged.
+ */
 void
 pgq_ddl_run_followup_sql(const PgqDdlCommand *command)
 {
