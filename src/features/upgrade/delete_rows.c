@@ -1,10 +1,10 @@
 /*
  * delete_rows.c
- *	  Deletes all rows of a table without its owner having a say.
+ *	  Delete all rows of a table without running its owner's code.
  *
- * TRUNCATE refuses a table that a foreign key refers to.  For a DELETE the planner calls functions
- * of the owner, such as one in the WHERE of an index, with the rights of who has typed it.  Here
- * nothing is planned, and no trigger works.
+ * TRUNCATE fails on a table that a foreign key references.  DELETE is unsafe for a superuser,
+ * because the planner evaluates the owner's functions, such as one in an index predicate, with the
+ * caller's privileges.  This function plans nothing and fires no triggers.
  */
 #include "postgres.h"
 
@@ -18,7 +18,11 @@
 
 PG_FUNCTION_INFO_V1(pgq_delete_rows);
 
-/* Of pg_quorum upgrade (src/bin/upgrade/table_sync.c), which has locked the table. */
+/*
+ * SQL function quorum_upgrade.delete_rows(regclass).  Deletes every visible row of a plain table
+ * directly in the heap.  Only superusers may call it.  Used by src/bin/upgrade/table_sync.c, which
+ * has already locked the table.
+ */
 Datum
 pgq_delete_rows(PG_FUNCTION_ARGS)
 {
