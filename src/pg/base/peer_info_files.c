@@ -20,11 +20,11 @@
 #include "files.h"
 #include "peer_info_files.h"
 
-#define NOTED_FILE	"pg_quorum/members"	/* a host and a port in each line; this server first */
-#define NOTED_SIZE	(QUORUM_MAX_NODES * (QUORUM_HOST_SIZE + 8) + 1)
+#define MEMBERS_FILE	"pg_quorum/members"	/* a host and a port in each line; this server first */
+#define MEMBERS_SIZE	(QUORUM_MAX_NODES * (QUORUM_HOST_SIZE + 8) + 1)
 
-#define NOTED_FILE	"pg_quorum/positions"	/* id, timeline and end of the WAL in each line */
-#define NOTED_SIZE	(QUORUM_MAX_NODES * 48 + 1)
+#define POSITIONS_FILE	"pg_quorum/positions"	/* id, timeline and end of the WAL in each line */
+#define POSITIONS_SIZE	(QUORUM_MAX_NODES * 48 + 1)
 
 static void
 append_member_address(char *text, const QuorumMember *member)
@@ -32,14 +32,14 @@ append_member_address(char *text, const QuorumMember *member)
 	size_t		length = strlen(text);
 
 	if (member->kind != QUORUM_WITNESS && member->pg_port != 0)
-		snprintf(text + length, NOTED_SIZE - length, "%s %u\n", member->host, member->pg_port);
+		snprintf(text + length, MEMBERS_SIZE - length, "%s %u\n", member->host, member->pg_port);
 }
 
 void
 pgq_peer_addresses_save(const QuorumView *view)
 {
-	static char saved[NOTED_SIZE] = "";
-	char		text[NOTED_SIZE] = "";
+	static char saved[MEMBERS_SIZE] = "";
+	char		text[MEMBERS_SIZE] = "";
 
 	for (int i = 0; i < view->member_count; i++)
 		if (view->members[i].is_self)
@@ -50,7 +50,7 @@ pgq_peer_addresses_save(const QuorumView *view)
 	if (strcmp(text, saved) == 0)
 		return;
 	strlcpy(saved, text, sizeof(saved));
-	(void) pgq_file_replace(NOTED_FILE, text, strlen(text));
+	(void) pgq_file_replace(MEMBERS_FILE, text, strlen(text));
 }
 
 static void
@@ -77,9 +77,9 @@ apply_saved_positions(QuorumView *view, const char *saved)
 void
 pgq_peer_positions_load(QuorumView *view)
 {
-	char		saved[NOTED_SIZE];
+	char		saved[POSITIONS_SIZE];
 
-	if (view->leader == QUORUM_NO_NODE && pgq_file_read(NOTED_FILE, saved, sizeof(saved)) > 0)
+	if (view->leader == QUORUM_NO_NODE && pgq_file_read(POSITIONS_FILE, saved, sizeof(saved)) > 0)
 		apply_saved_positions(view, saved);
 }
 
@@ -87,28 +87,28 @@ pgq_peer_positions_load(QuorumView *view)
 static void
 write_positions_unsynced(const char *text)
 {
-	const char *temp = NOTED_FILE ".tmp";
+	const char *temp = POSITIONS_FILE ".tmp";
 	int			fd = BasicOpenFile(temp, O_WRONLY | O_CREAT | O_TRUNC | PG_BINARY);
 	bool		written = fd >= 0 && write(fd, text, strlen(text)) == (ssize_t) strlen(text);
 
 	if (fd >= 0 && close(fd) == 0 && written)
-		(void) rename(temp, NOTED_FILE);
+		(void) rename(temp, POSITIONS_FILE);
 }
 
 void
 pgq_peer_positions_save(const QuorumView *view)
 {
 	static QuorumView merged;
-	char		saved[NOTED_SIZE];
-	char		text[NOTED_SIZE] = "";
+	char		saved[POSITIONS_SIZE];
+	char		text[POSITIONS_SIZE] = "";
 
 	if (view->leader != QUORUM_NO_NODE)
 	{
-		(void) unlink(NOTED_FILE);
+		(void) unlink(POSITIONS_FILE);
 		return;
 	}
 	merged = *view;
-	(void) pgq_file_read(NOTED_FILE, saved, sizeof(saved));
+	(void) pgq_file_read(POSITIONS_FILE, saved, sizeof(saved));
 	apply_saved_positions(&merged, saved);
 	for (int i = 0; i < merged.member_count; i++)
 	{
