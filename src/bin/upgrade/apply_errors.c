@@ -1,12 +1,16 @@
 /*
  * apply_errors.c
- *	  Why a cluster does not get on with what the other one sends: its log says so.
+ *	  Report why logical replication is stuck, from the subscriber's server log.
  *
- * Asked through a session, as its leader may be on another host.
+ * "pg_quorum upgrade" uses this when a cluster fails to catch up.  The log is read through SQL,
+ * because the subscriber's leader may be on another host.
  */
 #include "prepare.h"
 
-/* The end of it, where it is that of pg_ctl or of the server's own collector. */
+/*
+ * Query for the last 64 kB of the server log: the logging collector's current file, or else
+ * server.log in the data directory, where pg_ctl redirects the output.
+ */
 static const char log_tail_sql[] =
 "SELECT pg_catalog.pg_read_binary_file(f, greatest(s.size - 65536, 0), 65536)"
 " FROM (SELECT coalesce(pg_catalog.pg_current_logfile('stderr'), 'server.log')) AS l (f),"
@@ -21,7 +25,11 @@ read_server_log_tail(PGconn *conn)
 	return bytes != NULL ? (char *) PQunescapeBytea((unsigned char *) bytes, &length) : NULL;
 }
 
-/* What a line says behind the word for an error, in any language that servers speak; or NULL. */
+/*
+ * Return the message of a server log line with severity ERROR (or FATAL, if "fatal" is true), or
+ * NULL for any other line.  Translated severity labels are recognized too.  The result points into
+ * "line".
+ */
 const char *
 log_line_error_message(const char *line, bool fatal)
 {
@@ -41,7 +49,11 @@ log_line_error_message(const char *line, bool fatal)
 	return NULL;
 }
 
-/* The last error, so that nobody has to look there, and the command that led to it. */
+/*
+ * Print the last error in the subscriber's server log as the detail of an error that the caller has
+ * just reported.  If a replicated DDL command failed, also print that command and a hint on how to
+ * skip it.  Prints no detail if the log is unavailable.
+ */
 void
 report_last_apply_error(PGconn *conn)
 {

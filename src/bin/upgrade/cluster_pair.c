@@ -1,12 +1,14 @@
 /*
  * cluster_pair.c
- *	  Sessions in two clusters of different releases that have the same databases.
+ *	  Connect to the leaders of the old and the new cluster of a major upgrade.
+ *
+ * "pg_quorum upgrade" needs both connections to synchronize global objects and for the cutover.
  */
 #include "cluster_pair.h"
 
 #include "bin/cluster/leader.h"
 
-/* What it says of turns. */
+/* Read the cluster's last cutover number ("turn"), and whether it rejects clients' writes. */
 static bool
 read_cutover_state(Cluster *cluster)
 {
@@ -24,6 +26,10 @@ read_cutover_state(Cluster *cluster)
 	return true;
 }
 
+/*
+ * Open a superuser session in a database on the cluster's leader.  The session can write even if
+ * the cluster rejects clients' writes.  Returns NULL after logging a message on failure.
+ */
 PGconn *
 cluster_connect_database(const Cluster *cluster, const char *database)
 {
@@ -31,8 +37,10 @@ cluster_connect_database(const Cluster *cluster, const char *database)
 }
 
 /*
- * A session that may write in any case is not sent away when the clients come.  This one also
- * writes to tables of the extension, whose triggers have to work (physical_copy.c).
+ * Replace cluster->leader with a session that has quorum.write_in_standby set, so that it is not
+ * disconnected during a cutover.  The session also modifies the extension's tables.  It therefore
+ * uses session_replication_role = origin: in replica mode, the triggers from physical_copy.c would
+ * discard those changes.
  */
 static bool
 reconnect_with_write_access(Cluster *cluster)
@@ -44,6 +52,7 @@ reconnect_with_write_access(Cluster *cluster)
 	return cluster->leader != NULL && sql_exec(cluster->leader, "SET session_replication_role = origin");
 }
 
+/* Connect to a cluster's leader, survey its members and read its cutover state. */
 static bool
 connect_cluster(const CommonOptions *common, Cluster *cluster)
 {
@@ -56,13 +65,20 @@ connect_cluster(const CommonOptions *common, Cluster *cluster)
 	cluster->leader = leader_connect(common, &code);
 	if (cluster->leader == NULL)
 		return false;
-	lookup.username = NULL;		/* members look at each other as themselves */
+	lookup.username = NULL;		/* survey the members with the replication role */
 	cluster->survey = survey_collect(&lookup);
 	if (!read_cutover_state(cluster))
 		return false;
 	return reconnect_with_write_access(cluster);
 }
 
+/*
+ * Connect to the leaders of both clusters and fill in *pair.
+ *
+ * If a standby of the new cluster has the slots that the old cluster reads, switch over to that
+ * standby first.  Returns false after logging an error if a cluster has no leader, or if both
+ * clusters accept writes.
+ */
 bool
 cluster_pair_connect(const UpgradeState *upgrade, ClusterPair *pair)
 {
@@ -84,6 +100,13 @@ cluster_pair_connect(const UpgradeState *upgrade, ClusterPair *pair)
 				pair->old.version, pair->new.version));
 }
 
+/*
+ * Make a cluster accept writes again after quorum.demote_cluster() was called with cutover number
+ * "turn".  Returns false after logging an error on failure.
+ *
+ * If the earlier call got no response, it may still take effect later.  We therefore repeat the
+ * demotion first, and then promote the cluster with the next number.
+ */
 bool
 cluster_revert_demotion(PGconn *leader, int64 turn)
 {
@@ -92,10 +115,14 @@ cluster_revert_demotion(PGconn *leader, int64 turn)
 	(void) sql_exec(leader, psprintf("SELECT quorum.demote_cluster(" INT64_FORMAT ")", turn));
 	standby = sql_get_value(leader, "SELECT standby_cluster FROM quorum.get_turn()");
 	if (standby != NULL && !is_true(standby))
-		return true;			/* it had refused to */
+		return true;			/* the cluster refused the demotion */
 	return sql_exec(leader, psprintf("SELECT quorum.promote_cluster(" INT64_FORMAT ")", turn + 1));
 }
 
+/*
+ * Build the connection string with which the other cluster subscribes to a database of "cluster".
+ * The string contains the password.
+ */
 char *
 cluster_subscription_conninfo(const ClusterPair *pair, const Cluster *cluster, const char *database)
 {
@@ -105,6 +132,10 @@ cluster_subscription_conninfo(const ClusterPair *pair, const Cluster *cluster, c
 	return psprintf("%s password=%s", upgrade_role_leader_conninfo(&other, database, NULL), upgrade_role_read_password(&other));
 }
 
+/*
+ * Print a connection string that lists the servers of both clusters, so that applications reach
+ * whichever cluster accepts writes.
+ */
 void
 cluster_pair_print_client_conninfo(const ClusterPair *pair)
 {

@@ -1,6 +1,6 @@
 /*
  * cluster_pair.h
- *	  Two clusters of different releases that have the same databases, and sessions in both.
+ *	  Connections to the old and the new cluster of a major upgrade.
  */
 #ifndef PGQ_CLUSTER_PAIR_H
 #define PGQ_CLUSTER_PAIR_H
@@ -9,12 +9,12 @@
 
 typedef struct Cluster
 {
-	char	   *conninfo;		/* leads to its leader */
-	PGconn	   *leader;			/* in the database of the extension */
+	char	   *conninfo;		/* connection string for its leader */
+	PGconn	   *leader;			/* session on the leader, in the extension's database */
 	Survey	   *survey;
-	int			version;
-	bool		is_standby_cluster;		/* clients write to the other one */
-	int64		turn;			/* the latest that it knows */
+	int			version;		/* major version of PostgreSQL */
+	bool		is_standby_cluster;	/* true if it rejects clients' writes */
+	int64		turn;			/* highest cutover number that it has stored */
 } Cluster;
 
 typedef struct ClusterPair
@@ -24,44 +24,34 @@ typedef struct ClusterPair
 	Cluster		new;
 } ClusterPair;
 
-/* False with a message when one of them has no leader. */
+/* cluster_pair.c */
 extern bool cluster_pair_connect(const UpgradeState *upgrade, ClusterPair *pair);
 
-/* A session in a database that may write, also where clients may not. */
 extern PGconn *cluster_connect_database(const Cluster *cluster, const char *database);
 
-/*
- * A cluster that was asked to give the turn away accepts writes again.  Without an answer it may
- * still be about to: so it is asked once more, and then takes the next turn.
- */
 extern bool cluster_revert_demotion(PGconn *leader, int64 turn);
 
-/* Which connection string leads clients to whichever of the two accepts writes. */
 extern void cluster_pair_print_client_conninfo(const ClusterPair *pair);
 
-/* settings_diff.c: what clients would miss in `to`, where they are to go. */
+/* settings_diff.c */
 extern void report_cluster_differences(const Cluster *from, const Cluster *to);
 
-/* For a subscription of the other cluster; it holds the password. */
 extern char *cluster_subscription_conninfo(const ClusterPair *pair, const Cluster *cluster, const char *database);
 
-/*
- * sequences.c: in the databases of these sessions.  certain: clients wrote to `from` when this run
- * began, so no number of `to` counts.
- */
+/* sequences.c */
 extern bool sync_sequences(PGconn *from, PGconn *to, bool source_is_authoritative);
 
-/* Behind the rows that have come from a cluster that is lost; prints statements for the rest. */
 extern bool advance_sequences_past_rows(PGconn *conn);
 
 /*
- * parallel.c: each process has the databases first, first + step, …  False when one has failed.
- * Sessions of this process are not for `run`.
+ * Callback of run_job_in_parallel().  It processes the databases with the indexes first, first +
+ * step, and so on, and returns false on failure.  It may run in a forked child, so it must open its
+ * own connections.
  */
 typedef bool (*ParallelJobFunc) (int first, int step, const void *job);
 extern bool run_job_in_parallel(int databases, ParallelJobFunc run, const void *job);
 
-/* slot_consumers.c: false with a message when users' own slots are left in the old cluster. */
+/* slot_consumers.c */
 extern bool check_no_user_logical_slots(const Cluster *old, int version);
 
 #endif							/* PGQ_CLUSTER_PAIR_H */

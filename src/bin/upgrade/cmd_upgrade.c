@@ -1,14 +1,27 @@
 /*
  * cmd_upgrade.c
- *	  pg_quorum upgrade: to another major release of PostgreSQL, with a way back.
+ *	  "pg_quorum upgrade": upgrade a cluster to another major version of PostgreSQL.
  *
- * Before it begins, and with --check only, it looks for what stands in the way.
+ * This file parses the options, refuses unsafe requests, and calls the other files of this
+ * directory.  By default an upgrade has four stages:
+ *
+ * 1. Check that the upgrade is possible (upgrade_checks.h).  --check stops here.
+ * 2. Copy the member on this host and upgrade the copy with pg_upgrade.  The copy becomes a new
+ *    cluster, which subscribes to the old one (prepare.c).
+ * 3. Cutover: move clients' writes to the new cluster and reverse the direction of logical
+ *    replication (cutover.c).  --back performs a cutover to the old cluster.
+ * 4. --finish removes the replication, after which there is no rollback.
+ *
+ * --in-place instead runs pg_upgrade on the leader itself (in_place.c).  --lost makes the remaining
+ * cluster writable after the other one is lost (forced_cutover.c).  --remove discards the copy.
+ *
+ * An interrupted run continues when the command is repeated.
  */
 #include "bin/cluster/leader.h"
 #include "cutover.h"
 #include "bin/member/target_directories.h"
 
-#define CHECK_QUERY_TIMEOUT_MS	30000		/* a catalog may have a hundred thousand tables */
+#define CHECK_QUERY_TIMEOUT_MS	30000	/* catalogs may have 100,000 tables */
 
 static const char help[] =
 "pg_quorum upgrade: to another major release of PostgreSQL, with a way back.\n\n"
@@ -43,7 +56,7 @@ COMMON_HELP
 "\nExit codes: 0 ready, 1 something has to be dealt with, 2 no leader, 3 no answer,\n"
 "4 invalid options.\n";
 
-/* What the command was told. */
+/* Command-line options of "pg_quorum upgrade". */
 typedef struct UpgradeOptions
 {
 	UpgradeState		upgrade;
@@ -56,7 +69,11 @@ typedef struct UpgradeOptions
 	bool		yes;
 } UpgradeOptions;
 
-/* Sets major.conninfo and major.leader. */
+/*
+ * Connect to the old cluster's leader, and set env->leader and env->conninfo.  Returns false and
+ * sets the exit code in *code if that fails, or if the cluster already runs the target version or a
+ * later one.
+ */
 static bool
 connect_old_leader(UpgradeEnv *env, const CommonOptions *common, int *code)
 {
@@ -72,7 +89,10 @@ connect_old_leader(UpgradeEnv *env, const CommonOptions *common, int *code)
 	return false;
 }
 
-/* The package of a release may have made a server that took the next port. */
+/*
+ * Report a failure if the port for the new server is in use.  Installing the new version's package
+ * may have created a server on the default choice, the old port plus one.
+ */
 static void
 check_new_port_is_free(UpgradeOptions *opts)
 {
@@ -88,7 +108,7 @@ check_new_port_is_free(UpgradeOptions *opts)
 			 "--new-port", wanted);
 }
 
-/* True when nothing stands in the way. */
+/* Run all pre-upgrade checks and print their findings.  Returns true if none failed. */
 static bool
 run_preflight_checks(UpgradeOptions *opts)
 {
@@ -113,7 +133,10 @@ run_preflight_checks(UpgradeOptions *opts)
 	return env->report.failures == 0;
 }
 
-/* Do clients write to another cluster?  Where the answer matters none is no reason to go on. */
+/*
+ * Return true if the old cluster rejects clients' writes because of a cutover.  Exits if the query
+ * fails, because no caller can safely continue without the result.
+ */
 static bool
 old_cluster_is_demoted(const UpgradeState *upgrade)
 {
@@ -127,8 +150,8 @@ old_cluster_is_demoted(const UpgradeState *upgrade)
 }
 
 /*
- * Nobody else has what clients have written there.  The old cluster knows, also when the new one
- * does not run.
+ * Log an error and return true if clients write to the new cluster: removing it could lose their
+ * data.  We query the old cluster, which knows this even while the new one is down.
  */
 static bool
 refuse_if_copy_is_active(const UpgradeState *upgrade)
@@ -141,8 +164,11 @@ refuse_if_copy_is_active(const UpgradeState *upgrade)
 }
 
 /*
- * The servers of the other release would accept writes beside this cluster as soon as they start.
- * What it kept for a copy may have been removed on another host: then that could not follow either.
+ * Log an error and return true if the upgraded copy must not be started again.
+ *
+ * That is the case after --lost, because the copy would accept writes at the same time as this
+ * cluster.  It is also the case if --remove on another host has dropped the upgrade's role and
+ * slots, because the copy could no longer replicate.
  */
 static bool
 refuse_if_copy_abandoned(const UpgradeState *upgrade)
@@ -159,7 +185,10 @@ refuse_if_copy_abandoned(const UpgradeState *upgrade)
 				remove, directory);
 }
 
-/* Another server of a new release would accept writes beside the one that has taken over. */
+/*
+ * Log an error and return true if another cluster has taken over from the old one.  Upgrading the
+ * old cluster again would create a second cluster that accepts writes.
+ */
 static bool
 refuse_if_old_cluster_demoted(const UpgradeState *upgrade)
 {
@@ -171,6 +200,7 @@ refuse_if_old_cluster_demoted(const UpgradeState *upgrade)
 	return true;
 }
 
+/* Implement --remove, unless clients write to the copy.  Returns an exit code. */
 static int
 confirm_and_remove_copy(UpgradeOptions *opts)
 {
@@ -195,7 +225,10 @@ confirm(const UpgradeOptions *opts, const char *prompt)
 	return opts->yes || ask_yes(prompt);
 }
 
-/* Each database takes about a tenth of a second while clients wait (docs/upgrade.md). */
+/*
+ * Ask the user to confirm a cutover, with an estimate of how long writes will be blocked: about 0.1
+ * seconds per database (see docs/upgrade.md).
+ */
 static bool
 confirm_cutover(const UpgradeOptions *opts, const char *direction, int version)
 {
@@ -211,7 +244,10 @@ exit_code_for(bool done)
 	return done ? EXIT_FINE : interrupted() ? EXIT_INTERRUPTED : EXIT_DEGRADED;
 }
 
-/* The command has started it, and what starts servers with their hosts does not know it. */
+/*
+ * Warn if systemd manages the old server but not the new one.  This command started the new server,
+ * so nothing would start it after a reboot.
+ */
 static void
 warn_if_no_systemd_unit(const UpgradeState *upgrade)
 {
@@ -223,7 +259,10 @@ warn_if_no_systemd_unit(const UpgradeState *upgrade)
 	pg_log_warning_hint("Make a unit for each new server: docs/upgrade.md, \"Start with the host\".");
 }
 
-/* The copy has everything: clients go there when its user says so. */
+/*
+ * Perform --finish, --back or the cutover to the new cluster, after the user has confirmed it.  The
+ * new cluster must be set up completely.  Returns an exit code.
+ */
 static int
 run_cutover_or_finish(const UpgradeOptions *opts)
 {
@@ -255,14 +294,14 @@ run_cutover_or_finish(const UpgradeOptions *opts)
 	return EXIT_FINE;
 }
 
-/* An earlier run has made a copy, which may have taken over. */
+/* Return true if an earlier run has created the new data directory from a copy. */
 static bool
 upgraded_copy_exists(const UpgradeState *upgrade)
 {
 	return !upgrade->env.in_place && exists_in_directory(upgrade->new_server.directory, UPGRADE_MARKER_FILE);
 }
 
-/* The same, and it runs. */
+/* Return true if the setup of the new server was completed and the server is running. */
 static bool
 copy_is_complete_and_running(const UpgradeState *upgrade)
 {
@@ -274,7 +313,10 @@ copy_is_complete_and_running(const UpgradeState *upgrade)
 		server_address(upgrade->new_server.directory, &host, &port);
 }
 
-/* One at a time: the cluster keeps slots and a role for it. */
+/*
+ * Log an error and return true if an upgrade of this cluster was started for another host or
+ * directory.  Only one copy can exist at a time, because the slots and the role have fixed names.
+ */
 static bool
 refuse_if_other_copy_exists(const UpgradeState *upgrade)
 {
@@ -288,7 +330,10 @@ refuse_if_other_copy_exists(const UpgradeState *upgrade)
 	return true;
 }
 
-/* The copy continues where it was before a failover. */
+/*
+ * Make the member that has the upgrade's logical slots the leader, and reconnect to it.  This lets
+ * replication continue after a failover in the old cluster.
+ */
 static bool
 reconnect_to_slot_owner(UpgradeOptions *opts, int *code)
 {
@@ -301,7 +346,10 @@ reconnect_to_slot_owner(UpgradeOptions *opts, int *code)
 	return connect_old_leader(env, &opts->upgrade.common, code);
 }
 
-/* For clusters that cannot be copied: the server of this host itself. */
+/*
+ * Implement --in-place: check the preconditions, ask for confirmation, and upgrade the leader on
+ * this host.  Returns an exit code.
+ */
 static int
 check_and_upgrade_in_place(UpgradeOptions *opts)
 {
@@ -332,7 +380,10 @@ check_and_upgrade_in_place(UpgradeOptions *opts)
 	return in_place_upgrade_run(upgrade);
 }
 
-/* No server of the cluster may answer. */
+/*
+ * Resume or roll back an interrupted in-place upgrade.  This does not connect to the leader first,
+ * because all servers may be down.  Returns an exit code.
+ */
 static int
 resume_in_place_upgrade(UpgradeOptions *opts)
 {
@@ -346,7 +397,10 @@ resume_in_place_upgrade(UpgradeOptions *opts)
 	return in_place_resume_or_roll_back(upgrade, opts->back || opts->remove);
 }
 
-/* Without the slash at the end that a shell completes: what is beside it is named after it. */
+/*
+ * Return the absolute path without a trailing slash, which shell completion may have added.  The
+ * names of sibling directories are formed by appending a suffix to the result.
+ */
 static char *
 canonical_absolute_path(const char *path)
 {
@@ -356,7 +410,10 @@ canonical_absolute_path(const char *path)
 	return directory;
 }
 
-/* Of the member, and of the new release. */
+/*
+ * Set the old and the new data directory from -D (or PGDATA) and --new-pgdata.  Returns false after
+ * logging an error if the old one is required but not given, or if both are the same.
+ */
 static bool
 resolve_data_directories(UpgradeOptions *opts)
 {
@@ -382,6 +439,10 @@ resolve_data_directories(UpgradeOptions *opts)
 		refuse("\"%s\" is the directory of the member itself", NULL, upgrade->new_server.directory);
 }
 
+/*
+ * Choose and run the action, based on the options and on what earlier runs have left behind.
+ * Returns an exit code.
+ */
 static int
 dispatch_upgrade_action(UpgradeOptions *opts)
 {
@@ -473,6 +534,9 @@ parse_tablespace_mapping_option(const Option *option, char *value)
 	return target_dirs_add_mapping(option->target, value);
 }
 
+/*
+ * Entry point of "pg_quorum upgrade".  Returns the exit code.
+ */
 int
 cmd_upgrade(int argc, char **argv)
 {

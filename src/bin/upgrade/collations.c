@@ -1,20 +1,27 @@
 /*
  * collations.c
- *	  Indexes that ICU sorts, where the other release comes with another version of ICU.
+ *	  Rebuild indexes if the new major version uses another version of ICU.
  *
- * pg_upgrade takes the files of indexes along.  Where the order has changed since, rows are not
- * found, and a key may come twice.  libc is the same for all releases on a host.
+ * pg_upgrade keeps the index files.  If the sort order has changed, index scans miss rows and
+ * unique indexes admit duplicates.  libc collations are not affected, because all PostgreSQL
+ * versions on a host use the same libc.
  */
 #include "prepare.h"
 
 #define REINDEX_TIMEOUT_MS		(12 * 3600 * 1000)
 
-/* Of the collations that each server has by itself: one for the common order, one for languages. */
+/*
+ * Query for the distinct versions of the predefined ICU collations.  The root collation and
+ * language-specific collations can report different versions.
+ */
 static const char icu_versions_sql[] =
 "SELECT coalesce(pg_catalog.string_agg(DISTINCT pg_catalog.pg_collation_actual_version(oid), ' '), '')"
 " FROM pg_catalog.pg_collation WHERE collprovider = 'i' AND oid < 16384";
 
-/* With a database, and with collations of users, pg_upgrade takes their version along. */
+/*
+ * Generates the REFRESH VERSION commands for user-defined ICU collations and for the database's
+ * default collation.  pg_upgrade preserves their recorded versions.
+ */
 static const char refresh_version_commands_sql[] =
 "SELECT pg_catalog.format('ALTER COLLATION %s REFRESH VERSION', oid::pg_catalog.regcollation)"
 " FROM pg_catalog.pg_collation WHERE collprovider = 'i' AND oid >= 16384"
@@ -22,6 +29,10 @@ static const char refresh_version_commands_sql[] =
 " UNION ALL SELECT pg_catalog.format('ALTER DATABASE %I REFRESH COLLATION VERSION', datname) FROM pg_catalog.pg_database"
 " WHERE datname = pg_catalog.current_database() AND datlocprovider = 'i'";
 
+/*
+ * Set *differ to true if the two servers report different ICU collation versions.  Returns false if
+ * a query fails.
+ */
 bool
 collations_compare_icu_versions(PGconn *old, PGconn *new, bool *differ)
 {
@@ -32,6 +43,7 @@ collations_compare_icu_versions(PGconn *old, PGconn *new, bool *differ)
 	return now != NULL;
 }
 
+/* Rebuild the ICU indexes of one database, then refresh the recorded collation versions. */
 static bool
 reindex_icu_indexes(PGconn *conn)
 {
@@ -47,7 +59,10 @@ reindex_icu_indexes(PGconn *conn)
 	return done && !interrupted() && sql_exec_generated(conn, refresh_version_commands_sql, 0, NULL, conn);
 }
 
-/* In all databases, as each one is open until the copy is complete. */
+/*
+ * If the ICU versions differ, rebuild the ICU indexes in every database of the new server.  All
+ * databases of the copy allow connections until its setup is finished.
+ */
 static bool
 reindex_all_databases_if_needed(const UpgradeState *upgrade, PGconn *conn)
 {
@@ -72,6 +87,12 @@ reindex_all_databases_if_needed(const UpgradeState *upgrade, PGconn *conn)
 	return done;
 }
 
+/*
+ * Rebuild the ICU indexes of the new server if its ICU version differs from the old cluster's.
+ * Must be called before logical replication starts.
+ *
+ * Success is recorded in the marker file, so later runs skip this step.  Returns false on failure.
+ */
 bool
 collations_reindex_if_icu_changed(const UpgradeState *upgrade)
 {

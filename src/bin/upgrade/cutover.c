@@ -1,32 +1,47 @@
 /*
  * cutover.c
- *	  Clients go from one of two clusters to the other: to a new release, and back.
+ *	  Cutover: move clients' writes to the new cluster, or back to the old one.
  *
- * Whoever runs this may be killed anywhere: the next run finds what there is, and goes on.  Which
- * of the two accepts writes is their own business (src/core/quorum_cutover.c).
+ * In each database, a subscription replicates changes from the writable cluster ("from") to the
+ * other one ("to").  A cutover proceeds as follows:
  *
- * In each database a subscription brings the changes from the cluster that accepts writes.  One in
- * the other direction is made ahead, and begins where the change has ended: what came from the
- * other side is not sent back.
+ * 1. While clients still write, compare the schemas, copy what logical replication does not carry,
+ *    and create a disabled subscription for the reverse direction.
+ * 2. Demote "from", so that it rejects clients' writes, and wait until "to" has caught up.
+ * 3. Enable the reverse subscription.  It starts after the last replicated change, so that no
+ *    change is sent back to its origin.
+ * 4. Promote "to", and drop the subscription and the slot of the previous direction.
+ *
+ * The command may be killed at any point.  The next run inspects both clusters and continues from
+ * there.  The clusters themselves guarantee that at most one of them accepts writes
+ * (src/core/quorum_cutover.c, rule Z2).
+ *
+ * This file implements the cutover of "pg_quorum upgrade", and its options --back and --finish.
  */
 #include "cutover.h"
 #include "schema_diff.h"
 
-#define CATCHUP_TIMEOUT_MS		60000	/* the other one has the last change by then, or clients had better
-								 * write where they did */
+/*
+ * How long to wait for the subscriber to catch up.  After that the cutover is aborted, and clients
+ * keep writing to the current cluster.
+ */
+#define CATCHUP_TIMEOUT_MS		60000
 #define POLL_INTERVAL_US			5000
 #define SCHEMA_COMPARE_ATTEMPTS	10
 
-/* One change of direction. */
+/* Direction and number of one cutover. */
 typedef struct Cutover
 {
 	const ClusterPair *pair;
-	Cluster	   *from;			/* accepts writes until now */
+	Cluster	   *from;			/* cluster that accepts writes before the cutover */
 	Cluster	   *to;
-	int64		turn;
+	int64		turn;			/* cutover number, above those of both clusters */
 } Cutover;
 
-/* The slot on `source` that the other cluster reads, in the database of this session. */
+/*
+ * Return the name of the logical slot, in the database of session "source", that the cluster with
+ * the given major version reads.
+ */
 static char *
 upgrade_slot_name(PGconn *source, int subscriber_version)
 {
@@ -35,6 +50,9 @@ upgrade_slot_name(PGconn *source, int subscriber_version)
 								  " WHERE datname = pg_catalog.current_database()"));
 }
 
+/*
+ * A cutover step for one database.  It gets a session in each cluster and returns false on failure.
+ */
 typedef bool (*DatabaseStep) (const Cutover *change, PGconn *from, PGconn *to);
 
 typedef struct DatabaseJob
@@ -43,6 +61,7 @@ typedef struct DatabaseJob
 	DatabaseStep		step;
 } DatabaseJob;
 
+/* Run a DatabaseJob in every step'th database, starting at index "first".  Stops at a failure. */
 static bool
 run_step_in_databases(int first, int step, const void *arg)
 {
@@ -69,14 +88,14 @@ run_step_in_databases(int first, int step, const void *arg)
 	return true;
 }
 
-/* For every database that has changes; false as soon as one fails. */
+/* Run the step in each replicated database.  Returns false at the first failure. */
 static bool
 for_each_database(const Cutover *cutover, DatabaseStep step)
 {
 	return run_step_in_databases(0, 1, &(DatabaseJob) {cutover, step});
 }
 
-/* The same while clients wait. */
+/* Run the step in all replicated databases in parallel, to shorten the write downtime. */
 static bool
 for_each_database_parallel(const Cutover *cutover, DatabaseStep step)
 {
@@ -84,8 +103,11 @@ for_each_database_parallel(const Cutover *cutover, DatabaseStep step)
 }
 
 /*
- * A run that was killed may have enabled it, in a commit that still waits for its quorum: then this
- * waits, too.  Else changes would go round between both clusters.
+ * Return true if the upgrade's subscription in this database is enabled.
+ *
+ * A killed run may have enabled it in a transaction whose commit still waits for a quorum.  FOR
+ * SHARE makes us wait for that transaction.  Otherwise changes could circulate between the two
+ * clusters.
  */
 static bool
 subscription_is_enabled(PGconn *conn)
@@ -93,6 +115,10 @@ subscription_is_enabled(PGconn *conn)
 	return is_true(sql_get_value(conn, "SELECT s.subenabled " FROM_CURRENT_DB_SUBSCRIPTION " FOR SHARE OF s"));
 }
 
+/*
+ * Drop the upgrade's subscription in the session's database, if it exists.  The slot on the
+ * publisher is kept.  Returns false after logging an error on failure.
+ */
 bool
 drop_upgrade_subscription(PGconn *conn)
 {
@@ -102,7 +128,7 @@ drop_upgrade_subscription(PGconn *conn)
 		 sql_exec(conn, "DROP SUBSCRIPTION " UPGRADE_NAME));
 }
 
-/* ---- ahead of the change ------------------------------------------------------------------ */
+/* ---- before the cutover, while clients still write ---- */
 
 static bool
 has_usable_slot(PGconn *source, const char *slot)
@@ -111,7 +137,10 @@ has_usable_slot(PGconn *source, const char *slot)
 										  " WHERE slot_name = '%s' AND wal_status IS DISTINCT FROM 'lost'", slot)) != NULL;
 }
 
-/* The subscription that will bring what clients write in `to`; it does nothing yet. */
+/*
+ * Create the slot in "to" and the disabled subscription in "from" that will replicate clients'
+ * writes back after the cutover.
+ */
 static bool
 create_reverse_subscription(const Cutover *cutover, PGconn *from, PGconn *to)
 {
@@ -132,7 +161,10 @@ create_reverse_subscription(const Cutover *cutover, PGconn *from, PGconn *to)
 		subscriber_set_apply_options(from, true);
 }
 
-/* A transaction that is prepared is in no other cluster, and nobody could end it there. */
+/*
+ * Return false after logging an error if the cluster has a prepared transaction.  Prepared
+ * transactions are not replicated, so clients could not commit them after the cutover.
+ */
 static bool
 check_no_prepared_xacts(const Cluster *from)
 {
@@ -147,8 +179,9 @@ check_no_prepared_xacts(const Cluster *from)
 }
 
 /*
- * A subscription of users' would go on in the cluster that clients leave, and what it brings there
- * would reach nobody.  Its worker may be at any transaction, so users lead it over themselves.
+ * Return false after logging an error if the cluster has an enabled subscription created by a user.
+ * It would keep running in the demoted cluster, where clients would not see its changes.  Its apply
+ * worker may be at any transaction, so the user has to move the subscription manually.
  */
 static bool
 check_no_user_subscriptions(const Cluster *from)
@@ -165,7 +198,7 @@ check_no_user_subscriptions(const Cluster *from)
 	return false;
 }
 
-/* The slot on `source` that nobody reads any more: it would keep all WAL there. */
+/* Drop the upgrade's slot in this database unless it is in use.  It would retain WAL forever. */
 static bool
 drop_inactive_slot(PGconn *source, int subscriber_version)
 {
@@ -175,8 +208,9 @@ drop_inactive_slot(PGconn *source, int subscriber_version)
 }
 
 /*
- * As long as clients write in `from` its changes go to `to`, and none comes back.  A way back that
- * an earlier run has made knows no table that is new since.
+ * Make sure that changes are replicated only from "from" to "to", as required while clients write
+ * to "from".  A reverse subscription left by an earlier run is dropped, because it would not
+ * include tables created since then.
  */
 static bool
 reset_to_forward_replication(const Cutover *cutover, PGconn *from, PGconn *to)
@@ -192,14 +226,18 @@ reset_replication_and_empty_unsynced(const Cutover *cutover, PGconn *from, PGcon
 	return reset_to_forward_replication(cutover, from, to) && table_sync_empty_unsynced(from, to);
 }
 
-/* A commit that changes nothing; NULL = it was not possible. */
+/* Commit a logical decoding message that changes no data.  Returns its LSN, or NULL on error. */
 static char *
 emit_end_marker(PGconn *conn)
 {
 	return sql_get_value(conn, "SELECT pg_catalog.pg_logical_emit_message(true, '" UPGRADE_NAME "', 'end')");
 }
 
-/* All that clients were told is before the mark, which the other one has to reach. */
+/*
+ * Wait until "to" has applied every transaction committed in "from" so far.  We write a marker to
+ * the WAL and wait for the slot's confirmed_flush_lsn to reach it.  Returns false on timeout, error
+ * or interrupt.
+ */
 static bool
 wait_for_catchup(const Cutover *cutover, PGconn *from, PGconn *to)
 {
@@ -231,7 +269,10 @@ wait_for_catchup(const Cutover *cutover, PGconn *from, PGconn *to)
 	return false;
 }
 
-/* How many commands have changed the schema there, as far as they travel. */
+/*
+ * Return, as a string, the number of DDL commands recorded for replication in this database.
+ * Returns an empty string if DDL replication is not installed, and NULL on error.
+ */
 static char *
 count_captured_ddl_commands(PGconn *from)
 {
@@ -240,8 +281,11 @@ count_captured_ddl_commands(PGconn *from)
 }
 
 /*
- * Clients may change the schema while it is compared: one cluster is read after the other.  So a
- * difference counts when it was there each time, and the last time without such a command.
+ * Return true if the database has the same schema in both clusters; otherwise report a difference.
+ *
+ * The clusters are dumped one after the other, so concurrent DDL can cause a spurious difference.
+ * We therefore retry until a comparison runs without concurrent DDL, up to SCHEMA_COMPARE_ATTEMPTS
+ * times, and report only differences found in every attempt.
  */
 static bool
 check_schemas_match(const Cutover *cutover, PGconn *from, PGconn *to)
@@ -268,7 +312,10 @@ check_schemas_match(const Cutover *cutover, PGconn *from, PGconn *to)
 	return false;
 }
 
-/* Tables that are new since the check (database_check.c). */
+/*
+ * Return false after logging an error if a replica identity includes a generated column.
+ * database_check.c has checked this too, but tables may have been created since.
+ */
 static bool
 check_no_generated_keys(const Cutover *cutover, PGconn *from)
 {
@@ -284,7 +331,10 @@ check_no_generated_keys(const Cutover *cutover, PGconn *from)
 	return false;
 }
 
-/* What `to` would lack although it has every change. */
+/*
+ * Check that the database is ready for the cutover, and copy what logical replication does not
+ * carry: CLUSTER marks, trigger states, tables not yet in the subscription, and large objects.
+ */
 static bool
 verify_and_sync_database(const Cutover *cutover, PGconn *from, PGconn *to)
 {
@@ -293,11 +343,14 @@ verify_and_sync_database(const Cutover *cutover, PGconn *from, PGconn *to)
 		table_sync_wait(to, CATCHUP_TIMEOUT_MS) && sync_large_objects(from, to);
 }
 
-/* ---- the change --------------------------------------------------------------------------- */
+/* ---- the cutover, while writes are blocked ---- */
 
 /*
- * Broken off, --lost has ended what brings the rows of the source, and that has returned.  Both at
- * once: a note that stayed would begin it again when everything is there.
+ * Re-enable a subscription that an interrupted "upgrade --lost" has disabled, now that its
+ * publisher is available again.
+ *
+ * The COMMENT left by --lost is removed in the same transaction.  If it remained, a later run would
+ * enable the subscription again after a cutover had disabled it on purpose.
  */
 static bool
 reenable_subscription_after_lost(PGconn *follower, PGconn *source)
@@ -310,7 +363,10 @@ reenable_subscription_after_lost(PGconn *follower, PGconn *source)
 		 sql_exec(follower, "COMMIT"));
 }
 
-/* Disabled by an earlier run means that this one had found everything there. */
+/*
+ * Wait until "to" has applied all changes, then disable its subscription.  If an earlier cutover
+ * attempt has already disabled the subscription, that attempt had seen it catch up.
+ */
 static bool
 catch_up_and_disable_subscription(const Cutover *cutover, PGconn *from, PGconn *to)
 {
@@ -322,18 +378,22 @@ catch_up_and_disable_subscription(const Cutover *cutover, PGconn *from, PGconn *
 }
 
 /*
- * What clients write from now on comes back.  The position is durable there before they can write:
- * nothing that came from `from` is behind it, and nothing of theirs before it.
+ * Copy sequences, large objects and trigger states to "to", then enable the subscription that
+ * replicates from "to" back to "from".
+ *
+ * The subscription starts at the current WAL insert position of "to".  All changes that came from
+ * "from" precede this LSN, and all future writes of clients follow it.  The LSN is stored durably
+ * before clients can write.
  */
 static bool
 start_reverse_replication(const Cutover *cutover, PGconn *from, PGconn *to)
 {
 	const char *position = NULL;
 
-	/* A run that was killed may have made it when another one had dropped its slot. */
+	/* Concurrent or killed runs can leave a reverse subscription without a slot.  Drop it. */
 	if (!has_usable_slot(to, upgrade_slot_name(to, cutover->from->version)) && !drop_upgrade_subscription(from))
 		return false;
-	/* A run that was going back has dropped it. */
+	/* Create the reverse subscription if it is missing; an aborted cutover drops it. */
 	if (sql_get_value(from, "SELECT 1 " FROM_CURRENT_DB_SUBSCRIPTION) == NULL &&
 		!create_reverse_subscription(cutover, from, to))
 		return false;
@@ -344,7 +404,7 @@ start_reverse_replication(const Cutover *cutover, PGconn *from, PGconn *to)
 	if (!sync_sequences(from, to, !cutover->from->is_standby_cluster) || !sync_large_objects(from, to) ||
 		!triggers_transfer_enabled(from, to))
 		return false;
-	/* The worker of the subscription may still have to end. */
+	/* Read the LSN only after the apply worker of the disabled subscription has exited. */
 	for (int i = 0; position == NULL && i < 1000 && !interrupted(); i++)
 	{
 		if (i > 0)
@@ -353,7 +413,10 @@ start_reverse_replication(const Cutover *cutover, PGconn *from, PGconn *to)
 								 " WHERE NOT EXISTS (SELECT FROM pg_catalog.pg_stat_subscription"
 								 " WHERE subname = '" UPGRADE_NAME "' AND pid IS NOT NULL)");
 	}
-	/* A commit behind it is held by a quorum, and so is the position: each later leader has it. */
+	/*
+	 * Commit a marker after the LSN.  The commit waits for a quorum, so every future leader of "to"
+	 * has the WAL up to that LSN (rule Z5).
+	 */
 	return position != NULL && emit_end_marker(to) != NULL && sql_exec(from, "BEGIN") &&
 		sql_get_value(from, psprintf("SELECT pg_catalog.pg_replication_origin_advance('pg_' || s.oid, '%s') "
 									 FROM_CURRENT_DB_SUBSCRIPTION, position)) != NULL &&
@@ -361,15 +424,19 @@ start_reverse_replication(const Cutover *cutover, PGconn *from, PGconn *to)
 		sql_exec(from, "COMMIT");
 }
 
+/* Call the SQL function quorum.<function>(turn) on the cluster's leader. */
 static bool
 call_cutover_function(const Cluster *cluster, const char *function, int64 turn)
 {
 	return sql_exec(cluster->leader, psprintf("SELECT quorum.%s(" INT64_FORMAT ")", function, turn));
 }
 
-/* ---- afterwards --------------------------------------------------------------------------- */
+/* ---- after the cutover ---- */
 
-/* What brought the changes until now.  The cluster that gave writes up keeps no WAL for it. */
+/*
+ * Drop the subscription and the slot that replicated from "from" to "to", so that "from" retains no
+ * WAL for them.  Also empty the table of replicated DDL commands.
+ */
 static bool
 drop_forward_replication(const Cutover *cutover, PGconn *from, PGconn *to)
 {
@@ -377,11 +444,17 @@ drop_forward_replication(const Cutover *cutover, PGconn *from, PGconn *to)
 		drop_inactive_slot(from, cutover->to->version);
 }
 
-/* To refresh them here would keep their readers waiting. */
+/*
+ * Print the materialized views that the user should refresh after the cutover.  We do not refresh
+ * them here, because that would block their readers.
+ */
 static bool
 report_stale_matviews(const Cutover *cutover, PGconn *from, PGconn *to)
 {
-	/* One that was filled since the copy was made has no rows in `to`, and cannot even be read. */
+	/*
+	 * List the views that are populated in "from".  One that was first populated after the copy was
+	 * taken is still unpopulated in "to", and cannot be read there.
+	 */
 	char	   *names = sql_get_value(from, "SELECT pg_catalog.string_agg(oid::pg_catalog.regclass::text, ', ')"
 									  " FROM pg_catalog.pg_class WHERE relkind = 'm' AND relispopulated");
 
@@ -398,19 +471,29 @@ reenable_reverse_subscription(const Cutover *cutover, PGconn *from, PGconn *to)
 	return reenable_subscription_after_lost(from, to);
 }
 
-/* It accepts writes already: what is left of that change. */
+/*
+ * Remove the replication of the previous direction, and make sure that the new direction is
+ * enabled.  "to" must already accept writes.
+ */
 static bool
 clean_up_after_cutover(const Cutover *cutover)
 {
-	/* New sessions have waited there until now.  It may have declined a later turn meanwhile. */
+	/*
+	 * quorum.decline_turn() releases the new sessions that have been waiting in "from" for the
+	 * outcome.  Pass the higher cutover number, because "from" may have declined a later one
+	 * already.
+	 */
 	return call_cutover_function(cutover->from, "decline_turn", Max(cutover->from->turn, cutover->to->turn)) &&
 		for_each_database(cutover, drop_forward_replication) && for_each_database(cutover, reenable_reverse_subscription);
 }
 
 /*
- * The other one has to decline first: so it never opens, whoever may have asked it to.  If clients
- * wrote in neither when this run began, an earlier one has ended between two steps: they may have
- * written in the other one last, and this one may lack that.
+ * Make "from" accept writes again after a failed cutover.
+ *
+ * "to" must first decline this cutover number, so that no pending or concurrent request can promote
+ * it.  If "from" was already demoted when this run started, an earlier run was interrupted.
+ * Clients may then have written to "to" last, and "from" may lack those changes, so we leave both
+ * clusters read-only.
  */
 static void
 abort_cutover(const Cutover *cutover)
@@ -425,7 +508,10 @@ abort_cutover(const Cutover *cutover)
 						  "with --back or without it.");
 }
 
-/* As long as clients write in `from`: then nothing but the last rows is left for later. */
+/*
+ * Create the reverse subscriptions, let "to" catch up, and synchronize global objects.  Doing this
+ * while clients still write leaves only the last changes for the downtime.
+ */
 static bool
 prepare_reverse_replication(const Cutover *cutover)
 {
@@ -433,6 +519,11 @@ prepare_reverse_replication(const Cutover *cutover)
 		sync_global_objects(cutover->from, cutover->to, true);
 }
 
+/*
+ * Move clients' writes from cutover->from to cutover->to.  If "from" is already demoted, this
+ * continues an interrupted cutover.  Returns false on failure, after trying to make "from" writable
+ * again unless the promotion of "to" was already requested.
+ */
 static bool
 perform_cutover(Cutover *cutover)
 {
@@ -447,7 +538,7 @@ perform_cutover(Cutover *cutover)
 	if ((!cutover->from->is_standby_cluster && !prepare_reverse_replication(cutover)) ||
 		!sql_exec(cutover->to->leader, "SELECT quorum.expect_clients()"))
 	{
-		/* Slots of a way back that nobody reads would keep all WAL of the other cluster. */
+		/* Drop the unused reverse slots, which would make "to" retain all WAL. */
 		forget_interrupt();
 		if (!cutover->from->is_standby_cluster)
 			(void) for_each_database(cutover, reset_to_forward_replication);
@@ -455,10 +546,10 @@ perform_cutover(Cutover *cutover)
 	}
 	cutover->turn = Max(cutover->from->turn, cutover->to->turn) + 1;
 	started_ms = monotonic_ms();
-	/* prepared since the first look: now none can be any more */
+	/* Demote, then check again for prepared transactions; clients cannot create any now. */
 	if (!call_cutover_function(cutover->from, "demote_cluster", cutover->turn) ||
 		!check_no_prepared_xacts(cutover->from) || !for_each_database_parallel(cutover, catch_up_and_disable_subscription) ||
-		/* a role may have lost its rights a moment ago */
+		/* a role may have lost privileges since the last synchronization */
 		(!cutover->from->is_standby_cluster && !sync_global_objects(cutover->from, cutover->to, false)) ||
 		!for_each_database_parallel(cutover, start_reverse_replication))
 	{
@@ -476,6 +567,10 @@ perform_cutover(Cutover *cutover)
 	return clean_up_after_cutover(cutover) && for_each_database(cutover, report_stale_matviews);
 }
 
+/*
+ * Make the new cluster (if to_new_cluster is true) or the old cluster accept clients' writes.  If
+ * it does so already, only finish the cleanup of the previous cutover.  Returns false on failure.
+ */
 bool
 cutover_run(ClusterPair *pair, bool to_new_cluster)
 {
@@ -488,9 +583,9 @@ cutover_run(ClusterPair *pair, bool to_new_cluster)
 	return cutover.to->turn == 0 || clean_up_after_cutover(&cutover);
 }
 
-/* ---- the end ------------------------------------------------------------------------------ */
+/* ---- upgrade --finish ---- */
 
-/* What brought the clients' changes back. */
+/* Drop the subscription and the slot that replicate from the new cluster to the old one. */
 static bool
 drop_reverse_replication(const Cutover *cutover, PGconn *from, PGconn *to)
 {
@@ -508,6 +603,7 @@ report_outdated_extensions_step(const Cutover *cutover, PGconn *from, PGconn *to
 	return true;
 }
 
+/* Drop the upgrade's slots, publications, triggers and role in one cluster. */
 static bool
 remove_upgrade_objects(const ClusterPair *pair, const Cluster *cluster, int subscriber_version)
 {
@@ -521,6 +617,13 @@ remove_upgrade_objects(const ClusterPair *pair, const Cluster *cluster, int subs
 	return publisher_drop_upgrade_objects(&upgrade) && upgrade_role_drop(&upgrade);
 }
 
+/*
+ * Implement --finish: remove the replication between the clusters and the upgrade's objects in
+ * both.  Afterwards the upgrade cannot be rolled back, and the old cluster can be deleted.
+ *
+ * Returns false after logging an error if clients do not write to the new cluster, if the old
+ * cluster still has user-created logical slots, or if a step fails.
+ */
 bool
 cutover_finalize_upgrade(ClusterPair *pair)
 {

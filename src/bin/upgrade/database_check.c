@@ -1,38 +1,44 @@
 /*
  * database_check.c
- *	  What in the databases stands in the way of another major release, or does not come along.
+ *	  Pre-upgrade checks for objects and settings that block an upgrade or are not carried over.
  *
- * Whoever owns a database may be a stranger: only catalogs are read, with an empty search_path.
- * What pg_upgrade would refuse is not repeated here: it is asked itself (target_version.c).
+ * Each check is a catalog query that "pg_quorum upgrade" runs on the old cluster's leader.
+ * Database owners are not trusted, so we read only catalogs, with an empty search_path.  The checks
+ * of pg_upgrade are not repeated here; target_version.c runs "pg_upgrade --check".
  */
 #include "upgrade_checks.h"
 
 #include "bin/cluster/leader.h"
 
-#define LISTED_NAMES_MAX	"5"			/* as many are named, the others are counted */
+#define LISTED_NAMES_MAX	"5"	/* findings listed by name per check; the rest are counted */
 
 typedef enum CheckSeverity
 {
-	SEVERITY_NOTE,						/* to be thought of on the way */
-	SEVERITY_WARN,						/* needs a decision before */
-	SEVERITY_FAIL,					/* the change would fail */
-	SEVERITY_FAIL_SETTING						/* it would, too: each line has NAME=VALUE for "settings" behind a tab */
+	SEVERITY_NOTE,				/* for information only */
+	SEVERITY_WARN,				/* the user should decide before upgrading */
+	SEVERITY_FAIL,				/* the upgrade would fail */
+	SEVERITY_FAIL_SETTING		/* failure that a setting fixes; each row ends in a tab and
+								 * NAME=VALUE for "pg_quorum settings" */
 } CheckSeverity;
 
-/* The statement gives one line of text for each thing that was found. */
+/* One pre-upgrade check.  Its query returns one text column, with one row per finding. */
 typedef struct CatalogCheck
 {
 	CheckSeverity		severity;
-	const char *description;			/* before the names */
+	const char *description;	/* printed before the list of findings */
 	const char *hint;
 	const char *sql;
 } CatalogCheck;
 
 /*
- * Without a key a row is found by comparing all of its columns, for which their types need an
- * operator class: so does each part of an array, a domain and a composite type.  An owner may have
- * chosen that, as readers of changes like to have the whole row.  Some types have none, and
- * replication finds their values all the same (src/features/upgrade/keyless_tables.c).
+ * NO_EQUALITY_COLUMNS_SQL finds columns whose type lacks an equality operator, in tables that are
+ * replicated with REPLICA IDENTITY FULL and have no primary key.  The subscriber finds such rows by
+ * comparing all columns.  Each type therefore needs a default btree or hash operator class, as do
+ * the types inside arrays, domains and composite types.  Tables whose owner has chosen FULL, for
+ * example for change data capture, are included.
+ *
+ * EXCEPT_FALLBACK_TYPES excludes the types for which the extension supplies its own comparison
+ * (src/features/upgrade/keyless_tables.c).
  */
 #define EXCEPT_FALLBACK_TYPES	" AND a.atttypid <> ALL ('{json,point,lseg,path,box,polygon,line,circle}'::regtype[])"
 
@@ -55,7 +61,11 @@ typedef struct CatalogCheck
 "   (SELECT k.casttarget FROM pg_cast k WHERE k.castsource = t.oid AND k.castmethod = 'b'" \
 "    AND k.castcontext = 'i')))"
 
-/* Functions that PostgreSQL calls when it writes to a table: p, and the name of the table. */
+/*
+ * Query for the tables whose constraints, defaults, indexes or ALWAYS/REPLICA triggers call a
+ * function.  Conditions can be appended on the function (p), its owner (w) and the table's owner
+ * (r).
+ */
 #define TABLES_CALLING_FUNCTIONS_SQL \
 "SELECT DISTINCT c.oid::regclass::text FROM pg_class c JOIN pg_roles r ON r.oid = c.relowner, LATERAL (" \
 " SELECT 'pg_constraint'::regclass, k.oid FROM pg_constraint k WHERE k.conrelid = c.oid OR k.contypid IN" \
@@ -71,15 +81,20 @@ typedef struct CatalogCheck
 " WHERE c.relkind IN ('r', 'p') AND " IS_USER_RELATION
 
 /*
- * Where the old release follows after the change, its worker runs what belongs to a table as the
- * superuser that has made the subscription: before 16 PostgreSQL does not become the owner.  Later
- * ones do that as well, but not in every database (physical_copy.c).
+ * Query for the tables that would make an apply worker run a non-superuser's function as superuser.
+ * Before PostgreSQL 16 the worker always runs as the subscription owner, which affects the old
+ * cluster after the cutover.  Later versions switch to the table owner, except in databases where
+ * we set run_as_owner (see physical_copy.c).
  */
 #define UNTRUSTED_FUNCTION_TABLES_SQL \
 TABLES_CALLING_FUNCTIONS_SQL " AND NOT r.rolsuper AND NOT w.rolsuper" \
 " AND (current_setting('server_version_num')::int4 < 160000 OR EXISTS (" RESTRICTED_OWNER_TABLES_SQL "))"
 
-/* That worker has an empty search_path.  Those of an extension are made for any. */
+/*
+ * Query for the tables that call an SQL or PL/pgSQL function without its own search_path.  The
+ * apply worker has an empty search_path, so the function may fail there.  Functions of extensions
+ * are assumed to work with any search_path.
+ */
 #define NO_SEARCH_PATH_TABLES_SQL \
 TABLES_CALLING_FUNCTIONS_SQL " AND part.class <> 'pg_trigger'::regclass AND p.oid >= 16384 AND p.prosqlbody IS NULL" \
 " AND p.prolang IN (SELECT oid FROM pg_language WHERE lanname IN ('sql', 'plpgsql'))" \
@@ -87,8 +102,9 @@ TABLES_CALLING_FUNCTIONS_SQL " AND part.class <> 'pg_trigger'::regclass AND p.oi
 " AND NOT EXISTS (SELECT FROM pg_depend e WHERE e.classid = 'pg_proc'::regclass AND e.objid = p.oid AND e.deptype = 'e')"
 
 /*
- * A subscription, its copy of tables, and pg_dump lock each table until their transaction ends.
- * This is how many locks PostgreSQL keeps room for (InitLocks).
+ * Query that returns a row if the database has more tables than the shared lock table has entries
+ * (see InitLocks()).  Creating or refreshing a subscription and running pg_dump lock all tables in
+ * one transaction.
  */
 #define LOCK_TABLE_TOO_SMALL_SQL \
 "SELECT format(E'%s tables, max_locks_per_transaction = %s, at least %s\\tmax_locks_per_transaction=%3$s'," \
@@ -98,6 +114,7 @@ TABLES_CALLING_FUNCTIONS_SQL " AND part.class <> 'pg_trigger'::regclass AND p.oi
 "  WHERE name IN ('max_connections', 'autovacuum_max_workers', 'max_worker_processes', 'max_wal_senders'," \
 "   'max_prepared_transactions')) AS s WHERE tables > locks * sessions"
 
+/* Additional per-database checks if the target is PostgreSQL 18 or later. */
 static const CatalogCheck database_checks_v18[] = {
 	{SEVERITY_FAIL, "generated columns in tables without a primary key, or with REPLICA IDENTITY FULL",
 		"from PostgreSQL 18 on UPDATE and DELETE would fail there: give each table a key and REPLICA IDENTITY DEFAULT, "
@@ -105,7 +122,10 @@ static const CatalogCheck database_checks_v18[] = {
 	GENERATED_KEYLESS_COLUMNS_SQL},
 };
 
-/* In a cluster that runs 1.2, and in later ones. */
+/*
+ * Check for columns without an equality operator.  no_equality_checks[0] is for a cluster that runs
+ * pg_quorum 1.2; [1] is for later releases, which can compare some of these types.
+ */
 #define NO_EQUALITY_CHECK(but) \
 	{SEVERITY_FAIL, "columns that cannot be compared, in tables without a primary key", \
 		"replication would end at the first UPDATE or DELETE there: give each table a primary key", \
@@ -116,6 +136,7 @@ static const char has_equality_fallback_sql[] =
 "SELECT pg_catalog.string_to_array(pg_catalog.substring(quorum.library_version(), '^[0-9]+[.][0-9]+'), '.')"
 "::pg_catalog.int4[] OPERATOR(pg_catalog.>=) '{1,3}'";
 
+/* Per-database checks for an upgrade through logical replication. */
 static const CatalogCheck database_checks[] = {
 	{SEVERITY_FAIL, "generated columns in a key",
 		"they are not replicated, so UPDATE and DELETE would fail there: give each table a key of other columns, or use --in-place",
@@ -158,7 +179,10 @@ static const CatalogCheck database_checks[] = {
 		"before the change disable them, and lead them over: docs/upgrade.md, \"Your own subscriptions\"",
 		"SELECT subname::text FROM pg_subscription WHERE subdbid ="
 	" (SELECT oid FROM pg_database WHERE datname = current_database())"},
-	/* Neither an unlogged nor a partitioned table is in the list that a subscription gets. */
+	/*
+	 * Subscriptions do not include unlogged tables or partitioned parents, so a replicated TRUNCATE
+	 * omits them and fails on their foreign keys.
+	 */
 	{SEVERITY_WARN, "tables whose foreign key is in the way of TRUNCATE",
 		"replication would end at a TRUNCATE of the table that it refers to: use DELETE there as long as a copy follows",
 		"SELECT DISTINCT c.oid::regclass::text FROM pg_constraint k JOIN pg_class c ON c.oid = k.conrelid"
@@ -171,7 +195,7 @@ static const CatalogCheck database_checks[] = {
 	"SELECT c.oid::regclass::text FROM pg_class c WHERE c.relkind = 'm' AND " IS_USER_RELATION},
 };
 
-/* Of a copy, and in place. */
+/* Check for ICU indexes: [0] is for an upgrade through a copy, [1] for --in-place. */
 static const CatalogCheck icu_index_checks[] = {
 	{SEVERITY_NOTE, "indexes in an order of ICU, of which the new release has another version", "the copy builds them again",
 	ICU_INDEXES_SQL},
@@ -186,14 +210,14 @@ static const CatalogCheck icu_index_checks[] = {
 		"SELECT datname::text FROM pg_database" \
 	" WHERE datcollversion <> pg_database_collation_actual_version(oid)"}
 
-/* Backup tools and pg_receivewal have such slots, and members their own. */
+/* Check for physical slots of backup tools or pg_receivewal.  pg_quorum's own slots are ignored. */
 #define PHYSICAL_SLOTS_CHECK \
 	{SEVERITY_NOTE, "slots of programs that receive WAL", "they do not come along: begin with a base backup of the new " \
 		"cluster, and make new slots there", \
 		"SELECT slot_name::text FROM pg_replication_slots WHERE slot_type = 'physical' AND NOT temporary" \
 	" AND slot_name !~ '^quorum_([0-9]+|upgrade)$'"}
 
-/* Two clusters must not write into one. */
+/* Warn that WAL archiving is not carried over: two clusters must not share an archive. */
 #define ARCHIVE_CHECK \
 	{SEVERITY_WARN, "the new cluster has no archive", "configure another one for it, and make a base backup", \
 		"SELECT format('archive_mode = %s', setting) FROM pg_settings WHERE name = 'archive_mode'" \
@@ -204,7 +228,7 @@ static const CatalogCheck icu_index_checks[] = {
 		"such passwords: set them again", \
 	"SELECT rolname::text FROM pg_authid WHERE rolpassword ~ '^md5'"}
 
-/* pg_upgrade takes along whatever replication would not. */
+/* Cluster-level checks for --in-place.  The limitations of logical replication do not apply. */
 static const CatalogCheck in_place_checks[] = {
 	{SEVERITY_WARN, "logical replication slots", "they do not come along before PostgreSQL 17: their readers "
 		"have to begin again",
@@ -216,6 +240,7 @@ static const CatalogCheck in_place_checks[] = {
 	COLLATION_VERSION_CHECK,
 };
 
+/* Cluster-level checks for an upgrade through logical replication. */
 static const CatalogCheck cluster_checks[] = {
 	{SEVERITY_FAIL_SETTING, "the setting has to change", "does it with a restart of each member",
 		"SELECT format(E'wal_level = %s\\twal_level=logical', setting) FROM pg_settings WHERE name = 'wal_level'"
@@ -233,10 +258,13 @@ static const CatalogCheck cluster_checks[] = {
 		" ('max_replication_slots', n + 1 + (SELECT count(*) FROM pg_replication_slots"
 		"  WHERE slot_name !~ '^quorum_(to_[0-9]+_|upgrade$)')),"
 		" ('max_wal_senders', n + 2 + (SELECT count(*) FROM pg_stat_replication WHERE usename <> 'quorum_upgrade')),"
-		/* one more copies a table; the launcher and the workers of this extension */
+		/*
+		 * one extra worker for table synchronization; max_worker_processes below also covers the
+		 * launcher and this extension's workers
+		 */
 		" ('max_logical_replication_workers', n + 1 + (SELECT count(*) FROM pg_subscription"
 		"  WHERE subenabled AND subname <> 'quorum_upgrade')),"
-		/* from 18 on; for the way back */
+		/* exists from PostgreSQL 18 on; needed for the reverse subscriptions */
 		" ('max_active_replication_origins', n + (SELECT count(*) FROM pg_subscription"
 		"  WHERE subname <> 'quorum_upgrade')),"
 	" ('max_worker_processes', n + 4)) AS v (name, least) JOIN pg_settings USING (name) WHERE setting::int8 < least"},
@@ -262,6 +290,11 @@ static const CatalogCheck cluster_checks[] = {
 	"SELECT spcname::text FROM pg_tablespace WHERE oid >= 16384"},
 };
 
+/*
+ * Print the findings of one check with its hint, and count it in env->report according to its
+ * severity.  Each row has the total number of findings and the text of one finding.  "database" is
+ * NULL for a cluster-level check.
+ */
 static void
 report_check_findings(UpgradeEnv *env, const CatalogCheck *check, const char *database, const PGresult *rows)
 {
@@ -300,6 +333,7 @@ report_check_findings(UpgradeEnv *env, const CatalogCheck *check, const char *da
 	free(text);
 }
 
+/* Run the checks in one session and report their findings.  A failed query is a warning. */
 static void
 run_catalog_checks(UpgradeEnv *env, PGconn *conn, const char *database, const CatalogCheck *checks, int count)
 {
@@ -319,7 +353,10 @@ run_catalog_checks(UpgradeEnv *env, PGconn *conn, const char *database, const Ca
 	}
 }
 
-/* Whoever only looks may have no right to.  A copy is made by a superuser, who needs it. */
+/*
+ * Report that we could not connect to a database.  This is a failure for a superuser, who needs
+ * access for the upgrade.  For other roles, which can only run --check, it is a warning.
+ */
 static void
 report_inaccessible_database(UpgradeEnv *env, const char *database)
 {
@@ -353,6 +390,10 @@ run_database_checks(UpgradeEnv *env, const char *database)
 	PQfinish(conn);
 }
 
+/*
+ * Run the catalog checks for the old cluster and for each of its databases.  Findings are printed,
+ * and counted in env->report.  env->icu_version_differs must have been set before.
+ */
 void
 upgrade_check_databases(UpgradeEnv *env)
 {

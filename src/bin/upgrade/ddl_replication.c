@@ -1,31 +1,38 @@
 /*
  * ddl_replication.c
- *	  Commands that change the schema travel with the rows, in the database of a session.
+ *	  Install and remove the objects that replicate DDL during a major upgrade.
  *
- * What notes a command, and what carries it out on the other side, is in the library
- * (src/features/upgrade/ddl.h).  Here are the objects that it needs.  They are in the schema that
- * replica_identity.c has made, and nobody but a superuser may enter it.
+ * Event triggers insert each DDL command into the table quorum_upgrade.commands, which is
+ * replicated in order with the other data.  A replica trigger executes the command on the
+ * subscriber (rule Z6).  The trigger functions are in the extension's library
+ * (src/features/upgrade/ddl.h).  The objects are in the schema created by replica_identity.c, which
+ * only superusers can access.
  *
- * A publication of users' for all tables would send these commands to servers that have no table
- * for them, and stop there.  Where there is one, commands stay in their cluster.
+ * DDL replication is not installed in a database that has a user's FOR ALL TABLES publication.  Its
+ * subscribers lack the commands table, and would stop with an error.
  */
 #include "prepare.h"
 
 /*
- * Event triggers run in the order of their names.  What another one does for a command is a
- * command of its own, so the first name notes them in their order.  1.2 had the last of these
- * names.
+ * Event triggers fire in name order.  DDL that another event trigger executes is recorded as a
+ * separate command, so ours must fire first to record the commands in order; hence the "!".
+ * Release 1.2 used the name quorum_note_end, which is listed so that it gets dropped too.
  */
 #define DDL_END_TRIGGER		"\"!quorum_note_end\""
 static const char *const event_trigger_names[] = {"quorum_note_start", "quorum_note_drop", DDL_END_TRIGGER, "quorum_note_end"};
 
+/*
+ * Create the tables, functions and triggers for DDL replication in the session's database, unless
+ * they exist.  If a user's publication FOR ALL TABLES prevents this, print a warning and return
+ * true.  Returns false after logging an error on failure.
+ */
 bool
 ddl_replication_install(PGconn *conn)
 {
 	static const char *const statements[] = {
 		"BEGIN",
 		"CREATE TABLE " UPGRADE_NAME ".commands (id int8, role text, settings text[], command text)",
-		/* A command may have a password, as CREATE USER MAPPING has. */
+		/* Commands may contain passwords, as in CREATE USER MAPPING. */
 		"ALTER TABLE " UPGRADE_NAME ".commands ENABLE ROW LEVEL SECURITY",
 		"CREATE TABLE " UPGRADE_NAME ".done (id int8)",
 		"CREATE FUNCTION " UPGRADE_NAME ".note_command() RETURNS event_trigger LANGUAGE c"
@@ -60,8 +67,11 @@ ddl_replication_install(PGconn *conn)
 }
 
 /*
- * The other cluster carries them out as they arrive, and nobody needs them later.  TRUNCATE travels
- * as they do.  Whoever changes the schema just now keeps them for the next time.
+ * Empty the table of recorded DDL commands.  The subscriber executes each command on arrival, so
+ * the rows are not needed later; the TRUNCATE is replicated too.
+ *
+ * Always returns true.  If concurrent DDL holds a lock on the table, the rows remain until the next
+ * call.
  */
 bool
 ddl_replication_truncate_queue(PGconn *conn)
@@ -72,6 +82,10 @@ ddl_replication_truncate_queue(PGconn *conn)
 	return true;
 }
 
+/*
+ * Drop the objects created by ddl_replication_install(), if they exist.  Returns false after
+ * logging an error on failure.
+ */
 bool
 ddl_replication_uninstall(PGconn *conn)
 {

@@ -1,10 +1,11 @@
 /*
  * dump_normalize.c
- *	  What pg_dump says of each object of a schema, in words that releases have in common.
+ *	  Normalize pg_dump output, so that schemas can be compared across major versions.
  *
- * The programs of the newer release read both clusters, and yet they say the same in different
- * words.  A newer release knows more.  And PostgreSQL prints an expression as it has understood it:
- * the copy has read each of them in the words of the older release, and may put them differently.
+ * schema_diff.c dumps both clusters with the new version's pg_dump, but identical schemas still
+ * produce different text.  A newer server has additional features, such as named NOT NULL
+ * constraints.  Also, pg_upgrade has parsed every expression again from the old version's output,
+ * after which it may be printed differently.  This file removes those differences.
  */
 #include "dump_normalize.h"
 
@@ -12,7 +13,7 @@
 
 #define OBJECT_HEADER_PREFIX			"-- Name: "
 
-/* ---- one line ------------------------------------------------------------------------------- */
+/* ---- normalizing one line, in place ---- */
 
 static void
 remove_substring(char *line, const char *substring)
@@ -21,7 +22,7 @@ remove_substring(char *line, const char *substring)
 		memmove(pos, pos + strlen(substring), strlen(pos + strlen(substring)) + 1);
 }
 
-/* From 18 on NOT NULL has a name, which an older server cannot give. */
+/* Remove the names of NOT NULL constraints, which exist only from PostgreSQL 18 on. */
 static void
 strip_not_null_names(char *line)
 {
@@ -43,7 +44,10 @@ strip_not_null_names(char *line)
 	}
 }
 
-/* From 17 on MAINTAIN is one of all rights on a table. */
+/*
+ * Remove MAINTAIN, added in PostgreSQL 17, from a GRANT, REVOKE or ALTER DEFAULT PRIVILEGES line.
+ * Replace the full list of the remaining table privileges with ALL.
+ */
 static void
 normalize_privileges(char *line)
 {
@@ -63,7 +67,10 @@ normalize_privileges(char *line)
 	}
 }
 
-/* "-1::integer" is printed as "- 1", and that as "'-1'::integer" when it is read again. */
+/*
+ * Rewrite constants like "'-1'::integer" as "- 1".  PostgreSQL prints the expression -1::integer as
+ * "- 1", but prints "'-1'::integer" after it has parsed that output again.
+ */
 static void
 normalize_negative_numbers(char *line)
 {
@@ -87,7 +94,7 @@ normalize_negative_numbers(char *line)
 	}
 }
 
-/* From 19 on the second half of a position in the WAL has eight digits. */
+/* Strip leading zeros after the slash in pg_lsn constants; PostgreSQL 19 pads to eight digits. */
 static void
 normalize_lsn_literals(char *line)
 {
@@ -102,7 +109,11 @@ normalize_lsn_literals(char *line)
 	}
 }
 
-/* The length of a cast that PostgreSQL gives a list, or each of its members instead. */
+/*
+ * If the text starts with a cast to text, varchar, inet or cidr (or their array types), return the
+ * length of the cast, otherwise 0.  PostgreSQL may print such a cast on a whole array or on each
+ * element.
+ */
 static size_t
 ignorable_cast_length(const char *text)
 {
@@ -124,7 +135,10 @@ ignorable_cast_length(const char *text)
 	return 0;
 }
 
-/* (a AND b) AND c is a AND b AND c when it is read again. */
+/*
+ * Remove parentheses and ignorable casts outside quotes, and a trailing comma.  Parentheses do not
+ * survive a dump and restore: "(a AND b) AND c" becomes "a AND b AND c".
+ */
 static void
 strip_parentheses_and_casts(char *line)
 {
@@ -147,11 +161,11 @@ strip_parentheses_and_casts(char *line)
 		from++;
 	}
 	if (to > line && to[-1] == ',')
-		to--;					/* the last one in a list has none */
+		to--;					/* the last item of a list has no comma */
 	*to = '\0';
 }
 
-/* ---- one object ------------------------------------------------------------------------------ */
+/* ---- normalizing one object ---- */
 
 static bool
 starts_with_any(const char *line, const char *const *prefixes, size_t count)
@@ -164,6 +178,7 @@ starts_with_any(const char *line, const char *const *prefixes, size_t count)
 	return false;
 }
 
+/* Return true if pg_dump's "-- Name:" line has one of the given object types. */
 static bool
 object_has_type(const char *name, const char *const *types, size_t count)
 {
@@ -173,11 +188,14 @@ object_has_type(const char *name, const char *const *types, size_t count)
 }
 
 /*
- * Settings are of the session, \restrict has a random word, and functions of PostgreSQL have other
- * arguments in another release.  Each cluster has a password of its own for its streams.  It
- * publishes for itself what the other one reads (publication.c, replica_identity.c).  Some triggers work in one
- * of the two at a time, with a note of them (triggers.c).  The index of CLUSTER comes at the change
- * (clustered_indexes.c).
+ * Return true if this line of a dump may differ between the clusters and must be ignored:
+ *
+ * - session settings, and \restrict with its random key
+ * - the upgrade's publications (publication.c, replica_identity.c)
+ * - trigger states, and the schema comment that records them (triggers.c)
+ * - CLUSTER ON, which is copied at the cutover (clustered_indexes.c)
+ * - the replication role, which each cluster manages itself
+ * - privileges on built-in functions, whose arguments differ between versions
  */
 static bool
 is_cluster_specific_line(const char *line)
@@ -196,7 +214,11 @@ is_cluster_specific_line(const char *line)
 		strstr(line, "; Schema: pg_catalog;") != NULL;
 }
 
-/* Its text as far as it can be compared; empty if nothing is left. */
+/*
+ * Return the normalized text of one object in a dump, or an empty string if nothing is left to
+ * compare.  The query of a view, rule or SQL-standard function body is replaced by its digest.  The
+ * input is modified.
+ */
 static char *
 normalize_object(char *object)
 {
@@ -229,7 +251,7 @@ normalize_object(char *object)
 		}
 		strip_not_null_names(line);
 		normalize_privileges(line);
-		/* Before 18 it does not say whether a child has its NOT NULL from a parent. */
+		/* Before PostgreSQL 18, a dump does not show whether NOT NULL is inherited. */
 		if (has_parents && strncmp(line, "    NOT NULL ", 13) == 0)
 			continue;
 		if (has_parents)
@@ -242,13 +264,16 @@ normalize_object(char *object)
 	if (in_query && text->len > 0)
 		appendPQExpBuffer(text, "its query (%016llx)\n", (unsigned long long) query_digest(query->data));
 	destroyPQExpBuffer(query);
-	/* Of a partition: it is there only if it works elsewhere than its parent's does. */
+	/*
+	 * Ignore a trigger entry that has only its header left.  pg_dump emits such an entry for a
+	 * partition whose trigger state differs from the parent's.
+	 */
 	if (object_has_type(name, triggers, lengthof(triggers)) && text->len == strlen(name) + 1)
 		resetPQExpBuffer(text);
 	return text->data;
 }
 
-/* ---- all of them ----------------------------------------------------------------------------- */
+/* ---- splitting a dump into objects ---- */
 
 static int
 compare_strings(const void *a, const void *b)
@@ -256,6 +281,10 @@ compare_strings(const void *a, const void *b)
 	return strcmp(*(char *const *) a, *(char *const *) b);
 }
 
+/*
+ * Split a plain-text schema dump into objects, and return their normalized texts in sorted order.
+ * The input is modified.  The caller frees the array and its strings.
+ */
 SchemaObjects
 dump_parse_objects(char *dump)
 {

@@ -1,23 +1,26 @@
 /*
  * dump_normalize.h
- *	  The objects of a schema, in words that releases of PostgreSQL have in common.
+ *	  Normalize pg_dump output, so that schemas can be compared across major versions.
  */
 #ifndef PGQ_DUMP_NORMALIZE_H
 #define PGQ_DUMP_NORMALIZE_H
 
 #include "prepare.h"
 
-/* Sorted: the order in a dump is no part of the schema. */
+/*
+ * Normalized definitions of the objects in a database.  The array is sorted, because the order of
+ * objects in a dump is irrelevant for the comparison.
+ */
 typedef struct SchemaObjects
 {
-	char	  **texts;			/* each begins with the line that names the object */
+	char	  **texts;			/* each starts with pg_dump's "-- Name:" line */
 	int			count;
 } SchemaObjects;
 
-/* Takes the text of a dump apart, and changes it. */
+/* dump_normalize.c */
 extern SchemaObjects dump_parse_objects(char *dump);
 
-/* query_digest.c: of a view, a rule, or the body of a function in SQL. */
+/* query_digest.c */
 extern uint64 query_digest(const char *query);
 
 #endif							/* PGQ_DUMP_NORMALIZE_H */

@@ -1,9 +1,10 @@
 /*
  * extensions.c
- *	  Extensions whose objects are still those of the old release.
+ *	  Report extensions that need ALTER EXTENSION UPDATE after a major upgrade.
  *
- * pg_upgrade takes them along as they are.  To bring them up to date is for when there is no way
- * back: the old release has no such version.
+ * pg_upgrade keeps the installed extension versions.  They should be updated only when rollback is
+ * no longer needed, because the old cluster lacks the newer versions.  The report is therefore
+ * printed by "upgrade --finish" and after "upgrade --in-place".
  */
 #include "prepare.h"
 
@@ -12,6 +13,10 @@ static const char outdated_extensions_sql[] =
 " FROM pg_catalog.pg_extension e JOIN pg_catalog.pg_available_extensions a ON a.name = e.extname"
 " WHERE a.default_version <> e.extversion";
 
+/*
+ * Print ALTER EXTENSION UPDATE commands for the extensions in the session's database that are not
+ * at their default version.
+ */
 void
 report_outdated_extensions(PGconn *conn)
 {
@@ -21,6 +26,10 @@ report_outdated_extensions(PGconn *conn)
 		printf("%s: these extensions have a newer version: %s\n", PQdb(conn), commands);
 }
 
+/*
+ * Print the outdated extensions of every database in the new cluster, except for templates and
+ * databases to which we cannot connect.
+ */
 void
 report_all_outdated_extensions(const UpgradeState *upgrade)
 {

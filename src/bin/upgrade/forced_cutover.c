@@ -1,20 +1,26 @@
 /*
  * forced_cutover.c
- *	  The servers that clients wrote to are lost for good: the cluster that is left accepts writes.
+ *	  "pg_quorum upgrade --lost": make the remaining cluster writable after the other one is lost.
  *
- * Whether they are only a user can know.  Clients wait: so what replication does not bring is put
- * in order as far as that is quick, and the rest is printed, as statements for later.  A run that
- * was cut short is repeated whole, or --back goes on when the servers have returned.
+ * Only the user can know that the servers which accepted writes are permanently lost, so the
+ * command asks for confirmation.  Clients are waiting, so sequences and triggers are repaired only
+ * as far as that is quick.  SQL statements for the rest are printed.
+ *
+ * After an interruption, the user either repeats the command, or runs --back if the lost servers
+ * have returned.
  */
 #include "cutover.h"
 
 #define PORT_PROBE_TIMEOUT_MS		3000
-#define CUTOVER_STATE_TIMEOUT_MS		10000	/* a member reads its files when it has started */
-#define APPLY_WORKER_GRACE_MS		10000	/* its source is lost, so it has little to do */
+#define CUTOVER_STATE_TIMEOUT_MS		10000	/* for a just-started server to load its state */
+#define APPLY_WORKER_GRACE_MS		10000	/* before apply workers are terminated */
 
-/* ---- are they lost? ----------------------------------------------------------------------- */
+/* ---- verifying that the other cluster is down ---- */
 
-/* Where this cluster has its rows from, and where members were that are none now. */
+/*
+ * Collect the addresses of all servers that might still accept writes: the hosts in the upgrade
+ * subscription's connection string, and the members of this cluster that are unreachable.
+ */
 static void
 collect_lost_server_endpoints(const UpgradeState *upgrade, Endpoints *servers)
 {
@@ -43,8 +49,10 @@ collect_lost_server_endpoints(const UpgradeState *upgrade, Endpoints *servers)
 }
 
 /*
- * One server that runs is enough: it may have every commit, and accept writes as soon as another
- * one returns.  One that hangs may go on, so it is only asked whether it listens.
+ * Return false after logging an error if any of the servers accepts a TCP connection.
+ *
+ * A single running server may have all commits, and could accept writes as soon as another one
+ * returns.  We test only the port, because a hung server may resume later.
  */
 static bool
 check_servers_are_down(const Endpoints *servers)
@@ -79,9 +87,9 @@ confirm_forced_cutover(const UpgradeState *upgrade, const Endpoints *servers)
 		refuse("not confirmed, nothing was changed", NULL);
 }
 
-/* ---- what replication does not bring --------------------------------------------------------- */
+/* ---- stopping replication and promoting ---- */
 
-/* Only where the other cluster was followed. */
+/* Run the step in each database that has the upgrade's subscription.  Stops at a failure. */
 static bool
 for_each_subscribed_database(const UpgradeState *upgrade, bool (*step) (PGconn *conn))
 {
@@ -100,8 +108,9 @@ for_each_subscribed_database(const UpgradeState *upgrade, bool (*step) (PGconn *
 }
 
 /*
- * The subscription stays until the copy is removed: it says where the other cluster is.  If that
- * was not lost after all, the note says that rows may be missing here (cutover.c).
+ * Disable the upgrade's subscription, and add a COMMENT that --lost did so.  If the other cluster
+ * returns, the comment tells cutover.c that changes may be missing here.  The subscription is kept
+ * until --remove, because it records the addresses of the other cluster.
  */
 static bool
 disable_and_mark_subscription(PGconn *conn)
@@ -112,8 +121,11 @@ disable_and_mark_subscription(PGconn *conn)
 }
 
 /*
- * What has arrived is still written; then no row comes.  A worker that looks for its source has
- * nothing to write, and would not hear of the end before it has found it.
+ * Wait for the apply workers of the disabled subscriptions to exit.  Returns false if some remain.
+ *
+ * Workers get APPLY_WORKER_GRACE_MS to apply what they have received.  A worker that is still
+ * connecting is terminated at once: it has nothing to apply, and would not notice the disabled
+ * subscription until it has connected.
  */
 static bool
 stop_apply_workers(PGconn *leader)
@@ -141,6 +153,13 @@ fix_sequences_and_triggers(PGconn *conn)
 	return advance_sequences_past_rows(conn) && triggers_enable_suspended(conn);
 }
 
+/*
+ * Implement --lost: stop replication from the lost cluster, repair sequences and triggers, and make
+ * this cluster accept writes.
+ *
+ * Returns false if this cluster accepts writes already, if a supposedly lost server is reachable,
+ * if the user does not confirm, or if a step fails.
+ */
 bool
 forced_cutover_run(UpgradeState *upgrade)
 {
@@ -163,18 +182,25 @@ forced_cutover_run(UpgradeState *upgrade)
 		return false;
 	}
 	printf("PostgreSQL %d accepts writes again\n", version);
-	/* The next upgrade does not start its server then.  Until here clients may still go there. */
+	/*
+	 * Prevent later runs from starting the lost cluster's server.  We do this last, because until
+	 * the promotion clients could still have returned to that cluster.
+	 */
 	(void) mark_copy_abandoned(upgrade);
 	if (upgrade_role_exists(upgrade))
 		printf("to remove what it has kept for the other release: %s\n", build_remove_command(upgrade));
 	return true;
 }
 
-/* ---- the other way round ------------------------------------------------------------------ */
+/* ---- detecting a diverged copy ---- */
 
 /*
- * Clients write to the old cluster.  They may have written to the copy, too, while all servers of
- * the old one were lost, which are back.  A member knows that when it has read its own files.
+ * Check that the just-started new server does not accept writes while the old cluster does.  That
+ * happens if --lost promoted the new cluster and the old servers returned afterwards.
+ *
+ * Returns true if the new server may keep running.  Otherwise, or if its state cannot be
+ * determined, stops it, logs an error and returns false.  quorum.get_turn() is polled, because it
+ * returns NULL until the member has loaded its state.
  */
 bool
 stop_copy_if_diverged(const UpgradeState *upgrade)

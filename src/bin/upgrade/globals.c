@@ -1,24 +1,35 @@
 /*
  * globals.c
- *	  What belongs to a whole cluster: roles, memberships, rights and settings of databases.
+ *	  Synchronize global objects between the clusters of a major upgrade.
  *
- * Replication brings none of this.  Each fact that the catalogs of a cluster have is one row, with
- * the statement that makes it so and the one that ends it.  Facts that only one cluster has are
- * made in the other, or end there: so what was taken away is taken away.  A database or tablespace
- * that only one of them has keeps what it has.
+ * Logical replication does not carry roles, memberships, or the privileges, settings, comments and
+ * security labels of shared objects.  "pg_quorum upgrade" copies them while it prepares the new
+ * cluster, and again at the cutover.
+ *
+ * One query describes a cluster as a set of "facts", such as "role r exists", each with the
+ * commands that establish and remove it.  The target cluster gains the facts that it lacks and
+ * loses those that the source lacks, so revocations are copied too.  A database or tablespace that
+ * exists in only one cluster is left unchanged.
  */
 #include "schema_diff.h"
 
-#define SYNC_PASSES_MAX			12		/* a right may need another one first */
+#define SYNC_PASSES_MAX			12	/* a grant may depend on another one, so we iterate */
 
-/* Names of the roles that each cluster has for itself. */
+/* Roles that each cluster manages itself, as an SQL array literal. */
 #define INTERNAL_ROLES "'{" REPLICATION_ROLE "," PROXY_ROLE "," UPGRADE_NAME "}'"
 
 /*
- * $1 and $2 are the releases of the cluster that is read and of the one that follows.  Columns of
- * a fact: the object that has to be there, the fact itself, the statement that makes it and the
- * one that ends it, which role gives them (NULL = a superuser), and when each is run.  Left out is
- * what lets a subscription work in a database of somebody else (physical_copy.c).
+ * Query that describes the global objects of a cluster, one fact per row.  $1 and $2 are the major
+ * versions of the source and the target cluster.  The columns are:
+ *
+ * - place: database or tablespace that must exist, or NULL
+ * - fact: text that is compared between the clusters
+ * - make, finish: commands that establish and remove the fact
+ * - giver: role that must run these commands, or NULL for the superuser
+ * - first, last: sort keys for "make" and "finish"
+ *
+ * A superuser's per-database "role = none" is left out, because physical_copy.c sets it for the
+ * apply worker.
  */
 #define GLOBAL_FACTS_SQL \
 "WITH role AS (SELECT * FROM pg_authid WHERE rolname !~ '^pg_' AND rolname <> ALL (" INTERNAL_ROLES "))," \
@@ -94,7 +105,10 @@ static const char fact_arrays_sql[] =
 
 #define FACT_ARRAY_COUNT			5
 
-/* What has to be run in the cluster that follows, in that order. */
+/*
+ * Query for the commands, in execution order, that make the target cluster match the source.  $3 to
+ * $7 are the arrays that fact_arrays_sql returned on the source.
+ */
 static const char sync_commands_sql[] =
 "WITH theirs AS (SELECT * FROM ROWS FROM (unnest($3::text[]), unnest($4::text[]), unnest($5::text[]),"
 "  unnest($6::name[]), unnest($7::int4[])) AS t (place, fact, make, giver, first)),"
@@ -108,8 +122,10 @@ static const char sync_commands_sql[] =
 " ORDER BY turn, statement";
 
 /*
- * pg_upgrade keeps the numbers of roles and tablespaces.  What one of them owns, may do or has
- * stays with it.  Of each kind the statements, its catalog, and the column with its name there.
+ * Format string of a query that generates rename commands for roles or tablespaces.  pg_upgrade
+ * preserves their OIDs, so the same OID with another name means that the object was renamed.
+ * Renaming it keeps its privileges and contents.  The format arguments are the command templates,
+ * the catalog and its name column.
  */
 static const char rename_commands_template[] =
 "SELECT format(statement, r.%3$s, f.name)"
@@ -120,6 +136,7 @@ static const char rename_commands_template[] =
 #define RENAME_ROLE			"'ALTER ROLE %1$I RENAME TO %2$I', 'ALTER ROLE %2$I SET " FORMER_ROLE_NAME_GUC " = %1$L'"
 #define RENAME_TABLESPACE	"'ALTER TABLESPACE %I RENAME TO %I'"
 
+/* Rename the roles or tablespaces in "to" that have another name in "from". */
 static bool
 sync_renamed_objects(PGconn *from, PGconn *to, const char *statements, const char *catalog,
 			 const char *column)
@@ -138,11 +155,14 @@ sync_renamed_objects(PGconn *from, PGconn *to, const char *statements, const cha
 	return done;
 }
 
-/* ---- one pass ------------------------------------------------------------------------------ */
+/* ---- applying the differences ---- */
 
 static const char drop_role_prefix[] = "DROP ROLE ";
 
-/* The error of a statement that was refused; NULL = it was carried out. */
+/*
+ * Execute a statement as role "grantor", or as the session's role if that is NULL.  Returns NULL on
+ * success, otherwise an error result that the caller must clear.
+ */
 static PGresult *
 execute_as_role(PGconn *conn, const char *grantor, const char *statement)
 {
@@ -162,8 +182,8 @@ execute_as_role(PGconn *conn, const char *grantor, const char *statement)
 }
 
 /*
- * Commands of a role that is gone, or about it, may still be on their way: they need it.  Until
- * they have come nobody is it.
+ * Prevent logins of a role that the source cluster has dropped, but that cannot be dropped here
+ * yet: DDL that is still being replicated may need it.  "role" must already be quoted.
  */
 static bool
 disable_role_login(PGconn *conn, const char *role)
@@ -171,11 +191,15 @@ disable_role_login(PGconn *conn, const char *role)
 	return sql_exec(conn, psprintf("ALTER ROLE %s NOLOGIN PASSWORD NULL", role));
 }
 
-/* False when the change cannot go on like this. */
+/*
+ * Handle a failed synchronization command.  Returns true if the cutover can continue anyway: the
+ * command refers to something that does not exist in the target, or it drops a role that still owns
+ * objects.  In the latter case the role's login is disabled instead.
+ */
 static bool
 tolerate_sync_error(const Cluster *to, const char *statement, const PGresult *error, bool caught_up)
 {
-	/* A setting or a role of PostgreSQL itself that came with a release, or went with one. */
+	/* undefined_object: a setting or predefined role that exists in only one of the versions */
 	if (has_sqlstate(error, "42704"))
 	{
 		if (caught_up)
@@ -192,7 +216,13 @@ tolerate_sync_error(const Cluster *to, const char *statement, const PGresult *er
 	return disable_role_login(to->leader, statement + strlen(drop_role_prefix));
 }
 
-/* Runs them all.  Returns how many were carried out, or -1 when none was and one has to be. */
+/*
+ * Execute the synchronization commands in "rows", and return how many succeeded.
+ *
+ * Errors are ignored as long as any command succeeds, because a command may depend on a later one.
+ * If none succeeds, all are run again and their errors are examined.  Returns -1 if one of those
+ * errors cannot be tolerated.
+ */
 static int
 run_sync_pass(const Cluster *to, const PGresult *rows, bool caught_up)
 {
@@ -226,8 +256,9 @@ run_sync_pass(const Cluster *to, const PGresult *rows, bool caught_up)
 }
 
 /*
- * The last pass still had something to do, though each of them did it.  Returns as run_sync_pass()
- * does.
+ * Report that the clusters still differ after SYNC_PASSES_MAX passes, although commands kept
+ * succeeding.  Logs an error and returns -1 if caught_up is true; otherwise warns and returns 0.  A
+ * password in the statement is not printed.
  */
 static int
 report_not_converged(const Cluster *to, const char *statement, bool caught_up)
@@ -242,6 +273,13 @@ report_not_converged(const Cluster *to, const char *statement, bool caught_up)
 	return caught_up ? -1 : 0;
 }
 
+/*
+ * Make the roles, memberships, and the privileges and settings of shared objects in "to" match
+ * those in "from".  Returns false on failure.
+ *
+ * caught_up means that "to" has applied all replicated DDL, so a role that was dropped in "from"
+ * owns nothing and can be dropped.  Otherwise such a role only loses its ability to log in.
+ */
 bool
 sync_global_objects(const Cluster *from, const Cluster *to, bool caught_up)
 {
@@ -249,7 +287,9 @@ sync_global_objects(const Cluster *from, const Cluster *to, bool caught_up)
 	PGresult   *source_facts;
 	int			count = 1;
 
-	/* From 18 on it warns of each MD5 password, which the check has named (database_check.c). */
+	/*
+	 * Suppress PostgreSQL 18's warning for each MD5 password; database_check.c has reported them.
+	 */
 	if (!sql_exec(to->leader, "SET client_min_messages = error") ||
 		!sync_renamed_objects(from->leader, to->leader, RENAME_ROLE, "pg_roles", "rolname") ||
 		!sync_renamed_objects(from->leader, to->leader, RENAME_TABLESPACE, "pg_tablespace", "spcname"))
