@@ -1,13 +1,15 @@
 /*
  * in_place.c
- *	  The server of the leader itself becomes one of the new release, while clients cannot write.
+ *	  "pg_quorum upgrade --in-place": run pg_upgrade on the leader itself, with write downtime.
  *
- * For clusters that logical replication cannot copy (database_check.c). The old cluster refuses
- * writes first, and whoever leads it later does so, too: never do two clusters accept them.
- * pg_upgrade links the files. Until the new server starts they are as the old one has left them,
- * and it can serve again.
+ * This is for clusters that logical replication cannot copy (see database_check.c).  The old
+ * cluster is demoted first, so that it rejects writes under any future leader, and two clusters
+ * never accept writes at once (rule Z7).  The leader is then stopped and upgraded with "pg_upgrade
+ * --link", and bootstraps a new cluster.  Until the new server first starts, the linked files are
+ * unchanged and the upgrade can be rolled back.
  *
- * A run that is killed leaves notes, as no server of the cluster may answer then.
+ * Progress is recorded in a state file, because all servers may be down when a killed run is
+ * resumed.
  */
 #include "cluster_pair.h"
 
@@ -22,17 +24,30 @@
 #include "bin/host/member_files.h"
 
 #define STATE_FILE			"pg_quorum.in_place"
-#define MEMBER_STATE_CLEARED_FILE		"forgotten"	/* a file in work: the members of the old cluster, and its archive */
+
+/* Created in the work directory once clear_old_member_state() has run on the new server. */
+#define MEMBER_STATE_CLEARED_FILE		"forgotten"
 #define CONTROL_FILE			"global/pg_control"
 #define CONTROL_BYTES	8192
 #define CHECKPOINT_TIMEOUT_MS	(3600 * 1000)
-#define OLD_LEADER_WAIT_SECONDS	120		/* the old server starts, and is elected */
+#define OLD_LEADER_WAIT_SECONDS	120	/* for the old server to start and a leader to be elected */
 #define MEMBER_TIMEOUT_SECONDS	5
-#define SHORT_TIMEOUT_PERIOD_MS			60000	/* until then a second is enough for an answer */
-#define NO_CONFIRMATION_PERIOD_MS		900000	/* a host that is cut off is not taken for lost so soon */
 
-/* ---- notes ------------------------------------------------------------------------------ */
+/* For this long after the demotion, wait only one second for each old member's response. */
+#define SHORT_TIMEOUT_PERIOD_MS			60000
 
+/*
+ * For this long after the demotion, unreachable old members are assumed to be still demoted.  An
+ * operator would not declare this host lost and run --lost so soon.
+ */
+#define NO_CONFIRMATION_PERIOD_MS		900000
+
+/* ---- state file ---- */
+
+/*
+ * Return the directory that contains the state file: the new data directory once pg_upgrade has
+ * finished, the work directory before that.  Returns NULL if there is no state file.
+ */
 static char *
 find_state_file_directory(const UpgradeState *upgrade)
 {
@@ -42,12 +57,16 @@ find_state_file_directory(const UpgradeState *upgrade)
 		exists_in_directory(work, STATE_FILE) ? work : NULL;
 }
 
+/*
+ * Return true if an earlier run has started an in-place upgrade and not finished it.
+ */
 bool
 in_place_is_in_progress(const UpgradeState *upgrade)
 {
 	return find_state_file_directory(upgrade) != NULL;
 }
 
+/* Save what a later run needs to resume or roll back the upgrade, one value per line. */
 static void
 write_state_file(const UpgradeState *upgrade, const char *directory, int64 turn)
 {
@@ -60,7 +79,10 @@ write_state_file(const UpgradeState *upgrade, const char *directory, int64 turn)
 						upgrade->port, upgrade->unit != NULL ? upgrade->unit : ""));
 }
 
-/* The turn that the old cluster has given away. */
+/*
+ * Load the state file into *upgrade, and return the cutover number with which the old cluster was
+ * demoted.  Exits if the file is incomplete.
+ */
 static int64
 read_state_file(UpgradeState *upgrade, const char *directory)
 {
@@ -85,7 +107,7 @@ read_state_file(UpgradeState *upgrade, const char *directory)
 	return atoll(lines[0]);
 }
 
-/* With the sockets of a run that was killed, which may be elsewhere. */
+/* Remove the work directory and the socket directory, which a killed run may have left in /tmp. */
 static void
 remove_work_directories(const UpgradeState *upgrade)
 {
@@ -93,9 +115,9 @@ remove_work_directories(const UpgradeState *upgrade)
 	remove_directory_tree(upgrade->socket_dir);
 }
 
-/* ---- the way back ----------------------------------------------------------------------- */
+/* ---- rollback ---- */
 
-/* A session on whichever member leads as soon as one does. */
+/* Wait until the old cluster has a leader, and return a superuser session on it. */
 static PGconn *
 wait_for_old_leader(const UpgradeState *upgrade)
 {
@@ -106,7 +128,7 @@ wait_for_old_leader(const UpgradeState *upgrade)
 	PGconn	   *leader;
 	int			version;
 
-	lookup.username = NULL;		/* members look at each other as themselves */
+	lookup.username = NULL;		/* survey the members with the replication role */
 	leader = survey_connect_leader_or_exit(&survey, &lookup, OLD_LEADER_WAIT_SECONDS);
 	version = leader != NULL ? PQserverVersion(leader) / 10000 : 0;
 	PQfinish(leader);
@@ -114,6 +136,10 @@ wait_for_old_leader(const UpgradeState *upgrade)
 	return conninfo != NULL ? connect_superuser_by_conninfo(conninfo, upgrade->database, version) : NULL;
 }
 
+/*
+ * Undo an unfinished pg_upgrade, start the old server, make the old cluster accept writes again,
+ * and resume automatic failover.
+ */
 static bool
 restart_and_promote_old_cluster(const UpgradeState *upgrade, int64 turn)
 {
@@ -135,6 +161,7 @@ restart_and_promote_old_cluster(const UpgradeState *upgrade, int64 turn)
 	return accepts_writes;
 }
 
+/* Return to the old cluster, even after Ctrl-C.  The state file is kept if that fails. */
 static bool
 roll_back_upgrade(const UpgradeState *upgrade, int64 turn)
 {
@@ -149,9 +176,12 @@ roll_back_upgrade(const UpgradeState *upgrade, int64 turn)
 	return accepts_writes;
 }
 
-/* ---- ahead of the stop ------------------------------------------------------------------ */
+/* ---- preparation, while the old server runs ---- */
 
-/* pg_upgrade starts it without its configuration: no client comes in, and no library works. */
+/*
+ * Write the minimal configuration with which pg_upgrade starts the old server.  It admits only
+ * local connections and preloads no library.
+ */
 static void
 write_old_server_config(const UpgradeState *upgrade)
 {
@@ -161,7 +191,7 @@ write_old_server_config(const UpgradeState *upgrade)
 	settings_add(&settings, "hba_file", path_join(upgrade->work_dir, "old_hba.conf"));
 	settings_add(&settings, "ident_file", path_join(upgrade->work_dir, "old_ident.conf"));
 	settings_add(&settings, "max_locks_per_transaction", "1024");
-	/* Without a command it keeps what has to be archived, for the way back. */
+	/* With archive_mode on but no archive_command, unarchived WAL is kept for a rollback. */
 	settings_add(&settings, "archive_mode",
 				 sql_get_value(upgrade->env.leader, "SHOW archive_mode"));
 	settings_add(&settings, "max_replication_slots",
@@ -169,7 +199,7 @@ write_old_server_config(const UpgradeState *upgrade)
 	settings_add(&settings, "wal_level",
 				 sql_get_value(upgrade->env.leader, "SHOW wal_level"));
 	if (PQserverVersion(upgrade->env.leader) >= 170000)
-		settings_add(&settings, "event_triggers", "off");	/* of logins */
+		settings_add(&settings, "event_triggers", "off");	/* disable login triggers */
 	conf_append_settings(text, &settings);
 	file_write(path_join(upgrade->work_dir, "old.conf"), text->data);
 	file_write(path_join(upgrade->work_dir, "old_hba.conf"), "local all all trust\n");
@@ -177,6 +207,7 @@ write_old_server_config(const UpgradeState *upgrade)
 	destroyPQExpBuffer(text);
 }
 
+/* Check that the old and the new directory are on one file system, as hard links require. */
 static bool
 check_same_file_system(const UpgradeState *upgrade)
 {
@@ -192,7 +223,10 @@ check_same_file_system(const UpgradeState *upgrade)
 	return false;
 }
 
-/* All that needs the old server, and takes time. */
+/*
+ * Do all work that takes time or needs the old server running: initdb, writing the new
+ * configuration, and saving the state of users' subscriptions.
+ */
 static bool
 prepare_before_downtime(UpgradeState *upgrade)
 {
@@ -208,7 +242,7 @@ prepare_before_downtime(UpgradeState *upgrade)
 	if (mkdir(conf, S_IRWXU) != 0)
 		pg_fatal("could not create directory \"%s\": %m", conf);
 	write_old_server_config(upgrade);
-	/* What is written to disk now need not be during the stop. */
+	/* The final CHECKPOINT shortens the shutdown checkpoint, and thus the downtime. */
 	ready = row != NULL && new_version_initdb(&upgrade->env, new, row) &&
 		new_server_write_config(upgrade, conf) && user_subscriptions_save(upgrade, conf) &&
 		query_command(upgrade->env.leader, "CHECKPOINT", 0, NULL, CHECKPOINT_TIMEOUT_MS);
@@ -216,9 +250,12 @@ prepare_before_downtime(UpgradeState *upgrade)
 	return ready;
 }
 
-/* ---- the stop --------------------------------------------------------------------------- */
+/* ---- demotion and pg_upgrade ---- */
 
-/* Since the first look another member may have been elected, which has what this one lacks. */
+/*
+ * Check that the local member is still the leader.  Another member elected since the first check
+ * would have commits that this one lacks.
+ */
 static bool
 check_still_leader(const UpgradeState *upgrade, PGconn *leader)
 {
@@ -231,8 +268,11 @@ check_still_leader(const UpgradeState *upgrade, PGconn *leader)
 }
 
 /*
- * All in one session: so the server that has the last commit is this one.  During a pause nobody
- * else is elected, and a leader that stops leaves complete files.
+ * Make the old cluster reject writes, and pause automatic failover.
+ *
+ * The leadership check and the demotion use one session, which ensures that the local server has
+ * the last commit.  During the pause no other member is elected, and the leader leaves cleanly shut
+ * down files when it stops.
  */
 static bool
 demote_and_pause_old_cluster(const UpgradeState *upgrade, int64 turn)
@@ -247,7 +287,7 @@ demote_and_pause_old_cluster(const UpgradeState *upgrade, int64 turn)
 	return demoted;
 }
 
-/* pg_upgrade wants a server that was no standby. */
+/* Run pg_upgrade on the old server, after removing standby.signal: it rejects a standby. */
 static bool
 upgrade_old_data_directory(const UpgradeState *upgrade)
 {
@@ -259,7 +299,7 @@ upgrade_old_data_directory(const UpgradeState *upgrade)
 						   path_join(upgrade->work_dir, "new"));
 }
 
-/* The files of the configuration take the places of those that initdb made. */
+/* Replace the configuration files created by initdb with those prepared in the work directory. */
 static void
 install_new_config_files(const UpgradeState *upgrade, const char *new)
 {
@@ -271,7 +311,7 @@ install_new_config_files(const UpgradeState *upgrade, const char *new)
 		pg_fatal("could not configure \"%s\"", new);
 }
 
-/* ---- a new server that does not start ----------------------------------------------------- */
+/* ---- starting the new server, and rollback if that fails ---- */
 
 static bool
 read_control_file(const char *path, char *bytes)
@@ -284,7 +324,10 @@ read_control_file(const char *path, char *bytes)
 	return read;
 }
 
-/* As pg_upgrade has left it: the first that a server does with its data is to note that here. */
+/*
+ * Save a copy of the new pg_control as pg_upgrade left it.  A server updates pg_control before it
+ * modifies any data, so a comparison later shows whether the new server has started.
+ */
 static void
 save_control_file_copy(const UpgradeState *upgrade, const char *new)
 {
@@ -294,7 +337,10 @@ save_control_file_copy(const UpgradeState *upgrade, const char *new)
 	(void) run_program(arguments, NULL, NULL);
 }
 
-/* Its files are still those of the old server, which can serve again. */
+/*
+ * Return true if the new server is not running and its pg_control is unchanged since pg_upgrade.
+ * The hard-linked data files are then still valid for the old server.
+ */
 static bool
 new_server_never_started(const UpgradeState *upgrade)
 {
@@ -309,7 +355,10 @@ new_server_never_started(const UpgradeState *upgrade)
 		memcmp(before, now, CONTROL_BYTES) == 0;
 }
 
-/* To where a run stands that pg_upgrade has not ended yet. */
+/*
+ * Roll back after pg_upgrade has finished, provided that the new server has never started.  Moving
+ * the new data directory back into the work directory restores the state of an unfinished run.
+ */
 static bool
 roll_back_after_pg_upgrade(UpgradeState *upgrade, int64 turn)
 {
@@ -329,9 +378,13 @@ start_new_server(UpgradeState *upgrade)
 		(service_switch_debian_config(upgrade) && start_server_reporting_failure(&upgrade->new_server));
 }
 
-/* ---- what has happened meanwhile -------------------------------------------------------- */
+/* ---- verifying that the old cluster still rejects writes ---- */
 
-/* The way to the other members, as the old server has noted it; false = there is none. */
+/*
+ * Set up *lookup for connecting to the other members of the old cluster, using the member list and
+ * the credentials in the stopped server's data directory.  Returns false if there are no other
+ * members.
+ */
 static bool
 build_old_members_lookup(const UpgradeState *upgrade, CommonOptions *lookup)
 {
@@ -344,7 +397,7 @@ build_old_members_lookup(const UpgradeState *upgrade, CommonOptions *lookup)
 	PQExpBuffer passfile_conninfo = createPQExpBuffer();
 	PQconninfoOption *options;
 
-	(void) (text != NULL ? strsep(&text, "\n") : NULL);	/* itself */
+	(void) (text != NULL ? strsep(&text, "\n") : NULL);	/* skip the line for the local member */
 	for (char *line; text != NULL && (line = strsep(&text, "\n")) != NULL;)
 	{
 		char	   *port = strrchr(line, ' ');
@@ -363,7 +416,10 @@ build_old_members_lookup(const UpgradeState *upgrade, CommonOptions *lookup)
 	{
 		if (strcmp(o->keyword, "user") == 0 && o->val != NULL)
 			token.user = pg_strdup(o->val);
-		/* A token has no file.  This one is where its members work: see survey_old_members(). */
+		/*
+		 * A token cannot carry a passfile, so pass it separately.  The path may be relative to the
+		 * data directory; see survey_old_members().
+		 */
 		if (strcmp(o->keyword, "passfile") == 0 && o->val != NULL)
 		{
 			appendPQExpBufferStr(passfile_conninfo, "passfile=");
@@ -377,7 +433,10 @@ build_old_members_lookup(const UpgradeState *upgrade, CommonOptions *lookup)
 	return hosts->len > 0;
 }
 
-/* The names of files in quorum.conninfo are relative to the data. */
+/*
+ * Survey the members of the old cluster.  We change to the old data directory meanwhile, because
+ * file names in quorum.conninfo are relative to it.
+ */
 static const Survey *
 survey_old_members(const UpgradeState *upgrade, const CommonOptions *lookup)
 {
@@ -408,10 +467,13 @@ confirm_start_despite_no_reply(const UpgradeState *upgrade, const Endpoint *sile
 }
 
 /*
- * Somebody may have taken this host for lost (forced_cutover.c), and clients write to the members that are
- * left.  So each one that runs has to say that it refuses writes, and one at least: a host that is
- * cut off reaches nobody.  In the first minutes of an upgrade they did so a moment ago, and
- * clients wait: then no person is asked.
+ * Return true if it is safe to start the new server, waited_ms after the demotion.
+ *
+ * An operator may have declared this host lost and promoted the remaining old members
+ * (forced_cutover.c).  Every running member must therefore confirm that it rejects writes.  At
+ * least one must respond, because a partitioned host reaches none.  If responses are missing, the
+ * user has to confirm the start.  That prompt is skipped within NO_CONFIRMATION_PERIOD_MS, when the
+ * demotion is recent and clients are waiting.
  */
 static bool
 check_old_cluster_still_demoted(const UpgradeState *upgrade, int64 waited_ms)
@@ -448,8 +510,9 @@ check_old_cluster_still_demoted(const UpgradeState *upgrade, int64 waited_ms)
 	return silent == NULL || confirm_start_despite_no_reply(upgrade, silent);
 }
 
-/* ---- the new server --------------------------------------------------------------------- */
+/* ---- finishing the upgrade ---- */
 
+/* Clear the old members' state in the new server, bootstrap a cluster there, and allow writes. */
 static bool
 bootstrap_and_allow_writes(const UpgradeState *upgrade)
 {
@@ -464,6 +527,7 @@ bootstrap_and_allow_writes(const UpgradeState *upgrade)
 	return new_cluster_bootstrap(upgrade) && new_server_clear_read_only(upgrade);
 }
 
+/* Print the extensions to update and the old tablespace directories to remove. */
 static void
 report_remaining_cleanup(const UpgradeState *upgrade)
 {
@@ -475,7 +539,13 @@ report_remaining_cleanup(const UpgradeState *upgrade)
 	PQfinish(conn);
 }
 
-/* From its first start on its files are no longer those of the old server. */
+/*
+ * Start the upgraded server, open it for writes, restore subscriptions and run ANALYZE.  Returns an
+ * exit code.  "since" is the monotonic_ms() of the demotion, or 0 in a resumed run.
+ *
+ * If the server fails to start without having touched its data, the upgrade is rolled back.  After
+ * its first start, the old server can no longer use the files.
+ */
 static int
 start_new_server_and_finish(UpgradeState *upgrade, int64 turn, int64 since)
 {
@@ -515,8 +585,13 @@ start_new_server_and_finish(UpgradeState *upgrade, int64 turn, int64 since)
 	return EXIT_FINE;
 }
 
-/* ----------------------------------------------------------------------------------------- */
+/* ---- entry points ---- */
 
+/*
+ * Upgrade the leader on this host in place, and return an exit code.  The pre-upgrade checks must
+ * have passed.  If the demotion, the shutdown or pg_upgrade fails, the old cluster is made writable
+ * again.
+ */
 int
 in_place_upgrade_run(UpgradeState *upgrade)
 {
@@ -547,6 +622,12 @@ in_place_upgrade_run(UpgradeState *upgrade)
 	return start_new_server_and_finish(upgrade, turn, since);
 }
 
+/*
+ * Handle an interrupted in-place upgrade, and return an exit code.  The state file must exist.
+ *
+ * If pg_upgrade had not finished, always roll back.  Otherwise finish the upgrade, or, if "back" is
+ * true, roll it back provided that the new server has never started.
+ */
 int
 in_place_resume_or_roll_back(UpgradeState *upgrade, bool back)
 {

@@ -1,13 +1,13 @@
 /*
  * large_objects.c
- *	  Large objects, which replication leaves out: those that differ are copied at a change.
+ *	  Copy large objects at the cutover, since logical replication does not carry them.
  *
- * To find them each one is read on both sides while clients wait.  So this is for few of them: the
- * check sends others to an upgrade in place.
+ * To find the differences, every large object is read in both clusters while writes are blocked.
+ * This is feasible only for a small volume.  For more, the pre-upgrade check recommends --in-place.
  */
 #include "prepare.h"
 
-/* A line for each: what it has, and who may use it. */
+/* Subquery with a row per large object: its OID, and its owner, ACL, comment and content hash. */
 #define LARGE_OBJECT_DIGESTS_SQL \
 "(SELECT m.oid, pg_catalog.concat_ws(' ', m.lomowner::pg_catalog.regrole, m.lomacl," \
 "  pg_catalog.obj_description(m.oid, 'pg_largeobject')," \
@@ -15,6 +15,10 @@
 "   FROM pg_catalog.pg_largeobject l WHERE l.loid = m.oid))" \
 " FROM pg_catalog.pg_largeobject_metadata m)"
 
+/*
+ * Return the large objects that differ between the two databases, or NULL on error.  Each row has
+ * the OID, and whether the object no longer exists in "from".
+ */
 static PGresult *
 find_differing_large_objects(PGconn *from, PGconn *to)
 {
@@ -36,7 +40,7 @@ find_differing_large_objects(PGconn *from, PGconn *to)
 	return different;
 }
 
-/* And its comment.  The roles are there already (schema_diff.c). */
+/* Copy a large object's owner, privileges and comment.  globals.c has created the roles. */
 static bool
 copy_large_object_metadata(PGconn *from, PGconn *to, const char *id)
 {
@@ -75,6 +79,10 @@ unlink_large_object(PGconn *to, const char *id)
 									" WHERE oid = %s", id));
 }
 
+/*
+ * Make the large objects in database "to" match those in "from", with one transaction per differing
+ * object.  Returns false on failure, or if pg_largeobject is too large to compare.
+ */
 bool
 sync_large_objects(PGconn *from, PGconn *to)
 {

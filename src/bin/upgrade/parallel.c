@@ -1,9 +1,9 @@
 /*
  * parallel.c
- *	  Shares a job out to several processes, each of which works in its own databases.
+ *	  Run a per-database job in several processes.
  *
- * While clients wait, nearly all of the time goes into answers of the servers, database after
- * database.
+ * Writes are blocked during a cutover, and nearly all of that time is spent waiting for the
+ * servers, one database after another.  Processing databases in parallel shortens the downtime.
  */
 #include "cluster_pair.h"
 
@@ -27,6 +27,11 @@ wait_for_child_success(pid_t child)
 	return WIFEXITED(status) && WEXITSTATUS(status) == 0;
 }
 
+/*
+ * Distribute "databases" databases over up to PARALLEL_PROCESSES_MAX processes, including the
+ * calling one, and call "run" once in each.  If a fork fails, the caller does that part of the work
+ * itself.  Waits for all children, and returns true if every call succeeded.
+ */
 bool
 run_job_in_parallel(int databases, ParallelJobFunc run, const void *job)
 {
@@ -41,7 +46,7 @@ run_job_in_parallel(int databases, ParallelJobFunc run, const void *job)
 		children[i] = fork();
 		if (children[i] != 0)
 			continue;
-		/* One that outlives this command would work against the next one. */
+		/* Die with the parent: an orphaned child would interfere with the next run. */
 		(void) prctl(PR_SET_PDEATHSIG, SIGKILL);
 		done = getppid() == parent && run(i, count, job);
 		(void) fflush(NULL);

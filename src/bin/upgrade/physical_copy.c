@@ -1,9 +1,13 @@
 /*
  * physical_copy.c
- *	  The physical copy of a member that becomes a server of another release.
+ *	  Create the physical copy for a major upgrade, and recover it to the start LSN.
  *
- * It replays up to P, without the record that begins there: a transaction whose commit record is
- * that one comes through its slot (publication.c), and would be there twice.
+ * The copy is a base backup of the member on this host.  It replays WAL up to the LSN at which
+ * logical replication starts, excluding the record at that LSN.  If that record is a commit, the
+ * transaction arrives through the slot (publication.c) and must not be applied twice.
+ *
+ * The copy is then prepared for pg_upgrade and for its role as a subscriber.  The subscriber_*
+ * functions are also used for the old cluster when a cutover reverses the replication.
  */
 #include "prepare.h"
 
@@ -11,9 +15,12 @@
 
 #include "bin/member/target_directories.h"
 
-/* ---- the copy --------------------------------------------------------------------------- */
+/* ---- base backup ---- */
 
-/* Each goes beside the one that it is a copy of, unless --tablespace-mapping names a place. */
+/*
+ * Add a pg_basebackup mapping for each tablespace.  Unless --tablespace-mapping specifies a
+ * directory, the copy uses the original path with ".<new version>" appended.
+ */
 static bool
 build_tablespace_mappings(UpgradeState *upgrade, PGconn *source)
 {
@@ -43,7 +50,10 @@ build_tablespace_mappings(UpgradeState *upgrade, PGconn *source)
 	return rows != NULL;
 }
 
-/* Keeps what the copy still needs while the logical slots wait for long transactions. */
+/*
+ * Drop the copy's physical slot unless it is active.  The slot retains the WAL that the copy needs
+ * while the creation of the logical slots waits for long transactions.
+ */
 static bool
 drop_copy_slot(PGconn *source)
 {
@@ -52,6 +62,10 @@ drop_copy_slot(PGconn *source)
 					   "' AND NOT active");
 }
 
+/*
+ * Take a base backup of the local member into the work directory, unless a complete one exists.
+ * Also creates a physical slot on that member.  Returns false on failure.
+ */
 bool
 physical_copy_create(UpgradeState *upgrade)
 {
@@ -62,7 +76,7 @@ physical_copy_create(UpgradeState *upgrade)
 	if (clone_has_join_marker(clone))
 		return true;
 	source = upgrade_role_connect_local(upgrade);
-	remove_directory_tree(clone->server.directory);	/* what a run has left that was killed */
+	remove_directory_tree(clone->server.directory);	/* remove a partial copy left by a killed run */
 	ready = source != NULL && build_tablespace_mappings(upgrade, source) && drop_copy_slot(source) &&
 		clone_read_leader_settings(clone, upgrade->env.leader) && target_dirs_check(clone, false) &&
 		target_dirs_prepare(clone);
@@ -75,9 +89,12 @@ physical_copy_create(UpgradeState *upgrade)
 	return clone_take_base_backup(clone, upgrade_role_build_token(upgrade));
 }
 
-/* ---- recovery --------------------------------------------------------------------------- */
+/* ---- recovery to the start LSN ---- */
 
-/* Nothing of the member's configuration: this server has no clients, and no workers of others. */
+/*
+ * Replace the copy's configuration with a minimal one that streams WAL up to the start LSN and then
+ * promotes.  The copy must not serve clients or run the member's background workers.
+ */
 static void
 write_recovery_config(const UpgradeState *upgrade)
 {
@@ -86,7 +103,7 @@ write_recovery_config(const UpgradeState *upgrade)
 	Settings	settings = {0};
 
 	settings_add(&settings, "listen_addresses", "");
-	settings_add(&settings, "port", DEF_PGPORT_STR);	/* $PGPORT would be its default */
+	settings_add(&settings, "port", DEF_PGPORT_STR);	/* otherwise $PGPORT would apply */
 	settings_add(&settings, "unix_socket_directories", upgrade->socket_dir);
 	settings_add(&settings, "unix_socket_permissions", "0700");
 	settings_add(&settings, "hot_standby", "off");
@@ -111,7 +128,7 @@ write_recovery_config(const UpgradeState *upgrade)
 	destroyPQExpBuffer(text);
 }
 
-/* Only the owner of these files can reach its socket. */
+/* Connect to the copy as superuser, through a socket that only this OS user can access. */
 static PGconn *
 connect_to_physical_copy(const UpgradeState *upgrade, const char *database)
 {
@@ -119,7 +136,10 @@ connect_to_physical_copy(const UpgradeState *upgrade, const char *database)
 					  PQserverVersion(upgrade->env.leader) / 10000);
 }
 
-/* Its receiver would try again for ever. */
+/*
+ * Return false after logging an error if the copy's server log reports ENOSPC.  The walreceiver
+ * would otherwise retry forever.
+ */
 static bool
 check_log_for_disk_full(const UpgradeState *upgrade)
 {
@@ -132,7 +152,7 @@ check_log_for_disk_full(const UpgradeState *upgrade)
 	return !full;
 }
 
-/* Until it has ended its recovery; false when it has ended altogether. */
+/* Wait until the copy is promoted.  Returns false if it exits, its disk is full, or on Ctrl-C. */
 static bool
 wait_for_recovery_end(const UpgradeState *upgrade)
 {
@@ -161,23 +181,30 @@ wait_for_recovery_end(const UpgradeState *upgrade)
 	return false;
 }
 
-/* ---- what must not come along ----------------------------------------------------------- */
+/* ---- preparing the copy as a subscriber ---- */
 
 #define WHERE_EXTENSION_HAS_TABLE(table) \
 " WHERE pg_catalog.to_regclass('quorum." table "') IS NOT NULL AND EXISTS" \
 " (SELECT FROM pg_catalog.pg_extension WHERE extname = 'pg_quorum')"
 
-/* What a cluster notes there is meant for its own members: the copy does not follow it. */
+/*
+ * SQL FROM and WHERE clauses for the extension's tables (t) whose contents apply only to one
+ * cluster's members, and must not be replicated to the other cluster.
+ */
 #define FROM_CLUSTER_LOCAL_TABLES \
 " FROM pg_catalog.unnest(ARRAY['setting_values', 'hba_rules', 'restart_steps', 'rotation']) AS name," \
 " LATERAL pg_catalog.to_regclass('quorum.' || name) AS t WHERE t IS NOT NULL AND EXISTS" \
 " (SELECT FROM pg_catalog.pg_extension WHERE extname = 'pg_quorum')"
 
 /*
- * Statements that a database gives for itself.  Prepared transactions come through the slot as a
- * whole when they are committed.  Subscriptions stay with the old cluster.  Triggers that work on
- * replicated rows have done so already.  Event triggers have, too: one that keeps a journal would
- * write rows here that the other cluster has as well.
+ * Queries that generate the commands to run in each database of the copy:
+ *
+ * - Roll back prepared transactions.  The slot sends them in full when they commit.
+ * - Disable users' subscriptions, which keep running in the old cluster.
+ * - Keep ALWAYS and REPLICA triggers from firing on replicated rows.  Their effects in the old
+ *   cluster are replicated.
+ * - Disable event triggers.  An auditing trigger, for example, would duplicate the rows that are
+ *   replicated from the old cluster.
  */
 static const char *const database_cleanup_sql[] = {
 	"SELECT pg_catalog.format('ROLLBACK PREPARED %L', gid) FROM pg_catalog.pg_prepared_xacts"
@@ -199,7 +226,10 @@ static const char *const clear_member_state_sql[] = {
 	WHERE_EXTENSION_HAS_TABLE("setting_values"),
 };
 
-/* In a database that sets another role the worker would be that one. */
+/*
+ * Generates a command that overrides a database-level "role" setting for the current user.  The
+ * apply worker would otherwise run as that role.
+ */
 static const char *const pin_worker_role_sql[] = {
 	"SELECT pg_catalog.format('ALTER ROLE %I IN DATABASE %I SET role = none', r.rolname, d.datname)"
 	" FROM pg_catalog.pg_db_role_setting s JOIN pg_catalog.pg_database d ON d.oid = s.setdatabase"
@@ -208,8 +238,9 @@ static const char *const pin_worker_role_sql[] = {
 };
 
 /*
- * From 16 on the worker becomes the owner of each table.  It cannot write where that role sees
- * some of the rows only, as with FORCE ROW LEVEL SECURITY, or has taken a right from itself.
+ * Generates a command that sets run_as_owner where it is needed.  From PostgreSQL 16 on, the apply
+ * worker switches to each table's owner.  That fails if the owner is subject to FORCE ROW LEVEL
+ * SECURITY or has revoked one of its own privileges.
  */
 static const char *const run_as_owner_sql[] = {
 	"SELECT 'ALTER SUBSCRIPTION " UPGRADE_NAME " SET (run_as_owner = true)' FROM pg_catalog.pg_subscription s"
@@ -219,8 +250,9 @@ static const char *const run_as_owner_sql[] = {
 };
 
 /*
- * From 18 on long transactions are applied while they still run, unless told otherwise.  They would
- * keep locks that a command of the schema needs here, and take workers from other databases.
+ * Generates a command that turns off parallel apply, the default from PostgreSQL 18 on.  Applying a
+ * transaction while it is still in progress would hold locks that replicated DDL needs, and use
+ * workers that other databases need.
  */
 static const char *const disable_parallel_apply_sql[] = {
 	"SELECT 'ALTER SUBSCRIPTION " UPGRADE_NAME " SET (streaming = on)' FROM pg_catalog.pg_subscription s"
@@ -228,13 +260,14 @@ static const char *const disable_parallel_apply_sql[] = {
 	" AND s.subname = '" UPGRADE_NAME "' AND pg_catalog.to_jsonb(s) ->> 'substream' = 'p'",
 };
 
+/* Generate the replica triggers that discard replicated changes to the extension's tables. */
 static const char *const skip_triggers_sql[] = {
 	"SELECT pg_catalog.format('CREATE OR REPLACE TRIGGER " UPGRADE_NAME " BEFORE INSERT OR UPDATE OR DELETE"
 	"  ON %s FOR EACH ROW EXECUTE FUNCTION " UPGRADE_NAME ".skip()', t)" FROM_CLUSTER_LOCAL_TABLES,
 	"SELECT pg_catalog.format('ALTER TABLE %s ENABLE REPLICA TRIGGER " UPGRADE_NAME "', t)" FROM_CLUSTER_LOCAL_TABLES,
 };
 
-/* Runs what these questions answer. */
+/* Run each query, and execute every row that it returns as an SQL command.  Stops at an error. */
 static bool
 run_generated_commands(PGconn *conn, const char *const *queries, size_t count)
 {
@@ -252,7 +285,14 @@ run_generated_commands(PGconn *conn, const char *const *queries, size_t count)
 	return true;
 }
 
-/* Tables of the extension have triggers that keep out what is replicated. */
+/*
+ * Delete the state that applies only to the old cluster: rolling restart steps, secret rotation,
+ * per-member settings, and archive and restore settings.  Returns false after logging an error on
+ * failure.
+ *
+ * We switch to session_replication_role = origin, because in replica mode our triggers discard
+ * changes to these tables.
+ */
 bool
 clear_old_member_state(PGconn *conn)
 {
@@ -261,6 +301,10 @@ clear_old_member_state(PGconn *conn)
 		sql_exec(conn, "RESET session_replication_role");
 }
 
+/*
+ * Make sure that the apply worker keeps its superuser role, even if the database has a "role"
+ * setting.  Returns false after logging an error on failure.
+ */
 bool
 subscriber_pin_worker_role(PGconn *conn)
 {
@@ -268,8 +312,13 @@ subscriber_pin_worker_role(PGconn *conn)
 }
 
 /*
- * Rights only of a new one: "pg_quorum upgrade --check" has asked whether the owners can be trusted.  One who
- * takes a right from himself later must not make the worker run his functions as a superuser.
+ * Turn off parallel apply for the upgrade's subscription.  For a new subscription (is_new), also
+ * set run_as_owner if a table's owner lacks access to it.  Returns false after logging an error on
+ * failure.
+ *
+ * run_as_owner is never added later.  The pre-upgrade check has warned about the tables that
+ * existed then.  An owner who revokes a privilege afterwards must not cause the worker to run that
+ * owner's functions as superuser.
  */
 bool
 subscriber_set_apply_options(PGconn *conn, bool is_new)
@@ -278,6 +327,11 @@ subscriber_set_apply_options(PGconn *conn, bool is_new)
 		(!is_new || run_generated_commands(conn, run_as_owner_sql, lengthof(run_as_owner_sql)));
 }
 
+/*
+ * Install triggers that discard replicated changes to the extension's tables, which describe the
+ * other cluster.  Also calls subscriber_pin_worker_role().  Returns false after logging an error on
+ * failure.
+ */
 bool
 subscriber_protect_extension_tables(PGconn *conn)
 {
@@ -291,7 +345,11 @@ prepare_copied_database(PGconn *conn)
 		clear_old_member_state(conn) && subscriber_protect_extension_tables(conn);
 }
 
-/* pg_upgrade wants to connect to each database. */
+/*
+ * Prepare every database of the copy for pg_upgrade and replication.  pg_upgrade must connect to
+ * all databases, so we allow connections everywhere, and drop databases left invalid by an
+ * interrupted DROP DATABASE.
+ */
 static bool
 prepare_all_copied_databases(const UpgradeState *upgrade)
 {
@@ -323,6 +381,11 @@ prepare_all_copied_databases(const UpgradeState *upgrade)
 	return done;
 }
 
+/*
+ * Start the copy, let it recover up to upgrade->start_lsn, prepare its databases, and stop it
+ * again.  Its physical slot is dropped afterwards.  Returns false on failure; the call can be
+ * repeated.
+ */
 bool
 physical_copy_recover_to_start_lsn(UpgradeState *upgrade)
 {
@@ -334,7 +397,8 @@ physical_copy_recover_to_start_lsn(UpgradeState *upgrade)
 	if (server_address(server->directory, &host, &port) && !server_stop(server))
 		return false;
 	write_recovery_config(upgrade);
-	(void) unlink(path_join(server->directory, "server.log"));	/* check_log_for_disk_full() reads it */
+	(void) unlink(path_join(server->directory, "server.log"));	/* check_log_for_disk_full() must
+																 * not see old errors */
 	printf("the copy replays up to %s\n", upgrade->start_lsn);
 	if (!server_start(server) || !wait_for_recovery_end(upgrade) || !prepare_all_copied_databases(upgrade))
 		return false;
@@ -345,8 +409,12 @@ physical_copy_recover_to_start_lsn(UpgradeState *upgrade)
 	return server_stop(server);
 }
 
-/* ---- away with it ----------------------------------------------------------------------- */
+/* ---- removal ---- */
 
+/*
+ * Stop the physical copy if it is running, drop its slot, and remove its tablespace directories and
+ * the whole work directory.  Returns false if stopping the server or dropping the slot fails.
+ */
 bool
 physical_copy_remove(const UpgradeState *upgrade)
 {

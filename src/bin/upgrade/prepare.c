@@ -1,8 +1,16 @@
 /*
  * prepare.c
- *	  The steps from a member of this host to a copy on another release that follows its cluster.
+ *	  Build the new cluster of a major upgrade from a copy of the member on this host.
  *
- * Each step finds what it has done before, so an interrupted run can be repeated.
+ * This file drives the steps that precede the cutover of "pg_quorum upgrade":
+ *
+ * 1. Create a role and publications in the old cluster (replication_access.c, publication.c).
+ * 2. Take a base backup, create the logical slots, and recover the backup to the LSN at which the
+ *    slots start (physical_copy.c).
+ * 3. Run pg_upgrade on the copy (run_pg_upgrade.c).
+ * 4. Start the new server, bootstrap a cluster, subscribe and catch up (subscribe.c).
+ *
+ * Each step detects whether it has already been done, so an interrupted run can be repeated.
  */
 #include "schema_diff.h"
 
@@ -13,13 +21,21 @@
 
 #include "bin/cluster/leader.h"
 
-#define RECOVERY_STARTED_FILE		"replaying"	/* a file in work: the copy may be at P … */
-#define RECOVERY_DONE_FILE		"replayed"	/* … and is there, and clean */
-#define SOCKET_DIR_LENGTH_MAX	80		/* of a directory: the whole path has 107 bytes */
+/*
+ * Progress files in the work directory.  The first is created before the copy starts recovery, the
+ * second after the copy has reached the start LSN and its databases have been prepared.
+ */
+#define RECOVERY_STARTED_FILE		"replaying"
+#define RECOVERY_DONE_FILE		"replayed"
+#define SOCKET_DIR_LENGTH_MAX	80	/* a whole socket path is limited to 107 bytes */
 
-/* ---- what it begins with ---------------------------------------------------------------- */
+/* ---- initialization ---- */
 
-/* Two runs at a time would remove each other's files.  The lock ends with the process. */
+/*
+ * Lock the old data directory with flock(), because concurrent upgrades would remove each other's
+ * files.  The lock is held until the process exits.  Returns false after logging an error if it is
+ * not available.
+ */
 bool
 upgrade_acquire_lock(const UpgradeState *upgrade)
 {
@@ -34,14 +50,17 @@ upgrade_acquire_lock(const UpgradeState *upgrade)
 
 static char *temp_socket_dir;
 
-/* A server that is left keeps the directory. */
+/* atexit callback.  The directory remains if a running server still has its socket there. */
 static void
 remove_temp_socket_dir(void)
 {
 	(void) rmdir(temp_socket_dir);
 }
 
-/* Where others may write, one that is there may be theirs, or of a run that was killed. */
+/*
+ * Create a socket directory with a short path in /tmp, once per process.  The name is random,
+ * because an existing directory there could belong to another user or to a killed run.
+ */
 static const char *
 create_temp_socket_dir(void)
 {
@@ -54,7 +73,10 @@ create_temp_socket_dir(void)
 	return temp_socket_dir;
 }
 
-/* The socket of a server that is in work is for this user alone. */
+/*
+ * Create a socket directory that only this OS user can access, for the temporary servers.  It is
+ * inside the work directory unless that path is too long.
+ */
 static void
 create_socket_dir(UpgradeState *upgrade)
 {
@@ -68,12 +90,16 @@ create_socket_dir(UpgradeState *upgrade)
 		pg_fatal("could not create directory \"%s\": %m", directory);
 }
 
+/*
+ * Create the work directory with its marker file, and the socket directory, unless they exist.
+ * Exits on failure.
+ */
 void
 upgrade_create_work_dir(UpgradeState *upgrade)
 {
 	char	   *parent = pg_strdup(upgrade->work_dir);
 
-	/* Debian has a directory for each release, with the first server that it makes there. */
+	/* Debian creates the per-version parent directory only with that version's first server. */
 	get_parent_directory(parent);
 	(void) pg_mkdir_p(parent, S_IRWXU);
 	if (mkdir(upgrade->work_dir, S_IRWXU) != 0 && errno != EEXIST)
@@ -83,7 +109,10 @@ upgrade_create_work_dir(UpgradeState *upgrade)
 	create_socket_dir(upgrade);
 }
 
-/* The member that runs in the directory; its quorum address is that of the host. */
+/*
+ * Set upgrade->local_member to the member that runs in the old data directory.  Returns false after
+ * logging an error if that server does not respond as a member, or if the cluster has no leader.
+ */
 static bool
 find_local_member(UpgradeState *upgrade)
 {
@@ -104,7 +133,10 @@ find_local_member(UpgradeState *upgrade)
 	return false;
 }
 
-/* It may be elsewhere, as Debian has it: the copy takes rules and certificates from there. */
+/*
+ * Find the old server's configuration directory if it is outside the data directory, as on Debian.
+ * The new server copies authentication rules and certificate settings from there.
+ */
 static void
 detect_old_config_directory(UpgradeState *upgrade)
 {
@@ -118,7 +150,7 @@ detect_old_config_directory(UpgradeState *upgrade)
 	server->config_directory = file;
 }
 
-/* Clients and new members find the new server where the old one was. */
+/* For --in-place, keep the old port and quorum address, so that clients find the new server. */
 static void
 reuse_old_member_address(UpgradeState *upgrade)
 {
@@ -131,7 +163,7 @@ reuse_old_member_address(UpgradeState *upgrade)
 		upgrade->host = host;
 }
 
-/* Of a server that an earlier run has made, unless its user says otherwise now. */
+/* Read the port and quorum address that an earlier run configured, unless given as options. */
 static void
 load_new_server_address(UpgradeState *upgrade)
 {
@@ -147,6 +179,13 @@ load_new_server_address(UpgradeState *upgrade)
 		upgrade->host = host;
 }
 
+/*
+ * Take the upgrade lock and fill in *upgrade: the local member, the work directory, the new
+ * server's address, and the list of databases.  upgrade->env.leader must be connected.
+ *
+ * Returns false after logging an error if the lock is taken, the local server is not a running
+ * member, or the user is not a superuser.
+ */
 bool
 upgrade_init_state(UpgradeState *upgrade)
 {
@@ -155,7 +194,7 @@ upgrade_init_state(UpgradeState *upgrade)
 
 	if (!upgrade_acquire_lock(upgrade))
 		return false;
-	lookup.username = NULL;		/* members look at each other as themselves */
+	lookup.username = NULL;		/* survey the members with the replication role */
 	upgrade->survey = survey_collect(&lookup);
 	if (!find_local_member(upgrade))
 		return false;
@@ -190,7 +229,10 @@ upgrade_init_state(UpgradeState *upgrade)
 		publisher_load_databases(upgrade);
 }
 
-/* By an earlier run, which has looked for what is in the way. */
+/*
+ * Return true if an earlier run has created the work directory or the new data directory.  That run
+ * has already passed the pre-upgrade checks.
+ */
 bool
 upgrade_copy_is_started(const UpgradeState *upgrade)
 {
@@ -198,9 +240,9 @@ upgrade_copy_is_started(const UpgradeState *upgrade)
 		exists_in_directory(psprintf("%s.work", upgrade->new_server.directory), UPGRADE_MARKER_FILE);
 }
 
-/* ---- the steps -------------------------------------------------------------------------- */
+/* ---- building the new cluster ---- */
 
-/* P of an earlier run, which it has noted before the copy began to replay. */
+/* Set upgrade->start_lsn from the directory's marker file, or to NULL if none is recorded. */
 static void
 load_start_lsn(UpgradeState *upgrade, const char *directory)
 {
@@ -211,8 +253,12 @@ load_start_lsn(UpgradeState *upgrade, const char *directory)
 }
 
 /*
- * New slots begin at another position.  A copy that may have replayed up to the old one is of no
- * use for them: what was committed between the two would be missing.
+ * Make sure that the logical slots exist, and set upgrade->start_lsn to the LSN at which they
+ * start.
+ *
+ * If the slots of an earlier run are gone, new ones start at a later LSN.  A copy that may already
+ * have finished recovery at the old LSN would miss the transactions in between, so it is discarded
+ * and taken again.
  */
 static bool
 reuse_or_create_slots(UpgradeState *upgrade)
@@ -229,7 +275,7 @@ reuse_or_create_slots(UpgradeState *upgrade)
 		if (!upgrade_role_create(upgrade) || !physical_copy_create(upgrade))
 			return false;
 	}
-	/* Not for a moment may the old position stand there beside new slots. */
+	/* Clear the old LSN first, so that a crash cannot leave it recorded together with new slots. */
 	file_write(path_join(upgrade->work_dir, UPGRADE_MARKER_FILE), "");
 	if (!publisher_create_slots(upgrade))
 		return false;
@@ -239,8 +285,10 @@ reuse_or_create_slots(UpgradeState *upgrade)
 }
 
 /*
- * Replay would make a new one where the member of this host has it, and write over its files.  The
- * position up to which the copy replays is known by now, so no later one matters.
+ * Return false after logging an error if a tablespace was created after the base backup started.
+ *
+ * Replaying its creation would use the local member's directory, and overwrite that member's files.
+ * The recovery target is already fixed, so tablespaces created after this check are harmless.
  */
 static bool
 check_copy_has_all_tablespaces(const UpgradeState *upgrade)
@@ -260,6 +308,7 @@ check_copy_has_all_tablespaces(const UpgradeState *upgrade)
 								   "Type this with --remove, and then again without.", missing));
 }
 
+/* Set up the publisher, take and recover the physical copy, and run pg_upgrade on it. */
 static bool
 create_upgraded_copy(UpgradeState *upgrade)
 {
@@ -279,7 +328,10 @@ create_upgraded_copy(UpgradeState *upgrade)
 	return pg_upgrade_convert_copy(upgrade);
 }
 
-/* The new server has links to what it needs of it. */
+/*
+ * Remove the work directory and the physical copy's tablespace directories.  The new server has
+ * hard links to the files that it needs.
+ */
 static void
 remove_old_version_files(const UpgradeState *upgrade)
 {
@@ -289,6 +341,7 @@ remove_old_version_files(const UpgradeState *upgrade)
 	remove_directory_tree(upgrade->work_dir);
 }
 
+/* Print that the new server has caught up, or a hint on how to retry.  Returns the exit code. */
 static int
 report_result(const UpgradeState *upgrade, bool done)
 {
@@ -309,9 +362,11 @@ report_result(const UpgradeState *upgrade, bool done)
 }
 
 /*
- * Commands about roles travel with the others, without passwords and not from every database.  So
- * the rest is made alike behind them, unless they wait for it: a role that had another name once
- * has commands of that time.
+ * Give replication a few seconds to catch up, then synchronize roles and other global objects.
+ *
+ * Role commands are replicated as DDL too, but without passwords and not from every database, so we
+ * synchronize the remainder after them.  The wait is limited because replicated DDL may itself be
+ * waiting for this synchronization, for example if it uses a role that has been renamed.
  */
 static bool
 catch_up_and_sync_globals(const UpgradeState *upgrade)
@@ -325,6 +380,10 @@ catch_up_and_sync_globals(const UpgradeState *upgrade)
 	return synced;
 }
 
+/*
+ * Create the new cluster, or continue an earlier attempt, and wait until it has caught up with the
+ * old cluster.  Returns an exit code.  upgrade_init_state() must have been called.
+ */
 int
 upgrade_prepare_new_cluster(UpgradeState *upgrade)
 {
@@ -338,7 +397,7 @@ upgrade_prepare_new_cluster(UpgradeState *upgrade)
 	if (done)
 		load_start_lsn(upgrade, upgrade->new_server.directory);
 	done = done && new_cluster_start(upgrade) && exclude_databases_missing_in_copy(upgrade);
-	/* After the change it has only been started again, as its host has been. */
+	/* After a cutover, the new server only needed starting, for example after a reboot. */
 	if (done && cutover_has_started(upgrade))
 		return EXIT_FINE;
 	return report_result(upgrade, done && catch_up_and_sync_globals(upgrade) && collations_reindex_if_icu_changed(upgrade) &&
@@ -347,6 +406,10 @@ upgrade_prepare_new_cluster(UpgradeState *upgrade)
 			   for_each_database_pair(upgrade, copy_unsynced_tables));
 }
 
+/*
+ * Remove the new server, the work directory, and the upgrade's slots, publications and role in the
+ * old cluster.  Returns an exit code.
+ */
 int
 upgrade_remove_copy(UpgradeState *upgrade)
 {

@@ -1,19 +1,23 @@
 /*
  * publication.c
- *	  What the old cluster publishes for a copy on another release, and the slots that keep it.
+ *	  Create and drop the publications and logical slots of a major upgrade.
  *
- * Not here: how a row is found that has no key (replica_identity.c).
+ * Each database of the old cluster gets a publication FOR ALL TABLES and a slot, from which the new
+ * cluster replicates.  Tables without a key are handled in replica_identity.c.
  */
 #include "cutover.h"
 
-#define CREATE_SLOT_TIMEOUT_MS			(12 * 3600 * 1000)	/* it waits for every transaction that writes now */
+#define CREATE_SLOT_TIMEOUT_MS			(12 * 3600 * 1000)	/* waits for running write
+															 * transactions */
 
-/* ---- databases -------------------------------------------------------------------------- */
+/* ---- databases ---- */
 
 /*
- * A session in a template is in the way of CREATE DATABASE, and a subscription has one all the
- * time.  Nobody works there, so it is as it was when it was copied.  A limit of -2 has one whose
- * DROP DATABASE was cut short.
+ * Load the list of the old cluster's databases into upgrade->databases.  Returns false on error.
+ *
+ * Templates are not replicated: the subscription's permanent session would block CREATE DATABASE,
+ * and they are not expected to change.  Databases left invalid by an interrupted DROP DATABASE
+ * (datconnlimit = -2) are skipped too.
  */
 bool
 publisher_load_databases(UpgradeState *upgrade)
@@ -35,9 +39,9 @@ publisher_load_databases(UpgradeState *upgrade)
 	return true;
 }
 
-/* ---- publication ------------------------------------------------------------------------ */
+/* ---- publications ---- */
 
-/* One step after the other, in each database that takes connections. */
+/* Run the step in each database that allows connections.  Stops at the first failure. */
 static bool
 for_each_old_database(const UpgradeState *upgrade, bool (*step) (PGconn *conn))
 {
@@ -63,22 +67,32 @@ publish_database(PGconn *conn)
 		 sql_exec(conn, "CREATE PUBLICATION " UPGRADE_NAME " FOR ALL TABLES"));
 }
 
+/*
+ * In each database of the old cluster, set replica identities, install DDL replication, and create
+ * the publication.  Existing objects are kept.  Returns false on failure.
+ */
 bool
 publisher_create_publications(const UpgradeState *upgrade)
 {
 	return for_each_old_database(upgrade, publish_database);
 }
 
-/* ---- slots ------------------------------------------------------------------------------ */
+/* ---- slots ---- */
 
-/* By number: a name may have any character, and can be changed. */
+/*
+ * Return the name of the slot from which the new cluster reads a database.  It contains the
+ * database's OID, because a database name can contain any character and can change.
+ */
 char *
 publisher_slot_name(const UpgradeState *upgrade, const Database *database)
 {
 	return psprintf("quorum_to_%d_%s", upgrade->env.new_version, database->oid);
 }
 
-/* Is there one for each database?  position, if not NULL: and none begins behind it. */
+/*
+ * Return true if the old leader has a valid upgrade slot for each replicated database.  If max_lsn
+ * is not NULL, slots whose confirmed_flush_lsn is beyond it do not count.
+ */
 bool
 publisher_has_all_slots(const UpgradeState *upgrade, const char *max_lsn)
 {
@@ -95,11 +109,11 @@ publisher_has_all_slots(const UpgradeState *upgrade, const char *max_lsn)
 	return count != NULL && atoi(count) == wanted;
 }
 
-/* reader: its release, as a regular expression. */
+/* Drop the leader's upgrade slots.  subscriber_version is a regular expression. */
 static bool
 drop_upgrade_slots(const UpgradeState *upgrade, const char *subscriber_version)
 {
-	/* A walsender notices only after a moment that its subscriber has gone. */
+	/* Terminate the walsenders first; they may not have noticed yet that the subscriber is gone. */
 	static const char sql[] =
 		"SELECT pg_catalog.count(pg_catalog.pg_terminate_backend(active_pid, 10000))"
 		" FROM pg_catalog.pg_replication_slots WHERE active AND slot_name ~ '^quorum_to_%s_[0-9]+$'";
@@ -113,8 +127,12 @@ drop_upgrade_slots(const UpgradeState *upgrade, const char *subscriber_version)
 }
 
 /*
- * P is where the last slot begins.  Each slot sends whole transactions whose commit record begins
- * at P or behind it.  Recovery ends before the first record from there on, so there has to be one.
+ * Create a logical slot for each database, replacing existing ones.  This waits for running write
+ * transactions.  Returns false on failure.
+ *
+ * upgrade->start_lsn is set to the LSN at which the last slot starts.  Every slot can send all
+ * transactions whose commit record starts at or after that LSN.  The copy's recovery stops only
+ * when it reads a record at or after the LSN, so we write one.
  */
 bool
 publisher_create_slots(UpgradeState *upgrade)
@@ -149,9 +167,12 @@ publisher_create_slots(UpgradeState *upgrade)
 					  UPGRADE_NAME "', 'behind the copy')") != NULL;
 }
 
-/* ---- away with it ----------------------------------------------------------------------- */
+/* ---- removal ---- */
 
-/* What physical_copy.c has set where a subscription works, and what roles had as a name. */
+/*
+ * Generates the commands that reset the role settings made during the upgrade: "role = none" for
+ * the apply worker (physical_copy.c), and the previous names of renamed roles (globals.c).
+ */
 static const char reset_role_settings_sql[] =
 "SELECT pg_catalog.format('ALTER ROLE %I IN DATABASE %I RESET role', r.rolname, d.datname)"
 " FROM pg_catalog.pg_db_role_setting s JOIN pg_catalog.pg_database d ON d.oid = s.setdatabase"
@@ -162,12 +183,19 @@ static const char reset_role_settings_sql[] =
 " WHERE s.setdatabase = 0 AND EXISTS (SELECT FROM pg_catalog.unnest(s.setconfig) AS one"
 "  WHERE pg_catalog.starts_with(one, '" FORMER_ROLE_NAME_GUC "='))";
 
-/* The owner of a database that was made later may have such a schema: nothing there is ours. */
+/*
+ * Counts schemas named quorum_upgrade that a non-superuser owns.  The owner of a database created
+ * after the upgrade started could have made one; we must not touch that database.
+ */
 static const char untrusted_schema_count_sql[] =
 "SELECT pg_catalog.count(*) FROM pg_catalog.pg_namespace n JOIN pg_catalog.pg_roles o ON o.oid = n.nspowner"
 " WHERE n.nspname = '" UPGRADE_NAME "' AND NOT o.rolsuper";
 
-/* The publication first: without it a table needs no identity. */
+/*
+ * Drop the upgrade's subscription, publication and triggers in one database, and restore the
+ * replica identities.  The publication is dropped first, because published tables need their
+ * replica identity for UPDATE and DELETE.
+ */
 static bool
 drop_upgrade_objects_in_database(PGconn *conn)
 {
@@ -181,10 +209,14 @@ drop_upgrade_objects_in_database(PGconn *conn)
 		sql_exec_generated(conn, reset_role_settings_sql, 0, NULL, conn);
 }
 
+/*
+ * Drop the upgrade's logical slots on all reachable members, and its objects in every database.
+ * Returns false on failure.
+ */
 bool
 publisher_drop_upgrade_objects(const UpgradeState *upgrade)
 {
-	/* A change that was cut short has left some in the other direction. */
+	/* Match any version: an interrupted cutover may have left slots for the reverse direction. */
 	if (!drop_upgrade_slots(upgrade, "[0-9]+"))
 		return false;
 	drop_upgrade_slots_on_standbys(upgrade->survey, upgrade->env.new_version);

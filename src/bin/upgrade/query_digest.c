@@ -1,12 +1,14 @@
 /*
  * query_digest.c
- *	  A number for a query as PostgreSQL prints it, which is the same in every release.
+ *	  Compute a hash of a deparsed query that is the same in all major versions.
  *
- * Releases differ in whether they name the table before a column, in the names that they make up
- * for tables and columns, in casts and parentheses, and in which words need quotes.  They agree in
- * constants, operators, key words, and the names of columns, functions and tables, and in the order
- * of these.  So two queries with different numbers are different.  Two that differ only in what is
- * left out have the same number.
+ * Versions of PostgreSQL differ in how they qualify columns, in generated aliases, in casts and
+ * parentheses, and in which identifiers they quote.  They agree on constants, operators, keywords,
+ * the names of columns, functions and tables, and on their order.  Only the latter are hashed.
+ *
+ * Queries with different digests are therefore different, but queries that differ only in the
+ * ignored parts have the same digest.  dump_normalize.c uses this to compare schemas before a
+ * cutover.
  */
 #include "dump_normalize.h"
 
@@ -17,12 +19,12 @@
 typedef enum SqlTokenKind
 {
 	TOKEN_END,
-	TOKEN_IDENTIFIER,						/* without its quotes */
-	TOKEN_KEYWORD,					/* PostgreSQL prints it in capitals */
+	TOKEN_IDENTIFIER,			/* token text excludes the quotes */
+	TOKEN_KEYWORD,				/* recognized by its initial capital letter */
 	TOKEN_CAST,
-	TOKEN_VALUE,						/* a constant, or a character of an operator */
-	TOKEN_CLOSE_PAREN,					/* parenthesis */
-	TOKEN_PUNCTUATION						/* punctuation */
+	TOKEN_VALUE,				/* a constant, or one character of an operator */
+	TOKEN_CLOSE_PAREN,
+	TOKEN_PUNCTUATION			/* one of ( , . ; [ ] */
 } SqlTokenKind;
 
 typedef struct SqlToken
@@ -39,7 +41,7 @@ is_identifier_char(char letter)
 		IS_HIGHBIT_SET(letter);
 }
 
-/* Behind the closing quote; one that stands twice closes nothing. */
+/* Return the position after the closing quote.  A doubled quote character is an escape. */
 static const char *
 skip_quoted(const char *text)
 {
@@ -83,7 +85,7 @@ read_token(const char **cursor)
 	return (SqlToken) {kind, begin, (int) (end - begin)};
 }
 
-/* Without the schema or table before a name. */
+/* Read the next token, skipping any schema or table qualifier before a name. */
 static SqlToken
 read_unqualified_token(const char **cursor)
 {
@@ -103,7 +105,7 @@ token_equals(SqlToken token, const char *text)
 	return (size_t) token.length == strlen(text) && strncmp(token.text, text, token.length) == 0;
 }
 
-/* "public.t", "character varying(10)", "timestamp(3) with time zone" */
+/* Skip the type of a cast, such as "public.t" or "timestamp(3) with time zone". */
 static void
 skip_type_name(const char **cursor)
 {
@@ -120,7 +122,10 @@ skip_type_name(const char **cursor)
 	}
 }
 
-/* Of a table, or of a column: PostgreSQL makes some of them up, as "?column?". */
+/*
+ * Return true if the token is a table or column alias.  Aliases are not hashed, because PostgreSQL
+ * generates some of them, such as "?column?".
+ */
 static bool
 is_alias(SqlToken before, SqlToken token)
 {
@@ -128,7 +133,10 @@ is_alias(SqlToken before, SqlToken token)
 								 token_equals(before, "AS") || token_equals(before, "ORDINALITY"));
 }
 
-/* Behind the alias of a function stand all of its columns, and a newer release may have more. */
+/*
+ * Skip a parenthesized list of column names after an alias.  PostgreSQL lists all result columns of
+ * a function in FROM, and a newer version of the function may have more.
+ */
 static void
 skip_column_alias_list(const char **cursor)
 {
@@ -144,7 +152,11 @@ skip_column_alias_list(const char **cursor)
 		*cursor = lookahead;
 }
 
-/* From 16 on XMLSERIALIZE prints NO INDENT.  A row in a row is one row when it is read again. */
+/*
+ * Return true if the token is to be hashed.  Besides AS, we ignore NO INDENT, which XMLSERIALIZE
+ * prints from PostgreSQL 16 on, and ROW, because nested rows can collapse when they are parsed
+ * again.
+ */
 static bool
 token_affects_digest(SqlToken token)
 {
@@ -153,6 +165,10 @@ token_affects_digest(SqlToken token)
 	return token.kind == TOKEN_VALUE || token.kind == TOKEN_IDENTIFIER;
 }
 
+/*
+ * Return a version-independent hash of a view definition, rule or SQL-standard function body, as
+ * printed by pg_dump.
+ */
 uint64
 query_digest(const char *query)
 {

@@ -1,17 +1,19 @@
 /*
  * replica_identity.c
- *	  How replication finds the rows of tables that have no key.
+ *	  Set REPLICA IDENTITY FULL on tables without a key for the duration of a major upgrade.
  *
- * Once it is published, a table without a key needs REPLICA IDENTITY FULL, or each UPDATE there
- * fails.  An event trigger sees to tables that are made later, in both clusters.  Which ones were
- * changed is noted in the database itself, in the same transaction: as members of publications that
- * publish nothing.  So it outlives this host, and any leader.
+ * UPDATE and DELETE fail on a published table that has no replica identity.  We set FULL on the
+ * existing tables, and an event trigger does so for tables created later, in both clusters.
+ *
+ * To restore the original identity later, each changed table is added, in the same transaction, to
+ * a publication that publishes nothing.  This record is in the database itself, so it survives a
+ * failover and the loss of this host.
  */
 #include "prepare.h"
 
-#define LOCK_ATTEMPTS		15		/* of 2 s, and a pause in which others get their turn */
+#define LOCK_ATTEMPTS		15	/* each waits up to 2 s (lock_timeout), then pauses */
 
-/* What pg_class.relreplident was, and the publication that notes it. */
+/* Original values of pg_class.relreplident, and the publication that records each of them. */
 static const struct
 {
 	char		identity;
@@ -22,7 +24,10 @@ static const struct
 	{'n', UPGRADE_NAME "_was_nothing", "NOTHING"},
 };
 
-/* Two statements that count together; a lock that others hold is tried for again. */
+/*
+ * Execute two statements in one transaction, retrying after a lock timeout or deadlock.  "table" is
+ * used only in the error message.
+ */
 static bool
 run_transaction_with_lock_retry(PGconn *conn, const char *first, const char *second, const char *table)
 {
@@ -59,10 +64,14 @@ run_transaction_with_lock_retry(PGconn *conn, const char *first, const char *sec
 }
 
 /*
- * In a schema of its own: the owner of one that is there could change the functions.  Event
- * triggers of users do not work for what the function does: they would have its rights, beside
- * temporary tables of whoever typed the command.  Before 17 nothing turns off those that always
- * work, and where there is one the function leaves the table to its owner.
+ * Create the schema quorum_upgrade, the bookkeeping publications, and the event trigger that sets
+ * REPLICA IDENTITY FULL on new tables without a key.  Does nothing if the trigger exists.
+ *
+ * We use a separate schema, because the owner of an existing one could replace our functions.
+ * Users' event triggers must not fire for the commands of the SECURITY DEFINER function: they would
+ * run as superuser, with access to the calling session's temporary tables.  Before PostgreSQL 17,
+ * ENABLE ALWAYS event triggers cannot be suppressed.  If one exists, the function only warns that
+ * the table needs a replica identity.
  */
 static bool
 install_identity_event_trigger(PGconn *conn)
@@ -70,7 +79,7 @@ install_identity_event_trigger(PGconn *conn)
 	const char *const statements[] = {
 		"BEGIN",
 		"CREATE SCHEMA " UPGRADE_NAME,
-		/* default privileges may let others in */
+		/* revoke any access granted by default privileges */
 		"DO $$ DECLARE one text; BEGIN FOR one IN SELECT CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END"
 		" FROM pg_namespace, aclexplode(nspacl) WHERE nspname = '" UPGRADE_NAME "' AND grantee <> nspowner LOOP"
 		" EXECUTE 'REVOKE ALL ON SCHEMA " UPGRADE_NAME " FROM ' || one; END LOOP; END $$",
@@ -81,7 +90,7 @@ install_identity_event_trigger(PGconn *conn)
 		" AS $$ DECLARE t regclass; others bool := coalesce(current_setting('event_triggers', true), 'on') <> 'off' AND EXISTS"
 		" (SELECT FROM pg_event_trigger WHERE evtenabled = 'A' AND NOT starts_with(evtname, '" UPGRADE_NAME "')"
 		"  AND evtevent LIKE 'ddl%' AND (evttags IS NULL OR evttags && '{ALTER TABLE,ALTER PUBLICATION}')); BEGIN"
-		/* an index that is dropped was the identity of any table */
+		/* after DROP INDEX, check all tables: the index may have been a replica identity */
 		" FOR t IN SELECT k.oid::regclass FROM (" KEYLESS_TABLES_SQL ") k WHERE tg_tag = 'DROP INDEX' UNION"
 		"  SELECT k.oid::regclass FROM (" KEYLESS_TABLES_SQL ") k WHERE k.oid IN"
 		"  (SELECT d.objid FROM pg_event_trigger_ddl_commands() d WHERE d.classid = 'pg_class'::regclass) LOOP"
@@ -92,7 +101,7 @@ install_identity_event_trigger(PGconn *conn)
 		"  EXECUTE format('ALTER PUBLICATION " UPGRADE_NAME "_was_default ADD TABLE ONLY %s', t); END IF;"
 		" EXECUTE format('ALTER TABLE ONLY %s REPLICA IDENTITY FULL', t);"
 		" END LOOP;"
-		/* the command of the user counts more */
+		/* an error here must not abort the user's command */
 		" EXCEPTION WHEN OTHERS THEN RAISE WARNING 'pg_quorum upgrade: %', SQLERRM; END $$",
 		"DO $$ BEGIN IF current_setting('event_triggers', true) IS NOT NULL THEN"
 		" ALTER FUNCTION " UPGRADE_NAME ".give_identity() SET event_triggers = off; END IF; END $$",
@@ -111,7 +120,11 @@ install_identity_event_trigger(PGconn *conn)
 	return sql_exec_list(conn, statements, lengthof(statements));
 }
 
-/* Tables that are there.  One with an identity has been noted, and is none of these. */
+/*
+ * Set REPLICA IDENTITY FULL on all tables without a key in the session's database, and install the
+ * event trigger for future tables.  Tables changed by an earlier run are skipped.  Returns false on
+ * failure.
+ */
 bool
 replica_identity_set_full(PGconn *conn)
 {
@@ -134,6 +147,10 @@ replica_identity_set_full(PGconn *conn)
 	return done;
 }
 
+/*
+ * Restore the original replica identities in the session's database, and drop the event trigger,
+ * the schema quorum_upgrade and the bookkeeping publications.  Returns false on failure.
+ */
 bool
 replica_identity_restore(PGconn *conn)
 {
@@ -155,7 +172,7 @@ replica_identity_restore(PGconn *conn)
 		{
 			const char *table = PQgetvalue(rows, i, 0);
 
-			/* unless its owner has chosen another one since */
+			/* keep the identity if the owner has changed it from FULL in the meantime */
 			done = run_transaction_with_lock_retry(conn, psprintf("ALTER PUBLICATION %s DROP TABLE ONLY %s", original_identities[n].name, table),
 							PQgetvalue(rows, i, 1)[0] != 'f' ? "SET LOCAL lock_timeout = '2s'" :
 							psprintf("ALTER TABLE ONLY %s REPLICA IDENTITY %s", table, original_identities[n].sql), table);

@@ -1,9 +1,13 @@
 /*
  * replication_access.c
- *	  The role with which a copy on another release reads the old cluster, and its way in.
+ *	  Manage the role and the pg_hba.conf rules with which the new cluster reads the old one.
  *
- * A role of its own: when it goes, its rights go with it, and a change of the cluster's own
- * password does not end the replication.  It may read everything, as each physical copy may.
+ * "pg_quorum upgrade" creates a dedicated role, quorum_upgrade.  Dropping the role removes all of
+ * its access, and rotating the password of the members' replication role does not break the
+ * subscriptions.  The role can read all data, as any role that may take a base backup can.
+ *
+ * The COMMENT on the role records where the upgraded copy is, and whether it was abandoned with
+ * --lost.
  */
 #include "prepare.h"
 
@@ -12,9 +16,9 @@
 #include "bin/base/token.h"
 #include "fe_utils/string_utils.h"
 
-#define LOGIN_RETRY_SECONDS	10		/* a new role or rule has to arrive at a standby first */
+#define LOGIN_RETRY_SECONDS	10	/* a new role or HBA rule takes time to reach a standby */
 
-/* ---- how it connects -------------------------------------------------------------------- */
+/* ---- connection strings ---- */
 
 static void
 append_conninfo_option(PQExpBuffer text, const char *keyword, const char *value)
@@ -25,7 +29,7 @@ append_conninfo_option(PQExpBuffer text, const char *keyword, const char *value)
 	appendConnStrVal(text, value);
 }
 
-/* What the servers prove of themselves holds for everybody. */
+/* Append the sslmode and sslrootcert used for the members; they are valid for any role. */
 static void
 append_ssl_options(PQExpBuffer text, const UpgradeState *upgrade)
 {
@@ -48,8 +52,11 @@ build_conninfo(const UpgradeState *upgrade, const char *host, const char *port, 
 }
 
 /*
- * Not a late member: it cannot lead.  Its data do not know the role yet, and libpq asks nobody else
- * behind a refused password.
+ * Append the hosts and ports of the data-bearing members to two comma-separated lists for a
+ * connection string.
+ *
+ * Delayed standbys are left out.  They cannot become leader and may not have replayed the creation
+ * of the role yet, and libpq tries no further host after an authentication failure.
  */
 void
 append_member_hosts_and_ports(PQExpBuffer hosts, PQExpBuffer ports, const Survey *survey)
@@ -66,7 +73,11 @@ append_member_hosts_and_ports(PQExpBuffer hosts, PQExpBuffer ports, const Survey
 	}
 }
 
-/* Of the subscription: whichever member leads, from any host to which the copy may move. */
+/*
+ * Build the connection string for a subscription to the given database.  It lists the members and
+ * selects the primary, so it stays valid after a failover.  It contains no password; "passfile" may
+ * be NULL.
+ */
 char *
 upgrade_role_leader_conninfo(const UpgradeState *upgrade, const char *database, const char *passfile)
 {
@@ -83,6 +94,10 @@ upgrade_role_leader_conninfo(const UpgradeState *upgrade, const char *database, 
 	return text->data;
 }
 
+/*
+ * Build a join token with the upgrade role's credentials and the SSL options, for taking the base
+ * backup.
+ */
 Token *
 upgrade_role_build_token(const UpgradeState *upgrade)
 {
@@ -111,7 +126,9 @@ connect_with_password(const char *conninfo, const char *password, bool physical)
 	return conn;
 }
 
-/* The member of this host. */
+/*
+ * Build a connection string, without password, for the upgrade role on the member of this host.
+ */
 char *
 upgrade_role_local_conninfo(const UpgradeState *upgrade)
 {
@@ -119,7 +136,10 @@ upgrade_role_local_conninfo(const UpgradeState *upgrade)
 					   PQdb(upgrade->env.leader));
 }
 
-/* A session there; NULL with a message. */
+/*
+ * Connect to the member on this host as the upgrade role, with an empty search_path.  Returns NULL
+ * after logging an error on failure.
+ */
 PGconn *
 upgrade_role_connect_local(const UpgradeState *upgrade)
 {
@@ -132,9 +152,12 @@ upgrade_role_connect_local(const UpgradeState *upgrade)
 	return NULL;
 }
 
-/* ---- the role --------------------------------------------------------------------------- */
+/* ---- the role ---- */
 
-/* A copy that is there has the password already, and goes on with it. */
+/*
+ * Read the upgrade role's password from the password file in the new data directory or the work
+ * directory.  Returns NULL if no earlier run has generated one.
+ */
 char *
 upgrade_role_read_password(const UpgradeState *upgrade)
 {
@@ -151,7 +174,10 @@ upgrade_role_read_password(const UpgradeState *upgrade)
 	return NULL;
 }
 
-/* The owner of a database may have set what keeps a session there from working. */
+/*
+ * Grant the upgrade role CONNECT on a database, and override the database-level settings with which
+ * its owner could break the role's sessions.
+ */
 static bool
 configure_role_in_database(PGconn *leader, const char *database)
 {
@@ -168,7 +194,7 @@ configure_role_in_database(PGconn *leader, const char *database)
 										  settings[i])))
 			return false;
 	}
-	/* PUBLIC may have lost it */
+	/* CONNECT may have been revoked from PUBLIC. */
 	return sql_exec(leader, psprintf("GRANT CONNECT ON DATABASE %s TO " UPGRADE_NAME, name));
 }
 
@@ -192,9 +218,12 @@ create_or_update_role(const UpgradeState *upgrade)
 	return true;
 }
 
-/* ---- whose it is ------------------------------------------------------------------------ */
+/* ---- recording the location of the copy ---- */
 
-/* Noted with the role.  Another copy would take the slots of this one, and the rows in between. */
+/*
+ * Return the text that identifies this copy in the COMMENT on the upgrade role.  It is used to
+ * refuse a second copy, which would consume changes from the first one's slots.
+ */
 static char *
 describe_copy_location(const UpgradeState *upgrade)
 {
@@ -215,6 +244,10 @@ record_copy_location(const UpgradeState *upgrade)
 #define COPY_LOCATION_SQL \
 "(SELECT pg_catalog.shobj_description(oid, 'pg_authid') FROM pg_catalog.pg_roles WHERE rolname = '" UPGRADE_NAME "')"
 
+/*
+ * Return the recorded location of an upgraded copy other than ours, or NULL if there is none.  With
+ * --in-place, any recorded copy is returned.
+ */
 char *
 find_other_copy_location(const UpgradeState *upgrade)
 {
@@ -225,13 +258,16 @@ find_other_copy_location(const UpgradeState *upgrade)
 	return location;
 }
 
-/* ---- a copy whose servers are lost -------------------------------------------------------- */
+/* ---- copies abandoned with --lost ---- */
 
 #define ABANDONED_SUFFIX		", given up with --lost"
 
 /*
- * The other cluster has accepted writes last, and would do so again: nothing may start it.  The
- * copy has this note as well, for the one that it was made of.
+ * Record in the COMMENT on the upgrade role that the other cluster must never be started again: it
+ * accepted writes last, and would do so again.  Returns false on error.
+ *
+ * The new cluster inherits the role and its comment, so this also works there to abandon the old
+ * cluster.
  */
 bool
 mark_copy_abandoned(const UpgradeState *upgrade)
@@ -241,6 +277,9 @@ mark_copy_abandoned(const UpgradeState *upgrade)
 							" WHERE pg_catalog.strpos(place, '" ABANDONED_SUFFIX "') = 0", 0, NULL, upgrade->env.leader);
 }
 
+/*
+ * Return the COMMENT on the upgrade role if mark_copy_abandoned() has marked it, otherwise NULL.
+ */
 char *
 find_abandoned_copy_location(const UpgradeState *upgrade)
 {
@@ -249,8 +288,12 @@ find_abandoned_copy_location(const UpgradeState *upgrade)
 }
 
 /*
- * As its user named the copy, or as the role has it noted: the release is the last such number in
- * its path, unless somebody has chosen another name.  The copy has the note as well, of itself.
+ * Return the "upgrade --remove" command line that cleans up this upgrade, for use in hints.
+ *
+ * The copy's directory comes from the COMMENT on the upgrade role, or else from --new-pgdata.
+ * Without --to, the version is guessed from the last two-digit number in that path that exceeds the
+ * cluster's version.  In the new cluster the comment names the local directory itself, which is
+ * then not passed as --new-pgdata.
  */
 const char *
 build_remove_command(const UpgradeState *upgrade)
@@ -275,12 +318,14 @@ build_remove_command(const UpgradeState *upgrade)
 	return command_line_for_hint(psprintf("upgrade --remove --to=%d%s", version, directory));
 }
 
-/* ---- its way in ------------------------------------------------------------------------- */
+/* ---- pg_hba.conf rules ---- */
 
 /*
- * Of this host, as the server names it when it refuses a connection; NULL = it does not.  The
- * server speaks its own language, with its own quotes and order of words.  libpq has named the
- * address of the server first, so that of this host is the second one.
+ * Extract this host's IP address from a connection error that mentions pg_hba.conf.  Returns NULL
+ * for other errors.
+ *
+ * The server's message may be translated, so we cannot rely on its quotes or word order.  libpq
+ * puts the server's address first; we take the last address, provided that there are at least two.
  */
 static char *
 parse_rejected_client_address(const char *message)
@@ -298,7 +343,7 @@ parse_rejected_client_address(const char *message)
 
 		length = strspn(message, digits);
 		word = pnstrdup(message, length);
-		/* a sentence may go on with a colon or a point */
+		/* strip punctuation that follows the address */
 		while (length > 0 && word[0] != '\0' && strchr(":.", word[strlen(word) - 1]) != NULL)
 			word[strlen(word) - 1] = '\0';
 		if (inet_pton(AF_INET, word, binary) == 1 || inet_pton(AF_INET6, word, binary) == 1)
@@ -323,7 +368,10 @@ add_hba_rule(PGconn *leader, const char *databases, const char *host)
 	return result != NULL;
 }
 
-/* On all members, and for each host to which the copy may move. */
+/*
+ * Add cluster-wide HBA rules that admit the upgrade role from "address", and from each member's
+ * host, since the new cluster's leader may later run on any of them.
+ */
 static bool
 add_hba_rules_for_role(const UpgradeState *upgrade, const char *address)
 {
@@ -342,6 +390,11 @@ add_hba_rules_for_role(const UpgradeState *upgrade, const char *address)
 	return true;
 }
 
+/*
+ * Test that the upgrade role can connect to a member, retrying for about LOGIN_RETRY_SECONDS.  If
+ * pg_hba.conf rejects the connection, add rules for the role.  If "database" is NULL, a physical
+ * replication connection is tested.
+ */
 static bool
 ensure_role_can_connect(const UpgradeState *upgrade, const Member *member, const char *database)
 {
@@ -373,6 +426,11 @@ ensure_role_can_connect(const UpgradeState *upgrade, const Member *member, const
 	return false;
 }
 
+/*
+ * Create or update the upgrade role, and store its password in the work directory and in
+ * upgrade->password.  Then make sure that the role can take a base backup of the local member and
+ * connect to each database on the leader.  Returns false on failure.
+ */
 bool
 upgrade_role_create(UpgradeState *upgrade)
 {
@@ -392,6 +450,9 @@ upgrade_role_create(UpgradeState *upgrade)
 	return true;
 }
 
+/*
+ * Return true if the role quorum_upgrade exists on upgrade->env.leader.
+ */
 bool
 upgrade_role_exists(const UpgradeState *upgrade)
 {
@@ -399,6 +460,9 @@ upgrade_role_exists(const UpgradeState *upgrade)
 						 UPGRADE_NAME "'") != NULL;
 }
 
+/*
+ * Drop the upgrade role and its HBA rules, if it exists.  Returns false on error.
+ */
 bool
 upgrade_role_drop(const UpgradeState *upgrade)
 {
@@ -410,7 +474,7 @@ upgrade_role_drop(const UpgradeState *upgrade)
 		!sql_exec(leader, "SELECT quorum.hba_remove(rule) FROM quorum.hba_rules WHERE rule LIKE"
 					 " 'host % " UPGRADE_NAME " %'"))
 		return false;
-	/* Its rights on databases are in its way, wherever this is run. */
+	/* Privileges on databases would block DROP ROLE.  DROP OWNED revokes them from any database. */
 	return sql_exec(leader, "DROP OWNED BY " UPGRADE_NAME) &&
 		sql_exec(leader, "DROP ROLE " UPGRADE_NAME);
 }

@@ -1,9 +1,11 @@
 /*
  * run_pg_upgrade.c
- *	  Turns the physical copy, or the server itself, into a server of the new release.
+ *	  Run pg_upgrade, and write the configuration of the new server.
  *
- * pg_upgrade links the files of the tables, so this takes as long as there are tables, not as they
- * are large.  The result gets its name at the end: a directory of that name is complete.
+ * "pg_quorum upgrade" runs pg_upgrade on the physical copy, or with --in-place on the server
+ * itself.  It uses --link, so the time depends on the number of tables, not on their size.  The new
+ * data directory is built in the work directory and renamed at the end, so it is complete if it
+ * exists under its final name.
  */
 #include "prepare.h"
 
@@ -14,11 +16,14 @@
 #include <unistd.h>
 
 #define EARLIER_RUN_TIMEOUT_MS			120000
-#define WAL_SKIP_XLOGIDS			256		/* in 4 GB, so 1 TB */
+#define WAL_SKIP_XLOGIDS			256	/* 256 units of 4 GB: the new WAL starts 1 TB ahead */
 
-/* ---- pg_upgrade ------------------------------------------------------------------------- */
+/* ---- pg_upgrade ---- */
 
-/* Held by whoever has this descriptor, so also by pg_upgrade and its servers when we are killed. */
+/*
+ * Open the work directory for flock().  pg_upgrade and its servers inherit the descriptor, so the
+ * lock stays held as long as they run, even if we are killed.
+ */
 static int
 open_work_dir_for_lock(const UpgradeState *upgrade)
 {
@@ -29,7 +34,11 @@ open_work_dir_for_lock(const UpgradeState *upgrade)
 	return fd;
 }
 
-/* In place the server of the cluster may run in the old directory; it has sockets of its own. */
+/*
+ * Request a fast shutdown of a server that an earlier pg_upgrade left running in "directory".
+ * Unless "any" is true, only a server that uses our socket directory is stopped: with --in-place,
+ * the regular member may be running there.
+ */
 static void
 stop_leftover_server(const UpgradeState *upgrade, const char *directory, bool any)
 {
@@ -40,7 +49,10 @@ stop_leftover_server(const UpgradeState *upgrade, const char *directory, bool an
 		(void) kill(atoi(pid_file_line(directory, 1)), SIGINT);
 }
 
-/* What an interrupted run has started would go on with these files. */
+/*
+ * Stop the servers of an interrupted run and wait until its pg_upgrade has exited, since they would
+ * keep using the files.  Exits on timeout.
+ */
 static void
 wait_for_earlier_pg_upgrade(const UpgradeState *upgrade, const char *old)
 {
@@ -58,7 +70,11 @@ wait_for_earlier_pg_upgrade(const UpgradeState *upgrade, const char *old)
 	close(fd);
 }
 
-/* What a run has left that was interrupted here: the old files are as they were. */
+/*
+ * Undo an unfinished pg_upgrade of the data directory "old".  Removes the new data directory and
+ * its tablespace directories, and restores the pg_control file that pg_upgrade renamed.  This is
+ * safe only if the new server has never started.
+ */
 void
 pg_upgrade_undo_unfinished(const UpgradeState *upgrade, const char *old)
 {
@@ -71,6 +87,11 @@ pg_upgrade_undo_unfinished(const UpgradeState *upgrade, const char *old)
 		(void) rename(psprintf("%s.old", control), control);
 }
 
+/*
+ * Run "pg_upgrade --link" from the data directory "old" to the freshly initialized "directory".
+ * Returns false on failure, after logging pg_upgrade's error unless we were interrupted.  Changes
+ * the current directory to "/".
+ */
 bool
 pg_upgrade_run_link_mode(const UpgradeState *upgrade, const char *old, const char *directory)
 {
@@ -108,10 +129,11 @@ pg_upgrade_run_link_mode(const UpgradeState *upgrade, const char *old, const cha
 }
 
 /*
- * A subscriber that has seen a position of the old cluster would skip whatever the new one writes
- * below it: so the new log begins 1 TB behind it.  Queues of applications remember numbers of
- * transactions (xid8) in the same way, and replication uses fewer of them than the old cluster: the
- * next epoch is ahead of these.
+ * Use pg_resetwal to move the new cluster's WAL position and XID epoch ahead of the old cluster's.
+ *
+ * A consumer that has stored an LSN of the old cluster would skip all changes below it, so the new
+ * WAL starts 1 TB later.  Application queues store xid8 values in the same way.  Logical
+ * replication consumes fewer XIDs than the old cluster does, so we start at the next epoch.
  */
 static bool
 advance_lsn_and_xid_epoch(const UpgradeState *upgrade, const char *directory)
@@ -130,11 +152,12 @@ advance_lsn_and_xid_epoch(const UpgradeState *upgrade, const char *directory)
 	return run_program(arguments, NULL, NULL);
 }
 
-/* ---- configuration ---------------------------------------------------------------------- */
+/* ---- configuration of the new server ---- */
 
 /*
- * What somebody has set in the old cluster.  Two clusters must not write into one archive, so the
- * new one has none.
+ * Query for the explicitly configured settings that the new server inherits.  File locations,
+ * replication and recovery settings, and those that we set ourselves are excluded.  So are the
+ * archive settings, because two clusters must not share an archive.
  */
 #define INHERITED_SETTINGS_SQL \
 "SELECT name, pg_catalog.current_setting(name) AS value FROM pg_catalog.pg_settings" \
@@ -144,17 +167,20 @@ advance_lsn_and_xid_epoch(const UpgradeState *upgrade, const char *directory)
 "synchronized_standby_slots,promote_trigger_file,quorum.node_name,quorum.address," \
 "max_logical_replication_workers,max_worker_processes,max_replication_slots," \
 "default_transaction_read_only}')" \
-/* Debian's default is release and name */ \
+/* skip Debian's default cluster_name, "<version>/<name>" */ \
 " AND (name <> 'cluster_name' OR setting !~ '^[0-9]+/')"
 
-/* Two servers on one host share nothing of it. */
+/* Additional condition for a copy: exclude settings that two servers on one host cannot share. */
 #define EXCEPT_PER_SERVER_SETTINGS \
 " AND name !~ '_directory$' AND name <> ALL ('{listen_addresses,cluster_name," \
 "quorum.http_address,quorum.priority}')"
 
 const char copy_settings_sql[] = INHERITED_SETTINGS_SQL EXCEPT_PER_SERVER_SETTINGS;
 
-/* Each database has a worker here that follows the old one, and a position that it has reached. */
+/*
+ * Add the settings that logical replication and the new version require.  Each database needs an
+ * apply worker and a replication origin, in addition to the old cluster's limits.
+ */
 static void
 add_replication_settings(const UpgradeState *upgrade, Settings *settings)
 {
@@ -173,7 +199,7 @@ add_replication_settings(const UpgradeState *upgrade, Settings *settings)
 	slots = upgrade->env.new_version < 18 ? NULL :
 		sql_get_value(upgrade->env.leader, "SELECT w.setting FROM pg_catalog.pg_settings w WHERE w.name = 'autovacuum_max_workers'"
 					  " AND w.setting::int4 > coalesce(pg_catalog.current_setting('autovacuum_worker_slots', true)::int4, 16)");
-	if (slots != NULL)			/* the limit of these workers, whose default is 16 */
+	if (slots != NULL)			/* autovacuum_max_workers exceeds the slots (default 16) */
 		settings_add(settings, "autovacuum_worker_slots", slots);
 	if (upgrade->env.new_version >= 18)
 		settings_add(settings, "max_active_replication_origins",
@@ -188,7 +214,7 @@ add_replication_settings(const UpgradeState *upgrade, Settings *settings)
 	PQclear(row);
 }
 
-/* For a file with that relative path. */
+/* Create the directories that will contain the file "name", a path relative to "directory". */
 static void
 create_parent_directory(const char *directory, const char *name)
 {
@@ -199,7 +225,10 @@ create_parent_directory(const char *directory, const char *name)
 		pg_fatal("could not create directory \"%s\": %m", parent);
 }
 
-/* Certificates, as far as the member has its own. */
+/*
+ * Add the old server's SSL and Kerberos file settings.  Files with a relative path are copied into
+ * the new data directory; the setting is omitted if such a file cannot be read.
+ */
 static void
 copy_certificate_settings(const UpgradeState *upgrade, const char *directory, Settings *settings)
 {
@@ -227,7 +256,10 @@ copy_certificate_settings(const UpgradeState *upgrade, const char *directory, Se
 
 static void copy_referenced_files(const char *source_dir, const char *directory, const char *text);
 
-/* What is there already has been copied, and may name itself. */
+/*
+ * Copy a file with a relative name from source_dir to "directory", and then the files that it
+ * references.  An existing file is skipped, which also ends circular references.
+ */
 static void
 copy_referenced_file(const char *source_dir, const char *directory, const char *name)
 {
@@ -244,7 +276,10 @@ copy_referenced_file(const char *source_dir, const char *directory, const char *
 		copy_referenced_files(source_dir, directory, text);
 }
 
-/* Beside the rules: a list of roles or databases (@admins), and more rules (include more.conf). */
+/*
+ * Copy the files that the text of pg_hba.conf or pg_ident.conf references: lists of roles or
+ * databases ("@admins") and include directives.
+ */
 static void
 copy_referenced_files(const char *source_dir, const char *directory, const char *text)
 {
@@ -264,7 +299,11 @@ copy_referenced_files(const char *source_dir, const char *directory, const char 
 	}
 }
 
-/* The same where Debian has put the rules: PostgreSQL looks beside them. */
+/*
+ * Copy the files referenced by pg_hba.conf and pg_ident.conf in directory "to" from directory
+ * "from".  This is needed after Debian's pg_createcluster has moved those two files, because
+ * relative references are resolved against their directory.
+ */
 void
 copy_auth_include_files(const char *from, const char *to)
 {
@@ -280,8 +319,8 @@ copy_auth_include_files(const char *from, const char *to)
 }
 
 /*
- * The common rules themselves, instead of a line that includes them from the old data directory:
- * that is removed one day.
+ * Return the text with each include of pg_quorum.hba replaced by that file's contents.  The
+ * included file is in the old data directory, which will eventually be removed.
  */
 static char *
 inline_cluster_hba_rules(const char *text)
@@ -308,7 +347,10 @@ inline_cluster_hba_rules(const char *text)
 	return result->data;
 }
 
-/* Whoever may come in there may come in here; this user does so in any case, as the owner. */
+/*
+ * Copy the old server's pg_hba.conf and pg_ident.conf, with the files that they reference.  Also
+ * make sure that this OS user can connect as the bootstrap superuser.
+ */
 static void
 copy_auth_config_files(const UpgradeState *upgrade, const char *directory)
 {
@@ -330,6 +372,12 @@ copy_auth_config_files(const UpgradeState *upgrade, const char *directory)
 	hba_allow_owner(directory, upgrade->bootstrap_superuser);
 }
 
+/*
+ * Write the new server's configuration into "directory": postgresql.auto.conf with the settings
+ * inherited from the old cluster, authentication files, certificates and secrets.
+ *
+ * The old server must be running.  Returns false if it is not, or if its settings cannot be read.
+ */
 bool
 new_server_write_config(const UpgradeState *upgrade, const char *directory)
 {
@@ -356,7 +404,7 @@ new_server_write_config(const UpgradeState *upgrade, const char *directory)
 		settings_add(&settings, "unix_socket_directories", host);
 	settings_add(&settings, "quorum.node_name", upgrade->member_name);
 	settings_add(&settings, "quorum.address", format_address(upgrade->host, upgrade->quorum_port));
-	/* Applications that look for a server which takes writes pass it by. */
+	/* Make clients with target_session_attrs=read-write skip the new server for now. */
 	settings_add(&settings, "default_transaction_read_only", "on");
 	add_replication_settings(upgrade, &settings);
 	copy_certificate_settings(upgrade, directory, &settings);
@@ -372,8 +420,13 @@ new_server_write_config(const UpgradeState *upgrade, const char *directory)
 	return true;
 }
 
-/* ------------------------------------------------------------------------------------------ */
+/* ---- upgrading the copy ---- */
 
+/*
+ * Create the new data directory from the recovered physical copy: run initdb and pg_upgrade,
+ * advance the WAL position, write the configuration, and rename the directory to its final name.
+ * Returns false on failure; the call can be repeated.
+ */
 bool
 pg_upgrade_convert_copy(UpgradeState *upgrade)
 {
