@@ -1,6 +1,9 @@
 /*
  * schema_diff.c
- *	  In which objects the schema of a database differs between two clusters.
+ *	  Compare the schema of a database between the old and the new cluster.
+ *
+ * Before a cutover, both databases are dumped with the new version's pg_dump, and the normalized
+ * definitions (dump_normalize.c) are compared.  This detects DDL that was not replicated.
  */
 #include "schema_diff.h"
 
@@ -10,7 +13,10 @@
 
 #include "bin/cluster/leader.h"
 
-/* Into a file: a server may have warnings for each session, and the program prints them. */
+/*
+ * Dump the schema of a database and return its normalized objects in *objects.  The dump goes to a
+ * file, so that it is not mixed with server warnings that pg_dump prints.
+ */
 static bool
 dump_schema_objects(const ClusterPair *pair, const Cluster *cluster, const char *database, SchemaObjects *objects)
 {
@@ -24,7 +30,7 @@ dump_schema_objects(const ClusterPair *pair, const Cluster *cluster, const char 
 	appendPQExpBuffer(target, "%s dbname=", cluster->conninfo);
 	appendConnStrVal(target, database);
 	arguments[3] = target->data;
-	file_write_secret(path, "");	/* options of a user mapping may have a password */
+	file_write_secret(path, "");	/* keep it private: user mappings may contain passwords */
 	if (run_client_with_safe_options(arguments, options, run_program, NULL, NULL))
 		text = file_read(path);
 	(void) unlink(path);
@@ -45,7 +51,7 @@ free_objects(SchemaObjects *objects)
 	*objects = (SchemaObjects) {0};
 }
 
-/* Moves those that only one of two sorted lists has into `found`. */
+/* Move the objects that occur in only one of two sorted lists into *found. */
 static void
 move_symmetric_difference(SchemaObjects *old, SchemaObjects *new, SchemaObjects *found)
 {
@@ -70,7 +76,7 @@ move_symmetric_difference(SchemaObjects *old, SchemaObjects *new, SchemaObjects 
 	}
 }
 
-/* What both have; `first` gets smaller. */
+/* Remove from "first" the objects that are not in "second".  Both lists must be sorted. */
 static void
 intersect_objects(SchemaObjects *first, const SchemaObjects *second)
 {
@@ -89,6 +95,13 @@ intersect_objects(SchemaObjects *first, const SchemaObjects *second)
 	first->count = count;
 }
 
+/*
+ * Find the objects of a database that differ between the two clusters.  Returns false if pg_dump
+ * fails.
+ *
+ * *found must be zeroed before the first call.  On later calls it is reduced to the objects that
+ * still differ.  This filters out DDL that had not yet been replicated when a cluster was dumped.
+ */
 bool
 schema_diff_compute(const ClusterPair *pair, const char *database, SchemaObjects *found)
 {
@@ -113,8 +126,9 @@ schema_diff_compute(const ClusterPair *pair, const char *database, SchemaObjects
 }
 
 /*
- * Both clusters may have an object of that name: then the next text is its other one, and the line
- * in which the two differ says more.
+ * Log an error that describes the first difference in *found, which must not be empty.  If the
+ * object exists in both clusters, its two definitions are adjacent in the list, and we also show
+ * the first line that differs.
  */
 void
 schema_diff_report(const char *database, const SchemaObjects *found)

@@ -1,19 +1,26 @@
 /*
  * sequences.c
- *	  Where each sequence stands, which replication does not bring.
+ *	  Copy sequence values at the cutover, since logical replication does not carry them.
  *
- * A sequence from which nothing was drawn since setval(..., false) has its next number in
- * last_value, and pg_sequences does not show it.  So such a sequence is read itself.
+ * Most values are read with pg_sequence_last_value().  That function returns NULL for a sequence
+ * that has not been used since its creation or setval(..., false), so such sequences are read
+ * directly.
+ *
+ * For "upgrade --lost" the source is gone, and sequences are instead advanced past the values in
+ * the columns that use them.
  */
 #include "cluster_pair.h"
 
 #define FROM_USER_SEQUENCES \
 " FROM pg_class c WHERE c.relkind = 'S' AND c.relpersistence <> 't' AND " IS_USER_RELATION
 
-/* The planner may look at other relations first. */
+/* The CASE is needed because the planner may evaluate the function before the relkind filter. */
 #define LAST_VALUE "CASE c.relkind WHEN 'S' THEN pg_sequence_last_value(c.oid) END"
 
-/* Statements that give names, numbers, and whether the number was given out. */
+/*
+ * Generates queries that each return three arrays: sequence names, last_value and is_called.
+ * Sequences that must be read directly are queried in batches of 200.
+ */
 static const char sequence_state_queries_sql[] =
 "SELECT $q$SELECT array_agg(c.oid::regclass::text), array_agg(" LAST_VALUE "), array_agg(true)" FROM_USER_SEQUENCES " AND " LAST_VALUE " IS NOT NULL$q$"
 " UNION ALL SELECT 'SELECT array_agg(name), array_agg(last_value), array_agg(is_called) FROM (' ||"
@@ -25,18 +32,25 @@ static const char sequence_state_queries_sql[] =
 " FROM ROWS FROM (unnest($1::text[]), unnest($2::int8[]), unnest($3::bool[])) AS v (name, number, called)" \
 " JOIN pg_sequence q ON q.seqrelid = to_regclass(v.name)"
 
-/* As it is in the cluster that clients write to. */
+/* Sets each sequence to exactly the given state. */
 static const char set_sequences_sql[] = "SELECT count(setval(q.seqrelid, v.number, v.called))" FROM_SEQUENCE_PARAMS;
 
 /*
- * After an interrupted change it is not known in which of the two numbers were drawn last: the
- * one that is ahead counts.
+ * Generates setval() calls that only move sequences forward.  After an interrupted cutover we do
+ * not know which cluster used a sequence last, so the more advanced value wins.
  */
 static const char advance_commands_sql[] =
 "SELECT format('SELECT setval(%L, %s, %L) FROM %s WHERE (%s - last_value - is_called::int4 * %s::numeric) * %s > 0',"
 "  q.seqrelid::regclass, v.number, v.called, q.seqrelid::regclass, v.number + v.called::int4 * q.seqincrement::numeric,"
 "  q.seqincrement, sign(q.seqincrement))" FROM_SEQUENCE_PARAMS;
 
+/*
+ * Copy the state of all user sequences from database "from" to database "to".  Returns false on
+ * failure.
+ *
+ * source_is_authoritative means that clients wrote to "from" when this run started, so its values
+ * are copied exactly.  Otherwise sequences in "to" are only advanced.
+ */
 bool
 sync_sequences(PGconn *from, PGconn *to, bool source_is_authoritative)
 {
@@ -59,13 +73,16 @@ sync_sequences(PGconn *from, PGconn *to, bool source_is_authoritative)
 	return done && !interrupted();
 }
 
-/* ---- the other cluster is lost ------------------------------------------------------------- */
+/* ---- advancing sequences after the other cluster is lost ---- */
 
 #define MAX_VALUE_MATVIEW			UPGRADE_NAME ".highest"
-#define MAX_VALUE_TIMEOUT_MS		5000	/* by an index */
-#define ADVANCE_ALL_TIMEOUT_MS	10000	/* of a database: clients wait */
+#define MAX_VALUE_TIMEOUT_MS		5000	/* per column; an index lookup suffices */
+#define ADVANCE_ALL_TIMEOUT_MS	10000	/* per database, because clients are waiting */
 
-/* Those that give a column of a table its value, by what the column has. */
+/*
+ * SQL join of each sequence (u.seq) with the integer columns (u.rel, u.num) that use it: through a
+ * default, as an identity column, or by OWNED BY.
+ */
 #define SEQUENCE_COLUMNS_JOIN \
 "(SELECT d.refobjid AS seq, a.adrelid AS rel, a.adnum AS num FROM pg_depend d JOIN pg_attrdef a ON a.oid = d.objid" \
 "  WHERE d.classid = 'pg_attrdef'::regclass AND d.refclassid = 'pg_class'::regclass" \
@@ -75,12 +92,19 @@ sync_sequences(PGconn *from, PGconn *to, bool source_is_authoritative)
 " JOIN pg_class r ON r.oid = u.rel AND r.relkind IN ('r', 'p') AND NOT r.relispartition" \
 " JOIN pg_attribute t ON t.attrelid = u.rel AND t.attnum = u.num AND t.atttypid IN (20, 21, 23)"
 
-/* Without an index the whole table would be read: that is for later. */
+/*
+ * SQL condition: the column is the first key of a btree index.  Without one, finding its maximum
+ * would scan the whole table, so we leave that to the user.
+ */
 #define COLUMN_IS_INDEXED \
 "EXISTS (SELECT FROM pg_index i JOIN pg_class x ON x.oid = i.indexrelid JOIN pg_am m ON m.oid = x.relam" \
 "  WHERE m.amname = 'btree' AND i.indrelid = u.rel AND i.indkey[0] = u.num AND i.indisvalid AND i.indpred IS NULL)"
 
-/* An owner who may not see each row may do so in a transaction that is rolled back. */
+/*
+ * Query for the commands that advance each sequence past the values in its column.  let_read and
+ * let_see give the table's owner access to all rows, in a transaction that is rolled back.  "typed"
+ * is the statement that we print if the user has to do it.
+ */
 static const char column_sequences_sql[] =
 "SELECT " COLUMN_IS_INDEXED " AS indexed, quote_ident(pg_get_userbyid(r.relowner)) AS owner,"
 " format('GRANT SELECT ON %s TO %I', r.oid::regclass, pg_get_userbyid(r.relowner)) AS let_read,"
@@ -91,21 +115,27 @@ static const char column_sequences_sql[] =
 " FROM " SEQUENCE_COLUMNS_JOIN ", LATERAL (SELECT CASE WHEN q.seqincrement > 0 THEN 'max' ELSE 'min' END,"
 "  CASE WHEN q.seqincrement > 0 THEN 'greatest' ELSE 'least' END) AS f (most, later) WHERE " IS_USER_RELATION;
 
+/* Generates a setval() template, to be printed, for each sequence that no integer column uses. */
 static const char standalone_sequences_sql[] =
 "SELECT format('SELECT setval(%L, …);', c.oid::regclass) AS typed FROM pg_class c WHERE c.relkind = 'S' AND c.relpersistence <> 't' AND " IS_USER_RELATION
 " AND c.oid NOT IN (SELECT seq FROM " SEQUENCE_COLUMNS_JOIN ")";
 
 /*
- * PostgreSQL calls functions of a table's owner to plan a query of it, and refreshes a materialized
- * view as its owner, who may do nothing else meanwhile.  Nobody ever sees that view: setval() alone
- * outlives the end of the transaction.  Statistics that he has made of the view would be his, too.
+ * Advance one sequence past the extreme value of its column.  "row" indexes the result of
+ * column_sequences_sql.
+ *
+ * Planning a query can call functions of the table's owner, which must not run as superuser.  We
+ * therefore compute the value in a materialized view that belongs to the owner: REFRESH runs as
+ * that role, as a security-restricted operation.  We give up if the owner's code has created
+ * extended statistics on the view, since reading it could then call that code again.  The
+ * transaction is rolled back, so only the effect of setval() remains.
  */
 static bool
 advance_sequence_past_column(PGconn *conn, const PGresult *rows, int row)
 {
 	const char *const statements[] = {
 		"BEGIN",
-		"SET LOCAL row_security = off",	/* rather an error than the number of some rows */
+		"SET LOCAL row_security = off",	/* fail rather than see only some rows */
 		result_field(rows, row, "let_read"),
 		result_field(rows, row, "let_see"),
 		psprintf("CREATE MATERIALIZED VIEW " MAX_VALUE_MATVIEW " AS %s WITH NO DATA", result_field(rows, row, "query")),
@@ -120,6 +150,13 @@ advance_sequence_past_column(PGconn *conn, const PGresult *rows, int row)
 	return sql_exec(conn, "ROLLBACK") && done;
 }
 
+/*
+ * Advance the sequences of a database past the values that were replicated from a lost cluster.
+ *
+ * Only sequences with an indexed column are handled, within ADVANCE_ALL_TIMEOUT_MS.  For the
+ * others, statements for the user are printed.  Returns false only if a catalog query fails, the
+ * connection is lost, or we are interrupted.
+ */
 bool
 advance_sequences_past_rows(PGconn *conn)
 {

@@ -1,9 +1,10 @@
 /*
  * service_switch.c
- *	  What stops the server, and starts it with its host, for an upgrade in place.
+ *	  Stop, start and switch the system service during "pg_quorum upgrade --in-place".
  *
- * Debian keeps the configuration of each release and name in a directory, and starts the servers
- * that have one.  The new server gets its own there, as pg_upgradecluster gives it.
+ * The server may be managed by systemd, by Debian's postgresql-common, or by neither.  Debian keeps
+ * one configuration directory per version and cluster name, and starts every server that has one.
+ * The new server gets its own directory there, as with pg_upgradecluster.
  */
 #include "prepare.h"
 
@@ -14,7 +15,11 @@
 
 #define PG_CREATECLUSTER_PATH	"/usr/bin/pg_createcluster"
 
-/* /etc/postgresql/18/main for /etc/postgresql/17/main; NULL = Debian does not start the server. */
+/*
+ * Return the Debian configuration directory for the new server, such as /etc/postgresql/18/main for
+ * /etc/postgresql/17/main, and set *name to the cluster name.  Returns NULL if Debian's tools do
+ * not manage the old server.
+ */
 static char *
 debian_new_config_directory(const UpgradeEnv *env, const char **name)
 {
@@ -33,7 +38,10 @@ debian_new_config_directory(const UpgradeEnv *env, const char **name)
 	return psprintf("%s/%d/%s", root, env->new_version, *name);
 }
 
-/* pg_ctl and the new server look for the files in the data directory. */
+/*
+ * Check a server that Debian's tools do not manage.  Its configuration must be in the data
+ * directory, where pg_ctl and the new server expect it.  Warn if a systemd unit will need editing.
+ */
 static void
 check_non_debian_service(UpgradeEnv *env)
 {
@@ -52,7 +60,10 @@ check_non_debian_service(UpgradeEnv *env)
 			 "how", unit);
 }
 
-/* The package of the new release may have made a server of that name. */
+/*
+ * Check that the service setup permits an in-place upgrade, and add the findings to env->report.
+ * On Debian, installing the new version may have created a cluster with the name that we need.
+ */
 void
 upgrade_check_service(UpgradeEnv *env)
 {
@@ -70,8 +81,9 @@ upgrade_check_service(UpgradeEnv *env)
 }
 
 /*
- * The old one cannot start any more, so nothing should try to.  Debian would also take it for the
- * server that answers on its port.
+ * Rename the old postgresql.conf, so that Debian's tools ignore the old server.  They would
+ * otherwise try to start it, which must not happen any more, and mistake the new server on the same
+ * port for it.
  */
 static void
 disable_old_debian_config(const char *configuration)
@@ -86,11 +98,15 @@ disable_old_debian_config(const char *configuration)
 	}
 }
 
-/* ---- the old server ---------------------------------------------------------------------- */
+/* ---- the old server ---- */
 
 /*
- * What systemd has started comes back unless systemd stops it.  Asked before clients have to wait:
- * to start a server that runs changes nothing, and takes the same rights.
+ * Set upgrade->unit to the old server's systemd unit, if any, and check that we may stop it.
+ * Returns false after logging an error if not.
+ *
+ * The server must be stopped through systemd, which would otherwise restart it.  To test our
+ * privileges before the downtime, we start the unit: that needs the same privileges, and has no
+ * effect on a running server.
  */
 bool
 service_check_stop_permission(UpgradeState *upgrade)
@@ -101,6 +117,9 @@ service_check_stop_permission(UpgradeState *upgrade)
 			   "Type the same command as root. It continues as the owner of the server.");
 }
 
+/*
+ * Stop the old server, through systemd if it has a unit.  Returns false on failure.
+ */
 bool
 service_stop_old_server(const UpgradeState *upgrade)
 {
@@ -110,7 +129,10 @@ service_stop_old_server(const UpgradeState *upgrade)
 		refuse("systemd could not stop \"%s\"", NULL, upgrade->unit);
 }
 
-/* systemd runs it again, where this user may have that done. */
+/*
+ * Start the old server for a rollback.  If it has a custom systemd unit that we cannot start, start
+ * the server directly and warn.  Returns false if it does not start.
+ */
 bool
 service_start_old_server(const UpgradeState *upgrade)
 {
@@ -129,9 +151,12 @@ service_start_old_server(const UpgradeState *upgrade)
 	return true;
 }
 
-/* ---- the new one ------------------------------------------------------------------------- */
+/* ---- the new server ---- */
 
-/* What only the author of a unit can change. */
+/*
+ * Print how to change a custom systemd unit so that it starts the new server.  We do not edit the
+ * unit ourselves.  Prints nothing if there is no unit, or if Debian's tools manage the server.
+ */
 void
 service_print_unit_instructions(const UpgradeState *upgrade)
 {
@@ -148,7 +173,14 @@ service_print_unit_instructions(const UpgradeState *upgrade)
 		   directory, upgrade->unit);
 }
 
-/* Before the new server starts: its configuration moves. */
+/*
+ * Disable the old server's Debian configuration, and register the new server with pg_createcluster,
+ * which moves its configuration files out of the data directory.  Must be called before the new
+ * server starts.
+ *
+ * Does nothing unless Debian's tools manage the old server.  Returns false if pg_createcluster
+ * fails.
+ */
 bool
 service_switch_debian_config(UpgradeState *upgrade)
 {
@@ -174,14 +206,17 @@ service_switch_debian_config(UpgradeState *upgrade)
 		arguments[9] = "--logfile";
 		arguments[10] = log;
 	}
-	/* Else an earlier run has done it. */
+	/* If postgresql.conf has left the data directory, an earlier run has registered the server. */
 	if (exists_in_directory(directory, "postgresql.conf") && !run_program(arguments, NULL, NULL))
 		return false;
 	copy_auth_include_files(directory, configuration);
 	return true;
 }
 
-/* The new server has not started: the old one gets its configuration back. */
+/*
+ * Undo service_switch_debian_config() for a rollback: remove the new server's configuration
+ * directory, and restore the old postgresql.conf.
+ */
 void
 service_restore_debian_config(UpgradeState *upgrade)
 {

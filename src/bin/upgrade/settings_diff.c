@@ -1,13 +1,17 @@
 /*
  * settings_diff.c
- *	  Names what clients would miss in the other release: settings, rules, whole databases.
+ *	  Report settings, HBA rules and objects that differ between the clusters before a cutover.
  *
- * Each of two clusters has its own settings, so that one can be tried with others.  What has
- * changed since the copy was made is named before clients go there.
+ * Each cluster has its own settings, so that the new version can be tested with different ones.
+ * Databases, tablespaces and subscriptions created after the copy was taken are not replicated
+ * either.  "pg_quorum upgrade" only prints these differences.
  */
 #include "cluster_pair.h"
 
-/* Those that either of the two has set, as the one has them. */
+/*
+ * Format string of a query for arrays of setting names and their current values.  It covers the
+ * settings configured on this server (subquery %s) and those named in $1.
+ */
 static const char setting_values_template[] =
 "SELECT array_agg(name) AS names, array_agg(current_setting(name, true)) AS list"
 " FROM (SELECT name FROM (%s) AS own UNION SELECT unnest($1::text[])) AS s"
@@ -59,14 +63,17 @@ report_missing_hba_rules(const Cluster *from, const Cluster *to)
 		printf("PostgreSQL %d lacks these access rules: %s\n", to->version, found);
 }
 
-/* ---- what the command does not make there --------------------------------------------------- */
+/* ---- objects that are not replicated ---- */
 
-/* With names.  What is there in one cluster only is told, with what its user can do. */
+/*
+ * For each kind of object: a query for an array of names, the message for objects that the target
+ * cluster lacks, and the message for objects that only the target cluster has.
+ */
 static const struct
 {
 	const char *names_sql;
 	const char *missing_format;
-	const char *leftover_format;			/* NULL: it does no harm */
+	const char *leftover_format;	/* NULL if extra objects are harmless */
 }			object_kinds[] = {
 	{"SELECT array_agg(datname::text) FROM pg_database WHERE datconnlimit <> -2",
 		"lacks these databases: %s\n  after the change, copy each of them: pg_dump --create … | psql …\n", NULL},
@@ -78,7 +85,7 @@ static const struct
 	"still has these subscriptions: %s\n  drop them there, after ALTER SUBSCRIPTION … SET (slot_name = NONE)\n"},
 };
 
-/* Of the names of `one` those that the other one does not have; NULL = none. */
+/* Return the names that the query finds on "one" but not on "other", or NULL if there are none. */
 static char *
 list_names_only_in(PGconn *one, PGconn *other, const char *sql)
 {
@@ -105,6 +112,10 @@ report_unreplicated_objects(const Cluster *from, const Cluster *to)
 	}
 }
 
+/*
+ * Print the databases, tablespaces, subscriptions, settings and HBA rules that clients would find
+ * missing or different after a cutover from "from" to "to".
+ */
 void
 report_cluster_differences(const Cluster *from, const Cluster *to)
 {

@@ -1,9 +1,10 @@
 /*
  * slot_consumers.c
- *	  Readers of users' own logical slots in the cluster that an upgrade leaves behind.
+ *	  Check for user-created logical slots before "pg_quorum upgrade --finish".
  *
- * They get every change there, whichever cluster clients write to, until the way back ends.  So it
- * does not end before somebody has led them to the new cluster, and dropped their old slots.
+ * Consumers of logical slots in the old cluster keep receiving all changes after the cutover,
+ * through the reverse replication.  --finish ends that replication, so the user must first move the
+ * consumers to the new cluster and drop their old slots.
  */
 #include "cluster_pair.h"
 
@@ -13,6 +14,10 @@ static const char user_slots_sql[] =
 " FROM pg_catalog.pg_replication_slots WHERE slot_type = 'logical' AND NOT temporary"
 " AND slot_name !~ '^quorum_to_[0-9]+_' ORDER BY slot_name";
 
+/*
+ * Return true if the old cluster's leader has no user-created logical slots.  Otherwise log an
+ * error for each slot and return false.  "version" is the new major version, for the hint.
+ */
 bool
 check_no_user_logical_slots(const Cluster *old, int version)
 {

@@ -1,11 +1,14 @@
 /*
  * slot_owner.c
- *	  A cluster is led by the member that has the slots which the other cluster reads.
+ *	  Handle the upgrade's logical slots after a failover in the publishing cluster.
  *
- * Before 17 a logical slot stays on the server that has made it, and later on until it was copied.
- * After a failover the other cluster gets no changes.  The slot waits there meanwhile, and whoever
- * reads it has nothing that the next leader lacks (src/pg/commit/output_plugin.c).  So when that
- * member leads again the other cluster continues where it was.
+ * Before PostgreSQL 17, a logical slot exists only on the server that created it.  In later
+ * versions that is also the case until the slot has been synchronized.  Replication to the other
+ * cluster therefore stops after a failover.
+ *
+ * The slot remains on the former leader, and the subscriber has received nothing that the next
+ * leader lacks (src/pg/commit/output_plugin.c, rule Z5).  A switchover back to that member thus
+ * lets replication continue where it stopped.
  */
 #include "prepare.h"
 
@@ -13,7 +16,7 @@
 
 #define QUERY_TIMEOUT_MS	5000
 
-/* NULL: it does not answer. */
+/* Return the member's number of valid upgrade slots as a string, or NULL if it is unreachable. */
 static char *
 count_upgrade_slots(const Member *member, int subscriber_version)
 {
@@ -25,6 +28,11 @@ count_upgrade_slots(const Member *member, int subscriber_version)
 								  " AND wal_status IS DISTINCT FROM 'lost'", subscriber_version), 0, NULL, QUERY_TIMEOUT_MS);
 }
 
+/*
+ * If the leader has none of the slots that the cluster of version subscriber_version reads, but
+ * another member has them, switch over to that member.  Returns false only if this switchover
+ * fails.
+ */
 bool
 switchover_to_slot_owner(const CommonOptions *common, int subscriber_version)
 {
@@ -32,7 +40,7 @@ switchover_to_slot_owner(const CommonOptions *common, int subscriber_version)
 	Survey	   *survey;
 	char	   *count;
 
-	admin.common.username = NULL;	/* members look at each other as themselves */
+	admin.common.username = NULL;	/* survey the members with the replication role */
 	survey = survey_collect(&admin.common);
 	count = survey->leader != NULL ? count_upgrade_slots(survey->leader, subscriber_version) : NULL;
 	if (count == NULL || atoi(count) > 0)
@@ -51,7 +59,10 @@ switchover_to_slot_owner(const CommonOptions *common, int subscriber_version)
 	return true;
 }
 
-/* Of those that do not lead: what a former leader has would keep WAL there. */
+/*
+ * Drop the upgrade's inactive slots on all reachable standbys.  Slots left on a former leader would
+ * retain WAL there.  A failure is only a warning.
+ */
 void
 drop_upgrade_slots_on_standbys(const Survey *survey, int subscriber_version)
 {

@@ -1,6 +1,11 @@
 /*
  * subscribe.c
- *	  The new server founds a cluster of its own, and follows the old one.
+ *	  Bootstrap the new cluster of a major upgrade and subscribe it to the old one.
+ *
+ * After pg_upgrade, "pg_quorum upgrade" starts the new server, bootstraps a cluster on it, and
+ * demotes that cluster so that it rejects clients' writes.  It then creates a subscription in each
+ * database, rebuilds statistics and materialized views, and waits for replication to catch up.
+ * --in-place uses only the connection, bootstrap and ANALYZE functions.
  */
 #include "prepare.h"
 
@@ -15,7 +20,7 @@
 #define APPLY_ERRORS_MAX		3
 #define ELECTION_WAIT_SECONDS	30
 
-/* ---- the server ------------------------------------------------------------------------- */
+/* ---- the new server ---- */
 
 static bool
 is_in_recovery(PGconn *conn)
@@ -23,7 +28,7 @@ is_in_recovery(PGconn *conn)
 	return is_true(sql_get_value(conn, "SELECT pg_catalog.pg_is_in_recovery()"));
 }
 
-/* Of a server that others have joined, after a failover there. */
+/* Connect to the new cluster's leader when the new server on this host is a standby. */
 static PGconn *
 find_and_connect_new_leader(const UpgradeState *upgrade, const char *database)
 {
@@ -39,7 +44,11 @@ find_and_connect_new_leader(const UpgradeState *upgrade, const char *database)
 	return conninfo != NULL ? connect_superuser_by_conninfo(conninfo, database, upgrade->env.new_version) : NULL;
 }
 
-/* On the leader of the new cluster: that is the server of this host until others join. */
+/*
+ * Open a superuser session in a database on the new cluster's leader.  That is the new server on
+ * this host, unless other members have joined and taken over.  The local server must be running.
+ * Returns NULL after logging a message on failure.
+ */
 PGconn *
 new_cluster_connect(const UpgradeState *upgrade, const char *database)
 {
@@ -59,7 +68,7 @@ new_cluster_connect(const UpgradeState *upgrade, const char *database)
 	return find_and_connect_new_leader(upgrade, database);
 }
 
-/* Its cluster has been founded then. */
+/* Return true if the new server is in recovery, which implies that its cluster is bootstrapped. */
 static bool
 new_server_is_standby(const UpgradeState *upgrade)
 {
@@ -73,7 +82,10 @@ new_server_is_standby(const UpgradeState *upgrade)
 	return standby;
 }
 
-/* It prints a token, which is a secret; what is kept is shown when it fails. */
+/*
+ * Output filter for "pg_quorum init": hide everything except its error and warning messages.  The
+ * normal output includes the join token, which is a secret.
+ */
 static bool
 suppress_init_output(const char *line, void *arg)
 {
@@ -81,7 +93,10 @@ suppress_init_output(const char *line, void *arg)
 	return strncmp(line, "pg_quorum: ", strlen("pg_quorum: ")) != 0;
 }
 
-/* By the command of that release, which knows what its own servers need. */
+/*
+ * Bootstrap a cluster on the running new server.  This runs "pg_quorum init" from the new version's
+ * bindir, which knows the settings that its version needs.  Returns false on failure.
+ */
 bool
 new_cluster_bootstrap(const UpgradeState *upgrade)
 {
@@ -99,7 +114,11 @@ new_cluster_bootstrap(const UpgradeState *upgrade)
 	return run_client_with_safe_options(arguments, WRITE_IN_STANDBY_OPTION, run_program, suppress_init_output, NULL);
 }
 
-/* Not by ALTER SYSTEM, which may be forbidden (allow_alter_system). */
+/*
+ * Remove default_transaction_read_only from the new server's postgresql.auto.conf and reload it.
+ * We edit the file directly, because allow_alter_system may be off.  Returns false if the reload
+ * fails.
+ */
 bool
 new_server_clear_read_only(const UpgradeState *upgrade)
 {
@@ -110,8 +129,8 @@ new_server_clear_read_only(const UpgradeState *upgrade)
 }
 
 /*
- * Clients write to the old cluster, as the new one knows from now on, whoever leads it.  Until here
- * its default was what kept them away.
+ * Demote a freshly bootstrapped new cluster, so that it rejects clients' writes under any leader.
+ * Then remove default_transaction_read_only, which kept clients away until now.
  */
 static bool
 demote_new_cluster(const UpgradeState *upgrade)
@@ -125,7 +144,7 @@ demote_new_cluster(const UpgradeState *upgrade)
 	return done;
 }
 
-/* A server that has just started is elected first. */
+/* Wait until the new cluster has elected a leader after its server was started. */
 static bool
 wait_for_new_leader(const UpgradeState *upgrade)
 {
@@ -135,6 +154,10 @@ wait_for_new_leader(const UpgradeState *upgrade)
 	return survey_connect_leader_or_exit(&survey, &lookup, ELECTION_WAIT_SECONDS) != NULL;
 }
 
+/*
+ * Start the new server if it is not running, and bootstrap its cluster if necessary.  A freshly
+ * bootstrapped cluster is demoted, so that it rejects clients' writes.  Returns false on failure.
+ */
 bool
 new_cluster_start(UpgradeState *upgrade)
 {
@@ -148,10 +171,10 @@ new_cluster_start(UpgradeState *upgrade)
 
 		if (old_is_demoted == NULL)
 			return false;
-		/* Until it may stay, clients that look for a primary pass it by. */
+		/* Keep clients away until stop_copy_if_diverged() has checked the server. */
 		if (!is_true(old_is_demoted))
 			settings_add(&settings, "default_transaction_read_only", "on");
-		/* The one that it was made with may have been taken since. */
+		/* The user may have chosen another port because the original one is now in use. */
 		settings_add(&settings, "port", psprintf("%d", upgrade->port));
 		conf_update_file(path_join(upgrade->new_server.directory, "postgresql.auto.conf"), NULL, &settings);
 		printf("starting PostgreSQL %d on port %d\n", upgrade->env.new_version, upgrade->port);
@@ -162,7 +185,11 @@ new_cluster_start(UpgradeState *upgrade)
 		demote_new_cluster(upgrade);
 }
 
-/* A change that was cut off may have ended it, though clients can write in neither of the two. */
+/*
+ * Return true if the old cluster has been demoted or the new one promoted.  After an interrupted
+ * cutover this is true even though neither cluster accepts writes.  Returns false if the new
+ * cluster is unreachable.
+ */
 bool
 cutover_has_started(const UpgradeState *upgrade)
 {
@@ -176,7 +203,10 @@ cutover_has_started(const UpgradeState *upgrade)
 	return over;
 }
 
-/* Its user may have copied it, as the command says: then each release has rows of its own there. */
+/*
+ * Warn about a database that was created after the copy was taken.  If the user has since copied it
+ * manually, the two databases exist but are not kept in sync.
+ */
 static void
 warn_database_not_replicated(PGconn *conn, const char *database)
 {
@@ -190,7 +220,11 @@ warn_database_not_replicated(PGconn *conn, const char *database)
 	pg_log_warning_hint("Copy it again with pg_dump when clients change to the other release.");
 }
 
-/* A database that was made after the copy is not in it.  pg_upgrade keeps the numbers of others. */
+/*
+ * Remove the databases created after the copy was taken from upgrade->databases, with a warning for
+ * each.  They are identified by OID, which pg_upgrade preserves.  Returns false if the new cluster
+ * is unreachable.
+ */
 bool
 exclude_databases_missing_in_copy(UpgradeState *upgrade)
 {
@@ -215,9 +249,12 @@ exclude_databases_missing_in_copy(UpgradeState *upgrade)
 	return conn != NULL;
 }
 
-/* ---- subscriptions ---------------------------------------------------------------------- */
+/* ---- subscriptions ---- */
 
-/* All or nothing: one that is enabled begins at P. */
+/*
+ * Create the subscription, advance its origin to the start LSN, and enable it.  This is one
+ * transaction, so an enabled subscription always starts at the right LSN.
+ */
 static bool
 create_subscription(const UpgradeState *upgrade, const Database *database, PGconn *conn)
 {
@@ -244,6 +281,10 @@ create_subscription(const UpgradeState *upgrade, const Database *database, PGcon
 	return true;
 }
 
+/*
+ * Subscribe each database of the new cluster to the old cluster, unless it is subscribed already.
+ * Returns false on failure.
+ */
 bool
 new_cluster_subscribe(const UpgradeState *upgrade)
 {
@@ -270,9 +311,9 @@ new_cluster_subscribe(const UpgradeState *upgrade)
 	return true;
 }
 
-/* ---- what replication does not bring ---------------------------------------------------- */
+/* ---- statistics and materialized views ---- */
 
-/* One that reads others comes behind them. */
+/* Query for the populated materialized views, ordered so that each follows those that it reads. */
 static const char matviews_in_order_sql[] =
 "WITH RECURSIVE uses (view, used) AS (SELECT DISTINCT r.ev_class, d.refobjid"
 "  FROM pg_catalog.pg_rewrite r JOIN pg_catalog.pg_depend d ON d.objid = r.oid"
@@ -283,7 +324,11 @@ static const char matviews_in_order_sql[] =
 " SELECT c.oid::pg_catalog.regclass FROM level l JOIN pg_catalog.pg_class c ON c.oid = l.view"
 " WHERE c.relkind = 'm' AND c.relispopulated GROUP BY c.oid ORDER BY pg_catalog.max(l.number), c.oid";
 
-/* PostgreSQL runs a view's functions as its owner, who may do nothing else meanwhile. */
+/*
+ * Refresh the populated materialized views of a database; a failure is only a warning.  This is
+ * safe for a superuser, because REFRESH runs as the view's owner, as a security-restricted
+ * operation.
+ */
 static void
 refresh_matviews(PGconn *conn)
 {
@@ -298,7 +343,10 @@ refresh_matviews(PGconn *conn)
 	PQclear(rows);
 }
 
-/* vacuumdb ends at the first table whose functions fail.  What pg_upgrade brings has no time. */
+/*
+ * Analyze the tables that vacuumdb did not reach: it stops at the first table whose functions fail.
+ * They are recognized by having no last analyze time, which pg_upgrade does not carry over.
+ */
 static void
 analyze_remaining_tables(PGconn *conn)
 {
@@ -355,8 +403,12 @@ run_vacuumdb_analyze(const UpgradeState *upgrade, const char *extra_option)
 }
 
 /*
- * From 18 on pg_upgrade brings statistics along, but not what autovacuum counts: dead rows of
- * before would stay.  So all tables are analyzed, behind those that queries wait for.
+ * Analyze all databases of the new cluster.  A table that cannot be analyzed only causes a warning.
+ * Returns false if a database is unreachable or we are interrupted.
+ *
+ * From PostgreSQL 18 on, pg_upgrade keeps planner statistics but not autovacuum's counters, so
+ * existing dead rows would not be vacuumed.  We therefore still analyze all tables.  With
+ * --in-place, clients are already connected, so tables without statistics go first.
  */
 bool
 new_cluster_analyze(const UpgradeState *upgrade)
@@ -366,6 +418,11 @@ new_cluster_analyze(const UpgradeState *upgrade)
 	return run_vacuumdb_analyze(upgrade, NULL) || (!interrupted() && analyze_remaining_in_all_databases(upgrade));
 }
 
+/*
+ * Analyze the new cluster, refresh its materialized views, and restore ALLOW_CONNECTIONS false
+ * where the old cluster has it.  Completion is recorded in the marker file, so later runs skip
+ * this.  Returns false on failure.
+ */
 bool
 new_cluster_finish_setup(const UpgradeState *upgrade)
 {
@@ -396,7 +453,7 @@ new_cluster_finish_setup(const UpgradeState *upgrade)
 	return !interrupted();
 }
 
-/* ---- how far it is ---------------------------------------------------------------------- */
+/* ---- waiting for replication to catch up ---- */
 
 static void
 print_lag_progress(double bytes)
@@ -405,7 +462,10 @@ print_lag_progress(double bytes)
 		fprintf(stderr, "\r  %.0f MB behind   ", bytes / 1e6);
 }
 
-/* Of all databases the one that is farthest back, behind the position; NULL with a message. */
+/*
+ * Return one row about the upgrade's slots on the old leader: the largest lag behind "lsn" in
+ * bytes, the number of active slots, and the total number.  Returns NULL on error.
+ */
 static PGresult *
 query_replication_lag(const UpgradeState *upgrade, const char *lsn)
 {
@@ -417,6 +477,10 @@ query_replication_lag(const UpgradeState *upgrade, const char *lsn)
 								 upgrade->env.new_version));
 }
 
+/*
+ * Wait up to BRIEF_CATCHUP_MS for the new cluster to reach the old leader's current LSN.  A timeout
+ * is not a failure: returns false only on error or interrupt.
+ */
 bool
 new_cluster_catch_up_briefly(const UpgradeState *upgrade)
 {
@@ -430,7 +494,7 @@ new_cluster_catch_up_briefly(const UpgradeState *upgrade)
 
 		if (row == NULL)
 			return false;
-		/* the first run has no subscription yet */
+		/* Do not wait if no slot is active; the first run has no subscriptions yet. */
 		bytes = atoi(result_field(row, 0, "active")) > 0 ? atof(result_field(row, 0, "bytes")) : 0;
 		PQclear(row);
 		if (bytes > 0)
@@ -439,7 +503,11 @@ new_cluster_catch_up_briefly(const UpgradeState *upgrade)
 	return lsn != NULL && !interrupted();
 }
 
-/* A database that has a slot and takes no connections any more, or the other way round; or NULL. */
+/*
+ * Return the name of a database whose ALLOW_CONNECTIONS or IS_TEMPLATE flag has changed since the
+ * slots were created, so that it has a slot but should not, or vice versa.  Returns NULL if there
+ * is none.
+ */
 static char *
 find_database_with_changed_access(const UpgradeState *upgrade)
 {
@@ -459,7 +527,11 @@ find_database_with_changed_access(const UpgradeState *upgrade)
 	return name;
 }
 
-/* Before 17 a slot stays on the server that has made it, and later also until it was copied. */
+/*
+ * Check that the old leader has a slot for each database; if not, log the likely cause.  A failover
+ * loses the slots before PostgreSQL 17, and in later versions if they had not been synchronized
+ * yet.
+ */
 static bool
 check_leader_has_slots(const UpgradeState *upgrade)
 {
@@ -482,8 +554,8 @@ check_leader_has_slots(const UpgradeState *upgrade)
 }
 
 /*
- * How often a worker of the copy has ended with an error: each time it begins again with the same
- * transaction.  -1 = nobody knows.
+ * Return the total error count of the upgrade's apply workers, or -1 if it is unknown.  After each
+ * error a worker restarts and retries the same transaction.
  */
 static int64
 count_apply_errors(const UpgradeState *upgrade)
@@ -499,13 +571,19 @@ count_apply_errors(const UpgradeState *upgrade)
 
 typedef struct CatchupProgress
 {
-	double		min_lag_bytes;			/* behind, at the best look */
-	int64		last_progress_ms;			/* when something has happened last */
-	int64		baseline_errors;			/* soon after that look; -1 = not asked yet */
+	double		min_lag_bytes;	/* smallest replication lag seen so far */
+	int64		last_progress_ms;	/* last time that replication seemed to be working */
+	int64		baseline_errors;	/* apply errors when the lag stopped shrinking, or -1 */
 	int64		last_errors;
 } CatchupProgress;
 
-/* A long transaction takes its time, and one that fails in the end never gets there. */
+/*
+ * Update *progress with the current lag, and return true if replication appears to be stuck.
+ *
+ * A constant lag alone is not a stall, because applying a large transaction takes time.  We report
+ * one after APPLY_ERRORS_MAX errors without progress, or after STALL_TIMEOUT_MS of inactive slots
+ * or continuing errors.
+ */
 static bool
 replication_is_stalled(const UpgradeState *upgrade, CatchupProgress *progress, double bytes, bool all_slots_active)
 {
@@ -526,6 +604,11 @@ replication_is_stalled(const UpgradeState *upgrade, CatchupProgress *progress, d
 		(progress->baseline_errors >= 0 && errors >= progress->baseline_errors + APPLY_ERRORS_MAX);
 }
 
+/*
+ * Wait until all databases of the new cluster have reached the old leader's current LSN, showing
+ * the lag on a terminal.  Returns false if slots are missing, replication is stuck, or we are
+ * interrupted.
+ */
 bool
 new_cluster_wait_for_catchup(const UpgradeState *upgrade)
 {
@@ -562,13 +645,22 @@ new_cluster_wait_for_catchup(const UpgradeState *upgrade)
 	return false;
 }
 
-/* Once the copy is level: then it has made all tables that the other one has. */
+/*
+ * Copy the tables of one database that are not yet in the subscription, wait for the copy, and
+ * empty the table of replicated DDL commands.  Returns false on failure.
+ *
+ * The subscriber must have caught up, so that it has created all tables of the publisher.
+ */
 bool
 copy_unsynced_tables(PGconn *from, PGconn *to)
 {
 	return table_sync_start(from, to) && table_sync_wait(to, STATEMENT_TIMEOUT_MS) && ddl_replication_truncate_queue(from);
 }
 
+/*
+ * Call "step" for each replicated database, with a session in the old cluster ("from") and one in
+ * the new cluster ("to").  Returns false at the first failure.
+ */
 bool
 for_each_database_pair(const UpgradeState *upgrade, bool (*step) (PGconn *from, PGconn *to))
 {

@@ -1,11 +1,11 @@
 /*
  * subscriptions.c
- *	  Users' own subscriptions go on after an upgrade in place from PostgreSQL 15 or 16.
+ *	  Preserve users' subscriptions across an in-place upgrade from PostgreSQL 15 or 16.
  *
- * Before 17 pg_upgrade leaves out which tables a subscription has, how far it has come, and that it
- * was enabled.  The first and the last are noted before the stop.  The position is in a file that
- * the old server writes at its end (ReplicationStateOnDisk in PostgreSQL).  pg_upgrade keeps the
- * numbers of databases and tables.
+ * When upgrading from a version before 17, pg_upgrade loses a subscription's table list, its
+ * replication origin's LSN, and its enabled state.  We save the tables and the state before the old
+ * server stops; pg_upgrade preserves the OIDs of databases and tables.  The LSN is read from
+ * pg_logical/replorigin_checkpoint, which the old server writes at shutdown.
  */
 #include "prepare.h"
 
@@ -15,7 +15,10 @@
 #define REPLORIGIN_CHECKPOINT_FILE		"pg_logical/replorigin_checkpoint"
 #define REPLORIGIN_MAGIC			0x1257DADE
 
-/* As that file has them, behind the magic number and before a checksum. */
+/*
+ * An entry of replorigin_checkpoint; must match ReplicationStateOnDisk in PostgreSQL's origin.c.
+ * The file consists of a magic number, these entries, and a CRC.
+ */
 typedef struct OriginStateOnDisk
 {
 	uint16		origin;
@@ -26,7 +29,10 @@ typedef struct OriginStateOnDisk
 " FROM pg_subscription s WHERE s.subname <> '" UPGRADE_NAME "' AND s.subdbid =" \
 " (SELECT oid FROM pg_database WHERE datname = current_database())"
 
-/* A line for each. */
+/*
+ * Query for one line of text per subscription: database OID, origin ID, enabled flag, hex-encoded
+ * name, and table OIDs.  "unready" names a table whose initial copy is unfinished.
+ */
 static const char subscription_state_sql[] =
 "SELECT concat_ws(' ', s.subdbid, o.roident, s.subenabled, encode(s.subname::text::bytea, 'hex'),"
 "  coalesce((SELECT array_agg(srrelid) FROM pg_subscription_rel WHERE srsubid = s.oid), '{}')) AS line,"
@@ -51,6 +57,11 @@ append_subscription_states(PGconn *conn, PQExpBuffer text)
 								   "Run this again when the table is there.", PQdb(conn), unready));
 }
 
+/*
+ * Save the state of users' subscriptions to a file in "directory", while the old server is still
+ * running.  Does nothing if it runs PostgreSQL 17 or later.  Returns false on error, or if a
+ * subscription is still copying a table.
+ */
 bool
 user_subscriptions_save(const UpgradeState *upgrade, const char *directory)
 {
@@ -73,7 +84,10 @@ user_subscriptions_save(const UpgradeState *upgrade, const char *directory)
 	return saved;
 }
 
-/* Its end is a checksum, shorter than an entry.  0 = nothing has come from there yet. */
+/*
+ * Return the remote LSN of a replication origin from the data directory "old", or 0 if none is
+ * recorded.  The file's trailing CRC is shorter than an entry, so the loop ends there.
+ */
 static uint64
 read_origin_lsn(const char *old, int origin)
 {
@@ -96,12 +110,12 @@ read_origin_lsn(const char *old, int origin)
 	return found;
 }
 
-/* ---- in the new server -------------------------------------------------------------------- */
+/* ---- restoring subscriptions in the new server ---- */
 
 #define FROM_NAMED_SUBSCRIPTION \
 FROM_USER_SUBSCRIPTIONS " AND NOT s.subenabled AND encode(s.subname::text::bytea, 'hex') = $1"
 
-/* Its tables are complete, so no row is copied again. */
+/* Adds the saved tables to the subscription in state "ready", so that they are not copied again. */
 static const char restore_tables_sql[] =
 "INSERT INTO pg_subscription_rel (srsubid, srrelid, srsubstate)"
 " SELECT s.oid, c.oid, 'r' FROM pg_class c, LATERAL (SELECT *" FROM_NAMED_SUBSCRIPTION ") AS s WHERE c.oid = ANY ($2::oid[])"
@@ -112,6 +126,7 @@ static const char restore_origin_sql[] =
 
 static const char enable_command_sql[] = "SELECT format('ALTER SUBSCRIPTION %I ENABLE', s.subname)" FROM_NAMED_SUBSCRIPTION;
 
+/* Restore the tables, origin LSN and enabled state of one subscription from its saved line. */
 static bool
 restore_subscription(const UpgradeState *upgrade, const char *line)
 {
@@ -140,6 +155,10 @@ restore_subscription(const UpgradeState *upgrade, const char *line)
 	return done;
 }
 
+/*
+ * Restore the subscriptions saved by user_subscriptions_save(), and remove the file.  The new
+ * server must accept writes.  Returns false on failure; the call can be repeated.
+ */
 bool
 user_subscriptions_restore(const UpgradeState *upgrade)
 {

@@ -1,19 +1,31 @@
 /*
  * superuser_session.c
- *	  Sessions of a superuser in databases whose owners may be strangers.
+ *	  Open superuser sessions in databases whose owners are not trusted.
+ *
+ * "pg_quorum upgrade" connects to every database.  These sessions override database-level settings
+ * such as search_path and role, and suppress triggers, so that they do not run an owner's code as
+ * superuser.
  */
 #include "prepare.h"
 
 #include "bin/cluster/leader.h"
 
-/* The name of a database in a statement. */
+/*
+ * Quote a name for use as an SQL identifier.  The result is allocated by libpq.
+ */
 char *
 escape_identifier(PGconn *conn, const char *name)
 {
 	return PQescapeIdentifier(conn, name, strlen(name));
 }
 
-/* From 17 on there are event triggers for logins, which are ENABLE ALWAYS as a rule. */
+/*
+ * Return connection options that suppress users' triggers in a superuser session on the given major
+ * version.  Such triggers might forbid DDL, depend on search_path, or write to tables.
+ *
+ * PostgreSQL 17 added login event triggers, which are usually ENABLE ALWAYS, so we also turn off
+ * event_triggers there.
+ */
 const char *
 no_triggers_session_options(int version)
 {
@@ -21,6 +33,10 @@ no_triggers_session_options(int version)
 		"-c session_replication_role=replica";
 }
 
+/*
+ * Open a superuser session in a database, with triggers suppressed.  The session can write even if
+ * the cluster rejects clients' writes.  Returns NULL after logging a message on failure.
+ */
 PGconn *
 connect_superuser_by_conninfo(const char *conninfo, const char *database, int version)
 {
@@ -29,7 +45,11 @@ connect_superuser_by_conninfo(const char *conninfo, const char *database, int ve
 	return leader_connect_database_with_options(conninfo, database, options, STATEMENT_TIMEOUT_MS);
 }
 
-/* In the old cluster; whoever only looks may be no superuser. */
+/*
+ * Open a session in a database on the old cluster's leader.  Triggers are suppressed only for a
+ * superuser, since --check may be run by a role that cannot set these options.  Returns NULL after
+ * logging a message on failure.
+ */
 PGconn *
 old_cluster_connect_for_checks(const UpgradeEnv *env, const char *database)
 {
@@ -40,6 +60,11 @@ old_cluster_connect_for_checks(const UpgradeEnv *env, const char *database)
 								no_triggers_session_options(version) : "", env->timeout_ms);
 }
 
+/*
+ * Open a session in a database on the old cluster's leader.  If upgrade->write_in_standby is set,
+ * the session can write even while the cluster is demoted.  Returns NULL after logging a message on
+ * failure.
+ */
 PGconn *
 old_cluster_connect(const UpgradeState *upgrade, const char *database)
 {
@@ -49,7 +74,11 @@ old_cluster_connect(const UpgradeState *upgrade, const char *database)
 		old_cluster_connect_for_checks(&upgrade->env, database);
 }
 
-/* On a server of this host, whose databases were copied with all that their owners have set. */
+/*
+ * Open a superuser session on a server that the upgrade has created on this host.  Its databases
+ * inherit their owners' settings, so we override those and suppress triggers.  Returns NULL after
+ * logging an error on failure.
+ */
 PGconn *
 connect_superuser_local(const char *host, const char *port, const char *user, const char *database, int version)
 {

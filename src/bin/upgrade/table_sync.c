@@ -1,10 +1,11 @@
 /*
  * table_sync.c
- *	  Tables of which the cluster that follows does not get the rows yet: they are copied whole.
+ *	  Initial copy of tables that are published but missing from the upgrade's subscription.
  *
- * That is a table that was made there by hand, or by the script of an extension, and one whose rows
- * got values of their own by a command (src/features/upgrade/ddl_apply.c).  What it has there is emptied
- * first, as the copy has each row.
+ * A table is missing if it was created on the subscriber manually or by an extension script.  It is
+ * also removed from the subscription if replicated DDL may have computed different values for its
+ * rows (src/features/upgrade/ddl_apply.c).  We empty such a table on the subscriber, and let ALTER
+ * SUBSCRIPTION ... REFRESH PUBLICATION copy all rows.
  */
 #include "prepare.h"
 
@@ -17,7 +18,10 @@
 " JOIN pg_catalog.pg_database d ON d.oid = s.subdbid AND d.datname = pg_catalog.current_database()" \
 " WHERE s.subname = '" UPGRADE_NAME "'"
 
-/* Those that the one publishes, and the other does not follow. */
+/*
+ * Return the tables that "from" publishes and that exist in "to" but are not in its subscription,
+ * or NULL on error.  Each row has the name, and whether another table's foreign key references it.
+ */
 static PGresult *
 find_unsynced_tables(PGconn *from, PGconn *to)
 {
@@ -36,6 +40,10 @@ find_unsynced_tables(PGconn *from, PGconn *to)
 	return published == NULL ? NULL : query_checked(to, sql, 1, values, STATEMENT_TIMEOUT_MS);
 }
 
+/*
+ * Return true if the subscription in "to" includes all of its tables that "from" publishes.
+ * Otherwise log an error and return false.
+ */
 bool
 table_sync_check_all_subscribed(PGconn *from, PGconn *to)
 {
@@ -48,7 +56,7 @@ table_sync_check_all_subscribed(PGconn *from, PGconn *to)
 	return all;
 }
 
-/* The lock keeps it so. */
+/* Check that the name still refers to a plain table.  The caller must have locked the relation. */
 static bool
 check_still_plain_table(PGconn *to, const char *name, const char *literal)
 {
@@ -60,7 +68,11 @@ check_still_plain_table(PGconn *to, const char *name, const char *literal)
 	return false;
 }
 
-/* Members of 1.2 do not have the function. */
+/*
+ * Delete all rows of a table that cannot be truncated because of a foreign key.  Uses the library's
+ * pgq_delete_rows(), or a plain DELETE on pg_quorum 1.2, which lacks that function.  Must be called
+ * in a transaction.
+ */
 static bool
 delete_all_rows(PGconn *to, const char *name, const char *literal)
 {
@@ -77,9 +89,12 @@ delete_all_rows(PGconn *to, const char *name, const char *literal)
 }
 
 /*
- * No trigger works on what leaves, and no foreign key asks for it (superuser_session.c): the same rows come
- * again.  What is ENABLE ALWAYS would, as a superuser, though the owner of the table may be a
- * stranger.  He may also have put a view in its place since, which would call his functions.
+ * Remove all rows of a table on the subscriber, in one transaction.
+ *
+ * Ordinary triggers and foreign key checks do not fire in our session (superuser_session.c), which
+ * is fine because the same rows are copied again.  ENABLE ALWAYS triggers and rules would run an
+ * untrusted owner's code as superuser, so we disable them temporarily.  For the same reason we
+ * check that the owner has not replaced the table with a view.
  */
 static bool
 empty_table(PGconn *to, const char *name, bool referenced)
@@ -110,7 +125,10 @@ empty_table(PGconn *to, const char *name, bool referenced)
 	return sql_exec(to, done ? "COMMIT" : "ROLLBACK") && done;
 }
 
-/* A table that is new may be published before the command that makes it has arrived. */
+/*
+ * Run ALTER SUBSCRIPTION ... REFRESH PUBLICATION.  Retries on undefined_table, because a new table
+ * can be published before its CREATE TABLE has been replicated.
+ */
 static bool
 refresh_subscription(PGconn *to)
 {
@@ -134,8 +152,11 @@ refresh_subscription(PGconn *to)
 }
 
 /*
- * A command that is on its way, such as SET NOT NULL, may be about rows that the other cluster has
- * changed since: it would fail on those here.
+ * Empty the tables in "to" that are published but not in the subscription.  Returns false on
+ * failure.
+ *
+ * This is also done before waiting for replication to catch up.  These tables have stale rows, on
+ * which replicated DDL such as SET NOT NULL could fail.
  */
 bool
 table_sync_empty_unsynced(PGconn *from, PGconn *to)
@@ -149,6 +170,10 @@ table_sync_empty_unsynced(PGconn *from, PGconn *to)
 	return done;
 }
 
+/*
+ * Empty the tables in "to" that are not in the subscription, and refresh the subscription to start
+ * copying them.  Does not wait for the copy.  Returns false on failure.
+ */
 bool
 table_sync_start(PGconn *from, PGconn *to)
 {
@@ -161,6 +186,10 @@ table_sync_start(PGconn *from, PGconn *to)
 	return done && table_sync_empty_unsynced(from, to) && refresh_subscription(to);
 }
 
+/*
+ * Wait until all tables of the upgrade's subscription have finished their initial copy.  Returns
+ * false on timeout, lost connection or interrupt.
+ */
 bool
 table_sync_wait(PGconn *to, int timeout_ms)
 {

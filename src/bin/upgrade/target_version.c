@@ -1,9 +1,11 @@
 /*
  * target_version.c
- *	  Finds another release of PostgreSQL on this host, and has it look at settings and data.
+ *	  Find the target version of PostgreSQL on this host, and test the old cluster against it.
  *
- * What it accepts is known to it alone: its server reads the settings, and its pg_upgrade looks at
- * the databases, against an empty one that is made for this and removed.
+ * Only the target version knows what it accepts, so the pre-upgrade checks run its programs.  Its
+ * postgres parses the old cluster's settings, and "pg_upgrade --check" compares the old server with
+ * an empty data directory in a temporary location.  The helpers for initdb and pg_upgrade are also
+ * used for the upgrade itself.
  */
 #include "upgrade_checks.h"
 
@@ -15,12 +17,15 @@
 #include "bin/base/file_io.h"
 #include "bin/host/member_files.h"
 
-/* ---- Does the new release know every option that columns of the old one have? --------------- */
+/* ---- column options ---- */
 
 /*
- * A minor release may have given all new columns an option that the next major release knows from
- * a minor release of the same day on: pg_attver in 15.20 is refused by 18.6.  pg_upgrade --check
- * does not look for that, and fails when the data have been copied.
+ * Query for the names of the column options in use, other than n_distinct.
+ *
+ * A minor version can add an option to all new columns, which the next major version accepts only
+ * from its own simultaneous minor version on.  For example, 18.6 rejects pg_attver from 15.20.
+ * "pg_upgrade --check" does not detect this, so the upgrade would fail after the data has been
+ * copied.
  */
 
 static const char column_options_sql[] =
@@ -36,7 +41,10 @@ detect_unrecognized_parameter(const char *line, void *arg)
 	return true;
 }
 
-/* In an empty data directory of the new release, whose server needs no port for this. */
+/*
+ * Return false if the target version rejects a column option.  The test runs postgres in
+ * single-user mode in the empty data directory, so it needs no port.
+ */
 static bool
 accepts_column_option(const UpgradeEnv *env, const char *directory, const char *option)
 {
@@ -50,7 +58,10 @@ accepts_column_option(const UpgradeEnv *env, const char *directory, const char *
 	return !hear_program(arguments, detect_unrecognized_parameter, &refused) || !refused;
 }
 
-/* What all databases have in common is asked once: each answer takes the start of a server. */
+/*
+ * Test the column options used in one database, and report a failure for a rejected one.  Each test
+ * starts a server, so options already listed in tested_options are skipped.
+ */
 static bool
 check_column_options_in_database(UpgradeEnv *env, const char *directory, const char *database, PQExpBuffer tested_options)
 {
@@ -77,7 +88,7 @@ check_column_options_in_database(UpgradeEnv *env, const char *directory, const c
 	return known;
 }
 
-/* target_version.c: asks the new release, in an empty data directory of it. */
+/* Check that the target version accepts the column options used in all databases. */
 static void
 check_column_options(UpgradeEnv *env, const char *directory)
 {
@@ -95,15 +106,14 @@ check_column_options(UpgradeEnv *env, const char *directory)
 	destroyPQExpBuffer(tested_options);
 }
 
-/* ---------------------------------------------------------------------------------------------- */
+/* ---- locating the target version ---- */
 
-/* Where the packages of Debian, of PostgreSQL itself for Red Hat, and of SUSE have them. */
+/* Program directories of the Debian packages, PGDG's Red Hat packages, and the SUSE packages. */
 static const char *const bindir_patterns[] = {
 	"/usr/lib/postgresql/%d/bin", "/usr/pgsql-%d/bin", "/usr/lib/postgresql%d/bin"
 };
 
-/* ---- the programs ----------------------------------------------------------------------- */
-
+/* Return the major version of the postgres executable in bindir, or 0 if there is none. */
 static int
 major_version_in_bindir(const char *bindir)
 {
@@ -117,6 +127,11 @@ major_version_in_bindir(const char *bindir)
 	return number != NULL ? atoi(number + strlen("(PostgreSQL) ")) : 0;
 }
 
+/*
+ * Set env->new_bindir to the directory of the target version's programs: "given" (--new-bindir) if
+ * not NULL, otherwise a standard package location.  Reports a failure and returns false if postgres
+ * of that version, pg_upgrade or initdb is missing.
+ */
 bool
 upgrade_find_new_bindir(UpgradeEnv *env, const char *given)
 {
@@ -148,9 +163,12 @@ upgrade_find_new_bindir(UpgradeEnv *env, const char *given)
 	return env->new_bindir != NULL;
 }
 
-/* ---- settings --------------------------------------------------------------------------- */
+/* ---- settings ---- */
 
-/* Those that somebody has set, also for a role or a database; places of files are another's. */
+/*
+ * Query for all explicitly configured settings, including those of roles and databases.  File
+ * locations are excluded, because they belong to the old server.
+ */
 static const char settings_in_use_sql[] =
 "SELECT name, pg_catalog.current_setting(name) AS value FROM pg_catalog.pg_settings"
 " WHERE source NOT IN ('default', 'override', 'session', 'client') AND context <> 'internal'"
@@ -158,7 +176,7 @@ static const char settings_in_use_sql[] =
 " UNION SELECT pg_catalog.split_part(one, '=', 1),"
 " pg_catalog.substr(one, pg_catalog.strpos(one, '=') + 1)"
 " FROM pg_catalog.pg_db_role_setting, pg_catalog.unnest(setconfig) AS one"
-/* a server without databases has no such role */
+/* these settings name roles, which the test server does not have */
 " WHERE one !~ '^(role|session_authorization)='";
 
 #define SETTING_NAME_CHARS	"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.$"
@@ -166,18 +184,21 @@ static const char settings_in_use_sql[] =
 typedef struct CollectedErrors
 {
 	PQExpBuffer text;
-	PQExpBuffer names;			/* an array of SQL */
+	PQExpBuffer names;			/* names of rejected settings, as an SQL array literal */
 	int			count;
 } CollectedErrors;
 
-/* A server says what it minds about its settings, a line for each, before it ends. */
+/*
+ * Output callback for "postgres -C": collect the LOG line that it prints for each invalid setting,
+ * and the name of the setting.
+ */
 static bool
 collect_setting_error(const char *line, void *arg)
 {
 	CollectedErrors *errors = arg;
 	const char *text = strstr(line, "LOG:  ");
 	const char *name = strstr(line, "parameter \"");
-	const char *file;			/* one that is removed again */
+	const char *file;			/* start of the temporary file's name, which we omit */
 
 	if (text == NULL || strstr(text, "parameter") == NULL)
 		return true;
@@ -194,7 +215,10 @@ collect_setting_error(const char *line, void *arg)
 	return true;
 }
 
-/* Only what this extension has set can it take back. */
+/*
+ * Return a hint on how to remove the rejected settings.  "pg_quorum settings --reset" is suggested
+ * only for cluster-wide settings, because it cannot remove others.
+ */
 static const char *
 build_settings_hint(UpgradeEnv *env, const CollectedErrors *errors)
 {
@@ -225,6 +249,10 @@ write_settings_file(const char *directory, const PGresult *rows)
 	destroyPQExpBuffer(text);
 }
 
+/*
+ * Write the old cluster's settings to a file in "directory", and have the target version parse it.
+ * Reports the result, and returns true if all settings are accepted.
+ */
 static bool
 check_settings_accepted(UpgradeEnv *env, const char *directory)
 {
@@ -253,7 +281,7 @@ check_settings_accepted(UpgradeEnv *env, const char *directory)
 	return accepted;
 }
 
-/* ---- data ------------------------------------------------------------------------------- */
+/* ---- data directory ---- */
 
 const char initdb_params_sql[] =
 "SELECT (SELECT rolname FROM pg_catalog.pg_roles WHERE oid = 10) AS owner,"
@@ -261,12 +289,12 @@ const char initdb_params_sql[] =
 " pg_catalog.pg_size_bytes(pg_catalog.current_setting('wal_segment_size')) / 1048576 AS segment,"
 " (SELECT pg_catalog.count(*) FROM pg_catalog.pg_replication_slots) +"
 "  (SELECT pg_catalog.count(*) FROM pg_catalog.pg_subscription) + 10 AS positions,"
-/* as far as the old release has this list; each slot needs its own plugin there */
+/* output_plugin_libraries, if the old version has it, plus the plugin of each slot */
 " (SELECT pg_catalog.string_agg(name, ', ') FROM (SELECT pg_catalog.regexp_split_to_table(coalesce("
 "   pg_catalog.current_setting('output_plugin_libraries', true), 'pgoutput, test_decoding'), '[\", ]+')"
 "  UNION SELECT plugin FROM pg_catalog.pg_replication_slots UNION SELECT 'pg_quorum') AS p (name) WHERE name <> '') AS plugins";
 
-/* ---- what a server without configuration refuses ---------------------------------------- */
+/* ---- running initdb and pg_upgrade ---- */
 
 typedef struct SettingLookup
 {
@@ -284,6 +312,9 @@ match_setting_name(const char *line, void *arg)
 	return true;
 }
 
+/*
+ * Return true if "postgres --describe-config" of the target version lists the setting.
+ */
 bool
 new_version_has_setting(const UpgradeEnv *env, const char *name)
 {
@@ -294,7 +325,10 @@ new_version_has_setting(const UpgradeEnv *env, const char *name)
 	return setting.known;
 }
 
-/* pg_upgrade asks the new server whether it has room for the slots and subscriptions. */
+/*
+ * Configure an empty data directory to allow the old cluster's slots, subscriptions and output
+ * plugins.  pg_upgrade checks these limits on the new server.
+ */
 static void
 configure_slot_capacity(const UpgradeEnv *env, const char *directory, const PGresult *row)
 {
@@ -311,6 +345,11 @@ configure_slot_capacity(const UpgradeEnv *env, const char *directory, const PGre
 	conf_update_file(psprintf("%s/postgresql.auto.conf", directory), NULL, &settings);
 }
 
+/*
+ * Run the target version's initdb in "directory", with the bootstrap superuser, checksum setting
+ * and WAL segment size that pg_upgrade requires.  "row" is the result of initdb_params_sql on the
+ * old cluster.  Returns false if initdb fails.
+ */
 bool
 new_version_initdb(const UpgradeEnv *env, const char *directory, const PGresult *row)
 {
@@ -326,7 +365,7 @@ new_version_initdb(const UpgradeEnv *env, const char *directory, const PGresult 
 	return true;
 }
 
-/* With one blank between words, and without the names of files that are removed. */
+/* Append text, replacing each run of whitespace with a single space. */
 static void
 append_collapsing_whitespace(PQExpBuffer text, const char *words)
 {
@@ -339,7 +378,7 @@ append_collapsing_whitespace(PQExpBuffer text, const char *words)
 	}
 }
 
-/* The first error that a program has logged which pg_upgrade runs. */
+/* Append the first error message in the log of a program that pg_upgrade ran.  Modifies "log". */
 static void
 append_first_log_error(PQExpBuffer text, char *log)
 {
@@ -352,7 +391,10 @@ append_first_log_error(PQExpBuffer text, char *log)
 	}
 }
 
-/* Reports that pg_upgrade has written into a directory of their own, and errors in its logs. */
+/*
+ * Append the beginning of each report (*.txt) and the first error of each log (*.log) in
+ * pg_upgrade's output directory, descending up to "depth" levels.
+ */
 static void
 append_pg_upgrade_reports(PQExpBuffer text, const char *directory, int depth)
 {
@@ -385,7 +427,10 @@ append_pg_upgrade_reports(PQExpBuffer text, const char *directory, int depth)
 		closedir(dir);
 }
 
-/* Of what it prints the first check that does not end with "ok", and what follows. */
+/*
+ * Output callback for pg_upgrade: collect up to 12 lines, starting at the first check that does not
+ * end in "ok".  References to report files are omitted, because those files are removed.
+ */
 static bool
 collect_pg_upgrade_error(const char *line, void *arg)
 {
@@ -403,6 +448,11 @@ collect_pg_upgrade_error(const char *line, void *arg)
 	return true;
 }
 
+/*
+ * Run the pg_upgrade command line in "arguments", with the given session options.  "directory" is
+ * the new data directory.  Returns NULL on success, otherwise a one-line summary of pg_upgrade's
+ * output and reports.
+ */
 char *
 pg_upgrade_run_collect_errors(const char *const *arguments, const char *directory, const char *options)
 {
@@ -414,6 +464,11 @@ pg_upgrade_run_collect_errors(const char *const *arguments, const char *director
 	return errors.text->data;
 }
 
+/*
+ * Create an empty data directory of the target version below "directory".  Use it to test column
+ * options, "pg_upgrade --check" and preloaded libraries, and, if the settings were accepted, a
+ * server start.
+ */
 static void
 check_data_and_startup(UpgradeEnv *env, const char *directory, bool settings_accepted)
 {
@@ -447,7 +502,7 @@ check_data_and_startup(UpgradeEnv *env, const char *directory, bool settings_acc
 		error = pg_upgrade_run_collect_errors(arguments, empty, session_options);
 		if (error == NULL)
 			OK("pg_upgrade %d finds nothing in the way", env->new_version);
-		/* a copy has none of them */
+		/* Logical slots do not matter, because the physical copy will not have them. */
 		else if (!env->in_place && strstr(error, "logical replication slots") != NULL)
 			OK("pg_upgrade %d finds nothing in the way but logical slots, which stay", env->new_version);
 		else if (!env->in_place && strstr(error, "must allow connections") != NULL)
@@ -461,6 +516,11 @@ check_data_and_startup(UpgradeEnv *env, const char *directory, bool settings_acc
 	PQclear(row);
 }
 
+/*
+ * Run all pre-upgrade checks that need the target version's programs, in a temporary directory, and
+ * add the findings to env->report.  env->new_bindir must be set.  Sets LC_ALL=C for the rest of the
+ * process.
+ */
 void
 upgrade_check_new_version(UpgradeEnv *env)
 {
@@ -475,7 +535,7 @@ upgrade_check_new_version(UpgradeEnv *env)
 			 "tested with the new release", directory);
 		return;
 	}
-	setenv("LC_ALL", "C", 1);	/* what these programs say is read here */
+	setenv("LC_ALL", "C", 1);	/* we parse the programs' messages */
 	check_data_and_startup(env, directory, check_settings_accepted(env, directory));
 	if (chdir(here) == 0)
 		(void) run_program(removal, NULL, NULL);

@@ -1,10 +1,10 @@
 /*
  * test_start.c
- *	  Lets a server of the new release start once with the configuration that it will have.
+ *	  Pre-upgrade check: start the target version once with the cluster's configuration.
  *
- * It accepts each setting by itself (target_version.c), and can still refuse to start: because a library
- * is not installed for it, or a line of pg_hba.conf has another meaning.  So this is found out in
- * an empty data directory, and not when clients wait for the server.
+ * The target version may accept every setting (target_version.c) and still fail to start, because a
+ * library is not installed for it or a line of pg_hba.conf is invalid there.  Testing this in an
+ * empty data directory finds such problems before clients are waiting for the server.
  */
 #include "prepare.h"
 
@@ -14,9 +14,12 @@
 #include "bin/cluster/leader.h"
 #include "bin/host/member_files.h"
 
-/* ---- libraries -------------------------------------------------------------------------- */
+/* ---- preloaded libraries ---- */
 
-/* Those that a role or a database has set keep its sessions out when they are missing. */
+/*
+ * Query for all preloaded libraries.  It includes the settings of roles and databases, because a
+ * missing library would make their connections fail.
+ */
 static const char preload_libraries_sql[] =
 "SELECT library, pg_catalog.string_agg(DISTINCT name, ' and ') AS settings,"
 " pg_catalog.current_setting('dynamic_library_path') AS path,"
@@ -29,12 +32,18 @@ static const char preload_libraries_sql[] =
 " LATERAL (SELECT pg_catalog.btrim(part, ' \"') AS word) AS w,"
 " LATERAL (SELECT CASE WHEN name = 'local_preload_libraries' AND word !~ '/'"
 "  THEN '$libdir/plugins/' ELSE '' END || word AS library) AS l"
-/* Anybody may set the last one, and it is loaded here by a superuser. */
+/*
+ * Any role can set local_preload_libraries, and we load the library as superuser, so accept only
+ * $libdir/plugins for that setting.
+ */
 " WHERE (name IN ('shared_preload_libraries', 'session_preload_libraries') AND library ~ '^[\\w.$/+ -]+$'"
 "  OR name = 'local_preload_libraries' AND library ~ '^\\$libdir/plugins/[\\w.+-]+$')"
 " GROUP BY library ORDER BY library";
 
-/* Others mind that they are loaded so late. */
+/*
+ * Output callback: save the first error that means a missing or incompatible library.  Other errors
+ * are ignored, because some libraries refuse to load outside shared_preload_libraries.
+ */
 static bool
 collect_load_error(const char *line, void *arg)
 {
@@ -52,7 +61,7 @@ collect_load_error(const char *line, void *arg)
 	return true;
 }
 
-/* NULL when the new release has it; no server needs to run for this. */
+/* LOAD a library in the target version in single-user mode.  Returns the error, or NULL. */
 static char *
 try_load_library(const UpgradeEnv *env, const char *directory, const char *library, const char *path)
 {
@@ -66,7 +75,10 @@ try_load_library(const UpgradeEnv *env, const char *directory, const char *libra
 	return error;
 }
 
-/* Packages are named after the release that they are for; NULL = not on this host. */
+/*
+ * Guess which Debian package provides a library for the target version, by replacing the version in
+ * the name of the package that owns "file".  Returns NULL if dpkg cannot tell.
+ */
 static char *
 guess_new_package_name(const UpgradeEnv *env, const char *file)
 {
@@ -83,6 +95,11 @@ guess_new_package_name(const UpgradeEnv *env, const char *file)
 		psprintf("%.*s-%d%s", (int) (number - response), response, env->new_version, number + strlen(old));
 }
 
+/*
+ * Check that the target version can load every library that the old cluster preloads.  "directory"
+ * is an empty data directory of that version.  Reports a failure for each missing library, and
+ * returns false if there was one.
+ */
 bool
 upgrade_check_preload_libraries(UpgradeEnv *env, const char *directory)
 {
@@ -107,9 +124,9 @@ upgrade_check_preload_libraries(UpgradeEnv *env, const char *directory)
 	return all;
 }
 
-/* ---- the server ------------------------------------------------------------------------- */
+/* ---- test start ---- */
 
-/* It may have been started more than once. */
+/* Append a message unless it is present already; the log may cover several start attempts. */
 static void
 append_unique_message(PQExpBuffer text, const char *sentence)
 {
@@ -117,12 +134,16 @@ append_unique_message(PQExpBuffer text, const char *sentence)
 		appendPQExpBuffer(text, "%s%s", text->len > 0 ? "; " : "", sentence);
 }
 
+/*
+ * Return the FATAL messages in a server log file, and LOG messages that have a CONTEXT line, as one
+ * string.  Returns NULL if there are none.
+ */
 static char *
 read_startup_failure_reason(const char *log)
 {
 	char	   *rest = file_read_if_possible(log);
 	PQExpBuffer text = createPQExpBuffer();
-	const char *before = NULL;	/* what it says of a line comes ahead of that */
+	const char *before = NULL;	/* last LOG message, to go with a CONTEXT line */
 
 	for (char *line; rest != NULL && (line = strsep(&rest, "\n")) != NULL;)
 	{
@@ -140,6 +161,9 @@ read_startup_failure_reason(const char *log)
 	return text->len > 0 ? text->data : NULL;
 }
 
+/*
+ * Start a server.  On failure, print the reason from its server.log and return false.
+ */
 bool
 start_server_reporting_failure(const LocalServer *server)
 {
@@ -153,7 +177,10 @@ start_server_reporting_failure(const LocalServer *server)
 	return false;
 }
 
-/* It runs beside the old one, and nobody comes in. */
+/*
+ * Configure the test server to run next to the old one: no TCP connections, little shared memory,
+ * and untranslated messages on stderr.
+ */
 static void
 isolate_test_server(const char *directory, const char *sockets)
 {
@@ -176,7 +203,13 @@ isolate_test_server(const char *directory, const char *sockets)
 	destroyPQExpBuffer(text);
 }
 
-/* As pg_upgrade starts it, so the library of this extension keeps still. */
+/*
+ * Start the test server, connect to it, compare ICU versions, and stop it.  Returns NULL on
+ * success, otherwise the reason for the failure.
+ *
+ * The server runs in binary upgrade mode (-b), as under pg_upgrade, so that the pg_quorum library
+ * stays inactive.
+ */
 static char *
 start_and_stop_test_server(UpgradeState *upgrade, const char *directory)
 {
@@ -200,7 +233,7 @@ start_and_stop_test_server(UpgradeState *upgrade, const char *directory)
 		const char *const values[] = {host, port, upgrade->bootstrap_superuser, "template1", SAFE_SESSION_OPTIONS, NULL};
 		PGconn	   *conn = PQconnectdbParams(keywords, values, false);
 
-		/* An empty server has no passwords: one that asks for them, or refuses one, has started. */
+		/* The empty server has no passwords, so a failed password login still counts as started. */
 		if (PQstatus(conn) != CONNECTION_OK && !PQconnectionNeedsPassword(conn) &&
 			!PQconnectionUsedPassword(conn))
 			reason = pg_strdup(PQerrorMessage(conn));
@@ -213,6 +246,13 @@ start_and_stop_test_server(UpgradeState *upgrade, const char *directory)
 	return reason;
 }
 
+/*
+ * Check that the target version starts with the configuration that the upgrade would write, and add
+ * the result to env->report.  Also sets env->icu_version_differs.
+ *
+ * "directory" is an empty data directory of that version, "sockets" a private socket directory, and
+ * "owner" the bootstrap superuser.
+ */
 void
 upgrade_check_server_starts(UpgradeEnv *env, const char *directory, const char *sockets, const char *owner)
 {

@@ -1,20 +1,30 @@
 /*
  * triggers.c
- *	  Which triggers are enabled in each of two clusters.
+ *	  Keep trigger states consistent between the two clusters of a major upgrade.
  *
- * Ordinary ones are alike in both.  Those that work on replicated rows, and event triggers, work in
- * one cluster at a time: they have done so in the cluster that clients write to.  A cluster whose
- * triggers are at rest has a note of them, in case the other one is lost (forced_cutover.c): the comment on a
- * schema, which belongs to one cluster.
+ * Ordinary triggers do not fire on replicated rows, and have the same state in both clusters.
+ * ENABLE ALWAYS and ENABLE REPLICA triggers, and event triggers, must fire only in the cluster that
+ * clients write to, because their effects are replicated.  They are suspended in the other cluster,
+ * and switched over at each cutover.
+ *
+ * A cluster records its suspended triggers as JSON in the COMMENT on the schema quorum_upgrade;
+ * that comment is not replicated.  This allows enabling them again if the other cluster is lost
+ * (forced_cutover.c).
  */
 #include "prepare.h"
 
-/* A schema of that name may also be that of a stranger. */
+/*
+ * Subquery for the JSON list of suspended triggers.  The schema must belong to a superuser, because
+ * an untrusted user could have created one with the same name.
+ */
 #define SUSPENDED_TRIGGERS_JSON \
 "(SELECT pg_catalog.obj_description(n.oid, 'pg_namespace')::pg_catalog.json FROM pg_catalog.pg_namespace n" \
 " JOIN pg_catalog.pg_roles o ON o.oid = n.nspowner WHERE n.nspname = '" UPGRADE_NAME "' AND o.rolsuper)"
 
-/* Each trigger: its table or 0, name, state, and how a command about it begins and ends. */
+/*
+ * Subquery (alias a) for all user triggers and event triggers: table OID (0 for an event trigger),
+ * name, state, and the parts of the ALTER command before and after ENABLE or DISABLE.
+ */
 #define ALL_TRIGGERS \
 "(SELECT t.tgrelid, t.tgname, t.tgenabled, pg_catalog.format('ALTER TABLE ONLY %s', t.tgrelid::pg_catalog.regclass)," \
 "  pg_catalog.format('TRIGGER %I', t.tgname) FROM pg_catalog.pg_trigger t JOIN pg_catalog.pg_class c ON c.oid = t.tgrelid" \
@@ -28,11 +38,14 @@
 #define ENABLE_COMMAND(state) \
 "pg_catalog.concat_ws(' ', a.head, 'ENABLE', CASE " state " WHEN 'A' THEN 'ALWAYS' WHEN 'R' THEN 'REPLICA' END, a.tail)"
 
-/* Statements that wake one, and that put it to rest. */
+/* Generates an ENABLE and a DISABLE command for each trigger that may fire in only one cluster. */
 static const char enable_disable_commands_sql[] =
 "SELECT " ENABLE_COMMAND("a.state") ", pg_catalog.concat_ws(' ', a.head, 'DISABLE', a.tail)" FROM_SINGLE_CLUSTER_TRIGGERS;
 
-/* With what a run has noted that was cut short. */
+/*
+ * Generates the COMMENT that records the triggers to be suspended.  Entries that an interrupted run
+ * has recorded are kept.
+ */
 static const char record_suspended_sql[] =
 "SELECT pg_catalog.format('COMMENT ON SCHEMA " UPGRADE_NAME " IS %L', pg_catalog.jsonb_agg(one)) FROM"
 " (SELECT a.relation, a.name, a.state" FROM_SINGLE_CLUSTER_TRIGGERS
@@ -40,12 +53,18 @@ static const char record_suspended_sql[] =
 "   AS r (relation oid, name name, state \"char\")) AS one"
 " HAVING pg_catalog.count(*) > 0 AND pg_catalog.to_regnamespace('" UPGRADE_NAME "') IS NOT NULL";
 
-/* Those that are still there.  No text of the note gets into a statement. */
+/*
+ * Generates an ENABLE command for each recorded trigger that still exists.  The commands are built
+ * from the catalogs, so the text of the comment cannot inject SQL.
+ */
 static const char enable_suspended_sql[] =
 "SELECT " ENABLE_COMMAND("r.state") " FROM pg_catalog.json_to_recordset(" SUSPENDED_TRIGGERS_JSON ") AS r (relation oid, name name, state \"char\")"
 " JOIN " ALL_TRIGGERS " USING (relation, name) WHERE r.state IN ('A', 'R', 'O')";
 
-/* One may have another name since, be new, or its table is locked. */
+/*
+ * Generates ENABLE commands, to be printed, for triggers that may wrongly remain disabled: they may
+ * have been renamed or created since the list was recorded, or their table was locked.
+ */
 static const char still_disabled_sql[] =
 "SELECT pg_catalog.concat_ws(' ', a.head, 'ENABLE', CASE WHEN a.relation <> 0 THEN 'ALWAYS' END, a.tail) FROM " ALL_TRIGGERS
 " WHERE a.state = 'D' AND (a.relation = 0 OR a.relation IN"
@@ -54,7 +73,10 @@ static const char still_disabled_sql[] =
 static const char clear_suspended_sql[] =
 "SELECT 'COMMENT ON SCHEMA " UPGRADE_NAME " IS NULL' WHERE " SUSPENDED_TRIGGERS_JSON " IS NOT NULL";
 
-/* How a command about each one begins and ends, and whether it is disabled. */
+/*
+ * Query for three arrays that describe the ordinary triggers: the two parts of the ALTER command,
+ * and whether the trigger is disabled.
+ */
 static const char ordinary_states_sql[] =
 "SELECT coalesce(array_agg(a.head), '{}'), coalesce(array_agg(a.tail), '{}'), coalesce(array_agg(a.state = 'D'), '{}')"
 " FROM " ALL_TRIGGERS " WHERE a.relation <> 0 AND a.state IN ('O', 'D')";
@@ -65,8 +87,11 @@ static const char sync_state_commands_sql[] =
 " JOIN " ALL_TRIGGERS " USING (head, tail) WHERE a.state = CASE WHEN t.off THEN 'O' ELSE 'D' END::\"char\"";
 
 /*
- * A command that has enabled or disabled one may not have arrived, and the comparison of schemas
- * cannot tell that from a trigger that rests.
+ * Enable or disable the ordinary triggers in database "to" to match those in "from".  Returns false
+ * on error.
+ *
+ * An ENABLE or DISABLE TRIGGER command may not have been replicated.  The schema comparison ignores
+ * trigger states, because it cannot distinguish this from a trigger that we suspended.
  */
 bool
 sync_trigger_states(PGconn *from, PGconn *to)
@@ -82,13 +107,23 @@ sync_trigger_states(PGconn *from, PGconn *to)
 	return done;
 }
 
+/*
+ * Record the database's enabled ALWAYS, REPLICA and event triggers in the schema comment.  Must be
+ * called before they are suspended.  Returns false on error.
+ */
 bool
 triggers_record_suspended(PGconn *conn)
 {
 	return sql_exec_generated(conn, record_suspended_sql, 0, NULL, conn);
 }
 
-/* There first, so that no run that is cut short forgets one. */
+/*
+ * For each ALWAYS, REPLICA or event trigger that is enabled in "from", enable it in "to" and
+ * suspend it in "from".  Returns false on error.
+ *
+ * Each trigger is enabled first, so that an interrupted run cannot leave it disabled in both
+ * clusters.
+ */
 bool
 triggers_transfer_enabled(PGconn *from, PGconn *to)
 {
@@ -103,7 +138,13 @@ triggers_transfer_enabled(PGconn *from, PGconn *to)
 	return done && sql_exec_generated(to, clear_suspended_sql, 0, NULL, to);
 }
 
-/* Clients wait: no trigger keeps the others from working. */
+/*
+ * Enable the recorded suspended triggers after the other cluster was lost, and print those that
+ * remain disabled.
+ *
+ * Clients are waiting, so a trigger that cannot be enabled is skipped.  Returns false only if a
+ * catalog query fails, the connection is lost, or we are interrupted.
+ */
 bool
 triggers_enable_suspended(PGconn *conn)
 {

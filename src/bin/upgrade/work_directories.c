@@ -1,8 +1,6 @@
 /*
  * work_directories.c
- *	  Directories on this host that the preparation of an upgrade makes, and removes again.
- *
- * Has this host room for a second server with a second copy of the data?
+ *	  Directory operations for "pg_quorum upgrade", and the check for disk space and memory.
  */
 #include "postgres_fe.h"
 
@@ -23,13 +21,18 @@ static const char resource_needs_sql[] =
 "  AS data,"
 " pg_catalog.pg_size_bytes(pg_catalog.current_setting('shared_buffers')) AS buffers";
 
+/*
+ * Return "directory/name" as a newly allocated string.
+ */
 char *
 path_join(const char *directory, const char *name)
 {
 	return psprintf("%s/%s", directory, name);
 }
 
-/* Whatever links lead there. */
+/*
+ * Return true if both paths exist and refer to the same directory, following symbolic links.
+ */
 bool
 is_same_directory(const char *one, const char *other)
 {
@@ -40,6 +43,9 @@ is_same_directory(const char *one, const char *other)
 		a.st_ino == b.st_ino;
 }
 
+/*
+ * Return true if "directory/name" exists.  An empty name tests the directory itself.
+ */
 bool
 exists_in_directory(const char *directory, const char *name)
 {
@@ -50,6 +56,9 @@ exists_in_directory(const char *directory, const char *name)
 	return exists;
 }
 
+/*
+ * Remove a directory and its contents, if it exists.  A failure is not reported to the caller.
+ */
 void
 remove_directory_tree(const char *directory)
 {
@@ -59,7 +68,12 @@ remove_directory_tree(const char *directory)
 		(void) run_program(arguments, NULL, NULL);
 }
 
-/* Durable: once a server has started there, no run may take the directory for a new one. */
+/*
+ * Rename a directory and fsync both parent directories.  Exits on failure.
+ *
+ * The rename must survive a crash: once a server has run in the directory, a later run must not
+ * mistake it for an unfinished one.
+ */
 void
 rename_directory_durably(const char *from, const char *to)
 {
@@ -67,7 +81,7 @@ rename_directory_durably(const char *from, const char *to)
 		pg_fatal("could not rename \"%s\" to \"%s\": %m", from, to);
 }
 
-/* What a tablespace has of one release is in a directory PG_RELEASE_CATALOG there. */
+/* Remove the subdirectories of a tablespace (PG_<version>_<catversion>) that match a pattern. */
 static void
 remove_matching_entries(const char *tablespace, const char *pattern)
 {
@@ -84,8 +98,9 @@ remove_matching_entries(const char *tablespace, const char *pattern)
 }
 
 /*
- * In each tablespace of a data directory that this command has made; whole: the directory of the
- * tablespace as well, when nothing else is in it.
+ * In each tablespace of the data directory "data", remove the per-version subdirectories that match
+ * "pattern", such as "PG_18_*".  If remove_if_empty is true, also remove the tablespace directory
+ * if nothing else is in it.
  */
 void
 remove_tablespace_version_dirs(const char *data, const char *pattern, bool remove_if_empty)
@@ -114,7 +129,11 @@ remove_tablespace_version_dirs(const char *data, const char *pattern, bool remov
 	free(links);
 }
 
-/* In place they are links, and keep what the new server deletes. */
+/*
+ * Print the tablespace subdirectories of the old major version, which the user should remove.
+ * After an in-place upgrade they contain hard links, which keep the disk space of files that the
+ * new server deletes.
+ */
 void
 report_old_tablespace_dirs(PGconn *conn, int version)
 {
@@ -126,6 +145,10 @@ report_old_tablespace_dirs(PGconn *conn, int version)
 		printf("with the data of PostgreSQL %d, remove what it has in tablespaces: %s\n", version, names);
 }
 
+/*
+ * Stop the new server, and remove its data directory and tablespace directories.  Does nothing
+ * unless the directory has our marker file.  Returns false if the server cannot be stopped.
+ */
 bool
 stop_and_remove_new_server(const UpgradeState *upgrade)
 {
@@ -135,11 +158,11 @@ stop_and_remove_new_server(const UpgradeState *upgrade)
 
 	if (!exists_in_directory(directory, UPGRADE_MARKER_FILE))
 		return true;
-	/* pg_ctl of any release stops a server; the new one may have been removed. */
+	/* Use the old version's pg_ctl, which can stop any server; the new one may be uninstalled. */
 	if (server_address(directory, &host, &port) &&
 		!server_stop(&(LocalServer) {.directory = directory}))
 		return false;
-	/* The member of this host may have files of its own at the same place. */
+	/* Remove only the new version's subdirectories; the old member may share the location. */
 	remove_tablespace_version_dirs(directory, psprintf("PG_%d_*", upgrade->env.new_version), true);
 	remove_directory_tree(directory);
 	return true;
@@ -151,6 +174,10 @@ format_size(double bytes)
 	return bytes < 1e9 ? psprintf("%.0f MB", bytes / 1e6) : psprintf("%.1f GB", bytes / 1e9);
 }
 
+/*
+ * Warn in env->report if this host lacks the free disk space for a second copy of the data, or if
+ * the shared_buffers of two servers would exceed half of its memory.
+ */
 void
 upgrade_check_disk_and_memory(UpgradeEnv *env)
 {
