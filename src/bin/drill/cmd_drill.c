@@ -1,12 +1,13 @@
 /*
  * cmd_drill.c
- *	  pg_quorum drill: rehearses failovers on a cluster, and tells what its clients would see.
+ *	  "pg_quorum drill": rehearse failovers and measure the write downtime that clients see.
  *
- * Whatever can be refused is refused before anything happens.  At the end, also after Ctrl-C, the
- * cluster is whole, and nothing of the drill is left in it.
+ * Each round injects a fault into the leader while a client inserts rows, and then verifies that no
+ * acknowledged row was lost.  All preconditions are checked before the first fault.  At the end,
+ * even after Ctrl-C, the command waits for the cluster to be healthy and drops its test table.
  *
- * Not here: the client (cmd_drill_writer.c), one round (cmd_drill_round.c), the report
- * (cmd_drill_report.c).
+ * This file has the options, the checks and the main loop.  See cmd_drill_round.c for one round,
+ * cmd_drill_writer.c for the client, and cmd_drill_report.c for the HTML report.
  */
 #include "cmd_drill.h"
 
@@ -18,9 +19,9 @@
 #include "bin/cluster/survey.h"
 
 #define QUERY_TIMEOUT_MS		20000
-#define CLEAN_UP_SECONDS 60		/* to find a leader that drops the table */
+#define CLEAN_UP_SECONDS 60		/* time limit for dropping the drill's schema */
 #define RETRY_MS		200
-#define ACTIVE_DRILL_SECONDS	60		/* rows as new as that: another drill is under way */
+#define ACTIVE_DRILL_SECONDS	60	/* a more recent row means that another drill is running */
 #define SCHEMA_COMMENT	"made by pg_quorum drill, which removes it"
 #define GAP_MAX_MS		INT64CONST(3600000)
 
@@ -29,9 +30,9 @@ typedef struct Options
 	CommonOptions		common;
 	DrillFault	faults[DRILL_FAULTS];
 	int			fault_count;
-	int			rounds;			/* of each */
-	int64		max_gap_us;		/* microseconds; 0 = no limit */
-	const char *report;			/* a path; NULL = none */
+	int			rounds;			/* rounds per fault */
+	int64		max_gap_us;		/* longest acceptable write downtime; 0 for no limit */
+	const char *report;			/* path of the HTML report, or NULL */
 	int			wait_seconds;
 	bool		yes;
 } Options;
@@ -51,7 +52,7 @@ static const char help[] =
 "Exit codes: 0 passed, 1 not passed or refused, 2 no leader, 3 no answer, 4 invalid options.\n\n"
 COMMON_HELP;
 
-/* ---- options -------------------------------------------------------------------------------- */
+/* ---- options ---- */
 
 static bool
 parse_fault_option(const Option *option, char *value)
@@ -97,7 +98,7 @@ parse_rounds_option(const Option *option, char *value)
 	return false;
 }
 
-/* 500ms, 3s, 1.5s, 2min; a number alone means seconds, as everywhere. */
+/* Parse --max-gap, such as "500ms", "1.5s" or "2min".  A number without a unit means seconds. */
 static bool
 parse_max_gap_option(const Option *option, char *value)
 {
@@ -122,9 +123,12 @@ parse_max_gap_option(const Option *option, char *value)
 				  "Write for example 500ms, 3s or 1min.", value);
 }
 
-/* ---- may it begin? --------------------------------------------------------------------------- */
+/* ---- preconditions ---- */
 
-/* Each server says itself whether it lets a fault in, and if not, why. */
+/*
+ * Call quorum.drill() in dry-run mode on one member, for each requested fault.  Returns false after
+ * logging the server's error if the member refuses.
+ */
 static bool
 check_member_allows_drill(const Options *options, const Member *member)
 {
@@ -200,7 +204,10 @@ check_cluster_is_healthy(const Survey *survey)
 	return false;
 }
 
-/* Subscribers would stop at a table that they do not have. */
+/*
+ * Return false after logging an error if the database has a publication FOR ALL TABLES.  Its
+ * subscribers lack the drill's table, and would stop with an error.
+ */
 static bool
 check_no_all_tables_publication(PGconn *leader)
 {
@@ -220,7 +227,11 @@ check_no_all_tables_publication(PGconn *leader)
 	return none_found;
 }
 
-/* What a drill has left that was killed goes; whatever else has that name is left alone. */
+/*
+ * Return false after logging an error if another drill is running, or if the schema quorum_drill
+ * exists but was not created by a drill of this role.  A schema left by a killed drill is accepted,
+ * and replaced later.
+ */
 static bool
 check_no_other_drill(PGconn *leader)
 {
@@ -252,7 +263,7 @@ check_no_other_drill(PGconn *leader)
 	return !busy;
 }
 
-/* Members on this host alone: nobody runs more than a test like that. */
+/* Return true if all members use a loopback address, which indicates a test cluster. */
 static bool
 all_members_on_loopback(const Survey *survey)
 {
@@ -267,6 +278,7 @@ all_members_on_loopback(const Survey *survey)
 	return true;
 }
 
+/* Have the user confirm by typing the leader's name, except with --yes or on a test cluster. */
 static bool
 confirm_drill(const Options *options, const Survey *survey)
 {
@@ -293,9 +305,13 @@ confirm_drill(const Options *options, const Survey *survey)
 	return confirmed;
 }
 
-/* ---- the report ------------------------------------------------------------------------------ */
+/* ---- report file ---- */
 
-/* Opened before anything happens.  What is there stays until there is something new to write. */
+/*
+ * Open the report file before the drill starts, so that a bad path is detected early.  An existing
+ * file is not truncated until the report is written.  Sets *created if the file is new.  Returns
+ * the descriptor, or -1 after logging an error.
+ */
 static int
 open_report_file(const char *path, bool *created)
 {
@@ -336,7 +352,7 @@ write_report_file(int file, const char *path, const char *text)
 	return refuse("could not write the report \"%s\": %m", NULL, path);
 }
 
-/* ---- the drill ------------------------------------------------------------------------------- */
+/* ---- running the drill ---- */
 
 static int64
 wall_clock_us(void)
@@ -364,7 +380,10 @@ print_round(const DrillRound *round, int number, int count)
 		printf("  later writes stood still for %s\n", drill_format_duration(round->later_gap_us));
 }
 
-/* In one sentence; passed: is it good news? */
+/*
+ * Return a one-sentence summary of all rounds.  Sets *passed to true if no row was lost and no
+ * downtime exceeded max_gap (in microseconds; 0 for no limit).
+ */
 static char *
 summarize_rounds(const DrillRound *rounds, int count, int64 max_gap, bool *passed)
 {
@@ -411,7 +430,10 @@ run_statements(PGconn *leader, const char *const *statements)
 	return true;
 }
 
-/* Whoever leads now.  What cannot be removed is named. */
+/*
+ * Drop the drill's schema on the current leader, retrying for CLEAN_UP_SECONDS.  On failure, print
+ * how to drop it manually and return false.
+ */
 static bool
 drop_drill_schema(const Survey *initial_survey)
 {
@@ -437,8 +459,9 @@ drop_drill_schema(const Survey *initial_survey)
 }
 
 /*
- * Also after a failure and Ctrl-C, which ends this, too, when it comes again: members are started
- * and waited for, and the table goes.
+ * Drop the drill's schema.  If the rounds did not complete ("done" is false), first restart a
+ * killed server and wait for a healthy cluster.  This runs after Ctrl-C too; a second Ctrl-C aborts
+ * it.
  */
 static bool
 clean_up_after_drill(Drill *drill, bool done)
@@ -455,6 +478,7 @@ clean_up_after_drill(Drill *drill, bool done)
 	return done;
 }
 
+/* Run all rounds, print the results, and write the report if "report" is an open descriptor. */
 static int
 run_drill(const Options *options, const Survey *survey, int report)
 {
@@ -491,6 +515,9 @@ run_drill(const Options *options, const Survey *survey, int report)
 	return passed ? EXIT_FINE : EXIT_DEGRADED;
 }
 
+/*
+ * Entry point of "pg_quorum drill".  Returns the exit code.
+ */
 int
 cmd_drill(int argc, char **argv)
 {
@@ -524,7 +551,7 @@ cmd_drill(int argc, char **argv)
 		return EXIT_DEGRADED;
 	code = run_drill(&options, survey, report);
 
-	/* An empty page would be no report. */
+	/* Remove the report file if we created it but wrote nothing. */
 	if (created && lseek(report, 0, SEEK_CUR) == 0)
 		(void) unlink(options.report);
 	return code;

@@ -1,6 +1,6 @@
 /*
  * cmd_drill.h
- *	  What the parts of pg_quorum drill share: what was asked for, and what came out of each round.
+ *	  Declarations shared by the files of "pg_quorum drill".
  */
 #ifndef PGQ_CMD_DRILL_H
 #define PGQ_CMD_DRILL_H
@@ -8,11 +8,11 @@
 #include "bin/host/local.h"
 #include "bin/cluster/survey.h"
 
-/* All that a drill leaves in a database while it runs. */
+/* Schema of the drill's test table.  The drill creates nothing else, and drops it at the end. */
 #define DRILL_SCHEMA	"quorum_drill"
 
-#define DRILL_RATE		200		/* rows a second */
-#define DRILL_ROUNDS_MAX 100	/* of each fault */
+#define DRILL_RATE		200		/* rows inserted per second, at most */
+#define DRILL_ROUNDS_MAX 100	/* upper limit of --rounds */
 
 typedef enum DrillFault
 {
@@ -23,41 +23,39 @@ typedef enum DrillFault
 
 #define DRILL_FAULTS	3
 
-/* The words of --fault, which are those of quorum.drill(). */
+/* Names of the faults, as accepted by --fault and by quorum.drill(). */
 extern const char *const drill_fault_names[DRILL_FAULTS];
 
-/* ---- the client that writes: cmd_drill_writer.c ------------------------------------------- */
+/* ---- cmd_drill_writer.c ---- */
 
-/* boottime_us(), of which times are subtracted here. */
 extern int64 drill_now_us(void);
 
-/* A server that ends says so, which is no business of whoever rehearses that. */
 extern void drill_ignore_notice(void *arg, const char *message);
 
-/* One row that was acknowledged; times are those of drill_now_us(). */
+/* An INSERT whose commit was acknowledged.  "at" is a drill_now_us() timestamp. */
 typedef struct DrillAck
 {
 	int64		at;
 	int64		id;
-	int			member_index;			/* index into the survey's members */
+	int			member_index;	/* acknowledging member, as index into the survey */
 } DrillAck;
 
-#define DRILL_ACKS_MAX	120000	/* ten minutes; then nothing is written until the next round */
+#define DRILL_ACKS_MAX	120000	/* ten minutes of writes; the writer then stops for this round */
 
-/* Shared with the process that writes, which adds to it. */
+/* Results of the writer process, in memory shared with the main process. */
 typedef struct DrillLog
 {
-	int			count;			/* of acks; read with drill_log_count() */
-	bool		stop;			/* set by who reads */
-	int			unknown;		/* sent, and no answer */
-	int			refused;
+	int			count;			/* entries in acks[]; read with drill_log_count() */
+	bool		stop;			/* set by the main process to stop the writer */
+	int			unknown;		/* INSERTs whose outcome is unknown */
+	int			refused;		/* INSERTs that failed with an ERROR */
 	int64		next_id;
 	DrillAck	acks[DRILL_ACKS_MAX];
 } DrillLog;
 
 typedef struct DrillWriter
 {
-	pid_t		pid;			/* 0 = none */
+	pid_t		pid;			/* writer process, or 0 if not running */
 	DrillLog   *log;
 } DrillWriter;
 
@@ -66,78 +64,73 @@ extern void drill_writer_stop(DrillWriter *writer);
 extern void drill_log_free(DrillWriter *writer);
 extern int	drill_log_count(const DrillLog *log);
 
-/* ---- the server that was hit: cmd_drill_victim.c -------------------------------------------- */
+/* ---- cmd_drill_victim.c ---- */
 
+/* The leader into which a fault is injected, and how to restart it. */
 typedef struct DrillVictim
 {
 	const char *name;
-	const char *address;		/* for people */
-	bool		down;			/* it was killed, and has to be started */
-	bool		operator_warned;			/* who has to do it */
-	int64		fault_at;			/* boottime_us() */
-	LocalServer server;			/* directory: NULL = it is not on this host, or not ours to start */
-	char	   *unit;			/* of systemd; NULL = none */
-	bool		unit_restarts;	/* by itself */
-	bool		supervised;		/* its postmaster had a parent that may start another */
+	const char *address;		/* "host:port", for messages */
+	bool		down;			/* it was killed and still needs to be started */
+	bool		operator_warned;	/* we have asked the operator to start it */
+	int64		fault_at;		/* drill_now_us() when the fault was injected */
+	LocalServer server;			/* directory is NULL if it is remote or we may not start it */
+	char	   *unit;			/* systemd unit, or NULL */
+	bool		unit_restarts;	/* systemd restarts the unit automatically */
+	bool		supervised;		/* the postmaster's parent may be a supervisor */
 	pid_t		postmaster;
-	int			shmid;		/* its System V shared memory */
+	int			shmid;			/* ID of its System V shared memory segment */
 } DrillVictim;
 
-/* Before it is hit: who could start it again. */
 extern void drill_victim_inspect(DrillVictim *victim, const Member *leader);
 
-/*
- * Called again and again while it is away: starts it, or says who has to.  heard: by the others,
- * to whom somebody speaks for it while it is rewound.
- */
 extern void drill_victim_try_restart(DrillVictim *victim, bool reachable_by_peers);
 
-/* ---- one round: cmd_drill_round.c --------------------------------------------------------- */
+/* ---- cmd_drill_round.c ---- */
 
-/* A part of the time without an acknowledged write. */
+/* One phase of the write downtime in a failover, such as the election. */
 typedef struct DrillPhase
 {
 	const char *name;
-	int64		duration_us;			/* microseconds */
+	int64		duration_us;
 } DrillPhase;
 
 #define DRILL_PHASES_MAX 5
 
+/* Measurements of one round, that is, of one injected fault. */
 typedef struct DrillRound
 {
 	DrillFault	fault;
-	char	   *old_leader;			/* leader that was hit */
-	char	   *new_leader;			/* who took over */
-	int64		at;				/* microseconds since 1970 */
-	int64		gap_us;			/* microseconds without an acknowledged write, in the change */
-	int64		later_gap_us;			/* the longest time without one after that */
-	int64		recovery_us;			/* from the fault until the old leader was whole again */
-	int64		rows;			/* acknowledged */
+	char	   *old_leader;		/* name of the leader that suffered the fault */
+	char	   *new_leader;		/* name of the member that took over */
+	int64		at;				/* time of the fault, in microseconds since 1970 */
+	int64		gap_us;			/* time without an acknowledged write during the failover */
+	int64		later_gap_us;	/* longest time between two writes after the failover */
+	int64		recovery_us;	/* from the fault until all members were healthy again */
+	int64		rows;			/* number of acknowledged rows */
 	int64		unknown;
-	int64		lost;			/* acknowledged, and not there */
+	int64		lost;			/* acknowledged rows that are missing from the table */
 	DrillPhase	phases[DRILL_PHASES_MAX];
 	int			phase_count;
-	DrillAck   *plotted_acks;			/* acks around the gap; times since its begin */
+	DrillAck   *plotted_acks;	/* acks around the downtime, with times relative to its start */
 	int			plotted_count;
 } DrillRound;
 
 typedef struct Drill
 {
-	const Survey *initial_survey;		/* the cluster as it was at the start */
-	int			wait_seconds;	/* for a member to be back */
+	const Survey *initial_survey;	/* the cluster at the start of the drill */
+	int			wait_seconds;	/* time limit for the cluster to become healthy */
 	DrillWriter writer;
 	DrillVictim victim;
 	int64		next_id;
-	int64		table_rows;		/* rows in the table at the end of the last round */
+	int64		table_rows;		/* rows in the table after the previous round */
 } Drill;
 
-/* False: it was interrupted, or failed with a message. */
 extern bool drill_run_round(Drill *drill, DrillFault fault, DrillRound *round);
 
-/* Waits until every member is whole, and starts the one that was killed. */
 extern bool drill_wait_until_healthy(Drill *drill);
 
-/* ---- the report: cmd_drill_report.c -------------------------------------------------------- */
+/* ---- cmd_drill_report.c ---- */
 
 typedef struct DrillReport
 {
@@ -146,16 +139,14 @@ typedef struct DrillReport
 	int			count;
 	bool		passed;
 	const char *summary;
-	const char *role;			/* that asked for it */
-	const char *database;		/* where it wrote */
+	const char *role;			/* role that ran the drill */
+	const char *database;		/* database of the test table */
 	int64		started_at;		/* microseconds since 1970 */
 	int64		ended_at;
 } DrillReport;
 
-/* Times for people: 83 ms, 2.1 s, 3 min. */
 extern char *drill_format_duration(int64 us);
 
-/* The whole page, as text. */
 extern char *drill_render_html_report(const DrillReport *report);
 
 #endif							/* PGQ_CMD_DRILL_H */

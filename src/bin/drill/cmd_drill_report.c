@@ -1,10 +1,10 @@
 /*
  * cmd_drill_report.c
- *	  The report of a drill: one page in HTML, with a picture of each failover.
+ *	  Render the results of "pg_quorum drill" as an HTML page, with a chart of each failover.
  *
- * It needs nothing from elsewhere, and runs nothing, so that it can be attached to an audit and
- * read years later.  What a picture shows stands in a list below it as well.  Every text that comes
- * from the cluster goes through append_html_escaped().
+ * The page has no external resources and no scripts, so it can be archived for an audit.  The
+ * phases in each chart are also given as a list.  All strings that come from the cluster must go
+ * through append_html_escaped().
  */
 #include "cmd_drill.h"
 
@@ -12,14 +12,18 @@
 
 #include "drill_report_style.h"
 
-/* Tables say what they are, since on a narrow screen they are laid out as blocks. */
+/*
+ * Tables have explicit ARIA roles, because the style sheet displays them as blocks on narrow
+ * screens.
+ */
 #define COLUMN(name)	"<th scope=\"col\" role=\"columnheader\">" name "</th>"
 #define TABLE(columns)	"<table role=\"table\">\n<thead role=\"rowgroup\"><tr role=\"row\">" columns \
 	"</tr></thead>\n<tbody role=\"rowgroup\">\n"
 #define TABLE_END		"</tbody>\n</table>\n"
 
-#define LABEL_NAME_LENGTH		14		/* characters of a name in a picture */
-#define MERGE_DISTANCE_PERCENT			0.5		/* percent of the width: rows that are nearer are one mark */
+#define LABEL_NAME_LENGTH		14	/* member names in a chart are truncated to this length */
+#define MERGE_DISTANCE_PERCENT			0.5	/* closer acks are drawn as one mark (% of chart
+											 * width) */
 
 static const char html_head[] =
 "<!DOCTYPE html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n"
@@ -28,8 +32,11 @@ static const char html_head[] =
 
 static const char html_style[] = "<style>\n" PAGE_STYLE "</style>\n";
 
-/* ---- text ------------------------------------------------------------------------------------ */
+/* ---- text formatting ---- */
 
+/*
+ * Format a duration in microseconds as a newly allocated string: "83 ms", "2.1 s" or "3 min".
+ */
 char *
 drill_format_duration(int64 us)
 {
@@ -40,7 +47,7 @@ drill_format_duration(int64 us)
 	return psprintf(INT64_FORMAT " min", us / 60000000);
 }
 
-/* Whatever it holds, it stays text: in elements and between quotes. */
+/* Append text escaped for HTML content or a quoted attribute.  Control characters are dropped. */
 static void
 append_html_escaped(PQExpBuffer page, const char *text)
 {
@@ -72,9 +79,12 @@ append_table_cell(PQExpBuffer page, const char *column, const char *text)
 	appendPQExpBufferStr(page, "</td>");
 }
 
-/* ---- the picture ----------------------------------------------------------------------------- */
+/* ---- SVG chart ---- */
 
-/* Percent of the width: a third of the gap is shown on both sides of it. */
+/*
+ * Convert a time relative to the start of the write downtime into an x coordinate, in percent of
+ * the chart width.  The downtime spans 20% to 80%.
+ */
 static double
 time_to_x_percent(const DrillRound *round, int64 at)
 {
@@ -88,7 +98,7 @@ append_svg_rect(PQExpBuffer page, const char *class, double from, double to, int
 					  class, from, Max(to - from, 0.25), y, height);
 }
 
-/* A mark for each row that was acknowledged, or for several that are next to each other. */
+/* Draw a mark for each acknowledged row, merging marks that are close together. */
 static void
 append_ack_marks(PQExpBuffer page, const DrillRound *round)
 {
@@ -145,7 +155,7 @@ append_round_chart(PQExpBuffer page, const DrillRound *round)
 	appendPQExpBufferStr(page, "</svg>\n");
 }
 
-/* ---- the parts of the page ------------------------------------------------------------------ */
+/* ---- page sections ---- */
 
 static void
 append_page_header(PQExpBuffer page, const DrillReport *report)
@@ -196,7 +206,7 @@ static void
 append_round_section(PQExpBuffer page, const DrillRound *round, int number)
 {
 	static const char *const words[DRILL_FAULTS] = {"hands over", "is killed", "is frozen"};
-	int64		since = 0;		/* the fault, as the axis of the picture */
+	int64		since = 0;		/* time since the start of the downtime, as in the chart */
 
 	appendPQExpBuffer(page, "<section aria-labelledby=\"r%d\">\n<h2 id=\"r%d\">Round %d: ", number,
 					  number, number);
@@ -244,6 +254,9 @@ append_members_table(PQExpBuffer page, const Survey *survey)
 	appendPQExpBufferStr(page, TABLE_END "</section>\n");
 }
 
+/*
+ * Return the complete HTML page as a newly allocated string.  Exits if out of memory.
+ */
 char *
 drill_render_html_report(const DrillReport *report)
 {

@@ -1,9 +1,10 @@
 /*
  * cmd_drill_round.c
- *	  One round of a drill: a fault while rows are written, until every member is whole again.
+ *	  One round of "pg_quorum drill": inject a fault under write load and wait for recovery.
  *
- * What is measured is what a client sees.  The parts of it come from quorum.history of the new
- * leader, whose clock is compared with that of this host.
+ * The write downtime is measured at the client (cmd_drill_writer.c).  It is divided into phases
+ * using the events in quorum.history on the new leader, corrected for the clock offset between that
+ * server and this host.
  */
 #include "cmd_drill.h"
 
@@ -12,17 +13,18 @@
 
 #include "bin/cluster/survey.h"
 
-#define WARMUP_ROWS		100		/* written before the fault */
+#define WARMUP_ROWS		100		/* rows to write before the fault is injected */
 #define WARMUP_TIMEOUT_US		(20 * INT64CONST(1000000))
-#define FAILOVER_TIMEOUT_US	(120 * INT64CONST(1000000))	/* beyond what the fault itself may take */
-#define HISTORY_MARGIN_US		500000	/* events of the new leader may seem to be earlier than the fault */
+#define FAILOVER_TIMEOUT_US	(120 * INT64CONST(1000000))	/* limit from the fault to a write on
+														 * another member */
+#define HISTORY_MARGIN_US		500000	/* also read events this long before the downtime */
 #define QUERY_TIMEOUT_MS		20000
 #define POLL_INTERVAL_MS			200
-#define TRAILING_WRITES_MS		300		/* rows go on for so long when everybody is whole */
+#define TRAILING_WRITES_MS		300	/* keep writing this long after the cluster is healthy */
 
 const char *const drill_fault_names[DRILL_FAULTS] = {"switchover", "kill", "freeze"};
 
-/* ---- rows ---------------------------------------------------------------------------------- */
+/* ---- acknowledged rows ---- */
 
 static bool
 wait_for_warmup_rows(const DrillLog *log)
@@ -44,7 +46,10 @@ wait_for_warmup_rows(const DrillLog *log)
 	return !interrupted();
 }
 
-/* The first row that another server than the one before acknowledged after the fault; 0 = none. */
+/*
+ * Return the index of the first ack after fault_at that came from a different member than the
+ * previous ack, or 0 if there is none yet.
+ */
 static int
 first_ack_from_new_leader(const DrillLog *log, int64 fault_at)
 {
@@ -56,11 +61,12 @@ first_ack_from_new_leader(const DrillLog *log, int64 fault_at)
 	return 0;
 }
 
-/* ---- the fault ----------------------------------------------------------------------------- */
+/* ---- fault injection ---- */
 
 /*
- * The server that is hit seldom answers.  An error says that it refuses; anything else is no
- * reason to wait less for the next leader.
+ * Check, without blocking, whether quorum.drill() has failed with an ERROR, and log that error.  A
+ * lost connection or a missing response is normal for a server that suffers the fault, and yields
+ * false.
  */
 static bool
 fault_was_rejected(PGconn *conn)
@@ -84,6 +90,10 @@ fault_was_rejected(PGconn *conn)
 	return refused;
 }
 
+/*
+ * Send quorum.drill() to the leader, and wait until another member acknowledges a write.  Sets
+ * *fault_at.  Returns false if the fault is rejected, on timeout, or on interrupt.
+ */
 static bool
 inject_fault_and_await_failover(Drill *drill, DrillFault fault, const Member *leader, int64 *fault_at)
 {
@@ -114,8 +124,9 @@ inject_fault_and_await_failover(Drill *drill, DrillFault fault, const Member *le
 	return true;
 }
 
-/* ---- until everybody is whole --------------------------------------------------------------- */
+/* ---- waiting for recovery ---- */
 
+/* Return true if the cluster is healthy, and the member named "old" is leading or streaming. */
 static bool
 cluster_has_recovered(const Survey *survey, const char *old)
 {
@@ -135,6 +146,11 @@ report_cluster_unhealthy(const Survey *survey, int seconds)
 	pg_log_error_hint("See \"%s\" and \"%s\".", command_line_for_hint("status"), command_line_for_hint("check"));
 }
 
+/*
+ * Wait until the cluster is healthy and the former leader has rejoined, restarting that server if
+ * it was killed.  Returns false if interrupted, or after logging an error when drill->wait_seconds
+ * have passed.
+ */
 bool
 drill_wait_until_healthy(Drill *drill)
 {
@@ -162,9 +178,12 @@ drill_wait_until_healthy(Drill *drill)
 	return false;
 }
 
-/* ---- what came out of it -------------------------------------------------------------------- */
+/* ---- evaluation ---- */
 
-/* The change of the leader, and whatever held up writes after it. */
+/*
+ * Compute the write downtime of the failover and the longest pause after it, and select the acks to
+ * show in the report's chart.
+ */
 static void
 measure_write_gap(DrillRound *round, const DrillLog *log, int64 fault_at)
 {
@@ -188,7 +207,11 @@ measure_write_gap(DrillRound *round, const DrillLog *log, int64 fault_at)
 	round->unknown = log->unknown;
 }
 
-/* When an event was, after the begin of the gap; -1 = it is not in the history. */
+/*
+ * Return the time of the first history event with one of the given names (or the last one, if
+ * "last" is true), in microseconds after "begin".  "offset" is the server's clock minus ours.
+ * Returns -1 if there is no such event.
+ */
 static int64
 find_event_time(const PGresult *rows, int64 offset, int64 begin, const char *const *names, bool last)
 {
@@ -210,7 +233,10 @@ static const char history_sql[] =
 " (extract(epoch FROM pg_catalog.clock_timestamp()) * 1000000)::pg_catalog.int8 AS now"
 " FROM quorum.history WHERE at > pg_catalog.clock_timestamp() - $1::interval ORDER BY at";
 
-/* Each phase ends with an event; the last one with the first row that is acknowledged. */
+/*
+ * Divide the write downtime, which starts at "begin", into phases.  Each phase ends at an event in
+ * the leader's quorum.history, and the last one at the first acknowledged write.
+ */
 static void
 split_gap_into_phases(DrillRound *round, PGconn *leader, int64 begin)
 {
@@ -258,7 +284,10 @@ compare_ids(const void *a, const void *b)
 	return left < right ? -1 : left > right;
 }
 
-/* Rows that were acknowledged in this round, and rows that were there after the last one. */
+/*
+ * Set round->lost to the number of missing rows: those acknowledged in this round, and those that
+ * were in the table after the previous round.  Returns false if a query fails.
+ */
 static bool
 count_lost_rows(Drill *drill, DrillRound *round, PGconn *leader, int64 first_id)
 {
@@ -289,6 +318,7 @@ count_lost_rows(Drill *drill, DrillRound *round, PGconn *leader, int64 first_id)
 	return true;
 }
 
+/* Fill in the downtime, its phases and the lost rows of a finished round, using the new leader. */
 static bool
 evaluate_round(Drill *drill, DrillRound *round, int64 fault_at)
 {
@@ -307,7 +337,10 @@ evaluate_round(Drill *drill, DrillRound *round, int64 fault_at)
 		split_gap_into_phases(round, leader, log->acks[first_ack_from_new_leader(log, fault_at) - 1].at);
 		done = count_lost_rows(drill, round, leader, drill->next_id);
 
-		/* Each term begins with a copy of its first segment: many in one would fill the disk. */
+		/*
+		 * Each new timeline starts with a copy of the current WAL segment.  Switch segments,
+		 * because many failovers within one segment would fill the disk with copies.
+		 */
 		ignored = query(leader, "SELECT pg_catalog.pg_switch_wal()", 0, NULL, QUERY_TIMEOUT_MS, NULL, NULL);
 		PQclear(ignored);
 	}
@@ -315,8 +348,13 @@ evaluate_round(Drill *drill, DrillRound *round, int64 fault_at)
 	return done && !interrupted();
 }
 
-/* ---- the round ------------------------------------------------------------------------------ */
+/* ---- running a round ---- */
 
+/*
+ * Run one round: start the writer, inject the fault into the leader, wait for the cluster to
+ * recover, and store the measurements in *round.  Returns false if interrupted, or after logging an
+ * error.
+ */
 bool
 drill_run_round(Drill *drill, DrillFault fault, DrillRound *round)
 {

@@ -1,10 +1,10 @@
 /*
  * cmd_drill_victim.c
- *	  The server that a drill has killed: starts it again, or says who has to.
+ *	  Restart the server that "pg_quorum drill" has killed, or ask the operator to do so.
  *
- * Whoever runs a server starts it, too.  That is systemd, where it is told to, or a supervisor.
- * Nobody does it for a server that pg_ctl has started: on this host the drill does, with the
- * options and the log that the server had.
+ * If systemd or another supervisor restarts the server, we leave that to it.  Nothing restarts a
+ * server that was started with pg_ctl.  If such a server is on this host, we start it with its
+ * previous options and log file.
  */
 #include "cmd_drill.h"
 
@@ -17,11 +17,12 @@
 #include "bin/base/file_io.h"
 #include "bin/cluster/survey.h"
 
-#define SUPERVISOR_GRACE_US	(5 * INT64CONST(1000000))	/* it gets that long to start another */
-#define WARN_OPERATOR_AFTER_US			(15 * INT64CONST(1000000))	/* then a person has to do it */
+#define SUPERVISOR_GRACE_US	(5 * INT64CONST(1000000))	/* time for a supervisor to restart it */
+#define WARN_OPERATOR_AFTER_US			(15 * INT64CONST(1000000))	/* then ask for a manual
+																	 * start */
 #define PID_LINES		7
 
-/* The lines of postmaster.pid that are needed; false: there are none to be read. */
+/* Read the postmaster's PID and shared memory ID from postmaster.pid.  Returns false on failure. */
 static bool
 read_pid_file(const char *directory, pid_t *postmaster, int *segment)
 {
@@ -38,7 +39,7 @@ read_pid_file(const char *directory, pid_t *postmaster, int *segment)
 	return line != NULL && sscanf(line, "%*u %d", segment) == 1 && *postmaster > 0;
 }
 
-/* What pg_ctl has redirected the output of the server to; NULL = no file. */
+/* Return the regular file to which the postmaster's stderr is redirected, or NULL. */
 static char *
 postmaster_log_path(pid_t postmaster)
 {
@@ -52,7 +53,7 @@ postmaster_log_path(pid_t postmaster)
 		pg_strdup(path) : NULL;
 }
 
-/* A server of this user, or one that root may start through systemd or Debian's tools. */
+/* Return true if we own the data directory, or are root and can use systemd or Debian's tools. */
 static bool
 can_start_server(const LocalServer *server, const char *unit)
 {
@@ -74,6 +75,11 @@ unit_restarts_automatically(const char *unit)
 		strcmp(response, "no") != 0 && strcmp(response, "on-success") != 0;
 }
 
+/*
+ * Initialize *victim for the leader before the fault is injected, and find out how its server can
+ * be restarted.  victim->server.directory stays NULL if the server is on another host or we may not
+ * start it.
+ */
 void
 drill_victim_inspect(DrillVictim *victim, const Member *leader)
 {
@@ -90,7 +96,10 @@ drill_victim_inspect(DrillVictim *victim, const Member *leader)
 	server.directory = pg_strdup(PQgetvalue(result, 0, 0));
 	PQclear(result);
 
-	/* Another host may have the same directory, but not this session below that postmaster. */
+	/*
+	 * The same path may exist on several hosts.  The server is local only if our backend is a child
+	 * of the postmaster in the local postmaster.pid.
+	 */
 	if (!read_pid_file(server.directory, &victim->postmaster, &victim->shmid) ||
 		process_parent(PQbackendPID(conn)) != victim->postmaster)
 		return;
@@ -104,7 +113,7 @@ drill_victim_inspect(DrillVictim *victim, const Member *leader)
 	victim->supervised = process_parent(victim->postmaster) > 1;
 }
 
-/* Somebody has started it, or is about to: the lock file names another process, or none yet. */
+/* Return true if postmaster.pid names a live process other than the killed postmaster. */
 static bool
 new_postmaster_is_running(const DrillVictim *victim)
 {
@@ -115,7 +124,10 @@ new_postmaster_is_running(const DrillVictim *victim)
 	return postmaster > 0 && postmaster != victim->postmaster && kill(postmaster, 0) == 0;
 }
 
-/* A server cannot be started while processes of its former life have its shared memory. */
+/*
+ * Return true if the killed postmaster is gone and no process is attached to its shared memory.
+ * PostgreSQL refuses to start before that.
+ */
 static bool
 old_processes_have_exited(const DrillVictim *victim)
 {
@@ -137,6 +149,13 @@ warn_manual_start_needed(DrillVictim *victim)
 	victim->operator_warned = true;
 }
 
+/*
+ * Start the killed server as soon as that is possible and no supervisor has done so.  If we cannot
+ * start it, warn the operator once.  Called repeatedly while the cluster is unhealthy.
+ *
+ * reachable_by_peers suppresses the warning for a server that something else must start.  It means
+ * that the other members hear from the server, or from its deputy during a rewind.
+ */
 void
 drill_victim_try_restart(DrillVictim *victim, bool reachable_by_peers)
 {

@@ -1,11 +1,13 @@
 /*
  * cmd_drill_writer.c
- *	  The client of a drill: a process that inserts rows as fast as a rate allows, and notes which
- *	  were acknowledged, when, and by whom.
+ *	  The client of "pg_quorum drill": a child process that inserts rows at a limited rate.
  *
- * It behaves as a careful application does.  It has one statement per transaction, and uses no id
- * twice.  When an answer is late it asks every member for a connection, and takes the first one
- * that lets it write.  It judges nothing.
+ * The writer records in shared memory which rows were acknowledged, when, and by which member.  The
+ * main process evaluates that record (cmd_drill_round.c).
+ *
+ * The writer behaves like a careful application.  It sends one INSERT per transaction and never
+ * reuses an ID.  If a response is slow or the connection fails, it connects to all members in
+ * parallel and continues on the first one that is a primary.
  */
 #include "cmd_drill.h"
 
@@ -18,18 +20,18 @@
 
 #include "bin/cluster/survey.h"
 
-#define SLOW_RESPONSE_US			100000	/* an answer, before others are asked */
-#define RETRY_US_MIN	3000	/* between two tries with a member: grows by a tenth each */
+#define SLOW_RESPONSE_US			100000	/* try other members if an INSERT takes longer */
+#define RETRY_US_MIN	3000	/* initial reconnect delay; grows by 10% per attempt */
 #define RETRY_US_MAX	20000
-#define CONNECT_TIMEOUT_US		5000000 /* a frozen server takes connections, and says nothing */
-#define LAST_RESPONSE_TIMEOUT_US			1000000 /* for the last answer */
-#define FILES_MAX		1024	/* that may be open here */
+#define CONNECT_TIMEOUT_US		5000000	/* a frozen server accepts connections but never responds */
+#define LAST_RESPONSE_TIMEOUT_US			1000000	/* wait for a pending INSERT when stopping */
+#define FILES_MAX		1024	/* the writer closes inherited descriptors below this */
 
-/* The way to one member. */
+/* An established or pending connection to one member. */
 typedef struct MemberConn
 {
 	const char *host;
-	const char *port;			/* NULL = it has no data */
+	const char *port;			/* NULL if the member has no PostgreSQL server */
 	PGconn	   *conn;
 	PostgresPollingStatusType poll_status;
 	int64		started_at;
@@ -43,20 +45,27 @@ typedef struct Writer
 	DrillLog   *log;
 	MemberConn			conns[MEMBERS_MAX];
 	int			count;
-	int			current;		/* the way that is used; -1 = none */
-	int64		sent_at;		/* of a row without an answer; 0 = none */
-	int64		id;				/* of that row; 0 = it is acknowledged */
-	int64		next_send_at;			/* when the next one is sent */
+	int			current;		/* index of the connection in use, or -1 */
+	int64		sent_at;		/* when the pending INSERT was sent, or 0 if none */
+	int64		id;				/* ID of the pending row; 0 once it is acknowledged */
+	int64		next_send_at;	/* when the next INSERT is due */
 } Writer;
 
-/* ---- connections --------------------------------------------------------------------------- */
+/* ---- connections ---- */
 
+/*
+ * Return the monotonic time in microseconds, as a signed value so that times can be subtracted.
+ */
 int64
 drill_now_us(void)
 {
 	return (int64) boottime_us();
 }
 
+/*
+ * libpq notice processor that discards all messages.  Warnings about a terminating server are
+ * expected during a drill.
+ */
 void
 drill_ignore_notice(void *arg, const char *message)
 {
@@ -64,10 +73,11 @@ drill_ignore_notice(void *arg, const char *message)
 	(void) message;
 }
 
-/* Settings of a role or a database must not make it something else than a plain write. */
+/* Override settings of the role or database that would change how an INSERT commits. */
 static const char session_options[] =
 "-c default_transaction_read_only=off -c synchronous_commit=on -c statement_timeout=0";
 
+/* Start a non-blocking connection attempt that succeeds only if the member is a primary. */
 static void
 start_connection(const Writer *writer, MemberConn *member_conn)
 {
@@ -104,6 +114,7 @@ start_connection(const Writer *writer, MemberConn *member_conn)
 		PQsetNoticeProcessor(member_conn->conn, drill_ignore_notice, NULL);
 }
 
+/* Close the connection, and schedule the next attempt with an increased delay. */
 static void
 close_connection(MemberConn *member_conn)
 {
@@ -113,7 +124,7 @@ close_connection(MemberConn *member_conn)
 	member_conn->retry_delay_us = Min(member_conn->retry_delay_us + member_conn->retry_delay_us / 10, RETRY_US_MAX);
 }
 
-/* What was sent there has no known outcome. */
+/* Close the connection in use.  An unacknowledged INSERT is counted as of unknown outcome. */
 static void
 abandon_current_connection(Writer *writer)
 {
@@ -123,7 +134,7 @@ abandon_current_connection(Writer *writer)
 	writer->current = -1;
 }
 
-/* A member lets us write: all other ways are given up. */
+/* Use the newly established connection for further INSERTs, and close all others. */
 static void
 switch_to_connection(Writer *writer, int index)
 {
@@ -151,7 +162,7 @@ poll_pending_connection(Writer *writer, int index)
 		close_connection(member_conn);
 }
 
-/* ---- rows ------------------------------------------------------------------------------------ */
+/* ---- inserting rows ---- */
 
 static void
 send_insert(Writer *writer)
@@ -168,6 +179,7 @@ send_insert(Writer *writer)
 		abandon_current_connection(writer);
 }
 
+/* Append the acknowledged row to the shared log.  The release store publishes the entry. */
 static void
 record_ack(Writer *writer)
 {
@@ -206,7 +218,10 @@ process_insert_result(Writer *writer)
 			continue;
 		}
 
-		/* FATAL and a lost connection may come after the commit, an ERROR may not. */
+		/*
+		 * An ERROR means that the row was not committed.  After FATAL or a lost connection, it may
+		 * have been.
+		 */
 		severity = PQresultErrorField(result, PG_DIAG_SEVERITY_NONLOCALIZED);
 		if (severity != NULL && strcmp(severity, "ERROR") == 0)
 		{
@@ -219,9 +234,12 @@ process_insert_result(Writer *writer)
 	}
 }
 
-/* ---- the loop -------------------------------------------------------------------------------- */
+/* ---- main loop ---- */
 
-/* Ways that are needed and not begun; those that hang are begun anew. */
+/*
+ * If we have no connection or the pending INSERT is slow, start connection attempts to the other
+ * members.  Attempts that hang are closed and retried.
+ */
 static void
 start_connections_if_needed(Writer *writer, int64 now)
 {
@@ -240,6 +258,7 @@ start_connections_if_needed(Writer *writer, int64 now)
 	}
 }
 
+/* Send an INSERT if one is due, wait up to 2 ms for socket events, and process them. */
 static void
 writer_loop_iteration(Writer *writer)
 {
@@ -272,14 +291,14 @@ writer_loop_iteration(Writer *writer)
 	}
 }
 
-/* In a process of its own.  Does not return. */
+/* Insert rows until told to stop, the parent exits, or the log is full.  Does not return. */
 static void
 writer_process_main(const Survey *survey, DrillLog *log, pid_t parent)
 {
 	Writer	   *writer = pg_malloc0(sizeof(Writer));
 	int64		deadline;
 
-	(void) signal(SIGINT, SIG_IGN); /* Ctrl-C reaches the drill, whose end is ours */
+	(void) signal(SIGINT, SIG_IGN);	/* the parent handles Ctrl-C and stops us */
 	(void) signal(SIGTERM, SIG_DFL);
 	(void) signal(SIGHUP, SIG_IGN);
 	(void) prctl(PR_SET_PDEATHSIG, SIGKILL);
@@ -310,6 +329,10 @@ writer_process_main(const Survey *survey, DrillLog *log, pid_t parent)
 	_exit(0);
 }
 
+/*
+ * Allocate the shared log and fork the writer process, which inserts rows with IDs from first_id
+ * on.  Exits on failure.
+ */
 void
 drill_writer_start(DrillWriter *writer, const Survey *survey, int64 first_id)
 {
@@ -328,7 +351,10 @@ drill_writer_start(DrillWriter *writer, const Survey *survey, int64 first_id)
 		writer_process_main(survey, writer->log, self);
 }
 
-/* What it has noted stays. */
+/*
+ * Stop the writer process, if it is running, and wait for it to exit.  writer->log stays valid
+ * until drill_log_free().
+ */
 void
 drill_writer_stop(DrillWriter *writer)
 {
@@ -340,6 +366,9 @@ drill_writer_stop(DrillWriter *writer)
 	writer->pid = 0;
 }
 
+/*
+ * Unmap the shared log.  The writer process must have been stopped.
+ */
 void
 drill_log_free(DrillWriter *writer)
 {
@@ -347,6 +376,10 @@ drill_log_free(DrillWriter *writer)
 	writer->log = NULL;
 }
 
+/*
+ * Return the number of acks in the log.  That many entries can safely be read while the writer is
+ * running.
+ */
 int
 drill_log_count(const DrillLog *log)
 {
