@@ -1,18 +1,27 @@
 /*
  * accidents.c
- *	  quorum.accidents(): what was dropped, truncated, deleted or updated in bulk, read from WAL
- *	  that this late member has not replayed yet.
+ *	  quorum.accidents(): find drops, truncations and bulk changes in unreplayed WAL.
  *
- * Relations are told by their files, as the WAL knows no names; the catalogs of this server are
- * still those of before, so they know them.  A table that is dropped loses its row in pg_type.
- * (One that ALTER TABLE rewrites may lose a row in pg_class, that of its TOAST table.)  One that is
- * truncated keeps it and gets new files.  One that is rewritten (VACUUM FULL) has a second row in
- * pg_class for a moment, with files.  A script may make other tables in the same transaction.
+ * The function runs in a backend of a delayed standby.  It scans the WAL, collects what each
+ * transaction did, and at each commit record reports the "accidents": dropped or truncated tables,
+ * dropped databases, and bulk deletes and updates.
  *
- * Files that were made since are not known there, but to pending_relnames.c, or else the table that the
- * transaction has locked first is a good guess.
+ * WAL identifies relations by relfilenode, not by name.  The local catalogs predate the unreplayed
+ * WAL, so the caller can use them to look up names.  For relations created since then,
+ * pending_relnames.c extracts names from the WAL; failing that, the first table that the
+ * transaction locked is a good guess.
  *
- * Memory is bounded: by XACT_RELATIONS_MAX relations of one transaction, and ROW_COUNTS_MAX of all that run.
+ * A commit record lists the removed files but not the reason, which we infer from catalog changes:
+ *
+ * - DROP TABLE deletes the table's pg_type row.  A deleted pg_class row proves nothing, because a
+ *   rewrite by ALTER TABLE may delete that of the TOAST table.
+ * - TRUNCATE keeps the pg_type row and creates new files.
+ * - A rewrite such as VACUUM FULL inserts a transient pg_class row with its own files and deletes
+ *   it again.  Other tables that a script creates in the same transaction must not be mistaken for
+ *   that.
+ *
+ * Row counters are limited to XACT_RELATIONS_MAX per transaction and ROW_COUNTS_MAX in total, to
+ * bound memory use.
  */
 #include "postgres.h"
 
@@ -44,9 +53,10 @@ PG_FUNCTION_INFO_V1(pgq_accidents);
 #define XACT_RELATIONS_MAX	256
 #define ROW_COUNTS_MAX 100000
 #define TABLESPACES_MAX	8
-#define NEW_TUPLES_MAX	32			/* a table that is rewritten has three rows for a moment */
+#define NEW_TUPLES_MAX	32		/* new catalog tuples remembered per transaction; a table rewrite
+								 * briefly has three */
 
-/* What a transaction did to one relation. */
+/* Number of rows that one transaction updated and deleted in one relation. */
 typedef struct RowCounts
 {
 	struct RowCounts *next;
@@ -55,59 +65,62 @@ typedef struct RowCounts
 	int64		deleted;
 } RowCounts;
 
-/* A row of a catalog that the transaction has made. */
+/* A pg_class or pg_type tuple inserted by the transaction. */
 typedef struct NewTuple
 {
 	ItemPointerData tid;
-	bool		has_files;		/* which a temporary table has not, as far as the WAL knows */
+	bool		has_files;		/* file creation was WAL-logged for it (never for a temporary
+								 * table) */
 } NewTuple;
 
 typedef struct NewTupleRing
 {
 	int			count;
-	NewTuple		tuples[NEW_TUPLES_MAX]; /* the last ones, in a ring */
+	NewTuple		tuples[NEW_TUPLES_MAX];	/* ring buffer of the most recent insertions */
 } NewTupleRing;
 
-/* A transaction, or a part of one, that has not ended yet. */
+/* What the scan has seen of a transaction or subtransaction that is still in progress. */
 typedef struct XactInfo
 {
-	TransactionId xid;			/* the key */
-	XLogRecPtr	stop_lsn;		/* where it drops a database; 0 = nothing goes before it commits */
-	Oid			first_locked;			/* the first table that it has locked */
+	TransactionId xid;			/* hash key */
+	XLogRecPtr	stop_lsn;		/* LSN of its database drop record; 0 = none */
+	Oid			first_locked;	/* first relation that it locked exclusively */
 	Oid			last_locked;
-	int			new_lock_count;			/* since it has made files last */
-	Oid			files_owner;		/* they are for this relation; 0 = not known */
-	Oid			dropped_database;		/* that it dropped; 0 = none */
-	Oid			created_in[TABLESPACES_MAX]; /* tablespaces of the files that it made */
+	int			new_lock_count;	/* relations locked since it last created a file */
+	Oid			files_owner;	/* relation that the newest files belong to; 0 = unknown */
+	Oid			dropped_database;	/* database that it dropped; 0 = none */
+	Oid			created_in[TABLESPACES_MAX];	/* tablespaces in which it created files */
 	int			tablespace_count;
-	bool		created_files;		/* the next row of pg_class is theirs */
-	bool		drops;			/* removed a row of pg_type that was there before */
-	bool		rewrites;		/* removed one of pg_class with files that it had made itself */
-	NewTupleRing		class_tuples;			/* of pg_class */
-	NewTupleRing		type_tuples;			/* of pg_type */
+	bool		created_files;	/* new files await their pg_class insert or update */
+	bool		drops;			/* deleted a pg_type row that it had not inserted */
+	bool		rewrites;		/* deleted a pg_class row that it had inserted with new files */
+	NewTupleRing		class_tuples;	/* tuples inserted into pg_class */
+	NewTupleRing		type_tuples;	/* tuples inserted into pg_type */
 	int			row_counts_length;
 	RowCounts	   *row_counts;
 } XactInfo;
 
-/* VACUUM FULL gives pg_class new files, too. */
+/* Current relfilenodes of pg_class and pg_type in one database.  VACUUM FULL changes them. */
 typedef struct CatalogFiles
 {
-	Oid			database;		/* the key */
-	Oid			pg_class;		/* its files */
+	Oid			database;		/* hash key */
+	Oid			pg_class;		/* relfilenode of pg_class */
 	Oid			pg_type;
 } CatalogFiles;
 
+/* State of one call of quorum.accidents(). */
 typedef struct AccidentScan
 {
 	int64		min_rows;
 	HTAB	   *xacts;
 	int			total_row_counts;
-	bool		overflowed;		/* there was no room for a tally */
-	bool		seen_running_xacts;	/* has met those that ran when the WAL begins */
+	bool		overflowed;		/* some rows were not counted because of the limits */
+	bool		seen_running_xacts;	/* the first running-xacts record has been processed */
 	HTAB	   *catalogs;
-	XLogRecPtr	replay_lsn;		/* what ended before is no accident to come */
+	XLogRecPtr	replay_lsn;		/* commits before this LSN are already replayed and are not
+								 * reported */
 	XLogReaderState *record;
-	TimestampTz xact_time;				/* of the transaction that has just ended */
+	TimestampTz xact_time;		/* time of the commit or abort being processed */
 	TransactionId xid;
 } AccidentScan;
 
@@ -122,7 +135,7 @@ get_or_create_xact(AccidentScan *scan, TransactionId xid)
 	return xact;
 }
 
-/* NULL: there is no room for another one. */
+/* Return the transaction's counters for a relation, or NULL if no more may be allocated. */
 static RowCounts *
 get_or_create_row_counts(AccidentScan *scan, XactInfo *xact, const PgqRelFileLocator *files)
 {
@@ -173,8 +186,9 @@ remove_xact(AccidentScan *scan, TransactionId xid, XactInfo *xact)
 	(void) hash_search(scan->xacts, &xid, HASH_REMOVE, NULL);
 }
 
-/* ---- the end of a transaction --------------------------------------------------------------- */
+/* ---- Transaction end ---- */
 
+/* Add a result row for the transaction whose commit record is being processed. */
 static void
 add_accident(AccidentScan *scan, const XactInfo *xact, const char *what, const PgqRelFileLocator *files, int64 rows)
 {
@@ -186,7 +200,7 @@ add_accident(AccidentScan *scan, const XactInfo *xact, const char *what, const P
 	pgq_accident_list_add(&accident);
 }
 
-/* What a subtransaction did is what the transaction did. */
+/* Merge the changes of subtransaction xid into its parent, and remove its entry. */
 static void
 merge_subxact(AccidentScan *scan, XactInfo *parent, TransactionId xid)
 {
@@ -214,11 +228,14 @@ merge_subxact(AccidentScan *scan, XactInfo *parent, TransactionId xid)
 	remove_xact(scan, xid, child);
 }
 
-/* Why a committed transaction has removed these files; NULL: the table is still what it was. */
+/*
+ * Determine why a committed transaction removed these relation files.  Returns "drop" or
+ * "truncate", or NULL if no data was lost, as in a table rewrite.
+ */
 static const char *
 classify_dropped_files(const XactInfo *xact, const xl_xact_parsed_commit *commit, const PgqRelFileLocator *files)
 {
-	/* what loses its row in pg_type may be a view */
+	/* The deleted pg_type row may belong to a view, while this table was only rewritten. */
 	if (xact->drops && !pgq_relnames_is_rewrite(commit, files))
 		return "drop";
 	for (int i = 0; i < xact->tablespace_count && !xact->rewrites; i++)
@@ -229,7 +246,7 @@ classify_dropped_files(const XactInfo *xact, const xl_xact_parsed_commit *commit
 	return NULL;
 }
 
-/* Catalogs, and what all databases share. */
+/* Return true for catalogs with their initial relfilenode and for shared relations. */
 static bool
 is_system_relation(const PgqRelFileLocator *files)
 {
@@ -237,7 +254,13 @@ is_system_relation(const PgqRelFileLocator *files)
 		pgq_locator_tablespace(files) == GLOBALTABLESPACE_OID;
 }
 
-/* Partitions have files of their own: where none has lost enough rows, all count together. */
+/*
+ * Report each relation in which the transaction changed at least min_rows rows.  counter_offset
+ * selects the "deleted" or "updated" field of RowCounts.
+ *
+ * The rows may be spread over partitions.  If no single relation reaches the threshold but their
+ * sum does, all changed relations are reported.
+ */
 static void
 add_bulk_row_accidents(AccidentScan *scan, const XactInfo *xact, const char *what, size_t counter_offset)
 {
@@ -287,6 +310,10 @@ add_accidents_of_commit(AccidentScan *scan, XactInfo *xact, const xl_xact_parsed
 	add_bulk_row_accidents(scan, xact, "update", offsetof(RowCounts, updated));
 }
 
+/*
+ * Process a commit or abort record: report the accidents of an unreplayed commit, then discard the
+ * transaction's state.
+ */
 static void
 process_xact_end(AccidentScan *scan, bool committed)
 {
@@ -319,7 +346,7 @@ process_xact_end(AccidentScan *scan, bool committed)
 	remove_xact(scan, scan->xid, xact);
 }
 
-/* ---- pg_class and pg_type ------------------------------------------------------------------- */
+/* ---- Changes to pg_class and pg_type ---- */
 
 static CatalogFiles *
 get_catalog_files(AccidentScan *scan, Oid database)
@@ -332,7 +359,11 @@ get_catalog_files(AccidentScan *scan, Oid database)
 	return catalog;
 }
 
-/* The map is that of relmapper.c: two numbers, the second one how many pairs follow. */
+/*
+ * Track new relfilenodes of pg_class and pg_type from a relation map update.  The payload is
+ * relmapper.c's private RelMapFile: a magic number, a count, and that many (OID, relfilenode)
+ * pairs.
+ */
 static void
 process_relmap_update(AccidentScan *scan)
 {
@@ -364,7 +395,10 @@ find_new_tuple(NewTupleRing *rows, BlockNumber block, OffsetNumber offset)
 	return NULL;
 }
 
-/* A row was added, changed or removed; block: that of the new one, if there is one. */
+/*
+ * Process an insert, update or delete in pg_class or pg_type, and note whether it indicates a drop
+ * or a rewrite.  "block" holds the new tuple, or the deleted tuple for a delete.
+ */
 static void
 process_catalog_change(XactInfo *xact, NewTupleRing *ring, XLogReaderState *record, uint8 info,
 					Oid database, BlockNumber block)
@@ -398,7 +432,7 @@ process_catalog_change(XactInfo *xact, NewTupleRing *ring, XLogReaderState *reco
 		BlockNumber old = block;
 		Oid			relation = is_table && xact->created_files ? xact->files_owner : InvalidOid;
 
-		xact->created_files &= !is_table;	/* TRUNCATE: they were for this one */
+		xact->created_files &= !is_table;	/* TRUNCATE: the new files belong to the updated row */
 		if (XLogRecHasBlockRef(record, 1))
 			XLogRecGetBlockTag(record, 1, NULL, NULL, &old);
 		if (is_table)
@@ -409,8 +443,9 @@ process_catalog_change(XactInfo *xact, NewTupleRing *ring, XLogReaderState *reco
 	}
 }
 
-/* ---- one record ----------------------------------------------------------------------------- */
+/* ---- Record dispatch ---- */
 
+/* Process a heap record: track catalog changes and count deleted and updated rows. */
 static void
 process_heap_record(AccidentScan *scan)
 {
@@ -428,7 +463,10 @@ process_heap_record(AccidentScan *scan)
 	XLogRecGetBlockTag(record, 0, &files, NULL, &block);
 	catalog = get_catalog_files(scan, pgq_locator_database(&files));
 
-	/* New rows are no accident, and a transaction may have millions of parts that only insert. */
+	/*
+	 * Inserts lose no data.  Do not allocate state for them, because a transaction may have
+	 * millions of subtransactions that only insert.
+	 */
 	if (info == XLOG_HEAP_INSERT && pgq_locator_relnumber(&files) != catalog->pg_class &&
 		pgq_locator_relnumber(&files) != catalog->pg_type)
 	{
@@ -455,8 +493,9 @@ process_heap_record(AccidentScan *scan)
 }
 
 /*
- * Transactions that have begun before the WAL here may have dropped a table before it, too: what
- * they remove when they commit counts as dropped.
+ * Process the first running-xacts record of the scan.  A transaction that we have not seen yet
+ * started before the scanned WAL and may have dropped a table there, so any files that it removes
+ * at commit are reported as dropped.
  */
 static void
 process_running_xacts(AccidentScan *scan, const xl_running_xacts *xlrec)
@@ -515,7 +554,7 @@ process_record(AccidentScan *scan)
 				if (xact->first_locked == InvalidOid)
 					xact->first_locked = locks->locks[0].relOid;
 				if (xact->last_locked != locks->locks[0].relOid)
-					xact->new_lock_count++;	/* the same one may be logged again */
+					xact->new_lock_count++;	/* count a lock only once; it may be logged again */
 				xact->last_locked = locks->locks[0].relOid;
 			}
 			else if (info == XLOG_RUNNING_XACTS)
@@ -530,7 +569,7 @@ process_record(AccidentScan *scan)
 	}
 }
 
-/* ---- the function --------------------------------------------------------------------------- */
+/* ---- SQL function ---- */
 
 static void
 create_scan_tables(AccidentScan *scan)
@@ -546,8 +585,11 @@ create_scan_tables(AccidentScan *scan)
 }
 
 /*
- * After an undo replay stands in front of a commit, behind what its transaction did.  The WAL since
- * the last restartpoint is always there.
+ * Scan the WAL from the last restartpoint to the end of the received WAL.
+ *
+ * Starting at the replay LSN is not enough: after an undo, replay is stopped just before a commit,
+ * and the changes of that transaction are already replayed.  WAL since the last restartpoint is
+ * always retained.
  */
 static void
 scan_unreplayed_wal(AccidentScan *scan, PgqDelayedReader *wal)
@@ -568,7 +610,11 @@ scan_unreplayed_wal(AccidentScan *scan, PgqDelayedReader *wal)
 	}
 }
 
-/* quorum.accidents(min_rows int8) */
+/*
+ * SQL function quorum.accidents(min_rows int8): list the drops, truncations and bulk changes that
+ * this delayed standby has not replayed yet.  On other servers it raises a WARNING and returns no
+ * rows.
+ */
 Datum
 pgq_accidents(PG_FUNCTION_ARGS)
 {
@@ -577,7 +623,7 @@ pgq_accidents(PG_FUNCTION_ARGS)
 
 	InitMaterializedSRF(fcinfo, 0);
 
-	/* Monitors ask all members whatever they may. */
+	/* Only a warning: monitoring tools call every function they may on every member. */
 	if (!pgq_delayed_require_active(WARNING))
 		return (Datum) 0;
 	create_scan_tables(&scan);

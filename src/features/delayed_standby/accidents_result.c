@@ -1,7 +1,9 @@
 /*
  * accidents_result.c
- *	  What quorum.accidents() returns: the last accidents that it has found, and of which time they
- *	  are.
+ *	  Result set of quorum.accidents(), and the time range that it covers.
+ *
+ * accidents.c adds rows while it scans the WAL; only the last ROWS_MAX are kept.  All state is
+ * local to the calling backend.
  */
 #include "postgres.h"
 
@@ -16,16 +18,17 @@ PG_FUNCTION_INFO_V1(pgq_get_accidents_range);
 
 #define ROWS_MAX	10000
 
-static PgqAccident *ring;		/* of ROWS_MAX */
+static PgqAccident *ring;		/* ring buffer of ROWS_MAX entries */
 static int	accident_count;
 
-/* Of what the last call in this session knew everything; 0 = not known. */
+/* Time range fully covered by this session's last quorum.accidents() call; 0 = unknown. */
 static TimestampTz range_begins = 0;
 static TimestampTz range_ends = 0;
 
 /*
- * All that was committed up to then is in the WAL here, by the clock of this server: the last
- * heartbeat that told no later end of the leader's log (F8).  0 = not known.
+ * Return the time, by the local clock, up to which the local WAL contains all commits, or 0 if
+ * unknown.  This is the time of the last heartbeat in which the leader reported no more WAL than we
+ * have (rule F8).
  */
 static TimestampTz
 wal_complete_until(void)
@@ -38,6 +41,9 @@ wal_complete_until(void)
 	return GetCurrentTimestamp() - loss->heard_ago_us - loss->time_us;
 }
 
+/*
+ * Start an empty accident list in the current memory context, and initialize its time range.
+ */
 void
 pgq_accident_list_init(void)
 {
@@ -47,21 +53,34 @@ pgq_accident_list_init(void)
 	range_ends = wal_complete_until();
 }
 
+/*
+ * Extend the covered time range to a commit or abort seen in the WAL.  "unreplayed" is true if the
+ * record lies at or after the replay LSN.  An xact_time of 0 has no effect.
+ */
 void
 pgq_accident_list_extend_range(TimestampTz xact_time, bool unreplayed)
 {
 	range_ends = Max(range_ends, xact_time);
 	if (range_begins == 0 && unreplayed)
-		range_begins = xact_time;		/* nothing was replayed since the start */
+		range_begins = xact_time;	/* no transaction has been replayed since startup */
 }
 
+/*
+ * Append an accident to the list, overwriting the oldest entry if the list is full.
+ */
 void
 pgq_accident_list_add(const PgqAccident *accident)
 {
 	ring[accident_count++ % ROWS_MAX] = *accident;
 }
 
-/* The last ones: the newest accident is the one that people look for. */
+/*
+ * Return the listed accidents as the result of the set-returning function call "out".
+ *
+ * If there were more than ROWS_MAX, the newest are returned, since users look for the most recent
+ * accident, and a WARNING is raised.  "overflowed" requests a WARNING that the row counts are
+ * incomplete.
+ */
 void
 pgq_accident_list_emit(FunctionCallInfo out, bool overflowed)
 {
@@ -94,7 +113,10 @@ pgq_accident_list_emit(FunctionCallInfo out, bool overflowed)
 				 errdetail("A transaction changed too many tables, or too many ran at once.")));
 }
 
-/* quorum.get_accidents_range(): begins, ends */
+/*
+ * SQL function quorum.get_accidents_range(): return (begins, ends), the time range covered by this
+ * session's last call of quorum.accidents().  An unknown bound is NULL.
+ */
 Datum
 pgq_get_accidents_range(PG_FUNCTION_ARGS)
 {

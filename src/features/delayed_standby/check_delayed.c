@@ -1,7 +1,9 @@
 /*
  * check_delayed.c
- *	  How a late member replays its WAL, and whether an undo would get in, for quorum.check() and
- *	  quorum.status.
+ *	  State of a delayed standby, for quorum.check() and quorum.status.
+ *
+ * Reports whether replay is delayed, stopped or stalled, and whether "pg_quorum undo" would be able
+ * to log in.  Runs in the calling backend.
  */
 #include "postgres.h"
 
@@ -18,6 +20,10 @@ replay_delay_string(void)
 	return GetConfigOptionByName("quorum.replay_delay", NULL, false);
 }
 
+/*
+ * Write a short description of this delayed standby's replay state into buffer, which must have
+ * QUORUM_REASON_SIZE bytes.
+ */
 void
 pgq_delayed_describe(char *buffer)
 {
@@ -33,8 +39,9 @@ pgq_delayed_describe(char *buffer)
 }
 
 /*
- * The members from whose hosts no superuser could connect, by the first line of pg_hba.conf that
- * fits (as quorum.check() finds it for streams) and the roles that this server knows now.
+ * Query for the members from whose hosts no superuser could log in here.  It applies the first
+ * matching pg_hba.conf line, as quorum.check() does for replication connections, to the roles and
+ * passwords that this server has replayed so far.
  */
 static const char locked_out_members_sql[] =
 "SELECT string_agg(m.name, ', ' ORDER BY m.name) FROM quorum.get_members() m"
@@ -55,7 +62,10 @@ static const char locked_out_members_sql[] =
 "    THEN coalesce(r.rolpassword LIKE 'SCRAM-%', false) WHEN 'md5' THEN r.rolpassword IS NOT NULL"
 "    WHEN 'password' THEN r.rolpassword IS NOT NULL ELSE true END)";
 
-/* It is known long before a table is lost, which is when somebody needs it. */
+/*
+ * Warn if "pg_quorum undo" could not log in as a superuser from the host of some member.  The
+ * operator should learn this long before a table is lost.
+ */
 static void
 check_superuser_access(PgqReportFinding found)
 {
@@ -63,7 +73,7 @@ check_superuser_access(PgqReportFinding found)
 	int			level;
 
 	if (!superuser())
-		return;					/* quorum.check() has the rights of its owner */
+		return;					/* quorum.check() normally runs as its superuser owner */
 	level = NewGUCNestLevel();
 	(void) set_config_option("search_path", "pg_catalog, pg_temp", PGC_USERSET, PGC_S_SESSION,
 							 GUC_ACTION_SAVE, true, 0, false);
@@ -79,6 +89,11 @@ check_superuser_access(PgqReportFinding found)
 	AtEOXact_GUC(true, level);
 }
 
+/*
+ * Report the findings of quorum.check() for topic "replay": login problems, and whether replay is
+ * delayed, stopped by an undo, or running without delay for lack of disk space.  Reports nothing
+ * unless this is a delayed standby.
+ */
 void
 pgq_check_delayed_standby(PgqReportFinding found, const QuorumView *view)
 {

@@ -1,14 +1,14 @@
 /*
  * delayed_broadcast.c
- *	  A late member takes at once what the leader tells all members.
+ *	  Apply broadcast records on a delayed standby when they are received.
  *
- * Other members take that record (broadcast/record.c) when they replay it, which is hours later
- * here.  By then a secret that was replaced because a stranger has it would still let the stranger
- * in.
+ * Other members apply a broadcast record (broadcast/record.c) when they replay it.  On a delayed
+ * standby that is hours later, and a cluster secret that was replaced because it had leaked would
+ * stay valid until then.
  *
- * The process that receives the WAL looks for the first bytes of such a record, which costs next to
- * nothing.  Where they are, the pages around are read as WAL: rows of users may have the same
- * bytes.
+ * The delayed standby's WAL receiver therefore searches the incoming bytes for the magic string of
+ * such a record, which is cheap.  User data may contain the same bytes, so the WAL around a match
+ * is then decoded properly.
  */
 #include "postgres.h"
 
@@ -21,11 +21,11 @@
 #define MAGIC_LENGTH	(sizeof(PGQ_BROADCAST_MAGIC) - 1)
 #define RECORD_LIMIT	(2 * PGQ_BROADCAST_PAYLOAD_SIZE)
 
-/* Places where a record may be that was not read yet; 0 = none. */
+/* LSN range of the magic string matches not yet decoded; first_match_lsn = 0 means none. */
 static XLogRecPtr first_match_lsn = InvalidXLogRecPtr;
 static XLogRecPtr last_match_lsn = InvalidXLogRecPtr;
 
-/* The end of what came before, as the bytes may come in two parts, or on two pages. */
+/* The last bytes searched so far.  The magic string may span two messages or two WAL pages. */
 static char tail[MAGIC_LENGTH - 1];
 static size_t tail_length = 0;
 static XLogRecPtr tail_end_lsn = InvalidXLogRecPtr;
@@ -38,6 +38,7 @@ remember_match(XLogRecPtr lsn)
 	last_match_lsn = lsn;
 }
 
+/* Remember each match of the magic string in WAL data that starts at lsn and has no page header. */
 static void
 search_for_magic(const char *bytes, size_t length, XLogRecPtr lsn)
 {
@@ -54,7 +55,7 @@ search_for_magic(const char *bytes, size_t length, XLogRecPtr lsn)
 		remember_match(lsn + (found - bytes));
 	if (length < sizeof(tail))
 	{
-		/* few bytes at the end of a page: with those before them */
+		/* The input is shorter than the tail buffer, so keep part of the previous tail as well. */
 		more = Min(tail_length + length, sizeof(tail));
 		memmove(tail, seam + tail_length + length - more, more);
 		tail_length = more;
@@ -64,6 +65,11 @@ search_for_magic(const char *bytes, size_t length, XLogRecPtr lsn)
 	tail_length = sizeof(tail);
 }
 
+/*
+ * Search newly received WAL, starting at lsn, for possible broadcast records, skipping page
+ * headers.  Matches are remembered for pgq_delayed_apply_broadcasts().  Called in the delayed
+ * standby's WAL receiver.
+ */
 void
 pgq_delayed_scan_for_broadcasts(const char *bytes, size_t length, XLogRecPtr lsn)
 {
@@ -85,7 +91,10 @@ pgq_delayed_scan_for_broadcasts(const char *bytes, size_t length, XLogRecPtr lsn
 	}
 }
 
-/* True when all that was found has been read. */
+/*
+ * Decode the WAL between "from" and "end" and apply the broadcast records up to the last match.
+ * Returns true if decoding got past the last match.
+ */
 static bool
 apply_broadcasts_in_range(XLogRecPtr from, XLogRecPtr end)
 {
@@ -104,6 +113,11 @@ apply_broadcasts_in_range(XLogRecPtr from, XLogRecPtr end)
 	return record != NULL;
 }
 
+/*
+ * Apply the broadcast records that pgq_delayed_scan_for_broadcasts() has found.  WAL must be
+ * flushed up to "end".  A record that is still incomplete is retried on the next call.  Called in
+ * the delayed standby's WAL receiver.
+ */
 void
 pgq_delayed_apply_broadcasts(XLogRecPtr end)
 {
@@ -111,7 +125,10 @@ pgq_delayed_apply_broadcasts(XLogRecPtr end)
 
 	if (first_match_lsn == InvalidXLogRecPtr)
 		return;
-	/* the record may begin on the page before, which is not here if that is of another segment */
+	/*
+	 * The record may start on the previous page.  Stay within this segment, because the previous
+	 * segment may not exist here.
+	 */
 	if (XLogSegmentOffset(page, wal_segment_size) != 0)
 		page -= XLOG_BLCKSZ;
 	if (apply_broadcasts_in_range(page, end) || end > last_match_lsn + RECORD_LIMIT)

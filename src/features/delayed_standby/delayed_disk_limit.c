@@ -1,14 +1,17 @@
 /*
  * delayed_disk_limit.c
- *	  A late member whose disk is short of room for the WAL of its delay.
+ *	  Suspend the replay delay when the disk is nearly full.
  *
- * It replays its WAL at once, and like each standby that is short of room makes a restartpoint of
- * each checkpoint of the leader (slots_disk_limit.c), which removes the WAL before it.  Between
- * two of them replay may write as much data as it reads WAL, so it begins while there is room for
- * that.
+ * When free disk space is low, a delayed standby replays its WAL immediately.  Like any standby
+ * that is low on space (slots_disk_limit.c), it then performs a restartpoint at each of the
+ * leader's checkpoints, which removes older WAL.  Between two restartpoints, replay may write as
+ * much data as it reads WAL, so this starts while there is still space for that.
  *
- * The leader may write faster than WAL is removed, or an undo may have stopped replay.  A full disk
- * would end this server, so it receives no more then, and replay waits for the restartpoint.
+ * Space can still run out if the leader writes WAL faster than it is removed, or if an undo has
+ * stopped replay.  A full disk would crash the server, so the receiver then stops receiving and
+ * replay waits for the restartpoint.
+ *
+ * The quorum worker sets the low_disk_space flag; the other functions run in the startup process.
  */
 #include "postgres.h"
 
@@ -28,7 +31,10 @@
 
 #define MB	(1024 * 1024)
 
-/* In the worker. */
+/*
+ * Set or clear the low_disk_space flag according to the free disk space, and log the change.  The
+ * flag is cleared only at 25% above the threshold, to avoid flapping.  Called in the quorum worker.
+ */
 void
 pgq_delayed_check_disk_space(void)
 {
@@ -54,11 +60,16 @@ pgq_delayed_check_disk_space(void)
 	}
 }
 
-/* ---- in the startup process ----------------------------------------------------------------- */
+/* ---- Startup process ---- */
 
-static XLogRecPtr last_checkpoint_redo = InvalidXLogRecPtr;	/* where replay would begin with it */
+static XLogRecPtr last_checkpoint_redo = InvalidXLogRecPtr;	/* redo LSN of the last replayed
+															 * checkpoint record */
 
-/* No restartpoint can be made while pages are missing that recovery has to do without. */
+/*
+ * If the record just replayed is a checkpoint, remember its redo LSN as a possible restartpoint.
+ * The record is ignored while there are unresolved references to invalid pages, because PostgreSQL
+ * cannot make a restartpoint then.  Called in the startup process.
+ */
 void
 pgq_delayed_remember_checkpoint(XLogReaderState *record)
 {
@@ -72,8 +83,12 @@ pgq_delayed_remember_checkpoint(XLogReaderState *record)
 }
 
 /*
- * Is a restartpoint about to make room?  If none can, replay goes on, since the next checkpoint may
- * be near; but it stops before the disk is full.
+ * Return true if replay must wait for free disk space before applying this record.  Called in the
+ * startup process; checks once per megabyte of WAL, and on every call while waiting.
+ *
+ * Below twice quorum.min_free_space, we request a restartpoint and wait for it if one is possible.
+ * Otherwise replay continues, since the next checkpoint record may be near, but stops below half of
+ * that setting.
  */
 bool
 pgq_delayed_must_wait_for_space(XLogReaderState *record)

@@ -1,14 +1,17 @@
 /*
  * delayed_locks.c
- *	  On a late member the lock of a DROP or TRUNCATE is taken when its transaction commits.
+ *	  Defer AccessExclusiveLocks on a delayed standby until their transaction commits.
  *
- * A standby takes such a lock when the leader did.  Here the commit comes hours later, and nobody
- * could read the table meanwhile, which is what a late member is for.  What the lock protects is
- * the files, which go with the commit; only VACUUM shortens a file before it.
+ * A standby normally acquires the lock of a DROP or TRUNCATE when it replays the lock record.  On a
+ * delayed standby the commit is replayed hours later, and the table would be unreadable in the
+ * meantime, which defeats the purpose of the delay.  The lock protects the relation's files, and
+ * those are removed only at commit.  The exception is VACUUM, which truncates a file before then,
+ * so a truncation record also acquires the locks.
  *
- * The leader writes each lock when it is taken, and all that are held every 15 seconds once more.
- * One load may hold tens of thousands of them for an hour, while others commit.  So each is noted
- * once, and a commit finds its own.
+ * The leader logs each lock when it is acquired, and logs all held locks again every 15 seconds.  A
+ * bulk load may hold tens of thousands of locks for an hour while other transactions commit.  We
+ * therefore use two hash tables, local to the startup process: one eliminates duplicates, and the
+ * other finds the locks of a transaction.
  */
 #include "postgres.h"
 
@@ -23,13 +26,13 @@
 
 typedef struct DeferredLock
 {
-	xl_standby_lock lock;		/* the key */
-	struct DeferredLock *next;			/* of the same transaction */
+	xl_standby_lock lock;		/* hash key */
+	struct DeferredLock *next;	/* next lock of the same transaction */
 } DeferredLock;
 
 typedef struct LockHolder
 {
-	TransactionId xid;			/* the key */
+	TransactionId xid;			/* hash key */
 	DeferredLock	   *locks;
 } LockHolder;
 
@@ -66,7 +69,10 @@ defer_locks(const xl_standby_locks *taken)
 	}
 }
 
-/* Those of one transaction: taken, if it is about to commit, or forgotten. */
+/*
+ * Remove the deferred locks of one transaction from the hash tables, acquiring each first if
+ * "acquire" is true.
+ */
 static void
 resolve_deferred_locks(TransactionId xid, bool acquire)
 {
@@ -84,6 +90,10 @@ resolve_deferred_locks(TransactionId xid, bool acquire)
 		(void) hash_search(holders, &xid, HASH_REMOVE, NULL);
 }
 
+/*
+ * Acquire the deferred locks of a transaction and its subtransactions before its commit record, or
+ * discard them before its abort record.
+ */
 static void
 resolve_locks_at_xact_end(XLogReaderState *record)
 {
@@ -100,7 +110,10 @@ resolve_locks_at_xact_end(XLogReaderState *record)
 	resolve_deferred_locks(xid, committed);
 }
 
-/* A leader that crashed has ended no transaction. */
+/*
+ * Discard the deferred locks of transactions older than the oldest running one.  Transactions that
+ * were in progress when a leader crashed have no commit or abort record.
+ */
 static void
 discard_locks_older_than(TransactionId oldest)
 {
@@ -118,6 +131,12 @@ discard_locks_older_than(TransactionId oldest)
 							 hash_get_num_entries(locks))));
 }
 
+/*
+ * Defer the locks of a standby lock record, and return true to make the caller skip its redo.
+ *
+ * For any other record, acquire or discard the deferred locks that it affects, and return false.
+ * Called in the startup process before each record is replayed.
+ */
 bool
 pgq_delayed_defer_lock(XLogReaderState *record)
 {

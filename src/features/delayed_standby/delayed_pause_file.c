@@ -1,10 +1,10 @@
 /*
  * delayed_pause_file.c
- *	  Where an undo or a person has stopped replay, it stays stopped after a restart.
+ *	  Persist the stop point and the recovery pause of a delayed standby across restarts.
  *
- * Both stand in shared memory.  A rolling restart, or a crash, would end them, and the next lost
- * table would be replayed away at once: its drop is older than the delay by then.  So the worker
- * notes them in a file, and the next boot reads that.
+ * Both exist only in shared memory, so a rolling restart or a crash would cancel them.  Replay
+ * would then immediately apply the next DROP, which by then is older than the delay.  The quorum
+ * worker therefore saves them in a file, and the postmaster restores them at the next boot.
  */
 #include "postgres.h"
 
@@ -16,12 +16,18 @@
 #include "broadcast/broadcast.h"
 #include "delayed.h"
 
-/* "<position> <until when, wall; 0 = a session holds it> <paused>" */
+/*
+ * File format: "<stop LSN> <expiry> <paused>".  The expiry is wall-clock time in microseconds, or 0
+ * while a session owns the stop point.
+ */
 #define STOP_POINT_FILE	"pg_quorum/undo"
 
 /*
- * Recovery pauses for settings that are too small, too, and the server restarts as soon as it can.
- * What is seen first is from before this boot.
+ * Return true if recovery was paused at this call and the previous one.
+ *
+ * PostgreSQL also pauses recovery when a setting such as max_connections is too low.  That pause
+ * must not be saved, because the server restarts as soon as it can.  A pause seen at the first call
+ * was restored from the previous boot and counts immediately.
  */
 static bool
 is_paused_by_user(void)
@@ -36,6 +42,10 @@ is_paused_by_user(void)
 	return lasts;
 }
 
+/*
+ * Write the stop point and the pause state to STOP_POINT_FILE if they have changed.  A failed write
+ * is retried on the next call.  Called periodically in the quorum worker.
+ */
 void
 pgq_delayed_save_stop_point(void)
 {
@@ -55,6 +65,10 @@ pgq_delayed_save_stop_point(void)
 		memcpy(saved, now, sizeof(saved));
 }
 
+/*
+ * Restore the stop point and the pause state from STOP_POINT_FILE into shared memory.  A missing or
+ * malformed file is ignored.  Called in the postmaster at boot.
+ */
 void
 pgq_delayed_load_stop_point(void)
 {
@@ -70,14 +84,20 @@ pgq_delayed_load_stop_point(void)
 	pg_atomic_write_u32(&pgq_delayed->restore_pause, paused != 0);
 	left = until - pgq_now().wall;
 
-	/* a host may start with a clock that is ahead: it seems to be over, and an hour more is safe */
+	/*
+	 * The stop point may only appear expired because the host booted with its clock ahead.
+	 * Granting the full grace period again is safe.
+	 */
 	if (left <= 0 || left > PGQ_UNDO_STOP_GRACE_US)
 		left = PGQ_UNDO_STOP_GRACE_US;
 	pg_atomic_write_u64(&pgq_delayed->stop_expires_at, pgq_now_mono() + (uint64) left);
 	pg_atomic_write_u64(&pgq_delayed->stop_lsn, (uint64) high << 32 | low);
 }
 
-/* Now all is replayed: if this server is late again one day, nobody waits there any more. */
+/*
+ * Delete the saved stop point.  Called when the server boots without a delay: it will replay all
+ * WAL, so the stop point must not take effect if the server is delayed again later.
+ */
 void
 pgq_delayed_remove_stop_point(void)
 {

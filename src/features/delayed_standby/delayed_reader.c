@@ -1,9 +1,10 @@
 /*
  * delayed_reader.c
- *	  Reads the WAL that a late member has and has not replayed yet.
+ *	  Read and decode WAL that a delayed standby has received but not yet replayed.
  *
- * In the startup process, which has to know when a transaction ended before it takes its locks, and
- * in sessions that look for accidents.  The files are those that recovery will read.
+ * The reader uses the segment files in pg_wal that recovery will read later.  The startup process
+ * uses it to look ahead for the end of a transaction, the WAL receiver to find broadcast records
+ * and the end of the WAL, and backends to search for accidents.
  */
 #include "postgres.h"
 
@@ -21,8 +22,10 @@
 #include "wal/walfiles.h"
 #include "wal/walread.h"
 
-#define INVALID_DB_CONNLIMIT	(-2)		/* connection limit of a database that is being dropped */
+#define INVALID_DB_CONNLIMIT	(-2)	/* datconnlimit of a database that is being dropped
+										 * (DATCONNLIMIT_INVALID_DB) */
 
+/* XLogReader page_read callback: read a page from pg_wal, up to the reader's limit. */
 static int
 read_wal_page(XLogReaderState *reader, XLogRecPtr page, int wanted, XLogRecPtr record, char *buffer)
 {
@@ -35,6 +38,13 @@ read_wal_page(XLogReaderState *reader, XLogRecPtr page, int wanted, XLogRecPtr r
 	return available;
 }
 
+/*
+ * Open a zeroed reader at the first record that starts at or after "from".  WAL after "limit" is
+ * not read.
+ *
+ * Returns false if there is no such record or the timeline history cannot be loaded.  The caller
+ * must call pgq_delayed_reader_close() in either case.
+ */
 bool
 pgq_delayed_reader_open(PgqDelayedReader *wal, XLogRecPtr from, XLogRecPtr limit)
 {
@@ -56,6 +66,9 @@ pgq_delayed_reader_open(PgqDelayedReader *wal, XLogRecPtr from, XLogRecPtr limit
 	return !XLogRecPtrIsInvalid(from);
 }
 
+/*
+ * Read the next record.  Returns NULL at the end of the valid WAL or at the reader's limit.
+ */
 XLogReaderState *
 pgq_delayed_reader_next(PgqDelayedReader *wal)
 {
@@ -64,6 +77,10 @@ pgq_delayed_reader_next(PgqDelayedReader *wal)
 	return XLogReadRecord(wal->reader, &error) != NULL ? wal->reader : NULL;
 }
 
+/*
+ * Release the memory and the file of a reader.  Also safe for a zeroed reader that was never
+ * opened.
+ */
 void
 pgq_delayed_reader_close(PgqDelayedReader *wal)
 {
@@ -75,6 +92,11 @@ pgq_delayed_reader_close(PgqDelayedReader *wal)
 	wal->history = (PgqTimelines) {0};
 }
 
+/*
+ * If the record commits or aborts a transaction, set *xid and *committed and return the record's
+ * timestamp.  Returns 0 for any other record.  For a prepared transaction, *xid is the XID that was
+ * prepared.
+ */
 TimestampTz
 pgq_delayed_parse_xact_end(XLogReaderState *record, TransactionId *xid, bool *committed)
 {
@@ -100,6 +122,10 @@ pgq_delayed_parse_xact_end(XLogReaderState *record, TransactionId *xid, bool *co
 	return abort.xact_time;
 }
 
+/*
+ * Return the subtransaction XIDs of a commit or abort record; "committed" specifies which kind it
+ * is.  *subxacts points into the record.
+ */
 void
 pgq_delayed_get_subxacts(XLogReaderState *record, bool committed, int *count, TransactionId **subxacts)
 {
@@ -119,8 +145,12 @@ pgq_delayed_get_subxacts(XLogReaderState *record, bool committed, int *count, Tr
 	*subxacts = abort.subxacts;
 }
 
-/* ---- DROP DATABASE -------------------------------------------------------------------------- */
+/* ---- DROP DATABASE ---- */
 
+/*
+ * Return the new tuple of an in-place update as a pg_database row, or NULL if it is too short or
+ * unavailable.  If the record has only a full-page image, the image is restored into "page".
+ */
 static const FormData_pg_database *
 get_inplace_database_row(XLogReaderState *record, PGAlignedBlock *page)
 {
@@ -138,6 +168,12 @@ get_inplace_database_row(XLogReaderState *record, PGAlignedBlock *page)
 	return (FormData_pg_database *) ((char *) tuple + tuple->t_hoff);
 }
 
+/*
+ * Return the OID of the database that this record marks as invalid, or InvalidOid.
+ *
+ * DROP DATABASE first sets datconnlimit to -2 with a non-transactional in-place update.  Once that
+ * record is replayed, no session can connect to the database.
+ */
 Oid
 pgq_delayed_get_invalidated_db(XLogReaderState *record)
 {

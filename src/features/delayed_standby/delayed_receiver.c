@@ -1,27 +1,27 @@
 /*
  * delayed_receiver.c
- *	  The process that brings a late member all WAL at once, whatever replay waits for.
+ *	  WAL receiver process of a delayed standby.
  *
- * PostgreSQL's walreceiver does as recovery asks, which asks for a stream when it has replayed what
- * is here, and for the next timeline when it has replayed the last one: hours later.  This process
- * follows the accepted leader by itself.  It writes the same files, through the same slot, with the
- * proof of a member (K1).
+ * PostgreSQL's walreceiver is driven by recovery, which requests a stream only after replaying the
+ * local WAL, and the next timeline only after finishing the previous one.  On a delayed standby
+ * that is hours too late.  This background worker therefore follows the accepted leader
+ * independently of replay (rule S3).  It writes the same files and uses the same replication slot
+ * and proof of membership as the walreceiver (rule K1).
  *
- * Each segment has the name that it has in the log of the leader.  A stream begins with the last
- * segment that is here, which may not be whole.  What the leader has removed comes from elsewhere
- * (delayed_receiver.c).  WAL that is not in that log, of a leader that has been replaced, goes.  It has
- * not been replayed, so the data need no rewind; but recovery may have read some of it ahead, so
- * the server restarts in place.
+ * Each segment file has the name that it has on the leader.  Streaming starts at the beginning of
+ * the last local segment, which may be incomplete.
  *
- * Rules: S3 (the accepted leader), K1, P2.
+ * Local WAL from a deposed leader that is not in the new leader's history is removed.  It has not
+ * been replayed, so no rewind is needed.  Recovery may have read some of it ahead, however, so the
+ * server restarts in place.
  *
- * WAL that the leader has removed comes to a late member from others, or from the archive.
+ * After an outage, the standby may need WAL that the leader has removed or never had.  Other
+ * members have their own slots and may still retain it, so we fetch complete segments from them or
+ * from the archive (rule W9).  Archived segments are validated first, since they may belong to an
+ * abandoned timeline (hazard V13).
  *
- * A late member that has been away may need WAL that its leader has not got any more, or never had:
- * another member may keep it, as its slots are its own.  Each segment comes whole, and gets the
- * name that it has in the log of the leader.
- *
- * Rules: V13, W9.
+ * The stream state is reported in pgq_shared->stream, under stream_mutex.  pgq_delayed_tick() runs
+ * in the quorum worker and starts this process.
  */
 #include "postgres.h"
 
@@ -64,32 +64,34 @@
 #include "walarchive/walarchive.h"
 
 #define CONNECT_TIMEOUT_MS	5000
-#define RETRY_MS			200			/* twice as long each time, while nothing comes */
+#define RETRY_MS			200	/* first retry interval; doubles while no WAL arrives */
 #define RETRY_MS_MAX		2000
-#define MISSING_WAL_RETRY_S			60		/* another leader may still have it */
+#define MISSING_WAL_RETRY_S			60	/* retry interval for WAL that no member has; a new leader
+										 * may have it */
 #define PROMOTION_POLL_MS	10
 #define STATUS_INTERVAL_US			UINT64CONST(1000000)
 #define MB					(1024 * 1024)
 
 #define RESTORED_FILE	PGQ_WALFILES_TEMP ".restored"
 
-/* The one stream of this process. */
+/* State of this process's replication connection. */
 static struct
 {
 	WalReceiverConn *conn;
 	QuorumTerm	term;
-	PgqTimelines history;		/* of that leader */
-	TimeLineID	tli;			/* that is streamed */
+	PgqTimelines history;		/* timeline history of the leader */
+	TimeLineID	tli;			/* timeline being streamed */
 	XLogRecPtr	written;
 	XLogRecPtr	flushed;
-	uint64		last_reply_at;		/* mono: the last reply */
+	uint64		last_reply_at;	/* monotonic time of the last status reply */
 }			stream;
 
-static uint64 wal_missing_since = 0;	/* mono: no member has the WAL that comes next; 0 = one has */
+static uint64 wal_missing_since = 0;	/* monotonic time since the next segment has been
+										 * unavailable; 0 = available */
 
-/* ---- what is known here --------------------------------------------------------------------- */
+/* ---- Progress reporting ---- */
 
-/* WAL is here, and on the disk, up to this position of the newest timeline. */
+/* Publish in shared memory that WAL is flushed up to "end", and wake replay if it is waiting. */
 static void
 publish_received_lsn(TimeLineID tli, XLogRecPtr end)
 {
@@ -102,7 +104,11 @@ publish_received_lsn(TimeLineID tli, XLogRecPtr end)
 		pgq_delayed_wake_replay();
 }
 
-/* P2, S2: what is told to the leader is visible to this node's worker first. */
+/*
+ * Send a standby status update if the flush LSN has advanced, STATUS_INTERVAL_US has passed, or
+ * "force" is set.  The position is published to the local quorum worker before the leader can see
+ * it (rules P2, S2).
+ */
 static void
 send_status_reply(bool force)
 {
@@ -125,13 +131,18 @@ send_status_reply(bool force)
 	pq_sendbyte(&reply, 'r');
 	pq_sendint64(&reply, (int64) stream.written);
 	pq_sendint64(&reply, (int64) stream.flushed);
-	pq_sendint64(&reply, (int64) InvalidXLogRecPtr);	/* no standby that anybody waits for */
+	pq_sendint64(&reply, (int64) InvalidXLogRecPtr);	/* no apply LSN: commits must not wait for
+														 * replay here */
 	pq_sendint64(&reply, GetCurrentTimestamp());
 	pq_sendbyte(&reply, pgq_delayed_should_ping_leader());
 	(WalReceiverFunctions->walrcv_send) (stream.conn, reply.data, reply.len);
 	pfree(reply.data);
 }
 
+/*
+ * Flush the received WAL, apply its broadcast records and report progress.  Raises an ERROR if the
+ * disk is nearly full.
+ */
 static void
 flush_and_reply(void)
 {
@@ -149,9 +160,13 @@ flush_and_reply(void)
 				 errmsg("the disk is nearly full: receives no WAL until there is room")));
 }
 
-/* ---- WAL that the leader does not have ------------------------------------------------------ */
+/* ---- Diverged WAL ---- */
 
-/* Only WAL that was not replayed goes: the rest of the data needs a rewind, as on any member. */
+/*
+ * If the local WAL has diverged from the leader's history, remove it from the fork point on,
+ * request an in-place restart and exit.  Only unreplayed WAL is removed; if diverged WAL was
+ * already replayed, this member needs a rewind like any other.
+ */
 static void
 discard_diverged_wal(void)
 {
@@ -174,7 +189,7 @@ discard_diverged_wal(void)
 	proc_exit(0);
 }
 
-/* ---- one leader ----------------------------------------------------------------------------- */
+/* ---- Streaming from one leader ---- */
 
 static void
 error_if_stream_must_end(void)
@@ -187,6 +202,10 @@ error_if_stream_must_end(void)
 				 errmsg("left the stream of term %u: %s", stream.term, reason)));
 }
 
+/*
+ * Wait until a leader is accepted, and open a replication connection to it.  Raises an ERROR on
+ * failure.
+ */
 static void
 connect_to_leader(void)
 {
@@ -220,7 +239,10 @@ connect_to_leader(void)
 	refused_since = 0;
 }
 
-/* An elected leader serves its old timeline until it is promoted. */
+/*
+ * Wait until the leader's timeline equals its term.  An elected leader reports its old timeline
+ * until it is promoted.
+ */
 static void
 wait_for_promotion(void)
 {
@@ -242,7 +264,10 @@ wait_for_promotion(void)
 	pgq_stream_set_timeout(0);
 }
 
-/* Recovery looks for the history of each timeline up to the newest one. */
+/*
+ * Fetch the leader's timeline history, discard diverged WAL, and store any missing history files.
+ * Recovery looks for the history file of every timeline up to the newest.
+ */
 static void
 fetch_timeline_histories(void)
 {
@@ -272,6 +297,10 @@ fetch_timeline_histories(void)
 	pgq_stream_set_timeout(0);
 }
 
+/*
+ * Process one replication message: write the WAL data of a 'w' message, or answer a keepalive that
+ * requests a reply.
+ */
 static void
 process_stream_message(const char *message, int length)
 {
@@ -296,7 +325,10 @@ process_stream_message(const char *message, int length)
 		send_status_reply(true);
 }
 
-/* Until this timeline has no more WAL, or the leader is lost, which is an error. */
+/*
+ * Receive WAL until the leader ends the stream of this timeline.  Raises an ERROR if the leader is
+ * lost or replaced.
+ */
 static void
 receive_until_timeline_end(void)
 {
@@ -318,7 +350,10 @@ receive_until_timeline_end(void)
 		if (length < 0)
 			return;
 
-		/* a disk that was slow says nothing of the leader */
+		/*
+		 * Check the timeout only if the socket has no data, so that time spent on a slow local disk
+		 * is not blamed on the leader.
+		 */
 		if ((WaitLatchOrSocket(MyLatch, WL_LATCH_SET | WL_SOCKET_READABLE | WL_TIMEOUT |
 							   WL_EXIT_ON_PM_DEATH, fd, STATUS_INTERVAL_US / 1000, PG_WAIT_EXTENSION) &
 			 WL_SOCKET_READABLE) == 0)
@@ -328,7 +363,10 @@ receive_until_timeline_end(void)
 	}
 }
 
-/* From the begin of a segment, on the timeline that has its end. */
+/*
+ * Stream from the start of a segment until the end of the timeline that contains the segment's last
+ * byte.
+ */
 static void
 stream_from_segment(XLogSegNo segno)
 {
@@ -363,8 +401,11 @@ stream_from_segment(XLogSegNo segno)
 }
 
 /*
- * After a change of the leader its file of the segment that was received last has another name, but
- * all before it is here: the leader may have removed that.
+ * Return the segment at which streaming should start.
+ *
+ * After a failover, the last received segment has a different file name in the new leader's history
+ * and appears to be missing.  Never start before the received LSN for that reason: the leader may
+ * have removed the earlier segments.
  */
 static XLogSegNo
 choose_start_segment(void)
@@ -375,6 +416,10 @@ choose_start_segment(void)
 	return Max(received, pgq_delayed_last_local_segment(&stream.history));
 }
 
+/*
+ * Connect to the leader and stream WAL, timeline by timeline.  Ends only by raising an ERROR or
+ * exiting.
+ */
 static void
 stream_from_leader(void)
 {
@@ -397,7 +442,7 @@ stream_from_leader(void)
 	}
 }
 
-/* ---- the process ---------------------------------------------------------------------------- */
+/* ---- Receiver process ---- */
 
 static void
 on_receiver_exit(int code, Datum arg)
@@ -408,6 +453,7 @@ on_receiver_exit(int code, Datum arg)
 	pgq_shmem_wake_worker();
 }
 
+/* Publish in shared memory why this standby is not streaming. */
 static void
 set_stream_reason(const char *reason)
 {
@@ -417,8 +463,11 @@ set_stream_reason(const char *reason)
 }
 
 /*
- * A new copy of the data would end what this member is for: what was lost meanwhile may still be in
- * the old ones.  So they stay for as long as it is late.  By then all WAL that is here is replayed.
+ * Handle a segment that neither a member nor the archive has, then sleep before the next attempt.
+ *
+ * Only a clone can repair this, but a clone would destroy the old data that an undo may still need.
+ * We therefore request it only after quorum.replay_delay has passed, when all local WAL has been
+ * replayed, and never while a stop point is set.
  */
 static void
 handle_unavailable_wal(void)
@@ -434,7 +483,10 @@ handle_unavailable_wal(void)
 		pgq_stream_sleep(1000);
 }
 
-/* The leader has removed what comes next.  False when no member has it, nor the archive. */
+/*
+ * Fetch the WAL that the leader has removed from other members or the archive.  Returns false if no
+ * segment was obtained and the leader is still the same.
+ */
 static bool
 try_fetch_removed_wal(void)
 {
@@ -452,7 +504,10 @@ try_fetch_removed_wal(void)
 	return true;
 }
 
-/* True when it has removed the WAL that comes next. */
+/*
+ * Log and clear the current error, and disconnect from the leader.  Returns true if the error says
+ * that the leader has removed the requested segment.
+ */
 static bool
 cleanup_after_stream_error(MemoryContext context)
 {
@@ -478,6 +533,13 @@ cleanup_after_stream_error(MemoryContext context)
 	return removed;
 }
 
+/*
+ * Entry point of the background worker that receives WAL on a delayed standby.
+ *
+ * Waits until the startup process has stopped PostgreSQL's walreceiver, publishes the end of the
+ * local WAL, and then streams from the current leader, reconnecting after every error.  Does not
+ * return.
+ */
 void
 pgq_late_receive_main(Datum arg)
 {
@@ -529,11 +591,14 @@ pgq_late_receive_main(Datum arg)
 	}
 }
 
-/* ---- in the worker -------------------------------------------------------------------------- */
+/* ---- Quorum worker ---- */
 
 /*
- * Without commits the data of now are those of when the delay began.  A member that was copied a
- * moment ago has younger ones.  One that an undo has stopped has older ones.
+ * Return the age of the visible data in microseconds, at least 1.
+ *
+ * This is the age of the last replayed transaction, which is below the delay on a freshly cloned
+ * member.  It is capped at the delay, because without commits the data is still current as of that
+ * time.  The cap does not apply while an undo has stopped replay.
  */
 static int64
 compute_data_age_us(void)
@@ -545,6 +610,13 @@ compute_data_age_us(void)
 	return Max(pg_atomic_read_u64(&pgq_delayed->stop_lsn) != 0 ? age : Min(age, delay), 1);
 }
 
+/*
+ * Do the periodic work of a delayed standby: publish the data age, check disk space and the
+ * receiver, save the stop point, wake replay, and start the receiver if it is not running.
+ * Requests a restart if this member has become a voter, since voters must not be delayed.
+ *
+ * Called once a second in the quorum worker.  Does nothing on other servers.
+ */
 void
 pgq_delayed_tick(const QuorumView *view)
 {
@@ -568,7 +640,10 @@ pgq_delayed_tick(const QuorumView *view)
 		(void) pgq_bgworker_start(&job, &process);
 }
 
-/* As its heartbeats say: what it writes now no other member has as a whole. */
+/*
+ * Return the end of the leader's WAL according to its heartbeats, or InvalidXLogRecPtr.  No other
+ * member has a complete copy of the segment that contains this LSN.
+ */
 static XLogRecPtr
 leader_wal_end(void)
 {
@@ -579,6 +654,10 @@ leader_wal_end(void)
 	return leader != NULL ? leader->position.lsn : InvalidXLogRecPtr;
 }
 
+/*
+ * Restore a segment from the archive, validate it, and move it into pg_wal.  Returns false on
+ * failure.
+ */
 static bool
 fetch_from_archive(const PgqTimelines *history, XLogSegNo segno, const char *name)
 {
@@ -608,6 +687,13 @@ fetch_from_archive(const PgqTimelines *history, XLogSegNo segno, const char *nam
 	return true;
 }
 
+/*
+ * Fetch consecutive complete segments, starting at "from", from other members or the archive.
+ * Returns the number of the first segment not fetched.
+ *
+ * Stops at a segment that is unavailable or that the leader is still writing, when the disk is
+ * full, or when the stream of this term must end.  Called in the delayed standby's WAL receiver.
+ */
 XLogSegNo
 pgq_delayed_fetch_missing_wal(const PgqTimelines *history, QuorumTerm term, XLogSegNo from)
 {

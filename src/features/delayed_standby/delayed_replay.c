@@ -1,19 +1,21 @@
 /*
  * delayed_replay.c
- *	  In the startup process of a late member: replay waits until a commit is old enough.
+ *	  Delay WAL replay in the startup process of a delayed standby.
  *
- * PostgreSQL waits in front of a commit itself (recovery_min_apply_delay), before it counts the
- * record as replayed: so a restart begins in front of it, too. Here that delay is set from moment
- * to moment. The WAL comes through a process of its own (delayed_receiver.c), and recovery reads
- * files.
+ * The delay itself is PostgreSQL's recovery_min_apply_delay, which we adjust after every record.
+ * PostgreSQL waits before a commit record counts as replayed, so a restart also resumes before that
+ * commit.  WAL arrives through a separate process (delayed_receiver.c), and recovery only reads
+ * files.  hooks.c wraps every redo function with pgq_delayed_before_redo() and
+ * pgq_delayed_after_redo().
  *
- * Recovery never gets to the end of the WAL, where PostgreSQL would look for more ten times a
- * second: the last record waits until the next one has come.
+ * Recovery never reaches the end of the WAL, where PostgreSQL would poll for more ten times a
+ * second: the last record is held back until another one has arrived.
  *
- * An undo stops replay in front of a record, for as long as its session lasts, and an hour more.
+ * An undo sets a stop point.  Replay then runs without delay up to that LSN and stays there until
+ * an hour after the requesting session has exited.
  *
- * Not here: the locks that come before a commit (delayed_locks.c), and a disk that is short of room
- * (delayed_disk_limit.c).
+ * See delayed_locks.c for the locks that precede a commit, and delayed_disk_limit.c for low disk
+ * space.
  */
 #include "postgres.h"
 
@@ -40,27 +42,36 @@
 #include "net/state.h"
 #include "delayed.h"
 
-#define RECHECK_SIGNAL SIGWINCH	/* somebody may want another delay; PostgreSQL does not use it */
+#define RECHECK_SIGNAL SIGWINCH	/* makes the startup process recompute the delay; PostgreSQL does
+								 * not use this signal */
 #define RECHECK_INTERVAL_MS	1000
 
 /*
- * The delay of a commit that is to be replayed now.  With 0 PostgreSQL would go on to wait for the
- * time of one that it waits for already, and the leader's clock may have been ahead.
+ * Value of recovery_min_apply_delay for replaying a commit immediately.  Zero is not enough: if
+ * PostgreSQL is already waiting, it would still wait until the commit's timestamp, and the leader's
+ * clock may have been ahead.
  */
 #define NO_DELAY_MS	INT_MIN
 
-/* Leaders of releases before 1.3 do not say what time it is there. */
+/*
+ * How long to wait for the cluster time after first contact with the leader.  Leaders before
+ * release 1.3 do not send it.
+ */
 #define CLUSTER_TIME_WAIT_US	UINT64CONST(10000000)
-#define CLOCK_SKEW_UNIT_US	INT64CONST(10000000)	/* a smaller difference does not matter */
+#define CLOCK_SKEW_UNIT_US	INT64CONST(10000000)	/* clock skew is rounded down to a multiple of
+													 * this */
 
-/* How much WAL is looked through for the end of a transaction. */
+/* How far to read ahead in the WAL when looking for the end of a transaction. */
 #define LOOKAHEAD_MAX_BYTES	(64 * 1024 * 1024)
 
 PgqDelayedShared    *pgq_delayed = NULL;
 
-/* Of the last record; also read by the handler of a signal. */
+/* Start of the record after the last replayed one.  Also read by the signal handler. */
 static volatile XLogRecPtr next_record_lsn = InvalidXLogRecPtr;
 
+/*
+ * Register the shared memory of the delayed standby.  Called from _PG_init() in the postmaster.
+ */
 void
 pgq_delayed_init(void)
 {
@@ -69,7 +80,14 @@ pgq_delayed_init(void)
 	pgq_shmem_register_block(&block);
 }
 
-/* A voter is never late: whoever is elected has to replay all it has first. */
+/*
+ * Decide whether this server runs as a delayed standby, set it up if so, and return the decision.
+ * Called in the postmaster once the persistent state has been read.
+ *
+ * A member is delayed if quorum.replay_delay is set and it is a learner.  A voter is never delayed,
+ * because an elected member must first replay all its WAL.  A backup restored by "pg_quorum undo"
+ * is also delayed, with replay stopped as early as possible.
+ */
 bool
 pgq_delayed_enable_at_boot(void)
 {
@@ -105,16 +123,16 @@ pgq_delayed_enable_at_boot(void)
 	}
 	else
 	{
-		/* What is kept for new WAL would be missing for the WAL of the delay. */
+		/* Recycled segments would occupy disk space that the unreplayed WAL needs. */
 		SetConfigOption("wal_recycle", "off", PGC_POSTMASTER, PGC_S_OVERRIDE);
 		pgq_delayed_load_stop_point();
 	}
 	return pgq_shared->is_delayed;
 }
 
-/* ---- the delay of the next commit ----------------------------------------------------------- */
+/* ---- Delay of the next commit ---- */
 
-/* Where the record behind this one begins: not within the header of a page. */
+/* Return the start of the record that follows one ending at "end", skipping a page header. */
 static XLogRecPtr
 next_record_start(XLogRecPtr end)
 {
@@ -124,7 +142,10 @@ next_record_start(XLogRecPtr end)
 				  SizeOfXLogShortPHD);
 }
 
-/* Where an undo has stopped replay; its time may be over, and a full disk does not wait for it. */
+/*
+ * Return the stop point, or InvalidXLogRecPtr if there is none.  A stop point that no session owns
+ * is cleared when its grace period has expired or disk space is low, except on a restored backup.
+ */
 static XLogRecPtr
 get_or_expire_stop_lsn(void)
 {
@@ -140,8 +161,11 @@ get_or_expire_stop_lsn(void)
 }
 
 /*
- * In ms, by the clock of this host.  One that has just started may be hours ahead until its clock
- * is set.  So the time of the cluster counts, and until that is known replay waits.
+ * Return the replay delay in milliseconds, corrected for the local clock.
+ *
+ * The clock of a freshly booted host may be hours ahead, which would cancel the delay.  We
+ * therefore add the amount by which it is ahead of the cluster time.  Until the cluster time is
+ * known, or CLUSTER_TIME_WAIT_US after first contact with the leader, the result is INT_MAX.
  */
 static int
 effective_delay_ms(void)
@@ -161,7 +185,10 @@ effective_delay_ms(void)
 					 INT_MAX);
 }
 
-/* It runs in the handler of a signal, too: recovery may be waiting by the last delay. */
+/*
+ * Set recovery_min_apply_delay for the next commit, and wake recovery if the value has changed.
+ * Also runs in a signal handler, because recovery may be waiting with the previous value.
+ */
 static void
 update_min_apply_delay(void)
 {
@@ -179,7 +206,10 @@ update_min_apply_delay(void)
 	WakeupRecovery();
 }
 
-/* Not one of PostgreSQL's timeouts: these stand still for hours when the clock is set back. */
+/*
+ * Signal handler: recompute the replay delay.  A PostgreSQL timeout would not do, because those do
+ * not fire for hours if the system clock is set back.
+ */
 static void
 handle_recheck_signal(int signal)
 {
@@ -190,11 +220,12 @@ handle_recheck_signal(int signal)
 	errno = saved_errno;
 }
 
-/* ---- what is taken away before a commit ----------------------------------------------------- */
+/* ---- Records that destroy data before their commit ---- */
 
 /*
- * When did this transaction end?  A long one may not have ended within what is looked through:
- * then the first other one that did has to do.  0: nothing is known yet.
+ * Read ahead in the WAL and return the commit or abort time of transaction "wanted".  If it does
+ * not end within LOOKAHEAD_MAX_BYTES, return the time of the first other transaction that does, or
+ * 0 if there is none yet.
  */
 static TimestampTz
 find_xact_end_time(XLogReaderState *record, TransactionId wanted)
@@ -224,7 +255,10 @@ find_xact_end_time(XLogReaderState *record, TransactionId wanted)
 	return found != 0 ? found : first;
 }
 
-/* A database is lost to its users, and its files or those of a tablespace go, before the commit. */
+/*
+ * Return true if the record invalidates a database, or removes the files of a database or
+ * tablespace.  These records take effect before their transaction commits.
+ */
 static bool
 is_database_or_tablespace_drop(XLogReaderState *record)
 {
@@ -235,11 +269,12 @@ is_database_or_tablespace_drop(XLogReaderState *record)
 		(XLogRecGetRmid(record) == RM_TBLSPC_ID && info == XLOG_TBLSPC_DROP);
 }
 
-/* ---- waiting -------------------------------------------------------------------------------- */
+/* ---- Waiting ---- */
 
 /*
- * From now on recovery reads files only.  A walreceiver runs if there was nothing to replay when
- * this server started.
+ * Prepare the startup process for delayed replay: make recovery read only files, install the signal
+ * handler, let our receiver start, and restore a saved pause.  PostgreSQL's walreceiver is stopped;
+ * it is running if there was nothing to replay at startup.
  */
 static void
 start_delayed_replay(void)
@@ -265,8 +300,9 @@ start_delayed_replay(void)
 }
 
 /*
- * Before the data are consistent: if they have a commit from behind the stop, a disk that was short
- * of room did not wait there (delayed_disk_limit.c).
+ * Clear the stop point if a transaction ends at or after it before the server is consistent.
+ * Replay had then already passed the stop point before the restart, because disk space was low
+ * (delayed_disk_limit.c).
  */
 static void
 clear_stop_if_passed(XLogReaderState *record)
@@ -280,7 +316,11 @@ clear_stop_if_passed(XLogReaderState *record)
 		(void) pg_atomic_compare_exchange_u64(&pgq_delayed->stop_lsn, &stop_lsn, InvalidXLogRecPtr);
 }
 
-/* Must this record wait?  *end: when its transaction ended; 0 = not known yet. */
+/*
+ * Return true if the record may not be replayed yet: it is at or after the stop point, it is the
+ * last record received, or it drops a database or tablespace and the delay of its transaction has
+ * not elapsed.  *end caches the end time of that transaction across calls; 0 means unknown.
+ */
 static bool
 record_must_wait(XLogReaderState *record, TimestampTz *end)
 {
@@ -299,8 +339,11 @@ record_must_wait(XLogReaderState *record, TimestampTz *end)
 }
 
 /*
- * PostgreSQL counts the time that readers have from when it opened the file of WAL.  That may be
- * hours ago here, and every conflict would end them at once, an undo among them.
+ * Extend max_standby_archive_delay by the time since the current WAL file was opened.
+ *
+ * PostgreSQL measures the grace period of conflicting queries from that time, which may be hours
+ * ago on a delayed standby.  Every recovery conflict would then cancel queries immediately,
+ * including those of an undo.  The setting is not extended while disk space is low.
  */
 static void
 extend_max_standby_delay(void)
@@ -322,6 +365,11 @@ extend_max_standby_delay(void)
 	max_standby_archive_delay = extended;
 }
 
+/*
+ * Wait until the record may be replayed.  Returns false if the caller must skip the redo function
+ * because this is a lock record that has been deferred.  Called in the startup process before each
+ * record; never waits before hot standby is active.
+ */
 bool
 pgq_delayed_before_redo(XLogReaderState *record)
 {
@@ -347,6 +395,10 @@ pgq_delayed_before_redo(XLogReaderState *record)
 	return !pgq_delayed_defer_lock(record);
 }
 
+/*
+ * Record the progress of replay and set the delay for the next commit.  Called in the startup
+ * process after each record, including skipped ones.
+ */
 void
 pgq_delayed_after_redo(XLogReaderState *record)
 {
@@ -361,7 +413,13 @@ pgq_delayed_after_redo(XLogReaderState *record)
 	update_min_apply_delay();
 }
 
-/* The postmaster still logs when it has left shared memory, so who speaks is looked at first. */
+/*
+ * Return true if this log message should be suppressed.  On a delayed standby the startup process
+ * would log "waiting for WAL to become available" ten times a second.
+ *
+ * The process type is tested first, because the postmaster still logs after it has detached from
+ * shared memory.
+ */
 bool
 pgq_delayed_suppress_log(const ErrorData *edata)
 {
@@ -371,8 +429,11 @@ pgq_delayed_suppress_log(const ErrorData *edata)
 		strncmp(edata->message, idle, strlen(idle)) == 0 && pgq_delayed_is_active();
 }
 
-/* ---- an undo -------------------------------------------------------------------------------- */
+/* ---- Stop point ---- */
 
+/*
+ * Return true if a stop point is set and replay has reached it.
+ */
 bool
 pgq_delayed_is_at_stop_point(void)
 {
@@ -383,6 +444,10 @@ pgq_delayed_is_at_stop_point(void)
 		 pg_atomic_read_u64(&pgq_delayed->waiting_lsn) >= stop_lsn);
 }
 
+/*
+ * Make the startup process re-evaluate its delay and wait conditions.  May be called from any
+ * process; does nothing before delayed replay has started.
+ */
 void
 pgq_delayed_wake_replay(void)
 {

@@ -1,9 +1,10 @@
 /*
  * delayed_segments.c
- *	  The WAL files of a late member: which are here, and writing them.
+ *	  Find, write and remove the WAL segment files of a delayed standby.
  *
- * Each segment has the name that it has in the log of the leader: that of the timeline which has
- * its end.  So recovery finds it when it gets there.
+ * Each segment file has the name that it has on the leader: that of the timeline containing the
+ * segment's last byte.  Recovery looks for it under that name.  Only the delayed standby's WAL
+ * receiver modifies files.
  */
 #include "postgres.h"
 
@@ -22,24 +23,29 @@
 #include "wal/timeline.h"
 #include "wal/walfiles.h"
 
-/* The segment that is written. */
+/* The segment file currently open for writing. */
 static struct
 {
-	int			file;			/* -1 = none */
+	int			file;			/* file descriptor; -1 = none */
 	TimeLineID	tli;
 	XLogSegNo	segno;
 }			open_segment = {.file = -1};
 
-/* ---- files ---------------------------------------------------------------------------------- */
+/* ---- Segment files ---- */
 
-/* The timeline that has the end of this segment. */
+/*
+ * Return the timeline in the segment's file name, which is the one containing its last byte.
+ */
 TimeLineID
 pgq_delayed_segment_tli(const PgqTimelines *history, XLogSegNo segno)
 {
 	return pgq_timeline_of(history, (segno + 1) * wal_segment_size);
 }
 
-/* Was it begun?  A file that PostgreSQL has made ahead, or kept for later, has other pages. */
+/*
+ * Return true if the segment file exists and its first page belongs to this segment.  A file that
+ * PostgreSQL has preallocated or recycled contains zeros or old pages.
+ */
 static bool
 segment_has_wal(const PgqTimelines *history, XLogSegNo segno)
 {
@@ -60,7 +66,10 @@ segment_has_wal(const PgqTimelines *history, XLogSegNo segno)
 	return exists;
 }
 
-/* The last segment from replay on that is here without a gap; it may not be whole. */
+/*
+ * Return the last segment of the gapless sequence in pg_wal that starts at the replay LSN.  It may
+ * be incomplete.  If no such file exists, returns the segment of the replay LSN.
+ */
 XLogSegNo
 pgq_delayed_last_local_segment(const PgqTimelines *history)
 {
@@ -73,7 +82,11 @@ pgq_delayed_last_local_segment(const PgqTimelines *history)
 	return Max(segno, first + 1) - 1;
 }
 
-/* The last segment may begin within a record, and then the one before is read, too. */
+/*
+ * Return the end of the last complete record in pg_wal, or {0, 0} if the timeline history cannot be
+ * loaded.  Used after startup.  The last two segments are read, because the last one may start in
+ * the middle of a record.
+ */
 QuorumWalPos
 pgq_delayed_find_wal_end(void)
 {
@@ -99,6 +112,9 @@ pgq_delayed_find_wal_end(void)
 	return end;
 }
 
+/*
+ * Flush the open segment file to disk, if there is one.  PANICs on failure.
+ */
 void
 pgq_delayed_sync_segment(void)
 {
@@ -108,6 +124,9 @@ pgq_delayed_sync_segment(void)
 				 errmsg("could not fsync a WAL segment: %m")));
 }
 
+/*
+ * Flush and close the open segment file, if there is one.
+ */
 void
 pgq_delayed_close_segment(void)
 {
@@ -117,7 +136,10 @@ pgq_delayed_close_segment(void)
 	open_segment.file = -1;
 }
 
-/* This process goes on behind an error, and has so many files. */
+/*
+ * Close a file before raising an ERROR.  The receiver survives errors and must not leak
+ * descriptors.
+ */
 static void
 close_preserving_errno(int fd)
 {
@@ -128,7 +150,10 @@ close_preserving_errno(int fd)
 	errno = saved_errno;
 }
 
-/* One that is here is written over: what comes is the same, as far as it goes. */
+/*
+ * Open a segment file for writing, creating it if necessary.  An existing file is overwritten in
+ * place, which is safe because the stream repeats the bytes that it already contains.
+ */
 static void
 open_or_create_segment(TimeLineID tli, XLogSegNo segno)
 {
@@ -165,6 +190,10 @@ open_or_create_segment(TimeLineID tli, XLogSegNo segno)
 	open_segment.segno = segno;
 }
 
+/*
+ * Write received WAL, starting at lsn, to the segment files of timeline tli.  The caller must call
+ * pgq_delayed_sync_segment() to make it durable.  Raises an ERROR on failure.
+ */
 void
 pgq_delayed_write_wal(TimeLineID tli, const char *bytes, size_t length, XLogRecPtr lsn)
 {
@@ -176,7 +205,7 @@ pgq_delayed_write_wal(TimeLineID tli, const char *bytes, size_t length, XLogRecP
 
 		XLByteToSeg(lsn, segno, wal_segment_size);
 		open_or_create_segment(tli, segno);
-		errno = ENOSPC;			/* what a short write means */
+		errno = ENOSPC;			/* a short write does not set errno; assume a full disk */
 		if (pwrite(open_segment.file, bytes, part, offset) != (ssize_t) part)
 			ereport(ERROR,
 					(errcode_for_file_access(),
@@ -187,9 +216,9 @@ pgq_delayed_write_wal(TimeLineID tli, const char *bytes, size_t length, XLogRecP
 	}
 }
 
-/* ---- WAL that the leader does not have ------------------------------------------------------ */
+/* ---- Diverged WAL ---- */
 
-/* Behind `end` a segment of this timeline has nothing. */
+/* Zero the segment file that contains "end", from that LSN to the end of the file. */
 static void
 zero_segment_after(TimeLineID tli, XLogRecPtr end)
 {
@@ -213,6 +242,10 @@ zero_segment_after(TimeLineID tli, XLogRecPtr end)
 	close(fd);
 }
 
+/*
+ * Return true if the segment lies outside the leader's history: it starts after its timeline ended,
+ * or its timeline is unknown to the leader and newer than the one being replayed.
+ */
 static bool
 is_diverged_segment(const PgqTimelines *history, TimeLineID tli, XLogSegNo segno, TimeLineID replayed)
 {
@@ -226,6 +259,9 @@ is_diverged_segment(const PgqTimelines *history, TimeLineID tli, XLogSegNo segno
 	return tli > replayed;
 }
 
+/*
+ * Remove the unreplayed segments and the history files that are not part of the leader's history.
+ */
 static void
 remove_diverged_files(const PgqTimelines *history)
 {
@@ -257,7 +293,10 @@ remove_diverged_files(const PgqTimelines *history)
 	FreeDir(directory);
 }
 
-/* The last position that the WAL here and that of the leader have in common. */
+/*
+ * Return the last WAL position that the local WAL, which has history "local" and ends at "end", has
+ * in common with the leader's "history".  Returns {0, 0} if they share no timeline.
+ */
 QuorumWalPos
 pgq_delayed_find_fork_point(const PgqTimelines *history, const PgqTimelines *local, XLogRecPtr end)
 {
@@ -277,6 +316,10 @@ pgq_delayed_find_fork_point(const PgqTimelines *history, const PgqTimelines *loc
 	return (QuorumWalPos) {0, InvalidXLogRecPtr};
 }
 
+/*
+ * Remove the local WAL after the fork point "end", and the history files of timelines that the
+ * leader does not have.  Raises an ERROR on failure.
+ */
 void
 pgq_delayed_discard_wal_after(const PgqTimelines *history, QuorumWalPos end)
 {

@@ -1,10 +1,11 @@
 /*
  * delayed_watchdog.c
- *	  Finds out when a process of a late member stands still.
+ *	  Detect a stalled WAL receiver or startup process on a delayed standby.
  *
- * A process that was stopped, or that waits for a disk or for a connection that has died without a
- * word, looks as it did before.  Its member would be called healthy, and lack the WAL on the day
- * when a table is dropped.
+ * A process that has been stopped, or that waits for a hung disk or a silently dead connection,
+ * shows no error.  The member would be reported as healthy and yet lack the WAL when an undo needs
+ * it.  Both processes therefore update a timestamp in shared memory, which the functions here
+ * check.
  */
 #include "postgres.h"
 
@@ -15,10 +16,12 @@
 
 #include "delayed.h"
 
-#define PING_AFTER_US		UINT64CONST(3000000)	/* the leader answers at once */
+#define PING_AFTER_US		UINT64CONST(3000000)	/* request a reply after this much silence; the
+													 * leader answers immediately */
 #define RECEIVE_TIMEOUT_US	UINT64CONST(10000000)
-#define RECEIVER_STALL_US	UINT64CONST(15000000)	/* by then the process has given up itself */
-#define REPLAY_STALL_S	30			/* for one record, with a slow disk */
+#define RECEIVER_STALL_US	UINT64CONST(15000000)	/* longer than RECEIVE_TIMEOUT_US, which a
+													 * working receiver enforces itself */
+#define REPLAY_STALL_S	30		/* time allowed for one record on a slow disk */
 
 static uint64
 time_since_message_us(void)
@@ -29,12 +32,20 @@ time_since_message_us(void)
 	return now > message_at ? now - message_at : 0;
 }
 
+/*
+ * Return true if the leader has been silent for so long that the next status update should request
+ * a reply.  Called in the delayed standby's WAL receiver.
+ */
 bool
 pgq_delayed_should_ping_leader(void)
 {
 	return time_since_message_us() >= PING_AFTER_US;
 }
 
+/*
+ * Raise an ERROR if the leader has sent nothing for RECEIVE_TIMEOUT_US.  Called in the delayed
+ * standby's WAL receiver, which then reconnects.
+ */
 void
 pgq_delayed_check_recv_timeout(void)
 {
@@ -44,7 +55,11 @@ pgq_delayed_check_recv_timeout(void)
 				 errmsg("the leader has sent nothing for %d s", (int) (time_since_message_us() / 1000000))));
 }
 
-/* The next process connects anew, and so does the next leader's walsender. */
+/*
+ * Terminate the WAL receiver and mark the stream as disconnected if the receiver is connected but
+ * has processed no message for RECEIVER_STALL_US.  Called in the quorum worker, which then starts a
+ * new receiver with a fresh connection and walsender.
+ */
 void
 pgq_delayed_kill_stalled_receiver(void)
 {
@@ -72,7 +87,11 @@ pgq_delayed_kill_stalled_receiver(void)
 	(void) kill(stalled_pid, SIGCONT);
 }
 
-/* Readers may hold replay up for as long as max_standby_archive_delay lets them. */
+/*
+ * Return how many seconds the startup process has been inactive, or 0 if that is still within the
+ * limit.  The limit includes max_standby_archive_delay, for which queries may legitimately block
+ * replay.
+ */
 int
 pgq_delayed_replay_stalled_seconds(void)
 {

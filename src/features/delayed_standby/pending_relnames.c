@@ -1,13 +1,17 @@
 /*
  * pending_relnames.c
- *	  What tables are called that were made or rewritten since the data of this late member: out of
- *	  the rows of pg_class in the WAL.
+ *	  Names of relations that were created or rewritten in unreplayed WAL.
  *
- * quorum.accidents() reads the WAL and knows files; the catalogs here are hours old.  A record of
- * an update has only the bytes of the row that have changed, so the beginning of each row is kept,
- * with the place where it stands.  That of an older table is still in pg_class here.
+ * quorum.accidents() finds relfilenodes in the WAL, but the catalogs of a delayed standby are hours
+ * old and may not know them.  During that scan we therefore collect the pg_class and pg_namespace
+ * rows from the WAL, in memory local to the backend.  quorum.get_tables_since() returns them.
  *
- * Memory is bounded by ENTRIES_MAX.  Those behind it have no names.  Temporary tables need none.
+ * An update record contains only the changed bytes of a row.  To apply it, we keep the leading
+ * columns of each row together with its TID.  For a table that already existed, the old row is read
+ * from the local pg_class.
+ *
+ * At most ENTRIES_MAX row versions are kept; further relations remain unnamed.  Temporary tables
+ * are ignored.
  */
 #include "postgres.h"
 
@@ -36,20 +40,23 @@
 PG_FUNCTION_INFO_V1(pgq_get_tables_since);
 
 #define ENTRIES_MAX	4096
-#define KIND_SCHEMA	'n'			/* no relation has it */
-#define NO_TEMP_BACKEND	(-1)		/* whose temporary table it is; the name differs by release */
+#define KIND_SCHEMA	'n'			/* marks a pg_namespace row; not a valid relkind */
+#define NO_TEMP_BACKEND	(-1)	/* InvalidBackendId or INVALID_PROC_NUMBER, depending on the major
+								 * version */
+
+/* We keep the columns of a pg_class row up to and including relfilenode. */
 #define ROW_PREFIX_SIZE		(offsetof(FormData_pg_class, relfilenode) + sizeof(Oid))
 
-/* A version of a row; the newest one of a table counts. */
+/* One version of a pg_class or pg_namespace row.  The last entry for a relation is current. */
 typedef struct RelnameEntry
 {
-	Oid			database;		/* invalid = it was rolled back */
-	TransactionId xid;			/* has made it */
-	ItemPointerData tid;			/* invalid = the row is gone */
-	char		kind;			/* 0 = not known */
+	Oid			database;		/* InvalidOid if the transaction aborted */
+	TransactionId xid;			/* transaction that wrote this version */
+	ItemPointerData tid;		/* invalid if the tuple's location is unknown */
+	char		kind;			/* relkind or KIND_SCHEMA; 0 = unknown */
 	union
 	{
-		FormData_pg_class row;	/* KEPT bytes of it */
+		FormData_pg_class row;	/* only the first ROW_PREFIX_SIZE bytes are valid */
 		char		bytes[ROW_PREFIX_SIZE];
 	}			u;
 } RelnameEntry;
@@ -57,7 +64,11 @@ typedef struct RelnameEntry
 static RelnameEntry *entries = NULL;
 static int	entry_count = 0;
 
-/* As the catalogs of this server know it, which are older than the WAL. */
+/*
+ * Look up the relfilenodes of pg_class and pg_type in a database's local relation map, which
+ * predates the unreplayed WAL.  If the database does not exist here yet, return the catalogs' OIDs,
+ * which are their initial relfilenodes.
+ */
 void
 pgq_relnames_get_catalog_files(Oid database, Oid *pg_class, Oid *pg_type)
 {
@@ -76,6 +87,10 @@ pgq_relnames_get_catalog_files(Oid database, Oid *pg_class, Oid *pg_type)
 	*pg_type = pgq_mapped_relfilenumber(path, TypeRelationId);
 }
 
+/*
+ * Discard all entries before a new WAL scan.  The caller must then pass the catalog records to the
+ * pgq_relnames_on_* functions in WAL order.
+ */
 void
 pgq_relnames_reset(void)
 {
@@ -84,7 +99,10 @@ pgq_relnames_reset(void)
 	entry_count = 0;
 }
 
-/* VACUUM FULL of pg_class: later changes of these rows are not seen. */
+/*
+ * Clear the TIDs of a database's entries after VACUUM FULL has rewritten its pg_class.  Later
+ * updates of those rows can no longer be matched to the entries.
+ */
 void
 pgq_relnames_invalidate_tids(Oid database)
 {
@@ -108,7 +126,7 @@ find_entry_by_tid(Oid database, BlockNumber block, OffsetNumber offset)
 	return NULL;
 }
 
-/* NULL when there is no room. */
+/* Append an empty entry.  Returns NULL if the array is full. */
 static RelnameEntry *
 add_entry(Oid database)
 {
@@ -123,8 +141,12 @@ add_entry(Oid database)
 }
 
 /*
- * The bytes that a record has of a new row, from *from on.  As heap_xlog_update() reads them: in
- * front of the header stands how much the new row has in common with the old one.
+ * Return the column data of the new tuple in a heap insert or update record, or NULL if it is
+ * unavailable.  *from is set to the offset of that data within the row, and *length to its size.
+ *
+ * The layout follows heap_xlog_update(): the lengths of the prefix and suffix shared with the old
+ * tuple precede the tuple header.  If the record has only a full-page image, the image is restored
+ * into "page".
  */
 static const char *
 get_new_tuple_data(XLogReaderState *record, bool update, OffsetNumber offset, PGAlignedBlock *page,
@@ -164,7 +186,10 @@ get_new_tuple_data(XLogReaderState *record, bool update, OffsetNumber offset, PG
 	return data + skip;
 }
 
-/* One that the catalogs here know, with other files. */
+/*
+ * Add an entry that only records a relation's new relfilenode.  Its name must be looked up
+ * elsewhere.
+ */
 static void
 add_filenode_entry(Oid database, Oid relation, Oid files)
 {
@@ -176,6 +201,10 @@ add_filenode_entry(Oid database, Oid relation, Oid files)
 	entry->u.row.relfilenode = files;
 }
 
+/*
+ * Remember the row from an insert into pg_class, unless it describes a temporary relation.  "block"
+ * is the block of the new tuple.
+ */
 void
 pgq_relnames_on_class_insert(XLogReaderState *record, Oid database, BlockNumber block)
 {
@@ -188,7 +217,7 @@ pgq_relnames_on_class_insert(XLogReaderState *record, Oid database, BlockNumber 
 	RelnameEntry	   *entry;
 	unsigned int rewritten;
 
-	/* of a transaction that was rolled back */
+	/* An older entry with the same TID is obsolete, e.g.  because its transaction aborted. */
 	if (before != NULL)
 		ItemPointerSetInvalid(&before->tid);
 	entry = bytes != NULL && length > offsetof(FormData_pg_class, relkind) &&
@@ -201,12 +230,18 @@ pgq_relnames_on_class_insert(XLogReaderState *record, Oid database, BlockNumber 
 	entry->kind = bytes[offsetof(FormData_pg_class, relkind)];
 	ItemPointerSet(&entry->tid, block, offset);
 
-	/* while a table is rewritten its new files belong to another one, whose name has its number */
+	/*
+	 * During a table rewrite, the new files belong to a transient table named pg_temp_<OID>.
+	 * Attribute them to the table with that OID.
+	 */
 	if (sscanf(NameStr(entry->u.row.relname), "pg_temp_%u", &rewritten) == 1)
 		add_filenode_entry(database, rewritten, entry->u.row.relfilenode);
 }
 
-/* Its rows begin like those of pg_class: with a number and a name. */
+/*
+ * Remember the schema from an insert into pg_namespace.  Its rows start with an OID and a name,
+ * like those of pg_class, so the same entry type is used.
+ */
 void
 pgq_relnames_on_namespace_insert(XLogReaderState *record, Oid database)
 {
@@ -226,8 +261,9 @@ pgq_relnames_on_namespace_insert(XLogReaderState *record, Oid database)
 }
 
 /*
- * The row that this record changes, as replay has left it; NULL = it is not there.  What was
- * replayed before the WAL that counts may be elsewhere by now.
+ * Add an entry for the old tuple of an update record by reading it from the local pg_class.
+ * Returns NULL if the tuple is unavailable, or if the record has already been replayed, in which
+ * case the TID may have been reused.
  */
 static RelnameEntry *
 add_entry_from_catalog(XLogReaderState *record, Oid database, BlockNumber block, OffsetNumber offset)
@@ -265,6 +301,11 @@ add_entry_from_catalog(XLogReaderState *record, Oid database, BlockNumber block,
 	return entry;
 }
 
+/*
+ * Apply an update of pg_class to the remembered rows.  "old" and "block" are the blocks of the old
+ * and new tuple.  "relation" is the relation for which the transaction has just created files, or
+ * InvalidOid if unknown; it is used when the old tuple cannot be found.
+ */
 void
 pgq_relnames_on_class_update(XLogReaderState *record, Oid database, BlockNumber old, BlockNumber block,
 						Oid relation)
@@ -279,7 +320,7 @@ pgq_relnames_on_class_update(XLogReaderState *record, Oid database, BlockNumber 
 	if (entry == NULL)
 		entry = add_entry_from_catalog(record, database, old, update->old_offnum);
 
-	/* a whole row is as good as a new one */
+	/* The old tuple is not needed if the record contains all the columns that we keep. */
 	if (entry == NULL && bytes != NULL && from == 0 && length >= ROW_PREFIX_SIZE)
 		entry = add_entry(database);
 	else if (entry == NULL && bytes != NULL && OidIsValid(relation) &&
@@ -293,7 +334,7 @@ pgq_relnames_on_class_update(XLogReaderState *record, Oid database, BlockNumber 
 	if (entry == NULL || bytes == NULL)
 		return;
 
-	/* the old version counts again if this transaction is rolled back */
+	/* Keep the old version, which becomes current again if the transaction aborts. */
 	if (ItemPointerIsValid(&entry->tid))
 	{
 		const RelnameEntry *before = entry;
@@ -309,7 +350,10 @@ pgq_relnames_on_class_update(XLogReaderState *record, Oid database, BlockNumber 
 		memcpy(entry->u.bytes + from, bytes, Min(length, ROW_PREFIX_SIZE - from));
 }
 
-/* Of the table that had these; invalid = it has no others. */
+/*
+ * Return the newest relfilenode of the relation that had relfilenode "files", or InvalidOid if it
+ * has no other.
+ */
 static Oid
 find_successor_filenode(Oid database, Oid files)
 {
@@ -323,7 +367,10 @@ find_successor_filenode(Oid database, Oid files)
 		if (entry->database != database || entry->kind == KIND_SCHEMA)
 			continue;
 
-		/* a table that is rewritten gives them to another one, which is dropped with them */
+		/*
+		 * Use the first owner.  A rewrite later hands the old files to a transient table and drops
+		 * that table.
+		 */
 		if (!OidIsValid(relation) && entry->u.row.relfilenode == files)
 			relation = entry->u.row.oid;
 		if (OidIsValid(relation) && entry->u.row.oid == relation)
@@ -332,6 +379,10 @@ find_successor_filenode(Oid database, Oid files)
 	return newest == files ? InvalidOid : newest;
 }
 
+/*
+ * Return true if the relation that owned these dropped files has newer files that survive the
+ * commit, meaning that the relation itself was not dropped.
+ */
 bool
 pgq_relnames_is_rewrite(const xl_xact_parsed_commit *commit, const PgqRelFileLocator *files)
 {
@@ -345,6 +396,9 @@ pgq_relnames_is_rewrite(const xl_xact_parsed_commit *commit, const PgqRelFileLoc
 	return OidIsValid(newest);
 }
 
+/*
+ * Invalidate the row versions written by an aborted transaction or subtransaction.
+ */
 void
 pgq_relnames_on_abort(TransactionId xid)
 {
@@ -355,7 +409,10 @@ pgq_relnames_on_abort(TransactionId xid)
 	}
 }
 
-/* quorum.get_tables_since(): database, relation, filenode, schema, name, kind */
+/*
+ * SQL function quorum.get_tables_since(): return the entries collected by this session's last call
+ * of quorum.accidents(), as (database, relation, filenode, schema, name, kind).
+ */
 Datum
 pgq_get_tables_since(PG_FUNCTION_ARGS)
 {

@@ -1,7 +1,10 @@
 /*
  * undo.c
- *	  SQL functions on a late member: where replay has to stop so that a table is what it was before
- *	  an accident, and to stop it there.
+ *	  SQL functions behind "pg_quorum undo".
+ *
+ * quorum.undo_point() finds the LSN at which replay must stop for the data to be as it was before
+ * an accident.  quorum.stop_replay() sets that LSN as the stop point, which delayed_replay.c
+ * enforces.  The functions run in a backend of a delayed standby.
  */
 #include "postgres.h"
 
@@ -16,11 +19,12 @@
 #include "sql/sql.h"
 #include "accidents.h"
 
-#define INVALIDATED_DBS_MAX	16			/* databases that are being dropped at once */
+#define INVALIDATED_DBS_MAX	16	/* concurrent DROP DATABASE commands that can be tracked */
 
 /*
- * Clocks that differ by less are no finding of quorum.check() either, and commits that run at once
- * may be written in another order than they took their time.
+ * Commit timestamps may go backwards by this much without making a time ambiguous.  Concurrent
+ * commits are not always written in timestamp order, and quorum.check() also tolerates this much
+ * clock skew.
  */
 #define COMMIT_TIME_SLACK_US	INT64CONST(5000000)
 
@@ -28,6 +32,10 @@ PG_FUNCTION_INFO_V1(pgq_get_late);
 PG_FUNCTION_INFO_V1(pgq_undo_point);
 PG_FUNCTION_INFO_V1(pgq_stop_replay);
 
+/*
+ * Return true if this is a delayed standby and the end of its WAL is known.  Otherwise report a
+ * message at elevel and return false.
+ */
 bool
 pgq_delayed_require_active(int elevel)
 {
@@ -40,7 +48,11 @@ pgq_delayed_require_active(int elevel)
 	return false;
 }
 
-/* quorum.get_late(): no row unless this member is late */
+/*
+ * SQL function quorum.get_late(): return the delay, the time of the last replayed transaction, the
+ * received LSN and the PID that owns the stop point.  Returns no row unless this is a delayed
+ * standby.
+ */
 Datum
 pgq_get_late(PG_FUNCTION_ARGS)
 {
@@ -60,19 +72,22 @@ pgq_get_late(PG_FUNCTION_ARGS)
 	return (Datum) 0;
 }
 
-/* ---- where ---------------------------------------------------------------------------------- */
+/* ---- Finding the stop point ---- */
 
-/* DROP DATABASE begins long before its commit. */
+/*
+ * DROP DATABASE commands seen in the scan.  Replay must stop where such a command starts, because
+ * it destroys the database long before its commit record.
+ */
 typedef struct DatabaseDrops
 {
-	XLogRecPtr	lsn;				/* where the last one began */
+	XLogRecPtr	lsn;			/* start of the most recent DROP DATABASE */
 	TransactionId xid;
-	int			count;			/* of databases that were marked for it */
+	int			count;			/* number of databases marked invalid so far */
 	struct
 	{
 		Oid			database;
 		XLogRecPtr	at;
-	}			invalidated[INVALIDATED_DBS_MAX];	/* the last ones, in a ring */
+	}			invalidated[INVALIDATED_DBS_MAX];	/* ring buffer of the most recent ones */
 } DatabaseDrops;
 
 static void
@@ -98,19 +113,24 @@ track_database_drop(DatabaseDrops *drops, XLogReaderState *record)
 }
 
 /*
- * Commits have the time of the leader that wrote them.  If the clock of an earlier one was ahead,
- * or was set back, the same time comes again.
+ * Result of the search for a commit.  Commit timestamps come from the leader that wrote them, so
+ * the same time can occur twice in the WAL if an earlier leader's clock was ahead or a clock was
+ * set back.
  */
 typedef struct UndoPoint
 {
-	XLogRecPtr	lsn;				/* 0 = not found */
-	TransactionId xid;			/* that is committed there */
+	XLogRecPtr	lsn;			/* where replay must stop; 0 = not found */
+	TransactionId xid;			/* transaction that commits there */
 	TimestampTz time;
-	TimestampTz latest;			/* of the commits since */
-	TimestampTz earlier_time;		/* a later commit has this time, which is before; 0 = none */
-	TransactionId repeat_xid;		/* the first one behind the last of those; 0 = none */
+	TimestampTz latest;			/* latest commit time seen from there on */
+	TimestampTz earlier_time;	/* time of a later commit that precedes the target; 0 = none */
+	TransactionId repeat_xid;	/* first commit that reaches the target again; 0 = none */
 } UndoPoint;
 
+/*
+ * Update the search result with one commit: remember the first commit at or after "before", and
+ * detect if the timestamps later fall back below that time.
+ */
 static void
 match_commit_time(UndoPoint *point, const DatabaseDrops *drops, TimestampTz before, const UndoPoint *commit)
 {
@@ -141,9 +161,12 @@ session_owns_stop_point(void)
 }
 
 /*
- * The first commit from that moment on, or of that transaction; xid 0: the moment counts.  Whether
- * it comes again is known at the end of the WAL.  That takes long, and replay must not go on
- * meanwhile: it would replay the accident.
+ * Scan the unreplayed WAL for the commit of transaction "wanted" or, if that is invalid, for the
+ * first commit at or after "before".
+ *
+ * To detect an ambiguous time, the scan must continue to the end of the WAL.  We do that only if
+ * this session owns the stop point, because it takes long and replay could apply the accident in
+ * the meantime.
  */
 static void
 scan_for_undo_point(PgqDelayedReader *wal, TimestampTz before, TransactionId wanted, UndoPoint *point)
@@ -171,6 +194,10 @@ scan_for_undo_point(PgqDelayedReader *wal, TimestampTz before, TransactionId wan
 	}
 }
 
+/*
+ * Return the LSN at which replay must stop, or InvalidXLogRecPtr.  Raises an ERROR if the time is
+ * ambiguous.
+ */
 static XLogRecPtr
 find_undo_lsn(TimestampTz before, TransactionId wanted)
 {
@@ -203,7 +230,14 @@ find_undo_lsn(TimestampTz before, TransactionId wanted)
 	return point.lsn;
 }
 
-/* quorum.undo_point(before timestamptz, xid int8): one of them is null */
+/*
+ * SQL function quorum.undo_point(before timestamptz, xid int8): return the LSN at which replay must
+ * stop to see the data as it was before that time or transaction.  Exactly one argument must be
+ * NULL.
+ *
+ * Returns NULL if the unreplayed WAL has no such commit.  Raises an ERROR if replay has already
+ * passed the time or the time is ambiguous.
+ */
 Datum
 pgq_undo_point(PG_FUNCTION_ARGS)
 {
@@ -218,7 +252,7 @@ pgq_undo_point(PG_FUNCTION_ARGS)
 				(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
 				 errmsg("either a time or a transaction is needed")));
 
-	/* Not GetLatestXTime(): what was rolled back since that moment does not matter. */
+	/* Do not use GetLatestXTime(): it includes aborts, and replaying an abort loses no data. */
 	replayed = (TimestampTz) pg_atomic_read_u64(&pgq_delayed->last_commit_time);
 	if (!PG_ARGISNULL(0) && before <= replayed)
 		ereport(ERROR,
@@ -232,8 +266,9 @@ pgq_undo_point(PG_FUNCTION_ARGS)
 	PG_RETURN_LSN(point);
 }
 
-/* ---- stop ----------------------------------------------------------------------------------- */
+/* ---- Stopping replay ---- */
 
+/* before_shmem_exit callback: give up ownership of the stop point and start its grace period. */
 static void
 release_stop_point(int code, Datum arg)
 {
@@ -242,16 +277,22 @@ release_stop_point(int code, Datum arg)
 	if (!session_owns_stop_point())
 		return;
 
-	/* The next table may have to come back, too, before its drop is replayed. */
+	/*
+	 * Keep replay stopped for a while.  The user may need to restore another table before its DROP
+	 * is replayed.
+	 */
 	pg_atomic_write_u64(&pgq_delayed->stop_expires_at, pgq_now_mono() + PGQ_UNDO_STOP_GRACE_US);
 	pg_atomic_write_u32(&pgq_delayed->stopped_by, 0);
 	pgq_delayed_wake_replay();
 }
 
 /*
- * quorum.stop_replay(at pg_lsn): true when replay stands there.  It stays there as long as this
- * session lasts, and an hour more.  It does not wait: replay might have to wait for the snapshot of
- * this statement.  A pause ends: who paused replay did it for this moment, and it stops here.
+ * SQL function quorum.stop_replay(at pg_lsn): set the stop point, and return true if replay has
+ * reached it.  Replay stays there until an hour after this session exits.
+ *
+ * The caller must poll; waiting here could deadlock if replay conflicts with this statement's
+ * snapshot.  A repeated call also cancels a recovery pause, since the stop point now protects the
+ * data.  Raises an ERROR if replay has passed the LSN or another session owns the stop point.
  */
 Datum
 pgq_stop_replay(PG_FUNCTION_ARGS)
