@@ -1,12 +1,12 @@
 /*
  * check_proxy.c
- *	  What quorum.check() finds out about connections, where members pass sessions on.
+ *	  quorum.check(): connection capacity for forwarded sessions.
  *
- * Such a session takes a connection on its member and one on the leader.  If the leader has fewer,
- * it refuses clients that the member has let in.
+ * A forwarded session uses one connection on the proxy and one on the leader.  If the leader's
+ * max_connections is lower, it rejects clients that the proxy has already accepted.
  *
- * A standby knows max_connections of the leader from the WAL: pg_control keeps it.  A late member
- * has the value of hours ago there, so it cannot tell.
+ * A standby learns the leader's max_connections from the WAL and stores it in pg_control.  A
+ * delayed standby has an outdated value there and is not checked.
  */
 #include "postgres.h"
 
@@ -17,6 +17,10 @@
 #include "proxy.h"
 #include "wal/controlfile.h"
 
+/*
+ * Warn if sessions are forwarded in this cluster and max_connections is lower on the leader than on
+ * this standby.  Called by quorum.check() for topic "settings".
+ */
 void
 pgq_check_proxy_capacity(PgqReportFinding found, const QuorumView *view)
 {

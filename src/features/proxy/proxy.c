@@ -1,19 +1,20 @@
 /*
  * proxy.c
- *	  A client reaches any member, and its session is on the leader, or on a standby.
+ *	  Decide whether to forward a session, and connect to its target.
  *
- * PostgreSQL here has let the client in: pg_hba.conf with its own address, TLS, password, rights on
- * the database, limits.  At the end of the transaction in which a session starts all settings are
- * known, those of its role and database too.  If they say that it belongs elsewhere, this process
- * logs in there, and passes bytes from then on.
+ * This code runs in the client's backend on the member that the client connected to.  PostgreSQL
+ * has already admitted the client: pg_hba.conf, TLS, password, database privileges and connection
+ * limits have been checked.  At the end of the session's startup transaction all settings are
+ * known, including those of the role and database.  If quorum.connect_to then requires another
+ * server, the backend logs in there and only copies protocol data from then on (proxy_io.c).
+ * proxy_accept.c is the target's side.
  *
- * Not here: the bytes (proxy_io.c), and what the other server makes of it (proxy_accept.c).
- *
- * Rules:
- *	J3	no snapshot and no lock outlives the decision: replay waits for nobody's session elsewhere
- *	J4	who looks after a server stays on it: superusers, who can become one and who has REPLICATION
- *		always, monitoring and sockets unless role, database or connection say otherwise
- *	J9	what came by TLS, or encrypted by GSSAPI, goes on by TLS
+ * - A forwarding backend holds no snapshot and no lock, so it never blocks replay (rule J3).
+ * - Administrative sessions stay on the server that they connected to.  Superusers, roles that can
+ *   become one, and roles with REPLICATION are never forwarded.  Monitoring roles and Unix-socket
+ *   clients are forwarded only if quorum.connect_to is set for the role, database or connection
+ *   (rule J4).
+ * - A session encrypted with TLS or GSSAPI is forwarded only over TLS (rule J9).
  */
 #include "postgres.h"
 
@@ -39,20 +40,23 @@
 #include "proxy.h"
 #include "stream/follow.h"
 
-/* Port keeps its layout without the GSSAPI headers, which a build need not have. */
+/* Avoid needing the GSSAPI headers.  The layout of struct Port is the same without them. */
 #undef ENABLE_GSS
 #include "libpq/auth.h"
 #include "libpq/libpq.h"
 
-/* An election is over by then, or in trouble. */
+/* How long to keep trying to forward a session.  A normal election finishes well within this. */
 #define FORWARD_TIMEOUT_US			UINT64CONST(10000000)
 #define LOGIN_TIMEOUT_US		UINT64CONST(5000000)
-#define RETRY_MS_MIN			20		/* the first; each one is twice as long, up to: */
+#define RETRY_MS_MIN			20	/* first retry interval; doubles up to RETRY_MS_MAX */
 #define RETRY_MS_MAX		200
 #define ROLE_RETRIES_MAX		50
 #define NON_TLS_ATTEMPTS_MAX		3
 
-/* So many connections are left to those that do not wait. */
+/*
+ * Stop retrying when fewer connection slots than this are free, so that waiting sessions cannot use
+ * them all.
+ */
 #define MIN_FREE_CONNECTIONS	(3 + MaxConnections / 10)
 
 #define CONNECT_TO_SETTING			"quorum.connect_to"
@@ -68,16 +72,21 @@ static const struct config_enum_entry connect_to_options[] = {
 };
 
 static int	connect_to = TO_HERE;
-static bool in_startup_xact = false;	/* a session of a client, up to the end of its first transaction */
-static bool is_forwarded_here = false;	/* ... that another member has passed on to here */
-static QuorumNodeId tried_standbys[QUORUM_MAX_NODES];	/* standbys that did not take it */
+static bool in_startup_xact = false;	/* client session is still in its startup transaction */
+static bool is_forwarded_here = false;	/* another member forwarded this session to us */
+static QuorumNodeId tried_standbys[QUORUM_MAX_NODES];	/* standbys already tried for this
+														 * session */
 static int	tried_count = 0;
-static bool is_misplaced = false;	/* the session is here, and should not be */
-static QuorumNodeId target_leader = QUORUM_NO_NODE; /* the leader that is to have it */
-static char client_auth_method[32];			/* as PGQ_TICKET_METHOD has it */
-static char *password_fingerprint = NULL;	/* of the password with which it has logged in; NULL = none */
+static bool is_misplaced = false;	/* could not be forwarded because we are about to restart */
+static QuorumNodeId target_leader = QUORUM_NO_NODE;	/* leader chosen as the target */
+static char client_auth_method[32];	/* value for PGQ_TICKET_METHOD */
+static char *password_fingerprint = NULL;	/* of the password that the client logged in with; NULL
+											 * = none */
 
-/* Declared with the GSSAPI headers only, and not there in a build without GSSAPI. */
+/*
+ * Weak declaration: the prototype needs the GSSAPI headers, and the function does not exist in a
+ * server built without GSSAPI.
+ */
 extern bool be_gssapi_get_enc(Port *port) __attribute__((weak));
 
 static bool may_forward_session(void);
@@ -90,6 +99,7 @@ static PGconn *connect_with_timeout(const char *conninfo);
 static void fail_on_permanent_error(const PGconn *conn);
 static bool build_ticket_message(StringInfo message, const QuorumMember *target, const char *challenge);
 
+/* GUC check hook: reject SET, because quorum.connect_to only takes effect at session start. */
 static bool
 check_connect_to(int *value, void **extra, GucSource source)
 {
@@ -102,6 +112,9 @@ check_connect_to(int *value, void **extra, GucSource source)
 	return false;
 }
 
+/*
+ * Define quorum.connect_to.  Called from _PG_init() before the "quorum" prefix is reserved.
+ */
 void
 pgq_proxy_init(void)
 {
@@ -111,6 +124,11 @@ pgq_proxy_init(void)
 							 &connect_to, TO_HERE, connect_to_options, PGC_USERSET, 0, check_connect_to, NULL, NULL);
 }
 
+/*
+ * Record how a client has authenticated, for use in a ticket.  "forwarded" is true if another
+ * member forwarded the session to this server.  Called from ClientAuthentication_hook after a
+ * successful login.
+ */
 void
 pgq_proxy_on_client_auth(const Port *port, bool forwarded)
 {
@@ -118,7 +136,10 @@ pgq_proxy_on_client_auth(const Port *port, bool forwarded)
 	is_forwarded_here = forwarded;
 	snprintf(client_auth_method, sizeof(client_auth_method), "%d %d", port->hba->auth_method, port->hba->clientcert);
 
-	/* J7: now, as replay may bring a new one before the settings of the session are known */
+	/*
+	 * Fingerprint the password now.  Replay may change it before the session's settings are known
+	 * (rule J7).
+	 */
 	if (!forwarded && RecoveryInProgress() && pgq_is_member() &&
 		(port->hba->auth_method == uaSCRAM || port->hba->auth_method == uaMD5 ||
 		 port->hba->auth_method == uaPassword))
@@ -126,7 +147,10 @@ pgq_proxy_on_client_auth(const Port *port, bool forwarded)
 											pgq_proxy_password_fingerprint(port->user_name));
 }
 
-/* What a late member shows is hours old: nobody has asked for that by wanting a standby. */
+/*
+ * Return true if this server is not of the kind that quorum.connect_to requests.  A delayed standby
+ * does not satisfy "standby", because its data is hours old.
+ */
 static bool
 session_belongs_elsewhere(void)
 {
@@ -134,12 +158,24 @@ session_belongs_elsewhere(void)
 		connect_to == TO_STANDBY && (!RecoveryInProgress() || pgq_shared->is_delayed);
 }
 
+/*
+ * Return true if the session requested a standby, so that another standby can be tried if one
+ * refuses it.
+ */
 bool
 pgq_proxy_any_standby_ok(void)
 {
 	return connect_to == TO_STANDBY;
 }
 
+/*
+ * Transaction callback.  At the end of a session's startup transaction, forward the session if
+ * quorum.connect_to requires it; in that case the function does not return.
+ *
+ * For a session forwarded to this server, recheck the session at that point, and re-arm the check
+ * for a lost proxy in every transaction.  A session that could not be forwarded because of an
+ * imminent restart is terminated at its next commit.
+ */
 void
 pgq_proxy_on_xact(XactEvent event)
 {
@@ -163,7 +199,11 @@ pgq_proxy_on_xact(XactEvent event)
 		pgq_drain_defer_disconnect();
 }
 
-/* J4 */
+/*
+ * Return true if the session may be forwarded.  Privileged roles never are; monitoring roles and
+ * Unix-socket clients only if quorum.connect_to is set for the role, database or connection (rule
+ * J4).
+ */
 static bool
 may_forward_session(void)
 {
@@ -176,6 +216,10 @@ may_forward_session(void)
 		(MyProcPort->raddr.addr.ss_family != AF_UNIX && !has_privs_of_role(role, ROLE_PG_MONITOR));
 }
 
+/*
+ * Choose the leader, or a standby not tried yet, as quorum.connect_to requests.  Returns false if
+ * there is none.
+ */
 static bool
 choose_target(QuorumMember *target)
 {
@@ -196,14 +240,22 @@ choose_target(QuorumMember *target)
 	return true;
 }
 
-/* Its restart waits until no client here lacks its first answer (listener_drain.c). */
+/*
+ * Return true if this former leader is about to restart.  The restart waits until every connecting
+ * client has had its first response (listener_drain.c), so a session must not keep waiting for a
+ * target.
+ */
 static bool
 is_restarting(void)
 {
 	return pg_atomic_read_u32(&pgq_shared->stepping_down) != 0;
 }
 
-/* A leader that stands still, or whose host is gone, says nothing. */
+/*
+ * Return true if the connection to the target should be abandoned: another leader has been elected,
+ * or this server is about to restart.  Callers poll this, because a leader that hangs or has lost
+ * its host never closes the connection.
+ */
 bool
 pgq_proxy_is_target_outdated(void)
 {
@@ -219,7 +271,11 @@ pgq_proxy_is_target_outdated(void)
 	return leader != QUORUM_NO_NODE && leader != target_leader;
 }
 
-/* Returns if the session is here: this server leads meanwhile, or no standby takes it. */
+/*
+ * Forward the session, retrying for up to FORWARD_TIMEOUT_US.  Returns only if the session stays
+ * here: this server has become the leader or is about to restart, or no standby accepts the
+ * session.  Raises FATAL if the leader cannot be reached.
+ */
 static void
 forward_session(void)
 {
@@ -227,7 +283,10 @@ forward_session(void)
 	int			retry_ms = RETRY_MS_MIN;
 	char	   *reason = "The cluster has no leader.";
 
-	/* J3; PostgreSQL has said that this process uses the database, so a DROP DATABASE ends it */
+	/*
+	 * Release the database lock and the catalog snapshot so that we cannot block replay (rule J3).
+	 * MyProc already advertises the database, so replay of DROP DATABASE still terminates us.
+	 */
 	UnlockSharedObject(DatabaseRelationId, MyDatabaseId, 0, RowExclusiveLock);
 	InvalidateCatalogSnapshot();
 	pgq_disable_transaction_timeout();
@@ -237,8 +296,9 @@ forward_session(void)
 		bool		found = choose_target(&target);
 
 		/*
-		 * libpq takes an error at this point for its final answer.  A session that cannot write
-		 * makes it ask its next host, if it looks for the leader.
+		 * If we are about to restart, let the session start here instead of raising an error.
+		 * libpq treats an error at this stage as final, whereas a read-only session makes it try
+		 * its next host when it is looking for the leader.
 		 */
 		is_misplaced = is_restarting();
 		if (is_misplaced)
@@ -263,9 +323,12 @@ forward_session(void)
 	}
 }
 
-/* ---- the login of a member ------------------------------------------------------------------ */
+/* ---- Logging in to the target ---- */
 
-/* Returns if the session did not begin there. */
+/*
+ * Log in to the target and run the session there.  Returns only if the session could not be
+ * started.
+ */
 static void
 try_forward_to(const QuorumMember *target, char **reason)
 {
@@ -278,7 +341,7 @@ try_forward_to(const QuorumMember *target, char **reason)
 	PQfinish(conn);
 }
 
-/* J9: GSSAPI encrypts, too, and there is no TLS then. */
+/* Return true if the client connection uses TLS or GSSAPI encryption (rule J9). */
 static bool
 is_client_encrypted(void)
 {
@@ -286,8 +349,11 @@ is_client_encrypted(void)
 }
 
 /*
- * NULL and why: it may work in a moment.  While the members get a new password their file has two,
- * and the leader gives it to the role when one is refused (proxy_role.c).
+ * Log in to the target as the proxy role.  Returns NULL on a failure that is worth retrying,
+ * normally with *reason set; raises FATAL on a permanent one.
+ *
+ * After a password failure the next attempt uses the next password, since the password file has two
+ * during a rotation.  The failure also makes the leader update the role's password (proxy_role.c).
  */
 static PGconn *
 log_in_to_target(const QuorumMember *target, char **reason)
@@ -314,7 +380,11 @@ log_in_to_target(const QuorumMember *target, char **reason)
 		PQfinish(conn);
 		return NULL;
 	}
-	/* J9; libpq tries without TLS when a login fails, and by then the role may have its password */
+	/*
+	 * An encrypted session requires TLS (rule J9).  Tolerate a few non-TLS connections: libpq
+	 * retries without TLS after a failed login, and the role may have received its password between
+	 * the two attempts.
+	 */
 	non_tls_attempts += is_client_encrypted() && !PQsslInUse(conn);
 	if (non_tls_attempts == NON_TLS_ATTEMPTS_MAX)
 		ereport(FATAL,
@@ -331,7 +401,10 @@ log_in_to_target(const QuorumMember *target, char **reason)
 	return NULL;
 }
 
-/* The leader makes the role when a member is refused.  A standby has it a moment later. */
+/*
+ * After a standby has rejected the proxy role, create the role if we are the leader, and allow that
+ * standby to be tried again.  It will have replayed the role shortly.
+ */
 static void
 retry_standby_for_role(void)
 {
@@ -343,6 +416,10 @@ retry_standby_for_role(void)
 	tried_count--;
 }
 
+/*
+ * Build the connection string for the target, in a static buffer.  Returns NULL and sets *reason on
+ * failure.
+ */
 static char *
 build_target_conninfo(const QuorumMember *target, int password_index, char **reason)
 {
@@ -356,8 +433,10 @@ build_target_conninfo(const QuorumMember *target, int password_index, char **rea
 	memset(&conninfo, 0, sizeof(conninfo));
 	strlcpy(conninfo.text, text, sizeof(conninfo.text));
 	pgq_conninfo_add(&conninfo, "user", PGQ_PROXY_ROLE);
-	pgq_conninfo_add(&conninfo, "gssencmode", "disable");	/* proxy_io.c reads what comes */
-	pgq_conninfo_add(&conninfo, "tcp_user_timeout", "0");	/* proxy_keepalive.c */
+	pgq_conninfo_add(&conninfo, "gssencmode", "disable");	/* proxy_io.c reads the socket directly
+															 * and handles only TLS */
+	pgq_conninfo_add(&conninfo, "tcp_user_timeout", "0");	/* proxy_keepalive.c detects a lost host
+															 * instead */
 	pgq_proxy_get_role_passwords(&passwords);
 	if (passwords.count > 0)
 		pgq_conninfo_add(&conninfo, "password", passwords.text[password_index % passwords.count]);
@@ -365,7 +444,11 @@ build_target_conninfo(const QuorumMember *target, int password_index, char **rea
 	return conninfo.text;
 }
 
-/* With SQLSTATEs in what it says: messages may be in any language. */
+/*
+ * Connect with libpq, giving up after LOGIN_TIMEOUT_US or when the target is outdated.  The caller
+ * must check PQstatus().  Error messages are verbose so that callers can match the SQLSTATE; the
+ * text may be in any language.
+ */
 static PGconn *
 connect_with_timeout(const char *conninfo)
 {
@@ -393,7 +476,11 @@ connect_with_timeout(const char *conninfo)
 	return conn;
 }
 
-/* What a person has to correct is said at once, as is what the client would hear there itself. */
+/*
+ * Raise FATAL if retrying the failed login is pointless: the leader has no free connection, as a
+ * direct client would also be told, or its pg_hba.conf rejects the proxy role, which an operator
+ * must fix.
+ */
 static void
 fail_on_permanent_error(const PGconn *conn)
 {
@@ -413,9 +500,12 @@ fail_on_permanent_error(const PGconn *conn)
 						 PGQ_PROXY_ROLE)));
 }
 
-/* ---- the ticket ----------------------------------------------------------------------------- */
+/* ---- Ticket ---- */
 
-/* False: the leader has not been heard on the quorum port yet. */
+/*
+ * Build the protocol message that carries the client's encrypted ticket.  Returns false if the
+ * target's boot nonce has not been received on the quorum port yet.
+ */
 static bool
 build_ticket_message(StringInfo message, const QuorumMember *target, const char *challenge)
 {

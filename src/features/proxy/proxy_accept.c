@@ -1,23 +1,24 @@
 /*
  * proxy_accept.c
- *	  A member has logged in with the session of a client: from here on it is the client's.
+ *	  On the target: accept a forwarded session and assume the client's identity.
  *
- * This runs behind the login, and before PostgreSQL has looked anything up for the session.  So
- * role, rights, limits, settings, log and pg_stat_activity are those of the client, and PostgreSQL
- * does all of it.  InitPostgres() has a pointer to the name of the role that the first packet had:
- * the client's name is written there.  That of the members' role is as long as a name can be.
+ * This code runs in ClientAuthentication_hook, after another member has authenticated as the proxy
+ * role and before PostgreSQL looks up the session's role.  We send a login response with a
+ * challenge, and the proxy replies with a ticket that describes its client.  We then overwrite Port
+ * with the client's data.  PostgreSQL starts the session as usual, so privileges, limits, settings,
+ * logging and pg_stat_activity are all the client's, and the proxy passes the normal startup
+ * messages on.
  *
- * The member hears that it is logged in, with a challenge, and answers with a ticket.  What the
- * server says after that is the beginning of a session as every client sees it.
- *
- * Rules:
- *	J2	a session is passed on once: a server that cannot serve it refuses it
- *	J5	the name of the client replaces one that has 63 bytes, or the ticket is refused
- *	J6	no ticket makes a superuser, nor a role that can become one or copy all data: the secret of
- *		the cluster is in each base backup.  Looked at before the name is put in place, as
- *		PostgreSQL applies the options of a session with the rights of its role
- *	J7	a password that was changed here since the member has replayed its WAL lets nobody in
- *	J10	no login that is weaker than pg_hba.conf of this server demands opens a session here
+ * - A session is forwarded only once.  A server that cannot serve it rejects it (rule J2).
+ * - InitPostgres() holds a pointer to the user name from the startup packet, so the name is
+ *   overwritten in place.  The proxy role's name has the maximum length of 63 bytes so that any
+ *   name fits; otherwise the ticket is rejected (rule J5).
+ * - No ticket can open a session for a superuser, or for a role that can become one or copy all
+ *   data, because every base backup contains the cluster secret.  This is checked before the name
+ *   is replaced, since PostgreSQL applies the startup options with the role's privileges (rule J6).
+ * - A password that has been changed here is rejected, even if the proxy has not replayed the
+ *   change yet (rule J7).
+ * - The client's authentication method must satisfy this server's pg_hba.conf (rule J10).
  */
 #include "postgres.h"
 
@@ -42,7 +43,7 @@
 #include "features/settings/settings.h"
 #include "proxy.h"
 
-/* Port keeps its layout without the GSSAPI headers, which a build need not have. */
+/* Avoid needing the GSSAPI headers.  The layout of struct Port is the same without them. */
 #undef ENABLE_GSS
 #include "libpq/auth.h"
 #include "libpq/hba.h"
@@ -59,7 +60,7 @@ reject_session(const char *detail)
 			 errdetail_log("%s", detail)));
 }
 
-/* ---- what a ticket is good for -------------------------------------------------------------- */
+/* ---- Ticket binding ---- */
 
 static QuorumNodeId
 local_node_id(void)
@@ -72,7 +73,10 @@ local_node_id(void)
 	return id;
 }
 
-/* A random number of each start, as the quorum port has told it (K2); 0 = not heard. */
+/*
+ * Return a member's boot nonce as authenticated on the quorum port, or 0 if not received yet (rule
+ * K2).
+ */
 static uint64
 get_boot_nonce(QuorumNodeId id)
 {
@@ -90,6 +94,11 @@ get_boot_nonce(QuorumNodeId id)
 	return nonce;
 }
 
+/*
+ * Return a palloc'd string that binds a ticket to one connection.  It consists of the IDs and boot
+ * nonces of proxy and target, the challenge, and the database name.  Both sides compute it.
+ * Returns NULL if a boot nonce is not known yet.
+ */
 char *
 pgq_proxy_ticket_context(QuorumNodeId from, QuorumNodeId to, const char *challenge)
 {
@@ -101,7 +110,11 @@ pgq_proxy_ticket_context(QuorumNodeId from, QuorumNodeId to, const char *challen
 					challenge, MyProcPort->database_name);
 }
 
-/* The password itself stays where it is. */
+/*
+ * Return a palloc'd hash of the role's stored password verifier, or an empty string if the role has
+ * no valid password.  Proxy and target compare these hashes to detect a password change without
+ * sending the verifier.
+ */
 char *
 pgq_proxy_password_fingerprint(const char *role)
 {
@@ -113,7 +126,7 @@ pgq_proxy_password_fingerprint(const char *role)
 													   (int) strlen(verifier), 0));
 }
 
-/* ---- what is said before the ticket --------------------------------------------------------- */
+/* ---- Handshake with the proxy ---- */
 
 static void
 send_parameter_status(const char *name, const char *value)
@@ -126,7 +139,11 @@ send_parameter_status(const char *name, const char *value)
 	pq_endmessage(&message);
 }
 
-/* As at the end of a login: libpq is ready then, and knows how to cancel. */
+/*
+ * Generate a random challenge, store it in "challenge" as hex digits, and send it to the proxy.
+ * The messages imitate the end of a normal login, so that libpq considers the connection ready and
+ * has a cancel key.
+ */
 static void
 send_challenge(char *challenge)
 {
@@ -152,7 +169,7 @@ send_challenge(char *challenge)
 	pq_flush();
 }
 
-/* Silence ends with authentication_timeout. */
+/* Read, decrypt and parse the ticket, or raise FATAL.  authentication_timeout limits the wait. */
 static void
 receive_ticket(PgqTicket *ticket)
 {
@@ -164,7 +181,7 @@ receive_ticket(PgqTicket *ticket)
 	pq_startmsgread();
 	type = pq_getbyte();
 	if (type == EOF || type == 'X')
-		proc_exit(0);			/* its client has gone, or the next leader is another one */
+		proc_exit(0);			/* the proxy lost its client or chose another target */
 	if (type != PGQ_PROXY_TICKET_MSG || pq_getmessage(&message, PGQ_PROXY_TICKET_MAX_BYTES) != 0)
 		reject_session("It sent no ticket.");
 	text = pgq_decrypt_string(message.data);
@@ -174,6 +191,10 @@ receive_ticket(PgqTicket *ticket)
 		reject_session("Its ticket has another form than those of this release.");
 }
 
+/*
+ * Raise FATAL unless the ticket is valid for this connection.  "replaced" is the user name to be
+ * overwritten.
+ */
 static void
 validate_ticket(const PgqTicket *ticket, const char *challenge, const char *replaced)
 {
@@ -186,21 +207,24 @@ validate_ticket(const PgqTicket *ticket, const char *challenge, const char *repl
 	if (context == NULL || strcmp(context, ticket->field[PGQ_TICKET_CONTEXT]) != 0)
 		reject_session("Its ticket was made for another connection.");
 	if (strlen(name) >= NAMEDATALEN || strlen(replaced) != NAMEDATALEN - 1)
-		reject_session("The name of its role is too long.");	/* J5 */
-	if (OidIsValid(role) && pgq_role_is_privileged(role))	/* J6 */
+		reject_session("The name of its role is too long.");	/* it must fit in place (rule J5) */
+	if (OidIsValid(role) && pgq_role_is_privileged(role))	/* never accept a privileged role (rule
+															 * J6) */
 		ereport(FATAL,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("role \"%s\" has to connect to that server itself", name),
 				 errdetail("It has REPLICATION, is a superuser, or could become one.")));
-	if (password[0] != '\0' && strcmp(password, pgq_proxy_password_fingerprint(name)) != 0)	/* J7 */
+	/* The proxy may have checked an outdated password (rule J7). */
+	if (password[0] != '\0' && strcmp(password, pgq_proxy_password_fingerprint(name)) != 0)
 		ereport(FATAL,
 				(errcode(ERRCODE_INVALID_PASSWORD),
 				 errmsg("password authentication failed for user \"%s\"", name),
 				 errdetail_log("Its password has changed since, or has expired.")));
 }
 
-/* ---- the client takes the place of the member ----------------------------------------------- */
+/* ---- Assuming the client's identity ---- */
 
+/* Replace the peer address in Port with the client's.  An empty host means a Unix socket. */
 static void
 set_client_address(Port *port, char *host, char *service)
 {
@@ -229,14 +253,20 @@ set_client_address(Port *port, char *host, char *service)
 	port->remote_hostname_resolv = 0;
 }
 
-/* Each of them has compared the password that this server has, too. */
+/*
+ * Map md5 and password to scram-sha-256.  The three are equivalent here, because each has verified
+ * the same stored password that this server has.
+ */
 static int
 normalize_auth_method(int method)
 {
 	return method == uaMD5 || method == uaPassword ? uaSCRAM : method;
 }
 
-/* J10 */
+/*
+ * Return true if the way the client authenticated on the proxy satisfies the method and clientcert
+ * option of our pg_hba.conf line (rule J10).  "login" is the ticket's PGQ_TICKET_METHOD field.
+ */
 static bool
 auth_satisfies_hba_line(const HbaLine *line, const char *login)
 {
@@ -248,8 +278,11 @@ auth_satisfies_hba_line(const HbaLine *line, const char *login)
 }
 
 /*
- * The files of two members may differ: whom this one would not let in stays outside.  A socket or a
- * loopback address of the member's host is none of this host: there the member's address counts.
+ * Raise FATAL if this server's pg_hba.conf, which may differ from the proxy's, would not admit the
+ * client.
+ *
+ * A Unix socket or loopback address on the proxy's host is not local to this host.  For such a
+ * client we match the proxy's address ("address", "member") instead.
  */
 static void
 enforce_hba_for_client(Port *port, const PgqTicket *ticket, const SockAddr *address, char *member)
@@ -288,7 +321,10 @@ enforce_hba_for_client(Port *port, const PgqTicket *ticket, const SockAddr *addr
 	port->remote_hostname_resolv = 0;
 }
 
-/* All of it stays as long as the session does. */
+/*
+ * Overwrite the user name, authenticated identity, options and address in Port with those from the
+ * ticket.  Port then points into the ticket's memory, which must last as long as the session.
+ */
 static void
 assume_client_identity(Port *port, PgqTicket *ticket)
 {
@@ -298,7 +334,7 @@ assume_client_identity(Port *port, PgqTicket *ticket)
 	strlcpy(port->user_name, ticket->field[PGQ_TICKET_ROLE], strlen(port->user_name) + 1);
 	pgq_set_authn_id(port, identity[0] != '\0' ? identity : NULL,
 					 atoi(ticket->field[PGQ_TICKET_METHOD]));
-	pgq_clear_scram_keys(port);	/* those of the members' role */
+	pgq_clear_scram_keys(port);	/* they belong to the proxy role */
 	port->cmdline_options = options[0] != '\0' ? options : NULL;
 	port->guc_options = NIL;
 	port->application_name = NULL;
@@ -311,6 +347,13 @@ assume_client_identity(Port *port, PgqTicket *ticket)
 	set_client_address(port, ticket->field[PGQ_TICKET_HOST], ticket->field[PGQ_TICKET_PORT]);
 }
 
+/*
+ * If another member has logged in as the proxy role, receive its ticket, turn the session into that
+ * of its client, and return true.  Returns false for any other login.  Raises FATAL if the ticket
+ * or the client is rejected.
+ *
+ * Called from ClientAuthentication_hook after successful authentication.
+ */
 bool
 pgq_proxy_accept_session(Port *port)
 {
@@ -323,7 +366,8 @@ pgq_proxy_accept_session(Port *port)
 
 	if (strcmp(port->user_name, PGQ_PROXY_ROLE) != 0 || !pgq_is_member())
 		return false;
-	pgq_session_wait_for_gate();	/* J1: or the member asks again and again */
+	pgq_session_wait_for_gate();	/* During a failover, wait for the commit gate to open instead
+									 * of making the proxy retry (rule J1).  */
 	log_connections = GetConfigOption("log_connections", false, false);
 	strlcpy(member, port->remote_host, sizeof(member));
 	send_challenge(challenge);
@@ -345,13 +389,20 @@ pgq_proxy_accept_session(Port *port)
 	return true;
 }
 
+/*
+ * Raise FATAL if a session forwarded to this server must not continue.  Called at the end of its
+ * startup transaction.
+ */
 void
 pgq_proxy_recheck_accepted_session(void)
 {
-	/* J6: it may have become one right behind the look at it */
+	/* The role may have become a superuser just after the ticket was validated (rule J6). */
 	if (superuser_arg(GetSessionUserId()))
 		reject_session("Its role is a superuser now.");
-	/* J2: the member asks the next leader; a standby was wanted as such */
+	/*
+	 * A deposed leader rejects the session, and the proxy then tries the new leader (rule J2).  If
+	 * we are a standby, the proxy chose us as one.
+	 */
 	if (!RecoveryInProgress() && !pgq_gate_may_serve())
 		ereport(FATAL,
 				(errcode(ERRCODE_CANNOT_CONNECT_NOW),

@@ -1,10 +1,11 @@
 /*
  * proxy_cancel.c
- *	  Passes a cancel request on to the leader, where the statement runs.
+ *	  Forward a cancel request to the server that runs a forwarded session.
  *
- * As in libpq, it is over when the other server closes the connection: it has sent its signal then.
- * What the client says next is passed on behind that, so it cannot be cancelled instead.  libpq's
- * PQcancel() would wait for ever for a server that stands still.
+ * Like libpq, we wait until the target closes the connection, which means that it has signaled the
+ * backend.  The client's next statement is forwarded only after that, so it cannot be canceled by
+ * mistake.  We do not use PQcancel(), which would wait forever for a hung server.  Runs in the
+ * forwarding backend.
  */
 #include "postgres.h"
 
@@ -23,7 +24,7 @@
 
 #define CANCEL_TIMEOUT_US		UINT64CONST(2000000)
 
-/* False: it is time. */
+/* Wait for an event on the socket.  Returns false when the monotonic time "until" is reached. */
 static bool
 wait_for_socket(pgsocket sock, int event, uint64 until)
 {
@@ -37,6 +38,10 @@ wait_for_socket(pgsocket sock, int event, uint64 until)
 	return false;
 }
 
+/*
+ * Connect, send the packet and wait for the server to close the connection.  Returns false on error
+ * or timeout.
+ */
 static bool
 send_cancel_packet(pgsocket sock, const struct sockaddr_storage *address, socklen_t length,
 		   const char *packet, size_t size)
@@ -59,6 +64,10 @@ send_cancel_packet(pgsocket sock, const struct sockaddr_storage *address, sockle
 	return true;
 }
 
+/*
+ * Send a cancel request with this key to the peer of socket "server", over a new connection.
+ * Blocks for at most two seconds.  A failure is only logged.
+ */
 void
 pgq_proxy_forward_cancel(int server, const PgqProxyCancelKey *key)
 {

@@ -1,18 +1,20 @@
 /*
  * proxy_io.c
- *	  Passes bytes between a client and the leader, where its session is.
+ *	  Copy protocol data between a client and the server that runs its forwarded session.
  *
- * Of both it follows where messages begin: so an error of this server never lands inside of a
- * message, and it is known whether the client waits for an answer.  Of the beginning of the session
- * the client gets all but the login, with the key by which this process is cancelled.
+ * This code runs in the forwarding backend; "server" means the target.  We track message boundaries
+ * in both directions, so that a local error is never inserted into the middle of a message and we
+ * know whether the client is waiting for a response.  Of the server's startup messages, the client
+ * receives all but the authentication messages, and the cancel key is replaced by that of this
+ * backend.
  *
- * Writing to the leader must never block, for it may wait for us to read.  A client that does not
- * read is waited for, as every server does, but signals are obeyed meanwhile: replay waits until
- * each process has seen that a database or tablespace goes.
+ * Writing to the server must never block, because the server may be waiting for us to read.  We do
+ * wait for a client that does not read, as any backend does, but keep processing interrupts: replay
+ * of a database or tablespace drop waits until every process has acknowledged it.
  *
- * Rules:
- *	J8	who waits for an answer when the leader is lost, or this session ends, gets none: its
- *		transaction may have been committed.  Who waits for nothing gets 57P01
+ * If the server is lost or this backend is terminated while the client waits for a response, the
+ * connection is closed without an error message, because the transaction may have committed.  An
+ * idle client receives SQLSTATE 57P01 (rule J8).
  */
 #include "postgres.h"
 
@@ -39,31 +41,34 @@
 #include "base/compat.h"
 #include "proxy.h"
 
-/* Port keeps its layout without the GSSAPI headers, which a build need not have. */
+/* Avoid needing the GSSAPI headers.  The layout of struct Port is the same without them. */
 #undef ENABLE_GSS
 #include "libpq/auth.h"
 #include "libpq/libpq.h"
 
 #define CHUNK_SIZE			16384
-#define STARTUP_RESPONSE_MAX	(1024 * 1024)	/* a login trigger may say something */
-#define STARTUP_POLL_MS	200		/* whether the client is still there */
-#define IDLE_CHECK_MS		1000	/* of both: is that still the leader, and there? */
+#define STARTUP_RESPONSE_MAX	(1024 * 1024)	/* generous, since a login trigger may send
+												 * messages */
+#define STARTUP_POLL_MS	200		/* during startup, how often to check that client and target are
+								 * still there */
+#define IDLE_CHECK_MS		1000	/* without traffic for this long, check whether the server is
+									 * replaced or lost */
 
-/* Where in its messages one side is. */
+/* Current position within the protocol messages sent by the client or by the server. */
 typedef struct MessageTracker
 {
 	uint8		header[5];
-	int			header_length;		/* bytes of it */
-	uint32		body_remaining;			/* of the body */
+	int			header_length;	/* header bytes seen so far */
+	uint32		body_remaining;	/* body bytes still to come */
 	char		type;
 } MessageTracker;
 
 static MessageTracker client;
 static MessageTracker server;
-static int	pending_ready_count = 0;			/* ReadyForQuery that the client waits for */
-static char xact_status = 'I';	/* as the last one has said: idle, in one, in a failed one */
+static int	pending_ready_count = 0;	/* ReadyForQuery messages that the client is waiting for */
+static char xact_status = 'I';	/* status in the last ReadyForQuery: 'I', 'T' or 'E' */
 
-/* From the client to the server. */
+/* Data read from the client.  The bytes between "from" and "to" are not yet sent to the server. */
 static struct
 {
 	char		bytes[CHUNK_SIZE];
@@ -72,18 +77,21 @@ static struct
 }			to_server;
 
 static bool client_gone = false;
-static bool writing_to_client = false;	/* to the client: it may have a part of a message */
-static PgqProxyCancelKey cancel_key;			/* by which the session is cancelled there */
+static bool writing_to_client = false;	/* the client may have received a partial message */
+static PgqProxyCancelKey cancel_key;	/* cancel key of the backend on the server */
 
 #ifdef USE_OPENSSL
-static SSL *tls = NULL;			/* of the connection to the server; NULL: none */
+static SSL *tls = NULL;			/* TLS state of the server connection; NULL = no TLS */
 #endif
 
 static void process_proxy_interrupts(PGconn *conn);
 
-/* ---- the server ----------------------------------------------------------------------------- */
+/* ---- Server I/O ---- */
 
-/* Bytes; 0: none now; -1: the end. */
+/*
+ * Read from the server without blocking.  Returns the byte count, 0 if no data is available, or -1
+ * on EOF or error.
+ */
 static int
 server_read(PGconn *conn, char *bytes, int size)
 {
@@ -106,6 +114,10 @@ server_read(PGconn *conn, char *bytes, int size)
 	return n < 0 && (errno == EAGAIN || errno == EWOULDBLOCK || errno == EINTR) ? 0 : -1;
 }
 
+/*
+ * Write to the server without blocking.  Returns the byte count, 0 if it would block, or -1 on
+ * error.
+ */
 static int
 server_write(PGconn *conn, const char *bytes, int size)
 {
@@ -128,9 +140,11 @@ server_write(PGconn *conn, const char *bytes, int size)
 	return n < 0 && (errno == EAGAIN || errno == EWOULDBLOCK || errno == EINTR) ? 0 : -1;
 }
 
-/* ---- the client ----------------------------------------------------------------------------- */
+/* ---- Client I/O ---- */
 
-/* Waits until all of it is away. */
+/*
+ * Write all bytes to the client, processing interrupts while waiting.  Sets client_gone on failure.
+ */
 static void
 client_write(PGconn *conn, char *bytes, int size)
 {
@@ -160,6 +174,10 @@ client_write(PGconn *conn, char *bytes, int size)
 	writing_to_client = false;
 }
 
+/*
+ * Read from the client without blocking, and return the byte count.  Sets client_gone on EOF or
+ * error.
+ */
 static int
 client_read(char *bytes, int size)
 {
@@ -173,7 +191,10 @@ client_read(char *bytes, int size)
 	return n > 0 ? (int) n : 0;
 }
 
-/* What it has sent before it was answered lies in PostgreSQL's buffer. */
+/*
+ * Return data that the client sent before its login was answered, and that is already in
+ * PostgreSQL's receive buffer.
+ */
 static int
 read_buffered_client_bytes(char *bytes, int size)
 {
@@ -185,7 +206,7 @@ read_buffered_client_bytes(char *bytes, int size)
 	return n;
 }
 
-/* ---- messages ------------------------------------------------------------------------------- */
+/* ---- Message tracking ---- */
 
 static bool
 at_message_boundary(const MessageTracker *tracker)
@@ -193,7 +214,7 @@ at_message_boundary(const MessageTracker *tracker)
 	return tracker->header_length == 0 && tracker->body_remaining == 0;
 }
 
-/* The client has been answered all that it asked. */
+/* Return true if all client requests have been answered and no message is partially transferred. */
 static bool
 is_session_idle(void)
 {
@@ -201,8 +222,12 @@ is_session_idle(void)
 }
 
 /*
- * One Sync of a copy to the server is ignored if the copy began in the extended protocol: libpq
- * sends one before the data and one behind them, other drivers only the latter.
+ * Update the number of expected ReadyForQuery messages for a new message.  Query, FunctionCall and
+ * Sync each produce one.
+ *
+ * In the extended protocol, the server ignores a Sync sent during COPY FROM STDIN.  libpq sends one
+ * Sync before the data and one after it, while other drivers send only the latter.  A Sync after
+ * CopyDone or CopyFail is therefore counted only if no response is pending.
  */
 static void
 update_pending_ready_count(const MessageTracker *tracker, char previous_type)
@@ -214,6 +239,7 @@ update_pending_ready_count(const MessageTracker *tracker, char previous_type)
 		pending_ready_count++;
 }
 
+/* Advance the tracker over forwarded bytes, updating pending_ready_count and xact_status. */
 static void
 track_messages(MessageTracker *tracker, const char *bytes, int size)
 {
@@ -243,7 +269,7 @@ track_messages(MessageTracker *tracker, const char *bytes, int size)
 	}
 }
 
-/* ---- how a session begins ------------------------------------------------------------------- */
+/* ---- Session startup ---- */
 
 static void
 append_local_backend_key(StringInfo response)
@@ -260,8 +286,9 @@ append_local_backend_key(StringInfo response)
 }
 
 /*
- * 57P01 to 57P03: that server ends, or does not lead any more.  Another one may.  So may another
- * standby when one is full (53300).
+ * Return true if the fields of an ErrorResponse show that another server may accept the session.
+ * That is the case for SQLSTATE 57P0x (shutting down, or no longer the leader), and for 53300 (too
+ * many connections) if any standby will do.
  */
 static bool
 is_retryable_error(const char *fields, uint32 size)
@@ -277,15 +304,20 @@ is_retryable_error(const char *fields, uint32 size)
 	return false;
 }
 
+/* Outcome of starting the session on the server. */
 typedef enum StartupResult
 {
-	STARTUP_INCOMPLETE,				/* is to come */
+	STARTUP_INCOMPLETE,			/* more messages are expected */
 	STARTUP_READY,
-	STARTUP_REJECTED,			/* the client is to hear why */
-	STARTUP_RETRY			/* it is not */
+	STARTUP_REJECTED,			/* the server's error is passed to the client */
+	STARTUP_RETRY				/* try again without telling the client */
 } StartupResult;
 
-/* Moves what is for the client from one text to the other: whole messages. */
+/*
+ * Move the complete messages in "received" to the response for the client, up to ReadyForQuery or
+ * an error.  Authentication messages are dropped, and the server's cancel key is saved and replaced
+ * by ours.
+ */
 static StartupResult
 filter_startup_messages(StringInfo received, StringInfo response)
 {
@@ -319,6 +351,10 @@ filter_startup_messages(StringInfo received, StringInfo response)
 	return STARTUP_INCOMPLETE;
 }
 
+/*
+ * Send the ticket message and collect the server's startup messages.  Exits if the client
+ * disconnects.
+ */
 static StartupResult
 start_remote_session(PGconn *conn, const StringInfoData *message, StringInfo response, StringInfo received)
 {
@@ -354,12 +390,14 @@ start_remote_session(PGconn *conn, const StringInfoData *message, StringInfo res
 	return state == STARTUP_INCOMPLETE ? STARTUP_RETRY : state;
 }
 
-/* ---- signals -------------------------------------------------------------------------------- */
+/* ---- Interrupts ---- */
 
 /*
- * A cancel request is for the leader.  PostgreSQL would raise an error for it, which ends a process
- * that has no statement.  Hence the hold in pgq_proxy_run_session(): a second request may arrive while the
- * first is passed on.
+ * Process pending interrupts, forwarding a query cancel to the server.
+ *
+ * PostgreSQL would raise an ERROR for the cancel, which is fatal outside its main loop.
+ * pgq_proxy_run_session() therefore holds cancel interrupts, since a second request may arrive
+ * while we forward the first.
  */
 static void
 process_proxy_interrupts(PGconn *conn)
@@ -372,19 +410,28 @@ process_proxy_interrupts(PGconn *conn)
 	}
 	if (ProcDiePending)
 	{
-		/* a statement there would not notice that its client is gone */
+		/* Cancel a running statement, which would not notice that its client is gone. */
 		if (pending_ready_count > 0)
 			pgq_proxy_forward_cancel(PQsocket(conn), &cancel_key);
 		if (writing_to_client || pending_ready_count > 0 || !at_message_boundary(&server))
-			whereToSendOutput = DestNone;	/* J8 */
+
+			/*
+			 * Send no error message: the transaction may have committed, or the client may have a
+			 * partial message (rule J8).
+			 */
+			whereToSendOutput = DestNone;
 	}
 	CHECK_FOR_INTERRUPTS();
 	if (catchupInterruptPending)
 		ProcessCatchupInterrupt();
 }
 
-/* ---- both directions ------------------------------------------------------------------------ */
+/* ---- Main loop ---- */
 
+/*
+ * Create a set that waits for input from both sides or, without the client, for the server to be
+ * readable or writable.
+ */
 static WaitEventSet *
 create_wait_set(PGconn *conn, bool with_client)
 {
@@ -399,7 +446,10 @@ create_wait_set(PGconn *conn, bool with_client)
 	return set;
 }
 
-/* The server has gone.  Its last message may have said why, or the client has said goodbye. */
+/*
+ * Exit after losing the server.  An idle client receives SQLSTATE 57P01, unless it has sent
+ * Terminate or the server's last message was already an error.
+ */
 pg_noreturn static void
 exit_on_server_loss(void)
 {
@@ -412,7 +462,10 @@ exit_on_server_loss(void)
 	proc_exit(0);
 }
 
-/* True when there may be more at once. */
+/*
+ * Copy one chunk from the server to the client.  Returns true if more data may be available without
+ * waiting.
+ */
 static bool
 forward_to_client(PGconn *conn)
 {
@@ -426,7 +479,11 @@ forward_to_client(PGconn *conn)
 	return n == CHUNK_SIZE || (n > 0 && PQsslInUse(conn));
 }
 
-/* Likewise.  What the server said before it left is still to be read. */
+/*
+ * Copy one chunk from the client to the server.  Returns true if more data may be available without
+ * waiting.  If the write fails, sets *server_has_more so that the server's last messages are still
+ * read.
+ */
 static bool
 forward_to_server(PGconn *conn, bool *server_has_more)
 {
@@ -439,7 +496,10 @@ forward_to_server(PGconn *conn, bool *server_has_more)
 		track_messages(&client, to_server.bytes, to_server.to);
 		if (to_server.to == 0)
 			return false;
-		/* a cancel request that was answered before the client sent this is for what was before */
+		/*
+		 * Forward a pending cancel request first.  It was meant for the previous statement and must
+		 * not hit the one just read.
+		 */
 		if (QueryCancelPending)
 			process_proxy_interrupts(conn);
 	}
@@ -453,7 +513,10 @@ forward_to_server(PGconn *conn, bool *server_has_more)
 	return to_server.from == to_server.to && MyProcPort->ssl_in_use;
 }
 
-/* Whoever looks for idle or endless sessions on this server finds those that are. */
+/*
+ * Mirror the forwarded session's state in pg_stat_activity, so that idle and long-running sessions
+ * can be found on this server too.
+ */
 static void
 report_session_activity(const char *activity)
 {
@@ -470,6 +533,9 @@ report_session_activity(const char *activity)
 	shown = state;
 }
 
+/*
+ * Copy data in both directions until either side disconnects, then exit.
+ */
 pg_noreturn static void
 proxy_main_loop(PGconn *conn, const char *activity)
 {
@@ -493,7 +559,10 @@ proxy_main_loop(PGconn *conn, const char *activity)
 			continue;
 
 		report_session_activity(activity);
-		/* a server that comes to rest sends it away as any session that waits for its client */
+		/*
+		 * When idle, report the ClientRead wait event, so that a drain on this server disconnects
+		 * us like any other idle session.
+		 */
 		count = WaitEventSetWait(to_server.from < to_server.to ? only_server : both, IDLE_CHECK_MS, events,
 								 lengthof(events),
 								 is_session_idle() ? WAIT_EVENT_CLIENT_READ : PG_WAIT_EXTENSION);
@@ -510,6 +579,13 @@ proxy_main_loop(PGconn *conn, const char *activity)
 	proc_exit(0);
 }
 
+/*
+ * Send the ticket "message" on conn, then copy data between client and server until either
+ * disconnects, and exit.  "target" is the server's address, for display.
+ *
+ * Returns only if the server cannot accept the session at present.  The client has then received
+ * nothing, and *reason is set.
+ */
 void
 pgq_proxy_run_session(PGconn *conn, const char *target, const StringInfoData *message, char **reason)
 {
@@ -543,7 +619,7 @@ pgq_proxy_run_session(PGconn *conn, const char *target, const StringInfoData *me
 	to_server.to = read_buffered_client_bytes(to_server.bytes, CHUNK_SIZE);
 	track_messages(&client, to_server.bytes, to_server.to);
 
-	/* J3 */
+	/* Hold no snapshot or lock while forwarding, so that we never block replay (rule J3). */
 	AbortOutOfAnyTransaction();
 	MemoryContextSwitchTo(TopMemoryContext);
 	set_ps_display(activity);

@@ -1,18 +1,17 @@
 /*
  * proxy_keepalive.c
- *	  Notices that the host at the other end of a session that is passed on is lost.
+ *	  Detect the loss of the host at the other end of a forwarded session.
  *
- * A direct client that vanishes leaves one session behind.  A member that loses its power leaves
- * those of all its clients, maybe with locks, while these clients come back by another member.
- * For 15 minutes the kernel goes on sending what is not acknowledged.
+ * When a proxy loses power, the sessions of all its clients remain on the target, possibly holding
+ * locks, while those clients reconnect through another member.  The kernel would retransmit
+ * unacknowledged data for 15 minutes.
  *
- * TCP_USER_TIMEOUT would end that, but also connections whose other side is there, and reads
- * nothing: a client with a page of rows to think about, a server whose statement takes long.
+ * TCP_USER_TIMEOUT would shorten that, but it also closes connections whose peer is alive and
+ * merely not reading, such as a client that is processing a batch of rows or a server that is
+ * running a long statement.  We check the retransmission count instead, so that forwarded sessions
+ * end if and only if the host is lost (rule J11).
  *
- * Not here: a leader that another one has replaced (proxy.c).
- *
- * Rules:
- *	J11	sessions that a member has passed on end when its host is lost, and only then
+ * Runs in the backends at both ends.  proxy.c detects a leader that has been replaced.
  */
 #include "postgres.h"
 
@@ -26,18 +25,26 @@
 
 #include "proxy.h"
 
-/* Port keeps its layout without the GSSAPI headers, which a build need not have. */
+/* Avoid needing the GSSAPI headers.  The layout of struct Port is the same without them. */
 #undef ENABLE_GSS
 #include "libpq/libpq.h"
 
-#define LOST_AFTER_RETRANSMITS		6		/* each after twice the time: 13 s between two hosts of a site */
+#define LOST_AFTER_RETRANSMITS		6	/* with exponential backoff, about 13 s on a local
+										 * network */
 #define CHECK_INTERVAL_MS			5000
 
-/* When nothing is to be acknowledged, as in the sessions between members (base/conninfo.c). */
+/*
+ * TCP keepalives detect a lost host when no data is in flight.  The values match those of other
+ * connections between members (base/conninfo.c).
+ */
 #define KEEPALIVE_IDLE_S			5
 #define KEEPALIVE_INTERVAL_S		2
 #define KEEPALIVE_COUNT			3
 
+/*
+ * Return true if the peer has not acknowledged data on this TCP socket after LOST_AFTER_RETRANSMITS
+ * retransmissions.  Safe to call in a signal handler.
+ */
 bool
 pgq_proxy_is_peer_unreachable(int sock)
 {
@@ -48,7 +55,10 @@ pgq_proxy_is_peer_unreachable(int sock)
 		info.tcpi_unacked > 0 && info.tcpi_retransmits >= LOST_AFTER_RETRANSMITS;
 }
 
-/* At any moment: the session finds that its client has gone. */
+/*
+ * Timeout handler: shut down the client socket if the proxy's host is lost.  This is safe at any
+ * time, and the backend then sees an ordinary client disconnect.
+ */
 static void
 shutdown_socket_if_peer_lost(void)
 {
@@ -56,6 +66,7 @@ shutdown_socket_if_peer_lost(void)
 		(void) shutdown(MyProcPort->sock, SHUT_RDWR);
 }
 
+/* Set a TCP keepalive option on the client socket, unless the user has configured a value. */
 static void
 set_keepalive_default(int option, int value, int configured)
 {
@@ -63,6 +74,11 @@ set_keepalive_default(int option, int value, int configured)
 		(void) setsockopt(MyProcPort->sock, IPPROTO_TCP, option, &value, sizeof(value));
 }
 
+/*
+ * On the target, enable TCP keepalives and a periodic check that ends the session if the proxy's
+ * host is lost.  Must be called again at the end of each transaction, because error recovery
+ * cancels all timeouts.
+ */
 void
 pgq_proxy_arm_peer_check(void)
 {
@@ -70,7 +86,10 @@ pgq_proxy_arm_peer_check(void)
 
 	if (watch == MAX_TIMEOUTS)
 	{
-		/* PostgreSQL notes what it finds first: the session shows the defaults that others have */
+		/*
+		 * Make PostgreSQL cache the system defaults before we change them, so that SHOW reports the
+		 * same values as in other sessions.
+		 */
 		(void) pq_getkeepalivesidle(MyProcPort);
 		(void) pq_getkeepalivesinterval(MyProcPort);
 		(void) pq_getkeepalivescount(MyProcPort);

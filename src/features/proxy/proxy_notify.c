@@ -1,10 +1,11 @@
 /*
  * proxy_notify.c
- *	  On the leader: the client of another member recognizes its own notifications.
+ *	  Rewrite the sender PID in the notifications of a forwarded session.
  *
- * Drivers and applications that ignore those compare the process in a notification with that of
- * their session.  The client knows the process of its member, by which it sends cancel requests,
- * and PostgreSQL names the one here.
+ * Drivers and applications recognize their own notifications by comparing the sender PID with that
+ * of their session.  A forwarded client knows the PID of its backend on the proxy, to which it
+ * sends cancel requests, but PostgreSQL reports the PID on the target.  The target's backend
+ * therefore wraps PqCommMethods and substitutes the proxy's PID.
  */
 #include "postgres.h"
 
@@ -13,7 +14,7 @@
 
 #include "proxy.h"
 
-/* Port keeps its layout without the GSSAPI headers, which a build need not have. */
+/* Avoid needing the GSSAPI headers.  The layout of struct Port is the same without them. */
 #undef ENABLE_GSS
 #include "libpq/libpq.h"
 
@@ -21,7 +22,7 @@
 
 static const PQcommMethods *previous;
 static PQcommMethods methods;
-static uint32 proxy_pid;			/* to the client, in the order of the network */
+static uint32 proxy_pid;		/* PID that the client knows, in network byte order */
 
 static int
 putmessage_rewriting_pid(char type, const char *body, size_t size)
@@ -40,6 +41,10 @@ putmessage_rewriting_pid(char type, const char *body, size_t size)
 	return result;
 }
 
+/*
+ * Make the notifications that this backend sends to its own client carry the given PID instead of
+ * MyProcPid.  Call at most once per session.
+ */
 void
 pgq_proxy_set_notify_pid(uint32 pid)
 {

@@ -1,17 +1,20 @@
 /*
  * proxy_role.c
- *	  The role as which members log in with the session of a client.
+ *	  Maintain the proxy role, as which members log in to forward a session.
  *
- * Its password is made from the members' one, and it is not permitted to log in.  PostgreSQL
- * compares the password first, and proxy_accept.c puts the name of the client in place in between.
- * So the password alone opens no session, nor does it on a server without this library.
+ * The role is NOLOGIN, and its password is derived from that of the replication role.  PostgreSQL
+ * verifies the password before it checks LOGIN, and proxy_accept.c substitutes the client's name in
+ * between.  The password alone therefore opens no session, even on a server that has not loaded
+ * this library.
  *
- * The leader makes the role when it sees the first session with quorum.connect_to, also if none is
- * passed on: so each member knows that a client may have one name for all of them (client_disconnect.c).
- * The role gets that password when it has another one: behind an update, a dump of another cluster,
- * a DROP ROLE, a change by hand.  Members that need none give it none.
+ * The leader creates the role, in a background worker, when it sees the first session with
+ * quorum.connect_to, even if that session is not forwarded.  The role's existence tells every
+ * member that clients may use a single host name for all members (client_disconnect.c).  The leader
+ * also repairs the role if it is missing or has the wrong password, as after an update, a restored
+ * dump of another cluster, DROP ROLE or a manual change.  If the members use no password, the role
+ * gets none.
  *
- * Not here: a new password for all members (settings/rotation_funcs.c).
+ * Password rotation for all members is in settings/rotation_funcs.c.
  */
 #include "postgres.h"
 
@@ -41,18 +44,27 @@
 #include "features/settings/settings.h"
 #include "proxy.h"
 
-/* Port keeps its layout without the GSSAPI headers, which a build need not have. */
+/* Avoid needing the GSSAPI headers.  The layout of struct Port is the same without them. */
 #undef ENABLE_GSS
 #include "libpq/auth.h"
 
 #define ROLE_RETRY_INTERVAL_US	UINT64CONST(1000000)
 
+/*
+ * Return true if the proxy role exists, which means that quorum.connect_to has been used in this
+ * cluster.  Requires catalog access.
+ */
 bool
 pgq_proxy_role_exists(void)
 {
 	return OidIsValid(get_role_oid(PGQ_PROXY_ROLE, true));
 }
 
+/*
+ * Derive the proxy role's passwords from those of the replication role, taken from quorum.conninfo
+ * or else from the password file.  There are two during a rotation.  The caller should wipe the
+ * result after use.
+ */
 void
 pgq_proxy_get_role_passwords(PgqPasswords *passwords)
 {
@@ -72,7 +84,7 @@ pgq_proxy_get_role_passwords(PgqPasswords *passwords)
 	explicit_bzero(password, sizeof(password));
 }
 
-/* The role is there, and has the password of the members if they have one. */
+/* Return true if the proxy role exists and has one of these passwords, if there are any. */
 static bool
 is_role_up_to_date(const PgqPasswords *passwords)
 {
@@ -88,7 +100,10 @@ is_role_up_to_date(const PgqPasswords *passwords)
 	return passwords->count == 0 && pgq_proxy_role_exists();
 }
 
-/* Strangers, who do not know the secret of the cluster, make no role. */
+/*
+ * Return true if application_name shows that the client knows the cluster secret.  Other clients
+ * must not be able to trigger creation of the role.
+ */
 static bool
 is_login_from_member(const Port *port)
 {
@@ -97,6 +112,10 @@ is_login_from_member(const Port *port)
 	return text != NULL && strcmp(text, PGQ_PROXY_APPLICATION_NAME) == 0;
 }
 
+/*
+ * If a member has failed to authenticate as the proxy role and this server is the leader, start
+ * creating or repairing the role so that a retry succeeds.  Called from ClientAuthentication_hook.
+ */
 void
 pgq_proxy_on_auth_failure(const Port *port)
 {
@@ -104,7 +123,10 @@ pgq_proxy_on_auth_failure(const Port *port)
 		pgq_proxy_ensure_role(get_database_oid(port->database_name, true));
 }
 
-/* Many clients may be refused at once, and processes for this are few. */
+/*
+ * Return true for at most one backend per ROLE_RETRY_INTERVAL_US.  Many logins may fail at once,
+ * and background worker slots are scarce.
+ */
 static bool
 try_claim_role_update(void)
 {
@@ -115,6 +137,11 @@ try_claim_role_update(void)
 		pg_atomic_compare_exchange_u64(&pgq_shared->proxy_role_attempt_at, &last, now);
 }
 
+/*
+ * If the proxy role is missing or has the wrong password, start a background worker that fixes it,
+ * connected to the given database.  Does not wait for the worker, and only logs a failure to start
+ * it.  Does nothing unless this server is a leader that accepts clients.
+ */
 void
 pgq_proxy_ensure_role(Oid database)
 {
@@ -143,15 +170,22 @@ execute_role_ddl(const char *sql)
 }
 
 /*
- * Several members may have asked at once: the first one makes the role.  They wait for each other,
- * and not for who changes a role of his own: everybody may, and keep that transaction open.
+ * Entry point of the background worker that creates the proxy role or resets its password.  The
+ * argument is the OID of the database to connect to.
+ *
+ * Several of these workers may run at once, so they serialize on an object lock for pg_authid with
+ * InvalidOid.  A table lock would also wait for any user who has altered their own role and left
+ * the transaction open.
  */
 void
 pgq_relay_role_main(Datum database)
 {
 	PgqPasswords passwords;
 
-	/* H297 */
+	/*
+	 * The default SIGTERM handler exits immediately, which would cause a PANIC during commit
+	 * (hazard H297).
+	 */
 	pqsignal(SIGTERM, die);
 	BackgroundWorkerUnblockSignals();
 	pgq_bgworker_connect(NULL, DatumGetObjectId(database));
@@ -184,9 +218,13 @@ pgq_relay_role_main(Datum database)
 }
 
 /*
- * Before 16 who has CREATEROLE can make itself a member of each role that is no superuser.  With
- * REPLICATION a role copies all data, and the members' own sessions are about one server.  Only
- * catalogs that all databases share are read: a session looks at this before it has a database.
+ * Return true if the role has REPLICATION, or is a member of pg_execute_server_program,
+ * pg_write_server_files or any role with SUPERUSER or CREATEROLE (rule J6).  Reads shared catalogs
+ * only, so it can be called before a database is selected.
+ *
+ * Before PostgreSQL 16, CREATEROLE allows a role to join any role that is not a superuser.
+ * REPLICATION allows copying all data, and the members' own sessions with that attribute are meant
+ * for one particular server.
  */
 bool
 pgq_role_is_privileged(Oid role)

@@ -1,9 +1,10 @@
 /*
  * proxy_routing.c
- *	  Which standby gets a session that wants one.
+ *	  Choose the target for a session with quorum.connect_to = standby.
  *
- * A healthy one: in the zone of this server, which the client has chosen, rather than in another
- * one, then the one that is least behind.  Chance chooses among those that are about level.
+ * Only healthy standbys are eligible.  We prefer the zone of this server, since the client chose to
+ * connect here, and then the lowest replay lag.  Standbys with similar lag are chosen at random.
+ * Runs in the forwarding backend.
  */
 #include "postgres.h"
 
@@ -12,7 +13,7 @@
 #include "core/quorum_members.h"
 #include "proxy.h"
 
-/* What one lacks more than another, in bytes, without being worse. */
+/* Replay lag is compared in units of this size, so that small differences do not matter. */
 #define LAG_BUCKET_BYTES		(1024 * 1024)
 
 #define OTHER_ZONE_PENALTY	(UINT64CONST(1) << 60)
@@ -27,7 +28,7 @@ is_eligible_standby(const QuorumView *view, const QuorumMemberView *member)
 		(member->lacks & (QUORUM_DEGRADED_SESSIONS | QUORUM_DEGRADED_DATABASE)) == 0;
 }
 
-/* Lower is better. */
+/* Rank a standby by zone and then by replay lag.  Lower is better. */
 static uint64
 rank_standby(const QuorumMemberView *member, const QuorumMemberView *self, const QuorumMemberView *leader)
 {
@@ -39,6 +40,10 @@ rank_standby(const QuorumMemberView *member, const QuorumMemberView *self, const
 	return behind / LAG_BUCKET_BYTES + (near ? 0 : OTHER_ZONE_PENALTY);
 }
 
+/*
+ * Store in *target the best healthy standby that is not among the first "tries" entries of "tried".
+ * Returns false if there is none or no leader is known.
+ */
 bool
 pgq_proxy_choose_standby(const QuorumView *view, const QuorumNodeId *tried, int tries,
 					   QuorumMember *target)

@@ -1,19 +1,27 @@
 /*
  * proxy_ticket.c
- *	  Reads and writes tickets: whose session it is that a member passes on.
+ *	  Encode and decode tickets, which describe the client of a forwarded session.
  *
- * Each value is a line: its length, a colon, its bytes.  What a client says in its options may
- * have line breaks.
+ * A ticket is a header line followed by the fields of PgqTicketField and then the client's
+ * settings.  Each value is written as "<length>:<bytes>\n"; the length is needed because client
+ * options may contain newlines.
  *
- * Not here: who may read and write them (settings/encrypt.c), nor what is in them (proxy.c).
+ * proxy.c supplies the values, and settings/encrypt.c encrypts the result.
  */
 #include "postgres.h"
 
 #include "proxy.h"
 
-/* No number: a sealed text of another kind begins with one (settings/canary.c). */
+/*
+ * The header must not start with a digit, to distinguish a ticket from the messages that
+ * settings/canary.c encrypts with the same secret.
+ */
 static const char ticket_header[] = "session 1\n";
 
+/*
+ * Initialize "text" as an empty ticket.  The caller then appends the fields in the order of
+ * PgqTicketField, followed by the name and value of each setting.
+ */
 void
 pgq_proxy_ticket_init(StringInfo text)
 {
@@ -21,13 +29,19 @@ pgq_proxy_ticket_init(StringInfo text)
 	appendStringInfoString(text, ticket_header);
 }
 
+/*
+ * Append one length-prefixed value to a ticket.
+ */
 void
 pgq_proxy_ticket_append(StringInfo text, const char *value)
 {
 	appendStringInfo(text, "%zu:%s\n", strlen(value), value);
 }
 
-/* The next value, which gets an end; NULL = there is none, or it is cut. */
+/*
+ * NUL-terminate and return the next value, advancing *rest.  Returns NULL if it is missing or
+ * malformed.
+ */
 static char *
 parse_next_value(char **rest)
 {
@@ -44,6 +58,10 @@ parse_next_value(char **rest)
 	return value;
 }
 
+/*
+ * Parse a ticket in place, leaving *ticket pointing into "text".  Returns false if the text is not
+ * a well-formed ticket in this release's format.
+ */
 bool
 pgq_proxy_ticket_parse(char *text, PgqTicket *ticket)
 {
