@@ -1,9 +1,10 @@
 /*
  * cache_share.c
- *	  On a standby: how much of the system's cache its own readers need.
+ *	  Estimate how much page cache a standby must leave to its own queries.
  *
- * They cannot need more of it than they have read from files lately, which PostgreSQL counts for
- * each database.  Replay is not among them, as it has no session in a database.
+ * Local sessions cannot need more cache than they have recently read from files, which PostgreSQL
+ * counts per database.  Reads by replay are not included, because the startup process is not
+ * connected to a database.  Runs in the prewarm background worker.
  */
 #include "postgres.h"
 
@@ -12,14 +13,23 @@
 #include "compat_prewarm.h"
 #include "prewarm.h"
 
-/* Readers that have only just begun find a tenth of the memory, and none get more than half. */
+/*
+ * Local sessions get at least a tenth of the memory, in case they have only just started, and at
+ * most half.
+ */
 #define MIN_SHARE_DIVISOR		10
 #define MAX_SHARE_DIVISOR		2
 
-/* Each list forgets a sixteenth of what was read before it: after an hour half is forgotten. */
+/*
+ * The sum of recent reads decays by a sixteenth with each page list, which halves it in about an
+ * hour.
+ */
 #define DECAY_DIVISOR			16
 
-/* Bytes that sessions did not find in PostgreSQL's buffers, since its statistics began. */
+/*
+ * Return the bytes that sessions in all databases have read from outside shared buffers since the
+ * statistics were reset.
+ */
 static uint64
 total_buffer_miss_bytes(void)
 {
@@ -44,6 +54,11 @@ total_buffer_miss_bytes(void)
 	return blocks * BLCKSZ;
 }
 
+/*
+ * Return how many of the available "memory" bytes to leave to this standby's own sessions; half if
+ * track_counts is off.  Updates the decaying sum of recent reads, so it must be called once per
+ * page list.
+ */
 uint64
 pgq_prewarm_reserve_for_sessions(uint64 memory)
 {
@@ -51,7 +66,7 @@ pgq_prewarm_reserve_for_sessions(uint64 memory)
 	uint64		before = pg_atomic_exchange_u64(&pgq_prewarm->session_bytes_total, total);
 	uint64		recent = pg_atomic_read_u64(&pgq_prewarm->session_bytes_recent);
 
-	/* The sum falls when somebody resets the statistics, or drops a database. */
+	/* The total decreases when statistics are reset or a database is dropped. */
 	recent += total - (total >= before ? before : 0) - recent / DECAY_DIVISOR;
 	recent = Min(recent, memory);
 	pg_atomic_write_u64(&pgq_prewarm->session_bytes_recent, recent);

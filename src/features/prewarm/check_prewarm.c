@@ -1,13 +1,17 @@
 /*
  * check_prewarm.c
- *	  What quorum.check() says of the next leader: how many of the pages in use it has in memory.
+ *	  quorum.check(): page cache state of the next leader.
  */
 #include "postgres.h"
 
 #include "core/quorum_members.h"
 #include "prewarm.h"
 
-/* Only a leader knows it; a member that has had no list yet says nothing. */
+/*
+ * Report what percentage of the leader's cached pages the likely successor has in memory.  Reports
+ * only on the leader, and only once the successor has processed a page list.  Called by
+ * quorum.check() for topic "failover".
+ */
 void
 pgq_check_prewarm(PgqReportFinding found, const QuorumView *view)
 {

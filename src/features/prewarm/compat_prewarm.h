@@ -1,13 +1,16 @@
 /*
  * compat_prewarm.h
- *	  What differs between releases of PostgreSQL in its statistics and its buffers.
+ *	  Differences between PostgreSQL major versions in statistics and buffer internals.
  */
 #ifndef PGQ_COMPAT_PREWARM_H
 #define PGQ_COMPAT_PREWARM_H
 
 #include "base/compat.h"
 
-/* Statistics: 16 renamed them, and notes the last scan of a table.  18 has room for larger keys. */
+/*
+ * Field names in the cumulative statistics.  PostgreSQL 16 renamed them and added the time of a
+ * table's last scan; PostgreSQL 18 widened the object ID in the hash key.
+ */
 #if PG_VERSION_NUM >= 160000
 #define PGQ_STAT_LIVE			live_tuples
 #define PGQ_STAT_DEAD			dead_tuples
@@ -42,7 +45,7 @@
 #define PGQ_STAT_OBJECT			objoid
 #endif
 
-/* The page that a buffer has: its files, and its fork. */
+/* Relation file and fork of the page in a shared buffer. */
 #if PG_VERSION_NUM >= 160000
 #define pgq_buffer_files(buffer)	BufTagGetRelFileLocator(&(buffer)->tag)
 #define pgq_buffer_fork(buffer)		BufTagGetForkNum(&(buffer)->tag)
@@ -51,7 +54,7 @@
 #define pgq_buffer_fork(buffer)		((buffer)->tag.forkNum)
 #endif
 
-/* How often its page was used since the clock hand came by.  19 has a wider state. */
+/* Clock-sweep usage count of a shared buffer.  PostgreSQL 19 widened the state word. */
 #if PG_VERSION_NUM >= 190000
 #define pgq_buffer_usage_count(buffer)		BUF_STATE_GET_USAGECOUNT(pg_atomic_read_u64(&(buffer)->state))
 #else

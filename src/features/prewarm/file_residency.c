@@ -1,8 +1,9 @@
 /*
  * file_residency.c
- *	  One file in pieces of 128 kB: which of them does the system have in its cache?
+ *	  Determine which 128 kB chunks of a file are in the OS page cache.
  *
- * Only who owns a file is told.  ZFS and direct I/O have no such cache: then nothing is in it.
+ * We use mincore(), which gives this information only to the file's owner.  ZFS and direct I/O
+ * bypass the page cache, so nothing is reported as cached there.
  */
 #include "postgres.h"
 
@@ -13,6 +14,10 @@
 
 #include "prewarm.h"
 
+/*
+ * Open a file and record which of its pages are cached.  Returns false, leaving nothing to close,
+ * if it is not a non-empty regular file or cannot be opened or mapped.
+ */
 bool
 pgq_residency_open(PgqFileResidency *residency, const char *path)
 {
@@ -45,19 +50,25 @@ pgq_residency_open(PgqFileResidency *residency, const char *path)
 	return false;
 }
 
-/* The last piece of a file may have fewer. */
+/* Return the number of OS pages in a chunk.  The last chunk of a file may be shorter. */
 static int
 pages_in_chunk(const PgqFileResidency *residency, int chunk)
 {
 	return Min(residency->pages_per_chunk, residency->page_count - chunk * residency->pages_per_chunk);
 }
 
+/*
+ * Return the bytes of memory that a chunk occupies when it is fully cached.
+ */
 int
 pgq_residency_chunk_bytes(const PgqFileResidency *residency, int chunk)
 {
 	return pages_in_chunk(residency, chunk) * (PGQ_CHUNK_SIZE / residency->pages_per_chunk);
 }
 
+/*
+ * Return the percentage of a chunk's pages that were cached when the file was opened.
+ */
 int
 pgq_residency_cached_percent(const PgqFileResidency *residency, int chunk)
 {
@@ -69,6 +80,9 @@ pgq_residency_cached_percent(const PgqFileResidency *residency, int chunk)
 	return 100 * cached / count;
 }
 
+/*
+ * Close the file and free its residency map.
+ */
 void
 pgq_residency_close(PgqFileResidency *residency)
 {

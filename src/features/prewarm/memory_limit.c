@@ -1,10 +1,11 @@
 /*
  * memory_limit.c
- *	  How much memory this server may fill with pages of files, and whether others need it.
+ *	  Memory available for the page cache, including cgroup limits.
  *
- * The system may have more than the group of processes that a unit (MemoryMax) or a container puts
- * the server into.  A container sees its own group as the first one, or the path that it has on
- * the host, which does not exist there.
+ * A systemd unit (MemoryMax) or a container may limit the server to less memory than the host has.
+ * Inside a container, the server's cgroup appears as the root, and /proc/self/cgroup may show a
+ * host path that does not exist there.  We therefore check the root as well as every level of that
+ * path.  Runs in the prewarm background worker.
  */
 #include "postgres.h"
 
@@ -13,16 +14,19 @@
 
 #define CGROUP_ROOT			"/sys/fs/cgroup"
 
-/* Percent of the last ten seconds in which somebody waited for memory. */
+/*
+ * Memory pressure threshold: the percentage of the last ten seconds in which some task was stalled
+ * on memory (PSI avg10).
+ */
 #define PRESSURE_MAX	10.0
 
-/* The two versions of the kernel's groups. */
+/* File names and keys of one cgroup version (v2 or v1). */
 typedef struct CgroupLayout
 {
-	const char *line;			/* how its line in /proc/self/cgroup begins, behind the number */
+	const char *line;			/* start of its line in /proc/self/cgroup, after the hierarchy ID */
 	const char *directory;
 	const char *limit;
-	const char *used[2];		/* in memory.stat: what cannot be given back */
+	const char *used[2];		/* keys in memory.stat for unreclaimable memory */
 } CgroupLayout;
 
 static const CgroupLayout cgroup_layouts[] = {
@@ -30,7 +34,10 @@ static const CgroupLayout cgroup_layouts[] = {
 	{":memory:/", CGROUP_ROOT "/memory", "memory.limit_in_bytes", {"\ntotal_rss ", "\ntotal_shmem "}},
 };
 
-/* A number behind a word in one of the kernel's lists; -1 = it is not there. */
+/*
+ * Return the number that follows "key" in a kernel file, or -1.  A newline at the start of the key
+ * also matches the start of the file.
+ */
 static int64
 read_keyed_number(const char *path, const char *key)
 {
@@ -46,7 +53,10 @@ read_keyed_number(const char *path, const char *key)
 	return end == line ? -1 : value;
 }
 
-/* What is left in that group, of its limit. */
+/*
+ * Return a cgroup's memory limit minus its unreclaimable memory, or PG_INT64_MAX if it has no
+ * limit.
+ */
 static int64
 cgroup_available_bytes(const CgroupLayout *version, const char *group)
 {
@@ -56,14 +66,17 @@ cgroup_available_bytes(const CgroupLayout *version, const char *group)
 	snprintf(path, sizeof(path), "%s%s/%s", version->directory, group, version->limit);
 	left = read_keyed_number(path, "\n");
 	if (left < 0)
-		return PG_INT64_MAX;	/* none, or "max" */
+		return PG_INT64_MAX;	/* the file is missing or contains "max" */
 	snprintf(path, sizeof(path), "%s%s/memory.stat", version->directory, group);
 	for (size_t i = 0; i < lengthof(version->used); i++)
 		left -= Max(0, read_keyed_number(path, version->used[i]));
 	return Max(0, left);
 }
 
-/* Also in the groups above: each has a limit of its own. */
+/*
+ * Return the minimum available memory over this process's cgroup and its ancestors, each of which
+ * has its own limit.
+ */
 static int64
 cgroup_path_available_bytes(const CgroupLayout *version)
 {
@@ -81,6 +94,10 @@ cgroup_path_available_bytes(const CgroupLayout *version)
 	return left;
 }
 
+/*
+ * Return true if tasks on this host have recently been stalled on memory, according to
+ * /proc/pressure/memory.  Returns false if that file is unavailable.
+ */
 bool
 pgq_memory_is_under_pressure(void)
 {
@@ -91,7 +108,10 @@ pgq_memory_is_under_pressure(void)
 		(value = strstr(text, "avg10=")) != NULL && strtod(value + strlen("avg10="), NULL) >= PRESSURE_MAX;
 }
 
-/* What could be had without swapping. */
+/*
+ * Return how many bytes of page cache this server can use without causing swapping: MemAvailable,
+ * or less if a cgroup limits it.
+ */
 int64
 pgq_memory_available_for_cache(void)
 {

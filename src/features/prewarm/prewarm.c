@@ -1,9 +1,11 @@
 /*
  * prewarm.c
- *	  When the leader tells what only its memory has, and how long a planned change waits for it.
+ *	  Schedule the leader's prewarm records, and prewarm the target of a switchover.
  *
- * Background workers do the work and end: the worker answers for the lease.  Only the last counters
- * before a planned change are the worker's, as they have to come behind the last session.
+ * The quorum worker decides when counters and page lists are due.  It must not block, because it
+ * renews the leader lease, so a short-lived background worker writes them (prewarm_worker.c).  The
+ * exception is the final counters record before a switchover: the quorum worker writes that one
+ * itself, because it must follow the last session's changes.
  */
 #include "postgres.h"
 
@@ -17,42 +19,54 @@
 #include "core/quorum_members.h"
 #include "prewarm.h"
 
-/* What a kill may cost. */
+/* Interval between counters records.  A crash loses this much of the statistics. */
 #define COUNTERS_INTERVAL_US		UINT64CONST(60000000)
 
-/* It may have had nothing to tell. */
+/*
+ * Retry interval while no counters record follows the last checkpoint.  The previous attempt may
+ * have had nothing to write.
+ */
 #define COUNTERS_RETRY_US		UINT64CONST(2000000)
 
 /*
- * What is told is a hundredth of the WAL, or so many bytes a second: with 100,000 tables an idle
- * server would fill its archive.
+ * Prewarm records are limited to 1% of the WAL volume or, if there is little other WAL, to
+ * IDLE_WAL_BYTES_PER_S.  Otherwise an idle server with 100,000 tables would fill its archive.
  */
 #define WAL_SHARE_DIVISOR		100
 #define IDLE_WAL_BYTES_PER_S		256
 
 /*
- * Clients wait for the last counters, too: some 10 ms for 20,000 tables.  With more of them those
- * from right before the planned change have to do.
+ * Clients wait while the final counters record is written, about 10 ms for 20,000 tables.  A larger
+ * record than this is instead written before the switchover starts.
  */
 #define FINAL_COUNTERS_MAX_BYTES	(512 * 1024)
 
-/* Of the time of one processor the list of pages takes a two-hundredth at most. */
+/*
+ * Minimum interval between page lists.  It is extended so that building them uses at most 1/200 of
+ * one CPU.
+ */
 #define PAGES_INTERVAL_US		UINT64CONST(300000000)
 #define SCAN_CPU_DIVISOR		200
 
-/* Where nothing is written, and the next leader has a list: its clients may read other things. */
+/*
+ * Interval between page lists if no WAL is written and the successor already has a list.  Read-only
+ * clients may still change what is cached.
+ */
 #define PAGES_IDLE_INTERVAL_US	UINT64CONST(3600000000)
 
-/* So much is read in a moment: nobody waits for it. */
+/*
+ * A switchover does not wait for prewarming if the listed chunks total no more than this, since
+ * they are read quickly.
+ */
 #define NO_WAIT_BELOW_BYTES		(UINT64CONST(64) * 1024 * 1024)
 
 /*
- * Of the time that a planned change waits.  With a terabyte of files the list takes seconds, and
- * the target needs as long to see what it lacks.
+ * Building the page list may take at most a quarter of the time that a switchover waits.  With a
+ * terabyte of files it takes seconds, and the target needs as long to find what it is missing.
  */
 #define SCAN_TIME_DIVISOR		4
 
-/* A planned change that waits longer says so. */
+/* A switchover that waits longer than this for prewarming sends a NOTICE. */
 #define NOTICE_AFTER_US	UINT64CONST(500000)
 #define POLL_INTERVAL_MS			10
 
@@ -60,6 +74,9 @@ PgqPrewarmShared    *pgq_prewarm = NULL;
 bool		pgq_keep_warm = true;
 static int	warm_up_timeout_ms = 10000;
 
+/*
+ * Define the prewarm settings and register the shared memory.  Called from _PG_init().
+ */
 void
 pgq_prewarm_init(void)
 {
@@ -77,14 +94,20 @@ pgq_prewarm_init(void)
 	pgq_shmem_register_block(&block);
 }
 
-/* How long a record of this size has to wait for the next one, as there is little other WAL. */
+/*
+ * Return the minimum interval after a prewarm record of this size that ends at "end".  It is 0 once
+ * enough other WAL has been written.
+ */
 static uint64
 rate_limit_interval_us(XLogRecPtr end, uint64 size)
 {
 	return GetXLogInsertRecPtr() - end >= size * WAL_SHARE_DIVISOR ? 0 : size * USECS_PER_SEC / IDLE_WAL_BYTES_PER_S;
 }
 
-/* Recovery may start at the last checkpoint, so a record has to stand behind each of them. */
+/*
+ * Return true if a counters record should be written.  One must follow each checkpoint's redo LSN,
+ * because recovery may start there.
+ */
 static bool
 counters_are_due(uint64 now, uint64 logged_at)
 {
@@ -107,7 +130,10 @@ pages_are_due(uint64 now, uint64 logged_at)
 	return pgq_keep_warm && now >= logged_at + Max(pause, rate_limit_interval_us(end, size));
 }
 
-/* A member that has just become the next leader, or started, has none. */
+/*
+ * Return false if the likely successor has not processed a page list yet, for example because it
+ * has just started or has just become the successor.
+ */
 static bool
 successor_has_page_list(const QuorumView *view)
 {
@@ -116,13 +142,18 @@ successor_has_page_list(const QuorumView *view)
 	return successor == NULL || successor->warm != 0;
 }
 
+/*
+ * On a leader whose gate is open, start a background worker to write the counters or the page list
+ * if either is due.  Called once a second in the quorum worker.
+ */
 void
 pgq_prewarm_tick(const QuorumView *view)
 {
 	static BackgroundWorkerHandle *process = NULL;
 	static uint64 counters_at = 0;
 	static uint64 pages_at = 0;
-	static uint64 unconditional_at = 0;	/* also if nothing had been written */
+	static uint64 unconditional_at = 0;	/* when a page list was last requested regardless of WAL
+										 * activity */
 	PgqBgworkerSpec		job = {"pg_quorum warm", "pgq_warm_main", BgWorkerStart_RecoveryFinished, false, 0};
 	uint64		now = pgq_now_mono();
 	int			tasks;
@@ -130,7 +161,9 @@ pgq_prewarm_tick(const QuorumView *view)
 	if (!view->gate_open || pgq_gate_just_opened() || pgq_bgworker_is_running(&process))
 		return;
 	if (pages_at == 0)
-		pages_at = now - PAGES_INTERVAL_US + COUNTERS_INTERVAL_US;	/* its clients have to come back first */
+
+		/* Delay the first list by a minute, until the clients have reconnected. */
+		pages_at = now - PAGES_INTERVAL_US + COUNTERS_INTERVAL_US;
 	tasks = (counters_are_due(now, counters_at) ? PGQ_PREWARM_LOG_COUNTERS : 0) |
 		(pages_are_due(now, pages_at) ? PGQ_PREWARM_LOG_PAGES : 0);
 	if ((tasks & PGQ_PREWARM_LOG_PAGES) != 0 && successor_has_page_list(view) && now < unconditional_at + PAGES_IDLE_INTERVAL_US)
@@ -150,6 +183,10 @@ is_counters_record_small(void)
 	return pg_atomic_read_u32(&pgq_prewarm->counters_size) <= FINAL_COUNTERS_MAX_BYTES;
 }
 
+/*
+ * Write and flush the counters one last time, unless the record would be too large.  Called in the
+ * quorum worker just before the leader blocks WAL writes to hand over.
+ */
 void
 pgq_prewarm_log_final_counters(void)
 {
@@ -157,6 +194,10 @@ pgq_prewarm_log_final_counters(void)
 		pgq_vacuum_stats_log(true);
 }
 
+/*
+ * Return this server's prewarm level for QuorumFacts.warm, after starting the loader if a new page
+ * list is pending.  Called in the quorum worker.
+ */
 uint8
 pgq_prewarm_poll_level(void)
 {
@@ -164,15 +205,22 @@ pgq_prewarm_poll_level(void)
 	return (uint8) pg_atomic_read_u32(&pgq_prewarm->level);
 }
 
-/* ---- before a planned change ---------------------------------------------------------------- */
+/* ---- Before a switchover ---- */
 
+/*
+ * Convert a member's prewarm level to the percentage of listed chunks that it has cached.  Returns
+ * -1 if that is unknown.
+ */
 int
 pgq_prewarm_level_to_percent(uint8 level)
 {
 	return (level & ~PGQ_PREWARM_LOADING) - 1;
 }
 
-/* NULL when there is no such member, or none could lead. */
+/*
+ * Return the named member, or the likely successor if the name is empty.  Returns NULL if there is
+ * none.
+ */
 static const QuorumMemberView *
 find_successor(const QuorumView *view, const char *name)
 {
@@ -187,13 +235,24 @@ find_successor(const QuorumView *view, const char *name)
 	return NULL;
 }
 
-/* It has the list, and has read what it could.  A member of an older release knows no list. */
+/*
+ * Return true if the member has replayed the page list that ends at LSN "list" and is no longer
+ * loading.  An older release ignores the list and counts as finished once it has replayed it.
+ */
 static bool
 has_finished_prewarm(const QuorumMemberView *member, XLogRecPtr list)
 {
 	return member->replay_lsn >= list && (member->warm & PGQ_PREWARM_LOADING) == 0;
 }
 
+/*
+ * Send a page list to the target of a switchover and wait until it has loaded the pages.  An empty
+ * "successor" means the member that would win an election.
+ *
+ * Waits at most quorum.warm_up_timeout, and at most half the time until "deadline" (monotonic); a
+ * timeout only raises a NOTICE.  Called in a backend on the leader, which keeps serving clients
+ * meanwhile.
+ */
 void
 pgq_prewarm_before_switchover(const char *successor, uint64 deadline)
 {

@@ -1,19 +1,21 @@
 /*
  * prewarm_load.c
- *	  On a standby: has its system read the pages that are in use on the leader.
+ *	  On a standby: read the leader's cached pages into the OS page cache.
  *
- * Each standby that could lead does so whenever the leader tells which pages these are, and the
- * target of a planned change at once: while clients write, the one with the longest log wins, and
- * that may be any of them.  No buffer of PostgreSQL is touched, and no file is made.
+ * Every standby that could become leader loads each page list, because under write load any of them
+ * may have the most WAL and win the election.  The target of a switchover loads at full speed.
+ * Shared buffers are not touched and no relation files are created.
  *
- * Readers of this server come first: the reads have the lowest priority, and after each one this
- * process sleeps for three times as long as it took.  So a busy disk is asked less.  It leaves
- * them their share of the memory (cache_share.c), and stops when somebody waits for some, as it
- * would push out what others need.  A server that leads, or is about to, needs these pages more
- * than anything else.
+ * The standby's own queries take priority.  The loader uses the idle I/O class and sleeps three
+ * times as long as each read took, so it backs off on a busy disk.  It leaves a share of memory to
+ * local sessions (cache_share.c) and stops under memory pressure.  These limits are lifted on a
+ * server that is about to become leader, or has just become leader and is missing many pages.
  *
- * The list begins with what is used most, so the standby keeps as much of its beginning as fits.
- * The system gives up first what was read only once.  So pieces that are there are read again.
+ * The list starts with the hottest chunks, and the standby loads as much of it as fits.  The kernel
+ * first evicts pages that were read only once, so chunks that are already cached are read again.
+ *
+ * The startup process saves each list in LIST_FILE, the quorum worker starts the loader, and the
+ * loader runs in a background worker.
  */
 #include "postgres.h"
 
@@ -37,50 +39,58 @@
 
 #define LIST_FILE		"pg_quorum/cached"
 
-/* While nobody waits: 50 MB a second at most, and a quarter of the time. */
+/* Throttling of background reads: at most 50 MB/s and a quarter of the elapsed time. */
 #define CHUNK_MIN_SLEEP_US		2600
 #define SLEEP_FACTOR			3
 
-/* What is there takes a twentieth of the time: it is only a copy in memory. */
+/* Rereading cached chunks only copies memory, and may use about a twentieth of the elapsed time. */
 #define REREAD_SLEEP_FACTOR	20
 
-/* A leader needs a part of the memory for WAL.  Without it the pieces that came first would go. */
+/*
+ * A leader leaves a sixteenth of the memory for WAL.  Otherwise new WAL would evict the chunks
+ * loaded first, which are the hottest.
+ */
 #define LEADER_RESERVE_DIVISOR	16
 
-/* A new leader reads at full speed until no more than a quarter is missing. */
+/* A new leader loads at full speed until at most a quarter of the chunks are missing. */
 #define FULL_SPEED_DIVISOR	4
 
-/* Every so many pieces it looks around. */
+/* Number of chunks between checks of the stop conditions, and between progress updates. */
 #define CHECK_EVERY_CHUNKS		64
 
-/* The list is gone through once for each. */
+/* The passes that the loader makes over a page list, in order. */
 typedef enum LoadPass
 {
-	PASS_COUNT,						/* a percentage needs the whole */
-	PASS_READ_MISSING,						/* what is missing */
-	PASS_REREAD_CACHED					/* what is there */
+	PASS_COUNT,					/* count all chunks, so that progress can be a percentage */
+	PASS_READ_MISSING,			/* read the chunks that are not cached */
+	PASS_REREAD_CACHED			/* read the cached chunks again to keep them cached */
 } LoadPass;
 
+/* State of loading one page list.  "wanted", "missing" and "tried" count chunks. */
 typedef struct LoadState
 {
 	LoadPass		pass;
 	uint64		wanted;
 	uint64		missing;
-	uint64		size;			/* of all pieces, in bytes */
-	uint64		budget;			/* so many bytes of them may be kept */
-	uint64		budget_left;			/* ... and of these behind the pieces that this pass has come by */
+	uint64		size;			/* total bytes of the listed chunks */
+	uint64		budget;			/* bytes of page cache that we may fill */
+	uint64		budget_left;	/* part of the budget not yet used in this pass */
 	uint64		tried;
 	bool		stopped;
 	char	   *buffer;
 } LoadState;
 
-/* The class "idle" of the kernel, for this process; no header has a name for it. */
+/*
+ * Switch this process to the kernel's idle I/O class (3), or back to the default.  libc has no
+ * names for these constants.
+ */
 static void
 set_io_priority(bool low)
 {
 	(void) syscall(SYS_ioprio_set, 1, 0, low ? 3 << 13 : 0);
 }
 
+/* Return true if the newest page list was sent to this member as the target of a switchover. */
 static bool
 is_about_to_lead(void)
 {
@@ -93,14 +103,21 @@ is_leader_or_about_to_be(void)
 	return is_about_to_lead() || !RecoveryInProgress();
 }
 
-/* Clients of a new leader that lacks little would lose more by these reads than they gain. */
+/*
+ * Return true if reads should not be throttled: on the target of a switchover, or on a new leader
+ * that is missing many chunks.  If few are missing, the reads would cost the clients more than they
+ * gain.
+ */
 static bool
 should_load_at_full_speed(const LoadState *state)
 {
 	return is_about_to_lead() || (is_leader_or_about_to_be() && state->missing > state->wanted / FULL_SPEED_DIVISOR);
 }
 
-/* Also sets the priority: a change of the leader may come at any time. */
+/*
+ * Return false on shutdown, or under memory pressure unless loading at full speed.  Also updates
+ * the I/O priority, since this server may become leader at any time.
+ */
 static bool
 may_continue_loading(const LoadState *state)
 {
@@ -120,6 +137,7 @@ publish_progress(const LoadState *state)
 	pg_atomic_write_u32(&pgq_prewarm->level, (percent + 1) | (reads ? PGQ_PREWARM_LOADING : 0));
 }
 
+/* Read one chunk and sleep as throttling requires, or set state->stopped if the pass should end. */
 static void
 read_chunk_throttled(LoadState *state, const PgqFileResidency *residency, int i)
 {
@@ -133,7 +151,9 @@ read_chunk_throttled(LoadState *state, const PgqFileResidency *residency, int i)
 		return;
 	}
 
-	/* more may have gone since they were counted */
+	/*
+	 * Keep "missing" from underflowing: more chunks may have been evicted since they were counted.
+	 */
 	if (pread(residency->fd, state->buffer, PGQ_CHUNK_SIZE, (off_t) i * PGQ_CHUNK_SIZE) >= 0 &&
 		!again && state->missing > 0 && --state->missing % CHECK_EVERY_CHUNKS == 0)
 		publish_progress(state);
@@ -142,6 +162,7 @@ read_chunk_throttled(LoadState *state, const PgqFileResidency *residency, int i)
 		pg_usleep(again ? took * REREAD_SLEEP_FACTOR : Max(took * SLEEP_FACTOR, CHUNK_MIN_SLEEP_US));
 }
 
+/* Count or read one listed chunk, depending on the current pass. */
 static void
 process_chunk(LoadState *state, const PgqFileResidency *residency, int i)
 {
@@ -156,7 +177,10 @@ process_chunk(LoadState *state, const PgqFileResidency *residency, int i)
 		return;
 	}
 
-	/* what is there counts as memory that could be had, too */
+	/*
+	 * Cached chunks also use up the budget, because their memory is included in the available
+	 * memory.
+	 */
 	state->stopped |= size > state->budget_left;
 	if (state->stopped)
 		return;
@@ -165,6 +189,10 @@ process_chunk(LoadState *state, const PgqFileResidency *residency, int i)
 		read_chunk_throttled(state, residency, i);
 }
 
+/*
+ * Process the chunk runs of one file in the page list, advancing *next past them even if the file
+ * cannot be opened.
+ */
 static void
 process_file_entry(LoadState *state, const char *path, const unsigned char **next,
 				const unsigned char *end)
@@ -175,7 +203,10 @@ process_file_entry(LoadState *state, const char *path, const unsigned char **nex
 	uint64		gap;
 	uint64		count;
 
-	/* What the system reads ahead is faster, but takes memory for pieces that nobody wants. */
+	/*
+	 * Disable readahead if memory is tight.  It is faster, but also caches chunks that are not
+	 * listed.
+	 */
 	if (is_open && state->pass != PASS_COUNT && state->size > state->budget / 2)
 		(void) posix_fadvise(residency.fd, 0, 0, POSIX_FADV_RANDOM);
 	while (pgq_varint_decode(next, end, &gap) && pgq_varint_decode(next, end, &count) && count != 0)
@@ -189,7 +220,10 @@ process_file_entry(LoadState *state, const char *path, const unsigned char **nex
 		pgq_residency_close(&residency);
 }
 
-/* Names come from the leader's WAL: none leads out of the data directory. */
+/*
+ * Make one pass over the page list.  The paths come from the WAL, so stop at any that could lead
+ * outside the data directory.
+ */
 static void
 process_page_list(LoadState *state, const unsigned char *next, const unsigned char *end)
 {
@@ -219,6 +253,7 @@ run_read_pass(LoadState *state, LoadPass pass, const unsigned char *list, size_t
 	process_page_list(state, list, list + length);
 }
 
+/* Compute the memory budget and run all passes over one page list. */
 static void
 load_page_list(const unsigned char *list, size_t length)
 {
@@ -233,6 +268,10 @@ load_page_list(const unsigned char *list, size_t length)
 	pfree(state.buffer);
 }
 
+/*
+ * Load the chunks of the saved page list into the OS page cache, and repeat if a newer list has
+ * arrived meanwhile.  Runs in the prewarm background worker.
+ */
 void
 pgq_prewarm_load_pages(void)
 {
@@ -251,11 +290,12 @@ pgq_prewarm_load_pages(void)
 	} while (number != pg_atomic_read_u32(&pgq_prewarm->latest_list) && !ShutdownRequestPending);
 }
 
-/* ---- in the worker of pg_quorum ------------------------------------------------------------- */
+/* ---- Quorum worker ---- */
 
 /*
- * Since its last list a new leader may have lost pages, and it had left out what others needed.
- * The target of a planned change has read everything just now.
+ * Return true once, shortly after this server has started serving as leader.  It may have lost
+ * pages since the last list, and had left memory to its own readers.  The target of a switchover
+ * has just loaded everything and needs no reload.
  */
 static bool
 should_reload_after_failover(void)
@@ -268,6 +308,11 @@ should_reload_after_failover(void)
 	return pg_atomic_read_u32(&pgq_prewarm->latest_list) != pg_atomic_read_u32(&pgq_prewarm->urgent_list);
 }
 
+/*
+ * Start the background worker that loads pages if a page list is pending and no loader is running.
+ * If it cannot be started, the prewarm level becomes unknown.  Called in the quorum worker with
+ * each heartbeat.
+ */
 void
 pgq_prewarm_start_loader_if_needed(void)
 {
@@ -282,9 +327,12 @@ pgq_prewarm_start_loader_if_needed(void)
 		pg_atomic_write_u32(&pgq_prewarm->level, 0);
 }
 
-/* ---- in the startup process ----------------------------------------------------------------- */
+/* ---- Startup process ---- */
 
-/* Not synced: after a crash the next one is as good. */
+/*
+ * Replace LIST_FILE; returns false on failure.  No fsync is needed, since the next list replaces a
+ * lost one.
+ */
 static bool
 write_page_list_file(const unsigned char *list, size_t length)
 {
@@ -307,6 +355,13 @@ is_eligible_to_lead(const QuorumView *view)
 	return self != NULL && quorum_member_unfit(self) == NULL;
 }
 
+/*
+ * Replay a page list record: save the list and wake the quorum worker to start the loader.  A list
+ * is ignored if it is addressed to another member, or if it is for all members and this one is not
+ * electable or has quorum.keep_warm off.
+ *
+ * Called in the startup process, by a caller that catches errors.
+ */
 void
 pgq_prewarm_redo_pages(const char *data, uint32 length)
 {

@@ -1,10 +1,10 @@
 /*
  * prewarm_record.c
- *	  What the leader tells the next one in its WAL, as records without a meaning for PostgreSQL.
+ *	  WAL records that carry page lists and statistics counters.
  *
- * They are empty ones (XLOG_NOOP) with a magic word.  PostgreSQL alone, and releases before 1.3,
- * pass over them; so does a restore.  Nothing depends on them but speed, so no error here ends
- * recovery.
+ * These are XLOG_NOOP records whose payload starts with a magic string.  Plain PostgreSQL, releases
+ * before 1.3 and archive recovery ignore them.  They only affect performance, so an error while
+ * replaying one must not end recovery.
  */
 #include "postgres.h"
 
@@ -19,7 +19,7 @@
 #include "base/try_catch.h"
 #include "prewarm.h"
 
-/* A new layout gets a new word. */
+/* The magic string identifies the kind of record.  A changed layout needs a new string. */
 #define MAGIC_SIZE		8
 
 static const char *const magic[] = {
@@ -28,8 +28,11 @@ static const char *const magic[] = {
 };
 
 /*
- * An idle server makes no checkpoint for such a record, and archives no segment.  Without a flush
- * the WAL writer takes care of it.
+ * Insert a prewarm record into the WAL and return its end LSN.  Unless "flush" is set, flushing is
+ * left to the WAL writer.  Must be called on a primary.
+ *
+ * The record is marked unimportant, so it does not cause a checkpoint or a segment switch on an
+ * idle server.
  */
 XLogRecPtr
 pgq_prewarm_write_record(PgqPrewarmRecordKind kind, const char *data, int length, bool flush)
@@ -71,7 +74,11 @@ redo_payload(void *argument)
 	}
 }
 
-/* Between two records the startup process has no lock. */
+/*
+ * Replay the payload, logging instead of raising an error; only the first of consecutive errors is
+ * logged.  Releasing all LWLocks after an error is safe, because the startup process holds none
+ * between records.
+ */
 static void
 redo_payload_catching_errors(RecordPayload payload)
 {
@@ -87,6 +94,10 @@ redo_payload_catching_errors(RecordPayload payload)
 	failed = error != NULL;
 }
 
+/*
+ * Replay the record if it is a prewarm record.  Called in the startup process for each RM_XLOG_ID
+ * record, after PostgreSQL's redo function.  Never raises an error.
+ */
 void
 pgq_prewarm_redo(XLogReaderState *record)
 {

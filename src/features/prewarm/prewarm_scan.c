@@ -1,20 +1,23 @@
 /*
  * prewarm_scan.c
- *	  On the leader: which pieces of its files the system has in memory.
+ *	  On the leader: build the list of cached chunks of relation files.
  *
- * A piece is 128 kB, as much as the system reads at once.  It is in use when half of it is in the
- * system's cache, or a page of it in PostgreSQL's own: what is read most stays there, so that the
- * system forgets it.
+ * A chunk is 128 kB, the kernel's readahead size.  It is listed if half of it is in the OS page
+ * cache or one of its pages is in shared buffers.  The latter matters because the kernel evicts the
+ * hottest pages, which PostgreSQL never has to read again.
  *
- * The list is text and numbers (varint.c): for each file the length of its name and the name, then
- * how many pieces follow that are not in use, and how many that are, up to a 0 for the latter.
+ * The record consists of varints (varint.c) and paths.  It starts with the target's node ID.  Each
+ * file entry has the length of the path, the path, and pairs of (chunks to skip, chunks to load),
+ * ending with a pair whose second number is 0.
  *
- * Nearly all bytes are in few large files, so these are looked at first: a hundred thousand small
- * ones have no room in the list.
+ * Large files are scanned first, since they hold nearly all the data and a hundred thousand small
+ * files would not fit into the list.
  *
- * A standby reads the beginning of the list, as far as its memory goes.  So the list begins with
- * what is used most, such as indexes.  Then come the small files, of which each new session reads
- * some, and last the other pieces of the large ones.  A file may be named twice.
+ * A standby loads the list from the start until its memory is full.  The list therefore has the
+ * hottest chunks of large files first, such as indexes; then the small files, some of which every
+ * new session reads; and last the other chunks of large files.  A file may appear twice.
+ *
+ * Runs in the prewarm background worker, or in the backend that requests a switchover.
  */
 #include "postgres.h"
 
@@ -36,50 +39,55 @@
 #include "prewarm.h"
 #include "varint.h"
 
-/* Of PostgreSQL's buffers so many are looked at: with more of them every second one, and so on. */
+/* Maximum number of shared buffers to examine.  With more buffers, every nth one is sampled. */
 #define BUFFERS_MAX 1000000
 
-/* So many percent of a piece are in the system's cache, if it is in use, and if it is used most. */
+/* Percentage of a chunk that must be in the OS page cache for it to be warm, or hot. */
 #define WARM_CACHED_PERCENT 50
 #define HOT_CACHED_PERCENT 75
 
-/* The parts of the list, in their order. */
+/* How heavily a chunk is used.  The page list has the hot chunks first, then the warm ones. */
 typedef enum Tier
 {
 	TIER_HOT,
 	TIER_WARM,
-	TIER_COLD						/* in none of them */
+	TIER_COLD					/* not listed */
 } Tier;
 
-/* A page in shared buffers, by its file and its piece of that. */
+/* Identifies the chunk that contains a page found in shared buffers. */
 typedef struct ChunkTag
 {
 	Oid			tablespace;
 	Oid			database;
 	uint32		relation;
 	uint32		fork;
-	uint32		chunk;			/* of the whole relation */
-	uint32		tier;			/* TIER_HOT, if the page was asked for more than once */
+	uint32		chunk;			/* chunk number within the fork, across all its segments */
+	uint32		tier;			/* TIER_HOT if the usage count exceeds 1, otherwise TIER_WARM */
 } ChunkTag;
 
+/* State of building one page list. */
 typedef struct PageScan
 {
 	StringInfoData tiers[TIER_COLD];
 	ChunkTag	   *buffered;
 	int			buffered_count;
-	uint64		chunk_count;			/* in use */
-	bool		large_files;			/* files of more than one piece, else the others */
-	uint64		deadline;			/* then the list ends */
-	bool		truncated;			/* there was no room, or no time, for all */
+	uint64		chunk_count;	/* chunks listed so far */
+	bool		large_files;	/* this round scans files larger than one chunk; otherwise the
+								 * rest */
+	uint64		deadline;		/* monotonic time at which to stop scanning */
+	bool		truncated;		/* the scan stopped early, for lack of space or time */
 } PageScan;
 
 static int
 compare_chunk_tags(const void *a, const void *b)
 {
-	return memcmp(a, b, sizeof(ChunkTag));	/* any order does */
+	return memcmp(a, b, sizeof(ChunkTag));	/* any consistent order will do */
 }
 
-/* No lock: a buffer that changes just then is a wrong piece among thousands. */
+/*
+ * Build a sorted array of the chunks that have pages in shared buffers.  Buffer headers are read
+ * without a lock; a concurrent change only yields one wrong chunk among thousands.
+ */
 static void
 sample_shared_buffers(PageScan *scan)
 {
@@ -104,7 +112,10 @@ sample_shared_buffers(PageScan *scan)
 	qsort(scan->buffered, scan->buffered_count, sizeof(ChunkTag), compare_chunk_tags);
 }
 
-/* The relation, its fork and the number of the first piece, out of the name of a file. */
+/*
+ * Parse a file name into the relfilenode, fork and first chunk number.  Returns false if it is not
+ * a relation file.
+ */
 static bool
 parse_relation_file_name(const char *name, ChunkTag *first)
 {
@@ -143,6 +154,10 @@ is_in_shared_buffers(const PageScan *scan, ChunkTag chunk, Tier tier)
 	return bsearch(&chunk, scan->buffered, scan->buffered_count, sizeof(ChunkTag), compare_chunk_tags) != NULL;
 }
 
+/*
+ * Return the tier of a chunk of which "cached" percent is in the OS page cache.  Small files are
+ * never merely warm.
+ */
 static Tier
 classify_chunk(const PageScan *scan, ChunkTag chunk, int cached)
 {
@@ -153,12 +168,15 @@ classify_chunk(const PageScan *scan, ChunkTag chunk, int cached)
 	return TIER_COLD;
 }
 
-/* Those pieces of a file that belong to this part. */
+/*
+ * Append a file's entry to the list of one tier, if it has chunks in that tier.  tiers[] has the
+ * tier of each chunk.
+ */
 static void
 append_chunk_runs(PageScan *scan, Tier tier, const char *path, const char *tiers, int count)
 {
 	StringInfo	list = &scan->tiers[tier];
-	int			before = 0;		/* pieces that do not */
+	int			before = 0;		/* chunks skipped before the current run */
 	int			used = 0;
 	bool		named = false;
 
@@ -208,7 +226,10 @@ scan_file(PageScan *scan, const char *path, ChunkTag chunk)
 	pgq_residency_close(&residency);
 }
 
-/* The files of one database, or those that all share. */
+/*
+ * Scan the relation files in the directory of one database, or in "global".  Sets scan->truncated
+ * when a limit is reached.
+ */
 static void
 scan_relation_files(PageScan *scan, const char *directory, ChunkTag first)
 {
@@ -232,7 +253,7 @@ scan_relation_files(PageScan *scan, const char *directory, ChunkTag first)
 		closedir(dir);
 }
 
-/* Each directory below that one is a database. */
+/* Scan each database directory within a tablespace directory. */
 static void
 scan_databases(PageScan *scan, const char *directory, Oid tablespace)
 {
@@ -269,7 +290,15 @@ scan_tablespaces(PageScan *scan)
 		closedir(dir);
 }
 
-/* Numbers of one file take 50 kB at most. */
+/*
+ * Build a page list and write it to the WAL.  Returns the record's end LSN and sets *bytes to the
+ * total size of the listed chunks.  Must be called on a primary.
+ *
+ * If target_id is not 0, the record is flushed and that member loads it at full speed.  Otherwise
+ * every electable standby loads it in the background.  The scan stops at "deadline" (monotonic) or
+ * at half of PGQ_PAGE_LIST_MAX_BYTES, which leaves ample space for the last file's entry of at most
+ * 50 kB.
+ */
 XLogRecPtr
 pgq_prewarm_log_pages(uint32 target_id, uint64 deadline, uint64 *bytes)
 {

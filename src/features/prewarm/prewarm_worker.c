@@ -1,9 +1,9 @@
 /*
  * prewarm_worker.c
- *	  The background worker of this folder: it does what prewarm.c asks for, and ends.
+ *	  Background worker that performs the requested prewarm tasks and exits.
  *
- * Whether something was written cannot be asked without waiting for those who write WAL, and so for
- * the disk.  This process may.
+ * The check whether WAL has been written since the last record is made here and not in the quorum
+ * worker.  It takes the WAL insertion locks and may therefore wait for the disk.
  */
 #include "postgres.h"
 
@@ -14,13 +14,21 @@
 
 #include "prewarm.h"
 
-/* Since a record that ends there: but for what is told here, and the like. */
+/*
+ * Return true if WAL has been written at or after *end, ignoring unimportant records such as our
+ * own.
+ */
 static bool
 has_important_wal_since(pg_atomic_uint64 *end)
 {
 	return GetLastImportantRecPtr() >= pg_atomic_read_u64(end);
 }
 
+/*
+ * Entry point of the prewarm background worker.  The argument is a mask of task flags from
+ * prewarm.h: either load the saved page list or, on a primary, write the counters and the page list
+ * to the WAL.
+ */
 void
 pgq_warm_main(Datum arg)
 {
@@ -33,7 +41,10 @@ pgq_warm_main(Datum arg)
 		pgq_prewarm_load_pages();
 	else if (!RecoveryInProgress())
 	{
-		/* recovery may begin at the last checkpoint: then it would not read them */
+		/*
+		 * Write the counters even on an idle server if the last record precedes the checkpoint's
+		 * redo LSN, since recovery from that checkpoint would miss it.
+		 */
 		if ((tasks & PGQ_PREWARM_LOG_COUNTERS) != 0 &&
 			(pg_atomic_read_u64(&pgq_prewarm->counters_end) <= GetRedoRecPtr() ||
 			 has_important_wal_since(&pgq_prewarm->counters_end)))

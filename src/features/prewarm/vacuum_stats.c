@@ -1,16 +1,18 @@
 /*
  * vacuum_stats.c
- *	  The counters that drive autovacuum come to each member, in the WAL.
+ *	  Replicate the statistics counters that drive autovacuum through the WAL.
  *
- * PostgreSQL keeps them in the shared memory of one server.  Without them a new leader knows of no
- * dead row, so that autovacuum comes late in every table.  A record names each table and each index
- * of which there are statistics.
+ * PostgreSQL keeps these counters in the shared memory of one server.  A new leader would otherwise
+ * know of no dead tuples, and autovacuum would start late on every table.  Each record contains all
+ * tables and indexes that have statistics.
  *
- * Standbys set what the leader says, but for scans: they count their own, and an index that is in
- * use anywhere is in use.  They take no reference to an entry, as an error may end this half way.
+ * A standby's startup process overwrites its counters with the leader's.  For scans it keeps the
+ * larger value, because standbys count their own scans and an index used on any member is in use.
+ * It accesses the shared hash table directly and takes no reference to an entry, since an error may
+ * interrupt it at any point.
  *
- * A table may be dropped while its counters are on their way.  Then standbys make an entry for a
- * table that is gone; the next record does not name it, so they remove it.
+ * A table may be dropped while its counters are in transit, so that the standby creates an entry
+ * for a table that no longer exists.  That entry is removed when the next record omits it.
  */
 #include "postgres.h"
 
@@ -28,21 +30,30 @@
 #include "varint.h"
 #include "prewarm.h"
 
-/* Of each relation: 200 million bytes of memory for a moment, 10 to 20 million of WAL. */
+/*
+ * Maximum number of relations per record.  That many briefly need 200 MB of memory and produce 10
+ * to 20 MB of WAL.
+ */
 #define RELATIONS_MAX	700000
 
-/* More than one piece of PostgreSQL's shared memory for statistics. */
+/*
+ * Address space that must be free before replay; more than one segment of the shared statistics
+ * area.
+ */
 #define ADDRESS_SPACE_PROBE_BYTES	(256 * 1024 * 1024)
 
+/* How a standby combines a value from the leader with its own.  MERGE_REPLACE overwrites it. */
 typedef enum MergeMode
 {
 	MERGE_REPLACE,
-	MERGE_MAX,						/* this server counts, too */
-	MERGE_TIME_REPLACE,				/* sent in seconds */
+	MERGE_MAX,					/* keep the larger value, since standbys count too */
+	MERGE_TIME_REPLACE,			/* the TIME modes are for timestamps, which are sent in seconds */
 	MERGE_TIME_MAX
 } MergeMode;
 
-/* The place of a field here is that in the record: new ones come last. */
+/*
+ * The replicated fields.  The array index is part of the WAL format, so add new fields at the end.
+ */
 static const struct
 {
 	Size		offset;
@@ -72,7 +83,7 @@ stats_field_ptr(PgStat_StatTabEntry *entry, int i)
 	return (int64 *) ((char *) entry + fields[i].offset);
 }
 
-/* ---- on the leader -------------------------------------------------------------------------- */
+/* ---- On the leader ---- */
 
 static int
 compare_by_relation(const void *a, const void *b)
@@ -80,6 +91,7 @@ compare_by_relation(const void *a, const void *b)
 	return pgq_varint_compare_relations(a, b);
 }
 
+/* Copy the replicated fields of a shared statistics entry into *counters. */
 static void
 read_shared_counters(PgStatShared_HashEntry *entry, PgqRelationCounters *counters)
 {
@@ -100,6 +112,7 @@ read_shared_counters(PgStatShared_HashEntry *entry, PgqRelationCounters *counter
 	}
 }
 
+/* Return a palloc'd array of the counters of all relations, sorted by database and OID. */
 static PgqRelationCounters *
 collect_relation_counters(int *count)
 {
@@ -124,6 +137,12 @@ collect_relation_counters(int *count)
 	return all;
 }
 
+/*
+ * Write the counters of all relations to the WAL.  Must be called on a primary.
+ *
+ * The record is skipped if the counters are unchanged and the previous record follows the last
+ * checkpoint's redo LSN.  With "force", it is written regardless and flushed.
+ */
 void
 pgq_vacuum_stats_log(bool force)
 {
@@ -157,14 +176,14 @@ pgq_vacuum_stats_log(bool force)
 	MemoryContextDelete(scratch);
 }
 
-/* ---- on a standby --------------------------------------------------------------------------- */
+/* ---- On a standby ---- */
 
 static PgStat_HashKey
 make_stats_key(uint32 database, uint32 object)
 {
 	PgStat_HashKey key;
 
-	memset(&key, 0, sizeof(key));	/* it is compared byte by byte */
+	memset(&key, 0, sizeof(key));	/* zero any padding; keys are compared bytewise */
 	key.kind = PGSTAT_KIND_RELATION;
 	key.dboid = database;
 	key.PGQ_STAT_OBJECT = object;
@@ -172,8 +191,11 @@ make_stats_key(uint32 database, uint32 object)
 }
 
 /*
- * An entry without memory would crash each process that finds it.  Older minor releases leave one
- * behind when memory is short, so there has to be enough before it is made.
+ * Create a shared statistics entry and return it locked.  If memory is short, raises an ERROR or
+ * returns NULL.
+ *
+ * Older minor versions leave an entry without a body when pgstat_init_entry() runs out of memory,
+ * and any process that finds it crashes.  We therefore test the allocation first.
  */
 static PgStatShared_HashEntry *
 create_stats_entry(const PgStat_HashKey *key)
@@ -195,6 +217,9 @@ create_stats_entry(const PgStat_HashKey *key)
 	return NULL;
 }
 
+/*
+ * Merge one relation's counters into its shared statistics entry, creating the entry if necessary.
+ */
 static void
 merge_into_shared_stats(const PgqRelationCounters *counters)
 {
@@ -223,8 +248,9 @@ merge_into_shared_stats(const PgqRelationCounters *counters)
 }
 
 /*
- * Only when no process has a reference: then nothing is left of the entry.  Recovery would end with
- * an error if it dropped a table whose entry is marked as dropped.
+ * Delete a relation's statistics entry, but only if no process references it, so that it can be
+ * freed completely.  Merely marking it as dropped would make recovery fail when it replays the DROP
+ * of the table.
  */
 static void
 drop_unreferenced_entry(uint32 database, uint32 object)
@@ -251,14 +277,17 @@ typedef struct RelationKey
 	uint32		object;
 } RelationKey;
 
-/* The relations that a record has named, in order. */
+/* The relations listed in one record, sorted by database and OID. */
 typedef struct RelationKeyList
 {
 	int			count;
 	RelationKey	   *list;
 } RelationKeyList;
 
-/* An error when the record makes no sense: then nothing of it is taken. */
+/*
+ * Decode a record into the list of its relations.  Raises an ERROR if it is corrupt, before any of
+ * it has been applied.
+ */
 static void
 decode_relation_keys(const unsigned char *next, const unsigned char *end, RelationKeyList *keys)
 {
@@ -282,6 +311,7 @@ decode_relation_keys(const unsigned char *next, const unsigned char *end, Relati
 	}
 }
 
+/* Drop the statistics of relations that are in the previous record but not in the current one. */
 static void
 drop_unlisted_entries(const RelationKeyList *before, const RelationKeyList *now)
 {
@@ -302,8 +332,10 @@ drop_unlisted_entries(const RelationKeyList *before, const RelationKeyList *now)
 }
 
 /*
- * A process that could not map a piece of shared memory never gets it: dsm_attach() takes it for
- * there the next time.  Recovery needs it, too, when it drops a table, and would end with an error.
+ * Raise an ERROR unless there is enough address space to map a statistics segment.
+ *
+ * After a failed mapping, dsm_attach() regards the segment as already attached, so the process can
+ * never use it.  Recovery needs the same segment to replay a DROP TABLE and would then fail.
  */
 static void
 require_address_space(void)
@@ -318,10 +350,16 @@ require_address_space(void)
 	(void) munmap(mapping, ADDRESS_SPACE_PROBE_BYTES);
 }
 
+/*
+ * Replay a counters record: update the shared statistics, and drop the entries of relations that
+ * are no longer listed.  Called in the startup process.  Raises an ERROR, which the caller must
+ * catch, if the record is corrupt or memory is short.
+ */
 void
 pgq_vacuum_stats_redo(const char *data, uint32 length)
 {
-	static RelationKeyList keys[2];		/* of this record and of the one before, by turns */
+	static RelationKeyList keys[2];	/* relations of the current and the previous record, used
+									 * alternately */
 	static int	current = 0;
 	const unsigned char *next = (const unsigned char *) data;
 	const unsigned char *end = next + length;

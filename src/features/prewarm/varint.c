@@ -1,17 +1,22 @@
 /*
  * varint.c
- *	  Small numbers in few bytes: what a leader tells the next one in its WAL.
+ *	  Variable-length encoding of the numbers in prewarm WAL records.
  *
- * A number has 7 bits in each byte, the lowest first; the last byte is below 128.
+ * An integer is stored in groups of 7 bits, least significant first.  The high bit is set in every
+ * byte except the last.
  *
- * The counters of a relation are: how far its own number is from that of the relation before it,
- * which values are not 0, and these.  A distance of 0, which there cannot be, stands before the
- * number of a database.
+ * The counters of a relation are encoded as the difference between its OID and the previous
+ * relation's, a bit mask of the nonzero values, and those values.  A difference of 0 cannot occur,
+ * so 0 is used to introduce the OID of the next database.
  */
 #include "postgres.h"
 
 #include "varint.h"
 
+/*
+ * Encode a value into "to", which must have room for PGQ_VARINT_MAX_BYTES.  Returns the number of
+ * bytes written.
+ */
 size_t
 pgq_varint_encode(unsigned char *to, uint64 value)
 {
@@ -23,6 +28,10 @@ pgq_varint_encode(unsigned char *to, uint64 value)
 	return length;
 }
 
+/*
+ * Decode one value and advance *next.  Returns false if the input ends first or the value overflows
+ * 64 bits.
+ */
 bool
 pgq_varint_decode(const unsigned char **next, const unsigned char *end, uint64 *value)
 {
@@ -40,6 +49,10 @@ pgq_varint_decode(const unsigned char **next, const unsigned char *end, uint64 *
 	return false;
 }
 
+/*
+ * Compare two relations by database and OID, with a qsort-style result.  This is the order in which
+ * counters must be encoded.
+ */
 int
 pgq_varint_compare_relations(const PgqRelationCounters *one, const PgqRelationCounters *other)
 {
@@ -48,6 +61,13 @@ pgq_varint_compare_relations(const PgqRelationCounters *one, const PgqRelationCo
 	return one->object < other->object ? -1 : one->object > other->object;
 }
 
+/*
+ * Encode the counters of a relation into "to", which must have room for
+ * PGQ_VARINT_COUNTERS_MAX_BYTES.  Returns the number of bytes written.
+ *
+ * Relations must be encoded in the order of pgq_varint_compare_relations().  "previous" is the
+ * relation encoded last, or all zeros for the first.
+ */
 size_t
 pgq_varint_encode_counters(unsigned char *to, const PgqRelationCounters *counters,
 						const PgqRelationCounters *previous)
@@ -73,6 +93,11 @@ pgq_varint_encode_counters(unsigned char *to, const PgqRelationCounters *counter
 	return length;
 }
 
+/*
+ * Decode the counters of the next relation and advance *next.  On entry, *counters must hold the
+ * previous relation, or all zeros for the first.  Returns false if the input is exhausted or
+ * malformed.
+ */
 bool
 pgq_varint_decode_counters(const unsigned char **next, const unsigned char *end,
 						PgqRelationCounters *counters)
