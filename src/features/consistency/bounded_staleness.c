@@ -1,16 +1,18 @@
 /*
  * bounded_staleness.c
- *	  quorum.read_max_age: a session bounds how far behind the member may be that it reads from.
+ *	  quorum.read_max_age: limit how stale the data read on a standby may be.
  *
- * A query waits before it takes its snapshot, which PostgreSQL has done already when the first hook
- * runs: so it gives that one up, and takes a new one.  Who kept it would hold up the replay that it
- * waits for.  A command that runs queries waits once, before the first of them.  Only the client's
- * own statement waits: below a function, also one that the planner calls, are snapshots of others.
+ * A query must wait for replay before it takes its snapshot, but PostgreSQL has already taken one
+ * when our hook runs.  We therefore release that snapshot, wait, and take a new one; keeping it
+ * could block the very replay that we wait for.  A utility command that runs queries waits once,
+ * before the first of them.  Only the client's top-level statement waits, because inside a
+ * function, even one called by the planner, outer snapshots are still in use.
  *
- * A transaction with REPEATABLE READ keeps its snapshot.  There BEGIN waits, as long as it has
- * none, and the age counts from BEGIN.
+ * A REPEATABLE READ transaction keeps its snapshot.  In that case BEGIN waits, provided that no
+ * snapshot has been taken yet, and the age is measured at BEGIN.
  *
- * Rules: Q6.
+ * Runs in the backends of a standby.  commit/read_age.c determines the age of the data (rule Q6).
+ * A "data time" is a CLOCK_BOOTTIME value such that all commits acknowledged before it are visible.
  */
 #include "postgres.h"
 
@@ -35,11 +37,11 @@
 
 static int	read_max_age = -1;
 
-/* What the snapshot of a transaction that keeps it shows at least. */
+/* Freshness of the transaction snapshot under REPEATABLE READ. */
 static struct
 {
-	uint64		checked_at;				/* when that was so; 0 = not known */
-	uint64		data_time;			/* the moment of which the data are */
+	uint64		checked_at;		/* when data_time was determined; 0 = not yet */
+	uint64		data_time;		/* the snapshot sees all commits acknowledged by this time */
 }			xact_snapshot;
 
 static void
@@ -49,6 +51,9 @@ record_xact_snapshot_age(void)
 	xact_snapshot.data_time = pgq_read_age_wait(0, 0);
 }
 
+/*
+ * Transaction callback: clear the recorded snapshot age at commit or abort.
+ */
 void
 pgq_staleness_on_xact(XactEvent event)
 {
@@ -75,7 +80,10 @@ raise_data_too_old(uint64 data_time, uint64 checked_at, const char *hint)
 			 errhint("%s", hint)));
 }
 
-/* Until a read shows all that was acknowledged so long before now. */
+/*
+ * Wait until all commits acknowledged quorum.read_max_age before "now" are visible.  Returns the
+ * data time reached, which is older if the wait timed out or would block replay.
+ */
 static uint64
 wait_for_fresh_data(uint64 now)
 {
@@ -84,6 +92,7 @@ wait_for_fresh_data(uint64 now)
 	return pgq_read_age_wait(wanted, pgq_now_mono() + (uint64) pgq_read_timeout * 1000);
 }
 
+/* Wait until the data satisfies quorum.read_max_age, or raise an ERROR. */
 static void
 require_fresh_data(void)
 {
@@ -96,7 +105,10 @@ require_fresh_data(void)
 			   "Ask another member, or the leader.");
 }
 
-/* A statement without BEGIN has its snapshot before anything can wait. */
+/*
+ * Raise an ERROR if the transaction snapshot is too old.  Outside a transaction block there was no
+ * chance to wait, because the statement took that snapshot before our hook ran.
+ */
 static void
 check_xact_snapshot_age(void)
 {
@@ -106,7 +118,10 @@ check_xact_snapshot_age(void)
 			   "Begin a transaction with BEGIN, which waits for newer data.");
 }
 
-/* A statement of the client: what functions run, and the planner, sees what that one sees. */
+/*
+ * Return true if quorum.read_max_age is set and this is a client's top-level statement on a
+ * standby.  Queries run by functions or by the planner share the freshness of that statement.
+ */
 static bool
 max_age_applies(void)
 {
@@ -114,10 +129,18 @@ max_age_applies(void)
 		pgq_fence_is_outermost() && ActivePortal != NULL;
 }
 
+/*
+ * Enforce quorum.read_max_age for a top-level SELECT: wait for replay and replace the query's
+ * snapshot.  Raises an ERROR if the data is still too old.  Under REPEATABLE READ it only checks
+ * the transaction snapshot.  Called from ExecutorStart_hook.
+ */
 void
 pgq_staleness_before_query(QueryDesc *query)
 {
-	/* A function that chooses partitions runs while the portal's own statement begins. */
+	/*
+	 * Skip queries that are not the portal's own.  A function used for partition pruning can run
+	 * queries while the portal's statement is still starting.
+	 */
 	if (!max_age_applies() || !list_member_ptr(ActivePortal->stmts, query->plannedstmt) ||
 		!ActiveSnapshotSet() || query->operation != CMD_SELECT)
 		return;
@@ -131,7 +154,8 @@ pgq_staleness_before_query(QueryDesc *query)
 		return;
 	}
 	PopActiveSnapshot();
-	if (ActiveSnapshotSet())	/* the cursor of a function has a portal of its own */
+	if (ActiveSnapshotSet())	/* a cursor inside a function: an outer snapshot is active, so do
+								 * not wait */
 	{
 		PushActiveSnapshot(query->snapshot);
 		return;
@@ -144,7 +168,10 @@ pgq_staleness_before_query(QueryDesc *query)
 	query->snapshot = RegisterSnapshot(GetActiveSnapshot());
 }
 
-/* As a COMMIT in a procedure does it. */
+/*
+ * Release the portal's snapshots, wait for fresh data, and take new ones.  This is the same
+ * technique that PostgreSQL uses for COMMIT inside a procedure.
+ */
 static void
 wait_without_snapshot(Portal portal)
 {
@@ -176,6 +203,13 @@ enforce_max_age_for_utility(void)
 	}
 }
 
+/*
+ * Enforce quorum.read_max_age for a top-level utility command that runs queries, raising an ERROR
+ * if the data is too old.  Called from ProcessUtility_hook.
+ *
+ * Returns true for BEGIN, START TRANSACTION and SET.  The caller must then call
+ * pgq_staleness_after_begin_or_set() after executing the command.
+ */
 bool
 pgq_staleness_before_utility(const Node *stmt, ProcessUtilityContext context)
 {
@@ -195,7 +229,7 @@ pgq_staleness_before_utility(const Node *stmt, ProcessUtilityContext context)
 			return ((const TransactionStmt *) stmt)->kind == TRANS_STMT_BEGIN ||
 				((const TransactionStmt *) stmt)->kind == TRANS_STMT_START;
 
-			/* of the isolation level, or of how old the data may be */
+			/* SET may change the isolation level or quorum.read_max_age. */
 		case T_VariableSetStmt:
 			return true;
 		default:
@@ -203,7 +237,13 @@ pgq_staleness_before_utility(const Node *stmt, ProcessUtilityContext context)
 	}
 }
 
-/* Only a query is refused: until then a client can allow for older data. */
+/*
+ * In a REPEATABLE READ transaction block on a standby, wait for fresh data if no snapshot has been
+ * taken yet, and record the data's age.
+ *
+ * Data that is too old is not an error here.  Only the first query fails, so the client can still
+ * raise quorum.read_max_age before then.
+ */
 void
 pgq_staleness_after_begin_or_set(void)
 {
@@ -219,13 +259,16 @@ pgq_staleness_after_begin_or_set(void)
 		xact_snapshot.data_time = wait_for_fresh_data(now);
 		xact_snapshot.checked_at = now;
 	}
-	else if (xact_snapshot.checked_at == 0)		/* behind COMMIT AND CHAIN nobody has looked */
+	else if (xact_snapshot.checked_at == 0)	/* no age was recorded, as after COMMIT AND CHAIN */
 	{
 		xact_snapshot.data_time = 0;
 		xact_snapshot.checked_at = now;
 	}
 }
 
+/*
+ * Define quorum.read_max_age.  Called from _PG_init() in the postmaster.
+ */
 void
 pgq_staleness_init(void)
 {

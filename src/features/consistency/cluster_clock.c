@@ -1,17 +1,21 @@
 /*
  * cluster_clock.c
- *	  quorum.clock(): a time that only goes forward, whoever leads, and is never given out twice.
+ *	  quorum.clock(): timestamps that are unique and strictly increasing across failovers.
  *
- * The leader gives out the time that most members agree on, or one microsecond more than last time.
- * No value leaves before the quorum holds a record with a bound that is not below it.  So whoever
- * leads next has read a bound above all that was given out, and begins there.
+ * The leader returns the cluster time, which is the median of the voters' clocks (rule Q7), or one
+ * microsecond more than the previous value if that is later.  It logs upper bounds in the WAL, and
+ * returns a value only when a bound at or above it has been replicated to a quorum.  Every later
+ * leader has therefore replayed a bound that covers all values returned, and continues above it
+ * (rule Q8).
  *
- * Recovery does not read the records from before its checkpoint.  For these there is a file in
- * pg_logical, which base backups, rewinds and clones copy.  A standby writes it before it replays a
- * checkpoint, and right before it is promoted.  A leader does not know when its next checkpoint
- * begins: its file is ahead, and is used only where no record is found.
+ * Recovery does not read records from before its starting checkpoint, so the bound is also saved in
+ * a file in pg_logical, which base backups, rewinds and clones copy.  A standby writes the file
+ * before it replays a checkpoint record and just before promotion.  A leader cannot tell when its
+ * next checkpoint will start, so it keeps the file ahead of the WAL.  The file is used only if
+ * recovery finds no record.
  *
- * Rules: Q7, Q8.
+ * The state is in shared atomic variables.  An LWLock ensures that only one backend at a time logs
+ * a bound.
  */
 #include "postgres.h"
 
@@ -30,11 +34,17 @@
 #include "commit/ledger.h"
 #include "consistency.h"
 
-/* A new leader may be ahead of the time by so much, until the time has come there. */
+/*
+ * How far a logged bound is ahead of the current value.  After a failover, quorum.clock() can be
+ * ahead of real time by this much until real time catches up.
+ */
 #define BOUND_AHEAD_US		UINT64CONST(400000)
 #define FILE_AHEAD_US	UINT64CONST(5000000)
 
-/* For so long a new leader may have heard too few clocks. */
+/*
+ * How long to wait for the cluster time.  A new leader may not have heard from a majority of the
+ * clocks yet.
+ */
 #define CLUSTER_TIME_WAIT_US		UINT64CONST(10000000)
 
 #define CLOCK_FILE		"pg_logical/quorum_clock"
@@ -51,15 +61,19 @@ typedef struct ClockRecord
 
 static const char magic[8] = {'p', 'g', 'q', 'c', 'l', 'o', 'c', 'k'};
 
-/* Microseconds since 1970.  A server leads once in the life of this memory: no term is needed. */
+/*
+ * Shared state.  Times are microseconds since 1970.  No term is stored, because a server is leader
+ * at most once in the lifetime of its shared memory.
+ */
 static struct
 {
-	pg_atomic_uint64 recovered_bound;		/* in the WAL, else in the file */
-	pg_atomic_uint64 saved_bound;		/* in the file */
-	pg_atomic_uint64 last_value;		/* given out */
-	pg_atomic_uint64 bound;		/* held by the quorum; 0 = this server has given out nothing */
-	pg_atomic_uint64 next_bound;		/* changes only while next_at is 0 */
-	pg_atomic_uint64 next_bound_lsn;	/* where its record ends */
+	pg_atomic_uint64 recovered_bound;	/* last bound replayed from the WAL, or else read from the
+										 * file */
+	pg_atomic_uint64 saved_bound;	/* bound stored in the file */
+	pg_atomic_uint64 last_value;	/* last value returned */
+	pg_atomic_uint64 bound;		/* bound replicated to a quorum; 0 = none from this server yet */
+	pg_atomic_uint64 next_bound;	/* last bound logged; changes only while next_bound_lsn is 0 */
+	pg_atomic_uint64 next_bound_lsn;	/* end of the record that contains next_bound */
 }		   *shared = NULL;
 
 PG_FUNCTION_INFO_V1(pgq_clock);
@@ -75,6 +89,9 @@ load_clock_file(void)
 	pg_atomic_init_u64(&shared->saved_bound, saved);
 }
 
+/*
+ * Register the shared memory of the cluster clock.  Called from _PG_init() in the postmaster.
+ */
 void
 pgq_clock_init(void)
 {
@@ -83,7 +100,7 @@ pgq_clock_init(void)
 	pgq_shmem_register_block(&block);
 }
 
-/* ---- what outlives a leader ----------------------------------------------------------------- */
+/* ---- Recovering the bound ---- */
 
 static bool
 save_bound_to_file(uint64 bound)
@@ -97,6 +114,11 @@ save_bound_to_file(uint64 bound)
 	return true;
 }
 
+/*
+ * Write the last replayed bound to CLOCK_FILE if it exceeds the saved one.  A failure is only
+ * logged.  Called in the startup process before a checkpoint record and just before promotion, so
+ * that the bound is on disk before recovery can start after its record.
+ */
 void
 pgq_clock_save_recovered_bound(void)
 {
@@ -106,6 +128,10 @@ pgq_clock_save_recovered_bound(void)
 		(void) pgq_file_complain("write file", CLOCK_FILE);
 }
 
+/*
+ * Save the replayed bound if this is a checkpoint record.  Called in the startup process before the
+ * redo of each RM_XLOG_ID record.
+ */
 void
 pgq_clock_before_redo(XLogReaderState *record)
 {
@@ -115,7 +141,11 @@ pgq_clock_before_redo(XLogReaderState *record)
 		pgq_clock_save_recovered_bound();
 }
 
-/* Bounds only grow along the WAL, so the last one says more than any file. */
+/*
+ * If this is a clock record, remember its bound.  Bounds only increase along the WAL, so the last
+ * record takes precedence over the file.  Called in the startup process after the redo of each
+ * RM_XLOG_ID record.
+ */
 void
 pgq_clock_after_redo(XLogReaderState *record)
 {
@@ -129,8 +159,9 @@ pgq_clock_after_redo(XLogReaderState *record)
 		pg_atomic_write_u64(&shared->recovered_bound, payload.bound);
 }
 
-/* ---- on the leader -------------------------------------------------------------------------- */
+/* ---- On the leader ---- */
 
+/* Write and flush a WAL record with this bound, and return its end LSN. */
 static XLogRecPtr
 write_bound_record(uint64 bound)
 {
@@ -146,7 +177,10 @@ write_bound_record(uint64 bound)
 	return end;
 }
 
-/* Somebody writes the next bound, while the others use what is left of this one. */
+/*
+ * Log a new bound above "value", unless another backend is doing so or the previous one still
+ * awaits the quorum.  Other backends keep using the current bound meanwhile.
+ */
 static void
 try_log_next_bound(uint64 value)
 {
@@ -161,7 +195,10 @@ try_log_next_bound(uint64 value)
 		uint64		wanted = Max(value, pg_atomic_read_u64(&shared->last_value)) + BOUND_AHEAD_US;
 		XLogRecPtr	end;
 
-		/* the next leader believes the last record, and this value may be an old one */
+		/*
+		 * Never log a lower bound than before: the next leader trusts the last record, and "value"
+		 * may be stale.
+		 */
 		wanted = Max(wanted, pg_atomic_read_u64(&shared->next_bound));
 		if (wanted > pg_atomic_read_u64(&shared->saved_bound) && !save_bound_to_file(wanted + FILE_AHEAD_US))
 			ereport(ERROR,
@@ -177,7 +214,10 @@ try_log_next_bound(uint64 value)
 	LWLockRelease(lock);
 }
 
-/* Whoever finds that the quorum holds the next bound puts it in force. */
+/*
+ * Return the bound in effect, first advancing it to next_bound if that record has been replicated
+ * to a quorum.
+ */
 static uint64
 refresh_confirmed_bound(void)
 {
@@ -202,6 +242,7 @@ is_serving_leader(void)
 	return !RecoveryInProgress() && pgq_gate_may_serve();
 }
 
+/* Raise an ERROR unless this server is the leader and may serve clients. */
 static void
 require_serving_leader(void)
 {
@@ -211,7 +252,7 @@ require_serving_leader(void)
 		return;
 	if (member)
 	{
-		pgq_fence_check_read(); /* waits for the gate of a new leader */
+		pgq_fence_check_read();	/* on a new leader, this waits for the gate to open */
 		if (is_serving_leader())
 			return;
 	}
@@ -221,7 +262,10 @@ require_serving_leader(void)
 			 errhint("Connect with target_session_attrs=read-write.")));
 }
 
-/* Members of releases before 1.3 do not say what time it is there. */
+/*
+ * Return the cluster time in microseconds since 1970.  Raises an ERROR if it is still unknown after
+ * CLUSTER_TIME_WAIT_US, for example because members before release 1.3 do not report their clocks.
+ */
 static uint64
 get_cluster_time_us(void)
 {
@@ -243,8 +287,11 @@ get_cluster_time_us(void)
 }
 
 /*
- * The time is that of the call: a quorum that takes longer for its record than a bound reaches
- * would never hold one that is later than the present.
+ * SQL function quorum.clock(): return a timestamp greater than any returned before in this cluster.
+ * May wait for a bound to reach a quorum.  Raises an ERROR unless this server is the leader.
+ *
+ * The time is read once, at the start of the call.  Otherwise, if replication took longer than
+ * BOUND_AHEAD_US, no confirmed bound would ever be ahead of the current time.
  */
 Datum
 pgq_clock(PG_FUNCTION_ARGS)
@@ -275,7 +322,7 @@ pgq_clock(PG_FUNCTION_ARGS)
 		}
 		if (!pg_atomic_compare_exchange_u64(&shared->last_value, &last, value))
 			continue;
-		require_serving_leader();			/* the next leader may have begun */
+		require_serving_leader();	/* a new leader may have taken over meanwhile */
 		PG_RETURN_TIMESTAMPTZ((TimestampTz) (value - UNIX_TO_POSTGRES_US));
 	}
 }

@@ -1,13 +1,13 @@
 /*
  * commit_outcome.c
- *	  quorum.transaction() and quorum.outcome(): is it committed?
+ *	  quorum.transaction() and quorum.outcome(): find out whether a transaction committed.
  *
- * The token has the position of a record that names the transaction.  If that record is in the log
- * that counts, each later leader has read the number and gives it to nobody else, so PostgreSQL's
- * own status of the transaction is right.  If it is lost, so is the commit, which would come behind
- * it.
+ * A transaction token consists of the XID and the position of a WAL record that carries it.  If
+ * that record is in the surviving history, every later leader has seen the XID and will not reuse
+ * it, so PostgreSQL's own transaction status is correct.  If the record was lost in a failover, so
+ * was the commit record, which would have followed it (rule Q5).
  *
- * Rules: Q5.
+ * The SQL functions run in backends.  quorum.outcome() works on any member.
  */
 #include "postgres.h"
 
@@ -33,13 +33,16 @@
 
 #define TOKEN_SIZE		(PGQ_POSITION_SIZE + 24)
 
-/* How long the leader waits until the quorum holds what it answers. */
+/* How long the leader waits for a quorum to confirm an outcome before it raises an ERROR. */
 #define CONFIRM_TIMEOUT_US		UINT64CONST(5000000)
 
 PG_FUNCTION_INFO_V1(pgq_transaction);
 PG_FUNCTION_INFO_V1(pgq_outcome);
 
-/* PostgreSQL and all releases of pg_quorum pass over it.  Where it ends. */
+/*
+ * Insert an XLOG_NOOP record, which PostgreSQL and every release of pg_quorum ignore.  Returns its
+ * end LSN.
+ */
 static XLogRecPtr
 write_noop_record(void)
 {
@@ -51,6 +54,11 @@ write_noop_record(void)
 	return XLogInsert(RM_XLOG_ID, XLOG_NOOP);
 }
 
+/*
+ * SQL function quorum.transaction(): return a token for the current transaction, to be passed to
+ * quorum.outcome() later.  Assigns an XID if necessary; repeated calls return the same token.
+ * Raises an ERROR on a standby or outside a cluster.
+ */
 Datum
 pgq_transaction(PG_FUNCTION_ARGS)
 {
@@ -66,7 +74,9 @@ pgq_transaction(PG_FUNCTION_ARGS)
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 errmsg("this server is no member of a cluster")));
 
-		/* The record names the current subtransaction, so that one needs a number as well. */
+		/*
+		 * The record carries the current subtransaction's XID, so make sure that one is assigned.
+		 */
 		(void) GetCurrentTransactionId();
 		pgq_position_format(write_noop_record(), token);
 		snprintf(token + strlen(token), 24, ":" UINT64_FORMAT, U64FromFullTransactionId(top));
@@ -76,8 +86,11 @@ pgq_transaction(PG_FUNCTION_ARGS)
 }
 
 /*
- * A leader may lose what it has committed without the quorum (quorum.async_commit).  A new one is
- * asked before its gate is open, and one that is replaced ends the session.
+ * Wait until all WAL written so far has been replicated to a quorum, or raise an ERROR.
+ *
+ * A commit that did not wait for the quorum (quorum.async_commit) can still be lost in a failover.
+ * A new leader may be queried before its gate opens and then waits for it; a deposed leader ends
+ * the session.
  */
 static void
 wait_for_quorum_confirmation(void)
@@ -98,7 +111,9 @@ wait_for_quorum_confirmation(void)
 	}
 }
 
-/* NULL: so old that nobody knows. */
+/*
+ * Call pg_xact_status().  Sets *is_null if the transaction is too old for its status to be known.
+ */
 static Datum
 get_xact_status(FullTransactionId id, bool *is_null)
 {
@@ -122,7 +137,10 @@ raise_invalid_token(const char *token, const char *reason)
 			 errhint("Pass what quorum.transaction() has returned in the transaction.")));
 }
 
-/* Who is told that asks again; a late member would say it for hours. */
+/*
+ * Return "in progress".  On a delayed standby raise an ERROR instead, since a polling client would
+ * get that result for hours.
+ */
 static Datum
 in_progress_or_error(void)
 {
@@ -134,6 +152,11 @@ in_progress_or_error(void)
 	return CStringGetTextDatum("in progress");
 }
 
+/*
+ * SQL function quorum.outcome(token): return "committed", "aborted" or "in progress" for a token
+ * from quorum.transaction(), or NULL if the transaction is too old.  Raises an ERROR if the token
+ * is malformed or from another cluster, or if no quorum confirms the result.
+ */
 Datum
 pgq_outcome(PG_FUNCTION_ARGS)
 {
@@ -169,7 +192,11 @@ pgq_outcome(PG_FUNCTION_ARGS)
 	if (strcmp(TextDatumGetCString(status), "in progress") == 0)
 		PG_RETURN_DATUM(in_progress_or_error());
 
-	/* What is said now no failover may take back.  A promotion may end meanwhile. */
+	/*
+	 * A failover must not be able to reverse this result, so wait until a quorum has the WAL that
+	 * it is based on.  Check for recovery again afterwards, since promotion may finish during the
+	 * wait.
+	 */
 	if (!RecoveryInProgress() || !pgq_read_level_confirm(pgq_gate_may_serve) ||
 		!RecoveryInProgress())
 		wait_for_quorum_confirmation();
@@ -177,9 +204,12 @@ pgq_outcome(PG_FUNCTION_ARGS)
 }
 
 /*
- * Standbys take what ran on the last leader for running until they hear what runs on this one, for
- * up to 15 s.  A process of its own tells them: who writes WAL may have to wait for the disk, and
- * the worker answers for the lease.
+ * Once per term on a new leader, start a background worker that logs a running-xacts record.
+ * Called once a second in the quorum worker.
+ *
+ * Without that record, standbys would report the previous leader's unfinished transactions as in
+ * progress for up to 15 seconds.  Writing WAL may wait for the disk, which the quorum worker must
+ * not do because it renews the leader lease.
  */
 void
 pgq_outcome_tick(const QuorumView *view)
@@ -195,11 +225,15 @@ pgq_outcome_tick(const QuorumView *view)
 		logged_term = view->term;
 }
 
+/*
+ * Entry point of the background worker that logs a running-xacts record and exits.
+ */
 void
 pgq_outcome_main(Datum arg)
 {
 	(void) arg;
-	pqsignal(SIGTERM, die);		/* H297 */
+	pqsignal(SIGTERM, die);		/* the default handler would exit even in a critical section (hazard
+								 * H297) */
 	BackgroundWorkerUnblockSignals();
 	(void) LogStandbySnapshot();
 	proc_exit(0);

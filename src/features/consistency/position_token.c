@@ -1,12 +1,16 @@
 /*
  * position_token.c
- *	  Places in the log as clients keep them, such as 7:0/3000148:5a1b2c3d99e0f1a2.
+ *	  Format, parse and evaluate position tokens.
  *
- * Is such a place a part of the log that counts?  The history of the newest timeline says so, which
- * every member has.  "Lost" is said only when the quorum holds WAL of the present term: before,
- * another history may still win.
+ * A position token such as 7:0/3000148:5a1b2c3d99e0f1a2 lets a client refer to a WAL position
+ * across failovers.  It contains the timeline, the LSN, part of the cluster ID, and a hash of the
+ * LSN at which the timeline began.
  *
- * Rules: Q3.
+ * Any member can tell from the history of its newest timeline whether the position has survived.  A
+ * position is reported as lost only when a quorum has WAL of the current term, because until then
+ * another history could still win (rule Q3).
+ *
+ * Runs in backends.
  */
 #include "postgres.h"
 
@@ -20,15 +24,19 @@
 #include "wal/timeline.h"
 
 static PgqTimelines history;
-static TimeLineID history_tli = 0;	/* whose history that is */
+static TimeLineID history_tli = 0;	/* timeline whose history is cached; 0 = none */
 
 /*
- * Of a leader's timeline: its number, and as the lower half where it began.  Histories get long,
- * and some clients connect for each commit.
+ * Tag of the leader's timeline: the timeline ID in the upper 32 bits and its branch hash in the
+ * lower.  It is cached in shared memory because history files grow long and some clients connect
+ * for every commit.
  */
 static pg_atomic_uint64 *shared_timeline_tag = NULL;
 static uint64 local_timeline_tag = 0;
 
+/*
+ * Register the shared memory that caches the timeline tag.  Called during _PG_init().
+ */
 void
 pgq_position_init(void)
 {
@@ -45,7 +53,11 @@ load_timeline_history(TimeLineID tli)
 	return history_tli != 0;
 }
 
-/* A part that was clipped, or has no parent, does not tell where its timeline began. */
+/*
+ * Return a nonzero hash of the LSN at which timeline tli began, according to the cached history.
+ * Returns 0 if that LSN is unknown: the timeline is absent, is the oldest in the history, or has
+ * been clipped to zero length.
+ */
 static uint32
 timeline_branch_hash(TimeLineID tli)
 {
@@ -59,6 +71,11 @@ timeline_branch_hash(TimeLineID tli)
 	return 0;
 }
 
+/*
+ * Look up everything that pgq_position_format() needs except the LSN.  Call this on the leader
+ * before the commit, while errors are still allowed.  Returns false if this server is not a cluster
+ * member or the timeline history cannot be read.
+ */
 bool
 pgq_position_prepare(void)
 {
@@ -78,6 +95,11 @@ pgq_position_prepare(void)
 	return true;
 }
 
+/*
+ * Write the token for an LSN on the current timeline into "text", which must have PGQ_POSITION_SIZE
+ * bytes.  pgq_position_prepare() must have succeeded.  Never raises an error, so it is safe after a
+ * commit.
+ */
 void
 pgq_position_format(XLogRecPtr lsn, char *text)
 {
@@ -85,6 +107,10 @@ pgq_position_format(XLogRecPtr lsn, char *text)
 			 LSN_FORMAT_ARGS(lsn), pg_atomic_read_u32(&pgq_shared->cluster_tag), (uint32) local_timeline_tag);
 }
 
+/*
+ * Parse the position token at the start of "text".  Returns a pointer to the character after it, or
+ * NULL if it is malformed.
+ */
 const char *
 pgq_position_parse(const char *text, PgqPosition *position)
 {
@@ -92,7 +118,7 @@ pgq_position_parse(const char *text, PgqPosition *position)
 	uint32		low;
 	int			length = 0;
 
-	/* sscanf() would take blanks and signs */
+	/* Check the characters first, because sscanf() would accept spaces and signs. */
 	if (strspn(text, "0123456789abcdefABCDEF:/") != strlen(text) ||
 		sscanf(text, "%10u:%8X/%8X:%8x%8x%n", &position->tli, &high, &low, &position->cluster,
 			   &position->branch_hash, &length) != 5 || length == 0 || position->tli == 0)
@@ -101,7 +127,10 @@ pgq_position_parse(const char *text, PgqPosition *position)
 	return text + length;
 }
 
-/* Does the quorum hold some of the history that this server has? */
+/*
+ * Return true if this server's timeline history is final: it is the serving leader, or a quorum has
+ * its WAL up to "end".  Otherwise a standby asks the quorum worker to obtain a confirmation.
+ */
 static bool
 is_history_confirmed(XLogRecPtr end)
 {
@@ -114,6 +143,10 @@ is_history_confirmed(XLogRecPtr end)
 	return false;
 }
 
+/*
+ * Return whether the position is visible on this server, still pending, lost in a failover, or from
+ * another cluster.  Does not wait; callers poll while the result is PGQ_POSITION_PENDING.
+ */
 PgqPositionStatus
 pgq_position_get_status(const PgqPosition *position)
 {

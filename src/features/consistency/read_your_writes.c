@@ -1,13 +1,14 @@
 /*
  * read_your_writes.c
- *	  A client learns where its commit is, and reads on any member what it has written.
+ *	  Report the position of each commit to the client, and wait for it on any member.
  *
- * quorum.position is reported: PostgreSQL sends it before the answer of each commit.  The show
- * hook makes its text, so the variable can be marked before the commit, where an error is still
- * possible, and has the position of behind it.  SET quorum.read_after waits itself, since SET takes
- * no snapshot.
+ * quorum.position is a GUC_REPORT variable, so PostgreSQL sends it before the ReadyForQuery that
+ * follows a commit.  We mark it as changed before the commit, while an error is still allowed.  Its
+ * show hook later supplies the actual position, which is known only after the commit.
  *
- * Rules: Q4.
+ * A client passes that position to another member with SET quorum.read_after.  The wait happens in
+ * the check hook, because SET takes no snapshot and later queries therefore see the commit (rule
+ * Q4).
  */
 #include "postgres.h"
 
@@ -29,13 +30,13 @@
 #define TIMEOUT_MS_MAX	(10 * 60 * 1000)
 #define POLL_MS_MAX		10
 
-static bool position_guc_dummy;				/* what it is set to says nothing */
+static bool position_guc_dummy;	/* its value is unused; show_position() supplies the text */
 static bool report_position = true;
 static char *read_after;
 static int	read_after_timeout = 5000;
 
 static char last_commit_position[PGQ_POSITION_SIZE] = "";
-static bool report_this_commit = false;	/* the commit that is under way */
+static bool report_this_commit = false;	/* report the position of the commit in progress */
 
 static const char *
 show_position(void)
@@ -43,7 +44,11 @@ show_position(void)
 	return last_commit_position;
 }
 
-/* Only a commit with a transaction number changes the position: reads and rollbacks do not. */
+/*
+ * Transaction callback: update quorum.position when a transaction that has written something
+ * commits.  Read-only transactions and rollbacks leave it unchanged.  Must run before the fence's
+ * callback for the same event.
+ */
 void
 pgq_read_your_writes_on_xact(XactEvent event)
 {
@@ -58,6 +63,7 @@ pgq_read_your_writes_on_xact(XactEvent event)
 		pgq_position_format(XactLastCommitEnd, last_commit_position);
 }
 
+/* Set the error fields of a GUC check hook and return false.  detail and hint may be NULL. */
 static bool
 reject_guc_value(int sqlstate, const char *message, const char *detail, const char *hint)
 {
@@ -70,6 +76,10 @@ reject_guc_value(int sqlstate, const char *message, const char *detail, const ch
 	return false;
 }
 
+/*
+ * Poll until the position is no longer pending, the timeout expires, or this session blocks replay.
+ * Returns the last status.
+ */
 static PgqPositionStatus
 wait_for_position(const PgqPosition *wanted)
 {
@@ -83,7 +93,14 @@ wait_for_position(const PgqPosition *wanted)
 	return status;
 }
 
-/* Files, roles and parallel workers bring a value that somebody has waited for, or nobody will. */
+/*
+ * GUC check hook for quorum.read_after: wait until the position is visible here, and reject the
+ * value if it is lost or does not arrive in time.
+ *
+ * Values from configuration files or from role and database settings are only parsed, since no
+ * client is waiting for them.  A parallel worker does not wait either, because its parent backend
+ * already has.
+ */
 static bool
 check_read_after(char **value, void **extra pg_attribute_unused(), GucSource source)
 {
@@ -125,6 +142,10 @@ check_read_after(char **value, void **extra pg_attribute_unused(), GucSource sou
 				  psprintf("the commit at %s belongs to another cluster", *value), NULL, NULL);
 }
 
+/*
+ * Define quorum.position, quorum.read_after and the related settings, and initialize
+ * position_token.c.  Called from _PG_init() in the postmaster.
+ */
 void
 pgq_read_your_writes_init(void)
 {
