@@ -1,9 +1,10 @@
 /*
  * accident_list.c
- *	  pg_quorum undo --list: accidents with the names of their tables.
+ *	  pg_quorum undo --list: print the accidents in unreplayed WAL with their table names.
  *
- * WAL knows relations by their files.  The catalogs of the late member are still those of before
- * the accident; each database has its own.  What was made since the server has read in the WAL.
+ * quorum.accidents() identifies relations by relfilenode.  The catalogs on the delayed standby
+ * still predate the accidents, so we look up the names there, with a connection to each affected
+ * database.  Names of relations created since then come from quorum.get_tables_since().
  */
 #include "undo.h"
 
@@ -11,7 +12,8 @@
 
 #include "bin/cluster/leader.h"
 
-#define UP_TO_DATE_S	30		/* the last heartbeat, and a lease */
+#define UP_TO_DATE_S	30		/* the list is current if it ends this recently: allows for a
+								 * heartbeat and a lease */
 #define UNKNOWN_TABLE "(a table that was made or rewritten since)"
 #define IS_TABLE "IN ('r', 'm', 'p')"
 
@@ -30,7 +32,11 @@ static const char relation_by_filenode_sql[] =
 " FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace"
 " WHERE c.oid = coalesce(pg_catalog.pg_filenode_relation($1::pg_catalog.oid, $2::pg_catalog.oid), $3::pg_catalog.oid)";
 
-/* The table with these files, or else that relation: the one that has them here, or is locked. */
+/*
+ * Look up a relation created or rewritten in the unreplayed WAL of database $1, by relfilenode $2
+ * or else by OID $3. $3 is the relation that has this relfilenode in the old catalogs, or the one
+ * that the transaction locked.
+ */
 static const char pending_relation_sql[] =
 "SELECT t.relation, t.schema, t.name, t.kind = '' OR t.kind " IS_TABLE " AS is_table,"
 " (SELECT s.name FROM quorum.get_tables_since() s WHERE s.kind = 'n' AND s.database = t.database"
@@ -39,11 +45,11 @@ static const char pending_relation_sql[] =
 " AND t.kind <> 'n' AND t.name !~ '^pg_temp_[0-9]+$' AND (t.filenode = $2::pg_catalog.oid OR t.relation = $3::pg_catalog.oid)"
 " ORDER BY t.filenode = $2::pg_catalog.oid DESC, t.name = '', t.ordinality DESC LIMIT 1";
 
-/* Sessions in the databases of the late member, by name. */
+/* The most recently used connection to a database of the delayed standby. */
 typedef struct ConnCache
 {
 	const char *database;
-	PGconn	   *conn;			/* NULL: it cannot be looked at, which was said */
+	PGconn	   *conn;			/* NULL if connecting failed; the error has been printed */
 } ConnCache;
 
 static PGconn *
@@ -58,8 +64,8 @@ get_database_connection(const Undo *undo, ConnCache *last, const char *database)
 }
 
 /*
- * In the time zone of this host, as --before reads it.  A name with a line break could look like
- * another accident.
+ * Print one accident.  The time is in the local time zone, which is how --before reads it.  Control
+ * characters in the name are replaced, because a newline could forge another line of the list.
  */
 static void
 print_row(const PGresult *result, int row, const char *rows, const char *table)
@@ -79,7 +85,11 @@ print_row(const PGresult *result, int row, const char *rows, const char *table)
 	free(name);
 }
 
-/* Of a table that was made since; NULL = not known, empty = it is an index or the like. */
+/*
+ * Return the qualified name of a table that was created or rewritten in the unreplayed WAL.
+ * Returns NULL if it is unknown, or an empty string if the relation is not a user table (an index,
+ * for example).
+ */
 static const char *
 lookup_pending_table_name(const PGresult *result, int row, PGconn *conn, PGconn *db_conn, const char *locked)
 {
@@ -109,15 +119,18 @@ lookup_pending_table_name(const PGresult *result, int row, PGconn *conn, PGconn 
 	return name;
 }
 
-/* What was printed of one transaction. */
+/* What has been printed for the current transaction, to avoid duplicates. */
 typedef struct PrintedLines
 {
 	const char *xid;
-	bool		printed_unknown;		/* a table without a name */
-	char	   *lines;			/* the others, each with a newline */
+	bool		printed_unknown;	/* a line for an unnamed table has been printed */
+	char	   *lines;			/* the other lines, delimited by newlines */
 } PrintedLines;
 
-/* Several files may lead to one table. */
+/*
+ * Return true, and remember the line, if it has not been printed for this transaction.  Several
+ * files may belong to one table.
+ */
 static bool
 remember_if_new(PrintedLines *printed, const char *what, const char *table)
 {
@@ -130,8 +143,8 @@ remember_if_new(PrintedLines *printed, const char *what, const char *table)
 }
 
 /*
- * Indexes and TOAST tables go with their table, which is told.  Files that are not known stand for
- * one table together.
+ * Resolve the table name of one result row and print it.  Indexes and TOAST tables are omitted,
+ * since their table is listed.  All unidentified files of a transaction are printed as one line.
  */
 static void
 print_accident(const PGresult *result, int row, PGconn *conn, PGconn *db_conn, PrintedLines *printed)
@@ -146,7 +159,9 @@ print_accident(const PGresult *result, int row, PGconn *conn, PGconn *db_conn, P
 	bool		known = is_true(result_field(found, 0, "known"));
 	const char *name = db_conn == NULL || (known && !is_true(result_field(found, 0, "is_table"))) ? NULL :
 		lookup_pending_table_name(result, row, conn, db_conn, known ? result_field(found, 0, "oid") : values[2]);
-	bool		is_index = empties && is_true(result_field(found, 0, "is_index"));	/* REINDEX */
+
+	/* new index files come from REINDEX */
+	bool		is_index = empties && is_true(result_field(found, 0, "is_index"));
 
 	if (rows == NULL && result_field(found, 0, "rows") != NULL)
 		rows = psprintf("~%s", result_field(found, 0, "rows"));
@@ -169,7 +184,7 @@ print_accident(const PGresult *result, int row, PGconn *conn, PGconn *db_conn, P
 	PQclear(found);
 }
 
-/* In the time zone of this host. */
+/* Format seconds since 1970 in the local time zone, as a malloc'd string. */
 static const char *
 format_local_time(double at)
 {
@@ -181,8 +196,9 @@ format_local_time(double at)
 }
 
 /*
- * Of which time is the list?  False, with a warning, when it ends before now.  A member of release
- * 1.2 cannot tell.
+ * Print the time range that the list covers; "nothing" means that the list was empty.  Warns and
+ * returns false if the range ends before the present or is unknown, as it is on a member that runs
+ * release 1.2.
  */
 static bool
 print_covered_range(const Undo *undo, PGconn *conn, bool nothing)
@@ -216,6 +232,11 @@ print_covered_range(const Undo *undo, PGconn *conn, bool nothing)
 	return complete;
 }
 
+/*
+ * Print the accidents that the source has not replayed yet.  conn is a connection to the source
+ * with the privileges of pg_monitor.  Returns an exit code, or UNDO_TRY_NEXT_STANDBY if the list
+ * may be missing recent accidents.
+ */
 int
 undo_list_accidents(const Undo *undo, PGconn *conn)
 {

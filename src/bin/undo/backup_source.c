@@ -1,12 +1,11 @@
 /*
  * backup_source.c
- *	  Makes a late server of a restored backup, for an undo without a late member.
+ *	  Turn a restored backup into a temporary delayed standby, for "pg_quorum undo --restored".
  *
- * It gets all WAL of the archive first, replays what makes the backup whole, and goes on as an undo
- * asks for it (src/features/delayed_standby/delayed_replay.c). It has no clients but this command, belongs to no
- * cluster, and never writes into an archive.
- *
- * Not here: what the archive holds (bin/restore/archive_end.c).
+ * We first copy all WAL from the archive (see bin/restore/archive_end.c).  The server then replays
+ * until it is consistent, and continues only as far as the undo requests
+ * (src/features/delayed_standby/delayed_replay.c).  It accepts no clients other than this command,
+ * belongs to no cluster, and never writes to an archive.
  */
 #include "undo.h"
 
@@ -21,12 +20,17 @@
 #include "bin/member/target_directories.h"
 #include "bin/restore/archive_end.h"
 
-#define ARCHIVE_TIMEOUT_MS		60000	/* until the last segment is there */
-#define ARCHIVE_FAILING_TIMEOUT_MS		5000	/* ... while archive_command fails */
+#define ARCHIVE_TIMEOUT_MS		60000	/* how long to wait for the last segment to be archived */
+#define ARCHIVE_FAILING_TIMEOUT_MS		5000	/* shorter wait while archive_command is failing */
 #define POLL_MS			200
 #define STATE_DIRECTORY "pg_quorum"
-#define UNDO_MARKER_FILE		STATE_DIRECTORY "/copy_for_undo"	/* src/features/delayed_standby/delayed.h */
-#define RESTORE_COMMAND_SETTING			"quorum.restore_command"	/* keeps --from for the next run */
+/*
+ * Marks the directory as a copy for an undo.  The server checks for this file at boot
+ * (src/features/delayed_standby/delayed_replay.c).
+ */
+#define UNDO_MARKER_FILE		STATE_DIRECTORY "/copy_for_undo"
+#define RESTORE_COMMAND_SETTING			"quorum.restore_command"	/* saves --from for the next
+																	 * run */
 
 static char *
 backup_path(const Undo *undo, const char *name)
@@ -35,8 +39,9 @@ backup_path(const Undo *undo, const char *name)
 }
 
 /*
- * Until this command ends: another one would take the server for one that a killed run has left,
- * and stop it.
+ * Lock the backup directory until this command exits.  Otherwise a second undo would mistake our
+ * server for the leftover of a killed run and stop it.  Prints an error and returns false if the
+ * directory is already locked.
  */
 static bool
 lock_directory(const Undo *undo)
@@ -49,9 +54,12 @@ lock_directory(const Undo *undo)
 			   progname, undo->restored.directory);
 }
 
-/* ---- the last WAL --------------------------------------------------------------------------- */
+/* ---- Fetching WAL ---- */
 
-/* What was written a minute ago is in no archive before its segment has ended. */
+/*
+ * Make the leader switch to a new WAL segment, and wait until the old one is archived.  Recent
+ * changes are not in the archive before that.  A failure only causes a warning.
+ */
 static void
 switch_wal_and_await_archive(PGconn *leader)
 {
@@ -85,6 +93,10 @@ switch_wal_and_await_archive(PGconn *leader)
 	PQclear(result);
 }
 
+/*
+ * Copy all archived WAL that follows the backup into its pg_wal.  Prints an error and returns false
+ * on failure.
+ */
 static bool
 fetch_archived_wal(Undo *undo, const char *restore_command)
 {
@@ -112,9 +124,12 @@ fetch_archived_wal(Undo *undo, const char *restore_command)
 	return false;
 }
 
-/* ---- the server ----------------------------------------------------------------------------- */
+/* ---- Temporary server ---- */
 
-/* A standby needs as much room for transactions as the server whose WAL it replays. */
+/*
+ * Copy max_connections and the other settings that must be at least as high on a hot standby as on
+ * its primary.
+ */
 static bool
 copy_hot_standby_limits(Settings *settings, PGconn *leader)
 {
@@ -131,7 +146,10 @@ copy_hot_standby_limits(Settings *settings, PGconn *leader)
 	return result != NULL;
 }
 
-/* Nothing of the member's configuration.  Only who owns the files reaches the socket. */
+/*
+ * Replace the backup's configuration files with a minimal configuration.  The server listens only
+ * on a Unix socket that is accessible to the owner of the files alone.
+ */
 static bool
 write_backup_config(const Undo *undo, const char *restore_command, PGconn *leader)
 {
@@ -157,7 +175,10 @@ write_backup_config(const Undo *undo, const char *restore_command, PGconn *leade
 	return true;
 }
 
-/* The state of the member goes: this server is none. */
+/*
+ * Remove the cluster state and the secret from the backup, and mark it to start as a standby for an
+ * undo.
+ */
 static void
 convert_to_undo_copy(const Undo *undo, const char *databases)
 {
@@ -172,7 +193,11 @@ convert_to_undo_copy(const Undo *undo, const char *databases)
 	file_write(backup_path(undo, "standby.signal"), "");
 }
 
-/* The database with the extension, which was another one if it has moved since. */
+/*
+ * Connect to the first of the newline-separated databases that has the extension with
+ * quorum.stop_replay().  The extension may have moved to another database since the backup.  Prints
+ * an error and returns NULL if there is none.
+ */
 static PGconn *
 connect_to_extension_db(Undo *undo, char *databases)
 {
@@ -202,7 +227,10 @@ connect_to_extension_db(Undo *undo, char *databases)
 	return NULL;
 }
 
-/* Until replay stands where the backup is whole; NULL with a message. */
+/*
+ * Start the server, wait until it is consistent, and return a connection to the extension's
+ * database.  Prints an error and returns NULL on failure.
+ */
 static PGconn *
 start_backup_server(Undo *undo, char *databases)
 {
@@ -211,7 +239,8 @@ start_backup_server(Undo *undo, char *databases)
 
 	printf("starting the server of the backup\n");
 	fflush(stdout);
-	(void) server_start(&undo->restored);	/* a large one may take longer than pg_ctl waits */
+	(void) server_start(&undo->restored);	/* ignore a pg_ctl timeout; a large backup may take
+											 * longer */
 	while (!interrupted() && server_address(undo->restored.directory, &host, &port))
 	{
 		const char *status = pid_file_line(undo->restored.directory, 8);
@@ -227,8 +256,15 @@ start_backup_server(Undo *undo, char *databases)
 	return NULL;
 }
 
-/* -------------------------------------------------------------------------------------- */
+/* ---- Entry points ---- */
 
+/*
+ * Fetch the archived WAL into the restored backup, reconfigure it, and start it as a delayed
+ * standby.  Sets undo->source_conninfo and returns a connection to the extension's database, or
+ * prints an error and returns NULL.
+ *
+ * The caller must call undo_stop_backup_server() in either case.
+ */
 PGconn *
 undo_start_backup_server(Undo *undo, PGconn *leader)
 {
@@ -243,7 +279,7 @@ undo_start_backup_server(Undo *undo, PGconn *leader)
 	if (!lock_directory(undo))
 		return NULL;
 
-	/* An earlier run was killed. */
+	/* Stop a server left running by an earlier run that was killed. */
 	if (is_rerun && server_address(undo->restored.directory, &host, &port))
 		(void) server_stop(&undo->restored);
 	if (server_address(undo->restored.directory, &host, &port))
@@ -280,6 +316,9 @@ undo_start_backup_server(Undo *undo, PGconn *leader)
 	return start_backup_server(undo, databases);
 }
 
+/*
+ * Stop the temporary server, if it was started, and remove its socket directory.
+ */
 void
 undo_stop_backup_server(const Undo *undo)
 {

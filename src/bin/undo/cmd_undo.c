@@ -1,9 +1,10 @@
 /*
  * cmd_undo.c
- *	  pg_quorum undo: what was dropped or deleted by accident, and data as they were before.
+ *	  pg_quorum undo: list accidental drops and deletions, and restore the lost data.
  *
- * It finds the late member, which still has them, or makes one of a backup (backup_source.c).  Not
- * here: the list (accident_list.c), and how data come back (restore_objects.c).
+ * This file parses the options and finds a source that still has the data: a delayed standby, or a
+ * restored backup (backup_source.c).  accident_list.c implements --list, and restore_objects.c
+ * copies the data back.
  */
 #include "undo.h"
 
@@ -39,7 +40,11 @@ COMMON_HELP
 "\n-d names the database of the table. Only --list works without superuser rights.\n"
 "\nExit codes: 0 done, 1 failed, 2 no leader, 3 no answer, 4 invalid options.\n";
 
-/* What the learners lack that do not answer: any of them may be late.  What to do about it. */
+/*
+ * Print the connection error of each unreachable learner, since any of them may be a delayed
+ * standby.  Returns a hint for the user, as a format string that may contain one %s for the program
+ * name.
+ */
 static const char *
 report_unreachable_learners(const Survey *survey)
 {
@@ -64,7 +69,7 @@ report_unreachable_learners(const Survey *survey)
 	return hint;
 }
 
-/* How far it has replayed, in bytes of WAL. */
+/* Return the member's replay LSN as a number, or 0 if the query fails. */
 static double
 query_replay_lsn(const Member *member)
 {
@@ -75,7 +80,10 @@ query_replay_lsn(const Member *member)
 	return lsn;
 }
 
-/* Of those that were not asked yet the one that knows the earliest accidents, or NULL. */
+/*
+ * Return the untried delayed standby that has replayed the least WAL and so can undo the oldest
+ * accidents, or NULL.
+ */
 static const Member *
 choose_delayed_standby(const Survey *survey, const bool *tried)
 {
@@ -93,8 +101,9 @@ choose_delayed_standby(const Survey *survey, const bool *tried)
 }
 
 /*
- * The leader of a cluster that follows another one takes no table, and nobody would see it there.
- * Its sessions are read-only, whatever they ask for.
+ * Return true if tables can be restored on this leader; otherwise print an error.  The leader of a
+ * cluster that follows another cluster forces its sessions to be read-only, and clients would not
+ * see the table there anyway.
  */
 static bool
 leader_is_writable(PGconn *leader)
@@ -108,7 +117,10 @@ leader_is_writable(PGconn *leader)
 	return false;
 }
 
-/* "postgres" may be gone, or closed to that role; so may the other one for --list. */
+/*
+ * Connect to the target database on the leader, falling back to "postgres".  Either may have been
+ * dropped or be closed to this role, and --list does not need the target database.
+ */
 static PGconn *
 connect_to_leader(const Undo *undo)
 {
@@ -119,6 +131,10 @@ connect_to_leader(const Undo *undo)
 		leader_connect_database(undo->leader_conninfo, "postgres", STATEMENT_TIMEOUT_MS);
 }
 
+/*
+ * Return true if the leader is reachable and writable.  If it is read-only, print how to get the
+ * data from the standby manually.
+ */
 static bool
 check_restore_target(const Undo *undo, const Member *standby)
 {
@@ -139,7 +155,10 @@ check_restore_target(const Undo *undo, const Member *standby)
 	return false;
 }
 
-/* Or the same of another late member, if this one has not got all WAL. */
+/*
+ * List the accidents or restore the data using one delayed standby.  Returns an exit code, or
+ * UNDO_TRY_NEXT_STANDBY if it lacks the WAL.
+ */
 static int
 undo_from_standby(Undo *undo, const Member *standby)
 {
@@ -158,6 +177,10 @@ undo_from_standby(Undo *undo, const Member *standby)
 	return check_restore_target(undo, standby) ? undo_restore_objects(undo) : EXIT_DEGRADED;
 }
 
+/*
+ * List the accidents or restore the data using the backup given with --restored.  Returns an exit
+ * code.
+ */
 static int
 undo_from_backup(Undo *undo)
 {
@@ -191,8 +214,9 @@ undo_from_backup(Undo *undo)
 }
 
 /*
- * After a change of its password a late member refuses the role of the members for hours.  So the
- * directory only says where they are, and the named role asks them.
+ * Replace the -D option with the hosts and ports of all members, so that we connect to them as the
+ * role given with -U.  A delayed standby rejects the replication role for hours after a password
+ * change, so the data directory is used only to find the addresses.
  */
 static void
 use_member_addresses(CommonOptions *common)
@@ -223,6 +247,7 @@ use_member_addresses(CommonOptions *common)
 	common->port = ports->data;
 }
 
+/* Try the delayed standbys in turn until one has the required WAL.  Returns an exit code. */
 static int
 undo_from_delayed_standbys(Undo *undo)
 {
@@ -236,7 +261,10 @@ undo_from_delayed_standbys(Undo *undo)
 		use_member_addresses(&undo->common);
 	lookup = undo->common;
 
-	/* The extension may be in another database than the table. */
+	/*
+	 * Ignore a plain database name when surveying the cluster.  It names the table's database, and
+	 * the extension may be in another.
+	 */
 	if (lookup.dbname != NULL && strchr(lookup.dbname, '=') == NULL &&
 		strchr(lookup.dbname, '/') == NULL)
 		lookup.dbname = NULL;
@@ -264,6 +292,9 @@ parse_from_option(const Option *option, char *value)
 	return option_set_string(option, value) && check_no_newline("restore_command", value);
 }
 
+/*
+ * Run "pg_quorum undo" and return its exit code.
+ */
 int
 cmd_undo(int argc, char **argv)
 {

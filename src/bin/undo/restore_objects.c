@@ -1,11 +1,10 @@
 /*
  * restore_objects.c
- *	  pg_quorum undo: brings back a table, a schema or the result of a query, as they were.
+ *	  pg_quorum undo: restore a table, a schema or a query result as it was before an accident.
  *
- * Replay of the late member stops right before the accident, for as long as one session there
- * lasts.  Meanwhile all is copied, in one transaction: it is there as a whole, or not at all.
- *
- * Not here: how a table is filled (rows.c).
+ * A control session stops replay on the delayed standby just before the accident, and keeps it
+ * stopped while it is connected.  The data is then copied into new tables on the leader in a single
+ * transaction, so the restore is all or nothing.  rows.c copies the rows.
  */
 #include "undo.h"
 
@@ -14,16 +13,16 @@
 #include "bin/base/parse_time.h"
 #include "bin/cluster/leader.h"
 
-/* ---- pg_quorum undo: makes a table as it was, and fills it ---------------------------------- */
+/* ---- Restoring one table ---- */
 
 /*
- * Whoever owned the table may have defined more than data: the superuser who runs this does not
- * call functions of the owner, which could use his rights.  So generated columns come as plain ones
- * with their values, checks are not tried on the rows, and no column is of a domain.
+ * This command runs as a superuser and must never call functions defined by the table's owner,
+ * which would run with those privileges.  Generated columns are therefore restored as plain columns
+ * with their values, CHECK constraints are not validated, and domains are replaced by their base
+ * types.
  */
 
-/* ---- the new table -------------------------------------------------------------------------- */
-
+/* Look up the schema, name, owner and kind of the table named $1. */
 static const char describe_table_sql[] =
 "SELECT pg_catalog.quote_ident(n.nspname) AS schema, pg_catalog.quote_ident(c.relname) AS name,"
 " r.rolname AS owner, c.relkind IN ('r', 'p', 'm') AS is_table, c.relkind = 'p' AS is_partitioned,"
@@ -34,8 +33,9 @@ static const char describe_table_sql[] =
 " WHERE c.oid = pg_catalog.to_regclass($1)";
 
 /*
- * From release 18 on a column may be NOT NULL for new rows only: old ones have NULLs.  So has a
- * generated one whose values stay out (source_relations.c).
+ * Build the CREATE TABLE statement for a copy, named $2, of the table with OID $1.  NOT NULL is
+ * omitted where the data may contain NULLs: for a NOT VALID constraint (PostgreSQL 18 and later),
+ * and for a generated column, whose values may be left out (source_relations.c).
  */
 static const char create_table_sql[] =
 "SELECT pg_catalog.format('CREATE TABLE %s (%s)', $2::pg_catalog.text, pg_catalog.string_agg("
@@ -50,9 +50,10 @@ static const char create_table_sql[] =
 " WHERE a.attrelid = $1::pg_catalog.oid AND a.attnum > 0 AND NOT a.attisdropped";
 
 /*
- * Constraints come without their names, which the present table has.  Defaults that draw from a
- * sequence stay out: it may be gone, or serve the present table.  So do those of columns that
- * become plain (rows.c).
+ * Build the statements that add constraints, defaults, replica identity and comments to the copy $2
+ * of table $1.  Constraint names are omitted, because the current table uses them.  Defaults are
+ * omitted if they use a sequence, which may be gone or serve the current table, or if rows.c
+ * changes the column's type.
  */
 static const char table_extras_sql[] =
 "SELECT pg_catalog.format('ALTER TABLE %s ADD %s%s', $2::pg_catalog.text, pg_catalog.pg_get_constraintdef(c.oid),"
@@ -77,7 +78,10 @@ static const char table_extras_sql[] =
 "  AND a.attnum = d.objsubid WHERE d.classoid = 'pg_catalog.pg_class'::pg_catalog.regclass"
 "  AND d.objoid = $1::pg_catalog.oid AND d.objsubid > 0";
 
-/* What the table was; NULL with a message. */
+/*
+ * Look up a table on the source.  Prints an error and returns NULL if it does not exist or cannot
+ * be restored.
+ */
 static PGresult *
 describe_table(const TableCopy *copy, const char *name)
 {
@@ -102,6 +106,7 @@ describe_table(const TableCopy *copy, const char *name)
 	return NULL;
 }
 
+/* Create the empty copy on the leader, and its schema if necessary. */
 static bool
 create_target_table(const TableCopy *copy, const char *schema, const char *oid)
 {
@@ -115,7 +120,7 @@ create_target_table(const TableCopy *copy, const char *schema, const char *oid)
 		sql_exec(copy->to, statement);
 }
 
-/* A role that is gone owns nothing. */
+/* Give the new table to the old table's owner, unless that role no longer exists. */
 static bool
 restore_owner(const TableCopy *copy, const char *owner)
 {
@@ -130,7 +135,10 @@ restore_owner(const TableCopy *copy, const char *owner)
 	return done;
 }
 
-/* One that does not fit any more, such as a check with a function that is gone, is left out. */
+/*
+ * Add constraints, defaults, replica identity and comments to the new table.  One that fails, such
+ * as a CHECK constraint whose function is gone, is skipped with a warning.
+ */
 static bool
 restore_table_extras(const TableCopy *copy, const char *oid)
 {
@@ -155,8 +163,9 @@ restore_table_extras(const TableCopy *copy, const char *oid)
 }
 
 /*
- * restore_objects.c: one that was there then; its schema is made if there is none.  as NULL: all tables of a
- * schema come, each with its own name.  False with a message.
+ * Restore table "name" as "schema"."as", creating the schema if necessary.  "as" is NULL when a
+ * whole schema is restored; the table then keeps its name.  Prints an error and returns false on
+ * failure.
  */
 static bool
 restore_table(TableCopy *copy, const char *name, const char *schema, const char *as)
@@ -172,7 +181,10 @@ restore_table(TableCopy *copy, const char *name, const char *schema, const char 
 	printf("copying %s to %s\n", name, copy->target);
 	fflush(stdout);
 
-	/* In a schema the tables that inherit from this one come by themselves. */
+	/*
+	 * Include the rows of inheritance children, except when restoring a schema, where each child is
+	 * restored as a separate table.
+	 */
 	done = undo_find_copy_sources(copy, oid, as != NULL || is_true(result_field(old, 0, "is_partitioned"))) &&
 		create_target_table(copy, schema, oid) && undo_copy_rows(copy) &&
 		restore_owner(copy, result_field(old, 0, "owner")) && restore_table_extras(copy, oid);
@@ -180,28 +192,30 @@ restore_table(TableCopy *copy, const char *name, const char *schema, const char 
 	return done;
 }
 
-/* ---------------------------------------------------------------------------------------------- */
+/* ---- Restore state and connections ---- */
 
 #define POLL_MS		100
-#define STALL_WARNING_MS	30000		/* replay may have to wait for a query or a lock */
-#define RESTART_TIMEOUT_MS	120000		/* replay begins at the last restartpoint */
+#define STALL_WARNING_MS	30000	/* warn if replay does not advance for this long; a query or
+									 * lock may block it */
+#define RESTART_TIMEOUT_MS	120000	/* allows for replay from the last restartpoint */
 #define CLOCK_SKEW_S	60
 
-/* What comes back, and where. */
+/* State of one restore. */
 typedef struct RestoreState
 {
-	PGconn	   *control;		/* its end lets replay go on */
+	PGconn	   *control;		/* session on the source that keeps replay stopped */
 	TableCopy		copy;
-	char	   *schema;			/* of what is new, as PostgreSQL writes it */
-	char	   *name;			/* NULL = the schema is new */
-	char	   *target_time;			/* seconds since 1970; NULL = a transaction is given */
-	bool		point_not_found;		/* the late member does not know the accident */
-	bool		commit_unknown;		/* whether the leader has committed it */
+	char	   *schema;			/* target schema, quoted */
+	char	   *name;			/* target table, quoted; NULL when restoring a schema */
+	char	   *target_time;	/* --before in seconds since 1970; NULL if it is a transaction ID */
+	bool		point_not_found;	/* the source's unreplayed WAL does not contain the accident */
+	bool		commit_unknown;	/* we cannot tell whether the leader committed the restore */
 } RestoreState;
 
 /*
- * One session only waits while another one copies, and may do so for hours.  Values are written as
- * pg_dump does it, whatever the database has been set to.
+ * Open a connection for the restore, or return NULL.  Session timeouts are disabled, because one
+ * session may be idle for hours while another copies.  Output formats are fixed as in pg_dump,
+ * regardless of the database's settings.
  */
 static PGconn *
 connect_for_copy(const char *conninfo, const char *database)
@@ -221,7 +235,7 @@ connect_for_copy(const char *conninfo, const char *database)
 	return conn;
 }
 
-/* ---- replay of the late member stops -------------------------------------------------------- */
+/* ---- Stopping replay on the source ---- */
 
 static PGresult *
 query_undo_point(const RestoreState *state, const char *xid)
@@ -232,7 +246,10 @@ query_undo_point(const RestoreState *state, const char *xid)
 					" $2::int8) AS point", 2, values, LONG_STATEMENT_MS);
 }
 
-/* Where replay has to stop, as text; NULL with a message. */
+/*
+ * Resolve --before to the LSN at which replay must stop, as a string.  Prints an error and returns
+ * NULL on failure.
+ */
 static char *
 find_undo_point(const Undo *undo, RestoreState *state)
 {
@@ -241,7 +258,10 @@ find_undo_point(const Undo *undo, RestoreState *state)
 	PGresult   *result;
 	char	   *point;
 
-	/* "10 minutes" are minutes of the leader, whose clock the commits have */
+	/*
+	 * Evaluate the time on the leader.  A relative time such as "10 minutes" must use the clock
+	 * that stamped the commits.
+	 */
 	if (!is_xid && (!parse_time_argument(state->copy.to, undo->before, STATEMENT_TIMEOUT_MS, &at) ||
 					!sql_exec(state->copy.to, "RESET TIME ZONE")))
 		return NULL;
@@ -267,7 +287,10 @@ find_undo_point(const Undo *undo, RestoreState *state)
 	return NULL;
 }
 
-/* A query there, or a session that was left open, may hold it up for ever. */
+/*
+ * Warn that replay is not advancing, and show its wait event.  A query or an open transaction can
+ * block it indefinitely.
+ */
 static void
 warn_replay_stalled(const Undo *undo, const RestoreState *state)
 {
@@ -282,8 +305,12 @@ warn_replay_stalled(const Undo *undo, const RestoreState *state)
 static const char start_time_sql[] = "SELECT pg_catalog.pg_postmaster_start_time()";
 
 /*
- * A late member restarts when its WAL asks for larger settings (src/pg/boot/recovery_settings.c),
- * and knows no more where it has to stop.  Who has ended this session alone has meant it.
+ * If the control connection was lost, reconnect and return true if the source has restarted since
+ * the start time "before".
+ *
+ * A delayed standby restarts when its WAL requires higher settings
+ * (src/pg/boot/recovery_settings.c), and must then be told again where to stop.  If only our
+ * session was terminated, that was deliberate and we return false.
  */
 static bool
 reconnect_after_restart(const Undo *undo, RestoreState *state, const char *before)
@@ -304,6 +331,10 @@ reconnect_after_restart(const Undo *undo, RestoreState *state, const char *befor
 	return now != NULL && strcmp(now, before) != 0;
 }
 
+/*
+ * Set the stop point on the source and poll until replay reaches it.  Returns false on error or
+ * interrupt.
+ */
 static bool
 stop_replay_and_wait(const Undo *undo, RestoreState *state, const char *point)
 {
@@ -337,8 +368,9 @@ stop_replay_and_wait(const Undo *undo, RestoreState *state, const char *point)
 }
 
 /*
- * The late member reads all of its WAL for that, which may take longer than the accident has left.
- * So replay stands still by now.
+ * Return false, after printing an error, if the --before time occurs more than once in the WAL.
+ * The source scans all its WAL for this check, so it is made only after replay has stopped;
+ * otherwise the accident could be replayed meanwhile.
  */
 static bool
 check_time_is_unambiguous(const RestoreState *state)
@@ -350,9 +382,12 @@ check_time_is_unambiguous(const RestoreState *state)
 	return once;
 }
 
-/* ---- what is new ---------------------------------------------------------------------------- */
+/* ---- Target names and objects ---- */
 
-/* The default names end with _before, also where the old ones are as long as a name can be. */
+/*
+ * Queries that derive the target schema and name from the user's input ($1) and --as ($2), for
+ * --table, --schema and --query.  The default is the old name with the suffix _before.
+ */
 static const char table_target_sql[] =
 "SELECT coalesce(a[pg_catalog.cardinality(a) - 1], p[n - 1]) AS schema,"
 " coalesce(a[pg_catalog.cardinality(a)], $2::pg_catalog.text, p[n] || '_before')::pg_catalog.name AS name,"
@@ -366,7 +401,10 @@ static const char query_target_sql[] =
 "SELECT p[1] AS schema, p[2] AS name, pg_catalog.cardinality(p) = 2 AS fits"
 " FROM pg_catalog.parse_ident($2) p WHERE $1::pg_catalog.text IS NOT NULL";
 
-/* Before replay moves on: it cannot go back. */
+/*
+ * Determine the target schema and table name, and check that the target does not exist.  Prints an
+ * error and returns false otherwise.  Called before replay advances, because that cannot be undone.
+ */
 static bool
 choose_target_names(const Undo *undo, RestoreState *state)
 {
@@ -407,7 +445,10 @@ choose_target_names(const Undo *undo, RestoreState *state)
 	return state->schema != NULL;
 }
 
-/* Partitions come with their table, if that is in the schema, too. */
+/*
+ * Restore all logged tables of a schema.  A partition is restored as part of its parent if the
+ * parent is in the same schema.
+ */
 static bool
 restore_schema(const Undo *undo, RestoreState *state)
 {
@@ -432,7 +473,10 @@ restore_schema(const Undo *undo, RestoreState *state)
 	return done;
 }
 
-/* COPY takes no semicolon, which people end a query with. */
+/*
+ * Return a copy of the query without trailing semicolons and whitespace.  COPY (query) does not
+ * accept a semicolon.
+ */
 static const char *
 strip_trailing_semicolons(const char *query)
 {
@@ -443,7 +487,10 @@ strip_trailing_semicolons(const char *query)
 	return pnstrdup(query, length);
 }
 
-/* The columns are those that PostgreSQL would return. */
+/*
+ * Create a table with the result columns of --query, and copy the query's rows from the source into
+ * it.
+ */
 static bool
 restore_query_result(const Undo *undo, RestoreState *state)
 {
@@ -481,11 +528,12 @@ restore_query_result(const Undo *undo, RestoreState *state)
 		undo_copy_rows(copy);
 }
 
-/* ---- all of it ------------------------------------------------------------------------------ */
+/* ---- Running the restore ---- */
 
 /*
- * The database may have been dropped, and made again with another encoding: the leader converts
- * what comes, or says that it cannot.
+ * Set the leader connection's client_encoding to that of the source connection.  The database may
+ * have been recreated with another encoding; the leader then converts the data or reports that it
+ * cannot.
  */
 static bool
 match_client_encoding(const TableCopy *copy)
@@ -494,7 +542,10 @@ match_client_encoding(const TableCopy *copy)
 										  PQparameterStatus(copy->from, "client_encoding")));
 }
 
-/* The standbys may still have to receive all of the copy. */
+/*
+ * Commit on the leader, and set commit_unknown if no reply arrives.  The timeout is long because
+ * the standbys may still have to receive all the copied data.
+ */
 static bool
 commit_restore(RestoreState *state)
 {
@@ -513,7 +564,10 @@ stop_replay_and_restore(const Undo *undo, RestoreState *state, const char *datab
 {
 	char	   *point = choose_target_names(undo, state) ? find_undo_point(undo, state) : NULL;
 
-	/* The database may have been made within the WAL that is replayed now. */
+	/*
+	 * Connect to the source database only after replay has stopped, since the WAL replayed up to
+	 * that point may create it.
+	 */
 	if (point != NULL && stop_replay_and_wait(undo, state, point) && check_time_is_unambiguous(state))
 		state->copy.from = connect_for_copy(undo->source_conninfo, database);
 	return state->copy.from != NULL && match_client_encoding(&state->copy) &&
@@ -524,6 +578,10 @@ stop_replay_and_restore(const Undo *undo, RestoreState *state, const char *datab
 		!interrupted() && commit_restore(state);
 }
 
+/*
+ * Return the database named in the leader's connection string, which is the one to restore into, or
+ * "postgres" if none is named.
+ */
 const char *
 undo_target_database(const Undo *undo)
 {
@@ -537,6 +595,11 @@ undo_target_database(const Undo *undo)
 	return "postgres";
 }
 
+/*
+ * Restore the requested table, schema or query result under a new name on the leader, leaving
+ * existing objects unchanged.  Returns an exit code, or UNDO_TRY_NEXT_STANDBY if the source's
+ * unreplayed WAL does not contain the accident.
+ */
 int
 undo_restore_objects(const Undo *undo)
 {

@@ -1,15 +1,16 @@
 /*
  * rows.c
- *	  The rows that pg_quorum undo brings back, from one server to the other.
+ *	  pg_quorum undo: copy the rows of one table from the delayed standby to the leader.
  */
 #include "undo.h"
 
 #include <poll.h>
 
 /*
- * Anybody may define a domain, with a function that checks each value: columns get the type below
- * it.  Types that may have a domain within them become text.  The present types of the leader
- * count: somebody may have made others of the same names.
+ * Build the statements that remove domains from the new table $1.  Any user can define a domain
+ * whose check function would run with our privileges, so such columns get the base type, and
+ * columns whose type may contain a domain become text.  This runs on the leader, because types with
+ * the same names may have been redefined there.
  */
 static const char strip_domains_sql[] =
 "WITH RECURSIVE part AS (SELECT a.attnum, a.attname, a.atttypid AS type, a.atttypmod AS modifier, false AS is_base"
@@ -26,8 +27,8 @@ static const char strip_domains_sql[] =
 " FROM own WHERE is_base OR NOT is_safe ORDER BY attnum";
 
 /*
- * Default privileges may open each new table of the schema to roles that could not read the old
- * one, or not all of its rows.
+ * Build the statement that revokes all grants on the new table $1.  Default privileges could
+ * otherwise expose it to roles that could not read the old table, or all of its rows.
  */
 static const char revoke_defaults_sql[] =
 "SELECT pg_catalog.format('REVOKE ALL ON %s FROM %s', $1::pg_catalog.text, pg_catalog.string_agg(DISTINCT"
@@ -35,7 +36,7 @@ static const char revoke_defaults_sql[] =
 " FROM pg_catalog.pg_class c, pg_catalog.aclexplode(c.relacl) a"
 " WHERE c.oid = pg_catalog.to_regclass($1) AND a.grantee <> c.relowner HAVING pg_catalog.count(*) > 0";
 
-/* ---- the rows ------------------------------------------------------------------------------- */
+/* ---- Copying rows ---- */
 
 static bool
 begin_copy(PGconn *conn, const char *sql, ExecStatusType wanted)
@@ -49,7 +50,10 @@ begin_copy(PGconn *conn, const char *sql, ExecStatusType wanted)
 	return begun;
 }
 
-/* Until the end of the rows; false with a message, or interrupted. */
+/*
+ * Pass COPY data from the source to the leader until it ends.  Returns false if interrupted, or
+ * after printing an error.
+ */
 static bool
 stream_copy_data(const TableCopy *copy)
 {
@@ -77,7 +81,10 @@ stream_copy_data(const TableCopy *copy)
 	}
 }
 
-/* All of a source; false with a message. */
+/*
+ * Run COPY TO for one table or query and pass its rows to the leader.  Prints an error and returns
+ * false on failure.
+ */
 static bool
 copy_from_source(const TableCopy *copy, const char *source)
 {
@@ -99,14 +106,17 @@ copy_from_source(const TableCopy *copy, const char *source)
 	return done;
 }
 
-/* How many rows came, as text; NULL with a message. */
+/*
+ * Fill the new table with a single COPY FROM.  Returns the row count as a string, or NULL after
+ * printing an error.
+ */
 static char *
 copy_from_all_sources(const TableCopy *copy)
 {
 	char	   *rows = NULL;
 	PGresult   *result;
 
-	if (copy->columns == NULL)	/* all are generated, and stay out */
+	if (copy->columns == NULL)	/* all columns are generated and have been left out */
 		return pg_strdup("0");
 	if (!begin_copy(copy->to, psprintf("COPY %s (%s) FROM STDIN", copy->target, copy->columns),
 					PGRES_COPY_IN) ||
@@ -129,6 +139,11 @@ copy_from_all_sources(const TableCopy *copy)
 	return rows;
 }
 
+/*
+ * Fill the newly created table copy->target and print the row count.  Domains and default grants
+ * are removed from the table first, and the rows are hidden from publications.  Prints an error and
+ * returns false on failure.
+ */
 bool
 undo_copy_rows(TableCopy *copy)
 {

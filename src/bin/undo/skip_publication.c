@@ -1,20 +1,28 @@
 /*
  * skip_publication.c
- *	  The rows that pg_quorum undo brings back are not sent to subscribers.
+ *	  Keep the rows restored by "pg_quorum undo" from being sent to subscribers.
  *
- * A publication for all tables, or for those of a schema, has each new table at once.  Its
- * subscribers do not have that table, and would stop at the first row.  PostgreSQL does not publish
- * an unlogged table, nor the rows that it writes again to make it a logged one.
+ * A publication for all tables, or for the tables of a schema, includes a new table immediately.
+ * Its subscribers do not have that table and would stop at the first row.  We therefore load the
+ * table as UNLOGGED: PostgreSQL publishes neither changes to an unlogged table nor the rewrite by
+ * SET LOGGED.
  */
 #include "undo.h"
 
-/* That of "pg_quorum upgrade" also sends the command which makes the table. */
+/*
+ * List the publications that include table $1.  Those of "pg_quorum upgrade" are excluded, because
+ * they also replicate the CREATE TABLE.
+ */
 static const char publications_sql[] =
 "SELECT pg_catalog.string_agg(pg_catalog.format('\"%s\"', p.pubname), ', ' ORDER BY p.pubname)"
 " FROM pg_catalog.pg_publication_tables p JOIN pg_catalog.pg_namespace n ON n.nspname = p.schemaname"
 " JOIN pg_catalog.pg_class c ON c.relnamespace = n.oid AND c.relname = p.tablename"
 " WHERE c.oid = pg_catalog.to_regclass($1) AND p.pubname !~ '^quorum_upgrade'";
 
+/*
+ * If a publication includes the new table, make the table UNLOGGED before rows are copied into it.
+ * Prints an error and returns false on failure.
+ */
 bool
 skip_publication_begin(TableCopy *copy)
 {
@@ -32,6 +40,10 @@ skip_publication_begin(TableCopy *copy)
 	return done;
 }
 
+/*
+ * Make the table LOGGED again if skip_publication_begin() changed it.  Prints an error and returns
+ * false on failure.
+ */
 bool
 skip_publication_end(const TableCopy *copy)
 {
@@ -44,6 +56,10 @@ skip_publication_end(const TableCopy *copy)
 	return result != NULL;
 }
 
+/*
+ * After a successful restore, warn if a restored table is published, since the subscribers have
+ * neither the table nor its rows.
+ */
 void
 skip_publication_warn(const TableCopy *copy)
 {

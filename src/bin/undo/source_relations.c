@@ -1,16 +1,23 @@
 /*
  * source_relations.c
- *	  From where pg_quorum undo reads the rows of a table, without a call of its owner's functions.
+ *	  Choose how "pg_quorum undo" reads a table without running its owner's functions.
  *
- * PostgreSQL plans each SELECT, and looks at all indexes, statistics and keys of partitions for
- * that.  If an expression there calls an immutable function with constants, it does so at once,
- * with the rights of the superuser who runs this.  COPY of a table is not planned.  It takes no
- * partitioned table, no materialized view and no generated column, though: so a table without such
- * functions comes by a SELECT.  Those of a superuser may have these rights.
+ * When PostgreSQL plans a SELECT, it examines the table's index, statistics and partition key
+ * expressions.  It evaluates immutable functions with constant arguments in them at once, with the
+ * privileges of the superuser who runs this command.  COPY of a table involves no planning, but
+ * cannot read partitioned tables, materialized views or generated columns.
+ *
+ * We therefore use SELECT if those expressions call only built-in functions or functions owned by a
+ * superuser.  Otherwise we use plain COPY for each table, and warn about the data that it cannot
+ * read.
  */
 #include "undo.h"
 
-/* $1: the table, $2: with those that inherit from it.  pg_depend has nothing that is built in. */
+/*
+ * Common table expressions for the two queries below. $1 is the table's OID, and $2 is true to
+ * include inheritance children.  calls.found is true if planning could run a function of a
+ * non-superuser; built-in functions have no pg_depend entries.
+ */
 static const char inheritance_cte_sql[] =
 "WITH RECURSIVE tree AS (SELECT $1::pg_catalog.oid AS oid UNION SELECT i.inhrelid FROM tree t"
 "  JOIN pg_catalog.pg_inherits i ON i.inhparent = t.oid WHERE $2::pg_catalog.bool),"
@@ -52,6 +59,11 @@ warn_data_omitted(const char *what, const PGresult *table)
 						result_field(table, 0, "name"));
 }
 
+/*
+ * Set copy->columns and copy->sources for the table with this OID on the delayed standby.  With
+ * "recurse", inheritance children are included.  Warns about data that cannot be read safely.
+ * Prints an error and returns false on failure.
+ */
 bool
 undo_find_copy_sources(TableCopy *copy, const char *oid, bool recurse)
 {

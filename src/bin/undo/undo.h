@@ -1,6 +1,9 @@
 /*
  * undo.h
- *	  The parts of the command pg_quorum undo.
+ *	  Declarations shared by the files of "pg_quorum undo".
+ *
+ * The "source" is the server that still has the old data: a delayed standby, or a temporary server
+ * started from a restored backup.
  */
 #ifndef PGQ_UNDO_H
 #define PGQ_UNDO_H
@@ -8,76 +11,64 @@
 #include "bin/cluster/survey.h"
 #include "bin/host/local.h"
 
-/* What the command was told, and what it found. */
+/* Options and connection details of one run of "pg_quorum undo". */
 typedef struct Undo
 {
 	CommonOptions		common;
-	const char *table;			/* one of these three, as it was typed */
+	const char *table;			/* --table; at most one of table, schema and query is set */
 	const char *schema;
 	const char *query;
-	const char *before;			/* a time, or a transaction */
-	const char *as;				/* name of the new table or schema; NULL = default */
-	const char *rows;			/* --rows */
+	const char *before;			/* --before: a time or a transaction ID */
+	const char *as;				/* --as: name of the new table or schema; NULL = default */
+	const char *rows;			/* --rows: threshold for a bulk change */
 	bool		list;
-	const char *source_name;			/* name of the late member */
-	const char *extension_db;		/* the database where the extension is */
-	char	   *source_conninfo;	/* of the user's role there */
+	const char *source_name;	/* member name or backup directory, for messages */
+	const char *extension_db;	/* database in which the extension is installed */
+	char	   *source_conninfo;	/* connects to the source */
 	char	   *leader_conninfo;
 
-	/* without a late member */
-	LocalServer restored;		/* directory NULL: there is one */
-	char	   *restore_command;			/* how to get WAL out of the archive; NULL = as configured */
-	const char *socket_dir;		/* of that server; NULL = it was not started */
+	/* The remaining fields are used only with --restored. */
+	LocalServer restored;		/* directory is NULL if a delayed standby is used */
+	char	   *restore_command;	/* --from; NULL = use the backup's configuration */
+	const char *socket_dir;		/* socket directory of the temporary server; NULL = not started */
 } Undo;
 
-#define LONG_STATEMENT_MS			(6 * 3600 * 1000)	/* to read it all */
+#define LONG_STATEMENT_MS			(6 * 3600 * 1000)	/* timeout for statements that scan all WAL
+														 * or a whole table */
 
-/* Instead of an exit code: this late member has not got the WAL, but another one may have. */
+/*
+ * Returned instead of an exit code if this delayed standby lacks the required WAL, which another
+ * one may have.
+ */
 #define UNDO_TRY_NEXT_STANDBY	(-1)
 
-/* accident_list.c: prints what the late member knows; conn: any role there that may monitor. */
 extern int	undo_list_accidents(const Undo *undo, PGconn *conn);
 
-/* restore_objects.c: brings back what was asked for, beside what is there. */
 extern int	undo_restore_objects(const Undo *undo);
 
-/* On the leader: the one of the table.  Any other may be gone. */
 extern const char *undo_target_database(const Undo *undo);
 
-/* One table on its way.  Names are as PostgreSQL writes them. */
+/* State of copying one table to the leader.  Names are quoted for use in SQL. */
 typedef struct TableCopy
 {
-	PGconn	   *from;			/* the late member, in a transaction that only reads */
-	PGconn	   *to;				/* the leader, in one that makes all of it */
+	PGconn	   *from;			/* the source, in a read-only transaction */
+	PGconn	   *to;				/* the leader, in one transaction for the whole restore */
 	const char *columns;
-	PGresult   *sources;		/* what COPY reads, a row for each; NULL = this one: */
+	PGresult   *sources;		/* one row per argument for COPY TO; NULL = use query */
 	const char *query;
-	const char *target;			/* the new one, with its schema */
-	bool		is_published;	/* the new one */
-	char	   *publications;	/* that have the last published one; NULL = none was */
+	const char *target;			/* schema-qualified name of the new table */
+	bool		is_published;	/* a publication includes the new table */
+	char	   *publications;	/* publications of the last published table; NULL = none */
 } TableCopy;
 
-/*
- * source_relations.c: sets columns and sources for a table of the late member.  recurse: with those that
- * inherit from it.  Warns of what stays out.  False with a message.
- */
 extern bool undo_find_copy_sources(TableCopy *copy, const char *oid, bool recurse);
 
-/*
- * rows.c: all rows, into a table that has no domains; how many came is printed.  False with a
- * message.
- */
 extern bool undo_copy_rows(TableCopy *copy);
 
-/* skip_publication.c: before and after the rows, and when all is done.  False with a message. */
 extern bool skip_publication_begin(TableCopy *copy);
 extern bool skip_publication_end(const TableCopy *copy);
 extern void skip_publication_warn(const TableCopy *copy);
 
-/*
- * backup_source.c: a session on the server of a restored backup, in the database of the extension, as on a
- * late member; NULL with a message.  Sets late_conninfo.  Always to be closed.
- */
 extern PGconn *undo_start_backup_server(Undo *undo, PGconn *leader);
 extern void undo_stop_backup_server(const Undo *undo);
 
