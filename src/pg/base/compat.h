@@ -1,8 +1,8 @@
 /*
  * compat.h
- *	  What differs between the PostgreSQL releases we build on.
+ *	  Compatibility layer for the supported major versions of PostgreSQL.
  *
- * Only this and prewarm/compat_prewarm.h look at PG_VERSION_NUM.
+ * All tests of PG_VERSION_NUM in the server library are here or in prewarm/compat_prewarm.h.
  */
 #ifndef PGQ_COMPAT_H
 #define PGQ_COMPAT_H
@@ -30,14 +30,20 @@
 #include "utils/guc_tables.h"
 #include "utils/memutils.h"
 
-/* 17: a wait event set belongs to a resource owner instead of a memory context. */
+/*
+ * Create a wait event set that lasts as long as the process.  Since PostgreSQL 17 a set belongs to
+ * a resource owner instead of a memory context.
+ */
 #if PG_VERSION_NUM >= 170000
 #define pgq_create_wait_event_set(nevents) CreateWaitEventSet(NULL, (nevents))
 #else
 #define pgq_create_wait_event_set(nevents) CreateWaitEventSet(TopMemoryContext, (nevents))
 #endif
 
-/* The oldest safe ones: empty synchronous_standby_names at the start, WAL removed too early. */
+/*
+ * The oldest minor version that is safe to use, for each major version.  Older ones treat
+ * synchronous_standby_names as empty right after startup, or remove WAL too early.
+ */
 #if PG_VERSION_NUM < 150000
 #error "pg_quorum needs PostgreSQL 15 or later"
 #elif PG_VERSION_NUM < 160000
@@ -61,22 +67,26 @@
 #endif
 
 /*
- * Zeroed shared memory holds atomics that are 0 (shmem.h).  Where the processor has none of 64 bits
- * PostgreSQL makes them with a spinlock, of which 0 means that it is free; but not with those made
- * of semaphores, which went away in 18.
+ * We rely on zeroed shared memory being valid atomics with the value 0 (see PgqBlock in shmem.h).
+ * Without native 64-bit atomics, PostgreSQL emulates them with a spinlock, for which 0 means
+ * unlocked.  That is not true of spinlocks emulated with semaphores, which exist before PostgreSQL
+ * 18.
  */
 #if PG_VERSION_NUM < 180000 && !defined(HAVE_SPINLOCKS)
 #error "pg_quorum needs a PostgreSQL that was built with spinlocks"
 #endif
 
-/* 18: goes before a declaration, where pg_attribute_noreturn() stood behind it. */
+/*
+ * PostgreSQL 18 replaced pg_attribute_noreturn() with pg_noreturn, which precedes the declaration.
+ */
 #ifndef pg_noreturn
 #define pg_noreturn pg_attribute_noreturn()
 #endif
 
 /*
- * How many replication origins there may be: 18 gave them a setting of their own.  It also has
- * idle_replication_slot_timeout, which invalidates slots that nobody uses.
+ * PGQ_ORIGINS_SETTING names the setting that limits the number of replication origins; PostgreSQL
+ * 18 gave them a setting of their own.  Version 18 also added idle_replication_slot_timeout, which
+ * invalidates unused slots.
  */
 #if PG_VERSION_NUM >= 180000
 #define PGQ_HAVE_IDLE_SLOT_TIMEOUT 1
@@ -85,18 +95,24 @@
 #define PGQ_ORIGINS_SETTING	"max_replication_slots"
 #endif
 
-/* promote_trigger_file went away in 16 */
+/* promote_trigger_file was removed in PostgreSQL 16. */
 #if PG_VERSION_NUM < 160000
 #define PGQ_HAVE_PROMOTE_TRIGGER_FILE 1
 #endif
 
-/* Before 16 pg_rewind believes that a log is on the timeline of its last checkpoint. */
+/*
+ * True if pg_rewind can tell which timeline a server is really on.  Before PostgreSQL 16 it assumes
+ * the timeline of the last checkpoint.
+ */
 #define PGQ_REWIND_KNOWS_REPLAYED_TIMELINE (PG_VERSION_NUM >= 160000)
 
 /*
- * From here on this process may take a connection that is reserved, but for the last ones.  16
- * added reserved_connections, and named the variable of superuser_reserved_connections anew.
- * Are so many connections free?  16 also tells how many there are, up to that number.
+ * pgq_allow_reserved_connections(but) lets this process use the reserved connection slots, except
+ * for the last "but" of them.  PostgreSQL 16 added reserved_connections and renamed the variable
+ * behind superuser_reserved_connections.
+ *
+ * pgq_have_free_procs(n) returns true if at least n connection slots are free.  PostgreSQL 16 added
+ * an output parameter to HaveNFreeProcs(), which we ignore.
  */
 #if PG_VERSION_NUM >= 160000
 #define pgq_allow_reserved_connections(but) \
@@ -108,7 +124,10 @@
 #define pgq_have_free_procs(n)	HaveNFreeProcs(n)
 #endif
 
-/* The lines of pg_hba.conf, until it is closed.  16 lets it include other files. */
+/*
+ * Open, tokenize and close pg_hba.conf.  The tokenized lines are valid until the file is closed.
+ * Since PostgreSQL 16 the file can include other files (PGQ_HBA_INCLUDES).
+ */
 #define PGQ_HBA_INCLUDES	(PG_VERSION_NUM >= 160000)
 #if PG_VERSION_NUM >= 160000
 #define pgq_hba_open(path)	open_auth_file((path), LOG, 0, NULL)
@@ -120,7 +139,10 @@
 #define pgq_hba_close(file) ((void) FreeFile(file))
 #endif
 
-/* 17 added this timeout.  It also runs while a session starts. */
+/*
+ * Disable transaction_timeout, with a connection option or in the current process.  The timeout was
+ * added in PostgreSQL 17, and also runs during session startup.
+ */
 #if PG_VERSION_NUM >= 170000
 #define PGQ_NO_TRANSACTION_TIMEOUT_OPTION " -c transaction_timeout=0"
 #define pgq_disable_transaction_timeout() disable_timeout(TRANSACTION_TIMEOUT, false)
@@ -129,14 +151,17 @@
 #define pgq_disable_transaction_timeout() ((void) 0)
 #endif
 
-/* Entry i (1 .. pgstat_fetch_stat_numbackends()) of the backend status: renamed in 16 */
+/*
+ * Fetch backend status entry i, from 1 to pgstat_fetch_stat_numbackends().  The function was
+ * renamed in PostgreSQL 16.
+ */
 #if PG_VERSION_NUM < 160000
 #define pgq_backend_status(i)	pgstat_fetch_stat_local_beentry(i)
 #else
 #define pgq_backend_status(i)	pgstat_get_local_beentry_by_index(i)
 #endif
 
-/* 18 took execute_once out of ExecutorRun. */
+/* Parameters and arguments of ExecutorRun_hook.  PostgreSQL 18 removed execute_once. */
 #if PG_VERSION_NUM >= 180000
 #define PGQ_EXECUTOR_RUN_PARAMS \
 	QueryDesc *query, ScanDirection direction, uint64 count
@@ -147,14 +172,17 @@
 #define PGQ_EXECUTOR_RUN_ARGS	query, direction, count, execute_once
 #endif
 
-/* What post_parse_analyze_hook is given: 19 made the last one const. */
+/* Parameters of post_parse_analyze_hook.  PostgreSQL 19 made the last one const. */
 #if PG_VERSION_NUM >= 190000
 #define PGQ_POST_PARSE_ANALYZE_PARAMS	ParseState *pstate, Query *query, const JumbleState *jumbled
 #else
 #define PGQ_POST_PARSE_ANALYZE_PARAMS	ParseState *pstate, Query *query, JumbleState *jumbled
 #endif
 
-/* 17 added failover and synced to ReplicationSlotCreate, 19 repack. */
+/*
+ * Create a persistent physical replication slot.  ReplicationSlotCreate() gained the parameters
+ * failover and synced in PostgreSQL 17, and repack in 19.
+ */
 #if PG_VERSION_NUM >= 190000
 #define pgq_slot_create_physical(name) \
 	ReplicationSlotCreate((name), false, RS_PERSISTENT, false, false, false, false)
@@ -166,7 +194,10 @@
 	ReplicationSlotCreate((name), false, RS_PERSISTENT, false)
 #endif
 
-/* Who streams from a slot, 0 when nobody does.  19 notes the place among the processes instead. */
+/*
+ * Return the PID of the process that has acquired the slot, or 0 if the slot is inactive.
+ * PostgreSQL 19 stores a proc number instead of a PID.
+ */
 static inline pid_t
 pgq_slot_active_pid(const ReplicationSlot *slot)
 {
@@ -177,7 +208,10 @@ pgq_slot_active_pid(const ReplicationSlot *slot)
 #endif
 }
 
-/* 17 copies logical slots to standbys, if they are made for it. */
+/*
+ * Accessors for failover slots.  PostgreSQL 17 and later synchronize logical slots that have the
+ * failover flag to standbys.  Earlier versions have neither failover slots nor synced slots.
+ */
 #if PG_VERSION_NUM >= 170000
 #define pgq_slot_has_failover(slot)	((slot)->data.failover)
 #define pgq_slot_is_unsynced_failover(slot) ((slot)->data.failover && !(slot)->data.synced)
@@ -192,18 +226,25 @@ pgq_slot_active_pid(const ReplicationSlot *slot)
 	"PostgreSQL 17 or later can keep it; here, create it again on the next leader, and copy the tables again."
 #endif
 
-/* 17 cannot copy a slot that sends prepared transactions: 18 notes since when it does. */
+/*
+ * Return true if PostgreSQL can synchronize this logical slot to standbys.  Version 17 cannot if
+ * the slot has two_phase enabled; version 18 also copies the LSN at which two_phase was enabled.
+ */
 #if PG_VERSION_NUM >= 180000
 #define pgq_slot_can_fail_over(slot)	((void) (slot), true)
 #elif PG_VERSION_NUM >= 170000
 #define pgq_slot_can_fail_over(slot)	(!(slot)->data.two_phase)
 #endif
 
-/* A slot that PostgreSQL's copying takes for one of its own, until this process ends. */
+/*
+ * Create and drop a logical slot that PostgreSQL's slot synchronization treats as one of its own
+ * synced slots.  The slot is created as temporary, so it disappears when this process exits.
+ */
 #if PG_VERSION_NUM >= 190000
 #define pgq_slot_create_synced(name, two_phase) \
 	ReplicationSlotCreate((name), true, RS_TEMPORARY, (two_phase), false, true, true)
-#define pgq_slot_drop_acquired()	ReplicationSlotDropAcquired(false)	/* its leader ends decoding */
+/* disabling logical decoding is up to the leader */
+#define pgq_slot_drop_acquired()	ReplicationSlotDropAcquired(false)
 #elif PG_VERSION_NUM >= 170000
 #define pgq_slot_create_synced(name, two_phase) \
 	ReplicationSlotCreate((name), true, RS_TEMPORARY, (two_phase), true, true)
@@ -211,9 +252,12 @@ pgq_slot_active_pid(const ReplicationSlot *slot)
 #endif
 
 /*
- * From this wal_level on there may be logical slots.  In 19 the first of them raises what is
- * written (effective_wal_level), and its subscriber may be served at once.  Up to 18 each session
- * needs the locale of datcollate, also one that does not sort by it.
+ * PGQ_LOGICAL_WAL_LEVEL is the lowest wal_level that permits logical slots.  In PostgreSQL 19,
+ * creating the first logical slot raises effective_wal_level, and its subscriber can be served at
+ * once.
+ *
+ * PGQ_NEEDS_COLLATE is true if every session needs the locale named in datcollate, even if the
+ * database uses another locale provider.  That is the case up to PostgreSQL 18.
  */
 #if PG_VERSION_NUM >= 190000
 #define PGQ_LOGICAL_WAL_LEVEL	WAL_LEVEL_REPLICA
@@ -223,7 +267,9 @@ pgq_slot_active_pid(const ReplicationSlot *slot)
 #define PGQ_NEEDS_COLLATE		true
 #endif
 
-/* A table whose rows a subscription takes from now on: 17 added what becomes of the lock. */
+/*
+ * Add a table to a subscription in the ready state.  PostgreSQL 17 added the retain_lock parameter.
+ */
 #if PG_VERSION_NUM >= 170000
 #define pgq_add_subscription_table(subscription, table) \
 	AddSubscriptionRelState((subscription), (table), SUBREL_STATE_READY, InvalidXLogRecPtr, false)
@@ -232,21 +278,27 @@ pgq_slot_active_pid(const ReplicationSlot *slot)
 	AddSubscriptionRelState((subscription), (table), SUBREL_STATE_READY, InvalidXLogRecPtr)
 #endif
 
-/* 18 added error_if_invalid to ReplicationSlotAcquire. */
+/* Acquire a slot; raises an error if it is in use.  PostgreSQL 18 added error_if_invalid. */
 #if PG_VERSION_NUM >= 180000
 #define pgq_slot_acquire_nowait(name)	ReplicationSlotAcquire((name), true, true)
 #else
 #define pgq_slot_acquire_nowait(name)	ReplicationSlotAcquire((name), true)
 #endif
 
-/* 16 notes that a slot was invalidated; 18 keeps restart_lsn of one that was idle for too long. */
+/*
+ * Return true if the slot has been invalidated.  PostgreSQL 16 added a field for this.  Testing
+ * restart_lsn is not enough in 18, which keeps it for a slot that was idle for too long.
+ */
 #if PG_VERSION_NUM >= 160000
 #define pgq_slot_is_invalidated(slot)	((slot)->data.invalidated != RS_INVAL_NONE)
 #else
 #define pgq_slot_is_invalidated(slot)	XLogRecPtrIsInvalid((slot)->data.restart_lsn)
 #endif
 
-/* As PostgreSQL does it when max_slot_wal_keep_size is exceeded; with the mutex of the slot. */
+/*
+ * Invalidate the slot as PostgreSQL does when max_slot_wal_keep_size is exceeded.  The caller must
+ * hold the slot's mutex.
+ */
 static inline void
 pgq_slot_invalidate(ReplicationSlot *slot)
 {
@@ -259,9 +311,12 @@ pgq_slot_invalidate(ReplicationSlot *slot)
 }
 
 /*
- * 16 and 17 let a walsender take an invalidated slot and move it on, but go on leaving it
- * out of what WAL is kept for.  What it needs is there: that is why it streams.  15 knows
- * no such note, 18 lets nobody take the slot.
+ * Clear the "WAL removed" invalidation of a slot that a walsender is streaming from.
+ *
+ * PostgreSQL 16 and 17 let a walsender acquire and advance an invalidated slot, but still ignore
+ * that slot when deciding how much WAL to retain.  Since the slot is streaming, the WAL that it
+ * needs evidently exists.  This is a no-op in version 15, which has no invalidation flag, and in 18
+ * and later, where an invalidated slot cannot be acquired.
  */
 static inline void
 pgq_slot_revalidate(const char *name)
@@ -293,7 +348,10 @@ pgq_slot_revalidate(const char *name)
 #endif
 }
 
-/* What the server knows of its WAL.  19 takes the size of it from nobody. */
+/*
+ * Return a pointer to XLogCtl, the shared WAL state that is private to xlog.c.  PostgreSQL 19 has
+ * no function that returns its size, but lets us attach without knowing the size.
+ */
 static inline const char *
 pgq_get_xlog_ctl(void)
 {
@@ -306,7 +364,7 @@ pgq_get_xlog_ctl(void)
 #endif
 }
 
-/* The setting wal_sync_method: 17 gave it its name. */
+/* The variable behind wal_sync_method, which was named sync_method before PostgreSQL 17. */
 #if PG_VERSION_NUM >= 170000
 #define pgq_wal_sync_method	wal_sync_method
 #else
@@ -314,8 +372,9 @@ pgq_get_xlog_ctl(void)
 #endif
 
 /*
- * The place of this process in ProcGlobal->allProcs, the transaction block that a process is in,
- * and the locks of this one: 17 moved the former two, and can look for stronger locks, too.
+ * Return this process's index in ProcGlobal->allProcs, return the local transaction ID of a
+ * process, and test whether this process holds a lock.  PostgreSQL 17 moved the two PGPROC fields.
+ * From 17 on, pgq_has_lock() also accepts a stronger lock mode.
  */
 #if PG_VERSION_NUM >= 170000
 #define pgq_my_proc_number()	MyProcNumber
@@ -327,7 +386,10 @@ pgq_get_xlog_ctl(void)
 #define pgq_has_lock(tag, mode)	LockHeldByMe((tag), (mode))
 #endif
 
-/* Does this process work for a client?  15 to 17 only note who does not, 19 notes all kinds. */
+/*
+ * Return true if the process is a client backend.  PostgreSQL 15 to 17 only flag the processes that
+ * are not, 18 has isRegularBackend, and 19 records the backend type.
+ */
 #if PG_VERSION_NUM >= 190000
 #define pgq_proc_is_client_backend(proc)	((proc)->backendType == B_BACKEND)
 #elif PG_VERSION_NUM >= 180000
@@ -338,7 +400,10 @@ pgq_get_xlog_ctl(void)
 	 ((proc)->statusFlags & (PROC_IS_AUTOVACUUM | PROC_IN_LOGICAL_DECODING)) == 0)
 #endif
 
-/* Is this a wait for the pins of a buffer?  17 renamed their class, 19 added locks to it. */
+/*
+ * Return true if the wait event is a wait for a buffer pin.  PostgreSQL 17 renamed the wait event
+ * class, and 19 added buffer locks to that class.
+ */
 #if PG_VERSION_NUM >= 190000
 #define pgq_is_buffer_pin_wait(event)	((event) == WAIT_EVENT_BUFFER_CLEANUP)
 #elif PG_VERSION_NUM >= 170000
@@ -347,7 +412,11 @@ pgq_get_xlog_ctl(void)
 #define pgq_is_buffer_pin_wait(event)	(((event) & 0xFF000000U) == PG_WAIT_BUFFER_PIN)
 #endif
 
-/* Cancel every query that has a snapshot: 19 made the reason a type.  It says fast, as SQL did. */
+/*
+ * Cancel all queries on a standby, as a snapshot conflict with recovery would.  PostgreSQL 19 has a
+ * separate enum for the conflict reason.  Version 19 also renamed CHECKPOINT_IMMEDIATE to
+ * CHECKPOINT_FAST, and we use the new name.
+ */
 #if PG_VERSION_NUM >= 190000
 #define pgq_cancel_standby_queries() \
 	SignalRecoveryConflictWithDatabase(InvalidOid, RECOVERY_CONFLICT_SNAPSHOT)
@@ -357,12 +426,12 @@ pgq_get_xlog_ctl(void)
 #define CHECKPOINT_FAST		CHECKPOINT_IMMEDIATE
 #endif
 
-/* 18 renamed it. */
+/* PostgreSQL 18 renamed HandleStartupProcInterrupts(); we use the new name. */
 #if PG_VERSION_NUM < 180000
 #define ProcessStartupProcInterrupts	HandleStartupProcInterrupts
 #endif
 
-/* 16 moved assign_synchronous_commit. */
+/* PostgreSQL 16 moved the declaration of assign_synchronous_commit() to another header. */
 #if PG_VERSION_NUM >= 160000
 #include "utils/guc_hooks.h"
 #else
@@ -370,8 +439,9 @@ pgq_get_xlog_ctl(void)
 #endif
 
 /*
- * The connect member of WalReceiverFunctions: 16 added must_use_password, 17 added
- * replication.  ARGS(text) passes everything on with another connection string.
+ * Parameters of the walrcv_connect callback.  PostgreSQL 16 added must_use_password, and 17 added
+ * replication.  PGQ_WALRCV_CONNECT_ARGS(text) passes all parameters on, but with "text" as the
+ * connection string.
  */
 #if PG_VERSION_NUM >= 170000
 #define PGQ_WALRCV_CONNECT_PARAMS \
@@ -390,11 +460,12 @@ pgq_get_xlog_ctl(void)
 #endif
 
 /*
- * The identify_system member: 19 added server_lsn.  ARGS() passes everything on.
+ * Parameters and arguments of the walrcv_identify_system callback.  PostgreSQL 19 added server_lsn.
  *
- * With the end of its source's WAL a walreceiver decides whether to ask for a stream or to wait
- * until the source has got there.  pgq_walrcv_set_source_lsn_max() makes it ask.  Before 19 that end is in
- * a variable (18.6, 15.20) or is not looked at (older minor releases): hence the weak symbol.
+ * The walreceiver uses the source server's end of WAL to decide whether to start streaming or to
+ * wait until the source has reached the start position.  pgq_walrcv_set_source_lsn_max() reports
+ * the highest possible LSN, so that it never waits.  Before version 19, that LSN is in a global
+ * variable (18.6, 15.20), which older minor versions do not have; hence the weak symbol.
  */
 #if PG_VERSION_NUM >= 190000
 #define PGQ_WALRCV_IDENTIFY_PARAMS \
@@ -409,7 +480,7 @@ extern PGDLLIMPORT XLogRecPtr WalRcvIdentifySystemLsn __attribute__((weak));
 	((void) (&WalRcvIdentifySystemLsn != NULL && (WalRcvIdentifySystemLsn = PG_UINT64_MAX)))
 #endif
 
-/* 19 says why there is none. */
+/* Call XLogFindNextRecord().  Only PostgreSQL 19 and later return an error message in *error. */
 #if PG_VERSION_NUM >= 190000
 #define pgq_find_next_record(reader, lsn, error)	XLogFindNextRecord((reader), (lsn), (error))
 #else
@@ -417,7 +488,11 @@ extern PGDLLIMPORT XLogRecPtr WalRcvIdentifySystemLsn __attribute__((weak));
 	((void) (error), XLogFindNextRecord((reader), (lsn)))
 #endif
 
-/* The files of a relation, and where the WAL names them: 16 renamed all of it. */
+/*
+ * Accessors for the physical identity of a relation, also where it appears in commit and smgr
+ * create records.  PostgreSQL 16 renamed RelFileNode to RelFileLocator, along with all related
+ * fields.
+ */
 #if PG_VERSION_NUM >= 160000
 #include "storage/relfilelocator.h"
 typedef RelFileLocator PgqRelFileLocator;
@@ -438,7 +513,10 @@ typedef RelFileNode PgqRelFileLocator;
 #define pgq_smgr_created_locator(record)	((record)->rnode)
 #endif
 
-/* Who the client has proved to be; NULL = nobody asked.  16 put it into a structure of its own. */
+/*
+ * Get and set the client's authenticated identity, which is NULL if no authentication took place.
+ * PostgreSQL 16 moved it from Port to MyClientConnectionInfo.
+ */
 #if PG_VERSION_NUM >= 160000
 #define pgq_get_authn_id(port)			((void) (port), MyClientConnectionInfo.authn_id)
 #define pgq_set_authn_id(port, id, method) \
@@ -449,38 +527,52 @@ typedef RelFileNode PgqRelFileLocator;
 #define pgq_set_authn_id(port, id, method) ((void) (method), (port)->authn_id = (id))
 #endif
 
-/* The key that cancels statements of this process, as clients get it; its size.  18: longer. */
+/*
+ * pgq_copy_cancel_key() copies this backend's cancel key, in wire format, into a buffer of
+ * PGQ_CANCEL_KEY_MAX bytes and returns its length.  PostgreSQL 18 made the key longer.
+ */
 #if PG_VERSION_NUM >= 180000
-#define PGQ_CANCEL_KEY_MAX	32	/* MAX_CANCEL_KEY_LENGTH */
+#define PGQ_CANCEL_KEY_MAX	32	/* same as MAX_CANCEL_KEY_LENGTH */
 #define pgq_copy_cancel_key(bytes) (memcpy((bytes), MyCancelKey, MyCancelKeyLength), MyCancelKeyLength)
-#define pgq_clear_scram_keys(port) ((port)->has_scram_keys = false) /* for foreign servers */
+#define pgq_clear_scram_keys(port) ((port)->has_scram_keys = false)	/* disables SCRAM pass-through
+																	 * to foreign servers */
 #else
 #define PGQ_CANCEL_KEY_MAX	4
 #define pgq_copy_cancel_key(bytes) (memcpy((bytes), &(uint32) {pg_hton32((uint32) MyCancelKey)}, 4), 4)
 #define pgq_clear_scram_keys(port) ((void) (port))
 #endif
 
-/* 18: the row of pg_stat_activity is there before the login. */
+/*
+ * Initialize this backend's pg_stat_activity entry again.  Only needed since PostgreSQL 18, which
+ * creates the entry before authentication.
+ */
 #if PG_VERSION_NUM >= 180000
 #define pgq_reinit_backend_status()		pgstat_bestart_initial()
 #else
 #define pgq_reinit_backend_status()		((void) 0)
 #endif
 
-/* Has the client sent something that is not read yet?  17 tells how much. */
+/*
+ * Return true if the receive buffer holds unread data from the client.  The function that
+ * PostgreSQL 17 and later provide returns the number of bytes.
+ */
 #if PG_VERSION_NUM >= 170000
 #define pgq_client_has_buffered_data()	(pq_buffer_remaining_data() > 0)
 #else
 #define pgq_client_has_buffered_data()	pq_buffer_has_data()
 #endif
 
-/* 16: a function looks one setting up, and the array of all is made for each caller. */
+/*
+ * Look up one setting by name (NULL if it does not exist), or get the array of all settings.  Since
+ * PostgreSQL 16, find_option() is exported and the array is allocated for each caller.
+ */
 #if PG_VERSION_NUM >= 160000
 #define pgq_find_setting(name)	find_option((name), false, true, DEBUG1)
 #define pgq_all_settings(count)	get_guc_variables(count)
 #else
 #define pgq_all_settings(count)	(*(count) = GetNumConfigOptions(), get_guc_variables())
 
+/* Look up a setting by linear search, for PostgreSQL 15.  Returns NULL if it does not exist. */
 static inline struct config_generic *
 pgq_find_setting(const char *name)
 {
@@ -495,19 +587,27 @@ pgq_find_setting(const char *name)
 }
 #endif
 
-/* What a setting has as one of its type.  19: that is a member of the generic one. */
+/*
+ * Return the type-specific part of a setting, such as struct config_int.  In PostgreSQL 19 that
+ * part is a member of struct config_generic.
+ */
 #if PG_VERSION_NUM >= 190000
 #define pgq_setting_as(type, setting)	(&(setting)->_##type)
 #else
 #define pgq_setting_as(type, setting)	((struct config_##type *) (setting))
 #endif
 
-/* Shared memory of a session that may hold n locks.  19: at most, as its tables grow in leaps. */
+/*
+ * Estimate the shared memory needed per session if max_locks_per_transaction is n.  For PostgreSQL
+ * 19 this is an upper bound, because its hash tables grow in steps.
+ */
 #define PGQ_SHMEM_BYTES_PER_SESSION(n) (PG_VERSION_NUM < 190000 ? 26000 + 420.0 * (n) : 50000 + 360.0 * (n))
 
 /*
- * log_min_messages.  19: a string with a level for each kind of process, of which the check hook
- * makes an array.  The highest level counts of processes whose messages log_watch.c listens to.
+ * Accessors for log_min_messages.  In PostgreSQL 19 the setting is a string with one level per
+ * process type, which the check hook turns into an array.  The "watched" level is then the highest
+ * level among the postmaster, the startup process and the walreceiver, whose messages log_watch.c
+ * must see.
  */
 #if PG_VERSION_NUM >= 190000
 typedef char *PgqLogLevel;
@@ -516,7 +616,7 @@ typedef GucStringCheckHook PgqLogLevelHook;
 #define pgq_watched_log_level()		pgq_watched_level(log_min_messages)
 #define pgq_watched_level_of(value, extra)	pgq_watched_level(extra)
 
-/* The postmaster is the process without a type. */
+/* Return the highest log level of the postmaster (B_INVALID), startup process and walreceiver. */
 static inline int
 pgq_watched_level(const int *levels)
 {
@@ -530,7 +630,10 @@ typedef GucEnumCheckHook PgqLogLevelHook;
 #define pgq_watched_level_of(value, extra)	((void) (extra), (value))
 #endif
 
-/* Make a checked value, and its extra, that of "log"; false when there is no memory. */
+/*
+ * In a check hook for log_min_messages, replace the new value and its "extra" data with those for
+ * the level "log".  Returns false if out of memory.
+ */
 static inline bool
 pgq_log_level_set_to_log(PgqLogLevel *value, void **extra, GucSource source, PgqLogLevelHook check)
 {
@@ -549,7 +652,7 @@ pgq_log_level_set_to_log(PgqLogLevel *value, void **extra, GucSource source, Pgq
 #endif
 }
 
-/* 16 took the type out of what a failed assertion reports. */
+/* Parameters of ExceptionalCondition().  PostgreSQL 16 removed the error type. */
 #if PG_VERSION_NUM >= 160000
 #define PGQ_EXCEPTIONAL_CONDITION_PARAMS	const char *condition, const char *file, int line
 #else

@@ -1,6 +1,9 @@
 /*
  * files.h
- *	  Small tools for files and directories; each logs a failure.
+ *	  File and directory utilities.
+ *
+ * These functions use plain system calls, so they work in the postmaster.  Unless noted otherwise,
+ * a function that modifies files logs the error and returns false on failure.
  */
 #ifndef PGQ_FILES_H
 #define PGQ_FILES_H
@@ -9,69 +12,73 @@
 
 #include "lib/stringinfo.h"
 
-/* A link counts, wherever it leads. */
+/* Return true if the path exists.  A symbolic link counts even if it is dangling. */
 extern bool pgq_file_exists(const char *path);
 
-/* Remove a file or a directory with all that is in it; false when something is left. */
+/* Remove a file, or a directory recursively.  Returns false if anything is left. */
 extern bool pgq_file_remove(const char *path);
 
-/* Bytes on disk of a file or of a directory with all that is in it. */
+/* Return the disk usage in bytes of a file, or of a directory and everything in it. */
 extern int64 pgq_file_size(const char *path);
 
-/* Bytes that may still be written there; as good as no limit when that is not known. */
+/* Return the free space in bytes on the path's file system, or PG_INT64_MAX if it is unknown. */
 extern int64 pgq_file_room(const char *path);
 
 /*
- * R1.  Write a whole file, or leave the one that is there as it is.  Durable when it returns true.
- * What an interrupted call leaves is called <path>.tmp.
+ * Replace a file atomically and durably, by writing a temporary file and renaming it (rule R1).  An
+ * interrupted call may leave <path>.tmp<n> behind.  If the file cannot be renamed over, as with a
+ * bind mount, it is overwritten in place.  The _secret variant makes the file accessible to its
+ * owner only.
  */
 extern bool pgq_file_replace(const char *path, const char *text, size_t length);
 extern bool pgq_file_replace_secret(const char *path, const char *text, size_t length);
 
-/* The same without a word in the log: errno says why it failed. */
+/* Replace a file like pgq_file_replace(), but on failure only set errno and log nothing. */
 extern bool pgq_file_try_replace(const char *path, const char *text, size_t length);
 
 /*
- * Read a small file, or the begin of a longer one: size bytes with the end of the text.  Returns
- * its length, or -1 and an empty text; errno says why.
+ * Read up to size - 1 bytes from the start of a file, and null-terminate them.  Returns the length.
+ * On failure, returns -1 with errno set and an empty string in the buffer; nothing is logged.
  */
 extern ssize_t pgq_file_read(const char *path, char *text, size_t size);
 
-/* The copy is durable, its name is not yet. */
+/* Copy a file and fsync the copy.  The caller must fsync the directory to make the name durable. */
 extern bool pgq_file_copy(const char *from, const char *to);
 
-/* One that exists is fine. */
+/* Create a directory.  Succeeds if it already exists. */
 extern bool pgq_directory_make(const char *path);
 
-/* Whatever the setting "fsync" says: what a member promised depends on such names. */
+/*
+ * Fsync a directory, even if the fsync setting is off.  A member's votes and acknowledgements
+ * depend on these directory entries being durable.
+ */
 extern bool pgq_directory_sync(const char *path);
 
-/*
- * Is everything synced by one call for each file system, as recovery_init_sync_method = syncfs asks
- * for?  Else each file is.
- */
 extern bool pgq_syncfs_is_enabled(void);
 
-/* Does that call tell here of a write that has failed? */
 extern bool pgq_syncfs_reports_errors(void);
 
-/* Sync each file in an open directory, however deep. */
 extern bool pgq_fsync_directory_tree(int directory, const char *path);
 
-/* Everything in that directory is on the disk, however many files it is. */
+/*
+ * Flush everything under a directory to disk, with syncfs() if enabled and otherwise file by file.
+ */
 extern bool pgq_file_system_sync(const char *path);
 
 /*
- * Everything in a data directory, its pg_wal and its tablespaces is on the disk, as of the files
- * that were written nobody has a list.  paths: gets a path on each file system, or to each
- * directory, that was synced; may be NULL.
+ * Flush a whole data directory to disk, including pg_wal and the tablespaces.  This is for callers
+ * that do not know which files were written.  If paths is not NULL, one path for each synced file
+ * system or directory tree is appended to it.
  */
 extern bool pgq_data_sync(const char *data, StringInfo paths);
 
-/* Says in QUORUM_REASON_SIZE bytes why something is not so.  Returns false. */
+/*
+ * Format a failure reason into "why", a buffer of QUORUM_REASON_SIZE bytes.  Always returns false,
+ * so that the caller can return the result.
+ */
 extern bool pgq_because(char *why, const char *format,...) pg_attribute_printf(2, 3);
 
-/* Log what errno says: "could not <doing> <path>".  Returns false. */
+/* Log "could not <doing> <path>" with the current errno.  Always returns false. */
 extern bool pgq_file_complain(const char *doing, const char *path);
 
 #endif							/* PGQ_FILES_H */

@@ -1,6 +1,7 @@
 /*
  * history.h
- *	  Tells the story of this node, event by event, in the server log as well as in
+ *	  Event history of this member, kept in the file pg_quorum/history and shown by
+ *	  quorum.history.
  */
 #ifndef PGQ_HISTORY_H
 #define PGQ_HISTORY_H
@@ -14,35 +15,42 @@
 
 #define PGQ_HISTORY_DETAIL_SIZE PGQ_STORY_DETAIL_SIZE
 
-/* One line of the file. */
+/* One event, which is one line of the history file. */
 typedef struct PgqHistoryEntry
 {
 	TimestampTz at;
 	char		event[24];
-	QuorumTerm	term;			/* 0 = none */
-	char		node[QUORUM_NAME_SIZE]; /* empty = none */
-	char		detail[PGQ_HISTORY_DETAIL_SIZE];	/* empty = none */
-	double		phase_ms;		/* since the previous event of this election, or how long it took;
-								 * < 0 = none */
+	QuorumTerm	term;			/* 0 if none */
+	char		node[QUORUM_NAME_SIZE];	/* member concerned; empty if none */
+	char		detail[PGQ_HISTORY_DETAIL_SIZE];	/* empty if none */
+	double		phase_ms;		/* time since the previous event of this election, or duration of
+								 * the event; negative if none */
 } PgqHistoryEntry;
 
-/* From the worker: append one event and say it in the server log.  Never throws. */
+/*
+ * Append an event of the consensus state machine to the history, and write it to the server log.
+ * Called in the quorum worker.  Never raises an error.
+ */
 extern void pgq_history_note(const QuorumNote *note, const QuorumMemberSet *members);
 
 /*
- * From the worker: append an event that is not the core's.  It says nothing in the log.
- * node, detail: empty = none; ms: < 0 = none.  Never throws.
+ * Append an event that does not come from the consensus state machine, without writing to the
+ * server log.  Pass an empty node or detail, or a negative ms, to omit that field.  Called in the
+ * quorum worker.  Never raises an error.
  */
 extern void pgq_history_tell(const char *event, QuorumTerm term, const char *node,
 							 const char *detail, double ms);
 
 /*
- * From the worker, when this server becomes a member: what its data directory was copied
- * with is the story of another node.  Never throws.
+ * Delete the history.  The quorum worker calls this when the server becomes a member, because the
+ * data directory was copied from another member along with its history.  Never raises an error.
  */
 extern void pgq_history_forget(void);
 
-/* From a backend: call fn for every entry, oldest first.  Lines that make no sense are skipped. */
+/*
+ * Call fn for each history entry, oldest first, skipping malformed lines.  Raises an error if the
+ * file exists but cannot be opened.
+ */
 extern void pgq_history_read(void (*fn) (const PgqHistoryEntry *entry, void *arg), void *arg);
 
 #endif							/* PGQ_HISTORY_H */

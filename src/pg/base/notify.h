@@ -1,24 +1,28 @@
 /*
  * notify.h
- *	  What systemd is told beside what PostgreSQL tells it.
+ *	  Notifications to systemd, in addition to those that PostgreSQL sends.
  */
 #ifndef PGQ_NOTIFY_H
 #define PGQ_NOTIFY_H
 
 #include "postgres.h"
 
-/* In the postmaster.  Nothing is said while we stop in order to start again ... */
+/*
+ * Unset NOTIFY_SOCKET in the postmaster, so that systemd is not told about the shutdown that is
+ * part of an in-place restart.
+ */
 extern void pgq_notify_mute(void);
 
-/* ... and the next life is told where to speak. */
+/* Restore NOTIFY_SOCKET, so that the next incarnation of the postmaster can notify systemd. */
 extern void pgq_notify_unmute(void);
 
-/* Write external_pid_file, earlier than the server does. */
+/* Write external_pid_file now.  PostgreSQL itself writes it only after opening its ports. */
 extern void pgq_notify_pid(void);
 
 /*
- * A step that may take longer than a service may take to start; call it often.  The first
- * call names the step for systemctl status, until pgq_notify_done(), and writes that file.
+ * Extend systemd's start timeout; call this frequently during a long startup step such as a rewind.
+ * The first call also writes external_pid_file and sets a status text for systemctl status, which
+ * pgq_notify_done() clears.
  */
 extern void pgq_notify_busy(void);
 extern void pgq_notify_done(void);

@@ -1,6 +1,6 @@
 /*
  * program.h
- *	  Runs one of PostgreSQL's own programs as a child of this process, to its end.
+ *	  Run programs such as pg_rewind and pg_basebackup as child processes of the server.
  */
 #ifndef PGQ_PROGRAM_H
 #define PGQ_PROGRAM_H
@@ -10,72 +10,95 @@
 #include "compat.h"
 #include "conninfo.h"
 
-/* The name under which a program finds the secrets that have no variable of the environment. */
+/*
+ * Secrets for which libpq has no environment variable reach the program in a connection service
+ * file.  These are the service name, and the inherited descriptor and path of that file.
+ */
 #define PGQ_PROGRAM_SERVICE	"pg_quorum"
 #define PGQ_PROGRAM_SERVICE_FD	99
 #define PGQ_PROGRAM_SERVICE_FILE	"/proc/self/fd/" CppAsString2(PGQ_PROGRAM_SERVICE_FD)
 
-/* As which it connects. */
+/* The application_name with which the programs connect. */
 #define PGQ_PROGRAM_NAME	"pg_quorum"
 
-/* One line of what the program says, without its end. */
+/* Callback that receives one line of the program's output, without the line terminator. */
 typedef void (*PgqProgramLineCallback) (const char *line, void *arg);
 
-/* Whom a client program talks to. */
+/* The server to which a client program connects. */
 typedef struct PgqProgramServer
 {
-	const PgqConninfoSecrets *secrets;	/* for libpq */
+	const PgqConninfoSecrets *secrets;	/* connection secrets to pass to the program */
 
-	/* Is it there?  Asked when the program has been silent for a while; NULL = of no use to ask. */
+	/*
+	 * Returns true if the server still responds.  Called when the program has produced no output
+	 * for a while.  NULL if the server cannot be checked.
+	 */
 	bool		(*is_responsive) (const void *arg);
 	const void *arg;
 } PgqProgramServer;
 
 /*
- * Is it installed beside the server, or where a whole path says?  path (MAXPGPATH bytes) says where
- * it was looked for.
+ * Return true if the program is executable.  A name that is not an absolute path is looked up in
+ * the directory of the postgres executable.  The full path is stored in "path" (MAXPGPATH bytes) in
+ * either case.
  */
 extern bool pgq_program_find(const char *name, char *path);
 
 /*
- * In the postmaster, before it has children, or in an errand (maintenance_worker.c).  arguments:
- * NULL-terminated, without the program's own name.  server: NULL for a program that needs none;
- * one that neither says anything nor has a server that answers is ended, and line is told an
- * error.  A shutdown signal ends the program, then this process; the next start finds the
- * journal.  True when the program ended with status 0.
+ * Run a program to completion, and pass each line of its output to "line".  Returns true if it
+ * exits with status 0.  Call this in the postmaster before it has children, or in the maintenance
+ * worker.
+ *
+ * "arguments" is NULL-terminated and does not include the program name.  "server" is NULL if the
+ * program connects to no server.  Otherwise, if the program stays silent and its server does not
+ * respond, the program is killed and "line" receives an error message.
+ *
+ * On a shutdown request, the program is killed and this process exits.  The next start resumes the
+ * work from the rejoin journal.
  */
 extern bool pgq_program_run(const char *name, const char *const *arguments,
 							const PgqProgramServer *server, PgqProgramLineCallback line, void *arg);
 
 /*
- * In a child that was forked just now: become that program, which dies with its parent.
- * output: where all that it says goes.
+ * Exec a program in a newly forked child.  The program is killed if its parent dies.  Its stdout
+ * and stderr are redirected to the descriptor "output".
  */
 pg_noreturn extern void pgq_program_become(const char **argv, const PgqConninfoSecrets *secrets,
 										   int output);
 
 /*
- * Starts a program that outlives this server, and waits for nothing.  It reads *input and writes to
- * *output; what it complains of is in the server log.  False: a message was logged.
+ * Start a detached program that may outlive this server, and do not wait for it.  *input and
+ * *output are set to pipes connected to its stdin and stdout; its stderr goes to the server log.
+ * On failure, logs a message and returns false.
  */
 extern bool pgq_program_send_off(const char *name, const char *const *arguments, int *input,
 								 int *output);
 
-/* Wait, in the same way. */
+/*
+ * Sleep for ms milliseconds.  Exits the process on a shutdown request, as pgq_program_run() does.
+ */
 extern void pgq_program_pause(int ms);
 
-/* In the postmaster: what asks it to stop is found there, and nowhere else. */
+/*
+ * Block and unblock signals in the postmaster.  While they are blocked, a shutdown request stays
+ * pending until pgq_program_run() or pgq_program_pause() notices it.
+ */
 extern void pgq_program_hold_signals(void);
 extern void pgq_program_release_signals(void);
 
 /*
- * No program of an earlier life of this server may still be at work; waits until it has
- * ended.  Programs run from here on hold the lock as long as they live.
+ * Lock a file to make sure that no program started by an earlier incarnation of this server is
+ * still running.  Kills such programs and waits for them to exit.  Programs started afterwards
+ * inherit the lock and hold it until they exit.  Signals stay blocked until pgq_program_unlock().
+ * Returns false if the file cannot be opened.
  */
 extern bool pgq_program_lock(const char *file);
 extern void pgq_program_unlock(void);
 
-/* Signals each process of this host that is meant (0: none); returns how many those are. */
+/*
+ * Send a signal to every process on this host for which is_meant() returns true, and return the
+ * number of such processes.  With signal 0 they are only counted.
+ */
 extern int	pgq_program_signal(bool (*is_meant) (pid_t pid), int signal);
 
 #endif							/* PGQ_PROGRAM_H */
