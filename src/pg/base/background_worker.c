@@ -1,13 +1,11 @@
 /*
  * background_worker.c
- *	  Starts background workers of PostgreSQL, and sees whether they run.
+ *	  Register, start and monitor background workers, and open their database sessions.
  *
- * How a background worker of this library begins its session in a database.
- *
- * It is the session of a superuser, in a database that may be somebody else's: whose owner can
- * say with ALTER DATABASE … SET what every session begins with, and make objects of any name.
- *
- * Not here: what may be called there (monitor/check_worker.c).
+ * A worker's session runs as a superuser in a database that may belong to an untrusted user.  That
+ * owner can set session defaults with ALTER DATABASE ... SET, and can create objects with any name.
+ * pgq_bgworker_connect() therefore overrides the settings that matter.  Deciding which functions
+ * are safe to call in such a database is up to the caller (see monitor/check_worker.c).
  */
 #include "postgres.h"
 
@@ -23,9 +21,10 @@
 #define NO_SLOT_LOG_INTERVAL_US		(60 * UINT64CONST(1000000))
 
 /*
- * H257: a standby gives no snapshot to who is serializable, as everybody may be by default.
- * Limits of time are meant for people; not every release has all of them.  Nobody may write by
- * default while a maintenance lasts, and a restart is a part of it.
+ * Settings forced on every worker session.  The default isolation level might be serializable,
+ * which a standby rejects (hazard H257).  Timeouts are meant for user sessions; not every
+ * PostgreSQL version has all of them.  default_transaction_read_only may be on during maintenance,
+ * and a rolling restart that is part of that maintenance must still write.
  */
 static const char *const session_settings[][2] = {
 	{"search_path", "pg_catalog, pg_temp"},
@@ -36,6 +35,7 @@ static const char *const session_settings[][2] = {
 	{"transaction_timeout", "0"},
 };
 
+/* Fill in a BackgroundWorker struct from the specification. */
 static BackgroundWorker
 build_bgworker(const PgqBgworkerSpec *spec, int restart_time)
 {
@@ -54,6 +54,10 @@ build_bgworker(const PgqBgworkerSpec *spec, int restart_time)
 	return worker;
 }
 
+/*
+ * Register a permanent background worker, which the postmaster restarts one second after it fails.
+ * Call from _PG_init().
+ */
 void
 pgq_bgworker_register(const PgqBgworkerSpec *spec)
 {
@@ -62,7 +66,7 @@ pgq_bgworker_register(const PgqBgworkerSpec *spec)
 	RegisterBackgroundWorker(&worker);
 }
 
-/* Who needs one tries again and again. */
+/* Log that max_worker_processes is exhausted.  Rate-limited, because callers keep retrying. */
 static void
 log_no_free_worker_slot(const PgqBgworkerSpec *spec)
 {
@@ -77,6 +81,11 @@ log_no_free_worker_slot(const PgqBgworkerSpec *spec)
 			 errhint("Raise max_worker_processes.")));
 }
 
+/*
+ * Start a dynamic background worker that is not restarted.  *handle is allocated in
+ * TopMemoryContext.  Returns false if no worker slot is free.  The caller must be attached to
+ * shared memory.
+ */
 bool
 pgq_bgworker_start(const PgqBgworkerSpec *spec, BackgroundWorkerHandle **handle)
 {
@@ -90,6 +99,10 @@ pgq_bgworker_start(const PgqBgworkerSpec *spec, BackgroundWorkerHandle **handle)
 	return started;
 }
 
+/*
+ * Return true if the worker is running or has yet to start.  If it has stopped, free the handle and
+ * set *handle to NULL.  A NULL handle means that no worker is running.
+ */
 bool
 pgq_bgworker_is_running(BackgroundWorkerHandle **handle)
 {
@@ -104,6 +117,13 @@ pgq_bgworker_is_running(BackgroundWorkerHandle **handle)
 	return false;
 }
 
+/*
+ * Connect this background worker to a database as the bootstrap superuser, with safe session
+ * settings.
+ *
+ * The database is given by name or, if the name is NULL, by OID.  With neither, only shared
+ * catalogs are accessible.  The process exits if it cannot connect.
+ */
 void
 pgq_bgworker_connect(const char *database, Oid database_oid)
 {
@@ -112,7 +132,10 @@ pgq_bgworker_connect(const char *database, Oid database_oid)
 	else
 		BackgroundWorkerInitializeConnectionByOid(database_oid, InvalidOid, 0);
 
-	/* The owner may also have set session_authorization, which a client's login would override. */
+	/*
+	 * The database owner may have set session_authorization.  A client login would override that,
+	 * but a background worker's does not.
+	 */
 	SetSessionAuthorization(BOOTSTRAP_SUPERUSERID, true);
 	for (int i = 0; i < (int) lengthof(session_settings); i++)
 	{

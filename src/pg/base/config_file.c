@@ -1,8 +1,10 @@
 /*
  * config_file.c
- *	  What the configuration files say, beside what is in force.
+ *	  Read and compare the settings in the configuration files, and update postgresql.auto.conf.
  *
- * Not here: whether a server could start with them (preflight/preflight.c).
+ * The files can differ from the settings in effect, and they determine how the server would come up
+ * after a restart.  Whether it could start with them is checked in preflight/preflight.c.  Results
+ * are lists of ConfigVariable, allocated in the current memory context.
  */
 #include "postgres.h"
 
@@ -16,14 +18,20 @@
 #include "config_file.h"
 #include "files.h"
 
-/* PostgreSQL goes on without the file, as if there were none. */
+/*
+ * Return true, with errno set, if postgresql.auto.conf exists but this server cannot read it.
+ * PostgreSQL would continue as if the file did not exist.
+ */
 bool
 pgq_config_auto_is_unreadable(void)
 {
 	return access(PG_AUTOCONF_FILENAME, R_OK) != 0 && errno != ENOENT;
 }
 
-/* False when a line cannot be understood: what is behind it in that file may be missing. */
+/*
+ * Parse postgresql.conf and postgresql.auto.conf into the list *first.  Returns false if a file is
+ * unreadable or has a syntax error, in which case the list may be incomplete.
+ */
 static bool
 parse_config_files(ConfigVariable **first)
 {
@@ -34,6 +42,10 @@ parse_config_files(ConfigVariable **first)
 		!pgq_config_auto_is_unreadable();
 }
 
+/*
+ * Return the settings in postgresql.conf and its include files, followed by those in
+ * postgresql.auto.conf.  Errors in the files are ignored.
+ */
 ConfigVariable *
 pgq_config_read_files(void)
 {
@@ -43,7 +55,7 @@ pgq_config_read_files(void)
 	return first;
 }
 
-/* What a setting is when nobody sets it, as GetConfigOption() would write it. */
+/* Return the built-in default of a setting, formatted as GetConfigOption() would. */
 static const char *
 boot_value_string(const struct config_generic *guc)
 {
@@ -67,7 +79,10 @@ boot_value_string(const struct config_generic *guc)
 	return option->name != NULL ? option->name : "";
 }
 
-/* By a line that has been removed since, or a number by this library (recovery_settings.c). */
+/*
+ * Return true if the current value came from a configuration file, or is an integer that this
+ * library has overridden (see recovery_settings.c).
+ */
 static bool
 is_from_file_or_override(const struct config_generic *guc)
 {
@@ -75,6 +90,13 @@ is_from_file_or_override(const struct config_generic *guc)
 		(guc->source == PGC_S_OVERRIDE && guc->vartype == PGC_INT);
 }
 
+/*
+ * Return the settings that the next server start would see.
+ *
+ * In addition to the contents of the configuration files, the list has the built-in default of each
+ * PGC_POSTMASTER setting whose line has been removed since the server started.  These defaults are
+ * omitted if the files have errors.
+ */
 ConfigVariable *
 pgq_config_read_for_next_start(void)
 {
@@ -95,6 +117,10 @@ pgq_config_read_for_next_start(void)
 	return first;
 }
 
+/*
+ * Return the settings in postgresql.auto.conf.  Raises an error if the file cannot be read or
+ * parsed.
+ */
 ConfigVariable *
 pgq_config_read_auto_file(void)
 {
@@ -112,6 +138,9 @@ pgq_config_read_auto_file(void)
 	return first;
 }
 
+/*
+ * Return the value of the last entry with this name in the list, or NULL if there is none.
+ */
 const char *
 pgq_config_find_value(const ConfigVariable *settings, const char *name)
 {
@@ -125,6 +154,9 @@ pgq_config_find_value(const ConfigVariable *settings, const char *name)
 	return value;
 }
 
+/*
+ * Return true if two strings denote the same value of the named setting, like "1GB" and "1024MB".
+ */
 bool
 pgq_config_values_equal(const char *name, const char *a, const char *b)
 {
@@ -149,6 +181,10 @@ pgq_config_values_equal(const char *name, const char *a, const char *b)
 	return pg_strcasecmp(a, b) == 0;
 }
 
+/*
+ * Prepend a new entry to the list "next", and return the new head.  In a list for
+ * pgq_config_update_auto_file(), a NULL value means that the setting is to be removed.
+ */
 ConfigVariable *
 pgq_config_prepend(const char *name, const char *value, ConfigVariable *next)
 {
@@ -161,8 +197,12 @@ pgq_config_prepend(const char *name, const char *value, ConfigVariable *next)
 }
 
 /*
- * What the command line says will be said again; what this library has raised it raises later than
- * the server looks at it.
+ * Return the value that a setting would have at the next server start.
+ *
+ * "settings" is the contents of the configuration files, or NULL to get the value in effect.
+ * Returns "fallback" if the files do not set the value.  A value from the command line takes
+ * precedence, because a restart uses the same command line.  This library's own overrides are
+ * ignored, because it applies them only after PostgreSQL has checked the configured value.
  */
 const char *
 pgq_config_get_string(const ConfigVariable *settings, const char *name, const char *fallback)
@@ -176,6 +216,10 @@ pgq_config_get_string(const ConfigVariable *settings, const char *name, const ch
 	return value != NULL ? value : fallback;
 }
 
+/*
+ * Return an integer setting, in its base unit, as pgq_config_get_string() finds it.  Returns
+ * "fallback" if it is unset or invalid.
+ */
 int
 pgq_config_get_int(const ConfigVariable *settings, const char *name, int fallback)
 {
@@ -186,6 +230,10 @@ pgq_config_get_int(const ConfigVariable *settings, const char *name, int fallbac
 					 guc != NULL ? guc->flags : 0, NULL) ? number : fallback;
 }
 
+/*
+ * Return a Boolean setting as pgq_config_get_string() finds it.  Returns "fallback" if it is unset
+ * or invalid.
+ */
 bool
 pgq_config_get_bool(const ConfigVariable *settings, const char *name, bool fallback)
 {
@@ -194,7 +242,10 @@ pgq_config_get_bool(const ConfigVariable *settings, const char *name, bool fallb
 	return parse_bool(pgq_config_get_string(settings, name, ""), &on) ? on : fallback;
 }
 
-/* PostgreSQL puts a number in the place of wal_buffers = -1, and of 0 for its like from 17 on. */
+/*
+ * Return true if the value asks PostgreSQL to choose a buffer size itself: wal_buffers = -1, or 0
+ * for the SLRU buffer settings of PostgreSQL 17 and later.
+ */
 static bool
 is_auto_sized_buffers(const struct config_generic *guc, const char *value)
 {
@@ -203,8 +254,10 @@ is_auto_sized_buffers(const struct config_generic *guc, const char *value)
 }
 
 /*
- * What the command line says will be said again, and paths are in force in another form.  Numbers
- * that this library has raised (recovery_settings.c) are looked at.
+ * Return true if a difference between the file and the value in effect does not call for a restart.
+ * That holds for command-line settings, which a restart keeps, and for values that PostgreSQL
+ * overrides, such as paths and auto-sized buffers.  Integers that this library has raised (see
+ * recovery_settings.c) are still compared.
  */
 static bool
 is_unaffected_by_files(const struct config_generic *guc, const char *value)
@@ -214,6 +267,9 @@ is_unaffected_by_files(const struct config_generic *guc, const char *value)
 		 (guc->vartype != PGC_INT || is_auto_sized_buffers(guc, value)));
 }
 
+/*
+ * Return the settings that a restart would change.  Each entry has the value now in effect.
+ */
 ConfigVariable *
 pgq_config_list_pending_restart(void)
 {
@@ -249,6 +305,7 @@ list_has_setting(const ConfigVariable *changes, const char *name)
 	return false;
 }
 
+/* Append "name = 'value'", quoted as ALTER SYSTEM does. */
 static void
 append_setting_line(StringInfo text, const char *name, const char *value)
 {
@@ -262,10 +319,19 @@ append_setting_line(StringInfo text, const char *name, const char *value)
 	free(escaped);
 }
 
+/*
+ * Rewrite postgresql.auto.conf with the given changes, as ALTER SYSTEM does.  An entry with a NULL
+ * value removes the setting.
+ *
+ * Raises an error on failure.  The caller must hold AutoFileLock if other processes can write the
+ * file.
+ */
 void
 pgq_config_update_auto_file(const ConfigVariable *changes)
 {
-	/* one that nobody can read is not overwritten: it may hold more than we know */
+	/*
+	 * This raises an error if the file is unreadable, so that we never overwrite unknown settings.
+	 */
 	ConfigVariable *file = pgq_config_read_auto_file();
 	StringInfoData text;
 

@@ -1,11 +1,13 @@
 /*
  * conninfo.c
- *	  Reads and makes connection strings of libpq's keyword form, such as quorum.conninfo.
+ *	  Parse and build libpq keyword/value connection strings, such as quorum.conninfo.
  *
- * The server has no parser of its own for them.  URIs are refused: hosts, ports and more
- * are put behind what the user wrote, where the last of two equal keywords counts.
+ * The backend has no parser for connection strings.  We add the host, the port and other keywords
+ * by appending them to the user's string, since the last occurrence of a keyword wins.  That does
+ * not work with URIs, so they are rejected.
  *
- * Rules: H71 (no timeouts of the source).
+ * The strings built here disable the remote server's timeouts, which could abort a rewind (hazard
+ * H71).
  */
 #include "postgres.h"
 
@@ -18,16 +20,16 @@
 #include "guc.h"
 
 /*
- * What a server, a database or a role sets (ALTER ROLE ... SET) is meant for other sessions: none
- * of it may end one of this library, or let it wait.  Not here: search_path.  Whoever sends SQL
- * empties it then, as PostgreSQL's own programs do; a trigger on logins may need it before.
+ * Session options that keep the remote server's defaults, including those of the database and role,
+ * from terminating or delaying our sessions.  search_path is not set here because a login trigger
+ * may need it; code that sends SQL clears it first, as PostgreSQL's client programs do.
  */
 #define SESSION_SETTINGS \
 	"-c statement_timeout=0 -c lock_timeout=0 -c idle_in_transaction_session_timeout=0" \
 	" -c idle_session_timeout=0" PGQ_NO_TRANSACTION_TIMEOUT_OPTION \
 	" -c default_transaction_deferrable=off"
 
-/* libpq reads lines into 1024 bytes, and refuses one that fills them. */
+/* libpq reads service file lines into a 1024-byte buffer, and rejects a line that fills it. */
 #define SERVICE_LINE_MAX	1022
 
 #define SYNTAX_HINT \
@@ -38,6 +40,10 @@ static bool is_secret_keyword(const char *keyword);
 static void add_service_file_secret(PgqConninfo *builder, PgqConninfoSecrets *secrets, const char *keyword,
 					   const char *value);
 
+/*
+ * Return true if the text is a usable keyword/value connection string.  If it is not, *error and
+ * *hint are set to constant strings that explain the problem.
+ */
 bool
 pgq_conninfo_is_valid(const char *text, const char **error, const char **hint)
 {
@@ -64,6 +70,10 @@ pgq_conninfo_is_valid(const char *text, const char **error, const char **hint)
 	return true;
 }
 
+/*
+ * Copy the value of a keyword into "value", or an empty string if the keyword is absent.  If the
+ * keyword occurs more than once, the last occurrence wins.
+ */
 void
 pgq_conninfo_get_value(const char *text, const char *keyword, char *value, size_t size)
 {
@@ -79,7 +89,12 @@ pgq_conninfo_get_value(const char *text, const char *keyword, char *value, size_
 	}
 }
 
-/* At the start nothing is refused here: the server starts, and takes no part (guc.c). */
+/*
+ * GUC check hook for quorum.conninfo: reject an unusable value in a running server.
+ *
+ * At server start every value is accepted.  The server then starts, but does not take part in the
+ * cluster (see guc_check.c).
+ */
 bool
 pgq_conninfo_check_hook(char **value, void **extra, GucSource source)
 {
@@ -91,13 +106,20 @@ pgq_conninfo_check_hook(char **value, void **extra, GucSource source)
 	if (process_shared_preload_libraries_in_progress || *value == NULL ||
 		pgq_conninfo_is_valid(*value, &error, &hint))
 		return true;
-	/* the usual message shows the value, which may hold a password */
+	/* The default message would show the value, which may contain a password. */
 	GUC_check_errmsg("invalid value for parameter \"quorum.conninfo\"");
 	GUC_check_errdetail("%s", error);
 	GUC_check_errhint("%s", hint);
 	return false;
 }
 
+/*
+ * Parse one keyword=value pair as libpq does, and advance *text past it and any whitespace that
+ * follows.  *text must not start with whitespace.
+ *
+ * The output buffers have PGQ_CONNINFO_KEYWORD_SIZE and PGQ_CONNINFO_VALUE_SIZE bytes.  Returns
+ * false if the pair is malformed or too long.
+ */
 bool
 pgq_conninfo_parse_next_pair(const char **text, char *keyword, char *value)
 {
@@ -122,12 +144,14 @@ pgq_conninfo_parse_next_pair(const char **text, char *keyword, char *value)
 		if (quoted ? *c == '\'' : isspace((unsigned char) *c))
 			break;
 		if (*c == '\\' && *++c == '\0')
-			break;				/* one that escapes nothing is dropped */
+			break;				/* a trailing backslash is dropped */
 		value[length++] = *c;
 	}
 	value[length] = '\0';
 
-	/* its end, or the room for it; what is left would be taken for a keyword */
+	/*
+	 * Fail if the buffer filled up or a quote is unclosed.  The rest would be misread as a keyword.
+	 */
 	if (quoted ? *c++ != '\'' : *c != '\0' && !isspace((unsigned char) *c))
 		return false;
 	*text = skip_whitespace(c);
@@ -142,8 +166,15 @@ skip_whitespace(const char *text)
 	return text;
 }
 
-/* ---- made here ---------------------------------------------------------------- */
+/* ---- building connection strings ---- */
 
+/*
+ * Start a connection string with our default timeouts, followed by the contents of quorum.conninfo.
+ *
+ * Next, call pgq_conninfo_add() for the keywords that the user must not override, and then
+ * pgq_conninfo_build_finish(), which also reports any error.  If "secrets" is not NULL, passwords
+ * and keys are stored there instead of in the string.
+ */
 void
 pgq_conninfo_build_start(PgqConninfo *builder, PgqConninfoSecrets *secrets)
 {
@@ -177,7 +208,10 @@ pgq_conninfo_build_start(PgqConninfo *builder, PgqConninfoSecrets *secrets)
 	}
 }
 
-/* Those that libpq hides, and what a later one will call so: password, oauth_client_secret ... */
+/*
+ * Return true if the keyword holds a secret, such as password or oauth_client_secret.  We match by
+ * pattern to cover keywords that future libpq versions may add.
+ */
 static bool
 is_secret_keyword(const char *keyword)
 {
@@ -187,7 +221,11 @@ is_secret_keyword(const char *keyword)
 		(length > 4 && strcmp(keyword + length - 4, "_key") == 0);
 }
 
-/* In a service file the first of two equal keywords counts, and nothing can be quoted. */
+/*
+ * Add a secret to the service file contents, or set builder->error if it cannot be represented:
+ * service files have no quoting.  The line is prepended, because in a service file the first
+ * occurrence of a keyword wins.
+ */
 static void
 add_service_file_secret(PgqConninfo *builder, PgqConninfoSecrets *secrets, const char *keyword, const char *value)
 {
@@ -207,12 +245,17 @@ add_service_file_secret(PgqConninfo *builder, PgqConninfoSecrets *secrets, const
 		builder->error = "It has too many secrets.";
 }
 
+/*
+ * Append a keyword and its quoted value.  Sets builder->error if the string would be too long.
+ */
 void
 pgq_conninfo_add(PgqConninfo *builder, const char *keyword, const char *value)
 {
 	size_t		length = strlen(builder->text);
 
-	/* no char of a value takes more than two, nor keyword and quotes more than this */
+	/*
+	 * Escaping at most doubles the value; the separator, '=', quotes and terminator need 5 bytes.
+	 */
 	if (length + strlen(keyword) + 2 * strlen(value) + 5 > sizeof(builder->text))
 	{
 		builder->error = "It is too long.";
@@ -230,8 +273,12 @@ pgq_conninfo_add(PgqConninfo *builder, const char *keyword, const char *value)
 }
 
 /*
- * The server takes the options apart at blanks, but for those behind a backslash.  One that
- * stands at the end of the user's escapes nothing, and would take ours for a part of them.
+ * Finish the connection string by appending "options": the user's options, SESSION_SETTINGS, and
+ * then "settings", such as " -c jit=off".  Returns false, with builder->error set, if the string is
+ * unusable.
+ *
+ * The server splits the options at spaces that are not escaped by a backslash.  We drop a dangling
+ * backslash at the end of the user's options, because it would join our first option to them.
  */
 bool
 pgq_conninfo_build_finish(PgqConninfo *builder, const char *settings)

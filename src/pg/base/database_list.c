@@ -1,12 +1,11 @@
 /*
  * database_list.c
- *	  The databases through which a member may be asked: any of them will do.
+ *	  Cached list of databases that accept connections.
  *
- * A node on its way back needs a connection to some database of the leader, and has no catalog
- * that would name one.  So the names are noted while its server runs; they are those of the
- * leader, as the data are.  The database "postgres" may be gone, or closed to the role.
- *
- * Not here: which of them lets this node in (rejoin_source.c).
+ * A member that rejoins needs a connection to some database on the leader, but runs before its own
+ * catalogs are readable.  It cannot rely on "postgres", which may have been dropped or be closed to
+ * the replication role.  The maintenance worker therefore saves the database names in a file while
+ * the server is running; they are the same on all members.  rejoin_source.c tries them in order.
  */
 #include "postgres.h"
 
@@ -26,11 +25,16 @@
 #include "files.h"
 #include "guc.h"
 
-#define DATABASE_LIST_FILE	"pg_quorum/databases"	/* one name a line */
+#define DATABASE_LIST_FILE	"pg_quorum/databases"	/* one database name per line */
 #define DATABASE_LIST_FILE_SIZE	(PGQ_DATABASES_MAX * NAMEDATALEN + 1)
 
 static void add_database_name(PgqDatabaseList *databases, const char *name);
 
+/*
+ * Fill in the list of databases to try, most likely first: "preferred" unless it is empty, the
+ * dbname in quorum.conninfo, "postgres", the saved names, and "template1".  Needs no catalog
+ * access.
+ */
 void
 pgq_database_list_load(PgqDatabaseList *databases, const char *preferred)
 {
@@ -49,7 +53,7 @@ pgq_database_list_load(PgqDatabaseList *databases, const char *preferred)
 	add_database_name(databases, "template1");
 }
 
-/* Each once; a name with a line break cannot be noted. */
+/* Append a name unless it is a duplicate, the list is full, or the file cannot represent it. */
 static void
 add_database_name(PgqDatabaseList *databases, const char *name)
 {
@@ -64,7 +68,12 @@ add_database_name(PgqDatabaseList *databases, const char *name)
 	strlcpy(databases->names[databases->count++], name, NAMEDATALEN);
 }
 
-/* As the launcher of autovacuum reads them. */
+/*
+ * Save the names of the non-template databases that allow connections, if they have changed.
+ *
+ * Scans pg_database as the autovacuum launcher does, so it needs only the shared catalogs.  Must be
+ * called outside a transaction.
+ */
 void
 pgq_database_list_save(void)
 {
@@ -86,7 +95,7 @@ pgq_database_list_save(void)
 
 		if (!database->datallowconn || database->datistemplate)
 			continue;
-		/* It may come late where there are many, and has the extension as a rule. */
+		/* If the list is full, make room for "postgres", which usually has the extension. */
 		if (current.count == PGQ_DATABASES_MAX && strcmp(NameStr(database->datname), "postgres") == 0)
 			current.count--;
 		add_database_name(&current, NameStr(database->datname));

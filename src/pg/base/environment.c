@@ -1,14 +1,15 @@
 /*
  * environment.c
- *	  Keeps libpq's environment variables away from connections between members.
+ *	  Hide libpq's environment variables from connections between members.
  *
- * A server has the environment of the shell that started it.  libpq takes from there what a
- * connection string leaves open: PGPASSWORD is used before it looks into the members' own
- * password file, and an empty value in the string does not hide PGSERVICE or PGTZ.  So whoever
- * connects to a member has none of them.  Everybody else keeps them: archive_command, dblink and
- * subscriptions may need them, and the postmaster reads PGPORT when it restarts in place.
+ * The server inherits the environment of the shell that started it, and libpq uses it for anything
+ * that the connection string leaves unspecified.  For example, PGPASSWORD takes precedence over the
+ * members' password file, and an empty value in the connection string does not override PGSERVICE
+ * or PGTZ.  A process that connects to another member therefore unsets these variables (hazard
+ * H273).
  *
- * Rules: H273.
+ * All other processes keep them: archive_command, dblink and subscriptions may need them, and the
+ * postmaster reads PGPORT during an in-place restart.
  */
 #include "postgres.h"
 
@@ -19,17 +20,21 @@
 #include "environment.h"
 #include "guc.h"
 
-#define HIDDEN_MAX	64			/* more than libpq has options */
+#define HIDDEN_MAX	64			/* more than the number of libpq options */
 
-static char *hidden_variables[HIDDEN_MAX];	/* NAME=value */
+static char *hidden_variables[HIDDEN_MAX];	/* saved as "NAME=value" */
 static int	hidden_count = 0;
 
 static void hide_variable(const char *name);
 
+/*
+ * Unset libpq's environment variables in this process, and so in the programs that it starts.  Call
+ * this before connecting to another member.
+ */
 void
 pgq_environment_hide_libpq_vars(void)
 {
-	/* those that stand for no keyword of a connection string */
+	/* variables that correspond to no connection keyword */
 	static const char *const extra_variables[] = {"PGREQUIRESSL", "PGDATESTYLE", "PGTZ", "PGGEQO",
 	"PGOAUTHDEBUG"};
 	PQconninfoOption *options = PQconninfoParse("", NULL);
@@ -44,7 +49,7 @@ pgq_environment_hide_libpq_vars(void)
 	for (size_t i = 0; i < lengthof(extra_variables); i++)
 		hide_variable(extra_variables[i]);
 
-	/* they say where a service is described, and which one is for quorum.conninfo to say */
+	/* These locate the service file, so keep them if quorum.conninfo names a service. */
 	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "service", service, sizeof(service));
 	if (service[0] == '\0')
 	{
@@ -53,6 +58,7 @@ pgq_environment_hide_libpq_vars(void)
 	}
 }
 
+/* Unset an environment variable, saving its value for pgq_environment_restore(). */
 static void
 hide_variable(const char *name)
 {
@@ -70,6 +76,10 @@ hide_variable(const char *name)
 	(void) unsetenv(name);
 }
 
+/*
+ * Restore the variables that pgq_environment_hide_libpq_vars() has unset.  Call this before
+ * executing a user-supplied command.
+ */
 void
 pgq_environment_restore(void)
 {
@@ -77,6 +87,9 @@ pgq_environment_restore(void)
 		(void) putenv(hidden_variables[hidden_count - 1]);
 }
 
+/*
+ * Return true if any environment variable is currently hidden in this process.
+ */
 bool
 pgq_environment_has_hidden_vars(void)
 {

@@ -1,12 +1,13 @@
 /*
  * guc.c
- *	  Every setting of the extension, in one table: its order is the order of
- *	  docs/configuration.md.
+ *	  Define the extension's general settings, and override the PostgreSQL settings that it
+ *	  manages.
  *
- * Not here: what a setting does, nor what makes it fit (guc_check.c).  No check hook refuses
- * at the start.
+ * The settings table is in the same order as docs/configuration.md.  Whether the values allow the
+ * server to take part in a cluster is decided in guc_check.c, so that an unsuitable value does not
+ * prevent the server from starting.
  *
- * Rules: V8, V13, H34, H98.
+ * The overrides guard against hazards V8, V13, H34 and H98.
  */
 #include "postgres.h"
 
@@ -25,7 +26,7 @@
 
 #define LEASE_MS_MIN			100
 #define LEASE_MS_MAX			(10 * 60 * 1000)
-/* The longest and the shortest lease that a leader asks for by itself (L7). */
+/* The longest and shortest lease that a leader uses with quorum.lease_duration = auto (rule L7). */
 #define LEASE_MS_AUTO			2000
 #define LEASE_MS_AUTO_MIN		300
 #define PROMOTION_MS_MAX		(60 * 60 * 1000)
@@ -56,17 +57,18 @@ int			pgq_replay_delay = 0;
 char	   *pgq_http_address = "";
 bool		pgq_allow_drills = false;
 
+/* Definition of one setting, as passed to the DefineCustom*Variable() functions. */
 typedef struct Setting
 {
 	const char *name;
-	const char *short_desc;			/* pg_settings.short_desc */
-	const char *long_desc;			/* pg_settings.extra_desc */
+	const char *short_desc;		/* pg_settings.short_desc */
+	const char *long_desc;		/* pg_settings.extra_desc */
 	GucContext	context;
 	int			flags;
-	char	  **string_var;			/* exactly one of text, number, flag is set */
+	char	  **string_var;		/* exactly one of the three variable pointers is set */
 	int		   *int_var;
 	bool	   *bool_var;
-	int			min;			/* of number */
+	int			min;			/* min and max apply to int_var only */
 	int			max;
 } Setting;
 
@@ -77,7 +79,7 @@ static const char *show_lease_duration(void);
 static bool check_keep_slots(char **value, void **extra, GucSource source);
 static bool check_http_address(char **value, void **extra, GucSource source);
 
-/* The defaults are the values the variables are born with. */
+/* Each setting's default is the initial value of its variable. */
 static const Setting settings[] = {
 	{"quorum.node_name", "Name of this node, unique in its cluster.",
 		"Lower case letters, digits, _ and -, at most 63. Empty: the node takes no part.",
@@ -149,10 +151,17 @@ static const Setting settings[] = {
 	PGC_SIGHUP, 0, NULL, NULL, &pgq_allow_drills, 0, 0},
 };
 
+/*
+ * Define the settings and reserve the "quorum" prefix.  Called from _PG_init(); does nothing unless
+ * the library is preloaded.
+ */
 void
 pgq_guc_init(bool preloaded)
 {
-	/* A backend may not define PGC_POSTMASTER settings, and nothing there reads the others. */
+	/*
+	 * A backend cannot define PGC_POSTMASTER settings, and without preloading the others are
+	 * unused.
+	 */
 	if (!preloaded)
 		return;
 
@@ -175,6 +184,7 @@ pgq_guc_init(bool preloaded)
 	MarkGUCPrefixReserved("quorum");
 }
 
+/* Return the check hook for a string setting, or NULL if it has none. */
 static GucStringCheckHook
 check_hook_for(const Setting *setting)
 {
@@ -188,8 +198,8 @@ check_hook_for(const Setting *setting)
 }
 
 /*
- * H98: what PostgreSQL asks for before it copies logical slots, where nobody chose.  A late member
- * is always behind them.
+ * Enable the settings that PostgreSQL needs for synchronizing logical slots, unless the user has
+ * set them (hazard H98).  Skipped on a delayed standby, whose replay is always behind the slots.
  */
 static void
 set_slot_sync_defaults(void)
@@ -198,11 +208,16 @@ set_slot_sync_defaults(void)
 	if (!pgq_keep_logical_slots || wal_level < PGQ_LOGICAL_WAL_LEVEL || pgq_replay_delay > 0)
 		return;
 	SetConfigOption("hot_standby_feedback", "on", PGC_POSTMASTER, PGC_S_DYNAMIC_DEFAULT);
-	if (hot_standby_feedback && wal_level >= WAL_LEVEL_LOGICAL)	/* else: slotsync_enable.c */
+	if (hot_standby_feedback && wal_level >= WAL_LEVEL_LOGICAL)	/* otherwise see
+																 * slotsync_enable.c */
 		SetConfigOption("sync_replication_slots", "on", PGC_POSTMASTER, PGC_S_DYNAMIC_DEFAULT);
 #endif
 }
 
+/*
+ * Override the replication and recovery settings that pg_quorum manages on a member.  The overrides
+ * exist only in memory.  Called in the postmaster.
+ */
 void
 pgq_guc_override_managed(QuorumNodeId node_id)
 {
@@ -211,42 +226,48 @@ pgq_guc_override_managed(QuorumNodeId node_id)
 	char		database[NAMEDATALEN];
 	const char *level = GetConfigOption("log_min_messages", false, false);
 	const char *managed[][2] = {
-		{"primary_conninfo", conninfo}, /* not empty: asks for a walreceiver; the host is the
-										 * accepted leader's, whatever it says */
+		{"primary_conninfo", conninfo},	/* Must be nonempty for recovery to start a walreceiver.
+										 * The host is chosen when it connects.  */
 		{"primary_slot_name", slot},
-		{"wal_receiver_create_temp_slot", "off"},	/* the member's slot is the one that counts */
+		{"wal_receiver_create_temp_slot", "off"},	/* only the member's own slot may be used */
 		{"recovery_target_timeline", "latest"},
-		{"restore_command", ""},	/* V13: an archive may hold a dead branch */
-		{"recovery_min_apply_delay", "0"},	/* H34: a delay would be added to every failover */
+		{"restore_command", ""},	/* the archive may contain an abandoned timeline (hazard V13) */
+		{"recovery_min_apply_delay", "0"},	/* a delay would slow down every failover (hazard
+											 * H34) */
 		{"wal_retrieve_retry_interval", "100ms"},
 		{"wal_receiver_status_interval", "1s"},
 		{"wal_sender_timeout", "10s"},
 		{"wal_receiver_timeout", "10s"},
 #ifdef PGQ_HAVE_IDLE_SLOT_TIMEOUT
-		{"idle_replication_slot_timeout", "0"}, /* slots of members wait for a failover, mostly */
+		{"idle_replication_slot_timeout", "0"},	/* member slots are idle until a failover */
 #endif
 #ifdef PGQ_HAVE_PROMOTE_TRIGGER_FILE
-		{"promote_trigger_file", ""},	/* V8 */
+		{"promote_trigger_file", ""},	/* only an election may promote (hazard V8) */
 #endif
 	};
 
 	pgq_slot_name_for_node(node_id, slot);
 
-	/* from 17 on the copying of logical slots (H98) asks for a database */
+	/*
+	 * Slot synchronization in PostgreSQL 17 and later needs a dbname in primary_conninfo (hazard
+	 * H98).
+	 */
 	pgq_conninfo_get_value(pgq_conninfo, "dbname", database, sizeof(database));
 	snprintf(conninfo, sizeof(conninfo), "application_name=%s dbname=%s", slot,
 			 database[0] != '\0' && pgq_guc_is_valid_node_name(database) ? database : "postgres");
 	for (size_t i = 0; i < lengthof(managed); i++)
 		SetConfigOption(managed[i][0], managed[i][1], PGC_POSTMASTER, PGC_S_OVERRIDE);
 
-	/* V8: the promotion guard sees only messages of level LOG that reach the server log. */
+	/*
+	 * The promotion guard watches for a LOG message, so those must not be filtered out (hazard V8).
+	 */
 	if (strcmp(level, "fatal") == 0 || strcmp(level, "panic") == 0)
 		SetConfigOption("log_min_messages", "log", PGC_POSTMASTER, PGC_S_OVERRIDE);
 	set_slot_sync_defaults();
 
 	/*
-	 * One call for each file system instead of one for each file: the boot after a crash
-	 * would otherwise be the longest part of a node's return.  Only where nobody chose.
+	 * Default to one syncfs() per file system instead of one fsync() per file.  Otherwise syncing
+	 * the data directory would take most of the time that a crashed member needs to rejoin.
 	 */
 #ifdef HAVE_SYNCFS
 	if (pgq_syncfs_reports_errors())
@@ -255,12 +276,19 @@ pgq_guc_override_managed(QuorumNodeId node_id)
 #endif
 }
 
+/*
+ * Split a "host:port" or "[address]:port" string.  "host" must have QUORUM_HOST_SIZE bytes.
+ * Returns false unless the string is exactly one valid address.
+ */
 bool
 pgq_guc_split_address(const char *address, char *host, uint16 *port)
 {
 	HttpAddress found[HTTP_ADDRESSES_MAX];
 
-	/* Goes into conninfo strings: only what names and numbers of hosts are made of. */
+	/*
+	 * The host ends up in connection strings, so allow only the characters of host names and IP
+	 * addresses.
+	 */
 	for (const char *c = address; *c != '\0'; c++)
 	{
 		if (!isalnum((unsigned char) *c) && strchr(".-_:%[]", *c) == NULL)
@@ -273,6 +301,9 @@ pgq_guc_split_address(const char *address, char *host, uint16 *port)
 	return true;
 }
 
+/*
+ * Fill in the configuration of the consensus state machine from the current settings.
+ */
 void
 pgq_guc_build_core_config(QuorumConfig *config)
 {
@@ -287,11 +318,17 @@ pgq_guc_build_core_config(QuorumConfig *config)
 	config->strict = pgq_strict;
 	config->auto_rewind = pgq_auto_rewind;
 
-	/* A reload may bring what a start refuses: the core needs three heartbeats in a lease. */
+	/*
+	 * The state machine needs three heartbeats per lease.  That is checked at startup, but not on
+	 * reload.
+	 */
 	if (config->heartbeat_us * 3 >= config->lease_us)
 		config->heartbeat_us = config->lease_us / 3 - 1;
 }
 
+/*
+ * Return the heartbeat interval in microseconds.  A setting of 0 means a tenth of the lease.
+ */
 QuorumTime
 pgq_guc_heartbeat_us(void)
 {
@@ -300,7 +337,11 @@ pgq_guc_heartbeat_us(void)
 	return (QuorumTime) pgq_heartbeat_interval * 1000;
 }
 
-/* Lower case letters, digits, _ and -: a name goes into logs, hints and slots of other nodes. */
+/*
+ * Return true if the name is nonempty, short enough, and has only lower-case letters, digits, '_'
+ * and '-'. The restriction exists because other members use the name in log messages, hints and
+ * slots.
+ */
 bool
 pgq_guc_is_valid_node_name(const char *name)
 {
@@ -310,7 +351,10 @@ pgq_guc_is_valid_node_name(const char *name)
 		strspn(name, "abcdefghijklmnopqrstuvwxyz0123456789_-") == length;
 }
 
-/* In ms, or with a unit, as every time that PostgreSQL reads.  0: auto. */
+/*
+ * Parse quorum.lease_duration, which is in milliseconds unless it has a unit.  Sets *lease_ms to 0
+ * for "auto".  Returns false if the value is invalid.
+ */
 static bool
 parse_lease_duration(const char *value, int *lease_ms, const char **hint)
 {
@@ -318,6 +362,7 @@ parse_lease_duration(const char *value, int *lease_ms, const char **hint)
 	return pg_strcasecmp(value, "auto") == 0 || parse_int(value, lease_ms, GUC_UNIT_MS, hint);
 }
 
+/* GUC check hook for quorum.lease_duration: accept "auto" or a time within the limits. */
 static bool
 check_lease_duration(char **value, void **extra, GucSource source)
 {
@@ -340,6 +385,10 @@ check_lease_duration(char **value, void **extra, GucSource source)
 	return false;
 }
 
+/*
+ * Convert a value of quorum.lease_duration to milliseconds.  For "auto", return the longest
+ * automatic lease.
+ */
 int
 pgq_guc_parse_lease_ms(const char *value)
 {
@@ -359,8 +408,8 @@ assign_lease_duration(const char *value, void *extra)
 }
 
 /*
- * What readers of this setting have always got: a time, with auto the longest one.  Members
- * compare it, and those of release 1.1 know no other.
+ * GUC show hook for quorum.lease_duration.  Always shows a time, which for "auto" is the longest
+ * lease.  Members compare this value, and those that run release 1.1 do not understand "auto".
  */
 static const char *
 show_lease_duration(void)
@@ -388,7 +437,10 @@ check_http_address(char **value, void **extra, GucSource source)
 	return false;
 }
 
-/* One that could not be made would be tried for ever, and those of members are kept anyway. */
+/*
+ * GUC check hook for quorum.keep_slots.  Rejects invalid slot names, since creating the slot would
+ * be retried forever, and the names of member slots, which are maintained anyway.
+ */
 static bool
 check_keep_slots(char **value, void **extra, GucSource source)
 {
@@ -422,6 +474,9 @@ check_keep_slots(char **value, void **extra, GucSource source)
 	}
 }
 
+/*
+ * Return true if the slot name is listed in quorum.keep_slots.
+ */
 bool
 pgq_guc_is_in_keep_slots(const char *name)
 {

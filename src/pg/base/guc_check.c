@@ -1,10 +1,14 @@
 /*
  * guc_check.c
- *	  Whether this server can take part with its settings, or with those of its next start.
+ *	  Check whether the current settings, or those of the next start, allow taking part in a
+ *	  cluster.
  *
- * A bad value never stops the server from starting: it takes no part instead, and says why.
+ * An unsuitable value never prevents the server from starting.  Instead the server stays out of the
+ * cluster and reports the reason (rules S9 and S10).  The checks cover hazards H44, H68, H87 and
+ * H94.  They need no shared memory and can run in the postmaster.
  *
- * Rules: S9 (when in doubt, take no part), S10, H44, H68, H87, H94.
+ * Each check_* function takes "next", which is the contents of the configuration files or NULL for
+ * the settings in effect.  If it finds a problem, it fills in the report and returns false.
  */
 #include "postgres.h"
 
@@ -28,12 +32,21 @@ static bool check_replication_settings(const ConfigVariable *next, PgqReport *re
 static bool check_no_recovery_target(const ConfigVariable *next, PgqReport *report);
 static bool check_minor_version(PgqReport *report);
 
+/*
+ * Return true if the settings in effect allow this server to take part in a cluster.  Otherwise
+ * describe the first problem in *report.
+ */
 bool
 pgq_guc_check_current(PgqReport *report)
 {
 	return pgq_guc_check_next_start(NULL, report);
 }
 
+/*
+ * Return true if the settings in "next", the contents of the configuration files, would allow this
+ * server to take part in a cluster.  Otherwise describe the first problem in *report.  If "next" is
+ * NULL, check the settings in effect.
+ */
 bool
 pgq_guc_check_next_start(const ConfigVariable *next, PgqReport *report)
 {
@@ -48,6 +61,7 @@ pgq_guc_check_next_start(const ConfigVariable *next, PgqReport *report)
 		check_no_recovery_target(next, report);
 }
 
+/* Fill in the report with a message, a hint and a formatted detail.  Always returns false. */
 static bool
 report_problem(PgqReport *report, const char *msg, const char *hint, const char *detail,...)
 {
@@ -111,6 +125,7 @@ check_name_and_address(const ConfigVariable *next, PgqReport *report)
 	return true;
 }
 
+/* Check that the cluster secret can be loaded from quorum.secret_file. */
 static bool
 check_secret_file(const ConfigVariable *next, PgqReport *report)
 {
@@ -154,6 +169,7 @@ check_conninfo(const ConfigVariable *next, PgqReport *report)
 	return true;
 }
 
+/* Check the settings that crash safety and pg_rewind depend on (hazards H87 and H68). */
 static bool
 check_durability_settings(const ConfigVariable *next, PgqReport *report)
 {
@@ -180,6 +196,7 @@ check_durability_settings(const ConfigVariable *next, PgqReport *report)
 	return true;
 }
 
+/* Check wal_level, and that there are enough walsenders and slots (hazard H94). */
 static bool
 check_replication_settings(const ConfigVariable *next, PgqReport *report)
 {
@@ -202,7 +219,10 @@ check_replication_settings(const ConfigVariable *next, PgqReport *report)
 	return true;
 }
 
-/* H44: a node that stops replay where it is told cannot follow a leader. */
+/*
+ * Reject any recovery target, because a server that stops replay cannot follow a leader (hazard
+ * H44).
+ */
 static bool
 check_no_recovery_target(const ConfigVariable *next, PgqReport *report)
 {

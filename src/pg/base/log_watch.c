@@ -1,11 +1,13 @@
 /*
  * log_watch.c
- *	  Tells parts of this library of events that PostgreSQL logs, but has no hook for.
+ *	  Detect events for which PostgreSQL has no hook by watching its log messages.
  *
- * All texts of the server log that this library knows stand in the table below: a new release may
- * reword them.  They are compared with the untranslated format of a message, from its begin.
+ * emit_log_hook calls pgq_log_watch_dispatch() in every process.  The table below lists the
+ * messages that we watch; check it for each new PostgreSQL version, which may reword them.  An
+ * entry is matched as a prefix of the untranslated format string.
  *
- * It does not see what log_min_messages keeps out of the log (promote.c sees to that).
+ * The hook does not see messages that log_min_messages filters out, so promote.c keeps that setting
+ * low enough.
  */
 #include "postgres.h"
 
@@ -13,6 +15,7 @@
 
 #include "log_watch.h"
 
+/* The process that must have logged a message for it to match. */
 typedef enum LogProcess
 {
 	POSTMASTER,
@@ -25,16 +28,16 @@ typedef struct LogPattern
 {
 	PgqLogEvent	event;
 	LogProcess		process;
-	int			min_level;			/* at least */
+	int			min_level;		/* minimum elevel */
 	const char *prefix;
 } LogPattern;
 
 static const LogPattern patterns[] = {
-	/* right before systemd is told that the service stops */
+	/* logged just before systemd is notified that the service is stopping */
 	{PGQ_LOG_EVENT_SHUTDOWN, POSTMASTER, LOG, "received fast shutdown request"},
 	{PGQ_LOG_EVENT_SHUTDOWN, POSTMASTER, LOG, "received immediate shutdown request"},
 
-	/* from here on nobody can connect */
+	/* after this message, the postmaster rejects new connections */
 	{PGQ_LOG_EVENT_SMART_SHUTDOWN, POSTMASTER, LOG, "received smart shutdown request"},
 
 	{PGQ_LOG_EVENT_FAST_SHUTDOWN, POSTMASTER, LOG, "received fast shutdown request"},
@@ -43,7 +46,7 @@ static const LogPattern patterns[] = {
 	{PGQ_LOG_EVENT_RELOAD, POSTMASTER, LOG, "received SIGHUP, reloading configuration files"},
 	{PGQ_LOG_EVENT_SLOTSYNC_CONFIG, POSTMASTER, LOG, "replication slot synchronization requires"},
 
-	/* before any file of the new timeline is written (V8) */
+	/* logged before any file of the new timeline is written (hazard V8) */
 	{PGQ_LOG_EVENT_PROMOTION, STARTUP, LOG, "selected new timeline ID: %u"},
 
 	{PGQ_LOG_EVENT_REPLAY_STOPPED, STARTUP, LOG, "recovery has paused"},
@@ -66,13 +69,13 @@ static const LogPattern patterns[] = {
 	{PGQ_LOG_EVENT_UNRECOVERABLE, STARTUP, FATAL, "could not find redo location"},
 	{PGQ_LOG_EVENT_UNRECOVERABLE, STARTUP, FATAL, "WAL ends before"},
 
-	/* with log_checkpoints, which is on by default */
+	/* logged only with log_checkpoints, which is on by default */
 	{PGQ_LOG_EVENT_CHECKPOINT_START, CHECKPOINTER, LOG, "checkpoint starting:"},
 	{PGQ_LOG_EVENT_CHECKPOINT_START, CHECKPOINTER, LOG, "restartpoint starting:"},
 	{PGQ_LOG_EVENT_CHECKPOINT_END, CHECKPOINTER, LOG, "checkpoint complete:"},
 	{PGQ_LOG_EVENT_CHECKPOINT_END, CHECKPOINTER, LOG, "restartpoint complete:"},
 
-	/* our own: redo_dbcopy_rewind.c */
+	/* logged by this library, in redo_dbcopy_rewind.c */
 	{PGQ_LOG_EVENT_UNRECOVERABLE, STARTUP, FATAL, "database %u was moved or copied by files since"}
 };
 
@@ -80,17 +83,26 @@ static PgqLogWatcher watchers[PGQ_LOG_EVENT_COUNT];
 
 static bool is_current_process(LogProcess process);
 
+/*
+ * Set the callback for an event, replacing any earlier one.  Call from _PG_init() in the
+ * postmaster.
+ */
 void
 pgq_log_watch_register(PgqLogEvent event, PgqLogWatcher watcher)
 {
 	watchers[event] = watcher;
 }
 
-/* An error of a watcher ends its process: none of these has somebody who would catch it. */
+/*
+ * Call the callbacks whose pattern matches the message being logged.
+ *
+ * A callback that raises an error terminates its process, because none of the watched processes
+ * catches it.
+ */
 void
 pgq_log_watch_dispatch(const ErrorData *edata)
 {
-	static bool dispatching = false;	/* what a watcher logs concerns no watcher */
+	static bool dispatching = false;	/* ignore messages that a callback logs */
 
 	for (int i = 0; i < (int) lengthof(patterns) && !dispatching && edata->message_id != NULL; i++)
 	{

@@ -1,6 +1,10 @@
 /*
  * passfile.c
- *	  The password of the members' role in the file that quorum.conninfo names.
+ *	  Read and update the replication role's password in the passfile named by quorum.conninfo.
+ *
+ * While the password is being changed, the file contains both the old and the new one.  libpq uses
+ * only the first matching line, so after an authentication failure we swap the two for the next
+ * attempt.
  */
 #include "postgres.h"
 
@@ -15,18 +19,25 @@
 #include "guc.h"
 #include "passfile.h"
 
-/* How a line names the role.  The members' own lines do so by name. */
+/*
+ * How closely a passfile line matches a role, from worst to best.  The lines that pg_quorum writes
+ * name the role explicitly.
+ */
 typedef enum LineMatch
 {
 	MATCH_NONE,
-	MATCH_ANY_ROLE_ONE_HOST,					/* any role on one host, which may be no member */
-	MATCH_ANY_ROLE_ANY_HOST,					/* any role anywhere */
+	MATCH_ANY_ROLE_ONE_HOST,	/* wildcard user for one host, which may not be a member */
+	MATCH_ANY_ROLE_ANY_HOST,	/* wildcard user and wildcard host */
 	MATCH_ROLE
 } LineMatch;
 
 static LineMatch	parse_passfile_line(const char *line, const char *role, char *password);
 static const char *parse_next_field(const char *text, char *field);
 
+/*
+ * Read up to two passwords for a role, in file order, from the best-matching lines of the passfile.
+ * passwords->count is 0 if the file is missing or has no matching line.
+ */
 void
 pgq_passfile_read(const char *role, PgqPasswords *passwords)
 {
@@ -56,6 +67,13 @@ pgq_passfile_read(const char *role, PgqPasswords *passwords)
 	explicit_bzero(password, sizeof(password));
 }
 
+/*
+ * Remove group access from the passfile, and log a warning if that was necessary.  Called at server
+ * start.
+ *
+ * libpq ignores a passfile that its group can access, and Kubernetes may grant such access when it
+ * mounts a volume.  A file that belongs to another user or is accessible to everyone is left alone.
+ */
 void
 pgq_passfile_fix_permissions(void)
 {
@@ -74,7 +92,10 @@ pgq_passfile_fix_permissions(void)
 			 errhint("In Kubernetes, set fsGroupChangePolicy to OnRootMismatch.")));
 }
 
-/* As libpq reads it, for whatever host, port and database: host:port:database:user:password. */
+/*
+ * Parse a host:port:database:user:password line as libpq does, and return how it matches the role.
+ * On a match, copy the password into "password".  The port and database are ignored.
+ */
 static LineMatch
 parse_passfile_line(const char *line, const char *role, char *password)
 {
@@ -93,13 +114,17 @@ parse_passfile_line(const char *line, const char *role, char *password)
 	return anywhere ? MATCH_ANY_ROLE_ANY_HOST : MATCH_ANY_ROLE_ONE_HOST;
 }
 
-/* Returns what follows its colon; NULL = it was the last one. */
+/*
+ * Copy one field, removing backslash escapes.  Returns the start of the next field, or NULL if
+ * none.
+ */
 static const char *
 parse_next_field(const char *text, char *field)
 {
 	for (; *text != '\0' && *text != ':' && *text != '\n' && *text != '\r'; text++)
 	{
-		if (*text == '\\' && strchr("\r\n", text[1]) == NULL)	/* nor '\0' */
+		if (*text == '\\' && strchr("\r\n", text[1]) == NULL)	/* strchr() also matches the
+																 * terminator */
 			text++;
 		*field++ = *text;
 	}
@@ -107,6 +132,7 @@ parse_next_field(const char *text, char *field)
 	return *text == ':' ? text + 1 : NULL;
 }
 
+/* Append a "*:*:*:role:password" line for each password. */
 static void
 append_password_lines(StringInfo text, const char *role, const PgqPasswords *passwords)
 {
@@ -123,6 +149,10 @@ append_password_lines(StringInfo text, const char *role, const PgqPasswords *pas
 	}
 }
 
+/*
+ * Replace the role's lines in the passfile with the given passwords, keeping all other lines.  On
+ * failure, logs a message and returns false.
+ */
 bool
 pgq_passfile_write(const char *role, const PgqPasswords *passwords)
 {
@@ -139,7 +169,10 @@ pgq_passfile_write(const char *role, const PgqPasswords *passwords)
 	{
 		LineMatch			match = parse_passfile_line(line, role, ignored);
 
-		/* libpq takes the first line that fits; other programs may need those for any role */
+		/*
+		 * libpq uses the first matching line, so insert ours before it.  Wildcard lines are kept
+		 * because other programs may need them.
+		 */
 		if (match != MATCH_NONE && !written)
 		{
 			append_password_lines(&text, role, passwords);
@@ -162,8 +195,9 @@ pgq_passfile_write(const char *role, const PgqPasswords *passwords)
 }
 
 /*
- * Each host may have another language, but a refusal names the role in any of them.  Some that are
- * about something else do so, too: then the next connection tries the first password again.
+ * Guess whether a connection error is an authentication failure.  The remote server may use any
+ * language, but such a message always contains the role name.  A false positive is harmless,
+ * because the next failure swaps the passwords back.
  */
 static bool
 error_mentions_role(const char *error, const char *role)
@@ -171,6 +205,11 @@ error_mentions_role(const char *error, const char *role)
 	return role[0] != '\0' && strstr(error, role) != NULL;
 }
 
+/*
+ * If the connection error looks like an authentication failure and the passfile has two passwords,
+ * swap them, so that the next connection tries the other one.  Returns true if the file was
+ * changed.
+ */
 bool
 pgq_passfile_swap_on_auth_error(const char *error)
 {

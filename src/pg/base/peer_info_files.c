@@ -1,13 +1,16 @@
 /*
  * peer_info_files.c
- *	  Where PostgreSQL of each member listens, in a file for the command pg_quorum on this host.
+ *	  Save the addresses and last known WAL positions of other members in files.
  *
- * When no session of this server gets an answer, the command asks the others.
+ * pg_quorum/members lists the PostgreSQL host and port of each member.  The pg_quorum command reads
+ * it to reach the other members when the local server does not respond.
  *
- * How far the WAL of the other members reached when the majority was lost, in a file.
+ * pg_quorum/positions records how far the WAL of the other members had reached when the majority
+ * was lost.  A leader that loses its majority restarts and would forget that, but an operator who
+ * forces a new leader needs to know what the unreachable members had.  The file is removed as
+ * obsolete once there is a leader again.
  *
- * A leader that has lost it restarts, and would forget that.  Who forces a leader then has to know
- * what the lost members had.  With the next leader the file goes: it would be old.
+ * The quorum worker writes both files.
  */
 #include "postgres.h"
 
@@ -20,12 +23,13 @@
 #include "files.h"
 #include "peer_info_files.h"
 
-#define MEMBERS_FILE	"pg_quorum/members"	/* a host and a port in each line; this server first */
+#define MEMBERS_FILE	"pg_quorum/members"	/* one "host port" line per member, this server first */
 #define MEMBERS_SIZE	(QUORUM_MAX_NODES * (QUORUM_HOST_SIZE + 8) + 1)
 
-#define POSITIONS_FILE	"pg_quorum/positions"	/* id, timeline and end of the WAL in each line */
+#define POSITIONS_FILE	"pg_quorum/positions"	/* one "id timeline LSN" line per member */
 #define POSITIONS_SIZE	(QUORUM_MAX_NODES * 48 + 1)
 
+/* Append a "host port" line, unless the member is a witness or its port is unknown. */
 static void
 append_member_address(char *text, const QuorumMember *member)
 {
@@ -35,6 +39,10 @@ append_member_address(char *text, const QuorumMember *member)
 		snprintf(text + length, MEMBERS_SIZE - length, "%s %u\n", member->host, member->pg_port);
 }
 
+/*
+ * Write the PostgreSQL addresses of all members to pg_quorum/members, if they have changed.  Called
+ * periodically by the quorum worker.
+ */
 void
 pgq_peer_addresses_save(const QuorumView *view)
 {
@@ -53,6 +61,7 @@ pgq_peer_addresses_save(const QuorumView *view)
 	(void) pgq_file_replace(MEMBERS_FILE, text, strlen(text));
 }
 
+/* Parse the positions file, and fill in the members whose WAL position the view does not have. */
 static void
 apply_saved_positions(QuorumView *view, const char *saved)
 {
@@ -74,6 +83,10 @@ apply_saved_positions(QuorumView *view, const char *saved)
 	}
 }
 
+/*
+ * If there is no leader, add the saved WAL positions to the view for the members that have not been
+ * heard from since this server started.
+ */
 void
 pgq_peer_positions_load(QuorumView *view)
 {
@@ -83,7 +96,10 @@ pgq_peer_positions_load(QuorumView *view)
 		apply_saved_positions(view, saved);
 }
 
-/* For the next start, not for a power cut: whoever resigns has no time to wait for a disk. */
+/*
+ * Replace the positions file without fsync, ignoring errors.  The file only needs to survive a
+ * restart, not a power failure, and a resigning leader cannot wait for the disk.
+ */
 static void
 write_positions_unsynced(const char *text)
 {
@@ -95,6 +111,11 @@ write_positions_unsynced(const char *text)
 		(void) rename(temp, POSITIONS_FILE);
 }
 
+/*
+ * Save the last known WAL positions of the other members, or remove the file if there is a leader.
+ * Writes nothing if the positions are unchanged.  The quorum worker calls this except during an
+ * election.
+ */
 void
 pgq_peer_positions_save(const QuorumView *view)
 {

@@ -1,14 +1,15 @@
 /*
  * quick_exit.c
- *	  Ends processes of the server without the clean-up of their libraries.
+ *	  Skip the exit handlers of libraries when a server process exits.
  *
- * OpenSSL and others give back, piece by piece, what a process has inherited from the postmaster.
- * The kernel takes it back anyway, and each page that they write to on the way is copied before.
- * That is most of what the end of a process costs, and when a leader dies all of its processes
- * end at once, while another one may be promoted on the same machine.
+ * At exit, OpenSSL and other libraries free the memory that the process inherited from the
+ * postmaster.  The kernel would reclaim it anyway, and each page that they modify must first be
+ * copied.  This accounts for most of the cost of a process exit.  The cost matters when a leader
+ * dies: all of its processes exit at once, possibly while another server on the same host is being
+ * promoted.
  *
- * What PostgreSQL itself does at the end of a process is over by then.  What was registered in the
- * process, such as by a library that a session has loaded, runs before this.
+ * Our handler runs after PostgreSQL's own exit callbacks, and after handlers that were registered
+ * later, such as those of a library loaded by the session.  It requires glibc.
  */
 #include "postgres.h"
 
@@ -20,6 +21,10 @@
 #include "quick_exit.h"
 
 #ifdef __GLIBC__
+/*
+ * Exit handler: in a postmaster child that is in proc_exit(), flush stdio and skip the remaining
+ * handlers.
+ */
 static void
 exit_without_library_cleanup(int status, void *arg pg_attribute_unused())
 {
@@ -30,10 +35,14 @@ exit_without_library_cleanup(int status, void *arg pg_attribute_unused())
 }
 #endif
 
+/*
+ * Register the exit handler.  Called from _PG_init() in the postmaster; all children inherit it.
+ */
 void
 pgq_quick_exit_init(void)
 {
 #ifdef __GLIBC__
-	(void) on_exit(exit_without_library_cleanup, NULL);	/* atexit() would not tell the status */
+	(void) on_exit(exit_without_library_cleanup, NULL);	/* unlike atexit(), this passes the exit
+														 * status */
 #endif
 }

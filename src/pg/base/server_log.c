@@ -1,10 +1,11 @@
 /*
  * server_log.c
- *	  Keeps the log in the data directory from growing without end.
+ *	  Limit the size of server.log in the data directory.
  *
- * It is the file to which pg_ctl has led the standard error of a server that the command has made.
- * Every process writes there, so it cannot be exchanged: it is copied and emptied.  A log anywhere
- * else is that of PostgreSQL's collector, of systemd or of an administrator, and is left alone.
+ * For a server created by the pg_quorum command, pg_ctl redirects stderr to this file.  Every
+ * process has it open, so it cannot be rotated by renaming; we copy and truncate it instead.  Logs
+ * in other places belong to the logging collector, systemd or the administrator, and are left
+ * alone.
  */
 #include "postgres.h"
 
@@ -18,7 +19,10 @@
 #define LOG_FILE		"server.log"
 #define LOG_BYTES_MAX	(64 * 1024 * 1024)
 
-/* Is it ours, and do writers find its end by themselves when it is emptied? */
+/*
+ * Return true if stderr is server.log and exceeds LOG_BYTES_MAX.  The file must be open with
+ * O_APPEND, so that writers continue at its start after the truncation.
+ */
 static bool
 log_needs_rotation(void)
 {
@@ -32,7 +36,7 @@ log_needs_rotation(void)
 		named.st_dev == written.st_dev && named.st_ino == written.st_ino;
 }
 
-/* Up to its end, however much is written meanwhile. */
+/* Copy a file to its end, including data appended during the copy.  Returns false on failure. */
 static bool
 copy_until_eof(int from, int to)
 {
@@ -45,6 +49,10 @@ copy_until_eof(int from, int to)
 	return size == 0;
 }
 
+/*
+ * If server.log is too large, copy it to server.log.1 and truncate it.  Failures are logged.  This
+ * can be slow, so the maintenance worker calls it.
+ */
 void
 pgq_server_log_rotate(void)
 {

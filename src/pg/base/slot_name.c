@@ -1,17 +1,24 @@
 /*
  * slot_name.c
- *	  The name of a member's slot and stream: quorum_<node id>.
+ *	  Names of the members' replication slots and WAL streams: quorum_<node id>.
  */
 #include "postgres.h"
 
 #include "slot_name.h"
 
+/*
+ * Write a member's slot name, which is also its application_name, into "name" (NAMEDATALEN bytes).
+ */
 void
 pgq_slot_name_for_node(QuorumNodeId id, char *name)
 {
 	snprintf(name, NAMEDATALEN, PGQ_SLOT_PREFIX "%u", id);
 }
 
+/*
+ * Return the node ID in a member's slot name.  Returns QUORUM_NO_NODE unless the name is exactly
+ * what pgq_slot_name_for_node() would produce.
+ */
 QuorumNodeId
 pgq_slot_name_to_node_id(const char *name)
 {

@@ -1,10 +1,10 @@
 /*
  * syncfs.c
- *	  Says whether a whole file system can be synced at once, and syncs file by file where not.
+ *	  Choose between syncfs() and per-file fsync, and implement the latter.
  *
- * Before Linux 5.8 syncfs() tells nothing of a write that has failed, and what is missing on the
- * disk would be acknowledged.  There, and where recovery_init_sync_method asks for it, each file is
- * synced by itself.
+ * Before Linux 5.8, syncfs() does not report write errors, so we could acknowledge data that is not
+ * on disk.  On those kernels, and if the user has set recovery_init_sync_method = fsync, each file
+ * is synced individually.
  */
 #include "postgres.h"
 
@@ -19,10 +19,13 @@
 #include "compat.h"
 #include "files.h"
 
+/*
+ * Return true if the kernel is Linux 5.8 or later, where syncfs() reports write errors.
+ */
 bool
 pgq_syncfs_reports_errors(void)
 {
-	static int	reports_errors = -1;		/* not looked yet */
+	static int	reports_errors = -1;	/* -1 until the kernel version has been checked */
 	struct utsname kernel;
 	int			major = 0;
 	int			minor = 0;
@@ -33,18 +36,26 @@ pgq_syncfs_reports_errors(void)
 	return reports_errors > 0;
 }
 
+/*
+ * Return true if data should be flushed with one syncfs() per file system instead of one fsync()
+ * per file.  This requires a kernel that reports errors, and recovery_init_sync_method must be
+ * unset or syncfs.
+ */
 bool
 pgq_syncfs_is_enabled(void)
 {
 	const struct config_generic *setting = pgq_find_setting("recovery_init_sync_method");
 
-	/* a rewind comes before the default of this library (guc.c) is in force */
+	/* Treat "unset" as syncfs, because a rewind runs before guc.c has installed that default. */
 	return setting != NULL && pgq_syncfs_reports_errors() &&
 		(setting->source <= PGC_S_DYNAMIC_DEFAULT ||
 		 strcmp(GetConfigOption(setting->name, false, false), "syncfs") == 0);
 }
 
-/* What goes meanwhile needs no sync, and what this user may not read the server has not written. */
+/*
+ * Fsync one directory entry, recursively if it is a directory.  Files that have vanished are
+ * skipped, and so are unreadable files, which the server cannot have written.
+ */
 static bool
 fsync_directory_entry(int directory, const char *path, const char *name)
 {
@@ -57,7 +68,7 @@ fsync_directory_entry(int directory, const char *path, const char *name)
 	if (fstatat(directory, name, &status, AT_SYMLINK_NOFOLLOW) != 0)
 		return errno == ENOENT || pgq_file_complain("stat", inner);
 	if (!S_ISDIR(status.st_mode) && !S_ISREG(status.st_mode))
-		return true;			/* a link leads to what is synced by itself */
+		return true;			/* symlink targets are synced separately */
 	fd = openat(directory, name, O_RDONLY | O_CLOEXEC);
 	if (fd < 0)
 		return errno == ENOENT || errno == EACCES || pgq_file_complain("open", inner);
@@ -67,6 +78,10 @@ fsync_directory_entry(int directory, const char *path, const char *name)
 	return done;
 }
 
+/*
+ * Fsync an open directory and everything below it, without following symbolic links.  "path" is
+ * used only in messages.  On failure, logs the error and returns false.
+ */
 bool
 pgq_fsync_directory_tree(int directory, const char *path)
 {

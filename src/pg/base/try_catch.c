@@ -1,12 +1,11 @@
 /*
  * try_catch.c
- *	  Runs a part whose error must not end the server.
+ *	  Run a callback and capture its ERROR.
  *
- * The startup process ends with an ERROR, and its server with it; at the next start it comes to the
- * same record.  Behind a commit record an ERROR is a PANIC.  With exit_on_error each one is FATAL,
- * also where it would be caught, so that setting is left out for a moment.
- *
- * Not here: what the caller does without that part, and what it says about it.
+ * This is for optional work in places where an error would take down the server.  An ERROR in the
+ * startup process stops the server, and the next start would fail on the same WAL record.  An ERROR
+ * after the commit record is written becomes a PANIC.  The caller decides how to report the error
+ * and how to continue.
  */
 #include "postgres.h"
 
@@ -15,14 +14,22 @@
 
 #include "try_catch.h"
 
+/*
+ * Call callback(argument).  Returns NULL on success, or the error data, which is valid until the
+ * next call.
+ *
+ * No transaction is aborted, and locks that the callback has taken remain held.  exit_on_error is
+ * disabled during the call, because it would turn the ERROR into a FATAL that cannot be caught.
+ */
 const ErrorData *
 pgq_try_catch(void (*callback) (void *argument), void *argument)
 {
-	static MemoryContext error_context = NULL;	/* has room, as there may be no more memory */
+	static MemoryContext error_context = NULL;	/* preallocated, in case we run out of memory */
 	static char no_memory[] = "out of memory";
 	static ErrorData oom_error = {.sqlerrcode = ERRCODE_OUT_OF_MEMORY,.message = no_memory};
 	MemoryContext caller = CurrentMemoryContext;
-	uint32		saved_holdoff_count = InterruptHoldoffCount;	/* an error sets it to 0; each lock counts in it */
+	uint32		saved_holdoff_count = InterruptHoldoffCount;	/* ERROR resets this count, which
+																 * includes held LWLocks */
 	bool		saved_exit_on_error = ExitOnAnyError;
 	ErrorData  *volatile error = NULL;
 
