@@ -1,9 +1,10 @@
 /*
  * feature_hooks.c
- *	  The doors through which the middle calls its guests, one table for each moment.
+ *	  Calls from the failover code into optional features.
  *
- * The moments that PostgreSQL has hooks for stand in hooks.c, the start of the server in
- * pg_quorum.c.
+ * The failover code includes no headers from src/features.  It calls the functions here instead,
+ * which forward each event to the features that need it.  Events for which PostgreSQL has a hook
+ * are dispatched in hooks.c, and initialization is in pg_quorum.c.
  */
 #include "feature_hooks.h"
 
@@ -17,6 +18,7 @@
 #include "features/delayed_standby/delayed.h"
 #include "features/prewarm/prewarm.h"
 
+/* The features' periodic functions, which the quorum worker calls about once a second. */
 static void (*const tick_functions[]) (const QuorumView *view) = {
 	pgq_delayed_tick,
 	pgq_rolling_restart_tick,
@@ -25,6 +27,7 @@ static void (*const tick_functions[]) (const QuorumView *view) = {
 	pgq_health_log_tick,
 };
 
+/* The features' contributions to quorum.check(), by topic. */
 static const struct
 {
 	const char *topic;
@@ -38,6 +41,9 @@ static const struct
 	{"leases", pgq_check_leases},
 };
 
+/*
+ * Run the features' periodic work.  The quorum worker of a member calls this about once a second.
+ */
 void
 pgq_features_tick(const QuorumView *view)
 {
@@ -45,60 +51,106 @@ pgq_features_tick(const QuorumView *view)
 		tick_functions[i] (view);
 }
 
+/*
+ * Let features write their last WAL records before a handover.  Called in the leader's quorum
+ * worker just before WAL writes are blocked.
+ */
 void
 pgq_features_before_handover(void)
 {
 	pgq_prewarm_log_final_counters();
 }
 
+/*
+ * Notify features that this member is about to be promoted.  Called in the startup process.
+ */
 void
 pgq_features_before_promote(void)
 {
 	pgq_clock_save_recovered_bound();
 }
 
+/*
+ * Return how much of the leader's working set this server has cached, as a value for
+ * QuorumFacts.warm.
+ */
 uint8
 pgq_features_prewarm_level(void)
 {
 	return pgq_prewarm_poll_level();
 }
 
+/*
+ * Let features prepare the successor for a switchover.  Called in a backend on the leader, while
+ * clients are still being served.
+ *
+ * An empty "successor" means the member that would be chosen automatically.  "deadline" is the time
+ * at which the switchover would time out.
+ */
 void
 pgq_features_prepare_switchover(const char *successor, uint64 deadline)
 {
 	pgq_prewarm_before_switchover(successor, deadline);
 }
 
+/*
+ * Start the HTTP server if it is configured and not running.  The quorum worker calls this about
+ * once a second, even if the server is not a member.
+ */
 void
 pgq_features_ensure_http_server(void)
 {
 	pgq_monitor_launch_if_needed();
 }
 
+/*
+ * Validate a broadcast payload before it is written to WAL.  Raises an error if a member could not
+ * work with its contents.  Called at pre-commit.
+ */
 void
 pgq_features_validate_broadcast(const char *payload)
 {
 	pgq_canary_test_change(payload);
 }
 
+/*
+ * Apply the payload of a broadcast record (see broadcast/record.c) to this server.
+ *
+ * The postmaster passes a NULL payload at startup and after a crash, to revert any unfinished
+ * canary change.  "previous_payload" is the preceding payload as seen on the member named "source";
+ * it is needed if this server was copied from that member.
+ *
+ * Never raises an error.  Items that this server cannot use are logged and skipped.
+ */
 void
 pgq_features_apply_broadcast(const char *payload, const char *previous_payload, const char *source)
 {
 	pgq_settings_apply(payload, previous_payload, source);
 }
 
+/*
+ * Notify features that a server restored from a backup has bootstrapped a new cluster.  Called in
+ * the transaction of quorum.bootstrap().
+ */
 void
 pgq_features_after_bootstrap(void)
 {
 	pgq_settings_override_after_restore();
 }
 
+/*
+ * Initialize the features' shared state from the items of the last broadcast record.  Called in the
+ * postmaster after shared memory is created.
+ */
 void
 pgq_features_load_broadcast(const List *items)
 {
 	pgq_restart_plan_init_shared(items);
 }
 
+/*
+ * Run the features' checks for one topic of quorum.check(), passing each finding to "report".
+ */
 void
 pgq_features_run_checks(const char *topic, PgqReportFinding report, const QuorumView *view)
 {
@@ -109,6 +161,9 @@ pgq_features_run_checks(const char *topic, PgqReportFinding report, const Quorum
 	}
 }
 
+/*
+ * Write a description of a delayed standby's replay state into "buffer" (QUORUM_REASON_SIZE bytes).
+ */
 void
 pgq_features_describe_delay(char *buffer)
 {

@@ -1,11 +1,15 @@
 /*
  * home_database.c
- *	  Which database has the tables with what all members have in common.
+ *	  Determine which database holds the cluster-wide tables, and keep those tables complete.
  *
- * The extension may be in several databases, each with tables of its own.  What the tables lack is
- * taken from every member when a change is told.  So changes are made in the database of the last
- * one.  Its tables may lack something all the same, as the extension was dropped and created again:
- * they get it back first.
+ * The extension can be installed in several databases, each with its own tables.  A broadcast
+ * replaces the whole configuration, so anything missing from the tables is removed from every
+ * member.  Changes are therefore allowed only in the "home database", in which the last change was
+ * made.
+ *
+ * Even there the tables can lack rows, if the extension was dropped and created again.  Such rows
+ * are restored from the last payload before a change.  This code runs in the backend that makes the
+ * change.
  */
 #include "postgres.h"
 
@@ -26,6 +30,12 @@
 
 #include "broadcast.h"
 
+/*
+ * Take the broadcast lock, a heavyweight lock that is held until the end of the transaction.
+ *
+ * It keeps other transactions from building a payload until ours has committed and been applied.
+ * That is necessary because each record contains everything, and the last one wins.
+ */
 void
 pgq_broadcast_lock(void)
 {
@@ -33,9 +43,12 @@ pgq_broadcast_lock(void)
 }
 
 /*
- * Somebody else may have made a table of this name after the extension was dropped.  REASSIGN OWNED
- * gives all of the extension away when the superuser leaves who has created it.  Who owns a table
- * can have a trigger there, and it is a superuser who writes to it.
+ * Return true if the named table in schema quorum belongs to the extension and is owned by a
+ * superuser.
+ *
+ * We write to these tables as a superuser, so an unprivileged owner could take over with a trigger.
+ * Such an owner is possible: a user may have created the table after the extension was dropped, or
+ * REASSIGN OWNED may have transferred the extension's objects.
  */
 bool
 pgq_broadcast_table_is_trusted(const char *name)
@@ -53,6 +66,7 @@ pgq_broadcast_table_is_trusted(const char *name)
 		getExtensionOfObject(RelationRelationId, table) == extension;
 }
 
+/* Raise an error unless all cluster-wide tables pass pgq_broadcast_table_is_trusted(). */
 static void
 require_trusted_tables(void)
 {
@@ -69,6 +83,10 @@ require_trusted_tables(void)
 	}
 }
 
+/*
+ * Raise an error if another existing database holds the cluster-wide configuration, or if the
+ * tables in this database are not trusted.
+ */
 void
 pgq_broadcast_require_home_database(void)
 {
@@ -87,6 +105,10 @@ pgq_broadcast_require_home_database(void)
 	require_trusted_tables();
 }
 
+/*
+ * Execute a statement with the item's member, name, version and value as $1 to $4.  Returns the
+ * number of rows processed.
+ */
 static uint64
 execute_with_item(const char *statement, const PgqBroadcastItem *item)
 {
@@ -105,6 +127,7 @@ is_hba_rule(const PgqBroadcastItem *item)
 	return strcmp(item->name, PGQ_ITEM_HBA_RULE) == 0;
 }
 
+/* Return true if the item is a setting or pg_hba.conf rule that has no row in the tables. */
 static bool
 is_missing_from_tables(const PgqBroadcastItem *item)
 {
@@ -117,7 +140,10 @@ is_missing_from_tables(const PgqBroadcastItem *item)
 	return item->name[0] != '(' && execute_with_item(is_hba_rule(item) ? rule : setting, item) == 0;
 }
 
-/* Where the isolation level hides a row of another session a conflict is one to try again. */
+/*
+ * Insert the row for an item.  If the isolation level hides a row that another session has
+ * inserted, ON CONFLICT gives a serialization failure, which the client can retry.
+ */
 static void
 insert_item_row(const PgqBroadcastItem *item)
 {
@@ -134,8 +160,11 @@ insert_item_row(const PgqBroadcastItem *item)
 }
 
 /*
- * Does the work for each item that is missing, and returns whether there are such.  What another
- * transaction has just removed is not in the way: its members have heard that.
+ * Call the callback, if not NULL, for each item of the last payload that the tables lack.  Returns
+ * true if there is such an item.
+ *
+ * We hold the broadcast lock in share mode.  A row that a concurrent transaction has just deleted
+ * is thus also gone from the last payload, and is not restored by mistake.
  */
 static bool
 for_each_missing_item(void (*callback) (const PgqBroadcastItem *item))
@@ -157,8 +186,12 @@ for_each_missing_item(void (*callback) (const PgqBroadcastItem *item))
 }
 
 /*
- * As a rule nothing is missing, and who reads waits for no other change.  Who writes would, and the
- * other one takes the lock at its commit: so the tables come first then.
+ * Insert rows for the settings and pg_hba.conf rules that are in the last payload but not in the
+ * tables.  Called before a transaction's first change.
+ *
+ * Usually nothing is missing, and the first pass only reads, so it waits for no other change.  An
+ * insert could wait for another transaction, which needs the broadcast lock to commit.  To avoid
+ * that deadlock, we lock the tables before we take the broadcast lock for the second pass.
  */
 void
 pgq_broadcast_restore_missing_rows(void)

@@ -1,6 +1,9 @@
 /*
  * payload.c
- *	  What members hear as a text: in the WAL, in files, and in memory.
+ *	  Parse and build the payload of a broadcast record.
+ *
+ * The same text format is used in WAL, in files and in memory.  Each item is one line with four
+ * tab-separated fields: member, name, version and value.
  */
 #include "postgres.h"
 
@@ -8,7 +11,10 @@
 
 #include "broadcast.h"
 
-/* Whoever can write a table could make an item of any kind out of one with a line break. */
+/*
+ * Return true if no field contains a separator.  Otherwise a user who can write to one table could
+ * inject an item of any kind.
+ */
 static bool
 item_fits_one_line(const PgqBroadcastItem *item)
 {
@@ -16,6 +22,10 @@ item_fits_one_line(const PgqBroadcastItem *item)
 		strpbrk(item->version, "\t\n") == NULL && strchr(item->value, '\n') == NULL;
 }
 
+/*
+ * Append an item to the payload as one line.  Raises an error if a field contains a newline, or a
+ * field other than the value contains a tab.
+ */
 void
 pgq_broadcast_append_item(StringInfo payload, const PgqBroadcastItem *item)
 {
@@ -28,6 +38,10 @@ pgq_broadcast_append_item(StringInfo payload, const PgqBroadcastItem *item)
 					 item->value);
 }
 
+/*
+ * Parse a payload into a list of PgqBroadcastItem, skipping malformed lines.  The payload is
+ * modified in place, and the items point into it.
+ */
 List *
 pgq_broadcast_parse_items(char *payload)
 {
@@ -48,6 +62,9 @@ pgq_broadcast_parse_items(char *payload)
 	return items;
 }
 
+/*
+ * Return the first item with the given name, or NULL if the list has none.
+ */
 const PgqBroadcastItem *
 pgq_broadcast_find_item(const List *items, const char *name)
 {

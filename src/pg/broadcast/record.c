@@ -1,26 +1,29 @@
 /*
  * record.c
- *	  The record in the WAL that tells all members something: when it is written, read and kept.
+ *	  Write, replay and store broadcast records.
  *
- * Settings, access rules and the rest stand in tables. Reading these takes a session in a
- * database, which a standby would have to find and may refuse. So a transaction that changes them
- * writes all of them into the WAL right before its commit, and each member takes them while it
- * replays that.
+ * Cluster-wide settings, pg_hba.conf rules and similar state are stored in tables.  To read them, a
+ * standby would have to find the right database and open a session, which it may be unable to do.
+ * Instead, a transaction that changes the tables writes their entire contents to an XLOG_NOOP
+ * record just before it commits.  The leader applies the record in that backend after the commit,
+ * and a standby applies it in the startup process during replay.
  *
- * What the WAL has said last is in a file below pg_logical.  That is part of the data as the tables
- * are: base backups, rewinds and clones copy it.  A member that missed the record finds it there
- * when it boots.  Recovery may replay records that are older than the file: these are left out, as
- * they would bring back values that somebody has changed by hand since.
+ * The last payload is also stored in a file under pg_logical, which base backups, rewinds and
+ * clones copy along with the tables.  A member that missed the record applies that file at boot.
+ * Recovery may replay records that are older than the file.  We skip those, because they would
+ * restore values that the administrator has since changed by hand.
  *
- * A commit that fails after that record leaves members with settings that the tables do not have:
- * the next change writes them there.  Only a crash or a change of the leader between the two does
- * that: whoever waits for another site can cancel that before the record, and nothing behind it.
+ * If the commit fails after the record is written, members have settings that the tables lack, and
+ * the next change restores those rows.  Only a crash or a failover can cause this: the cancellable
+ * wait for a remote site happens before the record is written, and interrupts are held off
+ * afterwards.
  *
- * A late member hears it when the WAL comes, and again hours later, when it replays that
- * (delayed_standby/delayed_broadcast.c).
+ * A delayed standby processes each record twice: when it receives the WAL, and hours later when it
+ * replays it (see delayed_standby/delayed_broadcast.c).  Releases before 1.2 ignore the record.
+ * Each leader therefore repeats the last payload once, for members whose library has been upgraded
+ * since.
  *
- * Releases before 1.2 take the record for an empty one.  So each leader repeats what was said
- * last, and a member that has a newer library since finds it.
+ * An LWLock protects the payload file.  Changes are serialized by pgq_broadcast_lock().
  */
 #include "postgres.h"
 
@@ -49,16 +52,23 @@
 #include "net/state.h"
 #include "preflight/preflight.h"
 
-/* two lines before them: the member in whose data it was written, and where that record ends */
+/*
+ * File with the last payload.  Two header lines precede it: the name of the member that wrote the
+ * file, and the end LSN of the record.
+ */
 #define LAST_PAYLOAD_FILE		"pg_logical/quorum_settings"
-/* what a server came with that is no member yet, and has heard more since */
+/*
+ * File with the payload that a server had when it was copied.  It is written only if a newer
+ * payload arrives before the server has become a member.
+ */
 #define INITIAL_PAYLOAD_FILE		"pg_logical/quorum_given"
 #define RECORD_MAGIC	PGQ_BROADCAST_MAGIC "1"
-#define REPEATED_MAGIC	PGQ_BROADCAST_MAGIC "0" /* said before: for members that have missed it */
+#define REPEATED_MAGIC	PGQ_BROADCAST_MAGIC "0"	/* repeats the last payload, for members that missed
+												 * it */
 #define MAGIC_SIZE		8
 #define LOCK_NAME		"pg_quorum broadcast"
 
-/* The table of kinds: where the items of each one stand. */
+/* The queries that produce the payload, one for each kind of item. */
 static const char *const item_queries[] = {
 	"SELECT member, name, version, value FROM quorum.setting_values",
 	"SELECT '', '" PGQ_ITEM_HBA_RULE "', pg_catalog.concat(place, '.', extract(epoch FROM added_at)), rule"
@@ -70,10 +80,13 @@ static const char *const item_queries[] = {
 	" WHERE datname OPERATOR(pg_catalog.=) pg_catalog.current_database()",
 };
 
-/* A late member has two processes that may take something; the lock has the name of the block. */
+/*
+ * This block of shared memory is registered only for its LWLock, which protects the payload file.
+ * On a delayed standby, two processes may apply payloads concurrently.
+ */
 static uint64 *shmem_placeholder;
-static bool tables_changed = false;	/* by this transaction */
-static char *pending_payload = NULL;		/* in the WAL, right before the commit */
+static bool tables_changed = false;	/* the current transaction has changed the tables */
+static char *pending_payload = NULL;	/* written to WAL at pre-commit, applied at commit */
 static XLogRecPtr pending_end_lsn;
 
 static char *build_payload_from_tables(void);
@@ -83,6 +96,9 @@ static bool server_is_member(void);
 static void apply_payload(const char *payload, const char *previous_payload, const char *source);
 static void store_and_apply_payload(const char *payload, XLogRecPtr end);
 
+/*
+ * Return the items of the last payload as a list of PgqBroadcastItem, or NIL if there is none.
+ */
 List *
 pgq_broadcast_last_items(void)
 {
@@ -94,6 +110,11 @@ pgq_broadcast_last_items(void)
 	return contents != NULL ? pgq_broadcast_parse_items(contents) : NIL;
 }
 
+/*
+ * Revert any unfinished canary change, and load the last payload into the features' shared state.
+ * Also tags the boot nonce if the server has fallen back to its previous settings.  Called in the
+ * postmaster after shared memory is created.
+ */
 void
 pgq_broadcast_shmem_startup(void)
 {
@@ -102,6 +123,10 @@ pgq_broadcast_shmem_startup(void)
 	pgq_features_load_broadcast(pgq_broadcast_last_items());
 }
 
+/*
+ * Request the LWLock and, on a member, apply the stored payload.  Called from _PG_init() in the
+ * postmaster, after any rewind or clone.
+ */
 void
 pgq_broadcast_init(void)
 {
@@ -119,6 +144,13 @@ pgq_broadcast_init(void)
 		apply_payload(contents, contents, source);
 }
 
+/*
+ * Declare that the current transaction is about to change the cluster-wide tables, so that its
+ * commit writes a broadcast record.
+ *
+ * Raises an error if this is not the home database.  The first call in a transaction also restores
+ * missing rows.
+ */
 void
 pgq_broadcast_begin_change(void)
 {
@@ -129,12 +161,20 @@ pgq_broadcast_begin_change(void)
 	pgq_broadcast_restore_missing_rows();
 }
 
+/*
+ * Return true if the current transaction has called pgq_broadcast_begin_change().
+ */
 bool
 pgq_broadcast_has_pending_change(void)
 {
 	return tables_changed;
 }
 
+/*
+ * Transaction callback.  If the transaction has changed the cluster-wide tables, validate and
+ * WAL-log the payload at pre-commit, and apply it locally at commit.  Such a transaction cannot be
+ * prepared.
+ */
 void
 pgq_broadcast_on_xact(XactEvent event)
 {
@@ -180,7 +220,10 @@ is_empty_or_member_name(const QuorumView *members, const char *name)
 	return name[0] == '\0';
 }
 
-/* members: whose rows count; NULL = all. */
+/*
+ * Append the rows of a query to the payload.  If "members" is not NULL, skip rows that are specific
+ * to a server outside that view.
+ */
 static void
 append_query_rows(StringInfo payload, const char *query, const QuorumView *members)
 {
@@ -199,13 +242,15 @@ append_query_rows(StringInfo payload, const char *query, const QuorumView *membe
 }
 
 /*
- * Who has left keeps its own settings in the table, as "pg_quorum replace" gives its name to another
- * server a moment later.  When there is no room for all they are not told.
+ * Build the payload from the tables, in TopMemoryContext.  Raises an error if it is too large.
  *
- * The transaction may commit as another role than the one that has made the change, as behind a
- * function with SECURITY DEFINER.  Row level security shows that role an empty table, and every
- * member would lose what is common.  So the tables are read as a superuser, and have to be ours
- * still.
+ * The settings of a removed member stay in the table, because "pg_quorum replace" gives its name to
+ * another server shortly afterwards.  They are omitted only if the payload would not fit otherwise.
+ *
+ * The transaction may commit under a different role than the one that made the change, for example
+ * after a SECURITY DEFINER function.  Row-level security would show that role empty tables, and
+ * every member would lose its cluster-wide settings.  So we read the tables as a superuser, after
+ * checking again that they are trusted.
  */
 static char *
 build_payload_from_tables(void)
@@ -242,6 +287,7 @@ build_payload_from_tables(void)
 	return payload.data;
 }
 
+/* Insert an XLOG_NOOP record with the magic string and the payload.  Returns its end LSN. */
 static XLogRecPtr
 insert_broadcast_record(const char *magic, const char *payload)
 {
@@ -251,7 +297,11 @@ insert_broadcast_record(const char *magic, const char *payload)
 	return XLogInsert(RM_XLOG_ID, XLOG_NOOP);
 }
 
-/* What is left of the text are the settings; NULL when it is no such file. */
+/*
+ * Parse the two header lines of the payload file.  Returns the name of the member that wrote it,
+ * and sets *end to the record's end LSN.  *contents is advanced to the payload, or set to NULL if
+ * the file is malformed.
+ */
 static const char *
 parse_payload_file_header(char **contents, XLogRecPtr *end)
 {
@@ -265,9 +315,11 @@ parse_payload_file_header(char **contents, XLogRecPtr *end)
 }
 
 /*
- * A server that is restored, or not yet added, keeps what it was given when it was made.
- * The worker of a member replaces its state at any time, and who reads the file just then takes it
- * for a copy.
+ * Return true if this server is a member.  Other servers, such as a restored backup or a copy that
+ * has not joined yet, keep the configuration that they were created with.
+ *
+ * We check shared memory first.  The quorum worker may replace the state file at any time, and a
+ * concurrent reader could mistake the file for a foreign copy.
  */
 static bool
 server_is_member(void)
@@ -278,7 +330,11 @@ server_is_member(void)
 	return pgq_is_member() || pgq_state_read(&hard, reason) == PGQ_MEMBER;
 }
 
-/* The files of a new member have what it was given, whatever has ended while it was copied. */
+/*
+ * Pass a payload to the features.  If the initial payload file exists, use it as the previous
+ * payload and remove it.  A new member's configuration files reflect that payload, regardless of
+ * the changes that committed while it was being copied.
+ */
 static void
 apply_payload(const char *payload, const char *previous_payload, const char *source)
 {
@@ -294,7 +350,10 @@ typedef struct ReceivedPayload
 	XLogRecPtr	end;
 } ReceivedPayload;
 
-/* The file first: who is interrupted applies them when it boots. */
+/*
+ * Store a payload and, on a member, apply it.  Does nothing if the stored payload is at least as
+ * new.  The file is written first, so that the next boot applies the payload if we are interrupted.
+ */
 static void
 store_and_apply_callback(void *argument)
 {
@@ -317,7 +376,12 @@ store_and_apply_callback(void *argument)
 	LWLockRelease(&GetNamedLWLockTranche(LOCK_NAME)->lock);
 }
 
-/* Neither the startup process nor a session behind its commit holds another lock. */
+/*
+ * Store and apply a payload, turning any error into a WARNING.
+ *
+ * Releasing all LWLocks after an error is safe, because neither the startup process nor a backend
+ * after its commit holds any others.
+ */
 static void
 store_and_apply_payload(const char *payload, XLogRecPtr end)
 {
@@ -339,6 +403,12 @@ store_and_apply_payload(const char *payload, XLogRecPtr end)
 	MemoryContextDelete(scratch);
 }
 
+/*
+ * Lower the LSN in the payload file to "end" if it is higher.
+ *
+ * A delayed standby calls this after discarding received WAL after "end" that the leader does not
+ * have.  Otherwise the leader's own records in that range would be skipped as outdated.
+ */
 void
 pgq_broadcast_lower_saved_lsn(XLogRecPtr end)
 {
@@ -352,7 +422,7 @@ pgq_broadcast_lower_saved_lsn(XLogRecPtr end)
 	(void) pgq_file_replace(LAST_PAYLOAD_FILE, text, strlen(text));
 }
 
-/* What the WAL has said last, as a text; NULL = nothing. */
+/* Return the last payload as a string, or NULL if there is none. */
 static char *
 read_last_payload(void)
 {
@@ -364,7 +434,13 @@ read_last_payload(void)
 	return contents;
 }
 
-/* Not between the record of a change and its commit: that one would be taken back on standbys. */
+/*
+ * Write the last payload to WAL again and flush it, for members that missed it.  Called on the
+ * leader, outside a transaction.
+ *
+ * We take the broadcast lock so that this record cannot fall between the record of a concurrent
+ * change and its commit.  Standbys would then overwrite that change with the old payload.
+ */
 void
 pgq_broadcast_resend_last_payload(void)
 {
@@ -378,7 +454,10 @@ pgq_broadcast_resend_last_payload(void)
 	CommitTransactionCommand();
 }
 
-/* Then nothing is written: what somebody has changed by hand since stays as it is. */
+/*
+ * Return true if the payload equals the stored one.  A repeated payload is then not applied, which
+ * preserves any changes that the administrator has since made by hand.
+ */
 static bool
 equals_last_payload(const char *payload)
 {
@@ -387,6 +466,11 @@ equals_last_payload(const char *payload)
 	return contents != NULL && strcmp(contents, payload) == 0;
 }
 
+/*
+ * If this RM_XLOG_ID record is a broadcast record, store and apply its payload.  Called when the
+ * record is replayed, and on a delayed standby also when it is received.  A failure to apply the
+ * payload is only a WARNING.
+ */
 void
 pgq_broadcast_redo(XLogReaderState *record)
 {

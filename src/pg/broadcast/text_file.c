@@ -1,12 +1,16 @@
 /*
  * text_file.c
- *	  Reads a small file as a whole.
+ *	  Read a small text file into memory.
  */
 #include "postgres.h"
 
 #include "base/files.h"
 #include "broadcast.h"
 
+/*
+ * Return the contents of a file as a palloc'd string.  Returns NULL if the file does not exist.
+ * Also returns NULL, with a WARNING, if it is unreadable or larger than PGQ_TEXT_FILE_SIZE.
+ */
 char *
 pgq_text_file_read(const char *path)
 {

@@ -1,12 +1,14 @@
 /*
  * health_session.c
- *	  In the session that the worker opens to its own server: what every client needs there.
+ *	  Backend side of the health probe.
  *
- * The worker (health_probe.c) sees whether the session gets an answer.  The session itself makes a file: a
- * quota, a lack of inodes, or a file system that has become read-only would refuse that, though
- * there is room.  It may take as long as it likes: only this session waits.
+ * The quorum worker connects to its own server every few seconds to see whether a session gets a
+ * response (see health_probe.c).  The backend of that session also writes a small file.  This
+ * detects an exceeded quota, a lack of inodes or a read-only file system, none of which shows up as
+ * low disk space.  If the write blocks, only the probe session waits.
  *
- * Such a session comes every few seconds, so it leaves no lines in a log of connections.
+ * Because probes are frequent, their LOG messages, such as those of log_connections, are suppressed
+ * in log_pipe.c.
  */
 #include "postgres.h"
 
@@ -19,13 +21,14 @@
 
 #include "health.h"
 
-/* Port keeps its layout without the GSSAPI headers, which a build need not have. */
+/* The layout of Port is the same without GSSAPI, whose headers may not be installed. */
 #undef ENABLE_GSS
 #include "libpq/libpq-be.h"
 
 /*
- * Base backups, rewinds and clones leave such names alone.  Not in pg_quorum: a server that is no
- * member yet has no such directory, and would hand its first term over for that.
+ * Base backups, rewinds and clones skip names that start with pgsql_tmp.  The file is not in
+ * pg_quorum/, because that directory does not exist before the server is a member, and the failure
+ * would make a new leader hand over its first term.
  */
 #define PROBE_FILE	"base/pgsql_tmp.visit"
 
@@ -33,13 +36,19 @@ PgqHealthShared *pgq_health_shared = NULL;
 
 static PgqBlock block = {"pg_quorum serving", &pgq_health_shared, sizeof(PgqHealthShared), 0, NULL};
 
+/*
+ * Register the shared memory for the health checks.  Called from _PG_init() in the postmaster.
+ */
 void
 pgq_health_init(void)
 {
 	pgq_shmem_register_block(&block);
 }
 
-/* Who has connected to a Unix socket cannot lie about its process. */
+/*
+ * Return true if this backend serves the health probe of the local quorum worker.  The test uses
+ * the peer PID of the Unix socket, which a client cannot forge.
+ */
 bool
 pgq_health_is_probe_session(void)
 {
@@ -56,7 +65,10 @@ pgq_health_is_probe_session(void)
 	return cached == 1;
 }
 
-/* errno, or 0.  A quota may count only what was written. */
+/*
+ * Create, write and remove the probe file.  Returns 0, or the errno of the failure.  We write a
+ * page because a quota may count only data, not empty files.
+ */
 static int
 write_probe_file(void)
 {
@@ -76,6 +88,10 @@ write_probe_file(void)
 	return error;
 }
 
+/*
+ * Record that a real client has obtained a session; probe sessions are ignored.  Called in a
+ * backend just before it becomes ready for its first query.
+ */
 void
 pgq_health_record_session_start(void)
 {
@@ -83,6 +99,10 @@ pgq_health_record_session_start(void)
 		pg_atomic_write_u64(&pgq_health_shared->last_session_at, pgq_now_mono());
 }
 
+/*
+ * In a health probe session, test whether a file can be written, publish the result, and report
+ * when it changes.  Called from ClientAuthentication_hook, whether or not authentication succeeded.
+ */
 void
 pgq_health_on_client_auth(void)
 {

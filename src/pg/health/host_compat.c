@@ -1,9 +1,11 @@
 /*
  * host_compat.c
- *	  What is not in the data, and yet has to be as on the host of the leader: locales, wal_level.
+ *	  Check that this host has the locales and the wal_level needed to replace the leader.
  *
- * A slim image lacks locales.  Such a member streams as well as any, and when it leads nobody can
- * open the database.  One with wal_level = replica refuses whoever reads changes from its leader.
+ * Replication copies neither of them.  A standby in a slim container image without locales streams
+ * normally, but after its promotion no client could open the database.  A standby with wal_level =
+ * replica would reject the leader's logical replication clients.  The maintenance worker runs the
+ * checks and stores the results in shared memory.
  */
 #include "postgres.h"
 
@@ -34,7 +36,10 @@ locale_is_installed(int category, const char *name)
 	return true;
 }
 
-/* True: it cannot be opened. */
+/*
+ * Return true if the database needs a locale that this host lacks, and copy the locale's name into
+ * "locale" (NAMEDATALEN bytes).  "tuple" is the database's pg_database row.
+ */
 static bool
 find_missing_locale(HeapTuple tuple, char *locale)
 {
@@ -63,8 +68,8 @@ find_missing_locale(HeapTuple tuple, char *locale)
 }
 
 /*
- * pg_control has the level at which the WAL was written that this server replays.  Who can have
- * logical slots lacks nothing.
+ * Publish whether this standby's wal_level is lower than the leader's, which pg_control records.
+ * Any level that permits logical slots is sufficient.
  */
 static void
 check_wal_level_against_leader(void)
@@ -76,6 +81,11 @@ check_wal_level_against_leader(void)
 						wal_level < Min(control.wal_level, PGQ_LOGICAL_WAL_LEVEL));
 }
 
+/*
+ * Check wal_level and the locales of all databases that allow connections, and publish the results.
+ * Logs a WARNING when it finds a new unusable database.  Must be called in a transaction; reads
+ * only shared catalogs.
+ */
 void
 pgq_health_check_host_compat(void)
 {
@@ -114,13 +124,16 @@ pgq_health_check_host_compat(void)
 				 errhint("Install the locale, as on the host of the leader, and restart this server.")));
 }
 
+/*
+ * Return the results of the last pgq_health_check_host_compat() as QUORUM_DEGRADED_* flags.
+ */
 QuorumDegradation
 pgq_health_host_problems(void)
 {
 	if (pgq_health_shared == NULL)
 		return 0;
 
-	/* no lock: a name that is being written counts a moment later */
+	/* We read without the lock.  A concurrent update is simply noticed by the next call. */
 	return (pgq_health_shared->unusable_database[0] != '\0' ? QUORUM_DEGRADED_DATABASE : 0) |
 		(pg_atomic_read_u32(&pgq_health_shared->wal_level_too_low) != 0 ? QUORUM_DEGRADED_SETTINGS : 0);
 }

@@ -1,14 +1,13 @@
 /*
  * log_pipe.c
- *	  Does somebody read the server log?
+ *	  Detect a blocked server log pipe, and keep critical processes from waiting on it.
  *
- * In containers, under supervisors and with logging_collector it is a pipe.  When its reader hangs,
- * or the disk to which that one writes, the pipe fills up, and each process stands still at its
- * next line.  Nobody is refused, so nothing is logged and nothing else shows it.
+ * In containers, under process supervisors and with logging_collector, stderr is a pipe.  If the
+ * reader or its disk hangs, the pipe fills up and each process blocks at its next log message.  No
+ * error is raised, so nothing else reveals the problem (rule G7, hazard H292).
  *
- * A pipe may also be full because much is logged: then lines get through all the time.
- *
- * Rules: G7, H292.
+ * A pipe can also be full because of heavy logging.  We tell the cases apart with a shared counter
+ * of the messages that get through.
  */
 #include "postgres.h"
 
@@ -20,11 +19,14 @@
 
 #include "health.h"
 
-/* For so long the worker waits for a reader that is busy, and the postmaster. */
+/* How long the quorum worker and the postmaster wait for a full pipe before they drop a message. */
 #define WORKER_WAIT_MS		20
 #define POSTMASTER_WAIT_MS	500
 
-/* A signal ends the wait as well: a line may be missing then, and nobody hangs. */
+/*
+ * Wait up to wait_ms for stderr to become writable.  A signal ends the wait early, which at worst
+ * drops a message.
+ */
 static bool
 stderr_is_writable(int wait_ms)
 {
@@ -33,15 +35,24 @@ stderr_is_writable(int wait_ms)
 	return poll(&log, 1, wait_ms) > 0;
 }
 
+/*
+ * Return true if this message should be left out of the server log.  Called from emit_log_hook in
+ * every process.
+ *
+ * The quorum worker, which renews the leader lease, and the postmaster must not block, so their
+ * messages are dropped if the pipe stays full.  LOG messages of health probe sessions are always
+ * dropped.  This function also counts the messages that get through.
+ */
 bool
 pgq_health_suppress_log(const ErrorData *edata)
 {
-	static pid_t last_writer = 0;		/* who wrote a line last; a child begins with its parent's */
+	static pid_t last_writer = 0;	/* our PID if we wrote the previous message; a new child
+									 * inherits its parent's value */
 
 	if (!edata->output_to_server || pgq_health_shared == NULL)
 		return false;
 
-	/* this process is here again, so its last line has got through */
+	/* This process is logging again, so its previous write has completed. */
 	if (last_writer == MyProcPid)
 		pg_atomic_fetch_add_u64(&pgq_health_shared->log_lines, 1);
 	last_writer = 0;
@@ -53,6 +64,10 @@ pgq_health_suppress_log(const ErrorData *edata)
 	return false;
 }
 
+/*
+ * Return for how many microseconds the server log has been full with no message getting through, or
+ * 0 if it is not blocked.  The quorum worker calls this periodically.
+ */
 uint64
 pgq_health_log_blocked_us(void)
 {

@@ -1,17 +1,18 @@
 /*
  * connection_probe.c
- *	  Tries the connections that this node would need after the next failover.
+ *	  Test the replication and rewind connections that this server would need after a failover.
  *
- * So a changed password or a missing line of pg_hba.conf is found while everything still streams.
- * Whoever could lead is asked as a walreceiver and as a rewind would ask it, with the same
- * options, files and programs.  Not here: when (maintenance_worker.c), nor what is wrong with the files of
- * this node itself (backup_blockers.c).
+ * This finds a changed password or a missing pg_hba.conf line while the cluster is still healthy.
+ * We connect to possible leaders as the walreceiver and a rewind would, with the same options,
+ * files and programs.  Probes run in the maintenance worker, which maintenance_worker.c schedules
+ * and backends can request.  The result is stored in pgq_shared->probe_result under
+ * pgq_shared->lock, together with any local problem found by backup_blockers.c.
  *
- * A password or a certificate of this server is as good for one member as for another, and whom
- * pg_hba.conf lets in each member finds out by itself (quorum.check()).  So a trial takes the next
- * members behind this one, and each member is tried by those before it: the cost of a check of all
- * grows as their number, not as its square.  The trials that this server makes by itself go on from
- * there, so that in time it has tried every other one.
+ * Most probes test only a few members.  This server's password or certificate works equally well on
+ * all of them, and quorum.check() examines each member's pg_hba.conf locally.  A requested probe
+ * tests the next members in the member list, so checking the whole cluster covers every member at
+ * linear rather than quadratic cost.  Periodic probes rotate through the list and eventually reach
+ * all members.
  */
 #include "postgres.h"
 
@@ -23,11 +24,13 @@
 #include "maintenance.h"
 #include "rejoin/rejoin.h"
 
-#define PROBED_MEMBERS_MAX		2		/* beside those that refused the last time */
-#define ATTEMPTS_MAX			2		/* who restarts refuses for a moment */
+#define PROBED_MEMBERS_MAX		2	/* members per probe, in addition to those that failed last
+									 * time */
+#define ATTEMPTS_MAX			2	/* a restarting member rejects connections briefly */
 #define RETRY_DELAY_MS	500
-#define REQUEST_TIMEOUT_US		UINT64CONST(8000000)	/* for somebody who waits */
-#define RETRY_BUDGET_US		UINT64CONST(4000000)	/* then no more of those are tried again */
+#define REQUEST_TIMEOUT_US		UINT64CONST(8000000)	/* how long a backend waits for a result */
+#define RETRY_BUDGET_US		UINT64CONST(4000000)	/* stop rechecking earlier failures after this
+													 * time */
 #define POLL_MS			20
 
 static int	list_leader_candidates(const QuorumView *view, const QuorumMemberView **candidates);
@@ -37,6 +40,10 @@ static bool failed_in_last_probe(const PgqProbeResult *last, QuorumNodeId id);
 static bool member_fails_probe(const QuorumMember *member, PgqProbeFailure *failure);
 static void publish_probe_result(const PgqProbeResult *result);
 
+/*
+ * Probe the members selected by "scope", and publish the result.  Members that failed the previous
+ * probe are also tested if time permits.  Runs in the maintenance worker, because it can block.
+ */
 void
 pgq_connection_probe_run(PgqProbeScope scope)
 {
@@ -80,7 +87,10 @@ pgq_connection_probe_run(PgqProbeScope scope)
 	publish_probe_result(&result);
 }
 
-/* Those that could lead, in the order of the member set, from the one behind this server on. */
+/*
+ * List the other members that could become leader, in member list order starting after this server.
+ * Returns their number.
+ */
 static int
 list_leader_candidates(const QuorumView *view, const QuorumMemberView **candidates)
 {
@@ -99,7 +109,10 @@ list_leader_candidates(const QuorumView *view, const QuorumMemberView **candidat
 	return count;
 }
 
-/* As a switchover without a name chooses (quorum_transfer.c). */
+/*
+ * Swap the best successor into candidates[0]. The ranking is that of a switchover without a target
+ * (see quorum_transfer.c): least degraded, then highest priority, then most WAL.
+ */
 static void
 move_best_successor_first(const QuorumMemberView **candidates, int count)
 {
@@ -127,7 +140,10 @@ failed_in_last_probe(const PgqProbeResult *last, QuorumNodeId id)
 	return false;
 }
 
-/* And it runs: that somebody is away is told elsewhere. */
+/*
+ * Return true if the member is another voter with data and is reachable.  Unreachable members are
+ * reported elsewhere.
+ */
 static bool
 is_leader_candidate(const QuorumMemberView *member)
 {
@@ -136,8 +152,9 @@ is_leader_candidate(const QuorumMemberView *member)
 }
 
 /*
- * It lets nobody in at this moment, for example with hot_standby = off, and says nothing of
- * this node.  Members mostly have one language, as their data come from one server.
+ * Return true if the error means that the member currently rejects all connections, for example
+ * with hot_standby = off.  Such an error says nothing about this server's access.  We also compare
+ * the local translation, since members usually have the same lc_messages.
  */
 static bool
 is_not_accepting_connections(const char *reason)
@@ -158,6 +175,10 @@ is_not_accepting_connections(const char *reason)
 	return false;
 }
 
+/*
+ * Return true, and fill in *failure, if this server could not stream from the member or rewind from
+ * it.  A member that currently rejects all connections does not count as a failure.
+ */
 static bool
 member_fails_probe(const QuorumMember *member, PgqProbeFailure *failure)
 {
@@ -189,6 +210,10 @@ member_fails_probe(const QuorumMember *member, PgqProbeFailure *failure)
 	return !failure->stream_failed || !is_not_accepting_connections(failure->reason);
 }
 
+/*
+ * Check whether the leader responds and has a connection free for a rewind.  If so, store its term
+ * in pgq_shared->rewind_source_term.  Runs in the maintenance worker.
+ */
 void
 pgq_connection_probe_rewind_source(void)
 {
@@ -211,7 +236,10 @@ pgq_connection_probe_rewind_source(void)
 	}
 }
 
-/* What is news goes to the log, too. */
+/*
+ * Store a probe result in shared memory, and log the failures that the previous result did not
+ * have.
+ */
 static void
 publish_probe_result(const PgqProbeResult *result)
 {
@@ -239,6 +267,7 @@ publish_probe_result(const PgqProbeResult *result)
 				(errmsg("quorum: no other node could copy this one: %s", result->backup_blocker)));
 }
 
+/* Copy the latest probe result, and return true if that probe started at or after requested_at. */
 static bool
 copy_result_started_since(uint64 requested_at, PgqProbeResult *result)
 {
@@ -248,7 +277,11 @@ copy_result_started_since(uint64 requested_at, PgqProbeResult *result)
 	return result->started_at >= requested_at;
 }
 
-/* Sessions that ask at the same time share one trial: each takes a place of background workers. */
+/*
+ * Start a maintenance worker for a probe, and wait up to REQUEST_TIMEOUT_US for the result.
+ * Returns false if no fresh result arrives.  Concurrent callers share one probe, to save background
+ * worker slots.
+ */
 static bool
 request_probe_and_wait(int task, PgqProbeResult *result)
 {
@@ -274,13 +307,23 @@ request_probe_and_wait(int task, PgqProbeResult *result)
 	return copy_result_started_since(requested_at, result);
 }
 
+/*
+ * Request a probe of the next few members, and wait several seconds for its result.  Returns false
+ * if no probe has finished by then.  Called in a backend.
+ */
 bool
 pgq_connection_probe_request(PgqProbeResult *result)
 {
 	return request_probe_and_wait(PGQ_TASK_PROBE_NEXT, result);
 }
 
-/* The one that another session has asked for may have been smaller. */
+/*
+ * Request a probe of all members that could become leader, and wait for its result.  Returns false
+ * if none finishes in time.  Called in a backend.
+ *
+ * We may get the result of a smaller probe that another session has requested; in that case we try
+ * once more.
+ */
 bool
 pgq_connection_probe_request_all(PgqProbeResult *result)
 {

@@ -1,11 +1,11 @@
 /*
  * maintenance_worker.c
- *	  A background worker for what takes time and may wait.
+ *	  Short-lived background worker for tasks that may block.
  *
- * It makes lists of what rewinds took out, and tries the connections that this node would need
- * after a failover.  It runs for a moment and ends.  The worker sends it, and must not do such
- * things itself: it answers for the lease.  Where the server takes no queries as a standby there
- * are no errands.
+ * The quorum worker renews the leader lease and must never block.  It starts this worker to test
+ * connections to other members, list the transactions removed by a rewind, and trim history files
+ * and the server log.  The worker needs catalog access, so it does not run on a standby without hot
+ * standby.
  */
 #include "postgres.h"
 
@@ -26,19 +26,19 @@
 #include "wal/timeline.h"
 #include "walarchive/walarchive.h"
 
-/* ---- Leaves a segment in which many timelines began ----------------------------------------- */
+/* ---- WAL segment switch ---- */
 
 /*
- * Each timeline has a file of its own for the segment in which it begins, and PostgreSQL removes
- * none of them while the log is in that segment.  A cluster that changes its leader often and
- * writes little would have gigabytes of them, which a rewind copies.
+ * Switch to a new WAL segment once this many timelines start in the current one (rule P8).
  *
- * Rules: P8.
+ * Each timeline has its own copy of the segment in which it starts, and PostgreSQL removes none of
+ * them while that segment is current.  A cluster with frequent leader changes and little write
+ * traffic would accumulate gigabytes of such files, all of which a rewind copies.
  */
 
 #define TIMELINES_PER_SEGMENT_MAX	8
 
-/* On a primary that serves: the log goes on in the next segment, if so many share this one. */
+/* On a primary, request a WAL switch if too many timelines start in the current segment. */
 static void
 switch_segment_if_many_timelines(void)
 {
@@ -63,15 +63,13 @@ switch_segment_if_many_timelines(void)
 	(void) RequestXLogSwitch(false);
 }
 
-/* ---------------------------------------------------------------------------------------------- */
-
-/* ---- Tells the leader what keeps this node from following it -------------------------------- */
+/* ---- reporting replication problems to the leader ---- */
 
 /*
- * Whoever looks at the leader, whose gate may wait for this node, finds the reason in its log.
+ * Return true if this standby cannot follow the current leader because it has diverged or the
+ * leader lacks the WAL it needs.  Fills in *leader and "reason" (QUORUM_REASON_SIZE bytes).
+ * Returns false if there is no such problem or no leader to report it to.
  */
-
-/* False when there is none, or nobody to hear it; reason: QUORUM_REASON_SIZE bytes. */
 static bool
 find_follow_problem(QuorumMember *leader, char *reason)
 {
@@ -96,7 +94,10 @@ find_follow_problem(QuorumMember *leader, char *reason)
 	return false;
 }
 
-/* In an errand: have the leader write it to its log. */
+/*
+ * Have the leader write to its server log why this standby cannot follow it.  The leader's gate may
+ * be waiting for this standby, and the operator will look for the reason on the leader.
+ */
 static void
 report_follow_problem_to_leader(void)
 {
@@ -112,18 +113,25 @@ report_follow_problem_to_leader(void)
 		pgq_source_log_follow_failure(&source, reason);
 }
 
-/* ---------------------------------------------------------------------------------------------- */
+/* ---- scheduling and main function ---- */
 
-#define FIRST_PROBE_DELAY_US		(60 * UINT64CONST(1000000)) /* others may be starting, too */
+#define FIRST_PROBE_DELAY_US		(60 * UINT64CONST(1000000))	/* other members may still be
+																 * starting */
 #define PROBE_INTERVAL_US	(600 * UINT64CONST(1000000))
-#define FAILED_PROBE_INTERVAL_US	(60 * UINT64CONST(1000000)) /* while something is wrong */
-#define REPORT_DELAY_US			(3 * UINT64CONST(1000000))	/* it may pass */
-#define SEGMENT_SWITCH_DELAY_US			(5 * UINT64CONST(1000000))	/* clients have come back */
+#define FAILED_PROBE_INTERVAL_US	(60 * UINT64CONST(1000000))	/* used while the last probe has
+																 * failures */
+#define REPORT_DELAY_US			(3 * UINT64CONST(1000000))	/* the problem may be transient */
+#define SEGMENT_SWITCH_DELAY_US			(5 * UINT64CONST(1000000))	/* wait until clients have
+																	 * reconnected */
 
 static bool probe_is_due(void);
 static bool follow_report_is_due(void);
 static bool segment_check_is_due(void);
 
+/*
+ * Start a maintenance worker if a task is due and the previous worker has exited.  Called
+ * periodically by the quorum worker.
+ */
 void
 pgq_maintenance_tick(void)
 {
@@ -142,6 +150,10 @@ pgq_maintenance_tick(void)
 		lists_made = true;
 }
 
+/*
+ * Start a maintenance worker for the given PGQ_TASK_* flags.  Returns false if no background worker
+ * slot is free.
+ */
 bool
 pgq_maintenance_start_worker(int tasks, BackgroundWorkerHandle **handle)
 {
@@ -151,6 +163,7 @@ pgq_maintenance_start_worker(int tasks, BackgroundWorkerHandle **handle)
 	return pgq_bgworker_start(&spec, handle);
 }
 
+/* Return true if it is time for the periodic connection probe. */
 static bool
 probe_is_due(void)
 {
@@ -170,7 +183,11 @@ probe_is_due(void)
 	return now - at >= (failed ? FAILED_PROBE_INTERVAL_US : PROBE_INTERVAL_US);
 }
 
-/* Each one once.  What a leader refuses it has logged itself, if it refuses it again. */
+/*
+ * Return true, once for each distinct reason, when a problem that keeps this standby from following
+ * the leader has lasted for REPORT_DELAY_US.  Rejected connections are not reported, because the
+ * leader logs those itself.
+ */
 static bool
 follow_report_is_due(void)
 {
@@ -193,7 +210,10 @@ follow_report_is_due(void)
 	return true;
 }
 
-/* Once for each term that this node leads: the server restarts before the next one. */
+/*
+ * Return true once, shortly after this leader's gate has first opened.  Once per process is once
+ * per term, because a leader restarts before it can lead again.
+ */
 static bool
 segment_check_is_due(void)
 {
@@ -206,6 +226,10 @@ segment_check_is_due(void)
 	return true;
 }
 
+/*
+ * Main function of the maintenance worker.  Runs the routine tasks and those selected by the
+ * PGQ_TASK_* flags in "arg", then exits.
+ */
 void
 pgq_errand_main(Datum arg)
 {
@@ -235,7 +259,7 @@ pgq_errand_main(Datum arg)
 	if (DatumGetInt32(arg) & PGQ_TASK_ROLLBACK_LISTS)
 		pgq_rollback_make_lists();
 
-	/* There may be thousands, and nobody waits for it. */
+	/* Do this last: there may be thousands of history files, and no process is waiting for it. */
 	if (pgq_is_member())
 		pgq_archive_trim_old_history_files();
 	proc_exit(0);
