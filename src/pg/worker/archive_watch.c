@@ -1,18 +1,20 @@
 /*
  * archive_watch.c
- *	  Watches the archiver of this server, and tells the cluster how far the archive has come.
+ *	  Background worker that tracks the archiver's progress and reports it to the cluster.
  *
- * A process of its own: what it tells goes through the log, and whoever writes WAL may have to wait
- * for a disk, which the worker must not.  It runs where an archiver does: on a primary, with
- * archive_mode = always on standbys, too.
+ * Progress is reported in a WAL record.  Writing WAL can block on the disk, which the quorum worker
+ * must never do, so this is a separate process.  It runs wherever the archiver does: on the
+ * primary, and with archive_mode = always also on standbys.
  *
- * It also hands the history files to the archiver, when their terms are settled: a leader serves
- * with an open gate, so every later one has this timeline in its history, and no two of them send
- * different files of one name.  A restore to the latest timeline asks for one history file after
- * the other, up to the first that is missing, and fails when that is a placeholder.  So the
- * newest is sent first, and the next one down when the archive has it.
+ * The worker also queues timeline history files for archiving, once their term is settled.  A term
+ * is settled when its leader has opened the gate.  Every later leader then has that timeline in its
+ * history, so no two leaders archive different files under the same name.
  *
- * Rules: B1, B2, B3.
+ * History files are archived newest first, one at a time.  A restore to the latest timeline fetches
+ * them in ascending order until one is missing, and would fail if the last one found were a
+ * placeholder for a term without a leader.
+ *
+ * Implements rules B1, B2 and B3.  The shared state is kept by walarchive/archive_progress.c.
  */
 #include "postgres.h"
 
@@ -47,41 +49,53 @@
 
 #define STATUS_DIR		XLOGDIR "/archive_status"
 
-#define GATE_POLL_MS			20		/* between two looks at a gate that is shut */
-#define INOTIFY_POLL_MS			1000	/* the system tells when a mark has changed … */
-#define FALLBACK_POLL_MS	100		/* … or does not */
+#define GATE_POLL_MS			20	/* poll interval while no term is settled */
+#define INOTIFY_POLL_MS			1000	/* poll interval if inotify reports status changes */
+#define FALLBACK_POLL_MS	100	/* poll interval without inotify */
 
-/* The archive refused a history file so often, and took others meanwhile: it has one. */
+/*
+ * If the archive rejects a history file this many times while it accepts other files, we assume
+ * that it already has the file.
+ */
 #define REFUSALS_MAX	3
 #define HISTORY_RETRY_US	INT64CONST(60000000)
 
-/* What this node has not got is asked for so often while the others keep it, and later. */
+/*
+ * A segment missing from the archive is requested from the other members at the fast interval for
+ * HOLE_RETENTION_US, during which they retain it, and at the slow interval afterwards.
+ */
 #define HOLE_RETENTION_US	INT64CONST(60000000)
 #define FETCH_FAST_INTERVAL_US	INT64CONST(3000000)
 #define FETCH_SLOW_INTERVAL_US	INT64CONST(60000000)
 
 /*
- * Whether there is a backup from after a change of the archive, or a hole in it.  The next copy for
- * a member takes the note of it away.
+ * How often to look for a base backup taken after an archive change or a hole.  The interval is
+ * short because the next base backup, such as a clone for a member, removes the backup history
+ * file.
  */
 #define BACKUP_CHECK_INTERVAL_US	INT64CONST(1000000)
-#define MEMBER_BACKUP_LABEL		"\nLABEL: pg_quorum " /* a copy that has become a member is no backup */
+#define MEMBER_BACKUP_LABEL		"\nLABEL: pg_quorum "	/* marks a clone, which does not count as a
+														 * backup */
 
-/* Of the term that is watched. */
+/* State for the timeline that is being watched. */
 static struct
 {
-	TimeLineID	tli;			/* 0 = none yet */
+	TimeLineID	tli;			/* 0 if none yet */
 	PgqTimelines history;
 	PgqArchiveProgress archived;
-	XLogRecPtr	reported_redo;			/* of the last checkpoint that it was said after */
-	TimeLineID	pending_history_tli;		/* whose history file the archiver has got; 0 = none */
-	PgStat_Counter failed_count_at_queue;	/* of the archiver, when it got that */
-	uint64		withdrawn_at;		/* mono: it was taken back then; 0 = it was not */
-	PgStat_Counter archived_count_at_withdrawal;	/* files that the archiver had sent by then */
+	XLogRecPtr	reported_redo;	/* redo pointer at the time of the last progress record */
+	TimeLineID	pending_history_tli;	/* timeline whose history file is queued; 0 if none */
+	PgStat_Counter failed_count_at_queue;	/* archiver's failure count when the file was queued */
+	uint64		withdrawn_at;	/* monotonic time at which the rejected file was dequeued; 0 if it
+								 * is queued */
+	PgStat_Counter archived_count_at_withdrawal;	/* archiver's success count at withdrawn_at */
 	int			refusals;
-	bool		resending;			/* an archive of another command may have all of them already */
-	uint64		repair_progress_at;		/* mono: it began, or mending a hole has got on */
-	uint64		hole_start_fetch_at; /* mono: the last try, at either end of the hole */
+	bool		resending;		/* the archive command has changed, and the archive may already have
+								 * the files */
+	uint64		repair_progress_at;	/* monotonic time of the start of the watch, or of the last
+									 * progress on the hole */
+	uint64		hole_start_fetch_at;	/* monotonic times of the last failed fetch at each end of
+										 * the hole */
 	uint64		hole_end_fetch_at;
 }			watch;
 
@@ -101,6 +115,10 @@ static bool archive_history_files(void);
 static bool queue_history_file(TimeLineID tli);
 static bool give_up_on_refused_history(const char *name);
 
+/*
+ * Register the archive watch worker if archiving is enabled.  Called from _PG_init() in the
+ * postmaster.
+ */
 void
 pgq_archive_watch_register(void)
 {
@@ -112,6 +130,11 @@ pgq_archive_watch_register(void)
 		pgq_bgworker_register(&spec);
 }
 
+/*
+ * Main function of the archive watch worker.  On the leader, it writes a progress record whenever
+ * the state of the archive changes, and after each checkpoint.  On a standby, it only handles
+ * history files.
+ */
 void
 pgq_archive_watch_main(Datum arg)
 {
@@ -161,7 +184,10 @@ pgq_archive_watch_main(Datum arg)
 	proc_exit(0);
 }
 
-/* Becomes readable when a mark is made or changed; -1 = it has to be looked for. */
+/*
+ * Return a descriptor that becomes readable when a file in archive_status is created or renamed.
+ * Returns -1 if inotify is unavailable, in which case the caller must poll.
+ */
 static int
 open_status_dir_inotify(void)
 {
@@ -185,7 +211,10 @@ drain_inotify_events(int inotify_fd)
 		;
 }
 
-/* 0 = none, or this node does not know of it. */
+/*
+ * Return the newest timeline whose leader is known to have opened its gate, or 0 if there is none.
+ * A primary returns 0 while its own gate is closed.
+ */
 static TimeLineID
 get_settled_timeline(void)
 {
@@ -199,7 +228,10 @@ get_settled_timeline(void)
 	return archived.settled_tli;
 }
 
-/* False when the history of that timeline cannot be read. */
+/*
+ * Initialize the watch state for a newly settled timeline, and deal with the last segments of
+ * earlier timelines.  Returns false if the timeline's history cannot be read.
+ */
 static bool
 start_watching_timeline(TimeLineID tli)
 {
@@ -212,7 +244,10 @@ start_watching_timeline(TimeLineID tli)
 	if (archived->lsn == InvalidXLogRecPtr && !RecoveryInProgress())
 		archived->lsn = oldest_unarchived_lsn();
 
-	/* a primary that has founded a cluster: PostgreSQL has seen to its history files */
+	/*
+	 * With no earlier state, this primary has bootstrapped the cluster, and PostgreSQL has archived
+	 * its history files.
+	 */
 	if (archived->tli == 0)
 		archived->histories_tli = tli;
 	else if (!pgq_timeline_has(&watch.history, archived->settled_tli))
@@ -234,8 +269,8 @@ start_watching_timeline(TimeLineID tli)
 }
 
 /*
- * A standby that archives would send the segment in which a timeline ended as if it were whole,
- * when it is to be removed (see archive_status.c).
+ * Mark the last segment of each earlier timeline as archived.  Otherwise a standby that archives
+ * would send that incomplete segment as a complete one before removing it (see archive_status.c).
  */
 static void
 mark_timeline_end_segments_done(void)
@@ -263,7 +298,10 @@ wal_file_exists(const char *name)
 	return access(path, F_OK) == 0;
 }
 
-/* The begin of the first segment that waits for the archiver, or of the one that is written. */
+/*
+ * Return the start LSN of the oldest segment that is ready for archiving, or of the current
+ * segment.
+ */
 static XLogRecPtr
 oldest_unarchived_lsn(void)
 {
@@ -276,9 +314,11 @@ oldest_unarchived_lsn(void)
 }
 
 /*
- * The last segment of the timeline before, as PostgreSQL archives it: under another name, for
- * people who want to recover that timeline alone.  One that began in the same segment keeps its
- * name, as other members may need the file (P8).
+ * Rename the last segment of the previous timeline to .partial and queue it for archiving, as
+ * PostgreSQL does at promotion.  It is useful only for recovering that timeline alone.
+ *
+ * Does nothing if the previous timeline also started in that segment, because other members may
+ * need the file under its original name (rule P8).
  */
 static void
 queue_partial_segment(void)
@@ -313,6 +353,7 @@ is_in_hole(XLogRecPtr lsn)
 	return watch.archived.hole_from <= lsn && lsn < watch.archived.hole_to;
 }
 
+/* Return true if the status file refers to the backup history file of a member's clone. */
 static bool
 is_member_clone_backup(const char *status_file)
 {
@@ -324,9 +365,12 @@ is_member_clone_backup(const char *status_file)
 }
 
 /*
- * A backup that was made behind a hole needs nothing of it.  PostgreSQL notes those that are made
- * on the primary, as most tools do.  That of a standby leaves no trace, so check_archive.c says
- * what to type after it.
+ * Return true if a base backup has started at or after the LSN.  Such a backup needs no earlier
+ * WAL.
+ *
+ * We look for backup history files, which PostgreSQL writes only for backups of the primary; most
+ * tools make those.  A backup of a standby leaves no trace, so check_archive.c tells the user what
+ * to run after one.
  */
 static bool
 was_backed_up_since(XLogRecPtr lsn)
@@ -351,7 +395,11 @@ was_backed_up_since(XLogRecPtr lsn)
 	return found;
 }
 
-/* Asks the other members for that segment, now and then, if it is not here. */
+/*
+ * Try to archive the missing segment that starts at "begin", fetching it from another member if
+ * necessary.  Failed fetches are rate-limited using *fetch_failed_at.  Returns true once the
+ * segment is archived.
+ */
 static bool
 repair_hole_segment(XLogRecPtr begin, uint64 *fetch_failed_at)
 {
@@ -373,15 +421,21 @@ repair_hole_segment(XLogRecPtr begin, uint64 *fetch_failed_at)
 			*fetch_failed_at = now;
 	}
 
-	/* The others keep the rest of the hole (advance_archived_lsn). */
+	/*
+	 * While we make progress, the other members retain the rest of the hole (see
+	 * advance_archived_lsn()).
+	 */
 	if (mark != PGQ_ARCHIVE_STATUS_NONE)
 		watch.repair_progress_at = now;
 	return mark == PGQ_ARCHIVE_STATUS_DONE;
 }
 
 /*
- * One segment after the other: the archiver gets the next one when it has sent the last.  From both
- * ends, as there is one range for all holes: what nobody has must not keep a later hole open.
+ * Shrink the hole in the archive by archiving its segments one at a time.  Returns true if it
+ * shrank.
+ *
+ * We work from both ends because a single range covers all holes.  A segment that no member has
+ * must not prevent the repair of a later hole.
  */
 static bool
 repair_archive_hole(void)
@@ -408,6 +462,11 @@ hash_string_or_null(const char *text)
 	return text == NULL ? 0 : hash_bytes((const unsigned char *) text, (int) strlen(text));
 }
 
+/*
+ * Return a nonzero hash that identifies the archive, computed from archive_command, archive_library
+ * and the library's archive_directory setting.  Returns 0 if neither a command nor a library is
+ * set.
+ */
 uint32
 pgq_archive_command_hash(void)
 {
@@ -415,20 +474,24 @@ pgq_archive_command_hash(void)
 
 	if (XLogArchiveCommand[0] == '\0' && XLogArchiveLibrary[0] == '\0')
 		return 0;
-	/* as basic_archive has it */
+	/* This setting name follows the convention of basic_archive. */
 	snprintf(directory, sizeof(directory), "%s.archive_directory", XLogArchiveLibrary);
 	return Max(hash_combine(hash_combine(hash_string_or_null(XLogArchiveCommand), hash_string_or_null(XLogArchiveLibrary)),
 							hash_string_or_null(GetConfigOption(directory, true, false))), 1);
 }
 
-/* Older backups need WAL of both archives, unless the one before gets it again. */
+/*
+ * Record that WAL now goes to a different archive, so that older backups need both archives.  If
+ * the setting reverts to the previous archive before the new one has received a segment, cancel the
+ * record.
+ */
 static void
 record_archive_move(uint32 archive)
 {
 	PgqArchiveProgress *archived = &watch.archived;
 	bool		unused;
 
-	(void) advance_archived_lsn();	/* with the command before */
+	(void) advance_archived_lsn();	/* count what the previous command has archived */
 	unused = archived->moved_lsn != InvalidXLogRecPtr && archived->lsn <= archived->moved_lsn;
 	if (unused && archive == archived->prev_command_hash)
 		archived->moved_lsn = InvalidXLogRecPtr;
@@ -441,8 +504,11 @@ record_archive_move(uint32 archive)
 }
 
 /*
- * Another command may lead to another archive.  A recovery to a timeline that is named by its
- * number asks for the history file of that timeline, which was archived when the timeline began.
+ * Detect a change of the archive command, which may mean a different archive.  Returns true if the
+ * stored hash has changed.
+ *
+ * After a change, archive the current timeline's history file again.  A recovery to an explicit
+ * target timeline needs that file, and it was archived only when the timeline started.
  */
 static bool
 handle_archive_command_change(void)
@@ -463,6 +529,10 @@ handle_archive_command_change(void)
 	return true;
 }
 
+/*
+ * Forget a hole or a change of archive once a later base backup exists.  Returns true if either was
+ * cleared.
+ */
 static bool
 clear_gaps_after_backup(void)
 {
@@ -483,11 +553,15 @@ clear_gaps_after_backup(void)
 	return incomplete || moved;
 }
 
-/* Has the archiver got on? */
+/*
+ * Advance the archived LSN past the segments that the archiver has finished.  Returns true if it
+ * moved.
+ */
 static bool
 advance_archived_lsn(void)
 {
-	XLogRecPtr	flushed = GetFlushRecPtr(NULL); /* first: what is whole by now has its mark */
+	XLogRecPtr	flushed = GetFlushRecPtr(NULL);	/* read first: segments complete by now have a
+												 * status file */
 	XLogRecPtr	before = watch.archived.lsn;
 	XLogSegNo	segno;
 	char		name[MAXFNAMELEN];
@@ -497,7 +571,10 @@ advance_archived_lsn(void)
 	{
 		PgqArchiveStatus mark = pgq_archive_get_file_status(name);
 
-		/* without a mark and a file: removed, which is done to what is in the archive */
+		/*
+		 * A segment with neither a status file nor a WAL file was removed, which implies that it
+		 * was archived.
+		 */
 		if (mark == PGQ_ARCHIVE_STATUS_READY || (mark == PGQ_ARCHIVE_STATUS_NONE && wal_file_exists(name)))
 			break;
 		if (mark == PGQ_ARCHIVE_STATUS_NONE && is_in_hole(segno * wal_segment_size) &&
@@ -509,7 +586,10 @@ advance_archived_lsn(void)
 	return watch.archived.lsn != before;
 }
 
-/* Is the archive known to have all of them now? */
+/*
+ * Queue the missing history files for archiving, newest first and one per call.  Returns true when
+ * the last of them has just been archived.
+ */
 static bool
 archive_history_files(void)
 {
@@ -541,7 +621,10 @@ fetch_fresh_archiver_stats(void)
 	return pgstat_fetch_stat_archiver();
 }
 
-/* False when there is nothing to send. */
+/*
+ * Queue the history file of a timeline for archiving.  Returns false if there is nothing to
+ * archive.
+ */
 static bool
 queue_history_file(TimeLineID tli)
 {
@@ -559,11 +642,15 @@ queue_history_file(TimeLineID tli)
 }
 
 /*
- * An earlier history file that the archive refuses, while it takes other files, is there with other
- * contents: sent by a leader of version 1.0, or by one that an operator has forced the cluster to
- * go on without.  So is one that is sent again, if the archive takes no file twice.  The archiver
- * would try it for ever, before any segment.  So it is taken back until something else has gone
- * through, and given up after some rounds.
+ * Handle archiver failures for the queued history file.  Returns true if we should stop trying and
+ * assume that the archive has the file.
+ *
+ * If the archive rejects an older history file but accepts other files, it already has that file
+ * with different contents.  The file came from a leader running release 1.0, or from a leader that
+ * an operator has forced out.  A resent file is rejected too if the archive never overwrites files.
+ *
+ * The archiver would retry the file forever, ahead of all segments.  So we dequeue it until another
+ * file has been archived, and give up after REFUSALS_MAX rounds.
  */
 static bool
 give_up_on_refused_history(const char *name)
@@ -581,7 +668,7 @@ give_up_on_refused_history(const char *name)
 		if (!others_archived && now < watch.withdrawn_at + HISTORY_RETRY_US)
 			return false;
 		if (!others_archived)
-			watch.refusals--;	/* that time it was not for this file alone */
+			watch.refusals--;	/* nothing else was archived either, so do not count this failure */
 		watch.withdrawn_at = 0;
 		watch.failed_count_at_queue = archiver->failed_count;
 		pgq_archive_set_file_status(name, PGQ_ARCHIVE_STATUS_READY);

@@ -1,9 +1,9 @@
 /*
  * autoconf.c
- *	  Sets one setting in postgresql.auto.conf, as ALTER SYSTEM does, from a process that has
- *	  no transaction.
+ *	  Set one value in postgresql.auto.conf from the quorum worker.
  *
- * It neither decides what is set nor makes the server read it.
+ * This does the work of ALTER SYSTEM in a process that has no transaction and must not block.  It
+ * uses AutoFileLock, as ALTER SYSTEM does.
  */
 #include "postgres.h"
 
@@ -18,6 +18,13 @@
 
 #define ERROR_LOG_INTERVAL_US	(60 * UINT64CONST(1000000))
 
+/*
+ * Write a setting to postgresql.auto.conf, unless the file already has that value.  Returns true if
+ * the file has the value afterwards; the caller must then trigger a reload.
+ *
+ * Never raises an error or waits for a lock.  If the result is false, the caller should retry
+ * later.  Errors are logged, with a rate limit.
+ */
 bool
 pgq_autoconf_set_value(const char *name, const char *value)
 {
@@ -26,11 +33,14 @@ pgq_autoconf_set_value(const char *name, const char *value)
 	MemoryContext scratch;
 	volatile bool done = false;
 
-	/* an error gives every lock back, also the one that keeps the log from growing */
+	/*
+	 * Error cleanup would release all LWLocks, including the WALWriteLock that we hold during a
+	 * handover.
+	 */
 	if (pgq_wal_writes_are_blocked())
 		return false;
 
-	/* an ALTER SYSTEM is under way: rather come back than stop the worker */
+	/* If an ALTER SYSTEM is in progress, retry later rather than block the quorum worker. */
 	if (!LWLockConditionalAcquire(AutoFileLock, LW_EXCLUSIVE))
 		return false;
 

@@ -1,11 +1,13 @@
 /*
  * degradation.c
- *	  What clients would miss with this server as their leader, as facts for the core.
+ *	  Report local health problems to the consensus state machine.
  *
- * The core holds it against what other members say of themselves.  So a standby doubts itself
- * soon, and a leader late: what is wrong everywhere shows on the others first, and moves nobody.
+ * The problems are those that clients would suffer if this server were the leader.  The state
+ * machine compares them with what the other members report.  A standby reports a problem sooner
+ * than a leader does, so a problem that affects all members shows on the standbys first and causes
+ * no handover.
  *
- * Rules: G2, G7, E14, H293.
+ * Runs in the quorum worker.  Implements rules G2, G7 and E14; see also hazard H293.
  */
 #include "postgres.h"
 
@@ -18,19 +20,28 @@
 #include "wal/wal_write_block.h"
 #include "worker.h"
 
-/* Nobody reads the log, or a session gets no answer: for so long on a leader, and on a standby. */
+/* How long the server log must be blocked before a leader, or a standby, reports it. */
 #define LOG_BLOCKED_LEADER_US		UINT64CONST(5000000)
 #define LOG_BLOCKED_STANDBY_US	UINT64CONST(1000000)
 
-/* A line that loses packets, or a host that is short of processors, brings nothing for a second. */
+/*
+ * How long replication to the quorum must make no progress before we report it.  Packet loss or CPU
+ * starvation can easily cause a pause of one second.
+ */
 #define REPLICATION_STALL_US			UINT64CONST(3000000)
 
-/* So much WAL takes a second or so to replay. */
+/*
+ * A standby with more unreplayed WAL than this reports replay lag.  It takes about a second to
+ * replay.
+ */
 #define REPLAY_LAG_MAX_BYTES		(UINT64CONST(128) * 1024 * 1024)
 
 /*
- * G2.  Walsenders tell what has arrived, and so does the ledger by which commits wait: what members
- * say by the quorum port may come on a way that lets only small messages through.
+ * Return true if the quorum lacks flushed WAL and has made no progress for REPLICATION_STALL_US
+ * (rule G2).
+ *
+ * We use the walsenders' positions, as the commit wait does.  Heartbeat replies would be
+ * misleading, because a faulty network path may let small messages through but no WAL.
  */
 static bool
 quorum_replication_is_stalled(void)
@@ -40,7 +51,10 @@ quorum_replication_is_stalled(void)
 	uint64		now = pgq_now_mono();
 	XLogRecPtr	replicated = pgq_ledger_held();
 
-	/* the member that was ahead is lost: what the others get from here on is progress */
+	/*
+	 * The most advanced member was lost.  Measure progress from the position of the remaining
+	 * members.
+	 */
 	if (replicated != InvalidXLogRecPtr && replicated < best)
 		best = replicated;
 	if (replicated > best || replicated >= GetFlushRecPtr(NULL) || pgq_wal_writes_are_blocked())
@@ -54,6 +68,7 @@ quorum_replication_is_stalled(void)
 	return now - since >= REPLICATION_STALL_US;
 }
 
+/* Return the QUORUM_DEGRADED_* flags that apply to this server. */
 static QuorumDegradation
 collect_health_problems(const QuorumFacts *facts)
 {
@@ -75,7 +90,10 @@ collect_health_problems(const QuorumFacts *facts)
 	return problems;
 }
 
-/* Whom this server could not follow, as it has tried (trial.c); no lock, as above. */
+/*
+ * Add the members from which the last connection probe could not stream (see connection_probe.c).
+ * We read without the lock; a concurrent update is picked up by the next call.
+ */
 static void
 add_stream_probe_failures(QuorumFacts *facts)
 {
@@ -88,7 +106,10 @@ add_stream_probe_failures(QuorumFacts *facts)
 	}
 }
 
-/* Its leader shows it on its page: the log of this server may be far away. */
+/*
+ * Add the reason why this standby is not streaming.  The leader shows it on its status page, since
+ * this server's log may be hard for the operator to reach.
+ */
 static void
 add_stream_error(QuorumFacts *facts)
 {
@@ -99,6 +120,10 @@ add_stream_error(QuorumFacts *facts)
 	SpinLockRelease(&pgq_shared->stream_mutex);
 }
 
+/*
+ * Add this server's health problems to the facts.  Call after pgq_local_state_collect_facts(),
+ * whose results it uses.
+ */
 void
 pgq_degradation_collect_facts(QuorumFacts *facts)
 {

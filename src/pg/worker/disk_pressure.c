@@ -1,13 +1,17 @@
 /*
  * disk_pressure.c
- *	  Is there so little room that this server had better not lead?
+ *	  Decide whether free disk space is so low that this server should not be the leader.
  *
- * A hand-over for want of space (G3) ends all sessions.  What the temporary files of a query hold
- * is free as soon as that query ends, so they are no reason for one: their largest user is
- * cancelled instead.  It would run into the full disk anyway, and with it whoever writes WAL.
+ * A handover for lack of space (rule G3) terminates all sessions.  Temporary files do not justify
+ * that, because their space is freed when the query ends.  Instead we cancel the query that uses
+ * the most temporary space.  It would run into the full disk anyway, and so would every process
+ * that writes WAL.
  *
- * Nor does the term go round and round: a server that has handed its term over does not do so again
- * for want of space for some minutes.  It has that in its history, also after a restart.
+ * To keep the leadership from circulating, a server that has handed over does not do so again for
+ * lack of space for ten minutes.  The time comes from the event history, so it survives the
+ * restart.
+ *
+ * Runs in the quorum worker.
  */
 #include "postgres.h"
 
@@ -30,21 +34,24 @@
 #include "wal/wal_space.h"
 #include "worker.h"
 
-#define CHECK_INTERVAL_US		INT64CONST(1000000) /* how often the file systems are asked */
-#define HANDOVER_COOLDOWN_US			(600 * USECS_PER_SEC)	/* between two hand-overs */
-#define CANCELS_MAX		3		/* then the session is ended */
-#define SIGNALS_MAX		10		/* then its files count like others */
+#define CHECK_INTERVAL_US		INT64CONST(1000000)	/* how often to check the free space */
+#define HANDOVER_COOLDOWN_US			(600 * USECS_PER_SEC)	/* minimum time between two
+																 * handovers */
+#define CANCELS_MAX		3		/* cancel this often, then terminate the session */
+#define SIGNALS_MAX		10		/* after this many signals, count its files as used space */
 #define OWNERS_MAX		64
-#define STANDBY_FACTOR	2		/* only who has more room than the leader takes over */
+#define STANDBY_FACTOR	2		/* a standby needs this multiple of the leader's free space limit */
 #define MB				(1024 * 1024)
 
 typedef struct TempFileOwner
 {
 	pid_t		pid;
-	int64		bytes;			/* of its temporary files */
+	int64		bytes;			/* disk usage of the process's temporary files */
 } TempFileOwner;
 
-/* What is temporary on the file system of the data. */
+/*
+ * Disk usage of the temporary files on the data directory's file system, in total and by process.
+ */
 typedef struct TempFileUsage
 {
 	dev_t		device;
@@ -53,9 +60,12 @@ typedef struct TempFileUsage
 	TempFileOwner		owners[OWNERS_MAX];
 } TempFileUsage;
 
-/* ---- temporary files ------------------------------------------------------------------------ */
+/* ---- temporary files ---- */
 
-/* More users than there is room for are counted together with the last one. */
+/*
+ * Return the entry for a process, adding one if necessary.  If the array is full, use the last
+ * entry.
+ */
 static TempFileOwner *
 find_or_add_owner(TempFileUsage *usage, pid_t pid)
 {
@@ -69,7 +79,10 @@ find_or_add_owner(TempFileUsage *usage, pid_t pid)
 	return &usage->owners[usage->count - 1];
 }
 
-/* Files of one process; those that parallel workers share lie in a directory. */
+/*
+ * Return the disk usage of a temporary file, or of a directory of files shared by parallel workers.
+ * Returns 0 if the path is not on the given device.
+ */
 static int64
 temp_file_disk_bytes(const char *path, dev_t device)
 {
@@ -95,6 +108,9 @@ temp_file_disk_bytes(const char *path, dev_t device)
 	return size;
 }
 
+/*
+ * Add the files in one pgsql_tmp directory to the totals.  The file name contains the owner's PID.
+ */
 static void
 scan_temp_directory(TempFileUsage *usage, const char *path)
 {
@@ -118,6 +134,7 @@ scan_temp_directory(TempFileUsage *usage, const char *path)
 		closedir(directory);
 }
 
+/* Measure the temporary files of all tablespaces that are on the data directory's file system. */
 static void
 collect_temp_file_usage(TempFileUsage *usage)
 {
@@ -146,8 +163,12 @@ collect_temp_file_usage(TempFileUsage *usage)
 }
 
 /*
- * False: nobody can be ended, or that has not helped.  A session that does nothing, and has a
- * cursor WITH HOLD for example, cannot be cancelled: a hand-over would end it as well.
+ * Cancel the query of the backend that uses the most temporary space.  If repeated cancels have no
+ * effect, terminate the session.  Returns false if there is no such backend, or if signaling it has
+ * not helped.
+ *
+ * Termination is needed for an idle session, for example one with a WITH HOLD cursor.  A handover
+ * would terminate that session as well.
  */
 static bool
 cancel_largest_temp_file_owner(const TempFileUsage *usage)
@@ -183,8 +204,12 @@ cancel_largest_temp_file_owner(const TempFileUsage *usage)
 }
 
 /*
- * With what ends with the queries of this moment.  They are only cancelled when there is really no
- * room: the limit also rises with what is written, to gigabytes.
+ * Return the free space in the data directory.  If it is near or below "limit", count temporary
+ * files as free, since they vanish when their queries end.
+ *
+ * As a side effect, cancel the largest user of temporary files if they push the free space below
+ * quorum.min_free_space.  We do not cancel at "limit", which grows with the write rate and can
+ * reach gigabytes.
  */
 static int64
 free_space_ignoring_temp_files(int64 limit)
@@ -201,8 +226,9 @@ free_space_ignoring_temp_files(int64 limit)
 	return free_bytes + usage.bytes;
 }
 
-/* ---- an earlier hand-over ----------------------------------------------------------------- */
+/* ---- previous handovers ---- */
 
+/* Callback for pgq_history_read(): store the time of the latest handover in *arg. */
 static void
 track_latest_handover(const PgqHistoryEntry *entry, void *arg)
 {
@@ -212,7 +238,10 @@ track_latest_handover(const PgqHistoryEntry *entry, void *arg)
 		*at = Max(*at, entry->at);
 }
 
-/* A history that cannot be read must not end this process, which answers for the lease. */
+/*
+ * Return true if the event history shows a handover within HANDOVER_COOLDOWN_US.  Errors from
+ * reading the history are ignored, because they must not terminate the quorum worker.
+ */
 static bool
 handed_over_recently(void)
 {
@@ -233,7 +262,7 @@ handed_over_recently(void)
 	return at != 0 && at <= now && now - at < HANDOVER_COOLDOWN_US;
 }
 
-/* ---- together ---------------------------------------------------------------------------- */
+/* ---- free space check ---- */
 
 static bool
 wal_is_on_other_file_system(void)
@@ -244,7 +273,10 @@ wal_is_on_other_file_system(void)
 	return stat(".", &data) == 0 && stat(XLOGDIR, &wal) == 0 && data.st_dev != wal.st_dev;
 }
 
-/* A quarter more before it is enough again: no to and fro at the edge. */
+/*
+ * Return true if the free space for data or WAL is below the handover limit, and log changes of
+ * that state.  To avoid flapping, the state is cleared only at 25% above the limit.
+ */
 static bool
 free_space_is_below_limit(void)
 {
@@ -278,6 +310,10 @@ free_space_is_below_limit(void)
 	return low;
 }
 
+/*
+ * Return true if this server should report low disk space to the consensus state machine.  A leader
+ * that has recently handed over does not report it.  The result is cached for CHECK_INTERVAL_US.
+ */
 bool
 pgq_disk_space_is_low(void)
 {

@@ -1,23 +1,21 @@
 /*
  * health_probe.c
- *	  Opens a session to this server now and then: does it still let clients in?
+ *	  Connect to the local server periodically to verify that it accepts sessions.
  *
- * A server may refuse every new session while its postmaster, its WAL and the sessions that it has
- * are well: its host lets it make no more processes, or systemd-logind has removed its shared
- * memory when its owner logged out.  Only a session shows that.
+ * A server can reject every new session while its postmaster, WAL and existing sessions are fine.
+ * For example, the host may have reached its process limit, or systemd-logind may have removed
+ * shared memory when the owner logged out.  Only a new session reveals this (rule G4, hazard H271).
  *
- * Each costs a process, as much as a hundred heartbeats.  So a server is asked every few seconds,
- * and no line of its log tells of that (health_session.c).
+ * A probe costs a process, about as much as a hundred heartbeats, so we probe only every few
+ * seconds.  Probes leave no lines in the server log (see health_session.c).
  *
- * One at a time, through its Unix socket, and no longer than until the server asks for a password
- * or is ready for queries.  Who may enter how is for pg_hba.conf to say: a way that is refused
- * there is not tried again for an hour, as each refusal is a line in the server log.
+ * The quorum worker runs one nonblocking probe at a time over the Unix socket.  The probe succeeds
+ * when the server asks for a password or is ready for queries.  If pg_hba.conf rejects a connection
+ * method, we use the next method for up to an hour, because each rejection is logged.
  *
- * What counts is a refusal for which this server alone can be blamed.  Too many connections, a
- * role or a database that is missing, a table of locks that is full, a server that starts: another
- * leader would do the same.
- *
- * Rules: G4, H271.
+ * Only failures that are specific to this server count.  Too many connections, a missing role or
+ * database, a full lock table, or a server that is starting up would affect another leader in the
+ * same way.
  */
 #include "postgres.h"
 
@@ -37,47 +35,61 @@
 #include "worker.h"
 
 #define PROBE_INTERVAL_US		UINT64CONST(10000000)
-#define RETRY_INTERVAL_US		UINT64CONST(1000000)	/* after a refusal, and while the server starts */
-#define PROBE_TIMEOUT_US		UINT64CONST(10000000)	/* a slow server refuses nobody */
-#define LEADER_UNRESPONSIVE_US		UINT64CONST(15000000)	/* no session has got an answer: of a leader, ... */
-#define STANDBY_UNRESPONSIVE_US		UINT64CONST(2000000)	/* ... and of a standby, which nobody misses */
+#define RETRY_INTERVAL_US		UINT64CONST(1000000)	/* used after a refusal, and while the
+														 * server starts */
+#define PROBE_TIMEOUT_US		UINT64CONST(10000000)	/* generous, because a slow server is not a
+														 * failed one */
+#define LEADER_UNRESPONSIVE_US		UINT64CONST(15000000)	/* a leader is unresponsive after this
+															 * long */
+#define STANDBY_UNRESPONSIVE_US		UINT64CONST(2000000)	/* a standby is unresponsive after this
+															 * long */
+
+/* How often to return to the first connection method. */
 #define METHOD_RESET_US			UINT64CONST(3600000000)
 #define REFUSALS_MAX		3
 
-/* From the one that touches least to the one that nobody can forbid. */
+/*
+ * Connection methods in the order tried, from the least intrusive to the one that pg_hba.conf
+ * cannot reject.
+ */
 typedef enum ProbeMethod
 {
-	METHOD_REPLICATION,			/* no database, and so no trigger on logins */
+	METHOD_REPLICATION,			/* needs no database, and so fires no login trigger */
 	METHOD_DATABASE,
-	METHOD_SSL_REQUEST					/* asks for encryption: a process answers, and looks at nothing */
+	METHOD_SSL_REQUEST			/* SSLRequest only: a backend is forked and replies before
+								 * authentication */
 } ProbeMethod;
 
 typedef enum ProbeResult
 {
-	RESULT_PENDING,				/* not yet */
+	RESULT_PENDING,				/* no complete response yet */
 	RESULT_ACCEPTED,
-	RESULT_NOT_AUTHORIZED,			/* for this role in this way */
-	RESULT_INCONCLUSIVE,				/* says nothing about this server */
-	RESULT_TIMEOUT,				/* for as long as anybody would wait */
+	RESULT_NOT_AUTHORIZED,		/* this role may not connect with this method */
+	RESULT_INCONCLUSIVE,		/* a failure that says nothing about this server's health */
+	RESULT_TIMEOUT,				/* no response within PROBE_TIMEOUT_US */
 	RESULT_REFUSED
 } ProbeResult;
 
-/* That of the system's user, mostly a superuser; empty = the user has no name. */
+/*
+ * Role to connect as: the name of the server's OS user, usually a superuser.  Empty if it has no
+ * name.
+ */
 static char probe_role[NAMEDATALEN];
 
 static struct
 {
-	int			sock;			/* -1: no session is under way */
+	int			sock;			/* -1 if no probe is in progress */
 	uint64		started_at;
 	uint64		next_at;
 	ProbeMethod			method;
 	uint64		method_reset_at;
-	char		buffer[4096];		/* what the server said, and was not understood yet */
+	char		buffer[4096];	/* received bytes that are not yet parsed */
 	size_t		length;
 	char		reason[QUORUM_REASON_SIZE];
-	int			refusals;		/* in a row */
-	uint64		timed_out_since;	/* the first of those in a row that got no answer; 0 = they do */
-	bool		has_succeeded;		/* once, since this server started */
+	int			refusals;		/* number of consecutive refusals */
+	uint64		timed_out_since;	/* start of the first of consecutive timed-out probes; 0 if the
+									 * last did not time out */
+	bool		has_succeeded;	/* a probe has succeeded since the worker started */
 }			probe = {.sock = -1};
 
 static void start_probe(uint64 now);
@@ -88,7 +100,10 @@ static ProbeResult classify_error_response(const char *fields, size_t length);
 static void finish_probe(ProbeResult result, uint64 now);
 static void maybe_restart_standby(void);
 
-/* Asking for the name may take a while where a directory service knows it. */
+/*
+ * Look up the OS user name to connect as.  Called at postmaster start rather than in the quorum
+ * worker, because the lookup can block on a directory service.
+ */
 void
 pgq_health_probe_init(void)
 {
@@ -97,6 +112,10 @@ pgq_health_probe_init(void)
 	strlcpy(probe_role, owner != NULL ? owner->pw_name : "", sizeof(probe_role));
 }
 
+/*
+ * Start a probe if one is due, and process any response.  Returns true if the server has refused at
+ * least REFUSALS_MAX probes in a row for a reason specific to it.  Never blocks.
+ */
 bool
 pgq_health_probe_poll_failure(void)
 {
@@ -117,8 +136,11 @@ pgq_health_probe_poll_failure(void)
 }
 
 /*
- * A standby that has to wait for one session does not offer itself.  A leader gives up only when
- * several have waited and nobody else was let in either: else it is slow, or busy.
+ * Return true if new sessions get no response, so that this server should not be the leader.
+ *
+ * A standby reports this as soon as one probe is slow or refused.  A leader reports it only after
+ * probes have timed out for LEADER_UNRESPONSIVE_US and no client has obtained a session in that
+ * time; otherwise it is merely slow or busy.
  */
 bool
 pgq_health_probe_is_unresponsive(bool is_leader)
@@ -134,6 +156,7 @@ pgq_health_probe_is_unresponsive(bool is_leader)
 		pg_atomic_read_u64(&pgq_health_shared->last_session_at) < since;
 }
 
+/* Connect to the local Unix socket and send the startup packet, without blocking. */
 static void
 start_probe(uint64 now)
 {
@@ -151,7 +174,10 @@ start_probe(uint64 now)
 	probe.started_at = now;
 	probe.length = 0;
 
-	/* the first one; it may be quoted, or in the abstract namespace: then nobody is asked */
+	/*
+	 * Use the first socket directory.  Skip the probe if that is quoted or in the abstract
+	 * namespace.
+	 */
 	if (directories[0] != '/' ||
 		snprintf(address.sun_path, sizeof(address.sun_path), "%.*s/.s.PGSQL.%d",
 				 (int) strcspn(directories, ", "), directories, PostPortNumber) >=
@@ -162,17 +188,23 @@ start_probe(uint64 now)
 	if (probe.sock < 0)
 		return;
 
-	/* a queue that is full is the business of local_state.c: the postmaster hangs */
+	/* A full listen queue means that the postmaster hangs, which local_state.c detects. */
 	if (connect(probe.sock, (struct sockaddr *) &address, sizeof(address)) != 0)
 		finish_probe(RESULT_INCONCLUSIVE, now);
 	else
 	{
-		/* a server that has refused and closed meanwhile has said why: that can still be read */
+		/*
+		 * Ignore errors: if the server has already closed the connection, we can still read its
+		 * reason.
+		 */
 		(void) send(probe.sock, request, length, MSG_NOSIGNAL);
 	}
 }
 
-/* Length, code, then names and values, and an empty name. */
+/*
+ * Build the startup packet or SSLRequest for the current method, and return its length.  The format
+ * is length, protocol code, and for a startup packet name/value pairs that end with an empty name.
+ */
 static size_t
 build_startup_packet(char *request, size_t size)
 {
@@ -199,6 +231,7 @@ build_startup_packet(char *request, size_t size)
 	return length;
 }
 
+/* Read and parse what the server has sent.  Returns RESULT_PENDING if more data is needed. */
 static ProbeResult
 read_response(void)
 {
@@ -212,7 +245,7 @@ read_response(void)
 			return RESULT_PENDING;
 		if (got <= 0)
 		{
-			/* it ended without a word, or in the middle of one */
+			/* The server closed the connection without sending a complete response. */
 			strlcpy(probe.reason, "no answer", sizeof(probe.reason));
 			return RESULT_REFUSED;
 		}
@@ -225,6 +258,9 @@ read_response(void)
 	}
 }
 
+/*
+ * Parse the complete protocol messages in the buffer.  Returns RESULT_PENDING if none is decisive.
+ */
 static ProbeResult
 parse_response(void)
 {
@@ -241,7 +277,7 @@ parse_response(void)
 		memcpy(&length, message + 1, 4);
 		length = pg_ntoh32(length);
 
-		/* a postmaster that cannot make a process says so in words alone */
+		/* If fork() fails, the postmaster sends 'E' and plain text, without a length word. */
 		if (message[0] == 'E' && length > 0xFFFFFF)
 		{
 			snprintf(probe.reason, sizeof(probe.reason), "%.*s", (int) (probe.length - at - 1),
@@ -259,7 +295,7 @@ parse_response(void)
 		{
 			memcpy(&code, message + 5, 4);
 			if (code != 0)
-				return RESULT_ACCEPTED;	/* it wants a password */
+				return RESULT_ACCEPTED;	/* the server asks for authentication */
 		}
 		if (message[0] == 'Z')
 			return RESULT_ACCEPTED;
@@ -269,7 +305,10 @@ parse_response(void)
 	return RESULT_PENDING;
 }
 
-/* Each field is a letter and a text with its end, and there is one more end. */
+/*
+ * Classify an ErrorResponse by its SQLSTATE, and save its message.  Each field is a type byte and a
+ * null-terminated string, and a zero byte ends the list.
+ */
 static ProbeResult
 classify_error_response(const char *fields, size_t length)
 {
@@ -289,19 +328,21 @@ classify_error_response(const char *fields, size_t length)
 			strlcpy(probe.reason, field + 1, sizeof(probe.reason));
 	}
 
-	/* authorization, a database that is missing or closed to this role */
+	/* Authorization failed, or the database is missing or closed to this role. */
 	if (strncmp(sqlstate, "28", 2) == 0 || strncmp(sqlstate, "3D", 2) == 0 ||
 		strncmp(sqlstate, "42", 2) == 0)
 		return RESULT_NOT_AUTHORIZED;
 
-	/* PostgreSQL says "out of shared memory" of this, too */
+	/*
+	 * A full lock table is also reported as "out of shared memory", but is not this server's fault.
+	 */
 	if (strncmp(sqlstate, "53", 2) == 0 && strcmp(file, "lock.c") == 0)
 	{
 		pgq_lock_table_request_report();
 		return RESULT_INCONCLUSIVE;
 	}
 
-	/* resources but for connections, and the system */
+	/* Insufficient resources other than too many connections, or a system error. */
 	if ((strncmp(sqlstate, "53", 2) == 0 && strcmp(sqlstate, "53300") != 0) ||
 		strncmp(sqlstate, "58", 2) == 0)
 		return RESULT_REFUSED;
@@ -309,8 +350,11 @@ classify_error_response(const char *fields, size_t length)
 }
 
 /*
- * A fault that is there from the start is no reason to give up: whoever resigns restarts in place,
- * and would do so again and again.
+ * Close the probe's connection, record the result, and schedule the next probe.  Logs when the
+ * server starts or stops refusing sessions.
+ *
+ * Refusals count only after a probe has succeeded.  A leader that resigns restarts in place, so a
+ * fault that exists from startup would cause a restart loop.
  */
 static void
 finish_probe(ProbeResult result, uint64 now)
@@ -355,7 +399,8 @@ finish_probe(ProbeResult result, uint64 now)
 }
 
 /*
- * It serves no readers, and would lead like this.  Not all at once: the leader needs their
+ * Restart a standby that refuses sessions, since it serves no readers and would be useless as a
+ * leader.  The restarts are staggered by node ID, because the leader needs the standbys'
  * acknowledgements.
  */
 static void

@@ -1,9 +1,9 @@
 /*
  * join.c
- *	  How a server becomes a member: by bootstrap, an invitation, or the operator's word.
+ *	  Make this server a member: by bootstrap, by invitation, or by the operator's confirmation.
  *
- * Runs in the worker.  What happens to the member set afterwards is the core's
- * business (quorum_membership.c).
+ * Runs in the quorum worker.  Later changes to the member set are handled by the consensus state
+ * machine (see quorum_membership.c).
  */
 #include "postgres.h"
 
@@ -20,9 +20,10 @@
 #include "preflight/preflight.h"
 #include "worker.h"
 
-static bool restart_requested;			/* the next life of this server is that of a member */
+static bool restart_requested;	/* we have requested a restart, after which this server is a
+								 * member */
 
-/* Always false. */
+/* Store an error in the bootstrap request.  Always returns false. */
 static bool
 set_bootstrap_error(PgqRequest *request, int sqlerrcode, const char *reason, const char *hint)
 {
@@ -32,6 +33,12 @@ set_bootstrap_error(PgqRequest *request, int sqlerrcode, const char *reason, con
 	return false;
 }
 
+/*
+ * Make this running primary the leader of a new one-member cluster, with its current timeline as
+ * the term.  Writes the state file and starts the consensus state machine.
+ *
+ * Returns false, with sqlerrcode, reason and hint set in the request, if that is not possible.
+ */
 bool
 pgq_join_start_bootstrap(PgqRequest *request)
 {
@@ -70,7 +77,7 @@ pgq_join_start_bootstrap(PgqRequest *request)
 								"the state of the new cluster could not be written",
 								"See the server log.");
 
-	/* From here on every restart is the restart of a member: as a standby (V7). */
+	/* From now on the server must always restart as a standby, like any member (hazard V7). */
 	pgq_restart_mark_standby();
 	pgq_restored_remove_marker();
 	pg_atomic_write_u64(&pgq_shared->fence_term, hard.term);
@@ -79,6 +86,10 @@ pgq_join_start_bootstrap(PgqRequest *request)
 	return true;
 }
 
+/*
+ * If the gate of the new cluster has opened, mark this server as a member and return true.  From
+ * then on, backends enforce the cluster's rules.
+ */
 bool
 pgq_join_try_finish_bootstrap(void)
 {
@@ -88,7 +99,10 @@ pgq_join_try_finish_bootstrap(void)
 	return true;
 }
 
-/* Why this server does not accept; NULL when it does.  buffer: QUORUM_REASON_SIZE bytes. */
+/*
+ * Return the reason why this server cannot accept the invitation, or NULL if it can.  The result
+ * may point to "buffer" (QUORUM_REASON_SIZE bytes).
+ */
 static const char *
 find_invitation_problem(const QuorumMessage *invite, char *buffer)
 {
@@ -108,7 +122,9 @@ find_invitation_problem(const QuorumMessage *invite, char *buffer)
 		return buffer;
 	}
 
-	/* H242: a member begins with a restart */
+	/*
+	 * Joining requires a restart, so make sure that the server would come up again (hazard H242).
+	 */
 	if (pgq_preflight_can_start(problem))
 		return NULL;
 	pgq_because(buffer, "the server could not start again: %s", problem);
@@ -126,6 +142,10 @@ send_invitation_refusal(const QuorumMessage *invite, const char *reason)
 	pgq_invitation_refuse(invite, reason, &anonymous);
 }
 
+/*
+ * Handle an invitation sent to a server that is not a member or has been removed.  Either refuse
+ * it, or write the state file and request an in-place restart as a member.
+ */
 void
 pgq_join_handle_invitation(const QuorumMessage *invite)
 {
@@ -137,7 +157,7 @@ pgq_join_handle_invitation(const QuorumMessage *invite)
 	if (restart_requested || !pgq_invitation_screen(invite, pgq_engine_running(), &hard))
 		return;
 
-	/* Who led when it was removed becomes a standby first. */
+	/* A server that was removed while it was the leader must become a standby first. */
 	if (pgq_engine_running() && !RecoveryInProgress())
 	{
 		pgq_log(PGQ_LOG_INVITATION, "invited as node %u, when this server is a standby",
@@ -145,7 +165,7 @@ pgq_join_handle_invitation(const QuorumMessage *invite)
 		return;
 	}
 
-	/* A member that was removed has ended before it is another one. */
+	/* A removed member must stop its state machine before it takes a new identity. */
 	if (pgq_engine_running())
 		pgq_engine_closing(QUORUM_CLOSING_SHUTDOWN);
 	was_member = hard.node_id != QUORUM_NO_NODE;
@@ -161,16 +181,25 @@ pgq_join_handle_invitation(const QuorumMessage *invite)
 		return;
 	}
 
-	/* A copied directory brings the story of the node it was copied from. */
+	/*
+	 * A copied data directory contains the event history of the source member; discard that below.
+	 */
 	restart_requested = true;
 	if (!was_member)
 		pgq_history_forget();
 	ereport(LOG, (errmsg("quorum: invited as node %u, joining", hard.node_id)));
 
-	/* The leader invites again; the member that boots answers. */
+	/*
+	 * We do not reply now.  The leader repeats the invitation, and we answer it after the restart.
+	 */
 	pgq_request_restart(PGQ_RESTART_FAST, "this server joins its cluster");
 }
 
+/*
+ * On a server that started as a foreign copy, check whether the operator has confirmed that its
+ * data is the member's own (rule F3).  If so, request an in-place restart as that member.  Called
+ * about once a second.
+ */
 void
 pgq_join_poll_operator_confirmation(void)
 {

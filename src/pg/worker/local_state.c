@@ -1,13 +1,15 @@
 /*
  * local_state.c
- *	  Reads the truth about the local PostgreSQL from shared memory.
+ *	  Collect the state of the local server (QuorumFacts) for the consensus state machine.
  *
- * No database connection, no waiting: it runs in the worker while recovery runs.
- * What the worker itself knows (promotion_failed, sync_ready) it fills in later.
+ * This runs in the quorum worker, also during recovery, so it uses no database connection and does
+ * not wait.  Facts that the worker itself tracks, such as promotion_failed and sync_ready, are
+ * filled in later by engine.c.
  *
- * Rules: S2 (the fence first, then the positions), P2 (what recovery will read counts, acknowledged
- * or not), V4 (a timeline of which no byte arrived is never claimed),
- * R5 (STARTING until the local log has been read to its end), S9.
+ * - The fence is read before the WAL positions (rule S2).
+ * - All WAL that recovery will read counts, whether or not it was acknowledged (rule P2).
+ * - A timeline from which no WAL has arrived is never claimed (hazard V4).
+ * - The phase is STARTING until the local WAL has been read to its end (rules R5 and S9).
  */
 #include "postgres.h"
 
@@ -36,23 +38,25 @@
 #include "wal/walsync.h"
 #include "worker.h"
 
-/* ---- Is this server still able to serve: does its flush move, do postmaster and recovery live? */
+/* ---- detecting a hung disk, postmaster or startup process ---- */
 
 /*
- * It tells; what follows from it is the core's business (G1, G3, G4).
+ * These checks only report.  The consensus state machine decides what to do (rules G1, G3 and G4).
  */
 
 /*
- * The postmaster is asked once a lease, but not more often than this; so many questions in a row
- * may stay without an answer.
+ * The postmaster and the startup process are checked once per lease duration, but not more often
+ * than this.  A process is considered hung after FAILED_CHECKS_MAX consecutive failed checks.
  */
 #define HANG_CHECK_INTERVAL_MIN_MS	1000
 #define FAILED_CHECKS_MAX		3
 
 /*
- * WAL waits to be flushed, the flush position stands still, and whoever flushes holds the
- * lock all the time: a disk that hangs.  WAL that nobody flushes is no sign of anything,
- * nor is a log that this worker holds itself.
+ * Return true if the WAL disk appears to hang: for a whole lease duration there has been unflushed
+ * WAL, the flush LSN has not moved, and WALWriteLock was always held.
+ *
+ * Unflushed WAL alone means nothing if no process is trying to flush it.  The check is also skipped
+ * while this worker itself blocks WAL writes.
  */
 static bool
 wal_flush_is_stalled(void)
@@ -79,12 +83,15 @@ wal_flush_is_stalled(void)
 }
 
 /*
- * H83.  The loop that takes connections also takes the requests of other processes: it clears their
- * flags in shared memory.  This request is one that every new walsender makes, and leads to
- * nothing while nobody stops the server.  Unlike a connection it needs neither an address nor a
- * new process, and leaves no line in a log of connections.
+ * Return true if the postmaster has ignored FAILED_CHECKS_MAX signals in a row (hazard H83).
  *
- * Questions are counted, not time: when the whole host stood still, nobody was asked meanwhile.
+ * The postmaster loop that accepts connections also clears the PMSignal flags in shared memory, so
+ * a flag that stays set shows that the loop is stuck.  We use the signal that every new walsender
+ * sends, which has no effect unless the server is shutting down.  Unlike a connection, it needs no
+ * address and no new process, and is not logged.
+ *
+ * We count checks rather than elapsed time, so that a pause of the whole host is not mistaken for a
+ * hang.
  */
 static bool
 postmaster_ignores_signals(void)
@@ -98,7 +105,10 @@ postmaster_ignores_signals(void)
 	if (signaled_at != 0 && now - signaled_at < interval)
 		return hung;
 
-	/* true = still there; whoever else made the same request is served by the next one */
+	/*
+	 * True means that the flag is still set.  This clears it, but we resend it, so no other
+	 * sender's request is lost.
+	 */
 	unanswered = signaled_at != 0 && CheckPostmasterSignal(PMSIGNAL_ADVANCE_STATE_MACHINE) ?
 		unanswered + 1 : 0;
 	SendPostmasterSignal(PMSIGNAL_ADVANCE_STATE_MACHINE);
@@ -115,7 +125,10 @@ postmaster_ignores_signals(void)
 	return unanswered >= FAILED_CHECKS_MAX;
 }
 
-/* A standby that lets nobody in helps itself (health_probe.c). */
+/*
+ * Return true if the postmaster hangs, or if this is a primary that refuses new sessions.  A
+ * standby that refuses sessions restarts itself instead (see health_probe.c).
+ */
 static bool
 postmaster_is_unresponsive(void)
 {
@@ -141,8 +154,8 @@ find_startup_process_pid(void)
 }
 
 /*
- * How often a process has been given the processor; 0 when it sleeps in a way that can be
- * interrupted.
+ * If the process is stopped or in uninterruptible sleep, return its number of context switches plus
+ * one, from /proc.  Otherwise return 0.
  */
 static uint64
 context_switches_if_blocked(pid_t pid)
@@ -170,9 +183,12 @@ context_switches_if_blocked(pid_t pid)
 }
 
 /*
- * H232.  Nobody is promoted without its startup process.  One that is stopped, or in a call of
- * the kernel that does not return, gets no turn on a processor between two looks, while one that
- * waits for WAL sleeps otherwise.  Looks are counted for the same reason as questions above.
+ * Return true if the startup process hangs, in which case this server cannot be promoted (hazard
+ * H232).
+ *
+ * A process that is stopped or stuck in a system call has no context switches between two checks.
+ * A process that merely waits for WAL is in an interruptible sleep.  We count checks rather than
+ * elapsed time, so that a pause of the whole host is not mistaken for a hang.
  */
 static bool
 startup_process_is_hung(void)
@@ -204,7 +220,7 @@ startup_process_is_hung(void)
 	return stuck_checks >= FAILED_CHECKS_MAX;
 }
 
-/* ---------------------------------------------------------------------------------------------- */
+/* ---- collecting the facts ---- */
 
 static TimeLineID get_newest_timeline_cached(const QuorumFacts *facts, const PgqStreamReport *report);
 static bool is_promotable_cached(const QuorumFacts *facts);
@@ -215,7 +231,11 @@ position_is_later(QuorumWalPos a, QuorumWalPos b)
 	return a.tli != b.tli ? a.tli > b.tli : a.lsn > b.lsn;
 }
 
-/* G6.  No lock: what has just changed is seen in the next moment, which is early enough. */
+/*
+ * Return true if a handover to a preferred member should wait, because of a rolling restart, a
+ * logical slot that would be lost, or a running base backup (rule G6).  We read without locks; a
+ * concurrent change is noticed by the next call.
+ */
 static bool
 switchover_would_disrupt_work(void)
 {
@@ -232,8 +252,11 @@ switchover_would_disrupt_work(void)
 }
 
 /*
- * W7: what was acknowledged counts at once, whatever a look at the disk says right now.  Nobody
- * waits for the replay of a late member, nor keeps WAL for it that it has.
+ * Fill in the facts about a standby's consistency and replay delay.
+ *
+ * A standby that has received or acknowledged WAL counts as consistent at once, whatever is on disk
+ * at the moment (rule W7).  A delayed standby reports its received position as replayed, so that no
+ * member waits for its replay or retains WAL that it already has.
  */
 static void
 collect_standby_wal_facts(QuorumFacts *facts, const PgqStreamReport *report)
@@ -249,8 +272,9 @@ collect_standby_wal_facts(QuorumFacts *facts, const PgqStreamReport *report)
 }
 
 /*
- * I1: a member that could serve a stream, and has WAL that fits the leader's.  PostgreSQL sends
- * what a walreceiver has brought, and that of a late member brings nothing.
+ * Return true if other members could stream from this standby (rule I1): it accepts replication
+ * connections, and its WAL matches the leader's.  A delayed standby does not qualify, because
+ * walsenders send what the walreceiver has received, and it does not use the walreceiver.
  */
 static bool
 can_cascade_wal(const QuorumFacts *facts)
@@ -260,6 +284,10 @@ can_cascade_wal(const QuorumFacts *facts)
 		pg_atomic_read_u32(&pgq_shared->rewind_begun) == 0;
 }
 
+/*
+ * Fill in *facts with the current state of the local server.  A memory barrier comes first, so that
+ * the WAL position covers everything acknowledged before the caller raised the fence (rule S2).
+ */
 void
 pgq_local_state_collect_facts(QuorumFacts *facts)
 {
@@ -267,7 +295,10 @@ pgq_local_state_collect_facts(QuorumFacts *facts)
 
 	memset(facts, 0, sizeof(*facts));
 	facts->slots = pgq_failover_slots_cached_hash();
-	/* S2: what was acknowledged before the fence is seen by the reads below */
+	/*
+	 * The reads below must see everything that was acknowledged before the fence was raised (rule
+	 * S2).
+	 */
 	pg_memory_barrier();
 	facts->fence_term = pg_atomic_read_u64(&pgq_shared->fence_term);
 
@@ -304,7 +335,10 @@ pgq_local_state_collect_facts(QuorumFacts *facts)
 		facts->consistent = true;
 	}
 
-	/* a stream that was told to go counts no more, even while its process ends */
+	/*
+	 * A walreceiver that was told to disconnect no longer counts as streaming, even if it is still
+	 * running.
+	 */
 	facts->streaming = report.connected && !report.must_disconnect && report.term == facts->fence_term;
 	if (facts->streaming && report.acking_term == report.term)
 	{
@@ -323,7 +357,9 @@ pgq_local_state_collect_facts(QuorumFacts *facts)
 	facts->postmaster_hangs = postmaster_is_unresponsive();
 	if (facts->phase != QUORUM_PHASE_PRIMARY && startup_process_is_hung())
 		facts->postmaster_hangs = true;
-	/* H241: nobody could connect to it as a leader, either */
+	/*
+	 * A standby in a smart shutdown would accept no connections as the leader either (hazard H241).
+	 */
 	if (facts->phase != QUORUM_PHASE_PRIMARY &&
 		pg_atomic_read_u32(&pgq_shared->smart_shutdown) != 0)
 		facts->postmaster_hangs = true;
@@ -334,8 +370,10 @@ pgq_local_state_collect_facts(QuorumFacts *facts)
 }
 
 /*
- * History files come and go with the walreceiver's doings and with promotions, so the
- * directory is read again when one of those moved, or when it has changed, which is asked once a
+ * Return the highest timeline that has a history file in pg_wal, and at least the current timeline.
+ *
+ * History files change through the walreceiver and through promotions.  We rescan the directory
+ * when the state of either has changed, or when the directory's mtime has, which we check once a
  * second.
  */
 static TimeLineID
@@ -343,13 +381,13 @@ get_newest_timeline_cached(const QuorumFacts *facts, const PgqStreamReport *repo
 {
 	static struct
 	{
-		TimeLineID	newest;		/* 0 = never looked */
+		TimeLineID	newest;		/* 0 if pg_wal has not been scanned yet */
 		QuorumPhase phase;
 		TimeLineID	position_tli;
 		pid_t		pid;
 		QuorumTerm	term;
 		TimeLineID	tli;
-		struct timespec mtime;	/* of pg_wal */
+		struct timespec mtime;	/* modification time of pg_wal */
 		uint64		checked_at;
 	}			cache;
 	struct stat st;
@@ -378,7 +416,10 @@ get_newest_timeline_cached(const QuorumFacts *facts, const PgqStreamReport *repo
 	return Max(cache.newest, facts->position.tli);
 }
 
-/* R17; the answer depends on nothing but these three. */
+/*
+ * Return true if this is a standby whose WAL is consistent with its newest timeline history (rule
+ * R17).  The result is cached, since it depends only on the WAL position and the newest timeline.
+ */
 static bool
 is_promotable_cached(const QuorumFacts *facts)
 {

@@ -1,12 +1,13 @@
 /*
  * lock_table.c
- *	  Names who holds most locks, when the table of locks is full and no new session gets in.
+ *	  Log which process holds the most locks when the lock table is full.
  *
- * Every role can fill it, and keep it full: advisory locks of a session outlive its transactions.
- * Another leader would have the same clients, so this is no reason to give up (health_probe.c).
+ * A full lock table makes every new session fail.  Any role can fill it and keep it full, because
+ * session-level advisory locks outlive transactions.  A new leader would have the same clients, so
+ * this is no reason for a failover (see health_probe.c).
  *
- * A million locks take some time to count, so that a background process does it: the worker answers
- * for the lease.
+ * Counting a million locks takes time, and the quorum worker must not block, so a separate
+ * background worker does it.
  */
 #include "postgres.h"
 
@@ -23,6 +24,10 @@
 
 #define MAX_LOCKS_HINT		"A higher max_locks_per_transaction makes room for more locks."
 
+/*
+ * Start a background worker that logs the largest lock holder, at most once per REPORT_INTERVAL_US.
+ * Called in the quorum worker.
+ */
 void
 pgq_lock_table_request_report(void)
 {
@@ -44,7 +49,11 @@ compare_locks_by_pid(const void *one, const void *other)
 	return (a > b) - (a < b);
 }
 
-/* Prepared transactions have no process, and replay has one that nobody may end. */
+/*
+ * Log a WARNING about the process that holds the most locks.  PID 0 stands for prepared
+ * transactions.  We suggest terminating the process only if it is a backend, and not the startup
+ * process, for example.
+ */
 static void
 log_top_lock_holder(int pid, int held, int total)
 {
@@ -67,6 +76,10 @@ log_top_lock_holder(int pid, int held, int total)
 				 errhint("To end its session type \"kill %d\" on this host. " MAX_LOCKS_HINT, pid)));
 }
 
+/*
+ * Main function of the background worker: find the process that holds the most locks, log it, and
+ * exit.
+ */
 void
 pgq_lock_table_main(Datum arg)
 {
@@ -78,7 +91,7 @@ pgq_lock_table_main(Datum arg)
 	BackgroundWorkerUnblockSignals();
 	lock_data = GetLockStatusData();
 
-	/* Whoever filled it may have ended by now: the one with most of the rest did not. */
+	/* If the table is less than half full, the culprit has gone.  Do not blame another process. */
 	if (lock_data->nelements < max_locks_per_xact * (MaxBackends + max_prepared_xacts) / 2)
 		proc_exit(0);
 	qsort(lock_data->locks, (size_t) lock_data->nelements, sizeof(lock_data->locks[0]), compare_locks_by_pid);

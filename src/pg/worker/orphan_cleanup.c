@@ -1,19 +1,20 @@
 /*
  * orphan_cleanup.c
- *	  Ends what is left of this server after its postmaster has died.
+ *	  Terminate the processes that outlive the postmaster.
  *
- * A process sees that its postmaster is gone when it waits for something, and a long statement
- * waits for nothing.  As long as one of them works on, the server cannot be started again: it
- * holds the old shared memory.  So the worker ends them before it leaves (H84), at once, as
- * the postmaster would: a commit that waits for the quorum is never acknowledged (R23).
+ * A process notices the postmaster's death only when it waits, and a long-running statement may
+ * never wait.  As long as any process is attached to the old shared memory, the server cannot be
+ * started again.  The quorum worker therefore terminates them before it exits (hazard H84).  It
+ * uses SIGQUIT, as the postmaster would, so that a commit waiting for the quorum is never
+ * acknowledged (rule R23).
  *
- * A process belongs to this server when it has the very same shared memory at the same address:
- * only children of one postmaster do.  The numbers of processes in shared memory would not
- * tell that, as a number comes back, nor do they name those that still wait for a user name.
+ * A process belongs to this server if it maps the same shared memory at the same address, which
+ * only children of one postmaster do.  The PIDs in shared memory are not sufficient: PIDs are
+ * reused, and backends that are still waiting for the startup packet are not listed.
  *
- * To look at every process of the machine takes milliseconds, and on the same one somebody may
- * be promoted now.  How many are left the kernel tells: all of them hold PostgreSQL's System V
- * segment.  They are looked for only when somebody has to be told to end.
+ * Scanning /proc takes milliseconds, and another server on this host may be in the middle of a
+ * promotion.  We therefore count the remaining processes using the attach count of PostgreSQL's
+ * System V segment, and scan only to send signals.
  */
 #include "postgres.h"
 
@@ -33,10 +34,11 @@
 #define POLL_INTERVAL_MS	10
 #define DIRECTORY_LOCK_FILE	"postmaster.pid"
 
-/* What is sent to those that are left, and how long they have to end then. */
+/* The signals to send to the remaining processes, in order, and how long to wait after each. */
 static const struct
 {
-	int			signal;			/* 0: most end by themselves, and a walsender has WAL to send */
+	int			signal;			/* 0 only waits: most processes exit unaided, and walsenders may
+								 * have WAL to send */
 	int			limit_ms;
 }			escalation_steps[] = {{0, 100}, {SIGQUIT, 2000}, {SIGKILL, 2000}};
 
@@ -44,12 +46,16 @@ static int	count_orphans(void);
 static bool is_orphan(pid_t pid);
 static bool read_shmem_mapping(pid_t pid, char *line, int size);
 
+/*
+ * Terminate all other processes of this server after the postmaster has died.  Returns when they
+ * have exited, or after a few seconds.  Called in the quorum worker.
+ */
 void
 pgq_terminate_orphans(void)
 {
 	int			remaining = 0;
 
-	/* what their clients are told */
+	/* This determines the message that backends send to their clients on SIGQUIT. */
 	SetQuitSignalReason(PMQUIT_FOR_STOP);
 	for (int i = 0; i < (int) lengthof(escalation_steps); i++)
 	{
@@ -71,7 +77,10 @@ pgq_terminate_orphans(void)
 			 errhint("It cannot be started before they have.")));
 }
 
-/* The lock file names the segment: key and id. */
+/*
+ * Return the number of other processes attached to the System V segment, whose key and ID are in
+ * postmaster.pid.  Falls back to scanning /proc if the segment cannot be queried.
+ */
 static int
 count_orphans(void)
 {
@@ -92,6 +101,7 @@ count_orphans(void)
 	return (int) segment.shm_nattch - 1;
 }
 
+/* Return true if the PID is another process that maps this server's shared memory. */
 static bool
 is_orphan(pid_t pid)
 {
@@ -103,7 +113,10 @@ is_orphan(pid_t pid)
 		read_shmem_mapping(pid, other_mapping, sizeof(other_mapping)) && strcmp(other_mapping, local_mapping) == 0;
 }
 
-/* What a process has where our shared memory is: addresses, device and inode, as a line. */
+/*
+ * Copy into "line" the entry of /proc/<pid>/maps that covers the address of pgq_shared.  The entry
+ * includes the address range, device and inode.  Returns false if there is none.
+ */
 static bool
 read_shmem_mapping(pid_t pid, char *line, int size)
 {

@@ -1,17 +1,18 @@
 /*
  * planned_stop.c
- *	  A leader that is told to stop hands its term over before PostgreSQL hears of it.
+ *	  Hand over the leadership before a requested shutdown begins.
  *
- * The postmaster of a leader keeps SIGTERM and SIGINT to itself (restart.c): once PostgreSQL
- * stops, no standby can connect any more, and its shutdown checkpoint may take longer than a
- * lease.  The core decides what comes first (quorum_resign.c).  Either the term is handed over,
- * and the restart in place behind it ends in the stop, or nobody can take over, and the postmaster
- * gets its signal.
+ * The leader's postmaster defers SIGTERM and SIGINT (see restart.c).  Once PostgreSQL starts to
+ * shut down, standbys cannot connect, and the shutdown checkpoint may take longer than the leader
+ * lease.  The consensus state machine decides what happens (see quorum_resign.c).  Either the
+ * leader hands over and then stops instead of restarting in place, or no member can take over and
+ * the signal is sent to the postmaster again.
  *
- * SIGTERM asks for a smart stop, which waits for sessions to end.  A pool keeps its own for ever,
- * so transactions that write get a lease to end, and nobody else is waited for.
+ * SIGTERM requests a smart shutdown, which waits for all sessions to end.  A connection pool never
+ * closes its sessions, so we wait only for writing transactions, and for at most one lease
+ * duration.
  *
- * Rules: T5, H241.
+ * Runs in the quorum worker.  Implements rule T5; see also hazard H241.
  */
 #include "postgres.h"
 
@@ -25,6 +26,9 @@
 #include "stream/switchover_target.h"
 #include "worker.h"
 
+/*
+ * Return true if any backend connected to a database has a transaction ID.  Reads without a lock.
+ */
 static bool
 has_writing_transactions(void)
 {
@@ -38,6 +42,11 @@ has_writing_transactions(void)
 	return false;
 }
 
+/*
+ * Return true if a shutdown signal is deferred and the handover may start.  That is the case once
+ * the search for a successor has ended and, for a smart shutdown, writing transactions have ended
+ * or timed out.
+ */
 bool
 pgq_planned_stop_is_due(void)
 {
@@ -57,6 +66,10 @@ pgq_planned_stop_is_due(void)
 		pgq_now_mono() - since > (uint64) pgq_lease_duration * 1000;
 }
 
+/*
+ * Send the deferred shutdown signal to the postmaster again, and let it take effect this time.
+ * Does nothing if there is no such signal or it has already been released.
+ */
 void
 pgq_planned_stop_release_signal(void)
 {

@@ -1,18 +1,18 @@
 /*
  * replay_unblock.c
- *	  Keeps replay from standing in the way of a change of leader (H34).
+ *	  Cancel the queries and recovery pauses that would delay a failover (hazard H34).
  *
- * A standby asks for a new walreceiver, and obeys a promote signal, only when its
- * startup process has replayed what it has.  A pause, or a query that replay has to
- * wait for, would stop the whole cluster for as long: while this node follows nobody,
- * a pause is ended and the queries in the way are cancelled as recovery itself does.
+ * A standby starts a new walreceiver, or acts on a promotion request, only after it has replayed
+ * all the WAL that it has.  A recovery pause or a conflicting query would therefore stall the whole
+ * cluster.  While this standby is not streaming from the leader, the quorum worker ends any pause
+ * and cancels conflicting queries, as a recovery conflict would.
  *
- * A session that waits for its client obeys no cancellation: while one is in the way, such sessions
- * end.  Nor does a process that somebody has stopped (a debugger, SIGSTOP): it is continued (H240).
- * Without any conflict they are in the way of whatever every process has to notice: that a database
- * is dropped, and from 19 on, at the end of each recovery, what WAL has to hold.
+ * A backend that is blocked on its client does not react to a cancel request, so we terminate it.
+ * A process stopped by a debugger or SIGSTOP does not react either, so we send it SIGCONT (hazard
+ * H240).  Even without a conflict, such processes block a ProcSignalBarrier.  Replay uses one for
+ * DROP DATABASE, and PostgreSQL 19 at the end of recovery to update the effective WAL level.
  *
- * A node that streams is left alone: its readers keep the delays that were configured.
+ * A standby that is streaming is left alone, so its queries get the configured delays.
  */
 #include "postgres.h"
 
@@ -28,17 +28,22 @@
 #include "base/compat.h"
 #include "worker.h"
 
-#define CANCEL_DELAY_US		UINT64CONST(20000)	/* before the first, and between two cancellations */
-#define STALLED_CLIENT_US		UINT64CONST(500000) /* a client that is alive takes something meanwhile */
+#define CANCEL_DELAY_US		UINT64CONST(20000)	/* wait before the first cancellation, and between
+												 * cancellations */
+#define STALLED_CLIENT_US		UINT64CONST(500000)	/* a live client would have read some data
+													 * within this time */
 
 typedef enum ReplayBlocker
 {
 	BLOCKER_NONE,
-	BLOCKER_BARRIER,					/* have to notice something */
+	BLOCKER_BARRIER,			/* all processes must absorb a ProcSignalBarrier */
 	BLOCKER_QUERIES
 } ReplayBlocker;
 
-/* What does an auxiliary process wait for as only the startup process does? */
+/*
+ * Determine what replay is waiting for.  We inspect the wait events of all auxiliary processes,
+ * looking for those that only the startup process has.
+ */
 static ReplayBlocker
 find_replay_blocker(void)
 {
@@ -63,7 +68,10 @@ find_replay_blocker(void)
 	return found;
 }
 
-/* Who has no role yet is logging in. */
+/*
+ * Return true if the backend is blocked sending to its client, or is waiting for it during login,
+ * when it has no role yet.
+ */
 static bool
 is_blocked_on_client(const PGPROC *proc)
 {
@@ -73,7 +81,10 @@ is_blocked_on_client(const PGPROC *proc)
 		(event == WAIT_EVENT_CLIENT_READ && proc->roleId == InvalidOid);
 }
 
-/* Whoever is not stopped does not notice that it is continued. */
+/*
+ * Terminate the backends that are blocked on their clients, and send SIGCONT to all server
+ * processes.  SIGCONT has no effect on a process that is not stopped.
+ */
 static void
 terminate_or_resume_stalled(void)
 {
@@ -98,8 +109,11 @@ terminate_or_resume_stalled(void)
 }
 
 /*
- * A standby that replays nothing looks well as long as it receives WAL.  Less than a page may be
- * the part of a record.  Whoever pauses or delays replay knows.
+ * Publish since when replay has made no progress although there is WAL to replay.  Without this, a
+ * standby would look healthy as long as it receives WAL.
+ *
+ * Less than a page of pending WAL may be an incomplete record, and does not count.  Neither does a
+ * deliberate pause or delay.
  */
 static void
 track_replay_stall(const QuorumFacts *facts)
@@ -117,6 +131,13 @@ track_replay_stall(const QuorumFacts *facts)
 	last = facts->replay_lsn;
 }
 
+/*
+ * If this standby needs to be promoted or to switch to a new leader, remove whatever blocks replay.
+ * Also tracks replay stalls.  Called in the quorum worker with fresh facts.
+ *
+ * "elected" means that this member has won the election, and "leader_known" that there is a leader
+ * to follow.
+ */
 void
 pgq_replay_unblock(const QuorumFacts *facts, bool elected, bool leader_known)
 {
@@ -127,7 +148,8 @@ pgq_replay_unblock(const QuorumFacts *facts, bool elected, bool leader_known)
 
 	track_replay_stall(facts);
 	if (facts->late)
-		return;					/* it receives WAL while replay stands still, and never leads */
+		return;					/* a delayed standby receives WAL regardless of replay, and never
+								 * becomes leader */
 	if (facts->phase != QUORUM_PHASE_STANDBY || facts->streaming || facts->diverged ||
 		(!elected && !leader_known))
 	{
@@ -144,7 +166,7 @@ pgq_replay_unblock(const QuorumFacts *facts, bool elected, bool leader_known)
 		SetRecoveryPause(false);
 	}
 
-	/* What passes by itself is not touched. */
+	/* Act only on a blocker that persists; most resolve quickly. */
 	blocker = find_replay_blocker();
 	if (blocker == BLOCKER_NONE || stalled_since == 0)
 		stalled_since = now;

@@ -1,10 +1,13 @@
 /*
  * site_state_file.c
- *	  Which sites were given up, for the next start of this server.
+ *	  Persist which remote sites commits no longer wait for.
  *
- * Who is elected before a leader has told it the bound would let a site count that was lost, and
- * all commits would wait for it.  A site that nobody gave up counts, as ever: with
- * quorum.site_lag_timeout = 0 commits wait for it after a power cut of all sites, too.
+ * A member may be elected after a restart before any leader has sent it the site state.  Without
+ * this file it would treat a lost site as active, and all commits would wait for that site.  A site
+ * that was never given up stays active, so with quorum.site_lag_timeout = 0 commits wait for it
+ * even after a power failure at all sites.
+ *
+ * Used by site_watch.c in the quorum worker.
  */
 #include "postgres.h"
 
@@ -13,11 +16,16 @@
 #include "base/files.h"
 #include "worker.h"
 
-#define SITE_STATE_FILE	"pg_quorum/sites"	/* since when (wall), and a site, in each line */
+#define SITE_STATE_FILE	"pg_quorum/sites"	/* one line per site: wall clock time at which it was
+											 * given up, and its name */
 #define SITE_STATE_FILE_SIZE	(QUORUM_MAX_SITES * (QUORUM_SITE_SIZE + 24) + 1)
 
 static char saved_contents[SITE_STATE_FILE_SIZE] = "";
 
+/*
+ * Save the list of sites that have been given up, or remove the file if there are none.  Does
+ * nothing if the list is unchanged.
+ */
 void
 pgq_site_state_save(const QuorumSiteBound *bound)
 {
@@ -40,7 +48,10 @@ pgq_site_state_save(const QuorumSiteBound *bound)
 		(void) unlink(SITE_STATE_FILE);
 }
 
-/* A name may be empty. */
+/*
+ * Add the saved sites to *bound, setting only their names and given_up_at.  A site name can be
+ * empty.
+ */
 void
 pgq_site_state_load(QuorumSiteBound *bound)
 {

@@ -1,12 +1,16 @@
 /*
  * site_watch.c
- *	  On the leader: how far behind each other site is, and whether commits wait for it.
+ *	  Track the replication lag of remote sites on the leader, and decide whether commits wait for
+ *	  them.
  *
- * A site is as far as the best of its members that could lead there.  Backends obey (site_lag.c),
- * the others are told in heartbeats, so that a takeover can say what it costs.
+ * A site's position is that of its most advanced member that could become leader there.  The quorum
+ * worker publishes a deadline that backends enforce (see site_lag.c).  Heartbeats carry the lag to
+ * the other members, so that a takeover can report how much data it would lose.
  *
- * Rules: I6 (WAL is never taken for younger than it is), I7 (a site that gets no WAL is given up,
- * loudly, until it has caught up), I8 (the next leader goes on where the last one was).
+ * - The age of WAL is never underestimated (rule I6).
+ * - A site that receives no WAL is given up, with a WARNING, until it has caught up.  Commits do
+ *   not wait for such a site (rule I7).
+ * - A new leader continues from the state that the previous leader sent (rule I8).
  */
 #include "postgres.h"
 
@@ -24,24 +28,29 @@
 #define CHECK_INTERVAL_MIN_US		5000
 #define CHECK_INTERVAL_MAX_US		100000
 
-/* Beside what others are told of it; of the same index as there. */
+/* The leader's private state for a site.  progress[i] corresponds to bound.sites[i]. */
 typedef struct SiteProgress
 {
-	QuorumWalAge clock;		/* of its own: a site that is away for long leaves few marks */
+	QuorumWalAge clock;			/* maps LSNs to times; one per site, because a long outage thins out
+								 * the samples */
 	XLogRecPtr	flushed;
-	QuorumNodeId best_member;			/* the member that has it */
-	uint64		caught_up_to;			/* mono: it has what was acknowledged by then */
-	uint64		progress_at;		/* mono: it got WAL, or there was none to get */
-	bool		in_planned_restart;		/* it was given up for that, and not for longer */
+	QuorumNodeId best_member;	/* member that has flushed up to "flushed" */
+	uint64		caught_up_to;	/* the site has all commits acknowledged up to this monotonic
+								 * time */
+	uint64		progress_at;	/* monotonic time at which the site last advanced or had all WAL */
+	bool		in_planned_restart;	/* given up only for the duration of a planned restart */
 } SiteProgress;
 
-static QuorumSiteBound bound;	/* of this leader, or as the last one told */
-static uint64 bound_updated_at = 0;		/* mono: when it did; 0 = the first look is still to come */
-static uint64 watched_until = 0;		/* mono: until then this one knew it best */
+static QuorumSiteBound bound;	/* site state: our own as leader, otherwise as last received */
+static uint64 bound_updated_at = 0;	/* monotonic time to which "bound" refers; 0 before the first
+									 * tick */
+static uint64 watched_until = 0;	/* monotonic time at which we stopped watching; older reports
+									 * are ignored */
 static SiteProgress progress[QUORUM_MAX_SITES];
 static bool is_watching = false;
-static bool forced = false;		/* by an operator, who has declared another site lost */
-static uint64 next_check_at = 0;		/* mono */
+static bool forced = false;		/* an operator has forced this leader, and so declared other sites
+								 * lost */
+static uint64 next_check_at = 0;	/* monotonic time */
 
 static void update_while_not_watching(const QuorumView *view, uint64 now);
 static void start_watching(uint64 now);
@@ -50,6 +59,11 @@ static uint64 update_site_and_get_deadline(int i, uint64 now, const QuorumView *
 static void log_site_given_up(const QuorumView *view, const char *site, const char *reason);
 static void log_site_restored(const QuorumView *view, const char *site, const char *reason);
 
+/*
+ * Update the lag of each remote site, and publish until when commits may be acknowledged.  The
+ * quorum worker calls this in every loop iteration; on the leader it returns early until the next
+ * check is due.
+ */
 void
 pgq_site_watch_tick(const QuorumView *view)
 {
@@ -73,7 +87,10 @@ pgq_site_watch_tick(const QuorumView *view)
 	if (!is_watching)
 		start_watching(now);
 
-	/* I6: the time first, then the end of the log */
+	/*
+	 * Read the flush LSN after the time, so that WAL is never considered younger than it is (rule
+	 * I6).
+	 */
 	end = GetFlushRecPtr(NULL);
 	rebuild_site_list(view, now);
 	for (int i = 0; i < bound.count; i++)
@@ -88,18 +105,29 @@ pgq_site_watch_tick(const QuorumView *view)
 					 Max(Min((uint64) bound.max_lag_us / 10, CHECK_INTERVAL_MAX_US), CHECK_INTERVAL_MIN_US));
 }
 
+/*
+ * Return the monotonic time of the next lag check, or PG_INT64_MAX if no sites are being watched.
+ */
 QuorumTime
 pgq_site_watch_next_deadline(void)
 {
 	return is_watching ? (QuorumTime) next_check_at : PG_INT64_MAX;
 }
 
+/*
+ * Record that an operator has forced this member to become the leader without a majority.  Sites
+ * that are newly added to the list then start out as given up.
+ */
 void
 pgq_site_watch_on_forced_leader(void)
 {
 	forced = true;
 }
 
+/*
+ * Copy the site state that a leader sends to the other members.  If we are not watching sites
+ * ourselves, this is the last known state, with the elapsed time added to each lag.
+ */
 void
 pgq_site_watch_get_bound(QuorumSiteBound *result)
 {
@@ -108,7 +136,11 @@ pgq_site_watch_get_bound(QuorumSiteBound *result)
 		result->sites[i].lag_us += (int64) (pgq_now_mono() - bound_updated_at);
 }
 
-/* No commit is acknowledged here, or there is no bound. */
+/*
+ * Handle a tick when this server is not the running leader, or when quorum.site_max_lag is 0.
+ * Adopt any newer site state from the leader.  If there is a lag limit, allow no commits to be
+ * acknowledged.
+ */
 static void
 update_while_not_watching(const QuorumView *view, uint64 now)
 {
@@ -129,7 +161,7 @@ update_while_not_watching(const QuorumView *view, uint64 now)
 	pgq_site_state_save(&bound);
 }
 
-/* It has what was acknowledged by `held`. */
+/* Initialize the state of a site that has all commits acknowledged up to the time caught_up_to. */
 static void
 init_site_progress(SiteProgress *site, uint64 now, uint64 caught_up_to)
 {
@@ -137,7 +169,10 @@ init_site_progress(SiteProgress *site, uint64 now, uint64 caught_up_to)
 	quorum_walage_init(&site->clock, (QuorumTime) caught_up_to);
 }
 
-/* I8: what the last leader had acknowledged, and the site did not have, is not forgotten. */
+/*
+ * Start watching as the leader.  Each site begins with the lag that the previous leader reported,
+ * so that commits the site has not received are still accounted for (rule I8).
+ */
 static void
 start_watching(uint64 now)
 {
@@ -151,9 +186,12 @@ start_watching(uint64 now)
 }
 
 /*
- * A late member could not lead there.  A site that comes to a bound that holds already may be the
- * one that was just lost, or its member still replays its first WAL: it counts when it has caught
- * up (I7).
+ * Rebuild the list of remote sites from the member set, preserving the state of known sites.
+ * Delayed standbys are ignored, because they cannot become leader.
+ *
+ * A site that appears while the lag limit is already in effect starts out as given up, until it has
+ * caught up (rule I7).  It may be a site that was just lost, or its member may still be replaying
+ * its initial WAL.
  */
 static void
 rebuild_site_list(const QuorumView *view, uint64 now)
@@ -192,8 +230,12 @@ rebuild_site_list(const QuorumView *view, uint64 now)
 }
 
 /*
- * Who streams from here is heard at once, the others with their answers to heartbeats.  The member
- * that had most still has it, unless it recovers, and its last answer to a heartbeat may say less.
+ * Return the highest LSN flushed by any member of the site, and remember that member in
+ * last->best_member.
+ *
+ * Members that stream directly from us report through their slots at once, and the others in
+ * heartbeat replies.  A reply can be outdated, so the previous best LSN still counts unless its
+ * member is being rewound or cloned.
  */
 static XLogRecPtr
 find_site_flush_lsn(const QuorumView *view, const char *site, SiteProgress *last)
@@ -221,7 +263,10 @@ find_site_flush_lsn(const QuorumView *view, const char *site, SiteProgress *last
 	return best;
 }
 
-/* In a rolling restart commits go on. */
+/*
+ * Return true if the member is the one that a rolling restart is restarting now.  Commits do not
+ * wait for its site in the meantime.
+ */
 static bool
 is_in_planned_restart(const QuorumView *view, QuorumNodeId id)
 {
@@ -234,7 +279,10 @@ is_in_planned_restart(const QuorumView *view, QuorumNodeId id)
 	return restarts;
 }
 
-/* It streams after its restart: if it is behind now its line is slow, and commits wait for that. */
+/*
+ * Return true if the site was given up for a planned restart, and its member is streaming again.
+ * Any remaining lag is due to a slow link, and commits should wait for that.
+ */
 static bool
 is_back_from_restart(const SiteProgress *site, const QuorumView *view)
 {
@@ -244,7 +292,10 @@ is_back_from_restart(const SiteProgress *site, const QuorumView *view)
 		member->stream_term == view->term && !is_in_planned_restart(view, site->best_member);
 }
 
-/* Commits shall not wait for this site any more; NULL: they shall. */
+/*
+ * Return the reason why commits should stop waiting for this site, or NULL if they should keep
+ * waiting.  The result may point to a static buffer.
+ */
 static const char *
 find_give_up_reason(SiteProgress *site, uint64 now, const QuorumView *view)
 {
@@ -264,7 +315,10 @@ find_give_up_reason(SiteProgress *site, uint64 now, const QuorumView *view)
 	return site->in_planned_restart ? "restarts as planned" : NULL;
 }
 
-/* Until when commits may be acknowledged, as far as it goes by this site. */
+/*
+ * Update the lag of site i, and give up or restore the site as needed.  Returns the monotonic time
+ * until which this site allows commits to be acknowledged, or PG_UINT64_MAX if it is given up.
+ */
 static uint64
 update_site_and_get_deadline(int i, uint64 now, const QuorumView *view)
 {
@@ -276,7 +330,8 @@ update_site_and_get_deadline(int i, uint64 now, const QuorumView *view)
 	bool		restarted;
 
 	if (flushed >= progress[i].flushed)
-		caught_up_to = Max(caught_up_to, progress[i].caught_up_to); /* marks of long ago are forgotten */
+		caught_up_to = Max(caught_up_to, progress[i].caught_up_to);	/* old samples may have been
+																	 * discarded */
 	site->lag_us = (int64) (now - caught_up_to);
 	if (flushed != progress[i].flushed || caught_up_to == now)
 		progress[i].progress_at = now;
