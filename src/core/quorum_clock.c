@@ -1,15 +1,23 @@
 /*
  * quorum_clock.c
- *	  What time it is, as most members say, and up to which moment a follower has all commits.
+ *	  Compute the cluster time, and determine how current a follower's data is.
  *
- * Each answer to a heartbeat has two clocks of its sender.  The one that nobody sets comes back
- * with the next heartbeat: so a follower knows, on its own clock, which moment the end of the
- * leader's log covers (Q6).  Of the others the leader takes the median, which one wrong host does
- * not move.  It is kept as a distance from the clock that nobody sets, so no step of the own clock
- * shows in it, and the members that are told it go on from there when one of them leads next (Q7).
+ * Every heartbeat acknowledgement carries two clock readings of its sender.  The first is the boot
+ * clock (CLOCK_BOOTTIME), which cannot be set.  The leader echoes it in its next heartbeat,
+ * together with the end of its WAL.  The follower thus learns, on its own clock, up to which time
+ * that WAL contains all acknowledged commits (rule Q6).
+ *
+ * The second is the wall clock.  The cluster time is the median of the voters' wall clocks, so one
+ * host with a wrong clock cannot shift it.  It is stored as an offset from the boot clock, which
+ * makes it immune to steps of the local wall clock.  Followers learn the cluster time from
+ * heartbeats and continue from it if they become leader (rule Q7).
  */
 #include "quorum_internal.h"
 
+/*
+ * Fill in the clock fields of a heartbeat for the given peer: the boot clock reading from the
+ * peer's last acknowledgement, and the cluster time (0 if not yet known).  Called on the leader.
+ */
 void
 quorum_clock_fill_heartbeat(const QuorumNode *node, const QuorumPeer *peer, QuorumMessage *beat)
 {
@@ -17,6 +25,9 @@ quorum_clock_fill_heartbeat(const QuorumNode *node, const QuorumPeer *peer, Quor
 	beat->wall = node->clock_offset != 0 ? node->now.boot + node->clock_offset : 0;
 }
 
+/*
+ * Store this node's boot clock and wall clock in a heartbeat acknowledgement.
+ */
 void
 quorum_clock_fill_ack(const QuorumNode *node, QuorumMessage *ack)
 {
@@ -24,7 +35,13 @@ quorum_clock_fill_ack(const QuorumNode *node, QuorumMessage *ack)
 	ack->wall = node->now.wall;
 }
 
-/* It was read between the heartbeat and now.  An answer that took long says too little. */
+/*
+ * Record the clock readings in a peer's heartbeat acknowledgement.  Called on the leader.
+ *
+ * The peer read its wall clock between the sending of the heartbeat and now; we assume the
+ * midpoint.  If the round trip took as long as the maximum lease duration, the reading is too
+ * imprecise and is ignored.
+ */
 void
 quorum_clock_on_ack(const QuorumNode *node, QuorumPeer *peer, const QuorumMessage *ack)
 {
@@ -42,7 +59,11 @@ abs_difference(QuorumTime a, QuorumTime b)
 	return a < b ? b - a : a - b;
 }
 
-/* Of an even number of clocks two are in the middle: that one which fits the time until now. */
+/*
+ * Set the cluster time to the median of the voters' wall clocks.  The leader calls this for each
+ * round of heartbeats.  With an even number of clocks, we use whichever of the two middle values is
+ * closer to the current cluster time.
+ */
 void
 quorum_clock_compute_median(QuorumNode *node)
 {
@@ -67,8 +88,9 @@ quorum_clock_compute_median(QuorumNode *node)
 	}
 
 	/*
-	 * A new leader has heard too few: what the last one told is better than its own clock.  If
-	 * nobody has told it, too: what it gave out could not be taken back.
+	 * Wait for the clocks of a majority.  Until then, the time inherited from the previous leader
+	 * is more reliable than the local clock.  If none was inherited, it is better to have no
+	 * cluster time than a wrong one, because timestamps given to clients cannot be revoked.
 	 */
 	if (count == 0 || count < quorum_members_majority(&node->hard.members))
 		return;
@@ -78,7 +100,10 @@ quorum_clock_compute_median(QuorumNode *node)
 		abs_difference(high, node->clock_offset) < abs_difference(low, node->clock_offset) ? high : low;
 }
 
-/* The trail has found out when the heartbeat left. */
+/*
+ * Update a follower's cluster time and data freshness from a heartbeat.  Must be called after
+ * quorum_loss_record_heartbeat(), which estimates when the heartbeat was sent.
+ */
 void
 quorum_clock_on_heartbeat(QuorumNode *node, const QuorumMessage *beat)
 {
@@ -87,7 +112,11 @@ quorum_clock_on_heartbeat(QuorumNode *node, const QuorumMessage *beat)
 	if (beat->wall > 0 && beat->wall < QUORUM_NEVER / 2)
 		node->clock_offset = beat->wall - node->trail.heard_at - (node->now.boot - node->now.mono);
 
-	/* The lease was valid: nobody else can have acknowledged anything before that answer left. */
+	/*
+	 * The leader's gate was open, so no other node can have acknowledged commits before we sent the
+	 * echoed clock reading.  The leader's WAL position therefore covers all commits up to that
+	 * time.
+	 */
 	if (beat->gate_open && beat->clock > node->following.shown_at && beat->clock <= node->now.boot)
 	{
 		node->following.shown_at = beat->clock;

@@ -1,11 +1,18 @@
 /*
  * quorum_codec.c
- *	  Puts fields into bytes, and gets them out again.
+ *	  Encode and decode integers and strings.
+ *
+ * These are the primitives of the message and state file formats in quorum_message.c.  Errors are
+ * recorded in QuorumCodec.failed, so a caller needs to check only once, at the end.
  */
 #include "quorum_codec.h"
 
 #include <string.h>
 
+/*
+ * Encode or decode "length" raw bytes.  If the buffer is exhausted or the codec has already failed,
+ * sets b->failed and, when decoding, zeroes the data.
+ */
 void
 quorum_codec_bytes(QuorumCodec *b, void *data, size_t length)
 {
@@ -23,6 +30,10 @@ quorum_codec_bytes(QuorumCodec *b, void *data, size_t length)
 	b->used += length;
 }
 
+/*
+ * Append an unsigned integer as "width" (1 to 8) little-endian bytes.  Sets b->failed if it does
+ * not fit.
+ */
 void
 quorum_codec_put_uint(QuorumCodec *b, uint64_t value, int width)
 {
@@ -35,6 +46,10 @@ quorum_codec_put_uint(QuorumCodec *b, uint64_t value, int width)
 		b->bytes[b->used++] = (uint8_t) (value >> (8 * i));
 }
 
+/*
+ * Read an unsigned integer of "width" (1 to 8) little-endian bytes.  If the input is too short or
+ * the value is not between low and high, sets b->failed and returns low.
+ */
 uint64_t
 quorum_codec_get_uint(QuorumCodec *b, int width, uint64_t low, uint64_t high)
 {
@@ -64,6 +79,11 @@ bounded_strlen(const char *text, size_t limit)
 	return length;
 }
 
+/*
+ * Encode or decode a string as a two-byte length followed by its bytes.  "limit" is the size of the
+ * string's buffer, including the terminator.  Decoding zero-pads the buffer, and sets b->failed if
+ * the string is too long or contains a zero byte.
+ */
 void
 quorum_codec_string(QuorumCodec *b, char *text, size_t limit)
 {

@@ -1,9 +1,10 @@
 /*
  * quorum_codec.h
- *	  Fields as bytes: the same lines write them and read them again.
+ *	  Encode and decode integers and strings.
  *
- * Integers are little-endian, a text has its length before it.  A reader never trusts what it
- * reads: a number out of its range or a text without its end makes the whole input invalid.
+ * One sequence of calls serves both directions, so the encoder and the decoder of a format cannot
+ * diverge.  Integers are little-endian; a string is preceded by its length.  The decoder does not
+ * trust its input: an out-of-range integer or a malformed string invalidates the whole input.
  */
 #ifndef QUORUM_CODEC_H
 #define QUORUM_CODEC_H
@@ -15,21 +16,23 @@ typedef struct QuorumCodec
 	uint8_t    *bytes;
 	size_t		size;
 	size_t		used;
-	bool		encoding;			/* else it reads, and changes the fields */
-	bool		failed;			/* for good: no room, or not valid; what is read then is 0 */
-	int			minor;			/* version of the input */
+	bool		encoding;		/* true: encode fields; false: decode into them */
+	bool		failed;			/* sticky: buffer exhausted or input invalid; later reads yield 0 or
+								 * the lower bound */
+	int			minor;			/* minor format version of the input */
 } QuorumCodec;
 
 extern void quorum_codec_bytes(QuorumCodec *b, void *data, size_t length);
 extern void quorum_codec_string(QuorumCodec *b, char *text, size_t limit);
 
-/* Of 1 to 8 bytes. */
 extern void quorum_codec_put_uint(QuorumCodec *b, uint64_t value, int width);
 
-/* Outside of low to high the input is invalid, and low is returned. */
 extern uint64_t quorum_codec_get_uint(QuorumCodec *b, int width, uint64_t low, uint64_t high);
 
-/* A field of any integer type.  What is written is not touched: it may be constant. */
+/*
+ * Encode or decode a field of any integer type as "width" bytes.  A decoded value must be between
+ * low and high.  Encoding does not modify the field, so it may be part of a constant structure.
+ */
 #define QUORUM_RANGE(b, field, width, low, high) \
 	do { \
 		if ((b)->encoding) \
@@ -41,7 +44,10 @@ extern uint64_t quorum_codec_get_uint(QuorumCodec *b, int width, uint64_t low, u
 #define QUORUM_NUMBER(b, field, width) QUORUM_RANGE(b, field, width, 0, UINT64_MAX)
 #define QUORUM_BOOL(b, field) QUORUM_RANGE(b, field, 1, 0, 1)
 
-/* A length of time: never negative, so that sums of two do not overflow a check. */
+/*
+ * Encode or decode a duration.  The decoder rejects negative values, which could make later
+ * arithmetic on two durations slip past a range check.
+ */
 #define QUORUM_TIME(b, field) QUORUM_RANGE(b, field, 8, 0, (uint64_t) QUORUM_NEVER)
 
 #endif							/* QUORUM_CODEC_H */

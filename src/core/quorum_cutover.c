@@ -1,23 +1,33 @@
 /*
  * quorum_cutover.c
- *	  Two clusters that follow each other, as in a major upgrade: clients write to one of them.
+ *	  Switch client writes between two clusters that replicate to each other.
  *
- * The other one is a standby cluster: it has a leader and commits what it gets from the first, and
- * refuses the commits of clients.  Its member set says so, hence every later leader knows it.
+ * During a major upgrade, two clusters have the same data and clients write to only one of them.
+ * The other is a "standby cluster": it has a leader and commits replicated changes, but rejects
+ * commits by clients.  That status is stored in the member set, so every later leader knows it.
  *
- * Each change of direction has a number, chosen above those that either cluster knows.  The cluster
- * that gives up writes notes it first, the other one takes it then, once.  So whoever carries a
- * change out may die between the two, and another one may begin anew: of two clusters at most one
- * accepts writes.
+ * Each cutover has a number (the "turn" field of the member set), which must be higher than any
+ * that either cluster has seen.  The cluster that gives up writes records the number first; only
+ * then may the other cluster claim it, and only once.  At most one cluster therefore accepts
+ * writes, even if the process driving a cutover dies between the two steps and another one starts
+ * over.
  *
- * Rules (docs/internals/protocol.md): Z1-Z4.
+ * Implements rules Z1-Z4.
  */
 #include "quorum_internal.h"
 
-/* What runs may end, as before a switchover (T6). */
+/*
+ * How long running transactions may take to finish before a cutover, and how often to check on
+ * them.  Sessions are drained in the same way as before a switchover (rule T6).
+ */
 #define CUTOVER_DRAIN_TIMEOUT_US			1000000
 #define CUTOVER_DRAIN_POLL_US	1000
 
+/*
+ * Return true if this node may accept commits from clients: its gate is open and the cluster is not
+ * a standby cluster.  A former standby cluster accepts commits only after a majority has stored the
+ * new member set (rule Z1).
+ */
 bool
 quorum_clients_may_commit(const QuorumNode *node)
 {
@@ -25,7 +35,13 @@ quorum_clients_may_commit(const QuorumNode *node)
 		(node->change.step != QUORUM_CHANGE_WAIT_SET || !node->change.old.standby_cluster);
 }
 
-/* Z3: would a member drop what the set is to say? */
+/*
+ * Check that all other members have joined and are known to run a release that understands
+ * cutovers, zones and sites.  Older releases would drop those fields from the member set (rule Z3).
+ *
+ * Returns QUORUM_REFUSAL_NONE, or QUORUM_REFUSAL_OLDER_RELEASE after recording the offending member
+ * in node->outcome.
+ */
 QuorumRefusal
 quorum_check_member_versions(QuorumNode *node)
 {
@@ -42,7 +58,10 @@ quorum_check_member_versions(QuorumNode *node)
 	return QUORUM_REFUSAL_NONE;
 }
 
-/* The number says that the other cluster has been asked first. */
+/*
+ * Validate a request to demote or promote this cluster, or to decline a cutover.  The request's
+ * cutover number must be new; for a promotion it shows that the other cluster was demoted first.
+ */
 static QuorumRefusal
 check_cutover_request(QuorumNode *node, const QuorumAdmin *admin)
 {
@@ -57,11 +76,17 @@ check_cutover_request(QuorumNode *node, const QuorumAdmin *admin)
 	if (admin->type == QUORUM_ADMIN_PROMOTE_CLUSTER && !set->standby_cluster)
 		return QUORUM_REFUSAL_NO_STANDBY_CLUSTER;
 
-	/* Later none has joined.  So who is lost in the middle of a change is in nobody's way. */
+	/*
+	 * Check member versions only before the first cutover.  No old release can join after that, and
+	 * a member that is down in the middle of a cutover must not block it.
+	 */
 	return set->turn != 0 ? QUORUM_REFUSAL_NONE : quorum_check_member_versions(node);
 }
 
-/* The same request once more, since its answer was lost. */
+/*
+ * Return true if the member set already reflects this request.  That happens when a caller retries
+ * because the response was lost.
+ */
 static bool
 is_already_applied(const QuorumMemberSet *set, const QuorumAdmin *admin)
 {
@@ -70,8 +95,11 @@ is_already_applied(const QuorumMemberSet *set, const QuorumAdmin *admin)
 }
 
 /*
- * Only now the request is about this node: what else changes while transactions end does not answer
- * it.  Its caller may have had enough meanwhile, and somebody else asks for something.
+ * Publish a member set with the given standby cluster status and cutover number.
+ *
+ * The pending request is tied to this node only now, so that unrelated member set changes during
+ * the drain cannot complete it.  If the outcome already names a member, the original caller has
+ * timed out and the outcome belongs to another request, so we leave it alone.
  */
 static void
 publish_cutover(QuorumNode *node, QuorumUpdate *update, bool standby_cluster, uint32_t cutover_number)
@@ -87,6 +115,11 @@ publish_cutover(QuorumNode *node, QuorumUpdate *update, bool standby_cluster, ui
 	quorum_publish_member_set(node, update, &next);
 }
 
+/*
+ * Handle a DEMOTE_CLUSTER, DECLINE_TURN or PROMOTE_CLUSTER request on the leader.  A standby
+ * cluster publishes the change at once.  A cluster that accepts writes first drains its sessions;
+ * see quorum_cutover_tick().  The result is reported in node->outcome.
+ */
 void
 quorum_cutover_request(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin *admin)
 {
@@ -110,7 +143,10 @@ quorum_cutover_request(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin
 	}
 }
 
-/* The cluster gives up writes: transactions that run may end first, no other one begins. */
+/*
+ * Advance a pending demotion of this cluster.  Drains sessions until no transaction is running or
+ * the timeout expires, then publishes the member set that makes this a standby cluster.
+ */
 void
 quorum_cutover_tick(QuorumNode *node, QuorumUpdate *update)
 {
@@ -127,6 +163,10 @@ quorum_cutover_tick(QuorumNode *node, QuorumUpdate *update)
 	publish_cutover(node, update, true, cutover_number);
 }
 
+/*
+ * Return the monotonic time at which quorum_cutover_tick() is due, or QUORUM_NEVER if no demotion
+ * is pending.
+ */
 QuorumTime
 quorum_cutover_deadline(const QuorumNode *node)
 {

@@ -1,17 +1,21 @@
 /*
  * quorum_degradation.c
- *	  What clients would miss with a member as their leader, as far as this node knows.
+ *	  Determine in which ways a member would be a degraded leader.
  *
- * Each member says it of itself, and whom it could not follow; its leader adds that up and tells
- * everybody, so that all put candidates into one order.
+ * Each member reports its own problems, and the members to which it could not connect as a standby.
+ * The leader combines the reports and distributes the result in its heartbeats, so that all nodes
+ * rank candidates in the same order.
  *
- * Rules (docs/internals/protocol.md): E14, G7, T8.
+ * Implements rules E14, G7 and T8.
  */
 #include "quorum_internal.h"
 
 _Static_assert(QUORUM_MAX_NODES <= 16, "refused_by has a bit for each member");
 
-/* Their places in the member set that this node has. */
+/*
+ * Return a bitmask of the members that this node tested and could not stream from.  Bit i stands
+ * for index i in this node's member set.
+ */
 uint16_t
 quorum_unfollowable_members_mask(const QuorumNode *node)
 {
@@ -28,8 +32,9 @@ quorum_unfollowable_members_mask(const QuorumNode *node)
 }
 
 /*
- * Would commits wait for members that cannot stream from this one?  Its leader does not count: if
- * another one leads, it is gone.
+ * Return true if, with the given member as leader, commits would block because too many standbys
+ * cannot stream from it.  The current leader (this node) is not counted, since it would be gone
+ * after a failover.
  */
 static bool
 has_too_few_followers(const QuorumNode *node, int index)
@@ -55,7 +60,10 @@ has_too_few_followers(const QuorumNode *node, int index)
 	return refused > 0 && able < rule.need;
 }
 
-/* T8: releases up to 1.2 do not say which they could serve. */
+/*
+ * Return true if the member does not have all of this leader's logical slots (rule T8).  Releases
+ * up to 1.2 do not report their slots and are assumed to have them.
+ */
 static bool
 is_missing_logical_slots(const QuorumNode *node, int index)
 {
@@ -65,12 +73,16 @@ is_missing_logical_slots(const QuorumNode *node, int index)
 		peer->slots != node->facts.slots;
 }
 
+/*
+ * Return the degradation flags of the member at the given index.  The leader computes the flags in
+ * QUORUM_DEGRADED_SET_BY_LEADER itself; a follower returns what it last received.
+ */
 QuorumDegradation
 quorum_member_degradation(const QuorumNode *node, int index)
 {
 	const QuorumPeer *peer = &node->peers[index];
 
-	/* a leader has been told nothing */
+	/* For this node, add the flags that its leader reported.  A leader has no such flags. */
 	if (peer->id == node->hard.node_id)
 		return node->facts.lacks | node->following.lacks;
 	if (node->role != QUORUM_ROLE_LEADER)
@@ -80,7 +92,11 @@ quorum_member_degradation(const QuorumNode *node, int index)
 						  (is_missing_logical_slots(node, index) ? QUORUM_DEGRADED_SLOTS : 0));
 }
 
-/* After a hand-over this node follows, too: where one is enough, the others need not. */
+/*
+ * Return the degradation flags that a member would have after a planned handover from this leader.
+ * Unlike in a failover, this node would remain available as a standby.  If commits need only one
+ * standby and this node can stream from the member, QUORUM_DEGRADED_FOLLOWERS does not apply.
+ */
 QuorumDegradation
 quorum_degradation_after_handover(const QuorumNode *node, int index)
 {

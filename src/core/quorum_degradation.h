@@ -1,37 +1,49 @@
 /*
  * quorum_degradation.h
- *	  What clients would miss with a member as their leader (E14, G7).
+ *	  Flags for the ways in which a member would be a degraded leader.
  *
- * The gravest has the highest number, so what two members lack is compared as numbers are.  A
- * member says it of itself; what only others can know the leader adds (quorum_degradation.c).
+ * More severe problems have higher bits, so two members can be ranked by comparing their masks as
+ * integers (rules E14, G7).  Each member reports its own flags; the leader adds those that a member
+ * cannot know about itself (see quorum_degradation.c).
  */
 #ifndef QUORUM_DEGRADATION_H
 #define QUORUM_DEGRADATION_H
 
 #include <stdint.h>
 
-typedef uint16_t QuorumDegradation;	/* 0 = nothing that anybody knows of */
+typedef uint16_t QuorumDegradation;	/* mask of QUORUM_DEGRADED_* flags; 0 = no known problem */
 
-#define QUORUM_DEGRADED_SESSIONS	0x8000	/* new sessions are refused, or get no answer */
-#define QUORUM_DEGRADED_FOLLOWERS	0x4000	/* too few others could stream from it: nothing commits */
-#define QUORUM_DEGRADED_FILES		0x2000	/* no file can be made or written there */
-#define QUORUM_DEGRADED_DATABASE	0x1000	/* a database cannot be opened there */
+#define QUORUM_DEGRADED_SESSIONS	0x8000	/* new sessions are rejected or hang */
+#define QUORUM_DEGRADED_FOLLOWERS	0x4000	/* too few members could stream from it, so commits
+											 * would block */
+#define QUORUM_DEGRADED_FILES		0x2000	/* files cannot be created or written */
+#define QUORUM_DEGRADED_DATABASE	0x1000	/* some database cannot be opened */
 
-/* Members say so from this minor version of messages on: earlier releases say nothing. */
+/*
+ * First minor version of the message format that carries the degradation flags.  Members running an
+ * older version report none.
+ */
 #define QUORUM_DEGRADATION_MIN_MINOR		3
 
-/* These stop clients.  With the others they are worse off. */
+/*
+ * Flags that make the server unusable for clients.  The others only reduce its quality of service.
+ */
 #define QUORUM_DEGRADED_SEVERE		0xFF00
 
-#define QUORUM_DEGRADED_SLOTS		0x0080	/* logical slots of the leader would be lost with it (T8) */
+#define QUORUM_DEGRADED_SLOTS		0x0080	/* some of the leader's logical slots are missing (rule
+											 * T8) */
 #define QUORUM_DEGRADED_SPACE		0x0040	/* its disk is nearly full */
 #define QUORUM_DEGRADED_SETTINGS	0x0020	/* its wal_level is lower than the leader's */
-#define QUORUM_DEGRADED_REPLAY		0x0010	/* it has much WAL to replay before it could serve */
+#define QUORUM_DEGRADED_REPLAY		0x0010	/* it must replay a lot of WAL before it could accept
+											 * clients */
 
-/* These count before the length of a log, the others behind it. */
+/*
+ * Flags that take precedence over the WAL position when candidates are ranked.  The other flags
+ * only break ties between equal positions.
+ */
 #define QUORUM_DEGRADED_OUTRANKS_WAL		(QUORUM_DEGRADED_SEVERE | QUORUM_DEGRADED_SLOTS)
 
-/* These only its leader can know. */
+/* Flags that the leader computes, because a member cannot determine them for itself. */
 #define QUORUM_DEGRADED_SET_BY_LEADER		(QUORUM_DEGRADED_FOLLOWERS | QUORUM_DEGRADED_SLOTS)
 
 #endif							/* QUORUM_DEGRADATION_H */

@@ -1,9 +1,16 @@
 /*
  * quorum_force.c
- *	  A leader without a majority, as an operator decides: F1, F2 (docs/internals/protocol.md).
+ *	  Make this node the leader without a majority, at an operator's request.
+ *
+ * The node rewrites its member set so that it is the only voter, and then elects itself.  Commits
+ * that exist only on the unreachable members are lost.  Implements rules F1 and F2.
  */
 #include "quorum_internal.h"
 
+/*
+ * Return why this node cannot be forced to become leader, or QUORUM_REFUSAL_NONE if it can.  A
+ * learner can be forced only in a site takeover.
+ */
 static QuorumRefusal
 check_force_allowed(const QuorumNode *node, bool site_takeover)
 {
@@ -25,8 +32,9 @@ check_force_allowed(const QuorumNode *node, bool site_takeover)
 }
 
 /*
- * On either side of a cut an operator may force a node: the term tells which of the members it
- * is, so that the two do not write one timeline (S4).
+ * Choose a term at least QUORUM_FORCE_TERM_GAP ahead of the current one, whose remainder modulo
+ * QUORUM_MAX_NODES is this node's index in the member set.  Two nodes that are forced on opposite
+ * sides of a network partition thus never write the same timeline (rule S4).
  */
 static QuorumTerm
 choose_forced_term(const QuorumHardState *hard)
@@ -37,7 +45,11 @@ choose_forced_term(const QuorumHardState *hard)
 	return term + (self_index + QUORUM_MAX_NODES - term % QUORUM_MAX_NODES) % QUORUM_MAX_NODES;
 }
 
-/* What a member becomes when it has caught up: the same, or what its site says (F7). */
+/*
+ * Return the kind that another member should get once it has caught up with the forced leader, or 0
+ * if it stays a learner.  Normally it regains its previous kind.  In a site takeover, the data
+ * members of this site become voters, except for delayed standbys (rule F7).
+ */
 static QuorumMemberKind
 member_kind_after_catchup(const QuorumNode *node, int index, bool site_takeover)
 {
@@ -54,9 +66,11 @@ member_kind_after_catchup(const QuorumNode *node, int index, bool site_takeover)
 }
 
 /*
- * The only voter from now on is this node; the others vote again when they return and have caught
- * up, one by one.  Its log is the log, whatever it lacks.  The term is ahead of what the others may
- * reach among themselves before they hear of it.
+ * Rewrite the hard state so that this node is the only voter.  The other members become learners
+ * and regain their votes one at a time as they catch up.
+ *
+ * The local WAL becomes authoritative, even if it is incomplete.  The term jumps ahead, so that it
+ * exceeds the terms that the other members are likely to reach before they hear from us.
  */
 static void
 become_sole_voter(QuorumNode *node, bool site_takeover)
@@ -85,6 +99,11 @@ become_sole_voter(QuorumNode *node, bool site_takeover)
 	hard->members.survives_zone = false;
 }
 
+/*
+ * Force this node to become leader without a majority.  With site_takeover, the members of this
+ * node's site become the new voters; otherwise the previous voters do.  The result is reported in
+ * node->outcome.  On failure the node's state is unchanged.
+ */
 void
 quorum_force_leadership(QuorumNode *node, QuorumUpdate *update, bool site_takeover)
 {
@@ -99,7 +118,10 @@ quorum_force_leadership(QuorumNode *node, QuorumUpdate *update, bool site_takeov
 		return;
 	}
 
-	/* Nobody repeats it any more (M8): a set that nobody has holds nobody back. */
+	/*
+	 * Forget any removal notice.  It is no longer being repeated, so the member set that it came
+	 * from may not exist anymore and must not block the election (rule M8).
+	 */
 	node->removed_by = (QuorumSetId) {0, 0};
 	become_sole_voter(node, site_takeover);
 	if (!quorum_may_stand(node, &reason))
@@ -116,7 +138,7 @@ quorum_force_leadership(QuorumNode *node, QuorumUpdate *update, bool site_takeov
 	node->pending_vote.candidate = QUORUM_NO_NODE;
 	quorum_standing_over(node);
 
-	/* Alone, it is elected in the same step. */
+	/* Start an election now.  As the only voter, this node wins it in the same step. */
 	node->standing.election_at = node->now.mono;
 	quorum_outcome_is_about(node, node->hard.node_id);
 	quorum_outcome_done(node, node->hard.node_id);

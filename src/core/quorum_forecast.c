@@ -1,16 +1,21 @@
 /*
  * quorum_forecast.c
- *	  What would become of the cluster without its leader: does another member lead, and which.
+ *	  Predict whether a failover would succeed, and which member would win.
  *
- * The leader asks before it gives its term up.  Views, checks, metrics and the page print the
- * same value (QuorumView.outlook) and count nothing themselves.  It is what this node knows: a
- * follower hears of the others through its leader.
+ * The leader consults the forecast before it resigns.  It is also published as QuorumView.outlook,
+ * so that SQL views, checks, metrics and the status page agree and need not count votes themselves.
+ * The forecast reflects only this node's knowledge; a follower learns about the other members from
+ * the leader's heartbeats.
  */
 #include <string.h>
 
 #include "quorum_internal.h"
 
-/* A member that reads its WAL cannot vote yet, one that recovers can by its claim (W7). */
+/*
+ * Return true if the member is reachable and could vote now.  A member that is still reading its
+ * WAL after startup cannot.  A member that is being rewound can, using the WAL position that it had
+ * before the rewind (rule W7).
+ */
 static bool
 could_vote(const QuorumNode *node, int index)
 {
@@ -21,7 +26,10 @@ could_vote(const QuorumNode *node, int index)
 		return node->facts_known && node->facts.phase != QUORUM_PHASE_STARTING &&
 			(witness || quorum_walpos_known(quorum_voting_position(node)));
 
-	/* What its predecessor heard is no reason for a leader to give up. */
+	/*
+	 * A leader counts only peers that it has heard from directly.  It must not resign on the basis
+	 * of what the previous leader reported.
+	 */
 	if (node->role == QUORUM_ROLE_LEADER ? !quorum_peer_is_here(node, peer) :
 		!quorum_is_heard(node, index))
 		return false;
@@ -31,6 +39,7 @@ could_vote(const QuorumNode *node, int index)
 		(peer->gossip_heard_at > peer->heard_at && quorum_walpos_known(peer->position));
 }
 
+/* Return true if the member could run for election, as far as this node knows. */
 static bool
 could_be_candidate(const QuorumNode *node, int index)
 {
@@ -41,7 +50,10 @@ could_be_candidate(const QuorumNode *node, int index)
 	return quorum_members_is_in(&node->hard.members, peer->id) && !peer->recovering;
 }
 
-/* Y11: could those elsewhere go on?  The leader needs the same majority, if it is one of them. */
+/*
+ * Return true if the available voters outside the given zone could elect a leader.  If the current
+ * leader is outside the zone, it needs the same majority to keep its lease (rule Y11).
+ */
 static bool
 survives_zone_loss(const QuorumNode *node, const char *zone)
 {
@@ -62,6 +74,10 @@ survives_zone_loss(const QuorumNode *node, const char *zone)
 	return votes >= quorum_members_majority(set) && sync_voters >= quorum_members_read_need(set);
 }
 
+/*
+ * If the cluster is configured to survive the loss of a zone, store in the forecast the first zone
+ * whose loss would stop it now.
+ */
 static void
 find_fatal_zone(const QuorumNode *node, QuorumOutlook *forecast)
 {
@@ -78,6 +94,10 @@ find_fatal_zone(const QuorumNode *node, QuorumOutlook *forecast)
 	}
 }
 
+/*
+ * Compute what would happen if the current leader failed now: how many votes would be available,
+ * which member would be elected, and whether the failover would succeed.
+ */
 void
 quorum_failover_forecast(const QuorumNode *node, QuorumOutlook *forecast)
 {

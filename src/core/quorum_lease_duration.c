@@ -1,32 +1,40 @@
 /*
  * quorum_lease_duration.c
- *	  How long a lease the leader asks for: as short as the cluster can hold.
+ *	  Adapt the leader lease duration and the heartbeat interval.
  *
- * A short lease replaces a silent leader soon, and is lost when a host is busy for a moment.  So
- * the leader measures how late the answers to its heartbeats are, whatever made them late: the
- * network, a worker that was scheduled late, here or there.  L7 says why any length is safe.
- * What was learnt outlives a restart of the one who learnt it, as the others know it, too (L8).
- * They remember it and pass it on whatever their own setting is: a witness and a deputy have no
- * length that adapts.
+ * A short lease lets the cluster replace a failed leader quickly, but expires if a host is briefly
+ * overloaded.  The leader therefore measures how late its heartbeats are acknowledged, whether the
+ * cause is the network or process scheduling, and uses the shortest lease that tolerates that
+ * delay.  Changing the duration is always safe (rule L7).
+ *
+ * If a leader is replaced although it had only stalled briefly, the cluster uses the maximum
+ * duration for a day.  We call that period the backoff; its end is QuorumPace.careful_until.
+ *
+ * Nothing here is stored on disk.  Members exchange the duration and the end of the backoff, so
+ * both survive the restart of any one of them (rule L8).  Every node forwards them regardless of
+ * its own setting, including witnesses and deputies, whose duration is fixed.
  */
 #include "quorum_internal.h"
 
-/* A lease has room for three times the delay that was measured, beside two heartbeats. */
+/*
+ * A lease must cover this multiple of the measured delay, in addition to two heartbeat intervals.
+ */
 #define LEASE_DELAY_FACTOR			3
 
-/* So many heartbeats leave within a lease, at least. */
+/* Minimum number of heartbeats that are sent during one lease. */
 #define MIN_HEARTBEATS_PER_LEASE			3
 
 /*
- * After so many of the longest leases it gets shorter by a half, and what was measured counts
- * 1/1024 less: half after two hours, when a lease is two seconds.
+ * Every SHRINK_INTERVAL_LEASES maximum lease durations, the lease may be halved, and the measured
+ * delay decays by 1/DELAY_DECAY_DIVISOR.  With a maximum of two seconds, the half-life of the
+ * measured delay is about two hours.
  */
 #define SHRINK_INTERVAL_LEASES		5
 #define DELAY_DECAY_DIVISOR			1024
 
 /*
- * A failover that the longest lease would have avoided is not risked again for a day.  Members
- * tell each other when that ends, so clocks that are a day apart do no harm.
+ * How long to use the maximum lease duration after a failover that it would have avoided.  Members
+ * exchange the end of this period as a wall-clock time; clock skew of up to a day is tolerated.
  */
 #define LEASE_BACKOFF_US		(INT64_C(86400) * 1000000)
 
@@ -36,7 +44,10 @@ is_duration_fixed(const QuorumNode *node)
 	return node->config.lease_min_us == 0;
 }
 
-/* What a clock that is wrong has said would never end. */
+/*
+ * Return true if the wall-clock time is in the future, but at most two backoff periods away.
+ * Without the upper limit, a timestamp from a wrong clock could make the backoff last indefinitely.
+ */
 static bool
 is_valid_backoff_end(const QuorumNode *node, QuorumTime until)
 {
@@ -49,16 +60,26 @@ is_backoff_active(const QuorumNode *node)
 	return is_valid_backoff_end(node, node->pace.careful_until);
 }
 
+/*
+ * Return the lease duration that this node requests as leader, in microseconds.
+ */
 QuorumTime
 quorum_lease_duration(const QuorumNode *node)
 {
-	/* At first it has work that delays answers, and another failover would cost twice. */
+	/*
+	 * A new leader uses the maximum at first.  Its startup work delays replies, and a second
+	 * failover would double the outage.
+	 */
 	if (is_duration_fixed(node) || !node->leading.opened || node->pace.length == 0 ||
 		node->now.mono - node->leading.elected_at < node->config.lease_us)
 		return node->config.lease_us;
 	return node->pace.length;
 }
 
+/*
+ * Return the time between heartbeats: the configured interval, shortened if necessary so that
+ * MIN_HEARTBEATS_PER_LEASE fit into the current lease.
+ */
 QuorumTime
 quorum_heartbeat_interval(const QuorumNode *node)
 {
@@ -68,8 +89,9 @@ quorum_heartbeat_interval(const QuorumNode *node)
 }
 
 /*
- * Who was away answers all heartbeats that have waited for it, one after the other: what these say
- * about delays is not true any more.  So it counts when it has answered in time for a lease.
+ * Return true if the peer has acknowledged heartbeats in time for at least one maximum lease
+ * duration.  Only such peers are used to measure delays, because a peer that has just recovered
+ * from a stall acknowledges a backlog of old heartbeats, whose delays are no longer representative.
  */
 bool
 quorum_peer_is_responsive(const QuorumNode *node, const QuorumPeer *peer)
@@ -79,8 +101,9 @@ quorum_peer_is_responsive(const QuorumNode *node, const QuorumPeer *peer)
 }
 
 /*
- * For how long have answers been awaited?  The fastest member may be lost next: so one more than a
- * majority needs counts, while that many are in touch.
+ * Return how long the leader has been waiting for the acknowledgements that it needs, or 0 if too
+ * few voters are responsive to tell.  The fastest voter may fail next, so we count one more voter
+ * than a majority requires, if that many are responsive.
  */
 static QuorumTime
 pending_ack_delay(const QuorumNode *node)
@@ -105,7 +128,11 @@ pending_ack_delay(const QuorumNode *node)
 															count < needed ? count : needed);
 }
 
-/* The length with room for such delays: below three of the usual intervals these shrink, too. */
+/*
+ * Return the lease duration that tolerates the given delay, within the configured limits.  That is
+ * two heartbeat intervals plus a safety margin.  For leases shorter than three configured
+ * intervals, the interval shrinks too, so three times the margin is enough.
+ */
 static QuorumTime
 duration_for_delay(const QuorumNode *node, QuorumTime delay)
 {
@@ -122,8 +149,11 @@ duration_for_delay(const QuorumNode *node, QuorumTime delay)
 }
 
 /*
- * A delay counts at once when it is more than was known, and fades when it is less.  For how long
- * an answer is awaited already says something of this moment only: it may never come.
+ * Adjust the lease duration to new measurements.  It grows immediately and shrinks in steps.
+ *
+ * "delay" is a completed measurement; the largest one is remembered and decays slowly.  "awaited"
+ * is the age of acknowledgements that are still outstanding.  It affects the duration now but is
+ * not remembered, because those acknowledgements may never arrive.
  */
 static void
 adapt_duration(QuorumNode *node, QuorumTime delay, QuorumTime awaited)
@@ -150,6 +180,10 @@ adapt_duration(QuorumNode *node, QuorumTime delay, QuorumTime awaited)
 	pace->step_at = node->now.mono + SHRINK_INTERVAL_LEASES * node->config.lease_us;
 }
 
+/*
+ * Adjust the lease duration before the leader sends a round of heartbeats.  If the round is
+ * overdue, the leader's own lateness counts as a measured delay.
+ */
 void
 quorum_lease_adapt_on_heartbeat(QuorumNode *node)
 {
@@ -158,6 +192,10 @@ quorum_lease_adapt_on_heartbeat(QuorumNode *node)
 	adapt_duration(node, send_delay, pending_ack_delay(node));
 }
 
+/*
+ * Record that a heartbeat is being sent to the peer, so that the delay of its acknowledgement can
+ * be measured.
+ */
 void
 quorum_lease_record_heartbeat_sent(const QuorumNode *node, QuorumPeer *peer)
 {
@@ -166,6 +204,10 @@ quorum_lease_record_heartbeat_sent(const QuorumNode *node, QuorumPeer *peer)
 		peer->asked_at = node->now.boot;
 }
 
+/*
+ * Record that the peer acknowledged the heartbeat sent at sent_at (on the leader's boot clock), and
+ * adjust the lease duration to the delay.
+ */
 void
 quorum_lease_record_ack(QuorumNode *node, QuorumPeer *peer, QuorumTime sent_at)
 {
@@ -176,7 +218,10 @@ quorum_lease_record_ack(QuorumNode *node, QuorumPeer *peer, QuorumTime sent_at)
 	if (peer->in_touch_since == 0 || delay >= node->config.lease_us)
 		peer->in_touch_since = node->now.mono;
 
-	/* On a slow path several heartbeats are under way. */
+	/*
+	 * On a slow link several heartbeats are in flight, so the acknowledged one may be older than
+	 * the one we were timing.
+	 */
 	if (sent_at < peer->asked_at)
 		peer->asked_at = sent_at;
 	awaited = pending_ack_delay(node);
@@ -184,6 +229,11 @@ quorum_lease_record_ack(QuorumNode *node, QuorumPeer *peer, QuorumTime sent_at)
 	peer->asked_at = sent_at < last ? last : 0;
 }
 
+/*
+ * Remember the lease duration that the leader requested, as the starting value in case this
+ * follower is elected.  Ignored until the leader's gate is open, since a new leader always requests
+ * the maximum.
+ */
 void
 quorum_lease_adopt_duration(QuorumNode *node, QuorumTime lease_us)
 {
@@ -191,6 +241,11 @@ quorum_lease_adopt_duration(QuorumNode *node, QuorumTime lease_us)
 		node->pace.length = lease_us < node->config.lease_us ? lease_us : node->config.lease_us;
 }
 
+/*
+ * Start the backoff if a message comes from a former leader that was replaced for being silent, and
+ * the silence was shorter than the maximum lease duration.  Must be called before the peer's
+ * heard_at and term are updated from the message.
+ */
 void
 quorum_lease_detect_false_failover(QuorumNode *node, const QuorumPeer *peer)
 {
@@ -199,12 +254,20 @@ quorum_lease_detect_false_failover(QuorumNode *node, const QuorumPeer *peer)
 		node->pace.careful_until = node->now.wall + LEASE_BACKOFF_US;
 }
 
+/*
+ * Use the maximum lease duration for the next LEASE_BACKOFF_US.  Called on a follower whose leader
+ * is alive but has resigned because its lease expired.
+ */
 void
 quorum_lease_start_backoff(QuorumNode *node)
 {
 	node->pace.careful_until = node->now.wall + LEASE_BACKOFF_US;
 }
 
+/*
+ * Store the end of the backoff in an outgoing message and, for heartbeats and status messages, the
+ * lease duration.  This is how a restarted member relearns both.
+ */
 void
 quorum_lease_fill_message(const QuorumNode *node, QuorumMessage *message)
 {
@@ -215,6 +278,10 @@ quorum_lease_fill_message(const QuorumNode *node, QuorumMessage *message)
 	message->careful_until = is_backoff_active(node) ? node->pace.careful_until : 0;
 }
 
+/*
+ * Adopt the end of the backoff from an incoming message if it is plausible and later than ours.
+ * Also adopt the lease duration from a status message if we have none yet.
+ */
 void
 quorum_lease_learn_from_message(QuorumNode *node, const QuorumMessage *message)
 {
@@ -222,13 +289,19 @@ quorum_lease_learn_from_message(QuorumNode *node, const QuorumMessage *message)
 		(message->careful_until > node->pace.careful_until || !is_backoff_active(node)))
 		node->pace.careful_until = message->careful_until;
 
-	/* Whoever has restarted may lead next, and begins with what the others were asked for. */
+	/*
+	 * A restarted node may be elected next, and should then start with the duration that the
+	 * previous leader used.
+	 */
 	if (message->type == QUORUM_MSG_STATUS && node->pace.length == 0 &&
 		message->lease_us >= node->config.lease_min_us &&
 		message->lease_us <= node->config.lease_us)
 		node->pace.length = message->lease_us;
 }
 
+/*
+ * Return why the lease has its current duration, for display to the user.
+ */
 QuorumLeaseReason
 quorum_lease_duration_reason(const QuorumNode *node)
 {

@@ -1,17 +1,23 @@
 /*
  * quorum_loss_estimate.c
- *	  What would be lost if the leader were, and this node led next (F8).
+ *	  Estimate how much data would be lost if this node replaced a failed leader.
  *
- * Each heartbeat says where the log of the leader ended.  The last one that says no more than what
- * is here marks a moment up to which nothing is missing.  All of that is on the clock of this node.
- * A lease covers what this clock cannot tell: the way of a heartbeat, and what the leader did after
- * its last one.  It cannot cover a leader that went on behind a cut.
+ * Each heartbeat reports the end of the leader's WAL.  A follower stores samples of that position
+ * with the time at which the heartbeat was sent (node->trail).  The newest sample that the local
+ * WAL has reached gives a time up to which no commit is missing.  All times are on this node's
+ * monotonic clock.
+ *
+ * One lease duration is added for what we cannot observe: the transit time of a heartbeat, and
+ * commits after the last heartbeat.  The estimate does not cover a leader that keeps running on the
+ * other side of a network partition.  Implements rule F8.
  */
 #include <string.h>
 
 #include "quorum_internal.h"
 
-/* How many of the last marks are at or below the end of this log?  The latest of them counts. */
+/*
+ * Return the number of samples, counting from the oldest, whose position the local WAL has reached.
+ */
 static int
 count_reached_samples(const QuorumNode *node)
 {
@@ -23,7 +29,10 @@ count_reached_samples(const QuorumNode *node)
 	return count;
 }
 
-/* Fewer marks make what is reckoned larger, never smaller. */
+/*
+ * Discard every second sample.  Fewer samples can only increase the estimated loss, never reduce
+ * it.
+ */
 static void
 halve_samples(QuorumTrail *trail)
 {
@@ -35,9 +44,12 @@ halve_samples(QuorumTrail *trail)
 }
 
 /*
- * When did a heartbeat leave?  A node that was frozen reads old ones all at once, so the moment of
- * reading says nothing.  The leader's clock tells, moved by the shortest delay that was seen in
- * its term.  When a shorter one is seen, the marks of this term were earlier, too.
+ * Estimate when a heartbeat was sent, on this node's monotonic clock.
+ *
+ * The time of receipt is misleading, because a node that was frozen reads all queued heartbeats at
+ * once.  We use the leader's timestamp instead, plus the smallest clock offset seen in this term,
+ * with an allowance for drift.  If this heartbeat shows a smaller offset, the existing samples of
+ * the term are moved back accordingly.
  */
 static QuorumTime
 estimate_send_time(QuorumTrail *trail, const QuorumMessage *beat, QuorumTime now)
@@ -57,13 +69,18 @@ estimate_send_time(QuorumTrail *trail, const QuorumMessage *beat, QuorumTime now
 	return beat->sent_at + offset;
 }
 
+/*
+ * Add the leader's WAL position from a heartbeat to the samples, and discard those that are no
+ * longer needed.  Also tracks the largest recent amount of WAL written between two heartbeats.
+ * Called on followers.
+ */
 void
 quorum_loss_record_heartbeat(QuorumNode *node, const QuorumMessage *beat)
 {
 	QuorumTrail *trail = &node->trail;
 	int			reached;
 
-	/* Elected and not promoted yet: it has acknowledged nothing in this term. */
+	/* A leader that has not been promoted yet cannot have acknowledged commits in its term. */
 	if (beat->position.tli != beat->term || !node->facts_known)
 		return;
 	if (trail->count > 0 && trail->leader.tli == beat->position.tli &&
@@ -76,7 +93,10 @@ quorum_loss_record_heartbeat(QuorumNode *node, const QuorumMessage *beat)
 	}
 	trail->heard_at = estimate_send_time(trail, beat, node->now.mono);
 
-	/* One that was forced may have led beside the last one: what that said proves nothing. */
+	/*
+	 * A large jump in the term indicates a forced leader.  It may have run concurrently with the
+	 * previous leader, whose samples therefore prove nothing.
+	 */
 	if (beat->position.tli >= trail->leader.tli + QUORUM_FORCE_TERM_GAP)
 		trail->count = 0;
 	trail->leader = beat->position;
@@ -93,7 +113,10 @@ quorum_loss_record_heartbeat(QuorumNode *node, const QuorumMessage *beat)
 	trail->marks[trail->count++] = (QuorumMark) {trail->heard_at, beat->position};
 }
 
-/* Commits wait for this site when it is further behind than this; 0 = they do not. */
+/*
+ * Return the maximum lag that the leader enforces for this node's site by delaying commits.
+ * Returns 0 if there is no limit, or if the leader may have stopped waiting for the site.
+ */
 static QuorumTime
 enforced_site_lag_limit(const QuorumNode *node)
 {
@@ -111,6 +134,11 @@ enforced_site_lag_limit(const QuorumNode *node)
 	return 0;
 }
 
+/*
+ * Estimate the commits, in time and in bytes of WAL, that would be lost if the leader failed and
+ * this node took over.  Sets loss->known to false if no estimate is possible.  loss->certain is set
+ * if the time is guaranteed by quorum.site_max_lag.
+ */
 void
 quorum_estimate_loss(const QuorumNode *node, QuorumLoss *loss)
 {
@@ -119,7 +147,10 @@ quorum_estimate_loss(const QuorumNode *node, QuorumLoss *loss)
 
 	memset(loss, 0, sizeof(*loss));
 
-	/* The set of one that was forced has come without a heartbeat: that one may have led beside. */
+	/*
+	 * We have the member set of a forced leader but no heartbeat from it.  It may have run
+	 * concurrently with the leader that we sampled, so no estimate is possible.
+	 */
 	if (node->hard.members.id.term >= trail->leader.tli + QUORUM_FORCE_TERM_GAP)
 	{
 		loss->heard_ago_us = QUORUM_NEVER;

@@ -1,12 +1,18 @@
 /*
  * quorum_placement.c
- *	  What an operator says of places: where members are, what is survived, who shall lead.
+ *	  Handle operator requests for zones, sites and preferred leaders.
  *
- * None of it changes what a commit or an election needs, so each is one new member set.  Members of
- * earlier releases would drop it (Z3).  Whether zones can be lost is arithmetic (quorum_zones.c).
+ * None of these settings affects the quorum for commits or elections, so each request simply
+ * publishes one new member set.  Older releases would drop the settings from the member set, so all
+ * members must be recent enough (rule Z3).  The check for surviving the loss of a zone is in
+ * quorum_zones.c.
  */
 #include "quorum_internal.h"
 
+/*
+ * Set a member's zone in the next member set.  Refuses if the cluster would lose its required
+ * ability to survive the loss of a zone.
+ */
 static QuorumRefusal
 set_zone(QuorumNode *node, QuorumMemberSet *next, int index, const char *zone)
 {
@@ -20,6 +26,10 @@ set_zone(QuorumNode *node, QuorumMemberSet *next, int index, const char *zone)
 	return refusal;
 }
 
+/*
+ * Set or clear a member's preferred-leader flag in the next member set.  A witness cannot be
+ * preferred.
+ */
 static QuorumRefusal
 set_preferred(QuorumNode *node, QuorumMemberSet *next, int index, bool on)
 {
@@ -34,6 +44,10 @@ set_preferred(QuorumNode *node, QuorumMemberSet *next, int index, bool on)
 	return QUORUM_REFUSAL_NONE;
 }
 
+/*
+ * Enable or disable the requirement to survive the loss of any one zone.  Enabling it is refused if
+ * the member set does not meet it.
+ */
 static QuorumRefusal
 set_zone_survival(QuorumNode *node, QuorumMemberSet *next, bool on)
 {
@@ -46,6 +60,10 @@ set_zone_survival(QuorumNode *node, QuorumMemberSet *next, bool on)
 	return refusal;
 }
 
+/*
+ * Handle a SET_ZONE, SET_SITE, PREFER or SURVIVE_ZONE request on the leader by publishing a new
+ * member set.  The result is reported in node->outcome.
+ */
 void
 quorum_placement_request(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin *admin)
 {
@@ -53,7 +71,10 @@ quorum_placement_request(QuorumNode *node, QuorumUpdate *update, const QuorumAdm
 	int			index = quorum_members_find_name(&next, admin->name);
 	QuorumRefusal refusal = QUORUM_REFUSAL_NO_MEMBER;
 
-	/* It is done when the set is stored, whatever else the member waits for. */
+	/*
+	 * Tie the request to this node rather than to the named member.  It then completes as soon as
+	 * the set is stored, even if that member is still joining or catching up.
+	 */
 	quorum_outcome_is_about(node, node->hard.node_id);
 	if (admin->type == QUORUM_ADMIN_SURVIVE_ZONE)
 		refusal = set_zone_survival(node, &next, admin->on);

@@ -1,19 +1,24 @@
 /*
  * quorum_preferred.c
- *	  A preferred member takes the leadership back, by a planned switchover (G6).
+ *	  Return leadership to a preferred member by automatic switchover (failback).
  *
- * The member set says when that was last done, so every later leader knows, however many there were
- * since.  It says so before the hand-over begins: one that fails is not tried again for as long.
+ * The time of the last failback is stored in the member set, so the rate limit survives any number
+ * of leader changes.  It is stored before the switchover starts, so failed attempts are
+ * rate-limited too.  Implements rule G6.
  */
 #include <string.h>
 
 #include "quorum_internal.h"
 
-/* Not more often than this, and how long a hand-over may take. */
+/* Minimum time between two failbacks, and the timeout of the switchover. */
 #define FAILBACK_MIN_INTERVAL_US	(INT64_C(600) * 1000000)
 #define FAILBACK_TIMEOUT_US	5000000
 
-/* Nothing is under way that a hand-over would disturb, nor a takeover between two of its steps. */
+/*
+ * Return true if the gate is open and nothing is in progress that a switchover would disturb, such
+ * as a member set change, an operator request, a pause, a base backup, a cutover or a site
+ * takeover.
+ */
 static bool
 can_fail_back_now(const QuorumNode *node)
 {
@@ -24,7 +29,10 @@ can_fail_back_now(const QuorumNode *node)
 		!quorum_site_has_mixed_voters(node);
 }
 
-/* A clock that was set back, or that of another member, may say that it has yet to come. */
+/*
+ * Return true if the last failback was within FAILBACK_MIN_INTERVAL_US of now.  Its timestamp may
+ * be in the future if our clock was set back or another member's clock is ahead.
+ */
 static bool
 failed_back_recently(const QuorumNode *node)
 {
@@ -34,7 +42,11 @@ failed_back_recently(const QuorumNode *node)
 		ago > -FAILBACK_MIN_INTERVAL_US;
 }
 
-/* Who shall lead instead, and could at once: of equals always the same one; -1 = nobody. */
+/*
+ * Return the index of a preferred member that could take over now and would be no more degraded
+ * than this leader.  The highest priority wins, then the lowest index.  Returns -1 if there is
+ * none, or if this leader is itself preferred.
+ */
 static int
 find_preferred_successor(const QuorumNode *node)
 {
@@ -65,6 +77,11 @@ start_switchover(QuorumNode *node, QuorumUpdate *update, int index)
 	(void) quorum_transfer_start(node, update, &admin);
 }
 
+/*
+ * Start a failback once the same preferred member has been ready for config.take_back_us.  One call
+ * publishes the time of the failback in the member set; a later call starts the switchover after
+ * that set is stored.  Called on the leader.
+ */
 void
 quorum_preferred_tick(QuorumNode *node, QuorumUpdate *update)
 {

@@ -1,21 +1,29 @@
 /*
  * quorum_reconfig.c
- *	  The steps of one change of the member set: the rule of both sets, then the next set.
+ *	  The two steps of a change of the member set.
  *
- * A leader changes its set in no other way.  When a change may begin, and when it is over, is
- * decided in quorum_membership.c, whom commits wait for in quorum_syncset.c.
+ * Before a leader publishes a set in which commits need more or different standbys, it makes
+ * commits satisfy the rules of both the old and the new set, the "joint rule" (rule M3).  It then
+ * publishes the new set.  The old rule ends when enough of the old and the new voters have stored
+ * that set (rule M4).
  *
- * Rules (docs/protocol.md):
- *	M3	Before a set is published that makes commits need more or other holders, every
- *		commit already satisfies the rule of both sets.
- *	M4	The old rule ends when enough of the old and of the new voters store the new set.
+ * A leader changes its member set only through these functions.  quorum_membership.c decides when a
+ * change may start and when it is complete; quorum_syncset.c decides which standbys commits wait
+ * for.
  */
 #include "quorum_internal.h"
 
-/* Commits wait for the rule of both sets: not longer than this for a node that is gone. */
+/*
+ * Abandon a change if the joint rule is not met within this many lease durations, so that an
+ * unreachable node cannot block commits indefinitely.
+ */
 #define CHANGE_TIMEOUT_LEASES		2
 
-/* First the rule of both sets, then the next one (M3). */
+/*
+ * Start a change to the member set "next" by making commits satisfy the rules of both sets.
+ * quorum_membership_tick() publishes the new set once all earlier WAL is replicated under that
+ * joint rule (rule M3).  No other change may be in progress.
+ */
 void
 quorum_reconfig_start_joint_rule(QuorumNode *node, const QuorumMemberSet *next)
 {
@@ -32,7 +40,11 @@ send_member_set(QuorumNode *node, QuorumUpdate *update, QuorumNodeId to)
 	quorum_emit_message(node, update, QUORUM_MSG_MEMBERS, to)->members = node->hard.members;
 }
 
-/* Make `next` the set of this leader; the old rule stays in force until M4. */
+/*
+ * Make "next" the leader's member set, stamp it with the current term and the next version, and
+ * send it to the members.  No messages are sent if update is NULL.  The commit rule of the old set
+ * stays in force until enough voters have stored the new one (rule M4).
+ */
 void
 quorum_publish_member_set(QuorumNode *node, QuorumUpdate *update, const QuorumMemberSet *next)
 {
@@ -46,7 +58,7 @@ quorum_publish_member_set(QuorumNode *node, QuorumUpdate *update, const QuorumMe
 	{
 		QuorumNodeId id = node->hard.members.members[i].id;
 
-		/* Who leaves is told; it may be away, then it hears it when it asks again. */
+		/* Notify a removed member too.  If it is down, it finds out when it reconnects. */
 		if (quorum_members_find(next, id) < 0 && id != node->hard.node_id)
 			removed_id = id;
 	}

@@ -1,21 +1,25 @@
 /*
  * quorum_remote_switchover.c
- *	  A switchover that an operator orders on another node than the leader.
+ *	  Switchover requested on a node other than the leader.
  *
- * PostgreSQL of the leader may hang while its worker has a lease: then no session there can ask for
- * a hand-over.  The order travels in the answers to its heartbeats until another node leads.
- *
- * Rules (docs/internals/protocol.md): T9.
+ * The leader's PostgreSQL server can hang while its quorum worker keeps renewing the lease.  No
+ * session on the leader can request a switchover then.  An operator can make the request on a
+ * follower instead, which repeats it in its heartbeat acknowledgements until there is a new leader
+ * or the request times out.  Implements rule T9.
  */
 #include <string.h>
 
 #include "quorum_internal.h"
 
-/* How long the hand-over may take before a leader that hangs gives its term up. */
+/* Timeout of the orderly handover.  If it expires, a leader whose server hangs resigns instead. */
 #define REMOTE_SWITCHOVER_TIMEOUT_US	2500000
 
-/* ---- where it was given ------------------------------------------------- */
+/* ---- on the requesting node ---- */
 
+/*
+ * Return why this node cannot request a switchover to the member at the given index (-1 if the name
+ * was not found), or QUORUM_REFUSAL_NONE if it can.
+ */
 static QuorumRefusal
 check_switchover_target(const QuorumNode *node, int index)
 {
@@ -30,6 +34,10 @@ check_switchover_target(const QuorumNode *node, int index)
 	return quorum_is_heard(node, index) ? QUORUM_REFUSAL_NONE : QUORUM_REFUSAL_TARGET_SILENT;
 }
 
+/*
+ * Handle a switchover request on a follower: validate the target, and forward the request to the
+ * leader in an acknowledgement.  The result is reported in node->outcome.
+ */
 void
 quorum_remote_switchover_request(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin *admin)
 {
@@ -49,7 +57,10 @@ quorum_remote_switchover_request(QuorumNode *node, QuorumUpdate *update, const Q
 	quorum_emit_ack(node, update, QUORUM_MSG_HEARTBEAT_ACK, node->leader, 0);
 }
 
-/* Whoever leads in a later term is what the operator wanted, also if others elected another one. */
+/*
+ * Complete or time out the switchover that was requested on this node.  Any leader in a later term
+ * counts as success, even if it is not the requested member.
+ */
 void
 quorum_remote_switchover_tick(QuorumNode *node)
 {
@@ -69,6 +80,10 @@ quorum_remote_switchover_tick(QuorumNode *node)
 		memset(&node->order, 0, sizeof(node->order));
 }
 
+/*
+ * Return the monotonic time at which the switchover requested on this node times out, or
+ * QUORUM_NEVER if there is none.
+ */
 QuorumTime
 quorum_remote_switchover_deadline(const QuorumNode *node)
 {
@@ -77,7 +92,10 @@ quorum_remote_switchover_deadline(const QuorumNode *node)
 
 /* ---- on the leader ------------------------------------------------------ */
 
-/* The place of the member that shall lead instead; -1 = there is no order. */
+/*
+ * Return the index of the member to which a reachable follower has requested a switchover, or -1 if
+ * there is no such request.
+ */
 static int
 find_requested_successor(const QuorumNode *node)
 {
@@ -90,14 +108,21 @@ find_requested_successor(const QuorumNode *node)
 	return -1;
 }
 
-/* Its server does not do what a leader has to, so nobody loses anything with it. */
+/*
+ * Return true if the local postmaster hangs, WAL flushing has stalled, or WAL writes could not be
+ * blocked for a handover.  Such a leader is of no use to clients, so resigning loses nothing.
+ */
 static bool
 is_server_hung(const QuorumNode *node)
 {
 	return node->facts.postmaster_hangs || node->facts.wal_stalled || node->leading.log_stuck;
 }
 
-/* As an operator would here; it may be refused, as the successor is not ready. */
+/*
+ * Start a switchover as if an operator had requested it on the leader, failing any other pending
+ * request.  It may be refused if the successor is not ready.  If the server hangs, we accept the
+ * loss of logical slots.
+ */
 static void
 start_switchover(QuorumNode *node, QuorumUpdate *update, int successor)
 {
@@ -112,6 +137,11 @@ start_switchover(QuorumNode *node, QuorumUpdate *update, int successor)
 	(void) quorum_transfer_start(node, update, &admin);
 }
 
+/*
+ * Act on a switchover that a follower has requested.  Called on the leader, which first tries an
+ * orderly handover, once.  If that fails while the local server hangs and the other members could
+ * elect a leader, it resigns.  Returns true if this node has resigned.
+ */
 bool
 quorum_remote_switchover_execute(QuorumNode *node, QuorumUpdate *update)
 {
@@ -137,7 +167,10 @@ quorum_remote_switchover_execute(QuorumNode *node, QuorumUpdate *update)
 			return false;
 	}
 
-	/* One that works stays, as it does when it is asked itself: whoever gave the order hears so. */
+	/*
+	 * A working leader keeps its term when the handover fails, as it does for a local request.  The
+	 * requesting node then reports a timeout.
+	 */
 	if (!is_server_hung(node))
 		return false;
 	quorum_failover_forecast(node, &forecast);

@@ -1,29 +1,42 @@
 /*
  * quorum_removed.c
- *	  Whether this node was removed from the cluster, as far as it knows.
+ *	  Track whether this node has been removed from the cluster.
  *
- * A forced leader may have removed a majority (F1), and reach only some of them.  Whoever knows
- * does not help the others to lead a cluster that was given up: it gives them no vote and no
- * promise, and to them it is one that has the later set, so they do not stand (F9), nor go on
- * leading (F5).
+ * A forced leader may remove a majority of the members (rule F1) and be able to notify only some of
+ * them.  A notified node must not help the others to keep the abandoned cluster running.  It grants
+ * them no votes and no leases, and it advertises the newer member set, which keeps them from
+ * running for election (rule F9) and makes their leader resign (rule F5).
  *
- * Whoever refuses its connections says so about once a second.  When nobody does any more, that
- * leader may be gone for good, or was a copy, and the others have to go on without it.  Terms
- * beyond that one are none of this either: the leader may have reached nobody else (M10).
+ * Members that reject this node's connections repeat the removal notice about once a second.  If
+ * the notices stop, the forced leader may be gone or may have been a copy of a server, so the
+ * restriction expires and the others can continue.  The restriction also does not apply to terms
+ * after that of the forced leader, which may never have reached any other member (rule M10).
  *
- * Rules: M8.
+ * Implements rule M8.
  */
 #include "quorum_internal.h"
 
-/* Longer than a host needs to boot. */
+/*
+ * How long a removal notice stays in effect unless it is repeated.  This must be longer than a
+ * reboot of the sender's host.
+ */
 #define REMOVAL_NOTICE_TTL_US			INT64_C(600000000)
 
+/*
+ * Return true if this node knows of a member set that is newer than its own and does not include
+ * it.
+ */
 bool
 quorum_is_removed(const QuorumNode *node)
 {
 	return quorum_set_id_compare(node->removed_by, node->hard.members.id) > 0;
 }
 
+/*
+ * Return the term of the member set that removed this node, if that term is later than our own and
+ * the removal notice has not expired.  Otherwise return 0.  The node must not vote or accept a
+ * leader in terms up to the result.
+ */
 QuorumTerm
 quorum_removal_term(const QuorumNode *node)
 {

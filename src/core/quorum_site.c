@@ -1,14 +1,14 @@
 /*
  * quorum_site.c
- *	  Sites: all voters with data are of one, members of another one have data and no vote.
+ *	  Assign members to sites (data centers).
  *
- * Either no member with data has a site, or each one does.  So no second site can exist before the
- * first one has a name, by which its members are told apart after a takeover.
- *
- * Rules (docs/internals/protocol.md): M12, M13.
+ * All voters with data are at one site; members at other sites have data but no vote (rule M12).
+ * Either all members with data have a site name, or none has (rule M13).  A second site therefore
+ * cannot be created until the first has a name, which identifies its members after a takeover.
  */
 #include "quorum_internal.h"
 
+/* Return true unless the member is a witness or is joining as one. */
 static bool
 has_data(const QuorumMember *member)
 {
@@ -21,7 +21,10 @@ is_same_site(const char *a, const char *b)
 	return quorum_text_equal(a, b, QUORUM_ZONE_SIZE);
 }
 
-/* During a takeover voters are of two sites: the one that counts is the leader's. */
+/*
+ * Return the name of this node's site, which may be empty.  On the leader this defines the site of
+ * the voters, even during a takeover, when voters exist at two sites.
+ */
 const char *
 quorum_site_of_self(const QuorumNode *node)
 {
@@ -30,12 +33,20 @@ quorum_site_of_self(const QuorumNode *node)
 	return set->members[quorum_members_find(set, node->hard.node_id)].site;
 }
 
+/*
+ * Return true if the member has data and is at a different site than this node.  Such a member can
+ * become a voter only through a site takeover (rule M12).
+ */
 bool
 quorum_site_is_remote_member(const QuorumNode *node, const QuorumMember *member)
 {
 	return has_data(member) && !is_same_site(member->site, quorum_site_of_self(node));
 }
 
+/*
+ * Return true if some voter with data is at a different site than this leader.  That means that a
+ * site takeover is in progress or was interrupted.
+ */
 bool
 quorum_site_has_mixed_voters(const QuorumNode *node)
 {
@@ -50,7 +61,11 @@ quorum_site_has_mixed_voters(const QuorumNode *node)
 	return mixed;
 }
 
-/* A learner of another site stays one. */
+/*
+ * Move a learner to the given site; an empty name means the site of the voters.  Moving it to
+ * another site cancels any pending promotion to voter, and is refused while the voters' site has no
+ * name.
+ */
 static QuorumRefusal
 set_learner_site(QuorumNode *node, QuorumMember *member, const char *site)
 {
@@ -71,7 +86,10 @@ set_learner_site(QuorumNode *node, QuorumMember *member, const char *site)
 	return QUORUM_REFUSAL_NONE;
 }
 
-/* Whoever is where this voter is gets the new name as well. */
+/*
+ * Rename the voters' site for all members that are at it.  Refuses if members with data at another
+ * site already use the new name, or if the new name is empty while another site exists.
+ */
 static QuorumRefusal
 rename_site(QuorumNode *node, QuorumMemberSet *next, const char *before, const char *site)
 {
@@ -93,6 +111,11 @@ rename_site(QuorumNode *node, QuorumMemberSet *next, const char *before, const c
 	return QUORUM_REFUSAL_NONE;
 }
 
+/*
+ * Set the site of the member at the given index in the member set "next".  A witness or learner
+ * moves individually; for a voter, its whole site is renamed.  Returns QUORUM_REFUSAL_NONE, or the
+ * reason for refusing after recording the conflicting member in node->outcome.
+ */
 QuorumRefusal
 quorum_site_assign(QuorumNode *node, QuorumMemberSet *next, int index, const char *site)
 {

@@ -1,15 +1,18 @@
 /*
  * quorum_stepdown.c
- *	  How a node leaves a role: to follow, or because it gives its term up.
+ *	  Transitions to the follower role, including a leader's resignation.
  *
- * Every part of the state machine may have a reason to leave a role, so this stands below
- * all of them.  Who may stand, and who is elected, is decided in quorum_standing.c and
- * quorum_election.c.
+ * Any part of the state machine may need to leave the current role, so this file depends only on
+ * its lowest layers.  Candidacy and elections are in quorum_standing.c and quorum_election.c.
  */
 #include <string.h>
 
 #include "quorum_internal.h"
 
+/*
+ * Forget the current leader and everything that it reported, none of which applies to the next
+ * leader.
+ */
 void
 quorum_clear_leader(QuorumNode *node)
 {
@@ -17,6 +20,11 @@ quorum_clear_leader(QuorumNode *node)
 	memset(&node->following, 0, sizeof(node->following));
 }
 
+/*
+ * Become a follower in the given term, which must not be older than the current one.  A later term
+ * also clears the vote, any pending vote request and the known leader.  A leader must call
+ * quorum_step_down() instead.
+ */
 void
 quorum_become_follower(QuorumNode *node, QuorumTerm term)
 {
@@ -30,7 +38,10 @@ quorum_become_follower(QuorumNode *node, QuorumTerm term)
 		node->hard.vote = QUORUM_NO_NODE;
 		node->hard_dirty = true;
 
-		/* The promise to a leader that stops as planned is over (L5), not just asleep. */
+		/*
+		 * A leader that announced its shutdown released us from our promise not to vote (rule L5).
+		 * Clear the promise now, or it would apply again once the "closing" flag is reset.
+		 */
 		if (node->following.closing)
 			node->promise_until = 0;
 		quorum_clear_leader(node);
@@ -38,6 +49,9 @@ quorum_become_follower(QuorumNode *node, QuorumTerm term)
 	}
 }
 
+/*
+ * Close the commit gate, and report the event if it was open.
+ */
 void
 quorum_close_gate(QuorumNode *node, QuorumUpdate *update)
 {
@@ -46,16 +60,31 @@ quorum_close_gate(QuorumNode *node, QuorumUpdate *update)
 	node->leading.gate_open = false;
 }
 
+/*
+ * A leader failure is a resignation because clients or standbys could not work with the leader,
+ * although it had its lease.  Failures count as consecutive if they are less than this far apart.
+ */
 #define LEADER_FAILURE_WINDOW_US		(INT64_C(600) * 1000000)
-#define MAX_LEADER_FAILURES			5	/* then the patience of the next one grows no more */
+#define MAX_LEADER_FAILURES			5	/* limits the doubling of the wait before the next
+										 * resignation */
 
+/*
+ * Return true if, within LEADER_FAILURE_WINDOW_US, a leader resigned because clients or standbys
+ * could not work with it (rule G8).
+ */
 bool
 quorum_has_recent_leader_failure(const QuorumNode *node)
 {
 	return node->failed_leaders > 0 && node->now.mono - node->failed_at < LEADER_FAILURE_WINDOW_US;
 }
 
-/* A server that gives up restarts, and has forgotten its own count: the next leader tells it. */
+/*
+ * Count a leader that resigned because clients or standbys could not work with it.  Each
+ * consecutive failure doubles the time before the next leader resigns for such a reason (rule G8).
+ *
+ * prior_failures is the number of earlier failures that the resigning leader reported.  We use it
+ * if it exceeds our own count, since a server restarts after resigning and loses its count.
+ */
 void
 quorum_count_leader_failure(QuorumNode *node, int prior_failures)
 {
@@ -70,7 +99,10 @@ quorum_count_leader_failure(QuorumNode *node, int prior_failures)
 	node->failed_at = node->now.mono;
 }
 
-/* 1.2 and earlier refuse a message with a reason that they do not know. */
+/*
+ * Map a resignation reason to one that all releases know.  Releases up to 1.2 reject a message with
+ * an unknown reason.
+ */
 static QuorumResignReason
 compatible_resign_reason(QuorumResignReason resign)
 {
@@ -88,6 +120,11 @@ compatible_resign_reason(QuorumResignReason resign)
 	}
 }
 
+/*
+ * Give up leadership: close the gate, become a follower, and fail any pending operator request.  If
+ * resign is not 0, all other members are sent a resignation with that reason, so they need not wait
+ * for the lease to expire.  Otherwise we only log "reason".
+ */
 void
 quorum_step_down(QuorumNode *node, QuorumUpdate *update, QuorumLossReason reason,
 				 QuorumResignReason resign)

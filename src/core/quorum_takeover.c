@@ -1,18 +1,24 @@
 /*
  * quorum_takeover.c
- *	  A site takes over from one that is lost, unless somebody knows of a leader that lives.
+ *	  Let a remote site take over after the site of the voters is lost.
  *
- * The question is a request for a pre-vote about no term.  One voter that has promised a lease is
- * enough to refuse.  Silence proves nothing: whoever asked is told who has answered.
+ * Before it forces itself to become leader, the node queries all voters whether a leader may still
+ * have a valid lease.  The query is a pre-vote request with a proposed term of 0.  A single voter
+ * that says yes prevents the takeover.  A missing reply proves nothing, so the operator is shown
+ * which voters have replied.
  *
- * Rules (docs/internals/protocol.md): F4, F7.
+ * Implements rules F4 and F7.
  */
 #include "quorum_internal.h"
 
+/* How long to wait for the voters' replies, and how often to repeat the query. */
 #define TAKEOVER_QUERY_TIMEOUT_US		1500000
 #define TAKEOVER_QUERY_RETRY_US		250000
 
-/* Another node wants to know: may a leader have its lease, as far as this one can tell? */
+/*
+ * Reply to another node's takeover query.  The reply is QUORUM_REFUSED_PROMISE if, as far as this
+ * node knows, a leader may still have a valid lease.
+ */
 void
 quorum_takeover_reply_to_query(QuorumNode *node, QuorumUpdate *update, const QuorumMessage *query)
 {
@@ -22,6 +28,7 @@ quorum_takeover_reply_to_query(QuorumNode *node, QuorumUpdate *update, const Quo
 	reply->verdict = quorum_promise_active(node) ? QUORUM_REFUSED_PROMISE : QUORUM_GRANTED;
 }
 
+/* Return why this node's own state rules out a takeover, or QUORUM_REFUSAL_NONE if it does not. */
 static QuorumRefusal
 check_takeover_allowed(const QuorumNode *node)
 {
@@ -42,6 +49,10 @@ fail_takeover(QuorumNode *node, QuorumRefusal refusal, QuorumNodeId culprit)
 	quorum_outcome_failed(node, refusal);
 }
 
+/*
+ * Handle a TAKE_OVER request by starting to query the voters; see quorum_takeover_tick().  If
+ * admin->on is false, the request is a dry run.  The result is reported in node->outcome.
+ */
 void
 quorum_takeover_request(QuorumNode *node, const QuorumAdmin *admin)
 {
@@ -60,6 +71,10 @@ quorum_takeover_request(QuorumNode *node, const QuorumAdmin *admin)
 	node->takeover.ask_at = node->now.mono;
 }
 
+/*
+ * Record a voter's reply to our takeover query.  The takeover fails if the voter reports that a
+ * leader may still have a valid lease.
+ */
 void
 quorum_takeover_on_reply(QuorumNode *node, const QuorumMessage *reply)
 {
@@ -72,7 +87,10 @@ quorum_takeover_on_reply(QuorumNode *node, const QuorumMessage *reply)
 		fail_takeover(node, QUORUM_REFUSAL_LEADER_ALIVE, reply->from);
 }
 
-/* Those that have answered could elect a leader, who would have more than this node. */
+/*
+ * Return true if this node and the voters that have replied could elect a leader.  A regular
+ * election is then preferable, because it loses no commits.
+ */
 static bool
 responders_can_elect(const QuorumNode *node)
 {
@@ -91,6 +109,10 @@ responders_can_elect(const QuorumNode *node)
 	return votes >= quorum_members_majority(set) && sync_voters >= quorum_members_read_need(set);
 }
 
+/*
+ * Send the takeover query to the voters that have not replied, if the retry interval has elapsed.
+ * Returns true if any reply is still missing.
+ */
 static bool
 query_pending_voters(QuorumNode *node, QuorumUpdate *update)
 {
@@ -112,6 +134,11 @@ query_pending_voters(QuorumNode *node, QuorumUpdate *update)
 	return pending;
 }
 
+/*
+ * Advance a pending takeover.  Once all voters have replied or the timeout has expired, this node
+ * forces itself to become leader, unless the request was a dry run or the reachable voters could
+ * hold a regular election.
+ */
 void
 quorum_takeover_tick(QuorumNode *node, QuorumUpdate *update)
 {
@@ -134,6 +161,10 @@ quorum_takeover_tick(QuorumNode *node, QuorumUpdate *update)
 	}
 }
 
+/*
+ * Return the monotonic time at which quorum_takeover_tick() is due, or QUORUM_NEVER if no takeover
+ * is pending.
+ */
 QuorumTime
 quorum_takeover_deadline(const QuorumNode *node)
 {

@@ -1,13 +1,13 @@
 /*
  * quorum_upstream.c
- *	  From whom a member streams, so that the line to another site carries the WAL once.
+ *	  Choose the member from which this node streams WAL.
  *
- * There is no vote on it: each member of the site finds it out from what the leader tells all of
- * them, by one order.  So members that know the same never stream in a circle.
+ * WAL should cross the link to a remote site only once.  One member of each remote site therefore
+ * streams from the leader, and the others cascade from that member (rule I1).  It keeps that role
+ * as long as it is able to (rule I2).
  *
- * Rules:
- *	I1	one member of a site streams from the leader, the others from that one
- *	I2	who does so continues to: the others are looked at only when it cannot
+ * There is no election.  Every member applies the same ordering to the information in the leader's
+ * heartbeats, so members with the same information never form a cycle.
  */
 #include "quorum_upstream.h"
 
@@ -33,7 +33,10 @@ is_same_site(const QuorumMember *a, const QuorumMember *b)
 	return quorum_text_equal(a->site, b->site, QUORUM_ZONE_SIZE);
 }
 
-/* Without a leader all voters with data are of one site (M12). */
+/*
+ * Return true if the member is a permanent learner at a different site than the leader.  If there
+ * is no leader, we compare with any voter, since all voters with data are at one site (rule M12).
+ */
 bool
 quorum_is_remote_site_learner(const QuorumView *view, const QuorumMember *member)
 {
@@ -48,7 +51,10 @@ quorum_is_remote_site_learner(const QuorumView *view, const QuorumMember *member
 		!is_same_site(member, &home->member);
 }
 
-/* Does its WAL come from outside its site?  From the last leader counts: it will from the next. */
+/*
+ * Return true if the member's current or last WAL source is outside its own site.  A member that
+ * streamed from the previous leader counts, as it will stream from the next one too.
+ */
 static bool
 streams_from_other_site(const QuorumView *view, const QuorumMemberView *member)
 {
@@ -57,7 +63,11 @@ streams_from_other_site(const QuorumView *view, const QuorumMemberView *member)
 	return source != NULL && !is_same_site(&source->member, &member->member);
 }
 
-/* Is a the better one to pass WAL on?  Total, and the same for all who know the same. */
+/*
+ * Return true if a is a better cascading standby than b.  A member that already streams from
+ * outside the site is preferred; if neither does, the one with more WAL.  The lower node ID breaks
+ * ties, which makes the order total.
+ */
 static bool
 is_better_upstream(const QuorumView *view, const QuorumMemberView *a, const QuorumMemberView *b)
 {
@@ -71,6 +81,10 @@ is_better_upstream(const QuorumView *view, const QuorumMemberView *a, const Quor
 	return a->member.id < b->member.id;
 }
 
+/*
+ * Return true if the member is healthy, can serve a WAL stream, and is not too far behind "best",
+ * the most advanced WAL position at its site.
+ */
 static bool
 can_be_upstream(const QuorumMemberView *member, QuorumWalPos best)
 {
@@ -80,6 +94,11 @@ can_be_upstream(const QuorumMemberView *member, QuorumWalPos best)
 		 member->position.lsn + QUORUM_UPSTREAM_MAX_LAG_BYTES >= best.lsn);
 }
 
+/*
+ * Return the member from which this node should stream: the leader, or the cascading standby of
+ * this node's site.  Returns QUORUM_NO_NODE if there is no leader.  refused[i] is true if streaming
+ * from view->members[i] has failed, which excludes that member.
+ */
 QuorumNodeId
 quorum_upstream_choose(const QuorumView *view, const bool *refused)
 {

@@ -1,22 +1,28 @@
 /*
  * quorum_wal_loss.c
- *	  What a node that lost WAL may still say, and when it is whole again.
+ *	  Voting rules for a node that has lost WAL.
  *
- * A log gets shorter by a rewind, a clone, or because somebody restored an older copy.  Such
- * a node recovers: it does not stand (quorum_standing.c).  Which one may rewind itself, and
- * when, is its leader's decision (quorum_rewind.c).
+ * A node's WAL can become shorter through a rewind, a clone or a restore of an older copy.  Until
+ * it has caught up, the node is "recovering" (hard.recovering; unrelated to PostgreSQL's recovery).
+ * It must not vote as if it still had everything that it acknowledged (rule S8), and it does not
+ * run for election (see quorum_standing.c).
  *
- * Rules (docs/internals/protocol.md):
- *	S8	Who may lack what it acknowledged does not vote as if it had it.
- *	W3	A rewind that was allowed and never began has cost nothing.
- *	W7	Who rewinds itself votes by the end that its log had before, until its data are
- *		consistent again.
+ * A node that rewinds itself votes with the WAL position that it had before, until its data is
+ * consistent again (rule W7).  If a permitted rewind never starts, nothing was lost (rule W3).  The
+ * leader decides which node may rewind, and when (see quorum_rewind.c).
+ *
+ * To detect other losses, the node persists hard.ack_floor, a position that its WAL is known to
+ * have reached, and compares its WAL with that position after each start.
  */
 #include "quorum_internal.h"
 
-/* The log has grown this much since ack_floor was last made durable: one WAL segment. */
+/* Persist a new ack_floor whenever replay has advanced by this much (one default WAL segment). */
 #define ACK_FLOOR_STEP_BYTES	(UINT64_C(16) * 1024 * 1024)
 
+/*
+ * Mark the node as having lost WAL.  votes_by is the position to use in elections meanwhile; if it
+ * is zero, the node does not vote.
+ */
 static void
 set_recovering(QuorumNode *node, QuorumWalPos votes_by)
 {
@@ -33,6 +39,11 @@ clear_recovering(QuorumNode *node)
 	node->hard_dirty = true;
 }
 
+/*
+ * Return the WAL position that this node compares with a candidate's when voting.  That is the end
+ * of its WAL or, after a rewind, the end that it had before.  Returns a zero position if the node
+ * cannot vote on that basis.
+ */
 QuorumWalPos
 quorum_voting_position(const QuorumNode *node)
 {
@@ -40,11 +51,16 @@ quorum_voting_position(const QuorumNode *node)
 }
 
 /*
- * W7: before its data are consistent a node acknowledges nothing (W4), so until then its old
- * end covers all that it ever acknowledged.  From then on its log does: it is a part of that
- * of a leader elected since, which has every commit.  Nor has anything been lost when the
- * rewind failed before it began.  What comes from a stream counts when it is replayed, for it
- * has been flushed then: a power cut could take away what is only written.
+ * Return true if a rewound node is consistent and its WAL has reached the position that it had
+ * before the rewind (rule W7).
+ *
+ * A node acknowledges nothing until it is consistent (rule W4), so until then the old position
+ * covers everything that it ever acknowledged.  After that its new WAL does, because it comes from
+ * a later leader, which has all commits.  The test also succeeds if the rewind failed before it
+ * changed anything.
+ *
+ * While streaming, we count only replayed WAL, which is known to be flushed.  WAL that is merely
+ * written could be lost in a power failure.
  */
 static bool
 is_caught_up_after_rewind(const QuorumNode *node, QuorumWalPos replayed)
@@ -55,9 +71,10 @@ is_caught_up_after_rewind(const QuorumNode *node, QuorumWalPos replayed)
 }
 
 /*
- * R14: nothing says what the lost part held.  Whole again is who holds all that the quorum of
- * the current term can hold: commits are acknowledged by walsenders, ahead of what heartbeats
- * tell, but never beyond the leader's own flush.
+ * Return true if a node that lost an unknown amount of WAL has caught up (rule R14).  It must have
+ * flushed everything that the current leader can have acknowledged.  Commits can be acknowledged
+ * ahead of the quorum LSN in the last heartbeat, but never beyond the leader's own flush position,
+ * so we compare with that.
  */
 static bool
 is_caught_up_after_loss(const QuorumNode *node)
@@ -67,7 +84,10 @@ is_caught_up_after_loss(const QuorumNode *node)
 		node->facts.stream_flush >= node->leader_lsn;
 }
 
-/* A log that ends before what it is known to have held has lost something. */
+/*
+ * Once after each start, compare the end of the WAL with the persisted ack_floor.  If it is
+ * shorter, the node has lost WAL and must not vote until it has caught up.
+ */
 static void
 detect_wal_loss_at_boot(QuorumNode *node)
 {
@@ -79,13 +99,19 @@ detect_wal_loss_at_boot(QuorumNode *node)
 		set_recovering(node, (QuorumWalPos) {0, 0});
 }
 
-/* The floor follows the log, a segment or a timeline behind. */
+/*
+ * Move ack_floor up to the replay position if it lags by ACK_FLOOR_STEP_BYTES or is on an older
+ * timeline.
+ */
 static void
 advance_ack_floor(QuorumNode *node, QuorumWalPos replayed)
 {
 	const QuorumWalPos *floor = &node->hard.ack_floor;
 
-	/* R13: the server starts anew, and the log that it finds then is compared with this. */
+	/*
+	 * Recovery stopped at damaged WAL before the position that we claimed, and the server will
+	 * restart.  Persist that position, so that the loss is detected after the restart (rule R13).
+	 */
 	if (node->facts.log_damaged && quorum_walpos_compare(node->facts.position, *floor) > 0)
 	{
 		node->hard.ack_floor = node->facts.position;
@@ -101,8 +127,9 @@ advance_ack_floor(QuorumNode *node, QuorumWalPos replayed)
 }
 
 /*
- * A rewind that has been asked for takes WAL away when the server restarts, even if the log fits
- * that of another leader by then: who waits for one is not whole (W2).
+ * Set or clear the recovering flag according to the state of the local WAL, and advance ack_floor.
+ * The flag stays set while a rewind is pending: the rewind will remove WAL at the next restart,
+ * even if that WAL matches a new leader's history by then (rule W2).
  */
 static void
 update_recovering_state(QuorumNode *node)
@@ -123,8 +150,9 @@ update_recovering_state(QuorumNode *node)
 }
 
 /*
- * W3: what was granted can be over before the server has begun: its leader is gone, or the
- * server has a reason to wait.  Asked with fresh facts only, which tell of a beginning.
+ * Clear the recovering flag if the permission to rewind was withdrawn, or its leader was lost,
+ * before the rewind started (rule W3).  node->facts must be current, since it tells whether the
+ * rewind has started.
  */
 static void
 cancel_unstarted_rewind(QuorumNode *node)
@@ -138,6 +166,10 @@ cancel_unstarted_rewind(QuorumNode *node)
 		clear_recovering(node);
 }
 
+/*
+ * Update the recovering flag and ack_floor after node->facts has been refreshed from the local
+ * server.
+ */
 void
 quorum_wal_loss_on_facts(QuorumNode *node)
 {
@@ -145,6 +177,11 @@ quorum_wal_loss_on_facts(QuorumNode *node)
 	update_recovering_state(node);
 }
 
+/*
+ * Request a rewind of the local server if its WAL has diverged, automatic rewind is enabled, and
+ * the leader has given permission.  The node is durably marked as recovering before it loses any
+ * WAL.
+ */
 void
 quorum_rewind_if_granted(QuorumNode *node, QuorumUpdate *update)
 {
@@ -158,7 +195,10 @@ quorum_rewind_if_granted(QuorumNode *node, QuorumUpdate *update)
 		set_recovering(node, node->floor_checked ? node->facts.position : (QuorumWalPos) {0, 0});
 	}
 
-	/* W1: the leader must not let another one go while nothing is heard of this one. */
+	/*
+	 * Tell the leader now that we are recovering.  It must not permit a second member to rewind
+	 * while this one is down (rule W1).
+	 */
 	quorum_emit_ack(node, update, QUORUM_MSG_HEARTBEAT_ACK, node->leader, 0);
 	quorum_emit_action(update, QUORUM_ACTION_REWIND, node->hard.term, node->leader);
 }

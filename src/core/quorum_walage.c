@@ -1,14 +1,18 @@
 /*
  * quorum_walage.c
- *	  Which WAL is how old: marks of where the log ended at which time.
+ *	  Map LSNs to the time up to which they cover all acknowledged commits.
  *
- * There are only so many marks.  When they are used up every second one goes, and new ones are
- * further apart: the answer is a time that is too early then, never one that is too late (I6).
+ * The map is a fixed-size array of (time, end of WAL) samples.  When it is full, every second
+ * sample is discarded and new samples are spaced further apart.  Lookups then return an earlier
+ * time than necessary, but never a later one (rule I6).  The caller is responsible for any locking.
  */
 #include "quorum_walage.h"
 
 #include "quorum_assert.h"
 
+/*
+ * Initialize an empty map.  Lookups return "since" for LSNs that no sample covers.
+ */
 void
 quorum_walage_init(QuorumWalAge *map, QuorumTime since)
 {
@@ -17,6 +21,7 @@ quorum_walage_init(QuorumWalAge *map, QuorumTime since)
 	map->count = 0;
 }
 
+/* Discard every second sample, and increase the minimum spacing of future samples. */
 static void
 halve_samples(QuorumWalAge *map)
 {
@@ -28,7 +33,11 @@ halve_samples(QuorumWalAge *map)
 	map->count = kept;
 }
 
-/* The last mark is always of now: it makes room for the next one unless it is far enough behind. */
+/*
+ * Record that the WAL ended at "end" just after time "at".  Neither value may decrease between
+ * calls.  The new sample replaces the previous one if that has the same LSN or is too close to its
+ * predecessor.
+ */
 void
 quorum_walage_add_sample(QuorumWalAge *map, QuorumTime at, QuorumLsn end)
 {
@@ -49,6 +58,7 @@ quorum_walage_add_sample(QuorumWalAge *map, QuorumTime at, QuorumLsn end)
 	map->samples[map->count++].end = end;
 }
 
+/* Return the index of the newest sample that ends at or before the LSN, or -1 if there is none. */
 static int
 find_sample_by_lsn(const QuorumWalAge *map, QuorumLsn lsn)
 {
@@ -59,6 +69,10 @@ find_sample_by_lsn(const QuorumWalAge *map, QuorumLsn lsn)
 	return i;
 }
 
+/*
+ * Return the latest time for which WAL up to the given LSN is known to contain all acknowledged
+ * commits.
+ */
 QuorumTime
 quorum_walage_time_at_lsn(const QuorumWalAge *map, QuorumLsn lsn)
 {
@@ -67,6 +81,10 @@ quorum_walage_time_at_lsn(const QuorumWalAge *map, QuorumLsn lsn)
 	return i >= 0 ? map->samples[i].at : map->since;
 }
 
+/*
+ * Discard the samples that are needed only for lookups below the given LSN.  Such lookups may
+ * afterwards return the map's initial time.
+ */
 void
 quorum_walage_discard_before(QuorumWalAge *map, QuorumLsn lsn)
 {

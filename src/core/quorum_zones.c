@@ -1,15 +1,19 @@
 /*
  * quorum_zones.c
- *	  Pure functions on zones: would the members survive the loss of any one of them?
+ *	  Check whether a member set survives the loss of any one zone.
  *
- * That is a matter of votes alone.  A commit is on more members than a minority has, so those that
- * are left hold it; and as there are fewer witnesses than voters with data, no zone that has a
- * minority of the votes has all of the data (test/core/test_zones.c tries all of them).
+ * Counting votes is sufficient.  A commit is stored on more members than a minority can contain, so
+ * the surviving members have it.  And since there are fewer witnesses than voters with data, a zone
+ * with a minority of the votes cannot contain all copies of the data.  test/core/test_zones.c
+ * verifies this exhaustively.
  */
 #include "quorum_zones.h"
 
 #include "quorum_members.h"
 
+/*
+ * Return the number of voting members, including witnesses, in the given zone.
+ */
 int
 quorum_zone_count_votes(const QuorumMemberSet *set, const char *zone)
 {
@@ -24,6 +28,11 @@ quorum_zone_count_votes(const QuorumMemberSet *set, const char *zone)
 	return votes;
 }
 
+/*
+ * Check that every voting member has a zone, and that a majority remains after the loss of any one
+ * zone.  Returns QUORUM_REFUSAL_NONE if so.  Otherwise returns the reason and sets *culprit to a
+ * member that violates the condition.
+ */
 QuorumRefusal
 quorum_zones_check_survival(const QuorumMemberSet *set, QuorumNodeId *culprit)
 {
@@ -50,6 +59,11 @@ quorum_zones_check_survival(const QuorumMemberSet *set, QuorumNodeId *culprit)
 	return refusal;
 }
 
+/*
+ * Check that changing the member set from "current" to "next" preserves the ability to survive the
+ * loss of a zone.  Any change is accepted if that is not required, or if the current set already
+ * fails the check.  On refusal, sets *culprit to a member that violates the condition.
+ */
 QuorumRefusal
 quorum_zones_check_change(const QuorumMemberSet *current, const QuorumMemberSet *next, QuorumNodeId *culprit)
 {
