@@ -1,18 +1,19 @@
 /*
  * hardware_id.c
- *	  Which names of machines, disks and network cards belong to one of them only.
+ *	  Decide whether a machine, disk or network interface identifier is unique.
  *
- * Clouds and hypervisors give many disks one name: the place where a disk is attached, what its
- * user called it, or a default.  A member that took such a name for a proof would take part with an
- * old snapshot of its disk.  So a name has to be of a kind that is drawn or assigned for one disk.
+ * state_host_id.c uses these identifiers to recognize copies of a data directory.  Clouds and
+ * hypervisors often give many disks the same identifier, derived from the attachment point, a
+ * user-chosen name or a default.  A member that trusted such an identifier could vote from an old
+ * snapshot of its disk.  We therefore accept only formats that are generated randomly or assigned
+ * per disk.  For example, these are rejected:
  *
- * Not counted are, for example:
- *	  nvme.1ae0-6e766d655f636172642d7064-...	each second disk of a machine of Google
- *	  t10.Google  PersistentDisk  persistent-disk-1		likewise, by SCSI
- *	  t10.ATA     VMware Virtual SATA Hard Drive 0...1	each first disk of VMware
- *	  naa.60000000000000000e00000000010001		each first disk of tgt, as in Longhorn
- *	  eui.5254000000000001						each first NVMe disk of QEMU 6.1 to 7.0
- *	  t10.DO      Volume  data					what the user called a volume
+ * 	nvme.1ae0-6e766d655f636172642d7064-...          second disk of any Google VM
+ * 	t10.Google PersistentDisk persistent-disk-1     the same disk over SCSI
+ * 	t10.ATA VMware Virtual SATA Hard Drive 0...1    first disk of any VMware VM
+ * 	naa.60000000000000000e00000000010001            first tgt disk (Longhorn)
+ * 	eui.5254000000000001                            first NVMe disk, QEMU 6.1-7.0
+ * 	t10.DO Volume data                              user-chosen volume name
  */
 #include "hardware_id.h"
 
@@ -20,30 +21,47 @@
 #include <stdio.h>
 #include <string.h>
 
-#define MIN_NONZERO_DIGITS	6			/* a name with fewer of them, but for zeros, is a default */
+#define MIN_NONZERO_DIGITS	6	/* an ID with fewer nonzero hex digits is assumed to be a default */
 
 static bool starts_with(const char *text, const char *prefix);
 static bool looks_random(const char *digits);
 static bool starts_with_uuid(const char *text);
 
+/*
+ * Classify a disk's serial number or WWID, as shown in sysfs, by how reliably it identifies that
+ * disk.
+ */
 PgqDiskIdKind
 pgq_disk_id_classify(const char *name)
 {
-	/* the identifier of a virtual disk stands in its file, and "cp" takes it along */
+	/*
+	 * These virtual disks store their identifier in the image file, so a copy of the file has it
+	 * too.
+	 */
 	if (starts_with(name, "naa.6000c29") || starts_with(name, "naa.600224"))
 		return PGQ_DISK_ID_PER_IMAGE;
-	/* an IEEE number, unless it is one that the owner assigns (naa.3) or of QEMU */
+	/*
+	 * IEEE identifiers and UUIDs are unique, except for locally assigned ones (naa.3) and QEMU's
+	 * defaults.
+	 */
 	if (starts_with(name, "naa.") || starts_with(name, "eui.") || starts_with(name, "uuid."))
 		return looks_random(strchr(name, '.') + 1) && !starts_with(name, "naa.3") &&
 			!starts_with(name, "eui.525400") ? PGQ_DISK_ID_UNIQUE : PGQ_DISK_ID_GENERIC;
-	/* Amazon's volumes have their "vol..." for a serial number, OpenStack's the UUID */
+	/*
+	 * Amazon volumes use their volume ID ("vol...") as the serial number, and OpenStack volumes
+	 * their UUID.
+	 */
 	return starts_with(name, "nvme.1d0f-766f6c") || starts_with_uuid(name) ? PGQ_DISK_ID_UNIQUE :
 		PGQ_DISK_ID_GENERIC;
 }
 
 /*
- * Makers give each card another address.  Of those that administrators choose (bit 1) only the ones
- * of libvirt and OpenStack are drawn for each machine; QEMU alone begins with the same one in all.
+ * Return true if a MAC address, such as "52:54:00:ab:cd:ef", can be assumed to belong to a single
+ * machine.
+ *
+ * Addresses assigned by a manufacturer are unique.  Of the locally administered ones (bit 1 of the
+ * first byte), we accept only those that libvirt and OpenStack generate randomly.  Plain QEMU uses
+ * the same default addresses in every machine.
  */
 bool
 pgq_mac_address_is_unique(const char *address)
@@ -56,7 +74,10 @@ pgq_mac_address_is_unique(const char *address)
 	return (first & 2) == 0 || starts_with(address, "52:54:00:") || starts_with(address, "fa:16:3e:");
 }
 
-/* An image may say "uninitialized" until its system has started once. */
+/*
+ * Return true if the contents of /etc/machine-id look like a generated ID.  An operating system
+ * image may contain "uninitialized" or a placeholder until its first boot.
+ */
 bool
 pgq_machine_id_is_unique(const char *id)
 {
@@ -69,6 +90,10 @@ starts_with(const char *text, const char *prefix)
 	return strncmp(text, prefix, strlen(prefix)) == 0;
 }
 
+/*
+ * Return true if the string has at least MIN_NONZERO_DIGITS nonzero hex digits and does not repeat
+ * a single character.
+ */
 static bool
 looks_random(const char *digits)
 {
@@ -83,7 +108,10 @@ looks_random(const char *digits)
 	return differ && found >= MIN_NONZERO_DIGITS;
 }
 
-/* A virtio disk shows 20 characters of its serial number. */
+/*
+ * Return true if the string starts like a random UUID.  Only 20 characters are checked, because
+ * virtio truncates serial numbers to that length.
+ */
 static bool
 starts_with_uuid(const char *text)
 {

@@ -1,6 +1,9 @@
 /*
  * join_marker.h
- *	  The file by which the command and the server know a data directory that is about to join.
+ *	  Name of the marker file in a data directory that is about to join a cluster.
+ *
+ * The pg_quorum command creates the file when it has cloned the leader, and the server checks for
+ * it at startup.
  */
 #ifndef PGQ_JOIN_MARKER_H
 #define PGQ_JOIN_MARKER_H

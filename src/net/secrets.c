@@ -1,8 +1,9 @@
 /*
  * secrets.c
- *	  The file with the secrets that the nodes of a cluster share.
+ *	  Read the cluster secret file.
  *
- * It is read by whoever listens on a quorum port, and by the check of the settings.
+ * The file is read by every process that listens on a quorum port (quorum worker, witness and
+ * deputy), and when the settings are checked.  See secrets.h for its format.
  */
 #include "secrets.h"
 #include "host.h"
@@ -11,7 +12,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-/* Longest file: two secrets with some white space around them. */
+/* Maximum size of the file: two secrets and some surrounding white space. */
 #define SECRET_FILE_MAX	(PGQ_MAX_SECRETS * PGQ_SECRET_MAX + 1024)
 
 static ssize_t read_secret_file(const char *path, char *text, size_t capacity, PgqReport *report);
@@ -20,6 +21,11 @@ static void add_encoding_variants(PgqSecrets *secrets, int line);
 static bool parse_secret_line(const char *path, PgqSecrets *secrets, const char *line, size_t size,
 						PgqReport *report);
 
+/*
+ * Load the secrets from the file and add their encoding variants.  If the file is unreadable,
+ * malformed or accessible to other users, fills in the error report and returns false.  The report
+ * never contains a secret.
+ */
 bool
 pgq_secrets_load(const char *path, PgqSecrets *secrets, PgqReport *report)
 {
@@ -50,7 +56,10 @@ pgq_secrets_load(const char *path, PgqSecrets *secrets, PgqReport *report)
 	return ok;
 }
 
-/* Read the file into text; how many bytes, -1 and a report when that is not possible. */
+/*
+ * Check the file's permissions and read it into "text".  Returns the number of bytes, or -1 after
+ * filling in the error report.
+ */
 static ssize_t
 read_secret_file(const char *path, char *text, size_t capacity, PgqReport *report)
 {
@@ -84,8 +93,11 @@ read_secret_file(const char *path, char *text, size_t capacity, PgqReport *repor
 }
 
 /*
- * Kubernetes gives the group of a volume rights on each file when it mounts it (fsGroup).  Nobody
- * else has got in so far, and the file is ours.
+ * Remove the group's permissions from the secret file, and log that.  Returns false if we do not
+ * own the file, it is accessible to everyone, or fchmod() fails.
+ *
+ * Kubernetes grants group access to every file of a volume when it mounts it (fsGroup).  That has
+ * not exposed the secret to other users, so we fix the mode rather than reject the file.
  */
 static bool
 revoke_group_access(int fd, const char *path, const struct stat *status)
@@ -103,7 +115,10 @@ revoke_group_access(int fd, const char *path, const struct stat *status)
 	return true;
 }
 
-/* Is it a file that only its owner can read? */
+/*
+ * Check that the file is a regular file that we own and that no other user can access, revoking
+ * group access if necessary.  Otherwise fills in the error report and returns false.
+ */
 static bool
 ensure_file_is_private(int fd, const char *path, PgqReport *report)
 {
@@ -128,7 +143,11 @@ ensure_file_is_private(int fd, const char *path, PgqReport *report)
 	return true;
 }
 
-/* Take one line, without the white space around it; empty lines do not count. */
+/*
+ * Add the secret on one line to the list, after trimming white space.  Empty lines are ignored.
+ * Fills in the error report and returns false if there are too many secrets or the length is
+ * invalid.
+ */
 static bool
 parse_secret_line(const char *path, PgqSecrets *secrets, const char *line, size_t size, PgqReport *report)
 {
@@ -163,19 +182,22 @@ parse_secret_line(const char *path, PgqSecrets *secrets, const char *line, size_
 	return true;
 }
 
-/* ---- other writings ------------------------------------------------------- */
+/* ---- encoding variants ---- */
 
 static const uint8 utf8_bom[] = {0xef, 0xbb, 0xbf};
 static const uint8 utf16_bom[] = {0xff, 0xfe};
 
-/* Into text, one byte for two; false when that is no plain text in UTF-16 of this order. */
+/*
+ * Convert UTF-16 to single bytes by dropping the high byte of each code unit.  low_byte is 0 for
+ * little-endian input and 1 for big-endian.  Returns false if any high byte is nonzero.
+ */
 static bool
 narrow_utf16(uint8 *text, size_t *size, const uint8 *bytes, size_t length, int low_byte)
 {
 	*size = 0;
 	for (size_t i = 0; i < length; i++)
 	{
-		/* the last byte of the file may have gone as white space */
+		/* The length may be odd, because trimming white space also removes a trailing zero byte. */
 		if (i % 2 == (size_t) low_byte)
 			text[(*size)++] = bytes[i];
 		else if (bytes[i] != 0)
@@ -184,7 +206,10 @@ narrow_utf16(uint8 *text, size_t *size, const uint8 *bytes, size_t length, int l
 	return true;
 }
 
-/* What somebody meant by a line; how many bytes. */
+/*
+ * Copy a secret into "text" without any byte order mark, UTF-16 encoding or enclosing quotes.
+ * Returns the resulting length.
+ */
 static size_t
 normalize_secret(uint8 *text, const uint8 *bytes, size_t length)
 {
@@ -213,6 +238,7 @@ normalize_secret(uint8 *text, const uint8 *bytes, size_t length)
 	return length;
 }
 
+/* Append a variant of a secret to the list, unless it is a duplicate or has an invalid length. */
 static void
 add_variant(PgqSecrets *secrets, const uint8 *bytes, size_t size)
 {
@@ -226,6 +252,10 @@ add_variant(PgqSecrets *secrets, const uint8 *bytes, size_t size)
 	secrets->item[secrets->count++].size = size;
 }
 
+/*
+ * Add the variants in which another node's file may contain the secret from the given line: plain,
+ * with a UTF-8 byte order mark, in double or single quotes, and in UTF-16LE.
+ */
 static void
 add_encoding_variants(PgqSecrets *secrets, int line)
 {
@@ -233,7 +263,10 @@ add_encoding_variants(PgqSecrets *secrets, int line)
 	uint8		other[2 * PGQ_SECRET_MAX + 4];
 	size_t		size = normalize_secret(text, secrets->item[line].bytes, secrets->item[line].size);
 
-	/* too short: what is around it is a part of it; and a compiler cannot see that it fits */
+	/*
+	 * If the normalized secret is too short, the stripped bytes must be part of the secret.  The
+	 * upper limit cannot be exceeded; it is checked only to avoid a compiler warning.
+	 */
 	if (size < PGQ_SECRET_MIN || size > sizeof(text))
 		return;
 	add_variant(secrets, text, size);
@@ -250,7 +283,7 @@ add_encoding_variants(PgqSecrets *secrets, int line)
 	memcpy(other, utf16_bom, sizeof(utf16_bom));
 	for (size_t i = 0; i < size; i++)
 		other[sizeof(utf16_bom) + 2 * i] = text[i];
-	/* without the last byte, which 1.0 takes for white space */
+	/* Omit the final zero byte, which release 1.0 trims as white space. */
 	add_variant(secrets, other, sizeof(utf16_bom) + 2 * size - 1);
 	explicit_bzero(text, sizeof(text));
 	explicit_bzero(other, sizeof(other));

@@ -1,14 +1,14 @@
 /*
  * secrets.h
- *	  The file with the secrets that the nodes of a cluster share.
+ *	  Format of the cluster secret file.
  *
- * One secret, or two, one on each line: the one in use, then one that is still accepted.
- * White space around a secret is no part of it.
+ * The file contains one or two secrets, one per line: the current secret, then optionally another
+ * that is still accepted.  White space around a secret is ignored.
  *
- * Editors and Windows add a byte order mark, quotes, or a byte for each byte (UTF-16).  Release 1.0
- * takes all that for a part of the secret, and such a file may be on every node of a cluster.  So
- * what this node sends is proven with the bytes of the file, and what it receives may be proven
- * with any writing of the same secret.
+ * Editors, particularly on Windows, may add a byte order mark or quotes, or save the file as
+ * UTF-16.  Release 1.0 treats those bytes as part of the secret, and an existing cluster may have
+ * such a file on every node.  We therefore authenticate outgoing connections with the exact bytes
+ * of the file, but accept any of these encoding variants of the same secret from a peer.
  */
 #ifndef PGQ_SECRETS_H
 #define PGQ_SECRETS_H
@@ -22,8 +22,9 @@
 
 typedef struct PgqSecrets
 {
-	int			lines;			/* 1 or 2, as the file has them */
-	int			count;			/* with their other writings; item[0] is used for what we send */
+	int			lines;			/* number of secrets in the file: 1 or 2 */
+	int			count;			/* number of items, including variants; item[0] authenticates what
+								 * we send */
 	struct
 	{
 		size_t		size;
@@ -31,7 +32,6 @@ typedef struct PgqSecrets
 	}			item[PGQ_MAX_SECRET_VARIANTS];
 } PgqSecrets;
 
-/* False and a report with a hint when the file cannot be used.  No report says what a secret is. */
 extern bool pgq_secrets_load(const char *path, PgqSecrets *secrets, PgqReport *report);
 
 #endif							/* PGQ_SECRETS_H */

@@ -1,8 +1,9 @@
 /*
  * seqlock.h
- *	  A structure in shared memory that one process writes, and others read without a lock.
+ *	  Sequence lock for shared memory with one writer and lock-free readers.
  *
- * The counter is odd while the structure is written.  A reader that saw it change reads again.
+ * The writer keeps a counter odd while it modifies the protected data.  A reader copies the data,
+ * and retries if the counter was odd or has changed.  Readers never delay the writer.
  */
 #ifndef PGQ_SEQLOCK_H
 #define PGQ_SEQLOCK_H
@@ -11,7 +12,10 @@
 
 #define PGQ_SEQLOCK_MAX_TRIES	1000
 
-/* A writer that ended in the middle has left an odd number. */
+/*
+ * Start modifying the protected data.  The counter may already be odd if a previous writer died, so
+ * we set the low bit instead of incrementing.
+ */
 static inline void
 pgq_seqlock_write_begin(uint32 *sequence)
 {
@@ -19,6 +23,7 @@ pgq_seqlock_write_begin(uint32 *sequence)
 	__atomic_thread_fence(__ATOMIC_SEQ_CST);
 }
 
+/* Finish modifying the protected data, making it available to readers again. */
 static inline void
 pgq_seqlock_write_end(uint32 *sequence)
 {
@@ -26,7 +31,10 @@ pgq_seqlock_write_end(uint32 *sequence)
 	__atomic_store_n(sequence, *sequence + 1, __ATOMIC_RELAXED);
 }
 
-/* False: it was written each time. */
+/*
+ * Copy the protected data.  Returns false if each of PGQ_SEQLOCK_MAX_TRIES attempts overlapped with
+ * a write; the copy is then invalid.
+ */
 static inline bool
 pgq_seqlock_read(const uint32 *sequence, void *copy, const void *from, size_t size)
 {

@@ -1,31 +1,30 @@
 /*
  * state_host_id.c
- *	  Remembers on which disk and in which machine the state of this node was written.
+ *	  Record the disk and machine on which the node's state file was written.
  *
- * /etc/machine-id belongs to the operating system.  That may be installed again, on all hosts at
- * once, while the disks with the data stay: the members are the same.  A snapshot of a disk that is
- * attached to another host shows the same files, with the same inodes and times, and must not vote.
- * It is another disk, with a name of its own.
+ * A copy of a data directory must not vote (rule R10).  A disk snapshot that is attached to another
+ * host has the same inodes and timestamps as the original, so state.c also compares
+ * /etc/machine-id.  That alone is not enough (hazard H274), so this file adds hardware identifiers:
  *
- * Many virtual disks have none (hardware_id.c).  Then the network cards tell: their addresses belong
- * to the machine, and a copy of it gets others, or could not be in the same network.  Where neither
- * tells anything, another machine-id makes a copy.
+ * - The machine-id changes if the operating system is reinstalled, possibly on all hosts at once,
+ *   while the data disks stay.  We recognize the member by the unique ID of its disk, which a
+ *   snapshot does not share.  Many virtual disks have no such ID (see hardware_id.c); then we use
+ *   the MAC addresses, which must differ between two machines on one network.  If neither is
+ *   available, a different machine-id is taken to mean a copy.
+ * - Machines created from one template have the same machine-id.  We then assume a copy if both the
+ *   disk and the MAC addresses differ, since either alone may have been replaced.
+ * - Containers have no machine-id.  We then assume a copy if the disk differs.  Disks under a
+ *   volume manager are ignored for this test, because they may be added or removed.
+ * - A btrfs or ZFS snapshot is on the same disk, but has its own file system ID.
  *
- * The machine-id may say too little as well.  Machines that were made of one template have the same
- * one: there both another disk and other cards make a copy, as each alone may have been replaced.
- * Containers have none: there another disk does.  Disks below a volume manager may come and go, so
- * they do not count for that.  A snapshot within btrfs or ZFS is on the same disk, and has a number
- * of its own.
+ * A clone of a whole machine may differ from the original only in its MAC addresses.  But so does a
+ * host that got a new network card, a bond, or a cloud address from which the MAC address is
+ * derived, and that can happen to all members at once.  Different MAC addresses alone therefore do
+ * not indicate a copy.  If a clone runs concurrently with its original, the other members detect it
+ * (see transport_duplicate_id.c).
  *
- * The clone of a whole machine may differ from its original in the cards alone.  So does a host
- * that got another card, a bond, or an address of which a cloud makes that of the card, and all
- * members may get one in the same night.  So other cards alone make no copy where the disk has no
- * name: the other members notice who runs beside its original (transport_duplicate_id.c).
- *
- * The file: machine, disk and cards as a hash each, which release 1.2 wrote and reads, and a second
- * line for the machine-id that says too little.
- *
- * Rules: H274, R10.
+ * The file pg_quorum/disk contains the hashes in HostId, three per line.  Release 1.2 writes and
+ * reads only the first line.  The current directory must be the node's data directory.
  */
 #include "state_host_id.h"
 
@@ -46,18 +45,19 @@
 #define HEX_IN		"%16" SCNx64
 #define HOST_ID_FILE_SIZE	256
 #define SYSFS_NET_DIR		"/sys/class/net"
-#define LAYERS_MAX	5			/* a partition of a RAID of encrypted disks ... */
+#define LAYERS_MAX	5			/* maximum depth of stacked block devices (RAID, encryption, LVM) */
 #define ZFS_MAGIC	0x2fc12fc1
 
-/* Hashes; 0 = nothing is known. */
+/* Hashes of the identifiers of a host and its data disk.  0 means unknown. */
 typedef struct HostId
 {
 	uint64		machine;
-	uint64		disk;			/* of names that only one disk has, also below volumes */
-	uint64		unique_nics;			/* without one: of network cards with an address of their own */
-	uint64		plain_disk;		/* of a disk without layers; its image may have copies */
+	uint64		disk;			/* unique disk IDs, including those of disks under a volume
+								 * manager */
+	uint64		unique_nics;	/* unique MAC addresses; set only if "disk" is unknown */
+	uint64		plain_disk;		/* ID of a directly used disk; copies of its image may share it */
 	uint64		all_nics;
-	uint64		volume;			/* of btrfs or ZFS */
+	uint64		volume;			/* file system ID of the btrfs subvolume or ZFS dataset */
 } HostId;
 
 static void collect_host_id(HostId *id);
@@ -71,6 +71,11 @@ static bool read_host_id_file(HostId *id);
 static bool read_small_file(const char *path, char *text, size_t size);
 static bool known_and_different(uint64 a, uint64 b);
 
+/*
+ * Write the current hardware identifiers to pg_quorum/disk if they have changed.  Called after the
+ * state file has been read or written.  "machine" is the hash of the machine-id, or 0 if there is
+ * none.  Does nothing on repeated calls with the same hash.  Write errors are ignored.
+ */
 void
 pgq_host_id_save(uint64 machine)
 {
@@ -100,6 +105,11 @@ pgq_host_id_save(uint64 machine)
 		(void) unlink(DISK_TEMP);
 }
 
+/*
+ * Return true if the saved identifiers were written under the given machine-id hash and prove that
+ * we are still on the same disk or, failing that, the same network cards.  The caller uses this to
+ * accept a state file after the machine-id has changed.
+ */
 bool
 pgq_host_id_is_same_hardware(uint64 machine)
 {
@@ -113,6 +123,11 @@ pgq_host_id_is_same_hardware(uint64 machine)
 		!known_and_different(id.volume, here.volume);
 }
 
+/*
+ * Return true if the saved identifiers show that the data is on a different disk or subvolume now,
+ * and so is presumably a snapshot.  The caller uses this when the machine-id is unchanged or
+ * missing (0).  Returns false if no identifiers were saved.
+ */
 bool
 pgq_host_id_is_other_disk(uint64 machine)
 {
@@ -136,6 +151,7 @@ known_and_different(uint64 a, uint64 b)
 	return a != 0 && b != 0 && a != b;
 }
 
+/* Fill in all fields of the HostId except the machine-id from the current hardware. */
 static void
 collect_host_id(HostId *id)
 {
@@ -146,7 +162,10 @@ collect_host_id(HostId *id)
 	id->volume = get_subvolume_id();
 }
 
-/* Of all of them, in any order. */
+/*
+ * Return a hash of the MAC addresses of all network devices, independent of their order, or 0 if
+ * there are none.  With unique_only, addresses that other machines may share are skipped.
+ */
 static uint64
 hash_mac_addresses(bool unique_only)
 {
@@ -159,7 +178,7 @@ hash_mac_addresses(bool unique_only)
 		char		path[MAXPGPATH];
 		char		address[32];
 
-		/* bridges, tunnels and the like are no devices */
+		/* Skip virtual interfaces such as bridges and tunnels, which have no device entry. */
 		snprintf(path, sizeof(path), SYSFS_NET_DIR "/%s/device/uevent", entry->d_name);
 		if (entry->d_name[0] == '.' || !read_small_file(path, address, sizeof(address)))
 			continue;
@@ -173,7 +192,10 @@ hash_mac_addresses(bool unique_only)
 	return hash;
 }
 
-/* What release 1.2 wrote has one line. */
+/*
+ * Read the saved identifiers; returns false if the file is missing or malformed.  A file written by
+ * release 1.2 has only the first line, and the remaining fields are then 0.
+ */
 static bool
 read_host_id_file(HostId *id)
 {
@@ -185,7 +207,10 @@ read_host_id_file(HostId *id)
 			   &id->unique_nics, &id->plain_disk, &id->all_nics, &id->volume) >= 3;
 }
 
-/* Of the file system with the data. */
+/*
+ * Return hash_device_id() of the block device that contains the current directory, or 0 if it has
+ * no usable ID.
+ */
 static uint64
 hash_data_disk_id(PgqDiskIdKind min_kind, int layers)
 {
@@ -199,7 +224,10 @@ hash_data_disk_id(PgqDiskIdKind min_kind, int layers)
 	return hash_device_id(device, min_kind, layers);
 }
 
-/* Its number is made of that of the subvolume or dataset, and lasts. */
+/*
+ * Return the file system ID of the current directory if it is on btrfs or ZFS, otherwise 0.  On
+ * these file systems the ID is stable and is derived from the subvolume or dataset.
+ */
 static uint64
 get_subvolume_id(void)
 {
@@ -212,7 +240,13 @@ get_subvolume_id(void)
 	return number;
 }
 
-/* Of a disk, of the one that a partition is on, or of all that a volume lies on, in any order. */
+/*
+ * Return a hash of the serial number or WWID of a block device, given its sysfs path, or 0 if it
+ * has none that is at least as reliable as min_kind.
+ *
+ * For a partition, the ID of its disk is used.  For a stacked device, the IDs of all underlying
+ * devices are combined regardless of order, descending at most "layers" levels.
+ */
 static uint64
 hash_device_id(const char *device, PgqDiskIdKind min_kind, int layers)
 {
@@ -244,6 +278,10 @@ hash_device_id(const char *device, PgqDiskIdKind min_kind, int layers)
 	return hash;
 }
 
+/*
+ * Return a hash of the disk ID in a sysfs file, or 0 if the file is unreadable or the ID is less
+ * reliable than min_kind.
+ */
 static uint64
 hash_disk_id_file(const char *path, PgqDiskIdKind min_kind)
 {
@@ -253,7 +291,7 @@ hash_disk_id_file(const char *path, PgqDiskIdKind min_kind)
 		fnv1a_hash(text) : 0;
 }
 
-/* FNV-1a */
+/* Compute the 64-bit FNV-1a hash of a string. */
 static uint64
 fnv1a_hash(const char *text)
 {
@@ -264,7 +302,10 @@ fnv1a_hash(const char *text)
 	return hash;
 }
 
-/* What a file of sysfs says, without the end of the line; false: nothing. */
+/*
+ * Read a file into a string, dropping trailing newlines and spaces.  Returns false if the file is
+ * unreadable or empty.
+ */
 static bool
 read_small_file(const char *path, char *text, size_t size)
 {

@@ -1,30 +1,40 @@
 /*
  * transport_duplicate_id.c
- *	  Notices that two servers say they are the same member.
+ *	  Detect two servers that use the same node ID.
  *
- * The clone of a whole machine has the state, the secret and often the machine-id of its original:
- * it starts as that member (state_host_id.c).  Its boot nonce is another one, as behind a restart.
- * But who has restarted says nothing more on connections of an earlier life.  So as long as there
- * is one, the newcomer has to ask again: if the earlier life has spoken meanwhile, there are two,
- * and nobody believes that the member has restarted.  If it is silent, its host lost its power or
- * its network.  What the kernel at the other end confirms does not count: a proxy may be between.
+ * A clone of a whole machine has the state file, the secret and often the machine-id of its
+ * original, so it starts as the same member (see state_host_id.c).  Its boot nonce differs, which
+ * makes it look like a restart of that member (hazard H296).
  *
- * With one address for both, connections break whenever the network leads to the other one.  Then
- * an earlier nonce comes back, which no restart does.  Nobody can know which of the two has the
- * newest data: both are refused until they restart, and the others go on without them.
+ * After a real restart, nothing more arrives on the connections of the previous incarnation.  While
+ * any of them is still open, we therefore make the newcomer retry.  If the previous incarnation
+ * sends anything in the meantime, there are two servers and the newcomer is rejected.  If it stays
+ * silent, we assume that its host lost power or network.  TCP acknowledgements do not count as a
+ * sign of life, because they may come from a proxy.
  *
- * Rules: H296.
+ * If both servers share one address, the connections break whenever the network switches between
+ * them.  We then see an earlier boot nonce again, which cannot happen with restarts.  There is no
+ * way to tell which server has the newest data, so both are rejected until they restart, and the
+ * cluster continues without them.
+ *
+ * This code runs during the handshake, in the process that owns the quorum port.
  */
 #include "transport_duplicate_id.h"
 
 #include "transport_log.h"
 
-#define IN_FLIGHT_GRACE_US	(1000 * 1000)	/* what a dead host had sent has arrived; a proxy may be late */
-#define SILENCE_TIMEOUT_US	(2500 * 1000)
-#define LINK_IDLE_US		(500 * 1000)	/* followers have nothing to say to each other */
-#define DUPLICATE_REPORT_TTL_US	(10 * 1000 * 1000)	/* who is refused asks each second */
+#define IN_FLIGHT_GRACE_US	(1000 * 1000)	/* time for a dead host's last frames to arrive, even
+											 * through a proxy */
+#define SILENCE_TIMEOUT_US	(2500 * 1000)	/* accept the newcomer after this much silence */
+#define LINK_IDLE_US		(500 * 1000)	/* a link this quiet must be tested; followers send each
+											 * other nothing */
+#define DUPLICATE_REPORT_TTL_US	(10 * 1000 * 1000)	/* how long a duplicate is reported; rejected
+													 * servers retry every second */
 
-/* The connection that this life of a member has made; with several, the one that spoke last. */
+/*
+ * Return the open incoming connection from the given incarnation of a member, or NULL.  If there
+ * are several, return the one that received data last.
+ */
 static const PgqLink *
 find_incoming_link(QuorumNodeId id, uint64 nonce)
 {
@@ -42,7 +52,7 @@ find_incoming_link(QuorumNodeId id, uint64 nonce)
 	return found;
 }
 
-/* Ours to it; NULL = there is none. */
+/* Return our open outgoing connection to the given incarnation of a member, or NULL. */
 static PgqLink *
 find_outgoing_link(QuorumNodeId id, uint64 nonce)
 {
@@ -53,7 +63,7 @@ find_outgoing_link(QuorumNodeId id, uint64 nonce)
 		&peer->link : NULL;
 }
 
-/* The loop closes them. */
+/* Mark all connections to and from a member as broken.  The transport's event loop closes them. */
 static void
 mark_links_broken(QuorumNodeId id)
 {
@@ -70,6 +80,11 @@ mark_links_broken(QuorumNodeId id)
 		peer->link.broken = true;
 }
 
+/*
+ * Ban the incarnation with the given boot nonce, log the problem, and return PGQ_VERDICT_TWIN.  If
+ * the nonce is that of the member's previous incarnation, the current incarnation is banned and
+ * disconnected as well.
+ */
 static PgqVerdict
 reject_duplicate(PgqBoot *boot, uint64 nonce, const char *from, uint64 now)
 {
@@ -91,7 +106,11 @@ reject_duplicate(PgqBoot *boot, uint64 nonce, const char *from, uint64 now)
 	return PGQ_VERDICT_TWIN;
 }
 
-/* A newcomer, while there are connections to another life of the member. */
+/*
+ * Decide whether an unknown boot nonce means that the member has restarted, or belongs to a second
+ * server.  While the known incarnation still has open connections and has neither shown a sign of
+ * life nor timed out, returns PGQ_VERDICT_OBSOLETE to make the newcomer retry.
+ */
 static PgqVerdict
 check_new_incarnation(PgqBoot *boot, uint64 nonce, const char *from, uint64 now)
 {
@@ -105,7 +124,7 @@ check_new_incarnation(PgqBoot *boot, uint64 nonce, const char *from, uint64 now)
 		boot->rival = nonce;
 		boot->rival_since = now;
 		boot->rival_doubted = false;
-		/* connected again, it proves that it lives */
+		/* Force a reconnect to the known incarnation.  If that succeeds, it is still alive. */
 		if (outgoing != NULL && (incoming == NULL || now > incoming->heard_at + LINK_IDLE_US))
 			outgoing->broken = true;
 		return PGQ_VERDICT_OBSOLETE;
@@ -114,7 +133,7 @@ check_new_incarnation(PgqBoot *boot, uint64 nonce, const char *from, uint64 now)
 		return reject_duplicate(boot, nonce, from, now);
 	if (incoming != NULL && incoming->heard_at > boot->rival_since + IN_FLIGHT_GRACE_US)
 	{
-		/* a burst of old frames comes once */
+		/* Late frames could be a single burst of delayed ones, so require a second sign of life. */
 		if (boot->rival_doubted)
 			return reject_duplicate(boot, nonce, from, now);
 		boot->rival_doubted = true;
@@ -123,6 +142,13 @@ check_new_incarnation(PgqBoot *boot, uint64 nonce, const char *from, uint64 now)
 	return now < boot->rival_since + SILENCE_TIMEOUT_US ? PGQ_VERDICT_OBSOLETE : PGQ_VERDICT_ACCEPTED;
 }
 
+/*
+ * Check during a handshake whether the peer may be accepted as the member that it claims to be.
+ * "from" is its address, for log messages.
+ *
+ * Returns PGQ_VERDICT_ACCEPTED, PGQ_VERDICT_TWIN if it is a duplicate, or PGQ_VERDICT_OBSOLETE if
+ * the question is still open and the peer should retry shortly.
+ */
 PgqVerdict
 pgq_duplicate_id_check(const PgqIdentity *identity, const PgqSocket *sock, const char *from, uint64 now)
 {
@@ -139,11 +165,16 @@ pgq_duplicate_id_check(const PgqIdentity *identity, const PgqSocket *sock, const
 	if (nonce == boot->nonce)
 		return PGQ_VERDICT_ACCEPTED;
 	if (pgq_socket_has_ended(sock))
-		return PGQ_VERDICT_OBSOLETE;	/* this server stood still, and its sender is gone */
+		return PGQ_VERDICT_OBSOLETE;	/* stale handshake: we were stalled and its sender is
+										 * gone */
 	return nonce == boot->previous ? reject_duplicate(boot, nonce, from, now) :
 		check_new_incarnation(boot, nonce, from, now);
 }
 
+/*
+ * Return true if, within DUPLICATE_REPORT_TTL_US, we rejected a duplicate of the given member.  For
+ * our own node ID, return true if a peer rejected us as a duplicate within that time.
+ */
 bool
 pgq_transport_has_duplicate_id(QuorumNodeId id)
 {

@@ -1,21 +1,21 @@
 /*
  * transport_secrets.c
- *	  Which secrets this node proves and accepts on new connections.
+ *	  Manage the current and retired cluster secrets of the transport.
  *
- * Connections last through a change of the file.  So that one that does not fit is noticed before
- * they break, each node tells the others what stands for its secret (QuorumFacts.secret).
+ * Established connections survive a change of the secret file.  To detect a mismatch before they
+ * have to be reopened, each node advertises a fingerprint of its current secret
+ * (QuorumFacts.secret).
  *
- * How this node knows secrets that were in force here before: removed members have them.
+ * A member that was removed while it was down may still use a retired secret.  To tell it that it
+ * was removed (rule M8; see transport_handshake.c), we retain a key derived from each secret.  The
+ * key is saved as soon as a secret is loaded, because an administrator may replace the secret file
+ * while this node is down.
  *
- * Such members are told that they were removed (transport_handshake.c).  A person may replace the
- * file with the secret while this node is down, so each secret is noted as soon as it is in force.
+ * The keys are stored in the data directory, wherever the secret file is.  They do not reveal the
+ * secrets and cannot be used to authenticate as a member.  They could, however, be used to forge a
+ * removal notice, so the file has a name that base backups skip.
  *
- * The notes are in the data directory wherever the secret is, and no secret is among them.  Each is
- * a key that was made of a secret, and is good for that answer alone.  Who finds it proves nothing
- * with it.  In the place of a member he could tell others that they were removed, so the file has a
- * name that base backups leave out.
- *
- * Rules: M8.
+ * This code runs in the process that owns the quorum port.
  */
 #include <fcntl.h>
 #include <unistd.h>
@@ -23,11 +23,14 @@
 #include "transport_frame.h"
 #include "transport_peers.h"
 
-/* Beside the state: who has none was in no cluster. */
+/*
+ * The keys are stored next to the state file.  A node without that directory has never been a
+ * member and needs no keys.
+ */
 #define RETIRED_KEYS_FILE		"pg_quorum/pgsql_tmp.former"
 #define RETIRED_KEYS_TEMP		RETIRED_KEYS_FILE ".tmp"
 
-/* Of the present secrets. */
+/* Recompute the fingerprints of all currently accepted secrets. */
 static void
 compute_fingerprints(void)
 {
@@ -35,6 +38,10 @@ compute_fingerprints(void)
 		pgq_transport->marks[i] = pgq_secret_mark(&pgq_transport->secrets, i);
 }
 
+/*
+ * Reload the secret file; only new connections are affected.  On failure, fills in the error
+ * report, keeps the old secrets and returns false.
+ */
 bool
 pgq_transport_reload_secret(const char *secret_file, PgqReport *report)
 {
@@ -51,18 +58,29 @@ pgq_transport_reload_secret(const char *secret_file, PgqReport *report)
 	return good;
 }
 
+/*
+ * Return the currently loaded secrets.  The result points into the transport's state and must not
+ * be freed.
+ */
 const PgqSecrets *
 pgq_transport_secrets(void)
 {
 	return &pgq_transport->secrets;
 }
 
+/*
+ * Return the fingerprint of the secret with which this node authenticates new connections.
+ */
 uint64
 pgq_transport_secret_fingerprint(void)
 {
 	return pgq_transport->marks[0];
 }
 
+/*
+ * Return true if this node would accept a connection authenticated with the secret that has this
+ * fingerprint.  A fingerprint of 0 means unknown and is assumed to match.
+ */
 bool
 pgq_transport_accepts_fingerprint(uint64 fingerprint)
 {
@@ -72,7 +90,7 @@ pgq_transport_accepts_fingerprint(uint64 fingerprint)
 	return fingerprint == 0;
 }
 
-/* Behind those that are there, if it is new, and there is room. */
+/* Append a key to the list, unless it is a duplicate or the list is full. */
 static void
 append_key(PgqSecrets *keys, const uint8 *key)
 {
@@ -87,6 +105,10 @@ append_key(PgqSecrets *keys, const uint8 *key)
 	keys->item[keys->count++].size = PGQ_MAC_SIZE;
 }
 
+/*
+ * Append the keys in RETIRED_KEYS_FILE to the list.  A missing or unreadable file is treated as
+ * empty.
+ */
 static void
 read_retired_keys(PgqSecrets *keys)
 {
@@ -100,7 +122,10 @@ read_retired_keys(PgqSecrets *keys)
 		append_key(keys, bytes + at);
 }
 
-/* Without any fsync, for which the heartbeats of this process would wait. */
+/*
+ * Replace RETIRED_KEYS_FILE with the given keys.  Returns false with errno set on failure.  We do
+ * not fsync, because that could delay this process's heartbeats.
+ */
 static bool
 write_retired_keys(const PgqSecrets *keys)
 {
@@ -111,13 +136,18 @@ write_retired_keys(const PgqSecrets *keys)
 
 	for (int i = 0; i < keys->count; i++)
 		memcpy(bytes + (ptrdiff_t) i * PGQ_MAC_SIZE, keys->item[i].bytes, PGQ_MAC_SIZE);
-	errno = fd >= 0 ? ENOSPC : errno;	/* what a short write means */
+	errno = fd >= 0 ? ENOSPC : errno;	/* a short write sets no errno; assume the disk is full */
 	written = fd >= 0 && write(fd, bytes, size) == size;
 	if (fd >= 0)
 		close(fd);
 	return written && rename(RETIRED_KEYS_TEMP, RETIRED_KEYS_FILE) == 0;
 }
 
+/*
+ * Rebuild the list of keys by which removed members are recognized, and save it if it has changed.
+ * The keys of the current secrets come first, then those in *retired, then those on disk; the last
+ * ones are dropped if the list is full.  A write failure is only logged.
+ */
 void
 pgq_retired_keys_update(const PgqSecrets *current, PgqSecrets *retired)
 {

@@ -1,15 +1,15 @@
 /*
  * adopt_state.c
- *	  Says whose state a directory has, and writes it anew for that directory when an operator asks.
+ *	  Inspect a copied or moved state file, and bind it to its new directory and host.
  *
- * A copied directory, or one on a host with a new operating system, may be older than what the
- * member has promised since, or run beside its original: it takes no part (R10).  Only a person
- * knows better.  The command asks that person first, and the other members (cmd_rejoin.c).
+ * A data directory that was copied, or whose host was reinstalled, may be missing votes that the
+ * member has cast since, or may run concurrently with its original.  It therefore does not take
+ * part in the cluster (rule R10) unless an operator confirms that it is safe (rule F3).  "pg_quorum
+ * rejoin" asks the operator and the other members (see cmd_rejoin.c), and then runs the witness
+ * program with --claim, which is implemented here.  --whose only prints the state.
  *
- * The term is as far ahead as that of a forced leader: if the word was wrong, and there are newer
- * data, the next leader does not write a timeline that somebody has written before (S4).
- *
- * Rules: F3.
+ * Adopting the state advances the term as far as a forced leader does.  If the operator was wrong
+ * and newer data exists, the next leader thus does not reuse an existing timeline (rule S4).
  */
 #include "witness.h"
 
@@ -19,7 +19,10 @@
 #include "core/quorum_members.h"
 #include "net/state.h"
 
-/* For a member that was removed since: the member set of the others has forgotten it. */
+/*
+ * Print the member's kind, site, zone and preferred flag.  If the member has been removed in the
+ * meantime, the cluster no longer has these attributes, and the command needs them to add it again.
+ */
 static void
 print_member_attributes(const QuorumMember *self)
 {
@@ -34,6 +37,10 @@ print_member_attributes(const QuorumMember *self)
 		printf("preferred yes\n");
 }
 
+/*
+ * Print this member's name and attributes, then the PostgreSQL address of each other member with
+ * data, one item per line.
+ */
 static void
 print_members(const QuorumHardState *hard)
 {
@@ -51,6 +58,11 @@ print_members(const QuorumHardState *hard)
 	}
 }
 
+/*
+ * Entry point for --whose and --claim.  Without "adopt", prints the members recorded in the
+ * directory's state file.  With it, rewrites the file so that it is valid in this directory and on
+ * this host.  Refuses if the file is already valid here or cannot be read.  Returns an exit code.
+ */
 int
 adopt_state_main(const char *directory, bool adopt)
 {

@@ -1,13 +1,14 @@
 /*
  * deputy_main.c
- *	  The deputy: speaks for a member while its server is down for a rewind or a clone.
+ *	  The deputy, which votes for a member while its server is down for a rewind or clone.
  *
- * It is what a witness is, with the state file of the member: it acknowledges heartbeats, keeps
- * promises, and votes by the end that the member's log had (W7).  The postmaster starts it in the
- * data directory, and ends it before there is a worker (src/pg/rejoin/deputy.c): two that speak for
- * one node would vote twice.  Nobody else may start one.
+ * A deputy is the witness program running on the member's state file (rule W8).  It acknowledges
+ * heartbeats, honors leases, and votes with the WAL position that the member had before the rewind
+ * (rule W7).
  *
- * Rules: W8, S1.
+ * The postmaster starts it in the data directory and stops it before a quorum worker starts (see
+ * src/pg/rejoin/deputy.c).  Two processes acting for one node could vote twice in a term (rule S1),
+ * so a deputy refuses to run if it was started in any other way.
  */
 #include "witness.h"
 
@@ -18,7 +19,10 @@
 
 #define LOCK_FILE	"postmaster.pid"
 
-/* The server that runs on these data is our parent, and has no other voice. */
+/*
+ * Return true if our parent is the process named in postmaster.pid; otherwise log an error.  Only
+ * the postmaster can ensure that no quorum worker runs at the same time.
+ */
 static bool
 is_child_of_postmaster(void)
 {
@@ -31,6 +35,7 @@ is_child_of_postmaster(void)
 	return ours;
 }
 
+/* Parse a decimal integer between 0 and max.  Returns false if the string is not one. */
 static bool
 parse_bounded_int(const char *value, int max, int *number)
 {
@@ -41,7 +46,10 @@ parse_bounded_int(const char *value, int max, int *number)
 	return end != value && *end == '\0' && read >= 0 && read <= max;
 }
 
-/* name=value, as src/pg/rejoin/deputy.c writes it. */
+/*
+ * Apply one name=value argument, as passed by src/pg/rejoin/deputy.c.  Modifies the argument in
+ * place.  Returns false if it is invalid.
+ */
 static bool
 parse_setting(WitnessSettings *settings, char *argument)
 {
@@ -60,6 +68,10 @@ parse_setting(WitnessSettings *settings, char *argument)
 	return true;
 }
 
+/*
+ * Entry point for --deputy.  The arguments are settings of the form name=value.  Takes part in the
+ * cluster until a shutdown signal arrives or a write fails, and returns an exit code.
+ */
 int
 deputy_main(int count, char **arguments)
 {

@@ -1,9 +1,10 @@
 /*
  * http.c
- *	  The HTTP port of a witness, and of a deputy: a process of its own, which is told what the node
- *	  knows.
+ *	  HTTP endpoint of a witness or deputy.
  *
- * The node writes to a board that both share, and never waits for who reads it.
+ * Requests are served by a child process, so that HTTP clients can neither delay nor crash the
+ * voting process.  The parent publishes its status in anonymous shared memory under a sequence
+ * lock, and never waits for the child.  It restarts the child if it exits.
  */
 #include "witness.h"
 
@@ -16,27 +17,29 @@
 #include "net/seqlock.h"
 
 #define RESTART_DELAY_US		INT64CONST(1000000)
-#define NODE_STALL_TIMEOUT_US	UINT64CONST(30000000)	/* as of the worker of a server */
-#define FILES_MAX		4096	/* more than the node ever has open */
+#define NODE_STALL_TIMEOUT_US	UINT64CONST(30000000)	/* /liveness fails after this stall; same
+														 * limit as for a quorum worker */
+#define FILES_MAX		4096	/* exceeds any file descriptor number that the parent uses */
 
 typedef struct SharedStatus
 {
-	uint32		sequence;		/* of the snapshot (net/seqlock.h) */
-	uint64		last_loop_at;			/* monotonic clock: the last turn of the node; 0 = none yet */
+	uint32		sequence;		/* sequence lock that protects the snapshot (net/seqlock.h) */
+	uint64		last_loop_at;	/* monotonic time of the parent's last loop iteration; 0 = none
+								 * yet */
 	HttpSnapshot snapshot;
 } SharedStatus;
 
 static SharedStatus *shared_status;
 static char addresses[lengthof(((WitnessSettings *) 0)->http_address)];
-static pid_t http_pid = -1;			/* the process; -1 = none */
-static int	lifeline;			/* closed, it ends */
+static pid_t http_pid = -1;		/* PID of the HTTP process; -1 = not running */
+static int	lifeline;			/* write end of a pipe; the child exits when it is closed */
 static uint64 started_at;
 
 static void start_http_process(void);
 
-/* ---- in the node ------------------------------------------------------------------------- */
+/* ---- in the parent process ---- */
 
-/* What the members have said of themselves, as a follower compares it. */
+/* Compute each member's replay lag from the WAL positions in the view, as a standby does. */
 static void
 compute_member_lags(HttpSnapshot *snapshot)
 {
@@ -56,6 +59,11 @@ compute_member_lags(HttpSnapshot *snapshot)
 	}
 }
 
+/*
+ * Publish this node's status for the HTTP process.  view is NULL if the node is not a member.
+ * "kind" and "membership" are stored as pointers, so they must be string constants.  The first call
+ * creates the shared memory, and must precede the other witness_http_* calls.
+ */
 void
 witness_http_publish_status(const char *kind, const char *name, const char *membership,
 				  const QuorumView *view)
@@ -99,6 +107,10 @@ stop_http_process(void)
 	http_pid = -1;
 }
 
+/*
+ * Set the addresses to listen on, restarting the HTTP process if they have changed.  An empty
+ * string disables HTTP.
+ */
 void
 witness_http_set_addresses(const char *wanted)
 {
@@ -110,12 +122,20 @@ witness_http_set_addresses(const char *wanted)
 	start_http_process();
 }
 
+/*
+ * Return the monotonic time at which the HTTP process should be restarted, or QUORUM_NEVER if it is
+ * running or disabled.
+ */
 QuorumTime
 witness_http_deadline(void)
 {
 	return addresses[0] != '\0' && http_pid < 0 ? (QuorumTime) started_at + RESTART_DELAY_US : QUORUM_NEVER;
 }
 
+/*
+ * Record that the main loop is alive, and restart the HTTP process if it has exited.  Call this in
+ * every iteration of the main loop.
+ */
 void
 witness_http_tick(void)
 {
@@ -130,9 +150,13 @@ witness_http_tick(void)
 		start_http_process();
 }
 
-/* ---- in the process of the port ----------------------------------------------------------- */
+/* ---- in the HTTP process ---- */
 
-/* It serves nobody.  This process ends with the node, and goes on while that one stands still. */
+/*
+ * HTTP callback: report whether the parent's main loop has run recently.  The HTTP process exits
+ * with its parent, but keeps running if the parent hangs.  A witness or deputy never accepts
+ * clients, so the other fields are zero.
+ */
 static void
 get_live_status(HttpLiveStatus *live)
 {
@@ -142,6 +166,10 @@ get_live_status(HttpLiveStatus *live)
 	live->worker_alive = last_loop_at == 0 || pgq_now_mono() < last_loop_at + NODE_STALL_TIMEOUT_US;
 }
 
+/*
+ * HTTP callback: return a private copy of the published snapshot, or NULL if no consistent copy
+ * could be read.
+ */
 static const HttpSnapshot *
 get_snapshot(HttpSnapshotLevel need)
 {
@@ -151,7 +179,10 @@ get_snapshot(HttpSnapshotLevel need)
 	return pgq_seqlock_read(&shared_status->sequence, &copy, &shared_status->snapshot, sizeof(copy)) ? &copy : NULL;
 }
 
-/* What it has of the node would keep the quorum port open, and the lock taken, behind its end. */
+/*
+ * Close all inherited file descriptors except the standard streams and "keep".  Otherwise the
+ * quorum port and the directory lock would stay in use after the parent exits.
+ */
 static void
 close_inherited_fds(int keep)
 {
@@ -166,6 +197,10 @@ log_message(const char *text)
 	pgq_say("%s", text);
 }
 
+/*
+ * Fork the HTTP process, unless HTTP is disabled.  If that fails, witness_http_tick() retries after
+ * RESTART_DELAY_US.
+ */
 static void
 start_http_process(void)
 {
