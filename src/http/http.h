@@ -1,6 +1,10 @@
 /*
  * http.h
- *	  The HTTP port of a node: what it answers, out of a snapshot of what the node knows.
+ *	  HTTP server for health checks, metrics and the status page.
+ *
+ * Members, witnesses and deputies all use this code, in a dedicated child process.  It does not
+ * depend on the PostgreSQL server.  Responses are built from an HttpSnapshot and an HttpLiveStatus,
+ * which the embedding program supplies through HttpCallbacks.
  */
 #ifndef PGQ_HTTP_H
 #define PGQ_HTTP_H
@@ -13,138 +17,153 @@
 #include "core/quorum_types.h"
 #include "http_health_input.h"
 
-/* ---- http_snapshot.h ---------------------------------------------------- */
+/* ---- status data ---- */
 
 /*
- * It holds no secret, no text of a query and no data, so that nothing here can give one away.
+ * The structures below contain no secrets, query texts or table data, so no response can leak any.
  */
 
 #define HTTP_EVENTS_MAX		96
 #define HTTP_FINDINGS_MAX	40
 #define HTTP_FINDING_SIZE	320
 
-/* What is true at the moment of the answer, whatever the age of the rest. */
+/* Status that is read afresh for every response, whereas the snapshot may be cached. */
 typedef struct HttpLiveStatus
 {
-	bool		serves;			/* gate open, lease valid, postmaster alive */
-	bool		standby_cluster;	/* but clients write to another cluster */
-	int64_t		lease_left_us;	/* 0 = none */
-	bool		worker_alive;			/* the worker that speaks for this node has turned lately */
+	bool		serves;			/* gate is open, lease is valid and postmaster is alive */
+	bool		standby_cluster;	/* client writes go to another cluster, even if "serves" is
+									 * set */
+	int64_t		lease_left_us;	/* remaining time of the leader lease; 0 = no lease */
+	bool		worker_alive;	/* the consensus main loop of this node has run recently */
 } HttpLiveStatus;
 
-/* What a member is to this node beside what its view says; of the same index as there. */
+/*
+ * Replication statistics of one member, which supplement the QuorumMemberView with the same index.
+ */
 typedef struct HttpMemberStats
 {
 	bool		lag_known;
-	int64_t		lag_bytes;		/* WAL of the leader that it has not replayed */
+	int64_t		lag_bytes;		/* amount of the leader's WAL that the member has not replayed */
 	bool		delay_known;
-	int64_t		delay_us;		/* the same as time */
-	bool		needs_wal;		/* on the leader: a standby, which has to get WAL */
-	const char *walsender_state;			/* on the leader: state of its walsender; NULL = none */
-	const char *wal_status;		/* what its slot here keeps for it; NULL = no slot */
-	bool		wal_limited;	/* by max_slot_wal_keep_size, or by the room on the disk */
-	int64_t		wal_seconds;	/* until it is gone; INT64_MAX = not known */
-	int64_t		wal_left;		/* limited: bytes until that is lost */
-	char		unelectable_reason[QUORUM_REASON_SIZE];	/* why it could not lead; empty: it could, or unknown */
+	int64_t		delay_us;		/* replay lag as a duration */
+	bool		needs_wal;		/* we are the leader and this standby should be receiving WAL */
+	const char *walsender_state;	/* state of the member's walsender on this server; NULL =
+									 * none */
+	const char *wal_status;		/* WAL status of the member's slot on this server; NULL = no slot */
+	bool		wal_limited;	/* max_slot_wal_keep_size or free disk space limits the slot */
+	int64_t		wal_seconds;	/* estimated seconds until the slot is lost; INT64_MAX = unknown */
+	int64_t		wal_left;		/* if wal_limited: bytes of WAL until the slot is lost */
+	char		unelectable_reason[QUORUM_REASON_SIZE];	/* empty if the member is electable or the
+														 * reason is unknown */
 } HttpMemberStats;
 
-/* One line of quorum.history. */
+/* One row of the view quorum.history. */
 typedef struct HttpEvent
 {
-	int64_t		at;				/* microseconds since 1970 */
-	QuorumTerm	term;			/* 0 = none */
-	double		phase_ms;		/* since the previous event of the same election; < 0 = none */
+	int64_t		at;				/* microseconds since the Unix epoch */
+	QuorumTerm	term;			/* 0 if the event has no term */
+	double		phase_ms;		/* time since the previous event of the same election; negative =
+								 * none */
 	char		event[24];
 	char		node[QUORUM_NAME_SIZE];
 	char		detail[QUORUM_REASON_SIZE];
 } HttpEvent;
 
-/* One row of quorum.check(). */
+/* One result row of quorum.check(). */
 typedef struct HttpFinding
 {
-	char		severity[8];	/* ok, warning, error */
+	char		severity[8];	/* "ok", "warning" or "error" */
 	char		topic[16];
 	char		what[HTTP_FINDING_SIZE];
-	char		detail[HTTP_FINDING_SIZE];	/* may be empty, like the next one */
+	char		detail[HTTP_FINDING_SIZE];	/* detail and hint may be empty */
 	char		hint[HTTP_FINDING_SIZE];
 } HttpFinding;
 
-/* Since this server started. */
+/* Event counters, cumulative since this server started. */
 typedef struct HttpCounts
 {
-	uint64_t	candidacies;	/* elections that this node stood in */
-	uint64_t	elections;		/* ... and won */
-	uint64_t	unplanned;		/* ... though its leader neither handed over nor was stopped */
+	uint64_t	candidacies;	/* elections in which this node was a candidate */
+	uint64_t	elections;		/* elections that this node won */
+	uint64_t	unplanned;		/* elections won after the leader failed (no switchover or
+								 * shutdown) */
 	uint64_t	leaders_lost;
 	uint64_t	rewinds;
 	uint64_t	clones;
 	uint64_t	refused_commits;
-	uint64_t	frames_in;		/* of the quorum port */
+	uint64_t	frames_in;		/* frames received on the quorum port */
 	uint64_t	frames_out;
 	uint64_t	rejected_frames;
 } HttpCounts;
 
-/* PostgreSQL here; a witness and a deputy have none. */
+/* Status of the local PostgreSQL server.  All zero on a witness or deputy, which has none. */
 typedef struct HttpPostgresStatus
 {
 	bool		present;
-	bool		accepts_queries;			/* takes queries */
+	bool		accepts_queries;	/* it is a primary, or hot standby is active */
 	bool		recovery;
-	bool		streams;		/* standby: receives WAL of the leader */
-	bool		counts_for_quorum;		/* standby: its acknowledgements count for commits */
+	bool		streams;		/* standby only: WAL is being streamed to it */
+	bool		counts_for_quorum;	/* standby only: its acknowledgements count toward commits */
 	bool		replay_paused;
-	int			version;		/* 150016 */
-	int64_t		started_at;		/* microseconds since 1970, like the next one */
-	int64_t		replayed_at;	/* commit time of what was replayed last; 0 = none */
+	int			version;		/* server_version_num, such as 150016 */
+	int64_t		started_at;		/* postmaster start time, in microseconds since the Unix epoch */
+	int64_t		replayed_at;	/* time of the last replayed commit, in microseconds since the Unix
+								 * epoch; 0 = none */
 	uint32_t	timeline;
-	uint64_t	flushed;		/* end of the log on disk */
-	uint64_t	received;		/* standby: likewise, as streamed */
-	uint64_t	replayed;		/* standby */
+	uint64_t	flushed;		/* LSN up to which WAL is flushed */
+	uint64_t	received;		/* standby only: LSN up to which WAL was received and flushed */
+	uint64_t	replayed;		/* standby only: LSN up to which WAL was replayed */
 	uint64_t	system_identifier;
 	bool		archives;
-	bool		archive_known;	/* ... how far it is complete */
-	uint64_t	archived;		/* up to here */
-	bool		archive_has_gap;	/* WAL is missing that nobody had any more */
-	bool		archive_fails;	/* the last try failed */
-	int64_t		archive_seconds;	/* room for what it does not take; INT64_MAX = it does */
+	bool		archive_known;	/* the "archived" field is valid */
+	uint64_t	archived;		/* LSN up to which the WAL archive is complete */
+	bool		archive_has_gap;	/* the archive is missing WAL that no member has anymore */
+	bool		archive_fails;	/* the last archiving attempt failed */
+	int64_t		archive_seconds;	/* seconds until unarchived WAL fills the disk; INT64_MAX = not
+									 * expected */
 } HttpPostgresStatus;
 
+/* Everything that a node reports about itself and its cluster, as of one point in time. */
 typedef struct HttpSnapshot
 {
-	const char *kind;			/* "member", "witness", "deputy" */
-	const char *version;		/* of pg_quorum */
-	const char *membership;		/* as in quorum.status */
+	const char *kind;			/* "member", "witness" or "deputy" */
+	const char *version;		/* version of pg_quorum */
+	const char *membership;		/* membership state, as shown in quorum.status */
 	char		name[QUORUM_NAME_SIZE];
-	char		notice[QUORUM_REASON_SIZE]; /* what is wrong with this node; empty = nothing */
-	char		restart_progress[QUORUM_REASON_SIZE];	/* how far a rolling restart is; empty = none */
-	char		problem_suffix[QUORUM_REASON_SIZE + 2];	/* what of the notice degrades it, behind the
-											 * name of this node; empty = nothing */
-	char		successor_problems[2 * QUORUM_REASON_SIZE]; /* what stops clients on who would lead next */
-	const char *directory;		/* of the data; NULL = there is none */
-	int64_t		taken_at;		/* microseconds since 1970 */
-	bool		is_member;		/* else there is no view */
+	char		notice[QUORUM_REASON_SIZE];	/* this node's current problem; empty = none */
+	char		restart_progress[QUORUM_REASON_SIZE];	/* progress of a rolling restart; empty =
+														 * none */
+
+	/* the notice, worded to follow the node name, if it degrades the cluster; else empty */
+	char		problem_suffix[QUORUM_REASON_SIZE + 2];
+
+	/* why the likely next leader would be unusable for clients; empty = usable */
+	char		successor_problems[2 * QUORUM_REASON_SIZE];
+	const char *directory;		/* data directory; NULL = none */
+	int64_t		taken_at;		/* time of this snapshot, in microseconds since the Unix epoch */
+	bool		is_member;		/* if false, "view" and "members" are not valid */
 	QuorumView	view;
-	const char *lease_reason;	/* why the lease is that long; NULL: this node does not lead */
+	const char *lease_reason;	/* why the lease has its current duration; NULL if not the leader */
 	HttpMemberStats	members[QUORUM_MAX_NODES];
 	HttpPostgresStatus	server;
 	HttpCounts	counts;
 
-	/* Only when everything was asked for. */
-	int			event_count;	/* oldest first */
+	/* The remaining fields are refreshed only for HTTP_SNAPSHOT_FULL and higher levels. */
+	int			event_count;	/* number of events, which are ordered oldest first */
 	HttpEvent	events[HTTP_EVENTS_MAX];
-	int64_t		checked_at;		/* when the findings were found; 0 = not yet */
+	int64_t		checked_at;		/* when quorum.check() produced the findings; 0 = not run yet */
 	int			finding_count;
 	HttpFinding findings[HTTP_FINDINGS_MAX];
 } HttpSnapshot;
 
 /* ---- http_buffer.c -------------------------------------------------------- */
 
+/* Fixed-size output buffer.  The contents are not null-terminated. */
 typedef struct HttpBuffer
 {
 	char	   *bytes;
-	size_t		size;			/* of bytes */
-	size_t		length;			/* used */
-	bool		overflowed;			/* something was left out */
+	size_t		size;			/* allocated size of "bytes" */
+	size_t		length;			/* number of bytes used */
+	bool		overflowed;		/* an append did not fit; all later appends are ignored */
 } HttpBuffer;
 
 extern void http_buf_init(HttpBuffer *buf, char *bytes, size_t size);
@@ -153,18 +172,12 @@ extern void http_buf_append_bytes(HttpBuffer *buf, const char *data, size_t leng
 extern void http_buf_printf(HttpBuffer *buf, const char *format,...)
 			__attribute__((format(printf, 2, 3)));
 
-/*
- * What comes from the cluster, such that it stays text where it is put: between the quotes of a
- * JSON string, between the quotes of a label of Prometheus, in HTML.
- */
 extern void http_buf_append_json(HttpBuffer *buf, const char *value);
 extern void http_buf_append_label(HttpBuffer *buf, const char *value);
 extern void http_buf_append_html(HttpBuffer *buf, const char *value);
 
-/* A moment in UTC, in microseconds since 1970, with so many digits behind the seconds. */
 extern void http_buf_append_timestamp(HttpBuffer *buf, int64_t wall_us, int digits);
 
-/* Likewise as headers of HTTP have it. */
 extern void http_buf_append_http_date(HttpBuffer *buf, time_t at);
 
 /* ---- http_address.c ----------------------------------------------------- */
@@ -173,16 +186,18 @@ extern void http_buf_append_http_date(HttpBuffer *buf, time_t at);
 
 typedef struct HttpAddress
 {
-	char		host[128];		/* empty = every address of this machine */
+	char		host[128];		/* empty = all local addresses */
 	char		port[6];
 } HttpAddress;
 
-/* How many there are; 0 = the text is empty; -1 = it makes no sense. */
 extern int	http_address_parse_list(const char *text, HttpAddress *addresses);
 
 /* ---- http_request.c ----------------------------------------------------- */
 
-/* Request line and headers together; a browser with its cookies stays below. */
+/*
+ * Maximum combined size of the request line and headers.  This is enough for a browser that sends
+ * cookies.
+ */
 #define HTTP_REQUEST_MAX	8192
 #define HTTP_PATH_SIZE		64
 #define HTTP_QUERY_SIZE		256
@@ -197,125 +212,107 @@ typedef enum HttpMethod
 typedef struct HttpRequest
 {
 	HttpMethod	method;
-	bool		keep_alive;		/* the client wants to send more on this connection */
+	bool		keep_alive;		/* the client wants to reuse the connection */
 	char		path[HTTP_PATH_SIZE];
-	char		query[HTTP_QUERY_SIZE]; /* behind the ?, as it came; empty = none */
+	char		query[HTTP_QUERY_SIZE];	/* query string without the "?", not yet decoded; empty =
+										 * none */
 } HttpRequest;
 
-/*
- * Read the request that `bytes` begin with.  0: it is not complete yet; 200: it is good, and has
- * `used` bytes; else the status to refuse it with, after which nothing on this connection can be
- * told apart any more.
- */
 extern int	http_request_parse(const char *bytes, size_t length, HttpRequest *request,
 							   size_t *used);
 
-/* A parameter of the query, decoded; false: it is not there, or does not fit into `value`. */
 extern bool http_request_get_parameter(const HttpRequest *request, const char *name, char *value,
 								   size_t size);
 
 /* ---- http_router.c ------------------------------------------------------ */
 
-/* The longest answer: a page about a full cluster and its history. */
+/*
+ * Maximum size of a response.  The largest is the status page of a maximum-size cluster with a full
+ * history.
+ */
 #define HTTP_RESPONSE_MAX		(512 * 1024)
 
-/* How much of a snapshot an answer is made of. */
+/* How much of an HttpSnapshot is needed to respond to a request. */
 typedef enum HttpSnapshotLevel
 {
-	HTTP_SNAPSHOT_NONE,				/* nothing but HttpLiveStatus */
+	HTTP_SNAPSHOT_NONE,			/* HttpLiveStatus alone is sufficient */
 	HTTP_SNAPSHOT_BASIC,
-	HTTP_SNAPSHOT_FULL,				/* events and findings, too */
-	HTTP_SNAPSHOT_WITH_CHECK			/* ... and findings shall not be old */
+	HTTP_SNAPSHOT_FULL,			/* also history events and quorum.check() findings */
+	HTTP_SNAPSHOT_WITH_CHECK	/* like FULL, and rerun quorum.check() if it is due */
 } HttpSnapshotLevel;
 
 extern HttpSnapshotLevel http_required_snapshot_level(const HttpRequest *request);
 
-/* snapshot: NULL = not known now, which only answers that need it show. */
 extern void http_build_response(const HttpRequest *request, const HttpSnapshot *snapshot,
 						const HttpLiveStatus *live, HttpBuffer *response);
 
-/* To what is no good request; the connection ends behind it. */
 extern void http_build_error_response(int status, HttpMethod method, HttpBuffer *response);
 
 /* ---- http_server.c -------------------------------------------------------- */
 
-/* What the port needs of the process that it lives in. */
+/* Functions through which the HTTP server gets its data from the embedding program. */
 typedef struct HttpCallbacks
 {
 	void		(*get_live_status) (HttpLiveStatus *live);
-	const HttpSnapshot *(*get_snapshot) (HttpSnapshotLevel need);	/* NULL = not known now */
-	void		(*log_message) (const char *text);	/* one line for the log */
+	const HttpSnapshot *(*get_snapshot) (HttpSnapshotLevel need);	/* returns NULL if currently
+																	 * unavailable */
+	void		(*log_message) (const char *text);	/* writes one line to the log */
 } HttpCallbacks;
 
-/*
- * In a child that has just been forked: it forgets the signals of its parent, and ends with it.  It
- * always ends of its own accord, since a postmaster that is process 1 inherits it, and takes an
- * orphan that a signal has killed for a crashed backend.
- */
 extern void http_server_setup_signals(void);
 
-/*
- * Answer on these addresses until the other end of `lifeline` is closed.  It is the whole life of a
- * process: what it is asked for it does one after the other, and waits for nobody.
- */
 extern void http_server_run(const char *addresses, int lifeline, const HttpCallbacks *host);
 
 /* ---- http_health.c ------------------------------------------------------ */
 
-/* What a node is to those who look for one. */
+/* Role of a node, as reported to load balancers and other health check clients. */
 typedef enum HttpRole
 {
-	HTTP_NOT_READY,				/* no member, not ready, or without a leader to follow */
-	HTTP_PRIMARY,				/* serves */
-	HTTP_REPLICA,				/* commits do not wait for it */
-	HTTP_QUORUM_STANDBY,		/* commits wait for some standbys, of which it is one */
-	HTTP_SYNC_STANDBY,			/* every acknowledged commit is on its disk */
-	HTTP_WITNESS,				/* votes, has no data */
-	HTTP_STANDBY_LEADER			/* leads a cluster that follows another one */
+	HTTP_NOT_READY,				/* not a member, not ready, or without a leader */
+	HTTP_PRIMARY,				/* leader that accepts writes */
+	HTTP_REPLICA,				/* asynchronous standby: commits do not wait for it */
+	HTTP_QUORUM_STANDBY,		/* one of several standbys, only some of which must confirm a
+								 * commit */
+	HTTP_SYNC_STANDBY,			/* standby that must confirm every commit */
+	HTTP_WITNESS,				/* votes but has no data */
+	HTTP_STANDBY_LEADER			/* leader of a cluster that replicates from another cluster */
 } HttpRole;
 
 extern HttpRole http_health_local_role(const HttpSnapshot *snapshot, const HttpLiveStatus *live);
 
-/* Likewise of any member, as this node knows. */
 extern HttpRole http_health_member_role(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int index);
 
-/* 200 or 503; 0 = this path is no health check. */
 extern int	http_health_status_code(const HttpRequest *request, const HttpSnapshot *snapshot,
 							   const HttpLiveStatus *live);
 
-/* Can it be answered from `live` alone? */
 extern bool http_health_needs_no_snapshot(const HttpRequest *request);
 
 /* ---- http_health_input.c ----------------------------------------------------- */
 
-/* Of its names only the leader's lives as long as the snapshot: the texts are copies. */
 extern void http_build_health_report(const HttpSnapshot *snapshot, const HttpLiveStatus *live, HttpHealthReport *report);
 
-/* Or nobody can know. */
 extern bool http_member_is_reachable(const QuorumView *view, const QuorumMemberView *member);
 
 /* ---- http_failover.c ---------------------------------------------------- */
 
+/* One completed change of leader, as a range of history events. */
 typedef struct HttpFailover
 {
-	int			first;			/* of snapshot->events: the leader is lost, or asked to go */
-	int			last;			/* the gate is open, or the next leader is followed */
-	bool		took_over;		/* this node did */
-	int64_t		length_us;		/* from the first to the last */
+	int			first;			/* index in snapshot->events of the leader's loss or handover */
+	int			last;			/* index of the event in which this node opened its gate or began to
+								 * follow */
+	bool		took_over;		/* this node became the new leader */
+	int64_t		length_us;		/* time from the first event to the last */
 } HttpFailover;
 
-/* The newest `limit` of them that are over, newest first; how many there are. */
 extern int	http_find_failovers(const HttpSnapshot *snapshot, HttpFailover *failovers, int limit);
 
-/* Does this event belong to a change of the leader? */
 extern bool http_is_failover_event(const HttpEvent *event);
 
 /* ---- http_json.c -------------------------------------------------------- */
 
-/* /patroni, and the body of every health check */
 extern void http_render_node_json(const HttpSnapshot *snapshot, const HttpLiveStatus *live, HttpBuffer *body);
 
-/* /cluster */
 extern void http_render_cluster_json(const HttpSnapshot *snapshot, const HttpLiveStatus *live, HttpBuffer *body);
 
 /* ---- http_metrics.c ----------------------------------------------------- */

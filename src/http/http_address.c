@@ -1,6 +1,6 @@
 /*
  * http_address.c
- *	  Reads the addresses of an HTTP port.
+ *	  Parse the list of addresses on which the HTTP server listens.
  */
 #include "http.h"
 
@@ -9,7 +9,10 @@
 
 #define WHITESPACE	" \t"
 
-/* *:8008, host:8008, [::1]:8008 */
+/*
+ * Parse one address of the form "*:8008", "host:8008" or "[::1]:8008".  Returns false if it is
+ * malformed.
+ */
 static bool
 parse_address(const char *text, size_t length, HttpAddress *address)
 {
@@ -39,7 +42,7 @@ parse_address(const char *text, size_t length, HttpAddress *address)
 		host -= 2;
 	}
 	else if (memchr(text, ':', host) != NULL)
-		return false;			/* IPv6 without brackets: where does the port begin? */
+		return false;			/* an IPv6 address without brackets is ambiguous */
 	if (host == 0 || host >= sizeof(address->host) || strcspn(text, WHITESPACE "[]/") < host)
 		return false;
 	memcpy(address->host, text, host);
@@ -49,6 +52,11 @@ parse_address(const char *text, size_t length, HttpAddress *address)
 	return true;
 }
 
+/*
+ * Parse a comma-separated list of host:port addresses into an array of HTTP_ADDRESSES_MAX elements.
+ * Returns the number of addresses, 0 for an empty list, or -1 if the list is malformed or too long.
+ * Host names are not resolved.
+ */
 int
 http_address_parse_list(const char *text, HttpAddress *addresses)
 {

@@ -1,6 +1,10 @@
 /*
  * http_buffer.c
- *	  Text of limited size, and what makes text of others safe in JSON, HTML and metrics.
+ *	  Fixed-size output buffer with JSON, HTML and Prometheus escaping.
+ *
+ * An append that does not fit sets the "overflowed" flag, so callers need to check only once, at
+ * the end.  Strings that come from the cluster must be added through one of the escaping functions,
+ * which also replace invalid UTF-8 with "?".
  */
 #include "http.h"
 
@@ -9,6 +13,9 @@
 #include <string.h>
 #include <time.h>
 
+/*
+ * Initialize an empty buffer that uses the caller's memory.
+ */
 void
 http_buf_init(HttpBuffer *buf, char *bytes, size_t size)
 {
@@ -18,6 +25,9 @@ http_buf_init(HttpBuffer *buf, char *bytes, size_t size)
 	buf->overflowed = false;
 }
 
+/*
+ * Append raw bytes.  If they do not fit, appends nothing and marks the buffer as overflowed.
+ */
 void
 http_buf_append_bytes(HttpBuffer *buf, const char *data, size_t length)
 {
@@ -30,12 +40,19 @@ http_buf_append_bytes(HttpBuffer *buf, const char *data, size_t length)
 	buf->length += length;
 }
 
+/*
+ * Append a null-terminated string without escaping it.
+ */
 void
 http_buf_append(HttpBuffer *buf, const char *data)
 {
 	http_buf_append_bytes(buf, data, strlen(data));
 }
 
+/*
+ * Append printf-style formatted text without escaping it.  A result of more than 511 bytes marks
+ * the buffer as overflowed.
+ */
 void
 http_buf_printf(HttpBuffer *buf, const char *format,...)
 {
@@ -53,8 +70,8 @@ http_buf_printf(HttpBuffer *buf, const char *format,...)
 }
 
 /*
- * How many bytes the character here has; 0 = this is no UTF-8.  Names of hosts and messages of the
- * operating system may be in another encoding, which a reader of JSON refuses.
+ * Return the length of the UTF-8 character at this position, or 0 if it is invalid.  Host names and
+ * operating system messages may be in another encoding, which JSON parsers would reject.
  */
 static size_t
 utf8_char_length(const unsigned char *at)
@@ -71,7 +88,10 @@ utf8_char_length(const unsigned char *at)
 	return length;
 }
 
-/* escape returns what stands for a character, NULL: the character itself. */
+/*
+ * Append a string, passing each ASCII character through "escape", which returns a replacement or
+ * NULL to keep the character.  Bytes that are not valid UTF-8 become "?".
+ */
 static void
 append_escaped(HttpBuffer *buf, const char *value,
 			const char *(*escape) (unsigned char c, char *buffer))
@@ -120,24 +140,37 @@ escape_html(unsigned char c, char *buffer)
 		c == '\'' ? "&#39;" : c < 0x20 || c == 0x7F ? " " : NULL;
 }
 
+/*
+ * Append a value escaped for use inside a JSON string.  The caller adds the quotes.
+ */
 void
 http_buf_append_json(HttpBuffer *buf, const char *value)
 {
 	append_escaped(buf, value, escape_json);
 }
 
+/*
+ * Append a value escaped for use as a Prometheus label value.  The caller adds the quotes.
+ */
 void
 http_buf_append_label(HttpBuffer *buf, const char *value)
 {
 	append_escaped(buf, value, escape_label);
 }
 
+/*
+ * Append a value escaped for use in HTML text or a quoted attribute.
+ */
 void
 http_buf_append_html(HttpBuffer *buf, const char *value)
 {
 	append_escaped(buf, value, escape_html);
 }
 
+/*
+ * Append a time, given in microseconds since the Unix epoch, as "YYYY-MM-DD HH:MM:SS" in UTC with 0
+ * to 6 fractional digits.
+ */
 void
 http_buf_append_timestamp(HttpBuffer *buf, int64_t wall_us, int digits)
 {
@@ -156,7 +189,10 @@ http_buf_append_timestamp(HttpBuffer *buf, int64_t wall_us, int digits)
 		http_buf_printf(buf, ".%0*d", digits, fraction);
 }
 
-/* By hand, since strftime() names the days in the language of the host. */
+/*
+ * Append a time in the format of the HTTP Date header.  We avoid strftime(), because its day and
+ * month names depend on the locale.
+ */
 void
 http_buf_append_http_date(HttpBuffer *buf, time_t at)
 {

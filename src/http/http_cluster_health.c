@@ -1,9 +1,10 @@
 /*
  * http_cluster_health.c
- *	  Whether a cluster is healthy, degraded or down, why, and what to type.
+ *	  Classify a cluster as healthy, degraded or down, and list its problems.
  *
- * Library and command are built from this file, so they say the same.  Not here: what is known
- * (http_health_input.c for a server, src/bin/cluster/cluster_health.c for the command).
+ * This file is compiled into both the server library and the pg_quorum command, so that they always
+ * agree.  The input is collected by http_health_input.c in a server and by
+ * src/bin/cluster/cluster_health.c in the command.
  */
 #include "http_health_input.h"
 
@@ -15,6 +16,10 @@
 static void add_problem(HttpHealthReport *report, const char *advice, const char *command,
 				const char *format,...) __attribute__((format(printf, 4, 5)));
 
+/*
+ * Append a problem to the report, unless the report is full.  advice and command may be NULL, and
+ * are not copied.
+ */
 static void
 add_problem(HttpHealthReport *report, const char *advice, const char *command, const char *format,...)
 {
@@ -31,7 +36,7 @@ add_problem(HttpHealthReport *report, const char *advice, const char *command, c
 	va_end(args);
 }
 
-/* The gravest thing about it. */
+/* Add the member's most serious problem, if it has any, to the report. */
 static void
 check_member(const HttpCluster *cluster, const HttpMemberHealth *member, HttpHealthReport *report)
 {
@@ -55,7 +60,10 @@ check_member(const HttpCluster *cluster, const HttpMemberHealth *member, HttpHea
 		add_problem(report, NULL, NULL, "%s%s", member->name, member->problem_suffix);
 }
 
-/* What a member says of this is newer than what can be counted here. */
+/*
+ * Mark the cluster as down and explain why, if possible.  A reason reported by a member is
+ * preferred, because it is more recent than our count of reachable voters.
+ */
 static void
 report_cluster_down(const HttpCluster *cluster, HttpHealthReport *report)
 {
@@ -68,6 +76,10 @@ report_cluster_down(const HttpCluster *cluster, HttpHealthReport *report)
 			cluster->needed);
 }
 
+/*
+ * Determine the health of a cluster and fill in the report.  Problem texts are copied into the
+ * report, but report->leader points to the caller's string.
+ */
 void
 http_classify_cluster_health(const HttpCluster *cluster, HttpHealthReport *report)
 {

@@ -1,12 +1,14 @@
 /*
  * http_failover.c
- *	  Finds the changes of the leader in the history of a node.
+ *	  Find the changes of leader in a node's event history.
+ *
+ * The status page and the metrics use them to show how long recent failovers took.
  */
 #include "http.h"
 
 #include <string.h>
 
-/* Events of an election, and what they do to the change that they belong to. */
+/* History events that belong to a change of leader, and whether each can begin or end one. */
 static const struct
 {
 	const char *event;
@@ -31,6 +33,9 @@ static const struct
 	{"hand_over_failed", false, true},
 };
 
+/*
+ * Return the index of the event's type in steps[], or -1 if it is unrelated to a change of leader.
+ */
 static int
 find_failover_step(const HttpEvent *event)
 {
@@ -40,12 +45,19 @@ find_failover_step(const HttpEvent *event)
 	return -1;
 }
 
+/*
+ * Return true if the history event is of a type that belongs to a change of leader.
+ */
 bool
 http_is_failover_event(const HttpEvent *event)
 {
 	return find_failover_step(event) >= 0;
 }
 
+/*
+ * Store up to "limit" of the most recent completed changes of leader in "failovers", newest first,
+ * and return their number.  Switchovers are included, but failed handovers are not.
+ */
 int
 http_find_failovers(const HttpSnapshot *snapshot, HttpFailover *failovers, int limit)
 {
@@ -68,7 +80,7 @@ http_find_failovers(const HttpSnapshot *snapshot, HttpFailover *failovers, int l
 				snapshot->events[i].at - snapshot->events[first].at};
 
 			if (found.length_us < 0)
-				found.length_us = 0;	/* the clock was set back meanwhile */
+				found.length_us = 0;	/* the wall clock was set back in between */
 			memmove(failovers + 1, failovers, sizeof(*failovers) *
 					(size_t) (count < limit ? count : limit - 1));
 			failovers[0] = found;

@@ -1,9 +1,10 @@
 /*
  * http_health.c
- *	  Which answer a health check gets.
+ *	  Compute the HTTP status code of a health check.
  *
- * The paths, parameters and codes are those that configurations for Patroni ask for.  What each of
- * them means here: docs/monitoring.md.  Whoever is not known to fit gets 503.
+ * The paths, query parameters and status codes are compatible with Patroni's REST API, so existing
+ * load balancer configurations keep working.  docs/monitoring.md describes them.  When in doubt, a
+ * check returns 503.
  */
 #include "http.h"
 
@@ -13,9 +14,10 @@
 
 #include "core/quorum_members.h"
 
-#define DEFAULT_READINESS_LAG_BYTES	(1024 * 1024)	/* of /readiness without a parameter */
+#define DEFAULT_READINESS_LAG_BYTES	(1024 * 1024)	/* lag limit of /readiness without a "lag"
+													 * parameter */
 
-/* Sets of roles. */
+/* Bitmasks of HttpRole values, used to list the roles for which a path returns 200. */
 #define PRIMARY		(1 << HTTP_PRIMARY)
 #define ASYNC		(1 << HTTP_REPLICA)
 #define QUORUM		(1 << HTTP_QUORUM_STANDBY)
@@ -47,7 +49,10 @@ static const struct
 	{"/standby_leader", STANDBY_LEADER},
 };
 
-/* Does a commit wait for every data voter, so that all of them have it? */
+/*
+ * Return true if a commit must be confirmed by every synchronous standby, so that each of them has
+ * all acknowledged commits.
+ */
 static bool
 commits_need_all_standbys(const QuorumView *view)
 {
@@ -62,6 +67,9 @@ commits_need_all_standbys(const QuorumView *view)
 	return rule.need > 0 && rule.need == rule.count;
 }
 
+/*
+ * Return the role of the member at the given index of the view, as far as this node knows it.
+ */
 HttpRole
 http_health_member_role(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int index)
 {
@@ -85,6 +93,10 @@ http_health_member_role(const HttpSnapshot *snapshot, const HttpLiveStatus *live
 	return !counted ? HTTP_REPLICA : commits_need_all_standbys(view) ? HTTP_SYNC_STANDBY : HTTP_QUORUM_STANDBY;
 }
 
+/*
+ * Return the role of this node.  A standby is HTTP_NOT_READY until its PostgreSQL server accepts
+ * read-only queries.
+ */
 HttpRole
 http_health_local_role(const HttpSnapshot *snapshot, const HttpLiveStatus *live)
 {
@@ -106,7 +118,7 @@ http_health_local_role(const HttpSnapshot *snapshot, const HttpLiveStatus *live)
 	return HTTP_NOT_READY;
 }
 
-/* The most that a standby may be behind; -1 = any. */
+/* Maximum acceptable lag of a standby, as a size or a duration.  -1 means no limit. */
 typedef struct LagLimit
 {
 	int64_t		bytes;
@@ -124,8 +136,9 @@ static const Unit sizes[] = {{"", 1}, {"B", 1}, {"kB", 1024}, {"MB", 1048576}, {
 static const Unit times[] = {{"ms", 1e3}, {"s", 1e6}, {"min", 6e7}, {"h", 3.6e9}, {NULL, 0}};
 
 /*
- * 1048576, 1024kB, 1.5MB; negative: none of these.  By hand, since strtod() reads the commas of the
- * host's language.
+ * Parse a number followed by one of the given units, such as "1048576", "1024kB" or "1.5MB".
+ * Returns the value in base units, or -1 if it is invalid.  We avoid strtod(), because its decimal
+ * separator depends on the locale.
  */
 static int64_t
 parse_with_unit(const char *text, const Unit *units)
@@ -150,7 +163,10 @@ parse_with_unit(const char *text, const Unit *units)
 		(int64_t) (number + 0.5) : -1;
 }
 
-/* Like Patroni, it ignores what is neither a size nor a time. */
+/*
+ * Return the limit given by the "lag" query parameter, or default_bytes if there is none.  Like
+ * Patroni, we ignore a value that is neither a size nor a duration.
+ */
 static LagLimit
 get_lag_limit(const HttpRequest *request, int64_t default_bytes)
 {
@@ -164,13 +180,20 @@ get_lag_limit(const HttpRequest *request, int64_t default_bytes)
 	return limit;
 }
 
-/* Does it ask for a tag?  No node has one. */
+/*
+ * Return true if the request filters by a Patroni tag (tag_NAME=VALUE).  Our nodes have no tags, so
+ * such a filter never matches.
+ */
 static bool
 has_tag_parameter(const HttpRequest *request)
 {
 	return strncmp(request->query, "tag_", 4) == 0 || strstr(request->query, "&tag_") != NULL;
 }
 
+/*
+ * Return true if there is no limit, or this standby's lag is known and within it.  With
+ * received_counts, a size limit applies to the received WAL instead of the replayed WAL.
+ */
 static bool
 is_within_lag_limit(const HttpSnapshot *snapshot, LagLimit limit, bool received_counts)
 {
@@ -195,7 +218,10 @@ is_within_lag_limit(const HttpSnapshot *snapshot, LagLimit limit, bool received_
 	return false;
 }
 
-/* The data of a late member are hours old: only who says how old they may be reads them. */
+/*
+ * Return true if this node is a delayed standby.  Its data may be hours old, so it passes a standby
+ * check only if the request has an explicit lag limit.
+ */
 static bool
 is_delayed_standby(const QuorumView *view)
 {
@@ -207,7 +233,10 @@ is_delayed_standby(const QuorumView *view)
 	return false;
 }
 
-/* Conditions on a standby beside its role. */
+/*
+ * Return 200 if this standby meets the request's "replication_state" and "lag" conditions,
+ * otherwise 503.
+ */
 static int
 standby_status_code(const HttpRequest *request, const HttpSnapshot *snapshot)
 {
@@ -222,6 +251,10 @@ standby_status_code(const HttpRequest *request, const HttpSnapshot *snapshot)
 	return is_within_lag_limit(snapshot, limit, false) ? 200 : 503;
 }
 
+/*
+ * Return the status code for /readiness.  A leader or witness is always ready; a standby must be
+ * streaming and within the lag limit.
+ */
 static int
 readiness_status_code(const HttpRequest *request, const HttpSnapshot *snapshot, HttpRole role)
 {
@@ -235,6 +268,10 @@ readiness_status_code(const HttpRequest *request, const HttpSnapshot *snapshot, 
 		is_within_lag_limit(snapshot, limit, strcmp(mode, "write") == 0) ? 200 : 503;
 }
 
+/*
+ * Return the status code for a health check request, 200 or 503.  Returns 0 if the path is not that
+ * of a health check.
+ */
 int
 http_health_status_code(const HttpRequest *request, const HttpSnapshot *snapshot, const HttpLiveStatus *live)
 {
@@ -250,7 +287,7 @@ http_health_status_code(const HttpRequest *request, const HttpSnapshot *snapshot
 	{
 		if (strcmp(request->path, checks[i].path) != 0)
 			continue;
-		/* who looks for the leader alone takes it whatever its tags */
+		/* Tag filters are ignored on paths that only a leader can match. */
 		if ((checks[i].roles & (1 << role)) == 0 ||
 			((checks[i].roles & STANDBY) != 0 && has_tag_parameter(request)))
 			return 503;
@@ -260,6 +297,10 @@ http_health_status_code(const HttpRequest *request, const HttpSnapshot *snapshot
 	return 0;
 }
 
+/*
+ * Return true if the status code of this request depends only on HttpLiveStatus.  That is the case
+ * for /liveness and for the paths that only a leader can match.
+ */
 bool
 http_health_needs_no_snapshot(const HttpRequest *request)
 {

@@ -1,8 +1,9 @@
 /*
  * http_health_input.c
- *	  What this node knows of its cluster, for the verdict (http_cluster_health.c).
+ *	  Derive the input of the cluster health classification from a snapshot.
  *
- * It is as of this moment: what quorum.check() found may be a minute old, and stands below it.
+ * The classification itself is in http_cluster_health.c.  It uses only current information.  The
+ * findings of quorum.check(), which may be a minute old, are displayed separately.
  */
 #include "http.h"
 
@@ -10,7 +11,10 @@
 
 #include "core/quorum_members.h"
 
-/* I1: its WAL comes from another member of its site. */
+/*
+ * Return true if the member receives WAL of the current term from a member other than this node, as
+ * standbys at a remote site do (rule I1).
+ */
 static bool
 is_cascading_standby(const QuorumView *view, const QuorumMemberView *member)
 {
@@ -18,6 +22,10 @@ is_cascading_standby(const QuorumView *view, const QuorumMemberView *member)
 		member->stream_term == view->term;
 }
 
+/*
+ * Fill in the health information for the member at the given index.  *health must be zeroed by the
+ * caller.
+ */
 static void
 fill_member_health(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int index, HttpMemberHealth *health)
 {
@@ -41,7 +49,10 @@ fill_member_health(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int
 		health->problem_suffix = ": " QUORUM_FULL_TEXT;
 }
 
-/* Without a leader nobody asks learners whether they run. */
+/*
+ * Return true if the member is this node or was heard from recently.  Only a leader monitors
+ * learners, so they are assumed to be reachable while there is no leader.
+ */
 bool
 http_member_is_reachable(const QuorumView *view, const QuorumMemberView *member)
 {
@@ -49,6 +60,10 @@ http_member_is_reachable(const QuorumView *view, const QuorumMemberView *member)
 		(view->leader == QUORUM_NO_NODE && member->member.kind == QUORUM_LEARNER);
 }
 
+/*
+ * Classify the cluster's health from a snapshot.  The result is HTTP_STANDALONE if this node is not
+ * a member.  Problem texts are copied into the report, but report->leader points into the snapshot.
+ */
 void
 http_build_health_report(const HttpSnapshot *snapshot, const HttpLiveStatus *live, HttpHealthReport *report)
 {

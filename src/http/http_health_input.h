@@ -1,9 +1,11 @@
 /*
  * http_health_input.h
- *	  One verdict on a cluster, for the page, the metrics, the log and the command pg_quorum.
+ *	  Input and result types of the cluster health classification.
  *
- * Healthy: a client can write now, and any one voter may be lost.  Each of them fills in what it
- * knows, and prints what comes back.
+ * The status page, the metrics, the server log and the pg_quorum command all use the same
+ * classification.  Each fills in an HttpCluster with what it knows and passes it to
+ * http_classify_cluster_health().  A cluster is healthy if it accepts writes and could tolerate the
+ * loss of any one voter.
  */
 #ifndef PGQ_HTTP_HEALTH_INPUT_H
 #define PGQ_HTTP_HEALTH_INPUT_H
@@ -14,33 +16,36 @@
 #define HTTP_PROBLEMS_MAX	(HTTP_MEMBERS_MAX + 8)
 #define HTTP_PROBLEM_SIZE	512
 
-/* A member, as far as it is known. */
+/* What the caller knows about the health of one member. */
 typedef struct HttpMemberHealth
 {
 	const char *name;
 	bool		votes;
 	bool		leads;
-	bool		reachable;		/* by its leader, or by whoever asks */
-	bool		refuses;		/* it runs, and its PostgreSQL refuses connections */
-	bool		not_streaming;			/* it gets no WAL, though it should */
-	const char *connect_error;			/* leads: why it does not answer whoever asks; NULL = it does */
-	const char *unelectable_reason;			/* why it could not take over; NULL = it could, or need not */
-	const char *reason;			/* idle: why, as it says; NULL = not known */
-	const char *problem_suffix;			/* what is wrong with it, behind its name; NULL = nothing */
+	bool		reachable;		/* reachable from the leader or from the caller */
+	bool		refuses;		/* the node is up, but PostgreSQL rejects connections */
+	bool		not_streaming;	/* it should be receiving WAL but is not */
+	const char *connect_error;	/* leader only: why the caller cannot connect to it; NULL = no
+								 * error */
+	const char *unelectable_reason;	/* NULL if it is electable or is not meant to be */
+	const char *reason;			/* if not_streaming: the reason that it reports; NULL = unknown */
+	const char *problem_suffix;	/* any other problem, worded to follow the member name; NULL =
+								 * none */
 } HttpMemberHealth;
 
 typedef struct HttpCluster
 {
-	const char *leader;			/* NULL = none */
-	bool		serves;			/* it accepts writes */
+	const char *leader;			/* name of the leader; NULL = none */
+	bool		serves;			/* the leader accepts writes */
 	int			voters;
-	int			needed;			/* of them, to elect a leader */
-	int			reachable;		/* of them, with the leader */
-	const char *successor;			/* would lead next; NULL = no member could */
-	const char *successor_problems;		/* what stops clients there; NULL = nothing */
-	const char *paused;			/* until when automatic failover is; NULL = it is not */
-	const char *no_leader_reason;		/* why there is no leader, as a member says; NULL = not known */
-	const char *fatal_zone;		/* its loss would stop the cluster, against its will; NULL = none */
+	int			needed;			/* number of votes needed to elect a leader */
+	int			reachable;		/* number of reachable voters, including the leader */
+	const char *successor;		/* member that would be elected next; NULL = none could be */
+	const char *successor_problems;	/* why the successor would be unusable for clients; NULL =
+									 * usable */
+	const char *paused;			/* when the pause of automatic failover ends; NULL = not paused */
+	const char *no_leader_reason;	/* as reported by a member; NULL = unknown */
+	const char *fatal_zone;		/* zone whose loss should be survivable but is not; NULL = none */
 	int			count;
 	HttpMemberHealth	members[HTTP_MEMBERS_MAX];
 } HttpCluster;
@@ -48,23 +53,25 @@ typedef struct HttpCluster
 typedef enum HttpHealth
 {
 	HTTP_HEALTHY,
-	HTTP_DEGRADED,				/* serves, but the next fault may end that */
-	HTTP_DOWN,					/* nobody serves, as far as is known */
-	HTTP_STANDALONE					/* this node is in no cluster */
+	HTTP_DEGRADED,				/* accepts writes, but has a problem or might not survive a
+								 * failure */
+	HTTP_DOWN,					/* no member is known to accept writes */
+	HTTP_STANDALONE				/* this node is not a member of a cluster */
 } HttpHealth;
 
 typedef struct HttpProblem
 {
 	char		text[HTTP_PROBLEM_SIZE];
-	const char *advice;			/* NULL = it ends by itself, or the text says it */
-	const char *command;		/* subcommand of pg_quorum to type; NULL = none */
+	const char *advice;			/* suggested action; NULL = none is needed, or "text" implies it */
+	const char *command;		/* pg_quorum subcommand to suggest; NULL = none */
 } HttpProblem;
 
 typedef struct HttpHealthReport
 {
 	HttpHealth	health;
-	const char *leader;			/* its name; NULL = none */
-	int			member_problem_count;		/* the first ones are about a pause and single members */
+	const char *leader;			/* name of the leader; NULL = none */
+	int			member_problem_count;	/* number of leading problems that concern a pause or a
+										 * single member */
 	int			problem_count;
 	HttpProblem problems[HTTP_PROBLEMS_MAX];
 } HttpHealthReport;

@@ -1,23 +1,23 @@
 /*
  * http_json.c
- *	  The node and its cluster as JSON.
+ *	  Render the status of the node and the cluster as JSON.
  *
- * Whoever reads these documents from Patroni finds the same fields here.  What is not known is left
- * out or null, never 0.
+ * The documents have the same fields as those of Patroni's REST API, so that its clients can read
+ * them.  An unknown value is omitted or marked as unknown, never reported as 0.
  */
 #include "http.h"
 
 #include <inttypes.h>
 #include <string.h>
 
-
 /*
- * The release of Patroni that has these fields, roles and states.  Its clients ask for it before
- * they read the rest: to one of before 3.0.4 a standby that is "streaming" would be unhealthy.
+ * The Patroni version whose fields, roles and states we emulate.  Clients check it before they
+ * interpret the rest: for versions before 3.0.4, they would consider a standby in state "streaming"
+ * unhealthy.
  */
 #define PATRONI_VERSION		"4.1.4"
 
-/* "name": "value", with what comes before it. */
+/* Append "name": "value" with the value escaped.  The caller adds any separating comma. */
 static void
 add_string_field(HttpBuffer *body, const char *name, const char *value)
 {
@@ -26,6 +26,7 @@ add_string_field(HttpBuffer *body, const char *name, const char *value)
 	http_buf_append(body, "\"");
 }
 
+/* Append a field with a UTC timestamp, or with null if the time is 0. */
 static void
 add_timestamp_field(HttpBuffer *body, const char *name, int64_t at)
 {
@@ -48,7 +49,10 @@ node_state_name(const HttpSnapshot *snapshot, const HttpLiveStatus *live)
 	return snapshot->server.present ? "starting" : "stopped";
 }
 
-/* Patroni knows two roles here, and which standby is a synchronous one from a field of its own. */
+/*
+ * Append the "role" field.  Patroni reports every standby as "replica" here, and marks synchronous
+ * standbys with a separate Boolean field.
+ */
 static void
 add_role_fields(const HttpSnapshot *snapshot, const HttpLiveStatus *live, HttpBuffer *body)
 {
@@ -63,6 +67,10 @@ add_role_fields(const HttpSnapshot *snapshot, const HttpLiveStatus *live, HttpBu
 		http_buf_append(body, ", \"quorum_standby\": true");
 }
 
+/*
+ * Append Patroni's "xlog" object with the WAL positions and, on a streaming standby,
+ * "replication_state".
+ */
 static void
 add_xlog_fields(const HttpPostgresStatus *server, HttpBuffer *body)
 {
@@ -79,7 +87,10 @@ add_xlog_fields(const HttpPostgresStatus *server, HttpBuffer *body)
 		http_buf_append(body, ", \"replication_state\": \"streaming\"");
 }
 
-/* Whom this server streams to, as far as they are members. */
+/*
+ * Append the "replication" array, which lists the members that stream from this server.  It is
+ * omitted if there are none.
+ */
 static void
 add_replication_array(const HttpSnapshot *snapshot, HttpBuffer *body)
 {
@@ -94,7 +105,7 @@ add_replication_array(const HttpSnapshot *snapshot, HttpBuffer *body)
 			continue;
 		http_buf_append(body, separator);
 		separator = ", ";
-		/* the name of the role is in a catalog, which nobody reads here */
+		/* The user name would require catalog access, which this process does not have. */
 		http_buf_append(body, "{\"usename\": null, ");
 		add_string_field(body, "application_name", member->member.name);
 		http_buf_append(body, ", ");
@@ -108,6 +119,10 @@ add_replication_array(const HttpSnapshot *snapshot, HttpBuffer *body)
 		http_buf_append(body, "]");
 }
 
+/*
+ * Render the status of this node.  This is the response to /patroni, and the body of every health
+ * check response.
+ */
 void
 http_render_node_json(const HttpSnapshot *snapshot, const HttpLiveStatus *live, HttpBuffer *body)
 {
@@ -147,7 +162,7 @@ http_render_node_json(const HttpSnapshot *snapshot, const HttpLiveStatus *live, 
 	http_buf_append(body, "}}\n");
 }
 
-/* Where the leader's WAL ends, as far as this node knows; 0 = it does not. */
+/* Return the end of the leader's WAL as known to this node, or 0 if it is unknown. */
 static uint64_t
 leader_end_lsn(const HttpSnapshot *snapshot)
 {
@@ -160,7 +175,10 @@ leader_end_lsn(const HttpSnapshot *snapshot)
 	return 0;
 }
 
-/* "replay_lsn": …, "replay_lag": …, and so on. */
+/*
+ * Append the fields "lsn" and "lag" with a name prefix, for example "replay_lsn" and "replay_lag".
+ * Missing values are written as "unknown".
+ */
 static void
 add_lsn_and_lag_fields(const char *prefix, uint64_t lsn, bool lag_known, int64_t lag, HttpBuffer *body)
 {
@@ -175,7 +193,10 @@ add_lsn_and_lag_fields(const char *prefix, uint64_t lsn, bool lag_known, int64_t
 		http_buf_printf(body, ", \"%slag\": %" PRId64, prefix, lag);
 }
 
-/* The position without a name is the larger one: WAL that waits for its replay is not missing. */
+/*
+ * Append a standby's LSN and lag fields.  The unprefixed "lsn" and "lag" refer to the received WAL,
+ * because WAL that only awaits replay would not be lost in a failover.
+ */
 static void
 add_member_lag_fields(const HttpSnapshot *snapshot, int index, HttpBuffer *body)
 {
@@ -185,7 +206,7 @@ add_member_lag_fields(const HttpSnapshot *snapshot, int index, HttpBuffer *body)
 	uint64_t	replayed = member->replay_lsn;
 	uint64_t	received = member->stream_flush > member->position.lsn ? member->stream_flush :
 		member->position.lsn;
-	int64_t		lag = stats->lag_bytes;	/* may be newer than both positions */
+	int64_t		lag = stats->lag_bytes;	/* may be more recent than the two LSNs */
 
 	if (member->is_self && snapshot->server.present)
 	{
@@ -231,6 +252,9 @@ add_member_object(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int 
 	http_buf_append(body, "}");
 }
 
+/*
+ * Render the list of members with their roles, states and lags.  This is the response to /cluster.
+ */
 void
 http_render_cluster_json(const HttpSnapshot *snapshot, const HttpLiveStatus *live, HttpBuffer *body)
 {

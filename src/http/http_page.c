@@ -1,10 +1,11 @@
 /*
  * http_page.c
- *	  The page for people: how the cluster is, what is wrong, its members, and the last changes of
- *	  the leader.
+ *	  Render the HTML status page.
  *
- * Everything is in tables and lists, so it can be read without the script (page.js), which only
- * asks for the page again.  Every text that comes from the cluster goes through http_buf_append_html().
+ * The page shows the cluster's health, its problems, its members and the recent changes of leader.
+ * It consists of plain tables and lists and is readable without JavaScript; the script (page.js)
+ * only reloads it.  Every string that comes from the cluster must be added with
+ * http_buf_append_html().
  */
 #include "http_page.h"
 
@@ -13,14 +14,18 @@
 
 #include "http.h"
 
-/* Tables say what they are, since on a narrow screen they are laid out as blocks. */
+/*
+ * Table elements have explicit ARIA roles, because narrow screens lay them out as blocks, which
+ * drops their implicit roles.
+ */
 #define COLUMN(name)	"<th scope=\"col\" role=\"columnheader\">" name "</th>"
 
 #define CHECK_STALE_US	(5 * INT64_C(60000000))
 #define FAILOVERS_SHOWN	5
 #define FAILOVERS_EXPANDED	2
-#define LAG_WARNING_BYTES		(16 * 1024 * 1024)	/* behind: worth another colour */
+#define LAG_WARNING_BYTES		(16 * 1024 * 1024)	/* highlight the lag bar from this size on */
 
+/* Append a size in the most readable unit, from bytes to TB. */
 static void
 add_size(HttpBuffer *body, int64_t bytes)
 {
@@ -36,6 +41,7 @@ add_size(HttpBuffer *body, int64_t bytes)
 	http_buf_printf(body, unit == 0 || size >= 100 ? "%.0f %s" : "%.1f %s", size, units[unit]);
 }
 
+/* Append a duration in the most readable unit, from milliseconds to hours. */
 static void
 add_duration(HttpBuffer *body, int64_t us)
 {
@@ -49,11 +55,11 @@ add_duration(HttpBuffer *body, int64_t us)
 		http_buf_printf(body, "%" PRId64 " h", (us + INT64_C(1800000000)) / INT64_C(3600000000));
 }
 
-/* ---- how it is ----------------------------------------------------------------------------- */
+/* ---- health summary ---- */
 
 static const char *const health_css_classes[] = {"healthy", "degraded", "down", "alone"};
 
-/* In one line, for the head and the title of the window. */
+/* Append a one-line health summary, for use in the page heading and the window title. */
 static void
 add_headline(const HttpSnapshot *snapshot, const HttpHealthReport *report, HttpBuffer *body)
 {
@@ -69,6 +75,10 @@ add_headline(const HttpSnapshot *snapshot, const HttpHealthReport *report, HttpB
 		http_buf_append(body, report->health == HTTP_DOWN ? " leads, but refuses clients" : " leads");
 }
 
+/*
+ * Append a paragraph that states how many voters are reachable, and how many may fail or are
+ * needed.
+ */
 static void
 add_voter_summary(const QuorumOutlook *forecast, bool serves, bool has_leader, HttpBuffer *body)
 {
@@ -84,7 +94,10 @@ add_voter_summary(const QuorumOutlook *forecast, bool serves, bool has_leader, H
 		http_buf_append(body, has_leader ? ".</p>\n" : ". They are enough to elect a leader, which takes some seconds.</p>\n");
 }
 
-/* As it can be typed on this host. */
+/*
+ * Append a pg_quorum command line that can be run as is on this host.  Does nothing if command is
+ * NULL.
+ */
 static void
 add_suggested_command(const HttpSnapshot *snapshot, const char *command, HttpBuffer *body)
 {
@@ -108,6 +121,10 @@ report_contains_text(const HttpHealthReport *report, const char *text)
 	return false;
 }
 
+/*
+ * Append the page header: the health summary, the current problems with advice, and the time of the
+ * snapshot.
+ */
 static void
 add_health_banner(const HttpSnapshot *snapshot, const HttpHealthReport *report, HttpBuffer *body)
 {
@@ -168,7 +185,7 @@ add_html_head(const HttpSnapshot *snapshot, const HttpHealthReport *report, Http
 
 /* ---- members ------------------------------------------------------------------------------- */
 
-/* The bar of a lag: logarithmic, from 1 kB to 1 GB. */
+/* Return the width of the lag bar in percent, on a logarithmic scale from 1 kB to 1 GB. */
 static int
 lag_bar_percent(int64_t bytes)
 {
@@ -179,6 +196,7 @@ lag_bar_percent(int64_t bytes)
 	return percent > 100 ? 100 : bytes > 0 && percent == 0 ? 2 : percent;
 }
 
+/* Append a standby's lag with a bar or, for a delayed standby, the age of its data. */
 static void
 add_lag_cell(const HttpMemberStats *stats, int64_t data_age_us, HttpBuffer *body)
 {
@@ -262,8 +280,12 @@ add_members_section(const HttpSnapshot *snapshot, const HttpLiveStatus *live, Ht
 	http_buf_append(body, "</section>\n");
 }
 
-/* ---- changes of the leader ----------------------------------------------------------------- */
+/* ---- changes of leader ---- */
 
+/*
+ * Return a phrase for a history event that can follow the node name, or the event name itself if
+ * there is none.
+ */
 static const char *
 describe_event(const char *event)
 {
@@ -292,7 +314,11 @@ describe_event(const char *event)
 	return event;
 }
 
-/* Each phase ends with an event; what took no time has no part of the bar. */
+/*
+ * Append the phases of a change of leader as a list with durations; each phase ends with a history
+ * event.  If this node took over, the list is preceded by a bar with one proportional segment per
+ * phase.
+ */
 static void
 add_failover_phases(const HttpSnapshot *snapshot, const HttpFailover *failover, HttpBuffer *body)
 {
@@ -327,7 +353,11 @@ add_failover_phases(const HttpSnapshot *snapshot, const HttpFailover *failover, 
 	}
 }
 
-/* A server that has followed late was away itself: that is no time without a leader. */
+/*
+ * Append the description of one change of leader.  The total duration is shown only if this node
+ * took over.  A standby may have been down and started to follow much later, so its events do not
+ * show how long there was no leader.
+ */
 static void
 add_failover(const HttpSnapshot *snapshot, const HttpFailover *failover, HttpBuffer *body)
 {
@@ -385,7 +415,10 @@ add_failovers_section(const HttpSnapshot *snapshot, HttpBuffer *body)
 
 /* ---- problems ------------------------------------------------------------------------------ */
 
-/* Does the head say it already, and as of now? */
+/*
+ * Return true if the health report already covers this quorum.check() finding.  The report is more
+ * recent, so the finding is then hidden.
+ */
 static bool
 report_covers_finding(const HttpHealthReport *report, const HttpFinding *finding)
 {
@@ -393,7 +426,8 @@ report_covers_finding(const HttpHealthReport *report, const HttpFinding *finding
 		return report->problem_count > 0;
 	for (int i = 0; i < report->problem_count && strcmp(finding->topic, "members") == 0; i++)
 	{
-		const char *text = report->problems[i].text;	/* begins with the name, too */
+		const char *text = report->problems[i].text;	/* starts with the member name, as the
+														 * finding does */
 
 		if (strncmp(finding->what, text, strcspn(text, " ") + 1) == 0)
 			return true;
@@ -401,6 +435,10 @@ report_covers_finding(const HttpHealthReport *report, const HttpFinding *finding
 	return false;
 }
 
+/*
+ * Append a table row for each finding of the given severity, skipping problems that the health
+ * report covers.  Returns the number of rows.
+ */
 static int
 add_finding_rows(const HttpSnapshot *snapshot, const HttpHealthReport *report, const char *severity,
 				HttpBuffer *body)
@@ -430,7 +468,10 @@ add_finding_rows(const HttpSnapshot *snapshot, const HttpHealthReport *report, c
 	return count;
 }
 
-/* It runs once a minute while somebody looks, in a background worker, if there is a free one. */
+/*
+ * Append a warning if the findings are older than CHECK_STALE_US.  quorum.check() runs once a
+ * minute, but only while its results are being requested and a background worker slot is free.
+ */
 static void
 add_stale_check_warning(const HttpSnapshot *snapshot, HttpBuffer *body)
 {
@@ -466,6 +507,9 @@ add_findings_section(const HttpSnapshot *snapshot, const HttpHealthReport *repor
 	http_buf_append(body, "</section>\n");
 }
 
+/*
+ * Render the complete HTML status page.  This is the response to /status.
+ */
 void
 http_render_status_page(const HttpSnapshot *snapshot, const HttpLiveStatus *live, HttpBuffer *body)
 {

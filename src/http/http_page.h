@@ -1,6 +1,6 @@
 /*
  * http_page.h
- *	  The page for people: /status.
+ *	  The HTML status page at /status.
  */
 #ifndef HTTP_PAGE_H
 #define HTTP_PAGE_H
@@ -8,7 +8,10 @@
 #include "http_page_parts.h"
 #include "http.h"
 
-/* Nothing from elsewhere, and no script but that of the page, whatever the texts in it are. */
+/*
+ * Content-Security-Policy of the status page.  It forbids external resources and any script except
+ * the page's own, as a second defense against markup in the displayed strings.
+ */
 #define HTTP_PAGE_POLICY \
 	"default-src 'none'; connect-src 'self'; img-src data:; style-src 'unsafe-inline'; " \
 	"script-src '" \

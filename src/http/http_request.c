@@ -1,23 +1,26 @@
 /*
  * http_request.c
- *	  Reads requests of HTTP 1.0 and 1.1.
+ *	  Parse HTTP/1.0 and HTTP/1.1 requests.
  *
- * Nothing here is asked to change anything, so no request has a body: one with a body is refused
- * before it is read.  The parser keeps nothing between two calls.  It looks at the bytes of an
- * unfinished request anew when more of them come, which HTTP_REQUEST_MAX limits.
+ * All endpoints are read-only, so a request with a body is rejected without reading the body.  The
+ * parser keeps no state between calls.  An incomplete request is parsed again from the start when
+ * more data arrives; HTTP_REQUEST_MAX limits the cost of that.
  */
 #include "http.h"
 
 #include <string.h>
 #include <strings.h>
 
-/* Of a line, without what ends it. */
+/*
+ * A slice of the request buffer, such as a line without its terminator.  It is not null-terminated.
+ */
 typedef struct Line
 {
 	const char *bytes;
 	size_t		length;
 } Line;
 
+/* Return the value of a hexadecimal digit, or -1 if the character is not one. */
 static int
 hex_digit_value(char c)
 {
@@ -30,7 +33,10 @@ hex_digit_value(char c)
 	return -1;
 }
 
-/* 1: a line, and `rest` stands behind it; 0: its end is not there yet; -1: no line of HTTP. */
+/*
+ * Extract the next line from *rest and advance *rest past it.  Returns 1 on success, 0 if the line
+ * is incomplete, or -1 if it contains a forbidden control character.
+ */
 static int
 next_line(Line *rest, Line *line)
 {
@@ -61,7 +67,7 @@ equals_ignore_case(const char *bytes, size_t length, const char *word)
 	return length == strlen(word) && strncasecmp(bytes, word, length) == 0;
 }
 
-/* The part before the next blank; the line goes on behind it. */
+/* Return the part of the line before the first space, and advance the line past that space. */
 static Line
 next_word(Line *line)
 {
@@ -74,7 +80,7 @@ next_word(Line *line)
 	return word;
 }
 
-/* http://host/path is the same as /path. */
+/* Reduce a request target of the form "http://host/path" to "/path". */
 static void
 strip_scheme_and_host(Line *target)
 {
@@ -89,6 +95,7 @@ strip_scheme_and_host(Line *target)
 	target->bytes = slash;
 }
 
+/* Split the request target into path and query string.  Returns 200, or the HTTP error status. */
 static int
 parse_request_target(Line target, HttpRequest *request)
 {
@@ -103,7 +110,7 @@ parse_request_target(Line target, HttpRequest *request)
 	question_mark = memchr(target.bytes, '?', target.length);
 	length = question_mark == NULL ? target.length : (size_t) (question_mark - target.bytes);
 	if (length >= sizeof(request->path))
-		return 404;				/* nothing here has so long a name */
+		return 404;				/* none of our paths is that long */
 	memcpy(request->path, target.bytes, length);
 	request->path[length] = '\0';
 	length = question_mark == NULL ? 0 : target.length - length - 1;
@@ -115,6 +122,7 @@ parse_request_target(Line target, HttpRequest *request)
 	return 200;
 }
 
+/* Parse the method, target and protocol version.  Returns 200, or the HTTP error status. */
 static int
 parse_request_line(Line line, HttpRequest *request)
 {
@@ -148,7 +156,10 @@ parse_request_line(Line line, HttpRequest *request)
 	return 501;
 }
 
-/* Does a list such as "keep-alive, Upgrade" have this word? */
+/*
+ * Return true if a comma-separated header value such as "keep-alive, Upgrade" contains the token,
+ * ignoring case.
+ */
 static bool
 list_has_token(Line value, const char *word)
 {
@@ -171,7 +182,10 @@ list_has_token(Line value, const char *word)
 	return false;
 }
 
-/* 0, or the same more than once, as a proxy may have put it together. */
+/*
+ * Return true if a Content-Length value is zero.  A list such as "0, 0" is accepted, because a
+ * proxy may have merged duplicate headers.
+ */
 static bool
 is_zero_content_length(Line value)
 {
@@ -191,8 +205,9 @@ is_zero_content_length(Line value)
 }
 
 /*
- * Two hosts are an error, none is not: load balancers whose checks say HTTP/1.1 leave it out, and
- * here it changes nothing.
+ * Process one header line.  Returns 200, or 400 if it is malformed, announces a request body, or is
+ * a second Host header.  We do not require a Host header: some load balancers omit it from their
+ * HTTP/1.1 checks, and we do not use it.
  */
 static int
 parse_header(Line line, HttpRequest *request, bool *has_host)
@@ -224,6 +239,13 @@ parse_header(Line line, HttpRequest *request, bool *has_host)
 	return 200;
 }
 
+/*
+ * Parse the request at the start of the buffer.
+ *
+ * Returns 200 and sets *used to the length of the request if it is complete and valid, or 0 if more
+ * data is needed.  Any other result is the HTTP error status to respond with.  The connection must
+ * then be closed, because the start of the next request is unknown.
+ */
 int
 http_request_parse(const char *bytes, size_t length, HttpRequest *request, size_t *used)
 {
@@ -234,7 +256,7 @@ http_request_parse(const char *bytes, size_t length, HttpRequest *request, size_
 	bool		has_host = false;
 
 	memset(request, 0, sizeof(*request));
-	/* some clients end a request with one line too many */
+	/* Skip leading empty lines, which some clients send after the previous request. */
 	while (rest.length > 0 && (*rest.bytes == '\r' || *rest.bytes == '\n'))
 		rest.bytes++, rest.length--;
 	seen = next_line(&rest, &line);
@@ -258,7 +280,10 @@ http_request_parse(const char *bytes, size_t length, HttpRequest *request, size_
 	return length >= HTTP_REQUEST_MAX ? 431 : 0;
 }
 
-/* %41 is A, + is a blank. */
+/*
+ * Decode the %XX escapes and plus signs of a query parameter into "value".  Returns false if an
+ * escape is invalid or encodes a zero byte, or if the result does not fit.
+ */
 static bool
 url_decode(const char *from, size_t length, char *value, size_t size)
 {
@@ -286,6 +311,10 @@ url_decode(const char *from, size_t length, char *value, size_t size)
 	return true;
 }
 
+/*
+ * Copy the decoded value of a query parameter into "value".  Returns false if the parameter is
+ * absent, malformed or too long.
+ */
 bool
 http_request_get_parameter(const HttpRequest *request, const char *name, char *value, size_t size)
 {

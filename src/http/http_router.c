@@ -1,6 +1,9 @@
 /*
  * http_router.c
- *	  Finds who answers a request, and puts the head of HTTP before what they say.
+ *	  Route an HTTP request to its handler and assemble the response.
+ *
+ * The paths in documents[] have their own renderers.  All other paths are passed to the health
+ * checks in http_health.c.
  */
 #include "http.h"
 
@@ -70,6 +73,7 @@ write_response_header(int status, const char *type, size_t length, bool keep_ali
 	http_buf_append(response, "\r\n");
 }
 
+/* Return the index of the path in documents[], or DOCUMENTS if it is not there. */
 static int
 find_document(const char *path)
 {
@@ -80,6 +84,10 @@ find_document(const char *path)
 	return found;
 }
 
+/*
+ * Return how much of a snapshot is needed to respond to the request.  Only an OPTIONS request can
+ * do without one, because its response has no body.
+ */
 HttpSnapshotLevel
 http_required_snapshot_level(const HttpRequest *request)
 {
@@ -91,6 +99,11 @@ http_required_snapshot_level(const HttpRequest *request)
 		HTTP_SNAPSHOT_BASIC;
 }
 
+/*
+ * Append the complete response to a valid request, including its header.  snapshot is NULL if it is
+ * unavailable or not needed; paths that depend on it then return 503.  A body that exceeds the
+ * buffer also results in 503.
+ */
 void
 http_build_response(const HttpRequest *request, const HttpSnapshot *snapshot, const HttpLiveStatus *live,
 			HttpBuffer *response)
@@ -124,7 +137,10 @@ http_build_response(const HttpRequest *request, const HttpSnapshot *snapshot, co
 		type = PLAIN;
 		body.length = 0;
 	}
-	/* HEAD tells how long the answer to GET would be, OPTIONS has an answer of its own: none */
+	/*
+	 * The response to OPTIONS has no body at all, whereas HEAD reports the length that GET would
+	 * return.
+	 */
 	if (request->method == HTTP_OPTIONS)
 		body.length = 0;
 	write_response_header(status, type, body.length, request->keep_alive, response);
@@ -132,6 +148,9 @@ http_build_response(const HttpRequest *request, const HttpSnapshot *snapshot, co
 		http_buf_append_bytes(response, body.bytes, body.length);
 }
 
+/*
+ * Append the response to an invalid request.  It announces that the connection will be closed.
+ */
 void
 http_build_error_response(int status, HttpMethod method, HttpBuffer *response)
 {

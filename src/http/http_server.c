@@ -1,10 +1,12 @@
 /*
  * http_server.c
- *	  The HTTP port: one process, one loop, a limited number of connections.
+ *	  Event loop of the HTTP server.
  *
- * Who is slow costs one connection for a limited time.  When all of them are taken, the one that
- * has waited longest gives way: a health check always gets in.  Each connection gets one answer a
- * turn, however many requests it has sent.
+ * A single process serves a fixed number of non-blocking connections.  A slow client occupies only
+ * its own connection, and only until a timeout expires.  If all connections are in use, the one
+ * that has waited longest for its client is closed, so that a health check is always accepted.  For
+ * fairness, each connection gets at most one response per loop iteration, even if it has pipelined
+ * several requests.
  */
 #include "http.h"
 
@@ -24,33 +26,34 @@
 #include <time.h>
 #include <unistd.h>
 
-
 #define CONNECTIONS_MAX	64
 #define LISTENERS_MAX	(2 * HTTP_ADDRESSES_MAX)
 
-/* Milliseconds. */
-#define REQUEST_TIMEOUT_MS	5000	/* from its first byte to its end */
-#define RESPONSE_TIMEOUT_MS	10000	/* until all of it was taken */
-#define IDLE_TIMEOUT_MS		90000	/* between two requests: longer than one scrape from the next */
-#define LINGER_TIMEOUT_MS		1000	/* for what still comes behind the last answer */
-#define MAX_CONNECTION_AGE_MS		600000	/* then the client connects anew: it may have been told of others */
+/* Timeouts and other limits. */
+#define REQUEST_TIMEOUT_MS	5000	/* from the first byte of a request to its last */
+#define RESPONSE_TIMEOUT_MS	10000	/* for the client to read a whole response */
+#define IDLE_TIMEOUT_MS		90000	/* between requests; longer than a typical scrape interval */
+#define LINGER_TIMEOUT_MS		1000	/* for discarding input after the last response */
+#define MAX_CONNECTION_AGE_MS		600000	/* then the client must reconnect, possibly to an
+											 * updated address */
 #define BIND_RETRY_MS	1000
-#define ACCEPT_PAUSE_MS	100		/* when this process can open nothing more */
+#define ACCEPT_PAUSE_MS	100		/* pause after running out of file descriptors or memory */
 
-#define ACCEPTS_MAX		16		/* of one turn: each may ask before it could have to give way */
+#define ACCEPTS_MAX		16		/* per iteration, so that new connections are read before
+								 * eviction */
 
 typedef struct Connection
 {
 	int64_t		opened_at;
-	int64_t		waiting_since;			/* it waits for its client since then */
-	int64_t		deadline;			/* and at most until then */
-	char	   *unsent;			/* what the client has not taken at once; NULL = nothing */
+	int64_t		waiting_since;	/* when we started to wait for the client */
+	int64_t		deadline;		/* when the connection times out */
+	char	   *unsent;			/* malloc'd remainder of the response; NULL = none */
 	size_t		length;
 	size_t		sent;
-	size_t		received;		/* of the next request */
-	int			fd;				/* -1 = free */
-	bool		closing;			/* nothing is read any more but the end */
-	bool		has_pending_input;			/* what has been received may hold another request */
+	size_t		received;		/* number of bytes in request[] */
+	int			fd;				/* -1 = this slot is free */
+	bool		closing;		/* no more requests are accepted; close after the response */
+	bool		has_pending_input;	/* request[] may already contain another request */
 	char		request[HTTP_REQUEST_MAX];
 } Connection;
 
@@ -71,7 +74,10 @@ now_ms(void)
 
 /* ---- listening -------------------------------------------------------------------------- */
 
-/* A kernel without IPv6, or a host that has none: "localhost" may have both addresses all the same. */
+/*
+ * Return true if errno shows that the kernel or host does not support this address family.  Such a
+ * failure is ignored, because "localhost" may resolve to ::1 even on a host without IPv6.
+ */
 static bool
 is_family_unavailable(const struct addrinfo *info)
 {
@@ -81,6 +87,10 @@ is_family_unavailable(const struct addrinfo *info)
 									 IN6_IS_ADDR_LOOPBACK(&address->sin6_addr));
 }
 
+/*
+ * Create a non-blocking listening socket and add it to listeners[].  Returns false with errno set
+ * on failure.
+ */
 static bool
 open_listen_socket(const struct addrinfo *info)
 {
@@ -102,6 +112,10 @@ open_listen_socket(const struct addrinfo *info)
 	return false;
 }
 
+/*
+ * Resolve a configured address and listen on all of its IP addresses.  On failure, stores a message
+ * in "reason" and returns false.
+ */
 static bool
 listen_on_address(const HttpAddress *address, char *reason, size_t size)
 {
@@ -127,7 +141,11 @@ listen_on_address(const HttpAddress *address, char *reason, size_t size)
 	return ok;
 }
 
-/* All of them or none: half a port would be found out too late. */
+/*
+ * Listen on all configured addresses, or on none if any of them fails, since a partial failure
+ * could go unnoticed for a long time.  Returns true on success.  Repeated failures are logged only
+ * once.
+ */
 static bool
 open_all_listeners(const char *text)
 {
@@ -174,7 +192,10 @@ start_client_timeout(Connection *connection, int64_t now, int64_t limit)
 	connection->deadline = now + limit;
 }
 
-/* A free place, or that of the one which has waited longest. */
+/*
+ * Return a free connection slot.  If there is none, close the connection that has waited longest
+ * for its client and return that slot.
+ */
 static Connection *
 get_free_or_evict_connection(void)
 {
@@ -221,8 +242,8 @@ accept_connections(int listener, int64_t now)
 }
 
 /*
- * What the client has not read when its connection is closed gets lost if something that it sent
- * was not read here.  So its end is waited for, for a moment.
+ * Shut down the sending side and wait briefly for the client to close the connection.  Closing a
+ * socket with unread input would reset the connection, and the client could lose the response.
  */
 static void
 start_lingering_close(Connection *connection, int64_t now)
@@ -233,7 +254,10 @@ start_lingering_close(Connection *connection, int64_t now)
 		start_client_timeout(connection, now, LINGER_TIMEOUT_MS);
 }
 
-/* False when the connection is gone, or has to wait for its client. */
+/*
+ * Send a response, buffering whatever the socket does not accept immediately.  Returns true if it
+ * was sent completely and the connection stays open for another request.
+ */
 static bool
 send_response(Connection *connection, const HttpBuffer *response, int64_t now)
 {
@@ -264,7 +288,10 @@ send_response(Connection *connection, const HttpBuffer *response, int64_t now)
 	return false;
 }
 
-/* The last answer has been taken: what comes next is a matter of the next turn. */
+/*
+ * Start waiting for the next request after a response has been sent.  A request that is already
+ * buffered is handled in the next loop iteration.
+ */
 static void
 prepare_for_next_request(Connection *connection, int64_t now)
 {
@@ -272,7 +299,7 @@ prepare_for_next_request(Connection *connection, int64_t now)
 	start_client_timeout(connection, now, connection->has_pending_input ? REQUEST_TIMEOUT_MS : IDLE_TIMEOUT_MS);
 }
 
-/* Answer the next request, if it is complete. */
+/* Parse the next buffered request and respond to it.  Does nothing if the request is incomplete. */
 static void
 handle_request(Connection *connection, int64_t now)
 {
@@ -295,7 +322,8 @@ handle_request(Connection *connection, int64_t now)
 		const HttpSnapshot *snapshot = level == HTTP_SNAPSHOT_NONE ? NULL : callbacks->get_snapshot(level);
 		HttpLiveStatus	live;
 
-		callbacks->get_live_status(&live);		/* last: it is the part that must be of now */
+		callbacks->get_live_status(&live);	/* read after the snapshot, so that it is as fresh as
+											 * possible */
 		http_build_response(&request, snapshot, &live, &response);
 		connection->received -= used;
 		memmove(connection->request, connection->request + used, connection->received);
@@ -306,6 +334,10 @@ handle_request(Connection *connection, int64_t now)
 		prepare_for_next_request(connection, now);
 }
 
+/*
+ * Read available input and handle the request if it is complete.  Closes the connection on EOF or
+ * error.
+ */
 static void
 read_request(Connection *connection, int64_t now)
 {
@@ -349,7 +381,7 @@ send_remaining_response(Connection *connection, int64_t now)
 		prepare_for_next_request(connection, now);
 }
 
-/* ---- the process ------------------------------------------------------------------------- */
+/* ---- signal handling ---- */
 
 static void
 exit_on_signal(int number)
@@ -358,6 +390,13 @@ exit_on_signal(int number)
 	_exit(0);
 }
 
+/*
+ * Replace the inherited signal handlers in a newly forked HTTP process and, on Linux, arrange for
+ * it to exit when its parent dies.
+ *
+ * Termination signals cause a normal exit with status 0.  A postmaster that runs as PID 1 inherits
+ * orphaned processes, and would treat one that was killed by a signal as a crashed backend.
+ */
 void
 http_server_setup_signals(void)
 {
@@ -377,9 +416,12 @@ http_server_setup_signals(void)
 #endif
 }
 
-/* ---- the loop --------------------------------------------------------------------------- */
+/* ---- event loop ---- */
 
-/* Whoever has taken too long goes; milliseconds until the next thing to do, -1 = none. */
+/*
+ * Close the connections whose timeout has expired.  Returns the timeout for the next poll() in
+ * milliseconds, or -1 to wait indefinitely.
+ */
 static int
 close_expired_connections(int64_t now)
 {
@@ -398,6 +440,7 @@ close_expired_connections(int64_t now)
 	return (int) next;
 }
 
+/* Perform the next read, write or buffered request of a connection, given its poll() result. */
 static void
 service_connection(Connection *connection, short revents, int64_t now)
 {
@@ -409,21 +452,25 @@ service_connection(Connection *connection, short revents, int64_t now)
 		send_remaining_response(connection, now);
 	else if (connection->closing)
 	{
-		connection->received = 0;	/* whatever it is, nobody reads it */
+		connection->received = 0;	/* discard any input while closing */
 		read_request(connection, now);
 	}
 	else
 		read_request(connection, now);
 }
 
-/* The lifeline, the listeners, then the connections. */
+/*
+ * Fill the array for poll() with the lifeline, the listening sockets and all connection slots, in
+ * that order.  Returns the number of entries.
+ */
 static int
 fill_pollfds(struct pollfd *polled, int lifeline)
 {
 	short		accepts = now_ms() < accept_again_at ? 0 : POLLIN;
 	int			count = 0;
 
-	polled[count++] = (struct pollfd) {lifeline, 0, 0};	/* its end shows whatever is asked for */
+	polled[count++] = (struct pollfd) {lifeline, 0, 0};	/* POLLHUP is reported even with no events
+														 * requested */
 	for (int i = 0; i < listener_count; i++)
 		polled[count++] = (struct pollfd) {listeners[i], accepts, 0};
 	for (int i = 0; i < CONNECTIONS_MAX; i++)
@@ -432,6 +479,11 @@ fill_pollfds(struct pollfd *polled, int lifeline)
 	return count;
 }
 
+/*
+ * Serve HTTP on the given addresses until the other end of "lifeline", a pipe or socket to the
+ * parent, is closed.  This is the main loop of the HTTP process.  It handles one request at a time
+ * and never blocks on a client.  If the addresses cannot be bound, it keeps retrying.
+ */
 void
 http_server_run(const char *addresses, int lifeline, const HttpCallbacks *process_callbacks)
 {
