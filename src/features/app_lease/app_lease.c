@@ -1,8 +1,16 @@
 /*
  * app_lease.c
- *	  quorum.acquire(), renew() and release(): one process at a time holds a name, with a token.
+ *	  Application leases: quorum.acquire(), quorum.renew() and quorum.release().
  *
- * Rules: N1-N5.
+ * An application lease gives one client exclusive use of a name for a limited time, its TTL.  Each
+ * acquisition returns a fencing token that is larger than all earlier tokens of that name.
+ *
+ * The holder and token are stored in a table, so they survive a failover (see app_lease_table.c).
+ * Expiry times and waiters exist only in the leader's shared memory (see app_lease_shmem.c).  The
+ * functions run in backends of the leader, and serialize changes with a heavyweight lock on the
+ * name.
+ *
+ * Implements rules N1-N5.
  */
 #include "postgres.h"
 
@@ -24,7 +32,10 @@
 #include "commit/gate.h"
 #include "sql/sql.h"
 
-/* Port keeps its layout without the GSSAPI headers, which a build need not have. */
+/*
+ * Avoid including the GSSAPI headers, which may not be installed.  This does not change the layout
+ * of struct Port.
+ */
 #undef ENABLE_GSS
 #include "libpq/libpq-be.h"
 
@@ -43,15 +54,20 @@ PG_FUNCTION_INFO_V1(pgq_check_value);
 #define WAIT_MAX_US		USECS_PER_HOUR
 
 /*
- * Somebody else's statement or commit has the name locked.  Most last some milliseconds, so who
- * does not want to wait for a lease still waits for its outcome, this long at most.
+ * How long quorum.acquire() retries while another session has the name locked, even if the caller
+ * does not want to wait for the lease.  Such a lock usually lasts for only a few milliseconds.
  */
 #define BUSY_TIMEOUT_US		(100 * UINT64CONST(1000))
-#define BUSY_SLEEP_MIN_US		UINT64CONST(1000)	/* doubled from one look to the next */
+#define BUSY_SLEEP_MIN_US		UINT64CONST(1000)	/* first sleep between retries; doubled each
+													 * time */
 #define BUSY_SLEEP_MAX_US	(50 * UINT64CONST(1000))
 
 static char *name_prefix = "";
 
+/*
+ * Define quorum.name_prefix and request shared memory.  Called from _PG_init() in the postmaster,
+ * before the "quorum" GUC prefix is reserved.
+ */
 void
 pgq_app_lease_init(void)
 {
@@ -64,6 +80,10 @@ pgq_app_lease_init(void)
 
 /* ---- arguments ---------------------------------------------------------------------------- */
 
+/*
+ * Raise an error if the name is empty or too long, or does not start with this session's
+ * quorum.name_prefix.
+ */
 void
 pgq_app_lease_check_name(const char *name)
 {
@@ -78,7 +98,11 @@ pgq_app_lease_check_name(const char *name)
 				 errdetail("Names that this session may use begin with \"%s\".", name_prefix)));
 }
 
-/* quorum.check_name(name text) returns it: for the functions that are written in SQL */
+/*
+ * SQL function quorum.check_name(name): return the name, or raise an error if this session may not
+ * use it.  This lets the extension's SQL-language functions apply the same check as its C
+ * functions.
+ */
 Datum
 pgq_check_name(PG_FUNCTION_ARGS)
 {
@@ -86,7 +110,11 @@ pgq_check_name(PG_FUNCTION_ARGS)
 	PG_RETURN_DATUM(PG_GETARG_DATUM(0));
 }
 
-/* quorum.check_value(value text) likewise: every member and every copy has it */
+/*
+ * SQL function quorum.check_value(value): return the value, or raise an error if it is too large
+ * for quorum.config.  The size is limited because every member and every backup stores these
+ * values.
+ */
 Datum
 pgq_check_value(PG_FUNCTION_ARGS)
 {
@@ -104,6 +132,10 @@ pgq_check_value(PG_FUNCTION_ARGS)
 	PG_RETURN_DATUM(PG_GETARG_DATUM(0));
 }
 
+/*
+ * Return an interval argument in microseconds.  Raises an error if it is null, has a month
+ * component, or is outside the given range.
+ */
 static int64
 get_duration_arg(FunctionCallInfo fcinfo, int arg, const char *arg_name, int64 min_us, int64 max_us)
 {
@@ -125,6 +157,9 @@ get_duration_arg(FunctionCallInfo fcinfo, int arg, const char *arg_name, int64 m
 	return us;
 }
 
+/*
+ * Return the fencing token in the given argument of a SQL function.  Raises an error if it is null.
+ */
 int64
 pgq_app_lease_get_token_arg(FunctionCallInfo fcinfo, int arg)
 {
@@ -136,7 +171,11 @@ pgq_app_lease_get_token_arg(FunctionCallInfo fcinfo, int arg)
 	return PG_GETARG_INT64(arg);
 }
 
-/* ... so that a person finds the process; it decides nothing, and is cut where it is too long. */
+/*
+ * Return the "holder" argument, truncated to HOLDER_SIZE_MAX bytes.  The default is built from
+ * application_name and the client's host.  The string only helps an administrator to identify the
+ * holder.
+ */
 static const char *
 get_holder_arg(FunctionCallInfo fcinfo, int arg)
 {
@@ -154,8 +193,12 @@ get_holder_arg(FunctionCallInfo fcinfo, int arg)
 	return holder;
 }
 
-/* ---- who may answer --------------------------------------------------------------------- */
+/* ---- leadership and durability ---- */
 
+/*
+ * Raise an error unless this server is the leader, with an open gate and a valid leader lease.  The
+ * error tells the client how to reach the leader.
+ */
 void
 pgq_app_lease_require_leader(void)
 {
@@ -171,8 +214,8 @@ pgq_app_lease_require_leader(void)
 }
 
 /*
- * N3: the next leader has to know who holds a name, so this commit waits for the quorum, whatever
- * others of the session may do.
+ * Make the current transaction wait for the quorum at commit, overriding quorum.commit and
+ * synchronous_commit if necessary.  The next leader must know who holds the lease (rule N3).
  */
 static void
 force_quorum_commit(void)
@@ -188,8 +231,10 @@ force_quorum_commit(void)
 /* ---- acquire ---------------------------------------------------------------------------- */
 
 /*
- * N4: larger than any that this name had, also than those that a restore knows nothing of, or that
- * came from another cluster (app_lease_apply.c).
+ * Return a fencing token that is larger than any previous one for this name (rule N4).  It exceeds
+ * the row's token and all tokens replicated from another cluster (see app_lease_apply.c).  It is
+ * also at least the current time in microseconds, which covers tokens that were lost by restoring a
+ * backup.
  */
 static int64
 next_token(const PgqAppLeaseRow *row)
@@ -200,11 +245,15 @@ next_token(const PgqAppLeaseRow *row)
 typedef enum AcquireResult
 {
 	ACQUIRED,
-	HELD,						/* by somebody else */
-	BUSY						/* a statement of somebody else decides that just now */
+	HELD,						/* another client holds the lease */
+	BUSY						/* another session has the name locked; retry soon */
 } AcquireResult;
 
-/* row->key.token is the new token then; HELD: until *ends_at at least. */
+/*
+ * Try once to acquire the lease, without waiting.  On ACQUIRED, row->key.token is the new token,
+ * and the name stays locked until the end of the transaction.  On HELD, *expires_at is the
+ * monotonic time at which the current lease expires unless it is renewed.
+ */
 static AcquireResult
 try_to_acquire(PgqAppLeaseRow *row, int64 ttl_us, const char *holder, uint64 *expires_at)
 {
@@ -232,7 +281,10 @@ try_to_acquire(PgqAppLeaseRow *row, int64 ttl_us, const char *holder, uint64 *ex
 	return ACQUIRED;
 }
 
-/* Until then, or (true) the latch is set; whoever has lost its client ends here. */
+/*
+ * Sleep until the given monotonic time or until the latch is set, and return true in the latter
+ * case.  Processes interrupts, and terminates the session if the client has disconnected.
+ */
 static bool
 wait_on_latch_until(uint64 until)
 {
@@ -257,7 +309,11 @@ wait_on_latch_until(uint64 until)
 	return (event.events & WL_LATCH_SET) != 0;
 }
 
-/* Whether the name is held now, within that time. */
+/*
+ * Acquire the lease, waiting up to wait_us for it to become free.  Waiters are served in order of
+ * arrival.  Returns false on timeout, and raises an error if this server loses its leadership
+ * meanwhile.
+ */
 static bool
 acquire_with_wait(PgqAppLeaseRow *row, int64 ttl_us, const char *holder, int64 wait_us)
 {
@@ -291,7 +347,11 @@ acquire_with_wait(PgqAppLeaseRow *row, int64 ttl_us, const char *holder, int64 w
 	return outcome == ACQUIRED;
 }
 
-/* quorum.acquire(name text, ttl interval, holder text, wait interval) returns the token, or null */
+/*
+ * SQL function quorum.acquire(name, ttl, holder, wait): acquire a lease and return its fencing
+ * token, or NULL if it did not become free within "wait".  Must be called on the leader, outside a
+ * transaction block.
+ */
 Datum
 pgq_acquire(PG_FUNCTION_ARGS)
 {
@@ -313,7 +373,11 @@ pgq_acquire(PG_FUNCTION_ARGS)
 
 /* ---- renew and release ------------------------------------------------------------------ */
 
-/* quorum.renew(name text, token int8) returns whether it is held for another ttl */
+/*
+ * SQL function quorum.renew(name, token): restart the lease's TTL and return true, or return false
+ * if the lease has expired or was released.  Only shared memory is modified.  Must be called on the
+ * leader.
+ */
 Datum
 pgq_renew(PG_FUNCTION_ARGS)
 {
@@ -336,12 +400,19 @@ pgq_renew(PG_FUNCTION_ARGS)
 		pgq_app_lease_row_unlock(&row, ShareLock);
 	}
 
-	/* N2: the next leader counts from when its gate opened, which is later than this moment */
+	/*
+	 * Confirm that we are still the leader after the renewal.  The next leader restarts all TTLs
+	 * when its gate opens, which is then known to be later than this renewal (rule N2).
+	 */
 	pgq_app_lease_require_leader();
 	PG_RETURN_BOOL(renewed);
 }
 
-/* quorum.release(name text, token int8) returns whether it was held with that token */
+/*
+ * SQL function quorum.release(name, token): release a lease.  Returns false if the token is not the
+ * newest one for the name or was already released.  Must be called on the leader, outside a
+ * transaction block.
+ */
 Datum
 pgq_release(PG_FUNCTION_ARGS)
 {
@@ -368,7 +439,10 @@ pgq_release(PG_FUNCTION_ARGS)
 
 /* ---- quorum.leases ---------------------------------------------------------------------- */
 
-/* quorum.get_lease(name text, token int8, ttl interval) returns until, and how many wait */
+/*
+ * SQL function quorum.get_lease(name, token, ttl), used by the view quorum.leases: return the
+ * lease's expiry time and its number of waiters.  Both are NULL on a standby or outside a cluster.
+ */
 Datum
 pgq_get_lease(PG_FUNCTION_ARGS)
 {

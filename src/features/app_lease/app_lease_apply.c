@@ -1,18 +1,21 @@
 /*
  * app_lease_apply.c
- *	  What a subscription brings of the leases and values of another cluster.
+ *	  Handle lease and quorum.config rows that arrive by logical replication.
  *
- * A publication FOR ALL TABLES has their tables, and both clusters may use the same names: a row
- * that is there already would end the subscription.
+ * A publication FOR ALL TABLES includes the extension's tables.  Both clusters may use the same
+ * names, and a duplicate key would stop the subscription.  A replica trigger, which runs in the
+ * logical replication worker, therefore merges such rows instead.
  *
- * A lease there is none here, so it is not taken over, and no lease that is held here ends by it.
- * But programs may move here with the tables that are replicated, and what they wrote there has
- * their tokens.  So the row of the empty name, which no caller can use, has the largest token that
- * came, and each one that is given out here is larger (N4).
+ * A lease in the other cluster is not valid here, and does not affect local leases.  But
+ * applications may migrate here together with data that contains their fencing tokens.  We
+ * therefore store the largest replicated token in the row with the empty name, which callers cannot
+ * use, and grant only larger tokens (rule N4).
  *
- * Values come along for these programs, and follow the other cluster, until they are set here.
+ * Values in quorum.config are copied for those applications, and follow the other cluster until
+ * they are set locally.
  *
- * A major upgrade replicates the cluster itself: there each row comes as it is.
+ * The subscription of a major upgrade replicates the cluster itself, so its rows are applied
+ * unchanged.
  */
 #include "postgres.h"
 
@@ -26,10 +29,16 @@
 
 #include "app_lease.h"
 
-#define UPGRADE_SUBSCRIPTION		"quorum_upgrade"	/* the subscription of "pg_quorum upgrade" */
-#define REMOTE_ORIGIN_SUFFIX	" in another cluster"	/* behind the role that has set a value */
+#define UPGRADE_SUBSCRIPTION		"quorum_upgrade"	/* subscription created by "pg_quorum
+														 * upgrade" */
+#define REMOTE_ORIGIN_SUFFIX	" in another cluster"	/* appended to changed_by to mark a
+														 * replicated value */
 
-/* A row of that name is there from now on: without one the next UPDATE would not come here. */
+/*
+ * Merge a replicated lease row by raising the token in the row with the empty name.  We also insert
+ * a row without a holder for the lease's own name; otherwise the apply worker would skip later
+ * UPDATEs of it without firing the trigger.
+ */
 static const char merge_token_sql[] =
 "INSERT INTO quorum.lease_tokens AS l (name, token, ttl, since)"
 " SELECT DISTINCT n, ($1).token, ($1).ttl, ($1).since"
@@ -38,7 +47,11 @@ static const char merge_token_sql[] =
 " SET token = GREATEST(l.token, excluded.token), since = GREATEST(l.since, excluded.since)"
 " WHERE l.name OPERATOR(pg_catalog.=) ''";
 
-/* The row of the empty key has the largest version of those that were forgotten. */
+/*
+ * Merge a replicated quorum.config row, unless the local row is newer or was set locally.  The row
+ * with the empty key, which stores the largest version among deleted keys, is always merged if it
+ * is newer.
+ */
 static const char merge_value_sql[] =
 "INSERT INTO quorum.config_values AS c (key, value, version, changed_at, changed_by)"
 " VALUES (($1).key, ($1).value, ($1).version, ($1).changed_at,"
@@ -48,6 +61,10 @@ static const char merge_value_sql[] =
 " WHERE c.version OPERATOR(pg_catalog.<) excluded.version AND (c.key OPERATOR(pg_catalog.=) ''"
 "  OR c.changed_by OPERATOR(pg_catalog.~~) '%" REMOTE_ORIGIN_SUFFIX "')";
 
+/*
+ * Return true if the trigger was fired directly by a subscription other than that of a major
+ * upgrade.  Returns false for the nested calls caused by our own merge statements.
+ */
 static bool
 is_applying_foreign_row(void)
 {
@@ -56,6 +73,7 @@ is_applying_foreign_row(void)
 		DatumGetInt32(DirectFunctionCall1(pg_trigger_depth, (Datum) 0)) == 1;
 }
 
+/* Execute a merge statement through SPI, passing the replicated row as $1. */
 static void
 merge_replicated_row(const char *statement, Relation table, HeapTuple row)
 {
@@ -68,8 +86,12 @@ merge_replicated_row(const char *statement, Relation table, HeapTuple row)
 	(void) SPI_finish();
 }
 
-/* quorum.take_replicated(), a trigger for subscriptions only (ENABLE REPLICA) */
 PG_FUNCTION_INFO_V1(pgq_take_replicated);
+/*
+ * Trigger function quorum.take_replicated(), a BEFORE ROW replica trigger on quorum.lease_tokens
+ * and quorum.config_values.  Merges a row from another cluster, and returns NULL to suppress the
+ * original change.  All other changes pass through.
+ */
 Datum
 pgq_take_replicated(PG_FUNCTION_ARGS)
 {
@@ -84,7 +106,10 @@ pgq_take_replicated(PG_FUNCTION_ARGS)
 	row = TRIGGER_FIRED_BY_UPDATE(trigger->tg_event) ? trigger->tg_newtuple : trigger->tg_trigtuple;
 	if (!is_applying_foreign_row())
 		PG_RETURN_POINTER(row);
-	/* what is forgotten there is still larger than what this cluster would begin with */
+	/*
+	 * Ignore deletions.  The token or version of a deleted row is still larger than the one that
+	 * this cluster would start with, so we keep it.
+	 */
 	if (!TRIGGER_FIRED_BY_DELETE(trigger->tg_event))
 		merge_replicated_row(strcmp(RelationGetRelationName(trigger->tg_relation), "lease_tokens") == 0 ?
 			 merge_token_sql : merge_value_sql, trigger->tg_relation, row);

@@ -1,10 +1,11 @@
 /*
  * app_lease_assert.c
- *	  quorum.assert_lease(): a transaction commits only while its lease is held.
+ *	  quorum.assert_lease(): let a transaction commit only while it holds an application lease.
  *
- * The lock of the name is taken right before the commit record and kept until the commit is
- * over, whatever the quorum takes.  So a successor waits for a commit, and never for a client:
- * one that stands still within its transaction has no lock of ours (N5).
+ * The lease is checked when the function is called, and again just before the commit record is
+ * written.  The second check locks the lease name until the commit has finished, including the wait
+ * for the quorum.  The next holder therefore waits only for commits in progress.  A client that
+ * stalls in the middle of its transaction holds no such lock (rule N5).
  */
 #include "postgres.h"
 
@@ -26,8 +27,13 @@ typedef struct AssertedLease
 	int64		token;
 } AssertedLease;
 
-static List *asserted_leases = NIL;	/* by this transaction, in its memory */
+static List *asserted_leases = NIL;	/* leases asserted by this transaction; in
+									 * TopTransactionContext */
 
+/*
+ * Raise an error unless this server is the leader and the lease is still held with the given token.
+ * With at_commit, the ShareLock on the name is kept until the end of the transaction.
+ */
 static void
 verify_lease_held(const AssertedLease *lease, bool at_commit)
 {
@@ -51,13 +57,18 @@ verify_lease_held(const AssertedLease *lease, bool at_commit)
 		pgq_app_lease_row_unlock(&row, ShareLock);
 }
 
+/*
+ * Transaction callback: before a commit, recheck all asserted leases and raise an error if one was
+ * lost.  Also rejects PREPARE TRANSACTION after an assertion, and removes the backend from the
+ * lease wait queue on abort.
+ */
 void
 pgq_app_lease_assert_on_xact(XactEvent event)
 {
 	ListCell   *cell;
 
 	if (event == XACT_EVENT_ABORT)
-		pgq_app_lease_queue_leave(); /* cancelled, or without a client, while it waited */
+		pgq_app_lease_queue_leave();	/* in case quorum.acquire() was interrupted while waiting */
 	if (asserted_leases == NIL)
 		return;
 	switch (event)
@@ -67,7 +78,10 @@ pgq_app_lease_assert_on_xact(XactEvent event)
 				verify_lease_held(lfirst(cell), true);
 			break;
 
-			/* COMMIT PREPARED may come at any time, and would have to keep the lock until then. */
+			/*
+			 * COMMIT PREPARED can happen arbitrarily late, and we would have to hold the lock on
+			 * the name until then.
+			 */
 		case XACT_EVENT_PRE_PREPARE:
 			ereport(ERROR,
 					(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
@@ -84,7 +98,10 @@ pgq_app_lease_assert_on_xact(XactEvent event)
 	}
 }
 
-/* Checked at once, so that nobody works in vain, and again by the commit. */
+/*
+ * Add a lease to the list that is rechecked at commit, unless it is already there.  Raises an error
+ * if the list would exceed ASSERTED_MAX entries.
+ */
 static void
 remember_asserted_lease(const AssertedLease *lease)
 {
@@ -113,7 +130,10 @@ remember_asserted_lease(const AssertedLease *lease)
 	MemoryContextSwitchTo(memory);
 }
 
-/* quorum.assert_lease(name text, token int8) */
+/*
+ * SQL function quorum.assert_lease(name, token): make the current transaction fail at commit unless
+ * the lease is still held.  The lease is also checked immediately, to avoid wasted work.
+ */
 Datum
 pgq_assert_lease(PG_FUNCTION_ARGS)
 {

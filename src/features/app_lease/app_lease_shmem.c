@@ -1,19 +1,18 @@
 /*
  * app_lease_shmem.c
- *	  What all backends know of held names: until when, and who waits for them.
+ *	  Expiry times and wait queues of application leases in shared memory.
  *
- * The end of a lease is in no table: a renewal costs no WAL, and nothing that a clock of one
- * boot says is read in another.  A lease that is not known here has its whole ttl from the
- * moment at which this server began to serve, since its last renewal was before that (N2).
+ * Expiry times are not stored in a table.  A renewal thus writes no WAL, and monotonic clock
+ * readings are never used after a reboot.  A lease that has no entry here gets its full TTL from
+ * the time when this server began to accept writes, because its last renewal must have been before
+ * that (rule N2).  The holder of a lease is stored in a table (see app_lease_table.c).
  *
- * Not here: who holds a name (app_lease.c, from the table).
+ * Shared memory is not transactional, so a transaction callback keeps it consistent with the table.
+ * After a failed quorum.acquire() the client holds nothing, and after a failed quorum.release() it
+ * still holds the lease.  The name stays locked until the callback has run, so other sessions never
+ * see the two disagree.
  *
- * What a transaction does to leases counts when it has committed.
- *
- * The table forgets what was rolled back by itself; the memory that all backends share does not.
- * Whoever got an error for an acquire() holds nothing, and for a release() holds on.
- *
- * The name is locked until after these events, so nobody sees one without the other.
+ * All shared state is protected by one LWLock, which the exported functions acquire themselves.
  */
 #include "postgres.h"
 
@@ -26,45 +25,53 @@
 #include "base/compat.h"
 
 #define TRANCHE_NAME	"pg_quorum leases"
-#define NUM_ENTRIES			(2 * PGQ_APP_LEASE_MAX)	/* a power of two */
+#define NUM_ENTRIES			(2 * PGQ_APP_LEASE_MAX)	/* also the number of hash buckets; must be a
+													 * power of two */
 #define INVALID_INDEX		(-1)
 #define DATABASES_MAX	64
 
-/* N1: clocks may differ in rate by 1 %, as between the nodes of the cluster (L2). */
+/*
+ * The leader extends each TTL by 2% plus 1 ms, so that the holder's timer expires first even if the
+ * clock rates differ by 1% (rule N1).  The leader lease uses the same margin (rule L2).
+ */
 #define DRIFT_DIVISOR		50
 #define MARGIN_US		1000
 
 typedef struct LeaseEntry
 {
 	PgqAppLeaseKey	key;
-	uint64		expires_at;			/* monotonic clock */
+	uint64		expires_at;		/* monotonic time, including the safety margin */
 	int64		ttl_us;
-	int			next;			/* in its list; INVALID_INDEX = last */
+	int			next;			/* next entry in the bucket or free list, or INVALID_INDEX */
 } LeaseEntry;
 
 typedef struct Waiter
 {
-	PgqAppLeaseKey	key;			/* whatever its token */
-	uint64		ticket;			/* lower: came earlier; 0 = does not wait */
-	uint64		deadline;		/* monotonic clock: is passed over from then on */
+	PgqAppLeaseKey	key;		/* name being waited for; the token is ignored */
+	uint64		ticket;			/* position in arrival order; 0 = not waiting */
+	uint64		deadline;		/* monotonic time after which this waiter is skipped */
 } Waiter;
 
-/* All guarded by lock. */
+/*
+ * Shared state: a chained hash table of leases, and one waiter slot per backend.  All fields are
+ * protected by "lock".
+ */
 typedef struct AppLeaseShared
 {
 	LWLock	   *lock;
 	uint64		last_ticket;
-	int			free;			/* first of the free places */
-	int			used;			/* how many are not */
-	uint32		inherited_count;		/* so many had their leases of earlier leaders read */
-	Oid			inherited[DATABASES_MAX];	/* the newest of them */
+	int			free;			/* index of the first entry in the free list */
+	int			used;			/* number of entries in use */
+	uint32		inherited_count;	/* total number of insertions into inherited[] */
+	Oid			inherited[DATABASES_MAX];	/* ring of databases whose existing leases have been
+											 * loaded */
 	int			buckets[NUM_ENTRIES];
 	LeaseEntry		entries[NUM_ENTRIES];
-	Waiter		waiters[FLEXIBLE_ARRAY_MEMBER]; /* one for each backend */
+	Waiter		waiters[FLEXIBLE_ARRAY_MEMBER];	/* indexed by proc number */
 } AppLeaseShared;
 
 static AppLeaseShared *shared = NULL;
-static bool is_waiting = false;		/* this process has a ticket */
+static bool is_waiting = false;	/* this backend is in the wait queue */
 
 static void
 init_shared_state(void)
@@ -77,6 +84,10 @@ init_shared_state(void)
 	}
 }
 
+/*
+ * Request the shared memory and the LWLock for application leases.  Called from _PG_init() in the
+ * postmaster.
+ */
 void
 pgq_app_lease_shmem_request(void)
 {
@@ -86,8 +97,12 @@ pgq_app_lease_shmem_request(void)
 	pgq_shmem_register_block(&block);
 }
 
-/* ---- until when ------------------------------------------------------------------------- */
+/* ---- expiry times ---- */
 
+/*
+ * Return the expiry time of a lease whose TTL starts at "begin", including the margin for clock
+ * drift.
+ */
 static uint64
 compute_expiry(uint64 begin, int64 ttl_us)
 {
@@ -106,7 +121,11 @@ is_same_name(const PgqAppLeaseKey *a, const PgqAppLeaseKey *b)
 	return a->name_hash == b->name_hash && a->database == b->database;
 }
 
-/* Where the number of its place stands; there is INVALID_INDEX when it has none. */
+/*
+ * Return a pointer to the hash chain link that holds the index of the key's entry.  If there is no
+ * such entry, the link is the end of the chain and holds INVALID_INDEX.  The caller must hold the
+ * lock.
+ */
 static int *
 find_entry_link(const PgqAppLeaseKey *key)
 {
@@ -118,6 +137,10 @@ find_entry_link(const PgqAppLeaseKey *key)
 	return link;
 }
 
+/*
+ * Unlink the entry to which a hash chain link refers, and put it on the free list.  The caller must
+ * hold the lock exclusively.
+ */
 static void
 remove_entry(int *link)
 {
@@ -129,7 +152,10 @@ remove_entry(int *link)
 	shared->used--;
 }
 
-/* What is over has the same end here and as one that is not known: in the past. */
+/*
+ * Free the entries of all expired leases.  This does not revive them, because the default expiry
+ * time of a lease without an entry is no later.  The caller must hold the lock exclusively.
+ */
 static void
 remove_expired_entries(uint64 now)
 {
@@ -147,6 +173,10 @@ remove_expired_entries(uint64 now)
 	}
 }
 
+/*
+ * Return the monotonic time from which the lease may be granted to another client.  If it has no
+ * entry, that is ttl_us (plus the margin) after this server began to accept writes.
+ */
 uint64
 pgq_app_lease_expiry_time(const PgqAppLeaseKey *key, int64 ttl_us)
 {
@@ -161,7 +191,11 @@ pgq_app_lease_expiry_time(const PgqAppLeaseKey *key, int64 ttl_us)
 	return until;
 }
 
-/* Its place, new if it has none and fewer than that are used; INVALID_INDEX: there is none. */
+/*
+ * Return the index of the key's entry, creating it if necessary.  Returns INVALID_INDEX if a new
+ * entry is needed but "limit" entries remain in use after removing the expired ones.  The caller
+ * must hold the lock exclusively.
+ */
 static int
 find_or_add_entry(const PgqAppLeaseKey *key, int limit)
 {
@@ -184,6 +218,11 @@ find_or_add_entry(const PgqAppLeaseKey *key, int limit)
 	return index;
 }
 
+/*
+ * Start or restart the TTL of a lease, creating its entry if necessary.  Raises an error if no
+ * entry is available.  A new lease (is_new) is subject to PGQ_APP_LEASE_MAX, whereas a renewal may
+ * use the reserve.
+ */
 void
 pgq_app_lease_start_ttl(const PgqAppLeaseKey *key, int64 ttl_us, bool is_new)
 {
@@ -205,6 +244,11 @@ pgq_app_lease_start_ttl(const PgqAppLeaseKey *key, int64 ttl_us, bool is_new)
 				 errhint("View quorum.leases of each database shows who holds them.")));
 }
 
+/*
+ * Create an entry for a lease granted by a previous leader, so that it counts toward
+ * PGQ_APP_LEASE_MAX.  Its TTL runs from when this server began to accept writes (rule N2).  Does
+ * nothing if the lease has expired or already has an entry, or if no entry is free.
+ */
 void
 pgq_app_lease_inherit(const PgqAppLeaseKey *key, int64 ttl_us)
 {
@@ -225,6 +269,10 @@ pgq_app_lease_inherit(const PgqAppLeaseKey *key, int64 ttl_us)
 	LWLockRelease(shared->lock);
 }
 
+/*
+ * Return true if the leases that previous leaders granted in this database have been loaded into
+ * shared memory.
+ */
 bool
 pgq_app_lease_is_db_inherited(Oid database)
 {
@@ -237,7 +285,11 @@ pgq_app_lease_is_db_inherited(Oid database)
 	return has;
 }
 
-/* An old number makes room: most such databases were dropped.  The table of one is read again. */
+/*
+ * Record that the existing leases of this database have been loaded into shared memory.  If the
+ * array is full, we overwrite the oldest OID, whose database has probably been dropped.  If it has
+ * not, its table is merely scanned again.
+ */
 void
 pgq_app_lease_mark_db_inherited(Oid database)
 {
@@ -246,6 +298,9 @@ pgq_app_lease_mark_db_inherited(Oid database)
 	LWLockRelease(shared->lock);
 }
 
+/*
+ * Return the number of unexpired leases in shared memory, across all databases.
+ */
 int
 pgq_app_lease_count_active(void)
 {
@@ -264,6 +319,10 @@ pgq_app_lease_count_active(void)
 	return count;
 }
 
+/*
+ * Restart the TTL of a lease without reading the table.  Returns false if the lease has expired or
+ * has no entry; the caller must then lock the name and check the table.
+ */
 bool
 pgq_app_lease_try_extend(const PgqAppLeaseKey *key)
 {
@@ -272,7 +331,8 @@ pgq_app_lease_try_extend(const PgqAppLeaseKey *key)
 	int			index;
 
 	LWLockAcquire(shared->lock, LW_EXCLUSIVE);
-	now = pgq_now_mono();		/* under the lock: whoever finds it over takes it out */
+	now = pgq_now_mono();		/* read under the lock, so a lease seen as expired is never
+								 * extended */
 	index = *find_entry_link(key);
 	if (index != INVALID_INDEX && now < shared->entries[index].expires_at)
 	{
@@ -283,6 +343,9 @@ pgq_app_lease_try_extend(const PgqAppLeaseKey *key)
 	return extended;
 }
 
+/*
+ * Remove the shared memory entry of an expired or released lease, if it has one.
+ */
 void
 pgq_app_lease_remove_entry(const PgqAppLeaseKey *key)
 {
@@ -295,9 +358,12 @@ pgq_app_lease_remove_entry(const PgqAppLeaseKey *key)
 	LWLockRelease(shared->lock);
 }
 
-/* ---- who waits -------------------------------------------------------------------------- */
+/* ---- wait queue ---- */
 
-/* The place of who came first, of those that still wait; INVALID_INDEX: nobody does. */
+/*
+ * Return the proc number of the backend that has waited longest for this name and has not timed
+ * out, or INVALID_INDEX if there is none.  The caller must hold the lock.
+ */
 static int
 find_first_waiter(const PgqAppLeaseKey *key)
 {
@@ -322,6 +388,10 @@ wake_backend(int procno)
 		SetLatch(&GetPGProcByNumber(procno)->procLatch);
 }
 
+/*
+ * Add this backend to the end of the wait queue for a name.  The entry is ignored after "deadline",
+ * a monotonic time.
+ */
 void
 pgq_app_lease_queue_join(const PgqAppLeaseKey *key, uint64 deadline)
 {
@@ -333,6 +403,10 @@ pgq_app_lease_queue_join(const PgqAppLeaseKey *key, uint64 deadline)
 	LWLockRelease(shared->lock);
 }
 
+/*
+ * Remove this backend from the wait queue and wake the next waiter.  Does nothing if it is not
+ * waiting.
+ */
 void
 pgq_app_lease_queue_leave(void)
 {
@@ -350,6 +424,10 @@ pgq_app_lease_queue_leave(void)
 	wake_backend(next);
 }
 
+/*
+ * Return true if this backend may try to acquire the name: it is first in the queue, or the queue
+ * is empty.
+ */
 bool
 pgq_app_lease_queue_is_first(const PgqAppLeaseKey *key)
 {
@@ -361,6 +439,9 @@ pgq_app_lease_queue_is_first(const PgqAppLeaseKey *key)
 	return first == INVALID_INDEX || first == pgq_my_proc_number();
 }
 
+/*
+ * Wake the first backend that waits for the name, if any, so that it tries to acquire the lease.
+ */
 void
 pgq_app_lease_queue_wake_first(const PgqAppLeaseKey *key)
 {
@@ -372,6 +453,9 @@ pgq_app_lease_queue_wake_first(const PgqAppLeaseKey *key)
 	wake_backend(first);
 }
 
+/*
+ * Return the number of backends that are waiting for the name.
+ */
 int
 pgq_app_lease_queue_length(const PgqAppLeaseKey *key)
 {
@@ -384,15 +468,22 @@ pgq_app_lease_queue_length(const PgqAppLeaseKey *key)
 	return length;
 }
 
+/* A lease that the current transaction has acquired or released. */
 typedef struct PendingChange
 {
 	PgqAppLeaseKey	key;
-	bool		is_new;			/* else it is given back */
+	bool		is_new;			/* true if acquired, false if released */
 	struct PendingChange *next;
 } PendingChange;
 
-static PendingChange *pending_changes = NULL;	/* of this transaction, in its memory */
+static PendingChange *pending_changes = NULL;	/* changes of this transaction; in
+												 * TopTransactionContext */
 
+/*
+ * Transaction callback: remove the entries of leases whose release has committed or whose
+ * acquisition was aborted, and wake their first waiters.  For a commit, this must run after the
+ * wait for the quorum.
+ */
 void
 pgq_app_lease_on_xact_end(XactEvent event)
 {
@@ -417,6 +508,10 @@ add_pending_change(const PgqAppLeaseKey *key, bool is_new)
 	pending_changes = change;
 }
 
+/*
+ * Start the TTL of a lease that the current transaction is acquiring.  The entry is removed again
+ * if the transaction aborts.  Raises an error if too many leases are held.
+ */
 void
 pgq_app_lease_grant(const PgqAppLeaseKey *key, int64 ttl_us)
 {
@@ -424,6 +519,9 @@ pgq_app_lease_grant(const PgqAppLeaseKey *key, int64 ttl_us)
 	pgq_app_lease_start_ttl(key, ttl_us, true);
 }
 
+/*
+ * Arrange for the lease's shared memory entry to be removed when the current transaction commits.
+ */
 void
 pgq_app_lease_release_at_commit(const PgqAppLeaseKey *key)
 {

@@ -1,13 +1,13 @@
 /*
  * app_lease_table.c
- *	  Reads and writes the row of a name in quorum.lease_tokens, under the lock of that name.
+ *	  Read and write the rows of quorum.lease_tokens.
  *
- * The table is read and written without SQL: no search path, trigger or rule of a user comes
- * into it, and an ordinary role needs no rights on it.
+ * The table is accessed directly rather than through SQL.  The user's search_path, triggers and
+ * rules thus have no effect, and callers need no privileges on the table.
  *
- * The lock is one of PostgreSQL's lock manager and not that of the row: who checks a lease at
- * commit shares it, writes nothing, and lets go of it when the commit is over, whatever the
- * quorum took.
+ * A row is protected by a heavyweight lock on the lease name, not by a row lock.  A transaction
+ * that checks a lease at commit can take that lock in share mode without writing anything, and
+ * holds it until the commit has finished, including the wait for the quorum.
  */
 #include "postgres.h"
 
@@ -33,10 +33,10 @@
 #define TABLE	"lease_tokens"
 #define INDEX	"lease_tokens_pkey"
 
-/* Statements and commits of others that take longer than this to let a name go end the wait. */
+/* Upper limit on lock_timeout while waiting for another session to unlock a lease name. */
 #define MAX_LOCK_TIMEOUT_MS	10000
 
-/* The columns, in their order. */
+/* Attribute numbers of quorum.lease_tokens. */
 enum
 {
 	COLUMN_NAME = 1,
@@ -56,13 +56,20 @@ make_lease_key(const char *name)
 	};
 }
 
+/*
+ * Initialize a PgqAppLeaseRow for the given name, without reading the table.  The name is not
+ * copied.
+ */
 void
 pgq_app_lease_row_init(PgqAppLeaseRow *row, const char *name)
 {
 	*row = (PgqAppLeaseRow) {.name = name, .key = make_lease_key(name)};
 }
 
-/* Shown in pg_locks as an object of the table.  Two names may share one: then they wait longer. */
+/*
+ * Build the lock tag for a lease name.  pg_locks shows it as an object lock whose classid is the
+ * table.  Only 32 bits of the name's hash are used; a collision merely causes extra waiting.
+ */
 static LOCKTAG
 make_name_locktag(const PgqAppLeaseRow *row)
 {
@@ -72,6 +79,7 @@ make_name_locktag(const PgqAppLeaseRow *row)
 	return tag;
 }
 
+/* Return the OID of a table or index in schema quorum.  Raises an error if it does not exist. */
 static Oid
 lookup_relation_oid(const char *name)
 {
@@ -84,6 +92,10 @@ lookup_relation_oid(const char *name)
 	return oid;
 }
 
+/*
+ * Extract the token, holder and TTL from row->tuple.  If row->name is NULL, the key is also
+ * computed from the tuple.
+ */
 static void
 read_columns(PgqAppLeaseRow *row)
 {
@@ -104,8 +116,8 @@ read_columns(PgqAppLeaseRow *row)
 }
 
 /*
- * Nobody else writes the row now, so SnapshotSelf sees the one that counts, also in a transaction
- * with a snapshot of its own.
+ * Read the row for a name that the caller has locked.  No other session can be writing it, so
+ * SnapshotSelf sees the current version, even if the transaction's own snapshot is older.
  */
 static void
 read_row(PgqAppLeaseRow *row)
@@ -124,7 +136,11 @@ read_row(PgqAppLeaseRow *row)
 	systable_endscan(scan);
 }
 
-/* A subscription writes that row, without the lock of its name. */
+/*
+ * Return the largest token that was replicated from another cluster, or 0 if there is none.  It is
+ * stored in the row with the empty name (see app_lease_apply.c).  Subscriptions write that row
+ * without locking the name, so we read it with an MVCC snapshot.  row->table must be open.
+ */
 int64
 pgq_app_lease_max_replicated_token(const PgqAppLeaseRow *row)
 {
@@ -141,7 +157,11 @@ pgq_app_lease_max_replicated_token(const PgqAppLeaseRow *row)
 	return floor.key.token;
 }
 
-/* As if the session had that lock_timeout: an error says so when the time is up. */
+/*
+ * Open the table, lock the name, and read its current row regardless of the transaction's snapshot.
+ * Use ExclusiveLock to modify the row, or ShareLock to keep others from doing so.  Raises a lock
+ * timeout error after lock_timeout or MAX_LOCK_TIMEOUT_MS, whichever is shorter.
+ */
 void
 pgq_app_lease_row_lock_and_read(PgqAppLeaseRow *row, LOCKMODE mode)
 {
@@ -164,6 +184,10 @@ pgq_app_lease_row_lock_and_read(PgqAppLeaseRow *row, LOCKMODE mode)
 	read_row(row);
 }
 
+/*
+ * Open the table, lock the name and read its current row, without waiting for the name's lock.  If
+ * another session holds a conflicting lock, closes the table and returns false.
+ */
 bool
 pgq_app_lease_row_try_lock_and_read(PgqAppLeaseRow *row, LOCKMODE mode)
 {
@@ -182,8 +206,11 @@ pgq_app_lease_row_try_lock_and_read(PgqAppLeaseRow *row, LOCKMODE mode)
 }
 
 /*
- * Row by row: whoever gives a lease back meanwhile leaves a place taken until its time is over, at
- * worst.
+ * Load the leases that previous leaders granted in this database into shared memory, so that they
+ * count toward PGQ_APP_LEASE_MAX.  Does nothing if that was already done.  row->table must be open.
+ *
+ * The names are not locked.  At worst, a lease that is released concurrently occupies an entry
+ * until its TTL expires.
  */
 void
 pgq_app_lease_inherit_from_table(const PgqAppLeaseRow *row)
@@ -205,6 +232,10 @@ pgq_app_lease_inherit_from_table(const PgqAppLeaseRow *row)
 	pgq_app_lease_mark_db_inherited(MyDatabaseId);
 }
 
+/*
+ * Release the lock on the name and close the table.  Must not be used after writing the row, which
+ * requires the lock until the end of the transaction.
+ */
 void
 pgq_app_lease_row_unlock(PgqAppLeaseRow *row, LOCKMODE mode)
 {
@@ -215,6 +246,9 @@ pgq_app_lease_row_unlock(PgqAppLeaseRow *row, LOCKMODE mode)
 	row->table = NULL;
 }
 
+/*
+ * Close the table, but keep the lock on the name until the end of the transaction.
+ */
 void
 pgq_app_lease_row_close_keep_lock(PgqAppLeaseRow *row)
 {
@@ -222,6 +256,10 @@ pgq_app_lease_row_close_keep_lock(PgqAppLeaseRow *row)
 	row->table = NULL;
 }
 
+/*
+ * Return true if the token is the newest one for the name, and has neither been released nor
+ * expired.  The caller must have locked the name.
+ */
 bool
 pgq_app_lease_row_is_held_by(const PgqAppLeaseRow *row, int64 token)
 {
@@ -229,6 +267,11 @@ pgq_app_lease_row_is_held_by(const PgqAppLeaseRow *row, int64 token)
 		pgq_now_mono() < pgq_app_lease_expiry_time(&row->key, row->ttl_us);
 }
 
+/*
+ * Insert or update the row for a name and close the table.  A NULL holder marks the lease as
+ * released.  The caller must hold ExclusiveLock on the name, which is kept until the end of the
+ * transaction.
+ */
 void
 pgq_app_lease_row_write(PgqAppLeaseRow *row, int64 token, int64 ttl_us, const char *holder)
 {

@@ -1,14 +1,17 @@
 /*
  * check_leases.c
- *	  What quorum.check() finds out about leases: are nearly all taken?
+ *	  The topic "leases" of quorum.check().
  */
 #include "postgres.h"
 
 #include "app_lease.h"
 
-#define WARN_PERCENT	80		/* of all leases that there may be: so are more */
+#define WARN_PERCENT	80		/* warn when this percentage of PGQ_APP_LEASE_MAX is in use */
 
-/* Only a leader knows them. */
+/*
+ * Report a warning if the number of application leases is close to the limit.  Only the leader
+ * tracks leases, so a standby reports nothing.
+ */
 void
 pgq_check_leases(PgqReportFinding found, const QuorumView *view)
 {

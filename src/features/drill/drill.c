@@ -1,12 +1,13 @@
 /*
  * drill.c
- *	  quorum.drill(): injects a fault into the server that leads, where that is allowed.
+ *	  quorum.drill(): inject a fault into the leader to rehearse a failover.
  *
- * Rehearsing a failover is for servers on which somebody has said so: quorum.allow_drills is
- * asked first, whatever the fault, and belongs to each server.  So no call reaches one that is
- * out of bounds, also when it has become the leader a moment ago.
+ * The fault is a switchover, a SIGKILL of the postmaster, or a temporary freeze of all server
+ * processes.  Every fault requires quorum.allow_drills, which is set per server.  A drill therefore
+ * cannot hit a server that has not opted in, even if that server has just become the leader.
  *
- * Not here: who writes meanwhile and measures (src/bin/drill/cmd_drill.c).
+ * This code runs in the calling backend.  The workload and the measurements are in
+ * src/bin/drill/cmd_drill.c.
  */
 #include "postgres.h"
 
@@ -32,20 +33,20 @@
 #include "base/shmem.h"
 #include "sql/sql.h"
 
-/* ---- stops every process of this server for a while --------------------------------------- */
-
-/* Whatever happens meanwhile, they go on. */
+/* ---- freezing the server ---- */
 
 /*
- * Nobody can ask a frozen server for anything, so what ends the freeze is decided before it
- * begins: processes that are no part of the server wait for its end.  There are two of them, each
- * of which is enough, for one may be killed.  Whoever asked for the freeze need not live.
+ * A frozen server cannot process a request to resume, so the duration of a freeze is fixed in
+ * advance.  Two processes that are detached from the server wait for that time and then resume it.
+ * Either of them is sufficient, in case the other is killed, and the calling backend need not
+ * survive.
  */
 
-#define EXTRA_PROCESSES_MAX	1000		/* beside backends: programs that the server runs */
+#define EXTRA_PROCESSES_MAX	1000	/* allowance for processes other than backends, such as shell
+									 * commands */
 #define PASSES_MAX	20
 
-/* A number of a process comes back, but not with the same start. */
+/* Identity of a process.  PIDs are reused, so we also remember the start time. */
 typedef struct Process
 {
 	pid_t		pid;
@@ -59,9 +60,12 @@ typedef struct Processes
 	int			max;
 } Processes;
 
-/* ---- the processes of this server ---------------------------------------------------------- */
+/* ---- suspending and resuming processes ---- */
 
-/* False: there is no such process. */
+/*
+ * Read a process's parent PID and start time from /proc.  Returns false if the process does not
+ * exist.
+ */
 static bool
 read_proc_stat(pid_t pid, pid_t *parent, unsigned long long *started)
 {
@@ -71,7 +75,7 @@ read_proc_stat(pid_t pid, pid_t *parent, unsigned long long *started)
 
 	snprintf(path, sizeof(path), "/proc/%d/stat", (int) pid);
 	(void) pgq_file_read(path, text, sizeof(text));
-	rest = strrchr(text, ')');	/* the name before it may hold anything */
+	rest = strrchr(text, ')');	/* skip the command name, which may contain any character */
 	return rest != NULL &&
 		sscanf(rest, ") %*c %d %*d %*d %*d %*d %*u %*u %*u %*u %*u %*u %*u %*d %*d %*d %*d %*d %*d %llu",
 			   parent, started) == 2;
@@ -86,7 +90,10 @@ contains_pid(const Processes *processes, pid_t pid)
 	return false;
 }
 
-/* False: it is stopped already, or gone, or there is no room to remember it. */
+/*
+ * Send SIGSTOP to a process and add it to the list.  Returns false if it is already listed, the
+ * list is full, or the signal cannot be sent.
+ */
 static bool
 suspend_process(Processes *processes, pid_t pid, unsigned long long started)
 {
@@ -96,7 +103,10 @@ suspend_process(Processes *processes, pid_t pid, unsigned long long started)
 	return true;
 }
 
-/* The children of those that are stopped.  True: there were some, who may have children, too. */
+/*
+ * Suspend the children of all listed processes.  Returns true if any were newly suspended; the
+ * caller must then repeat the scan to find their children.
+ */
 static bool
 suspend_children(Processes *processes)
 {
@@ -118,7 +128,10 @@ suspend_children(Processes *processes)
 	return found;
 }
 
-/* The postmaster first: from then on it starts nobody. */
+/*
+ * Suspend the postmaster and all its descendants.  The postmaster goes first, so that it cannot
+ * start new processes.
+ */
 static void
 suspend_process_tree(Processes *processes, pid_t postmaster)
 {
@@ -131,6 +144,7 @@ suspend_process_tree(Processes *processes, pid_t postmaster)
 		continue;
 }
 
+/* Send SIGCONT to each listed process, unless it has exited or its PID has been reused. */
 static void
 resume_processes(const Processes *processes)
 {
@@ -145,9 +159,12 @@ resume_processes(const Processes *processes)
 	}
 }
 
-/* ---- who waits for the end ------------------------------------------------------------------ */
+/* ---- the freezer process ---- */
 
-/* Nothing of the server stays open here: its clients see who leaves, and it can be started. */
+/*
+ * Start a new session, detach from shared memory and close all inherited files.  Otherwise this
+ * process would hide a disconnect from the client, and could prevent the server from restarting.
+ */
 static void
 detach_from_server(void)
 {
@@ -160,25 +177,31 @@ detach_from_server(void)
 		(void) close(file);
 }
 
-/* In a process of its own.  Does not return. */
+/*
+ * Main function of the freezer process: suspend the server, sleep for "ms" milliseconds, resume the
+ * server and exit.  "starter" is the intermediate parent process, which must exit first.
+ */
 pg_noreturn static void
 freezer_main(Processes *processes, pid_t starter, int ms)
 {
 	uint64		until;
 
 	detach_from_server();
-	while (getppid() == starter)	/* as long as it lives this one belongs to the server */
+	while (getppid() == starter)	/* until orphaned, we would suspend ourselves as a descendant */
 		(void) poll(NULL, 0, 1);
 	until = pgq_now_mono() + (uint64) ms * 1000;
 	suspend_process_tree(processes, PostmasterPid);
-	(void) fork();				/* both go on from here */
+	(void) fork();				/* parent and child both resume the server, for redundancy */
 	while (pgq_now_mono() < until)
 		(void) poll(NULL, 0, (int) ((until - pgq_now_mono()) / 1000) + 1);
 	resume_processes(processes);
 	_exit(0);
 }
 
-/* Stops every process of this server; it goes on by itself after so many milliseconds. */
+/*
+ * Start a detached process that suspends all processes of this server, including the caller, for
+ * "ms" milliseconds.  Raises an error if it cannot be started.
+ */
 static void
 freeze_server(int ms)
 {
@@ -190,7 +213,10 @@ freeze_server(int ms)
 
 	processes.list = palloc(sizeof(Process) * processes.max);
 	fflush(NULL);
-	/* What this process does on a signal needs shared memory, which its children give back. */
+	/*
+	 * Block all signals across fork().  The backend's handlers use shared memory, from which the
+	 * freezer process detaches.
+	 */
 	(void) sigfillset(&all);
 	(void) sigprocmask(SIG_SETMASK, &all, &before);
 	starter = fork();
@@ -213,10 +239,11 @@ freeze_server(int ms)
 				 errdetail("Nothing was frozen.")));
 }
 
-/* ---------------------------------------------------------------------------------------------- */
+/* ---- quorum.drill() ---- */
 
 #define SWITCHOVER_TIMEOUT_US	(30 * USECS_PER_SEC)
-#define POSTMASTER_DEATH_WAIT_MS		10000	/* of a session whose postmaster was killed */
+#define POSTMASTER_DEATH_WAIT_MS		10000	/* how long the backend waits to be terminated after
+												 * the kill */
 
 PG_FUNCTION_INFO_V1(pgq_drill);
 
@@ -244,6 +271,9 @@ parse_fault(const char *name)
 	return FAULT_SWITCHOVER;	/* not reached */
 }
 
+/*
+ * Raise an error if drills are not allowed on this server, or if the fault cannot be injected here.
+ */
 static void
 require_permission(Fault fault)
 {
@@ -255,7 +285,10 @@ require_permission(Fault fault)
 				 errhint("Where a failover may be rehearsed, a superuser runs ALTER SYSTEM SET "
 						 "quorum.allow_drills = on, then SELECT pg_reload_conf().")));
 
-	/* The kernel drops these signals when they come from inside. */
+	/*
+	 * The kernel ignores SIGKILL and SIGSTOP for PID 1 when they come from inside its PID
+	 * namespace.
+	 */
 	if (fault != FAULT_SWITCHOVER && PostmasterPid == 1)
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
@@ -264,7 +297,10 @@ require_permission(Fault fault)
 				 errhint("Kill or pause the container from its host, or rehearse a switchover.")));
 }
 
-/* A fault after which nobody serves would be no drill. */
+/*
+ * Raise an error unless a failover would succeed now.  Otherwise the drill would cause a real
+ * outage.
+ */
 static void
 require_successor(const QuorumView *view)
 {
@@ -292,6 +328,10 @@ require_successor(const QuorumView *view)
 			 errhint("See quorum.members and quorum.check().")));
 }
 
+/*
+ * Call quorum.switchover() without naming a target, and return its result, the name of the new
+ * leader.
+ */
 static Datum
 call_switchover(FunctionCallInfo fcinfo)
 {
@@ -309,7 +349,10 @@ call_switchover(FunctionCallInfo fcinfo)
 	return successor;
 }
 
-/* The worker of this node outlives the postmaster for a moment, and ends this session, too. */
+/*
+ * Send SIGKILL to the postmaster and wait for this backend to exit.  The quorum worker briefly
+ * outlives the postmaster, and also terminates the remaining sessions.
+ */
 static void
 kill_postmaster(void)
 {
@@ -319,7 +362,11 @@ kill_postmaster(void)
 	(void) WaitLatch(NULL, WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, POSTMASTER_DEATH_WAIT_MS, PG_WAIT_EXTENSION);
 }
 
-/* quorum.drill(fault text, dry_run bool) returns the next leader after a switchover */
+/*
+ * SQL function quorum.drill(fault, dry_run): inject the fault "switchover", "kill" or "freeze" into
+ * this server, which must be the leader.  A dry run only checks that the drill is permitted.
+ * Returns the name of the new leader after a switchover, otherwise NULL.
+ */
 Datum
 pgq_drill(PG_FUNCTION_ARGS)
 {

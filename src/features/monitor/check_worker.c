@@ -1,15 +1,18 @@
 /*
  * check_worker.c
- *	  Runs quorum.check() for the metrics and the page of the HTTP port.
+ *	  Run quorum.check() periodically for the HTTP metrics and status page.
  *
- * The function asks catalogs and tries connections, so a background worker of its own calls it,
- * once a minute, and only while somebody asks for one of them.  What is wrong is looked at more
- * often: who repairs it wants to see that it is gone.  The function lives in the database where the
- * extension was created, which may be any: they are looked at one after the other, and slowly when
- * it is in none.
+ * quorum.check() reads catalogs and tests connections, so it runs in a short-lived background
+ * worker with a database connection.  The monitor worker launches that worker once a minute, and
+ * only while HTTP clients request the results.  While there are problems it runs more often, so
+ * that a fix becomes visible quickly.  The results are stored in pgq_shared->checkup under
+ * pgq_shared->lock.
  *
- * Other databases may have a function of that name as well, made by their owner.  Only a member
- * of the extension is called, and with the rights of pg_monitor, which is granted it.
+ * The extension may be installed in any database.  Each run tries one database until it is found;
+ * after a full unsuccessful round, the search slows down.
+ *
+ * The owner of another database could define a function with the same name.  We therefore call the
+ * function only if it belongs to the extension, and only with the privileges of pg_monitor.
  */
 #include "postgres.h"
 
@@ -35,11 +38,13 @@
 #include "monitor.h"
 
 #define CHECK_INTERVAL_US		(60 * UINT64CONST(1000000))
-#define RECHECK_INTERVAL_US		(10 * UINT64CONST(1000000)) /* something was wrong */
-#define NEXT_DATABASE_DELAY_US		(2 * UINT64CONST(1000000))	/* another database */
-#define FAILURES_MAX	100		/* of processes that end before they have looked */
+#define RECHECK_INTERVAL_US		(10 * UINT64CONST(1000000))	/* used if the last check found a
+															 * problem */
+#define NEXT_DATABASE_DELAY_US		(2 * UINT64CONST(1000000))	/* used while searching for the
+																 * extension's database */
+#define FAILURES_MAX	100		/* slow down after this many workers have failed to connect */
 
-/* From the beginning of one check to that of the next. */
+/* Return the time between the starts of two check workers, which depends on the last result. */
 static uint64
 check_interval_us(int failures)
 {
@@ -50,19 +55,24 @@ check_interval_us(int failures)
 	if (last->checked_at == 0 || last->database == 0)
 		us = last->extension_not_found || failures > FAILURES_MAX ? CHECK_INTERVAL_US : NEXT_DATABASE_DELAY_US;
 	else if (last->count > 0 && strcmp(last->findings[0].severity, "ok") != 0)
-		us = RECHECK_INTERVAL_US;			/* what is wrong comes first */
+		us = RECHECK_INTERVAL_US;	/* problems are sorted first, so findings[0] is enough */
 	else
 		us = CHECK_INTERVAL_US;
 	LWLockRelease(pgq_shared->lock);
 	return us;
 }
 
+/*
+ * Launch a background worker to run quorum.check(), if the interval has elapsed and none is
+ * running.  Called in the monitor worker when an HTTP request needs the findings.  Does not wait
+ * for the result.
+ */
 void
 pgq_check_worker_launch_if_due(void)
 {
 	static BackgroundWorkerHandle *checkup = NULL;
 	static uint64 launched_at = 0;
-	static int	failures = 0;	/* in a row, and one for the first try */
+	static int	failures = 0;	/* consecutive launches without a known database */
 	uint64		now = pgq_now_mono();
 	PgqBgworkerSpec		job = {"pg_quorum check", "pgq_checkup_main", BgWorkerStart_ConsistentState, true, 0};
 
@@ -74,6 +84,10 @@ pgq_check_worker_launch_if_due(void)
 	(void) pgq_bgworker_start(&job, &checkup);
 }
 
+/*
+ * Copy a column of the current SPI result into a buffer, truncating it if necessary.  NULL becomes
+ * an empty string.
+ */
 static void
 copy_result_column(int row, int column, char *to, size_t size)
 {
@@ -82,7 +96,11 @@ copy_result_column(int row, int column, char *to, size_t size)
 	strlcpy(to, value != NULL ? value : "", size);
 }
 
-/* The lock keeps it what it is until the end of the transaction. */
+/*
+ * Return true if quorum.check() exists in the current database and belongs to the pg_quorum
+ * extension.  The function is locked until the end of the transaction, so that it cannot be dropped
+ * and recreated before we call it.
+ */
 static bool
 is_extension_installed(void)
 {
@@ -96,7 +114,10 @@ is_extension_installed(void)
 	return getExtensionOfObject(ProcedureRelationId, function) == extension;
 }
 
-/* By number, and the first one after the last. */
+/*
+ * Return the OID of the next database that allows connections, in OID order and wrapping around
+ * after the last.  Returns InvalidOid if there is none.  Requires an SPI connection.
+ */
 static Oid
 next_database_oid(void)
 {
@@ -110,7 +131,10 @@ next_database_oid(void)
 	return DatumGetObjectId(SPI_getbinval(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, 1, &isnull));
 }
 
-/* There is no room for more: what is wrong comes first. */
+/*
+ * Run quorum.check() as pg_monitor and store its rows in *result.  Only HTTP_FINDINGS_MAX rows fit,
+ * so errors and warnings are sorted first.
+ */
 static void
 run_quorum_check(PgqCheckResults *result)
 {
@@ -148,7 +172,10 @@ publish_result(const PgqCheckResults *result)
 	LWLockRelease(pgq_shared->lock);
 }
 
-/* That with the common settings, if there are some. */
+/*
+ * Return the OID of the database that stores the cluster-wide settings, according to the broadcast
+ * record, or InvalidOid if there is none.  The extension must be installed there.
+ */
 static Oid
 settings_database_oid(void)
 {
@@ -158,8 +185,12 @@ settings_database_oid(void)
 }
 
 /*
- * To the database that is known to have the extension, or may have it.  One that is gone ends this
- * process: then the next one begins with what databases there usually are.
+ * Connect to the database that has, or may have, the extension, and copy the previous result into
+ * *result.
+ *
+ * If that database no longer exists, the process exits with a FATAL error.  We therefore clear the
+ * shared database OID first.  The next worker then falls back to the database of the cluster-wide
+ * settings, and later ones to a list of likely database names.
  */
 static void
 connect_to_database(PgqCheckResults *result, int failures)
@@ -181,6 +212,11 @@ connect_to_database(PgqCheckResults *result, int failures)
 	pgq_bgworker_connect(name, (Oid) result->database);
 }
 
+/*
+ * Main function of the check worker.  Runs quorum.check() and publishes its findings or, if the
+ * extension is not in this database, records which database to try next.  "arg" is the number of
+ * consecutive launches without a known database.
+ */
 void
 pgq_checkup_main(Datum arg)
 {
@@ -195,7 +231,10 @@ pgq_checkup_main(Datum arg)
 	(void) SPI_connect();
 	PushActiveSnapshot(GetTransactionSnapshot());
 
-	/* whatever becomes of the check, the next one comes here as well */
+	/*
+	 * Publish the database before running the check, so that the next worker finds it even if the
+	 * check fails.
+	 */
 	installed = is_extension_installed();
 	result.database = (int) (installed ? MyDatabaseId : next_database_oid());
 	result.extension_not_found = !installed && (result.extension_not_found || (Oid) result.database <= MyDatabaseId);

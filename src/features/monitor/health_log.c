@@ -1,9 +1,10 @@
 /*
  * health_log.c
- *	  The verdict of the leader in its server log, when it has changed.
+ *	  Write changes of the cluster's health to the leader's server log.
  *
- * It is that of the page, the metrics and "pg_quorum status" (src/http/http_cluster_health.c).  Members that
- * restart are away for a moment, so it is told only when it has been the same for a while.
+ * The classification is the one that the status page, the metrics and "pg_quorum status" use (see
+ * src/http/http_cluster_health.c).  Restarting members are briefly unreachable, so a new state is
+ * logged only after it has lasted for STABLE_PERIOD_US.  This code runs in the quorum worker.
  */
 #include "postgres.h"
 
@@ -16,9 +17,16 @@
 
 #define STABLE_PERIOD_US	UINT64CONST(10000000)
 
-/* One voter or two are no event, but a choice. */
+/*
+ * A cluster with fewer voters is always degraded.  That is the administrator's choice, so we do not
+ * log it.
+ */
 #define VOTERS_MIN	3
 
+/*
+ * Classify the cluster's health into *report.  Returns the text of the first problem, or an empty
+ * string if the cluster is healthy.
+ */
 static const char *
 first_health_problem(const QuorumView *view, HttpHealthReport *report)
 {
@@ -34,6 +42,11 @@ first_health_problem(const QuorumView *view, HttpHealthReport *report)
 	return report->problem_count > 0 ? report->problems[0].text : "";
 }
 
+/*
+ * Log a WARNING when the cluster has become degraded or its first problem has changed, and a LOG
+ * message when it is healthy again.  The quorum worker calls this once a second.  Does nothing
+ * except on a leader with an open gate.
+ */
 void
 pgq_health_log_tick(const QuorumView *view)
 {

@@ -1,13 +1,15 @@
 /*
  * http_process.c
- *	  The process that answers on the HTTP port.
+ *	  Isolated child process that serves HTTP requests for a member.
  *
- * The postmaster restarts the whole server when a background worker is killed or crashes, since it
- * may have left anything in shared memory.  What reads requests of strangers is therefore no
- * background worker but a child of one: whatever ends it, its parent starts another.  It has given
- * back all shared memory but what it reads gate and lease from, and can write to none.
+ * If a background worker crashes, the postmaster restarts the whole server, because shared memory
+ * may be corrupt.  Requests from untrusted clients are therefore parsed not in a background worker
+ * but in a child of one (see monitor.c), which the parent simply restarts.
  *
- * So nothing here may call what uses shared memory, nor report an error as the server does.
+ * The child unmaps the server's shared memory, except for a read-only mapping of pgq_shared, from
+ * which it reads the gate and the lease.  It gets everything else by requesting snapshots from its
+ * parent.  Code that runs in the child must not take locks, use other shared memory or call
+ * ereport().
  */
 #include "postgres.h"
 
@@ -24,20 +26,26 @@
 #include "http/http.h"
 #include "monitor.h"
 
-#define WORKER_STALL_TIMEOUT_US	INT64CONST(30000000)	/* it does its chores once a second */
-#define PARENT_TIMEOUT_MS	1000
+#define WORKER_STALL_TIMEOUT_US	INT64CONST(30000000)	/* /liveness fails after this stall; the
+														 * quorum worker loops every second */
+#define PARENT_TIMEOUT_MS	1000	/* how long to wait for a snapshot */
 #define MAPS_SIZE		(256 * 1024)
 
-/* How old a snapshot may be: a flood of requests costs few of them. */
+/* How long a snapshot is reused, so that a flood of requests causes little work in the server. */
 #define BASIC_SNAPSHOT_TTL_US	20000
 #define FULL_SNAPSHOT_TTL_US		200000
 
 static const PgqHttpShared *http_shared;
-static int	parent_sock;				/* the line to it */
+static int	parent_sock;		/* socket to the monitor worker */
 
 pg_noreturn static void http_process_main(const char *addresses);
 static void unmap_shared_memory(void);
 
+/*
+ * Fork the HTTP process.  Returns its PID, or -1 with errno set on failure.  *sock receives the
+ * parent's end of a socket pair, which carries the child's messages; closing it makes the child
+ * exit.  Called in the monitor worker.
+ */
 pid_t
 pgq_http_process_start(const char *addresses, const PgqHttpShared *shared, int *sock)
 {
@@ -62,9 +70,13 @@ pgq_http_process_start(const char *addresses, const PgqHttpShared *shared, int *
 	return pid;
 }
 
-/* ---- what the port asks for ---------------------------------------------------------------- */
+/* ---- callbacks of the HTTP server ---- */
 
-/* As pgq_gate_may_serve(), without the signal by which a backend hears of a death. */
+/*
+ * HTTP callback: read the current state of the gate, the lease and the quorum worker from shared
+ * memory.  This resembles pgq_gate_may_serve(), but polls the postmaster directly, because this
+ * process does not get the postmaster death signal.
+ */
 static void
 get_live_status(HttpLiveStatus *live)
 {
@@ -79,11 +91,16 @@ get_live_status(HttpLiveStatus *live)
 	live->worker_alive = last_loop_at == 0 || (int64) (pgq_now_mono() - last_loop_at) < WORKER_STALL_TIMEOUT_US;
 }
 
+/*
+ * HTTP callback: return a snapshot of the given level, requesting a new one from the parent if the
+ * cached one is too old.  Returns NULL if the parent does not respond in time.  After a timeout,
+ * later calls do not wait until the response has arrived.
+ */
 static const HttpSnapshot *
 get_snapshot(HttpSnapshotLevel level)
 {
 	static uint64 taken_at[HTTP_SNAPSHOT_WITH_CHECK + 1];
-	static bool request_pending = false;	/* and not answered yet */
+	static bool request_pending = false;	/* a request was sent and awaits its response */
 	static bool timed_out = false;
 	uint64		now = pgq_now_mono();
 	struct pollfd pfd = {parent_sock, POLLIN, 0};
@@ -103,12 +120,16 @@ get_snapshot(HttpSnapshotLevel level)
 	}
 	request_pending = timed_out = false;
 	if (message != wanted)
-		return get_snapshot(level);		/* that was the answer to an earlier question */
+		return get_snapshot(level);	/* that response was to an earlier request */
 	for (int i = HTTP_SNAPSHOT_BASIC; i <= (int) level; i++)
 		taken_at[i] = now;
 	return &http_shared->snapshot;
 }
 
+/*
+ * HTTP callback: pass a message to the parent, which writes it to the server log.  The message is
+ * dropped if the socket is full.
+ */
 static void
 log_message(const char *text)
 {
@@ -118,7 +139,7 @@ log_message(const char *text)
 	(void) send(parent_sock, message, strlen(message), MSG_NOSIGNAL | MSG_DONTWAIT);
 }
 
-/* ---- its life ------------------------------------------------------------------------------ */
+/* ---- process startup ---- */
 
 static void
 http_process_main(const char *addresses)
@@ -131,7 +152,10 @@ http_process_main(const char *addresses)
 	_exit(0);
 }
 
-/* One mapping that the server shares and writes to. */
+/*
+ * Remove one writable shared mapping.  The mapping with the snapshot is kept, and the pages that
+ * contain pgq_shared are kept read-only.
+ */
 static void
 unmap_shared_range(uintptr_t from, uintptr_t to)
 {
@@ -147,7 +171,10 @@ unmap_shared_range(uintptr_t from, uintptr_t to)
 		return;
 	}
 	(void) mprotect((void *) from, to - from, PROT_READ);
-	/* with huge pages the parts may not be whole ones: then all of it stays, to be read only */
+	/*
+	 * With huge pages, munmap() fails unless the range is aligned to them.  The memory then stays
+	 * mapped, but read-only.
+	 */
 	if (keep > from)
 		(void) munmap((void *) from, keep - from);
 	if (keep_end < to)
@@ -155,8 +182,8 @@ unmap_shared_range(uintptr_t from, uintptr_t to)
 }
 
 /*
- * The kernel lists the mappings of a process.  Where it does not, the child lives with what it has:
- * it is the same program.
+ * Give up write access to the server's shared memory, using /proc/self/maps to find the mappings.
+ * If that file is unavailable, the process keeps them and runs without this protection.
  */
 static void
 unmap_shared_memory(void)

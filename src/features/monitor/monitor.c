@@ -1,17 +1,16 @@
 /*
  * monitor.c
- *	  The background worker that keeps the HTTP port: starts the process that answers there, and
- *	  tells it what this server knows.
+ *	  The monitor worker, which supervises the HTTP process and supplies its data.
  *
- * It has shared memory and no database connection, so it runs from the first moment of the server
- * to the last, and needs no free connection.  It looks at the server only when somebody asks, and
- * for a health check takes no lock that the worker of this node might have to wait for.
+ * This background worker forks the process that serves HTTP (see http_process.c), restarts it when
+ * it exits, and fills in a status snapshot whenever that process requests one.  It has no database
+ * connection, so it runs for the whole lifetime of the server and needs no free connection slot.
+ * For a health check it takes no lock that the quorum worker might have to wait for.
  *
- * Starts the background worker of the HTTP port when quorum.http_address asks for one.
- *
- * The worker is not registered with the postmaster: a server without an address keeps all of its
- * max_worker_processes, and a new address needs no restart.  The worker ends by itself when the
- * address goes.
+ * The quorum worker launches it as a dynamic background worker when quorum.http_address is set, and
+ * it exits when the setting is cleared.  A server without HTTP thus keeps all of its
+ * max_worker_processes, and changing the address needs no restart.  pgq_shared->http_pid ensures
+ * that only one monitor worker runs.
  */
 #include "postgres.h"
 
@@ -33,14 +32,17 @@
 #include "base/guc.h"
 #include "monitor.h"
 
-#define RESTART_DELAY_MS	1000		/* between two starts of the port */
+#define RESTART_DELAY_MS	1000	/* minimum time between two starts of the HTTP process */
 
 static PgqHttpShared *http_shared;
-static pid_t child_pid = -1;			/* the process; -1 = none */
-static int	child_sock;				/* to it */
+static pid_t child_pid = -1;	/* PID of the HTTP process; -1 = not running */
+static int	child_sock;			/* socket to the HTTP process */
 static uint64 started_at;
 
-/* It has ended, or shall: whatever it was doing, nobody depends on it. */
+/*
+ * Kill the HTTP process, if it is still alive, and reap it.  SIGKILL is safe because the process
+ * modifies no shared state.
+ */
 static void
 stop_http_process(void)
 {
@@ -53,6 +55,10 @@ stop_http_process(void)
 	child_pid = -1;
 }
 
+/*
+ * before_shmem_exit callback: stop the HTTP process, and clear http_pid so that a new monitor
+ * worker can start.
+ */
 static void
 monitor_on_exit(int code, Datum arg)
 {
@@ -74,7 +80,11 @@ start_http_process(const char *address)
 		ereport(LOG, (errmsg("quorum: could not start the process of the HTTP port: %m")));
 }
 
-/* One message of the port. */
+/*
+ * Receive and handle one log message or snapshot request from the HTTP process.  If the process has
+ * exited, restart it, unless it was started less than RESTART_DELAY_MS ago; the main loop then does
+ * that later.
+ */
 static void
 handle_child_message(MemoryContext context, const char *address)
 {
@@ -104,7 +114,10 @@ handle_child_message(MemoryContext context, const char *address)
 	MemoryContextReset(context);
 }
 
-/* A new address is a new port; none at all is the end of this process. */
+/*
+ * Reload the configuration.  If quorum.http_address has changed, stop the HTTP process so that the
+ * main loop restarts it on the new address.  If the setting is now empty, exit.
+ */
 static void
 reload_config(char **address)
 {
@@ -122,6 +135,10 @@ reload_config(char **address)
 	*address = MemoryContextStrdup(TopMemoryContext, pgq_http_address);
 }
 
+/*
+ * Main function of the monitor worker.  Starts the HTTP process and serves its requests until
+ * shutdown.  Exits at once if quorum.http_address is empty or another monitor worker is running.
+ */
 void
 pgq_monitor_main(Datum arg)
 {
@@ -168,6 +185,11 @@ pgq_monitor_main(Datum arg)
 	proc_exit(0);
 }
 
+/*
+ * Launch the monitor worker if quorum.http_address is set and none is running.  The quorum worker
+ * calls this once a second, since the setting may have changed or the monitor worker may have
+ * exited.
+ */
 void
 pgq_monitor_launch_if_needed(void)
 {
@@ -175,7 +197,10 @@ pgq_monitor_launch_if_needed(void)
 	false, 0};
 	static BackgroundWorkerHandle *handle = NULL;
 
-	/* one with a number may be from the time of another worker */
+	/*
+	 * Check http_pid as well as our handle, because a previous quorum worker may have launched the
+	 * monitor worker.
+	 */
 	if (pgq_http_address[0] == '\0' || pg_atomic_read_u32(&pgq_shared->http_pid) != 0 ||
 		pgq_bgworker_is_running(&handle))
 		return;

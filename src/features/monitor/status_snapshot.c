@@ -1,8 +1,11 @@
 /*
  * status_snapshot.c
- *	  Reads what this server knows out of shared memory, for the HTTP port.
+ *	  Collect the status of this server from shared memory for the HTTP endpoints.
  *
- * It says the same as the views of schema quorum (sql/views.c), without a connection.
+ * The snapshot has the same information as the views in schema quorum (see sql/views.c), but needs
+ * no database connection.  This code runs in the monitor worker; the quorum worker also uses the
+ * member statistics for health_log.c.  Only full snapshots take pgq_shared->lock, so health checks
+ * cannot delay the quorum worker.
  */
 #include "postgres.h"
 
@@ -34,10 +37,16 @@
 #include "walarchive/walarchive.h"
 
 #define HISTORY_FILE	"pg_quorum/history"
+
+/* Convert a TimestampTz to microseconds since the Unix epoch. */
 #define TO_UNIX_US(at)	((int64) (at) + (POSTGRES_EPOCH_JDATE - UNIX_EPOCH_JDATE) * USECS_PER_DAY)
 
 /* ---- PostgreSQL ---------------------------------------------------------------------------- */
 
+/*
+ * Fill in the replay and streaming status of a server in recovery.  A delayed standby does not use
+ * the walreceiver, so its streaming state comes from pgq_shared.
+ */
 static void
 collect_standby_status(HttpPostgresStatus *server, const QuorumView *view)
 {
@@ -122,6 +131,10 @@ walsender_state_name(WalSndState state)
 	return "unknown";
 }
 
+/*
+ * Compute a member's lag in bytes from its replay LSN and the local flush position.  Must not be
+ * called during recovery.
+ */
 static void
 compute_replay_lag(HttpMemberStats *member, XLogRecPtr replay)
 {
@@ -133,8 +146,9 @@ compute_replay_lag(HttpMemberStats *member, XLogRecPtr replay)
 }
 
 /*
- * The stream that the leader sends to a member knows its lag best.  A standby that passes WAL on
- * has no end of WAL to compare with.
+ * Fill in a member's streaming state and lag from its walsender, which has the most accurate
+ * figures.  On a cascading standby only the state is filled in, because the end of the leader's WAL
+ * is not available for comparison.
  */
 static void
 collect_walsender_stats(HttpMemberStats *member, pid_t pid)
@@ -168,7 +182,10 @@ collect_walsender_stats(HttpMemberStats *member, pid_t pid)
 	}
 }
 
-/* Who streams from the slot of a member; 0 = nobody. */
+/*
+ * Return the PID of the process that is using the member's replication slot, or 0 if the slot is
+ * inactive or missing.
+ */
 static pid_t
 slot_active_pid(QuorumNodeId id)
 {
@@ -186,6 +203,10 @@ slot_active_pid(QuorumNodeId id)
 	return pid;
 }
 
+/*
+ * Fill in the slot, streaming and lag statistics of one member.  If no walsender provides the lag,
+ * it is derived from the positions in the view where possible.
+ */
 static void
 collect_member_stats(const HttpSnapshot *snapshot, const QuorumMemberView *member, HttpMemberStats *to)
 {
@@ -210,7 +231,7 @@ collect_member_stats(const HttpSnapshot *snapshot, const QuorumMemberView *membe
 		collect_walsender_stats(to, walsender_pid);
 	else if (to->needs_wal && member->heard && member->source != QUORUM_NO_NODE &&
 			 member->replay_lsn != 0 && !member->late && !member->diverged)
-		compute_replay_lag(to, member->replay_lsn); /* it streams from another member (I1) */
+		compute_replay_lag(to, member->replay_lsn);	/* it cascades from another member (rule I1) */
 	if (to->lag_known || member->diverged ||
 		!(member->is_self || member->is_leader || snapshot->server.recovery))
 		return;
@@ -221,6 +242,10 @@ collect_member_stats(const HttpSnapshot *snapshot, const QuorumMemberView *membe
 	to->delay_us = lag.us;
 }
 
+/*
+ * Fill in snapshot->members with the replication statistics of each member in snapshot->view.  The
+ * caller must have set the view, is_member and server.recovery.
+ */
 void
 pgq_monitor_collect_member_stats(HttpSnapshot *snapshot)
 {
@@ -228,7 +253,7 @@ pgq_monitor_collect_member_stats(HttpSnapshot *snapshot)
 		collect_member_stats(snapshot, &snapshot->view.members[i], &snapshot->members[i]);
 }
 
-/* ---- all of it ----------------------------------------------------------------------------- */
+/* ---- complete snapshot ---- */
 
 static void
 collect_counters(HttpCounts *counts)
@@ -250,13 +275,20 @@ collect_counters(HttpCounts *counts)
 		pg_atomic_read_u64(&port[PGQ_COUNT_REJECTED_IDENTITY]);
 }
 
-/* The newest changes of the leader, in a ring: the file has more than anybody wants to see. */
+/*
+ * Ring buffer of the most recent events that belong to changes of leader.  The history file may
+ * contain many more than we display.
+ */
 typedef struct EventRing
 {
 	uint32		count;
 	HttpEvent	events[HTTP_EVENTS_MAX];
 } EventRing;
 
+/*
+ * Callback for pgq_history_read(): copy an entry to the ring's next position, and advance only if
+ * it belongs to a change of leader.
+ */
 static void
 add_event_to_ring(const PgqHistoryEntry *entry, void *arg)
 {
@@ -272,7 +304,10 @@ add_event_to_ring(const PgqHistoryEntry *entry, void *arg)
 	ring->count += http_is_failover_event(event);
 }
 
-/* The file is read again only when something was added to it. */
+/*
+ * Load the recent leader change events from the history file.  If the file is unchanged since the
+ * last call, the events already in the snapshot are kept.
+ */
 static void
 collect_failover_events(HttpSnapshot *snapshot)
 {
@@ -316,7 +351,11 @@ collect_check_findings(HttpSnapshot *snapshot)
 	LWLockRelease(pgq_shared->lock);
 }
 
-/* With the lock that the worker needs, as a SELECT from quorum.status: not for a health check. */
+/*
+ * Fill in this node's current problem, and why each member is not electable.  Like a query on
+ * quorum.status, this takes a lock that the quorum worker needs, so it must not be used for health
+ * checks.
+ */
 static void
 collect_status_reasons(HttpSnapshot *snapshot)
 {
@@ -341,6 +380,11 @@ collect_status_reasons(HttpSnapshot *snapshot)
 	}
 }
 
+/*
+ * Refresh the snapshot from shared memory.  Below HTTP_SNAPSHOT_FULL, the status reasons, history
+ * events, check findings and rolling restart progress are not collected.  Called in the monitor
+ * worker.
+ */
 void
 pgq_monitor_take_snapshot(HttpSnapshot *snapshot, HttpSnapshotLevel level)
 {

@@ -1,10 +1,10 @@
 /*
  * sites.c
- *	  The function behind view quorum.sites: what the loss of the leader's site would cost.
+ *	  Report how far remote sites lag behind the leader's site.
  *
- * On the leader it is what is true now, elsewhere what the leader has told last.
- *
- * What quorum.check() finds out about other sites: is the loss of this one still bounded?
+ * This file implements the view quorum.sites and the topic "sites" of quorum.check().  Both show
+ * how much data would be lost with the leader's site.  The leader has current values; other members
+ * show what the leader last sent them.  The code runs in regular backends.
  */
 #include "postgres.h"
 
@@ -16,7 +16,11 @@
 
 PG_FUNCTION_INFO_V1(pgq_get_sites);
 
-/* The member with most WAL of the site of `member`, if that one is the first of its site. */
+/*
+ * Return the member with the most WAL at the given member's remote site, ignoring delayed standbys.
+ * Returns NULL unless the given member is the first eligible one of that site in the view, so that
+ * a loop over all members yields each site once.
+ */
 static const QuorumMemberView *
 site_most_advanced_member(const QuorumView *view, const QuorumMemberView *member)
 {
@@ -37,7 +41,10 @@ site_most_advanced_member(const QuorumView *view, const QuorumMemberView *member
 	return best;
 }
 
-/* Also of one that was lost: no voter has more than it had. */
+/*
+ * Return the end of the leader's WAL, taken as the most advanced position of any voter.  This also
+ * works after the leader was lost, since no voter has more WAL than it had.
+ */
 static uint64
 leader_end_lsn(const QuorumView *view)
 {
@@ -52,6 +59,10 @@ leader_end_lsn(const QuorumView *view)
 	return end.lsn;
 }
 
+/*
+ * Add a site's lag, max_lag, bound, given_up_since, give_up_after and told_ago columns to the row.
+ * All but the last are NULL if quorum.site_max_lag does not apply to the site.
+ */
 static void
 add_lag_bound_columns(PgqRow *row, const QuorumView *view, const char *site)
 {
@@ -72,7 +83,10 @@ add_lag_bound_columns(PgqRow *row, const QuorumView *view, const char *site)
 	pgq_row_add_interval(row, view->bound_ago_us, view->bound_ago_us != QUORUM_NEVER);
 }
 
-/* quorum.get_sites(): a row for each site but that of the leader */
+/*
+ * SQL function quorum.get_sites(): return one row for each site other than the leader's, with its
+ * most advanced member and its lag.
+ */
 Datum
 pgq_get_sites(PG_FUNCTION_ARGS)
 {
@@ -99,6 +113,11 @@ pgq_get_sites(PG_FUNCTION_ARGS)
 	return (Datum) 0;
 }
 
+/*
+ * Report the findings of quorum.check() for the topic "sites".  A site for which commits have
+ * stopped waiting is an error, because quorum.site_max_lag no longer limits the data loss.  Reports
+ * nothing except on a leader on which that setting is in effect.
+ */
 void
 pgq_check_sites(PgqReportFinding found, const QuorumView *view)
 {

@@ -1,6 +1,6 @@
 /*
  * sites.h
- *	  What other parts ask about the sites of a cluster.
+ *	  Entry points of the multi-site feature.
  */
 #ifndef PGQ_SITES_H
 #define PGQ_SITES_H
@@ -9,7 +9,6 @@
 
 /* ---- sites.c ----------------------------------------------------- */
 
-/* Topic sites. */
 extern void pgq_check_sites(PgqReportFinding found, const QuorumView *view);
 
 #endif							/* PGQ_SITES_H */

@@ -1,9 +1,10 @@
 /*
  * takeover.c
- *	  SQL functions with which pg_quorum takeover moves the leadership to another site.
+ *	  SQL functions with which "pg_quorum takeover" moves leadership to another site.
  *
- * Not here: what they mean (src/core/quorum_takeover.c, quorum_loss_estimate.c), nor their order, which is
- * the command's (src/bin/takeover/cmd_takeover.c).
+ * These functions run in regular backends and pass requests to the quorum worker.  The decisions
+ * are made in src/core/quorum_takeover.c and quorum_loss_estimate.c.  The command, cmd_takeover.c,
+ * determines the sequence of calls.
  */
 #include "postgres.h"
 
@@ -19,7 +20,11 @@ PG_FUNCTION_INFO_V1(pgq_takeover_vote);
 PG_FUNCTION_INFO_V1(pgq_check_takeover);
 PG_FUNCTION_INFO_V1(pgq_takeover);
 
-/* quorum.takeover_vote(name text, votes bool, timeout interval): on the leader */
+/*
+ * SQL function quorum.takeover_vote(name, votes, timeout): make a member a voter or a learner as
+ * one step of a planned takeover, in which voters may temporarily be at two sites.  Must be called
+ * on the leader.
+ */
 Datum
 pgq_takeover_vote(PG_FUNCTION_ARGS)
 {
@@ -31,7 +36,11 @@ pgq_takeover_vote(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
-/* Asks whether a leader lives, and leads if so wanted; view is as it was after that. */
+/*
+ * Have the quorum worker check that no leader is alive and, if "execute" is set, make this node the
+ * leader.  Raises an error if this server is not at the site named by the first SQL argument, or if
+ * the request is refused.  On return, *view has the resulting state.
+ */
 static void
 request_takeover(FunctionCallInfo fcinfo, bool execute, QuorumView *view)
 {
@@ -50,7 +59,10 @@ request_takeover(FunctionCallInfo fcinfo, bool execute, QuorumView *view)
 	pgq_require_part(view);
 }
 
-/* The other voters that have answered, or those that have not. */
+/*
+ * Return a palloc'd, comma-separated list of the other voting members that have replied to the
+ * takeover query or, if "answered" is false, of those that have not.
+ */
 static const char *
 format_voter_names(const QuorumView *view, bool answered)
 {
@@ -68,7 +80,10 @@ format_voter_names(const QuorumView *view, bool answered)
 	return names.data;
 }
 
-/* quorum.check_takeover(site text): who has answered, and what would be lost */
+/*
+ * SQL function quorum.check_takeover(site): perform a dry run of a takeover.  Returns one row with
+ * the voters that did and did not reply, and the estimated data loss.
+ */
 Datum
 pgq_check_takeover(PG_FUNCTION_ARGS)
 {
@@ -89,7 +104,11 @@ pgq_check_takeover(PG_FUNCTION_ARGS)
 	return (Datum) 0;
 }
 
-/* quorum.takeover(site text, timeout interval): writes nothing itself, so it works on a standby */
+/*
+ * SQL function quorum.takeover(site, timeout): make this server the leader after the voters' site
+ * was lost, and wait until it accepts writes.  The function modifies no table, so it can be called
+ * on a standby.
+ */
 Datum
 pgq_takeover(PG_FUNCTION_ARGS)
 {
