@@ -141,7 +141,7 @@ connect_to_physical_copy(const UpgradeState *upgrade, const char *database)
  * would otherwise retry forever.
  */
 static bool
-check_log_for_disk_full(const UpgradeState *upgrade)
+check_copy_disk_not_full(const UpgradeState *upgrade)
 {
 	char	   *log = file_read_if_possible(path_join(upgrade->clone.server.directory, "server.log"));
 	bool		full = log != NULL && strstr(log, strerror(ENOSPC)) != NULL;
@@ -166,14 +166,14 @@ wait_for_recovery_end(const UpgradeState *upgrade)
 
 		if (status != NULL && strncmp(status, "ready", 5) == 0)
 			return true;
-		if (!check_log_for_disk_full(upgrade))
+		if (!check_copy_disk_not_full(upgrade))
 		{
 			(void) server_stop(&upgrade->clone.server);
 			return false;
 		}
 		pg_usleep(200 * 1000);
 	}
-	if (!interrupted() && check_log_for_disk_full(upgrade))
+	if (!interrupted() && check_copy_disk_not_full(upgrade))
 	{
 		pg_log_error("the copy could not replay up to %s", upgrade->start_lsn);
 		pg_log_error_hint("See \"%s/server.log\".", directory);
@@ -397,7 +397,7 @@ physical_copy_recover_to_start_lsn(UpgradeState *upgrade)
 	if (server_address(server->directory, &host, &port) && !server_stop(server))
 		return false;
 	write_recovery_config(upgrade);
-	(void) unlink(path_join(server->directory, "server.log"));	/* check_log_for_disk_full() must
+	(void) unlink(path_join(server->directory, "server.log"));	/* check_copy_disk_not_full() must
 																 * not see old errors */
 	printf("the copy replays up to %s\n", upgrade->start_lsn);
 	if (!server_start(server) || !wait_for_recovery_end(upgrade) || !prepare_all_copied_databases(upgrade))
