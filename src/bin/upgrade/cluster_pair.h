@@ -17,6 +17,7 @@ typedef struct Cluster
 	int64		turn;			/* highest cutover number that it has stored */
 } Cluster;
 
+/* Both clusters of a major upgrade, with a session on each leader. */
 typedef struct ClusterPair
 {
 	const UpgradeState *upgrade;

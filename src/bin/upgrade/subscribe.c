@@ -569,6 +569,7 @@ count_apply_errors(const UpgradeState *upgrade)
 	return count != NULL ? atoll(count) : -1;
 }
 
+/* State that replication_is_stalled() keeps between calls. */
 typedef struct CatchupProgress
 {
 	double		min_lag_bytes;	/* smallest replication lag seen so far */
