@@ -202,7 +202,7 @@ static inline pid_t
 pgq_slot_active_pid(const ReplicationSlot *slot)
 {
 #if PG_VERSION_NUM >= 190000
-	return slot->active_proc == INVALID_PROC_NUMBER ? 0 : GetPGProcByNumber(slot->active_proc)->startup_pid;
+	return slot->active_proc == INVALID_PROC_NUMBER ? 0 : GetPGProcByNumber(slot->active_proc)->pid;
 #else
 	return slot->active_pid;
 #endif
