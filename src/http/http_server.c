@@ -72,7 +72,7 @@ now_ms(void)
 	return (int64_t) now.tv_sec * 1000 + now.tv_nsec / 1000000;
 }
 
-/* ---- listening -------------------------------------------------------------------------- */
+/* ---- listening sockets ---- */
 
 /*
  * Return true if errno shows that the kernel or host does not support this address family.  Such a
@@ -174,7 +174,7 @@ open_all_listeners(const char *text)
 	return true;
 }
 
-/* ---- connections ------------------------------------------------------------------------ */
+/* ---- client connections ---- */
 
 static void
 close_connection(Connection *connection)

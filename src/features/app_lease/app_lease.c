@@ -78,7 +78,7 @@ pgq_app_lease_init(void)
 	pgq_app_lease_shmem_request();
 }
 
-/* ---- arguments ---------------------------------------------------------------------------- */
+/* ---- argument checking ---- */
 
 /*
  * Raise an error if the name is empty or too long, or does not start with this session's
