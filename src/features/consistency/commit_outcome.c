@@ -88,9 +88,9 @@ pgq_transaction(PG_FUNCTION_ARGS)
 /*
  * Wait until all WAL written so far has been replicated to a quorum, or raise an ERROR.
  *
- * A commit that did not wait for the quorum (quorum.async_commit) can still be lost in a failover.
- * A new leader may be queried before its gate opens and then waits for it; a deposed leader ends
- * the session.
+ * A commit that did not wait for the quorum (quorum.commit = async) can still be lost in a
+ * failover.  A new leader may be queried before its gate opens and then waits for it; a deposed
+ * leader ends the session.
  */
 static void
 wait_for_quorum_confirmation(void)

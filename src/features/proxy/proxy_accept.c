@@ -51,6 +51,9 @@
 
 #define CHALLENGE_SIZE	32
 
+/*
+ * Reject the forwarded session with a FATAL error.  The detail goes only to the server log.
+ */
 pg_noreturn static void
 reject_session(const char *detail)
 {
