@@ -22,7 +22,7 @@
 #if PG_VERSION_NUM >= 160000
 #include "archive/archive_module.h"
 #else
-#include "postmaster/pgarch.h"	/* XLogArchiveLibrary */
+#include "postmaster/pgarch.h"	/* for XLogArchiveLibrary */
 #endif
 #if PG_VERSION_NUM >= 190000
 #include "storage/standby.h"

@@ -36,7 +36,8 @@ typedef struct PgqConninfoSecrets
 
 typedef struct PgqConninfo
 {
-	char		text[PGQ_CONNINFO_SIZE];
+	char		text[PGQ_CONNINFO_SIZE];	/* the string being built; see
+											 * pgq_conninfo_build_start() */
 	char		options[PGQ_CONNINFO_VALUE_SIZE];	/* "options" value from quorum.conninfo */
 	const char *error;			/* constant string that explains why the result is unusable; NULL if
 								 * it is usable */
