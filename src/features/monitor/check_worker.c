@@ -5,7 +5,7 @@
  * quorum.check() reads catalogs and tests connections, so it runs in a short-lived background
  * worker with a database connection.  The monitor worker launches that worker once a minute, and
  * only while HTTP clients request the results.  While there are problems it runs more often, so
- * that a fix becomes visible quickly.  The results are stored in pgq_shared->checkup under
+ * that a fix becomes visible quickly.  The results are stored in pgq_shared->check_results under
  * pgq_shared->lock.
  *
  * The extension may be installed in any database.  Each run tries one database until it is found;
