@@ -1,20 +1,23 @@
 /*
  * early_send.c
- *	  Sends WAL to members while this server is still flushing it.
+ *	  Send WAL to standbys before the local flush completes (quorum.early_wal).
  *
- * PostgreSQL flushes a commit, then sends it: two disks one after the other.  Here a walsender
- * also sends what has only been inserted, so that they write at the same time.  Its loop reaches
- * the socket through PqCommMethods only: a copy of that table sends the rest behind what the
- * loop has sent, and leaves out what the loop sends again after the flush.  Each byte crosses the
- * wire once, in order.
+ * PostgreSQL flushes a commit and only then sends it, so a synchronous commit waits for two disks
+ * in sequence.  Here the walsender also sends WAL that has merely been inserted, so that leader and
+ * standby write in parallel.  The commit still waits for the local flush as usual.
  *
- * A commit needs the flush of this server as ever: who waits for it, and for whom, is not
- * decided here.  Where the WAL lies that is not written yet: walbuffers.c.
+ * The walsender's main loop reaches its socket only through PqCommMethods, so we install a wrapped
+ * copy of that table.  The wrappers append unflushed WAL, read by walbuffers.c, to what the loop
+ * has sent, and suppress the same bytes when the loop sends them after the flush.  Each byte is
+ * sent once, in order.
  *
- * Rules:
- *	U1	only whole records whose insertion is over leave, in order
- *	U2	only to members that commits may wait for, and not while the cluster is paused
- *	U3	not while the log is held (wal_write_block.c)
+ * Restrictions:
+ *
+ * - Only complete, fully inserted records are sent (rule U1).
+ * - They go only to members that count for commits, and not while the cluster is paused (rule U2).
+ * - Nothing is sent early while wal_write_block.c blocks WAL writes (rule U3).
+ *
+ * Committing backends wake the walsenders through atomic variables in shared memory.
  */
 #include "postgres.h"
 
@@ -38,19 +41,19 @@
 #include "wal/wal_write_block.h"
 #include "wal/walbuffers.h"
 
-/* Port keeps its layout without the GSSAPI headers, which a build need not have. */
+/* Build without the GSSAPI headers, which may not be installed.  struct Port keeps its layout. */
 #undef ENABLE_GSS
 #include "libpq/libpq.h"
 
-#define HEADER_SIZE		25		/* 'w', start, end of WAL, time */
-#define MESSAGE_MAX_PAGES		64		/* of one message; more waits for the flush */
-#define RECORD_WAIT_US	300
-#define RECORD_POLL_NS			10000	/* the first, then twice as long each time */
-#define SLOW_FLUSH_US		150		/* auto begins when flushes take this long */
-#define FAST_FLUSH_US	100		/* ... and ends when they are faster than this */
-#define FLUSH_SAMPLES			8		/* that are looked at for it */
-#define FLUSH_SAMPLES_TO_AGREE	7		/* of them have to agree */
-#define PROBE_INTERVAL_COMMITS		64		/* commits, while it is off */
+#define HEADER_SIZE		25		/* XLogData header: 'w', start LSN, end of WAL, send time */
+#define MESSAGE_MAX_PAGES		64	/* larger amounts of WAL are sent only after the flush */
+#define RECORD_WAIT_US	300		/* longest wait for an announced commit record */
+#define RECORD_POLL_NS			10000	/* initial polling interval, doubled after each poll */
+#define SLOW_FLUSH_US		150	/* "auto" turns on if flushes take at least this long */
+#define FAST_FLUSH_US	100		/* "auto" turns off if flushes are faster than this */
+#define FLUSH_SAMPLES			8	/* number of recent flush durations that "auto" considers */
+#define FLUSH_SAMPLES_TO_AGREE	7	/* how many samples must agree to turn it on or off */
+#define PROBE_INTERVAL_COMMITS		64	/* while "auto" is off, still send every Nth commit early */
 
 enum
 {
@@ -69,16 +72,21 @@ static const struct config_enum_entry early_wal_options[] = {
 static int	early_wal = EARLY_AUTO;
 
 static const PQcommMethods *real_methods;
-static QuorumNodeId standby_id;		/* whose stream this is */
-static int	latch_index = -1;			/* of our latch */
+static QuorumNodeId standby_id;	/* member that this walsender serves */
+static int	latch_index = -1;	/* our entry in the shared latch array; -1 if none */
 static bool streaming = false;
-static bool sending_unflushed = false;	/* between the two calls of U3 */
-static XLogRecPtr sent_upto;		/* how far this stream has gone; 0 = has not begun */
+static bool sending_unflushed = false;	/* between pgq_wal_try_begin_early_send() and its end
+										 * call */
+static XLogRecPtr sent_upto;	/* end of the WAL sent on this stream; 0 if none yet */
 static uint64 seen_announcement;
-static XLogRecPtr known_record_start; /* a record begins here */
-static XLogRecPtr timed_flush_lsn;		/* a flush that is measured; 0 = none */
+static XLogRecPtr known_record_start;	/* an LSN known to be the start of a record */
+static XLogRecPtr timed_flush_lsn;	/* LSN whose local flush is being timed; 0 if none */
 static instr_time timed_flush_start;
 
+/*
+ * Define quorum.early_wal.  Called from _PG_init() in the postmaster, before the GUC prefix is
+ * reserved.
+ */
 void
 pgq_early_send_init(void)
 {
@@ -88,11 +96,12 @@ pgq_early_send_init(void)
 							 &early_wal, EARLY_AUTO, early_wal_options, PGC_SIGHUP, 0, NULL, NULL, NULL);
 }
 
-/* ---- in the backends -------------------------------------------------------------------- */
+/* ---- backend side ---- */
 
 /*
- * Where a flush is fast, a commit is sent early now and then all the same, in case that changes.
- * Sessions begin to count at different numbers: each may have no more than one commit.
+ * Return true if this commit should be sent before it is flushed.  With quorum.early_wal = auto on
+ * a fast disk, we still send an occasional commit early, so that the walsenders notice if flushes
+ * become slow.  The counter starts at the PID, because sessions might commit only once each.
  */
 static bool
 should_send_commit_early(void)
@@ -106,6 +115,10 @@ should_send_commit_early(void)
 	return ++commits % PROBE_INTERVAL_COMMITS == 0;
 }
 
+/*
+ * Tell the walsenders that this backend is about to insert a commit record, and wake them.  Called
+ * for commits that will wait for standbys.
+ */
 void
 pgq_early_send_announce_commit(void)
 {
@@ -128,9 +141,12 @@ pgq_early_send_announce_commit(void)
 	}
 }
 
-/* ---- in the walsender: whether, and what -------------------------------------------------- */
+/* ---- walsender side: deciding when to send ---- */
 
-/* U2: learners and who is left out get what is flushed. */
+/*
+ * Return true if this walsender's member counts for commits.  Learners and voters excluded from the
+ * sync set receive only flushed WAL (rule U2).
+ */
 static bool
 is_synchronous_standby(void)
 {
@@ -149,7 +165,10 @@ is_synchronous_standby(void)
 	return is_sync;
 }
 
-/* Backends wake who may send early, and nobody else. */
+/*
+ * Add this walsender's latch to the array of latches that committing backends set, or remove it.
+ * Only walsenders that may send early are registered, so that the others are not woken needlessly.
+ */
 static void
 set_latch_registered(bool wanted)
 {
@@ -172,7 +191,10 @@ set_latch_registered(bool wanted)
 	}
 }
 
-/* The disks of all are to begin with a group at the same time. */
+/*
+ * If a group commit is being assembled, sleep until its flush is due, for at most RECORD_WAIT_US.
+ * All members then start writing the whole group at the same time.
+ */
 static void
 wait_for_group_commit(void)
 {
@@ -187,8 +209,12 @@ wait_for_group_commit(void)
 }
 
 /*
- * Is there a commit record that has not left?  Anything less would only keep the disks of the
- * followers busy when it comes.  The backend that woke us may not have got there yet.
+ * Return true if a backend has announced a commit since the last early send, and WAL has been
+ * inserted after the announced position.  The backend wakes us before it inserts the record, so we
+ * poll for up to RECORD_WAIT_US.
+ *
+ * Sending WAL without a commit record would only keep the standby's disk busy when the commit
+ * arrives.
  */
 static bool
 wait_for_announced_commit(void)
@@ -223,8 +249,9 @@ wait_for_announced_commit(void)
 }
 
 /*
- * A walsender that had to wait for a processor sees a flush end late, or begins late: single
- * figures say little.  So nearly all of the last ones have to agree before anything changes.
+ * Record the duration of one flush in microseconds, and decide whether early sending pays.  A
+ * single sample is unreliable, because the walsender may have waited for a CPU at its start or end.
+ * The decision therefore changes only if nearly all recent samples agree.
  */
 static void
 record_flush_duration(int64 duration)
@@ -252,7 +279,10 @@ record_flush_duration(int64 duration)
 		elog(DEBUG1, "a flush of WAL is too fast to send it before");
 }
 
-/* From a message of ours to the flush that covers it: each flush wakes us, so we hear of it. */
+/*
+ * If the WAL being timed has now been flushed locally, record how long that took since we sent it.
+ * Every flush wakes the walsenders, so we notice it promptly.
+ */
 static void
 finish_flush_timing(void)
 {
@@ -266,7 +296,7 @@ finish_flush_timing(void)
 	record_flush_duration((int64) INSTR_TIME_GET_MICROSEC(duration));
 }
 
-/* ---- in the walsender: the stream --------------------------------------------------------- */
+/* ---- walsender side: sending ---- */
 
 static void
 write_uint64_be(char *at, uint64 value)
@@ -275,7 +305,10 @@ write_uint64_be(char *at, uint64 value)
 	memcpy(at, &value, sizeof(value));
 }
 
-/* The assumptions of walbuffers.c do not hold on this server. */
+/*
+ * Disable early sending until the server restarts, because the WAL buffers do not have the layout
+ * that walbuffers.c assumes.
+ */
 static void
 disable_early_send(XLogRecPtr at)
 {
@@ -286,7 +319,11 @@ disable_early_send(XLogRecPtr at)
 						   LSN_FORMAT_ARGS(at))));
 }
 
-/* U1.  The WAL from sent_upto to the result, behind the header of a message; sent_upto = none. */
+/*
+ * Copy the complete records after sent_upto from the WAL buffers, and verify their CRCs (rule U1).
+ * Returns their end LSN, and sets *message to a buffer that has HEADER_SIZE bytes for the message
+ * header, followed by the WAL.  Returns sent_upto if there is nothing to send.
+ */
 static XLogRecPtr
 read_unflushed_wal(char **message)
 {
@@ -323,6 +360,7 @@ read_unflushed_wal(char **message)
 	return sent_upto;
 }
 
+/* Send the WAL that has been inserted after sent_upto as one XLogData message. */
 static void
 send_unflushed_wal(void)
 {
@@ -344,6 +382,7 @@ send_unflushed_wal(void)
 	}
 }
 
+/* Send unflushed WAL if that is currently allowed and a backend has announced a commit. */
 static void
 try_send_early(void)
 {
@@ -366,6 +405,10 @@ try_send_early(void)
 	pgq_wal_end_early_send(sent_upto);
 }
 
+/*
+ * Wrapper for pq_flush_if_writable(), which the walsender calls in each iteration of its main loop.
+ * We use it to apply a changed sync rule and to send unflushed WAL.
+ */
 static int
 early_flush_if_writable(void)
 {
@@ -374,10 +417,11 @@ early_flush_if_writable(void)
 	return real_methods->flush_if_writable();
 }
 
+/* Wrapper for pq_putmessage() that detects the start of streaming. */
 static int
 early_putmessage(char type, const char *data, size_t size)
 {
-	if (type == 'W')			/* START_REPLICATION has been granted */
+	if (type == 'W')			/* CopyBothResponse: START_REPLICATION was accepted */
 	{
 		sent_upto = InvalidXLogRecPtr;
 		streaming = true;
@@ -385,7 +429,10 @@ early_putmessage(char type, const char *data, size_t size)
 	return real_methods->putmessage(type, data, size);
 }
 
-/* What the loop sends: WAL that is flushed, of which some may have left before. */
+/*
+ * Wrapper for pq_putmessage_noblock(), through which the walsender sends flushed WAL.  Drops or
+ * trims an XLogData message whose WAL we have already sent early.
+ */
 static void
 early_putmessage_noblock(char type, const char *data, size_t size)
 {
@@ -420,6 +467,7 @@ early_putmessage_noblock(char type, const char *data, size_t size)
 	sent_upto = end;
 }
 
+/* Unregister our latch, and end an early send that was interrupted. */
 static void
 on_walsender_exit(int code, Datum arg)
 {
@@ -431,6 +479,10 @@ on_walsender_exit(int code, Datum arg)
 	sending_unflushed = false;
 }
 
+/*
+ * Wrap PqCommMethods so that this walsender can send unflushed WAL.  Called once the connection has
+ * authenticated as the given member, before it processes any command.
+ */
 void
 pgq_early_send_install_hooks(QuorumNodeId id)
 {

@@ -1,20 +1,20 @@
 /*
  * external_slots.c
- *	  Keeps the slots of others, such as those of backup tools, on every member.
+ *	  Mirror the physical replication slots of external tools on every member.
  *
- * A physical slot lives on one server.  Who streams with it from the leader finds none on the
- * next leader, maybe after the WAL that comes next has gone; and on the old one it keeps WAL for
- * ever.  So each follower has every slot that quorum.keep_slots names and its leader has, and
- * moves it to where it is on the leader.
+ * A physical slot exists on one server only.  After a failover, a tool such as pg_receivewal finds
+ * no slot on the new leader, which may already have removed the WAL that the tool needs.  Meanwhile
+ * the slot on the old leader retains WAL forever (hazard H231).  Each standby therefore keeps a
+ * copy of every slot that is listed in quorum.keep_slots and exists on the leader, and advances it
+ * to the leader's restart_lsn.
  *
- * The leader's slots are the ones that count: nothing is made there, and what is dropped there
- * is dropped on the followers that saw it.  A slot that somebody uses here is left alone.
+ * The leader's slots are authoritative.  We never create a slot there, and a slot dropped there is
+ * dropped on the standbys that had seen it.  A local slot that is in use is left alone.
  *
- * A process of its own asks the leader, over a replication connection that lasts for a moment:
- * the worker waits for nobody, and a leader of any version answers.  An error ends it; the worker
- * sends another one.
- *
- * Rules: H231.
+ * The work is done by a separate background worker, because the quorum worker must not block.  It
+ * polls the leader with READ_REPLICATION_SLOT over a short-lived replication connection, which
+ * works with a leader of any release.  An error terminates it, and the quorum worker starts a new
+ * one.
  */
 #include "postgres.h"
 
@@ -41,28 +41,31 @@
 #include "wal/wal_space.h"
 
 #define SYNC_INTERVAL_MS		5000
-#define LEADER_TIMEOUT_MS			10000	/* for a connection, and for an answer */
+#define LEADER_TIMEOUT_MS			10000	/* timeout for connecting, and for each command */
 #define START_INTERVAL_US	(5 * UINT64CONST(1000000))
 #define LOG_INTERVAL_US		(300 * UINT64CONST(1000000))
 
-/* A slot as its leader has it. */
+/* State of a slot on the leader. */
 typedef struct LeaderSlot
 {
 	bool		exists;
 	bool		physical;
-	XLogRecPtr	restart_lsn;	/* invalid: it keeps no WAL */
+	XLogRecPtr	restart_lsn;
 } LeaderSlot;
 
-/* The slot of that name on this server. */
+/* State of the slot with the same name on this server. */
 typedef struct LocalSlot
 {
 	bool		exists;
-	bool		in_use;			/* by a stream from here, or it is a logical one */
-	bool		invalidated;			/* or keeps no WAL, which 15 does not tell apart */
-	XLogRecPtr	restart_lsn;	/* invalid: it keeps no WAL */
+	bool		in_use;			/* active, or a logical slot; we must not touch it */
+	bool		invalidated;	/* or reserves no WAL: PostgreSQL 15 cannot tell the difference */
+	XLogRecPtr	restart_lsn;
 } LocalSlot;
 
-/* Names that the leader of this term has had: one that is gone was dropped there. */
+/*
+ * Names of the slots seen on the current term's leader.  If one of them is missing later, it was
+ * dropped there.
+ */
 static List *leader_slot_names;
 static QuorumTerm leader_slot_names_term;
 
@@ -76,8 +79,12 @@ static bool remember_leader_slot(const char *name, bool exists);
 static LocalSlot read_local_slot(const char *name);
 static void set_slot_restart_lsn(const char *name, XLogRecPtr lsn);
 
-/* ---- in the worker ---------------------------------------------------------------------- */
+/* ---- in the quorum worker ---- */
 
+/*
+ * Start the slot mirroring worker if it is not running, quorum.keep_slots is set, and this standby
+ * has a leader.  Called periodically by the quorum worker.
+ */
 void
 pgq_external_slots_tick(const QuorumView *view)
 {
@@ -97,8 +104,12 @@ pgq_external_slots_tick(const QuorumView *view)
 		log_sync_failure("max_worker_processes leaves no room for another process");
 }
 
-/* ---- the process ------------------------------------------------------------------------ */
+/* ---- in the slot mirroring worker ---- */
 
+/*
+ * Entry point of the background worker that mirrors the slots in quorum.keep_slots.  Runs until
+ * shutdown or promotion, or until the setting is cleared.
+ */
 void
 pgq_kept_slots_main(Datum arg)
 {
@@ -120,6 +131,7 @@ pgq_kept_slots_main(Datum arg)
 	proc_exit(0);
 }
 
+/* Process a pending configuration reload, and return true if this worker is no longer needed. */
 static bool
 should_exit(void)
 {
@@ -131,6 +143,7 @@ should_exit(void)
 	return ShutdownRequestPending || pgq_keep_slots[0] == '\0' || !RecoveryInProgress();
 }
 
+/* Connect to the leader, and update the local copy of each slot in quorum.keep_slots. */
 static void
 sync_slots_from_leader(void)
 {
@@ -140,7 +153,7 @@ sync_slots_from_leader(void)
 	PGconn	   *conn;
 
 	if (conninfo == NULL)
-		return;					/* nobody leads */
+		return;					/* there is no leader */
 	conn = connect_to_leader(conninfo, until);
 	for (char *name = strtok(names, PGQ_SLOT_SEPARATORS); conn != NULL && name != NULL;
 		 name = strtok(NULL, PGQ_SLOT_SEPARATORS))
@@ -154,7 +167,7 @@ sync_slots_from_leader(void)
 	PQfinish(conn);
 }
 
-/* ---- what the leader says ---------------------------------------------------------------- */
+/* ---- querying the leader ---- */
 
 static PGconn *
 connect_to_leader(const char *conninfo, uint64 until)
@@ -169,7 +182,11 @@ connect_to_leader(const char *conninfo, uint64 until)
 	return NULL;
 }
 
-/* False when there is no answer.  A logical slot is none that could be kept. */
+/*
+ * Read the state of the named slot from the leader.  Returns false if the leader does not respond.
+ * If the command fails, as it does for a logical slot, the slot is reported as existing but not
+ * physical, and is not mirrored.
+ */
 static bool
 read_leader_slot(PGconn *conn, const char *name, LeaderSlot *slot)
 {
@@ -197,6 +214,7 @@ read_leader_slot(PGconn *conn, const char *name, LeaderSlot *slot)
 	return true;
 }
 
+/* Log why the slots could not be mirrored, at most once per LOG_INTERVAL_US. */
 static void
 log_sync_failure(const char *reason)
 {
@@ -210,8 +228,9 @@ log_sync_failure(const char *reason)
 					pchomp(reason))));
 }
 
-/* ---- the slots here ----------------------------------------------------------------------- */
+/* ---- maintaining the local slots ---- */
 
+/* Create, drop or advance the local slot so that it matches the leader's slot. */
 static void
 sync_local_slot(const char *name, const LeaderSlot *remote)
 {
@@ -227,7 +246,7 @@ sync_local_slot(const char *name, const LeaderSlot *remote)
 		return;
 	pgq_wal_space_get(&space);
 	if (local.invalidated && space.free_bytes < space.low_threshold)
-		return;					/* O2: it was let go */
+		return;					/* invalidated to free disk space; leave it so (rule O2) */
 	if (local.exists && ((!remote->exists && existed_before) || (reserves_wal && local.invalidated) ||
 						(remote->exists && !reserves_wal && !XLogRecPtrIsInvalid(local.restart_lsn))))
 	{
@@ -245,7 +264,10 @@ sync_local_slot(const char *name, const LeaderSlot *remote)
 	if (!reserves_wal)
 		return;
 
-	/* newer WAL is kept anyway, and whoever has more than the next leader needs it, too */
+	/*
+	 * Do not advance past the local redo pointer.  Newer WAL is retained anyway, and a client that
+	 * is ahead of the next leader will need it again.
+	 */
 	wanted = Min(remote->restart_lsn, GetRedoRecPtr());
 	XLByteToSeg(local.restart_lsn, current_segno, wal_segment_size);
 	XLByteToSeg(wanted, wanted_segno, wal_segment_size);
@@ -253,7 +275,10 @@ sync_local_slot(const char *name, const LeaderSlot *remote)
 		set_slot_restart_lsn(name, wanted);
 }
 
-/* Has the leader of this term had it before?  Notes that it has now. */
+/*
+ * Return true if this slot has been seen on the current term's leader before.  If it exists there
+ * now, remember that for later calls.
+ */
 static bool
 remember_leader_slot(const char *name, bool exists)
 {
@@ -303,8 +328,9 @@ read_local_slot(const char *name)
 }
 
 /*
- * From there on, or from the oldest WAL that is here.  The checkpointer may remove some while the
- * slot does not say yet what it needs, so that is looked at afterwards, as slot.c does it.
+ * Set the slot's restart_lsn to lsn, or to the start of the oldest segment in pg_wal if that is
+ * later.  The checkpointer may remove WAL before the new value takes effect, so we check afterwards
+ * and retry, as ReplicationSlotReserveWal() does.
  */
 static void
 set_slot_restart_lsn(const char *name, XLogRecPtr lsn)
@@ -332,6 +358,10 @@ set_slot_restart_lsn(const char *name, XLogRecPtr lsn)
 	ReplicationSlotRelease();
 }
 
+/*
+ * Return the number of the oldest WAL segment that is in pg_wal and that no checkpoint has started
+ * to remove.
+ */
 XLogSegNo
 pgq_oldest_available_segment(void)
 {

@@ -1,13 +1,19 @@
 /*
  * follow.c
- *	  Decides whose stream this node's walreceiver may follow.
+ *	  Choose the server that the walreceiver streams from, and stop it when the leader changes.
  *
- * Not the connection itself (stream.c, follow_conninfo.c), nor who leads (the core), nor
- * who passes its WAL on (upstream.c): here what the worker publishes meets what the
- * disk of this node allows.
+ * A standby streams only from the leader that it has accepted, or from a member that cascades that
+ * leader's WAL, regardless of primary_conninfo (rule S3).  This file combines the leader that the
+ * quorum worker publishes with what the local WAL allows: a diverged standby, or one that needs WAL
+ * the leader has removed, must not connect.  It also handles the case in which a newer timeline's
+ * empty segment hides acknowledged WAL (hazard V4).
  *
- * Rules: S3 (only the accepted leader, whatever the configuration says), V4 (a newer
- * timeline's empty segment must not hide acknowledged WAL).
+ * Most functions run in the walreceiver, or in the WAL receiver process of a delayed standby.  They
+ * communicate with the quorum worker through the stream report (PgqStreamReport) in shared memory,
+ * under the spinlock stream_mutex.
+ *
+ * The connection itself is handled in stream.c and follow_conninfo.c, and upstream.c selects the
+ * member to cascade from.
  */
 #include "postgres.h"
 
@@ -29,16 +35,26 @@
 
 #define MISSING_WAL_RETRY_US	(10 * UINT64CONST(1000000))
 
-/* Who restarts refuses for a moment. */
+/*
+ * Connection failures are logged only after this long, because a restarting server fails them
+ * briefly.
+ */
 #define FAILURE_LOG_DELAY_US		UINT64CONST(1000000)
 
-/* Looks, a second apart at most, that find no worker before the server starts anew. */
+/*
+ * Restart the server after this many consecutive checks, at most a second apart, found no quorum
+ * worker.
+ */
 #define WORKER_MISSING_MAX	3
 
 static void log_connect_failure_once(const char *reason, uint64 *failing_since);
 static void on_hidden_wal_error(const char *message);
 static void on_stream_error(const char *message);
 
+/*
+ * Register handlers for two error messages of recovery and the walreceiver.  Called from _PG_init()
+ * in the postmaster.
+ */
 void
 pgq_follow_init(void)
 {
@@ -46,6 +62,11 @@ pgq_follow_init(void)
 	pgq_log_watch_register(PGQ_LOG_EVENT_STREAM_ENDED, on_stream_error);
 }
 
+/*
+ * Stop a stream that belongs to an older term or another upstream, and wake a walreceiver that is
+ * waiting for a leader.  Called by the quorum worker after the fence term or the accepted leader
+ * has changed.
+ */
 void
 pgq_follow_notify_walreceiver(void)
 {
@@ -65,7 +86,10 @@ pgq_follow_notify_walreceiver(void)
 	SpinLockAcquire(&pgq_shared->stream_mutex);
 	latch = report->latch;
 
-	/* a leader that is merely silent may go on sending until somebody else is accepted */
+	/*
+	 * A leader that merely misses heartbeats may keep streaming until there is a newer term or
+	 * another upstream.
+	 */
 	if (report->pid != 0 && report->term != 0 &&
 		(fence > report->term || term > report->term ||
 		 (upstream != QUORUM_NO_NODE && upstream != report->source)))
@@ -77,8 +101,8 @@ pgq_follow_notify_walreceiver(void)
 	SpinLockRelease(&pgq_shared->stream_mutex);
 
 	/*
-	 * Recovery, and so a promotion, waits for the end of the walreceiver.  One that somebody has
-	 * stopped, with a debugger or by SIGSTOP, would never end (H86).
+	 * Recovery, and thus a promotion, waits for the walreceiver to exit.  Send SIGCONT in case it
+	 * was stopped by a debugger or SIGSTOP (hazard H86).
 	 */
 	if (receiver_pid != 0)
 		(void) kill(receiver_pid, SIGCONT);
@@ -87,16 +111,19 @@ pgq_follow_notify_walreceiver(void)
 	else if (latch != NULL)
 		SetLatch(latch);
 
-	/* the startup process may be sleeping through wal_retrieve_retry_interval */
+	/* The startup process may be sleeping for wal_retrieve_retry_interval. */
 	if (RecoveryInProgress())
 		WakeupRecovery();
 }
 
 /*
- * After a crash of all its children the postmaster starts background workers again when
- * hot standby opens.  A standby that needs WAL to become consistent would wait for that
- * for ever: nobody but the worker knows where the WAL is (V12).  While not even the first
- * record could be read, the postmaster starts none when asked, either: then it starts anew.
+ * Ask the postmaster to start the quorum worker if it is not running.  Called by the walreceiver
+ * while it waits for a leader.
+ *
+ * After a crash restart, the postmaster starts background workers again only when hot standby
+ * begins.  A standby that needs more WAL to become consistent would wait forever, because only the
+ * quorum worker knows where to get it (hazard V12).  Until recovery has read its first record, the
+ * postmaster ignores our request too; in that case we restart the server in place.
  */
 void
 pgq_follow_ensure_worker_running(void)
@@ -105,7 +132,7 @@ pgq_follow_ensure_worker_running(void)
 	static uint32 starts = 0;
 	bool		running;
 
-	/* A worker that came and went between two looks was started, too. */
+	/* A worker that started and exited between two checks also counts as running. */
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
 	running = pgq_shared->worker_pid != 0 || pgq_shared->worker_starts != starts;
 	starts = pgq_shared->worker_starts;
@@ -117,7 +144,10 @@ pgq_follow_ensure_worker_running(void)
 		SendPostmasterSignal(PMSIGNAL_BACKGROUND_WORKER_CHANGE);
 }
 
-/* The leader, or the member that passes its WAL on; false when there is none. */
+/*
+ * Copy the current view, and look up the member to stream from: the leader, or the member that
+ * cascades its WAL to this site.  Returns false if there is no leader to follow.
+ */
 static bool
 find_upstream(QuorumView *view, QuorumMember *upstream)
 {
@@ -136,11 +166,17 @@ find_upstream(QuorumView *view, QuorumMember *upstream)
 	return true;
 }
 
-/* Point this process at its upstream, if there is one and our log fits the log of the leader. */
+/*
+ * Choose the member to stream from, and record it with the leader's term in the stream report.
+ * Called by the WAL receiver before it connects.
+ *
+ * Returns false if there is no leader, if this member is the leader, if the local WAL has diverged
+ * from this term's leader, or if that leader recently lacked the WAL we need.
+ */
 bool
 pgq_follow_choose_upstream(QuorumMember *upstream, QuorumTerm *term)
 {
-	static QuorumView view;		/* too large for the stack's taste */
+	static QuorumView view;		/* static, because it is too large for the stack */
 	PgqStreamReport *report = &pgq_shared->stream;
 	QuorumMember rechecked;
 	bool		chosen = true;
@@ -167,7 +203,10 @@ pgq_follow_choose_upstream(QuorumMember *upstream, QuorumTerm *term)
 
 	*term = view.term;
 
-	/* one that was published before our choice was visible did not find us: look again */
+	/*
+	 * If the quorum worker published another upstream before our choice was visible, it could not
+	 * tell us to stop.  So check again.
+	 */
 	if (find_upstream(&view, &rechecked) && rechecked.id == upstream->id && view.term == *term)
 		return true;
 
@@ -178,6 +217,10 @@ pgq_follow_choose_upstream(QuorumMember *upstream, QuorumTerm *term)
 	return false;
 }
 
+/*
+ * Register the calling process as the WAL receiver, without a stream yet.  Pass 0 and NULL to
+ * unregister at exit.  The highest acknowledged WAL position stays in the stream report.
+ */
 void
 pgq_follow_register_receiver(pid_t pid, Latch *latch)
 {
@@ -197,8 +240,12 @@ pgq_follow_register_receiver(pid_t pid, Latch *latch)
 }
 
 /*
- * The fence and the claim are one step: a voter that raises the fence, and reads the report then,
- * either finds the claim, or nothing is written.
+ * Record that WAL up to "claim" is about to be written from a stream of the given term, so that it
+ * counts toward this member's position in elections.  A claim with timeline 0 is not recorded.
+ * Returns false if this member has promised a newer term; the WAL must then not be written.
+ *
+ * The fence term is checked and the claim is stored under one spinlock.  A voter raises the fence
+ * term before it reads the position, so either it sees the claim or the WAL is not written.
  */
 bool
 pgq_follow_claim_wal_position(QuorumWalPos claim, QuorumTerm term)
@@ -215,6 +262,9 @@ pgq_follow_claim_wal_position(QuorumWalPos claim, QuorumTerm term)
 	return !fenced;
 }
 
+/*
+ * Return the reason why the stream of the given term must stop, or NULL if it may continue.
+ */
 const char *
 pgq_follow_stop_reason(QuorumTerm term)
 {
@@ -229,7 +279,13 @@ pgq_follow_stop_reason(QuorumTerm term)
 	return leave ? "this node streams from another one now" : NULL;
 }
 
-/* err: what libpq says, which names an address and then the cause. */
+/*
+ * Record a failed connection attempt in the stream report.  If the upstream is not the leader,
+ * avoid it for a while.
+ *
+ * err is libpq's message; we keep the first line of the cause that follows the address.
+ * *failing_since must initially be 0, and ensures that a series of failures is logged only once.
+ */
 void
 pgq_follow_report_connect_failure(const QuorumMember *upstream, const char *err, uint64 *failing_since)
 {
@@ -250,8 +306,9 @@ pgq_follow_report_connect_failure(const QuorumMember *upstream, const char *err,
 }
 
 /*
- * The walreceiver itself says it when it gives up, after a minute in which the gate of the leader
- * may wait.
+ * Log the reason once, when connection attempts have been failing for FAILURE_LOG_DELAY_US.  The
+ * walreceiver itself reports the error only when it gives up after a minute, and the leader's
+ * commit gate may be waiting for this standby all that time.
  */
 static void
 log_connect_failure_once(const char *reason, uint64 *failing_since)
@@ -271,6 +328,10 @@ log_connect_failure_once(const char *reason, uint64 *failing_since)
 			 errhint("If the members need one, write its keyword into quorum.conninfo.") : 0));
 }
 
+/*
+ * Return true if this member ID is the leader's.  Also returns true if there is no leader, because
+ * no member cascades WAL then.
+ */
 bool
 pgq_follow_is_leader(QuorumNodeId id)
 {
@@ -282,7 +343,11 @@ pgq_follow_is_leader(QuorumNodeId id)
 	return id == leader || leader == QUORUM_NO_NODE;
 }
 
-/* It holds no longer than the misfit does. */
+/*
+ * Record in the stream report why no rewind or clone is started, although this standby cannot
+ * follow the leader of the given term.  Does nothing if that condition has ended.  Called by the
+ * quorum worker.
+ */
 void
 pgq_follow_report_rejoin_blocked(QuorumTerm term, const char *reason)
 {
@@ -294,6 +359,11 @@ pgq_follow_report_rejoin_blocked(QuorumTerm term, const char *reason)
 	SpinLockRelease(&pgq_shared->stream_mutex);
 }
 
+/*
+ * Copy the leader named in the view into *leader.  Returns false if there is no leader to follow:
+ * none is known, it is this member, the view is closed or older than the fence term, or the leader
+ * has no PostgreSQL port.
+ */
 bool
 pgq_follow_find_leader(const QuorumView *view, QuorumMember *leader)
 {
@@ -311,11 +381,14 @@ pgq_follow_find_leader(const QuorumView *view, QuorumMember *leader)
 }
 
 /*
- * Recovery reads a segment from the newest timeline that has it.  A crash right after
- * the stream changed timeline leaves that file empty or short, while the same segment
- * of the older timeline holds WAL that this node acknowledged; recovery then dies of
- * it at every boot.  No record of the newer timeline was replayed, so nothing is lost
- * by reading the older file instead (V4, V12).
+ * Handle the startup process's error "according to history file, WAL location ...", by restarting
+ * without the files of the newer timeline.
+ *
+ * Recovery reads a segment from the newest timeline that has it.  A crash right after a timeline
+ * switch can leave that file empty or short, while the older timeline's file holds WAL that this
+ * member has acknowledged.  Recovery would then fail at every start.  No record of the newer
+ * timeline has been replayed, so nothing is lost by reading the older file instead (hazards V4,
+ * V12).
  */
 static void
 on_hidden_wal_error(const char *message)
@@ -327,6 +400,9 @@ on_hidden_wal_error(const char *message)
 		pgq_request_restart_discard_timelines(tli, "a newer timeline without records hides a part of the WAL");
 }
 
+/*
+ * Handle a walreceiver error: check whether the upstream server has removed the WAL that we need.
+ */
 static void
 on_stream_error(const char *message)
 {
@@ -335,9 +411,11 @@ on_stream_error(const char *message)
 }
 
 /*
- * "requested WAL segment 000000010000000000000003 has already been removed", in whatever
- * language the leader says it; its other complaints name a file by its path.  A wrong guess
- * does no harm: the boot looks before it clones (rejoin.c).
+ * Return true if the message looks like "requested WAL segment 000000010000000000000003 has already
+ * been removed".
+ *
+ * The message may be translated, so we only look for a bare segment name; other walsender errors
+ * give a file's path.  A false match is harmless, because rejoin.c checks again before it clones.
  */
 bool
 pgq_follow_is_missing_wal_error(const char *message)
@@ -355,21 +433,25 @@ pgq_follow_is_missing_wal_error(const char *message)
 }
 
 /*
- * H57: the leader has removed what comes next.  Where a clone is possible this node counts
- * as one that cannot follow; where it is not, it keeps its vote, and asks now and then.
+ * Handle the case that the upstream server has removed the WAL that this standby needs next (hazard
+ * H57).  Called in the WAL receiver.
+ *
+ * We first fall back to another upstream, then to the archive.  After that, if a clone is possible,
+ * the standby reports itself as diverged so that it is cloned.  Otherwise it keeps its vote and
+ * retries every MISSING_WAL_RETRY_US.
  */
 void
 pgq_follow_report_missing_wal(void)
 {
 	PgqStreamReport *report = &pgq_shared->stream;
 	char		clone_obstacle[QUORUM_REASON_SIZE] = "";
-	QuorumNodeId source = report->source;	/* of this process */
+	QuorumNodeId source = report->source;	/* no lock needed: only this process sets it */
 	bool		can_clone = pgq_auto_rewind && pgq_clone_possible(clone_obstacle);
 
 	if (!pgq_follow_is_leader(source))
 	{
 		pgq_upstream_mark_failed(source, "it has removed the WAL that comes next");
-		return;					/* H280: the leader may have it */
+		return;					/* the leader may still have the WAL (hazard H280) */
 	}
 	if (pgq_stream_archive_request_fallback())
 		return;

@@ -1,11 +1,13 @@
 /*
  * follow_conninfo.c
- *	  How this node reaches the leader that it follows: connection strings.
+ *	  Build libpq connection strings for the leader and other members.
  *
- * What is fixed for each connection of this library is in conninfo.c.  The process that asks for
- * a string here connects with it, so libpq's environment variables are hidden from it first.
+ * Host and port come from the member set, not from primary_conninfo (rule S3).  The options common
+ * to all of this extension's connections are added by conninfo.c.  The calling process is the one
+ * that will connect, so these functions also hide libpq's environment variables from it.
  *
- * Rules: S3 (the accepted leader, whatever the configuration says), K1, H81.
+ * Related: the proof that identifies a member's stream (rule K1), and avoiding DNS lookups (hazard
+ * H81).
  */
 #include "postgres.h"
 
@@ -19,9 +21,9 @@
 #include "proof.h"
 
 /*
- * The address that the quorum port of that member is reached at is known: asking for it again
- * would make a failover wait for a resolver (H81).  The name is still what certificates and
- * password files are for; libpq wants it once for each address.
+ * Append the options host and hostaddr.  We reuse the addresses that the quorum worker has resolved
+ * for this member, so that a failover never waits for DNS (hazard H81).  The host name is still
+ * needed for certificates and password files, and libpq requires one entry of it for each address.
  */
 static void
 append_host(PgqConninfo *builder, const QuorumMember *leader)
@@ -49,6 +51,7 @@ append_host(PgqConninfo *builder, const QuorumMember *leader)
 	pfree(names.data);
 }
 
+/* Allocate a connection string builder with the member's address and the application name. */
 static PgqConninfo *
 start_member_conninfo(const QuorumMember *leader, const char *appname)
 {
@@ -65,7 +68,10 @@ start_member_conninfo(const QuorumMember *leader, const char *appname)
 	return builder;
 }
 
-/* NULL and why, when it cannot be used. */
+/*
+ * Complete the connection string with the given server options, and free the builder.  Returns a
+ * palloc'd string, or NULL with *error set if quorum.conninfo is unusable.
+ */
 static char *
 finish_conninfo(PgqConninfo *builder, const char *settings, char **error)
 {
@@ -77,7 +83,11 @@ finish_conninfo(PgqConninfo *builder, const char *settings, char **error)
 	return conninfo;
 }
 
-/* K1: whose stream it is, is shown once more for each connection. */
+/*
+ * Return a palloc'd connection string for streaming WAL from the given member.  It contains a proof
+ * of this member's identity that is valid for one connection only (rule K1).  On failure, returns
+ * NULL and sets *error to a palloc'd reason.
+ */
 char *
 pgq_follow_stream_conninfo(const QuorumMember *leader, char **error)
 {
@@ -94,13 +104,23 @@ pgq_follow_stream_conninfo(const QuorumMember *leader, char **error)
 	return finish_conninfo(start_member_conninfo(leader, name), proof, error);
 }
 
+/*
+ * Return a palloc'd connection string for copying WAL from any member with data.  The connection
+ * carries no member identity, so it never counts for commits.  On failure, returns NULL and sets
+ * *error.
+ */
 char *
 pgq_follow_fetch_conninfo(const QuorumMember *member, char **error)
 {
 	return finish_conninfo(start_member_conninfo(member, "pg_quorum archive"), "", error);
 }
 
-/* Not a stream: what it says of the leader's slots is checked by PostgreSQL against our log. */
+/*
+ * Return a palloc'd connection string for a database on the leader, or NULL if there is no leader
+ * or quorum.conninfo is unusable.  Used for slot synchronization (PostgreSQL 17 and later).  No
+ * proof of identity is needed, because PostgreSQL checks the slot data that it receives against the
+ * local WAL.
+ */
 char *
 pgq_follow_leader_db_conninfo(const char *appname)
 {
@@ -119,8 +139,12 @@ pgq_follow_leader_db_conninfo(const char *appname)
 }
 
 /*
- * It ends by itself when this node is lost without a word: what it has on trial there would stay.
- * A standby answers nobody who is serializable (H257).
+ * Return a palloc'd connection string for an ordinary session in a database of the given member.
+ * On failure, returns NULL and sets *error.
+ *
+ * idle_session_timeout ends the session if this server disappears silently; otherwise a canary
+ * change under test on that member would stay in effect.  READ COMMITTED is forced because a
+ * standby rejects serializable transactions (hazard H257).
  */
 char *
 pgq_follow_session_conninfo(const QuorumMember *member, const char *database, const char *appname,
@@ -133,7 +157,10 @@ pgq_follow_session_conninfo(const QuorumMember *member, const char *database, co
 			   error);
 }
 
-/* For a question of the replication protocol, which takes no database. */
+/*
+ * Return a palloc'd connection string for running replication commands on the leader, or NULL if
+ * there is no leader or quorum.conninfo is unusable.
+ */
 char *
 pgq_follow_leader_repl_conninfo(const char *appname)
 {

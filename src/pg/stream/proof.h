@@ -1,6 +1,10 @@
 /*
  * proof.h
- *	  A stream counts for a member only when it proved to be that member's.
+ *	  Authenticate a replication connection as belonging to a specific member.
+ *
+ * PostgreSQL authenticates roles, not members.  A member therefore adds a proof to its connection
+ * options: a single-use MAC under the cluster secret.  Only a walsender that has verified such a
+ * proof counts toward the commit quorum (rules K1, K2, K3).
  */
 #ifndef PGQ_PROOF_H
 #define PGQ_PROOF_H
@@ -12,40 +16,62 @@
 
 struct Port;
 
-#define PGQ_PROOF_SIZE	160		/* of the option, with its end */
-#define PGQ_PROOF_TEXT_SIZE	120	/* of its value */
+#define PGQ_PROOF_SIZE	160		/* buffer size for the whole connection option, including the NUL */
+#define PGQ_PROOF_TEXT_SIZE	120	/* buffer size for the option's value alone */
 
-/* From _PG_init in the postmaster, before the prefix of the settings is reserved. */
+/*
+ * Define quorum.stream_proof and request shared memory.  Called from _PG_init() in the postmaster,
+ * before the GUC prefix is reserved.
+ */
 extern void pgq_proof_init(void);
 
-/* From a walsender that begins: ends it when it uses the name of a member and does not prove it. */
+/*
+ * Verify the proof of a new walsender connection.  Raises FATAL if the proof is invalid, or if the
+ * client uses a member's application_name without a proof.  Other clients are subject to the limit
+ * in walsender_reserve.c.
+ */
 extern void pgq_proof_examine(const struct Port *port);
 
-/* From the worker: this incarnation of a member has shown the secret on the quorum port. */
+/*
+ * Record the boot nonce with which a member has authenticated on the quorum port.  Proofs are bound
+ * to that nonce.  Called by the quorum worker.
+ */
 extern void pgq_proof_note_incarnation(QuorumNodeId id, uint64 boot_nonce);
 
-/* From the worker: those it uses on the quorum port. */
+/*
+ * Store the cluster secrets that the quorum worker uses on the quorum port in shared memory, so
+ * that other processes can create and verify proofs.
+ */
 extern void pgq_proof_publish_secrets(const PgqSecrets *secrets);
 
-/* Those that the worker has read last. */
+/* Copy out the cluster secrets that the quorum worker has published most recently. */
 extern void pgq_proof_copy_secrets(PgqSecrets *secrets);
 
 /*
- * In the walreceiver: what to put into the connection's options, for this connection to
- * this leader only.  False: why says what is missing.
+ * Write the proof for one walreceiver connection to "leader" into "option" (PGQ_PROOF_SIZE bytes),
+ * in the form of a -c command-line option.  On failure, returns false and sets *why to the reason.
  */
 extern bool pgq_proof_make(QuorumNodeId leader, char *option, const char **why);
 
-/* The value alone (PGQ_PROOF_TEXT_SIZE); owner: for the next function. */
+/*
+ * Write just the value of a proof for one connection to "leader" into "text" (PGQ_PROOF_TEXT_SIZE
+ * bytes).  If "owner" is true, the proof is for a superuser session and is verified by
+ * pgq_proof_of_owner(); otherwise it is for a WAL stream.  On failure, returns false and sets *why
+ * to the reason.
+ */
 extern bool pgq_proof_write(QuorumNodeId leader, bool owner, char *text, const char **why);
 
 /*
- * In a session: has that member shown here that one of its superusers asks?  Once for each text.
- * NULL: yes; else why not.
+ * Verify a proof that the connecting client is a superuser on another member, and set *member to
+ * that member.  Each proof is accepted only once.  Returns NULL on success, otherwise a sentence
+ * for errdetail().
  */
 extern const char *pgq_proof_of_owner(const char *text, QuorumNodeId *member);
 
-/* Has the walsender with this pid proved to be that of the member?  hint: any place, kept. */
+/*
+ * Return true if the walsender with this PID has authenticated as the given member.  *hint caches
+ * the array index of the last match; initialize it to 0.
+ */
 extern bool pgq_proof_is_owner(QuorumNodeId id, pid_t pid, int *hint) pg_attribute_hot;
 
 #endif							/* PGQ_PROOF_H */

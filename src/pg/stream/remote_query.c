@@ -1,8 +1,10 @@
 /*
  * remote_query.c
- *	  A session in another member, for a question that a process of this server waits for.
+ *	  Interruptible libpq connection and query with a deadline.
  *
- * libpq alone would wait for a server that stands still, and could not be cancelled.
+ * Backends and background workers use these functions to query another member.  The blocking libpq
+ * calls would wait indefinitely for a server that hangs, and could not be canceled.  Deadlines are
+ * in the time base of pgq_now_mono().
  */
 #include "postgres.h"
 
@@ -15,7 +17,10 @@
 #include "net/clock.h"
 #include "remote_query.h"
 
-/* False when it is time, or a background worker has to end. */
+/*
+ * Wait until the connection's socket is ready for the given events, processing interrupts.  Returns
+ * false at the deadline, or if a background worker has been asked to shut down.
+ */
 static bool
 wait_for_socket(PGconn *conn, int events, uint64 deadline)
 {
@@ -34,6 +39,11 @@ wait_for_socket(PGconn *conn, int events, uint64 deadline)
 	return false;
 }
 
+/*
+ * Connect to another server, giving up at the deadline.  The caller must check PQstatus() for
+ * CONNECTION_OK, because the connection may have failed or timed out, and must call PQfinish() in
+ * any case.
+ */
 PGconn *
 pgq_remote_connect(const char *conninfo, uint64 deadline)
 {
@@ -57,13 +67,20 @@ pgq_remote_connect(const char *conninfo, uint64 deadline)
 	return conn;
 }
 
+/*
+ * Run a query and return its last result, which the caller must PQclear().  param is the value of
+ * the only parameter, or NULL if the query has none.  Returns NULL if the connection fails or there
+ * is no complete response by the deadline.
+ */
 PGresult *
 pgq_remote_query(PGconn *conn, const char *sql, const char *param, uint64 deadline)
 {
 	PGresult   *last = NULL;
 	PGresult   *result;
 
-	/* commands of a replication connection know no other protocol */
+	/*
+	 * Without a parameter, use the simple query protocol: replication connections support no other.
+	 */
 	if (param == NULL ? !PQsendQuery(conn, sql) :
 		!PQsendQueryParams(conn, sql, 1, NULL, &param, NULL, NULL, 0))
 		return NULL;

@@ -1,14 +1,14 @@
 /*
  * segment_fetch.c
- *	  Gets a whole segment that this server lacks from any member that has it.
+ *	  Fetch a missing WAL segment from another member.
  *
- * For the archive: a member that was copied a short while ago has no WAL from before its copy.
- * When it is elected while the archiver was behind, others still have what is missing (archive_progress.c
- * sees to that).  For a late member: the leader may have removed what others still have.
+ * There are two uses.  A recently cloned member has no WAL from before its clone.  If it is elected
+ * while archiving is behind, it fetches the unarchived segments from the other members, which
+ * retain them (see archive_progress.c; rule B1).  And a delayed standby may need WAL that the
+ * leader has removed but another member still has.
  *
- * It comes as a stream, which any member may send, and goes into pg_wal under its name.
- *
- * Rules: B1.
+ * The segment is streamed through libpqwalreceiver into a temporary file, which is then renamed
+ * into pg_wal.  The caller blocks during the transfer.
  */
 #include "postgres.h"
 
@@ -33,15 +33,20 @@
 #include "wal/walfiles.h"
 
 #define FETCHED_FILE	PGQ_WALFILES_TEMP ".fetched"
-#define RECEIVE_TIMEOUT_MS		10000	/* so long nothing comes */
+#define RECEIVE_TIMEOUT_MS		10000	/* give up if no data arrives for this long */
 
-/* A message with WAL: its kind, where it begins, two more numbers, the bytes. */
+/* Header of an XLogData message: 'w', start LSN, end of WAL, send time. */
 #define HEADER_SIZE		(1 + 3 * sizeof(uint64))
 
 static bool fetch_segment_from_member(const QuorumMember *member, const char *name);
 static bool stream_segment_to_file(const QuorumMember *member, TimeLineID tli, XLogRecPtr begin, int fd);
 static bool receive_segment(WalReceiverConn *conn, XLogRecPtr begin, int fd);
 
+/*
+ * Fetch the named WAL segment from the first reachable member that has it.  Returns true once the
+ * complete segment is durably stored in pg_wal.  Blocks for the duration of the transfer.
+ * "purpose" is used in the log message only.
+ */
 bool
 pgq_segment_fetch(const char *name, const char *purpose)
 {
@@ -65,7 +70,10 @@ pgq_segment_fetch(const char *name, const char *purpose)
 	return false;
 }
 
-/* What cannot be had is an ERROR in libpqwalreceiver; another member may have it. */
+/*
+ * Try to fetch the segment from one member.  libpqwalreceiver raises an ERROR if the segment is
+ * unavailable; we catch it and return false, so that the caller can try the next member.
+ */
 static bool
 fetch_segment_from_member(const QuorumMember *member, const char *name)
 {
@@ -108,10 +116,15 @@ fetch_segment_from_member(const QuorumMember *member, const char *name)
 	return fetched;
 }
 
+/*
+ * Connect to the member and stream the segment that starts at "begin" into fd.  Returns true if it
+ * was received completely.  May raise an error.
+ */
 static bool
 stream_segment_to_file(const QuorumMember *member, TimeLineID tli, XLogRecPtr begin, int fd)
 {
-	const bool	replication = true; /* names that PGQ_WALRCV_CONNECT_ARGS() expects */
+	const bool	replication = true;	/* PGQ_WALRCV_CONNECT_ARGS() refers to these variables by
+									 * name */
 	const bool	logical = false;
 	const bool	must_use_password = false;
 	const char *appname = "pg_quorum archive";
@@ -143,7 +156,10 @@ stream_segment_to_file(const QuorumMember *member, TimeLineID tli, XLogRecPtr be
 	return complete;
 }
 
-/* The stream goes on behind the segment: that is left alone. */
+/*
+ * Receive exactly one segment from the stream and write it to fd, ignoring any WAL after it.
+ * Returns false on timeout, on a write error, or if the stream ends early or has a gap.
+ */
 static bool
 receive_segment(WalReceiverConn *conn, XLogRecPtr begin, int fd)
 {

@@ -1,14 +1,15 @@
 /*
  * slots_disk_limit.c
- *	  Lets go of WAL that slots keep for others when the disk gets short of room.
+ *	  Invalidate replication slots when the WAL that they retain would fill the disk.
  *
- * A member that is away can always be cloned, and a full disk stops every server that has one.  So
- * no server keeps WAL for others to the end.  The slot that needs the oldest WAL is let go first:
- * without that the rest would make no room.  It is then as if max_slot_wal_keep_size was exceeded.
+ * A member that has lost its WAL can always be cloned, whereas a full disk stops the server.  So
+ * when free space falls below a threshold, we invalidate slots as if max_slot_wal_keep_size had
+ * been exceeded, and request a checkpoint to remove the WAL.  The slot with the oldest restart_lsn
+ * goes first, because invalidating any other would free nothing (rule O2).  The leader never
+ * invalidates the slot of a member that commits depend on (rule O3).
  *
- * Not here: where the marks are (wal/wal_space.c), what becomes of the member (rejoin).
- *
- * Rules: O2, O3.
+ * This code runs in the quorum worker, except for a short-lived background worker that removes
+ * segments on a standby.  The thresholds are defined in wal/wal_space.c.
  */
 #include "postgres.h"
 
@@ -34,19 +35,25 @@
 #include "walarchive/walarchive.h"
 
 #define MB					((int64) 1024 * 1024)
-#define MEMBER_DOWN_US				(20 * UINT64CONST(1000000)) /* less is a restart */
-#define CHECKPOINT_MIN_SEGMENTS	4	/* what a checkpoint of the leader must make room for */
-#define CHECKPOINT_INTERVAL_MIN_US		(10 * UINT64CONST(1000000)) /* from one of a leader to the next */
+#define MEMBER_DOWN_US				(20 * UINT64CONST(1000000))	/* a shorter silence may be just a
+																 * restart */
+#define CHECKPOINT_MIN_SEGMENTS	4	/* a checkpoint on the leader must free at least this many
+									 * segments */
+/* minimum time between routine checkpoint requests on the leader */
+#define CHECKPOINT_INTERVAL_MIN_US		(10 * UINT64CONST(1000000))
 #define CHECKPOINT_INTERVAL_MAX_US	(300 * UINT64CONST(1000000))
 
-/* Who needs the oldest WAL. */
+/* The slot that retains the oldest WAL. */
 typedef struct RetainingSlot
 {
 	char		name[NAMEDATALEN];
-	XLogRecPtr	restart_lsn;			/* invalid: nobody needs any */
+	XLogRecPtr	restart_lsn;	/* InvalidXLogRecPtr if no slot retains WAL */
 } RetainingSlot;
 
-/* Of this look: the first segment that the archiver of this server has still to send. */
+/*
+ * Oldest segment that the local archiver has yet to archive, as of the last check; PG_UINT64_MAX if
+ * none.
+ */
 static XLogSegNo first_unarchived_segno = PG_UINT64_MAX;
 
 static void
@@ -57,6 +64,7 @@ update_first_unarchived_segno(void)
 	first_unarchived_segno = archiving ? pgq_archive_first_ready_segment() : PG_UINT64_MAX;
 }
 
+/* Return the valid replication slot with the oldest restart_lsn. */
 static RetainingSlot
 find_oldest_slot(void)
 {
@@ -84,8 +92,8 @@ find_oldest_slot(void)
 }
 
 /*
- * Nobody needs what is older.  A leader keeps what the archive does not have yet (O6), a standby
- * what recovery would begin with.
+ * Return the oldest segment that is still needed, considering the slots, wal_keep_size and the
+ * local archiver (rule O6).  A standby also needs the WAL from its last restartpoint on.
  */
 static XLogSegNo
 first_needed_segment(const RetainingSlot *oldest)
@@ -107,7 +115,10 @@ first_needed_segment(const RetainingSlot *oldest)
 	return Min(first, first_unarchived_segno);
 }
 
-/* What goes as soon as there is a checkpoint. */
+/*
+ * Return the size of the WAL in pg_wal that is no longer needed, which the next checkpoint can
+ * remove.
+ */
 static int64
 reclaimable_wal_bytes(const RetainingSlot *oldest)
 {
@@ -117,7 +128,10 @@ reclaimable_wal_bytes(const RetainingSlot *oldest)
 	return first < needed ? (int64) (needed - first) * wal_segment_size : 0;
 }
 
-/* Without it the archiver still needs that WAL: its owner would lose it, and no room would come. */
+/*
+ * Return true if the archiver still needs the oldest segment that this slot retains.  Invalidating
+ * the slot would then break its consumer without freeing any space.
+ */
 static bool
 archiver_needs_slot_wal(const RetainingSlot *retaining)
 {
@@ -127,7 +141,10 @@ archiver_needs_slot_wal(const RetainingSlot *retaining)
 	return first_unarchived_segno <= segment;
 }
 
-/* O3: commits that wait for this member wait on, and then hardly any WAL is written. */
+/*
+ * Return true if commits cannot complete without this member.  Its slot is then never invalidated:
+ * while commits wait for it, hardly any WAL is written (rule O3).
+ */
 static bool
 commits_depend_on_member(const QuorumView *view, const QuorumMemberView *member)
 {
@@ -146,6 +163,10 @@ commits_depend_on_member(const QuorumView *view, const QuorumMemberView *member)
 	return counts && others < view->sync.need;
 }
 
+/*
+ * Return true if the member has been silent for longer than MEMBER_DOWN_US.  Always false for that
+ * long after the first call, because this worker may have only just started.
+ */
 static bool
 is_member_down(const QuorumMemberView *member)
 {
@@ -157,7 +178,11 @@ is_member_down(const QuorumMemberView *member)
 		pgq_now_mono() - begun > MEMBER_DOWN_US;
 }
 
-/* O2: with less room than this the holder is let go. */
+/*
+ * Return the amount of free disk space below which this slot is invalidated; 0 means never.
+ * Standbys act before the leader, and slots of members that are down go before other slots (rule
+ * O2).
+ */
 static int64
 invalidation_threshold(const QuorumView *view, const RetainingSlot *retaining, const PgqWalSpace *space)
 {
@@ -172,7 +197,10 @@ invalidation_threshold(const QuorumView *view, const RetainingSlot *retaining, c
 	return is_leader ? space->critical_threshold : space->very_low_threshold;
 }
 
-/* Who streams from it begins anew, and finds what is missing. */
+/*
+ * Invalidate the slot and terminate the walsender that uses it.  The client finds out that its WAL
+ * is gone when it reconnects.
+ */
 static void
 invalidate_slot(const RetainingSlot *retaining)
 {
@@ -221,8 +249,9 @@ log_slot_invalidation(const QuorumView *view, const RetainingSlot *retaining, co
 }
 
 /*
- * Would a checkpoint of the leader let that member remove WAL?  Not before it has replayed the last
- * one, nor when it receives nothing any more (O4); and a late one comes to it hours later.
+ * Return true if this standby is low on disk space and a new checkpoint on the leader would let it
+ * remove WAL.  A checkpoint does not help a standby that has not replayed the previous one, that
+ * has stopped receiving WAL (rule O4), or that is delayed by hours.
  */
 static bool
 standby_needs_checkpoint(const QuorumView *view, const QuorumMemberView *member)
@@ -231,7 +260,10 @@ standby_needs_checkpoint(const QuorumView *view, const QuorumMemberView *member)
 		member->stream_term == view->term && member->replay_lsn >= GetRedoRecPtr();
 }
 
-/* One whose disk stays nearly full all the same is asked for less and less often. */
+/*
+ * Return true if the leader should checkpoint now for a standby that is low on disk space.  The
+ * interval doubles as long as any standby stays low on space.
+ */
 static bool
 is_checkpoint_due_for_standbys(const QuorumView *view, bool wrote_enough)
 {
@@ -257,10 +289,13 @@ is_checkpoint_due_for_standbys(const QuorumView *view, bool wrote_enough)
 }
 
 /*
- * A leader writes whole pages into the WAL again after each checkpoint, so it makes the next one
- * soon only if that gives much of the room that is left.  A standby can remove WAL only up to a
- * checkpoint of its leader, which is done before that.  A leader for which nothing makes room will
- * soon need one that has some (G3).
+ * Return true if the leader should request a checkpoint to free disk space.
+ *
+ * Each checkpoint causes new full-page writes, so we request one without delay only if it frees
+ * much compared to the remaining space.  Otherwise we wait CHECKPOINT_INTERVAL_MIN_US between
+ * requests.  We also checkpoint for the standbys, which can remove WAL only up to a checkpoint of
+ * the leader.  A leader that cannot free space itself will soon have to hand over to a standby that
+ * has some (rule G3).
  */
 static bool
 is_checkpoint_due(const QuorumView *view, const PgqWalSpace *space, int64 reclaimable, uint64 since_last_us)
@@ -277,6 +312,10 @@ is_checkpoint_due(const QuorumView *view, const PgqWalSpace *space, int64 reclai
 		(low_on_space && (reclaimable >= min_bytes || written > Max(min_bytes, space->free_bytes / 4)));
 }
 
+/*
+ * Request an immediate checkpoint on the leader if one is due, or a restartpoint on a standby that
+ * is low on disk space.
+ */
 static void
 request_checkpoint_if_due(const QuorumView *view, const PgqWalSpace *space, bool low_on_space, int64 reclaimable)
 {
@@ -296,7 +335,11 @@ segment_awaits_archiving(const char *segment)
 	return !XLogArchiveCheckDone(segment);
 }
 
-/* A process of its own: there may be thousands, and the worker must not wait for a disk. */
+/*
+ * Entry point of the background worker that removes the WAL segments before keep_segno, except
+ * those waiting to be archived.  It is a separate process because there may be thousands of files,
+ * and the quorum worker must not block on disk I/O.
+ */
 void
 pgq_slots_room_main(Datum keep_segno)
 {
@@ -311,9 +354,12 @@ pgq_slots_room_main(Datum keep_segno)
 }
 
 /*
- * O4: on a standby, which makes no restartpoint before it has received the next checkpoint.  If
- * there is no room for that, nothing else would ever remove WAL.  False: a restartpoint is under
- * way, which does it, or there is no process for it.
+ * Start a background worker to remove unneeded WAL on a standby.  Returns true if that worker is
+ * running.  Returns false if a restartpoint is in progress, which removes the WAL itself, or if no
+ * worker could be started.
+ *
+ * A standby performs no restartpoint until it has received the next checkpoint record.  If there is
+ * no space for that WAL, nothing else would ever free any (rule O4).
  */
 static bool
 start_wal_removal_worker(const RetainingSlot *oldest)
@@ -330,8 +376,9 @@ start_wal_removal_worker(const RetainingSlot *oldest)
 }
 
 /*
- * O5: a full disk has cost the WAL of these when the server stopped or started.  PostgreSQL does
- * not know that, and would keep WAL for them on.
+ * Once per quorum worker, invalidate the slots whose WAL no longer exists.  That WAL was removed at
+ * server start or stop because the disk was full (rule O5).  PostgreSQL does not know this, and
+ * would keep retaining WAL for those slots.
  */
 static void
 invalidate_slots_without_wal(void)
@@ -354,6 +401,10 @@ invalidate_slots_without_wal(void)
 	checked = true;
 }
 
+/*
+ * If free disk space is low, invalidate slots as needed and trigger the removal of old WAL.  Also
+ * updates the WAL rate estimate.  Called by the quorum worker once per second.
+ */
 void
 pgq_slots_enforce_disk_limit(const QuorumView *view)
 {

@@ -1,6 +1,10 @@
 /*
  * stream.h
- *	  Keeps a member's walreceiver on the accepted leader's log.
+ *	  Wrap libpqwalreceiver so that the walreceiver streams from the current leader.
+ *
+ * There are three layers of WalReceiverFunctions.  stream.c, on top, enforces the rules for
+ * acknowledgments.  stream_archive.c substitutes WAL from the archive if the leader has removed it.
+ * stream_conn.c directs each call to the connection that is currently open.
  */
 #ifndef PGQ_STREAM_H
 #define PGQ_STREAM_H
@@ -15,57 +19,44 @@
 
 /* ---- stream.c ----------------------------------------------------------- */
 
-/* From _PG_init, postmaster only: load libpqwalreceiver and wrap its functions. */
+/*
+ * Load libpqwalreceiver and replace WalReceiverFunctions with our wrappers.  Called from _PG_init()
+ * in the postmaster.
+ */
 extern void pgq_stream_init(void);
 
 /* ---- stream_archive.c --------------------------------------------------- */
 
-/*
- * Postmaster only.  Returns what streams as `real` does, but for WAL that is read from the archive.
- * The other two are what the walreceiver follows, when there is a stream.
- */
 extern const WalReceiverFunctionsType *pgq_stream_archive_init(const WalReceiverFunctionsType *real,
 															   const PgqTimelines *history,
 															   const QuorumTerm *term);
 
-/*
- * The leader has removed what this stream began with.  True when the next one is to ask the archive
- * first; false when there is none, or it was of no use.
- */
 extern bool pgq_stream_archive_request_fallback(void);
 
-/* Is that what comes now? */
 extern bool pgq_stream_archive_is_reading(void);
 
 /* ---- stream_conn.c ------------------------------------------------------ */
 
-/* For IDENTIFY_SYSTEM, TIMELINE_HISTORY, START_REPLICATION. */
+/* Timeout for the commands IDENTIFY_SYSTEM, TIMELINE_HISTORY and START_REPLICATION. */
 #define PGQ_STREAM_COMMAND_MS	10000
 
-/* What came of START_REPLICATION. */
+/* Result of a START_REPLICATION attempt. */
 typedef enum PgqStreamStart
 {
 	PGQ_STREAM_STARTED,
-	PGQ_STREAM_NO_MORE_WAL,		/* the timeline ends where the stream would begin */
+	PGQ_STREAM_NO_MORE_WAL,		/* the timeline ends at the requested start position */
 	PGQ_STREAM_TRY_AGAIN
 } PgqStreamStart;
 
-/* Postmaster only.  Returns what does as `real`, on the connection that is open now. */
 extern const WalReceiverFunctionsType *pgq_stream_conn_init(const WalReceiverFunctionsType *real);
 
-/*
- * Connect to the accepted leader, and wait until there is one.  NULL and why, when that takes too
- * long: the startup process may ask again.  The caller goes on to use what it got first.
- */
 extern WalReceiverConn *pgq_stream_conn_open(const char *appname, QuorumNodeId *source,
 											 QuorumTerm *term, char **err);
 
-/* As walrcv_startstreaming.  The last try does not ask for another: its error goes on. */
 extern PgqStreamStart pgq_stream_conn_start_streaming(const WalReceiverFunctionsType *functions,
 											WalReceiverConn *conn,
 											const WalRcvStreamOptions *options, bool last_attempt);
 
-/* As walrcv_receive; true: the connection has broken, which is in the log. */
 extern bool pgq_stream_conn_receive_or_lost(const WalReceiverFunctionsType *functions, WalReceiverConn *conn,
 								 char **buffer, pgsocket *wait_fd, int *length);
 
@@ -74,34 +65,41 @@ extern void pgq_stream_conn_close(void);
 /* ---- stream_fit.c ------------------------------------------------------- */
 
 /*
- * Why no stream may begin, by the history of the leader of a term; NULL when it may.  What has to
- * be done first is on its way then: the report of the stream says that this node has diverged, or
- * a restart in place has been asked for.
+ * Check the local WAL against the timeline history of the leader of "term".  Returns NULL if
+ * streaming may start, otherwise the reason why not.  In that case the remedy has been initiated:
+ * either the divergence is reported to the quorum worker, which arranges a rewind, or an in-place
+ * restart is requested.
  */
 extern const char *pgq_stream_misfit(const PgqTimelines *history, QuorumTerm term);
 
 /* ---- stream_gap.c ------------------------------------------------------- */
 
 /*
- * To be called when a walreceiver knows its leader.  Does not return when many walreceivers in a
- * row have been of no use: then a restart in place has been asked for.
+ * Detect that recovery makes no progress although one walreceiver after another has delivered WAL.
+ * In that case, request an in-place restart and exit the process.  Call when the walreceiver has
+ * chosen its upstream server.
  */
 extern void pgq_stream_gap_begin(void);
 
 /*
- * Where a stream of tli that recovery wants from `start` on has to begin, by the history of
- * its leader; to be asked before each start of a stream.
+ * Return the LSN at which to start streaming timeline tli, given that recovery has requested
+ * "start" and the leader has this history.  The result is earlier than "start" if the local WAL
+ * ends in an incomplete record that the leader does not have.  Call before each START_REPLICATION.
+ * May exit the process, to make recovery reread that record.
  */
 extern XLogRecPtr pgq_stream_gap_start(const PgqTimelines *history, TimeLineID tli,
 									   XLogRecPtr start);
 
 /*
- * To be asked before `flush` is acknowledged.  Does not return when what came is of no use before
- * recovery begins anew: then a restart in place has been asked for.
+ * Call before acknowledging "flush".  If recovery cannot use the received WAL without starting
+ * over, request an in-place restart and exit the process.
  */
 extern void pgq_stream_gap_check(XLogRecPtr flush);
 
-/* Is all that is before the stream whole, so that what came may be acknowledged?  Cheap. */
+/*
+ * Return true if recovery has confirmed that there is no gap between the local WAL and the stream,
+ * so that received WAL may be acknowledged.  Cheap enough to call for every message.
+ */
 extern bool pgq_stream_gap_closed(void);
 
 #endif							/* PGQ_STREAM_H */

@@ -1,22 +1,25 @@
 /*
  * stream_archive.c
- *	  In the walreceiver: WAL that the leader has removed comes from the archive.
+ *	  Read WAL from the archive in the walreceiver when the leader has removed it.
  *
- * A layer below stream.c.  To that one, to the walreceiver and to recovery it is a stream like
- * any other: the fence, the claims and the end of a timeline hold for it, and recovery reads
- * along.  When the archive has no more, the stream of the leader goes on from there, on the
- * connection that has waited for it.
+ * This is a layer of WalReceiverFunctions below stream.c.  It presents archived segments as
+ * ordinary stream messages, so the fence, the WAL position tracking and timeline switches work as
+ * usual, and recovery replays concurrently.  When the archive has no more segments, streaming from
+ * the leader resumes at that LSN, on the connection that has been idle meanwhile (rule B4, hazard
+ * H57).
  *
- * PostgreSQL's own restore_command does not do: recovery would replace WAL that this node has
- * acknowledged by what the archive has under that name, and take histories from there that the
- * leader does not have (V13).  Here a segment is asked for by the name that it has in the log of
- * the leader, and taken when its contents fit (walarchive/archive_restore.c).  A segment in which a timeline
- * ended has the name of the next one, so what its leader wrote behind that end is never asked for.
+ * PostgreSQL's own restore_command is unsafe here.  Recovery would overwrite WAL that this member
+ * has acknowledged with whatever the archive has under that name, and would adopt timeline
+ * histories that the leader does not have (hazard V13).  Instead we run quorum.restore_command for
+ * the name that the segment has in the leader's history, and validate the contents (see
+ * walarchive/archive_restore.c).  A segment in which a timeline ended is requested under the next
+ * timeline's name, so WAL that an old leader wrote after that point is never read.
  *
- * What came from the archive counts for no commit and no vote before recovery has gone on from it
- * into the leader's own stream (stream_gap.c).
+ * WAL from the archive counts for no commit and no election until recovery has continued from it
+ * into the leader's stream (see stream_gap.c).
  *
- * Rules: B4, V13, H57.
+ * A small shared memory block passes the request from one walreceiver process to the next.  Only
+ * one exists at a time, so it needs no lock.
  */
 #include "postgres.h"
 
@@ -46,49 +49,52 @@
 
 #define FETCHED_FILE	PGQ_WALFILES_TEMP ".archive"
 
-/* In a row from one place: an archive may be out of reach for a moment. */
+/* Consecutive attempts for the same LSN, since the archive may be unreachable briefly. */
 #define TRIES_MAX		3
 #define RETRY_DELAY_MS	2000
 
-#define COMMAND_TIMEOUT_MS	600000	/* for one file */
-#define COMMAND_POLL_MS 20		/* whether it has ended: at first more often */
+#define COMMAND_TIMEOUT_MS	600000	/* time limit for restoring one file */
+#define COMMAND_POLL_MS 20		/* longest interval between checks whether the command has exited */
 #define START_TIMEOUT_MS	10000
 
-/* The archive may be quicker than recovery: no more lies in pg_wal than this. */
+/* Restoring may be faster than replay.  Stay at most this many segments ahead, to limit pg_wal. */
 #define MAX_SEGMENTS_AHEAD		64
 
-/* A message with WAL: its kind, where it begins, where the log ends, the time, the bytes. */
+/* Header of an XLogData message: 'w', start LSN, end of WAL, send time. */
 #define HEADER_SIZE		(1 + 3 * sizeof(uint64))
 #define MESSAGE_WAL_BYTES		(16 * XLOG_BLCKSZ)
 
 static const WalReceiverFunctionsType *real_functions;
-static const PgqTimelines *history; /* of the leader */
-static const QuorumTerm *leader_term;	/* its term */
+static const PgqTimelines *history;	/* the leader's timeline history, owned by stream.c */
+static const QuorumTerm *leader_term;	/* the leader's term, owned by stream.c */
 
-/* In shared memory: a stream that the leader could not send, as the next walreceiver sees it. */
+/*
+ * Position from which the leader could not stream.  It is kept in shared memory, because the
+ * walreceiver exits on that error and its successor must read the archive.
+ */
 static struct ArchiveRead
 {
 	QuorumTerm	term;
 	TimeLineID	tli;
 	XLogRecPtr	from;
-	int			tries;			/* how often the archive was asked for it */
-	bool		pending;			/* the next stream asks the archive */
+	int			tries;			/* attempts so far to read this position from the archive */
+	bool		pending;		/* the next stream should start with the archive */
 }		   *archive_request = NULL;
 
-/* The stream that was asked for last. */
+/* State of the most recent walrcv_startstreaming() call. */
 static struct
 {
-	WalRcvStreamOptions options;	/* with which the leader is asked, from `at` on */
+	WalRcvStreamOptions options;	/* saved for resuming the stream from the leader */
 	char		slot[NAMEDATALEN];
-	XLogRecPtr	next_lsn;				/* what comes next */
-	bool		from_archive;			/* from the archive */
-	bool		timeline_ended;			/* ... to the end of the timeline: no stream has to end */
-	bool		needs_flush;			/* the caller is to look after what it has got */
-	bool		is_retry;			/* the archive lacked it a moment ago */
-	int			segments;		/* that came */
-	int			fd;			/* the segment that is read; -1 = none */
-	TimeLineID	verified_tli;		/* the archive has no other history of this timeline */
-	pid_t		command_pid;		/* 0 = none runs */
+	XLogRecPtr	next_lsn;		/* next LSN to deliver from the archive */
+	bool		from_archive;	/* WAL currently comes from the archive */
+	bool		timeline_ended;	/* timeline is exhausted, and no leader stream is open */
+	bool		needs_flush;	/* return no data once, so that the walreceiver flushes */
+	bool		is_retry;		/* the previous attempt failed; wait before trying again */
+	int			segments;		/* number of segments read from the archive */
+	int			fd;				/* segment being read; -1 if none */
+	TimeLineID	verified_tli;	/* timeline whose archived history file has been checked */
+	pid_t		command_pid;	/* running restore command; 0 if none */
 }			stream = {.fd = -1};
 
 static bool archive_startstreaming(WalReceiverConn *conn, const WalRcvStreamOptions *options);
@@ -106,6 +112,11 @@ static void kill_restore_command(int code, Datum arg);
 static int	build_wal_message(XLogRecPtr end, char **buffer);
 static int	switch_to_leader_stream(WalReceiverConn *conn, char **buffer, pgsocket *wait_fd);
 
+/*
+ * Return a function table that behaves like "real", except that it can read WAL from the archive.
+ * leader_history and term point to the caller's variables for the leader being followed.  Also
+ * requests shared memory, so it must be called from _PG_init() in the postmaster.
+ */
 const WalReceiverFunctionsType *
 pgq_stream_archive_init(const WalReceiverFunctionsType *real, const PgqTimelines *leader_history,
 						const QuorumTerm *term)
@@ -125,6 +136,11 @@ pgq_stream_archive_init(const WalReceiverFunctionsType *real, const PgqTimelines
 	return &wrapped;
 }
 
+/*
+ * Arrange for the next stream to read from the archive, because the leader has removed the WAL that
+ * this stream asked for.  Returns false if quorum.restore_command is not set, or if the archive has
+ * failed TRIES_MAX times for this position.
+ */
 bool
 pgq_stream_archive_request_fallback(void)
 {
@@ -137,18 +153,25 @@ pgq_stream_archive_request_fallback(void)
 		*request = (struct ArchiveRead) {.term = *leader_term, .tli = tli, .from = stream.next_lsn};
 	request->pending = request->tries < TRIES_MAX;
 	if (!request->pending)
-		request->tries = 0;		/* where no clone can be made it is asked again, later */
+		request->tries = 0;		/* start over later, in case a clone is not possible */
 	return request->pending;
 }
 
+/*
+ * Return true if WAL currently comes from the archive instead of the leader.
+ */
 bool
 pgq_stream_archive_is_reading(void)
 {
 	return stream.from_archive;
 }
 
-/* ---- what stream.c calls ------------------------------------------------------------------ */
+/* ---- WalReceiverFunctions wrappers ---- */
 
+/*
+ * Start streaming from the leader, unless the archive was requested for this position or has just
+ * delivered the end of the previous timeline.
+ */
 static bool
 archive_startstreaming(WalReceiverConn *conn, const WalRcvStreamOptions *options)
 {
@@ -164,12 +187,19 @@ archive_startstreaming(WalReceiverConn *conn, const WalRcvStreamOptions *options
 	stream.segments = 0;
 	stream.from_archive = accept_archive_request() || continue_from_archive;
 
-	/* what is behind comes anew */
+	/*
+	 * WAL after the start position will be received again, so it no longer counts as restored from
+	 * the archive.
+	 */
 	if (pg_atomic_read_u64(&pgq_shared->archive_restored_lsn) > stream.next_lsn)
 		pg_atomic_write_u64(&pgq_shared->archive_restored_lsn, stream.next_lsn);
 	return stream.from_archive || (real_functions->walrcv_startstreaming) (conn, options);
 }
 
+/*
+ * Return the next WAL message from the archive, with the result convention of walrcv_receive().
+ * Switches to the leader's stream when the archive has no more segments.
+ */
 static int
 archive_receive(WalReceiverConn *conn, char **buffer, pgsocket *wait_fd)
 {
@@ -196,7 +226,10 @@ archive_receive(WalReceiverConn *conn, char **buffer, pgsocket *wait_fd)
 	return build_wal_message(end, buffer);
 }
 
-/* The leader knows of no stream yet. */
+/*
+ * Discard standby status messages while reading from the archive, as the leader is not streaming
+ * yet.
+ */
 static void
 archive_send(WalReceiverConn *conn, const char *buffer, int nbytes)
 {
@@ -204,6 +237,10 @@ archive_send(WalReceiverConn *conn, const char *buffer, int nbytes)
 		(real_functions->walrcv_send) (conn, buffer, nbytes);
 }
 
+/*
+ * End the stream.  If no stream from the leader is open, take the next timeline from the leader's
+ * history.
+ */
 static void
 archive_endstreaming(WalReceiverConn *conn, TimeLineID *next_tli)
 {
@@ -213,8 +250,12 @@ archive_endstreaming(WalReceiverConn *conn, TimeLineID *next_tli)
 		(real_functions->walrcv_endstreaming) (conn, next_tli);
 }
 
-/* ---- from the archive --------------------------------------------------------------------- */
+/* ---- reading the archive ---- */
 
+/*
+ * Consume a pending request to read from the archive.  Returns true if it applies to the current
+ * term and start position.
+ */
 static bool
 accept_archive_request(void)
 {
@@ -233,7 +274,10 @@ accept_archive_request(void)
 	return true;
 }
 
-/* In the log of the leader; as good as no end for the newest one. */
+/*
+ * Return the LSN at which timeline tli ends in the leader's history, and set *next_tli to its
+ * successor.  For the newest timeline, return PG_UINT64_MAX and set *next_tli to 0.
+ */
 static XLogRecPtr
 end_of_timeline(TimeLineID tli, TimeLineID *next_tli)
 {
@@ -249,7 +293,8 @@ end_of_timeline(TimeLineID tli, TimeLineID *next_tli)
 }
 
 /*
- * Recovery from a backup has no position before it has read the checkpoint record, and that may be
+ * Return true if we are more than MAX_SEGMENTS_AHEAD ahead of replay.  There is no limit while
+ * recovery from a backup has no replay position, because the checkpoint record that it needs may be
  * in any of these segments.
  */
 static bool
@@ -261,7 +306,10 @@ is_far_ahead_of_replay(void)
 		stream.next_lsn > replayed + (uint64) MAX_SEGMENTS_AHEAD * wal_segment_size;
 }
 
-/* False when the archive has not got it, or this process has to go. */
+/*
+ * Restore, validate and open the segment that contains stream.next_lsn.  Returns false if the
+ * archive has no usable copy, or if the stream must stop.
+ */
 static bool
 open_next_archived_segment(void)
 {
@@ -279,7 +327,9 @@ open_next_archived_segment(void)
 		pgq_stream_sleep(COMMAND_POLL_MS);
 	}
 
-	/* the leader has the segment that it writes: only whole ones are in the archive */
+	/*
+	 * The archive has complete segments only.  The segment being written will come from the leader.
+	 */
 	XLByteToSeg(stream.next_lsn, segno, wal_segment_size);
 	if (!pgq_archive_segment_name(history, segno, PG_UINT64_MAX, name))
 		return false;
@@ -294,6 +344,11 @@ open_next_archived_segment(void)
 	return stream.fd >= 0;
 }
 
+/*
+ * Restore the named segment and open it as stream.fd.  Returns true if it belongs to the leader's
+ * history.  Once per timeline, also compares the archived history file, if there is one, with the
+ * leader's.
+ */
 static bool
 restore_and_validate_segment(const char *name, TimeLineID tli, XLogSegNo segno)
 {
@@ -321,7 +376,11 @@ restore_and_validate_segment(const char *name, TimeLineID tli, XLogSegNo segno)
 	return problem == NULL;
 }
 
-/* As recovery runs restore_command, but for signals: whoever ends this process does not wait. */
+/*
+ * Run quorum.restore_command to restore the named file as FETCHED_FILE, and return true on success.
+ * Unlike recovery, we poll the child process instead of calling system(), so that a shutdown or a
+ * leader change need not wait for the command.
+ */
 static bool
 run_restore_command(const char *name)
 {
@@ -367,6 +426,7 @@ run_restore_command(const char *name)
 	return status == 0 && access(FETCHED_FILE, F_OK) == 0;
 }
 
+/* Kill and reap a running restore command and its process group.  Also used as an exit callback. */
 static void
 kill_restore_command(int code, Datum arg)
 {
@@ -381,7 +441,10 @@ kill_restore_command(int code, Datum arg)
 	stream.command_pid = 0;
 }
 
-/* As a leader would send it. */
+/*
+ * Read the next chunk of the open segment, not beyond "end", and format it as the XLogData message
+ * that a walsender would send.  Returns the message length.
+ */
 static int
 build_wal_message(XLogRecPtr end, char **buffer)
 {
@@ -410,6 +473,10 @@ build_wal_message(XLogRecPtr end, char **buffer)
 	return HEADER_SIZE + length;
 }
 
+/*
+ * Stop reading the archive, and start streaming from the leader at stream.next_lsn.  Returns like
+ * walrcv_receive().
+ */
 static int
 switch_to_leader_stream(WalReceiverConn *conn, char **buffer, pgsocket *wait_fd)
 {

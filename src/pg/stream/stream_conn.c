@@ -1,14 +1,18 @@
 /*
  * stream_conn.c
- *	  In the walreceiver: its connections to one leader after another.
+ *	  Let one walreceiver process connect to successive leaders.
  *
- * PostgreSQL ends a walreceiver with its connection, and starts another one.  When a leader is
- * lost that makes a process on each member, just when one of them is to be promoted; and the
- * promotion waits until the new process has begun and ended.  So a walreceiver stays (stream.c).
- * PostgreSQL goes on to use the connection that it got first.  What is done with that one is done
- * here with the one that is open now.
+ * PostgreSQL terminates the walreceiver when its connection ends, and starts a new one.  After the
+ * loss of a leader, that would fork a process on each member just when one of them is to be
+ * promoted, and the promotion would wait for that process to start and exit.  Our walreceiver
+ * therefore stays alive and reconnects (see stream.c).
  *
- * Rules: S3 (the accepted leader, whatever the configuration says), A4.
+ * PostgreSQL keeps using the first WalReceiverConn that it was given.  The wrappers here redirect
+ * each call on that handle to the connection that is currently open.
+ *
+ * The target is always the accepted leader or a member that cascades its WAL, regardless of
+ * primary_conninfo (rule S3).  While there is no leader, unsynced WAL is made durable (assumption
+ * A4).
  */
 #include "postgres.h"
 
@@ -23,20 +27,24 @@
 #include "stream_wait.h"
 #include "wal/walsync.h"
 
-#define LEADER_WAIT_MS		60000	/* then let the startup process ask again */
-#define CONNECT_TIMEOUT_MS	5000	/* libpq's own limit does not apply to polled connections */
+#define LEADER_WAIT_MS		60000	/* after this long, fail and let the startup process retry */
+#define CONNECT_TIMEOUT_MS	5000	/* libpq's connect_timeout does not apply to PQconnectPoll() */
 #define CONNECT_RETRY_MS	10
 #define CONNECT_RETRY_MS_MAX	500
 
 static const WalReceiverFunctionsType *real_functions;
-static WalReceiverConn *first_conn;	/* what PostgreSQL has; NULL: this process has had none */
-static WalReceiverConn *current_conn;	/* NULL while there is none */
+static WalReceiverConn *first_conn;	/* handle known to PostgreSQL; NULL before the first connect */
+static WalReceiverConn *current_conn;	/* connection that is open now; NULL if none */
 
 static WalReceiverConn *connect_once(const char *appname, const char *conninfo, char **err);
 static long connect_retry_delay_ms(uint64 refused_since);
 static void set_current_connection(WalReceiverConn *conn);
 static bool wait_for_leader(QuorumMember *leader, QuorumTerm *term, uint64 deadline);
 
+/*
+ * Map the handle that PostgreSQL knows to the current connection.  Other handles are returned
+ * unchanged.
+ */
 static WalReceiverConn *
 resolve_connection(WalReceiverConn *conn)
 {
@@ -96,6 +104,10 @@ conn_disconnect(WalReceiverConn *conn)
 		(real_functions->walrcv_disconnect) (conn);
 }
 
+/*
+ * Return a function table that behaves like "real", but operates on the currently open connection.
+ * Called from _PG_init() in the postmaster.
+ */
 const WalReceiverFunctionsType *
 pgq_stream_conn_init(const WalReceiverFunctionsType *real)
 {
@@ -114,6 +126,10 @@ pgq_stream_conn_init(const WalReceiverFunctionsType *real)
 	return &wrapped;
 }
 
+/*
+ * Close the current upstream connection, if any.  PostgreSQL's handle stays usable for the next
+ * one.
+ */
 void
 pgq_stream_conn_close(void)
 {
@@ -124,6 +140,13 @@ pgq_stream_conn_close(void)
 		(real_functions->walrcv_disconnect) (conn);
 }
 
+/*
+ * Wait until there is a leader, and connect to it or to the member that cascades its WAL.  Sets
+ * *source and *term, and always returns the handle of this process's first connection.
+ *
+ * Failed connection attempts are retried for up to LEADER_WAIT_MS.  On failure, returns NULL and
+ * sets *err; the startup process will then start another walreceiver.
+ */
 WalReceiverConn *
 pgq_stream_conn_open(const char *appname, QuorumNodeId *source, QuorumTerm *term, char **err)
 {
@@ -163,7 +186,10 @@ pgq_stream_conn_open(const char *appname, QuorumNodeId *source, QuorumTerm *term
 		pgq_follow_report_connect_failure(&leader, *err, &refused_at);
 		(void) pgq_passfile_swap_on_auth_error(*err);
 
-		/* a leader that restarts refuses for a moment: no process need die for that */
+		/*
+		 * A restarting leader rejects connections briefly, so retry instead of letting the
+		 * walreceiver exit.
+		 */
 		if (pgq_now_mono() >= deadline)
 			return NULL;
 		pfree(*err);
@@ -175,8 +201,10 @@ pgq_stream_conn_open(const char *appname, QuorumNodeId *source, QuorumTerm *term
 }
 
 /*
- * An eighth of the time that it has refused: a leader that answered no queries before its promotion
- * refuses until then, and no commit is acknowledged before somebody follows.
+ * Return the delay before the next connection attempt: an eighth of the time that attempts have
+ * been failing, within fixed bounds.  The delay must start small.  A new leader without hot standby
+ * rejects connections until it is promoted, and cannot acknowledge commits until a standby has
+ * connected.
  */
 static long
 connect_retry_delay_ms(uint64 refused_since)
@@ -186,7 +214,7 @@ connect_retry_delay_ms(uint64 refused_since)
 	return Max(Min(refused_ms / 8, CONNECT_RETRY_MS_MAX), CONNECT_RETRY_MS);
 }
 
-/* As a walreceiver connects: for a physical stream. */
+/* Make one attempt to open a physical replication connection. */
 static WalReceiverConn *
 connect_once(const char *appname, const char *conninfo, char **err)
 {
@@ -197,7 +225,10 @@ connect_once(const char *appname, const char *conninfo, char **err)
 	return (real_functions->walrcv_connect) (PGQ_WALRCV_CONNECT_ARGS(conninfo));
 }
 
-/* PostgreSQL shows the address of the first one. */
+/*
+ * Make conn the current connection.  PostgreSQL records the sender's address for the first
+ * connection only, so for later ones we update pg_stat_wal_receiver ourselves.
+ */
 static void
 set_current_connection(WalReceiverConn *conn)
 {
@@ -219,6 +250,7 @@ set_current_connection(WalReceiverConn *conn)
 		pfree(host);
 }
 
+/* Wait until there is an upstream server to stream from.  Returns false at the deadline. */
 static bool
 wait_for_leader(QuorumMember *leader, QuorumTerm *term, uint64 deadline)
 {
@@ -227,15 +259,18 @@ wait_for_leader(QuorumMember *leader, QuorumTerm *term, uint64 deadline)
 		if (pgq_now_mono() >= deadline)
 			return false;
 		pgq_follow_ensure_worker_running();
-		pgq_walsync_make_durable(); /* A4: nobody stands before */
+		pgq_walsync_make_durable();	/* required before standing for election (assumption A4) */
 
-		/* the worker sets our latch; the limit is for a worker that is gone */
+		/* The quorum worker sets our latch.  The timeout covers the case that it is not running. */
 		pgq_stream_sleep(1000);
 	}
 	return true;
 }
 
-/* Any other error goes on: the leader is there and says what is wrong. */
+/*
+ * Call walrcv_receive() and store its result in *length.  If the connection has broken, log the
+ * error and return true.  Errors that the leader reports over an intact connection are rethrown.
+ */
 bool
 pgq_stream_conn_receive_or_lost(const WalReceiverFunctionsType *functions, WalReceiverConn *conn,
 					 char **buffer, pgsocket *wait_fd, int *length)
@@ -260,6 +295,11 @@ pgq_stream_conn_receive_or_lost(const WalReceiverFunctionsType *functions, WalRe
 	return lost;
 }
 
+/*
+ * Call walrcv_startstreaming() with a timeout.  If it fails while the connection is still intact,
+ * discard the error and return PGQ_STREAM_TRY_AGAIN.  The error is rethrown if the connection is
+ * broken or last_attempt is true.
+ */
 PgqStreamStart
 pgq_stream_conn_start_streaming(const WalReceiverFunctionsType *functions, WalReceiverConn *conn,
 					  const WalRcvStreamOptions *options, bool last_attempt)

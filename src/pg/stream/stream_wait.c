@@ -1,9 +1,12 @@
 /*
  * stream_wait.c
- *	  In the walreceiver: waits that end.
+ *	  Sleeps, timeouts and disk space checks for a process that receives WAL.
  *
- * libpq's own limit does not apply to polled connections, and a leader may stand still at any
- * moment: whoever asks it something ends with this process when no answer comes.
+ * The leader may hang at any time, and libpq's connect_timeout does not apply to the polled
+ * connections of libpqwalreceiver.  Callers therefore set a timeout around each request, which
+ * terminates the process if the leader does not respond.
+ *
+ * Used by the walreceiver and by the WAL receiver process of a delayed standby.
  */
 #include "postgres.h"
 
@@ -24,13 +27,16 @@
 #include "stream_wait.h"
 #include "wal/wal_space.h"
 
-#define DISK_CHECK_INTERVAL_BYTES	(1024 * 1024)	/* between two looks at the disk */
+#define DISK_CHECK_INTERVAL_BYTES	(1024 * 1024)	/* WAL received between two free space checks */
 
 static TimeoutId timeout_id;
 static volatile sig_atomic_t timed_out = false;
 
 static void on_timeout(void);
 
+/*
+ * Register the timeout used by pgq_stream_set_timeout().  Call once per process.
+ */
 void
 pgq_stream_wait_init(void)
 {
@@ -38,6 +44,10 @@ pgq_stream_wait_init(void)
 	timeout_id = RegisterTimeout(USER_TIMEOUT, on_timeout);
 }
 
+/*
+ * Sleep until the latch is set or the timeout expires, then process interrupts and configuration
+ * reloads.  Does not return if the process has been asked to exit.
+ */
 void
 pgq_stream_sleep(long timeout_ms)
 {
@@ -45,7 +55,7 @@ pgq_stream_sleep(long timeout_ms)
 					 timeout_ms, PG_WAIT_EXTENSION);
 	ResetLatch(MyLatch);
 	CHECK_FOR_INTERRUPTS();
-	if (ShutdownRequestPending) /* up to 16; from 17 on the line above sees to it */
+	if (ShutdownRequestPending)	/* up to PostgreSQL 16; later, CHECK_FOR_INTERRUPTS() exits */
 		proc_exit(0);
 
 	if (ConfigReloadPending)
@@ -55,6 +65,11 @@ pgq_stream_sleep(long timeout_ms)
 	}
 }
 
+/*
+ * Return false if the disk is too full to receive more WAL.  "written" is the end of the WAL
+ * written so far.  Cheap, because it checks the disk only once per DISK_CHECK_INTERVAL_BYTES of
+ * WAL.
+ */
 bool
 pgq_stream_has_disk_space(XLogRecPtr written)
 {
@@ -67,8 +82,11 @@ pgq_stream_has_disk_space(XLogRecPtr written)
 }
 
 /*
- * O4: the node votes meanwhile, by what it has.  It has looked before whether its data fit the
- * leader's: those that do not may have to give way, and make room.
+ * Wait until there is disk space for more WAL, or until the stream of this term must stop.
+ * Meanwhile the member keeps voting, based on the WAL that it has (rule O4).
+ *
+ * The caller should check for divergence first, because a diverged member may free space when its
+ * data is replaced.
  */
 void
 pgq_stream_wait_for_disk_space(QuorumTerm term)
@@ -96,6 +114,10 @@ pgq_stream_wait_for_disk_space(QuorumTerm term)
 	ereport(LOG, (errmsg("quorum: there is room for WAL again")));
 }
 
+/*
+ * Terminate this process after timeout_ms, unless this function is called again before then.  0
+ * cancels the timeout.
+ */
 void
 pgq_stream_set_timeout(int timeout_ms)
 {
@@ -105,12 +127,16 @@ pgq_stream_set_timeout(int timeout_ms)
 		disable_timeout(timeout_id, false);
 }
 
+/*
+ * Return true if the timeout set by pgq_stream_set_timeout() has fired.
+ */
 bool
 pgq_stream_timed_out(void)
 {
 	return timed_out;
 }
 
+/* Timeout handler: terminate this process by sending it SIGTERM. */
 static void
 on_timeout(void)
 {
@@ -118,6 +144,10 @@ on_timeout(void)
 	(void) kill(MyProcPid, SIGTERM);
 }
 
+/*
+ * Return a file descriptor that is always readable.  walrcv_receive() wrappers return it when the
+ * walreceiver should call again at once instead of waiting on a socket.
+ */
 pgsocket
 pgq_stream_always_readable_fd(void)
 {

@@ -1,14 +1,18 @@
 /*
  * switchover_target.c
- *	  Before a planned change of the leader: could the members follow the next one?
+ *	  Check that the other members could follow the target of a switchover.
  *
- * Streams that exist need neither a password, nor a certificate that is still valid, nor a line in
- * pg_hba.conf.  So a cluster may look well whose members can follow nobody else.  A leader that
- * handed its term over then would end the service, and could not take it back.
+ * Established streams keep working after a password has changed, a certificate has expired or a
+ * pg_hba.conf line was removed.  A cluster can thus look healthy although no member could connect
+ * to a new leader.  A handover would then cause an outage that cannot be undone (hazard H272).
  *
- * It tries its own connections to the others: all members have one role, and files for one purpose.
+ * The leader therefore probes its own connections to the candidates.  That is representative,
+ * because all members use the same replication role and equivalent configuration files.  We also
+ * check that the target is not degraded and has all logical failover slots.
+ * quorum.switchover_check = off disables these checks.
  *
- * Rules: H272.
+ * The checks run in the backend that calls quorum.switchover(), or in the quorum worker of a leader
+ * that is shutting down.  The maintenance worker performs the probes.
  */
 #include "postgres.h"
 
@@ -21,16 +25,19 @@
 #include "slotsync/slotsync.h"
 #include "switchover_target.h"
 
-/* How long a server that is to stop serves on for it. */
+/* How long a leader delays its shutdown to wait for the connection probe. */
 #define PROBE_TIMEOUT_US	UINT64CONST(3000000)
 
 #define POLL_MS			20
 
-/* A member that runs answers each heartbeat. */
+/* A running member answers every heartbeat, so one that misses this many is considered down. */
 #define DOWN_HEARTBEATS	3
 #define DOWN_TIMEOUT_US	UINT64CONST(5000000)
 
-/* The command has a session of its own for each change. */
+/*
+ * Hint for bypassing the checks.  It gives SQL, because the pg_quorum command opens its own
+ * session, in which the user cannot SET anything.
+ */
 #define SKIP_CHECK_HINT \
 	"To switch over without this check, run in one session: SET quorum.switchover_check = off; SELECT quorum.switchover('%s');"
 
@@ -38,6 +45,10 @@ static bool switchover_check = true;
 
 static const PgqProbeFailure *find_stream_refusal(const PgqProbeResult *probe, QuorumNodeId id);
 
+/*
+ * Define quorum.switchover_check.  Called from _PG_init() in the postmaster, before the GUC prefix
+ * is reserved.
+ */
 void
 pgq_switchover_check_init(void)
 {
@@ -47,7 +58,10 @@ pgq_switchover_check_init(void)
 							 &switchover_check, true, PGC_USERSET, 0, NULL, NULL, NULL);
 }
 
-/* As the core chooses (quorum_transfer.c). */
+/*
+ * Return true if "member" is a better switchover target than "other": less degraded, then higher
+ * priority, then more WAL flushed.  This must match the order used in quorum_transfer.c.
+ */
 static bool
 is_better_target(const QuorumMemberView *member, const QuorumMemberView *other)
 {
@@ -59,8 +73,11 @@ is_better_target(const QuorumMemberView *member, const QuorumMemberView *other)
 }
 
 /*
- * Of those that could lead (with this name, unless it is empty) the best one that this server could
- * follow; refusal: of another one, or NULL.
+ * Return the best reachable voter that this server could stream from according to the probe, or
+ * NULL if there is none.  If name is not empty, only that member is considered.
+ *
+ * If the probe failed for any candidate, *refusal and *refused_name describe one such failure.
+ * Otherwise *refusal is NULL.
  */
 static const QuorumMemberView *
 find_best_target(const QuorumView *view, const PgqProbeResult *probe, const char *name,
@@ -88,7 +105,10 @@ find_best_target(const QuorumView *view, const PgqProbeResult *probe, const char
 	return best;
 }
 
-/* A member that has just died counts as heard for a lease, and refuses every connection. */
+/*
+ * Wait for a few heartbeats, and return true if the member does not answer them.  A member that has
+ * just died refuses connections, but still counts as reachable for one lease duration.
+ */
 static bool
 confirm_member_down(QuorumNodeId id)
 {
@@ -107,6 +127,10 @@ confirm_member_down(QuorumNodeId id)
 	return false;
 }
 
+/*
+ * Probe the connections to the candidates.  If some fail, store the name of the best working
+ * candidate in "name", or raise an error if there is none.
+ */
 static void
 choose_connectable_target(const QuorumView *view, char *name)
 {
@@ -115,7 +139,7 @@ choose_connectable_target(const QuorumView *view, char *name)
 	const PgqProbeFailure *refusal;
 	const char *refused_name;
 
-	/* a trial that has not ended tells nothing */
+	/* A probe that did not finish proves nothing, so let the switchover proceed. */
 	if (!switchover_check || !pgq_connection_probe_request_all(&probe))
 		return;
 	best = find_best_target(view, &probe, name, &refusal, &refused_name);
@@ -136,6 +160,11 @@ choose_connectable_target(const QuorumView *view, char *name)
 	strlcpy(name, best->member.name, QUORUM_NAME_SIZE);
 }
 
+/*
+ * If every eligible switchover target lacks some of the leader's logical failover slots, return one
+ * of them.  Returns NULL if some target has all slots, or if there is no target.  If name is not
+ * empty, only that member is considered.  Call on the leader.
+ */
 const QuorumMemberView *
 pgq_switchover_target_missing_slots(const QuorumView *view, const char *name)
 {
@@ -156,6 +185,14 @@ pgq_switchover_target_missing_slots(const QuorumView *view, const char *name)
 	return lacking;
 }
 
+/*
+ * Wait until the named member, or any eligible member if name is empty, has all logical failover
+ * slots of this leader (rule T8).  If that is not the case at the deadline, raise an error that
+ * names a missing slot.
+ *
+ * Returns false without waiting if quorum.switchover_check is off, which means that slots may be
+ * lost.  Otherwise returns true.
+ */
 bool
 pgq_switchover_wait_for_slots(const char *name, uint64 until)
 {
@@ -170,7 +207,10 @@ pgq_switchover_wait_for_slots(const char *name, uint64 until)
 		if (!pgq_shmem_copy_view(&view) || view.role != QUORUM_ROLE_LEADER)
 			return true;
 
-		/* a slot that was made a moment ago: the worker has not looked yet */
+		/*
+		 * The view's hash is outdated if a slot was just created.  Wait until the quorum worker has
+		 * noticed.
+		 */
 		if (view.slots == pgq_failover_slots_hash())
 		{
 			lacking = pgq_switchover_target_missing_slots(&view, name);
@@ -194,14 +234,20 @@ pgq_switchover_wait_for_slots(const char *name, uint64 until)
 			 errhint("Try again in some seconds. If nobody needs the slot, drop it. " SKIP_CHECK_HINT, lacking->member.name)));
 }
 
-/* E14: the member has said so itself, or others have tried.  A leader that is no better may go. */
+/*
+ * Raise an error if the named member has a severe degradation, reported by itself or by the members
+ * that probed it (rule E14).  The switchover is allowed if this leader is at least as degraded.
+ */
 static void
 reject_degraded_target(const QuorumView *view, const char *name)
 {
 	const QuorumMemberView *self = quorum_view_find(view, view->node_id);
 	QuorumDegradation local_degradation = self != NULL ? self->lacks & QUORUM_DEGRADED_SEVERE : 0;
 
-	/* This server will follow, which is tried next: where one is enough, the others need not. */
+	/*
+	 * If commits need only one standby, this server can be that standby, and its connection is
+	 * probed next.  So it does not matter whether the others could follow.
+	 */
 	QuorumDegradation severe = QUORUM_DEGRADED_SEVERE &
 		~(view->sync.need <= 1 ? QUORUM_DEGRADED_FOLLOWERS : 0);
 
@@ -222,6 +268,13 @@ reject_degraded_target(const QuorumView *view, const char *name)
 	}
 }
 
+/*
+ * Validate or choose the target of a switchover, and raise an error if there is no usable one.
+ * Called in a backend on the leader.
+ *
+ * "name" is a buffer of QUORUM_NAME_SIZE bytes that holds the requested target, or an empty string.
+ * In the latter case it is filled in if only some of the candidates accept connections.
+ */
 void
 pgq_switchover_choose_target(const QuorumView *view, char *name)
 {
@@ -230,6 +283,11 @@ pgq_switchover_choose_target(const QuorumView *view, char *name)
 	choose_connectable_target(view, name);
 }
 
+/*
+ * On the first call, start a probe of the connections to possible successors.  Returns true once
+ * the probe has finished, could not be started, or has exceeded PROBE_TIMEOUT_US.  Never blocks.
+ * Called by the quorum worker of a leader that is shutting down.
+ */
 bool
 pgq_switchover_poll_target_probe(void)
 {
@@ -249,7 +307,13 @@ pgq_switchover_poll_target_probe(void)
 	return finished || !launched || pgq_now_mono() - requested_at >= PROBE_TIMEOUT_US;
 }
 
-/* Where nobody could be followed, this server is wrong, or all are: then anybody leads. */
+/*
+ * Return the best successor that passed the connection probe, or QUORUM_NO_NODE to let the
+ * consensus state machine choose.  Call after pgq_switchover_poll_target_probe() has returned true.
+ *
+ * A successor is named only if some probes failed and others did not.  If all failed, the fault is
+ * on this server or common to all, so the choice makes no difference.
+ */
 QuorumNodeId
 pgq_switchover_best_probed_target(void)
 {
@@ -268,7 +332,10 @@ pgq_switchover_best_probed_target(void)
 	return refusal != NULL && best != NULL ? best->member.id : QUORUM_NO_NODE;
 }
 
-/* One that lacks the grants for a rewind can be followed. */
+/*
+ * Return the probe's record of a failure to stream from this member, or NULL.  A member that only
+ * lacks the privileges for pg_rewind can still be followed, and is not reported.
+ */
 static const PgqProbeFailure *
 find_stream_refusal(const PgqProbeResult *probe, QuorumNodeId id)
 {

@@ -1,12 +1,13 @@
 /*
  * walsender_reserve.c
- *	  Keeps a place among max_wal_senders for each member.
+ *	  Reserve one of max_wal_senders for each member.
  *
- * Programs that stream for themselves, such as backup tools and subscribers, try again and again.
- * After a failover they are at the next leader before its followers.  Without a place no follower
- * can hold a commit, and the leader accepts no writes.
+ * External replication clients, such as backup tools and logical subscribers, retry constantly.
+ * After a failover they can reach the new leader before its standbys do, and use up all walsenders.
+ * No commit could then be replicated, and the leader would accept no writes (hazard H283).
  *
- * Rules: H283.
+ * Each new walsender checks the limit during authentication, and the quorum worker rechecks it
+ * periodically.
  */
 #include "postgres.h"
 
@@ -24,11 +25,15 @@
 #include "proof.h"
 #include "walsender_reserve.h"
 
-/* Port keeps its layout without the GSSAPI headers, which a build need not have. */
+/* Build without the GSSAPI headers, which may not be installed.  struct Port keeps its layout. */
 #undef ENABLE_GSS
 #include "libpq/auth.h"
 
-/* One member of each other site streams from here, and the others from that one (I1). */
+/*
+ * Return true if view->members[index] needs no walsender here, because it is at another site and an
+ * earlier member of that site is already counted.  Only one member of each remote site streams from
+ * the leader, and the others cascade from it (rule I1).
+ */
 static bool
 streams_from_site_peer(const QuorumView *view, int index)
 {
@@ -47,7 +52,10 @@ streams_from_site_peer(const QuorumView *view, int index)
 	return found;
 }
 
-/* For programs; all of them in a cluster that is too large for the setting. */
+/*
+ * Return the number of walsenders that external clients may use.  If max_wal_senders does not
+ * exceed the number needed by members, nothing is reserved.
+ */
 static int
 max_external_walsenders(const QuorumView *view)
 {
@@ -59,7 +67,10 @@ max_external_walsenders(const QuorumView *view)
 	return members < max_wal_senders ? max_wal_senders - members : max_wal_senders;
 }
 
-/* The cluster's own programs copy the data for a member, which has no stream then. */
+/*
+ * Return true if the application_name is one of pg_quorum's own.  Such connections are exempt from
+ * the limit: they copy data for a member, which is not streaming at that time.
+ */
 static bool
 is_internal_application(const char *application)
 {
@@ -82,7 +93,10 @@ is_internal_walsender(pid_t pid)
 	return internal;
 }
 
-/* Those that did not prove to be a member's; *last is one of them. */
+/*
+ * Count the walsenders that have neither authenticated as a member nor have an internal
+ * application_name.  *last_pid is set to the PID of one of them.
+ */
 static int
 count_external_walsenders(const QuorumView *view, pid_t *last_pid)
 {
@@ -109,6 +123,10 @@ count_external_walsenders(const QuorumView *view, pid_t *last_pid)
 	return count;
 }
 
+/*
+ * Reject this connection with FATAL if all remaining walsenders are reserved for members.  Called
+ * during the authentication of a walsender that does not belong to a member.
+ */
 void
 pgq_walsender_check_admission(const struct Port *port)
 {
@@ -128,7 +146,10 @@ pgq_walsender_check_admission(const struct Port *port)
 				 errhint("Raise max_wal_senders on every member.")));
 }
 
-/* Several may have come at the same moment. */
+/*
+ * Terminate one external walsender if there are too many.  That can happen when several pass the
+ * admission check concurrently.  Called periodically by the quorum worker.
+ */
 void
 pgq_walsender_enforce_reserve(const QuorumView *view)
 {
