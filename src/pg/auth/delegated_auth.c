@@ -1,18 +1,20 @@
 /*
  * delegated_auth.c
- *	  A superuser of one member is a superuser on its leader, for what changes all members.
+ *	  Accept the superuser of another member as a superuser on the leader.
  *
- * Common settings, access rules, secrets and rolling restarts can be changed only on the leader,
- * which moves.  On his own member a superuser gets a proof (SHOW quorum.owner_proof), with which
- * the role of the members may connect to the leader once.  Behind that login the session is one of
- * the leader's first superuser, before PostgreSQL has looked anything up for it: his name is
- * written in the place of theirs, as in proxy/proxy_accept.c.  If it is too long for that, or he may
- * not log in, the session takes his role a moment later.  The log names the member.
+ * Cluster-wide settings, access rules, secrets and rolling restarts can be changed only on the
+ * leader, which may be any member.  A superuser on a standby can obtain a single-use proof with
+ * SHOW quorum.owner_proof, and connect to the leader with it as the replication role (rules K2,
+ * K4).
  *
- * It opens nothing that was shut: who has the secret and that role can add a server and make it the
- * leader (docs/security.md).
+ * The leader verifies the proof in ClientAuthentication_hook, and turns the session into one of the
+ * bootstrap superuser.  It overwrites the user name before PostgreSQL looks up the role, as
+ * proxy/proxy_accept.c does.  If the superuser's name is too long for that, or the role cannot log
+ * in, the session switches to the role at the end of its startup instead.  The originating member
+ * is logged.
  *
- * Rules: K2, K4.
+ * This grants no new privilege: the cluster secret and the replication role already suffice to add
+ * a server and make it the leader (see docs/security.md).
  */
 #include "postgres.h"
 
@@ -30,18 +32,22 @@
 #include "core/quorum_members.h"
 #include "stream/proof.h"
 
-/* Port keeps its layout without the GSSAPI headers, which a build need not have. */
+/* Build without the GSSAPI headers, which may not be installed.  struct Port keeps its layout. */
 #undef ENABLE_GSS
 #include "libpq/auth.h"
 
 #define PROOF_SETTING			"quorum.owner_proof"
 
-static char *proof_setting = NULL;	/* only so that the server takes the option */
+static char *proof_setting = NULL;	/* never read; the GUC exists so that the server accepts the
+									 * option */
 
 /*
- * Empty: nobody else leads, or this session may not have one.  A function that runs with the rights
- * of a superuser could show it to whoever calls it, and who is a superuser in the past of a late
- * member may be none any more.
+ * GUC show hook for quorum.owner_proof: create a proof for one connection to the leader.  Returns
+ * an empty string if no other member is the leader, or if this session may not have a proof.
+ *
+ * The outer user must be a superuser too, because a SECURITY DEFINER function could leak the proof
+ * to its caller.  A delayed standby issues no proofs, because its catalog may show superusers that
+ * have since lost that status.
  */
 static const char *
 show_proof(void)
@@ -58,6 +64,10 @@ show_proof(void)
 	return text;
 }
 
+/*
+ * Define quorum.owner_proof.  Called from _PG_init() in the postmaster, before the GUC prefix is
+ * reserved.
+ */
 void
 pgq_delegated_auth_init(void)
 {
@@ -78,7 +88,10 @@ role_can_login(Oid role)
 	return can_login;
 }
 
-/* False: it has more bytes than the name that it replaces, or PostgreSQL would refuse it. */
+/*
+ * Overwrite the connection's user name in place with the bootstrap superuser's name.  Returns false
+ * if that name is longer than the current one, or if the role cannot log in.
+ */
 static bool
 replace_user_name(const struct Port *port, const char *superuser_name)
 {
@@ -91,8 +104,10 @@ replace_user_name(const struct Port *port, const char *superuser_name)
 }
 
 /*
- * At the end of the transaction in which the session begins, before others look at it: then it is
- * as after SET ROLE.  Its options wait until here, as some are for superusers only.
+ * Transaction callback: at the end of the session's startup transaction, switch to the bootstrap
+ * superuser as SET ROLE would.  It runs before pg_quorum's other transaction callbacks.  The
+ * connection's command-line options (arg) are applied only now, because some of them require a
+ * superuser.
  */
 static void
 set_superuser_role_at_startup(XactEvent event, void *arg)
@@ -113,6 +128,11 @@ set_superuser_role_at_startup(XactEvent event, void *arg)
 	SetCurrentRoleId(BOOTSTRAP_SUPERUSERID, true);
 }
 
+/*
+ * If the connection options contain quorum.owner_proof, verify it and make this a session of the
+ * bootstrap superuser.  Raises FATAL if the proof is invalid or the user is not the replication
+ * role.  Called from ClientAuthentication_hook after successful authentication.
+ */
 void
 pgq_delegated_auth_on_client_auth(struct Port *port)
 {

@@ -1,15 +1,15 @@
 /*
  * protect_password.c
- *	  Refuses a password for the members' role that the members themselves do not have.
+ *	  Reject password changes that would lock the members out.
  *
- * Any superuser can change it, and a dump of another cluster does so when it is restored, as the
- * role has one name everywhere.  Streams go on, so all looks well until the next change of the
- * leader: then no member can follow, and nobody takes writes.  So the members' own files come
- * first.
+ * Any superuser can change the replication role's password.  Restoring a dump of another cluster
+ * does so too, because the role has the same name everywhere.  Established streams continue, so the
+ * problem would stay hidden until the next leader change, when no member could connect and no
+ * writes would be accepted (hazard H272).  A new password is therefore accepted only if this member
+ * is already configured with it.
  *
- * Only a password that quorum.conninfo names, or that is in the file which it names, is known here.
- *
- * Rules: H272.
+ * We can check only a password that is given in quorum.conninfo or in the password file that it
+ * names.  This code runs in backends.
  */
 #include "postgres.h"
 
@@ -27,14 +27,23 @@
 #include "base/passfile.h"
 #include "base/shmem.h"
 
-/* What these include wants the GSSAPI headers, which a build need not have. */
+/*
+ * Build without the GSSAPI headers, which the includes below would need and which may not be
+ * installed.
+ */
 #undef ENABLE_GSS
 #include "libpq/hba.h"
 #include "libpq/libpq-be.h"
 
 static bool find_configured_password(const char *role, char *password, char *source);
 
-/* From 19 on get_role_password() warns the client, too, and fails once its session has begun. */
+/*
+ * Return the role's stored password (rolpassword) as a palloc'd string, or NULL if the role does
+ * not exist, has no password, or the password has expired.
+ *
+ * We avoid get_role_password() because, from PostgreSQL 19 on, it also warns the client, and fails
+ * once the session has started.
+ */
 char *
 pgq_password_get_verifier(const char *role)
 {
@@ -56,6 +65,10 @@ pgq_password_get_verifier(const char *role)
 	return stored;
 }
 
+/*
+ * Raise an error if the replication role is about to get a password other than the one that this
+ * member connects with.  Called from check_password_hook.
+ */
 void
 pgq_password_check_change(const char *role, const char *new_password, PasswordType type)
 {
@@ -79,8 +92,12 @@ pgq_password_check_change(const char *role, const char *new_password, PasswordTy
 }
 
 /*
- * The role of a late member has the password of hours ago.  If that was replaced since, a stranger
- * may have it.  While the members still change theirs (settings/rotation_apply.c), the file has both.
+ * On a delayed standby, reject a password login as the replication role if the catalog's password
+ * is outdated.  Called from ClientAuthentication_hook after successful authentication.
+ *
+ * The catalog of a delayed standby is hours old, and a password that has been replaced since may be
+ * compromised.  During a rotation (see settings/rotation_apply.c) the password file holds both
+ * passwords, and the check is skipped.
  */
 void
 pgq_password_on_client_auth(struct Port *port)
@@ -107,6 +124,13 @@ pgq_password_on_client_auth(struct Port *port)
 	explicit_bzero(&configured, sizeof(configured));
 }
 
+/*
+ * Return true if the replication role's password in the catalog differs from the one that this
+ * member would send.  Must be called in a transaction.
+ *
+ * "role" (PGQ_CONNINFO_VALUE_SIZE bytes) receives the role name.  "source" (MAXPGPATH + 16 bytes)
+ * receives a description of where the password is configured.
+ */
 bool
 pgq_password_differs_from_catalog(char *role, char *source)
 {
@@ -122,13 +146,20 @@ pgq_password_differs_from_catalog(char *role, char *source)
 	if (stored == NULL || plain_crypt_verify(role, stored, configured, &detail) == STATUS_OK)
 		return false;
 
-	/* while it is being replaced the file has two (passfile.c) */
+	/*
+	 * During a rotation the password file holds two passwords, and either may match (see
+	 * passfile.c).
+	 */
 	pgq_passfile_read(role, &passwords);
 	return passwords.count < 2 ||
 		plain_crypt_verify(role, stored, passwords.text[1], &detail) != STATUS_OK;
 }
 
-/* password: PGQ_PASSWORD_SIZE bytes; place: MAXPGPATH + 16, where it is. */
+/*
+ * Copy the password that this member connects with into "password" (PGQ_PASSWORD_SIZE bytes), and a
+ * description of where it is configured into "source" (MAXPGPATH + 16 bytes).  Returns false if
+ * none is configured.
+ */
 static bool
 find_configured_password(const char *role, char *password, char *source)
 {

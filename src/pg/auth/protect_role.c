@@ -1,13 +1,12 @@
 /*
  * protect_role.c
- *	  Refuses to take from the members' role what they need to stream as it.
+ *	  Reject ALTER ROLE and DROP ROLE commands that would break replication between members.
  *
- * Streams that run go on without LOGIN and REPLICATION, so all looks well until the next change of
- * the leader: then no member can follow, and nobody takes writes.
+ * Established streams continue if the replication role is renamed or dropped, or loses LOGIN or
+ * REPLICATION.  The problem would stay hidden until the next leader change, when no member could
+ * connect and no writes would be accepted (hazard H272).
  *
- * Its password: protect_password.c.
- *
- * Rules: H272.
+ * Runs in backends, from object_access_hook.  The role's password is checked in protect_password.c.
  */
 #include "postgres.h"
 
@@ -30,7 +29,11 @@ static bool is_working_replication_role(Oid role, char *user, size_t size);
 static bool role_can_stream(HeapTuple tuple, const char *user);
 pg_noreturn static void reject_role_change(const char *user);
 
-/* The command has written the role, and the cache has it as it was before. */
+/*
+ * Raise an error if the current command has made the replication role unusable for streaming.
+ * Called for OAT_POST_ALTER, when the syscache still has the old row and SnapshotSelf sees the new
+ * one.
+ */
 void
 pgq_role_check_alter(Oid role)
 {
@@ -52,7 +55,9 @@ pgq_role_check_alter(Oid role)
 		reject_role_change(user);
 }
 
-/* The command is about to drop the role. */
+/*
+ * Raise an error if the role about to be dropped is the replication role.  Called for OAT_DROP.
+ */
 void
 pgq_role_check_drop(Oid role)
 {
@@ -72,7 +77,10 @@ reject_role_change(const char *user)
 			 errhint("To use another role, name it in quorum.conninfo of every member first, and reload.")));
 }
 
-/* Is it the role as which members stream, and can they before this command?  user gets its name. */
+/*
+ * Return true if this is the role named in quorum.conninfo, and it was able to stream before the
+ * current command.  The configured role name is copied into "user".
+ */
 static bool
 is_working_replication_role(Oid role, char *user, size_t size)
 {
@@ -89,6 +97,7 @@ is_working_replication_role(Oid role, char *user, size_t size)
 	return was_usable;
 }
 
+/* Return true if the pg_authid tuple has the given name, LOGIN, and REPLICATION or SUPERUSER. */
 static bool
 role_can_stream(HeapTuple tuple, const char *user)
 {

@@ -1,12 +1,15 @@
 /*
  * failover_slots.c
- *	  Which logical slots the next leader needs, and which members could serve them.
+ *	  Track which logical failover slots each member could serve as the leader.
  *
- * PostgreSQL copies logical slots to standbys from 17 on.  A copy is of no use before it is ready,
- * and a promotion drops it.  So each member tells the others by one number which slots it could
- * serve, and the leader which ones there are: the core compares them (T8, E14).
+ * From version 17 on, PostgreSQL synchronizes logical slots to standbys.  A synchronized slot is
+ * useless until it has become persistent, and a promotion drops it before then.  Each member
+ * therefore reports one number, the sum of the name hashes of its usable failover slots.  The
+ * consensus state machine compares each standby's number with the leader's, and prefers a successor
+ * that has all slots (rules T8, E14).
  *
- * Not here: how the copies come about (slotsync_worker.c).
+ * These functions run in the quorum worker and in backends, and take ReplicationSlotControlLock in
+ * shared mode.  The synchronization itself is in slotsync_worker.c.
  */
 #include "postgres.h"
 
@@ -27,7 +30,10 @@
 
 #define HASH_CACHE_US	(100 * UINT64CONST(1000))
 
-/* Of the leader: it has to outlive this server.  Of a standby: it would, if this one led next. */
+/*
+ * Return true for a valid, persistent logical slot with failover enabled.  On a standby, the slot
+ * must also be a synchronized one, so that it would be usable after a promotion.
+ */
 static bool
 is_usable_failover_slot(const ReplicationSlot *slot)
 {
@@ -42,6 +48,11 @@ hash_slot_name(const char *name)
 	return hash_bytes_extended((const unsigned char *) name, (int) strlen(name), 0);
 }
 
+/*
+ * Return true if this server's configuration lets it synchronize logical slots from the leader,
+ * whether or not there are any now.  Always true before PostgreSQL 17, where no slot counts as a
+ * failover slot.
+ */
 bool
 pgq_slotsync_is_configured(void)
 {
@@ -55,7 +66,11 @@ pgq_slotsync_is_configured(void)
 #endif
 }
 
-/* A member that is not there, or has not told yet, says nothing about the configuration. */
+/*
+ * Return false if every other reachable voter reports that its configuration prevents slot
+ * synchronization.  Returns true if there is no reachable voter, since the configuration of the
+ * others is then unknown.  Call on the leader.
+ */
 bool
 pgq_slotsync_on_any_voter(void)
 {
@@ -93,7 +108,11 @@ sum_failover_slot_hashes(void)
 }
 
 /*
- * Where the configuration keeps every standby from copying slots, a change of the leader loses them
+ * Compute the value that this member reports as QuorumFacts.slots: the sum of the name hashes of
+ * its usable failover slots.  A standby that cannot synchronize slots reports
+ * PGQ_SLOTS_SYNC_DISABLED.
+ *
+ * If no standby can synchronize slots, the leader reports 0.  A leader change then loses the slots
  * in any case, and must not wait for them.
  */
 uint64
@@ -106,6 +125,9 @@ pgq_failover_slots_hash(void)
 	return sum_failover_slot_hashes();
 }
 
+/*
+ * Return pgq_failover_slots_hash(), recomputed at most once per HASH_CACHE_US.
+ */
 uint64
 pgq_failover_slots_cached_hash(void)
 {
@@ -122,8 +144,12 @@ pgq_failover_slots_cached_hash(void)
 }
 
 /*
- * A sum that lacks one slot, or two, tells which: no other ones have that difference.  Of more it
- * only tells that there are some.
+ * Return the quoted names of the leader's failover slots that a member lacks, given the hash that
+ * the member reports.  The result is palloc'd, or NULL if the leader has no failover slots.  Call
+ * on the leader, for a member whose hash differs.
+ *
+ * If one or two slots are missing, the difference of the hashes identifies them.  Otherwise the
+ * result is the first slot's name followed by "or others".
  */
 const char *
 pgq_failover_slots_missing_names(uint64 member_hash)
@@ -156,8 +182,12 @@ pgq_failover_slots_missing_names(uint64 member_hash)
 
 #ifdef PGQ_HAVE_SLOT_SYNC
 /*
- * As ALTER_REPLICATION_SLOT does, which would have to wait until its subscriber is away.  Whoever
- * made a slot on a standby reads there, also when this server has led meanwhile.
+ * Set the failover flag of a logical slot if it is eligible, and return true if the flag was
+ * changed.  The caller must hold ReplicationSlotControlLock.
+ *
+ * We modify the slot directly, because ALTER_REPLICATION_SLOT would have to wait until the
+ * subscriber disconnects.  A slot that was created on a standby is skipped: its consumer reads from
+ * this server, whichever member is the leader.
  */
 static bool
 enable_slot_failover(ReplicationSlot *slot)
@@ -179,6 +209,11 @@ enable_slot_failover(ReplicationSlot *slot)
 }
 #endif
 
+/*
+ * Enable failover for all eligible logical slots, so that they survive a leader change even if
+ * their creator did not ask for that.  Does nothing if quorum.keep_logical_slots is off, or before
+ * PostgreSQL 17.  Called by the quorum worker on the leader.
+ */
 void
 pgq_failover_slots_enable_all(void)
 {

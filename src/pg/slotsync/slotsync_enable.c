@@ -1,16 +1,17 @@
 /*
  * slotsync_enable.c
- *	  Has PostgreSQL copy logical slots only while there are some, and while it can.
+ *	  Turn sync_replication_slots on only while it is needed and can work.
  *
- * While sync_replication_slots is on and copying lacks something, the postmaster logs that at each
- * of its turns, such as with every connection.  A reload may have turned hot_standby_feedback off.
- * From 19 on copying also needs a leader with a logical slot, or wal_level = logical, and the
- * postmaster takes a lock to look for that: if a promotion holds it just then, the server is gone.
+ * If sync_replication_slots is on but a prerequisite is missing, the postmaster logs that in every
+ * iteration of its main loop, for example at each connection.  A reload may have turned
+ * hot_standby_feedback off.  From PostgreSQL 19 on, synchronization also requires wal_level =
+ * logical or a leader with a logical slot.  The postmaster takes a lock to check that, and the
+ * server crashes if a promotion holds the lock at that moment.
  *
- * So the postmaster tries no more when it has complained once, until the worker knows of slots to
- * copy.  That concerns the default: where the configuration has sync_replication_slots, it decides.
- *
- * Rules: H98.
+ * So the postmaster turns the setting off after the first such message.  When the quorum worker
+ * learns of slots to synchronize (hazard H98), it sets a flag in shared memory and sends SIGHUP,
+ * and the postmaster turns the setting on again.  We change only the default value; an explicit
+ * sync_replication_slots in the configuration takes precedence.
  */
 #include "postgres.h"
 
@@ -28,13 +29,14 @@
 #include "miscadmin.h"
 #include "replication/slotsync.h"
 
-#define RETRY_INITIAL_US		(1 * UINT64CONST(1000000))	/* after a complaint, then longer */
+#define RETRY_INITIAL_US		(1 * UINT64CONST(1000000))	/* delay between requests to turn it on;
+															 * doubled each time */
 #define RETRY_MAX_US	(60 * UINT64CONST(1000000))
 
 typedef enum SlotSyncState
 {
 	SLOTSYNC_OFF,
-	SLOTSYNC_REQUESTED,					/* the next reload switches it on */
+	SLOTSYNC_REQUESTED,			/* the postmaster turns it on at the next reload */
 	SLOTSYNC_ON
 } SlotSyncState;
 
@@ -46,6 +48,7 @@ init_shared_state(void)
 	pg_atomic_init_u32(state, sync_replication_slots ? SLOTSYNC_ON : SLOTSYNC_OFF);
 }
 
+/* Change the default of sync_replication_slots in the postmaster, and publish the new state. */
 static void
 set_sync_replication_slots(SlotSyncState new_state)
 {
@@ -54,6 +57,7 @@ set_sync_replication_slots(SlotSyncState new_state)
 					PGC_S_DYNAMIC_DEFAULT);
 }
 
+/* Turn synchronization off when the postmaster logs that a prerequisite is missing. */
 static void
 on_slotsync_config_error(const char *message)
 {
@@ -61,6 +65,7 @@ on_slotsync_config_error(const char *message)
 	set_sync_replication_slots(SLOTSYNC_OFF);
 }
 
+/* Turn synchronization on at a reload in the postmaster, if the quorum worker has requested it. */
 static void
 on_config_reload(const char *message)
 {
@@ -69,6 +74,10 @@ on_config_reload(const char *message)
 		set_sync_replication_slots(SLOTSYNC_ON);
 }
 
+/*
+ * Request shared memory and register the log message handlers.  Called from _PG_init() in the
+ * postmaster.
+ */
 void
 pgq_slotsync_enable_init(void)
 {
@@ -79,6 +88,11 @@ pgq_slotsync_enable_init(void)
 	pgq_log_watch_register(PGQ_LOG_EVENT_RELOAD, on_config_reload);
 }
 
+/*
+ * Ask the postmaster to turn sync_replication_slots on if "wanted" is true, meaning that the leader
+ * has failover slots.  Repeated requests back off exponentially.  Called by the quorum worker on a
+ * standby.
+ */
 void
 pgq_slotsync_enable_if_needed(bool wanted)
 {

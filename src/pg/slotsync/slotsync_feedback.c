@@ -1,6 +1,10 @@
 /*
  * slotsync_feedback.c
- *	  What a standby that copies logical slots says of the rows that it needs.
+ *	  Restrict hot standby feedback to what synchronized slots need.
+ *
+ * Slot synchronization requires hot_standby_feedback, so pg_quorum turns it on by default from
+ * PostgreSQL 17 on.  This file keeps that default from holding back VACUUM of user tables on the
+ * leader.  Runs in the walreceiver.
  */
 #include "postgres.h"
 
@@ -9,15 +13,22 @@
 #include "base/compat.h"
 #include "slotsync.h"
 
-/* 'h', time: int64, then two transactions with their epochs: int32 each. */
+/*
+ * Layout of a hot standby feedback message: 'h', send time (int64), then xmin, its epoch,
+ * catalog_xmin and its epoch (int32 each).
+ */
 #define FEEDBACK_XMIN_OFFSET		9
 #define FEEDBACK_CATALOG_XMIN_OFFSET 17
 #define FEEDBACK_SIZE		25
 
 #ifdef PGQ_HAVE_SLOT_SYNC
 /*
- * Where nobody has set hot_standby_feedback, it is on for the rows of system catalogs that slots
- * need: queries of this standby keep none on the leader, as ever.
+ * Return the message that the walreceiver should send in place of the given one; its length is
+ * unchanged.
+ *
+ * If hot_standby_feedback is on only by our default, a feedback message is returned with its xmin
+ * cleared, in a static buffer.  The catalog_xmin still protects the slots, but queries on this
+ * standby do not hold back VACUUM on the leader, as with PostgreSQL's default.
  */
 const char *
 pgq_slotsync_filter_feedback(const char *message, int length)
@@ -33,6 +44,7 @@ pgq_slotsync_filter_feedback(const char *message, int length)
 }
 
 #else
+/* Before PostgreSQL 17 there is no slot synchronization: return the message unchanged. */
 const char *
 pgq_slotsync_filter_feedback(const char *message, int length)
 {

@@ -1,17 +1,22 @@
 /*
  * slotsync_worker.c
- *	  Helps PostgreSQL's process that copies logical slots from the leader (17).
+ *	  Keep PostgreSQL's slot sync worker effective across leader changes (version 17 and later).
  *
- * That process asks the leader for its slots now and then.  It ends when it loses its leader, and
- * comes back after ten seconds or more.  It takes a new slot for ready when its subscriber has gone
- * on far enough, after 15 seconds or never, and refuses one that this server had when it led.  A
- * change of the leader meanwhile loses the slot.
+ * The slot sync worker periodically queries the leader's failover slots.  By itself it has three
+ * weaknesses, each of which can lose a slot in a failover (rule T8; hazards H98, H290):
  *
- * So this sits between that process and its connection.  It goes over to the next leader, lets the
- * slots of a former leader count as copies, and makes new ones with what PostgreSQL would wait for:
- * the same catalog rows, and the snapshot of the leader for where decoding begins.
+ * - It exits when it loses the leader, and is restarted only after ten seconds or more.
+ * - It makes a new synchronized slot persistent only after the subscriber has advanced far enough,
+ *   which takes 15 seconds or never happens.
+ * - It fails on a slot that this server already has from its time as the leader.
  *
- * Rules: T8, H98, H290, H291.
+ * We therefore wrap walrcv_exec() in that process.  The wrapper reconnects to the next leader, and
+ * turns a former leader's slots into synchronized slots.  It also creates new synchronized slots
+ * itself, with the catalog_xmin and the serialized snapshot of the leader's slot, so that
+ * PostgreSQL has nothing to wait for.
+ *
+ * The slot sync worker's PID is kept in shared memory, so that the quorum worker can wake it, and
+ * terminate it before a promotion (hazard H291).
  */
 #include "postgres.h"
 
@@ -48,15 +53,17 @@
 
 #define SNAPSHOT_DIR			"pg_logical/snapshots"
 #define SNAPSHOT_MAX_BYTES		"67108864"
-#define LEADER_TIMEOUT_US			(30 * UINT64CONST(1000000)) /* without one the process ends */
-#define RECEIVE_TIMEOUT_US			(3 * UINT64CONST(1000000))	/* for WAL that the leader has */
+#define LEADER_TIMEOUT_US			(30 * UINT64CONST(1000000))	/* how long to wait for a leader
+																 * before the worker fails */
+#define RECEIVE_TIMEOUT_US			(3 * UINT64CONST(1000000))	/* how long to wait for the leader's
+																 * flushed WAL to arrive */
 #define LEADER_POLL_MS		50
 #define RECEIVE_POLL_MS		5
 
 #define WAKEUP_INITIAL_US				(300 * UINT64CONST(1000))
 #define WAKEUP_MAX_US			(30 * UINT64CONST(1000000))
 
-/* A slot as the leader has it. */
+/* A failover slot as reported by the leader's pg_replication_slots. */
 typedef struct LeaderSlot
 {
 	char	   *name;
@@ -64,12 +71,12 @@ typedef struct LeaderSlot
 	char	   *database;
 	XLogRecPtr	restart_lsn;
 	XLogRecPtr	confirmed_flush_lsn;
-	TransactionId catalog_xmin;			/* of the catalogs */
+	TransactionId catalog_xmin;
 	bool		two_phase;
-	bool		just_created;			/* a copy was begun in this round */
+	bool		just_created;	/* we created the local slot in this sync cycle */
 } LeaderSlot;
 
-/* For the worker: who copies. */
+/* Shared memory: PID of the slot sync worker, or 0.  The quorum worker uses it to send signals. */
 typedef struct SlotSyncShared
 {
 	pg_atomic_uint32 pid;
@@ -78,12 +85,12 @@ typedef struct SlotSyncShared
 static SlotSyncShared *shared;
 static const WalReceiverFunctionsType *real_functions;
 
-/* In the process that copies. */
-static WalReceiverConn *conn;	/* the one of now; PostgreSQL knows the first one only */
+/* Connection state of the slot sync worker. */
+static WalReceiverConn *conn;	/* current connection; PostgreSQL knows only first_conn */
 static WalReceiverConn *first_conn;
-static QuorumTerm leader_term;			/* of its leader */
+static QuorumTerm leader_term;	/* term of the leader that conn leads to */
 
-/* ---- the connection ------------------------------------------------------------------------ */
+/* ---- connection to the leader ---- */
 
 static void
 clear_worker_pid(int code, Datum arg)
@@ -94,8 +101,12 @@ clear_worker_pid(int code, Datum arg)
 }
 
 /*
- * Not when this server is to lead: its promotion waits for this process.  Right after a start the
- * worker does not know yet whom to follow.  Who ends then is back ten seconds later.
+ * Return false if the slot sync worker should stop waiting: at shutdown, or if this member has been
+ * elected, because the promotion waits for this process.  Sets *term_out to the leader's term, or
+ * to 0 if no leader is known.
+ *
+ * An unknown leader is no reason to stop.  That is normal right after server start, and exiting
+ * would delay synchronization by ten seconds.
  */
 static bool
 should_keep_syncing(QuorumTerm *term_out)
@@ -107,6 +118,10 @@ should_keep_syncing(QuorumTerm *term_out)
 	return !ShutdownRequestPending && (!known || view.role != QUORUM_ROLE_LEADER);
 }
 
+/*
+ * In the slot sync worker, register its PID and wait up to LEADER_TIMEOUT_US until a leader is
+ * known.  Does nothing in other processes.  Call before connecting to the leader.
+ */
 void
 pgq_slotsync_wait_for_leader(void)
 {
@@ -123,7 +138,10 @@ pgq_slotsync_wait_for_leader(void)
 		pgq_latch_sleep(LEADER_POLL_MS);
 }
 
-/* One value, or NULL when the connection is of no more use. */
+/*
+ * Run a query that returns one text value on the leader.  Returns the palloc'd value, an empty
+ * string for SQL NULL, or NULL if the query or the connection failed.
+ */
 static char *
 query_leader_value(const char *sql)
 {
@@ -146,7 +164,10 @@ query_leader_value(const char *sql)
 	return value;
 }
 
-/* It has to outlive the transaction in which PostgreSQL asks. */
+/*
+ * Replace conn by a new connection to the current leader; on failure, keep the old one.  The
+ * connection is allocated in TopMemoryContext, because it must outlive the current transaction.
+ */
 static void
 reconnect_to_leader(void)
 {
@@ -163,7 +184,11 @@ reconnect_to_leader(void)
 	conn = next;
 }
 
-/* Until it leads to a leader that has been promoted.  If it never does, PostgreSQL hears why. */
+/*
+ * Wait until conn is connected to the current leader and that leader has been promoted,
+ * reconnecting as needed.  On timeout we simply return, and PostgreSQL's own query reports the
+ * problem.
+ */
 static void
 wait_for_promoted_leader(void)
 {
@@ -183,9 +208,12 @@ wait_for_promoted_leader(void)
 	}
 }
 
-/* ---- what the leader has ------------------------------------------------------------------- */
+/* ---- reading the leader's slots ---- */
 
-/* False when there is no answer. */
+/*
+ * Set *slots to a list of LeaderSlot for the leader's valid, non-temporary failover slots.  Returns
+ * false if the query fails.
+ */
 static bool
 fetch_leader_slots(List **slots)
 {
@@ -240,11 +268,12 @@ find_slot_by_name(const List *slots, const char *name)
 	return NULL;
 }
 
-/* ---- slots of the time when this server led ------------------------------------------------- */
+/* ---- slots left over from this server's time as the leader ---- */
 
 /*
- * Its positions and rows are as good as those of a copy: it has kept them ever since, and
- * PostgreSQL invalidates it if that does not hold any more.
+ * Turn a slot of this former leader into a synchronized slot.  That is safe because the slot has
+ * retained its WAL and catalog rows all along, and PostgreSQL invalidates it if that ceases to be
+ * true.
  */
 static void
 mark_slot_synced(ReplicationSlot *slot)
@@ -257,9 +286,13 @@ mark_slot_synced(ReplicationSlot *slot)
 }
 
 /*
- * What was dropped on the leader since goes here, too.  So does one that could not fail over, as
- * release 1.2 left them, if the leader has a new one of that name: PostgreSQL's copying would end
- * there each time, before it comes to the others.  Those of readers of this standby stay.
+ * Handle the logical slots that remain from this server's time as the leader.  A valid failover
+ * slot that the leader also has becomes a synchronized slot, and any other failover slot is
+ * dropped.
+ *
+ * A slot without failover, as left by release 1.2, is dropped if the leader has a slot of the same
+ * name.  Otherwise PostgreSQL's synchronization would fail on it in every cycle, before reaching
+ * the remaining slots.  Slots that were created on this standby are kept.
  */
 static void
 adopt_or_drop_former_slots(const List *leader_slots)
@@ -291,7 +324,10 @@ adopt_or_drop_former_slots(const List *leader_slots)
 	}
 }
 
-/* Somebody reads on this standby with a slot of that name: the copying would end there, too. */
+/*
+ * Append conditions to the query that exclude each leader slot whose name is used by a slot created
+ * on this standby.  PostgreSQL's synchronization would fail on such a conflict.
+ */
 static void
 exclude_conflicting_slots(StringInfo query, const List *leader_slots)
 {
@@ -315,8 +351,11 @@ exclude_conflicting_slots(StringInfo query, const List *leader_slots)
 }
 
 /*
- * The copy of the next leader may be a little behind this one until its subscriber has come back.
- * PostgreSQL takes that for an error; what it is told here is as far as this server has it.
+ * Return a palloc'd variant of PostgreSQL's slot query that never reports a confirmed_flush_lsn
+ * older than the local slot's, and that omits slots with conflicting names.
+ *
+ * A new leader's slot may be slightly behind the local one until its subscriber reconnects, and
+ * PostgreSQL would treat that as an error.
  */
 static char *
 rewrite_slot_query(const char *query, const List *leader_slots)
@@ -345,7 +384,7 @@ rewrite_slot_query(const char *query, const List *leader_slots)
 	return text.data;
 }
 
-/* ---- new slots ------------------------------------------------------------------------------ */
+/* ---- creating new synchronized slots ---- */
 
 static void
 drop_temporary_synced_slot(const char *name)
@@ -355,8 +394,11 @@ drop_temporary_synced_slot(const char *name)
 }
 
 /*
- * PostgreSQL begins a copy with the rows that are needed from now on, and waits until the leader's
- * slot needs no older ones.  This one begins with those that it needs: see is_catalog_xmin_unchanged().
+ * Create a temporary synchronized slot with the restart_lsn and catalog_xmin of the leader's slot.
+ * The caller must then verify it with is_catalog_xmin_unchanged() and has_wal_for_slot().
+ *
+ * PostgreSQL would start from the standby's current xmin horizon instead, and wait until the
+ * leader's slot has advanced that far.
  */
 static void
 create_synced_slot(LeaderSlot *slot)
@@ -365,11 +407,11 @@ create_synced_slot(LeaderSlot *slot)
 	NameData	plugin;
 
 	if (!OidIsValid(database))
-		return;					/* its CREATE DATABASE is still to be replayed */
+		return;					/* CREATE DATABASE has not been replayed yet */
 	LockSharedObject(DatabaseRelationId, database, 0, AccessShareLock);
 	if (get_database_oid(slot->database, true) != database)
 	{
-		/* its DROP DATABASE has been replayed just now */
+		/* DROP DATABASE was replayed before we got the lock. */
 		UnlockSharedObject(DatabaseRelationId, database, 0, AccessShareLock);
 		return;
 	}
@@ -392,6 +434,7 @@ create_synced_slot(LeaderSlot *slot)
 	slot->just_created = true;
 }
 
+/* Return true if the local pg_wal still has the WAL from the slot's restart_lsn on. */
 static bool
 has_wal_for_slot(const LeaderSlot *slot)
 {
@@ -402,9 +445,12 @@ has_wal_for_slot(const LeaderSlot *slot)
 }
 
 /*
- * As long as the leader's slot needs rows from this transaction on, no WAL removes them.  So if it
- * still does, nothing that was replayed before the copy stood here has; from then on PostgreSQL
- * invalidates the copy if WAL does.
+ * Return true if the leader's slot still has the same catalog_xmin in "refetched", a list read
+ * after the local slot was created.
+ *
+ * The leader removes no catalog rows that its slot needs, so in that case no WAL replayed before
+ * the local slot existed can have removed them.  From then on, PostgreSQL invalidates the local
+ * slot if replay removes rows that it needs.
  */
 static bool
 is_catalog_xmin_unchanged(const LeaderSlot *slot, const List *refetched)
@@ -414,7 +460,11 @@ is_catalog_xmin_unchanged(const LeaderSlot *slot, const List *refetched)
 	return current != NULL && current->catalog_xmin == slot->catalog_xmin;
 }
 
-/* Where decoding begins the leader has written down which transactions ran. */
+/*
+ * Copy the leader's serialized snapshot for the slot's restart_lsn into pg_logical/snapshots,
+ * unless it is there already.  The snapshot tells decoding which transactions were running at that
+ * LSN.  Failure to fetch or write it is ignored.
+ */
 static void
 fetch_snapshot(const LeaderSlot *slot)
 {
@@ -446,8 +496,12 @@ fetch_snapshot(const LeaderSlot *slot)
 }
 
 /*
- * The leader's slot moved on while its copy was begun here: PostgreSQL has begun one that waits for
- * the subscriber.  Without the WAL for a better one it stays: the next one would begin later.
+ * Return true if the local slot is a temporary synchronized slot with a newer catalog_xmin than the
+ * leader's, and should be recreated.
+ *
+ * PostgreSQL creates such a slot if we discarded ours because the leader's slot advanced meanwhile;
+ * it then waits for the subscriber.  We keep it if the WAL for an earlier start is gone, because a
+ * replacement would start even later.
  */
 static bool
 is_ahead_of_leader_slot(const ReplicationSlot *local, const LeaderSlot *slot)
@@ -456,6 +510,10 @@ is_ahead_of_leader_slot(const ReplicationSlot *local, const LeaderSlot *slot)
 		TransactionIdPrecedes(slot->catalog_xmin, local->data.catalog_xmin) && has_wal_for_slot(slot);
 }
 
+/*
+ * Create a synchronized slot for each leader slot that has none here, and fetch the snapshots.  New
+ * slots whose catalog rows or WAL may already be gone are dropped again.
+ */
 static void
 create_missing_synced_slots(List *leader_slots)
 {
@@ -490,9 +548,12 @@ create_missing_synced_slots(List *leader_slots)
 	}
 }
 
-/* ---- between PostgreSQL and its connection -------------------------------------------------- */
+/* ---- wrapper for walrcv_exec() ---- */
 
-/* What a slot has confirmed is on the leader's disk, and a moment later here. */
+/*
+ * Wait up to RECEIVE_TIMEOUT_US until this standby has received all WAL that the leader has
+ * flushed.  That includes the confirmed_flush_lsn of every slot that the leader has just reported.
+ */
 static void
 wait_for_leader_wal(void)
 {
@@ -509,6 +570,11 @@ wait_for_leader_wal(void)
 		pgq_latch_sleep(RECEIVE_POLL_MS);
 }
 
+/*
+ * Wrapper for walrcv_exec().  In the slot sync worker of a member, run the query on the current
+ * leader.  If it is PostgreSQL's query for the failover slots, prepare the local slots first and
+ * adjust the query.
+ */
 static WalRcvExecResult *
 slotsync_exec(WalReceiverConn *given_conn, const char *query, const int count, const Oid *types)
 {
@@ -531,6 +597,10 @@ slotsync_exec(WalReceiverConn *given_conn, const char *query, const int count, c
 	return result;
 }
 
+/*
+ * Install our walrcv_exec() wrapper in the given function table, and request shared memory.  Called
+ * from _PG_init() in the postmaster.
+ */
 void
 pgq_slotsync_init(WalReceiverFunctionsType *functions)
 {
@@ -544,8 +614,13 @@ pgq_slotsync_init(WalReceiverFunctionsType *functions)
 	functions->walrcv_exec = slotsync_exec;
 }
 
-/* ---- in the worker -------------------------------------------------------------------------- */
+/* ---- in the quorum worker ---- */
 
+/*
+ * Wake the slot sync worker, with exponential backoff, while the local failover slots differ from
+ * the leader's.  Also turns synchronization on if needed.  leader_hash is the leader's
+ * QuorumFacts.slots.  Called by the quorum worker on a standby.
+ */
 void
 pgq_slotsync_wake_if_outdated(uint64 leader_hash)
 {
@@ -565,10 +640,14 @@ pgq_slotsync_wake_if_outdated(uint64 leader_hash)
 		return;
 	next = pgq_now_mono() + interval_us;
 	interval_us = Min(2 * interval_us, WAKEUP_MAX_US);
-	/* PostgreSQL's handler of this signal wakes a process that sleeps */
+	/* PostgreSQL's SIGUSR1 handler sets the latch, which ends the worker's sleep. */
 	(void) kill(pid, SIGUSR1);
 }
 
+/*
+ * Terminate the slot sync worker.  The quorum worker calls this before a promotion, which would
+ * otherwise wait for a process that may be blocked on the failed leader.
+ */
 void
 pgq_slotsync_terminate_worker(void)
 {
@@ -580,23 +659,27 @@ pgq_slotsync_terminate_worker(void)
 
 #else
 
+/* Before PostgreSQL 17 there is no slot sync worker, so there is nothing to set up. */
 void
 pgq_slotsync_init(WalReceiverFunctionsType *functions)
 {
 	(void) functions;
 }
 
+/* No-op before PostgreSQL 17, which introduced the slot sync worker. */
 void
 pgq_slotsync_wait_for_leader(void)
 {
 }
 
+/* No-op before PostgreSQL 17, which introduced the slot sync worker. */
 void
 pgq_slotsync_wake_if_outdated(uint64 leader_hash)
 {
 	(void) leader_hash;
 }
 
+/* No-op before PostgreSQL 17, which introduced the slot sync worker. */
 void
 pgq_slotsync_terminate_worker(void)
 {

@@ -1,15 +1,17 @@
 /*
  * standby_slots.c
- *	  Was a logical slot made while this server led, or for readers of this standby?
+ *	  Distinguish logical slots created on a standby from those created on the leader.
  *
- * From 16 on a standby can decode: programs read changes there, to spare the leader.  Such a slot
- * belongs to this server whoever leads.  One of the leader goes along with the leader, and what is
- * left of it here is of no use.  PostgreSQL does not say which is which, so a file in the directory
- * of the slot does: it goes when the slot goes, and PostgreSQL passes over it.
+ * From PostgreSQL 16 on, clients can decode on a standby to offload the leader.  Such a slot
+ * belongs to this server, whichever member is the leader.  A slot created on the leader moves with
+ * the leadership instead, and what remains of it on a former leader is obsolete.
  *
- * What has no file when a server starts was made by a leader, maybe of an older release.  What
- * appears later in recovery was made on a standby: that may be before the worker looks for the
- * first time, so the postmaster gives the others their file.
+ * PostgreSQL does not record where a slot was created, so we put a marker file into the slot's
+ * directory.  PostgreSQL ignores the file, and removes it together with the slot.
+ *
+ * A slot without a marker at server start was created on a leader, possibly by an older release.  A
+ * slot that appears later during recovery was created on a standby.  That can happen before the
+ * quorum worker's first check, so the postmaster marks the existing slots at boot.
  */
 #include "postgres.h"
 
@@ -32,7 +34,7 @@
 
 #define SLOT_DIR		"pg_replslot"
 
-/* What was there at this boot has its file. */
+/* In shared memory: nonzero once all slots that existed at boot have a marker file. */
 static pg_atomic_uint32 *boot_slots_marked;
 
 static bool
@@ -44,6 +46,7 @@ has_marker_file(const char *name, const char *marker)
 	return access(path, F_OK) == 0;
 }
 
+/* Create an empty marker file in the slot's directory.  Returns false on failure. */
 static bool
 create_marker_file(const char *name, const char *marker)
 {
@@ -56,7 +59,10 @@ create_marker_file(const char *name, const char *marker)
 		return false;
 	close(fd);
 
-	/* without a file the next boot takes it for one of a leader in any case */
+	/*
+	 * Only the standby marker must be durable: after a restart, a slot without a marker counts as a
+	 * leader's.
+	 */
 	snprintf(path, sizeof(path), SLOT_DIR "/%s", name);
 	if (strcmp(marker, STANDBY_MARKER) == 0)
 		(void) fsync_fname_ext(path, true, true, LOG);
@@ -70,8 +76,11 @@ has_origin_marker(const char *name)
 }
 
 /*
- * Before any session.  Physical slots of others get the file, too, as only PostgreSQL reads which
- * ones are logical.  If that fails, as on a full disk, the first look of the worker does it.
+ * Mark each slot that has no marker yet as created on a leader.  Runs in the postmaster, before any
+ * session exists.
+ *
+ * We do not parse the slots' state files, so physical slots other than the members' are marked too.
+ * If marking fails, for example on a full disk, the quorum worker's first pass completes it.
  */
 static void
 mark_existing_slots_at_boot(void)
@@ -91,12 +100,21 @@ mark_existing_slots_at_boot(void)
 	pg_atomic_write_u32(boot_slots_marked, all_marked ? 1 : 0);
 }
 
+/*
+ * Return true if the named logical slot was created on this server while it was a standby.  Such a
+ * slot does not fail over.
+ */
 bool
 pgq_slot_was_created_on_standby(const char *name)
 {
 	return has_marker_file(name, STANDBY_MARKER);
 }
 
+/*
+ * Mark each new local logical slot as created on a standby.  If the marking at boot was incomplete,
+ * unmarked slots are attributed to a leader instead.  Does nothing outside recovery.  Called by the
+ * quorum worker periodically, and right before a promotion.
+ */
 void
 pgq_slot_origins_mark_new_slots(void)
 {
@@ -124,6 +142,10 @@ pgq_slot_origins_mark_new_slots(void)
 		pg_atomic_write_u32(boot_slots_marked, 1);
 }
 
+/*
+ * Request shared memory, whose initialization marks the existing slots.  Called from _PG_init() in
+ * the postmaster.
+ */
 void
 pgq_slot_origins_init(void)
 {
