@@ -1,16 +1,16 @@
 /*
  * abort_contrecord.c
- *	  Tells recovery that a record does not go on.
+ *	  Make recovery abandon an incomplete WAL record.
  *
- * Recovery that has read the beginning of a record waits for its next page, and for nothing else:
- * as long as that page does not come it does not look at the beginning again.  A page on which no
- * record goes on sends it back there, as the page would that the next leader writes one day.  So
- * that page is made here: the first one of a segment, without a record.
+ * Once recovery has read the start of a record, it waits for the continuation page and does not
+ * reread the start.  If the rest of the record was lost with the old leader, that page may not
+ * exist for a long time.  A page without a continuation record makes recovery go back to the start
+ * of the record, just as the page that the new leader eventually writes would.  We therefore
+ * fabricate such a page: the first page of a segment, with no record on it (rule P5).
  *
- * The file has one page instead of a segment: that tells it from WAL.  It is gone before the next
- * stream, and before the next boot looks which timelines have WAL here (R16).
- *
- * Rules: P5.
+ * The file is one page long, which distinguishes it from a real segment.  The walreceiver creates
+ * it, and removes it before the next stream.  The postmaster also removes it at boot, before
+ * checking which timelines have WAL here (rule R16).
  */
 #include "postgres.h"
 
@@ -25,6 +25,11 @@
 #include "abort_contrecord.h"
 #include "walfiles.h"
 
+/*
+ * Create a one-page file for the segment that begins at "start" on timeline tli, so that recovery
+ * stops waiting for the continuation of a record there.  Returns false if the segment already
+ * exists or the file cannot be written.
+ */
 bool
 pgq_contrecord_create_abort_page(TimeLineID tli, XLogRecPtr start)
 {
@@ -52,12 +57,16 @@ pgq_contrecord_create_abort_page(TimeLineID tli, XLogRecPtr start)
 	if (fd >= 0 && close(fd) != 0)
 		created = false;
 
-	/* a segment that is there is left alone */
+	/* Use link() rather than rename(), so that an existing segment is never replaced. */
 	created = created && link(PGQ_WALFILES_TEMP, path) == 0;
 	(void) unlink(PGQ_WALFILES_TEMP);
 	return created;
 }
 
+/*
+ * Remove all one-page files that pgq_contrecord_create_abort_page() has left in pg_wal, including
+ * those from before a restart.
+ */
 void
 pgq_contrecord_remove_abort_pages(void)
 {

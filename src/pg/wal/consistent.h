@@ -1,6 +1,6 @@
 /*
  * consistent.h
- *	  Whether a server could start with the data of this node as they are.
+ *	  Check whether recovery has reached a consistent state.
  */
 #ifndef PGQ_CONSISTENT_H
 #define PGQ_CONSISTENT_H
@@ -9,12 +9,17 @@
 
 #include "core/quorum_types.h"
 
-/* From the walreceiver: are the data consistent with the WAL that is here?  Cheap. */
+/*
+ * Return true if replay has passed minRecoveryPoint and the end of any base backup, so that this
+ * server could be promoted.  Called by the walreceiver for each message; a positive result is
+ * cached.
+ */
 extern bool pgq_data_consistent(void);
 
 /*
- * From the walreceiver: up to where recovery has to read before these data are consistent, which
- * may be beyond the log that is here.  InvalidXLogRecPtr = nowhere in particular.
+ * Return the WAL position that recovery must reach to become consistent (minRecoveryPoint and its
+ * timeline).  It may lie beyond the local WAL, and its LSN is InvalidXLogRecPtr if there is no such
+ * requirement.  Raises an error if pg_control was being written concurrently.
  */
 extern QuorumWalPos pgq_data_needed_log(void);
 

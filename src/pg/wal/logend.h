@@ -1,6 +1,6 @@
 /*
  * logend.h
- *	  At a promotion: is the log as long as this node has said?
+ *	  Verify at promotion that recovery has replayed all acknowledged WAL.
  */
 #ifndef PGQ_LOGEND_H
 #define PGQ_LOGEND_H
@@ -8,15 +8,18 @@
 #include "postgres.h"
 
 /*
- * R13: in the startup process, when recovery has ended: did it read all that this node has
- * acknowledged since it booted, but for a record of which the end never came?  Logs what is
- * wrong.  Raises an error only when memory runs out, which ends the promotion, too.
+ * Return true if recovery has replayed all WAL that this member has acknowledged since boot, except
+ * for a final incomplete record (rule R13).  Otherwise log the discrepancy and return false.
+ *
+ * Called in the startup process at the end of recovery.  Raises an error only if out of memory,
+ * which also aborts the promotion.
  */
 extern bool pgq_logend_reached(void);
 
 /*
- * ... it did not: wait until that is durable, so that the next boot knows (S8).  False when it
- * is not within a minute.
+ * After pgq_logend_reached() has returned false, have the quorum worker persist that acknowledged
+ * WAL was lost, so that the member does not stand for election after the restart (rule S8).
+ * Returns false if that is not durable within a minute.
  */
 extern bool pgq_logend_keep(void);
 

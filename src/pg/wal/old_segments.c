@@ -1,10 +1,12 @@
 /*
  * old_segments.c
- *	  Removes WAL from before a checkpoint, where PostgreSQL would do so later or not at all.
+ *	  Find and remove old WAL segments without a checkpoint.
  *
- * PostgreSQL removes WAL at a checkpoint.  A standby makes none before it has received the next one
- * of its leader, and a full disk lets it receive nothing.  Plain system calls, no ERROR: the
- * postmaster calls it, too.
+ * PostgreSQL removes WAL only at a checkpoint or restartpoint.  A standby performs no restartpoint
+ * until it has received the leader's next checkpoint, which it cannot do with a full disk.
+ *
+ * The postmaster also calls these functions, so they use plain system calls and never raise an
+ * error.
  */
 #include "postgres.h"
 
@@ -17,6 +19,10 @@
 
 #include "old_segments.h"
 
+/*
+ * Remove the segments before keep_segno from pg_wal, together with their archive status files,
+ * except those for which is_needed() returns true.  Returns the number of segments removed.
+ */
 int
 pgq_wal_remove_segments_before(XLogSegNo keep_segno, PgqSegmentIsNeeded is_needed)
 {
@@ -44,6 +50,10 @@ pgq_wal_remove_segments_before(XLogSegNo keep_segno, PgqSegmentIsNeeded is_neede
 	return removed;
 }
 
+/*
+ * Return the lowest segment number in pg_wal, on any timeline, or PG_UINT64_MAX if there is no
+ * segment.
+ */
 XLogSegNo
 pgq_wal_find_oldest_segment(void)
 {

@@ -1,6 +1,6 @@
 /*
  * old_segments.h
- *	  Removes WAL from before a checkpoint, where PostgreSQL would do so later or not at all.
+ *	  Find and remove old WAL segments without a checkpoint.
  */
 #ifndef PGQ_OLD_SEGMENTS_H
 #define PGQ_OLD_SEGMENTS_H
@@ -9,13 +9,14 @@
 
 #include "access/xlogdefs.h"
 
-/* Somebody still has to get this one. */
+/*
+ * Callback that returns true if the named segment must be kept, for example because it is not
+ * archived yet.
+ */
 typedef bool (*PgqSegmentIsNeeded) (const char *segment);
 
-/* All segments before that number but those that wait: how many. */
 extern int	pgq_wal_remove_segments_before(XLogSegNo keep_segno, PgqSegmentIsNeeded is_needed);
 
-/* The oldest one that is here. */
 extern XLogSegNo pgq_wal_find_oldest_segment(void);
 
 #endif							/* PGQ_OLD_SEGMENTS_H */

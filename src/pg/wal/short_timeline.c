@@ -1,21 +1,18 @@
 /*
  * short_timeline.c
- *	  Keeps the segment of a timeline that ended in the segment in which it began.
+ *	  Provide the segment file of a timeline that began and ended within one segment.
  *
- * A walsender sends the end of a timeline from the next one's file of that segment, which begins
- * with the same bytes (WalSndSegmentOpen() in walsender.c).  If the next one ended there too, that
- * file may be missing: a promotion with archive_mode on renames it to .partial
- * (CleanupAfterArchiveRecovery() in xlog.c), and a standby does not ask for a timeline that is
- * empty.  A member that was away for both changes of leader would be told that what it needs has
- * been removed.
+ * A walsender sends the end of a timeline from the next timeline's file of that segment, which
+ * starts with the same bytes (see WalSndSegmentOpen()).  If the next timeline also ended in that
+ * segment, its file may be missing: a promotion with archive_mode on renames it to .partial (see
+ * CleanupAfterArchiveRecovery()), and a standby does not stream an empty timeline.  A member that
+ * was down during both leader changes would then be told that its WAL has been removed.
  *
- * So each of them has its file before a new timeline exists.  That PostgreSQL neither renames nor
- * archives it is seen to in archive_status.c; the archive gets these bytes in the next timeline's
- * segment.
+ * We therefore create the missing files before a new timeline begins (rule P8).  archive_status.c
+ * keeps PostgreSQL from renaming or archiving them; the archive gets these bytes in the next
+ * timeline's segment.
  *
- * It runs in the startup process, right before the new timeline exists (promote.c).
- *
- * Rules: P8.
+ * Runs in the startup process, right before the new timeline is created (see promote.c).
  */
 #include "postgres.h"
 
@@ -38,7 +35,14 @@ static bool segments_match_before(TimeLineID a, TimeLineID b, XLogRecPtr end);
 static bool read_bytes_before(TimeLineID tli, XLogRecPtr end, char *bytes, size_t length);
 static bool copy_segment_from_next_timeline(TimeLineID tli, TimeLineID next, XLogRecPtr end);
 
-/* The newest first: the file that is made for one may be what the one before it is made from. */
+/*
+ * Ensure that each timeline in our history that began and ended within one segment has a complete
+ * file of that segment (rule P8).  Called in the startup process before a promotion.  Failures are
+ * logged.
+ *
+ * We go from the newest timeline to the oldest, because a file that we create may be the source for
+ * the preceding timeline.
+ */
 void
 pgq_short_timeline_ensure_segments(void)
 {
@@ -55,7 +59,7 @@ pgq_short_timeline_ensure_segments(void)
 		if (is_within_one_segment(part, end))
 		{
 			if (!has_segment(next != 0 ? next : part->tli, end))
-				break;			/* removed, and so is what is older */
+				break;			/* already removed, as is all older WAL */
 			if (next != 0 && !segments_match_before(part->tli, next, end) && !copy_segment_from_next_timeline(part->tli, next, end))
 				break;
 		}
@@ -65,7 +69,10 @@ pgq_short_timeline_ensure_segments(void)
 	free(history.parts);
 }
 
-/* One that began with a segment has nothing of the timeline before. */
+/*
+ * Return true if the timeline begins in the middle of the segment that contains "end".  A timeline
+ * that begins at a segment boundary does not qualify, because its file holds no WAL of its parent.
+ */
 static bool
 is_within_one_segment(const PgqTimelinePart *part, XLogRecPtr end)
 {
@@ -88,7 +95,10 @@ has_segment(TimeLineID tli, XLogRecPtr end)
 	return access(path, F_OK) == 0;
 }
 
-/* A segment is written from its begin on: one that has these bytes has what is before them. */
+/*
+ * Return true if the segment files of timelines a and b agree in the last page's worth of bytes
+ * before "end".  Segments are written sequentially, so both then have all earlier bytes too.
+ */
 static bool
 segments_match_before(TimeLineID a, TimeLineID b, XLogRecPtr end)
 {
@@ -100,6 +110,7 @@ segments_match_before(TimeLineID a, TimeLineID b, XLogRecPtr end)
 		memcmp(bytes_a, bytes_b, length) == 0;
 }
 
+/* Read the "length" bytes that precede LSN "end" from timeline tli's segment file. */
 static bool
 read_bytes_before(TimeLineID tli, XLogRecPtr end, char *bytes, size_t length)
 {

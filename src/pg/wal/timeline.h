@@ -1,6 +1,9 @@
 /*
  * timeline.h
- *	  Reads timeline history files into a table that can be asked about positions.
+ *	  Parse timeline history files, and look up WAL positions in them.
+ *
+ * Unlike readTimeLineHistory(), these functions report a damaged file by returning false instead of
+ * terminating the process.
  */
 #ifndef PGQ_TIMELINE_H
 #define PGQ_TIMELINE_H
@@ -9,7 +12,10 @@
 
 #include "access/xlogdefs.h"
 
-/* One part of the log, from begin to end; the last part has no end (InvalidXLogRecPtr). */
+/*
+ * The LSN range that one timeline contributes to a history.  For the newest timeline, end is
+ * InvalidXLogRecPtr.
+ */
 typedef struct PgqTimelinePart
 {
 	TimeLineID	tli;
@@ -17,43 +23,63 @@ typedef struct PgqTimelinePart
 	XLogRecPtr	end;
 } PgqTimelinePart;
 
-/* Zeroed = empty.  Owns its memory (malloc: it must survive contexts and never throws). */
+/*
+ * A timeline history.  A zeroed struct is a valid empty history.  "parts" is allocated with
+ * malloc(), so that it is independent of memory contexts and allocation never raises an error; the
+ * caller must free() it.
+ */
 typedef struct PgqTimelines
 {
-	int			count;			/* parts, oldest first; 0 = not loaded */
+	int			count;			/* number of parts, oldest first; 0 if not loaded */
 	int			capacity;
 	PgqTimelinePart *parts;
 } PgqTimelines;
 
-/* A history file, from malloc, with a NUL behind it; NULL when it cannot be read. */
+/*
+ * Read a history file into a malloc'd, NUL-terminated buffer.  Returns NULL if it cannot be read.
+ */
 extern char *pgq_history_file_read(const char *path, size_t *length);
 
-/* Parse the text of tli's history file.  False when damaged or out of memory. */
+/*
+ * Parse the contents of timeline tli's history file.  Returns false if they are invalid, or if out
+ * of memory.
+ */
 extern bool pgq_timeline_parse(PgqTimelines *history, TimeLineID tli, const char *text,
 							   size_t length);
 
-/* Read it from pg_wal; timeline 1 needs no file.  False when missing or damaged. */
+/*
+ * Load timeline tli's history from pg_wal.  Timeline 1 needs no file.  Returns false if the file is
+ * missing or invalid.
+ */
 extern bool pgq_timeline_load(PgqTimelines *history, TimeLineID tli);
 
-/* The same from a directory to which WAL was moved. */
+/*
+ * Load timeline tli's history from the given directory instead of pg_wal.  Returns false if the
+ * file is missing or invalid.
+ */
 extern bool pgq_timeline_load_from(PgqTimelines *history, const char *directory, TimeLineID tli);
 
-/* Does the log that ends at (tli, lsn) lie wholly inside this history? */
+/* Return true if WAL that ends at (tli, lsn) is a prefix of this history. */
 extern bool pgq_timeline_contains(const PgqTimelines *history, TimeLineID tli, XLogRecPtr lsn);
 
 /*
- * The same of the log of this node, of which pg_wal has the history.  The number of a timeline says
- * too little: on two sides of a cut two leaders may have had one term (F10).
+ * Return true if the local WAL, which ends at (tli, lsn), is a prefix of this history.  Unlike
+ * pgq_timeline_contains(), this also compares the switch points with the local history file.
+ * Timeline IDs alone are not enough, because after a forced promotion two leaders on opposite sides
+ * of a network partition may have used the same term (rule F10).
  */
 extern bool pgq_timeline_contains_ours(const PgqTimelines *history, TimeLineID tli, XLogRecPtr lsn);
 
-/* Is tli this timeline or an ancestor of it? */
+/* Return true if tli is the newest timeline of this history or one of its ancestors. */
 extern bool pgq_timeline_has(const PgqTimelines *history, TimeLineID tli);
 
-/* The timeline byte lsn - 1 belongs to; 0 when history is empty. */
+/* Return the timeline that the byte at lsn - 1 belongs to, or 0 if the history is empty. */
 extern TimeLineID pgq_timeline_of(const PgqTimelines *history, XLogRecPtr lsn);
 
-/* Placeholders (R15) name no parent. */
+/*
+ * Return true if the history names a parent timeline.  A placeholder history file, written for a
+ * term without a leader, does not (rule R15).
+ */
 static inline bool
 pgq_timeline_has_parent(const PgqTimelines *history)
 {

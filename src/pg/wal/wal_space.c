@@ -1,11 +1,14 @@
 /*
  * wal_space.c
- *	  How much room this server has for WAL, and below which marks it does something about it.
+ *	  Free disk space thresholds for WAL, and the WAL write rate.
  *
- * The marks grow with what is written in the seconds that it takes to act, and with the WAL between
- * two checkpoints: nothing is removed before the next one.  On a small disk they are a part of it.
+ * The base threshold is quorum.min_free_space, or the amount that would be written at the recent
+ * peak rate while we react, whichever is larger.  The other thresholds add multiples of
+ * max_wal_size, because no WAL is removed before the next checkpoint.  On a small disk, each of
+ * these terms is limited to a fraction of the disk size (rule O1).
  *
- * Rules: O1.
+ * The quorum worker measures the rates and stores them in atomic variables, which any process may
+ * read.
  */
 #include "postgres.h"
 
@@ -24,23 +27,29 @@
 #include "wal_space.h"
 
 #define MB				((int64) 1024 * 1024)
-#define DISK_FULL_MB			64		/* what replay may need for WAL that is here already */
-#define REACTION_SECS		10		/* a hand-over, or a checkpoint at full speed */
-#define DISK_SIZE_DIVISOR		10		/* no mark grows by more than this part of the disk */
-#define MEAN_WINDOW_SECS	3600	/* what is written in the long run is the mean of the last hour */
-#define PEAK_DECAY_DIVISOR			256		/* the highest rate is half as high after three minutes */
+#define DISK_FULL_MB			64	/* space that replay may need for WAL that was already
+									 * received */
+#define REACTION_SECS		10	/* time needed for a handover or an immediate checkpoint */
+#define DISK_SIZE_DIVISOR		10	/* limit each term of a threshold to disk size / this */
+#define MEAN_WINDOW_SECS	3600	/* averaging window for the long-term WAL rate */
+#define PEAK_DECAY_DIVISOR			256	/* the peak rate loses 1/256 per second, halving in three
+										 * minutes */
 
 typedef struct WalSpaceShared
 {
-	pg_atomic_uint64 peak_bytes_per_sec;		/* WAL in a second, the most of the last minutes */
-	pg_atomic_uint64 mean_bytes_per_hour;		/* ... in an hour, as far as this server has run */
-	pg_atomic_uint32 disk_full;		/* no more WAL is received; outlives each walreceiver */
+	pg_atomic_uint64 peak_bytes_per_sec;	/* highest WAL rate of the last few minutes */
+	pg_atomic_uint64 mean_bytes_per_hour;	/* average over the last hour, or since server start */
+	pg_atomic_uint32 disk_full;	/* WAL reception is suspended; survives walreceiver restarts */
 } WalSpaceShared;
 
 static WalSpaceShared *shared = NULL;
 
 static void adjust_wal_recycle(const char *message);
 
+/*
+ * Request shared memory and register the checkpoint handler.  Called from _PG_init() in the
+ * postmaster.
+ */
 void
 pgq_wal_space_init(void)
 {
@@ -50,6 +59,10 @@ pgq_wal_space_init(void)
 	pgq_log_watch_register(PGQ_LOG_EVENT_CHECKPOINT_START, adjust_wal_recycle);
 }
 
+/*
+ * Return the end of the local WAL: the write position on a primary, or the later of the received
+ * and replayed positions on a standby.
+ */
 XLogRecPtr
 pgq_wal_end_lsn(void)
 {
@@ -57,6 +70,9 @@ pgq_wal_end_lsn(void)
 		Max(GetWalRcvFlushRecPtr(NULL, NULL), GetXLogReplayRecPtr(NULL)) : GetXLogWriteRecPtr();
 }
 
+/*
+ * Update the peak and average WAL rates.  Called by the quorum worker once per second.
+ */
 void
 pgq_wal_rate_update(void)
 {
@@ -64,7 +80,10 @@ pgq_wal_rate_update(void)
 	static uint64 last_at = 0;
 	static double measured = 0;
 
-	/* what recovery reads from this disk was written before */
+	/*
+	 * On a standby, count only received WAL.  Replaying WAL that is already on disk uses no new WAL
+	 * space.
+	 */
 	XLogRecPtr	end = RecoveryInProgress() ? GetWalRcvFlushRecPtr(NULL, NULL) :
 		GetXLogWriteRecPtr();
 	uint64		now = pgq_now_mono();
@@ -97,6 +116,10 @@ wal_disk_size_bytes(void)
 		(int64) space.f_blocks * (int64) space.f_frsize;
 }
 
+/*
+ * Estimate how many seconds it takes to write this much WAL at the last hour's average rate.
+ * Returns PG_INT64_MAX if the rate is zero or unknown.
+ */
 int64
 pgq_wal_secs_to_write(int64 bytes)
 {
@@ -105,6 +128,10 @@ pgq_wal_secs_to_write(int64 bytes)
 	return mean == 0 ? PG_INT64_MAX : (int64) (Max(bytes, 0) / ((double) mean / SECS_PER_HOUR));
 }
 
+/*
+ * Format a duration as "in 9 hours", "in 3 days" or "in 20 minutes".  Returns false, leaving buf
+ * unchanged, if it is a week or more.
+ */
 bool
 pgq_format_time_until(int64 seconds, char *buf, size_t size)
 {
@@ -121,7 +148,10 @@ pgq_format_time_until(int64 seconds, char *buf, size_t size)
 	return true;
 }
 
-/* Data are written about as fast as their WAL, often to the same disk. */
+/*
+ * Measure the free space on the file system of pg_wal, and compute the thresholds.  The peak WAL
+ * rate is counted twice, because data files grow about as fast as the WAL, often on the same disk.
+ */
 void
 pgq_wal_space_get(PgqWalSpace *wal_space)
 {
@@ -130,7 +160,8 @@ pgq_wal_space_get(PgqWalSpace *wal_space)
 	int64		burst = (int64) pg_atomic_read_u64(&shared->peak_bytes_per_sec) * 2 * REACTION_SECS;
 	int64		base = (int64) pgq_min_free_space * MB;
 
-	wal_space->free_bytes = pgq_file_room(XLOGDIR);	/* removing WAL makes room nowhere else */
+	wal_space->free_bytes = pgq_file_room(XLOGDIR);	/* removing WAL frees space on this file system
+													 * only */
 	wal_space->handover_threshold = base == 0 ? 0 : Max(base, Min(burst, max_step));
 	base = Min(wal_space->handover_threshold, max_step);
 	wal_space->critical_threshold = base + step / 2;
@@ -138,7 +169,11 @@ pgq_wal_space_get(PgqWalSpace *wal_space)
 	wal_space->low_threshold = base + 2 * step;
 }
 
-/* Twice as much before it is enough again. */
+/*
+ * Return true if there is too little free space in pg_wal or the data directory to receive more
+ * WAL.  Once the disk counts as full, twice the limit must be free before this returns false again.
+ * Called by the process that receives WAL.
+ */
 bool
 pgq_wal_disk_is_full(void)
 {
@@ -151,8 +186,9 @@ pgq_wal_disk_is_full(void)
 }
 
 /*
- * In the checkpointer.  It keeps the files of old WAL for new WAL, up to max_wal_size.  On a disk
- * that is short of room data may need that more.
+ * Turn wal_recycle off in the checkpointer while disk space is low, and back on afterwards.  Called
+ * at the start of each checkpoint or restartpoint.  Recycled segments occupy up to max_wal_size,
+ * and data files may need that space more urgently.
  */
 static void
 adjust_wal_recycle(const char *message)

@@ -1,22 +1,23 @@
 /*
  * wal_write_block.c
- *	  Keeps the log of this server from growing while its term is handed over.
+ *	  Block WAL writes during a handover.
  *
- * Every write and every flush of WAL needs WALWriteLock: while the worker has it, what is
- * flushed is all that will ever be on disk.  Backends go on in memory until they have to
- * write; walsenders read what is flushed and need no lock.  No page can reach the disk
- * either whose record did not: so a server that is then stopped at once is, when it boots,
- * a standby whose log ends where the lock was taken.
+ * Every WAL write and flush needs WALWriteLock.  While the quorum worker holds that lock, no more
+ * WAL reaches the disk.  Backends continue in memory until they need to write, and walsenders read
+ * flushed WAL without the lock.  No data page can be written ahead of its WAL either.  If the
+ * server is then stopped immediately, it restarts as a standby whose WAL ends where the lock was
+ * taken.
  *
- * The last page is written as it is in memory then: behind the end of what was asked for it may
- * have records that were inserted meanwhile.  The next boot would read them, and nobody else has
- * them, so they are wiped out of the file.  In memory they stay: who goes on writes the page anew.
+ * Two details need care:
  *
- * What has left for other members without being flushed (U3) is flushed first, and nothing more
- * leaves so.
+ * - PostgreSQL writes whole pages, so the last page on disk may contain records inserted after the
+ *   flush position.  No other member has them, but recovery would replay them, so we zero them in
+ *   the file.  They remain in the WAL buffers, and are written again if the leader resumes.
+ * - WAL that early_send.c has sent before flushing it is flushed first, and further early sends are
+ *   prevented (rule U3).
  *
- * Not here: what for (quorum_transfer.c in the core).  The lock is given up by every way
- * in which the worker can end, except that the whole server stops at once.
+ * The lock is released however the quorum worker exits, unless the whole server stops immediately.
+ * The handover itself is in quorum_transfer.c.
  */
 #include "postgres.h"
 
@@ -30,17 +31,23 @@
 #include "base/shmem.h"
 #include "wal_write_block.h"
 
-/* Somebody may write, but not flush, between our flush and our lock: rare, so few tries. */
+/*
+ * Another process may write WAL without flushing it between our flush and our locking.  That is
+ * rare, so a few attempts suffice.
+ */
 #define MAX_TRIES	20
 
 static bool writes_blocked = false;
 
-/* U3: false when a walsender is still at it. */
+/*
+ * Forbid walsenders to send unflushed WAL, and wait briefly for sends in progress (rule U3).
+ * Returns false if one has not finished yet.
+ */
 static bool
 stop_early_sends(void)
 {
 	pg_atomic_write_u32(&pgq_shared->early_send.blocked, 1);
-	pg_memory_barrier();		/* a walsender counts itself, then looks at it */
+	pg_memory_barrier();		/* walsenders increment the counter, then read the flag */
 	for (int i = 0; i < MAX_TRIES; i++)
 	{
 		if (pg_atomic_read_u32(&pgq_shared->early_send.active_senders) == 0)
@@ -50,7 +57,10 @@ stop_early_sends(void)
 	return false;
 }
 
-/* With the lock: nobody writes this page. */
+/*
+ * Zero the WAL file from "end" to the end of that page, and sync it.  The caller must hold
+ * WALWriteLock.  A failure is only logged, as it merely makes a rewind necessary.
+ */
 static void
 zero_rest_of_page(XLogRecPtr end)
 {
@@ -76,6 +86,11 @@ zero_rest_of_page(XLogRecPtr end)
 		close(fd);
 }
 
+/*
+ * Flush all WAL that has been written or sent, then take WALWriteLock and keep it.  Returns true if
+ * writes are now blocked; otherwise the caller should try again later.  Called by the quorum
+ * worker.
+ */
 bool
 pgq_wal_block_writes(void)
 {
@@ -87,7 +102,10 @@ pgq_wal_block_writes(void)
 	{
 		XLogRecPtr	sent_upto = pg_atomic_read_u64(&pgq_shared->early_send.sent_lsn);
 
-		/* What is written and not flushed would be read by the next boot, and known to nobody. */
+		/*
+		 * WAL that is written but not flushed would be replayed after a restart, although no
+		 * standby has received it.
+		 */
 		XLogFlush(Max(GetXLogWriteRecPtr(), sent_upto));
 		LWLockAcquire(WALWriteLock, LW_EXCLUSIVE);
 		if (GetXLogWriteRecPtr() == GetFlushRecPtr(NULL))
@@ -100,10 +118,15 @@ pgq_wal_block_writes(void)
 	return writes_blocked;
 }
 
+/*
+ * Allow WAL writes and early sends again.  Can be called when they are not blocked.  Called by the
+ * quorum worker.
+ */
 void
 pgq_wal_unblock_writes(void)
 {
-	if (pg_atomic_read_u32(&pgq_shared->early_send.blocked) != 0)	/* maybe by a worker before this one */
+	if (pg_atomic_read_u32(&pgq_shared->early_send.blocked) != 0)	/* possibly set by a previous
+																	 * quorum worker */
 		pg_atomic_write_u32(&pgq_shared->early_send.blocked, 0);
 	if (!writes_blocked)
 		return;
@@ -111,26 +134,37 @@ pgq_wal_unblock_writes(void)
 	LWLockRelease(WALWriteLock);
 }
 
+/*
+ * Return true if this process is blocking WAL writes.  Only the quorum worker ever does.
+ */
 bool
 pgq_wal_writes_are_blocked(void)
 {
 	return writes_blocked;
 }
 
-/* ---- in a walsender ------------------------------------------------------------------------ */
+/* ---- in a walsender ---- */
 
+/*
+ * Return true if this walsender may send unflushed WAL now.  The caller must then send without
+ * delay, and call pgq_wal_end_early_send().
+ */
 bool
 pgq_wal_try_begin_early_send(void)
 {
 	PgqEarlySend   *early = &pgq_shared->early_send;
 
-	pg_atomic_fetch_add_u32(&early->active_senders, 1);	/* a full barrier */
+	pg_atomic_fetch_add_u32(&early->active_senders, 1);	/* also acts as a full memory barrier */
 	if (pg_atomic_read_u32(&early->blocked) == 0)
 		return true;
 	pg_atomic_fetch_sub_u32(&early->active_senders, 1);
 	return false;
 }
 
+/*
+ * Finish an early send, and record that WAL up to "end" has been sent, so that
+ * pgq_wal_block_writes() will flush it.
+ */
 void
 pgq_wal_end_early_send(XLogRecPtr end)
 {

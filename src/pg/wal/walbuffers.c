@@ -1,18 +1,20 @@
 /*
  * walbuffers.c
- *	  Reads WAL that has been inserted, but need not be written yet, from the server's WAL buffers.
+ *	  Read inserted but possibly unwritten WAL from the shared WAL buffers.
  *
- * The server has functions for WAL that is flushed only (17 reads that from the buffers, too).
- * What this rests on is the same in 15 to 19:
+ * PostgreSQL offers functions for reading flushed WAL only (from version 17 on, also from the
+ * buffers).  Walsenders use this file to send WAL earlier (see early_send.c).  It relies on the
+ * following internals, which are the same in versions 15 to 19:
  *
- * - Whoever reserves space in the log holds one of the insertion locks until its record is copied.
- *	 GetLastImportantRecPtr() takes all of them, one after the other.  So when it returns,
- *	 everything that was reserved before is complete.
- * - The page at position p lies in buffer p / XLOG_BLCKSZ % XLOGbuffers, and gives way to another
- *	 one only when all of it has been written.
- * - XLogCtlData, which no header declares, has a pointer to the first buffer.
+ * - A process that reserves WAL space holds an insertion lock until it has copied its record.
+ *   GetLastImportantRecPtr() acquires each of those locks in turn, so when it returns, all records
+ *   reserved earlier are complete.
+ * - The page at LSN p is in buffer p / XLOG_BLCKSZ % XLOGbuffers, and is replaced only after it has
+ *   been written completely.
+ * - XLogCtlData, which is private to xlog.c, contains a pointer to the first buffer.
  *
- * None of it is taken on trust: the pages name their position, and records have a checksum.
+ * The buffers are read without a lock.  We verify the result instead of trusting these assumptions:
+ * each page header must have the expected address, and each record a valid CRC.
  */
 #include "postgres.h"
 
@@ -24,8 +26,8 @@
 #include "base/compat.h"
 #include "walbuffers.h"
 
-#define CONTROL_SIZE_MAX	4096	/* XLogCtlData has less than 1 kB */
-#define LOCKS_SIZE_MAX		(64 * 1024) /* insertion locks, and what aligns them */
+#define CONTROL_SIZE_MAX	4096	/* upper bound for sizeof(XLogCtlData), which is under 1 kB */
+#define LOCKS_SIZE_MAX		(64 * 1024)	/* upper bound for the insertion locks and their padding */
 
 static const char *buffers = NULL;
 
@@ -39,6 +41,10 @@ page_header_size(XLogRecPtr lsn)
 		SizeOfXLogLongPHD : SizeOfXLogShortPHD;
 }
 
+/*
+ * Wait for WAL insertions in progress, and return an LSN up to which all records are completely in
+ * the buffers and will not change.  *next is set to the start of the next record.
+ */
 XLogRecPtr
 pgq_walbuffers_wait_for_insertions(XLogRecPtr *next)
 {
@@ -47,13 +53,19 @@ pgq_walbuffers_wait_for_insertions(XLogRecPtr *next)
 	(void) GetLastImportantRecPtr();
 	*next = end;
 
-	/* right behind a page header: that page need not be there yet */
+	/*
+	 * If the position is just past a page header, that page may not be initialized yet.  Stop at
+	 * the page boundary.
+	 */
 	if (end % XLOG_BLCKSZ == page_header_size(end))
 		end -= end % XLOG_BLCKSZ;
 	return end;
 }
 
-/* A buffer is used again when its page has been written, to its end. */
+/*
+ * Return true if the buffer of the page containing lsn may have been reused, which is possible once
+ * the whole page has been written.
+ */
 static bool
 may_be_evicted(XLogRecPtr lsn)
 {
@@ -63,6 +75,11 @@ may_be_evicted(XLogRecPtr lsn)
 	return GetXLogWriteRecPtr() >= page_end;
 }
 
+/*
+ * Copy the WAL between "from" and "end", including page headers, out of the WAL buffers.  The copy
+ * is usable only if the result is PGQ_WALBUF_OK.  "end" must not exceed the result of
+ * pgq_walbuffers_wait_for_insertions().
+ */
 PgqWalBufferResult
 pgq_walbuffers_copy(char *to, XLogRecPtr from, XLogRecPtr end)
 {
@@ -87,10 +104,13 @@ pgq_walbuffers_copy(char *to, XLogRecPtr from, XLogRecPtr end)
 		from += size;
 	}
 
-	/* They are used again in order: while the first page has to stay, all have stayed. */
+	/*
+	 * Buffers are reused in LSN order, so if the first page is still there, all later ones are too.
+	 */
 	return may_be_evicted(begin) ? PGQ_WALBUF_EVICTED : PGQ_WALBUF_OK;
 }
 
+/* Return true if the buffer has a valid WAL page header with the given page address. */
 static bool
 is_page_for_lsn(const char *page, XLogRecPtr lsn)
 {
@@ -99,7 +119,10 @@ is_page_for_lsn(const char *page, XLogRecPtr lsn)
 	return header->xlp_magic == XLOG_PAGE_MAGIC && header->xlp_pageaddr == lsn;
 }
 
-/* The server throws where the size is not the expected one, which would end the stream. */
+/*
+ * Return the address of XLogCtlData, or NULL on failure.  ShmemInitStruct() raises an error if the
+ * size is not as expected; we catch it, because it would terminate the stream.
+ */
 static const char *
 find_xlog_ctl(void)
 {
@@ -120,8 +143,12 @@ find_xlog_ctl(void)
 }
 
 /*
- * The first buffer begins at a multiple of the page size, shortly behind XLogCtlData and the
- * array with the end of each page.  The pointer to it is the one at which the right page lies.
+ * Return the address of the first WAL buffer, or NULL if it cannot be found.  "lsn" is the start of
+ * a page that should be in the buffers.
+ *
+ * The layout of XLogCtlData is private, so we scan it for a plausible pointer: aligned to
+ * XLOG_BLCKSZ, and pointing shortly after the struct, the insertion locks and the xlblocks array.
+ * A candidate is accepted if the expected page is found through it.
  */
 static const char *
 find_wal_buffers(XLogRecPtr lsn)
@@ -143,17 +170,21 @@ find_wal_buffers(XLogRecPtr lsn)
 	return NULL;
 }
 
-/* ---- records in a copy ------------------------------------------------------------------ */
+/* ---- validating copied records ---- */
 
+/* Cursor over WAL that was copied from the buffers. */
 typedef struct RecordReader
 {
 	const char *copy;
-	XLogRecPtr	from;			/* where the copy begins */
+	XLogRecPtr	from;			/* LSN of the first byte of the copy */
 	XLogRecPtr	at;
 	XLogRecPtr	end;
 } RecordReader;
 
-/* The next `size` bytes of a record, which page headers interrupt. */
+/*
+ * Consume the next "size" bytes of record data, skipping page headers.  They are copied to "to" and
+ * added to *crc, each unless NULL.  Returns false if the copy ends first.
+ */
 static bool
 read_record_bytes(RecordReader *reader, char *to, Size size, pg_crc32c *crc)
 {
@@ -182,6 +213,10 @@ read_record_bytes(RecordReader *reader, char *to, Size size, pg_crc32c *crc)
 	return true;
 }
 
+/*
+ * Verify that the WAL from "record" to "end" consists of complete records with valid CRCs.  "copy"
+ * holds the WAL starting at LSN "from".
+ */
 PgqWalBufferResult
 pgq_walbuffers_validate_records(const char *copy, XLogRecPtr from, XLogRecPtr record, XLogRecPtr end)
 {

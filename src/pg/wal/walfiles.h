@@ -1,6 +1,10 @@
 /*
  * walfiles.h
- *	  Keeps the files in pg_wal such that recovery picks a timeline we can follow.
+ *	  Manage the history files in pg_wal, so that recovery chooses a timeline that this member can
+ *	  follow.
+ *
+ * A term without a leader has no timeline.  It gets a placeholder: a history file that consists of
+ * one comment line.
  */
 #ifndef PGQ_WALFILES_H
 #define PGQ_WALFILES_H
@@ -10,29 +14,49 @@
 #include "access/xlog_internal.h"
 #include "access/xlogdefs.h"
 
-/* Highest timeline with a history file in pg_wal, at least 1; real_only: no placeholders. */
+/*
+ * Return the highest timeline that has a history file in pg_wal, or 1 if there is none.  If
+ * real_only is true, placeholder files are ignored.
+ */
 extern TimeLineID pgq_walfiles_newest(bool real_only);
 
-/* R15: a history file without a parent, made by a leader for a term that had none. */
+/*
+ * Return true if timeline tli's history file is a placeholder, which names no parent timeline.  A
+ * leader writes one for each term that had no leader (rule R15).
+ */
 extern bool pgq_walfiles_is_placeholder(TimeLineID tli);
 
-/* What it says; returns its length. */
+/*
+ * pgq_walfiles_placeholder() writes the contents of timeline tli's placeholder file into a buffer
+ * of this size, and returns their length.
+ */
 #define PGQ_PLACEHOLDER_SIZE	64
 extern int	pgq_walfiles_placeholder(TimeLineID tli, char *text);
 
 /*
- * H41: a history file for every timeline from 2 to last: a placeholder where none is.
- * Durable when it returns true.  A failure is logged.
+ * Durably create a placeholder for each timeline from 2 to "last" that has no history file, because
+ * a walreceiver fails if one is missing (hazard H41).  On failure, logs the error and returns
+ * false.
  */
 extern bool pgq_walfiles_fill(TimeLineID last);
 
-/* R16: log_tli is the timeline that pg_control says our log has reached. */
+/*
+ * Remove history files that would mislead recovery: those of timelines above log_tli that have no
+ * WAL here, and trailing placeholders (rule R16).  log_tli is the timeline that the local WAL has
+ * reached according to pg_control.
+ */
 extern void pgq_walfiles_clean(TimeLineID log_tli);
 
-/* V6 ii: remove history files and segments of every timeline above keep. */
+/*
+ * Remove the history files and segments of all timelines above "keep".  Used when a leader died
+ * before any of its WAL arrived here (hazard V6, case ii).
+ */
 extern void pgq_walfiles_forget_above(TimeLineID keep);
 
-/* For a file that gets its name when it is whole; PostgreSQL removes such a one at its start. */
+/*
+ * Path prefix for temporary files that are renamed once complete.  PostgreSQL removes xlogtemp.*
+ * files during crash recovery.
+ */
 #define PGQ_WALFILES_TEMP	XLOGDIR "/xlogtemp.quorum"
 
 #endif							/* PGQ_WALFILES_H */

@@ -1,6 +1,6 @@
 /*
  * walread.h
- *	  Reads WAL from the files of pg_wal that recovery would read it from.
+ *	  Read WAL pages from the same files in pg_wal that recovery would use.
  */
 #ifndef PGQ_WALREAD_H
 #define PGQ_WALREAD_H
@@ -9,27 +9,36 @@
 
 #include "timeline.h"
 
-/* Pages of WAL, read as recovery would that follows the history up to a part of it. */
+/*
+ * State for reading WAL pages as recovery would, if its target timeline were history->parts[part].
+ */
 typedef struct PgqWalPages
 {
 	const PgqTimelines *history;
 	int			part;
-	int			fd;				/* -1 = no segment is open */
+	int			fd;				/* open segment file, or -1 */
 	XLogSegNo	segno;
 } PgqWalPages;
 
-/* The first length bytes of the page; false when they cannot be read. */
+/*
+ * Read the first "length" bytes of the WAL page at the given LSN.  Returns false if they cannot be
+ * read.
+ */
 extern bool pgq_walread_page(PgqWalPages *pages, XLogRecPtr page, char *buffer, int length);
 extern void pgq_walread_close(PgqWalPages *pages);
 
-/* The same for a reader of records that has PgqWalPages as its private data. */
+/*
+ * pgq_walread_for_records() is a page_read callback for an XLogReaderState whose private_data is a
+ * PgqWalPages.
+ */
 struct XLogReaderState;
 extern int	pgq_walread_for_records(struct XLogReaderState *reader, XLogRecPtr page, int wanted,
 									XLogRecPtr record, char *buffer);
 
 /*
- * Opens the segment of the newest part of the history, up to this one, that begins no later and
- * has a file.  -1 when there is none, or it cannot be opened.
+ * Open segment segno from the newest timeline, up to history->parts[part], that begins in or before
+ * that segment and has a file for it.  Returns the file descriptor, or -1 if there is no such file
+ * or it cannot be opened.
  */
 extern int	pgq_walread_open(const PgqTimelines *history, int part, XLogSegNo segno);
 

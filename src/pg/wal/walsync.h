@@ -1,25 +1,40 @@
 /*
  * walsync.h
- *	  Whether what this standby has written is on its disk.
+ *	  Ensure that a standby acknowledges only WAL that is durable, even if fsync was off for a
+ *	  while.
  */
 #ifndef PGQ_WALSYNC_H
 #define PGQ_WALSYNC_H
 
 #include "postgres.h"
 
-/* From the postmaster, at boot: may there be something that nobody has synced, nor will? */
+/*
+ * Return true if the data directory may contain unsynced writes that PostgreSQL will not sync at
+ * startup.  That is the case after a clean shutdown, or with fsync off.  Called by the postmaster
+ * at boot.
+ */
 extern bool pgq_walsync_missed(void);
 
-/* From the worker, with every look at the facts: fsync may be off while nobody streams. */
+/*
+ * If fsync is off, record that there may be unsynced writes.  The quorum worker calls this
+ * regularly, because the setting can change while no walreceiver is running.
+ */
 extern void pgq_walsync_watch(void);
 
-/* Is everything that was written on the disk, as far as that is up to us? */
+/* Return true if no unsynced writes have been recorded since the data directory was last synced. */
 extern bool pgq_walsync_settled(void);
 
-/* From the walreceiver, before it is said that the local log is here, and while nobody leads. */
+/*
+ * Sync the data directory if there may be unsynced writes and fsync is on.  Called by the
+ * walreceiver before it reports that the local WAL has been read, and while it waits for a leader.
+ */
 extern void pgq_walsync_make_durable(void);
 
-/* From the walreceiver, before each acknowledgement: may it speak of what was flushed? */
+/*
+ * Return true if the flushed WAL is really durable and may be acknowledged, syncing first if
+ * necessary.  Exits the process if fsync or wal_sync_method has changed since the WAL file was
+ * opened.  Called by the walreceiver before each acknowledgment.
+ */
 extern bool pgq_walsync_durable(void);
 
 #endif							/* PGQ_WALSYNC_H */

@@ -1,35 +1,30 @@
 /*
  * archive_history.c
- *	  History files as the archive gets them: the same from every leader.
+ *	  Prepare timeline history files for archiving, and trim old ones.
  *
- * An archive refuses another file of the same name, and its archiver then stands still.  So what a
- * history file says must not depend on who sends it.  For a leader that serves there are two kinds
- * of earlier terms:
+ * An archive rejects a file that differs from one it already has under that name, and archiving
+ * then stalls.  A history file must therefore be identical whichever leader archives it (rule B2).
+ * For a leader that is serving, each earlier term is one of two kinds:
  *
- * - its log goes through the term.  The history file of that timeline is then how its own begins:
- *   PostgreSQL copies the parent's file and adds a line (writeTimeLineHistory() in timeline.c).
- * - its log does not.  Nobody has served in that term (S6), so nobody has archived a history file
- *   of it, and nobody will: the archive gets a placeholder.  What is here may be the file that a
- *   leader made which died before it served.
+ * - The timeline is an ancestor of the leader's.  Its history file is then a prefix of the leader's
+ *   own, because writeTimeLineHistory() copies the parent's file and appends a line.
+ * - It is not an ancestor.  Then no leader served in that term (rule S6), so its history file was
+ *   never archived and never will be.  The archive gets a placeholder, even if pg_wal has a real
+ *   file from a leader that died before it served.
  *
- * Rules: B2.
+ * PostgreSQL never removes history files, and each has a line for every ancestor, so their total
+ * size grows quadratically with the number of leader changes.  In versions 15 to 19 they have few
+ * readers:
  *
- * Shortens the history files of timelines of which no WAL is left here.
+ * - Recovery, walsenders, base backups and pg_rewind read the file of the server's newest timeline.
+ * - A walreceiver and pg_receivewal request the files from the timeline at which they start
+ *   streaming, for which the server must still have WAL.
+ * - A restore reads the files from the archive.
  *
- * PostgreSQL writes a history file for each timeline, with a line for every timeline before it, and
- * removes none: all of them together grow with the square of the changes of the leader.  What is in
- * them has few readers (15 to 19):
- *
- * - recovery, WAL senders, backups and pg_rewind read the file of the newest timeline of a server
- * - a standby and pg_receivewal ask for the files from the timeline on at which they begin to
- *   stream (walreceiver.c, receivelog.c).  The server must have WAL from there on
- * - a restore reads them in the archive
- *
- * So an old file has to exist (H41), and nobody reads what it says.  It becomes a comment, as a new
- * member has in its place anyway.  Nothing is lost: the newest file begins with the text of every
- * older one, and from that a leader makes those that an archive still lacks (archive_history.c).
- *
- * Rules: P9.
+ * An older file must exist (hazard H41), but its contents are never used.  The maintenance worker
+ * therefore replaces them by a comment, like the placeholders that a new member has (rule P9).  No
+ * information is lost: the newest file starts with the text of every ancestor's file, and a leader
+ * regenerates from it any file that the archive lacks.
  */
 #include "postgres.h"
 
@@ -55,6 +50,11 @@ static TimeLineID oldest_timeline_with_wal(void);
 static TimeLineID last_archived_history_tli(void);
 static void trim_history_file(const char *name);
 
+/*
+ * Ensure that timeline tli's history file in pg_wal has the contents that the leader of timeline
+ * leader_tli must archive, rewriting it if necessary.  Returns false if there is no file to
+ * archive, or if it could not be written; a write failure is logged.
+ */
 bool
 pgq_archive_prepare_history_file(TimeLineID tli, TimeLineID leader_tli)
 {
@@ -79,7 +79,10 @@ pgq_archive_prepare_history_file(TimeLineID tli, TimeLineID leader_tli)
 			expected = placeholder;
 		}
 
-		/* the oldest timeline that is known may have a history from before the cluster */
+		/*
+		 * The oldest listed timeline may have a history from before the cluster existed.  We cannot
+		 * reconstruct its file, so use it as it is.
+		 */
 		if (length == 0)
 			prepared = existing != NULL;
 		else if (existing == NULL || existing_length != length || memcmp(existing, expected, length) != 0)
@@ -100,7 +103,11 @@ read_history_file(TimeLineID tli, size_t *length)
 	return pgq_history_file_read(path, length);
 }
 
-/* What was there before the line of tli was added, with a newline in front; 0 = it is the first. */
+/*
+ * Return the length of the prefix of "text" that is the history file of ancestor timeline tli.  The
+ * prefix ends before the newline that precedes tli's own line.  Returns 0 if that line is the first
+ * one or is missing.
+ */
 static size_t
 ancestor_history_length(const char *text, TimeLineID tli)
 {
@@ -115,6 +122,11 @@ ancestor_history_length(const char *text, TimeLineID tli)
 	return line != NULL && line > text + 1 ? line - 1 - text : 0;
 }
 
+/*
+ * Replace the contents of old history files by a comment, if their timeline has no WAL left here
+ * and the archive no longer needs them.  May block on disk I/O, so it is called in the maintenance
+ * worker.
+ */
 void
 pgq_archive_trim_old_history_files(void)
 {
@@ -133,8 +145,9 @@ pgq_archive_trim_old_history_files(void)
 }
 
 /*
- * The timeline of the first byte that this server could send.  The first segment of a timeline
- * begins with a copy of the one before.
+ * Return the timeline of the oldest WAL byte in pg_wal, or 0 if unknown.  That may be older than
+ * the timeline in the segment's name, because a timeline's first segment starts with a copy of its
+ * parent's WAL.
  */
 static TimeLineID
 oldest_timeline_with_wal(void)
@@ -166,8 +179,11 @@ oldest_timeline_with_wal(void)
 }
 
 /*
- * What the archive may still get is left alone.  It gets all of them anew when the cluster goes on
- * from a timeline that does not have the last one in its history (archive_watch.c).
+ * Return the timeline up to which history files are archived, or PG_UINT32_MAX if archiving is off.
+ * Later files must not be trimmed.
+ *
+ * Returns 0 if the timeline recorded in the archive progress is not in our history, because all
+ * history files will then be archived again (see archive_watch.c).
  */
 static TimeLineID
 last_archived_history_tli(void)
@@ -185,7 +201,10 @@ last_archived_history_tli(void)
 	return known ? archived.histories_tli : 0;
 }
 
-/* A crash between the two leaves an empty file, which says the same. */
+/*
+ * Replace the contents of a history file by a one-line comment.  A crash between the truncation and
+ * the write leaves an empty file, which is equivalent.
+ */
 static void
 trim_history_file(const char *name)
 {

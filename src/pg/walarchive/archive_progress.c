@@ -1,26 +1,22 @@
 /*
  * archive_progress.c
- *	  Keeps what the cluster knows of its WAL archive: how far it is complete.
+ *	  Track and replicate how far the WAL archive is complete.
  *
- * PostgreSQL notes in pg_wal/archive_status what its archiver has done.  That is true on the leader
- * only: a standby notes whatever it receives as done.  So the leader says in its log how far the
- * archive has come, and each member keeps that in shared memory and in a small file.  The next
- * leader sends what is behind it (archive_status.c).
+ * pg_wal/archive_status is accurate only on the leader: a standby marks every segment that it
+ * receives as done.  The leader therefore WAL-logs its archiving progress, and each member keeps
+ * the latest value in shared memory, under the spinlock archive_mutex, and in a small file.
+ * Standbys retain the WAL after that point, and the next leader archives it (see archive_status.c;
+ * rules B1, B2).
  *
- * The record is an XLOG_NOOP with a few bytes of ours: PostgreSQL without this library, and this
- * library of version 1.0, replay it as what it is called.
+ * The record is an XLOG_NOOP with our own payload, so PostgreSQL without this library, and release
+ * 1.0 of it, simply ignore it.
  *
- * What is known may be old, and is never too much: a file that the archive has already is sent
- * once more then.
+ * The recorded progress may be outdated, but never overstates what is archived.  At worst a file is
+ * archived a second time.
  *
- * Rules: B1, B2.
- *
- * How long the disk of a leader has room for the WAL that its archive does not take.
- *
- * PostgreSQL keeps each segment until archive_command has succeeded for it.  When the disk is
- * nearly full the leader hands its term over (G3), and then the archive lacks WAL.
- *
- * Rules: O6.
+ * This file also estimates when a failing archive will fill the disk.  PostgreSQL keeps each
+ * segment until archive_command has succeeded for it.  When the disk is nearly full the leader
+ * hands over (rule G3), which can leave a gap in the archive (rule O6).
  */
 #include "postgres.h"
 
@@ -48,29 +44,34 @@
 #define ARCHIVED_FORMAT	"pg_quorum archive 1: %u %X/%X %u %u %X/%X %X/%X " INT64_FORMAT " %X/%X %u" \
 						" %X/%X " INT64_FORMAT " %u\n"
 
-#define NUM_FIELDS_IN_1_2	12			/* fields that release 1.2 writes */
+#define NUM_FIELDS_IN_1_2	12	/* number of fields in a file written by release 1.2 */
 
 #define RECORD_MAGIC	"pgqarch1"
 
 /*
- * A leader says it anew after every checkpoint, and says nothing else while the archive fails.  One
- * that has been silent for so many segments, and for what it writes between so many checkpoints,
- * never says it.
+ * The leader WAL-logs its progress after every checkpoint, even while archiving fails.  If there
+ * has been no such record for this many segments and for this many times max_wal_size, we assume
+ * that the leader does not report progress at all.
  */
 #define SILENT_SEGMENTS	8
 #define SILENT_CHECKPOINTS	2
 
+/* Payload of the XLOG_NOOP record that carries the archiving progress. */
 typedef struct ArchiveRecord
 {
 	char		magic[8];
-	PgqArchiveProgress archived;		/* a later version may add fields behind it */
+	PgqArchiveProgress archived;	/* must be last: later releases may append fields */
 } ArchiveRecord;
 
-/* Of release 1.2. */
+/* Size of the record as written by release 1.2, the shortest that we accept. */
 #define RECORD_SIZE_MIN	offsetof(ArchiveRecord, archived.moved_lsn)
 
 static void write_progress_file(const PgqArchiveProgress *archived);
 
+/*
+ * Load the archiving progress from its file into shared memory.  Called at boot, before any WAL is
+ * replayed.
+ */
 void
 pgq_archive_load_progress(void)
 {
@@ -79,7 +80,10 @@ pgq_archive_load_progress(void)
 	uint32		lsn[10] = {0};
 	ssize_t		length = pgq_file_read(ARCHIVED_FILE, text, sizeof(text));
 
-	/* a power cut may have left anything: then nothing is known */
+	/*
+	 * The file is not synced, so it may be damaged after a power failure.  The progress is then
+	 * unknown.
+	 */
 	if (length <= 0 || text[length - 1] != '\n' ||
 		sscanf(text, ARCHIVED_FORMAT, &archived.tli, &lsn[0], &lsn[1], &archived.histories_tli,
 			   &archived.settled_tli, &lsn[2], &lsn[3], &lsn[4], &lsn[5], &archived.hole_since,
@@ -96,6 +100,9 @@ pgq_archive_load_progress(void)
 	SpinLockRelease(&pgq_shared->archive_mutex);
 }
 
+/*
+ * Copy the archiving progress out of shared memory.
+ */
 void
 pgq_archive_get_progress(PgqArchiveProgress *archived)
 {
@@ -104,6 +111,9 @@ pgq_archive_get_progress(PgqArchiveProgress *archived)
 	SpinLockRelease(&pgq_shared->archive_mutex);
 }
 
+/*
+ * Store the archiving progress in shared memory and in the local file, without WAL-logging it.
+ */
 void
 pgq_archive_set_progress(const PgqArchiveProgress *archived)
 {
@@ -113,6 +123,10 @@ pgq_archive_set_progress(const PgqArchiveProgress *archived)
 	write_progress_file(archived);
 }
 
+/*
+ * Record locally that the history files up to the given timeline are archived.  Used on a standby
+ * with archive_mode = always, which archives them itself.
+ */
 void
 pgq_archive_set_history_progress(TimeLineID histories)
 {
@@ -125,7 +139,11 @@ pgq_archive_set_history_progress(TimeLineID histories)
 	write_progress_file(&archived);
 }
 
-/* Unimportant: a server that does nothing else need not switch to a new segment for it. */
+/*
+ * WAL-log the archiving progress for all members, flush the record, and store the progress locally.
+ * Call on the leader.  The record is marked unimportant, so that it does not trigger
+ * archive_timeout on an idle server.
+ */
 void
 pgq_archive_wal_log_progress(const PgqArchiveProgress *archived)
 {
@@ -140,6 +158,10 @@ pgq_archive_wal_log_progress(const PgqArchiveProgress *archived)
 	pgq_archive_set_progress(&record.archived);
 }
 
+/*
+ * Return the segment boundary up to which the WAL of the given history is archived, or
+ * InvalidXLogRecPtr if the progress refers to a timeline outside that history.
+ */
 XLogRecPtr
 pgq_archive_complete_upto(const PgqArchiveProgress *archived, const PgqTimelines *history)
 {
@@ -151,7 +173,10 @@ pgq_archive_complete_upto(const PgqArchiveProgress *archived, const PgqTimelines
 		if (part->tli != archived->tli)
 			continue;
 
-		/* the segment in which that leader's log was left is another one on the next timeline */
+		/*
+		 * WAL after the switch point is not part of this history, and the segment containing that
+		 * point must be archived for the next timeline.
+		 */
 		if (part->end != InvalidXLogRecPtr && lsn > part->end)
 			lsn = part->end;
 		return lsn - XLogSegmentOffset(lsn, wal_segment_size);
@@ -159,7 +184,11 @@ pgq_archive_complete_upto(const PgqArchiveProgress *archived, const PgqTimelines
 	return InvalidXLogRecPtr;
 }
 
-/* O6: the leader keeps it until its own disk is nearly full. */
+/*
+ * Return true if this standby has enough free disk space to retain WAL for the archive, and log
+ * when that ends.  Standbys give up early because the leader retains that WAL until its own disk is
+ * nearly full (rule O6).
+ */
 static bool
 has_space_to_retain_wal(const PgqArchiveProgress *archived)
 {
@@ -179,9 +208,13 @@ has_space_to_retain_wal(const PgqArchiveProgress *archived)
 }
 
 /*
- * Not when the leader is of version 1.0, or archives nothing: it would never say that the WAL may
- * go.  Nor when there is little room: a member must be able to take over from a leader whose disk
- * is full (G3).  With archive_mode = always PostgreSQL keeps what its own archiver has not sent.
+ * Return the LSN from which this standby must retain WAL because it may not be archived yet, or
+ * PG_UINT64_MAX if it need not retain any.
+ *
+ * Nothing is retained if the leader does not report progress, because it runs release 1.0 or does
+ * not archive; the WAL would never be released.  Nor is it retained if disk space is low, since
+ * this member must be able to take over from a leader whose disk is full (rule G3).  With
+ * archive_mode = always, PostgreSQL itself retains what the local archiver has not archived.
  */
 XLogRecPtr
 pgq_archive_keep_lsn(void)
@@ -200,8 +233,11 @@ pgq_archive_keep_lsn(void)
 }
 
 /*
- * An old leader has that WAL, which no slot has kept for anybody: it waited for the archiver, and
- * that does not count on a standby.
+ * If this standby has WAL that fills a gap in the archive, return the LSN from which to retain it
+ * until the leader has fetched it.  Otherwise return PG_UINT64_MAX.
+ *
+ * Typically a former leader has such WAL.  No slot protects it: it was kept only for the archiver,
+ * which does not run on a standby.
  */
 XLogRecPtr
 pgq_archive_gap_keep_lsn(void)
@@ -219,7 +255,7 @@ pgq_archive_gap_keep_lsn(void)
 	XLByteToSeg(archived.hole_to, hole_end, wal_segment_size);
 	first = Max(first, pgq_wal_find_oldest_segment());
 
-	/* PostgreSQL gives up a slot that keeps more. */
+	/* PostgreSQL would invalidate a slot that retains more than max_slot_wal_keep_size. */
 	if (first >= hole_end ||
 		(max_slot_wal_keep_size_mb >= 0 && GetXLogReplayRecPtr(NULL) >
 		 first * wal_segment_size + (uint64) max_slot_wal_keep_size_mb * 1024 * 1024))
@@ -227,6 +263,13 @@ pgq_archive_gap_keep_lsn(void)
 	return first * wal_segment_size;
 }
 
+/*
+ * With archive_mode = always, control whether the walreceiver marks the files that it receives next
+ * as ready for archiving.  Works by changing XLogArchiveMode in this process.
+ *
+ * The caller enables it only while WAL is being streamed.  Otherwise PostgreSQL would archive
+ * history files immediately, and the last segment of a timeline as if it were complete.
+ */
 void
 pgq_archive_set_receiver_archiving(bool enable)
 {
@@ -238,7 +281,10 @@ pgq_archive_set_receiver_archiving(bool enable)
 		XLogArchiveMode = enable ? ARCHIVE_MODE_ALWAYS : ARCHIVE_MODE_ON;
 }
 
-/* In the startup process; no ERROR. */
+/*
+ * If the record is our archiving progress record, store its contents.  Called in the startup
+ * process after the redo of each RM_XLOG_ID record, and must not raise an error.
+ */
 void
 pgq_archive_progress_redo(XLogReaderState *record)
 {
@@ -252,13 +298,19 @@ pgq_archive_progress_redo(XLogReaderState *record)
 		return;
 	payload.archived.record_lsn = record->EndRecPtr;
 
-	/* this node sends them itself, maybe to an archive of its own */
+	/*
+	 * This standby archives history files itself, possibly to its own archive, so keep the local
+	 * value.
+	 */
 	if (XLogArchivingAlways())
 		payload.archived.histories_tli = pgq_shared->archive_progress.histories_tli;
 	pgq_archive_set_progress(&payload.archived);
 }
 
-/* Not durable: it is written once a segment, and an older one, or none, does no harm. */
+/*
+ * Replace the progress file.  It is not synced, because it is rewritten for every segment, and an
+ * outdated or missing file is harmless.
+ */
 static void
 write_progress_file(const PgqArchiveProgress *archived)
 {
@@ -278,7 +330,7 @@ write_progress_file(const PgqArchiveProgress *archived)
 	fd = BasicOpenFile(temp, O_WRONLY | O_CREAT | O_TRUNC | PG_BINARY);
 
 	if (fd < 0 && errno == ENOENT)
-		return;					/* no member of a cluster */
+		return;					/* no pg_quorum directory, so this server is not a member */
 	written = fd >= 0 && write(fd, text, length) == length;
 	if (fd >= 0 && close(fd) != 0)
 		written = false;
@@ -286,6 +338,11 @@ write_progress_file(const PgqArchiveProgress *archived)
 		(void) pgq_file_complain("write file", ARCHIVED_FILE);
 }
 
+/*
+ * Remove the archive status of the partially filled segment in which a stream ended.  Called in the
+ * walreceiver, which marks that segment as done when it leaves a timeline.  If this standby were
+ * promoted before more WAL arrives, the end of the segment would then never be archived (rule B3).
+ */
 void
 pgq_archive_clear_last_segment_status(QuorumWalPos end)
 {
@@ -299,6 +356,9 @@ pgq_archive_clear_last_segment_status(QuorumWalPos end)
 	XLogArchiveCleanup(name);
 }
 
+/*
+ * Return true if the most recent attempt of this server's archiver failed.
+ */
 bool
 pgq_archive_is_failing(void)
 {
@@ -307,6 +367,9 @@ pgq_archive_is_failing(void)
 	return archiver->last_failed_timestamp > archiver->last_archived_timestamp;
 }
 
+/*
+ * Return true if the archive lags the local WAL by more than PGQ_ARCHIVE_LAG_SEGMENTS.
+ */
 bool
 pgq_archive_is_behind(void)
 {
@@ -318,6 +381,11 @@ pgq_archive_is_behind(void)
 		end > archived.lsn + (uint64) PGQ_ARCHIVE_LAG_SEGMENTS * wal_segment_size;
 }
 
+/*
+ * Estimate the seconds until unarchived WAL fills the disk up to the threshold at which a leader
+ * hands over.  Returns PG_INT64_MAX if this server does not archive, if archiving keeps up, or if
+ * the WAL rate is unknown.
+ */
 int64
 pgq_archive_secs_until_disk_full(void)
 {

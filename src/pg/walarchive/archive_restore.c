@@ -1,23 +1,22 @@
 /*
  * archive_restore.c
- *	  Asks the archive for one segment, with quorum.restore_command.
+ *	  Restore a WAL segment with quorum.restore_command, and validate it against a timeline
+ *	  history.
  *
- * For a process that may wait for it.  A walreceiver may not (stream/stream_archive.c).
+ * A segment's name does not prove that it belongs to our history.  An isolated leader may have
+ * archived whole segments of WAL that was never acknowledged, and a restored copy of the cluster
+ * may have started a timeline with the same ID (hazard V13).  We therefore check three things (rule
+ * B4):
  *
- * Rules: V13 (a copy of this cluster, restored beside it, may have begun a timeline of the same
- * number).
+ * - Each page has the timeline that the history specifies for its LSN.
+ * - The part that this server has already replayed is identical.
+ * - The archived history file has the same switch points.
  *
- * Whether a segment that comes from the archive is a part of a log.
+ * Recovery itself verifies that the records are linked correctly.
  *
- * Its name says little: a leader that nobody heard any more may have archived whole segments of WAL
- * that was never acknowledged, and a copy of the cluster, restored beside it, begins a timeline of
- * the same number.  So each page must be of the timeline which the history names for it, what this
- * node has already must be the same, and so must be where the archive says that the timeline began.
- *
- * Not here: what is asked for (stream/stream_archive.c).  Whether the records follow one another
- * recovery finds out.
- *
- * Rules: V13, B4.
+ * pgq_archive_restore_segment() blocks while the command runs.  The walreceiver must stay
+ * responsive, so it runs the command itself and uses only the validation (see
+ * stream/stream_archive.c).
  */
 #include "postgres.h"
 
@@ -37,7 +36,7 @@
 #include "wal/walread.h"
 #include "walarchive.h"
 
-#define RESTORE_TIMEOUT_US	(600 * UINT64CONST(1000000))	/* for one file */
+#define RESTORE_TIMEOUT_US	(600 * UINT64CONST(1000000))	/* time limit for restoring one file */
 
 static bool page_belongs_to_cluster(const XLogLongPageHeaderData *page);
 static bool matches_local_wal(const PgqTimelines *history, XLogRecPtr begin, int fd,
@@ -56,6 +55,10 @@ log_command_output(const char *line, void *arg)
 	ereport(DEBUG1, (errmsg("quorum.restore_command: %s", line)));
 }
 
+/*
+ * Run quorum.restore_command to restore the named file to "path".  Returns true if it succeeded and
+ * the file exists.
+ */
 static bool
 run_restore_command(const char *name, const char *path)
 {
@@ -69,6 +72,13 @@ run_restore_command(const char *name, const char *path)
 		pgq_file_exists(path);
 }
 
+/*
+ * Restore segment segno of the given history from the archive to "path".  Returns false if
+ * quorum.restore_command is not set, the archive lacks the segment, or the archived history file of
+ * its timeline differs from ours.
+ *
+ * The caller must check the contents with pgq_archive_validate_segment().
+ */
 bool
 pgq_archive_restore_segment(const PgqTimelines *history, XLogSegNo segno, const char *path)
 {
@@ -83,6 +93,11 @@ pgq_archive_restore_segment(const PgqTimelines *history, XLogSegNo segno, const 
 		run_restore_command(name, path);
 }
 
+/*
+ * Check that the open file is segment segno of the given history, by its page headers and by
+ * comparing it with the local WAL up to "replayed".  Returns NULL if it is valid, otherwise a
+ * description of the problem.
+ */
 const char *
 pgq_archive_validate_segment(const PgqTimelines *history, XLogSegNo segno, int fd, XLogRecPtr replayed)
 {
@@ -100,7 +115,7 @@ pgq_archive_validate_segment(const PgqTimelines *history, XLogSegNo segno, int f
 		if (offset == 0 && !page_belongs_to_cluster(&page))
 			return "it is of another cluster";
 		if (offset > 0 && page.std.xlp_magic == 0)
-			break;				/* what is behind a change of segment has no pages */
+			break;				/* the rest of the segment is unused after an XLOG_SWITCH */
 		if (page.std.xlp_magic != XLOG_PAGE_MAGIC || page.std.xlp_pageaddr != begin + offset)
 			return "it is damaged";
 		if (page.std.xlp_tli != pgq_timeline_of(history, begin + offset + 1))
@@ -110,6 +125,10 @@ pgq_archive_validate_segment(const PgqTimelines *history, XLogSegNo segno, int f
 		"it is not the same as what is here";
 }
 
+/*
+ * Return true if the long page header has this cluster's system identifier, segment size and block
+ * size.
+ */
 static bool
 page_belongs_to_cluster(const XLogLongPageHeaderData *page)
 {
@@ -118,7 +137,10 @@ page_belongs_to_cluster(const XLogLongPageHeaderData *page)
 		page->xlp_seg_size == (uint32) wal_segment_size && page->xlp_xlog_blcksz == XLOG_BLCKSZ;
 }
 
-/* What this node has acknowledged would be replaced by it. */
+/*
+ * Return true if the archived segment is identical to the local WAL up to "replayed".  If it
+ * differed, using it would overwrite WAL that this member has acknowledged.
+ */
 static bool
 matches_local_wal(const PgqTimelines *history, XLogRecPtr begin, int fd, XLogRecPtr replayed)
 {
@@ -135,13 +157,17 @@ matches_local_wal(const PgqTimelines *history, XLogRecPtr begin, int fd, XLogRec
 		int			length = Min(XLOG_BLCKSZ, end - at);
 
 		if (!pgq_walread_page(&pages, at, local_page, length))
-			break;				/* removed: nothing is replaced */
+			break;				/* the local segment is gone, so nothing would be overwritten */
 		same = pread(fd, archived_page, length, at - begin) == length && memcmp(local_page, archived_page, length) == 0;
 	}
 	pgq_walread_close(&pages);
 	return same;
 }
 
+/*
+ * Return true if the file at "path", the archived history file of timeline tli, lists the same
+ * timelines and switch points as the given history does up to tli.
+ */
 bool
 pgq_archive_history_matches(const PgqTimelines *history, TimeLineID tli, const char *path)
 {

@@ -1,20 +1,19 @@
 /*
  * archive_status.c
- *	  Tells the archiver of a new leader what the archive lacks.
+ *	  Rebuild pg_wal/archive_status at promotion, so that the new leader archives what is missing.
  *
- * The archiver sends each file that pg_wal/archive_status marks as ready, the oldest first.  What
- * the marks of a standby say is not true: PostgreSQL has marked as done whatever was streamed.  So
- * they are made anew before the archiver of a new leader begins.
+ * The archiver sends each file that has a .ready file, oldest first.  A standby's status files are
+ * wrong for that purpose, because PostgreSQL marks every streamed segment as done.  The startup
+ * process therefore rewrites them before the new leader's archiver starts.
  *
- * Whole segments of this node's log that the cluster is not known to have archived are sent.  A
- * segment in which a timeline ended is not sent under its name: the leader of that timeline may
- * have sent it whole, with WAL that was never acknowledged, and an archive refuses another file of
- * the same name.  What counts of it is in the segment of the next timeline.
+ * Each complete segment of our history that is not known to be archived is marked ready (rule B1).
+ * The segment in which a timeline ended is never archived under that timeline's name (rule B3).
+ * The old leader may have archived it with additional, unacknowledged WAL, and the archive would
+ * reject a different file of the same name.  Its valid part is contained in the next timeline's
+ * segment.
  *
- * No history file is marked here, not even that of the new timeline: these wait until the new
- * leader serves (worker/archive_watch.c).
- *
- * Rules: B1, B3.
+ * History files, including the new timeline's, are not marked here.  They are archived once the new
+ * leader is serving (see worker/archive_watch.c).
  */
 #include "postgres.h"
 
@@ -40,6 +39,11 @@ static void update_segment_status(const PgqTimelines *history, const char *name,
 					  XLogRecPtr from, XLogRecPtr end);
 static XLogRecPtr find_end_of_gap(const PgqTimelines *history, XLogRecPtr from, XLogRecPtr end);
 
+/*
+ * Mark the segments that the archive may lack as ready, and all others as done.  If some unarchived
+ * WAL is missing locally, record the gap so that it is fetched from other members.  Called in the
+ * startup process, right before the new timeline is created.
+ */
 void
 pgq_archive_rebuild_status_files(void)
 {
@@ -75,12 +79,16 @@ pgq_archive_rebuild_status_files(void)
 	free(history.parts);
 
 	/*
-	 * For the rest of this process: it would mark the history file of the new timeline, and give
-	 * the last segment of the old one another name.
+	 * Turn archiving off for the rest of the startup process.  It would otherwise mark the new
+	 * history file as ready, and rename the old timeline's last segment to .partial.
 	 */
 	XLogArchiveMode = ARCHIVE_MODE_OFF;
 }
 
+/*
+ * Correct the archive status of each segment in pg_wal, and remove the .ready files of history
+ * files.
+ */
 static void
 update_status_files(const PgqTimelines *history, const PgqArchiveProgress *archived, XLogRecPtr from,
 		   XLogRecPtr end)
@@ -105,10 +113,12 @@ update_status_files(const PgqTimelines *history, const PgqArchiveProgress *archi
 }
 
 /*
- * The archive may lack what is in a hole, though it has later WAL.
+ * Mark one segment as ready if it is a complete segment of our history, and lies at or after "from"
+ * or in a known gap of the archive.  Otherwise mark it as done.
  *
- * With archive_mode = always this node's own archiver has worked all the time, maybe for an archive
- * of its own: its marks are true.
+ * With archive_mode = always, the local archiver has been running all along, possibly for its own
+ * archive.  Its .done files are then trusted, and every other complete segment of our history is
+ * marked as ready.
  */
 static void
 update_segment_status(const PgqTimelines *history, const char *name, const PgqArchiveProgress *archived,
@@ -133,7 +143,10 @@ update_segment_status(const PgqTimelines *history, const char *name, const PgqAr
 		pgq_archive_set_file_status(name, correct);
 }
 
-/* Up to where the segments from there on are missing. */
+/*
+ * Return the start LSN of the first segment at or after "from" that exists in pg_wal, or that is
+ * not complete before "end".
+ */
 static XLogRecPtr
 find_end_of_gap(const PgqTimelines *history, XLogRecPtr from, XLogRecPtr end)
 {
@@ -152,12 +165,15 @@ find_end_of_gap(const PgqTimelines *history, XLogRecPtr from, XLogRecPtr end)
 	return segno * wal_segment_size;
 }
 
+/*
+ * Return whether the named WAL file has a .ready file, a .done file, or neither.
+ */
 PgqArchiveStatus
 pgq_archive_get_file_status(const char *name)
 {
 	char		path[MAXPGPATH];
 
-	/* the archiver makes a file that is ready a done one: in this order none of them is missed */
+	/* The archiver renames .ready to .done, so checking in this order cannot miss both. */
 	StatusFilePath(path, name, ".ready");
 	if (access(path, F_OK) == 0)
 		return PGQ_ARCHIVE_STATUS_READY;
@@ -165,6 +181,9 @@ pgq_archive_get_file_status(const char *name)
 	return access(path, F_OK) == 0 ? PGQ_ARCHIVE_STATUS_DONE : PGQ_ARCHIVE_STATUS_NONE;
 }
 
+/*
+ * Return the oldest segment that has a .ready file, or PG_UINT64_MAX if there is none.
+ */
 XLogSegNo
 pgq_archive_first_ready_segment(void)
 {
@@ -189,7 +208,12 @@ pgq_archive_first_ready_segment(void)
 	return first;
 }
 
-/* Not durable, as it is at a promotion: what is lost is made again, or sent once more. */
+/*
+ * Create or remove the status files of the named WAL file.  Failures are logged.
+ *
+ * The change is not synced, to keep promotions fast.  If it is lost in a crash, the status is
+ * rebuilt or the file is archived again.
+ */
 void
 pgq_archive_set_file_status(const char *name, PgqArchiveStatus status)
 {
@@ -217,6 +241,10 @@ pgq_archive_set_file_status(const char *name, PgqArchiveStatus status)
 		XLogArchiveNotify(name);
 }
 
+/*
+ * Store in "name" the file name of segment segno in the given history, using the timeline of the
+ * segment's last byte.  Returns false if the segment is incomplete because the WAL ends at wal_end.
+ */
 bool
 pgq_archive_segment_name(const PgqTimelines *history, XLogSegNo segno, XLogRecPtr wal_end, char *name)
 {
