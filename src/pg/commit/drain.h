@@ -9,7 +9,7 @@
 
 #include "access/xact.h"
 
-extern void pgq_drain_tick(pid_t spared);
+extern void pgq_drain_tick(pid_t outcome_waiter_pid);
 
 extern bool pgq_drain_has_active_sessions(void);
 
