@@ -48,7 +48,7 @@ pgq_short_timeline_ensure_segments(void)
 {
 	PgqTimelines	history = {0};
 	XLogRecPtr	end = GetXLogReplayRecPtr(NULL);
-	TimeLineID	next = 0;		/* 0 = this one is the newest */
+	TimeLineID	next = 0;		/* child of the timeline being examined; 0 for the newest */
 
 	if (!pgq_timeline_load(&history, pgq_walfiles_newest(true)))
 		history.count = 0;
