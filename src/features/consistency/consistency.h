@@ -84,6 +84,6 @@ extern void pgq_clock_save_recovered_bound(void);
 
 extern void pgq_outcome_tick(const QuorumView *view);
 
-extern PGDLLEXPORT void pgq_outcome_main(Datum arg);
+extern PGDLLEXPORT void pgq_log_running_xacts_main(Datum arg);
 
 #endif							/* PGQ_CONSISTENCY_H */

@@ -112,7 +112,7 @@ extern void pgq_delayed_apply_broadcasts(XLogRecPtr end);
 
 extern void pgq_delayed_tick(const QuorumView *view);
 
-extern PGDLLEXPORT void pgq_late_receive_main(Datum arg);
+extern PGDLLEXPORT void pgq_delayed_receiver_main(Datum arg);
 
 /* ---- delayed_watchdog.c -------------------------------------------------------- */
 

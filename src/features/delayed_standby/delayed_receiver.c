@@ -541,7 +541,7 @@ cleanup_after_stream_error(MemoryContext context)
  * return.
  */
 void
-pgq_late_receive_main(Datum arg)
+pgq_delayed_receiver_main(Datum arg)
 {
 	MemoryContext context;
 	static long pause_ms = RETRY_MS;
@@ -620,7 +620,7 @@ compute_data_age_us(void)
 void
 pgq_delayed_tick(const QuorumView *view)
 {
-	static const PgqBgworkerSpec job = {"pg_quorum late", "pgq_late_receive_main",
+	static const PgqBgworkerSpec job = {"pg_quorum late", "pgq_delayed_receiver_main",
 	BgWorkerStart_ConsistentState, false, 0};
 	static BackgroundWorkerHandle *process = NULL;
 

@@ -74,7 +74,7 @@ pgq_check_worker_launch_if_due(void)
 	static uint64 launched_at = 0;
 	static int	failures = 0;	/* consecutive launches without a known database */
 	uint64		now = pgq_now_mono();
-	PgqBgworkerSpec		job = {"pg_quorum check", "pgq_checkup_main", BgWorkerStart_ConsistentState, true, 0};
+	PgqBgworkerSpec		job = {"pg_quorum check", "pgq_check_worker_main", BgWorkerStart_ConsistentState, true, 0};
 
 	if ((launched_at != 0 && now - launched_at < check_interval_us(failures)) || pgq_bgworker_is_running(&checkup))
 		return;
@@ -218,7 +218,7 @@ connect_to_database(PgqCheckResults *result, int failures)
  * consecutive launches without a known database.
  */
 void
-pgq_checkup_main(Datum arg)
+pgq_check_worker_main(Datum arg)
 {
 	static PgqCheckResults result;
 	bool		installed;

@@ -13,7 +13,7 @@
 
 extern void pgq_check_worker_launch_if_due(void);
 
-pg_noreturn extern PGDLLEXPORT void pgq_checkup_main(Datum arg);
+pg_noreturn extern PGDLLEXPORT void pgq_check_worker_main(Datum arg);
 
 /* ---- monitor.c ------------------------------------------------------ */
 

@@ -154,7 +154,7 @@ pgq_prewarm_tick(const QuorumView *view)
 	static uint64 pages_at = 0;
 	static uint64 unconditional_at = 0;	/* when a page list was last requested regardless of WAL
 										 * activity */
-	PgqBgworkerSpec		job = {"pg_quorum warm", "pgq_warm_main", BgWorkerStart_RecoveryFinished, false, 0};
+	PgqBgworkerSpec		job = {"pg_quorum warm", "pgq_prewarm_main", BgWorkerStart_RecoveryFinished, false, 0};
 	uint64		now = pgq_now_mono();
 	int			tasks;
 

@@ -79,7 +79,7 @@ extern void pgq_check_prewarm(PgqReportFinding found, const QuorumView *view);
 											 * last one */
 
 /* prewarm_worker.c */
-extern PGDLLEXPORT void pgq_warm_main(Datum arg);
+extern PGDLLEXPORT void pgq_prewarm_main(Datum arg);
 
 /* ---- prewarm_record.c ----------------------------------------------------- */
 

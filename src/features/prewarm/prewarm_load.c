@@ -317,7 +317,7 @@ void
 pgq_prewarm_start_loader_if_needed(void)
 {
 	static BackgroundWorkerHandle *process = NULL;
-	PgqBgworkerSpec		job = {"pg_quorum warm", "pgq_warm_main", BgWorkerStart_PostmasterStart, false,
+	PgqBgworkerSpec		job = {"pg_quorum warm", "pgq_prewarm_main", BgWorkerStart_PostmasterStart, false,
 	Int32GetDatum(PGQ_PREWARM_LOAD_PAGES)};
 
 	if (should_reload_after_failover())

@@ -30,7 +30,7 @@ has_important_wal_since(pg_atomic_uint64 *end)
  * to the WAL.
  */
 void
-pgq_warm_main(Datum arg)
+pgq_prewarm_main(Datum arg)
 {
 	int			tasks = DatumGetInt32(arg);
 	uint64		bytes;

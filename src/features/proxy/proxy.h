@@ -138,7 +138,7 @@ extern void pgq_proxy_get_role_passwords(PgqPasswords *passwords);
 extern void pgq_proxy_on_auth_failure(const struct Port *port);
 extern void pgq_proxy_ensure_role(Oid database);
 
-extern PGDLLEXPORT void pgq_relay_role_main(Datum database);
+extern PGDLLEXPORT void pgq_proxy_role_main(Datum database);
 
 extern bool pgq_role_is_privileged(Oid role);
 

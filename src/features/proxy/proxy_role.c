@@ -146,7 +146,7 @@ void
 pgq_proxy_ensure_role(Oid database)
 {
 	static BackgroundWorkerHandle *process = NULL;
-	PgqBgworkerSpec		job = {"pg_quorum role", "pgq_relay_role_main", BgWorkerStart_RecoveryFinished, true,
+	PgqBgworkerSpec		job = {"pg_quorum role", "pgq_proxy_role_main", BgWorkerStart_RecoveryFinished, true,
 	ObjectIdGetDatum(database)};
 	PgqPasswords passwords;
 
@@ -178,7 +178,7 @@ execute_role_ddl(const char *sql)
  * the transaction open.
  */
 void
-pgq_relay_role_main(Datum database)
+pgq_proxy_role_main(Datum database)
 {
 	PgqPasswords passwords;
 

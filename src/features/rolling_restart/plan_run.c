@@ -587,7 +587,7 @@ advance_step(Step *step, const QuorumView *view)
  * InvalidOid to only repeat the broadcast.
  */
 void
-pgq_plan_main(Datum arg)
+pgq_rolling_restart_main(Datum arg)
 {
 	static QuorumView view;
 	static Step step;
@@ -674,7 +674,7 @@ void
 pgq_rolling_restart_tick(const QuorumView *view)
 {
 	static BackgroundWorkerHandle *runner = NULL;
-	PgqBgworkerSpec		job = {"pg_quorum restarts", "pgq_plan_main", BgWorkerStart_RecoveryFinished, true, 0};
+	PgqBgworkerSpec		job = {"pg_quorum restarts", "pgq_rolling_restart_main", BgWorkerStart_RecoveryFinished, true, 0};
 	uint32		database;
 	char		problem[QUORUM_REASON_SIZE];
 

@@ -32,7 +32,7 @@ extern bool pgq_rolling_member_can_restart(const QuorumView *view, const QuorumM
 
 /* ---- plan_run.c -------------------------------------------------------- */
 
-extern PGDLLEXPORT void pgq_plan_main(Datum arg);
+extern PGDLLEXPORT void pgq_rolling_restart_main(Datum arg);
 
 /* ---- plan_run.c ------------------------------------------------------ */
 

@@ -613,12 +613,12 @@ pgq_find_setting(const char *name)
 typedef char *PgqLogLevel;
 typedef GucStringCheckHook PgqLogLevelHook;
 #define pgq_log_level_hook(setting)	(pgq_setting_as(string, setting)->check_hook)
-#define pgq_watched_log_level()		pgq_watched_level(log_min_messages)
-#define pgq_watched_level_of(value, extra)	pgq_watched_level(extra)
+#define pgq_watched_log_level()		pgq_max_watched_log_level(log_min_messages)
+#define pgq_watched_level_of(value, extra)	pgq_max_watched_log_level(extra)
 
 /* Return the highest log level of the postmaster (B_INVALID), startup process and walreceiver. */
 static inline int
-pgq_watched_level(const int *levels)
+pgq_max_watched_log_level(const int *levels)
 {
 	return Max(levels[B_INVALID], Max(levels[B_STARTUP], levels[B_WAL_RECEIVER]));
 }

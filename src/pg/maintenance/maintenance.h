@@ -30,7 +30,7 @@ extern bool pgq_maintenance_start_worker(int tasks, BackgroundWorkerHandle **han
 
 extern void pgq_maintenance_tick(void);
 
-extern PGDLLEXPORT void pgq_errand_main(Datum arg);
+extern PGDLLEXPORT void pgq_maintenance_main(Datum arg);
 
 /* ---- connection_probe.c ----------------------------------------------------------- */
 

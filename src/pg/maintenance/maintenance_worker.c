@@ -157,7 +157,7 @@ pgq_maintenance_tick(void)
 bool
 pgq_maintenance_start_worker(int tasks, BackgroundWorkerHandle **handle)
 {
-	PgqBgworkerSpec		spec = {"pg_quorum errand", "pgq_errand_main", BgWorkerStart_ConsistentState, true,
+	PgqBgworkerSpec		spec = {"pg_quorum errand", "pgq_maintenance_main", BgWorkerStart_ConsistentState, true,
 	Int32GetDatum(tasks)};
 
 	return pgq_bgworker_start(&spec, handle);
@@ -231,7 +231,7 @@ segment_check_is_due(void)
  * PGQ_TASK_* flags in "arg", then exits.
  */
 void
-pgq_errand_main(Datum arg)
+pgq_maintenance_main(Datum arg)
 {
 	pqsignal(SIGTERM, SignalHandlerForShutdownRequest);
 	BackgroundWorkerUnblockSignals();

@@ -88,7 +88,7 @@ static void set_slot_restart_lsn(const char *name, XLogRecPtr lsn);
 void
 pgq_external_slots_tick(const QuorumView *view)
 {
-	static const PgqBgworkerSpec job = {"pg_quorum slots", "pgq_kept_slots_main",
+	static const PgqBgworkerSpec job = {"pg_quorum slots", "pgq_external_slots_main",
 	BgWorkerStart_PostmasterStart, false, 0};
 	static BackgroundWorkerHandle *process = NULL;
 	static uint64 next_start = 0;
@@ -111,7 +111,7 @@ pgq_external_slots_tick(const QuorumView *view)
  * shutdown or promotion, or until the setting is cleared.
  */
 void
-pgq_kept_slots_main(Datum arg)
+pgq_external_slots_main(Datum arg)
 {
 	MemoryContext cycle_context;
 

@@ -13,7 +13,7 @@
 
 extern void pgq_external_slots_tick(const QuorumView *view);
 
-extern PGDLLEXPORT void pgq_kept_slots_main(Datum arg);
+extern PGDLLEXPORT void pgq_external_slots_main(Datum arg);
 
 extern XLogSegNo pgq_oldest_available_segment(void);
 

@@ -66,7 +66,7 @@ extern void pgq_slots_give_rows_free(void);
 
 extern void pgq_slots_enforce_disk_limit(const QuorumView *view);
 
-extern PGDLLEXPORT void pgq_slots_room_main(Datum keep_segno);
+extern PGDLLEXPORT void pgq_slots_release_wal_main(Datum keep_segno);
 
 /* ---- slots_wal.c -------------------------------------------------------- */
 

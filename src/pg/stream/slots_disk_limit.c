@@ -341,7 +341,7 @@ segment_awaits_archiving(const char *segment)
  * and the quorum worker must not block on disk I/O.
  */
 void
-pgq_slots_room_main(Datum keep_segno)
+pgq_slots_release_wal_main(Datum keep_segno)
 {
 	int			removed;
 
@@ -365,7 +365,7 @@ static bool
 start_wal_removal_worker(const RetainingSlot *oldest)
 {
 	static BackgroundWorkerHandle *process = NULL;
-	PgqBgworkerSpec		job = {"pg_quorum room", "pgq_slots_room_main", BgWorkerStart_PostmasterStart,
+	PgqBgworkerSpec		job = {"pg_quorum room", "pgq_slots_release_wal_main", BgWorkerStart_PostmasterStart,
 	false, (Datum) first_needed_segment(oldest)};
 	XLogRecPtr	redo;
 	TimeLineID	tli;
