@@ -184,7 +184,8 @@ check_same(const Survey *survey, PGresult *const *rows, const char *column, cons
 
 /* A clock was read at some moment between question and answer: that is no difference. */
 static void
-check_clocks(const Survey *survey, PGresult *const *rows, const QueryTiming *spans, CheckCounts *report)
+check_clocks(const Survey *survey, PGresult *const *rows, const QueryTiming *spans,
+			 CheckCounts *report)
 {
 	double		ahead_least = 0;
 	double		ahead_most = 0;
@@ -294,7 +295,7 @@ check_rules(const Survey *survey, PGconn *const *conns, PGresult *const *rows, C
 {
 	PGconn	   *may[MEMBERS_MAX] = {NULL};
 	PGresult   *rules[MEMBERS_MAX];
-	QueryTiming		ignored[MEMBERS_MAX];
+	QueryTiming ignored[MEMBERS_MAX];
 	char	   *closed = "";
 	int			first = -1;
 	bool		same = true;
@@ -345,15 +346,16 @@ check_nodes(const Survey *survey, CheckCounts *report)
 	PGresult   *present[MEMBERS_MAX];
 	PGresult   *clocks[MEMBERS_MAX];
 	PGresult   *found[MEMBERS_MAX];
-	QueryTiming		spans[MEMBERS_MAX];
-	QueryTiming		ignored[MEMBERS_MAX];
+	QueryTiming spans[MEMBERS_MAX];
+	QueryTiming ignored[MEMBERS_MAX];
 
 	for (int i = 0; i < survey->count; i++)
 		conns[i] = survey->members[i].endpoint != NULL ? survey->members[i].endpoint->conn : NULL;
-	query_in_parallel(conns, survey->count, clock_question, survey->spec->timeout_ms, clocks, spans);
+	query_in_parallel(conns, survey->count, clock_question, survey->spec->timeout_ms, clocks,
+					  spans);
 	query_in_parallel(conns, survey->count, node_question, survey->spec->timeout_ms, rows, ignored);
-	query_in_parallel(conns, survey->count, own_question, Max(survey->spec->timeout_ms, CHECK_TIMEOUT_MS),
-			  found, ignored);
+	query_in_parallel(conns, survey->count, own_question,
+					  Max(survey->spec->timeout_ms, CHECK_TIMEOUT_MS), found, ignored);
 	for (int i = 0; i < survey->count && !interrupted(); i++)
 		if (conns[i] != NULL)
 			check_node(survey, &survey->members[i], found[i], report);
@@ -416,8 +418,8 @@ check_streams_from_here(const Survey *survey)
 int
 cmd_check(int argc, char **argv)
 {
-	CommonOptions		common = {0};
-	CheckCounts		report = {0};
+	CommonOptions common = {0};
+	CheckCounts report = {0};
 	Survey	   *survey;
 	const Option options[] = {COMMON_OPTIONS(&common), END_OF_OPTIONS};
 
@@ -428,5 +430,6 @@ cmd_check(int argc, char **argv)
 	check_members(survey, &report);
 	check_nodes(survey, &report);
 	check_streams_from_here(survey);
-	return survey->leader != NULL ? print_check_summary(&report) : (print_check_summary(&report), EXIT_NO_LEADER);
+	return survey->leader != NULL ? print_check_summary(&report) :
+		(print_check_summary(&report), EXIT_NO_LEADER);
 }

@@ -110,7 +110,7 @@ collect_events(const Survey *survey, double since, Event **events, bool *missing
 {
 	PGconn	   *conns[MEMBERS_MAX];
 	PGresult   *results[MEMBERS_MAX];
-	QueryTiming		spans[MEMBERS_MAX];
+	QueryTiming spans[MEMBERS_MAX];
 	int			count = 0;
 	const char *sql = psprintf(
 		"SELECT extract(epoch FROM h.at) AS epoch, h.event, h.term, h.node, h.detail, h.phase_ms,"
@@ -168,7 +168,7 @@ show_history(const CommonOptions *common, const char *since_text, bool json)
 int
 cmd_history(int argc, char **argv)
 {
-	CommonOptions		common = {0};
+	CommonOptions common = {0};
 	const char *since = DEFAULT_SINCE;
 	bool		json = false;
 	const Option options[] = {COMMON_OPTIONS(&common), FLAG("json", 0, &json),

@@ -46,7 +46,7 @@ COMMON_HELP;
 int
 cmd_pause(int argc, char **argv)
 {
-	AdminOptions		admin = {0};
+	AdminOptions admin = {0};
 	Survey	   *survey;
 	PGresult   *result;
 	const char *values[1];
@@ -57,8 +57,8 @@ cmd_pause(int argc, char **argv)
 	read_options(argc, argv, options, pause_help, 0);
 	values[0] = psprintf("%d s", admin.seconds > 0 ? admin.seconds : 3600);
 	result = admin_call_function(survey_connect_leader_or_exit(&survey, &admin.common, 0),
-						"SELECT pg_catalog.date_trunc('second', quorum.pause($1::interval)) AS until", 1,
-						values, ANSWER_MS, &lost);
+								 "SELECT pg_catalog.date_trunc('second', quorum.pause($1::interval)) AS until", 1,
+								 values, ANSWER_MS, &lost);
 	if (result == NULL)
 		return EXIT_DEGRADED;
 	printf("automatic failover is paused until %s; \"%s\" ends the pause earlier\n",
@@ -83,8 +83,8 @@ resume_on_leader(const CommonOptions *common, int wait_seconds)
 	Survey	   *survey;
 	bool		lost;
 
-	if (admin_call_function(survey_connect_leader_or_exit(&survey, common, wait_seconds), "SELECT quorum.resume()", 0, NULL,
-				   ANSWER_MS, &lost) == NULL)
+	if (admin_call_function(survey_connect_leader_or_exit(&survey, common, wait_seconds), "SELECT quorum.resume()", 0,
+							NULL, ANSWER_MS, &lost) == NULL)
 		return EXIT_DEGRADED;
 	printf("automatic failover is on again\n");
 	return EXIT_FINE;
@@ -122,7 +122,7 @@ resume_without_leader(const CommonOptions *common, const Survey *survey)
 int
 cmd_resume(int argc, char **argv)
 {
-	AdminOptions		admin = {0};
+	AdminOptions admin = {0};
 	Survey	   *survey;
 	const Option options[] = {COMMON_OPTIONS(&admin.common), END_OF_OPTIONS};
 
@@ -167,7 +167,7 @@ set_place(const AdminOptions *admin, PGconn *leader)
 int
 cmd_set(int argc, char **argv)
 {
-	AdminOptions		admin = {0};
+	AdminOptions admin = {0};
 	Survey	   *survey;
 	PGconn	   *leader;
 	bool		votes;
@@ -209,7 +209,8 @@ cmd_set(int argc, char **argv)
 static void
 tell_what_may_be_lost(const Survey *survey, const Member *chosen)
 {
-	if (survey->voters_reachable < survey->quorum && survey->problem_count > survey->member_problems)
+	if (survey->voters_reachable < survey->quorum &&
+		survey->problem_count > survey->member_problems)
 		printf("%s.\n", survey->problems[survey->member_problems]);
 	printf("%s would lead with WAL up to %s on timeline %s.\n", chosen->name,
 		   chosen->lsn ? chosen->lsn : "?", chosen->timeline ? chosen->timeline : "?");
@@ -251,7 +252,7 @@ force(const AdminOptions *admin, const Survey *survey)
 		pg_log_warning("%d of %d voters are reachable, enough to elect a leader: see \"%s\" first",
 					   survey->voters_reachable, survey->voters, command_line_for_hint("check"));
 	session = admin_get_privileged_session(survey, chosen, "quorum.force(text, interval)",
-							psprintf("force %s", chosen->name));
+										   psprintf("force %s", chosen->name));
 	if (session == NULL)
 		return EXIT_DEGRADED;
 	tell_what_may_be_lost(survey, chosen);
@@ -267,7 +268,7 @@ force(const AdminOptions *admin, const Survey *survey)
 int
 cmd_force(int argc, char **argv)
 {
-	AdminOptions		admin = {0};
+	AdminOptions admin = {0};
 	Survey	   *survey;
 	const Option options[] = {COMMON_OPTIONS(&admin.common), END_OF_OPTIONS};
 

@@ -55,7 +55,7 @@ append_psql_option(const Option *option, char *value)
 int
 cmd_psql(int argc, char **argv)
 {
-	CommonOptions		common = {0};
+	CommonOptions common = {0};
 	Arguments	arguments = {pg_malloc0((2 * argc + 4) * sizeof(char *)), 0};
 	int			code;
 	const Option options[] = {

@@ -246,7 +246,7 @@ print_survey(const Survey *survey)
 	strftime(clock, sizeof(clock), "%Y-%m-%d %H:%M:%S", localtime(&now));
 	printf(" %s%s%s: %s%sterm %s, %d voters, %d elect a leader   %s\n\n",
 		   terminal_colour_escape(survey->code == EXIT_FINE ? COLOUR_GOOD :
-						 survey->code == EXIT_DEGRADED ? COLOUR_WARNING : COLOUR_BAD),
+								  survey->code == EXIT_DEGRADED ? COLOUR_WARNING : COLOUR_BAD),
 		   verdict(survey), terminal_colour_escape(COLOUR_PLAIN),
 		   survey->leader ? psprintf("leader %s", survey->leader->name) : "", survey->leader ? ", " : "",
 		   survey->term ? survey->term : "?",
@@ -392,8 +392,8 @@ take_survey(const CommonOptions *common, int64 *idle_since)
 	Survey	   *survey = first;
 	int64		since = monotonic_ms();
 
-	while (idle_since == NULL && survey->not_streaming != NULL && monotonic_ms() - since < IDLE_MS &&
-		   !interrupted())
+	while (idle_since == NULL && survey->not_streaming != NULL &&
+		   monotonic_ms() - since < IDLE_MS && !interrupted())
 	{
 		pg_usleep(200 * 1000);
 		if (survey != first)
@@ -486,7 +486,7 @@ take_interval(const Option *option, char *value)
 int
 cmd_status(int argc, char **argv)
 {
-	CommonOptions		common = {0};
+	CommonOptions common = {0};
 	bool		json = false;
 	int			seconds = 0;
 	const Option options[] = {

@@ -52,7 +52,8 @@ ask_leader(PGconn *leader, const char *name, const char *to, int seconds, bool *
 								   2, values, ((seconds > 0 ? seconds : HAND_OVER_S) + 5) * 1000,
 								   NULL, NULL);
 
-		if (seconds > 0 || !awaits_checkpoint(result) || interrupted() || monotonic_ms() >= give_up_at)
+		if (seconds > 0 || !awaits_checkpoint(result) || interrupted() ||
+			monotonic_ms() >= give_up_at)
 			return admin_check_result(leader, result, lost);
 		PQclear(result);
 		if (!told)
@@ -177,7 +178,8 @@ find_carrier(const Survey *survey, const char *to)
  * ports that the leader has to go.
  */
 static char *
-change_silent_leader(const AdminOptions *admin, const Survey *survey, const Member *carrier, int seconds)
+change_silent_leader(const AdminOptions *admin, const Survey *survey, const Member *carrier,
+					 int seconds)
 {
 	const char *values[] = {admin->to, psprintf("%d s", seconds > 0 ? seconds : HAND_OVER_S)};
 	bool		lost;
@@ -188,7 +190,7 @@ change_silent_leader(const AdminOptions *admin, const Survey *survey, const Memb
 	if (admin->pause_count > 0)
 		pg_log_warning("--pause does nothing here: the clients of pgbouncer may see errors");
 	if (admin_call_function(carrier->endpoint->conn, "SELECT quorum.switchover($1, $2::interval) AS leader", 2, values,
-				   ((seconds > 0 ? seconds : HAND_OVER_S) + 5) * 1000, &lost) == NULL &&
+							((seconds > 0 ? seconds : HAND_OVER_S) + 5) * 1000, &lost) == NULL &&
 		(!lost || interrupted()))
 		return NULL;
 	return wait_for_new_leader(survey, survey->leader->name,
@@ -229,7 +231,7 @@ admin_switchover(const AdminOptions *admin, int seconds)
 static bool
 take_pooler(const Option *option, char *value)
 {
-	AdminOptions	   *admin = option->target;
+	AdminOptions *admin = option->target;
 
 	if (admin->pause_count == PGBOUNCERS_MAX)
 		return refuse("--pause can be given %d times", NULL, PGBOUNCERS_MAX);
@@ -240,7 +242,7 @@ take_pooler(const Option *option, char *value)
 int
 cmd_switchover(int argc, char **argv)
 {
-	AdminOptions		admin = {0};
+	AdminOptions admin = {0};
 	const Option options[] = {
 		COMMON_OPTIONS(&admin.common),
 		TEXT("to", 0, &admin.to),

@@ -160,7 +160,7 @@ print_it(const CommonOptions *common, UriOptions *wanted)
 int
 cmd_uri(int argc, char **argv)
 {
-	CommonOptions		common = {0};
+	CommonOptions common = {0};
 	UriOptions	wanted = {.format = "uri"};
 	char	   *address = NULL;
 	const Option options[] = {

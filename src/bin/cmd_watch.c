@@ -11,9 +11,9 @@
 #include <poll.h>
 
 #define REREAD_INTERVAL_MS	10000
-#define LEADER_POLL_MS	250
-#define RETRY_MS		500
-#define INTERRUPT_POLL_MS			500	/* longest delay before Ctrl-C is noticed */
+#define LEADER_POLL_MS		250
+#define RETRY_MS			500
+#define INTERRUPT_POLL_MS	500	/* longest delay before Ctrl-C is noticed */
 
 /* Options and progress of the watch, preserved across reconnections. */
 typedef struct WatchState
@@ -47,7 +47,7 @@ static bool
 print_value_if_changed(PGconn *conn, const ConnSpec *spec, WatchState *watched, bool *changed)
 {
 	PGresult   *result = query_checked(conn, "SELECT version, value FROM quorum.config WHERE key = $1", 1,
-								  &watched->key, spec->timeout_ms);
+									   &watched->key, spec->timeout_ms);
 	const char *version = result_field(result, 0, "version");
 
 	if (result == NULL)
@@ -175,8 +175,8 @@ has_leader_wait_expired(const WatchState *watched)
 int
 cmd_watch(int argc, char **argv)
 {
-	CommonOptions		common = {0};
-	WatchState		watched = {.leader_seen_at = monotonic_ms()};
+	CommonOptions common = {0};
+	WatchState	watched = {.leader_seen_at = monotonic_ms()};
 	ConnSpec   *spec;
 	bool		leader = false;
 	bool		done = false;
@@ -199,7 +199,8 @@ cmd_watch(int argc, char **argv)
 	spec = spec_create(&common, NULL);
 	while (!done && !interrupted() && !has_leader_wait_expired(&watched))
 	{
-		PGconn	   *conn = leader ? connect_to_highest_term_member(spec, leader_sql) : connect_to_primary(spec);
+		PGconn	   *conn = leader ? connect_to_highest_term_member(spec, leader_sql) :
+			connect_to_primary(spec);
 
 		done = conn != NULL && (leader ? watch_leader : watch_config_key) (conn, spec, &watched);
 		PQfinish(conn);

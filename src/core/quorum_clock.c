@@ -97,7 +97,8 @@ quorum_clock_compute_median(QuorumNode *node)
 	low = offsets[(count - 1) / 2];
 	high = offsets[count / 2];
 	node->clock_offset = node->clock_offset != 0 &&
-		abs_difference(high, node->clock_offset) < abs_difference(low, node->clock_offset) ? high : low;
+		abs_difference(high, node->clock_offset) < abs_difference(low, node->clock_offset) ?
+		high : low;
 }
 
 /*

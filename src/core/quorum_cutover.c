@@ -20,8 +20,8 @@
  * How long running transactions may take to finish before a cutover, and how often to check on
  * them.  Sessions are drained in the same way as before a switchover (rule T6).
  */
-#define CUTOVER_DRAIN_TIMEOUT_US			1000000
-#define CUTOVER_DRAIN_POLL_US	1000
+#define CUTOVER_DRAIN_TIMEOUT_US	1000000
+#define CUTOVER_DRAIN_POLL_US		1000
 
 /*
  * Return true if this node may accept commits from clients: its gate is open and the cluster is not
@@ -102,7 +102,8 @@ is_already_applied(const QuorumMemberSet *set, const QuorumAdmin *admin)
  * timed out and the outcome belongs to another request, so we leave it alone.
  */
 static void
-publish_cutover(QuorumNode *node, QuorumUpdate *update, bool standby_cluster, uint32_t cutover_number)
+publish_cutover(QuorumNode *node, QuorumUpdate *update, bool standby_cluster,
+				uint32_t cutover_number)
 {
 	QuorumMemberSet next = node->hard.members;
 
@@ -111,7 +112,8 @@ publish_cutover(QuorumNode *node, QuorumUpdate *update, bool standby_cluster, ui
 	next.standby_cluster = standby_cluster;
 	next.turn = cutover_number;
 	quorum_emit_note(update, standby_cluster ? QUORUM_NOTE_CLUSTER_DEMOTED :
-					 QUORUM_NOTE_CLUSTER_PROMOTED, node->hard.term, QUORUM_NO_NODE, (int) cutover_number);
+					 QUORUM_NOTE_CLUSTER_PROMOTED, node->hard.term, QUORUM_NO_NODE,
+					 (int) cutover_number);
 	quorum_publish_member_set(node, update, &next);
 }
 

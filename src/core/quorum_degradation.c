@@ -88,8 +88,10 @@ quorum_member_degradation(const QuorumNode *node, int index)
 	if (node->role != QUORUM_ROLE_LEADER)
 		return peer->lacks;
 	return (QuorumDegradation) ((peer->lacks & ~QUORUM_DEGRADED_SET_BY_LEADER) |
-						  (has_too_few_followers(node, index) ? QUORUM_DEGRADED_FOLLOWERS : 0) |
-						  (is_missing_logical_slots(node, index) ? QUORUM_DEGRADED_SLOTS : 0));
+								(has_too_few_followers(node, index) ? QUORUM_DEGRADED_FOLLOWERS :
+								 0) |
+								(is_missing_logical_slots(node, index) ? QUORUM_DEGRADED_SLOTS :
+								 0));
 }
 
 /*

@@ -46,11 +46,12 @@ extern void quorum_lease_learn_from_message(QuorumNode *node, const QuorumMessag
 /* ---- quorum_clock.c: what time it is, and of when the data of a follower are ---- */
 
 /* Into a heartbeat for that member, into an answer to one. */
-extern void quorum_clock_fill_heartbeat(const QuorumNode *node, const QuorumPeer *peer, QuorumMessage *beat);
+extern void quorum_clock_fill_heartbeat(const QuorumNode *node, const QuorumPeer *peer,
+										QuorumMessage *beat);
 extern void quorum_clock_fill_ack(const QuorumNode *node, QuorumMessage *ack);
 
 extern void quorum_clock_on_ack(const QuorumNode *node, QuorumPeer *peer,
-								  const QuorumMessage *ack);
+								const QuorumMessage *ack);
 
 /* On a leader, with each heartbeat. */
 extern void quorum_clock_compute_median(QuorumNode *node);
@@ -267,7 +268,7 @@ extern void quorum_reconfig_start_joint_rule(QuorumNode *node, const QuorumMembe
 
 /* Make `next` the set of this leader; the old rule stays in force until M4. */
 extern void quorum_publish_member_set(QuorumNode *node, QuorumUpdate *update,
-							   const QuorumMemberSet *next);
+									  const QuorumMemberSet *next);
 
 /* ---- quorum_syncset.c: whom commits wait for ----------------------------- */
 
@@ -296,7 +297,7 @@ extern bool quorum_site_has_mixed_voters(const QuorumNode *node);
 
 /* The next set with that site for a member; empty: the site of the voters. */
 extern QuorumRefusal quorum_site_assign(QuorumNode *node, QuorumMemberSet *next, int index,
-									 const char *site);
+										const char *site);
 
 /* ---- quorum_membership.c: how a change of the set goes on --------------- */
 
@@ -342,7 +343,8 @@ extern QuorumTime quorum_leave_deadline(const QuorumNode *node);
 
 /* ---- quorum_remote_switchover.c: a switchover that an operator orders on another node than the leader ---- */
 
-extern void quorum_remote_switchover_request(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin *admin);
+extern void quorum_remote_switchover_request(QuorumNode *node, QuorumUpdate *update,
+											 const QuorumAdmin *admin);
 extern void quorum_remote_switchover_tick(QuorumNode *node);
 extern QuorumTime quorum_remote_switchover_deadline(const QuorumNode *node);
 
@@ -353,7 +355,8 @@ extern bool quorum_remote_switchover_execute(QuorumNode *node, QuorumUpdate *upd
 
 extern bool quorum_clients_may_commit(const QuorumNode *node);
 
-extern void quorum_cutover_request(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin *admin);
+extern void quorum_cutover_request(QuorumNode *node, QuorumUpdate *update,
+								   const QuorumAdmin *admin);
 extern void quorum_cutover_tick(QuorumNode *node, QuorumUpdate *update);
 extern QuorumTime quorum_cutover_deadline(const QuorumNode *node);
 
@@ -362,7 +365,8 @@ extern QuorumRefusal quorum_check_member_versions(QuorumNode *node);
 
 /* ---- quorum_placement.c: zones and preferred members, as an operator wants them ---- */
 
-extern void quorum_placement_request(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin *admin);
+extern void quorum_placement_request(QuorumNode *node, QuorumUpdate *update,
+									 const QuorumAdmin *admin);
 
 /* ---- quorum_preferred.c: a preferred member takes the leadership back ---- */
 
@@ -425,7 +429,7 @@ extern void quorum_force_leadership(QuorumNode *node, QuorumUpdate *update, bool
 
 extern void quorum_takeover_request(QuorumNode *node, const QuorumAdmin *admin);
 extern void quorum_takeover_reply_to_query(QuorumNode *node, QuorumUpdate *update,
-								   const QuorumMessage *question);
+										   const QuorumMessage *question);
 extern void quorum_takeover_on_reply(QuorumNode *node, const QuorumMessage *answer);
 extern void quorum_takeover_tick(QuorumNode *node, QuorumUpdate *update);
 extern QuorumTime quorum_takeover_deadline(const QuorumNode *node);

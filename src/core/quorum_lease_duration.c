@@ -29,8 +29,8 @@
  * delay decays by 1/DELAY_DECAY_DIVISOR.  With a maximum of two seconds, the half-life of the
  * measured delay is about two hours.
  */
-#define SHRINK_INTERVAL_LEASES		5
-#define DELAY_DECAY_DIVISOR			1024
+#define SHRINK_INTERVAL_LEASES	5
+#define DELAY_DECAY_DIVISOR		1024
 
 /*
  * How long to use the maximum lease duration after a failover that it would have avoided.  Members

@@ -337,8 +337,8 @@ propose_change(QuorumNode *node, QuorumUpdate *update)
 			return;
 		}
 		if (member->kind == QUORUM_LEARNER && member->becomes == QUORUM_WITNESS &&
-			quorum_members_room_for_witness(&node->hard.members) && !quorum_site_has_mixed_voters(node) &&
-			quorum_peer_is_here(node, peer))
+			quorum_members_room_for_witness(&node->hard.members) &&
+			!quorum_site_has_mixed_voters(node) && quorum_peer_is_here(node, peer))
 		{
 			next = node->hard.members;
 			next.members[i].kind = QUORUM_WITNESS;

@@ -36,7 +36,7 @@ typedef struct QuorumPeer
 	uint64_t	slots;			/* the logical slots that it could serve: see QuorumFacts */
 	uint8_t		warm;			/* QuorumFacts.warm */
 	uint64_t	secret;			/* likewise; releases up to 1.2 do not tell it */
-	QuorumDegradation lacks;			/* as it says; what only its leader knows, as that one said last */
+	QuorumDegradation lacks;	/* as it says; what only its leader knows, as that one said last */
 	uint16_t	refused_by;		/* those that it could not follow: a bit for each place in set_id */
 	QuorumNodeId ordered;		/* leader: an operator there wants that one to lead; 0 = no order */
 	char		reason[QUORUM_REASON_SIZE]; /* why it gets no WAL, as it says */
@@ -113,7 +113,7 @@ typedef struct QuorumFollowing
 	QuorumNodeId successor;		/* whom it wants to lead next; 0 = any */
 	QuorumWalPos gossip_position;	/* own position, as the leader last told it to everybody */
 	uint64_t	slots;			/* the leader's logical slots: see QuorumFacts */
-	QuorumDegradation lacks;			/* what this node lacks, as the leader last told everybody */
+	QuorumDegradation lacks;	/* what this node lacks, as the leader last told everybody */
 	QuorumTime	shown_at;		/* see QuorumView */
 	QuorumLsn	shown_lsn;
 } QuorumFollowing;

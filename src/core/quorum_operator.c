@@ -211,7 +211,8 @@ refuse_vote(QuorumNode *node, int index, bool takeover)
 
 	if (node->peers[index].late)
 		why = QUORUM_REFUSAL_DELAYED_STANDBY;
-	else if (!takeover && member->kind == QUORUM_LEARNER && quorum_site_is_remote_member(node, member))
+	else if (!takeover && member->kind == QUORUM_LEARNER &&
+			 quorum_site_is_remote_member(node, member))
 		why = QUORUM_REFUSAL_OTHER_SITE;
 	if (why != QUORUM_REFUSAL_NONE)
 		node->outcome.in_the_way = member->id;

@@ -12,7 +12,7 @@
 
 /* Minimum time between two failbacks, and the timeout of the switchover. */
 #define FAILBACK_MIN_INTERVAL_US	(INT64_C(600) * 1000000)
-#define FAILBACK_TIMEOUT_US	5000000
+#define FAILBACK_TIMEOUT_US			5000000
 
 /*
  * Return true if the gate is open and nothing is in progress that a switchover would disturb, such

@@ -231,7 +231,8 @@ find_better(const QuorumNode *node)
 
 	for (int i = 0; i < node->hard.members.count && fewest != 0; i++)
 	{
-		QuorumDegradation lacks = quorum_degradation_after_handover(node, i) & QUORUM_DEGRADED_SEVERE;
+		QuorumDegradation lacks =
+			quorum_degradation_after_handover(node, i) & QUORUM_DEGRADED_SEVERE;
 
 		if (lacks >= fewest || node->peers[i].minor < QUORUM_DEGRADATION_MIN_MINOR ||
 			!quorum_transfer_possible(node, i))

@@ -56,7 +56,8 @@ quorum_site_has_mixed_voters(const QuorumNode *node)
 	{
 		const QuorumMember *member = &node->hard.members.members[i];
 
-		mixed = mixed || (member->kind == QUORUM_VOTER && quorum_site_is_remote_member(node, member));
+		mixed = mixed ||
+			(member->kind == QUORUM_VOTER && quorum_site_is_remote_member(node, member));
 	}
 	return mixed;
 }

@@ -167,7 +167,8 @@ quorum_candidate(const QuorumNode *node, int index)
 			quorum_member_degradation(node, index)};
 	return (QuorumCandidate) {peer->id, node->config.priority,
 		quorum_walpos_known(node->following.gossip_position) ?
-		node->following.gossip_position : node->facts.position, quorum_member_degradation(node, index)};
+		node->following.gossip_position : node->facts.position,
+							  quorum_member_degradation(node, index)};
 }
 
 bool

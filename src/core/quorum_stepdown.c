@@ -64,7 +64,7 @@ quorum_close_gate(QuorumNode *node, QuorumUpdate *update)
  * A leader failure is a resignation because clients or standbys could not work with the leader,
  * although it had its lease.  Failures count as consecutive if they are less than this far apart.
  */
-#define LEADER_FAILURE_WINDOW_US		(INT64_C(600) * 1000000)
+#define LEADER_FAILURE_WINDOW_US	(INT64_C(600) * 1000000)
 #define MAX_LEADER_FAILURES			5	/* limits the doubling of the wait before the next
 										 * resignation */
 

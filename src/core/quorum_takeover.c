@@ -12,7 +12,7 @@
 #include "quorum_internal.h"
 
 /* How long to wait for the voters' replies, and how often to repeat the query. */
-#define TAKEOVER_QUERY_TIMEOUT_US		1500000
+#define TAKEOVER_QUERY_TIMEOUT_US	1500000
 #define TAKEOVER_QUERY_RETRY_US		250000
 
 /*
@@ -23,7 +23,7 @@ void
 quorum_takeover_reply_to_query(QuorumNode *node, QuorumUpdate *update, const QuorumMessage *query)
 {
 	QuorumMessage *reply = quorum_emit_message(node, update, QUORUM_MSG_PRE_VOTE_REPLY,
-												query->from);
+											   query->from);
 
 	reply->verdict = quorum_promise_active(node) ? QUORUM_REFUSED_PROMISE : QUORUM_GRANTED;
 }

@@ -233,7 +233,7 @@ typedef struct QuorumMessage
 								 * answer that came before `position` was read; 0 = none (Q6) */
 	QuorumTime	wall;			/* ACK: the sender's clock; HEARTBEAT: the time of the cluster, when
 								 * this message left; 0 = not known (Q7) */
-	QuorumDegradation lacks;			/* ACK, STATUS: what clients would miss with it as their leader */
+	QuorumDegradation lacks;	/* ACK, STATUS: what clients would miss with it as their leader */
 	uint16_t	refused_by;		/* ACK, STATUS: whom it could not follow: places in set_id */
 	QuorumNodeId ordered;		/* ACK, STATUS: who shall lead, says an operator; 0 = no order */
 	QuorumResignReason resign;	/* RESIGN */
@@ -244,8 +244,8 @@ typedef struct QuorumMessage
 								 * HEARTBEAT: to whom the leader hands over, 0 = it does not */
 	uint8_t		uuid[QUORUM_UUID_SIZE]; /* INVITE_REPLY: its incarnation */
 	bool		accepted;		/* INVITE_REPLY */
-	char		reason[QUORUM_REASON_SIZE]; /* INVITE_REPLY, when refused;
-									 * ACK, STATUS: why it gets no WAL */
+	char		reason[QUORUM_REASON_SIZE];	/* INVITE_REPLY, when refused; ACK, STATUS: why it gets
+											 * no WAL */
 
 	QuorumMemberSet members;	/* MEMBERS, INVITE */
 } QuorumMessage;
@@ -283,7 +283,7 @@ typedef struct QuorumFacts
 	bool		fsync_off;		/* fsync or full_page_writes is off: nothing it writes is durable */
 	bool		wal_stalled;	/* primary: the flush of its WAL has not moved for a lease */
 	bool		wal_unheld;		/* primary: the quorum lacks WAL, and has got none for a lease */
-	QuorumDegradation lacks;			/* what clients would miss with this server as their leader */
+	QuorumDegradation lacks;	/* what clients would miss with this server as their leader */
 	char		reason[QUORUM_REASON_SIZE]; /* why a standby gets no WAL; empty: it does */
 	int			refused_count;	/* members that this server could not follow, as it has tried */
 	QuorumNodeId refused_by[QUORUM_MAX_NODES];

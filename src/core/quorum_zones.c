@@ -65,12 +65,14 @@ quorum_zones_check_survival(const QuorumMemberSet *set, QuorumNodeId *culprit)
  * fails the check.  On refusal, sets *culprit to a member that violates the condition.
  */
 QuorumRefusal
-quorum_zones_check_change(const QuorumMemberSet *current, const QuorumMemberSet *next, QuorumNodeId *culprit)
+quorum_zones_check_change(const QuorumMemberSet *current, const QuorumMemberSet *next,
+						  QuorumNodeId *culprit)
 {
 	QuorumNodeId before;
 	QuorumRefusal refusal;
 
-	if (!current->survives_zone || quorum_zones_check_survival(current, &before) != QUORUM_REFUSAL_NONE)
+	if (!current->survives_zone ||
+		quorum_zones_check_survival(current, &before) != QUORUM_REFUSAL_NONE)
 		return QUORUM_REFUSAL_NONE;
 	refusal = quorum_zones_check_survival(next, culprit);
 	return refusal == QUORUM_REFUSAL_ZONE_LARGE ? QUORUM_REFUSAL_ZONE_UNSAFE : refusal;

@@ -143,8 +143,8 @@ typedef struct HttpSnapshot
 	bool		is_member;		/* if false, "view" and "members" are not valid */
 	QuorumView	view;
 	const char *lease_reason;	/* why the lease has its current duration; NULL if not the leader */
-	HttpMemberStats	members[QUORUM_MAX_NODES];
-	HttpPostgresStatus	server;
+	HttpMemberStats members[QUORUM_MAX_NODES];
+	HttpPostgresStatus server;
 	HttpCounts	counts;
 
 	/* The remaining fields are refreshed only for HTTP_SNAPSHOT_FULL and higher levels. */
@@ -222,7 +222,7 @@ extern int	http_request_parse(const char *bytes, size_t length, HttpRequest *req
 							   size_t *used);
 
 extern bool http_request_get_parameter(const HttpRequest *request, const char *name, char *value,
-								   size_t size);
+									   size_t size);
 
 /* ---- http_router.c ------------------------------------------------------ */
 
@@ -244,7 +244,7 @@ typedef enum HttpSnapshotLevel
 extern HttpSnapshotLevel http_required_snapshot_level(const HttpRequest *request);
 
 extern void http_build_response(const HttpRequest *request, const HttpSnapshot *snapshot,
-						const HttpLiveStatus *live, HttpBuffer *response);
+								const HttpLiveStatus *live, HttpBuffer *response);
 
 extern void http_build_error_response(int status, HttpMethod method, HttpBuffer *response);
 
@@ -280,16 +280,18 @@ typedef enum HttpRole
 
 extern HttpRole http_health_local_role(const HttpSnapshot *snapshot, const HttpLiveStatus *live);
 
-extern HttpRole http_health_member_role(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int index);
+extern HttpRole http_health_member_role(const HttpSnapshot *snapshot, const HttpLiveStatus *live,
+										int index);
 
 extern int	http_health_status_code(const HttpRequest *request, const HttpSnapshot *snapshot,
-							   const HttpLiveStatus *live);
+									const HttpLiveStatus *live);
 
 extern bool http_health_needs_no_snapshot(const HttpRequest *request);
 
 /* ---- http_health_input.c ----------------------------------------------------- */
 
-extern void http_build_health_report(const HttpSnapshot *snapshot, const HttpLiveStatus *live, HttpHealthReport *report);
+extern void http_build_health_report(const HttpSnapshot *snapshot, const HttpLiveStatus *live,
+									 HttpHealthReport *report);
 
 extern bool http_member_is_reachable(const QuorumView *view, const QuorumMemberView *member);
 
@@ -311,12 +313,15 @@ extern bool http_is_failover_event(const HttpEvent *event);
 
 /* ---- http_json.c -------------------------------------------------------- */
 
-extern void http_render_node_json(const HttpSnapshot *snapshot, const HttpLiveStatus *live, HttpBuffer *body);
+extern void http_render_node_json(const HttpSnapshot *snapshot, const HttpLiveStatus *live,
+								  HttpBuffer *body);
 
-extern void http_render_cluster_json(const HttpSnapshot *snapshot, const HttpLiveStatus *live, HttpBuffer *body);
+extern void http_render_cluster_json(const HttpSnapshot *snapshot, const HttpLiveStatus *live,
+									 HttpBuffer *body);
 
 /* ---- http_metrics.c ----------------------------------------------------- */
 
-extern void http_render_metrics(const HttpSnapshot *snapshot, const HttpLiveStatus *live, HttpBuffer *body);
+extern void http_render_metrics(const HttpSnapshot *snapshot, const HttpLiveStatus *live,
+								HttpBuffer *body);
 
 #endif							/* PGQ_HTTP_H */

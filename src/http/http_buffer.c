@@ -94,7 +94,7 @@ utf8_char_length(const unsigned char *at)
  */
 static void
 append_escaped(HttpBuffer *buf, const char *value,
-			const char *(*escape) (unsigned char c, char *buffer))
+			   const char *(*escape) (unsigned char c, char *buffer))
 {
 	const unsigned char *at = (const unsigned char *) value;
 	char		buffer[8];
@@ -203,6 +203,6 @@ http_buf_append_http_date(HttpBuffer *buf, time_t at)
 	memset(&tm, 0, sizeof(tm));
 	(void) gmtime_r(&at, &tm);
 	http_buf_printf(buf, "%.3s, %02d %.3s %04d %02d:%02d:%02d GMT", names + 3 * tm.tm_wday,
-					 tm.tm_mday, months + 3 * tm.tm_mon, tm.tm_year + 1900, tm.tm_hour, tm.tm_min,
-					 tm.tm_sec);
+					tm.tm_mday, months + 3 * tm.tm_mon, tm.tm_year + 1900, tm.tm_hour, tm.tm_min,
+					tm.tm_sec);
 }

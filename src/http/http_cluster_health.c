@@ -14,14 +14,15 @@
 #include <string.h>
 
 static void add_problem(HttpHealthReport *report, const char *advice, const char *command,
-				const char *format,...) __attribute__((format(printf, 4, 5)));
+						const char *format,...) __attribute__((format(printf, 4, 5)));
 
 /*
  * Append a problem to the report, unless the report is full.  advice and command may be NULL, and
  * are not copied.
  */
 static void
-add_problem(HttpHealthReport *report, const char *advice, const char *command, const char *format,...)
+add_problem(HttpHealthReport *report, const char *advice, const char *command,
+			const char *format,...)
 {
 	HttpProblem *problem = &report->problems[report->problem_count];
 	va_list		args;
@@ -40,21 +41,23 @@ add_problem(HttpHealthReport *report, const char *advice, const char *command, c
 static void
 check_member(const HttpCluster *cluster, const HttpMemberHealth *member, HttpHealthReport *report)
 {
-	const char *extra = member->unelectable_reason != NULL ? strstr(member->unelectable_reason, "has ") : NULL;
+	const char *extra = member->unelectable_reason != NULL ?
+		strstr(member->unelectable_reason, "has ") : NULL;
 
 	if (!member->reachable)
 		add_problem(report, "Start it, or repair the network between the members.", NULL, "%s is unreachable%s%s",
-			member->name, extra != NULL ? ", and " : "", extra != NULL ? extra : "");
+					member->name, extra != NULL ? ", and " : "", extra != NULL ? extra : "");
 	else if (member->refuses)
 		add_problem(report, "Start it, if it stays so. Its server log says why.", NULL, "%s refuses connections", member->name);
 	else if (member->connect_error != NULL)
 		add_problem(report, "If clients get no answer either, let another member lead:", "switchover",
-			"%s leads, and does not answer here: %s", member->name, member->connect_error);
+					"%s leads, and does not answer here: %s", member->name, member->connect_error);
 	else if (member->not_streaming)
 		add_problem(report, member->reason != NULL ? NULL : "Its server log says why.", NULL,
-			"%s receives no WAL%s%s", member->name, member->reason != NULL ? ": " : "",
-			member->reason != NULL ? member->reason : "");
-	else if (member->votes && !member->leads && member->unelectable_reason != NULL && cluster->paused == NULL)
+					"%s receives no WAL%s%s", member->name, member->reason != NULL ? ": " : "",
+					member->reason != NULL ? member->reason : "");
+	else if (member->votes && !member->leads && member->unelectable_reason != NULL &&
+			 cluster->paused == NULL)
 		add_problem(report, NULL, NULL, "%s could not take over: %s", member->name, member->unelectable_reason);
 	else if (member->problem_suffix != NULL)
 		add_problem(report, NULL, NULL, "%s%s", member->name, member->problem_suffix);
@@ -72,8 +75,8 @@ report_cluster_down(const HttpCluster *cluster, HttpHealthReport *report)
 		add_problem(report, NULL, NULL, "%s", cluster->no_leader_reason);
 	else if (cluster->leader == NULL && cluster->reachable < cluster->needed)
 		add_problem(report, NULL, NULL, "%d of %d voters %s reachable, %d are needed to elect a leader",
-			cluster->reachable, cluster->voters, cluster->reachable == 1 ? "is" : "are",
-			cluster->needed);
+					cluster->reachable, cluster->voters, cluster->reachable == 1 ? "is" : "are",
+					cluster->needed);
 }
 
 /*
@@ -87,7 +90,7 @@ http_classify_cluster_health(const HttpCluster *cluster, HttpHealthReport *repor
 	report->leader = cluster->leader;
 	if (cluster->paused != NULL)
 		add_problem(report, "This ends the pause:", "resume", "automatic failover is paused until %s",
-			cluster->paused);
+					cluster->paused);
 	for (int i = 0; i < cluster->count; i++)
 		check_member(cluster, &cluster->members[i], report);
 	report->member_problem_count = report->problem_count;
@@ -102,13 +105,13 @@ http_classify_cluster_health(const HttpCluster *cluster, HttpHealthReport *repor
 		add_problem(report, NULL, NULL, "with two voters none may fail: use three, or a witness");
 	else if (cluster->reachable <= cluster->needed || cluster->successor == NULL)
 		add_problem(report, NULL, NULL, "if one more of the %d reachable voters fails, the cluster stops",
-			cluster->reachable);
+					cluster->reachable);
 	else if (cluster->successor_problems != NULL)
 		add_problem(report, "\"pg_quorum check\" says more.", NULL,
-			"if %s fails, %s leads, and clients cannot work there: %s", cluster->leader, cluster->successor,
-			cluster->successor_problems);
+					"if %s fails, %s leads, and clients cannot work there: %s", cluster->leader, cluster->successor,
+					cluster->successor_problems);
 	if (cluster->fatal_zone != NULL)
 		add_problem(report, NULL, NULL, "the loss of zone \"%s\" would stop the cluster now",
-			cluster->fatal_zone);
+					cluster->fatal_zone);
 	report->health = report->problem_count > 0 ? HTTP_DEGRADED : HTTP_HEALTHY;
 }

@@ -18,11 +18,11 @@
 													 * parameter */
 
 /* Bitmasks of HttpRole values, used to list the roles for which a path returns 200. */
-#define PRIMARY		(1 << HTTP_PRIMARY)
-#define ASYNC		(1 << HTTP_REPLICA)
-#define QUORUM		(1 << HTTP_QUORUM_STANDBY)
-#define SYNC		(1 << HTTP_SYNC_STANDBY)
-#define STANDBY		(ASYNC | QUORUM | SYNC)
+#define PRIMARY			(1 << HTTP_PRIMARY)
+#define ASYNC			(1 << HTTP_REPLICA)
+#define QUORUM			(1 << HTTP_QUORUM_STANDBY)
+#define SYNC			(1 << HTTP_SYNC_STANDBY)
+#define STANDBY			(ASYNC | QUORUM | SYNC)
 #define STANDBY_LEADER	(1 << HTTP_STANDBY_LEADER)
 
 static const struct
@@ -90,7 +90,8 @@ http_health_member_role(const HttpSnapshot *snapshot, const HttpLiveStatus *live
 		return HTTP_NOT_READY;
 	counted = member->member.kind == QUORUM_VOTER && !member->member.left_out &&
 		(!member->is_self || snapshot->server.counts_for_quorum);
-	return !counted ? HTTP_REPLICA : commits_need_all_standbys(view) ? HTTP_SYNC_STANDBY : HTTP_QUORUM_STANDBY;
+	return !counted ? HTTP_REPLICA :
+		commits_need_all_standbys(view) ? HTTP_SYNC_STANDBY : HTTP_QUORUM_STANDBY;
 }
 
 /*
@@ -111,7 +112,8 @@ http_health_local_role(const HttpSnapshot *snapshot, const HttpLiveStatus *live)
 		if (!snapshot->view.members[i].is_self)
 			continue;
 		role = http_health_member_role(snapshot, live, i);
-		if (role != HTTP_WITNESS && !(snapshot->server.accepts_queries && snapshot->server.recovery))
+		if (role != HTTP_WITNESS &&
+			!(snapshot->server.accepts_queries && snapshot->server.recovery))
 			return HTTP_NOT_READY;
 		return role;
 	}
@@ -171,7 +173,7 @@ static LagLimit
 get_lag_limit(const HttpRequest *request, int64_t default_bytes)
 {
 	char		text[32];
-	LagLimit		limit = {-1, -1};
+	LagLimit	limit = {-1, -1};
 
 	if (http_request_get_parameter(request, "lag", text, sizeof(text)))
 		limit = (LagLimit) {parse_with_unit(text, sizes), parse_with_unit(text, times)};
@@ -240,7 +242,7 @@ is_delayed_standby(const QuorumView *view)
 static int
 standby_status_code(const HttpRequest *request, const HttpSnapshot *snapshot)
 {
-	LagLimit		limit = get_lag_limit(request, -1);
+	LagLimit	limit = get_lag_limit(request, -1);
 	char		state[32];
 
 	if (http_request_get_parameter(request, "replication_state", state, sizeof(state)) &&
@@ -258,7 +260,7 @@ standby_status_code(const HttpRequest *request, const HttpSnapshot *snapshot)
 static int
 readiness_status_code(const HttpRequest *request, const HttpSnapshot *snapshot, HttpRole role)
 {
-	LagLimit		limit = get_lag_limit(request, DEFAULT_READINESS_LAG_BYTES);
+	LagLimit	limit = get_lag_limit(request, DEFAULT_READINESS_LAG_BYTES);
 	char		mode[16] = "apply";
 
 	(void) http_request_get_parameter(request, "mode", mode, sizeof(mode));
@@ -273,7 +275,8 @@ readiness_status_code(const HttpRequest *request, const HttpSnapshot *snapshot, 
  * of a health check.
  */
 int
-http_health_status_code(const HttpRequest *request, const HttpSnapshot *snapshot, const HttpLiveStatus *live)
+http_health_status_code(const HttpRequest *request, const HttpSnapshot *snapshot,
+						const HttpLiveStatus *live)
 {
 	HttpRole	role = http_health_local_role(snapshot, live);
 
@@ -282,7 +285,8 @@ http_health_status_code(const HttpRequest *request, const HttpSnapshot *snapshot
 	if (strcmp(request->path, "/readiness") == 0)
 		return readiness_status_code(request, snapshot, role);
 	if (strcmp(request->path, "/health") == 0)
-		return (snapshot->server.accepts_queries || role == HTTP_WITNESS) && !has_tag_parameter(request) ? 200 : 503;
+		return (snapshot->server.accepts_queries || role == HTTP_WITNESS) &&
+			!has_tag_parameter(request) ? 200 : 503;
 	for (size_t i = 0; i < sizeof(checks) / sizeof(checks[0]); i++)
 	{
 		if (strcmp(request->path, checks[i].path) != 0)

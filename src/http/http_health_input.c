@@ -27,7 +27,8 @@ is_cascading_standby(const QuorumView *view, const QuorumMemberView *member)
  * caller.
  */
 static void
-fill_member_health(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int index, HttpMemberHealth *health)
+fill_member_health(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int index,
+				   HttpMemberHealth *health)
 {
 	const QuorumView *view = &snapshot->view;
 	const QuorumMemberView *member = &view->members[index];
@@ -42,7 +43,8 @@ fill_member_health(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int
 	if (member->reason[0] != '\0')
 		health->reason = member->reason;
 	if (member->member.kind == QUORUM_VOTER && !member->is_self)
-		health->unelectable_reason = stats->unelectable_reason[0] != '\0' ? stats->unelectable_reason : quorum_member_unfit(member);
+		health->unelectable_reason = stats->unelectable_reason[0] != '\0' ?
+			stats->unelectable_reason : quorum_member_unfit(member);
 	if (member->is_self && snapshot->problem_suffix[0] != '\0')
 		health->problem_suffix = snapshot->problem_suffix;
 	else if (member->member.kind == QUORUM_WITNESS && member->space_low)
@@ -65,7 +67,8 @@ http_member_is_reachable(const QuorumView *view, const QuorumMemberView *member)
  * a member.  Problem texts are copied into the report, but report->leader points into the snapshot.
  */
 void
-http_build_health_report(const HttpSnapshot *snapshot, const HttpLiveStatus *live, HttpHealthReport *report)
+http_build_health_report(const HttpSnapshot *snapshot, const HttpLiveStatus *live,
+						 HttpHealthReport *report)
 {
 	const QuorumView *view = &snapshot->view;
 	const QuorumMemberView *successor = quorum_view_find(view, view->outlook.heir);
@@ -88,7 +91,8 @@ http_build_health_report(const HttpSnapshot *snapshot, const HttpLiveStatus *liv
 	cluster.needed = view->outlook.needed;
 	cluster.reachable = view->outlook.reachable;
 	cluster.successor = successor != NULL ? successor->member.name : NULL;
-	cluster.successor_problems = snapshot->successor_problems[0] != '\0' ? snapshot->successor_problems : NULL;
+	cluster.successor_problems = snapshot->successor_problems[0] != '\0' ?
+		snapshot->successor_problems : NULL;
 	cluster.fatal_zone = view->outlook.fatal_zone[0] != '\0' ? view->outlook.fatal_zone : NULL;
 	if (view->leader == QUORUM_NO_NODE && snapshot->notice[0] != '\0')
 		cluster.no_leader_reason = snapshot->notice;

@@ -12,7 +12,7 @@
 
 #include <stdbool.h>
 
-#define HTTP_MEMBERS_MAX		32
+#define HTTP_MEMBERS_MAX	32
 #define HTTP_PROBLEMS_MAX	(HTTP_MEMBERS_MAX + 8)
 #define HTTP_PROBLEM_SIZE	512
 
@@ -47,7 +47,7 @@ typedef struct HttpCluster
 	const char *no_leader_reason;	/* as reported by a member; NULL = unknown */
 	const char *fatal_zone;		/* zone whose loss should be survivable but is not; NULL = none */
 	int			count;
-	HttpMemberHealth	members[HTTP_MEMBERS_MAX];
+	HttpMemberHealth members[HTTP_MEMBERS_MAX];
 } HttpCluster;
 
 typedef enum HttpHealth

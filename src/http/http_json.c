@@ -59,8 +59,8 @@ add_role_fields(const HttpSnapshot *snapshot, const HttpLiveStatus *live, HttpBu
 	HttpRole	role = http_health_local_role(snapshot, live);
 
 	add_string_field(body, "role", role == HTTP_PRIMARY ? "primary" :
-			 role == HTTP_STANDBY_LEADER ? "standby_leader" :
-			 role == HTTP_WITNESS ? "witness" : "replica");
+					 role == HTTP_STANDBY_LEADER ? "standby_leader" :
+					 role == HTTP_WITNESS ? "witness" : "replica");
 	if (role == HTTP_SYNC_STANDBY)
 		http_buf_append(body, ", \"sync_standby\": true");
 	if (role == HTTP_QUORUM_STANDBY)
@@ -80,7 +80,7 @@ add_xlog_fields(const HttpPostgresStatus *server, HttpBuffer *body)
 		return;
 	}
 	http_buf_printf(body, ", \"xlog\": {\"received_location\": %" PRIu64 ", \"replayed_location\": %"
-					 PRIu64 ", ", server->received, server->replayed);
+					PRIu64 ", ", server->received, server->replayed);
 	add_timestamp_field(body, "replayed_timestamp", server->replayed_at);
 	http_buf_printf(body, ", \"paused\": %s}", server->replay_paused ? "true" : "false");
 	if (server->streams)
@@ -113,7 +113,7 @@ add_replication_array(const HttpSnapshot *snapshot, HttpBuffer *body)
 		http_buf_append(body, ", ");
 		add_string_field(body, "state", snapshot->members[i].walsender_state);
 		http_buf_printf(body, ", \"sync_state\": \"%s\", \"sync_priority\": %d}",
-						 member->in_sync_rule ? "quorum" : "async", member->in_sync_rule);
+						member->in_sync_rule ? "quorum" : "async", member->in_sync_rule);
 	}
 	if (separator[2] == '\0')
 		http_buf_append(body, "]");
@@ -140,7 +140,7 @@ http_render_node_json(const HttpSnapshot *snapshot, const HttpLiveStatus *live, 
 		add_xlog_fields(server, body);
 		http_buf_printf(body, ", \"timeline\": %" PRIu32, server->timeline);
 		http_buf_printf(body, ", \"database_system_identifier\": \"%" PRIu64 "\"",
-						 server->system_identifier);
+						server->system_identifier);
 	}
 	if (snapshot->is_member)
 	{
@@ -180,13 +180,14 @@ leader_end_lsn(const HttpSnapshot *snapshot)
  * Missing values are written as "unknown".
  */
 static void
-add_lsn_and_lag_fields(const char *prefix, uint64_t lsn, bool lag_known, int64_t lag, HttpBuffer *body)
+add_lsn_and_lag_fields(const char *prefix, uint64_t lsn, bool lag_known, int64_t lag,
+					   HttpBuffer *body)
 {
 	if (lsn == 0)
 		http_buf_printf(body, ", \"%slsn\": \"unknown\"", prefix);
 	else
 		http_buf_printf(body, ", \"%slsn\": \"%X/%X\"", prefix, (unsigned) (lsn >> 32),
-						 (unsigned) lsn);
+						(unsigned) lsn);
 	if (lsn == 0 || !lag_known)
 		http_buf_printf(body, ", \"%slag\": \"unknown\"", prefix);
 	else
@@ -225,7 +226,8 @@ add_member_lag_fields(const HttpSnapshot *snapshot, int index, HttpBuffer *body)
 }
 
 static void
-add_member_object(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int index, HttpBuffer *body)
+add_member_object(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int index,
+				  HttpBuffer *body)
 {
 	static const char *const roles[] = {
 		"replica", "leader", "replica", "quorum_standby", "sync_standby", "witness", "standby_leader"
@@ -237,10 +239,10 @@ add_member_object(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int 
 	http_buf_append(body, "{");
 	add_string_field(body, "name", member->member.name);
 	http_buf_printf(body, ", \"role\": \"%s\", ", role == HTTP_STANDBY_LEADER ? roles[role] :
-					 member->is_leader ? "leader" : roles[role]);
+					member->is_leader ? "leader" : roles[role]);
 	add_string_field(body, "state", !reachable ? "stopped" : member->recovering ? "starting" :
-			 role == HTTP_NOT_READY ? "not ready" :
-			 member->is_leader || role == HTTP_WITNESS ? "running" : "streaming");
+					 role == HTTP_NOT_READY ? "not ready" :
+					 member->is_leader || role == HTTP_WITNESS ? "running" : "streaming");
 	http_buf_append(body, ", ");
 	add_string_field(body, "host", member->member.host);
 	if (member->member.pg_port != 0)

@@ -20,10 +20,10 @@
  */
 #define COLUMN(name)	"<th scope=\"col\" role=\"columnheader\">" name "</th>"
 
-#define CHECK_STALE_US	(5 * INT64_C(60000000))
-#define FAILOVERS_SHOWN	5
+#define CHECK_STALE_US		(5 * INT64_C(60000000))
+#define FAILOVERS_SHOWN		5
 #define FAILOVERS_EXPANDED	2
-#define LAG_WARNING_BYTES		(16 * 1024 * 1024)	/* highlight the lag bar from this size on */
+#define LAG_WARNING_BYTES	(16 * 1024 * 1024)	/* highlight the lag bar from this size on */
 
 /* Append a size in the most readable unit, from bytes to TB. */
 static void
@@ -67,10 +67,11 @@ add_headline(const HttpSnapshot *snapshot, const HttpHealthReport *report, HttpB
 
 	http_buf_append(body, words[report->health]);
 	http_buf_append_html(body, report->health == HTTP_STANDALONE ? snapshot->name :
-				   report->leader != NULL ? report->leader : "no leader");
+						 report->leader != NULL ? report->leader : "no leader");
 	if (report->health == HTTP_STANDALONE)
-		http_buf_append(body, snapshot->membership == NULL || strcmp(snapshot->membership, "none") == 0 ?
-					  " is not a member of a cluster" : " takes no part in its cluster");
+		http_buf_append(body, snapshot->membership == NULL ||
+						strcmp(snapshot->membership, "none") == 0 ?
+						" is not a member of a cluster" : " takes no part in its cluster");
 	else if (report->leader != NULL)
 		http_buf_append(body, report->health == HTTP_DOWN ? " leads, but refuses clients" : " leads");
 }
@@ -85,7 +86,7 @@ add_voter_summary(const QuorumOutlook *forecast, bool serves, bool has_leader, H
 	int			spare = forecast->reachable - forecast->needed;
 
 	http_buf_printf(body, "<p>%d of %d voters %s reachable", forecast->reachable, forecast->voters,
-					 forecast->reachable == 1 ? "is" : "are");
+					forecast->reachable == 1 ? "is" : "are");
 	if (serves && forecast->heir != QUORUM_NO_NODE)
 		http_buf_printf(body, ", %d may fail.</p>\n", spare > 0 ? spare : 0);
 	else if (spare < 0)
@@ -132,8 +133,8 @@ add_health_banner(const HttpSnapshot *snapshot, const HttpHealthReport *report, 
 	add_headline(snapshot, report, body);
 	http_buf_append(body, "</h1>\n");
 	if (snapshot->is_member)
-		add_voter_summary(&snapshot->view.outlook, report->health != HTTP_DOWN, report->leader != NULL,
-				   body);
+		add_voter_summary(&snapshot->view.outlook, report->health != HTTP_DOWN,
+						  report->leader != NULL, body);
 	http_buf_append(body, "<ul>");
 	for (int i = 0; i < report->problem_count; i++)
 	{
@@ -174,13 +175,13 @@ static void
 add_html_head(const HttpSnapshot *snapshot, const HttpHealthReport *report, HttpBuffer *body)
 {
 	http_buf_append(body, "<!DOCTYPE html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n"
-				  "<meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n<title>");
+					"<meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n<title>");
 	add_headline(snapshot, report, body);
 	http_buf_append(body, " - pg_quorum</title>\n<link rel=\"icon\" href=\"data:,\">\n"
-				  "<noscript><meta http-equiv=\"refresh\" content=\"5\"></noscript>\n<style>\n");
+					"<noscript><meta http-equiv=\"refresh\" content=\"5\"></noscript>\n<style>\n");
 	http_buf_append(body, PAGE_STYLE);
 	http_buf_append(body, "</style>\n</head>\n<body>\n"
-				  "<p id=\"silent\" class=\"error\" role=\"alert\" hidden>This server does not answer. What follows is old.</p>\n<main>\n");
+					"<p id=\"silent\" class=\"error\" role=\"alert\" hidden>This server does not answer. What follows is old.</p>\n<main>\n");
 }
 
 /* ---- members ------------------------------------------------------------------------------- */
@@ -220,12 +221,14 @@ add_lag_cell(const HttpMemberStats *stats, int64_t data_age_us, HttpBuffer *body
 		add_duration(body, stats->delay_us);
 	}
 	http_buf_printf(body, "<span class=\"bar%s\" aria-hidden=\"true\"><i%s style=\"width:%d%%\"></i></span></div>",
-					 stats->lag_bytes == 0 ? " none" : "",
-					 stats->lag_bytes >= LAG_WARNING_BYTES ? " class=\"far\"" : "", lag_bar_percent(stats->lag_bytes));
+					stats->lag_bytes == 0 ? " none" : "",
+					stats->lag_bytes >= LAG_WARNING_BYTES ? " class=\"far\"" : "",
+					lag_bar_percent(stats->lag_bytes));
 }
 
 static void
-add_member_row(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int index, HttpBuffer *body)
+add_member_row(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int index,
+			   HttpBuffer *body)
 {
 	static const char *const states[] = {
 		"waits", "serves", "streams, commits do not wait for it", "streams", "streams", "votes",
@@ -246,11 +249,11 @@ add_member_row(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int ind
 	if (member->member.pg_port != 0)
 		http_buf_printf(body, ":%d", member->member.pg_port);
 	http_buf_printf(body, "</small></th><td role=\"cell\" data-name=\"Role\"><div>%s</div></td>",
-					 member->is_leader ? "leader" : member->data_age_us > 0 ? "late member" :
-					 kinds[member->member.kind]);
+					member->is_leader ? "leader" : member->data_age_us > 0 ? "late member" :
+					kinds[member->member.kind]);
 	http_buf_printf(body, "<td role=\"cell\" data-name=\"State\"><div class=\"%s\">%s</div></td><td role=\"cell\" data-name=\"Behind\">",
-					 !reachable || member->diverged ? "error" : role == HTTP_NOT_READY ||
-					 member->member.left_out ? "warning" : "ok", state);
+					!reachable || member->diverged ? "error" : role == HTTP_NOT_READY ||
+					member->member.left_out ? "warning" : "ok", state);
 	if (member->member.kind == QUORUM_WITNESS)
 		http_buf_append(body, "<div class=\"quiet\">has no data</div>");
 	else if (member->is_leader)
@@ -264,8 +267,8 @@ static void
 add_members_section(const HttpSnapshot *snapshot, const HttpLiveStatus *live, HttpBuffer *body)
 {
 	http_buf_append(body, "<section aria-labelledby=\"members\">\n<h2 id=\"members\">Members</h2>\n<table role=\"table\">\n"
-				  "<thead role=\"rowgroup\"><tr role=\"row\">" COLUMN("Name") COLUMN("Role") COLUMN("State")
-				  COLUMN("Behind the leader") "</tr></thead>\n<tbody role=\"rowgroup\">\n");
+					"<thead role=\"rowgroup\"><tr role=\"row\">" COLUMN("Name") COLUMN("Role") COLUMN("State")
+					COLUMN("Behind the leader") "</tr></thead>\n<tbody role=\"rowgroup\">\n");
 	for (int i = 0; i < snapshot->view.member_count; i++)
 		add_member_row(snapshot, live, i, body);
 	http_buf_append(body, "</tbody>\n</table>\n");
@@ -337,7 +340,7 @@ add_failover_phases(const HttpSnapshot *snapshot, const HttpFailover *failover, 
 				continue;
 			if (pass == 0)
 				http_buf_printf(body, "<i class=\"c%d\" style=\"flex-grow:%" PRId64 "\"></i>",
-								 colour, took / 1000 + 1);
+								colour, took / 1000 + 1);
 			else
 			{
 				http_buf_printf(body, "<li class=\"c%d\">", colour);
@@ -441,7 +444,7 @@ report_covers_finding(const HttpHealthReport *report, const HttpFinding *finding
  */
 static int
 add_finding_rows(const HttpSnapshot *snapshot, const HttpHealthReport *report, const char *severity,
-				HttpBuffer *body)
+				 HttpBuffer *body)
 {
 	int			count = 0;
 

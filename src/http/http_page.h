@@ -17,6 +17,7 @@
 	"script-src '" \
 	PAGE_SCRIPT_HASH "'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
-extern void http_render_status_page(const HttpSnapshot *snapshot, const HttpLiveStatus *live, HttpBuffer *body);
+extern void http_render_status_page(const HttpSnapshot *snapshot, const HttpLiveStatus *live,
+									HttpBuffer *body);
 
 #endif							/* HTTP_PAGE_H */

@@ -19,8 +19,9 @@ static const struct
 {
 	const char *path;
 	const char *type;
-	HttpSnapshotLevel	need;
-	void		(*write) (const HttpSnapshot *snapshot, const HttpLiveStatus *live, HttpBuffer *body);
+	HttpSnapshotLevel need;
+	void		(*write) (const HttpSnapshot *snapshot, const HttpLiveStatus *live,
+						  HttpBuffer *body);
 }			documents[] = {
 	{"/patroni", JSON, HTTP_SNAPSHOT_BASIC, http_render_node_json},
 	{"/cluster", JSON, HTTP_SNAPSHOT_BASIC, http_render_cluster_json},
@@ -59,12 +60,13 @@ status_text(int status)
 }
 
 static void
-write_response_header(int status, const char *type, size_t length, bool keep_alive, HttpBuffer *response)
+write_response_header(int status, const char *type, size_t length, bool keep_alive,
+					  HttpBuffer *response)
 {
 	http_buf_printf(response, "HTTP/1.1 %d %s\r\nDate: ", status, status_text(status));
 	http_buf_append_http_date(response, time(NULL));
 	http_buf_printf(response, "\r\nContent-Type: %s\r\nContent-Length: %zu\r\nConnection: %s\r\n",
-					 type, length, keep_alive ? "keep-alive" : "close");
+					type, length, keep_alive ? "keep-alive" : "close");
 	http_buf_append(response, "Cache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\n");
 	if (status == 405)
 		http_buf_append(response, "Allow: GET, HEAD, OPTIONS\r\n");
@@ -95,7 +97,8 @@ http_required_snapshot_level(const HttpRequest *request)
 
 	if (found < (int) DOCUMENTS)
 		return documents[found].need;
-	return http_health_needs_no_snapshot(request) && request->method == HTTP_OPTIONS ? HTTP_SNAPSHOT_NONE :
+	return http_health_needs_no_snapshot(request) &&
+		request->method == HTTP_OPTIONS ? HTTP_SNAPSHOT_NONE :
 		HTTP_SNAPSHOT_BASIC;
 }
 
@@ -105,8 +108,8 @@ http_required_snapshot_level(const HttpRequest *request)
  * buffer also results in 503.
  */
 void
-http_build_response(const HttpRequest *request, const HttpSnapshot *snapshot, const HttpLiveStatus *live,
-			HttpBuffer *response)
+http_build_response(const HttpRequest *request, const HttpSnapshot *snapshot,
+					const HttpLiveStatus *live, HttpBuffer *response)
 {
 	static char bytes[HTTP_RESPONSE_MAX - 1024];
 	static const HttpSnapshot empty_snapshot = {.kind = "", .version = "", .membership = "not known"};
@@ -117,7 +120,8 @@ http_build_response(const HttpRequest *request, const HttpSnapshot *snapshot, co
 
 	http_buf_init(&body, bytes, sizeof(bytes));
 	if (found == (int) DOCUMENTS)
-		status = http_health_status_code(request, snapshot != NULL ? snapshot : &empty_snapshot, live);
+		status = http_health_status_code(request, snapshot != NULL ? snapshot : &empty_snapshot,
+										 live);
 	else if (snapshot == NULL)
 		status = 503;
 	if (status == 0)

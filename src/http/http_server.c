@@ -30,14 +30,15 @@
 #define LISTENERS_MAX	(2 * HTTP_ADDRESSES_MAX)
 
 /* Timeouts and other limits. */
-#define REQUEST_TIMEOUT_MS	5000	/* from the first byte of a request to its last */
-#define RESPONSE_TIMEOUT_MS	10000	/* for the client to read a whole response */
-#define IDLE_TIMEOUT_MS		90000	/* between requests; longer than a typical scrape interval */
+#define REQUEST_TIMEOUT_MS		5000	/* from the first byte of a request to its last */
+#define RESPONSE_TIMEOUT_MS		10000	/* for the client to read a whole response */
+#define IDLE_TIMEOUT_MS			90000	/* between requests; longer than a typical scrape
+										 * interval */
 #define LINGER_TIMEOUT_MS		1000	/* for discarding input after the last response */
-#define MAX_CONNECTION_AGE_MS		600000	/* then the client must reconnect, possibly to an
-											 * updated address */
-#define BIND_RETRY_MS	1000
-#define ACCEPT_PAUSE_MS	100		/* pause after running out of file descriptors or memory */
+#define MAX_CONNECTION_AGE_MS	600000	/* then the client must reconnect, possibly to an updated
+										 * address */
+#define BIND_RETRY_MS			1000
+#define ACCEPT_PAUSE_MS			100	/* pause after running out of file descriptors or memory */
 
 #define ACCEPTS_MAX		16		/* per iteration, so that new connections are read before
 								 * eviction */
@@ -296,7 +297,8 @@ static void
 prepare_for_next_request(Connection *connection, int64_t now)
 {
 	connection->has_pending_input = connection->received > 0;
-	start_client_timeout(connection, now, connection->has_pending_input ? REQUEST_TIMEOUT_MS : IDLE_TIMEOUT_MS);
+	start_client_timeout(connection, now,
+						 connection->has_pending_input ? REQUEST_TIMEOUT_MS : IDLE_TIMEOUT_MS);
 }
 
 /* Parse the next buffered request and respond to it.  Does nothing if the request is incomplete. */
@@ -318,9 +320,10 @@ handle_request(Connection *connection, int64_t now)
 	connection->closing = status != 200 || !request.keep_alive;
 	if (status == 200)
 	{
-		HttpSnapshotLevel	level = http_required_snapshot_level(&request);
-		const HttpSnapshot *snapshot = level == HTTP_SNAPSHOT_NONE ? NULL : callbacks->get_snapshot(level);
-		HttpLiveStatus	live;
+		HttpSnapshotLevel level = http_required_snapshot_level(&request);
+		const HttpSnapshot *snapshot = level == HTTP_SNAPSHOT_NONE ? NULL :
+			callbacks->get_snapshot(level);
+		HttpLiveStatus live;
 
 		callbacks->get_live_status(&live);	/* read after the snapshot, so that it is as fresh as
 											 * possible */

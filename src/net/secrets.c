@@ -19,7 +19,7 @@ static ssize_t read_secret_file(const char *path, char *text, size_t capacity, P
 static bool ensure_file_is_private(int fd, const char *path, PgqReport *report);
 static void add_encoding_variants(PgqSecrets *secrets, int line);
 static bool parse_secret_line(const char *path, PgqSecrets *secrets, const char *line, size_t size,
-						PgqReport *report);
+							  PgqReport *report);
 
 /*
  * Load the secrets from the file and add their encoding variants.  If the file is unreadable,
@@ -149,7 +149,8 @@ ensure_file_is_private(int fd, const char *path, PgqReport *report)
  * invalid.
  */
 static bool
-parse_secret_line(const char *path, PgqSecrets *secrets, const char *line, size_t size, PgqReport *report)
+parse_secret_line(const char *path, PgqSecrets *secrets, const char *line, size_t size,
+				  PgqReport *report)
 {
 	while (size > 0 && strchr(" \t\r", line[size - 1]) != NULL)
 		size--;

@@ -15,10 +15,10 @@
 
 #include "host.h"
 
-#define PGQ_SECRET_MIN		16
-#define PGQ_SECRET_MAX		1024
+#define PGQ_SECRET_MIN			16
+#define PGQ_SECRET_MAX			1024
 #define PGQ_MAX_SECRETS			2
-#define PGQ_MAX_SECRET_VARIANTS		(PGQ_MAX_SECRETS * 6)
+#define PGQ_MAX_SECRET_VARIANTS	(PGQ_MAX_SECRETS * 6)
 
 typedef struct PgqSecrets
 {

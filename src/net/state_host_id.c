@@ -39,14 +39,14 @@
 
 #include "hardware_id.h"
 
-#define DISK_FILE	"pg_quorum/disk"
-#define DISK_TEMP	"pg_quorum/disk.tmp"
-#define HEX			"%016" PRIx64
-#define HEX_IN		"%16" SCNx64
+#define DISK_FILE			"pg_quorum/disk"
+#define DISK_TEMP			"pg_quorum/disk.tmp"
+#define HEX					"%016" PRIx64
+#define HEX_IN				"%16" SCNx64
 #define HOST_ID_FILE_SIZE	256
 #define SYSFS_NET_DIR		"/sys/class/net"
-#define LAYERS_MAX	5			/* maximum depth of stacked block devices (RAID, encryption, LVM) */
-#define ZFS_MAGIC	0x2fc12fc1
+#define LAYERS_MAX			5	/* maximum depth of stacked block devices (RAID, encryption, LVM) */
+#define ZFS_MAGIC			0x2fc12fc1
 
 /* Hashes of the identifiers of a host and its data disk.  0 means unknown. */
 typedef struct HostId

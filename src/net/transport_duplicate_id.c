@@ -23,11 +23,11 @@
 
 #include "transport_log.h"
 
-#define IN_FLIGHT_GRACE_US	(1000 * 1000)	/* time for a dead host's last frames to arrive, even
-											 * through a proxy */
-#define SILENCE_TIMEOUT_US	(2500 * 1000)	/* accept the newcomer after this much silence */
-#define LINK_IDLE_US		(500 * 1000)	/* a link this quiet must be tested; followers send each
-											 * other nothing */
+#define IN_FLIGHT_GRACE_US		(1000 * 1000)	/* time for a dead host's last frames to arrive,
+												 * even through a proxy */
+#define SILENCE_TIMEOUT_US		(2500 * 1000)	/* accept the newcomer after this much silence */
+#define LINK_IDLE_US			(500 * 1000)	/* a link this quiet must be tested; followers send
+												 * each other nothing */
 #define DUPLICATE_REPORT_TTL_US	(10 * 1000 * 1000)	/* how long a duplicate is reported; rejected
 													 * servers retry every second */
 
@@ -139,7 +139,8 @@ check_new_incarnation(PgqBoot *boot, uint64 nonce, const char *from, uint64 now)
 		boot->rival_doubted = true;
 		boot->rival_since = now;
 	}
-	return now < boot->rival_since + SILENCE_TIMEOUT_US ? PGQ_VERDICT_OBSOLETE : PGQ_VERDICT_ACCEPTED;
+	return now < boot->rival_since + SILENCE_TIMEOUT_US ?
+		PGQ_VERDICT_OBSOLETE : PGQ_VERDICT_ACCEPTED;
 }
 
 /*
@@ -150,7 +151,8 @@ check_new_incarnation(PgqBoot *boot, uint64 nonce, const char *from, uint64 now)
  * the question is still open and the peer should retry shortly.
  */
 PgqVerdict
-pgq_duplicate_id_check(const PgqIdentity *identity, const PgqSocket *sock, const char *from, uint64 now)
+pgq_duplicate_id_check(const PgqIdentity *identity, const PgqSocket *sock, const char *from,
+					   uint64 now)
 {
 	PgqBoot    *boot = identity->member ? pgq_boot_find(identity->node_id) : NULL;
 	uint64		nonce = identity->boot_nonce;

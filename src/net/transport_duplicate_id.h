@@ -8,6 +8,6 @@
 #include "transport_peers.h"
 
 extern PgqVerdict pgq_duplicate_id_check(const PgqIdentity *identity, const PgqSocket *sock,
-								 const char *from, uint64 now);
+										 const char *from, uint64 now);
 
 #endif							/* PGQ_TRANSPORT_DUPLICATE_ID_H */

@@ -282,7 +282,8 @@ pgq_take_welcome(PgqPeer *peer, uint64 now, const char **why)
 	/* it was on its way when its sender restarted, and is no second restart */
 	if (welcome.who.member &&
 		(pgq_boot_is_obsolete(welcome.who.node_id, welcome.who.boot_nonce, now) ||
-		 pgq_duplicate_id_check(&welcome.who, &link->sock, peer->member.host, now) != PGQ_VERDICT_ACCEPTED))
+		 pgq_duplicate_id_check(&welcome.who, &link->sock, peer->member.host,
+								now) != PGQ_VERDICT_ACCEPTED))
 		return false;
 	link->who = welcome.who;
 	return true;

@@ -27,8 +27,8 @@
  * The keys are stored next to the state file.  A node without that directory has never been a
  * member and needs no keys.
  */
-#define RETIRED_KEYS_FILE		"pg_quorum/pgsql_tmp.former"
-#define RETIRED_KEYS_TEMP		RETIRED_KEYS_FILE ".tmp"
+#define RETIRED_KEYS_FILE	"pg_quorum/pgsql_tmp.former"
+#define RETIRED_KEYS_TEMP	RETIRED_KEYS_FILE ".tmp"
 
 /* Recompute the fingerprints of all currently accepted secrets. */
 static void

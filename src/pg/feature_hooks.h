@@ -29,13 +29,15 @@ extern void pgq_features_ensure_http_server(void);
 
 extern void pgq_features_validate_broadcast(const char *payload);
 
-extern void pgq_features_apply_broadcast(const char *payload, const char *previous_payload, const char *source);
+extern void pgq_features_apply_broadcast(const char *payload, const char *previous_payload,
+										 const char *source);
 
 extern void pgq_features_after_bootstrap(void);
 
 extern void pgq_features_load_broadcast(const List *items);
 
-extern void pgq_features_run_checks(const char *topic, PgqReportFinding report, const QuorumView *view);
+extern void pgq_features_run_checks(const char *topic, PgqReportFinding report,
+									const QuorumView *view);
 
 extern void pgq_features_describe_delay(char *buffer);
 

@@ -58,7 +58,8 @@ set_http_address(WitnessSettings *settings, const char *value)
 {
 	HttpAddress addresses[HTTP_ADDRESSES_MAX];
 
-	if (http_address_parse_list(value, addresses) < 0 || strlen(value) >= sizeof(settings->http_address))
+	if (http_address_parse_list(value, addresses) < 0 ||
+		strlen(value) >= sizeof(settings->http_address))
 		return refuse("http_address must be HOST:PORT, or several with commas between them, not \"%s\"",
 					  NULL, value);
 	strlcpy(settings->http_address, value, sizeof(settings->http_address));

@@ -19,7 +19,8 @@
 #define RESTART_DELAY_US		INT64CONST(1000000)
 #define NODE_STALL_TIMEOUT_US	UINT64CONST(30000000)	/* /liveness fails after this stall; same
 														 * limit as for a quorum worker */
-#define FILES_MAX		4096	/* exceeds any file descriptor number that the parent uses */
+#define FILES_MAX				4096	/* exceeds any file descriptor number that the parent
+										 * uses */
 
 typedef struct SharedStatus
 {
@@ -66,14 +67,15 @@ compute_member_lags(HttpSnapshot *snapshot)
  */
 void
 witness_http_publish_status(const char *kind, const char *name, const char *membership,
-				  const QuorumView *view)
+							const QuorumView *view)
 {
 	HttpSnapshot *snapshot;
 
 	if (shared_status == NULL)
 	{
-		shared_status = mmap(NULL, sizeof(SharedStatus), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS,
-					 -1, 0);
+		shared_status =
+			mmap(NULL, sizeof(SharedStatus), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS,
+				 -1, 0);
 		if (shared_status == MAP_FAILED)
 			pg_fatal("could not map memory: %m");
 	}
@@ -129,7 +131,8 @@ witness_http_set_addresses(const char *wanted)
 QuorumTime
 witness_http_deadline(void)
 {
-	return addresses[0] != '\0' && http_pid < 0 ? (QuorumTime) started_at + RESTART_DELAY_US : QUORUM_NEVER;
+	return addresses[0] != '\0' &&
+		http_pid < 0 ? (QuorumTime) started_at + RESTART_DELAY_US : QUORUM_NEVER;
 }
 
 /*
@@ -176,7 +179,8 @@ get_snapshot(HttpSnapshotLevel need)
 	static HttpSnapshot copy;
 
 	(void) need;
-	return pgq_seqlock_read(&shared_status->sequence, &copy, &shared_status->snapshot, sizeof(copy)) ? &copy : NULL;
+	return pgq_seqlock_read(&shared_status->sequence, &copy, &shared_status->snapshot,
+							sizeof(copy)) ? &copy : NULL;
 }
 
 /*

@@ -102,7 +102,7 @@ extern int	adopt_state_main(const char *directory, bool take);
  */
 extern void witness_http_set_addresses(const char *addresses);
 extern void witness_http_publish_status(const char *kind, const char *name, const char *membership,
-							  const QuorumView *view);
+										const QuorumView *view);
 
 /* It is started again when it has ended: step at the deadline, and when a child has ended. */
 extern void witness_http_tick(void);

@@ -124,7 +124,8 @@ read_options(int argc, char **argv, const Option *options, const char *help, int
 	for (int i = 0; options[i].name != NULL; i++)
 	{
 		Assert(i + 1 < OPTIONS_MAX);
-		names[i + 1] = (struct option) {options[i].name, options[i].has_arg, NULL, FIRST_LONG_OPTION_CODE + i};
+		names[i + 1] =
+			(struct option) {options[i].name, options[i].has_arg, NULL, FIRST_LONG_OPTION_CODE + i};
 		if (options[i].letter == 0)
 			continue;
 		*end++ = (char) options[i].letter;
@@ -152,7 +153,7 @@ read_options(int argc, char **argv, const Option *options, const char *help, int
 bool
 option_forward(const Option *option, char *value)
 {
-	ForwardedOptions	   *forwarded = option->target;
+	ForwardedOptions *forwarded = option->target;
 
 	if (forwarded->count == FORWARDED_OPTIONS_MAX)
 		pg_fatal("too many options");

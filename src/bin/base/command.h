@@ -190,10 +190,11 @@ extern bool option_increase_verbosity(const Option *option, char *value);
  * non-option arguments.  COMMAND_ARGUMENTS also stops option parsing at the first of them, because
  * the rest is a command with its own options.
  */
-#define ANY_ARGUMENTS	(-1)
-#define COMMAND_ARGUMENTS		(-2)
+#define ANY_ARGUMENTS		(-1)
+#define COMMAND_ARGUMENTS	(-2)
 
-extern void read_options(int argc, char **argv, const Option *options, const char *help, int max_args);
+extern void read_options(int argc, char **argv, const Option *options, const char *help,
+						 int max_args);
 
 /* Options that are collected and passed through to initdb or pg_basebackup. */
 
@@ -242,10 +243,10 @@ extern bool privileged_write_token(const char *path, const char *text);
 /* ---- terminal.c ----------------------------------------------------------- */
 
 /* ANSI SGR parameters for terminal_colour_escape(): green, yellow, red, reset. */
-#define COLOUR_GOOD "32"
-#define COLOUR_WARNING "33"
-#define COLOUR_BAD "31"
-#define COLOUR_PLAIN "0"
+#define COLOUR_GOOD		"32"
+#define COLOUR_WARNING	"33"
+#define COLOUR_BAD		"31"
+#define COLOUR_PLAIN	"0"
 
 extern int	terminal_width(void);
 extern const char *terminal_colour_escape(const char *colour);

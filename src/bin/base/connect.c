@@ -224,7 +224,7 @@ resolve_nth_address(const Endpoint *e, int index)
 	for (at = found; at != NULL && index > 0; at = at->ai_next)
 		index--;
 	resolved = at != NULL && getnameinfo(at->ai_addr, at->ai_addrlen, text, sizeof(text), NULL, 0,
-									  NI_NUMERICHOST) == 0;
+										 NI_NUMERICHOST) == 0;
 	freeaddrinfo(found);
 	return resolved ? text : NULL;
 }
@@ -345,8 +345,8 @@ send_next_step(Endpoint *e, const char *sql)
 {
 	e->step++;
 	send_sql(e, e->step == STEP_SETTINGS ? session_setup_sql(e->conn) :
-					e->step == STEP_READ_CONSISTENCY ? read_consistency_sql :
-					e->step == STEP_SCHEMA_CHECK ? schema_check_sql : sql);
+			 e->step == STEP_READ_CONSISTENCY ? read_consistency_sql :
+			 e->step == STEP_SCHEMA_CHECK ? schema_check_sql : sql);
 }
 
 /*
@@ -364,8 +364,8 @@ process_step_result(Endpoint *e, PGresult *result)
 	if (e->step == STEP_SCHEMA_CHECK && PQntuples(result) > 0)
 		e->error = psprintf("schema \"quorum\" of database \"%s\" %s", PQdb(e->conn),
 							PQgetvalue(result, 0, 0));
-	else if (PQresultStatus(result) != expected && e->error == NULL && e->step != STEP_READ_CONSISTENCY &&
-			 e->step != STEP_SCHEMA_CHECK)
+	else if (PQresultStatus(result) != expected && e->error == NULL &&
+			 e->step != STEP_READ_CONSISTENCY && e->step != STEP_SCHEMA_CHECK)
 		e->error = pg_strdup(message != NULL ? message : "no answer");
 	if (e->step == STEP_QUERY && e->result_count < RESULTS_MAX)
 		e->results[e->result_count++] = result;
@@ -499,7 +499,8 @@ static bool
 try_next_address(Endpoint *e, const ConnSpec *spec)
 {
 	if (e->done || e->step != STEP_CONNECT || PQstatus(e->conn) != CONNECTION_STARTED ||
-		monotonic_ms() - e->connect_started_ms < NEXT_ADDRESS_DELAY_MS || resolve_nth_address(e, e->address_index + 1) == NULL)
+		monotonic_ms() - e->connect_started_ms < NEXT_ADDRESS_DELAY_MS ||
+		resolve_nth_address(e, e->address_index + 1) == NULL)
 		return false;
 	PQfinish(e->conn);
 	e->address_index++;
@@ -547,7 +548,8 @@ connect_and_query_all(Endpoints *endpoints, const ConnSpec *spec, const char *sq
 		for (int i = 0; i < n; i++)
 		{
 			if (fds[i].revents != 0)
-				events[endpoint_index[i]] = advance_endpoint(&endpoints->list[endpoint_index[i]], spec, sql);
+				events[endpoint_index[i]] =
+					advance_endpoint(&endpoints->list[endpoint_index[i]], spec, sql);
 		}
 	}
 	for (int i = 0; i < endpoints->count; i++)
@@ -558,7 +560,7 @@ connect_and_query_all(Endpoints *endpoints, const ConnSpec *spec, const char *sq
 			continue;
 		e->hangs = e->step != STEP_CONNECT || PQstatus(e->conn) != CONNECTION_STARTED;
 		set_endpoint_error(e, psprintf(e->step != STEP_CONNECT ? "connected, but no answer within %d s" :
-						 "no connection within %d s", spec->timeout_ms / 1000));
+									   "no connection within %d s", spec->timeout_ms / 1000));
 	}
 }
 
@@ -573,7 +575,8 @@ static char *prompted_password;	/* in shared memory; "" until entered, NULL unti
 void
 share_prompted_password(void)
 {
-	prompted_password = mmap(NULL, PASSWORD_SIZE, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+	prompted_password =
+		mmap(NULL, PASSWORD_SIZE, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
 	if (prompted_password == MAP_FAILED)
 		pg_fatal("out of memory");
 }

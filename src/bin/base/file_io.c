@@ -157,9 +157,11 @@ try_replace_atomically(const char *path, const char *text, const struct stat *at
 	fd = open(temporary, O_WRONLY | O_CREAT | O_EXCL, 0600);
 	if (fd < 0 && (attributes->st_ino == 0 || (errno != EACCES && errno != EROFS)))
 		pg_fatal("could not create \"%s\": %m", path);
-	replaced = fd >= 0 && attributes->st_uid == geteuid() && fchown(fd, (uid_t) -1, attributes->st_gid) == 0 &&
+	replaced = fd >= 0 && attributes->st_uid == geteuid() &&
+		fchown(fd, (uid_t) -1, attributes->st_gid) == 0 &&
 		fchmod(fd, attributes->st_mode & 07777) == 0;
-	if (replaced && (!overwrite_and_fsync(fd, text) || (rename(temporary, path) != 0 && errno != EBUSY)))
+	if (replaced &&
+		(!overwrite_and_fsync(fd, text) || (rename(temporary, path) != 0 && errno != EBUSY)))
 		pg_fatal("could not write \"%s\": %m", path);
 	replaced = replaced && access(temporary, F_OK) != 0;
 	if (fd >= 0)

@@ -24,7 +24,7 @@
 
 #include "file_io.h"
 
-#define DEFAULT_OWNER		"postgres"
+#define DEFAULT_OWNER	"postgres"
 #define REQUEST_SIZE	256
 
 #define INSTALL_TOKEN_REQUEST		"keep token"	/* the other requests have the form "ACTION
@@ -193,7 +193,8 @@ execute_root_request(char *request)
 	if (unit == NULL)
 		return false;
 	*unit++ = '\0';
-	return is_valid_systemctl_request(request, unit) && is_unit_of_owner(unit) && run_systemctl(request, unit);
+	return is_valid_systemctl_request(request, unit) && is_unit_of_owner(unit) &&
+		run_systemctl(request, unit);
 }
 
 /*
@@ -330,7 +331,8 @@ send_root_request(const char *verb, const char *argument)
 	int			length = snprintf(request, sizeof(request), "%s%s", verb, argument);
 
 	return helper_socket >= 0 && length < (int) sizeof(request) &&
-		send(helper_socket, request, length, MSG_NOSIGNAL) == length && recv(helper_socket, &answer, 1, 0) == 1 &&
+		send(helper_socket, request, length, MSG_NOSIGNAL) == length &&
+		recv(helper_socket, &answer, 1, 0) == 1 &&
 		answer == 'y';
 }
 

@@ -19,7 +19,7 @@
 
 #include "command.h"
 
-#define COLOUR_MAX	12			/* length limit for a colour sequence such as "\033[1;31m" */
+#define COLOUR_MAX	12	/* length limit for a colour sequence such as "\033[1;31m" */
 #define ESCAPE		'\033'
 
 /*

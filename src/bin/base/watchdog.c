@@ -27,7 +27,7 @@
 
 #include "connect.h"
 
-#define EXIT_CANNOT_RUN	126		/* 126 and 127 are the shell's exit codes for these failures */
+#define EXIT_CANNOT_RUN	126	/* 126 and 127 are the shell's exit codes for these failures */
 #define EXIT_NOT_FOUND	127
 
 /* ---- command process ---- */
@@ -101,7 +101,7 @@ exec_command(char **command, pid_t watchdog_pid, bool has_terminal)
 typedef struct WatchdogState
 {
 	pid_t		command_pid;
-	WatchdogDeadline	deadline;
+	WatchdogDeadline deadline;
 	bool		sigterm_sent;	/* SIGTERM has been sent to the command */
 	bool		killed;
 	int			deadline_fd;	/* pipe that delivers new deadlines; -1 after EOF */
@@ -129,7 +129,7 @@ arm_deadline_timer(const WatchdogState *watch)
 static void
 read_new_deadline(WatchdogState *watch)
 {
-	WatchdogDeadline	deadline;
+	WatchdogDeadline deadline;
 	ssize_t		got = read(watch->deadline_fd, &deadline, sizeof(deadline));
 
 	if (got == sizeof(deadline))
@@ -211,10 +211,12 @@ supervise_until_exit(WatchdogState *watch)
  * the status pipe, then supervises it and finally writes its wait status.
  */
 static void
-watchdog_main(int deadline_pipe, int status_pipe, char **command, WatchdogDeadline deadline, bool has_terminal)
+watchdog_main(int deadline_pipe, int status_pipe, char **command, WatchdogDeadline deadline,
+			  bool has_terminal)
 {
-	static const int ignored_signals[] = {SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGTSTP, SIGTTOU, SIGPIPE};
-	WatchdogState		watch = {.deadline = deadline, .deadline_fd = deadline_pipe};
+	static const int ignored_signals[] =
+		{SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGTSTP, SIGTTOU, SIGPIPE};
+	WatchdogState watch = {.deadline = deadline, .deadline_fd = deadline_pipe};
 	pid_t		self = getpid();
 	sigset_t	child;
 	int			status;
@@ -273,7 +275,8 @@ watchdog_start_command(Watchdog *watchdog, char **command, WatchdogDeadline dead
 	watchdog->deadline_fd = deadline_pipe[1];
 	watchdog->status_fd = status_pipe[0];
 	watchdog->deadline = deadline;
-	if (read(watchdog->status_fd, &watchdog->command_pid, sizeof(watchdog->command_pid)) != sizeof(watchdog->command_pid))
+	if (read(watchdog->status_fd, &watchdog->command_pid,
+			 sizeof(watchdog->command_pid)) != sizeof(watchdog->command_pid))
 		pg_fatal("could not start \"%s\"", command[0]);
 }
 
@@ -315,7 +318,8 @@ watchdog_kill_and_reap(Watchdog *watchdog)
 	 * Without a status from the watchdog, kill the process group ourselves.  If the watchdog was
 	 * killed, the kernel has killed only the command, not the rest of its group.
 	 */
-	if (!watchdog_wait_for_exit(watchdog, 0) || read(watchdog->status_fd, &status, sizeof(status)) != sizeof(status))
+	if (!watchdog_wait_for_exit(watchdog, 0) ||
+		read(watchdog->status_fd, &status, sizeof(status)) != sizeof(status))
 	{
 		(void) kill(-watchdog->command_pid, SIGKILL);
 		(void) kill(watchdog->pid, SIGKILL);

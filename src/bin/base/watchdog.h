@@ -21,7 +21,7 @@ typedef struct Watchdog
 	pid_t		command_pid;	/* PID of the command; also its process group ID */
 	int			deadline_fd;	/* pipe that sends new deadlines to the watchdog */
 	int			status_fd;		/* pipe from the watchdog; readable once the command has exited */
-	WatchdogDeadline	deadline;
+	WatchdogDeadline deadline;
 	bool		has_terminal;	/* the command is the terminal's foreground process group */
 } Watchdog;
 

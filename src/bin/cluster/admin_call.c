@@ -25,8 +25,8 @@ admin_require_member_argument(int argc, char **argv)
  * failure, after reporting any SQL error.  *lost is set to true if the connection was lost.
  */
 PGresult *
-admin_call_function(PGconn *conn, const char *sql, int count, const char *const *values, int timeout_ms,
-		   bool *lost)
+admin_call_function(PGconn *conn, const char *sql, int count, const char *const *values,
+					int timeout_ms, bool *lost)
 {
 	return admin_check_result(conn, query(conn, sql, count, values, timeout_ms, NULL, NULL), lost);
 }
@@ -39,11 +39,13 @@ admin_call_function(PGconn *conn, const char *sql, int count, const char *const 
  * NULL after printing an error with a hint to run "command" on the member's host.
  */
 PGconn *
-admin_get_privileged_session(const Survey *survey, const Member *member, const char *function, const char *command)
+admin_get_privileged_session(const Survey *survey, const Member *member, const char *function,
+							 const char *command)
 {
 	const ConnSpec *spec = survey->spec;
 	const char *privilege_sql = psprintf("SELECT pg_catalog.has_function_privilege('%s', 'EXECUTE') AS may", function);
-	PGresult   *result = query_checked(member->endpoint->conn, privilege_sql, 0, NULL, spec->timeout_ms);
+	PGresult   *result =
+		query_checked(member->endpoint->conn, privilege_sql, 0, NULL, spec->timeout_ms);
 	Endpoints  *socket = pg_malloc0(sizeof(Endpoints));
 	const Endpoint *owner = &socket->list[0];
 
@@ -51,7 +53,8 @@ admin_get_privileged_session(const Survey *survey, const Member *member, const c
 		return member->endpoint->conn;
 	if (member->endpoint == &survey->endpoints.list[0] && spec_add_socket_endpoint(spec, socket))
 		endpoints_query(socket, spec->fallback, privilege_sql);
-	if (socket->count > 0 && owner->error == NULL && is_true(result_field(owner->results[0], 0, "may")))
+	if (socket->count > 0 && owner->error == NULL &&
+		is_true(result_field(owner->results[0], 0, "may")))
 		return owner->conn;
 	pg_log_error("role \"%s\" may not do that", PQuser(member->endpoint->conn));
 	pg_log_error_hint("On the host of \"%s\", as the owner of its server: %s %s", member->name, progname,

@@ -21,7 +21,7 @@ extern bool pgbouncer_resume_all(void);
 /* Command-line options of the administrative subcommands.  Each subcommand uses a subset. */
 typedef struct AdminOptions
 {
-	CommonOptions		common;
+	CommonOptions common;
 	const char *argument;		/* member name given as argument, or NULL */
 	const char *to;				/* --to */
 	const char *kind;			/* --kind */
@@ -47,11 +47,11 @@ typedef struct AdminOptions
 
 extern const char *admin_require_member_argument(int argc, char **argv);
 
-extern PGresult *admin_call_function(PGconn *conn, const char *sql, int count, const char *const *values,
-							int timeout_ms, bool *lost);
+extern PGresult *admin_call_function(PGconn *conn, const char *sql, int count,
+									 const char *const *values, int timeout_ms, bool *lost);
 
-extern PGconn *admin_get_privileged_session(const Survey *survey, const Member *member, const char *function,
-							 const char *command);
+extern PGconn *admin_get_privileged_session(const Survey *survey, const Member *member,
+											const char *function, const char *command);
 
 extern PGresult *admin_check_result(PGconn *conn, PGresult *result, bool *lost);
 

@@ -48,8 +48,8 @@ is_streaming_state_known(const Survey *survey, const Member *member)
 static bool
 is_unexpectedly_not_streaming(const Survey *survey, const Member *member)
 {
-	if (survey->leader == NULL || member == survey->leader || member->streaming || !member->reachable ||
-		member->port_closed || strcmp(member->kind, "witness") == 0)
+	if (survey->leader == NULL || member == survey->leader || member->streaming ||
+		!member->reachable || member->port_closed || strcmp(member->kind, "witness") == 0)
 		return false;
 	return strcmp(member->kind, "voter") == 0 ? is_true(member_reported_field(member, "electable")) :
 		is_streaming_state_known(survey, member);
@@ -64,7 +64,8 @@ get_reported_problem(const Member *member)
 {
 	const char *reason = member->endpoint != NULL ? member_status_field(member, "reason") : NULL;
 
-	if (member->reachable && member->reason != NULL && strcmp(member->reason, QUORUM_FULL_TEXT) == 0)
+	if (member->reachable && member->reason != NULL &&
+		strcmp(member->reason, QUORUM_FULL_TEXT) == 0)
 		return ": " QUORUM_FULL_TEXT;
 	if (reason == NULL)
 		return NULL;
@@ -184,8 +185,8 @@ advise_takeover(Survey *survey)
 			strcmp(site, voter_site) == 0 || member_query_is_delayed(survey, member))
 			continue;
 		add_problem(survey, psprintf("if site %s is lost, site %s can take over", voter_site, site),
-					 psprintf("On the host of %s:", member->name),
-					 survey_command_for_member_host(survey, member, psprintf("takeover --site=%s", site)));
+					psprintf("On the host of %s:", member->name),
+					survey_command_for_member_host(survey, member, psprintf("takeover --site=%s", site)));
 		return;
 	}
 }
@@ -226,7 +227,7 @@ advise_force(Survey *survey)
 		text = psprintf("if they are lost for good, %s can lead without the commits that only they have",
 						best->name);
 	add_problem(survey, text, psprintf("On the host of %s:", best->name),
-				 survey_command_for_member_host(survey, best, psprintf("force %s", best->name)));
+				survey_command_for_member_host(survey, best, psprintf("force %s", best->name)));
 }
 
 /*
@@ -238,10 +239,11 @@ note_standby_cluster(Survey *survey)
 {
 	const char *reason = survey->leader != NULL ? survey->leader->reason : NULL;
 
-	if (reason != NULL && strncmp(reason, PGQ_STANDBY_CLUSTER_TEXT, strlen(PGQ_STANDBY_CLUSTER_TEXT)) == 0)
+	if (reason != NULL &&
+		strncmp(reason, PGQ_STANDBY_CLUSTER_TEXT, strlen(PGQ_STANDBY_CLUSTER_TEXT)) == 0)
 		add_problem(survey, "clients cannot write here: they write to another cluster, which this one follows",
-					 psprintf("If all servers of that one are lost for good, on the host of %s:", survey->leader->name),
-					 survey_command_for_member_host(survey, survey->leader, "upgrade --lost"));
+					psprintf("If all servers of that one are lost for good, on the host of %s:", survey->leader->name),
+					survey_command_for_member_host(survey, survey->leader, "upgrade --lost"));
 }
 
 /* ---- overall health ---- */
@@ -291,8 +293,9 @@ survey_evaluate_health(Survey *survey)
 	http_classify_cluster_health(&cluster, &verdict);
 	for (int i = 0; i < verdict.problem_count; i++)
 		add_problem(survey, verdict.problems[i].text, verdict.problems[i].advice,
-					 verdict.problems[i].command != NULL ?
-					 psprintf("%s%s", verdict.problems[i].command, survey->spec->command_line_options) : NULL);
+					verdict.problems[i].command != NULL ?
+					psprintf("%s%s", verdict.problems[i].command, survey->spec->command_line_options) :
+					NULL);
 	survey->member_problems = verdict.member_problem_count;
 	note_standby_cluster(survey);
 	if (survey->leader == NULL && survey->voters_reachable < survey->quorum)

@@ -339,7 +339,8 @@ spec_add_socket_endpoint(const ConnSpec *spec, Endpoints *endpoints)
 {
 	if (spec->source != FROM_DIRECTORY || spec->fallback == NULL)
 		return false;
-	endpoints_add(endpoints, spec_get_option(spec->fallback, "host"), spec_get_option(spec->fallback, "port"));
+	endpoints_add(endpoints, spec_get_option(spec->fallback, "host"),
+				  spec_get_option(spec->fallback, "port"));
 	return true;
 }
 
@@ -463,7 +464,8 @@ static const char *user_connection_options;	/* from the first spec, which has th
 const char *
 command_line_for_hint(const char *subcommand)
 {
-	return psprintf("%s %s%s", progname, subcommand, user_connection_options != NULL ? user_connection_options : "");
+	return psprintf("%s %s%s", progname, subcommand,
+					user_connection_options != NULL ? user_connection_options : "");
 }
 
 /*

@@ -25,12 +25,11 @@
 
 #define PROOF_TIMEOUT_MS		3000	/* time for members to learn of a new leader or a server
 										 * restart */
-#define PROOF_REJECTED_MESSAGE			"the proof of a member's superuser is refused"
-#define RETRY_INTERVAL_US			100000
+#define PROOF_REJECTED_MESSAGE	"the proof of a member's superuser is refused"
+#define RETRY_INTERVAL_US		100000
 #define CONNECT_TIMEOUT_MS		5000	/* time for a new pg_hba.conf rule to take effect */
-#define RULE_CHANGE_TIMEOUT_MS			30000	/* includes the canary test of the rule on a
-												 * standby */
-#define FILES_MAX		1024	/* more file descriptors than this program ever has open */
+#define RULE_CHANGE_TIMEOUT_MS	30000	/* includes the canary test of the rule on a standby */
+#define FILES_MAX				1024	/* more file descriptors than this program ever has open */
 
 /*
  * How to reach the leader of one cluster by delegated authentication: the leader's connection
@@ -41,11 +40,11 @@ typedef struct Delegation
 	char	   *conninfo;
 	char	   *local_conninfo;
 	const char *password;
-	CommonOptions		common;
+	CommonOptions common;
 } Delegation;
 
 /* One entry per cluster; a major upgrade works with two clusters. */
-static Delegation	delegations[2];
+static Delegation delegations[2];
 
 /*
  * Helper processes, indexed like delegations[].  Each has added a temporary pg_hba.conf rule for
@@ -146,7 +145,7 @@ connect_with_options(const char *conninfo, const char *options)
 PGconn *
 delegated_session_connect(const char *conninfo, const char *options)
 {
-	const Delegation  *delegation = find_delegation(conninfo);
+	const Delegation *delegation = find_delegation(conninfo);
 	int64		deadline = monotonic_ms() + PROOF_TIMEOUT_MS;
 	PGconn	   *conn = NULL;
 	bool		refused;
@@ -161,7 +160,8 @@ delegated_session_connect(const char *conninfo, const char *options)
 		PQfinish(conn);
 		conn = connect_with_options(conninfo, psprintf("%s%s", options, proof));
 		(void) swap_env_variable("PGPASSWORD", before);
-		refused = PQstatus(conn) != CONNECTION_OK && strstr(PQerrorMessage(conn), PROOF_REJECTED_MESSAGE) != NULL;
+		refused = PQstatus(conn) != CONNECTION_OK &&
+			strstr(PQerrorMessage(conn), PROOF_REJECTED_MESSAGE) != NULL;
 		if (refused)
 			pg_usleep(RETRY_INTERVAL_US);
 	} while (refused && monotonic_ms() < deadline && !interrupted());
@@ -176,16 +176,18 @@ delegated_session_connect(const char *conninfo, const char *options)
  * server issues no proof or the connection to the leader fails.
  */
 PGconn *
-delegated_session_init(const CommonOptions *common, char *conninfo, const char *password, char *server)
+delegated_session_init(const CommonOptions *common, char *conninfo, const char *password,
+					   char *server)
 {
 	const char *options = getenv("PGOPTIONS");
-	Delegation		   *delegation = delegations;
+	Delegation *delegation = delegations;
 	PGconn	   *conn;
 
 	if (conninfo == NULL || fetch_proof_option(server)[0] == '\0')
 		return NULL;
 	/* Reuse the entry for the same data directory, since that cluster's leader may have changed. */
-	while (delegation + 1 < delegations + lengthof(delegations) && delegation->common.directory != NULL &&
+	while (delegation + 1 < delegations + lengthof(delegations) &&
+		   delegation->common.directory != NULL &&
 		   strcmp(delegation->common.directory, common->directory) != 0)
 		delegation++;
 	*delegation = (Delegation) {conninfo, server, password, *common};
@@ -233,7 +235,7 @@ get_role_startup_option(const char *conninfo)
 	static const char *const escape[] = {"([\\\\\\s])", "\\\\\\1"};
 	PGconn	   *conn;
 	char	   *name = NULL;
-	RoleCacheEntry	   *role;
+	RoleCacheEntry *role;
 
 	if (find_delegation(conninfo) != NULL)
 		return "";				/* a delegated session already runs as the bootstrap superuser */
@@ -244,7 +246,8 @@ get_role_startup_option(const char *conninfo)
 		name = query_value(conn, "SELECT pg_catalog.regexp_replace(pg_catalog.current_setting('role'), $1, $2, 'g')",
 						   lengthof(escape), escape, CONNECT_TIMEOUT_MS);
 	role = pg_malloc(sizeof(RoleCacheEntry));
-	*role = (RoleCacheEntry) {role_cache, pg_strdup(conninfo), name != NULL ? psprintf(" -c role=%s", name) : ""};
+	*role = (RoleCacheEntry) {role_cache, pg_strdup(conninfo),
+							  name != NULL ? psprintf(" -c role=%s", name) : ""};
 	if (PQstatus(conn) == CONNECTION_OK)
 		role_cache = role;
 	PQfinish(conn);
@@ -359,7 +362,8 @@ add_temporary_hba_rule(const Delegation *delegation)
 	struct pollfd answer = {.events = POLLIN};
 	bool		added = false;
 
-	if (rule_helpers[index].pid != 0 || socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, channel) != 0)
+	if (rule_helpers[index].pid != 0 ||
+		socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, channel) != 0)
 		return false;
 	fflush(NULL);
 	rule_helpers[index].pid = fork();
@@ -394,7 +398,7 @@ add_temporary_hba_rule(const Delegation *delegation)
 PGconn *
 delegated_session_connect_database(const char *conninfo, const char *options)
 {
-	const Delegation  *delegation = find_delegation(conninfo);
+	const Delegation *delegation = find_delegation(conninfo);
 	PGconn	   *conn = delegated_session_connect(conninfo, options);
 	int64		deadline;
 
@@ -421,9 +425,10 @@ delegated_session_connect_database(const char *conninfo, const char *options)
  */
 bool
 run_client_with_safe_options(const char *const *arguments, const char *options,
-				 bool (*run) (const char *const *, LineCallback, void *), LineCallback on_line, void *arg)
+							 bool (*run) (const char *const *, LineCallback, void *),
+							 LineCallback on_line, void *arg)
 {
-	const Delegation  *delegation = NULL;
+	const Delegation *delegation = NULL;
 	const RoleCacheEntry *role = NULL;
 	char	   *before;
 	char	   *password = NULL;
@@ -435,8 +440,9 @@ run_client_with_safe_options(const char *const *arguments, const char *options,
 		role = find_cached_role(arguments[i]);
 	}
 	before = swap_env_variable("PGOPTIONS", psprintf(SAFE_SESSION_OPTIONS "%s %s%s",
-												role != NULL ? role->option : "", options,
-												delegation != NULL ? fetch_proof_option(delegation->local_conninfo) : ""));
+													 role != NULL ? role->option : "", options,
+													 delegation != NULL ?
+											  fetch_proof_option(delegation->local_conninfo) : ""));
 	if (delegation != NULL)
 		password = swap_env_variable("PGPASSWORD", delegation->password);
 	done = run(arguments, on_line, arg);

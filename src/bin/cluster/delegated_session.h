@@ -7,8 +7,8 @@
 
 #include "survey.h"
 
-extern PGconn *delegated_session_init(const CommonOptions *common, char *conninfo, const char *password,
-							 char *server);
+extern PGconn *delegated_session_init(const CommonOptions *common, char *conninfo,
+									  const char *password, char *server);
 
 extern PGconn *delegated_session_connect(const char *conninfo, const char *options);
 

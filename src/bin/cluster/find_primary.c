@@ -16,8 +16,8 @@
 
 #include "bin/host/local.h"
 
-#define WARNING_INTERVAL_US	(10 * INT64CONST(1000000))
-#define SERVER_START_WAIT_US		(10 * UINT64CONST(1000000))
+#define WARNING_INTERVAL_US		(10 * INT64CONST(1000000))
+#define SERVER_START_WAIT_US	(10 * UINT64CONST(1000000))
 
 /*
  * Sleep for ms milliseconds, or until a signal arrives.
@@ -59,7 +59,8 @@ warn_no_server_found(const Endpoints *endpoints, const char *message, const char
 	pg_log_warning("%s; trying again", message);
 	for (int i = 0; i < endpoints->count; i++)
 		pg_log_warning_detail("%s: %s", endpoint_name(&endpoints->list[i]),
-							  endpoints->list[i].error != NULL ? endpoints->list[i].error : server_detail);
+							  endpoints->list[i].error != NULL ? endpoints->list[i].error :
+							  server_detail);
 }
 
 /*
@@ -107,7 +108,8 @@ typedef Endpoint *(*ChooseEndpointFn) (Endpoints *endpoints);
  * server may be the only one that the user named.
  */
 static PGconn *
-query_and_choose_server(Endpoints *endpoints, ConnSpec *spec, const char *sql, ChooseEndpointFn choose)
+query_and_choose_server(Endpoints *endpoints, ConnSpec *spec, const char *sql,
+						ChooseEndpointFn choose)
 {
 	Endpoint   *chosen;
 	PGconn	   *conn = NULL;

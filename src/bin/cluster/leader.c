@@ -43,8 +43,8 @@ role_needs_tcp_connection(const CommonOptions *common)
  * log in.  For other members we prefer the address at which they responded to the survey.
  */
 static void
-append_member_address(PQExpBuffer hosts, PQExpBuffer ports, const Survey *survey, const Member *member,
-			  const CommonOptions *common)
+append_member_address(PQExpBuffer hosts, PQExpBuffer ports, const Survey *survey,
+					  const Member *member, const CommonOptions *common)
 {
 	const char *host = member->host;
 	const char *port = member->pg_port;
@@ -61,7 +61,8 @@ append_member_address(PQExpBuffer hosts, PQExpBuffer ports, const Survey *survey
 		if (!refuses)
 			host = socket_directory;
 	}
-	if (!refuses && member->endpoint != NULL && member->endpoint->host != NULL && member->endpoint->port != NULL)
+	if (!refuses && member->endpoint != NULL && member->endpoint->host != NULL &&
+		member->endpoint->port != NULL)
 	{
 		host = host != member->host ? host : member->endpoint->host;
 		port = member->endpoint->port;
@@ -94,7 +95,8 @@ append_all_hosts(PQExpBuffer text, const Survey *survey, const CommonOptions *co
 
 /* Append the host and port keywords for one member.  They are empty if member is NULL. */
 static void
-append_single_host(PQExpBuffer text, const Survey *survey, const Member *member, const CommonOptions *common)
+append_single_host(PQExpBuffer text, const Survey *survey, const Member *member,
+				   const CommonOptions *common)
 {
 	PQExpBuffer host = createPQExpBuffer();
 	PQExpBuffer port = createPQExpBuffer();
@@ -118,7 +120,8 @@ append_other_options(PQExpBuffer text, const ConnSpec *spec, bool as_member)
 {
 	PQconninfoOption *defaults = PQconndefaults();
 
-	for (PQconninfoOption *o = spec->options, *default_option = defaults; o->keyword != NULL; o++, default_option++)
+	for (PQconninfoOption *o = spec->options, *default_option = defaults; o->keyword != NULL;
+		 o++, default_option++)
 	{
 		static const char *const excluded[] = {"host", "hostaddr", "port", "dbname", "password",
 		"target_session_attrs", "connect_timeout", "fallback_application_name"};
@@ -205,7 +208,8 @@ try_delegated_login(PQExpBuffer text, const Survey *survey, const CommonOptions 
 	append_other_options(leader, spec, true);
 	append_conninfo_keyword(leader, "dbname", spec_get_option(spec, "dbname"));
 	PQfinish(delegated_conn);
-	delegated_conn = delegated_session_init(common, leader->data, spec_get_option(spec, "password"), server->data);
+	delegated_conn =
+		delegated_session_init(common, leader->data, spec_get_option(spec, "password"), server->data);
 	if (delegated_conn == NULL)
 		return false;
 	resetPQExpBuffer(text);
@@ -264,12 +268,13 @@ connect_with_password_prompt(const char *conninfo)
 static void
 append_no_proxy_option(PQExpBuffer text, const Survey *survey)
 {
-	const char *user_options = survey->spec->source == FROM_OPTIONS ? spec_get_option(survey->spec, "options") :
+	const char *user_options = survey->spec->source == FROM_OPTIONS ?
+		spec_get_option(survey->spec, "options") :
 		getenv("PGOPTIONS");
 
 	if (survey_members_support_proxy(survey))
 		append_conninfo_keyword(text, "options",
-					   psprintf("%s -c quorum.connect_to=here", user_options != NULL ? user_options : ""));
+								psprintf("%s -c quorum.connect_to=here", user_options != NULL ? user_options : ""));
 }
 
 /*
@@ -280,7 +285,7 @@ append_no_proxy_option(PQExpBuffer text, const Survey *survey)
 static char *
 build_conninfo(const CommonOptions *common, const char *standby, bool allow_delegation, int *code)
 {
-	CommonOptions		lookup = *common;
+	CommonOptions lookup = *common;
 	const char *database = NULL;
 	Survey	   *survey;
 	PQExpBuffer text = createPQExpBuffer();
@@ -315,7 +320,8 @@ build_conninfo(const CommonOptions *common, const char *standby, bool allow_dele
 		append_no_proxy_option(text, survey);
 	if (common->username != NULL)
 		append_conninfo_keyword(text, "user", common->username);
-	append_conninfo_keyword(text, "dbname", database != NULL ? database : spec_get_option(survey->spec, "dbname"));
+	append_conninfo_keyword(text, "dbname",
+							database != NULL ? database : spec_get_option(survey->spec, "dbname"));
 	if (spec_get_option(survey->spec, "password") != NULL &&
 		(as_member || survey->spec->source == FROM_OPTIONS))
 		setenv("PGPASSWORD", spec_get_option(survey->spec, "password"), 1);
@@ -488,7 +494,8 @@ static PGconn *
 prepare_admin_session(PGconn *conn, int *code)
 {
 	*code = EXIT_DEGRADED;
-	if (PQstatus(conn) == CONNECTION_OK && reset_session_and_check_extension(conn) && allow_standby_cluster_writes(conn))
+	if (PQstatus(conn) == CONNECTION_OK && reset_session_and_check_extension(conn) &&
+		allow_standby_cluster_writes(conn))
 		return conn;
 	if (PQstatus(conn) != CONNECTION_OK)
 		pg_log_error("%s", PQerrorMessage(conn));
@@ -549,7 +556,8 @@ cancel_timed_out_change(PGconn *leader)
  * not have the change, so the user is told to repeat the command.
  */
 PGresult *
-leader_execute_change(PGconn *leader, const char *sql, int count, const char *const *values, int timeout_ms)
+leader_execute_change(PGconn *leader, const char *sql, int count, const char *const *values,
+					  int timeout_ms)
 {
 	PGresult   *result = query_checked(leader, sql, count, values, timeout_ms);
 
@@ -566,8 +574,8 @@ leader_execute_change(PGconn *leader, const char *sql, int count, const char *co
  * On failure, prints a message and returns NULL.
  */
 PGconn *
-leader_connect_database_with_options(const char *conninfo, const char *database, const char *options,
-					 int timeout_ms)
+leader_connect_database_with_options(const char *conninfo, const char *database,
+									 const char *options, int timeout_ms)
 {
 	PQExpBuffer text = createPQExpBuffer();
 	PGresult   *result = NULL;
@@ -576,7 +584,7 @@ leader_connect_database_with_options(const char *conninfo, const char *database,
 	appendPQExpBufferStr(text, conninfo);
 	append_conninfo_keyword(text, "dbname", database);
 	conn = delegated_session_connect_database(text->data, psprintf(SAFE_SESSION_OPTIONS "%s %s",
-											  get_role_startup_option(conninfo), options));
+													   get_role_startup_option(conninfo), options));
 	destroyPQExpBuffer(text);
 	if (PQstatus(conn) == CONNECTION_OK)
 		result = query_checked(conn, "SET search_path = ''", 0, NULL, timeout_ms);

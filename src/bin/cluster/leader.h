@@ -24,7 +24,7 @@ extern PGconn *leader_connect(const CommonOptions *common, int *code);
 extern const char *query_is_standby_cluster(PGconn *conn);
 
 extern PGresult *leader_execute_change(PGconn *leader, const char *sql, int count,
-							   const char *const *values, int timeout_ms);
+									   const char *const *values, int timeout_ms);
 
 /*
  * Startup options for a session in a database that may belong to an untrusted user.  They take
@@ -43,12 +43,12 @@ extern PGresult *leader_execute_change(PGconn *leader, const char *sql, int coun
  */
 typedef bool (*LineCallback) (const char *line, void *arg);
 extern bool run_client_with_safe_options(const char *const *arguments, const char *options,
-							 bool (*run) (const char *const *, LineCallback, void *),
-							 LineCallback on_line, void *arg);
+										 bool (*run) (const char *const *, LineCallback, void *),
+										 LineCallback on_line, void *arg);
 
 extern PGconn *leader_connect_database(const char *conninfo, const char *database, int timeout_ms);
 
 extern PGconn *leader_connect_database_with_options(const char *conninfo, const char *database,
-									const char *options, int timeout_ms);
+													const char *options, int timeout_ms);
 
 #endif							/* PGQ_LEADER_H */

@@ -24,15 +24,14 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#define CONSOLE_TIMEOUT_MS		3000	/* for a response from an admin console */
+#define CONSOLE_TIMEOUT_MS	3000	/* for a response from an admin console */
 #define LOGIN_WAIT_MS		3000	/* for server logins in progress to finish before PAUSE */
-#define DRAIN_WAIT_MS			1000	/* for running transactions; the leader allows another
-										 * second */
-#define ROUTE_TIMEOUT_MS			10000	/* for the routes to reach the new leader */
-#define SETTLE_MS		5000	/* for a route without forwarding: two HAProxy checks */
-#define RESUME_TIMEOUT_MS		30000	/* how long to retry an unreachable admin console */
-#define MAX_PAUSE_MS			900000	/* resume after this long even if the parent still runs */
-#define ROUTES_MAX		32
+#define DRAIN_WAIT_MS		1000	/* for running transactions; the leader allows another second */
+#define ROUTE_TIMEOUT_MS	10000	/* for the routes to reach the new leader */
+#define SETTLE_MS			5000	/* for a route without forwarding: two HAProxy checks */
+#define RESUME_TIMEOUT_MS	30000	/* how long to retry an unreachable admin console */
+#define MAX_PAUSE_MS		900000	/* resume after this long even if the parent still runs */
+#define ROUTES_MAX			32
 
 /* A server address that PgBouncer connects to, and the credentials with which we test it. */
 typedef struct Route
@@ -47,7 +46,7 @@ typedef struct Route
 
 static const char *consoles[PGBOUNCERS_MAX];
 static int	console_count;
-static Route	routes[ROUTES_MAX];
+static Route routes[ROUTES_MAX];
 static int	route_count;
 static pid_t resumer_pid;
 static int	resumer_pipe = -1;
@@ -90,7 +89,8 @@ run_console_command(PGconn *console, const char *sql)
 	PGresult   *result = NULL;
 	PGresult   *next;
 
-	if (!PQsendQuery(console, sql) || !wait_for_console_response(console, monotonic_ms() + CONSOLE_TIMEOUT_MS))
+	if (!PQsendQuery(console, sql) ||
+		!wait_for_console_response(console, monotonic_ms() + CONSOLE_TIMEOUT_MS))
 		return NULL;
 	while ((next = PQgetResult(console)) != NULL)
 	{
@@ -181,7 +181,8 @@ route_reaches_primary(const Route *route, bool no_proxy, bool *direct, char **re
 		" pg_catalog.inet_server_port()";
 	const char *keywords[] = {"host", "port", "user", "password", "dbname", "connect_timeout",
 	"fallback_application_name", no_proxy ? "options" : NULL, NULL};
-	const char *values[] = {route->host, route->port, route->user, route->password, route->database, "2",
+	const char *values[] =
+		{route->host, route->port, route->user, route->password, route->database, "2",
 	"pg_quorum", "-c quorum.connect_to=here", NULL};
 	PGconn	   *conn = PQconnectdbParams(keywords, values, 0);
 	PGresult   *result = NULL;
@@ -325,8 +326,10 @@ resumer_main(int pipe_fd)
 	ended_at = monotonic_ms();
 	for (int i = 0; i < route_count; i++)
 	{
-		while (!route_reaches_primary(&routes[i], routes[i].load_balanced && monotonic_ms() < ended_at + SETTLE_MS,
-							&direct, &reason) && monotonic_ms() < ended_at + ROUTE_TIMEOUT_MS)
+		while (!route_reaches_primary(&routes[i], routes[i].load_balanced &&
+									  monotonic_ms() < ended_at + SETTLE_MS,
+									  &direct, &reason) &&
+			   monotonic_ms() < ended_at + ROUTE_TIMEOUT_MS)
 			pg_usleep(10 * 1000);
 	}
 	for (int i = 0; i < console_count; i++)

@@ -362,7 +362,8 @@ derive_member_state(Member *member)
 	 * Also require a known leader, since the WAL stream may not have noticed yet that the leader is
 	 * gone.
 	 */
-	else if (member->streaming && member_status_field(member, "leader") != NULL && member_is_delayed(member))
+	else if (member->streaming && member_status_field(member, "leader") != NULL &&
+			 member_is_delayed(member))
 		member->state = "replays late";
 	else if (member->streaming && member_status_field(member, "leader") != NULL)
 		member->state = is_cascading_standby(member) ?
@@ -372,7 +373,8 @@ derive_member_state(Member *member)
 		member->state = "waits";
 	if (is_true(member_reported_field(member, "left_out")))
 		member->state = psprintf("%s, left out", member->state);
-	why_not = member->streaming && member_is_delayed(member) ? NULL : member_status_field(member, "why_not");
+	why_not = member->streaming &&
+		member_is_delayed(member) ? NULL : member_status_field(member, "why_not");
 	if (member->accepts_writes || status_field_equals(member, "role", "leader"))
 		why_not = NULL;
 	else if (member_status_field(member, "leader") == NULL)
@@ -427,7 +429,8 @@ collect_members(Survey *survey)
 				strcmp(endpoint->host, member->host) != 0 ||
 				strcmp(endpoint->port, member->pg_port) != 0)
 				continue;
-			member->error = endpoint->error != NULL ? endpoint->error : describe_unexpected_server(endpoint);
+			member->error = endpoint->error != NULL ? endpoint->error :
+				describe_unexpected_server(endpoint);
 			member->denied = endpoint->denied;
 			member->failed_endpoint = endpoint;
 		}
@@ -541,13 +544,15 @@ run_survey(Survey *survey, const char *directory)
 	{
 		endpoints_query(&survey->endpoints, survey->spec, status_sql);
 		survey->reference = find_reference_endpoint(survey);
-		while (should_try_next_database(survey) && !interrupted() && spec_next_database(survey->spec))
+		while (should_try_next_database(survey) && !interrupted() &&
+			   spec_next_database(survey->spec))
 		{
 			endpoints_reset(&survey->endpoints);
 			endpoints_query(&survey->endpoints, survey->spec, status_sql);
 			survey->reference = find_reference_endpoint(survey);
 		}
-		if (survey->reference == NULL && round == 0 && add_endpoints_from_members_file(survey, directory))
+		if (survey->reference == NULL && round == 0 &&
+			add_endpoints_from_members_file(survey, directory))
 			continue;
 		if (survey->reference == NULL && round == 0 && !interrupted())
 			query_via_local_socket(survey);
@@ -654,7 +659,7 @@ survey_members_support_proxy(const Survey *survey)
 		const Endpoint *endpoint = survey->members[i].endpoint;
 		PGresult   *result = endpoint == NULL ? NULL :
 			query_checked(endpoint->conn, "SELECT FROM pg_catalog.pg_settings"
-					 " WHERE name OPERATOR(pg_catalog.=) 'quorum.connect_to'", 0, NULL, survey->spec->timeout_ms);
+						  " WHERE name OPERATOR(pg_catalog.=) 'quorum.connect_to'", 0, NULL, survey->spec->timeout_ms);
 		bool		knows = result != NULL && PQntuples(result) > 0;
 
 		PQclear(result);

@@ -71,13 +71,14 @@ extern void survey_evaluate_health(Survey *survey);
 extern void survey_flag_not_streaming(Survey *survey);
 
 extern const char *survey_command_for_member_host(const Survey *survey, const Member *member,
-										const char *command);
+												  const char *command);
 
 extern Survey *survey_collect(const CommonOptions *common);
 
 extern Survey *survey_collect_or_exit(const CommonOptions *common);
 
-extern Survey *survey_collect_with_hosts(const CommonOptions *common, const char *hosts, const char *ports);
+extern Survey *survey_collect_with_hosts(const CommonOptions *common, const char *hosts,
+										 const char *ports);
 
 extern Survey *survey_repeat(const Survey *previous);
 extern void survey_free(Survey *survey);
@@ -89,7 +90,8 @@ extern void survey_report_leaderless(const Survey *survey);
 
 extern bool report_unknown_member(const char *name);
 
-extern PGconn *survey_connect_leader_or_exit(Survey **survey, const CommonOptions *common, int wait_seconds);
+extern PGconn *survey_connect_leader_or_exit(Survey **survey, const CommonOptions *common,
+											 int wait_seconds);
 
 extern PGconn *survey_leader_conn_or_exit(const Survey *survey);
 

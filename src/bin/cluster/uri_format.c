@@ -12,9 +12,9 @@
 #include <time.h>
 #include <unistd.h>
 
-#define LEADER_PORT		5000	/* ports on which the load balancer listens */
-#define READERS_PORT	5001
-#define KEEPALIVE_OPTIONS "keepalives_idle=5 keepalives_interval=2 keepalives_count=3 tcp_user_timeout=10000"
+#define LEADER_PORT			5000	/* ports on which the load balancer listens */
+#define READERS_PORT		5001
+#define KEEPALIVE_OPTIONS	"keepalives_idle=5 keepalives_interval=2 keepalives_count=3 tcp_user_timeout=10000"
 
 #define UNQUOTED_NAME_CHARS "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789_.-"
 

@@ -19,15 +19,15 @@
 #include "bin/cluster/survey.h"
 
 #define QUERY_TIMEOUT_MS		20000
-#define CLEAN_UP_SECONDS 60		/* time limit for dropping the drill's schema */
-#define RETRY_MS		200
+#define CLEAN_UP_SECONDS		60	/* time limit for dropping the drill's schema */
+#define RETRY_MS				200
 #define ACTIVE_DRILL_SECONDS	60	/* a more recent row means that another drill is running */
-#define SCHEMA_COMMENT	"made by pg_quorum drill, which removes it"
-#define GAP_MAX_MS		INT64CONST(3600000)
+#define SCHEMA_COMMENT			"made by pg_quorum drill, which removes it"
+#define GAP_MAX_MS				INT64CONST(3600000)
 
 typedef struct Options
 {
-	CommonOptions		common;
+	CommonOptions common;
 	DrillFault	faults[DRILL_FAULTS];
 	int			fault_count;
 	int			rounds;			/* rounds per fault */
@@ -212,8 +212,8 @@ static bool
 check_no_all_tables_publication(PGconn *leader)
 {
 	PGresult   *result = query_checked(leader, "SELECT pubname, pg_catalog.current_database() AS name"
-								  " FROM pg_catalog.pg_publication WHERE puballtables LIMIT 1",
-								  0, NULL, QUERY_TIMEOUT_MS);
+									   " FROM pg_catalog.pg_publication WHERE puballtables LIMIT 1",
+									   0, NULL, QUERY_TIMEOUT_MS);
 	bool		none_found = result != NULL && PQntuples(result) == 0;
 
 	if (result != NULL && !none_found)
@@ -236,10 +236,10 @@ static bool
 check_no_other_drill(PGconn *leader)
 {
 	PGresult   *result = query_checked(leader, "SELECT pg_catalog.obj_description(oid, 'pg_namespace')"
-								  " IS NOT DISTINCT FROM '" SCHEMA_COMMENT "' AND nspowner = (SELECT r.oid FROM"
-								  " pg_catalog.pg_roles r WHERE r.rolname = current_user)"
-								  " FROM pg_catalog.pg_namespace WHERE nspname = '" DRILL_SCHEMA "'",
-								  0, NULL, QUERY_TIMEOUT_MS);
+									   " IS NOT DISTINCT FROM '" SCHEMA_COMMENT "' AND nspowner = (SELECT r.oid FROM"
+									   " pg_catalog.pg_roles r WHERE r.rolname = current_user)"
+									   " FROM pg_catalog.pg_namespace WHERE nspname = '" DRILL_SCHEMA "'",
+									   0, NULL, QUERY_TIMEOUT_MS);
 	bool		schema_exists = result != NULL && PQntuples(result) > 0;
 	bool		busy;
 
@@ -250,8 +250,8 @@ check_no_other_drill(PGconn *leader)
 					  "Rename it, or name another database with -d.", DRILL_SCHEMA);
 	PQclear(result);
 	result = query_checked(leader, psprintf("SELECT EXISTS (SELECT FROM " DRILL_SCHEMA ".rows WHERE at >"
-									   " pg_catalog.clock_timestamp() - interval '%d s')",
-									   ACTIVE_DRILL_SECONDS), 0, NULL, QUERY_TIMEOUT_MS);
+											" pg_catalog.clock_timestamp() - interval '%d s')",
+											ACTIVE_DRILL_SECONDS), 0, NULL, QUERY_TIMEOUT_MS);
 	busy = result == NULL || is_true(PQgetvalue(result, 0, 0));
 	if (result != NULL && busy)
 	{
@@ -367,7 +367,8 @@ static void
 print_round(const DrillRound *round, int number, int count)
 {
 	printf("round %d of %d, %s of %s: no write for %s, then %s served\n", number, count,
-		   drill_fault_names[round->fault], round->old_leader, drill_format_duration(round->gap_us), round->new_leader);
+		   drill_fault_names[round->fault], round->old_leader, drill_format_duration(round->gap_us),
+		   round->new_leader);
 	for (int i = 0; i < round->phase_count; i++)
 		printf("  %8s  %s\n", drill_format_duration(round->phases[i].duration_us), round->phases[i].name);
 	printf("  " INT64_FORMAT " rows were acknowledged, ", round->rows);
@@ -482,7 +483,8 @@ clean_up_after_drill(Drill *drill, bool done)
 static int
 run_drill(const Options *options, const Survey *survey, int report)
 {
-	Drill		drill = {.initial_survey = survey, .wait_seconds = options->wait_seconds, .next_id = 1};
+	Drill		drill =
+		{.initial_survey = survey, .wait_seconds = options->wait_seconds, .next_id = 1};
 	int			count = options->fault_count * options->rounds;
 	DrillRound *rounds = pg_malloc0(sizeof(DrillRound) * count);
 	int64		started_at = wall_clock_us();
@@ -505,8 +507,10 @@ run_drill(const Options *options, const Survey *survey, int report)
 	if (report >= 0)
 	{
 		DrillReport page = {
-			.initial_survey = survey, .rounds = rounds, .count = count, .passed = passed, .summary = summary,
-			.role = PQuser(survey->leader->endpoint->conn), .database = PQdb(survey->leader->endpoint->conn),
+			.initial_survey = survey, .rounds = rounds, .count = count, .passed = passed,
+			.summary = summary,
+			.role = PQuser(survey->leader->endpoint->conn),
+			.database = PQdb(survey->leader->endpoint->conn),
 			.started_at = started_at, .ended_at = wall_clock_us()
 		};
 

@@ -11,8 +11,8 @@
 /* Schema of the drill's test table.  The drill creates nothing else, and drops it at the end. */
 #define DRILL_SCHEMA	"quorum_drill"
 
-#define DRILL_RATE		200		/* rows inserted per second, at most */
-#define DRILL_ROUNDS_MAX 100	/* upper limit of --rounds */
+#define DRILL_RATE			200	/* rows inserted per second, at most */
+#define DRILL_ROUNDS_MAX	100	/* upper limit of --rounds */
 
 typedef enum DrillFault
 {

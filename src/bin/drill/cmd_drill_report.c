@@ -22,8 +22,7 @@
 #define TABLE_END		"</tbody>\n</table>\n"
 
 #define LABEL_NAME_LENGTH		14	/* member names in a chart are truncated to this length */
-#define MERGE_DISTANCE_PERCENT			0.5	/* closer acks are drawn as one mark (% of chart
-											 * width) */
+#define MERGE_DISTANCE_PERCENT	0.5	/* closer acks are drawn as one mark (% of chart width) */
 
 static const char html_head[] =
 "<!DOCTYPE html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n"
@@ -107,7 +106,8 @@ append_ack_marks(PQExpBuffer page, const DrillRound *round)
 
 	for (int i = 0; i <= round->plotted_count; i++)
 	{
-		double		next = i < round->plotted_count ? time_to_x_percent(round, round->plotted_acks[i].at) : 1000;
+		double		next = i < round->plotted_count ?
+			time_to_x_percent(round, round->plotted_acks[i].at) : 1000;
 
 		if (to >= 0 && next - to > MERGE_DISTANCE_PERCENT)
 			append_svg_rect(page, to <= 20.01 ? "old" : "new", from, to, 22, 22);
@@ -128,7 +128,8 @@ append_svg_label(PQExpBuffer page, const char *x, const char *anchor, int y, con
 static char *
 truncate_name(const char *name)
 {
-	return strlen(name) <= LABEL_NAME_LENGTH ? pg_strdup(name) : psprintf("%.*s…", LABEL_NAME_LENGTH, name);
+	return strlen(name) <= LABEL_NAME_LENGTH ? pg_strdup(name) :
+		psprintf("%.*s…", LABEL_NAME_LENGTH, name);
 }
 
 static void
@@ -138,7 +139,7 @@ append_round_chart(PQExpBuffer page, const DrillRound *round)
 
 	appendPQExpBufferStr(page, "<svg role=\"img\" aria-label=\"");
 	append_html_escaped(page, psprintf("Rows are acknowledged by %s, then none for %s, then by %s.", round->old_leader,
-							drill_format_duration(round->gap_us), round->new_leader));
+									   drill_format_duration(round->gap_us), round->new_leader));
 	appendPQExpBufferStr(page, "\">");
 	append_svg_label(page, "0", "start", 14, psprintf("rows to %s", truncate_name(round->old_leader)));
 	append_svg_label(page, "100%", "end", 14, psprintf("rows to %s", truncate_name(round->new_leader)));
@@ -147,7 +148,7 @@ append_round_chart(PQExpBuffer page, const DrillRound *round)
 	for (int i = 0; i < round->phase_count; i++)
 	{
 		append_svg_rect(page, psprintf("c c%d", i), time_to_x_percent(round, at),
-				time_to_x_percent(round, at + round->phases[i].duration_us), 56, 22);
+						time_to_x_percent(round, at + round->phases[i].duration_us), 56, 22);
 		at += round->phases[i].duration_us;
 	}
 	append_svg_label(page, "20%", "middle", 100, "0");
@@ -248,7 +249,8 @@ append_members_table(PQExpBuffer page, const Survey *survey)
 		appendPQExpBufferStr(page, "</th>");
 		append_table_cell(page, "Kind", member->kind);
 		append_table_cell(page, "Host", member->host);
-		append_table_cell(page, "PostgreSQL", member->endpoint != NULL ? member_status_field(member, "version") : "none");
+		append_table_cell(page, "PostgreSQL",
+						  member->endpoint != NULL ? member_status_field(member, "version") : "none");
 		appendPQExpBufferStr(page, "</tr>\n");
 	}
 	appendPQExpBufferStr(page, TABLE_END "</section>\n");

@@ -13,14 +13,14 @@
 
 #include "bin/cluster/survey.h"
 
-#define WARMUP_ROWS		100		/* rows to write before the fault is injected */
-#define WARMUP_TIMEOUT_US		(20 * INT64CONST(1000000))
+#define WARMUP_ROWS			100	/* rows to write before the fault is injected */
+#define WARMUP_TIMEOUT_US	(20 * INT64CONST(1000000))
 #define FAILOVER_TIMEOUT_US	(120 * INT64CONST(1000000))	/* limit from the fault to a write on
 														 * another member */
-#define HISTORY_MARGIN_US		500000	/* also read events this long before the downtime */
-#define QUERY_TIMEOUT_MS		20000
-#define POLL_INTERVAL_MS			200
-#define TRAILING_WRITES_MS		300	/* keep writing this long after the cluster is healthy */
+#define HISTORY_MARGIN_US	500000	/* also read events this long before the downtime */
+#define QUERY_TIMEOUT_MS	20000
+#define POLL_INTERVAL_MS	200
+#define TRAILING_WRITES_MS	300	/* keep writing this long after the cluster is healthy */
 
 const char *const drill_fault_names[DRILL_FAULTS] = {"switchover", "kill", "freeze"};
 
@@ -56,7 +56,8 @@ first_ack_from_new_leader(const DrillLog *log, int64 fault_at)
 	int			count = drill_log_count(log);
 
 	for (int i = 1; i < count; i++)
-		if (log->acks[i].at > fault_at && log->acks[i].member_index != log->acks[i - 1].member_index)
+		if (log->acks[i].at > fault_at &&
+			log->acks[i].member_index != log->acks[i - 1].member_index)
 			return i;
 	return 0;
 }
@@ -95,7 +96,8 @@ fault_was_rejected(PGconn *conn)
  * *fault_at.  Returns false if the fault is rejected, on timeout, or on interrupt.
  */
 static bool
-inject_fault_and_await_failover(Drill *drill, DrillFault fault, const Member *leader, int64 *fault_at)
+inject_fault_and_await_failover(Drill *drill, DrillFault fault, const Member *leader,
+								int64 *fault_at)
 {
 	const DrillLog *log = drill->writer.log;
 	PGconn	   *conn = leader->endpoint->conn;
@@ -213,7 +215,8 @@ measure_write_gap(DrillRound *round, const DrillLog *log, int64 fault_at)
  * Returns -1 if there is no such event.
  */
 static int64
-find_event_time(const PGresult *rows, int64 offset, int64 begin, const char *const *names, bool last)
+find_event_time(const PGresult *rows, int64 offset, int64 begin, const char *const *names,
+				bool last)
 {
 	int64		found = -1;
 
@@ -252,7 +255,8 @@ split_gap_into_phases(DrillRound *round, PGconn *leader, int64 begin)
 		{"a majority follows", {"gate_open", NULL}, true},
 	};
 	int64		queried_at = drill_now_us();
-	const char *values[] = {psprintf(INT64_FORMAT " ms", (queried_at - begin + HISTORY_MARGIN_US) / 1000)};
+	const char *values[] =
+		{psprintf(INT64_FORMAT " ms", (queried_at - begin + HISTORY_MARGIN_US) / 1000)};
 	PGresult   *rows = query_checked(leader, history_sql, 1, values, QUERY_TIMEOUT_MS);
 	int64		before = 0;
 	int64		offset;
@@ -294,7 +298,7 @@ count_lost_rows(Drill *drill, DrillRound *round, PGconn *leader, int64 first_id)
 	const DrillLog *log = drill->writer.log;
 	const char *values[] = {psprintf(INT64_FORMAT, first_id)};
 	PGresult   *older = query_checked(leader, "SELECT count(*) FROM " DRILL_SCHEMA ".rows WHERE id < $1",
-								 1, values, QUERY_TIMEOUT_MS);
+									  1, values, QUERY_TIMEOUT_MS);
 	PGresult   *rows = older == NULL ? NULL :
 		query_checked(leader, "SELECT id FROM " DRILL_SCHEMA ".rows WHERE id >= $1", 1, values, QUERY_TIMEOUT_MS);
 	int64	   *ids;
@@ -334,7 +338,8 @@ evaluate_round(Drill *drill, DrillRound *round, int64 fault_at)
 		PGresult   *ignored;
 
 		measure_write_gap(round, log, fault_at);
-		split_gap_into_phases(round, leader, log->acks[first_ack_from_new_leader(log, fault_at) - 1].at);
+		split_gap_into_phases(round, leader,
+							  log->acks[first_ack_from_new_leader(log, fault_at) - 1].at);
 		done = count_lost_rows(drill, round, leader, drill->next_id);
 
 		/*

@@ -17,10 +17,10 @@
 #include "bin/base/file_io.h"
 #include "bin/cluster/survey.h"
 
-#define SUPERVISOR_GRACE_US	(5 * INT64CONST(1000000))	/* time for a supervisor to restart it */
-#define WARN_OPERATOR_AFTER_US			(15 * INT64CONST(1000000))	/* then ask for a manual
-																	 * start */
-#define PID_LINES		7
+#define SUPERVISOR_GRACE_US		(5 * INT64CONST(1000000))	/* time for a supervisor to restart
+															 * it */
+#define WARN_OPERATOR_AFTER_US	(15 * INT64CONST(1000000))	/* then ask for a manual start */
+#define PID_LINES				7
 
 /* Read the postmaster's PID and shared memory ID from postmaster.pid.  Returns false on failure. */
 static bool
@@ -85,7 +85,7 @@ drill_victim_inspect(DrillVictim *victim, const Member *leader)
 {
 	PGconn	   *conn = leader->endpoint->conn;
 	PGresult   *result = query_checked(conn, "SELECT pg_catalog.current_setting('data_directory')", 0,
-								  NULL, DEFAULT_TIMEOUT_SECONDS * 1000);
+									   NULL, DEFAULT_TIMEOUT_SECONDS * 1000);
 	LocalServer server = {0};
 
 	memset(victim, 0, sizeof(*victim));
@@ -174,7 +174,8 @@ drill_victim_try_restart(DrillVictim *victim, bool reachable_by_peers)
 		victim->down = false;
 		return;
 	}
-	if (!old_processes_have_exited(victim) || (victim->unit == NULL && victim->supervised && down_us < SUPERVISOR_GRACE_US))
+	if (!old_processes_have_exited(victim) ||
+		(victim->unit == NULL && victim->supervised && down_us < SUPERVISOR_GRACE_US))
 		return;
 	victim->down = false;
 	if (victim->unit != NULL ? systemd_control_unit("start", victim->unit) :

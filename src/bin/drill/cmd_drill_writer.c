@@ -21,11 +21,12 @@
 #include "bin/cluster/survey.h"
 
 #define SLOW_RESPONSE_US			100000	/* try other members if an INSERT takes longer */
-#define RETRY_US_MIN	3000	/* initial reconnect delay; grows by 10% per attempt */
-#define RETRY_US_MAX	20000
-#define CONNECT_TIMEOUT_US		5000000	/* a frozen server accepts connections but never responds */
-#define LAST_RESPONSE_TIMEOUT_US			1000000	/* wait for a pending INSERT when stopping */
-#define FILES_MAX		1024	/* the writer closes inherited descriptors below this */
+#define RETRY_US_MIN				3000	/* initial reconnect delay; grows by 10% per attempt */
+#define RETRY_US_MAX				20000
+#define CONNECT_TIMEOUT_US			5000000	/* a frozen server accepts connections but never
+											 * responds */
+#define LAST_RESPONSE_TIMEOUT_US	1000000	/* wait for a pending INSERT when stopping */
+#define FILES_MAX					1024	/* the writer closes inherited descriptors below this */
 
 /* An established or pending connection to one member. */
 typedef struct MemberConn
@@ -43,7 +44,7 @@ typedef struct Writer
 {
 	const ConnSpec *spec;
 	DrillLog   *log;
-	MemberConn			conns[MEMBERS_MAX];
+	MemberConn	conns[MEMBERS_MAX];
 	int			count;
 	int			current;		/* index of the connection in use, or -1 */
 	int64		sent_at;		/* when the pending INSERT was sent, or 0 if none */
@@ -121,7 +122,8 @@ close_connection(MemberConn *member_conn)
 	PQfinish(member_conn->conn);
 	member_conn->conn = NULL;
 	member_conn->retry_at = drill_now_us() + member_conn->retry_delay_us;
-	member_conn->retry_delay_us = Min(member_conn->retry_delay_us + member_conn->retry_delay_us / 10, RETRY_US_MAX);
+	member_conn->retry_delay_us =
+		Min(member_conn->retry_delay_us + member_conn->retry_delay_us / 10, RETRY_US_MAX);
 }
 
 /* Close the connection in use.  An unacknowledged INSERT is counted as of unknown outcome. */
@@ -153,7 +155,7 @@ switch_to_connection(Writer *writer, int index)
 static void
 poll_pending_connection(Writer *writer, int index)
 {
-	MemberConn		   *member_conn = &writer->conns[index];
+	MemberConn *member_conn = &writer->conns[index];
 
 	member_conn->poll_status = PQconnectPoll(member_conn->conn);
 	if (member_conn->poll_status == PGRES_POLLING_OK)
@@ -247,7 +249,7 @@ start_connections_if_needed(Writer *writer, int64 now)
 		return;
 	for (int i = 0; i < writer->count; i++)
 	{
-		MemberConn		   *member_conn = &writer->conns[i];
+		MemberConn *member_conn = &writer->conns[i];
 
 		if (i == writer->current || member_conn->port == NULL)
 			continue;
@@ -271,10 +273,11 @@ writer_loop_iteration(Writer *writer)
 	start_connections_if_needed(writer, now);
 	for (int i = 0; i < writer->count; i++)
 	{
-		const MemberConn  *member_conn = &writer->conns[i];
+		const MemberConn *member_conn = &writer->conns[i];
 
 		fds[i].fd = member_conn->conn != NULL ? PQsocket(member_conn->conn) : -1;
-		fds[i].events = i != writer->current && member_conn->poll_status == PGRES_POLLING_WRITING ? POLLOUT :
+		fds[i].events = i != writer->current &&
+			member_conn->poll_status == PGRES_POLLING_WRITING ? POLLOUT :
 			POLLIN;
 		fds[i].revents = 0;
 	}

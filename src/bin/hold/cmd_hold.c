@@ -17,10 +17,11 @@
 #define DEFAULT_TTL_SECONDS		10
 #define ACQUIRE_WAIT_SECONDS	60	/* longest wait in one quorum.acquire() call; the next call can
 									 * find a new leader */
-#define RETRY_MS		200
-#define RETRY_MS_MAX	5000	/* limit of the exponential backoff after errors from the leader */
-#define WATCHDOG_POLL_MS			1000	/* how often we check the deadline, in case the watchdog
-											 * is stopped */
+#define RETRY_MS				200
+#define RETRY_MS_MAX			5000	/* limit of the exponential backoff after errors from the
+										 * leader */
+#define WATCHDOG_POLL_MS		1000	/* how often we check the deadline, in case the watchdog is
+										 * stopped */
 
 typedef struct Hold
 {
@@ -109,8 +110,8 @@ is_permanent_error(const PGresult *result)
  * the connection and returns NULL.
  */
 static char *
-call_lease_function(Hold *hold, const char *sql, int count, const char *const *values, int timeout_ms,
-	uint64 *start_us)
+call_lease_function(Hold *hold, const char *sql, int count, const char *const *values,
+					int timeout_ms, uint64 *start_us)
 {
 	PGresult   *result;
 	char	   *value = NULL;
@@ -124,7 +125,8 @@ call_lease_function(Hold *hold, const char *sql, int count, const char *const *v
 	if (result != NULL && PQntuples(result) == 1)
 		value = pg_strdup(PQgetvalue(result, 0, 0));
 	if (result != NULL)
-		report_error_if_changed(hold, PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY) ? result : NULL);
+		report_error_if_changed(hold, PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY) ? result :
+								NULL);
 	hold->permanent_error = is_permanent_error(result);
 	if (value == NULL)
 		disconnect(hold);
@@ -142,7 +144,7 @@ renew_lease(Hold *hold, bool *lost)
 	const char *values[] = {hold->name, hold->token};
 	uint64		start_us;
 	char	   *value = call_lease_function(hold, "SELECT quorum.renew($1, $2)", 2, values, hold->spec->timeout_ms,
-							 &start_us);
+											&start_us);
 	bool		renewed = value != NULL && is_true(value);
 
 	*lost = value != NULL && !renewed;
@@ -167,7 +169,8 @@ try_acquire_lease(Hold *hold, int wait)
 	char	   *wait_text = psprintf("%d s", wait);
 	const char *values[] = {hold->name, ttl, hold->holder, wait_text};
 	char	   *value = call_lease_function(hold, "SELECT quorum.acquire($1, ttl => $2, holder => $3, wait => $4)",
-							 4, values, wait * 1000 + hold->spec->timeout_ms, &hold->lease_start_us);
+											4, values, wait * 1000 + hold->spec->timeout_ms,
+											&hold->lease_start_us);
 
 	strlcpy(hold->token, value != NULL ? value : "", sizeof(hold->token));
 	free(ttl);
@@ -216,7 +219,8 @@ compute_command_deadline(const Hold *hold)
 {
 	uint64		ttl_us = (uint64) hold->ttl * 1000000;
 
-	return (WatchdogDeadline) {hold->lease_start_us + ttl_us / 4 * 3, hold->lease_start_us + ttl_us / 10 * 9};
+	return (WatchdogDeadline) {hold->lease_start_us + ttl_us / 4 * 3,
+							   hold->lease_start_us + ttl_us / 10 * 9};
 }
 
 /* Signal handler: pass the signal on to the command's process group. */
@@ -254,7 +258,7 @@ run_command_while_renewing(Hold *hold, char **command, bool *lease_expired)
 	uint64		renew_interval_us = (uint64) hold->ttl * 1000000 / 3;
 	uint64		next = hold->lease_start_us + renew_interval_us;
 	bool		lost = false;
-	Watchdog		watchdog;
+	Watchdog	watchdog;
 
 	start_command(hold, &watchdog, command);
 	*lease_expired = false;
@@ -353,7 +357,7 @@ option_set_exit_code(const Option *option, char *value)
 int
 cmd_hold(int argc, char **argv)
 {
-	CommonOptions		common = {0};
+	CommonOptions common = {0};
 	Hold		hold = {.ttl = DEFAULT_TTL_SECONDS, .wait = -1, .conflict_code = EXIT_DEGRADED};
 	const Option options[] = {
 		COMMON_OPTIONS(&common),

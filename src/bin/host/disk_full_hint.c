@@ -18,7 +18,7 @@
 
 #define FULL_DISK_BYTES	((uint64) 1024 * 1024)	/* a disk with less free space than this counts as
 												 * full */
-#define TIMELINE_DIGITS	8		/* skipped when comparing WAL file names by segment number */
+#define TIMELINE_DIGITS	8	/* skipped when comparing WAL file names by segment number */
 
 /*
  * Return the name of the WAL segment that contains the redo point in pg_control, which is the

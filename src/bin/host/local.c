@@ -287,7 +287,8 @@ server_start(const LocalServer *server)
 
 	if (server->config_directory == NULL)
 		return run_ctl(server, "start");
-	if (unit != NULL && systemd_control_unit("start", unit) && systemd_unit_of_running_server(server) != NULL)
+	if (unit != NULL && systemd_control_unit("start", unit) &&
+		systemd_unit_of_running_server(server) != NULL)
 		return true;
 	if (!run_ctlcluster(server, "start"))
 		return false;

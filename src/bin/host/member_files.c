@@ -47,7 +47,7 @@ settings_parse(Settings *settings, const char *assignment)
 		exit(EXIT_USAGE);
 	}
 	if (!check_no_newline(psprintf("the value of %.*s", (int) (equals - assignment), assignment),
-					 equals + 1))
+						  equals + 1))
 		exit(EXIT_USAGE);
 	settings_add(settings, pnstrdup(assignment, equals - assignment), equals + 1);
 }
@@ -414,8 +414,8 @@ contains_whole_lines(const char *text, const char *lines)
  * Rules that already exist are skipped.  Returns true if the file was changed.
  */
 bool
-hba_allow_members(const char *path, const char *user, const char *dbname, const char *const *networks,
-		  int count)
+hba_allow_members(const char *path, const char *user, const char *dbname,
+				  const char *const *networks, int count)
 {
 	char	   *old = file_read(path);
 	PQExpBuffer text = createPQExpBuffer();

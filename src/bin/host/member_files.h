@@ -11,9 +11,9 @@
 
 /* ---- member_files.c ---------------------------------------------------------- */
 
-#define SECRET_FILE "pg_quorum.secret"
-#define PASSWORD_FILE "pg_quorum.pgpass"
-#define REPLICATION_ROLE "quorum_replicator"	/* replication role; its password is in
+#define SECRET_FILE			"pg_quorum.secret"
+#define PASSWORD_FILE		"pg_quorum.pgpass"
+#define REPLICATION_ROLE	"quorum_replicator"	/* replication role; its password is in
 												 * PASSWORD_FILE */
 
 /*
@@ -54,7 +54,7 @@ extern void passfile_write(const char *directory, const char *user, const char *
 extern char *read_database_list(const char *directory);
 
 extern bool hba_allow_members(const char *path, const char *user, const char *dbname,
-					  const char *const *networks, int count);
+							  const char *const *networks, int count);
 
 extern void hba_allow_owner(const char *directory, const char *role);
 

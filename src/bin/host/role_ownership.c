@@ -18,10 +18,10 @@ bool
 check_role_has_no_grantees(PGconn *conn, const char *role)
 {
 	char	   *grantees = sql_get_value(conn, psprintf("SELECT pg_catalog.string_agg(DISTINCT pg_catalog.quote_ident(m.rolname), ', ')"
-													 " FROM pg_catalog.pg_auth_members a"
-													 " JOIN pg_catalog.pg_roles m ON m.oid = a.member"
-													 " WHERE a.roleid = (SELECT oid FROM pg_catalog.pg_roles WHERE rolname = '%s')"
-													 " AND NOT m.rolsuper", role));
+														" FROM pg_catalog.pg_auth_members a"
+														" JOIN pg_catalog.pg_roles m ON m.oid = a.member"
+														" WHERE a.roleid = (SELECT oid FROM pg_catalog.pg_roles WHERE rolname = '%s')"
+														" AND NOT m.rolsuper", role));
 
 	if (grantees == NULL || grantees[0] == '\0')
 		return true;

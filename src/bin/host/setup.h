@@ -21,7 +21,7 @@ typedef struct Setup
 	const char *networks[16];	/* hosts and networks to be let in */
 	int			network_count;
 	Settings	extra;			/* --set */
-	ForwardedOptions		passed;			/* for initdb */
+	ForwardedOptions passed;			/* for initdb */
 	bool		yes;
 	bool		restart;		/* may restart the server */
 	const char *token_file;		/* NULL = print */

@@ -26,8 +26,8 @@
 #include "net/join_marker.h"
 #include "interrupted_clone.h"
 
-#define AUTO_CONF "postgresql.auto.conf"
-#define BAR_CELLS 30
+#define AUTO_CONF	"postgresql.auto.conf"
+#define BAR_CELLS	30
 
 /*
  * Settings that are specific to one server, and are removed from the copied postgresql.auto.conf.
@@ -65,7 +65,7 @@ clone_read_leader_settings(Clone *clone, PGconn *leader)
 {
 	PGresult   *rows = query_checked(leader, leader_settings_sql, 0, NULL, 10000);
 	PGresult   *mode = query_checked(leader, "SELECT pg_catalog.current_setting('data_directory_mode')"
-								" AS mode", 0, NULL, 10000);
+									 " AS mode", 0, NULL, 10000);
 	bool		read = rows != NULL && mode != NULL;
 
 	for (int i = 0; read && i < PQntuples(rows); i++)
@@ -172,7 +172,8 @@ process_basebackup_line(const char *line, void *arg)
  * appended there in service file format instead of being included.
  */
 static char *
-build_source_conninfo(const Clone *clone, const Token *token, const char *passfile, PQExpBuffer secrets)
+build_source_conninfo(const Clone *clone, const Token *token, const char *passfile,
+					  PQExpBuffer secrets)
 {
 	PQExpBuffer text = createPQExpBuffer();
 	PQconninfoOption *options =
@@ -253,7 +254,8 @@ append_service_options(PQExpBuffer text, const char *conninfo)
  * service definition, we also copy into it any service that the connection string refers to.
  */
 static bool
-run_with_secret_service_file(const char **arguments, int conninfo_index, PQExpBuffer secrets, bool *disk_full)
+run_with_secret_service_file(const char **arguments, int conninfo_index, PQExpBuffer secrets,
+							 bool *disk_full)
 {
 	const char *file = getenv("PGSERVICEFILE");
 	char	   *before = file != NULL ? pg_strdup(file) : NULL;
@@ -301,7 +303,8 @@ run_pg_basebackup(Clone *clone, const Token *token)
 	if (token->password != NULL)
 		setenv("PGPASSWORD", token->password, 1);
 	clone->disk_full = false;
-	copied = secrets->len == 0 ? run_program(arguments, process_basebackup_line, &clone->disk_full) :
+	copied = secrets->len == 0 ?
+		run_program(arguments, process_basebackup_line, &clone->disk_full) :
 		run_with_secret_service_file(arguments, 2, secrets, &clone->disk_full);
 	unsetenv("PGPASSWORD");
 	libpq_env_restore();
@@ -360,12 +363,13 @@ write_auto_conf(const Clone *clone, const Token *token)
 	settings_add(&settings, "quorum.secret_file", SECRET_FILE);
 	settings_add(&settings, "primary_conninfo",
 				 build_source_conninfo(clone, token, token->password != NULL ? PASSWORD_FILE : NULL,
-								 NULL));
+									   NULL));
 	log_add_collector_settings(&clone->server, &settings);
 	for (int i = 0; i < clone->extra.count; i++)
 		settings_add(&settings, clone->extra.names[i], clone->extra.values[i]);
 	conf_update_file(path_in_data_directory(clone, AUTO_CONF), NULL, &settings);
-	return before == NULL || strcmp(before, file_read(path_in_data_directory(clone, AUTO_CONF))) != 0;
+	return before == NULL ||
+		strcmp(before, file_read(path_in_data_directory(clone, AUTO_CONF))) != 0;
 }
 
 /*
@@ -388,7 +392,7 @@ write_hba_and_missing_config(const Clone *clone, const Token *token)
 
 	conf_create_missing_files(directory);
 	(void) hba_allow_members(hba, token->user, token->dbname, clone->networks,
-					 clone->network_count + (own_hba ? clone->member_count : 0));
+							 clone->network_count + (own_hba ? clone->member_count : 0));
 }
 
 /*
@@ -457,7 +461,7 @@ bool
 clone_adopt_restored_backup(const Clone *clone, PGconn *leader)
 {
 	PGresult   *rows = query_checked(leader, "SELECT system_identifier FROM pg_catalog.pg_control_system()",
-								0, NULL, 10000);
+									 0, NULL, 10000);
 	char	   *host;
 	char	   *port;
 	bool		valid;

@@ -40,9 +40,9 @@ typedef struct Clone
 								 * leader's pg_hba.conf */
 	unsigned int leader_mode;	/* the leader's data_directory_mode */
 	const char *wal_directory;	/* NULL = pg_wal is inside the data directory */
-	TablespaceMapping		tablespaces[TABLESPACES_MAX];
+	TablespaceMapping tablespaces[TABLESPACES_MAX];
 	int			tablespace_count;
-	ForwardedOptions		basebackup_options;	/* passed through to pg_basebackup */
+	ForwardedOptions basebackup_options;	/* passed through to pg_basebackup */
 	bool		disk_full;		/* the last base backup failed because a disk on this host was
 								 * full */
 	bool		restored;		/* --restored: a backup tool has filled the data directory */

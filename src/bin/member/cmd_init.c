@@ -77,7 +77,8 @@ check_ports(Setup *setup, int port)
 static bool
 run_initdb(const Setup *setup)
 {
-	const char *arguments[FORWARDED_OPTIONS_MAX + 9] = {program("initdb"), "-D", setup->server.directory, "-k",
+	const char *arguments[FORWARDED_OPTIONS_MAX + 9] =
+		{program("initdb"), "-D", setup->server.directory, "-k",
 	"--auth-local=peer", "--auth-host=scram-sha-256", "-U", setup->superuser};
 
 	memcpy(arguments + 8, setup->passed.arguments, sizeof(setup->passed.arguments));
@@ -159,7 +160,7 @@ static PGconn *
 connect_to(const Setup *setup, const CommonOptions *given)
 {
 	static Endpoints endpoints;
-	CommonOptions		common = *given;
+	CommonOptions common = *given;
 	ConnSpec   *spec;
 
 	if (setup->server.directory != NULL && common.host == NULL &&
@@ -194,7 +195,7 @@ static void
 find_directory(Setup *setup, PGconn *conn)
 {
 	PGresult   *result = query_checked(conn, "SELECT pg_catalog.current_setting('data_directory') AS d",
-								  0, NULL, 10000);
+									   0, NULL, 10000);
 	const char *directory = result != NULL ? result_field(result, 0, "d") : NULL;
 
 	if (directory != NULL && access(directory, W_OK) == 0 && server_is_local(conn, directory))
@@ -211,8 +212,8 @@ static bool
 check_server(PGconn *conn)
 {
 	PGresult   *result = query_checked(conn, "SELECT pg_catalog.pg_is_in_recovery() AS standby, "
-								  "pg_catalog.current_setting('is_superuser') AS super",
-								  0, NULL, 10000);
+									   "pg_catalog.current_setting('is_superuser') AS super",
+									   0, NULL, 10000);
 	bool		fit = false;
 
 	if (result == NULL)
@@ -257,8 +258,8 @@ allow_networks(const Setup *setup, PGconn *conn)
 	result = query_checked(conn, "SELECT pg_catalog.current_setting('hba_file') AS f", 0, NULL, 10000);
 	if (result == NULL)
 		return false;
-	if (hba_allow_members(result_field(result, 0, "f"), REPLICATION_ROLE, PQdb(conn), setup->networks,
-				  setup->network_count))
+	if (hba_allow_members(result_field(result, 0, "f"), REPLICATION_ROLE, PQdb(conn),
+						  setup->networks, setup->network_count))
 		PQclear(query_checked(conn, "SELECT pg_catalog.pg_reload_conf()", 0, NULL, 10000));
 	PQclear(result);
 	return true;
@@ -268,10 +269,10 @@ static void
 warn_of_hba(PGconn *conn)
 {
 	PGresult   *result = query_checked(conn, "SELECT pg_catalog.count(*) AS rules FROM "
-								  "pg_catalog.pg_hba_file_rules WHERE error IS NULL AND type LIKE "
-								  "'host%' AND 'replication' = ANY (database) AND auth_method <> "
-								  "'reject' AND address NOT IN ('127.0.0.1', '::1')",
-								  0, NULL, 10000);
+									   "pg_catalog.pg_hba_file_rules WHERE error IS NULL AND type LIKE "
+									   "'host%' AND 'replication' = ANY (database) AND auth_method <> "
+									   "'reject' AND address NOT IN ('127.0.0.1', '::1')",
+									   0, NULL, 10000);
 
 	if (result != NULL && strcmp(result_field(result, 0, "rules"), "0") == 0)
 	{
@@ -290,12 +291,12 @@ static bool
 restart_is_needed(PGconn *conn, const Settings *changes)
 {
 	PGresult   *result = query_checked(conn, "SELECT EXISTS (SELECT FROM pg_catalog.pg_settings WHERE "
-								  "pending_restart) OR EXISTS (SELECT FROM "
-								  "pg_catalog.pg_file_settings WHERE error = "
-								  "'setting could not be applied') OR pg_catalog.current_setting('quorum.address',"
-								  " true) IS NULL OR pg_catalog.current_setting("
-								  "'shared_preload_libraries') !~ 'pg_quorum' AS pending",
-								  0, NULL, 10000);
+									   "pending_restart) OR EXISTS (SELECT FROM "
+									   "pg_catalog.pg_file_settings WHERE error = "
+									   "'setting could not be applied') OR pg_catalog.current_setting('quorum.address',"
+									   " true) IS NULL OR pg_catalog.current_setting("
+									   "'shared_preload_libraries') !~ 'pg_quorum' AS pending",
+									   0, NULL, 10000);
 	bool		pending = result == NULL || is_true(result_field(result, 0, "pending"));
 
 	PQclear(result);
@@ -337,7 +338,8 @@ init_running(Setup *setup, const CommonOptions *common)
 		}
 		printf("restarting the server\n");
 		if (!server_restart(&setup->server))
-			return systemd_unit_of_running_server(&setup->server) != NULL ? EXIT_RESTART : EXIT_DEGRADED;
+			return systemd_unit_of_running_server(&setup->server) != NULL ?
+				EXIT_RESTART : EXIT_DEGRADED;
 		conn = connect_to(setup, common);
 	}
 	if (!setup_finish(setup, conn))
@@ -407,7 +409,7 @@ int
 cmd_init(int argc, char **argv)
 {
 	Setup		setup = {0};
-	CommonOptions		common = {0};
+	CommonOptions common = {0};
 	bool		initdb = false;
 	const Option options[] = {
 		DIRECTORY("pgdata", 'D', &setup.server.directory),

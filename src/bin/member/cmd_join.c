@@ -18,12 +18,13 @@
 #include "target_directories.h"
 #include "bin/host/setup.h"
 
-#define DEFAULT_JOIN_SECONDS 600
-#define MEMBER_RESPONSE_SECONDS 60	/* how long an added member may take to respond as a member */
-#define HOT_STANDBY_WAIT_SECONDS 10	/* how long a standby must refuse queries before we stop waiting
-									 * for it */
-#define DELAY_DAYS_MAX 24L		/* upper limit of quorum.replay_delay */
-#define HOT_STANDBY_OFF "hot_standby is off"
+#define DEFAULT_JOIN_SECONDS		600
+#define MEMBER_RESPONSE_SECONDS		60	/* how long an added member may take to respond as a
+										 * member */
+#define HOT_STANDBY_WAIT_SECONDS	10	/* how long a standby must refuse queries before we stop
+										 * waiting for it */
+#define DELAY_DAYS_MAX				24L	/* upper limit of quorum.replay_delay */
+#define HOT_STANDBY_OFF				"hot_standby is off"
 
 static const char help[] =
 "pg_quorum join: make a new member on this host: clone, configure, start, add.\n\n"
@@ -133,7 +134,8 @@ inherit_replaced_attributes(Join *join, const Survey *survey)
 static void
 print_attribute_retry_hint(const Join *join)
 {
-	const MemberAttributes	remaining = {.kind = "learner", .zone = join->attributes.zone, .preferred = join->attributes.preferred};
+	const MemberAttributes remaining =
+		{.kind = "learner", .zone = join->attributes.zone, .preferred = join->attributes.preferred};
 	const char *set_command = member_attributes_set_command(&remaining, join->clone.name);
 
 	if (!join->replaced_removed)
@@ -227,7 +229,8 @@ clone_from_best_source(Join *join, const Survey *survey)
 	}
 	if (nearest == survey->leader)
 		return clone_from_member(join, nearest);
-	if (target_dirs_map_from_standby(&join->clone, nearest->endpoint->conn) && clone_from_member(join, nearest))
+	if (target_dirs_map_from_standby(&join->clone, nearest->endpoint->conn) &&
+		clone_from_member(join, nearest))
 		return true;
 	if (interrupted() || join->clone.disk_full)
 		return false;
@@ -342,7 +345,8 @@ is_pending_at_own_address(const Join *join)
 {
 	Survey	   *survey = survey_collect(&join->common);
 	const Member *member = survey_find_member(survey, join->clone.name);
-	bool		invited = member != NULL && member_is_pending_learner(member) && join_has_same_address(join, member);
+	bool		invited = member != NULL && member_is_pending_learner(member) &&
+		join_has_same_address(join, member);
 
 	survey_free(survey);
 	return invited;
@@ -357,7 +361,8 @@ add_member_on_leader(const Join *join, const Survey *survey, PGconn *leader)
 {
 	const Member *same = survey_find_member(survey, join->clone.name);
 	char	   *timeout = psprintf("%d s", join->wait_seconds);
-	const char *values[] = {join->clone.name, join->clone.address, member_attributes_initial_kind(&join->attributes),
+	const char *values[] =
+		{join->clone.name, join->clone.address, member_attributes_initial_kind(&join->attributes),
 	timeout};
 	PGresult   *result;
 	bool		added;
@@ -377,7 +382,7 @@ add_member_on_leader(const Join *join, const Survey *survey, PGconn *leader)
 		return false;
 	printf("adding it as %s \"%s\"\n", join->kind, join->clone.name);
 	result = change_membership_with_retry(leader, "SELECT quorum.add_member($1, $2, $3, $4::interval)", 4, values,
-							join->wait_seconds, show_catch_up_spinner);
+										  join->wait_seconds, show_catch_up_spinner);
 	if (isatty(STDERR_FILENO))
 		fprintf(stderr, "\r%-40s\r", "");
 	if (interrupted() || result == NULL)
@@ -414,7 +419,8 @@ wait_until_member(const Join *join)
 		if (reason == NULL)
 			closed_since = time(NULL);
 		else if ((strcmp(reason, HOT_STANDBY_OFF) == 0 ||
-				  time(NULL) - closed_since >= HOT_STANDBY_WAIT_SECONDS) && has_joined_with_requested_kind(join, false))
+				  time(NULL) - closed_since >= HOT_STANDBY_WAIT_SECONDS) &&
+				 has_joined_with_requested_kind(join, false))
 		{
 			printf("\"%s\" answers no queries yet: %s\n", join->clone.name, reason);
 			return true;
@@ -441,7 +447,8 @@ check_and_clone(Join *join, const Survey *survey, PGconn *leader)
 {
 	if (!target_dirs_check_owner(&join->clone, join->overwrite))
 		return false;
-	if (join->clone.restored && !clone_has_join_marker(&join->clone) && !clone_adopt_restored_backup(&join->clone, leader))
+	if (join->clone.restored && !clone_has_join_marker(&join->clone) &&
+		!clone_adopt_restored_backup(&join->clone, leader))
 		return false;
 	join->resumes = clone_has_join_marker(&join->clone);
 	if (!inherit_replaced_attributes(join, survey))
@@ -452,10 +459,13 @@ check_and_clone(Join *join, const Survey *survey, PGconn *leader)
 	join->attributes.site = join_is_at_leader_site(join, survey) ? NULL : join->site;
 	join->clone.source_host = survey->leader->host;
 	join->clone.source_port = survey->leader->pg_port;
-	return clone_read_leader_settings(&join->clone, leader) && join_check_preconditions(join, survey, leader) &&
+	return clone_read_leader_settings(&join->clone, leader) &&
+		join_check_preconditions(join, survey, leader) &&
 		(join->resumes || target_dirs_read_leader_layout(&join->clone, leader)) &&
-		target_dirs_check(&join->clone, join->overwrite) && confirm_replaced_member_removal(join, survey) &&
-		target_dirs_prepare(&join->clone) && remove_replaced_member(join, survey, leader) && clone_from_best_source(join, survey);
+		target_dirs_check(&join->clone, join->overwrite) &&
+		confirm_replaced_member_removal(join, survey) &&
+		target_dirs_prepare(&join->clone) && remove_replaced_member(join, survey, leader) &&
+		clone_from_best_source(join, survey);
 }
 
 /* Perform all steps of the join and return the exit code. */
@@ -479,7 +489,8 @@ run_join(Join *join)
 		/* Cloning may have taken long, so look up the current leader. */
 		leader = survey_connect_leader_or_exit(&survey, &join->common, 60);
 		joined = add_member_on_leader(join, survey, leader) &&
-			member_attributes_apply(&join->attributes, join->clone.name, leader, join->wait_seconds) &&
+			member_attributes_apply(&join->attributes, join->clone.name, leader,
+									join->wait_seconds) &&
 			wait_until_member(join);
 		survey_free(before);	/* drops our temporary slot; "pg_quorum rotate" waits for that and
 								 * then sees the new member */
@@ -612,7 +623,8 @@ option_add_tablespace_mapping(const Option *option, char *value)
 {
 	Clone	   *clone = option->target;
 
-	clone->basebackup_options.arguments[clone->basebackup_options.count++] = psprintf("--%s=%s", option->name, value);
+	clone->basebackup_options.arguments[clone->basebackup_options.count++] =
+		psprintf("--%s=%s", option->name, value);
 	return target_dirs_add_mapping(clone, value);
 }
 

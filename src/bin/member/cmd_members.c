@@ -62,7 +62,7 @@ remove_member(const AdminOptions *admin)
 		leader = survey_connect_leader_or_exit(&survey, &admin->common, 10);
 	}
 	result = admin_call_function(leader, "SELECT quorum.remove_member($1, $2::interval)", 2, values,
-						(seconds + 5) * 1000, &lost);
+								 (seconds + 5) * 1000, &lost);
 	PQclear(result);
 	if (lost && !interrupted())
 		pg_log_error_hint("See \"%s\" for whether it is done.", command_line_for_hint("status"));
@@ -75,7 +75,7 @@ remove_member(const AdminOptions *admin)
 int
 cmd_remove(int argc, char **argv)
 {
-	AdminOptions		admin = {0};
+	AdminOptions admin = {0};
 	const Option options[] = {CHANGE_OPTIONS(&admin), END_OF_OPTIONS};
 
 	read_options(argc, argv, options, remove_help, 1);
@@ -86,7 +86,7 @@ cmd_remove(int argc, char **argv)
 int
 cmd_replace(int argc, char **argv)
 {
-	AdminOptions		admin = {0};
+	AdminOptions admin = {0};
 	const Option options[] = {CHANGE_OPTIONS(&admin), END_OF_OPTIONS};
 
 	for (int i = 2; i < argc; i++)

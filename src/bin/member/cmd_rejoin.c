@@ -27,7 +27,7 @@
 typedef struct StoredMembership
 {
 	char	   *name;
-	MemberAttributes		attributes;	/* the attributes that it had as a member */
+	MemberAttributes attributes;	/* the attributes that it had as a member */
 	char	   *hosts;			/* comma-separated, as for libpq; NULL = none */
 	char	   *ports;
 } StoredMembership;
@@ -53,7 +53,7 @@ COMMON_HELP;
 static bool
 parse_membership_line(const char *line, void *arg)
 {
-	StoredMembership	   *stored = arg;
+	StoredMembership *stored = arg;
 	char		word[256];
 	char		port[16];
 
@@ -98,7 +98,8 @@ run_witness_state_tool(const char *mode, const char *directory, StoredMembership
  * server has only just stopped.
  */
 static Survey *
-survey_for_running_duplicate(const CommonOptions *common, const StoredMembership *stored, const Member **duplicate)
+survey_for_running_duplicate(const CommonOptions *common, const StoredMembership *stored,
+							 const Member **duplicate)
 {
 	int64		deadline = monotonic_ms() + DUPLICATE_GRACE_MS;
 
@@ -124,17 +125,19 @@ survey_for_running_duplicate(const CommonOptions *common, const StoredMembership
  * Returns the exit code.
  */
 static int
-remove_and_readd_member(const AdminOptions *admin, const Survey *survey, const StoredMembership *stored)
+remove_and_readd_member(const AdminOptions *admin, const Survey *survey,
+						const StoredMembership *stored)
 {
 	const char *name = stored->name;
 	const Member *old = survey_find_member(survey, name);
-	MemberAttributes		attributes = old != NULL ? member_attributes_get(survey, old) : member_attributes_normalize(survey, stored->attributes);
+	MemberAttributes attributes = old != NULL ? member_attributes_get(survey, old) :
+		member_attributes_normalize(survey, stored->attributes);
 	PGconn	   *leader = survey->leader->endpoint->conn;
 	int			seconds = admin->seconds > 0 ? admin->seconds : 60;
 	PGresult   *local = query_checked(survey->endpoints.list[0].conn,
-							   "SELECT pg_catalog.current_setting('quorum.address') AS address,"
-							   " pg_catalog.current_setting('quorum.node_name') AS name", 0, NULL,
-							   survey->spec->timeout_ms);
+									  "SELECT pg_catalog.current_setting('quorum.address') AS address,"
+									  " pg_catalog.current_setting('quorum.node_name') AS name", 0, NULL,
+									  survey->spec->timeout_ms);
 	const char *values[4] = {name, psprintf("%d s", seconds)};
 	PGresult   *added;
 	bool		lost;
@@ -142,7 +145,7 @@ remove_and_readd_member(const AdminOptions *admin, const Survey *survey, const S
 	if (local == NULL ||
 		(old != NULL &&
 		 admin_call_function(leader, "SELECT quorum.remove_member($1, $2::interval)", 2, values,
-					(seconds + 5) * 1000, &lost) == NULL))
+							 (seconds + 5) * 1000, &lost) == NULL))
 		return EXIT_DEGRADED;
 	values[0] = result_field(local, 0, "name");
 	values[1] = result_field(local, 0, "address");
@@ -150,7 +153,7 @@ remove_and_readd_member(const AdminOptions *admin, const Survey *survey, const S
 	values[3] = psprintf("%d s", seconds);
 	/* Retry if the leader is busy: after the removal it may first take away a witness's vote. */
 	added = change_membership_with_retry(leader, "SELECT quorum.add_member($1, $2, $3, $4::interval)", 4, values,
-						   seconds, NULL);
+										 seconds, NULL);
 	if (admin_check_result(leader, added, &lost) == NULL)
 	{
 		const char *set_command = member_attributes_set_command(&attributes, values[0]);
@@ -257,7 +260,8 @@ wait_until_member_again(const CommonOptions *common, const StoredMembership *sto
 	while (!interrupted() && monotonic_ms() < deadline)
 	{
 		Survey	   *survey = survey_collect_with_hosts(common, stored->hosts, stored->ports);
-		const Member *self = survey->reference != NULL ? survey_find_member(survey, stored->name) : NULL;
+		const Member *self = survey->reference != NULL ?
+			survey_find_member(survey, stored->name) : NULL;
 
 		if (self != NULL && self->endpoint != NULL)
 		{
@@ -280,8 +284,8 @@ wait_until_member_again(const CommonOptions *common, const StoredMembership *sto
 int
 cmd_rejoin(int argc, char **argv)
 {
-	AdminOptions		admin = {0};
-	StoredMembership		stored = {0};
+	AdminOptions admin = {0};
+	StoredMembership stored = {0};
 	Survey	   *survey;
 	const Member *duplicate;
 	const Option options[] = {CHANGE_OPTIONS(&admin), END_OF_OPTIONS};
@@ -304,7 +308,8 @@ cmd_rejoin(int argc, char **argv)
 						   stored.name, duplicate->host);
 	if (survey->leader != NULL && survey->leader->endpoint != NULL)
 		return remove_and_readd_member(&admin, survey, &stored);
-	if (!check_leaderless_rejoin_allowed(survey, admin.yes) || (!admin.yes && !confirm_newest_data(survey, stored.name)))
+	if (!check_leaderless_rejoin_allowed(survey, admin.yes) ||
+		(!admin.yes && !confirm_newest_data(survey, stored.name)))
 		return EXIT_DEGRADED;
 	if (!run_witness_state_tool("--claim", admin.common.directory, &stored))
 		return EXIT_DEGRADED;

@@ -30,9 +30,9 @@ static bool
 fill_token_hosts(Token *token, PGconn *conn)
 {
 	PGresult   *rows = query_checked(conn, "SELECT pg_catalog.string_agg(host, ',' ORDER BY role = "
-								"'leader' DESC, node_id) AS hosts, pg_catalog.string_agg("
-								"pg_port::text, ',' ORDER BY role = 'leader' DESC, node_id) AS ports"
-								" FROM quorum.members WHERE pg_port IS NOT NULL", 0, NULL, 10000);
+									 "'leader' DESC, node_id) AS hosts, pg_catalog.string_agg("
+									 "pg_port::text, ',' ORDER BY role = 'leader' DESC, node_id) AS ports"
+									 " FROM quorum.members WHERE pg_port IS NOT NULL", 0, NULL, 10000);
 
 	if (rows == NULL)
 		return false;
@@ -54,9 +54,9 @@ static bool
 fill_token_secrets(Token *token, PGconn *conn, const char *directory)
 {
 	PGresult   *rows = query_checked(conn, "SELECT pg_catalog.current_setting('quorum.secret_file') AS f,"
-								" pg_catalog.current_setting('quorum.conninfo') AS c,"
-								" pg_catalog.current_setting('data_directory') AS d",
-								0, NULL, 10000);
+									 " pg_catalog.current_setting('quorum.conninfo') AS c,"
+									 " pg_catalog.current_setting('data_directory') AS d",
+									 0, NULL, 10000);
 	const char *file;
 	PQconninfoOption *options;
 
@@ -171,7 +171,7 @@ print_join_line(PGconn *conn, const char *directory, const char *token_file)
 int
 cmd_token(int argc, char **argv)
 {
-	CommonOptions		common = {0};
+	CommonOptions common = {0};
 	Endpoints	endpoints = {0};
 	ConnSpec   *spec;
 	const char *directory = getenv("PGDATA");

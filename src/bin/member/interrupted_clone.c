@@ -25,9 +25,9 @@
 #include "bin/base/connect.h"
 #include "target_directories.h"
 
-#define LOCK_FILE_SUFFIX ".joining"
-#define BASEBACKUP_PROGRAM "pg_basebackup"
-#define TERMINATE_TIMEOUT_MS 15000	/* how long to wait for processes to exit after SIGTERM */
+#define LOCK_FILE_SUFFIX		".joining"
+#define BASEBACKUP_PROGRAM		"pg_basebackup"
+#define TERMINATE_TIMEOUT_MS	15000	/* how long to wait for processes to exit after SIGTERM */
 
 static int	lock_fd = -1;
 
@@ -201,9 +201,11 @@ contains_only_interrupted_clone(const Clone *clone, const char *label)
 		strstr(found, psprintf("LABEL: %s\n", label)) == NULL)
 		return false;
 	for (int i = 0; i < clone->tablespace_count; i++)
-		if (clone->tablespaces[i].name != NULL && !all_entries_match(clone->tablespaces[i].local_path, is_tablespace_entry))
+		if (clone->tablespaces[i].name != NULL &&
+			!all_entries_match(clone->tablespaces[i].local_path, is_tablespace_entry))
 			return false;
-	return clone->wal_directory == NULL || all_entries_match(clone->wal_directory, is_wal_directory_entry);
+	return clone->wal_directory == NULL ||
+		all_entries_match(clone->wal_directory, is_wal_directory_entry);
 }
 
 /*

@@ -13,7 +13,7 @@ typedef struct Join
 {
 	Clone		clone;
 	Token	   *token;
-	CommonOptions		common;	/* how to connect to the cluster, taken from the token */
+	CommonOptions common;	/* how to connect to the cluster, taken from the token */
 	int			quorum_port;
 	const char *kind;
 	bool		delayed;		/* --delay was given: the member will be a delayed standby */
@@ -29,7 +29,7 @@ typedef struct Join
 	bool		config_changed;	/* this run changed the clone's configuration or secret */
 	const char *replaces;		/* name of the member to remove first; NULL = none */
 	bool		replaced_removed;	/* this run has removed the member named in "replaces" */
-	MemberAttributes		attributes;	/* attributes to give to the new member */
+	MemberAttributes attributes;	/* attributes to give to the new member */
 	bool		yes;			/* --yes: remove the replaced member even if it is still running */
 } Join;
 

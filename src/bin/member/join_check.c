@@ -101,7 +101,7 @@ static bool
 check_extension_version(PGconn *leader)
 {
 	PGresult   *row = query_checked(leader, "SELECT pg_catalog.split_part(quorum.library_version(), ' ', 1)"
-							   " AS version", 0, NULL, 10000);
+									" AS version", 0, NULL, 10000);
 	const char *version = row != NULL ? result_field(row, 0, "version") : "";
 
 	return strverscmp(version, PGQ_VERSION) <= 0 ||
@@ -128,7 +128,8 @@ check_versions_name_and_address(const Join *join, const Survey *survey, PGconn *
 	{
 		const Member *member = &survey->members[i];
 
-		if (member == same || is_member_being_replaced(join, member) || !join_has_same_address(join, member))
+		if (member == same || is_member_being_replaced(join, member) ||
+			!join_has_same_address(join, member))
 			continue;
 		return refuse("a member with the address %s exists already: \"%s\"",
 					  "Choose another port with --address.", join->clone.address, member->name);
@@ -158,11 +159,11 @@ check_walsenders_and_slots(const Join *join, const Survey *survey, PGconn *leade
 {
 	int			members = 0;
 	PGresult   *rows = query_checked(leader, "SELECT pg_catalog.current_setting('max_wal_senders')::int4 AS"
-								" streams, pg_catalog.current_setting('max_replication_slots')::int4"
-								" AS slots, (SELECT pg_catalog.count(*) FROM"
-								" pg_catalog.pg_stat_activity WHERE backend_type = 'walsender' AND"
-								" pid <> pg_catalog.pg_backend_pid()) AS taken, (SELECT pg_catalog.count(*)"
-								" FROM pg_catalog.pg_replication_slots) AS kept", 0, NULL, 10000);
+									 " streams, pg_catalog.current_setting('max_replication_slots')::int4"
+									 " AS slots, (SELECT pg_catalog.count(*) FROM"
+									 " pg_catalog.pg_stat_activity WHERE backend_type = 'walsender' AND"
+									 " pid <> pg_catalog.pg_backend_pid()) AS taken, (SELECT pg_catalog.count(*)"
+									 " FROM pg_catalog.pg_replication_slots) AS kept", 0, NULL, 10000);
 	int			max_walsenders = rows != NULL ? atoi(result_field(rows, 0, "streams")) : 0;
 	int			slots = rows != NULL ? atoi(result_field(rows, 0, "slots")) : 0;
 	int			walsenders_used = rows != NULL ? atoi(result_field(rows, 0, "taken")) : 0;
@@ -180,7 +181,7 @@ check_walsenders_and_slots(const Join *join, const Survey *survey, PGconn *leade
 		pg_log_error_detail("They are %d and %d on the leader.", max_walsenders, slots);
 		pg_log_error_hint("On the leader: %s %s", progname,
 						  survey_command_for_member_host(survey, survey->leader,
-											   psprintf("settings max_wal_senders=%d max_replication_slots=%d", members + 5, members + 5)));
+														 psprintf("settings max_wal_senders=%d max_replication_slots=%d", members + 5, members + 5)));
 		return false;
 	}
 	if (slots_used >= slots &&
@@ -188,13 +189,14 @@ check_walsenders_and_slots(const Join *join, const Survey *survey, PGconn *leade
 		return refuse("all %d replication slots of the leader are taken, a copy needs one",
 					  psprintf("Drop a slot that nobody needs, or on the leader: %s %s", progname,
 							   survey_command_for_member_host(survey, survey->leader,
-													psprintf("settings max_replication_slots=%d", slots + 5))),
+															  psprintf("settings max_replication_slots=%d", slots + 5))),
 					  slots);
 	if (max_walsenders - walsenders_used >= 2)
 		return true;
 	return refuse("%d of %d streams of the leader are taken, a copy needs two",
 				  psprintf("Wait until other copies and backups have ended, or on the leader: %s %s", progname,
-						   survey_command_for_member_host(survey, survey->leader, psprintf("settings max_wal_senders=%d", max_walsenders + 5))),
+						   survey_command_for_member_host(survey, survey->leader,
+														  psprintf("settings max_wal_senders=%d", max_walsenders + 5))),
 				  walsenders_used, max_walsenders);
 }
 
@@ -241,7 +243,7 @@ check_site(const Join *join, const Survey *survey)
 		return refuse("the site of the voters has no name yet",
 					  psprintf("Name it first, on the leader: %s %s", progname,
 							   survey_command_for_member_host(survey, survey->leader,
-													psprintf("set %s --site=SITE", survey->leader->name))));
+															  psprintf("set %s --site=SITE", survey->leader->name))));
 	if (strcmp(join->kind, "voter") != 0)
 		return true;
 	pg_log_error("all voters are at site \"%s\"", member_reported_field(survey->leader, "site"));

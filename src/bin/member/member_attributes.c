@@ -44,7 +44,7 @@ is_future_voter(const Survey *survey, const Member *member)
 MemberAttributes
 member_attributes_get(const Survey *survey, const Member *member)
 {
-	MemberAttributes		attributes = {"voter", strdup_or_null(member_reported_field(member, "site")),
+	MemberAttributes attributes = {"voter", strdup_or_null(member_reported_field(member, "site")),
 	strdup_or_null(member_reported_field(member, "zone")), is_true(member_reported_field(member, "preferred"))};
 
 	if (strcmp(member->kind, "learner") == 0 && !is_future_voter(survey, member))
@@ -86,8 +86,8 @@ member_attributes_initial_kind(const MemberAttributes *attributes)
  * called periodically while waiting.
  */
 PGresult *
-change_membership_with_retry(PGconn *leader, const char *sql, int count, const char *const *values, int seconds,
-			   void (*on_wait) (void *))
+change_membership_with_retry(PGconn *leader, const char *sql, int count, const char *const *values,
+							 int seconds, void (*on_wait) (void *))
 {
 	time_t		deadline = time(NULL) + seconds;
 
@@ -108,7 +108,8 @@ change_membership_with_retry(PGconn *leader, const char *sql, int count, const c
  * error and returns false on failure.
  */
 static bool
-set_member_attribute(PGconn *leader, const char *sql, const char *name, const char *value, int seconds)
+set_member_attribute(PGconn *leader, const char *sql, const char *name, const char *value,
+					 int seconds)
 {
 	const char *values[] = {name, value, psprintf("%d s", seconds)};
 	PGresult   *result = change_membership_with_retry(leader, sql, 3, values, seconds, NULL);
@@ -128,21 +129,22 @@ set_member_attribute(PGconn *leader, const char *sql, const char *name, const ch
  * vote should not wait for that.
  */
 bool
-member_attributes_apply(const MemberAttributes *attributes, const char *name, PGconn *leader, int seconds)
+member_attributes_apply(const MemberAttributes *attributes, const char *name, PGconn *leader,
+						int seconds)
 {
 	bool		all_set = attributes->site == NULL ||
 		set_member_attribute(leader, "SELECT quorum.set_member_site($1, $2, $3::interval)", name, attributes->site,
-			 seconds);
+							 seconds);
 
 	if (attributes->zone != NULL)
 		all_set &= set_member_attribute(leader, "SELECT quorum.set_member_zone($1, $2, $3::interval)", name,
-					   attributes->zone, seconds);
+										attributes->zone, seconds);
 	if (attributes->preferred)
 		all_set &= set_member_attribute(leader, "SELECT quorum.set_member_preferred($1, $2, $3::interval)", name,
-					   "true", seconds);
+										"true", seconds);
 	return (strcmp(attributes->kind, "voter") != 0 ||
 			set_member_attribute(leader, "SELECT quorum.set_member_kind($1, $2, $3::interval)", name, attributes->kind,
-				 seconds)) && all_set;
+								 seconds)) && all_set;
 }
 
 /*

@@ -17,15 +17,18 @@ typedef struct MemberAttributes
 
 extern MemberAttributes member_attributes_get(const Survey *survey, const Member *member);
 
-extern MemberAttributes member_attributes_normalize(const Survey *survey, MemberAttributes attributes);
+extern MemberAttributes member_attributes_normalize(const Survey *survey,
+													MemberAttributes attributes);
 
 extern const char *member_attributes_initial_kind(const MemberAttributes *attributes);
 
-extern bool member_attributes_apply(const MemberAttributes *attributes, const char *name, PGconn *leader, int seconds);
+extern bool member_attributes_apply(const MemberAttributes *attributes, const char *name,
+									PGconn *leader, int seconds);
 
 extern char *member_attributes_set_command(const MemberAttributes *attributes, const char *name);
 
 extern PGresult *change_membership_with_retry(PGconn *leader, const char *sql, int count,
-								const char *const *values, int seconds, void (*on_wait) (void *));
+											  const char *const *values, int seconds,
+											  void (*on_wait) (void *));
 
 #endif							/* PGQ_MEMBER_ATTRIBUTES_H */

@@ -138,8 +138,8 @@ static void
 choose_wal_directory(Clone *clone, PGconn *leader)
 {
 	PGresult   *known = query_checked(leader, "SELECT pg_catalog.to_regprocedure("
-								 "'quorum.get_wal_directory()') IS NOT NULL AS known", 0, NULL,
-								 10000);
+									  "'quorum.get_wal_directory()') IS NOT NULL AS known", 0, NULL,
+									  10000);
 	PGresult   *rows = is_true(result_field(known, 0, "known")) ?
 		query_checked(leader, "SELECT quorum.get_wal_directory() AS d", 0, NULL, 10000) : NULL;
 	char	   *local_path = absolute_link_target(psprintf("%s/pg_wal", clone->server.directory));
@@ -166,7 +166,7 @@ static PGresult *
 query_tablespace_locations(PGconn *member)
 {
 	return query_checked(member, "SELECT spcname AS name, l AS location FROM pg_catalog.pg_tablespace,"
-					" pg_catalog.pg_tablespace_location(oid) l WHERE l LIKE '/%'", 0, NULL, 10000);
+						 " pg_catalog.pg_tablespace_location(oid) l WHERE l LIKE '/%'", 0, NULL, 10000);
 }
 
 /*
@@ -181,7 +181,8 @@ target_dirs_read_leader_layout(Clone *clone, PGconn *leader)
 	if (rows == NULL)
 		return false;
 	for (int i = 0; i < PQntuples(rows); i++)
-		add_leader_tablespace(clone, pg_strdup(result_field(rows, i, "name")), pg_strdup(result_field(rows, i, "location")));
+		add_leader_tablespace(clone, pg_strdup(result_field(rows, i, "name")),
+							  pg_strdup(result_field(rows, i, "location")));
 	PQclear(rows);
 	if (clone->wal_directory == NULL)
 		choose_wal_directory(clone, leader);
@@ -198,7 +199,7 @@ target_dirs_map_from_standby(Clone *clone, PGconn *member)
 {
 	PGresult   *rows = query_tablespace_locations(member);
 	int			count = rows != NULL ? PQntuples(rows) : 0;
-	ForwardedOptions		options = {.count = 0};
+	ForwardedOptions options = {.count = 0};
 
 	for (int i = 0; i < count; i++)
 	{
@@ -206,13 +207,16 @@ target_dirs_map_from_standby(Clone *clone, PGconn *member)
 		const TablespaceMapping *tablespace = clone->tablespaces;
 
 		while (tablespace < clone->tablespaces + clone->tablespace_count &&
-			   (tablespace->name == NULL || strcmp(tablespace->name, result_field(rows, i, "name")) != 0))
+			   (tablespace->name == NULL ||
+				strcmp(tablespace->name, result_field(rows, i, "name")) != 0))
 			tablespace++;
-		if (tablespace == clone->tablespaces + clone->tablespace_count || strcmp(tablespace->leader_path, source_path) == 0)
+		if (tablespace == clone->tablespaces + clone->tablespace_count ||
+			strcmp(tablespace->leader_path, source_path) == 0)
 			continue;
 		if (options.count + clone->basebackup_options.count == FORWARDED_OPTIONS_MAX)
 			return refuse("too many tablespaces of that member have other paths", NULL);
-		options.arguments[options.count++] = format_tablespace_mapping(source_path, tablespace->local_path);
+		options.arguments[options.count++] =
+			format_tablespace_mapping(source_path, tablespace->local_path);
 	}
 
 	/*
@@ -322,7 +326,8 @@ target_dirs_check_tablespace_links(const char *directory)
 	bool		usable = true;
 
 	while (usable && map != NULL && (line = strsep(&map, "\n")) != NULL)
-		usable = strchr(line, ' ') == NULL || check_tablespace_not_in_use(strchr(line, ' ') + 1, directory);
+		usable = strchr(line, ' ') == NULL ||
+			check_tablespace_not_in_use(strchr(line, ' ') + 1, directory);
 	while (usable && dir != NULL && (entry = readdir(dir)) != NULL)
 	{
 		char	   *target = absolute_link_target(psprintf("%s/%s", links, entry->d_name));
@@ -408,7 +413,8 @@ is_mount_point(const char *directory)
  * not.  "purpose" and "option_hint" are inserted into the messages.
  */
 static bool
-check_can_set_aside(const char *directory, const char *purpose, const char *option_hint, bool overwrite)
+check_can_set_aside(const char *directory, const char *purpose, const char *option_hint,
+					bool overwrite)
 {
 	char	   *kept = set_aside_path(directory);
 	char	   *user = find_server_using_directory(directory);
@@ -434,12 +440,14 @@ check_can_set_aside(const char *directory, const char *purpose, const char *opti
  * be set aside, or we must be able to create it.  Logs an error and returns false otherwise.
  */
 static bool
-check_external_directory(const char *directory, const char *purpose, const char *option_hint, bool overwrite)
+check_external_directory(const char *directory, const char *purpose, const char *option_hint,
+						 bool overwrite)
 {
 	struct stat status;
 
 	if (stat(directory, &status) == 0 && status.st_uid == geteuid())
-		return directory_is_empty(directory) || check_can_set_aside(directory, purpose, option_hint, overwrite);
+		return directory_is_empty(directory) ||
+			check_can_set_aside(directory, purpose, option_hint, overwrite);
 	if (can_create_directory(directory))
 		return true;
 	pg_log_error("directory \"%s\"%s cannot be used by this user", directory, purpose);
@@ -499,7 +507,7 @@ target_dirs_check(Clone *clone, bool overwrite)
 		/* Skip mappings that match none of the leader's tablespaces; they have no name. */
 		if (tablespace->name != NULL &&
 			!check_external_directory(tablespace->local_path, psprintf(", for tablespace \"%s\",", tablespace->name),
-						 psprintf(" with --tablespace-mapping=%s=DIRECTORY", tablespace->leader_path), overwrite))
+									  psprintf(" with --tablespace-mapping=%s=DIRECTORY", tablespace->leader_path), overwrite))
 			return false;
 	}
 	return clone->wal_directory == NULL ||

@@ -22,13 +22,13 @@
 
 #include "bin/host/local.h"
 
-#define TIME_LENGTH		26		/* length of "2026-12-31 23:59:00.000000" */
-#define BATCH_SEGMENTS			8	/* segments per run of pg_waldump */
-#define GAP_PROBE_ALL			16	/* after a missing segment, try each of the next this many */
+#define TIME_LENGTH			26	/* length of "2026-12-31 23:59:00.000000" */
+#define BATCH_SEGMENTS		8	/* segments per run of pg_waldump */
+#define GAP_PROBE_ALL		16	/* after a missing segment, try each of the next this many */
 #define GAP_PROBE_MAX		4096	/* then try at growing intervals, up to this distance */
 #define MIN_FREE_SEGMENTS	8	/* free disk space required while copying WAL, in segments */
-#define NO_SEGMENT		PG_UINT64_MAX
-#define WALDUMP_ERROR_FILE		"errors"	/* receives pg_waldump's stderr, in WORK_DIRECTORY */
+#define NO_SEGMENT			PG_UINT64_MAX
+#define WALDUMP_ERROR_FILE	"errors"	/* receives pg_waldump's stderr, in WORK_DIRECTORY */
 
 /* ---- reading WAL with pg_waldump ---- */
 
@@ -62,7 +62,8 @@ parse_waldump_line(char *line, WalRecordInfo *record, char **description)
 	record->xid = (uint32) strtoul(number + strlen(", tx: "), NULL, 10);
 	record->restore_point = skip_prefix(*description, "RESTORE_POINT ");
 	record->is_commit = strncmp(*description, "COMMIT", 6) == 0;
-	if ((time = skip_prefix(*description, "COMMIT ")) == NULL && (time = skip_prefix(*description, "ABORT ")) == NULL &&
+	if ((time = skip_prefix(*description, "COMMIT ")) == NULL &&
+		(time = skip_prefix(*description, "ABORT ")) == NULL &&
 		((time = skip_prefix(*description, "COMMIT_PREPARED ")) != NULL ||
 		 (time = skip_prefix(*description, "ABORT_PREPARED ")) != NULL))
 	{
@@ -119,13 +120,16 @@ static void
 record_skewed_commit(const Archive *archive, const WalRecordInfo *record)
 {
 	const RecoveryTarget *target = archive->target;
-	ArchiveScanResult	   *found = archive->found;
+	ArchiveScanResult *found = archive->found;
 
 	if (target->kind != TARGET_TIME || !record->is_commit || record->time == NULL ||
-		strcmp(record->time, found->skewed_commit_lsn[0] != '\0' ? target->time : target->time_less_margin) >= 0)
+		strcmp(record->time,
+			   found->skewed_commit_lsn[0] != '\0' ? target->time : target->time_less_margin) >= 0)
 		return;
-	snprintf(found->skewed_commit_lsn, sizeof(found->skewed_commit_lsn), "%X/%X", LSN_FORMAT_ARGS(record->lsn));
-	snprintf(found->first_stop_lsn, sizeof(found->first_stop_lsn), "%X/%X", LSN_FORMAT_ARGS(archive->stop_lsn));
+	snprintf(found->skewed_commit_lsn, sizeof(found->skewed_commit_lsn), "%X/%X",
+			 LSN_FORMAT_ARGS(record->lsn));
+	snprintf(found->first_stop_lsn, sizeof(found->first_stop_lsn), "%X/%X",
+			 LSN_FORMAT_ARGS(archive->stop_lsn));
 }
 
 /*
@@ -136,7 +140,7 @@ static void
 process_waldump_line(Archive *archive, char *line)
 {
 	const RecoveryTarget *target = archive->target;
-	WalRecordInfo		record;
+	WalRecordInfo record;
 	char	   *description;
 	uint32		start[2];
 	bool		before;
@@ -162,9 +166,11 @@ process_waldump_line(Archive *archive, char *line)
 	if (strncmp(line, "rmgr: Tablespace", 16) == 0)
 		record_new_tablespace(archive->found, description);
 	if (record.is_commit && record.time != NULL)
-		snprintf(archive->found->last_commit_time, sizeof(archive->found->last_commit_time), "%s UTC", record.time);
+		snprintf(archive->found->last_commit_time, sizeof(archive->found->last_commit_time), "%s UTC",
+				 record.time);
 	description = skip_prefix(description, "BACKUP_END ");
-	archive->backup_end_seen |= description != NULL && sscanf(description, "%X/%X", &start[0], &start[1]) == 2 &&
+	archive->backup_end_seen |= description != NULL &&
+		sscanf(description, "%X/%X", &start[0], &start[1]) == 2 &&
 		((uint64) start[0] << 32 | start[1]) == archive->backup->backup_start_lsn;
 	archive->target_reached = target_stops_after(target, &record);
 }
@@ -238,8 +244,9 @@ run_waldump_on_batch(Archive *archive, uint64 first, uint64 last)
 static void
 probe_for_wal_after_gap(Archive *archive, uint64 segment, bool damaged)
 {
-	ArchiveScanResult	   *found = archive->found;
-	uint64		begins = archive->history[archive->history_count - 1].begin_lsn / archive->segment_size;
+	ArchiveScanResult *found = archive->found;
+	uint64		begins =
+		archive->history[archive->history_count - 1].begin_lsn / archive->segment_size;
 	int			index = archive->history_count - 1;
 	int			last = archive->history_index;
 
@@ -264,7 +271,8 @@ probe_for_wal_after_gap(Archive *archive, uint64 segment, bool damaged)
 	while (index > last && archive->history[index].begin_lsn / archive->segment_size > segment)
 		index--;
 	found->damaged = damaged;
-	strlcpy(found->missing_segment, archive_segment_name(archive, archive->history[index].timeline, segment),
+	strlcpy(found->missing_segment,
+			archive_segment_name(archive, archive->history[index].timeline, segment),
 			sizeof(found->missing_segment));
 }
 
@@ -279,13 +287,15 @@ scan_batch_for_skewed_commits(Archive *archive, uint64 first)
 	uint64		segment = first;
 	bool		continues;
 
-	while (segment - first < BATCH_SEGMENTS && !interrupted() && archive_fetch_segment(archive, segment))
+	while (segment - first < BATCH_SEGMENTS && !interrupted() &&
+		   archive_fetch_segment(archive, segment))
 		segment++;
 	if (segment > first)
 		(void) run_waldump_on_batch(archive, first, segment - 1);
 	for (uint64 read = first; read < segment; read++)
 		(void) unlink(archive_work_path(archive, archive_segment_name(archive, 1, read)));
-	continues = segment - first == BATCH_SEGMENTS && strcmp(before, archive->found->skewed_commit_lsn) != 0;
+	continues = segment - first == BATCH_SEGMENTS &&
+		strcmp(before, archive->found->skewed_commit_lsn) != 0;
 	free(before);
 	return continues;
 }
@@ -327,7 +337,8 @@ scan_segments(Archive *archive, uint64 first)
 
 	while (fetched && bad_segment == NO_SEGMENT && !archive->target_reached && !interrupted())
 	{
-		fetched = archive_fetch_segment(archive, segment) || archive_retry_segment(archive, segment);
+		fetched = archive_fetch_segment(archive, segment) ||
+			archive_retry_segment(archive, segment);
 		if (fetched)
 			segment++;
 		if (segment > first && (!fetched || segment - first >= BATCH_SEGMENTS))
@@ -366,10 +377,12 @@ find_stop_timeline(Archive *archive)
 {
 	int			index = archive->history_index;
 
-	while (archive->target_reached && index > 0 && archive->history[index].begin_lsn > archive->stop_lsn)
+	while (archive->target_reached && index > 0 &&
+		   archive->history[index].begin_lsn > archive->stop_lsn)
 		index--;
 	while (index < archive->history_index &&
-		   !archive_fetch_file(archive, archive_segment_name(archive, archive->history[index].timeline,
+		   !archive_fetch_file(archive,
+							   archive_segment_name(archive, archive->history[index].timeline,
 										archive->stop_lsn / archive->segment_size), "end"))
 		index++;
 	return archive->history[index].timeline;
@@ -414,7 +427,7 @@ remove_scan_files(const Archive *archive)
  */
 bool
 archive_scan_to_target(const char *directory, const char *restore_command, const BackupInfo *backup,
-			 const RecoveryTarget *target, ArchiveScanResult *found)
+					   const RecoveryTarget *target, ArchiveScanResult *found)
 {
 	static Archive archive;
 	uint64		first = backup->start_lsn / backup->segment_size;
@@ -449,7 +462,8 @@ archive_scan_to_target(const char *directory, const char *restore_command, const
  */
 bool
 archive_scan_end(const char *directory, const char *restore_command, const BackupInfo *backup,
-				 const RecoveryTarget *target, const char *name, bool already_replayed, ArchiveScanResult *found)
+				 const RecoveryTarget *target, const char *name, bool already_replayed,
+				 ArchiveScanResult *found)
 {
 	static Archive archive;
 	uint64		first = backup->start_lsn / backup->segment_size;
@@ -464,7 +478,8 @@ archive_scan_end(const char *directory, const char *restore_command, const Backu
 	if (opened && segment > first)
 		(void) archive_fetch_segment(&archive, segment - 1);	/* determines the timeline that
 																 * recovery is on */
-	found->segment_available = opened && !already_replayed && archive_fetch_segment(&archive, segment);
+	found->segment_available = opened && !already_replayed &&
+		archive_fetch_segment(&archive, segment);
 	if (opened && !found->segment_available && !archive.failed)
 	{
 		archive.history_index = 0;
@@ -474,7 +489,8 @@ archive_scan_end(const char *directory, const char *restore_command, const Backu
 		found->target_reached = true;
 
 		/* it was archived during the scan */
-		found->segment_available = !already_replayed && found->end_lsn > segment * archive.segment_size;
+		found->segment_available = !already_replayed &&
+			found->end_lsn > segment * archive.segment_size;
 
 		/*
 		 * If the archive has valid WAL beyond where recovery ended, recovery must have received a
@@ -539,9 +555,11 @@ copy_segments_to_pg_wal(Archive *archive, uint64 segment)
 {
 	while (!interrupted() && check_free_space(archive) &&
 		   (archive_fetch_segment(archive, segment) || archive_retry_segment(archive, segment)) &&
-		   move_into_pg_wal(archive, archive_segment_name(archive, archive->history[archive->history_index].timeline,
-											  segment),
-				archive_segment_name(archive, 1, segment)))
+		   move_into_pg_wal(archive,
+							archive_segment_name(archive,
+												 archive->history[archive->history_index].timeline,
+												 segment),
+							archive_segment_name(archive, 1, segment)))
 	{
 		archive->found->segments++;
 		archive->found->end_lsn = ++segment * archive->segment_size;
@@ -556,7 +574,8 @@ copy_segments_to_pg_wal(Archive *archive, uint64 segment)
  * after logging an error.
  */
 bool
-archive_copy_to_pg_wal(const char *directory, const char *restore_command, const BackupInfo *backup, ArchiveScanResult *found)
+archive_copy_to_pg_wal(const char *directory, const char *restore_command, const BackupInfo *backup,
+					   ArchiveScanResult *found)
 {
 	static const RecoveryTarget none = {.timeline = ""};
 	static Archive archive;

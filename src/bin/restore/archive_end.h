@@ -51,7 +51,7 @@ extern const char *target_setting_for_argument(const char *until);
 extern bool is_recovery_target_setting(const char *name);
 
 extern bool target_resolve(RecoveryTarget *target, const Settings *requested,
-						const char *(*read) (const char *name, void *arg), void *arg);
+						   const char *(*read) (const char *name, void *arg), void *arg);
 
 extern char *target_describe(const RecoveryTarget *target);
 
@@ -117,12 +117,13 @@ typedef struct ArchiveScanResult
 	uint32		bypassed_timeline;	/* timeline that an earlier restore branched off from; 0 =
 									 * none */
 	char		bypass_reason[128];	/* where that earlier restore stopped, from the history file */
-	NewTablespace		new_tablespaces[NEW_TABLESPACES_MAX];
+	NewTablespace new_tablespaces[NEW_TABLESPACES_MAX];
 	int			new_tablespace_count;
 } ArchiveScanResult;
 
-extern bool archive_scan_to_target(const char *directory, const char *restore_command, const BackupInfo *backup,
-						 const RecoveryTarget *target, ArchiveScanResult *found);
+extern bool archive_scan_to_target(const char *directory, const char *restore_command,
+								   const BackupInfo *backup, const RecoveryTarget *target,
+								   ArchiveScanResult *found);
 
 /*
  * File in the data directory that holds the name of the last segment that restore_command fetched
@@ -131,10 +132,10 @@ extern bool archive_scan_to_target(const char *directory, const char *restore_co
 #define LAST_SEGMENT_FILE "pg_quorum.segment"
 
 extern bool archive_scan_end(const char *directory, const char *restore_command,
-							 const BackupInfo *backup, const RecoveryTarget *target, const char *name,
-							 bool already_replayed, ArchiveScanResult *found);
+							 const BackupInfo *backup, const RecoveryTarget *target,
+							 const char *name, bool already_replayed, ArchiveScanResult *found);
 
-extern bool archive_copy_to_pg_wal(const char *directory, const char *restore_command, const BackupInfo *backup,
-						 ArchiveScanResult *found);
+extern bool archive_copy_to_pg_wal(const char *directory, const char *restore_command,
+								   const BackupInfo *backup, ArchiveScanResult *found);
 
 #endif							/* PGQ_ARCHIVE_H */

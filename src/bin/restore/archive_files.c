@@ -128,7 +128,7 @@ static void
 record_earlier_restore(Archive *archive, int index, uint64 switch_lsn, const char *reason)
 {
 	const char *wanted = archive->target->timeline;
-	ArchiveScanResult	   *found = archive->found;
+	ArchiveScanResult *found = archive->found;
 
 	reason += strspn(reason, " \t");
 	if ((wanted[0] != '\0' && strcmp(wanted, "latest") != 0) || switch_lsn < archive->backup->start_lsn ||
@@ -147,7 +147,7 @@ bool
 archive_read_timeline_history(Archive *archive)
 {
 	const BackupInfo *backup = archive->backup;
-	HistoryEntry	   *parts = archive->history;
+	HistoryEntry *parts = archive->history;
 	uint32		timeline = resolve_target_timeline(archive);
 	int			begin = 0;
 	char	   *text = NULL;
@@ -169,7 +169,8 @@ archive_read_timeline_history(Archive *archive)
 
 		if (sscanf(line, "%u %X/%X%n", &before, &high, &low, &length) != 3)
 			continue;
-		record_earlier_restore(archive, archive->history_count, (uint64) high << 32 | low, line + length);
+		record_earlier_restore(archive, archive->history_count, (uint64) high << 32 | low,
+							   line + length);
 		parts[archive->history_count - 1].timeline = before;
 		parts[archive->history_count++] = (HistoryEntry) {timeline, (uint64) high << 32 | low};
 	}
@@ -267,10 +268,11 @@ bool
 archive_check_reachable(Archive *archive)
 {
 	char	   *noted = file_read(psprintf("%s/" LAST_SEGMENT_FILE, archive->directory));
-	ArchiveScanResult	   *found = archive->found;
+	ArchiveScanResult *found = archive->found;
 
 	if (archive->last_fetched[0] == '\0' && noted != NULL)
-		strlcpy(archive->last_fetched, pnstrdup(noted, strcspn(noted, "\n")), sizeof(archive->last_fetched));
+		strlcpy(archive->last_fetched, pnstrdup(noted, strcspn(noted, "\n")),
+				sizeof(archive->last_fetched));
 	found->nothing_fetched = archive->last_fetched[0] == '\0';
 	found->unreachable = !found->nothing_fetched &&
 		!run_restore_command(archive, archive->last_fetched, archive_work_path(archive, "again"));

@@ -24,8 +24,8 @@ typedef struct Archive
 	const char *directory;
 	const char *command;
 	const RecoveryTarget *target;
-	ArchiveScanResult	   *found;
-	HistoryEntry		history[TIMELINES_MAX];	/* oldest timeline first */
+	ArchiveScanResult *found;
+	HistoryEntry history[TIMELINES_MAX];	/* oldest timeline first */
 	int			history_count;
 	int			history_index;	/* entry of the last segment fetched; recovery never goes back to
 								 * earlier ones */

@@ -77,7 +77,8 @@ backup_read_info(BackupInfo *backup, const char *directory, bool recovery_starte
 		return refuse("there is no backup in \"%s\"",
 					  "Let your backup tool restore one there first, or name its command with --command.",
 					  directory);
-	backup->current_timeline = Max(control->checkPointCopy.ThisTimeLineID, control->minRecoveryPointTLI);
+	backup->current_timeline =
+		Max(control->checkPointCopy.ThisTimeLineID, control->minRecoveryPointTLI);
 	backup->segment_size = control->xlog_seg_size;
 	if (label != NULL)
 		return parse_backup_label(backup, label, control->minRecoveryPoint);

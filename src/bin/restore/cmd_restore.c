@@ -23,7 +23,7 @@
 #include "restore.h"
 
 #define READY_TIMEOUT_MS	60000
-#define POLL_MS		100
+#define POLL_MS				100
 
 /* The original cluster's replication settings, which we remove before recovery. */
 static const char *const old_replication_settings[] = {
@@ -203,8 +203,9 @@ check_new_tablespaces(const Restore *restore, const ArchiveScanResult *found)
 	bool		fit = true;
 
 	for (int i = 0; i < found->new_tablespace_count; i++)
-		fit &= target_dirs_check_new_tablespace(restore->setup.server.directory, found->new_tablespaces[i].oid,
-							   found->new_tablespaces[i].path);
+		fit &= target_dirs_check_new_tablespace(restore->setup.server.directory,
+												found->new_tablespaces[i].oid,
+												found->new_tablespaces[i].path);
 	return fit;
 }
 
@@ -230,11 +231,11 @@ pin_target_timeline(Restore *restore, const BackupInfo *backup, uint32 timeline)
 static int
 check_archive_up_to_target(Restore *restore, const BackupInfo *backup)
 {
-	ArchiveScanResult		found;
+	ArchiveScanResult found;
 
 	printf("backup     of %s, timeline %u\n", backup->started_at, backup->timeline);
-	if (!archive_scan_to_target(restore->setup.server.directory, restore->restore_command, backup, &restore->target,
-					  &found))
+	if (!archive_scan_to_target(restore->setup.server.directory, restore->restore_command, backup,
+								&restore->target, &found))
 		return interrupted() ? EXIT_INTERRUPTED : EXIT_DEGRADED;
 	print_scan_result(restore, &found);
 	if (restore->target.kind != TARGET_NONE)
@@ -256,11 +257,11 @@ check_archive_up_to_target(Restore *restore, const BackupInfo *backup)
 static int
 check_first_segment_available(const Restore *restore, const BackupInfo *backup)
 {
-	ArchiveScanResult		found;
+	ArchiveScanResult found;
 
 	printf("backup     of %s, timeline %u\n", backup->started_at, backup->timeline);
-	if (!archive_scan_end(restore->setup.server.directory, restore->restore_command, backup, &restore->target,
-						  NULL, false, &found))
+	if (!archive_scan_end(restore->setup.server.directory, restore->restore_command, backup,
+						  &restore->target, NULL, false, &found))
 		return interrupted() ? EXIT_INTERRUPTED : EXIT_DEGRADED;
 	if (found.segment_available)
 	{
@@ -295,7 +296,8 @@ configure_for_recovery(Restore *restore)
 	restore_write_marker(restore);
 	(void) run_program(clean, NULL, NULL);
 	settings_add(&settings, "restore_command", restore->target.kind != TARGET_NONE ?
-				 restore->restore_command : restore_build_waiting_command(restore->restore_command));
+				 restore->restore_command :
+				 restore_build_waiting_command(restore->restore_command));
 	settings_add(&settings, "recovery_target_action", "promote");
 	settings_add(&settings, "hot_standby", "off");
 	settings_add(&settings, LOGICAL_WORKERS_GUC, "0");
@@ -324,7 +326,8 @@ static bool
 restart_without_recovery_settings(Restore *restore)
 {
 	Setup	   *setup = &restore->setup;
-	const char *workers = restore->original_logical_workers != NULL ? restore->original_logical_workers :
+	const char *workers = restore->original_logical_workers != NULL ?
+		restore->original_logical_workers :
 		restore_get_original_setting(restore, LOGICAL_WORKERS_GUC);
 	const Settings own = restore_setting_overrides(restore);
 	Settings	settings = {0};
@@ -335,7 +338,8 @@ restart_without_recovery_settings(Restore *restore)
 	if (setup->host != NULL)
 	{
 		if (setup->quorum_port == 0)
-			setup->quorum_port = default_quorum_port(atoi(restore_get_effective_setting(restore, "port")));
+			setup->quorum_port =
+				default_quorum_port(atoi(restore_get_effective_setting(restore, "port")));
 		settings_add(&settings, "quorum.address", format_address(setup->host, setup->quorum_port));
 	}
 	restore_isolate_from_old_cluster(restore, &settings);
@@ -358,17 +362,20 @@ restart_without_recovery_settings(Restore *restore)
 static int
 check_backup_and_archive(Restore *restore)
 {
-	BackupInfo		backup = {0};
+	BackupInfo	backup = {0};
 	int			code;
 
 	if (!backup_read_info(&backup, restore->setup.server.directory, restore->marker != NULL) ||
-		!target_dirs_check_tablespace_links(restore->setup.server.directory) || !restore_resolve_target_time(restore))
+		!target_dirs_check_tablespace_links(restore->setup.server.directory) ||
+		!restore_resolve_target_time(restore))
 		return interrupted() ? EXIT_INTERRUPTED : EXIT_DEGRADED;
 	if (strtoul(restore->target.timeline, NULL, 0) == backup.current_timeline)
 		pin_target_timeline(restore, &backup, backup.current_timeline);
-	code = restore->dry_run || restore->target.kind != TARGET_NONE ? check_archive_up_to_target(restore, &backup) :
+	code = restore->dry_run ||
+		restore->target.kind != TARGET_NONE ? check_archive_up_to_target(restore, &backup) :
 		check_first_segment_available(restore, &backup);
-	return code != EXIT_FINE || restore->dry_run || restore_confirm_replacing_cluster(restore) ? code :
+	return code != EXIT_FINE || restore->dry_run ||
+		restore_confirm_replacing_cluster(restore) ? code :
 		EXIT_DEGRADED;
 }
 
@@ -403,7 +410,8 @@ recover_to_primary(Restore *restore)
 	}
 	if (!runs)
 		configure_for_recovery(restore);
-	return restore_run_recovery(restore) ? EXIT_FINE : interrupted() ? EXIT_INTERRUPTED : EXIT_DEGRADED;
+	return restore_run_recovery(restore) ? EXIT_FINE :
+		interrupted() ? EXIT_INTERRUPTED : EXIT_DEGRADED;
 }
 
 /*
@@ -518,9 +526,9 @@ run_restore(Restore *restore)
 		if (code != EXIT_FINE || restore->dry_run)
 			return code;
 	}
-	if (!start_recovered_server(restore) || !restore_find_extension_database(restore) || !wait_until_writable(restore) ||
-		!restore_disable_or_confirm_subscriptions(restore) || !restart_without_recovery_settings(restore) ||
-		!wait_until_writable(restore))
+	if (!start_recovered_server(restore) || !restore_find_extension_database(restore) ||
+		!wait_until_writable(restore) || !restore_disable_or_confirm_subscriptions(restore) ||
+		!restart_without_recovery_settings(restore) || !wait_until_writable(restore))
 		return EXIT_DEGRADED;
 	setup->yes = setup->restart = true;
 	restore->common.port = NULL;

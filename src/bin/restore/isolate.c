@@ -79,7 +79,7 @@ static const Endpoint *
 connect_to_restored_server(const Restore *restore, const char *database)
 {
 	Endpoints  *endpoints = pg_malloc0(sizeof(Endpoints));
-	CommonOptions		common = restore->common;
+	CommonOptions common = restore->common;
 
 	if (!server_address(restore->setup.server.directory, &common.host, &common.port))
 		return NULL;
@@ -134,9 +134,10 @@ confirm_keeping_subscriptions(const Restore *restore, PGconn *conn)
 	char	   *enabled = sql_get_value(conn, "SELECT EXISTS (SELECT FROM pg_catalog.pg_subscription"
 										" WHERE subenabled)");
 
-	return enabled != NULL && (!is_true(enabled) || restore->setup.yes || is_archiving_enabled(restore) ||
-							   has_pgbouncer_configured(restore) ||
-							   confirm_old_cluster_is_gone("take what publishers have for the old one"));
+	return enabled != NULL &&
+		(!is_true(enabled) || restore->setup.yes || is_archiving_enabled(restore) ||
+		 has_pgbouncer_configured(restore) ||
+		 confirm_old_cluster_is_gone("take what publishers have for the old one"));
 }
 
 /*
@@ -185,12 +186,12 @@ override_cluster_setting(PGconn *conn, const char *name, const char *value)
 {
 	const char *values[] = {name, value};
 	PGresult   *own = query_checked(conn, "SELECT quorum.settings_set(name, NULL, member) FROM quorum.setting_values"
-							   " WHERE pg_catalog.lower(name) = pg_catalog.lower($1) AND member <> ''",
-							   1, values, STATEMENT_TIMEOUT_MS);
+									" WHERE pg_catalog.lower(name) = pg_catalog.lower($1) AND member <> ''",
+									1, values, STATEMENT_TIMEOUT_MS);
 	PGresult   *common = own == NULL ? NULL :
 		query_checked(conn, "SELECT quorum.settings_set(name, $2) FROM quorum.setting_values"
-				 " WHERE pg_catalog.lower(name) = pg_catalog.lower($1) AND member = ''"
-				 " AND value IS DISTINCT FROM $2", 2, values, STATEMENT_TIMEOUT_MS);
+					  " WHERE pg_catalog.lower(name) = pg_catalog.lower($1) AND member = ''"
+					  " AND value IS DISTINCT FROM $2", 2, values, STATEMENT_TIMEOUT_MS);
 	bool		done = common != NULL;
 
 	PQclear(own);

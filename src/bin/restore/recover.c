@@ -23,9 +23,9 @@
 
 /* names the file that restore_command lacks; we remove it to let recovery continue */
 #define MISSING_SEGMENT_FILE	"pg_quorum.no_segment"
-#define RESTORE_PID_FILE	"pg_quorum.restore_pid"	/* our PID, so that restore_command notices if
-													 * we have exited */
-#define TIMELINE_DIGITS 8		/* length of the timeline prefix of a WAL file name */
+#define RESTORE_PID_FILE		"pg_quorum.restore_pid"	/* our PID, so that restore_command notices
+														 * if we have exited */
+#define TIMELINE_DIGITS			8	/* length of the timeline prefix of a WAL file name */
 
 /* ---- restore_command wrapper ---- */
 
@@ -196,8 +196,8 @@ restore_confirm_missing_wal(const Restore *restore, const ArchiveScanResult *fou
 static bool
 check_end_of_archive(const Restore *restore, const char *name, bool already_replayed, bool *ends)
 {
-	BackupInfo		backup = {0};
-	ArchiveScanResult		found;
+	BackupInfo	backup = {0};
+	ArchiveScanResult found;
 
 	if (!backup_read_info(&backup, restore->setup.server.directory, true) ||
 		!archive_scan_end(restore->setup.server.directory, restore->restore_command, &backup,
@@ -211,7 +211,8 @@ check_end_of_archive(const Restore *restore, const char *name, bool already_repl
 		printf("commits    up to %s\n", found.last_commit_time);
 	restore_print_archive_problems(restore, &found);
 	*ends = found.consistent && restore_confirm_missing_wal(restore, &found);
-	if (!*ends && (found.missing_count > 0 || found.unreachable || found.nothing_fetched) && !interrupted())
+	if (!*ends && (found.missing_count > 0 || found.unreachable || found.nothing_fetched) &&
+		!interrupted())
 		printf("When the archive has it, run the same command again: it continues.\n");
 	return *ends;
 }
@@ -307,7 +308,8 @@ raise_max_prepared_transactions(const Restore *restore)
 	bool		intact;
 	ControlFileData *control = get_controlfile(restore->setup.server.directory, &intact);
 
-	if (!intact || control->max_prepared_xacts <= atoi(restore_get_configured_setting(restore, name[0])))
+	if (!intact ||
+		control->max_prepared_xacts <= atoi(restore_get_configured_setting(restore, name[0])))
 		return false;
 	settings_add(&settings, name[0], psprintf("%d", control->max_prepared_xacts));
 	conf_update_file(restore_path(restore, AUTO_CONF), name, &settings);

@@ -126,7 +126,7 @@ parse_target_value(RecoveryTarget *target)
  */
 bool
 target_resolve(RecoveryTarget *target, const Settings *requested,
-			const char *(*read) (const char *name, void *arg), void *arg)
+			   const char *(*read) (const char *name, void *arg), void *arg)
 {
 	const char *inclusive = get_requested_value(requested, "recovery_target_inclusive");
 	bool		replaced = false;
@@ -136,19 +136,21 @@ target_resolve(RecoveryTarget *target, const Settings *requested,
 		replaced |= get_requested_value(requested, recovery_target_settings[kind]) != NULL;
 	for (int kind = 0; kind < TARGET_NONE; kind++)
 	{
-		const char *value = replaced ? get_requested_value(requested, recovery_target_settings[kind]) :
+		const char *value = replaced ?
+			get_requested_value(requested, recovery_target_settings[kind]) :
 			read(recovery_target_settings[kind], arg);
 
 		if (value == NULL || value[0] == '\0')
 			continue;
 		if (target->kind != TARGET_NONE)
 			return refuse("there is more than one target: %s and %s",
-						  NULL, recovery_target_settings[target->kind], recovery_target_settings[kind]);
+						  NULL, recovery_target_settings[target->kind],
+						  recovery_target_settings[kind]);
 		target->kind = (TargetKind) kind;
 		target->value = value;
 	}
 	target->exclusive = is_false_value(inclusive != NULL ? inclusive :
-							   read("recovery_target_inclusive", arg));
+									   read("recovery_target_inclusive", arg));
 	target->timeline = get_requested_value(requested, "recovery_target_timeline");
 	if (target->timeline == NULL)
 		target->timeline = read("recovery_target_timeline", arg);

@@ -22,12 +22,12 @@
 typedef struct Restore
 {
 	Setup		setup;
-	CommonOptions		common;
+	CommonOptions common;
 	const char *backup_command;	/* --command, which restores the backup; NULL = already restored */
 	const char *restore_command;	/* --from; NULL = take it from the configuration */
 	Settings	requested_target;	/* recovery target settings from options and --set */
 	bool		exclusive;		/* --exclusive was given */
-	RecoveryTarget		target;
+	RecoveryTarget target;
 	char	   *target_description;	/* the target as text, for messages and the marker file */
 	bool		dry_run;
 	bool		no_archive;		/* --no-archive: the original cluster is still running */

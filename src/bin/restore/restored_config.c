@@ -90,7 +90,8 @@ restore_find_extension_database(Restore *restore)
 	unsigned long oid = entry != NULL ? strtoul(entry + strlen(DATABASE_ENTRY), NULL, 10) : 0;
 	const char *values[] = {psprintf("%lu", oid), given != NULL ? given : ""};
 	PGconn	   *conn = restore_connect(restore, "Name the database of the extension with -d.");
-	char	   *name = conn != NULL ? query_value(conn, sql, 2, values, STATEMENT_TIMEOUT_MS) : NULL;
+	char	   *name = conn != NULL ?
+		query_value(conn, sql, 2, values, STATEMENT_TIMEOUT_MS) : NULL;
 	bool		fits = given == NULL ? name != NULL :
 		conn != NULL && (name == NULL || strcmp(name, PQdb(conn)) == 0);
 

@@ -53,7 +53,8 @@ restore_add_set_option(Restore *restore, const char *assignment)
 	Settings	one = {0};
 
 	settings_parse(&one, assignment);
-	settings_add(is_recovery_target_setting(one.names[0]) ? &restore->requested_target : &restore->setup.extra,
+	settings_add(is_recovery_target_setting(one.names[0]) ? &restore->requested_target :
+				 &restore->setup.extra,
 				 one.names[0], one.values[0]);
 }
 
@@ -148,7 +149,7 @@ restore_resolve_target(Restore *restore)
 	bool		resumes = before != NULL && restore->requested_target.count == 0;
 
 	if (!target_resolve(&restore->target, &restore->requested_target,
-					 resumes ? read_configured_setting_cb : read_original_setting_cb, restore))
+						resumes ? read_configured_setting_cb : read_original_setting_cb, restore))
 		return false;
 	if (restore->exclusive && !restore->target.exclusive)
 		return refuse("--exclusive needs a time, an LSN or a transaction as the target", NULL);
@@ -167,17 +168,18 @@ restore_resolve_target_time(Restore *restore)
 {
 	static const char *const needed[] = {"timezone", "datestyle", "timezone_abbreviations"};
 	const char *settings[lengthof(needed) + 1] = {0};
-	RecoveryTarget	   *target = &restore->target;
+	RecoveryTarget *target = &restore->target;
 
 	if (target->kind != TARGET_TIME)
 		return true;
 	for (size_t i = 0; i < lengthof(needed); i++)
 		settings[i] = psprintf("%s=%s", needed[i], restore_get_effective_setting(restore, needed[i]));
 	target->time = target_time_to_utc(target->value, settings,
-							   restore_path(restore, "pg_wal/pgsql_tmp.moment"));
+									  restore_path(restore, "pg_wal/pgsql_tmp.moment"));
 	if (target->time == NULL)
 		return false;
-	target->time_less_margin = target_time_subtract_seconds(target->time, COMMIT_ORDER_MARGIN_SECONDS);
+	target->time_less_margin =
+		target_time_subtract_seconds(target->time, COMMIT_ORDER_MARGIN_SECONDS);
 	printf("until      %s UTC\n", target->time);
 	return true;
 }
@@ -194,7 +196,8 @@ restore_write_marker(const Restore *restore)
 	for (int i = 0; recovery_target_settings[i] != NULL; i++)
 		appendPQExpBuffer(text, "%s=%s\n", recovery_target_settings[i],
 						  restore_get_original_setting(restore, recovery_target_settings[i]));
-	appendPQExpBuffer(text, "restore_command=%s\n" LOGICAL_WORKERS_GUC "=%s\n", restore->restore_command, restore->original_logical_workers);
+	appendPQExpBuffer(text, "restore_command=%s\n" LOGICAL_WORKERS_GUC "=%s\n", restore->restore_command,
+					  restore->original_logical_workers);
 	file_write(restore_path(restore, RESTORE_MARKER_FILE), text->data);
 	destroyPQExpBuffer(text);
 }

@@ -81,7 +81,8 @@ run_conversion_command(const char *command)
 		char	   *answer = strstr(line, RESULT_PREFIX);	/* may follow the single-user prompt */
 
 		if (answer != NULL)
-			timestamp = pnstrdup(answer + strlen(RESULT_PREFIX), strcspn(answer + strlen(RESULT_PREFIX), "\n"));
+			timestamp = pnstrdup(answer + strlen(RESULT_PREFIX),
+								 strcspn(answer + strlen(RESULT_PREFIX), "\n"));
 	}
 	if (output != NULL)
 		(void) pclose(output);

@@ -9,7 +9,8 @@
 
 extern bool target_time_is_valid(const char *text);
 
-extern char *target_time_to_utc(const char *text, const char *const *settings, const char *directory);
+extern char *target_time_to_utc(const char *text, const char *const *settings,
+								const char *directory);
 
 extern char *target_time_subtract_seconds(const char *timestamp, int seconds);
 

@@ -28,21 +28,22 @@ typedef struct MemberValuesQuery
 								 * value)" */
 } MemberValuesQuery;
 
-extern void member_values_collect(const Survey *survey, const MemberValuesQuery *queries, int wait_ms,
-						 MemberValues *states);
+extern void member_values_collect(const Survey *survey, const MemberValuesQuery *queries,
+								  int wait_ms, MemberValues *states);
 
 extern bool member_values_warn_missing(const Survey *survey, const MemberValues *states);
 
-extern const PGresult *member_values_reference_rows(const Survey *survey, const MemberValues *states);
+extern const PGresult *member_values_reference_rows(const Survey *survey,
+													const MemberValues *states);
 
-extern char *member_values_names_in_state(const Survey *survey, const MemberValues *states, const PGresult *rows,
-								int row, const char *state);
+extern char *member_values_names_in_state(const Survey *survey, const MemberValues *states,
+										  const PGresult *rows, int row, const char *state);
 
-extern const char *member_values_find_state(const Survey *survey, const MemberValues *states, const PGresult *rows,
-								 int row, const char *prefix);
+extern const char *member_values_find_state(const Survey *survey, const MemberValues *states,
+											const PGresult *rows, int row, const char *prefix);
 
 extern bool validate_on_members(const Survey *survey, const char *only, const char *sql, int count,
-						   const char *const *values);
+								const char *const *values);
 
 /* ---- restart_progress.c ---------------------------------------------------------- */
 
@@ -56,9 +57,11 @@ typedef struct RestartRequest
 
 extern bool restart_add_pending_members(RestartRequest *restart, const Survey *survey);
 
-extern int	restart_start_and_wait(const CommonOptions *common, const Survey *survey, const RestartRequest *restart);
+extern int	restart_start_and_wait(const CommonOptions *common, const Survey *survey,
+								   const RestartRequest *restart);
 
-extern int	restart_pending_and_recheck(const CommonOptions *common, const Survey *survey, const RestartRequest *restart);
+extern int	restart_pending_and_recheck(const CommonOptions *common, const Survey *survey,
+										const RestartRequest *restart);
 
 extern int	restart_show_progress(const Survey *survey, bool wait_for_end);
 

@@ -85,7 +85,7 @@ run_hba_action(const CommonOptions *common, const char *action, const char *rule
 	const char *values[] = {rule};
 	PGresult   *result;
 	PGconn	   *leader;
-	MemberValues		states;
+	MemberValues states;
 	int			code;
 
 	if (rule != NULL)
@@ -96,7 +96,7 @@ run_hba_action(const CommonOptions *common, const char *action, const char *rule
 		if (leader == NULL)
 			return code;
 		result = leader_execute_change(leader, adds ? "SELECT quorum.hba_add($1)" : "SELECT quorum.hba_remove($1)",
-							   1, values, survey->spec->timeout_ms * 3);
+									   1, values, survey->spec->timeout_ms * 3);
 		if (result == NULL)
 			return EXIT_DEGRADED;
 		PQclear(result);
@@ -115,7 +115,7 @@ run_hba_action(const CommonOptions *common, const char *action, const char *rule
 int
 cmd_hba(int argc, char **argv)
 {
-	CommonOptions		common = {0};
+	CommonOptions common = {0};
 	const char *action = "list";
 	const Option options[] = {COMMON_OPTIONS(&common), END_OF_OPTIONS};
 

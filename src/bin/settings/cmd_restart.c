@@ -92,9 +92,11 @@ confirm_restart(const RestartRequest *restart)
  * keep a downgrade possible, since the previous release cannot use newer SQL objects.
  */
 static int
-update_extension_unless_kept(const CommonOptions *common, const Survey *survey, RestartMode mode, bool keep_extension)
+update_extension_unless_kept(const CommonOptions *common, const Survey *survey, RestartMode mode,
+							 bool keep_extension)
 {
-	return keep_extension ? EXIT_FINE : extension_update_all_databases(common, survey, mode == RESTART_NAMED);
+	return keep_extension ? EXIT_FINE :
+		extension_update_all_databases(common, survey, mode == RESTART_NAMED);
 }
 
 /*
@@ -110,12 +112,14 @@ update_old_release(const CommonOptions *common, const Survey *survey, bool yes, 
 	if (!yes && !ask_yes("Go on?"))
 		return EXIT_DEGRADED;
 	code = restart_voters_by_switchover(common, survey);
-	return code == EXIT_FINE ? update_extension_unless_kept(common, survey, RESTART_ALL, keep_extension) : code;
+	return code == EXIT_FINE ?
+		update_extension_unless_kept(common, survey, RESTART_ALL, keep_extension) : code;
 }
 
 /* Carry out the selected mode of "pg_quorum restart", and return the exit code. */
 static int
-run_restart_command(const CommonOptions *common, RestartMode mode, RestartRequest *restart, bool yes, bool keep_extension)
+run_restart_command(const CommonOptions *common, RestartMode mode, RestartRequest *restart,
+					bool yes, bool keep_extension)
 {
 	static const char *const no_changes[] = {"{}", "{}"};
 	Survey	   *survey = survey_collect_or_exit(common);
@@ -137,14 +141,15 @@ run_restart_command(const CommonOptions *common, RestartMode mode, RestartReques
 	for (int i = 0; i < restart->count; i++)
 	{
 		if (!validate_on_members(survey, restart->names[i], "SELECT quorum.settings_try($1, $2)", 2,
-							no_changes))
+								 no_changes))
 			return EXIT_DEGRADED;
 	}
 	if (!yes && !confirm_restart(restart))
 		return EXIT_DEGRADED;
 	code = mode == RESTART_PENDING ? restart_pending_and_recheck(common, survey, restart) :
 		restart_start_and_wait(common, survey, restart);
-	return code == EXIT_FINE ? update_extension_unless_kept(common, survey, mode, keep_extension) : code;
+	return code == EXIT_FINE ?
+		update_extension_unless_kept(common, survey, mode, keep_extension) : code;
 }
 
 /*
@@ -153,9 +158,9 @@ run_restart_command(const CommonOptions *common, RestartMode mode, RestartReques
 int
 cmd_restart(int argc, char **argv)
 {
-	CommonOptions		common = {0};
-	RestartRequest		restart = {.count = 0};
-	RestartMode		mode = RESTART_SHOW;
+	CommonOptions common = {0};
+	RestartRequest restart = {.count = 0};
+	RestartMode mode = RESTART_SHOW;
 	bool		pending = false;
 	bool		all = false;
 	bool		stops = false;

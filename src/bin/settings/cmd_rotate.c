@@ -13,7 +13,7 @@
  */
 #include "cluster_settings.h"
 
-#define ROTATION_STEPS		3
+#define ROTATION_STEPS			3
 #define DEFAULT_WAIT_SECONDS	15	/* how long to wait for the members in each step */
 #define POLL_INTERVAL_MS		100
 
@@ -147,7 +147,7 @@ find_joining_host(const Survey *survey)
 
 		if (result != NULL && PQntuples(result) > 0)
 			joining = psprintf("a new member (%s), which is copied from %s", result_field(result, 0, "client"),
-								member->name);
+							   member->name);
 		PQclear(result);
 	}
 	return joining;
@@ -277,10 +277,11 @@ complete_rotation(const CommonOptions *common, Survey **survey, int step, int se
 static int
 run_rotation(const CommonOptions *common, int seconds, bool yes)
 {
-	CommonOptions		rotating = *common;
+	CommonOptions rotating = *common;
 	Survey	   *survey = survey_collect_or_exit(common);
 	int			timeout_ms = survey->spec->timeout_ms;
-	int			current_step = survey->leader != NULL ? query_rotation_step(survey->leader, timeout_ms) : 0;
+	int			current_step = survey->leader != NULL ?
+		query_rotation_step(survey->leader, timeout_ms) : 0;
 	int			code;
 
 	rotating.rotating_passwords = true;
@@ -311,7 +312,7 @@ run_rotation(const CommonOptions *common, int seconds, bool yes)
 int
 cmd_rotate(int argc, char **argv)
 {
-	CommonOptions		common = {0};
+	CommonOptions common = {0};
 	int			seconds = DEFAULT_WAIT_SECONDS;
 	bool		yes = false;
 	const Option options[] = {

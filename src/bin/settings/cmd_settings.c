@@ -10,7 +10,7 @@
 #include "local_override.h"
 #include "bin/host/member_files.h"
 
-#define RESETS_MAX	32
+#define RESETS_MAX			32
 #define APPLY_TIMEOUT_MS	5000	/* how long to wait for the members to apply a change */
 
 /* The change requested on the command line. */
@@ -81,8 +81,8 @@ static const MemberValuesQuery settings_query = {
  * over.
  */
 static bool
-print_setting_row(const Survey *survey, const MemberValues *states, const PGresult *rows, int row, int width,
-		 bool restarted)
+print_setting_row(const Survey *survey, const MemberValues *states, const PGresult *rows, int row,
+				  int width, bool restarted)
 {
 	const char *name = result_field(rows, row, "name");
 	const char *member = result_field(rows, row, "member");
@@ -105,7 +105,8 @@ print_setting_row(const Survey *survey, const MemberValues *states, const PGresu
 			   member_values_names_in_state(survey, states, rows, row, keeps));
 	if (replays != NULL)
 		printf("%s %s on %s, for its old WAL", restart != NULL || differs != NULL || behind != NULL ? ";" : "",
-			   replays + strlen("replays with "), member_values_names_in_state(survey, states, rows, row, replays));
+			   replays + strlen("replays with "),
+			   member_values_names_in_state(survey, states, rows, row, replays));
 	puts("");
 	return differs == NULL && (restart == NULL || !restarted);
 }
@@ -128,7 +129,8 @@ print_drift_hint(const Survey *survey, const MemberValues *states, const PGresul
 	printf("\n %s has another value of %s in its configuration files. To have this one there:\n"
 		   "   %s\n", differs, name,
 		   command_line_for_hint(psprintf("settings %s%s%s%s", member != NULL ? "--member=" : "",
-								  member != NULL ? member : "", member != NULL ? " " : "", value)));
+										  member != NULL ? member : "", member != NULL ? " " : "",
+										  value)));
 	if (member == NULL)
 		printf(" To keep the other one: %s\n", command_line_for_hint(psprintf("settings --member=NAME %s=VALUE", name)));
 }
@@ -149,7 +151,9 @@ print_settings(const Survey *survey, const MemberValues *states, bool restarted)
 	if (PQntuples(rows) == 0)
 		puts("members have no settings in common");
 	for (int i = 0; i < PQntuples(rows); i++)
-		width = Max(width, (int) (strlen(result_field(rows, i, "name")) + strlen(result_field(rows, i, "value")) + 3));
+		width =
+			Max(width,
+				(int) (strlen(result_field(rows, i, "name")) + strlen(result_field(rows, i, "value")) + 3));
 	for (int i = 0; i < PQntuples(rows); i++)
 		everywhere &= print_setting_row(survey, states, rows, i, width, restarted);
 	for (int i = 0; i < PQntuples(rows); i++)
@@ -211,7 +215,7 @@ change_needs_restart(const Survey *survey, const Change *change)
 		const char *values[] = {i < change->settings.count ? change->settings.names[i] :
 		change->resets[i - change->settings.count]};
 		PGresult   *result = query_checked(survey->reference->conn, sql, 1, values,
-									  survey->spec->timeout_ms);
+										   survey->spec->timeout_ms);
 
 		found = result != NULL && PQntuples(result) > 0;
 		PQclear(result);
@@ -299,7 +303,7 @@ commit_change(PGconn *leader, const Change *change, int timeout_ms)
 static int
 restart_pending_members(const CommonOptions *common, Survey *survey)
 {
-	RestartRequest		restart = {.count = 0};
+	RestartRequest restart = {.count = 0};
 
 	if (restart_wait_for_running_plan(&survey) != EXIT_FINE)
 		return EXIT_INTERRUPTED;
@@ -318,7 +322,7 @@ show_or_change_settings(const CommonOptions *common, Change *change)
 {
 	Survey	   *survey = survey_collect_or_exit(common);
 	bool		changes = change->settings.count + change->reset_count > 0;
-	MemberValues		states;
+	MemberValues states;
 	PGconn	   *leader;
 	int			code = EXIT_DEGRADED;
 
@@ -365,7 +369,7 @@ parse_reset_option(const Option *option, char *value)
 int
 cmd_settings(int argc, char **argv)
 {
-	CommonOptions		common = {0};
+	CommonOptions common = {0};
 	Change		change = {0};
 	bool		no_restart = false;
 	bool		own = false;
@@ -387,5 +391,6 @@ cmd_settings(int argc, char **argv)
 		return refuse_usage("settings", "nothing to change on \"%s\"", NULL, change.member);
 	if (own && (common.directory == NULL || change.settings.count + change.reset_count > 0))
 		return refuse_usage("settings", "--own needs the data directory with -D, and changes nothing else", NULL);
-	return own ? remove_cluster_config_locally(common.directory) : show_or_change_settings(&common, &change);
+	return own ? remove_cluster_config_locally(common.directory) :
+		show_or_change_settings(&common, &change);
 }

@@ -13,8 +13,8 @@
 
 #include "bin/cluster/admin_call.h"
 
-#define HEALTHY_TIMEOUT_MS	120000	/* how long to wait for the cluster to become ready */
-#define RECONNECT_TIMEOUT_MS		10000	/* enough for a restarted server to respond again */
+#define HEALTHY_TIMEOUT_MS		120000	/* how long to wait for the cluster to become ready */
+#define RECONNECT_TIMEOUT_MS	10000	/* enough for a restarted server to respond again */
 
 /*
  * Return true if the installed extension predates rolling restarts, that is, it has no
@@ -24,8 +24,8 @@ bool
 extension_lacks_rolling_restart(const Survey *survey)
 {
 	PGresult   *result = query_checked(survey->reference->conn,
-								  "SELECT pg_catalog.to_regprocedure('quorum.restart_stop()') IS NULL AS due",
-								  0, NULL, survey->spec->timeout_ms);
+									   "SELECT pg_catalog.to_regprocedure('quorum.restart_stop()') IS NULL AS due",
+									   0, NULL, survey->spec->timeout_ms);
 	bool		due = result != NULL && is_true(result_field(result, 0, "due"));
 
 	PQclear(result);
@@ -40,7 +40,7 @@ query_library_version(const Member *member, int timeout_ms)
 {
 	PGresult   *result = member->endpoint == NULL ? NULL :
 		query_checked(member->endpoint->conn, "SELECT pg_catalog.split_part(quorum.library_version(), ' ', 1) AS version",
-				 0, NULL, timeout_ms);
+					  0, NULL, timeout_ms);
 	char	   *version = pg_strdup(result != NULL ? result_field(result, 0, "version") : "?");
 
 	PQclear(result);
@@ -82,7 +82,8 @@ is_cluster_healthy(const Survey *survey, const Survey *previous, int64 waited_ms
 {
 	(void) previous;
 	(void) waited_ms;
-	return survey->leader != NULL && survey->member_problems == 0 && all_data_members_respond(survey);
+	return survey->leader != NULL && survey->member_problems == 0 &&
+		all_data_members_respond(survey);
 }
 
 /*
@@ -111,7 +112,7 @@ have_members_reconnected(const Survey *survey, const Survey *previous, int64 wai
  */
 static Survey *
 wait_until_cluster_ready(bool (*ready) (const Survey *survey, const Survey *known, int64 waited_ms),
-		   const Survey *previous)
+						 const Survey *previous)
 {
 	int64		started_at = monotonic_ms();
 
@@ -168,7 +169,7 @@ restart_voters_by_switchover(const CommonOptions *common, const Survey *previous
 	while ((survey = wait_until_cluster_ready(is_cluster_healthy, previous)) != NULL)
 	{
 		const Member *next = next_outdated_voter(survey, restarted);
-		AdminOptions		admin = {.common = *common};
+		AdminOptions admin = {.common = *common};
 
 		if (next == NULL && !runs_other_version(survey->leader, survey->spec->timeout_ms))
 			break;
@@ -176,7 +177,8 @@ restart_voters_by_switchover(const CommonOptions *common, const Survey *previous
 			return refuse_exit("\"%s\" has restarted, and still runs another release than %s",
 							   "Install the new packages on its host, and run the same command again.",
 							   survey->leader->name, PGQ_VERSION);
-		restarted[survey->leader - survey->members] = runs_other_version(survey->leader, survey->spec->timeout_ms);
+		restarted[survey->leader - survey->members] =
+			runs_other_version(survey->leader, survey->spec->timeout_ms);
 		admin.to = next != NULL ? next->name : NULL;
 		if (admin_switchover(&admin, 0) == NULL)
 			return EXIT_DEGRADED;
@@ -200,7 +202,8 @@ static const char extension_version_sql[] =
 static bool
 is_extension_up_to_date(const Survey *survey, int timeout_ms)
 {
-	PGresult   *result = query_checked(survey->leader->endpoint->conn, extension_version_sql, 0, NULL, timeout_ms);
+	PGresult   *result =
+		query_checked(survey->leader->endpoint->conn, extension_version_sql, 0, NULL, timeout_ms);
 	const char *version = result_field(result, 0, "installed_version");
 	bool		current = result != NULL &&
 		(version == NULL || (strcmp(version, result_field(result, 0, "default_version")) == 0 &&
@@ -230,7 +233,7 @@ update_extension_in_database(const char *conninfo, const char *database, int tim
 	if (version != NULL && strcmp(version, PGQ_VERSION) != 0)
 	{
 		PGresult   *update = query_checked(conn, "ALTER EXTENSION pg_quorum UPDATE TO '" PGQ_VERSION "'", 0, NULL,
-									  timeout_ms * 10);
+										   timeout_ms * 10);
 
 		done = update != NULL;
 		if (done)
@@ -250,7 +253,8 @@ update_extension_in_database(const char *conninfo, const char *database, int tim
  * then causes a warning instead of an error.
  */
 int
-extension_update_all_databases(const CommonOptions *common, const Survey *previous, bool partial_restart)
+extension_update_all_databases(const CommonOptions *common, const Survey *previous,
+							   bool partial_restart)
 {
 	Survey	   *survey = wait_until_cluster_ready(have_members_reconnected, previous);
 	int			timeout_ms = previous->spec->timeout_ms;
@@ -281,7 +285,7 @@ extension_update_all_databases(const CommonOptions *common, const Survey *previo
 		return EXIT_FINE;
 	}
 	databases = query_checked(survey->leader->endpoint->conn, "SELECT datname FROM pg_catalog.pg_database WHERE datallowconn"
-						 " AND datname <> 'template0'", 0, NULL, timeout_ms);
+							  " AND datname <> 'template0'", 0, NULL, timeout_ms);
 	conninfo = databases != NULL ? leader_admin_conninfo(common, &code) : NULL;
 	if (conninfo == NULL)
 		return code;

@@ -11,6 +11,7 @@ extern bool extension_lacks_rolling_restart(const Survey *survey);
 
 extern int	restart_voters_by_switchover(const CommonOptions *common, const Survey *survey);
 
-extern int	extension_update_all_databases(const CommonOptions *common, const Survey *survey, bool partial_restart);
+extern int	extension_update_all_databases(const CommonOptions *common, const Survey *survey,
+										   bool partial_restart);
 
 #endif							/* PGQ_EXTENSION_UPDATE_H */

@@ -32,8 +32,10 @@ find_row(const PGresult *member_rows, const PGresult *rows, int row)
 	{
 		int			at = (row + i) % PQntuples(member_rows);
 
-		if (nullable_strings_equal(result_field(member_rows, at, "name"), result_field(rows, row, "name")) &&
-			nullable_strings_equal(result_field(member_rows, at, "member"), result_field(rows, row, "member")) &&
+		if (nullable_strings_equal(result_field(member_rows, at, "name"),
+								   result_field(rows, row, "name")) &&
+			nullable_strings_equal(result_field(member_rows, at, "member"),
+								   result_field(rows, row, "member")) &&
 			nullable_strings_equal(result_field(member_rows, at, "value"), result_field(rows, row, "value")))
 			return at;
 	}
@@ -86,14 +88,15 @@ get_row_state(const PGresult *member_rows, const PGresult *rows, int row)
  * NULL if there are none.
  */
 char *
-member_values_names_in_state(const Survey *survey, const MemberValues *states, const PGresult *rows, int row,
-				   const char *state)
+member_values_names_in_state(const Survey *survey, const MemberValues *states, const PGresult *rows,
+							 int row, const char *state)
 {
 	PQExpBuffer list = createPQExpBuffer();
 
 	for (int i = 0; i < survey->count; i++)
 	{
-		if (states->rows[i] != NULL && nullable_strings_equal(get_row_state(states->rows[i], rows, row), state))
+		if (states->rows[i] != NULL &&
+			nullable_strings_equal(get_row_state(states->rows[i], rows, row), state))
 			appendPQExpBuffer(list, "%s%s", list->len > 0 ? ", " : "", survey->members[i].name);
 	}
 	return list->len > 0 ? list->data : NULL;
@@ -104,12 +107,13 @@ member_values_names_in_state(const Survey *survey, const MemberValues *states, c
  * reference row, or NULL.
  */
 const char *
-member_values_find_state(const Survey *survey, const MemberValues *states, const PGresult *rows, int row,
-			  const char *prefix)
+member_values_find_state(const Survey *survey, const MemberValues *states, const PGresult *rows,
+						 int row, const char *prefix)
 {
 	for (int i = 0; i < survey->count; i++)
 	{
-		const char *state = states->rows[i] != NULL ? get_row_state(states->rows[i], rows, row) : NULL;
+		const char *state = states->rows[i] != NULL ?
+			get_row_state(states->rows[i], rows, row) : NULL;
 
 		if (state != NULL && strncmp(state, prefix, strlen(prefix)) == 0)
 			return state;
@@ -192,7 +196,8 @@ member_values_reference_rows(const Survey *survey, const MemberValues *states)
  * as "behind".
  */
 static PGresult *
-query_delayed_standby(const Survey *survey, PGconn *conn, const char *state_sql, const PGresult *rows)
+query_delayed_standby(const Survey *survey, PGconn *conn, const char *state_sql,
+					  const PGresult *rows)
 {
 	static const char *const columns[] = {"name", "member", "value"};
 	PQExpBuffer sql = createPQExpBuffer();
@@ -228,11 +233,12 @@ query_delayed_standby(const Survey *survey, PGconn *conn, const char *state_sql,
  * REPLAY_TIMEOUT_MS longer.
  */
 void
-member_values_collect(const Survey *survey, const MemberValuesQuery *queries, int wait_ms, MemberValues *states)
+member_values_collect(const Survey *survey, const MemberValuesQuery *queries, int wait_ms,
+					  MemberValues *states)
 {
 	int64		deadline = monotonic_ms() + wait_ms;
 	PGconn	   *conns[MEMBERS_MAX];
-	QueryTiming		spans[MEMBERS_MAX];
+	QueryTiming spans[MEMBERS_MAX];
 	bool		announced = false;
 
 	for (int i = 0; i < survey->count; i++)
@@ -248,15 +254,16 @@ member_values_collect(const Survey *survey, const MemberValuesQuery *queries, in
 		const char *behind = NULL;
 		bool		all;
 
-		query_in_parallel(conns, survey->count, queries->table_sql, survey->spec->timeout_ms, states->rows,
-				  spans);
+		query_in_parallel(conns, survey->count, queries->table_sql, survey->spec->timeout_ms,
+						  states->rows, spans);
 		rows = member_values_reference_rows(survey, states);
 		for (int i = 0; i < survey->count && rows != NULL && PQntuples(rows) > 0; i++)
 		{
 			const Member *member = &survey->members[i];
 
 			if (states->delayed[i] && member->endpoint != NULL)
-				states->rows[i] = query_delayed_standby(survey, member->endpoint->conn, queries->delayed_sql, rows);
+				states->rows[i] = query_delayed_standby(survey, member->endpoint->conn,
+														queries->delayed_sql, rows);
 		}
 		for (int i = 0; i < survey->count; i++)
 			behind = has_outdated_rows(states->rows[i], rows) ? survey->members[i].name : behind;
@@ -280,7 +287,8 @@ member_values_collect(const Survey *survey, const MemberValuesQuery *queries, in
 
 /* Run a validation query on one member.  Returns false after printing an error if it fails. */
 static bool
-validate_on_member(const Member *member, const char *sql, int count, const char *const *values, int timeout_ms)
+validate_on_member(const Member *member, const char *sql, int count, const char *const *values,
+				   int timeout_ms)
 {
 	PGresult   *result = query(member->endpoint->conn, sql, count, values, timeout_ms, NULL, NULL);
 
@@ -304,7 +312,7 @@ validate_on_member(const Member *member, const char *sql, int count, const char 
  */
 bool
 validate_on_members(const Survey *survey, const char *only, const char *sql, int count,
-			   const char *const *values)
+					const char *const *values)
 {
 	for (int i = 0; i < survey->count && !interrupted(); i++)
 	{

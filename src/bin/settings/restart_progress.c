@@ -10,8 +10,8 @@
 
 #define POLL_INTERVAL_MS		300
 #define NO_RESPONSE_TIMEOUT_MS	60000	/* give up if no member reports progress for this long */
-#define START_TIMEOUT_MS	45000	/* longer than the leader needs to start a step or record a
-									 * reason */
+#define START_TIMEOUT_MS		45000	/* longer than the leader needs to start a step or record a
+										 * reason */
 
 static const char plan_sql[] =
 "SELECT member, state, reason, round(extract(epoch FROM ended_at - begun_at)::numeric, 1) AS seconds,"
@@ -77,7 +77,8 @@ fetch_plan_steps(const Survey *survey)
 		if (member->endpoint == NULL || member_is_delayed(member) ||
 			(best != NULL && member != survey->leader))
 			continue;
-		result = query(member->endpoint->conn, plan_sql, 0, NULL, survey->spec->timeout_ms, NULL, NULL);
+		result = query(member->endpoint->conn, plan_sql, 0, NULL, survey->spec->timeout_ms, NULL,
+					   NULL);
 		if (result == NULL || PQresultStatus(result) != PGRES_TUPLES_OK)
 		{
 			PQclear(result);
@@ -261,7 +262,8 @@ build_name_array_literal(const RestartRequest *restart)
  * progress until it ends or the user interrupts.  Returns the exit code.
  */
 int
-restart_start_and_wait(const CommonOptions *common, const Survey *survey, const RestartRequest *restart)
+restart_start_and_wait(const CommonOptions *common, const Survey *survey,
+					   const RestartRequest *restart)
 {
 	int			code = EXIT_DEGRADED;
 	PGconn	   *leader = leader_connect(common, &code);
@@ -272,7 +274,7 @@ restart_start_and_wait(const CommonOptions *common, const Survey *survey, const 
 	if (leader == NULL)
 		return code;
 	result = leader_execute_change(leader, "SELECT quorum.restart($1, $2)", 2, values,
-						   survey->spec->timeout_ms * 3);
+								   survey->spec->timeout_ms * 3);
 	PQfinish(leader);
 	if (result == NULL)
 		return EXIT_DEGRADED;
@@ -289,9 +291,10 @@ restart_start_and_wait(const CommonOptions *common, const Survey *survey, const 
  * pending.
  */
 int
-restart_pending_and_recheck(const CommonOptions *common, const Survey *survey, const RestartRequest *restart)
+restart_pending_and_recheck(const CommonOptions *common, const Survey *survey,
+							const RestartRequest *restart)
 {
-	RestartRequest		rest = {.count = 0,.seconds = restart->seconds};
+	RestartRequest rest = {.count = 0,.seconds = restart->seconds};
 	int			code = restart_start_and_wait(common, survey, restart);
 
 	if (code != EXIT_FINE)

@@ -208,13 +208,14 @@ move_next_vote_to_site(const AdminOptions *admin, const Survey *survey, PGconn *
 	{
 		const Member *member = &survey->members[i];
 
-		if (member->reachable && needs_promotion_to_voter(admin, survey, member) && !member->streaming)
+		if (member->reachable && needs_promotion_to_voter(admin, survey, member) &&
+			!member->streaming)
 			awaiting_stream = true;
 		else if (member->reachable && needs_promotion_to_voter(admin, survey, member))
 		{
 			printf("%s becomes a voter\n", member->name);
 			return change_membership_step(admin, leader, "SELECT quorum.set_member_kind($1, 'voter', $2::interval)",
-						member->name);
+										  member->name);
 		}
 		if (!is_data_member_at_site(member, admin->site) && strcmp(member->kind, "voter") == 0 &&
 			(next == NULL || (next->reachable && !member->reachable)))
@@ -246,7 +247,8 @@ take_over_planned(AdminOptions *admin)
 		Survey	   *survey;
 		PGconn	   *leader = survey_connect_leader_or_exit(&survey, &admin->common, 30);
 		bool		fine = is_data_member_at_site(survey->leader, admin->site) ?
-			move_next_vote_to_site(admin, survey, leader, &done) : switch_over_to_site(admin, survey, leader);
+			move_next_vote_to_site(admin, survey, leader, &done) :
+			switch_over_to_site(admin, survey, leader);
 
 		survey_free(survey);
 		if (interrupted())
@@ -338,15 +340,15 @@ take_over_forced(const AdminOptions *admin, const Survey *survey)
 	if (next == NULL)
 		return EXIT_DEGRADED;
 	session = admin_get_privileged_session(survey, next, "quorum.takeover(text, interval)",
-							psprintf("takeover --site=%s", admin->site));
+										   psprintf("takeover --site=%s", admin->site));
 	if (session == NULL)
 		return EXIT_DEGRADED;
 	found = admin_call_function(session,
-					   "SELECT answered, silent, pg_catalog.to_char(last_heard, 'HH24:MI:SS') AS heard,"
-					   " pg_catalog.ceil(lost_seconds * 10) / 10 AS lost_seconds,"
-					   " pg_catalog.pg_size_pretty(lost_bytes) AS lost_size, certain, pg_catalog.to_char("
-					   "pg_catalog.pg_last_xact_replay_timestamp(), 'HH24:MI:SS') AS last_commit"
-					   " FROM quorum.check_takeover($1)", 1, values, 20000, &lost);
+								"SELECT answered, silent, pg_catalog.to_char(last_heard, 'HH24:MI:SS') AS heard,"
+								" pg_catalog.ceil(lost_seconds * 10) / 10 AS lost_seconds,"
+								" pg_catalog.pg_size_pretty(lost_bytes) AS lost_size, certain, pg_catalog.to_char("
+								"pg_catalog.pg_last_xact_replay_timestamp(), 'HH24:MI:SS') AS last_commit"
+								" FROM quorum.check_takeover($1)", 1, values, 20000, &lost);
 	if (found == NULL)
 		return EXIT_DEGRADED;
 	printf("%s would lead, with WAL up to %s on timeline %s\n", next->name,
@@ -374,7 +376,7 @@ take_over_forced(const AdminOptions *admin, const Survey *survey)
 int
 cmd_takeover(int argc, char **argv)
 {
-	AdminOptions		admin = {0};
+	AdminOptions admin = {0};
 	Survey	   *survey;
 	int			members = 0;
 	const Option options[] = {CHANGE_OPTIONS(&admin), TEXT("site", 0, &admin.site), END_OF_OPTIONS};

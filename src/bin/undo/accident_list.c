@@ -14,8 +14,8 @@
 
 #define UP_TO_DATE_S	30		/* the list is current if it ends this recently: allows for a
 								 * heartbeat and a lease */
-#define UNKNOWN_TABLE "(a table that was made or rewritten since)"
-#define IS_TABLE "IN ('r', 'm', 'p')"
+#define UNKNOWN_TABLE	"(a table that was made or rewritten since)"
+#define IS_TABLE		"IN ('r', 'm', 'p')"
 
 static const char accidents_sql[] =
 "SELECT extract(epoch FROM a.at) AS at, a.xid, a.what, a.rows, d.datname, a.database,"
@@ -91,7 +91,8 @@ print_row(const PGresult *result, int row, const char *rows, const char *table)
  * for example).
  */
 static const char *
-lookup_pending_table_name(const PGresult *result, int row, PGconn *conn, PGconn *db_conn, const char *locked)
+lookup_pending_table_name(const PGresult *result, int row, PGconn *conn, PGconn *db_conn,
+						  const char *locked)
 {
 	static const char sql[] =
 		"SELECT pg_catalog.concat(pg_catalog.quote_ident(coalesce((SELECT nspname FROM"
@@ -102,7 +103,8 @@ lookup_pending_table_name(const PGresult *result, int row, PGconn *conn, PGconn 
 		" FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace"
 		" WHERE $2 = '' AND c.oid = $3::pg_catalog.oid";
 	const char *values[] = {result_field(result, row, "database"), result_field(result, row, "filenode"), locked};
-	PGresult   *since = query(conn, pending_relation_sql, 3, values, STATEMENT_TIMEOUT_MS, NULL, NULL);
+	PGresult   *since =
+		query(conn, pending_relation_sql, 3, values, STATEMENT_TIMEOUT_MS, NULL, NULL);
 	const char *name = NULL;
 
 	if (since != NULL && PQresultStatus(since) == PGRES_TUPLES_OK && PQntuples(since) > 0)
@@ -147,7 +149,8 @@ remember_if_new(PrintedLines *printed, const char *what, const char *table)
  * since their table is listed.  All unidentified files of a transaction are printed as one line.
  */
 static void
-print_accident(const PGresult *result, int row, PGconn *conn, PGconn *db_conn, PrintedLines *printed)
+print_accident(const PGresult *result, int row, PGconn *conn, PGconn *db_conn,
+			   PrintedLines *printed)
 {
 	const char *what = result_field(result, row, "what");
 	bool		empties = strcmp(what, "truncate") == 0;
@@ -158,7 +161,8 @@ print_accident(const PGresult *result, int row, PGconn *conn, PGconn *db_conn, P
 		query_checked(db_conn, relation_by_filenode_sql, 3, values, STATEMENT_TIMEOUT_MS);
 	bool		known = is_true(result_field(found, 0, "known"));
 	const char *name = db_conn == NULL || (known && !is_true(result_field(found, 0, "is_table"))) ? NULL :
-		lookup_pending_table_name(result, row, conn, db_conn, known ? result_field(found, 0, "oid") : values[2]);
+		lookup_pending_table_name(result, row, conn, db_conn,
+								  known ? result_field(found, 0, "oid") : values[2]);
 
 	/* new index files come from REINDEX */
 	bool		is_index = empties && is_true(result_field(found, 0, "is_index"));
@@ -241,7 +245,7 @@ int
 undo_list_accidents(const Undo *undo, PGconn *conn)
 {
 	const char *values[] = {undo->rows};
-	PrintedLines		printed = {.xid = "", .lines = ""};
+	PrintedLines printed = {.xid = "", .lines = ""};
 	PGresult   *result = query_checked(conn, accidents_sql, 1, values, LONG_STATEMENT_MS);
 	ConnCache	last = {0};
 
@@ -252,7 +256,8 @@ undo_list_accidents(const Undo *undo, PGconn *conn)
 	for (int i = 0; i < PQntuples(result) && !interrupted(); i++)
 	{
 		const char *database = result_field(result, i, "datname");
-		PGconn	   *db_conn = database != NULL ? get_database_connection(undo, &last, database) : NULL;
+		PGconn	   *db_conn = database != NULL ?
+			get_database_connection(undo, &last, database) : NULL;
 
 		if (strcmp(printed.xid, result_field(result, i, "xid")) != 0)
 			printed = (PrintedLines) {.xid = result_field(result, i, "xid"), .lines = ""};
@@ -262,5 +267,6 @@ undo_list_accidents(const Undo *undo, PGconn *conn)
 			print_accident(result, i, conn, db_conn, &printed);
 	}
 	PQfinish(last.conn);
-	return print_covered_range(undo, conn, PQntuples(result) == 0) ? EXIT_FINE : UNDO_TRY_NEXT_STANDBY;
+	return print_covered_range(undo, conn, PQntuples(result) == 0) ?
+		EXIT_FINE : UNDO_TRY_NEXT_STANDBY;
 }

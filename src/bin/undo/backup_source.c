@@ -20,17 +20,17 @@
 #include "bin/member/target_directories.h"
 #include "bin/restore/archive_end.h"
 
-#define ARCHIVE_TIMEOUT_MS		60000	/* how long to wait for the last segment to be archived */
-#define ARCHIVE_FAILING_TIMEOUT_MS		5000	/* shorter wait while archive_command is failing */
-#define POLL_MS			200
-#define STATE_DIRECTORY "pg_quorum"
+#define ARCHIVE_TIMEOUT_MS			60000	/* how long to wait for the last segment to be
+											 * archived */
+#define ARCHIVE_FAILING_TIMEOUT_MS	5000	/* shorter wait while archive_command is failing */
+#define POLL_MS						200
+#define STATE_DIRECTORY				"pg_quorum"
 /*
  * Marks the directory as a copy for an undo.  The server checks for this file at boot
  * (src/features/delayed_standby/delayed_replay.c).
  */
 #define UNDO_MARKER_FILE		STATE_DIRECTORY "/copy_for_undo"
-#define RESTORE_COMMAND_SETTING			"quorum.restore_command"	/* saves --from for the next
-																	 * run */
+#define RESTORE_COMMAND_SETTING	"quorum.restore_command"	/* saves --from for the next run */
 
 static char *
 backup_path(const Undo *undo, const char *name)
@@ -76,13 +76,16 @@ switch_wal_and_await_archive(PGconn *leader)
 
 	if (result != NULL && PQresultStatus(result) == PGRES_TUPLES_OK)
 		name[0] = PQgetvalue(result, 0, 0);
-	for (int waited = 0; name[0] != NULL && !archived_all && waited < ARCHIVE_TIMEOUT_MS && !interrupted();
+	for (int waited = 0;
+		 name[0] != NULL && !archived_all && waited < ARCHIVE_TIMEOUT_MS && !interrupted();
 		 waited += POLL_MS)
 	{
-		PGresult   *archived = query_checked(leader, is_archived_sql, 1, name, STATEMENT_TIMEOUT_MS);
+		PGresult   *archived =
+			query_checked(leader, is_archived_sql, 1, name, STATEMENT_TIMEOUT_MS);
 
 		archived_all = archived == NULL || is_true(PQgetvalue(archived, 0, 0));
-		if (!archived_all && waited >= ARCHIVE_FAILING_TIMEOUT_MS && is_true(result_field(archived, 0, "fails")))
+		if (!archived_all && waited >= ARCHIVE_FAILING_TIMEOUT_MS &&
+			is_true(result_field(archived, 0, "fails")))
 			waited = ARCHIVE_TIMEOUT_MS;
 		PQclear(archived);
 		if (!archived_all)
@@ -100,8 +103,8 @@ switch_wal_and_await_archive(PGconn *leader)
 static bool
 fetch_archived_wal(Undo *undo, const char *restore_command)
 {
-	BackupInfo		backup = {0};
-	ArchiveScanResult		found;
+	BackupInfo	backup = {0};
+	ArchiveScanResult found;
 	bool		is_rerun = access(backup_path(undo, UNDO_MARKER_FILE), F_OK) == 0;
 
 	if (!backup_read_info(&backup, undo->restored.directory, is_rerun))
@@ -291,7 +294,8 @@ undo_start_backup_server(Undo *undo, PGconn *leader)
 		return NULL;
 	undo->restored.log = backup_path(undo, "server.log");
 	if (undo->restore_command == NULL && access(backup_path(undo, "postgresql.conf"), F_OK) == 0)
-		undo->restore_command = server_setting(&undo->restored, is_rerun ? RESTORE_COMMAND_SETTING : "restore_command");
+		undo->restore_command =
+			server_setting(&undo->restored, is_rerun ? RESTORE_COMMAND_SETTING : "restore_command");
 	if (undo->restore_command == NULL || undo->restore_command[0] == '\0')
 	{
 		pg_log_error("it is not known how to get WAL out of the archive");

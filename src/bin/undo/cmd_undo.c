@@ -125,7 +125,8 @@ static PGconn *
 connect_to_leader(const Undo *undo)
 {
 	const char *database = undo_target_database(undo);
-	PGconn	   *leader = leader_connect_database(undo->leader_conninfo, database, STATEMENT_TIMEOUT_MS);
+	PGconn	   *leader =
+		leader_connect_database(undo->leader_conninfo, database, STATEMENT_TIMEOUT_MS);
 
 	return leader != NULL || strcmp(database, "postgres") == 0 ? leader :
 		leader_connect_database(undo->leader_conninfo, "postgres", STATEMENT_TIMEOUT_MS);
@@ -222,7 +223,7 @@ static void
 use_member_addresses(CommonOptions *common)
 {
 	static const char *const kept[][2] = {{"sslmode", "PGSSLMODE"}, {"sslrootcert", "PGSSLROOTCERT"}};
-	CommonOptions		lookup = {.directory = common->directory, .timeout = common->timeout};
+	CommonOptions lookup = {.directory = common->directory, .timeout = common->timeout};
 	Survey	   *survey = survey_collect_or_exit(&lookup);
 	PQExpBuffer hosts = createPQExpBuffer();
 	PQExpBuffer ports = createPQExpBuffer();
@@ -251,7 +252,7 @@ use_member_addresses(CommonOptions *common)
 static int
 undo_from_delayed_standbys(Undo *undo)
 {
-	CommonOptions		lookup;
+	CommonOptions lookup;
 	Survey	   *survey;
 	const Member *standby;
 	bool	   *tried;
@@ -278,7 +279,8 @@ undo_from_delayed_standbys(Undo *undo)
 		pg_log_error("no late member answers");
 		pg_log_error_hint(report_unreachable_learners(survey), progname);
 	}
-	for (; standby != NULL && code == UNDO_TRY_NEXT_STANDBY; standby = choose_delayed_standby(survey, tried))
+	for (; standby != NULL && code == UNDO_TRY_NEXT_STANDBY;
+		 standby = choose_delayed_standby(survey, tried))
 	{
 		tried[standby - survey->members] = true;
 		code = undo_from_standby(undo, standby);
@@ -333,5 +335,6 @@ cmd_undo(int argc, char **argv)
 		pg_log_error("\"%s\" is not a number of rows", undo.rows);
 		return usage_error(argv[0]);
 	}
-	return undo.restored.directory != NULL ? undo_from_backup(&undo) : undo_from_delayed_standbys(&undo);
+	return undo.restored.directory != NULL ? undo_from_backup(&undo) :
+		undo_from_delayed_standbys(&undo);
 }

@@ -86,7 +86,8 @@ static PGresult *
 describe_table(const TableCopy *copy, const char *name)
 {
 	const char *values[] = {name};
-	PGresult   *result = query_checked(copy->from, describe_table_sql, 1, values, STATEMENT_TIMEOUT_MS);
+	PGresult   *result =
+		query_checked(copy->from, describe_table_sql, 1, values, STATEMENT_TIMEOUT_MS);
 
 	if (result == NULL || (PQntuples(result) > 0 && is_true(result_field(result, 0, "is_table")) &&
 						   is_true(result_field(result, 0, "is_logged")) &&
@@ -111,7 +112,8 @@ static bool
 create_target_table(const TableCopy *copy, const char *schema, const char *oid)
 {
 	const char *values[] = {oid, copy->target};
-	char	   *statement = query_value(copy->from, create_table_sql, 2, values, STATEMENT_TIMEOUT_MS);
+	char	   *statement =
+		query_value(copy->from, create_table_sql, 2, values, STATEMENT_TIMEOUT_MS);
 	char	   *schema_exists = query_value(copy->to, "SELECT pg_catalog.to_regnamespace($1) IS NOT NULL", 1,
 								   &schema, STATEMENT_TIMEOUT_MS);
 
@@ -126,7 +128,7 @@ restore_owner(const TableCopy *copy, const char *owner)
 {
 	const char *values[] = {owner};
 	PGresult   *role = query_checked(copy->to, "SELECT pg_catalog.quote_ident(rolname) FROM pg_catalog.pg_roles"
-								" WHERE rolname = $1", 1, values, STATEMENT_TIMEOUT_MS);
+									 " WHERE rolname = $1", 1, values, STATEMENT_TIMEOUT_MS);
 	bool		done = role != NULL && (PQntuples(role) == 0 ||
 										sql_exec(copy->to, psprintf("ALTER TABLE %s OWNER TO %s", copy->target,
 																   PQgetvalue(role, 0, 0))));
@@ -143,7 +145,8 @@ static bool
 restore_table_extras(const TableCopy *copy, const char *oid)
 {
 	const char *values[] = {oid, copy->target};
-	PGresult   *result = query_checked(copy->from, table_extras_sql, 2, values, STATEMENT_TIMEOUT_MS);
+	PGresult   *result =
+		query_checked(copy->from, table_extras_sql, 2, values, STATEMENT_TIMEOUT_MS);
 	bool		done = result != NULL;
 
 	for (int i = 0; done && i < PQntuples(result); i++)
@@ -194,17 +197,17 @@ restore_table(TableCopy *copy, const char *name, const char *schema, const char 
 
 /* ---- Restore state and connections ---- */
 
-#define POLL_MS		100
+#define POLL_MS				100
 #define STALL_WARNING_MS	30000	/* warn if replay does not advance for this long; a query or
 									 * lock may block it */
 #define RESTART_TIMEOUT_MS	120000	/* allows for replay from the last restartpoint */
-#define CLOCK_SKEW_S	60
+#define CLOCK_SKEW_S		60
 
 /* State of one restore. */
 typedef struct RestoreState
 {
 	PGconn	   *control;		/* session on the source that keeps replay stopped */
-	TableCopy		copy;
+	TableCopy	copy;
 	char	   *schema;			/* target schema, quoted */
 	char	   *name;			/* target table, quoted; NULL when restoring a schema */
 	char	   *target_time;	/* --before in seconds since 1970; NULL if it is a transaction ID */
@@ -224,9 +227,9 @@ connect_for_copy(const char *conninfo, const char *database)
 		"SELECT pg_catalog.set_config(name, '0', false) FROM pg_catalog.pg_settings"
 		" WHERE name IN ('idle_session_timeout', 'transaction_timeout')";
 	PGconn	   *conn = leader_connect_database_with_options(conninfo, database, "-c row_security=off -c DateStyle=ISO"
-											" -c IntervalStyle=postgres -c extra_float_digits=3 -c lc_monetary=C"
-											" -c tcp_keepalives_idle=30 -c tcp_keepalives_count=3"
-											" -c tcp_keepalives_interval=10", STATEMENT_TIMEOUT_MS);
+															" -c IntervalStyle=postgres -c extra_float_digits=3 -c lc_monetary=C"
+															" -c tcp_keepalives_idle=30 -c tcp_keepalives_count=3"
+															" -c tcp_keepalives_interval=10", STATEMENT_TIMEOUT_MS);
 
 	if (conn != NULL &&
 		!(sql_exec(conn, no_limits) &&
@@ -243,7 +246,7 @@ query_undo_point(const RestoreState *state, const char *xid)
 	const char *values[] = {state->target_time, xid};
 
 	return query_checked(state->control, "SELECT quorum.undo_point(pg_catalog.to_timestamp($1::float8),"
-					" $2::int8) AS point", 2, values, LONG_STATEMENT_MS);
+						 " $2::int8) AS point", 2, values, LONG_STATEMENT_MS);
 }
 
 /*
@@ -326,7 +329,8 @@ reconnect_after_restart(const Undo *undo, RestoreState *state, const char *befor
 	while (PQping(psprintf("%s connect_timeout=2", undo->source_conninfo)) != PQPING_OK &&
 		   monotonic_ms() < deadline && !interrupted());
 	PQfinish(state->control);
-	state->control = interrupted() ? NULL : connect_for_copy(undo->source_conninfo, undo->extension_db);
+	state->control = interrupted() ? NULL :
+		connect_for_copy(undo->source_conninfo, undo->extension_db);
 	now = state->control != NULL ? sql_get_value(state->control, start_time_sql) : NULL;
 	return now != NULL && strcmp(now, before) != 0;
 }
@@ -416,7 +420,8 @@ choose_target_names(const Undo *undo, RestoreState *state)
 				 " IS NOT NULL ELSE pg_catalog.to_regclass(schema || '.' || name) IS NOT NULL END AS taken"
 				 " FROM (SELECT fits, pg_catalog.quote_ident(schema::pg_catalog.text) AS schema,"
 				 " pg_catalog.quote_ident(name::pg_catalog.text) AS name FROM (%s) o) n",
-				 undo->table != NULL ? table_target_sql : undo->schema != NULL ? schema_target_sql : query_target_sql);
+				 undo->table != NULL ? table_target_sql : undo->schema != NULL ? schema_target_sql :
+				 query_target_sql);
 	PGresult   *result = query_checked(state->copy.to, sql, 2, values, STATEMENT_TIMEOUT_MS);
 	bool		valid = result != NULL && is_true(result_field(result, 0, "fits"));
 	bool		taken = valid && is_true(result_field(result, 0, "taken"));
@@ -439,7 +444,8 @@ choose_target_names(const Undo *undo, RestoreState *state)
 	else if (valid)
 	{
 		state->schema = pg_strdup(result_field(result, 0, "schema"));
-		state->name = result_field(result, 0, "name") != NULL ? pg_strdup(result_field(result, 0, "name")) : NULL;
+		state->name = result_field(result, 0, "name") != NULL ?
+			pg_strdup(result_field(result, 0, "name")) : NULL;
 	}
 	PQclear(result);
 	return state->schema != NULL;
@@ -461,7 +467,8 @@ restore_schema(const Undo *undo, RestoreState *state)
 		" WHERE a.relnamespace = n.oid) AND EXISTS (SELECT FROM"
 		" pg_catalog.pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped)"
 		" ORDER BY c.relname";
-	PGresult   *result = query_checked(state->copy.from, tables, 1, &undo->schema, STATEMENT_TIMEOUT_MS);
+	PGresult   *result =
+		query_checked(state->copy.from, tables, 1, &undo->schema, STATEMENT_TIMEOUT_MS);
 	bool		done = result != NULL && PQntuples(result) > 0;
 
 	if (result != NULL && !done)
@@ -494,7 +501,7 @@ strip_trailing_semicolons(const char *query)
 static bool
 restore_query_result(const Undo *undo, RestoreState *state)
 {
-	TableCopy	   *copy = &state->copy;
+	TableCopy  *copy = &state->copy;
 	PQExpBuffer columns = createPQExpBuffer();
 	PQExpBuffer definition = createPQExpBuffer();
 	PGresult   *result = PQprepare(copy->from, "", undo->query, 0, NULL);
@@ -512,7 +519,7 @@ restore_query_result(const Undo *undo, RestoreState *state)
 		const char *values[] = {PQfname(result, i), psprintf("%u", PQftype(result, i)),
 		psprintf("%d", PQfmod(result, i))};
 		PGresult   *column = query_checked(copy->from, "SELECT pg_catalog.quote_ident($1), pg_catalog.format_type("
-									  "$2::pg_catalog.oid, $3::pg_catalog.int4)", 3, values, STATEMENT_TIMEOUT_MS);
+										   "$2::pg_catalog.oid, $3::pg_catalog.int4)", 3, values, STATEMENT_TIMEOUT_MS);
 
 		done = column != NULL;
 		appendPQExpBuffer(columns, "%s%s", i > 0 ? ", " : "", done ? PQgetvalue(column, 0, 0) : "");
@@ -539,7 +546,7 @@ static bool
 match_client_encoding(const TableCopy *copy)
 {
 	return sql_exec(copy->to, psprintf("SET client_encoding = '%s'",
-										  PQparameterStatus(copy->from, "client_encoding")));
+									   PQparameterStatus(copy->from, "client_encoding")));
 }
 
 /*
@@ -568,12 +575,14 @@ stop_replay_and_restore(const Undo *undo, RestoreState *state, const char *datab
 	 * Connect to the source database only after replay has stopped, since the WAL replayed up to
 	 * that point may create it.
 	 */
-	if (point != NULL && stop_replay_and_wait(undo, state, point) && check_time_is_unambiguous(state))
+	if (point != NULL && stop_replay_and_wait(undo, state, point) &&
+		check_time_is_unambiguous(state))
 		state->copy.from = connect_for_copy(undo->source_conninfo, database);
 	return state->copy.from != NULL && match_client_encoding(&state->copy) &&
 		sql_exec(state->copy.from, "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY") &&
 		sql_exec(state->copy.to, "BEGIN") &&
-		(undo->table != NULL ? restore_table(&state->copy, undo->table, state->schema, state->name) :
+		(undo->table != NULL ?
+		 restore_table(&state->copy, undo->table, state->schema, state->name) :
 		 undo->schema != NULL ? restore_schema(undo, state) : restore_query_result(undo, state)) &&
 		!interrupted() && commit_restore(state);
 }
@@ -604,11 +613,12 @@ int
 undo_restore_objects(const Undo *undo)
 {
 	const char *database = undo_target_database(undo);
-	RestoreState		state = {0};
+	RestoreState state = {0};
 	bool		done;
 
 	state.control = connect_for_copy(undo->source_conninfo, undo->extension_db);
-	state.copy.to = state.control != NULL ? connect_for_copy(undo->leader_conninfo, database) : NULL;
+	state.copy.to = state.control != NULL ?
+		connect_for_copy(undo->leader_conninfo, database) : NULL;
 	done = state.copy.to != NULL && stop_replay_and_restore(undo, &state, database);
 	if (done)
 		skip_publication_warn(&state.copy);

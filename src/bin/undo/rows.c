@@ -149,7 +149,8 @@ undo_copy_rows(TableCopy *copy)
 {
 	const char *target[] = {copy->target};
 	char	   *rows = sql_exec_generated(copy->to, strip_domains_sql, 1, target, copy->to) &&
-		sql_exec_generated(copy->to, revoke_defaults_sql, 1, target, copy->to) && skip_publication_begin(copy) ?
+		sql_exec_generated(copy->to, revoke_defaults_sql, 1, target, copy->to) &&
+		skip_publication_begin(copy) ?
 		copy_from_all_sources(copy) : NULL;
 	bool		done = rows != NULL && skip_publication_end(copy);
 

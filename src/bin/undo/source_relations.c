@@ -68,7 +68,8 @@ bool
 undo_find_copy_sources(TableCopy *copy, const char *oid, bool recurse)
 {
 	const char *values[] = {oid, recurse ? "true" : "false", NULL};
-	PGresult   *table = query_checked(copy->from, psprintf("%s%s", inheritance_cte_sql, columns_sql), 2, values, STATEMENT_TIMEOUT_MS);
+	PGresult   *table = query_checked(copy->from, psprintf("%s%s", inheritance_cte_sql, columns_sql), 2,
+									  values, STATEMENT_TIMEOUT_MS);
 
 	if (table == NULL)
 		return false;
@@ -82,6 +83,7 @@ undo_find_copy_sources(TableCopy *copy, const char *oid, bool recurse)
 		warn_data_omitted(psprintf("the rows in foreign tables (%s)", result_field(table, 0, "elsewhere")), table);
 	PQclear(table);
 	PQclear(copy->sources);
-	copy->sources = query_checked(copy->from, psprintf("%s%s", inheritance_cte_sql, sources_sql), 3, values, STATEMENT_TIMEOUT_MS);
+	copy->sources = query_checked(copy->from, psprintf("%s%s", inheritance_cte_sql, sources_sql), 3,
+								  values, STATEMENT_TIMEOUT_MS);
 	return copy->sources != NULL;
 }

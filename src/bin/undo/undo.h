@@ -14,7 +14,7 @@
 /* Options and connection details of one run of "pg_quorum undo". */
 typedef struct Undo
 {
-	CommonOptions		common;
+	CommonOptions common;
 	const char *table;			/* --table; at most one of table, schema and query is set */
 	const char *schema;
 	const char *query;

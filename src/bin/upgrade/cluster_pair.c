@@ -56,7 +56,7 @@ reconnect_with_write_access(Cluster *cluster)
 static bool
 connect_cluster(const CommonOptions *common, Cluster *cluster)
 {
-	CommonOptions		lookup = *common;
+	CommonOptions lookup = *common;
 	int			code;
 
 	cluster->conninfo = leader_admin_conninfo(common, &code);
@@ -82,7 +82,7 @@ connect_cluster(const CommonOptions *common, Cluster *cluster)
 bool
 cluster_pair_connect(const UpgradeState *upgrade, ClusterPair *pair)
 {
-	CommonOptions		common = upgrade->common;
+	CommonOptions common = upgrade->common;
 
 	*pair = (ClusterPair) {.upgrade = upgrade};
 	common.directory = upgrade->new_server.directory;
@@ -91,7 +91,8 @@ cluster_pair_connect(const UpgradeState *upgrade, ClusterPair *pair)
 	common.dbname = pg_strdup(PQdb(upgrade->env.leader));
 	pair->old.version = PQserverVersion(upgrade->env.leader) / 10000;
 	pair->new.version = upgrade->env.new_version;
-	return connect_cluster(&upgrade->common, &pair->old) && switchover_to_slot_owner(&common, pair->old.version) &&
+	return connect_cluster(&upgrade->common, &pair->old) &&
+		switchover_to_slot_owner(&common, pair->old.version) &&
 		connect_cluster(&common, &pair->new) &&
 		(pair->old.is_standby_cluster || pair->new.is_standby_cluster ||
 		 refuse("both PostgreSQL %d and PostgreSQL %d accept writes",
@@ -126,10 +127,11 @@ cluster_revert_demotion(PGconn *leader, int64 turn)
 char *
 cluster_subscription_conninfo(const ClusterPair *pair, const Cluster *cluster, const char *database)
 {
-	UpgradeState		other = *pair->upgrade;
+	UpgradeState other = *pair->upgrade;
 
 	other.survey = cluster->survey;
-	return psprintf("%s password=%s", upgrade_role_leader_conninfo(&other, database, NULL), upgrade_role_read_password(&other));
+	return psprintf("%s password=%s", upgrade_role_leader_conninfo(&other, database, NULL),
+					upgrade_role_read_password(&other));
 }
 
 /*

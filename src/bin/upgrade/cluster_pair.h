@@ -37,7 +37,8 @@ extern void cluster_pair_print_client_conninfo(const ClusterPair *pair);
 /* settings_diff.c */
 extern void report_cluster_differences(const Cluster *from, const Cluster *to);
 
-extern char *cluster_subscription_conninfo(const ClusterPair *pair, const Cluster *cluster, const char *database);
+extern char *cluster_subscription_conninfo(const ClusterPair *pair, const Cluster *cluster,
+										   const char *database);
 
 /* sequences.c */
 extern bool sync_sequences(PGconn *from, PGconn *to, bool source_is_authoritative);

@@ -59,7 +59,7 @@ COMMON_HELP
 /* Command-line options of "pg_quorum upgrade". */
 typedef struct UpgradeOptions
 {
-	UpgradeState		upgrade;
+	UpgradeState upgrade;
 	char	   *bindir;
 	bool		check;
 	bool		remove;
@@ -96,7 +96,7 @@ connect_old_leader(UpgradeEnv *env, const CommonOptions *common, int *code)
 static void
 check_new_port_is_free(UpgradeOptions *opts)
 {
-	UpgradeEnv	   *env = &opts->upgrade.env;
+	UpgradeEnv *env = &opts->upgrade.env;
 	int			wanted = opts->upgrade.port;
 	char	   *host;
 	char	   *port;
@@ -112,7 +112,7 @@ check_new_port_is_free(UpgradeOptions *opts)
 static bool
 run_preflight_checks(UpgradeOptions *opts)
 {
-	UpgradeEnv	   *env = &opts->upgrade.env;
+	UpgradeEnv *env = &opts->upgrade.env;
 
 	if (env->old_server.directory == NULL)
 		NOT_TESTED("whether this host has the new release and room for it: name a member here with -D");
@@ -204,17 +204,20 @@ refuse_if_old_cluster_demoted(const UpgradeState *upgrade)
 static int
 confirm_and_remove_copy(UpgradeOptions *opts)
 {
-	bool		copy_is_local = exists_in_directory(opts->upgrade.new_server.directory, UPGRADE_MARKER_FILE);
-	char	   *other = copy_is_local && find_abandoned_copy_location(&opts->upgrade) != NULL ? NULL :
+	bool		copy_is_local =
+		exists_in_directory(opts->upgrade.new_server.directory, UPGRADE_MARKER_FILE);
+	char	   *other = copy_is_local &&
+		find_abandoned_copy_location(&opts->upgrade) != NULL ? NULL :
 		find_other_copy_location(&opts->upgrade);
 
 	if (refuse_if_copy_is_active(&opts->upgrade))
 		return EXIT_DEGRADED;
-	if (!opts->yes && !ask_yes(other != NULL && find_abandoned_copy_location(&opts->upgrade) != NULL ?
-								"Remove what this cluster keeps for the other release?" : other != NULL ?
-								psprintf("Remove what the cluster keeps for %s? That is of no use then.", other) :
-								psprintf("Remove the copy in \"%s\", with everything that was written there?",
-										 opts->upgrade.new_server.directory)))
+	if (!opts->yes &&
+		!ask_yes(other != NULL && find_abandoned_copy_location(&opts->upgrade) != NULL ?
+				 "Remove what this cluster keeps for the other release?" : other != NULL ?
+				 psprintf("Remove what the cluster keeps for %s? That is of no use then.", other) :
+				 psprintf("Remove the copy in \"%s\", with everything that was written there?",
+						  opts->upgrade.new_server.directory)))
 		return EXIT_DEGRADED;
 	return upgrade_remove_copy(&opts->upgrade);
 }
@@ -235,7 +238,7 @@ confirm_cutover(const UpgradeOptions *opts, const char *direction, int version)
 	int			seconds = (opts->upgrade.database_count + 5) / 10;
 
 	return confirm(opts, psprintf("%s to PostgreSQL %d? Writes wait for about %s.", direction, version,
-							   seconds > 1 ? psprintf("%d seconds", seconds) : "a second"));
+								  seconds > 1 ? psprintf("%d seconds", seconds) : "a second"));
 }
 
 static int
@@ -266,7 +269,7 @@ warn_if_no_systemd_unit(const UpgradeState *upgrade)
 static int
 run_cutover_or_finish(const UpgradeOptions *opts)
 {
-	ClusterPair		pair;
+	ClusterPair pair;
 
 	if (!cluster_pair_connect(&opts->upgrade, &pair))
 		return exit_code_for(false);
@@ -275,7 +278,8 @@ run_cutover_or_finish(const UpgradeOptions *opts)
 	if (opts->back && pair.old.is_standby_cluster)
 		report_cluster_differences(&pair.new, &pair.old);
 	if (opts->back)
-		return exit_code_for(confirm_cutover(opts, "Back", pair.old.version) && cutover_run(&pair, false));
+		return exit_code_for(confirm_cutover(opts, "Back", pair.old.version) &&
+							 cutover_run(&pair, false));
 	if (pair.new.is_standby_cluster)
 	{
 		report_cluster_differences(&pair.old, &pair.new);
@@ -298,14 +302,16 @@ run_cutover_or_finish(const UpgradeOptions *opts)
 static bool
 upgraded_copy_exists(const UpgradeState *upgrade)
 {
-	return !upgrade->env.in_place && exists_in_directory(upgrade->new_server.directory, UPGRADE_MARKER_FILE);
+	return !upgrade->env.in_place &&
+		exists_in_directory(upgrade->new_server.directory, UPGRADE_MARKER_FILE);
 }
 
 /* Return true if the setup of the new server was completed and the server is running. */
 static bool
 copy_is_complete_and_running(const UpgradeState *upgrade)
 {
-	char	   *text = file_read_if_possible(path_join(upgrade->new_server.directory, UPGRADE_MARKER_FILE));
+	char	   *text =
+		file_read_if_possible(path_join(upgrade->new_server.directory, UPGRADE_MARKER_FILE));
 	char	   *host;
 	char	   *port;
 
@@ -337,7 +343,7 @@ refuse_if_other_copy_exists(const UpgradeState *upgrade)
 static bool
 reconnect_to_slot_owner(UpgradeOptions *opts, int *code)
 {
-	UpgradeEnv	   *env = &opts->upgrade.env;
+	UpgradeEnv *env = &opts->upgrade.env;
 
 	*code = EXIT_DEGRADED;
 	if (!switchover_to_slot_owner(&opts->upgrade.common, env->new_version))
@@ -353,7 +359,7 @@ reconnect_to_slot_owner(UpgradeOptions *opts, int *code)
 static int
 check_and_upgrade_in_place(UpgradeOptions *opts)
 {
-	UpgradeState    *upgrade = &opts->upgrade;
+	UpgradeState *upgrade = &opts->upgrade;
 
 	if (upgrade_copy_is_started(upgrade) || exists_in_directory(upgrade->new_server.directory, ""))
 	{
@@ -375,7 +381,7 @@ check_and_upgrade_in_place(UpgradeOptions *opts)
 	if (!run_preflight_checks(opts))
 		return interrupted() ? EXIT_INTERRUPTED : print_check_summary(&upgrade->env.report);
 	if (!confirm(opts, psprintf("Upgrade in place? Clients cannot write meanwhile, and there is no way back "
-							 "when PostgreSQL %d has started.", upgrade->env.new_version)))
+								"when PostgreSQL %d has started.", upgrade->env.new_version)))
 		return EXIT_FINE;
 	return in_place_upgrade_run(upgrade);
 }
@@ -387,7 +393,7 @@ check_and_upgrade_in_place(UpgradeOptions *opts)
 static int
 resume_in_place_upgrade(UpgradeOptions *opts)
 {
-	UpgradeState    *upgrade = &opts->upgrade;
+	UpgradeState *upgrade = &opts->upgrade;
 
 	if (!upgrade_acquire_lock(upgrade))
 		return EXIT_DEGRADED;
@@ -417,8 +423,8 @@ canonical_absolute_path(const char *path)
 static bool
 resolve_data_directories(UpgradeOptions *opts)
 {
-	UpgradeState    *upgrade = &opts->upgrade;
-	UpgradeEnv	   *env = &upgrade->env;
+	UpgradeState *upgrade = &opts->upgrade;
+	UpgradeEnv *env = &upgrade->env;
 	const char *directory = upgrade->common.directory != NULL ? upgrade->common.directory :
 		getenv("PGDATA");
 
@@ -431,7 +437,8 @@ resolve_data_directories(UpgradeOptions *opts)
 	if (directory != NULL)
 		env->old_server.directory = canonical_absolute_path(directory);
 	if (upgrade->new_server.directory != NULL)
-		env->new_pgdata = upgrade->new_server.directory = canonical_absolute_path(upgrade->new_server.directory);
+		env->new_pgdata = upgrade->new_server.directory =
+			canonical_absolute_path(upgrade->new_server.directory);
 	else if (directory != NULL)
 		upgrade->new_server.directory = psprintf("%s.%d", env->old_server.directory, env->new_version);
 	return directory == NULL ||
@@ -446,8 +453,8 @@ resolve_data_directories(UpgradeOptions *opts)
 static int
 dispatch_upgrade_action(UpgradeOptions *opts)
 {
-	UpgradeState    *upgrade = &opts->upgrade;
-	UpgradeEnv	   *env = &upgrade->env;
+	UpgradeState *upgrade = &opts->upgrade;
+	UpgradeEnv *env = &upgrade->env;
 	int			code;
 
 	if (!resolve_data_directories(opts))
@@ -472,7 +479,8 @@ dispatch_upgrade_action(UpgradeOptions *opts)
 		PQfinish(env->leader);
 		return interrupted() ? EXIT_INTERRUPTED : print_check_summary(&env->report);
 	}
-	if (!opts->remove && copy_is_complete_and_running(upgrade) && !reconnect_to_slot_owner(opts, &code))
+	if (!opts->remove && copy_is_complete_and_running(upgrade) &&
+		!reconnect_to_slot_owner(opts, &code))
 		return code;
 	if (!upgrade_init_state(upgrade))
 		return EXIT_DEGRADED;
@@ -486,9 +494,11 @@ dispatch_upgrade_action(UpgradeOptions *opts)
 		return check_and_upgrade_in_place(opts);
 	if (opts->remove)
 		return confirm_and_remove_copy(opts);
-	if (copy_is_complete_and_running(upgrade) && (opts->back || opts->finish || cutover_has_started(upgrade)))
+	if (copy_is_complete_and_running(upgrade) &&
+		(opts->back || opts->finish || cutover_has_started(upgrade)))
 		return !upgrade_find_new_bindir(env, opts->bindir) ? print_check_summary(&env->report) :
-			exclude_databases_missing_in_copy(upgrade) ? run_cutover_or_finish(opts) : EXIT_DEGRADED;
+			exclude_databases_missing_in_copy(upgrade) ?
+				run_cutover_or_finish(opts) : EXIT_DEGRADED;
 	if (opts->back || opts->finish)
 	{
 		pg_log_error("there is no server of PostgreSQL %d that runs and is ready", env->new_version);
@@ -519,7 +529,7 @@ parse_version_option(const Option *option, char *value)
 static bool
 parse_address_option(const Option *option, char *value)
 {
-	UpgradeState    *upgrade = option->target;
+	UpgradeState *upgrade = option->target;
 	char	   *host;
 
 	if (!split_address(value, &host, &upgrade->quorum_port))
@@ -540,8 +550,8 @@ parse_tablespace_mapping_option(const Option *option, char *value)
 int
 cmd_upgrade(int argc, char **argv)
 {
-	UpgradeOptions		opts = {.upgrade.env.timeout_ms = CHECK_QUERY_TIMEOUT_MS};
-	UpgradeState    *upgrade = &opts.upgrade;
+	UpgradeOptions opts = {.upgrade.env.timeout_ms = CHECK_QUERY_TIMEOUT_MS};
+	UpgradeState *upgrade = &opts.upgrade;
 	const Option options[] = {
 		COMMON_OPTIONS(&upgrade->common),
 		FLAG("check", 0, &opts.check),

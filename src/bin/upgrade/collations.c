@@ -54,9 +54,11 @@ reindex_icu_indexes(PGconn *conn)
 		printf("%s: ICU has another version, so indexes in its order are built again: %d\n", PQdb(conn),
 			   PQntuples(rows));
 	for (int i = 0; done && i < PQntuples(rows) && !interrupted(); i++)
-		done = query_command(conn, psprintf("REINDEX INDEX %s", PQgetvalue(rows, i, 0)), 0, NULL, REINDEX_TIMEOUT_MS);
+		done = query_command(conn, psprintf("REINDEX INDEX %s", PQgetvalue(rows, i, 0)), 0, NULL,
+							 REINDEX_TIMEOUT_MS);
 	PQclear(rows);
-	return done && !interrupted() && sql_exec_generated(conn, refresh_version_commands_sql, 0, NULL, conn);
+	return done && !interrupted() &&
+		sql_exec_generated(conn, refresh_version_commands_sql, 0, NULL, conn);
 }
 
 /*

@@ -26,7 +26,7 @@
  * keep writing to the current cluster.
  */
 #define CATCHUP_TIMEOUT_MS		60000
-#define POLL_INTERVAL_US			5000
+#define POLL_INTERVAL_US		5000
 #define SCHEMA_COMPARE_ATTEMPTS	10
 
 /* Direction and number of one cutover. */
@@ -58,14 +58,14 @@ typedef bool (*DatabaseStep) (const Cutover *change, PGconn *from, PGconn *to);
 typedef struct DatabaseJob
 {
 	const Cutover *change;
-	DatabaseStep		step;
+	DatabaseStep step;
 } DatabaseJob;
 
 /* Run a DatabaseJob in every step'th database, starting at index "first".  Stops at a failure. */
 static bool
 run_step_in_databases(int first, int step, const void *arg)
 {
-	const DatabaseJob  *job = arg;
+	const DatabaseJob *job = arg;
 	const UpgradeState *upgrade = job->change->pair->upgrade;
 
 	for (int i = first; i < upgrade->database_count; i += step)
@@ -99,7 +99,8 @@ for_each_database(const Cutover *cutover, DatabaseStep step)
 static bool
 for_each_database_parallel(const Cutover *cutover, DatabaseStep step)
 {
-	return run_job_in_parallel(cutover->pair->upgrade->database_count, run_step_in_databases, &(DatabaseJob) {cutover, step});
+	return run_job_in_parallel(cutover->pair->upgrade->database_count, run_step_in_databases,
+							   &(DatabaseJob) {cutover, step});
 }
 
 /*
@@ -150,14 +151,15 @@ create_reverse_subscription(const Cutover *cutover, PGconn *from, PGconn *to)
 
 	if (!has_usable_slot(to, slot) &&
 		sql_get_value(to, psprintf("SELECT lsn FROM pg_catalog.pg_create_logical_replication_slot("
-								   "'%s', '%s'%s)", slot, SLOT_PLUGIN(cutover->to->version), failover17)) == NULL)
+								   "'%s', '%s'%s)", slot, SLOT_PLUGIN(cutover->to->version),
+								   failover17)) == NULL)
 		return false;
 	return subscriber_protect_extension_tables(from) &&
 		sql_exec(from, psprintf("CREATE SUBSCRIPTION " UPGRADE_NAME " CONNECTION %s PUBLICATION "
-								   UPGRADE_NAME " WITH (create_slot = false, slot_name = '%s',"
-								   " copy_data = false, enabled = false%s)",
-								   PQescapeLiteral(from, conninfo, strlen(conninfo)), slot,
-								   cutover->from->version >= 17 ? ", failover = true" : "")) &&
+								UPGRADE_NAME " WITH (create_slot = false, slot_name = '%s',"
+								" copy_data = false, enabled = false%s)",
+								PQescapeLiteral(from, conninfo, strlen(conninfo)), slot,
+								cutover->from->version >= 17 ? ", failover = true" : "")) &&
 		subscriber_set_apply_options(from, true);
 }
 
@@ -203,8 +205,8 @@ static bool
 drop_inactive_slot(PGconn *source, int subscriber_version)
 {
 	return sql_exec(source, psprintf("SELECT pg_catalog.pg_drop_replication_slot(slot_name)"
-										" FROM pg_catalog.pg_replication_slots WHERE slot_name = '%s'"
-										" AND NOT active", upgrade_slot_name(source, subscriber_version)));
+									 " FROM pg_catalog.pg_replication_slots WHERE slot_name = '%s'"
+									 " AND NOT active", upgrade_slot_name(source, subscriber_version)));
 }
 
 /*
@@ -216,7 +218,8 @@ static bool
 reset_to_forward_replication(const Cutover *cutover, PGconn *from, PGconn *to)
 {
 	return triggers_transfer_enabled(to, from) && drop_upgrade_subscription(from) &&
-		drop_inactive_slot(to, cutover->from->version) && subscriber_pin_worker_role(to) && subscriber_set_apply_options(to, false) &&
+		drop_inactive_slot(to, cutover->from->version) && subscriber_pin_worker_role(to) &&
+		subscriber_set_apply_options(to, false) &&
 		sql_exec(to, "ALTER SUBSCRIPTION " UPGRADE_NAME " ENABLE");
 }
 
@@ -248,8 +251,8 @@ wait_for_catchup(const Cutover *cutover, PGconn *from, PGconn *to)
 	while (end != NULL && monotonic_ms() < deadline && !interrupted())
 	{
 		char	   *caught_up = sql_get_value(from, psprintf("SELECT confirmed_flush_lsn >= '%s'"
-														 " FROM pg_catalog.pg_replication_slots"
-														 " WHERE slot_name = '%s'", end, slot));
+															 " FROM pg_catalog.pg_replication_slots"
+															 " WHERE slot_name = '%s'", end, slot));
 
 		if (caught_up == NULL)
 		{
@@ -290,7 +293,7 @@ count_captured_ddl_commands(PGconn *from)
 static bool
 check_schemas_match(const Cutover *cutover, PGconn *from, PGconn *to)
 {
-	SchemaObjects		found = {0};
+	SchemaObjects found = {0};
 
 	for (int i = 0; i < SCHEMA_COMPARE_ATTEMPTS; i++)
 	{
@@ -321,7 +324,8 @@ check_no_generated_keys(const Cutover *cutover, PGconn *from)
 {
 	char	   *column = sql_get_value(from, GENERATED_KEY_COLUMNS_SQL " LIMIT 1");
 
-	if (column == NULL && Max(cutover->from->version, cutover->to->version) >= GENERATED_IDENTITY_CHECK_VERSION)
+	if (column == NULL &&
+		Max(cutover->from->version, cutover->to->version) >= GENERATED_IDENTITY_CHECK_VERSION)
 		column = sql_get_value(from, GENERATED_KEYLESS_COLUMNS_SQL " LIMIT 1");
 	if (column == NULL)
 		return true;
@@ -339,7 +343,8 @@ static bool
 verify_and_sync_database(const Cutover *cutover, PGconn *from, PGconn *to)
 {
 	return check_no_generated_keys(cutover, from) && check_schemas_match(cutover, from, to) &&
-		sync_clustered_indexes(from, to) && sync_trigger_states(from, to) && table_sync_start(from, to) &&
+		sync_clustered_indexes(from, to) && sync_trigger_states(from, to) &&
+		table_sync_start(from, to) &&
 		table_sync_wait(to, CATCHUP_TIMEOUT_MS) && sync_large_objects(from, to);
 }
 
@@ -391,7 +396,8 @@ start_reverse_replication(const Cutover *cutover, PGconn *from, PGconn *to)
 	const char *position = NULL;
 
 	/* Concurrent or killed runs can leave a reverse subscription without a slot.  Drop it. */
-	if (!has_usable_slot(to, upgrade_slot_name(to, cutover->from->version)) && !drop_upgrade_subscription(from))
+	if (!has_usable_slot(to, upgrade_slot_name(to, cutover->from->version)) &&
+		!drop_upgrade_subscription(from))
 		return false;
 	/* Create the reverse subscription if it is missing; an aborted cutover drops it. */
 	if (sql_get_value(from, "SELECT 1 " FROM_CURRENT_DB_SUBSCRIPTION) == NULL &&
@@ -401,8 +407,8 @@ start_reverse_replication(const Cutover *cutover, PGconn *from, PGconn *to)
 		return false;
 	if (subscription_is_enabled(from))
 		return true;
-	if (!sync_sequences(from, to, !cutover->from->is_standby_cluster) || !sync_large_objects(from, to) ||
-		!triggers_transfer_enabled(from, to))
+	if (!sync_sequences(from, to, !cutover->from->is_standby_cluster) ||
+		!sync_large_objects(from, to) || !triggers_transfer_enabled(from, to))
 		return false;
 	/* Read the LSN only after the apply worker of the disabled subscription has exited. */
 	for (int i = 0; position == NULL && i < 1000 && !interrupted(); i++)
@@ -484,7 +490,8 @@ clean_up_after_cutover(const Cutover *cutover)
 	 * already.
 	 */
 	return call_cutover_function(cutover->from, "decline_turn", Max(cutover->from->turn, cutover->to->turn)) &&
-		for_each_database(cutover, drop_forward_replication) && for_each_database(cutover, reenable_reverse_subscription);
+		for_each_database(cutover, drop_forward_replication) &&
+		for_each_database(cutover, reenable_reverse_subscription);
 }
 
 /*
@@ -499,7 +506,8 @@ static void
 abort_cutover(const Cutover *cutover)
 {
 	forget_interrupt();
-	if (!cutover->from->is_standby_cluster && for_each_database(cutover, reset_to_forward_replication) &&
+	if (!cutover->from->is_standby_cluster &&
+		for_each_database(cutover, reset_to_forward_replication) &&
 		call_cutover_function(cutover->to, "decline_turn", cutover->turn + 1) &&
 		cluster_revert_demotion(cutover->from->leader, cutover->turn))
 		pg_log_info("PostgreSQL %d accepts writes again", cutover->from->version);
@@ -515,7 +523,8 @@ abort_cutover(const Cutover *cutover)
 static bool
 prepare_reverse_replication(const Cutover *cutover)
 {
-	return for_each_database(cutover, create_reverse_subscription) && for_each_database(cutover, wait_for_catchup) &&
+	return for_each_database(cutover, create_reverse_subscription) &&
+		for_each_database(cutover, wait_for_catchup) &&
 		sync_global_objects(cutover->from, cutover->to, true);
 }
 
@@ -530,10 +539,14 @@ perform_cutover(Cutover *cutover)
 	int64		started_ms;
 
 	if (!cutover->from->is_standby_cluster && (!check_no_prepared_xacts(cutover->from) ||
-								   !check_no_user_subscriptions(cutover->from) ||
-								   !sync_global_objects(cutover->from, cutover->to, false) ||
-								   !for_each_database(cutover, reset_replication_and_empty_unsynced) || !for_each_database(cutover, wait_for_catchup) ||
-								   !for_each_database(cutover, verify_and_sync_database)))
+											   !check_no_user_subscriptions(cutover->from) ||
+											   !sync_global_objects(cutover->from, cutover->to,
+																	false) ||
+											   !for_each_database(cutover,
+															reset_replication_and_empty_unsynced) ||
+											   !for_each_database(cutover, wait_for_catchup) ||
+											   !for_each_database(cutover,
+																  verify_and_sync_database)))
 		return false;
 	if ((!cutover->from->is_standby_cluster && !prepare_reverse_replication(cutover)) ||
 		!sql_exec(cutover->to->leader, "SELECT quorum.expect_clients()"))
@@ -548,9 +561,11 @@ perform_cutover(Cutover *cutover)
 	started_ms = monotonic_ms();
 	/* Demote, then check again for prepared transactions; clients cannot create any now. */
 	if (!call_cutover_function(cutover->from, "demote_cluster", cutover->turn) ||
-		!check_no_prepared_xacts(cutover->from) || !for_each_database_parallel(cutover, catch_up_and_disable_subscription) ||
+		!check_no_prepared_xacts(cutover->from) ||
+		!for_each_database_parallel(cutover, catch_up_and_disable_subscription) ||
 		/* a role may have lost privileges since the last synchronization */
-		(!cutover->from->is_standby_cluster && !sync_global_objects(cutover->from, cutover->to, false)) ||
+		(!cutover->from->is_standby_cluster &&
+		 !sync_global_objects(cutover->from, cutover->to, false)) ||
 		!for_each_database_parallel(cutover, start_reverse_replication))
 	{
 		abort_cutover(cutover);
@@ -607,7 +622,7 @@ report_outdated_extensions_step(const Cutover *cutover, PGconn *from, PGconn *to
 static bool
 remove_upgrade_objects(const ClusterPair *pair, const Cluster *cluster, int subscriber_version)
 {
-	UpgradeState		upgrade = *pair->upgrade;
+	UpgradeState upgrade = *pair->upgrade;
 
 	upgrade.env.conninfo = cluster->conninfo;
 	upgrade.env.leader = cluster->leader;
@@ -638,7 +653,8 @@ cutover_finalize_upgrade(ClusterPair *pair)
 	}
 	if (!check_no_user_logical_slots(&pair->old, pair->new.version))
 		return false;
-	if (!clean_up_after_cutover(&cutover) || !for_each_database(&cutover, drop_reverse_replication) ||
+	if (!clean_up_after_cutover(&cutover) ||
+		!for_each_database(&cutover, drop_reverse_replication) ||
 		!remove_upgrade_objects(pair, &pair->new, pair->old.version) ||
 		!remove_upgrade_objects(pair, &pair->old, pair->new.version))
 		return false;

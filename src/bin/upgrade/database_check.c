@@ -24,7 +24,7 @@ typedef enum CheckSeverity
 /* One pre-upgrade check.  Its query returns one text column, with one row per finding. */
 typedef struct CatalogCheck
 {
-	CheckSeverity		severity;
+	CheckSeverity severity;
 	const char *description;	/* printed before the list of findings */
 	const char *hint;
 	const char *sql;
@@ -130,7 +130,8 @@ static const CatalogCheck database_checks_v18[] = {
 	{SEVERITY_FAIL, "columns that cannot be compared, in tables without a primary key", \
 		"replication would end at the first UPDATE or DELETE there: give each table a primary key", \
 	NO_EQUALITY_COLUMNS_SQL(but)}
-static const CatalogCheck no_equality_checks[] = {NO_EQUALITY_CHECK(""), NO_EQUALITY_CHECK(EXCEPT_FALLBACK_TYPES)};
+static const CatalogCheck no_equality_checks[] =
+	{NO_EQUALITY_CHECK(""), NO_EQUALITY_CHECK(EXCEPT_FALLBACK_TYPES)};
 
 static const char has_equality_fallback_sql[] =
 "SELECT pg_catalog.string_to_array(pg_catalog.substring(quorum.library_version(), '^[0-9]+[.][0-9]+'), '.')"
@@ -296,7 +297,8 @@ static const CatalogCheck cluster_checks[] = {
  * NULL for a cluster-level check.
  */
 static void
-report_check_findings(UpgradeEnv *env, const CatalogCheck *check, const char *database, const PGresult *rows)
+report_check_findings(UpgradeEnv *env, const CatalogCheck *check, const char *database,
+					  const PGresult *rows)
 {
 	PQExpBuffer names = createPQExpBuffer();
 	PQExpBuffer command = createPQExpBuffer();
@@ -335,7 +337,8 @@ report_check_findings(UpgradeEnv *env, const CatalogCheck *check, const char *da
 
 /* Run the checks in one session and report their findings.  A failed query is a warning. */
 static void
-run_catalog_checks(UpgradeEnv *env, PGconn *conn, const char *database, const CatalogCheck *checks, int count)
+run_catalog_checks(UpgradeEnv *env, PGconn *conn, const char *database, const CatalogCheck *checks,
+				   int count)
 {
 	for (int i = 0; i < count && !interrupted(); i++)
 	{
@@ -381,11 +384,13 @@ run_database_checks(UpgradeEnv *env, const char *database)
 			run_catalog_checks(env, conn, database, &icu_index_checks[env->in_place], 1);
 		if (!env->in_place)
 		{
-			run_catalog_checks(env, conn, database, &no_equality_checks[env->has_equality_fallback], 1);
+			run_catalog_checks(env, conn, database, &no_equality_checks[env->has_equality_fallback],
+							   1);
 			run_catalog_checks(env, conn, database, database_checks, lengthof(database_checks));
 		}
 		if (!env->in_place && env->new_version >= GENERATED_IDENTITY_CHECK_VERSION)
-			run_catalog_checks(env, conn, database, database_checks_v18, lengthof(database_checks_v18));
+			run_catalog_checks(env, conn, database, database_checks_v18,
+							   lengthof(database_checks_v18));
 	}
 	PQfinish(conn);
 }
@@ -405,11 +410,12 @@ upgrade_check_databases(UpgradeEnv *env)
 		run_catalog_checks(env, env->leader, NULL, cluster_checks, lengthof(cluster_checks));
 	if (env->in_place && !env->icu_version_differs)
 		return;
-	env->has_equality_fallback = is_true(query_value(env->leader, has_equality_fallback_sql, 0, NULL,
-										  env->timeout_ms));
+	env->has_equality_fallback =
+		is_true(query_value(env->leader, has_equality_fallback_sql, 0, NULL,
+							env->timeout_ms));
 	databases = query_checked(env->leader, "SELECT datname FROM pg_catalog.pg_database"
-						 " WHERE datallowconn AND datname <> 'template0' ORDER BY datname",
-						 0, NULL, env->timeout_ms);
+							  " WHERE datallowconn AND datname <> 'template0' ORDER BY datname",
+							  0, NULL, env->timeout_ms);
 	for (int i = 0; databases != NULL && i < PQntuples(databases) && !interrupted(); i++)
 		run_database_checks(env, PQgetvalue(databases, i, 0));
 	PQclear(databases);

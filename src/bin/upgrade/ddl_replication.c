@@ -96,5 +96,5 @@ ddl_replication_uninstall(PGconn *conn)
 	}
 	return sql_exec(conn, "DROP TABLE IF EXISTS " UPGRADE_NAME ".commands, " UPGRADE_NAME ".done") &&
 		sql_exec(conn, "DROP FUNCTION IF EXISTS " UPGRADE_NAME ".note_command(), "
-					UPGRADE_NAME ".run_command()");
+				 UPGRADE_NAME ".run_command()");
 }

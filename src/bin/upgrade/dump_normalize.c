@@ -288,7 +288,7 @@ compare_strings(const void *a, const void *b)
 SchemaObjects
 dump_parse_objects(char *dump)
 {
-	SchemaObjects		objects = {0};
+	SchemaObjects objects = {0};
 	int			capacity = 0;
 	char	   *begin = strstr(dump, "\n" OBJECT_HEADER_PREFIX);
 

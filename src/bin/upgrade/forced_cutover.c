@@ -12,7 +12,7 @@
 #include "cutover.h"
 
 #define PORT_PROBE_TIMEOUT_MS		3000
-#define CUTOVER_STATE_TIMEOUT_MS		10000	/* for a just-started server to load its state */
+#define CUTOVER_STATE_TIMEOUT_MS	10000	/* for a just-started server to load its state */
 #define APPLY_WORKER_GRACE_MS		10000	/* before apply workers are terminated */
 
 /* ---- verifying that the other cluster is down ---- */
@@ -116,7 +116,7 @@ static bool
 disable_and_mark_subscription(PGconn *conn)
 {
 	return sql_exec_generated(conn, "SELECT 'COMMENT ON SUBSCRIPTION " UPGRADE_NAME " IS ''" DISABLED_BY_LOST_COMMENT "''' "
-							FROM_CURRENT_DB_SUBSCRIPTION " AND s.subenabled", 0, NULL, conn) &&
+							  FROM_CURRENT_DB_SUBSCRIPTION " AND s.subenabled", 0, NULL, conn) &&
 		sql_exec(conn, "ALTER SUBSCRIPTION " UPGRADE_NAME " DISABLE");
 }
 
@@ -136,14 +136,15 @@ stop_apply_workers(PGconn *leader)
 	do
 	{
 		remaining = sql_get_value(leader, psprintf("SELECT pg_catalog.count(CASE WHEN a.wait_event ~* 'receiver_?connect' OR %s"
-											  " THEN pg_catalog.pg_terminate_backend(a.pid) ELSE true END)"
-											  " FROM pg_catalog.pg_stat_subscription w JOIN pg_catalog.pg_stat_activity a"
-											  " ON a.pid = w.pid WHERE w.subid IN (SELECT s.oid " FROM_UPGRADE_SUBSCRIPTIONS ")",
-											  monotonic_ms() < deadline ? "false" : "true"));
+												   " THEN pg_catalog.pg_terminate_backend(a.pid) ELSE true END)"
+												   " FROM pg_catalog.pg_stat_subscription w JOIN pg_catalog.pg_stat_activity a"
+												   " ON a.pid = w.pid WHERE w.subid IN (SELECT s.oid " FROM_UPGRADE_SUBSCRIPTIONS ")",
+												   monotonic_ms() < deadline ? "false" : "true"));
 		if (remaining != NULL && strcmp(remaining, "0") == 0)
 			return true;
 		pg_usleep(50 * 1000);
-	} while (remaining != NULL && monotonic_ms() < deadline + APPLY_WORKER_GRACE_MS && !interrupted());
+	} while (remaining != NULL && monotonic_ms() < deadline + APPLY_WORKER_GRACE_MS &&
+			 !interrupted());
 	return false;
 }
 
@@ -174,7 +175,9 @@ forced_cutover_run(UpgradeState *upgrade)
 	if (!check_servers_are_down(&servers) || !confirm_forced_cutover(upgrade, &servers))
 		return false;
 	upgrade->write_in_standby = true;
-	if (!for_each_subscribed_database(upgrade, disable_and_mark_subscription) || !stop_apply_workers(leader) || !for_each_subscribed_database(upgrade, fix_sequences_and_triggers) ||
+	if (!for_each_subscribed_database(upgrade, disable_and_mark_subscription) ||
+		!stop_apply_workers(leader) ||
+		!for_each_subscribed_database(upgrade, fix_sequences_and_triggers) ||
 		!sql_exec(leader, "SELECT quorum.resume()") ||
 		!sql_exec(leader, psprintf("SELECT quorum.promote_cluster(%s)", turn)))
 	{
@@ -208,7 +211,8 @@ stop_copy_if_diverged(const UpgradeState *upgrade)
 	char	   *host;
 	char	   *port;
 	PGconn	   *conn = server_address(upgrade->new_server.directory, &host, &port) ?
-		connect_superuser_local(host, port, upgrade->bootstrap_superuser, upgrade->database, upgrade->env.new_version) : NULL;
+		connect_superuser_local(host, port, upgrade->bootstrap_superuser, upgrade->database,
+								upgrade->env.new_version) : NULL;
 	int64		deadline = monotonic_ms() + CUTOVER_STATE_TIMEOUT_MS;
 	bool		is_member = exists_in_directory(upgrade->new_server.directory, "pg_quorum/members");
 	char	   *writes = is_member ? NULL : pg_strdup("f");

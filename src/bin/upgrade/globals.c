@@ -139,7 +139,7 @@ static const char rename_commands_template[] =
 /* Rename the roles or tablespaces in "to" that have another name in "from". */
 static bool
 sync_renamed_objects(PGconn *from, PGconn *to, const char *statements, const char *catalog,
-			 const char *column)
+					 const char *column)
 {
 	PGresult   *rows = sql_get_rows(from, psprintf("SELECT array_agg(oid), array_agg(%s) FROM %s", column,
 												   catalog));
@@ -150,7 +150,8 @@ sync_renamed_objects(PGconn *from, PGconn *to, const char *statements, const cha
 		return false;
 	values[0] = PQgetvalue(rows, 0, 0);
 	values[1] = PQgetvalue(rows, 0, 1);
-	done = sql_exec_generated(to, psprintf(rename_commands_template, statements, catalog, column), 2, values, to);
+	done = sql_exec_generated(to, psprintf(rename_commands_template, statements, catalog, column),
+							  2, values, to);
 	PQclear(rows);
 	return done;
 }
@@ -206,7 +207,8 @@ tolerate_sync_error(const Cluster *to, const char *statement, const PGresult *er
 			pg_log_warning("PostgreSQL %d cannot have this: %s", to->version, statement);
 		return true;
 	}
-	if (strncmp(statement, drop_role_prefix, strlen(drop_role_prefix)) != 0 || !has_sqlstate(error, "2BP01"))
+	if (strncmp(statement, drop_role_prefix, strlen(drop_role_prefix)) != 0 ||
+		!has_sqlstate(error, "2BP01"))
 	{
 		report_sql_error(error);
 		return false;
@@ -239,7 +241,8 @@ run_sync_pass(const Cluster *to, const PGresult *rows, bool caught_up)
 
 			if (!caught_up && strncmp(statement, drop_role_prefix, strlen(drop_role_prefix)) == 0)
 			{
-				stuck = last && !disable_role_login(to->leader, statement + strlen(drop_role_prefix));
+				stuck = last &&
+					!disable_role_login(to->leader, statement + strlen(drop_role_prefix));
 				continue;
 			}
 			if (!caught_up && strstr(statement, " RESET " FORMER_ROLE_NAME_GUC) != NULL)
@@ -283,7 +286,8 @@ report_not_converged(const Cluster *to, const char *statement, bool caught_up)
 bool
 sync_global_objects(const Cluster *from, const Cluster *to, bool caught_up)
 {
-	const char *values[2 + FACT_ARRAY_COUNT] = {psprintf("%d", from->version), psprintf("%d", to->version)};
+	const char *values[2 + FACT_ARRAY_COUNT] =
+		{psprintf("%d", from->version), psprintf("%d", to->version)};
 	PGresult   *source_facts;
 	int			count = 1;
 
@@ -297,9 +301,11 @@ sync_global_objects(const Cluster *from, const Cluster *to, bool caught_up)
 	source_facts = query_checked(from->leader, fact_arrays_sql, 2, values, STATEMENT_TIMEOUT_MS);
 	for (int i = 0; source_facts != NULL && i < FACT_ARRAY_COUNT; i++)
 		values[2 + i] = PQgetvalue(source_facts, 0, i);
-	for (int pass = 0; source_facts != NULL && count > 0 && pass < SYNC_PASSES_MAX && !interrupted(); pass++)
+	for (int pass = 0;
+		 source_facts != NULL && count > 0 && pass < SYNC_PASSES_MAX && !interrupted(); pass++)
 	{
-		PGresult   *rows = query_checked(to->leader, sync_commands_sql, 2 + FACT_ARRAY_COUNT, values, STATEMENT_TIMEOUT_MS);
+		PGresult   *rows = query_checked(to->leader, sync_commands_sql, 2 + FACT_ARRAY_COUNT,
+										 values, STATEMENT_TIMEOUT_MS);
 
 		count = rows != NULL ? run_sync_pass(to, rows, caught_up) : -1;
 		if (count > 0 && pass == SYNC_PASSES_MAX - 1)

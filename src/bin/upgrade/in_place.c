@@ -26,12 +26,12 @@
 #define STATE_FILE			"pg_quorum.in_place"
 
 /* Created in the work directory once clear_old_member_state() has run on the new server. */
-#define MEMBER_STATE_CLEARED_FILE		"forgotten"
-#define CONTROL_FILE			"global/pg_control"
-#define CONTROL_BYTES	8192
-#define CHECKPOINT_TIMEOUT_MS	(3600 * 1000)
-#define OLD_LEADER_WAIT_SECONDS	120	/* for the old server to start and a leader to be elected */
-#define MEMBER_TIMEOUT_SECONDS	5
+#define MEMBER_STATE_CLEARED_FILE	"forgotten"
+#define CONTROL_FILE				"global/pg_control"
+#define CONTROL_BYTES				8192
+#define CHECKPOINT_TIMEOUT_MS		(3600 * 1000)
+#define OLD_LEADER_WAIT_SECONDS		120	/* for the old server to start and a leader to be elected */
+#define MEMBER_TIMEOUT_SECONDS		5
 
 /* For this long after the demotion, wait only one second for each old member's response. */
 #define SHORT_TIMEOUT_PERIOD_MS			60000
@@ -53,7 +53,8 @@ find_state_file_directory(const UpgradeState *upgrade)
 {
 	char	   *work = psprintf("%s.work", upgrade->new_server.directory);
 
-	return exists_in_directory(upgrade->new_server.directory, STATE_FILE) ? pg_strdup(upgrade->new_server.directory) :
+	return exists_in_directory(upgrade->new_server.directory, STATE_FILE) ?
+		pg_strdup(upgrade->new_server.directory) :
 		exists_in_directory(work, STATE_FILE) ? work : NULL;
 }
 
@@ -75,8 +76,9 @@ write_state_file(const UpgradeState *upgrade, const char *directory, int64 turn)
 	file_write(path_join(directory, STATE_FILE),
 			   psprintf(INT64_FORMAT "\n%s\n%s\n%s\n%s\n%s\n%d\n%s\n%d\n%s\n", turn, upgrade->bootstrap_superuser,
 						upgrade->database, configuration != NULL ? configuration : "",
-						upgrade->member_name, upgrade->host, upgrade->quorum_port, upgrade->socket_dir,
-						upgrade->port, upgrade->unit != NULL ? upgrade->unit : ""));
+						upgrade->member_name, upgrade->host, upgrade->quorum_port,
+						upgrade->socket_dir, upgrade->port,
+						upgrade->unit != NULL ? upgrade->unit : ""));
 }
 
 /*
@@ -121,7 +123,7 @@ remove_work_directories(const UpgradeState *upgrade)
 static PGconn *
 wait_for_old_leader(const UpgradeState *upgrade)
 {
-	CommonOptions		lookup = upgrade->common;
+	CommonOptions lookup = upgrade->common;
 	Survey	   *survey;
 	int			code;
 	char	   *conninfo;
@@ -133,7 +135,8 @@ wait_for_old_leader(const UpgradeState *upgrade)
 	version = leader != NULL ? PQserverVersion(leader) / 10000 : 0;
 	PQfinish(leader);
 	conninfo = leader_admin_conninfo(&upgrade->common, &code);
-	return conninfo != NULL ? connect_superuser_by_conninfo(conninfo, upgrade->database, version) : NULL;
+	return conninfo != NULL ?
+		connect_superuser_by_conninfo(conninfo, upgrade->database, version) : NULL;
 }
 
 /*
@@ -278,7 +281,8 @@ static bool
 demote_and_pause_old_cluster(const UpgradeState *upgrade, int64 turn)
 {
 	PGconn	   *leader = connect_superuser_by_conninfo(upgrade->env.conninfo, upgrade->database,
-									PQserverVersion(upgrade->env.leader) / 10000);
+													   PQserverVersion(upgrade->env.leader) /
+													   10000);
 	bool		demoted = leader != NULL && check_still_leader(upgrade, leader) &&
 		sql_exec(leader, psprintf("SELECT quorum.demote_cluster(" INT64_FORMAT ")", turn)) &&
 		sql_exec(leader, "SELECT quorum.pause('1 day')");
@@ -296,7 +300,7 @@ upgrade_old_data_directory(const UpgradeState *upgrade)
 	if (unlink(signal) != 0 && errno != ENOENT)
 		pg_fatal("could not remove file \"%s\": %m", signal);
 	return pg_upgrade_run_link_mode(upgrade, upgrade->env.old_server.directory,
-						   path_join(upgrade->work_dir, "new"));
+									path_join(upgrade->work_dir, "new"));
 }
 
 /* Replace the configuration files created by initdb with those prepared in the work directory. */
@@ -375,7 +379,8 @@ start_new_server(UpgradeState *upgrade)
 	char	   *port;
 
 	return server_address(upgrade->new_server.directory, &host, &port) ||
-		(service_switch_debian_config(upgrade) && start_server_reporting_failure(&upgrade->new_server));
+		(service_switch_debian_config(upgrade) &&
+		 start_server_reporting_failure(&upgrade->new_server));
 }
 
 /* ---- verifying that the old cluster still rejects writes ---- */
@@ -479,7 +484,8 @@ static bool
 check_old_cluster_still_demoted(const UpgradeState *upgrade, int64 waited_ms)
 {
 	bool		is_recent = waited_ms < NO_CONFIRMATION_PERIOD_MS;
-	CommonOptions		lookup = {.timeout = waited_ms < SHORT_TIMEOUT_PERIOD_MS ? 1 : MEMBER_TIMEOUT_SECONDS,.no_prompt = true};
+	CommonOptions lookup = {.timeout = waited_ms < SHORT_TIMEOUT_PERIOD_MS ? 1 :
+							MEMBER_TIMEOUT_SECONDS,.no_prompt = true};
 	const Survey *survey;
 	const Endpoint *silent = NULL;
 	const Endpoint *unreachable = NULL;
@@ -487,20 +493,23 @@ check_old_cluster_still_demoted(const UpgradeState *upgrade, int64 waited_ms)
 	char	   *host;
 	char	   *port;
 
-	if (!build_old_members_lookup(upgrade, &lookup) || server_address(upgrade->new_server.directory, &host, &port))
+	if (!build_old_members_lookup(upgrade, &lookup) ||
+		server_address(upgrade->new_server.directory, &host, &port))
 		return true;
 	survey = survey_old_members(upgrade, &lookup);
 	for (int i = 0; i < survey->endpoints.count; i++)
 	{
 		const Endpoint *endpoint = &survey->endpoints.list[i];
-		const char *is_demoted = endpoint->error == NULL ? query_is_standby_cluster(endpoint->conn) : NULL;
+		const char *is_demoted = endpoint->error == NULL ?
+			query_is_standby_cluster(endpoint->conn) : NULL;
 
 		if (is_demoted != NULL && !is_true(is_demoted))
 			return refuse("clients write to the old release again, as %s says",
 						  "With --back the server of this host follows it.", endpoint_name(endpoint));
 		if (is_demoted != NULL)
 			demotion_confirmed = true;
-		else if (is_recent || port_refuses(endpoint->host, atoi(endpoint->port), MEMBER_TIMEOUT_SECONDS * 1000) != NULL)
+		else if (is_recent || port_refuses(endpoint->host, atoi(endpoint->port),
+										   MEMBER_TIMEOUT_SECONDS * 1000) != NULL)
 			unreachable = endpoint;
 		else
 			silent = endpoint;
@@ -518,7 +527,8 @@ bootstrap_and_allow_writes(const UpgradeState *upgrade)
 {
 	PGconn	   *conn = new_cluster_connect(upgrade, upgrade->database);
 	bool		open = conn != NULL &&
-		(exists_in_directory(upgrade->work_dir, MEMBER_STATE_CLEARED_FILE) || clear_old_member_state(conn));
+		(exists_in_directory(upgrade->work_dir, MEMBER_STATE_CLEARED_FILE) ||
+		 clear_old_member_state(conn));
 
 	PQfinish(conn);
 	if (!open)
@@ -562,7 +572,8 @@ start_new_server_and_finish(UpgradeState *upgrade, int64 turn, int64 since)
 		(void) roll_back_after_pg_upgrade(upgrade, turn);
 		return EXIT_DEGRADED;
 	}
-	if (!started || !bootstrap_and_allow_writes(upgrade) || !server_address(directory, &host, &port))
+	if (!started || !bootstrap_and_allow_writes(upgrade) ||
+		!server_address(directory, &host, &port))
 	{
 		pg_log_error_hint("Run the command again to go on. There is no way back.");
 		return EXIT_DEGRADED;
@@ -609,8 +620,8 @@ in_place_upgrade_run(UpgradeState *upgrade)
 	write_state_file(upgrade, upgrade->work_dir, turn);
 	since = monotonic_ms();
 	printf("PostgreSQL %d accepts no more writes\n", PQserverVersion(upgrade->env.leader) / 10000);
-	if (!demote_and_pause_old_cluster(upgrade, turn) || !service_stop_old_server(upgrade) || !upgrade_old_data_directory(upgrade) ||
-		interrupted())
+	if (!demote_and_pause_old_cluster(upgrade, turn) || !service_stop_old_server(upgrade) ||
+		!upgrade_old_data_directory(upgrade) || interrupted())
 	{
 		(void) roll_back_upgrade(upgrade, turn);
 		return EXIT_DEGRADED;

@@ -33,9 +33,9 @@ find_differing_large_objects(PGconn *from, PGconn *to)
 	values[0] = result_field(rows, 0, "ids");
 	values[1] = result_field(rows, 0, "digests");
 	different = query_checked(to, "SELECT coalesce(f.id, t.id) AS id, f.id IS NULL AS gone"
-						 " FROM ROWS FROM (pg_catalog.unnest($1::oid[]), pg_catalog.unnest($2::text[]))"
-						 "  AS f (id, digest) FULL JOIN " LARGE_OBJECT_DIGESTS_SQL " AS t (id, digest) ON t.id = f.id"
-						 " WHERE f.digest IS DISTINCT FROM t.digest ORDER BY 1", 2, values, STATEMENT_TIMEOUT_MS);
+							  " FROM ROWS FROM (pg_catalog.unnest($1::oid[]), pg_catalog.unnest($2::text[]))"
+							  "  AS f (id, digest) FULL JOIN " LARGE_OBJECT_DIGESTS_SQL " AS t (id, digest) ON t.id = f.id"
+							  " WHERE f.digest IS DISTINCT FROM t.digest ORDER BY 1", 2, values, STATEMENT_TIMEOUT_MS);
 	PQclear(rows);
 	return different;
 }
@@ -76,7 +76,7 @@ static bool
 unlink_large_object(PGconn *to, const char *id)
 {
 	return sql_exec(to, psprintf("SELECT pg_catalog.lo_unlink(oid) FROM pg_catalog.pg_largeobject_metadata"
-									" WHERE oid = %s", id));
+								 " WHERE oid = %s", id));
 }
 
 /*

@@ -32,19 +32,23 @@ build_tablespace_mappings(UpgradeState *upgrade, PGconn *source)
 	for (int i = 0; rows != NULL && i < PQntuples(rows); i++)
 	{
 		const char *source_path = pg_strdup(result_field(rows, i, "location"));
-		TablespaceMapping	   *mapping = clone->tablespaces;
+		TablespaceMapping *mapping = clone->tablespaces;
 
-		while (mapping < clone->tablespaces + clone->tablespace_count && strcmp(mapping->leader_path, source_path) != 0)
+		while (mapping < clone->tablespaces + clone->tablespace_count &&
+			   strcmp(mapping->leader_path, source_path) != 0)
 			mapping++;
 		if (mapping == clone->tablespaces + clone->tablespace_count)
 		{
-			if (clone->tablespace_count == TABLESPACES_MAX || clone->basebackup_options.count == FORWARDED_OPTIONS_MAX)
+			if (clone->tablespace_count == TABLESPACES_MAX ||
+				clone->basebackup_options.count == FORWARDED_OPTIONS_MAX)
 				pg_fatal("too many tablespaces");
 			clone->tablespace_count++;
-			*mapping = (TablespaceMapping) {.leader_path = source_path,.local_path = psprintf("%s.%d", source_path, upgrade->env.new_version)};
+			*mapping = (TablespaceMapping) {.leader_path = source_path,.local_path =
+											psprintf("%s.%d", source_path, upgrade->env.new_version)};
 		}
 		mapping->name = pg_strdup(result_field(rows, i, "name"));
-		clone->basebackup_options.arguments[clone->basebackup_options.count++] = format_tablespace_mapping(source_path, mapping->local_path);
+		clone->basebackup_options.arguments[clone->basebackup_options.count++] =
+			format_tablespace_mapping(source_path, mapping->local_path);
 	}
 	PQclear(rows);
 	return rows != NULL;
@@ -58,8 +62,8 @@ static bool
 drop_copy_slot(PGconn *source)
 {
 	return sql_exec(source, "SELECT pg_catalog.pg_drop_replication_slot(slot_name)"
-					   " FROM pg_catalog.pg_replication_slots WHERE slot_name = '" UPGRADE_NAME
-					   "' AND NOT active");
+					" FROM pg_catalog.pg_replication_slots WHERE slot_name = '" UPGRADE_NAME
+					"' AND NOT active");
 }
 
 /*
@@ -77,7 +81,8 @@ physical_copy_create(UpgradeState *upgrade)
 		return true;
 	source = upgrade_role_connect_local(upgrade);
 	remove_directory_tree(clone->server.directory);	/* remove a partial copy left by a killed run */
-	ready = source != NULL && build_tablespace_mappings(upgrade, source) && drop_copy_slot(source) &&
+	ready = source != NULL && build_tablespace_mappings(upgrade, source) &&
+		drop_copy_slot(source) &&
 		clone_read_leader_settings(clone, upgrade->env.leader) && target_dirs_check(clone, false) &&
 		target_dirs_prepare(clone);
 	PQfinish(source);
@@ -132,8 +137,9 @@ write_recovery_config(const UpgradeState *upgrade)
 static PGconn *
 connect_to_physical_copy(const UpgradeState *upgrade, const char *database)
 {
-	return connect_superuser_local(upgrade->socket_dir, DEF_PGPORT_STR, upgrade->bootstrap_superuser, database,
-					  PQserverVersion(upgrade->env.leader) / 10000);
+	return connect_superuser_local(upgrade->socket_dir, DEF_PGPORT_STR,
+								   upgrade->bootstrap_superuser, database,
+								   PQserverVersion(upgrade->env.leader) / 10000);
 }
 
 /*
@@ -323,7 +329,8 @@ subscriber_pin_worker_role(PGconn *conn)
 bool
 subscriber_set_apply_options(PGconn *conn, bool is_new)
 {
-	return run_generated_commands(conn, disable_parallel_apply_sql, lengthof(disable_parallel_apply_sql)) &&
+	return run_generated_commands(conn, disable_parallel_apply_sql,
+								  lengthof(disable_parallel_apply_sql)) &&
 		(!is_new || run_generated_commands(conn, run_as_owner_sql, lengthof(run_as_owner_sql)));
 }
 
@@ -335,13 +342,15 @@ subscriber_set_apply_options(PGconn *conn, bool is_new)
 bool
 subscriber_protect_extension_tables(PGconn *conn)
 {
-	return subscriber_pin_worker_role(conn) && run_generated_commands(conn, skip_triggers_sql, lengthof(skip_triggers_sql));
+	return subscriber_pin_worker_role(conn) &&
+		run_generated_commands(conn, skip_triggers_sql, lengthof(skip_triggers_sql));
 }
 
 static bool
 prepare_copied_database(PGconn *conn)
 {
-	return triggers_record_suspended(conn) && run_generated_commands(conn, database_cleanup_sql, lengthof(database_cleanup_sql)) &&
+	return triggers_record_suspended(conn) &&
+		run_generated_commands(conn, database_cleanup_sql, lengthof(database_cleanup_sql)) &&
 		clear_old_member_state(conn) && subscriber_protect_extension_tables(conn);
 }
 
@@ -371,7 +380,7 @@ prepare_all_copied_databases(const UpgradeState *upgrade)
 		}
 		if (!is_true(PQgetvalue(rows, i, 1)))
 			done = sql_exec(conn, psprintf("ALTER DATABASE %s ALLOW_CONNECTIONS true",
-											  escape_identifier(conn, name)));
+										   escape_identifier(conn, name)));
 		other = done ? connect_to_physical_copy(upgrade, name) : NULL;
 		done = other != NULL && prepare_copied_database(other);
 		PQfinish(other);
@@ -400,7 +409,8 @@ physical_copy_recover_to_start_lsn(UpgradeState *upgrade)
 	(void) unlink(path_join(server->directory, "server.log"));	/* check_copy_disk_not_full() must
 																 * not see old errors */
 	printf("the copy replays up to %s\n", upgrade->start_lsn);
-	if (!server_start(server) || !wait_for_recovery_end(upgrade) || !prepare_all_copied_databases(upgrade))
+	if (!server_start(server) || !wait_for_recovery_end(upgrade) ||
+		!prepare_all_copied_databases(upgrade))
 		return false;
 	source = upgrade_role_connect_local(upgrade);
 	if (source != NULL)

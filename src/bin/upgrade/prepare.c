@@ -25,7 +25,7 @@
  * Progress files in the work directory.  The first is created before the copy starts recovery, the
  * second after the copy has reached the start LSN and its databases have been prepared.
  */
-#define RECOVERY_STARTED_FILE		"replaying"
+#define RECOVERY_STARTED_FILE	"replaying"
 #define RECOVERY_DONE_FILE		"replayed"
 #define SOCKET_DIR_LENGTH_MAX	80	/* a whole socket path is limited to 107 bytes */
 
@@ -125,7 +125,8 @@ find_local_member(UpgradeState *upgrade)
 		if (member->endpoint == &survey->endpoints.list[0] && member->endpoint->error == NULL)
 			upgrade->local_member = member;
 	}
-	if (upgrade->local_member != NULL && upgrade->local_member->pg_port != NULL && survey->leader != NULL)
+	if (upgrade->local_member != NULL && upgrade->local_member->pg_port != NULL &&
+		survey->leader != NULL)
 		return true;
 	pg_log_error("the server in \"%s\" does not answer as a member of a cluster with a leader",
 				 upgrade->env.old_server.directory);
@@ -189,7 +190,7 @@ load_new_server_address(UpgradeState *upgrade)
 bool
 upgrade_init_state(UpgradeState *upgrade)
 {
-	CommonOptions		lookup = upgrade->common;
+	CommonOptions lookup = upgrade->common;
 	char	   *superuser_setting;
 
 	if (!upgrade_acquire_lock(upgrade))
@@ -207,7 +208,7 @@ upgrade_init_state(UpgradeState *upgrade)
 		return false;
 	}
 	upgrade->bootstrap_superuser = sql_get_value(upgrade->env.leader, "SELECT rolname FROM pg_catalog.pg_roles"
-								   " WHERE oid = 10");
+												 " WHERE oid = 10");
 	upgrade->database = PQdb(upgrade->env.leader);
 	upgrade->work_dir = psprintf("%s.work", upgrade->new_server.directory);
 	upgrade->clone.server.directory = path_join(upgrade->work_dir, "copy");
@@ -299,7 +300,8 @@ check_copy_has_all_tablespaces(const UpgradeState *upgrade)
 
 	for (int i = 0; rows != NULL && i < PQntuples(rows); i++)
 	{
-		if (!exists_in_directory(upgrade->clone.server.directory, psprintf("pg_tblspc/%s", PQgetvalue(rows, i, 0))))
+		if (!exists_in_directory(upgrade->clone.server.directory,
+								 psprintf("pg_tblspc/%s", PQgetvalue(rows, i, 0))))
 			missing = pg_strdup(PQgetvalue(rows, i, 1));
 	}
 	PQclear(rows);
@@ -313,12 +315,13 @@ static bool
 create_upgraded_copy(UpgradeState *upgrade)
 {
 	upgrade_create_work_dir(upgrade);
-	if (!upgrade_role_create(upgrade) || !publisher_create_publications(upgrade) || !physical_copy_create(upgrade) ||
-		!reuse_or_create_slots(upgrade))
+	if (!upgrade_role_create(upgrade) || !publisher_create_publications(upgrade) ||
+		!physical_copy_create(upgrade) || !reuse_or_create_slots(upgrade))
 		return false;
 	if (!exists_in_directory(upgrade->work_dir, RECOVERY_DONE_FILE))
 	{
-		if (!exists_in_directory(upgrade->work_dir, RECOVERY_STARTED_FILE) && !check_copy_has_all_tablespaces(upgrade))
+		if (!exists_in_directory(upgrade->work_dir, RECOVERY_STARTED_FILE) &&
+			!check_copy_has_all_tablespaces(upgrade))
 			return false;
 		file_write(path_join(upgrade->work_dir, RECOVERY_STARTED_FILE), "");
 		if (!physical_copy_recover_to_start_lsn(upgrade))
@@ -371,8 +374,9 @@ report_result(const UpgradeState *upgrade, bool done)
 static bool
 catch_up_and_sync_globals(const UpgradeState *upgrade)
 {
-	ClusterPair		pair = {0};
-	bool		synced = new_cluster_catch_up_briefly(upgrade) && cluster_pair_connect(upgrade, &pair) &&
+	ClusterPair pair = {0};
+	bool		synced = new_cluster_catch_up_briefly(upgrade) &&
+		cluster_pair_connect(upgrade, &pair) &&
 		sync_global_objects(&pair.old, &pair.new, false);
 
 	PQfinish(pair.old.leader);
@@ -400,10 +404,12 @@ upgrade_prepare_new_cluster(UpgradeState *upgrade)
 	/* After a cutover, the new server only needed starting, for example after a reboot. */
 	if (done && cutover_has_started(upgrade))
 		return EXIT_FINE;
-	return report_result(upgrade, done && catch_up_and_sync_globals(upgrade) && collations_reindex_if_icu_changed(upgrade) &&
-			   new_cluster_subscribe(upgrade) && new_cluster_finish_setup(upgrade) &&
-			   for_each_database_pair(upgrade, table_sync_empty_unsynced) && new_cluster_wait_for_catchup(upgrade) &&
-			   for_each_database_pair(upgrade, copy_unsynced_tables));
+	return report_result(upgrade, done && catch_up_and_sync_globals(upgrade) &&
+						 collations_reindex_if_icu_changed(upgrade) &&
+						 new_cluster_subscribe(upgrade) && new_cluster_finish_setup(upgrade) &&
+						 for_each_database_pair(upgrade, table_sync_empty_unsynced) &&
+						 new_cluster_wait_for_catchup(upgrade) &&
+						 for_each_database_pair(upgrade, copy_unsynced_tables));
 }
 
 /*
@@ -413,8 +419,8 @@ upgrade_prepare_new_cluster(UpgradeState *upgrade)
 int
 upgrade_remove_copy(UpgradeState *upgrade)
 {
-	if (!stop_and_remove_new_server(upgrade) || !physical_copy_remove(upgrade) || !publisher_drop_upgrade_objects(upgrade) ||
-		!upgrade_role_drop(upgrade))
+	if (!stop_and_remove_new_server(upgrade) || !physical_copy_remove(upgrade) ||
+		!publisher_drop_upgrade_objects(upgrade) || !upgrade_role_drop(upgrade))
 		return report_result(upgrade, false);
 	printf("removed: the copy on PostgreSQL %d, and what the cluster kept for it\n",
 		   upgrade->env.new_version);

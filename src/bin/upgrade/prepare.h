@@ -47,8 +47,8 @@ typedef struct Database
 /* State of one run of "pg_quorum upgrade". */
 typedef struct UpgradeState
 {
-	UpgradeEnv		env;
-	CommonOptions		common;
+	UpgradeEnv	env;
+	CommonOptions common;
 	Survey	   *survey;
 	const Member *local_member;	/* member on this host; the source of the copy */
 	const char *work_dir;		/* temporary directory: new data directory + ".work" */
@@ -71,10 +71,11 @@ typedef struct UpgradeState
 } UpgradeState;
 
 /* superuser_session.c */
-extern PGconn *connect_superuser_by_conninfo(const char *conninfo, const char *database, int version);
+extern PGconn *connect_superuser_by_conninfo(const char *conninfo, const char *database,
+											 int version);
 extern PGconn *old_cluster_connect(const UpgradeState *upgrade, const char *database);
 extern PGconn *connect_superuser_local(const char *host, const char *port, const char *user,
-						  const char *database, int version);
+									   const char *database, int version);
 extern char *escape_identifier(PGconn *conn, const char *name);
 
 /* replication_access.c */
@@ -86,8 +87,10 @@ extern char *find_other_copy_location(const UpgradeState *upgrade);
 extern bool mark_copy_abandoned(const UpgradeState *upgrade);
 extern char *find_abandoned_copy_location(const UpgradeState *upgrade);
 extern const char *build_remove_command(const UpgradeState *upgrade);
-extern void append_member_hosts_and_ports(PQExpBuffer hosts, PQExpBuffer ports, const Survey *survey);
-extern char *upgrade_role_leader_conninfo(const UpgradeState *upgrade, const char *database, const char *passfile);
+extern void append_member_hosts_and_ports(PQExpBuffer hosts, PQExpBuffer ports,
+										  const Survey *survey);
+extern char *upgrade_role_leader_conninfo(const UpgradeState *upgrade, const char *database,
+										  const char *passfile);
 extern char *upgrade_role_local_conninfo(const UpgradeState *upgrade);
 extern PGconn *upgrade_role_connect_local(const UpgradeState *upgrade);
 extern Token *upgrade_role_build_token(const UpgradeState *upgrade);
@@ -157,7 +160,8 @@ extern bool clear_old_member_state(PGconn *conn);
 /* run_pg_upgrade.c */
 extern bool pg_upgrade_convert_copy(UpgradeState *upgrade);
 
-extern bool pg_upgrade_run_link_mode(const UpgradeState *upgrade, const char *old, const char *directory);
+extern bool pg_upgrade_run_link_mode(const UpgradeState *upgrade, const char *old,
+									 const char *directory);
 extern void pg_upgrade_undo_unfinished(const UpgradeState *upgrade, const char *old);
 
 extern void copy_auth_include_files(const char *from, const char *to);
@@ -181,7 +185,8 @@ extern bool new_cluster_subscribe(const UpgradeState *upgrade);
 extern bool new_cluster_catch_up_briefly(const UpgradeState *upgrade);
 extern bool new_cluster_finish_setup(const UpgradeState *upgrade);
 extern bool new_cluster_wait_for_catchup(const UpgradeState *upgrade);
-extern bool for_each_database_pair(const UpgradeState *upgrade, bool (*step) (PGconn *from, PGconn *to));
+extern bool for_each_database_pair(const UpgradeState *upgrade,
+								   bool (*step) (PGconn *from, PGconn *to));
 extern bool copy_unsynced_tables(PGconn *from, PGconn *to);
 
 /* forced_cutover.c */
@@ -206,7 +211,8 @@ extern void remove_directory_tree(const char *directory);
 extern bool stop_and_remove_new_server(const UpgradeState *upgrade);
 extern void rename_directory_durably(const char *from, const char *to);
 extern void report_old_tablespace_dirs(PGconn *conn, int version);
-extern void remove_tablespace_version_dirs(const char *data, const char *pattern, bool remove_if_empty);
+extern void remove_tablespace_version_dirs(const char *data, const char *pattern,
+										   bool remove_if_empty);
 
 /* in_place.c */
 extern bool in_place_is_in_progress(const UpgradeState *upgrade);

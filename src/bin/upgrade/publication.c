@@ -50,7 +50,8 @@ for_each_old_database(const UpgradeState *upgrade, bool (*step) (PGconn *conn))
 	for (int i = 0; done && i < upgrade->database_count; i++)
 	{
 		const Database *database = &upgrade->databases[i];
-		PGconn	   *conn = database->disallows_connections ? NULL : old_cluster_connect(upgrade, database->name);
+		PGconn	   *conn = database->disallows_connections ? NULL :
+			old_cluster_connect(upgrade, database->name);
 
 		done = database->disallows_connections || (conn != NULL && step(conn));
 		PQfinish(conn);
@@ -153,11 +154,11 @@ publisher_create_slots(UpgradeState *upgrade)
 		if (conn == NULL)
 			return false;
 		upgrade->start_lsn = query_value(conn, psprintf("SELECT lsn FROM pg_catalog."
-													   "pg_create_logical_replication_slot('%s', '%s'%s)",
-													   publisher_slot_name(upgrade, database),
-													   SLOT_PLUGIN(version),
-													   version >= 17 ? ", failover => true" : ""),
-										0, NULL, CREATE_SLOT_TIMEOUT_MS);
+														"pg_create_logical_replication_slot('%s', '%s'%s)",
+														publisher_slot_name(upgrade, database),
+														SLOT_PLUGIN(version),
+														version >= 17 ? ", failover => true" : ""),
+										 0, NULL, CREATE_SLOT_TIMEOUT_MS);
 		PQfinish(conn);
 		if (upgrade->start_lsn == NULL)
 			return false;

@@ -29,7 +29,7 @@ typedef enum SqlTokenKind
 
 typedef struct SqlToken
 {
-	SqlTokenKind		kind;
+	SqlTokenKind kind;
 	const char *text;
 	int			length;
 } SqlToken;
@@ -57,7 +57,8 @@ read_token(const char **cursor)
 {
 	const char *begin = *cursor + strspn(*cursor, " \t\n");
 	const char *end = begin + 1;
-	SqlTokenKind		kind = strchr("(,.;[]", *begin) != NULL ? TOKEN_PUNCTUATION : *begin == ')' ? TOKEN_CLOSE_PAREN : TOKEN_VALUE;
+	SqlTokenKind kind = strchr("(,.;[]", *begin) != NULL ? TOKEN_PUNCTUATION :
+		*begin == ')' ? TOKEN_CLOSE_PAREN : TOKEN_VALUE;
 
 	if (*begin == '\0')
 		return (SqlToken) {TOKEN_END, begin, 0};
@@ -79,7 +80,8 @@ read_token(const char **cursor)
 
 		while (is_identifier_char(*end) || (is_number && *end == '.'))
 			end++;
-		kind = is_number ? TOKEN_VALUE : isupper((unsigned char) *begin) ? TOKEN_KEYWORD : TOKEN_IDENTIFIER;
+		kind = is_number ? TOKEN_VALUE :
+			isupper((unsigned char) *begin) ? TOKEN_KEYWORD : TOKEN_IDENTIFIER;
 	}
 	*cursor = end;
 	return (SqlToken) {kind, begin, (int) (end - begin)};
@@ -89,7 +91,7 @@ read_token(const char **cursor)
 static SqlToken
 read_unqualified_token(const char **cursor)
 {
-	SqlToken		token = read_token(cursor);
+	SqlToken	token = read_token(cursor);
 
 	while (token.kind == TOKEN_IDENTIFIER && **cursor == '.')
 	{
@@ -129,8 +131,9 @@ skip_type_name(const char **cursor)
 static bool
 is_alias(SqlToken before, SqlToken token)
 {
-	return token.kind == TOKEN_IDENTIFIER && (before.kind == TOKEN_IDENTIFIER || before.kind == TOKEN_CLOSE_PAREN ||
-								 token_equals(before, "AS") || token_equals(before, "ORDINALITY"));
+	return token.kind == TOKEN_IDENTIFIER &&
+		(before.kind == TOKEN_IDENTIFIER || before.kind == TOKEN_CLOSE_PAREN ||
+		 token_equals(before, "AS") || token_equals(before, "ORDINALITY"));
 }
 
 /*
@@ -141,7 +144,7 @@ static void
 skip_column_alias_list(const char **cursor)
 {
 	const char *lookahead = *cursor;
-	SqlToken		token;
+	SqlToken	token;
 
 	if (*lookahead++ != '(')
 		return;
@@ -161,7 +164,8 @@ static bool
 token_affects_digest(SqlToken token)
 {
 	if (token.kind == TOKEN_KEYWORD)
-		return !token_equals(token, "AS") && !token_equals(token, "NO") && !token_equals(token, "INDENT") && !token_equals(token, "ROW");
+		return !token_equals(token, "AS") && !token_equals(token, "NO") && !token_equals(token, "INDENT") &&
+			!token_equals(token, "ROW");
 	return token.kind == TOKEN_VALUE || token.kind == TOKEN_IDENTIFIER;
 }
 
@@ -172,7 +176,7 @@ token_affects_digest(SqlToken token)
 uint64
 query_digest(const char *query)
 {
-	SqlToken		before = {TOKEN_END, "", 0};
+	SqlToken	before = {TOKEN_END, "", 0};
 	uint64		digest = 0;
 
 	for (SqlToken token; (token = read_unqualified_token(&query)).kind != TOKEN_END; before = token)

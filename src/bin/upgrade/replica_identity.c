@@ -29,7 +29,8 @@ static const struct
  * used only in the error message.
  */
 static bool
-run_transaction_with_lock_retry(PGconn *conn, const char *first, const char *second, const char *table)
+run_transaction_with_lock_retry(PGconn *conn, const char *first, const char *second,
+								const char *table)
 {
 	const char *const statements[] = {"BEGIN", first, second, "COMMIT"};
 
@@ -136,10 +137,12 @@ replica_identity_set_full(PGconn *conn)
 	for (int i = 0; done && i < PQntuples(rows); i++)
 	{
 		const char *table = PQgetvalue(rows, i, 0);
-		const char *publication = original_identities[PQgetvalue(rows, i, 1)[0] == original_identities[1].identity ? 1 : 0].name;
+		const char *publication =
+			original_identities[PQgetvalue(rows, i, 1)[0] == original_identities[1].identity ? 1 :
+								0].name;
 
 		done = run_transaction_with_lock_retry(conn, psprintf("ALTER PUBLICATION %s ADD TABLE ONLY %s", publication, table),
-								  psprintf("ALTER TABLE ONLY %s REPLICA IDENTITY FULL", table), table);
+														psprintf("ALTER TABLE ONLY %s REPLICA IDENTITY FULL", table), table);
 	}
 	if (done && PQntuples(rows) > 0)
 		printf("%s: REPLICA IDENTITY FULL for %d tables without a key\n", PQdb(conn), PQntuples(rows));
@@ -156,7 +159,7 @@ replica_identity_restore(PGconn *conn)
 {
 	if (!sql_exec(conn, "DROP EVENT TRIGGER IF EXISTS " UPGRADE_NAME) ||
 		!sql_exec(conn, "DROP FUNCTION IF EXISTS " UPGRADE_NAME ".give_identity(), "
-					 UPGRADE_NAME ".skip() CASCADE") ||
+				  UPGRADE_NAME ".skip() CASCADE") ||
 		!sql_exec(conn, "DROP SCHEMA IF EXISTS " UPGRADE_NAME))
 		return false;
 	for (size_t n = 0; n < lengthof(original_identities); n++)
@@ -173,9 +176,11 @@ replica_identity_restore(PGconn *conn)
 			const char *table = PQgetvalue(rows, i, 0);
 
 			/* keep the identity if the owner has changed it from FULL in the meantime */
-			done = run_transaction_with_lock_retry(conn, psprintf("ALTER PUBLICATION %s DROP TABLE ONLY %s", original_identities[n].name, table),
-							PQgetvalue(rows, i, 1)[0] != 'f' ? "SET LOCAL lock_timeout = '2s'" :
-							psprintf("ALTER TABLE ONLY %s REPLICA IDENTITY %s", table, original_identities[n].sql), table);
+			done = run_transaction_with_lock_retry(conn,
+												   psprintf("ALTER PUBLICATION %s DROP TABLE ONLY %s", original_identities[n].name, table),
+												   PQgetvalue(rows, i, 1)[0] != 'f' ? "SET LOCAL lock_timeout = '2s'" :
+												   psprintf("ALTER TABLE ONLY %s REPLICA IDENTITY %s", table, original_identities[n].sql),
+												   table);
 		}
 		PQclear(rows);
 		if (!done || !sql_exec(conn, psprintf("DROP PUBLICATION IF EXISTS %s", original_identities[n].name)))

@@ -38,7 +38,8 @@ append_ssl_options(PQExpBuffer text, const UpgradeState *upgrade)
 }
 
 static char *
-build_conninfo(const UpgradeState *upgrade, const char *host, const char *port, const char *database)
+build_conninfo(const UpgradeState *upgrade, const char *host, const char *port,
+			   const char *database)
 {
 	PQExpBuffer text = createPQExpBuffer();
 
@@ -79,7 +80,8 @@ append_member_hosts_and_ports(PQExpBuffer hosts, PQExpBuffer ports, const Survey
  * be NULL.
  */
 char *
-upgrade_role_leader_conninfo(const UpgradeState *upgrade, const char *database, const char *passfile)
+upgrade_role_leader_conninfo(const UpgradeState *upgrade, const char *database,
+							 const char *passfile)
 {
 	PQExpBuffer hosts = createPQExpBuffer();
 	PQExpBuffer ports = createPQExpBuffer();
@@ -133,7 +135,7 @@ char *
 upgrade_role_local_conninfo(const UpgradeState *upgrade)
 {
 	return build_conninfo(upgrade, upgrade->local_member->host, upgrade->local_member->pg_port,
-					   PQdb(upgrade->env.leader));
+						  PQdb(upgrade->env.leader));
 }
 
 /*
@@ -143,7 +145,8 @@ upgrade_role_local_conninfo(const UpgradeState *upgrade)
 PGconn *
 upgrade_role_connect_local(const UpgradeState *upgrade)
 {
-	PGconn	   *conn = connect_with_password(upgrade_role_local_conninfo(upgrade), upgrade->password, false);
+	PGconn	   *conn =
+		connect_with_password(upgrade_role_local_conninfo(upgrade), upgrade->password, false);
 
 	if (PQstatus(conn) == CONNECTION_OK && sql_exec(conn, "SET search_path = ''"))
 		return conn;
@@ -191,7 +194,7 @@ configure_role_in_database(PGconn *leader, const char *database)
 	for (size_t i = 0; i < lengthof(settings); i++)
 	{
 		if (!sql_exec(leader, psprintf("ALTER ROLE " UPGRADE_NAME " IN DATABASE %s SET %s", name,
-										  settings[i])))
+									   settings[i])))
 			return false;
 	}
 	/* CONNECT may have been revoked from PUBLIC. */
@@ -207,7 +210,7 @@ create_or_update_role(const UpgradeState *upgrade)
 
 	if (verifier == NULL || !check_role_has_no_grantees(leader, UPGRADE_NAME) ||
 		!sql_exec(leader, psprintf("%s ROLE " UPGRADE_NAME " LOGIN REPLICATION BYPASSRLS PASSWORD '%s'",
-									  upgrade_role_exists(upgrade) ? "ALTER" : "CREATE", verifier)) ||
+								   upgrade_role_exists(upgrade) ? "ALTER" : "CREATE", verifier)) ||
 		!sql_exec(leader, "GRANT pg_read_all_data TO " UPGRADE_NAME))
 		return false;
 	for (int i = 0; i < upgrade->database_count; i++)
@@ -253,7 +256,8 @@ find_other_copy_location(const UpgradeState *upgrade)
 {
 	char	   *location = sql_get_value(upgrade->env.leader, "SELECT " COPY_LOCATION_SQL);
 
-	if (location == NULL || (!upgrade->env.in_place && strcmp(location, describe_copy_location(upgrade)) == 0))
+	if (location == NULL ||
+		(!upgrade->env.in_place && strcmp(location, describe_copy_location(upgrade)) == 0))
 		return NULL;
 	return location;
 }
@@ -273,8 +277,8 @@ bool
 mark_copy_abandoned(const UpgradeState *upgrade)
 {
 	return sql_exec_generated(upgrade->env.leader, "SELECT pg_catalog.format('COMMENT ON ROLE " UPGRADE_NAME " IS %L',"
-							" place || '" ABANDONED_SUFFIX "') FROM " COPY_LOCATION_SQL " AS p (place)"
-							" WHERE pg_catalog.strpos(place, '" ABANDONED_SUFFIX "') = 0", 0, NULL, upgrade->env.leader);
+							  " place || '" ABANDONED_SUFFIX "') FROM " COPY_LOCATION_SQL " AS p (place)"
+							  " WHERE pg_catalog.strpos(place, '" ABANDONED_SUFFIX "') = 0", 0, NULL, upgrade->env.leader);
 }
 
 /*
@@ -313,7 +317,8 @@ build_remove_command(const UpgradeState *upgrade)
 	}
 	if (version == 0)
 		version = PQserverVersion(upgrade->env.leader) / 10000 + 1;
-	if (copy != NULL && !is_same_directory(copy, own) && strcmp(copy, psprintf("%s.%d", own, version)) != 0)
+	if (copy != NULL && !is_same_directory(copy, own) &&
+		strcmp(copy, psprintf("%s.%d", own, version)) != 0)
 		directory = psprintf(" --new-pgdata=%s", shell_quote_word(copy));
 	return command_line_for_hint(psprintf("upgrade --remove --to=%d%s", version, directory));
 }
@@ -405,7 +410,8 @@ ensure_role_can_connect(const UpgradeState *upgrade, const Member *member, const
 	{
 		PGconn	   *conn = connect_with_password(conninfo, upgrade->password, database == NULL);
 		bool		connected = PQstatus(conn) == CONNECTION_OK;
-		char	   *address = connected ? NULL : parse_rejected_client_address(PQerrorMessage(conn));
+		char	   *address = connected ? NULL :
+			parse_rejected_client_address(PQerrorMessage(conn));
 		char	   *message = pg_strdup(PQerrorMessage(conn));
 
 		PQfinish(conn);
@@ -439,7 +445,8 @@ upgrade_role_create(UpgradeState *upgrade)
 		upgrade->password = random_hex(24);
 	file_write_secret(path_join(upgrade->work_dir, UPGRADE_PASSFILE),
 					  psprintf("*:*:*:" UPGRADE_NAME ":%s\n", upgrade->password));
-	if (!create_or_update_role(upgrade) || !record_copy_location(upgrade) || !ensure_role_can_connect(upgrade, upgrade->local_member, NULL))
+	if (!create_or_update_role(upgrade) || !record_copy_location(upgrade) ||
+		!ensure_role_can_connect(upgrade, upgrade->local_member, NULL))
 		return false;
 	for (int i = 0; i < upgrade->database_count; i++)
 	{
@@ -472,7 +479,7 @@ upgrade_role_drop(const UpgradeState *upgrade)
 		return true;
 	if (sql_get_value(leader, "SELECT pg_catalog.to_regclass('quorum.hba_rules')") != NULL &&
 		!sql_exec(leader, "SELECT quorum.hba_remove(rule) FROM quorum.hba_rules WHERE rule LIKE"
-					 " 'host % " UPGRADE_NAME " %'"))
+				  " 'host % " UPGRADE_NAME " %'"))
 		return false;
 	/* Privileges on databases would block DROP ROLE.  DROP OWNED revokes them from any database. */
 	return sql_exec(leader, "DROP OWNED BY " UPGRADE_NAME) &&

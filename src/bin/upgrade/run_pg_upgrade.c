@@ -15,8 +15,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define EARLIER_RUN_TIMEOUT_MS			120000
-#define WAL_SKIP_XLOGIDS			256	/* 256 units of 4 GB: the new WAL starts 1 TB ahead */
+#define EARLIER_RUN_TIMEOUT_MS	120000
+#define WAL_SKIP_XLOGIDS		256	/* 256 units of 4 GB: the new WAL starts 1 TB ahead */
 
 /* ---- pg_upgrade ---- */
 
@@ -439,7 +439,8 @@ pg_upgrade_convert_copy(UpgradeState *upgrade)
 	pg_upgrade_undo_unfinished(upgrade, upgrade->clone.server.directory);
 	made = new_version_initdb(&upgrade->env, directory, row) &&
 		pg_upgrade_run_link_mode(upgrade, upgrade->clone.server.directory, directory) &&
-		advance_lsn_and_xid_epoch(upgrade, directory) && new_server_write_config(upgrade, directory);
+		advance_lsn_and_xid_epoch(upgrade, directory) &&
+		new_server_write_config(upgrade, directory);
 	PQclear(row);
 	if (!made)
 		return false;

@@ -18,13 +18,15 @@
  * file, so that it is not mixed with server warnings that pg_dump prints.
  */
 static bool
-dump_schema_objects(const ClusterPair *pair, const Cluster *cluster, const char *database, SchemaObjects *objects)
+dump_schema_objects(const ClusterPair *pair, const Cluster *cluster, const char *database,
+					SchemaObjects *objects)
 {
 	PQExpBuffer target = createPQExpBuffer();
 	char	   *path = path_join(pair->upgrade->new_server.directory, "pg_quorum.schema");
 	const char *arguments[] = {psprintf("%s/pg_dump", pair->upgrade->env.new_bindir), "-w", "-d", NULL,
 		"-f", path, "--schema-only", "--no-subscriptions", "--exclude-schema=quorum", NULL};
-	const char *options = psprintf(WRITE_IN_STANDBY_OPTION " %s", no_triggers_session_options(cluster->version));
+	const char *options =
+		psprintf(WRITE_IN_STANDBY_OPTION " %s", no_triggers_session_options(cluster->version));
 	char	   *text = NULL;
 
 	appendPQExpBuffer(target, "%s dbname=", cluster->conninfo);
@@ -106,9 +108,9 @@ bool
 schema_diff_compute(const ClusterPair *pair, const char *database, SchemaObjects *found)
 {
 	bool		again = found->texts != NULL;
-	SchemaObjects		old = {0};
-	SchemaObjects		new = {0};
-	SchemaObjects		now = {0};
+	SchemaObjects old = {0};
+	SchemaObjects new = {0};
+	SchemaObjects now = {0};
 	bool		read = dump_schema_objects(pair, &pair->old, database, &old) &&
 		dump_schema_objects(pair, &pair->new, database, &new);
 

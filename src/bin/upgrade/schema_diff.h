@@ -9,7 +9,8 @@
 #include "dump_normalize.h"
 
 /* schema_diff.c */
-extern bool schema_diff_compute(const ClusterPair *pair, const char *database, SchemaObjects *found);
+extern bool schema_diff_compute(const ClusterPair *pair, const char *database,
+								SchemaObjects *found);
 
 extern void schema_diff_report(const char *database, const SchemaObjects *found);
 

@@ -65,7 +65,8 @@ sync_sequences(PGconn *from, PGconn *to, bool source_is_authoritative)
 		done = rows != NULL;
 		for (int v = 0; done && v < 3; v++)
 			values[v] = PQgetisnull(rows, 0, v) ? "{}" : PQgetvalue(rows, 0, v);
-		done = done && (source_is_authoritative ? query_command(to, set_sequences_sql, 3, values, STATEMENT_TIMEOUT_MS) :
+		done = done && (source_is_authoritative ?
+						query_command(to, set_sequences_sql, 3, values, STATEMENT_TIMEOUT_MS) :
 						sql_exec_generated(to, advance_commands_sql, 3, values, to));
 		PQclear(rows);
 	}
@@ -75,8 +76,8 @@ sync_sequences(PGconn *from, PGconn *to, bool source_is_authoritative)
 
 /* ---- advancing sequences after the other cluster is lost ---- */
 
-#define MAX_VALUE_MATVIEW			UPGRADE_NAME ".highest"
-#define MAX_VALUE_TIMEOUT_MS		5000	/* per column; an index lookup suffices */
+#define MAX_VALUE_MATVIEW		UPGRADE_NAME ".highest"
+#define MAX_VALUE_TIMEOUT_MS	5000	/* per column; an index lookup suffices */
 #define ADVANCE_ALL_TIMEOUT_MS	10000	/* per database, because clients are waiting */
 
 /*
@@ -167,7 +168,8 @@ advance_sequences_past_rows(PGconn *conn)
 
 	for (int i = 0; i < PQntuples(rows) && !interrupted(); i++)
 	{
-		if (!is_true(result_field(rows, i, "indexed")) || monotonic_ms() > deadline || !advance_sequence_past_column(conn, rows, i))
+		if (!is_true(result_field(rows, i, "indexed")) || monotonic_ms() > deadline ||
+			!advance_sequence_past_column(conn, rows, i))
 			appendPQExpBuffer(later, "  %s\n", result_field(rows, i, "typed"));
 	}
 	for (int i = 0; i < PQntuples(standalone); i++)

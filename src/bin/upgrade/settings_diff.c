@@ -39,7 +39,8 @@ report_differing_settings(const Cluster *from, const Cluster *to)
 	char	   *found;
 
 	values[0] = to_settings != NULL ? result_field(to_settings, 0, "names") : NULL;
-	from_settings = values[0] != NULL ? query_checked(from->leader, sql, 1, values, STATEMENT_TIMEOUT_MS) : NULL;
+	from_settings = values[0] != NULL ?
+		query_checked(from->leader, sql, 1, values, STATEMENT_TIMEOUT_MS) : NULL;
 	if (from_settings != NULL)
 	{
 		values[0] = result_field(from_settings, 0, "names");
@@ -101,7 +102,8 @@ report_unreplicated_objects(const Cluster *from, const Cluster *to)
 {
 	for (size_t i = 0; i < lengthof(object_kinds); i++)
 	{
-		char	   *missing = list_names_only_in(from->leader, to->leader, object_kinds[i].names_sql);
+		char	   *missing =
+			list_names_only_in(from->leader, to->leader, object_kinds[i].names_sql);
 		char	   *left = object_kinds[i].leftover_format == NULL ? NULL :
 			list_names_only_in(to->leader, from->leader, object_kinds[i].names_sql);
 

@@ -36,7 +36,7 @@ count_upgrade_slots(const Member *member, int subscriber_version)
 bool
 switchover_to_slot_owner(const CommonOptions *common, int subscriber_version)
 {
-	AdminOptions		admin = {.common = *common};
+	AdminOptions admin = {.common = *common};
 	Survey	   *survey;
 	char	   *count;
 
@@ -69,14 +69,15 @@ drop_upgrade_slots_on_standbys(const Survey *survey, int subscriber_version)
 	for (int i = 0; i < survey->count; i++)
 	{
 		const Member *member = &survey->members[i];
-		char	   *count = member == survey->leader ? NULL : count_upgrade_slots(member, subscriber_version);
+		char	   *count = member == survey->leader ? NULL :
+			count_upgrade_slots(member, subscriber_version);
 
 		if (count != NULL && atoi(count) > 0 &&
 			!query_command(member->endpoint->conn,
-						 psprintf("SELECT pg_catalog.pg_drop_replication_slot(slot_name)"
-								  " FROM pg_catalog.pg_replication_slots"
-								  " WHERE slot_name ~ '^quorum_to_%d_[0-9]+$' AND NOT active", subscriber_version),
-						 0, NULL, QUERY_TIMEOUT_MS))
+							psprintf("SELECT pg_catalog.pg_drop_replication_slot(slot_name)"
+									 " FROM pg_catalog.pg_replication_slots"
+									 " WHERE slot_name ~ '^quorum_to_%d_[0-9]+$' AND NOT active", subscriber_version),
+							0, NULL, QUERY_TIMEOUT_MS))
 		{
 			pg_log_warning("\"%s\" keeps the slots \"quorum_to_%d_…\"", member->name, subscriber_version);
 			pg_log_warning_hint("There, run \"SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots"

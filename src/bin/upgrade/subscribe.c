@@ -13,8 +13,8 @@
 
 #include "bin/cluster/leader.h"
 
-#define MAINTENANCE_TIMEOUT_MS		(12 * 3600 * 1000)
-#define POLL_INTERVAL_MS			500
+#define MAINTENANCE_TIMEOUT_MS	(12 * 3600 * 1000)
+#define POLL_INTERVAL_MS		500
 #define BRIEF_CATCHUP_MS		5000
 #define STALL_TIMEOUT_MS		20000
 #define APPLY_ERRORS_MAX		3
@@ -32,7 +32,7 @@ is_in_recovery(PGconn *conn)
 static PGconn *
 find_and_connect_new_leader(const UpgradeState *upgrade, const char *database)
 {
-	CommonOptions		common = upgrade->common;
+	CommonOptions common = upgrade->common;
 	char	   *conninfo;
 	int			code;
 
@@ -41,7 +41,8 @@ find_and_connect_new_leader(const UpgradeState *upgrade, const char *database)
 	common.username = pg_strdup(upgrade->bootstrap_superuser);
 	common.dbname = pg_strdup(upgrade->database);
 	conninfo = leader_admin_conninfo(&common, &code);
-	return conninfo != NULL ? connect_superuser_by_conninfo(conninfo, database, upgrade->env.new_version) : NULL;
+	return conninfo != NULL ?
+		connect_superuser_by_conninfo(conninfo, database, upgrade->env.new_version) : NULL;
 }
 
 /*
@@ -61,7 +62,8 @@ new_cluster_connect(const UpgradeState *upgrade, const char *database)
 		pg_log_error("no server runs in \"%s\"", upgrade->new_server.directory);
 		return NULL;
 	}
-	conn = connect_superuser_local(host, port, upgrade->bootstrap_superuser, database, upgrade->env.new_version);
+	conn = connect_superuser_local(host, port, upgrade->bootstrap_superuser, database,
+								   upgrade->env.new_version);
 	if (conn == NULL || !is_in_recovery(conn))
 		return conn;
 	PQfinish(conn);
@@ -75,7 +77,8 @@ new_server_is_standby(const UpgradeState *upgrade)
 	char	   *host;
 	char	   *port;
 	PGconn	   *conn = server_address(upgrade->new_server.directory, &host, &port) ?
-		connect_superuser_local(host, port, upgrade->bootstrap_superuser, upgrade->database, upgrade->env.new_version) : NULL;
+		connect_superuser_local(host, port, upgrade->bootstrap_superuser, upgrade->database,
+								upgrade->env.new_version) : NULL;
 	bool		standby = conn != NULL && is_in_recovery(conn);
 
 	PQfinish(conn);
@@ -111,7 +114,8 @@ new_cluster_bootstrap(const UpgradeState *upgrade)
 		return false;
 	arguments[6] = host;
 	arguments[8] = port;
-	return run_client_with_safe_options(arguments, WRITE_IN_STANDBY_OPTION, run_program, suppress_init_output, NULL);
+	return run_client_with_safe_options(arguments, WRITE_IN_STANDBY_OPTION, run_program,
+										suppress_init_output, NULL);
 }
 
 /*
@@ -148,7 +152,7 @@ demote_new_cluster(const UpgradeState *upgrade)
 static bool
 wait_for_new_leader(const UpgradeState *upgrade)
 {
-	CommonOptions		lookup = {.directory = upgrade->new_server.directory};
+	CommonOptions lookup = {.directory = upgrade->new_server.directory};
 	Survey	   *survey;
 
 	return survey_connect_leader_or_exit(&survey, &lookup, ELECTION_WAIT_SECONDS) != NULL;
@@ -178,10 +182,12 @@ new_cluster_start(UpgradeState *upgrade)
 		settings_add(&settings, "port", psprintf("%d", upgrade->port));
 		conf_update_file(path_join(upgrade->new_server.directory, "postgresql.auto.conf"), NULL, &settings);
 		printf("starting PostgreSQL %d on port %d\n", upgrade->env.new_version, upgrade->port);
-		if (!start_server_reporting_failure(&upgrade->new_server) || (!is_true(old_is_demoted) && !stop_copy_if_diverged(upgrade)))
+		if (!start_server_reporting_failure(&upgrade->new_server) ||
+			(!is_true(old_is_demoted) && !stop_copy_if_diverged(upgrade)))
 			return false;
 	}
-	return (new_server_is_standby(upgrade) ? wait_for_new_leader(upgrade) : new_cluster_bootstrap(upgrade)) &&
+	return (new_server_is_standby(upgrade) ? wait_for_new_leader(upgrade) :
+			new_cluster_bootstrap(upgrade)) &&
 		demote_new_cluster(upgrade);
 }
 
@@ -263,7 +269,8 @@ create_subscription(const UpgradeState *upgrade, const Database *database, PGcon
 		"BEGIN",
 		psprintf("CREATE SUBSCRIPTION " UPGRADE_NAME " CONNECTION %s PUBLICATION " UPGRADE_NAME
 				 " WITH (create_slot = false, slot_name = '%s', copy_data = false, enabled = false%s)",
-				 PQescapeLiteral(conn, conninfo, strlen(conninfo)), publisher_slot_name(upgrade, database),
+				 PQescapeLiteral(conn, conninfo, strlen(conninfo)),
+				 publisher_slot_name(upgrade, database),
 				 PQserverVersion(upgrade->env.leader) >= 170000 ? ", failover = true" : ""),
 		psprintf("SELECT pg_catalog.pg_replication_origin_advance('pg_' || s.oid, '%s')"
 				 " FROM pg_catalog.pg_subscription s JOIN pg_catalog.pg_database d ON d.oid = s.subdbid"
@@ -295,7 +302,8 @@ new_cluster_subscribe(const UpgradeState *upgrade)
 	for (int i = 0; i < upgrade->database_count; i++)
 	{
 		const Database *database = &upgrade->databases[i];
-		PGconn	   *conn = database->disallows_connections ? NULL : new_cluster_connect(upgrade, database->name);
+		PGconn	   *conn = database->disallows_connections ? NULL :
+			new_cluster_connect(upgrade, database->name);
 		bool		is_new;
 		bool		done;
 
@@ -303,7 +311,8 @@ new_cluster_subscribe(const UpgradeState *upgrade)
 			continue;
 		is_new = conn != NULL && sql_get_value(conn, sql) == NULL;
 		done = conn != NULL && subscriber_pin_worker_role(conn) &&
-			(!is_new || create_subscription(upgrade, database, conn)) && subscriber_set_apply_options(conn, is_new);
+			(!is_new || create_subscription(upgrade, database, conn)) &&
+			subscriber_set_apply_options(conn, is_new);
 		PQfinish(conn);
 		if (!done)
 			return false;
@@ -336,7 +345,8 @@ refresh_matviews(PGconn *conn)
 
 	for (int i = 0; rows != NULL && i < PQntuples(rows) && !interrupted(); i++)
 	{
-		if (!query_command(conn, psprintf("REFRESH MATERIALIZED VIEW %s", PQgetvalue(rows, i, 0)), 0, NULL, MAINTENANCE_TIMEOUT_MS))
+		if (!query_command(conn, psprintf("REFRESH MATERIALIZED VIEW %s", PQgetvalue(rows, i, 0)), 0, NULL,
+						   MAINTENANCE_TIMEOUT_MS))
 			pg_log_warning("%s: materialized view %s is as old as the copy", PQdb(conn),
 						   PQgetvalue(rows, i, 0));
 	}
@@ -358,7 +368,8 @@ analyze_remaining_tables(PGconn *conn)
 	{
 		const char *table = PQgetvalue(rows, i, 0);
 
-		if (!query_command(conn, psprintf("ANALYZE %s", table), 0, NULL, MAINTENANCE_TIMEOUT_MS) && !interrupted())
+		if (!query_command(conn, psprintf("ANALYZE %s", table), 0, NULL, MAINTENANCE_TIMEOUT_MS) &&
+			!interrupted())
 			pg_log_warning("%s: table %s has no statistics, so queries of it may be slow", PQdb(conn), table);
 	}
 	PQclear(rows);
@@ -393,7 +404,8 @@ run_vacuumdb_analyze(const UpgradeState *upgrade, const char *extra_option)
 	char	   *port;
 	const char *arguments[] = {psprintf("%s/vacuumdb", upgrade->env.new_bindir), "--all", "--analyze-only",
 	"-q", "-U", upgrade->bootstrap_superuser, "-h", NULL, "-p", NULL, extra_option, NULL};
-	const char *options = psprintf(WRITE_IN_STANDBY_OPTION " %s", no_triggers_session_options(upgrade->env.new_version));
+	const char *options =
+		psprintf(WRITE_IN_STANDBY_OPTION " %s", no_triggers_session_options(upgrade->env.new_version));
 
 	if (!server_address(upgrade->new_server.directory, &host, &port))
 		return false;
@@ -415,7 +427,8 @@ new_cluster_analyze(const UpgradeState *upgrade)
 {
 	if (upgrade->env.in_place && upgrade->env.new_version >= 18)
 		(void) run_vacuumdb_analyze(upgrade, "--missing-stats-only");
-	return run_vacuumdb_analyze(upgrade, NULL) || (!interrupted() && analyze_remaining_in_all_databases(upgrade));
+	return run_vacuumdb_analyze(upgrade, NULL) ||
+		(!interrupted() && analyze_remaining_in_all_databases(upgrade));
 }
 
 /*
@@ -437,14 +450,15 @@ new_cluster_finish_setup(const UpgradeState *upgrade)
 	for (int i = 0; i < upgrade->database_count; i++)
 	{
 		const char *name = upgrade->databases[i].name;
-		PGconn	   *conn = new_cluster_connect(upgrade, upgrade->databases[i].disallows_connections ? "template1" : name);
+		PGconn	   *conn =
+			new_cluster_connect(upgrade, upgrade->databases[i].disallows_connections ? "template1" : name);
 
 		if (conn == NULL)
 			return false;
 		if (!upgrade->databases[i].disallows_connections)
 			refresh_matviews(conn);
 		else if (!sql_exec(conn, psprintf("ALTER DATABASE %s ALLOW_CONNECTIONS false",
-											 escape_identifier(conn, name))))
+										  escape_identifier(conn, name))))
 			return false;
 		PQfinish(conn);
 	}
@@ -586,13 +600,15 @@ typedef struct CatchupProgress
  * or continuing errors.
  */
 static bool
-replication_is_stalled(const UpgradeState *upgrade, CatchupProgress *progress, double bytes, bool all_slots_active)
+replication_is_stalled(const UpgradeState *upgrade, CatchupProgress *progress, double bytes,
+					   bool all_slots_active)
 {
 	int64		errors;
 
 	if (progress->last_progress_ms == 0 || bytes < progress->min_lag_bytes)
 	{
-		*progress = (CatchupProgress) {.min_lag_bytes = bytes,.last_progress_ms = monotonic_ms(),.baseline_errors = -1};
+		*progress = (CatchupProgress) {.min_lag_bytes = bytes,.last_progress_ms =
+									   monotonic_ms(),.baseline_errors = -1};
 		return false;
 	}
 	errors = count_apply_errors(upgrade);
@@ -615,7 +631,7 @@ new_cluster_wait_for_catchup(const UpgradeState *upgrade)
 {
 	char	   *lsn = !check_leader_has_slots(upgrade) ? NULL:
 		sql_get_value(upgrade->env.leader, "SELECT pg_catalog.pg_current_wal_insert_lsn()");
-	CatchupProgress		progress = {0};
+	CatchupProgress progress = {0};
 
 	while (lsn != NULL && !interrupted())
 	{
@@ -655,7 +671,8 @@ new_cluster_wait_for_catchup(const UpgradeState *upgrade)
 bool
 copy_unsynced_tables(PGconn *from, PGconn *to)
 {
-	return table_sync_start(from, to) && table_sync_wait(to, STATEMENT_TIMEOUT_MS) && ddl_replication_truncate_queue(from);
+	return table_sync_start(from, to) && table_sync_wait(to, STATEMENT_TIMEOUT_MS) &&
+		ddl_replication_truncate_queue(from);
 }
 
 /*
@@ -668,7 +685,8 @@ for_each_database_pair(const UpgradeState *upgrade, bool (*step) (PGconn *from, 
 	for (int i = 0; i < upgrade->database_count; i++)
 	{
 		const Database *database = &upgrade->databases[i];
-		PGconn	   *from = database->disallows_connections ? NULL : old_cluster_connect(upgrade, database->name);
+		PGconn	   *from = database->disallows_connections ? NULL :
+			old_cluster_connect(upgrade, database->name);
 		PGconn	   *to = from != NULL ? new_cluster_connect(upgrade, database->name) : NULL;
 		bool		done = database->disallows_connections || (to != NULL && step(from, to));
 

@@ -11,8 +11,8 @@
 
 #include <unistd.h>
 
-#define SAVED_SUBSCRIPTIONS_FILE			"pg_quorum.subscriptions"
-#define REPLORIGIN_CHECKPOINT_FILE		"pg_logical/replorigin_checkpoint"
+#define SAVED_SUBSCRIPTIONS_FILE	"pg_quorum.subscriptions"
+#define REPLORIGIN_CHECKPOINT_FILE	"pg_logical/replorigin_checkpoint"
 #define REPLORIGIN_MAGIC			0x1257DADE
 
 /*
@@ -75,7 +75,8 @@ user_subscriptions_save(const UpgradeState *upgrade, const char *directory)
 		PGconn	   *conn = upgrade->databases[i].disallows_connections ? NULL :
 			old_cluster_connect(upgrade, upgrade->databases[i].name);
 
-		saved = upgrade->databases[i].disallows_connections || (conn != NULL && append_subscription_states(conn, text));
+		saved = upgrade->databases[i].disallows_connections ||
+			(conn != NULL && append_subscription_states(conn, text));
 		PQfinish(conn);
 	}
 	if (saved && text->len > 0)
@@ -93,7 +94,7 @@ read_origin_lsn(const char *old, int origin)
 {
 	FILE	   *file = fopen(path_join(old, REPLORIGIN_CHECKPOINT_FILE), "rb");
 	uint32		magic = 0;
-	OriginStateOnDisk	position;
+	OriginStateOnDisk position;
 	uint64		found = 0;
 
 	if (file == NULL)
@@ -150,7 +151,8 @@ restore_subscription(const UpgradeState *upgrade, const char *line)
 		query_command(conn, restore_tables_sql, 2, given, STATEMENT_TIMEOUT_MS);
 	given[1] = psprintf("%X/%X", (uint32) (lsn >> 32), (uint32) lsn);
 	done = done && query_command(conn, restore_origin_sql, 2, given, STATEMENT_TIMEOUT_MS) &&
-		(enabled != 't' || sql_exec_generated(conn, enable_command_sql, 1, given, conn)) && sql_exec(conn, "COMMIT");
+		(enabled != 't' || sql_exec_generated(conn, enable_command_sql, 1, given, conn)) &&
+		sql_exec(conn, "COMMIT");
 	PQfinish(conn);
 	return done;
 }

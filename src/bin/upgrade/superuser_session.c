@@ -40,7 +40,8 @@ no_triggers_session_options(int version)
 PGconn *
 connect_superuser_by_conninfo(const char *conninfo, const char *database, int version)
 {
-	const char *options = psprintf(WRITE_IN_STANDBY_OPTION " %s", no_triggers_session_options(version));
+	const char *options =
+		psprintf(WRITE_IN_STANDBY_OPTION " %s", no_triggers_session_options(version));
 
 	return leader_connect_database_with_options(conninfo, database, options, STATEMENT_TIMEOUT_MS);
 }
@@ -56,8 +57,11 @@ old_cluster_connect_for_checks(const UpgradeEnv *env, const char *database)
 	const char *superuser_setting = PQparameterStatus(env->leader, "is_superuser");
 	int			version = PQserverVersion(env->leader) / 10000;
 
-	return leader_connect_database_with_options(env->conninfo, database, superuser_setting != NULL && strcmp(superuser_setting, "on") == 0 ?
-								no_triggers_session_options(version) : "", env->timeout_ms);
+	return leader_connect_database_with_options(env->conninfo, database,
+												superuser_setting != NULL &&
+												strcmp(superuser_setting, "on") == 0 ?
+												no_triggers_session_options(version) : "",
+												env->timeout_ms);
 }
 
 /*
@@ -70,7 +74,8 @@ old_cluster_connect(const UpgradeState *upgrade, const char *database)
 {
 	int			version = PQserverVersion(upgrade->env.leader) / 10000;
 
-	return upgrade->write_in_standby ? connect_superuser_by_conninfo(upgrade->env.conninfo, database, version) :
+	return upgrade->write_in_standby ?
+		connect_superuser_by_conninfo(upgrade->env.conninfo, database, version) :
 		old_cluster_connect_for_checks(&upgrade->env, database);
 }
 
@@ -80,12 +85,14 @@ old_cluster_connect(const UpgradeState *upgrade, const char *database)
  * logging an error on failure.
  */
 PGconn *
-connect_superuser_local(const char *host, const char *port, const char *user, const char *database, int version)
+connect_superuser_local(const char *host, const char *port, const char *user, const char *database,
+						int version)
 {
 	const char *const keywords[] = {"host", "port", "user", "dbname", "connect_timeout", "options",
 	NULL};
 	const char *const values[] = {host, port, user, database, "10",
-	psprintf(SAFE_SESSION_OPTIONS " " WRITE_IN_STANDBY_OPTION " %s", no_triggers_session_options(version)), NULL};
+	psprintf(SAFE_SESSION_OPTIONS " " WRITE_IN_STANDBY_OPTION " %s",
+			 no_triggers_session_options(version)), NULL};
 	PGconn	   *conn = PQconnectdbParams(keywords, values, false);
 
 	if (PQstatus(conn) == CONNECTION_OK)

@@ -9,9 +9,9 @@
  */
 #include "prepare.h"
 
-#define EMPTY_TABLE_TIMEOUT_MS		(12 * 3600 * 1000)
+#define EMPTY_TABLE_TIMEOUT_MS	(12 * 3600 * 1000)
 #define REFRESH_RETRY_MS		30000
-#define POLL_INTERVAL_US			20000
+#define POLL_INTERVAL_US		20000
 
 #define FROM_SUBSCRIBED_TABLES \
 " FROM pg_catalog.pg_subscription_rel r JOIN pg_catalog.pg_subscription s ON s.oid = r.srsubid" \
@@ -82,7 +82,8 @@ delete_all_rows(PGconn *to, const char *name, const char *literal)
 	bool		known = PQresultStatus(made) == PGRES_COMMAND_OK;
 
 	PQclear(made);
-	return known ? query_command(to, psprintf("SELECT " UPGRADE_NAME ".delete_rows(%s)", literal), 0, NULL, EMPTY_TABLE_TIMEOUT_MS) &&
+	return known ?
+		query_command(to, psprintf("SELECT " UPGRADE_NAME ".delete_rows(%s)", literal), 0, NULL, EMPTY_TABLE_TIMEOUT_MS) &&
 		sql_exec(to, "DROP FUNCTION " UPGRADE_NAME ".delete_rows(regclass)") :
 		sql_exec(to, "ROLLBACK TO function") &&
 		query_command(to, psprintf("DELETE FROM ONLY %s", name), 0, NULL, EMPTY_TABLE_TIMEOUT_MS);

@@ -63,10 +63,12 @@ accepts_column_option(const UpgradeEnv *env, const char *directory, const char *
  * starts a server, so options already listed in tested_options are skipped.
  */
 static bool
-check_column_options_in_database(UpgradeEnv *env, const char *directory, const char *database, PQExpBuffer tested_options)
+check_column_options_in_database(UpgradeEnv *env, const char *directory, const char *database,
+								 PQExpBuffer tested_options)
 {
 	PGconn	   *conn = old_cluster_connect_for_checks(env, database);
-	PGresult   *rows = conn != NULL ? query_checked(conn, column_options_sql, 0, NULL, env->timeout_ms) : NULL;
+	PGresult   *rows = conn != NULL ?
+		query_checked(conn, column_options_sql, 0, NULL, env->timeout_ms) : NULL;
 	bool		known = true;
 
 	for (int i = 0; known && rows != NULL && i < PQntuples(rows); i++)
@@ -93,13 +95,14 @@ static void
 check_column_options(UpgradeEnv *env, const char *directory)
 {
 	PGresult   *databases = query_checked(env->leader, "SELECT datname FROM pg_catalog.pg_database"
-									 " WHERE datallowconn AND datname <> 'template0' ORDER BY oid",
-									 0, NULL, env->timeout_ms);
+										  " WHERE datallowconn AND datname <> 'template0' ORDER BY oid",
+										  0, NULL, env->timeout_ms);
 	PQExpBuffer tested_options = createPQExpBuffer();
 
 	for (int i = 0; databases != NULL && i < PQntuples(databases) && !interrupted(); i++)
 	{
-		if (!check_column_options_in_database(env, directory, PQgetvalue(databases, i, 0), tested_options))
+		if (!check_column_options_in_database(env, directory, PQgetvalue(databases, i, 0),
+											  tested_options))
 			break;
 	}
 	PQclear(databases);
@@ -259,7 +262,7 @@ check_settings_accepted(UpgradeEnv *env, const char *directory)
 	const char *arguments[] = {psprintf("%s/postgres", env->new_bindir), "-C", "max_connections", "-D",
 	directory, NULL};
 	PGresult   *rows = query_checked(env->leader, settings_in_use_sql, 0, NULL, env->timeout_ms);
-	CollectedErrors	errors = {.text = createPQExpBuffer(), .names = createPQExpBuffer()};
+	CollectedErrors errors = {.text = createPQExpBuffer(), .names = createPQExpBuffer()};
 	bool		accepted;
 
 	if (rows == NULL)
@@ -305,7 +308,7 @@ typedef struct SettingLookup
 static bool
 match_setting_name(const char *line, void *arg)
 {
-	SettingLookup	   *setting = arg;
+	SettingLookup *setting = arg;
 	size_t		length = strlen(setting->name);
 
 	setting->known |= strncmp(line, setting->name, length) == 0 && line[length] == '\t';
@@ -319,7 +322,7 @@ bool
 new_version_has_setting(const UpgradeEnv *env, const char *name)
 {
 	const char *arguments[] = {psprintf("%s/postgres", env->new_bindir), "--describe-config", NULL};
-	SettingLookup		setting = {.name = name};
+	SettingLookup setting = {.name = name};
 
 	(void) hear_program(arguments, match_setting_name, &setting);
 	return setting.known;
@@ -440,7 +443,7 @@ collect_pg_upgrade_error(const char *line, void *arg)
 	if (strncmp(line, "If pg_upgrade fails", 19) == 0 || strncmp(line, "new cluster before", 18) == 0)
 		return true;
 	if (errors->count == 0 && (length < 2 || strcmp(line + length - 2, "ok") == 0 ||
-								   line[0] == '-' || strncmp(line, "Performing", 10) == 0))
+							   line[0] == '-' || strncmp(line, "Performing", 10) == 0))
 		return true;
 	if (strstr(line, ".txt") == NULL && strstr(line, "is in the file") == NULL &&
 		strncmp(line, "Failure", 7) != 0 && errors->count++ < 12)
@@ -454,11 +457,13 @@ collect_pg_upgrade_error(const char *line, void *arg)
  * output and reports.
  */
 char *
-pg_upgrade_run_collect_errors(const char *const *arguments, const char *directory, const char *options)
+pg_upgrade_run_collect_errors(const char *const *arguments, const char *directory,
+							  const char *options)
 {
-	CollectedErrors	errors = {.text = createPQExpBuffer()};
+	CollectedErrors errors = {.text = createPQExpBuffer()};
 
-	if (run_client_with_safe_options(arguments, options, hear_program, collect_pg_upgrade_error, &errors))
+	if (run_client_with_safe_options(arguments, options, hear_program, collect_pg_upgrade_error,
+									 &errors))
 		return NULL;
 	append_pg_upgrade_reports(errors.text, psprintf("%s/pg_upgrade_output.d", directory), 2);
 	return errors.text->data;

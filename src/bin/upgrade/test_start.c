@@ -63,7 +63,8 @@ collect_load_error(const char *line, void *arg)
 
 /* LOAD a library in the target version in single-user mode.  Returns the error, or NULL. */
 static char *
-try_load_library(const UpgradeEnv *env, const char *directory, const char *library, const char *path)
+try_load_library(const UpgradeEnv *env, const char *directory, const char *library,
+				 const char *path)
 {
 	static const char script[] =
 		"printf \"LOAD '%s'\\n\" \"$1\" | \"$2\" --single -c \"dynamic_library_path=$3\" -D \"$4\" template1";
@@ -230,7 +231,8 @@ start_and_stop_test_server(UpgradeState *upgrade, const char *directory)
 	else if (server_address(directory, &host, &port))
 	{
 		const char *const keywords[] = {"host", "port", "user", "dbname", "options", NULL};
-		const char *const values[] = {host, port, upgrade->bootstrap_superuser, "template1", SAFE_SESSION_OPTIONS, NULL};
+		const char *const values[] =
+			{host, port, upgrade->bootstrap_superuser, "template1", SAFE_SESSION_OPTIONS, NULL};
 		PGconn	   *conn = PQconnectdbParams(keywords, values, false);
 
 		/* The empty server has no passwords, so a failed password login still counts as started. */
@@ -238,7 +240,8 @@ start_and_stop_test_server(UpgradeState *upgrade, const char *directory)
 			!PQconnectionUsedPassword(conn))
 			reason = pg_strdup(PQerrorMessage(conn));
 		if (PQstatus(conn) == CONNECTION_OK)
-			(void) collations_compare_icu_versions(upgrade->env.leader, conn, &upgrade->env.icu_version_differs);
+			(void) collations_compare_icu_versions(upgrade->env.leader, conn,
+												   &upgrade->env.icu_version_differs);
 		PQfinish(conn);
 	}
 	if (server_address(directory, &host, &port))
@@ -254,9 +257,10 @@ start_and_stop_test_server(UpgradeState *upgrade, const char *directory)
  * "owner" the bootstrap superuser.
  */
 void
-upgrade_check_server_starts(UpgradeEnv *env, const char *directory, const char *sockets, const char *owner)
+upgrade_check_server_starts(UpgradeEnv *env, const char *directory, const char *sockets,
+							const char *owner)
 {
-	UpgradeState		trial = {.env = *env,.bootstrap_superuser = owner,.member_name = "trial",.host = "localhost",
+	UpgradeState trial = {.env = *env,.bootstrap_superuser = owner,.member_name = "trial",.host = "localhost",
 	.port = 5432,.quorum_port = default_quorum_port(5432),.password = ""};
 	char	   *reason;
 

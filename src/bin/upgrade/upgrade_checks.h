@@ -38,7 +38,7 @@ typedef struct UpgradeEnv
 	bool		icu_version_differs;	/* the target version uses another ICU version */
 	bool		has_equality_fallback;	/* leader can match types lacking "=" (keyless_tables.c) */
 	int			timeout_ms;
-	CheckCounts		report;
+	CheckCounts report;
 } UpgradeEnv;
 
 /* Query for the OIDs of the schemas that belong to the pg_quorum extension. */
@@ -95,8 +95,8 @@ GENERATED_COLUMNS_SQL " AND EXISTS (SELECT FROM pg_catalog.pg_index i WHERE i.in
  * 18 on, UPDATE and DELETE on such a table fail unless these columns are published, and the
  * subscriber cannot accept values for them.
  */
-#define GENERATED_IDENTITY_CHECK_VERSION 18
-#define GENERATED_KEYLESS_COLUMNS_SQL GENERATED_COLUMNS_SQL " AND (c.relreplident = 'f' OR c.oid IN (" KEYLESS_TABLES_SQL "))"
+#define GENERATED_IDENTITY_CHECK_VERSION	18
+#define GENERATED_KEYLESS_COLUMNS_SQL		GENERATED_COLUMNS_SQL " AND (c.relreplident = 'f' OR c.oid IN (" KEYLESS_TABLES_SQL "))"
 
 /* Query for the names of the indexes in the current database that use an ICU collation. */
 #define ICU_INDEXES_SQL \
@@ -122,12 +122,12 @@ extern bool new_version_initdb(const UpgradeEnv *env, const char *directory, con
 extern bool new_version_has_setting(const UpgradeEnv *env, const char *name);
 
 extern char *pg_upgrade_run_collect_errors(const char *const *arguments, const char *directory,
-							   const char *options);
+										   const char *options);
 
 /* test_start.c */
 extern bool upgrade_check_preload_libraries(UpgradeEnv *env, const char *directory);
 extern void upgrade_check_server_starts(UpgradeEnv *env, const char *directory, const char *sockets,
-							const char *owner);
+										const char *owner);
 
 /* service_switch.c */
 extern void upgrade_check_service(UpgradeEnv *env);

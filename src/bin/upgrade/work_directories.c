@@ -183,7 +183,8 @@ upgrade_check_disk_and_memory(UpgradeEnv *env)
 {
 	PGresult   *row = query_checked(env->leader, resource_needs_sql, 0, NULL, env->timeout_ms);
 	double		memory = (double) sysconf(_SC_PHYS_PAGES) * sysconf(_SC_PAGESIZE);
-	char	   *parent_dir = pg_strdup(env->new_pgdata != NULL ? env->new_pgdata : env->old_server.directory);
+	char	   *parent_dir =
+		pg_strdup(env->new_pgdata != NULL ? env->new_pgdata : env->old_server.directory);
 	struct statvfs disk;
 
 	get_parent_directory(parent_dir);

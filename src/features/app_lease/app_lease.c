@@ -47,7 +47,7 @@ PG_FUNCTION_INFO_V1(pgq_check_name);
 PG_FUNCTION_INFO_V1(pgq_check_value);
 
 #define NAME_SIZE_MAX	200
-#define VALUE_SIZE_MAX		(1024 * 1024)
+#define VALUE_SIZE_MAX	(1024 * 1024)
 #define HOLDER_SIZE_MAX	200
 #define TTL_MIN_US		(100 * INT64CONST(1000))
 #define TTL_MAX_US		(7 * USECS_PER_DAY)
@@ -58,8 +58,7 @@ PG_FUNCTION_INFO_V1(pgq_check_value);
  * does not want to wait for the lease.  Such a lock usually lasts for only a few milliseconds.
  */
 #define BUSY_TIMEOUT_US		(100 * UINT64CONST(1000))
-#define BUSY_SLEEP_MIN_US		UINT64CONST(1000)	/* first sleep between retries; doubled each
-													 * time */
+#define BUSY_SLEEP_MIN_US	UINT64CONST(1000)	/* first sleep between retries; doubled each time */
 #define BUSY_SLEEP_MAX_US	(50 * UINT64CONST(1000))
 
 static char *name_prefix = "";
@@ -239,7 +238,8 @@ force_quorum_commit(void)
 static int64
 next_token(const PgqAppLeaseRow *row)
 {
-	return Max(Max(row->key.token, pgq_app_lease_max_replicated_token(row)) + 1, (int64) pgq_now_wall());
+	return Max(Max(row->key.token, pgq_app_lease_max_replicated_token(row)) + 1,
+			   (int64) pgq_now_wall());
 }
 
 typedef enum AcquireResult
@@ -257,7 +257,7 @@ typedef enum AcquireResult
 static AcquireResult
 try_to_acquire(PgqAppLeaseRow *row, int64 ttl_us, const char *holder, uint64 *expires_at)
 {
-	PgqAppLeaseKey	next;
+	PgqAppLeaseKey next;
 
 	if (!pgq_app_lease_row_try_lock_and_read(row, ExclusiveLock))
 		return BUSY;
@@ -320,7 +320,7 @@ acquire_with_wait(PgqAppLeaseRow *row, int64 ttl_us, const char *holder, int64 w
 	uint64		started_at = pgq_now_mono();
 	uint64		deadline = started_at + wait_us;
 	uint64		sleep_us = BUSY_SLEEP_MIN_US;
-	AcquireResult		outcome;
+	AcquireResult outcome;
 
 	if (wait_us > 0)
 		pgq_app_lease_queue_join(&row->key, deadline);
@@ -359,7 +359,7 @@ pgq_acquire(PG_FUNCTION_ARGS)
 	int64		ttl_us = get_duration_arg(fcinfo, 1, "ttl", TTL_MIN_US, TTL_MAX_US);
 	const char *holder = get_holder_arg(fcinfo, 2);
 	int64		wait_us = get_duration_arg(fcinfo, 3, "wait", 0, WAIT_MAX_US);
-	PgqAppLeaseRow	row;
+	PgqAppLeaseRow row;
 
 	pgq_app_lease_check_name(name);
 	pgq_app_lease_require_leader();
@@ -384,7 +384,7 @@ pgq_renew(PG_FUNCTION_ARGS)
 	char	   *name = pgq_text_arg(fcinfo, 0, "name");
 	int64		token = pgq_app_lease_get_token_arg(fcinfo, 1);
 	bool		renewed;
-	PgqAppLeaseRow	row;
+	PgqAppLeaseRow row;
 
 	pgq_app_lease_check_name(name);
 	pgq_app_lease_require_leader();
@@ -418,7 +418,7 @@ pgq_release(PG_FUNCTION_ARGS)
 {
 	char	   *name = pgq_text_arg(fcinfo, 0, "name");
 	int64		token = pgq_app_lease_get_token_arg(fcinfo, 1);
-	PgqAppLeaseRow	row;
+	PgqAppLeaseRow row;
 
 	pgq_app_lease_check_name(name);
 	pgq_app_lease_require_leader();
@@ -447,7 +447,7 @@ Datum
 pgq_get_lease(PG_FUNCTION_ARGS)
 {
 	TupleDesc	columns;
-	PgqAppLeaseRow	row;
+	PgqAppLeaseRow row;
 	PgqRow		result = {0};
 	int64		left;
 
@@ -457,7 +457,8 @@ pgq_get_lease(PG_FUNCTION_ARGS)
 	row.key.token = PG_GETARG_INT64(1);
 	if (pgq_is_member() && !RecoveryInProgress())
 	{
-		left = (int64) (pgq_app_lease_expiry_time(&row.key, PG_GETARG_INTERVAL_P(2)->time) - pgq_now_mono());
+		left = (int64) (pgq_app_lease_expiry_time(&row.key, PG_GETARG_INTERVAL_P(2)->time) -
+						pgq_now_mono());
 		pgq_row_add(&result, TimestampTzGetDatum(GetCurrentTimestamp() + left), true);
 		pgq_row_add_int4(&result, pgq_app_lease_queue_length(&row.key), true);
 	}

@@ -87,7 +87,7 @@ extern int	pgq_app_lease_queue_length(const PgqAppLeaseKey *key);
 typedef struct PgqAppLeaseRow
 {
 	const char *name;
-	PgqAppLeaseKey	key;		/* includes the name's newest token, or 0 if it never had one */
+	PgqAppLeaseKey key;		/* includes the name's newest token, or 0 if it never had one */
 	bool		held;			/* that token has not been released, though it may have expired */
 	int64		ttl_us;			/* time to live of that token */
 	Relation	table;			/* open while the name is locked and the row is in use */
@@ -110,7 +110,8 @@ extern void pgq_app_lease_row_close_keep_lock(PgqAppLeaseRow *row);
 
 extern bool pgq_app_lease_row_is_held_by(const PgqAppLeaseRow *row, int64 token);
 
-extern void pgq_app_lease_row_write(PgqAppLeaseRow *row, int64 token, int64 ttl_us, const char *holder);
+extern void pgq_app_lease_row_write(PgqAppLeaseRow *row, int64 token, int64 ttl_us,
+									const char *holder);
 
 /* ---- app_lease_shmem.c ------------------------------------------------------- */
 

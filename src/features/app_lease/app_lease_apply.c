@@ -29,8 +29,8 @@
 
 #include "app_lease.h"
 
-#define UPGRADE_SUBSCRIPTION		"quorum_upgrade"	/* subscription created by "pg_quorum
-														 * upgrade" */
+#define UPGRADE_SUBSCRIPTION	"quorum_upgrade"	/* subscription created by "pg_quorum
+													 * upgrade" */
 #define REMOTE_ORIGIN_SUFFIX	" in another cluster"	/* appended to changed_by to mark a
 														 * replicated value */
 
@@ -112,6 +112,6 @@ pgq_take_replicated(PG_FUNCTION_ARGS)
 	 */
 	if (!TRIGGER_FIRED_BY_DELETE(trigger->tg_event))
 		merge_replicated_row(strcmp(RelationGetRelationName(trigger->tg_relation), "lease_tokens") == 0 ?
-			 merge_token_sql : merge_value_sql, trigger->tg_relation, row);
+							 merge_token_sql : merge_value_sql, trigger->tg_relation, row);
 	PG_RETURN_POINTER(NULL);
 }

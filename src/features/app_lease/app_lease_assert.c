@@ -37,7 +37,7 @@ static List *asserted_leases = NIL;	/* leases asserted by this transaction; in
 static void
 verify_lease_held(const AssertedLease *lease, bool at_commit)
 {
-	PgqAppLeaseRow	row;
+	PgqAppLeaseRow row;
 
 	pgq_app_lease_require_leader();
 	pgq_app_lease_row_init(&row, lease->name);
@@ -106,12 +106,12 @@ static void
 remember_asserted_lease(const AssertedLease *lease)
 {
 	MemoryContext memory = MemoryContextSwitchTo(TopTransactionContext);
-	AssertedLease   *copy;
+	AssertedLease *copy;
 	ListCell   *cell;
 
 	foreach(cell, asserted_leases)
 	{
-		AssertedLease   *known = lfirst(cell);
+		AssertedLease *known = lfirst(cell);
 
 		if (known->token == lease->token && strcmp(known->name, lease->name) == 0)
 			break;
@@ -137,7 +137,7 @@ remember_asserted_lease(const AssertedLease *lease)
 Datum
 pgq_assert_lease(PG_FUNCTION_ARGS)
 {
-	AssertedLease	lease = {pgq_text_arg(fcinfo, 0, "name"), pgq_app_lease_get_token_arg(fcinfo, 1)};
+	AssertedLease lease = {pgq_text_arg(fcinfo, 0, "name"), pgq_app_lease_get_token_arg(fcinfo, 1)};
 
 	pgq_app_lease_check_name(lease.name);
 	verify_lease_held(&lease, false);

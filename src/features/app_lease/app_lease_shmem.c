@@ -25,21 +25,21 @@
 #include "base/compat.h"
 
 #define TRANCHE_NAME	"pg_quorum leases"
-#define NUM_ENTRIES			(2 * PGQ_APP_LEASE_MAX)	/* also the number of hash buckets; must be a
-													 * power of two */
-#define INVALID_INDEX		(-1)
+#define NUM_ENTRIES		(2 * PGQ_APP_LEASE_MAX)	/* also the number of hash buckets; must be a power
+												 * of two */
+#define INVALID_INDEX	(-1)
 #define DATABASES_MAX	64
 
 /*
  * The leader extends each TTL by 2% plus 1 ms, so that the holder's timer expires first even if the
  * clock rates differ by 1% (rule N1).  The leader lease uses the same margin (rule L2).
  */
-#define DRIFT_DIVISOR		50
+#define DRIFT_DIVISOR	50
 #define MARGIN_US		1000
 
 typedef struct LeaseEntry
 {
-	PgqAppLeaseKey	key;
+	PgqAppLeaseKey key;
 	uint64		expires_at;		/* monotonic time, including the safety margin */
 	int64		ttl_us;
 	int			next;			/* next entry in the bucket or free list, or INVALID_INDEX */
@@ -47,7 +47,7 @@ typedef struct LeaseEntry
 
 typedef struct Waiter
 {
-	PgqAppLeaseKey	key;		/* name being waited for; the token is ignored */
+	PgqAppLeaseKey key;		/* name being waited for; the token is ignored */
 	uint64		ticket;			/* position in arrival order; 0 = not waiting */
 	uint64		deadline;		/* monotonic time after which this waiter is skipped */
 } Waiter;
@@ -66,7 +66,7 @@ typedef struct AppLeaseShared
 	Oid			inherited[DATABASES_MAX];	/* ring of databases whose existing leases have been
 											 * loaded */
 	int			buckets[NUM_ENTRIES];
-	LeaseEntry		entries[NUM_ENTRIES];
+	LeaseEntry	entries[NUM_ENTRIES];
 	Waiter		waiters[FLEXIBLE_ARRAY_MEMBER];	/* indexed by proc number */
 } AppLeaseShared;
 
@@ -112,7 +112,8 @@ compute_expiry(uint64 begin, int64 ttl_us)
 static int *
 hash_bucket(const PgqAppLeaseKey *key)
 {
-	return &shared->buckets[(key->name_hash ^ (uint64) key->token ^ key->database) & (NUM_ENTRIES - 1)];
+	return &shared->buckets[(key->name_hash ^ (uint64) key->token ^ key->database) & (NUM_ENTRIES -
+																					  1)];
 }
 
 static bool
@@ -132,7 +133,7 @@ find_entry_link(const PgqAppLeaseKey *key)
 	int		   *link = hash_bucket(key);
 
 	while (*link != INVALID_INDEX && (shared->entries[*link].key.token != key->token ||
-								  !is_same_name(&shared->entries[*link].key, key)))
+									  !is_same_name(&shared->entries[*link].key, key)))
 		link = &shared->entries[*link].next;
 	return link;
 }
@@ -252,7 +253,8 @@ pgq_app_lease_start_ttl(const PgqAppLeaseKey *key, int64 ttl_us, bool is_new)
 void
 pgq_app_lease_inherit(const PgqAppLeaseKey *key, int64 ttl_us)
 {
-	uint64		until = compute_expiry(pg_atomic_read_u64(&pgq_shared->gate_first_opened_at), ttl_us);
+	uint64		until =
+		compute_expiry(pg_atomic_read_u64(&pgq_shared->gate_first_opened_at), ttl_us);
 	int			index;
 
 	LWLockAcquire(shared->lock, LW_EXCLUSIVE);
@@ -312,7 +314,8 @@ pgq_app_lease_count_active(void)
 	LWLockAcquire(shared->lock, LW_SHARED);
 	for (int i = 0; i < NUM_ENTRIES; i++)
 	{
-		for (int index = shared->buckets[i]; index != INVALID_INDEX; index = shared->entries[index].next)
+		for (int index = shared->buckets[i]; index != INVALID_INDEX;
+			 index = shared->entries[index].next)
 			count += shared->entries[index].expires_at > now;
 	}
 	LWLockRelease(shared->lock);
@@ -471,7 +474,7 @@ pgq_app_lease_queue_length(const PgqAppLeaseKey *key)
 /* A lease that the current transaction has acquired or released. */
 typedef struct PendingChange
 {
-	PgqAppLeaseKey	key;
+	PgqAppLeaseKey key;
 	bool		is_new;			/* true if acquired, false if released */
 	struct PendingChange *next;
 } PendingChange;
@@ -502,7 +505,7 @@ pgq_app_lease_on_xact_end(XactEvent event)
 static void
 add_pending_change(const PgqAppLeaseKey *key, bool is_new)
 {
-	PendingChange	   *change = MemoryContextAlloc(TopTransactionContext, sizeof(PendingChange));
+	PendingChange *change = MemoryContextAlloc(TopTransactionContext, sizeof(PendingChange));
 
 	*change = (PendingChange) {*key, is_new, pending_changes};
 	pending_changes = change;

@@ -75,7 +75,8 @@ make_name_locktag(const PgqAppLeaseRow *row)
 {
 	LOCKTAG		tag;
 
-	SET_LOCKTAG_OBJECT(tag, MyDatabaseId, RelationGetRelid(row->table), (uint32) row->key.name_hash, 0);
+	SET_LOCKTAG_OBJECT(tag, MyDatabaseId, RelationGetRelid(row->table), (uint32) row->key.name_hash,
+					   0);
 	return tag;
 }
 
@@ -144,7 +145,7 @@ read_row(PgqAppLeaseRow *row)
 int64
 pgq_app_lease_max_replicated_token(const PgqAppLeaseRow *row)
 {
-	PgqAppLeaseRow	floor = {.table = row->table};
+	PgqAppLeaseRow floor = {.table = row->table};
 	ScanKeyData key;
 	SysScanDesc scan;
 
@@ -215,7 +216,7 @@ pgq_app_lease_row_try_lock_and_read(PgqAppLeaseRow *row, LOCKMODE mode)
 void
 pgq_app_lease_inherit_from_table(const PgqAppLeaseRow *row)
 {
-	PgqAppLeaseRow	other = {.table = row->table};
+	PgqAppLeaseRow other = {.table = row->table};
 	SysScanDesc scan;
 
 	if (pgq_app_lease_is_db_inherited(MyDatabaseId))

@@ -65,7 +65,8 @@ static bool
 is_within_max_age(uint64 data_time, uint64 checked_at)
 {
 	return read_max_age < 0 ||
-		(data_time != 0 && (data_time >= checked_at || checked_at - data_time <= (uint64) read_max_age * 1000));
+		(data_time != 0 &&
+		 (data_time >= checked_at || checked_at - data_time <= (uint64) read_max_age * 1000));
 }
 
 static void
@@ -101,8 +102,8 @@ require_fresh_data(void)
 
 	if (!is_within_max_age(data_time, now))
 		raise_data_too_old(data_time, pgq_now_boot(), pgq_session_blocks_replay() ?
-			   "Run the transaction again: replay waits for one of its locks." :
-			   "Ask another member, or the leader.");
+						   "Run the transaction again: replay waits for one of its locks." :
+						   "Ask another member, or the leader.");
 }
 
 /*
@@ -114,8 +115,8 @@ check_xact_snapshot_age(void)
 {
 	if (!is_within_max_age(xact_snapshot.data_time, xact_snapshot.checked_at))
 		raise_data_too_old(xact_snapshot.data_time, xact_snapshot.checked_at, IsTransactionBlock() ?
-			   "Ask another member, or the leader." :
-			   "Begin a transaction with BEGIN, which waits for newer data.");
+						   "Ask another member, or the leader." :
+						   "Begin a transaction with BEGIN, which waits for newer data.");
 }
 
 /*
@@ -250,7 +251,9 @@ pgq_staleness_after_begin_or_set(void)
 	uint64		now;
 
 	if (!IsolationUsesXactSnapshot() || !RecoveryInProgress() || MyBackendType != B_BACKEND ||
-		!IsTransactionBlock() || (xact_snapshot.checked_at != 0 && is_within_max_age(xact_snapshot.data_time, xact_snapshot.checked_at)))
+		!IsTransactionBlock() ||
+		(xact_snapshot.checked_at != 0 &&
+		 is_within_max_age(xact_snapshot.data_time, xact_snapshot.checked_at)))
 		return;
 	now = pgq_now_boot();
 	if (!FirstSnapshotSet)

@@ -38,7 +38,7 @@
  * How far a logged bound is ahead of the current value.  After a failover, quorum.clock() can be
  * ahead of real time by this much until real time catches up.
  */
-#define BOUND_AHEAD_US		UINT64CONST(400000)
+#define BOUND_AHEAD_US	UINT64CONST(400000)
 #define FILE_AHEAD_US	UINT64CONST(5000000)
 
 /*
@@ -47,8 +47,8 @@
  */
 #define CLUSTER_TIME_WAIT_US		UINT64CONST(10000000)
 
-#define CLOCK_FILE		"pg_logical/quorum_clock"
-#define BLOCK_NAME		"pg_quorum clock"
+#define CLOCK_FILE	"pg_logical/quorum_clock"
+#define BLOCK_NAME	"pg_quorum clock"
 
 #define UNIX_TO_POSTGRES_US \
 	((POSTGRES_EPOCH_JDATE - UNIX_EPOCH_JDATE) * USECS_PER_DAY)
@@ -200,7 +200,8 @@ try_log_next_bound(uint64 value)
 		 * may be stale.
 		 */
 		wanted = Max(wanted, pg_atomic_read_u64(&shared->next_bound));
-		if (wanted > pg_atomic_read_u64(&shared->saved_bound) && !save_bound_to_file(wanted + FILE_AHEAD_US))
+		if (wanted > pg_atomic_read_u64(&shared->saved_bound) &&
+			!save_bound_to_file(wanted + FILE_AHEAD_US))
 			ereport(ERROR,
 					(errcode_for_file_access(),
 					 errmsg("could not write file \"%s\": %m", CLOCK_FILE)));

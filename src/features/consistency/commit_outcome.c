@@ -216,7 +216,7 @@ pgq_outcome_tick(const QuorumView *view)
 {
 	static BackgroundWorkerHandle *process = NULL;
 	static QuorumTerm logged_term = 0;
-	PgqBgworkerSpec		job = {"pg_quorum snapshot", "pgq_log_running_xacts_main", BgWorkerStart_RecoveryFinished, false, 0};
+	PgqBgworkerSpec job = {"pg_quorum snapshot", "pgq_log_running_xacts_main", BgWorkerStart_RecoveryFinished, false, 0};
 
 	if (!view->gate_open || view->term == logged_term || pgq_gate_just_opened() ||
 		pgq_bgworker_is_running(&process))

@@ -104,7 +104,8 @@ void
 pgq_position_format(XLogRecPtr lsn, char *text)
 {
 	snprintf(text, PGQ_POSITION_SIZE, "%u:%X/%X:%08x%08x", (uint32) (local_timeline_tag >> 32),
-			 LSN_FORMAT_ARGS(lsn), pg_atomic_read_u32(&pgq_shared->cluster_tag), (uint32) local_timeline_tag);
+			 LSN_FORMAT_ARGS(lsn), pg_atomic_read_u32(&pgq_shared->cluster_tag),
+			 (uint32) local_timeline_tag);
 }
 
 /*

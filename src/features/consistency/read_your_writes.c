@@ -25,7 +25,7 @@
 #include "consistency.h"
 
 #define SQLSTATE_POSITION_TIMEOUT	MAKE_SQLSTATE('Q', 'R', '0', '0', '1')
-#define SQLSTATE_POSITION_LOST	MAKE_SQLSTATE('Q', 'R', '0', '0', '2')
+#define SQLSTATE_POSITION_LOST		MAKE_SQLSTATE('Q', 'R', '0', '0', '2')
 
 #define TIMEOUT_MS_MAX	(10 * 60 * 1000)
 #define POLL_MS_MAX		10
@@ -54,7 +54,8 @@ pgq_read_your_writes_on_xact(XactEvent event)
 {
 	if (event == XACT_EVENT_PRE_COMMIT)
 	{
-		report_this_commit = report_position && whereToSendOutput == DestRemote && !RecoveryInProgress() &&
+		report_this_commit = report_position && whereToSendOutput == DestRemote &&
+			!RecoveryInProgress() &&
 			pgq_fence_writes() && pgq_position_prepare();
 		if (report_this_commit)
 			SetConfigOption("quorum.position", "on", PGC_INTERNAL, PGC_S_OVERRIDE);
@@ -84,11 +85,12 @@ static PgqPositionStatus
 wait_for_position(const PgqPosition *wanted)
 {
 	uint64		deadline = pgq_now_mono() + (uint64) read_after_timeout * 1000;
-	PgqPositionStatus	status;
+	PgqPositionStatus status;
 
 	InvalidateCatalogSnapshot();
 	for (long poll_ms = 1; (status = pgq_position_get_status(wanted)) == PGQ_POSITION_PENDING &&
-		 pgq_now_mono() < deadline && !pgq_session_blocks_replay(); poll_ms = Min(poll_ms + 1, POLL_MS_MAX))
+		 pgq_now_mono() < deadline && !pgq_session_blocks_replay();
+		 poll_ms = Min(poll_ms + 1, POLL_MS_MAX))
 		pgq_latch_sleep(poll_ms);
 	return status;
 }
@@ -112,34 +114,34 @@ check_read_after(char **value, void **extra pg_attribute_unused(), GucSource sou
 	rest = pgq_position_parse(*value, &wanted);
 	if (rest == NULL || *rest != '\0')
 		return reject_guc_value(ERRCODE_INVALID_PARAMETER_VALUE,
-					  psprintf("\"%s\" is no position in the WAL of a cluster", *value),
-					  "It is what quorum.position was after a commit.", NULL);
+								psprintf("\"%s\" is no position in the WAL of a cluster", *value),
+								"It is what quorum.position was after a commit.", NULL);
 	if (source < PGC_S_CLIENT || source == PGC_S_TEST || !IsUnderPostmaster ||
 		InitializingParallelWorker)
 		return true;
 	if (FirstSnapshotSet && IsolationUsesXactSnapshot())
 		return reject_guc_value(ERRCODE_ACTIVE_SQL_TRANSACTION,
-					  "quorum.read_after must be set before the first query of this transaction",
-					  NULL, "Use SET: set_config() is called by a query.");
+								"quorum.read_after must be set before the first query of this transaction",
+								NULL, "Use SET: set_config() is called by a query.");
 	switch (wait_for_position(&wanted))
 	{
 		case PGQ_POSITION_VISIBLE:
 			return true;
 		case PGQ_POSITION_PENDING:
 			return reject_guc_value(SQLSTATE_POSITION_TIMEOUT,
-						  psprintf("the commit at %s has not arrived here in time", *value), NULL,
-						  ActiveSnapshotSet() ?
-						  "Use SET: replay may have to wait for a query that calls set_config()." :
-						  "Ask another member, or the leader.");
+									psprintf("the commit at %s has not arrived here in time", *value), NULL,
+									ActiveSnapshotSet() ?
+									"Use SET: replay may have to wait for a query that calls set_config()." :
+									"Ask another member, or the leader.");
 		case PGQ_POSITION_LOST:
 			return reject_guc_value(SQLSTATE_POSITION_LOST,
-						  psprintf("the commit at %s was lost in a change of the leader", *value),
-						  "The present leader does not have it.", NULL);
+									psprintf("the commit at %s was lost in a change of the leader", *value),
+									"The present leader does not have it.", NULL);
 		case PGQ_POSITION_OTHER_CLUSTER:
 			break;
 	}
 	return reject_guc_value(ERRCODE_INVALID_PARAMETER_VALUE,
-				  psprintf("the commit at %s belongs to another cluster", *value), NULL, NULL);
+							psprintf("the commit at %s belongs to another cluster", *value), NULL, NULL);
 }
 
 /*

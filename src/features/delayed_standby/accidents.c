@@ -51,16 +51,16 @@
 PG_FUNCTION_INFO_V1(pgq_accidents);
 
 #define XACT_RELATIONS_MAX	256
-#define ROW_COUNTS_MAX 100000
-#define TABLESPACES_MAX	8
-#define NEW_TUPLES_MAX	32		/* new catalog tuples remembered per transaction; a table rewrite
+#define ROW_COUNTS_MAX		100000
+#define TABLESPACES_MAX		8
+#define NEW_TUPLES_MAX		32	/* new catalog tuples remembered per transaction; a table rewrite
 								 * briefly has three */
 
 /* Number of rows that one transaction updated and deleted in one relation. */
 typedef struct RowCounts
 {
 	struct RowCounts *next;
-	PgqRelFileLocator	files;
+	PgqRelFileLocator files;
 	int64		updated;
 	int64		deleted;
 } RowCounts;
@@ -76,7 +76,7 @@ typedef struct NewTuple
 typedef struct NewTupleRing
 {
 	int			count;
-	NewTuple		tuples[NEW_TUPLES_MAX];	/* ring buffer of the most recent insertions */
+	NewTuple	tuples[NEW_TUPLES_MAX];	/* ring buffer of the most recent insertions */
 } NewTupleRing;
 
 /* What the scan has seen of a transaction or subtransaction that is still in progress. */
@@ -94,10 +94,10 @@ typedef struct XactInfo
 	bool		created_files;	/* new files await their pg_class insert or update */
 	bool		drops;			/* deleted a pg_type row that it had not inserted */
 	bool		rewrites;		/* deleted a pg_class row that it had inserted with new files */
-	NewTupleRing		class_tuples;	/* tuples inserted into pg_class */
-	NewTupleRing		type_tuples;	/* tuples inserted into pg_type */
+	NewTupleRing class_tuples;	/* tuples inserted into pg_class */
+	NewTupleRing type_tuples;	/* tuples inserted into pg_type */
 	int			row_counts_length;
-	RowCounts	   *row_counts;
+	RowCounts  *row_counts;
 } XactInfo;
 
 /* Current relfilenodes of pg_class and pg_type in one database.  VACUUM FULL changes them. */
@@ -128,7 +128,7 @@ static XactInfo *
 get_or_create_xact(AccidentScan *scan, TransactionId xid)
 {
 	bool		found;
-	XactInfo    *xact = hash_search(scan->xacts, &xid, HASH_ENTER, &found);
+	XactInfo   *xact = hash_search(scan->xacts, &xid, HASH_ENTER, &found);
 
 	if (!found)
 		memset((char *) xact + sizeof(xid), 0, sizeof(*xact) - sizeof(xid));
@@ -139,7 +139,7 @@ get_or_create_xact(AccidentScan *scan, TransactionId xid)
 static RowCounts *
 get_or_create_row_counts(AccidentScan *scan, XactInfo *xact, const PgqRelFileLocator *files)
 {
-	RowCounts	   *counts;
+	RowCounts  *counts;
 
 	for (counts = xact->row_counts; counts != NULL; counts = counts->next)
 	{
@@ -177,7 +177,7 @@ remove_xact(AccidentScan *scan, TransactionId xid, XactInfo *xact)
 {
 	for (RowCounts *counts = xact->row_counts; counts != NULL;)
 	{
-		RowCounts	   *next = counts->next;
+		RowCounts  *next = counts->next;
 
 		pfree(counts);
 		scan->total_row_counts--;
@@ -190,9 +190,11 @@ remove_xact(AccidentScan *scan, TransactionId xid, XactInfo *xact)
 
 /* Add a result row for the transaction whose commit record is being processed. */
 static void
-add_accident(AccidentScan *scan, const XactInfo *xact, const char *what, const PgqRelFileLocator *files, int64 rows)
+add_accident(AccidentScan *scan, const XactInfo *xact, const char *what,
+			 const PgqRelFileLocator *files, int64 rows)
 {
-	PgqAccident accident = {.commit_time = scan->xact_time,.xid = scan->xid,.what = what,.files = *files};
+	PgqAccident accident =
+		{.commit_time = scan->xact_time,.xid = scan->xid,.what = what,.files = *files};
 
 	accident.first_locked = xact->first_locked;
 	accident.rows = rows;
@@ -204,13 +206,13 @@ add_accident(AccidentScan *scan, const XactInfo *xact, const char *what, const P
 static void
 merge_subxact(AccidentScan *scan, XactInfo *parent, TransactionId xid)
 {
-	XactInfo    *child = hash_search(scan->xacts, &xid, HASH_FIND, NULL);
+	XactInfo   *child = hash_search(scan->xacts, &xid, HASH_FIND, NULL);
 
 	if (child == NULL)
 		return;
 	for (const RowCounts *counts = child->row_counts; counts != NULL; counts = counts->next)
 	{
-		RowCounts	   *merged = get_or_create_row_counts(scan, parent, &counts->files);
+		RowCounts  *merged = get_or_create_row_counts(scan, parent, &counts->files);
 
 		if (merged == NULL)
 			continue;
@@ -233,7 +235,8 @@ merge_subxact(AccidentScan *scan, XactInfo *parent, TransactionId xid)
  * "truncate", or NULL if no data was lost, as in a table rewrite.
  */
 static const char *
-classify_dropped_files(const XactInfo *xact, const xl_xact_parsed_commit *commit, const PgqRelFileLocator *files)
+classify_dropped_files(const XactInfo *xact, const xl_xact_parsed_commit *commit,
+					   const PgqRelFileLocator *files)
 {
 	/* The deleted pg_type row may belong to a view, while this table was only rewritten. */
 	if (xact->drops && !pgq_relnames_is_rewrite(commit, files))
@@ -262,7 +265,8 @@ is_system_relation(const PgqRelFileLocator *files)
  * sum does, all changed relations are reported.
  */
 static void
-add_bulk_row_accidents(AccidentScan *scan, const XactInfo *xact, const char *what, size_t counter_offset)
+add_bulk_row_accidents(AccidentScan *scan, const XactInfo *xact, const char *what,
+					   size_t counter_offset)
 {
 	int64		sum = 0;
 	int64		most = 0;
@@ -301,7 +305,7 @@ add_accidents_of_commit(AccidentScan *scan, XactInfo *xact, const xl_xact_parsed
 	}
 	if (xact->dropped_database != 0)
 	{
-		PgqRelFileLocator	files = {0};
+		PgqRelFileLocator files = {0};
 
 		pgq_locator_database(&files) = xact->dropped_database;
 		add_accident(scan, xact, "drop database", &files, -1);
@@ -318,7 +322,7 @@ static void
 process_xact_end(AccidentScan *scan, bool committed)
 {
 	XLogReaderState *record = scan->record;
-	XactInfo    *xact = get_or_create_xact(scan, scan->xid);
+	XactInfo   *xact = get_or_create_xact(scan, scan->xid);
 
 	if (committed)
 	{
@@ -352,7 +356,7 @@ static CatalogFiles *
 get_catalog_files(AccidentScan *scan, Oid database)
 {
 	bool		found;
-	CatalogFiles    *catalog = hash_search(scan->catalogs, &database, HASH_ENTER, &found);
+	CatalogFiles *catalog = hash_search(scan->catalogs, &database, HASH_ENTER, &found);
 
 	if (!found)
 		pgq_relnames_get_catalog_files(database, &catalog->pg_class, &catalog->pg_type);
@@ -401,11 +405,11 @@ find_new_tuple(NewTupleRing *rows, BlockNumber block, OffsetNumber offset)
  */
 static void
 process_catalog_change(XactInfo *xact, NewTupleRing *ring, XLogReaderState *record, uint8 info,
-					Oid database, BlockNumber block)
+					   Oid database, BlockNumber block)
 {
 	char	   *data = XLogRecGetData(record);
 	bool		is_table = ring == &xact->class_tuples;
-	NewTuple	   *tuple;
+	NewTuple   *tuple;
 
 	if (info == XLOG_HEAP_INSERT)
 	{
@@ -451,11 +455,11 @@ process_heap_record(AccidentScan *scan)
 {
 	XLogReaderState *record = scan->record;
 	uint8		info = XLogRecGetInfo(record) & XLOG_HEAP_OPMASK;
-	PgqRelFileLocator	files;
+	PgqRelFileLocator files;
 	BlockNumber block;
-	CatalogFiles    *catalog;
-	XactInfo    *xact;
-	RowCounts	   *counts;
+	CatalogFiles *catalog;
+	XactInfo   *xact;
+	RowCounts  *counts;
 
 	if (info != XLOG_HEAP_INSERT && info != XLOG_HEAP_DELETE && info != XLOG_HEAP_UPDATE &&
 		info != XLOG_HEAP_HOT_UPDATE)
@@ -477,10 +481,10 @@ process_heap_record(AccidentScan *scan)
 	xact = get_or_create_xact(scan, XLogRecGetXid(record));
 	if (pgq_locator_relnumber(&files) == catalog->pg_class)
 		process_catalog_change(xact, &xact->class_tuples, record, info,
-							pgq_locator_database(&files), block);
+							   pgq_locator_database(&files), block);
 	else if (pgq_locator_relnumber(&files) == catalog->pg_type)
 		process_catalog_change(xact, &xact->type_tuples, record, info,
-							pgq_locator_database(&files), block);
+							   pgq_locator_database(&files), block);
 	if (info == XLOG_HEAP_INSERT)
 		return;
 	counts = get_or_create_row_counts(scan, xact, &files);
@@ -525,9 +529,10 @@ process_record(AccidentScan *scan)
 			{
 				xl_smgr_create *create = (xl_smgr_create *) XLogRecGetData(record);
 
-				XactInfo    *xact = get_or_create_xact(scan, XLogRecGetXid(record));
+				XactInfo   *xact = get_or_create_xact(scan, XLogRecGetXid(record));
 
-				remember_tablespace(xact, pgq_locator_tablespace(&pgq_smgr_created_locator(create)));
+				remember_tablespace(xact,
+									pgq_locator_tablespace(&pgq_smgr_created_locator(create)));
 				xact->created_files = true;
 				xact->files_owner = xact->new_lock_count == 1 ? xact->last_locked : InvalidOid;
 				xact->new_lock_count = 0;
@@ -539,7 +544,7 @@ process_record(AccidentScan *scan)
 		case RM_DBASE_ID:
 			if (info == XLOG_DBASE_DROP)
 			{
-				XactInfo    *xact = get_or_create_xact(scan, XLogRecGetXid(record));
+				XactInfo   *xact = get_or_create_xact(scan, XLogRecGetXid(record));
 
 				xact->dropped_database = ((xl_dbase_drop_rec *) XLogRecGetData(record))->db_id;
 				xact->stop_lsn = record->ReadRecPtr;
@@ -549,7 +554,7 @@ process_record(AccidentScan *scan)
 			if (info == XLOG_STANDBY_LOCK)
 			{
 				const xl_standby_locks *locks = (xl_standby_locks *) XLogRecGetData(record);
-				XactInfo    *xact = get_or_create_xact(scan, locks->locks[0].xid);
+				XactInfo   *xact = get_or_create_xact(scan, locks->locks[0].xid);
 
 				if (xact->first_locked == InvalidOid)
 					xact->first_locked = locks->locks[0].relOid;
@@ -579,9 +584,9 @@ create_scan_tables(AccidentScan *scan)
 
 	control.hcxt = catalogs.hcxt = CurrentMemoryContext;
 	scan->xacts = hash_create("pg_quorum accidents", 256, &control,
-								  HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+							  HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
 	scan->catalogs = hash_create("pg_quorum catalogs", 16, &catalogs,
-								   HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+								 HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
 }
 
 /*
@@ -618,8 +623,8 @@ scan_unreplayed_wal(AccidentScan *scan, PgqDelayedReader *wal)
 Datum
 pgq_accidents(PG_FUNCTION_ARGS)
 {
-	AccidentScan		scan = {.min_rows = Max(PG_GETARG_INT64(0), 1)};
-	PgqDelayedReader	wal = {0};
+	AccidentScan scan = {.min_rows = Max(PG_GETARG_INT64(0), 1)};
+	PgqDelayedReader wal = {0};
 
 	InitMaterializedSRF(fcinfo, 0);
 

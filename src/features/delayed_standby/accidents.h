@@ -24,7 +24,7 @@ typedef struct PgqAccident
 	TimestampTz commit_time;	/* commit time of the transaction */
 	TransactionId xid;
 	const char *what;
-	PgqRelFileLocator	files;
+	PgqRelFileLocator files;
 	Oid			first_locked;	/* first relation that it locked exclusively */
 	int64		rows;			/* rows deleted or updated; -1 = unknown */
 	XLogRecPtr	stop_lsn;		/* replay must stop before this LSN */
@@ -45,9 +45,10 @@ extern void pgq_relnames_reset(void);
 extern void pgq_relnames_on_class_insert(XLogReaderState *record, Oid database, BlockNumber block);
 
 extern void pgq_relnames_on_class_update(XLogReaderState *record, Oid database, BlockNumber old,
-									BlockNumber block, Oid relation);
+										 BlockNumber block, Oid relation);
 
-extern bool pgq_relnames_is_rewrite(const xl_xact_parsed_commit *commit, const PgqRelFileLocator *files);
+extern bool pgq_relnames_is_rewrite(const xl_xact_parsed_commit *commit,
+									const PgqRelFileLocator *files);
 
 extern void pgq_relnames_on_abort(TransactionId xid);
 

@@ -98,7 +98,8 @@ pgq_accident_list_emit(FunctionCallInfo out, bool overflowed)
 					OidIsValid(pgq_locator_tablespace(files)));
 		pgq_row_add(&row, ObjectIdGetDatum(pgq_locator_relnumber(files)),
 					OidIsValid(pgq_locator_relnumber(files)));
-		pgq_row_add(&row, ObjectIdGetDatum(accident->first_locked), OidIsValid(accident->first_locked));
+		pgq_row_add(&row, ObjectIdGetDatum(accident->first_locked),
+					OidIsValid(accident->first_locked));
 		pgq_row_add_int8(&row, accident->rows, accident->rows >= 0);
 		pgq_row_add_lsn(&row, accident->stop_lsn);
 		pgq_row_emit(&row, out);

@@ -127,7 +127,7 @@ extern int	pgq_delayed_replay_stalled_seconds(void);
 /* ---- delayed_receiver.c ------------------------------------------------------ */
 
 extern XLogSegNo pgq_delayed_fetch_missing_wal(const PgqTimelines *history, QuorumTerm term,
-										XLogSegNo from);
+											   XLogSegNo from);
 
 /* ---- delayed_disk_limit.c --------------------------------------------------------- */
 
@@ -148,8 +148,8 @@ extern void pgq_delayed_write_wal(TimeLineID tli, const char *bytes, size_t leng
 extern void pgq_delayed_sync_segment(void);
 extern void pgq_delayed_close_segment(void);
 
-extern QuorumWalPos pgq_delayed_find_fork_point(const PgqTimelines *history, const PgqTimelines *local,
-										XLogRecPtr end);
+extern QuorumWalPos pgq_delayed_find_fork_point(const PgqTimelines *history,
+												const PgqTimelines *local, XLogRecPtr end);
 
 extern void pgq_delayed_discard_wal_after(const PgqTimelines *history, QuorumWalPos end);
 
@@ -169,10 +169,11 @@ extern bool pgq_delayed_reader_open(PgqDelayedReader *wal, XLogRecPtr from, XLog
 extern XLogReaderState *pgq_delayed_reader_next(PgqDelayedReader *wal);
 extern void pgq_delayed_reader_close(PgqDelayedReader *wal);
 
-extern TimestampTz pgq_delayed_parse_xact_end(XLogReaderState *record, TransactionId *xid, bool *committed);
+extern TimestampTz pgq_delayed_parse_xact_end(XLogReaderState *record, TransactionId *xid,
+											  bool *committed);
 
 extern void pgq_delayed_get_subxacts(XLogReaderState *record, bool committed, int *count,
-							  TransactionId **subxacts);
+									 TransactionId **subxacts);
 
 extern Oid	pgq_delayed_get_invalidated_db(XLogReaderState *record);
 

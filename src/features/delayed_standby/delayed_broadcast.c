@@ -98,12 +98,13 @@ pgq_delayed_scan_for_broadcasts(const char *bytes, size_t length, XLogRecPtr lsn
 static bool
 apply_broadcasts_in_range(XLogRecPtr from, XLogRecPtr end)
 {
-	PgqDelayedReader	wal = {0};
+	PgqDelayedReader wal = {0};
 	XLogReaderState *record = NULL;
 
 	if (pgq_delayed_reader_open(&wal, from, end))
 	{
-		while ((record = pgq_delayed_reader_next(&wal)) != NULL && record->ReadRecPtr <= last_match_lsn)
+		while ((record = pgq_delayed_reader_next(&wal)) != NULL &&
+			   record->ReadRecPtr <= last_match_lsn)
 		{
 			if (XLogRecGetRmid(record) == RM_XLOG_ID)
 				pgq_broadcast_redo(record);

@@ -38,7 +38,7 @@
 void
 pgq_delayed_check_disk_space(void)
 {
-	PgqWalSpace		space;
+	PgqWalSpace space;
 	bool		low_space = pg_atomic_read_u32(&pgq_delayed->low_disk_space) != 0;
 
 	pgq_wal_space_get(&space);

@@ -33,7 +33,7 @@ typedef struct DeferredLock
 typedef struct LockHolder
 {
 	TransactionId xid;			/* hash key */
-	DeferredLock	   *locks;
+	DeferredLock *locks;
 } LockHolder;
 
 static HTAB *locks = NULL;
@@ -58,8 +58,8 @@ defer_locks(const xl_standby_locks *taken)
 	for (int i = 0; i < taken->nlocks; i++)
 	{
 		bool		found;
-		DeferredLock	   *lock = hash_search(locks, &taken->locks[i], HASH_ENTER, &found);
-		LockHolder	   *holder;
+		DeferredLock *lock = hash_search(locks, &taken->locks[i], HASH_ENTER, &found);
+		LockHolder *holder;
 
 		if (found)
 			continue;
@@ -76,8 +76,8 @@ defer_locks(const xl_standby_locks *taken)
 static void
 resolve_deferred_locks(TransactionId xid, bool acquire)
 {
-	LockHolder	   *holder = hash_search(holders, &xid, HASH_FIND, NULL);
-	DeferredLock	   *next;
+	LockHolder *holder = hash_search(holders, &xid, HASH_FIND, NULL);
+	DeferredLock *next;
 
 	for (DeferredLock *lock = holder != NULL ? holder->locks : NULL; lock != NULL; lock = next)
 	{

@@ -127,7 +127,8 @@ pgq_delayed_parse_xact_end(XLogReaderState *record, TransactionId *xid, bool *co
  * is.  *subxacts points into the record.
  */
 void
-pgq_delayed_get_subxacts(XLogReaderState *record, bool committed, int *count, TransactionId **subxacts)
+pgq_delayed_get_subxacts(XLogReaderState *record, bool committed, int *count,
+						 TransactionId **subxacts)
 {
 	xl_xact_parsed_commit commit;
 	xl_xact_parsed_abort abort;
@@ -178,13 +179,14 @@ Oid
 pgq_delayed_get_invalidated_db(XLogReaderState *record)
 {
 	PGAlignedBlock page;
-	PgqRelFileLocator	files;
+	PgqRelFileLocator files;
 	const FormData_pg_database *row;
 
 	if (XLogRecGetRmid(record) != RM_HEAP_ID ||
 		(XLogRecGetInfo(record) & XLOG_HEAP_OPMASK) != XLOG_HEAP_INPLACE)
 		return InvalidOid;
 	XLogRecGetBlockTag(record, 0, &files, NULL, NULL);
-	row = pgq_locator_tablespace(&files) == GLOBALTABLESPACE_OID ? get_inplace_database_row(record, &page) : NULL;
+	row = pgq_locator_tablespace(&files) == GLOBALTABLESPACE_OID ?
+		get_inplace_database_row(record, &page) : NULL;
 	return row != NULL && row->datconnlimit == INVALID_DB_CONNLIMIT ? row->oid : InvalidOid;
 }

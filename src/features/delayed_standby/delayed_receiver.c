@@ -66,10 +66,10 @@
 #define CONNECT_TIMEOUT_MS	5000
 #define RETRY_MS			200	/* first retry interval; doubles while no WAL arrives */
 #define RETRY_MS_MAX		2000
-#define MISSING_WAL_RETRY_S			60	/* retry interval for WAL that no member has; a new leader
-										 * may have it */
+#define MISSING_WAL_RETRY_S	60	/* retry interval for WAL that no member has; a new leader may have
+								 * it */
 #define PROMOTION_POLL_MS	10
-#define STATUS_INTERVAL_US			UINT64CONST(1000000)
+#define STATUS_INTERVAL_US	UINT64CONST(1000000)
 #define MB					(1024 * 1024)
 
 #define RESTORED_FILE	PGQ_WALFILES_TEMP ".restored"
@@ -117,7 +117,8 @@ send_status_reply(bool force)
 	StringInfoData reply;
 	bool		is_current_term = stream.tli == stream.term;
 
-	if (!force && pgq_now_mono() - stream.last_reply_at < STATUS_INTERVAL_US && report->acked_flush == end.lsn)
+	if (!force && pgq_now_mono() - stream.last_reply_at < STATUS_INTERVAL_US &&
+		report->acked_flush == end.lsn)
 		return;
 	stream.last_reply_at = pgq_now_mono();
 	SpinLockAcquire(&pgq_shared->stream_mutex);
@@ -355,7 +356,8 @@ receive_until_timeline_end(void)
 		 * is not blamed on the leader.
 		 */
 		if ((WaitLatchOrSocket(MyLatch, WL_LATCH_SET | WL_SOCKET_READABLE | WL_TIMEOUT |
-							   WL_EXIT_ON_PM_DEATH, fd, STATUS_INTERVAL_US / 1000, PG_WAIT_EXTENSION) &
+							   WL_EXIT_ON_PM_DEATH, fd, STATUS_INTERVAL_US / 1000,
+							   PG_WAIT_EXTENSION) &
 			 WL_SOCKET_READABLE) == 0)
 			pgq_delayed_check_recv_timeout();
 		ResetLatch(MyLatch);

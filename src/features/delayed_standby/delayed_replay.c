@@ -42,8 +42,8 @@
 #include "net/state.h"
 #include "delayed.h"
 
-#define RECHECK_SIGNAL SIGWINCH	/* makes the startup process recompute the delay; PostgreSQL does
-								 * not use this signal */
+#define RECHECK_SIGNAL		SIGWINCH	/* makes the startup process recompute the delay; PostgreSQL
+										 * does not use this signal */
 #define RECHECK_INTERVAL_MS	1000
 
 /*
@@ -58,13 +58,13 @@
  * release 1.3 do not send it.
  */
 #define CLUSTER_TIME_WAIT_US	UINT64CONST(10000000)
-#define CLOCK_SKEW_UNIT_US	INT64CONST(10000000)	/* clock skew is rounded down to a multiple of
-													 * this */
+#define CLOCK_SKEW_UNIT_US		INT64CONST(10000000)	/* clock skew is rounded down to a multiple
+														 * of this */
 
 /* How far to read ahead in the WAL when looking for the end of a transaction. */
 #define LOOKAHEAD_MAX_BYTES	(64 * 1024 * 1024)
 
-PgqDelayedShared    *pgq_delayed = NULL;
+PgqDelayedShared *pgq_delayed = NULL;
 
 /* Start of the record after the last replayed one.  Also read by the signal handler. */
 static volatile XLogRecPtr next_record_lsn = InvalidXLogRecPtr;
@@ -181,7 +181,8 @@ effective_delay_ms(void)
 		return INT_MAX;
 	if (offset != 0)
 		ahead = (int64) (pgq_now_wall() - pgq_now_boot() - offset) / CLOCK_SKEW_UNIT_US;
-	return (int) Min(pgq_replay_delay * INT64CONST(1000) + Max(ahead, 0) * (CLOCK_SKEW_UNIT_US / 1000),
+	return (int) Min(pgq_replay_delay * INT64CONST(1000) +
+					 Max(ahead, 0) * (CLOCK_SKEW_UNIT_US / 1000),
 					 INT_MAX);
 }
 
@@ -230,12 +231,13 @@ handle_recheck_signal(int signal)
 static TimestampTz
 find_xact_end_time(XLogReaderState *record, TransactionId wanted)
 {
-	PgqDelayedReader	wal = {0};
+	PgqDelayedReader wal = {0};
 	XLogRecPtr	end = pg_atomic_read_u64(&pgq_delayed->received_lsn);
 	TimestampTz first = 0;
 	TimestampTz found = 0;
 
-	if (pgq_delayed_reader_open(&wal, record->ReadRecPtr, Min(end, record->ReadRecPtr + LOOKAHEAD_MAX_BYTES)))
+	if (pgq_delayed_reader_open(&wal, record->ReadRecPtr,
+								Min(end, record->ReadRecPtr + LOOKAHEAD_MAX_BYTES)))
 	{
 		XLogReaderState *next;
 		TransactionId xid;
@@ -381,12 +383,13 @@ pgq_delayed_before_redo(XLogReaderState *record)
 	initialized = true;
 	if (!HotStandbyActive())
 		clear_stop_if_passed(record);
-	while (HotStandbyActive() && (record_must_wait(record, &end) || pgq_delayed_must_wait_for_space(record)))
+	while (HotStandbyActive() &&
+		   (record_must_wait(record, &end) || pgq_delayed_must_wait_for_space(record)))
 	{
 		pg_atomic_write_u64(&pgq_delayed->waiting_lsn, record->ReadRecPtr);
 		pg_atomic_write_u64(&pgq_delayed->replay_alive_at, pgq_now_mono());
-		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, RECHECK_INTERVAL_MS,
-						 PG_WAIT_EXTENSION);
+		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH,
+						 RECHECK_INTERVAL_MS, PG_WAIT_EXTENSION);
 		ResetLatch(MyLatch);
 		ProcessStartupProcInterrupts();
 	}

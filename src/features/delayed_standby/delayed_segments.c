@@ -91,7 +91,7 @@ QuorumWalPos
 pgq_delayed_find_wal_end(void)
 {
 	PgqTimelines history = {0};
-	PgqDelayedReader	wal = {0};
+	PgqDelayedReader wal = {0};
 	QuorumWalPos end = {0, GetXLogReplayRecPtr(NULL)};
 	XLogSegNo	last;
 
@@ -99,7 +99,7 @@ pgq_delayed_find_wal_end(void)
 		return (QuorumWalPos) {0, InvalidXLogRecPtr};
 	last = pgq_delayed_last_local_segment(&history);
 	if (pgq_delayed_reader_open(&wal, Max(end.lsn, (last > 0 ? last - 1 : 0) * wal_segment_size),
-						  (last + 1) * wal_segment_size))
+								(last + 1) * wal_segment_size))
 	{
 		XLogReaderState *record;
 
@@ -247,7 +247,8 @@ zero_segment_after(TimeLineID tli, XLogRecPtr end)
  * or its timeline is unknown to the leader and newer than the one being replayed.
  */
 static bool
-is_diverged_segment(const PgqTimelines *history, TimeLineID tli, XLogSegNo segno, TimeLineID replayed)
+is_diverged_segment(const PgqTimelines *history, TimeLineID tli, XLogSegNo segno,
+					TimeLineID replayed)
 {
 	for (int i = 0; i < history->count; i++)
 	{

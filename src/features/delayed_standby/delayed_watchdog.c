@@ -21,7 +21,7 @@
 #define RECEIVE_TIMEOUT_US	UINT64CONST(10000000)
 #define RECEIVER_STALL_US	UINT64CONST(15000000)	/* longer than RECEIVE_TIMEOUT_US, which a
 													 * working receiver enforces itself */
-#define REPLAY_STALL_S	30		/* time allowed for one record on a slow disk */
+#define REPLAY_STALL_S		30	/* time allowed for one record on a slow disk */
 
 static uint64
 time_since_message_us(void)

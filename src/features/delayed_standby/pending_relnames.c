@@ -39,8 +39,8 @@
 
 PG_FUNCTION_INFO_V1(pgq_get_tables_since);
 
-#define ENTRIES_MAX	4096
-#define KIND_SCHEMA	'n'			/* marks a pg_namespace row; not a valid relkind */
+#define ENTRIES_MAX		4096
+#define KIND_SCHEMA		'n'	/* marks a pg_namespace row; not a valid relkind */
 #define NO_TEMP_BACKEND	(-1)	/* InvalidBackendId or INVALID_PROC_NUMBER, depending on the major
 								 * version */
 
@@ -130,7 +130,7 @@ find_entry_by_tid(Oid database, BlockNumber block, OffsetNumber offset)
 static RelnameEntry *
 add_entry(Oid database)
 {
-	RelnameEntry	   *entry = entry_count < ENTRIES_MAX ? &entries[entry_count++] : NULL;
+	RelnameEntry *entry = entry_count < ENTRIES_MAX ? &entries[entry_count++] : NULL;
 
 	if (entry == NULL)
 		return NULL;
@@ -150,7 +150,7 @@ add_entry(Oid database)
  */
 static const char *
 get_new_tuple_data(XLogReaderState *record, bool update, OffsetNumber offset, PGAlignedBlock *page,
-		  Size *from, Size *length)
+				   Size *from, Size *length)
 {
 	const char *data = XLogRecGetBlockData(record, 0, length);
 	uint8		flags = update ? ((xl_heap_update *) XLogRecGetData(record))->flags : 0;
@@ -193,7 +193,7 @@ get_new_tuple_data(XLogReaderState *record, bool update, OffsetNumber offset, PG
 static void
 add_filenode_entry(Oid database, Oid relation, Oid files)
 {
-	RelnameEntry	   *entry = add_entry(database);
+	RelnameEntry *entry = add_entry(database);
 
 	if (entry == NULL)
 		return;
@@ -209,12 +209,12 @@ void
 pgq_relnames_on_class_insert(XLogReaderState *record, Oid database, BlockNumber block)
 {
 	OffsetNumber offset = ((xl_heap_insert *) XLogRecGetData(record))->offnum;
-	RelnameEntry	   *before = find_entry_by_tid(database, block, offset);
+	RelnameEntry *before = find_entry_by_tid(database, block, offset);
 	PGAlignedBlock page;
 	Size		from;
 	Size		length;
 	const char *bytes = get_new_tuple_data(record, false, offset, &page, &from, &length);
-	RelnameEntry	   *entry;
+	RelnameEntry *entry;
 	unsigned int rewritten;
 
 	/* An older entry with the same TID is obsolete, e.g.  because its transaction aborted. */
@@ -250,7 +250,7 @@ pgq_relnames_on_namespace_insert(XLogReaderState *record, Oid database)
 	Size		from;
 	Size		length;
 	const char *bytes = get_new_tuple_data(record, false, offset, &page, &from, &length);
-	RelnameEntry	   *schema = NULL;
+	RelnameEntry *schema = NULL;
 
 	if (bytes != NULL && length >= offsetof(FormData_pg_class, relnamespace))
 		schema = add_entry(database);
@@ -266,11 +266,12 @@ pgq_relnames_on_namespace_insert(XLogReaderState *record, Oid database)
  * case the TID may have been reused.
  */
 static RelnameEntry *
-add_entry_from_catalog(XLogReaderState *record, Oid database, BlockNumber block, OffsetNumber offset)
+add_entry_from_catalog(XLogReaderState *record, Oid database, BlockNumber block,
+					   OffsetNumber offset)
 {
-	PgqRelFileLocator	files;
+	PgqRelFileLocator files;
 	SMgrRelation relation;
-	RelnameEntry	   *entry = NULL;
+	RelnameEntry *entry = NULL;
 	Buffer		buffer;
 	Page		page;
 	ItemId		id;
@@ -307,11 +308,11 @@ add_entry_from_catalog(XLogReaderState *record, Oid database, BlockNumber block,
  * InvalidOid if unknown; it is used when the old tuple cannot be found.
  */
 void
-pgq_relnames_on_class_update(XLogReaderState *record, Oid database, BlockNumber old, BlockNumber block,
-						Oid relation)
+pgq_relnames_on_class_update(XLogReaderState *record, Oid database, BlockNumber old,
+							 BlockNumber block, Oid relation)
 {
 	const xl_heap_update *update = (xl_heap_update *) XLogRecGetData(record);
-	RelnameEntry	   *entry = find_entry_by_tid(database, old, update->old_offnum);
+	RelnameEntry *entry = find_entry_by_tid(database, old, update->old_offnum);
 	PGAlignedBlock page;
 	Size		from;
 	Size		length;
@@ -386,7 +387,8 @@ find_successor_filenode(Oid database, Oid files)
 bool
 pgq_relnames_is_rewrite(const xl_xact_parsed_commit *commit, const PgqRelFileLocator *files)
 {
-	Oid			newest = find_successor_filenode(pgq_locator_database(files), pgq_locator_relnumber(files));
+	Oid			newest =
+		find_successor_filenode(pgq_locator_database(files), pgq_locator_relnumber(files));
 
 	for (int i = 0; i < commit->nrels && OidIsValid(newest); i++)
 	{

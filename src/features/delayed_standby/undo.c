@@ -132,7 +132,8 @@ typedef struct UndoPoint
  * detect if the timestamps later fall back below that time.
  */
 static void
-match_commit_time(UndoPoint *point, const DatabaseDrops *drops, TimestampTz before, const UndoPoint *commit)
+match_commit_time(UndoPoint *point, const DatabaseDrops *drops, TimestampTz before,
+				  const UndoPoint *commit)
 {
 	if (commit->time < before)
 	{
@@ -169,17 +170,18 @@ session_owns_stop_point(void)
  * the meantime.
  */
 static void
-scan_for_undo_point(PgqDelayedReader *wal, TimestampTz before, TransactionId wanted, UndoPoint *point)
+scan_for_undo_point(PgqDelayedReader *wal, TimestampTz before, TransactionId wanted,
+					UndoPoint *point)
 {
 	XLogReaderState *record;
-	DatabaseDrops		drops = {0};
+	DatabaseDrops drops = {0};
 
 	if (!pgq_delayed_reader_open(wal, GetXLogReplayRecPtr(NULL),
-						   pg_atomic_read_u64(&pgq_delayed->received_lsn)))
+								 pg_atomic_read_u64(&pgq_delayed->received_lsn)))
 		return;
 	while ((record = pgq_delayed_reader_next(wal)) != NULL)
 	{
-		UndoPoint		commit = {.lsn = record->ReadRecPtr};
+		UndoPoint	commit = {.lsn = record->ReadRecPtr};
 		bool		committed = false;
 
 		commit.time = pgq_delayed_parse_xact_end(record, &commit.xid, &committed);
@@ -188,8 +190,9 @@ scan_for_undo_point(PgqDelayedReader *wal, TimestampTz before, TransactionId wan
 		if (!committed || (wanted != InvalidTransactionId && commit.xid != wanted))
 			continue;
 		match_commit_time(point, &drops, wanted != InvalidTransactionId ? DT_NOBEGIN : before,
-						&commit);
-		if (point->lsn != InvalidXLogRecPtr && (wanted != InvalidTransactionId || !session_owns_stop_point()))
+						  &commit);
+		if (point->lsn != InvalidXLogRecPtr &&
+			(wanted != InvalidTransactionId || !session_owns_stop_point()))
 			return;
 	}
 }
@@ -201,8 +204,8 @@ scan_for_undo_point(PgqDelayedReader *wal, TimestampTz before, TransactionId wan
 static XLogRecPtr
 find_undo_lsn(TimestampTz before, TransactionId wanted)
 {
-	PgqDelayedReader	wal = {0};
-	UndoPoint		point = {0};
+	PgqDelayedReader wal = {0};
+	UndoPoint	point = {0};
 
 	PG_TRY();
 	{

@@ -44,7 +44,7 @@
 
 #define EXTRA_PROCESSES_MAX	1000	/* allowance for processes other than backends, such as shell
 									 * commands */
-#define PASSES_MAX	20
+#define PASSES_MAX			20
 
 /* Identity of a process.  PIDs are reused, so we also remember the start time. */
 typedef struct Process
@@ -97,7 +97,8 @@ contains_pid(const Processes *processes, pid_t pid)
 static bool
 suspend_process(Processes *processes, pid_t pid, unsigned long long started)
 {
-	if (contains_pid(processes, pid) || processes->count == processes->max || kill(pid, SIGSTOP) != 0)
+	if (contains_pid(processes, pid) || processes->count == processes->max ||
+		kill(pid, SIGSTOP) != 0)
 		return false;
 	processes->list[processes->count++] = (Process) {pid, started};
 	return true;
@@ -138,7 +139,8 @@ suspend_process_tree(Processes *processes, pid_t postmaster)
 	pid_t		parent;
 	unsigned long long started;
 
-	if (!read_proc_stat(postmaster, &parent, &started) || !suspend_process(processes, postmaster, started))
+	if (!read_proc_stat(postmaster, &parent, &started) ||
+		!suspend_process(processes, postmaster, started))
 		return;
 	for (int pass = 0; pass < PASSES_MAX && suspend_children(processes); pass++)
 		continue;
@@ -241,9 +243,9 @@ freeze_server(int ms)
 
 /* ---- quorum.drill() ---- */
 
-#define SWITCHOVER_TIMEOUT_US	(30 * USECS_PER_SEC)
-#define POSTMASTER_DEATH_WAIT_MS		10000	/* how long the backend waits to be terminated after
-												 * the kill */
+#define SWITCHOVER_TIMEOUT_US		(30 * USECS_PER_SEC)
+#define POSTMASTER_DEATH_WAIT_MS	10000	/* how long the backend waits to be terminated after the
+											 * kill */
 
 PG_FUNCTION_INFO_V1(pgq_drill);
 
@@ -359,7 +361,8 @@ kill_postmaster(void)
 	if (kill(PostmasterPid, SIGKILL) != 0)
 		ereport(ERROR,
 				(errmsg("could not kill the postmaster: %m")));
-	(void) WaitLatch(NULL, WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, POSTMASTER_DEATH_WAIT_MS, PG_WAIT_EXTENSION);
+	(void) WaitLatch(NULL, WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, POSTMASTER_DEATH_WAIT_MS,
+					 PG_WAIT_EXTENSION);
 }
 
 /*

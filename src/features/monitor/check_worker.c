@@ -40,9 +40,9 @@
 #define CHECK_INTERVAL_US		(60 * UINT64CONST(1000000))
 #define RECHECK_INTERVAL_US		(10 * UINT64CONST(1000000))	/* used if the last check found a
 															 * problem */
-#define NEXT_DATABASE_DELAY_US		(2 * UINT64CONST(1000000))	/* used while searching for the
-																 * extension's database */
-#define FAILURES_MAX	100		/* slow down after this many workers have failed to connect */
+#define NEXT_DATABASE_DELAY_US	(2 * UINT64CONST(1000000))	/* used while searching for the
+															 * extension's database */
+#define FAILURES_MAX			100	/* slow down after this many workers have failed to connect */
 
 /* Return the time between the starts of two check workers, which depends on the last result. */
 static uint64
@@ -53,7 +53,8 @@ check_interval_us(int failures)
 
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
 	if (last->checked_at == 0 || last->database == 0)
-		us = last->extension_not_found || failures > FAILURES_MAX ? CHECK_INTERVAL_US : NEXT_DATABASE_DELAY_US;
+		us = last->extension_not_found ||
+			failures > FAILURES_MAX ? CHECK_INTERVAL_US : NEXT_DATABASE_DELAY_US;
 	else if (last->count > 0 && strcmp(last->findings[0].severity, "ok") != 0)
 		us = RECHECK_INTERVAL_US;	/* problems are sorted first, so findings[0] is enough */
 	else
@@ -74,9 +75,10 @@ pgq_check_worker_launch_if_due(void)
 	static uint64 launched_at = 0;
 	static int	failures = 0;	/* consecutive launches without a known database */
 	uint64		now = pgq_now_mono();
-	PgqBgworkerSpec		job = {"pg_quorum check", "pgq_check_worker_main", BgWorkerStart_ConsistentState, true, 0};
+	PgqBgworkerSpec job = {"pg_quorum check", "pgq_check_worker_main", BgWorkerStart_ConsistentState, true, 0};
 
-	if ((launched_at != 0 && now - launched_at < check_interval_us(failures)) || pgq_bgworker_is_running(&checkup))
+	if ((launched_at != 0 && now - launched_at < check_interval_us(failures)) ||
+		pgq_bgworker_is_running(&checkup))
 		return;
 	launched_at = now;
 	failures = pgq_shared->check_results.database != 0 ? 0 : failures + 1;
@@ -128,7 +130,8 @@ next_database_oid(void)
 
 	if (SPI_execute(query, true, 1) != SPI_OK_SELECT || SPI_processed == 0)
 		return InvalidOid;
-	return DatumGetObjectId(SPI_getbinval(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, 1, &isnull));
+	return DatumGetObjectId(SPI_getbinval(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, 1,
+										  &isnull));
 }
 
 /*
@@ -179,7 +182,8 @@ publish_result(const PgqCheckResults *result)
 static Oid
 settings_database_oid(void)
 {
-	const PgqBroadcastItem *item = pgq_broadcast_find_item(pgq_broadcast_last_items(), PGQ_ITEM_DATABASE);
+	const PgqBroadcastItem *item =
+		pgq_broadcast_find_item(pgq_broadcast_last_items(), PGQ_ITEM_DATABASE);
 
 	return item != NULL ? (Oid) strtoul(item->version, NULL, 10) : InvalidOid;
 }
@@ -237,7 +241,8 @@ pgq_check_worker_main(Datum arg)
 	 */
 	installed = is_extension_installed();
 	result.database = (int) (installed ? MyDatabaseId : next_database_oid());
-	result.extension_not_found = !installed && (result.extension_not_found || (Oid) result.database <= MyDatabaseId);
+	result.extension_not_found = !installed &&
+		(result.extension_not_found || (Oid) result.database <= MyDatabaseId);
 	if (!installed)
 		result.checked_at = 0;
 	publish_result(&result);

@@ -31,7 +31,7 @@ static const char *
 first_health_problem(const QuorumView *view, HttpHealthReport *report)
 {
 	static HttpSnapshot snapshot;
-	HttpLiveStatus	live = {.serves = true};
+	HttpLiveStatus live = {.serves = true};
 
 	snapshot.is_member = true;
 	snapshot.view = *view;

@@ -28,12 +28,12 @@
 
 #define WORKER_STALL_TIMEOUT_US	INT64CONST(30000000)	/* /liveness fails after this stall; the
 														 * quorum worker loops every second */
-#define PARENT_TIMEOUT_MS	1000	/* how long to wait for a snapshot */
-#define MAPS_SIZE		(256 * 1024)
+#define PARENT_TIMEOUT_MS		1000	/* how long to wait for a snapshot */
+#define MAPS_SIZE				(256 * 1024)
 
 /* How long a snapshot is reused, so that a flood of requests causes little work in the server. */
 #define BASIC_SNAPSHOT_TTL_US	20000
-#define FULL_SNAPSHOT_TTL_US		200000
+#define FULL_SNAPSHOT_TTL_US	200000
 
 static const PgqHttpShared *http_shared;
 static int	parent_sock;		/* socket to the monitor worker */
@@ -88,7 +88,8 @@ get_live_status(HttpLiveStatus *live)
 	live->serves = pgq_is_member() && pg_atomic_read_u32(&pgq_shared->gate_open) != 0 &&
 		until > now && PostmasterIsAliveInternal();
 	live->standby_cluster = pgq_is_standby_cluster();
-	live->worker_alive = last_loop_at == 0 || (int64) (pgq_now_mono() - last_loop_at) < WORKER_STALL_TIMEOUT_US;
+	live->worker_alive = last_loop_at == 0 ||
+		(int64) (pgq_now_mono() - last_loop_at) < WORKER_STALL_TIMEOUT_US;
 }
 
 /*
@@ -108,12 +109,14 @@ get_snapshot(HttpSnapshotLevel level)
 	char		message = wanted;
 
 	if (!request_pending && taken_at[level] != 0 &&
-		now - taken_at[level] < (level >= HTTP_SNAPSHOT_FULL ? FULL_SNAPSHOT_TTL_US : BASIC_SNAPSHOT_TTL_US))
+		now - taken_at[level] < (level >= HTTP_SNAPSHOT_FULL ? FULL_SNAPSHOT_TTL_US :
+								 BASIC_SNAPSHOT_TTL_US))
 		return &http_shared->snapshot;
 	if (!request_pending && send(parent_sock, &message, 1, MSG_NOSIGNAL) != 1)
 		return NULL;
 	request_pending = true;
-	if (poll(&pfd, 1, timed_out ? 0 : PARENT_TIMEOUT_MS) <= 0 || recv(parent_sock, &message, 1, 0) != 1)
+	if (poll(&pfd, 1, timed_out ? 0 : PARENT_TIMEOUT_MS) <= 0 ||
+		recv(parent_sock, &message, 1, 0) != 1)
 	{
 		timed_out = true;
 		return NULL;

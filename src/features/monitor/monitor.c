@@ -109,7 +109,8 @@ handle_child_message(MemoryContext context, const char *address)
 	}
 	if (message[0] == PGQ_HTTP_MSG_SNAPSHOT + HTTP_SNAPSHOT_WITH_CHECK)
 		pgq_check_worker_launch_if_due();
-	pgq_monitor_take_snapshot(&http_shared->snapshot, (HttpSnapshotLevel) (message[0] - PGQ_HTTP_MSG_SNAPSHOT));
+	pgq_monitor_take_snapshot(&http_shared->snapshot,
+							  (HttpSnapshotLevel) (message[0] - PGQ_HTTP_MSG_SNAPSHOT));
 	(void) send(child_sock, message, 1, MSG_NOSIGNAL | MSG_DONTWAIT);
 	MemoryContextReset(context);
 }
@@ -155,7 +156,8 @@ pgq_monitor_main(Datum arg)
 		!pg_atomic_compare_exchange_u32(&pgq_shared->http_pid, &no_pid, (uint32) MyProcPid))
 		proc_exit(0);
 	before_shmem_exit(monitor_on_exit, (Datum) 0);
-	http_shared = mmap(NULL, sizeof(PgqHttpShared), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+	http_shared = mmap(NULL, sizeof(PgqHttpShared), PROT_READ | PROT_WRITE,
+					   MAP_SHARED | MAP_ANONYMOUS, -1, 0);
 	if (http_shared == MAP_FAILED)
 		ereport(FATAL,
 				(errcode(ERRCODE_OUT_OF_MEMORY),
@@ -167,8 +169,9 @@ pgq_monitor_main(Datum arg)
 	{
 		int			events = WL_LATCH_SET | WL_EXIT_ON_PM_DEATH |
 			(child_pid >= 0 ? WL_SOCKET_READABLE : WL_TIMEOUT);
-		int			seen = WaitLatchOrSocket(MyLatch, events, child_pid >= 0 ? child_sock : PGINVALID_SOCKET,
-											 RESTART_DELAY_MS, PG_WAIT_EXTENSION);
+		int			seen =
+			WaitLatchOrSocket(MyLatch, events, child_pid >= 0 ? child_sock : PGINVALID_SOCKET,
+							  RESTART_DELAY_MS, PG_WAIT_EXTENSION);
 
 		if (seen & WL_LATCH_SET)
 			ResetLatch(MyLatch);

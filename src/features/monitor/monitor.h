@@ -27,9 +27,9 @@ pg_noreturn extern PGDLLEXPORT void pgq_monitor_main(Datum arg);
  * Message types that the HTTP process sends to its parent, the monitor worker.  The parent
  * acknowledges a snapshot request by echoing its single byte.
  */
-#define PGQ_HTTP_MSG_LOG	'!'	/* followed by a line for the server log */
+#define PGQ_HTTP_MSG_LOG		'!'	/* followed by a line for the server log */
 #define PGQ_HTTP_MSG_SNAPSHOT	'a'	/* plus an HttpSnapshotLevel: refresh the shared snapshot */
-#define PGQ_HTTP_MSG_MAX	512
+#define PGQ_HTTP_MSG_MAX		512
 
 /*
  * Memory shared between the monitor worker and the HTTP process.  It needs no lock, because the

@@ -208,7 +208,8 @@ slot_active_pid(QuorumNodeId id)
  * it is derived from the positions in the view where possible.
  */
 static void
-collect_member_stats(const HttpSnapshot *snapshot, const QuorumMemberView *member, HttpMemberStats *to)
+collect_member_stats(const HttpSnapshot *snapshot, const QuorumMemberView *member,
+					 HttpMemberStats *to)
 {
 	PgqSlotWal	wal = {0};
 	PgqLag		lag;
@@ -258,7 +259,7 @@ pgq_monitor_collect_member_stats(HttpSnapshot *snapshot)
 static void
 collect_counters(HttpCounts *counts)
 {
-	PgqEventCounters  *shared_counts = &pgq_shared->event_counters;
+	PgqEventCounters *shared_counts = &pgq_shared->event_counters;
 	pg_atomic_uint64 *port = pgq_shared->transport_counters;
 
 	counts->candidacies = pg_atomic_read_u64(&shared_counts->candidacies);
@@ -292,7 +293,7 @@ typedef struct EventRing
 static void
 add_event_to_ring(const PgqHistoryEntry *entry, void *arg)
 {
-	EventRing	   *ring = arg;
+	EventRing  *ring = arg;
 	HttpEvent  *event = &ring->events[ring->count % HTTP_EVENTS_MAX];
 
 	event->at = TO_UNIX_US(entry->at);
@@ -332,7 +333,8 @@ static void
 collect_restart_progress(HttpSnapshot *snapshot)
 {
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
-	strlcpy(snapshot->restart_progress, pgq_shared->restart_plan.progress, sizeof(snapshot->restart_progress));
+	strlcpy(snapshot->restart_progress, pgq_shared->restart_plan.progress,
+			sizeof(snapshot->restart_progress));
 	LWLockRelease(pgq_shared->lock);
 }
 
@@ -373,7 +375,7 @@ collect_status_reasons(HttpSnapshot *snapshot)
 	for (int i = 0; snapshot->is_member && i < snapshot->view.member_count; i++)
 	{
 		const char *reason = pgq_reason_not_electable(&snapshot->view, &snapshot->view.members[i],
-													 buffer);
+													  buffer);
 
 		strlcpy(snapshot->members[i].unelectable_reason, reason != NULL ? reason : "",
 				sizeof(snapshot->members[i].unelectable_reason));
@@ -396,8 +398,8 @@ pgq_monitor_take_snapshot(HttpSnapshot *snapshot, HttpSnapshotLevel level)
 		quorum_pace_text(snapshot->view.lease_reason) : NULL;
 	snapshot->membership = pgq_membership_name();
 	snapshot->directory = DataDir;
-	quorum_lacks_text(snapshot->view.outlook.lacks & QUORUM_DEGRADED_SEVERE, snapshot->successor_problems,
-					  sizeof(snapshot->successor_problems));
+	quorum_lacks_text(snapshot->view.outlook.lacks & QUORUM_DEGRADED_SEVERE,
+					  snapshot->successor_problems, sizeof(snapshot->successor_problems));
 	strlcpy(snapshot->name, pgq_node_name, sizeof(snapshot->name));
 	collect_postgres_status(&snapshot->server, &snapshot->view);
 	collect_counters(&snapshot->counts);

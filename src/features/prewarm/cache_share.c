@@ -17,8 +17,8 @@
  * Local sessions get at least a tenth of the memory, in case they have only just started, and at
  * most half.
  */
-#define MIN_SHARE_DIVISOR		10
-#define MAX_SHARE_DIVISOR		2
+#define MIN_SHARE_DIVISOR	10
+#define MAX_SHARE_DIVISOR	2
 
 /*
  * The sum of recent reads decays by a sixteenth with each page list, which halves it in about an

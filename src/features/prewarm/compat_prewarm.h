@@ -21,7 +21,7 @@
 #define PGQ_STAT_VACUUM_AT		last_vacuum_time
 #define PGQ_STAT_AUTOVACUUM_AT	last_autovacuum_time
 #define PGQ_STAT_ANALYZE_AT		last_analyze_time
-#define PGQ_STAT_AUTOANALYZE_AT last_autoanalyze_time
+#define PGQ_STAT_AUTOANALYZE_AT	last_autoanalyze_time
 #define PGQ_STAT_SCAN_AT		lastscan
 #define PGQ_STAT_FETCHED		blocks_fetched
 #define PGQ_STAT_HIT			blocks_hit
@@ -35,7 +35,7 @@
 #define PGQ_STAT_VACUUM_AT		vacuum_timestamp
 #define PGQ_STAT_AUTOVACUUM_AT	autovac_vacuum_timestamp
 #define PGQ_STAT_ANALYZE_AT		analyze_timestamp
-#define PGQ_STAT_AUTOANALYZE_AT autovac_analyze_timestamp
+#define PGQ_STAT_AUTOANALYZE_AT	autovac_analyze_timestamp
 #define PGQ_STAT_FETCHED		n_blocks_fetched
 #define PGQ_STAT_HIT			n_blocks_hit
 #endif
@@ -56,9 +56,11 @@
 
 /* Clock-sweep usage count of a shared buffer.  PostgreSQL 19 widened the state word. */
 #if PG_VERSION_NUM >= 190000
-#define pgq_buffer_usage_count(buffer)		BUF_STATE_GET_USAGECOUNT(pg_atomic_read_u64(&(buffer)->state))
+#define pgq_buffer_usage_count(buffer) \
+	BUF_STATE_GET_USAGECOUNT(pg_atomic_read_u64(&(buffer)->state))
 #else
-#define pgq_buffer_usage_count(buffer)		BUF_STATE_GET_USAGECOUNT(pg_atomic_read_u32(&(buffer)->state))
+#define pgq_buffer_usage_count(buffer) \
+	BUF_STATE_GET_USAGECOUNT(pg_atomic_read_u32(&(buffer)->state))
 #endif
 
 #endif							/* PGQ_COMPAT_PREWARM_H */

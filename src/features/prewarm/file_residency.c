@@ -54,7 +54,8 @@ pgq_residency_open(PgqFileResidency *residency, const char *path)
 static int
 pages_in_chunk(const PgqFileResidency *residency, int chunk)
 {
-	return Min(residency->pages_per_chunk, residency->page_count - chunk * residency->pages_per_chunk);
+	return Min(residency->pages_per_chunk,
+			   residency->page_count - chunk * residency->pages_per_chunk);
 }
 
 /*

@@ -33,7 +33,7 @@
  * IDLE_WAL_BYTES_PER_S.  Otherwise an idle server with 100,000 tables would fill its archive.
  */
 #define WAL_SHARE_DIVISOR		100
-#define IDLE_WAL_BYTES_PER_S		256
+#define IDLE_WAL_BYTES_PER_S	256
 
 /*
  * Clients wait while the final counters record is written, about 10 ms for 20,000 tables.  A larger
@@ -45,8 +45,8 @@
  * Minimum interval between page lists.  It is extended so that building them uses at most 1/200 of
  * one CPU.
  */
-#define PAGES_INTERVAL_US		UINT64CONST(300000000)
-#define SCAN_CPU_DIVISOR		200
+#define PAGES_INTERVAL_US	UINT64CONST(300000000)
+#define SCAN_CPU_DIVISOR	200
 
 /*
  * Interval between page lists if no WAL is written and the successor already has a list.  Read-only
@@ -67,10 +67,10 @@
 #define SCAN_TIME_DIVISOR		4
 
 /* A switchover that waits longer than this for prewarming sends a NOTICE. */
-#define NOTICE_AFTER_US	UINT64CONST(500000)
-#define POLL_INTERVAL_MS			10
+#define NOTICE_AFTER_US		UINT64CONST(500000)
+#define POLL_INTERVAL_MS	10
 
-PgqPrewarmShared    *pgq_prewarm = NULL;
+PgqPrewarmShared *pgq_prewarm = NULL;
 bool		pgq_keep_warm = true;
 static int	warm_up_timeout_ms = 10000;
 
@@ -101,7 +101,8 @@ pgq_prewarm_init(void)
 static uint64
 rate_limit_interval_us(XLogRecPtr end, uint64 size)
 {
-	return GetXLogInsertRecPtr() - end >= size * WAL_SHARE_DIVISOR ? 0 : size * USECS_PER_SEC / IDLE_WAL_BYTES_PER_S;
+	return GetXLogInsertRecPtr() - end >= size * WAL_SHARE_DIVISOR ? 0 :
+		size * USECS_PER_SEC / IDLE_WAL_BYTES_PER_S;
 }
 
 /*
@@ -112,7 +113,8 @@ static bool
 counters_are_due(uint64 now, uint64 logged_at)
 {
 	XLogRecPtr	end = pg_atomic_read_u64(&pgq_prewarm->counters_end);
-	uint64		pause = rate_limit_interval_us(end, pg_atomic_read_u32(&pgq_prewarm->counters_size));
+	uint64		pause =
+		rate_limit_interval_us(end, pg_atomic_read_u32(&pgq_prewarm->counters_size));
 
 	if (end <= GetRedoRecPtr())
 		return now >= logged_at + COUNTERS_RETRY_US;
@@ -154,7 +156,7 @@ pgq_prewarm_tick(const QuorumView *view)
 	static uint64 pages_at = 0;
 	static uint64 unconditional_at = 0;	/* when a page list was last requested regardless of WAL
 										 * activity */
-	PgqBgworkerSpec		job = {"pg_quorum warm", "pgq_prewarm_main", BgWorkerStart_RecoveryFinished, false, 0};
+	PgqBgworkerSpec job = {"pg_quorum warm", "pgq_prewarm_main", BgWorkerStart_RecoveryFinished, false, 0};
 	uint64		now = pgq_now_mono();
 	int			tasks;
 
@@ -166,7 +168,8 @@ pgq_prewarm_tick(const QuorumView *view)
 		pages_at = now - PAGES_INTERVAL_US + COUNTERS_INTERVAL_US;
 	tasks = (counters_are_due(now, counters_at) ? PGQ_PREWARM_LOG_COUNTERS : 0) |
 		(pages_are_due(now, pages_at) ? PGQ_PREWARM_LOG_PAGES : 0);
-	if ((tasks & PGQ_PREWARM_LOG_PAGES) != 0 && successor_has_page_list(view) && now < unconditional_at + PAGES_IDLE_INTERVAL_US)
+	if ((tasks & PGQ_PREWARM_LOG_PAGES) != 0 && successor_has_page_list(view) &&
+		now < unconditional_at + PAGES_IDLE_INTERVAL_US)
 		tasks |= PGQ_PREWARM_ONLY_IF_WRITTEN;
 	job.arg = Int32GetDatum(tasks);
 	if (tasks == 0 || !pgq_bgworker_start(&job, &process))
@@ -266,10 +269,12 @@ pgq_prewarm_before_switchover(const char *successor, uint64 deadline)
 
 	if (!is_counters_record_small())
 		pgq_vacuum_stats_log(true);
-	if (warm_up_timeout_ms == 0 || !pgq_shmem_copy_view(view) || (member = find_successor(view, successor)) == NULL)
+	if (warm_up_timeout_ms == 0 || !pgq_shmem_copy_view(view) ||
+		(member = find_successor(view, successor)) == NULL)
 		return;
 	successor = pstrdup(member->member.name);
-	list = pgq_prewarm_log_pages(member->member.id, began + (until - began) / SCAN_TIME_DIVISOR, &bytes);
+	list = pgq_prewarm_log_pages(member->member.id, began + (until - began) / SCAN_TIME_DIVISOR,
+								 &bytes);
 	CHECK_FOR_INTERRUPTS();
 	while (bytes > NO_WAIT_BELOW_BYTES && !has_finished_prewarm(member, list))
 	{

@@ -74,9 +74,9 @@ extern void pgq_check_prewarm(PgqReportFinding found, const QuorumView *view);
 /* Task flags, passed as the argument of the prewarm background worker. */
 #define PGQ_PREWARM_LOG_COUNTERS	1
 #define PGQ_PREWARM_LOG_PAGES		2
-#define PGQ_PREWARM_LOAD_PAGES			4
-#define PGQ_PREWARM_ONLY_IF_WRITTEN		8	/* log the page list only if WAL was written since the
-											 * last one */
+#define PGQ_PREWARM_LOAD_PAGES		4
+#define PGQ_PREWARM_ONLY_IF_WRITTEN	8	/* log the page list only if WAL was written since the last
+										 * one */
 
 /* prewarm_worker.c */
 extern PGDLLEXPORT void pgq_prewarm_main(Datum arg);
@@ -89,7 +89,8 @@ typedef enum PgqPrewarmRecordKind
 	PGQ_PREWARM_RECORD_PAGES
 } PgqPrewarmRecordKind;
 
-extern XLogRecPtr pgq_prewarm_write_record(PgqPrewarmRecordKind kind, const char *data, int length, bool flush);
+extern XLogRecPtr pgq_prewarm_write_record(PgqPrewarmRecordKind kind, const char *data, int length,
+										   bool flush);
 
 extern void pgq_prewarm_redo(XLogReaderState *record);
 

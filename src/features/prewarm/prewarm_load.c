@@ -40,8 +40,8 @@
 #define LIST_FILE		"pg_quorum/cached"
 
 /* Throttling of background reads: at most 50 MB/s and a quarter of the elapsed time. */
-#define CHUNK_MIN_SLEEP_US		2600
-#define SLEEP_FACTOR			3
+#define CHUNK_MIN_SLEEP_US	2600
+#define SLEEP_FACTOR		3
 
 /* Rereading cached chunks only copies memory, and may use about a twentieth of the elapsed time. */
 #define REREAD_SLEEP_FACTOR	20
@@ -69,7 +69,7 @@ typedef enum LoadPass
 /* State of loading one page list.  "wanted", "missing" and "tried" count chunks. */
 typedef struct LoadState
 {
-	LoadPass		pass;
+	LoadPass	pass;
 	uint64		wanted;
 	uint64		missing;
 	uint64		size;			/* total bytes of the listed chunks */
@@ -94,7 +94,8 @@ set_io_priority(bool low)
 static bool
 is_about_to_lead(void)
 {
-	return pg_atomic_read_u32(&pgq_prewarm->urgent_list) == pg_atomic_read_u32(&pgq_prewarm->latest_list);
+	return pg_atomic_read_u32(&pgq_prewarm->urgent_list) ==
+		pg_atomic_read_u32(&pgq_prewarm->latest_list);
 }
 
 static bool
@@ -111,7 +112,8 @@ is_leader_or_about_to_be(void)
 static bool
 should_load_at_full_speed(const LoadState *state)
 {
-	return is_about_to_lead() || (is_leader_or_about_to_be() && state->missing > state->wanted / FULL_SPEED_DIVISOR);
+	return is_about_to_lead() ||
+		(is_leader_or_about_to_be() && state->missing > state->wanted / FULL_SPEED_DIVISOR);
 }
 
 /*
@@ -132,7 +134,8 @@ publish_progress(const LoadState *state)
 	uint32		percent = state->wanted == 0 ? 100 :
 		(uint32) ((state->wanted - state->missing) * 100 / state->wanted);
 	bool		reads = state->pass == PASS_READ_MISSING ||
-		pg_atomic_read_u32(&pgq_prewarm->started_list) != pg_atomic_read_u32(&pgq_prewarm->latest_list);
+		pg_atomic_read_u32(&pgq_prewarm->started_list) !=
+		pg_atomic_read_u32(&pgq_prewarm->latest_list);
 
 	pg_atomic_write_u32(&pgq_prewarm->level, (percent + 1) | (reads ? PGQ_PREWARM_LOADING : 0));
 }
@@ -145,7 +148,8 @@ read_chunk_throttled(LoadState *state, const PgqFileResidency *residency, int i)
 	uint64		took;
 	bool		again = state->pass == PASS_REREAD_CACHED;
 
-	if ((again && is_leader_or_about_to_be()) || (state->tried++ % CHECK_EVERY_CHUNKS == 0 && !may_continue_loading(state)))
+	if ((again && is_leader_or_about_to_be()) ||
+		(state->tried++ % CHECK_EVERY_CHUNKS == 0 && !may_continue_loading(state)))
 	{
 		state->stopped = true;
 		return;
@@ -159,7 +163,8 @@ read_chunk_throttled(LoadState *state, const PgqFileResidency *residency, int i)
 		publish_progress(state);
 	took = pgq_now_mono() - began;
 	if (!should_load_at_full_speed(state))
-		pg_usleep(again ? took * REREAD_SLEEP_FACTOR : Max(took * SLEEP_FACTOR, CHUNK_MIN_SLEEP_US));
+		pg_usleep(again ? took * REREAD_SLEEP_FACTOR :
+				  Max(took * SLEEP_FACTOR, CHUNK_MIN_SLEEP_US));
 }
 
 /* Count or read one listed chunk, depending on the current pass. */
@@ -195,9 +200,9 @@ process_chunk(LoadState *state, const PgqFileResidency *residency, int i)
  */
 static void
 process_file_entry(LoadState *state, const char *path, const unsigned char **next,
-				const unsigned char *end)
+				   const unsigned char *end)
 {
-	PgqFileResidency	residency;
+	PgqFileResidency residency;
 	bool		is_open = pgq_residency_open(&residency, path);
 	uint64		at = 0;
 	uint64		gap;
@@ -257,10 +262,11 @@ run_read_pass(LoadState *state, LoadPass pass, const unsigned char *list, size_t
 static void
 load_page_list(const unsigned char *list, size_t length)
 {
-	LoadState		state = {.pass = PASS_COUNT,.buffer = palloc(PGQ_CHUNK_SIZE)};
+	LoadState	state = {.pass = PASS_COUNT,.buffer = palloc(PGQ_CHUNK_SIZE)};
 	uint64		memory = pgq_memory_available_for_cache();
 
-	state.budget = memory - (is_leader_or_about_to_be() ? memory / LEADER_RESERVE_DIVISOR : pgq_prewarm_reserve_for_sessions(memory));
+	state.budget = memory - (is_leader_or_about_to_be() ? memory / LEADER_RESERVE_DIVISOR :
+							 pgq_prewarm_reserve_for_sessions(memory));
 	process_page_list(&state, list, list + length);
 	if (state.missing > 0)
 		run_read_pass(&state, PASS_READ_MISSING, list, length);
@@ -305,7 +311,8 @@ should_reload_after_failover(void)
 	if (led || pg_atomic_read_u64(&pgq_shared->gate_first_opened_at) == 0 || pgq_gate_just_opened())
 		return false;
 	led = true;
-	return pg_atomic_read_u32(&pgq_prewarm->latest_list) != pg_atomic_read_u32(&pgq_prewarm->urgent_list);
+	return pg_atomic_read_u32(&pgq_prewarm->latest_list) !=
+		pg_atomic_read_u32(&pgq_prewarm->urgent_list);
 }
 
 /*
@@ -317,12 +324,13 @@ void
 pgq_prewarm_start_loader_if_needed(void)
 {
 	static BackgroundWorkerHandle *process = NULL;
-	PgqBgworkerSpec		job = {"pg_quorum warm", "pgq_prewarm_main", BgWorkerStart_PostmasterStart, false,
+	PgqBgworkerSpec job = {"pg_quorum warm", "pgq_prewarm_main", BgWorkerStart_PostmasterStart, false,
 	Int32GetDatum(PGQ_PREWARM_LOAD_PAGES)};
 
 	if (should_reload_after_failover())
 		pg_atomic_fetch_add_u32(&pgq_prewarm->latest_list, 1);
-	if (pg_atomic_read_u32(&pgq_prewarm->started_list) != pg_atomic_read_u32(&pgq_prewarm->latest_list) &&
+	if (pg_atomic_read_u32(&pgq_prewarm->started_list) !=
+		pg_atomic_read_u32(&pgq_prewarm->latest_list) &&
 		!pgq_bgworker_is_running(&process) && !pgq_bgworker_start(&job, &process))
 		pg_atomic_write_u32(&pgq_prewarm->level, 0);
 }
@@ -383,7 +391,8 @@ pgq_prewarm_redo_pages(const char *data, uint32 length)
 	if (target_id != 0)
 	{
 		pg_atomic_write_u32(&pgq_prewarm->level, PGQ_PREWARM_LOADING | Max(level, 1));
-		pg_atomic_write_u32(&pgq_prewarm->urgent_list, pg_atomic_read_u32(&pgq_prewarm->latest_list) + 1);
+		pg_atomic_write_u32(&pgq_prewarm->urgent_list,
+							pg_atomic_read_u32(&pgq_prewarm->latest_list) + 1);
 	}
 	pg_atomic_fetch_add_u32(&pgq_prewarm->latest_list, 1);
 	pgq_shmem_wake_worker();

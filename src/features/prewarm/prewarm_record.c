@@ -109,6 +109,7 @@ pgq_prewarm_redo(XLogReaderState *record)
 	for (int kind = 0; kind < (int) lengthof(magic); kind++)
 	{
 		if (memcmp(data, magic[kind], MAGIC_SIZE) == 0)
-			redo_payload_catching_errors((RecordPayload) {kind, data + MAGIC_SIZE, length - MAGIC_SIZE});
+			redo_payload_catching_errors((RecordPayload) {kind, data + MAGIC_SIZE,
+														  length - MAGIC_SIZE});
 	}
 }

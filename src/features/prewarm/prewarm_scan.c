@@ -43,8 +43,8 @@
 #define BUFFERS_MAX 1000000
 
 /* Percentage of a chunk that must be in the OS page cache for it to be warm, or hot. */
-#define WARM_CACHED_PERCENT 50
-#define HOT_CACHED_PERCENT 75
+#define WARM_CACHED_PERCENT	50
+#define HOT_CACHED_PERCENT	75
 
 /* How heavily a chunk is used.  The page list has the hot chunks first, then the warm ones. */
 typedef enum Tier
@@ -69,7 +69,7 @@ typedef struct ChunkTag
 typedef struct PageScan
 {
 	StringInfoData tiers[TIER_COLD];
-	ChunkTag	   *buffered;
+	ChunkTag   *buffered;
 	int			buffered_count;
 	uint64		chunk_count;	/* chunks listed so far */
 	bool		large_files;	/* this round scans files larger than one chunk; otherwise the
@@ -98,13 +98,14 @@ sample_shared_buffers(PageScan *scan)
 	for (int i = 0; i < NBuffers; i += step)
 	{
 		BufferDesc *buffer = GetBufferDescriptor(i);
-		PgqRelFileLocator	files;
+		PgqRelFileLocator files;
 
 		files = pgq_buffer_files(buffer);
 		if (pgq_locator_relnumber(&files) == 0)
 			continue;
 		scan->buffered[scan->buffered_count++] = (ChunkTag) {
-			pgq_locator_tablespace(&files), pgq_locator_database(&files), pgq_locator_relnumber(&files),
+			pgq_locator_tablespace(&files), pgq_locator_database(&files),
+			pgq_locator_relnumber(&files),
 			pgq_buffer_fork(buffer), buffer->tag.blockNum / PGQ_CHUNK_BLOCKS,
 			pgq_buffer_usage_count(buffer) > 1 ? TIER_HOT : TIER_WARM
 		};
@@ -151,7 +152,8 @@ static bool
 is_in_shared_buffers(const PageScan *scan, ChunkTag chunk, Tier tier)
 {
 	chunk.tier = tier;
-	return bsearch(&chunk, scan->buffered, scan->buffered_count, sizeof(ChunkTag), compare_chunk_tags) != NULL;
+	return bsearch(&chunk, scan->buffered, scan->buffered_count, sizeof(ChunkTag),
+				   compare_chunk_tags) != NULL;
 }
 
 /*
@@ -212,7 +214,7 @@ append_chunk_runs(PageScan *scan, Tier tier, const char *path, const char *tiers
 static void
 scan_file(PageScan *scan, const char *path, ChunkTag chunk)
 {
-	PgqFileResidency	residency;
+	PgqFileResidency residency;
 	char	   *tiers;
 
 	if (!pgq_residency_open(&residency, path))
@@ -237,7 +239,8 @@ scan_relation_files(PageScan *scan, const char *directory, ChunkTag first)
 	struct dirent *entry;
 	char		path[MAXPGPATH];
 
-	while (dir != NULL && !scan->truncated && (entry = readdir(dir)) != NULL && !ShutdownRequestPending)
+	while (dir != NULL && !scan->truncated && (entry = readdir(dir)) != NULL &&
+		   !ShutdownRequestPending)
 	{
 		struct stat file;
 
@@ -246,7 +249,8 @@ scan_relation_files(PageScan *scan, const char *directory, ChunkTag first)
 			(file.st_size > PGQ_CHUNK_SIZE) != scan->large_files)
 			continue;
 		scan_file(scan, path, first);
-		scan->truncated = scan->tiers[TIER_HOT].len + scan->tiers[TIER_WARM].len >= PGQ_PAGE_LIST_MAX_BYTES / 2 ||
+		scan->truncated =
+			scan->tiers[TIER_HOT].len + scan->tiers[TIER_WARM].len >= PGQ_PAGE_LIST_MAX_BYTES / 2 ||
 			QueryCancelPending || ProcDiePending || pgq_now_mono() >= scan->deadline;
 	}
 	if (dir != NULL)
@@ -263,7 +267,7 @@ scan_databases(PageScan *scan, const char *directory, Oid tablespace)
 
 	while (dir != NULL && (entry = readdir(dir)) != NULL)
 	{
-		ChunkTag		first = {tablespace, (Oid) strtoul(entry->d_name, NULL, 10), 0, 0, 0, 0};
+		ChunkTag	first = {tablespace, (Oid) strtoul(entry->d_name, NULL, 10), 0, 0, 0, 0};
 
 		snprintf(path, sizeof(path), "%s/%s", directory, entry->d_name);
 		if (first.database != 0)
@@ -306,7 +310,7 @@ pgq_prewarm_log_pages(uint32 target_id, uint64 deadline, uint64 *bytes)
 												  ALLOCSET_DEFAULT_SIZES);
 	MemoryContext caller = MemoryContextSwitchTo(scratch);
 	uint64		began = pgq_now_mono();
-	PageScan		scan = {.deadline = deadline};
+	PageScan	scan = {.deadline = deadline};
 	StringInfo	list = &scan.tiers[TIER_HOT];
 	XLogRecPtr	end;
 

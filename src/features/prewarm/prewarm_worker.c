@@ -50,7 +50,8 @@ pgq_prewarm_main(Datum arg)
 			 has_important_wal_since(&pgq_prewarm->counters_end)))
 			pgq_vacuum_stats_log(false);
 		if ((tasks & PGQ_PREWARM_LOG_PAGES) != 0 &&
-			((tasks & PGQ_PREWARM_ONLY_IF_WRITTEN) == 0 || has_important_wal_since(&pgq_prewarm->pages_end)))
+			((tasks & PGQ_PREWARM_ONLY_IF_WRITTEN) == 0 ||
+			 has_important_wal_since(&pgq_prewarm->pages_end)))
 			(void) pgq_prewarm_log_pages(0, PG_UINT64_MAX, &bytes);
 	}
 	proc_exit(0);

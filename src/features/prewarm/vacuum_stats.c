@@ -57,7 +57,7 @@ typedef enum MergeMode
 static const struct
 {
 	Size		offset;
-	MergeMode			merge;
+	MergeMode	merge;
 }			fields[] = {
 	{offsetof(PgStat_StatTabEntry, PGQ_STAT_LIVE), MERGE_REPLACE},
 	{offsetof(PgStat_StatTabEntry, PGQ_STAT_DEAD), MERGE_REPLACE},
@@ -159,14 +159,16 @@ pgq_vacuum_stats_log(bool force)
 	for (int i = 0; i < count; i++)
 	{
 		enlargeStringInfo(&payload, PGQ_VARINT_COUNTERS_MAX_BYTES);
-		payload.len += pgq_varint_encode_counters((unsigned char *) payload.data + payload.len, &all[i],
-											i > 0 ? &all[i - 1] : &none);
+		payload.len +=
+			pgq_varint_encode_counters((unsigned char *) payload.data + payload.len, &all[i],
+									   i > 0 ? &all[i - 1] : &none);
 	}
 	hash = hash_bytes_extended((unsigned char *) payload.data, payload.len, 0);
 	if (payload.len > 0 && (force || hash != pg_atomic_read_u64(&pgq_prewarm->counters_hash) ||
-						 pg_atomic_read_u64(&pgq_prewarm->counters_end) <= GetRedoRecPtr()))
+							pg_atomic_read_u64(&pgq_prewarm->counters_end) <= GetRedoRecPtr()))
 	{
-		XLogRecPtr	end = pgq_prewarm_write_record(PGQ_PREWARM_RECORD_COUNTERS, payload.data, payload.len, force);
+		XLogRecPtr	end =
+			pgq_prewarm_write_record(PGQ_PREWARM_RECORD_COUNTERS, payload.data, payload.len, force);
 
 		pg_atomic_write_u64(&pgq_prewarm->counters_hash, hash);
 		pg_atomic_write_u64(&pgq_prewarm->counters_end, end);
@@ -201,7 +203,7 @@ static PgStatShared_HashEntry *
 create_stats_entry(const PgStat_HashKey *key)
 {
 	dsa_pointer probe = dsa_allocate_extended(pgStatLocal.dsa, sizeof(PgStatShared_Relation),
-											 DSA_ALLOC_NO_OOM);
+											  DSA_ALLOC_NO_OOM);
 	PgStatShared_HashEntry *entry;
 	bool		found;
 
@@ -239,8 +241,9 @@ merge_into_shared_stats(const PgqRelationCounters *counters)
 		int64		received = Min(counters->values[i], PG_INT64_MAX / USECS_PER_SEC);
 
 		if (fields[i].merge >= MERGE_TIME_REPLACE)
-			received *= USECS_PER_SEC;
-		if (fields[i].merge == MERGE_REPLACE || fields[i].merge == MERGE_TIME_REPLACE || received > *value)
+			received   *= USECS_PER_SEC;
+		if (fields[i].merge == MERGE_REPLACE || fields[i].merge == MERGE_TIME_REPLACE ||
+			received > *value)
 			*value = received;
 	}
 	LWLockRelease(&shared->header.lock);
@@ -281,7 +284,7 @@ typedef struct RelationKey
 typedef struct RelationKeyList
 {
 	int			count;
-	RelationKey	   *list;
+	RelationKey *list;
 } RelationKeyList;
 
 /*
@@ -319,7 +322,7 @@ drop_unlisted_entries(const RelationKeyList *before, const RelationKeyList *now)
 
 	for (int i = 0; i < before->count; i++)
 	{
-		RelationKey		relation = before->list[i];
+		RelationKey relation = before->list[i];
 
 		while (next < now->count && (now->list[next].database < relation.database ||
 									 (now->list[next].database == relation.database &&
@@ -341,7 +344,7 @@ static void
 require_address_space(void)
 {
 	void	   *mapping = mmap(NULL, ADDRESS_SPACE_PROBE_BYTES, PROT_NONE,
-							MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+							   MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
 
 	if (mapping == MAP_FAILED)
 		ereport(ERROR,

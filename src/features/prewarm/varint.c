@@ -70,7 +70,7 @@ pgq_varint_compare_relations(const PgqRelationCounters *one, const PgqRelationCo
  */
 size_t
 pgq_varint_encode_counters(unsigned char *to, const PgqRelationCounters *counters,
-						const PgqRelationCounters *previous)
+						   const PgqRelationCounters *previous)
 {
 	bool		same = previous->database == counters->database;
 	size_t		length = 0;
@@ -100,7 +100,7 @@ pgq_varint_encode_counters(unsigned char *to, const PgqRelationCounters *counter
  */
 bool
 pgq_varint_decode_counters(const unsigned char **next, const unsigned char *end,
-						PgqRelationCounters *counters)
+						   PgqRelationCounters *counters)
 {
 	uint64		distance;
 	uint64		database;

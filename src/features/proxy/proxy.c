@@ -46,12 +46,12 @@
 #include "libpq/libpq.h"
 
 /* How long to keep trying to forward a session.  A normal election finishes well within this. */
-#define FORWARD_TIMEOUT_US			UINT64CONST(10000000)
+#define FORWARD_TIMEOUT_US		UINT64CONST(10000000)
 #define LOGIN_TIMEOUT_US		UINT64CONST(5000000)
 #define RETRY_MS_MIN			20	/* first retry interval; doubles up to RETRY_MS_MAX */
-#define RETRY_MS_MAX		200
+#define RETRY_MS_MAX			200
 #define ROLE_RETRIES_MAX		50
-#define NON_TLS_ATTEMPTS_MAX		3
+#define NON_TLS_ATTEMPTS_MAX	3
 
 /*
  * Stop retrying when fewer connection slots than this are free, so that waiting sessions cannot use
@@ -97,7 +97,8 @@ static void retry_standby_for_role(void);
 static char *build_target_conninfo(const QuorumMember *target, int password_index, char **reason);
 static PGconn *connect_with_timeout(const char *conninfo);
 static void fail_on_permanent_error(const PGconn *conn);
-static bool build_ticket_message(StringInfo message, const QuorumMember *target, const char *challenge);
+static bool build_ticket_message(StringInfo message, const QuorumMember *target,
+								 const char *challenge);
 
 /* GUC check hook: reject SET, because quorum.connect_to only takes effect at session start. */
 static bool
@@ -121,7 +122,8 @@ pgq_proxy_init(void)
 	DefineCustomEnumVariable(CONNECT_TO_SETTING, "Where the sessions of clients are.",
 							 "here: on the server that the client reached; leader, standby: that "
 							 "server passes the session on.",
-							 &connect_to, TO_HERE, connect_to_options, PGC_USERSET, 0, check_connect_to, NULL, NULL);
+							 &connect_to, TO_HERE, connect_to_options, PGC_USERSET, 0,
+							 check_connect_to, NULL, NULL);
 }
 
 /*
@@ -134,7 +136,8 @@ pgq_proxy_on_client_auth(const Port *port, bool forwarded)
 {
 	in_startup_xact = true;
 	is_forwarded_here = forwarded;
-	snprintf(client_auth_method, sizeof(client_auth_method), "%d %d", port->hba->auth_method, port->hba->clientcert);
+	snprintf(client_auth_method, sizeof(client_auth_method), "%d %d", port->hba->auth_method,
+			 port->hba->clientcert);
 
 	/*
 	 * Fingerprint the password now.  Replay may change it before the session's settings are known
@@ -144,7 +147,7 @@ pgq_proxy_on_client_auth(const Port *port, bool forwarded)
 		(port->hba->auth_method == uaSCRAM || port->hba->auth_method == uaMD5 ||
 		 port->hba->auth_method == uaPassword))
 		password_fingerprint = MemoryContextStrdup(TopMemoryContext,
-											pgq_proxy_password_fingerprint(port->user_name));
+												   pgq_proxy_password_fingerprint(port->user_name));
 }
 
 /*
@@ -234,7 +237,8 @@ choose_target(QuorumMember *target)
 		target_leader = found ? target->id : QUORUM_NO_NODE;
 		return found;
 	}
-	if (tried_count == QUORUM_MAX_NODES || !pgq_proxy_choose_standby(&view, tried_standbys, tried_count, target))
+	if (tried_count == QUORUM_MAX_NODES ||
+		!pgq_proxy_choose_standby(&view, tried_standbys, tried_count, target))
 		return false;
 	tried_standbys[tried_count++] = target->id;
 	return true;
@@ -426,7 +430,8 @@ build_target_conninfo(const QuorumMember *target, int password_index, char **rea
 	static PgqConninfo conninfo;
 	PgqPasswords passwords;
 	char	   *text = pgq_follow_session_conninfo(target, MyProcPort->database_name,
-												   pgq_encrypt_string(PGQ_PROXY_APPLICATION_NAME), reason);
+												   pgq_encrypt_string(PGQ_PROXY_APPLICATION_NAME),
+												   reason);
 
 	if (text == NULL)
 		return NULL;
@@ -460,7 +465,8 @@ connect_with_timeout(const char *conninfo)
 		return NULL;
 	(void) PQsetErrorVerbosity(conn, PQERRORS_VERBOSE);
 	while (PQstatus(conn) != CONNECTION_BAD && status != PGRES_POLLING_OK &&
-		   status != PGRES_POLLING_FAILED && pgq_now_mono() < until && !pgq_proxy_is_target_outdated())
+		   status != PGRES_POLLING_FAILED && pgq_now_mono() < until &&
+		   !pgq_proxy_is_target_outdated())
 	{
 		int			wanted = status == PGRES_POLLING_READING ? WL_SOCKET_READABLE :
 			WL_SOCKET_WRITEABLE;

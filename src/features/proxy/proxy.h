@@ -26,9 +26,9 @@ struct pg_conn;
  * Handshake between proxy and target: the target sends a challenge as a ParameterStatus message,
  * and the proxy replies with a ticket message of this type and maximum size.
  */
-#define PGQ_PROXY_CHALLENGE_PARAM "quorum.challenge"
-#define PGQ_PROXY_TICKET_MSG	'd'
-#define PGQ_PROXY_TICKET_MAX_BYTES 65536
+#define PGQ_PROXY_CHALLENGE_PARAM	"quorum.challenge"
+#define PGQ_PROXY_TICKET_MSG		'd'
+#define PGQ_PROXY_TICKET_MAX_BYTES	65536
 
 /* ---- proxy.c ---- */
 
@@ -45,14 +45,14 @@ extern void pgq_proxy_on_xact(XactEvent event);
 /* ---- proxy_routing.c ------------------------------------------------------------------------- */
 
 extern bool pgq_proxy_choose_standby(const QuorumView *view, const QuorumNodeId *tried, int tries,
-								   QuorumMember *target);
+									 QuorumMember *target);
 
 /* ---- proxy_io.c -------------------------------------------------------------------------- */
 
-extern void pgq_proxy_run_session(struct pg_conn *conn, const char *target, const StringInfoData *message,
-						  char **reason);
+extern void pgq_proxy_run_session(struct pg_conn *conn, const char *target,
+								  const StringInfoData *message, char **reason);
 
-/* ---- proxy_keepalive.c -------------------------------------------------------------------------- */
+/* ---- proxy_keepalive.c ----------------------------------------------------------------------- */
 
 extern bool pgq_proxy_is_peer_unreachable(int sock);
 

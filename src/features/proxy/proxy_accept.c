@@ -276,7 +276,8 @@ auth_satisfies_hba_line(const HbaLine *line, const char *login)
 	char	   *certificate;
 	int			method = (int) strtol(login, &certificate, 10);
 
-	return (line->auth_method == uaTrust || normalize_auth_method(line->auth_method) == normalize_auth_method(method)) &&
+	return (line->auth_method == uaTrust ||
+			normalize_auth_method(line->auth_method) == normalize_auth_method(method)) &&
 		atoi(certificate) >= (int) line->clientcert;
 }
 

@@ -44,7 +44,7 @@ wait_for_socket(pgsocket sock, int event, uint64 until)
  */
 static bool
 send_cancel_packet(pgsocket sock, const struct sockaddr_storage *address, socklen_t length,
-		   const char *packet, size_t size)
+				   const char *packet, size_t size)
 {
 	uint64		until = pgq_now_mono() + CANCEL_TIMEOUT_US;
 	char		nothing;

@@ -46,13 +46,13 @@
 #include "libpq/auth.h"
 #include "libpq/libpq.h"
 
-#define CHUNK_SIZE			16384
+#define CHUNK_SIZE				16384
 #define STARTUP_RESPONSE_MAX	(1024 * 1024)	/* generous, since a login trigger may send
 												 * messages */
-#define STARTUP_POLL_MS	200		/* during startup, how often to check that client and target are
-								 * still there */
-#define IDLE_CHECK_MS		1000	/* without traffic for this long, check whether the server is
-									 * replaced or lost */
+#define STARTUP_POLL_MS			200	/* during startup, how often to check that client and target are
+									 * still there */
+#define IDLE_CHECK_MS			1000	/* without traffic for this long, check whether the server
+										 * is replaced or lost */
 
 /* Current position within the protocol messages sent by the client or by the server. */
 typedef struct MessageTracker
@@ -235,7 +235,8 @@ update_pending_ready_count(const MessageTracker *tracker, char previous_type)
 	if (tracker == &server)
 		pending_ready_count -= tracker->type == 'Z' && pending_ready_count > 0;
 	else if (tracker->type == 'Q' || tracker->type == 'F' ||
-			 (tracker->type == 'S' && (pending_ready_count == 0 || (previous_type != 'c' && previous_type != 'f'))))
+			 (tracker->type == 'S' &&
+			  (pending_ready_count == 0 || (previous_type != 'c' && previous_type != 'f'))))
 		pending_ready_count++;
 }
 
@@ -264,7 +265,8 @@ track_messages(MessageTracker *tracker, const char *bytes, int size)
 		tracker->type = (char) tracker->header[0];
 		memcpy(&tracker->body_remaining, tracker->header + 1, sizeof(tracker->body_remaining));
 		tracker->body_remaining = pg_ntoh32(tracker->body_remaining);
-		tracker->body_remaining -= Min(tracker->body_remaining, (uint32) sizeof(tracker->body_remaining));
+		tracker->body_remaining -= Min(tracker->body_remaining,
+									   (uint32) sizeof(tracker->body_remaining));
 		update_pending_ready_count(tracker, previous_type);
 	}
 }
@@ -356,10 +358,11 @@ filter_startup_messages(StringInfo received, StringInfo response)
  * disconnects.
  */
 static StartupResult
-start_remote_session(PGconn *conn, const StringInfoData *message, StringInfo response, StringInfo received)
+start_remote_session(PGconn *conn, const StringInfoData *message, StringInfo response,
+					 StringInfo received)
 {
 	static char bytes[CHUNK_SIZE];
-	StartupResult	state = STARTUP_INCOMPLETE;
+	StartupResult state = STARTUP_INCOMPLETE;
 	int			sent = 0;
 
 	while (state == STARTUP_INCOMPLETE && received->len < STARTUP_RESPONSE_MAX)
@@ -529,7 +532,8 @@ report_session_activity(const char *activity)
 		return;
 	if (state == STATE_RUNNING)
 		SetCurrentStatementStartTimestamp();
-	pgstat_report_activity(state, state == STATE_RUNNING || shown == STATE_UNDEFINED ? activity : NULL);
+	pgstat_report_activity(state, state == STATE_RUNNING ||
+						   shown == STATE_UNDEFINED ? activity : NULL);
 	shown = state;
 }
 
@@ -563,10 +567,11 @@ proxy_main_loop(PGconn *conn, const char *activity)
 		 * When idle, report the ClientRead wait event, so that a drain on this server disconnects
 		 * us like any other idle session.
 		 */
-		count = WaitEventSetWait(to_server.from < to_server.to ? only_server : both, IDLE_CHECK_MS, events,
-								 lengthof(events),
+		count = WaitEventSetWait(to_server.from < to_server.to ? only_server : both, IDLE_CHECK_MS,
+								 events, lengthof(events),
 								 is_session_idle() ? WAIT_EVENT_CLIENT_READ : PG_WAIT_EXTENSION);
-		if (count == 0 && (pgq_proxy_is_target_outdated() || pgq_proxy_is_peer_unreachable(PQsocket(conn))))
+		if (count == 0 &&
+			(pgq_proxy_is_target_outdated() || pgq_proxy_is_peer_unreachable(PQsocket(conn))))
 			exit_on_server_loss();
 		for (int i = 0; i < count; i++)
 		{
@@ -587,12 +592,13 @@ proxy_main_loop(PGconn *conn, const char *activity)
  * nothing, and *reason is set.
  */
 void
-pgq_proxy_run_session(PGconn *conn, const char *target, const StringInfoData *message, char **reason)
+pgq_proxy_run_session(PGconn *conn, const char *target, const StringInfoData *message,
+					  char **reason)
 {
 	StringInfoData received;
 	StringInfoData response;
 	char		activity[256];
-	StartupResult	state;
+	StartupResult state;
 
 #ifdef USE_OPENSSL
 	tls = PQsslStruct(conn, "OpenSSL");

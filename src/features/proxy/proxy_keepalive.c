@@ -29,16 +29,15 @@
 #undef ENABLE_GSS
 #include "libpq/libpq.h"
 
-#define LOST_AFTER_RETRANSMITS		6	/* with exponential backoff, about 13 s on a local
-										 * network */
-#define CHECK_INTERVAL_MS			5000
+#define LOST_AFTER_RETRANSMITS	6	/* with exponential backoff, about 13 s on a local network */
+#define CHECK_INTERVAL_MS		5000
 
 /*
  * TCP keepalives detect a lost host when no data is in flight.  The values match those of other
  * connections between members (base/conninfo.c).
  */
-#define KEEPALIVE_IDLE_S			5
-#define KEEPALIVE_INTERVAL_S		2
+#define KEEPALIVE_IDLE_S		5
+#define KEEPALIVE_INTERVAL_S	2
 #define KEEPALIVE_COUNT			3
 
 /*
@@ -99,6 +98,7 @@ pgq_proxy_arm_peer_check(void)
 		watch = RegisterTimeout(USER_TIMEOUT, shutdown_socket_if_peer_lost);
 	}
 	if (!get_timeout_active(watch))
-		enable_timeout_every(watch, TimestampTzPlusMilliseconds(GetCurrentTimestamp(), CHECK_INTERVAL_MS),
+		enable_timeout_every(watch,
+							 TimestampTzPlusMilliseconds(GetCurrentTimestamp(), CHECK_INTERVAL_MS),
 							 CHECK_INTERVAL_MS);
 }

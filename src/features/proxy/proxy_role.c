@@ -107,7 +107,8 @@ is_role_up_to_date(const PgqPasswords *passwords)
 static bool
 is_login_from_member(const Port *port)
 {
-	const char *text = port->application_name != NULL ? pgq_decrypt_string(port->application_name) : NULL;
+	const char *text = port->application_name != NULL ?
+		pgq_decrypt_string(port->application_name) : NULL;
 
 	return text != NULL && strcmp(text, PGQ_PROXY_APPLICATION_NAME) == 0;
 }
@@ -119,7 +120,8 @@ is_login_from_member(const Port *port)
 void
 pgq_proxy_on_auth_failure(const Port *port)
 {
-	if (strcmp(port->user_name, PGQ_PROXY_ROLE) == 0 && pgq_is_member() && is_login_from_member(port))
+	if (strcmp(port->user_name, PGQ_PROXY_ROLE) == 0 && pgq_is_member() &&
+		is_login_from_member(port))
 		pgq_proxy_ensure_role(get_database_oid(port->database_name, true));
 }
 
@@ -146,7 +148,7 @@ void
 pgq_proxy_ensure_role(Oid database)
 {
 	static BackgroundWorkerHandle *process = NULL;
-	PgqBgworkerSpec		job = {"pg_quorum role", "pgq_proxy_role_main", BgWorkerStart_RecoveryFinished, true,
+	PgqBgworkerSpec job = {"pg_quorum role", "pgq_proxy_role_main", BgWorkerStart_RecoveryFinished, true,
 	ObjectIdGetDatum(database)};
 	PgqPasswords passwords;
 
@@ -154,7 +156,8 @@ pgq_proxy_ensure_role(Oid database)
 		pgq_bgworker_is_running(&process))
 		return;
 	pgq_proxy_get_role_passwords(&passwords);
-	if (!is_role_up_to_date(&passwords) && try_claim_role_update() && !pgq_bgworker_start(&job, &process))
+	if (!is_role_up_to_date(&passwords) && try_claim_role_update() &&
+		!pgq_bgworker_start(&job, &process))
 		ereport(LOG,
 				(errmsg("quorum: role \"%s\" could not be made ready for the members",
 						PGQ_PROXY_ROLE),
@@ -203,9 +206,9 @@ pgq_proxy_role_main(Datum database)
 												passwords.text[0]));
 
 		execute_role_ddl(psprintf("%s ROLE %s NOLOGIN PASSWORD %s VALID UNTIL 'infinity'",
-					 pgq_proxy_role_exists() ? "ALTER" : "CREATE", PGQ_PROXY_ROLE, verifier));
+								  pgq_proxy_role_exists() ? "ALTER" : "CREATE", PGQ_PROXY_ROLE, verifier));
 		execute_role_ddl("COMMENT ON ROLE " PGQ_PROXY_ROLE " IS"
-			" 'members of the cluster use it to pass on sessions of clients (quorum.connect_to)'");
+						 " 'members of the cluster use it to pass on sessions of clients (quorum.connect_to)'");
 		ereport(LOG,
 				(errmsg("quorum: role \"%s\" is ready for sessions that members pass on",
 						PGQ_PROXY_ROLE)));

@@ -30,7 +30,8 @@ is_eligible_standby(const QuorumView *view, const QuorumMemberView *member)
 
 /* Rank a standby by zone and then by replay lag.  Lower is better. */
 static uint64
-rank_standby(const QuorumMemberView *member, const QuorumMemberView *self, const QuorumMemberView *leader)
+rank_standby(const QuorumMemberView *member, const QuorumMemberView *self,
+			 const QuorumMemberView *leader)
 {
 	uint64		behind = leader->replay_lsn > member->replay_lsn ?
 		leader->replay_lsn - member->replay_lsn : 0;
@@ -46,7 +47,7 @@ rank_standby(const QuorumMemberView *member, const QuorumMemberView *self, const
  */
 bool
 pgq_proxy_choose_standby(const QuorumView *view, const QuorumNodeId *tried, int tries,
-					   QuorumMember *target)
+						 QuorumMember *target)
 {
 	const QuorumMemberView *self = quorum_view_find(view, view->node_id);
 	const QuorumMemberView *leader = quorum_view_find(view, view->leader);

@@ -45,13 +45,13 @@
 #include "rolling.h"
 #include "sql/sql.h"
 
-#define POLL_MS			100
-#define REPORT_DELAY_US			(15 * UINT64CONST(1000000))	/* wait this long before recording why a
-															 * step is delayed */
-#define MEMBER_DOWN_US			(30 * UINT64CONST(1000000))	/* skip a member that is unreachable for
-															 * this long */
-#define RETRY_INTERVAL_US		(2 * UINT64CONST(1000000))	/* between switchover attempts, and
-															 * between other costly retries */
+#define POLL_MS				100
+#define REPORT_DELAY_US		(15 * UINT64CONST(1000000))	/* wait this long before recording why a
+														 * step is delayed */
+#define MEMBER_DOWN_US		(30 * UINT64CONST(1000000))	/* skip a member that is unreachable for
+														 * this long */
+#define RETRY_INTERVAL_US	(2 * UINT64CONST(1000000))	/* between switchover attempts, and between
+														 * other costly retries */
 
 /* How long a new leader serves clients before it repeats the last broadcast record. */
 #define REBROADCAST_DELAY_US	(5 * UINT64CONST(1000000))
@@ -171,7 +171,8 @@ update_step_state(const Step *step, const char *state, const char *boot_nonce, c
 		" WHERE state = 'waiting'";
 	Oid			types[] = {INT8OID, TEXTOID, TEXTOID, TEXTOID};
 	Datum		values[] = {Int64GetDatum(step->number), 0, 0, 0};
-	char		nulls[] = {' ', ' ', boot_nonce != NULL ? ' ' : 'n', reason != NULL ? ' ' : 'n', '\0'};
+	char		nulls[] =
+		{' ', ' ', boot_nonce != NULL ? ' ' : 'n', reason != NULL ? ' ' : 'n', '\0'};
 
 	begin_spi_transaction();
 	values[1] = CStringGetTextDatum(state);
@@ -237,8 +238,8 @@ revert_pending_settings(void)
 		Datum		values[] = {CStringGetTextDatum(setting->name),
 		CStringGetTextDatum(setting->value)};
 
-		if (SPI_execute_with_args(is_default ? delete : update, is_default ? 1 : 2, types, values, NULL,
-								  false, 0) < 0 ||
+		if (SPI_execute_with_args(is_default ? delete : update, is_default ? 1 : 2, types, values,
+								  NULL, false, 0) < 0 ||
 			(SPI_processed == 0 && was_removed_from_auto_conf(written, guc) &&
 			 SPI_execute_with_args(insert, 2, types, values, NULL, false, 0) < 0))
 			elog(ERROR, "could not change quorum.setting_values");
@@ -334,7 +335,8 @@ requeue_rejoined_members(const QuorumView *view)
 static bool
 has_step_timed_out(const Step *step)
 {
-	return pgq_now_mono() - Max(step->since, step->progress_at) > (uint64) step->timeout_s * 1000000;
+	return pgq_now_mono() -
+		Max(step->since, step->progress_at) > (uint64) step->timeout_s * 1000000;
 }
 
 /*
@@ -421,13 +423,15 @@ start_step_if_safe(Step *step, const QuorumView *view, const QuorumMemberView *m
 		if (pgq_now_mono() - step->since > MEMBER_DOWN_US)
 			update_step_state(step, "done", NULL, REASON_NOT_RUNNING ": when it is back, \"pg_quorum restart --pending\" restarts it if a setting waits for that");
 	}
-	else if (pgq_rolling_member_can_restart(view, member, reason) && (blocker = get_restart_blocker(member)) == NULL)
+	else if (pgq_rolling_member_can_restart(view, member, reason) &&
+			 (blocker = get_restart_blocker(member)) == NULL)
 	{
 		/*
 		 * Remember whether the member accepts clients, to compare after its restart.  Not for a
 		 * delayed standby: it would not know a password that is changed in the meantime.
 		 */
-		if (!member->is_self && !member->late && !step->lowers_limits && member_accepts_clients(member, reason))
+		if (!member->is_self && !member->late && !step->lowers_limits &&
+			member_accepts_clients(member, reason))
 			strlcat(boot_nonce, ACCEPTED_CLIENTS_MARK, sizeof(boot_nonce));
 		update_step_state(step, "restarting", boot_nonce, NULL);
 	}
@@ -482,7 +486,7 @@ restart_leader(Step *step, const QuorumView *view, const QuorumMemberView *self)
 {
 	static uint64 tried_at = 0;
 	bool		only_voter = pgq_rolling_is_only_voter(view);
-	PgqRestartStep		restart = {.step_id = (uint64) step->number, .timeout_s = step->timeout_s,
+	PgqRestartStep restart = {.step_id = (uint64) step->number, .timeout_s = step->timeout_s,
 	.lowers_limits = step->lowers_limits && only_voter};
 	char		reason[QUORUM_REASON_SIZE] = "no other member has taken over";
 
@@ -674,7 +678,7 @@ void
 pgq_rolling_restart_tick(const QuorumView *view)
 {
 	static BackgroundWorkerHandle *runner = NULL;
-	PgqBgworkerSpec		job = {"pg_quorum restarts", "pgq_rolling_restart_main", BgWorkerStart_RecoveryFinished, true, 0};
+	PgqBgworkerSpec job = {"pg_quorum restarts", "pgq_rolling_restart_main", BgWorkerStart_RecoveryFinished, true, 0};
 	uint32		database;
 	char		problem[QUORUM_REASON_SIZE];
 

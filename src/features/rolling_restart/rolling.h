@@ -26,9 +26,10 @@ extern uint64 pgq_member_boot_nonce(const QuorumMemberView *member);
 extern bool pgq_rolling_is_only_voter(const QuorumView *view);
 
 extern bool pgq_rolling_member_is_healthy(const QuorumView *view, const QuorumMemberView *member,
-								char *reason);
+										  char *reason);
 
-extern bool pgq_rolling_member_can_restart(const QuorumView *view, const QuorumMemberView *member, char *reason);
+extern bool pgq_rolling_member_can_restart(const QuorumView *view, const QuorumMemberView *member,
+										   char *reason);
 
 /* ---- plan_run.c -------------------------------------------------------- */
 

@@ -33,7 +33,8 @@
 #include "settings.h"
 
 #define APPLIED_SETTINGS_FILE	"pg_quorum/settings"
-#define LOCK_ATTEMPTS		100	/* 10 ms apart; WAL replay must not block on a hung ALTER SYSTEM */
+#define LOCK_ATTEMPTS			100	/* 10 ms apart; WAL replay must not block on a hung ALTER
+									 * SYSTEM */
 
 /* State shared by the tasks that apply one broadcast payload. */
 typedef struct ApplyState
@@ -93,7 +94,7 @@ pgq_settings_apply(const char *payload, const char *prev_payload, const char *so
 typedef struct TaskCall
 {
 	void		(*run) (ApplyState *work);
-	ApplyState	   *work;
+	ApplyState *work;
 } TaskCall;
 
 static void
@@ -197,7 +198,7 @@ read_applied_items(const char *prev_payload, const char *source)
 	file = pgq_config_read_auto_file();
 	foreach(cell, pgq_settings_for_member(pgq_broadcast_parse_items(pstrdup(prev_payload)), source))
 	{
-		PgqBroadcastItem    *setting = lfirst(cell);
+		PgqBroadcastItem *setting = lfirst(cell);
 		const char *file_value = pgq_config_find_value(file, setting->name);
 
 		if (file_value != NULL && strcmp(file_value, setting->value) == 0)
@@ -305,14 +306,14 @@ apply_valid_settings(ApplyState work)
 	}
 	foreach(cell, work.wanted)
 	{
-		PgqBroadcastItem    *setting = lfirst(cell);
+		PgqBroadcastItem *setting = lfirst(cell);
 
 		if (pgq_broadcast_find_item(refused, setting->name) == NULL)
 			written = lappend(written, setting);
 	}
 	foreach(cell, work.written)
 	{
-		PgqBroadcastItem    *setting = lfirst(cell);
+		PgqBroadcastItem *setting = lfirst(cell);
 
 		if (pgq_broadcast_find_item(refused, setting->name) != NULL)
 			written = lappend(written, setting);
@@ -333,7 +334,7 @@ pgq_settings_serialize(StringInfo buf, const List *items, bool rules)
 
 	foreach(cell, items)
 	{
-		PgqBroadcastItem		setting = *(const PgqBroadcastItem *) lfirst(cell);
+		PgqBroadcastItem setting = *(const PgqBroadcastItem *) lfirst(cell);
 
 		if ((strcmp(setting.name, PGQ_ITEM_HBA_RULE) == 0) != rules)
 			continue;
@@ -352,14 +353,15 @@ apply_payload(const char *payload, const char *prev_payload, const char *source)
 {
 	const char *member = GetConfigOption("quorum.node_name", false, false);
 	List	   *all = pgq_broadcast_parse_items(pstrdup(payload));
-	ApplyState		work = {.all = all, .wanted = pgq_settings_for_member(all, member),
+	ApplyState	work = {.all = all, .wanted = pgq_settings_for_member(all, member),
 	.written = read_applied_items(prev_payload, source)};
 	StringInfoData written;
 
 	(void) run_task_or_warn(revert_canary_change, &work);
 	initStringInfo(&written);
 	(void) run_task_or_warn(apply_secrets, &work);
-	pgq_settings_serialize(&written, run_task_or_warn(apply_hba_rules, &work) ? work.all : work.written, true);
+	pgq_settings_serialize(&written, run_task_or_warn(apply_hba_rules, &work) ? work.all :
+						   work.written, true);
 	pgq_settings_serialize(&written, apply_valid_settings(work), false);
 	(void) pgq_file_replace(APPLIED_SETTINGS_FILE, written.data, written.len);
 	pgq_restart_step_apply(all, member);
@@ -382,7 +384,8 @@ pgq_settings_compute_changes(const List *all, List **written)
 
 	*written = read_applied_items(NULL, NULL);
 	changes = diff_settings(pgq_settings_for_member(all, member), *written, file);
-	foreach(cell, diff_settings(pgq_settings_for_member(pgq_broadcast_last_items(), member), *written, file))
+	foreach(cell, diff_settings(pgq_settings_for_member(pgq_broadcast_last_items(), member),
+								*written, file))
 	{
 		const PgqBroadcastItem *refused = lfirst(cell);
 		const PgqBroadcastItem *change = pgq_broadcast_find_item(changes, refused->name);

@@ -35,8 +35,8 @@
 #include "stream/remote_query.h"
 
 #define RESPONSE_TIMEOUT_US	UINT64CONST(5000000)	/* for connecting, and for each query */
-#define REVERT_TIMEOUT_US		UINT64CONST(15000000)	/* longer, as the canary verifies new
-														 * secrets before it reverts */
+#define REVERT_TIMEOUT_US	UINT64CONST(15000000)	/* longer, as the canary verifies new secrets
+													 * before it reverts */
 #define RETRY_INTERVAL_MS	20	/* while waiting for the canary to reload its configuration */
 
 #define CANARY_APPLY_SQL		"SELECT quorum.settings_trial($1)"
@@ -161,7 +161,8 @@ classify_canary_error(const PGresult *result, char *reason)
 	if (state == NULL || (strncmp(state, "F0", 2) != 0 && strncmp(state, "22", 2) != 0 &&
 						  strcmp(state, "42704") != 0))
 		return CANARY_NOT_TESTED;
-	copy_single_line_reason(reason, detail != NULL ? detail : PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY));
+	copy_single_line_reason(reason, detail != NULL ? detail :
+							PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY));
 	return CANARY_CHANGE_REJECTED;
 }
 
@@ -174,19 +175,22 @@ static CanaryResult
 run_canary_test(PGconn *conn, const char *conninfo, const char *payload, char *reason)
 {
 	char	   *encrypted = pgq_encrypt_string(psprintf("%d\n%s", PQbackendPID(conn), payload));
-	PGresult   *result = pgq_remote_query(conn, CANARY_APPLY_SQL, encrypted, pgq_now_mono() + RESPONSE_TIMEOUT_US);
-	CanaryResult		outcome = CANARY_NOT_TESTED;
+	PGresult   *result =
+		pgq_remote_query(conn, CANARY_APPLY_SQL, encrypted, pgq_now_mono() + RESPONSE_TIMEOUT_US);
+	CanaryResult outcome = CANARY_NOT_TESTED;
 
 	if (PQresultStatus(result) != PGRES_TUPLES_OK)
 		outcome = classify_canary_error(result, reason);
 	else if (!PQgetisnull(result, 0, 0))
 	{
-		outcome = can_connect_as_client(conninfo, PQgetvalue(result, 0, 0), reason) ? CANARY_PASSED :
+		outcome = can_connect_as_client(conninfo, PQgetvalue(result, 0, 0),
+										reason) ? CANARY_PASSED :
 			CANARY_CLIENTS_LOCKED_OUT;
 		PQclear(result);
 		result = pgq_remote_query(conn, "SELECT quorum.settings_trial(NULL)", NULL,
-						 pgq_now_mono() + REVERT_TIMEOUT_US);
-		if (outcome == CANARY_PASSED && classify_canary_error(result, reason) == CANARY_CHANGE_REJECTED)
+								  pgq_now_mono() + REVERT_TIMEOUT_US);
+		if (outcome == CANARY_PASSED &&
+			classify_canary_error(result, reason) == CANARY_CHANGE_REJECTED)
 			outcome = CANARY_CHANGE_REJECTED;
 	}
 	PQclear(result);
@@ -398,10 +402,11 @@ pgq_canary_test_change(const char *payload)
 	static QuorumView view;
 	const QuorumMemberView *member = NULL;
 	char		reason[QUORUM_REASON_SIZE] = "";
-	CanaryResult		outcome = CANARY_NOT_TESTED;
+	CanaryResult outcome = CANARY_NOT_TESTED;
 
 	payload = serialize_testable_items(pgq_broadcast_parse_items(pstrdup(payload)));
-	if (!pgq_shmem_copy_view(&view) || strcmp(payload, serialize_testable_items(pgq_broadcast_last_items())) == 0)
+	if (!pgq_shmem_copy_view(&view) ||
+		strcmp(payload, serialize_testable_items(pgq_broadcast_last_items())) == 0)
 		return;
 	validate_change_on_leader(pgq_broadcast_parse_items(pstrdup(payload)));
 	for (int i = 0; i < view.member_count && outcome == CANARY_NOT_TESTED; i++)

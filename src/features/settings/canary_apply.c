@@ -36,12 +36,12 @@ PG_FUNCTION_INFO_V1(pgq_settings_trial);
 
 #define ROLLBACK_FILE		"pg_quorum/trying"	/* state before the test, in the format of
 												 * broadcast/payload.c */
-#define ROTATION_WAIT_US			UINT64CONST(3000000)
-#define ROTATION_POLL_MS			20
-#define VERSION_ABSENT			"gone"	/* version field of a setting that was not in
-										 * postgresql.auto.conf */
-#define ITEM_RULES_CHANGED			"(rules)"	/* item present if the test also changes pg_hba.conf
-												 * rules */
+#define ROTATION_WAIT_US	UINT64CONST(3000000)
+#define ROTATION_POLL_MS	20
+#define VERSION_ABSENT		"gone"	/* version field of a setting that was not in
+									 * postgresql.auto.conf */
+#define ITEM_RULES_CHANGED	"(rules)"	/* item present if the test also changes pg_hba.conf
+										 * rules */
 
 static bool canary_active = false;	/* this session has applied a change and not yet reverted it */
 static char *canary_rotation = NULL;	/* rotation value under test (see rotation_apply.c), or
@@ -61,7 +61,8 @@ append_previous_values(StringInfo buf, const List *changes)
 	{
 		const PgqBroadcastItem *change = lfirst(cell);
 		const char *file_value = pgq_config_find_value(file, change->name);
-		PgqBroadcastItem	before = {"", change->name, file_value != NULL ? "" : VERSION_ABSENT, file_value != NULL ? file_value : ""};
+		PgqBroadcastItem before = {"", change->name, file_value != NULL ? "" : VERSION_ABSENT,
+								   file_value != NULL ? file_value : ""};
 
 		pgq_broadcast_append_item(buf, &before);
 	}
@@ -91,7 +92,8 @@ pgq_canary_revert(void)
 			setting->value = NULL;
 		if (strcmp(setting->name, PGQ_ITEM_SECRETS) == 0)
 			old_secrets = setting->value;
-		else if (strcmp(setting->name, PGQ_ITEM_HBA_RULE) != 0 && strcmp(setting->name, ITEM_RULES_CHANGED) != 0)
+		else if (strcmp(setting->name, PGQ_ITEM_HBA_RULE) != 0 &&
+				 strcmp(setting->name, ITEM_RULES_CHANGED) != 0)
 			changes = lappend(changes, setting);
 	}
 	if (changes != NIL)
@@ -131,10 +133,12 @@ revert_session_change(int code, Datum arg)
 static void
 wait_for_previous_rotation_step(const char *payload)
 {
-	const PgqBroadcastItem *rotation = pgq_broadcast_find_item(pgq_broadcast_parse_items(pstrdup(payload)), PGQ_ITEM_SECRETS);
+	const PgqBroadcastItem *rotation =
+		pgq_broadcast_find_item(pgq_broadcast_parse_items(pstrdup(payload)), PGQ_ITEM_SECRETS);
 	uint64		deadline = pgq_now_mono() + ROTATION_WAIT_US;
 
-	while (rotation != NULL && (int) pgq_rotation_local_step(rotation->value) + 1 < atoi(rotation->value))
+	while (rotation != NULL &&
+		   (int) pgq_rotation_local_step(rotation->value) + 1 < atoi(rotation->value))
 	{
 		if (pgq_now_mono() > deadline)
 			ereport(ERROR,
@@ -173,7 +177,8 @@ apply_canary_change(const char *payload)
 				 errdetail("%s.", problem)));
 	changes = pgq_settings_compute_changes(all, &written);
 	pgq_settings_validate(changes);
-	rules = !pgq_hba_rules_equal(all, written) && !pgq_hba_rules_equal(all, pgq_broadcast_last_items());
+	rules = !pgq_hba_rules_equal(all, written) &&
+		!pgq_hba_rules_equal(all, pgq_broadcast_last_items());
 	if (rules)
 		pgq_hba_validate_rules(all);
 	if (rotation != NULL && (int) pgq_rotation_local_step(rotation->value) >= atoi(rotation->value))
@@ -188,7 +193,8 @@ apply_canary_change(const char *payload)
 		pgq_hba_file_serialize_rules(&rollback);
 	}
 	if (rotation != NULL)
-		pgq_broadcast_append_item(&rollback, &(PgqBroadcastItem) {"", PGQ_ITEM_SECRETS, "", pgq_rotation_backup_files()});
+		pgq_broadcast_append_item(&rollback, &(PgqBroadcastItem) {"", PGQ_ITEM_SECRETS, "",
+																  pgq_rotation_backup_files()});
 	if (!pgq_file_replace(ROLLBACK_FILE, rollback.data, rollback.len))
 		ereport(ERROR,
 				(errcode_for_file_access(),
@@ -212,7 +218,8 @@ static void
 verify_secrets_and_revert(void)
 {
 	char		problem[QUORUM_REASON_SIZE] = "";
-	bool		works = canary_rotation == NULL || pgq_rotation_verify_step(canary_rotation, problem);
+	bool		works = canary_rotation == NULL ||
+		pgq_rotation_verify_step(canary_rotation, problem);
 
 	revert_session_change(0, (Datum) 0);
 	if (!works)
@@ -234,7 +241,8 @@ Datum
 pgq_settings_trial(PG_FUNCTION_ARGS)
 {
 	static bool registered = false;
-	char	   *plaintext = PG_ARGISNULL(0) ? NULL : pgq_decrypt_string(text_to_cstring(PG_GETARG_TEXT_PP(0)));
+	char	   *plaintext = PG_ARGISNULL(0) ? NULL :
+		pgq_decrypt_string(text_to_cstring(PG_GETARG_TEXT_PP(0)));
 	int64		loaded = PgReloadTime + (POSTGRES_EPOCH_JDATE - UNIX_EPOCH_JDATE) * USECS_PER_DAY;
 	bool		differs;
 

@@ -39,7 +39,8 @@ shell_quote_assignment(const char *name, const char *value)
  * differs from the cluster-wide setting.
  */
 static void
-report_setting_drift(PgqReportFinding found, const PgqBroadcastItem *setting, const char *file_value)
+report_setting_drift(PgqReportFinding found, const PgqBroadcastItem *setting,
+					 const char *file_value)
 {
 	const char *member_option = setting->member[0] != '\0' ? psprintf("--member=%s ", setting->member) : "";
 
@@ -55,8 +56,8 @@ report_setting_drift(PgqReportFinding found, const PgqBroadcastItem *setting, co
 		  psprintf("To set it here again: pg_quorum settings -D %s %s%s", DataDir, member_option,
 				   shell_quote_assignment(setting->name, setting->value)) :
 		  psprintf("To have the common value here: pg_quorum settings -D %s %s%s. To keep this one: pg_quorum settings -D %s --member=%s %s",
-				   DataDir, member_option, shell_quote_assignment(setting->name, setting->value), DataDir, pgq_node_name,
-				   shell_quote_assignment(setting->name, file_value)),
+				   DataDir, member_option, shell_quote_assignment(setting->name, setting->value),
+				   DataDir, pgq_node_name, shell_quote_assignment(setting->name, file_value)),
 		  "%s was changed by hand", setting->name);
 }
 

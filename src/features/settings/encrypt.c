@@ -25,9 +25,9 @@
 #include "net/secrets.h"
 #include "settings.h"
 
-#define NONCE_SIZE	16
-#define HMAC_SIZE	PG_SHA256_DIGEST_LENGTH
-#define OVERHEAD_SIZE	(NONCE_SIZE + HMAC_SIZE)
+#define NONCE_SIZE			16
+#define HMAC_SIZE			PG_SHA256_DIGEST_LENGTH
+#define OVERHEAD_SIZE		(NONCE_SIZE + HMAC_SIZE)
 #define MAX_ENCRYPTED_SIZE	(PGQ_BROADCAST_PAYLOAD_SIZE + 256)
 
 static const char keystream_label[] = "pg_quorum sealed bytes";
@@ -38,8 +38,8 @@ static const char tag_label[] = "pg_quorum sealed tag";
  * "secret".  result must hold HMAC_SIZE bytes.
  */
 static void
-compute_hmac(uint8 *result, const PgqSecrets *secrets, int secret, const char *label, const uint8 *bytes,
-	size_t size, uint32 counter)
+compute_hmac(uint8 *result, const PgqSecrets *secrets, int secret, const char *label,
+			 const uint8 *bytes, size_t size, uint32 counter)
 {
 	static pg_hmac_ctx *context = NULL;
 	uint8		number[4] = {counter >> 24, counter >> 16, counter >> 8, counter};
@@ -63,7 +63,8 @@ xor_keystream(uint8 *text, size_t size, const uint8 *nonce, const PgqSecrets *se
 	for (size_t i = 0; i < size; i++)
 	{
 		if (i % HMAC_SIZE == 0)
-			compute_hmac(block, secrets, secret, keystream_label, nonce, NONCE_SIZE, (uint32) (i / HMAC_SIZE));
+			compute_hmac(block, secrets, secret, keystream_label, nonce, NONCE_SIZE,
+						 (uint32) (i / HMAC_SIZE));
 		text[i] ^= block[i % HMAC_SIZE];
 	}
 	explicit_bzero(block, sizeof(block));
@@ -98,7 +99,8 @@ pgq_encrypt_string(const char *text)
 		elog(ERROR, "could not seal a text");
 	memcpy(encrypted + NONCE_SIZE, text, size);
 	xor_keystream(encrypted + NONCE_SIZE, size, encrypted, &secrets, 0);
-	compute_hmac(encrypted + NONCE_SIZE + size, &secrets, 0, tag_label, encrypted, NONCE_SIZE + size, 0);
+	compute_hmac(encrypted + NONCE_SIZE + size, &secrets, 0, tag_label, encrypted,
+				 NONCE_SIZE + size, 0);
 	explicit_bzero(&secrets, sizeof(secrets));
 	hex[hex_encode((const char *) encrypted, size + OVERHEAD_SIZE, hex)] = '\0';
 	return hex;

@@ -59,13 +59,13 @@ pgq_hba_add(PG_FUNCTION_ARGS)
 
 	pgq_hba_validate_rule(rule);
 	if (modify_hba_rules_table("INSERT INTO quorum.hba_rules (rule, added_at, added_by)"
-			   " VALUES ($1, pg_catalog.clock_timestamp(), session_user)"
-			   " ON CONFLICT ON CONSTRAINT hba_rules_rule_key DO NOTHING", rule) == 0)
+							   " VALUES ($1, pg_catalog.clock_timestamp(), session_user)"
+							   " ON CONFLICT ON CONSTRAINT hba_rules_rule_key DO NOTHING", rule) == 0)
 	{
 		/* Updating added_at makes any member whose file has lost the rule write it again. */
 		ereport(NOTICE, (errmsg("that rule exists already")));
 		(void) modify_hba_rules_table("UPDATE quorum.hba_rules SET added_at = pg_catalog.clock_timestamp()"
-					  " WHERE rule OPERATOR(pg_catalog.=) $1", rule);
+									  " WHERE rule OPERATOR(pg_catalog.=) $1", rule);
 	}
 	PG_RETURN_VOID();
 }

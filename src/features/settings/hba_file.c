@@ -112,7 +112,7 @@ pgq_hba_validate_rule(const char *rule)
 	PG_END_TRY();
 	path = resolve_hba_path();
 	validate_file_with_rules(path, pgq_text_file_read(path),
-				   psprintf("%s%s\n", join_rules(pgq_broadcast_last_items()), rule));
+							 psprintf("%s%s\n", join_rules(pgq_broadcast_last_items()), rule));
 }
 
 /*
@@ -299,12 +299,14 @@ validate_file_with_rules(const char *path, const char *contents, const char *rul
 
 	if (contents == NULL)
 		return;
-	if (strcmp(replace_managed_block(contents, rules, RULES_FILE), contents) != 0 && access(path, W_OK) != 0)
+	if (strcmp(replace_managed_block(contents, rules, RULES_FILE), contents) != 0 &&
+		access(path, W_OK) != 0)
 		report_unwritable_file(path);
 	contents = replace_managed_block(contents, rules, file);
 	written = (!PGQ_HBA_INCLUDES || pgq_file_replace(file, rules, strlen(rules))) &&
 		pgq_file_replace(temp_path, contents, strlen(contents));
-	usable = written && (pgq_preflight_check_hba(temp_path, problem) || !pgq_preflight_check_hba(path, NULL));
+	usable = written &&
+		(pgq_preflight_check_hba(temp_path, problem) || !pgq_preflight_check_hba(path, NULL));
 	(void) unlink(temp_path);
 	if (PGQ_HBA_INCLUDES)
 		(void) unlink(file);

@@ -121,12 +121,12 @@ void
 pgq_restart_step_apply(const List *all, const char *member)
 {
 	const PgqBroadcastItem *item = find_restart_step(all, member);
-	PgqRestartStep		step = {0};
+	PgqRestartStep step = {0};
 	int			smaller = 0;
 
 	if (MyProcPid != PostmasterPid)
 	{
-		PgqRestartPlanStatus		plan;
+		PgqRestartPlanStatus plan;
 
 		parse_restart_plan(all, &plan);
 		LWLockAcquire(pgq_shared->lock, LW_EXCLUSIVE);

@@ -48,7 +48,8 @@ typedef struct Rotation
 static bool
 decrypt_rotation(const char *value, Rotation *rotation)
 {
-	char	   *text = strchr(value, ' ') != NULL ? pgq_decrypt_string(strchr(value, ' ') + 1) : NULL;
+	char	   *text = strchr(value, ' ') != NULL ?
+		pgq_decrypt_string(strchr(value, ' ') + 1) : NULL;
 
 	if (text == NULL)
 		return false;
@@ -65,7 +66,7 @@ decrypt_rotation(const char *value, Rotation *rotation)
 bool
 pgq_rotation_can_decrypt(const char *value)
 {
-	Rotation		rotation;
+	Rotation	rotation;
 
 	return decrypt_rotation(value, &rotation);
 }
@@ -76,7 +77,8 @@ pgq_rotation_can_decrypt(const char *value)
  * is NULL if there is no old credential.
  */
 static int
-order_credentials_for_step(const char **result, PgqRotationStep step, const char *old, const char *new_value)
+order_credentials_for_step(const char **result, PgqRotationStep step, const char *old,
+						   const char *new_value)
 {
 	if (old == NULL || step == PGQ_ROTATION_OLD_REVOKED)
 	{
@@ -148,7 +150,9 @@ update_secret_file(const Rotation *rotation)
 				 errmsg("%s", report.message)));
 	count = copy_secret_lines(&secrets, lines);
 	next = order_credentials_for_step(wanted, rotation->step,
-				   find_old_credential(rotation->secret, (const char *const *) lines, count), rotation->secret);
+									  find_old_credential(rotation->secret,
+														  (const char *const *) lines, count),
+									  rotation->secret);
 	if (string_arrays_equal(wanted, next, (const char *const *) lines, count))
 		return false;
 	text = psprintf("%s\n%s%s", wanted[0], next > 1 ? wanted[1] : "", next > 1 ? "\n" : "");
@@ -180,8 +184,10 @@ update_password_file(const Rotation *rotation)
 	if (rotation->password[0] == '\0')
 		return false;
 	memcpy(next.path, current.path, sizeof(next.path));
-	next.count = order_credentials_for_step(wanted, rotation->step, find_old_credential(rotation->password, lines, current.count),
-						 rotation->password);
+	next.count =
+		order_credentials_for_step(wanted, rotation->step,
+								   find_old_credential(rotation->password, lines, current.count),
+								   rotation->password);
 	if (string_arrays_equal(wanted, next.count, lines, current.count))
 		return false;
 	for (int i = 0; i < Min(next.count, (int) lengthof(wanted)); i++)
@@ -203,7 +209,7 @@ update_password_file(const Rotation *rotation)
 bool
 pgq_rotation_write_files(const char *value)
 {
-	Rotation		rotation;
+	Rotation	rotation;
 	bool		changed;
 
 	if (!decrypt_rotation(value, &rotation))
@@ -229,7 +235,7 @@ pgq_rotation_local_step(const char *value)
 	PgqPasswords passwords;
 	const char *found[2] = {passwords.text[0], passwords.text[1]};
 	char		role[PGQ_CONNINFO_VALUE_SIZE];
-	Rotation		rotation;
+	Rotation	rotation;
 	int			count;
 
 	if (!decrypt_rotation(value, &rotation))
@@ -252,12 +258,14 @@ pgq_rotation_local_step(const char *value)
 		 * Accept two passwords in either order, since each failed login swaps them
 		 * (base/passfile.c).
 		 */
-		next = order_credentials_for_step(wanted, step, find_old_credential(rotation.password, found, passwords.count),
-					   rotation.password);
-		if (secret_matches && (rotation.password[0] == '\0' || string_arrays_equal(wanted, next, found, passwords.count) ||
-					 (next == 2 && passwords.count == 2 &&
-					  (strcmp(found[0], rotation.password) == 0 ||
-					   strcmp(found[1], rotation.password) == 0))))
+		next = order_credentials_for_step(wanted, step, find_old_credential(rotation.password,
+																			found, passwords.count),
+										  rotation.password);
+		if (secret_matches && (rotation.password[0] == '\0' ||
+							   string_arrays_equal(wanted, next, found, passwords.count) ||
+							   (next == 2 && passwords.count == 2 &&
+								(strcmp(found[0], rotation.password) == 0 ||
+								 strcmp(found[1], rotation.password) == 0))))
 			return (PgqRotationStep) step;
 	}
 	return PGQ_ROTATION_NONE;

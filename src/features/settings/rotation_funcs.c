@@ -199,7 +199,10 @@ execute_rotation_step(int step, char *value, const QuorumView *view)
 		modify_rotation_table(update, value);
 	}
 	else if (step == PGQ_ROTATION_OLD_REVOKED)
-		modify_rotation_table(update, psprintf("%d %s", step, pgq_encrypt_string(pgq_decrypt_string(strchr(value, ' ') + 1))));
+		modify_rotation_table(update,
+							  psprintf("%d %s", step,
+									   pgq_encrypt_string(pgq_decrypt_string(strchr(value, ' ') +
+																			 1))));
 	else
 		delete_rotation_row();
 }
@@ -256,7 +259,8 @@ pgq_rotate(PG_FUNCTION_ARGS)
 Datum
 pgq_rotation_step(PG_FUNCTION_ARGS)
 {
-	const PgqBroadcastItem *line = pgq_broadcast_find_item(pgq_broadcast_last_items(), PGQ_ITEM_SECRETS);
+	const PgqBroadcastItem *line =
+		pgq_broadcast_find_item(pgq_broadcast_last_items(), PGQ_ITEM_SECRETS);
 
 	(void) fcinfo;
 	if (line == NULL)

@@ -38,7 +38,7 @@ typedef enum Restriction
 static const struct
 {
 	const char *name;
-	Restriction		restriction;
+	Restriction restriction;
 }			restricted_settings[] = {
 	{"synchronous_standby_names", RESTRICTION_MANAGED},
 	{"synchronized_standby_slots", RESTRICTION_MANAGED},
@@ -194,7 +194,7 @@ require_setting_allowed(const PgqBroadcastItem *setting)
 	if (has_password(setting->value))
 		reject_restricted_setting(setting->name, RESTRICTION_SECRET);
 	if (guc != NULL && (guc->context == PGC_INTERNAL ||
-						  (guc->flags & (GUC_DISALLOW_IN_FILE | GUC_DISALLOW_IN_AUTO_FILE)) != 0))
+						(guc->flags & (GUC_DISALLOW_IN_FILE | GUC_DISALLOW_IN_AUTO_FILE)) != 0))
 		ereport(ERROR,
 				(errcode(ERRCODE_CANT_CHANGE_RUNTIME_PARAM),
 				 errmsg("parameter \"%s\" cannot be changed", setting->name)));
@@ -220,7 +220,7 @@ Datum
 pgq_settings_set(PG_FUNCTION_ARGS)
 {
 	static QuorumView view;
-	PgqBroadcastItem	setting = {"", canonical_setting_name(pgq_text_arg(fcinfo, 0, "name")), "", NULL};
+	PgqBroadcastItem setting = {"", canonical_setting_name(pgq_text_arg(fcinfo, 0, "name")), "", NULL};
 
 	if (!superuser())
 		ereport(ERROR,

@@ -106,7 +106,7 @@ pgq_get_sites(PG_FUNCTION_ARGS)
 		pgq_row_add_text(&row, best->member.site);
 		pgq_row_add_text(&row, best->member.name);
 		pgq_row_add_int8(&row, end > best->position.lsn ? (int64) (end - best->position.lsn) : 0,
-					 end != 0 && best->position.lsn != 0);
+						 end != 0 && best->position.lsn != 0);
 		add_lag_bound_columns(&row, view, best->member.site);
 		pgq_row_emit(&row, fcinfo);
 	}

@@ -54,8 +54,9 @@ typedef struct PgqDdlCommand
 	const char *followup_sql;	/* SQL to run if the command succeeds, or NULL */
 } PgqDdlCommand;
 
-extern void pgq_ddl_before_utility(PgqDdlCommand *command, const PlannedStmt *stmt, const char *text,
-							  ProcessUtilityContext context) pg_attribute_hot;
+extern void pgq_ddl_before_utility(PgqDdlCommand *command, const PlannedStmt *stmt,
+								   const char *text,
+								   ProcessUtilityContext context) pg_attribute_hot;
 extern void pgq_ddl_after_utility(const PgqDdlCommand *command) pg_attribute_hot;
 
 /* keyless_tables.c */

@@ -91,8 +91,8 @@ pgq_run_command(PG_FUNCTION_ARGS)
 	context.arg = psprintf(INT64_FORMAT ": %s", id, command);
 	context.previous = error_context_stack;
 	error_context_stack = &context;
-	apply_command_as_role(TextDatumGetCString(get_command_column(data, PGQ_COMMAND_ROLE)), get_command_column(data, PGQ_COMMAND_SETTINGS),
-		   command);
+	apply_command_as_role(TextDatumGetCString(get_command_column(data, PGQ_COMMAND_ROLE)),
+						  get_command_column(data, PGQ_COMMAND_SETTINGS), command);
 	error_context_stack = context.previous;
 	return PointerGetDatum(NULL);
 }
@@ -175,7 +175,8 @@ apply_command_as_role(const char *role, Datum settings, const char *text)
 	XactReadOnly = false;
 	apply_command_settings(settings, text);
 	parsed = parse_single_statement(text)->stmt;
-	names = pgq_ddl_is_replicated_global_command(parsed) ? NIL : pgq_ddl_rename_roles_to_old_names(role, text);
+	names = pgq_ddl_is_replicated_global_command(parsed) ? NIL :
+		pgq_ddl_rename_roles_to_old_names(role, text);
 	id = get_role_oid(role, false);
 	GetUserIdAndSecContext(&user, &context);
 	switch_to_role(id, context);
@@ -301,7 +302,7 @@ try_global_command(PlannedStmt *planned, const char *text)
 		ProcessUtility(planned, text, true, PROCESS_UTILITY_QUERY, NULL, NULL, None_Receiver, NULL);
 		if (IsA(planned->utilityStmt, RenameStmt))
 			pgq_ddl_save_old_role_name(((const RenameStmt *) planned->utilityStmt)->newname,
-							   ((const RenameStmt *) planned->utilityStmt)->subname);
+									   ((const RenameStmt *) planned->utilityStmt)->subname);
 		ReleaseCurrentSubTransaction();
 	}
 	PG_CATCH();
@@ -546,7 +547,8 @@ may_produce_different_rows(const AlterTableStmt *stmt, Oid relation)
 		const ColumnDef *column = (const ColumnDef *) command->def;
 
 		if (command->subtype == AT_SetLogged ||
-			(command->subtype == AT_AlterColumnType && contains_function_or_subquery(column->raw_default, NULL)) ||
+			(command->subtype == AT_AlterColumnType &&
+			 contains_function_or_subquery(column->raw_default, NULL)) ||
 			(command->subtype == AT_AddColumn && is_mutable_default(relation, column->colname)))
 			return true;
 		adds |= command->subtype == AT_AddColumn;

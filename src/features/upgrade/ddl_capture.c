@@ -73,7 +73,7 @@ static Datum build_settings_array(void);
  */
 void
 pgq_ddl_before_utility(PgqDdlCommand *command, const PlannedStmt *stmt, const char *text,
-				  ProcessUtilityContext context)
+					   ProcessUtilityContext context)
 {
 	command->outer = current_command;
 	command->stmt = stmt;

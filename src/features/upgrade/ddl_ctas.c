@@ -87,7 +87,7 @@ pgq_ddl_ctas_to_create_table(const CreateTableAsStmt *stmt)
 		if (entry->resjunk)
 			continue;
 		append_column_definition(&text, name != NULL ? strVal(lfirst(name)) : entry->resname,
-				   (Node *) entry->expr);
+								 (Node *) entry->expr);
 		name = name != NULL ? lnext(into->colNames, name) : NULL;
 	}
 	appendStringInfoChar(&text, ')');
@@ -131,7 +131,8 @@ pgq_ddl_get_explain_analyze_ctas(const Node *stmt)
 	if (likely(!IsA(stmt, ExplainStmt)))
 		return NULL;
 	query = castNode(Query, explain->query);
-	if (query->utilityStmt == NULL || !IsA(query->utilityStmt, CreateTableAsStmt) || !has_analyze_option(explain))
+	if (query->utilityStmt == NULL || !IsA(query->utilityStmt, CreateTableAsStmt) ||
+		!has_analyze_option(explain))
 		return NULL;
 	table = (const CreateTableAsStmt *) query->utilityStmt;
 	return pgq_ddl_is_temp_relation(table->into->rel) ||

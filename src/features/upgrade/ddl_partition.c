@@ -78,8 +78,8 @@ pgq_ddl_detach_constraint_sql(const Node *stmt, Oid *owner)
 
 		*owner = partition->rd_rel->relowner;
 		sql = psprintf("ALTER TABLE %s ADD CHECK (%s)",
-						quote_qualified_identifier(schema, RelationGetRelationName(partition)),
-						TextDatumGetCString(bounds));
+					   quote_qualified_identifier(schema, RelationGetRelationName(partition)),
+					   TextDatumGetCString(bounds));
 	}
 	table_close(partition, NoLock);
 	table_close(parent, NoLock);

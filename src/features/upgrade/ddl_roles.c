@@ -104,7 +104,7 @@ static void
 rename_role(const char *from, const char *to)
 {
 	pgq_ddl_run_as_superuser(psprintf("ALTER ROLE %s RENAME TO %s", quote_identifier(from),
-								  quote_identifier(to)));
+									  quote_identifier(to)));
 }
 
 /*
@@ -114,7 +114,7 @@ void
 pgq_ddl_save_old_role_name(const char *role, const char *old_name)
 {
 	pgq_ddl_run_as_superuser(psprintf("ALTER ROLE %s SET " PGQ_OLD_ROLE_NAME_SETTING " = %s", quote_identifier(role),
-								  quote_literal_cstr(old_name)));
+									  quote_literal_cstr(old_name)));
 }
 
 static bool
@@ -134,7 +134,8 @@ command_mentions_role(const char *issuer, const char *command, const char *name)
 		return true;
 	for (const char *match = command; (match = strstr(match, name)) != NULL; match++)
 	{
-		if ((match == command || !is_identifier_char(match[-1])) && !is_identifier_char(match[strlen(name)]))
+		if ((match == command || !is_identifier_char(match[-1])) &&
+			!is_identifier_char(match[strlen(name)]))
 			return true;
 	}
 	return false;
@@ -169,10 +170,11 @@ pgq_ddl_rename_roles_to_old_names(const char *issuer, const char *command)
 		const char *role = SPI_getvalue(row, SPI_tuptable->tupdesc, 1);
 		const char *name = SPI_getvalue(row, SPI_tuptable->tupdesc, 2);
 
-		if (command_mentions_role(issuer, command, name) && !command_mentions_role(issuer, command, role))
+		if (command_mentions_role(issuer, command, name) &&
+			!command_mentions_role(issuer, command, role))
 		{
 			MemoryContext before = MemoryContextSwitchTo(context);
-			RenamedRole   *one = palloc(sizeof(RenamedRole));
+			RenamedRole *one = palloc(sizeof(RenamedRole));
 
 			one->current_name = pstrdup(role);
 			one->old_name = pstrdup(name);
@@ -183,7 +185,8 @@ pgq_ddl_rename_roles_to_old_names(const char *issuer, const char *command)
 	SPI_finish();
 	AtEOXact_GUC(true, level);
 	foreach(cell, renamed)
-		rename_role(((RenamedRole *) lfirst(cell))->current_name, ((RenamedRole *) lfirst(cell))->old_name);
+		rename_role(((RenamedRole *) lfirst(cell))->current_name,
+					((RenamedRole *) lfirst(cell))->old_name);
 	return renamed;
 }
 

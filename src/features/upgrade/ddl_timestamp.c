@@ -90,6 +90,7 @@ pgq_ddl_expr_is_nondeterministic(Node *value, void *context)
 		return false;
 	if (IsA(value, SQLValueFunction))
 		return !have_origin_timestamp || ((SQLValueFunction *) value)->op > SVFOP_LOCALTIMESTAMP_N;
-	return IsA(value, NextValueExpr) || check_functions_in_node(value, is_nondeterministic_function, context) ||
+	return IsA(value, NextValueExpr) ||
+		check_functions_in_node(value, is_nondeterministic_function, context) ||
 		expression_tree_walker(value, pgq_ddl_expr_is_nondeterministic, context);
 }

@@ -78,7 +78,8 @@ pgq_keyless_install_binary_equality(XactEvent event)
 		if (!OidIsValid(type->eq_opr_finfo.fn_oid))
 			type->eq_opr_finfo = (FmgrInfo)
 		{
-			.fn_addr = binary_equal,.fn_oid = types_without_equality[i],.fn_nargs = 2,.fn_strict = true,
+			.fn_addr = binary_equal,.fn_oid = types_without_equality[i],.fn_nargs =
+				2,.fn_strict = true,
 				.fn_extra = type,.fn_mcxt = CacheMemoryContext
 		};
 	}
@@ -142,7 +143,7 @@ pgq_keyless_before_set_unlogged(PgqDdlCommand *command)
 	for (size_t i = 0; i < lengthof(identity_publications); i++)
 	{
 		Oid			publication = GetSysCacheOid1(PUBLICATIONNAME, Anum_pg_publication_oid,
-												  CStringGetDatum(identity_publications[i].publication));
+											 CStringGetDatum(identity_publications[i].publication));
 
 		if (!SearchSysCacheExists2(PUBLICATIONRELMAP, ObjectIdGetDatum(relation),
 								   ObjectIdGetDatum(publication)))

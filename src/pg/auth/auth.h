@@ -14,7 +14,8 @@ struct Port;
 
 /* ---- protect_password.c ------------------------------------------------- */
 
-extern void pgq_password_check_change(const char *role, const char *new_password, PasswordType type);
+extern void pgq_password_check_change(const char *role, const char *new_password,
+									  PasswordType type);
 
 extern char *pgq_password_get_verifier(const char *role);
 

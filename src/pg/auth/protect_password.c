@@ -78,7 +78,8 @@ pgq_password_check_change(const char *role, const char *new_password, PasswordTy
 	const char *detail;
 
 	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", user, sizeof(user));
-	if (!pgq_is_member() || strcmp(user, role) != 0 || !find_configured_password(role, configured, source))
+	if (!pgq_is_member() || strcmp(user, role) != 0 ||
+		!find_configured_password(role, configured, source))
 		return;
 	if (type == PASSWORD_TYPE_PLAINTEXT)
 		new_password = encrypt_password(PASSWORD_TYPE_SCRAM_SHA_256, role, new_password);
@@ -116,7 +117,8 @@ pgq_password_on_client_auth(struct Port *port)
 		return;
 	pgq_passfile_read(user, &configured);
 	verifier = configured.count == 1 ? pgq_password_get_verifier(user) : NULL;
-	if (verifier != NULL && plain_crypt_verify(user, verifier, configured.text[0], &detail) != STATUS_OK)
+	if (verifier != NULL &&
+		plain_crypt_verify(user, verifier, configured.text[0], &detail) != STATUS_OK)
 		ereport(FATAL,
 				(errcode(ERRCODE_INVALID_PASSWORD),
 				 errmsg("the members of the cluster have another password for role \"%s\" now", user),

@@ -140,6 +140,7 @@ pgq_bgworker_connect(const char *database, Oid database_oid)
 	for (int i = 0; i < (int) lengthof(session_settings); i++)
 	{
 		if (GetConfigOption(session_settings[i][0], true, false) != NULL)
-			SetConfigOption(session_settings[i][0], session_settings[i][1], PGC_SUSET, PGC_S_OVERRIDE);
+			SetConfigOption(session_settings[i][0], session_settings[i][1], PGC_SUSET,
+							PGC_S_OVERRIDE);
 	}
 }

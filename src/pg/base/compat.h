@@ -89,8 +89,8 @@
  * invalidates unused slots.
  */
 #if PG_VERSION_NUM >= 180000
-#define PGQ_HAVE_IDLE_SLOT_TIMEOUT 1
-#define PGQ_ORIGINS_SETTING	"max_active_replication_origins"
+#define PGQ_HAVE_IDLE_SLOT_TIMEOUT	1
+#define PGQ_ORIGINS_SETTING			"max_active_replication_origins"
 #else
 #define PGQ_ORIGINS_SETTING	"max_replication_slots"
 #endif
@@ -533,12 +533,14 @@ typedef RelFileNode PgqRelFileLocator;
  */
 #if PG_VERSION_NUM >= 180000
 #define PGQ_CANCEL_KEY_MAX	32	/* same as MAX_CANCEL_KEY_LENGTH */
-#define pgq_copy_cancel_key(bytes) (memcpy((bytes), MyCancelKey, MyCancelKeyLength), MyCancelKeyLength)
+#define pgq_copy_cancel_key(bytes) (memcpy((bytes), MyCancelKey, MyCancelKeyLength), \
+									MyCancelKeyLength)
 #define pgq_clear_scram_keys(port) ((port)->has_scram_keys = false)	/* disables SCRAM pass-through
 																	 * to foreign servers */
 #else
 #define PGQ_CANCEL_KEY_MAX	4
-#define pgq_copy_cancel_key(bytes) (memcpy((bytes), &(uint32) {pg_hton32((uint32) MyCancelKey)}, 4), 4)
+#define pgq_copy_cancel_key(bytes) (memcpy((bytes), &(uint32) {pg_hton32((uint32) MyCancelKey)}, \
+										   4), 4)
 #define pgq_clear_scram_keys(port) ((void) (port))
 #endif
 
@@ -601,7 +603,8 @@ pgq_find_setting(const char *name)
  * Estimate the shared memory needed per session if max_locks_per_transaction is n.  For PostgreSQL
  * 19 this is an upper bound, because its hash tables grow in steps.
  */
-#define PGQ_SHMEM_BYTES_PER_SESSION(n) (PG_VERSION_NUM < 190000 ? 26000 + 420.0 * (n) : 50000 + 360.0 * (n))
+#define PGQ_SHMEM_BYTES_PER_SESSION(n) (PG_VERSION_NUM < 190000 ? 26000 + 420.0 * (n) : \
+										50000 + 360.0 * (n))
 
 /*
  * Accessors for log_min_messages.  In PostgreSQL 19 the setting is a string with one level per

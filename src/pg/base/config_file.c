@@ -38,7 +38,8 @@ parse_config_files(ConfigVariable **first)
 	ConfigVariable *last = NULL;
 	bool		main_ok = ParseConfigFile(ConfigFileName, true, NULL, 0, 0, DEBUG1, first, &last);
 
-	return ParseConfigFile(PG_AUTOCONF_FILENAME, false, NULL, 0, 0, DEBUG1, first, &last) && main_ok &&
+	return ParseConfigFile(PG_AUTOCONF_FILENAME, false, NULL, 0, 0, DEBUG1, first, &last) &&
+		main_ok &&
 		!pgq_config_auto_is_unreadable();
 }
 

@@ -18,14 +18,14 @@ extern bool pgq_config_auto_is_unreadable(void);
 extern ConfigVariable *pgq_config_read_auto_file(void);
 
 extern ConfigVariable *pgq_config_prepend(const char *name, const char *value,
-										   ConfigVariable *next);
+										  ConfigVariable *next);
 
 extern const char *pgq_config_find_value(const ConfigVariable *settings, const char *name);
 
 extern bool pgq_config_values_equal(const char *name, const char *a, const char *b);
 
 extern const char *pgq_config_get_string(const ConfigVariable *settings, const char *name,
-									   const char *fallback);
+										 const char *fallback);
 extern int	pgq_config_get_int(const ConfigVariable *settings, const char *name, int fallback);
 extern bool pgq_config_get_bool(const ConfigVariable *settings, const char *name, bool fallback);
 

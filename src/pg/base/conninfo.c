@@ -37,8 +37,8 @@
 
 static const char *skip_whitespace(const char *text);
 static bool is_secret_keyword(const char *keyword);
-static void add_service_file_secret(PgqConninfo *builder, PgqConninfoSecrets *secrets, const char *keyword,
-					   const char *value);
+static void add_service_file_secret(PgqConninfo *builder, PgqConninfoSecrets *secrets,
+									const char *keyword, const char *value);
 
 /*
  * Return true if the text is a usable keyword/value connection string.  If it is not, *error and
@@ -128,7 +128,8 @@ pgq_conninfo_parse_next_pair(const char **text, char *keyword, char *value)
 	bool		quoted;
 
 	value[0] = '\0';
-	while (*c != '\0' && *c != '=' && !isspace((unsigned char) *c) && length + 1 < PGQ_CONNINFO_KEYWORD_SIZE)
+	while (*c != '\0' && *c != '=' && !isspace((unsigned char) *c) &&
+		   length + 1 < PGQ_CONNINFO_KEYWORD_SIZE)
 		keyword[length++] = *c++;
 	keyword[length] = '\0';
 	c = skip_whitespace(c);
@@ -227,7 +228,8 @@ is_secret_keyword(const char *keyword)
  * occurrence of a keyword wins.
  */
 static void
-add_service_file_secret(PgqConninfo *builder, PgqConninfoSecrets *secrets, const char *keyword, const char *value)
+add_service_file_secret(PgqConninfo *builder, PgqConninfoSecrets *secrets, const char *keyword,
+						const char *value)
 {
 	char		line[PGQ_CONNINFO_KEYWORD_SIZE + PGQ_CONNINFO_VALUE_SIZE + 2];
 	size_t		length = snprintf(line, sizeof(line), "%s=%s\n", keyword, value);

@@ -9,7 +9,7 @@
 
 #include "utils/guc.h"
 
-#define PGQ_CONNINFO_SETTING_MAX		8191	/* maximum length of quorum.conninfo */
+#define PGQ_CONNINFO_SETTING_MAX	8191	/* maximum length of quorum.conninfo */
 #define PGQ_CONNINFO_VALUE_MAX		1023	/* maximum length of one value in it */
 #define PGQ_CONNINFO_VALUE_SIZE		(PGQ_CONNINFO_VALUE_MAX + 1)	/* buffer size for a value */
 #define PGQ_CONNINFO_KEYWORD_SIZE	64	/* buffer size for a keyword */

@@ -25,7 +25,7 @@
 #include "files.h"
 #include "guc.h"
 
-#define DATABASE_LIST_FILE	"pg_quorum/databases"	/* one database name per line */
+#define DATABASE_LIST_FILE		"pg_quorum/databases"	/* one database name per line */
 #define DATABASE_LIST_FILE_SIZE	(PGQ_DATABASES_MAX * NAMEDATALEN + 1)
 
 static void add_database_name(PgqDatabaseList *databases, const char *name);

@@ -24,12 +24,12 @@
 #include "http/http.h"
 #include "slot_name.h"
 
-#define LEASE_MS_MIN			100
-#define LEASE_MS_MAX			(10 * 60 * 1000)
+#define LEASE_MS_MIN	100
+#define LEASE_MS_MAX	(10 * 60 * 1000)
 /* The longest and shortest lease that a leader uses with quorum.lease_duration = auto (rule L7). */
-#define LEASE_MS_AUTO			2000
-#define LEASE_MS_AUTO_MIN		300
-#define PROMOTION_MS_MAX		(60 * 60 * 1000)
+#define LEASE_MS_AUTO		2000
+#define LEASE_MS_AUTO_MIN	300
+#define PROMOTION_MS_MAX	(60 * 60 * 1000)
 
 char	   *pgq_node_name = "";
 char	   *pgq_address = "";
@@ -170,16 +170,18 @@ pgq_guc_init(bool preloaded)
 		const Setting *s = &settings[i];
 
 		if (s->string_var != NULL)
-			DefineCustomStringVariable(s->name, s->short_desc, s->long_desc, s->string_var, *s->string_var,
-									   s->context, s->flags, check_hook_for(s),
-									   s->string_var == &pgq_lease_setting ? assign_lease_duration : NULL,
-									   s->string_var == &pgq_lease_setting ? show_lease_duration : NULL);
+			DefineCustomStringVariable(s->name, s->short_desc, s->long_desc, s->string_var,
+									   *s->string_var, s->context, s->flags, check_hook_for(s),
+									   s->string_var == &pgq_lease_setting ?
+									   assign_lease_duration : NULL,
+									   s->string_var == &pgq_lease_setting ? show_lease_duration :
+									   NULL);
 		else if (s->int_var != NULL)
 			DefineCustomIntVariable(s->name, s->short_desc, s->long_desc, s->int_var, *s->int_var,
 									s->min, s->max, s->context, s->flags, NULL, NULL, NULL);
 		else
-			DefineCustomBoolVariable(s->name, s->short_desc, s->long_desc, s->bool_var, *s->bool_var,
-									 s->context, s->flags, NULL, NULL, NULL);
+			DefineCustomBoolVariable(s->name, s->short_desc, s->long_desc, s->bool_var,
+									 *s->bool_var, s->context, s->flags, NULL, NULL, NULL);
 	}
 	MarkGUCPrefixReserved("quorum");
 }

@@ -22,7 +22,7 @@
 #include "net/secrets.h"
 
 static bool report_problem(PgqReport *report, const char *msg, const char *hint,
-				   const char *detail,...) pg_attribute_printf(4, 5);
+						   const char *detail,...) pg_attribute_printf(4, 5);
 static bool check_name_and_address(const ConfigVariable *next, PgqReport *report);
 static bool check_secret_file(const ConfigVariable *next, PgqReport *report);
 static bool check_heartbeat_interval(const ConfigVariable *next, PgqReport *report);
@@ -82,10 +82,10 @@ check_minor_version(PgqReport *report)
 
 	if (running < PGQ_OLDEST_VERSION_NUM)
 		return report_problem(report, "this minor release of PostgreSQL is too old for pg_quorum",
-					  "Update to the newest minor release.",
-					  "The server is %d.%d, at least %s is needed: older ones can lose "
-					  "acknowledged commits.", running / 10000, running % 10000,
-					  PGQ_OLDEST_VERSION);
+							  "Update to the newest minor release.",
+							  "The server is %d.%d, at least %s is needed: older ones can lose "
+							  "acknowledged commits.", running / 10000, running % 10000,
+							  PGQ_OLDEST_VERSION);
 	return true;
 }
 
@@ -100,28 +100,28 @@ check_name_and_address(const ConfigVariable *next, PgqReport *report)
 
 	if (name[0] == '\0')
 		return report_problem(report, "quorum.node_name is not set",
-					  "Set quorum.node_name in postgresql.conf, for example to 'n1', and restart.",
-					  "A node needs a name that is unique in its cluster.");
+							  "Set quorum.node_name in postgresql.conf, for example to 'n1', and restart.",
+							  "A node needs a name that is unique in its cluster.");
 	if (!pgq_guc_is_valid_node_name(name))
 		return report_problem(report, "quorum.node_name is not valid",
-					  "Use lower case letters, digits, _ and -, at most 63 of them, and restart.",
-					  "The name is \"%s\".", name);
+							  "Use lower case letters, digits, _ and -, at most 63 of them, and restart.",
+							  "The name is \"%s\".", name);
 	if (address[0] == '\0')
 		return report_problem(report, "quorum.address is not set",
-					  "Set quorum.address, for example to '10.0.0.1:6543', and restart.",
-					  "The other nodes reach this one there.");
+							  "Set quorum.address, for example to '10.0.0.1:6543', and restart.",
+							  "The other nodes reach this one there.");
 	if (!pgq_guc_split_address(address, host, &port))
 		return report_problem(report, "quorum.address is not valid",
-					  "Write host:port, or [address]:port for IPv6, and restart.",
-					  "The address is \"%s\".", address);
+							  "Write host:port, or [address]:port for IPv6, and restart.",
+							  "The address is \"%s\".", address);
 	if (strcmp(host, "0.0.0.0") == 0 || strspn(host, "0:") == strlen(host))
 		return report_problem(report, "quorum.address is not an address that other nodes can reach",
-					  "Name the host as the other nodes know it, and restart.",
-					  "The host is \"%s\".", host);
+							  "Name the host as the other nodes know it, and restart.",
+							  "The host is \"%s\".", host);
 	if (port == pg_port)
 		return report_problem(report, "quorum.address names the port of PostgreSQL",
-					  "Choose another port for quorum.address, and restart.",
-					  "Both ports are %d.", port);
+							  "Choose another port for quorum.address, and restart.",
+							  "Both ports are %d.", port);
 	return true;
 }
 
@@ -151,10 +151,10 @@ check_heartbeat_interval(const ConfigVariable *next, PgqReport *report)
 
 	if (heartbeat * 3 > lease)
 		return report_problem(report, "quorum.lease_duration is shorter than three heartbeats",
-					  "Set quorum.heartbeat_interval to 0 (a tenth of the lease), or make "
-					  "quorum.lease_duration longer.",
-					  "quorum.lease_duration is %d ms, quorum.heartbeat_interval is %d ms.",
-					  lease, heartbeat);
+							  "Set quorum.heartbeat_interval to 0 (a tenth of the lease), or make "
+							  "quorum.lease_duration longer.",
+							  "quorum.lease_duration is %d ms, quorum.heartbeat_interval is %d ms.",
+							  lease, heartbeat);
 	return true;
 }
 
@@ -179,20 +179,20 @@ check_durability_settings(const ConfigVariable *next, PgqReport *report)
 
 	if (!pgq_config_get_bool(next, "fsync", true))
 		return report_problem(report, "fsync is off",
-					  "Set fsync = on, and restart.",
-					  "A node that lets others count on its WAL must have it on disk.");
+							  "Set fsync = on, and restart.",
+							  "A node that lets others count on its WAL must have it on disk.");
 	if (!pgq_config_get_bool(next, "full_page_writes", true))
 		return report_problem(report, "full_page_writes is off",
-					  "Set full_page_writes = on, and restart.",
-					  "A server that crashes must be able to repair torn pages.");
+							  "Set full_page_writes = on, and restart.",
+							  "A server that crashes must be able to repair torn pages.");
 	if (pgq_config_get_bool(next, "data_sync_retry", false))
 		return report_problem(report, "data_sync_retry is on",
-					  "Set data_sync_retry = off, and restart.",
-					  "After a failed fsync the data on disk is not what the server believes.");
+							  "Set data_sync_retry = off, and restart.",
+							  "After a failed fsync the data on disk is not what the server believes.");
 	if (!hints)
 		return report_problem(report, "neither wal_log_hints nor data checksums are on",
-					  "Set wal_log_hints = on, or run pg_checksums --enable, and restart.",
-					  "pg_rewind needs one of them to bring a former leader back.");
+							  "Set wal_log_hints = on, or run pg_checksums --enable, and restart.",
+							  "pg_rewind needs one of them to bring a former leader back.");
 	return true;
 }
 
@@ -205,17 +205,17 @@ check_replication_settings(const ConfigVariable *next, PgqReport *report)
 
 	if (pg_strcasecmp(pgq_config_get_string(next, "wal_level", "replica"), "minimal") == 0)
 		return report_problem(report, "wal_level is too low",
-					  "Set wal_level = replica or logical, and restart.",
-					  "The WAL holds too little for a standby.");
+							  "Set wal_level = replica or logical, and restart.",
+							  "The WAL holds too little for a standby.");
 	if (senders < PGQ_STREAMS_MIN)
 		return report_problem(report, "max_wal_senders is too small",
-					  "Set max_wal_senders to 10 on every node, and restart.",
-					  "It is %d, at least %d are needed.", senders, PGQ_STREAMS_MIN);
+							  "Set max_wal_senders to 10 on every node, and restart.",
+							  "It is %d, at least %d are needed.", senders, PGQ_STREAMS_MIN);
 	if (slots < PGQ_STREAMS_MIN)
 		return report_problem(report, "max_replication_slots is too small",
-					  "Set max_replication_slots to 10 on every node, and restart.",
-					  "It is %d, at least %d are needed: one for each member.",
-					  slots, PGQ_STREAMS_MIN);
+							  "Set max_replication_slots to 10 on every node, and restart.",
+							  "It is %d, at least %d are needed: one for each member.",
+							  slots, PGQ_STREAMS_MIN);
 	return true;
 }
 
@@ -235,8 +235,8 @@ check_no_recovery_target(const ConfigVariable *next, PgqReport *report)
 
 		if (value[0] != '\0')
 			return report_problem(report, "a recovery target is set",
-						  "Remove it once the point in time recovery is finished, and restart.",
-						  "%s is \"%s\": such a server cannot follow a leader.", names[i], value);
+								  "Remove it once the point in time recovery is finished, and restart.",
+								  "%s is \"%s\": such a server cannot follow a leader.", names[i], value);
 	}
 	return true;
 }

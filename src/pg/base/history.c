@@ -100,7 +100,7 @@ pgq_history_tell(const char *event, QuorumTerm term, const char *node, const cha
 static void
 count_event(const char *event)
 {
-	PgqEventCounters  *counts = &pgq_shared->event_counters;
+	PgqEventCounters *counts = &pgq_shared->event_counters;
 	const struct
 	{
 		const char *event;

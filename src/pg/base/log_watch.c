@@ -26,8 +26,8 @@ typedef enum LogProcess
 
 typedef struct LogPattern
 {
-	PgqLogEvent	event;
-	LogProcess		process;
+	PgqLogEvent event;
+	LogProcess	process;
 	int			min_level;		/* minimum elevel */
 	const char *prefix;
 } LogPattern;

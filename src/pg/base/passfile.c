@@ -31,7 +31,7 @@ typedef enum LineMatch
 	MATCH_ROLE
 } LineMatch;
 
-static LineMatch	parse_passfile_line(const char *line, const char *role, char *password);
+static LineMatch parse_passfile_line(const char *line, const char *role, char *password);
 static const char *parse_next_field(const char *text, char *field);
 
 /*
@@ -43,16 +43,16 @@ pgq_passfile_read(const char *role, PgqPasswords *passwords)
 {
 	char		line[PGQ_PASSWORD_SIZE];
 	char		password[PGQ_PASSWORD_SIZE];
-	LineMatch			best = MATCH_ANY_ROLE_ONE_HOST;
+	LineMatch	best = MATCH_ANY_ROLE_ONE_HOST;
 	FILE	   *file;
 
 	memset(passwords, 0, sizeof(*passwords));
 	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "passfile", passwords->path,
-					 sizeof(passwords->path));
+						   sizeof(passwords->path));
 	file = passwords->path[0] != '\0' ? AllocateFile(passwords->path, "r") : NULL;
 	while (file != NULL && fgets(line, sizeof(line), file) != NULL)
 	{
-		LineMatch			match = parse_passfile_line(line, role, password);
+		LineMatch	match = parse_passfile_line(line, role, password);
 
 		if (match > best)
 			passwords->count = 0;
@@ -167,7 +167,7 @@ pgq_passfile_write(const char *role, const PgqPasswords *passwords)
 	initStringInfo(&text);
 	while (file != NULL && fgets(line, sizeof(line), file) != NULL)
 	{
-		LineMatch			match = parse_passfile_line(line, role, ignored);
+		LineMatch	match = parse_passfile_line(line, role, ignored);
 
 		/*
 		 * libpq uses the first matching line, so insert ours before it.  Wildcard lines are kept

@@ -14,8 +14,8 @@
  * Secrets for which libpq has no environment variable reach the program in a connection service
  * file.  These are the service name, and the inherited descriptor and path of that file.
  */
-#define PGQ_PROGRAM_SERVICE	"pg_quorum"
-#define PGQ_PROGRAM_SERVICE_FD	99
+#define PGQ_PROGRAM_SERVICE			"pg_quorum"
+#define PGQ_PROGRAM_SERVICE_FD		99
 #define PGQ_PROGRAM_SERVICE_FILE	"/proc/self/fd/" CppAsString2(PGQ_PROGRAM_SERVICE_FD)
 
 /* The application_name with which the programs connect. */

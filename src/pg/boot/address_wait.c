@@ -20,8 +20,8 @@
 #include "net/state.h"
 #include "preflight/preflight.h"
 
-#define POLL_MS		200
-#define LOG_INTERVAL_MS		30000
+#define POLL_MS			200
+#define LOG_INTERVAL_MS	30000
 
 /*
  * Return the required entry of listen_addresses that this host lacks, or NULL.
@@ -32,7 +32,8 @@
 static char *
 find_missing_address(void)
 {
-	return pgq_find_missing_listen_address(ListenAddresses, pgq_address, !pgq_fallback_covers_listen_addresses());
+	return pgq_find_missing_listen_address(ListenAddresses, pgq_address,
+										   !pgq_fallback_covers_listen_addresses());
 }
 
 /*
@@ -44,7 +45,8 @@ pgq_wait_for_listen_address(void)
 {
 	static QuorumHardState hard;
 	char		reason[QUORUM_REASON_SIZE];
-	char	   *missing = pgq_state_read(&hard, reason) == PGQ_MEMBER ? find_missing_address() : NULL;
+	char	   *missing = pgq_state_read(&hard, reason) == PGQ_MEMBER ?
+		find_missing_address() : NULL;
 
 	if (missing == NULL)
 		return;

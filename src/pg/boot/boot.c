@@ -58,8 +58,9 @@ publish_persistent_state(PgqShared *shared)
 	/* pg_upgrade runs the server standalone, so it must not act as a member. */
 	if (IsBinaryUpgrade)
 		return;
-	shared->boot_membership = pgq_restored_detect_at_boot(pgq_state_read(&hard, shared->notice), &hard,
-												   shared->notice);
+	shared->boot_membership =
+		pgq_restored_detect_at_boot(pgq_state_read(&hard, shared->notice), &hard,
+									shared->notice);
 	if (shared->boot_membership != PGQ_MEMBER)
 		return;
 

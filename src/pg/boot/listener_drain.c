@@ -46,7 +46,7 @@
 
 #define NONEXISTENT_IFINDEX	0x7ffffff0	/* far above any real interface index; the kernel counts
 										 * from 1 */
-#define LISTEN_SOCKETS_MAX		64	/* same as MAXLISTEN in postmaster.c */
+#define LISTEN_SOCKETS_MAX	64	/* same as MAXLISTEN in postmaster.c */
 #define SCANNED_FDS_MAX		1024	/* listen sockets have low descriptor numbers in the
 									 * postmaster */
 
@@ -60,16 +60,16 @@
  * - DRAIN_TIMEOUT_US: overall limit.
  */
 #define IDLE_TIMEOUT_US		UINT64CONST(100000)
-#define PROGRESS_TIMEOUT_US		UINT64CONST(500000)
-#define DRAIN_TIMEOUT_US		UINT64CONST(5000000)
+#define PROGRESS_TIMEOUT_US	UINT64CONST(500000)
+#define DRAIN_TIMEOUT_US	UINT64CONST(5000000)
 
 /*
  * Time limit for one call of pgq_listener_drain_poll(), because the quorum worker has other work.
  * Between scans we sleep at least MIN_SLEEP_US, since scanning hundreds of processes takes CPU time
  * away from them.
  */
-#define TIME_SLICE_US			UINT64CONST(10000)
-#define MIN_SLEEP_US			UINT64CONST(200)
+#define TIME_SLICE_US	UINT64CONST(10000)
+#define MIN_SLEEP_US	UINT64CONST(200)
 
 typedef struct ListenerDrainShared
 {
@@ -200,7 +200,8 @@ handle_drain_signal(int signal pg_attribute_unused())
 
 		if (listen_socket_count == 0)
 			disable_all_listen_sockets();
-		pg_atomic_write_u32(&shared->accept_pending, poll(listen_sockets, listen_socket_count, 0) > 0);
+		pg_atomic_write_u32(&shared->accept_pending,
+							poll(listen_sockets, listen_socket_count, 0) > 0);
 		pg_write_barrier();
 		pg_atomic_write_u32(&shared->reply_count, asked);
 	}
@@ -349,7 +350,7 @@ all_clients_answered(uint64 *activity_at, uint64 *progress_at)
 {
 	static int	empty_replies = 0;	/* consecutive replies that reported empty accept queues */
 	static PendingClients before = {.count = -1};
-	PendingClients	now;
+	PendingClients now;
 	uint32		requests = pg_atomic_read_u32(&shared->request_count);
 
 	if (pg_atomic_read_u32(&shared->reply_count) != requests)
@@ -358,11 +359,13 @@ all_clients_answered(uint64 *activity_at, uint64 *progress_at)
 		return false;
 	}
 	pg_read_barrier();
-	empty_replies = requests != 0 && pg_atomic_read_u32(&shared->accept_pending) == 0 ? empty_replies + 1 : 0;
+	empty_replies = requests != 0 &&
+		pg_atomic_read_u32(&shared->accept_pending) == 0 ? empty_replies + 1 : 0;
 	scan_pending_clients(&now);
 	if (now.count != before.count || now.pid_checksum != before.pid_checksum)
 		*progress_at = *activity_at = pgq_now_mono();
-	else if (now.any_runnable || now.context_switches != before.context_switches || is_machine_busy())
+	else if (now.any_runnable || now.context_switches != before.context_switches ||
+			 is_machine_busy())
 		*activity_at = pgq_now_mono();
 	before = now;
 	if (empty_replies > 1 && now.count == 0)
@@ -382,7 +385,8 @@ is_restart_certain(void)
 {
 	char		problem[QUORUM_REASON_SIZE];
 
-	return pg_atomic_read_u32(&pgq_shared->deferred_stop_signal) != 0 || pgq_preflight_can_start(problem);
+	return pg_atomic_read_u32(&pgq_shared->deferred_stop_signal) != 0 ||
+		pgq_preflight_can_start(problem);
 }
 
 /*
@@ -434,7 +438,8 @@ pgq_listener_drain_poll(void)
 
 		done = all_clients_answered(&activity_at, &progress_at);
 		now = pgq_now_mono();
-		done = done || now > activity_at + IDLE_TIMEOUT_US || now > progress_at + PROGRESS_TIMEOUT_US ||
+		done = done || now > activity_at + IDLE_TIMEOUT_US ||
+			now > progress_at + PROGRESS_TIMEOUT_US ||
 			now > started_at + DRAIN_TIMEOUT_US;
 		if (!done)
 			pg_usleep((long) Max(MIN_SLEEP_US, now - checked_at));

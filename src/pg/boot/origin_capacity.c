@@ -24,17 +24,17 @@
 #include "boot.h"
 #include "preflight/preflight.h"
 
-#define CAPACITY_FILE		"pg_quorum/origins"	/* holds the required number of origin slots */
-#define CAPACITY_MIN		10
-#define CAPACITY_MAX		0x3FFFF	/* upper limit of the setting */
+#define CAPACITY_FILE	"pg_quorum/origins"	/* holds the required number of origin slots */
+#define CAPACITY_MIN	10
+#define CAPACITY_MAX	0x3FFFF	/* upper limit of the setting */
 
 /*
  * File in which each checkpoint saves the progress of replication origins: 16 bytes per origin,
  * plus a magic number and a checksum.
  */
-#define ORIGIN_CHECKPOINT_FILE		"pg_logical/replorigin_checkpoint"
+#define ORIGIN_CHECKPOINT_FILE	"pg_logical/replorigin_checkpoint"
 #define ORIGIN_ENTRY_BYTES		16
-#define ORIGIN_OVERHEAD_BYTES		8
+#define ORIGIN_OVERHEAD_BYTES	8
 
 static int
 current_origin_capacity(void)
@@ -54,7 +54,8 @@ on_origin_slots_exhausted(const char *message)
 	(void) message;
 	if (!pgq_is_member())
 		return;
-	snprintf(text, sizeof(text), "%d\n", Min(Max(2 * current_origin_capacity(), CAPACITY_MIN), CAPACITY_MAX));
+	snprintf(text, sizeof(text), "%d\n",
+			 Min(Max(2 * current_origin_capacity(), CAPACITY_MIN), CAPACITY_MAX));
 	LWLockReleaseAll();			/* the process is about to exit, but may wait for the restart
 								 * first */
 	if (!pgq_file_replace(CAPACITY_FILE, text, strlen(text)))
@@ -78,7 +79,8 @@ pgq_origin_capacity_init(void)
 	pgq_log_watch_register(PGQ_LOG_EVENT_NO_FREE_ORIGIN, on_origin_slots_exhausted);
 
 	if (stat(ORIGIN_CHECKPOINT_FILE, &states) == 0)
-		needed = (int) Min((states.st_size - ORIGIN_OVERHEAD_BYTES) / ORIGIN_ENTRY_BYTES, CAPACITY_MAX);
+		needed = (int) Min((states.st_size - ORIGIN_OVERHEAD_BYTES) / ORIGIN_ENTRY_BYTES,
+						   CAPACITY_MAX);
 	if (pgq_file_read(CAPACITY_FILE, text, sizeof(text)) > 0)
 		needed = Max(needed, Min(atoi(text), CAPACITY_MAX));
 	if (current_origin_capacity() >= needed)

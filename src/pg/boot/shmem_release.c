@@ -50,7 +50,8 @@ pgq_shmem_release_async(void)
 	pid_t		pid;
 	struct pollfd answer;
 
-	if (shared_memory_type != SHMEM_TYPE_MMAP || has_huge_pages() || pipe2(ready_pipe, O_CLOEXEC) != 0)
+	if (shared_memory_type != SHMEM_TYPE_MMAP || has_huge_pages() ||
+		pipe2(ready_pipe, O_CLOEXEC) != 0)
 		return;
 	if (pipe2(exec_pipe, O_CLOEXEC) != 0)
 	{

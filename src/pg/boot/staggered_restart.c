@@ -44,7 +44,8 @@ other_voter_restarts_first(void)
 		const QuorumMemberView *member = &view.members[i];
 
 		if (member->member.kind == QUORUM_VOTER && member->member.id < view.node_id &&
-			!member->is_leader && member->heard_ago_us < MAX_WAIT_US && member->replay_lsn <= replay_lsn)
+			!member->is_leader && member->heard_ago_us < MAX_WAIT_US &&
+			member->replay_lsn <= replay_lsn)
 			return true;
 	}
 	return false;

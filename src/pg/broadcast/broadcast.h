@@ -35,13 +35,13 @@ typedef struct PgqBroadcastItem
  */
 #define PGQ_ITEM_HBA_RULE		"pg_hba.conf"	/* version: the rule's position and the time it was
 												 * added; value: the pg_hba.conf line */
-#define PGQ_ITEM_RESTART_STEP		"(restart)"	/* version: step number; value: a time limit in
-												 * seconds, and whether limits are lowered */
-#define PGQ_ITEM_RESTART_PLAN		"(plan)"	/* version: OID of the plan's database; value:
-												 * progress text */
-#define PGQ_ITEM_SECRETS	"(secrets)"	/* value: see settings/rotation_apply.c */
-#define PGQ_ITEM_DATABASE	"(database)"	/* version: OID of the home database, which holds the
-											 * tables */
+#define PGQ_ITEM_RESTART_STEP	"(restart)"	/* version: step number; value: a time limit in seconds,
+											 * and whether limits are lowered */
+#define PGQ_ITEM_RESTART_PLAN	"(plan)"	/* version: OID of the plan's database; value: progress
+											 * text */
+#define PGQ_ITEM_SECRETS		"(secrets)"	/* value: see settings/rotation_apply.c */
+#define PGQ_ITEM_DATABASE		"(database)"	/* version: OID of the home database, which holds
+												 * the tables */
 
 extern void pgq_broadcast_append_item(StringInfo payload, const PgqBroadcastItem *item);
 

@@ -61,12 +61,12 @@
  * File with the payload that a server had when it was copied.  It is written only if a newer
  * payload arrives before the server has become a member.
  */
-#define INITIAL_PAYLOAD_FILE		"pg_logical/quorum_given"
-#define RECORD_MAGIC	PGQ_BROADCAST_MAGIC "1"
-#define REPEATED_MAGIC	PGQ_BROADCAST_MAGIC "0"	/* repeats the last payload, for members that missed
-												 * it */
-#define MAGIC_SIZE		8
-#define LOCK_NAME		"pg_quorum broadcast"
+#define INITIAL_PAYLOAD_FILE	"pg_logical/quorum_given"
+#define RECORD_MAGIC			PGQ_BROADCAST_MAGIC "1"
+#define REPEATED_MAGIC			PGQ_BROADCAST_MAGIC "0"	/* repeats the last payload, for members
+														 * that missed it */
+#define MAGIC_SIZE				8
+#define LOCK_NAME				"pg_quorum broadcast"
 
 /* The queries that produce the payload, one for each kind of item. */
 static const char *const item_queries[] = {
@@ -130,7 +130,8 @@ pgq_broadcast_shmem_startup(void)
 void
 pgq_broadcast_init(void)
 {
-	static const PgqBlock block = {LOCK_NAME, &shmem_placeholder, sizeof(*shmem_placeholder), 0, NULL};
+	static const PgqBlock block =
+		{LOCK_NAME, &shmem_placeholder, sizeof(*shmem_placeholder), 0, NULL};
 	char	   *contents;
 	const char *source;
 	XLogRecPtr	end;
@@ -233,7 +234,7 @@ append_query_rows(StringInfo payload, const char *query, const QuorumView *membe
 	{
 		HeapTuple	row = SPI_tuptable->vals[i];
 		TupleDesc	columns = SPI_tuptable->tupdesc;
-		PgqBroadcastItem	item = {SPI_getvalue(row, columns, 1), SPI_getvalue(row, columns, 2),
+		PgqBroadcastItem item = {SPI_getvalue(row, columns, 1), SPI_getvalue(row, columns, 2),
 		SPI_getvalue(row, columns, 3), SPI_getvalue(row, columns, 4)};
 
 		if (members == NULL || is_empty_or_member_name(members, item.member))
@@ -340,7 +341,8 @@ apply_payload(const char *payload, const char *previous_payload, const char *sou
 {
 	const char *initial_payload = pgq_text_file_read(INITIAL_PAYLOAD_FILE);
 
-	pgq_features_apply_broadcast(payload, initial_payload != NULL ? initial_payload : previous_payload, source);
+	pgq_features_apply_broadcast(payload, initial_payload != NULL ? initial_payload :
+								 previous_payload, source);
 	(void) unlink(INITIAL_PAYLOAD_FILE);
 }
 
@@ -368,10 +370,12 @@ store_and_apply_callback(void *argument)
 	LWLockAcquire(&GetNamedLWLockTranche(LOCK_NAME)->lock, LW_EXCLUSIVE);
 	previous = pgq_text_file_read(LAST_PAYLOAD_FILE);
 	source = previous != NULL ? parse_payload_file_header(&previous, &previous_end) : local_name;
-	contents = psprintf("%s\n%X/%X\n%s", applies ? local_name : source, LSN_FORMAT_ARGS(received->end), received->payload);
+	contents = psprintf("%s\n%X/%X\n%s", applies ? local_name : source, LSN_FORMAT_ARGS(received->end),
+						received->payload);
 	if (!applies && previous != NULL && access(INITIAL_PAYLOAD_FILE, F_OK) != 0)
 		(void) pgq_file_replace(INITIAL_PAYLOAD_FILE, previous, strlen(previous));
-	if (received->end > previous_end && pgq_file_replace(LAST_PAYLOAD_FILE, contents, strlen(contents)) && applies)
+	if (received->end > previous_end &&
+		pgq_file_replace(LAST_PAYLOAD_FILE, contents, strlen(contents)) && applies)
 		apply_payload(received->payload, previous, source);
 	LWLockRelease(&GetNamedLWLockTranche(LOCK_NAME)->lock);
 }
@@ -388,7 +392,8 @@ store_and_apply_payload(const char *payload, XLogRecPtr end)
 	MemoryContext scratch = AllocSetContextCreate(TopMemoryContext, "common settings in the WAL",
 												  ALLOCSET_DEFAULT_SIZES);
 	MemoryContext caller = MemoryContextSwitchTo(scratch);
-	const ErrorData *error = pgq_try_catch(store_and_apply_callback, &(ReceivedPayload) {payload, end});
+	const ErrorData *error =
+		pgq_try_catch(store_and_apply_callback, &(ReceivedPayload) {payload, end});
 
 	if (error != NULL)
 	{
@@ -480,7 +485,8 @@ pgq_broadcast_redo(XLogReaderState *record)
 	if ((XLogRecGetInfo(record) & ~XLR_INFO_MASK) != XLOG_NOOP || length <= MAGIC_SIZE ||
 		length > MAGIC_SIZE + PGQ_BROADCAST_PAYLOAD_SIZE || data[length - 1] != '\0' ||
 		memcmp(data, RECORD_MAGIC, MAGIC_SIZE - 1) != 0 ||
-		(data[MAGIC_SIZE - 1] == REPEATED_MAGIC[MAGIC_SIZE - 1] && equals_last_payload(data + MAGIC_SIZE)))
+		(data[MAGIC_SIZE - 1] == REPEATED_MAGIC[MAGIC_SIZE - 1] &&
+		 equals_last_payload(data + MAGIC_SIZE)))
 		return;
 	store_and_apply_payload(data + MAGIC_SIZE, record->EndRecPtr);
 }

@@ -16,7 +16,7 @@
  * detail and hint may be NULL.
  */
 typedef void (*PgqReportFinding) (const char *severity, const char *detail, const char *hint,
-						  const char *format,...) pg_attribute_printf(4, 5);
+								  const char *format,...) pg_attribute_printf(4, 5);
 
 extern void pgq_check_archive(PgqReportFinding report);
 

@@ -33,7 +33,8 @@ static const char *disk_full_forecast_text(bool fails);
 static const char *add_standby_backup_hint(const char *hint);
 static bool check_archiver_failure(PgqReportFinding report);
 static void check_archive_gap(PgqReportFinding report, const PgqArchiveProgress *archived);
-static void check_backup_after_archive_change(PgqReportFinding report, const PgqArchiveProgress *archived);
+static void check_backup_after_archive_change(PgqReportFinding report,
+											  const PgqArchiveProgress *archived);
 static bool check_stale_open_segment(PgqReportFinding report);
 
 /*
@@ -56,15 +57,15 @@ pgq_check_archive(PgqReportFinding report)
 	if (RecoveryInProgress() && !pgq_shared->is_delayed && archived.command_hash != 0 &&
 		archived.command_hash != pgq_archive_command_hash())
 		report("warning", "After a change of the leader WAL would go elsewhere, and a restore would end there.",
-			  "Set archive_command or archive_library alike on every member.",
-			  "the leader archives with another command than this server would");
+			   "Set archive_command or archive_library alike on every member.",
+			   "the leader archives with another command than this server would");
 	if ((!RecoveryInProgress() || XLogArchivingAlways()) && check_archiver_failure(report))
 		return;
 	if (archived.lsn == InvalidXLogRecPtr)
 	{
 		report("warning", "A leader with archive_mode = on says so within a second.",
-			  "Set archive_mode and archive_command alike on every member.",
-			  "it is not known how far the WAL archive has come");
+			   "Set archive_mode and archive_command alike on every member.",
+			   "it is not known how far the WAL archive has come");
 		return;
 	}
 	behind = (int64) (end - Min(archived.lsn, end));
@@ -72,8 +73,8 @@ pgq_check_archive(PgqReportFinding report)
 			 LSN_FORMAT_ARGS(archived.lsn), behind / (1024 * 1024));
 	if (pgq_archive_is_behind())
 		report("warning", psprintf("%s%s", detail, disk_full_forecast_text(false)),
-			  "See pg_stat_archiver on the leader, and how long one file takes.",
-			  "the WAL archive is behind");
+			   "See pg_stat_archiver on the leader, and how long one file takes.",
+			   "the WAL archive is behind");
 	else if (!check_stale_open_segment(report))
 		report("ok", detail, NULL, "the WAL archive follows");
 }
@@ -96,9 +97,9 @@ check_stale_open_segment(PgqReportFinding report)
 		timestamptz_to_time_t(GetCurrentTimestamp()) < since + MAX_UNARCHIVED_AGE_S)
 		return false;
 	report("warning", psprintf("Nothing was archived since %s: archive_timeout is 0, so a WAL segment is archived only when it is full. A restore from the archive would lose the rest.",
-							  timestamptz_to_str(time_t_to_timestamptz(since))),
-		  psprintf("Run: pg_quorum settings -D %s archive_timeout=5min", DataDir),
-		  "the last changes are not in the WAL archive");
+							   timestamptz_to_str(time_t_to_timestamptz(since))),
+		   psprintf("Run: pg_quorum settings -D %s archive_timeout=5min", DataDir),
+		   "the last changes are not in the WAL archive");
 	return true;
 }
 
@@ -132,8 +133,8 @@ check_archiver_failure(PgqReportFinding report)
 			 archiver->last_archived_timestamp == 0 ? "nothing was archived before" :
 			 psprintf("\"%s\" was archived last", archiver->last_archived_wal));
 	report("error", psprintf("%s%s", detail, disk_full_forecast_text(true)),
-		  "The server log says why. An archive must accept a file that it has already with the same contents. Until it works members keep WAL, and a restore ends there.",
-		  "the WAL archive does not take \"%s\"", archiver->last_failed_wal);
+		   "The server log says why. An archive must accept a file that it has already with the same contents. Until it works members keep WAL, and a restore ends there.",
+		   "the WAL archive does not take \"%s\"", archiver->last_failed_wal);
 	return true;
 }
 
@@ -160,8 +161,8 @@ check_archive_gap(PgqReportFinding report, const PgqArchiveProgress *archived)
 			 LSN_FORMAT_ARGS(archived->hole_from), LSN_FORMAT_ARGS(archived->hole_to),
 			 timestamptz_to_str(archived->hole_since));
 	report("error", detail,
-		  add_standby_backup_hint("Bring back the member that led then, or make a new base backup: older ones cannot be restored beyond that point."),
-		  "the WAL archive is incomplete");
+		   add_standby_backup_hint("Bring back the member that led then, or make a new base backup: older ones cannot be restored beyond that point."),
+		   "the WAL archive is incomplete");
 }
 
 /*
@@ -179,8 +180,8 @@ check_backup_after_archive_change(PgqReportFinding report, const PgqArchiveProgr
 	snprintf(detail, sizeof(detail), "WAL from %X/%X on was archived with another archive_command than before, since %s.",
 			 LSN_FORMAT_ARGS(archived->moved_lsn), timestamptz_to_str(archived->moved_since));
 	report("warning", detail,
-		  add_standby_backup_hint("Make a base backup: a restore of an older one may need both archives."),
-		  "there is no base backup from after the change of the WAL archive");
+		   add_standby_backup_hint("Make a base backup: a restore of an older one may need both archives."),
+		   "there is no base backup from after the change of the WAL archive");
 }
 
 /*
@@ -203,7 +204,7 @@ pgq_check_idle_slots(PgqReportFinding report)
 {
 	XLogRecPtr	end = RecoveryInProgress() ? GetXLogReplayRecPtr(NULL) : GetFlushRecPtr(NULL);
 	XLogRecPtr	redo = GetRedoRecPtr();
-	PgqWalSpace		space;
+	PgqWalSpace space;
 	int64		seconds;
 	char		when[64];
 	bool		soon;
@@ -213,7 +214,9 @@ pgq_check_idle_slots(PgqReportFinding report)
 	 * (rule O2).
 	 */
 	pgq_wal_space_get(&space);
-	seconds = pgq_wal_secs_to_write(space.free_bytes - (RecoveryInProgress() ? space.very_low_threshold : space.critical_threshold));
+	seconds =
+		pgq_wal_secs_to_write(space.free_bytes - (RecoveryInProgress() ? space.very_low_threshold :
+												  space.critical_threshold));
 	soon = pgq_format_time_until(seconds, when, sizeof(when));
 	for (int i = 0; i < max_replication_slots; i++)
 	{
@@ -248,10 +251,10 @@ pgq_check_idle_slots(PgqReportFinding report)
 				 soon ? " The disk has no room for more " : "", soon ? when : "",
 				 soon ? ": then this WAL is removed." : "");
 		report("warning", detail,
-			  logical && !leftover ?
-			  psprintf("Start its subscriber, or drop it: %s", drop) : logical ?
-			  psprintf("Its subscriber continues with the leader, and with hot_standby_feedback it keeps VACUUM there from cleaning the system catalogs. Drop it here: %s", drop) :
-			  psprintf("If its user streams from the leader, name it in quorum.keep_slots. Else drop it here: %s", drop),
-			  "slot \"%s\" keeps WAL on this node, and is not in use", name);
+			   logical && !leftover ?
+			   psprintf("Start its subscriber, or drop it: %s", drop) : logical ?
+			   psprintf("Its subscriber continues with the leader, and with hot_standby_feedback it keeps VACUUM there from cleaning the system catalogs. Drop it here: %s", drop) :
+			   psprintf("If its user streams from the leader, name it in quorum.keep_slots. Else drop it here: %s", drop),
+			   "slot \"%s\" keeps WAL on this node, and is not in use", name);
 	}
 }

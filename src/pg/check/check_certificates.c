@@ -25,7 +25,7 @@
 #include "check.h"
 
 #define SECONDS_PER_DAY			INT64CONST(86400)
-#define WARN_MAX_SECONDS	(21 * SECONDS_PER_DAY)
+#define WARN_MAX_SECONDS		(21 * SECONDS_PER_DAY)
 #define WARN_LIFETIME_DIVISOR	5	/* warn in the last fifth of the lifetime, but at most
 									 * WARN_MAX_SECONDS ahead */
 
@@ -83,7 +83,8 @@ read_certificate_validity(const char *path, bool is_ca_file, Validity *validity)
  * that refers to it.
  */
 static void
-check_certificate_expiry(PgqReportFinding report, const char *path, bool is_ca_file, const char *setting)
+check_certificate_expiry(PgqReportFinding report, const char *path, bool is_ca_file,
+						 const char *setting)
 {
 	Validity	validity;
 	char		detail[MAXPGPATH];
@@ -93,15 +94,17 @@ check_certificate_expiry(PgqReportFinding report, const char *path, bool is_ca_f
 	snprintf(detail, sizeof(detail), "It is the file of %s.", setting);
 	if (validity.remaining_s < 0)
 		report("error", detail, "Replace the file, and reload the server.",
-			  "the certificate \"%s\" has expired", path);
-	else if (validity.remaining_s < Min(WARN_MAX_SECONDS, validity.lifetime_s / WARN_LIFETIME_DIVISOR))
+			   "the certificate \"%s\" has expired", path);
+	else if (validity.remaining_s < Min(WARN_MAX_SECONDS,
+										validity.lifetime_s / WARN_LIFETIME_DIVISOR))
 		report("warning", detail, "Replace the file, and reload the server.",
-			  "the certificate \"%s\" expires in " INT64_FORMAT " %s", path,
-			  validity.remaining_s < 2 * SECONDS_PER_DAY ? validity.remaining_s / 3600 : validity.remaining_s / SECONDS_PER_DAY,
-			  validity.remaining_s < 2 * SECONDS_PER_DAY ? "hours" : "days");
+			   "the certificate \"%s\" expires in " INT64_FORMAT " %s", path,
+			   validity.remaining_s < 2 * SECONDS_PER_DAY ? validity.remaining_s / 3600 :
+			   validity.remaining_s / SECONDS_PER_DAY,
+			   validity.remaining_s < 2 * SECONDS_PER_DAY ? "hours" : "days");
 	else
 		report("ok", detail, NULL, "the certificate \"%s\" is valid for " INT64_FORMAT " days more", path,
-			  validity.remaining_s / SECONDS_PER_DAY);
+			   validity.remaining_s / SECONDS_PER_DAY);
 }
 
 /*
@@ -119,7 +122,7 @@ check_file_changed_since_reload(PgqReportFinding report, const char *path, const
 		return;
 	snprintf(detail, sizeof(detail), "It is the file of %s.", setting);
 	report("warning", detail, "Reload the server.",
-		  "the file \"%s\" was replaced, and is not in use yet", path);
+		   "the file \"%s\" was replaced, and is not in use yet", path);
 }
 
 /*

@@ -43,9 +43,9 @@ check_preferred_member_has_slots(PgqReportFinding report, const QuorumView *view
 	}
 	if (lacking != NULL)
 		report("warning", psprintf("It is preferred, and waits until no slot would be lost: there is no copy of %s there.",
-								  pgq_failover_slots_missing_names(lacking->slots)),
-			  "A new slot is ready within seconds. If nobody needs the slot, drop it on the leader: SELECT pg_drop_replication_slot('NAME')",
-			  "a logical replication slot keeps \"%s\" from leading", lacking->member.name);
+								   pgq_failover_slots_missing_names(lacking->slots)),
+			   "A new slot is ready within seconds. If nobody needs the slot, drop it on the leader: SELECT pg_drop_replication_slot('NAME')",
+			   "a logical replication slot keeps \"%s\" from leading", lacking->member.name);
 }
 
 /*
@@ -66,7 +66,7 @@ pgq_check_logical_slots(PgqReportFinding report, const QuorumView *view)
 			pgq_failover_slots_missing_names(PGQ_SLOTS_SYNC_DISABLED);
 		if (missing != NULL)
 			report("warning", "After a change of the leader its subscriber has to copy its tables again.",
-				  PGQ_SLOTSYNC_HINT, "no standby copies logical replication slot %s", missing);
+				   PGQ_SLOTSYNC_HINT, "no standby copies logical replication slot %s", missing);
 		return;
 	}
 	lacking = pgq_switchover_target_missing_slots(view, "");
@@ -75,8 +75,8 @@ pgq_check_logical_slots(PgqReportFinding report, const QuorumView *view)
 		report("ok", NULL, NULL, "a standby has every logical replication slot");
 	else
 		report("warning", "After a failover its subscriber could not continue, and would have to copy its tables again.",
-			  "A new slot is ready within seconds. If this stays, look for \"could not synchronize replication slot\" in the logs of the standbys, or drop the slot if nobody needs it.",
-			  "no standby has logical replication slot %s yet", missing);
+			   "A new slot is ready within seconds. If this stays, look for \"could not synchronize replication slot\" in the logs of the standbys, or drop the slot if nobody needs it.",
+			   "no standby has logical replication slot %s yet", missing);
 	check_preferred_member_has_slots(report, view);
 }
 
@@ -102,8 +102,8 @@ pgq_check_subscriptions(PgqReportFinding report)
 	table_close(catalog, AccessShareLock);
 	if (enabled > 0)
 		report("warning", "max_logical_replication_workers is 0, as after a restore. The publishers keep their WAL.",
-			  psprintf("\"pg_quorum settings -D %s max_logical_replication_workers=4\" sets it on every member, and restarts them. If the old cluster still runs, end them here instead, without its slots: ALTER SUBSCRIPTION NAME DISABLE, ALTER SUBSCRIPTION NAME SET (slot_name = NONE), DROP SUBSCRIPTION NAME, in the database of each.",
-					   DataDir),
-			  "%d subscription%s enabled, and receive%s nothing", enabled, enabled == 1 ? " is" : "s are",
-			  enabled == 1 ? "s" : "");
+			   psprintf("\"pg_quorum settings -D %s max_logical_replication_workers=4\" sets it on every member, and restarts them. If the old cluster still runs, end them here instead, without its slots: ALTER SUBSCRIPTION NAME DISABLE, ALTER SUBSCRIPTION NAME SET (slot_name = NONE), DROP SUBSCRIPTION NAME, in the database of each.",
+						DataDir),
+			   "%d subscription%s enabled, and receive%s nothing", enabled, enabled == 1 ? " is" : "s are",
+			   enabled == 1 ? "s" : "");
 }

@@ -33,10 +33,10 @@ pgq_check_degraded_members(PgqReportFinding report, const QuorumView *view)
 			continue;
 		quorum_lacks_text(all, description, sizeof(description));
 		report((all & QUORUM_DEGRADED_SEVERE) != 0 && member->is_leader ? "error" : "warning",
-			  member->is_leader ? "Another member leads as soon as one is ready that does not lack it." :
-			  "Members that lack less lead first.", "Its server log says more.",
-			  member->is_leader ? "%s leads, and clients miss something: %s" :
-			  "clients would miss something if %s led: %s", member->member.name, description);
+			   member->is_leader ? "Another member leads as soon as one is ready that does not lack it." :
+			   "Members that lack less lead first.", "Its server log says more.",
+			   member->is_leader ? "%s leads, and clients miss something: %s" :
+			   "clients would miss something if %s led: %s", member->member.name, description);
 	}
 }
 
@@ -67,10 +67,10 @@ pgq_check_member_identities(PgqReportFinding report, const QuorumView *view)
 
 		if (pgq_member_is_duplicated(view, &view->members[i]))
 			report("error", "One of them is a copy, maybe of the whole machine. The server log says where it is.",
-				  "Stop the copy. Then restart the other one if it is refused, too.",
-				  PGQ_DUPLICATE_ID_TEXT " %s", name);
+				   "Stop the copy. Then restart the other one if it is refused, too.",
+				   PGQ_DUPLICATE_ID_TEXT " %s", name);
 		if (has_mismatched_secret(view, i))
 			report("error", "This server will refuse its next connection.",
-				  "Correct the files with the secret, and reload.", "%s has another secret", name);
+				   "Correct the files with the secret, and reload.", "%s has another secret", name);
 	}
 }

@@ -43,7 +43,7 @@
  * interval is a quarter of the time waited so far, within the bounds below.
  */
 #define ADMISSION_TIMEOUT_US	INT64CONST(2000000)
-#define ADMISSION_POLL_MIN_US		UINT64CONST(5000)
+#define ADMISSION_POLL_MIN_US	UINT64CONST(5000)
 #define ADMISSION_POLL_MAX_US	UINT64CONST(40000)
 
 /*
@@ -164,8 +164,9 @@ pgq_wait_for_first_gate_open(void)
 	if (pgq_gate_may_serve())
 		return true;
 	ConditionVariablePrepareToSleep(&pgq_shared->taking_over_cv);
-	while (!(opens = pgq_gate_may_serve()) && pg_atomic_read_u32(&pgq_shared->gate_has_opened) == 0 &&
-		   PostmasterIsAlive() && pgq_now_mono() < until)
+	while (!(opens = pgq_gate_may_serve()) &&
+		   pg_atomic_read_u32(&pgq_shared->gate_has_opened) == 0 && PostmasterIsAlive() &&
+		   pgq_now_mono() < until)
 		(void) ConditionVariableTimedSleep(&pgq_shared->taking_over_cv, GATE_POLL_MS,
 										   PG_WAIT_EXTENSION);
 	ConditionVariableCancelSleep();

@@ -52,7 +52,7 @@
 
 /* How long a restart waits for terminated sessions to exit, and its polling interval. */
 #define TERMINATE_TIMEOUT_US	UINT64CONST(50000)
-#define TERMINATE_POLL_US	500L
+#define TERMINATE_POLL_US		500L
 
 static pid_t *signaled_pids;	/* by proc number: PID that we have sent SIGTERM to */
 static pid_t exempt_pid;
@@ -69,8 +69,8 @@ static bool is_disconnect_deferred(const volatile PGPROC *proc, int procno);
 #define GRACE_PERIOD_US		UINT64CONST(300000)
 
 /* A switchover has either completed or failed within this time. */
-#define SWITCHOVER_TIMEOUT_US		UINT64CONST(2000000)
-#define SWITCHOVER_POLL_US	2000L
+#define SWITCHOVER_TIMEOUT_US	UINT64CONST(2000000)
+#define SWITCHOVER_POLL_US		2000L
 
 /*
  * Start or extend the drain, and terminate the sessions that are idle between transactions.  New
@@ -172,11 +172,12 @@ terminate_idle_sessions(int *exiting, int *active)
 		PGPROC	   *proc = &ProcGlobal->allProcs[i];
 		pid_t		pid = ((volatile PGPROC *) proc)->pid;
 
-		if (pid == 0 || pid == exempt_pid || !pgq_proc_is_client_backend(proc) || kill(pid, 0) != 0 ||
-			(!OidIsValid(proc->databaseId) && !can_start_transaction(i)) || is_disconnect_deferred(proc, i))
+		if (pid == 0 || pid == exempt_pid || !pgq_proc_is_client_backend(proc) ||
+			kill(pid, 0) != 0 || (!OidIsValid(proc->databaseId) && !can_start_transaction(i)) ||
+			is_disconnect_deferred(proc, i))
 			continue;
-		if (signaled_pids[i] != pid && can_terminate_session(proc, i) && BackendPidGetProc(pid) == proc &&
-			kill(pid, SIGTERM) == 0)
+		if (signaled_pids[i] != pid && can_terminate_session(proc, i) &&
+			BackendPidGetProc(pid) == proc && kill(pid, SIGTERM) == 0)
 			signaled_pids[i] = pid;
 		if (signaled_pids[i] == pid)
 			(*exiting)++;
@@ -201,7 +202,8 @@ can_terminate_session(const volatile PGPROC *proc, int procno)
 	pg_read_barrier();
 	if (pgq_proc_lxid(proc) == InvalidLocalTransactionId)
 		return !can_start_transaction(procno);
-	return !pgq_gate_is_open() && (!TransactionIdIsValid(proc->xid) || pgq_wal_writes_are_blocked());
+	return !pgq_gate_is_open() &&
+		(!TransactionIdIsValid(proc->xid) || pgq_wal_writes_are_blocked());
 }
 
 /*
@@ -344,7 +346,8 @@ pgq_drain_check_xact_start(void)
 	pgq_drain_xact.before_drain = !pgq_drain_in_progress();
 	if (pgq_drain_xact.before_drain || pgq_drain_in_grace_period(pgq_my_proc_number()) ||
 		pg_atomic_read_u32(&shared->exempt_pid) == (uint32) MyProcPid ||
-		(pgq_drain_get_disconnect_mode(pgq_my_proc_number()) != PGQ_DISCONNECT_WHEN_IDLE && wait_for_switchover_abort()))
+		(pgq_drain_get_disconnect_mode(pgq_my_proc_number()) != PGQ_DISCONNECT_WHEN_IDLE &&
+		 wait_for_switchover_abort()))
 		return;
 	ereport(FATAL,
 			(errcode(ERRCODE_ADMIN_SHUTDOWN),
@@ -365,8 +368,8 @@ wait_for_switchover_abort(void)
 	uint64		until = pgq_now_mono() + SWITCHOVER_TIMEOUT_US;
 
 	set_disconnect_mode(PGQ_DISCONNECT_DEFERRED_WAITING);
-	while (!pgq_drain_clients_can_fail_over() && !pgq_standby_cluster_forbids_commit() && !ProcDiePending &&
-		   PostmasterIsAlive() && pgq_now_mono() < until)
+	while (!pgq_drain_clients_can_fail_over() && !pgq_standby_cluster_forbids_commit() &&
+		   !ProcDiePending && PostmasterIsAlive() && pgq_now_mono() < until)
 	{
 		if (pgq_gate_is_open() && !pgq_drain_in_progress())
 		{

@@ -245,7 +245,7 @@ before_commit(void)
 	if (!commit_fence.local_commit)
 		pgq_site_lag_wait();
 	if (postgresql_waits())
-		pgq_group_commit_delay();		/* it takes time, so gate and lease are looked at behind it */
+		pgq_group_commit_delay();	/* it takes time, so gate and lease are looked at behind it */
 	pgq_commit_wait_begin(NULL, postgresql_waits());
 	if (!pgq_gate_may_serve())
 		refuse_commit(false);

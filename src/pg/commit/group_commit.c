@@ -40,11 +40,11 @@
  * to the maximums below.  The first WARM_UP_FLUSHES of a phase are not measured, because commits
  * from the previous mode are still in progress.
  */
-#define TRIAL_FLUSHES				30
+#define TRIAL_FLUSHES		30
 #define WARM_UP_FLUSHES		6
-#define PHASE_MIN_FLUSHES			200
-#define PHASE_MAX_FLUSHES			4000
-#define PHASE_MAX_US			UINT64CONST(5000000)
+#define PHASE_MIN_FLUSHES	200
+#define PHASE_MAX_FLUSHES	4000
+#define PHASE_MAX_US		UINT64CONST(5000000)
 
 /*
  * Record the time per commit of the phase that has ended, and start a phase in the other mode.
@@ -74,8 +74,9 @@ switch_measurement_phase(PgqGroupCommit *state, uint64 now, uint32 flush_us)
 	pg_atomic_write_u64(&state->counted_since, now + (uint64) WARM_UP_FLUSHES * flush_us);
 	pg_atomic_write_u32(&state->grouping, grouping);
 	pg_atomic_write_u64(&state->phase_until, now + (is_faster == grouping ?
-											   Min((uint64) phase_flushes * flush_us, PHASE_MAX_US) :
-											   (uint64) TRIAL_FLUSHES * flush_us));
+													Min((uint64) phase_flushes * flush_us,
+														PHASE_MAX_US) :
+													(uint64) TRIAL_FLUSHES * flush_us));
 }
 
 /*
@@ -109,19 +110,19 @@ should_group_commits(PgqGroupCommit *state, uint32 flush_us)
  * After a group is released, delay the flush by flush time / INSERT_WAIT_DIVISOR, within the bounds
  * below, so that all its backends can insert their commit records.
  */
-#define INSERT_WAIT_DIVISOR		16
-#define INSERT_WAIT_MIN_US		50
-#define INSERT_WAIT_MAX_US		500
+#define INSERT_WAIT_DIVISOR	16
+#define INSERT_WAIT_MIN_US	50
+#define INSERT_WAIT_MAX_US	500
 
 /* Upper bound on the wait for a group.  A healthy flush completes within this time. */
-#define GROUP_TIMEOUT_FLUSHES		3
-#define GROUP_TIMEOUT_MAX_US		100000
+#define GROUP_TIMEOUT_FLUSHES	3
+#define GROUP_TIMEOUT_MAX_US	100000
 
 /* PostgreSQL's headers declare these GUC variables only from version 18 on. */
 extern PGDLLIMPORT int CommitDelay;
 extern PGDLLIMPORT int CommitSiblings;
 
-PgqGroupCommit  *pgq_group_commit = NULL;
+PgqGroupCommit *pgq_group_commit = NULL;
 
 static bool gather_commits = true;
 static bool commit_delay_overridden = false;	/* we have set commit_delay for the current
@@ -204,7 +205,8 @@ static void
 release_group(PgqGroupCommit *state, uint32 group, uint64 now, uint32 flush_us)
 {
 	uint32		size = pg_atomic_read_u32(&state->waiting);
-	uint32		insert_wait_us = Max(INSERT_WAIT_MIN_US, Min(flush_us / INSERT_WAIT_DIVISOR, INSERT_WAIT_MAX_US));
+	uint32		insert_wait_us =
+		Max(INSERT_WAIT_MIN_US, Min(flush_us / INSERT_WAIT_DIVISOR, INSERT_WAIT_MAX_US));
 
 	if (!pg_atomic_compare_exchange_u32(&state->group_number, &group, group + 1))
 		return;
@@ -213,7 +215,8 @@ release_group(PgqGroupCommit *state, uint32 group, uint64 now, uint32 flush_us)
 	pg_atomic_write_u32(&state->returned, 0);
 	pg_atomic_write_u64(&state->last_start_lsn, GetXLogInsertRecPtr());
 	pg_atomic_write_u64(&state->last_flushed_at, 0);
-	pg_atomic_write_u64(&pgq_shared->early_send.group_flush_at, size > 1 ? now + insert_wait_us : 0);
+	pg_atomic_write_u64(&pgq_shared->early_send.group_flush_at,
+						size > 1 ? now + insert_wait_us : 0);
 	if (size > 1)
 		wake_group_waiters(state);
 }
@@ -247,13 +250,14 @@ set_commit_delay(void)
 void
 pgq_group_commit_delay(void)
 {
-	PgqGroupCommit  *state = pgq_group_commit;
+	PgqGroupCommit *state = pgq_group_commit;
 	uint32		flush_us = pg_atomic_read_u32(&pgq_shared->early_send.flush_us);
 	uint32		group;
 	uint64		limit;
 	uint64		now;
 
-	if (!gather_commits || flush_us == 0 || pg_atomic_read_u32(&pgq_shared->early_send.flush_is_slow) == 0 ||
+	if (!gather_commits || flush_us == 0 ||
+		pg_atomic_read_u32(&pgq_shared->early_send.flush_is_slow) == 0 ||
 		!should_group_commits(state, flush_us))
 		return;
 	group = pg_atomic_read_u32(&state->group_number);
@@ -294,7 +298,7 @@ pgq_group_commit_delay(void)
 void
 pgq_group_commit_acknowledged(void)
 {
-	PgqGroupCommit  *state = pgq_group_commit;
+	PgqGroupCommit *state = pgq_group_commit;
 
 	if (pg_atomic_read_u64(&state->last_flushed_at) == 0 && !last_group_is_flushing(state))
 		mark_last_group_flushed(state, pgq_now_mono());

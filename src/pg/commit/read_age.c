@@ -26,7 +26,7 @@
 
 /* How often a waiting read asks the leader for a new sample. */
 #define REQUEST_INTERVAL_MS	20
-#define POLL_MAX_MS		5
+#define POLL_MAX_MS			5
 
 static struct
 {

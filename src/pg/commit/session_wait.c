@@ -168,8 +168,8 @@ wait_for_gate(void)
 	(void) pq_flush();
 
 	ConditionVariablePrepareToSleep(&pgq_shared->taking_over_cv);
-	while (is_becoming_leader() && pgq_now_mono() < until && pgq_have_free_procs(MIN_FREE_CONNECTIONS) &&
-		   pq_check_connection())
+	while (is_becoming_leader() && pgq_now_mono() < until &&
+		   pgq_have_free_procs(MIN_FREE_CONNECTIONS) && pq_check_connection())
 		(void) ConditionVariableTimedSleep(&pgq_shared->taking_over_cv, CLIENT_CHECK_INTERVAL_MS,
 										   PG_WAIT_EXTENSION);
 	ConditionVariableCancelSleep();

@@ -80,7 +80,8 @@ pgq_site_lag_wait(void)
 		return;
 	ConditionVariablePrepareToSleep(&shared->until_changed);
 	while (!pgq_site_lag_is_within_limit() && pgq_gate_may_serve())
-		(void) ConditionVariableTimedSleep(&shared->until_changed, GATE_POLL_MS, WAIT_EVENT_SYNC_REP);
+		(void) ConditionVariableTimedSleep(&shared->until_changed, GATE_POLL_MS,
+										   WAIT_EVENT_SYNC_REP);
 	ConditionVariableCancelSleep();
 }
 

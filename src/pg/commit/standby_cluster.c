@@ -39,7 +39,7 @@
  * should find out.
  */
 #define CUTOVER_TIMEOUT_US	UINT64CONST(5000000)
-#define CUTOVER_POLL_MS	100
+#define CUTOVER_POLL_MS		100
 
 #define DRAIN_POLL_MS	2
 
@@ -315,7 +315,8 @@ pgq_standby_cluster_on_session_start(bool (*is_exempt_from_wait) (void))
 	{
 		ConditionVariablePrepareToSleep(&shared->wait_ended);
 		while (pg_atomic_read_u64(&shared->wait_until) > pgq_now_mono())
-			(void) ConditionVariableTimedSleep(&shared->wait_ended, CUTOVER_POLL_MS, PG_WAIT_EXTENSION);
+			(void) ConditionVariableTimedSleep(&shared->wait_ended, CUTOVER_POLL_MS,
+											   PG_WAIT_EXTENSION);
 		ConditionVariableCancelSleep();
 	}
 

@@ -79,7 +79,8 @@ find_blocker_in_directory(const char *directory, bool writable, char *descriptio
 			 strncmp(directory, "./base/", 7) == 0))
 			continue;
 		snprintf(path, sizeof(path), "%s/%s", directory, entry->d_name);
-		found = writable ? is_backup_blocker(path, description) : describe_read_only_directory(directory, description);
+		found = writable ? is_backup_blocker(path, description) :
+			describe_read_only_directory(directory, description);
 	}
 	closedir(dir);
 	return found;
@@ -114,7 +115,8 @@ is_backup_blocker(const char *path, char *description)
 		snprintf(description, QUORUM_REASON_SIZE, "\"%.60s...\" is a path of more than %d bytes", path + 2,
 				 NAME_MAX_BYTES);
 	else if (S_ISREG(status.st_mode))
-		return access(path, R_OK) != 0 && errno == EACCES && describe_unreadable_path(path, description);
+		return access(path, R_OK) != 0 && errno == EACCES &&
+			describe_unreadable_path(path, description);
 	else
 		return find_blocker_in_directory(path, (status.st_mode & S_IRWXU) == S_IRWXU, description);
 	return true;

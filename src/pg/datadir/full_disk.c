@@ -17,8 +17,8 @@
 #include "base/program.h"
 #include "datadir.h"
 
-#define POLL_MS			1000
-#define LOG_INTERVAL_MS			30000
+#define POLL_MS				1000
+#define LOG_INTERVAL_MS		30000
 #define MAX_WAIT_MS			60000	/* then try anyway, since pg_rewind may overestimate the space
 									 * that it needs */
 #define JOURNAL_SPACE_BYTES	(64 * 1024)

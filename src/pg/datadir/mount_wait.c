@@ -44,13 +44,15 @@
  */
 
 #define TEMP_ONLY_FILE	"pg_quorum/temporary"
-#define TABLESPACES "pg_tblspc"
+#define TABLESPACES		"pg_tblspc"
 
 static void save_temp_only_list_at_exit(int code, Datum arg);
 static void save_temp_only_list_at_checkpoint(const char *message);
 static void save_temp_only_tablespace_list(void);
 static bool tablespace_has_permanent_files(const char *oid);
-static bool directory_has_permanent_entry(const char *directory, bool (*is_permanent) (const char *path, const char *name));
+static bool directory_has_permanent_entry(const char *directory,
+										  bool (*is_permanent) (const char *path,
+																const char *name));
 static bool database_has_permanent_files(const char *path, const char *name);
 static bool is_permanent_file(const char *path, const char *name);
 static uint64 read_checkpoint_redo_lsn(void);
@@ -99,7 +101,8 @@ save_temp_only_tablespace_list(void)
 	(void) unlink(TEMP_ONLY_FILE);
 	while (directory != NULL && (entry = readdir(directory)) != NULL)
 	{
-		if (!isdigit((unsigned char) entry->d_name[0]) || tablespace_has_permanent_files(entry->d_name))
+		if (!isdigit((unsigned char) entry->d_name[0]) ||
+			tablespace_has_permanent_files(entry->d_name))
 			continue;
 		if (file == NULL)
 		{
@@ -128,7 +131,8 @@ tablespace_has_permanent_files(const char *oid)
 	char		path[MAXPGPATH];
 
 	snprintf(path, sizeof(path), TABLESPACES "/%s/" TABLESPACE_VERSION_DIRECTORY, oid);
-	return access(path, F_OK) != 0 || directory_has_permanent_entry(path, database_has_permanent_files);
+	return access(path, F_OK) != 0 ||
+		directory_has_permanent_entry(path, database_has_permanent_files);
 }
 
 /*
@@ -136,7 +140,8 @@ tablespace_has_permanent_files(const char *oid)
  * read.
  */
 static bool
-directory_has_permanent_entry(const char *path, bool (*is_permanent) (const char *path, const char *name))
+directory_has_permanent_entry(const char *path,
+							  bool (*is_permanent) (const char *path, const char *name))
 {
 	DIR		   *directory = opendir(path);
 	struct dirent *entry;
@@ -156,7 +161,8 @@ database_has_permanent_files(const char *path, const char *name)
 	char		inside[MAXPGPATH];
 
 	snprintf(inside, sizeof(inside), "%s/%s", path, name);
-	return strcmp(name, PG_TEMP_FILES_DIR) != 0 && directory_has_permanent_entry(inside, is_permanent_file);
+	return strcmp(name, PG_TEMP_FILES_DIR) != 0 &&
+		directory_has_permanent_entry(inside, is_permanent_file);
 }
 
 /*
@@ -236,8 +242,8 @@ recreate_temp_only_tablespace(const char *oid)
 
 /* ---- waiting for mounts ------------------------------------------------------------------ */
 
-#define POLL_MS		500
-#define LOG_INTERVAL_MS		30000
+#define POLL_MS			500
+#define LOG_INTERVAL_MS	30000
 
 static void log_waiting_for_mount(const PgqLink *missing);
 static const PgqLink *find_unmounted_link(void);
@@ -300,7 +306,8 @@ find_unmounted_link(void)
 		return NULL;
 	for (int i = 0; i < list.count; i++)
 	{
-		if (!link_target_has_data(&list.entries[i]) && !recreate_temp_only_tablespace(list.entries[i].name))
+		if (!link_target_has_data(&list.entries[i]) &&
+			!recreate_temp_only_tablespace(list.entries[i].name))
 			return &list.entries[i];
 	}
 	return NULL;

@@ -135,5 +135,6 @@ pgq_health_host_problems(void)
 
 	/* We read without the lock.  A concurrent update is simply noticed by the next call. */
 	return (pgq_health_shared->unusable_database[0] != '\0' ? QUORUM_DEGRADED_DATABASE : 0) |
-		(pg_atomic_read_u32(&pgq_health_shared->wal_level_too_low) != 0 ? QUORUM_DEGRADED_SETTINGS : 0);
+		(pg_atomic_read_u32(&pgq_health_shared->wal_level_too_low) != 0 ? QUORUM_DEGRADED_SETTINGS :
+		 0);
 }

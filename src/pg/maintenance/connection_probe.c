@@ -24,14 +24,13 @@
 #include "maintenance.h"
 #include "rejoin/rejoin.h"
 
-#define PROBED_MEMBERS_MAX		2	/* members per probe, in addition to those that failed last
-									 * time */
-#define ATTEMPTS_MAX			2	/* a restarting member rejects connections briefly */
-#define RETRY_DELAY_MS	500
-#define REQUEST_TIMEOUT_US		UINT64CONST(8000000)	/* how long a backend waits for a result */
+#define PROBED_MEMBERS_MAX	2	/* members per probe, in addition to those that failed last time */
+#define ATTEMPTS_MAX		2	/* a restarting member rejects connections briefly */
+#define RETRY_DELAY_MS		500
+#define REQUEST_TIMEOUT_US	UINT64CONST(8000000)	/* how long a backend waits for a result */
 #define RETRY_BUDGET_US		UINT64CONST(4000000)	/* stop rechecking earlier failures after this
 													 * time */
-#define POLL_MS			20
+#define POLL_MS				20
 
 static int	list_leader_candidates(const QuorumView *view, const QuorumMemberView **candidates);
 static void move_best_successor_first(const QuorumMemberView **candidates, int count);
@@ -65,7 +64,8 @@ pgq_connection_probe_run(PgqProbeScope scope)
 	count = list_leader_candidates(&view, candidates);
 	result.probed_all = scope == PGQ_PROBE_SCOPE_ALL || count <= PROBED_MEMBERS_MAX;
 	result.best_first = scope == PGQ_PROBE_SCOPE_BEST;
-	result.next_index = last.next_index + (scope == PGQ_PROBE_SCOPE_ROTATING ? PROBED_MEMBERS_MAX : 0);
+	result.next_index =
+		last.next_index + (scope == PGQ_PROBE_SCOPE_ROTATING ? PROBED_MEMBERS_MAX : 0);
 	first = scope == PGQ_PROBE_SCOPE_ROTATING && count > 0 ? last.next_index % count : 0;
 	for (int i = 0; i < count; i++)
 	{
@@ -75,7 +75,8 @@ pgq_connection_probe_run(PgqProbeScope scope)
 		if (result.best_first)
 			move_best_successor_first(candidates + i, count - i);
 		member = &candidates[(first + i) % count]->member;
-		retry = failed_in_last_probe(&last, member->id) && pgq_now_mono() - result.started_at < RETRY_BUDGET_US;
+		retry = failed_in_last_probe(&last, member->id) &&
+			pgq_now_mono() - result.started_at < RETRY_BUDGET_US;
 		if (!result.probed_all && !result.best_first && i >= PROBED_MEMBERS_MAX && !retry)
 			continue;
 		if (member_fails_probe(member, &result.failures[result.count]))
@@ -262,7 +263,8 @@ publish_probe_result(const PgqProbeResult *result)
 					(errmsg("quorum: this node could not %s another leader: %s",
 							failure->stream_failed ? "follow" : "rewind against", failure->reason)));
 	}
-	if (result->backup_blocker[0] != '\0' && strcmp(result->backup_blocker, last.backup_blocker) != 0)
+	if (result->backup_blocker[0] != '\0' &&
+		strcmp(result->backup_blocker, last.backup_blocker) != 0)
 		ereport(LOG,
 				(errmsg("quorum: no other node could copy this one: %s", result->backup_blocker)));
 }
@@ -288,16 +290,19 @@ request_probe_and_wait(int task, PgqProbeResult *result)
 	BackgroundWorkerHandle *handle = NULL;
 	uint64		now = pgq_now_mono();
 	uint64		requested_at = pg_atomic_read_u64(&pgq_shared->probe_requested_at);
-	bool		under_way = requested_at != 0 && now - requested_at < REQUEST_TIMEOUT_US && !copy_result_started_since(requested_at, result);
+	bool		under_way = requested_at != 0 && now - requested_at < REQUEST_TIMEOUT_US &&
+		!copy_result_started_since(requested_at, result);
 	pid_t		pid;
 
-	if (!under_way && pg_atomic_compare_exchange_u64(&pgq_shared->probe_requested_at, &requested_at, now))
+	if (!under_way &&
+		pg_atomic_compare_exchange_u64(&pgq_shared->probe_requested_at, &requested_at, now))
 	{
 		requested_at = now;
 		if (!pgq_maintenance_start_worker(task, &handle))
 			pg_atomic_write_u64(&pgq_shared->probe_requested_at, 0);
 	}
-	while (!copy_result_started_since(requested_at, result) && pgq_now_mono() - now < REQUEST_TIMEOUT_US &&
+	while (!copy_result_started_since(requested_at, result) &&
+		   pgq_now_mono() - now < REQUEST_TIMEOUT_US &&
 		   pg_atomic_read_u64(&pgq_shared->probe_requested_at) != 0)
 	{
 		if (handle != NULL && GetBackgroundWorkerPid(handle, &pid) == BGWH_STOPPED)
@@ -328,5 +333,6 @@ bool
 pgq_connection_probe_request_all(PgqProbeResult *result)
 {
 	return request_probe_and_wait(PGQ_TASK_PROBE_ALL, result) &&
-		(result->probed_all || (request_probe_and_wait(PGQ_TASK_PROBE_ALL, result) && result->probed_all));
+		(result->probed_all ||
+		 (request_probe_and_wait(PGQ_TASK_PROBE_ALL, result) && result->probed_all));
 }

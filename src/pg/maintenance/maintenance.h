@@ -16,15 +16,16 @@
  * select a PgqProbeScope.  Routine tasks, such as saving the database list, run regardless of the
  * flags.
  */
-#define PGQ_TASK_ROLLBACK_LISTS	1	/* list the transactions that rewinds have removed */
-#define PGQ_TASK_PROBE_NEXT	2	/* probe the next few members, for a waiting backend */
-#define PGQ_TASK_REPORT_TO_LEADER	4	/* tell the leader why this standby cannot follow it */
-#define PGQ_TASK_PROBE_REWIND_SOURCE		8	/* check that the leader has a connection free for a
-												 * rewind */
-#define PGQ_TASK_SWITCH_SEGMENT	16	/* switch the WAL segment if many timelines start in it */
-#define PGQ_TASK_PROBE_ALL	32	/* probe all members, for a waiting backend */
-#define PGQ_TASK_PROBE_ROTATING	64	/* periodic probe of a few members */
-#define PGQ_TASK_PROBE_BEST	128	/* find a usable successor before a planned stop */
+#define PGQ_TASK_ROLLBACK_LISTS			1	/* list the transactions that rewinds have removed */
+#define PGQ_TASK_PROBE_NEXT				2	/* probe the next few members, for a waiting backend */
+#define PGQ_TASK_REPORT_TO_LEADER		4	/* tell the leader why this standby cannot follow it */
+#define PGQ_TASK_PROBE_REWIND_SOURCE	8	/* check that the leader has a connection free for a
+											 * rewind */
+#define PGQ_TASK_SWITCH_SEGMENT			16	/* switch the WAL segment if many timelines start in
+											 * it */
+#define PGQ_TASK_PROBE_ALL				32	/* probe all members, for a waiting backend */
+#define PGQ_TASK_PROBE_ROTATING			64	/* periodic probe of a few members */
+#define PGQ_TASK_PROBE_BEST				128	/* find a usable successor before a planned stop */
 
 extern bool pgq_maintenance_start_worker(int tasks, BackgroundWorkerHandle **handle);
 

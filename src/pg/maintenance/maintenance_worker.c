@@ -117,12 +117,12 @@ report_follow_problem_to_leader(void)
 
 #define FIRST_PROBE_DELAY_US		(60 * UINT64CONST(1000000))	/* other members may still be
 																 * starting */
-#define PROBE_INTERVAL_US	(600 * UINT64CONST(1000000))
+#define PROBE_INTERVAL_US			(600 * UINT64CONST(1000000))
 #define FAILED_PROBE_INTERVAL_US	(60 * UINT64CONST(1000000))	/* used while the last probe has
 																 * failures */
-#define REPORT_DELAY_US			(3 * UINT64CONST(1000000))	/* the problem may be transient */
-#define SEGMENT_SWITCH_DELAY_US			(5 * UINT64CONST(1000000))	/* wait until clients have
-																	 * reconnected */
+#define REPORT_DELAY_US				(3 * UINT64CONST(1000000))	/* the problem may be transient */
+#define SEGMENT_SWITCH_DELAY_US		(5 * UINT64CONST(1000000))	/* wait until clients have
+																 * reconnected */
 
 static bool probe_is_due(void);
 static bool follow_report_is_due(void);
@@ -157,7 +157,7 @@ pgq_maintenance_tick(void)
 bool
 pgq_maintenance_start_worker(int tasks, BackgroundWorkerHandle **handle)
 {
-	PgqBgworkerSpec		spec = {"pg_quorum errand", "pgq_maintenance_main", BgWorkerStart_ConsistentState, true,
+	PgqBgworkerSpec spec = {"pg_quorum errand", "pgq_maintenance_main", BgWorkerStart_ConsistentState, true,
 	Int32GetDatum(tasks)};
 
 	return pgq_bgworker_start(&spec, handle);

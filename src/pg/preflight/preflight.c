@@ -63,7 +63,8 @@ check_config_files(const ConfigVariable *changes, char *problem)
 	MemoryContext context = AllocSetContextCreate(TopMemoryContext, "configuration files",
 												  ALLOCSET_DEFAULT_SIZES);
 	MemoryContext previous = MemoryContextSwitchTo(context);
-	bool		usable = check_all_settings(changes, problem) && check_datadir_permissions(problem) &&
+	bool		usable = check_all_settings(changes, problem) &&
+		check_datadir_permissions(problem) &&
 		pgq_preflight_check_hba(HbaFileName, problem);
 
 	MemoryContextSwitchTo(previous);
@@ -183,10 +184,12 @@ check_all_settings(const ConfigVariable *changes, char *problem)
 			return pgq_because(problem, "line %d of %s: %s", setting->sourceline,
 							   base_name(setting->filename ? setting->filename : ConfigFileName),
 							   setting->errmsg);
-		if (setting->name != NULL && !is_overridden_by_later_line(setting) && !check_setting_value(setting, problem))
+		if (setting->name != NULL && !is_overridden_by_later_line(setting) &&
+			!check_setting_value(setting, problem))
 			return false;
 	}
-	return pgq_preflight_check_requirements(settings, problem) && pgq_preflight_check_libs_and_ssl(settings, problem);
+	return pgq_preflight_check_requirements(settings, problem) &&
+		pgq_preflight_check_libs_and_ssl(settings, problem);
 }
 
 /* Return true if a later line sets the same parameter.  PostgreSQL validates only the last one. */

@@ -82,6 +82,7 @@ extern bool pgq_preflight_check_binary(char *problem);
 extern bool pgq_preflight_check_requirements(const ConfigVariable *settings, char *problem);
 extern bool pgq_preflight_check_libs_and_ssl(const ConfigVariable *settings, char *problem);
 
-extern char *pgq_find_missing_listen_address(const char *listen_addresses, const char *own_address, bool resolve_names);
+extern char *pgq_find_missing_listen_address(const char *listen_addresses, const char *own_address,
+											 bool resolve_names);
 
 #endif							/* PGQ_PREFLIGHT_H */

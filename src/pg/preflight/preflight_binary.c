@@ -94,7 +94,8 @@ first_compatible_minor(const PgVersion *running, const PgVersion *installed)
 
 	for (size_t i = 0; i < lengthof(replay_bug_versions); i++)
 	{
-		if (installed->major == replay_bug_versions[i].major && running->minor < replay_bug_versions[i].first &&
+		if (installed->major == replay_bug_versions[i].major &&
+			running->minor < replay_bug_versions[i].first &&
 			minor >= replay_bug_versions[i].first && minor <= replay_bug_versions[i].last)
 			minor = replay_bug_versions[i].last + 1;
 	}
@@ -109,8 +110,8 @@ first_compatible_minor(const PgVersion *running, const PgVersion *installed)
 bool
 pgq_preflight_check_binary(char *problem)
 {
-	PgVersion		running;
-	PgVersion		installed;
+	PgVersion	running;
+	PgVersion	installed;
 
 	/*
 	 * Nothing to check if the executable is unchanged, or if this is a beta, which has no minor
@@ -127,6 +128,6 @@ pgq_preflight_check_binary(char *problem)
 	if (first_compatible_minor(&running, &installed) == installed.minor)
 		return true;
 	return pgq_because(problem, "PostgreSQL %d.%d is installed, which can crash or stop behind a leader with %d.%d; "
-					   "install %d.%d or later", installed.major, installed.minor, running.major, running.minor, installed.major,
-					   first_compatible_minor(&running, &installed));
+					   "install %d.%d or later", installed.major, installed.minor, running.major, running.minor,
+					   installed.major, first_compatible_minor(&running, &installed));
 }

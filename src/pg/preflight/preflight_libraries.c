@@ -129,8 +129,8 @@ try_load_ssl_files(const ConfigVariable *settings)
 	{
 		before[i] = *files[i].value;
 		*files[i].value = pstrdup(pgq_config_get_string(settings, files[i].name,
-													  i == 0 ? "server.crt" :
-													  i == 1 ? "server.key" : ""));
+														i == 0 ? "server.crt" :
+														i == 1 ? "server.key" : ""));
 	}
 	usable = secure_initialize(false) == 0;
 	for (size_t i = 0; i < lengthof(files); i++)
@@ -145,7 +145,8 @@ try_load_ssl_files(const ConfigVariable *settings)
 static bool
 check_ssl_files(const ConfigVariable *settings, char *problem)
 {
-	bool		needs_passphrase = ssl_passphrase_command[0] != '\0' && !ssl_passphrase_command_supports_reload;
+	bool		needs_passphrase = ssl_passphrase_command[0] != '\0' &&
+		!ssl_passphrase_command_supports_reload;
 	bool		on;
 
 	if (!parse_bool(pgq_config_get_string(settings, "ssl", "off"), &on) || !on || needs_passphrase ||

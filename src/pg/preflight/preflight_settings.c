@@ -57,7 +57,8 @@ pgq_preflight_check_requirements(const ConfigVariable *settings, char *problem)
 {
 	return check_membership_settings(settings, problem) &&
 		check_reserved_connections(settings, problem) && check_slot_settings(settings, problem) &&
-		check_unix_socket_settings(settings, problem) && check_listen_addresses(settings, problem) &&
+		check_unix_socket_settings(settings, problem) &&
+		check_listen_addresses(settings, problem) &&
 		check_log_file_writable(settings, problem) && check_huge_pages_available(settings, problem);
 }
 
@@ -178,7 +179,8 @@ static bool
 check_listen_addresses(const ConfigVariable *settings, char *problem)
 {
 	char	   *missing = pgq_find_missing_listen_address(pgq_config_get_string(settings, "listen_addresses", "localhost"),
-											  pgq_config_get_string(settings, "quorum.address", ""), false);
+														  pgq_config_get_string(settings, "quorum.address", ""),
+														  false);
 
 	if (missing == NULL)
 		return true;
@@ -196,7 +198,8 @@ check_listen_addresses(const ConfigVariable *settings, char *problem)
  * true, which may block.
  */
 char *
-pgq_find_missing_listen_address(const char *listen_addresses, const char *own_address, bool resolve_names)
+pgq_find_missing_listen_address(const char *listen_addresses, const char *own_address,
+								bool resolve_names)
 {
 	char	   *list = pstrdup(listen_addresses);
 	char	   *missing = NULL;
@@ -318,7 +321,8 @@ extra_session_shmem_bytes(const ConfigVariable *settings)
 		next += Max(pgq_config_get_int(settings, parts[i].name, 0), parts[i].needed) -
 			parts[i].now;
 	locks = Max(locks, control->max_locks_per_xact);
-	return next * PGQ_SHMEM_BYTES_PER_SESSION(locks) - now * PGQ_SHMEM_BYTES_PER_SESSION(max_locks_per_xact);
+	return next * PGQ_SHMEM_BYTES_PER_SESSION(locks) -
+		now * PGQ_SHMEM_BYTES_PER_SESSION(max_locks_per_xact);
 }
 
 /*

@@ -41,7 +41,7 @@
  * to be removed from postgresql.auto.conf.
  */
 #define FALLBACK_FILE	"pg_quorum/restart"
-#define LINE_SIZE	8192
+#define LINE_SIZE		8192
 
 typedef enum FallbackState
 {
@@ -54,8 +54,8 @@ typedef enum FallbackState
 
 typedef struct FallbackFile
 {
-	PgqRestartStep		step;
-	FallbackState		state;
+	PgqRestartStep step;
+	FallbackState state;
 	ConfigVariable *saved_settings;	/* the old values, or the new ones in state FALLBACK_REVERTED */
 } FallbackFile;
 
@@ -112,7 +112,8 @@ read_fallback_file(FallbackFile *saved)
  * out.  Returns false if the write fails.
  */
 static bool
-write_fallback_file(const PgqRestartStep *step, FallbackState state, const ConfigVariable *saved_settings)
+write_fallback_file(const PgqRestartStep *step, FallbackState state,
+					const ConfigVariable *saved_settings)
 {
 	StringInfoData text;
 
@@ -123,7 +124,8 @@ write_fallback_file(const PgqRestartStep *step, FallbackState state, const Confi
 	{
 		if (saved_settings->value == NULL)
 			appendStringInfo(&text, "%s\n", saved_settings->name);
-		else if (strchr(saved_settings->value, '\n') == NULL && strlen(saved_settings->value) < LINE_SIZE / 2)
+		else if (strchr(saved_settings->value, '\n') == NULL &&
+				 strlen(saved_settings->value) < LINE_SIZE / 2)
 			appendStringInfo(&text, "%s\t%s\n", saved_settings->name, saved_settings->value);
 	}
 	return pgq_file_replace(FALLBACK_FILE, text.data, text.len);
@@ -136,7 +138,7 @@ write_fallback_file(const PgqRestartStep *step, FallbackState state, const Confi
 uint64
 pgq_fallback_last_step_id(void)
 {
-	FallbackFile		saved;
+	FallbackFile saved;
 
 	return read_fallback_file(&saved) ? saved.step.step_id : 0;
 }
@@ -173,7 +175,7 @@ pgq_fallback_record_step_done(const PgqRestartStep *step)
 void
 pgq_fallback_arm_for_next_start(void)
 {
-	PgqRestartStep		step = {.step_id = pgq_fallback_last_step_id(), .timeout_s = INT_MAX};
+	PgqRestartStep step = {.step_id = pgq_fallback_last_step_id(), .timeout_s = INT_MAX};
 	ConfigVariable *saved_settings = pgq_config_list_pending_restart();
 
 	if (saved_settings != NULL)
@@ -188,10 +190,11 @@ pgq_fallback_arm_for_next_start(void)
 bool
 pgq_fallback_record_step_skipped(const PgqRestartStep *step)
 {
-	PgqRestartStep		next = {.step_id = step->step_id, .timeout_s = INT_MAX};
+	PgqRestartStep next = {.step_id = step->step_id, .timeout_s = INT_MAX};
 	ConfigVariable *saved_settings = pgq_config_list_pending_restart();
 
-	return write_fallback_file(&next, saved_settings != NULL ? FALLBACK_ARMED : FALLBACK_NONE, saved_settings);
+	return write_fallback_file(&next, saved_settings != NULL ? FALLBACK_ARMED : FALLBACK_NONE,
+							   saved_settings);
 }
 
 /*
@@ -204,14 +207,16 @@ pgq_fallback_record_step_skipped(const PgqRestartStep *step)
 void
 pgq_fallback_init(void)
 {
-	FallbackFile		saved;
+	FallbackFile saved;
 
 	if (!read_fallback_file(&saved))
 		return;
-	if (saved.state == FALLBACK_ARMED && write_fallback_file(&saved.step, FALLBACK_TESTING, saved.saved_settings))
+	if (saved.state == FALLBACK_ARMED &&
+		write_fallback_file(&saved.step, FALLBACK_TESTING, saved.saved_settings))
 		saved.state = FALLBACK_TESTING;
 	testing_settings = saved.state == FALLBACK_TESTING;
-	for (const ConfigVariable *setting = saved.saved_settings; setting != NULL; setting = setting->next)
+	for (const ConfigVariable *setting = saved.saved_settings; setting != NULL;
+		 setting = setting->next)
 		testing_listen_addresses |= strcmp(setting->name, "listen_addresses") == 0;
 	testing_listen_addresses &= testing_settings;
 	settings_reverted = saved.state == FALLBACK_REVERTED;
@@ -265,12 +270,12 @@ typedef struct SettingsSwap
 static void
 swap_auto_conf_settings(void *argument)
 {
-	SettingsSwap   *lines = argument;
+	SettingsSwap *lines = argument;
 	const ConfigVariable *file = pgq_config_read_auto_file();
 
 	for (const ConfigVariable *line = lines->new_values; line != NULL; line = line->next)
 		lines->old_values = pgq_config_prepend(line->name, pgq_config_find_value(file, line->name),
-										   lines->old_values);
+											   lines->old_values);
 	pgq_config_update_auto_file(lines->new_values);
 }
 
@@ -284,12 +289,13 @@ swap_auto_conf_settings(void *argument)
 static bool
 revert_settings(const char *reason)
 {
-	FallbackFile		saved;
-	SettingsSwap	lines = {0};
+	FallbackFile saved;
+	SettingsSwap lines = {0};
 	const ErrorData *error;
 	StringInfoData names;
 
-	if (!read_fallback_file(&saved) || saved.state != FALLBACK_TESTING || saved.saved_settings == NULL)
+	if (!read_fallback_file(&saved) || saved.state != FALLBACK_TESTING ||
+		saved.saved_settings == NULL)
 		return false;
 	lines.new_values = saved.saved_settings;
 	error = pgq_try_catch(swap_auto_conf_settings, &lines);
@@ -300,7 +306,8 @@ revert_settings(const char *reason)
 	if (error != NULL || !write_fallback_file(&saved.step, FALLBACK_REVERTED, lines.old_values))
 		return false;
 	initStringInfo(&names);
-	for (const ConfigVariable *setting = saved.saved_settings; setting != NULL; setting = setting->next)
+	for (const ConfigVariable *setting = saved.saved_settings; setting != NULL;
+		 setting = setting->next)
 		appendStringInfo(&names, "%s%s = %s", names.len > 0 ? ", " : "", setting->name,
 						 setting->value != NULL ? setting->value : "not set here");
 	ereport(WARNING,
@@ -317,15 +324,17 @@ revert_settings(const char *reason)
 static void
 reapply_new_settings(void)
 {
-	FallbackFile		saved;
-	SettingsSwap	lines = {0};
+	FallbackFile saved;
+	SettingsSwap lines = {0};
 
-	if (!read_fallback_file(&saved) || saved.state != FALLBACK_REVERTED || saved.saved_settings == NULL)
+	if (!read_fallback_file(&saved) || saved.state != FALLBACK_REVERTED ||
+		saved.saved_settings == NULL)
 		return;
 	lines.new_values = saved.saved_settings;
 	saved.step.lowers_limits = false;
 	saved.step.timeout_s = INT_MAX;
-	if (pgq_try_catch(swap_auto_conf_settings, &lines) == NULL && write_fallback_file(&saved.step, FALLBACK_ARMED, lines.old_values))
+	if (pgq_try_catch(swap_auto_conf_settings, &lines) == NULL &&
+		write_fallback_file(&saved.step, FALLBACK_ARMED, lines.old_values))
 		ereport(WARNING,
 				(errmsg("quorum: this server keeps its new settings, as it does not start with the old ones either")));
 }
@@ -356,10 +365,10 @@ can_start_with_old_settings(void)
 {
 	static char last_problem[QUORUM_REASON_SIZE] = "";
 	char		problem[QUORUM_REASON_SIZE];
-	FallbackFile		saved;
+	FallbackFile saved;
 
 	if (!read_fallback_file(&saved) || (pgq_preflight_check_config(saved.saved_settings, problem) &&
-							  pgq_preflight_check_binary(problem)))
+										pgq_preflight_check_binary(problem)))
 		return true;
 	if (strcmp(problem, last_problem) != 0)
 		ereport(WARNING,
@@ -420,10 +429,11 @@ pgq_fallback_tick(bool healthy, bool has_leader)
 {
 	static int	waited = 0;
 	static bool begun = false;
-	FallbackFile		saved;
+	FallbackFile saved;
 
 	/* The server runs with the old settings, so the new ones caused the failure.  Discard them. */
-	if (settings_reverted && !begun && read_fallback_file(&saved) && saved.state == FALLBACK_REVERTED)
+	if (settings_reverted && !begun && read_fallback_file(&saved) &&
+		saved.state == FALLBACK_REVERTED)
 		(void) pgq_fallback_record_step_done(&saved.step);
 	begun = true;
 	if (!testing_settings)
@@ -434,7 +444,7 @@ pgq_fallback_tick(bool healthy, bool has_leader)
 		if (read_fallback_file(&saved) && saved.state == FALLBACK_TESTING)
 			(void) pgq_fallback_record_step_done(&saved.step);
 	}
-	else if (!has_replay_advanced() && has_leader && health_timeout_s > 0 && health_timeout_s < INT_MAX &&
-			 ++waited > health_timeout_s)
+	else if (!has_replay_advanced() && has_leader && health_timeout_s > 0 &&
+			 health_timeout_s < INT_MAX && ++waited > health_timeout_s)
 		revert_settings_and_restart();
 }

@@ -111,11 +111,13 @@ pgq_request_restart(PgqRestartMode mode, const char *reason)
 {
 	uint32		wanted = (uint32) mode;
 	uint32		current;
-	bool		stops = pgq_shared != NULL && pg_atomic_read_u32(&pgq_shared->deferred_stop_signal) != 0;
+	bool		stops = pgq_shared != NULL &&
+		pg_atomic_read_u32(&pgq_shared->deferred_stop_signal) != 0;
 	bool		first;
 	char		problem[QUORUM_REASON_SIZE];
 
-	if (pgq_shared == NULL || mode == PGQ_RESTART_NONE || crash_restart_pending || !PostmasterIsAlive())
+	if (pgq_shared == NULL || mode == PGQ_RESTART_NONE || crash_restart_pending ||
+		!PostmasterIsAlive())
 		return;
 	current = pg_atomic_read_u32(&pgq_shared->restart_mode);
 

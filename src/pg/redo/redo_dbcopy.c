@@ -29,7 +29,7 @@
 #include "redo.h"
 #include "wal/controlfile.h"
 
-#define POLL_MS		10
+#define POLL_MS				10
 #define REQUEST_RETRY_US	UINT64CONST(1000000)	/* the checkpointer does not retry a failed
 													 * restartpoint by itself */
 

@@ -124,7 +124,8 @@ can_keep_existing_copy(XLogReaderState *record)
 	char	   *path = GetDatabasePath(copy->db_id, copy->tablespace_id);
 	char	   *source = GetDatabasePath(copy->src_db_id, copy->src_tablespace_id);
 	bool		target_exists = access(path, F_OK) == 0;
-	bool		source_gone = access(source, F_OK) != 0 || list_member_oid(empty_copies, copy->src_db_id);
+	bool		source_gone = access(source, F_OK) != 0 ||
+		list_member_oid(empty_copies, copy->src_db_id);
 	bool		placed;
 	bool		rewound;
 	PgqJournal	journal;
@@ -134,7 +135,8 @@ can_keep_existing_copy(XLogReaderState *record)
 	rewound = placed && !journal.cloned;
 	if (!target_exists || (!source_gone && !rewound))
 		return false;
-	if (rewound ? !was_fully_copied_by_rewind(path, record->EndRecPtr) : StandbyMode && is_recovering_from_backup())
+	if (rewound ? !was_fully_copied_by_rewind(path, record->EndRecPtr) : StandbyMode &&
+		is_recovering_from_backup())
 		ereport(FATAL,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("database %u was moved or copied by files since", copy->db_id),
@@ -177,5 +179,6 @@ was_fully_copied_by_rewind(const char *path, XLogRecPtr copy_end_lsn)
 	char		line[MAXPGPATH];
 
 	snprintf(line, sizeof(line), "\n%s\n", path);
-	return copy_end_lsn <= rewind_source_end_lsn && strstr(databases_before_rewind.data, line) == NULL;
+	return copy_end_lsn <= rewind_source_end_lsn &&
+		strstr(databases_before_rewind.data, line) == NULL;
 }

@@ -29,7 +29,7 @@
 
 #define TERMINATE_TIMEOUT_US	UINT64CONST(10000000)	/* only a stopped process takes longer to
 														 * exit */
-#define POLL_US 1000
+#define POLL_US					1000
 
 /*
  * Return the PID of a process that holds a synchronized slot of the database, or 0 if there is

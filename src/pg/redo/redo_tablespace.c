@@ -33,7 +33,7 @@
 #include "base/shmem.h"
 #include "redo.h"
 
-#define TABLESPACES "pg_tblspc"
+#define TABLESPACES					"pg_tblspc"
 #define RELOCATED_TABLESPACES_DIR	"tablespaces"	/* in the data directory of a restored copy */
 
 static void create_location_if_missing(const char *location);

@@ -34,8 +34,8 @@
 #include "net/state.h"
 #include "rejoin.h"
 
-#define DEPUTY_PROGRAM			"pg_quorum_witness"
-#define STOP_TIMEOUT_MS		2000	/* time after SIGTERM to finish writing the state file */
+#define DEPUTY_PROGRAM	"pg_quorum_witness"
+#define STOP_TIMEOUT_MS	2000	/* time after SIGTERM to finish writing the state file */
 
 /* Environment variable that passes the deputy's PID across the exec of an in-place restart. */
 #define DEPUTY_PID_ENV		"PG_QUORUM_DEPUTY"

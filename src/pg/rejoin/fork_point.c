@@ -34,7 +34,8 @@ pgq_fork_point_find(PgqJournal *journal, const char *history_text, char *reason)
 		return false;
 	for (int i = 0; i < leader_history.count && i < local_history.count; i++)
 	{
-		XLogRecPtr	end = i + 1 < local_history.count ? local_history.parts[i].end : journal->end.lsn;
+		XLogRecPtr	end = i + 1 < local_history.count ? local_history.parts[i].end :
+			journal->end.lsn;
 
 		if (leader_history.parts[i].tli != local_history.parts[i].tli)
 			break;

@@ -415,7 +415,8 @@ rewind_parked(PgqJournal *journal, QuorumHardState *hard, bool interrupted)
 				sizeof(journal->reason));
 		enter(journal, PGQ_REJOIN_REWINDING);
 		interrupted = true;
-		if (told.disk_full || (!told.connected && !pgq_source_accepts_rewind_connection(journal, why)))
+		if (told.disk_full ||
+			(!told.connected && !pgq_source_accepts_rewind_connection(journal, why)))
 			i--;				/* the wait goes on */
 		if (told.permanent_failure)
 			break;

@@ -87,7 +87,7 @@ extern bool pgq_rewind_run(const PgqJournal *journal, PgqRewindResult *told);
 /* ---- rewind_wal_fetch.c ------------------------------------------------------ */
 
 extern bool pgq_rewind_fetch_missing_wal(const PgqJournal *journal, const QuorumHardState *hard,
-							   PgqRewindResult *result);
+										 PgqRewindResult *result);
 
 extern void pgq_rewind_fetch_recovery_wal(const PgqJournal *journal, const QuorumHardState *hard);
 
@@ -160,9 +160,9 @@ extern bool pgq_rewind_allow_reserved_connection(const struct Port *port);
  */
 #define PGQ_ROLLBACK_DIR	"pg_quorum/pgsql_tmp.rollback"
 
-#define PGQ_ROLLBACK_ID_SIZE	64
-#define PGQ_ROLLBACK_RELATIONS	100	/* most relations named in the file "about"; the file "list" has
-									 * all */
+#define PGQ_ROLLBACK_ID_SIZE		64
+#define PGQ_ROLLBACK_RELATIONS		100	/* most relations named in the file "about"; the file "list"
+										 * has all */
 #define PGQ_ROLLBACK_RELATION_SIZE	40	/* size of a "tablespace/database/relation" string */
 
 /*
@@ -282,13 +282,14 @@ typedef struct PgqSourceInfo
 
 extern bool pgq_source_init(PgqSource *source, const char *name, const char *host, uint16 port);
 
-extern bool pgq_source_run_program(const PgqSource *source, const char *program, const char *const *arguments,
-						   PgqProgramLineCallback line, void *arg);
+extern bool pgq_source_run_program(const PgqSource *source, const char *program,
+								   const char *const *arguments, PgqProgramLineCallback line,
+								   void *arg);
 
 extern PgqSourceStatus pgq_source_probe(const PgqSource *source, PgqSourceInfo *info, char *reason);
 
-extern bool pgq_source_wait_until_ready(const PgqJournal *journal, StringInfo history, PgqLinks *tablespaces,
-							 bool *reached, char *reason);
+extern bool pgq_source_wait_until_ready(const PgqJournal *journal, StringInfo history,
+										PgqLinks *tablespaces, bool *reached, char *reason);
 
 extern XLogRecPtr pgq_source_last_insert_lsn(void);
 
@@ -296,8 +297,8 @@ extern bool pgq_source_accepts_connection(const PgqSource *source, char *reason)
 
 extern bool pgq_source_accepts_rewind_connection(const PgqJournal *journal, char *reason);
 
-extern bool pgq_source_fetch_segment(const PgqSource *source, const char *directory, const char *segment,
-							   bool *reached, char *reason);
+extern bool pgq_source_fetch_segment(const PgqSource *source, const char *directory,
+									 const char *segment, bool *reached, char *reason);
 
 extern bool pgq_source_allows_replication(const PgqSource *source, char *reason);
 
@@ -313,8 +314,8 @@ extern void pgq_source_drop_lost_slot(const PgqSource *source, QuorumNodeId id);
  * DETAIL and HINT for a member whose WAL was written by an unelected primary.  If there is no
  * leader to clone, the operator must decide which data to keep.
  */
-#define PGQ_WRITTEN_ALONE_DETAIL "Its data are in place, as they were."
-#define PGQ_WRITTEN_ALONE_HINT "If the cluster shall go on with these data, found it anew from them: stop the server, remove the directory \"pg_quorum\" and \"standby.signal\" from its data directory, start it and run quorum.bootstrap()."
+#define PGQ_WRITTEN_ALONE_DETAIL	"Its data are in place, as they were."
+#define PGQ_WRITTEN_ALONE_HINT		"If the cluster shall go on with these data, found it anew from them: stop the server, remove the directory \"pg_quorum\" and \"standby.signal\" from its data directory, start it and run quorum.bootstrap()."
 
 /*
  * Return true if the local WAL was written by a primary that was not elected, for example after a

@@ -28,18 +28,17 @@
 #include "preflight/preflight.h"
 #include "rejoin.h"
 
-#define ATTEMPTS_MAX	3		/* failed rewinds in one term before we clone instead */
-#define RETRY_MS		2000	/* delay after the first failed rewind; doubled each time */
-#define UNREACHABLE_RETRY_MS		60000	/* delay while no probe has found the source
-											 * reachable */
+#define ATTEMPTS_MAX			3	/* failed rewinds in one term before we clone instead */
+#define RETRY_MS				2000	/* delay after the first failed rewind; doubled each time */
+#define UNREACHABLE_RETRY_MS	60000	/* delay while no probe has found the source reachable */
 #define PROBE_WINDOW_US			UINT64CONST(5000000)	/* probing stops unless the rewind is
 														 * requested again within this time */
-#define PROBE_INTERVAL_US	UINT64CONST(1000000)	/* delay between probes of the source; doubled
-													 * each time */
+#define PROBE_INTERVAL_US		UINT64CONST(1000000)	/* delay between probes of the source;
+														 * doubled each time */
 #define PROBE_INTERVAL_MAX_US	UINT64CONST(16000000)
-#define CLONE_RETRY_MS		20000	/* delay before a clone; doubled after each failure */
-#define MAX_RETRY_MS		3600000	/* longest delay, used if no clone is possible */
-#define LIST_WAIT_US	UINT64CONST(60000000)
+#define CLONE_RETRY_MS			20000	/* delay before a clone; doubled after each failure */
+#define MAX_RETRY_MS			3600000	/* longest delay, used if no clone is possible */
+#define LIST_WAIT_US			UINT64CONST(60000000)
 
 static bool rewind_flagged = false;
 static bool requested = false;
@@ -56,7 +55,7 @@ static struct
 
 static bool leader_removed_needed_wal(void);
 static bool plan_clone_for_missing_wal(PgqJournal *journal, const PgqJournal *last, QuorumTerm term,
-						  char *reason);
+									   char *reason);
 static bool plan_retry_or_clone(PgqJournal *journal, const PgqJournal *last, char *reason);
 static const char *history_event_name(const PgqJournal *journal);
 static void write_history_at_exit(int code, Datum arg);
@@ -262,7 +261,8 @@ clone_retry_delay_ms(const PgqJournal *last)
  * cloning is not possible or the retry delay has not elapsed.
  */
 static bool
-plan_clone_for_missing_wal(PgqJournal *journal, const PgqJournal *last, QuorumTerm term, char *reason)
+plan_clone_for_missing_wal(PgqJournal *journal, const PgqJournal *last, QuorumTerm term,
+						   char *reason)
 {
 	if (!pgq_clone_possible(reason))
 		return false;
@@ -438,6 +438,7 @@ write_history_entry(void)
 	ereport(LOG,
 			(errmsg("quorum: %s against %s (%u): %s", history_event_name(journal), journal->source_name,
 					journal->source, lost)));
-	pgq_history_tell(history_event_name(journal), pending_history.term, journal->source_name, lost, pending_history.ms);
+	pgq_history_tell(history_event_name(journal), pending_history.term, journal->source_name, lost,
+					 pending_history.ms);
 	pending_history.term = 0;
 }

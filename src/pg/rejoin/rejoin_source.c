@@ -29,15 +29,15 @@
 #include "base/slot_name.h"
 #include "rejoin.h"
 
-#define READY_TIMEOUT_MS		30000	/* wait for the new leader's first checkpoint */
-#define READY_POLL_MS	100
-#define PROBE_TRIES		3		/* failed probes before the source is given up */
+#define READY_TIMEOUT_MS	30000	/* wait for the new leader's first checkpoint */
+#define READY_POLL_MS		100
+#define PROBE_TRIES			3	/* failed probes before the source is given up */
 #define PROBE_RETRY_MS		500
-#define DATABASE_SEARCH_US		UINT64CONST(2000000)	/* stop trying other databases after this
-														 * time; a rejection is faster */
+#define DATABASE_SEARCH_US	UINT64CONST(2000000)	/* stop trying other databases after this time;
+													 * a rejection is faster */
 #define RECEIVE_TIMEOUT_US	(600 * UINT64CONST(1000000))	/* limit for fetching one WAL segment */
 #define CONNECT_TRIES		5	/* attempts to get an ordinary connection */
-#define CONNECT_RETRY_MS		500
+#define CONNECT_RETRY_MS	500
 
 /*
  * SQL expressions for the timeline that pg_rewind will see on the source (hazard H46).  Normally
@@ -92,11 +92,12 @@
 	" FROM concat('pg_wal/', left(pg_walfile_name(pg_current_wal_lsn()), 8), '.history') AS name"
 
 static bool merge_user_service_entry(PgqConninfoSecrets *secrets);
-static bool append_service_section(const char *path, const char *service, PgqConninfoSecrets *secrets);
+static bool append_service_section(const char *path, const char *service,
+								   PgqConninfoSecrets *secrets);
 static bool source_is_still_leader(const void *source);
 static bool should_continue_receiving(const void *stream);
 static bool probe_via_database(const PgqSource *source, const char *dbname, PgqSourceInfo *info,
-						char *reason);
+							   char *reason);
 static bool run_psql(const PgqSource *source, const char *dbname, const char *replication,
 					 const char *sql, const char *more, PgqProgramLineCallback line, void *arg);
 static const char *strip_psql_error_prefix(const char *line);
@@ -175,7 +176,7 @@ pgq_source_init(PgqSource *source, const char *name, const char *host, uint16 po
 	 * since we read files and not rows (rule W1).
 	 */
 	if (pgq_conninfo_build_finish(conninfo, ROLE_OVERRIDE_OPTIONS " -c jit=off -c quorum.read_consistency=local"
-						 " -c quorum.read_timeout=5000"))
+								  " -c quorum.read_timeout=5000"))
 		return true;
 	snprintf(source->conninfo_error, sizeof(source->conninfo_error), "quorum.conninfo cannot be used: %s",
 			 conninfo->error);
@@ -250,7 +251,7 @@ append_service_section(const char *path, const char *service, PgqConninfoSecrets
  */
 bool
 pgq_source_run_program(const PgqSource *source, const char *program, const char *const *arguments,
-			   PgqProgramLineCallback line, void *arg)
+					   PgqProgramLineCallback line, void *arg)
 {
 	PgqProgramServer server = {
 		.secrets = &source->secrets,
@@ -341,7 +342,7 @@ pgq_source_probe(const PgqSource *source, PgqSourceInfo *info, char *reason)
 static bool
 probe_via_database(const PgqSource *source, const char *dbname, PgqSourceInfo *info, char *reason)
 {
-	ProbeContext		answer = {.info = info, .error = reason};
+	ProbeContext answer = {.info = info, .error = reason};
 	char		first[1024];
 	char		more[1024];
 
@@ -377,8 +378,8 @@ probe_via_database(const PgqSource *source, const char *dbname, PgqSourceInfo *i
  * source responded as a leader.  All three may be NULL.
  */
 bool
-pgq_source_wait_until_ready(const PgqJournal *journal, StringInfo history, PgqLinks *tablespaces, bool *reached,
-				 char *reason)
+pgq_source_wait_until_ready(const PgqJournal *journal, StringInfo history, PgqLinks *tablespaces,
+							bool *reached, char *reason)
 {
 	static PgqSource source;
 	PgqSourceInfo info = {.history = history, .tablespaces = tablespaces};
@@ -467,11 +468,12 @@ pgq_source_accepts_rewind_connection(const PgqJournal *journal, char *reason)
  */
 bool
 pgq_source_fetch_segment(const PgqSource *source, const char *directory, const char *segment,
-				   bool *reached, char *reason)
+						 bool *reached, char *reason)
 {
 	static PgqConninfo conninfo;
-	ReceiveContext		stream = {source, pgq_now_mono() + RECEIVE_TIMEOUT_US};
-	PgqProgramServer server = {.secrets = &source->secrets, .is_responsive = should_continue_receiving, .arg = &stream};
+	ReceiveContext stream = {source, pgq_now_mono() + RECEIVE_TIMEOUT_US};
+	PgqProgramServer server =
+		{.secrets = &source->secrets, .is_responsive = should_continue_receiving, .arg = &stream};
 	char		end[64];
 	const char *arguments[] = {"-D", directory, "-d", conninfo.text, end, "-n", "-w", NULL};
 	char		path[MAXPGPATH];
@@ -509,7 +511,8 @@ should_continue_receiving(const void *stream)
 	char		reason[QUORUM_REASON_SIZE];
 
 	return pgq_now_mono() < waiting->until &&
-		(pgq_source_probe(waiting->source, &info, reason) != PGQ_SOURCE_NO_LEADER || info.is_standby);
+		(pgq_source_probe(waiting->source, &info, reason) != PGQ_SOURCE_NO_LEADER ||
+		 info.is_standby);
 }
 
 /*
@@ -665,7 +668,7 @@ strip_psql_error_prefix(const char *line)
 static void
 parse_probe_line(const char *line, void *arg)
 {
-	ProbeContext	   *answer = arg;
+	ProbeContext *answer = arg;
 	PgqSourceInfo *info = answer->info;
 	unsigned int current;
 	unsigned int checkpoint;

@@ -35,7 +35,8 @@ pgq_rewind_run(const PgqJournal *journal, PgqRewindResult *told)
 						 journal->source_port))
 		strlcpy(told->error, source.conninfo_error, sizeof(told->error));
 	else if (pgq_source_run_program(&source, "pg_rewind", arguments, note_line, told) &&
-			 (told->nothing_to_do || pgq_rewind_restore_checkpoint_tli(journal->term)) && pgq_parking_sync())
+			 (told->nothing_to_do || pgq_rewind_restore_checkpoint_tli(journal->term)) &&
+			 pgq_parking_sync())
 	{
 		ereport(LOG,
 				(errmsg("quorum: pg_rewind took %.1f s",
@@ -67,7 +68,7 @@ note_line(const char *line, void *arg)
 		note_missing(text + 7, told->missing_segment);
 		for (int i = 0; i < (int) lengthof(hopeless_errors); i++)
 			told->permanent_failure |= strncmp(text + 7, hopeless_errors[i],
-									  strlen(hopeless_errors[i])) == 0;
+											   strlen(hopeless_errors[i])) == 0;
 	}
 	ereport(LOG, (errmsg("quorum: pg_rewind: %s", text)));
 }

@@ -61,7 +61,8 @@ pgq_rewind_replace_read_file_query(const char *text, Query *query)
 	const char *sql;
 	bool		crc_ok;
 
-	if (PGQ_REWIND_KNOWS_REPLAYED_TIMELINE || strcmp(text, READ_FILE_QUERY) != 0 || RecoveryInProgress())
+	if (PGQ_REWIND_KNOWS_REPLAYED_TIMELINE || strcmp(text, READ_FILE_QUERY) != 0 ||
+		RecoveryInProgress())
 		return false;
 	LWLockAcquire(ControlFileLock, LW_SHARED);
 	crc_ok = pgq_controlfile_read(DataDir, &control);

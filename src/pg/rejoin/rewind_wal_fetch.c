@@ -49,7 +49,8 @@ typedef struct SegmentSearch
 
 static int	fetch_segments_backward(SegmentSearch *search, int batch_size);
 static bool fetch_segment(SegmentSearch *search);
-static bool fetch_from_member(SegmentSearch *search, const QuorumMember *member, XLogSegNo *missing_up_to);
+static bool fetch_from_member(SegmentSearch *search, const QuorumMember *member,
+							  XLogSegNo *missing_up_to);
 static bool fetch_from_archive(SegmentSearch *search);
 static bool verify_and_install_segment(const SegmentSearch *search, const char *origin);
 static XLogRecPtr read_backup_label_start_lsn(void);
@@ -64,7 +65,8 @@ static XLogRecPtr read_backup_label_start_lsn(void);
  * number of runs small.
  */
 bool
-pgq_rewind_fetch_missing_wal(const PgqJournal *journal, const QuorumHardState *hard, PgqRewindResult *result)
+pgq_rewind_fetch_missing_wal(const PgqJournal *journal, const QuorumHardState *hard,
+							 PgqRewindResult *result)
 {
 	static int	batch_size = 1;
 	static SegmentSearch search;
@@ -234,7 +236,8 @@ fetch_from_archive(SegmentSearch *search)
 		return false;
 	snprintf(path, sizeof(path), PGQ_FETCHED_WAL "/%s", search->name);
 	if (pgq_file_remove(PGQ_FETCHED_WAL) && pgq_directory_make(PGQ_FETCHED_WAL) &&
-		pgq_archive_restore_segment(&search->history, search->segno, path) && verify_and_install_segment(search, path))
+		pgq_archive_restore_segment(&search->history, search->segno, path) &&
+		verify_and_install_segment(search, path))
 		return true;
 	snprintf(search->searched + length, sizeof(search->searched) - length, ", in the archive");
 	return false;

@@ -154,7 +154,8 @@ pgq_failover_slots_cached_hash(void)
 const char *
 pgq_failover_slots_missing_names(uint64 member_hash)
 {
-	uint64		missing_hash = sum_failover_slot_hashes() - (member_hash == PGQ_SLOTS_SYNC_DISABLED ? 0 : member_hash);
+	uint64		missing_hash =
+		sum_failover_slot_hashes() - (member_hash == PGQ_SLOTS_SYNC_DISABLED ? 0 : member_hash);
 	const char *names[64];
 	int			count = 0;
 

@@ -37,7 +37,7 @@ extern void pgq_slotsync_enable_if_needed(bool wanted);
  * slot synchronization.
  */
 #define PGQ_SLOTS_SYNC_DISABLED	PG_UINT64_MAX
-#define PGQ_SLOTSYNC_HINT	"Set hot_standby_feedback and sync_replication_slots to on on every member."
+#define PGQ_SLOTSYNC_HINT		"Set hot_standby_feedback and sync_replication_slots to on on every member."
 
 extern bool pgq_slotsync_is_configured(void);
 

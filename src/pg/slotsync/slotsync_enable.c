@@ -29,9 +29,9 @@
 #include "miscadmin.h"
 #include "replication/slotsync.h"
 
-#define RETRY_INITIAL_US		(1 * UINT64CONST(1000000))	/* delay between requests to turn it on;
-															 * doubled each time */
-#define RETRY_MAX_US	(60 * UINT64CONST(1000000))
+#define RETRY_INITIAL_US	(1 * UINT64CONST(1000000))	/* delay between requests to turn it on;
+														 * doubled each time */
+#define RETRY_MAX_US		(60 * UINT64CONST(1000000))
 
 typedef enum SlotSyncState
 {

@@ -17,9 +17,9 @@
  * Layout of a hot standby feedback message: 'h', send time (int64), then xmin, its epoch,
  * catalog_xmin and its epoch (int32 each).
  */
-#define FEEDBACK_XMIN_OFFSET		9
-#define FEEDBACK_CATALOG_XMIN_OFFSET 17
-#define FEEDBACK_SIZE		25
+#define FEEDBACK_XMIN_OFFSET			9
+#define FEEDBACK_CATALOG_XMIN_OFFSET	17
+#define FEEDBACK_SIZE					25
 
 #ifdef PGQ_HAVE_SLOT_SYNC
 /*

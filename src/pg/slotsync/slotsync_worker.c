@@ -51,17 +51,17 @@
 #include "utils/memutils.h"
 #include "utils/pg_lsn.h"
 
-#define SNAPSHOT_DIR			"pg_logical/snapshots"
-#define SNAPSHOT_MAX_BYTES		"67108864"
-#define LEADER_TIMEOUT_US			(30 * UINT64CONST(1000000))	/* how long to wait for a leader
-																 * before the worker fails */
-#define RECEIVE_TIMEOUT_US			(3 * UINT64CONST(1000000))	/* how long to wait for the leader's
-																 * flushed WAL to arrive */
+#define SNAPSHOT_DIR		"pg_logical/snapshots"
+#define SNAPSHOT_MAX_BYTES	"67108864"
+#define LEADER_TIMEOUT_US	(30 * UINT64CONST(1000000))	/* how long to wait for a leader before the
+														 * worker fails */
+#define RECEIVE_TIMEOUT_US	(3 * UINT64CONST(1000000))	/* how long to wait for the leader's flushed
+														 * WAL to arrive */
 #define LEADER_POLL_MS		50
 #define RECEIVE_POLL_MS		5
 
-#define WAKEUP_INITIAL_US				(300 * UINT64CONST(1000))
-#define WAKEUP_MAX_US			(30 * UINT64CONST(1000000))
+#define WAKEUP_INITIAL_US	(300 * UINT64CONST(1000))
+#define WAKEUP_MAX_US		(30 * UINT64CONST(1000000))
 
 /* A failover slot as reported by the leader's pg_replication_slots. */
 typedef struct LeaderSlot
@@ -235,7 +235,7 @@ fetch_leader_slots(List **slots)
 	row = MakeSingleTupleTableSlot(result->tupledesc, &TTSOpsMinimalTuple);
 	while (tuplestore_gettupleslot(result->tuplestore, true, false, row))
 	{
-		LeaderSlot	   *slot = palloc0(sizeof(*slot));
+		LeaderSlot *slot = palloc0(sizeof(*slot));
 
 		slot_getallattrs(row);
 		slot->name = TextDatumGetCString(row->tts_values[0]);
@@ -479,7 +479,7 @@ fetch_snapshot(const LeaderSlot *slot)
 	if (access(path, F_OK) == 0)
 		return;
 	hex = query_leader_value(psprintf("SELECT pg_catalog.encode(pg_catalog.pg_read_binary_file('%s', 0, "
-					   SNAPSHOT_MAX_BYTES ", true), 'hex')", path));
+									  SNAPSHOT_MAX_BYTES ", true), 'hex')", path));
 	if (hex == NULL || hex[0] == '\0')
 		return;
 	length = strlen(hex) / 2;
@@ -507,7 +507,8 @@ static bool
 is_ahead_of_leader_slot(const ReplicationSlot *local, const LeaderSlot *slot)
 {
 	return local->data.persistency == RS_TEMPORARY && pgq_slot_is_synced(local) &&
-		TransactionIdPrecedes(slot->catalog_xmin, local->data.catalog_xmin) && has_wal_for_slot(slot);
+		TransactionIdPrecedes(slot->catalog_xmin, local->data.catalog_xmin) &&
+		has_wal_for_slot(slot);
 }
 
 /*
@@ -523,7 +524,7 @@ create_missing_synced_slots(List *leader_slots)
 
 	foreach(cell, leader_slots)
 	{
-		LeaderSlot	   *slot = lfirst(cell);
+		LeaderSlot *slot = lfirst(cell);
 		ReplicationSlot *local = SearchNamedReplicationSlot(slot->name, true);
 
 		if (local != NULL && is_ahead_of_leader_slot(local, slot))
@@ -543,7 +544,8 @@ create_missing_synced_slots(List *leader_slots)
 	{
 		const LeaderSlot *slot = lfirst(cell);
 
-		if (slot->just_created && (!is_catalog_xmin_unchanged(slot, refetched) || !has_wal_for_slot(slot)))
+		if (slot->just_created &&
+			(!is_catalog_xmin_unchanged(slot, refetched) || !has_wal_for_slot(slot)))
 			drop_temporary_synced_slot(slot->name);
 	}
 }
@@ -565,8 +567,8 @@ wait_for_leader_wal(void)
 	if (text == NULL || text[0] == '\0')
 		return;
 	end = DatumGetLSN(DirectFunctionCall1(pg_lsn_in, CStringGetDatum(text)));
-	while (GetWalRcvFlushRecPtr(NULL, NULL) < end && should_keep_syncing(&current_term) && current_term == leader_term &&
-		   pgq_now_mono() < until)
+	while (GetWalRcvFlushRecPtr(NULL, NULL) < end && should_keep_syncing(&current_term) &&
+		   current_term == leader_term && pgq_now_mono() < until)
 		pgq_latch_sleep(RECEIVE_POLL_MS);
 }
 
@@ -592,7 +594,8 @@ slotsync_exec(WalReceiverConn *given_conn, const char *query, const int count, c
 		return (real_functions->walrcv_exec) (conn, query, count, types);
 	adopt_or_drop_former_slots(leader_slots);
 	create_missing_synced_slots(leader_slots);
-	result = (real_functions->walrcv_exec) (conn, rewrite_slot_query(query, leader_slots), count, types);
+	result = (real_functions->walrcv_exec) (conn, rewrite_slot_query(query, leader_slots), count,
+											types);
 	wait_for_leader_wal();
 	return result;
 }

@@ -118,7 +118,8 @@ pgq_slot_was_created_on_standby(const char *name)
 void
 pgq_slot_origins_mark_new_slots(void)
 {
-	const char *marker = pg_atomic_read_u32(boot_slots_marked) == 0 ? LEADER_MARKER : STANDBY_MARKER;
+	const char *marker = pg_atomic_read_u32(boot_slots_marked) == 0 ?
+		LEADER_MARKER : STANDBY_MARKER;
 	bool		all_marked = true;
 
 	if (!RecoveryInProgress())
@@ -130,7 +131,8 @@ pgq_slot_origins_mark_new_slots(void)
 		bool		needs_marker;
 
 		LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
-		needs_marker = slot->in_use && SlotIsLogical(slot) && slot->data.persistency == RS_PERSISTENT;
+		needs_marker = slot->in_use && SlotIsLogical(slot) &&
+			slot->data.persistency == RS_PERSISTENT;
 		needs_marker = needs_marker && !pgq_slot_is_synced(slot);
 		needs_marker = needs_marker && !pgq_slot_has_failover(slot);
 		strlcpy(name, NameStr(slot->data.name), sizeof(name));

@@ -36,7 +36,8 @@ set_member_zone_or_site(QuorumAdminType type, FunctionCallInfo fcinfo)
 	char	   *name = pgq_text_arg(fcinfo, 0, "name");
 	char	   *value = PG_ARGISNULL(1) ? "" : text_to_cstring(PG_GETARG_TEXT_PP(1));
 
-	if (value[0] != '\0' && (!pgq_guc_is_valid_node_name(value) || strlen(value) >= QUORUM_ZONE_SIZE))
+	if (value[0] != '\0' &&
+		(!pgq_guc_is_valid_node_name(value) || strlen(value) >= QUORUM_ZONE_SIZE))
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_NAME),
 				 errmsg(type == QUORUM_ADMIN_SET_ZONE ? "\"%s\" is not a valid name of a zone" :
@@ -155,7 +156,7 @@ pgq_get_learners(PG_FUNCTION_ARGS)
 		pgq_row_add_int4(&row, (int32) member->member.id, true);
 		pgq_row_add_interval(&row, member->data_age_us, member->data_age_us != 0);
 		pgq_row_add_text(&row, member->member.becomes != 0 ?
-					 quorum_kind_names[member->member.becomes] : NULL);
+						 quorum_kind_names[member->member.becomes] : NULL);
 		pgq_row_emit(&row, fcinfo);
 	}
 	return (Datum) 0;
@@ -200,7 +201,7 @@ pgq_get_next_leader(PG_FUNCTION_ARGS)
 	pgq_row_add_text(&row, successor != NULL ? successor->member.name : NULL);
 	pgq_row_add_text(&row, degradation);
 	pgq_row_add_bool(&row, successor != NULL && (view->outlook.lacks & QUORUM_DEGRADED_SEVERE) != 0,
-				 successor != NULL);
+					 successor != NULL);
 	pgq_row_emit(&row, fcinfo);
 	return (Datum) 0;
 }

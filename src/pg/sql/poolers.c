@@ -28,13 +28,13 @@
 #include "net/clock.h"
 #include "sql.h"
 
-#define POOLERS_MAX		16
-#define PAUSE_TIMEOUT_US		(6 * UINT64CONST(1000000))	/* wait for all pgbouncers to pause */
-#define POLL_MS			50
-#define PROGRAM			"pg_quorum"
-#define SUBCOMMAND		"pgbouncer"
-#define EXIT_WAIT_US			(15 * UINT64CONST(1000000))	/* the helper searches for the new
-															 * leader for up to 10 s */
+#define POOLERS_MAX			16
+#define PAUSE_TIMEOUT_US	(6 * UINT64CONST(1000000))	/* wait for all pgbouncers to pause */
+#define POLL_MS				50
+#define PROGRAM				"pg_quorum"
+#define SUBCOMMAND			"pgbouncer"
+#define EXIT_WAIT_US		(15 * UINT64CONST(1000000))	/* the helper searches for the new leader
+														 * for up to 10 s */
 
 static char *pgbouncer_conninfos = "";
 static int	helper_stdin = -1;	/* pipe to the helper's standard input, or -1 */
@@ -111,8 +111,8 @@ pgq_poolers_init(void)
 	DefineCustomStringVariable("quorum.pgbouncer",
 							   "Admin consoles of the pgbouncers that wait while the leader changes as planned.",
 							   "Connection strings without a password, with semicolons between them. Empty: none.",
-							   &pgbouncer_conninfos, "", PGC_SUSET, GUC_SUPERUSER_ONLY, check_pgbouncer_setting, NULL,
-							   NULL);
+							   &pgbouncer_conninfos, "", PGC_SUSET, GUC_SUPERUSER_ONLY,
+							   check_pgbouncer_setting, NULL, NULL);
 }
 
 /*
@@ -202,7 +202,8 @@ is_pause_helper(pid_t pid)
 		strcmp(first - strlen(PROGRAM), PROGRAM) != 0 || strcmp(first + 1, SUBCOMMAND) != 0)
 		return false;
 	snprintf(path, sizeof(path), "/proc/%d/cwd", (int) pid);
-	return stat(path, &helper_cwd) == 0 && stat(".", &data_dir) == 0 && helper_cwd.st_dev == data_dir.st_dev &&
+	return stat(path, &helper_cwd) == 0 && stat(".", &data_dir) == 0 &&
+		helper_cwd.st_dev == data_dir.st_dev &&
 		helper_cwd.st_ino == data_dir.st_ino;
 }
 

@@ -60,7 +60,8 @@ expand_message_template(const char *text, const QuorumView *view, const QuorumMe
 		else if (*text == 's')
 			appendStringInfoString(&result, member->site);
 		else if (*text == 'v' || *text == 't')
-			appendStringInfo(&result, "%d", count_votes_in_zone(view, *text == 'v' ? member->zone : NULL));
+			appendStringInfo(&result, "%d",
+							 count_votes_in_zone(view, *text == 'v' ? member->zone : NULL));
 		else
 			appendStringInfo(&result, "%s:%u", member->host, member->quorum_port);
 	}
@@ -88,7 +89,8 @@ pgq_raise_refusal_error(QuorumRefusal refusal, QuorumNodeId blocking_member, con
 					expand_message_template(words->message, view, member)),
 			 words->detail != NULL && member != NULL ?
 			 errdetail("%s", expand_message_template(words->detail, view, member)) : 0,
-			 words->hint != NULL ? errhint("%s", expand_message_template(words->hint, view, member)) : 0));
+			 words->hint != NULL ? errhint("%s", expand_message_template(words->hint, view, member)) :
+			 0));
 }
 
 /* ---- servers that do not participate in a cluster ---------------------------------------- */

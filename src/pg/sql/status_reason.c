@@ -82,7 +82,8 @@ describe_closed_gate(const QuorumView *view, char *buffer)
 static bool
 has_different_secret(const QuorumView *view, const QuorumMemberView *member)
 {
-	return (pg_atomic_read_u32(&pgq_shared->secret_mismatch_mask) >> (member - view->members) & 1) != 0;
+	return (pg_atomic_read_u32(&pgq_shared->secret_mismatch_mask) >> (member -
+																	  view->members) & 1) != 0;
 }
 
 /*
@@ -91,7 +92,8 @@ has_different_secret(const QuorumView *view, const QuorumMemberView *member)
 bool
 pgq_member_is_duplicated(const QuorumView *view, const QuorumMemberView *member)
 {
-	return (pg_atomic_read_u32(&pgq_shared->duplicate_id_mask) >> (member - view->members) & 1) != 0;
+	return (pg_atomic_read_u32(&pgq_shared->duplicate_id_mask) >> (member -
+																   view->members) & 1) != 0;
 }
 
 static void

@@ -45,15 +45,15 @@
 #undef ENABLE_GSS
 #include "libpq/libpq.h"
 
-#define HEADER_SIZE		25		/* XLogData header: 'w', start LSN, end of WAL, send time */
+#define HEADER_SIZE				25	/* XLogData header: 'w', start LSN, end of WAL, send time */
 #define MESSAGE_MAX_PAGES		64	/* larger amounts of WAL are sent only after the flush */
-#define RECORD_WAIT_US	300		/* longest wait for an announced commit record */
+#define RECORD_WAIT_US			300	/* longest wait for an announced commit record */
 #define RECORD_POLL_NS			10000	/* initial polling interval, doubled after each poll */
-#define SLOW_FLUSH_US		150	/* "auto" turns on if flushes take at least this long */
-#define FAST_FLUSH_US	100		/* "auto" turns off if flushes are faster than this */
+#define SLOW_FLUSH_US			150	/* "auto" turns on if flushes take at least this long */
+#define FAST_FLUSH_US			100	/* "auto" turns off if flushes are faster than this */
 #define FLUSH_SAMPLES			8	/* number of recent flush durations that "auto" considers */
 #define FLUSH_SAMPLES_TO_AGREE	7	/* how many samples must agree to turn it on or off */
-#define PROBE_INTERVAL_COMMITS		64	/* while "auto" is off, still send every Nth commit early */
+#define PROBE_INTERVAL_COMMITS	64	/* while "auto" is off, still send every Nth commit early */
 
 enum
 {
@@ -93,7 +93,8 @@ pgq_early_send_init(void)
 	DefineCustomEnumVariable("quorum.early_wal",
 							 "Sends WAL to the other members while this server flushes it.",
 							 "auto: where a flush takes long enough to be worth it.",
-							 &early_wal, EARLY_AUTO, early_wal_options, PGC_SIGHUP, 0, NULL, NULL, NULL);
+							 &early_wal, EARLY_AUTO, early_wal_options, PGC_SIGHUP, 0, NULL, NULL,
+							 NULL);
 }
 
 /* ---- backend side ---- */
@@ -122,7 +123,7 @@ should_send_commit_early(void)
 void
 pgq_early_send_announce_commit(void)
 {
-	PgqEarlySend   *early = &pgq_shared->early_send;
+	PgqEarlySend *early = &pgq_shared->early_send;
 	uint64		record;
 	uint64		before;
 
@@ -130,7 +131,8 @@ pgq_early_send_announce_commit(void)
 		return;
 	record = GetXLogInsertRecPtr();
 	before = pg_atomic_read_u64(&early->announced_lsn);
-	while (before < record && !pg_atomic_compare_exchange_u64(&early->announced_lsn, &before, record))
+	while (before < record &&
+		   !pg_atomic_compare_exchange_u64(&early->announced_lsn, &before, record))
 		;
 	for (int i = 0; i < PGQ_EARLY_SENDERS_MAX; i++)
 	{
@@ -340,7 +342,8 @@ read_unflushed_wal(char **message)
 	if (end <= sent_upto || record >= end || end - from > MESSAGE_MAX_PAGES * XLOG_BLCKSZ)
 		return sent_upto;
 	if (memory == NULL)
-		memory = MemoryContextAlloc(TopMemoryContext, HEADER_SIZE + MESSAGE_MAX_PAGES * XLOG_BLCKSZ);
+		memory = MemoryContextAlloc(TopMemoryContext,
+									HEADER_SIZE + MESSAGE_MAX_PAGES * XLOG_BLCKSZ);
 	result = pgq_walbuffers_copy(memory + HEADER_SIZE, from, end);
 	if (result == PGQ_WALBUF_OK)
 		result = pgq_walbuffers_validate_records(memory + HEADER_SIZE, from, record, end);
@@ -389,7 +392,8 @@ try_send_early(void)
 	bool		allowed = early_wal != EARLY_OFF && streaming && MyWalSnd != NULL &&
 		MyWalSnd->state == WALSNDSTATE_STREAMING && !RecoveryInProgress() &&
 		pg_atomic_read_u32(&pgq_shared->early_send.paused) == 0 &&
-		pg_atomic_read_u32(&pgq_shared->early_send.layout_mismatch) == 0 && is_synchronous_standby();
+		pg_atomic_read_u32(&pgq_shared->early_send.layout_mismatch) == 0 &&
+		is_synchronous_standby();
 
 	set_latch_registered(allowed);
 	if (!allowed || real_methods->is_send_pending())

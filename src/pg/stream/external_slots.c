@@ -40,8 +40,8 @@
 #include "wal/old_segments.h"
 #include "wal/wal_space.h"
 
-#define SYNC_INTERVAL_MS		5000
-#define LEADER_TIMEOUT_MS			10000	/* timeout for connecting, and for each command */
+#define SYNC_INTERVAL_MS	5000
+#define LEADER_TIMEOUT_MS	10000	/* timeout for connecting, and for each command */
 #define START_INTERVAL_US	(5 * UINT64CONST(1000000))
 #define LOG_INTERVAL_US		(300 * UINT64CONST(1000000))
 
@@ -234,11 +234,11 @@ log_sync_failure(const char *reason)
 static void
 sync_local_slot(const char *name, const LeaderSlot *remote)
 {
-	LocalSlot		local = read_local_slot(name);
+	LocalSlot	local = read_local_slot(name);
 	bool		existed_before = remember_leader_slot(name, remote->exists);
 	bool		reserves_wal = remote->exists && !XLogRecPtrIsInvalid(remote->restart_lsn);
 	XLogRecPtr	wanted;
-	PgqWalSpace		space;
+	PgqWalSpace space;
 	XLogSegNo	current_segno;
 	XLogSegNo	wanted_segno;
 
@@ -247,8 +247,9 @@ sync_local_slot(const char *name, const LeaderSlot *remote)
 	pgq_wal_space_get(&space);
 	if (local.invalidated && space.free_bytes < space.low_threshold)
 		return;					/* invalidated to free disk space; leave it so (rule O2) */
-	if (local.exists && ((!remote->exists && existed_before) || (reserves_wal && local.invalidated) ||
-						(remote->exists && !reserves_wal && !XLogRecPtrIsInvalid(local.restart_lsn))))
+	if (local.exists &&
+		((!remote->exists && existed_before) || (reserves_wal && local.invalidated) ||
+		 (remote->exists && !reserves_wal && !XLogRecPtrIsInvalid(local.restart_lsn))))
 	{
 		ReplicationSlotDrop(name, true);
 		local = (LocalSlot) {0};
@@ -309,7 +310,7 @@ remember_leader_slot(const char *name, bool exists)
 static LocalSlot
 read_local_slot(const char *name)
 {
-	LocalSlot		local = {0};
+	LocalSlot	local = {0};
 	ReplicationSlot *slot;
 
 	LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);

@@ -287,7 +287,8 @@ pgq_follow_stop_reason(QuorumTerm term)
  * *failing_since must initially be 0, and ensures that a series of failures is logged only once.
  */
 void
-pgq_follow_report_connect_failure(const QuorumMember *upstream, const char *err, uint64 *failing_since)
+pgq_follow_report_connect_failure(const QuorumMember *upstream, const char *err,
+								  uint64 *failing_since)
 {
 	PgqStreamReport *report = &pgq_shared->stream;
 	const char *cause = strstr(err, " failed: ");

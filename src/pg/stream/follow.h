@@ -33,7 +33,8 @@ extern bool pgq_follow_is_missing_wal_error(const char *message);
 
 extern void pgq_follow_report_missing_wal(void);
 
-extern void pgq_follow_report_connect_failure(const QuorumMember *upstream, const char *err, uint64 *failing_since);
+extern void pgq_follow_report_connect_failure(const QuorumMember *upstream, const char *err,
+											  uint64 *failing_since);
 
 extern void pgq_follow_report_rejoin_blocked(QuorumTerm term, const char *reason);
 

@@ -75,7 +75,8 @@ start_member_conninfo(const QuorumMember *leader, const char *appname)
 static char *
 finish_conninfo(PgqConninfo *builder, const char *settings, char **error)
 {
-	char	   *conninfo = pgq_conninfo_build_finish(builder, settings) ? pstrdup(builder->text) : NULL;
+	char	   *conninfo = pgq_conninfo_build_finish(builder, settings) ?
+		pstrdup(builder->text) : NULL;
 
 	if (conninfo == NULL)
 		*error = psprintf("quorum.conninfo cannot be used: %s", builder->error);
@@ -154,7 +155,7 @@ pgq_follow_session_conninfo(const QuorumMember *member, const char *database, co
 
 	pgq_conninfo_add(builder, "dbname", database);
 	return finish_conninfo(builder, " -c idle_session_timeout=15000 -c default_transaction_isolation=read\\ committed",
-			   error);
+						   error);
 }
 
 /*

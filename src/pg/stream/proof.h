@@ -16,7 +16,7 @@
 
 struct Port;
 
-#define PGQ_PROOF_SIZE	160		/* buffer size for the whole connection option, including the NUL */
+#define PGQ_PROOF_SIZE		160	/* buffer size for the whole connection option, including the NUL */
 #define PGQ_PROOF_TEXT_SIZE	120	/* buffer size for the option's value alone */
 
 /*

@@ -55,7 +55,7 @@ pgq_remote_connect(const char *conninfo, uint64 deadline)
 		while (conn != NULL && PQstatus(conn) != CONNECTION_BAD && status != PGRES_POLLING_OK &&
 			   status != PGRES_POLLING_FAILED &&
 			   wait_for_socket(conn, status == PGRES_POLLING_READING ? WL_SOCKET_READABLE :
-						WL_SOCKET_WRITEABLE, deadline))
+							   WL_SOCKET_WRITEABLE, deadline))
 			status = PQconnectPoll(conn);
 	}
 	PG_CATCH();

@@ -13,6 +13,6 @@ struct pg_result;
 extern struct pg_conn *pgq_remote_connect(const char *conninfo, uint64 deadline);
 
 extern struct pg_result *pgq_remote_query(struct pg_conn *conn, const char *sql, const char *param,
-								 uint64 deadline);
+										  uint64 deadline);
 
 #endif							/* PGQ_REMOTE_QUERY_H */

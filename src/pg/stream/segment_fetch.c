@@ -32,14 +32,15 @@
 #include "segment_fetch.h"
 #include "wal/walfiles.h"
 
-#define FETCHED_FILE	PGQ_WALFILES_TEMP ".fetched"
-#define RECEIVE_TIMEOUT_MS		10000	/* give up if no data arrives for this long */
+#define FETCHED_FILE		PGQ_WALFILES_TEMP ".fetched"
+#define RECEIVE_TIMEOUT_MS	10000	/* give up if no data arrives for this long */
 
 /* Header of an XLogData message: 'w', start LSN, end of WAL, send time. */
 #define HEADER_SIZE		(1 + 3 * sizeof(uint64))
 
 static bool fetch_segment_from_member(const QuorumMember *member, const char *name);
-static bool stream_segment_to_file(const QuorumMember *member, TimeLineID tli, XLogRecPtr begin, int fd);
+static bool stream_segment_to_file(const QuorumMember *member, TimeLineID tli, XLogRecPtr begin,
+								   int fd);
 static bool receive_segment(WalReceiverConn *conn, XLogRecPtr begin, int fd);
 
 /*

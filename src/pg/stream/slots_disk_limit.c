@@ -34,13 +34,13 @@
 #include "wal/wal_space.h"
 #include "walarchive/walarchive.h"
 
-#define MB					((int64) 1024 * 1024)
-#define MEMBER_DOWN_US				(20 * UINT64CONST(1000000))	/* a shorter silence may be just a
-																 * restart */
+#define MB						((int64) 1024 * 1024)
+#define MEMBER_DOWN_US			(20 * UINT64CONST(1000000))	/* a shorter silence may be just a
+															 * restart */
 #define CHECKPOINT_MIN_SEGMENTS	4	/* a checkpoint on the leader must free at least this many
 									 * segments */
 /* minimum time between routine checkpoint requests on the leader */
-#define CHECKPOINT_INTERVAL_MIN_US		(10 * UINT64CONST(1000000))
+#define CHECKPOINT_INTERVAL_MIN_US	(10 * UINT64CONST(1000000))
 #define CHECKPOINT_INTERVAL_MAX_US	(300 * UINT64CONST(1000000))
 
 /* The slot that retains the oldest WAL. */
@@ -59,7 +59,8 @@ static XLogSegNo first_unarchived_segno = PG_UINT64_MAX;
 static void
 update_first_unarchived_segno(void)
 {
-	bool		archiving = XLogArchivingActive() && (!RecoveryInProgress() || XLogArchivingAlways());
+	bool		archiving = XLogArchivingActive() &&
+		(!RecoveryInProgress() || XLogArchivingAlways());
 
 	first_unarchived_segno = archiving ? pgq_archive_first_ready_segment() : PG_UINT64_MAX;
 }
@@ -68,7 +69,7 @@ update_first_unarchived_segno(void)
 static RetainingSlot
 find_oldest_slot(void)
 {
-	RetainingSlot		oldest = {.restart_lsn = InvalidXLogRecPtr};
+	RetainingSlot oldest = {.restart_lsn = InvalidXLogRecPtr};
 
 	LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
 	for (int i = 0; i < max_replication_slots; i++)
@@ -82,7 +83,8 @@ find_oldest_slot(void)
 		if (!pgq_slot_is_invalidated(slot))
 			from = slot->data.restart_lsn;
 		SpinLockRelease(&slot->mutex);
-		if (from == InvalidXLogRecPtr || (oldest.restart_lsn != InvalidXLogRecPtr && from >= oldest.restart_lsn))
+		if (from == InvalidXLogRecPtr ||
+			(oldest.restart_lsn != InvalidXLogRecPtr && from >= oldest.restart_lsn))
 			continue;
 		oldest.restart_lsn = from;
 		strlcpy(oldest.name, NameStr(slot->data.name), NAMEDATALEN);
@@ -184,7 +186,8 @@ is_member_down(const QuorumMemberView *member)
  * O2).
  */
 static int64
-invalidation_threshold(const QuorumView *view, const RetainingSlot *retaining, const PgqWalSpace *space)
+invalidation_threshold(const QuorumView *view, const RetainingSlot *retaining,
+					   const PgqWalSpace *space)
 {
 	bool		is_leader = view->role == QUORUM_ROLE_LEADER;
 	QuorumNodeId id = pgq_slot_name_to_node_id(retaining->name);
@@ -226,7 +229,8 @@ invalidate_slot(const RetainingSlot *retaining)
 }
 
 static void
-log_slot_invalidation(const QuorumView *view, const RetainingSlot *retaining, const PgqWalSpace *space)
+log_slot_invalidation(const QuorumView *view, const RetainingSlot *retaining,
+					  const PgqWalSpace *space)
 {
 	QuorumNodeId id = pgq_slot_name_to_node_id(retaining->name);
 	const QuorumMemberView *member = id == QUORUM_NO_NODE ? NULL : quorum_view_find(view, id);
@@ -298,7 +302,8 @@ is_checkpoint_due_for_standbys(const QuorumView *view, bool wrote_enough)
  * has some (rule G3).
  */
 static bool
-is_checkpoint_due(const QuorumView *view, const PgqWalSpace *space, int64 reclaimable, uint64 since_last_us)
+is_checkpoint_due(const QuorumView *view, const PgqWalSpace *space, int64 reclaimable,
+				  uint64 since_last_us)
 {
 	int64		min_bytes = (int64) CHECKPOINT_MIN_SEGMENTS * wal_segment_size;
 	int64		written = (int64) (pgq_wal_end_lsn() - GetRedoRecPtr());
@@ -309,7 +314,8 @@ is_checkpoint_due(const QuorumView *view, const PgqWalSpace *space, int64 reclai
 	if (since_last_us < CHECKPOINT_INTERVAL_MIN_US)
 		return false;
 	return is_checkpoint_due_for_standbys(view, written > min_bytes) ||
-		(low_on_space && (reclaimable >= min_bytes || written > Max(min_bytes, space->free_bytes / 4)));
+		(low_on_space &&
+		 (reclaimable >= min_bytes || written > Max(min_bytes, space->free_bytes / 4)));
 }
 
 /*
@@ -317,7 +323,8 @@ is_checkpoint_due(const QuorumView *view, const PgqWalSpace *space, int64 reclai
  * is low on disk space.
  */
 static void
-request_checkpoint_if_due(const QuorumView *view, const PgqWalSpace *space, bool low_on_space, int64 reclaimable)
+request_checkpoint_if_due(const QuorumView *view, const PgqWalSpace *space, bool low_on_space,
+						  int64 reclaimable)
 {
 	static uint64 requested_at = 0;
 	uint64		now = pgq_now_mono();
@@ -365,7 +372,7 @@ static bool
 start_wal_removal_worker(const RetainingSlot *oldest)
 {
 	static BackgroundWorkerHandle *process = NULL;
-	PgqBgworkerSpec		job = {"pg_quorum room", "pgq_slots_release_wal_main", BgWorkerStart_PostmasterStart,
+	PgqBgworkerSpec job = {"pg_quorum room", "pgq_slots_release_wal_main", BgWorkerStart_PostmasterStart,
 	false, (Datum) first_needed_segment(oldest)};
 	XLogRecPtr	redo;
 	TimeLineID	tli;
@@ -388,7 +395,7 @@ invalidate_slots_without_wal(void)
 
 	for (int i = 0; i < max_replication_slots && !checked; i++)
 	{
-		RetainingSlot		oldest = find_oldest_slot();
+		RetainingSlot oldest = find_oldest_slot();
 		XLogSegNo	segment;
 
 		XLByteToSeg(oldest.restart_lsn, segment, wal_segment_size);
@@ -408,8 +415,8 @@ invalidate_slots_without_wal(void)
 void
 pgq_slots_enforce_disk_limit(const QuorumView *view)
 {
-	PgqWalSpace		space;
-	RetainingSlot		oldest;
+	PgqWalSpace space;
+	RetainingSlot oldest;
 	int64		reclaimable;
 	bool		low_on_space;
 
@@ -418,7 +425,8 @@ pgq_slots_enforce_disk_limit(const QuorumView *view)
 		return;
 	invalidate_slots_without_wal();
 	pgq_wal_space_get(&space);
-	low_on_space = space.free_bytes < (view->role == QUORUM_ROLE_LEADER ? space.very_low_threshold : space.low_threshold);
+	low_on_space = space.free_bytes < (view->role == QUORUM_ROLE_LEADER ? space.very_low_threshold :
+									   space.low_threshold);
 	if (low_on_space)
 		update_first_unarchived_segno();
 	oldest = find_oldest_slot();
@@ -428,7 +436,8 @@ pgq_slots_enforce_disk_limit(const QuorumView *view)
 		XLogRecPtr	redo = GetRedoRecPtr();
 
 		if (oldest.restart_lsn == InvalidXLogRecPtr || oldest.restart_lsn >= redo ||
-			(int64) (redo - oldest.restart_lsn) < space.free_bytes / 4 || archiver_needs_slot_wal(&oldest) ||
+			(int64) (redo - oldest.restart_lsn) < space.free_bytes / 4 ||
+			archiver_needs_slot_wal(&oldest) ||
 			space.free_bytes + reclaimable >= invalidation_threshold(view, &oldest, &space))
 			break;
 		invalidate_slot(&oldest);
@@ -437,6 +446,7 @@ pgq_slots_enforce_disk_limit(const QuorumView *view)
 		reclaimable = reclaimable_wal_bytes(&oldest);
 	}
 	pgq_slots_keep_less(low_on_space);
-	if (!low_on_space || !RecoveryInProgress() || reclaimable == 0 || !start_wal_removal_worker(&oldest))
+	if (!low_on_space || !RecoveryInProgress() || reclaimable == 0 ||
+		!start_wal_removal_worker(&oldest))
 		request_checkpoint_if_due(view, &space, low_on_space, reclaimable);
 }

@@ -3,8 +3,8 @@
  *	  How long the WAL that a member needs will still be there, and a warning before it goes.
  *
  * A slot keeps WAL for its member as long as max_slot_wal_keep_size allows, and the room on the
- * disk (slots_disk_limit.c); the checkpointer removes it without asking.  A member that comes back later
- * needs a clone.
+ * disk (slots_disk_limit.c); the checkpointer removes it without asking.  A member that comes back
+ * later needs a clone.
  *
  * Rules: H57 (a member too far behind is named before its WAL is lost).
  */
@@ -124,7 +124,7 @@ limit_by_setting(PgqSlotWal *wal, XLogRecPtr end)
 static void
 limit_by_disk(PgqSlotWal *wal)
 {
-	PgqWalSpace		room;
+	PgqWalSpace room;
 	int64		left;
 
 	pgq_wal_space_get(&room);

@@ -54,11 +54,13 @@ extern WalReceiverConn *pgq_stream_conn_open(const char *appname, QuorumNodeId *
 											 QuorumTerm *term, char **err);
 
 extern PgqStreamStart pgq_stream_conn_start_streaming(const WalReceiverFunctionsType *functions,
-											WalReceiverConn *conn,
-											const WalRcvStreamOptions *options, bool last_attempt);
+													  WalReceiverConn *conn,
+													  const WalRcvStreamOptions *options,
+													  bool last_attempt);
 
-extern bool pgq_stream_conn_receive_or_lost(const WalReceiverFunctionsType *functions, WalReceiverConn *conn,
-								 char **buffer, pgsocket *wait_fd, int *length);
+extern bool pgq_stream_conn_receive_or_lost(const WalReceiverFunctionsType *functions,
+											WalReceiverConn *conn, char **buffer, pgsocket *wait_fd,
+											int *length);
 
 extern void pgq_stream_conn_close(void);
 

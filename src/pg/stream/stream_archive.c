@@ -54,15 +54,15 @@
 #define RETRY_DELAY_MS	2000
 
 #define COMMAND_TIMEOUT_MS	600000	/* time limit for restoring one file */
-#define COMMAND_POLL_MS 20		/* longest interval between checks whether the command has exited */
+#define COMMAND_POLL_MS		20	/* longest interval between checks whether the command has exited */
 #define START_TIMEOUT_MS	10000
 
 /* Restoring may be faster than replay.  Stay at most this many segments ahead, to limit pg_wal. */
 #define MAX_SEGMENTS_AHEAD		64
 
 /* Header of an XLogData message: 'w', start LSN, end of WAL, send time. */
-#define HEADER_SIZE		(1 + 3 * sizeof(uint64))
-#define MESSAGE_WAL_BYTES		(16 * XLOG_BLCKSZ)
+#define HEADER_SIZE			(1 + 3 * sizeof(uint64))
+#define MESSAGE_WAL_BYTES	(16 * XLOG_BLCKSZ)
 
 static const WalReceiverFunctionsType *real_functions;
 static const PgqTimelines *history;	/* the leader's timeline history, owned by stream.c */
@@ -222,7 +222,8 @@ archive_receive(WalReceiverConn *conn, char **buffer, pgsocket *wait_fd)
 		return -1;
 	}
 	if (stream.fd < 0 && !open_next_archived_segment())
-		return pgq_follow_stop_reason(*leader_term) != NULL ? 0 : switch_to_leader_stream(conn, buffer, wait_fd);
+		return pgq_follow_stop_reason(*leader_term) != NULL ? 0 :
+			switch_to_leader_stream(conn, buffer, wait_fd);
 	return build_wal_message(end, buffer);
 }
 
@@ -264,7 +265,8 @@ accept_archive_request(void)
 	if (!request->pending)
 		return false;
 	request->pending = false;
-	if (request->from != stream.next_lsn || request->term != *leader_term || pgq_restore_command[0] == '\0')
+	if (request->from != stream.next_lsn || request->term != *leader_term ||
+		pgq_restore_command[0] == '\0')
 		return false;
 	stream.is_retry = request->tries > 0;
 	if (request->tries++ == 0)
@@ -450,7 +452,8 @@ build_wal_message(XLogRecPtr end, char **buffer)
 {
 	static char message[HEADER_SIZE + MESSAGE_WAL_BYTES];
 	uint32		offset = XLogSegmentOffset(stream.next_lsn, wal_segment_size);
-	int			length = Min(MESSAGE_WAL_BYTES, Min(end - stream.next_lsn, wal_segment_size - offset));
+	int			length =
+		Min(MESSAGE_WAL_BYTES, Min(end - stream.next_lsn, wal_segment_size - offset));
 	uint64		header[3] = {pg_hton64(stream.next_lsn), pg_hton64(stream.next_lsn + length),
 	pg_hton64(GetCurrentTimestamp())};
 

@@ -27,9 +27,11 @@
 #include "stream_wait.h"
 #include "wal/walsync.h"
 
-#define LEADER_WAIT_MS		60000	/* after this long, fail and let the startup process retry */
-#define CONNECT_TIMEOUT_MS	5000	/* libpq's connect_timeout does not apply to PQconnectPoll() */
-#define CONNECT_RETRY_MS	10
+#define LEADER_WAIT_MS			60000	/* after this long, fail and let the startup process
+										 * retry */
+#define CONNECT_TIMEOUT_MS		5000	/* libpq's connect_timeout does not apply to
+										 * PQconnectPoll() */
+#define CONNECT_RETRY_MS		10
 #define CONNECT_RETRY_MS_MAX	500
 
 static const WalReceiverFunctionsType *real_functions;
@@ -68,7 +70,8 @@ static void
 conn_readtimelinehistoryfile(WalReceiverConn *conn, TimeLineID tli, char **filename,
 							 char **content, int *size)
 {
-	(real_functions->walrcv_readtimelinehistoryfile) (resolve_connection(conn), tli, filename, content, size);
+	(real_functions->walrcv_readtimelinehistoryfile) (resolve_connection(conn), tli, filename,
+													  content, size);
 }
 
 static bool
@@ -273,7 +276,7 @@ wait_for_leader(QuorumMember *leader, QuorumTerm *term, uint64 deadline)
  */
 bool
 pgq_stream_conn_receive_or_lost(const WalReceiverFunctionsType *functions, WalReceiverConn *conn,
-					 char **buffer, pgsocket *wait_fd, int *length)
+								char **buffer, pgsocket *wait_fd, int *length)
 {
 	MemoryContext context = CurrentMemoryContext;
 	volatile bool lost = false;
@@ -302,7 +305,7 @@ pgq_stream_conn_receive_or_lost(const WalReceiverFunctionsType *functions, WalRe
  */
 PgqStreamStart
 pgq_stream_conn_start_streaming(const WalReceiverFunctionsType *functions, WalReceiverConn *conn,
-					  const WalRcvStreamOptions *options, bool last_attempt)
+								const WalRcvStreamOptions *options, bool last_attempt)
 {
 	MemoryContext context = CurrentMemoryContext;
 	volatile PgqStreamStart result = PGQ_STREAM_TRY_AGAIN;

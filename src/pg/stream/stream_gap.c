@@ -12,8 +12,8 @@
  * log lacks less than a segment, but waits: so it is not told how far that log goes (stream.c).
  *
  * So the stream begins where the record does.  Recovery is sent back there by a page on which the
- * record does not go on (abort_contrecord.c), and asks for that stream itself.  Where that does not help,
- * the server restarts in place as soon as there is something to read.
+ * record does not go on (abort_contrecord.c), and asks for that stream itself.  Where that does not
+ * help, the server restarts in place as soon as there is something to read.
  *
  * Nor is it known what a power cut has left of the end of that record which is here: recovery can
  * tell when it has the rest.  If it is torn, it asks for the segment in which the record begins.
@@ -144,7 +144,8 @@ note_new(TimeLineID tli, XLogRecPtr lsn)
 static void
 send_recovery_back(TimeLineID tli, XLogRecPtr replayed, XLogRecPtr start)
 {
-	if (pg_atomic_read_u32(&pgq_shared->record_aborted_tli) == tli || !pgq_contrecord_create_abort_page(tli, start))
+	if (pg_atomic_read_u32(&pgq_shared->record_aborted_tli) == tli ||
+		!pgq_contrecord_create_abort_page(tli, start))
 		return;
 	pg_atomic_write_u32(&pgq_shared->record_aborted_tli, tli);
 	pg_atomic_write_u32(&pgq_shared->abort_page_present, 1);

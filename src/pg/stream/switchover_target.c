@@ -81,7 +81,7 @@ is_better_target(const QuorumMemberView *member, const QuorumMemberView *other)
  */
 static const QuorumMemberView *
 find_best_target(const QuorumView *view, const PgqProbeResult *probe, const char *name,
-		  const PgqProbeFailure **refusal, const char **refused_name)
+				 const PgqProbeFailure **refusal, const char **refused_name)
 {
 	const QuorumMemberView *best = NULL;
 
@@ -302,7 +302,8 @@ pgq_switchover_poll_target_probe(void)
 		launched = switchover_check && pgq_maintenance_start_worker(PGQ_TASK_PROBE_BEST, &handle);
 	}
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
-	finished = pgq_shared->probe_result.best_first && pgq_shared->probe_result.started_at >= requested_at;
+	finished = pgq_shared->probe_result.best_first &&
+		pgq_shared->probe_result.started_at >= requested_at;
 	LWLockRelease(pgq_shared->lock);
 	return finished || !launched || pgq_now_mono() - requested_at >= PROBE_TIMEOUT_US;
 }

@@ -13,7 +13,8 @@ extern void pgq_switchover_check_init(void);
 
 extern void pgq_switchover_choose_target(const QuorumView *view, char *name);
 
-extern const QuorumMemberView *pgq_switchover_target_missing_slots(const QuorumView *view, const char *name);
+extern const QuorumMemberView *pgq_switchover_target_missing_slots(const QuorumView *view,
+																   const char *name);
 
 extern bool pgq_switchover_wait_for_slots(const char *name, uint64 until);
 

@@ -60,7 +60,8 @@ pgq_short_timeline_ensure_segments(void)
 		{
 			if (!has_segment(next != 0 ? next : part->tli, end))
 				break;			/* already removed, as is all older WAL */
-			if (next != 0 && !segments_match_before(part->tli, next, end) && !copy_segment_from_next_timeline(part->tli, next, end))
+			if (next != 0 && !segments_match_before(part->tli, next, end) &&
+				!copy_segment_from_next_timeline(part->tli, next, end))
 				break;
 		}
 		next = part->tli;
@@ -106,7 +107,8 @@ segments_match_before(TimeLineID a, TimeLineID b, XLogRecPtr end)
 	char		bytes_b[XLOG_BLCKSZ];
 	size_t		length = Min(XLogSegmentOffset(end, wal_segment_size), XLOG_BLCKSZ);
 
-	return read_bytes_before(a, end, bytes_a, length) && read_bytes_before(b, end, bytes_b, length) &&
+	return read_bytes_before(a, end, bytes_a, length) &&
+		read_bytes_before(b, end, bytes_b, length) &&
 		memcmp(bytes_a, bytes_b, length) == 0;
 }
 

@@ -26,14 +26,12 @@
 #include "base/log_watch.h"
 #include "wal_space.h"
 
-#define MB				((int64) 1024 * 1024)
-#define DISK_FULL_MB			64	/* space that replay may need for WAL that was already
-									 * received */
+#define MB					((int64) 1024 * 1024)
+#define DISK_FULL_MB		64	/* space that replay may need for WAL that was already received */
 #define REACTION_SECS		10	/* time needed for a handover or an immediate checkpoint */
-#define DISK_SIZE_DIVISOR		10	/* limit each term of a threshold to disk size / this */
+#define DISK_SIZE_DIVISOR	10	/* limit each term of a threshold to disk size / this */
 #define MEAN_WINDOW_SECS	3600	/* averaging window for the long-term WAL rate */
-#define PEAK_DECAY_DIVISOR			256	/* the peak rate loses 1/256 per second, halving in three
-										 * minutes */
+#define PEAK_DECAY_DIVISOR	256	/* the peak rate loses 1/256 per second, halving in three minutes */
 
 typedef struct WalSpaceShared
 {
@@ -194,7 +192,7 @@ static void
 adjust_wal_recycle(const char *message)
 {
 	static bool switched_off = false;
-	PgqWalSpace		wal_space;
+	PgqWalSpace wal_space;
 
 	(void) message;
 	pgq_wal_space_get(&wal_space);

@@ -152,7 +152,7 @@ pgq_wal_writes_are_blocked(void)
 bool
 pgq_wal_try_begin_early_send(void)
 {
-	PgqEarlySend   *early = &pgq_shared->early_send;
+	PgqEarlySend *early = &pgq_shared->early_send;
 
 	pg_atomic_fetch_add_u32(&early->active_senders, 1);	/* also acts as a full memory barrier */
 	if (pg_atomic_read_u32(&early->blocked) == 0)
@@ -168,7 +168,7 @@ pgq_wal_try_begin_early_send(void)
 void
 pgq_wal_end_early_send(XLogRecPtr end)
 {
-	PgqEarlySend   *early = &pgq_shared->early_send;
+	PgqEarlySend *early = &pgq_shared->early_send;
 	uint64		before = pg_atomic_read_u64(&early->sent_lsn);
 
 	while (before < end && !pg_atomic_compare_exchange_u64(&early->sent_lsn, &before, end))

@@ -218,9 +218,10 @@ read_record_bytes(RecordReader *reader, char *to, Size size, pg_crc32c *crc)
  * holds the WAL starting at LSN "from".
  */
 PgqWalBufferResult
-pgq_walbuffers_validate_records(const char *copy, XLogRecPtr from, XLogRecPtr record, XLogRecPtr end)
+pgq_walbuffers_validate_records(const char *copy, XLogRecPtr from, XLogRecPtr record,
+								XLogRecPtr end)
 {
-	RecordReader		reader = {.copy = copy,.from = from,.at = record,.end = end};
+	RecordReader reader = {.copy = copy,.from = from,.at = record,.end = end};
 
 	while (reader.at < end)
 	{

@@ -22,7 +22,7 @@ extern XLogRecPtr pgq_walbuffers_wait_for_insertions(XLogRecPtr *next);
 
 extern PgqWalBufferResult pgq_walbuffers_copy(char *to, XLogRecPtr from, XLogRecPtr end);
 
-extern PgqWalBufferResult pgq_walbuffers_validate_records(const char *copy, XLogRecPtr from, XLogRecPtr record,
-											XLogRecPtr end);
+extern PgqWalBufferResult pgq_walbuffers_validate_records(const char *copy, XLogRecPtr from,
+														  XLogRecPtr record, XLogRecPtr end);
 
 #endif							/* PGQ_WALBUFFERS_H */

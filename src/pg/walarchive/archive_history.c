@@ -85,7 +85,8 @@ pgq_archive_prepare_history_file(TimeLineID tli, TimeLineID leader_tli)
 		 */
 		if (length == 0)
 			prepared = existing != NULL;
-		else if (existing == NULL || existing_length != length || memcmp(existing, expected, length) != 0)
+		else if (existing == NULL || existing_length != length ||
+				 memcmp(existing, expected, length) != 0)
 			prepared = pgq_file_replace(path, expected, length);
 	}
 	free(history.parts);
@@ -217,7 +218,8 @@ trim_history_file(const char *name)
 		return;
 	fd = BasicOpenFile(path, O_WRONLY | PG_BINARY);
 	if (fd < 0 || ftruncate(fd, 0) != 0 ||
-		write(fd, TRIMMED_HISTORY_TEXT, strlen(TRIMMED_HISTORY_TEXT)) != (ssize_t) strlen(TRIMMED_HISTORY_TEXT))
+		write(fd, TRIMMED_HISTORY_TEXT,
+			  strlen(TRIMMED_HISTORY_TEXT)) != (ssize_t) strlen(TRIMMED_HISTORY_TEXT))
 		(void) pgq_file_complain("shorten", path);
 	if (fd >= 0)
 		close(fd);

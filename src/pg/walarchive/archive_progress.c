@@ -53,7 +53,7 @@
  * has been no such record for this many segments and for this many times max_wal_size, we assume
  * that the leader does not report progress at all.
  */
-#define SILENT_SEGMENTS	8
+#define SILENT_SEGMENTS		8
 #define SILENT_CHECKPOINTS	2
 
 /* Payload of the XLOG_NOOP record that carries the archiving progress. */
@@ -193,7 +193,7 @@ static bool
 has_space_to_retain_wal(const PgqArchiveProgress *archived)
 {
 	static bool had_space = true;
-	PgqWalSpace		space;
+	PgqWalSpace space;
 	bool		has_space;
 
 	pgq_wal_space_get(&space);
@@ -221,13 +221,15 @@ pgq_archive_keep_lsn(void)
 {
 	PgqArchiveProgress archived;
 	uint64		max_silence_bytes = Max((uint64) SILENT_SEGMENTS * wal_segment_size,
-							 (uint64) SILENT_CHECKPOINTS * max_wal_size_mb * 1024 * 1024);
+										(uint64) SILENT_CHECKPOINTS * max_wal_size_mb * 1024 *
+										1024);
 
 	if (!XLogArchivingActive() || XLogArchivingAlways() || !RecoveryInProgress())
 		return PG_UINT64_MAX;
 	pgq_archive_get_progress(&archived);
 	if (archived.lsn == InvalidXLogRecPtr ||
-		GetXLogReplayRecPtr(NULL) > archived.record_lsn + max_silence_bytes || !has_space_to_retain_wal(&archived))
+		GetXLogReplayRecPtr(NULL) > archived.record_lsn + max_silence_bytes ||
+		!has_space_to_retain_wal(&archived))
 		return PG_UINT64_MAX;
 	return archived.lsn;
 }
@@ -389,7 +391,7 @@ pgq_archive_is_behind(void)
 int64
 pgq_archive_secs_until_disk_full(void)
 {
-	PgqWalSpace		space;
+	PgqWalSpace space;
 
 	if (!XLogArchivingActive() || (RecoveryInProgress() && !XLogArchivingAlways()) ||
 		(!pgq_archive_is_failing() && !pgq_archive_is_behind()))

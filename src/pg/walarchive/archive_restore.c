@@ -40,7 +40,7 @@
 
 static bool page_belongs_to_cluster(const XLogLongPageHeaderData *page);
 static bool matches_local_wal(const PgqTimelines *history, XLogRecPtr begin, int fd,
-							 XLogRecPtr replayed);
+							  XLogRecPtr replayed);
 
 static bool
 is_before_deadline(const void *until)
@@ -86,10 +86,12 @@ pgq_archive_restore_segment(const PgqTimelines *history, XLogSegNo segno, const 
 	char		history_name[MAXFNAMELEN];
 	TimeLineID	tli = pgq_timeline_of(history, (segno + 1) * wal_segment_size);
 
-	if (pgq_restore_command[0] == '\0' || !pgq_archive_segment_name(history, segno, PG_UINT64_MAX, name))
+	if (pgq_restore_command[0] == '\0' ||
+		!pgq_archive_segment_name(history, segno, PG_UINT64_MAX, name))
 		return false;
 	TLHistoryFileName(history_name, tli);
-	return (tli == 1 || !run_restore_command(history_name, path) || pgq_archive_history_matches(history, tli, path)) &&
+	return (tli == 1 || !run_restore_command(history_name, path) ||
+			pgq_archive_history_matches(history, tli, path)) &&
 		run_restore_command(name, path);
 }
 
@@ -99,7 +101,8 @@ pgq_archive_restore_segment(const PgqTimelines *history, XLogSegNo segno, const 
  * description of the problem.
  */
 const char *
-pgq_archive_validate_segment(const PgqTimelines *history, XLogSegNo segno, int fd, XLogRecPtr replayed)
+pgq_archive_validate_segment(const PgqTimelines *history, XLogSegNo segno, int fd,
+							 XLogRecPtr replayed)
 {
 	XLogRecPtr	begin = segno * wal_segment_size;
 	struct stat st;
@@ -158,7 +161,8 @@ matches_local_wal(const PgqTimelines *history, XLogRecPtr begin, int fd, XLogRec
 
 		if (!pgq_walread_page(&pages, at, local_page, length))
 			break;				/* the local segment is gone, so nothing would be overwritten */
-		same = pread(fd, archived_page, length, at - begin) == length && memcmp(local_page, archived_page, length) == 0;
+		same = pread(fd, archived_page, length, at - begin) == length &&
+			memcmp(local_page, archived_page, length) == 0;
 	}
 	pgq_walread_close(&pages);
 	return same;

@@ -33,10 +33,11 @@
 #include "wal/walfiles.h"
 #include "walarchive.h"
 
-static void update_status_files(const PgqTimelines *history, const PgqArchiveProgress *archived, XLogRecPtr from,
-					   XLogRecPtr end);
-static void update_segment_status(const PgqTimelines *history, const char *name, const PgqArchiveProgress *archived,
-					  XLogRecPtr from, XLogRecPtr end);
+static void update_status_files(const PgqTimelines *history, const PgqArchiveProgress *archived,
+								XLogRecPtr from, XLogRecPtr end);
+static void update_segment_status(const PgqTimelines *history, const char *name,
+								  const PgqArchiveProgress *archived, XLogRecPtr from,
+								  XLogRecPtr end);
 static XLogRecPtr find_end_of_gap(const PgqTimelines *history, XLogRecPtr from, XLogRecPtr end);
 
 /*
@@ -90,8 +91,8 @@ pgq_archive_rebuild_status_files(void)
  * files.
  */
 static void
-update_status_files(const PgqTimelines *history, const PgqArchiveProgress *archived, XLogRecPtr from,
-		   XLogRecPtr end)
+update_status_files(const PgqTimelines *history, const PgqArchiveProgress *archived,
+					XLogRecPtr from, XLogRecPtr end)
 {
 	DIR		   *dir = opendir(XLOGDIR);
 	struct dirent *entry;
@@ -121,8 +122,8 @@ update_status_files(const PgqTimelines *history, const PgqArchiveProgress *archi
  * marked as ready.
  */
 static void
-update_segment_status(const PgqTimelines *history, const char *name, const PgqArchiveProgress *archived,
-		  XLogRecPtr from, XLogRecPtr end)
+update_segment_status(const PgqTimelines *history, const char *name,
+					  const PgqArchiveProgress *archived, XLogRecPtr from, XLogRecPtr end)
 {
 	char		wanted[MAXFNAMELEN];
 	TimeLineID	tli;
@@ -246,7 +247,8 @@ pgq_archive_set_file_status(const char *name, PgqArchiveStatus status)
  * segment's last byte.  Returns false if the segment is incomplete because the WAL ends at wal_end.
  */
 bool
-pgq_archive_segment_name(const PgqTimelines *history, XLogSegNo segno, XLogRecPtr wal_end, char *name)
+pgq_archive_segment_name(const PgqTimelines *history, XLogSegNo segno, XLogRecPtr wal_end,
+						 char *name)
 {
 	XLogRecPtr	end = (segno + 1) * wal_segment_size;
 

@@ -26,7 +26,8 @@ extern void pgq_archive_set_history_progress(TimeLineID histories);
 
 extern void pgq_archive_wal_log_progress(const PgqArchiveProgress *archived);
 
-extern XLogRecPtr pgq_archive_complete_upto(const PgqArchiveProgress *archived, const PgqTimelines *history);
+extern XLogRecPtr pgq_archive_complete_upto(const PgqArchiveProgress *archived,
+											const PgqTimelines *history);
 
 extern XLogRecPtr pgq_archive_keep_lsn(void);
 
@@ -50,13 +51,14 @@ extern int64 pgq_archive_secs_until_disk_full(void);
 
 /* ---- archive_restore.c -------------------------------------------------- */
 
-extern const char *pgq_archive_validate_segment(const PgqTimelines *history, XLogSegNo segno, int fd,
-									  XLogRecPtr replayed);
+extern const char *pgq_archive_validate_segment(const PgqTimelines *history, XLogSegNo segno,
+												int fd, XLogRecPtr replayed);
 
 extern bool pgq_archive_history_matches(const PgqTimelines *history, TimeLineID tli,
-									 const char *path);
+										const char *path);
 
-extern bool pgq_archive_restore_segment(const PgqTimelines *history, XLogSegNo segno, const char *path);
+extern bool pgq_archive_restore_segment(const PgqTimelines *history, XLogSegNo segno,
+										const char *path);
 
 /* ---- archive_history.c -------------------------------------------------- */
 
@@ -82,7 +84,7 @@ extern XLogSegNo pgq_archive_first_ready_segment(void);
 
 extern void pgq_archive_set_file_status(const char *name, PgqArchiveStatus status);
 
-extern bool pgq_archive_segment_name(const PgqTimelines *history, XLogSegNo segno, XLogRecPtr wal_end,
-								char *name);
+extern bool pgq_archive_segment_name(const PgqTimelines *history, XLogSegNo segno,
+									 XLogRecPtr wal_end, char *name);
 
 #endif							/* PGQ_WALARCHIVE_H */

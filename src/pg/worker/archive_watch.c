@@ -49,22 +49,22 @@
 
 #define STATUS_DIR		XLOGDIR "/archive_status"
 
-#define GATE_POLL_MS			20	/* poll interval while no term is settled */
-#define INOTIFY_POLL_MS			1000	/* poll interval if inotify reports status changes */
+#define GATE_POLL_MS		20	/* poll interval while no term is settled */
+#define INOTIFY_POLL_MS		1000	/* poll interval if inotify reports status changes */
 #define FALLBACK_POLL_MS	100	/* poll interval without inotify */
 
 /*
  * If the archive rejects a history file this many times while it accepts other files, we assume
  * that it already has the file.
  */
-#define REFUSALS_MAX	3
+#define REFUSALS_MAX		3
 #define HISTORY_RETRY_US	INT64CONST(60000000)
 
 /*
  * A segment missing from the archive is requested from the other members at the fast interval for
  * HOLE_RETENTION_US, during which they retain it, and at the slow interval afterwards.
  */
-#define HOLE_RETENTION_US	INT64CONST(60000000)
+#define HOLE_RETENTION_US		INT64CONST(60000000)
 #define FETCH_FAST_INTERVAL_US	INT64CONST(3000000)
 #define FETCH_SLOW_INTERVAL_US	INT64CONST(60000000)
 
@@ -74,8 +74,8 @@
  * file.
  */
 #define BACKUP_CHECK_INTERVAL_US	INT64CONST(1000000)
-#define MEMBER_BACKUP_LABEL		"\nLABEL: pg_quorum "	/* marks a clone, which does not count as a
-														 * backup */
+#define MEMBER_BACKUP_LABEL			"\nLABEL: pg_quorum "	/* marks a clone, which does not count
+															 * as a backup */
 
 /* State for the timeline that is being watched. */
 static struct
@@ -122,7 +122,7 @@ static bool give_up_on_refused_history(const char *name);
 void
 pgq_archive_watch_register(void)
 {
-	PgqBgworkerSpec		spec = {"pg_quorum archive", "pgq_archive_watch_main",
+	PgqBgworkerSpec spec = {"pg_quorum archive", "pgq_archive_watch_main",
 		XLogArchivingAlways() ? BgWorkerStart_ConsistentState : BgWorkerStart_RecoveryFinished,
 	false, 0};
 
@@ -360,7 +360,8 @@ is_member_clone_backup(const char *status_file)
 	char		path[MAXPGPATH];
 	char		text[BLCKSZ];
 
-	snprintf(path, sizeof(path), XLOGDIR "/%.*s", (int) (strrchr(status_file, '.') - status_file), status_file);
+	snprintf(path, sizeof(path), XLOGDIR "/%.*s", (int) (strrchr(status_file, '.') - status_file),
+			 status_file);
 	return pgq_file_read(path, text, sizeof(text)) > 0 && strstr(text, MEMBER_BACKUP_LABEL) != NULL;
 }
 
@@ -413,7 +414,8 @@ repair_hole_segment(XLogRecPtr begin, uint64 *fetch_failed_at)
 		return false;
 	mark = pgq_archive_get_file_status(name);
 	if (mark == PGQ_ARCHIVE_STATUS_NONE && now > *fetch_failed_at +
-		(now < watch.repair_progress_at + HOLE_RETENTION_US ? FETCH_FAST_INTERVAL_US : FETCH_SLOW_INTERVAL_US))
+		(now < watch.repair_progress_at + HOLE_RETENTION_US ? FETCH_FAST_INTERVAL_US :
+		 FETCH_SLOW_INTERVAL_US))
 	{
 		if (wal_file_exists(name) || pgq_segment_fetch(name, "the archive"))
 			pgq_archive_set_file_status(name, mark = PGQ_ARCHIVE_STATUS_READY);
@@ -447,7 +449,8 @@ repair_archive_hole(void)
 	{
 		if (repair_hole_segment(archived->hole_from, &watch.hole_start_fetch_at))
 			archived->hole_from += wal_segment_size;
-		else if (repair_hole_segment(archived->hole_to - wal_segment_size, &watch.hole_end_fetch_at))
+		else if (repair_hole_segment(archived->hole_to - wal_segment_size,
+									 &watch.hole_end_fetch_at))
 			archived->hole_to -= wal_segment_size;
 		else
 			break;
@@ -476,7 +479,8 @@ pgq_archive_command_hash(void)
 		return 0;
 	/* This setting name follows the convention of basic_archive. */
 	snprintf(directory, sizeof(directory), "%s.archive_directory", XLogArchiveLibrary);
-	return Max(hash_combine(hash_combine(hash_string_or_null(XLogArchiveCommand), hash_string_or_null(XLogArchiveLibrary)),
+	return Max(hash_combine(hash_combine(hash_string_or_null(XLogArchiveCommand),
+										 hash_string_or_null(XLogArchiveLibrary)),
 							hash_string_or_null(GetConfigOption(directory, true, false))), 1);
 }
 
@@ -575,7 +579,8 @@ advance_archived_lsn(void)
 		 * A segment with neither a status file nor a WAL file was removed, which implies that it
 		 * was archived.
 		 */
-		if (mark == PGQ_ARCHIVE_STATUS_READY || (mark == PGQ_ARCHIVE_STATUS_NONE && wal_file_exists(name)))
+		if (mark == PGQ_ARCHIVE_STATUS_READY ||
+			(mark == PGQ_ARCHIVE_STATUS_NONE && wal_file_exists(name)))
 			break;
 		if (mark == PGQ_ARCHIVE_STATUS_NONE && is_in_hole(segno * wal_segment_size) &&
 			pgq_now_mono() < watch.repair_progress_at + HOLE_RETENTION_US)
@@ -600,10 +605,12 @@ archive_history_files(void)
 	if (watch.pending_history_tli != 0)
 	{
 		TLHistoryFileName(name, watch.pending_history_tli);
-		if (pgq_archive_get_file_status(name) != PGQ_ARCHIVE_STATUS_DONE && !give_up_on_refused_history(name))
+		if (pgq_archive_get_file_status(name) != PGQ_ARCHIVE_STATUS_DONE &&
+			!give_up_on_refused_history(name))
 			return false;
 	}
-	for (TimeLineID next = watch.pending_history_tli != 0 ? watch.pending_history_tli - 1 : watch.tli;
+	for (TimeLineID next = watch.pending_history_tli != 0 ? watch.pending_history_tli - 1 :
+		 watch.tli;
 		 next > Max(watch.archived.histories_tli, 1); next--)
 	{
 		if (queue_history_file(next))
@@ -663,7 +670,8 @@ give_up_on_refused_history(const char *name)
 	archiver = fetch_fresh_archiver_stats();
 	if (watch.withdrawn_at != 0)
 	{
-		bool		others_archived = archiver->archived_count != watch.archived_count_at_withdrawal;
+		bool		others_archived =
+			archiver->archived_count != watch.archived_count_at_withdrawal;
 
 		if (!others_archived && now < watch.withdrawn_at + HISTORY_RETRY_US)
 			return false;

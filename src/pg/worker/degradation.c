@@ -21,7 +21,7 @@
 #include "worker.h"
 
 /* How long the server log must be blocked before a leader, or a standby, reports it. */
-#define LOG_BLOCKED_LEADER_US		UINT64CONST(5000000)
+#define LOG_BLOCKED_LEADER_US	UINT64CONST(5000000)
 #define LOG_BLOCKED_STANDBY_US	UINT64CONST(1000000)
 
 /*

@@ -35,13 +35,13 @@
 #include "worker.h"
 
 #define CHECK_INTERVAL_US		INT64CONST(1000000)	/* how often to check the free space */
-#define HANDOVER_COOLDOWN_US			(600 * USECS_PER_SEC)	/* minimum time between two
-																 * handovers */
-#define CANCELS_MAX		3		/* cancel this often, then terminate the session */
-#define SIGNALS_MAX		10		/* after this many signals, count its files as used space */
-#define OWNERS_MAX		64
-#define STANDBY_FACTOR	2		/* a standby needs this multiple of the leader's free space limit */
-#define MB				(1024 * 1024)
+#define HANDOVER_COOLDOWN_US	(600 * USECS_PER_SEC)	/* minimum time between two handovers */
+#define CANCELS_MAX				3	/* cancel this often, then terminate the session */
+#define SIGNALS_MAX				10	/* after this many signals, count its files as used space */
+#define OWNERS_MAX				64
+#define STANDBY_FACTOR			2	/* a standby needs this multiple of the leader's free space
+									 * limit */
+#define MB						(1024 * 1024)
 
 typedef struct TempFileOwner
 {
@@ -57,7 +57,7 @@ typedef struct TempFileUsage
 	dev_t		device;
 	int64		bytes;
 	int			count;
-	TempFileOwner		owners[OWNERS_MAX];
+	TempFileOwner owners[OWNERS_MAX];
 } TempFileUsage;
 
 /* ---- temporary files ---- */
@@ -221,7 +221,8 @@ free_space_ignoring_temp_files(int64 limit)
 	if (free_bytes >= limit + limit / 4)
 		return free_bytes;
 	collect_temp_file_usage(&usage);
-	if (free_bytes < min_free && free_bytes + usage.bytes >= min_free && !cancel_largest_temp_file_owner(&usage))
+	if (free_bytes < min_free && free_bytes + usage.bytes >= min_free &&
+		!cancel_largest_temp_file_owner(&usage))
 		return free_bytes;
 	return free_bytes + usage.bytes;
 }
@@ -281,7 +282,7 @@ static bool
 free_space_is_below_limit(void)
 {
 	static bool low = false;
-	PgqWalSpace		thresholds;
+	PgqWalSpace thresholds;
 	int64		limit;
 	int64		free_bytes;
 

@@ -83,7 +83,7 @@ pgq_engine_act(void *arg, const QuorumAction *action)
 			break;
 		case QUORUM_ACTION_FORGET:
 			pgq_request_restart_discard_timelines(node->facts.position.tli,
-									 "it knows a timeline without a leader, and could not be promoted");
+												  "it knows a timeline without a leader, and could not be promoted");
 			break;
 		case QUORUM_ACTION_REWIND:
 			rewind_against(node, action->peer, action->term);

@@ -39,14 +39,14 @@
 														 * server starts */
 #define PROBE_TIMEOUT_US		UINT64CONST(10000000)	/* generous, because a slow server is not a
 														 * failed one */
-#define LEADER_UNRESPONSIVE_US		UINT64CONST(15000000)	/* a leader is unresponsive after this
-															 * long */
-#define STANDBY_UNRESPONSIVE_US		UINT64CONST(2000000)	/* a standby is unresponsive after this
-															 * long */
+#define LEADER_UNRESPONSIVE_US	UINT64CONST(15000000)	/* a leader is unresponsive after this
+														 * long */
+#define STANDBY_UNRESPONSIVE_US	UINT64CONST(2000000)	/* a standby is unresponsive after this
+														 * long */
 
 /* How often to return to the first connection method. */
-#define METHOD_RESET_US			UINT64CONST(3600000000)
-#define REFUSALS_MAX		3
+#define METHOD_RESET_US	UINT64CONST(3600000000)
+#define REFUSALS_MAX	3
 
 /*
  * Connection methods in the order tried, from the least intrusive to the one that pg_hba.conf
@@ -81,7 +81,7 @@ static struct
 	int			sock;			/* -1 if no probe is in progress */
 	uint64		started_at;
 	uint64		next_at;
-	ProbeMethod			method;
+	ProbeMethod method;
 	uint64		method_reset_at;
 	char		buffer[4096];	/* received bytes that are not yet parsed */
 	size_t		length;
@@ -120,7 +120,7 @@ bool
 pgq_health_probe_poll_failure(void)
 {
 	uint64		now = pgq_now_mono();
-	ProbeResult		result;
+	ProbeResult result;
 
 	if (probe.sock < 0 && now >= probe.next_at)
 		start_probe(now);
@@ -151,8 +151,10 @@ pgq_health_probe_is_unresponsive(bool is_leader)
 	if (since == 0)
 		return !is_leader && probe.refusals > 0;
 	if (!is_leader)
-		return pgq_now_mono() - since >= (probe.has_succeeded ? STANDBY_UNRESPONSIVE_US : STANDBY_UNRESPONSIVE_US / 2);
-	return probe.has_succeeded && probe.timed_out_since != 0 && pgq_now_mono() - since >= LEADER_UNRESPONSIVE_US &&
+		return pgq_now_mono() -
+			since >= (probe.has_succeeded ? STANDBY_UNRESPONSIVE_US : STANDBY_UNRESPONSIVE_US / 2);
+	return probe.has_succeeded && probe.timed_out_since != 0 &&
+		pgq_now_mono() - since >= LEADER_UNRESPONSIVE_US &&
 		pg_atomic_read_u64(&pgq_health_shared->last_session_at) < since;
 }
 
@@ -208,7 +210,8 @@ start_probe(uint64 now)
 static size_t
 build_startup_packet(char *request, size_t size)
 {
-	uint32		code = pg_hton32(probe.method == METHOD_SSL_REQUEST ? NEGOTIATE_SSL_CODE : PG_PROTOCOL(3, 0));
+	uint32		code =
+		pg_hton32(probe.method == METHOD_SSL_REQUEST ? NEGOTIATE_SSL_CODE : PG_PROTOCOL(3, 0));
 	uint32		total;
 	size_t		length = 8;
 
@@ -239,7 +242,7 @@ read_response(void)
 	{
 		ssize_t		got = recv(probe.sock, probe.buffer + probe.length,
 							   sizeof(probe.buffer) - probe.length, MSG_DONTWAIT);
-		ProbeResult		result;
+		ProbeResult result;
 
 		if (got < 0 && (errno == EAGAIN || errno == EWOULDBLOCK || errno == EINTR))
 			return RESULT_PENDING;
@@ -367,7 +370,8 @@ finish_probe(ProbeResult result, uint64 now)
 		probe.timed_out_since = 0;
 	else
 	{
-		probe.timed_out_since = probe.timed_out_since != 0 ? probe.timed_out_since : probe.started_at;
+		probe.timed_out_since = probe.timed_out_since != 0 ? probe.timed_out_since :
+			probe.started_at;
 		probe.next_at = now;
 	}
 	if (result == RESULT_NOT_AUTHORIZED && probe.method != METHOD_SSL_REQUEST)

@@ -48,12 +48,13 @@ pgq_join_start_bootstrap(PgqRequest *request)
 
 	if (pgq_engine_running())
 		return set_bootstrap_error(request, ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE,
-								"this server is a member of a cluster already", "");
+								   "this server is a member of a cluster already", "");
 	if (RecoveryInProgress())
 		return set_bootstrap_error(request, ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE,
-								"a standby cannot found a cluster", "Run it on the primary.");
+								   "a standby cannot found a cluster", "Run it on the primary.");
 	if (!pgq_guc_check_current(&report))
-		return set_bootstrap_error(request, ERRCODE_INVALID_PARAMETER_VALUE, report.message, report.hint);
+		return set_bootstrap_error(request, ERRCODE_INVALID_PARAMETER_VALUE, report.message,
+								   report.hint);
 
 	memset(&hard, 0, sizeof(hard));
 	if (!pgq_new_uuid(hard.cluster_id) || !pgq_new_uuid(hard.uuid))
@@ -74,8 +75,8 @@ pgq_join_start_bootstrap(PgqRequest *request)
 	if (!pgq_guc_split_address(pgq_address, self->host, &self->quorum_port) ||
 		!pgq_state_write(&hard))
 		return set_bootstrap_error(request, ERRCODE_IO_ERROR,
-								"the state of the new cluster could not be written",
-								"See the server log.");
+								   "the state of the new cluster could not be written",
+								   "See the server log.");
 
 	/* From now on the server must always restart as a standby, like any member (hazard V7). */
 	pgq_restart_mark_standby();
@@ -207,8 +208,8 @@ pgq_join_poll_operator_confirmation(void)
 	char		reason[QUORUM_REASON_SIZE];
 	char		notice[QUORUM_REASON_SIZE];
 
-	if (restart_requested || pgq_shared->boot_membership != PGQ_STATE_FOREIGN || pgq_engine_running() ||
-		pgq_state_read(&hard, reason) != PGQ_MEMBER)
+	if (restart_requested || pgq_shared->boot_membership != PGQ_STATE_FOREIGN ||
+		pgq_engine_running() || pgq_state_read(&hard, reason) != PGQ_MEMBER)
 		return;
 	if (!pgq_preflight_can_start(reason))
 	{

@@ -49,7 +49,7 @@
  * than this.  A process is considered hung after FAILED_CHECKS_MAX consecutive failed checks.
  */
 #define HANG_CHECK_INTERVAL_MIN_MS	1000
-#define FAILED_CHECKS_MAX		3
+#define FAILED_CHECKS_MAX			3
 
 /*
  * Return true if the WAL disk appears to hang: for a whole lease duration there has been unflushed
@@ -222,7 +222,8 @@ startup_process_is_hung(void)
 
 /* ---- collecting the facts ---- */
 
-static TimeLineID get_newest_timeline_cached(const QuorumFacts *facts, const PgqStreamReport *report);
+static TimeLineID get_newest_timeline_cached(const QuorumFacts *facts,
+											 const PgqStreamReport *report);
 static bool is_promotable_cached(const QuorumFacts *facts);
 
 static bool
@@ -339,7 +340,8 @@ pgq_local_state_collect_facts(QuorumFacts *facts)
 	 * A walreceiver that was told to disconnect no longer counts as streaming, even if it is still
 	 * running.
 	 */
-	facts->streaming = report.connected && !report.must_disconnect && report.term == facts->fence_term;
+	facts->streaming = report.connected && !report.must_disconnect &&
+		report.term == facts->fence_term;
 	if (facts->streaming && report.acking_term == report.term)
 	{
 		facts->stream_term = report.acking_term;

@@ -33,7 +33,7 @@ pgq_lock_table_request_report(void)
 {
 	static BackgroundWorkerHandle *handle = NULL;
 	static uint64 reported_at = 0;
-	PgqBgworkerSpec		spec = {"pg_quorum locks", "pgq_lock_table_main", BgWorkerStart_ConsistentState, false, 0};
+	PgqBgworkerSpec spec = {"pg_quorum locks", "pgq_lock_table_main", BgWorkerStart_ConsistentState, false, 0};
 
 	if ((reported_at == 0 || pgq_now_mono() >= reported_at + REPORT_INTERVAL_US) &&
 		!pgq_bgworker_is_running(&handle) && pgq_bgworker_start(&spec, &handle))
@@ -94,7 +94,8 @@ pgq_lock_table_main(Datum arg)
 	/* If the table is less than half full, the culprit has gone.  Do not blame another process. */
 	if (lock_data->nelements < max_locks_per_xact * (MaxBackends + max_prepared_xacts) / 2)
 		proc_exit(0);
-	qsort(lock_data->locks, (size_t) lock_data->nelements, sizeof(lock_data->locks[0]), compare_locks_by_pid);
+	qsort(lock_data->locks, (size_t) lock_data->nelements, sizeof(lock_data->locks[0]),
+		  compare_locks_by_pid);
 	for (int i = 0, count = 0; i < lock_data->nelements; i++)
 	{
 		count = i > 0 && lock_data->locks[i].pid == lock_data->locks[i - 1].pid ? count + 1 : 1;

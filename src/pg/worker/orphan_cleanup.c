@@ -109,8 +109,10 @@ is_orphan(pid_t pid)
 	char		other_mapping[MAXPGPATH];
 
 	return pid != MyProcPid &&
-		(local_mapping[0] != '\0' || read_shmem_mapping(MyProcPid, local_mapping, sizeof(local_mapping))) &&
-		read_shmem_mapping(pid, other_mapping, sizeof(other_mapping)) && strcmp(other_mapping, local_mapping) == 0;
+		(local_mapping[0] != '\0' ||
+		 read_shmem_mapping(MyProcPid, local_mapping, sizeof(local_mapping))) &&
+		read_shmem_mapping(pid, other_mapping, sizeof(other_mapping)) &&
+		strcmp(other_mapping, local_mapping) == 0;
 }
 
 /*

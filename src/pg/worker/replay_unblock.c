@@ -30,8 +30,8 @@
 
 #define CANCEL_DELAY_US		UINT64CONST(20000)	/* wait before the first cancellation, and between
 												 * cancellations */
-#define STALLED_CLIENT_US		UINT64CONST(500000)	/* a live client would have read some data
-													 * within this time */
+#define STALLED_CLIENT_US	UINT64CONST(500000)	/* a live client would have read some data within
+												 * this time */
 
 typedef enum ReplayBlocker
 {
@@ -47,7 +47,7 @@ typedef enum ReplayBlocker
 static ReplayBlocker
 find_replay_blocker(void)
 {
-	ReplayBlocker	found = BLOCKER_NONE;
+	ReplayBlocker found = BLOCKER_NONE;
 
 	for (int i = 0; i < NUM_AUXILIARY_PROCS; i++)
 	{
@@ -126,7 +126,8 @@ track_replay_stall(const QuorumFacts *facts)
 
 	if (!replay_pending)
 		pg_atomic_write_u64(&pgq_shared->replay_stalled_since, 0);
-	else if (facts->replay_lsn != last || pg_atomic_read_u64(&pgq_shared->replay_stalled_since) == 0)
+	else if (facts->replay_lsn != last ||
+			 pg_atomic_read_u64(&pgq_shared->replay_stalled_since) == 0)
 		pg_atomic_write_u64(&pgq_shared->replay_stalled_since, pgq_now_mono());
 	last = facts->replay_lsn;
 }
@@ -144,7 +145,7 @@ pgq_replay_unblock(const QuorumFacts *facts, bool elected, bool leader_known)
 	static uint64 blocked_since;
 	static uint64 stalled_since;
 	uint64		now = pgq_now_mono();
-	ReplayBlocker	blocker;
+	ReplayBlocker blocker;
 
 	track_replay_stall(facts);
 	if (facts->late)

@@ -16,8 +16,8 @@
 #include "base/files.h"
 #include "worker.h"
 
-#define SITE_STATE_FILE	"pg_quorum/sites"	/* one line per site: wall clock time at which it was
-											 * given up, and its name */
+#define SITE_STATE_FILE			"pg_quorum/sites"	/* one line per site: wall clock time at which
+													 * it was given up, and its name */
 #define SITE_STATE_FILE_SIZE	(QUORUM_MAX_SITES * (QUORUM_SITE_SIZE + 24) + 1)
 
 static char saved_contents[SITE_STATE_FILE_SIZE] = "";

@@ -25,8 +25,8 @@
 #include "stream/slots.h"
 #include "worker.h"
 
-#define CHECK_INTERVAL_MIN_US		5000
-#define CHECK_INTERVAL_MAX_US		100000
+#define CHECK_INTERVAL_MIN_US	5000
+#define CHECK_INTERVAL_MAX_US	100000
 
 /* The leader's private state for a site.  progress[i] corresponds to bound.sites[i]. */
 typedef struct SiteProgress
@@ -102,7 +102,8 @@ pgq_site_watch_tick(const QuorumView *view)
 	pgq_site_lag_publish_deadline(until);
 	pgq_site_state_save(&bound);
 	next_check_at = now + (until < now ? CHECK_INTERVAL_MIN_US :
-					 Max(Min((uint64) bound.max_lag_us / 10, CHECK_INTERVAL_MAX_US), CHECK_INTERVAL_MIN_US));
+						   Max(Min((uint64) bound.max_lag_us / 10, CHECK_INTERVAL_MAX_US),
+							   CHECK_INTERVAL_MIN_US));
 }
 
 /*
@@ -144,7 +145,8 @@ pgq_site_watch_get_bound(QuorumSiteBound *result)
 static void
 update_while_not_watching(const QuorumView *view, uint64 now)
 {
-	uint64		received_at = view->role == QUORUM_ROLE_LEADER || view->bound_ago_us == QUORUM_NEVER ?
+	uint64		received_at = view->role == QUORUM_ROLE_LEADER ||
+		view->bound_ago_us == QUORUM_NEVER ?
 		0 : now - (uint64) view->bound_ago_us;
 
 	if (is_watching)
@@ -243,7 +245,8 @@ find_site_flush_lsn(const QuorumView *view, const char *site, SiteProgress *last
 	const QuorumMemberView *previous_best = quorum_view_find(view, last->best_member);
 	XLogRecPtr	best = InvalidXLogRecPtr;
 
-	if (previous_best != NULL && strcmp(previous_best->member.site, site) == 0 && !previous_best->late && !previous_best->recovering)
+	if (previous_best != NULL && strcmp(previous_best->member.site, site) == 0 &&
+		!previous_best->late && !previous_best->recovering)
 		best = last->flushed;
 	for (int i = 0; i < view->member_count; i++)
 	{
@@ -345,7 +348,8 @@ update_site_and_get_deadline(int i, uint64 now, const QuorumView *view)
 	}
 	restarted = is_back_from_restart(&progress[i], view);
 	if (reason == NULL && site->given_up_at != 0 &&
-		(restarted || (caught_up_to > (uint64) progress[i].clock.since && now - caught_up_to <= max_lag / 2)))
+		(restarted ||
+		 (caught_up_to > (uint64) progress[i].clock.since && now - caught_up_to <= max_lag / 2)))
 	{
 		site->given_up_at = 0;
 		progress[i].in_planned_restart = false;
