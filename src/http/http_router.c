@@ -141,6 +141,7 @@ http_build_response(const HttpRequest *request, const HttpSnapshot *snapshot,
 		type = PLAIN;
 		body.length = 0;
 	}
+
 	/*
 	 * The response to OPTIONS has no body at all, whereas HEAD reports the length that GET would
 	 * return.

@@ -40,6 +40,7 @@ pgq_disk_id_classify(const char *name)
 	 */
 	if (starts_with(name, "naa.6000c29") || starts_with(name, "naa.600224"))
 		return PGQ_DISK_ID_PER_IMAGE;
+
 	/*
 	 * IEEE identifiers and UUIDs are unique, except for locally assigned ones (naa.3) and QEMU's
 	 * defaults.
@@ -47,6 +48,7 @@ pgq_disk_id_classify(const char *name)
 	if (starts_with(name, "naa.") || starts_with(name, "eui.") || starts_with(name, "uuid."))
 		return looks_random(strchr(name, '.') + 1) && !starts_with(name, "naa.3") &&
 			!starts_with(name, "eui.525400") ? PGQ_DISK_ID_UNIQUE : PGQ_DISK_ID_GENERIC;
+
 	/*
 	 * Amazon volumes use their volume ID ("vol...") as the serial number, and OpenStack volumes
 	 * their UUID.

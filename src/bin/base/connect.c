@@ -179,6 +179,7 @@ set_endpoint_error(Endpoint *e, const char *message)
 		code = strstr(e->error, e->sqlstate);
 	if (code != NULL)
 		memmove(code, code + SQLSTATE_SIZE + 1, strlen(code + SQLSTATE_SIZE + 1) + 1);
+
 	/*
 	 * A server that requested a password or sent an error is running and has rejected us.  The
 	 * exception is 57P03 (cannot_connect_now): that server is starting up or shutting down.

@@ -286,6 +286,7 @@ derive_state_from_reporter(Member *member)
 	member->port_closed = member->error != NULL &&
 		strncmp(member->error, strerror(ECONNREFUSED), strlen(strerror(ECONNREFUSED))) == 0;
 	member->streaming = is_true(member_reported_field(member, "streamed_to"));
+
 	/*
 	 * Trust a refused connection: other members consider a crashed server reachable for up to one
 	 * more lease period.
@@ -358,6 +359,7 @@ derive_member_state(Member *member)
 		member->state = "stands";
 	else if (status_field_equals(member, "phase", "starting"))
 		member->state = "starts";
+
 	/*
 	 * Also require a known leader, since the WAL stream may not have noticed yet that the leader is
 	 * gone.
@@ -536,6 +538,7 @@ static Survey *
 run_survey(Survey *survey, const char *directory)
 {
 	survey->code = EXIT_UNREACHABLE;
+
 	/*
 	 * Each round can reveal more members.  Two rounds suffice unless the membership changes
 	 * concurrently.

@@ -84,6 +84,7 @@ systemd_unit_of_running_server(const LocalServer *server)
 
 	if (unit == NULL)
 		return NULL;
+
 	/*
 	 * Without D-Bus, "systemctl show" works only for root.  Fall back on the postmaster's cgroup,
 	 * if it is the expected Debian unit or if systemd executed the postmaster directly.
@@ -91,6 +92,7 @@ systemd_unit_of_running_server(const LocalServer *server)
 	if (!ask_program(arguments, &main_pid) || main_pid == NULL)
 		return group != NULL && strcmp(group, unit) == 0 &&
 			(server->config_directory != NULL || is_systemd_main_process(pid)) ? unit : NULL;
+
 	/*
 	 * Compare PIDs, because a manually started server inherits the cgroup of whichever service
 	 * started it.

@@ -346,6 +346,7 @@ write_auto_conf(const Clone *clone, const Token *token)
 
 	file_write(path_in_data_directory(clone, AUTO_CONF), read_settings_from_marker(clone));
 	conf_update_file(path_in_data_directory(clone, AUTO_CONF), node_local_settings, &none);
+
 	/*
 	 * Keep restore_command for a restored backup, which may need archived WAL that the leader no
 	 * longer has.

@@ -257,6 +257,7 @@ configure_new_member(Join *join, const Survey *survey)
 		return true;
 	join->clone.networks = join->networks;
 	join->clone.network_count = join->network_count;
+
 	/*
 	 * Allow connections from all current members, and from this host so that we can query the new
 	 * member.
@@ -369,6 +370,7 @@ add_member_on_leader(const Join *join, const Survey *survey, PGconn *leader)
 
 	if (join->resumes && has_joined_with_requested_kind(join, reason_queries_refused(join) == NULL))
 		return true;
+
 	/*
 	 * An earlier run added the member but was interrupted before making it a voter;
 	 * member_attributes_apply() does that.

@@ -68,6 +68,7 @@ fill_token_secrets(Token *token, PGconn *conn, const char *directory)
 	if (file[0] != '/')
 		file = psprintf("%s/%s", directory, file);
 	token->secret = server_is_local(conn, directory) ? file_read(file) : NULL;
+
 	/*
 	 * A token cannot carry UTF-16, so convert such a secret file.  Members accept the secret in
 	 * either encoding.

@@ -136,6 +136,7 @@ check_versions_name_and_address(const Join *join, const Survey *survey, PGconn *
 	}
 	if (same == NULL || is_member_being_replaced(join, same))
 		return true;
+
 	/*
 	 * The existing entry may stem from an earlier run.  If we have that run's clone, the entry may
 	 * even have a different address, as long as it is still pending.

@@ -467,6 +467,7 @@ target_dirs_check_owner(const Clone *clone, bool overwrite)
 
 	if (stat(directory, &status) != 0 || status.st_uid == geteuid())
 		return true;
+
 	/*
 	 * With --overwrite a non-empty directory is renamed and recreated, so its owner does not
 	 * matter.

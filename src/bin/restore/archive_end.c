@@ -213,6 +213,7 @@ run_waldump_on_batch(Archive *archive, uint64 first, uint64 last)
 
 	appendPQExpBufferStr(command, "LC_ALL=C TZ=UTC ");
 	appendShellString(command, program("pg_waldump"));
+
 	/*
 	 * Only a few resource managers matter, except that any record can be the stop point for an LSN
 	 * target.

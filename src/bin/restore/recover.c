@@ -373,12 +373,14 @@ restore_run_recovery(const Restore *restore)
 		(void) kill(starter, SIGINT);
 	if (starter != 0)
 		(void) waitpid(starter, NULL, 0);
+
 	/*
 	 * Stop the server after a failure, but not after an interrupt: a new run can then continue the
 	 * recovery.
 	 */
 	if (!done && !interrupted() && server_address(directory, &host, &port))
 		(void) server_stop(&restore->setup.server);
+
 	/*
 	 * Remove these only on success.  A waiting restore_command would take the removal as approval
 	 * to end recovery.

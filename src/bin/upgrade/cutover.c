@@ -419,6 +419,7 @@ start_reverse_replication(const Cutover *cutover, PGconn *from, PGconn *to)
 								 " WHERE NOT EXISTS (SELECT FROM pg_catalog.pg_stat_subscription"
 								 " WHERE subname = '" UPGRADE_NAME "' AND pid IS NOT NULL)");
 	}
+
 	/*
 	 * Commit a marker after the LSN.  The commit waits for a quorum, so every future leader of "to"
 	 * has the WAL up to that LSN (rule Z5).

@@ -264,6 +264,7 @@ normalize_object(char *object)
 	if (in_query && text->len > 0)
 		appendPQExpBuffer(text, "its query (%016llx)\n", (unsigned long long) query_digest(query->data));
 	destroyPQExpBuffer(query);
+
 	/*
 	 * Ignore a trigger entry that has only its header left.  pg_dump emits such an entry for a
 	 * partition whose trigger state differs from the parent's.

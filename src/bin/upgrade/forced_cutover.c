@@ -185,6 +185,7 @@ forced_cutover_run(UpgradeState *upgrade)
 		return false;
 	}
 	printf("PostgreSQL %d accepts writes again\n", version);
+
 	/*
 	 * Prevent later runs from starting the lost cluster's server.  We do this last, because until
 	 * the promotion clients could still have returned to that cluster.

@@ -421,6 +421,7 @@ build_old_members_lookup(const UpgradeState *upgrade, CommonOptions *lookup)
 	{
 		if (strcmp(o->keyword, "user") == 0 && o->val != NULL)
 			token.user = pg_strdup(o->val);
+
 		/*
 		 * A token cannot carry a passfile, so pass it separately.  The path may be relative to the
 		 * data directory; see survey_old_members().

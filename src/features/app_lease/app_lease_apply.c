@@ -106,6 +106,7 @@ pgq_take_replicated(PG_FUNCTION_ARGS)
 	row = TRIGGER_FIRED_BY_UPDATE(trigger->tg_event) ? trigger->tg_newtuple : trigger->tg_trigtuple;
 	if (!is_applying_foreign_row())
 		PG_RETURN_POINTER(row);
+
 	/*
 	 * Ignore deletions.  The token or version of a deleted row is still larger than the one that
 	 * this cluster would start with, so we keep it.

@@ -126,6 +126,7 @@ pgq_delayed_apply_broadcasts(XLogRecPtr end)
 
 	if (first_match_lsn == InvalidXLogRecPtr)
 		return;
+
 	/*
 	 * The record may start on the previous page.  Stay within this segment, because the previous
 	 * segment may not exist here.

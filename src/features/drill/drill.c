@@ -215,6 +215,7 @@ freeze_server(int ms)
 
 	processes.list = palloc(sizeof(Process) * processes.max);
 	fflush(NULL);
+
 	/*
 	 * Block all signals across fork().  The backend's handlers use shared memory, from which the
 	 * freezer process detaches.

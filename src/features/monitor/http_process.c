@@ -174,6 +174,7 @@ unmap_shared_range(uintptr_t from, uintptr_t to)
 		return;
 	}
 	(void) mprotect((void *) from, to - from, PROT_READ);
+
 	/*
 	 * With huge pages, munmap() fails unless the range is aligned to them.  The memory then stays
 	 * mapped, but read-only.

@@ -384,6 +384,7 @@ log_in_to_target(const QuorumMember *target, char **reason)
 		PQfinish(conn);
 		return NULL;
 	}
+
 	/*
 	 * An encrypted session requires TLS (rule J9).  Tolerate a few non-TLS connections: libpq
 	 * retries without TLS after a failed login, and the role may have received its password between

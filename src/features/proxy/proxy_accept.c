@@ -403,6 +403,7 @@ pgq_proxy_recheck_accepted_session(void)
 	/* The role may have become a superuser just after the ticket was validated (rule J6). */
 	if (superuser_arg(GetSessionUserId()))
 		reject_session("Its role is a superuser now.");
+
 	/*
 	 * A deposed leader rejects the session, and the proxy then tries the new leader (rule J2).  If
 	 * we are a standby, the proxy chose us as one.

@@ -499,6 +499,7 @@ forward_to_server(PGconn *conn, bool *server_has_more)
 		track_messages(&client, to_server.bytes, to_server.to);
 		if (to_server.to == 0)
 			return false;
+
 		/*
 		 * Forward a pending cancel request first.  It was meant for the previous statement and must
 		 * not hit the one just read.
@@ -563,6 +564,7 @@ proxy_main_loop(PGconn *conn, const char *activity)
 			continue;
 
 		report_session_activity(activity);
+
 		/*
 		 * When idle, report the ClientRead wait event, so that a drain on this server disconnects
 		 * us like any other idle session.

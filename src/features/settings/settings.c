@@ -237,6 +237,7 @@ pgq_settings_set(PG_FUNCTION_ARGS)
 			(void) pgq_require_member(&view, setting.member);
 	}
 	require_setting_allowed(&setting);
+
 	/*
 	 * Validate a new value now if it applies to this server.  The effect of a reset depends on the
 	 * other changes in the transaction, so canary.c validates that at commit.

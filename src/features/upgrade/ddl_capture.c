@@ -249,6 +249,7 @@ is_excluded_from_replication(const Node *stmt)
 			return true;
 		case T_CreateTableAsStmt:
 			return pgq_ddl_is_temp_relation(((const CreateTableAsStmt *) stmt)->into->rel);
+
 			/*
 			 * Large objects are copied at the cutover, so the other cluster may not have this one
 			 * yet.

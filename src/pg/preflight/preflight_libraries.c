@@ -60,6 +60,7 @@ library_exists(const char *name, const char *search_path)
 	{
 		if (strncmp(directory, macro, strlen(macro)) == 0)
 			directory = psprintf("%s%s", pkglib_path, directory + strlen(macro));
+
 		/*
 		 * Skip relative entries.  An empty one would mean the data directory, where the directory
 		 * "pg_quorum" would be mistaken for the library.

@@ -296,6 +296,7 @@ pgq_local_state_collect_facts(QuorumFacts *facts)
 
 	memset(facts, 0, sizeof(*facts));
 	facts->slots = pgq_failover_slots_cached_hash();
+
 	/*
 	 * The reads below must see everything that was acknowledged before the fence was raised (rule
 	 * S2).
@@ -359,6 +360,7 @@ pgq_local_state_collect_facts(QuorumFacts *facts)
 	facts->postmaster_hangs = postmaster_is_unresponsive();
 	if (facts->phase != QUORUM_PHASE_PRIMARY && startup_process_is_hung())
 		facts->postmaster_hangs = true;
+
 	/*
 	 * A standby in a smart shutdown would accept no connections as the leader either (hazard H241).
 	 */
