@@ -190,7 +190,7 @@ src/http/http_page.o src/http/http_router.o: build/http/http_page_parts.h
 build/http/drill_report_style.h: src/http/page.pl src/bin/drill/report.css
 	@mkdir -p $(@D)
 	perl $^ >$@
-build/bin/drill/cmd_drill_report.o: build/http/drill_report_style.h
+build/bin/drill/drill_report.o: build/http/drill_report_style.h
 
 # ---- the core, without PostgreSQL ---------------------------------------------------------
 

@@ -2,8 +2,8 @@
  * cmd_pgbouncer.c
  *	  pg_quorum pgbouncer: internal subcommand that pauses PgBouncer during a switchover.
  *
- * The leader runs this as a child process while it hands over (src/pg/sql/poolers.c).  The
- * arguments are the connection strings of the PgBouncer admin consoles.
+ * The leader runs this as a child process while it hands over (src/pg/sql/pgbouncer_control.c).
+ * The arguments are the connection strings of the PgBouncer admin consoles.
  */
 #include "bin/cluster/admin_call.h"
 

@@ -6,7 +6,7 @@
  * them, so psql reconnects to the new leader after a failover.  No password is put on the command
  * line, where other users of the host could see it.
  */
-#include "bin/cluster/leader.h"
+#include "bin/cluster/leader_connection.h"
 
 #include <signal.h>
 #include <unistd.h>

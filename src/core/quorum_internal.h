@@ -341,7 +341,8 @@ extern QuorumTime quorum_transfer_deadline(const QuorumNode *node);
 extern void quorum_leave_primary(QuorumNode *node, QuorumUpdate *update);
 extern QuorumTime quorum_leave_deadline(const QuorumNode *node);
 
-/* ---- quorum_remote_switchover.c: a switchover that an operator orders on another node than the leader ---- */
+/* ---- quorum_remote_switchover.c: a switchover that an operator orders on another node
+ * than the leader ---- */
 
 extern void quorum_remote_switchover_request(QuorumNode *node, QuorumUpdate *update,
 											 const QuorumAdmin *admin);

@@ -12,7 +12,7 @@
 #include "features/app_lease/app_lease.h"
 #include "features/monitor/monitor.h"
 #include "features/proxy/proxy.h"
-#include "features/rolling_restart/rolling.h"
+#include "features/rolling_restart/rolling_restart.h"
 #include "features/settings/settings.h"
 #include "features/sites/sites.h"
 #include "features/delayed_standby/delayed.h"
@@ -114,7 +114,7 @@ pgq_features_validate_broadcast(const char *payload)
 }
 
 /*
- * Apply the payload of a broadcast record (see broadcast/record.c) to this server.
+ * Apply the payload of a broadcast record (see broadcast/broadcast_record.c) to this server.
  *
  * The postmaster passes a NULL payload at startup and after a crash, to revert any unfinished
  * canary change.  "previous_payload" is the preceding payload as seen on the member named "source";

@@ -3,9 +3,10 @@
  *	  The witness: a voter without data, as a small program of its own.
  *
  * Its parts, from the outside in: witness_main.c (options, the loop), config.c (settings),
- * witness_files.c (the directory, and what others see of a running witness), http.c (likewise, by
- * HTTP), node.c (the core), witness_host.c and wait.c (what src/net needs). deputy_main.c is the
- * program's other life, without config.c and witness_files.c, and adopt_state.c a moment of it.
+ * witness_files.c (the directory, and what others see of a running witness), witness_http.c
+ * (likewise, by HTTP), node.c (the core), witness_host.c and wait.c (what src/net needs).
+ * deputy_main.c is the program's other life, without config.c and witness_files.c, and
+ * adopt_state.c a moment of it.
  */
 #ifndef PGQ_WITNESS_H
 #define PGQ_WITNESS_H
@@ -94,7 +95,7 @@ extern int	deputy_main(int count, char **arguments);
  */
 extern int	adopt_state_main(const char *directory, bool take);
 
-/* ---- http.c ---------------------------------------------------------------- */
+/* ---- witness_http.c ---------------------------------------------------------------- */
 
 /*
  * Have a process answer there, empty: none.  It knows what it was told last, and nothing that

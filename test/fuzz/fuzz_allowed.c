@@ -1,6 +1,6 @@
 /*
  * fuzz_allowed.c
- *	  Fuzz target: which settings members may have in common (src/features/settings/settings.c).
+ *	  Fuzz target: which settings members may have in common (src/features/settings/settings_funcs.c).
  *
  * Every copy of the data has them, and a file a line for each.  So a secret that is written out is
  * found whatever stands around it, and what is accepted is one line.
@@ -19,7 +19,7 @@ static jmp_buf refused;
 /* as if it were one of a library that is not loaded */
 #undef pgq_find_setting
 #define pgq_find_setting(name) ((const struct config_generic *) NULL)
-#include "../../src/features/settings/settings.c" /* NOLINT(bugprone-suspicious-include) */
+#include "../../src/features/settings/settings_funcs.c" /* NOLINT(bugprone-suspicious-include) */
 
 /* As people write them into commands; behind each of them something else may stand. */
 static const char *const secrets[] = {

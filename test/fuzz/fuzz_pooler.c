@@ -1,6 +1,6 @@
 /*
  * fuzz_pooler.c
- *	  Fuzz target: the connection strings of quorum.pgbouncer (src/pg/sql/poolers.c).
+ *	  Fuzz target: the connection strings of quorum.pgbouncer (src/pg/sql/pgbouncer_control.c).
  *
  * Whoever may monitor reads them, and every user the arguments of a program.  So libpq finds no
  * password in any that is accepted.
@@ -13,7 +13,7 @@
 #undef SYNTAX_HINT
 #undef GUC_check_errdetail
 #define GUC_check_errdetail(...) ((void) 0)
-#include "../../src/pg/sql/poolers.c"	/* NOLINT(bugprone-suspicious-include) */
+#include "../../src/pg/sql/pgbouncer_control.c"	/* NOLINT(bugprone-suspicious-include) */
 
 char	   *pgq_conninfo;
 bool		process_shared_preload_libraries_in_progress;

@@ -71,7 +71,7 @@ refuse(Sim *sim, SimNode *node, const QuorumMessage *invite)
 	sim_send(sim, node, &answer);
 }
 
-/* What src/pg/worker/join.c does: write the state, restart; the member that boots answers. */
+/* What src/pg/worker/become_member.c does: write the state, restart; the member that boots answers. */
 void
 sim_invited(Sim *sim, SimNode *node, const SimBytes *bytes)
 {

@@ -2,7 +2,7 @@
  * upstream.c
  *	  From whom a member of another site streams: one from the leader, the others from that one.
  *
- * Who that is says the core (quorum_upstream.c).  Here is what src/pg/stream/upstream.c adds: whoever
+ * Who that is says the core (quorum_upstream.c).  Here is what src/pg/stream/cascade_upstream.c adds: whoever
  * cannot stream from that member does without it for a while (I3).
  */
 #include "quorum_upstream.h"

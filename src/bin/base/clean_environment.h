@@ -2,12 +2,12 @@
  * clean_environment.h
  *	  Hide libpq's environment variables from connections that use a member's credentials.
  */
-#ifndef PGQ_BIN_ENVIRONMENT_H
-#define PGQ_BIN_ENVIRONMENT_H
+#ifndef PGQ_CLEAN_ENVIRONMENT_H
+#define PGQ_CLEAN_ENVIRONMENT_H
 
 extern void libpq_env_hide(void);
 extern void libpq_env_restore(void);
 
 extern void libpq_env_clear(void);
 
-#endif							/* PGQ_BIN_ENVIRONMENT_H */
+#endif							/* PGQ_CLEAN_ENVIRONMENT_H */

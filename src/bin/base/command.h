@@ -137,7 +137,7 @@ extern int	cmd_upgrade(int argc, char **argv);
 extern int	cmd_undo(int argc, char **argv);
 extern int	cmd_drill(int argc, char **argv);
 
-/* ---- arguments.c -------------------------------------------------------- */
+/* ---- option_table.c -------------------------------------------------------- */
 
 /* One entry in a subcommand's option table, as passed to read_options(). */
 typedef struct Option

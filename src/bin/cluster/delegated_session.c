@@ -10,7 +10,7 @@
  * pg_hba.conf usually admits the replication role to only one database.  To reach the others, a
  * helper process adds a temporary cluster-wide rule, and removes it when this program exits.
  *
- * Used through leader.c by the subcommands that change the cluster.
+ * Used through leader_connection.c by the subcommands that change the cluster.
  */
 #include "delegated_session.h"
 
@@ -20,7 +20,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "leader.h"
+#include "leader_connection.h"
 #include "uri_format.h"
 
 #define PROOF_TIMEOUT_MS		3000	/* time for members to learn of a new leader or a server

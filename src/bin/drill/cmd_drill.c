@@ -6,8 +6,8 @@
  * acknowledged row was lost.  All preconditions are checked before the first fault.  At the end,
  * even after Ctrl-C, the command waits for the cluster to be healthy and drops its test table.
  *
- * This file has the options, the checks and the main loop.  See cmd_drill_round.c for one round,
- * cmd_drill_writer.c for the client, and cmd_drill_report.c for the HTML report.
+ * This file has the options, the checks and the main loop.  See drill_round.c for one round,
+ * drill_writer.c for the client, and drill_report.c for the HTML report.
  */
 #include "cmd_drill.h"
 

@@ -26,7 +26,7 @@ typedef enum DrillFault
 /* Names of the faults, as accepted by --fault and by quorum.drill(). */
 extern const char *const drill_fault_names[DRILL_FAULTS];
 
-/* ---- cmd_drill_writer.c ---- */
+/* ---- drill_writer.c ---- */
 
 extern int64 drill_now_us(void);
 
@@ -64,7 +64,7 @@ extern void drill_writer_stop(DrillWriter *writer);
 extern void drill_log_free(DrillWriter *writer);
 extern int	drill_log_count(const DrillLog *log);
 
-/* ---- cmd_drill_victim.c ---- */
+/* ---- drill_victim.c ---- */
 
 /* The leader into which a fault is injected, and how to restart it. */
 typedef struct DrillVictim
@@ -86,7 +86,7 @@ extern void drill_victim_inspect(DrillVictim *victim, const Member *leader);
 
 extern void drill_victim_try_restart(DrillVictim *victim, bool reachable_by_peers);
 
-/* ---- cmd_drill_round.c ---- */
+/* ---- drill_round.c ---- */
 
 /* One phase of the write downtime in a failover, such as the election. */
 typedef struct DrillPhase
@@ -130,7 +130,7 @@ extern bool drill_run_round(Drill *drill, DrillFault fault, DrillRound *round);
 
 extern bool drill_wait_until_healthy(Drill *drill);
 
-/* ---- cmd_drill_report.c ---- */
+/* ---- drill_report.c ---- */
 
 typedef struct DrillReport
 {

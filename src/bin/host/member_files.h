@@ -2,8 +2,8 @@
  * member_files.h
  *	  Write a member's configuration files, password file, pg_hba.conf rules and log settings.
  */
-#ifndef PGQ_DATADIR_H
-#define PGQ_DATADIR_H
+#ifndef PGQ_MEMBER_FILES_H
+#define PGQ_MEMBER_FILES_H
 
 #include "bin/base/command.h"
 #include "bin/base/file_io.h"
@@ -68,4 +68,4 @@ extern void log_add_collector_settings(const LocalServer *server, Settings *sett
 
 extern void warn_if_disk_full(const char *directory);
 
-#endif							/* PGQ_DATADIR_H */
+#endif							/* PGQ_MEMBER_FILES_H */

@@ -52,7 +52,7 @@ extern void setup_secrets(const Setup *setup);
 /* Is it a primary, and if it is a member, does it lead? */
 extern bool setup_takes_writes(PGconn *conn);
 
-/* role_ownership.c: false, with a message, when roles that are no superusers may use it. */
+/* role_grantees.c: false, with a message, when roles that are no superusers may use it. */
 extern bool check_role_has_no_grantees(PGconn *conn, const char *role);
 
 /* Role, extension, bootstrap; false with a message. */

@@ -11,7 +11,7 @@
  * confirm that this is the member's newest data and that no other copy is running.  In both cases
  * we first query the reachable members for such a copy (rules F3, M8).
  */
-#include "bin/cluster/leader.h"
+#include "bin/cluster/leader_connection.h"
 #include "bin/cluster/admin_call.h"
 #include "bin/host/local.h"
 #include "member_attributes.h"

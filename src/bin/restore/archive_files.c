@@ -4,7 +4,7 @@
  *
  * We run restore_command for the same files as the server would, from the same working directory
  * and with the same %p, so any command that works for recovery works here.  Fetched files are then
- * moved to WORK_DIRECTORY, where archive_end.c reads them.
+ * moved to WORK_DIRECTORY, where archive_scan.c reads them.
  */
 #include "archive_files.h"
 

@@ -5,7 +5,7 @@
 #ifndef PGQ_ARCHIVE_FILES_H
 #define PGQ_ARCHIVE_FILES_H
 
-#include "archive_end.h"
+#include "archive_scan.h"
 
 #define RESTORED_FILE	"pg_wal/RECOVERYXLOG"	/* the path that the server passes as %p */
 #define WORK_DIRECTORY	"pg_wal/pgsql_tmp.restore"

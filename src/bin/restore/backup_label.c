@@ -4,7 +4,7 @@
  *
  * The information comes from backup_label and pg_control in the restored data directory.
  */
-#include "archive_end.h"
+#include "archive_scan.h"
 
 #include <time.h>
 #include <unistd.h>

@@ -4,8 +4,8 @@
  *	  recovery.
  *
  * An external tool restores the base backup.  We then determine the recovery target
- * (target_options.c), check that the archive can reach it (archive_end.c), and run recovery
- * (recover.c).  Finally we bootstrap a new cluster on the promoted server, as "pg_quorum init" does
+ * (target_options.c), check that the archive can reach it (archive_scan.c), and run recovery
+ * (run_recovery.c).  Finally we bootstrap a new cluster on the promoted server, as "pg_quorum init" does
  * (member/cmd_init.c).
  *
  * Every step can be repeated, so an interrupted run is resumed by running the command again.
@@ -252,7 +252,8 @@ check_archive_up_to_target(Restore *restore, const BackupInfo *backup)
  * For a recovery without a target, check only that the first segment is available.  Returns
  * EXIT_FINE if so, otherwise the exit code.
  *
- * Recovery reads the whole archive anyway, so recover.c checks for gaps when recovery reaches them.
+ * Recovery reads the whole archive anyway, so run_recovery.c checks for gaps when recovery reaches
+ * them.
  */
 static int
 check_first_segment_available(const Restore *restore, const BackupInfo *backup)

@@ -5,7 +5,7 @@
  * The decisions must match PostgreSQL's recoveryStopsBefore() and recoveryStopsAfter() in
  * xlogrecovery.c.
  */
-#include "archive_end.h"
+#include "archive_scan.h"
 
 #include <ctype.h>
 

@@ -5,7 +5,7 @@
 #ifndef PGQ_RESTORE_H
 #define PGQ_RESTORE_H
 
-#include "archive_end.h"
+#include "archive_scan.h"
 #include "bin/host/setup.h"
 
 /*
@@ -56,7 +56,7 @@ extern bool restore_resolve_target_time(Restore *restore);
 
 extern void restore_write_marker(const Restore *restore);
 
-/* ---- recover.c ---------------------------------------------------------- */
+/* ---- run_recovery.c ---------------------------------------------------------- */
 
 extern bool restore_run_recovery(const Restore *restore);
 

@@ -20,8 +20,8 @@
 #include "restore.h"
 
 /*
- * Holds the latest broadcast record (see src/pg/broadcast/record.c): two header lines, then one
- * line per item, in the format of src/pg/broadcast/payload.c.
+ * Holds the latest broadcast record (see src/pg/broadcast/broadcast_record.c): two header lines,
+ * then one line per item, in the format of src/pg/broadcast/payload.c.
  */
 #define BROADCAST_FILE	"pg_logical/quorum_settings"
 #define DATABASE_ENTRY	"\t(database)\t"

@@ -12,7 +12,7 @@
 
 /*
  * The timestamps of concurrent commits can be out of WAL order by up to this much.
- * src/features/delayed_standby/undo.c uses the same margin.
+ * src/features/delayed_standby/undo_funcs.c uses the same margin.
  */
 #define COMMIT_ORDER_MARGIN_SECONDS	5
 

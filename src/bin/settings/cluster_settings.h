@@ -5,7 +5,7 @@
 #ifndef PGQ_CLUSTER_SETTINGS_H
 #define PGQ_CLUSTER_SETTINGS_H
 
-#include "bin/cluster/leader.h"
+#include "bin/cluster/leader_connection.h"
 
 /* ---- member_values.c ---------------------------------------------------- */
 

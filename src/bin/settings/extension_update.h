@@ -5,7 +5,7 @@
 #ifndef PGQ_EXTENSION_UPDATE_H
 #define PGQ_EXTENSION_UPDATE_H
 
-#include "bin/cluster/leader.h"
+#include "bin/cluster/leader_connection.h"
 
 extern bool extension_lacks_rolling_restart(const Survey *survey);
 

@@ -5,9 +5,9 @@
  * This is the way to recover when a cluster-wide setting or pg_hba.conf rule prevents the server
  * from starting or accepting connections, so it edits the files directly and needs no session.  The
  * server treats the edits like an operator's, and does not write the same lines again
- * (src/features/settings/apply.c).
+ * (src/features/settings/settings_apply.c).
  */
-#include "bin/cluster/leader.h"
+#include "bin/cluster/leader_connection.h"
 #include "local_override.h"
 
 #include "bin/base/file_io.h"

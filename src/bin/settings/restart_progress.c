@@ -3,7 +3,7 @@
  *	  Start a rolling restart and report its progress.
  *
  * The leader executes the plan, and its successor continues it after a failover
- * (src/features/rolling_restart/plan_run.c).  This program only polls quorum.restarts, so
+ * (src/features/rolling_restart/restart_worker.c).  This program only polls quorum.restarts, so
  * interrupting it does not stop the restart.  Used by the subcommands restart and settings.
  */
 #include "cluster_settings.h"

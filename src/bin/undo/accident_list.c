@@ -10,7 +10,7 @@
 
 #include <time.h>
 
-#include "bin/cluster/leader.h"
+#include "bin/cluster/leader_connection.h"
 
 #define UP_TO_DATE_S	30		/* the list is current if it ends this recently: allows for a
 								 * heartbeat and a lease */

@@ -2,7 +2,7 @@
  * backup_source.c
  *	  Turn a restored backup into a temporary delayed standby, for "pg_quorum undo --restored".
  *
- * We first copy all WAL from the archive (see bin/restore/archive_end.c).  The server then replays
+ * We first copy all WAL from the archive (see bin/restore/archive_scan.c).  The server then replays
  * until it is consistent, and continues only as far as the undo requests
  * (src/features/delayed_standby/delayed_replay.c).  It accepts no clients other than this command,
  * belongs to no cluster, and never writes to an archive.
@@ -14,11 +14,11 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "bin/cluster/leader.h"
+#include "bin/cluster/leader_connection.h"
 #include "bin/cluster/uri_format.h"
 #include "bin/host/member_files.h"
 #include "bin/member/target_directories.h"
-#include "bin/restore/archive_end.h"
+#include "bin/restore/archive_scan.h"
 
 #define ARCHIVE_TIMEOUT_MS			60000	/* how long to wait for the last segment to be
 											 * archived */

@@ -8,7 +8,7 @@
  */
 #include "undo.h"
 
-#include "bin/cluster/leader.h"
+#include "bin/cluster/leader_connection.h"
 #include "bin/host/member_files.h"
 
 static const char help[] =

@@ -4,14 +4,14 @@
  *
  * A control session stops replay on the delayed standby just before the accident, and keeps it
  * stopped while it is connected.  The data is then copied into new tables on the leader in a single
- * transaction, so the restore is all or nothing.  rows.c copies the rows.
+ * transaction, so the restore is all or nothing.  copy_rows.c copies the rows.
  */
 #include "undo.h"
 
 #include <time.h>
 
 #include "bin/base/parse_time.h"
-#include "bin/cluster/leader.h"
+#include "bin/cluster/leader_connection.h"
 
 /* ---- Restoring one table ---- */
 
@@ -52,7 +52,7 @@ static const char create_table_sql[] =
 /*
  * Build the statements that add constraints, defaults, replica identity and comments to the copy $2
  * of table $1.  Constraint names are omitted, because the current table uses them.  Defaults are
- * omitted if they use a sequence, which may be gone or serve the current table, or if rows.c
+ * omitted if they use a sequence, which may be gone or serve the current table, or if copy_rows.c
  * changes the column's type.
  */
 static const char table_extras_sql[] =

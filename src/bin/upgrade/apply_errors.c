@@ -5,7 +5,7 @@
  * "pg_quorum upgrade" uses this when a cluster fails to catch up.  The log is read through SQL,
  * because the subscriber's leader may be on another host.
  */
-#include "prepare.h"
+#include "upgrade.h"
 
 /*
  * Query for the last 64 kB of the server log: the logging collector's current file, or else

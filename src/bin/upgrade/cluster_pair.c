@@ -6,7 +6,7 @@
  */
 #include "cluster_pair.h"
 
-#include "bin/cluster/leader.h"
+#include "bin/cluster/leader_connection.h"
 
 /* Read the cluster's last cutover number ("turn"), and whether it rejects clients' writes. */
 static bool

@@ -5,7 +5,7 @@
 #ifndef PGQ_CLUSTER_PAIR_H
 #define PGQ_CLUSTER_PAIR_H
 
-#include "prepare.h"
+#include "upgrade.h"
 
 typedef struct Cluster
 {

@@ -5,7 +5,7 @@
  * CLUSTER records the index that it used, but fires no event trigger, so DDL replication misses the
  * change.
  */
-#include "prepare.h"
+#include "upgrade.h"
 
 static const char clustered_indexes_sql[] =
 "SELECT coalesce(array_agg(c.oid::regclass), '{}'), coalesce(array_agg(x.relname), '{}') FROM pg_index i"

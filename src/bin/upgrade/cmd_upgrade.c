@@ -7,7 +7,7 @@
  *
  * 1. Check that the upgrade is possible (upgrade_checks.h).  --check stops here.
  * 2. Copy the member on this host and upgrade the copy with pg_upgrade.  The copy becomes a new
- *    cluster, which subscribes to the old one (prepare.c).
+ *    cluster, which subscribes to the old one (build_new_cluster.c).
  * 3. Cutover: move clients' writes to the new cluster and reverse the direction of logical
  *    replication (cutover.c).  --back performs a cutover to the old cluster.
  * 4. --finish removes the replication, after which there is no rollback.
@@ -17,7 +17,7 @@
  *
  * An interrupted run continues when the command is repeated.
  */
-#include "bin/cluster/leader.h"
+#include "bin/cluster/leader_connection.h"
 #include "cutover.h"
 #include "bin/member/target_directories.h"
 

@@ -6,7 +6,7 @@
  * unique indexes admit duplicates.  libc collations are not affected, because all PostgreSQL
  * versions on a host use the same libc.
  */
-#include "prepare.h"
+#include "upgrade.h"
 
 #define REINDEX_TIMEOUT_MS		(12 * 3600 * 1000)
 

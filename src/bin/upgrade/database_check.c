@@ -8,7 +8,7 @@
  */
 #include "upgrade_checks.h"
 
-#include "bin/cluster/leader.h"
+#include "bin/cluster/leader_connection.h"
 
 #define LISTED_NAMES_MAX	"5"	/* findings listed by name per check; the rest are counted */
 

@@ -11,7 +11,7 @@
  * DDL replication is not installed in a database that has a user's FOR ALL TABLES publication.  Its
  * subscribers lack the commands table, and would stop with an error.
  */
-#include "prepare.h"
+#include "upgrade.h"
 
 /*
  * Event triggers fire in name order.  DDL that another event trigger executes is recorded as a

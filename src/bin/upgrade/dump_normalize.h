@@ -5,7 +5,7 @@
 #ifndef PGQ_DUMP_NORMALIZE_H
 #define PGQ_DUMP_NORMALIZE_H
 
-#include "prepare.h"
+#include "upgrade.h"
 
 /*
  * Normalized definitions of the objects in a database.  The array is sorted, because the order of

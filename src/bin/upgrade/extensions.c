@@ -6,7 +6,7 @@
  * no longer needed, because the old cluster lacks the newer versions.  The report is therefore
  * printed by "upgrade --finish" and after "upgrade --in-place".
  */
-#include "prepare.h"
+#include "upgrade.h"
 
 static const char outdated_extensions_sql[] =
 "SELECT pg_catalog.string_agg(pg_catalog.format('ALTER EXTENSION %I UPDATE', e.extname), '; ' ORDER BY e.extname)"

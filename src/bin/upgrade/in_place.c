@@ -20,7 +20,7 @@
 #include "fe_utils/string_utils.h"
 
 #include "bin/base/token.h"
-#include "bin/cluster/leader.h"
+#include "bin/cluster/leader_connection.h"
 #include "bin/host/member_files.h"
 
 #define STATE_FILE			"pg_quorum.in_place"

@@ -5,7 +5,7 @@
  * To find the differences, every large object is read in both clusters while writes are blocked.
  * This is feasible only for a small volume.  For more, the pre-upgrade check recommends --in-place.
  */
-#include "prepare.h"
+#include "upgrade.h"
 
 /* Subquery with a row per large object: its OID, and its owner, ACL, comment and content hash. */
 #define LARGE_OBJECT_DIGESTS_SQL \

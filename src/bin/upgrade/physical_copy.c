@@ -9,7 +9,7 @@
  * The copy is then prepared for pg_upgrade and for its role as a subscriber.  The subscriber_*
  * functions are also used for the old cluster when a cutover reverses the replication.
  */
-#include "prepare.h"
+#include "upgrade.h"
 
 #include <unistd.h>
 

@@ -9,7 +9,7 @@
  * a publication that publishes nothing.  This record is in the database itself, so it survives a
  * failover and the loss of this host.
  */
-#include "prepare.h"
+#include "upgrade.h"
 
 #define LOCK_ATTEMPTS		15	/* each waits up to 2 s (lock_timeout), then pauses */
 

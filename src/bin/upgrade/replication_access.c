@@ -9,7 +9,7 @@
  * The COMMENT on the role records where the upgraded copy is, and whether it was abandoned with
  * --lost.
  */
-#include "prepare.h"
+#include "upgrade.h"
 
 #include <arpa/inet.h>
 

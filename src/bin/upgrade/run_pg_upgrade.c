@@ -7,7 +7,7 @@
  * data directory is built in the work directory and renamed at the end, so it is complete if it
  * exists under its final name.
  */
-#include "prepare.h"
+#include "upgrade.h"
 
 #include <fcntl.h>
 #include <signal.h>

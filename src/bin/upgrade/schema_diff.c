@@ -11,7 +11,7 @@
 
 #include "fe_utils/string_utils.h"
 
-#include "bin/cluster/leader.h"
+#include "bin/cluster/leader_connection.h"
 
 /*
  * Dump the schema of a database and return its normalized objects in *objects.  The dump goes to a

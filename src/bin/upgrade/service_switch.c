@@ -6,7 +6,7 @@
  * one configuration directory per version and cluster name, and starts every server that has one.
  * The new server gets its own directory there, as with pg_upgradecluster.
  */
-#include "prepare.h"
+#include "upgrade.h"
 
 #include <sys/stat.h>
 #include <unistd.h>

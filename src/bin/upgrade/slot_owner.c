@@ -10,7 +10,7 @@
  * leader lacks (src/pg/commit/output_plugin.c, rule Z5).  A switchover back to that member thus
  * lets replication continue where it stopped.
  */
-#include "prepare.h"
+#include "upgrade.h"
 
 #include "bin/cluster/admin_call.h"
 

@@ -6,9 +6,9 @@
  * such as search_path and role, and suppress triggers, so that they do not run an owner's code as
  * superuser.
  */
-#include "prepare.h"
+#include "upgrade.h"
 
-#include "bin/cluster/leader.h"
+#include "bin/cluster/leader_connection.h"
 
 /*
  * Quote a name for use as an SQL identifier.  The result is allocated by libpq.

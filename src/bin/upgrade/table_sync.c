@@ -7,7 +7,7 @@
  * rows (src/features/upgrade/ddl_apply.c).  We empty such a table on the subscriber, and let ALTER
  * SUBSCRIPTION ... REFRESH PUBLICATION copy all rows.
  */
-#include "prepare.h"
+#include "upgrade.h"
 
 #define EMPTY_TABLE_TIMEOUT_MS	(12 * 3600 * 1000)
 #define REFRESH_RETRY_MS		30000

@@ -13,7 +13,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "bin/cluster/leader.h"
+#include "bin/cluster/leader_connection.h"
 #include "bin/base/file_io.h"
 #include "bin/host/member_files.h"
 

@@ -11,7 +11,7 @@
  * that comment is not replicated.  This allows enabling them again if the other cluster is lost
  * (forced_cutover.c).
  */
-#include "prepare.h"
+#include "upgrade.h"
 
 /*
  * Subquery for the JSON list of suspended triggers.  The schema must belong to a superuser, because

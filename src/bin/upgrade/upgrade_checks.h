@@ -124,7 +124,7 @@ extern bool new_version_has_setting(const UpgradeEnv *env, const char *name);
 extern char *pg_upgrade_run_collect_errors(const char *const *arguments, const char *directory,
 										   const char *options);
 
-/* test_start.c */
+/* startup_check.c */
 extern bool upgrade_check_preload_libraries(UpgradeEnv *env, const char *directory);
 extern void upgrade_check_server_starts(UpgradeEnv *env, const char *directory, const char *sockets,
 										const char *owner);

@@ -13,7 +13,7 @@
 #include "common/file_utils.h"
 
 #include "bin/base/connect.h"
-#include "prepare.h"
+#include "upgrade.h"
 #include "upgrade_checks.h"
 
 static const char resource_needs_sql[] =

@@ -11,8 +11,9 @@
  * A REPEATABLE READ transaction keeps its snapshot.  In that case BEGIN waits, provided that no
  * snapshot has been taken yet, and the age is measured at BEGIN.
  *
- * Runs in the backends of a standby.  commit/read_age.c determines the age of the data (rule Q6).
- * A "data time" is a CLOCK_BOOTTIME value such that all commits acknowledged before it are visible.
+ * Runs in the backends of a standby.  commit/replay_staleness.c determines the age of the data
+ * (rule Q6).  A "data time" is a CLOCK_BOOTTIME value such that all commits acknowledged before it
+ * are visible.
  */
 #include "postgres.h"
 
@@ -26,7 +27,7 @@
 
 #include "base/shmem.h"
 #include "commit/fence.h"
-#include "commit/read_age.h"
+#include "commit/replay_staleness.h"
 #include "commit/read_level.h"
 #include "commit/replay_deadlock.h"
 #include "consistency.h"

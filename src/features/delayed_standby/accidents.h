@@ -2,8 +2,8 @@
  * accidents.h
  *	  Declarations shared by the SQL functions of a delayed standby.
  */
-#ifndef PGQ_UNDO_H
-#define PGQ_UNDO_H
+#ifndef PGQ_ACCIDENTS_H
+#define PGQ_ACCIDENTS_H
 
 #include "postgres.h"
 
@@ -56,4 +56,4 @@ extern void pgq_relnames_on_namespace_insert(XLogReaderState *record, Oid databa
 
 extern void pgq_relnames_invalidate_tids(Oid database);
 
-#endif							/* PGQ_UNDO_H */
+#endif							/* PGQ_ACCIDENTS_H */

@@ -90,7 +90,7 @@ extern bool pgq_delayed_is_at_stop_point(void);
 
 extern void pgq_delayed_wake_replay(void);
 
-/* ---- delayed_pause_file.c ------------------------------------------------------- */
+/* ---- delayed_stop_file.c ------------------------------------------------------- */
 
 /*
  * How long a stop point remains in effect after the session that set it has exited.  Messages in

@@ -2,9 +2,9 @@
  * delayed_broadcast.c
  *	  Apply broadcast records on a delayed standby when they are received.
  *
- * Other members apply a broadcast record (broadcast/record.c) when they replay it.  On a delayed
- * standby that is hours later, and a cluster secret that was replaced because it had leaked would
- * stay valid until then.
+ * Other members apply a broadcast record (broadcast/broadcast_record.c) when they replay it.  On a
+ * delayed standby that is hours later, and a cluster secret that was replaced because it had leaked
+ * would stay valid until then.
  *
  * The delayed standby's WAL receiver therefore searches the incoming bytes for the magic string of
  * such a record, which is cheap.  User data may contain the same bytes, so the WAL around a match

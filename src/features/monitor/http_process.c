@@ -4,7 +4,7 @@
  *
  * If a background worker crashes, the postmaster restarts the whole server, because shared memory
  * may be corrupt.  Requests from untrusted clients are therefore parsed not in a background worker
- * but in a child of one (see monitor.c), which the parent simply restarts.
+ * but in a child of one (see monitor_worker.c), which the parent simply restarts.
  *
  * The child unmaps the server's shared memory, except for a read-only mapping of pgq_shared, from
  * which it reads the gate and the lease.  It gets everything else by requesting snapshots from its

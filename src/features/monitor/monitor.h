@@ -15,7 +15,7 @@ extern void pgq_check_worker_launch_if_due(void);
 
 pg_noreturn extern PGDLLEXPORT void pgq_check_worker_main(Datum arg);
 
-/* ---- monitor.c ------------------------------------------------------ */
+/* ---- monitor_worker.c ------------------------------------------------------ */
 
 extern void pgq_monitor_launch_if_needed(void);
 
@@ -40,7 +40,7 @@ typedef struct PgqHttpShared
 	HttpSnapshot snapshot;
 } PgqHttpShared;
 
-extern pid_t pgq_http_process_start(const char *addresses, const PgqHttpShared *board, int *sock);
+extern pid_t pgq_http_process_start(const char *addresses, const PgqHttpShared *shared, int *sock);
 
 /* ---- status_snapshot.c ---------------------------------------------------------- */
 

@@ -39,7 +39,7 @@
 #include "auth/auth.h"
 #include "base/compat.h"
 #include "commit/gate.h"
-#include "commit/session_wait.h"
+#include "commit/promotion_wait.h"
 #include "features/settings/settings.h"
 #include "proxy.h"
 

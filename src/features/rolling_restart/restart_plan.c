@@ -3,8 +3,8 @@
  *	  SQL functions that create and stop a rolling restart, and report why a server needs a
  *	  restart.
  *
- * A plan is a list of rows in quorum.restart_steps, executed by plan_run.c.  Normally the standbys
- * restart first, and then the leader hands over.
+ * A plan is a list of rows in quorum.restart_steps, executed by restart_worker.c.  Normally the
+ * standbys restart first, and then the leader hands over.
  *
  * Five parameters, called "limits" here, must not be lower on a hot standby than on its primary:
  * max_connections, max_worker_processes, max_wal_senders, max_prepared_transactions and
@@ -35,7 +35,7 @@
 #include "base/guc.h"
 #include "boot/boot.h"
 #include "features/settings/settings.h"
-#include "rolling.h"
+#include "rolling_restart.h"
 #include "sql/sql.h"
 
 PG_FUNCTION_INFO_V1(pgq_restart);

@@ -10,7 +10,7 @@
  * cluster-wide rule cannot lock out a client, or another member, that a local line accepts.
  *
  * Validation runs in backends.  The file is written by whichever process applies a broadcast
- * payload or a canary test (apply.c, canary_apply.c), under AutoFileLock.
+ * payload or a canary test (settings_apply.c, canary_apply.c), under AutoFileLock.
  */
 #include "postgres.h"
 

@@ -8,9 +8,9 @@
  * also carries the progress of the plan, which is copied to shared memory (under pgq_shared->lock)
  * so that every member can show it.
  *
- * The code runs in whichever process applies the broadcast payload (apply.c).  See
- * rolling_restart/plan_run.c for the order of the steps, and preflight/restart_fallback.c for what
- * happens if a member is unhealthy with its new settings.
+ * The code runs in whichever process applies the broadcast payload (settings_apply.c).  See
+ * rolling_restart/restart_worker.c for the order of the steps, and preflight/restart_fallback.c for
+ * what happens if a member is unhealthy with its new settings.
  */
 #include "postgres.h"
 
@@ -94,7 +94,7 @@ restart_for_step(const PgqRestartStep *step)
  * The leader may have failed while the record with our restart step was waiting for replay.  The
  * cluster then needs this member for the election, so it must not restart.  The next leader
  * announces the step again, or hands over first if the step is its own
- * (rolling_restart/plan_run.c).
+ * (rolling_restart/restart_worker.c).
  */
 static bool
 is_streaming_from_leader(void)
@@ -115,7 +115,7 @@ is_streaming_from_leader(void)
  *
  * Call this after the settings of the same payload have been written.  Each step is executed at
  * most once.  Only a standby restarts here; the leader's own step is handled in
- * rolling_restart/plan_run.c.
+ * rolling_restart/restart_worker.c.
  */
 void
 pgq_restart_step_apply(const List *all, const char *member)

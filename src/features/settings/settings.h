@@ -4,7 +4,7 @@
  *
  * All three are stored in tables on the leader and reach the other members as items
  * (PgqBroadcastItem) of the broadcast record, a WAL record that carries the contents of those
- * tables (see broadcast/record.c).
+ * tables (see broadcast/broadcast_record.c).
  */
 #ifndef PGQ_SETTINGS_H
 #define PGQ_SETTINGS_H
@@ -27,7 +27,7 @@
 
 extern void pgq_proxy_derive_password(char *password);
 
-/* ---- apply.c ----------------------------------------------------------- */
+/* ---- settings_apply.c ----------------------------------------------------------- */
 
 extern List *pgq_settings_for_member(const List *all, const char *member);
 
@@ -43,7 +43,7 @@ extern void pgq_settings_serialize(StringInfo buf, const List *items, bool rules
 
 extern void pgq_settings_override_after_restore(void);
 
-/* ---- check_common.c ---------------------------------------------------- */
+/* ---- check_settings_drift.c ---------------------------------------------------- */
 
 extern void pgq_settings_check_drift(PgqReportFinding found, const QuorumView *view);
 

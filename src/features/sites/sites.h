@@ -7,7 +7,7 @@
 
 #include "check/check.h"
 
-/* ---- sites.c ----------------------------------------------------- */
+/* ---- sites_view.c ----------------------------------------------------- */
 
 extern void pgq_check_sites(PgqReportFinding found, const QuorumView *view);
 

@@ -31,7 +31,7 @@ typedef struct PgqBroadcastItem
 
 /*
  * Reserved item names.  Any other name is that of a cluster-wide setting, whose version counts how
- * often it has been set.  The queries that produce the items are in record.c.
+ * often it has been set.  The queries that produce the items are in broadcast_record.c.
  */
 #define PGQ_ITEM_HBA_RULE		"pg_hba.conf"	/* version: the rule's position and the time it was
 												 * added; value: the pg_hba.conf line */
@@ -49,7 +49,7 @@ extern List *pgq_broadcast_parse_items(char *payload);
 
 extern const PgqBroadcastItem *pgq_broadcast_find_item(const List *items, const char *name);
 
-/* ---- record.c ---------------------------------------------------------- */
+/* ---- broadcast_record.c ---------------------------------------------------------- */
 
 extern void pgq_broadcast_init(void);
 

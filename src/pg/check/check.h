@@ -39,7 +39,7 @@ extern void pgq_check_member_identities(PgqReportFinding report, const QuorumVie
 
 extern void pgq_check_subscriptions(PgqReportFinding report);
 
-/* ---- check_histories.c ------------------------------------------------- */
+/* ---- check_history_files.c ------------------------------------------------- */
 
 extern void pgq_check_history_file_size(PgqReportFinding report);
 

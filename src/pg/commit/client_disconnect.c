@@ -91,7 +91,7 @@ pgq_disconnect_shmem_startup(bool was_primary)
 /*
  * Return true if this TCP client may be looking for the leader, and has reached a former leader
  * that has just restarted as a standby.  That does not apply if this member is becoming the leader
- * again; session_wait.c then makes the client wait.
+ * again; promotion_wait.c then makes the client wait.
  */
 static bool
 may_be_misrouted(const Port *port)

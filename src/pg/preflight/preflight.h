@@ -7,7 +7,7 @@
  * restart_fallback.c reverts the settings if the restart fails.
  *
  * A host that is about to join and a new major version have no running server that could do these
- * checks.  See bin/member/join_check.c and bin/upgrade/test_start.c for them.
+ * checks.  See bin/member/join_check.c and bin/upgrade/startup_check.c for them.
  */
 #ifndef PGQ_PREFLIGHT_H
 #define PGQ_PREFLIGHT_H
@@ -68,7 +68,7 @@ extern bool pgq_fallback_is_lowering_limits(void);
  * restart.  The low 16 bits of such a nonce are 0xBACC, which is how the leader learns of the
  * failure.
  */
-#define PGQ_NONCE_SHOWS_FALLBACK(life)		(((life) & UINT64CONST(0xFFFF)) == UINT64CONST(0xBACC))
+#define PGQ_NONCE_SHOWS_FALLBACK(nonce)		(((nonce) & UINT64CONST(0xFFFF)) == UINT64CONST(0xBACC))
 extern uint64 pgq_fallback_tag_boot_nonce(uint64 nonce);
 
 extern bool pgq_fallback_on_startup_failure(void);

@@ -51,7 +51,7 @@ extern const char *pgq_failover_slots_missing_names(uint64 member_hash);
 
 extern void pgq_failover_slots_enable_all(void);
 
-/* ---- standby_slots.c ---------------------------------------------------- */
+/* ---- slot_origins.c ---------------------------------------------------- */
 
 extern void pgq_slot_origins_init(void);
 

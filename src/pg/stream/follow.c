@@ -12,8 +12,8 @@
  * communicate with the quorum worker through the stream report (PgqStreamReport) in shared memory,
  * under the spinlock stream_mutex.
  *
- * The connection itself is handled in stream.c and follow_conninfo.c, and upstream.c selects the
- * member to cascade from.
+ * The connection itself is handled in stream.c and member_conninfo.c, and cascade_upstream.c
+ * selects the member to cascade from.
  */
 #include "postgres.h"
 
@@ -31,7 +31,7 @@
 #include "preflight/preflight.h"
 #include "rejoin/rejoin.h"
 #include "stream.h"
-#include "upstream.h"
+#include "cascade_upstream.h"
 
 #define MISSING_WAL_RETRY_US	(10 * UINT64CONST(1000000))
 

@@ -38,7 +38,7 @@ extern void pgq_follow_report_connect_failure(const QuorumMember *upstream, cons
 
 extern void pgq_follow_report_rejoin_blocked(QuorumTerm term, const char *reason);
 
-/* ---- follow_conninfo.c -------------------------------------------------- */
+/* ---- member_conninfo.c -------------------------------------------------- */
 
 extern char *pgq_follow_stream_conninfo(const QuorumMember *leader, char **error);
 

@@ -44,7 +44,7 @@
 #include "slotsync/slotsync.h"
 #include "stream.h"
 #include "stream_wait.h"
-#include "upstream.h"
+#include "cascade_upstream.h"
 #include "wal/consistent.h"
 #include "wal/timeline.h"
 #include "wal/walsync.h"

@@ -1,0 +1,183 @@
+/*
+ * option_table.c
+ *	  Table-driven parsing of subcommand options.
+ *
+ * Each subcommand describes its options in an array of Option, and read_options() calls the handler
+ * of each option that it finds.  This file has the generic handlers.  Options meant for initdb or
+ * pg_basebackup are only collected here; those programs validate them.
+ */
+#include "postgres_fe.h"
+
+#include "command.h"
+
+#define OPTIONS_MAX 64
+
+/*
+ * getopt_long() returns this plus the table index for a long option.  The value cannot collide with
+ * an option letter.
+ */
+#define FIRST_LONG_OPTION_CODE	1000
+
+/*
+ * Option handler: set the target bool to true.
+ */
+bool
+option_set_flag(const Option *option, char *value)
+{
+	(void) value;
+	return *(bool *) option->target = true;
+}
+
+/*
+ * Option handler: store the value in the target char pointer, without copying it.
+ */
+bool
+option_set_string(const Option *option, char *value)
+{
+	*(char **) option->target = value;
+	return true;
+}
+
+/*
+ * Option handler: convert the value to an absolute path and store it in the target char pointer.
+ */
+bool
+option_set_path(const Option *option, char *value)
+{
+	*(char **) option->target = absolute_path(value);
+	return true;
+}
+
+/*
+ * Option handler: parse a duration such as "30" or "5min" into the target int, in seconds.  Exits
+ * unless it is between 1 and SECONDS_MAX.
+ */
+bool
+option_set_seconds(const Option *option, char *value)
+{
+	char		name[64];
+
+	snprintf(name, sizeof(name), option->letter == 't' ? "-t/--%s" : "--%s", option->name);
+	*(int *) option->target = seconds_option(name, value, SECONDS_MAX);
+	return true;
+}
+
+/*
+ * Option handler: parse a port number into the target int.  Logs an error and returns false if it
+ * is invalid.
+ */
+bool
+option_set_port(const Option *option, char *value)
+{
+	return port_option(value, option->target);
+}
+
+/*
+ * Option handler for --verbose: raise the logging verbosity by one level.
+ */
+bool
+option_increase_verbosity(const Option *option, char *value)
+{
+	(void) option;
+	(void) value;
+	pg_logging_increase_verbosity();
+	return true;
+}
+
+/*
+ * Return the table entry for a result of getopt_long().  Returns NULL for an invalid option, which
+ * getopt_long() has already reported.
+ */
+static const Option *
+find_option_by_code(const Option *options, int code)
+{
+	if (code >= FIRST_LONG_OPTION_CODE)
+		return &options[code - FIRST_LONG_OPTION_CODE];
+	while (options->name != NULL && options->letter != code)
+		options++;
+	return options->name != NULL ? options : NULL;
+}
+
+/*
+ * Parse the options of the subcommand argv[0], calling the handler of each one.  On return, optind
+ * is the index of the first non-option argument.
+ *
+ * max_args is the maximum number of non-option arguments, or ANY_ARGUMENTS or COMMAND_ARGUMENTS.
+ * If the first argument is --help, prints "help" and exits.  Exits with EXIT_USAGE if the command
+ * line is invalid.
+ */
+void
+read_options(int argc, char **argv, const Option *options, const char *help, int max_args)
+{
+	struct option names[OPTIONS_MAX + 1] = {{"help", no_argument, NULL, '?'}};
+	char		letters[2 * OPTIONS_MAX + 2] = "";
+	char	   *end = letters;
+	int			code;
+
+	if (argc > 1 && (strcmp(argv[1], "--help") == 0 || strcmp(argv[1], "-?") == 0))
+	{
+		fputs(help, stdout);
+		exit(fflush(stdout) == 0 ? EXIT_FINE : EXIT_DEGRADED);
+	}
+	if (max_args == COMMAND_ARGUMENTS)
+		*end++ = '+';			/* stop parsing at the first non-option argument */
+	for (int i = 0; options[i].name != NULL; i++)
+	{
+		Assert(i + 1 < OPTIONS_MAX);
+		names[i + 1] =
+			(struct option) {options[i].name, options[i].has_arg, NULL, FIRST_LONG_OPTION_CODE + i};
+		if (options[i].letter == 0)
+			continue;
+		*end++ = (char) options[i].letter;
+		if (options[i].has_arg != no_argument)
+			*end++ = ':';
+	}
+	while ((code = getopt_long(argc, argv, letters, names, NULL)) != -1)
+	{
+		const Option *option = find_option_by_code(options, code);
+
+		if (option == NULL || !option->handler(option, optarg))
+			exit(usage_error(argv[0]));
+	}
+	if (max_args >= 0 && argc - optind > max_args)
+	{
+		pg_log_error("too many arguments (first is \"%s\")", argv[optind + max_args]);
+		exit(usage_error(argv[0]));
+	}
+}
+
+/*
+ * Option handler: append the option unchanged to the target ForwardedOptions.  Exits if the list is
+ * full.
+ */
+bool
+option_forward(const Option *option, char *value)
+{
+	ForwardedOptions *forwarded = option->target;
+
+	if (forwarded->count == FORWARDED_OPTIONS_MAX)
+		pg_fatal("too many options");
+	forwarded->arguments[forwarded->count++] = value == NULL ? psprintf("--%s", option->name) :
+		psprintf("--%s=%s", option->name, value);
+	return true;
+}
+
+/*
+ * Option handler: append the option to the target ForwardedOptions with its value made an absolute
+ * path, as the receiving program requires.
+ */
+bool
+option_forward_path(const Option *option, char *value)
+{
+	return option_forward(option, absolute_path(value));
+}
+
+/*
+ * Option handler: forward --compress to pg_basebackup as server-side compression.  We take the
+ * backup in plain format, so only the transfer can be compressed.
+ */
+bool
+option_forward_compression(const Option *option, char *value)
+{
+	return option_forward(option, strncmp(value, "server-", 7) == 0 ? value : psprintf("server-%s", value));
+}

@@ -1,0 +1,608 @@
+/*
+ * leader_connection.c
+ *	  Connect to the current leader as the user's own role.
+ *
+ * With -D or a token, the members are discovered using the replication role.  The session on the
+ * leader nevertheless uses the user's role, because the replication role has limited privileges.
+ * If the leader does not accept a superuser of the local server, we fall back to delegated
+ * authentication (delegated_session.c).
+ *
+ * Used by the subcommands that need more than the survey's connections, such as psql, settings,
+ * hba, restart, rotate, undo and upgrade.
+ */
+#include "leader_connection.h"
+
+#include <unistd.h>
+
+#include "bin/host/member_files.h"
+#include "bin/host/local.h"
+#include "bin/host/setup.h"
+#include "uri_format.h"
+#include "delegated_session.h"
+
+/*
+ * Return true if -D and -U were given without -h, and the local server's Unix socket rejects that
+ * role.
+ */
+bool
+role_needs_tcp_connection(const CommonOptions *common)
+{
+	char	   *host;
+	char	   *port;
+
+	return common->directory != NULL && common->host == NULL &&
+		server_address(common->directory, &host, &port) &&
+		socket_rejects_role(host, port, common->username);
+}
+
+/*
+ * Append a member's address to the comma-separated host and port lists, unless it is a witness or
+ * its port is unknown.
+ *
+ * For the local server we prefer the Unix socket, which is often the only place where its owner can
+ * log in.  For other members we prefer the address at which they responded to the survey.
+ */
+static void
+append_member_address(PQExpBuffer hosts, PQExpBuffer ports, const Survey *survey,
+					  const Member *member, const CommonOptions *common)
+{
+	const char *host = member->host;
+	const char *port = member->pg_port;
+	char	   *socket_directory;
+	char	   *socket_port;
+	bool		refuses = false;
+
+	if (port == NULL || strcmp(member->kind, "witness") == 0)
+		return;
+	if (survey->spec->source == FROM_DIRECTORY && member->endpoint == &survey->endpoints.list[0] &&
+		server_address(common->directory, &socket_directory, &socket_port))
+	{
+		refuses = socket_rejects_role(socket_directory, socket_port, common->username);
+		if (!refuses)
+			host = socket_directory;
+	}
+	if (!refuses && member->endpoint != NULL && member->endpoint->host != NULL &&
+		member->endpoint->port != NULL)
+	{
+		host = host != member->host ? host : member->endpoint->host;
+		port = member->endpoint->port;
+	}
+	appendPQExpBuffer(hosts, "%s%s", hosts->len > 0 ? "," : "", host);
+	appendPQExpBuffer(ports, "%s%s", ports->len > 0 ? "," : "", port);
+}
+
+/*
+ * Append the host and port keywords for all members.  The leader comes first, because libpq tries
+ * the hosts in order until it finds the primary.
+ */
+static void
+append_all_hosts(PQExpBuffer text, const Survey *survey, const CommonOptions *common)
+{
+	PQExpBuffer hosts = createPQExpBuffer();
+	PQExpBuffer ports = createPQExpBuffer();
+
+	append_member_address(hosts, ports, survey, survey->leader, common);
+	for (int i = 0; i < survey->count; i++)
+	{
+		if (&survey->members[i] != survey->leader)
+			append_member_address(hosts, ports, survey, &survey->members[i], common);
+	}
+	append_conninfo_keyword(text, "host", hosts->data);
+	append_conninfo_keyword(text, "port", ports->data);
+	append_conninfo_keyword(text, "hostaddr", "");	/* override PGHOSTADDR, which would name a
+													 * single host */
+}
+
+/* Append the host and port keywords for one member.  They are empty if member is NULL. */
+static void
+append_single_host(PQExpBuffer text, const Survey *survey, const Member *member,
+				   const CommonOptions *common)
+{
+	PQExpBuffer host = createPQExpBuffer();
+	PQExpBuffer port = createPQExpBuffer();
+
+	if (member != NULL)
+		append_member_address(host, port, survey, member, common);
+	append_conninfo_keyword(text, "host", host->data);
+	append_conninfo_keyword(text, "port", port->data);
+	append_conninfo_keyword(text, "hostaddr", "");
+}
+
+/*
+ * Append the spec's options that differ from libpq's defaults, other than address, database and
+ * password, and require a primary.
+ *
+ * The role and client certificate found in a member's data directory are used only if as_member is
+ * true.  Its sslmode and sslrootcert, which verify the server, apply to every role.
+ */
+static void
+append_other_options(PQExpBuffer text, const ConnSpec *spec, bool as_member)
+{
+	PQconninfoOption *defaults = PQconndefaults();
+
+	for (PQconninfoOption *o = spec->options, *default_option = defaults; o->keyword != NULL;
+		 o++, default_option++)
+	{
+		static const char *const excluded[] = {"host", "hostaddr", "port", "dbname", "password",
+		"target_session_attrs", "connect_timeout", "fallback_application_name"};
+		bool		skip = o->val == NULL || o->val[0] == '\0' ||
+			(default_option->val != NULL && strcmp(o->val, default_option->val) == 0);
+
+		for (size_t i = 0; i < lengthof(excluded); i++)
+			skip |= strcmp(o->keyword, excluded[i]) == 0;
+		if (spec->source == FROM_DIRECTORY && !as_member)
+			skip |= strcmp(o->keyword, "sslmode") != 0 && strcmp(o->keyword, "sslrootcert") != 0;
+		if (spec->source != FROM_OPTIONS)
+			skip |= strcmp(o->keyword, "sslpassword") == 0;
+		if (!skip)
+			append_conninfo_keyword(text, o->keyword, o->val);
+	}
+	PQconninfoFree(defaults);
+	append_conninfo_keyword(text, "target_session_attrs", "primary");
+	append_conninfo_keyword(text, "connect_timeout", "3");
+}
+
+/*
+ * Append the hosts and ports that the user specified.  Used if the role may not read the member
+ * list; libpq then picks the primary among them.
+ */
+static void
+append_named_hosts(PQExpBuffer text, const ConnSpec *spec)
+{
+	static const char *const keywords[] = {"host", "hostaddr", "port"};
+
+	for (size_t i = 0; i < lengthof(keywords); i++)
+	{
+		if (spec_get_option(spec, keywords[i]) != NULL)
+			append_conninfo_keyword(text, keywords[i], spec_get_option(spec, keywords[i]));
+	}
+}
+
+/*
+ * Return true if the survey found a leader, or if it reached no member but libpq can still try the
+ * hosts that the user specified.  Otherwise print an error and return false.
+ */
+static bool
+check_leader_discoverable(const Survey *survey)
+{
+	if (survey->leader != NULL ||
+		(survey->reference == NULL && survey->spec->source == FROM_OPTIONS))
+		return true;
+	if (survey->reference == NULL)
+		survey_report_unreachable(survey);
+	else
+		survey_report_leaderless(survey);
+	return false;
+}
+
+/* Session opened by try_delegated_login(), kept so that leader_connect() can reuse it. */
+static PGconn *delegated_conn = NULL;
+
+/*
+ * Check that the connection string in "text" is accepted by the leader.  If not, try delegated
+ * authentication through the local server, and on success replace "text" with the delegated
+ * connection string.  Returns false, leaving "text" unchanged, if neither works.
+ */
+static bool
+try_delegated_login(PQExpBuffer text, const Survey *survey, const CommonOptions *common)
+{
+	const ConnSpec *spec = survey->spec;
+	PGconn	   *conn = PQconnectdb(text->data);
+	bool		accepted = PQstatus(conn) == CONNECTION_OK;
+	PQExpBuffer leader = createPQExpBuffer();
+	PQExpBuffer server = createPQExpBuffer();
+
+	PQfinish(conn);
+	if (accepted || spec->fallback == NULL || spec_get_option(spec, "user") == NULL ||
+		survey->leader->pg_port == NULL)
+		return accepted;
+	append_conninfo_keyword(server, "host", spec_get_option(spec->fallback, "host"));
+	append_conninfo_keyword(server, "port", spec_get_option(spec->fallback, "port"));
+	append_conninfo_keyword(server, "dbname", spec_get_option(spec->fallback, "dbname"));
+	append_conninfo_keyword(server, "connect_timeout", "3");
+	if (common->username != NULL)
+		append_conninfo_keyword(server, "user", common->username);
+	append_conninfo_keyword(leader, "host", survey->leader->host);
+	append_conninfo_keyword(leader, "port", survey->leader->pg_port);
+	append_conninfo_keyword(leader, "hostaddr", "");
+	append_other_options(leader, spec, true);
+	append_conninfo_keyword(leader, "dbname", spec_get_option(spec, "dbname"));
+	PQfinish(delegated_conn);
+	delegated_conn =
+		delegated_session_init(common, leader->data, spec_get_option(spec, "password"), server->data);
+	if (delegated_conn == NULL)
+		return false;
+	resetPQExpBuffer(text);
+	appendPQExpBufferStr(text, leader->data);
+	return true;
+}
+
+/*
+ * Print a warning and a hint if the leader rejects the role for lack of a password or a pg_hba.conf
+ * entry.  A server's owner needs no password locally and may not have one for other members, and
+ * libpq's error names neither the member nor a remedy.
+ */
+static void
+warn_if_leader_rejects_role(const char *conninfo, const Survey *survey)
+{
+	PGconn	   *conn = PQconnectdb(conninfo);
+
+	if (PQstatus(conn) != CONNECTION_OK &&
+		(PQconnectionNeedsPassword(conn) || strstr(PQerrorMessage(conn), "pg_hba.conf") != NULL))
+	{
+		pg_log_warning("\"%s\" leads, and does not let role \"%s\" in from this host without a password",
+					   survey->leader->name, PQuser(conn));
+		pg_log_warning_hint("Run this on the host of \"%s\", or name a role that has a password with -U. "
+							"\"-U %s\" needs none here: it can look at the cluster and change its leader.",
+							survey->leader->name, spec_get_option(survey->spec, "user") ?
+							spec_get_option(survey->spec, "user") : REPLICATION_ROLE);
+	}
+	PQfinish(conn);
+}
+
+/*
+ * Connect, prompting for a password if one is required and standard input is a terminal.  The
+ * password is stored in PGPASSWORD for later connections.
+ */
+static PGconn *
+connect_with_password_prompt(const char *conninfo)
+{
+	PGconn	   *conn = PQconnectdb(conninfo);
+	char	   *password;
+
+	if (PQstatus(conn) == CONNECTION_OK || !PQconnectionNeedsPassword(conn) ||
+		!isatty(STDIN_FILENO))
+		return conn;
+	password = ask_text(psprintf("Password for user %s: ", PQuser(conn)), false);
+	if (password == NULL)
+		return conn;
+	PQfinish(conn);
+	setenv("PGPASSWORD", password, 1);
+	return PQconnectdb(conninfo);
+}
+
+/*
+ * Add quorum.connect_to=here to the user's startup options, if the members support it.  Otherwise a
+ * per-role setting could forward the session to a server other than the one we connect to.
+ */
+static void
+append_no_proxy_option(PQExpBuffer text, const Survey *survey)
+{
+	const char *user_options = survey->spec->source == FROM_OPTIONS ?
+		spec_get_option(survey->spec, "options") :
+		getenv("PGOPTIONS");
+
+	if (survey_members_support_proxy(survey))
+		append_conninfo_keyword(text, "options",
+								psprintf("%s -c quorum.connect_to=here", user_options != NULL ? user_options : ""));
+}
+
+/*
+ * Survey the cluster and build a connection string for the leader or, if "standby" is not NULL, for
+ * the member of that name.  allow_delegation permits falling back to delegated authentication.  A
+ * password is passed in PGPASSWORD.  On failure, returns NULL with the exit code in *code.
+ */
+static char *
+build_conninfo(const CommonOptions *common, const char *standby, bool allow_delegation, int *code)
+{
+	CommonOptions lookup = *common;
+	const char *database = NULL;
+	Survey	   *survey;
+	PQExpBuffer text = createPQExpBuffer();
+	bool		as_member;
+	bool		may_need_password;	/* the user's role may need one on the target server */
+
+	/* Do not use the user's database for the survey: the extension may be in another one. */
+	if (common->dbname != NULL && !is_connection_string(common->dbname))
+	{
+		database = common->dbname;
+		lookup.dbname = NULL;
+	}
+	if (common->directory != NULL && common->host == NULL)
+		lookup.username = NULL;
+	survey = survey_collect(&lookup);
+	*code = interrupted() ? EXIT_INTERRUPTED : survey->code;
+	if (interrupted() || !check_leader_discoverable(survey))
+		return NULL;
+	as_member = survey->spec->source != FROM_OPTIONS && spec_get_option(survey->spec, "user") != NULL &&
+		(common->username == NULL ? survey->spec->source == FROM_TOKEN :
+		 strcmp(common->username, spec_get_option(survey->spec, "user")) == 0);
+	if (standby != NULL)
+		append_single_host(text, survey, survey_find_member(survey, standby), common);
+	else if (survey->leader != NULL)
+		append_all_hosts(text, survey, common);
+	else
+		append_named_hosts(text, survey->spec);
+	append_other_options(text, survey->spec, as_member);
+	if (standby != NULL)
+		append_conninfo_keyword(text, "target_session_attrs", "any");
+	if (!allow_delegation)
+		append_no_proxy_option(text, survey);
+	if (common->username != NULL)
+		append_conninfo_keyword(text, "user", common->username);
+	append_conninfo_keyword(text, "dbname",
+							database != NULL ? database : spec_get_option(survey->spec, "dbname"));
+	if (spec_get_option(survey->spec, "password") != NULL &&
+		(as_member || survey->spec->source == FROM_OPTIONS))
+		setenv("PGPASSWORD", spec_get_option(survey->spec, "password"), 1);
+	may_need_password = survey->spec->source == FROM_DIRECTORY && !as_member;
+	if (may_need_password && standby == NULL && allow_delegation && survey->leader != NULL &&
+		try_delegated_login(text, survey, common))
+		may_need_password = false;
+	if (may_need_password && common->username != NULL)
+		PQfinish(connect_with_password_prompt(text->data));	/* prompts once; later connections use
+															 * PGPASSWORD */
+	else if (may_need_password && survey->leader != NULL && standby == NULL)
+		warn_if_leader_rejects_role(text->data, survey);
+	endpoints_close(&survey->endpoints);
+	return text->data;
+}
+
+/*
+ * If no connection options other than a port were given, and the default Unix socket leads to a
+ * local member whose password file we can read, return a copy of the options with -D set to its
+ * data directory.  Otherwise return "common" unchanged.
+ *
+ * This lets the owner of a server omit -D, as our hints do.  The data directory tells us how to
+ * reach the other members.
+ */
+const CommonOptions *
+default_to_local_server(const CommonOptions *common)
+{
+	static const char *const variables[] = {"PGHOST", "PGHOSTADDR", "PGSERVICE", "PGUSER"};
+	static CommonOptions local;	/* cached result */
+	PQExpBuffer text = createPQExpBuffer();
+	PGconn	   *conn;
+	PGresult   *result;
+	const char *directory;
+
+	for (size_t i = 0; i < lengthof(variables); i++)
+		if (getenv(variables[i]) != NULL)
+			return common;
+	if (common->directory != NULL || common->dbname != NULL || common->host != NULL ||
+		common->username != NULL || common->token != NULL)
+		return common;
+	if (local.directory != NULL)
+		return &local;
+	append_conninfo_keyword(text, "dbname", "postgres");
+	append_conninfo_keyword(text, "connect_timeout", "3");
+	if (common->port != NULL)
+		append_conninfo_keyword(text, "port", common->port);
+	conn = PQconnectdb(text->data);
+	result = PQexec(conn, "SELECT pg_catalog.current_setting('data_directory')");
+	directory = PQresultStatus(result) == PGRES_TUPLES_OK ? PQgetvalue(result, 0, 0) : NULL;
+	if (directory != NULL && access(psprintf("%s/" PASSWORD_FILE, directory), R_OK) == 0 &&
+		server_is_local(conn, directory))
+	{
+		local = *common;
+		local.directory = pg_strdup(directory);
+		local.port = NULL;
+	}
+	PQclear(result);
+	PQfinish(conn);
+	destroyPQExpBuffer(text);
+	return local.directory != NULL ? &local : common;
+}
+
+/*
+ * Return a connection string that lists all members, the leader first, so that it also finds the
+ * new leader after a failover.  Any password is put in PGPASSWORD, not in the string.  On failure,
+ * prints an error and returns NULL with the exit code in *code.
+ */
+char *
+leader_conninfo(const CommonOptions *common, int *code)
+{
+	return build_conninfo(common, NULL, false, code);
+}
+
+/*
+ * Return a connection string for making cluster-wide changes on the leader.  Unlike
+ * leader_conninfo(), it falls back to delegated authentication if the leader rejects a superuser of
+ * the local server, so it must be used through leader_connect_database() or delegated_session.c.
+ * On failure, returns NULL with the exit code in *code.
+ */
+char *
+leader_admin_conninfo(const CommonOptions *common, int *code)
+{
+	char	   *conninfo = build_conninfo(default_to_local_server(common), NULL, true, code);
+
+	PQfinish(delegated_conn);
+	delegated_conn = NULL;
+	return conninfo;
+}
+
+/*
+ * Return a connection string for the named member, which need not be the leader.  On failure,
+ * prints an error and returns NULL with the exit code in *code.
+ */
+char *
+standby_conninfo(const CommonOptions *common, const char *name, int *code)
+{
+	return build_conninfo(common, name, false, code);
+}
+
+/*
+ * Return "t" if this cluster follows another cluster that takes the clients' writes, as during a
+ * major upgrade, and "f" if not.  Returns NULL if the query gives no answer.
+ */
+const char *
+query_is_standby_cluster(PGconn *conn)
+{
+	const char *known = query_value(conn, "SELECT pg_catalog.to_regprocedure('quorum.get_turn()') IS NOT NULL",
+									0, NULL, STATEMENT_TIMEOUT_MS);
+
+	return known == NULL || !is_true(known) ? known :
+		query_value(conn, "SELECT standby_cluster FROM quorum.get_turn()", 0, NULL, STATEMENT_TIMEOUT_MS);
+}
+
+/*
+ * Turn on quorum.write_in_standby in a superuser's session.  A cluster that follows another cluster
+ * is read-only, but its own settings, pg_hba.conf rules and secrets must remain changeable.
+ * Release 1.1 lacks the parameter, which is not an error.  Returns false if the connection was
+ * lost.
+ */
+static bool
+allow_standby_cluster_writes(PGconn *conn)
+{
+	PGresult   *result = !is_superuser(conn) ? NULL :
+		query(conn, "SELECT pg_catalog.set_config(name, 'on', false) FROM pg_catalog.pg_settings"
+			  " WHERE name OPERATOR(pg_catalog.=) 'quorum.write_in_standby'", 0, NULL, 5000, NULL, NULL);
+
+	PQclear(result);
+	return PQstatus(conn) == CONNECTION_OK;
+}
+
+/*
+ * Reset session settings that could interfere with a change, and check that the schema "quorum"
+ * belongs to the pg_quorum extension.  Otherwise the database's owner could have created functions
+ * with the same names.  Returns false after printing an error.
+ */
+static bool
+reset_session_and_check_extension(PGconn *conn)
+{
+	static const char sql[] =
+		"SELECT EXISTS (SELECT FROM pg_catalog.pg_namespace n"
+		" JOIN pg_catalog.pg_depend d ON d.classid = 'pg_catalog.pg_namespace'::pg_catalog.regclass"
+		" AND d.objid = n.oid AND d.deptype = 'e'"
+		" AND d.refclassid = 'pg_catalog.pg_extension'::pg_catalog.regclass"
+		" JOIN pg_catalog.pg_extension e ON e.oid = d.refobjid"
+		" WHERE n.nspname = 'quorum' AND e.extname = 'pg_quorum')";
+	/* The setting that the user wants to correct may be the one that would block the correction. */
+	PGresult   *result = query_checked(conn, psprintf("SELECT pg_catalog.set_config(name, value, false) FROM (VALUES"
+										   " %s('search_path', ''), ('default_transaction_read_only', 'off'),"
+										   " ('statement_timeout', '0')) AS s (name, value)",
+										   is_superuser(conn) ? "" : "('role', 'none'), "), 0, NULL, 5000);
+	bool		ours;
+
+	PQclear(result);
+	result = result != NULL ? query_checked(conn, sql, 0, NULL, 5000) : NULL;
+	ours = result != NULL && is_true(PQgetvalue(result, 0, 0));
+	if (result != NULL && !ours)
+	{
+		pg_log_error("database \"%s\" does not have the extension pg_quorum", PQdb(conn));
+		pg_log_error_hint("Name the one where it is with -d.");
+	}
+	PQclear(result);
+	return ours;
+}
+
+/*
+ * Prepare a new connection for calling the extension's functions, and return it.  If it is
+ * unusable, print an error, close it and return NULL with the exit code in *code.
+ */
+static PGconn *
+prepare_admin_session(PGconn *conn, int *code)
+{
+	*code = EXIT_DEGRADED;
+	if (PQstatus(conn) == CONNECTION_OK && reset_session_and_check_extension(conn) &&
+		allow_standby_cluster_writes(conn))
+		return conn;
+	if (PQstatus(conn) != CONNECTION_OK)
+		pg_log_error("%s", PQerrorMessage(conn));
+	PQfinish(conn);
+	return NULL;
+}
+
+/*
+ * Open a session on the leader for calling the extension's administrative functions, using
+ * delegated authentication if necessary.  A database in which the schema "quorum" does not belong
+ * to the extension is rejected.  On failure, prints an error and returns NULL with the exit code in
+ * *code.
+ */
+PGconn *
+leader_connect(const CommonOptions *common, int *code)
+{
+	const char *conninfo = build_conninfo(default_to_local_server(common), NULL, true, code);
+	PGconn	   *conn = delegated_conn;
+
+	delegated_conn = NULL;
+	if (conninfo != NULL && PQstatus(conn) != CONNECTION_OK)
+	{
+		PQfinish(conn);
+		conn = connect_with_password_prompt(conninfo);
+	}
+	return conninfo != NULL ? prepare_admin_session(conn, code) : NULL;
+}
+
+/*
+ * Cancel a statement that the leader did not complete in time, and tell the user its outcome.
+ * Returns the result if it succeeded after all.  Returns NULL if it was canceled or failed, or if
+ * the outcome is unknown.
+ */
+static PGresult *
+cancel_timed_out_change(PGconn *leader)
+{
+	PGresult   *result = query_cancel_and_wait(leader);
+
+	if (PQresultStatus(result) == PGRES_TUPLES_OK || PQresultStatus(result) == PGRES_COMMAND_OK)
+	{
+		pg_log_error_hint("The answer came a moment later: it is done.");
+		return result;
+	}
+	if (result != NULL && !has_sqlstate(result, "57014"))
+		report_sql_error(result);
+	else
+		pg_log_error_hint(result != NULL ? "Nothing has changed. Run the same command again." :
+						  "The leader may still do it: look before you run the same command again.");
+	PQclear(result);
+	return NULL;
+}
+
+/*
+ * Run one statement of a cluster-wide change on the leader.  Returns its result, or NULL after
+ * printing an error.
+ *
+ * A statement that times out is canceled.  If the connection is lost, the next leader may or may
+ * not have the change, so the user is told to repeat the command.
+ */
+PGresult *
+leader_execute_change(PGconn *leader, const char *sql, int count, const char *const *values,
+					  int timeout_ms)
+{
+	PGresult   *result = query_checked(leader, sql, count, values, timeout_ms);
+
+	if (result == NULL && PQtransactionStatus(leader) == PQTRANS_ACTIVE)
+		return cancel_timed_out_change(leader);
+	if (result == NULL && PQstatus(leader) != CONNECTION_OK)
+		pg_log_error_hint("The leader may have changed. Run the same command again.");
+	return result;
+}
+
+/*
+ * Open a session in another database of the server that conninfo names, with SAFE_SESSION_OPTIONS
+ * plus the given startup options.  The database's owner may be untrusted, so search_path is empty.
+ * On failure, prints a message and returns NULL.
+ */
+PGconn *
+leader_connect_database_with_options(const char *conninfo, const char *database,
+									 const char *options, int timeout_ms)
+{
+	PQExpBuffer text = createPQExpBuffer();
+	PGresult   *result = NULL;
+	PGconn	   *conn;
+
+	appendPQExpBufferStr(text, conninfo);
+	append_conninfo_keyword(text, "dbname", database);
+	conn = delegated_session_connect_database(text->data, psprintf(SAFE_SESSION_OPTIONS "%s %s",
+													   get_role_startup_option(conninfo), options));
+	destroyPQExpBuffer(text);
+	if (PQstatus(conn) == CONNECTION_OK)
+		result = query_checked(conn, "SET search_path = ''", 0, NULL, timeout_ms);
+	else
+		pg_log_warning("database \"%s\" cannot be looked at: %s", database, PQerrorMessage(conn));
+	PQclear(result);
+	if (result != NULL)
+		return conn;
+	PQfinish(conn);
+	return NULL;
+}
+
+/*
+ * Open a session in another database of the server that conninfo names, with SAFE_SESSION_OPTIONS
+ * and an empty search_path.  On failure, prints a message and returns NULL.
+ */
+PGconn *
+leader_connect_database(const char *conninfo, const char *database, int timeout_ms)
+{
+	return leader_connect_database_with_options(conninfo, database, "", timeout_ms);
+}

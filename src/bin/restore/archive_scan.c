@@ -1,0 +1,599 @@
+/*
+ * archive_scan.c
+ *	  Scan a WAL archive as recovery would, to predict where a restore will end.
+ *
+ * We fetch the segments in batches (archive_files.c), parse the output of pg_waldump for each
+ * batch, and delete the segments again.  The scan starts where the backup does (backup_label.c) and
+ * applies PostgreSQL's rules for stopping at the target (recovery_target.c).  It also detects gaps
+ * and corrupt segments, which recovery would mistake for the end of the archive.
+ *
+ * Used by "pg_quorum restore", and by "pg_quorum undo" to copy the archived WAL into a restored
+ * backup.
+ */
+#include "archive_files.h"
+
+#include <limits.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+
+#include "access/xlog_internal.h"
+#include "fe_utils/string_utils.h"
+
+#include "bin/host/local.h"
+
+#define TIME_LENGTH			26	/* length of "2026-12-31 23:59:00.000000" */
+#define BATCH_SEGMENTS		8	/* segments per run of pg_waldump */
+#define GAP_PROBE_ALL		16	/* after a missing segment, try each of the next this many */
+#define GAP_PROBE_MAX		4096	/* then try at growing intervals, up to this distance */
+#define MIN_FREE_SEGMENTS	8	/* free disk space required while copying WAL, in segments */
+#define NO_SEGMENT			PG_UINT64_MAX
+#define WALDUMP_ERROR_FILE	"errors"	/* receives pg_waldump's stderr, in WORK_DIRECTORY */
+
+/* ---- reading WAL with pg_waldump ---- */
+
+/* Return the rest of "text" after "prefix", or NULL if it does not start with that prefix. */
+static char *
+skip_prefix(char *text, const char *prefix)
+{
+	return strncmp(text, prefix, strlen(prefix)) == 0 ? text + strlen(prefix) : NULL;
+}
+
+/*
+ * Parse a line of pg_waldump output into *record, and set *description to its "desc:" part.
+ * Returns false if the line does not describe a record.  The results point into "line", which is
+ * modified.
+ */
+static bool
+parse_waldump_line(char *line, WalRecordInfo *record, char **description)
+{
+	char	   *number = strstr(line, ", tx: ");
+	char	   *lsn = strstr(line, ", lsn: ");
+	char	   *time;
+	uint32		at[2];
+
+	*description = strstr(line, ", desc: ");
+	*record = (WalRecordInfo) {0};
+	if (number == NULL || lsn == NULL || *description == NULL ||
+		sscanf(lsn, ", lsn: %X/%X", &at[0], &at[1]) != 2)
+		return false;
+	*description += strlen(", desc: ");
+	record->lsn = (uint64) at[0] << 32 | at[1];
+	record->xid = (uint32) strtoul(number + strlen(", tx: "), NULL, 10);
+	record->restore_point = skip_prefix(*description, "RESTORE_POINT ");
+	record->is_commit = strncmp(*description, "COMMIT", 6) == 0;
+	if ((time = skip_prefix(*description, "COMMIT ")) == NULL &&
+		(time = skip_prefix(*description, "ABORT ")) == NULL &&
+		((time = skip_prefix(*description, "COMMIT_PREPARED ")) != NULL ||
+		 (time = skip_prefix(*description, "ABORT_PREPARED ")) != NULL))
+	{
+		/* These records name the prepared transaction's XID in their description. */
+		record->xid = (uint32) strtoul(time, &time, 10);
+		time += strspn(time, ": ");
+	}
+	if (time != NULL && strlen(time) > TIME_LENGTH)
+	{
+		time[TIME_LENGTH] = '\0';
+		record->time = time;
+	}
+	return true;
+}
+
+/*
+ * If a tablespace record's description has the form CREATE 16385 "/srv/fast", add it to the list of
+ * tablespaces that recovery will create.
+ */
+static void
+record_new_tablespace(ArchiveScanResult *found, const char *description)
+{
+	const char *path = strchr(description, '"');
+
+	if (strncmp(description, "CREATE ", 7) != 0 || path == NULL || path[1] != '/' ||
+		found->new_tablespace_count == NEW_TABLESPACES_MAX)
+		return;
+	found->new_tablespaces[found->new_tablespace_count++] = (NewTablespace)
+	{
+		.oid = (uint32) strtoul(description + 7, NULL, 10),
+			.path = pnstrdup(path + 1, strlen(path) - 2)
+	};
+}
+
+/*
+ * Return true if the backup is consistent once the WAL up to "lsn", which we have scanned, is
+ * replayed.
+ */
+static bool
+is_consistent_at(const Archive *archive, uint64 lsn)
+{
+	return archive->backup_end_seen && lsn >= archive->backup->min_recovery_lsn;
+}
+
+/*
+ * Given a record after the point where recovery stops, remember it if it is a commit with a
+ * timestamp before the target time.  That happens if an earlier leader's clock was ahead of its
+ * successor's.
+ *
+ * The first such commit must be older by a margin, because concurrent commits can be slightly out
+ * of order.
+ */
+static void
+record_skewed_commit(const Archive *archive, const WalRecordInfo *record)
+{
+	const RecoveryTarget *target = archive->target;
+	ArchiveScanResult *found = archive->found;
+
+	if (target->kind != TARGET_TIME || !record->is_commit || record->time == NULL ||
+		strcmp(record->time,
+			   found->skewed_commit_lsn[0] != '\0' ? target->time : target->time_less_margin) >= 0)
+		return;
+	snprintf(found->skewed_commit_lsn, sizeof(found->skewed_commit_lsn), "%X/%X",
+			 LSN_FORMAT_ARGS(record->lsn));
+	snprintf(found->first_stop_lsn, sizeof(found->first_stop_lsn), "%X/%X",
+			 LSN_FORMAT_ARGS(archive->stop_lsn));
+}
+
+/*
+ * Process one record from pg_waldump: check whether recovery would stop at it, and track the last
+ * commit, new tablespaces and the end of the backup.
+ */
+static void
+process_waldump_line(Archive *archive, char *line)
+{
+	const RecoveryTarget *target = archive->target;
+	WalRecordInfo record;
+	char	   *description;
+	uint32		start[2];
+	bool		before;
+
+	if (!parse_waldump_line(line, &record, &description) || record.lsn <= archive->last_record_lsn)
+		return;
+	archive->last_record_lsn = record.lsn;
+	if (archive->consistency_known)
+	{
+		record_skewed_commit(archive, &record);
+		return;
+	}
+	if (!archive->target_reached)
+		archive->stop_lsn = record.lsn;
+	before = target->kind == TARGET_IMMEDIATE ? is_consistent_at(archive, record.lsn) :
+		target_stops_before(target, &record);
+	if (archive->target_reached || before)
+	{
+		archive->target_reached = archive->consistency_known = true;
+		archive->found->consistent = is_consistent_at(archive, record.lsn);
+		return;
+	}
+	if (strncmp(line, "rmgr: Tablespace", 16) == 0)
+		record_new_tablespace(archive->found, description);
+	if (record.is_commit && record.time != NULL)
+		snprintf(archive->found->last_commit_time, sizeof(archive->found->last_commit_time), "%s UTC",
+				 record.time);
+	description = skip_prefix(description, "BACKUP_END ");
+	archive->backup_end_seen |= description != NULL &&
+		sscanf(description, "%X/%X", &start[0], &start[1]) == 2 &&
+		((uint64) start[0] << 32 | start[1]) == archive->backup->backup_start_lsn;
+	archive->target_reached = target_stops_after(target, &record);
+}
+
+/*
+ * Return the number of the segment that pg_waldump's error message refers to, by file name or by
+ * LSN, or NO_SEGMENT.
+ */
+static uint64
+segment_from_waldump_error(const Archive *archive)
+{
+	char	   *text = file_read(archive_work_path(archive, WALDUMP_ERROR_FILE));
+	uint64		segment = NO_SEGMENT;
+	uint32		high;
+	uint32		low;
+
+	/* Finding no record is not an error: a single record can span the whole batch. */
+	if (text == NULL || strstr(text, "could not find a valid record") != NULL)
+		return NO_SEGMENT;
+	for (char *c = text; *c != '\0'; c += Max(strspn(c, "0123456789ABCDEF"), 1))
+	{
+		if (strspn(c, "0123456789ABCDEF") == XLOG_FNAME_LEN)
+			return archive_segment_number(archive, c);
+		if (sscanf(c, "%8X/%8X", &high, &low) == 2)
+			segment = ((uint64) high << 32 | low) / archive->segment_size;
+	}
+	return segment;
+}
+
+/*
+ * Run pg_waldump on the fetched segments "first" to "last", and process its records.  Returns the
+ * segment in which the valid WAL ends prematurely, or NO_SEGMENT.
+ */
+static uint64
+run_waldump_on_batch(Archive *archive, uint64 first, uint64 last)
+{
+	PQExpBuffer command = createPQExpBuffer();
+	char		line[4096];
+	FILE	   *output;
+
+	appendPQExpBufferStr(command, "LC_ALL=C TZ=UTC ");
+	appendShellString(command, program("pg_waldump"));
+
+	/*
+	 * Only a few resource managers matter, except that any record can be the stop point for an LSN
+	 * target.
+	 */
+	if (archive->target->kind != TARGET_LSN ||
+		archive->target->lsn / archive->segment_size > last)
+		appendPQExpBufferStr(command, " --rmgr=Transaction --rmgr=XLOG --rmgr=Tablespace");
+	appendPQExpBufferStr(command, " -p ");
+	appendShellString(command, psprintf("%s/" WORK_DIRECTORY, archive->directory));
+	appendPQExpBuffer(command, " %s %s 2>", archive_segment_name(archive, 1, first),
+					  archive_segment_name(archive, 1, last));
+	appendShellString(command, archive_work_path(archive, WALDUMP_ERROR_FILE));
+	output = popen(command->data, "r");
+	while (output != NULL && fgets(line, sizeof(line), output) != NULL)
+	{
+		line[strcspn(line, "\n")] = '\0';
+		process_waldump_line(archive, line);
+	}
+	destroyPQExpBuffer(command);
+	return output != NULL && pclose(output) != 0 ? segment_from_waldump_error(archive) : NO_SEGMENT;
+}
+
+/*
+ * Determine whether a segment that is absent or damaged is a gap or just the end of the archive,
+ * and record a gap in archive->found.
+ *
+ * It is a gap if a later segment exists, or if a later timeline starts after it.
+ */
+static void
+probe_for_wal_after_gap(Archive *archive, uint64 segment, bool damaged)
+{
+	ArchiveScanResult *found = archive->found;
+	uint64		begins =
+		archive->history[archive->history_count - 1].begin_lsn / archive->segment_size;
+	int			index = archive->history_count - 1;
+	int			last = archive->history_index;
+
+	if (archive->segment_wrong_size)
+		found->missing_count = 1;
+	else if (begins > segment)
+		found->missing_count = damaged ? 1 : (int) Min(begins - segment, INT_MAX);
+	for (int i = 1; i <= GAP_PROBE_MAX && found->missing_count == 0 && !archive->failed &&
+		 !interrupted(); i += i < GAP_PROBE_ALL ? 1 : i / 2)
+	{
+		if (archive_fetch_segment(archive, segment + i))
+			found->missing_count = i;
+	}
+	archive->history_index = last;
+	if (found->missing_count == 0)
+	{
+		(void) archive_check_reachable(archive);
+		return;
+	}
+	if (damaged)
+		last = 0;				/* the scan may already have moved on to a later timeline */
+	while (index > last && archive->history[index].begin_lsn / archive->segment_size > segment)
+		index--;
+	found->damaged = damaged;
+	strlcpy(found->missing_segment,
+			archive_segment_name(archive, archive->history[index].timeline, segment),
+			sizeof(found->missing_segment));
+}
+
+/*
+ * Scan one batch of segments after the stop point for commits older than the target time.  Returns
+ * true if the batch was full and had such commits, so that the next one may have more.
+ */
+static bool
+scan_batch_for_skewed_commits(Archive *archive, uint64 first)
+{
+	char	   *before = pg_strdup(archive->found->skewed_commit_lsn);
+	uint64		segment = first;
+	bool		continues;
+
+	while (segment - first < BATCH_SEGMENTS && !interrupted() &&
+		   archive_fetch_segment(archive, segment))
+		segment++;
+	if (segment > first)
+		(void) run_waldump_on_batch(archive, first, segment - 1);
+	for (uint64 read = first; read < segment; read++)
+		(void) unlink(archive_work_path(archive, archive_segment_name(archive, 1, read)));
+	continues = segment - first == BATCH_SEGMENTS &&
+		strcmp(before, archive->found->skewed_commit_lsn) != 0;
+	free(before);
+	return continues;
+}
+
+/*
+ * Scan past the stop point of a time target for commits that are older than that time.
+ *
+ * If a leader's clock was ahead, the first commits of the next leader reveal it.  We therefore
+ * check the WAL right after the stop point, and also the start of the next timeline.  Missing
+ * segments are not an error here.
+ */
+static void
+scan_for_skewed_commits(Archive *archive, uint64 first)
+{
+	int			index = archive->history_index;
+	uint64		next = index + 1 < archive->history_count ?
+		archive->history[index + 1].begin_lsn / archive->segment_size : 0;
+
+	while (scan_batch_for_skewed_commits(archive, first))
+		first += BATCH_SEGMENTS;
+	if (archive->found->skewed_commit_lsn[0] == '\0' && next >= first + BATCH_SEGMENTS)
+	{
+		while (scan_batch_for_skewed_commits(archive, next))
+			next += BATCH_SEGMENTS;
+	}
+	archive->history_index = index;
+}
+
+/*
+ * Fetch and scan segments from "first" until we reach the target or the WAL ends.  If it ends,
+ * check whether that is due to a gap.
+ */
+static void
+scan_segments(Archive *archive, uint64 first)
+{
+	uint64		segment = first;
+	uint64		bad_segment = NO_SEGMENT;
+	bool		fetched = true;
+
+	while (fetched && bad_segment == NO_SEGMENT && !archive->target_reached && !interrupted())
+	{
+		fetched = archive_fetch_segment(archive, segment) ||
+			archive_retry_segment(archive, segment);
+		if (fetched)
+			segment++;
+		if (segment > first && (!fetched || segment - first >= BATCH_SEGMENTS))
+		{
+			/*
+			 * The last segment is kept for the next batch, because a record that starts in it may
+			 * continue there.
+			 */
+			bad_segment = run_waldump_on_batch(archive, first, segment - 1);
+			for (; first + 1 < segment; first++)
+				(void) unlink(archive_work_path(archive, archive_segment_name(archive, 1, first)));
+		}
+	}
+	if (bad_segment != NO_SEGMENT)
+		segment = bad_segment + 1;
+	archive->found->end_lsn = segment * archive->segment_size;
+	if (archive->target_reached && archive->target->kind == TARGET_TIME)
+		scan_for_skewed_commits(archive, segment);
+	if (archive->target_reached || archive->failed || archive->found->unreachable)
+		return;
+	if (bad_segment != NO_SEGMENT)
+		probe_for_wal_after_gap(archive, bad_segment, true);
+	else if (!fetched)
+		probe_for_wal_after_gap(archive, segment, archive->segment_invalid);
+}
+
+/* ---- scanning up to the target ---- */
+
+/*
+ * Return the timeline of the record at which recovery stops, or a later timeline if only that one
+ * has the segment in the archive.  A leader that crashed has not archived its last segment, but its
+ * successor has archived a copy under the next timeline.
+ */
+static uint32
+find_stop_timeline(Archive *archive)
+{
+	int			index = archive->history_index;
+
+	while (archive->target_reached && index > 0 &&
+		   archive->history[index].begin_lsn > archive->stop_lsn)
+		index--;
+	while (index < archive->history_index &&
+		   !archive_fetch_file(archive,
+							   archive_segment_name(archive, archive->history[index].timeline,
+										archive->stop_lsn / archive->segment_size), "end"))
+		index++;
+	return archive->history[index].timeline;
+}
+
+/*
+ * Create the work directory and read the timeline history.  Logs an error and returns false if the
+ * target timeline does not descend from the backup or cannot be fetched.
+ */
+static bool
+begin_archive_scan(Archive *archive)
+{
+	const BackupInfo *backup = archive->backup;
+	uint64		first = backup->start_lsn / backup->segment_size;
+	char	   *work = psprintf("%s/" WORK_DIRECTORY, archive->directory);
+
+	memset(archive->found, 0, sizeof(*archive->found));
+	archive->segment_size = backup->segment_size;
+	archive->backup_end_seen = !backup->has_end_record;
+	(void) mkdir(psprintf("%s/pg_wal", archive->directory), S_IRWXU);
+	if (mkdir(work, S_IRWXU) != 0 && errno != EEXIST)
+		pg_fatal("could not create directory \"%s\": %m", work);
+	strlcpy(archive->first_segment_name, archive_segment_name(archive, backup->timeline, first),
+			sizeof(archive->first_segment_name));
+	return archive_read_timeline_history(archive);
+}
+
+static void
+remove_scan_files(const Archive *archive)
+{
+	char	   *work = psprintf("%s/" WORK_DIRECTORY, archive->directory);
+	const char *clean[] = {"/bin/rm", "-rf", work, NULL};
+
+	(void) run_program(clean, NULL, NULL);
+	(void) unlink(psprintf("%s/" RESTORED_FILE, archive->directory));
+}
+
+/*
+ * Scan the archive from the start of the backup in "directory" up to the target, and describe in
+ * *found where recovery would end.  Returns false on interrupt, or after logging that
+ * restore_command cannot be run or the target timeline is unsuitable.
+ */
+bool
+archive_scan_to_target(const char *directory, const char *restore_command, const BackupInfo *backup,
+					   const RecoveryTarget *target, ArchiveScanResult *found)
+{
+	static Archive archive;
+	uint64		first = backup->start_lsn / backup->segment_size;
+	bool		opened;
+
+	archive = (Archive) {.directory = directory, .command = restore_command, .target = target,
+	.found = found, .backup = backup};
+	opened = begin_archive_scan(&archive);
+	if (opened)
+	{
+		scan_segments(&archive, first);
+		found->timeline = find_stop_timeline(&archive);
+	}
+	remove_scan_files(&archive);
+	found->segments = (int) (found->end_lsn / archive.segment_size - first);
+	if (!archive.consistency_known)
+		found->consistent = is_consistent_at(&archive, found->end_lsn);
+	found->target_reached = archive.target_reached || target->kind == TARGET_NONE ||
+		(target->kind == TARGET_IMMEDIATE && found->consistent);
+	return opened && !archive.failed && !interrupted();
+}
+
+/* ---- checking the point at which recovery ran out of WAL ---- */
+
+/*
+ * Check whether the point where a recovery without a target ran out of WAL is really the end of the
+ * archive.  Fills in *found; fails like archive_scan_to_target().
+ *
+ * "name" is the segment that restore_command could not fetch, or NULL to check the first segment
+ * that the backup needs.  If already_replayed is true, "name" was fetched and recovery ended in or
+ * after it.  The scan starts only a few segments earlier, which is enough to find the last commit.
+ */
+bool
+archive_scan_end(const char *directory, const char *restore_command, const BackupInfo *backup,
+				 const RecoveryTarget *target, const char *name, bool already_replayed,
+				 ArchiveScanResult *found)
+{
+	static Archive archive;
+	uint64		first = backup->start_lsn / backup->segment_size;
+	uint64		segment = first;
+	bool		opened;
+
+	archive = (Archive) {.directory = directory, .command = restore_command, .target = target,
+	.found = found, .backup = backup};
+	opened = begin_archive_scan(&archive);
+	if (name != NULL)
+		segment = Max(archive_segment_number(&archive, name), first);
+	if (opened && segment > first)
+		(void) archive_fetch_segment(&archive, segment - 1);	/* determines the timeline that
+																 * recovery is on */
+	found->segment_available = opened && !already_replayed &&
+		archive_fetch_segment(&archive, segment);
+	if (opened && !found->segment_available && !archive.failed)
+	{
+		archive.history_index = 0;
+		scan_segments(&archive, segment - Min(segment - first, BATCH_SEGMENTS));
+		found->timeline = archive.history[archive.history_index].timeline;
+		found->consistent = is_consistent_at(&archive, found->end_lsn);
+		found->target_reached = true;
+
+		/* it was archived during the scan */
+		found->segment_available = !already_replayed &&
+			found->end_lsn > segment * archive.segment_size;
+
+		/*
+		 * If the archive has valid WAL beyond where recovery ended, recovery must have received a
+		 * different file.
+		 */
+		found->stopped_early = already_replayed && name != NULL && found->missing_count == 0 &&
+			archive.last_record_lsn / archive.segment_size > segment;
+		if (found->stopped_early)
+		{
+			found->missing_count = 1;
+			strlcpy(found->missing_segment, name, sizeof(found->missing_segment));
+		}
+	}
+	remove_scan_files(&archive);
+	return opened && !archive.failed && !interrupted();
+}
+
+/* ---- copying all archived WAL into pg_wal ---- */
+
+/*
+ * Move a file that was fetched as work_name into pg_wal under its real name.  Logs an error and
+ * returns false on failure.
+ */
+static bool
+move_into_pg_wal(Archive *archive, const char *name, const char *work_name)
+{
+	char	   *from = psprintf("%s/" WORK_DIRECTORY "/%s", archive->directory, work_name);
+	char	   *to = psprintf("%s/pg_wal/%s", archive->directory, name);
+
+	if (rename(from, to) == 0)
+		return true;
+	pg_log_error("could not rename file \"%s\" to \"%s\": %m", from, to);
+	archive->failed = true;
+	return false;
+}
+
+/*
+ * Check that pg_wal has space for MIN_FREE_SEGMENTS more segments; logs an error and returns false
+ * if not.  If restore_command failed on a full disk, we would mistake that for the end of the
+ * archive.
+ */
+static bool
+check_free_space(Archive *archive)
+{
+	struct statvfs disk;
+
+	if (statvfs(psprintf("%s/pg_wal", archive->directory), &disk) != 0 ||
+		(uint64) disk.f_bavail * disk.f_frsize >= MIN_FREE_SEGMENTS * archive->segment_size)
+		return true;
+	pg_log_error("the disk of \"%s\" is too small for the WAL since the backup", archive->directory);
+	pg_log_error_hint("Restore a later backup, or one to a larger disk.");
+	archive->failed = true;
+	return false;
+}
+
+/*
+ * Fetch consecutive segments into pg_wal, starting at "segment", then check whether the first
+ * absent one is a gap.
+ */
+static void
+copy_segments_to_pg_wal(Archive *archive, uint64 segment)
+{
+	while (!interrupted() && check_free_space(archive) &&
+		   (archive_fetch_segment(archive, segment) || archive_retry_segment(archive, segment)) &&
+		   move_into_pg_wal(archive,
+							archive_segment_name(archive,
+												 archive->history[archive->history_index].timeline,
+												 segment),
+							archive_segment_name(archive, 1, segment)))
+	{
+		archive->found->segments++;
+		archive->found->end_lsn = ++segment * archive->segment_size;
+	}
+	if (!archive->failed && !interrupted())
+		probe_for_wal_after_gap(archive, segment, archive->segment_invalid);
+}
+
+/*
+ * Copy the history files and all WAL since the start of the backup from the archive into its
+ * pg_wal, up to the first gap.  *found reports how far that is.  Returns false on interrupt or
+ * after logging an error.
+ */
+bool
+archive_copy_to_pg_wal(const char *directory, const char *restore_command, const BackupInfo *backup,
+					   ArchiveScanResult *found)
+{
+	static const RecoveryTarget none = {.timeline = ""};
+	static Archive archive;
+	bool		opened;
+
+	archive = (Archive) {.directory = directory, .command = restore_command, .target = &none,
+	.found = found, .backup = backup};
+	opened = begin_archive_scan(&archive);
+	for (int i = 0; opened && i < archive.history_count; i++)
+	{
+		char	   *name = psprintf("%08X.history", archive.history[i].timeline);
+
+		if (archive_fetch_file(&archive, name, name))
+			opened = move_into_pg_wal(&archive, name, name);
+	}
+	if (opened)
+		copy_segments_to_pg_wal(&archive, backup->start_lsn / backup->segment_size);
+	remove_scan_files(&archive);
+	return opened && !archive.failed && !interrupted();
+}

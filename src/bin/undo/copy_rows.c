@@ -1,0 +1,161 @@
+/*
+ * copy_rows.c
+ *	  pg_quorum undo: copy the rows of one table from the delayed standby to the leader.
+ */
+#include "undo.h"
+
+#include <poll.h>
+
+/*
+ * Build the statements that remove domains from the new table $1.  Any user can define a domain
+ * whose check function would run with our privileges, so such columns get the base type, and
+ * columns whose type may contain a domain become text.  This runs on the leader, because types with
+ * the same names may have been redefined there.
+ */
+static const char strip_domains_sql[] =
+"WITH RECURSIVE part AS (SELECT a.attnum, a.attname, a.atttypid AS type, a.atttypmod AS modifier, false AS is_base"
+"  FROM pg_catalog.pg_attribute a"
+"  WHERE a.attrelid = pg_catalog.to_regclass($1) AND a.attnum > 0 AND NOT a.attisdropped"
+" UNION ALL SELECT p.attnum, p.attname, t.typbasetype, t.typtypmod, true"
+"  FROM part p JOIN pg_catalog.pg_type t ON t.oid = p.type AND t.typtype = 'd'),"
+" own AS (SELECT p.*, t.oid < 16384 OR (t.typtype IN ('b', 'e') AND (t.typelem = 0 OR e.oid < 16384"
+"  OR e.typtype IN ('b', 'e'))) AS is_safe FROM part p"
+"  JOIN pg_catalog.pg_type t ON t.oid = p.type AND t.typtype <> 'd'"
+"  LEFT JOIN pg_catalog.pg_type e ON e.oid = t.typelem)"
+" SELECT pg_catalog.format('ALTER TABLE %s ALTER %I DROP DEFAULT, ALTER %I TYPE %s', $1::pg_catalog.text, attname, attname,"
+"  CASE WHEN is_safe THEN pg_catalog.format_type(type, modifier) ELSE 'pg_catalog.text' END)"
+" FROM own WHERE is_base OR NOT is_safe ORDER BY attnum";
+
+/*
+ * Build the statement that revokes all grants on the new table $1.  Default privileges could
+ * otherwise expose it to roles that could not read the old table, or all of its rows.
+ */
+static const char revoke_defaults_sql[] =
+"SELECT pg_catalog.format('REVOKE ALL ON %s FROM %s', $1::pg_catalog.text, pg_catalog.string_agg(DISTINCT"
+"  CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE pg_catalog.quote_ident(pg_catalog.pg_get_userbyid(a.grantee)) END, ', '))"
+" FROM pg_catalog.pg_class c, pg_catalog.aclexplode(c.relacl) a"
+" WHERE c.oid = pg_catalog.to_regclass($1) AND a.grantee <> c.relowner HAVING pg_catalog.count(*) > 0";
+
+/* ---- Copying rows ---- */
+
+static bool
+begin_copy(PGconn *conn, const char *sql, ExecStatusType wanted)
+{
+	PGresult   *result = PQexec(conn, sql);
+	bool		begun = PQresultStatus(result) == wanted;
+
+	if (!begun)
+		report_sql_error(result);
+	PQclear(result);
+	return begun;
+}
+
+/*
+ * Pass COPY data from the source to the leader until it ends.  Returns false if interrupted, or
+ * after printing an error.
+ */
+static bool
+stream_copy_data(const TableCopy *copy)
+{
+	for (;;)
+	{
+		struct pollfd fd = {PQsocket(copy->from), POLLIN, 0};
+		char	   *row = NULL;
+		int			length = PQgetCopyData(copy->from, &row, true);
+
+		if (interrupted())
+			return false;
+		if (length == -1)
+			return true;
+		if (length < -1 || (length > 0 && PQputCopyData(copy->to, row, length) != 1))
+		{
+			pg_log_error("%s", PQerrorMessage(length > 0 ? copy->to : copy->from));
+			return false;
+		}
+		PQfreemem(row);
+		if (length == 0 && poll(&fd, 1, 1000) > 0 && !PQconsumeInput(copy->from))
+		{
+			pg_log_error("%s", PQerrorMessage(copy->from));
+			return false;
+		}
+	}
+}
+
+/*
+ * Run COPY TO for one table or query and pass its rows to the leader.  Prints an error and returns
+ * false on failure.
+ */
+static bool
+copy_from_source(const TableCopy *copy, const char *source)
+{
+	PGresult   *result;
+	bool		done;
+
+	if (!begin_copy(copy->from, psprintf("COPY %s TO STDOUT", source), PGRES_COPY_OUT) ||
+		!stream_copy_data(copy))
+		return false;
+	result = PQgetResult(copy->from);
+	done = PQresultStatus(result) == PGRES_COMMAND_OK;
+	if (!done)
+		report_sql_error(result);
+	while (result != NULL)
+	{
+		PQclear(result);
+		result = PQgetResult(copy->from);
+	}
+	return done;
+}
+
+/*
+ * Fill the new table with a single COPY FROM.  Returns the row count as a string, or NULL after
+ * printing an error.
+ */
+static char *
+copy_from_all_sources(const TableCopy *copy)
+{
+	char	   *rows = NULL;
+	PGresult   *result;
+
+	if (copy->columns == NULL)	/* all columns are generated and have been left out */
+		return pg_strdup("0");
+	if (!begin_copy(copy->to, psprintf("COPY %s (%s) FROM STDIN", copy->target, copy->columns),
+					PGRES_COPY_IN) ||
+		(copy->sources == NULL && !copy_from_source(copy, copy->query)))
+		return NULL;
+	for (int i = 0; copy->sources != NULL && i < PQntuples(copy->sources); i++)
+	{
+		if (!copy_from_source(copy, PQgetvalue(copy->sources, i, 0)))
+			return NULL;
+	}
+	(void) PQputCopyEnd(copy->to, NULL);
+	while ((result = PQgetResult(copy->to)) != NULL)
+	{
+		if (PQresultStatus(result) == PGRES_COMMAND_OK)
+			rows = pg_strdup(PQcmdTuples(result));
+		else
+			report_sql_error(result);
+		PQclear(result);
+	}
+	return rows;
+}
+
+/*
+ * Fill the newly created table copy->target and print the row count.  Domains and default grants
+ * are removed from the table first, and the rows are hidden from publications.  Prints an error and
+ * returns false on failure.
+ */
+bool
+undo_copy_rows(TableCopy *copy)
+{
+	const char *target[] = {copy->target};
+	char	   *rows = sql_exec_generated(copy->to, strip_domains_sql, 1, target, copy->to) &&
+		sql_exec_generated(copy->to, revoke_defaults_sql, 1, target, copy->to) &&
+		skip_publication_begin(copy) ?
+		copy_from_all_sources(copy) : NULL;
+	bool		done = rows != NULL && skip_publication_end(copy);
+
+	if (done)
+		printf("%s has %s rows\n", copy->target, rows);
+	fflush(stdout);
+	return done;
+}

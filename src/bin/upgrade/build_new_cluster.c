@@ -1,0 +1,428 @@
+/*
+ * build_new_cluster.c
+ *	  Build the new cluster of a major upgrade from a copy of the member on this host.
+ *
+ * This file drives the steps that precede the cutover of "pg_quorum upgrade":
+ *
+ * 1. Create a role and publications in the old cluster (replication_access.c, publication.c).
+ * 2. Take a base backup, create the logical slots, and recover the backup to the LSN at which the
+ *    slots start (physical_copy.c).
+ * 3. Run pg_upgrade on the copy (run_pg_upgrade.c).
+ * 4. Start the new server, bootstrap a cluster, subscribe and catch up (subscribe_new_cluster.c).
+ *
+ * Each step detects whether it has already been done, so an interrupted run can be repeated.
+ */
+#include "schema_diff.h"
+
+#include <fcntl.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "bin/cluster/leader_connection.h"
+
+/*
+ * Progress files in the work directory.  The first is created before the copy starts recovery, the
+ * second after the copy has reached the start LSN and its databases have been prepared.
+ */
+#define RECOVERY_STARTED_FILE	"replaying"
+#define RECOVERY_DONE_FILE		"replayed"
+#define SOCKET_DIR_LENGTH_MAX	80	/* a whole socket path is limited to 107 bytes */
+
+/* ---- initialization ---- */
+
+/*
+ * Lock the old data directory with flock(), because concurrent upgrades would remove each other's
+ * files.  The lock is held until the process exits.  Returns false after logging an error if it is
+ * not available.
+ */
+bool
+upgrade_acquire_lock(const UpgradeState *upgrade)
+{
+	int			fd = open(upgrade->env.old_server.directory, O_RDONLY | O_CLOEXEC);
+
+	if (fd >= 0 && flock(fd, LOCK_EX | LOCK_NB) == 0)
+		return true;
+	pg_log_error(fd < 0 ? "could not open directory \"%s\": %m" :
+				 "another upgrade of \"%s\" is under way", upgrade->env.old_server.directory);
+	return false;
+}
+
+static char *temp_socket_dir;
+
+/* atexit callback.  The directory remains if a running server still has its socket there. */
+static void
+remove_temp_socket_dir(void)
+{
+	(void) rmdir(temp_socket_dir);
+}
+
+/*
+ * Create a socket directory with a short path in /tmp, once per process.  The name is random,
+ * because an existing directory there could belong to another user or to a killed run.
+ */
+static const char *
+create_temp_socket_dir(void)
+{
+	if (temp_socket_dir != NULL)
+		return temp_socket_dir;
+	temp_socket_dir = psprintf("/tmp/pg_quorum-%d-XXXXXX", (int) getpid());
+	if (mkdtemp(temp_socket_dir) == NULL)
+		pg_fatal("could not create directory \"%s\": %m", temp_socket_dir);
+	atexit(remove_temp_socket_dir);
+	return temp_socket_dir;
+}
+
+/*
+ * Create a socket directory that only this OS user can access, for the temporary servers.  It is
+ * inside the work directory unless that path is too long.
+ */
+static void
+create_socket_dir(UpgradeState *upgrade)
+{
+	char	   *directory = path_join(upgrade->work_dir, "s");
+
+	if (strlen(directory) > SOCKET_DIR_LENGTH_MAX)
+		upgrade->socket_dir = create_temp_socket_dir();
+	else if (mkdir(directory, S_IRWXU) == 0 || errno == EEXIST)
+		upgrade->socket_dir = directory;
+	else
+		pg_fatal("could not create directory \"%s\": %m", directory);
+}
+
+/*
+ * Create the work directory with its marker file, and the socket directory, unless they exist.
+ * Exits on failure.
+ */
+void
+upgrade_create_work_dir(UpgradeState *upgrade)
+{
+	char	   *parent = pg_strdup(upgrade->work_dir);
+
+	/* Debian creates the per-version parent directory only with that version's first server. */
+	get_parent_directory(parent);
+	(void) pg_mkdir_p(parent, S_IRWXU);
+	if (mkdir(upgrade->work_dir, S_IRWXU) != 0 && errno != EEXIST)
+		pg_fatal("could not create directory \"%s\": %m", upgrade->work_dir);
+	if (!exists_in_directory(upgrade->work_dir, UPGRADE_MARKER_FILE))
+		file_write(path_join(upgrade->work_dir, UPGRADE_MARKER_FILE), "");
+	create_socket_dir(upgrade);
+}
+
+/*
+ * Set upgrade->local_member to the member that runs in the old data directory.  Returns false after
+ * logging an error if that server does not respond as a member, or if the cluster has no leader.
+ */
+static bool
+find_local_member(UpgradeState *upgrade)
+{
+	Survey	   *survey = upgrade->survey;
+
+	for (int i = 0; i < survey->count; i++)
+	{
+		const Member *member = &survey->members[i];
+
+		if (member->endpoint == &survey->endpoints.list[0] && member->endpoint->error == NULL)
+			upgrade->local_member = member;
+	}
+	if (upgrade->local_member != NULL && upgrade->local_member->pg_port != NULL &&
+		survey->leader != NULL)
+		return true;
+	pg_log_error("the server in \"%s\" does not answer as a member of a cluster with a leader",
+				 upgrade->env.old_server.directory);
+	pg_log_error_hint("See \"%s\".", command_line_for_hint("status"));
+	return false;
+}
+
+/*
+ * Find the old server's configuration directory if it is outside the data directory, as on Debian.
+ * The new server copies authentication rules and certificate settings from there.
+ */
+static void
+detect_old_config_directory(UpgradeState *upgrade)
+{
+	LocalServer *server = &upgrade->env.old_server;
+	char	   *file = exists_in_directory(server->directory, "postgresql.conf") ? NULL :
+		sql_get_value(upgrade->local_member->endpoint->conn, "SHOW config_file");
+
+	if (file == NULL)
+		return;
+	*strrchr(file, '/') = '\0';
+	server->config_directory = file;
+}
+
+/* For --in-place, keep the old port and quorum address, so that clients find the new server. */
+static void
+reuse_old_member_address(UpgradeState *upgrade)
+{
+	char	   *address = sql_get_value(upgrade->local_member->endpoint->conn, "SHOW quorum.address");
+	char	   *host;
+
+	upgrade->port = atoi(upgrade->local_member->pg_port);
+	if (address != NULL && address[0] != '\0' &&
+		split_address(address, &host, &upgrade->quorum_port))
+		upgrade->host = host;
+}
+
+/* Read the port and quorum address that an earlier run configured, unless given as options. */
+static void
+load_new_server_address(UpgradeState *upgrade)
+{
+	const char *directory = upgrade->new_server.directory;
+	char	   *port = config_system_value(directory, "port");
+	char	   *address = config_system_value(directory, "quorum.address");
+	char	   *host;
+
+	if (upgrade->port == 0 && port != NULL)
+		upgrade->port = atoi(port);
+	if (upgrade->host == NULL && address != NULL &&
+		split_address(address, &host, &upgrade->quorum_port))
+		upgrade->host = host;
+}
+
+/*
+ * Take the upgrade lock and fill in *upgrade: the local member, the work directory, the new
+ * server's address, and the list of databases.  upgrade->env.leader must be connected.
+ *
+ * Returns false after logging an error if the lock is taken, the local server is not a running
+ * member, or the user is not a superuser.
+ */
+bool
+upgrade_init_state(UpgradeState *upgrade)
+{
+	CommonOptions lookup = upgrade->common;
+	char	   *superuser_setting;
+
+	if (!upgrade_acquire_lock(upgrade))
+		return false;
+	lookup.username = NULL;		/* survey the members with the replication role */
+	upgrade->survey = survey_collect(&lookup);
+	if (!find_local_member(upgrade))
+		return false;
+	detect_old_config_directory(upgrade);
+	superuser_setting = sql_get_value(upgrade->env.leader, "SELECT pg_catalog.current_setting('is_superuser')");
+	if (superuser_setting == NULL || strcmp(superuser_setting, "on") != 0)
+	{
+		pg_log_error("role \"%s\" is no superuser", PQuser(upgrade->env.leader));
+		pg_log_error_hint("Connect as a superuser with -U.");
+		return false;
+	}
+	upgrade->bootstrap_superuser = sql_get_value(upgrade->env.leader, "SELECT rolname FROM pg_catalog.pg_roles"
+												 " WHERE oid = 10");
+	upgrade->database = PQdb(upgrade->env.leader);
+	upgrade->work_dir = psprintf("%s.work", upgrade->new_server.directory);
+	upgrade->clone.server.directory = path_join(upgrade->work_dir, "copy");
+	upgrade->clone.name = UPGRADE_NAME;
+	upgrade->clone.source_host = upgrade->local_member->host;
+	upgrade->clone.source_port = upgrade->local_member->pg_port;
+	if (upgrade->env.in_place)
+		reuse_old_member_address(upgrade);
+	else if (exists_in_directory(upgrade->new_server.directory, UPGRADE_MARKER_FILE))
+		load_new_server_address(upgrade);
+	if (upgrade->port == 0)
+		upgrade->port = atoi(upgrade->local_member->pg_port) + 1;
+	if (upgrade->host == NULL)
+		upgrade->host = upgrade->local_member->host;
+	if (upgrade->quorum_port == 0)
+		upgrade->quorum_port = default_quorum_port(upgrade->port);
+	upgrade->member_name = upgrade->local_member->name;
+	return sql_exec(upgrade->env.leader, "SET client_min_messages = warning") &&
+		publisher_load_databases(upgrade);
+}
+
+/*
+ * Return true if an earlier run has created the work directory or the new data directory.  That run
+ * has already passed the pre-upgrade checks.
+ */
+bool
+upgrade_copy_is_started(const UpgradeState *upgrade)
+{
+	return exists_in_directory(upgrade->new_server.directory, UPGRADE_MARKER_FILE) ||
+		exists_in_directory(psprintf("%s.work", upgrade->new_server.directory), UPGRADE_MARKER_FILE);
+}
+
+/* ---- building the new cluster ---- */
+
+/* Set upgrade->start_lsn from the directory's marker file, or to NULL if none is recorded. */
+static void
+load_start_lsn(UpgradeState *upgrade, const char *directory)
+{
+	char	   *text = file_read(path_join(directory, UPGRADE_MARKER_FILE));
+
+	upgrade->start_lsn = text != NULL && text[0] != '\0' && text[0] != '\n' ?
+		pnstrdup(text, strcspn(text, "\n")) : NULL;
+}
+
+/*
+ * Make sure that the logical slots exist, and set upgrade->start_lsn to the LSN at which they
+ * start.
+ *
+ * If the slots of an earlier run are gone, new ones start at a later LSN.  A copy that may already
+ * have finished recovery at the old LSN would miss the transactions in between, so it is discarded
+ * and taken again.
+ */
+static bool
+reuse_or_create_slots(UpgradeState *upgrade)
+{
+	load_start_lsn(upgrade, upgrade->work_dir);
+	if (upgrade->start_lsn != NULL && publisher_has_all_slots(upgrade, upgrade->start_lsn))
+		return true;
+	if (exists_in_directory(upgrade->work_dir, RECOVERY_STARTED_FILE))
+	{
+		printf("the slots of an earlier run are gone: beginning again\n");
+		if (!physical_copy_remove(upgrade))
+			return false;
+		upgrade_create_work_dir(upgrade);
+		if (!upgrade_role_create(upgrade) || !physical_copy_create(upgrade))
+			return false;
+	}
+	/* Clear the old LSN first, so that a crash cannot leave it recorded together with new slots. */
+	file_write(path_join(upgrade->work_dir, UPGRADE_MARKER_FILE), "");
+	if (!publisher_create_slots(upgrade))
+		return false;
+	file_write(path_join(upgrade->work_dir, UPGRADE_MARKER_FILE), psprintf("%s\n", upgrade->start_lsn));
+	printf("the slots begin at %s\n", upgrade->start_lsn);
+	return true;
+}
+
+/*
+ * Return false after logging an error if a tablespace was created after the base backup started.
+ *
+ * Replaying its creation would use the local member's directory, and overwrite that member's files.
+ * The recovery target is already fixed, so tablespaces created after this check are harmless.
+ */
+static bool
+check_copy_has_all_tablespaces(const UpgradeState *upgrade)
+{
+	PGresult   *rows = sql_get_rows(upgrade->env.leader, "SELECT oid, spcname FROM pg_catalog.pg_tablespace"
+									" WHERE oid >= 16384");
+	const char *missing = NULL;
+
+	for (int i = 0; rows != NULL && i < PQntuples(rows); i++)
+	{
+		if (!exists_in_directory(upgrade->clone.server.directory,
+								 psprintf("pg_tblspc/%s", PQgetvalue(rows, i, 0))))
+			missing = pg_strdup(PQgetvalue(rows, i, 1));
+	}
+	PQclear(rows);
+	return rows != NULL &&
+		(missing == NULL || refuse("tablespace \"%s\" was made after the copy had begun",
+								   "Type this with --remove, and then again without.", missing));
+}
+
+/* Set up the publisher, take and recover the physical copy, and run pg_upgrade on it. */
+static bool
+create_upgraded_copy(UpgradeState *upgrade)
+{
+	upgrade_create_work_dir(upgrade);
+	if (!upgrade_role_create(upgrade) || !publisher_create_publications(upgrade) ||
+		!physical_copy_create(upgrade) || !reuse_or_create_slots(upgrade))
+		return false;
+	if (!exists_in_directory(upgrade->work_dir, RECOVERY_DONE_FILE))
+	{
+		if (!exists_in_directory(upgrade->work_dir, RECOVERY_STARTED_FILE) &&
+			!check_copy_has_all_tablespaces(upgrade))
+			return false;
+		file_write(path_join(upgrade->work_dir, RECOVERY_STARTED_FILE), "");
+		if (!physical_copy_recover_to_start_lsn(upgrade))
+			return false;
+		file_write(path_join(upgrade->work_dir, RECOVERY_DONE_FILE), "");
+	}
+	return pg_upgrade_convert_copy(upgrade);
+}
+
+/*
+ * Remove the work directory and the physical copy's tablespace directories.  The new server has
+ * hard links to the files that it needs.
+ */
+static void
+remove_old_version_files(const UpgradeState *upgrade)
+{
+	int			version = PQserverVersion(upgrade->env.leader) / 10000;
+
+	remove_tablespace_version_dirs(upgrade->clone.server.directory, psprintf("PG_%d_*", version), false);
+	remove_directory_tree(upgrade->work_dir);
+}
+
+/* Print that the new server has caught up, or a hint on how to retry.  Returns the exit code. */
+static int
+report_result(const UpgradeState *upgrade, bool done)
+{
+	char	   *host;
+	char	   *port;
+
+	if (done && server_address(upgrade->new_server.directory, &host, &port))
+	{
+		printf("PostgreSQL %d on port %s has everything that the cluster has%s, and follows it\n",
+			   upgrade->env.new_version, port,
+			   upgrade->missing_database_count > 0 ? " but for new databases" : "");
+		return EXIT_FINE;
+	}
+	if (interrupted())
+		return EXIT_INTERRUPTED;
+	pg_log_error_hint("Run the command again to go on. With --remove it removes all that it has made.");
+	return EXIT_DEGRADED;
+}
+
+/*
+ * Give replication a few seconds to catch up, then synchronize roles and other global objects.
+ *
+ * Role commands are replicated as DDL too, but without passwords and not from every database, so we
+ * synchronize the remainder after them.  The wait is limited because replicated DDL may itself be
+ * waiting for this synchronization, for example if it uses a role that has been renamed.
+ */
+static bool
+catch_up_and_sync_globals(const UpgradeState *upgrade)
+{
+	ClusterPair pair = {0};
+	bool		synced = new_cluster_catch_up_briefly(upgrade) &&
+		cluster_pair_connect(upgrade, &pair) &&
+		sync_global_objects(&pair.old, &pair.new, false);
+
+	PQfinish(pair.old.leader);
+	PQfinish(pair.new.leader);
+	return synced;
+}
+
+/*
+ * Create the new cluster, or continue an earlier attempt, and wait until it has caught up with the
+ * old cluster.  Returns an exit code.  upgrade_init_state() must have been called.
+ */
+int
+upgrade_prepare_new_cluster(UpgradeState *upgrade)
+{
+	bool		done = true;
+
+	upgrade->new_server.bindir = upgrade->env.new_bindir;
+	if (!exists_in_directory(upgrade->new_server.directory, UPGRADE_MARKER_FILE))
+		done = create_upgraded_copy(upgrade);
+	if (done)
+		remove_old_version_files(upgrade);
+	if (done)
+		load_start_lsn(upgrade, upgrade->new_server.directory);
+	done = done && new_cluster_start(upgrade) && exclude_databases_missing_in_copy(upgrade);
+	/* After a cutover, the new server only needed starting, for example after a reboot. */
+	if (done && cutover_has_started(upgrade))
+		return EXIT_FINE;
+	return report_result(upgrade, done && catch_up_and_sync_globals(upgrade) &&
+						 collations_reindex_if_icu_changed(upgrade) &&
+						 new_cluster_subscribe(upgrade) && new_cluster_finish_setup(upgrade) &&
+						 for_each_database_pair(upgrade, table_sync_empty_unsynced) &&
+						 new_cluster_wait_for_catchup(upgrade) &&
+						 for_each_database_pair(upgrade, copy_unsynced_tables));
+}
+
+/*
+ * Remove the new server, the work directory, and the upgrade's slots, publications and role in the
+ * old cluster.  Returns an exit code.
+ */
+int
+upgrade_remove_copy(UpgradeState *upgrade)
+{
+	if (!stop_and_remove_new_server(upgrade) || !physical_copy_remove(upgrade) ||
+		!publisher_drop_upgrade_objects(upgrade) || !upgrade_role_drop(upgrade))
+		return report_result(upgrade, false);
+	printf("removed: the copy on PostgreSQL %d, and what the cluster kept for it\n",
+		   upgrade->env.new_version);
+	return EXIT_FINE;
+}

@@ -1,0 +1,242 @@
+/*
+ * upgrade.h
+ *	  State of one run of "pg_quorum upgrade", and the steps that it performs.
+ *
+ * "The copy" is a copy of the data of the member on this host.  It is upgraded with pg_upgrade,
+ * becomes the first server of the new cluster, and subscribes to the old cluster.  See
+ * cmd_upgrade.c for an overview.
+ *
+ * Database objects and directories have fixed names, so the next run finds everything that an
+ * interrupted run has left behind.
+ */
+#ifndef PGQ_UPGRADE_H
+#define PGQ_UPGRADE_H
+
+#include "bin/cluster/survey.h"
+#include "bin/member/basebackup.h"
+#include "bin/host/setup.h"
+#include "upgrade_checks.h"
+
+/* Name of the role, schema, publication, subscription and physical slot created for an upgrade. */
+#define UPGRADE_NAME "quorum_upgrade"
+
+/* Role-level setting that stores the previous name of a renamed role (see ddl_roles.c). */
+#define FORMER_ROLE_NAME_GUC UPGRADE_NAME ".name"
+
+/* Password file for the role UPGRADE_NAME. */
+#define UPGRADE_PASSFILE "pg_quorum.upgrade.pgpass"
+
+/* Connection option that allows a session to write in a cluster that rejects clients' writes. */
+#define WRITE_IN_STANDBY_OPTION		"-c quorum.write_in_standby=on"
+
+/*
+ * File that identifies a directory as created by this command.  Its first line is the start LSN of
+ * logical replication, once that is known.  A second line records progress: "sorted" after ICU
+ * indexes have been rebuilt, "complete" when the setup is finished.
+ */
+#define UPGRADE_MARKER_FILE "pg_quorum.upgrade"
+
+/* A database of the old cluster. */
+typedef struct Database
+{
+	const char *name;
+	const char *oid;
+	bool		disallows_connections;	/* datallowconn is false, so it is not replicated */
+} Database;
+
+/* State of one run of "pg_quorum upgrade". */
+typedef struct UpgradeState
+{
+	UpgradeEnv	env;
+	CommonOptions common;
+	Survey	   *survey;
+	const Member *local_member;	/* member on this host; the source of the copy */
+	const char *work_dir;		/* temporary directory: new data directory + ".work" */
+	const char *socket_dir;		/* private socket directory for temporary servers */
+	const char *bootstrap_superuser;	/* name of the role with OID 10 */
+	const char *database;		/* database in which the extension is installed */
+	const char *password;		/* password of the role UPGRADE_NAME */
+	const char *start_lsn;		/* commits from this LSN on are replicated logically */
+	Database   *databases;		/* old cluster's databases, except templates */
+	int			database_count;
+	int			missing_database_count;	/* databases created after the copy */
+	Clone		clone;			/* the physical copy, before pg_upgrade */
+	LocalServer new_server;		/* server of the new version on this host */
+	int			port;
+	const char *member_name;	/* member name of the new server */
+	const char *host;			/* host name at which members reach the new server */
+	int			quorum_port;
+	bool		write_in_standby;	/* connect to the old cluster with WRITE_IN_STANDBY_OPTION */
+	const char *unit;			/* old server's systemd unit (--in-place), or NULL */
+} UpgradeState;
+
+/* superuser_session.c */
+extern PGconn *connect_superuser_by_conninfo(const char *conninfo, const char *database,
+											 int version);
+extern PGconn *old_cluster_connect(const UpgradeState *upgrade, const char *database);
+extern PGconn *connect_superuser_local(const char *host, const char *port, const char *user,
+									   const char *database, int version);
+extern char *escape_identifier(PGconn *conn, const char *name);
+
+/* replication_access.c */
+extern bool upgrade_role_create(UpgradeState *upgrade);
+extern char *upgrade_role_read_password(const UpgradeState *upgrade);
+extern bool upgrade_role_exists(const UpgradeState *upgrade);
+extern bool upgrade_role_drop(const UpgradeState *upgrade);
+extern char *find_other_copy_location(const UpgradeState *upgrade);
+extern bool mark_copy_abandoned(const UpgradeState *upgrade);
+extern char *find_abandoned_copy_location(const UpgradeState *upgrade);
+extern const char *build_remove_command(const UpgradeState *upgrade);
+extern void append_member_hosts_and_ports(PQExpBuffer hosts, PQExpBuffer ports,
+										  const Survey *survey);
+extern char *upgrade_role_leader_conninfo(const UpgradeState *upgrade, const char *database,
+										  const char *passfile);
+extern char *upgrade_role_local_conninfo(const UpgradeState *upgrade);
+extern PGconn *upgrade_role_connect_local(const UpgradeState *upgrade);
+extern Token *upgrade_role_build_token(const UpgradeState *upgrade);
+
+/* replica_identity.c */
+extern bool replica_identity_set_full(PGconn *conn);
+extern bool replica_identity_restore(PGconn *conn);
+
+/* ddl_replication.c */
+extern bool ddl_replication_install(PGconn *conn);
+extern bool ddl_replication_truncate_queue(PGconn *conn);
+extern bool ddl_replication_uninstall(PGconn *conn);
+
+/* collations.c */
+extern bool collations_compare_icu_versions(PGconn *old, PGconn *new, bool *differ);
+extern bool collations_reindex_if_icu_changed(const UpgradeState *upgrade);
+
+/* table_sync.c */
+extern bool table_sync_check_all_subscribed(PGconn *from, PGconn *to);
+extern bool table_sync_empty_unsynced(PGconn *from, PGconn *to);
+extern bool table_sync_start(PGconn *from, PGconn *to);
+extern bool table_sync_wait(PGconn *to, int timeout_ms);
+
+/* triggers.c */
+extern bool triggers_record_suspended(PGconn *conn);
+extern bool triggers_transfer_enabled(PGconn *from, PGconn *to);
+extern bool sync_trigger_states(PGconn *from, PGconn *to);
+extern bool triggers_enable_suspended(PGconn *conn);
+
+/* clustered_indexes.c */
+extern bool sync_clustered_indexes(PGconn *from, PGconn *to);
+
+/* large_objects.c */
+extern bool sync_large_objects(PGconn *from, PGconn *to);
+
+/* publication.c */
+extern bool publisher_load_databases(UpgradeState *upgrade);
+extern bool publisher_create_publications(const UpgradeState *upgrade);
+extern bool publisher_has_all_slots(const UpgradeState *upgrade, const char *max_lsn);
+extern bool publisher_create_slots(UpgradeState *upgrade);
+extern char *publisher_slot_name(const UpgradeState *upgrade, const Database *database);
+extern bool publisher_drop_upgrade_objects(const UpgradeState *upgrade);
+
+/*
+ * Output plugin for the upgrade's logical slots on a server of the given major version.  A slot
+ * must send only changes that a quorum has stored.  From PostgreSQL 17 on, failover slots ensure
+ * this; on older versions the pg_quorum output plugin does (rule Z5).
+ */
+#define SLOT_PLUGIN(release)	((release) >= 17 ? "pgoutput" : "pg_quorum")
+
+/* slot_owner.c */
+extern bool switchover_to_slot_owner(const CommonOptions *common, int subscriber_version);
+extern void drop_upgrade_slots_on_standbys(const Survey *survey, int subscriber_version);
+
+/* physical_copy.c */
+extern bool physical_copy_create(UpgradeState *upgrade);
+extern bool physical_copy_recover_to_start_lsn(UpgradeState *upgrade);
+extern bool physical_copy_remove(const UpgradeState *upgrade);
+
+extern bool subscriber_pin_worker_role(PGconn *conn);
+extern bool subscriber_set_apply_options(PGconn *conn, bool is_new);
+
+extern bool subscriber_protect_extension_tables(PGconn *conn);
+
+extern bool clear_old_member_state(PGconn *conn);
+
+/* run_pg_upgrade.c */
+extern bool pg_upgrade_convert_copy(UpgradeState *upgrade);
+
+extern bool pg_upgrade_run_link_mode(const UpgradeState *upgrade, const char *old,
+									 const char *directory);
+extern void pg_upgrade_undo_unfinished(const UpgradeState *upgrade, const char *old);
+
+extern void copy_auth_include_files(const char *from, const char *to);
+
+/* Query for the names and values of the settings that the copy inherits from the old cluster. */
+extern const char copy_settings_sql[];
+
+extern bool new_server_write_config(const UpgradeState *upgrade, const char *directory);
+
+/* startup_check.c */
+extern bool start_server_reporting_failure(const LocalServer *server);
+
+/* subscribe_new_cluster.c */
+extern bool new_cluster_start(UpgradeState *upgrade);
+extern bool new_cluster_bootstrap(const UpgradeState *upgrade);
+extern bool new_server_clear_read_only(const UpgradeState *upgrade);
+extern bool new_cluster_analyze(const UpgradeState *upgrade);
+extern PGconn *new_cluster_connect(const UpgradeState *upgrade, const char *database);
+extern bool exclude_databases_missing_in_copy(UpgradeState *upgrade);
+extern bool new_cluster_subscribe(const UpgradeState *upgrade);
+extern bool new_cluster_catch_up_briefly(const UpgradeState *upgrade);
+extern bool new_cluster_finish_setup(const UpgradeState *upgrade);
+extern bool new_cluster_wait_for_catchup(const UpgradeState *upgrade);
+extern bool for_each_database_pair(const UpgradeState *upgrade,
+								   bool (*step) (PGconn *from, PGconn *to));
+extern bool copy_unsynced_tables(PGconn *from, PGconn *to);
+
+/* forced_cutover.c */
+extern bool stop_copy_if_diverged(const UpgradeState *upgrade);
+
+/* extensions.c */
+extern void report_outdated_extensions(PGconn *conn);
+extern void report_all_outdated_extensions(const UpgradeState *upgrade);
+
+/* apply_errors.c */
+extern void report_last_apply_error(PGconn *conn);
+extern const char *log_line_error_message(const char *line, bool fatal);
+
+/* subscribe_new_cluster.c */
+extern bool cutover_has_started(const UpgradeState *upgrade);
+
+/* work_directories.c */
+extern char *path_join(const char *directory, const char *name);
+extern bool exists_in_directory(const char *directory, const char *name);
+extern bool is_same_directory(const char *one, const char *other);
+extern void remove_directory_tree(const char *directory);
+extern bool stop_and_remove_new_server(const UpgradeState *upgrade);
+extern void rename_directory_durably(const char *from, const char *to);
+extern void report_old_tablespace_dirs(PGconn *conn, int version);
+extern void remove_tablespace_version_dirs(const char *data, const char *pattern,
+										   bool remove_if_empty);
+
+/* in_place.c */
+extern bool in_place_is_in_progress(const UpgradeState *upgrade);
+extern int	in_place_upgrade_run(UpgradeState *upgrade);
+extern int	in_place_resume_or_roll_back(UpgradeState *upgrade, bool back);
+
+/* user_subscriptions.c */
+extern bool user_subscriptions_save(const UpgradeState *upgrade, const char *directory);
+extern bool user_subscriptions_restore(const UpgradeState *upgrade);
+
+/* service_switch.c */
+extern bool service_check_stop_permission(UpgradeState *upgrade);
+extern bool service_stop_old_server(const UpgradeState *upgrade);
+extern bool service_start_old_server(const UpgradeState *upgrade);
+extern bool service_switch_debian_config(UpgradeState *upgrade);
+extern void service_restore_debian_config(UpgradeState *upgrade);
+extern void service_print_unit_instructions(const UpgradeState *upgrade);
+
+/* build_new_cluster.c */
+extern bool upgrade_acquire_lock(const UpgradeState *upgrade);
+extern void upgrade_create_work_dir(UpgradeState *upgrade);
+extern bool upgrade_init_state(UpgradeState *upgrade);
+extern bool upgrade_copy_is_started(const UpgradeState *upgrade);
+extern int	upgrade_prepare_new_cluster(UpgradeState *upgrade);
+extern int	upgrade_remove_copy(UpgradeState *upgrade);
+
+#endif							/* PGQ_UPGRADE_H */

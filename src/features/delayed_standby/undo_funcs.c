@@ -1,0 +1,329 @@
+/*
+ * undo_funcs.c
+ *	  SQL functions behind "pg_quorum undo".
+ *
+ * quorum.undo_point() finds the LSN at which replay must stop for the data to be as it was before
+ * an accident.  quorum.stop_replay() sets that LSN as the stop point, which delayed_replay.c
+ * enforces.  The functions run in a backend of a delayed standby.
+ */
+#include "postgres.h"
+
+#include "access/xact.h"
+#include "access/xlogrecovery.h"
+#include "commands/dbcommands_xlog.h"
+#include "miscadmin.h"
+#include "storage/ipc.h"
+
+#include "base/guc.h"
+#include "delayed.h"
+#include "sql/sql.h"
+#include "accidents.h"
+
+#define INVALIDATED_DBS_MAX	16	/* concurrent DROP DATABASE commands that can be tracked */
+
+/*
+ * Commit timestamps may go backwards by this much without making a time ambiguous.  Concurrent
+ * commits are not always written in timestamp order, and quorum.check() also tolerates this much
+ * clock skew.
+ */
+#define COMMIT_TIME_SLACK_US	INT64CONST(5000000)
+
+PG_FUNCTION_INFO_V1(pgq_get_late);
+PG_FUNCTION_INFO_V1(pgq_undo_point);
+PG_FUNCTION_INFO_V1(pgq_stop_replay);
+
+/*
+ * Return true if this is a delayed standby and the end of its WAL is known.  Otherwise report a
+ * message at elevel and return false.
+ */
+bool
+pgq_delayed_require_active(int elevel)
+{
+	if (pgq_delayed_is_active() && pg_atomic_read_u64(&pgq_delayed->received_lsn) != 0)
+		return true;
+	ereport(elevel,
+			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+			 errmsg("this server replays its WAL at once"),
+			 errhint("Ask a late member: one that has joined with \"pg_quorum join --delay\".")));
+	return false;
+}
+
+/*
+ * SQL function quorum.get_late(): return the delay, the time of the last replayed transaction, the
+ * received LSN and the PID that owns the stop point.  Returns no row unless this is a delayed
+ * standby.
+ */
+Datum
+pgq_get_late(PG_FUNCTION_ARGS)
+{
+	PgqRow		row = {0};
+	TimestampTz replayed = GetLatestXTime();
+	uint32		stopped_by;
+
+	InitMaterializedSRF(fcinfo, 0);
+	if (!pgq_delayed_is_active())
+		return (Datum) 0;
+	stopped_by = pg_atomic_read_u32(&pgq_delayed->stopped_by);
+	pgq_row_add_interval(&row, pgq_replay_delay * USECS_PER_SEC, true);
+	pgq_row_add(&row, TimestampTzGetDatum(replayed), replayed != 0);
+	pgq_row_add_lsn(&row, pg_atomic_read_u64(&pgq_delayed->received_lsn));
+	pgq_row_add_int4(&row, (int32) stopped_by, stopped_by != 0);
+	pgq_row_emit(&row, fcinfo);
+	return (Datum) 0;
+}
+
+/* ---- Finding the stop point ---- */
+
+/*
+ * DROP DATABASE commands seen in the scan.  Replay must stop where such a command starts, because
+ * it destroys the database long before its commit record.
+ */
+typedef struct DatabaseDrops
+{
+	XLogRecPtr	lsn;			/* start of the most recent DROP DATABASE */
+	TransactionId xid;
+	int			count;			/* number of databases marked invalid so far */
+	struct
+	{
+		Oid			database;
+		XLogRecPtr	at;
+	}			invalidated[INVALIDATED_DBS_MAX];	/* ring buffer of the most recent ones */
+} DatabaseDrops;
+
+static void
+track_database_drop(DatabaseDrops *drops, XLogReaderState *record)
+{
+	Oid			database_id = pgq_delayed_get_invalidated_db(record);
+
+	if (database_id != InvalidOid)
+	{
+		drops->invalidated[drops->count % INVALIDATED_DBS_MAX].database = database_id;
+		drops->invalidated[drops->count++ % INVALIDATED_DBS_MAX].at = record->ReadRecPtr;
+	}
+	if (XLogRecGetRmid(record) != RM_DBASE_ID ||
+		(XLogRecGetInfo(record) & ~XLR_INFO_MASK) != XLOG_DBASE_DROP)
+		return;
+	drops->lsn = record->ReadRecPtr;
+	drops->xid = XLogRecGetXid(record);
+	for (int i = 0; i < Min(drops->count, INVALIDATED_DBS_MAX); i++)
+	{
+		if (drops->invalidated[i].database == ((xl_dbase_drop_rec *) XLogRecGetData(record))->db_id)
+			drops->lsn = drops->invalidated[i].at;
+	}
+}
+
+/*
+ * Result of the search for a commit.  Commit timestamps come from the leader that wrote them, so
+ * the same time can occur twice in the WAL if an earlier leader's clock was ahead or a clock was
+ * set back.
+ */
+typedef struct UndoPoint
+{
+	XLogRecPtr	lsn;			/* where replay must stop; 0 = not found */
+	TransactionId xid;			/* transaction that commits there */
+	TimestampTz time;
+	TimestampTz latest;			/* latest commit time seen from there on */
+	TimestampTz earlier_time;	/* time of a later commit that precedes the target; 0 = none */
+	TransactionId repeat_xid;	/* first commit that reaches the target again; 0 = none */
+} UndoPoint;
+
+/*
+ * Update the search result with one commit: remember the first commit at or after "before", and
+ * detect if the timestamps later fall back below that time.
+ */
+static void
+match_commit_time(UndoPoint *point, const DatabaseDrops *drops, TimestampTz before,
+				  const UndoPoint *commit)
+{
+	if (commit->time < before)
+	{
+		if (point->lsn != InvalidXLogRecPtr && commit->time + COMMIT_TIME_SLACK_US < point->latest)
+		{
+			point->earlier_time = commit->time;
+			point->repeat_xid = InvalidTransactionId;
+		}
+		return;
+	}
+	point->latest = Max(point->latest, commit->time);
+	if (point->lsn == InvalidXLogRecPtr)
+	{
+		point->lsn = commit->xid == drops->xid ? drops->lsn : commit->lsn;
+		point->xid = commit->xid;
+		point->time = commit->time;
+	}
+	else if (point->earlier_time != 0 && point->repeat_xid == InvalidTransactionId)
+		point->repeat_xid = commit->xid;
+}
+
+static bool
+session_owns_stop_point(void)
+{
+	return pg_atomic_read_u32(&pgq_delayed->stopped_by) == (uint32) MyProcPid;
+}
+
+/*
+ * Scan the unreplayed WAL for the commit of transaction "wanted" or, if that is invalid, for the
+ * first commit at or after "before".
+ *
+ * To detect an ambiguous time, the scan must continue to the end of the WAL.  We do that only if
+ * this session owns the stop point, because it takes long and replay could apply the accident in
+ * the meantime.
+ */
+static void
+scan_for_undo_point(PgqDelayedReader *wal, TimestampTz before, TransactionId wanted,
+					UndoPoint *point)
+{
+	XLogReaderState *record;
+	DatabaseDrops drops = {0};
+
+	if (!pgq_delayed_reader_open(wal, GetXLogReplayRecPtr(NULL),
+								 pg_atomic_read_u64(&pgq_delayed->received_lsn)))
+		return;
+	while ((record = pgq_delayed_reader_next(wal)) != NULL)
+	{
+		UndoPoint	commit = {.lsn = record->ReadRecPtr};
+		bool		committed = false;
+
+		commit.time = pgq_delayed_parse_xact_end(record, &commit.xid, &committed);
+		CHECK_FOR_INTERRUPTS();
+		track_database_drop(&drops, record);
+		if (!committed || (wanted != InvalidTransactionId && commit.xid != wanted))
+			continue;
+		match_commit_time(point, &drops, wanted != InvalidTransactionId ? DT_NOBEGIN : before,
+						  &commit);
+		if (point->lsn != InvalidXLogRecPtr &&
+			(wanted != InvalidTransactionId || !session_owns_stop_point()))
+			return;
+	}
+}
+
+/*
+ * Return the LSN at which replay must stop, or InvalidXLogRecPtr.  Raises an ERROR if the time is
+ * ambiguous.
+ */
+static XLogRecPtr
+find_undo_lsn(TimestampTz before, TransactionId wanted)
+{
+	PgqDelayedReader wal = {0};
+	UndoPoint	point = {0};
+
+	PG_TRY();
+	{
+		scan_for_undo_point(&wal, before, wanted, &point);
+	}
+	PG_CATCH();
+	{
+		pgq_delayed_reader_close(&wal);
+		PG_RE_THROW();
+	}
+	PG_END_TRY();
+	pgq_delayed_reader_close(&wal);
+	if (point.earlier_time != 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_AMBIGUOUS_PARAMETER),
+				 errmsg("this time occurs more than once in the WAL"),
+				 errdetail("Transaction %u was committed at %s, and a later one at %s. The clock of a leader was wrong, or was set.",
+						   point.xid, pstrdup(timestamptz_to_str(point.time)),
+						   pstrdup(timestamptz_to_str(point.earlier_time))),
+				 point.repeat_xid == InvalidTransactionId ?
+				 errhint("Take the transaction of the accident from \"pg_quorum undo --list\", or use --before=%u for the first occurrence.",
+						 point.xid) :
+				 errhint("Take the transaction of the accident from \"pg_quorum undo --list\", or use --before=%u for the last occurrence, --before=%u for the first.",
+						 point.repeat_xid, point.xid)));
+	return point.lsn;
+}
+
+/*
+ * SQL function quorum.undo_point(before timestamptz, xid int8): return the LSN at which replay must
+ * stop to see the data as it was before that time or transaction.  Exactly one argument must be
+ * NULL.
+ *
+ * Returns NULL if the unreplayed WAL has no such commit.  Raises an ERROR if replay has already
+ * passed the time or the time is ambiguous.
+ */
+Datum
+pgq_undo_point(PG_FUNCTION_ARGS)
+{
+	TimestampTz before = PG_ARGISNULL(0) ? 0 : PG_GETARG_TIMESTAMPTZ(0);
+	TransactionId xid = PG_ARGISNULL(1) ? InvalidTransactionId : (TransactionId) PG_GETARG_INT64(1);
+	TimestampTz replayed;
+	XLogRecPtr	point;
+
+	(void) pgq_delayed_require_active(ERROR);
+	if (PG_ARGISNULL(0) == PG_ARGISNULL(1))
+		ereport(ERROR,
+				(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
+				 errmsg("either a time or a transaction is needed")));
+
+	/* Do not use GetLatestXTime(): it includes aborts, and replaying an abort loses no data. */
+	replayed = (TimestampTz) pg_atomic_read_u64(&pgq_delayed->last_commit_time);
+	if (!PG_ARGISNULL(0) && before <= replayed)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("this late member has replayed its WAL beyond that moment"),
+				 errdetail("It is at %s.", timestamptz_to_str(replayed)),
+				 errhint("If \"pg_quorum undo --list\" still shows the accident, use --before with its transaction. Otherwise restore a backup, and use \"pg_quorum undo --restored\": see docs/undo.md.")));
+	point = find_undo_lsn(before, xid);
+	if (point == InvalidXLogRecPtr)
+		PG_RETURN_NULL();
+	PG_RETURN_LSN(point);
+}
+
+/* ---- Stopping replay ---- */
+
+/* before_shmem_exit callback: give up ownership of the stop point and start its grace period. */
+static void
+release_stop_point(int code, Datum arg)
+{
+	(void) code;
+	(void) arg;
+	if (!session_owns_stop_point())
+		return;
+
+	/*
+	 * Keep replay stopped for a while.  The user may need to restore another table before its DROP
+	 * is replayed.
+	 */
+	pg_atomic_write_u64(&pgq_delayed->stop_expires_at, pgq_now_mono() + PGQ_UNDO_STOP_GRACE_US);
+	pg_atomic_write_u32(&pgq_delayed->stopped_by, 0);
+	pgq_delayed_wake_replay();
+}
+
+/*
+ * SQL function quorum.stop_replay(at pg_lsn): set the stop point, and return true if replay has
+ * reached it.  Replay stays there until an hour after this session exits.
+ *
+ * The caller must poll; waiting here could deadlock if replay conflicts with this statement's
+ * snapshot.  A repeated call also cancels a recovery pause, since the stop point now protects the
+ * data.  Raises an ERROR if replay has passed the LSN or another session owns the stop point.
+ */
+Datum
+pgq_stop_replay(PG_FUNCTION_ARGS)
+{
+	XLogRecPtr	lsn = PG_GETARG_LSN(0);
+	uint32		owner_pid = 0;
+
+	(void) pgq_delayed_require_active(ERROR);
+	if (session_owns_stop_point() && pg_atomic_read_u64(&pgq_delayed->stop_lsn) == lsn)
+	{
+		if (GetRecoveryPauseState() != RECOVERY_NOT_PAUSED)
+			SetRecoveryPause(false);
+		PG_RETURN_BOOL(pgq_delayed_is_at_stop_point());
+	}
+	if (GetXLogReplayRecPtr(NULL) > lsn)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("this late member has replayed its WAL beyond that position"),
+				 errhint("Restore a backup, and use \"pg_quorum undo --restored\": see docs/undo.md.")));
+	if (pg_atomic_compare_exchange_u32(&pgq_delayed->stopped_by, &owner_pid, (uint32) MyProcPid))
+		before_shmem_exit(release_stop_point, (Datum) 0);
+	else if (owner_pid != (uint32) MyProcPid)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_IN_USE),
+				 errmsg("another session has stopped replay"),
+				 errdetail("It is process %u.", owner_pid),
+				 errhint("Wait until it has ended, or end it with pg_terminate_backend().")));
+	pg_atomic_write_u64(&pgq_delayed->stop_lsn, lsn);
+	pgq_delayed_wake_replay();
+	PG_RETURN_BOOL(pgq_delayed_is_at_stop_point());
+}

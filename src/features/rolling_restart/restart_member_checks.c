@@ -1,0 +1,171 @@
+/*
+ * restart_member_checks.c
+ *	  Health and availability checks on members during a rolling restart.
+ *
+ * These functions tell from the cluster view whether a member can be restarted without losing the
+ * quorum, and whether it has recovered from its restart.  They run on the leader, mostly in the
+ * rolling restart worker (restart_worker.c), which acts on the results.
+ */
+#include "postgres.h"
+
+#include "access/xlog.h"
+#include "storage/lwlock.h"
+
+#include "base/files.h"
+#include "base/shmem.h"
+#include "rolling_restart.h"
+#include "sql/sql.h"
+
+/*
+ * Return the member's boot nonce, a random number that changes whenever its server starts, or 0 if
+ * it is unknown.  Takes pgq_shared->lock in shared mode.
+ */
+uint64
+pgq_member_boot_nonce(const QuorumMemberView *member)
+{
+	uint64		boot_nonce = 0;
+
+	if (member->is_self)
+		return pgq_shared->boot_nonce;
+	LWLockAcquire(pgq_shared->lock, LW_SHARED);
+	for (int i = 0; i < PGQ_INCARNATIONS_MAX; i++)
+	{
+		if (pgq_shared->incarnations[i].id == member->member.id)
+			boot_nonce = pgq_shared->incarnations[i].boot_nonce;
+	}
+	LWLockRelease(pgq_shared->lock);
+	return boot_nonce;
+}
+
+/*
+ * Return true if no other member is a voter with data, so that none could take over as leader.
+ */
+bool
+pgq_rolling_is_only_voter(const QuorumView *view)
+{
+	for (int i = 0; i < view->member_count; i++)
+	{
+		if (!view->members[i].is_self && view->members[i].member.kind == QUORUM_VOTER)
+			return false;
+	}
+	return true;
+}
+
+/*
+ * Return true if the member has recovered from its restart.  Otherwise store the cause in reason
+ * (QUORUM_REASON_SIZE bytes).
+ *
+ * The member must be streaming and must have flushed all WAL that existed when we first saw its
+ * current incarnation.  A voter must also have replayed that WAL and count as a synchronous
+ * standby.  The leader itself is always healthy.  The target LSN is remembered across calls for one
+ * member at a time.
+ */
+bool
+pgq_rolling_member_is_healthy(const QuorumView *view, const QuorumMemberView *member, char *reason)
+{
+	static QuorumNodeId id;		/* member that target_lsn was recorded for */
+	static uint64 boot_nonce;
+	static XLogRecPtr target_lsn;	/* our flush LSN when we first saw this incarnation */
+	const char *problem = pgq_reason_not_electable(view, member, reason);
+
+	if (member->is_self)
+		return true;
+	if (id != member->member.id || boot_nonce != pgq_member_boot_nonce(member))
+	{
+		id = member->member.id;
+		boot_nonce = pgq_member_boot_nonce(member);
+		target_lsn = GetFlushRecPtr(NULL);
+	}
+	if (member->heard && member->stream_term == view->term && member->stream_flush >= target_lsn &&
+		!member->recovering && !member->diverged && !member->member.left_out &&
+		(member->member.kind != QUORUM_VOTER ||
+		 (member->in_sync_rule && member->replay_lsn >= target_lsn)))
+		return true;
+	if (problem == NULL || member->member.kind == QUORUM_LEARNER)
+		problem = member->stream_term != view->term ? "it does not stream" : "it has not caught up";
+	if (problem != reason)
+		strlcpy(reason, problem, QUORUM_REASON_SIZE);
+	return false;
+}
+
+/*
+ * Return true if the member is reachable, streams in the current term and can acknowledge commits.
+ */
+static bool
+is_active_sync_standby(const QuorumView *view, const QuorumMemberView *member)
+{
+	return member->heard && member->in_sync_rule && member->stream_term == view->term &&
+		!member->diverged;
+}
+
+/*
+ * If the reachable voters and witnesses would have no majority without "member", return one that is
+ * unreachable.  Returns NULL if they keep a majority, or if there are only two votes, in which case
+ * they never could.
+ *
+ * Without a majority the restarting member cannot be excluded from the synchronous standbys (rule
+ * M4), so commits would wait for it and the leader lease would expire.
+ */
+static const QuorumMemberView *
+find_missing_majority_voter(const QuorumView *view, const QuorumMemberView *member)
+{
+	const QuorumMemberView *missing = NULL;
+	int			votes = 0;
+	int			available = 0;
+
+	for (int i = 0; i < view->member_count; i++)
+	{
+		const QuorumMemberView *other = &view->members[i];
+
+		if (other->member.kind == QUORUM_LEARNER)
+			continue;
+		votes++;
+		if (other == member)
+			continue;
+		available += other->heard;
+		missing = other->heard ? missing : other;
+	}
+	return votes > 2 && available <= votes / 2 ? missing : NULL;
+}
+
+/*
+ * Return true if commits and elections can continue while the member restarts.  Otherwise store the
+ * cause in reason (QUORUM_REASON_SIZE bytes).
+ *
+ * Enough other standbys must be in sync, but we never require more than exist; otherwise a cluster
+ * of two voters could not be restarted.  If the member is the leader, one more is required because
+ * one standby becomes the new leader.  That does not apply if there are enough witnesses to exclude
+ * another server from the synchronous standbys.
+ */
+bool
+pgq_rolling_member_can_restart(const QuorumView *view, const QuorumMemberView *member, char *reason)
+{
+	int			others = 0;
+	int			available = 0;
+	int			witnesses = 0;
+	int			left_out = 0;
+	int			need = view->sync.need;
+	const QuorumMemberView *missing = find_missing_majority_voter(view, member);
+
+	for (int i = 0; i < view->member_count; i++)
+	{
+		const QuorumMemberView *other = &view->members[i];
+
+		witnesses += other->member.kind == QUORUM_WITNESS && other->heard;
+		left_out += other->member.left_out;
+		if (other->is_self || other == member || other->member.kind != QUORUM_VOTER)
+			continue;
+		others++;
+		available += is_active_sync_standby(view, other);
+	}
+	if (member->is_self && left_out >= witnesses)
+		need++;
+	need = Min(need, others);
+	if (available < need)
+		return pgq_because(reason, "%d of %d other standbys in sync, %d needed", available, others, need);
+	if (missing != NULL)
+		return pgq_because(reason, "%s \"%s\" is not reachable",
+						   missing->member.kind == QUORUM_WITNESS ? "witness" : "member",
+						   missing->member.name);
+	return true;
+}

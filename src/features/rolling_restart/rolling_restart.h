@@ -1,0 +1,42 @@
+/*
+ * rolling_restart.h
+ *	  Rolling restart: restart the members one at a time.
+ */
+#ifndef PGQ_ROLLING_RESTART_H
+#define PGQ_ROLLING_RESTART_H
+
+#include "postgres.h"
+
+#include "core/quorum_types.h"
+
+/*
+ * Start of the reason recorded for a step that was skipped because its member was down.  If the
+ * member rejoins before the plan ends, the step is found by this prefix and queued again.
+ */
+#define REASON_NOT_RUNNING		"it was not running"
+
+/* ---- restart_plan.c ------------------------------------------------------------ */
+
+extern void pgq_rolling_replan_for_new_leader(const QuorumView *view);
+
+/* ---- restart_member_checks.c ---------------------------------------------------- */
+
+extern uint64 pgq_member_boot_nonce(const QuorumMemberView *member);
+
+extern bool pgq_rolling_is_only_voter(const QuorumView *view);
+
+extern bool pgq_rolling_member_is_healthy(const QuorumView *view, const QuorumMemberView *member,
+										  char *reason);
+
+extern bool pgq_rolling_member_can_restart(const QuorumView *view, const QuorumMemberView *member,
+										   char *reason);
+
+/* ---- restart_worker.c -------------------------------------------------------- */
+
+extern PGDLLEXPORT void pgq_rolling_restart_main(Datum arg);
+
+/* ---- restart_worker.c ------------------------------------------------------ */
+
+extern void pgq_rolling_restart_tick(const QuorumView *view);
+
+#endif							/* PGQ_ROLLING_RESTART_H */

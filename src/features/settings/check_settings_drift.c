@@ -1,0 +1,96 @@
+/*
+ * check_settings_drift.c
+ *	  quorum.check() findings for local deviations from the cluster-wide configuration.
+ *
+ * If an operator edits a configuration file on one member, pg_quorum does not overwrite the edit.
+ * That member could become the leader with the deviating value, so quorum.check() warns about it.
+ * The hint shows how to restore the cluster-wide value or make the local one official.  Runs in the
+ * backend that calls quorum.check().
+ */
+#include "postgres.h"
+
+#include "miscadmin.h"
+
+#include "base/config_file.h"
+#include "base/guc.h"
+#include "settings.h"
+
+/* Return name=value in single quotes for a shell, or just the quoted value if name is empty. */
+static char *
+shell_quote_assignment(const char *name, const char *value)
+{
+	StringInfoData text;
+
+	initStringInfo(&text);
+	appendStringInfo(&text, "'%s%s", name, name[0] != '\0' ? "=" : "");
+	for (; *value != '\0'; value++)
+	{
+		if (*value == '\'')
+			appendStringInfoString(&text, "'\\''");
+		else
+			appendStringInfoChar(&text, *value);
+	}
+	appendStringInfoChar(&text, '\'');
+	return text.data;
+}
+
+/*
+ * Report a warning if file_value, the value in the local configuration files (NULL if absent),
+ * differs from the cluster-wide setting.
+ */
+static void
+report_setting_drift(PgqReportFinding found, const PgqBroadcastItem *setting,
+					 const char *file_value)
+{
+	const char *member_option = setting->member[0] != '\0' ? psprintf("--member=%s ", setting->member) : "";
+
+	if (file_value != NULL && pgq_config_values_equal(setting->name, file_value, setting->value))
+		return;
+	found("warning",
+		  file_value == NULL ?
+		  psprintf("The configuration files here do not have it, the common value is %s.",
+				   setting->value) :
+		  psprintf("The configuration files here say %s, the common value is %s.", file_value,
+				   setting->value),
+		  file_value == NULL ?
+		  psprintf("To set it here again: pg_quorum settings -D %s %s%s", DataDir, member_option,
+				   shell_quote_assignment(setting->name, setting->value)) :
+		  psprintf("To have the common value here: pg_quorum settings -D %s %s%s. To keep this one: pg_quorum settings -D %s --member=%s %s",
+				   DataDir, member_option, shell_quote_assignment(setting->name, setting->value),
+				   DataDir, pgq_node_name, shell_quote_assignment(setting->name, file_value)),
+		  "%s was changed by hand", setting->name);
+}
+
+/*
+ * Report to quorum.check() each cluster-wide setting or pg_hba.conf rule that the local files lack
+ * or contradict, and a missing marker line in pg_hba.conf.
+ */
+void
+pgq_settings_check_drift(PgqReportFinding found, const QuorumView *view)
+{
+	List	   *all = pgq_broadcast_last_items();
+	ConfigVariable *files = pgq_config_read_files();
+	const char *missing_marker = pgq_hba_file_missing_marker();
+	ListCell   *cell;
+
+	(void) view;
+	foreach(cell, pgq_settings_for_member(all, pgq_node_name))
+	{
+		const PgqBroadcastItem *common = lfirst(cell);
+
+		report_setting_drift(found, common, pgq_config_find_value(files, common->name));
+	}
+	if (missing_marker != NULL)
+		found("warning", psprintf("It lacks the line \"%s\".", missing_marker),
+			  "Write that line there again: the common rules are between it and the other one.",
+			  "pg_hba.conf has lost a line that belongs to the common access rules");
+	foreach(cell, missing_marker == NULL ? all : NIL)
+	{
+		const PgqBroadcastItem *rule = lfirst(cell);
+
+		if (strcmp(rule->name, PGQ_ITEM_HBA_RULE) == 0 && !pgq_hba_file_has_rule(rule->value))
+			found("warning", rule->value,
+				  psprintf("To write it there again: pg_quorum hba -D %s add %s", DataDir, shell_quote_assignment("", rule->value)),
+				  "pg_hba.conf lacks a common access rule");
+	}
+}

@@ -1,0 +1,112 @@
+/*
+ * hba_funcs.c
+ *	  SQL functions for cluster-wide pg_hba.conf rules.
+ *
+ * The rules are stored in the table quorum.hba_rules.  At commit, the broadcast record
+ * (broadcast/broadcast_record.c) carries them to all members, and hba_file.c writes them to each
+ * member's pg_hba.conf.  The functions run in ordinary backends.
+ */
+#include "postgres.h"
+
+#include "executor/spi.h"
+#include "fmgr.h"
+#include "miscadmin.h"
+#include "utils/builtins.h"
+
+#include "settings.h"
+#include "sql/sql.h"
+
+PG_FUNCTION_INFO_V1(pgq_hba_add);
+PG_FUNCTION_INFO_V1(pgq_hba_remove);
+PG_FUNCTION_INFO_V1(pgq_hba_try);
+PG_FUNCTION_INFO_V1(pgq_hba_state);
+
+/*
+ * Run a statement on quorum.hba_rules with the rule as $1, and arrange for a broadcast at commit.
+ * Returns the number of rows affected.  Raises an error unless called by a superuser on the leader.
+ */
+static uint64
+modify_hba_rules_table(const char *sql, const char *rule)
+{
+	static QuorumView view;
+	Oid			types[] = {TEXTOID};
+	Datum		values[] = {CStringGetTextDatum(rule)};
+	uint64		rows;
+
+	if (!superuser())
+		ereport(ERROR,
+				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+				 errmsg("only a superuser may change the access rules of all members")));
+	pgq_require_leader(&view);
+	pgq_broadcast_begin_change();
+	(void) SPI_connect();
+	if (SPI_execute("LOCK TABLE quorum.setting_values, quorum.hba_rules IN SHARE ROW EXCLUSIVE MODE",
+					false, 0) != SPI_OK_UTILITY ||
+		SPI_execute_with_args(sql, 1, types, values, NULL, false, 0) < 0)
+		elog(ERROR, "could not change quorum.hba_rules");
+	rows = SPI_processed;
+	(void) SPI_finish();
+	return rows;
+}
+
+/*
+ * SQL function quorum.hba_add(rule text): validate a pg_hba.conf line and add it on all members.
+ */
+Datum
+pgq_hba_add(PG_FUNCTION_ARGS)
+{
+	const char *rule = pgq_text_arg(fcinfo, 0, "rule");
+
+	pgq_hba_validate_rule(rule);
+	if (modify_hba_rules_table("INSERT INTO quorum.hba_rules (rule, added_at, added_by)"
+							   " VALUES ($1, pg_catalog.clock_timestamp(), session_user)"
+							   " ON CONFLICT ON CONSTRAINT hba_rules_rule_key DO NOTHING", rule) == 0)
+	{
+		/* Updating added_at makes any member whose file has lost the rule write it again. */
+		ereport(NOTICE, (errmsg("that rule exists already")));
+		(void) modify_hba_rules_table("UPDATE quorum.hba_rules SET added_at = pg_catalog.clock_timestamp()"
+									  " WHERE rule OPERATOR(pg_catalog.=) $1", rule);
+	}
+	PG_RETURN_VOID();
+}
+
+/*
+ * SQL function quorum.hba_remove(rule text): remove a rule from all members.  Raises an error if
+ * there is no such rule.
+ */
+Datum
+pgq_hba_remove(PG_FUNCTION_ARGS)
+{
+	const char *rule = pgq_text_arg(fcinfo, 0, "rule");
+
+	if (modify_hba_rules_table("DELETE FROM quorum.hba_rules WHERE rule OPERATOR(pg_catalog.=) $1", rule) == 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_UNDEFINED_OBJECT),
+				 errmsg("there is no common access rule \"%s\"", rule),
+				 errhint("quorum.hba has those that there are.")));
+	PG_RETURN_VOID();
+}
+
+/*
+ * SQL function quorum.hba_try(rule text): raise an error if this server could not use the rule.
+ * Changes nothing.
+ */
+Datum
+pgq_hba_try(PG_FUNCTION_ARGS)
+{
+	pgq_settings_require_test_privilege();
+	pgq_hba_validate_rule(pgq_text_arg(fcinfo, 0, "rule"));
+	PG_RETURN_VOID();
+}
+
+/*
+ * SQL function quorum.get_hba_state(rule text): return "applied" if this server's pg_hba.conf
+ * contains the cluster-wide rule, otherwise "differs".
+ */
+Datum
+pgq_hba_state(PG_FUNCTION_ARGS)
+{
+	const char *rule = pgq_text_arg(fcinfo, 0, "rule");
+
+	PG_RETURN_TEXT_P(cstring_to_text(pgq_hba_file_has_rule(rule) ? "applied" : "differs"));
+}

@@ -1,0 +1,479 @@
+/*
+ * settings_apply.c
+ *	  Apply the cluster-wide configuration to this server's files.
+ *
+ * The broadcast record (broadcast/broadcast_record.c) carries all cluster-wide settings,
+ * pg_hba.conf rules and rotated secrets.  This module writes the settings to postgresql.auto.conf,
+ * and calls hba_file.c, rotation_apply.c and restart_step.c for the other items.  The SQL functions
+ * that change the settings are in settings_funcs.c.
+ *
+ * The file pg_quorum/settings records what was applied last, and only differences from it are
+ * written.  A value that an operator changed locally is therefore preserved until the cluster-wide
+ * value changes too.
+ *
+ * The code runs in the postmaster at startup, in the process that replays or receives the record on
+ * a standby, and in the committing backend on the leader.  All but the postmaster hold AutoFileLock
+ * while writing.
+ */
+#include "postgres.h"
+
+#include <signal.h>
+#include <unistd.h>
+
+#include "lib/stringinfo.h"
+#include "miscadmin.h"
+#include "storage/lwlock.h"
+#include "utils/guc.h"
+#include "utils/memutils.h"
+
+#include "base/config_file.h"
+#include "base/files.h"
+#include "base/try_catch.h"
+#include "preflight/preflight.h"
+#include "settings.h"
+
+#define APPLIED_SETTINGS_FILE	"pg_quorum/settings"
+#define LOCK_ATTEMPTS			100	/* 10 ms apart; WAL replay must not block on a hung ALTER
+									 * SYSTEM */
+
+/* State shared by the tasks that apply one broadcast payload. */
+typedef struct ApplyState
+{
+	const List *all;			/* all items of the payload */
+	const List *wanted;			/* the settings that apply to this member */
+	const List *written;
+	const List *changes;		/* setting changes to validate and write as one batch */
+	bool		retry_singly;	/* if the batch fails, each change will be retried separately */
+} ApplyState;
+
+static bool run_task_or_warn(void (*task) (ApplyState *), ApplyState *work);
+static void revert_canary_change(ApplyState *work);
+static void apply_payload(const char *payload, const char *prev_payload, const char *source);
+static List *diff_settings(const List *wanted, const List *written, const ConfigVariable *file);
+static bool try_lock_auto_conf(void);
+
+/*
+ * Apply a broadcast payload (see broadcast/payload.c) to the local configuration files.
+ *
+ * If payload is NULL, only revert an unfinished canary test; the postmaster does this after it
+ * creates shared memory.  prev_payload is the previous payload on the member named "source", or
+ * NULL if there was none.  It is used only on a server that was copied from that member and has not
+ * applied a payload itself yet.
+ *
+ * Called in the postmaster at startup, in the process that replays or receives the broadcast
+ * record, or in a backend after its commit.  Anything that this server cannot use is skipped with a
+ * WARNING instead of an error.  If AutoFileLock is not free within about a second, nothing is
+ * applied.
+ */
+void
+pgq_settings_apply(const char *payload, const char *prev_payload, const char *source)
+{
+	MemoryContext caller = CurrentMemoryContext;
+	MemoryContext scratch = AllocSetContextCreate(TopMemoryContext, "common settings",
+												  ALLOCSET_DEFAULT_SIZES);
+	bool		in_postmaster = MyProcPid == PostmasterPid;
+
+	MemoryContextSwitchTo(scratch);
+	if (payload == NULL)
+		(void) run_task_or_warn(revert_canary_change, NULL);
+	else if (in_postmaster || try_lock_auto_conf())
+	{
+		apply_payload(payload, prev_payload, source);
+		if (!in_postmaster)
+			LWLockRelease(AutoFileLock);
+	}
+	else
+		ereport(WARNING,
+				(errmsg("quorum: common settings are not written: an ALTER SYSTEM is under way"),
+				 errhint("They are written with the next change, or when this server starts again.")));
+	MemoryContextSwitchTo(caller);
+	MemoryContextDelete(scratch);
+}
+
+/* A task and its argument, packed into the single pointer that invoke_task() receives. */
+typedef struct TaskCall
+{
+	void		(*run) (ApplyState *work);
+	ApplyState *work;
+} TaskCall;
+
+static void
+invoke_task(void *argument)
+{
+	const TaskCall *call = argument;
+
+	call->run(call->work);
+}
+
+/*
+ * Run a task and catch any error, so that the remaining tasks can still run.  Returns false on
+ * error, after logging it as a WARNING (DEBUG1 if the caller is going to retry).
+ */
+static bool
+run_task_or_warn(void (*task) (ApplyState *), ApplyState *work)
+{
+	const ErrorData *error = pgq_try_catch(invoke_task, &(TaskCall) {task, work});
+
+	if (error != NULL)
+		ereport(work != NULL && work->retry_singly ? DEBUG1 : WARNING,
+				(errcode(error->sqlerrcode),
+				 errmsg("quorum: this server keeps its settings instead of the common ones"),
+				 errdetail("%s%s%s", error->message, error->detail ? ": " : ".",
+						   error->detail ? error->detail : ""),
+				 errhint("quorum.settings has the common ones.")));
+	return error == NULL;
+}
+
+/* Acquire AutoFileLock exclusively, giving up after about a second.  Returns true if acquired. */
+static bool
+try_lock_auto_conf(void)
+{
+	for (int i = 0; i < LOCK_ATTEMPTS; i++)
+	{
+		if (LWLockConditionalAcquire(AutoFileLock, LW_EXCLUSIVE))
+			return true;
+		pg_usleep(10000);
+	}
+	return false;
+}
+
+/*
+ * Return true if this payload item name is a configuration parameter.  Names of control items are
+ * in parentheses, and pg_hba.conf rules use PGQ_ITEM_HBA_RULE.
+ */
+static bool
+is_setting(const char *name)
+{
+	return name[0] != '(' && strcmp(name, PGQ_ITEM_HBA_RULE) != 0;
+}
+
+/*
+ * Return the settings among the payload items that apply to the named member, one per name.  A
+ * member-specific value takes precedence over the value for all members.  pg_hba.conf rules and
+ * control items are left out.
+ */
+List *
+pgq_settings_for_member(const List *all, const char *member)
+{
+	const char *const scopes[] = {member, ""};
+	List	   *found = NIL;
+
+	for (int i = 0; i < (int) lengthof(scopes); i++)
+	{
+		ListCell   *cell;
+
+		foreach(cell, all)
+		{
+			PgqBroadcastItem *setting = lfirst(cell);
+
+			if (strcmp(setting->member, scopes[i]) == 0 &&
+				is_setting(setting->name) &&
+				pgq_broadcast_find_item(found, setting->name) == NULL)
+				found = lappend(found, setting);
+		}
+	}
+	return found;
+}
+
+/*
+ * Return the items that were last applied on this server, from APPLIED_SETTINGS_FILE.
+ *
+ * A server that was copied from another member may not have that file yet; for example, a host set
+ * up from an old backup may be cloned before it applies any payload.  Its postgresql.auto.conf then
+ * comes from the member "source".  In that case return those of the source's settings in
+ * prev_payload whose values are present in postgresql.auto.conf.
+ */
+static List *
+read_applied_items(const char *prev_payload, const char *source)
+{
+	char	   *text = pgq_text_file_read(APPLIED_SETTINGS_FILE);
+	const ConfigVariable *file;
+	List	   *written = NIL;
+	ListCell   *cell;
+
+	if (text != NULL)
+		return pgq_broadcast_parse_items(text);
+	if (prev_payload == NULL)
+		return NIL;
+	file = pgq_config_read_auto_file();
+	foreach(cell, pgq_settings_for_member(pgq_broadcast_parse_items(pstrdup(prev_payload)), source))
+	{
+		PgqBroadcastItem *setting = lfirst(cell);
+		const char *file_value = pgq_config_find_value(file, setting->name);
+
+		if (file_value != NULL && strcmp(file_value, setting->value) == 0)
+			written = lappend(written, setting);
+	}
+	return written;
+}
+
+/* Log which part of the configuration has changed, and send SIGHUP to the postmaster. */
+static void
+request_config_reload(const char *what)
+{
+	ereport(LOG, (errmsg("quorum: common %s have changed", what)));
+	(void) kill(PostmasterPid, SIGHUP);
+}
+
+/* ---- tasks for run_task_or_warn() ---- */
+
+static void
+revert_canary_change(ApplyState *work)
+{
+	(void) work;
+	pgq_canary_revert();
+}
+
+static void
+apply_secrets(ApplyState *work)
+{
+	if (pgq_rotation_apply(work->all))
+		request_config_reload("secrets");
+}
+
+static void
+apply_hba_rules(ApplyState *work)
+{
+	if (pgq_hba_file_write_rules(work->all, work->written))
+		request_config_reload("access rules");
+}
+
+/*
+ * Validate a batch of setting changes, write it to postgresql.auto.conf and request a reload.  Also
+ * saves the running values of changed parameters that need a restart, as a fallback in case the
+ * next start fails.
+ */
+static void
+apply_setting_changes(ApplyState *work)
+{
+	/*
+	 * Validate in the postmaster too: it has already read its configuration, so a bad value would
+	 * only show up at the next start.
+	 */
+	pgq_settings_validate(work->changes);
+	pgq_settings_write_auto_conf(work->changes);
+	pgq_fallback_arm_for_next_start();
+	request_config_reload("settings");
+}
+
+/* Raise an error if the server could not start with its configuration files as they are. */
+static void
+validate_current_config(ApplyState *work)
+{
+	(void) work;
+	pgq_settings_validate(NIL);
+}
+
+/* Compute the changes needed in postgresql.auto.conf.  Raises an error if that file is corrupt. */
+static void
+compute_setting_changes(ApplyState *work)
+{
+	work->changes = diff_settings(work->wanted, work->written, pgq_config_read_auto_file());
+}
+
+/*
+ * Apply as many of the changed settings as this server can use, and return the list of settings
+ * that are applied afterwards.
+ *
+ * All changes are first tried as one batch, because one may depend on another.  If that fails, and
+ * the existing configuration is not the cause, each change is tried separately.  A rejected setting
+ * keeps its previous entry in the result.
+ */
+static const List *
+apply_valid_settings(ApplyState work)
+{
+	const List *changes;
+	List	   *refused = NIL;
+	List	   *written = NIL;
+	ListCell   *cell;
+
+	if (!run_task_or_warn(compute_setting_changes, &work))
+		return work.written;
+	changes = work.changes;
+	work.retry_singly = list_length(changes) > 1;
+	if (changes == NIL || run_task_or_warn(apply_setting_changes, &work))
+		return work.wanted;
+	if (!work.retry_singly)
+		return work.written;
+	work.retry_singly = false;
+	if (!run_task_or_warn(validate_current_config, &work))
+		return work.written;
+	foreach(cell, changes)
+	{
+		work.changes = list_make1(lfirst(cell));
+		if (!run_task_or_warn(apply_setting_changes, &work))
+			refused = lappend(refused, lfirst(cell));
+	}
+	foreach(cell, work.wanted)
+	{
+		PgqBroadcastItem *setting = lfirst(cell);
+
+		if (pgq_broadcast_find_item(refused, setting->name) == NULL)
+			written = lappend(written, setting);
+	}
+	foreach(cell, work.written)
+	{
+		PgqBroadcastItem *setting = lfirst(cell);
+
+		if (pgq_broadcast_find_item(refused, setting->name) != NULL)
+			written = lappend(written, setting);
+	}
+	return written;
+}
+
+/* ---- serializing, comparing and writing ---- */
+
+/*
+ * Append items to buf in the format of APPLIED_SETTINGS_FILE, which omits the member name.  Appends
+ * only the pg_hba.conf rules if "rules" is true, and only the other items otherwise.
+ */
+void
+pgq_settings_serialize(StringInfo buf, const List *items, bool rules)
+{
+	ListCell   *cell;
+
+	foreach(cell, items)
+	{
+		PgqBroadcastItem setting = *(const PgqBroadcastItem *) lfirst(cell);
+
+		if ((strcmp(setting.name, PGQ_ITEM_HBA_RULE) == 0) != rules)
+			continue;
+		setting.member = "";
+		pgq_broadcast_append_item(buf, &setting);
+	}
+}
+
+/*
+ * Apply the secrets, pg_hba.conf rules and settings of a payload, record what was applied, and then
+ * act on any rolling restart step for this member.  An unfinished canary test is reverted first.  A
+ * failure in one part does not prevent the others.
+ */
+static void
+apply_payload(const char *payload, const char *prev_payload, const char *source)
+{
+	const char *member = GetConfigOption("quorum.node_name", false, false);
+	List	   *all = pgq_broadcast_parse_items(pstrdup(payload));
+	ApplyState	work = {.all = all, .wanted = pgq_settings_for_member(all, member),
+	.written = read_applied_items(prev_payload, source)};
+	StringInfoData written;
+
+	(void) run_task_or_warn(revert_canary_change, &work);
+	initStringInfo(&written);
+	(void) run_task_or_warn(apply_secrets, &work);
+	pgq_settings_serialize(&written, run_task_or_warn(apply_hba_rules, &work) ? work.all :
+						   work.written, true);
+	pgq_settings_serialize(&written, apply_valid_settings(work), false);
+	(void) pgq_file_replace(APPLIED_SETTINGS_FILE, written.data, written.len);
+	pgq_restart_step_apply(all, member);
+}
+
+/*
+ * Return the changes that the given payload items would make to postgresql.auto.conf.
+ *
+ * Changes that the last broadcast already asked for, and that this server could not apply, are left
+ * out so that they do not fail the validation of an unrelated change.  *written is set to the items
+ * that were last applied on this server.
+ */
+List *
+pgq_settings_compute_changes(const List *all, List **written)
+{
+	const char *member = GetConfigOption("quorum.node_name", false, false);
+	const ConfigVariable *file = pgq_config_read_auto_file();
+	List	   *changes;
+	ListCell   *cell;
+
+	*written = read_applied_items(NULL, NULL);
+	changes = diff_settings(pgq_settings_for_member(all, member), *written, file);
+	foreach(cell, diff_settings(pgq_settings_for_member(pgq_broadcast_last_items(), member),
+								*written, file))
+	{
+		const PgqBroadcastItem *refused = lfirst(cell);
+		const PgqBroadcastItem *change = pgq_broadcast_find_item(changes, refused->name);
+
+		if (change != NULL && strcmp(change->version, refused->version) == 0 &&
+			strcmp(change->value != NULL ? change->value : "",
+				   refused->value != NULL ? refused->value : "") == 0)
+			changes = list_delete_ptr(changes, (void *) change);
+	}
+	return changes;
+}
+
+/*
+ * Return the value to leave in postgresql.auto.conf when a cluster-wide setting is reset, or NULL
+ * to remove the line.
+ *
+ * Only shared_preload_libraries may need a value.  "pg_quorum init" added pg_quorum to that same
+ * line, and the server would stop being a member without the library.
+ */
+static const char *
+value_after_reset(const char *name)
+{
+	ConfigVariable *first = NULL;
+	ConfigVariable *last = NULL;
+	const char *libraries;
+
+	if (pg_strcasecmp(name, "shared_preload_libraries") != 0)
+		return NULL;
+	(void) ParseConfigFile(ConfigFileName, true, NULL, 0, 0, DEBUG1, &first, &last);
+	libraries = pgq_config_find_value(first, name);
+	if (libraries == NULL || libraries[0] == '\0')
+		return "pg_quorum";
+	return strstr(libraries, "pg_quorum") != NULL ? NULL : psprintf("%s, pg_quorum", libraries);
+}
+
+/*
+ * Return the changes that turn the "written" settings into the "wanted" ones.
+ *
+ * A setting is included if it is new or its value or version differs.  A setting that is no longer
+ * wanted is reset, unless "file" (the parsed postgresql.auto.conf) shows that an operator has
+ * changed or removed it since.
+ */
+static List *
+diff_settings(const List *wanted, const List *written, const ConfigVariable *file)
+{
+	List	   *changes = NIL;
+	ListCell   *cell;
+
+	foreach(cell, wanted)
+	{
+		PgqBroadcastItem *setting = lfirst(cell);
+		const PgqBroadcastItem *before = pgq_broadcast_find_item(written, setting->name);
+
+		if (before == NULL || strcmp(before->value, setting->value) != 0 ||
+			strcmp(before->version, setting->version) != 0)
+			changes = lappend(changes, setting);
+	}
+	foreach(cell, written)
+	{
+		const PgqBroadcastItem *before = lfirst(cell);
+		const char *file_value = pgq_config_find_value(file, before->name);
+		PgqBroadcastItem *removal;
+
+		if (pgq_broadcast_find_item(wanted, before->name) != NULL || file_value == NULL ||
+			strcmp(file_value, before->value) != 0)
+			continue;
+		removal = palloc(sizeof(PgqBroadcastItem));
+		*removal = (PgqBroadcastItem) {"", before->name, "", value_after_reset(before->name)};
+		changes = lappend(changes, removal);
+	}
+	return changes;
+}
+
+/*
+ * Write a list of setting changes to postgresql.auto.conf; a NULL value removes the line.  Raises
+ * an error on failure.  The caller must hold AutoFileLock, unless it is the postmaster at startup.
+ */
+void
+pgq_settings_write_auto_conf(const List *changes)
+{
+	ConfigVariable *first = NULL;
+	ListCell   *cell;
+
+	foreach(cell, changes)
+	{
+		const PgqBroadcastItem *setting = lfirst(cell);
+
+		first = pgq_config_prepend(setting->name, setting->value, first);
+	}
+	pgq_config_update_auto_file(first);
+}

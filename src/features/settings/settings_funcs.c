@@ -1,0 +1,408 @@
+/*
+ * settings_funcs.c
+ *	  SQL functions for cluster-wide settings.
+ *
+ * The settings are stored in the table quorum.setting_values.  This file decides which parameters
+ * and values may be set cluster-wide, and changes the table.  At commit, the broadcast record
+ * (broadcast/broadcast_record.c) carries the settings to all members, and settings_apply.c writes
+ * them to postgresql.auto.conf.  The functions run in ordinary backends.
+ */
+#include "postgres.h"
+
+#include "catalog/pg_type.h"
+#include "commands/trigger.h"
+#include "executor/spi.h"
+#include "fmgr.h"
+#include "miscadmin.h"
+#include "replication/logicalworker.h"
+#include "utils/array.h"
+#include "utils/builtins.h"
+#include "utils/guc.h"
+
+#include "base/compat.h"
+#include "base/config_file.h"
+#include "preflight/preflight.h"
+#include "settings.h"
+#include "sql/sql.h"
+
+/* ---- parameters and values that cannot be set cluster-wide ---- */
+
+/* Reasons why a parameter cannot be set cluster-wide. */
+typedef enum Restriction
+{
+	RESTRICTION_MANAGED,		/* pg_quorum manages the parameter itself */
+	RESTRICTION_PER_HOST,		/* each host needs its own value */
+	RESTRICTION_SECRET			/* the value may contain a password */
+} Restriction;
+
+static const struct
+{
+	const char *name;
+	Restriction restriction;
+}			restricted_settings[] = {
+	{"synchronous_standby_names", RESTRICTION_MANAGED},
+	{"synchronized_standby_slots", RESTRICTION_MANAGED},
+	{"primary_conninfo", RESTRICTION_MANAGED},
+	{"primary_slot_name", RESTRICTION_MANAGED},
+	{"promote_trigger_file", RESTRICTION_MANAGED},
+	{"recovery_target", RESTRICTION_MANAGED},
+	{"recovery_target_action", RESTRICTION_MANAGED},
+	{"recovery_target_inclusive", RESTRICTION_MANAGED},
+	{"recovery_target_lsn", RESTRICTION_MANAGED},
+	{"recovery_target_name", RESTRICTION_MANAGED},
+	{"recovery_target_time", RESTRICTION_MANAGED},
+	{"recovery_target_timeline", RESTRICTION_MANAGED},
+	{"recovery_target_xid", RESTRICTION_MANAGED},
+	{"config_file", RESTRICTION_PER_HOST},
+	{"data_directory", RESTRICTION_PER_HOST},
+	{"external_pid_file", RESTRICTION_PER_HOST},
+	{"hba_file", RESTRICTION_PER_HOST},
+	{"ident_file", RESTRICTION_PER_HOST},
+	{"listen_addresses", RESTRICTION_PER_HOST},
+	{"port", RESTRICTION_PER_HOST},
+	{"unix_socket_directories", RESTRICTION_PER_HOST},
+	{"ssl_passphrase_command", RESTRICTION_SECRET},
+};
+
+static void
+reject_restricted_setting(const char *name, Restriction restriction)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+			 errmsg("\"%s\" cannot be a common setting", name),
+			 restriction == RESTRICTION_MANAGED ? errdetail("pg_quorum sets it on each member.") :
+			 restriction == RESTRICTION_PER_HOST ? errdetail("Each host has its own value.") :
+			 errdetail("It may contain a password, which every copy of the data would have."),
+			 restriction == RESTRICTION_MANAGED ? 0 :
+			 errhint("Set it on the host itself with ALTER SYSTEM.")));
+}
+
+/*
+ * Return true if the text after "=" or a separator is a literal that could be a secret.  An empty
+ * value, an absolute path, a shell expansion or a % placeholder is not.
+ */
+static bool
+is_literal_value(const char *value)
+{
+	value += strspn(value, " '\"");
+	return *value != '\0' && strchr("/$`%", *value) == NULL;
+}
+
+/*
+ * Return true if the "=" at position "end" in text appears to assign a secret, as in
+ * AWS_SECRET_ACCESS_KEY=abc.  A name ending in "password" always counts; the other suffixes count
+ * only if a literal value follows.
+ */
+static bool
+is_secret_assignment(const char *text, const char *end)
+{
+	static const char *const words[] = {"passwd", "passphrase", "pass", "pwd", "secret", "token",
+	"key"};
+
+	while (end > text && end[-1] == ' ')
+		end--;
+	if (end - text >= 8 && pg_strncasecmp(end - 8, "password", 8) == 0)
+		return true;
+	if (!is_literal_value(end + strspn(end, " =")))
+		return false;
+	for (int i = 0; i < (int) lengthof(words); i++)
+	{
+		size_t		length = strlen(words[i]);
+
+		if ((size_t) (end - text) >= length && pg_strncasecmp(end - length, words[i], length) == 0)
+			return true;
+	}
+	return false;
+}
+
+/* Return true if the value contains a command like "curl -u user:password". */
+static bool
+has_curl_password(const char *value)
+{
+	if (strstr(value, "curl") == NULL)
+		return false;
+	for (const char *option = strstr(value, " -"); option != NULL; option = strstr(option + 1, " -"))
+	{
+		const char *user = option + (strncmp(option, " --user", 7) == 0 ? 7 : 3);
+
+		if (option[2] != 'u' && user != option + 7)
+			continue;
+		user += strspn(user, " ='\"");
+		user += strcspn(user, " :");
+		if (*user == ':' && user[1] != ' ' && is_literal_value(user + 1))
+			return true;
+	}
+	return false;
+}
+
+/* Return true if the value contains a URI like "postgresql://user:password@host". */
+static bool
+has_uri_password(const char *value)
+{
+	for (const char *user = strstr(value, "://"); user != NULL; user = strstr(user, "://"))
+	{
+		size_t		length = strcspn(user += 3, "@ ");
+
+		if (user[length] == '@' && memchr(user, ':', length) != NULL)
+			return true;
+	}
+	return false;
+}
+
+/*
+ * Return true if a setting's value appears to contain a password: in a connection string, a URI, a
+ * command-line option or an environment variable.  This is a heuristic.
+ */
+static bool
+has_password(const char *value)
+{
+	for (const char *c = strchr(value, '='); c != NULL; c = strchr(c + 1, '='))
+	{
+		if (is_secret_assignment(value, c))
+			return true;
+	}
+	return has_curl_password(value) || has_uri_password(value);
+}
+
+/*
+ * Raise an error if this parameter or value cannot be set cluster-wide.  A reset (NULL value) is
+ * always allowed.
+ */
+static void
+require_setting_allowed(const PgqBroadcastItem *setting)
+{
+	const struct config_generic *guc = pgq_find_setting(setting->name);
+
+	if (setting->value == NULL)
+		return;
+	if (strpbrk(setting->name, "\t\n ='\"#") != NULL || strchr(setting->value, '\n') != NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("a configuration file cannot hold that"),
+				 errdetail("A name has letters, digits, \"_\" and \".\" only, and a value has no line break.")));
+	if (pg_strncasecmp(setting->name, "quorum.", 7) == 0 &&
+		pg_strcasecmp(setting->name, "quorum.connect_to") != 0 &&
+		pg_strcasecmp(setting->name, "quorum.pgbouncer") != 0 &&
+		pg_strncasecmp(setting->name, "quorum.site_", 12) != 0)	/* any future leader needs these
+																 * too */
+		reject_restricted_setting(setting->name, RESTRICTION_PER_HOST);
+	for (int i = 0; i < (int) lengthof(restricted_settings); i++)
+	{
+		if (pg_strcasecmp(setting->name, restricted_settings[i].name) == 0)
+			reject_restricted_setting(setting->name, restricted_settings[i].restriction);
+	}
+	if (has_password(setting->value))
+		reject_restricted_setting(setting->name, RESTRICTION_SECRET);
+	if (guc != NULL && (guc->context == PGC_INTERNAL ||
+						(guc->flags & (GUC_DISALLOW_IN_FILE | GUC_DISALLOW_IN_AUTO_FILE)) != 0))
+		ereport(ERROR,
+				(errcode(ERRCODE_CANT_CHANGE_RUNTIME_PARAM),
+				 errmsg("parameter \"%s\" cannot be changed", setting->name)));
+}
+
+/* ---- SQL functions ---- */
+
+PG_FUNCTION_INFO_V1(pgq_settings_set);
+PG_FUNCTION_INFO_V1(pgq_settings_try_all);
+PG_FUNCTION_INFO_V1(pgq_skip_loaded);
+PG_FUNCTION_INFO_V1(pgq_setting_state);
+
+static const char *canonical_setting_name(const char *name);
+static void store_setting_row(const PgqBroadcastItem *setting);
+
+/*
+ * SQL function quorum.settings_set(name text, value text, member text DEFAULT NULL).
+ *
+ * Set a parameter for all members or for the named one; a NULL value resets it.  The change is
+ * tested and distributed at commit.  Requires a superuser on the leader.
+ */
+Datum
+pgq_settings_set(PG_FUNCTION_ARGS)
+{
+	static QuorumView view;
+	PgqBroadcastItem setting = {"", canonical_setting_name(pgq_text_arg(fcinfo, 0, "name")), "", NULL};
+
+	if (!superuser())
+		ereport(ERROR,
+				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+				 errmsg("only a superuser may change the settings of all members")));
+	pgq_require_leader(&view);
+	if (!PG_ARGISNULL(1))
+		setting.value = text_to_cstring(PG_GETARG_TEXT_PP(1));
+	if (!PG_ARGISNULL(2))
+	{
+		setting.member = text_to_cstring(PG_GETARG_TEXT_PP(2));
+		/* A reset may name a member that has already been removed. */
+		if (setting.value != NULL)
+			(void) pgq_require_member(&view, setting.member);
+	}
+	require_setting_allowed(&setting);
+
+	/*
+	 * Validate a new value now if it applies to this server.  The effect of a reset depends on the
+	 * other changes in the transaction, so canary.c validates that at commit.
+	 */
+	if (setting.value != NULL &&
+		(setting.member[0] == '\0' ||
+		 strcmp(setting.member, GetConfigOption("quorum.node_name", false, false)) == 0))
+		pgq_settings_validate(list_make1(&setting));
+	pgq_broadcast_begin_change();
+	store_setting_row(&setting);
+	PG_RETURN_VOID();
+}
+
+/*
+ * Trigger function quorum.skip_loaded(): keep foreign rows out of the tables that are broadcast.
+ *
+ * A row that is not written by one of our SQL functions comes from another cluster, through a dump
+ * or a subscription.  Such rows are skipped with a NOTICE, because an error would stop a
+ * subscription permanently.  A direct UPDATE raises an error, so that even a role with BYPASSRLS
+ * cannot avoid the checks in settings_set() and hba_add().  A direct DELETE is allowed.
+ *
+ * On quorum.restart_steps and quorum.rotation the trigger is ENABLE REPLICA, and filters only
+ * changes from subscriptions.
+ */
+Datum
+pgq_skip_loaded(PG_FUNCTION_ARGS)
+{
+	const TriggerData *trigger = (const TriggerData *) fcinfo->context;
+	bool		is_update;
+
+	if (!CALLED_AS_TRIGGER(fcinfo) || !TRIGGER_FIRED_BEFORE(trigger->tg_event))
+		ereport(ERROR,
+				(errcode(ERRCODE_E_R_I_E_TRIGGER_PROTOCOL_VIOLATED),
+				 errmsg("quorum.skip_loaded() is for triggers of this extension only")));
+	is_update = TRIGGER_FIRED_BY_UPDATE(trigger->tg_event);
+	if (pgq_broadcast_has_pending_change() ||
+		(!IsLogicalWorker() && (TRIGGER_FIRED_BY_DELETE(trigger->tg_event) ||
+								trigger->tg_trigger->tgenabled == TRIGGER_FIRES_ON_REPLICA)))
+		PG_RETURN_POINTER(is_update ? trigger->tg_newtuple : trigger->tg_trigtuple);
+	if (is_update && !IsLogicalWorker())
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("common settings and access rules are not changed in their table"),
+				 errhint("Use \"pg_quorum settings\" or \"pg_quorum hba\".")));
+	ereport(NOTICE,
+			(errmsg("a common setting or access rule of another cluster is left out"),
+			 errhint("Set it here with \"pg_quorum settings\" or \"pg_quorum hba\".")));
+	PG_RETURN_POINTER(NULL);
+}
+
+/*
+ * Return PostgreSQL's spelling of a parameter name, for example "TimeZone" for "timezone".  An
+ * unknown name is returned unchanged.
+ */
+static const char *
+canonical_setting_name(const char *name)
+{
+	const char *proper = NULL;
+
+	(void) GetConfigOptionByName(name, &proper, true);
+	return proper != NULL ? proper : name;
+}
+
+/*
+ * Insert or update the setting's row in quorum.setting_values, or delete it if the value is NULL.
+ * Raises an error if there is no row to delete.  The table lock serializes writers, because each
+ * commit broadcasts all settings.
+ */
+static void
+store_setting_row(const PgqBroadcastItem *setting)
+{
+	static const char set[] =
+		"INSERT INTO quorum.setting_values AS s (name, member, version, value, changed_at, changed_by)"
+		" VALUES ($1, $2, 1, $3, pg_catalog.clock_timestamp(), session_user)"
+		" ON CONFLICT ON CONSTRAINT setting_values_pkey DO UPDATE SET"
+		" version = s.version OPERATOR(pg_catalog.+) 1, value = excluded.value,"
+		" changed_at = excluded.changed_at, changed_by = excluded.changed_by";
+	static const char reset[] =
+		"DELETE FROM quorum.setting_values"
+		" WHERE name OPERATOR(pg_catalog.=) $1 AND member OPERATOR(pg_catalog.=) $2";
+	Oid			types[] = {TEXTOID, TEXTOID, TEXTOID};
+	Datum		values[] = {CStringGetTextDatum(setting->name),
+		CStringGetTextDatum(setting->member),
+	setting->value != NULL ? CStringGetTextDatum(setting->value) : (Datum) 0};
+	bool		is_set = setting->value != NULL;
+
+	(void) SPI_connect();
+	if (SPI_execute("LOCK TABLE quorum.setting_values IN SHARE ROW EXCLUSIVE MODE", false, 0) !=
+		SPI_OK_UTILITY)
+		elog(ERROR, "could not lock quorum.setting_values");
+	if (SPI_execute_with_args(is_set ? set : reset, is_set ? 3 : 2, types, values, NULL, false,
+							  0) < 0)
+		elog(ERROR, "could not change quorum.setting_values");
+	if (SPI_processed == 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_UNDEFINED_OBJECT),
+				 errmsg("there is no common setting \"%s\"%s%s", setting->name,
+						setting->member[0] != '\0' ? " of member " : "", setting->member),
+				 errhint("quorum.settings has those that there are.")));
+	(void) SPI_finish();
+}
+
+/*
+ * SQL function quorum.settings_try(names text[], vals text[]).
+ *
+ * Raise an error if this server could not start with the given settings; nothing is changed.  With
+ * empty arrays, run the check that precedes a restart, which also covers the installed binaries.
+ */
+Datum
+pgq_settings_try_all(PG_FUNCTION_ARGS)
+{
+	char		problem[QUORUM_REASON_SIZE];
+	List	   *settings = NIL;
+	Datum	   *columns[2];
+	bool	   *nulls[2];
+	int			counts[2];
+
+	pgq_settings_require_test_privilege();
+	for (int i = 0; i < 2; i++)
+		deconstruct_array(PG_GETARG_ARRAYTYPE_P(i), TEXTOID, -1, false, TYPALIGN_INT, &columns[i],
+						  &nulls[i], &counts[i]);
+	if (counts[0] != counts[1])
+		ereport(ERROR,
+				(errcode(ERRCODE_ARRAY_SUBSCRIPT_ERROR),
+				 errmsg("there are %d names and %d values", counts[0], counts[1])));
+	for (int i = 0; i < counts[0]; i++)
+	{
+		PgqBroadcastItem *setting = palloc0(sizeof(PgqBroadcastItem));
+
+		if (nulls[0][i] || nulls[1][i])
+			continue;
+		setting->name = canonical_setting_name(TextDatumGetCString(columns[0][i]));
+		setting->value = TextDatumGetCString(columns[1][i]);
+		require_setting_allowed(setting);
+		settings = lappend(settings, setting);
+	}
+	if (settings != NIL)
+		pgq_settings_validate(settings);
+	else if (!pgq_preflight_can_start(problem))
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("this server could not start again"),
+				 errdetail("%s.", problem)));
+	PG_RETURN_VOID();
+}
+
+/*
+ * SQL function quorum.get_setting_state(name text, value text).
+ *
+ * Return "applied", "needs restart" or "differs", according to whether the value is in effect on
+ * this server.  We compare with the configuration files, because the session's value may come from
+ * a per-role setting.
+ */
+Datum
+pgq_setting_state(PG_FUNCTION_ARGS)
+{
+	const char *name = text_to_cstring(PG_GETARG_TEXT_PP(0));
+	const char *wanted = text_to_cstring(PG_GETARG_TEXT_PP(1));
+	const struct config_generic *guc = pgq_find_setting(name);
+	const char *file_value = pgq_config_find_value(pgq_config_read_files(), name);
+
+	if (file_value == NULL || !pgq_config_values_equal(name, file_value, wanted))
+		PG_RETURN_TEXT_P(cstring_to_text("differs"));
+	if (guc != NULL && guc->context == PGC_POSTMASTER &&
+		!pgq_config_values_equal(name, GetConfigOption(name, false, false), wanted))
+		PG_RETURN_TEXT_P(cstring_to_text("needs restart"));
+	PG_RETURN_TEXT_P(cstring_to_text("applied"));
+}

@@ -1,0 +1,492 @@
+/*
+ * broadcast_record.c
+ *	  Write, replay and store broadcast records.
+ *
+ * Cluster-wide settings, pg_hba.conf rules and similar state are stored in tables.  To read them, a
+ * standby would have to find the right database and open a session, which it may be unable to do.
+ * Instead, a transaction that changes the tables writes their entire contents to an XLOG_NOOP
+ * record just before it commits.  The leader applies the record in that backend after the commit,
+ * and a standby applies it in the startup process during replay.
+ *
+ * The last payload is also stored in a file under pg_logical, which base backups, rewinds and
+ * clones copy along with the tables.  A member that missed the record applies that file at boot.
+ * Recovery may replay records that are older than the file.  We skip those, because they would
+ * restore values that the administrator has since changed by hand.
+ *
+ * If the commit fails after the record is written, members have settings that the tables lack, and
+ * the next change restores those rows.  Only a crash or a failover can cause this: the cancellable
+ * wait for a remote site happens before the record is written, and interrupts are held off
+ * afterwards.
+ *
+ * A delayed standby processes each record twice: when it receives the WAL, and hours later when it
+ * replays it (see delayed_standby/delayed_broadcast.c).  Releases before 1.2 ignore the record.
+ * Each leader therefore repeats the last payload once, for members whose library has been upgraded
+ * since.
+ *
+ * An LWLock protects the payload file.  Changes are serialized by pgq_broadcast_lock().
+ */
+#include "postgres.h"
+
+#include <unistd.h>
+
+#include "access/xact.h"
+#include "access/xlog.h"
+#include "access/xlog_internal.h"
+#include "access/xloginsert.h"
+#include "catalog/pg_authid.h"
+#include "catalog/pg_control.h"
+#include "executor/spi.h"
+#include "lib/stringinfo.h"
+#include "miscadmin.h"
+#include "utils/guc.h"
+#include "utils/memutils.h"
+#include "utils/snapmgr.h"
+
+#include "base/files.h"
+#include "base/shmem.h"
+#include "base/try_catch.h"
+#include "boot/boot.h"
+#include "broadcast.h"
+#include "commit/fence.h"
+#include "feature_hooks.h"
+#include "net/state.h"
+#include "preflight/preflight.h"
+
+/*
+ * File with the last payload.  Two header lines precede it: the name of the member that wrote the
+ * file, and the end LSN of the record.
+ */
+#define LAST_PAYLOAD_FILE		"pg_logical/quorum_settings"
+/*
+ * File with the payload that a server had when it was copied.  It is written only if a newer
+ * payload arrives before the server has become a member.
+ */
+#define INITIAL_PAYLOAD_FILE	"pg_logical/quorum_given"
+#define RECORD_MAGIC			PGQ_BROADCAST_MAGIC "1"
+#define REPEATED_MAGIC			PGQ_BROADCAST_MAGIC "0"	/* repeats the last payload, for members
+														 * that missed it */
+#define MAGIC_SIZE				8
+#define LOCK_NAME				"pg_quorum broadcast"
+
+/* The queries that produce the payload, one for each kind of item. */
+static const char *const item_queries[] = {
+	"SELECT member, name, version, value FROM quorum.setting_values",
+	"SELECT '', '" PGQ_ITEM_HBA_RULE "', pg_catalog.concat(place, '.', extract(epoch FROM added_at)), rule"
+	" FROM quorum.hba_rules ORDER BY place",
+	"SELECT member, '" PGQ_ITEM_RESTART_STEP "', step, turn FROM quorum.get_restart_turns()",
+	"SELECT '', '" PGQ_ITEM_RESTART_PLAN "', database, state FROM quorum.get_restart_plan()",
+	"SELECT '', '" PGQ_ITEM_SECRETS "', '', value FROM quorum.rotation",
+	"SELECT '', '" PGQ_ITEM_DATABASE "', oid, '' FROM pg_catalog.pg_database"
+	" WHERE datname OPERATOR(pg_catalog.=) pg_catalog.current_database()",
+};
+
+/*
+ * This block of shared memory is registered only for its LWLock, which protects the payload file.
+ * On a delayed standby, two processes may apply payloads concurrently.
+ */
+static uint64 *shmem_placeholder;
+static bool tables_changed = false;	/* the current transaction has changed the tables */
+static char *pending_payload = NULL;	/* written to WAL at pre-commit, applied at commit */
+static XLogRecPtr pending_end_lsn;
+
+static char *build_payload_from_tables(void);
+static XLogRecPtr insert_broadcast_record(const char *magic, const char *payload);
+static const char *parse_payload_file_header(char **contents, XLogRecPtr *end);
+static bool server_is_member(void);
+static void apply_payload(const char *payload, const char *previous_payload, const char *source);
+static void store_and_apply_payload(const char *payload, XLogRecPtr end);
+
+/*
+ * Return the items of the last payload as a list of PgqBroadcastItem, or NIL if there is none.
+ */
+List *
+pgq_broadcast_last_items(void)
+{
+	char	   *contents = pgq_text_file_read(LAST_PAYLOAD_FILE);
+	XLogRecPtr	end;
+
+	if (contents != NULL)
+		(void) parse_payload_file_header(&contents, &end);
+	return contents != NULL ? pgq_broadcast_parse_items(contents) : NIL;
+}
+
+/*
+ * Revert any unfinished canary change, and load the last payload into the features' shared state.
+ * Also tags the boot nonce if the server has fallen back to its previous settings.  Called in the
+ * postmaster after shared memory is created.
+ */
+void
+pgq_broadcast_shmem_startup(void)
+{
+	pgq_shared->boot_nonce = pgq_fallback_tag_boot_nonce(pgq_shared->boot_nonce);
+	pgq_features_apply_broadcast(NULL, NULL, NULL);
+	pgq_features_load_broadcast(pgq_broadcast_last_items());
+}
+
+/*
+ * Request the LWLock and, on a member, apply the stored payload.  Called from _PG_init() in the
+ * postmaster, after any rewind or clone.
+ */
+void
+pgq_broadcast_init(void)
+{
+	static const PgqBlock block =
+		{LOCK_NAME, &shmem_placeholder, sizeof(*shmem_placeholder), 0, NULL};
+	char	   *contents;
+	const char *source;
+	XLogRecPtr	end;
+
+	pgq_shmem_register_block(&block);
+	contents = pgq_text_file_read(LAST_PAYLOAD_FILE);
+	if (contents == NULL)
+		return;
+	source = parse_payload_file_header(&contents, &end);
+	if (contents != NULL && server_is_member())
+		apply_payload(contents, contents, source);
+}
+
+/*
+ * Declare that the current transaction is about to change the cluster-wide tables, so that its
+ * commit writes a broadcast record.
+ *
+ * Raises an error if this is not the home database.  The first call in a transaction also restores
+ * missing rows.
+ */
+void
+pgq_broadcast_begin_change(void)
+{
+	pgq_broadcast_require_home_database();
+	if (tables_changed)
+		return;
+	tables_changed = true;
+	pgq_broadcast_restore_missing_rows();
+}
+
+/*
+ * Return true if the current transaction has called pgq_broadcast_begin_change().
+ */
+bool
+pgq_broadcast_has_pending_change(void)
+{
+	return tables_changed;
+}
+
+/*
+ * Transaction callback.  If the transaction has changed the cluster-wide tables, validate and
+ * WAL-log the payload at pre-commit, and apply it locally at commit.  Such a transaction cannot be
+ * prepared.
+ */
+void
+pgq_broadcast_on_xact(XactEvent event)
+{
+	if (!tables_changed)
+		return;
+	switch (event)
+	{
+		case XACT_EVENT_PRE_COMMIT:
+			pgq_broadcast_lock();
+			pending_payload = build_payload_from_tables();
+			pgq_features_validate_broadcast(pending_payload);
+			pgq_fence_wait_early();
+			HOLD_INTERRUPTS();
+			pending_end_lsn = insert_broadcast_record(RECORD_MAGIC, pending_payload);
+			break;
+		case XACT_EVENT_COMMIT:
+			RESUME_INTERRUPTS();
+			tables_changed = false;
+			store_and_apply_payload(pending_payload, pending_end_lsn);
+			pfree(pending_payload);
+			break;
+		case XACT_EVENT_PRE_PREPARE:
+			ereport(ERROR,
+					(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+					 errmsg("cannot PREPARE a transaction that has changed common settings")));
+			break;
+		case XACT_EVENT_ABORT:
+			tables_changed = false;
+			break;
+		default:
+			break;
+	}
+}
+
+static bool
+is_empty_or_member_name(const QuorumView *members, const char *name)
+{
+	for (int i = 0; i < members->member_count; i++)
+	{
+		if (strcmp(members->members[i].member.name, name) == 0)
+			return true;
+	}
+	return name[0] == '\0';
+}
+
+/*
+ * Append the rows of a query to the payload.  If "members" is not NULL, skip rows that are specific
+ * to a server outside that view.
+ */
+static void
+append_query_rows(StringInfo payload, const char *query, const QuorumView *members)
+{
+	if (SPI_execute(query, true, 0) != SPI_OK_SELECT)
+		elog(ERROR, "could not read common settings");
+	for (uint64 i = 0; i < SPI_processed; i++)
+	{
+		HeapTuple	row = SPI_tuptable->vals[i];
+		TupleDesc	columns = SPI_tuptable->tupdesc;
+		PgqBroadcastItem item = {SPI_getvalue(row, columns, 1), SPI_getvalue(row, columns, 2),
+		SPI_getvalue(row, columns, 3), SPI_getvalue(row, columns, 4)};
+
+		if (members == NULL || is_empty_or_member_name(members, item.member))
+			pgq_broadcast_append_item(payload, &item);
+	}
+}
+
+/*
+ * Build the payload from the tables, in TopMemoryContext.  Raises an error if it is too large.
+ *
+ * The settings of a removed member stay in the table, because "pg_quorum replace" gives its name to
+ * another server shortly afterwards.  They are omitted only if the payload would not fit otherwise.
+ *
+ * The transaction may commit under a different role than the one that made the change, for example
+ * after a SECURITY DEFINER function.  Row-level security would show that role empty tables, and
+ * every member would lose its cluster-wide settings.  So we read the tables as a superuser, after
+ * checking again that they are trusted.
+ */
+static char *
+build_payload_from_tables(void)
+{
+	QuorumView *members = palloc(sizeof(QuorumView));
+	StringInfoData payload;
+	MemoryContext caller = MemoryContextSwitchTo(TopMemoryContext);
+	Oid			user;
+	int			context;
+
+	initStringInfo(&payload);
+	MemoryContextSwitchTo(caller);
+	CommandCounterIncrement();
+	pgq_broadcast_require_home_database();
+	GetUserIdAndSecContext(&user, &context);
+	SetUserIdAndSecContext(BOOTSTRAP_SUPERUSERID, context | SECURITY_LOCAL_USERID_CHANGE);
+	(void) SPI_connect();
+	PushActiveSnapshot(GetLatestSnapshot());
+	for (int i = 0; i < (int) lengthof(item_queries); i++)
+		append_query_rows(&payload, item_queries[i], NULL);
+	if (payload.len >= PGQ_BROADCAST_PAYLOAD_SIZE && pgq_shmem_copy_view(members))
+	{
+		resetStringInfo(&payload);
+		for (int i = 0; i < (int) lengthof(item_queries); i++)
+			append_query_rows(&payload, item_queries[i], members);
+	}
+	PopActiveSnapshot();
+	(void) SPI_finish();
+	SetUserIdAndSecContext(user, context);
+	if (payload.len >= PGQ_BROADCAST_PAYLOAD_SIZE)
+		ereport(ERROR,
+				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
+				 errmsg("common settings take more than %d bytes", PGQ_BROADCAST_PAYLOAD_SIZE)));
+	return payload.data;
+}
+
+/* Insert an XLOG_NOOP record with the magic string and the payload.  Returns its end LSN. */
+static XLogRecPtr
+insert_broadcast_record(const char *magic, const char *payload)
+{
+	XLogBeginInsert();
+	XLogRegisterData((char *) magic, MAGIC_SIZE);
+	XLogRegisterData((char *) payload, strlen(payload) + 1);
+	return XLogInsert(RM_XLOG_ID, XLOG_NOOP);
+}
+
+/*
+ * Parse the two header lines of the payload file.  Returns the name of the member that wrote it,
+ * and sets *end to the record's end LSN.  *contents is advanced to the payload, or set to NULL if
+ * the file is malformed.
+ */
+static const char *
+parse_payload_file_header(char **contents, XLogRecPtr *end)
+{
+	const char *source = strsep(contents, "\n");
+	const char *position = *contents != NULL ? strsep(contents, "\n") : "";
+	uint32		high;
+	uint32		low;
+
+	*end = sscanf(position, "%X/%X", &high, &low) == 2 ? (uint64) high << 32 | low : 0;
+	return source;
+}
+
+/*
+ * Return true if this server is a member.  Other servers, such as a restored backup or a copy that
+ * has not joined yet, keep the configuration that they were created with.
+ *
+ * We check shared memory first.  The quorum worker may replace the state file at any time, and a
+ * concurrent reader could mistake the file for a foreign copy.
+ */
+static bool
+server_is_member(void)
+{
+	static QuorumHardState hard;
+	char		reason[QUORUM_REASON_SIZE];
+
+	return pgq_is_member() || pgq_state_read(&hard, reason) == PGQ_MEMBER;
+}
+
+/*
+ * Pass a payload to the features.  If the initial payload file exists, use it as the previous
+ * payload and remove it.  A new member's configuration files reflect that payload, regardless of
+ * the changes that committed while it was being copied.
+ */
+static void
+apply_payload(const char *payload, const char *previous_payload, const char *source)
+{
+	const char *initial_payload = pgq_text_file_read(INITIAL_PAYLOAD_FILE);
+
+	pgq_features_apply_broadcast(payload, initial_payload != NULL ? initial_payload :
+								 previous_payload, source);
+	(void) unlink(INITIAL_PAYLOAD_FILE);
+}
+
+typedef struct ReceivedPayload
+{
+	const char *payload;
+	XLogRecPtr	end;
+} ReceivedPayload;
+
+/*
+ * Store a payload and, on a member, apply it.  Does nothing if the stored payload is at least as
+ * new.  The file is written first, so that the next boot applies the payload if we are interrupted.
+ */
+static void
+store_and_apply_callback(void *argument)
+{
+	const ReceivedPayload *received = argument;
+	const char *local_name = GetConfigOption("quorum.node_name", false, false);
+	bool		applies = server_is_member();
+	XLogRecPtr	previous_end = 0;
+	char	   *previous;
+	const char *source;
+	char	   *contents;
+
+	LWLockAcquire(&GetNamedLWLockTranche(LOCK_NAME)->lock, LW_EXCLUSIVE);
+	previous = pgq_text_file_read(LAST_PAYLOAD_FILE);
+	source = previous != NULL ? parse_payload_file_header(&previous, &previous_end) : local_name;
+	contents = psprintf("%s\n%X/%X\n%s", applies ? local_name : source, LSN_FORMAT_ARGS(received->end),
+						received->payload);
+	if (!applies && previous != NULL && access(INITIAL_PAYLOAD_FILE, F_OK) != 0)
+		(void) pgq_file_replace(INITIAL_PAYLOAD_FILE, previous, strlen(previous));
+	if (received->end > previous_end &&
+		pgq_file_replace(LAST_PAYLOAD_FILE, contents, strlen(contents)) && applies)
+		apply_payload(received->payload, previous, source);
+	LWLockRelease(&GetNamedLWLockTranche(LOCK_NAME)->lock);
+}
+
+/*
+ * Store and apply a payload, turning any error into a WARNING.
+ *
+ * Releasing all LWLocks after an error is safe, because neither the startup process nor a backend
+ * after its commit holds any others.
+ */
+static void
+store_and_apply_payload(const char *payload, XLogRecPtr end)
+{
+	MemoryContext scratch = AllocSetContextCreate(TopMemoryContext, "common settings in the WAL",
+												  ALLOCSET_DEFAULT_SIZES);
+	MemoryContext caller = MemoryContextSwitchTo(scratch);
+	const ErrorData *error =
+		pgq_try_catch(store_and_apply_callback, &(ReceivedPayload) {payload, end});
+
+	if (error != NULL)
+	{
+		LWLockReleaseAll();
+		ereport(WARNING,
+				(errcode(error->sqlerrcode),
+				 errmsg("quorum: this server could not take what all members have in common"),
+				 errdetail("%s.", error->message),
+				 errhint("It takes that when it starts again.")));
+	}
+	MemoryContextSwitchTo(caller);
+	MemoryContextDelete(scratch);
+}
+
+/*
+ * Lower the LSN in the payload file to "end" if it is higher.
+ *
+ * A delayed standby calls this after discarding received WAL after "end" that the leader does not
+ * have.  Otherwise the leader's own records in that range would be skipped as outdated.
+ */
+void
+pgq_broadcast_lower_saved_lsn(XLogRecPtr end)
+{
+	char	   *text = pgq_text_file_read(LAST_PAYLOAD_FILE);
+	XLogRecPtr	saved_end = 0;
+	const char *source = text != NULL ? parse_payload_file_header(&text, &saved_end) : NULL;
+
+	if (text == NULL || saved_end <= end)
+		return;
+	text = psprintf("%s\n%X/%X\n%s", source, LSN_FORMAT_ARGS(end), text);
+	(void) pgq_file_replace(LAST_PAYLOAD_FILE, text, strlen(text));
+}
+
+/* Return the last payload as a string, or NULL if there is none. */
+static char *
+read_last_payload(void)
+{
+	char	   *contents = pgq_text_file_read(LAST_PAYLOAD_FILE);
+	XLogRecPtr	end;
+
+	if (contents != NULL)
+		(void) parse_payload_file_header(&contents, &end);
+	return contents;
+}
+
+/*
+ * Write the last payload to WAL again and flush it, for members that missed it.  Called on the
+ * leader, outside a transaction.
+ *
+ * We take the broadcast lock so that this record cannot fall between the record of a concurrent
+ * change and its commit.  Standbys would then overwrite that change with the old payload.
+ */
+void
+pgq_broadcast_resend_last_payload(void)
+{
+	const char *contents;
+
+	StartTransactionCommand();
+	pgq_broadcast_lock();
+	contents = read_last_payload();
+	if (contents != NULL)
+		XLogFlush(insert_broadcast_record(REPEATED_MAGIC, contents));
+	CommitTransactionCommand();
+}
+
+/*
+ * Return true if the payload equals the stored one.  A repeated payload is then not applied, which
+ * preserves any changes that the administrator has since made by hand.
+ */
+static bool
+equals_last_payload(const char *payload)
+{
+	char	   *contents = read_last_payload();
+
+	return contents != NULL && strcmp(contents, payload) == 0;
+}
+
+/*
+ * If this RM_XLOG_ID record is a broadcast record, store and apply its payload.  Called when the
+ * record is replayed, and on a delayed standby also when it is received.  A failure to apply the
+ * payload is only a WARNING.
+ */
+void
+pgq_broadcast_redo(XLogReaderState *record)
+{
+	const char *data = XLogRecGetData(record);
+	uint32		length = XLogRecGetDataLen(record);
+
+	if ((XLogRecGetInfo(record) & ~XLR_INFO_MASK) != XLOG_NOOP || length <= MAGIC_SIZE ||
+		length > MAGIC_SIZE + PGQ_BROADCAST_PAYLOAD_SIZE || data[length - 1] != '\0' ||
+		memcmp(data, RECORD_MAGIC, MAGIC_SIZE - 1) != 0 ||
+		(data[MAGIC_SIZE - 1] == REPEATED_MAGIC[MAGIC_SIZE - 1] &&
+		 equals_last_payload(data + MAGIC_SIZE)))
+		return;
+	store_and_apply_payload(data + MAGIC_SIZE, record->EndRecPtr);
+}

@@ -1,0 +1,21 @@
+/*
+ * promotion_wait.h
+ *	  Delay new sessions on a member that is about to become the leader.
+ */
+#ifndef PGQ_PROMOTION_WAIT_H
+#define PGQ_PROMOTION_WAIT_H
+
+#include "postgres.h"
+
+#include "access/xact.h"
+
+#include "core/quorum_types.h"
+
+extern void pgq_session_wait_on_client_auth(void);
+extern void pgq_session_wait_xact_callback(XactEvent event) pg_attribute_hot;
+
+extern void pgq_session_wait_for_gate(void);
+
+extern void pgq_session_wait_publish_takeover(const QuorumView *view);
+
+#endif							/* PGQ_PROMOTION_WAIT_H */

@@ -1,0 +1,185 @@
+/*
+ * replay_staleness.c
+ *	  Measure the age of the data that a standby shows.
+ *
+ * The leader's heartbeats tell a standby where the leader's WAL ended at a given time of the
+ * standby's own clock (see src/core/quorum_clock.c).  Once replay has reached that LSN, a read sees
+ * every commit acknowledged up to that time, which we call the data time.  Without heartbeats the
+ * data time does not advance past the last sample, whatever the walreceiver receives (rule Q6).
+ *
+ * This is the only source of replication lag expressed as a time: quorum.lag_interval(), the HTTP
+ * endpoint /replica?lag= and quorum.read_max_age all use it.
+ *
+ * The quorum worker stores the (time, LSN) samples in shared memory under a spinlock, and backends
+ * read them.
+ */
+#include "postgres.h"
+
+#include "access/xlog.h"
+#include "access/xlogrecovery.h"
+#include "utils/wait_event.h"
+
+#include "base/shmem.h"
+#include "core/quorum_walage.h"
+#include "replay_staleness.h"
+#include "replay_deadlock.h"
+
+/* How often a waiting read asks the leader for a new sample. */
+#define REQUEST_INTERVAL_MS	20
+#define POLL_MAX_MS			5
+
+static struct
+{
+	slock_t		mutex;			/* protects tli and the samples */
+	TimeLineID	tli;			/* timeline of the samples; 0 if there are none */
+	QuorumWalAge marks;			/* (time, LSN) samples; times are CLOCK_BOOTTIME */
+	ConditionVariable sample_added;
+}		   *shared = NULL;
+
+static void
+init_shared_state(void)
+{
+	SpinLockInit(&shared->mutex);
+	ConditionVariableInit(&shared->sample_added);
+}
+
+/*
+ * Request shared memory.  Called from _PG_init() in the postmaster.
+ */
+void
+pgq_read_age_init(void)
+{
+	static const PgqBlock block = {"pg_quorum read age", &shared, sizeof(*shared), 0, init_shared_state};
+
+	pgq_shmem_register_block(&block);
+}
+
+/*
+ * Return the time up to which all acknowledged commits are visible after replay to this WAL
+ * position, or 0 if unknown.  The caller must hold the spinlock.
+ */
+static uint64
+data_time_at_lsn(TimeLineID tli, XLogRecPtr lsn)
+{
+	return (uint64) (tli == shared->tli ? quorum_walage_time_at_lsn(&shared->marks, lsn) :
+					 shared->marks.since);
+}
+
+/*
+ * Discard samples from an earlier leader if the current leader sends none, as is the case with
+ * release 1.2.
+ */
+static void
+discard_old_term_samples(const QuorumView *view)
+{
+	if (view->leader == QUORUM_NO_NODE || view->term == shared->tli)
+		return;
+	SpinLockAcquire(&shared->mutex);
+	quorum_walage_init(&shared->marks, 0);
+	shared->tli = 0;
+	SpinLockRelease(&shared->mutex);
+}
+
+/*
+ * Store the leader's latest (time, LSN) sample from the view, and wake waiting backends.  Called by
+ * the quorum worker.
+ */
+void
+pgq_read_age_publish(const QuorumView *view)
+{
+	TimeLineID	tli = 0;
+	XLogRecPtr	replayed;
+	int			last;
+	bool		added;
+
+	if (view->shown_at == 0)
+	{
+		discard_old_term_samples(view);
+		return;
+	}
+	replayed = GetXLogReplayRecPtr(&tli);
+	SpinLockAcquire(&shared->mutex);
+	if (shared->tli != view->term)
+	{
+		quorum_walage_init(&shared->marks, (QuorumTime) data_time_at_lsn(tli, replayed));
+		shared->tli = view->term;
+	}
+	last = shared->marks.count - 1;
+	added = last < 0 || (shared->marks.samples[last].at < view->shown_at &&
+						 shared->marks.samples[last].end <= view->shown_lsn);
+	if (added)
+	{
+		quorum_walage_add_sample(&shared->marks, view->shown_at, view->shown_lsn);
+		if (tli == shared->tli)
+			quorum_walage_discard_before(&shared->marks, replayed);
+	}
+	SpinLockRelease(&shared->mutex);
+	if (added)
+		ConditionVariableBroadcast(&shared->sample_added);
+}
+
+/*
+ * Return the time up to which all acknowledged commits are visible on this standby, or 0 if
+ * unknown.
+ */
+static uint64
+current_data_time(void)
+{
+	TimeLineID	tli;
+	XLogRecPtr	replayed = GetXLogReplayRecPtr(&tli);
+	uint64		at;
+
+	SpinLockAcquire(&shared->mutex);
+	at = data_time_at_lsn(tli, replayed);
+	SpinLockRelease(&shared->mutex);
+	return at;
+}
+
+/*
+ * Set *age_us to the age of the data that a read on this standby would see.  Returns false if the
+ * age is unknown, for example because the leader has sent no sample since this server started.
+ */
+bool
+pgq_read_age_get(uint64 *age_us)
+{
+	uint64		at = shared == NULL ? 0 : current_data_time();
+
+	*age_us = pgq_now_boot() - at;
+	return at != 0;
+}
+
+/*
+ * Wait until this standby shows all commits acknowledged up to min_data_time (CLOCK_BOOTTIME).  The
+ * next regular heartbeat may come too late, so we ask the leader for its current WAL position.
+ *
+ * Returns the time up to which commits are visible.  It is earlier than min_data_time if the
+ * deadline (CLOCK_MONOTONIC) has passed, or if this session blocks the replay that it waits for.
+ */
+uint64
+pgq_read_age_wait(uint64 min_data_time, uint64 deadline)
+{
+	uint64		next_request_at = 0;
+	long		sleep_ms = 1;
+	uint64		data_time = current_data_time();
+
+	if (data_time >= min_data_time)
+		return data_time;
+	ConditionVariablePrepareToSleep(&shared->sample_added);
+	while ((data_time = current_data_time()) < min_data_time)
+	{
+		uint64		now = pgq_now_mono();
+
+		if (now >= deadline || pgq_session_blocks_replay())
+			break;
+		if (now >= next_request_at)
+		{
+			pg_atomic_write_u32(&pgq_shared->confirm_wanted, 1);
+			pgq_shmem_wake_worker();
+			next_request_at = now + REQUEST_INTERVAL_MS * 1000;
+		}
+		(void) ConditionVariableTimedSleep(&shared->sample_added, sleep_ms, PG_WAIT_EXTENSION);
+		sleep_ms = Min(sleep_ms + 1, POLL_MAX_MS);
+	}
+	ConditionVariableCancelSleep();
+	return data_time;
+}

@@ -1,0 +1,178 @@
+/*
+ * member_conninfo.c
+ *	  Build libpq connection strings for the leader and other members.
+ *
+ * Host and port come from the member set, not from primary_conninfo (rule S3).  The options common
+ * to all of this extension's connections are added by conninfo.c.  The calling process is the one
+ * that will connect, so these functions also hide libpq's environment variables from it.
+ *
+ * Related: the proof that identifies a member's stream (rule K1), and avoiding DNS lookups (hazard
+ * H81).
+ */
+#include "postgres.h"
+
+#include "lib/stringinfo.h"
+
+#include "base/conninfo.h"
+#include "base/environment.h"
+#include "base/guc.h"
+#include "base/slot_name.h"
+#include "follow.h"
+#include "proof.h"
+
+/*
+ * Append the options host and hostaddr.  We reuse the addresses that the quorum worker has resolved
+ * for this member, so that a failover never waits for DNS (hazard H81).  The host name is still
+ * needed for certificates and password files, and libpq requires one entry of it for each address.
+ */
+static void
+append_host(PgqConninfo *builder, const QuorumMember *leader)
+{
+	char		addresses[PGQ_ADDRESSES_SIZE] = "";
+	StringInfoData names;
+	int			count = 0;
+
+	LWLockAcquire(pgq_shared->lock, LW_SHARED);
+	for (int i = 0; i < pgq_shared->view.member_count; i++)
+	{
+		if (pgq_shared->member_addresses[i].id != leader->id)
+			continue;
+		count = pgq_shared->member_addresses[i].count;
+		strlcpy(addresses, pgq_shared->member_addresses[i].addresses, sizeof(addresses));
+	}
+	LWLockRelease(pgq_shared->lock);
+
+	initStringInfo(&names);
+	appendStringInfoString(&names, leader->host);
+	for (int i = 1; i < count; i++)
+		appendStringInfo(&names, ",%s", leader->host);
+	pgq_conninfo_add(builder, "host", names.data);
+	pgq_conninfo_add(builder, "hostaddr", addresses);
+	pfree(names.data);
+}
+
+/* Allocate a connection string builder with the member's address and the application name. */
+static PgqConninfo *
+start_member_conninfo(const QuorumMember *leader, const char *appname)
+{
+	PgqConninfo *builder = palloc(sizeof(*builder));
+	char		number[16];
+
+	pgq_environment_hide_libpq_vars();
+	pgq_conninfo_build_start(builder, NULL);
+	append_host(builder, leader);
+	snprintf(number, sizeof(number), "%u", leader->pg_port);
+	pgq_conninfo_add(builder, "port", number);
+	pgq_conninfo_add(builder, "application_name", appname);
+	pgq_conninfo_add(builder, "target_session_attrs", "any");
+	return builder;
+}
+
+/*
+ * Complete the connection string with the given server options, and free the builder.  Returns a
+ * palloc'd string, or NULL with *error set if quorum.conninfo is unusable.
+ */
+static char *
+finish_conninfo(PgqConninfo *builder, const char *settings, char **error)
+{
+	char	   *conninfo = pgq_conninfo_build_finish(builder, settings) ?
+		pstrdup(builder->text) : NULL;
+
+	if (conninfo == NULL)
+		*error = psprintf("quorum.conninfo cannot be used: %s", builder->error);
+	pfree(builder);
+	return conninfo;
+}
+
+/*
+ * Return a palloc'd connection string for streaming WAL from the given member.  It contains a proof
+ * of this member's identity that is valid for one connection only (rule K1).  On failure, returns
+ * NULL and sets *error to a palloc'd reason.
+ */
+char *
+pgq_follow_stream_conninfo(const QuorumMember *leader, char **error)
+{
+	char		proof[1 + PGQ_PROOF_SIZE] = " ";
+	char		name[NAMEDATALEN];
+	const char *proof_error;
+
+	if (!pgq_proof_make(leader->id, proof + 1, &proof_error))
+	{
+		*error = pstrdup(proof_error);
+		return NULL;
+	}
+	pgq_slot_name_for_node(pgq_shared->boot_node_id, name);
+	return finish_conninfo(start_member_conninfo(leader, name), proof, error);
+}
+
+/*
+ * Return a palloc'd connection string for copying WAL from any member with data.  The connection
+ * carries no member identity, so it never counts for commits.  On failure, returns NULL and sets
+ * *error.
+ */
+char *
+pgq_follow_fetch_conninfo(const QuorumMember *member, char **error)
+{
+	return finish_conninfo(start_member_conninfo(member, "pg_quorum archive"), "", error);
+}
+
+/*
+ * Return a palloc'd connection string for a database on the leader, or NULL if there is no leader
+ * or quorum.conninfo is unusable.  Used for slot synchronization (PostgreSQL 17 and later).  No
+ * proof of identity is needed, because PostgreSQL checks the slot data that it receives against the
+ * local WAL.
+ */
+char *
+pgq_follow_leader_db_conninfo(const char *appname)
+{
+	static QuorumView view;
+	QuorumMember leader;
+	PgqConninfo *builder;
+	char		database[NAMEDATALEN];
+	char	   *error;
+
+	if (!pgq_shmem_copy_view(&view) || !pgq_follow_find_leader(&view, &leader))
+		return NULL;
+	builder = start_member_conninfo(&leader, appname);
+	pgq_conninfo_get_value(pgq_conninfo, "dbname", database, sizeof(database));
+	pgq_conninfo_add(builder, "dbname", database[0] != '\0' ? database : "postgres");
+	return finish_conninfo(builder, "", &error);
+}
+
+/*
+ * Return a palloc'd connection string for an ordinary session in a database of the given member.
+ * On failure, returns NULL and sets *error.
+ *
+ * idle_session_timeout ends the session if this server disappears silently; otherwise a canary
+ * change under test on that member would stay in effect.  READ COMMITTED is forced because a
+ * standby rejects serializable transactions (hazard H257).
+ */
+char *
+pgq_follow_session_conninfo(const QuorumMember *member, const char *database, const char *appname,
+							char **error)
+{
+	PgqConninfo *builder = start_member_conninfo(member, appname);
+
+	pgq_conninfo_add(builder, "dbname", database);
+	return finish_conninfo(builder, " -c idle_session_timeout=15000 -c default_transaction_isolation=read\\ committed",
+						   error);
+}
+
+/*
+ * Return a palloc'd connection string for running replication commands on the leader, or NULL if
+ * there is no leader or quorum.conninfo is unusable.
+ */
+char *
+pgq_follow_leader_repl_conninfo(const char *appname)
+{
+	static QuorumView view;
+	QuorumMember leader;
+	PgqConninfo *builder;
+	char	   *error;
+
+	if (!pgq_shmem_copy_view(&view) || !pgq_follow_find_leader(&view, &leader))
+		return NULL;
+	builder = start_member_conninfo(&leader, appname);
+	pgq_conninfo_add(builder, "replication", "true");
+	return finish_conninfo(builder, "", &error);
+}
