@@ -25,7 +25,7 @@
 #include "base/compat.h"
 #include "base/shmem.h"
 #include "slotsync.h"
-#include "stream/external_slots.h"
+#include "wal/old_segments.h"
 
 #ifdef PGQ_HAVE_SLOT_SYNC
 

@@ -7,14 +7,10 @@
 
 #include "postgres.h"
 
-#include "access/xlogdefs.h"
-
 #include "core/quorum_types.h"
 
 extern void pgq_external_slots_tick(const QuorumView *view);
 
 extern PGDLLEXPORT void pgq_external_slots_main(Datum arg);
-
-extern XLogSegNo pgq_oldest_available_segment(void);
 
 #endif							/* PGQ_EXTERNAL_SLOTS_H */

@@ -75,3 +75,15 @@ pgq_wal_find_oldest_segment(void)
 		closedir(directory);
 	return first;
 }
+
+/*
+ * Return the number of the oldest WAL segment that is in pg_wal and that no checkpoint has started
+ * to remove.
+ */
+XLogSegNo
+pgq_oldest_available_segment(void)
+{
+	XLogSegNo	oldest = pgq_wal_find_oldest_segment();
+
+	return Max(oldest == PG_UINT64_MAX ? 0 : oldest, XLogGetLastRemovedSegno() + 1);
+}

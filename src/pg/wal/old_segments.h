@@ -19,4 +19,6 @@ extern int	pgq_wal_remove_segments_before(XLogSegNo keep_segno, PgqSegmentIsNeed
 
 extern XLogSegNo pgq_wal_find_oldest_segment(void);
 
+extern XLogSegNo pgq_oldest_available_segment(void);
+
 #endif							/* PGQ_OLD_SEGMENTS_H */
