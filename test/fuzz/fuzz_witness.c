@@ -11,14 +11,14 @@ static WitnessSettings settings;
 static bool configured;
 
 /* src/bin/base/file_io.c, and what it calls */
-extern char *file_read_typed(const char *path);
-extern char *typed_text(const char *bytes, size_t length);
+extern char *file_read_normalized(const char *path);
+extern char *normalize_text_input(const char *bytes, size_t length);
 
 char *
-file_read_typed(const char *path)
+file_read_normalized(const char *path)
 {
 	fuzz_require(strcmp(path, WITNESS_CONF) == 0);
-	return typed_text(conf, strlen(conf));
+	return normalize_text_input(conf, strlen(conf));
 }
 
 static void
