@@ -50,9 +50,10 @@ MODULE_big = pg_quorum
 CORE_SRC = $(sort $(wildcard src/core/*.c))
 NET_SRC = $(sort $(wildcard src/net/*.c))
 HTTP_SRC = $(sort $(wildcard src/http/*.c))
+SHARED_SRC = $(sort $(wildcard src/shared/*.c))
 PG_SRC = $(sort $(wildcard src/pg/*.c src/pg/*/*.c src/features/*/*.c))
-SRC_HEADERS = $(sort $(wildcard src/core/*.h src/net/*.h src/http/*.h src/pg/*.h src/pg/*/*.h src/features/*/*.h))
-OBJS = $(CORE_SRC:.c=.o) $(NET_SRC:.c=.o) $(HTTP_SRC:.c=.o) $(PG_SRC:.c=.o)
+SRC_HEADERS = $(sort $(wildcard src/core/*.h src/net/*.h src/http/*.h src/shared/*.h src/pg/*.h src/pg/*/*.h src/features/*/*.h))
+OBJS = $(CORE_SRC:.c=.o) $(NET_SRC:.c=.o) $(HTTP_SRC:.c=.o) $(SHARED_SRC:.c=.o) $(PG_SRC:.c=.o)
 
 EXTENSION = control/pg_quorum
 DATA = $(sort $(wildcard control/pg_quorum--*.sql))
@@ -106,7 +107,7 @@ WITNESS_OBJS = $(CORE_SRC:.c=.o) $(HTTP_SRC:.c=.o) $(patsubst src/%.c,build/fron
 WITNESS_LIBS = $(filter -lcrypto,$(LIBS))
 
 all: build/bin/pg_quorum build/bin/pg_quorum_witness
-build/bin/pg_quorum: $(BIN_OBJS) src/http/http_cluster_health.o
+build/bin/pg_quorum: $(BIN_OBJS) $(SHARED_SRC:.c=.o) src/http/http_cluster_health.o
 	$(CC) $(CFLAGS) $^ $(LDFLAGS) $(LDFLAGS_EX) -L$(pkglibdir) -lpgfeutils -lpgcommon -lpgport $(libpq) -lm -o $@
 build/bin/pg_quorum_witness: $(WITNESS_OBJS)
 	$(CC) $(CFLAGS) $^ $(LDFLAGS) $(LDFLAGS_EX) -L$(pkglibdir) -lpgcommon -lpgport $(WITNESS_LIBS) -lm -o $@

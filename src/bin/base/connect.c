@@ -15,8 +15,8 @@
 #include <unistd.h>
 
 #include "portability/instr_time.h"
+#include "shared/libpq_env.h"
 
-#include "clean_environment.h"
 
 #define NEXT_ADDRESS_DELAY_MS	1000	/* how long to wait before trying a host name's next
 										 * address */

@@ -13,11 +13,11 @@
 
 #include "common/username.h"
 
-#include "bin/base/clean_environment.h"
 #include "bin/host/member_files.h"
 #include "bin/host/local.h"
 #include "bin/host/setup.h"
 #include "bin/base/token.h"
+#include "shared/libpq_env.h"
 
 /*
  * Return true if we may use this libpq option from a token or from a server's configuration.

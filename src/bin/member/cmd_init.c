@@ -10,8 +10,8 @@
 #include <unistd.h>
 
 #include "common/username.h"
-#include "bin/base/clean_environment.h"
 #include "bin/host/local.h"
+#include "shared/libpq_env.h"
 
 #define START_SECONDS 300		/* as server_start() waits */
 

@@ -17,10 +17,10 @@
 
 #include "access/xlogdefs.h"
 
-#include "bin/base/clean_environment.h"
 #include "bin/host/local.h"
 #include "bin/member/target_directories.h"
 #include "restore.h"
+#include "shared/libpq_env.h"
 
 #define READY_TIMEOUT_MS	60000
 #define POLL_MS				100

@@ -7,8 +7,4 @@
 
 extern void pgq_environment_hide_libpq_vars(void);
 
-extern void pgq_environment_restore(void);
-
-extern bool pgq_environment_has_hidden_vars(void);
-
 #endif							/* PGQ_ENVIRONMENT_H */

@@ -38,6 +38,7 @@
 #include "program.h"
 
 #include "net/clock.h"
+#include "shared/libpq_env.h"
 
 #ifndef MFD_NOEXEC_SEAL
 #define MFD_NOEXEC_SEAL	0x0008U
@@ -181,7 +182,7 @@ pgq_program_become(const char **argv, const PgqConninfoSecrets *secrets, int out
 		pass_secrets(secrets);
 	}
 	else
-		pgq_environment_restore();
+		libpq_env_restore();
 
 	(void) execv(argv[0], unconstify(char *const *, (const char *const *) argv));
 	_exit(127);
@@ -209,7 +210,7 @@ pgq_program_send_off(const char *name, const char *const *arguments, int *input,
 			(void) setsid();
 			(void) dup2(to[0], STDIN_FILENO);
 			leave_server(from[1], STDERR_FILENO);
-			pgq_environment_restore();
+			libpq_env_restore();
 			(void) execv(argv[0], unconstify(char *const *, (const char *const *) argv));
 			_exit(127);
 		}

@@ -24,12 +24,12 @@
 #include "miscadmin.h"
 #include "storage/pmsignal.h"
 
-#include "base/environment.h"
 #include "base/guc.h"
 #include "base/log_watch.h"
 #include "follow.h"
 #include "preflight/preflight.h"
 #include "rejoin/rejoin.h"
+#include "shared/libpq_env.h"
 #include "stream.h"
 #include "cascade_upstream.h"
 
@@ -323,9 +323,9 @@ log_connect_failure_once(const char *reason, uint64 *failing_since)
 	*failing_since = PG_UINT64_MAX;
 	ereport(LOG,
 			(errmsg("quorum: %s", reason),
-			 pgq_environment_has_hidden_vars() ?
+			 libpq_env_has_hidden() ?
 			 errdetail("The environment of this server has variables of libpq, such as PGPASSWORD. Connections between members do not use them.") : 0,
-			 pgq_environment_has_hidden_vars() ?
+			 libpq_env_has_hidden() ?
 			 errhint("If the members need one, write its keyword into quorum.conninfo.") : 0));
 }
 

@@ -1,13 +1,14 @@
 /*
- * clean_environment.h
+ * libpq_env.h
  *	  Hide libpq's environment variables from connections that use a member's credentials.
  */
-#ifndef PGQ_CLEAN_ENVIRONMENT_H
-#define PGQ_CLEAN_ENVIRONMENT_H
+#ifndef PGQ_LIBPQ_ENV_H
+#define PGQ_LIBPQ_ENV_H
 
 extern void libpq_env_hide(void);
+extern void libpq_env_hide_variable(const char *name);
+extern bool libpq_env_has_hidden(void);
 extern void libpq_env_restore(void);
-
 extern void libpq_env_clear(void);
 
-#endif							/* PGQ_CLEAN_ENVIRONMENT_H */
+#endif							/* PGQ_LIBPQ_ENV_H */
