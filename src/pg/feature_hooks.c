@@ -52,6 +52,25 @@ pgq_features_tick(const QuorumView *view)
 }
 
 /*
+ * Pass a new view to the features.  The quorum worker calls this whenever it publishes one, so it
+ * must not block.
+ */
+void
+pgq_features_publish_view(const QuorumView *view)
+{
+	pgq_clock_publish_offset(view);
+}
+
+/*
+ * Pass the cluster ID to the features.  Called in the quorum worker when the member set changes.
+ */
+void
+pgq_features_publish_cluster_id(const uint8 *cluster_id)
+{
+	pgq_position_set_cluster_id(cluster_id);
+}
+
+/*
  * Let features write their last WAL records before a handover.  Called in the leader's quorum
  * worker just before WAL writes are blocked.
  */
@@ -168,4 +187,37 @@ void
 pgq_features_describe_delay(char *buffer)
 {
 	pgq_delayed_describe(buffer);
+}
+
+/*
+ * Return the age of a delayed standby's data in microseconds, or 0 if it is not known yet.
+ */
+uint64
+pgq_features_delayed_data_age_us(void)
+{
+	return pg_atomic_read_u64(&pgq_delayed->data_age_us);
+}
+
+/*
+ * Return true if a rolling restart is in progress.
+ */
+bool
+pgq_features_rolling_restart_is_active(void)
+{
+	PgqRestartPlanStatus plan;
+
+	pgq_restart_plan_get_status(&plan);
+	return plan.database != 0;
+}
+
+/*
+ * Return true if the current step of a rolling restart is that of the named member.
+ */
+bool
+pgq_features_member_is_restarting(const char *name)
+{
+	PgqRestartPlanStatus plan;
+
+	pgq_restart_plan_get_status(&plan);
+	return strcmp(plan.member, name) == 0;
 }

@@ -17,6 +17,9 @@
 
 extern void pgq_features_tick(const QuorumView *view);
 
+extern void pgq_features_publish_view(const QuorumView *view);
+extern void pgq_features_publish_cluster_id(const uint8 *cluster_id);
+
 extern void pgq_features_before_handover(void);
 
 extern void pgq_features_before_promote(void);
@@ -40,5 +43,9 @@ extern void pgq_features_run_checks(const char *topic, PgqReportFinding report,
 									const QuorumView *view);
 
 extern void pgq_features_describe_delay(char *buffer);
+extern uint64 pgq_features_delayed_data_age_us(void);
+
+extern bool pgq_features_rolling_restart_is_active(void);
+extern bool pgq_features_member_is_restarting(const char *name);
 
 #endif							/* PGQ_FEATURE_HOOKS_H */

@@ -67,6 +67,7 @@ static const char magic[8] = {'p', 'g', 'q', 'c', 'l', 'o', 'c', 'k'};
  */
 static struct
 {
+	pg_atomic_uint64 offset;	/* from CLOCK_BOOTTIME to cluster time; 0 = unknown (rule Q7) */
 	pg_atomic_uint64 recovered_bound;	/* last bound replayed from the WAL, or else read from the
 										 * file */
 	pg_atomic_uint64 saved_bound;	/* bound stored in the file */
@@ -98,6 +99,28 @@ pgq_clock_init(void)
 	static const PgqBlock block = {BLOCK_NAME, &shared, sizeof(*shared), 0, load_clock_file};
 
 	pgq_shmem_register_block(&block);
+}
+
+/*
+ * Publish the offset of the cluster time from the view.  Called in the quorum worker.
+ *
+ * A restarted worker does not know the offset yet.  We then keep the previous worker's value, which
+ * is still valid.
+ */
+void
+pgq_clock_publish_offset(const QuorumView *view)
+{
+	if (view->clock_offset != 0)
+		pg_atomic_write_u64(&shared->offset, (uint64) view->clock_offset);
+}
+
+/*
+ * Return the offset from CLOCK_BOOTTIME to cluster time in microseconds, or 0 if it is unknown.
+ */
+uint64
+pgq_clock_get_offset(void)
+{
+	return pg_atomic_read_u64(&shared->offset);
 }
 
 /* ---- Recovering the bound ---- */
@@ -273,7 +296,7 @@ get_cluster_time_us(void)
 	uint64		begun = pgq_now_mono();
 	uint64		offset;
 
-	while ((offset = pg_atomic_read_u64(&pgq_shared->clock_offset)) == 0)
+	while ((offset = pgq_clock_get_offset()) == 0)
 	{
 		if (pgq_now_mono() - begun >= CLUSTER_TIME_WAIT_US)
 			ereport(ERROR,

@@ -44,6 +44,8 @@ typedef enum PgqPositionStatus
 
 extern void pgq_position_init(void);
 
+extern void pgq_position_set_cluster_id(const uint8 *cluster_id);
+
 extern bool pgq_position_prepare(void);
 
 extern void pgq_position_format(XLogRecPtr lsn, char *text);
@@ -74,6 +76,9 @@ extern void pgq_staleness_on_xact(XactEvent event) pg_attribute_hot;
 /* ---- cluster_clock.c --------------------------------------------------- */
 
 extern void pgq_clock_init(void);
+
+extern void pgq_clock_publish_offset(const QuorumView *view);
+extern uint64 pgq_clock_get_offset(void);
 
 extern void pgq_clock_before_redo(XLogReaderState *record);
 extern void pgq_clock_after_redo(XLogReaderState *record);

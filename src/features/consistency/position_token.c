@@ -10,7 +10,7 @@
  * position is reported as lost only when a quorum has WAL of the current term, because until then
  * another history could still win (rule Q3).
  *
- * Runs in backends.
+ * Runs in backends, except that the quorum worker supplies the cluster ID.
  */
 #include "postgres.h"
 
@@ -26,23 +26,41 @@
 static PgqTimelines history;
 static TimeLineID history_tli = 0;	/* timeline whose history is cached; 0 = none */
 
-/*
- * Tag of the leader's timeline: the timeline ID in the upper 32 bits and its branch hash in the
- * lower.  It is cached in shared memory because history files grow long and some clients connect
- * for every commit.
- */
-static pg_atomic_uint64 *shared_timeline_tag = NULL;
+static struct
+{
+	pg_atomic_uint32 cluster_tag;	/* 32 bits of the cluster ID; 0 if not known yet */
+
+	/*
+	 * Tag of the leader's timeline: the timeline ID in the upper 32 bits and its branch hash in the
+	 * lower.  It is cached here because history files grow long and some clients connect for every
+	 * commit.
+	 */
+	pg_atomic_uint64 timeline_tag;
+}		   *shared = NULL;
+
 static uint64 local_timeline_tag = 0;
 
 /*
- * Register the shared memory that caches the timeline tag.  Called during _PG_init().
+ * Register the shared memory for the cluster and timeline tags.  Called during _PG_init().
  */
 void
 pgq_position_init(void)
 {
-	static const PgqBlock block = {"pg_quorum position", &shared_timeline_tag, sizeof(*shared_timeline_tag), 0, NULL};
+	static const PgqBlock block = {"pg_quorum position", &shared, sizeof(*shared), 0, NULL};
 
 	pgq_shmem_register_block(&block);
+}
+
+/*
+ * Publish the part of the cluster ID that tokens contain.  Called in the quorum worker.
+ */
+void
+pgq_position_set_cluster_id(const uint8 *cluster_id)
+{
+	uint32		tag;
+
+	memcpy(&tag, cluster_id, sizeof(tag));
+	pg_atomic_write_u32(&shared->cluster_tag, Max(tag, 1));
 }
 
 static bool
@@ -81,17 +99,17 @@ pgq_position_prepare(void)
 {
 	TimeLineID	tli = GetWALInsertionTimeLine();
 
-	if (!pgq_is_member() || pg_atomic_read_u32(&pgq_shared->cluster_tag) == 0)
+	if (!pgq_is_member() || pg_atomic_read_u32(&shared->cluster_tag) == 0)
 		return false;
 	if (local_timeline_tag >> 32 == tli)
 		return true;
-	local_timeline_tag = pg_atomic_read_u64(shared_timeline_tag);
+	local_timeline_tag = pg_atomic_read_u64(&shared->timeline_tag);
 	if (local_timeline_tag >> 32 == tli)
 		return true;
 	if (!load_timeline_history(tli))
 		return false;
 	local_timeline_tag = (uint64) tli << 32 | timeline_branch_hash(tli);
-	pg_atomic_write_u64(shared_timeline_tag, local_timeline_tag);
+	pg_atomic_write_u64(&shared->timeline_tag, local_timeline_tag);
 	return true;
 }
 
@@ -104,7 +122,7 @@ void
 pgq_position_format(XLogRecPtr lsn, char *text)
 {
 	snprintf(text, PGQ_POSITION_SIZE, "%u:%X/%X:%08x%08x", (uint32) (local_timeline_tag >> 32),
-			 LSN_FORMAT_ARGS(lsn), pg_atomic_read_u32(&pgq_shared->cluster_tag),
+			 LSN_FORMAT_ARGS(lsn), pg_atomic_read_u32(&shared->cluster_tag),
 			 (uint32) local_timeline_tag);
 }
 
@@ -151,7 +169,7 @@ is_history_confirmed(XLogRecPtr end)
 PgqPositionStatus
 pgq_position_get_status(const PgqPosition *position)
 {
-	uint32		cluster = pg_atomic_read_u32(&pgq_shared->cluster_tag);
+	uint32		cluster = pg_atomic_read_u32(&shared->cluster_tag);
 	TimeLineID	tli;
 	XLogRecPtr	end;
 	uint32		local_hash;

@@ -37,6 +37,7 @@ typedef struct PgqDelayedShared
 	pg_atomic_uint64 waiting_lsn;	/* start of the record that pgq_delayed_before_redo() is holding
 									 * back; 0 = none */
 	pg_atomic_uint64 last_commit_time;	/* TimestampTz of the last replayed commit; 0 = none */
+	pg_atomic_uint64 data_age_us;	/* age of the replayed data; updated about once a second */
 
 	/* The stop point, set by quorum.stop_replay() and enforced in delayed_replay.c. */
 	pg_atomic_uint64 stop_lsn;	/* replay stops before the first record at or after this LSN; 0 = no

@@ -628,7 +628,7 @@ pgq_delayed_tick(const QuorumView *view)
 
 	if (!pgq_delayed_is_active())
 		return;
-	pg_atomic_write_u64(&pgq_shared->data_age_us, (uint64) compute_data_age_us());
+	pg_atomic_write_u64(&pgq_delayed->data_age_us, (uint64) compute_data_age_us());
 	pgq_delayed_check_disk_space();
 	pgq_delayed_kill_stalled_receiver();
 	pgq_delayed_save_stop_point();

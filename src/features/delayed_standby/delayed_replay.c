@@ -39,6 +39,7 @@
 
 #include "base/compat.h"
 #include "base/guc.h"
+#include "features/consistency/consistency.h"
 #include "net/state.h"
 #include "delayed.h"
 
@@ -171,7 +172,7 @@ static int
 effective_delay_ms(void)
 {
 	static uint64 first_contact_at = 0;
-	uint64		offset = pg_atomic_read_u64(&pgq_shared->clock_offset);
+	uint64		offset = pgq_clock_get_offset();
 	uint64		now = pgq_now_mono();
 	int64		ahead = 0;
 

@@ -5,8 +5,8 @@
  * quorum.check() reads catalogs and tests connections, so it runs in a short-lived background
  * worker with a database connection.  The monitor worker launches that worker once a minute, and
  * only while HTTP clients request the results.  While there are problems it runs more often, so
- * that a fix becomes visible quickly.  The results are stored in pgq_shared->check_results under
- * pgq_shared->lock.
+ * that a fix becomes visible quickly.  The results are stored in pgq_monitor->check_results under
+ * pgq_monitor->lock.
  *
  * The extension may be installed in any database.  Each run tries one database until it is found;
  * after a full unsuccessful round, the search slows down.
@@ -48,10 +48,10 @@
 static uint64
 check_interval_us(int failures)
 {
-	const PgqCheckResults *last = &pgq_shared->check_results;
+	const PgqCheckResults *last = &pgq_monitor->check_results;
 	uint64		us;
 
-	LWLockAcquire(pgq_shared->lock, LW_SHARED);
+	LWLockAcquire(pgq_monitor->lock, LW_SHARED);
 	if (last->checked_at == 0 || last->database == 0)
 		us = last->extension_not_found ||
 			failures > FAILURES_MAX ? CHECK_INTERVAL_US : NEXT_DATABASE_DELAY_US;
@@ -59,7 +59,7 @@ check_interval_us(int failures)
 		us = RECHECK_INTERVAL_US;	/* problems are sorted first, so findings[0] is enough */
 	else
 		us = CHECK_INTERVAL_US;
-	LWLockRelease(pgq_shared->lock);
+	LWLockRelease(pgq_monitor->lock);
 	return us;
 }
 
@@ -81,7 +81,7 @@ pgq_check_worker_launch_if_due(void)
 		pgq_bgworker_is_running(&checkup))
 		return;
 	launched_at = now;
-	failures = pgq_shared->check_results.database != 0 ? 0 : failures + 1;
+	failures = pgq_monitor->check_results.database != 0 ? 0 : failures + 1;
 	job.arg = Int32GetDatum(failures);
 	(void) pgq_bgworker_start(&job, &checkup);
 }
@@ -170,9 +170,9 @@ run_quorum_check(PgqCheckResults *result)
 static void
 publish_result(const PgqCheckResults *result)
 {
-	LWLockAcquire(pgq_shared->lock, LW_EXCLUSIVE);
-	pgq_shared->check_results = *result;
-	LWLockRelease(pgq_shared->lock);
+	LWLockAcquire(pgq_monitor->lock, LW_EXCLUSIVE);
+	pgq_monitor->check_results = *result;
+	LWLockRelease(pgq_monitor->lock);
 }
 
 /*
@@ -202,10 +202,10 @@ connect_to_database(PgqCheckResults *result, int failures)
 	static PgqDatabaseList databases;
 	const char *name = NULL;
 
-	LWLockAcquire(pgq_shared->lock, LW_EXCLUSIVE);
-	*result = pgq_shared->check_results;
-	pgq_shared->check_results.database = 0;
-	LWLockRelease(pgq_shared->lock);
+	LWLockAcquire(pgq_monitor->lock, LW_EXCLUSIVE);
+	*result = pgq_monitor->check_results;
+	pgq_monitor->check_results.database = 0;
+	LWLockRelease(pgq_monitor->lock);
 	if (result->database == 0 && failures == 1)
 		result->database = (int) settings_database_oid();
 	if (result->database == 0)

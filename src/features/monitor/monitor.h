@@ -9,6 +9,27 @@
 #include "base/shmem.h"
 #include "http/http.h"
 
+/* The latest results of quorum.check(), for the HTTP status page. */
+typedef struct PgqCheckResults
+{
+	uint64		checked_at;		/* wall clock time of the check; 0 if none yet */
+	int			database;		/* OID of the database that has the extension, or that will be tried
+								 * next; 0 if unknown */
+	bool		extension_not_found;	/* all databases were tried, and none has the extension */
+	int			count;
+	HttpFinding findings[HTTP_FINDINGS_MAX];
+} PgqCheckResults;
+
+/* Shared state of the monitoring workers.  The HTTP process unmaps it and must not use it. */
+typedef struct PgqMonitorShared
+{
+	pg_atomic_uint32 worker_pid;	/* PID of the monitor worker; 0 if none */
+	LWLock	   *lock;			/* protects check_results */
+	PgqCheckResults check_results;
+} PgqMonitorShared;
+
+extern PgqMonitorShared *pgq_monitor;
+
 /* ---- check_worker.c --------------------------------------------------------- */
 
 extern void pgq_check_worker_launch_if_due(void);
@@ -16,6 +37,8 @@ extern void pgq_check_worker_launch_if_due(void);
 pg_noreturn extern PGDLLEXPORT void pgq_check_worker_main(Datum arg);
 
 /* ---- monitor_worker.c ------------------------------------------------------ */
+
+extern void pgq_monitor_init(void);
 
 extern void pgq_monitor_launch_if_needed(void);
 

@@ -9,8 +9,8 @@
  *
  * The quorum worker launches it as a dynamic background worker when quorum.http_address is set, and
  * it exits when the setting is cleared.  A server without HTTP thus keeps all of its
- * max_worker_processes, and changing the address needs no restart.  pgq_shared->http_pid ensures
- * that only one monitor worker runs.
+ * max_worker_processes, and changing the address needs no restart.  pgq_monitor->worker_pid
+ * ensures that only one monitor worker runs.
  */
 #include "postgres.h"
 
@@ -33,11 +33,32 @@
 #include "monitor.h"
 
 #define RESTART_DELAY_MS	1000	/* minimum time between two starts of the HTTP process */
+#define BLOCK_NAME			"pg_quorum monitor"
+
+PgqMonitorShared *pgq_monitor = NULL;
 
 static PgqHttpShared *http_shared;
 static pid_t child_pid = -1;	/* PID of the HTTP process; -1 = not running */
 static int	child_sock;			/* socket to the HTTP process */
 static uint64 started_at;
+
+static void
+init_shared_state(void)
+{
+	pgq_monitor->lock = &GetNamedLWLockTranche(BLOCK_NAME)->lock;
+}
+
+/*
+ * Register the shared memory of the monitoring workers.  Called from _PG_init() in the postmaster.
+ */
+void
+pgq_monitor_init(void)
+{
+	static const PgqBlock block =
+		{BLOCK_NAME, &pgq_monitor, sizeof(PgqMonitorShared), 0, init_shared_state};
+
+	pgq_shmem_register_block(&block);
+}
 
 /*
  * Kill the HTTP process, if it is still alive, and reap it.  SIGKILL is safe because the process
@@ -56,7 +77,7 @@ stop_http_process(void)
 }
 
 /*
- * before_shmem_exit callback: stop the HTTP process, and clear http_pid so that a new monitor
+ * before_shmem_exit callback: stop the HTTP process, and clear worker_pid so that a new monitor
  * worker can start.
  */
 static void
@@ -68,7 +89,7 @@ monitor_on_exit(int code, Datum arg)
 	(void) arg;
 	if (child_pid >= 0)
 		stop_http_process();
-	(void) pg_atomic_compare_exchange_u32(&pgq_shared->http_pid, &self, 0);
+	(void) pg_atomic_compare_exchange_u32(&pgq_monitor->worker_pid, &self, 0);
 }
 
 static void
@@ -153,7 +174,7 @@ pgq_monitor_main(Datum arg)
 	pqsignal(SIGTERM, SignalHandlerForShutdownRequest);
 	BackgroundWorkerUnblockSignals();
 	if (address[0] == '\0' ||
-		!pg_atomic_compare_exchange_u32(&pgq_shared->http_pid, &no_pid, (uint32) MyProcPid))
+		!pg_atomic_compare_exchange_u32(&pgq_monitor->worker_pid, &no_pid, (uint32) MyProcPid))
 		proc_exit(0);
 	before_shmem_exit(monitor_on_exit, (Datum) 0);
 	http_shared = mmap(NULL, sizeof(PgqHttpShared), PROT_READ | PROT_WRITE,
@@ -201,10 +222,10 @@ pgq_monitor_launch_if_needed(void)
 	static BackgroundWorkerHandle *handle = NULL;
 
 	/*
-	 * Check http_pid as well as our handle, because a previous quorum worker may have launched the
-	 * monitor worker.
+	 * Check worker_pid as well as our handle, because a previous quorum worker may have launched
+	 * the monitor worker.
 	 */
-	if (pgq_http_address[0] == '\0' || pg_atomic_read_u32(&pgq_shared->http_pid) != 0 ||
+	if (pgq_http_address[0] == '\0' || pg_atomic_read_u32(&pgq_monitor->worker_pid) != 0 ||
 		pgq_bgworker_is_running(&handle))
 		return;
 	(void) pgq_bgworker_start(&job, &handle);

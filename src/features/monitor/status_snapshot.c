@@ -4,7 +4,7 @@
  *
  * The snapshot has the same information as the views in schema quorum (see sql/views.c), but needs
  * no database connection.  This code runs in the monitor worker; the quorum worker also uses the
- * member statistics for health_log.c.  Only full snapshots take pgq_shared->lock, so health checks
+ * member statistics for health_log.c.  Only full snapshots take LWLocks, so health checks
  * cannot delay the quorum worker.
  */
 #include "postgres.h"
@@ -29,6 +29,7 @@
 #include "base/slot_name.h"
 #include "core/quorum_words.h"
 #include "features/delayed_standby/delayed.h"
+#include "features/settings/settings.h"
 #include "http/http.h"
 #include "monitor.h"
 #include "net/shared_strings.h"
@@ -332,25 +333,25 @@ collect_failover_events(HttpSnapshot *snapshot)
 static void
 collect_restart_progress(HttpSnapshot *snapshot)
 {
-	LWLockAcquire(pgq_shared->lock, LW_SHARED);
-	strlcpy(snapshot->restart_progress, pgq_shared->restart_plan.progress,
-			sizeof(snapshot->restart_progress));
-	LWLockRelease(pgq_shared->lock);
+	PgqRestartPlanStatus plan;
+
+	pgq_restart_plan_get_status(&plan);
+	strlcpy(snapshot->restart_progress, plan.progress, sizeof(snapshot->restart_progress));
 }
 
 static void
 collect_check_findings(HttpSnapshot *snapshot)
 {
-	const PgqCheckResults *checkup = &pgq_shared->check_results;
+	const PgqCheckResults *checkup = &pgq_monitor->check_results;
 
-	LWLockAcquire(pgq_shared->lock, LW_SHARED);
+	LWLockAcquire(pgq_monitor->lock, LW_SHARED);
 	if (snapshot->checked_at != (int64) checkup->checked_at)
 	{
 		snapshot->checked_at = (int64) checkup->checked_at;
 		snapshot->finding_count = checkup->count;
 		memcpy(snapshot->findings, checkup->findings, sizeof(checkup->findings));
 	}
-	LWLockRelease(pgq_shared->lock);
+	LWLockRelease(pgq_monitor->lock);
 }
 
 /*

@@ -131,6 +131,8 @@ extern char *pgq_proxy_password_fingerprint(const char *role);
  */
 #define PGQ_PROXY_APPLICATION_NAME		"a member has a session"
 
+extern void pgq_proxy_role_init(void);
+
 extern bool pgq_proxy_role_exists(void);
 
 extern void pgq_proxy_get_role_passwords(PgqPasswords *passwords);

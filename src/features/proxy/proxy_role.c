@@ -40,6 +40,7 @@
 #include "base/background_worker.h"
 #include "base/conninfo.h"
 #include "base/guc.h"
+#include "base/shmem.h"
 #include "commit/gate.h"
 #include "features/settings/settings.h"
 #include "proxy.h"
@@ -49,6 +50,22 @@
 #include "libpq/auth.h"
 
 #define ROLE_RETRY_INTERVAL_US	UINT64CONST(1000000)
+
+/* In shared memory: when a backend last started a worker to create the role. */
+static pg_atomic_uint64 *last_attempt_at = NULL;
+
+/*
+ * Register the shared memory that limits the rate of role updates.  Called from _PG_init() in the
+ * postmaster.
+ */
+void
+pgq_proxy_role_init(void)
+{
+	static const PgqBlock block =
+		{"pg_quorum proxy role", &last_attempt_at, sizeof(*last_attempt_at), 0, NULL};
+
+	pgq_shmem_register_block(&block);
+}
 
 /*
  * Return true if the proxy role exists, which means that quorum.connect_to has been used in this
@@ -133,10 +150,10 @@ static bool
 try_claim_role_update(void)
 {
 	uint64		now = pgq_now_mono();
-	uint64		last = pg_atomic_read_u64(&pgq_shared->proxy_role_attempt_at);
+	uint64		last = pg_atomic_read_u64(last_attempt_at);
 
 	return now - last > ROLE_RETRY_INTERVAL_US &&
-		pg_atomic_compare_exchange_u64(&pgq_shared->proxy_role_attempt_at, &last, now);
+		pg_atomic_compare_exchange_u64(last_attempt_at, &last, now);
 }
 
 /*

@@ -610,9 +610,7 @@ pgq_rolling_restart_main(Datum arg)
 		MemoryContextSwitchTo(context);
 		if (!read_current_step(&step))
 		{
-			LWLockAcquire(pgq_shared->lock, LW_EXCLUSIVE);
-			memset(&pgq_shared->restart_plan, 0, sizeof(pgq_shared->restart_plan));
-			LWLockRelease(pgq_shared->lock);
+			pgq_restart_plan_set_status(&(PgqRestartPlanStatus) {0});
 			break;
 		}
 		MemoryContextSwitchTo(context);
@@ -679,13 +677,13 @@ pgq_rolling_restart_tick(const QuorumView *view)
 {
 	static BackgroundWorkerHandle *runner = NULL;
 	PgqBgworkerSpec job = {"pg_quorum restarts", "pgq_rolling_restart_main", BgWorkerStart_RecoveryFinished, true, 0};
+	PgqRestartPlanStatus plan;
 	uint32		database;
 	char		problem[QUORUM_REASON_SIZE];
 
 	pgq_fallback_tick(is_local_server_healthy(view), view->leader != QUORUM_NO_NODE);
-	LWLockAcquire(pgq_shared->lock, LW_SHARED);
-	database = pgq_shared->restart_plan.database;
-	LWLockRelease(pgq_shared->lock);
+	pgq_restart_plan_get_status(&plan);
+	database = plan.database;
 	if (database == 0 && pgq_fallback_is_lowering_limits() && view->role == QUORUM_ROLE_FOLLOWER &&
 		view->leader != QUORUM_NO_NODE && pgq_preflight_can_start(problem))
 		pgq_request_restart(PGQ_RESTART_FAST, "it answers no queries, and is not the next leader after all");

@@ -5,8 +5,8 @@
  * The leader announces the current step of a rolling restart in the broadcast record, together with
  * the cluster-wide settings.  A standby that finds its own name there restarts in place.  No
  * session or command on its host is needed, and systemd does not notice the restart.  The record
- * also carries the progress of the plan, which is copied to shared memory (under pgq_shared->lock)
- * so that every member can show it.
+ * also carries the progress of the plan, which is copied to shared memory (under an LWLock) so
+ * that every member can show it.
  *
  * The code runs in whichever process applies the broadcast payload (settings_apply.c).  See
  * rolling_restart/restart_worker.c for the order of the steps, and preflight/restart_fallback.c for
@@ -22,6 +22,54 @@
 #include "boot/boot.h"
 #include "preflight/preflight.h"
 #include "settings.h"
+
+#define BLOCK_NAME	"pg_quorum restart plan"
+
+static struct
+{
+	LWLock	   *lock;			/* protects plan */
+	PgqRestartPlanStatus plan;
+}		   *shared = NULL;
+
+static void
+init_shared_state(void)
+{
+	shared->lock = &GetNamedLWLockTranche(BLOCK_NAME)->lock;
+}
+
+/*
+ * Register the shared memory for the status of a rolling restart.  Called from _PG_init() in the
+ * postmaster.
+ */
+void
+pgq_restart_plan_init(void)
+{
+	static const PgqBlock block = {BLOCK_NAME, &shared, sizeof(*shared), 0, init_shared_state};
+
+	pgq_shmem_register_block(&block);
+}
+
+/*
+ * Copy the status of the rolling restart into *plan.  It is all zeros if none is in progress.
+ */
+void
+pgq_restart_plan_get_status(PgqRestartPlanStatus *plan)
+{
+	LWLockAcquire(shared->lock, LW_SHARED);
+	*plan = shared->plan;
+	LWLockRelease(shared->lock);
+}
+
+/*
+ * Publish the status of the rolling restart.  Takes an LWLock, so the postmaster must not call it.
+ */
+void
+pgq_restart_plan_set_status(const PgqRestartPlanStatus *plan)
+{
+	LWLockAcquire(shared->lock, LW_EXCLUSIVE);
+	shared->plan = *plan;
+	LWLockRelease(shared->lock);
+}
 
 /*
  * Fill *plan with the rolling restart progress found in the payload items, or zero it if there is
@@ -49,7 +97,7 @@ parse_restart_plan(const List *all, PgqRestartPlanStatus *plan)
 void
 pgq_restart_plan_init_shared(const List *all)
 {
-	parse_restart_plan(all, &pgq_shared->restart_plan);
+	parse_restart_plan(all, &shared->plan);
 }
 
 static const PgqBroadcastItem *
@@ -129,9 +177,7 @@ pgq_restart_step_apply(const List *all, const char *member)
 		PgqRestartPlanStatus plan;
 
 		parse_restart_plan(all, &plan);
-		LWLockAcquire(pgq_shared->lock, LW_EXCLUSIVE);
-		pgq_shared->restart_plan = plan;
-		LWLockRelease(pgq_shared->lock);
+		pgq_restart_plan_set_status(&plan);
 	}
 	if (item == NULL || sscanf(item->value, "%d %d", &step.timeout_s, &smaller) != 2)
 		return;

@@ -115,7 +115,21 @@ extern void pgq_canary_revert(void);
 
 /* ---- restart_step.c ------------------------------------------------------------ */
 
+/* Status of the rolling restart in progress (see rolling_restart/restart_plan.c). */
+typedef struct PgqRestartPlanStatus
+{
+	uint32		database;		/* OID of the database that stores the plan; 0 if no restart is in
+								 * progress */
+	char		progress[QUORUM_REASON_SIZE];	/* human-readable progress */
+	char		member[QUORUM_NAME_SIZE];	/* member that is restarting now; empty if none */
+} PgqRestartPlanStatus;
+
+extern void pgq_restart_plan_init(void);
+
 extern void pgq_restart_plan_init_shared(const List *all);
+
+extern void pgq_restart_plan_get_status(PgqRestartPlanStatus *plan);
+extern void pgq_restart_plan_set_status(const PgqRestartPlanStatus *plan);
 
 extern void pgq_restart_step_apply(const List *all, const char *member);
 

@@ -31,6 +31,7 @@
 #include "base/guc.h"
 #include "base/shmem.h"
 #include "boot/boot.h"
+#include "feature_hooks.h"
 #include "slotsync/slotsync.h"
 #include "wal/consistent.h"
 #include "wal/wal_write_block.h"
@@ -234,14 +235,14 @@ position_is_later(QuorumWalPos a, QuorumWalPos b)
 
 /*
  * Return true if a handover to a preferred member should wait, because of a rolling restart, a
- * logical slot that would be lost, or a running base backup (rule G6).  We read without locks; a
- * concurrent change is noticed by the next call.
+ * logical slot that would be lost, or a running base backup (rule G6).  We read the walsenders
+ * without locks; a concurrent change is noticed by the next call.
  */
 static bool
 switchover_would_disrupt_work(void)
 {
 	bool		occupied = !RecoveryInProgress() &&
-		(pgq_shared->restart_plan.database != 0 || pgq_logical_is_bound());
+		(pgq_features_rolling_restart_is_active() || pgq_logical_is_bound());
 
 	for (int i = 0; i < max_wal_senders && !occupied; i++)
 	{
@@ -267,7 +268,7 @@ collect_standby_wal_facts(QuorumFacts *facts, const PgqStreamReport *report)
 	facts->late = pgq_shared->is_delayed;
 	if (!facts->late)
 		return;
-	facts->data_age_us = Max((QuorumTime) pg_atomic_read_u64(&pgq_shared->data_age_us), 1);
+	facts->data_age_us = Max((QuorumTime) pgq_features_delayed_data_age_us(), 1);
 	facts->replay_tli = facts->position.tli;
 	facts->replay_lsn = facts->position.lsn;
 }

@@ -22,6 +22,7 @@
 #include "core/quorum_members.h"
 #include "core/quorum_upstream.h"
 #include "core/quorum_walage.h"
+#include "feature_hooks.h"
 #include "stream/slots.h"
 #include "worker.h"
 
@@ -274,12 +275,8 @@ static bool
 is_in_planned_restart(const QuorumView *view, QuorumNodeId id)
 {
 	const QuorumMemberView *member = quorum_view_find(view, id);
-	bool		restarts;
 
-	LWLockAcquire(pgq_shared->lock, LW_SHARED);
-	restarts = member != NULL && strcmp(pgq_shared->restart_plan.member, member->member.name) == 0;
-	LWLockRelease(pgq_shared->lock);
-	return restarts;
+	return member != NULL && pgq_features_member_is_restarting(member->member.name);
 }
 
 /*
