@@ -66,8 +66,6 @@ extern void pgq_broadcast_redo(XLogReaderState *record);
 
 extern void pgq_broadcast_lower_saved_lsn(XLogRecPtr end);
 
-extern List *pgq_broadcast_last_items(void);
-
 extern void pgq_broadcast_resend_last_payload(void);
 
 extern void pgq_broadcast_begin_change(void);
@@ -83,10 +81,21 @@ extern void pgq_broadcast_require_home_database(void);
 
 extern void pgq_broadcast_restore_missing_rows(void);
 
-/* ---- text_file.c ------------------------------------------------------- */
+/* ---- payload_file.c ---------------------------------------------------- */
+
+/*
+ * File with the last payload.  Two header lines precede it: the name of the member that wrote the
+ * file, and the end LSN of the record.
+ */
+#define PGQ_BROADCAST_FILE	"pg_logical/quorum_settings"
 
 #define PGQ_TEXT_FILE_SIZE	(1024 * 1024)	/* size limit; large enough for a long pg_hba.conf */
 
 extern char *pgq_text_file_read(const char *path);
+
+extern const char *pgq_broadcast_parse_header(char **contents, XLogRecPtr *end);
+
+extern char *pgq_broadcast_last_payload(void);
+extern List *pgq_broadcast_last_items(void);
 
 #endif							/* PGQ_BROADCAST_H */

@@ -53,11 +53,6 @@
 #include "preflight/preflight.h"
 
 /*
- * File with the last payload.  Two header lines precede it: the name of the member that wrote the
- * file, and the end LSN of the record.
- */
-#define LAST_PAYLOAD_FILE		"pg_logical/quorum_settings"
-/*
  * File with the payload that a server had when it was copied.  It is written only if a newer
  * payload arrives before the server has become a member.
  */
@@ -91,24 +86,9 @@ static XLogRecPtr pending_end_lsn;
 
 static char *build_payload_from_tables(void);
 static XLogRecPtr insert_broadcast_record(const char *magic, const char *payload);
-static const char *parse_payload_file_header(char **contents, XLogRecPtr *end);
 static bool server_is_member(void);
 static void apply_payload(const char *payload, const char *previous_payload, const char *source);
 static void store_and_apply_payload(const char *payload, XLogRecPtr end);
-
-/*
- * Return the items of the last payload as a list of PgqBroadcastItem, or NIL if there is none.
- */
-List *
-pgq_broadcast_last_items(void)
-{
-	char	   *contents = pgq_text_file_read(LAST_PAYLOAD_FILE);
-	XLogRecPtr	end;
-
-	if (contents != NULL)
-		(void) parse_payload_file_header(&contents, &end);
-	return contents != NULL ? pgq_broadcast_parse_items(contents) : NIL;
-}
 
 /*
  * Revert any unfinished canary change, and load the last payload into the features' shared state.
@@ -137,10 +117,10 @@ pgq_broadcast_init(void)
 	XLogRecPtr	end;
 
 	pgq_shmem_register_block(&block);
-	contents = pgq_text_file_read(LAST_PAYLOAD_FILE);
+	contents = pgq_text_file_read(PGQ_BROADCAST_FILE);
 	if (contents == NULL)
 		return;
-	source = parse_payload_file_header(&contents, &end);
+	source = pgq_broadcast_parse_header(&contents, &end);
 	if (contents != NULL && server_is_member())
 		apply_payload(contents, contents, source);
 }
@@ -299,23 +279,6 @@ insert_broadcast_record(const char *magic, const char *payload)
 }
 
 /*
- * Parse the two header lines of the payload file.  Returns the name of the member that wrote it,
- * and sets *end to the record's end LSN.  *contents is advanced to the payload, or set to NULL if
- * the file is malformed.
- */
-static const char *
-parse_payload_file_header(char **contents, XLogRecPtr *end)
-{
-	const char *source = strsep(contents, "\n");
-	const char *position = *contents != NULL ? strsep(contents, "\n") : "";
-	uint32		high;
-	uint32		low;
-
-	*end = sscanf(position, "%X/%X", &high, &low) == 2 ? (uint64) high << 32 | low : 0;
-	return source;
-}
-
-/*
  * Return true if this server is a member.  Other servers, such as a restored backup or a copy that
  * has not joined yet, keep the configuration that they were created with.
  *
@@ -368,14 +331,14 @@ store_and_apply_callback(void *argument)
 	char	   *contents;
 
 	LWLockAcquire(&GetNamedLWLockTranche(LOCK_NAME)->lock, LW_EXCLUSIVE);
-	previous = pgq_text_file_read(LAST_PAYLOAD_FILE);
-	source = previous != NULL ? parse_payload_file_header(&previous, &previous_end) : local_name;
+	previous = pgq_text_file_read(PGQ_BROADCAST_FILE);
+	source = previous != NULL ? pgq_broadcast_parse_header(&previous, &previous_end) : local_name;
 	contents = psprintf("%s\n%X/%X\n%s", applies ? local_name : source, LSN_FORMAT_ARGS(received->end),
 						received->payload);
 	if (!applies && previous != NULL && access(INITIAL_PAYLOAD_FILE, F_OK) != 0)
 		(void) pgq_file_replace(INITIAL_PAYLOAD_FILE, previous, strlen(previous));
 	if (received->end > previous_end &&
-		pgq_file_replace(LAST_PAYLOAD_FILE, contents, strlen(contents)) && applies)
+		pgq_file_replace(PGQ_BROADCAST_FILE, contents, strlen(contents)) && applies)
 		apply_payload(received->payload, previous, source);
 	LWLockRelease(&GetNamedLWLockTranche(LOCK_NAME)->lock);
 }
@@ -417,26 +380,14 @@ store_and_apply_payload(const char *payload, XLogRecPtr end)
 void
 pgq_broadcast_lower_saved_lsn(XLogRecPtr end)
 {
-	char	   *text = pgq_text_file_read(LAST_PAYLOAD_FILE);
+	char	   *text = pgq_text_file_read(PGQ_BROADCAST_FILE);
 	XLogRecPtr	saved_end = 0;
-	const char *source = text != NULL ? parse_payload_file_header(&text, &saved_end) : NULL;
+	const char *source = text != NULL ? pgq_broadcast_parse_header(&text, &saved_end) : NULL;
 
 	if (text == NULL || saved_end <= end)
 		return;
 	text = psprintf("%s\n%X/%X\n%s", source, LSN_FORMAT_ARGS(end), text);
-	(void) pgq_file_replace(LAST_PAYLOAD_FILE, text, strlen(text));
-}
-
-/* Return the last payload as a string, or NULL if there is none. */
-static char *
-read_last_payload(void)
-{
-	char	   *contents = pgq_text_file_read(LAST_PAYLOAD_FILE);
-	XLogRecPtr	end;
-
-	if (contents != NULL)
-		(void) parse_payload_file_header(&contents, &end);
-	return contents;
+	(void) pgq_file_replace(PGQ_BROADCAST_FILE, text, strlen(text));
 }
 
 /*
@@ -453,7 +404,7 @@ pgq_broadcast_resend_last_payload(void)
 
 	StartTransactionCommand();
 	pgq_broadcast_lock();
-	contents = read_last_payload();
+	contents = pgq_broadcast_last_payload();
 	if (contents != NULL)
 		XLogFlush(insert_broadcast_record(REPEATED_MAGIC, contents));
 	CommitTransactionCommand();
@@ -466,7 +417,7 @@ pgq_broadcast_resend_last_payload(void)
 static bool
 equals_last_payload(const char *payload)
 {
-	char	   *contents = read_last_payload();
+	char	   *contents = pgq_broadcast_last_payload();
 
 	return contents != NULL && strcmp(contents, payload) == 0;
 }

@@ -1,0 +1,74 @@
+/*
+ * payload_file.c
+ *	  Read the stored broadcast payload, and the text files that its items are applied to.
+ *
+ * broadcast_record.c replaces the payload file atomically, so any process can read it without a
+ * lock.  The features do so while they validate or apply a payload; nothing here calls them.
+ */
+#include "postgres.h"
+
+#include "base/files.h"
+#include "broadcast.h"
+
+/*
+ * Return the contents of a file as a palloc'd string.  Returns NULL if the file does not exist.
+ * Also returns NULL, with a WARNING, if it is unreadable or larger than PGQ_TEXT_FILE_SIZE.
+ */
+char *
+pgq_text_file_read(const char *path)
+{
+	char	   *text = palloc(PGQ_TEXT_FILE_SIZE + 2);
+	ssize_t		length = pgq_file_read(path, text, PGQ_TEXT_FILE_SIZE + 2);
+
+	if (length >= 0 && length <= PGQ_TEXT_FILE_SIZE)
+		return text;
+	if (length > 0 || errno != ENOENT)
+		ereport(WARNING,
+				(errmsg("quorum: file \"%s\" cannot be read, or has more than %d bytes", path,
+						PGQ_TEXT_FILE_SIZE),
+				 errhint("Correct that, then set one of the common settings or access rules again.")));
+	pfree(text);
+	return NULL;
+}
+
+/*
+ * Parse the two header lines of the payload file.  Returns the name of the member that wrote it,
+ * and sets *end to the record's end LSN.  *contents is advanced to the payload, or set to NULL if
+ * the file is malformed.
+ */
+const char *
+pgq_broadcast_parse_header(char **contents, XLogRecPtr *end)
+{
+	const char *source = strsep(contents, "\n");
+	const char *position = *contents != NULL ? strsep(contents, "\n") : "";
+	uint32		high;
+	uint32		low;
+
+	*end = sscanf(position, "%X/%X", &high, &low) == 2 ? (uint64) high << 32 | low : 0;
+	return source;
+}
+
+/*
+ * Return the last payload as a string, or NULL if there is none.
+ */
+char *
+pgq_broadcast_last_payload(void)
+{
+	char	   *contents = pgq_text_file_read(PGQ_BROADCAST_FILE);
+	XLogRecPtr	end;
+
+	if (contents != NULL)
+		(void) pgq_broadcast_parse_header(&contents, &end);
+	return contents;
+}
+
+/*
+ * Return the items of the last payload as a list of PgqBroadcastItem, or NIL if there is none.
+ */
+List *
+pgq_broadcast_last_items(void)
+{
+	char	   *payload = pgq_broadcast_last_payload();
+
+	return payload != NULL ? pgq_broadcast_parse_items(payload) : NIL;
+}
