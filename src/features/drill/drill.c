@@ -33,6 +33,12 @@
 #include "base/shmem.h"
 #include "sql/sql.h"
 
+/*
+ * How long a drill keeps the leader frozen beyond two leader leases, so that the other members can
+ * elect a new leader and it can start accepting clients.
+ */
+#define FREEZE_EXTRA_MS	2000
+
 /* ---- freezing the server ---- */
 
 /*
@@ -394,6 +400,6 @@ pgq_drill(PG_FUNCTION_ARGS)
 	if (fault == FAULT_KILL)
 		kill_postmaster();
 	else
-		freeze_server(2 * pgq_lease_duration + PGQ_DRILL_FREEZE_EXTRA_MS);
+		freeze_server(2 * pgq_lease_duration + FREEZE_EXTRA_MS);
 	PG_RETURN_NULL();
 }

@@ -9,8 +9,6 @@
 
 #include "core/quorum_types.h"
 
-/* ---- check_archive.c --------------------------------------------------- */
-
 /*
  * Callback that reports one finding of quorum.check().  severity is "ok", "warning" or "error";
  * detail and hint may be NULL.
@@ -18,11 +16,11 @@
 typedef void (*PgqReportFinding) (const char *severity, const char *detail, const char *hint,
 								  const char *format,...) pg_attribute_printf(4, 5);
 
+/* ---- check_archive.c --------------------------------------------------- */
+
 extern void pgq_check_archive(PgqReportFinding report);
 
 extern void pgq_check_idle_slots(PgqReportFinding report);
-extern void pgq_check_logical_slots(PgqReportFinding report, const QuorumView *view);
-
 /* ---- check_certificates.c ---------------------------------------------- */
 
 extern void pgq_check_certificates(PgqReportFinding report);
@@ -31,11 +29,11 @@ extern void pgq_check_certificates(PgqReportFinding report);
 
 extern void pgq_check_degraded_members(PgqReportFinding report, const QuorumView *view);
 
-/* ---- check_members.c ------------------------------------------------ */
-
 extern void pgq_check_member_identities(PgqReportFinding report, const QuorumView *view);
 
 /* ---- check_logical.c --------------------------------------------- */
+
+extern void pgq_check_logical_slots(PgqReportFinding report, const QuorumView *view);
 
 extern void pgq_check_subscriptions(PgqReportFinding report);
 
