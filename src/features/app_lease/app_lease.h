@@ -77,8 +77,6 @@ extern void pgq_app_lease_queue_leave(void);
 
 extern bool pgq_app_lease_queue_is_first(const PgqAppLeaseKey *key);
 
-extern void pgq_app_lease_queue_wake_first(const PgqAppLeaseKey *key);
-
 extern int	pgq_app_lease_queue_length(const PgqAppLeaseKey *key);
 
 /* ---- app_lease_table.c -------------------------------------------------------- */

@@ -445,8 +445,8 @@ pgq_app_lease_queue_is_first(const PgqAppLeaseKey *key)
 /*
  * Wake the first backend that waits for the name, if any, so that it tries to acquire the lease.
  */
-void
-pgq_app_lease_queue_wake_first(const PgqAppLeaseKey *key)
+static void
+wake_first_waiter(const PgqAppLeaseKey *key)
 {
 	int			first;
 
@@ -497,7 +497,7 @@ pgq_app_lease_on_xact_end(XactEvent event)
 		if (change->is_new == (event == XACT_EVENT_COMMIT))
 			continue;
 		pgq_app_lease_remove_entry(&change->key);
-		pgq_app_lease_queue_wake_first(&change->key);
+		wake_first_waiter(&change->key);
 	}
 	pending_changes = NULL;
 }

@@ -125,11 +125,6 @@ extern void pgq_delayed_kill_stalled_receiver(void);
 
 extern int	pgq_delayed_replay_stalled_seconds(void);
 
-/* ---- delayed_receiver.c ------------------------------------------------------ */
-
-extern XLogSegNo pgq_delayed_fetch_missing_wal(const PgqTimelines *history, QuorumTerm term,
-											   XLogSegNo from);
-
 /* ---- delayed_disk_limit.c --------------------------------------------------------- */
 
 extern void pgq_delayed_check_disk_space(void);

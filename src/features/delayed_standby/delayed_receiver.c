@@ -89,6 +89,8 @@ static struct
 static uint64 wal_missing_since = 0;	/* monotonic time since the next segment has been
 										 * unavailable; 0 = available */
 
+static XLogSegNo fetch_missing_wal(const PgqTimelines *history, QuorumTerm term, XLogSegNo from);
+
 /* ---- Progress reporting ---- */
 
 /* Publish in shared memory that WAL is flushed up to "end", and wake replay if it is waiting. */
@@ -497,7 +499,7 @@ try_fetch_removed_wal(void)
 
 	XLByteToSeg(stream.written, from, wal_segment_size);
 	set_stream_reason("the leader has removed the WAL that comes next: looks for it elsewhere");
-	next = pgq_delayed_fetch_missing_wal(&stream.history, stream.term, from);
+	next = fetch_missing_wal(&stream.history, stream.term, from);
 	if (next == from)
 		return pgq_follow_stop_reason(stream.term) != NULL;
 	wal_missing_since = 0;
@@ -696,8 +698,8 @@ fetch_from_archive(const PgqTimelines *history, XLogSegNo segno, const char *nam
  * Stops at a segment that is unavailable or that the leader is still writing, when the disk is
  * full, or when the stream of this term must end.  Called in the delayed standby's WAL receiver.
  */
-XLogSegNo
-pgq_delayed_fetch_missing_wal(const PgqTimelines *history, QuorumTerm term, XLogSegNo from)
+static XLogSegNo
+fetch_missing_wal(const PgqTimelines *history, QuorumTerm term, XLogSegNo from)
 {
 	char		name[MAXFNAMELEN];
 	XLogSegNo	segno = from;

@@ -54,6 +54,15 @@
 #define TERMINATE_TIMEOUT_US	UINT64CONST(50000)
 #define TERMINATE_POLL_US		500L
 
+/* When a drain terminates an idle session. */
+typedef enum PgqDisconnectMode
+{
+	PGQ_DISCONNECT_WHEN_IDLE,	/* as soon as it is between two transactions */
+	PGQ_DISCONNECT_DEFERRED,	/* only when the listen sockets refuse new clients */
+	PGQ_DISCONNECT_DEFERRED_WAITING	/* deferred, and its next transaction is now waiting for the
+									 * outcome of the switchover */
+} PgqDisconnectMode;
+
 static pid_t *signaled_pids;	/* by proc number: PID that we have sent SIGTERM to */
 static pid_t exempt_pid;
 
@@ -61,6 +70,9 @@ static void terminate_idle_sessions(int *exiting, int *active);
 static bool can_terminate_session(const volatile PGPROC *proc, int procno);
 static bool can_start_transaction(int procno);
 static bool is_disconnect_deferred(const volatile PGPROC *proc, int procno);
+static PgqDisconnectMode get_disconnect_mode(int procno);
+static bool in_grace_period(int procno);
+static void exempt_backend(pid_t pid);
 
 /*
  * How long a tested connection may still start a transaction.  A pool hands the connection over
@@ -87,7 +99,7 @@ pgq_drain_tick(pid_t outcome_waiter_pid)
 	int			active;
 
 	exempt_pid = outcome_waiter_pid;
-	pgq_drain_exempt_backend(outcome_waiter_pid);
+	exempt_backend(outcome_waiter_pid);
 	pg_atomic_write_u64(&pgq_shared->drain_until, pgq_now_mono() + DRAIN_EXTENSION_US);
 	pg_memory_barrier();
 	terminate_idle_sessions(&exiting, &active);
@@ -107,8 +119,8 @@ pgq_drain_in_progress(void)
  * listen sockets refuse connections or this server is about to restart.  Can be called in any
  * process.
  */
-bool
-pgq_drain_clients_can_fail_over(void)
+static bool
+clients_can_fail_over(void)
 {
 	return pgq_listener_drain_has_started() || pg_atomic_read_u32(&pgq_shared->stepping_down) != 0;
 }
@@ -213,9 +225,9 @@ can_terminate_session(const volatile PGPROC *proc, int procno)
 static bool
 is_disconnect_deferred(const volatile PGPROC *proc, int procno)
 {
-	PgqDisconnectMode mode = pgq_drain_get_disconnect_mode(procno);
+	PgqDisconnectMode mode = get_disconnect_mode(procno);
 
-	return mode != PGQ_DISCONNECT_WHEN_IDLE && !pgq_drain_clients_can_fail_over() &&
+	return mode != PGQ_DISCONNECT_WHEN_IDLE && !clients_can_fail_over() &&
 		(mode == PGQ_DISCONNECT_DEFERRED_WAITING || can_terminate_session(proc, procno));
 }
 
@@ -226,7 +238,7 @@ is_disconnect_deferred(const volatile PGPROC *proc, int procno)
 static bool
 can_start_transaction(int procno)
 {
-	return pgq_gate_is_open() && pgq_drain_in_grace_period(procno);
+	return pgq_gate_is_open() && in_grace_period(procno);
 }
 
 /* Per-backend drain state in shared memory, written by the backend itself. */
@@ -270,8 +282,8 @@ pgq_drain_init(void)
  * Allow the backend with this PID to start transactions during the drain; 0 exempts none.  Called
  * by the quorum worker.
  */
-void
-pgq_drain_exempt_backend(pid_t pid)
+static void
+exempt_backend(pid_t pid)
 {
 	pg_atomic_write_u32(&shared->exempt_pid, (uint32) pid);
 }
@@ -280,8 +292,8 @@ pgq_drain_exempt_backend(pid_t pid)
  * Return true if the backend with this proc number was admitted or tested so recently that it may
  * still start a transaction during a drain.
  */
-bool
-pgq_drain_in_grace_period(int procno)
+static bool
+in_grace_period(int procno)
 {
 	return pg_atomic_read_u64(&shared->sessions[procno].grace_until) > pgq_now_mono();
 }
@@ -289,8 +301,8 @@ pgq_drain_in_grace_period(int procno)
 /*
  * Return the disconnect mode of the backend with this proc number.
  */
-PgqDisconnectMode
-pgq_drain_get_disconnect_mode(int procno)
+static PgqDisconnectMode
+get_disconnect_mode(int procno)
 {
 	return (PgqDisconnectMode) pg_atomic_read_u32(&shared->sessions[procno].disconnect_mode);
 }
@@ -344,9 +356,9 @@ pgq_drain_check_xact_start(void)
 	pgq_drain_xact.grace_expired = my_grace_until != 0 && my_grace_until < pgq_now_mono();
 	pg_memory_barrier();
 	pgq_drain_xact.before_drain = !pgq_drain_in_progress();
-	if (pgq_drain_xact.before_drain || pgq_drain_in_grace_period(pgq_my_proc_number()) ||
+	if (pgq_drain_xact.before_drain || in_grace_period(pgq_my_proc_number()) ||
 		pg_atomic_read_u32(&shared->exempt_pid) == (uint32) MyProcPid ||
-		(pgq_drain_get_disconnect_mode(pgq_my_proc_number()) != PGQ_DISCONNECT_WHEN_IDLE &&
+		(get_disconnect_mode(pgq_my_proc_number()) != PGQ_DISCONNECT_WHEN_IDLE &&
 		 wait_for_switchover_abort()))
 		return;
 	ereport(FATAL,
@@ -368,7 +380,7 @@ wait_for_switchover_abort(void)
 	uint64		until = pgq_now_mono() + SWITCHOVER_TIMEOUT_US;
 
 	set_disconnect_mode(PGQ_DISCONNECT_DEFERRED_WAITING);
-	while (!pgq_drain_clients_can_fail_over() && !pgq_standby_cluster_forbids_commit() &&
+	while (!clients_can_fail_over() && !pgq_standby_cluster_forbids_commit() &&
 		   !ProcDiePending && PostmasterIsAlive() && pgq_now_mono() < until)
 	{
 		if (pgq_gate_is_open() && !pgq_drain_in_progress())

@@ -15,8 +15,6 @@ extern bool pgq_drain_has_active_sessions(void);
 
 extern bool pgq_drain_in_progress(void);
 
-extern bool pgq_drain_clients_can_fail_over(void);
-
 extern void pgq_drain_terminate_sessions(void);
 
 /*
@@ -54,21 +52,6 @@ pgq_drain_before_statement(bool does_work)
 
 extern void pgq_drain_defer_disconnect(void);
 
-/* When a drain terminates an idle session. */
-typedef enum PgqDisconnectMode
-{
-	PGQ_DISCONNECT_WHEN_IDLE,	/* as soon as it is between two transactions */
-	PGQ_DISCONNECT_DEFERRED,	/* only when the listen sockets refuse new clients */
-	PGQ_DISCONNECT_DEFERRED_WAITING	/* deferred, and its next transaction is now waiting for the
-									 * outcome of the switchover */
-} PgqDisconnectMode;
-
-extern PgqDisconnectMode pgq_drain_get_disconnect_mode(int procno);
-
 extern bool pgq_drain_admit_session(void);
-
-extern void pgq_drain_exempt_backend(pid_t pid);
-
-extern bool pgq_drain_in_grace_period(int procno);
 
 #endif							/* PGQ_DRAIN_H */
