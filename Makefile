@@ -8,7 +8,7 @@
 #   core  unit  scenarios  sim  turns  model   the consensus core alone, no PostgreSQL needed
 #   sanitize  fuzz                  the same sanitized; every decoder fuzzed (docs/internals/fuzzing.md)
 #   mutants                         protections taken out of a copy: does a test notice?  LIST=1 prints them; ONLY="name …" SUITES=fast JOBS=n ALL=1 LOGS=dir
-#   tidy                            layout, who may include whom, sizes
+#   tidy                            layout, sizes, comments, and the dependencies between folders
 #   map                             what each file of src is for; ONLY=src/pg/wal
 #   lint                            clang-tidy, perlcritic and shellcheck on files newer than release 1.0; or FILES="name …"
 #   torture                         MINUTES of every fault at once, SEED, NODES, WITNESS=1, PACE=1, LOAD=bulk, FSYNC_MS=n, FAULTS="name …": nothing acknowledged
@@ -100,6 +100,7 @@ build/flags: FORCE
 # From 17 on libpq_pgport means libpq alone.
 BIN_SRC = $(sort $(wildcard src/bin/*.c src/bin/*/*.c))
 BIN_OBJS = $(BIN_SRC:src/bin/%.c=build/bin/%.o)
+COMMAND_OBJS = $(BIN_OBJS) $(SHARED_SRC:.c=.o) src/http/http_cluster_health.o
 # The witness is a program of its own: with core and transport, without libpq.
 WITNESS_SRC = $(sort $(wildcard src/witness/*.c))
 WITNESS_OBJS = $(CORE_SRC:.c=.o) $(HTTP_SRC:.c=.o) $(patsubst src/%.c,build/frontend/%.o,$(NET_SRC) $(WITNESS_SRC)) \
@@ -107,7 +108,7 @@ WITNESS_OBJS = $(CORE_SRC:.c=.o) $(HTTP_SRC:.c=.o) $(patsubst src/%.c,build/fron
 WITNESS_LIBS = $(filter -lcrypto,$(LIBS))
 
 all: build/bin/pg_quorum build/bin/pg_quorum_witness
-build/bin/pg_quorum: $(BIN_OBJS) $(SHARED_SRC:.c=.o) src/http/http_cluster_health.o
+build/bin/pg_quorum: $(COMMAND_OBJS)
 	$(CC) $(CFLAGS) $^ $(LDFLAGS) $(LDFLAGS_EX) -L$(pkglibdir) -lpgfeutils -lpgcommon -lpgport $(libpq) -lm -o $@
 build/bin/pg_quorum_witness: $(WITNESS_OBJS)
 	$(CC) $(CFLAGS) $^ $(LDFLAGS) $(LDFLAGS_EX) -L$(pkglibdir) -lpgcommon -lpgport $(WITNESS_LIBS) -lm -o $@
@@ -283,8 +284,17 @@ build/recipes/recipe.o: docs/examples/clients/recipe.c
 	@mkdir -p $(@D)
 	$(CC) $(TEST_CFLAGS) -I$$($(PG_CONFIG) --includedir) -c -o $@ $<
 
-tidy:
-	@test/tidy.sh
+tidy: all
+	@status=0; test/tidy.sh || status=1; test/layers.sh || status=1; exit $$status
+
+# The object files of each program, for test/layers.sh.
+list-objects-library:
+	@echo $(OBJS)
+list-objects-command:
+	@echo $(COMMAND_OBJS)
+list-objects-witness:
+	@echo $(WITNESS_OBJS)
+.PHONY: list-objects-library list-objects-command list-objects-witness
 
 map:
 	@test/map.sh $(ONLY)

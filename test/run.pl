@@ -267,6 +267,7 @@ sub style
 sub computing
 {
 	style();
+	tap([ [ 'dependencies between folders', 'test/layers.sh' ] ], 1);
 	tap([ [ 'what is used of PostgreSQL\'s static libraries', 'test/imports.sh' ] ], 1);
 
 	heading('the core alone');
