@@ -1,0 +1,321 @@
+# rules.mk: the test targets.  The top-level Makefile includes this file.
+#
+#   sudo make drill                 three servers, a writer, a killed leader: see a failover happen
+#   sudo make test                  every test; the last line says how many passed and failed; ONLY="sql 051" these on servers
+#
+#   core  unit  scenarios  sim  turns  model   the consensus core alone, no PostgreSQL needed
+#   sanitize  fuzz                  the same sanitized; every decoder fuzzed (docs/internals/fuzzing.md)
+#   mutants                         protections taken out of a copy: does a test notice?  LIST=1 prints them; ONLY="name …" SUITES=fast JOBS=n ALL=1 LOGS=dir
+#   tidy                            layout, sizes, comments, and the dependencies between folders
+#   map                             what each file of src is for; ONLY=src/pg/wal
+#   lint                            clang-tidy, perlcritic and shellcheck on files newer than release 1.0; or FILES="name …"
+#   torture                         MINUTES of every fault at once, SEED, NODES, WITNESS=1, PACE=1, LOAD=bulk, FSYNC_MS=n, FAULTS="name …": nothing acknowledged
+#                                   may be missing, and a majority serves
+#   bench                           cost beside plain PostgreSQL, 20 minutes: CLIENTS="1 8 16" PAIRS=n SECONDS=n of a turn, DISKS="0 0.5 1 2" ms an fsync, TMPDIR=where
+#                                   WAYS=1: a session by another member, by pgbouncer and by HAProxy, beside a direct one; TLS=1
+#   warm                            how fast a new leader reads in each of its first SECONDS=60, with TIMES="4 8" as much data as shared_buffers, ROUNDS of changes, HUGE_PAGES=1, UPDATED=1, MEMORY=megabytes of each server
+#   vacuums                         runs of autovacuum in 11 minutes with CHANGES=10 of the leader, beside a server that never changes; FAULT=kill
+#   releases                        RELEASES="15 16 17 18 19", or 15+18 for the tests of a major upgrade, each in a Debian of its own below ROOTS=directory: ONLY="sql 051" or all
+#   suites                          PostgreSQL's own tests, on a build with assertions: RELEASE=18, ONLY="regress compare", ROOTS=directory
+#   packages-test                   builds the packages on bare Debians, and uses them there: DEBIANS="bookworm trixie", ONLY="build walk", ROOTS=directory
+#   pages                           types the commands of README.md and docs on hosts of their own: ONLY="backup.md security.md", LOG=1; as root
+#   rolling                         ROUNDS of settings that every member restarts for, up and down under writes: LIMIT of a pause in ms, STORY=1; KILLS=1: the
+#                                   leader is killed in each step of such a plan, once, then twice
+#   calm                            MINUTES of pgbench without any fault: nobody else may lead; CLIENTS, LEASE in milliseconds; PAUSES=1 [SEED=n]: the leader
+#                                   stands still for a moment, again and again: one change of the leader at most
+#   small-disks                     SIZES="1000 1000 1000" MB of each disk, AWAY=n members while WRITE=2400 MB are written, WITNESS=1 SLOT=1 LATE=1 ARCHIVE=n:
+#                                   writes go on, and pause for LIMIT ms at most; STORY=1
+#   leases                          100 workers on 10 names for MINUTES, while leaders are killed, frozen and cut off
+#   archive-draws                   random histories of a cluster that archives, each restored to its end and to random moments: DRAWS=n, SEED=n
+#   rejoin-kills                    kill -9 while nodes come back: ROUNDS=n rewinds, CLONES=n clones, SEED=n
+#
+# drill: FAULT=kill|killall|freeze|partition|power|switchover|restart|all|behind|hang  ROUNDS=n  NODES=n  WITNESS=1  LOAD=pgbench|bulk  FSYNC_MS=n  CLIENTS=n  SEED=n      sim: SEEDS=n [SECONDS=n] or SEED=n [LOG=full]
+
+# ---- other versions, for the tests of upgrades --------------------------------------------
+
+ifneq ($(PGXS),)
+# What could come next (quorum_message.h), for the test of an upgrade.  Few files know of minor versions.
+NEXT_SRC := $(shell grep -lE 'QUORUM_(NEXT_MINOR|FORMAT_MINOR|MSG_NEWEST)' $(OBJS:.o=.c))
+NEXT_OBJS = $(NEXT_SRC:src/%.c=build/next/%.o) $(filter-out $(NEXT_SRC:.c=.o),$(OBJS))
+next: build/next/pg_quorum.so
+build/next/pg_quorum.so: $(NEXT_OBJS)
+	$(CC) $(CFLAGS) -shared -o $@ $^ $(LDFLAGS) $(libpq)
+build/next/%.o: src/%.c build/flags
+	@mkdir -p $(@D)
+	$(CC) $(CFLAGS) -DQUORUM_NEXT_MINOR $(CPPFLAGS) -c -o $@ $<
+
+# The releases, for the test of an upgrade from them: library and SQL objects of each, as far as the history has them.
+# Half of the time for a file goes into the server's headers, so these are compiled once.
+RELEASED = da9ca04 7066673 0286fd74 819b2f78
+released: $(RELEASED:%=build/released/%/pg_quorum.so)
+build/released/%/pg_quorum.so: build/flags
+	@rm -rf build/released/$* build/release/$* && mkdir -p build/released/$* build/release/$*
+	@if git cat-file -e $*^{commit} 2>/dev/null; then \
+		git archive $* Makefile control docs/command.md src test/fuzz/rules.mk | tar -x -C build/release/$* && \
+		mkdir build/release/$*/compiled && echo '#include_next "postgres.h"' >build/release/$*/compiled/postgres.h && \
+		cp test/released.h build/release/$*/released.c && \
+		$(MAKE) -s -C build/release/$* COPT="-O0 -g0 -x c-header" WERROR= released.o && \
+		mv build/release/$*/released.o build/release/$*/compiled/postgres.h.gch && \
+		$(MAKE) -s -C build/release/$* COPT="-O0 -g0 -Icompiled" WERROR= pg_quorum.so && \
+		cp build/release/$*/pg_quorum.so build/release/$*/control/pg_quorum* build/released/$*; \
+	else echo 'the history does not have $*'; fi
+
+# An older minor release of PostgreSQL, where Debian has one.
+older:
+	@PG_CONFIG='$(PG_CONFIG)' test/older.sh build/older
+
+-include $(wildcard $(NEXT_OBJS:.o=.d))
+endif
+
+# ---- the core, without PostgreSQL ---------------------------------------------------------
+
+# Purity is a build rule: no include path of the server, no library call but mem*.
+CORE_CFLAGS = -MMD -MP -std=c11 -ffreestanding -O2 -g -Wall -Wextra -Wconversion -Wshadow -Werror -Isrc/core
+CORE_OBJS = $(patsubst src/core/%.c,build/core/%.o,$(CORE_SRC))
+
+core: $(CORE_OBJS)
+	@bad=$$(nm -u $^ | awk '/ U /{print $$2}' | sort -u | grep -vxE 'mem(cpy|set|cmp|move)|__stack_chk_fail|quorum_.*' | tr '\n' ' '); \
+	 test -z "$$bad" || { echo "core is not pure: $$bad" >&2; exit 1; }
+	@echo "core is pure: $(words $(CORE_SRC)) files"
+
+build/core/%.o: src/core/%.c test/rules.mk
+	@mkdir -p $(@D)
+	$(CC) $(CORE_CFLAGS) -c -o $@ $<
+-include $(wildcard $(CORE_OBJS:.o=.d))
+
+# ---- tests of the core --------------------------------------------------------------------
+
+TEST_CFLAGS = -std=gnu11 -D_GNU_SOURCE -O2 -g -Wall -Wextra -Werror -Isrc/core
+
+UNIT_HELPERS = $(filter-out test/core/test_%,$(wildcard test/core/*.c))
+UNIT_TESTS = $(patsubst test/core/%.c,build/core-tests/%,$(sort $(wildcard test/core/test_*.c)))
+
+unit-build: $(UNIT_TESTS)
+unit: unit-build
+	prove $(UNIT_TESTS)
+
+build/core-tests/%: test/core/%.c $(UNIT_HELPERS) $(CORE_OBJS) $(SRC_HEADERS) $(wildcard test/core/*.h)
+	@mkdir -p $(@D)
+	$(CC) $(TEST_CFLAGS) -Itest/core -o $@ $< $(UNIT_HELPERS) $(CORE_OBJS)
+
+build/core-tests/test_http: test/core/test_http.c $(UNIT_HELPERS) $(CORE_OBJS) $(HTTP_SRC) $(SRC_HEADERS) build/http/http_page_parts.h
+	@mkdir -p $(@D)
+	$(CC) $(TEST_CFLAGS) -Isrc -Ibuild/http -Itest/core -o $@ $(filter %.c %.o,$^)
+build/core-tests/test_names: test/core/test_names.c $(UNIT_HELPERS) $(CORE_OBJS) src/net/hardware_id.c src/net/hardware_id.h
+	@mkdir -p $(@D)
+	$(CC) $(TEST_CFLAGS) -Isrc -Itest/core -o $@ $(filter %.c %.o,$^)
+
+SIM_SRC = $(sort $(wildcard test/sim/*.c))
+SIM_HEADERS = $(wildcard test/sim/*.h)
+SCENARIOS = $(sort $(wildcard test/scenarios/*.txt))
+
+sim-build: build/sim/quorum_sim
+sim: sim-build
+	build/sim/quorum_sim $(if $(SEED),--seed $(SEED) $(if $(LOG),--log $(LOG)),--seeds $(or $(SEEDS),200)) $(if $(SECONDS),--seconds $(SECONDS)) $(if $(ZONES),--zones) $(if $(SITES),--sites)
+
+scenarios-build: build/sim/quorum_scenario
+scenarios: scenarios-build
+	prove --exec build/sim/quorum_scenario $(SCENARIOS)
+
+# Seeds are run by the million, where they are built: a third less time.
+SIM_CFLAGS = $(TEST_CFLAGS) -g1 -flto=auto \
+	$(shell $(CC) -march=native -E -x c /dev/null >/dev/null 2>&1 && echo -march=native)
+
+build/sim/quorum_sim: $(SIM_SRC) $(SIM_HEADERS) $(CORE_SRC) $(SRC_HEADERS)
+	@mkdir -p $(@D)
+	$(CC) $(SIM_CFLAGS) -Itest/sim -o $@ $(SIM_SRC) $(CORE_SRC)
+
+build/sim/quorum_scenario: $(wildcard test/scenarios/*.c) $(SIM_SRC) $(SIM_HEADERS) $(CORE_SRC) $(SRC_HEADERS)
+	@mkdir -p $(@D)
+	$(CC) $(TEST_CFLAGS) -Itest/sim -o $@ $(wildcard test/scenarios/*.c) $(filter-out test/sim/main.c,$(SIM_SRC)) $(CORE_SRC)
+
+# Two clusters that follow each other.  The linker lets some members read messages as an older release does.
+TURNS_SRC = $(sort $(wildcard test/turns/*.c))
+
+turns-build: build/sim/quorum_turns
+turns: turns-build
+	build/sim/quorum_turns $(if $(SEED),--seed $(SEED) $(if $(LOG),--log $(LOG)),--seeds $(or $(SEEDS),100))
+
+build/sim/quorum_turns: $(TURNS_SRC) $(wildcard test/turns/*.h) $(SIM_SRC) $(SIM_HEADERS) $(CORE_SRC) $(SRC_HEADERS)
+	@mkdir -p $(@D)
+	$(CC) $(filter-out -flto=auto,$(SIM_CFLAGS)) -Itest/sim -Wl,--wrap=quorum_message_decode -o $@ $(TURNS_SRC) $(filter-out test/sim/main.c,$(SIM_SRC)) $(CORE_SRC)
+
+# SCOPE=name [SET='field=n …']; docs/internals/model.md.  What is not in the scope is not looked at.
+MODEL_SRC = $(sort $(wildcard test/model/*.c))
+
+model-build: build/model/quorum_model
+model: model-build
+	build/model/quorum_model --scope $(or $(SCOPE),quick) $(foreach field,$(SET),--set $(field))
+
+build/model/quorum_model: $(MODEL_SRC) $(wildcard test/model/*.h) $(CORE_SRC) $(SRC_HEADERS)
+	@mkdir -p $(@D)
+	$(CC) $(TEST_CFLAGS) -Itest/model -o $@ $(MODEL_SRC) $(CORE_SRC)
+
+include test/fuzz/rules.mk
+
+build/recipes/recipe.o: docs/examples/clients/recipe.c
+	@mkdir -p $(@D)
+	$(CC) $(TEST_CFLAGS) -I$$($(PG_CONFIG) --includedir) -c -o $@ $<
+
+tidy: all
+	@status=0; test/tidy.sh || status=1; test/layers.sh || status=1; exit $$status
+
+# The object files of each program, for test/layers.sh.
+list-objects-library:
+	@echo $(OBJS)
+list-objects-command:
+	@echo $(COMMAND_OBJS)
+list-objects-witness:
+	@echo $(WITNESS_OBJS)
+.PHONY: list-objects-library list-objects-command list-objects-witness
+
+map:
+	@test/map.sh $(ONLY)
+
+# Those that want no server: SUITES=fast.  Servers of the others run as an unprivileged user.
+mutants:
+	@perl test/mutants/run.pl $(if $(LIST),--page) --suites "$(or $(SUITES),all)" $(if $(JOBS),--jobs $(JOBS)) $(if $(ALL),--all) $(if $(LOGS),--logs "$(LOGS)") $(ONLY)
+
+# ---- real servers -------------------------------------------------------------------------
+
+# What is missing is installed first; only a fresh make then sees it.  MAKEFLAGS hands
+# PG_CONFIG, FAULT and the like on.
+FAULT ?= kill
+ROUNDS ?= 3
+BINDIR = $(shell $(PG_CONFIG) --bindir)
+
+drill rolling year small-disks bench warm vacuums calm leases archive-draws rejoin-kills torture test drivers lint: %: deps
+	@status=0; $(MAKE) --no-print-directory $*-run || status=$$?; $(give_back); exit $$status
+
+deps:
+	@FAULT="$(if $(filter torture test,$(MAKECMDGOALS)),all,$(FAULT))" LINT="$(filter lint,$(MAKECMDGOALS))" \
+	 DRIVERS="$(DRIVERS)$(filter drivers,$(MAKECMDGOALS))" test/install-deps.sh
+
+writer: build/drill/writer build/fault/client build/fault/relay build/fault/shim.so build/leases/workers build/drill/pool build/drill/rows
+build/drill/writer: test/drill/writer.c
+build/fault/client: $(sort $(wildcard test/fault/client*.c)) $(wildcard test/fault/client*.h)
+build/drill/writer build/fault/client:
+	@mkdir -p $(@D)
+	$(CC) $(TEST_CFLAGS) -I$$($(PG_CONFIG) --includedir) -o $@ $(filter %.c,$^) -L$$($(PG_CONFIG) --libdir) -lpq
+
+# Tests run where this directory may be out of sight, and make their own.
+build/drill/pool: test/drill/pool.c test/drill/members.c
+build/drill/rows: test/drill/rows.c
+build/leases/workers: test/leases/workers.c
+build/drill/pool build/drill/rows build/leases/workers:
+	@mkdir -p $(@D)
+	$(CC) $(TEST_CFLAGS) -I$$($(PG_CONFIG) --includedir) -o $@ $^ -L$$($(PG_CONFIG) --libdir) -lpq -lpthread
+
+build/fault/relay: test/fault/relay.c
+	@mkdir -p $(@D)
+	$(CC) $(TEST_CFLAGS) -o $@ $<
+build/fault/shim.so: test/fault/shim.c
+	@mkdir -p $(@D)
+	$(CC) $(TEST_CFLAGS) -fPIC -shared -o $@ $< -ldl
+
+installed:
+	@echo "building and installing pg_quorum for $$($(PG_CONFIG) --version)"
+	@mkdir -p build
+	@$(MAKE) -s --no-print-directory -j$$(nproc) all writer >build/make.log 2>&1 && $(MAKE) -s --no-print-directory install >>build/make.log 2>&1 \
+	 || { cat build/make.log; exit 1; }
+
+# A PostgreSQL of its own with pg_quorum, which the drill copies: nothing is installed on this machine.  Its programs find
+# their files by the way from one directory to the other.
+apart:
+	@echo "building pg_quorum for $$($(PG_CONFIG) --version): a minute or two at the first time"
+	@mkdir -p build/drill/pg
+	@{ $(MAKE) -s --no-print-directory -j$$(nproc) all writer && \
+	   tar -cPf - --exclude=bitcode --exclude=pgxs --exclude=man "$$($(PG_CONFIG) --bindir)" "$$($(PG_CONFIG) --pkglibdir)" "$$($(PG_CONFIG) --sharedir)" | \
+	   tar -xf - -C build/drill/pg && \
+	   $(MAKE) -s --no-print-directory install DESTDIR="$(CURDIR)/build/drill/pg"; } >build/make.log 2>&1 || { cat build/make.log; exit 1; }
+
+drill-run: apart
+	@perl test/drill/drill.pl --bindir "$(BINDIR)" --root build/drill/pg --writer build/drill/writer --fault "$(FAULT)" --rounds "$(ROUNDS)" \
+	 $(if $(NODES),--nodes "$(NODES)") $(if $(filter-out 0,$(WITNESS)),--witness) $(if $(LOAD),--load "$(LOAD)") \
+	 $(if $(FSYNC_MS),--fsync-ms "$(FSYNC_MS)" --shim build/fault/shim.so) $(if $(CLIENTS),--clients "$(CLIENTS)") \
+	 $(if $(SEED),--draw "$(SEED)")
+
+bench-run: installed build/drill/lease_check.so build/fault/shim.so
+	@perl test/drill/$(if $(WAYS),ways.pl --bindir "$(BINDIR)" $(if $(PAIRS),--rounds "$(PAIRS)") $(if $(SECONDS),--seconds "$(SECONDS)") $(if $(TLS),--tls),$(bench))
+bench = bench.pl --bindir "$(BINDIR)" --lease-check build/drill/lease_check.so $(if $(CLIENTS),--clients "$(CLIENTS)") \
+	 $(if $(PAIRS),--pairs "$(PAIRS)") $(if $(SECONDS),--seconds "$(SECONDS)") \
+	 $(if $(DISKS),--disks "$(DISKS)" --shim build/fault/shim.so) $(if $(EARLY),--early "$(EARLY)") $(if $(WITHOUT),--without "$(WITHOUT)")
+warm-run: installed
+	@perl test/drill/warm.pl --bindir "$(BINDIR)" $(if $(TIMES),--times "$(TIMES)") $(if $(filter command,$(origin FAULT)),--fault "$(FAULT)") \
+	 --rounds "$(ROUNDS)" $(if $(SECONDS),--seconds "$(SECONDS)") $(if $(HUGE_PAGES),--huge-pages) $(if $(UPDATED),--updated) $(if $(MEMORY),--memory "$(MEMORY)")
+vacuums-run: installed
+	@perl test/drill/vacuums.pl --bindir "$(BINDIR)" $(if $(CHANGES),--changes "$(CHANGES)") $(if $(filter command,$(origin FAULT)),--fault "$(FAULT)")
+build/drill/lease_check.so: test/drill/lease_check.c
+	@mkdir -p $(@D)
+	$(CC) $(TEST_CFLAGS) -isystem $$($(PG_CONFIG) --includedir-server) -fPIC -shared -o $@ $<
+
+# Two rolling restarts a round, by "pg_quorum settings".
+rolling-run: installed
+	@perl test/drill/rolling.pl --bindir "$(BINDIR)" --writer build/drill/writer --rounds "$(ROUNDS)" $(if $(LIMIT),--limit "$(LIMIT)") \
+	 $(if $(STORY),--story) $(if $(KILLS),--kills)
+
+# Ordinary days, drawn; what the product says is held against what then happens.
+year-run: installed $(if $(filter released any,$(WITH)),released)
+	@perl test/year/year.pl --bindir "$(BINDIR)" --writer build/drill/writer $(if $(DAYS),--days "$(DAYS)") $(if $(YEARS),--years "$(YEARS)") \
+	 $(if $(SEED),--seed "$(SEED)") $(if $(WITH),--with "$(WITH)") $(if $(LINES),--lines "$(LINES)") $(if $(JOBS),--jobs "$(JOBS)")
+
+# Members are away while the others write more WAL than any disk holds.
+small-disks-run: installed
+	@perl test/drill/small_disks.pl --bindir "$(BINDIR)" --writer build/drill/writer $(if $(SIZES),--sizes "$(SIZES)") $(if $(AWAY),--away "$(AWAY)") \
+	 $(if $(WRITE),--write "$(WRITE)") $(if $(filter-out 0,$(WITNESS)),--witness) $(if $(SLOT),--slot) $(if $(LATE),--late) \
+	 $(if $(ARCHIVE),--archive "$(ARCHIVE)") $(if $(LIMIT),--limit "$(LIMIT)") $(if $(STORY),--story)
+
+# No fault at all, for MINUTES: nobody else may lead.
+calm-run: installed
+	@perl test/drill/calm.pl --bindir "$(BINDIR)" $(if $(MINUTES),--minutes "$(MINUTES)") $(if $(LEASE),--lease "$(LEASE)") \
+	 $(if $(CLIENTS),--clients "$(CLIENTS)") $(if $(NODES),--nodes "$(NODES)") $(if $(PAUSES),--pauses) $(if $(SEED),--draw "$(SEED)")
+
+# The long version of a program of make test.
+leases-run:
+	@QUORUM_LEASE_MINUTES="$(or $(MINUTES),30)" perl test/run.pl 303
+
+# kill -9 while an old leader is rewound or cloned.
+CLONES ?= $(ROUNDS)
+rejoin-kills-run: installed
+	@perl test/fault/rejoin_kills.pl --bindir "$(BINDIR)" --writer build/drill/writer --rounds "$(ROUNDS)" --clones "$(CLONES)" \
+	 $(if $(SEED),--seed "$(SEED)")
+
+# What can be restored from the WAL archive after random faults.
+archive-draws-run: installed
+	@perl test/fault/archive_draws.pl --bindir "$(BINDIR)" --writer build/drill/writer --draws "$(or $(DRAWS),20)" \
+	 $(if $(SEED),--seed "$(SEED)")
+
+# Everything at once, for some minutes; then what clients were told is held against what is there.
+torture-run: installed
+	@perl test/fault/torture.pl --bindir "$(BINDIR)" --client build/fault/client --writer build/drill/writer --relay build/fault/relay \
+	 --shim build/fault/shim.so $(if $(LOAD),--load "$(LOAD)") $(if $(FSYNC_MS),--fsync-ms "$(FSYNC_MS)") \
+	 --minutes "$(or $(MINUTES),1)" $(if $(SEED),--seed "$(SEED)") $(if $(NODES),--nodes "$(NODES)") \
+	 $(if $(filter-out 0,$(WITNESS)),--witness) $(if $(filter-out 0,$(PACE)),--pace) $(if $(FAULTS),--faults "$(FAULTS)")
+
+# Every driver of docs/clients.md through every fault; `make test` has the switchover.
+drivers-run:
+	@FAULTS="$(or $(FAULTS),switchover kill freeze)" perl test/run.pl 292 293
+
+test-run:
+	@perl test/run.pl $(ONLY)
+
+# What the pages tell a reader to type.  Built as its hosts build it: they find nothing to do.
+pages: export WERROR = 1
+pages: installed
+	@perl test/pages/run.pl $(ONLY)
+
+lint-run:
+	@test/lint.sh $(FILES)
+
+# Each in a Debian of its own: nothing of this machine's PostgreSQL is used or changed.
+releases:
+	@test/releases.sh
+suites:
+	@test/suites.sh
+
+# On bare Debians in directories of their own.
+packages-test:
+	@test/packages.sh
+
+.PHONY: packages-test pages core unit unit-build sim sim-build turns turns-build model model-build scenarios scenarios-build tidy map mutants drill bench test deps \
+	writer next released older installed apart drill-run small-disks small-disks-run rolling rolling-run year year-run bench-run warm warm-run vacuums vacuums-run calm calm-run leases leases-run archive-draws archive-draws-run rejoin-kills rejoin-kills-run torture torture-run test-run drivers drivers-run lint lint-run releases suites
