@@ -30,7 +30,6 @@
 #include "utils/guc.h"
 #include "utils/snapmgr.h"
 #include "utils/timeout.h"
-#include "utils/wait_event.h"
 
 #include "base/compat.h"
 #include "base/conninfo.h"
@@ -44,6 +43,7 @@
 #undef ENABLE_GSS
 #include "libpq/auth.h"
 #include "libpq/libpq.h"
+#include "stream/remote_query.h"
 
 /* How long to keep trying to forward a session.  A normal election finishes well within this. */
 #define FORWARD_TIMEOUT_US		UINT64CONST(10000000)
@@ -460,27 +460,9 @@ connect_with_timeout(const char *conninfo)
 {
 	uint64		until = pgq_now_mono() + LOGIN_TIMEOUT_US;
 	PGconn	   *conn = PQconnectStart(conninfo);
-	PostgresPollingStatusType status = PGRES_POLLING_WRITING;
 
-	if (conn == NULL)
-		return NULL;
 	(void) PQsetErrorVerbosity(conn, PQERRORS_VERBOSE);
-	while (PQstatus(conn) != CONNECTION_BAD && status != PGRES_POLLING_OK &&
-		   status != PGRES_POLLING_FAILED && pgq_now_mono() < until &&
-		   !pgq_proxy_is_target_outdated())
-	{
-		int			wanted = status == PGRES_POLLING_READING ? WL_SOCKET_READABLE :
-			WL_SOCKET_WRITEABLE;
-		int			happened = WaitLatchOrSocket(MyLatch, WL_LATCH_SET | WL_TIMEOUT |
-												 WL_EXIT_ON_PM_DEATH | wanted, PQsocket(conn), 100,
-												 PG_WAIT_EXTENSION);
-
-		ResetLatch(MyLatch);
-		CHECK_FOR_INTERRUPTS();
-		if (happened & wanted)
-			status = PQconnectPoll(conn);
-	}
-	return conn;
+	return pgq_remote_complete_connect(conn, until, pgq_proxy_is_target_outdated);
 }
 
 /*

@@ -17,19 +17,25 @@
 #include "net/clock.h"
 #include "remote_query.h"
 
+#define CANCEL_POLL_MS	100		/* longest interval between two calls of is_canceled() */
+
 /*
  * Wait until the connection's socket is ready for the given events, processing interrupts.  Returns
- * false at the deadline, or if a background worker has been asked to shut down.
+ * false at the deadline, if a background worker has been asked to shut down, or if the optional
+ * is_canceled() returns true.
  */
 static bool
-wait_for_socket(PGconn *conn, int events, uint64 deadline)
+wait_for_socket(PGconn *conn, int events, uint64 deadline, bool (*is_canceled) (void))
 {
-	while (!ShutdownRequestPending && pgq_now_mono() < deadline)
+	uint64		now;
+
+	while (!ShutdownRequestPending && (now = pgq_now_mono()) < deadline &&
+		   (is_canceled == NULL || !is_canceled()))
 	{
+		long		wait_ms = is_canceled ? CANCEL_POLL_MS : (long) ((deadline - now) / 1000) + 1;
 		int			happened = WaitLatchOrSocket(MyLatch, WL_LATCH_SET | WL_TIMEOUT |
 												 WL_EXIT_ON_PM_DEATH | events, PQsocket(conn),
-												 (long) ((deadline - pgq_now_mono()) / 1000) + 1,
-												 PG_WAIT_EXTENSION);
+												 wait_ms, PG_WAIT_EXTENSION);
 
 		ResetLatch(MyLatch);
 		CHECK_FOR_INTERRUPTS();
@@ -40,22 +46,21 @@ wait_for_socket(PGconn *conn, int events, uint64 deadline)
 }
 
 /*
- * Connect to another server, giving up at the deadline.  The caller must check PQstatus() for
- * CONNECTION_OK, because the connection may have failed or timed out, and must call PQfinish() in
- * any case.
+ * Complete a connection begun with PQconnectStart(), giving up at the deadline or when the optional
+ * is_canceled() returns true.  Returns conn, which may be NULL.  The caller must check PQstatus()
+ * for CONNECTION_OK and call PQfinish() in any case, unless an error is thrown.
  */
 PGconn *
-pgq_remote_connect(const char *conninfo, uint64 deadline)
+pgq_remote_complete_connect(PGconn *conn, uint64 deadline, bool (*is_canceled) (void))
 {
-	PGconn	   *conn = PQconnectStart(conninfo);
-	PostgresPollingStatusType status = PGRES_POLLING_WRITING;
-
 	PG_TRY();
 	{
-		while (conn != NULL && PQstatus(conn) != CONNECTION_BAD && status != PGRES_POLLING_OK &&
+		PostgresPollingStatusType status = PGRES_POLLING_WRITING;
+
+		while (PQstatus(conn) != CONNECTION_BAD && status != PGRES_POLLING_OK &&
 			   status != PGRES_POLLING_FAILED &&
 			   wait_for_socket(conn, status == PGRES_POLLING_READING ? WL_SOCKET_READABLE :
-							   WL_SOCKET_WRITEABLE, deadline))
+							   WL_SOCKET_WRITEABLE, deadline, is_canceled))
 			status = PQconnectPoll(conn);
 	}
 	PG_CATCH();
@@ -65,6 +70,16 @@ pgq_remote_connect(const char *conninfo, uint64 deadline)
 	}
 	PG_END_TRY();
 	return conn;
+}
+
+/*
+ * Connect to another server, giving up at the deadline.  The caller must check PQstatus() for
+ * CONNECTION_OK, and must call PQfinish() in any case.
+ */
+PGconn *
+pgq_remote_connect(const char *conninfo, uint64 deadline)
+{
+	return pgq_remote_complete_connect(PQconnectStart(conninfo), deadline, NULL);
 }
 
 /*
@@ -88,7 +103,7 @@ pgq_remote_query(PGconn *conn, const char *sql, const char *param, uint64 deadli
 	{
 		while (PQisBusy(conn))
 		{
-			if (!wait_for_socket(conn, WL_SOCKET_READABLE, deadline) || !PQconsumeInput(conn))
+			if (!wait_for_socket(conn, WL_SOCKET_READABLE, deadline, NULL) || !PQconsumeInput(conn))
 			{
 				PQclear(last);
 				return NULL;

@@ -11,6 +11,8 @@ struct pg_conn;
 struct pg_result;
 
 extern struct pg_conn *pgq_remote_connect(const char *conninfo, uint64 deadline);
+extern struct pg_conn *pgq_remote_complete_connect(struct pg_conn *conn, uint64 deadline,
+												   bool (*is_canceled) (void));
 
 extern struct pg_result *pgq_remote_query(struct pg_conn *conn, const char *sql, const char *param,
 										  uint64 deadline);
