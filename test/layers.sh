@@ -28,6 +28,7 @@ witness='core http net shared bin/base witness'
 net_layers='
 clock report hardware_id shared_strings join_marker
 host.h
+replace_file
 seqlock clock.c report.c secrets state story transport
 invitation
 '

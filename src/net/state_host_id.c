@@ -38,6 +38,7 @@
 #include <unistd.h>
 
 #include "hardware_id.h"
+#include "replace_file.h"
 
 #define DISK_FILE			"pg_quorum/disk"
 #define DISK_TEMP			"pg_quorum/disk.tmp"
@@ -83,8 +84,7 @@ pgq_host_id_save(uint64 machine)
 	static uint64 saved_machine;
 	HostId		before;
 	HostId		id = {.machine = machine};
-	int			fd;
-	bool		written;
+	char		text[128];
 
 	if (saved && machine == saved_machine)
 		return;
@@ -94,15 +94,9 @@ pgq_host_id_save(uint64 machine)
 	if ((id.disk | id.unique_nics | id.plain_disk | id.volume) == 0 ||
 		(read_host_id_file(&before) && memcmp(&before, &id, sizeof(id)) == 0))
 		return;
-	fd = pgq_host_open(DISK_TEMP, O_WRONLY | O_CREAT | O_TRUNC);
-	written = fd >= 0 &&
-		dprintf(fd, HEX " " HEX " " HEX "\n" HEX " " HEX " " HEX "\n", id.machine, id.disk,
-				id.unique_nics, id.plain_disk, id.all_nics, id.volume) > 0 &&
-		fsync(fd) == 0;
-	if (fd >= 0)
-		close(fd);
-	if (!written || rename(DISK_TEMP, DISK_FILE) != 0)
-		(void) unlink(DISK_TEMP);
+	snprintf(text, sizeof(text), HEX " " HEX " " HEX "\n" HEX " " HEX " " HEX "\n", id.machine,
+			 id.disk, id.unique_nics, id.plain_disk, id.all_nics, id.volume);
+	(void) pgq_file_replace_via(DISK_TEMP, DISK_FILE, text, strlen(text), true);
 }
 
 /*

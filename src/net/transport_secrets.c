@@ -20,6 +20,7 @@
 #include <fcntl.h>
 #include <unistd.h>
 
+#include "replace_file.h"
 #include "transport_frame.h"
 #include "transport_peers.h"
 
@@ -130,17 +131,11 @@ static bool
 write_retired_keys(const PgqSecrets *keys)
 {
 	uint8		bytes[PGQ_MAX_SECRET_VARIANTS * PGQ_MAC_SIZE];
-	ssize_t		size = (ssize_t) keys->count * PGQ_MAC_SIZE;
-	int			fd = pgq_host_open(RETIRED_KEYS_TEMP, O_WRONLY | O_CREAT | O_TRUNC);
-	bool		written;
 
 	for (int i = 0; i < keys->count; i++)
 		memcpy(bytes + (ptrdiff_t) i * PGQ_MAC_SIZE, keys->item[i].bytes, PGQ_MAC_SIZE);
-	errno = fd >= 0 ? ENOSPC : errno;	/* a short write sets no errno; assume the disk is full */
-	written = fd >= 0 && write(fd, bytes, size) == size;
-	if (fd >= 0)
-		close(fd);
-	return written && rename(RETIRED_KEYS_TEMP, RETIRED_KEYS_FILE) == 0;
+	return pgq_file_replace_via(RETIRED_KEYS_TEMP, RETIRED_KEYS_FILE, bytes,
+								(size_t) keys->count * PGQ_MAC_SIZE, false);
 }
 
 /*

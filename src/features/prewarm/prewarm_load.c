@@ -27,13 +27,13 @@
 #include "access/xlog.h"
 #include "miscadmin.h"
 #include "postmaster/interrupt.h"
-#include "storage/fd.h"
 #include "storage/pmsignal.h"
 
 #include "base/background_worker.h"
 #include "base/files.h"
 #include "base/shmem.h"
 #include "core/quorum_members.h"
+#include "net/replace_file.h"
 #include "prewarm.h"
 #include "varint.h"
 
@@ -337,24 +337,6 @@ pgq_prewarm_start_loader_if_needed(void)
 
 /* ---- Startup process ---- */
 
-/*
- * Replace LIST_FILE; returns false on failure.  No fsync is needed, since the next list replaces a
- * lost one.
- */
-static bool
-write_page_list_file(const unsigned char *list, size_t length)
-{
-	int			fd = BasicOpenFile(LIST_FILE ".new", O_WRONLY | O_CREAT | O_TRUNC | PG_BINARY);
-	bool		written = fd >= 0 && write(fd, list, length) == (ssize_t) length;
-
-	if (fd >= 0)
-		close(fd);
-	if (written && rename(LIST_FILE ".new", LIST_FILE) == 0)
-		return true;
-	(void) unlink(LIST_FILE ".new");
-	return false;
-}
-
 static bool
 is_eligible_to_lead(const QuorumView *view)
 {
@@ -386,7 +368,9 @@ pgq_prewarm_redo_pages(const char *data, uint32 length)
 		pg_atomic_write_u32(&pgq_prewarm->level, 0);
 		return;
 	}
-	if (!write_page_list_file(next, end - next))
+
+	/* No fsync is needed, since the next list replaces a lost one. */
+	if (!pgq_file_replace_via(LIST_FILE ".new", LIST_FILE, next, end - next, false))
 		return;
 	if (target_id != 0)
 	{

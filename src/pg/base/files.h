@@ -42,6 +42,10 @@ extern bool pgq_file_try_replace(const char *path, const char *text, size_t leng
  */
 extern ssize_t pgq_file_read(const char *path, char *text, size_t size);
 
+#define PGQ_TEXT_FILE_SIZE	(1024 * 1024)	/* size limit; large enough for a long pg_hba.conf */
+
+extern char *pgq_text_file_read(const char *path);
+
 /* Copy a file and fsync the copy.  The caller must fsync the directory to make the name durable. */
 extern bool pgq_file_copy(const char *from, const char *to);
 

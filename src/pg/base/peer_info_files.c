@@ -14,13 +14,12 @@
  */
 #include "postgres.h"
 
-#include <fcntl.h>
 #include <unistd.h>
 
 #include "access/xlogdefs.h"
-#include "storage/fd.h"
 
 #include "files.h"
+#include "net/replace_file.h"
 #include "peer_info_files.h"
 
 #define MEMBERS_FILE	"pg_quorum/members"	/* one "host port" line per member, this server first */
@@ -97,21 +96,6 @@ pgq_peer_positions_load(QuorumView *view)
 }
 
 /*
- * Replace the positions file without fsync, ignoring errors.  The file only needs to survive a
- * restart, not a power failure, and a resigning leader cannot wait for the disk.
- */
-static void
-write_positions_unsynced(const char *text)
-{
-	const char *temp = POSITIONS_FILE ".tmp";
-	int			fd = BasicOpenFile(temp, O_WRONLY | O_CREAT | O_TRUNC | PG_BINARY);
-	bool		written = fd >= 0 && write(fd, text, strlen(text)) == (ssize_t) strlen(text);
-
-	if (fd >= 0 && close(fd) == 0 && written)
-		(void) rename(temp, POSITIONS_FILE);
-}
-
-/*
  * Save the last known WAL positions of the other members, or remove the file if there is a leader.
  * Writes nothing if the positions are unchanged.  The quorum worker calls this except during an
  * election.
@@ -141,6 +125,9 @@ pgq_peer_positions_save(const QuorumView *view)
 					 (unsigned int) member->position.tli,
 					 LSN_FORMAT_ARGS((XLogRecPtr) Max(member->position.lsn, member->stream_flush)));
 	}
+
+	/* The file need not survive a power failure, and a resigning leader cannot wait for fsync. */
 	if (strcmp(text, saved) != 0)
-		write_positions_unsynced(text);
+		(void) pgq_file_replace_via(POSITIONS_FILE ".tmp", POSITIONS_FILE, text, strlen(text),
+									false);
 }

@@ -89,10 +89,6 @@ extern void pgq_broadcast_restore_missing_rows(void);
  */
 #define PGQ_BROADCAST_FILE	"pg_logical/quorum_settings"
 
-#define PGQ_TEXT_FILE_SIZE	(1024 * 1024)	/* size limit; large enough for a long pg_hba.conf */
-
-extern char *pgq_text_file_read(const char *path);
-
 extern const char *pgq_broadcast_parse_header(char **contents, XLogRecPtr *end);
 
 extern char *pgq_broadcast_last_payload(void);

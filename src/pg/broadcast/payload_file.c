@@ -1,6 +1,6 @@
 /*
  * payload_file.c
- *	  Read the stored broadcast payload, and the text files that its items are applied to.
+ *	  Read the stored broadcast payload.
  *
  * broadcast_record.c replaces the payload file atomically, so any process can read it without a
  * lock.  The features do so while they validate or apply a payload; nothing here calls them.
@@ -9,27 +9,6 @@
 
 #include "base/files.h"
 #include "broadcast.h"
-
-/*
- * Return the contents of a file as a palloc'd string.  Returns NULL if the file does not exist.
- * Also returns NULL, with a WARNING, if it is unreadable or larger than PGQ_TEXT_FILE_SIZE.
- */
-char *
-pgq_text_file_read(const char *path)
-{
-	char	   *text = palloc(PGQ_TEXT_FILE_SIZE + 2);
-	ssize_t		length = pgq_file_read(path, text, PGQ_TEXT_FILE_SIZE + 2);
-
-	if (length >= 0 && length <= PGQ_TEXT_FILE_SIZE)
-		return text;
-	if (length > 0 || errno != ENOENT)
-		ereport(WARNING,
-				(errmsg("quorum: file \"%s\" cannot be read, or has more than %d bytes", path,
-						PGQ_TEXT_FILE_SIZE),
-				 errhint("Correct that, then set one of the common settings or access rules again.")));
-	pfree(text);
-	return NULL;
-}
 
 /*
  * Parse the two header lines of the payload file.  Returns the name of the member that wrote it,

@@ -35,6 +35,7 @@
 #include "access/transam.h"
 #include "access/xlog_internal.h"
 #include "access/xlogrecovery.h"
+#include "base/files.h"
 #include "catalog/pg_database.h"
 #include "catalog/pg_type.h"
 #include "commands/dbcommands.h"
@@ -43,7 +44,6 @@
 #include "postmaster/interrupt.h"
 #include "replication/slot.h"
 #include "replication/walreceiver.h"
-#include "storage/fd.h"
 #include "storage/ipc.h"
 #include "storage/lmgr.h"
 #include "storage/lwlock.h"
@@ -469,11 +469,9 @@ static void
 fetch_snapshot(const LeaderSlot *slot)
 {
 	char		path[MAXPGPATH];
-	char		temp_path[MAXPGPATH];
 	char	   *hex;
 	char	   *bytes;
 	size_t		length;
-	int			file;
 
 	snprintf(path, sizeof(path), SNAPSHOT_DIR "/%X-%X.snap", LSN_FORMAT_ARGS(slot->restart_lsn));
 	if (access(path, F_OK) == 0)
@@ -485,14 +483,7 @@ fetch_snapshot(const LeaderSlot *slot)
 	length = strlen(hex) / 2;
 	bytes = palloc(length);
 	(void) hex_decode(hex, strlen(hex), bytes);
-	snprintf(temp_path, sizeof(temp_path), "%s.%d.tmp", path, MyProcPid);
-	file = OpenTransientFile(temp_path, O_CREAT | O_TRUNC | O_WRONLY | PG_BINARY);
-	if (file < 0)
-		return;
-	if (write(file, bytes, length) != (ssize_t) length || pg_fsync(file) != 0)
-		length = 0;
-	if (CloseTransientFile(file) != 0 || length == 0 || durable_rename(temp_path, path, LOG) != 0)
-		(void) unlink(temp_path);
+	(void) pgq_file_try_replace(path, bytes, length);
 }
 
 /*

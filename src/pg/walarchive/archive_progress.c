@@ -20,7 +20,6 @@
  */
 #include "postgres.h"
 
-#include <fcntl.h>
 #include <unistd.h>
 
 #include "access/xlog.h"
@@ -31,10 +30,10 @@
 #include "catalog/pg_control.h"
 #include "miscadmin.h"
 #include "pgstat.h"
-#include "storage/fd.h"
 
 #include "base/files.h"
 #include "base/guc.h"
+#include "net/replace_file.h"
 #include "wal/old_segments.h"
 #include "wal/timeline.h"
 #include "wal/wal_space.h"
@@ -325,18 +324,11 @@ write_progress_file(const PgqArchiveProgress *archived)
 								  LSN_FORMAT_ARGS(archived->moved_lsn), archived->moved_since,
 								  archived->prev_command_hash);
 	char		temp[MAXPGPATH];
-	int			fd;
-	bool		written;
 
 	snprintf(temp, sizeof(temp), ARCHIVED_FILE ".%s.tmp", AmStartupProcess() ? "replay" : "watch");
-	fd = BasicOpenFile(temp, O_WRONLY | O_CREAT | O_TRUNC | PG_BINARY);
 
-	if (fd < 0 && errno == ENOENT)
-		return;					/* no pg_quorum directory, so this server is not a member */
-	written = fd >= 0 && write(fd, text, length) == length;
-	if (fd >= 0 && close(fd) != 0)
-		written = false;
-	if (!written || rename(temp, ARCHIVED_FILE) != 0)
+	/* ENOENT means that there is no pg_quorum directory, so this server is not a member. */
+	if (!pgq_file_replace_via(temp, ARCHIVED_FILE, text, length, false) && errno != ENOENT)
 		(void) pgq_file_complain("write file", ARCHIVED_FILE);
 }
 
