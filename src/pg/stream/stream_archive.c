@@ -24,22 +24,17 @@
 #include "postgres.h"
 
 #include <fcntl.h>
-#include <signal.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include "access/xlog.h"
 #include "access/xlog_internal.h"
 #include "access/xlogrecovery.h"
-#include "common/archive.h"
 #include "miscadmin.h"
 #include "port/pg_bswap.h"
 #include "storage/fd.h"
-#include "storage/ipc.h"
 #include "utils/timestamp.h"
 
 #include "base/guc.h"
-#include "base/program.h"
 #include "follow.h"
 #include "stream.h"
 #include "stream_wait.h"
@@ -53,8 +48,7 @@
 #define TRIES_MAX		3
 #define RETRY_DELAY_MS	2000
 
-#define COMMAND_TIMEOUT_MS	600000	/* time limit for restoring one file */
-#define COMMAND_POLL_MS		20	/* longest interval between checks whether the command has exited */
+#define POLL_MS				20
 #define START_TIMEOUT_MS	10000
 
 /* Restoring may be faster than replay.  Stay at most this many segments ahead, to limit pg_wal. */
@@ -94,7 +88,6 @@ static struct
 	int			segments;		/* number of segments read from the archive */
 	int			fd;				/* segment being read; -1 if none */
 	TimeLineID	verified_tli;	/* timeline whose archived history file has been checked */
-	pid_t		command_pid;	/* running restore command; 0 if none */
 }			stream = {.fd = -1};
 
 static bool archive_startstreaming(WalReceiverConn *conn, const WalRcvStreamOptions *options);
@@ -107,8 +100,7 @@ static XLogRecPtr end_of_timeline(TimeLineID tli, TimeLineID *next_tli);
 static bool is_far_ahead_of_replay(void);
 static bool open_next_archived_segment(void);
 static bool restore_and_validate_segment(const char *name, TimeLineID tli, XLogSegNo segno);
-static bool run_restore_command(const char *name);
-static void kill_restore_command(int code, Datum arg);
+static bool restore_file(const char *name);
 static int	build_wal_message(XLogRecPtr end, char **buffer);
 static int	switch_to_leader_stream(WalReceiverConn *conn, char **buffer, pgsocket *wait_fd);
 
@@ -326,7 +318,7 @@ open_next_archived_segment(void)
 	{
 		if (pgq_follow_stop_reason(*leader_term) != NULL)
 			return false;
-		pgq_stream_sleep(COMMAND_POLL_MS);
+		pgq_stream_sleep(POLL_MS);
 	}
 
 	/*
@@ -358,7 +350,7 @@ restore_and_validate_segment(const char *name, TimeLineID tli, XLogSegNo segno)
 	char		history_name[MAXFNAMELEN];
 
 	TLHistoryFileName(history_name, tli);
-	if (tli > 1 && tli != stream.verified_tli && run_restore_command(history_name) &&
+	if (tli > 1 && tli != stream.verified_tli && restore_file(history_name) &&
 		!pgq_archive_history_matches(history, tli, FETCHED_FILE))
 	{
 		ereport(LOG,
@@ -367,7 +359,7 @@ restore_and_validate_segment(const char *name, TimeLineID tli, XLogSegNo segno)
 		return false;
 	}
 	stream.verified_tli = tli;
-	if (!run_restore_command(name))
+	if (!restore_file(name))
 		return false;
 	stream.fd = BasicOpenFile(FETCHED_FILE, O_RDONLY | PG_BINARY);
 	problem = stream.fd < 0 ? "it cannot be read" :
@@ -378,69 +370,29 @@ restore_and_validate_segment(const char *name, TimeLineID tli, XLogSegNo segno)
 	return problem == NULL;
 }
 
-/*
- * Run quorum.restore_command to restore the named file as FETCHED_FILE, and return true on success.
- * Unlike recovery, we poll the child process instead of calling system(), so that a shutdown or a
- * leader change need not wait for the command.
- */
+/* Sleep while the restore command runs.  Returns false if the stream must stop. */
 static bool
-run_restore_command(const char *name)
+sleep_unless_stopped(int ms)
 {
-	static bool registered = false;
-	uint64		until = pgq_now_mono() + COMMAND_TIMEOUT_MS * UINT64CONST(1000);
-	const char *argv[] = {"/bin/sh", "-c", NULL, NULL};
+	if (pgq_follow_stop_reason(*leader_term) != NULL)
+		return false;
+	pgq_stream_sleep(ms);
+	return true;
+}
+
+/* Restore the named file as FETCHED_FILE, and return true on success. */
+static bool
+restore_file(const char *name)
+{
 	char		oldest[MAXFNAMELEN];
 	XLogRecPtr	redo;
 	TimeLineID	tli;
 	XLogSegNo	segno;
-	int			status = 0;
 
 	GetOldestRestartPoint(&redo, &tli);
 	XLByteToSeg(redo, segno, wal_segment_size);
 	XLogFileName(oldest, tli, segno, wal_segment_size);
-	argv[2] = BuildRestoreCommand(pgq_restore_command, FETCHED_FILE, name, oldest);
-	(void) unlink(FETCHED_FILE);
-	if (!registered)
-		before_shmem_exit(kill_restore_command, (Datum) 0);
-	registered = true;
-
-	fflush(NULL);
-	stream.command_pid = fork();
-	if (stream.command_pid == 0)
-		pgq_program_become(argv, NULL, STDERR_FILENO);
-	if (stream.command_pid < 0)
-	{
-		stream.command_pid = 0;
-		ereport(LOG, (errmsg("could not fork: %m")));
-		return false;
-	}
-	for (int pause_ms = 1; waitpid(stream.command_pid, &status, WNOHANG) == 0;
-		 pause_ms = Min(2 * pause_ms, COMMAND_POLL_MS))
-	{
-		if (pgq_follow_stop_reason(*leader_term) != NULL || pgq_now_mono() >= until)
-		{
-			kill_restore_command(0, (Datum) 0);
-			return false;
-		}
-		pgq_stream_sleep(pause_ms);
-	}
-	stream.command_pid = 0;
-	return status == 0 && access(FETCHED_FILE, F_OK) == 0;
-}
-
-/* Kill and reap a running restore command and its process group.  Also used as an exit callback. */
-static void
-kill_restore_command(int code, Datum arg)
-{
-	(void) code;
-	(void) arg;
-	if (stream.command_pid == 0)
-		return;
-	(void) kill(-stream.command_pid, SIGKILL);
-	(void) kill(stream.command_pid, SIGKILL);
-	while (waitpid(stream.command_pid, NULL, 0) < 0 && errno == EINTR)
-		;
-	stream.command_pid = 0;
+	return pgq_archive_run_restore_command(name, FETCHED_FILE, oldest, sleep_unless_stopped);
 }
 
 /*

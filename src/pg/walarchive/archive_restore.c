@@ -14,20 +14,22 @@
  *
  * Recovery itself verifies that the records are linked correctly.
  *
- * pgq_archive_restore_segment() blocks while the command runs.  The walreceiver must stay
- * responsive, so it runs the command itself and uses only the validation (see
- * stream/stream_archive.c).
+ * The command runs as a child of the walreceiver, of a delayed standby's WAL receiver, or of the
+ * process that prepares a rewind.  As in PostgreSQL's recovery, its output goes to the server log.
  */
 #include "postgres.h"
 
 #include <fcntl.h>
+#include <signal.h>
 #include <sys/stat.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include "access/xlog.h"
 #include "access/xlog_internal.h"
 #include "common/archive.h"
 #include "storage/fd.h"
+#include "storage/ipc.h"
 
 #include "base/files.h"
 #include "base/guc.h"
@@ -37,39 +39,86 @@
 #include "walarchive.h"
 
 #define RESTORE_TIMEOUT_US	(600 * UINT64CONST(1000000))	/* time limit for restoring one file */
+#define RESTORE_POLL_MS		20	/* longest interval between checks whether the command has exited */
 
 static bool page_belongs_to_cluster(const XLogLongPageHeaderData *page);
 static bool matches_local_wal(const PgqTimelines *history, XLogRecPtr begin, int fd,
 							  XLogRecPtr replayed);
 
-static bool
-is_before_deadline(const void *until)
+/* Kill and reap the restore command and its process group.  arg is its PID. */
+static void
+kill_restore_command(int code, Datum arg)
 {
-	return pgq_now_mono() < *(const uint64 *) until;
+	pid_t		pid = DatumGetInt32(arg);
+
+	(void) code;
+	(void) kill(-pid, SIGKILL);
+	(void) kill(pid, SIGKILL);
+	while (waitpid(pid, NULL, 0) < 0 && errno == EINTR)
+		;
 }
 
-static void
-log_command_output(const char *line, void *arg)
+/* Wait for the command to exit, or kill it.  Returns true if it exited with status 0. */
+static bool
+wait_for_restore_command(pid_t pid, bool (*sleep_ms) (int ms))
 {
-	(void) arg;
-	ereport(DEBUG1, (errmsg("quorum.restore_command: %s", line)));
+	uint64		until = pgq_now_mono() + RESTORE_TIMEOUT_US;
+	int			status = 0;
+	pid_t		reaped;
+
+	for (int ms = 1; (reaped = waitpid(pid, &status, WNOHANG)) == 0;
+		 ms = Min(2 * ms, RESTORE_POLL_MS))
+	{
+		if (pgq_now_mono() >= until || !sleep_ms(ms))
+		{
+			kill_restore_command(0, Int32GetDatum(pid));
+			return false;
+		}
+	}
+	return reaped == pid && status == 0;
 }
 
 /*
- * Run quorum.restore_command to restore the named file to "path".  Returns true if it succeeded and
- * the file exists.
+ * Run quorum.restore_command to restore the named file to "path"; "oldest" is the value of %r.
+ * Returns true if the command succeeded and the file exists.
+ *
+ * Unlike recovery, we poll the child instead of calling system(), so that a shutdown or a leader
+ * change need not wait for it.  sleep_ms() is called between polls.  If it returns false, throws an
+ * error or exits the process, the command is killed.
  */
-static bool
-run_restore_command(const char *name, const char *path)
+bool
+pgq_archive_run_restore_command(const char *name, const char *path, const char *oldest,
+								bool (*sleep_ms) (int ms))
 {
-	uint64		until = pgq_now_mono() + RESTORE_TIMEOUT_US;
-	PgqProgramServer archive = {.is_responsive = is_before_deadline, .arg = &until};
-	const char *arguments[] = {"-c", NULL, NULL};
+	char	   *command = BuildRestoreCommand(pgq_restore_command, path, name, oldest);
+	const char *argv[] = {"/bin/sh", "-c", command, NULL};
+	bool		succeeded;
+	pid_t		pid;
 
-	arguments[1] = BuildRestoreCommand(pgq_restore_command, path, name, name);
-	return pgq_file_remove(path) &&
-		pgq_program_run("/bin/sh", arguments, &archive, log_command_output, NULL) &&
-		pgq_file_exists(path);
+	if (!pgq_file_remove(path))
+		return false;
+	fflush(NULL);
+	pid = fork();
+	if (pid == 0)
+		pgq_program_become(argv, NULL, STDERR_FILENO);
+	if (pid < 0)
+	{
+		ereport(LOG, (errmsg("could not fork: %m")));
+		return false;
+	}
+	pfree(command);
+	PG_ENSURE_ERROR_CLEANUP(kill_restore_command, Int32GetDatum(pid));
+	succeeded = wait_for_restore_command(pid, sleep_ms);
+	PG_END_ENSURE_ERROR_CLEANUP(kill_restore_command, Int32GetDatum(pid));
+	return succeeded && access(path, F_OK) == 0;
+}
+
+/* Sleep in a way that also works in the postmaster.  Exits the process on a shutdown request. */
+static bool
+sleep_or_exit(int ms)
+{
+	pgq_program_pause(ms);
+	return true;
 }
 
 /*
@@ -90,9 +139,10 @@ pgq_archive_restore_segment(const PgqTimelines *history, XLogSegNo segno, const 
 		!pgq_archive_segment_name(history, segno, PG_UINT64_MAX, name))
 		return false;
 	TLHistoryFileName(history_name, tli);
-	return (tli == 1 || !run_restore_command(history_name, path) ||
+	return (tli == 1 ||
+			!pgq_archive_run_restore_command(history_name, path, history_name, sleep_or_exit) ||
 			pgq_archive_history_matches(history, tli, path)) &&
-		run_restore_command(name, path);
+		pgq_archive_run_restore_command(name, path, name, sleep_or_exit);
 }
 
 /*

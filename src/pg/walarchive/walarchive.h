@@ -57,6 +57,9 @@ extern const char *pgq_archive_validate_segment(const PgqTimelines *history, XLo
 extern bool pgq_archive_history_matches(const PgqTimelines *history, TimeLineID tli,
 										const char *path);
 
+extern bool pgq_archive_run_restore_command(const char *name, const char *path, const char *oldest,
+											bool (*sleep_ms) (int ms));
+
 extern bool pgq_archive_restore_segment(const PgqTimelines *history, XLogSegNo segno,
 										const char *path);
 
