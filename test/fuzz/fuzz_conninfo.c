@@ -2,8 +2,9 @@
  * fuzz_conninfo.c
  *	  Fuzz target: connection strings (src/pg/base/conninfo.c, src/pg/rejoin/rejoin_source.c).
  *
- * libpq is asked, too: where it reads a value, and this server does, it is the same one; and
- * what is put together for client programs says what was put in.
+ * An accepted string is one that libpq parses and whose values fit our buffers.  The string built
+ * from it for client programs must preserve the user's values, apply our overrides, and contain no
+ * secret.
  */
 #include "server.h"
 
@@ -140,8 +141,7 @@ check_source(const char *text)
 		return;
 	options = PQconninfoParse(source.conninfo.text, &error);
 	PQfreemem(error);
-	if (options == NULL)
-		return;					/* a keyword that libpq does not know */
+	fuzz_require(options != NULL);
 	fuzz_require(strcmp(value_in(options, "host"), "10.0.0.1") == 0);
 	fuzz_require(strcmp(value_in(options, "hostaddr"), "") == 0);
 	fuzz_require(strcmp(value_in(options, "port"), "5432") == 0);
@@ -170,8 +170,8 @@ fuzz_one(const uint8_t *bytes, size_t size)
 	{
 		PQconninfoOption *options = PQconninfoParse(text, NULL);
 
-		if (options != NULL)
-			check_values(text, options);
+		fuzz_require(options != NULL);
+		check_values(text, options);
 		PQconninfoFree(options);
 		check_source(text);
 	}
@@ -199,7 +199,8 @@ size_t
 fuzz_refused(int number, uint8_t *bytes)
 {
 	static const char *const texts[] = {
-		"postgres://h/d", "postgresql://h", "user", "=u", "user='", "user=u 'x'", "user='a"
+		"postgres://h/d", "postgresql://h", "user", "=u", "user='", "user=u 'x'", "user='a",
+		"postgresql://h/d?user=u", "user=u pasword=p"
 	};
 	size_t		length;
 
@@ -208,12 +209,12 @@ fuzz_refused(int number, uint8_t *bytes)
 		memcpy(bytes, texts[number], strlen(texts[number]));
 		return strlen(texts[number]);
 	}
-	if (number > (int) lengthof(texts))
+	if (number > (int) lengthof(texts) + 1)
 		return 0;
-	/* longer than any value may be: the rest of it is no keyword */
+	/* a value that is too long, also if a later one overrides it */
 	length = 5 + PGQ_CONNINFO_VALUE_SIZE;
 	memset(bytes, 'v', length);
 	memcpy(bytes, "user=", 5);
-	memcpy(bytes + length, "host=x", 6);
-	return length + 6;
+	memcpy(bytes + length, number == (int) lengthof(texts) ? " host=x" : " user=x", 7);
+	return length + 7;
 }

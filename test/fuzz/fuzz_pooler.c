@@ -87,7 +87,9 @@ fuzz_refused(int number, uint8_t *bytes)
 {
 	static const char *const texts[] = {
 		"host=a password=b", "host=a;host=b sslpassword = 'c'", "postgresql://u:p@h/pgbouncer", "pool1",
-		"a=;a=;a=;a=;a=;a=;a=;a=;a=;a=;a=;a=;a=;a=;a=;a=;a="
+		"host=a password=''", "host=a pasword=b",
+		"port=;port=;port=;port=;port=;port=;port=;port=;port=;"
+		"port=;port=;port=;port=;port=;port=;port=;port=;"
 	};
 
 	if (number >= (int) lengthof(texts))

@@ -2,9 +2,9 @@
  * conninfo.c
  *	  Parse and build libpq keyword/value connection strings, such as quorum.conninfo.
  *
- * The backend has no parser for connection strings.  We add the host, the port and other keywords
- * by appending them to the user's string, since the last occurrence of a keyword wins.  That does
- * not work with URIs, so they are rejected.
+ * libpq does the parsing.  Its error messages are never reported, because they quote parts of the
+ * string, which may belong to a password.  URIs are rejected: the server and the command add
+ * keywords by appending them to the user's string, where the last occurrence of a keyword wins.
  *
  * The strings built here disable the remote server's timeouts, which could abort a rewind (hazard
  * H71).
@@ -13,6 +13,7 @@
 
 #include <ctype.h>
 
+#include "libpq-fe.h"
 #include "miscadmin.h"
 
 #include "compat.h"
@@ -35,10 +36,41 @@
 #define SYNTAX_HINT \
 	"Write keywords and values, such as user=replicator sslmode=verify-full; hosts and ports are those of the members."
 
-static const char *skip_whitespace(const char *text);
 static bool is_secret_keyword(const char *keyword);
 static void add_service_file_secret(PgqConninfo *builder, PgqConninfoSecrets *secrets,
 									const char *keyword, const char *value);
+
+static bool
+is_uri(const char *text)
+{
+	return strncmp(text, "postgres://", 11) == 0 || strncmp(text, "postgresql://", 13) == 0;
+}
+
+/*
+ * Return true if a value exceeds PGQ_CONNINFO_VALUE_MAX.  libpq returns only the last value of a
+ * repeated keyword, so parse each prefix that is long enough and may end with a value.
+ */
+static bool
+has_long_value(const char *text)
+{
+	char		prefix[PGQ_CONNINFO_SETTING_MAX + 1];
+	size_t		length = strlen(text);
+	bool		found = false;
+
+	for (size_t end = PGQ_CONNINFO_VALUE_MAX; end <= length && !found; end++)
+	{
+		PQconninfoOption *options;
+
+		if (end < length && !isspace((unsigned char) text[end]) && text[end - 1] != '\'')
+			continue;
+		strlcpy(prefix, text, end + 1);
+		options = PQconninfoParse(prefix, NULL);
+		for (PQconninfoOption *o = options; o != NULL && o->keyword != NULL; o++)
+			found |= o->val != NULL && strlen(o->val) > PGQ_CONNINFO_VALUE_MAX;
+		PQconninfoFree(options);
+	}
+	return found;
+}
 
 /*
  * Return true if the text is a usable keyword/value connection string.  If it is not, *error and
@@ -47,46 +79,41 @@ static void add_service_file_secret(PgqConninfo *builder, PgqConninfoSecrets *se
 bool
 pgq_conninfo_is_valid(const char *text, const char **error, const char **hint)
 {
-	char		keyword[PGQ_CONNINFO_KEYWORD_SIZE];
-	char		value[PGQ_CONNINFO_VALUE_SIZE] = "";
+	PQconninfoOption *options = PQconninfoParse(text, NULL);
 
 	*hint = SYNTAX_HINT;
-	*error = "It is a URI.";
-	if (strncmp(text, "postgres://", 11) == 0 || strncmp(text, "postgresql://", 13) == 0)
-		return false;
-	*error = "It has more than " CppAsString2(PGQ_CONNINFO_SETTING_MAX) " bytes.";
-	if (strlen(text) > PGQ_CONNINFO_SETTING_MAX)
-		return false;
-	*error = "It is not a list of keywords and values.";
-	text = skip_whitespace(text);
-	while (*text != '\0')
-	{
-		if (pgq_conninfo_parse_next_pair(&text, keyword, value))
-			continue;
-		if (strlen(value) == PGQ_CONNINFO_VALUE_MAX)
-			*error = "A value in it has more than " CppAsString2(PGQ_CONNINFO_VALUE_MAX) " bytes.";
-		return false;
-	}
-	return true;
+	*error = NULL;
+	if (is_uri(text))
+		*error = "It is a URI.";
+	else if (strlen(text) > PGQ_CONNINFO_SETTING_MAX)
+		*error = "It has more than " CppAsString2(PGQ_CONNINFO_SETTING_MAX) " bytes.";
+	else if (options == NULL)
+		*error = "It is not a list of keywords and values, or libpq does not know one of its keywords.";
+	else if (has_long_value(text))
+		*error = "A value in it has more than " CppAsString2(PGQ_CONNINFO_VALUE_MAX) " bytes.";
+	PQconninfoFree(options);
+	return *error == NULL;
 }
 
 /*
- * Copy the value of a keyword into "value", or an empty string if the keyword is absent.  If the
- * keyword occurs more than once, the last occurrence wins.
+ * Copy the last value of a keyword into "value".  Returns false, with an empty string, if the
+ * keyword is absent or the text is not a keyword/value connection string.
  */
-void
+bool
 pgq_conninfo_get_value(const char *text, const char *keyword, char *value, size_t size)
 {
-	char		cur_keyword[PGQ_CONNINFO_KEYWORD_SIZE];
-	char		cur_value[PGQ_CONNINFO_VALUE_SIZE];
+	PQconninfoOption *options = is_uri(text) ? NULL : PQconninfoParse(text, NULL);
+	bool		found = false;
 
 	value[0] = '\0';
-	text = skip_whitespace(text);
-	while (*text != '\0' && pgq_conninfo_parse_next_pair(&text, cur_keyword, cur_value))
+	for (PQconninfoOption *o = options; o != NULL && o->keyword != NULL && !found; o++)
 	{
-		if (strcmp(cur_keyword, keyword) == 0)
-			strlcpy(value, cur_value, size);
+		found = o->val != NULL && strcmp(o->keyword, keyword) == 0;
+		if (found)
+			strlcpy(value, o->val, size);
 	}
+	PQconninfoFree(options);
+	return found;
 }
 
 /*
@@ -113,60 +140,6 @@ pgq_conninfo_check_hook(char **value, void **extra, GucSource source)
 	return false;
 }
 
-/*
- * Parse one keyword=value pair as libpq does, and advance *text past it and any whitespace that
- * follows.  *text must not start with whitespace.
- *
- * The output buffers have PGQ_CONNINFO_KEYWORD_SIZE and PGQ_CONNINFO_VALUE_SIZE bytes.  Returns
- * false if the pair is malformed or too long.
- */
-bool
-pgq_conninfo_parse_next_pair(const char **text, char *keyword, char *value)
-{
-	const char *c = *text;
-	size_t		length = 0;
-	bool		quoted;
-
-	value[0] = '\0';
-	while (*c != '\0' && *c != '=' && !isspace((unsigned char) *c) &&
-		   length + 1 < PGQ_CONNINFO_KEYWORD_SIZE)
-		keyword[length++] = *c++;
-	keyword[length] = '\0';
-	c = skip_whitespace(c);
-	if (length == 0 || *c++ != '=')
-		return false;
-	c = skip_whitespace(c);
-
-	quoted = *c == '\'';
-	if (quoted)
-		c++;
-	for (length = 0; *c != '\0' && length + 1 < PGQ_CONNINFO_VALUE_SIZE; c++)
-	{
-		if (quoted ? *c == '\'' : isspace((unsigned char) *c))
-			break;
-		if (*c == '\\' && *++c == '\0')
-			break;				/* a trailing backslash is dropped */
-		value[length++] = *c;
-	}
-	value[length] = '\0';
-
-	/*
-	 * Fail if the buffer filled up or a quote is unclosed.  The rest would be misread as a keyword.
-	 */
-	if (quoted ? *c++ != '\'' : *c != '\0' && !isspace((unsigned char) *c))
-		return false;
-	*text = skip_whitespace(c);
-	return true;
-}
-
-static const char *
-skip_whitespace(const char *text)
-{
-	while (isspace((unsigned char) *text))
-		text++;
-	return text;
-}
-
 /* ---- building connection strings ---- */
 
 /*
@@ -181,32 +154,35 @@ pgq_conninfo_build_start(PgqConninfo *builder, PgqConninfoSecrets *secrets)
 {
 	const char *text = pgq_conninfo ? pgq_conninfo : "";
 	const char *hint;
-	char		keyword[PGQ_CONNINFO_KEYWORD_SIZE];
-	char		value[PGQ_CONNINFO_VALUE_SIZE];
+	PQconninfoOption *options;
 
 	memset(builder, 0, sizeof(*builder));
 	if (secrets != NULL)
 		memset(secrets, 0, sizeof(*secrets));
 	if (!pgq_conninfo_is_valid(text, &builder->error, &hint))
 		return;
-	builder->error = NULL;
+	options = PQconninfoParse(text, NULL);
+	if (options == NULL)
+		builder->error = "There is not enough memory to parse it.";
 	pgq_conninfo_add(builder, "connect_timeout", "10");
 	pgq_conninfo_add(builder, "keepalives_idle", "5");
 	pgq_conninfo_add(builder, "keepalives_interval", "2");
 	pgq_conninfo_add(builder, "keepalives_count", "3");
 	pgq_conninfo_add(builder, "tcp_user_timeout", "10000");
-	text = skip_whitespace(text);
-	while (*text != '\0' && pgq_conninfo_parse_next_pair(&text, keyword, value))
+	for (PQconninfoOption *o = options; o != NULL && o->keyword != NULL; o++)
 	{
-		if (strcmp(keyword, "options") == 0)
-			strlcpy(builder->options, value, sizeof(builder->options));
-		else if (secrets == NULL || !is_secret_keyword(keyword))
-			pgq_conninfo_add(builder, keyword, value);
-		else if (strcmp(keyword, "password") == 0)
-			strlcpy(secrets->password, value, sizeof(secrets->password));
+		if (o->val == NULL)
+			continue;
+		if (strcmp(o->keyword, "options") == 0)
+			strlcpy(builder->options, o->val, sizeof(builder->options));
+		else if (secrets == NULL || !is_secret_keyword(o->keyword))
+			pgq_conninfo_add(builder, o->keyword, o->val);
+		else if (strcmp(o->keyword, "password") == 0)
+			strlcpy(secrets->password, o->val, sizeof(secrets->password));
 		else
-			add_service_file_secret(builder, secrets, keyword, value);
+			add_service_file_secret(builder, secrets, o->keyword, o->val);
 	}
+	PQconninfoFree(options);
 }
 
 /*
@@ -224,8 +200,7 @@ is_secret_keyword(const char *keyword)
 
 /*
  * Add a secret to the service file contents, or set builder->error if it cannot be represented:
- * service files have no quoting.  The line is prepended, because in a service file the first
- * occurrence of a keyword wins.
+ * service files have no quoting.
  */
 static void
 add_service_file_secret(PgqConninfo *builder, PgqConninfoSecrets *secrets, const char *keyword,
@@ -233,17 +208,11 @@ add_service_file_secret(PgqConninfo *builder, PgqConninfoSecrets *secrets, const
 {
 	char		line[PGQ_CONNINFO_KEYWORD_SIZE + PGQ_CONNINFO_VALUE_SIZE + 2];
 	size_t		length = snprintf(line, sizeof(line), "%s=%s\n", keyword, value);
-	size_t		used = strlen(secrets->service);
 
 	if (length > SERVICE_LINE_MAX || strchr(value, '\n') != NULL ||
 		isspace((unsigned char) line[length - 2]))
 		builder->error = "A secret in it is too long, or has a line break, or ends with a blank.";
-	else if (used + length < sizeof(secrets->service))
-	{
-		memmove(secrets->service + length, secrets->service, used + 1);
-		memcpy(secrets->service, line, length);
-	}
-	else
+	else if (strlcat(secrets->service, line, sizeof(secrets->service)) >= sizeof(secrets->service))
 		builder->error = "It has too many secrets.";
 }
 

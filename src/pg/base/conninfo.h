@@ -19,9 +19,7 @@
 
 extern bool pgq_conninfo_is_valid(const char *text, const char **error, const char **hint);
 
-extern bool pgq_conninfo_parse_next_pair(const char **text, char *keyword, char *value);
-
-extern void pgq_conninfo_get_value(const char *text, const char *keyword, char *value, size_t size);
+extern bool pgq_conninfo_get_value(const char *text, const char *keyword, char *value, size_t size);
 
 /*
  * The secret parts of a connection string.  They are kept out of the string when it is passed as a

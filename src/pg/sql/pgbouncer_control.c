@@ -66,15 +66,14 @@ next_conninfo(char **text)
 static const char *
 validate_conninfo(const char *conninfo)
 {
-	char		keyword[PGQ_CONNINFO_KEYWORD_SIZE];
-	char		value[PGQ_CONNINFO_VALUE_SIZE];
+	const char *error;
+	const char *hint;
+	char		unused[1];
 
-	while (pgq_conninfo_parse_next_pair(&conninfo, keyword, value))
-	{
-		if (strcmp(keyword, "password") == 0 || strcmp(keyword, "sslpassword") == 0)
-			return "A password belongs into the password file of the user that runs the server.";
-	}
-	if (*conninfo == '\0')
+	if (pgq_conninfo_get_value(conninfo, "password", unused, sizeof(unused)) ||
+		pgq_conninfo_get_value(conninfo, "sslpassword", unused, sizeof(unused)))
+		return "A password belongs into the password file of the user that runs the server.";
+	if (pgq_conninfo_is_valid(conninfo, &error, &hint))
 		return NULL;
 	return "A connection string has keywords and values, such as \"host=pool1 port=6432 user=admin\".";
 }
