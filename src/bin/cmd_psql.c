@@ -30,6 +30,15 @@ typedef struct Arguments
 	int			count;
 } Arguments;
 
+/* Append an argument, and keep the vector NULL-terminated. */
+static void
+append_argument(Arguments *arguments, char *argument)
+{
+	arguments->list = pg_realloc(arguments->list, (arguments->count + 2) * sizeof(char *));
+	arguments->list[arguments->count++] = argument;
+	arguments->list[arguments->count] = NULL;
+}
+
 /*
  * Option callback: append the option to psql's arguments in normalized form, with the option ("-c",
  * "--csv") and its value as separate arguments.
@@ -37,12 +46,10 @@ typedef struct Arguments
 static bool
 append_psql_option(const Option *option, char *value)
 {
-	Arguments  *arguments = option->target;
-
-	arguments->list[arguments->count++] = option->letter == 0 ? psprintf("--%s", option->name) :
-		psprintf("-%c", option->letter);
+	append_argument(option->target, option->letter == 0 ? psprintf("--%s", option->name) :
+					psprintf("-%c", option->letter));
 	if (value != NULL)
-		arguments->list[arguments->count++] = value;
+		append_argument(option->target, value);
 	return true;
 }
 
@@ -56,7 +63,8 @@ int
 cmd_psql(int argc, char **argv)
 {
 	CommonOptions common = {0};
-	Arguments	arguments = {pg_malloc0((2 * argc + 4) * sizeof(char *)), 0};
+	Arguments	arguments = {0};
+	char	   *conninfo;
 	int			code;
 	const Option options[] = {
 		TEXT("pgdata", 'D', &common.directory),
@@ -100,16 +108,17 @@ cmd_psql(int argc, char **argv)
 		END_OF_OPTIONS
 	};
 
-	arguments.list[arguments.count++] = program("psql");
+	append_argument(&arguments, program("psql"));
 	read_options(argc, argv, options, help, 2);
 	if (optind < argc && common.dbname == NULL)
 		common.dbname = argv[optind++];
 	if (optind < argc && common.username == NULL)
 		common.username = argv[optind++];
-	arguments.list[arguments.count++] = pg_strdup("-d");
-	arguments.list[arguments.count] = leader_conninfo(&common, &code);
-	if (arguments.list[arguments.count] == NULL)
+	conninfo = leader_conninfo(&common, &code);
+	if (conninfo == NULL)
 		return code;
+	append_argument(&arguments, pg_strdup("-d"));
+	append_argument(&arguments, conninfo);
 	fflush(NULL);
 	signal(SIGPIPE, SIG_DFL);
 	execv(arguments.list[0], arguments.list);
