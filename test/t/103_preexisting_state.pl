@@ -47,6 +47,8 @@ as_dba("CREATE TABLESPACE fast LOCATION '$space.1'", 'CREATE TABLE t (n int) TAB
 # ---- a copy, with the other member's tablespace on the same host ------------------------------
 
 my @join = ('join', place(2), @settings, "\@$token");
+like((run_it('pg_quorum', @join, map { "--tablespace-mapping=/old$_=/new$_" } 1 .. 33))[2], qr/too many options/, 'join rejects the 33rd --tablespace-mapping');
+like((run_it('pg_quorum', @join, map { "--allow=127.0.$_.0/24" } 1 .. 17))[2], qr/--allow may be given at most 16 times/, 'join rejects the 17th --allow');
 refused('a tablespace that another server uses', qr/"fast".* is that of the server in "\S+n1"/, @join, '--overwrite');
 mkdir "$space.2";
 append_to_file("$space.2/old", 'of a former life');

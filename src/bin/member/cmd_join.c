@@ -584,8 +584,10 @@ option_add_network(const Option *option, char *value)
 {
 	Join	   *join = option->target;
 
-	if (join->network_count < 16)
-		join->networks[join->network_count++] = value;
+	if (join->network_count == ALLOW_OPTIONS_MAX)
+		return refuse("too many networks: --allow may be given at most %d times",
+					  "Specify larger networks, or add rules to pg_hba.conf.", ALLOW_OPTIONS_MAX);
+	join->networks[join->network_count++] = value;
 	return valid_network(value);
 }
 
@@ -624,10 +626,9 @@ static bool
 option_add_tablespace_mapping(const Option *option, char *value)
 {
 	Clone	   *clone = option->target;
+	const Option forwarded = {.name = option->name, .target = &clone->basebackup_options};
 
-	clone->basebackup_options.arguments[clone->basebackup_options.count++] =
-		psprintf("--%s=%s", option->name, value);
-	return target_dirs_add_mapping(clone, value);
+	return option_forward(&forwarded, value) && target_dirs_add_mapping(clone, value);
 }
 
 /*

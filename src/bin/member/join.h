@@ -9,6 +9,8 @@
 #include "bin/cluster/survey.h"
 #include "member_attributes.h"
 
+#define ALLOW_OPTIONS_MAX 16
+
 typedef struct Join
 {
 	Clone		clone;
@@ -20,8 +22,8 @@ typedef struct Join
 	const char *site;			/* --site; NULL = the site of the voters */
 	bool		kind_unspecified;	/* neither --kind nor --delay was given, so we choose the
 									 * kind */
-	const char *networks[16 + MEMBERS_MAX + 1];	/* --allow networks, then the members' hosts, then
-												 * this host */
+	/* --allow networks, then the members' hosts, then this host */
+	const char *networks[ALLOW_OPTIONS_MAX + MEMBERS_MAX + 1];
 	int			network_count;
 	int			wait_seconds;
 	bool		overwrite;
