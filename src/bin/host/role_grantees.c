@@ -12,17 +12,21 @@
 
 /*
  * Return true unless "role" has been granted to a role that is not a superuser.  In that case, log
- * an error with the REVOKE command to run, and return false.
+ * an error with the REVOKE command to run, and return false.  Also returns false if the query
+ * fails.
  */
 bool
 check_role_has_no_grantees(PGconn *conn, const char *role)
 {
-	char	   *grantees = sql_get_value(conn, psprintf("SELECT pg_catalog.string_agg(DISTINCT pg_catalog.quote_ident(m.rolname), ', ')"
-														" FROM pg_catalog.pg_auth_members a"
-														" JOIN pg_catalog.pg_roles m ON m.oid = a.member"
-														" WHERE a.roleid = (SELECT oid FROM pg_catalog.pg_roles WHERE rolname = '%s')"
-														" AND NOT m.rolsuper", role));
+	char	   *sql = psprintf("SELECT pg_catalog.string_agg(DISTINCT pg_catalog.quote_ident(m.rolname), ', ')"
+							   " FROM pg_catalog.pg_auth_members a"
+							   " JOIN pg_catalog.pg_roles m ON m.oid = a.member"
+							   " WHERE a.roleid = (SELECT oid FROM pg_catalog.pg_roles WHERE rolname = '%s')"
+							   " AND NOT m.rolsuper", role);
+	char	   *grantees;
 
+	if (!sql_get_optional_value(conn, sql, &grantees))
+		return false;
 	if (grantees == NULL || grantees[0] == '\0')
 		return true;
 	return refuse("role \"%s\", which the members use, is also used by: %s",
