@@ -104,16 +104,23 @@ for_each_database_parallel(const Cutover *cutover, DatabaseStep step)
 }
 
 /*
- * Return true if the upgrade's subscription in this database is enabled.
+ * Set *enabled to whether the upgrade's subscription in this database is enabled.  Returns false
+ * after logging an error if the query fails.
  *
  * A killed run may have enabled it in a transaction whose commit still waits for a quorum.  FOR
  * SHARE makes us wait for that transaction.  Otherwise changes could circulate between the two
  * clusters.
  */
 static bool
-subscription_is_enabled(PGconn *conn)
+get_subscription_enabled(PGconn *conn, bool *enabled)
 {
-	return is_true(sql_get_value(conn, "SELECT s.subenabled " FROM_CURRENT_DB_SUBSCRIPTION " FOR SHARE OF s"));
+	char	   *value;
+
+	if (!sql_get_optional_value(conn, "SELECT s.subenabled " FROM_CURRENT_DB_SUBSCRIPTION
+								" FOR SHARE OF s", &value))
+		return false;
+	*enabled = is_true(value);
+	return true;
 }
 
 /*
@@ -123,7 +130,11 @@ subscription_is_enabled(PGconn *conn)
 bool
 drop_upgrade_subscription(PGconn *conn)
 {
-	return sql_get_value(conn, "SELECT 1 " FROM_CURRENT_DB_SUBSCRIPTION) == NULL ||
+	char	   *found;
+
+	if (!sql_get_optional_value(conn, "SELECT 1 " FROM_CURRENT_DB_SUBSCRIPTION, &found))
+		return false;
+	return found == NULL ||
 		(sql_exec(conn, "ALTER SUBSCRIPTION " UPGRADE_NAME " DISABLE") &&
 		 sql_exec(conn, "ALTER SUBSCRIPTION " UPGRADE_NAME " SET (slot_name = NONE)") &&
 		 sql_exec(conn, "DROP SUBSCRIPTION " UPGRADE_NAME));
@@ -131,11 +142,21 @@ drop_upgrade_subscription(PGconn *conn)
 
 /* ---- before the cutover, while clients still write ---- */
 
+/*
+ * Set *usable to whether the slot exists and has not lost its WAL.  Returns false after logging an
+ * error if the query fails.
+ */
 static bool
-has_usable_slot(PGconn *source, const char *slot)
+get_slot_usable(PGconn *source, const char *slot, bool *usable)
 {
-	return sql_get_value(source, psprintf("SELECT 1 FROM pg_catalog.pg_replication_slots"
-										  " WHERE slot_name = '%s' AND wal_status IS DISTINCT FROM 'lost'", slot)) != NULL;
+	char	   *found;
+
+	if (!sql_get_optional_value(source, psprintf("SELECT 1 FROM pg_catalog.pg_replication_slots"
+												 " WHERE slot_name = '%s' AND wal_status IS DISTINCT FROM 'lost'", slot),
+								&found))
+		return false;
+	*usable = found != NULL;
+	return true;
 }
 
 /*
@@ -148,8 +169,11 @@ create_reverse_subscription(const Cutover *cutover, PGconn *from, PGconn *to)
 	char	   *slot = upgrade_slot_name(to, cutover->from->version);
 	char	   *conninfo = cluster_subscription_conninfo(cutover->pair, cutover->to, PQdb(to));
 	const char *failover17 = cutover->to->version >= 17 ? ", failover => true" : "";
+	bool		usable;
 
-	if (!has_usable_slot(to, slot) &&
+	if (!get_slot_usable(to, slot, &usable))
+		return false;
+	if (!usable &&
 		sql_get_value(to, psprintf("SELECT lsn FROM pg_catalog.pg_create_logical_replication_slot("
 								   "'%s', '%s'%s)", slot, SLOT_PLUGIN(cutover->to->version),
 								   failover17)) == NULL)
@@ -170,9 +194,11 @@ create_reverse_subscription(const Cutover *cutover, PGconn *from, PGconn *to)
 static bool
 check_no_prepared_xacts(const Cluster *from)
 {
-	char	   *gid = sql_get_value(from->leader, "SELECT gid FROM pg_catalog.pg_prepared_xacts"
-									" ORDER BY prepared LIMIT 1");
+	char	   *gid;
 
+	if (!sql_get_optional_value(from->leader, "SELECT gid FROM pg_catalog.pg_prepared_xacts"
+								" ORDER BY prepared LIMIT 1", &gid))
+		return false;
 	if (gid == NULL)
 		return true;
 	pg_log_error("transaction \"%s\" is prepared", gid);
@@ -188,10 +214,12 @@ check_no_prepared_xacts(const Cluster *from)
 static bool
 check_no_user_subscriptions(const Cluster *from)
 {
-	char	   *name = sql_get_value(from->leader, "SELECT pg_catalog.format('\"%s\" in database \"%s\"', subname, datname)"
-									 " FROM pg_catalog.pg_subscription JOIN pg_catalog.pg_database d ON d.oid = subdbid"
-									 " WHERE subenabled AND subname <> '" UPGRADE_NAME "' ORDER BY 1 LIMIT 1");
+	char	   *name;
 
+	if (!sql_get_optional_value(from->leader, "SELECT pg_catalog.format('\"%s\" in database \"%s\"', subname, datname)"
+								" FROM pg_catalog.pg_subscription JOIN pg_catalog.pg_database d ON d.oid = subdbid"
+								" WHERE subenabled AND subname <> '" UPGRADE_NAME "' ORDER BY 1 LIMIT 1", &name))
+		return false;
 	if (name == NULL)
 		return true;
 	pg_log_error("PostgreSQL %d has the subscription %s", from->version, name);
@@ -264,7 +292,7 @@ wait_for_catchup(const Cutover *cutover, PGconn *from, PGconn *to)
 			return true;
 		pg_usleep(POLL_INTERVAL_US);
 	}
-	if (interrupted())
+	if (end == NULL || interrupted())
 		return false;
 	pg_log_error("database \"%s\": PostgreSQL %d does not have the last change after %d s", PQdb(from),
 				 cutover->to->version, CATCHUP_TIMEOUT_MS / 1000);
@@ -279,8 +307,13 @@ wait_for_catchup(const Cutover *cutover, PGconn *from, PGconn *to)
 static char *
 count_captured_ddl_commands(PGconn *from)
 {
-	return sql_get_value(from, "SELECT 1 FROM pg_catalog.pg_event_trigger WHERE evtname = 'quorum_note_drop'") == NULL ?
-		pg_strdup("") : sql_get_value(from, "SELECT pg_catalog.count(*) FROM " UPGRADE_NAME ".commands");
+	char	   *installed;
+
+	if (!sql_get_optional_value(from, "SELECT 1 FROM pg_catalog.pg_event_trigger"
+								" WHERE evtname = 'quorum_note_drop'", &installed))
+		return NULL;
+	return installed == NULL ? pg_strdup("") :
+		sql_get_value(from, "SELECT pg_catalog.count(*) FROM " UPGRADE_NAME ".commands");
 }
 
 /*
@@ -322,11 +355,14 @@ check_schemas_match(const Cutover *cutover, PGconn *from, PGconn *to)
 static bool
 check_no_generated_keys(const Cutover *cutover, PGconn *from)
 {
-	char	   *column = sql_get_value(from, GENERATED_KEY_COLUMNS_SQL " LIMIT 1");
+	char	   *column;
 
+	if (!sql_get_optional_value(from, GENERATED_KEY_COLUMNS_SQL " LIMIT 1", &column))
+		return false;
 	if (column == NULL &&
-		Max(cutover->from->version, cutover->to->version) >= GENERATED_IDENTITY_CHECK_VERSION)
-		column = sql_get_value(from, GENERATED_KEYLESS_COLUMNS_SQL " LIMIT 1");
+		Max(cutover->from->version, cutover->to->version) >= GENERATED_IDENTITY_CHECK_VERSION &&
+		!sql_get_optional_value(from, GENERATED_KEYLESS_COLUMNS_SQL " LIMIT 1", &column))
+		return false;
 	if (column == NULL)
 		return true;
 	pg_log_error("database \"%s\": UPDATE and DELETE of a table could not be replicated", PQdb(from));
@@ -360,8 +396,13 @@ verify_and_sync_database(const Cutover *cutover, PGconn *from, PGconn *to)
 static bool
 reenable_subscription_after_lost(PGconn *follower, PGconn *source)
 {
-	return sql_get_value(follower, "SELECT 1 " FROM_CURRENT_DB_SUBSCRIPTION
-						 " AND pg_catalog.obj_description(s.oid, 'pg_subscription') = '" DISABLED_BY_LOST_COMMENT "'") == NULL ||
+	char	   *found;
+
+	if (!sql_get_optional_value(follower, "SELECT 1 " FROM_CURRENT_DB_SUBSCRIPTION
+								" AND pg_catalog.obj_description(s.oid, 'pg_subscription') = '" DISABLED_BY_LOST_COMMENT "'",
+								&found))
+		return false;
+	return found == NULL ||
 		(triggers_transfer_enabled(follower, source) && sql_exec(follower, "BEGIN") &&
 		 sql_exec(follower, "ALTER SUBSCRIPTION " UPGRADE_NAME " ENABLE") &&
 		 sql_exec(follower, "COMMENT ON SUBSCRIPTION " UPGRADE_NAME " IS NULL") &&
@@ -375,9 +416,13 @@ reenable_subscription_after_lost(PGconn *follower, PGconn *source)
 static bool
 catch_up_and_disable_subscription(const Cutover *cutover, PGconn *from, PGconn *to)
 {
+	bool		enabled;
+
 	if (!reenable_subscription_after_lost(to, from))
 		return false;
-	return !subscription_is_enabled(to) ||
+	if (!get_subscription_enabled(to, &enabled))
+		return false;
+	return !enabled ||
 		(wait_for_catchup(cutover, from, to) && table_sync_check_all_subscribed(from, to) &&
 		 sql_exec(to, "ALTER SUBSCRIPTION " UPGRADE_NAME " DISABLE"));
 }
@@ -394,18 +439,23 @@ static bool
 start_reverse_replication(const Cutover *cutover, PGconn *from, PGconn *to)
 {
 	const char *position = NULL;
+	char	   *found;
+	bool		usable;
+	bool		enabled;
 
 	/* Concurrent or killed runs can leave a reverse subscription without a slot.  Drop it. */
-	if (!has_usable_slot(to, upgrade_slot_name(to, cutover->from->version)) &&
-		!drop_upgrade_subscription(from))
+	if (!get_slot_usable(to, upgrade_slot_name(to, cutover->from->version), &usable) ||
+		(!usable && !drop_upgrade_subscription(from)))
 		return false;
 	/* Create the reverse subscription if it is missing; an aborted cutover drops it. */
-	if (sql_get_value(from, "SELECT 1 " FROM_CURRENT_DB_SUBSCRIPTION) == NULL &&
-		!create_reverse_subscription(cutover, from, to))
+	if (!sql_get_optional_value(from, "SELECT 1 " FROM_CURRENT_DB_SUBSCRIPTION, &found) ||
+		(found == NULL && !create_reverse_subscription(cutover, from, to)))
 		return false;
 	if (!reenable_subscription_after_lost(from, to))
 		return false;
-	if (subscription_is_enabled(from))
+	if (!get_subscription_enabled(from, &enabled))
+		return false;
+	if (enabled)
 		return true;
 	if (!sync_sequences(from, to, !cutover->from->is_standby_cluster) ||
 		!sync_large_objects(from, to) || !triggers_transfer_enabled(from, to))

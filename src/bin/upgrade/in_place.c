@@ -610,14 +610,16 @@ in_place_upgrade_run(UpgradeState *upgrade)
 	char	   *new = path_join(upgrade->work_dir, "new");
 	int64		since;
 	int64		turn;
+	char	   *last_turn;
 
 	upgrade->new_server.bindir = upgrade->env.new_bindir;
-	if (!prepare_before_downtime(upgrade))
+	if (!prepare_before_downtime(upgrade) ||
+		(last_turn = sql_get_value(upgrade->env.leader, "SELECT turn FROM quorum.get_turn()")) == NULL)
 	{
 		remove_directory_tree(upgrade->work_dir);
 		return EXIT_DEGRADED;
 	}
-	turn = 1 + atoll(sql_get_value(upgrade->env.leader, "SELECT turn FROM quorum.get_turn()"));
+	turn = 1 + atoll(last_turn);
 	write_state_file(upgrade, upgrade->work_dir, turn);
 	since = monotonic_ms();
 	printf("PostgreSQL %d accepts no more writes\n", PQserverVersion(upgrade->env.leader) / 10000);
