@@ -92,6 +92,14 @@ check_command(const char *text)
 	Archive    *archive = pg_malloc0(sizeof(Archive));
 	char	   *command;
 
+#if PG_VERSION_NUM >= 160000
+	/* BuildRestoreCommand() exits on an unknown placeholder. */
+	for (const char *c = strchr(text, '%'); c != NULL; c = strchr(c + 2, '%'))
+	{
+		if (c[1] == '\0' || strchr("fpr%", c[1]) == NULL)
+			return;
+	}
+#endif
 	archive->directory = "/new";
 	archive->command = text;
 	strlcpy(archive->first_segment_name, "%p", sizeof(archive->first_segment_name));

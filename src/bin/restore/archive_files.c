@@ -13,11 +13,13 @@
 #include <unistd.h>
 
 #include "access/xlog_internal.h"
+#include "common/archive.h"
 #include "fe_utils/string_utils.h"
 
 /*
  * Return a shell command that runs restore_command for the file "name" in the data directory, with
- * %f, %p and %r substituted and its output discarded.
+ * %f, %p and %r substituted and its output discarded.  From PostgreSQL 16 on, exits if the command
+ * has any other placeholder, which the server would reject too.
  */
 static char *
 expand_restore_command(const Archive *archive, const char *name)
@@ -26,18 +28,9 @@ expand_restore_command(const Archive *archive, const char *name)
 
 	appendPQExpBufferStr(text, "cd ");
 	appendShellString(text, archive->directory);
-	appendPQExpBufferStr(text, " && { ");
-	for (const char *c = archive->command; *c != '\0'; c++)
-	{
-		if (*c != '%' || strchr("fpr%", c[1]) == NULL || c[1] == '\0')
-			appendPQExpBufferChar(text, *c);
-		else if (*++c == '%')
-			appendPQExpBufferChar(text, '%');
-		else
-			appendPQExpBufferStr(text, *c == 'f' ? name : *c == 'p' ? RESTORED_FILE :
-								 archive->first_segment_name);
-	}
-	appendPQExpBufferStr(text, "\n} >/dev/null 2>&1");
+	appendPQExpBuffer(text, " && { %s\n} >/dev/null 2>&1",
+					  BuildRestoreCommand(archive->command, RESTORED_FILE, name,
+										  archive->first_segment_name));
 	return text->data;
 }
 
