@@ -5,6 +5,7 @@
  * Not here: what the subcommands do (cmd_*.c).
  */
 #include "bin/base/command.h"
+#include "bin/host/local.h"
 
 #include <signal.h>
 

@@ -10,10 +10,6 @@
 
 #include "fuzz.h"
 
-static char *said;				/* by the server */
-
-#define popen(command, mode) ((void) (command), fmemopen(said, strlen(said) + 1, (mode)))
-#define pclose(file) fclose(file)
 #include "../../src/bin/restore/target_time.c"	/* NOLINT(bugprone-suspicious-include) */
 
 char *
@@ -36,6 +32,12 @@ run_program(const char *const *arguments, bool (*on_line) (const char *line, voi
 	(void) on_line;
 	(void) arg;
 	return true;
+}
+
+bool
+hear_program(const char *const *arguments, bool (*on_line) (const char *line, void *arg), void *arg)
+{
+	return run_program(arguments, on_line, arg);
 }
 
 bool
@@ -133,12 +135,11 @@ bool
 fuzz_one(const uint8_t *bytes, size_t size)
 {
 	char	   *until = strndup((const char *) bytes, size);
-	char	   *moment;
+	char	   *moment = NULL;
 	bool		valid = fuzz_survives(check, until);
 
-	said = until;
-	moment = run_conversion_command("");
-	fuzz_require(moment == NULL || strchr(moment, '\n') == NULL);
+	(void) extract_timestamp(until, &moment);
+	fuzz_require(moment == NULL || strcmp(until + strlen(until) - strlen(moment), moment) == 0);
 	free(until);
 	fuzz_release();
 	return valid;

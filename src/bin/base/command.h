@@ -232,14 +232,6 @@ extern bool option_forward_compression(const Option *option, char *value);
 	CUSTOM_OPTION("max-rate", 0, option_forward, passed), \
 	CUSTOM_OPTION("compress", 0, option_forward_compression, passed)
 
-/* ---- privileges.c ----------------------------------------------------------- */
-
-extern int	privileges_drop(int argc, char **argv);
-
-extern bool privileged_systemctl(const char *action, const char *unit);
-
-extern bool privileged_write_token(const char *path, const char *text);
-
 /* ---- terminal.c ----------------------------------------------------------- */
 
 /* ANSI SGR parameters for terminal_colour_escape(): green, yellow, red, reset. */

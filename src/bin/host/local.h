@@ -2,7 +2,7 @@
  * local.h
  *	  Run PostgreSQL programs, and find and control the servers on this host.
  *
- * The functions are defined in local.c, debian.c and systemd_unit.c.
+ * The functions are defined in local.c, debian.c, systemd_unit.c and privileges.c.
  */
 #ifndef PGQ_LOCAL_H
 #define PGQ_LOCAL_H
@@ -66,6 +66,9 @@ extern bool server_start(const LocalServer *server);
 extern bool server_restart(const LocalServer *server);
 extern bool server_stop(const LocalServer *server);
 
+/* The first arguments of a program call that runs systemctl, found through PATH. */
+#define SYSTEMCTL "/usr/bin/env", "systemctl"
+
 extern char *systemd_unit_of_running_server(const LocalServer *server);
 
 extern char *systemd_unit_for_server_start(const LocalServer *server);
@@ -121,5 +124,11 @@ extern char *config_value(const char *config_directory, const char *name);
  * set there.
  */
 extern char *config_system_value(const char *directory, const char *name);
+
+/* ---- privileges.c ------------------------------------------------------- */
+
+extern int	privileges_drop(int argc, char **argv);
+extern bool privileged_systemctl(const char *action, const char *unit);
+extern bool privileged_write_token(const char *path, const char *text);
 
 #endif							/* PGQ_LOCAL_H */

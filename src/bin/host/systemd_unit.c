@@ -12,8 +12,6 @@
 #include "bin/base/file_io.h"
 #include "bin/base/command.h"
 
-#define SYSTEMCTL "/usr/bin/env", "systemctl"
-
 /*
  * Return the service that a process belongs to, taken from a /proc/PID/cgroup line such as
  * "0::/system.slice/postgresql.service".  Returns NULL if the process is not in a service.
@@ -114,7 +112,7 @@ systemd_unit_for_server_start(const LocalServer *server)
 }
 
 /*
- * Run "systemctl ACTION UNIT", through the root helper (see base/privileges.c) if there is one,
+ * Run "systemctl ACTION UNIT", through the root helper (see privileges.c) if there is one,
  * otherwise as the current user.  Returns true on success; logs nothing.
  */
 bool

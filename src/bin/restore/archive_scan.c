@@ -18,7 +18,6 @@
 #include <unistd.h>
 
 #include "access/xlog_internal.h"
-#include "fe_utils/string_utils.h"
 
 #include "bin/host/local.h"
 
@@ -200,6 +199,17 @@ segment_from_waldump_error(const Archive *archive)
 	return segment;
 }
 
+/* Output callback for pg_waldump; "arg" is the Archive. */
+static bool
+on_waldump_line(const char *line, void *arg)
+{
+	char		copy[4096];
+
+	strlcpy(copy, line, sizeof(copy));
+	process_waldump_line(arg, copy);
+	return true;
+}
+
 /*
  * Run pg_waldump on the fetched segments "first" to "last", and process its records.  Returns the
  * segment in which the valid WAL ends prematurely, or NO_SEGMENT.
@@ -207,12 +217,10 @@ segment_from_waldump_error(const Archive *archive)
 static uint64
 run_waldump_on_batch(Archive *archive, uint64 first, uint64 last)
 {
-	PQExpBuffer command = createPQExpBuffer();
-	char		line[4096];
-	FILE	   *output;
-
-	appendPQExpBufferStr(command, "LC_ALL=C TZ=UTC ");
-	appendShellString(command, program("pg_waldump"));
+	const char *arguments[14] = {"/bin/sh", "-c", "export LC_ALL=C TZ=UTC; exec \"$@\" 2>\"$0\"",
+		archive_work_path(archive, WALDUMP_ERROR_FILE), program("pg_waldump"),
+	"-p", psprintf("%s/" WORK_DIRECTORY, archive->directory)};
+	int			count = 7;
 
 	/*
 	 * Only a few resource managers matter, except that any record can be the stop point for an LSN
@@ -220,20 +228,15 @@ run_waldump_on_batch(Archive *archive, uint64 first, uint64 last)
 	 */
 	if (archive->target->kind != TARGET_LSN ||
 		archive->target->lsn / archive->segment_size > last)
-		appendPQExpBufferStr(command, " --rmgr=Transaction --rmgr=XLOG --rmgr=Tablespace");
-	appendPQExpBufferStr(command, " -p ");
-	appendShellString(command, psprintf("%s/" WORK_DIRECTORY, archive->directory));
-	appendPQExpBuffer(command, " %s %s 2>", archive_segment_name(archive, 1, first),
-					  archive_segment_name(archive, 1, last));
-	appendShellString(command, archive_work_path(archive, WALDUMP_ERROR_FILE));
-	output = popen(command->data, "r");
-	while (output != NULL && fgets(line, sizeof(line), output) != NULL)
 	{
-		line[strcspn(line, "\n")] = '\0';
-		process_waldump_line(archive, line);
+		arguments[count++] = "--rmgr=Transaction";
+		arguments[count++] = "--rmgr=XLOG";
+		arguments[count++] = "--rmgr=Tablespace";
 	}
-	destroyPQExpBuffer(command);
-	return output != NULL && pclose(output) != 0 ? segment_from_waldump_error(archive) : NO_SEGMENT;
+	arguments[count++] = archive_segment_name(archive, 1, first);
+	arguments[count++] = archive_segment_name(archive, 1, last);
+	return hear_program(arguments, on_waldump_line, archive) ? NO_SEGMENT :
+		segment_from_waldump_error(archive);
 }
 
 /*

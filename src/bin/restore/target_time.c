@@ -65,28 +65,15 @@ build_conversion_command(const char *text, const char *const *settings, const ch
 	return command->data;
 }
 
-/*
- * Run the shell command and return the text after RESULT_PREFIX in its output, or NULL if there is
- * none.
- */
-static char *
-run_conversion_command(const char *command)
+/* Output callback: copy the text after RESULT_PREFIX, if the line has it, to the char * at "arg". */
+static bool
+extract_timestamp(const char *line, void *arg)
 {
-	FILE	   *output = popen(command, "r");
-	char		line[1024];
-	char	   *timestamp = NULL;
+	const char *found = strstr(line, RESULT_PREFIX);	/* may follow the single-user prompt */
 
-	while (output != NULL && fgets(line, sizeof(line), output) != NULL)
-	{
-		char	   *answer = strstr(line, RESULT_PREFIX);	/* may follow the single-user prompt */
-
-		if (answer != NULL)
-			timestamp = pnstrdup(answer + strlen(RESULT_PREFIX),
-								 strcspn(answer + strlen(RESULT_PREFIX), "\n"));
-	}
-	if (output != NULL)
-		(void) pclose(output);
-	return timestamp;
+	if (found != NULL)
+		*(char **) arg = pg_strdup(found + strlen(RESULT_PREFIX));
+	return true;
 }
 
 /*
@@ -107,7 +94,10 @@ target_time_to_utc(const char *text, const char *const *settings, const char *di
 	(void) run_program(clean, NULL, NULL);
 	if (run_program(make, NULL, NULL))
 	{
-		timestamp = run_conversion_command(build_conversion_command(text, settings, directory));
+		const char *convert[] = {"/bin/sh", "-c",
+		build_conversion_command(text, settings, directory), NULL};
+
+		(void) hear_program(convert, extract_timestamp, &timestamp);
 		if (timestamp == NULL && !interrupted())
 			pg_log_error("\"%s\" is not a time", text);
 	}

@@ -11,7 +11,7 @@
  * Files named on the command line may be accessible to root only, so they are read or opened before
  * the fork.
  */
-#include "command.h"
+#include "local.h"
 
 #include <fcntl.h>
 #include <grp.h>
@@ -22,7 +22,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "file_io.h"
+#include "bin/base/file_io.h"
 
 #define DEFAULT_OWNER	"postgres"
 #define REQUEST_SIZE	256
@@ -102,21 +102,15 @@ is_valid_systemctl_request(const char *action, const char *unit)
 	return false;
 }
 
-/*
- * Fetch a property of a systemd unit into "value", which is left empty on failure.  The unit name
- * goes into a shell command, so it must have passed is_valid_systemctl_request().
- */
-static void
-get_unit_property(const char *property, const char *unit, char *value, size_t size)
+/* Return a property of a systemd unit, or an empty string on failure. */
+static const char *
+get_unit_property(const char *property, const char *unit)
 {
-	FILE	   *output = popen(psprintf("systemctl show --property=%s --value '%s'", property, unit),
-							   "r");
+	const char *arguments[] = {SYSTEMCTL, "show", psprintf("--property=%s", property), "--value",
+	unit, NULL};
+	char	   *value;
 
-	if (output == NULL || fgets(value, (int) size, output) == NULL)
-		value[0] = '\0';
-	value[strcspn(value, "\n")] = '\0';
-	if (output != NULL)
-		pclose(output);
+	return ask_program(arguments, &value) && value != NULL ? value : "";
 }
 
 /* Return true if the process runs under the user ID of the data directory's owner. */
@@ -145,29 +139,29 @@ runs_as_owner(const char *pid)
 static bool
 is_unit_of_owner(const char *unit)
 {
-	char		value[REQUEST_SIZE];
+	const char *pid = get_unit_property("MainPID", unit);
 
-	get_unit_property("MainPID", unit, value, sizeof(value));
-	if (atoi(value) > 0)
-		return runs_as_owner(value);
-	get_unit_property("User", unit, value, sizeof(value));
-	return strcmp(value, owner->pw_name) == 0 || strncmp(unit, "postgresql@", 11) == 0;
+	if (atoi(pid) > 0)
+		return runs_as_owner(pid);
+	return strcmp(get_unit_property("User", unit), owner->pw_name) == 0 ||
+		strncmp(unit, "postgresql@", 11) == 0;
+}
+
+/* Output callback: pass a message of systemctl on to the user. */
+static bool
+print_to_stderr(const char *line, void *arg)
+{
+	(void) arg;
+	fprintf(stderr, "%s\n", line);
+	return true;
 }
 
 static bool
 run_systemctl(const char *action, const char *unit)
 {
-	pid_t		pid = fork();
-	int			status = 1;
+	const char *arguments[] = {SYSTEMCTL, "--no-ask-password", action, unit, NULL};
 
-	if (pid == 0)
-	{
-		execlp("systemctl", "systemctl", "--no-ask-password", action, unit, (char *) NULL);
-		_exit(127);
-	}
-	while (pid > 0 && waitpid(pid, &status, 0) < 0 && errno == EINTR)
-		;
-	return pid > 0 && WIFEXITED(status) && WEXITSTATUS(status) == 0;
+	return hear_program(arguments, print_to_stderr, NULL);
 }
 
 /*
