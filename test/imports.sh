@@ -68,7 +68,7 @@ check libpgcommon '
 	simple_prompt update_controlfile'
 
 check libpgfeutils '
-	CancelRequested ResetCancelConn SetCancelConn appendConnStrVal appendShellString appendStringLiteralConn
+	CancelRequested ResetCancelConn SetCancelConn appendShellString appendStringLiteralConn
 	setup_cancel_handler'
 
 # Of the server the library may use what an older minor release has (make older).  Nobody need have named

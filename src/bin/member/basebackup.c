@@ -18,8 +18,8 @@
 #include "catalog/pg_control.h"
 #include "common/controldata_utils.h"
 #include "common/file_utils.h"
-#include "fe_utils/string_utils.h"
 #include "bin/base/connect.h"
+#include "bin/cluster/uri_format.h"
 #include "bin/host/member_files.h"
 #include "shared/libpq_env.h"
 #include "target_directories.h"
@@ -185,26 +185,16 @@ build_source_conninfo(const Clone *clone, const Token *token, const char *passfi
 			strcmp(o->keyword, "passfile") == 0 || strcmp(o->keyword, "password") == 0)
 			continue;
 		if (secrets != NULL && strcmp(o->dispchar, "*") == 0)
-		{
 			appendPQExpBuffer(secrets, "%s=%s\n", o->keyword, o->val);
-			continue;
-		}
-		appendPQExpBuffer(text, "%s=", o->keyword);
-		appendConnStrVal(text, o->val);
-		appendPQExpBufferChar(text, ' ');
+		else
+			append_conninfo_keyword(text, o->keyword, o->val);
 	}
 	PQconninfoFree(options);
-	appendPQExpBufferStr(text, "host=");
-	appendConnStrVal(text, clone->source_host);
-	appendPQExpBufferStr(text, " port=");
-	appendConnStrVal(text, clone->source_port);
-	appendPQExpBufferStr(text, " user=");
-	appendConnStrVal(text, token->user);
+	append_conninfo_keyword(text, "host", clone->source_host);
+	append_conninfo_keyword(text, "port", clone->source_port);
+	append_conninfo_keyword(text, "user", token->user);
 	if (passfile != NULL)
-	{
-		appendPQExpBufferStr(text, " passfile=");
-		appendConnStrVal(text, passfile);
-	}
+		append_conninfo_keyword(text, "passfile", passfile);
 	return text->data;
 }
 

@@ -17,8 +17,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "fe_utils/string_utils.h"
-
 #include "bin/base/token.h"
 #include "bin/cluster/leader_connection.h"
 #include "bin/host/member_files.h"
@@ -428,8 +426,7 @@ build_old_members_lookup(const UpgradeState *upgrade, CommonOptions *lookup)
 		 */
 		if (strcmp(o->keyword, "passfile") == 0 && o->val != NULL)
 		{
-			appendPQExpBufferStr(passfile_conninfo, "passfile=");
-			appendConnStrVal(passfile_conninfo, o->val);
+			append_conninfo_keyword(passfile_conninfo, "passfile", o->val);
 			lookup->dbname = passfile_conninfo->data;
 		}
 	}

@@ -103,6 +103,7 @@ physical_copy_create(UpgradeState *upgrade)
 static void
 write_recovery_config(const UpgradeState *upgrade)
 {
+	PQExpBuffer conninfo = createPQExpBuffer();
 	const char *directory = upgrade->clone.server.directory;
 	PQExpBuffer text = createPQExpBuffer();
 	Settings	settings = {0};
@@ -118,9 +119,9 @@ write_recovery_config(const UpgradeState *upgrade)
 				 sql_get_value(upgrade->env.leader, "SELECT pg_catalog.current_setting("
 							   "'max_prepared_transactions')"));
 	settings_add(&settings, "max_locks_per_transaction", "1024");
-	settings_add(&settings, "primary_conninfo",
-				 psprintf("%s passfile='%s'", upgrade_role_local_conninfo(upgrade),
-						  path_join(upgrade->work_dir, UPGRADE_PASSFILE)));
+	appendPQExpBufferStr(conninfo, upgrade_role_local_conninfo(upgrade));
+	append_conninfo_keyword(conninfo, "passfile", path_join(upgrade->work_dir, UPGRADE_PASSFILE));
+	settings_add(&settings, "primary_conninfo", conninfo->data);
 	settings_add(&settings, "primary_slot_name", UPGRADE_NAME);
 	settings_add(&settings, "recovery_target_lsn", upgrade->start_lsn);
 	settings_add(&settings, "recovery_target_inclusive", "off");

@@ -14,7 +14,6 @@
 #include <arpa/inet.h>
 
 #include "bin/base/token.h"
-#include "fe_utils/string_utils.h"
 
 #define LOGIN_RETRY_SECONDS	10	/* a new role or HBA rule takes time to reach a standby */
 
@@ -23,10 +22,8 @@
 static void
 append_conninfo_option(PQExpBuffer text, const char *keyword, const char *value)
 {
-	if (value == NULL || value[0] == '\0')
-		return;
-	appendPQExpBuffer(text, "%s%s=", text->len > 0 ? " " : "", keyword);
-	appendConnStrVal(text, value);
+	if (value != NULL && value[0] != '\0')
+		append_conninfo_keyword(text, keyword, value);
 }
 
 /* Append the sslmode and sslrootcert used for the members; they are valid for any role. */

@@ -9,8 +9,6 @@
 
 #include <unistd.h>
 
-#include "fe_utils/string_utils.h"
-
 #include "bin/cluster/leader_connection.h"
 
 /*
@@ -29,8 +27,8 @@ dump_schema_objects(const ClusterPair *pair, const Cluster *cluster, const char 
 		psprintf(WRITE_IN_STANDBY_OPTION " %s", no_triggers_session_options(cluster->version));
 	char	   *text = NULL;
 
-	appendPQExpBuffer(target, "%s dbname=", cluster->conninfo);
-	appendConnStrVal(target, database);
+	appendPQExpBufferStr(target, cluster->conninfo);
+	append_conninfo_keyword(target, "dbname", database);
 	arguments[3] = target->data;
 	file_write_secret(path, "");	/* keep it private: user mappings may contain passwords */
 	if (run_client_with_safe_options(arguments, options, run_program, NULL, NULL))

@@ -13,6 +13,7 @@
 #define PGQ_UPGRADE_H
 
 #include "bin/cluster/survey.h"
+#include "bin/cluster/uri_format.h"
 #include "bin/member/basebackup.h"
 #include "bin/host/setup.h"
 #include "upgrade_checks.h"
