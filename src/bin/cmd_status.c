@@ -5,6 +5,7 @@
  * Not here: who is asked, and what follows from the answers (survey.c).
  */
 #include "bin/cluster/survey.h"
+#include "bin/cluster/uri_format.h"
 
 #include <math.h>
 #include <sys/mman.h>
@@ -273,24 +274,12 @@ print_survey(const Survey *survey)
 static void
 json_string(const char *value)
 {
-	if (value == NULL)
-	{
-		printf("null");
-		return;
-	}
-	putchar('"');
-	for (; *value != '\0'; value++)
-	{
-		unsigned char c = (unsigned char) *value;
+	PQExpBuffer text = createPQExpBuffer();
 
-		if (c == '"' || c == '\\')
-			printf("\\%c", c);
-		else if (c < ' ')
-			printf("\\u%04x", c);
-		else
-			putchar(c);
-	}
-	putchar('"');
+	if (value != NULL)
+		append_json_string(text, value);
+	printf("%s", value != NULL ? text->data : "null");
+	destroyPQExpBuffer(text);
 }
 
 static void

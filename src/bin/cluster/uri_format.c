@@ -145,7 +145,8 @@ append_conninfo_keyword(PQExpBuffer text, const char *keyword, const char *value
 	append_escaped(text, '\'', value, "'\\", '\\');
 }
 
-static void
+/* Append the value as a quoted JSON string. */
+void
 append_json_string(PQExpBuffer text, const char *value)
 {
 	appendPQExpBufferChar(text, '"');

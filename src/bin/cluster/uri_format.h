@@ -30,4 +30,6 @@ extern void append_percent_encoded(PQExpBuffer text, const char *value);
 
 extern void append_conninfo_keyword(PQExpBuffer text, const char *keyword, const char *value);
 
+extern void append_json_string(PQExpBuffer text, const char *value);
+
 #endif							/* PGQ_URI_FORMAT_H */
