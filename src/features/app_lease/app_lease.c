@@ -195,8 +195,9 @@ get_holder_arg(FunctionCallInfo fcinfo, int arg)
 /* ---- leadership and durability ---- */
 
 /*
- * Raise an error unless this server is the leader, with an open gate and a valid leader lease.  The
- * error tells the client how to reach the leader.
+ * Raise an error unless this server is the leader and currently accepts writes, which requires that
+ * a majority of the voters has confirmed its leadership recently.  The error tells the client how
+ * to reach the leader.
  */
 void
 pgq_app_lease_require_leader(void)
@@ -213,8 +214,9 @@ pgq_app_lease_require_leader(void)
 }
 
 /*
- * Make the current transaction wait for the quorum at commit, overriding quorum.commit and
- * synchronous_commit if necessary.  The next leader must know who holds the lease (rule N3).
+ * Make the current transaction wait at commit until it is replicated to a quorum, overriding
+ * quorum.commit and synchronous_commit if necessary.  Otherwise a failover could lose the commit,
+ * and the next leader would not know who holds the lease (rule N3).
  */
 static void
 force_quorum_commit(void)
@@ -230,10 +232,11 @@ force_quorum_commit(void)
 /* ---- acquire ---------------------------------------------------------------------------- */
 
 /*
- * Return a fencing token that is larger than any previous one for this name (rule N4).  It exceeds
- * the row's token and all tokens replicated from another cluster (see app_lease_apply.c).  It is
- * also at least the current time in microseconds, which covers tokens that were lost by restoring a
- * backup.
+ * Return a fencing token that is larger than any previous one for this lease name (rule N4).
+ *
+ * The result exceeds the token in the name's row, and all tokens replicated from another cluster
+ * (see app_lease_apply.c).  It is also at least the current time in microseconds.  That keeps
+ * tokens increasing even if the table was restored from a backup that lacks the newest ones.
  */
 static int64
 next_token(const PgqAppLeaseRow *row)
@@ -401,8 +404,9 @@ pgq_renew(PG_FUNCTION_ARGS)
 	}
 
 	/*
-	 * Confirm that we are still the leader after the renewal.  The next leader restarts all TTLs
-	 * when its gate opens, which is then known to be later than this renewal (rule N2).
+	 * Check again that we are still the leader.  The next leader restarts all TTLs when it begins
+	 * to accept writes.  If we still lead now, that moment is later than this renewal, so the next
+	 * leader cannot expire the lease earlier than the client expects (rule N2).
 	 */
 	pgq_app_lease_require_leader();
 	PG_RETURN_BOOL(renewed);

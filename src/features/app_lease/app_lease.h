@@ -52,8 +52,8 @@ extern uint64 pgq_app_lease_expiry_time(const PgqAppLeaseKey *key, int64 ttl_us)
 
 /*
  * Maximum number of leases that quorum.acquire() grants, across all databases.  Shared memory has
- * twice as many entries, so that leases granted by a previous leader can always be renewed, however
- * many have been acquired since.
+ * twice as many entries.  The spare half ensures that there is always an entry for renewing a lease
+ * that a previous leader granted, even if this leader has granted the maximum number itself.
  */
 #define PGQ_APP_LEASE_MAX	16384
 
@@ -86,8 +86,8 @@ typedef struct PgqAppLeaseRow
 {
 	const char *name;
 	PgqAppLeaseKey key;		/* includes the name's newest token, or 0 if it never had one */
-	bool		held;			/* that token has not been released, though it may have expired */
-	int64		ttl_us;			/* time to live of that token */
+	bool		held;			/* key.token has not been released (but may have expired) */
+	int64		ttl_us;			/* time to live of the lease with key.token */
 	Relation	table;			/* open while the name is locked and the row is in use */
 	HeapTuple	tuple;			/* copy of the row; NULL if there is none */
 } PgqAppLeaseRow;

@@ -35,9 +35,11 @@
 														 * replicated value */
 
 /*
- * Merge a replicated lease row by raising the token in the row with the empty name.  We also insert
- * a row without a holder for the lease's own name; otherwise the apply worker would skip later
- * UPDATEs of it without firing the trigger.
+ * Statement that merges a lease row replicated from another cluster, passed as $1.
+ *
+ * The row with the empty name stores the largest replicated token, so we raise that token.  We also
+ * insert a row without a holder under the lease's own name.  If no such row existed, the apply
+ * worker would skip later UPDATEs of the lease without firing our trigger.
  */
 static const char merge_token_sql[] =
 "INSERT INTO quorum.lease_tokens AS l (name, token, ttl, since)"
@@ -48,9 +50,11 @@ static const char merge_token_sql[] =
 " WHERE l.name OPERATOR(pg_catalog.=) ''";
 
 /*
- * Merge a replicated quorum.config row, unless the local row is newer or was set locally.  The row
- * with the empty key, which stores the largest version among deleted keys, is always merged if it
- * is newer.
+ * Statement that merges a quorum.config row replicated from another cluster, passed as $1.
+ *
+ * An existing local row is overwritten only if it has a lower version and was itself replicated
+ * rather than set locally.  The special row with the empty key, which stores the largest version
+ * among deleted keys, is overwritten whenever it has a lower version.
  */
 static const char merge_value_sql[] =
 "INSERT INTO quorum.config_values AS c (key, value, version, changed_at, changed_by)"
@@ -62,8 +66,9 @@ static const char merge_value_sql[] =
 "  OR c.changed_by OPERATOR(pg_catalog.~~) '%" REMOTE_ORIGIN_SUFFIX "')";
 
 /*
- * Return true if the trigger was fired directly by a subscription other than that of a major
- * upgrade.  Returns false for the nested calls caused by our own merge statements.
+ * Return true if the trigger was fired for a row that a subscription replicates from another
+ * cluster.  Returns false for the subscription that "pg_quorum upgrade" creates, and for the nested
+ * trigger calls caused by our own merge statements.
  */
 static bool
 is_applying_foreign_row(void)
@@ -108,8 +113,8 @@ pgq_take_replicated(PG_FUNCTION_ARGS)
 		PG_RETURN_POINTER(row);
 
 	/*
-	 * Ignore deletions.  The token or version of a deleted row is still larger than the one that
-	 * this cluster would start with, so we keep it.
+	 * Ignore replicated deletions.  Applications may still remember the token or version of the
+	 * deleted row, so we keep the row to make this cluster continue with larger numbers.
 	 */
 	if (!TRIGGER_FIRED_BY_DELETE(trigger->tg_event))
 		merge_replicated_row(strcmp(RelationGetRelationName(trigger->tg_relation), "lease_tokens") == 0 ?

@@ -79,8 +79,8 @@ pgq_app_lease_assert_on_xact(XactEvent event)
 			break;
 
 			/*
-			 * COMMIT PREPARED can happen arbitrarily late, and we would have to hold the lock on
-			 * the name until then.
+			 * Reject PREPARE.  The lease name would have to stay locked until COMMIT PREPARED,
+			 * which can happen arbitrarily late.
 			 */
 		case XACT_EVENT_PRE_PREPARE:
 			ereport(ERROR,

@@ -31,8 +31,9 @@
 #define DATABASES_MAX	64
 
 /*
- * The leader extends each TTL by 2% plus 1 ms, so that the holder's timer expires first even if the
- * clock rates differ by 1% (rule N1).  The leader lease uses the same margin (rule L2).
+ * Safety margin for clock drift.  The leader extends the TTL of each application lease by 2% plus 1
+ * ms, so that the client's own timer expires first even if the two clock rates differ by 1% (rule
+ * N1).  The leader lease uses the same margin (rule L2).
  */
 #define DRIFT_DIVISOR	50
 #define MARGIN_US		1000
@@ -154,8 +155,10 @@ remove_entry(int *link)
 }
 
 /*
- * Free the entries of all expired leases.  This does not revive them, because the default expiry
- * time of a lease without an entry is no later.  The caller must hold the lock exclusively.
+ * Free the entries of all expired leases.  The caller must hold the lock exclusively.
+ *
+ * The leases stay expired.  For a lease without an entry, the TTL is counted from when this server
+ * began to accept writes, which never gives a later expiry time than the entry did.
  */
 static void
 remove_expired_entries(uint64 now)
@@ -193,9 +196,9 @@ pgq_app_lease_expiry_time(const PgqAppLeaseKey *key, int64 ttl_us)
 }
 
 /*
- * Return the index of the key's entry, creating it if necessary.  Returns INVALID_INDEX if a new
- * entry is needed but "limit" entries remain in use after removing the expired ones.  The caller
- * must hold the lock exclusively.
+ * Return the index of the key's entry, creating it if necessary.  "limit" is the maximum number of
+ * entries in use.  If it has been reached, expired entries are freed first; if that does not help,
+ * returns INVALID_INDEX.  The caller must hold the lock exclusively.
  */
 static int
 find_or_add_entry(const PgqAppLeaseKey *key, int limit)
@@ -221,8 +224,8 @@ find_or_add_entry(const PgqAppLeaseKey *key, int limit)
 
 /*
  * Start or restart the TTL of a lease, creating its entry if necessary.  Raises an error if no
- * entry is available.  A new lease (is_new) is subject to PGQ_APP_LEASE_MAX, whereas a renewal may
- * use the reserve.
+ * entry is available.  A new lease (is_new) gets an entry only while fewer than PGQ_APP_LEASE_MAX
+ * are in use, whereas a renewal may use all NUM_ENTRIES.
  */
 void
 pgq_app_lease_start_ttl(const PgqAppLeaseKey *key, int64 ttl_us, bool is_new)
@@ -288,9 +291,10 @@ pgq_app_lease_is_db_inherited(Oid database)
 }
 
 /*
- * Record that the existing leases of this database have been loaded into shared memory.  If the
- * array is full, we overwrite the oldest OID, whose database has probably been dropped.  If it has
- * not, its table is merely scanned again.
+ * Record that the existing leases of this database have been loaded into shared memory.
+ *
+ * If the array is full, we overwrite the oldest OID, whose database has probably been dropped.  If
+ * that database still exists, the only cost is that its lease table will be scanned again.
  */
 void
 pgq_app_lease_mark_db_inherited(Oid database)
@@ -334,8 +338,8 @@ pgq_app_lease_try_extend(const PgqAppLeaseKey *key)
 	int			index;
 
 	LWLockAcquire(shared->lock, LW_EXCLUSIVE);
-	now = pgq_now_mono();		/* read under the lock, so a lease seen as expired is never
-								 * extended */
+	now = pgq_now_mono();		/* read the clock under the lock, so that we never extend a lease
+								 * that another backend has found expired */
 	index = *find_entry_link(key);
 	if (index != INVALID_INDEX && now < shared->entries[index].expires_at)
 	{
@@ -483,9 +487,9 @@ static PendingChange *pending_changes = NULL;	/* changes of this transaction; in
 												 * TopTransactionContext */
 
 /*
- * Transaction callback: remove the entries of leases whose release has committed or whose
- * acquisition was aborted, and wake their first waiters.  For a commit, this must run after the
- * wait for the quorum.
+ * Transaction callback: remove the shared memory entries of leases whose release has committed or
+ * whose acquisition was aborted, and wake the first backend that waits for each.  At commit, this
+ * must run only after the commit has been replicated to a quorum.
  */
 void
 pgq_app_lease_on_xact_end(XactEvent event)
