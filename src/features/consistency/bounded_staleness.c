@@ -83,8 +83,11 @@ raise_data_too_old(uint64 data_time, uint64 checked_at, const char *hint)
 }
 
 /*
- * Wait until all commits acknowledged quorum.read_max_age before "now" are visible.  Returns the
- * data time reached, which is older if the wait timed out or would block replay.
+ * Wait until this standby has replayed all commits that were acknowledged more than
+ * quorum.read_max_age before "now".
+ *
+ * Returns the CLOCK_BOOTTIME value up to which all acknowledged commits are visible.  It is earlier
+ * than requested if the wait timed out, or was abandoned because this session blocks replay.
  */
 static uint64
 wait_for_fresh_data(uint64 now)
@@ -108,8 +111,11 @@ require_fresh_data(void)
 }
 
 /*
- * Raise an ERROR if the transaction snapshot is too old.  Outside a transaction block there was no
- * chance to wait, because the statement took that snapshot before our hook ran.
+ * Raise an ERROR if the snapshot of this REPEATABLE READ transaction is older than
+ * quorum.read_max_age allows.
+ *
+ * Outside a transaction block, the hint suggests BEGIN.  BEGIN can wait for replay before the
+ * snapshot is taken, whereas a single statement has already taken it when our hook runs.
  */
 static void
 check_xact_snapshot_age(void)
@@ -122,7 +128,8 @@ check_xact_snapshot_age(void)
 
 /*
  * Return true if quorum.read_max_age is set and this is a client's top-level statement on a
- * standby.  Queries run by functions or by the planner share the freshness of that statement.
+ * standby.  Queries run by functions or by the planner are not checked separately; the check of the
+ * top-level statement covers them.
  */
 static bool
 max_age_applies(void)

@@ -35,15 +35,16 @@
 #include "consistency.h"
 
 /*
- * How far a logged bound is ahead of the current value.  After a failover, quorum.clock() can be
- * ahead of real time by this much until real time catches up.
+ * How far ahead of the current quorum.clock() value we set the upper bound that is written to the
+ * WAL.  A new leader continues from that bound, so after a failover quorum.clock() can briefly be
+ * ahead of real time by this much.
  */
 #define BOUND_AHEAD_US	UINT64CONST(400000)
 #define FILE_AHEAD_US	UINT64CONST(5000000)
 
 /*
- * How long to wait for the cluster time.  A new leader may not have heard from a majority of the
- * clocks yet.
+ * How long to wait for the cluster time, i.e.  the median of the voters' clocks.  A new leader
+ * knows it only after a majority of the voters have reported their clocks.
  */
 #define CLUSTER_TIME_WAIT_US		UINT64CONST(10000000)
 
@@ -62,8 +63,11 @@ typedef struct ClockRecord
 static const char magic[8] = {'p', 'g', 'q', 'c', 'l', 'o', 'c', 'k'};
 
 /*
- * Shared state.  Times are microseconds since 1970.  No term is stored, because a server is leader
- * at most once in the lifetime of its shared memory.
+ * Shared state of quorum.clock().  A "bound" is an upper limit on the values that the function may
+ * return.  Times are microseconds since 1970.
+ *
+ * The state need not be tagged with an election term, because a server is leader at most once in
+ * the lifetime of its shared memory.
  */
 static struct
 {
@@ -102,10 +106,11 @@ pgq_clock_init(void)
 }
 
 /*
- * Publish the offset of the cluster time from the view.  Called in the quorum worker.
+ * Copy the offset from CLOCK_BOOTTIME to cluster time into shared memory, where backends read it.
+ * Called in the quorum worker with the current cluster state.
  *
- * A restarted worker does not know the offset yet.  We then keep the previous worker's value, which
- * is still valid.
+ * If the worker has just restarted, it does not know the offset yet and passes 0.  We then keep the
+ * value that the previous worker stored, which is still valid.
  */
 void
 pgq_clock_publish_offset(const QuorumView *view)
@@ -138,9 +143,12 @@ save_bound_to_file(uint64 bound)
 }
 
 /*
- * Write the last replayed bound to CLOCK_FILE if it exceeds the saved one.  A failure is only
- * logged.  Called in the startup process before a checkpoint record and just before promotion, so
- * that the bound is on disk before recovery can start after its record.
+ * Write the last replayed upper bound of quorum.clock() to CLOCK_FILE, if it exceeds the saved one.
+ * A failure is only logged.
+ *
+ * Called in the startup process before replaying a checkpoint record, and just before promotion.  A
+ * later recovery may start at that checkpoint, and would then not see the earlier WAL record that
+ * contains the bound.
  */
 void
 pgq_clock_save_recovered_bound(void)
@@ -152,8 +160,8 @@ pgq_clock_save_recovered_bound(void)
 }
 
 /*
- * Save the replayed bound if this is a checkpoint record.  Called in the startup process before the
- * redo of each RM_XLOG_ID record.
+ * If this is a checkpoint record, save the last replayed upper bound of quorum.clock() to its file.
+ * Called in the startup process before the redo of each RM_XLOG_ID record.
  */
 void
 pgq_clock_before_redo(XLogReaderState *record)
@@ -165,9 +173,9 @@ pgq_clock_before_redo(XLogReaderState *record)
 }
 
 /*
- * If this is a clock record, remember its bound.  Bounds only increase along the WAL, so the last
- * record takes precedence over the file.  Called in the startup process after the redo of each
- * RM_XLOG_ID record.
+ * If this WAL record contains an upper bound for quorum.clock(), remember the bound.  It replaces
+ * any value from an earlier record or from CLOCK_FILE, since bounds only increase along the WAL.
+ * Called in the startup process after the redo of each RM_XLOG_ID record.
  */
 void
 pgq_clock_after_redo(XLogReaderState *record)
@@ -184,7 +192,10 @@ pgq_clock_after_redo(XLogReaderState *record)
 
 /* ---- On the leader ---- */
 
-/* Write and flush a WAL record with this bound, and return its end LSN. */
+/*
+ * Write and flush a WAL record that contains an upper bound for quorum.clock(), and return its end
+ * LSN.
+ */
 static XLogRecPtr
 write_bound_record(uint64 bound)
 {
@@ -201,8 +212,9 @@ write_bound_record(uint64 bound)
 }
 
 /*
- * Log a new bound above "value", unless another backend is doing so or the previous one still
- * awaits the quorum.  Other backends keep using the current bound meanwhile.
+ * Write a WAL record that raises the upper bound of quorum.clock() above "value".  Does nothing if
+ * another backend is writing one, or if the previous record has not reached a quorum yet.  Other
+ * backends keep using the current bound meanwhile.
  */
 static void
 try_log_next_bound(uint64 value)
@@ -219,8 +231,8 @@ try_log_next_bound(uint64 value)
 		XLogRecPtr	end;
 
 		/*
-		 * Never log a lower bound than before: the next leader trusts the last record, and "value"
-		 * may be stale.
+		 * Never write a lower bound than before, because the next leader continues from the bound
+		 * in the last record.  "wanted" could be lower if "value" was computed some time ago.
 		 */
 		wanted = Max(wanted, pg_atomic_read_u64(&shared->next_bound));
 		if (wanted > pg_atomic_read_u64(&shared->saved_bound) &&
@@ -239,8 +251,8 @@ try_log_next_bound(uint64 value)
 }
 
 /*
- * Return the bound in effect, first advancing it to next_bound if that record has been replicated
- * to a quorum.
+ * Return the largest value that quorum.clock() may currently return.  If the WAL record that
+ * contains next_bound has been replicated to a quorum, that bound takes effect first.
  */
 static uint64
 refresh_confirmed_bound(void)
@@ -276,7 +288,7 @@ require_serving_leader(void)
 		return;
 	if (member)
 	{
-		pgq_fence_check_read();	/* on a new leader, this waits for the gate to open */
+		pgq_fence_check_read();	/* a new leader waits here until it accepts writes */
 		if (is_serving_leader())
 			return;
 	}
@@ -312,10 +324,12 @@ get_cluster_time_us(void)
 
 /*
  * SQL function quorum.clock(): return a timestamp greater than any returned before in this cluster.
- * May wait for a bound to reach a quorum.  Raises an ERROR unless this server is the leader.
+ * Raises an ERROR unless this server is the leader.
  *
- * The time is read once, at the start of the call.  Otherwise, if replication took longer than
- * BOUND_AHEAD_US, no confirmed bound would ever be ahead of the current time.
+ * A value is returned only after a WAL record with an upper bound for it has been replicated to a
+ * quorum, so the call may wait.  We read the time once, before waiting.  If we read it again and
+ * replication took longer than BOUND_AHEAD_US, the time would always have passed the new bound, and
+ * we would wait forever.
  */
 Datum
 pgq_clock(PG_FUNCTION_ARGS)

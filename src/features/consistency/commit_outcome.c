@@ -86,11 +86,11 @@ pgq_transaction(PG_FUNCTION_ARGS)
 }
 
 /*
- * Wait until all WAL written so far has been replicated to a quorum, or raise an ERROR.
+ * Wait until all WAL written so far has been replicated to a quorum, or raise an ERROR.  Until
+ * then, a commit made with quorum.commit = async could still be lost in a failover.
  *
- * A commit that did not wait for the quorum (quorum.commit = async) can still be lost in a
- * failover.  A new leader may be queried before its gate opens and then waits for it; a deposed
- * leader ends the session.
+ * On a new leader that does not accept writes yet, we also wait until it does.  If this server is
+ * deposed meanwhile, the session is terminated.
  */
 static void
 wait_for_quorum_confirmation(void)
@@ -194,8 +194,9 @@ pgq_outcome(PG_FUNCTION_ARGS)
 
 	/*
 	 * A failover must not be able to reverse this result, so wait until a quorum has the WAL that
-	 * it is based on.  Check for recovery again afterwards, since promotion may finish during the
-	 * wait.
+	 * it is based on.  A standby waits in pgq_read_level_confirm(), a leader in
+	 * wait_for_quorum_confirmation().  A standby that was promoted while it waited must then also
+	 * wait as a leader.
 	 */
 	if (!RecoveryInProgress() || !pgq_read_level_confirm(pgq_gate_may_serve) ||
 		!RecoveryInProgress())
@@ -207,9 +208,9 @@ pgq_outcome(PG_FUNCTION_ARGS)
  * Once per term on a new leader, start a background worker that logs a running-xacts record.
  * Called once a second in the quorum worker.
  *
- * Without that record, standbys would report the previous leader's unfinished transactions as in
- * progress for up to 15 seconds.  Writing WAL may wait for the disk, which the quorum worker must
- * not do because it renews the leader lease.
+ * Without that record, quorum.outcome() on standbys would report the previous leader's unfinished
+ * transactions as in progress for up to 15 seconds.  We need a separate process because writing WAL
+ * can block on the disk, and the quorum worker must not block: it renews the leader lease.
  */
 void
 pgq_outcome_tick(const QuorumView *view)

@@ -18,9 +18,13 @@
 /* ---- position_token.c -------------------------------------------------------- */
 
 /*
- * A parsed position token, which identifies an LSN in the history of one cluster.  Timeline and LSN
- * alone are ambiguous: a cluster restored from a backup may reach the same timeline ID, and so may
- * both sides of a network partition after a forced election (rule F10).
+ * A parsed position token: the string by which a client refers to an LSN in the history of one
+ * cluster.
+ *
+ * Timeline and LSN alone would be ambiguous, because different histories can use the same timeline
+ * ID.  That happens in a cluster restored from a backup, and on the two sides of a network
+ * partition after a forced election (rule F10).  "cluster" and "branch_hash" tell such histories
+ * apart.
  */
 typedef struct PgqPosition
 {
@@ -37,7 +41,7 @@ typedef struct PgqPosition
 typedef enum PgqPositionStatus
 {
 	PGQ_POSITION_VISIBLE,
-	PGQ_POSITION_PENDING,		/* not replayed yet, or not decidable yet */
+	PGQ_POSITION_PENDING,		/* not replayed yet, or not yet known to be lost */
 	PGQ_POSITION_LOST,			/* lost in a failover; no future leader will have it */
 	PGQ_POSITION_OTHER_CLUSTER	/* the token comes from another cluster */
 } PgqPositionStatus;

@@ -31,8 +31,9 @@ static struct
 	pg_atomic_uint32 cluster_tag;	/* 32 bits of the cluster ID; 0 if not known yet */
 
 	/*
-	 * Tag of the leader's timeline: the timeline ID in the upper 32 bits and its branch hash in the
-	 * lower.  It is cached here because history files grow long and some clients connect for every
+	 * The leader's timeline ID in the upper 32 bits, and a hash of the LSN at which that timeline
+	 * began in the lower.  Computing the hash requires reading the timeline history file, which can
+	 * be long.  We cache it in shared memory because some clients open a new connection for every
 	 * commit.
 	 */
 	pg_atomic_uint64 timeline_tag;
@@ -52,7 +53,8 @@ pgq_position_init(void)
 }
 
 /*
- * Publish the part of the cluster ID that tokens contain.  Called in the quorum worker.
+ * Store in shared memory the 32 bits of the cluster ID that are included in position tokens (the
+ * values of quorum.position).  Called in the quorum worker.
  */
 void
 pgq_position_set_cluster_id(const uint8 *cluster_id)
@@ -147,8 +149,10 @@ pgq_position_parse(const char *text, PgqPosition *position)
 }
 
 /*
- * Return true if this server's timeline history is final: it is the serving leader, or a quorum has
- * its WAL up to "end".  Otherwise a standby asks the quorum worker to obtain a confirmation.
+ * Return true if no failover can replace this server's timeline history any more.  That is the case
+ * on a leader that accepts writes, and on a standby whose WAL up to "end" is known to be on a
+ * quorum.  A standby that does not know this yet asks the quorum worker to find out, and returns
+ * false.
  */
 static bool
 is_history_confirmed(XLogRecPtr end)

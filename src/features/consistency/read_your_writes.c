@@ -46,8 +46,8 @@ show_position(void)
 
 /*
  * Transaction callback: update quorum.position when a transaction that has written something
- * commits.  Read-only transactions and rollbacks leave it unchanged.  Must run before the fence's
- * callback for the same event.
+ * commits.  Read-only transactions and rollbacks leave it unchanged.  Must be called before
+ * pgq_fence_on_xact() for the same event.
  */
 void
 pgq_read_your_writes_on_xact(XactEvent event)
@@ -96,12 +96,12 @@ wait_for_position(const PgqPosition *wanted)
 }
 
 /*
- * GUC check hook for quorum.read_after: wait until the position is visible here, and reject the
- * value if it is lost or does not arrive in time.
+ * GUC check hook for quorum.read_after: wait until this server has replayed the given WAL position.
+ * Rejects the value if that WAL was lost in a failover or does not arrive in time.
  *
  * Values from configuration files or from role and database settings are only parsed, since no
  * client is waiting for them.  A parallel worker does not wait either, because its parent backend
- * already has.
+ * has already waited.
  */
 static bool
 check_read_after(char **value, void **extra pg_attribute_unused(), GucSource source)
