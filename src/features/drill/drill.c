@@ -34,8 +34,8 @@
 #include "sql/sql.h"
 
 /*
- * How long a drill keeps the leader frozen beyond two leader leases, so that the other members can
- * elect a new leader and it can start accepting clients.
+ * A drill freezes the leader for twice the leader lease duration plus this time, so that the other
+ * members can elect a new leader and the new leader can start accepting clients.
  */
 #define FREEZE_EXTRA_MS	2000
 
@@ -195,7 +195,8 @@ freezer_main(Processes *processes, pid_t starter, int ms)
 	uint64		until;
 
 	detach_from_server();
-	while (getppid() == starter)	/* until orphaned, we would suspend ourselves as a descendant */
+	while (getppid() == starter)	/* wait until we are orphaned; otherwise we would suspend
+									 * ourselves with the server's other processes */
 		(void) poll(NULL, 0, 1);
 	until = pgq_now_mono() + (uint64) ms * 1000;
 	suspend_process_tree(processes, PostmasterPid);
@@ -337,10 +338,7 @@ require_successor(const QuorumView *view)
 			 errhint("See quorum.members and quorum.check().")));
 }
 
-/*
- * Call quorum.switchover() without naming a target, and return its result, the name of the new
- * leader.
- */
+/* Call quorum.switchover() and let it choose the new leader.  Returns the name of that member. */
 static Datum
 call_switchover(FunctionCallInfo fcinfo)
 {
