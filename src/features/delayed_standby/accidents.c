@@ -188,7 +188,10 @@ remove_xact(AccidentScan *scan, TransactionId xid, XactInfo *xact)
 
 /* ---- Transaction end ---- */
 
-/* Add a result row for the transaction whose commit record is being processed. */
+/*
+ * Add a row to the result of quorum.accidents() for the transaction whose commit record is being
+ * processed.
+ */
 static void
 add_accident(AccidentScan *scan, const XactInfo *xact, const char *what,
 			 const PgqRelFileLocator *files, int64 rows)
@@ -238,7 +241,10 @@ static const char *
 classify_dropped_files(const XactInfo *xact, const xl_xact_parsed_commit *commit,
 					   const PgqRelFileLocator *files)
 {
-	/* The deleted pg_type row may belong to a view, while this table was only rewritten. */
+	/*
+	 * A deleted pg_type row usually means DROP TABLE.  But the transaction may have dropped a view
+	 * and only rewritten this table, so rule out a rewrite.
+	 */
 	if (xact->drops && !pgq_relnames_is_rewrite(commit, files))
 		return "drop";
 	for (int i = 0; i < xact->tablespace_count && !xact->rewrites; i++)
@@ -315,7 +321,8 @@ add_accidents_of_commit(AccidentScan *scan, XactInfo *xact, const xl_xact_parsed
 }
 
 /*
- * Process a commit or abort record: report the accidents of an unreplayed commit, then discard the
+ * Process a commit or abort record.  For a commit that has not been replayed yet, add the
+ * transaction's drops, truncations and bulk changes to the result.  In any case, discard the
  * transaction's state.
  */
 static void
@@ -497,9 +504,11 @@ process_heap_record(AccidentScan *scan)
 }
 
 /*
- * Process the first running-xacts record of the scan.  A transaction that we have not seen yet
- * started before the scanned WAL and may have dropped a table there, so any files that it removes
- * at commit are reported as dropped.
+ * Process the first running-xacts record of the scan.
+ *
+ * A transaction that is listed there but that we have not seen yet started before the scanned WAL.
+ * We cannot know whether it dropped a table back then, so we assume that it did: any files that it
+ * removes at commit are reported as dropped.
  */
 static void
 process_running_xacts(AccidentScan *scan, const xl_running_xacts *xlrec)
@@ -592,9 +601,9 @@ create_scan_tables(AccidentScan *scan)
 /*
  * Scan the WAL from the last restartpoint to the end of the received WAL.
  *
- * Starting at the replay LSN is not enough: after an undo, replay is stopped just before a commit,
- * and the changes of that transaction are already replayed.  WAL since the last restartpoint is
- * always retained.
+ * Starting at the replay LSN would not be enough.  "pg_quorum undo" stops replay just before a
+ * commit record, so the records that show what that transaction changed lie before the replay LSN.
+ * WAL since the last restartpoint is always retained.
  */
 static void
 scan_unreplayed_wal(AccidentScan *scan, PgqDelayedReader *wal)
@@ -628,7 +637,10 @@ pgq_accidents(PG_FUNCTION_ARGS)
 
 	InitMaterializedSRF(fcinfo, 0);
 
-	/* Only a warning: monitoring tools call every function they may on every member. */
+	/*
+	 * Raise only a WARNING if this is not a delayed standby, because some monitoring tools call
+	 * every function that they can execute, on every member.
+	 */
 	if (!pgq_delayed_require_active(WARNING))
 		return (Datum) 0;
 	create_scan_tables(&scan);

@@ -25,7 +25,7 @@ typedef struct PgqAccident
 	TransactionId xid;
 	const char *what;
 	PgqRelFileLocator files;
-	Oid			first_locked;	/* first relation that it locked exclusively */
+	Oid			first_locked;	/* first relation that the transaction locked exclusively */
 	int64		rows;			/* rows deleted or updated; -1 = unknown */
 	XLogRecPtr	stop_lsn;		/* replay must stop before this LSN */
 } PgqAccident;

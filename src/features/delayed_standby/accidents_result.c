@@ -26,9 +26,9 @@ static TimestampTz range_begins = 0;
 static TimestampTz range_ends = 0;
 
 /*
- * Return the time, by the local clock, up to which the local WAL contains all commits, or 0 if
- * unknown.  This is the time of the last heartbeat in which the leader reported no more WAL than we
- * have (rule F8).
+ * Return the time, by the local clock, up to which the local WAL contains all of the leader's
+ * commits, or 0 if unknown.  Each heartbeat from the leader reports the end of its WAL; we use the
+ * time of the last heartbeat whose WAL we have received completely (rule F8).
  */
 static TimestampTz
 wal_complete_until(void)
@@ -42,7 +42,8 @@ wal_complete_until(void)
 }
 
 /*
- * Start an empty accident list in the current memory context, and initialize its time range.
+ * Start an empty result list for quorum.accidents() in the current memory context, and initialize
+ * the time range that the list covers.
  */
 void
 pgq_accident_list_init(void)
@@ -66,7 +67,7 @@ pgq_accident_list_extend_range(TimestampTz xact_time, bool unreplayed)
 }
 
 /*
- * Append an accident to the list, overwriting the oldest entry if the list is full.
+ * Append a row to the result of quorum.accidents(), overwriting the oldest row if the list is full.
  */
 void
 pgq_accident_list_add(const PgqAccident *accident)
@@ -75,11 +76,12 @@ pgq_accident_list_add(const PgqAccident *accident)
 }
 
 /*
- * Return the listed accidents as the result of the set-returning function call "out".
+ * Return the collected rows as the result of quorum.accidents(); "out" is that function's call
+ * info.
  *
- * If there were more than ROWS_MAX, the newest are returned, since users look for the most recent
- * accident, and a WARNING is raised.  "overflowed" requests a WARNING that the row counts are
- * incomplete.
+ * If there were more than ROWS_MAX, we raise a WARNING and return the newest, since users usually
+ * look for a recent mistake.  If "overflowed" is true, we also warn that not all deleted and
+ * updated rows were counted.
  */
 void
 pgq_accident_list_emit(FunctionCallInfo out, bool overflowed)

@@ -39,9 +39,11 @@ pgq_delayed_describe(char *buffer)
 }
 
 /*
- * Query for the members from whose hosts no superuser could log in here.  It applies the first
- * matching pg_hba.conf line, as quorum.check() does for replication connections, to the roles and
- * passwords that this server has replayed so far.
+ * Query that lists the members from whose hosts no superuser could log in to this server.
+ *
+ * For each member address and role, the subquery "way" finds the first matching pg_hba.conf line,
+ * as quorum.check() does for replication connections.  The role must have the kind of password that
+ * this line requires.  Roles and passwords are those that this delayed standby has replayed so far.
  */
 static const char locked_out_members_sql[] =
 "SELECT string_agg(m.name, ', ' ORDER BY m.name) FROM quorum.get_members() m"

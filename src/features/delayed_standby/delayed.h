@@ -39,12 +39,16 @@ typedef struct PgqDelayedShared
 	pg_atomic_uint64 last_commit_time;	/* TimestampTz of the last replayed commit; 0 = none */
 	pg_atomic_uint64 data_age_us;	/* age of the replayed data; updated about once a second */
 
-	/* The stop point, set by quorum.stop_replay() and enforced in delayed_replay.c. */
+	/*
+	 * The stop point is the LSN at which replay halts so that "pg_quorum undo" can copy lost data
+	 * back.  It is set by quorum.stop_replay() and enforced in delayed_replay.c.
+	 */
 	pg_atomic_uint64 stop_lsn;	/* replay stops before the first record at or after this LSN; 0 = no
 								 * stop point */
-	pg_atomic_uint32 stopped_by;	/* PID of the session that owns the stop point; 0 = none */
-	pg_atomic_uint64 stop_expires_at;	/* monotonic time when a stop point without an owner
-										 * expires */
+	pg_atomic_uint32 stopped_by;	/* PID of the session that set the stop point; 0 = none, or it
+									 * has exited */
+	pg_atomic_uint64 stop_expires_at;	/* monotonic time when replay resumes, once that session has
+										 * exited */
 	pg_atomic_uint32 restore_pause;	/* recovery was paused before this boot; pause it again */
 	Latch	   *startup_latch;	/* latch of the startup process */
 	pid_t		startup_pid;	/* PID of the startup process */
@@ -94,8 +98,8 @@ extern void pgq_delayed_wake_replay(void);
 /* ---- delayed_stop_file.c ------------------------------------------------------- */
 
 /*
- * How long a stop point remains in effect after the session that set it has exited.  Messages in
- * bin/undo/restore_objects.c mention this hour.
+ * How long replay remains stopped after the session that called quorum.stop_replay() has exited.
+ * Messages in bin/undo/restore_objects.c mention this hour.
  */
 #define PGQ_UNDO_STOP_GRACE_US	(INT64CONST(3600) * 1000000)
 

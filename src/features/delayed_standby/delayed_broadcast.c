@@ -92,8 +92,9 @@ pgq_delayed_scan_for_broadcasts(const char *bytes, size_t length, XLogRecPtr lsn
 }
 
 /*
- * Decode the WAL between "from" and "end" and apply the broadcast records up to the last match.
- * Returns true if decoding got past the last match.
+ * Decode the WAL between "from" and "end", and apply the broadcast records in it.  Decoding stops
+ * after last_match_lsn, the last place where the magic string of such a record was found.  Returns
+ * false if the readable WAL ended before a record after that LSN.
  */
 static bool
 apply_broadcasts_in_range(XLogRecPtr from, XLogRecPtr end)

@@ -86,9 +86,11 @@ pgq_delayed_remember_checkpoint(XLogReaderState *record)
  * Return true if replay must wait for free disk space before applying this record.  Called in the
  * startup process; checks once per megabyte of WAL, and on every call while waiting.
  *
- * Below twice quorum.min_free_space, we request a restartpoint and wait for it if one is possible.
- * Otherwise replay continues, since the next checkpoint record may be near, but stops below half of
- * that setting.
+ * If less than twice quorum.min_free_space is free, we need a restartpoint to remove old WAL:
+ * - If a checkpoint record has been replayed since the last restartpoint, we request a restartpoint
+ *   and wait for it.
+ * - Otherwise replay continues in order to reach the next checkpoint record.  It waits only if less
+ *   than half of quorum.min_free_space is free.
  */
 bool
 pgq_delayed_must_wait_for_space(XLogReaderState *record)

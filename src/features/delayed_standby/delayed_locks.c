@@ -132,9 +132,11 @@ discard_locks_older_than(TransactionId oldest)
 }
 
 /*
- * Defer the locks of a standby lock record, and return true to make the caller skip its redo.
+ * Postpone the AccessExclusiveLocks of a standby lock record until their transaction commits, so
+ * that the tables stay readable on a delayed standby.  Returns true for such a record; the caller
+ * must then skip its redo.
  *
- * For any other record, acquire or discard the deferred locks that it affects, and return false.
+ * For any other record, acquire or discard the postponed locks that it affects, and return false.
  * Called in the startup process before each record is replayed.
  */
 bool

@@ -108,8 +108,10 @@ publish_received_lsn(TimeLineID tli, XLogRecPtr end)
 
 /*
  * Send a standby status update if the flush LSN has advanced, STATUS_INTERVAL_US has passed, or
- * "force" is set.  The position is published to the local quorum worker before the leader can see
- * it (rules P2, S2).
+ * "force" is set.
+ *
+ * We store the position in shared memory before sending it.  The local quorum worker thus never
+ * reports less WAL in an election than we have acknowledged to the leader (rules P2, S2).
  */
 static void
 send_status_reply(bool force)
@@ -206,8 +208,8 @@ error_if_stream_must_end(void)
 }
 
 /*
- * Wait until a leader is accepted, and open a replication connection to it.  Raises an ERROR on
- * failure.
+ * Wait until the quorum worker has recognized a leader, and open a replication connection to that
+ * leader.  Raises an ERROR on failure.
  */
 static void
 connect_to_leader(void)
@@ -243,8 +245,8 @@ connect_to_leader(void)
 }
 
 /*
- * Wait until the leader's timeline equals its term.  An elected leader reports its old timeline
- * until it is promoted.
+ * Wait until the newly elected leader has been promoted.  Promotion starts the timeline whose ID
+ * equals the leader's election term; until then, IDENTIFY_SYSTEM reports the old timeline.
  */
 static void
 wait_for_promotion(void)
@@ -405,11 +407,12 @@ stream_from_segment(XLogSegNo segno)
 }
 
 /*
- * Return the segment at which streaming should start.
+ * Return the segment at which streaming should start: the last one in pg_wal, but never one before
+ * the received LSN.
  *
- * After a failover, the last received segment has a different file name in the new leader's history
- * and appears to be missing.  Never start before the received LSN for that reason: the leader may
- * have removed the earlier segments.
+ * The second condition matters after a failover.  The last received segment then has a different
+ * file name in the new leader's history, so it appears to be missing.  Falling back to an earlier
+ * segment could fail, because the leader may have removed it.
  */
 static XLogSegNo
 choose_start_segment(void)
@@ -467,11 +470,13 @@ set_stream_reason(const char *reason)
 }
 
 /*
- * Handle a segment that neither a member nor the archive has, then sleep before the next attempt.
+ * Handle a WAL segment that neither a member nor the archive has, then sleep before the next
+ * attempt.
  *
- * Only a clone can repair this, but a clone would destroy the old data that an undo may still need.
- * We therefore request it only after quorum.replay_delay has passed, when all local WAL has been
- * replayed, and never while a stop point is set.
+ * The only repair is to clone this standby again, but that destroys the old data that "pg_quorum
+ * undo" may still need.  We therefore request the clone only after quorum.replay_delay has passed,
+ * by which time all local WAL has been replayed.  We never request it while an undo has stopped
+ * replay.
  */
 static void
 handle_unavailable_wal(void)
@@ -488,8 +493,9 @@ handle_unavailable_wal(void)
 }
 
 /*
- * Fetch the WAL that the leader has removed from other members or the archive.  Returns false if no
- * segment was obtained and the leader is still the same.
+ * Try to fetch WAL from other members or the archive, after the leader has reported that it no
+ * longer has that WAL.  Returns true if streaming is worth retrying, because a segment was obtained
+ * or the leader has changed.
  */
 static bool
 try_fetch_removed_wal(void)
@@ -598,11 +604,12 @@ pgq_delayed_receiver_main(Datum arg)
 /* ---- Quorum worker ---- */
 
 /*
- * Return the age of the visible data in microseconds, at least 1.
+ * Return the age of the data visible on this delayed standby, in microseconds; at least 1.
  *
- * This is the age of the last replayed transaction, which is below the delay on a freshly cloned
- * member.  It is capped at the delay, because without commits the data is still current as of that
- * time.  The cap does not apply while an undo has stopped replay.
+ * Normally this is the age of the last replayed transaction, which can be less than
+ * quorum.replay_delay on a freshly cloned member.  If that transaction is older than the delay, the
+ * leader was simply idle afterwards, so we return the delay instead.  The exception is when
+ * "pg_quorum undo" has stopped replay: then the data really is older.
  */
 static int64
 compute_data_age_us(void)

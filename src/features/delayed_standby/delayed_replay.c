@@ -48,15 +48,15 @@
 #define RECHECK_INTERVAL_MS	1000
 
 /*
- * Value of recovery_min_apply_delay for replaying a commit immediately.  Zero is not enough: if
- * PostgreSQL is already waiting, it would still wait until the commit's timestamp, and the leader's
- * clock may have been ahead.
+ * Value of recovery_min_apply_delay for replaying a commit immediately.  With zero, a startup
+ * process that is already waiting would continue to wait until the commit's timestamp.  That
+ * timestamp can be in the future if the leader's clock was ahead.
  */
 #define NO_DELAY_MS	INT_MIN
 
 /*
- * How long to wait for the cluster time after first contact with the leader.  Leaders before
- * release 1.3 do not send it.
+ * How long to wait, after first contact with the leader, for it to send the cluster time (the
+ * median of the voters' clocks).  Leaders before release 1.3 never send it.
  */
 #define CLUSTER_TIME_WAIT_US	UINT64CONST(10000000)
 #define CLOCK_SKEW_UNIT_US		INT64CONST(10000000)	/* clock skew is rounded down to a multiple
@@ -85,9 +85,10 @@ pgq_delayed_init(void)
  * Decide whether this server runs as a delayed standby, set it up if so, and return the decision.
  * Called in the postmaster once the persistent state has been read.
  *
- * A member is delayed if quorum.replay_delay is set and it is a learner.  A voter is never delayed,
- * because an elected member must first replay all its WAL.  A backup restored by "pg_quorum undo"
- * is also delayed, with replay stopped as early as possible.
+ * A member is delayed if quorum.replay_delay is set and it is a learner, i.e.  a non-voting member.
+ * A voter is never delayed, because after winning an election it would first have to replay hours
+ * of WAL.  A backup restored by "pg_quorum undo" also runs as a delayed standby, with replay
+ * stopped as early as possible.
  */
 bool
 pgq_delayed_enable_at_boot(void)
@@ -144,8 +145,12 @@ next_record_start(XLogRecPtr end)
 }
 
 /*
- * Return the stop point, or InvalidXLogRecPtr if there is none.  A stop point that no session owns
- * is cleared when its grace period has expired or disk space is low, except on a restored backup.
+ * Return the LSN at which quorum.stop_replay() wants replay to stop, or InvalidXLogRecPtr if there
+ * is none.
+ *
+ * Once the session that set this stop point has exited, we clear it when its grace period has
+ * expired or disk space is low.  On a backup restored by "pg_quorum undo", it is never cleared
+ * here.
  */
 static XLogRecPtr
 get_or_expire_stop_lsn(void)
@@ -162,11 +167,14 @@ get_or_expire_stop_lsn(void)
 }
 
 /*
- * Return the replay delay in milliseconds, corrected for the local clock.
+ * Return the replay delay in milliseconds, corrected for an error in the local clock.
  *
- * The clock of a freshly booted host may be hours ahead, which would cancel the delay.  We
- * therefore add the amount by which it is ahead of the cluster time.  Until the cluster time is
- * known, or CLUSTER_TIME_WAIT_US after first contact with the leader, the result is INT_MAX.
+ * The clock of a freshly booted host may be hours ahead, which would make commits look old enough
+ * to replay.  We therefore add the amount by which it is ahead of the cluster time (the median of
+ * the voters' clocks).
+ *
+ * While the cluster time is unknown, we return INT_MAX to hold replay back.  If it is still unknown
+ * CLUSTER_TIME_WAIT_US after first contact with the leader, we use the uncorrected delay.
  */
 static int
 effective_delay_ms(void)
@@ -209,8 +217,9 @@ update_min_apply_delay(void)
 }
 
 /*
- * Signal handler: recompute the replay delay.  A PostgreSQL timeout would not do, because those do
- * not fire for hours if the system clock is set back.
+ * Signal handler: recompute the replay delay.  Other processes send us this signal periodically.
+ * We cannot use a timeout (timeout.c) instead, because it would not fire for hours if the system
+ * clock were set back.
  */
 static void
 handle_recheck_signal(int signal)
@@ -303,8 +312,11 @@ start_delayed_replay(void)
 }
 
 /*
- * Clear the stop point if a transaction ends at or after it before the server is consistent.
- * Replay had then already passed the stop point before the restart, because disk space was low
+ * Cancel the stop point (the LSN set by quorum.stop_replay()) if this record is a commit or abort
+ * at or after it.
+ *
+ * Called only while recovery has not yet reached consistency.  Meeting such a record then means
+ * that replay had already passed the stop point before the restart, because disk space was low
  * (delayed_disk_limit.c).
  */
 static void
@@ -320,9 +332,13 @@ clear_stop_if_passed(XLogReaderState *record)
 }
 
 /*
- * Return true if the record may not be replayed yet: it is at or after the stop point, it is the
- * last record received, or it drops a database or tablespace and the delay of its transaction has
- * not elapsed.  *end caches the end time of that transaction across calls; 0 means unknown.
+ * Return true if the record must not be replayed yet, for one of these reasons:
+ * - It is at or after the LSN set by quorum.stop_replay().
+ * - It is the last record received.  Holding it back keeps recovery from polling for more WAL.
+ * - It drops a database or tablespace, and the replay delay has not yet elapsed since its
+ *   transaction ended.
+ *
+ * *end caches the end time of that transaction across calls; 0 means unknown.
  */
 static bool
 record_must_wait(XLogReaderState *record, TimestampTz *end)
@@ -436,7 +452,7 @@ pgq_delayed_suppress_log(const ErrorData *edata)
 /* ---- Stop point ---- */
 
 /*
- * Return true if a stop point is set and replay has reached it.
+ * Return true if quorum.stop_replay() has set an LSN to stop at, and replay has reached it.
  */
 bool
 pgq_delayed_is_at_stop_point(void)

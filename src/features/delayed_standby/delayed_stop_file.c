@@ -17,17 +17,19 @@
 #include "delayed.h"
 
 /*
- * File format: "<stop LSN> <expiry> <paused>".  The expiry is wall-clock time in microseconds, or 0
- * while a session owns the stop point.
+ * File that preserves the effect of quorum.stop_replay() and pg_wal_replay_pause() across restarts.
+ * Format: "<stop LSN> <expiry> <paused>".  The expiry is the wall-clock time in microseconds at
+ * which replay resumes, or 0 while the session that stopped it is still connected.
  */
 #define STOP_POINT_FILE	"pg_quorum/undo"
 
 /*
- * Return true if recovery was paused at this call and the previous one.
+ * Return true if recovery was paused by the user, rather than by PostgreSQL itself.
  *
- * PostgreSQL also pauses recovery when a setting such as max_connections is too low.  That pause
- * must not be saved, because the server restarts as soon as it can.  A pause seen at the first call
- * was restored from the previous boot and counts immediately.
+ * PostgreSQL pauses recovery when a setting such as max_connections is too low.  That pause must
+ * not be saved, because the server then restarts as soon as it can.  To exclude it, a pause counts
+ * only if no such restart is pending and the previous call also saw the pause.  The exception is
+ * the first call: a pause seen then was restored from the previous boot, and counts immediately.
  */
 static bool
 is_paused_by_user(void)
@@ -85,8 +87,9 @@ pgq_delayed_load_stop_point(void)
 	left = until - pgq_now().wall;
 
 	/*
-	 * The stop point may only appear expired because the host booted with its clock ahead.
-	 * Granting the full grace period again is safe.
+	 * If the saved expiry time has passed or is implausibly far away, keep replay stopped for a
+	 * full grace period again.  The host may have booted with a wrong clock, and stopping for too
+	 * long is the safe choice.
 	 */
 	if (left <= 0 || left > PGQ_UNDO_STOP_GRACE_US)
 		left = PGQ_UNDO_STOP_GRACE_US;
@@ -95,8 +98,9 @@ pgq_delayed_load_stop_point(void)
 }
 
 /*
- * Delete the saved stop point.  Called when the server boots without a delay: it will replay all
- * WAL, so the stop point must not take effect if the server is delayed again later.
+ * Delete the file that records where replay was stopped.  Called when the server boots without a
+ * replay delay.  The server will then replay past that LSN, so the file must not take effect if a
+ * delay is configured again later.
  */
 void
 pgq_delayed_remove_stop_point(void)

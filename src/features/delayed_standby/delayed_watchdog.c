@@ -88,9 +88,9 @@ pgq_delayed_kill_stalled_receiver(void)
 }
 
 /*
- * Return how many seconds the startup process has been inactive, or 0 if that is still within the
- * limit.  The limit includes max_standby_archive_delay, for which queries may legitimately block
- * replay.
+ * Return how many seconds the startup process has been inactive, or 0 if that is too short to count
+ * as a stall.  The threshold is REPLAY_STALL_S plus max_standby_archive_delay, since queries may
+ * legitimately block replay for that long.
  */
 int
 pgq_delayed_replay_stalled_seconds(void)

@@ -369,8 +369,8 @@ find_successor_filenode(Oid database, Oid files)
 			continue;
 
 		/*
-		 * Use the first owner.  A rewrite later hands the old files to a transient table and drops
-		 * that table.
+		 * Take the first relation that had this relfilenode.  A later entry with it may be the
+		 * transient table to which a rewrite hands the old files before dropping them.
 		 */
 		if (!OidIsValid(relation) && entry->u.row.relfilenode == files)
 			relation = entry->u.row.oid;

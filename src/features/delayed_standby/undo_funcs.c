@@ -22,9 +22,9 @@
 #define INVALIDATED_DBS_MAX	16	/* concurrent DROP DATABASE commands that can be tracked */
 
 /*
- * Commit timestamps may go backwards by this much without making a time ambiguous.  Concurrent
- * commits are not always written in timestamp order, and quorum.check() also tolerates this much
- * clock skew.
+ * How far commit timestamps may go backwards in the WAL before quorum.undo_point() rejects a
+ * requested time as ambiguous.  Some slack is needed because concurrent commits are not always
+ * written in timestamp order.  quorum.check() tolerates the same amount of clock skew.
  */
 #define COMMIT_TIME_SLACK_US	INT64CONST(5000000)
 
@@ -49,9 +49,9 @@ pgq_delayed_require_active(int elevel)
 }
 
 /*
- * SQL function quorum.get_late(): return the delay, the time of the last replayed transaction, the
- * received LSN and the PID that owns the stop point.  Returns no row unless this is a delayed
- * standby.
+ * SQL function quorum.get_late(): return the replay delay, the time of the last replayed
+ * transaction, the received LSN, and the PID of the session that has stopped replay, if any.
+ * Returns no row unless this is a delayed standby.
  */
 Datum
 pgq_get_late(PG_FUNCTION_ARGS)
@@ -123,8 +123,10 @@ typedef struct UndoPoint
 	TransactionId xid;			/* transaction that commits there */
 	TimestampTz time;
 	TimestampTz latest;			/* latest commit time seen from there on */
-	TimestampTz earlier_time;	/* time of a later commit that precedes the target; 0 = none */
-	TransactionId repeat_xid;	/* first commit that reaches the target again; 0 = none */
+	TimestampTz earlier_time;	/* timestamp of a commit that follows in the WAL but is older than
+								 * the requested time; 0 = none */
+	TransactionId repeat_xid;	/* first commit after that one to reach the requested time again; 0
+								 * = none */
 } UndoPoint;
 
 /*
@@ -162,12 +164,12 @@ session_owns_stop_point(void)
 }
 
 /*
- * Scan the unreplayed WAL for the commit of transaction "wanted" or, if that is invalid, for the
- * first commit at or after "before".
+ * Scan the unreplayed WAL for the commit of transaction "wanted" or, if that XID is invalid, for
+ * the first commit whose timestamp is at or after "before".
  *
- * To detect an ambiguous time, the scan must continue to the end of the WAL.  We do that only if
- * this session owns the stop point, because it takes long and replay could apply the accident in
- * the meantime.
+ * If a clock was set back, the same time can occur again later in the WAL.  To detect that, we must
+ * scan to the end of the WAL.  We do so only if this session has already stopped replay.  Otherwise
+ * replay could apply the unwanted transaction during the long scan.
  */
 static void
 scan_for_undo_point(PgqDelayedReader *wal, TimestampTz before, TransactionId wanted,
@@ -271,7 +273,10 @@ pgq_undo_point(PG_FUNCTION_ARGS)
 
 /* ---- Stopping replay ---- */
 
-/* before_shmem_exit callback: give up ownership of the stop point and start its grace period. */
+/*
+ * before_shmem_exit callback of a session that called quorum.stop_replay(): let other sessions take
+ * over the stop point, and schedule replay to resume after PGQ_UNDO_STOP_GRACE_US.
+ */
 static void
 release_stop_point(int code, Datum arg)
 {
@@ -290,12 +295,13 @@ release_stop_point(int code, Datum arg)
 }
 
 /*
- * SQL function quorum.stop_replay(at pg_lsn): set the stop point, and return true if replay has
- * reached it.  Replay stays there until an hour after this session exits.
+ * SQL function quorum.stop_replay(at pg_lsn): make replay advance to this LSN and stop there, until
+ * an hour after this session exits.  Returns true if replay has reached the LSN.  Raises an ERROR
+ * if replay has already passed it, or if another session has stopped replay.
  *
- * The caller must poll; waiting here could deadlock if replay conflicts with this statement's
- * snapshot.  A repeated call also cancels a recovery pause, since the stop point now protects the
- * data.  Raises an ERROR if replay has passed the LSN or another session owns the stop point.
+ * The caller must call again until the result is true.  Waiting here could deadlock, because replay
+ * may conflict with this statement's snapshot.  A repeated call also cancels a recovery pause,
+ * which is no longer needed to protect the data.
  */
 Datum
 pgq_stop_replay(PG_FUNCTION_ARGS)
