@@ -21,7 +21,7 @@ sub new
 	my $home = PostgreSQL::Test::Utils::tempdir();
 	my $self = bless { url => "http://127.0.0.1:$port", http => HTTP::Tiny->new(timeout => 60) }, $class;
 
-	return if system('command -v chromium chromedriver >/dev/null') != 0;
+	return if system('command -v chromium >/dev/null && command -v chromedriver >/dev/null') != 0;
 	$self->{pid} = fork // croak "fork: $!";
 	if ($self->{pid} == 0)
 	{
