@@ -8,8 +8,8 @@
  * copy of every slot that is listed in quorum.keep_slots and exists on the leader, and advances it
  * to the leader's restart_lsn.
  *
- * The leader's slots are authoritative.  We never create a slot there, and a slot dropped there is
- * dropped on the standbys that had seen it.  A local slot that is in use is left alone.
+ * The leader's slots are authoritative.  We never create a slot there, and a listed slot that
+ * the leader lacks is dropped on the standbys.  A local slot that is in use is left alone.
  *
  * The work is done by a separate background worker, because the quorum worker must not block.  It
  * polls the leader with READ_REPLICATION_SLOT over a short-lived replication connection, which
@@ -22,7 +22,6 @@
 #include "access/xlog_internal.h"
 #include "libpq-fe.h"
 #include "miscadmin.h"
-#include "nodes/pg_list.h"
 #include "postmaster/interrupt.h"
 #include "replication/slot.h"
 #include "storage/ipc.h"
@@ -62,20 +61,12 @@ typedef struct LocalSlot
 	XLogRecPtr	restart_lsn;
 } LocalSlot;
 
-/*
- * Names of the slots seen on the current term's leader.  If one of them is missing later, it was
- * dropped there.
- */
-static List *leader_slot_names;
-static QuorumTerm leader_slot_names_term;
-
 static bool should_exit(void);
 static void sync_slots_from_leader(void);
 static PGconn *connect_to_leader(const char *conninfo, uint64 until);
 static bool read_leader_slot(PGconn *conn, const char *name, LeaderSlot *slot);
 static void log_sync_failure(const char *reason);
 static void sync_local_slot(const char *name, const LeaderSlot *remote);
-static bool remember_leader_slot(const char *name, bool exists);
 static LocalSlot read_local_slot(const char *name);
 static void set_slot_restart_lsn(const char *name, XLogRecPtr lsn);
 
@@ -119,7 +110,6 @@ pgq_external_slots_main(Datum arg)
 	pqsignal(SIGHUP, SignalHandlerForConfigReload);
 	pqsignal(SIGTERM, SignalHandlerForShutdownRequest);
 	BackgroundWorkerUnblockSignals();
-	leader_slot_names = NIL;
 	cycle_context = AllocSetContextCreate(TopMemoryContext, "pg_quorum slots", ALLOCSET_DEFAULT_SIZES);
 	while (!should_exit())
 	{
@@ -235,7 +225,6 @@ static void
 sync_local_slot(const char *name, const LeaderSlot *remote)
 {
 	LocalSlot	local = read_local_slot(name);
-	bool		existed_before = remember_leader_slot(name, remote->exists);
 	bool		reserves_wal = remote->exists && !XLogRecPtrIsInvalid(remote->restart_lsn);
 	XLogRecPtr	wanted;
 	PgqWalSpace space;
@@ -248,7 +237,7 @@ sync_local_slot(const char *name, const LeaderSlot *remote)
 	if (local.invalidated && space.free_bytes < space.low_threshold)
 		return;					/* invalidated to free disk space; leave it so (rule O2) */
 	if (local.exists &&
-		((!remote->exists && existed_before) || (reserves_wal && local.invalidated) ||
+		(!remote->exists || (reserves_wal && local.invalidated) ||
 		 (remote->exists && !reserves_wal && !XLogRecPtrIsInvalid(local.restart_lsn))))
 	{
 		ReplicationSlotDrop(name, true);
@@ -274,37 +263,6 @@ sync_local_slot(const char *name, const LeaderSlot *remote)
 	XLByteToSeg(wanted, wanted_segno, wal_segment_size);
 	if (current_segno != wanted_segno)
 		set_slot_restart_lsn(name, wanted);
-}
-
-/*
- * Return true if this slot has been seen on the current term's leader before.  If it exists there
- * now, remember that for later calls.
- */
-static bool
-remember_leader_slot(const char *name, bool exists)
-{
-	QuorumTerm	term = pg_atomic_read_u64(&pgq_shared->fence_term);
-	MemoryContext context;
-	ListCell   *cell;
-
-	if (term != leader_slot_names_term)
-	{
-		list_free_deep(leader_slot_names);
-		leader_slot_names = NIL;
-		leader_slot_names_term = term;
-	}
-	foreach(cell, leader_slot_names)
-	{
-		if (strcmp(lfirst(cell), name) == 0)
-			return true;
-	}
-	if (exists)
-	{
-		context = MemoryContextSwitchTo(TopMemoryContext);
-		leader_slot_names = lappend(leader_slot_names, pstrdup(name));
-		MemoryContextSwitchTo(context);
-	}
-	return false;
 }
 
 static LocalSlot
