@@ -52,8 +52,8 @@ pgq_features_tick(const QuorumView *view)
 }
 
 /*
- * Pass a new view to the features.  The quorum worker calls this whenever it publishes one, so it
- * must not block.
+ * Pass the current cluster state (QuorumView) to the optional features.  The quorum worker calls
+ * this whenever it publishes that state in shared memory, so this function must not block.
  */
 void
 pgq_features_publish_view(const QuorumView *view)
@@ -123,8 +123,8 @@ pgq_features_ensure_http_server(void)
 }
 
 /*
- * Validate a broadcast payload before it is written to WAL.  Raises an error if a member could not
- * work with its contents.  Called at pre-commit.
+ * Validate the cluster-wide configuration ("payload") that is about to be sent to all members in a
+ * broadcast WAL record.  Raises an error if a member could not work with it.  Called at pre-commit.
  */
 void
 pgq_features_validate_broadcast(const char *payload)
@@ -133,11 +133,14 @@ pgq_features_validate_broadcast(const char *payload)
 }
 
 /*
- * Apply the payload of a broadcast record (see broadcast/broadcast_record.c) to this server.
+ * Apply the cluster-wide configuration in "payload", the contents of a broadcast WAL record (see
+ * broadcast/broadcast_record.c), to this server.
  *
- * The postmaster passes a NULL payload at startup and after a crash, to revert any unfinished
- * canary change.  "previous_payload" is the preceding payload as seen on the member named "source";
- * it is needed if this server was copied from that member.
+ * At startup and after a crash, the postmaster passes a NULL payload.  That reverts any change that
+ * was still being tried out on this member (a canary change).
+ *
+ * "previous_payload" is the preceding configuration as seen on the member named "source".  It is
+ * needed if this server's data directory was copied from that member.
  *
  * Never raises an error.  Items that this server cannot use are logged and skipped.
  */
@@ -211,7 +214,7 @@ pgq_features_rolling_restart_is_active(void)
 }
 
 /*
- * Return true if the current step of a rolling restart is that of the named member.
+ * Return true if a rolling restart has reached the step that restarts the named member.
  */
 bool
 pgq_features_member_is_restarting(const char *name)

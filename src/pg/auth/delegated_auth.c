@@ -43,12 +43,13 @@ static char *proof_setting = NULL;	/* never read; the GUC exists so that the ser
 									 * option */
 
 /*
- * GUC show hook for quorum.owner_proof: create a proof for one connection to the leader.  Returns
- * an empty string if no other member is the leader, or if this session may not have a proof.
+ * GUC show hook for quorum.owner_proof: create a single-use token ("proof") with which a superuser
+ * of this standby can connect to the leader as a superuser.  Returns an empty string if no other
+ * member is the leader, or if this session is not entitled to a proof.
  *
- * The outer user must be a superuser too, because a SECURITY DEFINER function could leak the proof
- * to its caller.  A delayed standby issues no proofs, because its catalog may show superusers that
- * have since lost that status.
+ * Both the current user and the outer user must be superusers.  Otherwise a SECURITY DEFINER
+ * function could leak the proof to its caller.  A delayed standby issues no proofs, because its
+ * catalog may show superusers that have since lost that status.
  */
 static const char *
 show_proof(void)
@@ -131,9 +132,10 @@ set_superuser_role_at_startup(XactEvent event, void *arg)
 }
 
 /*
- * If the connection options contain quorum.owner_proof, verify it and make this a session of the
- * bootstrap superuser.  Raises FATAL if the proof is invalid or the user is not the replication
- * role.  Called from ClientAuthentication_hook after successful authentication.
+ * If the connection options contain quorum.owner_proof, a token showing that the client is a
+ * superuser on another member, verify it and make this a session of the bootstrap superuser.
+ * Raises FATAL if the token is invalid or the user is not the replication role.  Called from
+ * ClientAuthentication_hook after successful authentication.
  */
 void
 pgq_delegated_auth_on_client_auth(struct Port *port)

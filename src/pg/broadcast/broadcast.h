@@ -15,11 +15,15 @@
 #include "lib/stringinfo.h"
 #include "nodes/pg_list.h"
 
-#define PGQ_BROADCAST_PAYLOAD_SIZE	65536	/* maximum size of the payload */
+#define PGQ_BROADCAST_PAYLOAD_SIZE	65536	/* maximum size of the configuration text in one
+											 * record */
 
 /* ---- payload.c ----------------------------------------------------------- */
 
-/* One item of a broadcast payload.  The name determines the kind of item. */
+/*
+ * One item, such as a setting or a pg_hba.conf rule, of the cluster-wide configuration that a
+ * broadcast record carries.  The name determines the kind of item.
+ */
 typedef struct PgqBroadcastItem
 {
 	const char *member;			/* member that the item is for; "" for all members without an item
@@ -35,8 +39,8 @@ typedef struct PgqBroadcastItem
  */
 #define PGQ_ITEM_HBA_RULE		"pg_hba.conf"	/* version: the rule's position and the time it was
 												 * added; value: the pg_hba.conf line */
-#define PGQ_ITEM_RESTART_STEP	"(restart)"	/* version: step number; value: a time limit in seconds,
-											 * and whether limits are lowered */
+#define PGQ_ITEM_RESTART_STEP	"(restart)"	/* version: step number; value: time limit in seconds,
+											 * and whether the restart lowers limits */
 #define PGQ_ITEM_RESTART_PLAN	"(plan)"	/* version: OID of the plan's database; value: progress
 											 * text */
 #define PGQ_ITEM_SECRETS		"(secrets)"	/* value: see settings/rotation_apply.c */
@@ -60,7 +64,8 @@ extern void pgq_broadcast_on_xact(XactEvent event);
 extern void pgq_broadcast_redo(XLogReaderState *record);
 
 /*
- * A broadcast record starts with this string, followed by '1' for a change or '0' for a repetition.
+ * A broadcast WAL record starts with this string.  The next character is '1' if the record carries
+ * a configuration change, or '0' if it only repeats the current configuration.
  */
 #define PGQ_BROADCAST_MAGIC	"pgqsett"
 
@@ -84,8 +89,9 @@ extern void pgq_broadcast_restore_missing_rows(void);
 /* ---- payload_file.c ---------------------------------------------------- */
 
 /*
- * File with the last payload.  Two header lines precede it: the name of the member that wrote the
- * file, and the end LSN of the record.
+ * File that stores the contents (payload) of the last broadcast record, which is the current
+ * cluster-wide configuration.  Two header lines precede the payload: the name of the member that
+ * wrote the file, and the end LSN of the record.
  */
 #define PGQ_BROADCAST_FILE	"pg_logical/quorum_settings"
 

@@ -53,8 +53,9 @@
 #include "preflight/preflight.h"
 
 /*
- * File with the payload that a server had when it was copied.  It is written only if a newer
- * payload arrives before the server has become a member.
+ * File with the cluster-wide configuration that was current when this server's data directory was
+ * copied from another member.  It is written only if a newer configuration arrives before this
+ * server has become a member.
  */
 #define INITIAL_PAYLOAD_FILE	"pg_logical/quorum_given"
 #define RECORD_MAGIC			PGQ_BROADCAST_MAGIC "1"
@@ -63,7 +64,10 @@
 #define MAGIC_SIZE				8
 #define LOCK_NAME				"pg_quorum broadcast"
 
-/* The queries that produce the payload, one for each kind of item. */
+/*
+ * The queries that read the cluster-wide configuration for a broadcast record, one for each kind of
+ * item.
+ */
 static const char *const item_queries[] = {
 	"SELECT member, name, version, value FROM quorum.setting_values",
 	"SELECT '', '" PGQ_ITEM_HBA_RULE "', pg_catalog.concat(place, '.', extract(epoch FROM added_at)), rule"
@@ -76,8 +80,9 @@ static const char *const item_queries[] = {
 };
 
 /*
- * This block of shared memory is registered only for its LWLock, which protects the payload file.
- * On a delayed standby, two processes may apply payloads concurrently.
+ * Unused shared memory.  The block is registered only to obtain an LWLock, which protects
+ * PGQ_BROADCAST_FILE.  The lock is needed on a delayed standby, where two processes may apply
+ * broadcast records concurrently.
  */
 static uint64 *shmem_placeholder;
 static bool tables_changed = false;	/* the current transaction has changed the tables */
@@ -91,9 +96,13 @@ static void apply_payload(const char *payload, const char *previous_payload, con
 static void store_and_apply_payload(const char *payload, XLogRecPtr end);
 
 /*
- * Revert any unfinished canary change, and load the last payload into the features' shared state.
- * Also tags the boot nonce if the server has fallen back to its previous settings.  Called in the
- * postmaster after shared memory is created.
+ * Initialize the state that depends on the cluster-wide configuration.  Called in the postmaster
+ * after shared memory is created.
+ *
+ * Reverts any change that was still being tried out on this member (a canary change), and loads the
+ * stored configuration into the features' shared state.  If the server has fallen back to its
+ * previous settings, that fact is encoded in the boot nonce, the value that identifies this run of
+ * the server.
  */
 void
 pgq_broadcast_shmem_startup(void)
@@ -104,8 +113,8 @@ pgq_broadcast_shmem_startup(void)
 }
 
 /*
- * Request the LWLock and, on a member, apply the stored payload.  Called from _PG_init() in the
- * postmaster, after any rewind or clone.
+ * Request the LWLock and, on a member, apply the cluster-wide configuration stored in
+ * PGQ_BROADCAST_FILE.  Called from _PG_init() in the postmaster, after any rewind or clone.
  */
 void
 pgq_broadcast_init(void)
@@ -126,11 +135,12 @@ pgq_broadcast_init(void)
 }
 
 /*
- * Declare that the current transaction is about to change the cluster-wide tables, so that its
- * commit writes a broadcast record.
+ * Declare that the current transaction is about to change the tables that hold the cluster-wide
+ * configuration.  Its commit will then write a broadcast record, which carries the change to all
+ * members.
  *
- * Raises an error if this is not the home database.  The first call in a transaction also restores
- * missing rows.
+ * Raises an error if the configuration is kept in another database.  The first call in a
+ * transaction also restores rows that are missing from the tables (see home_database.c).
  */
 void
 pgq_broadcast_begin_change(void)
@@ -152,9 +162,9 @@ pgq_broadcast_has_pending_change(void)
 }
 
 /*
- * Transaction callback.  If the transaction has changed the cluster-wide tables, validate and
- * WAL-log the payload at pre-commit, and apply it locally at commit.  Such a transaction cannot be
- * prepared.
+ * Transaction callback.  If the transaction has changed the cluster-wide configuration tables,
+ * validate the new configuration and write it to WAL at pre-commit, and apply it locally at commit.
+ * PREPARE TRANSACTION is rejected for such a transaction.
  */
 void
 pgq_broadcast_on_xact(XactEvent event)
@@ -202,8 +212,8 @@ is_empty_or_member_name(const QuorumView *members, const char *name)
 }
 
 /*
- * Append the rows of a query to the payload.  If "members" is not NULL, skip rows that are specific
- * to a server outside that view.
+ * Append each row of a query to "payload" as one configuration item.  If "members" is not NULL,
+ * skip the rows for servers that it does not list as members.
  */
 static void
 append_query_rows(StringInfo payload, const char *query, const QuorumView *members)
@@ -223,15 +233,16 @@ append_query_rows(StringInfo payload, const char *query, const QuorumView *membe
 }
 
 /*
- * Build the payload from the tables, in TopMemoryContext.  Raises an error if it is too large.
+ * Serialize the cluster-wide configuration tables into the payload of a broadcast record, allocated
+ * in TopMemoryContext.  Raises an error if it is too large.
  *
  * The settings of a removed member stay in the table, because "pg_quorum replace" gives its name to
  * another server shortly afterwards.  They are omitted only if the payload would not fit otherwise.
  *
- * The transaction may commit under a different role than the one that made the change, for example
- * after a SECURITY DEFINER function.  Row-level security would show that role empty tables, and
- * every member would lose its cluster-wide settings.  So we read the tables as a superuser, after
- * checking again that they are trusted.
+ * We read the tables as a superuser, after checking again that a superuser owns them.  The current
+ * role is not suitable: it may differ from the role that made the change, for example in a SECURITY
+ * DEFINER function.  Row-level security would show it empty tables, and every member would lose its
+ * cluster-wide settings.
  */
 static char *
 build_payload_from_tables(void)
@@ -295,9 +306,11 @@ server_is_member(void)
 }
 
 /*
- * Pass a payload to the features.  If the initial payload file exists, use it as the previous
- * payload and remove it.  A new member's configuration files reflect that payload, regardless of
- * the changes that committed while it was being copied.
+ * Have the features apply a new cluster-wide configuration ("payload").
+ *
+ * If INITIAL_PAYLOAD_FILE exists, this is a new member, and its configuration files reflect that
+ * file regardless of the changes that committed while it was being copied.  The file's contents
+ * then take the place of previous_payload, and the file is removed.
  */
 static void
 apply_payload(const char *payload, const char *previous_payload, const char *source)
@@ -316,8 +329,9 @@ typedef struct ReceivedPayload
 } ReceivedPayload;
 
 /*
- * Store a payload and, on a member, apply it.  Does nothing if the stored payload is at least as
- * new.  The file is written first, so that the next boot applies the payload if we are interrupted.
+ * Save a received cluster-wide configuration in PGQ_BROADCAST_FILE and, on a member, apply it.
+ * Does nothing if the saved configuration is at least as new.  The file is written first, so that
+ * the next server start applies the configuration if we are interrupted.
  */
 static void
 store_and_apply_callback(void *argument)
@@ -344,10 +358,11 @@ store_and_apply_callback(void *argument)
 }
 
 /*
- * Store and apply a payload, turning any error into a WARNING.
+ * Save and apply the cluster-wide configuration from a broadcast record, turning any error into a
+ * WARNING.
  *
- * Releasing all LWLocks after an error is safe, because neither the startup process nor a backend
- * after its commit holds any others.
+ * After an error we release all LWLocks.  That is safe because the caller holds none: it is the
+ * startup process, or a backend that has just committed.
  */
 static void
 store_and_apply_payload(const char *payload, XLogRecPtr end)
@@ -372,10 +387,11 @@ store_and_apply_payload(const char *payload, XLogRecPtr end)
 }
 
 /*
- * Lower the LSN in the payload file to "end" if it is higher.
+ * Lower the LSN recorded in PGQ_BROADCAST_FILE to "end" if it is higher.
  *
- * A delayed standby calls this after discarding received WAL after "end" that the leader does not
- * have.  Otherwise the leader's own records in that range would be skipped as outdated.
+ * Broadcast records up to the recorded LSN are skipped as outdated.  A delayed standby calls this
+ * after it has discarded the WAL after "end", which the leader does not have.  Otherwise it would
+ * skip the leader's own broadcast records in that range.
  */
 void
 pgq_broadcast_lower_saved_lsn(XLogRecPtr end)
@@ -391,11 +407,12 @@ pgq_broadcast_lower_saved_lsn(XLogRecPtr end)
 }
 
 /*
- * Write the last payload to WAL again and flush it, for members that missed it.  Called on the
- * leader, outside a transaction.
+ * Write the current cluster-wide configuration to WAL again and flush it, for members that missed
+ * it.  Called on the leader, outside a transaction.
  *
- * We take the broadcast lock so that this record cannot fall between the record of a concurrent
- * change and its commit.  Standbys would then overwrite that change with the old payload.
+ * We take the broadcast lock so that our record cannot fall between the broadcast record of a
+ * concurrent change and the commit of that change.  Standbys would then overwrite the change with
+ * the old configuration.
  */
 void
 pgq_broadcast_resend_last_payload(void)
@@ -411,8 +428,9 @@ pgq_broadcast_resend_last_payload(void)
 }
 
 /*
- * Return true if the payload equals the stored one.  A repeated payload is then not applied, which
- * preserves any changes that the administrator has since made by hand.
+ * Return true if "payload" equals the cluster-wide configuration that is already saved on this
+ * server.  The caller then skips a record that only repeats it, because applying it again would
+ * undo changes that the administrator has since made by hand.
  */
 static bool
 equals_last_payload(const char *payload)
@@ -423,9 +441,9 @@ equals_last_payload(const char *payload)
 }
 
 /*
- * If this RM_XLOG_ID record is a broadcast record, store and apply its payload.  Called when the
- * record is replayed, and on a delayed standby also when it is received.  A failure to apply the
- * payload is only a WARNING.
+ * If this RM_XLOG_ID record is a broadcast record, save and apply the cluster-wide configuration
+ * that it carries.  Called when the record is replayed, and on a delayed standby also when it is
+ * received.  A failure to apply the configuration is only a WARNING.
  */
 void
 pgq_broadcast_redo(XLogReaderState *record)

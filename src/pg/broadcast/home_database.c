@@ -33,8 +33,9 @@
 /*
  * Take the broadcast lock, a heavyweight lock that is held until the end of the transaction.
  *
- * It keeps other transactions from building a payload until ours has committed and been applied.
- * That is necessary because each record contains everything, and the last one wins.
+ * Each broadcast record contains the whole cluster-wide configuration and replaces the previous
+ * one.  The lock keeps another transaction from building its record, which would lack our change,
+ * until we have committed and applied ours.
  */
 void
 pgq_broadcast_lock(void)
@@ -160,11 +161,12 @@ insert_item_row(const PgqBroadcastItem *item)
 }
 
 /*
- * Call the callback, if not NULL, for each item of the last payload that the tables lack.  Returns
- * true if there is such an item.
+ * Call the callback, if not NULL, for each item that is in the last broadcast record but not in the
+ * configuration tables.  Returns true if there is such an item.
  *
- * We hold the broadcast lock in share mode.  A row that a concurrent transaction has just deleted
- * is thus also gone from the last payload, and is not restored by mistake.
+ * We hold the broadcast lock in share mode, so no other transaction is between its commit and
+ * saving its record.  Otherwise a row that was just deleted could still be in the saved record, and
+ * would be restored by mistake.
  */
 static bool
 for_each_missing_item(void (*callback) (const PgqBroadcastItem *item))
@@ -186,12 +188,13 @@ for_each_missing_item(void (*callback) (const PgqBroadcastItem *item))
 }
 
 /*
- * Insert rows for the settings and pg_hba.conf rules that are in the last payload but not in the
- * tables.  Called before a transaction's first change.
+ * Insert rows for the settings and pg_hba.conf rules that are in the last broadcast record but not
+ * in the tables.  Called before a transaction first changes the tables.
  *
- * Usually nothing is missing, and the first pass only reads, so it waits for no other change.  An
- * insert could wait for another transaction, which needs the broadcast lock to commit.  To avoid
- * that deadlock, we lock the tables before we take the broadcast lock for the second pass.
+ * The first pass only reads, so it does not wait for other changes.  Usually it finds nothing.  The
+ * second pass inserts while it holds the broadcast lock.  An insert could wait for another
+ * transaction, which in turn needs the broadcast lock to commit.  To avoid that deadlock, we lock
+ * the tables before the second pass.
  */
 void
 pgq_broadcast_restore_missing_rows(void)

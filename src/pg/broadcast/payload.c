@@ -12,8 +12,9 @@
 #include "broadcast.h"
 
 /*
- * Return true if no field contains a separator.  Otherwise a user who can write to one table could
- * inject an item of any kind.
+ * Return true if no field of the item contains a character that would end the field or the line.
+ * Without this check, a user who can write to one configuration table could inject an item of any
+ * kind into the broadcast record.
  */
 static bool
 item_fits_one_line(const PgqBroadcastItem *item)
@@ -39,8 +40,8 @@ pgq_broadcast_append_item(StringInfo payload, const PgqBroadcastItem *item)
 }
 
 /*
- * Parse a payload into a list of PgqBroadcastItem, skipping malformed lines.  The payload is
- * modified in place, and the items point into it.
+ * Parse the text of a broadcast record into a list of PgqBroadcastItem, one per line, skipping
+ * malformed lines.  The text is modified in place, and the items point into it.
  */
 List *
 pgq_broadcast_parse_items(char *payload)

@@ -28,7 +28,8 @@ pgq_broadcast_parse_header(char **contents, XLogRecPtr *end)
 }
 
 /*
- * Return the last payload as a string, or NULL if there is none.
+ * Return the text of the last broadcast record, which is the current cluster-wide configuration,
+ * from PGQ_BROADCAST_FILE.  Returns NULL if there is none.
  */
 char *
 pgq_broadcast_last_payload(void)
@@ -42,7 +43,8 @@ pgq_broadcast_last_payload(void)
 }
 
 /*
- * Return the items of the last payload as a list of PgqBroadcastItem, or NIL if there is none.
+ * Return the items of the last broadcast record, which make up the current cluster-wide
+ * configuration, as a list of PgqBroadcastItem.  Returns NIL if there is none.
  */
 List *
 pgq_broadcast_last_items(void)

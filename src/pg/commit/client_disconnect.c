@@ -39,26 +39,31 @@
 
 /*
  * How long a new connection waits on a former leader, which will either restart or resume service.
- * Hundreds of connections may wait on a host that is busy promoting the next leader, so the polling
- * interval is a quarter of the time waited so far, within the bounds below.
+ *
+ * The polling interval grows: it is a quarter of the time waited so far, within the bounds below.
+ * Hundreds of connections may be waiting, and frequent polling would take CPU time from the
+ * promotion of the next leader if that runs on the same host.
  */
 #define ADMISSION_TIMEOUT_US	INT64CONST(2000000)
 #define ADMISSION_POLL_MIN_US	UINT64CONST(5000)
 #define ADMISSION_POLL_MAX_US	UINT64CONST(40000)
 
 /*
- * How long a session that was connected before the promotion waits for the commit gate to open.
- * The gate usually opens within tens of milliseconds, and the quorum worker then wakes the waiters.
- * Polling is only a fallback: hundreds of busy sessions would delay the standbys' connections,
- * which the gate is waiting for.
+ * How long a session that was connected before the promotion waits for the new leader to accept
+ * commits (to open its commit gate).
+ *
+ * That usually takes tens of milliseconds, and the quorum worker then wakes the waiters.  Polling
+ * is only a slow fallback.  Hundreds of sessions that poll quickly would delay the standbys'
+ * connections, and the leader accepts no commits until standbys have connected.
  */
 #define GATE_TIMEOUT_US	INT64CONST(2000000)
 #define GATE_POLL_MS	100
 
 /*
- * For this long after a former primary has booted, a load balancer may still regard it as the
- * leader.  In this window, TCP clients are not admitted until the server follows the new leader.
- * From then on reads are correct, and a write terminates the session.
+ * For this long after a former primary has booted, a load balancer may still send it clients that
+ * want the leader.  In this window, TCP clients are not admitted until the server streams from the
+ * new leader.  Once admitted, such a client can read correct data, and its session is terminated if
+ * it tries to write.
  */
 #define MISROUTED_WINDOW_US			UINT64CONST(1000000)
 
@@ -79,8 +84,9 @@ pgq_was_primary_before_boot(void)
 }
 
 /*
- * Start the window in which new connections count as misrouted, if this server was a primary before
- * this boot.  Called in the postmaster after the boot processing, at startup and after a crash.
+ * If this server was a primary before this boot, start the MISROUTED_WINDOW_US during which new
+ * clients are assumed to be looking for the leader.  Called in the postmaster after the boot
+ * processing, at startup and after a crash.
  */
 void
 pgq_disconnect_shmem_startup(bool was_primary)
@@ -117,8 +123,9 @@ is_following_leader(void)
 }
 
 /*
- * Return true if this primary has served as the leader since boot but may not serve now.  It will
- * either restart shortly, or resume service if a handover fails.
+ * Return true if this server is still a primary and has served as the leader since boot, but is no
+ * longer allowed to serve clients.  It will either restart shortly, or resume service if the
+ * handover to another member fails.
  */
 static bool
 is_former_leader(void)
@@ -128,9 +135,10 @@ is_former_leader(void)
 }
 
 /*
- * Return the error level for a statement that needs the leader while this server may not serve.  It
- * is FATAL for a client of a former leader, so that the client reconnects.  It is ERROR for other
- * processes, and on a server that has not served as the leader since boot.
+ * Return the error level for rejecting a statement because this server is not the serving leader.
+ *
+ * A client of a former leader gets FATAL, so that it reconnects.  Other processes get ERROR, as do
+ * all processes on a server that has not served as the leader since boot.
  */
 int
 pgq_not_leader_elevel(void)
@@ -149,11 +157,11 @@ pgq_not_leader_sqlstate(int elevel)
 }
 
 /*
- * On a newly promoted leader, wait up to GATE_TIMEOUT_US for the commit gate to open.  This lets
- * sessions that were connected to the standby survive the promotion.
+ * On a newly promoted leader, wait up to GATE_TIMEOUT_US until it accepts commits (its commit gate
+ * opens).  This lets sessions that were connected to the standby survive the promotion.
  *
- * Returns true if the server may serve.  Returns false on timeout, and without waiting if the gate
- * has been open before and is closed again.
+ * Returns true if the server may now serve clients, or false on timeout.  Returns false without
+ * waiting if the server has accepted commits since boot and has stopped again.
  */
 bool
 pgq_wait_for_first_gate_open(void)
@@ -201,18 +209,19 @@ sleep_before_admission_retry(uint64 since)
 
 /*
  * Delay or reject a new client connection around a leader change.  Called from
- * ClientAuthentication_hook.  Returns true if the session may be misrouted; the caller must then
- * pass its errors to pgq_misrouted_escalate_error().
+ * ClientAuthentication_hook.  Returns true if the client may have been routed to this former leader
+ * by mistake; the caller must then pass the session's errors to pgq_misrouted_escalate_error().
  *
  * A former leader remains a primary until it restarts, so the clients that it has just disconnected
- * would reconnect to it immediately.  They wait here during a drain, and are rejected with 57P03
- * once the restart is certain.  libpq then tries its next host, and by then there is a new leader.
- * If no restart follows, the client is admitted after ADMISSION_TIMEOUT_US, so that an operator can
- * inspect the server.
+ * would reconnect to it immediately.  They wait here while sessions are being drained, and are
+ * rejected with 57P03 once the restart is certain.  libpq then tries its next host, and by then
+ * there is a new leader.  If no restart follows, the client is admitted after ADMISSION_TIMEOUT_US,
+ * so that an operator can inspect the server.
  *
- * After 57P03, libpq does not try other addresses of the same host name.  If proxy_in_use() reports
- * that members forward sessions, a client may know only one name for all members.  A former leader
- * that has restarted then makes the client wait instead of rejecting it.
+ * A former leader that has already restarted also rejects clients until it follows the new leader,
+ * unless proxy_in_use() reports that members forward sessions to the leader.  In that case it makes
+ * them wait.  Such a client may know only one host name for all members, and after 57P03 libpq does
+ * not try other addresses of the same name.
  */
 bool
 pgq_disconnect_on_client_auth(const struct Port *port, bool (*proxy_in_use) (void))
@@ -247,8 +256,8 @@ pgq_disconnect_on_client_auth(const struct Port *port, bool (*proxy_in_use) (voi
  * If the current error rejects a write on a standby, replace it by FATAL 57P01, so that the client
  * reconnects.  On a standby, PostgreSQL uses SQLSTATE 25006 for rejected writes only.
  *
- * Call in PG_CATCH of a misrouted session.  caller_context is the memory context that was current
- * before PG_TRY.
+ * Call in PG_CATCH, in a session that may have been routed to this former leader by mistake.
+ * caller_context is the memory context that was current before PG_TRY.
  */
 void
 pgq_misrouted_escalate_error(MemoryContext caller_context)

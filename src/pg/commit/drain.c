@@ -75,8 +75,10 @@ static bool in_grace_period(int procno);
 static void exempt_backend(pid_t pid);
 
 /*
- * How long a tested connection may still start a transaction.  A pool hands the connection over
- * immediately, but while hundreds of sessions reconnect, its process may wait this long for a CPU.
+ * Grace period: how long after a pool's connection test, such as SELECT 1, the session may still
+ * start a transaction although the leader is draining its sessions.  The pool hands the tested
+ * connection to the application immediately, but while hundreds of sessions reconnect, the client
+ * process may wait this long for a CPU.
  */
 #define GRACE_PERIOD_US		UINT64CONST(300000)
 
@@ -201,10 +203,12 @@ terminate_idle_sessions(int *exiting, int *active)
 /*
  * Return true if the backend is waiting for client input and loses nothing by being terminated.
  *
- * That is the case between transactions, outside a grace period.  Once the commit gate is closed,
- * an open transaction can only fail, so it may be terminated too.  But aborting a transaction with
- * an XID writes a WAL record that no other member has, so that is allowed only while WAL writes are
- * blocked.
+ * A backend between transactions qualifies, unless a pool has just tested its connection (see
+ * GRACE_PERIOD_US).
+ *
+ * A backend in a transaction qualifies once this server no longer accepts commits, because the
+ * transaction can only fail.  If it has an XID, WAL writes must also be blocked.  Otherwise the
+ * abort would write a WAL record that no other member has.
  */
 static bool
 can_terminate_session(const volatile PGPROC *proc, int procno)
@@ -232,8 +236,9 @@ is_disconnect_deferred(const volatile PGPROC *proc, int procno)
 }
 
 /*
- * Return true if the backend is in its grace period.  A grace period is void once the commit gate
- * is closed.
+ * Return true if the backend may still start a transaction during a drain, because its connection
+ * was just opened or tested (see GRACE_PERIOD_US).  Always false once this server no longer accepts
+ * commits.
  */
 static bool
 can_start_transaction(int procno)
@@ -343,9 +348,12 @@ pgq_drain_admit_session(void)
 }
 
 /*
- * Check whether this backend may run the transaction that it has just started.  During a drain,
- * terminate the session with FATAL 57P01 unless it is exempt or in its grace period.  A session
- * with deferred disconnect waits here, and continues if the switchover is abandoned.
+ * Check whether this backend may run the transaction that it has just started.
+ *
+ * While the leader drains its sessions for a switchover, the session is terminated with FATAL
+ * 57P01, unless it is exempt or its connection was just opened or tested (see GRACE_PERIOD_US).  A
+ * session that has called pgq_drain_defer_disconnect() first waits here, and continues if the
+ * switchover is abandoned.
  */
 void
 pgq_drain_check_xact_start(void)
@@ -419,13 +427,16 @@ pgq_drain_xact_callback(XactEvent event)
 }
 
 /*
- * Grant a grace period if the transaction that has just ended was only a connection test, or clear
- * it if the transaction did real work.  In the common case, successive working transactions,
- * nothing is written to shared memory.
+ * Update this backend's grace period, during which it may start a transaction although the leader
+ * is draining its sessions.  Grant one if the transaction that has just ended was only a connection
+ * test, or clear it if the transaction did real work.  In the common case, successive working
+ * transactions, nothing is written to shared memory.
  *
- * A test that started during a drain earns no grace period, or a client that only runs tests could
- * prolong the drain.  Nor does a test in a session that let its previous grace period expire
- * unused, such as a monitoring session: it would delay every switchover.
+ * Two kinds of test earn no grace period:
+ * - A test that started during a drain.  A client that only runs tests could otherwise prolong the
+ *   drain.
+ * - A test in a session that let its previous grace period expire unused, such as a monitoring
+ *   session.  It would delay every switchover.
  *
  * A COMMIT inside a procedure is ignored, because the client sees the whole call as one statement.
  */
@@ -455,7 +466,10 @@ update_grace_period_at_xact_end(void)
 	startup_xact_done = true;
 }
 
-/* Publish the end of this backend's grace period; 0 means none. */
+/*
+ * Publish the time until which this backend may start a transaction despite a drain; 0 means that
+ * it has no such grace period.
+ */
 static void
 set_grace_period(uint64 until)
 {

@@ -18,17 +18,20 @@
 /* ---- fence.c ------------------------------------------------------------ */
 
 /*
- * Transaction callback.  Before a commit or PREPARE that wrote data, check the gate and the lease,
- * and raise an error if this server may not serve.  After the commit record, wait until the quorum
- * has flushed it.  Uses shared memory only, so it works even if the quorum worker is down.
+ * Transaction callback.  Before a commit or PREPARE that wrote data, raise an error unless this
+ * server accepts commits and holds a valid leader lease.  After the commit record is written, wait
+ * until the quorum has flushed it.  Uses shared memory only, so it works even if the quorum worker
+ * is down.
  */
 
 extern void pgq_fence_on_xact(XactEvent event) pg_attribute_hot;
 
 /*
- * Perform the pre-commit checks ahead of time, before writing a WAL record that standbys act on
- * although its transaction has not committed yet.  Waits for quorum.site_max_lag while the wait can
- * still be canceled, and raises an error if the gate or the lease would refuse the commit.
+ * Perform the pre-commit checks ahead of time.  Call before writing a WAL record that standbys act
+ * on although its transaction has not committed yet.
+ *
+ * Waits, while the wait can still be canceled, until no site lags by more than quorum.site_max_lag.
+ * Raises an error unless this server accepts commits and holds a valid leader lease.
  */
 extern void pgq_fence_wait_early(void);
 
@@ -38,22 +41,26 @@ extern void pgq_fence_wait_early(void);
  */
 extern bool pgq_fence_writes(void) pg_attribute_hot;
 
-/* Classification of a utility statement, which tells the fence what to check after it has run. */
+/*
+ * Classification of a utility statement.  It determines which leadership checks
+ * pgq_fence_end_utility() makes after the statement has run.
+ */
 typedef enum PgqUtility
 {
 	PGQ_UTILITY_OTHER,
 	PGQ_UTILITY_READS,			/* COPY TO, DO, CALL: may read without the executor */
 	PGQ_UTILITY_COPIES_IN,		/* COPY FROM */
-	PGQ_UTILITY_ANSWERS			/* FETCH, NOTIFY: only recheck the gate and the lease */
+	PGQ_UTILITY_ANSWERS			/* FETCH, NOTIFY: only recheck that this is the leader */
 } PgqUtility;
 
 /*
- * Fence checks around ProcessUtility().
+ * Checks around ProcessUtility() that keep a server from running statements after it has lost its
+ * leadership.
  *
  * pgq_fence_begin_utility() checks that the statement may run, and returns the classification to
- * pass to the other two.  Call pgq_fence_fail_utility() in PG_CATCH, with the memory context that
- * was current before PG_TRY, and pgq_fence_end_utility() after success.  Each raises an error if
- * the statement needs the leader and this server may not serve.
+ * pass to the other two functions.  Call pgq_fence_fail_utility() in PG_CATCH, with the memory
+ * context that was current before PG_TRY, and pgq_fence_end_utility() after success.  Each raises
+ * an error if the statement needs the leader and this server is not allowed to serve clients.
  */
 extern PgqUtility pgq_fence_begin_utility(Node *stmt, ProcessUtilityContext context)
 			pg_attribute_hot;
@@ -63,13 +70,18 @@ extern void pgq_fence_end_utility(PgqUtility kind) pg_attribute_hot;
 /* ---- fence_reads.c ------------------------------------------------------ */
 
 /*
- * Fence checks around ExecutorRun().
+ * Checks around ExecutorRun() that keep a server from answering queries after it has lost its
+ * leadership.
  *
- * pgq_fence_begin_query() checks that the query may run.  If the query fails, call
- * pgq_fence_fail_query() in PG_CATCH, with the first function's result as "judged" and the memory
- * context that was current before PG_TRY.  If "judged" is true and this server may no longer serve,
- * the query's error is replaced by a not-leader error.  After success, pgq_fence_end_query()
- * rechecks the lease and waits as quorum.read_consistency requires.
+ * pgq_fence_begin_query() checks that the query may run.
+ *
+ * If the query fails, call pgq_fence_fail_query() in PG_CATCH.  Pass the result of
+ * pgq_fence_begin_query() as "judged", and the memory context that was current before PG_TRY.  If
+ * "judged" is true and this server has since lost its leadership, the query's error is replaced by
+ * a not-leader error.
+ *
+ * After success, pgq_fence_end_query() rechecks the leader lease and waits as
+ * quorum.read_consistency requires.
  */
 extern bool pgq_fence_begin_query(PlannedStmt *pstmt) pg_attribute_hot;
 extern void pgq_fence_fail_query(const PlannedStmt *pstmt, bool judged, MemoryContext caller);
@@ -80,7 +92,8 @@ extern bool pgq_fence_is_outermost(void);
 
 /*
  * Return true if the plan scans no relation and calls only functions of schema quorum and harmless
- * built-in ones.  Such a query returns no stale rows, so it is allowed on a fenced server.
+ * built-in ones.  Such a query cannot return stale rows, so it is allowed even on a primary that
+ * has lost its leadership.
  */
 extern bool pgq_fence_shows_only_status(PlannedStmt *pstmt);
 
@@ -103,9 +116,10 @@ extern void pgq_fence_check_read(void) pg_attribute_hot;
 extern void pgq_fence_confirm_read(void);
 
 /*
- * Replace the current error by a not-leader error if this server may no longer serve, because the
- * original error may be based on stale data.  Call in PG_CATCH for a statement that started while
- * the server was serving; "context" is the memory context that was current before PG_TRY.
+ * Replace the current error by a not-leader error if this server has lost its leadership, because
+ * the original error may be based on stale data.  Call in PG_CATCH for a statement that started
+ * while the server was the serving leader; "context" is the memory context that was current before
+ * PG_TRY.
  */
 extern void pgq_fence_judge_error(MemoryContext context, bool write);
 

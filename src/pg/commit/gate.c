@@ -19,8 +19,9 @@
 static uint64 published_lease;	/* quorum worker only: last lease end it stored; 0 if none */
 
 /*
- * Return true if the gate is open, the lease is valid and the postmaster is alive.  Always true on
- * a server that is not a member.  Callers must handle a server in recovery separately.
+ * Return true if this primary may serve clients: the quorum worker has allowed commits (opened the
+ * commit gate), the leader lease is valid, and the postmaster is alive.  Always true on a server
+ * that is not a member.  Callers must handle a server in recovery separately.
  *
  * The symbol is exported so that "make bench" can time it.
  */
@@ -64,10 +65,10 @@ pgq_gate_lease_remaining_us(void)
  * revoked for good: the quorum worker cannot renew it, and resigns (rule L6).  Safe to call in a
  * signal handler.
  *
- * A caller that gets true may abandon its commit wait, which makes an unreplicated commit visible
- * on this server.  Other sessions could read that commit if a stalled worker later renewed the
- * expired lease, hence the revocation.  A closed gate is no such guarantee, because it reopens in
- * the same term if a handover fails.
+ * The revocation is needed because a caller that gets true may stop waiting for the quorum, which
+ * makes its unreplicated commit visible on this server.  If a stalled quorum worker then renewed
+ * the lease, other sessions could read that commit.  A closed commit gate would not be enough to
+ * prevent that, because the gate reopens in the same term if a handover fails.
  */
 bool
 pgq_gate_revoke_lease_if_expired(void)
@@ -97,8 +98,9 @@ pgq_gate_reset_published_lease(void)
 }
 
 /*
- * Open or close the commit gate, leaving the lease unchanged.  Called by the quorum worker, which
- * must publish all restrictions and the sync rule before it opens the gate (rule D1).
+ * Allow or forbid commits on this server (open or close the commit gate), leaving the leader lease
+ * unchanged.  Called by the quorum worker.  Before it opens the gate, the worker must publish all
+ * restrictions on commits, and the rule for which standbys must acknowledge them (rule D1).
  */
 void
 pgq_gate_set_open(bool open)
@@ -115,8 +117,8 @@ pgq_gate_set_open(bool open)
  * worker.
  *
  * A lease that a backend has revoked is not renewed, even if heartbeats are being acknowledged.
- * The exception is sole_voter: a leader that is a majority by itself depends on no other member's
- * promise.
+ * The exception is sole_voter: if the leader is a majority by itself, its lease does not rest on
+ * other members' promises not to elect another leader.
  */
 void
 pgq_gate_renew_lease(uint64 lease_until, bool sole_voter)
@@ -141,8 +143,8 @@ pgq_gate_lease_was_revoked(void)
 }
 
 /*
- * Close the gate and clear the lease, without involving the consensus state machine.  The quorum
- * worker calls this whenever it exits, for whatever reason.
+ * Stop accepting commits and clear the leader lease, without involving the consensus state machine.
+ * The quorum worker calls this whenever it exits, for whatever reason.
  */
 void
 pgq_gate_close_and_revoke_lease(void)

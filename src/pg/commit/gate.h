@@ -13,7 +13,10 @@ extern PGDLLEXPORT bool pgq_gate_may_serve(void) pg_attribute_hot;
 
 extern const char *pgq_gate_refusal_reason(void);
 
-/* Return true if the commit gate is open, regardless of whether the lease is still valid. */
+/*
+ * Return true if the quorum worker has allowed commits on this server (opened the commit gate).
+ * Does not check that the leader lease is still valid.
+ */
 static inline bool
 pgq_gate_is_open(void)
 {

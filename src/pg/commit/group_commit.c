@@ -35,10 +35,12 @@
 #include "group_commit.h"
 
 /*
- * Lengths of the measurement phases, in multiples of the flush time.  The slower mode is tried for
- * TRIAL_FLUSHES.  The faster mode runs for PHASE_MIN_FLUSHES, doubled each time it wins again, up
- * to the maximums below.  The first WARM_UP_FLUSHES of a phase are not measured, because commits
- * from the previous mode are still in progress.
+ * We alternate between two modes, grouped and individual commits, to measure which is faster.
+ * These are the lengths of the phases, in multiples of the WAL flush time.
+ *
+ * The slower mode is tried for TRIAL_FLUSHES.  The faster mode runs for PHASE_MIN_FLUSHES, doubled
+ * each time it wins again, up to the maximums below.  The first WARM_UP_FLUSHES of a phase are not
+ * measured, because commits from the previous mode are still in progress.
  */
 #define TRIAL_FLUSHES		30
 #define WARM_UP_FLUSHES		6
@@ -47,8 +49,8 @@
 #define PHASE_MAX_US		UINT64CONST(5000000)
 
 /*
- * Record the time per commit of the phase that has ended, and start a phase in the other mode.
- * Grouping counts as faster only if it wins by more than 10%.
+ * End the current measurement phase: record its time per commit, and switch from grouped to
+ * individual commits or vice versa.  Grouping counts as faster only if it wins by more than 10%.
  */
 static void
 switch_measurement_phase(PgqGroupCommit *state, uint64 now, uint32 flush_us)
@@ -147,9 +149,12 @@ pgq_group_commit_init(void)
 }
 
 /*
- * Return true if the previous group's WAL has not been flushed yet, locally or by the quorum.  The
- * quorum is ignored if commits need no standby, for example when the only standby is excluded from
- * the sync set, because its flush position is then not reported.
+ * Return true if the WAL of the previous commit group has not been flushed yet, locally or by the
+ * quorum.
+ *
+ * If commits need no standby's acknowledgement, only the local flush counts, because no flush
+ * position of the quorum is reported then.  That happens, for example, when the only standby is
+ * excluded from synchronous replication.
  */
 static bool
 last_group_is_flushing(PgqGroupCommit *state)

@@ -16,21 +16,24 @@
 #include "core/quorum_types.h"
 
 /*
- * Publish the sync rule, and the array index of each listed member's replication slot, for use by
- * backends.  Called by the quorum worker after the rule or the slots have changed.
+ * Publish for backends which members count for a commit and how many are needed ("rule"), and the
+ * array index of each such member's replication slot.  Called by the quorum worker after the rule
+ * or the slots have changed.
  */
 extern void pgq_ledger_publish(const QuorumSyncRule *rule);
 
 /*
- * Return true if as many members as the sync rule requires have flushed WAL up to lsn.  For each
- * member only one walsender counts: the one that owns the member's slot and has authenticated as
- * that member (hazard V2).  Returns false while no rule has been published.
+ * Return true if enough members have flushed WAL up to lsn for a commit to be acknowledged.  For
+ * each member only one walsender counts: the one that owns the member's slot and has authenticated
+ * as that member (hazard V2).  Returns false until pgq_ledger_publish() has said which members
+ * count.
  */
 extern bool pgq_ledger_satisfied(XLogRecPtr lsn) pg_attribute_hot;
 
 /*
- * Return the LSN up to which enough members have flushed WAL to satisfy the sync rule.  If the rule
- * needs no other member, or none is published yet, return the local flush position.
+ * Return the LSN up to which enough members have flushed WAL for commits to be acknowledged.
+ * Returns the local flush position if commits need no other member, or if pgq_ledger_publish() has
+ * not been called yet.
  */
 extern XLogRecPtr pgq_ledger_held(void);
 

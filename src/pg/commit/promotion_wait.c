@@ -54,7 +54,10 @@
 /* How often a waiting session checks that its client is still connected. */
 #define CLIENT_CHECK_INTERVAL_MS	200
 
-/* Sessions stop waiting if fewer connection slots are free, to leave them to exempt sessions. */
+/*
+ * New sessions stop waiting for the promotion if fewer connection slots than this are free.  That
+ * leaves slots for the sessions that never wait, such as those of administrators and monitoring.
+ */
 #define MIN_FREE_CONNECTIONS	(3 + MaxConnections / 10)
 
 static bool in_startup_xact = false;	/* true in a client backend until its first transaction
@@ -66,11 +69,11 @@ static void wait_for_gate(void);
 
 /*
  * Publish whether this member is about to become the leader, and wake waiting sessions when that
- * changes.  Called by the quorum worker after it has updated the commit gate.
+ * changes.  Called by the quorum worker after it has allowed or forbidden commits.
  *
- * A member that has already served since boot does not qualify, because it closes its gate only to
- * step down.  A candidate qualifies for ELECTION_TIMEOUT_US only, because without a majority it
- * would campaign indefinitely.
+ * A member that has already accepted commits since boot does not qualify: when it stops accepting
+ * them, it is stepping down.  A candidate in an election qualifies for ELECTION_TIMEOUT_US only,
+ * because without a majority it would remain a candidate indefinitely.
  */
 void
 pgq_session_wait_publish_takeover(const QuorumView *view)

@@ -20,7 +20,10 @@ extern void pgq_read_level_init(void);
 /* GUC quorum.read_timeout, in milliseconds */
 extern int	pgq_read_timeout;
 
-/* Return true if this session may read local data even while the commit gate is closed. */
+/*
+ * Return true if this session has quorum.read_consistency = local, which allows reads even on a
+ * primary that is not the serving leader.
+ */
 extern bool pgq_read_level_is_local(void) pg_attribute_hot;
 
 /*
@@ -30,12 +33,12 @@ extern bool pgq_read_level_is_local(void) pg_attribute_hot;
 extern bool pgq_read_level_waits(void) pg_attribute_hot;
 
 /*
- * Wait until a read is confirmed; call after its last row was produced.  On the leader, a majority
- * must acknowledge a heartbeat sent after this call.  On a standby, the quorum must have flushed
- * all WAL replayed so far.
+ * Wait until it is certain that the data just read is not stale or subject to rollback; call after
+ * the last row was produced.  On the leader, a majority must acknowledge a heartbeat sent after
+ * this call.  On a standby, the quorum must have flushed all WAL replayed so far.
  *
- * Returns false if this server is a primary and may no longer serve, according to may_serve().
- * Raises an error after quorum.read_timeout.
+ * Returns false if this server is a primary and may_serve() reports that it has lost its
+ * leadership.  Raises an error after quorum.read_timeout.
  */
 extern bool pgq_read_level_confirm(bool (*may_serve) (void));
 

@@ -66,8 +66,8 @@ data_time_at_lsn(TimeLineID tli, XLogRecPtr lsn)
 }
 
 /*
- * Discard samples from an earlier leader if the current leader sends none, as is the case with
- * release 1.2.
+ * If there is a new leader, discard the previous leader's (time, LSN) samples.  Called when the
+ * current leader sends no samples that would replace them, as is the case with release 1.2.
  */
 static void
 discard_old_term_samples(const QuorumView *view)
@@ -81,8 +81,8 @@ discard_old_term_samples(const QuorumView *view)
 }
 
 /*
- * Store the leader's latest (time, LSN) sample from the view, and wake waiting backends.  Called by
- * the quorum worker.
+ * Store the latest sample of where the leader's WAL ended at a given time, and wake the backends
+ * that wait for fresher data.  Called by the quorum worker.
  */
 void
 pgq_read_age_publish(const QuorumView *view)

@@ -19,7 +19,7 @@
 #include "gate.h"
 #include "site_lag.h"
 
-#define GATE_POLL_MS		50	/* how often a waiter checks that the gate is still open */
+#define GATE_POLL_MS		50	/* how often a waiter checks that this is still the leader */
 
 int			pgq_site_max_lag = 0;
 int			pgq_site_lag_timeout = 10000;
@@ -70,8 +70,9 @@ pgq_site_lag_is_within_limit(void)
 }
 
 /*
- * Wait until quorum.site_max_lag allows a commit, or until this server may no longer serve.  Call
- * before the commit record is written, so that canceling the wait aborts the transaction.
+ * Wait until no site lags by more than quorum.site_max_lag, or until this server loses its
+ * leadership.  Call before the commit record is written, so that canceling the wait aborts the
+ * transaction.
  */
 void
 pgq_site_lag_wait(void)

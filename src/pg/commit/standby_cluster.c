@@ -48,8 +48,8 @@
 
 typedef struct StandbyCluster
 {
-	pg_atomic_uint32 clients_commit;	/* client commits are allowed, provided that the gate is
-										 * open */
+	pg_atomic_uint32 clients_commit;	/* clients may commit in this cluster, on its serving
+										 * leader */
 	pg_atomic_uint64 wait_until;	/* new sessions wait until then (CLOCK_MONOTONIC); 0 = no
 									 * wait */
 	ConditionVariable wait_ended;	/* broadcast when wait_until is cleared */
@@ -123,9 +123,9 @@ pgq_is_standby_cluster(void)
 }
 
 /*
- * Return true if this process must not commit writes because clients write to the other cluster.
- * Returns false while the commit gate is closed, because the gate check reports that case (see
- * gate.c).
+ * Return true if this process must not commit writes because, during a major upgrade, clients write
+ * to the other cluster.  Returns false while this server accepts no commits at all, because the
+ * check in gate.c reports that case.
  */
 bool
 pgq_standby_cluster_forbids_commit(void)
@@ -165,7 +165,8 @@ pgq_standby_cluster_disable_commits(void)
 }
 
 /*
- * Publish the cluster's role from the view.  Called by the quorum worker.
+ * Publish for backends whether this is a standby cluster, one that follows another cluster during a
+ * major upgrade.  Called by the quorum worker.
  *
  * When the cluster becomes a standby cluster, new sessions on its leader start waiting for the
  * cutover.  When client commits are allowed again, the sessions that were made read-only are
@@ -184,8 +185,8 @@ pgq_standby_cluster_publish(const QuorumView *view)
 	pg_atomic_write_u32(&shared->clients_commit, view->clients_commit);
 
 	/*
-	 * Client commits resume only after a majority has stored the new role, so terminate the
-	 * read-only sessions no earlier.
+	 * Terminate the read-only sessions only once clients can commit again.  That happens after a
+	 * majority has stored that this is no longer a standby cluster.
 	 */
 	read_only_sessions_remain |= was_standby;
 	if (read_only_sessions_remain && view->clients_commit)
@@ -276,9 +277,8 @@ terminate_writers(bool include_active)
  * Terminate sessions and wait until no client transaction can commit any more.  Returns false on
  * timeout.  Called in a backend, after the cluster has become a standby cluster.
  *
- * A transaction that passed the commit check before the role changed keeps its XID until its commit
- * is complete, and all later commits are rejected.  So it is enough to wait until no session has an
- * XID.
+ * It is enough to wait until no session has an XID.  New commits are rejected by now, and a
+ * transaction that passed the commit check earlier keeps its XID until its commit is complete.
  */
 bool
 pgq_standby_cluster_drain_writers(int64 timeout_us)
@@ -321,7 +321,8 @@ pgq_standby_cluster_on_session_start(bool (*is_exempt_from_wait) (void))
 	}
 
 	/*
-	 * Register our PID before rechecking the role: if the quorum worker finds no entries after a
+	 * Register our PID first, then recheck that this is a standby cluster.  In the other order the
+	 * quorum worker could miss this read-only session: once it finds no registered PIDs after a
 	 * cutover, it does not scan again.
 	 */
 	(void) pg_atomic_exchange_u32(my_pid_entry, (uint32) MyProcPid);

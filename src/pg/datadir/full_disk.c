@@ -30,8 +30,8 @@
 void
 pgq_full_disk_wait_for_space(int64 needed_bytes)
 {
-	static int64 max_needed = 0;	/* log the largest requirement so far, not just that of the
-									 * journal */
+	static int64 max_needed = 0;	/* largest request so far; logged instead of the journal's small
+									 * one */
 
 	max_needed = Max(max_needed, needed_bytes);
 	for (int waited = 0; waited < MAX_WAIT_MS; waited += POLL_MS)

@@ -35,8 +35,9 @@
 /* ---- tablespaces that hold only temporary files ------------------------------------------ */
 
 /*
- * File that lists the tablespaces with only temporary files.  In many clouds the fastest disk is
- * empty after every stop of the host, and a member need not wait for its contents.
+ * File that lists the tablespaces with only temporary files.  A member does not wait at startup for
+ * their contents to appear.  This matters in many clouds, where the fastest disk is empty after
+ * every stop of the host.
  *
  * The first line is the redo LSN at the time of writing, and the list is valid only while recovery
  * starts there.  Each further line is a tablespace OID.  The file is written after each checkpoint

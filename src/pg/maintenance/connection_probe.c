@@ -40,8 +40,9 @@ static bool member_fails_probe(const QuorumMember *member, PgqProbeFailure *fail
 static void publish_probe_result(const PgqProbeResult *result);
 
 /*
- * Probe the members selected by "scope", and publish the result.  Members that failed the previous
- * probe are also tested if time permits.  Runs in the maintenance worker, because it can block.
+ * Test whether this server could stream and rewind from the members selected by "scope", and
+ * publish the result.  Members that failed the previous probe are also tested if time permits.
+ * Runs in the maintenance worker, because it can block.
  */
 void
 pgq_connection_probe_run(PgqProbeScope scope)
@@ -111,8 +112,9 @@ list_leader_candidates(const QuorumView *view, const QuorumMemberView **candidat
 }
 
 /*
- * Swap the best successor into candidates[0]. The ranking is that of a switchover without a target
- * (see quorum_transfer.c): least degraded, then highest priority, then most WAL.
+ * Swap the member that is best suited to be the next leader into candidates[0]. The ranking is the
+ * one used by a switchover that names no member (see quorum_transfer.c): least degraded, then
+ * highest priority, then most WAL.
  */
 static void
 move_best_successor_first(const QuorumMemberView **candidates, int count)

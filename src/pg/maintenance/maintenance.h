@@ -36,7 +36,8 @@ extern PGDLLEXPORT void pgq_maintenance_main(Datum arg);
 /* ---- connection_probe.c ----------------------------------------------------------- */
 
 /*
- * Which members a connection probe tests.  In a small cluster, the first three cover all members.
+ * Which members a connection probe tests.  In a small cluster, NEXT, ROTATING and ALL each test all
+ * members.
  */
 typedef enum PgqProbeScope
 {

@@ -95,8 +95,9 @@ find_follow_problem(QuorumMember *leader, char *reason)
 }
 
 /*
- * Have the leader write to its server log why this standby cannot follow it.  The leader's gate may
- * be waiting for this standby, and the operator will look for the reason on the leader.
+ * Have the leader write to its server log why this standby cannot follow it.  The leader may be
+ * unable to accept commits without this standby, and the operator will look for the reason on the
+ * leader.
  */
 static void
 report_follow_problem_to_leader(void)
@@ -211,8 +212,9 @@ follow_report_is_due(void)
 }
 
 /*
- * Return true once, shortly after this leader's gate has first opened.  Once per process is once
- * per term, because a leader restarts before it can lead again.
+ * Return true exactly once in this process, shortly after this leader has started to accept
+ * commits.  That amounts to once per term, because a leader always restarts before it can lead
+ * again.
  */
 static bool
 segment_check_is_due(void)
