@@ -14,15 +14,16 @@
 #include "prewarm.h"
 
 /*
- * Local sessions get at least a tenth of the memory, in case they have only just started, and at
- * most half.
+ * When a standby prewarms its page cache, it leaves between a tenth and a half of the memory to its
+ * own sessions.  The minimum covers sessions that have only just started and have read little so
+ * far.
  */
 #define MIN_SHARE_DIVISOR	10
 #define MAX_SHARE_DIVISOR	2
 
 /*
- * The sum of recent reads decays by a sixteenth with each page list, which halves it in about an
- * hour.
+ * The sum of recent reads by local sessions is reduced by a sixteenth each time the leader sends
+ * its list of cached pages.  That halves the sum in about an hour.
  */
 #define DECAY_DIVISOR			16
 
@@ -55,9 +56,12 @@ total_buffer_miss_bytes(void)
 }
 
 /*
- * Return how many of the available "memory" bytes to leave to this standby's own sessions; half if
- * track_counts is off.  Updates the decaying sum of recent reads, so it must be called once per
- * page list.
+ * Return how many of the available "memory" bytes prewarming must leave to this standby's own
+ * sessions.  The result is based on how much they have read recently, or is half of "memory" if
+ * track_counts is off.
+ *
+ * Each call decays the sum of recent reads, so call this exactly once for each list of cached pages
+ * that the leader sends.
  */
 uint64
 pgq_prewarm_reserve_for_sessions(uint64 memory)
@@ -66,7 +70,10 @@ pgq_prewarm_reserve_for_sessions(uint64 memory)
 	uint64		before = pg_atomic_exchange_u64(&pgq_prewarm->session_bytes_total, total);
 	uint64		recent = pg_atomic_read_u64(&pgq_prewarm->session_bytes_recent);
 
-	/* The total decreases when statistics are reset or a database is dropped. */
+	/*
+	 * Add the bytes read since the last call, and decay the sum.  If the total has decreased,
+	 * because statistics were reset or a database was dropped, count all of it as new.
+	 */
 	recent += total - (total >= before ? before : 0) - recent / DECAY_DIVISOR;
 	recent = Min(recent, memory);
 	pg_atomic_write_u64(&pgq_prewarm->session_bytes_recent, recent);

@@ -8,9 +8,9 @@
 #include "prewarm.h"
 
 /*
- * Report what percentage of the leader's cached pages the likely successor has in memory.  Reports
- * only on the leader, and only once the successor has processed a page list.  Called by
- * quorum.check() for topic "failover".
+ * Report what percentage of the leader's cached pages is also in memory on the standby most likely
+ * to become the next leader.  Reports only on the leader, and only if that standby has sent a
+ * percentage.  Called by quorum.check() for topic "failover".
  */
 void
 pgq_check_prewarm(PgqReportFinding found, const QuorumView *view)

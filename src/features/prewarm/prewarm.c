@@ -19,12 +19,16 @@
 #include "core/quorum_members.h"
 #include "prewarm.h"
 
-/* Interval between counters records.  A crash loses this much of the statistics. */
+/*
+ * How often the leader writes its autovacuum statistics counters to the WAL.  If it crashes, the
+ * next leader lacks the counts of up to this interval.
+ */
 #define COUNTERS_INTERVAL_US		UINT64CONST(60000000)
 
 /*
- * Retry interval while no counters record follows the last checkpoint.  The previous attempt may
- * have had nothing to write.
+ * Each checkpoint must be followed by a WAL record with the autovacuum counters.  Until one has
+ * been written, we retry at this interval; an attempt writes no record if there are no counters
+ * yet.
  */
 #define COUNTERS_RETRY_US		UINT64CONST(2000000)
 
@@ -36,33 +40,36 @@
 #define IDLE_WAL_BYTES_PER_S	256
 
 /*
- * Clients wait while the final counters record is written, about 10 ms for 20,000 tables.  A larger
- * record than this is instead written before the switchover starts.
+ * During a switchover, clients are blocked while the leader writes its autovacuum counters to the
+ * WAL one last time.  That takes about 10 ms for 20,000 tables.  If the record would be larger than
+ * this, it is written before the switchover starts instead.
  */
 #define FINAL_COUNTERS_MAX_BYTES	(512 * 1024)
 
 /*
- * Minimum interval between page lists.  It is extended so that building them uses at most 1/200 of
- * one CPU.
+ * Minimum interval at which the leader writes the list of its cached pages to the WAL.  The
+ * interval is extended if necessary, so that building the lists uses at most 1/200 of one CPU.
  */
 #define PAGES_INTERVAL_US	UINT64CONST(300000000)
 #define SCAN_CPU_DIVISOR	200
 
 /*
- * Interval between page lists if no WAL is written and the successor already has a list.  Read-only
- * clients may still change what is cached.
+ * Interval at which a leader that writes no other WAL still sends the list of its cached pages,
+ * since read-only clients can change what is cached.  Applies only once the likely next leader has
+ * received a first list.
  */
 #define PAGES_IDLE_INTERVAL_US	UINT64CONST(3600000000)
 
 /*
- * A switchover does not wait for prewarming if the listed chunks total no more than this, since
- * they are read quickly.
+ * If the leader has no more than this much data cached, a switchover does not wait for the next
+ * leader to prewarm its cache.  So little data is read quickly on demand.
  */
 #define NO_WAIT_BELOW_BYTES		(UINT64CONST(64) * 1024 * 1024)
 
 /*
- * Building the page list may take at most a quarter of the time that a switchover waits.  With a
- * terabyte of files it takes seconds, and the target needs as long to find what it is missing.
+ * Of the time that a switchover may spend on prewarming, the leader uses at most a quarter for
+ * listing its cached pages.  With a terabyte of files that takes seconds, and the next leader then
+ * needs just as long to find out which of the pages it lacks.
  */
 #define SCAN_TIME_DIVISOR		4
 
@@ -95,8 +102,9 @@ pgq_prewarm_init(void)
 }
 
 /*
- * Return the minimum interval after a prewarm record of this size that ends at "end".  It is 0 once
- * enough other WAL has been written.
+ * Return how long to wait after a prewarm WAL record of "size" bytes that ends at "end" before
+ * writing another.  The result is 0 if WAL_SHARE_DIVISOR times as much WAL has been written since;
+ * otherwise it limits these records to IDLE_WAL_BYTES_PER_S.
  */
 static uint64
 rate_limit_interval_us(XLogRecPtr end, uint64 size)
@@ -106,8 +114,9 @@ rate_limit_interval_us(XLogRecPtr end, uint64 size)
 }
 
 /*
- * Return true if a counters record should be written.  One must follow each checkpoint's redo LSN,
- * because recovery may start there.
+ * Return true if it is time to write the autovacuum counters to the WAL.  Besides the periodic
+ * records, we need one after each checkpoint's redo LSN, because recovery that starts there would
+ * not see earlier records.
  */
 static bool
 counters_are_due(uint64 now, uint64 logged_at)
@@ -133,8 +142,9 @@ pages_are_due(uint64 now, uint64 logged_at)
 }
 
 /*
- * Return false if the likely successor has not processed a page list yet, for example because it
- * has just started or has just become the successor.
+ * Return false if the standby most likely to become the next leader has not yet processed a list of
+ * our cached pages.  That happens if it has just started, or has only just become the likely
+ * successor.
  */
 static bool
 successor_has_page_list(const QuorumView *view)
@@ -145,8 +155,9 @@ successor_has_page_list(const QuorumView *view)
 }
 
 /*
- * On a leader whose gate is open, start a background worker to write the counters or the page list
- * if either is due.  Called once a second in the quorum worker.
+ * On a leader that accepts writes, start a background worker to write the autovacuum counters or
+ * the list of cached pages to the WAL, if either is due.  Called once a second in the quorum
+ * worker.
  */
 void
 pgq_prewarm_tick(const QuorumView *view)
@@ -164,7 +175,10 @@ pgq_prewarm_tick(const QuorumView *view)
 		return;
 	if (pages_at == 0)
 
-		/* Delay the first list by a minute, until the clients have reconnected. */
+		/*
+		 * On a new leader, delay the first list of cached pages by a minute, until the clients have
+		 * reconnected.
+		 */
 		pages_at = now - PAGES_INTERVAL_US + COUNTERS_INTERVAL_US;
 	tasks = (counters_are_due(now, counters_at) ? PGQ_PREWARM_LOG_COUNTERS : 0) |
 		(pages_are_due(now, pages_at) ? PGQ_PREWARM_LOG_PAGES : 0);
@@ -187,8 +201,9 @@ is_counters_record_small(void)
 }
 
 /*
- * Write and flush the counters one last time, unless the record would be too large.  Called in the
- * quorum worker just before the leader blocks WAL writes to hand over.
+ * Write the autovacuum counters to the WAL one last time and flush them, unless the record would be
+ * too large.  Called in the quorum worker during a switchover, just before the old leader stops
+ * writing WAL.
  */
 void
 pgq_prewarm_log_final_counters(void)
@@ -198,8 +213,9 @@ pgq_prewarm_log_final_counters(void)
 }
 
 /*
- * Return this server's prewarm level for QuorumFacts.warm, after starting the loader if a new page
- * list is pending.  Called in the quorum worker.
+ * Return how much of the leader's cached data this server has in memory, encoded as described at
+ * PGQ_PREWARM_LOADING.  Also starts the background worker that reads the pages, if the leader has
+ * sent a new list.  Called in the quorum worker.
  */
 uint8
 pgq_prewarm_poll_level(void)
@@ -211,8 +227,8 @@ pgq_prewarm_poll_level(void)
 /* ---- Before a switchover ---- */
 
 /*
- * Convert a member's prewarm level to the percentage of listed chunks that it has cached.  Returns
- * -1 if that is unknown.
+ * Decode a prewarm level (see PGQ_PREWARM_LOADING) into the percentage of the leader's cached data
+ * that the member has in memory.  Returns -1 if that is unknown.
  */
 int
 pgq_prewarm_level_to_percent(uint8 level)
@@ -239,8 +255,9 @@ find_successor(const QuorumView *view, const char *name)
 }
 
 /*
- * Return true if the member has replayed the page list that ends at LSN "list" and is no longer
- * loading.  An older release ignores the list and counts as finished once it has replayed it.
+ * Return true if the member has replayed the WAL record, ending at LSN "list", that lists our
+ * cached pages, and is no longer reading those pages.  A member with an older release ignores the
+ * record, and so counts as finished as soon as it has replayed it.
  */
 static bool
 has_finished_prewarm(const QuorumMemberView *member, XLogRecPtr list)
@@ -249,10 +266,11 @@ has_finished_prewarm(const QuorumMemberView *member, XLogRecPtr list)
 }
 
 /*
- * Send a page list to the target of a switchover and wait until it has loaded the pages.  An empty
- * "successor" means the member that would win an election.
+ * Before a switchover, send the list of our cached pages to the next leader and wait until it has
+ * read them into memory.  "successor" names that member; if empty, we use the member that would win
+ * an election.
  *
- * Waits at most quorum.warm_up_timeout, and at most half the time until "deadline" (monotonic); a
+ * Waits at most quorum.warm_up_timeout, and at most half the time until "deadline" (monotonic).  A
  * timeout only raises a NOTICE.  Called in a backend on the leader, which keeps serving clients
  * meanwhile.
  */

@@ -21,22 +21,25 @@
 /* Shared state of the prewarm processes.  Accessed without a lock. */
 typedef struct PgqPrewarmShared
 {
-	pg_atomic_uint64 counters_end;	/* end LSN of the last counters record; 0 = none */
+	pg_atomic_uint64 counters_end;	/* end LSN of the last WAL record with autovacuum counters; 0 =
+									 * none */
 	pg_atomic_uint64 counters_hash;	/* hash of that record's payload */
 	pg_atomic_uint32 counters_size;	/* payload size of a counters record, in bytes */
-	pg_atomic_uint64 pages_end;	/* end LSN of the last page list record */
+	pg_atomic_uint64 pages_end;	/* end LSN of the last WAL record that lists the leader's cached
+								 * pages */
 	pg_atomic_uint32 pages_size;
 	pg_atomic_uint32 scan_duration_us;	/* time taken to build the last page list */
 	pg_atomic_uint32 pages_truncated;	/* 1 if the last periodic page list was incomplete */
 
 	/*
-	 * The remaining fields are used on a standby.  For the encoding of "level", see
-	 * PGQ_PREWARM_LOADING.
+	 * The remaining fields are used on a standby.  "level" tells how many of the leader's cached
+	 * pages this standby has in memory; for its encoding, see PGQ_PREWARM_LOADING.
 	 */
 	pg_atomic_uint32 level;
 	pg_atomic_uint32 latest_list;	/* sequence number of the newest page list */
 	pg_atomic_uint32 started_list;	/* number of the list that the loader last started */
-	pg_atomic_uint32 urgent_list;	/* number of the last list sent for a switchover to us */
+	pg_atomic_uint32 urgent_list;	/* number of the last list sent because this standby is about to
+									 * take over in a switchover */
 	pg_atomic_uint64 session_bytes_total;	/* bytes that local sessions had read as of the last
 											 * list */
 	pg_atomic_uint64 session_bytes_recent;	/* decaying sum of their recent reads */
@@ -58,8 +61,9 @@ extern void pgq_prewarm_log_final_counters(void);
 extern void pgq_prewarm_before_switchover(const char *successor, uint64 deadline);
 
 /*
- * A standby's prewarm level (QuorumFacts.warm) is 0 if unknown, otherwise 1 + the percentage of
- * listed chunks that it has cached.  This bit is added while it is still loading.
+ * A standby's prewarm level (QuorumFacts.warm) tells how much of the data cached on the leader it
+ * has in memory too.  The level is 0 if unknown, otherwise 1 plus that percentage.
+ * PGQ_PREWARM_LOADING is ORed into it while the standby is still reading pages.
  */
 #define PGQ_PREWARM_LOADING	0x80
 
@@ -136,8 +140,9 @@ extern uint64 pgq_prewarm_reserve_for_sessions(uint64 memory);
 /* ---- prewarm_scan.c ----------------------------------------------------------- */
 
 /*
- * Maximum size of a page list.  That is enough for any amount of contiguous data, or for about 100
- * GB of scattered chunks.
+ * Maximum encoded size of a page list, the WAL record in which the leader lists its cached file
+ * chunks.  Consecutive chunks are encoded as one range, so this is enough for any amount of
+ * contiguous data, or for about 100 GB of scattered chunks.
  */
 #define PGQ_PAGE_LIST_MAX_BYTES	(2 * 1024 * 1024)
 

@@ -47,12 +47,16 @@
 #define REREAD_SLEEP_FACTOR	20
 
 /*
- * A leader leaves a sixteenth of the memory for WAL.  Otherwise new WAL would evict the chunks
- * loaded first, which are the hottest.
+ * When prewarming on a server that is or is about to be the leader, leave a sixteenth of the page
+ * cache free for WAL.  Otherwise new WAL would evict the data that we loaded first, which is the
+ * most heavily used.
  */
 #define LEADER_RESERVE_DIVISOR	16
 
-/* A new leader loads at full speed until at most a quarter of the chunks are missing. */
+/*
+ * A new leader prewarms without throttling as long as more than a quarter of the previous leader's
+ * cached chunks are not in its page cache.
+ */
 #define FULL_SPEED_DIVISOR	4
 
 /* Number of chunks between checks of the stop conditions, and between progress updates. */
@@ -90,7 +94,10 @@ set_io_priority(bool low)
 	(void) syscall(SYS_ioprio_set, 1, 0, low ? 3 << 13 : 0);
 }
 
-/* Return true if the newest page list was sent to this member as the target of a switchover. */
+/*
+ * Return true if the leader has chosen this member to take over in a switchover, as shown by its
+ * newest list of cached pages being addressed to us.
+ */
 static bool
 is_about_to_lead(void)
 {
@@ -105,9 +112,9 @@ is_leader_or_about_to_be(void)
 }
 
 /*
- * Return true if reads should not be throttled: on the target of a switchover, or on a new leader
- * that is missing many chunks.  If few are missing, the reads would cost the clients more than they
- * gain.
+ * Return true if prewarm reads should not be throttled.  That is the case on a standby that is
+ * about to take over in a switchover, and on a new leader that lacks many of the listed chunks.  If
+ * a new leader lacks only a few, unthrottled reads would slow its clients down more than they help.
  */
 static bool
 should_load_at_full_speed(const LoadState *state)
@@ -117,8 +124,9 @@ should_load_at_full_speed(const LoadState *state)
 }
 
 /*
- * Return false on shutdown, or under memory pressure unless loading at full speed.  Also updates
- * the I/O priority, since this server may become leader at any time.
+ * Return false if prewarming must stop: on shutdown, or if memory is under pressure while our reads
+ * are throttled.  Also updates the I/O priority, because throttling may have ended if this server
+ * has become the leader since the last call.
  */
 static bool
 may_continue_loading(const LoadState *state)
@@ -183,8 +191,8 @@ process_chunk(LoadState *state, const PgqFileResidency *residency, int i)
 	}
 
 	/*
-	 * Cached chunks also use up the budget, because their memory is included in the available
-	 * memory.
+	 * Charge the chunk to the memory budget even if it is already cached.  The budget is based on
+	 * the kernel's "available" memory, which includes the current page cache.
 	 */
 	state->stopped |= size > state->budget_left;
 	if (state->stopped)
@@ -209,8 +217,8 @@ process_file_entry(LoadState *state, const char *path, const unsigned char **nex
 	uint64		count;
 
 	/*
-	 * Disable readahead if memory is tight.  It is faster, but also caches chunks that are not
-	 * listed.
+	 * Disable kernel readahead if memory is tight.  Readahead speeds up our reads, but also fills
+	 * the page cache with data that the leader did not list.
 	 */
 	if (is_open && state->pass != PASS_COUNT && state->size > state->budget / 2)
 		(void) posix_fadvise(residency.fd, 0, 0, POSIX_FADV_RANDOM);
@@ -299,9 +307,12 @@ pgq_prewarm_load_pages(void)
 /* ---- Quorum worker ---- */
 
 /*
- * Return true once, shortly after this server has started serving as leader.  It may have lost
- * pages since the last list, and had left memory to its own readers.  The target of a switchover
- * has just loaded everything and needs no reload.
+ * Return true once, shortly after this server has started serving as leader, if it should read the
+ * previous leader's cached pages again.
+ *
+ * After a failover that is worthwhile: as a standby we left part of the memory to local queries,
+ * and pages may have been evicted since we read them.  After a switchover it is not, because we
+ * have just read them all.
  */
 static bool
 should_reload_after_failover(void)
@@ -316,9 +327,9 @@ should_reload_after_failover(void)
 }
 
 /*
- * Start the background worker that loads pages if a page list is pending and no loader is running.
- * If it cannot be started, the prewarm level becomes unknown.  Called in the quorum worker with
- * each heartbeat.
+ * If a new list of the leader's cached pages has arrived, start the background worker that reads
+ * those pages, unless it is already running.  If the worker cannot be started, report our cached
+ * percentage as unknown.  Called in the quorum worker with each heartbeat.
  */
 void
 pgq_prewarm_start_loader_if_needed(void)
@@ -346,9 +357,11 @@ is_eligible_to_lead(const QuorumView *view)
 }
 
 /*
- * Replay a page list record: save the list and wake the quorum worker to start the loader.  A list
- * is ignored if it is addressed to another member, or if it is for all members and this one is not
- * electable or has quorum.keep_warm off.
+ * Replay a WAL record that lists the leader's cached pages: save the list in a file, and wake the
+ * quorum worker, which starts a process to read the pages.
+ *
+ * A list sent for a switchover names one member, and all others ignore it.  A periodic list is for
+ * all members, except those that cannot be elected or have quorum.keep_warm off.
  *
  * Called in the startup process, by a caller that catches errors.
  */

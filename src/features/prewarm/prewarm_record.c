@@ -75,9 +75,9 @@ redo_payload(void *argument)
 }
 
 /*
- * Replay the payload, logging instead of raising an error; only the first of consecutive errors is
- * logged.  Releasing all LWLocks after an error is safe, because the startup process holds none
- * between records.
+ * Replay the contents of a prewarm WAL record.  An error is logged instead of raised, so that
+ * recovery continues; of consecutive errors only the first is logged.  Releasing all LWLocks after
+ * an error is safe, because the startup process holds none between records.
  */
 static void
 redo_payload_catching_errors(RecordPayload payload)

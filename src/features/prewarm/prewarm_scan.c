@@ -157,8 +157,9 @@ is_in_shared_buffers(const PageScan *scan, ChunkTag chunk, Tier tier)
 }
 
 /*
- * Return the tier of a chunk of which "cached" percent is in the OS page cache.  Small files are
- * never merely warm.
+ * Classify a chunk as hot, warm or cold, given the percentage of it that is in the OS page cache.
+ * A chunk of a small file that would be warm is classified as hot, so that standbys load it before
+ * the warm chunks of large files.
  */
 static Tier
 classify_chunk(const PageScan *scan, ChunkTag chunk, int cached)
@@ -295,13 +296,16 @@ scan_tablespaces(PageScan *scan)
 }
 
 /*
- * Build a page list and write it to the WAL.  Returns the record's end LSN and sets *bytes to the
- * total size of the listed chunks.  Must be called on a primary.
+ * Write a WAL record that lists the file chunks cached on this server.  Returns the record's end
+ * LSN and sets *bytes to the total size of those chunks.  Must be called on a primary.
  *
- * If target_id is not 0, the record is flushed and that member loads it at full speed.  Otherwise
- * every electable standby loads it in the background.  The scan stops at "deadline" (monotonic) or
- * at half of PGQ_PAGE_LIST_MAX_BYTES, which leaves ample space for the last file's entry of at most
- * 50 kB.
+ * target_id is the member about to take over in a switchover: the record is then flushed, and that
+ * member reads the chunks without throttling.  If target_id is 0, every electable standby reads
+ * them in the background.
+ *
+ * The scan stops at "deadline" (monotonic), or when the list reaches half of
+ * PGQ_PAGE_LIST_MAX_BYTES.  The size is checked only after each file, whose entry can add up to 50
+ * kB.
  */
 XLogRecPtr
 pgq_prewarm_log_pages(uint32 target_id, uint64 deadline, uint64 *bytes)

@@ -37,8 +37,8 @@
 #define RELATIONS_MAX	700000
 
 /*
- * Address space that must be free before replay; more than one segment of the shared statistics
- * area.
+ * How much address space must be free before we replay a record with autovacuum counters.  This is
+ * more than one DSM segment of the cumulative statistics needs.
  */
 #define ADDRESS_SPACE_PROBE_BYTES	(256 * 1024 * 1024)
 
