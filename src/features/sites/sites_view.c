@@ -17,9 +17,12 @@
 PG_FUNCTION_INFO_V1(pgq_get_sites);
 
 /*
- * Return the member with the most WAL at the given member's remote site, ignoring delayed standbys.
- * Returns NULL unless the given member is the first eligible one of that site in the view, so that
- * a loop over all members yields each site once.
+ * Return the member that has the most WAL at the same remote site as "member", ignoring delayed
+ * standbys.
+ *
+ * To let a loop over all members report each site only once, we return a result only if "member" is
+ * the first such standby of its site in view->members.  Otherwise, and for members at the leader's
+ * site, returns NULL.
  */
 static const QuorumMemberView *
 site_most_advanced_member(const QuorumView *view, const QuorumMemberView *member)
@@ -43,7 +46,7 @@ site_most_advanced_member(const QuorumView *view, const QuorumMemberView *member
 
 /*
  * Return the end of the leader's WAL, taken as the most advanced position of any voter.  This also
- * works after the leader was lost, since no voter has more WAL than it had.
+ * works if the leader has failed, since no voter can have more WAL than the leader had.
  */
 static uint64
 leader_end_lsn(const QuorumView *view)
@@ -114,9 +117,11 @@ pgq_get_sites(PG_FUNCTION_ARGS)
 }
 
 /*
- * Report the findings of quorum.check() for the topic "sites".  A site for which commits have
- * stopped waiting is an error, because quorum.site_max_lag no longer limits the data loss.  Reports
- * nothing except on a leader on which that setting is in effect.
+ * Report the findings of quorum.check() for the topic "sites".
+ *
+ * With quorum.site_max_lag, commits wait for a remote site that lags too far, until the leader
+ * gives up on that site.  We report giving up as an error, because the setting then no longer
+ * limits the data loss.  Reports nothing unless this is the leader and the setting is in effect.
  */
 void
 pgq_check_sites(PgqReportFinding found, const QuorumView *view)

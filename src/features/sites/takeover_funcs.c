@@ -21,9 +21,9 @@ PG_FUNCTION_INFO_V1(pgq_check_takeover);
 PG_FUNCTION_INFO_V1(pgq_takeover);
 
 /*
- * SQL function quorum.takeover_vote(name, votes, timeout): make a member a voter or a learner as
- * one step of a planned takeover, in which voters may temporarily be at two sites.  Must be called
- * on the leader.
+ * SQL function quorum.takeover_vote(name, votes, timeout): make a member a voter or a non-voting
+ * learner.  This is one step of moving the leadership to another site as planned, so voters are
+ * temporarily allowed to be at two sites.  Must be called on the leader.
  */
 Datum
 pgq_takeover_vote(PG_FUNCTION_ARGS)
@@ -60,8 +60,9 @@ request_takeover(FunctionCallInfo fcinfo, bool execute, QuorumView *view)
 }
 
 /*
- * Return a palloc'd, comma-separated list of the other voting members that have replied to the
- * takeover query or, if "answered" is false, of those that have not.
+ * Return a palloc'd, comma-separated list of the other voting members that replied when the quorum
+ * worker checked for a live leader before a takeover.  If "answered" is false, list those that did
+ * not reply.
  */
 static const char *
 format_voter_names(const QuorumView *view, bool answered)
@@ -105,9 +106,9 @@ pgq_check_takeover(PG_FUNCTION_ARGS)
 }
 
 /*
- * SQL function quorum.takeover(site, timeout): make this server the leader after the voters' site
- * was lost, and wait until it accepts writes.  The function modifies no table, so it can be called
- * on a standby.
+ * SQL function quorum.takeover(site, timeout): make this server the leader after the site (data
+ * center) with the voting members has failed, and wait until this server accepts writes.  The
+ * function modifies no table, so it can be called on a standby.
  */
 Datum
 pgq_takeover(PG_FUNCTION_ARGS)
