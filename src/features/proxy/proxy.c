@@ -54,8 +54,8 @@
 #define NON_TLS_ATTEMPTS_MAX	3
 
 /*
- * Stop retrying when fewer connection slots than this are free, so that waiting sessions cannot use
- * them all.
+ * A session stops retrying to reach another member when fewer connection slots than this are free
+ * here.  Otherwise sessions that wait to be forwarded could use up all slots.
  */
 #define MIN_FREE_CONNECTIONS	(3 + MaxConnections / 10)
 
@@ -77,11 +77,13 @@ static bool is_forwarded_here = false;	/* another member forwarded this session 
 static QuorumNodeId tried_standbys[QUORUM_MAX_NODES];	/* standbys already tried for this
 														 * session */
 static int	tried_count = 0;
-static bool is_misplaced = false;	/* could not be forwarded because we are about to restart */
-static QuorumNodeId target_leader = QUORUM_NO_NODE;	/* leader chosen as the target */
+static bool is_misplaced = false;	/* session belongs on another member, but stayed here because
+									 * this server is about to restart */
+static QuorumNodeId target_leader = QUORUM_NO_NODE;	/* leader that we are forwarding the session
+													 * to */
 static char client_auth_method[32];	/* value for PGQ_TICKET_METHOD */
-static char *password_fingerprint = NULL;	/* of the password that the client logged in with; NULL
-											 * = none */
+static char *password_fingerprint = NULL;	/* hash of the role's stored password at login; NULL =
+											 * no password was checked */
 
 /*
  * Weak declaration: the prototype needs the GSSAPI headers, and the function does not exist in a
@@ -127,9 +129,9 @@ pgq_proxy_init(void)
 }
 
 /*
- * Record how a client has authenticated, for use in a ticket.  "forwarded" is true if another
- * member forwarded the session to this server.  Called from ClientAuthentication_hook after a
- * successful login.
+ * Record how a client has authenticated, so that we can pass this on if we forward its session to
+ * another member.  "forwarded" is true if another member forwarded the session to this server.
+ * Called from ClientAuthentication_hook after a successful login.
  */
 void
 pgq_proxy_on_client_auth(const Port *port, bool forwarded)
@@ -140,8 +142,10 @@ pgq_proxy_on_client_auth(const Port *port, bool forwarded)
 			 port->hba->clientcert);
 
 	/*
-	 * Fingerprint the password now.  Replay may change it before the session's settings are known
-	 * (rule J7).
+	 * Remember a hash of the stored password that the client was checked against.  If we forward
+	 * the session, the other server uses it to detect that the password was outdated.  We must
+	 * compute it now, because WAL replay may change the password before we decide to forward (rule
+	 * J7).
 	 */
 	if (!forwarded && RecoveryInProgress() && pgq_is_member() &&
 		(port->hba->auth_method == uaSCRAM || port->hba->auth_method == uaMD5 ||
@@ -172,12 +176,15 @@ pgq_proxy_any_standby_ok(void)
 }
 
 /*
- * Transaction callback.  At the end of a session's startup transaction, forward the session if
- * quorum.connect_to requires it; in that case the function does not return.
+ * Transaction callback.  At the end of a session's startup transaction, forward the session to
+ * another member if quorum.connect_to requires it; in that case the function does not return.
  *
- * For a session forwarded to this server, recheck the session at that point, and re-arm the check
- * for a lost proxy in every transaction.  A session that could not be forwarded because of an
- * imminent restart is terminated at its next commit.
+ * If another member forwarded the session to us, check at that point that it may continue.  At the
+ * end of each of its transactions, also re-arm the timer that detects the loss of that member's
+ * host.
+ *
+ * A session that should have been forwarded, but stayed here because this server is about to
+ * restart, is terminated at its next commit.
  */
 void
 pgq_proxy_on_xact(XactEvent event)
@@ -245,9 +252,9 @@ choose_target(QuorumMember *target)
 }
 
 /*
- * Return true if this former leader is about to restart.  The restart waits until every connecting
- * client has had its first response (listener_drain.c), so a session must not keep waiting for a
- * target.
+ * Return true if this former leader is about to restart as a standby.  A session must then stop
+ * waiting to be forwarded, because the restart is held up until every connecting client has
+ * received its first response (listener_drain.c).
  */
 static bool
 is_restarting(void)
@@ -256,9 +263,9 @@ is_restarting(void)
 }
 
 /*
- * Return true if the connection to the target should be abandoned: another leader has been elected,
- * or this server is about to restart.  Callers poll this, because a leader that hangs or has lost
- * its host never closes the connection.
+ * Return true if we should abandon the server that this session is forwarded to, because another
+ * leader has been elected or this server is about to restart.  Callers must poll this: a leader
+ * that hangs or has lost its host never closes the connection.
  */
 bool
 pgq_proxy_is_target_outdated(void)
@@ -330,8 +337,8 @@ forward_session(void)
 /* ---- Logging in to the target ---- */
 
 /*
- * Log in to the target and run the session there.  Returns only if the session could not be
- * started.
+ * Log in to member "target" and forward the client's session to it.  Returns only if the session
+ * could not be started there.
  */
 static void
 try_forward_to(const QuorumMember *target, char **reason)
@@ -353,11 +360,13 @@ is_client_encrypted(void)
 }
 
 /*
- * Log in to the target as the proxy role.  Returns NULL on a failure that is worth retrying,
- * normally with *reason set; raises FATAL on a permanent one.
+ * Log in to member "target" as the proxy role, the dedicated role with which members forward
+ * sessions.  Returns NULL on a failure that is worth retrying, normally with *reason set; raises
+ * FATAL on a permanent one.
  *
- * After a password failure the next attempt uses the next password, since the password file has two
- * during a rotation.  The failure also makes the leader update the role's password (proxy_role.c).
+ * During a password rotation the password file has two passwords, so after a password failure the
+ * next call tries the other one.  A failed login also makes the leader repair the role's password
+ * (proxy_role.c).
  */
 static PGconn *
 log_in_to_target(const QuorumMember *target, char **reason)
@@ -386,9 +395,10 @@ log_in_to_target(const QuorumMember *target, char **reason)
 	}
 
 	/*
-	 * An encrypted session requires TLS (rule J9).  Tolerate a few non-TLS connections: libpq
-	 * retries without TLS after a failed login, and the role may have received its password between
-	 * the two attempts.
+	 * If the client's connection is encrypted, ours must use TLS too (rule J9).  We raise an error
+	 * only after several non-TLS connections, because one can occur by chance: libpq retries a
+	 * failed TLS login without TLS, and that retry succeeds if the proxy role's password was set in
+	 * between.
 	 */
 	non_tls_attempts += is_client_encrypted() && !PQsslInUse(conn);
 	if (non_tls_attempts == NON_TLS_ATTEMPTS_MAX)
@@ -407,8 +417,9 @@ log_in_to_target(const QuorumMember *target, char **reason)
 }
 
 /*
- * After a standby has rejected the proxy role, create the role if we are the leader, and allow that
- * standby to be tried again.  It will have replayed the role shortly.
+ * Handle a standby's rejection of the proxy role's password.  If we are the leader, create or
+ * repair the role.  Then allow the same standby to be tried again, since it will soon have replayed
+ * that change.
  */
 static void
 retry_standby_for_role(void)
@@ -422,8 +433,8 @@ retry_standby_for_role(void)
 }
 
 /*
- * Build the connection string for the target, in a static buffer.  Returns NULL and sets *reason on
- * failure.
+ * Build the connection string for forwarding the session to member "target", in a static buffer.
+ * Returns NULL and sets *reason on failure.
  */
 static char *
 build_target_conninfo(const QuorumMember *target, int password_index, char **reason)
@@ -451,9 +462,11 @@ build_target_conninfo(const QuorumMember *target, int password_index, char **rea
 }
 
 /*
- * Connect with libpq, giving up after LOGIN_TIMEOUT_US or when the target is outdated.  The caller
- * must check PQstatus().  Error messages are verbose so that callers can match the SQLSTATE; the
- * text may be in any language.
+ * Connect with libpq, giving up after LOGIN_TIMEOUT_US, or earlier if the leader changes or this
+ * server is about to restart.  The caller must check PQstatus().
+ *
+ * We request verbose error messages because they include the SQLSTATE.  Callers cannot match the
+ * message text, which may be translated.
  */
 static PGconn *
 connect_with_timeout(const char *conninfo)
@@ -466,9 +479,9 @@ connect_with_timeout(const char *conninfo)
 }
 
 /*
- * Raise FATAL if retrying the failed login is pointless: the leader has no free connection, as a
- * direct client would also be told, or its pg_hba.conf rejects the proxy role, which an operator
- * must fix.
+ * Raise FATAL if retrying the failed login to the leader is pointless.  There are two such cases:
+ * - The leader has no free connection slot.  A directly connected client would get the same error.
+ * - The leader's pg_hba.conf rejects the proxy role, which an administrator must fix.
  */
 static void
 fail_on_permanent_error(const PGconn *conn)
@@ -492,8 +505,9 @@ fail_on_permanent_error(const PGconn *conn)
 /* ---- Ticket ---- */
 
 /*
- * Build the protocol message that carries the client's encrypted ticket.  Returns false if the
- * target's boot nonce has not been received on the quorum port yet.
+ * Build the protocol message that carries the "ticket", an encrypted description of our client, to
+ * member "target".  Returns false if we do not know that member's boot nonce yet, the random number
+ * that identifies its current run.
  */
 static bool
 build_ticket_message(StringInfo message, const QuorumMember *target, const char *challenge)

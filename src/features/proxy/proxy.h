@@ -23,8 +23,9 @@ struct Port;
 struct pg_conn;
 
 /*
- * Handshake between proxy and target: the target sends a challenge as a ParameterStatus message,
- * and the proxy replies with a ticket message of this type and maximum size.
+ * Handshake for forwarding a session.  The server that will run the session sends a random
+ * challenge in a ParameterStatus message.  The proxy replies with a "ticket", an encrypted
+ * description of its client, in a message of this type and maximum size.
  */
 #define PGQ_PROXY_CHALLENGE_PARAM	"quorum.challenge"
 #define PGQ_PROXY_TICKET_MSG		'd'
@@ -64,7 +65,10 @@ extern void pgq_proxy_set_notify_pid(uint32 pid);
 
 /* ---- proxy_cancel.c ------------------------------------------------------------------------ */
 
-/* Body of the target's BackendKeyData message: the backend's PID and its cancel key. */
+/*
+ * Body of the BackendKeyData message from the server that runs a forwarded session: the PID and
+ * cancel key of the backend there.
+ */
 typedef struct PgqProxyCancelKey
 {
 	uint32		size;
@@ -79,12 +83,15 @@ extern void pgq_check_proxy_capacity(PgqReportFinding found, const QuorumView *v
 
 /* ---- proxy_ticket.c ------------------------------------------------------------------------ */
 
-/* Fixed fields of a ticket, in the order in which they are sent. */
+/*
+ * Fixed fields of a ticket, in the order in which they are sent.  A ticket is the encrypted
+ * description of a client that a proxy sends to the server that will run the client's session.
+ */
 typedef enum PgqTicketField
 {
 	PGQ_TICKET_FROM,			/* node ID of the proxy */
 	PGQ_TICKET_PID,				/* PID of the backend on the proxy */
-	PGQ_TICKET_CONTEXT,			/* binds the ticket to one connection; see
+	PGQ_TICKET_CONTEXT,			/* makes the ticket valid for only one connection; see
 								 * pgq_proxy_ticket_context() */
 	PGQ_TICKET_ROLE,
 	PGQ_TICKET_PASSWORD,		/* see pgq_proxy_password_fingerprint(); empty = not to be

@@ -77,8 +77,9 @@ local_node_id(void)
 }
 
 /*
- * Return a member's boot nonce as authenticated on the quorum port, or 0 if not received yet (rule
- * K2).
+ * Return a member's boot nonce, the random number that identifies the current run of its server.
+ * We learn it from authenticated messages on the quorum port (rule K2).  Returns 0 if none has been
+ * received yet.
  */
 static uint64
 get_boot_nonce(QuorumNodeId id)
@@ -98,9 +99,12 @@ get_boot_nonce(QuorumNodeId id)
 }
 
 /*
- * Return a palloc'd string that binds a ticket to one connection.  It consists of the IDs and boot
- * nonces of proxy and target, the challenge, and the database name.  Both sides compute it.
- * Returns NULL if a boot nonce is not known yet.
+ * Return a palloc'd string that identifies one connection from proxy "from" to server "to".  The
+ * proxy includes it in its ticket (the encrypted description of the client), and the server
+ * compares it with its own result, so that a ticket cannot be replayed on another connection.
+ *
+ * The string consists of both members' IDs and boot nonces, the server's random challenge, and the
+ * database name.  Returns NULL if a boot nonce is not known yet.
  */
 char *
 pgq_proxy_ticket_context(QuorumNodeId from, QuorumNodeId to, const char *challenge)
@@ -115,8 +119,8 @@ pgq_proxy_ticket_context(QuorumNodeId from, QuorumNodeId to, const char *challen
 
 /*
  * Return a palloc'd hash of the role's stored password verifier, or an empty string if the role has
- * no valid password.  Proxy and target compare these hashes to detect a password change without
- * sending the verifier.
+ * no valid password.  When a session is forwarded, the two servers compare these hashes to detect a
+ * password change without sending the verifier.
  */
 char *
 pgq_proxy_password_fingerprint(const char *role)
@@ -172,7 +176,10 @@ send_challenge(char *challenge)
 	pq_flush();
 }
 
-/* Read, decrypt and parse the ticket, or raise FATAL.  authentication_timeout limits the wait. */
+/*
+ * Read, decrypt and parse the ticket in which the proxy describes its client, or raise FATAL.
+ * authentication_timeout limits the wait.
+ */
 static void
 receive_ticket(PgqTicket *ticket)
 {
@@ -184,7 +191,7 @@ receive_ticket(PgqTicket *ticket)
 	pq_startmsgread();
 	type = pq_getbyte();
 	if (type == EOF || type == 'X')
-		proc_exit(0);			/* the proxy lost its client or chose another target */
+		proc_exit(0);			/* the proxy lost its client or chose another server */
 	if (type != PGQ_PROXY_TICKET_MSG || pq_getmessage(&message, PGQ_PROXY_TICKET_MAX_BYTES) != 0)
 		reject_session("It sent no ticket.");
 	text = pgq_decrypt_string(message.data);
@@ -195,8 +202,9 @@ receive_ticket(PgqTicket *ticket)
 }
 
 /*
- * Raise FATAL unless the ticket is valid for this connection.  "replaced" is the user name to be
- * overwritten.
+ * Raise FATAL unless the ticket, the proxy's description of its client, was made for this
+ * connection and names a role that may be forwarded.  "replaced" is the current user name in Port,
+ * which the client's role name will overwrite in place.
  */
 static void
 validate_ticket(const PgqTicket *ticket, const char *challenge, const char *replaced)
@@ -217,7 +225,10 @@ validate_ticket(const PgqTicket *ticket, const char *challenge, const char *repl
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("role \"%s\" has to connect to that server itself", name),
 				 errdetail("It has REPLICATION, is a superuser, or could become one.")));
-	/* The proxy may have checked an outdated password (rule J7). */
+	/*
+	 * Reject the login if the role's password here differs from the one that the proxy checked.
+	 * The proxy may be a standby that has not replayed a password change yet (rule J7).
+	 */
 	if (password[0] != '\0' && strcmp(password, pgq_proxy_password_fingerprint(name)) != 0)
 		ereport(FATAL,
 				(errcode(ERRCODE_INVALID_PASSWORD),
@@ -257,7 +268,8 @@ set_client_address(Port *port, char *host, char *service)
 }
 
 /*
- * Map md5 and password to scram-sha-256.  The three are equivalent here, because each has verified
+ * Map the authentication methods md5 and password to scram-sha-256.  We treat the three as
+ * equivalent for a forwarded session: with any of them, the proxy has checked the client against
  * the same stored password that this server has.
  */
 static int
@@ -283,10 +295,11 @@ auth_satisfies_hba_line(const HbaLine *line, const char *login)
 
 /*
  * Raise FATAL if this server's pg_hba.conf, which may differ from the proxy's, would not admit the
- * client.
+ * client of a forwarded session.
  *
- * A Unix socket or loopback address on the proxy's host is not local to this host.  For such a
- * client we match the proxy's address ("address", "member") instead.
+ * If the client reached the proxy through a Unix socket or loopback address, it must not match our
+ * rules for local clients, since it is on another host.  We then match the proxy's own address
+ * instead, which is passed as "address" and, in text form, as "member".
  */
 static void
 enforce_hba_for_client(Port *port, const PgqTicket *ticket, const SockAddr *address, char *member)
@@ -326,8 +339,9 @@ enforce_hba_for_client(Port *port, const PgqTicket *ticket, const SockAddr *addr
 }
 
 /*
- * Overwrite the user name, authenticated identity, options and address in Port with those from the
- * ticket.  Port then points into the ticket's memory, which must last as long as the session.
+ * Overwrite the user name, authenticated identity, options and address in Port with those of the
+ * proxy's client, as given in "ticket".  Port then points into the ticket's memory, which must last
+ * as long as the session.
  */
 static void
 assume_client_identity(Port *port, PgqTicket *ticket)
@@ -352,9 +366,10 @@ assume_client_identity(Port *port, PgqTicket *ticket)
 }
 
 /*
- * If another member has logged in as the proxy role, receive its ticket, turn the session into that
- * of its client, and return true.  Returns false for any other login.  Raises FATAL if the ticket
- * or the client is rejected.
+ * Accept a session that another member forwards to us.  That member logs in as the dedicated proxy
+ * role and sends a ticket describing its client; we then switch this session to the client's
+ * identity and return true.  Returns false for a login as any other role.  Raises FATAL if the
+ * ticket or the client is rejected.
  *
  * Called from ClientAuthentication_hook after successful authentication.
  */
@@ -370,8 +385,8 @@ pgq_proxy_accept_session(Port *port)
 
 	if (strcmp(port->user_name, PGQ_PROXY_ROLE) != 0 || !pgq_is_member())
 		return false;
-	pgq_session_wait_for_gate();	/* During a failover, wait for the commit gate to open instead
-									 * of making the proxy retry (rule J1).  */
+	pgq_session_wait_for_gate();	/* During a failover, wait until this new leader accepts writes,
+									 * instead of making the proxy retry (rule J1).  */
 	log_connections = GetConfigOption("log_connections", false, false);
 	strlcpy(member, port->remote_host, sizeof(member));
 	send_challenge(challenge);
@@ -400,13 +415,16 @@ pgq_proxy_accept_session(Port *port)
 void
 pgq_proxy_recheck_accepted_session(void)
 {
-	/* The role may have become a superuser just after the ticket was validated (rule J6). */
+	/*
+	 * The role may have been made a superuser after validate_ticket() checked it.  Superuser
+	 * sessions must never be forwarded (rule J6).
+	 */
 	if (superuser_arg(GetSessionUserId()))
 		reject_session("Its role is a superuser now.");
 
 	/*
-	 * A deposed leader rejects the session, and the proxy then tries the new leader (rule J2).  If
-	 * we are a standby, the proxy chose us as one.
+	 * If we have lost the leadership, reject the session so that the proxy tries the new leader
+	 * (rule J2).  This does not apply in recovery, because then the proxy asked for a standby.
 	 */
 	if (!RecoveryInProgress() && !pgq_gate_may_serve())
 		ereport(FATAL,

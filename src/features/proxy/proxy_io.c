@@ -49,8 +49,8 @@
 #define CHUNK_SIZE				16384
 #define STARTUP_RESPONSE_MAX	(1024 * 1024)	/* generous, since a login trigger may send
 												 * messages */
-#define STARTUP_POLL_MS			200	/* during startup, how often to check that client and target are
-									 * still there */
+#define STARTUP_POLL_MS			200	/* during startup, how often to check that client and remote
+									 * server are still there */
 #define IDLE_CHECK_MS			1000	/* without traffic for this long, check whether the server
 										 * is replaced or lost */
 
@@ -288,9 +288,10 @@ append_local_backend_key(StringInfo response)
 }
 
 /*
- * Return true if the fields of an ErrorResponse show that another server may accept the session.
- * That is the case for SQLSTATE 57P0x (shutting down, or no longer the leader), and for 53300 (too
- * many connections) if any standby will do.
+ * Return true if the fields of an ErrorResponse show that another server might accept the session.
+ * That is the case for SQLSTATE 57P0x (shutting down, or no longer the leader).  It is also the
+ * case for 53300 (too many connections) if the client asked for a standby, since there may be other
+ * standbys.
  */
 static bool
 is_retryable_error(const char *fields, uint32 size)
@@ -354,8 +355,8 @@ filter_startup_messages(StringInfo received, StringInfo response)
 }
 
 /*
- * Send the ticket message and collect the server's startup messages.  Exits if the client
- * disconnects.
+ * Send "message", which describes our client, to the remote server, and collect that server's
+ * startup messages.  Exits if the client disconnects.
  */
 static StartupResult
 start_remote_session(PGconn *conn, const StringInfoData *message, StringInfo response,
@@ -396,11 +397,12 @@ start_remote_session(PGconn *conn, const StringInfoData *message, StringInfo res
 /* ---- Interrupts ---- */
 
 /*
- * Process pending interrupts, forwarding a query cancel to the server.
+ * Process pending interrupts, forwarding a query cancel to the remote server.
  *
- * PostgreSQL would raise an ERROR for the cancel, which is fatal outside its main loop.
- * pgq_proxy_run_session() therefore holds cancel interrupts, since a second request may arrive
- * while we forward the first.
+ * CHECK_FOR_INTERRUPTS() must never act on a cancel itself: it would raise an ERROR, which ends the
+ * session outside PostgreSQL's main loop.  Clearing QueryCancelPending is not enough, since a
+ * second request may arrive while we forward the first.  pgq_proxy_run_session() therefore calls
+ * HOLD_CANCEL_INTERRUPTS().
  */
 static void
 process_proxy_interrupts(PGconn *conn)
@@ -432,8 +434,9 @@ process_proxy_interrupts(PGconn *conn)
 /* ---- Main loop ---- */
 
 /*
- * Create a set that waits for input from both sides or, without the client, for the server to be
- * readable or writable.
+ * Create a wait event set for the forwarding loop.  If with_client is true, it waits for input from
+ * the client or the server.  Otherwise it waits only for the server's socket to become readable or
+ * writable.
  */
 static WaitEventSet *
 create_wait_set(PGconn *conn, bool with_client)
@@ -566,8 +569,8 @@ proxy_main_loop(PGconn *conn, const char *activity)
 		report_session_activity(activity);
 
 		/*
-		 * When idle, report the ClientRead wait event, so that a drain on this server disconnects
-		 * us like any other idle session.
+		 * When idle, report the ClientRead wait event.  The code that disconnects sessions before a
+		 * switchover recognizes idle sessions by that event, and should treat us as one.
 		 */
 		count = WaitEventSetWait(to_server.from < to_server.to ? only_server : both, IDLE_CHECK_MS,
 								 events, lengthof(events),
@@ -587,8 +590,9 @@ proxy_main_loop(PGconn *conn, const char *activity)
 }
 
 /*
- * Send the ticket "message" on conn, then copy data between client and server until either
- * disconnects, and exit.  "target" is the server's address, for display.
+ * Run the client's session on another server.  We send "message", the encrypted description of the
+ * client, on conn.  We then copy data between client and server until either disconnects, and exit.
+ * "target" is the server's address, for display.
  *
  * Returns only if the server cannot accept the session at present.  The client has then received
  * nothing, and *reason is set.

@@ -74,9 +74,9 @@ set_keepalive_default(int option, int value, int configured)
 }
 
 /*
- * On the target, enable TCP keepalives and a periodic check that ends the session if the proxy's
- * host is lost.  Must be called again at the end of each transaction, because error recovery
- * cancels all timeouts.
+ * In a session that another member has forwarded to us, enable TCP keepalives and a periodic check
+ * that ends the session if that member's host goes down.  Must be called again at the end of each
+ * transaction, because error recovery cancels all timeouts.
  */
 void
 pgq_proxy_arm_peer_check(void)

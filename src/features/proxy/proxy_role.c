@@ -101,7 +101,10 @@ pgq_proxy_get_role_passwords(PgqPasswords *passwords)
 	explicit_bzero(password, sizeof(password));
 }
 
-/* Return true if the proxy role exists and has one of these passwords, if there are any. */
+/*
+ * Return true if the proxy role exists and its password is one of the given ones.  If the list is
+ * empty, it is enough that the role exists.
+ */
 static bool
 is_role_up_to_date(const PgqPasswords *passwords)
 {
@@ -193,9 +196,9 @@ execute_role_ddl(const char *sql)
  * Entry point of the background worker that creates the proxy role or resets its password.  The
  * argument is the OID of the database to connect to.
  *
- * Several of these workers may run at once, so they serialize on an object lock for pg_authid with
- * InvalidOid.  A table lock would also wait for any user who has altered their own role and left
- * the transaction open.
+ * Several of these workers may run at once, so they serialize on an object lock with classid
+ * pg_authid and objid InvalidOid.  We avoid locking the pg_authid table, because any user could
+ * block that by altering their own role and leaving the transaction open.
  */
 void
 pgq_proxy_role_main(Datum database)
@@ -238,13 +241,14 @@ pgq_proxy_role_main(Datum database)
 }
 
 /*
- * Return true if the role has REPLICATION, or is a member of pg_execute_server_program,
- * pg_write_server_files or any role with SUPERUSER or CREATEROLE (rule J6).  Reads shared catalogs
- * only, so it can be called before a database is selected.
+ * Return true if the role is too powerful for its sessions to be forwarded: it has REPLICATION, or
+ * is a member of pg_execute_server_program, pg_write_server_files or any role with SUPERUSER or
+ * CREATEROLE (rule J6).  Reads shared catalogs only, so it can be called before a database is
+ * selected.
  *
- * Before PostgreSQL 16, CREATEROLE allows a role to join any role that is not a superuser.
- * REPLICATION allows copying all data, and the members' own sessions with that attribute are meant
- * for one particular server.
+ * CREATEROLE counts because, before PostgreSQL 16, it allows joining any role that is not a
+ * superuser.  REPLICATION counts because it allows copying all data.  Also, members connect to each
+ * other with such a role, and must reach exactly the server that they chose.
  */
 bool
 pgq_role_is_privileged(Oid role)

@@ -13,14 +13,16 @@
 #include "proxy.h"
 
 /*
- * The header must not start with a digit, to distinguish a ticket from the messages that
- * settings/canary.c encrypts with the same secret.
+ * First line of a ticket, the description of a forwarded session's client.  It must not start with
+ * a digit.  settings/canary.c encrypts messages that do with the same secret, and those must not be
+ * mistaken for tickets.
  */
 static const char ticket_header[] = "session 1\n";
 
 /*
- * Initialize "text" as an empty ticket.  The caller then appends the fields in the order of
- * PgqTicketField, followed by the name and value of each setting.
+ * Initialize "text" as an empty ticket, the description of a client that is sent along with a
+ * forwarded session.  The caller then appends the fields in the order of PgqTicketField, followed
+ * by the name and value of each setting.
  */
 void
 pgq_proxy_ticket_init(StringInfo text)
@@ -30,7 +32,7 @@ pgq_proxy_ticket_init(StringInfo text)
 }
 
 /*
- * Append one length-prefixed value to a ticket.
+ * Append one value to the ticket (client description) in "text", as "<length>:<bytes>\n".
  */
 void
 pgq_proxy_ticket_append(StringInfo text, const char *value)
@@ -59,8 +61,9 @@ parse_next_value(char **rest)
 }
 
 /*
- * Parse a ticket in place, leaving *ticket pointing into "text".  Returns false if the text is not
- * a well-formed ticket in this release's format.
+ * Parse a decrypted ticket, the description of a forwarded session's client.  Parsing is done in
+ * place, leaving *ticket pointing into "text".  Returns false if the text is not well-formed in
+ * this release's format.
  */
 bool
 pgq_proxy_ticket_parse(char *text, PgqTicket *ticket)
