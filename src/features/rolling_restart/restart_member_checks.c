@@ -55,17 +55,17 @@ pgq_rolling_is_only_voter(const QuorumView *view)
  * Return true if the member has recovered from its restart.  Otherwise store the cause in reason
  * (QUORUM_REASON_SIZE bytes).
  *
- * The member must be streaming and must have flushed all WAL that existed when we first saw its
- * current incarnation.  A voter must also have replayed that WAL and count as a synchronous
- * standby.  The leader itself is always healthy.  The target LSN is remembered across calls for one
- * member at a time.
+ * When we first notice that the member has restarted, we remember our own flush LSN.  The member
+ * must be streaming and must have flushed WAL up to that LSN.  A voter must also have replayed that
+ * WAL and count as a synchronous standby.  The leader itself is always healthy.  The LSN is
+ * remembered for only one member at a time.
  */
 bool
 pgq_rolling_member_is_healthy(const QuorumView *view, const QuorumMemberView *member, char *reason)
 {
 	static QuorumNodeId id;		/* member that target_lsn was recorded for */
 	static uint64 boot_nonce;
-	static XLogRecPtr target_lsn;	/* our flush LSN when we first saw this incarnation */
+	static XLogRecPtr target_lsn;	/* our flush LSN when we first saw this boot_nonce */
 	const char *problem = pgq_reason_not_electable(view, member, reason);
 
 	if (member->is_self)
@@ -99,12 +99,12 @@ is_active_sync_standby(const QuorumView *view, const QuorumMemberView *member)
 }
 
 /*
- * If the reachable voters and witnesses would have no majority without "member", return one that is
- * unreachable.  Returns NULL if they keep a majority, or if there are only two votes, in which case
- * they never could.
+ * Check whether a majority of the voters and witnesses stays reachable while "member" restarts.  If
+ * not, return one of the unreachable ones.  Otherwise return NULL.  We also return NULL if the
+ * cluster has only two votes, since restarting one of them can never leave a majority.
  *
- * Without a majority the restarting member cannot be excluded from the synchronous standbys (rule
- * M4), so commits would wait for it and the leader lease would expire.
+ * The majority is needed to exclude the restarting member from the synchronous standbys (rule M4).
+ * Without it, commits would wait for that member and the leader lease would expire.
  */
 static const QuorumMemberView *
 find_missing_majority_voter(const QuorumView *view, const QuorumMemberView *member)
@@ -132,10 +132,13 @@ find_missing_majority_voter(const QuorumView *view, const QuorumMemberView *memb
  * Return true if commits and elections can continue while the member restarts.  Otherwise store the
  * cause in reason (QUORUM_REASON_SIZE bytes).
  *
- * Enough other standbys must be in sync, but we never require more than exist; otherwise a cluster
- * of two voters could not be restarted.  If the member is the leader, one more is required because
- * one standby becomes the new leader.  That does not apply if there are enough witnesses to exclude
- * another server from the synchronous standbys.
+ * We require as many other synchronous standbys as a commit needs.  Restarting the leader requires
+ * one more, because one standby will become the new leader.  The extra one is not needed if more
+ * witnesses are reachable than servers are already excluded from the synchronous standbys, since
+ * the old leader can then be excluded too.
+ *
+ * We never require more standbys than exist; otherwise a cluster of two voters could not be
+ * restarted.
  */
 bool
 pgq_rolling_member_can_restart(const QuorumView *view, const QuorumMemberView *member, char *reason)

@@ -61,11 +61,12 @@ require_superuser(void)
 }
 
 /*
- * Append a step to quorum.restart_steps.  successor is the member that a leader hands over to, or
- * NULL.  If "smaller" is true, the member restarts with hot_standby off to adopt lower limits.
+ * Append the restart of one member to quorum.restart_steps.  "successor" is the member that a
+ * leader hands over to, or NULL.  If "smaller" is true, the member restarts with hot_standby off,
+ * which lets it start with a lower max_connections etc.  than its primary.
  *
- * The step number is derived from the clock so that no earlier plan has used it; a member executes
- * each number only once.
+ * A member executes each step number only once, so we derive the number from the clock to avoid
+ * those of earlier rolling restarts.
  */
 static void
 add_step(RollingPlan *plan, const QuorumMemberView *member, const QuorumMemberView *successor,
@@ -111,8 +112,9 @@ detect_limit_changes(bool *larger, bool *smaller)
 }
 
 /*
- * Choose the standby that becomes the first leader with the lowered limits: the reachable voter in
- * the plan with the highest priority.  Returns NULL if there is none.
+ * Choose the standby that becomes the first leader to run with a lowered max_connections or similar
+ * parameter.  This is the reachable voter with the highest priority among the members to be
+ * restarted.  Returns NULL if there is none.
  */
 static const QuorumMemberView *
 choose_successor(const RollingPlan *plan)
@@ -144,12 +146,18 @@ add_standby_steps(RollingPlan *plan, const QuorumMemberView *except)
 }
 
 /*
- * Insert the steps of the plan in execution order.
+ * Insert the steps of a rolling restart in execution order.  Normally that is the standbys and then
+ * the leader.
  *
- * Normally that is the standbys and then the leader.  If the leader's restart lowers a limit such
- * as max_connections, the order is: the successor, the handover to it, the other standbys, and the
- * old leader once more.  If another limit is raised at the same time, the other standbys also
- * restart at the beginning.
+ * Lowering max_connections or a similar parameter needs another order, because a hot standby cannot
+ * have a lower value than its primary:
+ * 1. One standby restarts with the lower value and hot_standby off.
+ * 2. The leader hands over to that standby.
+ * 3. The other standbys restart.
+ * 4. The old leader restarts once more.
+ *
+ * If another such parameter is raised at the same time, the other standbys also restart before step
+ * 1.
  */
 static void
 build_plan_steps(RollingPlan *plan)
@@ -169,8 +177,9 @@ build_plan_steps(RollingPlan *plan)
 	if (self != NULL && smaller)
 	{
 		/*
-		 * All members must restart to adopt lower limits, except delayed standbys: their old WAL
-		 * would force the higher values again.
+		 * To lower max_connections or a similar parameter, all members must restart.  Leave out
+		 * delayed standbys: they are still replaying WAL that requires the higher value, so a
+		 * restart would not lower it.
 		 */
 		for (int i = 0; i < plan->view->member_count; i++)
 			plan->included[i] |= plan->view->members[i].member.kind != QUORUM_WITNESS &&
@@ -226,13 +235,16 @@ choose_members(RollingPlan *plan, ArrayType *names)
 }
 
 /*
- * Rebuild the unfinished part of the plan if a failover has invalidated it.  Called on a server
- * that became the leader during a rolling restart, in a transaction connected to SPI.
+ * Rebuild the unfinished part of a rolling restart if a failover has invalidated it.  Called on a
+ * server that became the leader during the rolling restart, in a transaction connected to SPI.
  *
- * A plan that lowers limits such as max_connections relies on its chosen successor becoming the
- * leader.  If a server with the higher values leads instead, its WAL forces them on every member
- * that restarts.  The remaining steps are then planned again for this leader.  That includes the
- * original leader, if it has restarted since its own step began and the step was not marked done.
+ * A plan that lowers max_connections or a similar parameter relies on one chosen standby becoming
+ * the leader with the lower value.  If a server with the higher value leads instead, its WAL forces
+ * that value on every member that restarts.  We then plan the remaining steps again for this
+ * leader.
+ *
+ * This also applies if the original leader is elected again, after it has restarted for its own
+ * step but before that step was marked done.
  */
 void
 pgq_rolling_replan_for_new_leader(const QuorumView *view)

@@ -53,7 +53,10 @@
 #define RETRY_INTERVAL_US	(2 * UINT64CONST(1000000))	/* between switchover attempts, and between
 														 * other costly retries */
 
-/* How long a new leader serves clients before it repeats the last broadcast record. */
+/*
+ * How long a new leader serves clients before it writes the last broadcast record (the WAL record
+ * that distributes cluster-wide settings and the restart plan) again, for members that missed it.
+ */
 #define REBROADCAST_DELAY_US	(5 * UINT64CONST(1000000))
 
 /* The current row of quorum.restart_steps, and the worker's in-memory state for it. */
@@ -65,7 +68,7 @@ typedef struct Step
 	bool		lowers_limits;	/* restart with lower max_connections etc.; see restart_plan.c */
 	int			timeout_s;
 	bool		started;
-	uint64		boot_nonce;		/* the member's boot nonce before its restart */
+	uint64		boot_nonce;		/* random ID of the member's server run before its restart */
 	uint64		since;			/* monotonic time when we first saw the step in this state */
 	uint64		progress_at;	/* monotonic time when the member's replay last advanced */
 	uint64		replayed;		/* the member's replay LSN at the last check */
@@ -75,8 +78,9 @@ typedef struct Step
 } Step;
 
 /*
- * Appended to the boot nonce in the column "life" to persist Step.accepted_clients for the next
- * worker.  Release 1.2 ignores the suffix.
+ * The column quorum.restart_steps.life stores the member's boot nonce from before its restart.  We
+ * append this mark if the member accepted client connections then (Step.accepted_clients), so that
+ * a worker on the next leader knows it too.  Release 1.2 ignores the mark.
  */
 #define ACCEPTED_CLIENTS_MARK			"+"
 
@@ -296,11 +300,13 @@ requeue_skipped_step(const char *member)
 }
 
 /*
- * Queue the skipped steps again for members that have rejoined and still need a restart.
+ * Queue a restart again for each member that was skipped because it was down, has since come back,
+ * and still has settings pending a restart.  Such a member runs with its old settings and could
+ * become the next leader.
  *
- * Such a member started with its old settings and could become the next leader.  We check before
- * completing each step, because completing the last one ends the plan.  For a member that has not
- * caught up by then, the reason in its row tells the operator what to run.
+ * We call this before marking each step done, because the rolling restart ends with its last step.
+ * If a member comes back too late for that, the "reason" column of its row tells the operator what
+ * to run.
  */
 static void
 requeue_rejoined_members(const QuorumView *view)
@@ -340,8 +346,9 @@ has_step_timed_out(const Step *step)
 }
 
 /*
- * Restart the step's timeout if the member's replay has advanced.  A busy server has much WAL to
- * replay after its last checkpoint, and that says nothing about its new settings.
+ * Restart the step's timeout if the member's replay has advanced.  After a restart, a busy server
+ * may need a long time to replay the WAL since its last checkpoint.  That delay must not be blamed
+ * on its new settings.
  */
 static void
 track_replay_progress(Step *step, const QuorumMemberView *member)
@@ -417,8 +424,9 @@ start_step_if_safe(Step *step, const QuorumView *view, const QuorumMemberView *m
 	if (!member->is_self && !member->heard)
 	{
 		/*
-		 * Skip it.  It will load new packages when it starts, but new settings reach it only
-		 * afterwards, through the WAL.
+		 * The member is down, so skip it after MEMBER_DOWN_US.  When it starts, it will load any
+		 * updated binaries.  It may still need a restart for changed settings, because it receives
+		 * those through the WAL only after it has started.
 		 */
 		if (pgq_now_mono() - step->since > MEMBER_DOWN_US)
 			update_step_state(step, "done", NULL, REASON_NOT_RUNNING ": when it is back, \"pg_quorum restart --pending\" restarts it if a setting waits for that");
@@ -427,8 +435,9 @@ start_step_if_safe(Step *step, const QuorumView *view, const QuorumMemberView *m
 			 (blocker = get_restart_blocker(member)) == NULL)
 	{
 		/*
-		 * Remember whether the member accepts clients, to compare after its restart.  Not for a
-		 * delayed standby: it would not know a password that is changed in the meantime.
+		 * Remember whether the member accepts client connections, so that we can check after its
+		 * restart that it still does.  Skip this for a delayed standby: if a password is changed in
+		 * the meantime, the standby will not have replayed that, and the second check would fail.
 		 */
 		if (!member->is_self && !member->late && !step->lowers_limits &&
 			member_accepts_clients(member, reason))
@@ -515,8 +524,9 @@ restart_leader(Step *step, const QuorumView *view, const QuorumMemberView *self)
 }
 
 /*
- * Broadcast the current step again, at doubling intervals.  A standby ignores its step if it has no
- * leader when it replays the record (settings/restart_step.c).
+ * Write the broadcast WAL record that tells a standby to restart again, at doubling intervals.
+ * This is needed because the standby ignores the request if it knows no leader at the moment it
+ * replays the record (settings/restart_step.c).
  */
 static void
 rebroadcast_step(Step *step)
@@ -532,9 +542,9 @@ rebroadcast_step(Step *step)
 }
 
 /*
- * Take the next action for the current step: start it, wait for the member's new boot nonce, then
- * wait until the member is healthy and accepts clients.  If the member fails with its new settings,
- * revert them and fail the plan.
+ * Take the next action for the current step of a rolling restart: start the step, wait until the
+ * member has restarted (its boot nonce changes), then wait until it is healthy and accepts clients.
+ * If the member fails with its new settings, revert them and end the rolling restart.
  */
 static void
 advance_step(Step *step, const QuorumView *view)
@@ -586,9 +596,10 @@ advance_step(Step *step, const QuorumView *view)
 /*
  * Entry point of the rolling restart background worker.
  *
- * Repeats the last broadcast record, then executes the plan until it ends or this server stops
- * being a leader with an open gate.  arg is the OID of the database that holds the plan, or
- * InvalidOid to only repeat the broadcast.
+ * It first writes the last broadcast WAL record again, for members that missed it.  It then
+ * executes the rows of quorum.restart_steps until none are left or this server no longer accepts
+ * writes as the leader.  arg is the OID of the database that holds that table, or InvalidOid to
+ * only repeat the record.
  */
 void
 pgq_rolling_restart_main(Datum arg)
@@ -630,8 +641,9 @@ pgq_rolling_restart_main(Datum arg)
 }
 
 /*
- * Return true if this server is a leader with an open gate, or a standby that acknowledges WAL in
- * the current term.  Without a leader no member is healthy, whatever its settings.
+ * Return true if this server is a leader that accepts writes, or a standby that acknowledges WAL to
+ * the leader of the current term.  While the cluster has no leader, the result is false on every
+ * member and does not indicate bad settings.
  */
 static bool
 is_local_server_healthy(const QuorumView *view)
@@ -647,9 +659,9 @@ is_local_server_healthy(const QuorumView *view)
 }
 
 /*
- * Return true if the last broadcast record should be repeated now.  This is true at most once per
- * quorum worker process, REBROADCAST_DELAY_US after this leader began to serve clients, and only if
- * there has been a broadcast.
+ * Return true if this leader should now write the last broadcast WAL record again, for members that
+ * missed it.  This is true at most once per quorum worker process, REBROADCAST_DELAY_US after the
+ * leader began to serve clients, and only if such a record was ever written.
  */
 static bool
 is_rebroadcast_due(void)
@@ -667,10 +679,12 @@ is_rebroadcast_due(void)
  * Do the periodic work for rolling restarts.  Called by the quorum worker once a second, on every
  * member.
  *
- * Reports this server's health to the restart fallback (preflight/restart_fallback.c).  Restarts a
- * standby that was started without hot_standby to become the next leader, if the plan ended before
- * it did.  On the leader, starts the rolling restart worker if there is a plan or the broadcast
- * record must be repeated.
+ * - Report this server's health to preflight/restart_fallback.c, which restores the old settings if
+ *   a restart with new ones fails.
+ * - If this standby was started with hot_standby off in order to become the next leader, but the
+ *   rolling restart ended before that happened, restart it normally.
+ * - On the leader, start the rolling restart worker if there are steps to execute or the last
+ *   broadcast WAL record must be repeated.
  */
 void
 pgq_rolling_restart_tick(const QuorumView *view)

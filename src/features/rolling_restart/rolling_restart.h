@@ -10,8 +10,9 @@
 #include "core/quorum_types.h"
 
 /*
- * Start of the reason recorded for a step that was skipped because its member was down.  If the
- * member rejoins before the plan ends, the step is found by this prefix and queued again.
+ * Prefix of the "reason" column in quorum.restart_steps for a member that a rolling restart skipped
+ * because it was down.  If the member comes back before the rolling restart ends, we find its row
+ * by this prefix and queue its restart again.
  */
 #define REASON_NOT_RUNNING		"it was not running"
 
