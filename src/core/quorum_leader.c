@@ -155,8 +155,11 @@ quorum_become_leader(QuorumNode *node, QuorumUpdate *update)
 	node->quorum_lsn = 0;
 	quorum_standing_over(node);
 	node->leading.elected_at = node->leading.opening_since = node->now.mono;
+	node->leading.replay_lsn = node->facts.replay_lsn;
 	for (int i = 0; i < QUORUM_MAX_NODES; i++)
 	{
+		node->peers[i].replay_max = 0;
+		node->peers[i].replayed_at = 0;
 		node->peers[i].acked_until = 0;
 		node->peers[i].acked_sent = 0;
 		node->peers[i].clock_offset = 0;
@@ -185,6 +188,11 @@ quorum_on_heartbeat_ack(QuorumNode *node, QuorumUpdate *update, const QuorumMess
 		return;
 	quorum_clock_on_ack(node, peer, message);
 	peer->ordered = message->ordered;
+	if (message->replay_lsn > peer->replay_max)
+	{
+		peer->replayed_at = peer->replay_max != 0 ? node->now.mono : 0;
+		peer->replay_max = message->replay_lsn;
+	}
 	if (message->sent_at > 0 && message->sent_at <= node->now.boot &&
 		message->lease_us <= QUORUM_NEVER / 4)
 	{
@@ -288,6 +296,35 @@ serve_what_is_held(QuorumNode *node, QuorumUpdate *update)
 	broadcast_heartbeat(node, update);
 }
 
+/*
+ * Restart the promotion limit whenever the WAL replay that the gate waits for advances (rule G5).
+ * Before the promotion that is this node's replay.  Afterwards it is that of the standbys, which
+ * stream from a new leader only when they have replayed the WAL that they already have.
+ */
+static void
+track_opening_progress(QuorumNode *node)
+{
+	QuorumLeading *leading = &node->leading;
+	QuorumSyncRule rule;
+
+	if (!leading->promoted && node->facts.replay_lsn > leading->replay_lsn)
+	{
+		leading->replay_lsn = node->facts.replay_lsn;
+		leading->opening_since = node->now.mono;
+	}
+	if (!leading->promoted || leading->opened)
+		return;
+	quorum_current_rule(node, &rule);
+	for (int i = 0; i < rule.count; i++)
+	{
+		const QuorumPeer *peer = quorum_peer_find(node, rule.ids[i]);
+
+		if (peer != NULL && peer->replay_max < leading->gate_lsn &&
+			peer->replayed_at > leading->opening_since)
+			leading->opening_since = peer->replayed_at;
+	}
+}
+
 void
 quorum_leader_tick(QuorumNode *node, QuorumUpdate *update)
 {
@@ -312,6 +349,7 @@ quorum_leader_tick(QuorumNode *node, QuorumUpdate *update)
 	 */
 	if (node->leading.promoted && !node->leading.opened && !quorum_can_be_replaced(node))
 		node->leading.opening_since = node->now.mono;
+	track_opening_progress(node);
 	if (!node->leading.opened &&
 		node->now.mono >= node->leading.opening_since + node->config.promotion_limit_us)
 	{

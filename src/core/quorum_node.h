@@ -19,6 +19,8 @@ typedef struct QuorumPeer
 	QuorumWalPos position;
 	QuorumWalPos last_position; /* what it was when it was lost; for views */
 	QuorumLsn	replay_lsn;
+	QuorumLsn	replay_max;		/* leader: highest replay_lsn that it has reported in this term */
+	QuorumTime	replayed_at;	/* leader: mono; when replay_max last advanced; 0 = not yet */
 	uint8_t		priority;
 	uint16_t	pg_port;
 	bool		recovering;
@@ -137,6 +139,7 @@ typedef struct QuorumLeading
 {
 	QuorumTime	elected_at;		/* mono */
 	QuorumTime	opening_since;	/* mono: its gate has the promotion limit from then on (G5) */
+	QuorumLsn	replay_lsn;		/* own replay position at opening_since, until the promotion */
 	QuorumTime	heartbeat_at;	/* mono: next heartbeat */
 	QuorumTime	heartbeat_sent; /* mono: last heartbeat */
 	bool		everybody;		/* the next one goes to all members: somebody waits for it */

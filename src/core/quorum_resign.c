@@ -119,6 +119,17 @@ can_be_done_without(const QuorumNode *node)
 }
 
 /*
+ * Return true if the standby is working through a replay backlog.  PostgreSQL starts a new
+ * walreceiver only at the end of it, so the standby could not stream from another leader either.
+ */
+static bool
+is_replaying_backlog(const QuorumNode *node, const QuorumPeer *peer)
+{
+	return peer->stream_term != node->hard.term && peer->replay_lsn < peer->position.lsn &&
+		peer->replayed_at != 0 && node->now.mono - peer->replayed_at <= node->config.lease_us;
+}
+
+/*
  * G2: commits wait for members that are there and hear us, and still do not stream.
  * Those that recover, have diverged, still read their WAL or have a full disk have reasons of their
  * own.
@@ -142,7 +153,7 @@ is_unfollowed(const QuorumNode *node)
 			streaming++;
 		else if (!peer->recovering && !peer->diverged && !peer->space_low && peer->log_read &&
 				 peer->term == node->hard.term)
-			waiting++;
+			waiting += !is_replaying_backlog(node, peer);
 	}
 	return streaming < rule.need && waiting > 0 && can_be_done_without(node);
 }

@@ -138,7 +138,7 @@ typedef struct QuorumConfig
 	QuorumTime	lease_us;		/* length of the leader's lease; the longest, if it adapts */
 	QuorumTime	lease_min_us;	/* the shortest; 0 = the length is fixed (L7) */
 	QuorumTime	heartbeat_us;	/* between two heartbeats; < lease_us / 3 */
-	QuorumTime	promotion_limit_us; /* a leader that has not opened by then resigns */
+	QuorumTime	promotion_limit_us; /* a new leader resigns after this long without progress */
 	uint8_t		priority;		/* breaks ties between equal logs: higher stands first */
 	uint16_t	pg_port;		/* own PostgreSQL port, told to the leader */
 	bool		auto_rewind;	/* a diverged node rewinds itself against the leader */

@@ -461,10 +461,59 @@ gate_stays_shut(void)
 			   "... when somebody could, it resigns at its limit");
 }
 
+/* The standbys answer twice per lease without streaming, and their replay advances by "step". */
+static void
+standbys_replay(QuorumTime duration, QuorumLsn *replayed, QuorumLsn step)
+{
+	for (QuorumTime end = host.now.mono + duration; host.now.mono < end;)
+	{
+		(void) test_tick_at(&host, host.now.mono + LEASE / 2);
+		*replayed += step;
+		for (QuorumNodeId id = 2; id <= 3; id++)
+		{
+			QuorumMessage message = test_ack(&host, id, 2, 0);
+
+			message.position = (QuorumWalPos) {1, 1000};
+			message.replay_lsn = *replayed;
+			(void) test_message(&host, &message);
+		}
+	}
+}
+
+static void
+long_replay(void)
+{
+	QuorumLsn	replayed = 1;
+	QuorumTime	limit;
+
+	test_host_init(&host, 3);
+	host.facts.replay_lsn = 1;
+	test_become_leader(&host);
+	limit = host.node.config.promotion_limit_us;
+	for (int i = 0; i < 6; i++)
+	{
+		standbys_replay(limit / 2, &replayed, 0);
+		host.facts.replay_lsn++;
+		(void) test_facts(&host);
+	}
+	test_claim(host.view.role == QUORUM_ROLE_LEADER, "G5: a leader stays while its replay advances");
+	standbys_replay(limit + LEASE, &replayed, 1);
+	test_claim(host.view.role != QUORUM_ROLE_LEADER, "G5: it resigns when only the standbys replay");
+
+	test_lead(&host, 1090);
+	replayed = 1;
+	standbys_replay(2 * limit, &replayed, 1);
+	test_claim(host.view.role == QUORUM_ROLE_LEADER,
+			   "G2, G5: a promoted leader stays while the standbys replay their backlog");
+	standbys_replay(6 * LEASE, &replayed, 0);
+	test_claim(host.view.role != QUORUM_ROLE_LEADER, "G2: it resigns when their replay stops");
+}
+
 int
 main(void)
 {
 	gate_stays_shut();
+	long_replay();
 	later_term(QUORUM_VOTER);
 	later_term_while_recovering();
 	later_term_holds_up();

@@ -108,7 +108,8 @@ canon_peer(const QuorumNode *node, QuorumPeer *peer)
 	peer->clock = peer->clock_offset = 0;
 	peer->in_touch_since = 0;
 	peer->priority = 0;
-	peer->replay_lsn = 0;
+	peer->replay_lsn = peer->replay_max = 0;
+	peer->replayed_at = 0;
 	peer->gossip_heard_at = 0;
 	peer->reply_retry_at = 0;
 	peer->doubt_at = 0;
@@ -172,6 +173,8 @@ canon_leader(QuorumNode *node)
 	node->leading.opening_since = past(node->leading.opening_since, PROMOTION_LIMIT);
 	if (node->leading.opened)
 		node->leading.opening_since = NOW;
+	if (node->leading.promoted)
+		node->leading.replay_lsn = 0;
 	if (!who_is_there_matters())
 		node->quorum_lsn = node->leading.heartbeat_lsn = node->leading.caught_up_lsn = 0;
 	node->leading.heartbeat_at = FAR;

@@ -99,7 +99,7 @@ static const Setting settings[] = {
 	{"quorum.heartbeat_interval", "Time between two heartbeats of the leader.",
 		"0 means a tenth of quorum.lease_duration. At most a third of it.",
 	PGC_SIGHUP, GUC_UNIT_MS, NULL, &pgq_heartbeat_interval, NULL, 0, LEASE_MS_MAX / 3},
-	{"quorum.promotion_limit", "A new leader that does not serve after this time resigns.", NULL,
+	{"quorum.promotion_limit", "A new leader resigns if its promotion makes no progress for this time.", NULL,
 	PGC_SIGHUP, GUC_UNIT_MS, NULL, &pgq_promotion_limit, NULL, LEASE_MS_MIN, PROMOTION_MS_MAX},
 	{"quorum.priority", "Of two members with the same WAL, the one with the higher priority becomes leader.",
 		"More WAL always beats a higher priority.",

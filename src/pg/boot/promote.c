@@ -125,6 +125,29 @@ pgq_promote(QuorumTerm term, char *why)
 }
 
 /*
+ * Withdraw the promotion request of a term that this member has lost, together with its placeholder
+ * history files.  Does nothing if there is no request.  Called by the quorum worker whenever it is
+ * not the leader.
+ *
+ * The startup process acts on the request only at the end of replay, which may be much later.  The
+ * guard would then have to restart the server, and the WAL would be replayed again.  If the startup
+ * process has already taken the request, the promotion may have passed the guard and still needs
+ * the placeholders.
+ */
+void
+pgq_promote_withdraw(void)
+{
+	TimeLineID	tli = 0;
+
+	if (pg_atomic_exchange_u64(&pgq_shared->elected_term, 0) == 0 || !RecoveryInProgress() ||
+		unlink(PROMOTE_SIGNAL_FILE) != 0)
+		return;
+	ereport(LOG, (errmsg("quorum: withdrew the promotion request, because the term was lost")));
+	(void) GetXLogReplayRecPtr(&tli);
+	pgq_walfiles_remove_unused_placeholders(tli);
+}
+
+/*
  * The new history names the newest timeline on disk as its parent, whether or not a
  * byte of it is here.  A parent that begins after the end of our log would make a
  * timeline that ends before it begins (V6 iii).

@@ -163,6 +163,18 @@ pgq_walfiles_clean(TimeLineID log_tli)
 		(void) pgq_directory_sync(XLOGDIR);
 }
 
+/*
+ * Remove the placeholders above log_tli that no real history file follows.  Failures are logged.
+ * This is safe during recovery, which treats a missing history file like one without a parent.
+ */
+void
+pgq_walfiles_remove_unused_placeholders(TimeLineID log_tli)
+{
+	for (TimeLineID tli = pgq_walfiles_newest(false);
+		 tli > log_tli && pgq_walfiles_is_placeholder(tli); tli--)
+		(void) remove_history(tli, "it is a placeholder that nothing follows");
+}
+
 void
 pgq_walfiles_forget_above(TimeLineID keep)
 {

@@ -47,6 +47,8 @@ extern bool pgq_walfiles_fill(TimeLineID last);
  */
 extern void pgq_walfiles_clean(TimeLineID log_tli);
 
+extern void pgq_walfiles_remove_unused_placeholders(TimeLineID log_tli);
+
 /*
  * Remove the history files and segments of all timelines above "keep".  Used when a leader died
  * before any of its WAL arrived here (hazard V6, case ii).
