@@ -12,7 +12,7 @@ typedef struct PgqHealthShared
 {
 	pg_atomic_uint64 last_session_at;	/* monotonic time at which a client last got a session; 0 if
 										 * none since boot */
-	pg_atomic_uint64 log_lines;	/* advances as long as messages reach the server log */
+	pg_atomic_uint64 dropped_messages;	/* not written to a full server log, nor reported yet */
 	pg_atomic_uint32 file_error;	/* errno of the last attempt to write the probe file; 0 on
 									 * success */
 
@@ -30,6 +30,8 @@ extern PgqHealthShared *pgq_health_shared;
 extern void pgq_health_init(void);
 
 /* ---- log_pipe.c ------------------------------------------------------ */
+
+extern void pgq_health_log_attach_worker(void);
 
 extern bool pgq_health_suppress_log(const ErrorData *edata);
 
