@@ -58,9 +58,13 @@ pgq_delayed_save_stop_point(void)
 	uint64		now[3] = {stop_lsn, until, is_paused_by_user()};
 	char		text[80];
 
-	if (memcmp(now, saved, sizeof(now)) == 0 ||
-		(stop_lsn == InvalidXLogRecPtr && now[2] == 0 && access(STOP_POINT_FILE, F_OK) != 0))
+	if (memcmp(now, saved, sizeof(now)) == 0)
 		return;
+	if (stop_lsn == InvalidXLogRecPtr && now[2] == 0 && access(STOP_POINT_FILE, F_OK) != 0)
+	{
+		memcpy(saved, now, sizeof(saved));
+		return;
+	}
 	snprintf(text, sizeof(text), "%X/%X " INT64_FORMAT " %d\n", LSN_FORMAT_ARGS(stop_lsn),
 			 held ? 0 : pgq_now().wall + (int64) (until - pgq_now_mono()), (int) now[2]);
 	if (pgq_file_replace(STOP_POINT_FILE, text, strlen(text)))

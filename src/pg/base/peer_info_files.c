@@ -104,14 +104,18 @@ void
 pgq_peer_positions_save(const QuorumView *view)
 {
 	static QuorumView merged;
+	static bool may_exist = true;	/* unlink() blocks on a frozen file system even without a file */
 	char		saved[POSITIONS_SIZE];
 	char		text[POSITIONS_SIZE] = "";
 
 	if (view->leader != QUORUM_NO_NODE)
 	{
-		(void) unlink(POSITIONS_FILE);
+		if (may_exist)
+			(void) unlink(POSITIONS_FILE);
+		may_exist = false;
 		return;
 	}
+	may_exist = true;
 	merged = *view;
 	(void) pgq_file_read(POSITIONS_FILE, saved, sizeof(saved));
 	apply_saved_positions(&merged, saved);

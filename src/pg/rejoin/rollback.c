@@ -33,6 +33,9 @@
 #define AGE_DOUBT_US	(pgq_rollback_keep_age * UINT64CONST(60000000) / 720)
 
 static uint64 old_since = 0;	/* something is too old; 0 = nothing was at the last look */
+static char oldest_id[PGQ_ROLLBACK_ID_SIZE];	/* as of the last scan; empty if there was none */
+static int	checked_keep_size = -1;	/* quorum.rollback_keep_size at the last scan that found
+									 * nothing to remove */
 
 /* Every name begins with the time, so that their order is that of the rewinds. */
 #define STAMP_FORMAT	"%Y%m%dT%H%M%SZ"
@@ -303,8 +306,15 @@ pgq_rollback_trim_step(void)
 		if (now < next_look)
 			return;
 		next_look = now + TRIM_INTERVAL_US;
+
+		/* Rollbacks are added only at server start, so there is rarely a need to access the disk. */
+		if (checked_keep_size == pgq_rollback_keep_size && old_since == 0 &&
+			(oldest_id[0] == '\0' || !is_old(oldest_id)))
+			return;
+		checked_keep_size = -1;
 		if (!find_victim(victim))
 		{
+			checked_keep_size = pgq_rollback_keep_size;
 			if (old_since != 0)
 				next_look = now + Min(TRIM_INTERVAL_US, AGE_DOUBT_US);
 			victim[0] = '\0';
@@ -342,6 +352,7 @@ find_victim(char *path)
 		closedir(dir);
 
 	qsort(names, count, sizeof(names[0]), compare_names);
+	strlcpy(oldest_id, count > 0 ? names[0] : "", sizeof(oldest_id));
 	for (int i = count - 1; i >= 0; i--)
 	{
 		snprintf(path, MAXPGPATH, PGQ_ROLLBACK_DIR "/%s", names[i]);

@@ -27,6 +27,7 @@
 #include "base/compat.h"
 #include "base/shmem.h"
 #include "base/slot_name.h"
+#include "base/stat_cache.h"
 #include "slotsync.h"
 
 #define STANDBY_MARKER	"pg_quorum.standby"
@@ -37,13 +38,15 @@
 /* In shared memory: nonzero once all slots that existed at boot have a marker file. */
 static pg_atomic_uint32 *boot_slots_marked;
 
+/* The quorum worker checks once a second, so it passes "cached" to avoid waiting for the disk. */
 static bool
-has_marker_file(const char *name, const char *marker)
+has_marker_file(const char *name, const char *marker, bool cached)
 {
 	char		path[MAXPGPATH];
+	struct stat status;
 
 	snprintf(path, sizeof(path), SLOT_DIR "/%s/%s", name, marker);
-	return access(path, F_OK) == 0;
+	return (cached ? pgq_cached_stat(path, &status) : stat(path, &status)) == 0;
 }
 
 /* Create an empty marker file in the slot's directory.  Returns false on failure. */
@@ -70,9 +73,10 @@ create_marker_file(const char *name, const char *marker)
 }
 
 static bool
-has_origin_marker(const char *name)
+has_origin_marker(const char *name, bool cached)
 {
-	return has_marker_file(name, LEADER_MARKER) || has_marker_file(name, STANDBY_MARKER);
+	return has_marker_file(name, LEADER_MARKER, cached) ||
+		has_marker_file(name, STANDBY_MARKER, cached);
 }
 
 /*
@@ -91,7 +95,7 @@ mark_existing_slots_at_boot(void)
 
 	while (directory != NULL && (entry = readdir(directory)) != NULL)
 	{
-		if (strchr(entry->d_name, '.') == NULL && !has_origin_marker(entry->d_name) &&
+		if (strchr(entry->d_name, '.') == NULL && !has_origin_marker(entry->d_name, false) &&
 			pgq_slot_name_to_node_id(entry->d_name) == QUORUM_NO_NODE)
 			all_marked &= create_marker_file(entry->d_name, LEADER_MARKER);
 	}
@@ -107,7 +111,7 @@ mark_existing_slots_at_boot(void)
 bool
 pgq_slot_was_created_on_standby(const char *name)
 {
-	return has_marker_file(name, STANDBY_MARKER);
+	return has_marker_file(name, STANDBY_MARKER, true);
 }
 
 /*
@@ -137,7 +141,7 @@ pgq_slot_origins_mark_new_slots(void)
 		needs_marker = needs_marker && !pgq_slot_has_failover(slot);
 		strlcpy(name, NameStr(slot->data.name), sizeof(name));
 		LWLockRelease(ReplicationSlotControlLock);
-		if (needs_marker && !has_origin_marker(name))
+		if (needs_marker && !has_origin_marker(name, true) && !has_origin_marker(name, false))
 			all_marked &= create_marker_file(name, marker);
 	}
 	if (all_marked)

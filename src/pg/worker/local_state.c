@@ -378,8 +378,9 @@ pgq_local_state_collect_facts(QuorumFacts *facts)
  * Return the highest timeline that has a history file in pg_wal, and at least the current timeline.
  *
  * History files change through the walreceiver and through promotions.  We rescan the directory
- * when the state of either has changed, or when the directory's mtime has, which we check once a
- * second.
+ * when the state of either has changed.  The result matters only for elections, so a primary and a
+ * standby that follows its leader do not access the disk otherwise.  Any other member also checks
+ * the directory's mtime once a second.
  */
 static TimeLineID
 get_newest_timeline_cached(const QuorumFacts *facts, const PgqStreamReport *report)
@@ -397,12 +398,14 @@ get_newest_timeline_cached(const QuorumFacts *facts, const PgqStreamReport *repo
 	}			cache;
 	struct stat st;
 	bool		inputs_changed;
+	bool		steady = facts->phase == QUORUM_PHASE_PRIMARY ||
+		(facts->streaming && pgq_engine_view()->leader != QUORUM_NO_NODE);
 	uint64		now = pgq_now_mono();
 
 	inputs_changed = cache.newest == 0 || cache.phase != facts->phase ||
 		cache.position_tli != facts->position.tli || cache.pid != report->pid ||
 		cache.term != report->term || cache.tli != report->tli;
-	if (!inputs_changed && now - cache.checked_at < USECS_PER_SEC)
+	if (!inputs_changed && (steady || now - cache.checked_at < USECS_PER_SEC))
 		return Max(cache.newest, facts->position.tli);
 	cache.checked_at = now;
 	memset(&st, 0, sizeof(st));
