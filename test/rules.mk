@@ -22,7 +22,8 @@
 #   rolling                         ROUNDS of settings that every member restarts for, up and down under writes: LIMIT of a pause in ms, STORY=1; KILLS=1: the
 #                                   leader is killed in each step of such a plan, once, then twice
 #   calm                            MINUTES of pgbench without any fault: nobody else may lead; CLIENTS, LEASE in milliseconds; PAUSES=1 [SEED=n]: the leader
-#                                   stands still for a moment, again and again: one change of the leader at most
+#                                   stands still for a moment, again and again: one change of the leader at most; FREEZES=1, as root: file systems
+#                                   are frozen for up to 1.5 s: no change of the leader
 #   small-disks                     SIZES="1000 1000 1000" MB of each disk, AWAY=n members while WRITE=2400 MB are written, WITNESS=1 SLOT=1 LATE=1 ARCHIVE=n:
 #                                   writes go on, and pause for LIMIT ms at most; STORY=1
 #   leases                          100 workers on 10 names for MINUTES, while leaders are killed, frozen and cut off
@@ -268,7 +269,7 @@ small-disks-run: installed
 # No fault at all, for MINUTES: nobody else may lead.
 calm-run: installed
 	@perl test/drill/calm.pl --bindir "$(BINDIR)" $(if $(MINUTES),--minutes "$(MINUTES)") $(if $(LEASE),--lease "$(LEASE)") \
-	 $(if $(CLIENTS),--clients "$(CLIENTS)") $(if $(NODES),--nodes "$(NODES)") $(if $(PAUSES),--pauses) $(if $(SEED),--draw "$(SEED)")
+	 $(if $(CLIENTS),--clients "$(CLIENTS)") $(if $(NODES),--nodes "$(NODES)") $(if $(PAUSES),--pauses) $(if $(FREEZES),--freezes) $(if $(SEED),--draw "$(SEED)")
 
 # The long version of a program of make test.
 leases-run:

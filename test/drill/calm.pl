@@ -7,12 +7,18 @@
 # those of a virtual machine do whose host is busy or moves it.  The first such pause may cost a
 # failover.  After it the lease is long enough for all of them.
 #
-# usage: calm.pl --bindir DIR [--minutes N] [--clients N] [--nodes N] [--lease MILLISECONDS] [--allowed N] [--pauses [--draw SEED]]
+# With --freezes (as root) each node has its data and its server log on a file system of its own.
+# These are frozen for 100 to 1,500 ms, as for a disk snapshot.  No freeze may cause a failover.
+#
+# usage: calm.pl --bindir DIR [--minutes N] [--clients N] [--nodes N] [--lease MILLISECONDS] [--allowed N] [--pauses | --freezes] [--draw SEED]
 # exit status: 0 no more false failovers than allowed, and every client was served; else 1.
 use strict;
 use warnings;
 use FindBin ();
-use lib "$FindBin::RealBin/../perl";
+use lib "$FindBin::RealBin", "$FindBin::RealBin/../perl";
+use File::Copy ();
+use File::Path ();
+use FreezableDisks;
 use QuorumNodes;
 use Getopt::Long ();
 use List::Util qw(max);
@@ -25,20 +31,38 @@ my $overslept = 0.1;       # who was to end a pause came so much later: its leng
 my $whole_limit = 120;     # seconds until a cluster that changed its leader is whole again
 
 my %option = (minutes => 30, clients => 16, nodes => 3, lease => 0, draw => int(rand 1_000_000));
-my $usage = "usage: calm.pl --bindir DIR [--minutes N] [--clients N] [--nodes N] [--lease MILLISECONDS] [--allowed N] [--pauses [--draw SEED]]\n";
-Getopt::Long::GetOptions(\%option, 'bindir=s', 'minutes=i', 'clients=i', 'nodes=i', 'lease=i', 'allowed=i', 'pauses', 'draw=i') or die $usage;
+my $usage = "usage: calm.pl --bindir DIR [--minutes N] [--clients N] [--nodes N] [--lease MILLISECONDS] [--allowed N] [--pauses | --freezes] [--draw SEED]\n";
+Getopt::Long::GetOptions(\%option, 'bindir=s', 'minutes=i', 'clients=i', 'nodes=i', 'lease=i', 'allowed=i', 'pauses', 'freezes', 'draw=i') or die $usage;
+die $usage if $option{pauses} && $option{freezes};
 $option{minutes} >= 1 or die "MINUTES is at least 1\n";
 $option{allowed} //= $option{pauses} ? 1 : 0;
 srand $option{draw};
 
 $| = 1;
+my $disks = $option{freezes} && FreezableDisks->new;
 my ($workspace) = QuorumNodes::open_workspace('calm');
 my $remove = 0;
 $SIG{$_} = sub { $remove = 1; print "\ninterrupted\n"; exit 130 } for qw(INT TERM HUP);
-END { my $status = $?; QuorumNodes::close_workspace($remove); $? = $status }
+END
+{
+	local $? = $?;
+	QuorumNodes::close_workspace($remove && !$disks);
+	if ($disks && $workspace)
+	{
+		File::Copy::copy("$_/server.log", "$_.log") for glob "$workspace/disk*";
+		$disks->unmount_all;
+		File::Path::remove_tree($workspace) if $remove;
+	}
+}
 
 my $cluster = QuorumNodes->new(bindir => $option{bindir}, extension => 1, count => $option{nodes},
 	settings => $option{lease} ? "quorum.lease_duration = $option{lease}\n" : '');
+for my $node ($disks ? $cluster->nodes : ())
+{
+	$node->{disk} = "$workspace/disk$node->{number}";
+	$disks->mount($node->{disk});
+	@$node{qw(dir log)} = ("$node->{disk}/data", "$node->{disk}/server.log");
+}
 my $leader = $cluster->create;
 my $term = $cluster->query($leader, 'SELECT term FROM quorum.status');
 my $end;
@@ -57,7 +81,7 @@ sub start_load
 	{
 		my ($status, $text) = QuorumNodes::run($cluster->bin('pgbench'), '-n', '-c', $option{clients}, '-j', 2, '-T', $left, '-P', 60, $target);
 		QuorumNodes::write_file("$workspace/pgbench.out", '>>', "$text\nended with status $status\n");
-		last if $status != 0 && !$option{pauses};
+		last if $status != 0 && !$option{pauses} && !$disks;
 		sleep 0.1 if $status != 0;
 	}
 	POSIX::_exit(0);
@@ -123,13 +147,44 @@ sub pause_leaders
 	return $excused;
 }
 
+# Freeze the disks of the leader, a standby, all standbys and all nodes in turn, until the end.
+# Returns the number of failovers after freezes that took longer than the longest allowed one.
+sub freeze_disks
+{
+	my @kinds = ('the leader', 'a standby', 'all standbys', 'all nodes');
+	my ($freezes, $excused, $last) = (0, 0, $term);
+	my %lengths;
+
+	while (time() < $end)
+	{
+		my $node = wait_until_whole();
+		my @standbys = grep { $_ != $node } $cluster->nodes;
+		my $kind = $freezes++ % @kinds;
+		my @frozen = @{ ([$node], [ $standbys[ rand @standbys ] // () ], \@standbys, [ $cluster->nodes ])[$kind] };
+
+		sleep $between[0] + rand($between[1] - $between[0]);
+		my $real = $disks->freeze(rand() < 0.5 ? $pause[1] : $pause[0] + rand($pause[1] - $pause[0]), map { $_->{disk} } @frozen);
+		push @{ $lengths{ $kinds[$kind] } }, 1000 * $real;
+		wait_until_whole();
+		my $now = max(terms());
+		next if $now == $last;
+		my $late = $real > $pause[1] + $overslept;
+		printf "freeze %d, of %s for %.0f ms: term %d, then %d%s\n", $freezes, $kinds[$kind], 1000 * $real, $last, $now,
+		  $late ? '; not counted, it took longer than it should' : '';
+		$excused += $now - $last if $late;
+		$last = $now;
+	}
+	printf "%d freezes of %s, the longest for %.0f ms\n", scalar @{ $lengths{$_} }, $_, max(@{ $lengths{$_} }) for grep { $lengths{$_} } @kinds;
+	return $excused;
+}
+
 my $lease = $cluster->query($leader, 'SHOW quorum.lease_duration');
 printf "%d nodes, lease %s, pgbench with %d clients for %d minutes%s\n", @option{qw(nodes)}, $lease, @option{qw(clients minutes)},
-  $option{pauses} ? ", pauses of the leader drawn with SEED=$option{draw}" : '';
+  $option{pauses} ? ", pauses of the leader drawn with SEED=$option{draw}" : $disks ? ", file system freezes drawn with SEED=$option{draw}" : '';
 QuorumNodes::run_or_die($cluster->bin('pgbench'), '-i', '-q', '-s', $option{clients}, '-h', $workspace, '-p', $leader->{port}, '-U', 'postgres', 'postgres');
 $end = time() + 60 * $option{minutes};
 my $load = start_load();
-my $excused = $option{pauses} ? pause_leaders() : 0;
+my $excused = $option{pauses} ? pause_leaders() : $disks ? freeze_disks() : 0;
 waitpid($load, 0);
 
 my @output = QuorumNodes::read_lines("$workspace/pgbench.out");
@@ -143,7 +198,7 @@ my @said = grep { /quorum: (?:leader .* lost|stepped down|resigned|elected leade
 if ($failovers) { print map { "   $_\n" } @said }
 print "pgbench failed:\n", map { "   $_\n" } @output[ max(0, @output - 20) .. $#output ] if $failed && !$failovers;
 printf "\ncalm: nodes=%d lease=%s clients=%d minutes=%d%s transactions=%d tps=%.0f false_failovers=%d\n",
-  $option{nodes}, $lease, $option{clients}, $option{minutes}, $option{pauses} ? " seed=$option{draw}" : '', $transactions,
+  $option{nodes}, $lease, $option{clients}, $option{minutes}, $option{pauses} || $disks ? " seed=$option{draw}" : '', $transactions,
   $transactions / 60 / $option{minutes}, $failovers;
 $remove = $failovers <= $option{allowed} && ($failed == 0 || $failovers > 0 || $option{pauses});
 print "the servers' logs are in $workspace\n" if !$remove;
