@@ -104,7 +104,7 @@ void
 pgq_peer_positions_save(const QuorumView *view)
 {
 	static QuorumView merged;
-	static bool may_exist = true;	/* unlink() blocks on a frozen file system even without a file */
+	static bool may_exist = true;	/* on a frozen file system, unlink() blocks regardless */
 	char		saved[POSITIONS_SIZE];
 	char		text[POSITIONS_SIZE] = "";
 

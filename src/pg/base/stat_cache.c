@@ -21,7 +21,7 @@
 
 #define ENTRIES_MAX				256	/* further paths are not cached */
 #define REFRESH_INTERVAL_US		500000
-#define UNUSED_REFRESHES_MAX	240	/* an entry that is not read for this many refreshes is removed */
+#define UNUSED_REFRESHES_MAX	240	/* an entry is freed if unread for this many refreshes */
 #define THREAD_STACK_SIZE		((size_t) 256 * 1024)
 
 typedef struct PathStatus

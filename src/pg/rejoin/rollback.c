@@ -307,7 +307,7 @@ pgq_rollback_trim_step(void)
 			return;
 		next_look = now + TRIM_INTERVAL_US;
 
-		/* Rollbacks are added only at server start, so there is rarely a need to access the disk. */
+		/* Rollbacks are added only at server start, so we rarely need to access the disk. */
 		if (checked_keep_size == pgq_rollback_keep_size && old_since == 0 &&
 			(oldest_id[0] == '\0' || !is_old(oldest_id)))
 			return;
