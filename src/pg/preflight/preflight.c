@@ -135,8 +135,9 @@ base_name(const char *path)
 }
 
 /*
- * Apply "changes" to "lines", the parsed contents of postgresql.auto.conf, in memory only.
- * Replaced lines get a NULL name.  Returns the new lines, for the caller to append.
+ * Apply "changes" to "lines", the parsed contents of postgresql.auto.conf, in memory only.  Each
+ * line that a change replaces or removes is disabled by setting its name to NULL.  Returns the new
+ * lines, for the caller to append.
  */
 static ConfigVariable *
 overlay_auto_conf_changes(ConfigVariable *lines, const ConfigVariable *changes)

@@ -64,9 +64,9 @@ extern bool pgq_fallback_covers_listen_addresses(void);
 extern bool pgq_fallback_is_lowering_limits(void);
 
 /*
- * Test whether a boot nonce belongs to a server that has just reverted its settings after a failed
- * restart.  The low 16 bits of such a nonce are 0xBACC, which is how the leader learns of the
- * failure.
+ * Test whether a server has just reverted its settings after a failed restart, given its boot nonce
+ * (the value that identifies one run of the server).  Such a server sets the low 16 bits of the
+ * nonce to 0xBACC, which is how the leader learns of the failure.
  */
 #define PGQ_NONCE_SHOWS_FALLBACK(nonce)		(((nonce) & UINT64CONST(0xFFFF)) == UINT64CONST(0xBACC))
 extern uint64 pgq_fallback_tag_boot_nonce(uint64 nonce);

@@ -140,8 +140,9 @@ try_load_ssl_files(const ConfigVariable *settings)
 }
 
 /*
- * Check the SSL certificate and key if ssl will be on.  The check is skipped if
- * ssl_passphrase_command may only be run at startup, because the key cannot be loaded now.
+ * Check that the SSL certificate and key can be loaded, if ssl will be on.  The check is skipped if
+ * the key needs a passphrase and ssl_passphrase_command_supports_reload is off: that command must
+ * not be run after startup, so we cannot load the key now.
  */
 static bool
 check_ssl_files(const ConfigVariable *settings, char *problem)

@@ -189,13 +189,14 @@ check_listen_addresses(const ConfigVariable *settings, char *problem)
 }
 
 /*
- * Return an entry of listen_addresses that this host lacks but needs, as a palloc'd string, or NULL
- * if there is none.
+ * Return an entry of listen_addresses that is required but is not an address of this host, as a
+ * palloc'd string.  Returns NULL if there is none.
  *
- * PostgreSQL starts if it can listen on any one entry, and never retries the others.  An entry is
- * therefore needed if it is the host in own_address (host:port, as in quorum.address), which
- * standbys stream from, or if no entry is usable.  Host names are checked only if resolve_names is
- * true, which may block.
+ * PostgreSQL starts if it can listen on any one entry, and never retries the others.  A missing
+ * entry therefore matters in two cases: if no other entry is usable, or if it is the host in
+ * own_address (host:port, as in quorum.address), which standbys stream from.
+ *
+ * Host names are checked only if resolve_names is true, because resolving them can block.
  */
 char *
 pgq_find_missing_listen_address(const char *listen_addresses, const char *own_address,

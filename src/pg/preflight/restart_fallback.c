@@ -36,9 +36,9 @@
 #include "preflight.h"
 
 /*
- * File with the fallback state.  The first line is "<step_id> <timeout_s> <lowers_limits> <state>".
- * Each further line holds a setting's name, a tab and its value, or only the name if the setting is
- * to be removed from postgresql.auto.conf.
+ * File with the settings to go back to if a restart with new settings fails.  The first line is
+ * "<step_id> <timeout_s> <lowers_limits> <state>".  Each further line holds a setting's name, a tab
+ * and its value, or only the name if the setting is to be removed from postgresql.auto.conf.
  */
 #define FALLBACK_FILE	"pg_quorum/restart"
 #define LINE_SIZE		8192
@@ -48,8 +48,8 @@ typedef enum FallbackState
 	FALLBACK_NONE,
 	FALLBACK_ARMED,				/* the next start tests the new settings */
 	FALLBACK_REVERTED,			/* the old settings were restored; the file holds the new ones */
-	FALLBACK_TESTING			/* this incarnation tests the new settings, as does the next if this
-								 * one never becomes healthy */
+	FALLBACK_TESTING			/* the server runs on trial with the new settings; lasts across
+								 * restarts until it is healthy */
 } FallbackState;
 
 typedef struct FallbackFile
@@ -169,8 +169,8 @@ pgq_fallback_record_step_done(const PgqRestartStep *step)
  * Save the current values of the settings that await a restart, to be restored if the next start
  * fails, whenever it happens.  Called after cluster-wide settings were written.
  *
- * There is no health timeout in this case.  It is stored as INT_MAX, because release 1.2 would read
- * 0 as an immediate timeout.
+ * Unlike in a rolling restart, the server has no time limit for becoming healthy.  We store "no
+ * limit" as INT_MAX, because release 1.2 would read 0 as an immediate timeout.
  */
 void
 pgq_fallback_arm_for_next_start(void)
@@ -183,9 +183,9 @@ pgq_fallback_arm_for_next_start(void)
 }
 
 /*
- * Record a rolling restart step for which this server did not restart.  If settings still await a
- * restart, the fallback stays armed for the next start, without a health timeout.  Returns false if
- * the file cannot be written.
+ * Record a rolling restart step for which this server did not restart.  If some settings still
+ * await a restart, their current values are saved, to be restored if the next start fails.  That
+ * start has no time limit for becoming healthy.  Returns false if the file cannot be written.
  */
 bool
 pgq_fallback_record_step_skipped(const PgqRestartStep *step)
@@ -198,8 +198,8 @@ pgq_fallback_record_step_skipped(const PgqRestartStep *step)
 }
 
 /*
- * Read the fallback file and, if it is armed, mark this incarnation as testing the new settings.
- * Called from _PG_init() in the postmaster.
+ * Read FALLBACK_FILE.  If old settings were saved for this start, record that the server now runs
+ * on trial with the new ones.  Called from _PG_init() in the postmaster.
  *
  * If the restart lowers settings such as max_connections, hot_standby is forced off, because a hot
  * standby refuses values below the primary's.
@@ -227,8 +227,9 @@ pgq_fallback_init(void)
 }
 
 /*
- * Return the boot nonce, tagged for PGQ_NONCE_SHOWS_FALLBACK() if this incarnation started with
- * reverted settings.
+ * Return "nonce", the value that identifies this run of the server.  If the server started with
+ * reverted settings after a failed restart, the low 16 bits are replaced so that other members can
+ * tell (see PGQ_NONCE_SHOWS_FALLBACK()).
  */
 uint64
 pgq_fallback_tag_boot_nonce(uint64 nonce)
@@ -237,8 +238,8 @@ pgq_fallback_tag_boot_nonce(uint64 nonce)
 }
 
 /*
- * Return true if this incarnation is testing a new value of listen_addresses, which will be
- * reverted if the startup fails.
+ * Return true if the server was started on trial with a new value of listen_addresses, which will
+ * be reverted if the startup fails.
  */
 bool
 pgq_fallback_covers_listen_addresses(void)
@@ -247,7 +248,7 @@ pgq_fallback_covers_listen_addresses(void)
 }
 
 /*
- * Return true if this incarnation runs with hot_standby forced off in order to lower settings such
+ * Return true if the server was started with hot_standby forced off in order to lower settings such
  * as max_connections.
  */
 bool
@@ -280,11 +281,12 @@ swap_auto_conf_settings(void *argument)
 }
 
 /*
- * Write the saved old settings to postgresql.auto.conf, and log a warning with "reason".  Returns
- * false if there is nothing to revert or a write fails.
+ * After a failed restart with new settings, write the saved old settings to postgresql.auto.conf,
+ * and log a warning with "reason".  Returns false if there is nothing to revert or a write fails.
  *
- * The fallback file keeps the old values until postgresql.auto.conf has been written.  In an
- * exiting postmaster an error cannot be caught and terminates the process.
+ * FALLBACK_FILE must keep the old values until postgresql.auto.conf has been written, because we
+ * may not survive that write: in an exiting postmaster, an error cannot be caught and terminates
+ * the process.
  */
 static bool
 revert_settings(const char *reason)
@@ -405,8 +407,9 @@ revert_settings_and_restart(void)
 }
 
 /*
- * Return true if WAL replay has advanced since the last call.  Time spent replaying does not depend
- * on the new settings, so it does not count toward the health timeout.
+ * Return true if WAL replay has advanced since the last call.  The time that a restarted server
+ * spends replaying does not depend on its new settings, so it does not count toward the limit for
+ * becoming healthy.
  */
 static bool
 has_replay_advanced(void)
@@ -420,9 +423,11 @@ has_replay_advanced(void)
 }
 
 /*
- * Disarm the fallback once the server is healthy, or revert the settings and restart when the
- * health timeout expires.  Called by the quorum worker once a second.  The timeout does not advance
- * while there is no leader or while replay makes progress.
+ * Monitor a server that was restarted with new settings.  Once it is healthy, discard the saved old
+ * settings.  If it is not healthy within the time limit, revert to them and restart.  Time does not
+ * count while there is no leader or while replay makes progress.
+ *
+ * Called by the quorum worker once a second.
  */
 void
 pgq_fallback_tick(bool healthy, bool has_leader)
@@ -431,7 +436,10 @@ pgq_fallback_tick(bool healthy, bool has_leader)
 	static bool begun = false;
 	FallbackFile saved;
 
-	/* The server runs with the old settings, so the new ones caused the failure.  Discard them. */
+	/*
+	 * The server failed with the new settings but has started with the old ones.  That shows that
+	 * the new ones were the cause, so discard our saved copy of them.
+	 */
 	if (settings_reverted && !begun && read_fallback_file(&saved) &&
 		saved.state == FALLBACK_REVERTED)
 		(void) pgq_fallback_record_step_done(&saved.step);

@@ -25,8 +25,8 @@
 
 #define POLL_US	100000L
 /*
- * How often to repeat the preflight check without a reload, since a package update may have fixed
- * the problem.
+ * While a restart is blocked, how often to check again whether the server could start.  We do not
+ * wait only for a reload, because a package update may have fixed the problem.
  */
 #define RECHECK_INTERVAL_US	(10 * UINT64CONST(1000000))
 
@@ -64,12 +64,12 @@ force_crash_restart(const char *reason, const char *problem)
 }
 
 /*
- * Wait until the server passes the preflight check.  "reason" explains in the warning why a restart
- * is needed.
+ * Wait until pgq_preflight_can_start() finds that the server could start again.  "reason" explains
+ * in the warning why a restart is needed.
  *
- * Called in the startup process before it exits, since its exit would shut down a server that
- * cannot start again (hazard H242).  Meanwhile the member still receives WAL and counts toward the
- * commit quorum.
+ * The startup process calls this before it exits for a restart.  Its exit shuts the server down, so
+ * a server that cannot start would stay down (hazard H242).  While we wait, the member still
+ * receives WAL and counts toward the commit quorum.
  */
 void
 pgq_wait_until_restart_possible(const char *reason)
@@ -99,12 +99,14 @@ pgq_wait_until_restart_possible(const char *reason)
 }
 
 /*
- * Ask the postmaster for an in-place restart, and log "reason".  A request is ignored unless its
- * mode is stricter than that of an earlier one.  The signals are counted so that restart.c can tell
- * them from an operator's shutdown request.
+ * Ask the postmaster for an in-place restart (shut down and execute itself again), and log
+ * "reason".  If a restart is already requested, the new request is ignored unless its mode is
+ * stricter.  We count the signals that we send, so that restart.c can tell them from an operator's
+ * shutdown request.
  *
- * If the server fails the preflight check before an immediate restart, the startup process waits
- * for a fix, and other processes force a crash restart instead.
+ * Before an immediate restart we check that the server could start again.  If it could not, the
+ * startup process waits until the problem is fixed.  Any other process forces a crash restart
+ * instead, in which the postmaster keeps running with its current settings.
  */
 void
 pgq_request_restart(PgqRestartMode mode, const char *reason)

@@ -67,8 +67,9 @@ pgq_redo_dbcopy_force_restartpoint(XLogReaderState *record)
 	memcpy(&checkpoint, XLogRecGetData(record), sizeof(checkpoint));
 
 	/*
-	 * A checkpoint that started before the copy does not cover it.  And no restartpoint is possible
-	 * while there are invalid pages, which happens only before consistency.
+	 * Wait for a later checkpoint in two cases.  If this one started before the database copy,
+	 * recovery from it would replay the copy again.  If there are invalid pages, no restartpoint is
+	 * possible; that happens only before recovery is consistent.
 	 */
 	if (checkpoint.redo < last_copy_end_lsn || XLogHaveInvalidPages())
 		return;

@@ -38,8 +38,8 @@
 #include "wal/controlfile.h"
 
 /*
- * State from before a rewind in this incarnation: the paths of the local databases, one per line,
- * and the source's WAL insert LSN.
+ * Recorded by this postmaster before it ran a rewind: the paths of the local databases, one per
+ * line, and the WAL insert LSN of the leader that was rewound against.
  */
 static StringInfoData databases_before_rewind;
 static XLogRecPtr rewind_source_end_lsn = InvalidXLogRecPtr;
@@ -53,9 +53,9 @@ static bool was_fully_copied_by_rewind(const char *path, XLogRecPtr copy_end_lsn
 static void record_database_paths(const char *directory);
 
 /*
- * Record which database directories exist locally, and source_end, the last known end of the
- * source's WAL.  Called in the postmaster right before a rewind, while the data is intact and not
- * yet parked.
+ * Record which database directories exist locally, and source_end, the last known end of WAL on the
+ * leader that we rewind against.  Called in the postmaster right before a rewind, while the data is
+ * still unmodified and in the data directory.
  */
 void
 pgq_redo_dbcopy_prepare_for_rewind(XLogRecPtr source_end)
@@ -97,9 +97,10 @@ record_database_paths(const char *directory)
 }
 
 /*
- * Return true if the record is a file-level database copy that must not be replayed, because the
- * target already exists and the source is no longer as it was.  Raises FATAL if the existing target
- * cannot be trusted either.  Applies only before recovery is consistent.
+ * Return true if the record copies a database file by file and must not be replayed.  That is the
+ * case if the destination directory already exists, and the directory to copy from is no longer as
+ * it was when the record was written.  Raises FATAL if the existing destination cannot be trusted
+ * either.  Applies only before recovery is consistent.
  */
 bool
 pgq_redo_dbcopy_should_skip(XLogReaderState *record)
@@ -110,11 +111,11 @@ pgq_redo_dbcopy_should_skip(XLogReaderState *record)
 }
 
 /*
- * Decide for a database copy record whether to keep the existing target (true) or replay the copy
- * (false).  Raises FATAL if neither is safe.
+ * For a record that copies a database directory, decide whether to keep the existing copy (true) or
+ * to copy again (false).  Raises FATAL if neither is safe.
  *
- * After a plain crash, a missing source proves that the target is complete, because the source is
- * removed only after the copy.
+ * After a plain crash, the existing copy is complete if the original directory is gone, because
+ * PostgreSQL removes the original only after copying it.
  */
 static bool
 can_keep_existing_copy(XLogReaderState *record)

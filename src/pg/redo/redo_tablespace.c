@@ -99,12 +99,13 @@ create_location_if_missing(const char *location)
 }
 
 /*
- * Keep a restored copy from writing into a tablespace of the original server; PostgreSQL itself
- * would accept a directory that is in use.
+ * Keep a server that was restored from a backup from writing into a tablespace directory of the
+ * original server.  PostgreSQL itself would accept a directory that is in use.
  *
- * An existing link is kept.  Otherwise, in archive recovery, we link to a directory under
- * RELOCATED_TABLESPACES_DIR if the location is in use or this is a copy for "pg_quorum undo".  In
- * both cases we clear the path in the record, which makes PostgreSQL use the existing link.
+ * If the tablespace already has a link in pg_tblspc, we keep that link.  Otherwise, in archive
+ * recovery, we create a link to a directory under RELOCATED_TABLESPACES_DIR, provided that the
+ * recorded location is in use or that this server was restored for "pg_quorum undo".  In both cases
+ * we clear the path in the WAL record, which makes PostgreSQL use the link as it is.
  */
 static void
 relocate_tablespace_of_copy(xl_tblspc_create_rec *create)

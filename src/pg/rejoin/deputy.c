@@ -37,7 +37,10 @@
 #define DEPUTY_PROGRAM	"pg_quorum_witness"
 #define STOP_TIMEOUT_MS	2000	/* time after SIGTERM to finish writing the state file */
 
-/* Environment variable that passes the deputy's PID across the exec of an in-place restart. */
+/*
+ * Environment variable that passes the PID of the running DEPUTY_PROGRAM across the postmaster's
+ * exec in an in-place restart.
+ */
 #define DEPUTY_PID_ENV		"PG_QUORUM_DEPUTY"
 
 static pid_t deputy_pid = 0;
@@ -49,8 +52,9 @@ static void stop_deputy_at_exit(int code, Datum arg);
 static void make_state_file_durable(void);
 
 /*
- * Return true if the deputy's executable is installed.  The leader relies on this when it decides
- * whether to allow a rewind (rule W8).
+ * Return true if the executable of the deputy is installed.  The deputy is the program that answers
+ * heartbeats and votes for this member while its server is down.  The leader relies on this result
+ * when it decides whether to allow a rewind (rule W8).
  */
 bool
 pgq_deputy_is_installed(void)
@@ -61,8 +65,9 @@ pgq_deputy_is_installed(void)
 }
 
 /*
- * Stop the deputy left by the previous incarnation, if any, and arrange for a new one to start when
- * this incarnation shuts down for an in-place restart.  Called from _PG_init() in the postmaster.
+ * Set up the deputy, the helper process that votes for this member while its server is down.  Stop
+ * the one that was started before an in-place restart, if any, and arrange for a new one to start
+ * at the next in-place restart.  Called from _PG_init() in the postmaster.
  */
 void
 pgq_deputy_init(void)
@@ -85,12 +90,14 @@ on_shutdown_started(const char *message)
 }
 
 /*
- * Start the deputy if the quorum worker has exited during the fast shutdown of an in-place restart.
- * Called whenever the postmaster logs the exit of a child.
+ * If the quorum worker has exited during the fast shutdown of an in-place restart, start the
+ * deputy, which votes and answers heartbeats in its place.  Called whenever the postmaster logs the
+ * exit of a child.
  *
- * The worker has closed the commit gate and will not be restarted.  A walreceiver may still be
- * running, so we raise the fence to its maximum first: the deputy may promise a newer term, after
- * which nothing may be acknowledged (rule S2).
+ * The worker has disabled commits and will not be restarted, but a walreceiver may still be
+ * running.  The deputy may promise a newer term, after which no WAL of the old leader must be
+ * acknowledged (rule S2).  We therefore first set fence_term to its maximum, which stops all
+ * acknowledgements.
  */
 static void
 start_deputy_on_worker_exit(const char *message)
@@ -106,8 +113,9 @@ start_deputy_on_worker_exit(const char *message)
 }
 
 /*
- * Start the deputy, unless it is already running or cannot run.  Must be called in the postmaster
- * while there is no quorum worker.
+ * Start the deputy, the helper process that votes and answers heartbeats for this member while its
+ * server is down.  Does nothing if it is already running or cannot run.  Must be called in the
+ * postmaster while there is no quorum worker.
  */
 void
 pgq_deputy_start(void)
@@ -127,7 +135,10 @@ pgq_deputy_start(void)
 		NULL
 	};
 
-	/* With invalid settings the quorum worker would not participate, so neither does the deputy. */
+	/*
+	 * Start nothing if the settings are invalid.  The quorum worker would not take part in
+	 * elections with them, so the deputy, which stands in for it, must not either.
+	 */
 	if (deputy_pid != 0 || !pgq_program_find(DEPUTY_PROGRAM, path) ||
 		!pgq_guc_check_current(&report))
 		return;
@@ -145,8 +156,9 @@ pgq_deputy_start(void)
 }
 
 /*
- * Stop the deputy, if there is one, and wait for it to exit; it is killed after STOP_TIMEOUT_MS.
- * On return no other process can write the state file.
+ * Stop the deputy (the helper process that votes while this server is down), if there is one, and
+ * wait for it to exit.  It is killed after STOP_TIMEOUT_MS.  On return no other process can write
+ * the member's state file.
  */
 void
 pgq_deputy_stop(void)
@@ -192,9 +204,10 @@ stop_deputy_at_exit(int code, Datum arg)
 }
 
 /*
- * Rewrite the state file after the deputy exited abnormally.  An interrupted or failed write may
- * have left a state that is in the page cache but not on disk, and the quorum worker must not make
- * promises based on it (rule R1).  Raises FATAL if the write fails.
+ * Rewrite the state file, which holds the member's term and vote, after the deputy process exited
+ * abnormally.  An interrupted or failed write may have left a state that is in the page cache but
+ * not on disk, and the quorum worker must not make promises based on it (rule R1).  Raises FATAL if
+ * the write fails.
  */
 static void
 make_state_file_durable(void)

@@ -21,7 +21,9 @@ static PgqTimelines leader_history;
  * Set journal->fork to the last WAL position that this member has in common with the leader.
  * history_text is the leader's history file for journal->term; the parsed form is kept for the
  * other functions in this file.  Returns false, with "reason" set, if the histories cannot be
- * compared.  The data must not be parked.
+ * compared.
+ *
+ * Must be called before the data is moved out of the data directory for the rewind.
  */
 bool
 pgq_fork_point_find(PgqJournal *journal, const char *history_text, char *reason)

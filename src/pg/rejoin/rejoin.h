@@ -30,23 +30,27 @@
 extern bool pgq_clone_possible(char *why);
 
 /*
- * Wait until another member is the leader, and record it in *journal as the source of the clone.  A
- * member that can start without a clone waits only a few seconds.  Returns false, with the reason
- * in "why", if no source is found.  Called in the postmaster at startup, before the data is parked.
+ * Wait until another member is the leader, and record it in *journal as the server to clone.  If
+ * this member can start without a clone, it waits only a few seconds.  Returns false, with the
+ * reason in "why", if no leader is found.  Called in the postmaster at startup, before the old data
+ * is moved aside.
  */
 extern bool pgq_clone_find_source(PgqJournal *journal, QuorumHardState *hard, char *why);
 
 /*
- * Reload the member set from the state file, and update the source's address in *journal.  Members
- * may move or be replaced while this one waits; its deputy learns of that and writes the new set
- * (rule M11).
+ * Reload the member set from the state file, and update the address of the server to clone in
+ * *journal.
+ *
+ * Members may move or be replaced while this one waits for a clone.  The deputy, the process that
+ * votes for this member meanwhile, learns of such changes and writes them to the state file (rule
+ * M11).
  */
 extern void pgq_clone_see_members(PgqJournal *journal, QuorumHardState *hard);
 
 /*
- * Make one attempt to clone the source: move the old data aside and put a verified base backup into
- * PGQ_PARKED_DATA.  The locations used outside the data directory are recorded in *linked.  Returns
- * false, with the reason in "why", on failure.
+ * Make one attempt to clone the leader named in the journal: move the old data aside and put a
+ * verified base backup into PGQ_PARKED_DATA.  The locations used outside the data directory are
+ * recorded in *linked.  Returns false, with the reason in "why", on failure.
  *
  * The old data is kept if there is enough disk space.  The journal enters phase
  * PGQ_REJOIN_NEEDS_CLONE before any of it is removed.
@@ -79,8 +83,8 @@ typedef struct PgqRewindResult
 } PgqRewindResult;
 
 /*
- * Run pg_rewind on the parked data against the journal's source, and fill *told from its output.
- * Returns true if it succeeded and the data is flushed to disk.
+ * Run pg_rewind on the data in PGQ_PARKED_DATA, against the leader named in the journal, and fill
+ * *told from its output.  Returns true if it succeeded and the data is flushed to disk.
  */
 extern bool pgq_rewind_run(const PgqJournal *journal, PgqRewindResult *told);
 
@@ -197,20 +201,21 @@ extern void pgq_rollback_keep(const PgqJournal *journal);
 extern void pgq_rollback_id(const PgqJournal *journal, char *id);
 
 /*
- * Read the summary of the rollback with this ID.  Returns false if it does not exist or is
- * incomplete.
+ * Read the summary of the WAL that one rewind discarded; "id" is the name of its directory under
+ * PGQ_ROLLBACK_DIR.  Returns false if the summary does not exist or is incomplete.
  */
 extern bool pgq_rollback_read(const char *id, PgqRollback *rollback);
 
 /*
- * Return true if the rollback's list of lost transactions has been built, or if the rollback does
- * not exist.
+ * Return true if the list of transactions lost in a rewind has been built in directory "id" under
+ * PGQ_ROLLBACK_DIR, or if no WAL is kept under that ID.
  */
 extern bool pgq_rollback_is_listed(const char *id);
 
 /*
- * Find the newest rollback whose list of lost transactions is missing, and write its ID to "id"
- * (PGQ_ROLLBACK_ID_SIZE bytes).  Returns false if there is none.
+ * Find the most recent rewind whose list of lost transactions has not been built yet, and write the
+ * name of its directory under PGQ_ROLLBACK_DIR to "id" (PGQ_ROLLBACK_ID_SIZE bytes).  Returns false
+ * if there is none.
  */
 extern bool pgq_rollback_find_unlisted(char *id);
 
@@ -220,7 +225,8 @@ extern bool pgq_rollback_find_unlisted(char *id);
 extern void pgq_rollback_make_lists(void);
 
 /*
- * Remove old rollbacks until quorum.rollback_keep_size and quorum.rollback_keep_age are satisfied.
+ * Remove the WAL kept from old rewinds until quorum.rollback_keep_size and quorum.rollback_keep_age
+ * are satisfied.
  */
 extern void pgq_rollback_trim(void);
 
@@ -265,8 +271,8 @@ typedef enum PgqSourceStatus
 } PgqSourceStatus;
 
 /*
- * Input and output of pgq_source_probe().  Everything is fetched at once, because each query costs
- * a psql process and a connection.
+ * Input and output of pgq_source_probe(), which queries the source server of a rewind or clone.
+ * Everything is fetched at once, because each query costs a psql process and a connection.
  */
 typedef struct PgqSourceInfo
 {

@@ -30,7 +30,7 @@
 
 #define ATTEMPTS_MAX			3	/* failed rewinds in one term before we clone instead */
 #define RETRY_MS				2000	/* delay after the first failed rewind; doubled each time */
-#define UNREACHABLE_RETRY_MS	60000	/* delay while no probe has found the source reachable */
+#define UNREACHABLE_RETRY_MS	60000	/* delay while the leader to rewind from is unreachable */
 #define PROBE_WINDOW_US			UINT64CONST(5000000)	/* probing stops unless the rewind is
 														 * requested again within this time */
 #define PROBE_INTERVAL_US		UINT64CONST(1000000)	/* delay between probes of the source;
@@ -62,9 +62,12 @@ static void write_history_at_exit(int code, Datum arg);
 static void write_history_entry(void);
 
 /*
- * Set or clear the flag, locally and in shared memory, that says the next start may discard WAL.
- * While it is set, no WAL is acknowledged.  It must be set before another leader can be accepted,
- * because WAL acknowledged to that leader must not be lost.
+ * Set or clear the flag, locally and in shared memory, that says that the next start may rewind and
+ * so discard WAL.
+ *
+ * While the flag is set, this member acknowledges no WAL.  It must be set before the member can
+ * start to follow another leader.  Otherwise the rewind could discard WAL that was acknowledged to
+ * that leader.
  */
 static void
 set_rewind_flag(bool value)
@@ -201,14 +204,17 @@ has_retry_delay_elapsed(const PgqJournal *last, const PgqJournal *journal, int w
 }
 
 /*
- * Return the retry delay after an attempt that could not connect to the source, and enable probing
- * of the source.
+ * Return the retry delay after a rewind or clone that could not connect to the leader, and let the
+ * maintenance worker test the connection meanwhile.
  *
- * The leader may be out of connections or temporarily unreachable.  Every attempt is a restart that
- * disconnects local readers, so the maintenance worker probes the leader first, and success
- * shortens the delay.  If the leader rejected us, that may last until its privileges or pg_hba.conf
- * change.  We then rely on the probe and use the longest delay, provided that hot standby lets the
- * maintenance worker run.
+ * We prefer such tests to real attempts, because every attempt is a restart that disconnects local
+ * readers.  The delay is:
+ * - short, once a test has succeeded;
+ * - the longest, if the leader rejected us, since that may last until its privileges or pg_hba.conf
+ *   change.  This relies on the tests, so it applies only if hot standby lets the maintenance
+ *   worker run;
+ * - UNREACHABLE_RETRY_MS otherwise, as the leader may be out of connections or temporarily
+ *   unreachable.
  */
 static int
 unreachable_retry_delay_ms(const PgqJournal *last)
@@ -334,7 +340,8 @@ pgq_rejoin_awaits_verification(void)
 	PgqJournal	journal;
 
 	/*
-	 * A negative result can be cached, because only a restart can put the journal into this phase.
+	 * A false result can be cached: the journal enters PGQ_REJOIN_PLACED only during server
+	 * startup.
 	 */
 	if (known < 0)
 		known = pgq_journal_read(&journal) && journal.phase == PGQ_REJOIN_PLACED;
@@ -350,7 +357,7 @@ pgq_rejoin_awaits_verification(void)
  * queue an entry for quorum.history.
  *
  * The quorum worker calls this when the member acknowledges WAL of the current term, which implies
- * that recovery is consistent, or when it has opened the commit gate as leader.
+ * that recovery is consistent, or when the member has started to accept commits as the leader.
  */
 void
 pgq_rejoin_finish(QuorumTerm term)

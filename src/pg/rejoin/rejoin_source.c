@@ -33,18 +33,20 @@
 #define READY_POLL_MS		100
 #define PROBE_TRIES			3	/* failed probes before the source is given up */
 #define PROBE_RETRY_MS		500
-#define DATABASE_SEARCH_US	UINT64CONST(2000000)	/* stop trying other databases after this time;
-													 * a rejection is faster */
+#define DATABASE_SEARCH_US	UINT64CONST(2000000)	/* time limit for trying other databases; a
+													 * rejection takes less */
 #define RECEIVE_TIMEOUT_US	(600 * UINT64CONST(1000000))	/* limit for fetching one WAL segment */
 #define CONNECT_TRIES		5	/* attempts to get an ordinary connection */
 #define CONNECT_RETRY_MS	500
 
 /*
- * SQL expressions for the timeline that pg_rewind will see on the source (hazard H46).  Normally
- * that is the timeline on which recovery ended, so we need not wait for a new leader's first
- * checkpoint, which syncs all new files.  Before PostgreSQL 16 this needs rewind_pg15.c on the
- * leader.  A leader with release 1.1, recognized by the missing setting quorum.switchover_check,
- * shows the timeline of its last checkpoint.
+ * SQL expressions for the timeline that pg_rewind will see on its source server (hazard H46).
+ *
+ * Normally that is the timeline on which recovery ended.  We then need not wait for a new leader's
+ * first checkpoint, which is slow because it syncs all new files.  Before PostgreSQL 16, pg_rewind
+ * sees that timeline only with the help of rewind_pg15.c on the leader.  Release 1.1, recognized by
+ * the missing setting quorum.switchover_check, lacks that help, so pg_rewind sees the timeline of
+ * the last checkpoint.
  */
 #define REPLAYED_TIMELINE_SQL \
 	"(SELECT greatest(timeline_id, min_recovery_end_timeline) FROM pg_control_recovery())"
@@ -54,10 +56,13 @@
 	 " ELSE " REPLAYED_TIMELINE_SQL " END")
 
 /*
- * Query for the status of the source.  It returns "follows <may_rewind>" on a standby, and "leads
- * <WAL file> <rewind timeline> <may_rewind> <insert LSN>" on a primary.  Every output line is
- * identified by its first word, so the order of lines does not matter.  The privilege to read
- * files, which pg_rewind needs, is granted per database.
+ * Query for the status of the server that we rewind against or clone.  It returns "follows
+ * <may_rewind>" on a standby, and "leads <WAL file> <rewind timeline> <may_rewind> <insert LSN>" on
+ * a primary.  Every output line is identified by its first word, so the order of lines does not
+ * matter.
+ *
+ * <may_rewind> is 1 if our role may read files, as pg_rewind must.  That privilege is granted per
+ * database.
  */
 #define STATUS_SQL \
 	"SELECT CASE WHEN pg_is_in_recovery() THEN 'follows' ELSE 'leads ' ||" \
@@ -74,9 +79,13 @@
 	" -c default_transaction_isolation=read\\ committed"
 
 /*
- * WHERE clause for STATUS_SQL that makes a majority confirm the source's leadership.  This works
- * with the commit gate closed, which matters because the gate may be waiting for this member.
- * Releases up to 1.2, recognized by the missing setting quorum.read_max_age, need an open gate.
+ * WHERE clause for STATUS_SQL that makes the queried server have a majority confirm that it is the
+ * leader.
+ *
+ * The level 'elected' works even before that leader accepts commits.  This matters because the
+ * leader may need this member in order to accept them.  Releases up to 1.2, recognized by the
+ * missing setting quorum.read_max_age, have only the level 'quorum', which requires that the leader
+ * accepts commits.
  */
 #define REQUIRE_QUORUM_SQL \
 	" WHERE set_config('quorum.read_consistency', CASE WHEN" \
@@ -171,9 +180,11 @@ pgq_source_init(PgqSource *source, const char *name, const char *host, uint16 po
 	pgq_conninfo_add(conninfo, "client_encoding", "SQL_ASCII");
 
 	/*
-	 * Turn off JIT, which would spend a second compiling pg_rewind's file list query.  Use local
-	 * reads, because a new leader's commit gate may be waiting for this very member.  That is safe,
-	 * since we read files and not rows (rule W1).
+	 * Turn off JIT, which would spend a second compiling pg_rewind's file list query.
+	 *
+	 * Use quorum.read_consistency = local, because a new leader rejects other reads until it
+	 * accepts commits, and for that it may need this very member.  Local reads are safe here, since
+	 * we read files and not rows (rule W1).
 	 */
 	if (pgq_conninfo_build_finish(conninfo, ROLE_OVERRIDE_OPTIONS " -c jit=off -c quorum.read_consistency=local"
 								  " -c quorum.read_timeout=5000"))
@@ -245,9 +256,9 @@ append_service_section(const char *path, const char *service, PgqConninfoSecrets
 }
 
 /*
- * Run a client program that copies from the source, passing each output line to the callback.  The
- * program is terminated if the source hangs or is no longer a leader.  Returns true if the program
- * succeeded.
+ * Run a client program that copies from the leader ("source"), passing each output line to the
+ * callback.  The program is terminated if that server hangs or is no longer a leader.  Returns true
+ * if the program succeeded.
  */
 bool
 pgq_source_run_program(const PgqSource *source, const char *program, const char *const *arguments,
@@ -272,14 +283,14 @@ source_is_still_leader(const void *source)
 }
 
 /*
- * Query whether the source is a leader, and fill *info.  info->history, if given, must be zeroed
- * before its first use, and requires the privileges for pg_rewind.  On failure "reason"
- * (QUORUM_REASON_SIZE bytes) receives the error.  Several databases are tried, preferring one in
- * which we may run pg_rewind.
+ * Query whether "source", the member to rewind against or clone, is a leader, and fill *info.
+ * info->history, if given, must be zeroed before its first use, and requires the privileges for
+ * pg_rewind.  On failure "reason" (QUORUM_REASON_SIZE bytes) receives the error.  Several databases
+ * are tried, preferring one in which we may run pg_rewind.
  *
- * Any primary counts as a leader.  Its commit gate may be closed, because it may be waiting for
- * this member (rule W1).  A primary whose lease has expired soon restarts as a standby, which
- * aborts any copy from it (hazard H70).
+ * Any primary counts as a leader, even one that accepts no commits yet, because it may need this
+ * member in order to accept them (rule W1).  A primary that has lost its leadership does no harm:
+ * it soon restarts as a standby, which aborts any copy from it (hazard H70).
  */
 PgqSourceStatus
 pgq_source_probe(const PgqSource *source, PgqSourceInfo *info, char *reason)
@@ -315,8 +326,8 @@ pgq_source_probe(const PgqSource *source, PgqSourceInfo *info, char *reason)
 			snprintf(reason, QUORUM_REASON_SIZE, "%s: %s", source->name, message);
 
 		/*
-		 * A server error starts with a severity and a colon, in any language.  Without one no
-		 * server responded, so other databases would fail too.
+		 * An error sent by a server starts with a severity and a colon, in any language.  If there
+		 * is no colon, the server did not respond at all, so trying other databases is pointless.
 		 */
 		if (strstr(message, ":  ") == NULL)
 			break;
@@ -370,12 +381,12 @@ probe_via_database(const PgqSource *source, const char *dbname, PgqSourceInfo *i
 }
 
 /*
- * Wait until the journal's source is the leader of the journal's term and pg_rewind would see that
- * timeline.  Returns false, with "reason" set, if it does not respond after a few tries, leads
- * another term, or is not ready in time.
+ * Wait until the member that the journal names as rewind source is the leader of journal->term, and
+ * pg_rewind would see the timeline of that term.  Returns false, with "reason" set, if the member
+ * does not respond after a few tries, leads another term, or is not ready in time.
  *
- * "history" and "tablespaces" are filled as in PgqSourceInfo.  *reached is set to whether the
- * source responded as a leader.  All three may be NULL.
+ * "history" receives the member's timeline history file, and "tablespaces" its tablespaces.
+ * *reached is set to whether it responded as a leader.  All three may be NULL.
  */
 bool
 pgq_source_wait_until_ready(const PgqJournal *journal, StringInfo history, PgqLinks *tablespaces,
@@ -423,11 +434,12 @@ pgq_source_last_insert_lsn(void)
 }
 
 /*
- * Return true if the source accepts an ordinary connection, retrying for a few seconds; otherwise
- * set "reason".  Call pgq_source_probe() first, which selects the database.
+ * Return true if "source", the leader to rewind against, accepts an ordinary (non-replication)
+ * connection, retrying for a few seconds; otherwise set "reason".  Call pgq_source_probe() first,
+ * which selects the database.
  *
  * pg_rewind needs an ordinary connection, because a walsender cannot prepare statements.  After a
- * failover, clients may have taken all of them.
+ * failover, clients may have taken all connection slots.
  */
 bool
 pgq_source_accepts_connection(const PgqSource *source, char *reason)
@@ -446,8 +458,9 @@ pgq_source_accepts_connection(const PgqSource *source, char *reason)
 }
 
 /*
- * Call pgq_source_accepts_connection() for the source named in the journal.  Returns true if
- * quorum.conninfo is unusable, leaving that error to the rewind.
+ * Return true if the leader named in the journal accepts the ordinary connection that pg_rewind
+ * needs; otherwise set "reason".  Also returns true if quorum.conninfo is unusable, because the
+ * rewind reports that error itself.
  */
 bool
 pgq_source_accepts_rewind_connection(const PgqJournal *journal, char *reason)
@@ -536,9 +549,9 @@ pgq_source_allows_replication(const PgqSource *source, char *reason)
 }
 
 /*
- * Write to the source's server log that this member cannot stream from it, and why.  Errors are
- * ignored.  We use a DO block, because the extension may not be installed in the database that we
- * connect to.
+ * Have the leader ("source") write to its server log that this member cannot stream from it, and
+ * why.  Errors are ignored.  We use a DO block, because the extension may not be installed in the
+ * database that we connect to.
  */
 void
 pgq_source_log_follow_failure(const PgqSource *source, const char *reason)
@@ -578,8 +591,8 @@ pgq_source_has_segment(const PgqSource *source, TimeLineID tli, XLogRecPtr lsn)
 }
 
 /*
- * Drop the replication slot of member "id" on the source if it has lost its WAL, so that the
- * source's quorum worker recreates it.  A failure is only logged.
+ * On the leader ("source"), drop the replication slot of member "id" if the slot has lost its WAL.
+ * The leader's quorum worker then recreates it.  A failure is only logged.
  */
 void
 pgq_source_drop_lost_slot(const PgqSource *source, QuorumNodeId id)
@@ -608,11 +621,12 @@ query_single_value(const PgqSource *source, const char *sql, char *line)
 }
 
 /*
- * Run "sql", and then "more" unless it is NULL, on the source with psql.  Each output line is
- * passed to the callback.  Returns true on success.
+ * Run "sql", and then "more" unless it is NULL, with psql on the member "source".  Each output line
+ * is passed to the callback.  Returns true on success.
  *
- * Most callers pass replication = "database" to use a walsender slot, which ordinary clients cannot
- * exhaust.  As in PostgreSQL's client programs, search_path is secured first.
+ * Most callers pass replication = "database".  The connection then counts against max_wal_senders,
+ * so it succeeds even if ordinary clients have used up max_connections.  As in PostgreSQL's client
+ * programs, search_path is secured first.
  */
 static bool
 run_psql(const PgqSource *source, const char *dbname, const char *replication, const char *sql,

@@ -96,9 +96,10 @@ advance_checkpoint_timeline(ControlFileData *control)
 /* ---- in the postmaster of the rejoining member ------------------------------------------- */
 
 /*
- * Before pg_rewind runs, make the parked pg_control name the timeline on which the local WAL ends.
- * If there is no checkpoint on that timeline yet, pg_rewind would otherwise choose the wrong fork
- * point or do nothing.  If the rewind is abandoned, the saved pg_control is restored.
+ * Before pg_rewind runs, make the pg_control in PGQ_PARKED_DATA name the timeline on which the
+ * local WAL ends.  If there is no checkpoint on that timeline yet, pg_rewind would otherwise choose
+ * the wrong point of divergence or do nothing.  If the rewind is abandoned, the saved pg_control is
+ * restored.
  */
 void
 pgq_rewind_patch_target_timeline(void)
@@ -111,8 +112,9 @@ pgq_rewind_patch_target_timeline(void)
 }
 
 /*
- * After pg_rewind, write the real timeline of the checkpoint to the parked pg_control and
- * backup_label, using the history file of the leader's "term".  Returns false on failure.
+ * After pg_rewind, write the real timeline of the checkpoint to pg_control and backup_label in
+ * PGQ_PARKED_DATA.  pg_rewind 15 may have been shown a newer one (see the file header).  The real
+ * one is looked up in the history file of the leader's timeline, "term".  Returns false on failure.
  */
 bool
 pgq_rewind_restore_checkpoint_tli(QuorumTerm term)

@@ -56,9 +56,9 @@ static bool verify_and_install_segment(const SegmentSearch *search, const char *
 static XLogRecPtr read_backup_label_start_lsn(void);
 
 /*
- * Fetch the WAL segment that pg_rewind reported as missing into the parked data.  Returns true if
- * it is present now.  Otherwise result->error lists the sources tried, and the failure counts as
- * permanent only if all members responded.
+ * Fetch the WAL segment that pg_rewind reported as missing into the pg_wal of PGQ_PARKED_DATA.
+ * Returns true if it is present now.  Otherwise result->error lists where we looked, and the
+ * failure counts as permanent only if all members responded.
  *
  * pg_rewind reads the WAL backward, names only one missing segment per run, and starts over each
  * time.  We therefore fetch the preceding segments too, twice as many on each call, to keep the
@@ -130,8 +130,9 @@ fetch_segments_backward(SegmentSearch *search, int batch_size)
 }
 
 /*
- * After a rewind, fetch any missing segments between the start of recovery and the fork point into
- * the parked data.  If no source has a segment, log that and stop.
+ * After a rewind, fetch into PGQ_PARKED_DATA any missing segments between the start of recovery and
+ * the point where the local WAL diverged.  If neither a member nor the archive has a segment, log
+ * that and stop.
  */
 void
 pgq_rewind_fetch_recovery_wal(const PgqJournal *journal, const QuorumHardState *hard)
@@ -162,8 +163,9 @@ pgq_rewind_fetch_recovery_wal(const PgqJournal *journal, const QuorumHardState *
 /* ---- fetching one segment ---------------------------------------------------------------- */
 
 /*
- * Make sure that segment search->segno is in the parked pg_wal.  Tries the saved local WAL, the
- * leader, the other members and the archive, in that order.  Returns false if none has it.
+ * Make sure that segment search->segno is in the pg_wal of PGQ_PARKED_DATA, the data being rewound.
+ * Tries the saved local WAL, the leader, the other members and the archive, in that order.  Returns
+ * false if none has it.
  */
 static bool
 fetch_segment(SegmentSearch *search)
@@ -244,9 +246,9 @@ fetch_from_archive(SegmentSearch *search)
 }
 
 /*
- * Check that the file "origin" is the expected segment, and copy it into the parked pg_wal.  If WAL
- * was saved for repeating an interrupted rewind, the segment is added there too.  Returns false on
- * a mismatch or an I/O error.
+ * Check that the file "origin" is the expected segment, and copy it into the pg_wal of
+ * PGQ_PARKED_DATA.  If WAL was saved in PGQ_PARKED_WAL for repeating an interrupted rewind, the
+ * segment is added there too.  Returns false on a mismatch or an I/O error.
  */
 static bool
 verify_and_install_segment(const SegmentSearch *search, const char *origin)

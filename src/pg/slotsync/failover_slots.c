@@ -112,8 +112,8 @@ sum_failover_slot_hashes(void)
  * its usable failover slots.  A standby that cannot synchronize slots reports
  * PGQ_SLOTS_SYNC_DISABLED.
  *
- * If no standby can synchronize slots, the leader reports 0.  A leader change then loses the slots
- * in any case, and must not wait for them.
+ * If no standby can synchronize slots, the leader reports 0, as if it had none.  A leader change
+ * loses the slots then in any case, so it must not wait for a standby to get them.
  */
 uint64
 pgq_failover_slots_hash(void)
@@ -144,11 +144,12 @@ pgq_failover_slots_cached_hash(void)
 }
 
 /*
- * Return the quoted names of the leader's failover slots that a member lacks, given the hash that
- * the member reports.  The result is palloc'd, or NULL if the leader has no failover slots.  Call
- * on the leader, for a member whose hash differs.
+ * Return the quoted names of the leader's failover slots that a member lacks.  member_hash is what
+ * the member reports: the sum of the name hashes of its own slots.  The result is palloc'd, or NULL
+ * if the leader has no failover slots.  Call on the leader, for a member whose sum differs from the
+ * leader's.
  *
- * If one or two slots are missing, the difference of the hashes identifies them.  Otherwise the
+ * If one or two slots are missing, the difference of the sums identifies them.  Otherwise the
  * result is the first slot's name followed by "or others".
  */
 const char *

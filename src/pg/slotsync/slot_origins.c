@@ -63,8 +63,8 @@ create_marker_file(const char *name, const char *marker)
 	close(fd);
 
 	/*
-	 * Only the standby marker must be durable: after a restart, a slot without a marker counts as a
-	 * leader's.
+	 * Only STANDBY_MARKER must survive a crash.  A lost LEADER_MARKER does no harm, because at
+	 * server start a slot without a marker counts as created on a leader.
 	 */
 	snprintf(path, sizeof(path), SLOT_DIR "/%s", name);
 	if (strcmp(marker, STANDBY_MARKER) == 0)
@@ -115,9 +115,12 @@ pgq_slot_was_created_on_standby(const char *name)
 }
 
 /*
- * Mark each new local logical slot as created on a standby.  If the marking at boot was incomplete,
- * unmarked slots are attributed to a leader instead.  Does nothing outside recovery.  Called by the
- * quorum worker periodically, and right before a promotion.
+ * Create a marker file for each local logical slot that has none, saying that the slot was created
+ * on a standby.  If the slots that existed at boot could not all be marked then, an unmarked slot
+ * may be one of those, and is marked as created on a leader instead.
+ *
+ * Does nothing outside recovery.  Called by the quorum worker periodically, and right before a
+ * promotion.
  */
 void
 pgq_slot_origins_mark_new_slots(void)

@@ -102,11 +102,11 @@ clear_worker_pid(int code, Datum arg)
 
 /*
  * Return false if the slot sync worker should stop waiting: at shutdown, or if this member has been
- * elected, because the promotion waits for this process.  Sets *term_out to the leader's term, or
- * to 0 if no leader is known.
+ * elected, because the promotion waits for this process to exit.  Sets *term_out to the leader's
+ * term, or to 0 if no leader is known.
  *
- * An unknown leader is no reason to stop.  That is normal right after server start, and exiting
- * would delay synchronization by ten seconds.
+ * We keep waiting if no leader is known, which is normal right after server start.  If the worker
+ * exited, PostgreSQL would take ten seconds to restart it.
  */
 static bool
 should_keep_syncing(QuorumTerm *term_out)
@@ -448,9 +448,9 @@ has_wal_for_slot(const LeaderSlot *slot)
  * Return true if the leader's slot still has the same catalog_xmin in "refetched", a list read
  * after the local slot was created.
  *
- * The leader removes no catalog rows that its slot needs, so in that case no WAL replayed before
- * the local slot existed can have removed them.  From then on, PostgreSQL invalidates the local
- * slot if replay removes rows that it needs.
+ * If so, the catalog rows that the local slot needs still exist here.  The leader's slot has
+ * protected them the whole time, so the WAL that we replayed before creating the local slot cannot
+ * have removed them.  If later replay removes them, PostgreSQL invalidates the local slot.
  */
 static bool
 is_catalog_xmin_unchanged(const LeaderSlot *slot, const List *refetched)
@@ -488,10 +488,11 @@ fetch_snapshot(const LeaderSlot *slot)
 
 /*
  * Return true if the local slot is a temporary synchronized slot with a newer catalog_xmin than the
- * leader's, and should be recreated.
+ * leader's slot, and should be recreated.
  *
- * PostgreSQL creates such a slot if we discarded ours because the leader's slot advanced meanwhile;
- * it then waits for the subscriber.  We keep it if the WAL for an earlier start is gone, because a
+ * Such a slot arises if we dropped our own copy because the leader's slot advanced while we created
+ * it.  PostgreSQL then creates the slot itself, and cannot make it persistent until the subscriber
+ * has advanced.  We keep that slot if the WAL that the leader's slot needs is gone here, because a
  * replacement would start even later.
  */
 static bool
@@ -612,8 +613,8 @@ pgq_slotsync_init(WalReceiverFunctionsType *functions)
 
 /*
  * Wake the slot sync worker, with exponential backoff, while the local failover slots differ from
- * the leader's.  Also turns synchronization on if needed.  leader_hash is the leader's
- * QuorumFacts.slots.  Called by the quorum worker on a standby.
+ * the leader's.  Also turns synchronization on if needed.  leader_hash is the sum of the name
+ * hashes of the leader's failover slots.  Called by the quorum worker on a standby.
  */
 void
 pgq_slotsync_wake_if_outdated(uint64 leader_hash)

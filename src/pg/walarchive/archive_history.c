@@ -80,8 +80,9 @@ pgq_archive_prepare_history_file(TimeLineID tli, TimeLineID leader_tli)
 		}
 
 		/*
-		 * The oldest listed timeline may have a history from before the cluster existed.  We cannot
-		 * reconstruct its file, so use it as it is.
+		 * A length of 0 means that tli is the oldest timeline that the leader's history file lists.
+		 * Its own history file may date from before the cluster existed and cannot be
+		 * reconstructed, so use the existing file unchanged.
 		 */
 		if (length == 0)
 			prepared = existing != NULL;

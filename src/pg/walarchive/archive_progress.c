@@ -48,9 +48,9 @@
 #define RECORD_MAGIC	"pgqarch1"
 
 /*
- * The leader WAL-logs its progress after every checkpoint, even while archiving fails.  If there
- * has been no such record for this many segments and for this many times max_wal_size, we assume
- * that the leader does not report progress at all.
+ * The leader WAL-logs its archiving progress after every checkpoint, even while archiving fails.
+ * We assume that it does not report progress at all if the WAL since its last report exceeds both
+ * SILENT_SEGMENTS segments and SILENT_CHECKPOINTS times max_wal_size.
  */
 #define SILENT_SEGMENTS		8
 #define SILENT_CHECKPOINTS	2
@@ -184,9 +184,9 @@ pgq_archive_complete_upto(const PgqArchiveProgress *archived, const PgqTimelines
 }
 
 /*
- * Return true if this standby has enough free disk space to retain WAL for the archive, and log
- * when that ends.  Standbys give up early because the leader retains that WAL until its own disk is
- * nearly full (rule O6).
+ * Return true if this standby has enough free disk space to retain WAL that is not archived yet,
+ * and log when it stops retaining it.  A standby stops early, as soon as space is low.  It can
+ * afford to, because the leader retains the same WAL until its own disk is nearly full (rule O6).
  */
 static bool
 has_space_to_retain_wal(const PgqArchiveProgress *archived)
@@ -207,13 +207,16 @@ has_space_to_retain_wal(const PgqArchiveProgress *archived)
 }
 
 /*
- * Return the LSN from which this standby must retain WAL because it may not be archived yet, or
- * PG_UINT64_MAX if it need not retain any.
+ * Return the LSN from which this standby must retain WAL because it is possibly not archived yet,
+ * or PG_UINT64_MAX if it need not retain any.
  *
- * Nothing is retained if the leader does not report progress, because it runs release 1.0 or does
- * not archive; the WAL would never be released.  Nor is it retained if disk space is low, since
- * this member must be able to take over from a leader whose disk is full (rule G3).  With
- * archive_mode = always, PostgreSQL itself retains what the local archiver has not archived.
+ * Nothing is retained in these cases:
+ * - The leader does not report its archiving progress, because it runs release 1.0 or does not
+ *   archive.  We would never learn that the WAL can be released.
+ * - Disk space is low.  This member must be able to take over from a leader whose disk is full
+ *   (rule G3).
+ * - archive_mode = always.  PostgreSQL itself then retains what the local archiver has not
+ *   archived.
  */
 XLogRecPtr
 pgq_archive_keep_lsn(void)
