@@ -44,7 +44,10 @@
 	"SELECT extract(epoch FROM pg_catalog.pg_conf_load_time()) OPERATOR(pg_catalog.*) 1000000" \
 	" OPERATOR(pg_catalog.>) $1::pg_catalog.numeric"
 
-/* Is a base backup running?  Needs no privileges: every role can see that the view has a row. */
+/*
+ * Query that checks whether a base backup is running.  It needs no privileges, because every role
+ * can see that pg_stat_progress_basebackup has a row.
+ */
 #define BACKUP_RUNNING_SQL	"SELECT EXISTS (SELECT FROM pg_catalog.pg_stat_progress_basebackup)"
 #define RESTART_PENDING_SQL	"SELECT quorum.get_restart_reason() IS NOT NULL"
 #define UNDO_RUNNING_SQL	"SELECT EXISTS (SELECT FROM quorum.get_late() WHERE stopped_by IS NOT NULL)"
@@ -116,9 +119,9 @@ static bool
 can_connect_as_client(const char *conninfo, const char *prev_load_time, char *reason)
 {
 	/*
-	 * Replace the options of internal connections, which override timeouts that a real client would
-	 * be subject to.  Keep READ COMMITTED, because a standby rejects serializable transactions
-	 * (hazard H257).
+	 * Override the "options" in conninfo.  Those of our internal connections disable timeouts, but
+	 * this test must be subject to the same timeouts as a real client.  Keep only READ COMMITTED,
+	 * because a standby rejects serializable transactions (hazard H257).
 	 */
 	char	   *as_client = psprintf("%s options='-c default_transaction_isolation=read\\\\ committed'",
 									 conninfo);
@@ -167,9 +170,11 @@ classify_canary_error(const PGresult *result, char *reason)
 }
 
 /*
- * Apply the payload on the canary through conn, test a client connection, and revert.  The change
- * stays in effect only as long as the session on conn lives.  The encrypted payload includes that
- * session's PID, so no other session can replay it.
+ * Test a configuration change on one member, the "canary": apply the change (serialized in
+ * "payload") through conn, try a client connection, and revert the change.
+ *
+ * The member also reverts the change if the session on conn ends.  We encrypt the payload together
+ * with that session's PID, so that no other session can replay it.
  */
 static CanaryResult
 run_canary_test(PGconn *conn, const char *conninfo, const char *payload, char *reason)
@@ -196,8 +201,8 @@ run_canary_test(PGconn *conn, const char *conninfo, const char *payload, char *r
 	PQclear(result);
 
 	/*
-	 * A backend crash terminates all sessions of the server, so a lost connection counts as a
-	 * failure.
+	 * Treat a lost connection as a failed test.  The change may have crashed a backend on that
+	 * member, which terminates all its sessions.
 	 */
 	if (PQstatus(conn) != CONNECTION_OK && outcome != CANARY_CHANGE_REJECTED)
 	{
@@ -208,8 +213,8 @@ run_canary_test(PGconn *conn, const char *conninfo, const char *payload, char *r
 }
 
 /*
- * Connect to a member and run the canary test there.  Returns CANARY_NOT_TESTED if the member is
- * unreachable.
+ * Connect to a member and try the configuration change in "payload" there temporarily.  Returns
+ * CANARY_NOT_TESTED if the member is unreachable.
  */
 static CanaryResult
 test_change_on_member(const QuorumMember *member, const char *payload, char *reason)
@@ -327,8 +332,8 @@ pgq_member_has_pending_restart(const QuorumMember *member)
 }
 
 /*
- * Return true if the member is a reachable standby that streams in the current term, and is neither
- * delayed nor recovering.
+ * Return true if the member is suitable for trying out a configuration change: a reachable standby
+ * that streams from the current leader, and is neither delayed nor recovering.
  */
 static bool
 is_canary_candidate(const QuorumView *view, const QuorumMemberView *member)
@@ -339,8 +344,9 @@ is_canary_candidate(const QuorumView *view, const QuorumMemberView *member)
 }
 
 /*
- * Return true if the payload item ends up in a file on each member: a setting, a pg_hba.conf rule,
- * or new secrets that we can decrypt.
+ * Return true if this item of a configuration change must be tried on one member before it is
+ * distributed.  That applies to everything that ends up in a file on each member: a setting, a
+ * pg_hba.conf rule, or new secrets that we can decrypt.
  */
 static bool
 needs_canary_test(const PgqBroadcastItem *item)
@@ -349,7 +355,10 @@ needs_canary_test(const PgqBroadcastItem *item)
 		(strcmp(item->name, PGQ_ITEM_SECRETS) == 0 && pgq_rotation_can_decrypt(item->value));
 }
 
-/* Serialize the payload items that need a canary test, one per line. */
+/*
+ * Serialize, one per line, those configuration items that must be tried on one member before they
+ * are distributed.
+ */
 static char *
 serialize_testable_items(const List *all)
 {
@@ -389,12 +398,12 @@ validate_change_on_leader(const List *all)
 }
 
 /*
- * Test a new broadcast payload on one member.  Raises an error if a server could not start with it,
- * or if clients could not connect to the canary.
+ * Try a new cluster-wide configuration on one member before it is distributed.  "payload" is the
+ * serialized list of all settings, pg_hba.conf rules and secrets.  Raises an error if a server
+ * could not start with it, or if clients could not connect to that member.
  *
- * Called on the leader at pre-commit, before the broadcast record is written.  Does nothing if the
- * testable items are unchanged since the last broadcast.  The change is accepted if no member can
- * test it.
+ * Called on the leader at pre-commit, before the configuration is written to the WAL.  Does nothing
+ * if no setting, rule or secret has changed.  The change is accepted if no member can test it.
  */
 void
 pgq_canary_test_change(const char *payload)

@@ -44,8 +44,8 @@ PG_FUNCTION_INFO_V1(pgq_settings_trial);
 										 * rules */
 
 static bool canary_active = false;	/* this session has applied a change and not yet reverted it */
-static char *canary_rotation = NULL;	/* rotation value under test (see rotation_apply.c), or
-										 * NULL */
+static char *canary_rotation = NULL;	/* secret rotation step being tested (see rotation_apply.c),
+										 * or NULL */
 
 /*
  * For each setting that is about to change, append its current value in postgresql.auto.conf to the
@@ -69,9 +69,10 @@ append_previous_values(StringInfo buf, const List *changes)
 }
 
 /*
- * Restore the settings, pg_hba.conf rules and secrets saved in ROLLBACK_FILE, remove that file and
- * request a configuration reload.  Does nothing if no canary test is in effect.  The caller must
- * hold AutoFileLock, unless it is the postmaster at startup.
+ * Undo a configuration change that the leader has applied here as a test.  Restores the settings,
+ * pg_hba.conf rules and secrets saved in ROLLBACK_FILE, removes that file and requests a
+ * configuration reload.  Does nothing if no test is in effect.  The caller must hold AutoFileLock,
+ * unless it is the postmaster at startup.
  */
 void
 pgq_canary_revert(void)
@@ -124,11 +125,13 @@ revert_session_change(int code, Datum arg)
 }
 
 /*
- * If the payload contains a secret rotation step, wait until the preceding step is in effect on
- * this server; it may have arrived only just now.  Raises an error after ROTATION_WAIT_US.
+ * If the configuration change in "payload" contains a step of a secret rotation, wait until the
+ * preceding step is in effect on this server; it may have arrived only just now.  Raises an error
+ * after ROTATION_WAIT_US.
  *
- * The wait is needed because the rollback data is encrypted with the secret currently in use, which
- * must still be accepted when we revert.
+ * We are about to save our current files for rollback, encrypted with the secret in use.  If we
+ * were two steps behind, the tested step could revoke that secret, and we could not decrypt the
+ * saved files.
  */
 static void
 wait_for_previous_rotation_step(const char *payload)
@@ -149,9 +152,12 @@ wait_for_previous_rotation_step(const char *payload)
 }
 
 /*
- * Validate the payload, save the current state in ROLLBACK_FILE, write the change and request a
- * reload.  Returns false if the change makes no difference on this server, and raises an error if
- * the server cannot use it.  The caller must hold AutoFileLock.
+ * Apply a configuration change temporarily, so that the leader can test it on this server.  We
+ * validate the change (serialized in "payload"), save the current state in ROLLBACK_FILE, write the
+ * change and request a reload.
+ *
+ * Returns false if the change makes no difference on this server, and raises an error if the server
+ * cannot use it.  The caller must hold AutoFileLock.
  */
 static bool
 apply_canary_change(const char *payload)
@@ -211,8 +217,8 @@ apply_canary_change(const char *payload)
 }
 
 /*
- * End the canary test: verify any new secrets, then revert the whole change.  If the new secrets
- * did not work, an error is raised after reverting.
+ * End the test of a configuration change on this server: verify any new secrets, then revert the
+ * whole change.  If the new secrets did not work, an error is raised after reverting.
  */
 static void
 verify_secrets_and_revert(void)
@@ -230,12 +236,13 @@ verify_secrets_and_revert(void)
 }
 
 /*
- * SQL function quorum.settings_trial(sealed text).
+ * SQL function quorum.settings_trial(sealed text), with which the leader tests a configuration
+ * change on this server.
  *
- * Apply an encrypted payload until the function is called with NULL or the session ends.  The
- * plaintext is the PID of this backend, a newline and the payload.  Returns the time of the last
- * configuration load before the change, in microseconds since the Unix epoch, or NULL if the
- * payload changes nothing here.
+ * The change stays in effect until the function is called with NULL or the session ends.  The
+ * argument is encrypted with the cluster secret; its plaintext is the PID of this backend, a
+ * newline and the serialized configuration.  Returns the time of the last configuration load before
+ * the change, in microseconds since the Unix epoch, or NULL if nothing changes here.
  */
 Datum
 pgq_settings_trial(PG_FUNCTION_ARGS)

@@ -116,8 +116,8 @@ pgq_hba_validate_rule(const char *rule)
 }
 
 /*
- * Raise an error if this server could not write or load its pg_hba.conf with the current
- * cluster-wide rules replaced by the rules among the given payload items.
+ * Raise an error if this server could not write or load its pg_hba.conf after replacing the current
+ * cluster-wide rules by those in "settings", a list of PgqBroadcastItem.
  */
 void
 pgq_hba_validate_rules(const List *settings)
@@ -153,7 +153,7 @@ validate_rule_syntax(const char *path)
 	pgq_hba_close(file);
 }
 
-/* Return the pg_hba.conf rules among the payload items as one string, one rule per line. */
+/* Return the pg_hba.conf rules in a list of PgqBroadcastItem as one string, one rule per line. */
 static char *
 join_rules(const List *settings)
 {
@@ -206,8 +206,9 @@ next_line(char *line)
 }
 
 /*
- * Find the marker lines of the managed block.  Returns false if there is no block.  Raises an error
- * if only one marker is present, because the extent of the block is then unknown.
+ * Find the two marker lines that enclose the cluster-wide rules in pg_hba.conf.  Returns false if
+ * both are absent.  Raises an error if only one is present, because we then cannot tell which lines
+ * are ours.
  */
 static bool
 find_managed_block(char *text, char **begin, char **end)
@@ -230,8 +231,8 @@ build_include_directive(const char *file)
 }
 
 /*
- * Return true if the managed block includes the rules file of another data directory, as it does
- * after the data directory was moved or copied.
+ * Return true if the include directive that we added to pg_hba.conf points to the rules file of
+ * another data directory.  That happens after the data directory was moved or copied.
  */
 static bool
 includes_foreign_rules_file(const char *text)
@@ -243,9 +244,9 @@ includes_foreign_rules_file(const char *text)
 }
 
 /*
- * Return a copy of the pg_hba.conf text with any managed block removed, and a new block appended
- * unless "rules" is empty.  On PostgreSQL 16 and later the block includes "file" instead of listing
- * the rules.
+ * Return a copy of the pg_hba.conf text in which the block of cluster-wide rules is replaced: any
+ * existing block is removed, and a new one is appended unless "rules" is empty.  On PostgreSQL 16
+ * and later the block holds an include directive for "file" instead of the rules themselves.
  */
 static char *
 replace_managed_block(const char *text, const char *rules, const char *file)
@@ -320,8 +321,8 @@ validate_file_with_rules(const char *path, const char *contents, const char *rul
 }
 
 /*
- * Return true if two lists of payload items have the same pg_hba.conf rules, in the same order and
- * with the same time of addition.
+ * Return true if two lists of PgqBroadcastItem contain the same pg_hba.conf rules, in the same
+ * order and with the same added_at timestamps.
  */
 bool
 pgq_hba_rules_equal(const List *one, const List *other)
@@ -337,10 +338,10 @@ pgq_hba_rules_equal(const List *one, const List *other)
 }
 
 /*
- * Write the rules among the payload items to pg_hba.conf.  Returns true if a file was changed; the
- * caller must then request a reload.
+ * Write the cluster-wide pg_hba.conf rules in "settings", a list of PgqBroadcastItem, to this
+ * server's pg_hba.conf.  Returns true if a file was changed; the caller must then request a reload.
  *
- * "written" holds the items applied last.  If its rules are the same, the file is left alone.
+ * "written" is the list that was applied last.  If it has the same rules, the file is left alone.
  * Raises an error if the file cannot be written or would become invalid.  The caller must hold
  * AutoFileLock, unless it is the postmaster at startup.
  */
@@ -377,8 +378,9 @@ pgq_hba_file_write_rules(const List *settings, const List *written)
 }
 
 /*
- * Return the cluster-wide rules currently in this server's files, one per line, or NULL if there is
- * no usable managed block.
+ * Return the cluster-wide pg_hba.conf rules currently in this server's files, one per line.
+ * Returns NULL if pg_hba.conf lacks the marker lines around them, or includes them from another
+ * data directory.
  */
 static char *
 read_managed_rules(void)
@@ -394,8 +396,9 @@ read_managed_rules(void)
 }
 
 /*
- * Append the cluster-wide rules currently in this server's pg_hba.conf to the buffer, as payload
- * items.  They can differ from the last broadcast if an operator has edited the file.
+ * Append the cluster-wide rules currently in this server's pg_hba.conf to the buffer, serialized as
+ * PgqBroadcastItems.  They can differ from those that the leader last distributed if an operator
+ * has edited the file.
  */
 void
 pgq_hba_file_serialize_rules(StringInfo text)

@@ -22,8 +22,9 @@ PG_FUNCTION_INFO_V1(pgq_hba_try);
 PG_FUNCTION_INFO_V1(pgq_hba_state);
 
 /*
- * Run a statement on quorum.hba_rules with the rule as $1, and arrange for a broadcast at commit.
- * Returns the number of rows affected.  Raises an error unless called by a superuser on the leader.
+ * Run a statement on quorum.hba_rules with the rule as $1, and arrange for the rules to be sent to
+ * all members at commit.  Returns the number of rows affected.  Raises an error unless called by a
+ * superuser on the leader.
  */
 static uint64
 modify_hba_rules_table(const char *sql, const char *rule)
@@ -62,7 +63,10 @@ pgq_hba_add(PG_FUNCTION_ARGS)
 							   " VALUES ($1, pg_catalog.clock_timestamp(), session_user)"
 							   " ON CONFLICT ON CONSTRAINT hba_rules_rule_key DO NOTHING", rule) == 0)
 	{
-		/* Updating added_at makes any member whose file has lost the rule write it again. */
+		/*
+		 * The rule exists already.  Update its added_at anyway: members then see a change and
+		 * rewrite their rules, which repairs any pg_hba.conf that has lost this one.
+		 */
 		ereport(NOTICE, (errmsg("that rule exists already")));
 		(void) modify_hba_rules_table("UPDATE quorum.hba_rules SET added_at = pg_catalog.clock_timestamp()"
 									  " WHERE rule OPERATOR(pg_catalog.=) $1", rule);

@@ -72,8 +72,8 @@ pgq_restart_plan_set_status(const PgqRestartPlanStatus *plan)
 }
 
 /*
- * Fill *plan with the rolling restart progress found in the payload items, or zero it if there is
- * no plan.
+ * Fill *plan with the progress of the rolling restart, as found in "all", the items that the leader
+ * has broadcast through the WAL.  Zeroes *plan if no rolling restart is in progress.
  */
 static void
 parse_restart_plan(const List *all, PgqRestartPlanStatus *plan)
@@ -116,8 +116,9 @@ find_restart_step(const List *all, const char *member)
 }
 
 /*
- * Save the running settings as a fallback, drain the listen sockets and request an in-place
- * restart.  Only logs a WARNING if the server could not start again.
+ * Restart this server because a rolling restart has reached it.  We first save the running
+ * settings, to fall back to if the new ones fail, and answer clients that are still connecting.  If
+ * checks show that the server could not start again, we only log a WARNING.
  */
 static void
 restart_for_step(const PgqRestartStep *step)
@@ -139,9 +140,9 @@ restart_for_step(const PgqRestartStep *step)
 /*
  * Return true if this standby is streaming from the leader of the current term.
  *
- * The leader may have failed while the record with our restart step was waiting for replay.  The
- * cluster then needs this member for the election, so it must not restart.  The next leader
- * announces the step again, or hands over first if the step is its own
+ * We check this before obeying a restart request from the WAL, because the leader may have failed
+ * since it wrote the request.  The cluster then needs this member for the election, so it must not
+ * restart.  The next leader repeats the request; if we become that leader, we hand over first
  * (rolling_restart/restart_worker.c).
  */
 static bool
@@ -158,11 +159,12 @@ is_streaming_from_leader(void)
 }
 
 /*
- * Publish the rolling restart progress from the payload items, and restart this server if they
- * contain a new step for "member", the local member's name.
+ * Process the rolling restart information in "all", the items that the leader has broadcast through
+ * the WAL.  Stores the progress in shared memory, and restarts this server if the items contain a
+ * new restart request for "member", the local member's name.
  *
- * Call this after the settings of the same payload have been written.  Each step is executed at
- * most once.  Only a standby restarts here; the leader's own step is handled in
+ * Call this after the settings from the same broadcast have been written.  Each request is executed
+ * at most once.  Only a standby restarts here; the leader's own restart is handled in
  * rolling_restart/restart_worker.c.
  */
 void

@@ -34,7 +34,10 @@
 #define VERIFY_TIMEOUT_US	UINT64CONST(5000000)
 #define POLL_INTERVAL_MS	20
 
-/* A decrypted rotation value: the step and the new credentials. */
+/*
+ * One step in the replacement ("rotation") of the cluster secret and replication password, with the
+ * decrypted new credentials.
+ */
 typedef struct Rotation
 {
 	PgqRotationStep step;
@@ -43,7 +46,8 @@ typedef struct Rotation
 } Rotation;
 
 /*
- * Parse and decrypt a rotation value.  Returns false if none of this member's secrets decrypts it.
+ * Parse the description of a secret rotation step, "<step number> <encrypted new credentials>",
+ * into *rotation.  Returns false if none of this member's secrets decrypts it.
  */
 static bool
 decrypt_rotation(const char *value, Rotation *rotation)
@@ -60,8 +64,9 @@ decrypt_rotation(const char *value, Rotation *rotation)
 }
 
 /*
- * Return true if this member can decrypt the rotation value.  It cannot if the value comes from
- * another cluster, or if the cluster secret has been replaced since.
+ * Return true if this member can decrypt the new credentials in "value", which describes a step of
+ * a secret rotation.  It cannot if the value comes from another cluster, or if the cluster secret
+ * has been replaced since.
  */
 bool
 pgq_rotation_can_decrypt(const char *value)
@@ -94,7 +99,8 @@ order_credentials_for_step(const char **result, PgqRotationStep step, const char
 
 /*
  * Copy the secrets, exactly as they are written in the secret file, into lines[] and return their
- * number.  Alternative spellings of them in "secrets" are ignored.
+ * number.  "secrets" may have further entries that are variant spellings of those lines; they are
+ * not copied.
  */
 static int
 copy_secret_lines(const PgqSecrets *secrets, char **lines)
@@ -202,9 +208,9 @@ update_password_file(const Rotation *rotation)
 /* ---- applying and inspecting a step ---- */
 
 /*
- * Update the secret file and the password file for a rotation value.  Returns true if either
- * changed; the caller must then request a reload.  Raises an error if the value cannot be decrypted
- * or a file cannot be written.
+ * Update the secret file and the password file for the secret rotation step described by "value".
+ * Returns true if either changed; the caller must then request a reload.  Raises an error if the
+ * value cannot be decrypted or a file cannot be written.
  */
 bool
 pgq_rotation_write_files(const char *value)
@@ -221,11 +227,12 @@ pgq_rotation_write_files(const char *value)
 }
 
 /*
- * Return the rotation step that is in effect on this server, or PGQ_ROTATION_NONE if there is none
- * or the value cannot be decrypted.
+ * Return how far this server has progressed in the secret rotation described by "value".  Returns
+ * PGQ_ROTATION_NONE if it has not begun or the value cannot be decrypted.
  *
- * This is the latest step that would change nothing here.  Steps beyond the one in "value" are not
- * considered: if only the password changes, as with a witness, the first two steps look the same.
+ * The result is the latest step whose credentials match those of this server, but never a later
+ * step than the one in "value".  That limit is needed if only the password changes, as in a cluster
+ * with a witness: the first two steps then look the same.
  */
 PgqRotationStep
 pgq_rotation_local_step(const char *value)
@@ -240,8 +247,8 @@ pgq_rotation_local_step(const char *value)
 
 	if (!decrypt_rotation(value, &rotation))
 		return PGQ_ROTATION_NONE;
-	pgq_proof_copy_secrets(&secrets);	/* use the loaded secrets; the file is reloaded with a
-										 * delay */
+	pgq_proof_copy_secrets(&secrets);	/* use the secrets in memory, which lag behind the file
+										 * until the next reload */
 	count = copy_secret_lines(&secrets, lines);
 	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", role, sizeof(role));
 	pgq_passfile_read(role, &passwords);
@@ -272,9 +279,12 @@ pgq_rotation_local_step(const char *value)
 }
 
 /*
- * Apply the rotation step among the payload items, if any.  Returns true if the server must reload
- * its configuration.  That is also the case if the files are up to date but not yet loaded, as on
- * the leader, which writes them before it commits.
+ * Apply the secret rotation step in "all", the items that the leader has broadcast, if there is
+ * one.
+ *
+ * Returns true if the server must reload its configuration, because the credential files have
+ * changed or have not been loaded yet.  The latter happens on the leader, which writes the files
+ * before it commits the step.
  */
 bool
 pgq_rotation_apply(const List *all)
@@ -349,8 +359,8 @@ pgq_rotation_restore_files(const char *backup)
 	if (files == NULL || strlen(++files) < length)
 	{
 		/*
-		 * An operator may have replaced the secret after a crash during the test; keep the
-		 * operator's files.
+		 * The backup cannot be decrypted.  An operator may have replaced the secret after the
+		 * server crashed during the test, so leave the current files alone.
 		 */
 		ereport(WARNING,
 				(errmsg("quorum: the secrets of this member stay as they are: those from before a trial cannot be read")));

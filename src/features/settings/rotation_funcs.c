@@ -48,11 +48,12 @@ random_hex_string(int size)
 }
 
 /*
- * Generate new credentials and return them as "secret\npassword"; an empty part stays unchanged.
+ * Generate a new cluster secret and replication password, and return them as "secret\npassword".
+ * An empty part means that this credential is not changed.  Raises an error if both would be empty.
  *
- * The secret is not changed if the cluster has a witness, which receives no WAL.  The password is
- * not changed if quorum.conninfo names no password file, as with certificate authentication; a file
- * that is named but missing will be created.  Raises an error if neither can be changed.
+ * The secret is not changed if the cluster has a witness, because new secrets travel in the WAL and
+ * a witness receives none.  The password is not changed if quorum.conninfo names no password file,
+ * as with certificate authentication.  A password file that is named but missing will be created.
  */
 static char *
 generate_credentials(const QuorumView *view, const char *role)
@@ -132,11 +133,12 @@ read_current_rotation(char **value)
 }
 
 /*
- * If the password file has no entry for the replication role, switch to the new password
- * immediately, since there is no old one to keep accepting.
+ * Repair a lost replication password at the start of a rotation.  If the password file has no entry
+ * for the replication role, we switch the role to the new password immediately, since there is no
+ * old one to keep accepting.
  *
- * Raises an error if a member is unreachable: it could not connect afterwards, and so would never
- * receive the new password.
+ * In that case, raises an error if any member is unreachable.  That member would come back with the
+ * old password, could not connect, and so would never receive the new one.
  */
 static void
 replace_lost_password(const char *value, const char *role, const QuorumView *view)
@@ -253,8 +255,8 @@ pgq_rotate(PG_FUNCTION_ARGS)
 }
 
 /*
- * SQL function quorum.get_rotation_step(): return the rotation step in effect on this member, or
- * NULL if the last broadcast contains no rotation.
+ * SQL function quorum.get_rotation_step(): return the step of the secret rotation that is in effect
+ * on this member, or NULL if this member knows of no rotation in progress.
  */
 Datum
 pgq_rotation_step(PG_FUNCTION_ARGS)

@@ -36,10 +36,13 @@
 #define LOCK_ATTEMPTS			100	/* 10 ms apart; WAL replay must not block on a hung ALTER
 									 * SYSTEM */
 
-/* State shared by the tasks that apply one broadcast payload. */
+/*
+ * State shared by the tasks that write one version of the cluster-wide configuration to the local
+ * files.
+ */
 typedef struct ApplyState
 {
-	const List *all;			/* all items of the payload */
+	const List *all;			/* all settings, rules and other items received */
 	const List *wanted;			/* the settings that apply to this member */
 	const List *written;
 	const List *changes;		/* setting changes to validate and write as one batch */
@@ -53,17 +56,19 @@ static List *diff_settings(const List *wanted, const List *written, const Config
 static bool try_lock_auto_conf(void);
 
 /*
- * Apply a broadcast payload (see broadcast/payload.c) to the local configuration files.
+ * Write the cluster-wide configuration to the local configuration files.  "payload" is that
+ * configuration as the leader serialized it into the WAL (see broadcast/payload.c).
  *
- * If payload is NULL, only revert an unfinished canary test; the postmaster does this after it
- * creates shared memory.  prev_payload is the previous payload on the member named "source", or
- * NULL if there was none.  It is used only on a server that was copied from that member and has not
- * applied a payload itself yet.
+ * If payload is NULL, we only revert a change that was left over from a test on this server; the
+ * postmaster does this after it creates shared memory.
  *
- * Called in the postmaster at startup, in the process that replays or receives the broadcast
- * record, or in a backend after its commit.  Anything that this server cannot use is skipped with a
- * WARNING instead of an error.  If AutoFileLock is not free within about a second, nothing is
- * applied.
+ * prev_payload is the previous configuration, or NULL, and "source" is the member that had it.
+ * Both are used only if this server was copied from that member and has not applied any
+ * configuration itself yet.
+ *
+ * Called in the postmaster at startup, in the process that replays or receives the WAL record, or
+ * in a backend after its commit.  Anything that this server cannot use is skipped with a WARNING
+ * instead of an error.  If AutoFileLock is not free within about a second, nothing is applied.
  */
 void
 pgq_settings_apply(const char *payload, const char *prev_payload, const char *source)
@@ -138,8 +143,9 @@ try_lock_auto_conf(void)
 }
 
 /*
- * Return true if this payload item name is a configuration parameter.  Names of control items are
- * in parentheses, and pg_hba.conf rules use PGQ_ITEM_HBA_RULE.
+ * Return true if a PgqBroadcastItem with this name is a configuration parameter.  The other kinds
+ * are pg_hba.conf rules, named PGQ_ITEM_HBA_RULE, and internal items such as restart requests,
+ * whose names are in parentheses.
  */
 static bool
 is_setting(const char *name)
@@ -148,9 +154,9 @@ is_setting(const char *name)
 }
 
 /*
- * Return the settings among the payload items that apply to the named member, one per name.  A
- * member-specific value takes precedence over the value for all members.  pg_hba.conf rules and
- * control items are left out.
+ * Return the configuration parameters in "all", a list of PgqBroadcastItem, that apply to the named
+ * member, one per parameter.  A member-specific value takes precedence over the value for all
+ * members.  pg_hba.conf rules and internal items are left out.
  */
 List *
 pgq_settings_for_member(const List *all, const char *member)
@@ -176,12 +182,14 @@ pgq_settings_for_member(const List *all, const char *member)
 }
 
 /*
- * Return the items that were last applied on this server, from APPLIED_SETTINGS_FILE.
+ * Return the cluster-wide settings and rules that were last applied on this server, from
+ * APPLIED_SETTINGS_FILE.
  *
- * A server that was copied from another member may not have that file yet; for example, a host set
- * up from an old backup may be cloned before it applies any payload.  Its postgresql.auto.conf then
- * comes from the member "source".  In that case return those of the source's settings in
- * prev_payload whose values are present in postgresql.auto.conf.
+ * That file may be missing on a server that was copied from another member, for example if a host
+ * set up from an old backup is cloned before it has applied anything.  Its postgresql.auto.conf
+ * then comes from the member named "source".  In that case we take the settings that prev_payload,
+ * the previous cluster-wide configuration, has for that member, and return those whose values are
+ * present in postgresql.auto.conf.
  */
 static List *
 read_applied_items(const char *prev_payload, const char *source)
@@ -247,8 +255,9 @@ static void
 apply_setting_changes(ApplyState *work)
 {
 	/*
-	 * Validate in the postmaster too: it has already read its configuration, so a bad value would
-	 * only show up at the next start.
+	 * Validate even when running in the postmaster at startup.  It has already read its
+	 * configuration, so a bad value written now would go unnoticed until it prevents the next
+	 * start.
 	 */
 	pgq_settings_validate(work->changes);
 	pgq_settings_write_auto_conf(work->changes);
@@ -344,9 +353,10 @@ pgq_settings_serialize(StringInfo buf, const List *items, bool rules)
 }
 
 /*
- * Apply the secrets, pg_hba.conf rules and settings of a payload, record what was applied, and then
- * act on any rolling restart step for this member.  An unfinished canary test is reverted first.  A
- * failure in one part does not prevent the others.
+ * Write the secrets, pg_hba.conf rules and settings in "payload", the serialized cluster-wide
+ * configuration, to the local files, and record what was applied.  Then restart if a rolling
+ * restart asks this member to.  Any change left over from a test is reverted first.  A failure in
+ * one part does not prevent the others.
  */
 static void
 apply_payload(const char *payload, const char *prev_payload, const char *source)
@@ -368,11 +378,12 @@ apply_payload(const char *payload, const char *prev_payload, const char *source)
 }
 
 /*
- * Return the changes that the given payload items would make to postgresql.auto.conf.
+ * Return the changes that applying "all", a proposed cluster-wide configuration, would make to
+ * postgresql.auto.conf.  *written is set to the items that were last applied on this server.
  *
- * Changes that the last broadcast already asked for, and that this server could not apply, are left
- * out so that they do not fail the validation of an unrelated change.  *written is set to the items
- * that were last applied on this server.
+ * We leave out changes that are already part of the current configuration but that this server has
+ * failed to apply.  Otherwise one such setting would make the validation of every later, unrelated
+ * change fail.
  */
 List *
 pgq_settings_compute_changes(const List *all, List **written)
@@ -402,8 +413,9 @@ pgq_settings_compute_changes(const List *all, List **written)
  * Return the value to leave in postgresql.auto.conf when a cluster-wide setting is reset, or NULL
  * to remove the line.
  *
- * Only shared_preload_libraries may need a value.  "pg_quorum init" added pg_quorum to that same
- * line, and the server would stop being a member without the library.
+ * The result is NULL except for shared_preload_libraries.  "pg_quorum init" added pg_quorum to that
+ * parameter in postgresql.auto.conf, so removing the line could keep the library from being loaded.
+ * Unless postgresql.conf lists pg_quorum too, we return its value with pg_quorum appended.
  */
 static const char *
 value_after_reset(const char *name)

@@ -183,8 +183,8 @@ require_setting_allowed(const PgqBroadcastItem *setting)
 	if (pg_strncasecmp(setting->name, "quorum.", 7) == 0 &&
 		pg_strcasecmp(setting->name, "quorum.connect_to") != 0 &&
 		pg_strcasecmp(setting->name, "quorum.pgbouncer") != 0 &&
-		pg_strncasecmp(setting->name, "quorum.site_", 12) != 0)	/* any future leader needs these
-																 * too */
+		/* these quorum.* settings are allowed because any future leader needs them */
+		pg_strncasecmp(setting->name, "quorum.site_", 12) != 0)
 		reject_restricted_setting(setting->name, RESTRICTION_PER_HOST);
 	for (int i = 0; i < (int) lengthof(restricted_settings); i++)
 	{
@@ -252,10 +252,11 @@ pgq_settings_set(PG_FUNCTION_ARGS)
 }
 
 /*
- * Trigger function quorum.skip_loaded(): keep foreign rows out of the tables that are broadcast.
+ * Trigger function quorum.skip_loaded(): keep rows from other clusters out of the tables whose
+ * contents are distributed to all members, such as quorum.setting_values.
  *
- * A row that is not written by one of our SQL functions comes from another cluster, through a dump
- * or a subscription.  Such rows are skipped with a NOTICE, because an error would stop a
+ * We assume that a row not written by one of our SQL functions comes from another cluster, through
+ * a dump or a subscription.  Such rows are skipped with a NOTICE, because an error would stop a
  * subscription permanently.  A direct UPDATE raises an error, so that even a role with BYPASSRLS
  * cannot avoid the checks in settings_set() and hba_add().  A direct DELETE is allowed.
  *
@@ -303,8 +304,10 @@ canonical_setting_name(const char *name)
 
 /*
  * Insert or update the setting's row in quorum.setting_values, or delete it if the value is NULL.
- * Raises an error if there is no row to delete.  The table lock serializes writers, because each
- * commit broadcasts all settings.
+ * Raises an error if there is no row to delete.
+ *
+ * We lock the table to serialize writers.  Each commit sends the whole table to all members, so
+ * concurrent writers would overwrite each other's changes there.
  */
 static void
 store_setting_row(const PgqBroadcastItem *setting)
