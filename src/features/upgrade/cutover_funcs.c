@@ -27,8 +27,9 @@ PG_FUNCTION_INFO_V1(pgq_get_turn);
 PG_FUNCTION_INFO_V1(pgq_expect_clients);
 
 /*
- * Submit a request of the given type on the leader, using the SQL arguments (turn, timeout), and
- * wait for its result.
+ * Pass a request for switching client writes between two clusters to the leader's quorum worker,
+ * and wait for the result.  The SQL arguments are "turn", the sequence number of this switch, and a
+ * timeout.
  */
 static void
 send_cutover_request(FunctionCallInfo fcinfo, QuorumAdminType type)
@@ -45,8 +46,10 @@ send_cutover_request(FunctionCallInfo fcinfo, QuorumAdminType type)
 }
 
 /*
- * SQL function quorum.demote_cluster(turn int8, timeout interval).  Makes this cluster a standby
- * cluster.  When it returns, no client transaction can commit here.
+ * SQL function quorum.demote_cluster(turn int8, timeout interval).  Makes this whole cluster reject
+ * client writes, so that the other cluster of a major upgrade can take over.  "turn" is the
+ * sequence number of that switch.  When the function returns, no client transaction can commit
+ * here.
  */
 Datum
 pgq_demote_cluster(PG_FUNCTION_ARGS)
@@ -65,8 +68,8 @@ pgq_demote_cluster(PG_FUNCTION_ARGS)
 
 /*
  * SQL function quorum.decline_turn(turn int8, timeout interval).  Records that this cluster will
- * not take over client writes in this cutover, and releases new sessions that were waiting for
- * that.
+ * not take over client writes from the other cluster in the switch with sequence number "turn".
+ * New sessions that were held back in expectation of the switch are released.
  */
 Datum
 pgq_decline_turn(PG_FUNCTION_ARGS)
@@ -77,8 +80,9 @@ pgq_decline_turn(PG_FUNCTION_ARGS)
 }
 
 /*
- * SQL function quorum.promote_cluster(turn int8, timeout interval).  Makes this standby cluster
- * accept client writes.
+ * SQL function quorum.promote_cluster(turn int8, timeout interval).  Makes this cluster, which has
+ * been replicating from the other cluster of a major upgrade, accept client writes.  "turn" is the
+ * sequence number of that switch.
  */
 Datum
 pgq_promote_cluster(PG_FUNCTION_ARGS)
@@ -88,8 +92,9 @@ pgq_promote_cluster(PG_FUNCTION_ARGS)
 }
 
 /*
- * SQL function quorum.expect_clients().  Makes new sessions on the leader of a standby cluster wait
- * a few seconds for an imminent cutover.  Does nothing if this cluster already accepts writes.
+ * SQL function quorum.expect_clients().  Announces that this cluster is about to take over client
+ * writes in a major upgrade.  New sessions on its leader then wait a few seconds for that to
+ * happen.  Does nothing if this cluster already accepts writes.
  */
 Datum
 pgq_expect_clients(PG_FUNCTION_ARGS)
@@ -104,9 +109,12 @@ pgq_expect_clients(PG_FUNCTION_ARGS)
 }
 
 /*
- * SQL function quorum.get_turn().  Returns whether this is a standby cluster and the number of the
- * last cutover, or NULL on a server that is not a member.  A cluster that is being demoted is
- * already reported as a standby cluster, so that callers do not send writes to it.
+ * SQL function quorum.get_turn().  Returns whether this is a standby cluster (one that rejects
+ * client writes during a major upgrade), and the sequence number of the last switch between the two
+ * clusters.  Returns NULL on a server that is not a member.
+ *
+ * A cluster that is still being demoted is already reported as a standby cluster, so that callers
+ * do not send writes to it.
  */
 Datum
 pgq_get_turn(PG_FUNCTION_ARGS)

@@ -31,7 +31,8 @@ enum
 };
 
 /*
- * Pseudo-setting in the settings array of a command that holds the start time of its transaction.
+ * Name under which the start time of a DDL command's transaction is stored in the "settings" column
+ * of quorum_upgrade.commands.  It is not a real GUC.
  */
 #define PGQ_COMMAND_TIME	PGQ_COMMANDS_SCHEMA ".time"
 

@@ -169,8 +169,8 @@ apply_command_as_role(const char *role, Datum settings, const char *text)
 	bool		read_only = XactReadOnly;
 
 	/*
-	 * The database owner may have set default_transaction_read_only.  That does not stop replicated
-	 * rows, so it must not stop DDL.
+	 * The database owner may have set default_transaction_read_only.  The apply worker ignores that
+	 * for row changes, so make it ignore it for replicated DDL too.
 	 */
 	XactReadOnly = false;
 	apply_command_settings(settings, text);
@@ -203,8 +203,9 @@ apply_command_as_role(const char *role, Datum settings, const char *text)
 	SetUserIdAndSecContext(user, context);
 
 	/*
-	 * Do not subscribe to an extension's tables.  Its script has filled them here already, and the
-	 * same rows also arrive in the stream.
+	 * Do not add the tables of a new extension to the subscription.  The extension's script has
+	 * just filled them here, so applying the rows that it inserted in the other cluster would
+	 * duplicate them.
 	 */
 	if (!IsA(stmt, CreateExtensionStmt))
 		subscribe_created_tables();
@@ -218,9 +219,10 @@ apply_command_as_role(const char *role, Datum settings, const char *text)
 }
 
 /*
- * Disable all event triggers except ours if the statement may have created or enabled one, directly
- * or through an extension script.  They must fire only in the cluster that accepts client writes;
- * "pg_quorum upgrade" enables them here at the cutover.
+ * If the statement may have created or enabled an event trigger, directly or through an extension
+ * script, disable all event triggers except ours.  User event triggers must fire only in the
+ * cluster that accepts client writes.  "pg_quorum upgrade" enables them here when it switches the
+ * clients to this cluster.
  */
 static void
 disable_user_event_triggers(const Node *stmt)
@@ -244,8 +246,9 @@ set_setting_locally(const char *name, const char *value)
 }
 
 /*
- * Return true if the setting is standard_conforming_strings = off and the command contains no
- * backslash, so that the setting makes no difference.  PostgreSQL 19 rejects that value.
+ * Return true if we can skip applying this setting: it is standard_conforming_strings = off, and
+ * makes no difference because the command contains no backslash.  Skipping it matters on PostgreSQL
+ * 19, which rejects that value.
  */
 static bool
 can_ignore_nonstandard_strings(const char *name, const char *value, const char *text)
@@ -359,9 +362,11 @@ execute_utility_command(const char *text)
 }
 
 /*
- * Add a new CHECK or foreign key constraint without scanning the table; it is still marked as
- * valid, as for a new table.  The other cluster has validated its rows, and ours may be stale until
- * the table is copied again.
+ * Make a replicated ADD CONSTRAINT skip the table scan for a CHECK or foreign key constraint.  The
+ * constraint is still marked as valid.
+ *
+ * The cluster where the command was issued has already validated its rows.  Our copy of the table
+ * may be outdated and waiting to be copied again, so validating it here could fail wrongly.
  */
 static void
 skip_constraint_validation(Constraint *constraint)
@@ -371,8 +376,9 @@ skip_constraint_validation(Constraint *constraint)
 }
 
 /*
- * Mark a CHECK or foreign key constraint as valid in pg_constraint, so that VALIDATE CONSTRAINT
- * does not scan possibly stale rows.  Only plain tables without children are handled.
+ * Mark a CHECK or foreign key constraint as valid in pg_constraint, so that a replicated VALIDATE
+ * CONSTRAINT skips its table scan.  The other cluster has already validated the rows, and our copy
+ * of them may be outdated.  Only plain tables without children are handled.
  */
 static void
 mark_constraint_validated(const RangeVar *table, const char *name)

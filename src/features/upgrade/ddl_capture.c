@@ -65,11 +65,13 @@ static Datum build_settings_array(void);
 /* ---- tracking the current command -------------------------------------------------------- */
 
 /*
- * Initialize *command and make it the current command.  If the statement fires no event trigger,
- * record it now.  Called from the ProcessUtility hook; pgq_ddl_after_utility() must follow, even
- * after an error.
+ * Initialize *command and make it current_command, where our event trigger finds the statement's
+ * text.  If the statement must be replicated but fires no event trigger, insert it into
+ * quorum_upgrade.commands now.  Called from the ProcessUtility hook; pgq_ddl_after_utility() must
+ * follow, even after an error.
  *
- * A subcommand does not become current, because event triggers fire only for the complete command.
+ * A subcommand does not become current_command, because event triggers fire only for the complete
+ * command.
  */
 void
 pgq_ddl_before_utility(PgqDdlCommand *command, const PlannedStmt *stmt, const char *text,
@@ -132,9 +134,12 @@ pgq_ddl_after_utility(const PgqDdlCommand *command)
 }
 
 /*
- * Return true if the hook should record commands: this is a writable client session, and DDL
- * replication is installed in the database.  We test for the event trigger "!quorum_note_end",
- * because an upgrade set up by release 1.2 does not expect these commands.
+ * Return true if the ProcessUtility hook should record, for the other cluster of a major upgrade,
+ * DDL commands that fire no event trigger.  That requires a writable client session in a database
+ * where DDL replication is installed.
+ *
+ * We detect the installation by its event trigger "!quorum_note_end".  An upgrade set up by release
+ * 1.2 lacks that trigger, and does not expect these commands.
  */
 static bool
 is_capture_enabled(void)
@@ -178,7 +183,7 @@ pgq_note_command(PG_FUNCTION_ARGS)
 			insert_command_row(current_command);
 	}
 	else if (strcmp(data->event, "ddl_command_end") == 0 &&
-			 /* DROP OWNED may only revoke privileges, without dropping an object. */
+			 /* Always record DROP OWNED: it can revoke privileges even if it drops no object. */
 			 (current_command->drops_permanent || IsA(data->parsetree, DropOwnedStmt) ||
 			  (!is_grant_on_temp_relation(data->parsetree) && query_returns_rows(changed))))
 	{
@@ -251,8 +256,8 @@ is_excluded_from_replication(const Node *stmt)
 			return pgq_ddl_is_temp_relation(((const CreateTableAsStmt *) stmt)->into->rel);
 
 			/*
-			 * Large objects are copied at the cutover, so the other cluster may not have this one
-			 * yet.
+			 * Large objects are copied only when clients are switched to the other cluster, so that
+			 * cluster might not have this one yet.
 			 */
 		case T_GrantStmt:
 			return ((const GrantStmt *) stmt)->objtype == OBJECT_LARGEOBJECT;

@@ -140,9 +140,12 @@ pgq_ddl_get_explain_analyze_ctas(const Node *stmt)
 }
 
 /*
- * Return the command to run after EXPLAIN ANALYZE has created a table, or NULL if the relation is
- * not a table.  The command changes nothing, but it fires the event trigger from
- * replica_identity.c, which gives the new table a replica identity.
+ * Return a command to run after EXPLAIN ANALYZE CREATE TABLE AS, or NULL if the new relation is not
+ * a table.
+ *
+ * During a major upgrade, an event trigger (see replica_identity.c) gives each new table a replica
+ * identity, but EXPLAIN does not fire event triggers.  The returned ALTER TABLE changes nothing
+ * itself, and serves only to fire that trigger.
  */
 char *
 pgq_ddl_explain_ctas_followup_sql(const CreateTableAsStmt *stmt)

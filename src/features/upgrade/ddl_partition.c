@@ -47,11 +47,13 @@ needs_partition_constraint(Relation parent, Relation partition)
 }
 
 /*
- * If the statement is a concurrent detach that would add a constraint, return an ALTER TABLE
- * command that adds it; otherwise return NULL.  Locks the table and the partition.
+ * If the statement is a DETACH PARTITION CONCURRENTLY that would add a CHECK constraint to the
+ * partition, return an ALTER TABLE command that adds the same constraint; otherwise return NULL.
+ * Locks the table and the partition.
  *
- * The command must run before the detach, as the role returned in *owner.  Detaching requires
- * ownership of the parent table only, so the issuing role may not own the partition.
+ * The returned command must run before the detach, as the partition's owner, whose OID is stored in
+ * *owner.  The role that issued the detach needs to own only the parent table, so it might lack the
+ * privilege to alter the partition.
  */
 char *
 pgq_ddl_detach_constraint_sql(const Node *stmt, Oid *owner)

@@ -23,12 +23,14 @@
 #include "ddl.h"
 
 /*
- * Return true for the commands on global objects that we replicate: creating, altering and renaming
- * roles, granting memberships, granting privileges on databases or tablespaces, and changing a
- * database's owner.  Later commands may depend on these, even if their effect is soon undone.
+ * Return true for the commands on global objects that we replicate during a major upgrade:
+ * creating, altering and renaming roles, granting memberships, granting privileges on databases or
+ * tablespaces, and changing a database's owner.  They must be replicated in order, because later
+ * DDL may depend on them, even on a privilege that is granted only briefly.
  *
- * REVOKE and DROP ROLE are left to "pg_quorum upgrade", because the streams of other databases may
- * still carry commands that need the role or privilege.
+ * REVOKE and DROP ROLE are not replicated; "pg_quorum upgrade" applies their effect later.  Each
+ * database has its own replication stream, and another stream may still carry commands that need
+ * the role or privilege.
  */
 bool
 pgq_ddl_is_replicated_global_command(const Node *stmt)
@@ -142,11 +144,12 @@ command_mentions_role(const char *issuer, const char *command, const char *name)
 }
 
 /*
- * Give renamed roles their previous names back for one replicated command.  A role is affected if
- * its old name is free and the command, or its issuer, uses the old name but not the new one.
+ * Temporarily rename roles back to their previous names, so that a replicated command that was
+ * issued before the rename still works.
  *
- * Returns a list of RenamedRole that must be passed to pgq_ddl_restore_current_role_names() in the
- * same transaction.
+ * A role is renamed if no other role has its old name, and the old name occurs in "command" or
+ * equals "issuer" while the new name does not.  Returns a list of RenamedRole that must be passed
+ * to pgq_ddl_restore_current_role_names() in the same transaction.
  */
 List *
 pgq_ddl_rename_roles_to_old_names(const char *issuer, const char *command)

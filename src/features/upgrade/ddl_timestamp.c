@@ -32,14 +32,14 @@ pgq_ddl_set_start_timestamps(TimestampTz transaction, TimestampTz statement)
 }
 
 /*
- * True if the current command came with its original timestamp.  Commands recorded by release 1.2
- * have none.
+ * True if we know when the replicated DDL command being applied was originally executed.  Commands
+ * recorded by release 1.2 carry no timestamp.
  */
 static bool have_origin_timestamp = false;
 
 /*
- * Record that no original timestamp is known yet.  Called before the settings of each replicated
- * command are applied.
+ * Forget the original timestamp of the previous replicated DDL command.  Called before applying the
+ * settings of the next command, which may or may not include a timestamp.
  */
 void
 pgq_ddl_forget_origin_timestamp(void)

@@ -122,9 +122,13 @@ user_owns_relation(Oid relation)
 }
 
 /*
- * Before ALTER TABLE ... SET UNLOGGED, remove the table from the publication that records its
- * original replica identity, and set command->followup_sql to restore that identity.  Called from
- * the ProcessUtility hook for every command.
+ * Prepare for ALTER TABLE ... SET UNLOGGED during a major upgrade.  Called from the ProcessUtility
+ * hook for every command.
+ *
+ * If the upgrade changed the table's replica identity, it recorded the original one by adding the
+ * table to a special publication.  PostgreSQL rejects SET UNLOGGED for a published table, so we
+ * remove the table from that publication, and set command->followup_sql to restore the original
+ * identity.
  */
 void
 pgq_keyless_before_set_unlogged(PgqDdlCommand *command)
@@ -148,7 +152,9 @@ pgq_keyless_before_set_unlogged(PgqDdlCommand *command)
 		if (!SearchSysCacheExists2(PUBLICATIONRELMAP, ObjectIdGetDatum(relation),
 								   ObjectIdGetDatum(publication)))
 			continue;
-		/* The table's owner has no privileges on the publication. */
+		/*
+		 * Run this as a superuser, because the table's owner has no privileges on the publication.
+		 */
 		pgq_ddl_run_as_superuser(psprintf("ALTER PUBLICATION %s DROP TABLE ONLY %s", identity_publications[i].publication, name));
 		command->followup_sql = psprintf("ALTER TABLE ONLY %s REPLICA IDENTITY %s", name, identity_publications[i].identity);
 	}
@@ -156,8 +162,11 @@ pgq_keyless_before_set_unlogged(PgqDdlCommand *command)
 
 /*
  * Execute command->followup_sql, if any, as a superuser.  Called from the ProcessUtility hook after
- * the command has succeeded.  A replica identity cannot be restored earlier, because the event
- * trigger for keyless tables would change it again while the table is still logged.
+ * the command has succeeded.
+ *
+ * For SET UNLOGGED, this SQL restores the table's original replica identity.  It cannot run before
+ * the command: while the table is still logged, the upgrade's event trigger would change the
+ * identity again.
  */
 void
 pgq_ddl_run_followup_sql(const PgqDdlCommand *command)
