@@ -14,8 +14,8 @@
 
 /*
  * First line of a ticket, the description of a forwarded session's client.  It must not start with
- * a digit.  settings/canary.c encrypts messages that do with the same secret, and those must not be
- * mistaken for tickets.
+ * a digit, because the messages that settings/canary.c encrypts with the same secret start with
+ * one, and must not be mistaken for tickets.
  */
 static const char ticket_header[] = "session 1\n";
 
