@@ -189,12 +189,13 @@ settings_database_oid(void)
 }
 
 /*
- * Connect to the database that has, or may have, the extension, and copy the previous result into
- * *result.
+ * Connect to the database that has, or might have, the extension, and copy the previous check
+ * result into *result.
  *
- * If that database no longer exists, the process exits with a FATAL error.  We therefore clear the
- * shared database OID first.  The next worker then falls back to the database of the cluster-wide
- * settings, and later ones to a list of likely database names.
+ * If that database no longer exists, connecting ends this process with a FATAL error.  We clear the
+ * database OID in shared memory first, so that the next worker does not fail in the same way.  That
+ * worker tries the database that stores the cluster-wide settings, and later workers try a list of
+ * likely database names.
  */
 static void
 connect_to_database(PgqCheckResults *result, int failures)

@@ -18,8 +18,8 @@
 #define STABLE_PERIOD_US	UINT64CONST(10000000)
 
 /*
- * A cluster with fewer voters is always degraded.  That is the administrator's choice, so we do not
- * log it.
+ * Minimum number of voters for logging changes of the cluster's health.  A smaller cluster always
+ * counts as degraded, but its size is the administrator's choice, so we do not warn about it.
  */
 #define VOTERS_MIN	3
 
@@ -45,7 +45,7 @@ first_health_problem(const QuorumView *view, HttpHealthReport *report)
 /*
  * Log a WARNING when the cluster has become degraded or its first problem has changed, and a LOG
  * message when it is healthy again.  The quorum worker calls this once a second.  Does nothing
- * except on a leader with an open gate.
+ * except on a leader that accepts writes.
  */
 void
 pgq_health_log_tick(const QuorumView *view)

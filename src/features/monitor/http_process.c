@@ -26,12 +26,15 @@
 #include "http/http.h"
 #include "monitor.h"
 
-#define WORKER_STALL_TIMEOUT_US	INT64CONST(30000000)	/* /liveness fails after this stall; the
-														 * quorum worker loops every second */
+/* /liveness fails if the quorum worker, which normally loops every second, stalls this long */
+#define WORKER_STALL_TIMEOUT_US	INT64CONST(30000000)
 #define PARENT_TIMEOUT_MS		1000	/* how long to wait for a snapshot */
 #define MAPS_SIZE				(256 * 1024)
 
-/* How long a snapshot is reused, so that a flood of requests causes little work in the server. */
+/*
+ * How long the HTTP process reuses the status data (a "snapshot") that it got from its parent, so
+ * that a flood of requests causes little work in the server.
+ */
 #define BASIC_SNAPSHOT_TTL_US	20000
 #define FULL_SNAPSHOT_TTL_US	200000
 
@@ -73,9 +76,11 @@ pgq_http_process_start(const char *addresses, const PgqHttpShared *shared, int *
 /* ---- callbacks of the HTTP server ---- */
 
 /*
- * HTTP callback: read the current state of the gate, the lease and the quorum worker from shared
- * memory.  This resembles pgq_gate_may_serve(), but polls the postmaster directly, because this
- * process does not get the postmaster death signal.
+ * HTTP callback: read from shared memory whether this server is a leader that accepts writes, how
+ * long its leader lease remains valid, and whether the quorum worker is alive.
+ *
+ * We cannot call pgq_gate_may_serve() for the first of these.  Its PostmasterIsAlive() test relies
+ * on the postmaster death signal, which this process does not receive.
  */
 static void
 get_live_status(HttpLiveStatus *live)
@@ -93,9 +98,11 @@ get_live_status(HttpLiveStatus *live)
 }
 
 /*
- * HTTP callback: return a snapshot of the given level, requesting a new one from the parent if the
- * cached one is too old.  Returns NULL if the parent does not respond in time.  After a timeout,
- * later calls do not wait until the response has arrived.
+ * HTTP callback: return the server's status data at the given level of detail.  If the cached
+ * snapshot of it is too old, request a new one from the parent process.
+ *
+ * Returns NULL if the parent does not respond in time.  After such a timeout, later calls return
+ * NULL immediately until the overdue response has arrived.
  */
 static const HttpSnapshot *
 get_snapshot(HttpSnapshotLevel level)
@@ -156,8 +163,8 @@ http_process_main(const char *addresses)
 }
 
 /*
- * Remove one writable shared mapping.  The mapping with the snapshot is kept, and the pages that
- * contain pgq_shared are kept read-only.
+ * Unmap one writable shared memory mapping, with two exceptions: the mapping that we share with our
+ * parent (http_shared) is left alone, and the pages that contain pgq_shared stay mapped read-only.
  */
 static void
 unmap_shared_range(uintptr_t from, uintptr_t to)

@@ -47,8 +47,9 @@ pg_noreturn extern PGDLLEXPORT void pgq_monitor_main(Datum arg);
 /* ---- http_process.c ------------------------------------------------------------ */
 
 /*
- * Message types that the HTTP process sends to its parent, the monitor worker.  The parent
- * acknowledges a snapshot request by echoing its single byte.
+ * Types of the messages that the HTTP process sends to its parent, the monitor worker.  A snapshot
+ * request is a single byte that asks for fresh status data in PgqHttpShared; the parent echoes that
+ * byte when it has filled the data in.
  */
 #define PGQ_HTTP_MSG_LOG		'!'	/* followed by a line for the server log */
 #define PGQ_HTTP_MSG_SNAPSHOT	'a'	/* plus an HttpSnapshotLevel: refresh the shared snapshot */

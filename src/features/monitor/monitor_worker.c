@@ -102,9 +102,10 @@ start_http_process(const char *address)
 }
 
 /*
- * Receive and handle one log message or snapshot request from the HTTP process.  If the process has
- * exited, restart it, unless it was started less than RESTART_DELAY_MS ago; the main loop then does
- * that later.
+ * Receive and handle one log message or status request from the HTTP process.
+ *
+ * If the process has exited, restart it.  If it exited within RESTART_DELAY_MS of being started, we
+ * leave the restart to the main loop, which waits first.
  */
 static void
 handle_child_message(MemoryContext context, const char *address)

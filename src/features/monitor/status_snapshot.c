@@ -205,8 +205,8 @@ slot_active_pid(QuorumNodeId id)
 }
 
 /*
- * Fill in the slot, streaming and lag statistics of one member.  If no walsender provides the lag,
- * it is derived from the positions in the view where possible.
+ * Fill in the slot, streaming and lag statistics of one member.  If no local walsender provides the
+ * lag, it is derived, where possible, from the WAL positions that the members report to each other.
  */
 static void
 collect_member_stats(const HttpSnapshot *snapshot, const QuorumMemberView *member,
@@ -233,7 +233,8 @@ collect_member_stats(const HttpSnapshot *snapshot, const QuorumMemberView *membe
 		collect_walsender_stats(to, walsender_pid);
 	else if (to->needs_wal && member->heard && member->source != QUORUM_NO_NODE &&
 			 member->replay_lsn != 0 && !member->late && !member->diverged)
-		compute_replay_lag(to, member->replay_lsn);	/* it cascades from another member (rule I1) */
+		compute_replay_lag(to, member->replay_lsn);	/* the member streams from another standby (rule
+													 * I1) */
 	if (to->lag_known || member->diverged ||
 		!(member->is_self || member->is_leader || snapshot->server.recovery))
 		return;
@@ -288,8 +289,9 @@ typedef struct EventRing
 } EventRing;
 
 /*
- * Callback for pgq_history_read(): copy an entry to the ring's next position, and advance only if
- * it belongs to a change of leader.
+ * Callback for pgq_history_read(): add an entry of the history file to the ring buffer if it
+ * concerns a change of leader.  Every entry is copied to the next position, but we advance past it
+ * only in that case.
  */
 static void
 add_event_to_ring(const PgqHistoryEntry *entry, void *arg)
@@ -355,9 +357,9 @@ collect_check_findings(HttpSnapshot *snapshot)
 }
 
 /*
- * Fill in this node's current problem, and why each member is not electable.  Like a query on
- * quorum.status, this takes a lock that the quorum worker needs, so it must not be used for health
- * checks.
+ * Fill in this node's current problem, and for each member the reason why it cannot be elected, if
+ * any.  This takes a lock that the quorum worker also needs, as a query on quorum.status does.  It
+ * must therefore not be called for the frequent HTTP health checks, which could delay that worker.
  */
 static void
 collect_status_reasons(HttpSnapshot *snapshot)
