@@ -42,8 +42,8 @@ pgq_disk_id_classify(const char *name)
 		return PGQ_DISK_ID_PER_IMAGE;
 
 	/*
-	 * IEEE identifiers and UUIDs are unique, except for locally assigned ones (naa.3) and QEMU's
-	 * defaults.
+	 * IEEE identifiers (naa., eui.) and UUIDs are unique.  The exceptions are locally assigned ones
+	 * (naa.3) and QEMU's defaults (eui.525400).
 	 */
 	if (starts_with(name, "naa.") || starts_with(name, "eui.") || starts_with(name, "uuid."))
 		return looks_random(strchr(name, '.') + 1) && !starts_with(name, "naa.3") &&

@@ -22,9 +22,11 @@ static bool parse_secret_line(const char *path, PgqSecrets *secrets, const char 
 							  PgqReport *report);
 
 /*
- * Load the secrets from the file and add their encoding variants.  If the file is unreadable,
- * malformed or accessible to other users, fills in the error report and returns false.  The report
- * never contains a secret.
+ * Load the cluster secrets from the file.  We also add the variants of each secret that another
+ * node's editor may have produced, such as with quotes or a byte order mark.
+ *
+ * If the file is unreadable, malformed or accessible to other users, fills in the error report and
+ * returns false.  The report never contains a secret.
  */
 bool
 pgq_secrets_load(const char *path, PgqSecrets *secrets, PgqReport *report)
@@ -254,8 +256,9 @@ add_variant(PgqSecrets *secrets, const uint8 *bytes, size_t size)
 }
 
 /*
- * Add the variants in which another node's file may contain the secret from the given line: plain,
- * with a UTF-8 byte order mark, in double or single quotes, and in UTF-16LE.
+ * Add the forms in which another node's file might contain the secret from the given line, so that
+ * we accept those too: plain, with a UTF-8 byte order mark, in double or single quotes, and in
+ * UTF-16LE.
  */
 static void
 add_encoding_variants(PgqSecrets *secrets, int line)
@@ -265,8 +268,9 @@ add_encoding_variants(PgqSecrets *secrets, int line)
 	size_t		size = normalize_secret(text, secrets->item[line].bytes, secrets->item[line].size);
 
 	/*
-	 * If the normalized secret is too short, the stripped bytes must be part of the secret.  The
-	 * upper limit cannot be exceeded; it is checked only to avoid a compiler warning.
+	 * If removing quotes or a byte order mark leaves too short a secret, those bytes must have been
+	 * part of the secret itself, so add no variants.  The size cannot exceed sizeof(text); we check
+	 * that only to avoid a compiler warning.
 	 */
 	if (size < PGQ_SECRET_MIN || size > sizeof(text))
 		return;

@@ -23,8 +23,8 @@
 typedef struct PgqSecrets
 {
 	int			lines;			/* number of secrets in the file: 1 or 2 */
-	int			count;			/* number of items, including variants; item[0] authenticates what
-								 * we send */
+	int			count;			/* number of items, including encoding variants of the secrets;
+								 * item[0] authenticates what we send */
 	struct
 	{
 		size_t		size;

@@ -56,7 +56,8 @@ typedef struct HostId
 	uint64		disk;			/* unique disk IDs, including those of disks under a volume
 								 * manager */
 	uint64		unique_nics;	/* unique MAC addresses; set only if "disk" is unknown */
-	uint64		plain_disk;		/* ID of a directly used disk; copies of its image may share it */
+	uint64		plain_disk;		/* ID of the disk if there is no RAID or volume manager; a copy of
+								 * its image might have the same ID */
 	uint64		all_nics;
 	uint64		volume;			/* file system ID of the btrfs subvolume or ZFS dataset */
 } HostId;
@@ -100,9 +101,12 @@ pgq_host_id_save(uint64 machine)
 }
 
 /*
- * Return true if the saved identifiers were written under the given machine-id hash and prove that
- * we are still on the same disk or, failing that, the same network cards.  The caller uses this to
- * accept a state file after the machine-id has changed.
+ * Return true if the data directory is provably still on the hardware on which pg_quorum/disk was
+ * written: the same disk or, if the disk has no unique ID, the same network cards.  That file must
+ * have been written under "machine", the hash of an earlier /etc/machine-id.
+ *
+ * The caller uses this to accept a state file after the machine-id has changed, for example because
+ * the operating system was reinstalled.
  */
 bool
 pgq_host_id_is_same_hardware(uint64 machine)
@@ -118,9 +122,12 @@ pgq_host_id_is_same_hardware(uint64 machine)
 }
 
 /*
- * Return true if the saved identifiers show that the data is on a different disk or subvolume now,
- * and so is presumably a snapshot.  The caller uses this when the machine-id is unchanged or
- * missing (0).  Returns false if no identifiers were saved.
+ * Return true if the data directory is now on a different disk or subvolume than recorded in
+ * pg_quorum/disk, and so is presumably a copy made from a snapshot.  Returns false if nothing was
+ * recorded.
+ *
+ * "machine" is the hash of /etc/machine-id, or 0 if there is none.  The caller uses this function
+ * when the machine-id is unchanged or missing, and therefore cannot reveal a copy.
  */
 bool
 pgq_host_id_is_other_disk(uint64 machine)

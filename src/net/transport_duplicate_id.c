@@ -25,15 +25,20 @@
 
 #define IN_FLIGHT_GRACE_US		(1000 * 1000)	/* time for a dead host's last frames to arrive,
 												 * even through a proxy */
-#define SILENCE_TIMEOUT_US		(2500 * 1000)	/* accept the newcomer after this much silence */
-#define LINK_IDLE_US			(500 * 1000)	/* a link this quiet must be tested; followers send
-												 * each other nothing */
+#define SILENCE_TIMEOUT_US		(2500 * 1000)	/* assume that a member has restarted if its old
+												 * connections are silent this long */
+/*
+ * reconnect to test a connection that is silent this long; standbys normally send each other
+ * nothing
+ */
+#define LINK_IDLE_US			(500 * 1000)
 #define DUPLICATE_REPORT_TTL_US	(10 * 1000 * 1000)	/* how long a duplicate is reported; rejected
 													 * servers retry every second */
 
 /*
- * Return the open incoming connection from the given incarnation of a member, or NULL.  If there
- * are several, return the one that received data last.
+ * Return the open incoming connection from member "id" whose boot nonce (the random ID of one run
+ * of its server) is "nonce", or NULL.  If there are several, return the one that received data
+ * last.
  */
 static const PgqLink *
 find_incoming_link(QuorumNodeId id, uint64 nonce)
@@ -52,7 +57,10 @@ find_incoming_link(QuorumNodeId id, uint64 nonce)
 	return found;
 }
 
-/* Return our open outgoing connection to the given incarnation of a member, or NULL. */
+/*
+ * Return our open outgoing connection to member "id" if its boot nonce (the random ID of one run of
+ * its server) is "nonce", otherwise NULL.
+ */
 static PgqLink *
 find_outgoing_link(QuorumNodeId id, uint64 nonce)
 {
@@ -81,9 +89,12 @@ mark_links_broken(QuorumNodeId id)
 }
 
 /*
- * Ban the incarnation with the given boot nonce, log the problem, and return PGQ_VERDICT_TWIN.  If
- * the nonce is that of the member's previous incarnation, the current incarnation is banned and
- * disconnected as well.
+ * Reject a second server that uses a member's node ID: ban its boot nonce (the random ID of one run
+ * of a server), log the problem, and return PGQ_VERDICT_TWIN.
+ *
+ * If we had already seen that nonce before the member's current one, two servers are taking turns,
+ * and we cannot tell which is the original.  The current server is then banned and disconnected as
+ * well.
  */
 static PgqVerdict
 reject_duplicate(PgqBoot *boot, uint64 nonce, const char *from, uint64 now)
@@ -107,9 +118,12 @@ reject_duplicate(PgqBoot *boot, uint64 nonce, const char *from, uint64 now)
 }
 
 /*
- * Decide whether an unknown boot nonce means that the member has restarted, or belongs to a second
- * server.  While the known incarnation still has open connections and has neither shown a sign of
- * life nor timed out, returns PGQ_VERDICT_OBSOLETE to make the newcomer retry.
+ * Decide what it means that a member connects with a new boot nonce (the random ID of one run of a
+ * server).  Either the member has restarted, or a second server is using its node ID.
+ *
+ * If the server with the old nonce has no open connection or stays silent, we accept the new one.
+ * If the old server proves to be alive, we reject the new one as a duplicate.  Until we know, we
+ * return PGQ_VERDICT_OBSOLETE, which makes the new server retry.
  */
 static PgqVerdict
 check_new_incarnation(PgqBoot *boot, uint64 nonce, const char *from, uint64 now)
@@ -124,7 +138,10 @@ check_new_incarnation(PgqBoot *boot, uint64 nonce, const char *from, uint64 now)
 		boot->rival = nonce;
 		boot->rival_since = now;
 		boot->rival_doubted = false;
-		/* Force a reconnect to the known incarnation.  If that succeeds, it is still alive. */
+		/*
+		 * Force a reconnect to the server that we knew as this member.  If that succeeds, it is
+		 * still alive, and the new server is a duplicate.
+		 */
 		if (outgoing != NULL && (incoming == NULL || now > incoming->heard_at + LINK_IDLE_US))
 			outgoing->broken = true;
 		return PGQ_VERDICT_OBSOLETE;
@@ -133,7 +150,11 @@ check_new_incarnation(PgqBoot *boot, uint64 nonce, const char *from, uint64 now)
 		return reject_duplicate(boot, nonce, from, now);
 	if (incoming != NULL && incoming->heard_at > boot->rival_since + IN_FLIGHT_GRACE_US)
 	{
-		/* Late frames could be a single burst of delayed ones, so require a second sign of life. */
+		/*
+		 * We have heard from the old server since the new one appeared.  That could be one burst of
+		 * delayed messages from a server that is now dead, so reject the new server only the second
+		 * time this happens.
+		 */
 		if (boot->rival_doubted)
 			return reject_duplicate(boot, nonce, from, now);
 		boot->rival_doubted = true;
@@ -167,8 +188,8 @@ pgq_duplicate_id_check(const PgqIdentity *identity, const PgqSocket *sock, const
 	if (nonce == boot->nonce)
 		return PGQ_VERDICT_ACCEPTED;
 	if (pgq_socket_has_ended(sock))
-		return PGQ_VERDICT_OBSOLETE;	/* stale handshake: we were stalled and its sender is
-										 * gone */
+		return PGQ_VERDICT_OBSOLETE;	/* outdated handshake: its sender disconnected while we were
+										 * stalled */
 	return nonce == boot->previous ? reject_duplicate(boot, nonce, from, now) :
 		check_new_incarnation(boot, nonce, from, now);
 }

@@ -25,8 +25,9 @@
 #include "transport_peers.h"
 
 /*
- * The keys are stored next to the state file.  A node without that directory has never been a
- * member and needs no keys.
+ * File with keys derived from current and earlier cluster secrets.  They let us tell a member that
+ * still uses an old secret that it has been removed.  The file is next to the state file; a node
+ * without that directory has never been a member and needs no keys.
  */
 #define RETIRED_KEYS_FILE	"pg_quorum/pgsql_tmp.former"
 #define RETIRED_KEYS_TEMP	RETIRED_KEYS_FILE ".tmp"
@@ -139,9 +140,11 @@ write_retired_keys(const PgqSecrets *keys)
 }
 
 /*
- * Rebuild the list of keys by which removed members are recognized, and save it if it has changed.
- * The keys of the current secrets come first, then those in *retired, then those on disk; the last
- * ones are dropped if the list is full.  A write failure is only logged.
+ * Update *retired, the keys derived from current and earlier cluster secrets, and save them if they
+ * have changed.  We use these keys to notify a removed member that still has an old secret.
+ *
+ * The new list has the keys of the current secrets first, then those already in *retired, then
+ * those on disk.  Keys that do not fit are dropped.  A write failure is only logged.
  */
 void
 pgq_retired_keys_update(const PgqSecrets *current, PgqSecrets *retired)
