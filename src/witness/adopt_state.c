@@ -20,8 +20,9 @@
 #include "net/state.h"
 
 /*
- * Print the member's kind, site, zone and preferred flag.  If the member has been removed in the
- * meantime, the cluster no longer has these attributes, and the command needs them to add it again.
+ * Print the member's kind, site, zone and preferred flag.  "pg_quorum rejoin" needs them to add the
+ * member again if it has been removed in the meantime, since the cluster then no longer stores
+ * them.
  */
 static void
 print_member_attributes(const QuorumMember *self)
@@ -59,9 +60,12 @@ print_members(const QuorumHardState *hard)
 }
 
 /*
- * Entry point for --whose and --claim.  Without "adopt", prints the members recorded in the
- * directory's state file.  With it, rewrites the file so that it is valid in this directory and on
- * this host.  Refuses if the file is already valid here or cannot be read.  Returns an exit code.
+ * Entry point for the options --whose ("adopt" is false) and --claim ("adopt" is true), which deal
+ * with a data directory that was copied or moved.
+ *
+ * --whose prints the members recorded in the directory's state file.  --claim rewrites that file so
+ * that it is accepted in this directory and on this host.  Both fail if the file is already valid
+ * here or cannot be read.  Returns an exit code.
  */
 int
 adopt_state_main(const char *directory, bool adopt)

@@ -20,8 +20,10 @@
 #define LOCK_FILE	"postmaster.pid"
 
 /*
- * Return true if our parent is the process named in postmaster.pid; otherwise log an error.  Only
- * the postmaster can ensure that no quorum worker runs at the same time.
+ * Return true if our parent is the process named in postmaster.pid; otherwise log an error.
+ *
+ * This program votes on behalf of a server that is down for a rewind or clone.  It must never run
+ * at the same time as that server's quorum worker, which only the postmaster can guarantee.
  */
 static bool
 is_child_of_postmaster(void)
@@ -69,8 +71,9 @@ parse_setting(WitnessSettings *settings, char *argument)
 }
 
 /*
- * Entry point for --deputy.  The arguments are settings of the form name=value.  Takes part in the
- * cluster until a shutdown signal arrives or a write fails, and returns an exit code.
+ * Entry point for --deputy, in which this program votes on behalf of a member whose server is down
+ * for a rewind or clone.  The arguments are settings of the form name=value.  Runs until a shutdown
+ * signal arrives or a write fails, and returns an exit code.
  */
 int
 deputy_main(int count, char **arguments)

@@ -17,8 +17,8 @@
 #include "net/seqlock.h"
 
 #define RESTART_DELAY_US		INT64CONST(1000000)
-#define NODE_STALL_TIMEOUT_US	UINT64CONST(30000000)	/* /liveness fails after this stall; same
-														 * limit as for a quorum worker */
+/* /liveness fails if the main loop stalls this long; same limit as for a quorum worker */
+#define NODE_STALL_TIMEOUT_US	UINT64CONST(30000000)
 #define FILES_MAX				4096	/* exceeds any file descriptor number that the parent
 										 * uses */
 
@@ -40,7 +40,10 @@ static void start_http_process(void);
 
 /* ---- in the parent process ---- */
 
-/* Compute each member's replay lag from the WAL positions in the view, as a standby does. */
+/*
+ * Compute each member's replay lag as the distance from its replay LSN to the end of the leader's
+ * WAL, using the positions that the members have reported.
+ */
 static void
 compute_member_lags(HttpSnapshot *snapshot)
 {
@@ -61,9 +64,11 @@ compute_member_lags(HttpSnapshot *snapshot)
 }
 
 /*
- * Publish this node's status for the HTTP process.  view is NULL if the node is not a member.
- * "kind" and "membership" are stored as pointers, so they must be string constants.  The first call
- * creates the shared memory, and must precede the other witness_http_* calls.
+ * Copy this node's status into the memory shared with the HTTP process.  "view" is the cluster
+ * state as this node knows it, or NULL if the node is not a member.  "kind" and "membership" are
+ * stored as pointers, so they must be string constants.
+ *
+ * The first call creates the shared memory, and must precede the other witness_http_* calls.
  */
 void
 witness_http_publish_status(const char *kind, const char *name, const char *membership,
@@ -156,9 +161,9 @@ witness_http_tick(void)
 /* ---- in the HTTP process ---- */
 
 /*
- * HTTP callback: report whether the parent's main loop has run recently.  The HTTP process exits
- * with its parent, but keeps running if the parent hangs.  A witness or deputy never accepts
- * clients, so the other fields are zero.
+ * HTTP callback: report whether the parent's main loop has run recently.  This detects a hung
+ * parent; if the parent exits, the HTTP process exits too.  The other fields of *live are zero,
+ * because this program only votes and never accepts database clients.
  */
 static void
 get_live_status(HttpLiveStatus *live)
