@@ -243,7 +243,7 @@ pgq_slot_active_pid(const ReplicationSlot *slot)
 #if PG_VERSION_NUM >= 190000
 #define pgq_slot_create_synced(name, two_phase) \
 	ReplicationSlotCreate((name), true, RS_TEMPORARY, (two_phase), false, true, true)
-/* disabling logical decoding is up to the leader */
+/* false: leave it to the leader to disable logical decoding when no slot is left */
 #define pgq_slot_drop_acquired()	ReplicationSlotDropAcquired(false)
 #elif PG_VERSION_NUM >= 170000
 #define pgq_slot_create_synced(name, two_phase) \
@@ -462,10 +462,11 @@ pgq_get_xlog_ctl(void)
 /*
  * Parameters and arguments of the walrcv_identify_system callback.  PostgreSQL 19 added server_lsn.
  *
- * The walreceiver uses the source server's end of WAL to decide whether to start streaming or to
- * wait until the source has reached the start position.  pgq_walrcv_set_source_lsn_max() reports
- * the highest possible LSN, so that it never waits.  Before version 19, that LSN is in a global
- * variable (18.6, 15.20), which older minor versions do not have; hence the weak symbol.
+ * The walreceiver waits before streaming if the upstream server's WAL ends before the requested
+ * start position.  pgq_walrcv_set_source_lsn_max() reports the highest possible LSN as that end, so
+ * that the walreceiver never waits.  Before version 19, the LSN is in a global variable that was
+ * added in minor versions such as 18.6 and 15.20.  We declare it as a weak symbol because older
+ * minor versions lack it.
  */
 #if PG_VERSION_NUM >= 190000
 #define PGQ_WALRCV_IDENTIFY_PARAMS \
@@ -608,9 +609,11 @@ pgq_find_setting(const char *name)
 
 /*
  * Accessors for log_min_messages.  In PostgreSQL 19 the setting is a string with one level per
- * process type, which the check hook turns into an array.  The "watched" level is then the highest
- * level among the postmaster, the startup process and the walreceiver, whose messages log_watch.c
- * must see.
+ * process type, which the check hook turns into an array.
+ *
+ * The "watched" level is the one that applies to the processes whose messages log_watch.c must see:
+ * the postmaster, the startup process and the walreceiver.  In version 19 it is the highest of
+ * their levels.
  */
 #if PG_VERSION_NUM >= 190000
 typedef char *PgqLogLevel;

@@ -210,8 +210,8 @@ set_slot_sync_defaults(void)
 	if (!pgq_keep_logical_slots || wal_level < PGQ_LOGICAL_WAL_LEVEL || pgq_replay_delay > 0)
 		return;
 	SetConfigOption("hot_standby_feedback", "on", PGC_POSTMASTER, PGC_S_DYNAMIC_DEFAULT);
-	if (hot_standby_feedback && wal_level >= WAL_LEVEL_LOGICAL)	/* otherwise see
-																 * slotsync_enable.c */
+	/* with a lower wal_level, slotsync_enable.c turns it on later */
+	if (hot_standby_feedback && wal_level >= WAL_LEVEL_LOGICAL)
 		SetConfigOption("sync_replication_slots", "on", PGC_POSTMASTER, PGC_S_DYNAMIC_DEFAULT);
 #endif
 }
@@ -261,7 +261,8 @@ pgq_guc_override_managed(QuorumNodeId node_id)
 		SetConfigOption(managed[i][0], managed[i][1], PGC_POSTMASTER, PGC_S_OVERRIDE);
 
 	/*
-	 * The promotion guard watches for a LOG message, so those must not be filtered out (hazard V8).
+	 * We detect and stop an unauthorized promotion by watching for a LOG message, so
+	 * log_min_messages must not filter those out (hazard V8).
 	 */
 	if (strcmp(level, "fatal") == 0 || strcmp(level, "panic") == 0)
 		SetConfigOption("log_min_messages", "log", PGC_POSTMASTER, PGC_S_OVERRIDE);
@@ -321,8 +322,8 @@ pgq_guc_build_core_config(QuorumConfig *config)
 	config->auto_rewind = pgq_auto_rewind;
 
 	/*
-	 * The state machine needs three heartbeats per lease.  That is checked at startup, but not on
-	 * reload.
+	 * The state machine needs three heartbeats per leader lease.  The settings are checked for that
+	 * at startup but not on reload, so shorten the heartbeat interval here if necessary.
 	 */
 	if (config->heartbeat_us * 3 >= config->lease_us)
 		config->heartbeat_us = config->lease_us / 3 - 1;

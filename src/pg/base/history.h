@@ -42,8 +42,9 @@ extern void pgq_history_tell(const char *event, QuorumTerm term, const char *nod
 							 const char *detail, double ms);
 
 /*
- * Delete the history.  The quorum worker calls this when the server becomes a member, because the
- * data directory was copied from another member along with its history.  Never raises an error.
+ * Delete the event history.  The quorum worker calls this when the server becomes a member: its
+ * data directory was copied from another member, so the existing file holds that member's events.
+ * Never raises an error.
  */
 extern void pgq_history_forget(void);
 

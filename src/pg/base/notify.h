@@ -13,7 +13,10 @@
  */
 extern void pgq_notify_mute(void);
 
-/* Restore NOTIFY_SOCKET, so that the next incarnation of the postmaster can notify systemd. */
+/*
+ * Restore NOTIFY_SOCKET, so that the postmaster can notify systemd again after it has re-executed
+ * itself.
+ */
 extern void pgq_notify_unmute(void);
 
 /* Write external_pid_file now.  PostgreSQL itself writes it only after opening its ports. */

@@ -26,7 +26,7 @@
 typedef enum LineMatch
 {
 	MATCH_NONE,
-	MATCH_ANY_ROLE_ONE_HOST,	/* wildcard user for one host, which may not be a member */
+	MATCH_ANY_ROLE_ONE_HOST,	/* any user, but only one host, which need not be a member */
 	MATCH_ANY_ROLE_ANY_HOST,	/* wildcard user and wildcard host */
 	MATCH_ROLE
 } LineMatch;

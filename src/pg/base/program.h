@@ -87,10 +87,10 @@ extern void pgq_program_hold_signals(void);
 extern void pgq_program_release_signals(void);
 
 /*
- * Lock a file to make sure that no program started by an earlier incarnation of this server is
- * still running.  Kills such programs and waits for them to exit.  Programs started afterwards
- * inherit the lock and hold it until they exit.  Signals stay blocked until pgq_program_unlock().
- * Returns false if the file cannot be opened.
+ * Lock a file to make sure that no program started by an earlier run of this server is still
+ * running.  Kills such programs and waits for them to exit.  Programs started afterwards inherit
+ * the lock and hold it until they exit.  Signals stay blocked until pgq_program_unlock().  Returns
+ * false if the file cannot be opened.
  */
 extern bool pgq_program_lock(const char *file);
 extern void pgq_program_unlock(void);

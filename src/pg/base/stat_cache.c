@@ -32,7 +32,10 @@ typedef struct PathStatus
 	struct statvfs space;
 } PathStatus;
 
-/* Only the worker fills a free entry, and only the thread frees one. */
+/*
+ * Cached status of one path.  Only the quorum worker's main thread fills a free entry, and only the
+ * refresh thread frees one.
+ */
 typedef struct CacheEntry
 {
 	char		path[MAXPGPATH];	/* empty if the entry is free */

@@ -24,10 +24,11 @@
 #define LOG_INTERVAL_MS	30000
 
 /*
- * Return the required entry of listen_addresses that this host lacks, or NULL.
+ * Return an entry of listen_addresses that is required but is not an address of this host, or NULL.
  *
- * Host names are not resolved while new listen_addresses are being tested.  A misspelled name
- * should then make the startup fail, so that restart_fallback.c restores the old value.
+ * If the server was restarted to try out a new listen_addresses, host names are not checked.  A
+ * misspelled name would make us wait forever.  We want the startup to fail instead, so that
+ * restart_fallback.c restores the old value.
  */
 static char *
 find_missing_address(void)

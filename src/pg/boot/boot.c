@@ -47,8 +47,9 @@ pgq_boot_shmem_startup(void)
 }
 
 /*
- * Read the state file and publish the membership, node ID and fence term in shared memory.  If the
- * server cannot act as a member, shared->notice receives the reason.
+ * Read the state file, and publish in shared memory the membership, the node ID and fence_term (the
+ * lowest term whose WAL may be acknowledged).  If the server cannot act as a member, shared->notice
+ * receives the reason.
  */
 static void
 publish_persistent_state(PgqShared *shared)
@@ -64,7 +65,10 @@ publish_persistent_state(PgqShared *shared)
 	if (shared->boot_membership != PGQ_MEMBER)
 		return;
 
-	/* Set the fence first: the restrictions on a member apply even if its settings are invalid. */
+	/*
+	 * Publish the term and the membership before checking the settings.  Even a misconfigured
+	 * member must not acknowledge WAL of an older term, or accept commits without being elected.
+	 */
 	pg_atomic_write_u64(&shared->fence_term, hard.term);
 	pg_atomic_write_u32(&shared->is_member, 1);
 

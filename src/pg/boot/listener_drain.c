@@ -51,12 +51,13 @@
 									 * postmaster */
 
 /*
- * Time limits of the drain.  There may be hundreds of pending clients, each needing a new process
- * on a busy host, but their number can only shrink, so we wait as long as there is progress.
+ * Time limits for answering the clients that are still connecting before a restart.  There may be
+ * hundreds, each needing a new process on a busy host.  Their number can only shrink, so we wait as
+ * long as there is progress.
  *
- * - IDLE_TIMEOUT_US: give up if no pending backend has run for this long, because its client is
- *   silent.
- * - PROGRESS_TIMEOUT_US: give up if no pending client has been answered for this long.
+ * - IDLE_TIMEOUT_US: give up if none of their backends has run for this long, which means that the
+ *   clients are silent.
+ * - PROGRESS_TIMEOUT_US: give up if no such client has been answered for this long.
  * - DRAIN_TIMEOUT_US: overall limit.
  */
 #define IDLE_TIMEOUT_US		UINT64CONST(100000)
@@ -220,9 +221,9 @@ pgq_listener_drain_has_started(void)
 }
 
 /*
- * Set or clear the flag that makes the drain wait for this backend.  A client backend sets it after
- * authentication and clears it at the end of its first transaction, when session startup is
- * complete.
+ * Set or clear the flag that makes a planned restart wait for this backend.  A client backend sets
+ * it after authentication and clears it at the end of its first transaction, when session startup
+ * is complete.
  */
 void
 pgq_listener_drain_set_session_starting(bool starting)
@@ -376,9 +377,10 @@ all_clients_answered(uint64 *activity_at, uint64 *progress_at)
 }
 
 /*
- * Return true if the postmaster will really exit or re-execute, so that its listen sockets may be
- * disabled.  A server that fails the preflight check does a crash restart instead and needs its
- * existing sockets (hazard H242).
+ * Return true if the postmaster will really exit or re-execute itself, so that it is safe to
+ * disable its listen sockets.  If the server could not start again, for example because of a bad
+ * configuration, we do a crash restart instead, which keeps using the existing sockets (hazard
+ * H242).
  */
 static bool
 is_restart_certain(void)
@@ -409,11 +411,12 @@ pgq_listener_drain_start(void)
 }
 
 /*
- * Start or continue the listener drain, for about TIME_SLICE_US.  Call this repeatedly right before
- * a restart until it returns true.
+ * Refuse new connections and wait, for about TIME_SLICE_US, until the clients that are still
+ * connecting have been answered.  Call this repeatedly right before a restart until it returns
+ * true.
  *
- * Returns true when every pending client has been answered or a time limit has expired.  If the
- * server could not start again, it returns true at once and leaves the listen sockets alone.
+ * Returns true when every such client has been answered or a time limit has expired.  If the server
+ * could not start again, it returns true at once and leaves the listen sockets alone.
  */
 bool
 pgq_listener_drain_poll(void)

@@ -56,8 +56,7 @@ on_origin_slots_exhausted(const char *message)
 		return;
 	snprintf(text, sizeof(text), "%d\n",
 			 Min(Max(2 * current_origin_capacity(), CAPACITY_MIN), CAPACITY_MAX));
-	LWLockReleaseAll();			/* the process is about to exit, but may wait for the restart
-								 * first */
+	LWLockReleaseAll();			/* this process will exit, but possibly only after a long wait */
 	if (!pgq_file_replace(CAPACITY_FILE, text, strlen(text)))
 		return;
 	pgq_stagger_restart();

@@ -80,8 +80,8 @@ pgq_restored_detect_at_boot(PgqMembership membership, QuorumHardState *hard, cha
 	bool		label = access(BACKUP_LABEL_FILE, F_OK) == 0;
 
 	/*
-	 * A member that was rewound or cloned also has a backup_label, but it is marked as recovering
-	 * and never has recovery.signal.
+	 * A backup_label does not prove a restore: our own rewind or clone leaves one too.  We
+	 * recognize that case because the member is marked as recovering and has no recovery.signal.
 	 */
 	bool		own_copy = hard->recovering && access(RECOVERY_SIGNAL_FILE, F_OK) != 0;
 	bool		other_data = membership == PGQ_STATE_FOREIGN ||
@@ -114,9 +114,9 @@ recovery_will_promote(void)
 }
 
 /*
- * Mark a member that was restored in place as recovering.  Its WAL ends where the backup's does, so
- * it may have lost commits that it acknowledged (rule S8).  A sole voter is exempt, because it has
- * no other member to catch up from.
+ * Mark a member that was restored in place as recovering, so that it does not vote until it has
+ * caught up.  Its WAL ends where the backup's does, so it may have lost commits that it
+ * acknowledged (rule S8).  A sole voter is exempt, because it has no other member to catch up from.
  */
 static void
 persist_recovering_flag(QuorumHardState *hard)
@@ -162,12 +162,12 @@ write_restored_marker(void)
 }
 
 /*
- * Turn off the settings that tie this server to the original cluster, both in postgresql.auto.conf
- * and for the current start.  Values from the command line still take precedence.  Returns false if
- * the file cannot be written.
+ * Turn off the settings that tie this restored server to the original cluster, both in
+ * postgresql.auto.conf and for the current start.  Values from the command line still take
+ * precedence.  Returns false if the file cannot be written.
  *
- * - synchronous_standby_names: commits would wait for the members.
- * - archive_mode: the cluster's next term has the same number as this server's new timeline.  Both
+ * - synchronous_standby_names: commits would wait for the cluster's members.
+ * - archive_mode: this server's new timeline gets the same ID as the cluster's next one.  Both
  *   would archive files of the same name, and the second would be refused forever or overwrite the
  *   first.
  * - quorum.pgbouncer: a switchover here must not pause the cluster's pgbouncers.
@@ -260,8 +260,9 @@ remove_member_files(void)
 }
 
 /*
- * Remove timeline history files that no local WAL belongs to.  Recovery would otherwise choose the
- * placeholder of a skipped term as the latest timeline (hazard V6).
+ * Remove timeline history files that no local WAL belongs to.  pg_quorum writes placeholder history
+ * files for timeline IDs that an election skipped, and recovery would otherwise choose such a
+ * timeline as the latest one (hazard V6).
  */
 static void
 remove_unused_history_files(void)

@@ -26,9 +26,10 @@
 #define POLL_US		100000L
 
 /*
- * Return true if a standby voter with a lower node ID has not yet replayed past the record at which
- * we stopped.  Returns false if there is no leader or this member has just been elected, because
- * the cluster is then waiting for us.
+ * Return true if another standby should restart before this one: a voter with a lower node ID that
+ * has not yet replayed past the WAL record that forces the restart.  Returns false if there is no
+ * leader or this member has just been elected, because the cluster then needs us back as soon as
+ * possible.
  */
 static bool
 other_voter_restarts_first(void)

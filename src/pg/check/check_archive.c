@@ -139,8 +139,9 @@ check_archiver_failure(PgqReportFinding report)
 }
 
 /*
- * Extend a hint to take a base backup.  The leader cannot see a backup taken on a standby, so the
- * operator must then start and stop an empty backup on the leader to clear the finding.
+ * Return "hint", which advises taking a base backup, with a sentence added about backups of
+ * standbys.  The leader does not notice such a backup, so the operator must also start and stop an
+ * empty backup on the leader to clear the finding.
  */
 static const char *
 add_standby_backup_hint(const char *hint)
@@ -166,8 +167,8 @@ check_archive_gap(PgqReportFinding report, const PgqArchiveProgress *archived)
 }
 
 /*
- * Warn if no base backup was taken since the archive command changed.  Every member knows this, so
- * only the leader reports it.
+ * Warn if no base backup was taken since the archive command changed.  Only the leader reports
+ * this, to avoid the same finding from every member.
  */
 static void
 check_backup_after_archive_change(PgqReportFinding report, const PgqArchiveProgress *archived)

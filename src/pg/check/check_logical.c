@@ -23,9 +23,9 @@
 #include "stream/switchover_target.h"
 
 /*
- * Warn if a preferred member cannot take over as leader because it lacks a copy of a logical slot
- * (rule G6).  This can last forever: a slot that no client reads is never copied if it needs WAL
- * that the standby no longer has.
+ * Warn if the member that is preferred as the leader cannot take over because it lacks a copy of a
+ * logical slot (rule G6).  The copy may never appear: if no client advances the slot, and the
+ * standby no longer has the WAL that the slot needs, it cannot be synchronized.
  */
 static void
 check_preferred_member_has_slots(PgqReportFinding report, const QuorumView *view)

@@ -15,8 +15,9 @@
 #include "sql/sql.h"
 
 /*
- * Report, under the topic "clients", each voter that serves clients in a degraded way as leader, or
- * would do so.  Elections prefer other members, but choose a degraded one if they must (rule E14).
+ * Report each voter that has a problem that would affect clients if it were the leader, or that
+ * does affect them because it is the leader.  Elections prefer members without such problems, but
+ * choose one with them if they must (rule E14).  The findings belong to the topic "clients".
  */
 void
 pgq_check_degraded_members(PgqReportFinding report, const QuorumView *view)

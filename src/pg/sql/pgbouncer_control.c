@@ -176,9 +176,9 @@ pgq_poolers_resume(void)
 /* ---- at postmaster exit ------------------------------------------------------------------ */
 
 /*
- * Return true if the process is a pgbouncer helper of this server, possibly from an earlier
- * incarnation.  It is recognized by its command line and by having our data directory as its
- * working directory.
+ * Return true if the process is a "pg_quorum pgbouncer" helper of this server, possibly one started
+ * before the last restart.  It is recognized by its command line and by having our data directory
+ * as its working directory.
  */
 static bool
 is_pause_helper(pid_t pid)
@@ -230,9 +230,10 @@ wait_for_pause_helper_exit(int code, Datum arg)
 }
 
 /*
- * Make the postmaster wait for the pgbouncer helper before it exits.  Must be called before
- * pgq_restart_init(): exit callbacks run in reverse order, so an in-place restart then does not
- * wait.
+ * Make the postmaster wait for the pgbouncer helper process before it exits.
+ *
+ * Must be called before pgq_restart_init().  Exit callbacks run in reverse order, so in an in-place
+ * restart the postmaster then re-executes itself before our callback would wait.
  */
 void
 pgq_poolers_register_exit_wait(void)

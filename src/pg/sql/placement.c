@@ -61,7 +61,7 @@ pgq_set_member_zone(PG_FUNCTION_ARGS)
 
 /*
  * SQL function quorum.set_member_site(name text, site text, timeout interval).  Assigns a member to
- * a site; NULL means the site of the voters.
+ * a site, such as a remote data center.  NULL means the main site, where the voters are.
  */
 Datum
 pgq_set_member_site(PG_FUNCTION_ARGS)
