@@ -17,7 +17,8 @@
 #include "cascade_upstream.h"
 
 /*
- * A cascading upstream that delivers no WAL for this long, while the leader has more, is avoided.
+ * A standby stops streaming from another standby that delivers no WAL for this long although the
+ * leader has more.
  */
 #define STALL_US				(5 * UINT64CONST(1000000))
 #define BACKOFF_INITIAL_US		(5 * UINT64CONST(1000000))	/* doubled after each consecutive

@@ -100,9 +100,11 @@ pgq_early_send_init(void)
 /* ---- backend side ---- */
 
 /*
- * Return true if this commit should be sent before it is flushed.  With quorum.early_wal = auto on
- * a fast disk, we still send an occasional commit early, so that the walsenders notice if flushes
- * become slow.  The counter starts at the PID, because sessions might commit only once each.
+ * Return true if this commit should be sent to the standbys before it is flushed locally.
+ *
+ * With quorum.early_wal = auto on a fast disk, we still send an occasional commit early, so that
+ * the walsenders notice if flushes become slow.  The per-backend commit counter starts at the PID
+ * rather than 0.  Otherwise no commit would be chosen if each session commits only once.
  */
 static bool
 should_send_commit_early(void)
@@ -146,8 +148,9 @@ pgq_early_send_announce_commit(void)
 /* ---- walsender side: deciding when to send ---- */
 
 /*
- * Return true if this walsender's member counts for commits.  Learners and voters excluded from the
- * sync set receive only flushed WAL (rule U2).
+ * Return true if commits wait for this walsender's standby.  Other standbys, namely non-voting
+ * members and voters currently excluded from synchronous replication, receive only flushed WAL
+ * (rule U2).
  */
 static bool
 is_synchronous_standby(void)
@@ -211,12 +214,12 @@ wait_for_group_commit(void)
 }
 
 /*
- * Return true if a backend has announced a commit since the last early send, and WAL has been
- * inserted after the announced position.  The backend wakes us before it inserts the record, so we
- * poll for up to RECORD_WAIT_US.
+ * Return true if there is a new commit record to send ahead of its flush.  A backend announces its
+ * commit, and wakes us, just before it inserts the record.  So we poll for up to RECORD_WAIT_US
+ * until WAL has been inserted after the announced position.
  *
- * Sending WAL without a commit record would only keep the standby's disk busy when the commit
- * arrives.
+ * We do not send WAL early without a commit record.  The standby's disk would then still be busy
+ * with that WAL when the commit arrives.
  */
 static bool
 wait_for_announced_commit(void)
@@ -251,9 +254,10 @@ wait_for_announced_commit(void)
 }
 
 /*
- * Record the duration of one flush in microseconds, and decide whether early sending pays.  A
- * single sample is unreliable, because the walsender may have waited for a CPU at its start or end.
- * The decision therefore changes only if nearly all recent samples agree.
+ * Record the duration of one local WAL flush in microseconds, and decide whether flushes are slow
+ * enough that it pays to send WAL before flushing it.  A single sample is unreliable, because the
+ * walsender may have waited for a CPU at its start or end.  The decision therefore changes only if
+ * nearly all recent samples agree.
  */
 static void
 record_flush_duration(int64 duration)
@@ -411,7 +415,7 @@ try_send_early(void)
 
 /*
  * Wrapper for pq_flush_if_writable(), which the walsender calls in each iteration of its main loop.
- * We use it to apply a changed sync rule and to send unflushed WAL.
+ * We use it to pick up a change in which standbys are synchronous, and to send unflushed WAL.
  */
 static int
 early_flush_if_writable(void)
@@ -471,7 +475,10 @@ early_putmessage_noblock(char type, const char *data, size_t size)
 	sent_upto = end;
 }
 
-/* Unregister our latch, and end an early send that was interrupted. */
+/*
+ * At walsender exit, unregister our latch.  If we were in the middle of sending unflushed WAL, mark
+ * that as finished.
+ */
 static void
 on_walsender_exit(int code, Datum arg)
 {

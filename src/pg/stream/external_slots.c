@@ -255,8 +255,9 @@ sync_local_slot(const char *name, const LeaderSlot *remote)
 		return;
 
 	/*
-	 * Do not advance past the local redo pointer.  Newer WAL is retained anyway, and a client that
-	 * is ahead of the next leader will need it again.
+	 * Do not advance the slot past the local redo pointer.  Holding it there costs nothing, because
+	 * newer WAL is retained anyway.  And if the slot's client has received WAL that the next leader
+	 * lacks, it will need to restart from an earlier position.
 	 */
 	wanted = Min(remote->restart_lsn, GetRedoRecPtr());
 	XLByteToSeg(local.restart_lsn, current_segno, wal_segment_size);

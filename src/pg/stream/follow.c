@@ -63,9 +63,9 @@ pgq_follow_init(void)
 }
 
 /*
- * Stop a stream that belongs to an older term or another upstream, and wake a walreceiver that is
- * waiting for a leader.  Called by the quorum worker after the fence term or the accepted leader
- * has changed.
+ * Stop a stream that belongs to an older term or comes from the wrong server, and wake a
+ * walreceiver that is waiting for a leader.  Called by the quorum worker after this member has
+ * entered a newer term or accepted another leader.
  */
 void
 pgq_follow_notify_walreceiver(void)
@@ -87,8 +87,8 @@ pgq_follow_notify_walreceiver(void)
 	latch = report->latch;
 
 	/*
-	 * A leader that merely misses heartbeats may keep streaming until there is a newer term or
-	 * another upstream.
+	 * Stop the stream only if there is a newer term or we should stream from another member.  A
+	 * leader that merely misses heartbeats is no reason to stop.
 	 */
 	if (report->pid != 0 && report->term != 0 &&
 		(fence > report->term || term > report->term ||
@@ -145,8 +145,8 @@ pgq_follow_ensure_worker_running(void)
 }
 
 /*
- * Copy the current view, and look up the member to stream from: the leader, or the member that
- * cascades its WAL to this site.  Returns false if there is no leader to follow.
+ * Copy the published cluster state into *view, and look up the member to stream from: the leader,
+ * or the member that cascades its WAL to this site.  Returns false if there is no leader to follow.
  */
 static bool
 find_upstream(QuorumView *view, QuorumMember *upstream)
@@ -204,8 +204,9 @@ pgq_follow_choose_upstream(QuorumMember *upstream, QuorumTerm *term)
 	*term = view.term;
 
 	/*
-	 * If the quorum worker published another upstream before our choice was visible, it could not
-	 * tell us to stop.  So check again.
+	 * Check that our choice is still current.  The quorum worker may have selected another upstream
+	 * just before we recorded ours in shared memory, in which case it did not tell us to
+	 * disconnect.
 	 */
 	if (find_upstream(&view, &rechecked) && rechecked.id == upstream->id && view.term == *term)
 		return true;
@@ -241,11 +242,13 @@ pgq_follow_register_receiver(pid_t pid, Latch *latch)
 
 /*
  * Record that WAL up to "claim" is about to be written from a stream of the given term, so that it
- * counts toward this member's position in elections.  A claim with timeline 0 is not recorded.
- * Returns false if this member has promised a newer term; the WAL must then not be written.
+ * counts toward this member's WAL position in elections.  A claim with timeline 0 is not recorded.
+ * Returns false if this member has already entered a newer term (fence_term); the WAL must then not
+ * be written.
  *
- * The fence term is checked and the claim is stored under one spinlock.  A voter raises the fence
- * term before it reads the position, so either it sees the claim or the WAL is not written.
+ * We check fence_term and store the position under one spinlock.  Before it votes, the quorum
+ * worker raises fence_term and then reads the position.  So either the vote takes this WAL into
+ * account, or the WAL is not written.
  */
 bool
 pgq_follow_claim_wal_position(QuorumWalPos claim, QuorumTerm term)
@@ -308,8 +311,8 @@ pgq_follow_report_connect_failure(const QuorumMember *upstream, const char *err,
 
 /*
  * Log the reason once, when connection attempts have been failing for FAILURE_LOG_DELAY_US.  The
- * walreceiver itself reports the error only when it gives up after a minute, and the leader's
- * commit gate may be waiting for this standby all that time.
+ * walreceiver itself reports the error only when it gives up after a minute.  That is too late,
+ * because the leader may be unable to accept commits without this standby.
  */
 static void
 log_connect_failure_once(const char *reason, uint64 *failing_since)
@@ -330,8 +333,9 @@ log_connect_failure_once(const char *reason, uint64 *failing_since)
 }
 
 /*
- * Return true if this member ID is the leader's.  Also returns true if there is no leader, because
- * no member cascades WAL then.
+ * Return true if streaming from member "id" means streaming directly from the leader, rather than
+ * through a cascading standby.  Also returns true if there is no leader, because no member cascades
+ * WAL then.
  */
 bool
 pgq_follow_is_leader(QuorumNodeId id)
@@ -345,8 +349,8 @@ pgq_follow_is_leader(QuorumNodeId id)
 }
 
 /*
- * Record in the stream report why no rewind or clone is started, although this standby cannot
- * follow the leader of the given term.  Does nothing if that condition has ended.  Called by the
+ * Record in shared memory why no rewind or clone is started, although this standby needs one to
+ * follow the leader of the given term.  Does nothing if it no longer needs one.  Called by the
  * quorum worker.
  */
 void
@@ -361,9 +365,12 @@ pgq_follow_report_rejoin_blocked(QuorumTerm term, const char *reason)
 }
 
 /*
- * Copy the leader named in the view into *leader.  Returns false if there is no leader to follow:
- * none is known, it is this member, the view is closed or older than the fence term, or the leader
- * has no PostgreSQL port.
+ * Copy the leader named in the cluster state "view" into *leader.  Returns false if there is no
+ * leader to follow, that is, if:
+ * - no leader is known, or this member is the leader;
+ * - the consensus state machine has stopped taking part (view->closed);
+ * - this member has entered a newer term since the view was published;
+ * - the leader has no PostgreSQL port.
  */
 bool
 pgq_follow_find_leader(const QuorumView *view, QuorumMember *leader)

@@ -118,9 +118,10 @@ pgq_follow_fetch_conninfo(const QuorumMember *member, char **error)
 
 /*
  * Return a palloc'd connection string for a database on the leader, or NULL if there is no leader
- * or quorum.conninfo is unusable.  Used for slot synchronization (PostgreSQL 17 and later).  No
- * proof of identity is needed, because PostgreSQL checks the slot data that it receives against the
- * local WAL.
+ * or quorum.conninfo is unusable.  Used for slot synchronization (PostgreSQL 17 and later).
+ *
+ * Unlike a WAL stream, this connection need not prove which member it comes from.  PostgreSQL
+ * checks the slot data that it receives against the local WAL.
  */
 char *
 pgq_follow_leader_db_conninfo(const char *appname)
@@ -143,9 +144,9 @@ pgq_follow_leader_db_conninfo(const char *appname)
  * Return a palloc'd connection string for an ordinary session in a database of the given member.
  * On failure, returns NULL and sets *error.
  *
- * idle_session_timeout ends the session if this server disappears silently; otherwise a canary
- * change under test on that member would stay in effect.  READ COMMITTED is forced because a
- * standby rejects serializable transactions (hazard H257).
+ * Such a session may try out a configuration change on that member, which lasts until the session
+ * ends.  idle_session_timeout makes sure that it ends even if this server disappears silently.
+ * READ COMMITTED is forced because a standby rejects serializable transactions (hazard H257).
  */
 char *
 pgq_follow_session_conninfo(const QuorumMember *member, const char *database, const char *appname,

@@ -26,21 +26,24 @@ struct Port;
 extern void pgq_proof_init(void);
 
 /*
- * Verify the proof of a new walsender connection.  Raises FATAL if the proof is invalid, or if the
- * client uses a member's application_name without a proof.  Other clients are subject to the limit
- * in walsender_reserve.c.
+ * Verify the proof of a new walsender connection: the single-use token with which a standby shows
+ * which member it is.  Raises FATAL if the proof is invalid, or if the client uses a member's
+ * application_name without one.  Clients that are not members are subject to the limit in
+ * walsender_reserve.c.
  */
 extern void pgq_proof_examine(const struct Port *port);
 
 /*
- * Record the boot nonce with which a member has authenticated on the quorum port.  Proofs are bound
- * to that nonce.  Called by the quorum worker.
+ * Record a member's boot nonce, the random value that identifies the current run of its server, as
+ * presented on the quorum port.  The member's connection tokens (proofs) are valid only for that
+ * nonce.  Called by the quorum worker.
  */
 extern void pgq_proof_note_incarnation(QuorumNodeId id, uint64 boot_nonce);
 
 /*
- * Store the cluster secrets that the quorum worker uses on the quorum port in shared memory, so
- * that other processes can create and verify proofs.
+ * Store in shared memory the cluster secrets that the quorum worker uses on the quorum port.  Other
+ * processes need them to create and verify the tokens (proofs) that authenticate a connection as
+ * coming from a member.
  */
 extern void pgq_proof_publish_secrets(const PgqSecrets *secrets);
 
@@ -48,16 +51,17 @@ extern void pgq_proof_publish_secrets(const PgqSecrets *secrets);
 extern void pgq_proof_copy_secrets(PgqSecrets *secrets);
 
 /*
- * Write the proof for one walreceiver connection to "leader" into "option" (PGQ_PROOF_SIZE bytes),
- * in the form of a -c command-line option.  On failure, returns false and sets *why to the reason.
+ * Create a single-use token (proof) that authenticates one walreceiver connection to "leader" as
+ * coming from this member.  It is written into "option" (PGQ_PROOF_SIZE bytes) as a -c command-line
+ * option.  On failure, returns false and sets *why to the reason.
  */
 extern bool pgq_proof_make(QuorumNodeId leader, char *option, const char **why);
 
 /*
- * Write just the value of a proof for one connection to "leader" into "text" (PGQ_PROOF_TEXT_SIZE
- * bytes).  If "owner" is true, the proof is for a superuser session and is verified by
- * pgq_proof_of_owner(); otherwise it is for a WAL stream.  On failure, returns false and sets *why
- * to the reason.
+ * Create a single-use token (proof) that authenticates one connection to "leader" as coming from
+ * this member, and write it into "text" (PGQ_PROOF_TEXT_SIZE bytes).  If "owner" is true, the proof
+ * is for a superuser session and is verified by pgq_proof_of_owner(); otherwise it is for a WAL
+ * stream.  On failure, returns false and sets *why to the reason.
  */
 extern bool pgq_proof_write(QuorumNodeId leader, bool owner, char *text, const char **why);
 

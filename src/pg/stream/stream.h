@@ -77,9 +77,9 @@ extern const char *pgq_stream_misfit(const PgqTimelines *history, QuorumTerm ter
 /* ---- stream_gap.c ------------------------------------------------------- */
 
 /*
- * Detect that recovery makes no progress although one walreceiver after another has delivered WAL.
- * In that case, request an in-place restart and exit the process.  Call when the walreceiver has
- * chosen its upstream server.
+ * Detect that recovery makes no progress although several successive walreceivers have delivered
+ * WAL.  In that case, request an in-place restart and exit the process.  Call when the walreceiver
+ * has chosen its upstream server.
  */
 extern void pgq_stream_gap_begin(void);
 
@@ -93,8 +93,9 @@ extern XLogRecPtr pgq_stream_gap_start(const PgqTimelines *history, TimeLineID t
 									   XLogRecPtr start);
 
 /*
- * Call before acknowledging "flush".  If recovery cannot use the received WAL without starting
- * over, request an in-place restart and exit the process.
+ * Check, before the LSN "flush" is acknowledged to the leader, that recovery can use the received
+ * WAL.  If recovery would have to start over to read it, request an in-place restart and exit the
+ * process.
  */
 extern void pgq_stream_gap_check(XLogRecPtr flush);
 

@@ -145,7 +145,7 @@ pgq_stream_archive_request_fallback(void)
 		*request = (struct ArchiveRead) {.term = *leader_term, .tli = tli, .from = stream.next_lsn};
 	request->pending = request->tries < TRIES_MAX;
 	if (!request->pending)
-		request->tries = 0;		/* start over later, in case a clone is not possible */
+		request->tries = 0;		/* a later request tries again, in case a clone is not possible */
 	return request->pending;
 }
 
@@ -322,7 +322,8 @@ open_next_archived_segment(void)
 	}
 
 	/*
-	 * The archive has complete segments only.  The segment being written will come from the leader.
+	 * Ask for the segment even if the leader may still be writing it (PG_UINT64_MAX).  The archive
+	 * has only complete segments, so the restore then fails and we stream from the leader.
 	 */
 	XLByteToSeg(stream.next_lsn, segno, wal_segment_size);
 	if (!pgq_archive_segment_name(history, segno, PG_UINT64_MAX, name))

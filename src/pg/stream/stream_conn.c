@@ -205,9 +205,11 @@ pgq_stream_conn_open(const char *appname, QuorumNodeId *source, QuorumTerm *term
 
 /*
  * Return the delay before the next connection attempt: an eighth of the time that attempts have
- * been failing, within fixed bounds.  The delay must start small.  A new leader without hot standby
- * rejects connections until it is promoted, and cannot acknowledge commits until a standby has
- * connected.
+ * been failing, within fixed bounds.
+ *
+ * The delay must start small, because it prolongs a failover.  A new leader without hot standby
+ * rejects our attempts until it is promoted, and after that it cannot acknowledge commits until a
+ * standby has connected.
  */
 static long
 connect_retry_delay_ms(uint64 refused_since)
@@ -262,7 +264,7 @@ wait_for_leader(QuorumMember *leader, QuorumTerm *term, uint64 deadline)
 		if (pgq_now_mono() >= deadline)
 			return false;
 		pgq_follow_ensure_worker_running();
-		pgq_walsync_make_durable();	/* required before standing for election (assumption A4) */
+		pgq_walsync_make_durable();	/* a candidate's WAL must be on disk (assumption A4) */
 
 		/* The quorum worker sets our latch.  The timeout covers the case that it is not running. */
 		pgq_stream_sleep(1000);

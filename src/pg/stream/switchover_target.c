@@ -59,8 +59,8 @@ pgq_switchover_check_init(void)
 }
 
 /*
- * Return true if "member" is a better switchover target than "other": less degraded, then higher
- * priority, then more WAL flushed.  This must match the order used in quorum_transfer.c.
+ * Return true if "member" is a better choice for the next leader than "other": less degraded, then
+ * higher priority, then more WAL flushed.  This must match the order used in quorum_transfer.c.
  */
 static bool
 is_better_target(const QuorumMemberView *member, const QuorumMemberView *other)
@@ -128,8 +128,9 @@ confirm_member_down(QuorumNodeId id)
 }
 
 /*
- * Probe the connections to the candidates.  If some fail, store the name of the best working
- * candidate in "name", or raise an error if there is none.
+ * Test whether this server could stream from each candidate for the next leader.  If some tests
+ * fail, store the name of the best candidate that passed in "name", or raise an error if none
+ * passed.
  */
 static void
 choose_connectable_target(const QuorumView *view, char *name)
@@ -161,9 +162,10 @@ choose_connectable_target(const QuorumView *view, char *name)
 }
 
 /*
- * If every eligible switchover target lacks some of the leader's logical failover slots, return one
- * of them.  Returns NULL if some target has all slots, or if there is no target.  If name is not
- * empty, only that member is considered.  Call on the leader.
+ * Check whether a switchover would lose logical failover slots.  Returns NULL if some member that
+ * could take over has all of the leader's slots, or if no member could take over.  Otherwise
+ * returns one of the members that lack a slot.  If name is not empty, only that member is
+ * considered.  Call on the leader.
  */
 const QuorumMemberView *
 pgq_switchover_target_missing_slots(const QuorumView *view, const char *name)
@@ -208,8 +210,9 @@ pgq_switchover_wait_for_slots(const char *name, uint64 until)
 			return true;
 
 		/*
-		 * The view's hash is outdated if a slot was just created.  Wait until the quorum worker has
-		 * noticed.
+		 * Compare the members with the leader only once the published hash of the leader's slots
+		 * (view.slots) is current.  It is outdated if a slot was just created and the quorum worker
+		 * has not noticed yet.
 		 */
 		if (view.slots == pgq_failover_slots_hash())
 		{
@@ -235,8 +238,10 @@ pgq_switchover_wait_for_slots(const char *name, uint64 until)
 }
 
 /*
- * Raise an error if the named member has a severe degradation, reported by itself or by the members
- * that probed it (rule E14).  The switchover is allowed if this leader is at least as degraded.
+ * Raise an error if the named member has a severe problem that would affect clients if it became
+ * the leader (rule E14).  The problem may be reported by that member, or by the members that tested
+ * their connection to it.  The switchover is allowed if this leader's own problems are at least as
+ * severe.
  */
 static void
 reject_degraded_target(const QuorumView *view, const char *name)
@@ -245,8 +250,8 @@ reject_degraded_target(const QuorumView *view, const char *name)
 	QuorumDegradation local_degradation = self != NULL ? self->lacks & QUORUM_DEGRADED_SEVERE : 0;
 
 	/*
-	 * If commits need only one standby, this server can be that standby, and its connection is
-	 * probed next.  So it does not matter whether the others could follow.
+	 * Ignore that other standbys could not follow the new leader, if commits need only one standby.
+	 * This server can be that standby, and its own connection is tested next.
 	 */
 	QuorumDegradation severe = QUORUM_DEGRADED_SEVERE &
 		~(view->sync.need <= 1 ? QUORUM_DEGRADED_FOLLOWERS : 0);
@@ -269,11 +274,12 @@ reject_degraded_target(const QuorumView *view, const char *name)
 }
 
 /*
- * Validate or choose the target of a switchover, and raise an error if there is no usable one.
- * Called in a backend on the leader.
+ * Validate or choose the member that takes over in a switchover, and raise an error if there is no
+ * usable one.  Called in a backend on the leader.
  *
- * "name" is a buffer of QUORUM_NAME_SIZE bytes that holds the requested target, or an empty string.
- * In the latter case it is filled in if only some of the candidates accept connections.
+ * "name" is a buffer of QUORUM_NAME_SIZE bytes that holds the requested member, or an empty string.
+ * If it is empty and only some of the candidates accept our connections, the best of those is
+ * stored in it.
  */
 void
 pgq_switchover_choose_target(const QuorumView *view, char *name)

@@ -53,8 +53,8 @@ streams_from_site_peer(const QuorumView *view, int index)
 }
 
 /*
- * Return the number of walsenders that external clients may use.  If max_wal_senders does not
- * exceed the number needed by members, nothing is reserved.
+ * Return the number of walsenders that external clients may use: max_wal_senders minus those
+ * reserved for members.  If that would leave none, nothing is reserved.
  */
 static int
 max_external_walsenders(const QuorumView *view)
@@ -68,8 +68,9 @@ max_external_walsenders(const QuorumView *view)
 }
 
 /*
- * Return true if the application_name is one of pg_quorum's own.  Such connections are exempt from
- * the limit: they copy data for a member, which is not streaming at that time.
+ * Return true if the application_name is one of pg_quorum's own.  Such a connection may use a
+ * walsender reserved for members.  It copies data for a member that is not streaming at that time,
+ * so that member's walsender is free.
  */
 static bool
 is_internal_application(const char *application)

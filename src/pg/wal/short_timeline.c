@@ -40,8 +40,8 @@ static bool copy_segment_from_next_timeline(TimeLineID tli, TimeLineID next, XLo
  * file of that segment (rule P8).  Called in the startup process before a promotion.  Failures are
  * logged.
  *
- * We go from the newest timeline to the oldest, because a file that we create may be the source for
- * the preceding timeline.
+ * A missing file is copied from the next timeline's file, which may itself be missing at first.  We
+ * therefore go from the newest timeline to the oldest.
  */
 void
 pgq_short_timeline_ensure_segments(void)

@@ -77,8 +77,9 @@ extern bool pgq_timeline_has(const PgqTimelines *history, TimeLineID tli);
 extern TimeLineID pgq_timeline_of(const PgqTimelines *history, XLogRecPtr lsn);
 
 /*
- * Return true if the history names a parent timeline.  A placeholder history file, written for a
- * term without a leader, does not (rule R15).
+ * Return true if the history names a parent timeline.  That is false for a placeholder history
+ * file, which is written for a timeline ID that was skipped because its election produced no leader
+ * (rule R15).
  */
 static inline bool
 pgq_timeline_has_parent(const PgqTimelines *history)

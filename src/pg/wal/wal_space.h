@@ -17,7 +17,8 @@ typedef struct PgqWalSpace
 {
 	int64		free_bytes;		/* on the file system of pg_wal */
 	int64		low_threshold;	/* standbys invalidate the slots of members that are down */
-	int64		very_low_threshold;	/* the leader does so too; standbys invalidate any slot */
+	int64		very_low_threshold;	/* the leader also invalidates slots of members that are down;
+									 * standbys invalidate any slot */
 	int64		critical_threshold;	/* the leader invalidates any slot that commits do not need */
 	int64		handover_threshold;	/* the leader hands over to another member; 0 = never */
 } PgqWalSpace;

@@ -32,8 +32,8 @@
 #include "wal_write_block.h"
 
 /*
- * Another process may write WAL without flushing it between our flush and our locking.  That is
- * rare, so a few attempts suffice.
+ * How often to try to take WALWriteLock with all written WAL flushed.  An attempt fails if another
+ * process writes WAL between our flush and our locking.  That is rare, so a few attempts suffice.
  */
 #define MAX_TRIES	20
 
@@ -47,7 +47,7 @@ static bool
 stop_early_sends(void)
 {
 	pg_atomic_write_u32(&pgq_shared->early_send.blocked, 1);
-	pg_memory_barrier();		/* walsenders increment the counter, then read the flag */
+	pg_memory_barrier();		/* a walsender increments active_senders, then reads "blocked" */
 	for (int i = 0; i < MAX_TRIES; i++)
 	{
 		if (pg_atomic_read_u32(&pgq_shared->early_send.active_senders) == 0)
@@ -58,8 +58,9 @@ stop_early_sends(void)
 }
 
 /*
- * Zero the WAL file from "end" to the end of that page, and sync it.  The caller must hold
- * WALWriteLock.  A failure is only logged, as it merely makes a rewind necessary.
+ * Zero the WAL file from "end" to the end of that page, and sync it.  That removes records after
+ * the flush position, which no other member has.  The caller must hold WALWriteLock.  A failure is
+ * only logged: at worst this server needs a rewind later.
  */
 static void
 zero_rest_of_page(XLogRecPtr end)
@@ -103,8 +104,8 @@ pgq_wal_block_writes(void)
 		XLogRecPtr	sent_upto = pg_atomic_read_u64(&pgq_shared->early_send.sent_lsn);
 
 		/*
-		 * WAL that is written but not flushed would be replayed after a restart, although no
-		 * standby has received it.
+		 * Flush all WAL that has been written, or sent ahead of the flush.  Written but unflushed
+		 * WAL would be replayed after a restart, although possibly no standby has received it.
 		 */
 		XLogFlush(Max(GetXLogWriteRecPtr(), sent_upto));
 		LWLockAcquire(WALWriteLock, LW_EXCLUSIVE);
@@ -162,7 +163,7 @@ pgq_wal_try_begin_early_send(void)
 }
 
 /*
- * Finish an early send, and record that WAL up to "end" has been sent, so that
+ * Finish sending WAL ahead of its flush.  Records that WAL up to "end" has been sent, so that
  * pgq_wal_block_writes() will flush it.
  */
 void

@@ -14,17 +14,22 @@
 #include "access/xlogdefs.h"
 
 /*
- * Remove from pg_wal each timeline's first segment whose copy of the parent timeline is incomplete
- * and would hide WAL from recovery (rule P6).  "redo" is where recovery starts.  No process may be
- * writing WAL.  Never raises an error; failures are logged.
+ * Remove the first segment file of each timeline from pg_wal if its leading part, the copy of the
+ * parent timeline's WAL, is incomplete.  Recovery would read that file instead of the parent's, and
+ * miss WAL (rule P6).
+ *
+ * "redo" is where recovery starts.  Must not be called while a process is writing WAL.  Never
+ * raises an error; failures are logged.
  */
 extern void pgq_walcopy_clean(XLogRecPtr redo);
 
 /*
- * Before a promotion, complete or create the first segment of each timeline that begins exactly
- * where the newest timeline does, at the end of the local WAL.  No record of those timelines has
- * arrived, but the promotion and the standbys read the end of the parent timeline from these files
- * (rule P6).  On failure, logs the error and returns false.
+ * Before a promotion, complete or create the first segment file of each timeline that begins
+ * exactly at the end of the local WAL, as the newest one does.
+ *
+ * No record of such a timeline has arrived.  But its first segment also holds the end of the parent
+ * timeline, and the promotion and the standbys read that WAL from there (rule P6).  On failure,
+ * logs the error and returns false.
  */
 extern bool pgq_walcopy_finish(XLogRecPtr redo);
 

@@ -34,16 +34,16 @@ extern bool pgq_walfiles_is_placeholder(TimeLineID tli);
 extern int	pgq_walfiles_placeholder(TimeLineID tli, char *text);
 
 /*
- * Durably create a placeholder for each timeline from 2 to "last" that has no history file, because
- * a walreceiver fails if one is missing (hazard H41).  On failure, logs the error and returns
- * false.
+ * Durably create a placeholder history file, which holds only a comment, for each timeline from 2
+ * to "last" that has no history file.  A walreceiver fails if one is missing (hazard H41).  On
+ * failure, logs the error and returns false.
  */
 extern bool pgq_walfiles_fill(TimeLineID last);
 
 /*
- * Remove history files that would mislead recovery: those of timelines above log_tli that have no
- * WAL here, and trailing placeholders (rule R16).  log_tli is the timeline that the local WAL has
- * reached according to pg_control.
+ * Remove history files that would make recovery choose a wrong timeline (rule R16): those of
+ * timelines above log_tli that have no WAL here, and placeholder files above the newest real one.
+ * log_tli is the timeline that the local WAL has reached according to pg_control.
  */
 extern void pgq_walfiles_clean(TimeLineID log_tli);
 
