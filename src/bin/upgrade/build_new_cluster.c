@@ -22,8 +22,9 @@
 #include "bin/cluster/leader_connection.h"
 
 /*
- * Progress files in the work directory.  The first is created before the copy starts recovery, the
- * second after the copy has reached the start LSN and its databases have been prepared.
+ * Files in the work directory that record the progress of the base backup's recovery.  The first is
+ * created before recovery starts.  The second is created after recovery has reached the LSN at
+ * which logical replication starts, and the databases have been prepared for pg_upgrade.
  */
 #define RECOVERY_STARTED_FILE	"replaying"
 #define RECOVERY_DONE_FILE		"replayed"
@@ -254,12 +255,13 @@ load_start_lsn(UpgradeState *upgrade, const char *directory)
 }
 
 /*
- * Make sure that the logical slots exist, and set upgrade->start_lsn to the LSN at which they
- * start.
+ * Make sure that the old cluster has the upgrade's logical slots, and set upgrade->start_lsn to the
+ * LSN at which they start.
  *
- * If the slots of an earlier run are gone, new ones start at a later LSN.  A copy that may already
- * have finished recovery at the old LSN would miss the transactions in between, so it is discarded
- * and taken again.
+ * If the slots of an earlier run are gone, we create new ones, which start at a later LSN.  The
+ * base backup might already have ended its recovery at the earlier LSN, and would then miss the
+ * transactions between the two.  If its recovery has been started, we therefore discard it and take
+ * a new one.
  */
 static bool
 reuse_or_create_slots(UpgradeState *upgrade)
@@ -287,9 +289,11 @@ reuse_or_create_slots(UpgradeState *upgrade)
 
 /*
  * Return false after logging an error if a tablespace was created after the base backup started.
+ * The backup is recovered on the same host as the member that it was taken from.  Replaying CREATE
+ * TABLESPACE would thus use that member's tablespace directory, and overwrite its files.
  *
- * Replaying its creation would use the local member's directory, and overwrite that member's files.
- * The recovery target is already fixed, so tablespaces created after this check are harmless.
+ * Tablespaces created after this check are harmless: recovery stops at an LSN that has already been
+ * chosen.
  */
 static bool
 check_copy_has_all_tablespaces(const UpgradeState *upgrade)
@@ -365,11 +369,13 @@ report_result(const UpgradeState *upgrade, bool done)
 }
 
 /*
- * Give replication a few seconds to catch up, then synchronize roles and other global objects.
+ * Give logical replication a few seconds to catch up, then copy roles and other global objects from
+ * the old cluster to the new one.
  *
- * Role commands are replicated as DDL too, but without passwords and not from every database, so we
- * synchronize the remainder after them.  The wait is limited because replicated DDL may itself be
- * waiting for this synchronization, for example if it uses a role that has been renamed.
+ * We wait first because most role commands also arrive as replicated DDL.  That leaves only
+ * passwords, and commands run in databases without DDL replication, to be copied here.  The wait is
+ * limited because replicated DDL can itself be stuck until we have copied the roles, for example if
+ * it uses a role that has been renamed.
  */
 static bool
 catch_up_and_sync_globals(const UpgradeState *upgrade)
@@ -401,7 +407,10 @@ upgrade_prepare_new_cluster(UpgradeState *upgrade)
 	if (done)
 		load_start_lsn(upgrade, upgrade->new_server.directory);
 	done = done && new_cluster_start(upgrade) && exclude_databases_missing_in_copy(upgrade);
-	/* After a cutover, the new server only needed starting, for example after a reboot. */
+	/*
+	 * If a cutover has already begun, the setup is complete.  This run only had to start the new
+	 * server, for example after a reboot.
+	 */
 	if (done && cutover_has_started(upgrade))
 		return EXIT_FINE;
 	return report_result(upgrade, done && catch_up_and_sync_globals(upgrade) &&

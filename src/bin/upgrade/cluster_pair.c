@@ -8,7 +8,10 @@
 
 #include "bin/cluster/leader_connection.h"
 
-/* Read the cluster's last cutover number ("turn"), and whether it rejects clients' writes. */
+/*
+ * Read whether the cluster rejects clients' writes, and the sequence number of the last cutover
+ * that it has recorded (called "turn" in SQL).
+ */
 static bool
 read_cutover_state(Cluster *cluster)
 {
@@ -37,10 +40,12 @@ cluster_connect_database(const Cluster *cluster, const char *database)
 }
 
 /*
- * Replace cluster->leader with a session that has quorum.write_in_standby set, so that it is not
- * disconnected during a cutover.  The session also modifies the extension's tables.  It therefore
- * uses session_replication_role = origin: in replica mode, the triggers from physical_copy.c would
- * discard those changes.
+ * Replace cluster->leader with a session that has quorum.write_in_standby set.  Unlike ordinary
+ * sessions, it is not disconnected during a cutover.
+ *
+ * The session must also be able to modify the extension's tables.  Those have replica triggers that
+ * discard all changes (see physical_copy.c), so we set session_replication_role = origin to keep
+ * the triggers from firing.
  */
 static bool
 reconnect_with_write_access(Cluster *cluster)
@@ -73,11 +78,11 @@ connect_cluster(const CommonOptions *common, Cluster *cluster)
 }
 
 /*
- * Connect to the leaders of both clusters and fill in *pair.
+ * Connect to the leaders of the old and the new cluster, and fill in *pair.
  *
- * If a standby of the new cluster has the slots that the old cluster reads, switch over to that
- * standby first.  Returns false after logging an error if a cluster has no leader, or if both
- * clusters accept writes.
+ * After a failover in the new cluster, the logical slots from which the old cluster replicates can
+ * be on a standby.  In that case, make that standby the leader first.  Returns false after logging
+ * an error if a cluster has no leader, or if both clusters accept writes.
  */
 bool
 cluster_pair_connect(const UpgradeState *upgrade, ClusterPair *pair)
@@ -102,11 +107,12 @@ cluster_pair_connect(const UpgradeState *upgrade, ClusterPair *pair)
 }
 
 /*
- * Make a cluster accept writes again after quorum.demote_cluster() was called with cutover number
- * "turn".  Returns false after logging an error on failure.
+ * Make a cluster accept writes again after quorum.demote_cluster(turn) was called to make it
+ * read-only.  "turn" is the sequence number of that cutover.  Returns false after logging an error
+ * on failure.
  *
- * If the earlier call got no response, it may still take effect later.  We therefore repeat the
- * demotion first, and then promote the cluster with the next number.
+ * If the earlier call got no response, it could still take effect later.  To settle its outcome, we
+ * repeat the demotion first, and then promote the cluster with turn + 1.
  */
 bool
 cluster_revert_demotion(PGconn *leader, int64 turn)

@@ -14,7 +14,8 @@ typedef struct Cluster
 	Survey	   *survey;
 	int			version;		/* major version of PostgreSQL */
 	bool		is_standby_cluster;	/* true if it rejects clients' writes */
-	int64		turn;			/* highest cutover number that it has stored */
+	int64		turn;			/* highest cutover number that this cluster has stored; each cutover
+								 * uses a higher one */
 } Cluster;
 
 /* Both clusters of a major upgrade, with a session on each leader. */

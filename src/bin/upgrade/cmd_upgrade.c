@@ -150,8 +150,9 @@ old_cluster_is_demoted(const UpgradeState *upgrade)
 }
 
 /*
- * Log an error and return true if clients write to the new cluster: removing it could lose their
- * data.  We query the old cluster, which knows this even while the new one is down.
+ * Log an error and return true if clients write to the new cluster ("the copy"), because removing
+ * it could then lose their data.  We check whether the old cluster has been made read-only, which
+ * works even while the new cluster is down.
  */
 static bool
 refuse_if_copy_is_active(const UpgradeState *upgrade)
@@ -164,11 +165,13 @@ refuse_if_copy_is_active(const UpgradeState *upgrade)
 }
 
 /*
- * Log an error and return true if the upgraded copy must not be started again.
+ * Log an error and return true if the new cluster's server on this host must not be started again.
+ * There are two such cases:
  *
- * That is the case after --lost, because the copy would accept writes at the same time as this
- * cluster.  It is also the case if --remove on another host has dropped the upgrade's role and
- * slots, because the copy could no longer replicate.
+ * - "upgrade --lost" has declared the new cluster lost and made the old one writable.  Both
+ *   clusters would accept writes at once.
+ * - "upgrade --remove" on another host has dropped the upgrade's role and slots.  The new cluster
+ *   could no longer replicate.
  */
 static bool
 refuse_if_copy_abandoned(const UpgradeState *upgrade)
@@ -200,7 +203,10 @@ refuse_if_old_cluster_demoted(const UpgradeState *upgrade)
 	return true;
 }
 
-/* Implement --remove, unless clients write to the copy.  Returns an exit code. */
+/*
+ * Implement --remove: delete the new server and the upgrade's objects in the old cluster, after
+ * asking for confirmation.  Refuses if clients write to the new cluster.  Returns an exit code.
+ */
 static int
 confirm_and_remove_copy(UpgradeOptions *opts)
 {
@@ -298,7 +304,7 @@ run_cutover_or_finish(const UpgradeOptions *opts)
 	return EXIT_FINE;
 }
 
-/* Return true if an earlier run has created the new data directory from a copy. */
+/* Return true if an earlier run without --in-place has created the new data directory. */
 static bool
 upgraded_copy_exists(const UpgradeState *upgrade)
 {

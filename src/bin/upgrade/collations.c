@@ -62,8 +62,9 @@ reindex_icu_indexes(PGconn *conn)
 }
 
 /*
- * If the ICU versions differ, rebuild the ICU indexes in every database of the new server.  All
- * databases of the copy allow connections until its setup is finished.
+ * If the ICU versions differ, rebuild the ICU indexes in every database of the new server.  The
+ * datallowconn filter misses no user database: ALLOW_CONNECTIONS false is restored only at the end
+ * of the setup.
  */
 static bool
 reindex_all_databases_if_needed(const UpgradeState *upgrade, PGconn *conn)

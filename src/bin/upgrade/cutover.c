@@ -35,7 +35,8 @@ typedef struct Cutover
 	const ClusterPair *pair;
 	Cluster	   *from;			/* cluster that accepts writes before the cutover */
 	Cluster	   *to;
-	int64		turn;			/* cutover number, above those of both clusters */
+	int64		turn;			/* sequence number of this cutover; higher than any that either
+								 * cluster has seen */
 } Cutover;
 
 /*
@@ -107,8 +108,9 @@ for_each_database_parallel(const Cutover *cutover, DatabaseStep step)
  * Set *enabled to whether the upgrade's subscription in this database is enabled.  Returns false
  * after logging an error if the query fails.
  *
- * A killed run may have enabled it in a transaction whose commit still waits for a quorum.  FOR
- * SHARE makes us wait for that transaction.  Otherwise changes could circulate between the two
+ * A killed run might have enabled the subscription in a transaction whose commit is still waiting
+ * for a quorum, and is not visible yet.  FOR SHARE makes us wait for that transaction.  If we
+ * missed it, both directions could end up enabled, and changes would circulate between the two
  * clusters.
  */
 static bool
@@ -208,8 +210,9 @@ check_no_prepared_xacts(const Cluster *from)
 
 /*
  * Return false after logging an error if the cluster has an enabled subscription created by a user.
- * It would keep running in the demoted cluster, where clients would not see its changes.  Its apply
- * worker may be at any transaction, so the user has to move the subscription manually.
+ * After the cutover it would keep writing to this cluster, which clients no longer use.  We cannot
+ * move it to the other cluster automatically, because its apply worker could be at any point in its
+ * stream; the user has to do that.
  */
 static bool
 check_no_user_subscriptions(const Cluster *from)
@@ -228,7 +231,10 @@ check_no_user_subscriptions(const Cluster *from)
 	return false;
 }
 
-/* Drop the upgrade's slot in this database unless it is in use.  It would retain WAL forever. */
+/*
+ * Drop the upgrade's logical slot in this database, unless it is in use.  An unused slot would
+ * retain WAL forever.
+ */
 static bool
 drop_inactive_slot(PGconn *source, int subscriber_version)
 {
@@ -387,11 +393,13 @@ verify_and_sync_database(const Cutover *cutover, PGconn *from, PGconn *to)
 /* ---- the cutover, while writes are blocked ---- */
 
 /*
- * Re-enable a subscription that an interrupted "upgrade --lost" has disabled, now that its
- * publisher is available again.
+ * Re-enable the upgrade's subscription if an interrupted "upgrade --lost" has disabled it.  That
+ * command assumed that the publishing cluster was gone for good, but the cluster is available
+ * again.
  *
- * The COMMENT left by --lost is removed in the same transaction.  If it remained, a later run would
- * enable the subscription again after a cutover had disabled it on purpose.
+ * --lost marks the subscription with a COMMENT, which we remove in the same transaction.  If the
+ * mark remained, a later run would enable the subscription again after a cutover had disabled it on
+ * purpose.
  */
 static bool
 reenable_subscription_after_lost(PGconn *follower, PGconn *source)
@@ -410,8 +418,9 @@ reenable_subscription_after_lost(PGconn *follower, PGconn *source)
 }
 
 /*
- * Wait until "to" has applied all changes, then disable its subscription.  If an earlier cutover
- * attempt has already disabled the subscription, that attempt had seen it catch up.
+ * Wait until cluster "to" has applied all changes, then disable its subscription.  If the
+ * subscription is disabled already, there is nothing to wait for: an earlier cutover attempt
+ * disabled it, and did so only after it had caught up.
  */
 static bool
 catch_up_and_disable_subscription(const Cutover *cutover, PGconn *from, PGconn *to)
@@ -471,8 +480,8 @@ start_reverse_replication(const Cutover *cutover, PGconn *from, PGconn *to)
 	}
 
 	/*
-	 * Commit a marker after the LSN.  The commit waits for a quorum, so every future leader of "to"
-	 * has the WAL up to that LSN (rule Z5).
+	 * Commit a dummy WAL record in "to", after the LSN just read.  The commit waits for a quorum,
+	 * which ensures that every future leader of "to" has the WAL up to that LSN (rule Z5).
 	 */
 	return position != NULL && emit_end_marker(to) != NULL && sql_exec(from, "BEGIN") &&
 		sql_get_value(from, psprintf("SELECT pg_catalog.pg_replication_origin_advance('pg_' || s.oid, '%s') "
@@ -536,9 +545,10 @@ static bool
 clean_up_after_cutover(const Cutover *cutover)
 {
 	/*
-	 * quorum.decline_turn() releases the new sessions that have been waiting in "from" for the
-	 * outcome.  Pass the higher cutover number, because "from" may have declined a later one
-	 * already.
+	 * New client sessions are held in "from" until the outcome of the cutover is known.
+	 * quorum.decline_turn() tells "from" that it will not become writable, which releases them.
+	 * Pass the higher of the two clusters' cutover numbers, because "from" might already have
+	 * declined a later number than "to" has.
 	 */
 	return call_cutover_function(cutover->from, "decline_turn", Max(cutover->from->turn, cutover->to->turn)) &&
 		for_each_database(cutover, drop_forward_replication) &&
@@ -546,12 +556,14 @@ clean_up_after_cutover(const Cutover *cutover)
 }
 
 /*
- * Make "from" accept writes again after a failed cutover.
+ * Make cluster "from" accept writes again after a failed cutover.
  *
- * "to" must first decline this cutover number, so that no pending or concurrent request can promote
- * it.  If "from" was already demoted when this run started, an earlier run was interrupted.
- * Clients may then have written to "to" last, and "from" may lack those changes, so we leave both
- * clusters read-only.
+ * First, "to" must record that it declines this cutover, so that no pending or concurrent request
+ * can still make it writable.
+ *
+ * If "from" was already read-only when this run started, we leave both clusters read-only.  An
+ * earlier run was interrupted in that case, so "to" might be the cluster that clients wrote to
+ * last, and "from" might lack those changes.
  */
 static void
 abort_cutover(const Cutover *cutover)
@@ -610,11 +622,14 @@ perform_cutover(Cutover *cutover)
 	}
 	cutover->turn = Max(cutover->from->turn, cutover->to->turn) + 1;
 	started_ms = monotonic_ms();
-	/* Demote, then check again for prepared transactions; clients cannot create any now. */
+	/*
+	 * Make "from" read-only.  Then check for prepared transactions once more: only now can clients
+	 * no longer create any.
+	 */
 	if (!call_cutover_function(cutover->from, "demote_cluster", cutover->turn) ||
 		!check_no_prepared_xacts(cutover->from) ||
 		!for_each_database_parallel(cutover, catch_up_and_disable_subscription) ||
-		/* a role may have lost privileges since the last synchronization */
+		/* copy roles again: one might have lost privileges since the last time */
 		(!cutover->from->is_standby_cluster &&
 		 !sync_global_objects(cutover->from, cutover->to, false)) ||
 		!for_each_database_parallel(cutover, start_reverse_replication))

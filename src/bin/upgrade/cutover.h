@@ -20,8 +20,8 @@
 #define FROM_CURRENT_DB_SUBSCRIPTION FROM_UPGRADE_SUBSCRIPTIONS " AND d.datname = pg_catalog.current_database()"
 
 /*
- * Text of the COMMENT on a subscription that --lost has disabled.  Such a subscription may not have
- * received all changes.
+ * Text of the COMMENT that "pg_quorum upgrade --lost" puts on a subscription when it disables it.
+ * Such a subscription might be missing some of the publisher's changes.
  */
 #define DISABLED_BY_LOST_COMMENT "disabled by --lost"
 

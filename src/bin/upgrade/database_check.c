@@ -82,9 +82,11 @@ typedef struct CatalogCheck
 
 /*
  * Query for the tables that would make an apply worker run a non-superuser's function as superuser.
- * Before PostgreSQL 16 the worker always runs as the subscription owner, which affects the old
- * cluster after the cutover.  Later versions switch to the table owner, except in databases where
- * we set run_as_owner (see physical_copy.c).
+ * The worker runs as the subscription owner, a superuser, in two cases:
+ *
+ * - Before PostgreSQL 16.  This affects the old cluster, which becomes a subscriber at the cutover.
+ * - In later versions, in databases where we set run_as_owner (see physical_copy.c).  Elsewhere the
+ *   worker switches to the table owner.
  */
 #define UNTRUSTED_FUNCTION_TABLES_SQL \
 TABLES_CALLING_FUNCTIONS_SQL " AND NOT r.rolsuper AND NOT w.rolsuper" \
@@ -114,7 +116,7 @@ TABLES_CALLING_FUNCTIONS_SQL " AND part.class <> 'pg_trigger'::regclass AND p.oi
 "  WHERE name IN ('max_connections', 'autovacuum_max_workers', 'max_worker_processes', 'max_wal_senders'," \
 "   'max_prepared_transactions')) AS s WHERE tables > locks * sessions"
 
-/* Additional per-database checks if the target is PostgreSQL 18 or later. */
+/* Additional per-database checks for an upgrade to PostgreSQL 18 or later. */
 static const CatalogCheck database_checks_v18[] = {
 	{SEVERITY_FAIL, "generated columns in tables without a primary key, or with REPLICA IDENTITY FULL",
 		"from PostgreSQL 18 on UPDATE and DELETE would fail there: give each table a key and REPLICA IDENTITY DEFAULT, "
@@ -181,8 +183,9 @@ static const CatalogCheck database_checks[] = {
 		"SELECT subname::text FROM pg_subscription WHERE subdbid ="
 	" (SELECT oid FROM pg_database WHERE datname = current_database())"},
 	/*
-	 * Subscriptions do not include unlogged tables or partitioned parents, so a replicated TRUNCATE
-	 * omits them and fails on their foreign keys.
+	 * A subscription does not include unlogged tables or partitioned parents, so a replicated
+	 * TRUNCATE omits them.  If such a table has a foreign key to a truncated table, the TRUNCATE
+	 * fails on the subscriber.
 	 */
 	{SEVERITY_WARN, "tables whose foreign key is in the way of TRUNCATE",
 		"replication would end at a TRUNCATE of the table that it refers to: use DELETE there as long as a copy follows",

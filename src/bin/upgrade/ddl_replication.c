@@ -14,9 +14,10 @@
 #include "upgrade.h"
 
 /*
- * Event triggers fire in name order.  DDL that another event trigger executes is recorded as a
- * separate command, so ours must fire first to record the commands in order; hence the "!".
- * Release 1.2 used the name quorum_note_end, which is listed so that it gets dropped too.
+ * Name of our ddl_command_end trigger, which records each DDL command for replication.  It must
+ * fire before users' event triggers: if one of those executed DDL first, that DDL would be recorded
+ * ahead of the command that caused it.  Event triggers fire in name order, hence the "!".  Release
+ * 1.2 used the name quorum_note_end, which is listed below so that it gets dropped too.
  */
 #define DDL_END_TRIGGER		"\"!quorum_note_end\""
 static const char *const event_trigger_names[] = {"quorum_note_start", "quorum_note_drop", DDL_END_TRIGGER, "quorum_note_end"};

@@ -49,10 +49,12 @@ collect_lost_server_endpoints(const UpgradeState *upgrade, Endpoints *servers)
 }
 
 /*
- * Return false after logging an error if any of the servers accepts a TCP connection.
+ * Return false after logging an error if any of the supposedly lost servers accepts a TCP
+ * connection.
  *
- * A single running server may have all commits, and could accept writes as soon as another one
- * returns.  We test only the port, because a hung server may resume later.
+ * Even one running server is too many: it might have all commits, and could accept writes as soon
+ * as a second one returns.  We test only the port and not whether queries work, because a hung
+ * server could resume later.
  */
 static bool
 check_servers_are_down(const Endpoints *servers)
@@ -108,9 +110,10 @@ for_each_subscribed_database(const UpgradeState *upgrade, bool (*step) (PGconn *
 }
 
 /*
- * Disable the upgrade's subscription, and add a COMMENT that --lost did so.  If the other cluster
- * returns, the comment tells cutover.c that changes may be missing here.  The subscription is kept
- * until --remove, because it records the addresses of the other cluster.
+ * Disable the upgrade's subscription, and mark it with a COMMENT as disabled by "upgrade --lost".
+ * If the publishing cluster returns after all, the mark tells cutover.c that this subscription
+ * might not have received all changes.  We do not drop the subscription before --remove, because
+ * its connection string is our record of the other cluster's addresses.
  */
 static bool
 disable_and_mark_subscription(PGconn *conn)
@@ -155,11 +158,12 @@ fix_sequences_and_triggers(PGconn *conn)
 }
 
 /*
- * Implement --lost: stop replication from the lost cluster, repair sequences and triggers, and make
- * this cluster accept writes.
+ * Implement "upgrade --lost", for when all servers of the cluster that accepted writes are
+ * permanently gone.  Stop replication from that cluster, repair sequences and triggers, and make
+ * the remaining cluster accept writes.
  *
- * Returns false if this cluster accepts writes already, if a supposedly lost server is reachable,
- * if the user does not confirm, or if a step fails.
+ * Returns false if the remaining cluster accepts writes already, if a supposedly lost server is
+ * reachable, if the user does not confirm, or if a step fails.
  */
 bool
 forced_cutover_run(UpgradeState *upgrade)
@@ -187,8 +191,8 @@ forced_cutover_run(UpgradeState *upgrade)
 	printf("PostgreSQL %d accepts writes again\n", version);
 
 	/*
-	 * Prevent later runs from starting the lost cluster's server.  We do this last, because until
-	 * the promotion clients could still have returned to that cluster.
+	 * Record that later runs must not start the other cluster's server.  We do this last: until the
+	 * promotion above, that cluster could still have come back and served the clients.
 	 */
 	(void) mark_copy_abandoned(upgrade);
 	if (upgrade_role_exists(upgrade))
@@ -199,10 +203,11 @@ forced_cutover_run(UpgradeState *upgrade)
 /* ---- detecting a diverged copy ---- */
 
 /*
- * Check that the just-started new server does not accept writes while the old cluster does.  That
- * happens if --lost promoted the new cluster and the old servers returned afterwards.
+ * Check that the just-started new server does not accept writes while the old cluster does.  Both
+ * would be writable if "upgrade --lost" had promoted the new cluster and the old servers had
+ * returned afterwards.
  *
- * Returns true if the new server may keep running.  Otherwise, or if its state cannot be
+ * Returns true if the new server can keep running.  Otherwise, or if its state cannot be
  * determined, stops it, logs an error and returns false.  quorum.get_turn() is polled, because it
  * returns NULL until the member has loaded its state.
  */

@@ -19,10 +19,11 @@
 #define INTERNAL_ROLES "'{" REPLICATION_ROLE "," PROXY_ROLE "," UPGRADE_NAME "}'"
 
 /*
- * Query that describes the global objects of a cluster, one fact per row.  $1 and $2 are the major
- * versions of the source and the target cluster.  The columns are:
+ * Query that describes the global objects of a cluster.  Each row is one "fact", such as "role r
+ * exists". $1 and $2 are the major versions of the cluster that we copy from and of the one that we
+ * copy to.  The columns are:
  *
- * - place: database or tablespace that must exist, or NULL
+ * - place: database or tablespace that must exist for the fact to apply, or NULL
  * - fact: text that is compared between the clusters
  * - make, finish: commands that establish and remove the fact
  * - giver: role that must run these commands, or NULL for the superuser
@@ -106,8 +107,9 @@ static const char fact_arrays_sql[] =
 #define FACT_ARRAY_COUNT			5
 
 /*
- * Query for the commands, in execution order, that make the target cluster match the source.  $3 to
- * $7 are the arrays that fact_arrays_sql returned on the source.
+ * Query for the commands, in execution order, that make the global objects of this cluster match
+ * those of the other cluster. $3 to $7 are the arrays that fact_arrays_sql returned on the other
+ * cluster.
  */
 static const char sync_commands_sql[] =
 "WITH theirs AS (SELECT * FROM ROWS FROM (unnest($3::text[]), unnest($4::text[]), unnest($5::text[]),"
@@ -183,8 +185,8 @@ execute_as_role(PGconn *conn, const char *grantor, const char *statement)
 }
 
 /*
- * Prevent logins of a role that the source cluster has dropped, but that cannot be dropped here
- * yet: DDL that is still being replicated may need it.  "role" must already be quoted.
+ * Prevent logins of a role that has been dropped in the other cluster.  We cannot drop it here yet,
+ * because DDL that is still being replicated might need it.  "role" must already be quoted.
  */
 static bool
 disable_role_login(PGconn *conn, const char *role)
@@ -193,9 +195,11 @@ disable_role_login(PGconn *conn, const char *role)
 }
 
 /*
- * Handle a failed synchronization command.  Returns true if the cutover can continue anyway: the
- * command refers to something that does not exist in the target, or it drops a role that still owns
- * objects.  In the latter case the role's login is disabled instead.
+ * Handle the failure of a command that copies a global object to cluster "to".  Returns true if the
+ * cutover can continue anyway, which is so in two cases:
+ *
+ * - The command refers to something that does not exist in that cluster.
+ * - The command drops a role that still owns objects.  We disable the role's login instead.
  */
 static bool
 tolerate_sync_error(const Cluster *to, const char *statement, const PGresult *error, bool caught_up)

@@ -31,12 +31,16 @@
 #define OLD_LEADER_WAIT_SECONDS		120	/* for the old server to start and a leader to be elected */
 #define MEMBER_TIMEOUT_SECONDS		5
 
-/* For this long after the demotion, wait only one second for each old member's response. */
+/*
+ * For this long after the old cluster was made read-only, wait only one second for each of its
+ * members to respond, to keep the downtime short.
+ */
 #define SHORT_TIMEOUT_PERIOD_MS			60000
 
 /*
- * For this long after the demotion, unreachable old members are assumed to be still demoted.  An
- * operator would not declare this host lost and run --lost so soon.
+ * For this long after we made the old cluster read-only, we assume that its unreachable members are
+ * still read-only.  Only "upgrade --lost" could have changed that, and an operator would not give
+ * up on this host and run it so soon.
  */
 #define NO_CONFIRMATION_PERIOD_MS		900000
 
@@ -192,7 +196,10 @@ write_old_server_config(const UpgradeState *upgrade)
 	settings_add(&settings, "hba_file", path_join(upgrade->work_dir, "old_hba.conf"));
 	settings_add(&settings, "ident_file", path_join(upgrade->work_dir, "old_ident.conf"));
 	settings_add(&settings, "max_locks_per_transaction", "1024");
-	/* With archive_mode on but no archive_command, unarchived WAL is kept for a rollback. */
+	/*
+	 * Keep archive_mode, but set no archive_command.  WAL that has not been archived yet is then
+	 * retained, in case the upgrade is rolled back.
+	 */
 	settings_add(&settings, "archive_mode",
 				 sql_get_value(upgrade->env.leader, "SHOW archive_mode"));
 	settings_add(&settings, "max_replication_slots",
@@ -271,9 +278,10 @@ check_still_leader(const UpgradeState *upgrade, PGconn *leader)
 /*
  * Make the old cluster reject writes, and pause automatic failover.
  *
- * The leadership check and the demotion use one session, which ensures that the local server has
- * the last commit.  During the pause no other member is elected, and the leader leaves cleanly shut
- * down files when it stops.
+ * We check that the local server is the leader in the same session that makes the cluster
+ * read-only.  This ensures that the local server has the last commit.  The pause has two effects
+ * when we then stop that server: no other member is elected, and the data directory is left in the
+ * cleanly shut down state.
  */
 static bool
 demote_and_pause_old_cluster(const UpgradeState *upgrade, int64 turn)
@@ -358,8 +366,9 @@ new_server_never_started(const UpgradeState *upgrade)
 }
 
 /*
- * Roll back after pg_upgrade has finished, provided that the new server has never started.  Moving
- * the new data directory back into the work directory restores the state of an unfinished run.
+ * Roll back after pg_upgrade has finished, provided that the new server has never started.  We move
+ * the new data directory back into the work directory.  Everything then looks as if pg_upgrade had
+ * not finished, which roll_back_upgrade() can handle.
  */
 static bool
 roll_back_after_pg_upgrade(UpgradeState *upgrade, int64 turn)
@@ -421,8 +430,8 @@ build_old_members_lookup(const UpgradeState *upgrade, CommonOptions *lookup)
 			token.user = pg_strdup(o->val);
 
 		/*
-		 * A token cannot carry a passfile, so pass it separately.  The path may be relative to the
-		 * data directory; see survey_old_members().
+		 * The Token struct has no field for a passfile, so pass that as a connection string in
+		 * dbname.  The path can be relative to the data directory; see survey_old_members().
 		 */
 		if (strcmp(o->keyword, "passfile") == 0 && o->val != NULL)
 		{
@@ -470,13 +479,17 @@ confirm_start_despite_no_reply(const UpgradeState *upgrade, const Endpoint *sile
 }
 
 /*
- * Return true if it is safe to start the new server, waited_ms after the demotion.
+ * Return true if it is safe to start the new server.  waited_ms is the time since we made the old
+ * cluster read-only.
  *
- * An operator may have declared this host lost and promoted the remaining old members
- * (forced_cutover.c).  Every running member must therefore confirm that it rejects writes.  At
- * least one must respond, because a partitioned host reaches none.  If responses are missing, the
- * user has to confirm the start.  That prompt is skipped within NO_CONFIRMATION_PERIOD_MS, when the
- * demotion is recent and clients are waiting.
+ * Meanwhile, an operator might have given up on this host and made the remaining old members
+ * writable again (forced_cutover.c).  Every running old member must therefore confirm that it
+ * rejects writes.  At least one must respond: if we reach none, this host could be cut off from the
+ * network.
+ *
+ * If responses are missing, we ask the user to confirm the start.  We do not ask if waited_ms is
+ * below NO_CONFIRMATION_PERIOD_MS, because such an intervention is unlikely so soon, and clients
+ * are waiting.
  */
 static bool
 check_old_cluster_still_demoted(const UpgradeState *upgrade, int64 waited_ms)

@@ -55,8 +55,9 @@ build_tablespace_mappings(UpgradeState *upgrade, PGconn *source)
 }
 
 /*
- * Drop the copy's physical slot unless it is active.  The slot retains the WAL that the copy needs
- * while the creation of the logical slots waits for long transactions.
+ * Drop the physical slot created for the base backup, unless it is active.  That slot retains the
+ * WAL that the backup must replay, which matters because creating the logical slots can wait a long
+ * time for running transactions.
  */
 static bool
 drop_copy_slot(PGconn *source)
@@ -204,12 +205,13 @@ wait_for_recovery_end(const UpgradeState *upgrade)
 " (SELECT FROM pg_catalog.pg_extension WHERE extname = 'pg_quorum')"
 
 /*
- * Queries that generate the commands to run in each database of the copy:
+ * Queries that generate the commands to run in each database of the recovered base backup, before
+ * it becomes a subscriber:
  *
- * - Roll back prepared transactions.  The slot sends them in full when they commit.
+ * - Roll back prepared transactions.  The logical slot sends them in full when they commit.
  * - Disable users' subscriptions, which keep running in the old cluster.
- * - Keep ALWAYS and REPLICA triggers from firing on replicated rows.  Their effects in the old
- *   cluster are replicated.
+ * - Keep ALWAYS and REPLICA triggers from firing on replicated rows.  They have already fired in
+ *   the old cluster, and the changes that they made there are replicated too.
  * - Disable event triggers.  An auditing trigger, for example, would duplicate the rows that are
  *   replicated from the old cluster.
  */
@@ -245,9 +247,10 @@ static const char *const pin_worker_role_sql[] = {
 };
 
 /*
- * Generates a command that sets run_as_owner where it is needed.  From PostgreSQL 16 on, the apply
- * worker switches to each table's owner.  That fails if the owner is subject to FORCE ROW LEVEL
- * SECURITY or has revoked one of its own privileges.
+ * Generates a command that sets the subscription's run_as_owner option if some table needs it.
+ * Without that option, the apply worker of PostgreSQL 16 or later applies changes as each table's
+ * owner.  It then fails if the owner is subject to FORCE ROW LEVEL SECURITY or has revoked one of
+ * its own privileges.
  */
 static const char *const run_as_owner_sql[] = {
 	"SELECT 'ALTER SUBSCRIPTION " UPGRADE_NAME " SET (run_as_owner = true)' FROM pg_catalog.pg_subscription s"
@@ -320,12 +323,13 @@ subscriber_pin_worker_role(PGconn *conn)
 
 /*
  * Turn off parallel apply for the upgrade's subscription.  For a new subscription (is_new), also
- * set run_as_owner if a table's owner lacks access to it.  Returns false after logging an error on
- * failure.
+ * set run_as_owner if some table's owner lacks full access to that table.  Returns false after
+ * logging an error on failure.
  *
- * run_as_owner is never added later.  The pre-upgrade check has warned about the tables that
- * existed then.  An owner who revokes a privilege afterwards must not cause the worker to run that
- * owner's functions as superuser.
+ * With run_as_owner, the apply worker runs table owners' functions as superuser.  The pre-upgrade
+ * check has warned about that for the tables that existed then.  We never add the option to an
+ * existing subscription, because an owner could otherwise gain superuser rights by revoking a
+ * privilege after the check.
  */
 bool
 subscriber_set_apply_options(PGconn *conn, bool is_new)
@@ -336,9 +340,9 @@ subscriber_set_apply_options(PGconn *conn, bool is_new)
 }
 
 /*
- * Install triggers that discard replicated changes to the extension's tables, which describe the
- * other cluster.  Also calls subscriber_pin_worker_role().  Returns false after logging an error on
- * failure.
+ * Install triggers that discard replicated changes to the extension's tables.  Those changes
+ * describe the publishing cluster's members and do not apply here.  Also calls
+ * subscriber_pin_worker_role().  Returns false after logging an error on failure.
  */
 bool
 subscriber_protect_extension_tables(PGconn *conn)

@@ -132,8 +132,9 @@ drop_upgrade_slots(const UpgradeState *upgrade, const char *subscriber_version)
  * transactions.  Returns false on failure.
  *
  * upgrade->start_lsn is set to the LSN at which the last slot starts.  Every slot can send all
- * transactions whose commit record starts at or after that LSN.  The copy's recovery stops only
- * when it reads a record at or after the LSN, so we write one.
+ * transactions whose commit record starts at or after that LSN.  The base backup will be recovered
+ * up to that LSN, but recovery stops only when it reads a record at or after it.  We therefore
+ * write a dummy record at the end.
  */
 bool
 publisher_create_slots(UpgradeState *upgrade)

@@ -13,7 +13,10 @@
 
 #define LOCK_ATTEMPTS		15	/* each waits up to 2 s (lock_timeout), then pauses */
 
-/* Original values of pg_class.relreplident, and the publication that records each of them. */
+/*
+ * For each value that pg_class.relreplident can have had before we set FULL: the publication that
+ * serves as the list of those tables, and the keyword that restores the value.
+ */
 static const struct
 {
 	char		identity;
@@ -65,14 +68,16 @@ run_transaction_with_lock_retry(PGconn *conn, const char *first, const char *sec
 }
 
 /*
- * Create the schema quorum_upgrade, the bookkeeping publications, and the event trigger that sets
- * REPLICA IDENTITY FULL on new tables without a key.  Does nothing if the trigger exists.
+ * Create the schema quorum_upgrade, the publications that list the tables whose replica identity we
+ * change, and the event trigger that sets REPLICA IDENTITY FULL on new tables without a key.  Does
+ * nothing if the trigger exists.
  *
  * We use a separate schema, because the owner of an existing one could replace our functions.
- * Users' event triggers must not fire for the commands of the SECURITY DEFINER function: they would
- * run as superuser, with access to the calling session's temporary tables.  Before PostgreSQL 17,
- * ENABLE ALWAYS event triggers cannot be suppressed.  If one exists, the function only warns that
- * the table needs a replica identity.
+ *
+ * Our trigger function is SECURITY DEFINER and executes DDL.  Users' event triggers must not fire
+ * for that DDL: they would run as superuser, with access to the calling session's temporary tables.
+ * Before PostgreSQL 17, ENABLE ALWAYS event triggers cannot be suppressed.  If one exists, our
+ * function executes no DDL, and only warns that the table needs a replica identity.
  */
 static bool
 install_identity_event_trigger(PGconn *conn)

@@ -50,11 +50,12 @@ build_conninfo(const UpgradeState *upgrade, const char *host, const char *port,
 }
 
 /*
- * Append the hosts and ports of the data-bearing members to two comma-separated lists for a
+ * Append the hosts and ports of the members, except witnesses, to two comma-separated lists for a
  * connection string.
  *
- * Delayed standbys are left out.  They cannot become leader and may not have replayed the creation
- * of the role yet, and libpq tries no further host after an authentication failure.
+ * Delayed standbys are left out too.  They cannot become leader, and might not have replayed the
+ * creation of the upgrade role yet.  Authentication would then fail there, after which libpq tries
+ * no further host.
  */
 void
 append_member_hosts_and_ports(PQExpBuffer hosts, PQExpBuffer ports, const Survey *survey)
@@ -175,8 +176,8 @@ upgrade_role_read_password(const UpgradeState *upgrade)
 }
 
 /*
- * Grant the upgrade role CONNECT on a database, and override the database-level settings with which
- * its owner could break the role's sessions.
+ * Grant the upgrade role CONNECT on a database.  Also override, for this role, those ALTER DATABASE
+ * settings with which the database owner could break its sessions.
  */
 static bool
 configure_role_in_database(PGconn *leader, const char *database)
@@ -221,8 +222,9 @@ create_or_update_role(const UpgradeState *upgrade)
 /* ---- recording the location of the copy ---- */
 
 /*
- * Return the text that identifies this copy in the COMMENT on the upgrade role.  It is used to
- * refuse a second copy, which would consume changes from the first one's slots.
+ * Return a text that names the new server's data directory and host.  It is stored as the COMMENT
+ * on the upgrade role, so that we can refuse a second upgrade elsewhere.  Two new clusters would
+ * read from the same slots, and each would miss the changes that the other consumed.
  */
 static char *
 describe_copy_location(const UpgradeState *upgrade)
@@ -264,11 +266,11 @@ find_other_copy_location(const UpgradeState *upgrade)
 #define ABANDONED_SUFFIX		", given up with --lost"
 
 /*
- * Record in the COMMENT on the upgrade role that the other cluster must never be started again: it
- * accepted writes last, and would do so again.  Returns false on error.
+ * Record in the COMMENT on the upgrade role that the other cluster must never be started again.
+ * That cluster accepted writes when it was last running, and would become a second writable
+ * cluster.  Returns false on error.
  *
- * The new cluster inherits the role and its comment, so this also works there to abandon the old
- * cluster.
+ * This works in either cluster, because the new one inherits the role and its comment.
  */
 bool
 mark_copy_abandoned(const UpgradeState *upgrade)
@@ -291,10 +293,11 @@ find_abandoned_copy_location(const UpgradeState *upgrade)
 /*
  * Return the "upgrade --remove" command line that cleans up this upgrade, for use in hints.
  *
- * The copy's directory comes from the COMMENT on the upgrade role, or else from --new-pgdata.
- * Without --to, the version is guessed from the last two-digit number in that path that exceeds the
- * cluster's version.  In the new cluster the comment names the local directory itself, which is
- * then not passed as --new-pgdata.
+ * The new data directory is taken from the COMMENT on the upgrade role or, if there is none, from
+ * --new-pgdata.  If --to was not given, we guess the new version from that path: it is the last
+ * two-digit number that exceeds this cluster's version.  The result omits --new-pgdata if the
+ * directory is the default, or if it is the local member's own, as it is when we run in the new
+ * cluster.
  */
 const char *
 build_remove_command(const UpgradeState *upgrade)

@@ -129,11 +129,13 @@ pg_upgrade_run_link_mode(const UpgradeState *upgrade, const char *old, const cha
 }
 
 /*
- * Use pg_resetwal to move the new cluster's WAL position and XID epoch ahead of the old cluster's.
+ * Use pg_resetwal to move the new cluster's WAL position and XID epoch ahead of the old cluster's,
+ * so that applications never see these values go backwards at the cutover.
  *
  * A consumer that has stored an LSN of the old cluster would skip all changes below it, so the new
- * WAL starts 1 TB later.  Application queues store xid8 values in the same way.  Logical
- * replication consumes fewer XIDs than the old cluster does, so we start at the next epoch.
+ * WAL starts 1 TB later.  Application queues rely on increasing xid8 values in the same way.  Until
+ * the cutover, the new cluster would fall behind in XIDs, because applying the replicated changes
+ * uses fewer of them than the old cluster does.  It therefore starts at the next epoch.
  */
 static bool
 advance_lsn_and_xid_epoch(const UpgradeState *upgrade, const char *directory)
@@ -170,7 +172,10 @@ advance_lsn_and_xid_epoch(const UpgradeState *upgrade, const char *directory)
 /* skip Debian's default cluster_name, "<version>/<name>" */ \
 " AND (name <> 'cluster_name' OR setting !~ '^[0-9]+/')"
 
-/* Additional condition for a copy: exclude settings that two servers on one host cannot share. */
+/*
+ * Additional condition for an upgrade without --in-place, where the old and the new server run on
+ * one host at the same time: exclude the settings that they cannot share.
+ */
 #define EXCEPT_PER_SERVER_SETTINGS \
 " AND name !~ '_directory$' AND name <> ALL ('{listen_addresses,cluster_name," \
 "quorum.http_address,quorum.priority}')"
@@ -199,7 +204,7 @@ add_replication_settings(const UpgradeState *upgrade, Settings *settings)
 	slots = upgrade->env.new_version < 18 ? NULL :
 		sql_get_value(upgrade->env.leader, "SELECT w.setting FROM pg_catalog.pg_settings w WHERE w.name = 'autovacuum_max_workers'"
 					  " AND w.setting::int4 > coalesce(pg_catalog.current_setting('autovacuum_worker_slots', true)::int4, 16)");
-	if (slots != NULL)			/* autovacuum_max_workers exceeds the slots (default 16) */
+	if (slots != NULL)			/* autovacuum_max_workers exceeds autovacuum_worker_slots */
 		settings_add(settings, "autovacuum_worker_slots", slots);
 	if (upgrade->env.new_version >= 18)
 		settings_add(settings, "max_active_replication_origins",

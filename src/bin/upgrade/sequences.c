@@ -81,8 +81,9 @@ sync_sequences(PGconn *from, PGconn *to, bool source_is_authoritative)
 #define ADVANCE_ALL_TIMEOUT_MS	10000	/* per database, because clients are waiting */
 
 /*
- * SQL join of each sequence (u.seq) with the integer columns (u.rel, u.num) that use it: through a
- * default, as an identity column, or by OWNED BY.
+ * SQL join that pairs each sequence with the integer columns that use it: through a default, as an
+ * identity column, or by OWNED BY.  u.seq is the sequence's OID, u.rel the table's OID, and u.num
+ * the column number.
  */
 #define SEQUENCE_COLUMNS_JOIN \
 "(SELECT d.refobjid AS seq, a.adrelid AS rel, a.adnum AS num FROM pg_depend d JOIN pg_attrdef a ON a.oid = d.objid" \
@@ -102,9 +103,10 @@ sync_sequences(PGconn *from, PGconn *to, bool source_is_authoritative)
 "  WHERE m.amname = 'btree' AND i.indrelid = u.rel AND i.indkey[0] = u.num AND i.indisvalid AND i.indpred IS NULL)"
 
 /*
- * Query for the commands that advance each sequence past the values in its column.  let_read and
- * let_see give the table's owner access to all rows, in a transaction that is rolled back.  "typed"
- * is the statement that we print if the user has to do it.
+ * Query for the commands that advance each sequence past the values in the column that uses it.
+ * The output columns let_read and let_see are commands that give the table's owner access to all
+ * rows; they run in a transaction that is rolled back.  The column "typed" is a statement to print
+ * for the user if we cannot advance the sequence ourselves.
  */
 static const char column_sequences_sql[] =
 "SELECT " COLUMN_IS_INDEXED " AS indexed, quote_ident(pg_get_userbyid(r.relowner)) AS owner,"
@@ -152,7 +154,8 @@ advance_sequence_past_column(PGconn *conn, const PGresult *rows, int row)
 }
 
 /*
- * Advance the sequences of a database past the values that were replicated from a lost cluster.
+ * Advance the sequences of a database past the values that its tables contain.  Used by "upgrade
+ * --lost", when the cluster that has the real sequence values is permanently gone.
  *
  * Only sequences with an indexed column are handled, within ADVANCE_ALL_TIMEOUT_MS.  For the
  * others, statements for the user are printed.  Returns false only if a catalog query fails, the

@@ -81,9 +81,9 @@ upgrade_check_service(UpgradeEnv *env)
 }
 
 /*
- * Rename the old postgresql.conf, so that Debian's tools ignore the old server.  They would
- * otherwise try to start it, which must not happen any more, and mistake the new server on the same
- * port for it.
+ * Rename the old server's postgresql.conf, so that Debian's tools ignore that server.  Otherwise
+ * they would try to start it, which is unsafe after the upgrade.  They would also mistake the new
+ * server for the old one, because it uses the same port.
  */
 static void
 disable_old_debian_config(const char *configuration)

@@ -67,8 +67,9 @@ report_missing_hba_rules(const Cluster *from, const Cluster *to)
 /* ---- objects that are not replicated ---- */
 
 /*
- * For each kind of object: a query for an array of names, the message for objects that the target
- * cluster lacks, and the message for objects that only the target cluster has.
+ * For each kind of object: a query for an array of names, and two messages about the cluster that
+ * clients are moving to.  The first lists the objects that it lacks, the second those that only it
+ * has.
  */
 static const struct
 {

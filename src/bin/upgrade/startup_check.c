@@ -33,8 +33,8 @@ static const char preload_libraries_sql[] =
 " LATERAL (SELECT CASE WHEN name = 'local_preload_libraries' AND word !~ '/'"
 "  THEN '$libdir/plugins/' ELSE '' END || word AS library) AS l"
 /*
- * Any role can set local_preload_libraries, and we load the library as superuser, so accept only
- * $libdir/plugins for that setting.
+ * We test-load each library as superuser, but any role can set local_preload_libraries.  For that
+ * setting, accept only libraries in $libdir/plugins.
  */
 " WHERE (name IN ('shared_preload_libraries', 'session_preload_libraries') AND library ~ '^[\\w.$/+ -]+$'"
 "  OR name = 'local_preload_libraries' AND library ~ '^\\$libdir/plugins/[\\w.+-]+$')"
@@ -61,7 +61,9 @@ collect_load_error(const char *line, void *arg)
 	return true;
 }
 
-/* LOAD a library in the target version in single-user mode.  Returns the error, or NULL. */
+/*
+ * LOAD a library in the new PostgreSQL version, in single-user mode.  Returns the error, or NULL.
+ */
 static char *
 try_load_library(const UpgradeEnv *env, const char *directory, const char *library,
 				 const char *path)

@@ -175,7 +175,10 @@ new_cluster_start(UpgradeState *upgrade)
 
 		if (old_is_demoted == NULL)
 			return false;
-		/* Keep clients away until stop_copy_if_diverged() has checked the server. */
+		/*
+		 * Start the server read-only, until stop_copy_if_diverged() has verified that it would not
+		 * accept writes alongside the old cluster.
+		 */
 		if (!is_true(old_is_demoted))
 			settings_add(&settings, "default_transaction_read_only", "on");
 		/* The user may have chosen another port because the original one is now in use. */
@@ -192,9 +195,9 @@ new_cluster_start(UpgradeState *upgrade)
 }
 
 /*
- * Return true if the old cluster has been demoted or the new one promoted.  After an interrupted
- * cutover this is true even though neither cluster accepts writes.  Returns false if the new
- * cluster is unreachable.
+ * Return true if a cutover has begun, that is, the old cluster rejects writes or the new one has
+ * been promoted.  This includes an interrupted cutover, where neither cluster accepts writes.
+ * Returns false if the new cluster is unreachable.
  */
 bool
 cutover_has_started(const UpgradeState *upgrade)
@@ -210,8 +213,8 @@ cutover_has_started(const UpgradeState *upgrade)
 }
 
 /*
- * Warn about a database that was created after the copy was taken.  If the user has since copied it
- * manually, the two databases exist but are not kept in sync.
+ * Warn that a database is not replicated, because it was created after the upgrade's base backup.
+ * If the user has since copied it manually, it exists in both clusters but is not kept in sync.
  */
 static void
 warn_database_not_replicated(PGconn *conn, const char *database)
@@ -354,8 +357,9 @@ refresh_matviews(PGconn *conn)
 }
 
 /*
- * Analyze the tables that vacuumdb did not reach: it stops at the first table whose functions fail.
- * They are recognized by having no last analyze time, which pg_upgrade does not carry over.
+ * Analyze the tables that vacuumdb did not reach; vacuumdb stops at the first table whose functions
+ * raise an error.  pg_upgrade does not carry over the time of the last ANALYZE, so the remaining
+ * tables are those that have no such time.
  */
 static void
 analyze_remaining_tables(PGconn *conn)
@@ -418,8 +422,8 @@ run_vacuumdb_analyze(const UpgradeState *upgrade, const char *extra_option)
  * Analyze all databases of the new cluster.  A table that cannot be analyzed only causes a warning.
  * Returns false if a database is unreachable or we are interrupted.
  *
- * From PostgreSQL 18 on, pg_upgrade keeps planner statistics but not autovacuum's counters, so
- * existing dead rows would not be vacuumed.  We therefore still analyze all tables.  With
+ * From PostgreSQL 18 on, pg_upgrade keeps planner statistics.  We still analyze all tables, because
+ * the dead row counters are not kept, and autovacuum would overlook the existing dead rows.  With
  * --in-place, clients are already connected, so tables without statistics go first.
  */
 bool
@@ -519,8 +523,8 @@ new_cluster_catch_up_briefly(const UpgradeState *upgrade)
 
 /*
  * Return the name of a database whose ALLOW_CONNECTIONS or IS_TEMPLATE flag has changed since the
- * slots were created, so that it has a slot but should not, or vice versa.  Returns NULL if there
- * is none.
+ * upgrade's slots were created, or NULL if there is none.  Only non-template databases that allow
+ * connections get a slot, so we look for one whose flags disagree with the existence of its slot.
  */
 static char *
 find_database_with_changed_access(const UpgradeState *upgrade)

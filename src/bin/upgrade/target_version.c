@@ -20,12 +20,13 @@
 /* ---- column options ---- */
 
 /*
- * Query for the names of the column options in use, other than n_distinct.
+ * Query for the names of the column options (pg_attribute.attoptions) in use, other than
+ * n_distinct.
  *
- * A minor version can add an option to all new columns, which the next major version accepts only
- * from its own simultaneous minor version on.  For example, 18.6 rejects pg_attver from 15.20.
- * "pg_upgrade --check" does not detect this, so the upgrade would fail after the data has been
- * copied.
+ * A minor release of PostgreSQL can start to set an option on all new columns.  Later major
+ * versions accept that option only from the minor release published at the same time.  For example,
+ * 18.6 rejects pg_attver, which 15.20 sets.  "pg_upgrade --check" does not detect this, so the
+ * upgrade would fail after the data has been copied.
  */
 
 static const char column_options_sql[] =

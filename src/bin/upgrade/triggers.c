@@ -22,8 +22,9 @@
 " JOIN pg_catalog.pg_roles o ON o.oid = n.nspowner WHERE n.nspname = '" UPGRADE_NAME "' AND o.rolsuper)"
 
 /*
- * Subquery (alias a) for all user triggers and event triggers: table OID (0 for an event trigger),
- * name, state, and the parts of the ALTER command before and after ENABLE or DISABLE.
+ * Subquery for all user triggers and event triggers.  Its columns are "relation" (table OID, or 0
+ * for an event trigger), "name", "state" (as in tgenabled), and "head" and "tail", the parts of the
+ * ALTER command before and after the word ENABLE or DISABLE.
  */
 #define ALL_TRIGGERS \
 "(SELECT t.tgrelid, t.tgname, t.tgenabled, pg_catalog.format('ALTER TABLE ONLY %s', t.tgrelid::pg_catalog.regclass)," \
@@ -38,7 +39,10 @@
 #define ENABLE_COMMAND(state) \
 "pg_catalog.concat_ws(' ', a.head, 'ENABLE', CASE " state " WHEN 'A' THEN 'ALWAYS' WHEN 'R' THEN 'REPLICA' END, a.tail)"
 
-/* Generates an ENABLE and a DISABLE command for each trigger that may fire in only one cluster. */
+/*
+ * Generates an ENABLE and a DISABLE command for each enabled ALWAYS, REPLICA or event trigger.
+ * These must fire only in the cluster that clients write to.
+ */
 static const char enable_disable_commands_sql[] =
 "SELECT " ENABLE_COMMAND("a.state") ", pg_catalog.concat_ws(' ', a.head, 'DISABLE', a.tail)" FROM_SINGLE_CLUSTER_TRIGGERS;
 
@@ -62,8 +66,9 @@ static const char enable_suspended_sql[] =
 " JOIN " ALL_TRIGGERS " USING (relation, name) WHERE r.state IN ('A', 'R', 'O')";
 
 /*
- * Generates ENABLE commands, to be printed, for triggers that may wrongly remain disabled: they may
- * have been renamed or created since the list was recorded, or their table was locked.
+ * Generates ENABLE commands, to be printed for the user, for triggers that we might have failed to
+ * enable again.  We miss a trigger if it was renamed or created after the list of suspended
+ * triggers was recorded, or if its table was locked.
  */
 static const char still_disabled_sql[] =
 "SELECT pg_catalog.concat_ws(' ', a.head, 'ENABLE', CASE WHEN a.relation <> 0 THEN 'ALWAYS' END, a.tail) FROM " ALL_TRIGGERS
@@ -90,8 +95,9 @@ static const char sync_state_commands_sql[] =
  * Enable or disable the ordinary triggers in database "to" to match those in "from".  Returns false
  * on error.
  *
- * An ENABLE or DISABLE TRIGGER command may not have been replicated.  The schema comparison ignores
- * trigger states, because it cannot distinguish this from a trigger that we suspended.
+ * This is needed in case an ENABLE or DISABLE TRIGGER command was not replicated.  The schema
+ * comparison would not notice: it ignores trigger states, because the upgrade itself disables some
+ * triggers in one of the clusters.
  */
 bool
 sync_trigger_states(PGconn *from, PGconn *to)
@@ -139,8 +145,9 @@ triggers_transfer_enabled(PGconn *from, PGconn *to)
 }
 
 /*
- * Enable the recorded suspended triggers after the other cluster was lost, and print those that
- * remain disabled.
+ * Enable the triggers that the upgrade had suspended in this database, and print those that remain
+ * disabled.  Used by "upgrade --lost", when the cluster in which they were enabled is permanently
+ * gone.
  *
  * Clients are waiting, so a trigger that cannot be enabled is skipped.  Returns false only if a
  * catalog query fails, the connection is lost, or we are interrupted.

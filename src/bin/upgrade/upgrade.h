@@ -51,7 +51,7 @@ typedef struct UpgradeState
 	UpgradeEnv	env;
 	CommonOptions common;
 	Survey	   *survey;
-	const Member *local_member;	/* member on this host; the source of the copy */
+	const Member *local_member;	/* old cluster's member on this host, whose data is copied */
 	const char *work_dir;		/* temporary directory: new data directory + ".work" */
 	const char *socket_dir;		/* private socket directory for temporary servers */
 	const char *bootstrap_superuser;	/* name of the role with OID 10 */
@@ -60,7 +60,7 @@ typedef struct UpgradeState
 	const char *start_lsn;		/* commits from this LSN on are replicated logically */
 	Database   *databases;		/* old cluster's databases, except templates */
 	int			database_count;
-	int			missing_database_count;	/* databases created after the copy */
+	int			missing_database_count;	/* databases created after the base backup */
 	Clone		clone;			/* the physical copy, before pg_upgrade */
 	LocalServer new_server;		/* server of the new version on this host */
 	int			port;
@@ -167,7 +167,10 @@ extern void pg_upgrade_undo_unfinished(const UpgradeState *upgrade, const char *
 
 extern void copy_auth_include_files(const char *from, const char *to);
 
-/* Query for the names and values of the settings that the copy inherits from the old cluster. */
+/*
+ * Query for the names and values of the settings that the new server inherits from the old cluster,
+ * in an upgrade without --in-place.
+ */
 extern const char copy_settings_sql[];
 
 extern bool new_server_write_config(const UpgradeState *upgrade, const char *directory);

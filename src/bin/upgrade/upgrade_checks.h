@@ -9,8 +9,9 @@
 #include "bin/host/local.h"
 
 /*
- * Query that returns a row if pg_largeobject exceeds 100 MB.  Large objects are compared while
- * writes are blocked for the cutover (large_objects.c), so more would take too long.
+ * Query that returns a row if pg_largeobject exceeds 100 MB.  Large objects are compared between
+ * the clusters while writes are blocked for the cutover (large_objects.c).  With more data, that
+ * comparison would block writes for too long.
  */
 #define TOO_MANY_LARGE_OBJECTS_SQL \
 "SELECT pg_catalog.pg_size_pretty(size) FROM" \
@@ -25,7 +26,10 @@
 " WHERE p.pronamespace IS DISTINCT FROM pg_catalog.to_regnamespace('quorum_upgrade')"
 #define FROM_ENABLED_EVENT_TRIGGERS	FROM_USER_EVENT_TRIGGERS " AND evtenabled <> 'D'"
 
-/* The old cluster, the target version, and the findings of the pre-upgrade checks. */
+/*
+ * Context of the pre-upgrade checks: the old cluster, the PostgreSQL version to upgrade to, and the
+ * findings.
+ */
 typedef struct UpgradeEnv
 {
 	int			new_version;	/* target major version (--to) */
@@ -36,7 +40,8 @@ typedef struct UpgradeEnv
 	const char *conninfo;		/* connection string for the old cluster's leader */
 	PGconn	   *leader;			/* session on the old cluster's leader */
 	bool		icu_version_differs;	/* the target version uses another ICU version */
-	bool		has_equality_fallback;	/* leader can match types lacking "=" (keyless_tables.c) */
+	bool		has_equality_fallback;	/* old leader can compare json and geometric values, which
+										 * lack "=" (keyless_tables.c) */
 	int			timeout_ms;
 	CheckCounts report;
 } UpgradeEnv;
@@ -91,9 +96,10 @@ GENERATED_COLUMNS_SQL " AND EXISTS (SELECT FROM pg_catalog.pg_index i WHERE i.in
 " AND (c.relreplident = 'i' AND i.indisreplident OR c.relreplident <> 'i' AND i.indisprimary))"
 
 /*
- * With REPLICA IDENTITY FULL, generated columns are part of the replica identity.  From PostgreSQL
- * 18 on, UPDATE and DELETE on such a table fail unless these columns are published, and the
- * subscriber cannot accept values for them.
+ * First major version that cannot replicate a table with both REPLICA IDENTITY FULL and generated
+ * columns.  FULL makes the generated columns part of the replica identity.  From PostgreSQL 18 on,
+ * UPDATE and DELETE then fail unless these columns are published.  Publishing them is no solution,
+ * because the subscriber cannot accept values for generated columns.
  */
 #define GENERATED_IDENTITY_CHECK_VERSION	18
 #define GENERATED_KEYLESS_COLUMNS_SQL		GENERATED_COLUMNS_SQL " AND (c.relreplident = 'f' OR c.oid IN (" KEYLESS_TABLES_SQL "))"
