@@ -110,9 +110,10 @@ resolve_target_timeline(Archive *archive)
 }
 
 /*
- * If this timeline history entry was created by an earlier point-in-time restore after our backup,
- * remember it.  Recovery to the latest timeline will then bypass the commits that came after that
- * restore's target.
+ * Remember this timeline history entry if an earlier point-in-time restore created it after our
+ * backup was taken.  Recovery to the latest timeline follows that restore's branch.  It therefore
+ * omits the commits that the old timeline has after the branch point, which the user should be
+ * told.
  *
  * "reason" is the last column of the history file.  After an ordinary change of leader it is "no
  * recovery target specified".

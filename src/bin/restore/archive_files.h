@@ -27,13 +27,13 @@ typedef struct Archive
 	ArchiveScanResult *found;
 	HistoryEntry history[TIMELINES_MAX];	/* oldest timeline first */
 	int			history_count;
-	int			history_index;	/* entry of the last segment fetched; recovery never goes back to
-								 * earlier ones */
-	int			restore_history_index;	/* last entry whose timeline was created by a restore; 0 =
-										 * none */
+	int			history_index;	/* index in "history" of the timeline of the last segment fetched;
+								 * recovery never returns to earlier timelines */
+	int			restore_history_index;	/* index in "history" of the last timeline created by a
+										 * point-in-time restore; 0 = none */
 	const BackupInfo *backup;
 	uint64		segment_size;
-	char		first_segment_name[32];	/* substituted for %r */
+	char		first_segment_name[32];	/* substituted for %r in restore_command */
 	uint64		last_record_lsn;	/* LSN of the last record processed */
 	bool		backup_end_seen;	/* the BACKUP_END record was read, or none is required */
 	bool		target_reached;	/* the recovery target has been reached */
@@ -42,8 +42,8 @@ typedef struct Archive
 	bool		failed;			/* a fatal error was logged, e.g.  restore_command cannot be run */
 	char		last_fetched[64];	/* last file that restore_command fetched successfully */
 	bool		segment_invalid;	/* the last segment requested exists but is not valid */
-	bool		segment_wrong_size;	/* that segment has the wrong size, which makes recovery fail
-									 * with an error */
+	bool		segment_wrong_size;	/* the last segment requested has the wrong size, which makes
+									 * recovery fail with an error */
 } Archive;
 
 extern char *archive_work_path(const Archive *archive, const char *name);

@@ -109,11 +109,11 @@ is_consistent_at(const Archive *archive, uint64 lsn)
 
 /*
  * Given a record after the point where recovery stops, remember it if it is a commit with a
- * timestamp before the target time.  That happens if an earlier leader's clock was ahead of its
- * successor's.
+ * timestamp before the target time.  Recovery omits such a commit although the user would expect
+ * it.  This happens if an earlier leader's clock was ahead of its successor's.
  *
- * The first such commit must be older by a margin, because concurrent commits can be slightly out
- * of order.
+ * The timestamps of concurrent commits can be slightly out of order even without clock skew.  Until
+ * we have found one such commit, we therefore count only those before target->time_less_margin.
  */
 static void
 record_skewed_commit(const Archive *archive, const WalRecordInfo *record)
@@ -223,8 +223,8 @@ run_waldump_on_batch(Archive *archive, uint64 first, uint64 last)
 	int			count = 7;
 
 	/*
-	 * Only a few resource managers matter, except that any record can be the stop point for an LSN
-	 * target.
+	 * Read only transaction, XLOG and tablespace records, unless the target is an LSN in this
+	 * batch: recovery can stop at a record of any kind then.
 	 */
 	if (archive->target->kind != TARGET_LSN ||
 		archive->target->lsn / archive->segment_size > last)
@@ -281,8 +281,9 @@ probe_for_wal_after_gap(Archive *archive, uint64 segment, bool damaged)
 }
 
 /*
- * Scan one batch of segments after the stop point for commits older than the target time.  Returns
- * true if the batch was full and had such commits, so that the next one may have more.
+ * Scan one batch of WAL segments beyond the point where recovery stops, looking for commits with a
+ * timestamp before the recovery target time.  Returns true if the caller should scan the next batch
+ * too, because this one was full and had such commits.
  */
 static bool
 scan_batch_for_skewed_commits(Archive *archive, uint64 first)
@@ -305,11 +306,12 @@ scan_batch_for_skewed_commits(Archive *archive, uint64 first)
 }
 
 /*
- * Scan past the stop point of a time target for commits that are older than that time.
+ * Scan beyond the point where recovery to a target time stops, looking for commits with a timestamp
+ * before that time.
  *
- * If a leader's clock was ahead, the first commits of the next leader reveal it.  We therefore
- * check the WAL right after the stop point, and also the start of the next timeline.  Missing
- * segments are not an error here.
+ * Such commits exist if a leader's clock was ahead: timestamps then jump back when the next leader
+ * takes over.  We therefore check the WAL right after the stop point, and also the start of the
+ * next timeline.  Missing segments are not an error here.
  */
 static void
 scan_for_skewed_commits(Archive *archive, uint64 first)
@@ -492,13 +494,13 @@ archive_scan_end(const char *directory, const char *restore_command, const Backu
 		found->consistent = is_consistent_at(&archive, found->end_lsn);
 		found->target_reached = true;
 
-		/* it was archived during the scan */
+		/* the requested segment might have been archived during the scan */
 		found->segment_available = !already_replayed &&
 			found->end_lsn > segment * archive.segment_size;
 
 		/*
-		 * If the archive has valid WAL beyond where recovery ended, recovery must have received a
-		 * different file.
+		 * Recovery ended early if the archive has valid WAL in later segments.  The file that
+		 * recovery fetched must then have differed from the one that we just read.
 		 */
 		found->stopped_early = already_replayed && name != NULL && found->missing_count == 0 &&
 			archive.last_record_lsn / archive.segment_size > segment;

@@ -111,12 +111,18 @@ typedef struct ArchiveScanResult
 	bool		nothing_fetched;	/* restore_command has never fetched a file */
 	bool		segment_available;	/* archive_scan_end(): the requested segment is in the archive
 									 * now */
-	char		skewed_commit_lsn[64];	/* clock skew: last commit after the stop point that is
-										 * older than the target time */
-	char		first_stop_lsn[64];	/* clock skew: LSN of the record at which recovery would stop */
+
+	/*
+	 * LSN of the last commit that follows the stop point although its timestamp is before the
+	 * target time, because of clock skew; "" = none
+	 */
+	char		skewed_commit_lsn[64];
+	char		first_stop_lsn[64];	/* if skewed_commit_lsn is set: LSN of the record at which
+									 * recovery would stop */
 	uint32		bypassed_timeline;	/* timeline that an earlier restore branched off from; 0 =
 									 * none */
-	char		bypass_reason[128];	/* where that earlier restore stopped, from the history file */
+	char		bypass_reason[128];	/* where the restore that branched off bypassed_timeline
+									 * stopped, as worded in the history file */
 	NewTablespace new_tablespaces[NEW_TABLESPACES_MAX];
 	int			new_tablespace_count;
 } ArchiveScanResult;

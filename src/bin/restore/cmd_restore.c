@@ -75,9 +75,10 @@ static const char help[] =
 /* ---- restoring the base backup ---- */
 
 /*
- * Marks a --command that has not completed.  The file is created next to the data directory, which
- * the command needs to be empty.  If we lack permission for that, it is put inside after the
- * command fails.
+ * Name of a file that shows that the user's --command, which restores the base backup, has not
+ * completed.  We create it next to the data directory, because the command needs that directory to
+ * be empty.  If we lack permission there, we create it inside the data directory after the command
+ * has failed.
  */
 #define INCOMPLETE_MARKER "pg_quorum.unfinished"
 
@@ -221,12 +222,12 @@ pin_target_timeline(Restore *restore, const BackupInfo *backup, uint32 timeline)
 }
 
 /*
- * Scan the archive up to the target and print the result, so that we know before recovery whether
- * it can succeed.  Returns EXIT_FINE if we can proceed, otherwise the exit code.
+ * Scan the archive up to the recovery target and print the result, so that we know before recovery
+ * whether it can succeed.  Returns EXIT_FINE if we can proceed, otherwise the exit code.
  *
- * We also pin the timeline that contains the target.  With a later target timeline, PostgreSQL
- * would write a history file in which that timeline ends before it begins, and pg_quorum 1.0
- * members could not follow it.
+ * We also set recovery_target_timeline to the timeline that contains the target.  If it named a
+ * later timeline, PostgreSQL would write a history file in which that later timeline ends before it
+ * begins.  Members running pg_quorum 1.0 cannot follow such a history.
  */
 static int
 check_archive_up_to_target(Restore *restore, const BackupInfo *backup)
@@ -437,8 +438,8 @@ wait_until_ready(const Restore *restore, bool (*is_ready) (const Restore *restor
 
 /*
  * If --no-archive is given but an earlier run left archiving enabled, stop the server and turn
- * archiving off.  After promotion it would archive WAL files under names that the original cluster
- * uses next.  Returns false if the server cannot be stopped.
+ * archiving off.  Once promoted, the server would otherwise archive WAL files under names that the
+ * original cluster needs for its own next timeline.  Returns false if the server cannot be stopped.
  */
 static bool
 disable_archiving_on_resume(const Restore *restore)
@@ -499,7 +500,8 @@ run_restore(Restore *restore)
 		return EXIT_DEGRADED;
 	if (restore->marker == NULL && restore->backup_command != NULL && !run_backup_command(restore))
 		return EXIT_DEGRADED;
-	libpq_env_clear();			/* not earlier: the backup tool may need these variables */
+	libpq_env_clear();			/* only now, because the backup tool might need the PG* environment
+								 * variables */
 	if (restore->marker == NULL && server_address(setup->server.directory, &host, &port))
 		return refuse_exit("a server runs in \"%s\"",
 						   psprintf("\"%s init\" makes a cluster of a server that runs.", progname),

@@ -161,8 +161,9 @@ disable_subscriptions(PGconn *conn)
 }
 
 /*
- * With --no-archive, disable the restored subscriptions.  Otherwise confirm that they may consume
- * the changes meant for the original cluster.  Returns false on error or if the operator declines.
+ * With --no-archive, disable the restored subscriptions.  Otherwise they stay enabled and consume
+ * changes meant for the original cluster, so ask the operator to confirm that this cluster is gone.
+ * Returns false on error or if the operator declines.
  */
 bool
 restore_disable_or_confirm_subscriptions(const Restore *restore)
@@ -218,9 +219,10 @@ restore_setting_overrides(const Restore *restore)
 }
 
 /*
- * Apply restore_setting_overrides() to the restored table of cluster-wide settings, whose old
- * values would otherwise replace those that this server was given.  The server must be the leader.
- * Logs an error and returns false on failure.
+ * Write the settings from --set and --no-archive into the restored table of cluster-wide settings.
+ * The table still has the original cluster's values, which would otherwise be applied to this
+ * server and undo those options.  The server must be the leader.  Logs an error and returns false
+ * on failure.
  */
 bool
 restore_override_cluster_settings(const Restore *restore)
@@ -233,8 +235,8 @@ restore_override_cluster_settings(const Restore *restore)
 	bool		done = endpoint != NULL && sql_exec(conn, "BEGIN");
 
 	/*
-	 * Use one transaction, because each commit broadcasts and applies the whole table, including
-	 * values not yet corrected.
+	 * Make all changes in one transaction.  Every commit applies the whole settings table to the
+	 * server, so separate commits would activate old values that we have not corrected yet.
 	 */
 	for (int i = 0; done && is_true(endpoint) && i < own.count; i++)
 		done = override_cluster_setting(conn, own.names[i], own.values[i]);

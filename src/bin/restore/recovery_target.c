@@ -13,7 +13,10 @@
 
 #define LSN_DIGITS	8			/* maximum hex digits on each side of the slash */
 
-/* The first entries are indexed by TargetKind.  The last two apply to all kinds of target. */
+/*
+ * Names of PostgreSQL's recovery target settings.  The first five are indexed by TargetKind.  The
+ * last two apply to all kinds of target.
+ */
 const char *const recovery_target_settings[] = {
 	"recovery_target", "recovery_target_time", "recovery_target_lsn", "recovery_target_name",
 	"recovery_target_xid", "recovery_target_inclusive", "recovery_target_timeline", NULL
@@ -176,11 +179,11 @@ target_describe(const RecoveryTarget *target)
 }
 
 /*
- * Append the settings that make PostgreSQL stop at this target.
+ * Append the settings that make PostgreSQL stop recovery at this target.
  *
- * We set all other kinds of target to empty, to override other configuration files.  Those must
- * come first: once a target is set, PostgreSQL rejects any assignment to another kind, even an
- * empty one.
+ * We set the other recovery_target* kinds to empty, to override other configuration files.  The
+ * empty assignments must come first: once one target is set, PostgreSQL rejects any assignment to
+ * another kind, even an empty one.
  */
 void
 target_add_settings(const RecoveryTarget *target, Settings *settings)

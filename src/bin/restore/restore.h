@@ -77,8 +77,9 @@ extern char *restore_fix_listen_addresses(const char *configured, const char *ho
 /* ---- isolate.c ----------------------------------------------------------- */
 
 /*
- * We set this to 0 during recovery, so that no subscription consumes changes, even if the server is
- * promoted while this command is not running.
+ * Setting that we change to 0 during recovery.  This keeps the restored subscriptions from
+ * consuming their publishers' changes, even if the server is promoted while "pg_quorum restore" is
+ * not running.
  */
 #define LOGICAL_WORKERS_GUC "max_logical_replication_workers"
 

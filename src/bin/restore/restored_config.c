@@ -20,8 +20,9 @@
 #include "restore.h"
 
 /*
- * Holds the latest broadcast record (see src/pg/broadcast/broadcast_record.c): two header lines,
- * then one line per item, in the format of src/pg/broadcast/payload.c.
+ * File in which a member keeps the cluster-wide settings last distributed through WAL (see
+ * src/pg/broadcast/broadcast_record.c).  It has two header lines, then one line per item, in the
+ * format of src/pg/broadcast/payload.c.
  */
 #define BROADCAST_FILE	"pg_logical/quorum_settings"
 #define DATABASE_ENTRY	"\t(database)\t"
@@ -75,8 +76,8 @@ restore_remove_overridden_settings(const Restore *restore, const Settings *overr
  * the default for -d.  Logs an error and returns false on failure or if -d names a different
  * database.
  *
- * With a different database, the new cluster would have two sets of tables, and the old set would
- * never be corrected.
+ * In a different database, the new cluster would get a second set of these tables.  The first set
+ * would keep the original cluster's settings, and we would never correct them.
  */
 bool
 restore_find_extension_database(Restore *restore)

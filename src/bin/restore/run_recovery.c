@@ -21,7 +21,10 @@
 #include "common/controldata_utils.h"
 #include "fe_utils/string_utils.h"
 
-/* names the file that restore_command lacks; we remove it to let recovery continue */
+/*
+ * File in which our restore_command wrapper writes the name of a WAL file that it could not fetch.
+ * The wrapper then waits until we remove this file.
+ */
 #define MISSING_SEGMENT_FILE	"pg_quorum.no_segment"
 #define RESTORE_PID_FILE		"pg_quorum.restore_pid"	/* our PID, so that restore_command notices
 														 * if we have exited */
@@ -34,10 +37,11 @@
  * LAST_SEGMENT_FILE.  On failure it writes the file name to MISSING_SEGMENT_FILE and waits until we
  * remove that file.
  *
- * If this command is no longer running, the script exits with 126: PostgreSQL treats a status above
- * 125 as an error, and any other failure as the end of the archive.  A missing history file causes
- * a wait only if its timeline is later than that of the last segment; others do not indicate the
- * end of recovery.
+ * If "pg_quorum restore" is no longer running, the script exits with 126.  PostgreSQL treats a
+ * status above 125 as an error, whereas any other failure would make it end recovery.
+ *
+ * For a missing history file, the script waits only if the file's timeline is later than that of
+ * the last segment.  Only such a request shows that recovery is about to end.
  */
 #define WAIT_IF_MISSING_SCRIPT \
 	" && { case %f in *.history) ;; *) echo %f >" LAST_SEGMENT_FILE ";; esac; :; }" \
@@ -144,12 +148,13 @@ restore_print_excluded_commits(const ArchiveScanResult *found)
 }
 
 /*
- * If clock skew makes the target time occur more than once in the WAL, ask whether to stop at the
- * first occurrence.  Returns true if we may proceed.
+ * If clock skew between leaders makes the recovery target time occur more than once in the WAL, ask
+ * whether to stop at the first occurrence.  Returns true if we can proceed.
  *
- * An operator who took the time from the log of the leader with the wrong clock means the first
- * occurrence; others mean the last.  --yes only confirms that the original cluster is gone, so with
- * --yes, or without a terminal, we fail with a hint.
+ * Only the operator knows which occurrence is meant: the first if the time came from the log of the
+ * leader with the wrong clock, otherwise the last. --yes does not answer this question; it only
+ * confirms that the original cluster is gone.  With --yes, or without a terminal, we therefore fail
+ * with a hint.
  */
 bool
 restore_confirm_ambiguous_time(const Restore *restore, const ArchiveScanResult *found)
@@ -187,11 +192,14 @@ restore_confirm_missing_wal(const Restore *restore, const ArchiveScanResult *fou
 }
 
 /*
- * Decide whether recovery may continue after it ran out of WAL at segment "name", and print the
- * findings.  already_replayed means that the segment was fetched and recovery ended in or after it.
+ * Decide what happens after recovery has run out of WAL at segment "name", and print the findings.
+ * already_replayed means that the segment was fetched and recovery ended in or after it.  There are
+ * three outcomes:
  *
- * Returns false if recovery must not end here.  Otherwise sets *ends if it may end, or leaves it
- * unchanged if the segment has become available.
+ * - The segment has become available, so recovery can go on: returns true and leaves *ends
+ *   unchanged.
+ * - Recovery is allowed to end here: returns true and sets *ends to true.
+ * - Recovery must not end here: returns false.
  */
 static bool
 check_end_of_archive(const Restore *restore, const char *name, bool already_replayed, bool *ends)
@@ -254,7 +262,10 @@ handle_missing_segment_request(const Restore *restore)
 	if (name == NULL || strlen(name) != XLOG_FNAME_LEN)
 		return refuse("restore_command has left no name of a segment", NULL);
 
-	/* Check again if recovery got past the approved end, because that segment was archived late. */
+	/*
+	 * Check the archive on the first request, and again if recovery has got past the segment that
+	 * we approved as the end.  That happens if the segment reached the archive after our check.
+	 */
 	if (end[0] == '\0' || strcmp(name + TIMELINE_DIGITS, end + TIMELINE_DIGITS) > 0)
 	{
 		if (!check_end_of_archive(restore, name, already_replayed, &ends))
@@ -268,9 +279,9 @@ handle_missing_segment_request(const Restore *restore)
 /* ---- running the server ---- */
 
 /*
- * Start the server from a child process, and return the child's PID.  We cannot wait for the start
- * ourselves: it completes only after the first WAL is read, and restore_command may be waiting for
- * us.
+ * Start the server from a child process, and return the child's PID.  Waiting for the start in this
+ * process could deadlock: the start completes only after the first WAL is read, and our
+ * restore_command wrapper might be waiting for an answer from this process.
  */
 static pid_t
 start_server_in_background(const Restore *restore)
@@ -297,8 +308,9 @@ start_server_in_background(const Restore *restore)
  * Raise max_prepared_transactions to the value in pg_control if that is higher, and return true if
  * we did.
  *
- * Recovery fails on a prepared transaction if the setting was raised after the backup.  By then it
- * has recorded the original cluster's value in pg_control, so the caller can retry.
+ * If the original cluster raised this setting after the backup, recovery can fail when it replays a
+ * prepared transaction.  By then recovery has stored the higher value in pg_control, so the caller
+ * can retry with it.
  */
 static bool
 raise_max_prepared_transactions(const Restore *restore)
