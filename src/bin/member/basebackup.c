@@ -138,9 +138,9 @@ clone_remove_join_marker(const Clone *clone)
  * tablespace" into a progress bar, and returns true for lines that need not be shown after a
  * failure.
  *
- * Sets the bool at "arg" if the line reports a full disk on this host.  An error from the server
- * concerns the source's disk instead; we recognize it, in any language, by the two spaces after the
- * severity.
+ * Sets the bool at "arg" if the line reports a full disk on this host.  The same error can also
+ * come from the server being copied, and then concerns that server's disk.  We recognize server
+ * errors, in any language, by the two spaces after the severity.
  */
 static bool
 process_basebackup_line(const char *line, void *arg)
@@ -165,8 +165,8 @@ process_basebackup_line(const char *line, void *arg)
 }
 
 /*
- * Return a connection string for the clone source, based on the token's options.  It never contains
- * a password.
+ * Return a connection string for the member that is being cloned, based on the options in the join
+ * token.  It never contains a password.
  *
  * If "secrets" is not NULL, other options that libpq marks as secret, such as sslpassword, are
  * appended there in service file format instead of being included.
@@ -309,7 +309,10 @@ run_pg_basebackup(Clone *clone, const Token *token)
 static void
 remove_source_member_files(const Clone *clone)
 {
-	/* The consensus state, rewind journal, history and server log belong to the source member. */
+	/*
+	 * Files that describe the member that was cloned: the directory with its consensus state,
+	 * rewind journal and history, and its server log.
+	 */
 	static const char *const names[] = {"pg_quorum", "server.log", "server.log.1",
 	"postmaster.opts"};
 
@@ -322,8 +325,8 @@ remove_source_member_files(const Clone *clone)
 }
 
 /*
- * Build postgresql.auto.conf from the version that was copied, replacing the source's own settings
- * by those of the new member.  Returns true if the file has changed.
+ * Build postgresql.auto.conf from the version in the base backup, replacing the settings specific
+ * to the cloned member by those of the new member.  Returns true if the file has changed.
  */
 static bool
 write_auto_conf(const Clone *clone, const Token *token)
@@ -387,9 +390,9 @@ write_hba_and_missing_config(const Clone *clone, const Token *token)
 }
 
 /*
- * Copy the source member into the empty target directories, remove the source's own state from the
- * copy, and write standby.signal and the join marker.  On failure, removes the partial copy and
- * returns false.
+ * Take a base backup of an existing member into the new member's empty directories.  Then remove
+ * that member's own state from the copy, and write standby.signal and the marker file that shows
+ * that the copy is complete.  On failure, removes the partial copy and returns false.
  */
 bool
 clone_take_base_backup(Clone *clone, const Token *token)
@@ -411,8 +414,8 @@ clone_take_base_backup(Clone *clone, const Token *token)
  * Check that the data directory holds a usable backup of the cluster with the given system
  * identifier.  Logs an error and returns false if not.
  *
- * It must have a backup_label or have been in recovery.  The data directory of a former primary may
- * contain WAL that the leader does not have.
+ * The directory must have a backup_label or have last run in recovery.  We reject the data
+ * directory of a former primary, because it could contain WAL that the leader does not have.
  */
 static bool
 check_restored_backup(const Clone *clone, const char *system_id)

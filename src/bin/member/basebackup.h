@@ -36,8 +36,8 @@ typedef struct Clone
 	const char *const *networks;	/* for pg_hba.conf: the --allow networks, then the members'
 									 * hosts */
 	int			network_count;	/* number of --allow entries in "networks" */
-	int			member_count;	/* number of member hosts in "networks"; used if the copy lacks the
-								 * leader's pg_hba.conf */
+	int			member_count;	/* number of member hosts in "networks"; they are added to
+								 * pg_hba.conf unless that file was copied from a current member */
 	unsigned int leader_mode;	/* the leader's data_directory_mode */
 	const char *wal_directory;	/* NULL = pg_wal is inside the data directory */
 	TablespaceMapping tablespaces[TABLESPACES_MAX];

@@ -66,8 +66,9 @@ static const char help[] =
 /* ---- steps of a join ---- */
 
 /*
- * Return the member to be replaced.  Returns NULL if there is none, if it was already removed, or
- * if that name now belongs to the new member from an earlier run.
+ * Return the member that "pg_quorum replace" still has to remove, or NULL if there is none.  The
+ * new member can have the same name as the old one.  If we are resuming an earlier run, an entry
+ * with that name is already the new member, so we return NULL for it.
  */
 static const Member *
 find_replaced_member(const Join *join, const Survey *survey)
@@ -78,8 +79,9 @@ find_replaced_member(const Join *join, const Survey *survey)
 }
 
 /*
- * Check that the member to be replaced may be removed, asking the user if it is still running.
- * Returns false for the leader, for a witness unless --kind was given, or if the user declines.
+ * Check that it is acceptable to remove the member being replaced, asking the user if it is still
+ * running.  Returns false for the leader, for a witness unless --kind was given, or if the user
+ * declines.
  */
 static bool
 confirm_replaced_member_removal(const Join *join, const Survey *survey)
@@ -105,8 +107,9 @@ confirm_replaced_member_removal(const Join *join, const Survey *survey)
 /*
  * Take the attributes that the user did not specify from the member being replaced.
  *
- * If that member is a delayed standby, we require --delay or --kind, and otherwise log an error and
- * return false.  The cluster would silently lose the delayed copy that "pg_quorum undo" relies on.
+ * If that member is a delayed standby and neither --delay nor --kind was given, log an error and
+ * return false.  The delay is not inherited, so the cluster would silently lose the delayed standby
+ * that "pg_quorum undo" relies on.
  */
 static bool
 inherit_replaced_attributes(Join *join, const Survey *survey)
@@ -304,8 +307,9 @@ show_catch_up_spinner(void *arg)
 
 /*
  * Return why the new standby does not accept queries, judging by the status in postmaster.pid, or
- * NULL if it does.  Hot standby starts only once the standby knows all running transactions, which
- * an overflowed subtransaction list on the leader can delay.
+ * NULL if it accepts them.  Hot standby starts only once the standby knows all running
+ * transactions.  A transaction on the leader whose subtransaction cache has overflowed can delay
+ * that.
  */
 static const char *
 reason_queries_refused(const Join *join)
@@ -402,9 +406,9 @@ add_member_on_leader(const Join *join, const Survey *survey, PGconn *leader)
 }
 
 /*
- * Wait until the new server responds as a member; it does an in-place restart when it is added.  If
- * it cannot accept queries yet, rely on the leader's report instead.  Returns false on interrupt,
- * or after logging a timeout.
+ * Wait until the new server answers our queries as a member.  This takes a moment, because the
+ * server restarts itself when it is added.  If it cannot accept queries yet, it is enough that the
+ * leader reports it as streaming.  Returns false on interrupt, or after logging a timeout.
  */
 static bool
 wait_until_member(const Join *join)
@@ -494,8 +498,12 @@ run_join(Join *join)
 			member_attributes_apply(&join->attributes, join->clone.name, leader,
 									join->wait_seconds) &&
 			wait_until_member(join);
-		survey_free(before);	/* drops our temporary slot; "pg_quorum rotate" waits for that and
-								 * then sees the new member */
+
+		/*
+		 * Closing the old connections drops the temporary slot from reserve_wal().  A concurrent
+		 * "pg_quorum rotate" waits for that slot to disappear, so that it includes the new member.
+		 */
+		survey_free(before);
 		survey_free(survey);
 	}
 	if (!joined)

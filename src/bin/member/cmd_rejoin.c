@@ -81,8 +81,9 @@ parse_membership_line(const char *line, void *arg)
 
 /*
  * Run pg_quorum_witness on the consensus state file of a data directory.  Mode "--whose" reads the
- * membership into *stored; "--claim" also makes the state valid for this copy.  Logs an error and
- * returns false on failure.
+ * membership into *stored.  Mode "--claim" also marks the state as belonging to this directory and
+ * host, so that the server stops treating it as a foreign copy.  Logs an error and returns false on
+ * failure.
  */
 static bool
 run_witness_state_tool(const char *mode, const char *directory, StoredMembership *stored)
@@ -93,9 +94,9 @@ run_witness_state_tool(const char *mode, const char *directory, StoredMembership
 }
 
 /*
- * Query the cluster and return the survey.  *duplicate is set to the member with our name if other
- * members are in contact with it, otherwise to NULL.  We retry for DUPLICATE_GRACE_MS, in case that
- * server has only just stopped.
+ * Query the cluster, and look for another running server with this member's name.  Returns the
+ * survey.  *duplicate is set to that member if other members are in contact with it, otherwise to
+ * NULL.  If there is one, we retry for DUPLICATE_GRACE_MS, in case it has only just stopped.
  */
 static Survey *
 survey_for_running_duplicate(const CommonOptions *common, const StoredMembership *stored,
@@ -151,7 +152,10 @@ remove_and_readd_member(const AdminOptions *admin, const Survey *survey,
 	values[1] = result_field(local, 0, "address");
 	values[2] = member_attributes_initial_kind(&attributes);
 	values[3] = psprintf("%d s", seconds);
-	/* Retry if the leader is busy: after the removal it may first take away a witness's vote. */
+	/*
+	 * Retry while the leader is busy with another membership change.  After the removal, it might
+	 * first have to take away a witness's vote.
+	 */
 	added = change_membership_with_retry(leader, "SELECT quorum.add_member($1, $2, $3, $4::interval)", 4, values,
 										 seconds, NULL);
 	if (admin_check_result(leader, added, &lost) == NULL)
@@ -201,8 +205,8 @@ confirm_newest_data(const Survey *survey, const char *name)
 
 /*
  * Return a remote server that is running but rejected our connection, or NULL.  Such a server could
- * be the leader, or the original of this copy.  The first endpoint and Unix sockets are skipped,
- * because they are the local server.
+ * be the leader, or the server from which our data directory was copied.  The first endpoint and
+ * Unix sockets are skipped, because they are the local server.
  */
 static const Endpoint *
 find_refusing_endpoint(const Survey *survey)
@@ -218,9 +222,10 @@ find_refusing_endpoint(const Survey *survey)
 }
 
 /*
- * Check that we may rely on the operator's confirmation, which is meant for members that are down.
- * Logs an error and returns false if a leader exists but cannot be queried, or if --yes was given
- * and some running server rejects our connections.
+ * Check that a rejoin without a leader is acceptable.  It relies on the operator's word that this
+ * is the member's newest data, which is meant only for when the other members are down.  Logs an
+ * error and returns false if a leader exists but cannot be queried, or if --yes was given and some
+ * running server rejects our connections.
  */
 static bool
 check_leaderless_rejoin_allowed(const Survey *survey, bool yes)
@@ -250,7 +255,7 @@ reports_foreign_copy(const Endpoint *e)
 
 /*
  * Wait until the local server responds as a member, and return the exit code.  The server notices
- * the claimed state file within a second and does an in-place restart.
+ * within a second that "pg_quorum_witness --claim" has updated its state file, and restarts itself.
  */
 static int
 wait_until_member_again(const CommonOptions *common, const StoredMembership *stored)

@@ -93,8 +93,9 @@ process_has_file_open(const char *process, const struct stat *file)
 }
 
 /*
- * Send SIGTERM to the pg_basebackup processes that have the lock file open.  If any other program
- * has it open, their parent is presumably still running; in that case do nothing and return false.
+ * Send SIGTERM to the pg_basebackup processes that have the lock file open.  If some other program
+ * has it open too, that is presumably the pg_quorum command that started them, so they are not
+ * orphans.  In that case do nothing and return false.
  */
 static bool
 terminate_orphaned_basebackups(int file)
@@ -186,11 +187,11 @@ all_entries_match(const char *directory, bool (*matches) (const char *name))
 }
 
 /*
- * Return true if the target directories appear to hold nothing but the base backup with this label.
- * The user may have put other data there since, which we must not remove.
+ * Return true if the new member's directories appear to hold nothing but the base backup with this
+ * label.  The user might have put other data there since, which we must not remove.
  *
- * pg_basebackup writes pg_wal and the tablespaces before backup_label, so a data directory without
- * a label may contain only pg_wal.
+ * pg_basebackup writes only pg_wal and the tablespaces before backup_label.  If there is no
+ * backup_label, anything else in the data directory is therefore not ours.
  */
 static bool
 contains_only_interrupted_clone(const Clone *clone, const char *label)

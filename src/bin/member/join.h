@@ -19,7 +19,7 @@ typedef struct Join
 	int			quorum_port;
 	const char *kind;
 	bool		delayed;		/* --delay was given: the member will be a delayed standby */
-	const char *site;			/* --site; NULL = the site of the voters */
+	const char *site;			/* --site (data center); NULL = same site as the voters */
 	bool		kind_unspecified;	/* neither --kind nor --delay was given, so we choose the
 									 * kind */
 	/* --allow networks, then the members' hosts, then this host */

@@ -138,8 +138,9 @@ check_versions_name_and_address(const Join *join, const Survey *survey, PGconn *
 		return true;
 
 	/*
-	 * The existing entry may stem from an earlier run.  If we have that run's clone, the entry may
-	 * even have a different address, as long as it is still pending.
+	 * A member with our name exists.  Accept it if an earlier run of this command could have added
+	 * it.  If we have that run's clone, the entry must have our address or be a learner that has
+	 * never responded.  Without the clone, it must meet both conditions.
 	 */
 	if (join->resumes ? join_has_same_address(join, same) || member_is_pending_learner(same) :
 		join_has_same_address(join, same) && member_is_pending_learner(same))
@@ -274,8 +275,9 @@ join_check_preconditions(const Join *join, const Survey *survey, PGconn *leader)
 /*
  * Log the warnings that quorum.check() reports on the new member for one topic.
  *
- * A misconfigured delayed standby would otherwise go unnoticed until it is needed to recover a
- * table, and a restored backup starts with the settings from when it was taken.
+ * This is used after two kinds of join.  For a delayed standby, a misconfiguration would otherwise
+ * go unnoticed until the standby is needed to recover a table.  A member made from a restored
+ * backup starts with settings that might be outdated.
  */
 void
 join_show_warnings(const Join *join, const char *topic)

@@ -19,9 +19,9 @@ strdup_or_null(const char *text)
 }
 
 /*
- * Return true if this learner is due to become a voter automatically.  After a leader has been
- * forced, the other former voters are learners at first.  Returns false with older pg_quorum
- * versions, which do not report this.
+ * Return true if this learner is due to become a voter automatically.  That happens after an
+ * operator has forced a member to become leader without a majority: the other former voters are
+ * then learners at first.  Returns false with older pg_quorum versions, which do not report this.
  */
 static bool
 is_future_voter(const Survey *survey, const Member *member)
@@ -69,8 +69,9 @@ member_attributes_normalize(const Survey *survey, MemberAttributes attributes)
 }
 
 /*
- * Return the kind to pass to quorum.add_member().  A member with a zone is added as a learner,
- * because it may need its zone before it can become a voter.
+ * Return the kind to pass to quorum.add_member().  A member that has an availability zone is first
+ * added as a learner, because the leader might refuse to make it a voter until its zone has been
+ * set.
  */
 const char *
 member_attributes_initial_kind(const MemberAttributes *attributes)
@@ -122,11 +123,11 @@ set_member_attribute(PGconn *leader, const char *sql, const char *name, const ch
 }
 
 /*
- * Give a newly added member its site, zone and leader preference, and finally its vote.  Logs an
- * error and returns false if any step fails.
+ * Set the site, zone and leader preference of a newly added member.  Finally make it a voter, if it
+ * is to be one.  Logs an error and returns false if any step fails.
  *
- * We continue after a failure: setting a zone can be rejected while another member is down, and the
- * vote should not wait for that.
+ * We continue after a failure.  Setting a zone can be rejected while another member is down, and
+ * that should not keep the new member from voting.
  */
 bool
 member_attributes_apply(const MemberAttributes *attributes, const char *name, PGconn *leader,

@@ -10,7 +10,7 @@
 typedef struct MemberAttributes
 {
 	const char *kind;			/* "voter" or "learner" */
-	const char *site;			/* NULL = the site of the voters */
+	const char *site;			/* data center; NULL = same site as the voters */
 	const char *zone;			/* NULL = no zone */
 	bool		preferred;
 } MemberAttributes;

@@ -408,9 +408,9 @@ is_mount_point(const char *directory)
 }
 
 /*
- * Check that a non-empty directory may be set aside: no running server uses it, --overwrite was
- * given, it is not a mount point, and the new name is free.  Logs an error and returns false if
- * not.  "purpose" and "option_hint" are inserted into the messages.
+ * Check that we can rename a non-empty directory out of the way: no running server uses it,
+ * --overwrite was given, it is not a mount point, and the new name is free.  Logs an error and
+ * returns false if not.  "purpose" and "option_hint" are inserted into the messages.
  */
 static bool
 check_can_set_aside(const char *directory, const char *purpose, const char *option_hint,
@@ -595,9 +595,9 @@ set_aside_external_directory(const char *directory, const char *old_data)
 }
 
 /*
- * Set aside all non-empty target directories and replace them by empty ones.  Call
- * target_dirs_check() first.  Does nothing if the clone already exists.  Exits on failure,
- * otherwise returns true.
+ * Rename each non-empty data, tablespace or WAL directory of the new member to NAME.before-join,
+ * and create an empty one in its place.  Call target_dirs_check() first.  Does nothing if a
+ * complete clone is already there.  Exits on failure, otherwise returns true.
  */
 bool
 target_dirs_prepare(const Clone *clone)
