@@ -1,10 +1,12 @@
 /*
  * accident_list.c
- *	  pg_quorum undo --list: print the accidents in unreplayed WAL with their table names.
+ *	  pg_quorum undo --list: print recent destructive changes with their table names.
  *
- * quorum.accidents() identifies relations by relfilenode.  The catalogs on the delayed standby
- * still predate the accidents, so we look up the names there, with a connection to each affected
- * database.  Names of relations created since then come from quorum.get_tables_since().
+ * An "accident" is a DROP, TRUNCATE, or bulk DELETE or UPDATE in the WAL that a delayed standby has
+ * not replayed yet.  quorum.accidents() identifies the affected relations by relfilenode.  The
+ * standby's catalogs still predate these changes, so we look up the names there, with a connection
+ * to each affected database.  Names of relations created since then come from
+ * quorum.get_tables_since().
  */
 #include "undo.h"
 
@@ -12,8 +14,11 @@
 
 #include "bin/cluster/leader_connection.h"
 
-#define UP_TO_DATE_S	30		/* the list is current if it ends this recently: allows for a
-								 * heartbeat and a lease */
+/*
+ * The list counts as current if the WAL that it covers ends at most this many seconds ago.  This
+ * allows for one heartbeat interval and one leader lease.
+ */
+#define UP_TO_DATE_S	30
 #define UNKNOWN_TABLE	"(a table that was made or rewritten since)"
 #define IS_TABLE		"IN ('r', 'm', 'p')"
 
@@ -33,9 +38,9 @@ static const char relation_by_filenode_sql[] =
 " WHERE c.oid = coalesce(pg_catalog.pg_filenode_relation($1::pg_catalog.oid, $2::pg_catalog.oid), $3::pg_catalog.oid)";
 
 /*
- * Look up a relation created or rewritten in the unreplayed WAL of database $1, by relfilenode $2
- * or else by OID $3. $3 is the relation that has this relfilenode in the old catalogs, or the one
- * that the transaction locked.
+ * Look up a relation that was created or rewritten in the WAL not yet replayed, in database $1.  We
+ * match by relfilenode $2 or, failing that, by OID $3.  The caller gets $3 from the standby's
+ * catalogs if they know the relfilenode, and otherwise from the lock that the transaction took.
  */
 static const char pending_relation_sql[] =
 "SELECT t.relation, t.schema, t.name, t.kind = '' OR t.kind " IS_TABLE " AS is_table,"
@@ -64,8 +69,9 @@ get_database_connection(const Undo *undo, ConnCache *last, const char *database)
 }
 
 /*
- * Print one accident.  The time is in the local time zone, which is how --before reads it.  Control
- * characters in the name are replaced, because a newline could forge another line of the list.
+ * Print one line of "pg_quorum undo --list".  The time is in the local time zone, which is how
+ * --before reads it.  Control characters in the table name are replaced, because a newline could
+ * forge another line of the list.
  */
 static void
 print_row(const PGresult *result, int row, const char *rows, const char *table)
@@ -164,7 +170,7 @@ print_accident(const PGresult *result, int row, PGconn *conn, PGconn *db_conn,
 		lookup_pending_table_name(result, row, conn, db_conn,
 								  known ? result_field(found, 0, "oid") : values[2]);
 
-	/* new index files come from REINDEX */
+	/* an index that gets a new file was rebuilt by REINDEX, which loses no data */
 	bool		is_index = empties && is_true(result_field(found, 0, "is_index"));
 
 	if (rows == NULL && result_field(found, 0, "rows") != NULL)
@@ -200,9 +206,9 @@ format_local_time(double at)
 }
 
 /*
- * Print the time range that the list covers; "nothing" means that the list was empty.  Warns and
- * returns false if the range ends before the present or is unknown, as it is on a member that runs
- * release 1.2.
+ * Print the time range that the list of destructive changes covers; "nothing" is true if the list
+ * was empty.  Warns and returns false if the range ends before the present or is unknown.  A member
+ * that runs pg_quorum 1.2 does not report the range.
  */
 static bool
 print_covered_range(const Undo *undo, PGconn *conn, bool nothing)
@@ -237,9 +243,9 @@ print_covered_range(const Undo *undo, PGconn *conn, bool nothing)
 }
 
 /*
- * Print the accidents that the source has not replayed yet.  conn is a connection to the source
- * with the privileges of pg_monitor.  Returns an exit code, or UNDO_TRY_NEXT_STANDBY if the list
- * may be missing recent accidents.
+ * Print the drops, truncations and bulk changes in the WAL that a delayed standby has not replayed
+ * yet.  conn is a connection to that standby with the privileges of pg_monitor.  Returns an exit
+ * code, or UNDO_TRY_NEXT_STANDBY if the list might be missing recent changes.
  */
 int
 undo_list_accidents(const Undo *undo, PGconn *conn)

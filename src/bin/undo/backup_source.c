@@ -26,8 +26,8 @@
 #define POLL_MS						200
 #define STATE_DIRECTORY				"pg_quorum"
 /*
- * Marks the directory as a copy for an undo.  The server checks for this file at boot
- * (src/features/delayed_standby/delayed_replay.c).
+ * File that marks the data directory as a restored backup used only by "pg_quorum undo".  The
+ * server checks for it at startup (src/features/delayed_standby/delayed_replay.c).
  */
 #define UNDO_MARKER_FILE		STATE_DIRECTORY "/copy_for_undo"
 #define RESTORE_COMMAND_SETTING	"quorum.restore_command"	/* saves --from for the next run */

@@ -81,8 +81,8 @@ query_replay_lsn(const Member *member)
 }
 
 /*
- * Return the untried delayed standby that has replayed the least WAL and so can undo the oldest
- * accidents, or NULL.
+ * Among the delayed standbys not tried yet, return the one that has replayed the least WAL and so
+ * has the oldest data.  Returns NULL if there is none.
  */
 static const Member *
 choose_delayed_standby(const Survey *survey, const bool *tried)
@@ -101,9 +101,9 @@ choose_delayed_standby(const Survey *survey, const bool *tried)
 }
 
 /*
- * Return true if tables can be restored on this leader; otherwise print an error.  The leader of a
- * cluster that follows another cluster forces its sessions to be read-only, and clients would not
- * see the table there anyway.
+ * Return true if tables can be restored on this leader; otherwise print an error.  During a major
+ * upgrade, one of the two clusters only replicates from the other.  Its sessions are read-only, and
+ * clients would not see a table restored there anyway.
  */
 static bool
 leader_is_writable(PGconn *leader)
@@ -118,8 +118,8 @@ leader_is_writable(PGconn *leader)
 }
 
 /*
- * Connect to the target database on the leader, falling back to "postgres".  Either may have been
- * dropped or be closed to this role, and --list does not need the target database.
+ * Connect to the leader, in the database to restore into.  If that fails, try "postgres": the first
+ * database might have been dropped or be closed to this role, and --list does not need it.
  */
 static PGconn *
 connect_to_leader(const Undo *undo)
@@ -157,8 +157,8 @@ check_restore_target(const Undo *undo, const Member *standby)
 }
 
 /*
- * List the accidents or restore the data using one delayed standby.  Returns an exit code, or
- * UNDO_TRY_NEXT_STANDBY if it lacks the WAL.
+ * Run --list, or restore the requested data, using one delayed standby.  Returns an exit code, or
+ * UNDO_TRY_NEXT_STANDBY if that standby lacks the required WAL.
  */
 static int
 undo_from_standby(Undo *undo, const Member *standby)
@@ -179,8 +179,8 @@ undo_from_standby(Undo *undo, const Member *standby)
 }
 
 /*
- * List the accidents or restore the data using the backup given with --restored.  Returns an exit
- * code.
+ * Run --list, or restore the requested data, using the backup given with --restored.  Returns an
+ * exit code.
  */
 static int
 undo_from_backup(Undo *undo)
@@ -216,8 +216,8 @@ undo_from_backup(Undo *undo)
 
 /*
  * Replace the -D option with the hosts and ports of all members, so that we connect to them as the
- * role given with -U.  A delayed standby rejects the replication role for hours after a password
- * change, so the data directory is used only to find the addresses.
+ * role given with -U.  With -D we would connect as the replication role.  After a change of that
+ * role's password, a delayed standby rejects it until the change is replayed, which can take hours.
  */
 static void
 use_member_addresses(CommonOptions *common)

@@ -7,10 +7,10 @@
 #include <poll.h>
 
 /*
- * Build the statements that remove domains from the new table $1.  Any user can define a domain
- * whose check function would run with our privileges, so such columns get the base type, and
- * columns whose type may contain a domain become text.  This runs on the leader, because types with
- * the same names may have been redefined there.
+ * Build the statements that remove domain types from the new table $1.  Any user can define a
+ * domain, and loading the table would run its check function as superuser.  A domain column
+ * therefore gets the base type, and a column whose type could contain a domain becomes text.  This
+ * query runs on the leader, because types with the same names might have been redefined there.
  */
 static const char strip_domains_sql[] =
 "WITH RECURSIVE part AS (SELECT a.attnum, a.attname, a.atttypid AS type, a.atttypmod AS modifier, false AS is_base"
@@ -51,8 +51,8 @@ begin_copy(PGconn *conn, const char *sql, ExecStatusType wanted)
 }
 
 /*
- * Pass COPY data from the source to the leader until it ends.  Returns false if interrupted, or
- * after printing an error.
+ * Pass COPY data from the delayed standby to the leader until it ends.  Returns false if
+ * interrupted, or after printing an error.
  */
 static bool
 stream_copy_data(const TableCopy *copy)

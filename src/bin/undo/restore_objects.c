@@ -50,10 +50,12 @@ static const char create_table_sql[] =
 " WHERE a.attrelid = $1::pg_catalog.oid AND a.attnum > 0 AND NOT a.attisdropped";
 
 /*
- * Build the statements that add constraints, defaults, replica identity and comments to the copy $2
- * of table $1.  Constraint names are omitted, because the current table uses them.  Defaults are
- * omitted if they use a sequence, which may be gone or serve the current table, or if copy_rows.c
- * changes the column's type.
+ * Build the statements that give the restored table $2 the constraints, defaults, replica identity
+ * and comments of the old table $1.  Constraint names are omitted, because the live table on the
+ * leader uses them.  A default is omitted in two cases:
+ *
+ * - It uses a sequence, which might be gone or still serve the live table.
+ * - copy_rows.c changes the column's type.
  */
 static const char table_extras_sql[] =
 "SELECT pg_catalog.format('ALTER TABLE %s ADD %s%s', $2::pg_catalog.text, pg_catalog.pg_get_constraintdef(c.oid),"
@@ -79,8 +81,8 @@ static const char table_extras_sql[] =
 "  AND d.objoid = $1::pg_catalog.oid AND d.objsubid > 0";
 
 /*
- * Look up a table on the source.  Prints an error and returns NULL if it does not exist or cannot
- * be restored.
+ * Look up a table on the delayed standby.  Prints an error and returns NULL if it does not exist or
+ * cannot be restored.
  */
 static PGresult *
 describe_table(const TableCopy *copy, const char *name)
@@ -206,12 +208,12 @@ restore_table(TableCopy *copy, const char *name, const char *schema, const char 
 /* State of one restore. */
 typedef struct RestoreState
 {
-	PGconn	   *control;		/* session on the source that keeps replay stopped */
+	PGconn	   *control;		/* session on the delayed standby that keeps replay stopped */
 	TableCopy	copy;
-	char	   *schema;			/* target schema, quoted */
-	char	   *name;			/* target table, quoted; NULL when restoring a schema */
+	char	   *schema;			/* schema to restore into, quoted */
+	char	   *name;			/* name of the new table, quoted; NULL when restoring a schema */
 	char	   *target_time;	/* --before in seconds since 1970; NULL if it is a transaction ID */
-	bool		point_not_found;	/* the source's unreplayed WAL does not contain the accident */
+	bool		point_not_found;	/* the --before point is not in the standby's unreplayed WAL */
 	bool		commit_unknown;	/* we cannot tell whether the leader committed the restore */
 } RestoreState;
 
@@ -238,7 +240,7 @@ connect_for_copy(const char *conninfo, const char *database)
 	return conn;
 }
 
-/* ---- Stopping replay on the source ---- */
+/* ---- Stopping replay on the delayed standby ---- */
 
 static PGresult *
 query_undo_point(const RestoreState *state, const char *xid)
@@ -308,12 +310,12 @@ warn_replay_stalled(const Undo *undo, const RestoreState *state)
 static const char start_time_sql[] = "SELECT pg_catalog.pg_postmaster_start_time()";
 
 /*
- * If the control connection was lost, reconnect and return true if the source has restarted since
- * the start time "before".
+ * If the connection that keeps replay stopped was lost, reconnect.  Returns true if the delayed
+ * standby has restarted, that is, its postmaster start time is no longer "before".
  *
- * A delayed standby restarts when its WAL requires higher settings
- * (src/pg/boot/recovery_settings.c), and must then be told again where to stop.  If only our
- * session was terminated, that was deliberate and we return false.
+ * A delayed standby restarts itself when its WAL requires higher settings
+ * (src/pg/boot/recovery_settings.c), and must then be told again where to stop.  If there was no
+ * restart, someone terminated our session on purpose, and we return false.
  */
 static bool
 reconnect_after_restart(const Undo *undo, RestoreState *state, const char *before)
@@ -336,8 +338,8 @@ reconnect_after_restart(const Undo *undo, RestoreState *state, const char *befor
 }
 
 /*
- * Set the stop point on the source and poll until replay reaches it.  Returns false on error or
- * interrupt.
+ * Tell the delayed standby to replay up to LSN "point" and stop there, and poll until it has.
+ * Returns false on error or interrupt.
  */
 static bool
 stop_replay_and_wait(const Undo *undo, RestoreState *state, const char *point)
@@ -373,8 +375,8 @@ stop_replay_and_wait(const Undo *undo, RestoreState *state, const char *point)
 
 /*
  * Return false, after printing an error, if the --before time occurs more than once in the WAL.
- * The source scans all its WAL for this check, so it is made only after replay has stopped;
- * otherwise the accident could be replayed meanwhile.
+ * This check is slow, because the delayed standby scans all its WAL.  We therefore make it only
+ * after replay has stopped; otherwise the change to be undone could be replayed meanwhile.
  */
 static bool
 check_time_is_unambiguous(const RestoreState *state)
@@ -386,11 +388,12 @@ check_time_is_unambiguous(const RestoreState *state)
 	return once;
 }
 
-/* ---- Target names and objects ---- */
+/* ---- Names of the restored objects ---- */
 
 /*
- * Queries that derive the target schema and name from the user's input ($1) and --as ($2), for
- * --table, --schema and --query.  The default is the old name with the suffix _before.
+ * Queries that derive the schema and name of the restored object from the user's input ($1) and
+ * --as ($2).  There is one each for --table, --schema and --query.  The default is the old name
+ * with the suffix _before.
  */
 static const char table_target_sql[] =
 "SELECT coalesce(a[pg_catalog.cardinality(a) - 1], p[n - 1]) AS schema,"
@@ -406,8 +409,9 @@ static const char query_target_sql[] =
 " FROM pg_catalog.parse_ident($2) p WHERE $1::pg_catalog.text IS NOT NULL";
 
 /*
- * Determine the target schema and table name, and check that the target does not exist.  Prints an
- * error and returns false otherwise.  Called before replay advances, because that cannot be undone.
+ * Determine the name of the new table or schema, and check that it is not in use on the leader.
+ * Prints an error and returns false otherwise.  Called before we advance replay on the delayed
+ * standby, because replay cannot be reversed.
  */
 static bool
 choose_target_names(const Undo *undo, RestoreState *state)
@@ -538,9 +542,9 @@ restore_query_result(const Undo *undo, RestoreState *state)
 /* ---- Running the restore ---- */
 
 /*
- * Set the leader connection's client_encoding to that of the source connection.  The database may
- * have been recreated with another encoding; the leader then converts the data or reports that it
- * cannot.
+ * Set client_encoding on the leader connection to that of the connection to the delayed standby.
+ * The database might have been recreated on the leader with another encoding; the leader then
+ * converts the data or reports that it cannot.
  */
 static bool
 match_client_encoding(const TableCopy *copy)
@@ -572,8 +576,8 @@ stop_replay_and_restore(const Undo *undo, RestoreState *state, const char *datab
 	char	   *point = choose_target_names(undo, state) ? find_undo_point(undo, state) : NULL;
 
 	/*
-	 * Connect to the source database only after replay has stopped, since the WAL replayed up to
-	 * that point may create it.
+	 * Connect to the database on the delayed standby only after replay has stopped.  The database
+	 * might not exist there until that WAL has been replayed.
 	 */
 	if (point != NULL && stop_replay_and_wait(undo, state, point) &&
 		check_time_is_unambiguous(state))
@@ -606,8 +610,8 @@ undo_target_database(const Undo *undo)
 
 /*
  * Restore the requested table, schema or query result under a new name on the leader, leaving
- * existing objects unchanged.  Returns an exit code, or UNDO_TRY_NEXT_STANDBY if the source's
- * unreplayed WAL does not contain the accident.
+ * existing objects unchanged.  Returns an exit code, or UNDO_TRY_NEXT_STANDBY if the --before point
+ * is not in the WAL that this delayed standby has yet to replay.
  */
 int
 undo_restore_objects(const Undo *undo)

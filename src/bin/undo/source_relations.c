@@ -14,9 +14,12 @@
 #include "undo.h"
 
 /*
- * Common table expressions for the two queries below. $1 is the table's OID, and $2 is true to
- * include inheritance children.  calls.found is true if planning could run a function of a
- * non-superuser; built-in functions have no pg_depend entries.
+ * Common table expressions for columns_sql and sources_sql. $1 is the table's OID, and $2 is true
+ * to include inheritance children.
+ *
+ * The CTE "calls" has one column, "found".  It is true if planning a SELECT on the table could run
+ * a function owned by a non-superuser.  We find such functions through pg_depend; built-in
+ * functions have no entries there, and are safe.
  */
 static const char inheritance_cte_sql[] =
 "WITH RECURSIVE tree AS (SELECT $1::pg_catalog.oid AS oid UNION SELECT i.inhrelid FROM tree t"

@@ -22,9 +22,10 @@ typedef struct Undo
 	const char *as;				/* --as: name of the new table or schema; NULL = default */
 	const char *rows;			/* --rows: threshold for a bulk change */
 	bool		list;
-	const char *source_name;	/* member name or backup directory, for messages */
+	const char *source_name;	/* server that has the old data: member name or backup directory,
+								 * for messages */
 	const char *extension_db;	/* database in which the extension is installed */
-	char	   *source_conninfo;	/* connects to the source */
+	char	   *source_conninfo;	/* connects to the server that has the old data */
 	char	   *leader_conninfo;
 
 	/* The remaining fields are used only with --restored. */
@@ -37,8 +38,8 @@ typedef struct Undo
 														 * or a whole table */
 
 /*
- * Returned instead of an exit code if this delayed standby lacks the required WAL, which another
- * one may have.
+ * Returned instead of an exit code if this delayed standby lacks the required WAL.  The caller then
+ * tries the next delayed standby.
  */
 #define UNDO_TRY_NEXT_STANDBY	(-1)
 
@@ -51,14 +52,15 @@ extern const char *undo_target_database(const Undo *undo);
 /* State of copying one table to the leader.  Names are quoted for use in SQL. */
 typedef struct TableCopy
 {
-	PGconn	   *from;			/* the source, in a read-only transaction */
+	PGconn	   *from;			/* server that has the old data, in a read-only transaction */
 	PGconn	   *to;				/* the leader, in one transaction for the whole restore */
 	const char *columns;
 	PGresult   *sources;		/* one row per argument for COPY TO; NULL = use query */
 	const char *query;
 	const char *target;			/* schema-qualified name of the new table */
 	bool		is_published;	/* a publication includes the new table */
-	char	   *publications;	/* publications of the last published table; NULL = none */
+	char	   *publications;	/* names of the publications that include the most recently restored
+								 * published table; NULL = none */
 } TableCopy;
 
 extern bool undo_find_copy_sources(TableCopy *copy, const char *oid, bool recurse);
