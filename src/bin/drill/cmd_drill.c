@@ -21,7 +21,8 @@
 #define QUERY_TIMEOUT_MS		20000
 #define CLEAN_UP_SECONDS		60	/* time limit for dropping the drill's schema */
 #define RETRY_MS				200
-#define ACTIVE_DRILL_SECONDS	60	/* a more recent row means that another drill is running */
+#define ACTIVE_DRILL_SECONDS	60	/* if the test table has a row younger than this, another drill
+									 * is running */
 #define SCHEMA_COMMENT			"made by pg_quorum drill, which removes it"
 #define GAP_MAX_MS				INT64CONST(3600000)
 

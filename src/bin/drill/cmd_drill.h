@@ -37,7 +37,8 @@ typedef struct DrillAck
 {
 	int64		at;
 	int64		id;
-	int			member_index;	/* acknowledging member, as index into the survey */
+	int			member_index;	/* member that acknowledged the commit, as an index into
+								 * Survey.members */
 } DrillAck;
 
 #define DRILL_ACKS_MAX	120000	/* ten minutes of writes; the writer then stops for this round */
@@ -74,10 +75,12 @@ typedef struct DrillVictim
 	bool		down;			/* it was killed and still needs to be started */
 	bool		operator_warned;	/* we have asked the operator to start it */
 	int64		fault_at;		/* drill_now_us() when the fault was injected */
-	LocalServer server;			/* directory is NULL if it is remote or we may not start it */
+	LocalServer server;			/* directory is NULL if the server is on another host or we lack
+								 * permission to start it */
 	char	   *unit;			/* systemd unit, or NULL */
 	bool		unit_restarts;	/* systemd restarts the unit automatically */
-	bool		supervised;		/* the postmaster's parent may be a supervisor */
+	bool		supervised;		/* the postmaster's parent is not init, and so might be a supervisor
+								 * that restarts it */
 	pid_t		postmaster;
 	int			shmid;			/* ID of its System V shared memory segment */
 } DrillVictim;
@@ -112,7 +115,8 @@ typedef struct DrillRound
 	int64		lost;			/* acknowledged rows that are missing from the table */
 	DrillPhase	phases[DRILL_PHASES_MAX];
 	int			phase_count;
-	DrillAck   *plotted_acks;	/* acks around the downtime, with times relative to its start */
+	DrillAck   *plotted_acks;	/* acknowledged INSERTs to draw in the report's chart; their times
+								 * are relative to the start of the downtime */
 	int			plotted_count;
 } DrillRound;
 

@@ -13,8 +13,8 @@
 #include "drill_report_style.h"
 
 /*
- * Tables have explicit ARIA roles, because the style sheet displays them as blocks on narrow
- * screens.
+ * HTML table markup.  It has explicit ARIA roles, because on narrow screens the style sheet
+ * displays tables as blocks, and screen readers would no longer recognize them.
  */
 #define COLUMN(name)	"<th scope=\"col\" role=\"columnheader\">" name "</th>"
 #define TABLE(columns)	"<table role=\"table\">\n<thead role=\"rowgroup\"><tr role=\"row\">" columns \
@@ -22,7 +22,8 @@
 #define TABLE_END		"</tbody>\n</table>\n"
 
 #define LABEL_NAME_LENGTH		14	/* member names in a chart are truncated to this length */
-#define MERGE_DISTANCE_PERCENT	0.5	/* closer acks are drawn as one mark (% of chart width) */
+#define MERGE_DISTANCE_PERCENT	0.5	/* commits closer than this (in % of the chart width) are drawn
+									 * as one mark */
 
 static const char html_head[] =
 "<!DOCTYPE html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n"

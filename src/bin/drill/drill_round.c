@@ -47,8 +47,9 @@ wait_for_warmup_rows(const DrillLog *log)
 }
 
 /*
- * Return the index of the first ack after fault_at that came from a different member than the
- * previous ack, or 0 if there is none yet.
+ * Find the first write that the new leader acknowledged.  Returns the index of the first entry
+ * after time fault_at that came from a different member than the entry before it, or 0 if there is
+ * none yet.
  */
 static int
 first_ack_from_new_leader(const DrillLog *log, int64 fault_at)
@@ -65,9 +66,9 @@ first_ack_from_new_leader(const DrillLog *log, int64 fault_at)
 /* ---- fault injection ---- */
 
 /*
- * Check, without blocking, whether quorum.drill() has failed with an ERROR, and log that error.  A
- * lost connection or a missing response is normal for a server that suffers the fault, and yields
- * false.
+ * Return true, after logging the error, if the quorum.drill() call on this connection has failed
+ * with an ERROR.  Does not block.  A lost connection or a missing response does not count, because
+ * that is normal for a server that is being killed or frozen.
  */
 static bool
 fault_was_rejected(PGconn *conn)

@@ -17,9 +17,10 @@
 #include "bin/base/file_io.h"
 #include "bin/cluster/survey.h"
 
-#define SUPERVISOR_GRACE_US		(5 * INT64CONST(1000000))	/* time for a supervisor to restart
-															 * it */
-#define WARN_OPERATOR_AFTER_US	(15 * INT64CONST(1000000))	/* then ask for a manual start */
+#define SUPERVISOR_GRACE_US		(5 * INT64CONST(1000000))	/* time for a supervisor to restart the
+															 * server */
+#define WARN_OPERATOR_AFTER_US	(15 * INT64CONST(1000000))	/* after this downtime, ask for a manual
+															 * start */
 #define PID_LINES				7
 
 /* Read the postmaster's PID and shared memory ID from postmaster.pid.  Returns false on failure. */
@@ -77,8 +78,8 @@ unit_restarts_automatically(const char *unit)
 
 /*
  * Initialize *victim for the leader before the fault is injected, and find out how its server can
- * be restarted.  victim->server.directory stays NULL if the server is on another host or we may not
- * start it.
+ * be restarted.  victim->server.directory stays NULL if the server is on another host or we lack
+ * permission to start it.
  */
 void
 drill_victim_inspect(DrillVictim *victim, const Member *leader)
@@ -150,11 +151,13 @@ warn_manual_start_needed(DrillVictim *victim)
 }
 
 /*
- * Start the killed server as soon as that is possible and no supervisor has done so.  If we cannot
- * start it, warn the operator once.  Called repeatedly while the cluster is unhealthy.
+ * Start the server that the drill has killed, as soon as that is possible and unless a supervisor
+ * has done so.  If we cannot start it, warn the operator once.  Called repeatedly while the cluster
+ * is unhealthy.
  *
- * reachable_by_peers suppresses the warning for a server that something else must start.  It means
- * that the other members hear from the server, or from its deputy during a rewind.
+ * reachable_by_peers is true if the other members hear from the server again, or from the helper
+ * process that stands in for it during a rewind.  Something else has then started it, and no
+ * warning is needed.
  */
 void
 drill_victim_try_restart(DrillVictim *victim, bool reachable_by_peers)
