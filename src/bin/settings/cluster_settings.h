@@ -16,16 +16,20 @@
 typedef struct MemberValues
 {
 	PGresult   *rows[MEMBERS_MAX];	/* NULL if the member did not respond */
-	bool		delayed[MEMBERS_MAX];	/* delayed standby: it reports states for another member's
-										 * rows */
+
+	/*
+	 * true for a delayed standby; its own tables are outdated, so it reports on the rows of another
+	 * member, normally the leader
+	 */
+	bool		delayed[MEMBERS_MAX];
 } MemberValues;
 
 /* The queries with which member_values_collect() fills a MemberValues. */
 typedef struct MemberValuesQuery
 {
 	const char *table_sql;		/* for normal members: reads the member's own tables */
-	const char *delayed_sql;	/* for delayed standbys: reads the CTE "common (name, member,
-								 * value)" */
+	const char *delayed_sql;	/* for delayed standbys: reads the current rows from the CTE "common
+								 * (name, member, value)", which the caller supplies */
 } MemberValuesQuery;
 
 extern void member_values_collect(const Survey *survey, const MemberValuesQuery *queries,

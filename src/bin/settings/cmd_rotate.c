@@ -87,11 +87,12 @@ query_leader_flush_lsn(const Survey *survey)
 
 /*
  * Return true if this is a delayed standby that rejects our password but has received the WAL up to
- * "end".
+ * LSN "end".  Such a standby counts as having completed the current step of the rotation.
  *
- * A delayed standby cannot be queried until it has replayed the last password change, hours later.
- * It applies each rotation step as soon as it receives the WAL
- * (src/features/delayed_standby/delayed_broadcast.c), so its WAL position is sufficient proof.
+ * We cannot query it until it has replayed the last password change, hours later.  However, it
+ * applies each rotation step as soon as it receives the WAL, without waiting for replay
+ * (src/features/delayed_standby/delayed_broadcast.c).  Its WAL position is therefore sufficient
+ * proof.
  */
 static bool
 delayed_standby_received_step(const Member *member, uint64 end)
@@ -125,11 +126,11 @@ list_members_missing_step(const Survey *survey, int step, uint64 end)
 }
 
 /*
- * Return a description of a host that is currently being cloned to join the cluster, or NULL.
+ * Return a description of a host that is currently being cloned to join the cluster, or NULL.  We
+ * detect it by its temporary replication slot on the member being cloned (member/cmd_join.c).
  *
- * Such a host has only the old credentials from its token, which work until the new ones are in
- * use.  It receives the new ones once it is a member.  Until then, we detect it by its temporary
- * replication slot on the clone source (member/cmd_join.c).
+ * A rotation must wait for such a host.  It has only the old credentials, from its join token, and
+ * these work only until the new ones are in use.  It receives the new ones once it is a member.
  */
 static char *
 find_joining_host(const Survey *survey)
@@ -297,8 +298,9 @@ run_rotation(const CommonOptions *common, int seconds, bool yes)
 		return current_step > 0 ? EXIT_FINE : EXIT_DEGRADED;
 
 	/*
-	 * A member that has not replayed the end of the previous rotation would appear to have
-	 * completed our steps, so wait for it first.
+	 * First wait until all members have replayed the end of the previous rotation.  A member that
+	 * has not would still report a step of that rotation, and we would mistake that for progress in
+	 * ours.
 	 */
 	if (!wait_for_step_on_members(&rotating, &survey, 0, seconds))
 		return EXIT_DEGRADED;

@@ -43,8 +43,9 @@ COMMON_HELP
 "3 no answer, 4 invalid options.\n";
 
 /*
- * Wrap a source of setting rows so that the state is "keeps <value>" for a parameter that pg_quorum
- * overrides on the member, regardless of the configuration files (src/pg/base/guc.c).
+ * Build a query for the settings in "rows" (a table or subquery) and their state on this member.
+ * For a parameter that pg_quorum itself forces to another value, regardless of the configuration
+ * files, the state becomes "keeps <value>" (src/pg/base/guc.c).
  */
 #define WITH_OVERRIDE_STATE(rows) \
 "SELECT name, member, value, CASE WHEN state OPERATOR(pg_catalog.=) 'applied'" \
@@ -55,9 +56,10 @@ COMMON_HELP
 " ORDER BY name, member NULLS FIRST"
 
 /*
- * Setting rows with their state on a delayed standby.  The state is "replays with <value>" instead
- * of "needs restart" if a restart would not help, because the old WAL being replayed requires a
- * higher value (see src/features/rolling_restart/restart_plan.c).
+ * Subquery for the cluster-wide settings and their state on a delayed standby.  Such a standby
+ * cannot lower a limit such as max_connections while the old WAL that it is replaying requires a
+ * higher value.  A restart would not help then, so the state is "replays with <value>" instead of
+ * "needs restart" (see src/features/rolling_restart/restart_plan.c).
  */
 #define DELAYED_STANDBY_ROWS \
 "(SELECT name, member, value, CASE WHEN state = 'needs restart' AND source <> 'command line'" \
@@ -77,8 +79,8 @@ static const MemberValuesQuery settings_query = {
 
 /*
  * Print one setting and the members on which it is not in effect.  Returns false if a member has a
- * different value, or still needs a restart although "restarted" says that the rolling restart is
- * over.
+ * different value.  If "restarted" is true, meaning that a rolling restart has just finished, also
+ * returns false if a member still needs a restart.
  */
 static bool
 print_setting_row(const Survey *survey, const MemberValues *states, const PGresult *rows, int row,
@@ -242,8 +244,9 @@ confirm_change(const Change *change)
  * Return true if resetting this parameter can be skipped because it has no cluster-wide value.  As
  * with ALTER SYSTEM RESET, repeating a reset is not an error.
  *
- * Returns false for an invalid parameter name, so that the server reports it.  Any name with a
- * prefix unknown to the server, such as "app.user", counts as valid.
+ * Returns false for an invalid parameter name, so that the caller attempts the reset and the server
+ * reports the error.  Any name with a prefix unknown to the server, such as "app.user", counts as
+ * valid.
  */
 static bool
 is_reset_redundant(PGconn *leader, const char *name, const char *member, int timeout_ms)

@@ -74,8 +74,9 @@ all_data_members_respond(const Survey *survey)
 }
 
 /*
- * Readiness test: there is a leader, and every member streams and responds.  Cluster-level problems
- * are ignored, because a cluster of two voters is never reported as healthy.
+ * Callback for wait_until_cluster_ready().  Returns true if there is a leader, and every member
+ * streams and responds.  Problems of the cluster as a whole are ignored: a cluster with only two
+ * voters always reports one, and we would wait in vain.
  */
 static bool
 is_cluster_healthy(const Survey *survey, const Survey *previous, int64 waited_ms)
@@ -87,9 +88,12 @@ is_cluster_healthy(const Survey *survey, const Survey *previous, int64 waited_ms
 }
 
 /*
- * Readiness test: the leader responds, and so does every member that responded in the previous
- * survey, unless RECONNECT_TIMEOUT_MS has passed.  We do not wait for members that were already
- * down or for the end of a failover pause, because usually there is nothing to update.
+ * Callback for wait_until_cluster_ready().  Returns true once the leader responds, and so does
+ * every member that responded in the previous survey.  After RECONNECT_TIMEOUT_MS, the leader alone
+ * is enough.
+ *
+ * We do not wait for members that were already down, or for a pause of automatic failover to end.
+ * The wait would usually be pointless, because most restarts need no extension update.
  */
 static bool
 have_members_reconnected(const Survey *survey, const Survey *previous, int64 waited_ms)
@@ -297,8 +301,8 @@ extension_update_all_databases(const CommonOptions *common, const Survey *previo
 	PQclear(databases);
 
 	/*
-	 * Update this database last, because is_extension_up_to_date() takes it to represent all of
-	 * them.
+	 * Update the database that we query for the cluster's status last.  is_extension_up_to_date()
+	 * checks only that one, so it must not look current while others still need the update.
 	 */
 	if (done && update_extension_in_database(conninfo, home_database, timeout_ms))
 		return EXIT_FINE;

@@ -21,8 +21,9 @@ nullable_strings_equal(const char *one, const char *other)
 }
 
 /*
- * Return the index in member_rows of the row with the same name, member and value as the given
- * reference row, or -1 if the member does not have it yet.
+ * Look for row number "row" of the result "rows" (normally the leader's) in another member's
+ * result, member_rows.  Returns the index of the row with the same name, member and value, or -1 if
+ * that member does not have it yet.
  */
 static int
 find_row(const PGresult *member_rows, const PGresult *rows, int row)
@@ -43,8 +44,8 @@ find_row(const PGresult *member_rows, const PGresult *rows, int row)
 }
 
 /*
- * Return true if a member's rows differ from the reference rows, meaning that it has not replayed
- * the latest addition, change or removal.
+ * Return true if a member's settings or HBA rules (member_rows) differ from "rows", normally the
+ * leader's.  That member has then not replayed the latest addition, change or removal.
  */
 static bool
 has_outdated_rows(const PGresult *member_rows, const PGresult *rows)
@@ -72,8 +73,9 @@ reports_missing_wal(const PGresult *member_rows)
 }
 
 /*
- * Return a member's state for a reference row: "behind" if it lacks the row, or NULL if the row
- * does not apply to it.
+ * Return the state that a member reports, in member_rows, for the setting or HBA rule in row "row"
+ * of "rows".  Returns "behind" if the member lacks that row, or NULL if the row does not apply to
+ * it.
  */
 static const char *
 get_row_state(const PGresult *member_rows, const PGresult *rows, int row)
@@ -84,8 +86,8 @@ get_row_state(const PGresult *member_rows, const PGresult *rows, int row)
 }
 
 /*
- * Return a comma-separated list of the members on which the given reference row has this state, or
- * NULL if there are none.
+ * Return a comma-separated list of the members that report "state" for the setting or HBA rule in
+ * row "row" of "rows".  Returns NULL if there are none.
  */
 char *
 member_values_names_in_state(const Survey *survey, const MemberValues *states, const PGresult *rows,
@@ -103,8 +105,8 @@ member_values_names_in_state(const Survey *survey, const MemberValues *states, c
 }
 
 /*
- * Return the first state that starts with "prefix" among the members' states for the given
- * reference row, or NULL.
+ * Return the first state starting with "prefix" that any member reports for the setting or HBA rule
+ * in row "row" of "rows".  Returns NULL if there is none.
  */
 const char *
 member_values_find_state(const Survey *survey, const MemberValues *states, const PGresult *rows,
@@ -189,11 +191,12 @@ member_values_reference_rows(const Survey *survey, const MemberValues *states)
 }
 
 /*
- * Query a delayed standby for the state of the reference rows.  Returns NULL on failure.
+ * Ask a delayed standby for the state of the settings or HBA rules in "rows", normally the
+ * leader's.  Returns NULL on failure.
  *
- * Its configuration files are current but its tables are hours old, so we pass the rows in the
- * query.  While it receives no WAL, a differing value has simply not arrived yet, and is reported
- * as "behind".
+ * The standby's configuration files are current, but its tables are hours old.  We therefore pass
+ * the rows in the query text.  If the standby is receiving no WAL, a value that differs has simply
+ * not arrived yet, and we report it as "behind".
  */
 static PGresult *
 query_delayed_standby(const Survey *survey, PGconn *conn, const char *state_sql,

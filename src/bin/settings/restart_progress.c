@@ -10,8 +10,8 @@
 
 #define POLL_INTERVAL_MS		300
 #define NO_RESPONSE_TIMEOUT_MS	60000	/* give up if no member reports progress for this long */
-#define START_TIMEOUT_MS		45000	/* longer than the leader needs to start a step or record a
-										 * reason */
+#define START_TIMEOUT_MS		45000	/* longer than the leader needs to start restarting a
+										 * member, or to record why it is waiting */
 
 static const char plan_sql[] =
 "SELECT member, state, reason, round(extract(epoch FROM ended_at - begun_at)::numeric, 1) AS seconds,"
@@ -167,8 +167,9 @@ restart_wait_for_running_plan(Survey **survey)
 }
 
 /*
- * Return true if no step has started or has a reason for a delay.  If this persists, the leader's
- * rolling restart worker probably cannot start, and we would wait forever.
+ * Return true if the leader has not acted on the rolling restart yet: no step has started, and none
+ * has a recorded reason for waiting.  If this persists, the leader's rolling restart worker
+ * probably cannot start, and we would wait forever.
  */
 static bool
 is_plan_unstarted(const PGresult *rows)
@@ -286,9 +287,9 @@ restart_start_and_wait(const CommonOptions *common, const Survey *survey,
  * Restart the requested members, then restart any members that still have changes pending.  Returns
  * the exit code.
  *
- * The first list can be incomplete.  A member may have been starting when we queried it, or the
- * leader may have changed, and only the leader reports a lowered limit such as max_connections as
- * pending.
+ * The second round is needed because the first list can be incomplete.  A member might have been
+ * starting when we queried it.  Or the leader might have changed: only the leader reports a lowered
+ * limit, such as max_connections, as needing a restart.
  */
 int
 restart_pending_and_recheck(const CommonOptions *common, const Survey *survey,
