@@ -33,7 +33,8 @@ typedef struct Hold
 	int			wait;			/* seconds to wait for the lease; -1 = forever */
 	bool		keep;
 	int			conflict_code;	/* exit code if the lease is not acquired or is lost */
-	char		token[32];		/* fencing token from quorum.acquire(); "" = not held */
+	char		token[32];		/* number from quorum.acquire() that identifies our lease (a fencing
+								 * token); "" = not held */
 	uint64		lease_start_us;	/* boottime_us() before sending the request that last acquired or
 								 * renewed the lease */
 	char	   *last_error;		/* error message of the last response; NULL = none */
@@ -158,8 +159,9 @@ renew_lease(Hold *hold, bool *lost)
  * Call quorum.acquire() once, letting it wait up to "wait" seconds.  Returns true if we hold the
  * lease.
  *
- * We measure the TTL from when the request was sent, so waiting may have used it up.  If the call
- * was allowed to wait, we therefore renew the lease immediately.
+ * We count the lease's lifetime from when the request was sent.  After a long wait in the server,
+ * little or none of it would be left.  If the call was allowed to wait, we therefore renew the
+ * lease immediately.
  */
 static bool
 try_acquire_lease(Hold *hold, int wait)
@@ -195,7 +197,10 @@ acquire_lease_with_retry(Hold *hold)
 		int			waited = (int) ((boottime_us() - start_us) / 1000000);
 		int			left = hold->wait < 0 ? ACQUIRE_WAIT_SECONDS : Max(0, hold->wait - waited);
 
-		/* If we got a token but its first renewal failed, the lease may still be ours. */
+		/*
+		 * If we acquired the lease earlier but its first renewal failed, it might still be ours, so
+		 * try renewing first.
+		 */
 		if ((hold->token[0] != '\0' && renew_lease(hold, &lost)) ||
 			try_acquire_lease(hold, Min(left, ACQUIRE_WAIT_SECONDS)))
 			return true;

@@ -126,9 +126,9 @@ change_membership_step(const AdminOptions *admin, PGconn *leader, const char *sq
 }
 
 /*
- * Make the best member at the new site a voter if necessary, and switch over to it.  If the cluster
- * is configured to survive the loss of a zone, that is first reduced to the loss of a server.
- * Returns false on failure.
+ * Choose the best member at the site that is taking over, make it a voter if necessary, and switch
+ * over to it.  If the cluster is configured with "pg_quorum survive zone", first change that to
+ * "survive server".  Returns false on failure.
  */
 static bool
 switch_over_to_site(AdminOptions *admin, const Survey *survey, PGconn *leader)
@@ -188,10 +188,10 @@ print_takeover_result(const AdminOptions *admin, const Survey *survey)
 }
 
 /*
- * Make one membership change once the leader is at the new site.  Sets *done if none is left;
- * returns false on failure.
+ * Make the next membership change of a planned takeover, once the leader is at the new site (data
+ * center).  Sets *done if no change is left; returns false on failure.
  *
- * The site's learners become voters first.  Then the voters at other sites lose their votes,
+ * The new site's learners become voters first.  Then the voters at other sites lose their votes,
  * starting with those that are unreachable.
  */
 static bool
@@ -262,7 +262,7 @@ take_over_planned(AdminOptions *admin)
 	return EXIT_FINE;
 }
 
-/* ---- forced takeover: the leader's site is lost ---- */
+/* ---- forced takeover: the leader's data center is down ---- */
 
 /*
  * Print how many commits a forced takeover by "next" would lose at most.  "found" is the result of
@@ -285,8 +285,9 @@ print_data_loss_estimate(const PGresult *found, const Member *next)
 }
 
 /*
- * Return a comma-separated list of member names without the witnesses.  Witnesses have no clients,
- * so the operator need not fence them.
+ * Return the comma-separated list of member names "names" without the witnesses.  The result lists
+ * the servers that the operator must shut down or isolate; witnesses serve no clients and can keep
+ * running.
  */
 static const char *
 filter_out_witnesses(const Survey *survey, const char *names)
@@ -305,8 +306,9 @@ filter_out_witnesses(const Survey *survey, const char *names)
 }
 
 /*
- * Print which voters and witnesses confirm that there is no leader, and which unreachable servers
- * the operator must fence.  "found" is the result of quorum.check_takeover().
+ * Print which voters and witnesses confirm that there is no leader.  Also print the unreachable
+ * servers that the operator must shut down or isolate from clients, to prevent split brain.
+ * "found" is the result of quorum.check_takeover().
  */
 static void
 print_split_brain_risk(const Survey *survey, const PGresult *found)
