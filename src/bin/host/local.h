@@ -21,8 +21,8 @@ typedef struct LocalServer
 								 * executable */
 	const char *log;			/* log file or directory (--log); NULL = server.log in the data
 								 * directory */
-	int			standby_port;	/* if not 0, the quorum port of a standby that may refuse queries
-								 * for hours; it counts as started once it listens there */
+	int			standby_port;	/* if not 0, the server counts as started once it listens on this
+								 * quorum port; for a standby that might refuse queries for hours */
 } LocalServer;
 
 /*

@@ -53,7 +53,7 @@ settings_parse(Settings *settings, const char *assignment)
 }
 
 /*
- * Option handler for --set=NAME=VALUE: append the setting to the target Settings.
+ * Option handler for --set=NAME=VALUE: append the setting to the Settings at option->target.
  */
 bool
 option_add_setting(const Option *option, char *value)
@@ -63,7 +63,7 @@ option_add_setting(const Option *option, char *value)
 }
 
 /*
- * Option handler for --http: append quorum.http_address to the target Settings.
+ * Option handler for --http: append quorum.http_address to the Settings at option->target.
  */
 bool
 option_set_http_address(const Option *option, char *value)

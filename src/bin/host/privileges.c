@@ -27,8 +27,8 @@
 #define DEFAULT_OWNER	"postgres"
 #define REQUEST_SIZE	256
 
-#define INSTALL_TOKEN_REQUEST		"keep token"	/* the other requests have the form "ACTION
-													 * UNIT" */
+/* asks the root helper to rename the token file into place; other requests are "ACTION UNIT" */
+#define INSTALL_TOKEN_REQUEST		"keep token"
 
 static int	helper_socket = -1;	/* connection to the root helper; -1 = none */
 static const struct passwd *owner;
@@ -132,9 +132,10 @@ runs_as_owner(const char *pid)
 /*
  * Return true if the systemd unit runs, or would run, as the owner of the data directory.
  *
- * The unit name is derived from files that the unprivileged owner can modify, so it could name any
- * service.  A stopped postgresql@ unit of Debian is accepted although it has no User property: it
- * starts the server as the owner of its data directory.
+ * Root must check this before controlling the unit.  The unit name is derived from files that the
+ * unprivileged owner can modify, so it could name any service.  A stopped postgresql@ unit of
+ * Debian is accepted although it has no User property: it starts the server as the owner of its
+ * data directory.
  */
 static bool
 is_unit_of_owner(const char *unit)
@@ -165,8 +166,9 @@ run_systemctl(const char *action, const char *unit)
 }
 
 /*
- * Rename the temporary token file into place; returns false on failure.  We replace an existing
- * file rather than overwrite it, because other users may be able to read it or may have it open.
+ * Rename the temporary file with the join token into place; returns false on failure.  We replace
+ * an existing file rather than write into it, because other users might have read permission on
+ * that file or have it open.
  */
 static bool
 install_token_file(void)

@@ -92,8 +92,8 @@ systemd_unit_of_running_server(const LocalServer *server)
 			(server->config_directory != NULL || is_systemd_main_process(pid)) ? unit : NULL;
 
 	/*
-	 * Compare PIDs, because a manually started server inherits the cgroup of whichever service
-	 * started it.
+	 * Accept the unit only if the postmaster is its main process.  Being in the unit's cgroup is
+	 * not enough: a manually started server inherits the cgroup of whichever service started it.
 	 */
 	return strcmp(main_pid, pid) == 0 ? unit : NULL;
 }
