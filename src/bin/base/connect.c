@@ -17,7 +17,6 @@
 #include "portability/instr_time.h"
 #include "shared/libpq_env.h"
 
-
 #define NEXT_ADDRESS_DELAY_MS	1000	/* how long to wait before trying a host name's next
 										 * address */
 
@@ -305,8 +304,9 @@ session_setup_sql(const PGconn *conn)
 }
 
 /*
- * Sent as a separate step whose errors are ignored, because pg_quorum 1.0 does not have this
- * setting.
+ * Makes our queries read the member's local state, without waiting for it to catch up with the
+ * leader.  Sent as a separate step whose errors are ignored, because pg_quorum 1.0 does not have
+ * this setting.
  */
 static const char read_consistency_sql[] = "SET quorum.read_consistency = local";
 
@@ -449,7 +449,10 @@ handle_connect_failure(Endpoint *e, const ConnSpec *spec)
 	set_endpoint_error(e, PQerrorMessage(e->conn));
 	if (retry_as_walsender(e, spec) || e->no_slots_error == NULL)
 		return;
-	/* The walsender attempt failed too.  Report the original error, which is the one to fix. */
+	/*
+	 * The retry as a walsender failed too.  Report the original "too many connections" error, which
+	 * is the one that the user should fix.
+	 */
 	e->error = e->no_slots_error;
 	strlcpy(e->sqlstate, "53300", SQLSTATE_SIZE);
 }

@@ -19,7 +19,7 @@
 #define FIRST_LONG_OPTION_CODE	1000
 
 /*
- * Option handler: set the target bool to true.
+ * Option handler: set the bool at option->target to true.
  */
 bool
 option_set_flag(const Option *option, char *value)
@@ -29,7 +29,7 @@ option_set_flag(const Option *option, char *value)
 }
 
 /*
- * Option handler: store the value in the target char pointer, without copying it.
+ * Option handler: store the value in the char pointer at option->target, without copying it.
  */
 bool
 option_set_string(const Option *option, char *value)
@@ -39,7 +39,8 @@ option_set_string(const Option *option, char *value)
 }
 
 /*
- * Option handler: convert the value to an absolute path and store it in the target char pointer.
+ * Option handler: convert the value to an absolute path and store it in the char pointer at
+ * option->target.
  */
 bool
 option_set_path(const Option *option, char *value)
@@ -49,8 +50,8 @@ option_set_path(const Option *option, char *value)
 }
 
 /*
- * Option handler: parse a duration such as "30" or "5min" into the target int, in seconds.  Exits
- * unless it is between 1 and SECONDS_MAX.
+ * Option handler: parse a duration such as "30" or "5min" into the int at option->target, in
+ * seconds.  Exits unless it is between 1 and SECONDS_MAX.
  */
 bool
 option_set_seconds(const Option *option, char *value)
@@ -63,8 +64,8 @@ option_set_seconds(const Option *option, char *value)
 }
 
 /*
- * Option handler: parse a port number into the target int.  Logs an error and returns false if it
- * is invalid.
+ * Option handler: parse a port number into the int at option->target.  Logs an error and returns
+ * false if it is invalid.
  */
 bool
 option_set_port(const Option *option, char *value)
@@ -147,8 +148,8 @@ read_options(int argc, char **argv, const Option *options, const char *help, int
 }
 
 /*
- * Option handler: append the option unchanged to the target ForwardedOptions.  Exits if the list is
- * full.
+ * Option handler: append the option unchanged to the ForwardedOptions at option->target, to be
+ * passed on to initdb or pg_basebackup.  Exits if the list is full.
  */
 bool
 option_forward(const Option *option, char *value)
@@ -163,8 +164,8 @@ option_forward(const Option *option, char *value)
 }
 
 /*
- * Option handler: append the option to the target ForwardedOptions with its value made an absolute
- * path, as the receiving program requires.
+ * Option handler: append the option to the ForwardedOptions at option->target, with its value made
+ * an absolute path, as the receiving program requires.
  */
 bool
 option_forward_path(const Option *option, char *value)

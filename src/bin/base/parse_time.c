@@ -22,10 +22,10 @@ utc_offset_at(double epoch)
  * Convert a time such as "10:42", "8 hours", "yesterday" or "2026-12-21 22:00" to Unix time in
  * *epoch.  Logs an error and returns false if the text is invalid.
  *
- * An interval always means that long ago, with or without the word "ago".  The server behind "conn"
- * parses the text in this host's time zone, which changes the session's TimeZone setting.  Because
- * the UTC offset depends on daylight saving time, we parse twice: the first result determines the
- * offset for the second attempt.
+ * An interval always means that long ago, with or without the word "ago".  We let the server that
+ * "conn" is connected to parse the text, after setting the session's TimeZone to this host's UTC
+ * offset.  With daylight saving time, that offset depends on the time being parsed.  We therefore
+ * parse twice: first with the current offset, then with the offset in effect at the first result.
  */
 bool
 parse_time_argument(PGconn *conn, const char *text, int timeout_ms, double *epoch)

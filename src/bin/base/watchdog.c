@@ -45,8 +45,9 @@ set_foreground_group(pid_t group)
 }
 
 /*
- * Return true if the command file exists, searching PATH if necessary.  execvp() cannot tell us: it
- * also reports EACCES if some directory in PATH is not searchable.
+ * Return true if the command file exists, searching PATH if necessary.  The error from execvp()
+ * does not tell us that: even for a missing command, it is EACCES if some directory in PATH is not
+ * searchable.
  */
 static bool
 command_exists(const char *command)
@@ -161,8 +162,8 @@ enforce_deadline(WatchdogState *watch)
 }
 
 /*
- * Return true, and set *status, if the command has exited.  A command stopped by Ctrl-Z is
- * continued, because no shell knows about it and could resume it.
+ * Return true, and set *status, if the command has exited.  If Ctrl-Z has stopped the command, we
+ * continue it.  The user's shell does not know about this process, so "fg" could not resume it.
  */
 static bool
 reap_command_if_exited(const WatchdogState *watch, int *status)
@@ -299,7 +300,10 @@ watchdog_wait_for_exit(const Watchdog *watchdog, int timeout_ms)
 {
 	struct pollfd fd = {watchdog->status_fd, POLLIN, 0};
 
-	/* Normally the watchdog sends SIGKILL, but it might have been stopped. */
+	/*
+	 * The watchdog normally sends SIGKILL at the deadline.  Send it from here too, in case the
+	 * watchdog process has been suspended.
+	 */
 	if (boottime_us() >= watchdog->deadline.kill_at)
 		(void) kill(-watchdog->command_pid, SIGKILL);
 	return poll(&fd, 1, timeout_ms) > 0;
