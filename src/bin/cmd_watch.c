@@ -24,7 +24,8 @@ typedef struct WatchState
 	bool		initialized;	/* the initial value has been printed */
 	int			wait_seconds;	/* how long to tolerate having no leader; 0 = forever */
 	int64		leader_seen_at;	/* monotonic_ms() when a leader was last seen */
-	char		version[256];	/* version or leader printed last; "" if the key did not exist */
+	char		version[256];	/* what was printed last: the version of the quorum.config entry (""
+								 * if it did not exist), or the leader */
 } WatchState;
 
 static const char help[] =
@@ -40,8 +41,8 @@ COMMON_HELP
 "and prints the newest value if that has changed meanwhile.\n";
 
 /*
- * Read the watched key, and print its value on the first call or if its version has changed.
- * *changed tells whether it was printed.  Returns false if the query fails.
+ * Read the watched entry of quorum.config, and print its value on the first call or if its version
+ * has changed.  *changed is set to whether it was printed.  Returns false if the query fails.
  */
 static bool
 print_value_if_changed(PGconn *conn, const ConnSpec *spec, WatchState *watched, bool *changed)
@@ -66,8 +67,8 @@ print_value_if_changed(PGconn *conn, const ConnSpec *spec, WatchState *watched, 
 }
 
 /*
- * Wait for a notification about this key, for at most REREAD_INTERVAL_MS or until interrupted.
- * Returns false if the connection is lost.
+ * Wait for a notification that the quorum.config entry "key" has changed, for at most
+ * REREAD_INTERVAL_MS or until interrupted.  Returns false if the connection is lost.
  */
 static bool
 wait_for_change(PGconn *conn, const char *key)
@@ -93,9 +94,9 @@ wait_for_change(PGconn *conn, const char *key)
 }
 
 /*
- * Print changes of the watched key as seen on one server.  Returns true if the watch is finished
- * (--once is satisfied or output failed), and false if the connection was lost or the user
- * interrupted.
+ * Print changes of the watched quorum.config entry as seen on one server.  Returns true if the
+ * watch is finished (--once is satisfied or output failed), and false if the connection was lost or
+ * the user interrupted.
  */
 static bool
 watch_config_key(PGconn *conn, const ConnSpec *spec, WatchState *watched)
