@@ -88,9 +88,10 @@ quorum_clock_compute_median(QuorumNode *node)
 	}
 
 	/*
-	 * Wait for the clocks of a majority.  Until then, the time inherited from the previous leader
-	 * is more reliable than the local clock.  If none was inherited, it is better to have no
-	 * cluster time than a wrong one, because timestamps given to clients cannot be revoked.
+	 * Leave the cluster time unchanged until we know the clocks of a majority.  The time inherited
+	 * from the previous leader is more reliable than a few clocks.  If none was inherited, having
+	 * no cluster time is still better than a wrong one, because timestamps given to clients cannot
+	 * be revoked.
 	 */
 	if (count == 0 || count < quorum_members_majority(&node->hard.members))
 		return;
@@ -114,9 +115,10 @@ quorum_clock_on_heartbeat(QuorumNode *node, const QuorumMessage *beat)
 		node->clock_offset = beat->wall - node->trail.heard_at - (node->now.boot - node->now.mono);
 
 	/*
-	 * The leader's gate was open, so no other node can have acknowledged commits before we sent the
-	 * echoed clock reading.  The leader's WAL position therefore covers all commits up to that
-	 * time.
+	 * Record how fresh the leader's WAL position is.  beat->clock is a reading of our own clock
+	 * that the leader echoes, so the heartbeat was sent after that time.  If the leader was
+	 * accepting commits when it sent the heartbeat, no other node can have acknowledged commits
+	 * that it lacks.  Its WAL position therefore covers all commits acknowledged up to beat->clock.
 	 */
 	if (beat->gate_open && beat->clock > node->following.shown_at && beat->clock <= node->now.boot)
 	{

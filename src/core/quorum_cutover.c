@@ -24,9 +24,10 @@
 #define CUTOVER_DRAIN_POLL_US		1000
 
 /*
- * Return true if this node may accept commits from clients: its gate is open and the cluster is not
- * a standby cluster.  A former standby cluster accepts commits only after a majority has stored the
- * new member set (rule Z1).
+ * Return true if this node may accept commits from clients.  It must be the leader with commits
+ * enabled (gate_open), and its cluster must not be a standby cluster, which only follows another
+ * cluster.  A former standby cluster accepts commits only after a majority has stored the member
+ * set that promoted it (rule Z1).
  */
 bool
 quorum_clients_may_commit(const QuorumNode *node)
@@ -59,8 +60,10 @@ quorum_check_member_versions(QuorumNode *node)
 }
 
 /*
- * Validate a request to demote or promote this cluster, or to decline a cutover.  The request's
- * cutover number must be new; for a promotion it shows that the other cluster was demoted first.
+ * Validate a request to demote this cluster to a standby cluster, to promote it, or to decline a
+ * cutover.  The request's cutover number (admin->turn) must be higher than any that this cluster
+ * has recorded.  For a promotion, the number is the one that the other cluster recorded when it was
+ * demoted, which shows that the demotion came first.
  */
 static QuorumRefusal
 check_cutover_request(QuorumNode *node, const QuorumAdmin *admin)
@@ -97,9 +100,10 @@ is_already_applied(const QuorumMemberSet *set, const QuorumAdmin *admin)
 /*
  * Publish a member set with the given standby cluster status and cutover number.
  *
- * The pending request is tied to this node only now, so that unrelated member set changes during
- * the drain cannot complete it.  If the outcome already names a member, the original caller has
- * timed out and the outcome belongs to another request, so we leave it alone.
+ * We also tie the operator's pending request to this node, so that it completes when the set is
+ * stored.  That is not done earlier, because an unrelated member set change while sessions were
+ * being drained would then have completed it.  If node->outcome already names a member, our caller
+ * has timed out and the outcome belongs to a later request, so we leave it alone.
  */
 static void
 publish_cutover(QuorumNode *node, QuorumUpdate *update, bool standby_cluster,
@@ -146,8 +150,9 @@ quorum_cutover_request(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin
 }
 
 /*
- * Advance a pending demotion of this cluster.  Drains sessions until no transaction is running or
- * the timeout expires, then publishes the member set that makes this a standby cluster.
+ * Advance a pending demotion of this cluster to a standby cluster, which accepts no client writes.
+ * Drains sessions until no transaction is running or the timeout expires, then publishes the member
+ * set with the new status.
  */
 void
 quorum_cutover_tick(QuorumNode *node, QuorumUpdate *update)

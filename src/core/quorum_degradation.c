@@ -74,15 +74,19 @@ is_missing_logical_slots(const QuorumNode *node, int index)
 }
 
 /*
- * Return the degradation flags of the member at the given index.  The leader computes the flags in
- * QUORUM_DEGRADED_SET_BY_LEADER itself; a follower returns what it last received.
+ * Return the QUORUM_DEGRADED_* flags of the member at the given index: the problems that it would
+ * have as the leader.  On the leader, the flags in QUORUM_DEGRADED_SET_BY_LEADER are computed here;
+ * a follower returns what it last received.
  */
 QuorumDegradation
 quorum_member_degradation(const QuorumNode *node, int index)
 {
 	const QuorumPeer *peer = &node->peers[index];
 
-	/* For this node, add the flags that its leader reported.  A leader has no such flags. */
+	/*
+	 * This node's own flags are those that it found itself, plus those that its leader computed for
+	 * it.  The latter are 0 if this node is the leader.
+	 */
 	if (peer->id == node->hard.node_id)
 		return node->facts.lacks | node->following.lacks;
 	if (node->role != QUORUM_ROLE_LEADER)
@@ -95,9 +99,12 @@ quorum_member_degradation(const QuorumNode *node, int index)
 }
 
 /*
- * Return the degradation flags that a member would have after a planned handover from this leader.
- * Unlike in a failover, this node would remain available as a standby.  If commits need only one
- * standby and this node can stream from the member, QUORUM_DEGRADED_FOLLOWERS does not apply.
+ * Return the QUORUM_DEGRADED_* flags that a member would have as the leader after a planned
+ * handover from this node.
+ *
+ * Unlike in a failover, this node would remain available as a standby.  So if commits need only one
+ * standby and this node can stream from the member, it does not matter whether the others can, and
+ * QUORUM_DEGRADED_FOLLOWERS is cleared.
  */
 QuorumDegradation
 quorum_degradation_after_handover(const QuorumNode *node, int index)

@@ -9,7 +9,8 @@
 
 /*
  * Return why this node cannot be forced to become leader, or QUORUM_REFUSAL_NONE if it can.  A
- * learner can be forced only in a site takeover.
+ * non-voting member (learner) can be forced only if site_takeover is true, that is, when a remote
+ * site replaces the site of the voters.
  */
 static QuorumRefusal
 check_force_allowed(const QuorumNode *node, bool site_takeover)
@@ -46,9 +47,10 @@ choose_forced_term(const QuorumHardState *hard)
 }
 
 /*
- * Return the kind that another member should get once it has caught up with the forced leader, or 0
- * if it stays a learner.  Normally it regains its previous kind.  In a site takeover, the data
- * members of this site become voters, except for delayed standbys (rule F7).
+ * Return the kind (voter or witness) that another member should get once it has caught up with the
+ * forced leader, or 0 if it stays a non-voting learner.  Normally it regains its previous kind.  If
+ * this node's site is taking over from a failed site, the members with data at this site become
+ * voters, except for delayed standbys (rule F7).
  */
 static QuorumMemberKind
 member_kind_after_catchup(const QuorumNode *node, int index, bool site_takeover)
@@ -119,8 +121,9 @@ quorum_force_leadership(QuorumNode *node, QuorumUpdate *update, bool site_takeov
 	}
 
 	/*
-	 * Forget any removal notice.  It is no longer being repeated, so the member set that it came
-	 * from may not exist anymore and must not block the election (rule M8).
+	 * Forget any report that this node was removed from the cluster.  check_force_allowed() has
+	 * made sure that no such report is still in effect.  The member set that it came from may no
+	 * longer exist, and must not block the election (rule M8).
 	 */
 	node->removed_by = (QuorumSetId) {0, 0};
 	become_sole_voter(node, site_takeover);

@@ -27,8 +27,9 @@ could_vote(const QuorumNode *node, int index)
 			(witness || quorum_walpos_known(quorum_voting_position(node)));
 
 	/*
-	 * A leader counts only peers that it has heard from directly.  It must not resign on the basis
-	 * of what the previous leader reported.
+	 * Skip a peer that is unreachable.  A leader counts a peer as reachable only if it has heard
+	 * from that peer directly.  It uses the forecast to decide whether to resign, and must not base
+	 * that on what the previous leader reported.
 	 */
 	if (node->role == QUORUM_ROLE_LEADER ? !quorum_peer_is_here(node, peer) :
 		!quorum_is_heard(node, index))
@@ -51,8 +52,9 @@ could_be_candidate(const QuorumNode *node, int index)
 }
 
 /*
- * Return true if the available voters outside the given zone could elect a leader.  If the current
- * leader is outside the zone, it needs the same majority to keep its lease (rule Y11).
+ * Return true if the cluster would keep working after the loss of the given zone, that is, if the
+ * available voters outside it could elect a leader.  The same test applies if the current leader is
+ * outside the zone, because it needs the same majority to keep its lease (rule Y11).
  */
 static bool
 survives_zone_loss(const QuorumNode *node, const char *zone)

@@ -45,8 +45,10 @@ is_duration_fixed(const QuorumNode *node)
 }
 
 /*
- * Return true if the wall-clock time is in the future, but at most two backoff periods away.
- * Without the upper limit, a timestamp from a wrong clock could make the backoff last indefinitely.
+ * Return true if "until" is a plausible end of a backoff, the period in which the maximum lease
+ * duration is used.  It must be a wall-clock time in the future, but at most 2 * LEASE_BACKOFF_US
+ * away.  Without the upper limit, a timestamp from a wrong clock could make the backoff last
+ * indefinitely.
  */
 static bool
 is_valid_backoff_end(const QuorumNode *node, QuorumTime until)
@@ -67,8 +69,9 @@ QuorumTime
 quorum_lease_duration(const QuorumNode *node)
 {
 	/*
-	 * A new leader uses the maximum at first.  Its startup work delays replies, and a second
-	 * failover would double the outage.
+	 * A new leader uses the maximum lease duration at first.  Its startup work delays the replies
+	 * to its heartbeats, so a short lease could expire and cause a second failover, doubling the
+	 * outage.
 	 */
 	if (is_duration_fixed(node) || !node->leading.opened || node->pace.length == 0 ||
 		node->now.mono - node->leading.elected_at < node->config.lease_us)
@@ -101,9 +104,11 @@ quorum_peer_is_responsive(const QuorumNode *node, const QuorumPeer *peer)
 }
 
 /*
- * Return how long the leader has been waiting for the acknowledgements that it needs, or 0 if too
- * few voters are responsive to tell.  The fastest voter may fail next, so we count one more voter
- * than a majority requires, if that many are responsive.
+ * Return how long the leader has been waiting for the heartbeat acknowledgements that it needs to
+ * renew its lease, or 0 if too few voters are responsive to tell.
+ *
+ * The lease should survive the failure of the fastest voter.  So we wait for one more voter than a
+ * majority requires, if that many are responsive.
  */
 static QuorumTime
 pending_ack_delay(const QuorumNode *node)
@@ -129,9 +134,12 @@ pending_ack_delay(const QuorumNode *node)
 }
 
 /*
- * Return the lease duration that tolerates the given delay, within the configured limits.  That is
- * two heartbeat intervals plus a safety margin.  For leases shorter than three configured
- * intervals, the interval shrinks too, so three times the margin is enough.
+ * Return the lease duration that tolerates the given acknowledgement delay, within the configured
+ * limits.
+ *
+ * A lease must cover two heartbeat intervals plus a margin of LEASE_DELAY_FACTOR times the delay.
+ * With a short lease, the heartbeat interval shrinks to a third of the lease, so a lease of three
+ * times the margin also meets that condition.  We use the smaller of the two.
  */
 static QuorumTime
 duration_for_delay(const QuorumNode *node, QuorumTime delay)
@@ -231,8 +239,8 @@ quorum_lease_record_ack(QuorumNode *node, QuorumPeer *peer, QuorumTime sent_at)
 
 /*
  * Remember the lease duration that the leader requested, as the starting value in case this
- * follower is elected.  Ignored until the leader's gate is open, since a new leader always requests
- * the maximum.
+ * follower is elected.  The value is ignored until the leader accepts commits, because until then a
+ * leader always requests the maximum.
  */
 void
 quorum_lease_adopt_duration(QuorumNode *node, QuorumTime lease_us)
@@ -242,9 +250,11 @@ quorum_lease_adopt_duration(QuorumNode *node, QuorumTime lease_us)
 }
 
 /*
- * Start the backoff if a message comes from a former leader that was replaced for being silent, and
- * the silence was shorter than the maximum lease duration.  Must be called before the peer's
- * heard_at and term are updated from the message.
+ * Detect that the last failover was unnecessary, and if so use the maximum lease duration for the
+ * next LEASE_BACKOFF_US.  That is the case if a message arrives from a former leader that was
+ * replaced for being silent, and the maximum lease would have outlasted its silence.
+ *
+ * Must be called before the peer's heard_at and term are updated from the message.
  */
 void
 quorum_lease_detect_false_failover(QuorumNode *node, const QuorumPeer *peer)
@@ -265,8 +275,9 @@ quorum_lease_start_backoff(QuorumNode *node)
 }
 
 /*
- * Store the end of the backoff in an outgoing message and, for heartbeats and status messages, the
- * lease duration.  This is how a restarted member relearns both.
+ * Store in an outgoing message until when the maximum lease duration must be used (careful_until)
+ * and, for heartbeats and status messages, the current lease duration.  Neither is stored on disk,
+ * so this is how a restarted member relearns them.
  */
 void
 quorum_lease_fill_message(const QuorumNode *node, QuorumMessage *message)
@@ -279,8 +290,9 @@ quorum_lease_fill_message(const QuorumNode *node, QuorumMessage *message)
 }
 
 /*
- * Adopt the end of the backoff from an incoming message if it is plausible and later than ours.
- * Also adopt the lease duration from a status message if we have none yet.
+ * Adopt from an incoming message the time until which the maximum lease duration must be used, if
+ * it is plausible and later than ours.  Also adopt the lease duration from a status message if we
+ * have none yet.
  */
 void
 quorum_lease_learn_from_message(QuorumNode *node, const QuorumMessage *message)

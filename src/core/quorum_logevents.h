@@ -31,8 +31,8 @@ typedef enum QuorumNoteType
 	QUORUM_NOTE_MEMBER_LEARNER,	/* peer was changed from voter to learner */
 	QUORUM_NOTE_MEMBER_MOVED,	/* the address of peer changed */
 	QUORUM_NOTE_MEMBERS_CHANGED,	/* this node adopted a newer member set */
-	QUORUM_NOTE_HAND_OVER,		/* the gate was closed for a handover to peer */
-	QUORUM_NOTE_HAND_OVER_FAILED,	/* the handover failed and the gate reopens */
+	QUORUM_NOTE_HAND_OVER,		/* commits were stopped for a handover to peer */
+	QUORUM_NOTE_HAND_OVER_FAILED,	/* the handover failed, and commits are accepted again */
 	QUORUM_NOTE_LEFT_OUT,		/* commits no longer wait for peer, and it cannot be elected */
 	QUORUM_NOTE_TAKEN_IN,		/* peer has caught up and counts toward commits again */
 	QUORUM_NOTE_PAUSED,			/* automatic failover was paused */
@@ -48,7 +48,7 @@ typedef enum QuorumLossReason
 {
 	QUORUM_LOSS_RESIGNED = 1,
 	QUORUM_LOSS_DEAD,			/* its quorum port and PostgreSQL port both refuse connections */
-	QUORUM_LOSS_RESTARTED,		/* it reconnected with a different boot nonce */
+	QUORUM_LOSS_RESTARTED,		/* it reconnected as a new run of its server (new boot nonce) */
 	QUORUM_LOSS_SILENT,			/* no heartbeat arrived for one lease duration */
 	QUORUM_LOSS_HIGHER_TERM,
 	QUORUM_LOSS_CLOSING,		/* it shut down cleanly and its WAL stream has ended */

@@ -16,7 +16,8 @@
 #include "quorum_internal.h"
 
 /*
- * Return the number of samples, counting from the oldest, whose position the local WAL has reached.
+ * node->trail holds samples of the leader's WAL position, oldest first.  Return how many of them
+ * the local WAL has reached.
  */
 static int
 count_reached_samples(const QuorumNode *node)
@@ -30,8 +31,8 @@ count_reached_samples(const QuorumNode *node)
 }
 
 /*
- * Discard every second sample.  Fewer samples can only increase the estimated loss, never reduce
- * it.
+ * Discard every second sample of the leader's WAL position.  That is safe: with fewer samples the
+ * estimated data loss can only be larger, never smaller.
  */
 static void
 halve_samples(QuorumTrail *trail)
@@ -47,9 +48,10 @@ halve_samples(QuorumTrail *trail)
  * Estimate when a heartbeat was sent, on this node's monotonic clock.
  *
  * The time of receipt is misleading, because a node that was frozen reads all queued heartbeats at
- * once.  We use the leader's timestamp instead, plus the smallest clock offset seen in this term,
- * with an allowance for drift.  If this heartbeat shows a smaller offset, the existing samples of
- * the term are moved back accordingly.
+ * once.  We convert the leader's timestamp to our clock instead.  The offset that we add
+ * (trail->way) is the smallest difference between receipt and send time seen in this term, with an
+ * allowance for clock drift.  If this heartbeat shows a smaller offset, the times of the term's
+ * existing samples are moved back accordingly.
  */
 static QuorumTime
 estimate_send_time(QuorumTrail *trail, const QuorumMessage *beat, QuorumTime now)
@@ -94,8 +96,9 @@ quorum_loss_record_heartbeat(QuorumNode *node, const QuorumMessage *beat)
 	trail->heard_at = estimate_send_time(trail, beat, node->now.mono);
 
 	/*
-	 * A large jump in the term indicates a forced leader.  It may have run concurrently with the
-	 * previous leader, whose samples therefore prove nothing.
+	 * A large jump in the term means that an operator forced this leader without a majority.  It
+	 * may have run concurrently with the previous leader, so discard that leader's samples: they no
+	 * longer bound what could be lost.
 	 */
 	if (beat->position.tli >= trail->leader.tli + QUORUM_FORCE_TERM_GAP)
 		trail->count = 0;
@@ -148,8 +151,9 @@ quorum_estimate_loss(const QuorumNode *node, QuorumLoss *loss)
 	memset(loss, 0, sizeof(*loss));
 
 	/*
-	 * We have the member set of a forced leader but no heartbeat from it.  It may have run
-	 * concurrently with the leader that we sampled, so no estimate is possible.
+	 * A member set from a much later term comes from a leader that an operator forced, and we have
+	 * had no heartbeat from that leader.  It may have run concurrently with the leader whose WAL
+	 * positions we sampled, so no estimate is possible.
 	 */
 	if (node->hard.members.id.term >= trail->leader.tli + QUORUM_FORCE_TERM_GAP)
 	{

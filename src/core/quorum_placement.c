@@ -72,8 +72,9 @@ quorum_placement_request(QuorumNode *node, QuorumUpdate *update, const QuorumAdm
 	QuorumRefusal refusal = QUORUM_REFUSAL_NO_MEMBER;
 
 	/*
-	 * Tie the request to this node rather than to the named member.  It then completes as soon as
-	 * the set is stored, even if that member is still joining or catching up.
+	 * Tie the request to this node rather than to the named member.  A request that is tied to a
+	 * member completes only once that member has joined and caught up.  This one should complete as
+	 * soon as the new member set is stored.
 	 */
 	quorum_outcome_is_about(node, node->hard.node_id);
 	if (admin->type == QUORUM_ADMIN_SURVIVE_ZONE)

@@ -10,14 +10,17 @@
 
 #include "quorum_internal.h"
 
-/* Minimum time between two failbacks, and the timeout of the switchover. */
+/*
+ * Minimum time between two failbacks (automatic switchovers to a preferred member), and the timeout
+ * of such a switchover.
+ */
 #define FAILBACK_MIN_INTERVAL_US	(INT64_C(600) * 1000000)
 #define FAILBACK_TIMEOUT_US			5000000
 
 /*
- * Return true if the gate is open and nothing is in progress that a switchover would disturb, such
- * as a member set change, an operator request, a pause, a base backup, a cutover or a site
- * takeover.
+ * Return true if this leader may start an automatic switchover to a preferred member now.  It must
+ * be accepting commits, and nothing must be in progress that a switchover would disturb, such as a
+ * member set change, an operator request, a pause, a base backup, a cutover or a site takeover.
  */
 static bool
 can_fail_back_now(const QuorumNode *node)
@@ -78,9 +81,11 @@ start_switchover(QuorumNode *node, QuorumUpdate *update, int index)
 }
 
 /*
- * Start a failback once the same preferred member has been ready for config.take_back_us.  One call
- * publishes the time of the failback in the member set; a later call starts the switchover after
- * that set is stored.  Called on the leader.
+ * Switch over to a preferred member (fail back) once it has been ready for config.take_back_us.
+ * Called periodically on the leader.
+ *
+ * This takes two calls.  The first records the time in a new member set, which limits how often
+ * failbacks happen.  A later call starts the switchover once that set is stored.
  */
 void
 quorum_preferred_tick(QuorumNode *node, QuorumUpdate *update)

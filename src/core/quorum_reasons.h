@@ -25,7 +25,7 @@ typedef enum QuorumResignReason
 	QUORUM_RESIGN_POSTMASTER_DIED = 1,
 	QUORUM_RESIGN_SHUTDOWN = 2,	/* clean shutdown; followers wait for the end of the WAL stream */
 	QUORUM_RESIGN_WORKER_EXIT = 3,
-	QUORUM_RESIGN_PROMOTION = 4,	/* promotion failed, or the gate did not open in time */
+	QUORUM_RESIGN_PROMOTION = 4,	/* promotion failed, or commits could not be enabled in time */
 	QUORUM_RESIGN_LAPSED = 5,	/* the lease expired because no majority responded */
 	QUORUM_RESIGN_LATER_TERM = 6,	/* a member cannot follow because it has promised a later
 									 * term */

@@ -14,15 +14,17 @@
 #include "quorum_internal.h"
 
 /*
- * Abandon a change if the joint rule is not met within this many lease durations, so that an
- * unreachable node cannot block commits indefinitely.
+ * During a member set change, commits need the standbys of both the old and the new set.  Abandon
+ * the change if they have not caught up within this many lease durations, so that an unreachable
+ * node cannot block commits indefinitely.
  */
 #define CHANGE_TIMEOUT_LEASES		2
 
 /*
- * Start a change to the member set "next" by making commits satisfy the rules of both sets.
- * quorum_membership_tick() publishes the new set once all earlier WAL is replicated under that
- * joint rule (rule M3).  No other change may be in progress.
+ * Start a change to the member set "next".  From now on a commit needs the standbys that the old
+ * set requires and those that the new set requires (the "joint rule").  quorum_membership_tick()
+ * publishes the new set once all earlier WAL is replicated in that way (rule M3).  Must not be
+ * called while another change is in progress.
  */
 void
 quorum_reconfig_start_joint_rule(QuorumNode *node, const QuorumMemberSet *next)
@@ -42,8 +44,8 @@ send_member_set(QuorumNode *node, QuorumUpdate *update, QuorumNodeId to)
 
 /*
  * Make "next" the leader's member set, stamp it with the current term and the next version, and
- * send it to the members.  No messages are sent if update is NULL.  The commit rule of the old set
- * stays in force until enough voters have stored the new one (rule M4).
+ * send it to the members.  No messages are sent if update is NULL.  Commits keep waiting for the
+ * standbys that the old set requires until enough voters have stored the new set (rule M4).
  */
 void
 quorum_publish_member_set(QuorumNode *node, QuorumUpdate *update, const QuorumMemberSet *next)

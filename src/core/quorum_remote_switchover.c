@@ -119,9 +119,9 @@ is_server_hung(const QuorumNode *node)
 }
 
 /*
- * Start a switchover as if an operator had requested it on the leader, failing any other pending
- * request.  It may be refused if the successor is not ready.  If the server hangs, we accept the
- * loss of logical slots.
+ * Start the switchover that a follower has requested, as if an operator had requested it on the
+ * leader.  Any other pending request fails.  The switchover can be refused if the successor is not
+ * ready.  If the local server hangs, we do not require the successor to have all logical slots.
  */
 static void
 start_switchover(QuorumNode *node, QuorumUpdate *update, int successor)
@@ -168,8 +168,8 @@ quorum_remote_switchover_execute(QuorumNode *node, QuorumUpdate *update)
 	}
 
 	/*
-	 * A working leader keeps its term when the handover fails, as it does for a local request.  The
-	 * requesting node then reports a timeout.
+	 * The handover has failed.  If the local server works, stay the leader, as after a failed
+	 * switchover that was requested here.  The requesting node then reports a timeout.
 	 */
 	if (!is_server_hung(node))
 		return false;

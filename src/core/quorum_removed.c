@@ -17,8 +17,8 @@
 #include "quorum_internal.h"
 
 /*
- * How long a removal notice stays in effect unless it is repeated.  This must be longer than a
- * reboot of the sender's host.
+ * How long a peer's report that this node was removed from the cluster stays in effect unless it is
+ * repeated.  This must be longer than a reboot of the sender's host.
  */
 #define REMOVAL_NOTICE_TTL_US			INT64_C(600000000)
 
@@ -33,9 +33,9 @@ quorum_is_removed(const QuorumNode *node)
 }
 
 /*
- * Return the term of the member set that removed this node, if that term is later than our own and
- * the removal notice has not expired.  Otherwise return 0.  The node must not vote or accept a
- * leader in terms up to the result.
+ * Return the term of the member set that removed this node from the cluster.  The node must not
+ * vote or accept a leader in terms up to that one.  Returns 0 if that term is not later than our
+ * own, or if no peer has reported the removal within REMOVAL_NOTICE_TTL_US.
  */
 QuorumTerm
 quorum_removal_term(const QuorumNode *node)

@@ -22,8 +22,9 @@ is_same_site(const char *a, const char *b)
 }
 
 /*
- * Return the name of this node's site, which may be empty.  On the leader this defines the site of
- * the voters, even during a takeover, when voters exist at two sites.
+ * Return the name of this node's site (data center), which may be empty.  The leader's site counts
+ * as the site of the voters.  That holds even while a remote site is taking over, when voters
+ * temporarily exist at two sites.
  */
 const char *
 quorum_site_of_self(const QuorumNode *node)

@@ -39,8 +39,9 @@ quorum_become_follower(QuorumNode *node, QuorumTerm term)
 		node->hard_dirty = true;
 
 		/*
-		 * A leader that announced its shutdown released us from our promise not to vote (rule L5).
-		 * Clear the promise now, or it would apply again once the "closing" flag is reset.
+		 * A leader that announced its shutdown (following.closing) has released us from our promise
+		 * not to vote for another leader (rule L5).  quorum_clear_leader() resets that flag, so
+		 * clear the promise itself first.  Otherwise it would apply again.
 		 */
 		if (node->following.closing)
 			node->promise_until = 0;
@@ -50,7 +51,8 @@ quorum_become_follower(QuorumNode *node, QuorumTerm term)
 }
 
 /*
- * Close the commit gate, and report the event if it was open.
+ * Stop accepting commits as the leader (close the commit gate), and report the event if they were
+ * being accepted.
  */
 void
 quorum_close_gate(QuorumNode *node, QuorumUpdate *update)
@@ -121,9 +123,9 @@ compatible_resign_reason(QuorumResignReason resign)
 }
 
 /*
- * Give up leadership: close the gate, become a follower, and fail any pending operator request.  If
- * resign is not 0, all other members are sent a resignation with that reason, so they need not wait
- * for the lease to expire.  Otherwise we only log "reason".
+ * Give up leadership: stop accepting commits, become a follower, and fail any pending operator
+ * request.  If resign is not 0, all other members are sent a resignation with that reason, so they
+ * need not wait for the lease to expire.  Otherwise we only log "reason".
  */
 void
 quorum_step_down(QuorumNode *node, QuorumUpdate *update, QuorumLossReason reason,

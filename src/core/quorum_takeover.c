@@ -16,8 +16,9 @@
 #define TAKEOVER_QUERY_RETRY_US		250000
 
 /*
- * Reply to another node's takeover query.  The reply is QUORUM_REFUSED_PROMISE if, as far as this
- * node knows, a leader may still have a valid lease.
+ * Reply to a node at a remote site that wants to take over without a majority, and asks whether a
+ * leader is still alive.  The reply is QUORUM_REFUSED_PROMISE if, as far as this node knows, a
+ * leader may still have a valid lease.
  */
 void
 quorum_takeover_reply_to_query(QuorumNode *node, QuorumUpdate *update, const QuorumMessage *query)
@@ -72,8 +73,8 @@ quorum_takeover_request(QuorumNode *node, const QuorumAdmin *admin)
 }
 
 /*
- * Record a voter's reply to our takeover query.  The takeover fails if the voter reports that a
- * leader may still have a valid lease.
+ * Record a voter's reply to our query whether a leader is still alive.  Our site's takeover fails
+ * if the voter reports that a leader may still have a valid lease.
  */
 void
 quorum_takeover_on_reply(QuorumNode *node, const QuorumMessage *reply)
@@ -110,8 +111,8 @@ responders_can_elect(const QuorumNode *node)
 }
 
 /*
- * Send the takeover query to the voters that have not replied, if the retry interval has elapsed.
- * Returns true if any reply is still missing.
+ * Ask the voters that have not replied yet whether a leader is still alive, if the retry interval
+ * has elapsed.  Returns true if any reply is still missing.
  */
 static bool
 query_pending_voters(QuorumNode *node, QuorumUpdate *update)

@@ -52,8 +52,9 @@ quorum_is_remote_site_learner(const QuorumView *view, const QuorumMember *member
 }
 
 /*
- * Return true if the member's current or last WAL source is outside its own site.  A member that
- * streamed from the previous leader counts, as it will stream from the next one too.
+ * Return true if the server that the member streams from, or last streamed from, is outside the
+ * member's own site.  A member that streamed from the previous leader counts, as it will stream
+ * from the next one too.
  */
 static bool
 streams_from_other_site(const QuorumView *view, const QuorumMemberView *member)
@@ -64,9 +65,10 @@ streams_from_other_site(const QuorumView *view, const QuorumMemberView *member)
 }
 
 /*
- * Return true if a is a better cascading standby than b.  A member that already streams from
- * outside the site is preferred; if neither does, the one with more WAL.  The lower node ID breaks
- * ties, which makes the order total.
+ * Return true if a is better suited than b to receive the leader's WAL for their site and pass it
+ * on to the other members there.  A member that already streams from outside the site is preferred;
+ * if neither does, the one with more WAL.  The lower node ID breaks ties, which makes the order
+ * total.
  */
 static bool
 is_better_upstream(const QuorumView *view, const QuorumMemberView *a, const QuorumMemberView *b)

@@ -16,7 +16,10 @@
  */
 #include "quorum_internal.h"
 
-/* Persist a new ack_floor whenever replay has advanced by this much (one default WAL segment). */
+/*
+ * ack_floor is the persisted position that the local WAL is known to have reached.  Update it
+ * whenever replay has advanced by this much (one default WAL segment).
+ */
 #define ACK_FLOOR_STEP_BYTES	(UINT64_C(16) * 1024 * 1024)
 
 /*
@@ -52,12 +55,12 @@ quorum_voting_position(const QuorumNode *node)
 
 /*
  * Return true if a rewound node is consistent and its WAL has reached the position that it had
- * before the rewind (rule W7).
+ * before the rewind (rule W7).  It can then vote with its real WAL position again.
  *
- * A node acknowledges nothing until it is consistent (rule W4), so until then the old position
- * covers everything that it ever acknowledged.  After that its new WAL does, because it comes from
- * a later leader, which has all commits.  The test also succeeds if the rewind failed before it
- * changed anything.
+ * Until then it votes with the old position.  That covers everything that it ever acknowledged,
+ * because a node acknowledges nothing until it is consistent (rule W4).  Afterwards its new WAL
+ * covers all that too, because it comes from a later leader, which has all commits.  The test also
+ * succeeds if the rewind failed before it changed anything.
  *
  * While streaming, we count only replayed WAL, which is known to be flushed.  WAL that is merely
  * written could be lost in a power failure.
@@ -72,9 +75,11 @@ is_caught_up_after_rewind(const QuorumNode *node, QuorumWalPos replayed)
 
 /*
  * Return true if a node that lost an unknown amount of WAL has caught up (rule R14).  It must have
- * flushed everything that the current leader can have acknowledged.  Commits can be acknowledged
- * ahead of the quorum LSN in the last heartbeat, but never beyond the leader's own flush position,
- * so we compare with that.
+ * flushed every commit that the current leader can have acknowledged.
+ *
+ * We compare with the leader's own flush position, beyond which no commit is acknowledged.  The
+ * quorum's flush position in the last heartbeat would not be enough, because commits can be
+ * acknowledged ahead of it.
  */
 static bool
 is_caught_up_after_loss(const QuorumNode *node)
@@ -85,8 +90,9 @@ is_caught_up_after_loss(const QuorumNode *node)
 }
 
 /*
- * Once after each start, compare the end of the WAL with the persisted ack_floor.  If it is
- * shorter, the node has lost WAL and must not vote until it has caught up.
+ * Once after each start, compare the end of the WAL with ack_floor, the persisted position that it
+ * is known to have reached.  If the WAL is shorter, the node has lost WAL and must not vote until
+ * it has caught up.
  */
 static void
 detect_wal_loss_at_boot(QuorumNode *node)
@@ -100,8 +106,8 @@ detect_wal_loss_at_boot(QuorumNode *node)
 }
 
 /*
- * Move ack_floor up to the replay position if it lags by ACK_FLOOR_STEP_BYTES or is on an older
- * timeline.
+ * Move ack_floor, the persisted position that the local WAL is known to have reached, up to the
+ * replay position if it lags by ACK_FLOOR_STEP_BYTES or is on an older timeline.
  */
 static void
 advance_ack_floor(QuorumNode *node, QuorumWalPos replayed)
@@ -109,8 +115,9 @@ advance_ack_floor(QuorumNode *node, QuorumWalPos replayed)
 	const QuorumWalPos *floor = &node->hard.ack_floor;
 
 	/*
-	 * Recovery stopped at damaged WAL before the position that we claimed, and the server will
-	 * restart.  Persist that position, so that the loss is detected after the restart (rule R13).
+	 * Recovery stopped at damaged WAL before the end position that we have reported to the other
+	 * members, and the server will restart.  Persist that end position, so that the WAL is found to
+	 * be too short after the restart (rule R13).
 	 */
 	if (node->facts.log_damaged && quorum_walpos_compare(node->facts.position, *floor) > 0)
 	{
@@ -127,7 +134,9 @@ advance_ack_floor(QuorumNode *node, QuorumWalPos replayed)
 }
 
 /*
- * Set or clear the recovering flag according to the state of the local WAL, and advance ack_floor.
+ * Set or clear hard.recovering, which says that this node has lost WAL and has not caught up yet.
+ * Also advances ack_floor, the persisted position that the WAL is known to have reached.
+ *
  * The flag stays set while a rewind is pending: the rewind will remove WAL at the next restart,
  * even if that WAL matches a new leader's history by then (rule W2).
  */
@@ -150,9 +159,10 @@ update_recovering_state(QuorumNode *node)
 }
 
 /*
- * Clear the recovering flag if the permission to rewind was withdrawn, or its leader was lost,
- * before the rewind started (rule W3).  node->facts must be current, since it tells whether the
- * rewind has started.
+ * If a permitted rewind will not take place after all, clear hard.recovering, because no WAL was
+ * lost (rule W3).  That happens if the permission is withdrawn, or the leader that gave it is lost,
+ * before the rewind has started.  node->facts must be current, since it tells whether the rewind
+ * has started.
  */
 static void
 cancel_unstarted_rewind(QuorumNode *node)
@@ -167,8 +177,8 @@ cancel_unstarted_rewind(QuorumNode *node)
 }
 
 /*
- * Update the recovering flag and ack_floor after node->facts has been refreshed from the local
- * server.
+ * Reevaluate whether this node has lost WAL or has caught up again, after node->facts has been
+ * refreshed from the local server.
  */
 void
 quorum_wal_loss_on_facts(QuorumNode *node)

@@ -34,9 +34,9 @@ halve_samples(QuorumWalAge *map)
 }
 
 /*
- * Record that the WAL ended at "end" just after time "at".  Neither value may decrease between
- * calls.  The new sample replaces the previous one if that has the same LSN or is too close to its
- * predecessor.
+ * Record that the WAL ended at "end" just after time "at".  Neither value is allowed to decrease
+ * between calls.  The new sample replaces the previous one if both have the same LSN, or if the
+ * previous one is less than min_interval after the sample before it.
  */
 void
 quorum_walage_add_sample(QuorumWalAge *map, QuorumTime at, QuorumLsn end)

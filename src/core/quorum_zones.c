@@ -61,8 +61,9 @@ quorum_zones_check_survival(const QuorumMemberSet *set, QuorumNodeId *culprit)
 
 /*
  * Check that changing the member set from "current" to "next" preserves the ability to survive the
- * loss of a zone.  Any change is accepted if that is not required, or if the current set already
- * fails the check.  On refusal, sets *culprit to a member that violates the condition.
+ * loss of a zone.  Any change is accepted if the cluster is not configured to survive such a loss,
+ * or if the current set would not survive it either.  On refusal, sets *culprit to a member that
+ * violates the condition.
  */
 QuorumRefusal
 quorum_zones_check_change(const QuorumMemberSet *current, const QuorumMemberSet *next,

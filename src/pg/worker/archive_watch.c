@@ -49,7 +49,7 @@
 
 #define STATUS_DIR		XLOGDIR "/archive_status"
 
-#define GATE_POLL_MS		20	/* poll interval while no term is settled */
+#define GATE_POLL_MS		20	/* poll interval until a leader accepts commits */
 #define INOTIFY_POLL_MS		1000	/* poll interval if inotify reports status changes */
 #define FALLBACK_POLL_MS	100	/* poll interval without inotify */
 
@@ -69,9 +69,9 @@
 #define FETCH_SLOW_INTERVAL_US	INT64CONST(60000000)
 
 /*
- * How often to look for a base backup taken after an archive change or a hole.  The interval is
- * short because the next base backup, such as a clone for a member, removes the backup history
- * file.
+ * How often to check for a new base backup while the archive has a gap or has been changed.  We
+ * detect a backup by its backup history file.  The interval is short because the next base backup,
+ * such as a clone for a member, removes that file.
  */
 #define BACKUP_CHECK_INTERVAL_US	INT64CONST(1000000)
 #define MEMBER_BACKUP_LABEL			"\nLABEL: pg_quorum "	/* marks a clone, which does not count
@@ -212,8 +212,9 @@ drain_inotify_events(int inotify_fd)
 }
 
 /*
- * Return the newest timeline whose leader is known to have opened its gate, or 0 if there is none.
- * A primary returns 0 while its own gate is closed.
+ * Return the newest timeline whose leader is known to have accepted commits, or 0 if there is none.
+ * Such a timeline is "settled": every later leader has it in its history.  A primary returns 0
+ * while it does not accept commits itself.
  */
 static TimeLineID
 get_settled_timeline(void)
@@ -229,8 +230,9 @@ get_settled_timeline(void)
 }
 
 /*
- * Initialize the watch state for a newly settled timeline, and deal with the last segments of
- * earlier timelines.  Returns false if the timeline's history cannot be read.
+ * Initialize the watch state for a timeline whose leader has started to accept commits, and deal
+ * with the last segments of earlier timelines.  Returns false if the timeline's history cannot be
+ * read.
  */
 static bool
 start_watching_timeline(TimeLineID tli)
@@ -245,8 +247,8 @@ start_watching_timeline(TimeLineID tli)
 		archived->lsn = oldest_unarchived_lsn();
 
 	/*
-	 * With no earlier state, this primary has bootstrapped the cluster, and PostgreSQL has archived
-	 * its history files.
+	 * If no archiving progress was ever recorded, this primary has bootstrapped the cluster.
+	 * PostgreSQL has then archived its history files already.
 	 */
 	if (archived->tli == 0)
 		archived->histories_tli = tli;
@@ -269,8 +271,9 @@ start_watching_timeline(TimeLineID tli)
 }
 
 /*
- * Mark the last segment of each earlier timeline as archived.  Otherwise a standby that archives
- * would send that incomplete segment as a complete one before removing it (see archive_status.c).
+ * Mark the last segment of each earlier timeline as archived.  Such a segment is incomplete, but a
+ * standby with archive_mode = always would otherwise archive it like a complete one before removing
+ * it (see archive_status.c).
  */
 static void
 mark_timeline_end_segments_done(void)
@@ -424,8 +427,8 @@ repair_hole_segment(XLogRecPtr begin, uint64 *fetch_failed_at)
 	}
 
 	/*
-	 * While we make progress, the other members retain the rest of the hole (see
-	 * advance_archived_lsn()).
+	 * Record the progress.  As long as there is some, advance_archived_lsn() does not report the
+	 * missing WAL as archived, so the other members retain it.
 	 */
 	if (mark != PGQ_ARCHIVE_STATUS_NONE)
 		watch.repair_progress_at = now;
@@ -433,11 +436,11 @@ repair_hole_segment(XLogRecPtr begin, uint64 *fetch_failed_at)
 }
 
 /*
- * Shrink the hole in the archive by archiving its segments one at a time.  Returns true if it
- * shrank.
+ * Shrink the range of WAL that is missing from the archive (the "hole") by archiving its segments
+ * one at a time.  Returns true if it shrank.
  *
- * We work from both ends because a single range covers all holes.  A segment that no member has
- * must not prevent the repair of a later hole.
+ * We work from both ends.  Only one range is recorded, so it may span several separate gaps.  A
+ * segment at its start that no member has must not prevent the repair of a later gap.
  */
 static bool
 repair_archive_hole(void)
@@ -485,9 +488,9 @@ pgq_archive_command_hash(void)
 }
 
 /*
- * Record that WAL now goes to a different archive, so that older backups need both archives.  If
- * the setting reverts to the previous archive before the new one has received a segment, cancel the
- * record.
+ * Record that WAL now goes to a different archive, so that restoring an older backup needs both
+ * archives.  If the setting reverts to the previous archive before the new one has received a
+ * segment, forget the change instead.
  */
 static void
 record_archive_move(uint32 archive)
@@ -534,8 +537,8 @@ handle_archive_command_change(void)
 }
 
 /*
- * Forget a hole or a change of archive once a later base backup exists.  Returns true if either was
- * cleared.
+ * Forget a gap in the archive, or a change of the archive's location, once a later base backup
+ * exists, which does not need the earlier WAL.  Returns true if either was cleared.
  */
 static bool
 clear_gaps_after_backup(void)
@@ -652,9 +655,10 @@ queue_history_file(TimeLineID tli)
  * Handle archiver failures for the queued history file.  Returns true if we should stop trying and
  * assume that the archive has the file.
  *
- * If the archive rejects an older history file but accepts other files, it already has that file
- * with different contents.  The file came from a leader running release 1.0, or from a leader that
- * an operator has forced out.  A resent file is rejected too if the archive never overwrites files.
+ * An archive that accepts other files can reject a history file for two reasons.  It may have an
+ * older timeline's file with different contents, written by a leader running release 1.0 or by one
+ * that an operator has forced out.  Or we are sending the file a second time, and the archive never
+ * overwrites files.
  *
  * The archiver would retry the file forever, ahead of all segments.  So we dequeue it until another
  * file has been archived, and give up after REFUSALS_MAX rounds.

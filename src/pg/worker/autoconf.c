@@ -34,8 +34,8 @@ pgq_autoconf_set_value(const char *name, const char *value)
 	volatile bool done = false;
 
 	/*
-	 * Error cleanup would release all LWLocks, including the WALWriteLock that we hold during a
-	 * handover.
+	 * Do nothing while we hold WALWriteLock for a handover.  If the write below failed, our error
+	 * cleanup would release all LWLocks, including that one.
 	 */
 	if (pgq_wal_writes_are_blocked())
 		return false;

@@ -88,8 +88,8 @@ pgq_join_start_bootstrap(PgqRequest *request)
 }
 
 /*
- * If the gate of the new cluster has opened, mark this server as a member and return true.  From
- * then on, backends enforce the cluster's rules.
+ * If the leader of the newly bootstrapped cluster is ready to accept commits, mark this server as a
+ * member and return true.  From then on, backends enforce the cluster's rules.
  */
 bool
 pgq_join_try_finish_bootstrap(void)
@@ -144,8 +144,9 @@ send_invitation_refusal(const QuorumMessage *invite, const char *reason)
 }
 
 /*
- * Handle an invitation sent to a server that is not a member or has been removed.  Either refuse
- * it, or write the state file and request an in-place restart as a member.
+ * Handle the leader's invitation to join the cluster, sent to a server that is not a member or has
+ * been removed.  Either refuse it, or write the state file and request an in-place restart as a
+ * member.
  */
 void
 pgq_join_handle_invitation(const QuorumMessage *invite)
@@ -183,7 +184,8 @@ pgq_join_handle_invitation(const QuorumMessage *invite)
 	}
 
 	/*
-	 * A copied data directory contains the event history of the source member; discard that below.
+	 * A new member's data directory was copied from another member, including that member's event
+	 * history, so delete the history.
 	 */
 	restart_requested = true;
 	if (!was_member)
@@ -197,9 +199,9 @@ pgq_join_handle_invitation(const QuorumMessage *invite)
 }
 
 /*
- * On a server that started as a foreign copy, check whether the operator has confirmed that its
- * data is the member's own (rule F3).  If so, request an in-place restart as that member.  Called
- * about once a second.
+ * Handle a server that stays out of the cluster because its data directory looks like a copy of a
+ * member's (PGQ_STATE_FOREIGN).  If the operator has since confirmed that this server is that
+ * member (rule F3), request an in-place restart.  Called about once a second.
  */
 void
 pgq_join_poll_operator_confirmation(void)

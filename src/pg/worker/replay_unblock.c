@@ -134,7 +134,8 @@ track_replay_stall(const QuorumFacts *facts)
 
 /*
  * If this standby needs to be promoted or to switch to a new leader, remove whatever blocks replay.
- * Also tracks replay stalls.  Called in the quorum worker with fresh facts.
+ * Also tracks replay stalls.  Called in the quorum worker; "facts" is the freshly collected state
+ * of the local server.
  *
  * "elected" means that this member has won the election, and "leader_known" that there is a leader
  * to follow.

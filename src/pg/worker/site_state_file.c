@@ -16,15 +16,15 @@
 #include "base/files.h"
 #include "worker.h"
 
-#define SITE_STATE_FILE			"pg_quorum/sites"	/* one line per site: wall clock time at which
-													 * it was given up, and its name */
+#define SITE_STATE_FILE			"pg_quorum/sites"	/* one line per site: since when (wall clock)
+													 * commits do not wait for it, and its name */
 #define SITE_STATE_FILE_SIZE	(QUORUM_MAX_SITES * (QUORUM_SITE_SIZE + 24) + 1)
 
 static char saved_contents[SITE_STATE_FILE_SIZE] = "";
 
 /*
- * Save the list of sites that have been given up, or remove the file if there are none.  Does
- * nothing if the list is unchanged.
+ * Save the list of remote sites that commits no longer wait for, or remove the file if there are
+ * none.  Does nothing if the list is unchanged.
  */
 void
 pgq_site_state_save(const QuorumSiteBound *bound)
@@ -49,8 +49,8 @@ pgq_site_state_save(const QuorumSiteBound *bound)
 }
 
 /*
- * Add the saved sites to *bound, setting only their names and given_up_at.  A site name can be
- * empty.
+ * Read the saved list of remote sites that commits no longer wait for, and add them to *bound,
+ * setting only their names and given_up_at.  A site name can be empty.
  */
 void
 pgq_site_state_load(QuorumSiteBound *bound)

@@ -29,17 +29,20 @@
 #define CHECK_INTERVAL_MIN_US	5000
 #define CHECK_INTERVAL_MAX_US	100000
 
-/* The leader's private state for a site.  progress[i] corresponds to bound.sites[i]. */
+/*
+ * The leader's private record of how far a remote site has received WAL.  progress[i] corresponds
+ * to bound.sites[i].
+ */
 typedef struct SiteProgress
 {
-	QuorumWalAge clock;			/* maps LSNs to times; one per site, because a long outage thins out
-								 * the samples */
+	QuorumWalAge clock;			/* maps LSNs to times; per site, so that one site's outage does not
+								 * thin out all samples */
 	XLogRecPtr	flushed;
 	QuorumNodeId best_member;	/* member that has flushed up to "flushed" */
 	uint64		caught_up_to;	/* the site has all commits acknowledged up to this monotonic
 								 * time */
 	uint64		progress_at;	/* monotonic time at which the site last advanced or had all WAL */
-	bool		in_planned_restart;	/* given up only for the duration of a planned restart */
+	bool		in_planned_restart;	/* commits skip this site only because of a planned restart */
 } SiteProgress;
 
 static QuorumSiteBound bound;	/* site state: our own as leader, otherwise as last received */
@@ -49,8 +52,8 @@ static uint64 watched_until = 0;	/* monotonic time at which we stopped watching;
 									 * are ignored */
 static SiteProgress progress[QUORUM_MAX_SITES];
 static bool is_watching = false;
-static bool forced = false;		/* an operator has forced this leader, and so declared other sites
-								 * lost */
+static bool forced = false;		/* an operator has forced this leader; see
+								 * pgq_site_watch_on_forced_leader() */
 static uint64 next_check_at = 0;	/* monotonic time */
 
 static void update_while_not_watching(const QuorumView *view, uint64 now);
@@ -117,8 +120,9 @@ pgq_site_watch_next_deadline(void)
 }
 
 /*
- * Record that an operator has forced this member to become the leader without a majority.  Sites
- * that are newly added to the list then start out as given up.
+ * Record that an operator has forced this member to become the leader without a majority, which
+ * implies that other sites are down.  Commits then do not wait for a site that is newly added to
+ * the list until it has caught up.
  */
 void
 pgq_site_watch_on_forced_leader(void)
@@ -127,8 +131,9 @@ pgq_site_watch_on_forced_leader(void)
 }
 
 /*
- * Copy the site state that a leader sends to the other members.  If we are not watching sites
- * ourselves, this is the last known state, with the elapsed time added to each lag.
+ * Copy the lag of the remote sites, as the leader sends it to the other members.  If we are not
+ * measuring the lag ourselves, this is the last known state, with the elapsed time added to each
+ * lag.
  */
 void
 pgq_site_watch_get_bound(QuorumSiteBound *result)
@@ -139,9 +144,10 @@ pgq_site_watch_get_bound(QuorumSiteBound *result)
 }
 
 /*
- * Handle a tick when this server is not the running leader, or when quorum.site_max_lag is 0.
- * Adopt any newer site state from the leader.  If there is a lag limit, allow no commits to be
- * acknowledged.
+ * Do the periodic work if this server does not measure the lag of remote sites, because it is not
+ * the running leader or quorum.site_max_lag is 0.  Adopts any newer lag information from the
+ * leader.  If quorum.site_max_lag is set, no commit may be acknowledged here until we measure the
+ * lag ourselves.
  */
 static void
 update_while_not_watching(const QuorumView *view, uint64 now)
@@ -173,8 +179,9 @@ init_site_progress(SiteProgress *site, uint64 now, uint64 caught_up_to)
 }
 
 /*
- * Start watching as the leader.  Each site begins with the lag that the previous leader reported,
- * so that commits the site has not received are still accounted for (rule I8).
+ * Start measuring the lag of the remote sites, as a new leader.  Each site begins with the lag that
+ * the previous leader reported, so that commits the site has not received are still accounted for
+ * (rule I8).
  */
 static void
 start_watching(uint64 now)
@@ -192,9 +199,9 @@ start_watching(uint64 now)
  * Rebuild the list of remote sites from the member set, preserving the state of known sites.
  * Delayed standbys are ignored, because they cannot become leader.
  *
- * A site that appears while the lag limit is already in effect starts out as given up, until it has
- * caught up (rule I7).  It may be a site that was just lost, or its member may still be replaying
- * its initial WAL.
+ * If a site appears while quorum.site_max_lag is already in effect, commits do not wait for it
+ * until it has caught up (rule I7).  It may be a site that has just failed, or its member may still
+ * be replaying its initial WAL.
  */
 static void
 rebuild_site_list(const QuorumView *view, uint64 now)
@@ -280,8 +287,9 @@ is_in_planned_restart(const QuorumView *view, QuorumNodeId id)
 }
 
 /*
- * Return true if the site was given up for a planned restart, and its member is streaming again.
- * Any remaining lag is due to a slow link, and commits should wait for that.
+ * Return true if commits stopped waiting for the site because of a planned restart, and its member
+ * is streaming again.  Any remaining lag is then due to a slow link, and commits should wait for
+ * the site again.
  */
 static bool
 is_back_from_restart(const SiteProgress *site, const QuorumView *view)
@@ -316,8 +324,9 @@ find_give_up_reason(SiteProgress *site, uint64 now, const QuorumView *view)
 }
 
 /*
- * Update the lag of site i, and give up or restore the site as needed.  Returns the monotonic time
- * until which this site allows commits to be acknowledged, or PG_UINT64_MAX if it is given up.
+ * Update the lag of remote site i, and decide whether commits should stop waiting for it or wait
+ * for it again.  Returns the monotonic time until which commits may be acknowledged without
+ * exceeding this site's lag limit, or PG_UINT64_MAX if commits do not wait for it.
  */
 static uint64
 update_site_and_get_deadline(int i, uint64 now, const QuorumView *view)
