@@ -107,8 +107,8 @@ quorum_peer_is_responsive(const QuorumNode *node, const QuorumPeer *peer)
  * Return how long the leader has been waiting for the heartbeat acknowledgements that it needs to
  * renew its lease, or 0 if too few voters are responsive to tell.
  *
- * The lease should survive the failure of the fastest voter.  So we wait for one more voter than a
- * majority requires, if that many are responsive.
+ * The lease should survive the failure of the fastest voter.  So the measurement includes one more
+ * voter than a majority requires, if that many are responsive.
  */
 static QuorumTime
 pending_ack_delay(const QuorumNode *node)
