@@ -107,8 +107,8 @@ fill_member_health(Survey *survey, const Member *member, HttpMemberHealth *info)
 }
 
 /*
- * Fill in which member would become the next leader, and what would make it fail.  Releases up to
- * 1.2 do not report the name, so it defaults to "another member".
+ * Fill in which member would become the next leader, and why clients could not work there, if that
+ * is the case.  Releases up to 1.2 do not report the name, so it defaults to "another member".
  */
 static void
 fill_successor_health(const Survey *survey, HttpCluster *cluster)
@@ -148,8 +148,8 @@ has_more_wal(const Member *one, const Member *other)
 
 /*
  * Return "command" with a -D option for the member's data directory, for a hint that the operator
- * should run it on that host.  The server's owner needs no password there.  If we may not read
- * data_directory, the placeholder DIRECTORY is used.
+ * should run it on that host.  The server's owner needs no password there.  If we lack the
+ * privilege to read data_directory, the placeholder DIRECTORY is used.
  */
 const char *
 survey_command_for_member_host(const Survey *survey, const Member *member, const char *command)
@@ -165,8 +165,9 @@ survey_command_for_member_host(const Survey *survey, const Member *member, const
 }
 
 /*
- * Suggest a site takeover; called when no voter responds.  All voters are at one site, so we look
- * for a responding learner at another site that is not a delayed standby.
+ * Suggest "pg_quorum takeover", which moves the leadership to another site (data center).  Called
+ * when no voter responds.  All voters are at one site, so we look for a responding learner at
+ * another site that is not a delayed standby.
  */
 static void
 advise_takeover(Survey *survey)
@@ -305,9 +306,9 @@ survey_evaluate_health(Survey *survey)
 }
 
 /*
- * Evaluate the survey again, this time reporting members that are not streaming as problems.  Call
- * it once a member has not streamed for several seconds: it then provides no redundancy, whereas a
- * brief gap may just be a restart.
+ * Evaluate the survey again, this time reporting standbys that are not streaming WAL as problems.
+ * The first evaluation does not, because a brief gap could be just a restart.  Call this after a
+ * standby has not streamed for several seconds, since it then provides no redundancy.
  */
 void
 survey_flag_not_streaming(Survey *survey)

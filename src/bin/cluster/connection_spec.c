@@ -20,12 +20,13 @@
 #include "shared/libpq_env.h"
 
 /*
- * Return true if we may use this libpq option from a token or from a server's configuration.
+ * Return true if it is safe to use this libpq option when it comes from a join token or from a
+ * server's configuration.
  *
- * The server's operating system account controls those sources, and this program may run as root.
- * Some options make libpq write a file, load a library or read further options from a file, and
- * each libpq release adds new ones.  Root therefore accepts only a fixed list of harmless options;
- * other users accept all.
+ * The server's operating system account controls both of those, and this program might be running
+ * as root.  Some options make libpq write a file, load a library or read further options from a
+ * file, and each libpq release adds new ones.  When running as root, we therefore accept only a
+ * fixed list of harmless options; otherwise we accept all.
  */
 static bool
 is_option_safe_to_use(const PQconninfoOption *option)
@@ -139,9 +140,10 @@ resolve_option_path(const char *directory, const PQconninfoOption *option)
 }
 
 /*
- * Connect as the replication role, with the local member's password and its options from
- * quorum.conninfo.  The role that "pg_quorum init" creates may also read the cluster status and
- * request changes.  Returns false if the member does not use that role.
+ * Set up the spec to connect as the members' replication role, with the local member's password and
+ * its options from quorum.conninfo.  Besides replicating, that role (created by "pg_quorum init")
+ * is allowed to read the cluster status and request changes.  Returns false if the member does not
+ * use that role.
  */
 static bool
 spec_use_replication_role(ConnSpec *spec, const LocalServer *server)
@@ -234,15 +236,16 @@ spec_next_database(ConnSpec *spec)
 }
 
 /*
- * Set up the spec for the server that runs in the data directory given with -D.  Without -U we use
- * the replication role over TCP if possible, with the Unix socket as a fallback (spec->other).
- * Exits if no server runs there.
+ * Set up the connection parameters for the server that runs in the data directory given with -D.
+ * Without -U we use the replication role over TCP if possible, with the Unix socket as a fallback
+ * (spec->fallback).  Exits if no server runs there.
  */
 static void
 spec_use_data_directory(ConnSpec *spec, const CommonOptions *common)
 {
 	LocalServer server = {.directory = common->directory};
-	static char *known_host;	/* cached, as a former leader may be restarting on a later call */
+	static char *known_host;	/* remembered, because on a later call the server might be
+								 * restarting and have no postmaster.pid */
 	static char *known_port;
 	const char *mode;
 	bool		as_member;
@@ -306,12 +309,12 @@ has_explicit_role(const ConnSpec *spec)
 }
 
 /*
- * If conn leads to a local member whose password file we can read, add the replication role as a
- * fallback (spec->other).
+ * If conn leads to a member on this host whose password file we can read, set spec->fallback to
+ * connect as the replication role.
  *
- * The owner of a server can log in through its Unix socket, but usually not on the other members,
- * which do accept the replication role.  Does nothing if the spec already has a fallback, names a
- * role, or comes from a token or -D.
+ * The operating system user who owns a server can log in through its Unix socket, but usually not
+ * on the other members.  Those do accept the replication role.  Does nothing if the spec already
+ * has a fallback, names a role, or comes from a token or -D.
  */
 void
 spec_find_fallback_role(ConnSpec *spec, PGconn *conn)
@@ -454,8 +457,8 @@ format_connection_options(const CommonOptions *common)
 	return text->data;
 }
 
-static const char *user_connection_options;	/* from the first spec, which has the options that the
-											 * user gave */
+static const char *user_connection_options;	/* connection options as the user gave them, for hints;
+											 * set by the first spec_create() call */
 
 /*
  * Return a pg_quorum command line for a hint: the subcommand followed by the user's connection

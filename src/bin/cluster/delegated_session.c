@@ -23,17 +23,19 @@
 #include "leader_connection.h"
 #include "uri_format.h"
 
-#define PROOF_TIMEOUT_MS		3000	/* time for members to learn of a new leader or a server
-										 * restart */
+#define PROOF_TIMEOUT_MS		3000	/* time for the other members to learn of a new leader or a
+										 * server restart; until then a login proof can fail */
 #define PROOF_REJECTED_MESSAGE	"the proof of a member's superuser is refused"
 #define RETRY_INTERVAL_US		100000
 #define CONNECT_TIMEOUT_MS		5000	/* time for a new pg_hba.conf rule to take effect */
-#define RULE_CHANGE_TIMEOUT_MS	30000	/* includes the canary test of the rule on a standby */
+#define RULE_CHANGE_TIMEOUT_MS	30000	/* includes the time that the leader needs to test the rule
+										 * on one standby first */
 #define FILES_MAX				1024	/* more file descriptors than this program ever has open */
 
 /*
- * How to reach the leader of one cluster by delegated authentication: the leader's connection
- * string and password for the replication role, and the local server that issues the proofs.
+ * What we need to open a superuser session on a cluster's leader without that user's password.  We
+ * log in there as the replication role ("conninfo", "password"), and present a single-use proof
+ * that the local server ("local_conninfo") issues to its own superusers.
  */
 typedef struct Delegation
 {
@@ -59,9 +61,10 @@ static struct
 static pid_t parent_pid;		/* the process that forked the helpers */
 
 /*
- * Get a proof from the local server and return it as a startup option, " -c
- * quorum.owner_proof=...".  Returns an empty string if the server issues none, for example because
- * it runs an older release or the user is not a superuser.
+ * Ask the local server for a single-use proof that we are its superuser, which the leader accepts
+ * in place of a superuser login.  Returns it as a startup option, " -c quorum.owner_proof=...".
+ * Returns an empty string if the server issues none, for example because it runs an older release
+ * or the user is not a superuser.
  */
 static char *
 fetch_proof_option(const char *server)
@@ -138,9 +141,12 @@ connect_with_options(const char *conninfo, const char *options)
 }
 
 /*
- * Connect with the given startup options, which take precedence over PGOPTIONS.  If conninfo
- * belongs to a delegation, add a fresh proof, and retry for up to PROOF_TIMEOUT_MS while the leader
- * rejects it.  The caller must check PQstatus().
+ * Connect with the given startup options, which take precedence over PGOPTIONS.  The caller must
+ * check PQstatus().
+ *
+ * If conninfo was registered with delegated_session_init(), also present a fresh proof from the
+ * local server that we are its superuser.  We then retry for up to PROOF_TIMEOUT_MS while the
+ * leader rejects the proof.
  */
 PGconn *
 delegated_session_connect(const char *conninfo, const char *options)
@@ -169,9 +175,11 @@ delegated_session_connect(const char *conninfo, const char *options)
 }
 
 /*
- * Register delegated authentication for a cluster, and return the first session on its leader.
+ * Set up delegated authentication for a cluster, and return the first session on its leader.  In
+ * such a session we log in as the replication role, and become superuser by presenting a proof from
+ * the local server.
  *
- * conninfo reaches the leader as the replication role, whose password is "password" (may be NULL).
+ * conninfo reaches the leader as the replication role, whose password is "password" (can be NULL).
  * "server" is the connection string for the local server's Unix socket.  Returns NULL if the local
  * server issues no proof or the connection to the leader fails.
  */
@@ -222,12 +230,12 @@ find_cached_role(const char *text)
 }
 
 /*
- * Return the startup option " -c role=..." that preserves the superuser role that conninfo has by
- * default, or "" if none is needed.  The result is cached.
+ * If a session opened with conninfo is a superuser session, return the startup option " -c
+ * role=..." with its current "role" setting; otherwise return "".  The result is cached.
  *
- * A user may be a superuser only through a default "role" setting.  Naming that role at session
- * start permits superuser-only startup options, and overrides any role that a database's owner has
- * configured.
+ * A user might be a superuser only because a default "role" setting switches to one.  Naming that
+ * role at session start permits superuser-only startup options, and overrides any role that a
+ * database's owner has configured.
  */
 const char *
 get_role_startup_option(const char *conninfo)
@@ -417,11 +425,12 @@ delegated_session_connect_database(const char *conninfo, const char *options)
 
 /*
  * Run a PostgreSQL client program, such as pg_dump, that connects to a database with a possibly
- * untrusted owner.
+ * untrusted owner.  "run" executes the program, and its result is returned.
  *
  * For the duration of the call, PGOPTIONS is set to SAFE_SESSION_OPTIONS plus "options".  If an
- * argument contains a delegated connection string, a proof and the password are passed in the
- * environment too.  "run" executes the program, and its result is returned.
+ * argument contains a connection string registered with delegated_session_init(), the environment
+ * also gets the replication role's password and a proof that we are a superuser of the local
+ * server.
  */
 bool
 run_client_with_safe_options(const char *const *arguments, const char *options,

@@ -186,7 +186,10 @@ choose_primary(Endpoints *endpoints)
 PGconn *
 connect_to_primary(ConnSpec *spec)
 {
-	/* This cannot pick a stale leader: a leader whose lease has expired rejects reads. */
+	/*
+	 * A deposed leader cannot be mistaken for the primary here: once its leader lease has expired,
+	 * it rejects even this query.
+	 */
 	return find_server(spec, "SELECT pg_is_in_recovery()", choose_primary,
 					   "no server takes writes now", "it is a standby");
 }

@@ -179,9 +179,10 @@ check_leader_discoverable(const Survey *survey)
 static PGconn *delegated_conn = NULL;
 
 /*
- * Check that the connection string in "text" is accepted by the leader.  If not, try delegated
- * authentication through the local server, and on success replace "text" with the delegated
- * connection string.  Returns false, leaving "text" unchanged, if neither works.
+ * Check that the leader accepts the connection string in "text".  If not, try delegated
+ * authentication, in which the local server vouches for its superuser (delegated_session.c).  On
+ * success, replace "text" with the connection string for that.  Returns false, leaving "text"
+ * unchanged, if neither works.
  */
 static bool
 try_delegated_login(PQExpBuffer text, const Survey *survey, const CommonOptions *common)
@@ -219,8 +220,8 @@ try_delegated_login(PQExpBuffer text, const Survey *survey, const CommonOptions 
 
 /*
  * Print a warning and a hint if the leader rejects the role for lack of a password or a pg_hba.conf
- * entry.  A server's owner needs no password locally and may not have one for other members, and
- * libpq's error names neither the member nor a remedy.
+ * entry.  This commonly happens to a server's owner, who needs no password locally and often has
+ * none for other members.  libpq's own error would name neither the member nor a remedy.
  */
 static void
 warn_if_leader_rejects_role(const char *conninfo, const Survey *survey)
@@ -290,7 +291,7 @@ build_conninfo(const CommonOptions *common, const char *standby, bool allow_dele
 	Survey	   *survey;
 	PQExpBuffer text = createPQExpBuffer();
 	bool		as_member;
-	bool		may_need_password;	/* the user's role may need one on the target server */
+	bool		may_need_password;	/* the user's role might need a password on that server */
 
 	/* Do not use the user's database for the survey: the extension may be in another one. */
 	if (common->dbname != NULL && !is_connection_string(common->dbname))
@@ -436,10 +437,10 @@ query_is_standby_cluster(PGconn *conn)
 }
 
 /*
- * Turn on quorum.write_in_standby in a superuser's session.  A cluster that follows another cluster
- * is read-only, but its own settings, pg_hba.conf rules and secrets must remain changeable.
- * Release 1.1 lacks the parameter, which is not an error.  Returns false if the connection was
- * lost.
+ * Turn on quorum.write_in_standby in a superuser's session.  During a major upgrade, one of the two
+ * clusters is read-only for clients, but we must still be able to change its settings, pg_hba.conf
+ * rules and secrets.  Release 1.1 lacks the parameter, which is not an error.  Returns false if the
+ * connection was lost.
  */
 static bool
 allow_standby_cluster_writes(PGconn *conn)
@@ -467,7 +468,10 @@ reset_session_and_check_extension(PGconn *conn)
 		" AND d.refclassid = 'pg_catalog.pg_extension'::pg_catalog.regclass"
 		" JOIN pg_catalog.pg_extension e ON e.oid = d.refobjid"
 		" WHERE n.nspname = 'quorum' AND e.extname = 'pg_quorum')";
-	/* The setting that the user wants to correct may be the one that would block the correction. */
+	/*
+	 * Override these settings first.  The user might be running this command to correct one of
+	 * them, and its bad value would block that change.
+	 */
 	PGresult   *result = query_checked(conn, psprintf("SELECT pg_catalog.set_config(name, value, false) FROM (VALUES"
 										   " %s('search_path', ''), ('default_transaction_read_only', 'off'),"
 										   " ('statement_timeout', '0')) AS s (name, value)",

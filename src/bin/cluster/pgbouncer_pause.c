@@ -27,8 +27,9 @@
 #define CONSOLE_TIMEOUT_MS	3000	/* for a response from an admin console */
 #define LOGIN_WAIT_MS		3000	/* for server logins in progress to finish before PAUSE */
 #define DRAIN_WAIT_MS		1000	/* for running transactions; the leader allows another second */
-#define ROUTE_TIMEOUT_MS	10000	/* for the routes to reach the new leader */
-#define SETTLE_MS			5000	/* for a route without forwarding: two HAProxy checks */
+#define ROUTE_TIMEOUT_MS	10000	/* for PgBouncer's server addresses to lead to the new leader */
+#define SETTLE_MS			5000	/* for a load balancer to reach the new leader itself, not
+									 * through a forwarding member: two HAProxy checks */
 #define RESUME_TIMEOUT_MS	30000	/* how long to retry an unreachable admin console */
 #define MAX_PAUSE_MS		900000	/* resume after this long even if the parent still runs */
 #define ROUTES_MAX			32
@@ -169,9 +170,9 @@ is_direct_connection(PGconn *conn, const PGresult *row)
 }
 
 /*
- * Return true if connecting through the route reaches a primary; *direct then tells whether no load
- * balancer is in between.  Otherwise *reason describes the failure.  If no_proxy is true, the
- * member that we reach must not forward the session.
+ * Return true if connecting to this server address of PgBouncer reaches a primary.  *direct is then
+ * set to true if no load balancer is in between.  Otherwise *reason describes the failure.  If
+ * no_proxy is true, the member that we reach is told not to forward the session to the leader.
  */
 static bool
 route_reaches_primary(const Route *route, bool no_proxy, bool *direct, char **reason)
@@ -203,9 +204,10 @@ route_reaches_primary(const Route *route, bool no_proxy, bool *direct, char **re
 }
 
 /*
- * Check that the route reaches the primary, and determine whether it goes through a load balancer.
- * Older members, and another PgBouncer on the route, reject the option that disables forwarding, so
- * we also try without it.
+ * Check that a server address of PgBouncer leads to the primary, and set route->load_balanced if a
+ * load balancer is in between.  We first connect with the option that keeps members from forwarding
+ * the session.  Older members reject that option, as does a second PgBouncer in between, so we also
+ * try without it.
  */
 static bool
 probe_route(Route *route, char **reason)
@@ -293,9 +295,9 @@ send_resume(const char *conninfo)
 }
 
 /*
- * In the resumer, wait until the parent closes the pipe or MAX_PAUSE_MS has passed.  Each byte
- * received is the index of a PgBouncer that must not be resumed, because it was already paused or
- * rejected PAUSE.
+ * In the child process that will send RESUME, wait until the parent closes the pipe or MAX_PAUSE_MS
+ * has passed.  Each byte received is the index of a PgBouncer that must not be resumed, because it
+ * was already paused or rejected PAUSE.
  */
 static void
 wait_for_pipe_close(int pipe_fd, bool *skip_resume)
@@ -310,8 +312,9 @@ wait_for_pipe_close(int pipe_fd, bool *skip_resume)
 }
 
 /*
- * Main function of the resumer process.  Waits for the parent to close the pipe and for the routes
- * to reach the primary, then resumes each PgBouncer.  Exits with the number of failures.
+ * Main function of the child process that resumes the paused PgBouncers.  Waits for the parent to
+ * close the pipe, and for PgBouncer's server addresses to lead to the primary.  Then sends RESUME
+ * to each PgBouncer, and exits with the number of failures.
  */
 static void
 resumer_main(int pipe_fd)
@@ -467,9 +470,9 @@ pgbouncer_pause_all(const char *const *conninfos, int count, PGconn *leader)
 }
 
 /*
- * Resume the paused PgBouncer instances as soon as their routes reach a primary, and wait until
- * that is done.  Returns false if one could not be resumed; the error has been printed.  Without
- * this call, they are resumed when this program exits or after MAX_PAUSE_MS.
+ * Resume the paused PgBouncer instances as soon as their server addresses lead to a primary, and
+ * wait until that is done.  Returns false if one could not be resumed; the error has been printed.
+ * Without this call, they are resumed when this program exits or after MAX_PAUSE_MS.
  */
 bool
 pgbouncer_resume_all(void)

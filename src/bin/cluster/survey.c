@@ -116,8 +116,8 @@ find_member_endpoint(const Survey *survey, const char *name)
 }
 
 /*
- * Add an endpoint for each member in the reference member list that has not responded yet.  Returns
- * true if there are new endpoints to query.
+ * Add an endpoint for each member that survey->reference lists in its quorum.members and that has
+ * not responded yet.  Returns true if there are new endpoints to query.
  */
 static bool
 add_discovered_endpoints(Survey *survey)
@@ -148,8 +148,9 @@ find_member_row(const Endpoint *e, const char *name)
 }
 
 /*
- * Choose the server whose quorum.members row describes this member.  In order of preference: the
- * leader, the member itself, the server that heard from it most recently, the reference server.
+ * Set member->reporter to the server whose quorum.members row we use to describe this member.  In
+ * order of preference: the leader, the member itself, the server that heard from it most recently,
+ * the responding server with the highest term.
  */
 static void
 choose_reporter(const Survey *survey, Member *member)
@@ -181,8 +182,9 @@ choose_reporter(const Survey *survey, Member *member)
 }
 
 /*
- * Return a column of the member's row in quorum.members, as seen by its reporter.  Returns NULL if
- * the value is null or the column does not exist.
+ * Return a column of the member's row in quorum.members, as read on the best-informed server
+ * (member->reporter, normally the leader).  Returns NULL if the value is null or the column does
+ * not exist.
  */
 const char *
 member_reported_field(const Member *member, const char *column)
@@ -273,8 +275,8 @@ status_field_equals(const Member *member, const char *column, const char *value)
 }
 
 /*
- * Fill in the state of a member that did not respond to us, from its reporter's row and our
- * connection error.
+ * Fill in the state of a member that did not respond to us, from our connection error and from what
+ * another server reports about it in quorum.members.
  */
 static void
 derive_state_from_reporter(Member *member)
@@ -288,8 +290,8 @@ derive_state_from_reporter(Member *member)
 	member->streaming = is_true(member_reported_field(member, "streamed_to"));
 
 	/*
-	 * Trust a refused connection: other members consider a crashed server reachable for up to one
-	 * more lease period.
+	 * If the server refused our connection, believe that over what the other members report.  They
+	 * consider a crashed server reachable for up to one more lease period.
 	 */
 	if (!member->reachable || member->port_closed)
 	{
@@ -322,8 +324,8 @@ is_cascading_standby(const Member *member)
 }
 
 /*
- * Fill in the member's WAL position, state and reason, from its own status if it responded and
- * otherwise from its reporter.
+ * Fill in the member's WAL position, state and reason.  We use its own status if it responded, and
+ * otherwise what another server reports about it.
  */
 static void
 derive_member_state(Member *member)
@@ -447,8 +449,9 @@ collect_members(Survey *survey)
 
 /*
  * Return true if the query failed because the session was terminated or the server had a temporary
- * problem (SQLSTATE classes 57, 53 and 40).  Such a failure is no reason to try another database,
- * whose extension tables would not be the cluster's.
+ * problem (SQLSTATE classes 57, 53 and 40).  Such a failure does not mean that we are in the wrong
+ * database.  We must not try another one then: even if it has the extension too, its tables are not
+ * the ones that the cluster uses.
  */
 static bool
 is_transient_failure(const Endpoint *e)
@@ -650,9 +653,9 @@ survey_find_member(const Survey *survey, const char *name)
 /*
  * Return true if every responding member knows the parameter quorum.connect_to.
  *
- * A session can then use it to stay on the member that it reaches; a member that forwards all
- * sessions would otherwise look like the leader.  Members up to release 1.2 reject the option and
- * never forward sessions.
+ * A session can then set it to "here", to stay on the member that it connected to.  Without that, a
+ * member that forwards all sessions to the leader would look like the leader itself.  Members up to
+ * release 1.2 reject the parameter, and never forward sessions.
  */
 bool
 survey_members_support_proxy(const Survey *survey)

@@ -25,12 +25,14 @@ typedef struct Member
 	const Endpoint *failed_endpoint;	/* failed attempt at its address, or NULL */
 	const char *error;			/* why that attempt failed; NULL if none was made */
 	bool		denied;			/* its server rejected our login */
-	const Endpoint *reporter;	/* server whose quorum.members row describes it */
-	int			row;			/* index of that row in the reporter's result */
-	bool		accepts_writes;	/* it reports being the leader with an open gate */
-	bool		reachable;		/* it responds to us, or its reporter can reach it */
+	const Endpoint *reporter;	/* server whose quorum.members row describes this member */
+	int			row;			/* index of this member's row in the quorum.members result of
+								 * "reporter" */
+	bool		accepts_writes;	/* the member reports that it is the leader and accepts commits */
+	bool		reachable;		/* it responds to us, or the server in "reporter" can reach it */
 	bool		port_closed;	/* our connection attempt got ECONNREFUSED */
-	bool		streaming;		/* it receives WAL, according to itself or its reporter */
+	bool		streaming;		/* it receives WAL, according to itself or the server in
+								 * "reporter" */
 	const char *state;			/* short human-readable state */
 	const char *reason;			/* description of its problem; NULL if none is known */
 	const char *lsn;
@@ -43,7 +45,8 @@ typedef struct Survey
 	Endpoints	endpoints;
 	ConnSpec   *spec;
 	bool		spec_borrowed;	/* spec belongs to another survey; do not free it */
-	bool		rotating_passwords;	/* a rotation is in progress: do not warn about failed logins */
+	bool		rotating_passwords;	/* the members' password is being changed: do not warn about
+									 * failed logins */
 	Member		members[MEMBERS_MAX];
 	int			count;
 	const Endpoint *reference;	/* server whose member list we use; NULL if no member responded */
@@ -62,7 +65,8 @@ typedef struct Survey
 	const char *commands[MEMBERS_MAX + 8];	/* pg_quorum subcommand that fixes each problem, or
 											 * NULL */
 	int			problem_count;
-	int			member_problems;	/* number of leading problems that concern a single member */
+	int			member_problems;	/* the first this many entries of problems[] each concern a
+									 * single member */
 	ExitCode	code;			/* overall health, EXIT_FINE to EXIT_UNREACHABLE */
 } Survey;
 

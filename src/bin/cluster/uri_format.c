@@ -67,9 +67,10 @@ shuffle_standbys(UriTarget *target)
 }
 
 /*
- * Append the connection information for "target" in the named format, without a trailing newline.
- * Returns false if the format is unknown.  If target is NULL, only the name is checked.  The
- * members of a read-only target are reordered.
+ * Append the connection information for the servers, database and role in *target, in the named
+ * format and without a trailing newline.  Returns false if the format is unknown.  If target is
+ * NULL, only the format name is checked.  If target->read_only is set, target->members is
+ * reordered.
  */
 bool
 uri_format(PQExpBuffer text, const char *format, UriTarget *target)
@@ -365,14 +366,14 @@ append_sql_check(PQExpBuffer text, const UriTarget *target)
  * Format an HAProxy "listen" section for the leader or for the standbys.
  *
  * HAProxy considers all servers up until it has checked them.  There is only one leader, so the
- * leader section rejects connections while more than one server is up.  It also disables retries,
- * which would hold a rejected connection for a second or more; the client reaches a new leader
- * sooner by reconnecting.
+ * leader section rejects connections while more than one server is up.  It also disables HAProxy's
+ * retries, which would hold a rejected connection for a second or more; the client reaches a new
+ * leader sooner by reconnecting.
  *
- * One lost packet can fail a check, so a server is marked down only after three failures, with the
- * repeats following quickly.  Together they take less than a leader lease, so a hung leader is
- * marked down before another can be elected.  An SQL check costs a backend process, so it runs less
- * often and needs only two failures.
+ * One lost packet can fail an HTTP check, so a server is marked down only after three failures in
+ * quick succession.  The three checks take less time than a leader lease lasts.  A hung leader is
+ * therefore marked down before another can be elected.  An SQL check costs a backend process, so it
+ * runs less often and needs only two failures.
  */
 static void
 format_haproxy(PQExpBuffer text, const UriTarget *target)

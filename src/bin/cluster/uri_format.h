@@ -16,8 +16,8 @@ typedef struct UriTarget
 	const char *database;
 	const char *user;			/* NULL if not specified */
 	const char *check_database;	/* database with the extension, for SQL health checks */
-	bool		proxy_supported;	/* members can forward sessions, so a health check must opt
-									 * out */
+	bool		proxy_supported;	/* members can forward sessions to the leader, so a health check
+									 * must turn that off */
 	bool		read_only;
 	int			http_port;		/* HTTP port, the same on all members; 0 if none */
 } UriTarget;
