@@ -30,9 +30,10 @@
 /* Status that is read afresh for every response, whereas the snapshot may be cached. */
 typedef struct HttpLiveStatus
 {
-	bool		serves;			/* gate is open, lease is valid and postmaster is alive */
-	bool		standby_cluster;	/* client writes go to another cluster, even if "serves" is
-									 * set */
+	bool		serves;			/* this node is the leader and accepts commits: its lease is valid
+								 * and the postmaster is alive */
+	bool		standby_cluster;	/* clients write to another cluster, as in a major upgrade; this
+									 * one rejects their writes even if "serves" is set */
 	int64_t		lease_left_us;	/* remaining time of the leader lease; 0 = no lease */
 	bool		worker_alive;	/* the consensus main loop of this node has run recently */
 } HttpLiveStatus;
@@ -95,7 +96,10 @@ typedef struct HttpCounts
 	uint64_t	rejected_frames;
 } HttpCounts;
 
-/* Status of the local PostgreSQL server.  All zero on a witness or deputy, which has none. */
+/*
+ * Status of the local PostgreSQL server.  All zero if this process has none: on a witness, and in
+ * the deputy process that stands in for a member whose server is stopped.
+ */
 typedef struct HttpPostgresStatus
 {
 	bool		present;
@@ -125,7 +129,8 @@ typedef struct HttpPostgresStatus
 /* Everything that a node reports about itself and its cluster, as of one point in time. */
 typedef struct HttpSnapshot
 {
-	const char *kind;			/* "member", "witness" or "deputy" */
+	const char *kind;			/* "member", "witness" or "deputy" (stands in for a member whose
+								 * server is stopped) */
 	const char *version;		/* version of pg_quorum */
 	const char *membership;		/* membership state, as shown in quorum.status */
 	char		name[QUORUM_NAME_SIZE];
@@ -133,14 +138,17 @@ typedef struct HttpSnapshot
 	char		restart_progress[QUORUM_REASON_SIZE];	/* progress of a rolling restart; empty =
 														 * none */
 
-	/* the notice, worded to follow the node name, if it degrades the cluster; else empty */
+	/*
+	 * "notice", worded to follow the node name, if that problem makes the cluster degraded;
+	 * otherwise empty
+	 */
 	char		problem_suffix[QUORUM_REASON_SIZE + 2];
 
 	/* why the likely next leader would be unusable for clients; empty = usable */
 	char		successor_problems[2 * QUORUM_REASON_SIZE];
 	const char *directory;		/* data directory; NULL = none */
 	int64_t		taken_at;		/* time of this snapshot, in microseconds since the Unix epoch */
-	bool		is_member;		/* if false, "view" and "members" are not valid */
+	bool		is_member;		/* if false, the fields "view" and "members" are not valid */
 	QuorumView	view;
 	const char *lease_reason;	/* why the lease has its current duration; NULL if not the leader */
 	HttpMemberStats members[QUORUM_MAX_NODES];
@@ -301,8 +309,8 @@ extern bool http_member_is_reachable(const QuorumView *view, const QuorumMemberV
 typedef struct HttpFailover
 {
 	int			first;			/* index in snapshot->events of the leader's loss or handover */
-	int			last;			/* index of the event in which this node opened its gate or began to
-								 * follow */
+	int			last;			/* index of the event in which this node began to accept writes, or
+								 * to follow the new leader */
 	bool		took_over;		/* this node became the new leader */
 	int64_t		length_us;		/* time from the first event to the last */
 } HttpFailover;

@@ -68,7 +68,7 @@ commits_need_all_standbys(const QuorumView *view)
 }
 
 /*
- * Return the role of the member at the given index of the view, as far as this node knows it.
+ * Return the role of the member snapshot->view.members[index], as far as this node knows it.
  */
 HttpRole
 http_health_member_role(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int index)
@@ -193,8 +193,9 @@ has_tag_parameter(const HttpRequest *request)
 }
 
 /*
- * Return true if there is no limit, or this standby's lag is known and within it.  With
- * received_counts, a size limit applies to the received WAL instead of the replayed WAL.
+ * Return true if there is no limit, or this standby's lag is known and within it.  If
+ * received_counts is true, a limit in bytes is compared with the WAL that the standby has not
+ * received yet, instead of the WAL that it has not replayed.
  */
 static bool
 is_within_lag_limit(const HttpSnapshot *snapshot, LagLimit limit, bool received_counts)

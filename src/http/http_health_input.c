@@ -12,8 +12,8 @@
 #include "core/quorum_members.h"
 
 /*
- * Return true if the member receives WAL of the current term from a member other than this node, as
- * standbys at a remote site do (rule I1).
+ * Return true if the member streams the current term's WAL from a member other than this node.
+ * Standbys in a remote data center do that, so that the WAL crosses the link only once (rule I1).
  */
 static bool
 is_cascading_standby(const QuorumView *view, const QuorumMemberView *member)

@@ -45,7 +45,8 @@ typedef struct HttpCluster
 									 * usable */
 	const char *paused;			/* when the pause of automatic failover ends; NULL = not paused */
 	const char *no_leader_reason;	/* as reported by a member; NULL = unknown */
-	const char *fatal_zone;		/* zone whose loss should be survivable but is not; NULL = none */
+	const char *fatal_zone;		/* availability zone whose loss the cluster is configured to survive
+								 * but currently would not; NULL = none */
 	int			count;
 	HttpMemberHealth members[HTTP_MEMBERS_MAX];
 } HttpCluster;
@@ -70,8 +71,8 @@ typedef struct HttpHealthReport
 {
 	HttpHealth	health;
 	const char *leader;			/* name of the leader; NULL = none */
-	int			member_problem_count;	/* number of leading problems that concern a pause or a
-										 * single member */
+	int			member_problem_count;	/* the first this many entries of problems[] concern a
+										 * failover pause or a single member */
 	int			problem_count;
 	HttpProblem problems[HTTP_PROBLEMS_MAX];
 } HttpHealthReport;

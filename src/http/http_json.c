@@ -11,9 +11,9 @@
 #include <string.h>
 
 /*
- * The Patroni version whose fields, roles and states we emulate.  Clients check it before they
- * interpret the rest: for versions before 3.0.4, they would consider a standby in state "streaming"
- * unhealthy.
+ * The Patroni version whose fields, roles and states we emulate.  Clients interpret the other
+ * fields according to this version.  If we reported one before 3.0.4, they would consider a standby
+ * in state "streaming" unhealthy.
  */
 #define PATRONI_VERSION		"4.1.4"
 
@@ -207,7 +207,8 @@ add_member_lag_fields(const HttpSnapshot *snapshot, int index, HttpBuffer *body)
 	uint64_t	replayed = member->replay_lsn;
 	uint64_t	received = member->stream_flush > member->position.lsn ? member->stream_flush :
 		member->position.lsn;
-	int64_t		lag = stats->lag_bytes;	/* may be more recent than the two LSNs */
+	int64_t		lag = stats->lag_bytes;	/* might be more recent than the difference of "end" and
+										 * "received" */
 
 	if (member->is_self && snapshot->server.present)
 	{

@@ -77,8 +77,8 @@ add_headline(const HttpSnapshot *snapshot, const HttpHealthReport *report, HttpB
 }
 
 /*
- * Append a paragraph that states how many voters are reachable, and how many may fail or are
- * needed.
+ * Append a paragraph that states how many voters are reachable, and how many more can fail or how
+ * many are needed for an election.
  */
 static void
 add_voter_summary(const QuorumOutlook *forecast, bool serves, bool has_leader, HttpBuffer *body)
@@ -286,8 +286,8 @@ add_members_section(const HttpSnapshot *snapshot, const HttpLiveStatus *live, Ht
 /* ---- changes of leader ---- */
 
 /*
- * Return a phrase for a history event that can follow the node name, or the event name itself if
- * there is none.
+ * Return a phrase that describes a history event and can follow the node name, such as "was
+ * elected".  Returns the event name itself if we have no phrase for it.
  */
 static const char *
 describe_event(const char *event)
@@ -358,8 +358,8 @@ add_failover_phases(const HttpSnapshot *snapshot, const HttpFailover *failover, 
 
 /*
  * Append the description of one change of leader.  The total duration is shown only if this node
- * took over.  A standby may have been down and started to follow much later, so its events do not
- * show how long there was no leader.
+ * became the leader.  On any other node, the events do not show how long there was no leader: the
+ * node might have been down, and have started to follow much later.
  */
 static void
 add_failover(const HttpSnapshot *snapshot, const HttpFailover *failover, HttpBuffer *body)

@@ -35,13 +35,13 @@
 #define IDLE_TIMEOUT_MS			90000	/* between requests; longer than a typical scrape
 										 * interval */
 #define LINGER_TIMEOUT_MS		1000	/* for discarding input after the last response */
-#define MAX_CONNECTION_AGE_MS	600000	/* then the client must reconnect, possibly to an updated
-										 * address */
+#define MAX_CONNECTION_AGE_MS	600000	/* after this, the client must reconnect, and so notices a
+										 * changed address */
 #define BIND_RETRY_MS			1000
 #define ACCEPT_PAUSE_MS			100	/* pause after running out of file descriptors or memory */
 
-#define ACCEPTS_MAX		16		/* per iteration, so that new connections are read before
-								 * eviction */
+#define ACCEPTS_MAX		16		/* per loop iteration, so that a burst of new connections cannot
+								 * evict one before we have read its request */
 
 typedef struct Connection
 {
@@ -397,8 +397,9 @@ exit_on_signal(int number)
  * Replace the inherited signal handlers in a newly forked HTTP process and, on Linux, arrange for
  * it to exit when its parent dies.
  *
- * Termination signals cause a normal exit with status 0.  A postmaster that runs as PID 1 inherits
- * orphaned processes, and would treat one that was killed by a signal as a crashed backend.
+ * Termination signals cause a normal exit with status 0.  This matters if the postmaster runs as
+ * PID 1, as in a container.  It then inherits this process when our parent dies, and would treat
+ * death by a signal as a backend crash.
  */
 void
 http_server_setup_signals(void)
@@ -463,8 +464,8 @@ service_connection(Connection *connection, short revents, int64_t now)
 }
 
 /*
- * Fill the array for poll() with the lifeline, the listening sockets and all connection slots, in
- * that order.  Returns the number of entries.
+ * Fill the array for poll() with the connection to our parent process ("lifeline"), the listening
+ * sockets and all client connection slots, in that order.  Returns the number of entries.
  */
 static int
 fill_pollfds(struct pollfd *polled, int lifeline)
