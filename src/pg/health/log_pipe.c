@@ -106,6 +106,21 @@ worker_can_log(void)
 }
 
 /*
+ * Return true if the postmaster can log a message now.  After a dropped message it does not wait
+ * again for a while, because a series of waits would make it look hung (rule G4).
+ */
+static bool
+postmaster_can_log(void)
+{
+	static uint64 no_wait_until = 0;
+
+	if (stderr_is_writable(pgq_now_mono() < no_wait_until ? 0 : POSTMASTER_WAIT_MS))
+		return true;
+	no_wait_until = pgq_now_mono() + POSTMASTER_WAIT_MS * UINT64CONST(1000);
+	return false;
+}
+
+/*
  * Return true if this message should be left out of the server log.  Called from emit_log_hook in
  * every process.
  *
@@ -119,7 +134,7 @@ pgq_health_suppress_log(const ErrorData *edata)
 	if (!edata->output_to_server || pgq_health_shared == NULL)
 		return false;
 	if ((MyProcPid == pgq_shared->worker_pid && !worker_can_log()) ||
-		(MyProcPid == PostmasterPid && !stderr_is_writable(POSTMASTER_WAIT_MS)))
+		(MyProcPid == PostmasterPid && !postmaster_can_log()))
 	{
 		pg_atomic_fetch_add_u64(&pgq_health_shared->dropped_messages, 1);
 		return true;

@@ -54,7 +54,7 @@
 
 /*
  * Return true if the WAL disk appears to hang: for a whole lease duration there has been unflushed
- * WAL, the flush LSN has not moved, and WALWriteLock was always held.
+ * WAL, neither the flush LSN nor the write LSN has moved, and WALWriteLock was always held.
  *
  * Unflushed WAL alone means nothing if no process is trying to flush it.  The check is also skipped
  * while this worker itself blocks WAL writes.
@@ -63,12 +63,16 @@ static bool
 wal_flush_is_stalled(void)
 {
 	static XLogRecPtr flushed = InvalidXLogRecPtr;
+	static XLogRecPtr written = InvalidXLogRecPtr;
 	static uint64 since = 0;
 	XLogRecPtr	flush = GetFlushRecPtr(NULL);
+	XLogRecPtr	write_lsn = GetXLogWriteRecPtr();
 
-	if (flush != flushed || GetXLogInsertRecPtr() <= flush || pgq_wal_writes_are_blocked())
+	if (flush != flushed || write_lsn != written || GetXLogInsertRecPtr() <= flush ||
+		pgq_wal_writes_are_blocked())
 	{
 		flushed = flush;
+		written = write_lsn;
 		since = 0;
 		return false;
 	}
