@@ -6,7 +6,7 @@
  * The leader combines the reports and distributes the result in its heartbeats, so that all nodes
  * rank candidates in the same order.
  *
- * Implements rules E14, G7 and T8.
+ * Implements rules E14, G7, G9 and T8.
  */
 #include "quorum_internal.h"
 
@@ -71,6 +71,23 @@ is_missing_logical_slots(const QuorumNode *node, int index)
 
 	return node->facts.slots != 0 && peer->minor >= QUORUM_DEGRADATION_MIN_MINOR &&
 		peer->slots != node->facts.slots;
+}
+
+/*
+ * Return the degradation flags that this node reports to the other members.
+ *
+ * Members test themselves at different times.  If the leader reports a fault, the absence of that
+ * flag here means nothing until this server has repeated the test (rule G9).
+ */
+QuorumDegradation
+quorum_own_degradation(const QuorumNode *node)
+{
+	int			leader = quorum_members_find(&node->hard.members, node->leader);
+
+	if (leader >= 0 && node->leader != node->hard.node_id &&
+		(node->peers[leader].lacks & QUORUM_DEGRADED_CURABLE & ~node->facts.tested_for) != 0)
+		return node->facts.lacks | QUORUM_DEGRADED_UNTESTED;
+	return node->facts.lacks;
 }
 
 /*

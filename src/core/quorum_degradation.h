@@ -17,7 +17,10 @@ typedef uint16_t QuorumDegradation;	/* mask of QUORUM_DEGRADED_* flags; 0 = no k
 #define QUORUM_DEGRADED_FOLLOWERS	0x4000	/* too few members could stream from it, so commits
 											 * would block */
 #define QUORUM_DEGRADED_FILES		0x2000	/* files cannot be created or written */
-#define QUORUM_DEGRADED_DATABASE	0x1000	/* some database cannot be opened */
+#define QUORUM_DEGRADED_DATABASE	0x1000	/* the host lacks the locale of a database */
+#define QUORUM_DEGRADED_DAMAGE		0x0800	/* files of a database are missing or unreadable */
+#define QUORUM_DEGRADED_LIMIT		0x0400	/* the leader has reached a limit of PostgreSQL, such as
+											 * transaction ID wraparound or max_connections */
 
 /*
  * First minor version of the message format that carries the degradation flags.  Members running an
@@ -30,12 +33,20 @@ typedef uint16_t QuorumDegradation;	/* mask of QUORUM_DEGRADED_* flags; 0 = no k
  */
 #define QUORUM_DEGRADED_SEVERE		0xFF00
 
+/*
+ * Severe flags that a handover can cure (rule G7).  A limit results from the data or the clients,
+ * so the next leader would reach it too.
+ */
+#define QUORUM_DEGRADED_CURABLE		(QUORUM_DEGRADED_SEVERE & ~QUORUM_DEGRADED_LIMIT)
+
 #define QUORUM_DEGRADED_SLOTS		0x0080	/* some of the leader's logical slots are missing (rule
 											 * T8) */
 #define QUORUM_DEGRADED_SPACE		0x0040	/* its disk is nearly full */
 #define QUORUM_DEGRADED_SETTINGS	0x0020	/* its wal_level is lower than the leader's */
 #define QUORUM_DEGRADED_REPLAY		0x0010	/* it must replay a lot of WAL before it could accept
 											 * clients */
+#define QUORUM_DEGRADED_UNTESTED	0x0001	/* it has not yet tested itself for a fault that its
+											 * leader reports (rule G9) */
 
 /*
  * Flags that take precedence over the WAL position when candidates are ranked.  The other flags

@@ -24,7 +24,10 @@ take_gossip(QuorumNode *node, QuorumUpdate *update, const QuorumMessage *beat)
 
 	node->leader_lsn = beat->position.tli == beat->term ? beat->position.lsn : 0;
 	if (leader != NULL)
+	{
 		leader->replay_lsn = beat->position.lsn;
+		leader->lacks = 0;
+	}
 	for (int i = 0; i < beat->gossip_count; i++)
 	{
 		const QuorumGossip *gossip = &beat->gossip[i];
@@ -38,6 +41,8 @@ take_gossip(QuorumNode *node, QuorumUpdate *update, const QuorumMessage *beat)
 		}
 		if (peer == NULL)
 			continue;
+		if (peer == leader)
+			leader->lacks = gossip->lacks;	/* G9 */
 
 		/* W1: a rewind outlives the leader that allowed it, and the next one must know. */
 		if (gossip->recovering && !peer->recovering)

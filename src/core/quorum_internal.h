@@ -60,6 +60,7 @@ extern void quorum_clock_on_heartbeat(QuorumNode *node, const QuorumMessage *bea
 
 /* ---- quorum_degradation.c: what clients would miss with a member as their leader ---- */
 
+extern QuorumDegradation quorum_own_degradation(const QuorumNode *node);
 extern QuorumDegradation quorum_member_degradation(const QuorumNode *node, int index);
 extern QuorumDegradation quorum_degradation_after_handover(const QuorumNode *node, int index);
 

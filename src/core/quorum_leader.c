@@ -56,6 +56,16 @@ send_heartbeat(QuorumNode *node, QuorumUpdate *update, QuorumPeer *receiver)
 		gossip->heard_ago_us = peer->heard_at != 0 ? node->now.mono - peer->heard_at :
 			QUORUM_NEVER;
 	}
+
+	/* G9: the leader's own faults.  Releases up to 1.3 ignore an entry that was never heard. */
+	if ((node->facts.lacks & QUORUM_DEGRADED_SEVERE) != 0 && beat->gossip_count < QUORUM_MAX_NODES)
+	{
+		QuorumGossip *own = &beat->gossip[beat->gossip_count++];
+
+		own->id = node->hard.node_id;
+		own->lacks = node->facts.lacks & QUORUM_DEGRADED_SEVERE;
+		own->heard_ago_us = QUORUM_NEVER;
+	}
 }
 
 /* Has every member answered in time, and does it know what there is to know? */

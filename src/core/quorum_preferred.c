@@ -61,7 +61,8 @@ find_preferred_successor(const QuorumNode *node)
 	for (int i = 0; i < set->count; i++)
 	{
 		if (set->members[i].preferred && quorum_transfer_possible(node, i) &&
-			quorum_degradation_after_handover(node, i) <= node->facts.lacks &&
+			quorum_degradation_after_handover(node, i) <=
+			(node->facts.lacks & ~QUORUM_DEGRADED_LIMIT) &&
 			(successor < 0 || node->peers[i].priority > node->peers[successor].priority))
 			successor = i;
 	}

@@ -14,6 +14,7 @@
  *	G4	its postmaster or its recovery hangs, and the others can elect without its vote: it resigns
  *	G7	clients miss with it what they would have with another one: it hands its term over
  *	G8	when leader after leader gives up like this, each waits longer than the last one
+ *	G9	only a member that has tested itself for the leader's fault counts as a better one
  *	T5	its server was told to stop: it hands its term over first, if somebody can take it
  */
 #include <string.h>
@@ -158,6 +159,16 @@ is_unfollowed(const QuorumNode *node)
 	return streaming < rule.need && waiting > 0 && can_be_done_without(node);
 }
 
+/* G4: by somebody whose own postmaster answers, as far as it has told. */
+static bool
+has_responsive_successor(const QuorumNode *node)
+{
+	QuorumOutlook outlook;
+
+	quorum_failover_forecast(node, &outlook);
+	return outlook.works && (outlook.lacks & QUORUM_DEGRADED_SESSIONS) == 0;
+}
+
 /* G1: by somebody who may need the vote that this node has when it is a standby. */
 bool
 quorum_can_be_replaced(const QuorumNode *node)
@@ -237,14 +248,16 @@ hand_over_for_space(QuorumNode *node, QuorumUpdate *update)
 static int
 find_better(const QuorumNode *node)
 {
-	QuorumDegradation fewest = node->facts.lacks & QUORUM_DEGRADED_SEVERE;
+	QuorumDegradation fewest = node->facts.lacks & QUORUM_DEGRADED_CURABLE;
 	int			better = -1;
 
 	for (int i = 0; i < node->hard.members.count && fewest != 0; i++)
 	{
-		QuorumDegradation lacks =
-			quorum_degradation_after_handover(node, i) & QUORUM_DEGRADED_SEVERE;
+		QuorumDegradation all = quorum_degradation_after_handover(node, i);
+		QuorumDegradation lacks = all & QUORUM_DEGRADED_CURABLE;
 
+		if ((all & QUORUM_DEGRADED_UNTESTED) != 0)
+			continue;			/* G9 */
 		if (lacks >= fewest || node->peers[i].minor < QUORUM_DEGRADATION_MIN_MINOR ||
 			!quorum_transfer_possible(node, i))
 			continue;
@@ -405,7 +418,7 @@ quorum_resign_tick(QuorumNode *node, QuorumUpdate *update)
 		quorum_become_follower(node, later);
 		return true;
 	}
-	if (node->facts.postmaster_hangs && can_be_done_without(node))
+	if (node->facts.postmaster_hangs && has_responsive_successor(node))
 	{
 		quorum_step_down(node, update, QUORUM_LOSS_FACTS, QUORUM_RESIGN_POSTMASTER_HANGS);
 		return true;

@@ -284,6 +284,7 @@ typedef struct QuorumFacts
 	bool		wal_stalled;	/* primary: the flush of its WAL has not moved for a lease */
 	bool		wal_unheld;		/* primary: the quorum lacks WAL, and has got none for a lease */
 	QuorumDegradation lacks;	/* what clients would miss with this server as their leader */
+	QuorumDegradation tested_for;	/* the leader's faults that "lacks" is up to date about (G9) */
 	char		reason[QUORUM_REASON_SIZE]; /* why a standby gets no WAL; empty: it does */
 	int			refused_count;	/* members that this server could not follow, as it has tried */
 	QuorumNodeId refused_by[QUORUM_MAX_NODES];

@@ -118,10 +118,13 @@ quorum_lacks_text(QuorumDegradation lacks, char *text, size_t size)
 		{QUORUM_DEGRADED_FOLLOWERS, "other members cannot stream from it"},
 		{QUORUM_DEGRADED_FILES, "no file can be made in its data directory"},
 		{QUORUM_DEGRADED_DATABASE, "its host lacks the locale of a database"},
+		{QUORUM_DEGRADED_DAMAGE, "files are missing or damaged"},
+		{QUORUM_DEGRADED_LIMIT, "it refuses logins or writes"},
 		{QUORUM_DEGRADED_SPACE, "its disk is nearly full"},
 		{QUORUM_DEGRADED_SETTINGS, "wal_level is lower than on the leader"},
 		{QUORUM_DEGRADED_SLOTS, "subscribers would not find their slots"},
-		{QUORUM_DEGRADED_REPLAY, "it has much WAL to replay first"}
+		{QUORUM_DEGRADED_REPLAY, "it has much WAL to replay first"},
+		{QUORUM_DEGRADED_UNTESTED, "it is still being tested for the fault of the leader"}
 	};
 	size_t		used = 0;
 

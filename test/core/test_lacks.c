@@ -1,7 +1,7 @@
 /*
  * test_lacks.c
  *	  A leader leads as long as clients can work, and the one that serves them best leads: G2, G7,
- *	  G8, E14.
+ *	  G8, G9, E14.
  */
 #include "harness.h"
 
@@ -237,6 +237,69 @@ tells_of_itself(void)
 			   "a member says what it lacks, and whom it could not follow; who has left is not named");
 }
 
+/* Return the flags with which a follower answers a leader that reports the given faults. */
+static QuorumDegradation
+answer_to_faults(QuorumDegradation faults)
+{
+	QuorumMessage beat = test_from(&host, 2, QUORUM_MSG_HEARTBEAT, 1);
+
+	beat.sent_at = host.now.boot;
+	beat.gossip_count = faults != 0;
+	beat.gossip[0] = (QuorumGossip) {.id = 2,.heard_ago_us = QUORUM_NEVER,.lacks = faults};
+	(void) test_message(&host, &beat);
+	return test_sent(&host, QUORUM_MSG_HEARTBEAT_ACK)->lacks;
+}
+
+static void
+successor_is_tested_first(void)
+{
+	const QuorumMessage *beat;
+
+	test_host_init(&host, 3);
+	(void) test_facts(&host);
+	test_claim(answer_to_faults(QUORUM_DEGRADED_DAMAGE) == QUORUM_DEGRADED_UNTESTED,
+			   "G9: a follower reports that it is not tested for the fault of its leader");
+	test_claim(host.view.members[1].lacks == QUORUM_DEGRADED_DAMAGE, "... which its view shows");
+	test_claim(answer_to_faults(0) == 0, "... until the fault is gone");
+	host.facts.tested_for = QUORUM_DEGRADED_DAMAGE;
+	(void) test_facts(&host);
+	test_claim(answer_to_faults(QUORUM_DEGRADED_DAMAGE) == 0, "... or the test has passed");
+	test_claim(answer_to_faults(QUORUM_DEGRADED_DAMAGE | QUORUM_DEGRADED_FILES) != 0,
+			   "... and another fault needs another test");
+
+	serving_leader();
+	host.facts.lacks = QUORUM_DEGRADED_DAMAGE;
+	others[2].lacks = others[3].lacks = QUORUM_DEGRADED_UNTESTED;
+	(void) test_facts(&host);
+	test_claim(leads_for(30), "G9: a leader does not hand over to an untested member");
+	(void) test_tick_at(&host, host.now.mono + LEASE / 2);
+	beat = test_sent(&host, QUORUM_MSG_HEARTBEAT);
+	test_claim(beat != NULL && beat->gossip_count == 3 && beat->gossip[2].id == 1 &&
+			   beat->gossip[2].lacks == QUORUM_DEGRADED_DAMAGE, "... and its heartbeats name its fault");
+	others[3].lacks = 0;
+	they_answer();
+	(void) leads_for(3);
+	test_claim(host.node.transfer.target == 3, "... the first one that passes takes over");
+}
+
+static void
+no_member_would_do_better(void)
+{
+	serving_leader();
+	host.facts.lacks = QUORUM_DEGRADED_LIMIT;
+	(void) test_facts(&host);
+	test_claim(leads_for(30), "G7: a limit that the next leader would reach too moves no leader");
+
+	serving_leader();
+	others[2].lacks = others[3].lacks = QUORUM_DEGRADED_SESSIONS;
+	they_answer();
+	host.facts.postmaster_hangs = true;
+	(void) test_facts(&host);
+	test_claim(leads_for(30), "G4: all postmasters hang: the leader stays");
+	others[3].lacks = 0;
+	test_claim(!leads_for(2), "... until another one answers");
+}
+
 int
 main(void)
 {
@@ -246,5 +309,7 @@ main(void)
 	the_best_one_stands_first();
 	nobody_could_follow_it();
 	tells_of_itself();
+	successor_is_tested_first();
+	no_member_would_do_better();
 	return test_done();
 }

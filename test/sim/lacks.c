@@ -30,6 +30,7 @@ draw(Sim *sim)
 {
 	static const QuorumDegradation kinds[] = {
 		0, QUORUM_DEGRADED_SESSIONS, QUORUM_DEGRADED_FILES, QUORUM_DEGRADED_DATABASE,
+		QUORUM_DEGRADED_DAMAGE, QUORUM_DEGRADED_LIMIT,
 		QUORUM_DEGRADED_SESSIONS | QUORUM_DEGRADED_REPLAY, QUORUM_DEGRADED_SETTINGS, QUORUM_DEGRADED_SPACE
 	};
 	Said		said = {.lacks = kinds[sim_below(sim, (int) (sizeof(kinds) / sizeof(kinds[0])))]};
@@ -130,6 +131,8 @@ void
 sim_lacks_facts(const SimNode *node, QuorumFacts *facts)
 {
 	facts->lacks = node->lacks;
+	/* A member that could not follow some other one also never finishes its test (G9). */
+	facts->tested_for = node->refuses != 0 ? 0 : QUORUM_DEGRADED_CURABLE;
 	facts->slots = node->slots;
 	facts->wal_unheld = node->unheld && node->phase == QUORUM_PHASE_PRIMARY;
 	for (int i = 0; i < SIM_NODES; i++)

@@ -25,7 +25,8 @@ is_eligible_standby(const QuorumView *view, const QuorumMemberView *member)
 		member->member.kind != QUORUM_WITNESS && !member->late && !member->recovering &&
 		!member->diverged && !member->is_leader &&
 		(view->role != QUORUM_ROLE_LEADER || member->stream_term == view->term) &&
-		(member->lacks & (QUORUM_DEGRADED_SESSIONS | QUORUM_DEGRADED_DATABASE)) == 0;
+		(member->lacks & (QUORUM_DEGRADED_SESSIONS | QUORUM_DEGRADED_DATABASE |
+						  QUORUM_DEGRADED_DAMAGE)) == 0;
 }
 
 /* Rank a standby by zone and then by replay lag.  Lower is better. */

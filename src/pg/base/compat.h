@@ -113,15 +113,26 @@
  *
  * pgq_have_free_procs(n) returns true if at least n connection slots are free.  PostgreSQL 16 added
  * an output parameter to HaveNFreeProcs(), which we ignore.
+ *
+ * pgq_reserved_connections() is the number of slots that an ordinary role cannot use.
  */
 #if PG_VERSION_NUM >= 160000
 #define pgq_allow_reserved_connections(but) \
 	(ReservedConnections = 0, \
 	 SuperuserReservedConnections = Min(SuperuserReservedConnections, (but)))
 #define pgq_have_free_procs(n)	HaveNFreeProcs((n), &(int) {0})
+#define pgq_reserved_connections()	(SuperuserReservedConnections + ReservedConnections)
 #else
 #define pgq_allow_reserved_connections(but) (ReservedBackends = Min(ReservedBackends, (but)))
 #define pgq_have_free_procs(n)	HaveNFreeProcs(n)
+#define pgq_reserved_connections()	ReservedBackends
+#endif
+
+/* The shared transaction ID counters and limits.  PostgreSQL 17 renamed the variable. */
+#if PG_VERSION_NUM >= 170000
+#define pgq_transam_variables	TransamVariables
+#else
+#define pgq_transam_variables	ShmemVariableCache
 #endif
 
 /*

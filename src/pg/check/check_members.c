@@ -2,10 +2,14 @@
  * check_members.c
  *	  Checks of quorum.check() for degraded, duplicated and misconfigured members.
  *
- * Reports members that would serve clients poorly as leader, node IDs that two servers claim, and
- * members with a different cluster secret.
+ * Reports members that lack files or would serve clients poorly as leader, node IDs that two
+ * servers claim, and members with a different cluster secret.
  */
 #include "postgres.h"
+
+#include "miscadmin.h"
+#include "storage/latch.h"
+#include "utils/wait_event.h"
 
 #include "base/shmem.h"
 #include "check.h"
@@ -14,10 +18,103 @@
 #include "net/shared_strings.h"
 #include "sql/sql.h"
 
+#define INSPECTION_WAIT_US		UINT64CONST(10000000)
+#define INSPECTION_POLL_MS		5
+
+/* An inspection that takes longer than this is not repeated for every call of quorum.check(). */
+#define QUICK_INSPECTION_US		UINT64CONST(2000000)
+
 /*
- * Report each voter that has a problem that would affect clients if it were the leader, or that
- * does affect them because it is the leader.  Elections prefer members without such problems, but
- * choose one with them if they must (rule E14).  The findings belong to the topic "clients".
+ * How long the result of an inspection is reused, as a multiple of its duration: by a session, and
+ * by the periodic check for the HTTP metrics, which must not add to the cost of an idle server.
+ */
+#define SESSION_REUSE_FACTOR	10
+#define PERIODIC_REUSE_FACTOR	5000
+
+/*
+ * Have all databases inspected unless a recent result can be reused, and copy the result.  Returns
+ * false if no inspection has ended in time.  The periodic check does not wait.
+ */
+static bool
+inspect_databases(PgqInspectionResult *result)
+{
+	bool		is_periodic = MyBackendType == B_BG_WORKER;
+	uint64		begin = pgq_now_mono();
+	uint64		reuse_factor;
+	uint32		ticket;
+
+	pgq_inspection_get_result(result);
+	reuse_factor = is_periodic ? PERIODIC_REUSE_FACTOR :
+		result->duration_us > QUICK_INSPECTION_US ? SESSION_REUSE_FACTOR : 0;
+	if (result->completed_at != 0 &&
+		begin < result->completed_at + reuse_factor * result->duration_us)
+		return true;
+	ticket = pgq_inspection_request_full();
+	pgq_shmem_wake_worker();
+	while (!is_periodic && !pgq_inspection_is_complete(ticket) &&
+		   pgq_now_mono() - begin < INSPECTION_WAIT_US)
+	{
+		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH,
+						 INSPECTION_POLL_MS, PG_WAIT_EXTENSION);
+		ResetLatch(MyLatch);
+		CHECK_FOR_INTERRUPTS();
+	}
+	pgq_inspection_get_result(result);
+	return is_periodic || pgq_inspection_is_complete(ticket);
+}
+
+/* Report each database that needs a file which this server lacks. */
+static void
+check_database_files(PgqReportFinding report, const QuorumMemberView *self)
+{
+	PgqInspectionResult result;
+
+	if (!inspect_databases(&result))
+		report("warning", "The inspection continues in the background.", "Run the check again later.",
+			   "the files of the databases on %s are not inspected yet", self->member.name);
+	else if (result.skipped > 0)
+		report("warning", "A catalog was locked, the login failed, or no background worker was free.",
+			   "See the server log, and run the check again.",
+			   "the files of %d of the databases on %s could not be inspected", result.skipped,
+			   self->member.name);
+	for (int i = 0; i < result.count; i++)
+	{
+		const PgqDatabaseProblem *problem = &result.problems[i];
+
+		report(problem->is_damage ? "error" : "warning",
+			   problem->is_damage ? "Logins or statements fail on this member." :
+			   "Statements that use this object fail on this member.",
+			   problem->is_damage && OidIsValid(problem->database) ?
+			   "Restore the file, or remove this member and let it join again with an empty data directory." :
+			   "Install it on this host, as on the other members.",
+			   "%s lacks a file: %s", self->member.name, problem->text);
+	}
+}
+
+/* Report that the voter serves clients in a degraded way as leader, or would do so. */
+static void
+report_degradation(PgqReportFinding report, const QuorumMemberView *member, QuorumDegradation flags)
+{
+	char		description[2 * QUORUM_REASON_SIZE];
+	char		cause[QUORUM_REASON_SIZE] = "";
+	const char *detail = !member->is_leader ? "Members that lack less lead first." :
+		(flags & QUORUM_DEGRADED_SEVERE) == QUORUM_DEGRADED_LIMIT ? "Another leader would do no better." :
+		"Another member leads as soon as one is ready that does not lack it.";
+
+	quorum_lacks_text(flags, description, sizeof(description));
+	if (member->is_self)
+		pgq_health_describe_cause(flags, cause);
+	report((flags & QUORUM_DEGRADED_SEVERE) != 0 && member->is_leader ? "error" : "warning",
+		   cause[0] != '\0' ? psprintf("Cause: %s. %s", cause, detail) : detail,
+		   "Its server log says more.",
+		   member->is_leader ? "%s leads, and clients miss something: %s" :
+		   "clients would miss something if %s led: %s", member->member.name, description);
+}
+
+/*
+ * Report, under the topic "clients", the files that this server lacks, and each voter that serves
+ * clients in a degraded way as leader, or would do so.  Elections prefer other members, but choose
+ * a degraded one if they must (rule E14).
  */
 void
 pgq_check_degraded_members(PgqReportFinding report, const QuorumView *view)
@@ -26,18 +123,16 @@ pgq_check_degraded_members(PgqReportFinding report, const QuorumView *view)
 	for (int i = 0; i < view->member_count; i++)
 	{
 		const QuorumMemberView *member = &view->members[i];
-		QuorumDegradation all = member->is_self ? member->lacks | pgq_health_host_problems() :
+		QuorumDegradation flags = member->is_self ? member->lacks | pgq_health_host_problems() :
 			view->role == QUORUM_ROLE_LEADER ? member->lacks & QUORUM_DEGRADED_FOLLOWERS : 0;
-		char		description[2 * QUORUM_REASON_SIZE];
 
-		if (all == 0 || member->member.kind != QUORUM_VOTER)
-			continue;
-		quorum_lacks_text(all, description, sizeof(description));
-		report((all & QUORUM_DEGRADED_SEVERE) != 0 && member->is_leader ? "error" : "warning",
-			   member->is_leader ? "Another member leads as soon as one is ready that does not lack it." :
-			   "Members that lack less lead first.", "Its server log says more.",
-			   member->is_leader ? "%s leads, and clients miss something: %s" :
-			   "clients would miss something if %s led: %s", member->member.name, description);
+		if (member->is_self && !pgq_shared->is_delayed)
+			check_database_files(report, member);
+
+		/* Damage has been reported with its files, and an untested member has no known fault. */
+		flags &= ~(QUORUM_DEGRADED_DAMAGE | QUORUM_DEGRADED_UNTESTED);
+		if (flags != 0 && member->member.kind == QUORUM_VOTER)
+			report_degradation(report, member, flags);
 	}
 }
 

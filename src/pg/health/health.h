@@ -7,6 +7,15 @@
 
 #include "base/shmem.h"
 
+/* Limits of PostgreSQL that we learn of from the errors of sessions (see session_errors.c). */
+typedef enum PgqLimit
+{
+	PGQ_LIMIT_MULTIXACTS,
+	PGQ_LIMIT_LOCKS,
+	PGQ_LIMIT_CONNECTIONS,
+	PGQ_LIMIT_COUNT
+} PgqLimit;
+
 /* Results of the self-checks, in shared memory.  The quorum worker reads them in degradation.c. */
 typedef struct PgqHealthShared
 {
@@ -16,6 +25,13 @@ typedef struct PgqHealthShared
 	pg_atomic_uint32 file_error;	/* errno of the last attempt to write the probe file; 0 on
 									 * success */
 
+	pg_atomic_uint32 probe_wanted;	/* 1 if a session has failed in a way that the probe should
+									 * verify */
+	pg_atomic_uint32 probe_count;	/* selects the databases that the next probe looks at */
+	pg_atomic_uint64 limit_reached_at[PGQ_LIMIT_COUNT];	/* monotonic time at which a session last
+														 * hit the limit; 0 if never */
+
+	pg_atomic_uint32 read_only;	/* 1 if default_transaction_read_only is on for the whole server */
 	pg_atomic_uint32 wal_level_too_low;	/* 1 if this standby's wal_level is lower than its
 										 * leader's */
 
@@ -50,5 +66,69 @@ extern void pgq_health_record_session_start(void);
 extern void pgq_health_check_host_compat(void);
 
 extern QuorumDegradation pgq_health_host_problems(void);
+
+extern bool pgq_health_locale_is_missing(int category, const char *name);
+
+/* ---- session_errors.c --------------------------------------------------- */
+
+extern bool pgq_health_is_storage_error(const ErrorData *edata);
+
+extern void pgq_health_examine_error(const ErrorData *edata);
+
+extern const char *pgq_health_reached_limit(void);
+
+/* ---- inspection.c ------------------------------------------------------- */
+
+#define PGQ_INSPECTION_PROBLEMS_MAX	8
+
+/* The first problem that an inspection found in one database. */
+typedef struct PgqDatabaseProblem
+{
+	Oid			database;		/* InvalidOid if all databases are affected */
+	bool		is_damage;		/* logins or tables fail, not just a dictionary or a function */
+	char		text[QUORUM_REASON_SIZE];	/* printable ASCII; empty if there is no problem */
+} PgqDatabaseProblem;
+
+typedef struct PgqInspectionResult
+{
+	uint64		completed_at;	/* monotonic time at which the last full inspection ended; 0 if none
+								 * has */
+	uint64		duration_us;	/* how long it took */
+	int			skipped;		/* number of databases that it could not inspect */
+	int			count;
+	PgqDatabaseProblem problems[PGQ_INSPECTION_PROBLEMS_MAX];
+} PgqInspectionResult;
+
+extern void pgq_inspection_init(void);
+
+extern void pgq_inspection_suspect(Oid database);
+
+extern void pgq_inspection_sample_directories(uint32 round);
+
+extern uint32 pgq_inspection_request_full(void);
+
+extern bool pgq_inspection_is_complete(uint32 ticket);
+
+extern void pgq_inspection_tick(void);
+
+extern bool pgq_inspection_found_damage(void);
+
+extern void pgq_inspection_get_result(PgqInspectionResult *result);
+
+extern void pgq_inspection_submit(bool is_damage, const char *problem);
+
+extern void pgq_health_describe_cause(QuorumDegradation faults, char *cause);
+
+extern void pgq_health_describe_faults(QuorumDegradation faults, char *text);
+
+extern PGDLLEXPORT void pgq_inspection_main(Datum arg);
+
+/* ---- inspection_database.c ---------------------------------------------- */
+
+extern bool pgq_inspection_library_exists(const char *name);
+
+extern bool pgq_inspection_capture_error(const ErrorData *edata);
+
+extern PGDLLEXPORT void pgq_inspection_database_main(Datum arg);
 
 #endif							/* PGQ_HEALTH_H */

@@ -7,6 +7,9 @@
  * detects an exceeded quota, a lack of inodes or a read-only file system, none of which shows up as
  * low disk space.  If the write blocks, only the probe session waits.
  *
+ * The session ends right after authentication.  It opens no database and assumes no role, so its
+ * result cannot depend on their settings, privileges, connection limits or login triggers.
+ *
  * Because probes are frequent, their LOG messages, such as those of log_connections, are suppressed
  * in log_pipe.c.
  */
@@ -18,12 +21,13 @@
 
 #include "common/file_perm.h"
 #include "miscadmin.h"
+#include "storage/ipc.h"
 
 #include "health.h"
 
 /* The layout of Port is the same without GSSAPI, whose headers may not be installed. */
 #undef ENABLE_GSS
-#include "libpq/libpq-be.h"
+#include "libpq/libpq.h"
 
 /*
  * Base backups, rewinds and clones skip names that start with pgsql_tmp.  The file is not in
@@ -43,6 +47,7 @@ void
 pgq_health_init(void)
 {
 	pgq_shmem_register_block(&block);
+	pgq_inspection_init();
 }
 
 /*
@@ -89,31 +94,23 @@ write_probe_file(void)
 }
 
 /*
- * Record that a real client has obtained a session; probe sessions are ignored.  Called in a
- * backend just before it becomes ready for its first query.
+ * Record that a client has obtained a session.  Called in a backend just before it becomes ready
+ * for its first query.
  */
 void
 pgq_health_record_session_start(void)
 {
-	if (pgq_health_shared != NULL && !pgq_health_is_probe_session())
+	if (pgq_health_shared != NULL)
 		pg_atomic_write_u64(&pgq_health_shared->last_session_at, pgq_now_mono());
 }
 
-/*
- * In a health probe session, test whether a file can be written, publish the result, and report
- * when it changes.  Called from ClientAuthentication_hook, whether or not authentication succeeded.
- */
-void
-pgq_health_on_client_auth(void)
+/* Test whether a file can be written, publish the result, and report when it changes. */
+static void
+test_file_creation(void)
 {
-	uint32		error;
-	uint32		before;
+	uint32		error = (uint32) write_probe_file();
+	uint32		before = pg_atomic_exchange_u32(&pgq_health_shared->file_error, error);
 
-	if (pgq_health_shared == NULL || !pgq_health_is_probe_session())
-		return;
-	ereport(DEBUG1, (errmsg_internal("quorum: this server lets its own worker in")));
-	error = (uint32) write_probe_file();
-	before = pg_atomic_exchange_u32(&pgq_health_shared->file_error, error);
 	errno = (int) error;
 	if (error != 0 && before == 0)
 		ereport(WARNING,
@@ -122,4 +119,23 @@ pgq_health_on_client_auth(void)
 				 errhint("See quotas, inodes, and whether the file system has become read-only.")));
 	else if (error == 0 && before != 0)
 		ereport(NOTICE, (errmsg("quorum: files can be made in the data directory again")));
+}
+
+/*
+ * In a health probe session, run the tests, answer with ReadyForQuery and exit.  Returns only in
+ * other sessions.  Called from ClientAuthentication_hook, whether or not authentication succeeded.
+ *
+ * Reading pg_database also uses the lock table and the shared statistics, as every login does.
+ */
+void
+pgq_health_on_client_auth(void)
+{
+	if (pgq_health_shared == NULL || !pgq_health_is_probe_session())
+		return;
+	ereport(DEBUG1, (errmsg_internal("quorum: this server lets its own worker in")));
+	test_file_creation();
+	pgq_inspection_sample_directories(pg_atomic_fetch_add_u32(&pgq_health_shared->probe_count, 1));
+	(void) pq_putmessage('Z', "I", 1);
+	(void) pq_flush();
+	proc_exit(0);
 }

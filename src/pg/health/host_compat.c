@@ -25,20 +25,29 @@
 #include "health.h"
 #include "wal/controlfile.h"
 
-static bool
-locale_is_installed(int category, const char *name)
+/*
+ * Return true if this host lacks the locale for the given LC_*_MASK.
+ *
+ * A name with a slash is a path.  Its creator can choose one that exists only for a while, so its
+ * absence says nothing about this host.
+ */
+bool
+pgq_health_locale_is_missing(int category, const char *name)
 {
-	locale_t	locale = newlocale(category, name, (locale_t) 0);
+	locale_t	locale;
 
-	if (locale == (locale_t) 0)
+	if (strchr(name, '/') != NULL)
 		return false;
+	locale = newlocale(category, name, (locale_t) 0);
+	if (locale == (locale_t) 0)
+		return errno != ENOMEM;
 	freelocale(locale);
-	return true;
+	return false;
 }
 
 /*
  * Return true if the database needs a locale that this host lacks, and copy the locale's name into
- * "locale" (NAMEDATALEN bytes).  "tuple" is the database's pg_database row.
+ * "locale", truncated to NAMEDATALEN bytes.  "tuple" is the database's pg_database row.
  */
 static bool
 find_missing_locale(HeapTuple tuple, char *locale)
@@ -56,13 +65,17 @@ find_missing_locale(HeapTuple tuple, char *locale)
 	{
 		bool		null;
 		Datum		value = SysCacheGetAttr(DATABASEOID, tuple, parts[i].column, &null);
+		const char *name;
 
 		if (null || (!PGQ_NEEDS_COLLATE && parts[i].category == LC_COLLATE_MASK &&
 					 ((Form_pg_database) GETSTRUCT(tuple))->datlocprovider != 'c'))
 			continue;
-		strlcpy(locale, TextDatumGetCString(value), NAMEDATALEN);
-		if (!locale_is_installed(parts[i].category, locale))
+		name = TextDatumGetCString(value);
+		if (pgq_health_locale_is_missing(parts[i].category, name))
+		{
+			strlcpy(locale, name, NAMEDATALEN);
 			return true;
+		}
 	}
 	return false;
 }

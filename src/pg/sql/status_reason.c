@@ -20,6 +20,7 @@
 #include "core/quorum_walpos.h"
 #include "core/quorum_words.h"
 #include "feature_hooks.h"
+#include "health/health.h"
 #include "net/shared_strings.h"
 #include "stream/slots.h"
 #include "wal/wal_space.h"
@@ -235,7 +236,7 @@ pgq_reason_for_node_status(const QuorumView *view, char *buffer)
 		describe_address_mismatch(view, buffer);
 	self = quorum_view_find(view, view->node_id);
 	if (buffer[0] == '\0' && self != NULL)
-		quorum_lacks_text(self->lacks & QUORUM_DEGRADED_SEVERE, buffer, QUORUM_REASON_SIZE);
+		pgq_health_describe_faults(self->lacks & QUORUM_DEGRADED_SEVERE, buffer);
 	if (buffer[0] == '\0')
 		describe_archive_backlog(buffer);
 	return buffer;

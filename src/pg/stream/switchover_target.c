@@ -247,7 +247,7 @@ static void
 reject_degraded_target(const QuorumView *view, const char *name)
 {
 	const QuorumMemberView *self = quorum_view_find(view, view->node_id);
-	QuorumDegradation local_degradation = self != NULL ? self->lacks & QUORUM_DEGRADED_SEVERE : 0;
+	QuorumDegradation local_degradation = self != NULL ? self->lacks & QUORUM_DEGRADED_CURABLE : 0;
 
 	/*
 	 * Ignore that other standbys could not follow the new leader, if commits need only one standby.

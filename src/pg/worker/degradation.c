@@ -3,14 +3,15 @@
  *	  Report local health problems to the consensus state machine.
  *
  * The problems are those that clients would suffer if this server were the leader.  The state
- * machine compares them with what the other members report.  A standby reports a problem sooner
- * than a leader does, so a problem that affects all members shows on the standbys first and causes
- * no handover.
+ * machine compares them with what the other members report.  When the leader reports a fault, each
+ * standby repeats its own tests before it offers to take over, so a fault that affects all members
+ * causes no handover.
  *
- * Runs in the quorum worker.  Implements rules G2, G7 and E14; see also hazard H293.
+ * Runs in the quorum worker.  Implements rules G2, G7, G9 and E14; see also hazard H293.
  */
 #include "postgres.h"
 
+#include "access/xact.h"
 #include "access/xlog.h"
 
 #include "base/guc.h"
@@ -35,6 +36,15 @@
  * replay.
  */
 #define REPLAY_LAG_MAX_BYTES		(UINT64CONST(128) * 1024 * 1024)
+
+/*
+ * A standby counts as tested only this long after its leader reported a fault, and after its own
+ * fault ended.  The leader repeats its tests more often, so it notices first when a fault is gone.
+ */
+#define RETEST_MIN_US				UINT64CONST(4000000)
+
+/* Faults that are found by reading the catalogs (see inspection.c). */
+#define CATALOG_FAULTS	(QUORUM_DEGRADED_DATABASE | QUORUM_DEGRADED_DAMAGE)
 
 /*
  * Return true if the quorum lacks flushed WAL and has made no progress for REPLICATION_STALL_US
@@ -78,6 +88,12 @@ collect_health_problems(const QuorumFacts *facts)
 
 	if (pgq_health_log_blocked_us() >= timeout_us || pgq_health_probe_is_unresponsive(is_primary))
 		problems |= QUORUM_DEGRADED_SESSIONS;
+	if (!is_primary && pgq_local_state_postmaster_is_slow())
+		problems |= QUORUM_DEGRADED_SESSIONS;
+	if (pgq_inspection_found_damage())
+		problems |= QUORUM_DEGRADED_DAMAGE;
+	if (is_primary && pgq_health_reached_limit() != NULL)
+		problems |= QUORUM_DEGRADED_LIMIT;
 	if (pg_atomic_read_u32(&pgq_health_shared->file_error) != 0)
 		problems |= QUORUM_DEGRADED_FILES;
 	if (facts->space_low)
@@ -88,6 +104,95 @@ collect_health_problems(const QuorumFacts *facts)
 		pg_atomic_read_u32(&pgq_shared->replay_awaits_restart) != 0)
 		problems |= QUORUM_DEGRADED_REPLAY;
 	return problems;
+}
+
+/*
+ * Return true if this standby has inspected all databases since its leader reported a fault in one.
+ * "restart" is true if that report is new.  The inspection waits for the replay of the WAL that had
+ * arrived by then, which may create the database in question.
+ */
+static bool
+has_inspected_databases(const QuorumFacts *facts, bool restart)
+{
+	static XLogRecPtr replay_target = InvalidXLogRecPtr;
+	static bool requested = false;
+	static uint32 ticket;
+
+	if (restart)
+	{
+		replay_target = facts->position.lsn;
+		requested = false;
+	}
+	if (!EnableHotStandby)
+		return true;			/* the catalogs cannot be read */
+
+	/* The received WAL may end in a partial record, so we allow for one page. */
+	if (!requested && facts->replay_lsn + XLOG_BLCKSZ >= replay_target)
+	{
+		ticket = pgq_inspection_request_full();
+		requested = true;
+	}
+	return requested && pgq_inspection_is_complete(ticket);
+}
+
+/*
+ * Test this standby for the faults that its leader reports.  Returns those faults once
+ * facts->lacks is up to date about them, and 0 before that (rule G9).
+ */
+static QuorumDegradation
+test_for_leader_faults(const QuorumFacts *facts, QuorumDegradation faults)
+{
+	static QuorumDegradation previous_faults = 0;
+	static QuorumDegradation previous_own = 0;
+	static uint64 since = 0;
+	QuorumDegradation added = faults & ~previous_faults;
+	QuorumDegradation cured = faults & previous_own & ~facts->lacks;
+	bool		tested = true;
+
+	previous_faults = faults;
+	previous_own = facts->lacks;
+	if (faults == 0)
+		return 0;
+	if (added != 0 || cured != 0)
+		since = pgq_now_mono();
+	if ((faults & CATALOG_FAULTS) != 0)
+		tested = has_inspected_databases(facts, (added & CATALOG_FAULTS) != 0);
+	if (!pgq_health_probe_has_run_since(since))
+	{
+		pgq_health_probe_request();
+		tested = false;
+	}
+	return tested && pgq_now_mono() - since >= RETEST_MIN_US ? faults : 0;
+}
+
+/*
+ * Schedule the tests that faults of this server, its sessions or other members call for, and set
+ * facts->tested_for.
+ *
+ * The leader probes itself while a standby has no sessions, because that standby restarts unless
+ * the leader reports the same fault.
+ */
+static void
+schedule_tests(QuorumFacts *facts)
+{
+	const QuorumView *view = pgq_engine_view();
+	QuorumDegradation leader_faults = 0;
+	QuorumDegradation suspected = facts->lacks;
+
+	for (int i = 0; i < view->member_count; i++)
+	{
+		const QuorumMemberView *member = &view->members[i];
+
+		if (member->is_leader && !member->is_self)
+			leader_faults = member->lacks & QUORUM_DEGRADED_CURABLE;
+		else if (view->role == QUORUM_ROLE_LEADER && member->heard)
+			suspected |= member->lacks & QUORUM_DEGRADED_SESSIONS;
+	}
+	if ((suspected & (QUORUM_DEGRADED_SESSIONS | QUORUM_DEGRADED_FILES)) != 0 ||
+		pg_atomic_exchange_u32(&pgq_health_shared->probe_wanted, 0) != 0)
+		pgq_health_probe_request();
+	facts->tested_for = test_for_leader_faults(facts, leader_faults);
+	pgq_inspection_tick();
 }
 
 /*
@@ -129,8 +234,13 @@ pgq_degradation_collect_facts(QuorumFacts *facts)
 {
 	if (pgq_health_shared == NULL)
 		return;
+
+	/* We see no settings of a role or database.  A standby cluster is read-only by design. */
+	pg_atomic_write_u32(&pgq_health_shared->read_only,
+						DefaultXactReadOnly && !pgq_engine_view()->standby_cluster);
 	facts->wal_unheld = facts->phase == QUORUM_PHASE_PRIMARY && quorum_replication_is_stalled();
 	facts->lacks = collect_health_problems(facts);
+	schedule_tests(facts);
 	add_stream_probe_failures(facts);
 	if (facts->phase != QUORUM_PHASE_PRIMARY)
 		add_stream_error(facts);

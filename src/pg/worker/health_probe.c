@@ -4,18 +4,19 @@
  *
  * A server can reject every new session while its postmaster, WAL and existing sessions are fine.
  * For example, the host may have reached its process limit, or systemd-logind may have removed
- * shared memory when the owner logged out.  Only a new session reveals this (rule G4, hazard H271).
+ * shared memory when the owner logged out.  Only a new session reveals this (rule G7, hazard H271).
  *
- * A probe costs a process, about as much as a hundred heartbeats, so we probe only every few
- * seconds.  Probes leave no lines in the server log (see health_session.c).
+ * A probe costs a process, about as much as a hundred heartbeats, so routine probes are rare.  A
+ * failed login (see session_errors.c) or a fault of another member triggers one within a second.
+ * Probes leave no lines in the server log, and end before they open a database (see
+ * health_session.c).
  *
  * The quorum worker runs one nonblocking probe at a time over the Unix socket.  The probe succeeds
- * when the server asks for a password or is ready for queries.  If pg_hba.conf rejects a connection
+ * when the server asks for a password or sends ReadyForQuery.  If pg_hba.conf rejects a connection
  * method, we use the next method for up to an hour, because each rejection is logged.
  *
- * Only failures that are specific to this server count.  Too many connections, a missing role or
- * database, a full lock table, or a server that is starting up would affect another leader in the
- * same way.
+ * Only failures that are specific to this server count.  Too many connections, a full lock table,
+ * or a server that is starting up would affect another leader in the same way.
  */
 #include "postgres.h"
 
@@ -30,11 +31,12 @@
 #include "postmaster/postmaster.h"
 
 #include "base/shmem.h"
+#include "core/quorum_members.h"
 #include "preflight/preflight.h"
 #include "health/health.h"
 #include "worker.h"
 
-#define PROBE_INTERVAL_US		UINT64CONST(10000000)
+#define PROBE_INTERVAL_US		UINT64CONST(20000000)
 #define RETRY_INTERVAL_US		UINT64CONST(1000000)	/* used after a refusal, and while the
 														 * server starts */
 #define PROBE_TIMEOUT_US		UINT64CONST(10000000)	/* generous, because a slow server is not a
@@ -48,13 +50,16 @@
 #define METHOD_RESET_US	UINT64CONST(3600000000)
 #define REFUSALS_MAX	3
 
+/* A standby restarts after this many refusals.  By then its leader has tested itself too. */
+#define RESTART_REFUSALS_MIN	8
+
 /*
  * Connection methods in the order tried, from the least intrusive to the one that pg_hba.conf
  * cannot reject.
  */
 typedef enum ProbeMethod
 {
-	METHOD_REPLICATION,			/* needs no database, and so fires no login trigger */
+	METHOD_REPLICATION,			/* needs none of max_connections */
 	METHOD_DATABASE,
 	METHOD_SSL_REQUEST			/* SSLRequest only: a backend is forked and replies before
 								 * authentication */
@@ -81,6 +86,7 @@ static struct
 	int			sock;			/* -1 if no probe is in progress */
 	uint64		started_at;
 	uint64		next_at;
+	uint64		tested_at;		/* start of the last probe that has ended */
 	ProbeMethod method;
 	uint64		method_reset_at;
 	char		buffer[4096];	/* received bytes that are not yet parsed */
@@ -112,12 +118,23 @@ pgq_health_probe_init(void)
 	strlcpy(probe_role, owner != NULL ? owner->pw_name : "", sizeof(probe_role));
 }
 
-/*
- * Start a probe if one is due, and process any response.  Returns true if the server has refused at
- * least REFUSALS_MAX probes in a row for a reason specific to it.  Never blocks.
- */
+/* Start the next probe no later than RETRY_INTERVAL_US after the previous one. */
+void
+pgq_health_probe_request(void)
+{
+	probe.next_at = Min(probe.next_at, probe.started_at + RETRY_INTERVAL_US);
+}
+
+/* Return true if a probe that started at or after the given monotonic time has ended. */
 bool
-pgq_health_probe_poll_failure(void)
+pgq_health_probe_has_run_since(uint64 since)
+{
+	return probe.tested_at >= since;
+}
+
+/* Start a probe if one is due, and process any response.  Never blocks. */
+void
+pgq_health_probe_poll(void)
 {
 	uint64		now = pgq_now_mono();
 	ProbeResult result;
@@ -132,15 +149,15 @@ pgq_health_probe_poll_failure(void)
 		if (result != RESULT_PENDING)
 			finish_probe(result, now);
 	}
-	return probe.refusals >= REFUSALS_MAX;
 }
 
 /*
- * Return true if new sessions get no response, so that this server should not be the leader.
+ * Return true if new sessions are refused or get no response, so that this server should not be the
+ * leader.
  *
- * A standby reports this as soon as one probe is slow or refused.  A leader reports it only after
- * probes have timed out for LEADER_UNRESPONSIVE_US and no client has obtained a session in that
- * time; otherwise it is merely slow or busy.
+ * A standby reports this as soon as one probe is slow or refused.  A leader reports it after
+ * REFUSALS_MAX refusals, or after probes have timed out for LEADER_UNRESPONSIVE_US and no client
+ * has obtained a session in that time; otherwise it is merely slow or busy.
  */
 bool
 pgq_health_probe_is_unresponsive(bool is_leader)
@@ -148,13 +165,14 @@ pgq_health_probe_is_unresponsive(bool is_leader)
 	uint64		since = probe.timed_out_since != 0 ? probe.timed_out_since :
 		probe.sock >= 0 ? probe.started_at : 0;
 
+	if (probe.refusals >= (is_leader ? REFUSALS_MAX : 1))
+		return true;
 	if (since == 0)
-		return !is_leader && probe.refusals > 0;
+		return false;
 	if (!is_leader)
 		return pgq_now_mono() -
 			since >= (probe.has_succeeded ? STANDBY_UNRESPONSIVE_US : STANDBY_UNRESPONSIVE_US / 2);
-	return probe.has_succeeded && probe.timed_out_since != 0 &&
-		pgq_now_mono() - since >= LEADER_UNRESPONSIVE_US &&
+	return probe.timed_out_since != 0 && pgq_now_mono() - since >= LEADER_UNRESPONSIVE_US &&
 		pg_atomic_read_u64(&pgq_health_shared->last_session_at) < since;
 }
 
@@ -184,7 +202,10 @@ start_probe(uint64 now)
 		snprintf(address.sun_path, sizeof(address.sun_path), "%.*s/.s.PGSQL.%d",
 				 (int) strcspn(directories, ", "), directories, PostPortNumber) >=
 		(int) sizeof(address.sun_path))
+	{
+		probe.tested_at = now;
 		return;
+	}
 	length = build_startup_packet(request, sizeof(request));
 	probe.sock = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
 	if (probe.sock < 0)
@@ -331,9 +352,8 @@ classify_error_response(const char *fields, size_t length)
 			strlcpy(probe.reason, field + 1, sizeof(probe.reason));
 	}
 
-	/* Authorization failed, or the database is missing or closed to this role. */
-	if (strncmp(sqlstate, "28", 2) == 0 || strncmp(sqlstate, "3D", 2) == 0 ||
-		strncmp(sqlstate, "42", 2) == 0)
+	/* pg_hba.conf rejects this connection method. */
+	if (strncmp(sqlstate, "28", 2) == 0)
 		return RESULT_NOT_AUTHORIZED;
 
 	/*
@@ -345,9 +365,13 @@ classify_error_response(const char *fields, size_t length)
 		return RESULT_INCONCLUSIVE;
 	}
 
-	/* Insufficient resources other than too many connections, or a system error. */
+	/*
+	 * Insufficient resources other than too many connections, a system error, or a shared catalog
+	 * that is unreadable (42501) or corrupt.
+	 */
 	if ((strncmp(sqlstate, "53", 2) == 0 && strcmp(sqlstate, "53300") != 0) ||
-		strncmp(sqlstate, "58", 2) == 0)
+		strncmp(sqlstate, "58", 2) == 0 || strcmp(sqlstate, "42501") == 0 ||
+		strcmp(sqlstate, "XX001") == 0 || strcmp(sqlstate, "XX002") == 0)
 		return RESULT_REFUSED;
 	return RESULT_INCONCLUSIVE;
 }
@@ -355,9 +379,6 @@ classify_error_response(const char *fields, size_t length)
 /*
  * Close the probe's connection, record the result, and schedule the next probe.  Logs when the
  * server starts or stops refusing sessions.
- *
- * Refusals count only after a probe has succeeded.  A leader that resigns restarts in place, so a
- * fault that exists from startup would cause a restart loop.
  */
 static void
 finish_probe(ProbeResult result, uint64 now)
@@ -366,6 +387,7 @@ finish_probe(ProbeResult result, uint64 now)
 
 	close(probe.sock);
 	probe.sock = -1;
+	probe.tested_at = probe.started_at;
 	if (result != RESULT_TIMEOUT)
 		probe.timed_out_since = 0;
 	else
@@ -379,12 +401,12 @@ finish_probe(ProbeResult result, uint64 now)
 		probe.method++;
 		probe.next_at = now;
 	}
-	if (result == RESULT_ACCEPTED || result == RESULT_NOT_AUTHORIZED)
+	if (result == RESULT_ACCEPTED)
 	{
 		probe.has_succeeded = true;
 		probe.refusals = 0;
 	}
-	else if (result == RESULT_REFUSED && probe.has_succeeded)
+	else if (result == RESULT_REFUSED)
 	{
 		probe.refusals++;
 		probe.next_at = now + RETRY_INTERVAL_US;
@@ -394,7 +416,7 @@ finish_probe(ProbeResult result, uint64 now)
 	if (!was_failing && probe.refusals >= REFUSALS_MAX)
 		ereport(WARNING,
 				(errmsg("quorum: this server refuses new sessions: %s", probe.reason),
-				 errdetail("A leader in this state gives its term up when the others can elect without it. A standby restarts in place."),
+				 errdetail("Unless the other members have the same fault, a leader hands over. A standby restarts in place."),
 				 errhint("See whether the system limits its processes or memory, or removes shared memory when a user logs out (RemoveIPC in logind.conf).")));
 	else if (was_failing && probe.refusals == 0)
 		ereport(LOG, (errmsg("quorum: this server accepts new sessions again")));
@@ -406,17 +428,20 @@ finish_probe(ProbeResult result, uint64 now)
  * Restart a standby that refuses sessions, since it serves no readers and would be useless as a
  * leader.  The restarts are staggered by node ID, because the leader needs the standbys'
  * acknowledgements.
+ *
+ * A restart is no cure if the leader has the same fault, or if the fault has existed since this
+ * server started.
  */
 static void
 maybe_restart_standby(void)
 {
-	QuorumNodeId leader;
-	QuorumNodeId self = pgq_shared->boot_node_id;
+	const QuorumView *view = pgq_engine_view();
+	const QuorumMemberView *leader = pgq_engine_running() ?
+		quorum_view_find(view, view->leader) : NULL;
 
-	LWLockAcquire(pgq_shared->lock, LW_SHARED);
-	leader = pgq_shared->view.leader;
-	LWLockRelease(pgq_shared->lock);
-	if (leader != QUORUM_NO_NODE && leader != self && RecoveryInProgress() &&
-		probe.refusals >= REFUSALS_MAX + 5 * (int) (self % 5))
+	if (leader == NULL || leader->is_self || !RecoveryInProgress() || !probe.has_succeeded ||
+		(leader->lacks & QUORUM_DEGRADED_SESSIONS) != 0)
+		return;
+	if (probe.refusals >= RESTART_REFUSALS_MIN + 5 * (int) (view->node_id % 5))
 		pgq_request_restart(PGQ_RESTART_IMMEDIATE, "it refuses new sessions");
 }

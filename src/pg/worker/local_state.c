@@ -87,6 +87,8 @@ wal_flush_is_stalled(void)
 	return pgq_now_mono() - since >= (uint64) pgq_lease_duration * 1000;
 }
 
+static int	unanswered = 0;		/* number of consecutive signals that the postmaster has ignored */
+
 /*
  * Return true if the postmaster has ignored FAILED_CHECKS_MAX signals in a row (hazard H83).
  *
@@ -102,7 +104,6 @@ static bool
 postmaster_ignores_signals(void)
 {
 	static uint64 signaled_at = 0;
-	static int	unanswered = 0;
 	uint64		now = pgq_now_mono();
 	uint64		interval = (uint64) Max(pgq_lease_duration, HANG_CHECK_INTERVAL_MIN_MS) * 1000;
 	bool		hung = unanswered >= FAILED_CHECKS_MAX;
@@ -131,15 +132,13 @@ postmaster_ignores_signals(void)
 }
 
 /*
- * Return true if the postmaster hangs, or if this is a primary that refuses new sessions.  A
- * standby that refuses sessions restarts itself instead (see health_probe.c).
+ * Return true if the postmaster has not answered the last signal.  A standby reports this at once,
+ * so that a leader whose postmaster hangs for the same reason does not resign (rule G4).
  */
-static bool
-postmaster_is_unresponsive(void)
+bool
+pgq_local_state_postmaster_is_slow(void)
 {
-	bool		refuses_sessions = pgq_health_probe_poll_failure();
-
-	return postmaster_ignores_signals() || (refuses_sessions && !RecoveryInProgress());
+	return unanswered > 0;
 }
 
 static pid_t
@@ -362,7 +361,7 @@ pgq_local_state_collect_facts(QuorumFacts *facts)
 		(facts->phase == QUORUM_PHASE_STANDBY && !pgq_walsync_settled());
 	facts->wal_stalled = facts->phase == QUORUM_PHASE_PRIMARY && wal_flush_is_stalled();
 	facts->space_low = pgq_disk_space_is_low();
-	facts->postmaster_hangs = postmaster_is_unresponsive();
+	facts->postmaster_hangs = postmaster_ignores_signals();
 	if (facts->phase != QUORUM_PHASE_PRIMARY && startup_process_is_hung())
 		facts->postmaster_hangs = true;
 

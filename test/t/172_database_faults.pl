@@ -1,0 +1,170 @@
+# Faults of databases, and what they must not be confused with.
+#
+# A leader that lacks files hands over to a member that has them (G7).  It stays if all members have
+# the fault (G9), if PostgreSQL has reached a limit, or if a role has provoked the error.  The
+# member's reason and quorum.check() name the cause.
+
+use QuorumTest;
+
+my $cluster = QuorumCluster->new('database_faults', nodes => 3, conf => "max_connections = 12\nlog_min_messages = warning");
+my $leader = $cluster->leader;
+my $term;
+
+sub on { my ($node, $sql) = @_; return $cluster->ask($node, $sql, timeout => 30) // '' }
+sub reason { my ($node) = @_; return on($node, 'SELECT reason FROM quorum.status') }
+sub findings { my ($node) = @_; return on($node, q{SELECT string_agg(concat_ws(' ', severity, what, detail), E'\n') FROM quorum.check() WHERE topic = 'clients'}) }
+sub note_term { $cluster->wait_for_followers; $leader = $cluster->leader; $term = on($leader, 'SELECT term FROM quorum.status'); return }
+sub leader_has_moved { return on($leader, 'SELECT term FROM quorum.status') ne $term }
+
+# Run SQL in a new session, and return its error messages.
+sub errors_of
+{
+	my ($node, $connection, $sql) = @_;
+	my ($out, $err) = ('', '');
+	IPC::Run::run([ 'psql', '-XAtq', '-d', $node->connstr('postgres') . " $connection", '-c', $sql ], '<', \'', '>', \$out, '2>', \$err);
+	return $err;
+}
+
+sub reason_becomes
+{
+	my ($node, $pattern, $what) = @_;
+	return ok($cluster->wait_until($what, sub { reason($node) =~ $pattern }), $what);
+}
+
+sub move_file
+{
+	my ($node, $from, $to) = @_;
+	rename $node->data_dir . "/$from", $node->data_dir . "/$to" or die "$from: $!";
+	return;
+}
+
+# No background process may need the files that this test takes away.
+on($leader, $_) for 'CREATE ROLE tenant LOGIN CREATEDB', 'CREATE DATABASE shop', 'CREATE DATABASE own OWNER tenant';
+$leader->safe_psql('shop', 'CREATE TABLE orders (id int)');
+my $orders = $leader->safe_psql('shop', q{SELECT pg_relation_filepath('orders')});
+my ($directory) = $orders =~ m{^(.*)/};
+on($leader, 'CHECKPOINT');
+$cluster->wait_for_replay($_) for $cluster->followers;
+on($_, 'CHECKPOINT') for $cluster->followers;
+note_term();
+
+# ---- errors that a role provokes ----
+
+# Without a rule for replication, the health probe asks for database "postgres".
+on($leader, 'ALTER DATABASE postgres OWNER TO tenant');
+my $holder = $cluster->session($leader);
+$holder->ask('SELECT 1');
+my ($standby) = $cluster->followers;
+$standby->append_conf('postgresql.auto.conf', 'log_min_messages = debug1');
+my $hba = $standby->data_dir . '/pg_hba.conf';
+my $rules = slurp_file($hba);
+open(my $file, '>', $hba) or die "$hba: $!";
+print $file $rules =~ s/^local\s+replication.*$//mgr;
+close $file;
+is(errors_of($leader, 'user=tenant', q{ALTER DATABASE postgres SET local_preload_libraries = 'missing'}), '', 'the owner of database postgres makes its logins fail');
+$cluster->wait_until('the standby has the setting', sub { errors_of($standby, '', 'SELECT 1') =~ /missing/ });
+my $size = $cluster->log_size($standby);
+$standby->restart;
+$cluster->wait_for_log($standby, qr/this server lets its own worker in/, $size);
+$cluster->wait_until('the standby streams', sub { ($holder->ask('SELECT count(*) FROM pg_stat_replication') // 0) == 2 });
+unlike($cluster->log_since($standby, $size), qr/could not access file "\S*missing"/, '... which the health probe does not notice');
+$holder->ask('ALTER DATABASE postgres RESET ALL');
+undef $holder;
+$cluster->wait_until('the standby accepts sessions', sub { errors_of($standby, '', 'SELECT 1') eq '' });
+on($standby, 'ALTER SYSTEM RESET log_min_messages');
+$standby->reload;
+
+my $tenant = 'user=tenant dbname=own';
+like(errors_of($leader, $tenant, qq{DO \$\$ BEGIN RAISE 'could not open file "$orders"' USING ERRCODE = '$_'; END \$\$}), qr/could not open file/, "a role raises $_")
+  for qw(58P01 XX001 54000 53300);
+my $locale = 'C.' . '+' x 70 . 'utf8';
+note('this host does not accept a long locale name')
+  if errors_of($leader, $tenant, "CREATE DATABASE long_locale TEMPLATE template0 ENCODING 'UTF8' LOCALE '$locale'") ne '';
+errors_of($leader, 'user=tenant', q{ALTER DATABASE own SET local_preload_libraries = 'missing'});
+like(errors_of($leader, $tenant, 'SELECT 1'), qr/could not access file/, 'a role makes the logins to its database fail');
+is(findings($leader), '', 'none of that is a finding, nor is a long locale name');
+is(reason($leader), '', '... or a reason');
+ok(!leader_has_moved(), '... and the leader stays');
+
+# ---- files that replication does not copy ----
+
+$leader->safe_psql('shop', q{CREATE TEXT SEARCH DICTIONARY words (TEMPLATE = ispell, DictFile = ispell_sample, AffFile = ispell_sample)});
+is(findings($leader), '', 'a dictionary whose files exist is no finding');
+for my $need (
+	[ q{UPDATE pg_ts_dict SET dictinitoption = 'dictfile = ''ispell_sample'', afffile = ''absent''' WHERE dictname = 'words'},
+		'DROP TEXT SEARCH DICTIONARY words', 'text search dictionary "words" needs file "tsearch_data/absent.affix"' ],
+	[ q{CREATE FUNCTION f() RETURNS language_handler LANGUAGE c AS '$libdir/plpgsql', 'plpgsql_call_handler'; UPDATE pg_proc SET probin = '$libdir/absent' WHERE proname = 'f'},
+		'DROP FUNCTION f', 'function "f" needs library "$libdir/absent"' ],
+	[ q{CREATE COLLATION sorted (LOCALE = 'C'); CREATE DOMAIN word AS text COLLATE sorted; UPDATE pg_collation SET collcollate = 'xx_XX' WHERE collname = 'sorted'},
+		'DROP COLLATION sorted CASCADE', 'collation "sorted" needs locale "xx_XX"' ])
+{
+	my ($create, $drop, $text) = @$need;
+	$leader->safe_psql('shop', $create);
+	like(findings($leader), qr/^warning $leader->{quorum_name} lacks a file: database "shop": \Q$text\E/, "check names the member and the file: $text");
+	is(reason($leader), '', '... which is no fault of the leader');
+	$leader->safe_psql('shop', $drop);
+}
+
+# ---- limits of PostgreSQL ----
+
+my @sessions;
+$holder = $cluster->session($leader);
+$holder->ask('SELECT 1');
+push @sessions, $cluster->session($leader) and $sessions[-1]->ask('SELECT 1') for 1 .. 9;
+like(errors_of($leader, 'user=tenant', 'SELECT 1'), qr/connection slots|too many clients/, 'no connection is left for ordinary roles');
+ok($cluster->wait_until('the reason', sub { ($holder->ask('SELECT reason FROM quorum.status') // '') =~ /refuses logins or writes: .*max_connections/ }), '... which the leader reports');
+@sessions = ();
+undef $holder;
+reason_becomes($leader, qr/^$/, '... until there are free ones');
+
+on($leader, 'ALTER SYSTEM SET default_transaction_read_only = on');
+$leader->reload;
+reason_becomes($leader, qr/refuses logins or writes: default_transaction_read_only/, 'a read-only leader reports it');
+on($leader, 'ALTER SYSTEM RESET default_transaction_read_only');
+$leader->reload;
+reason_becomes($leader, qr/^$/, '... until the setting is reset');
+
+# The lock keeps autovacuum from correcting datfrozenxid.
+my $locker = IPC::Run::start([ 'psql', '-Xq', '-d', $leader->connstr('template1'), '-c', 'BEGIN; LOCK pg_class; SELECT pg_sleep(600)' ], '<', \'', '>&', \my $ignored);
+my $sleeper = $cluster->wait_until('the lock', sub { on($leader, q{SELECT pid FROM pg_stat_activity WHERE wait_event = 'PgSleep'}) });
+on($leader, q{UPDATE pg_database SET datfrozenxid = (txid_current() + 2147483648 + 1000000)::text::xid WHERE datname = 'template1'});
+on($leader, 'VACUUM (FREEZE)');
+like(errors_of($leader, '', 'SELECT txid_current()'), qr/to avoid wraparound/, 'PostgreSQL assigns no more transaction IDs');
+reason_becomes($leader, qr/refuses logins or writes: transaction ID wraparound/, '... which the leader reports');
+like(findings($leader), qr/^error .* Cause: transaction ID wraparound.* Another leader would do no better/m, '... and so does check');
+like(findings($leader), qr/^warning the files of 1 of the databases .* could not be inspected/m, 'a locked catalog is no damage, and check does not wait for it');
+ok(!leader_has_moved(), 'limits move no leader');
+on($leader, "SELECT pg_terminate_backend($sleeper)");
+$locker->finish;
+$leader->safe_psql('template1', 'SET client_min_messages = error; VACUUM (FREEZE)');
+reason_becomes($leader, qr/^$/, 'VACUUM ends the wraparound');
+
+# ---- a file that all members lack ----
+
+$cluster->wait_for_replay($_) for $cluster->followers;
+move_file($_, $orders, "$orders.away") for $cluster->nodes;
+like(errors_of($leader, 'dbname=shop', 'TABLE orders'), qr/could not open file/, 'a table has no file on any member');
+reason_becomes($leader, qr/files are missing or damaged: database "shop": could not access file "$orders" of "orders"/, 'the error of a session makes the leader report it');
+reason_becomes($_, qr/files are missing or damaged/, '... and a standby inspect its own files') for $cluster->followers;
+like(findings($leader), qr/^error $leader->{quorum_name} lacks a file: database "shop": .*"orders"/, '... and check names the cause');
+ok(!$cluster->seen_within(5, \&leader_has_moved), 'G9: the leader stays');
+
+# ---- ... and then all but one ----
+
+my ($lacking, $whole) = $cluster->followers;
+move_file($whole, "$orders.away", $orders);
+is($cluster->wait_for_leader(not => $leader), $whole, 'G7: the member that has the file takes over');
+move_file($_, "$orders.away", $orders) for $leader, $lacking;
+note_term();
+reason_becomes($_, qr/^$/, 'a member that has the file again reports nothing') for $cluster->followers;
+
+# ---- a database directory that the leader lacks ----
+
+move_file($leader, $directory, 'away');
+like(errors_of($leader, 'dbname=shop', 'SELECT 1'), qr/subdirectory .* is missing/, 'the directory of a database is gone');
+my $next = $cluster->wait_for_leader(not => $leader);
+reason_becomes($leader, qr/database "shop": could not access "$directory/, 'after its restart the old leader finds that out without a client');
+move_file($leader, 'away', $directory);
+is(errors_of($next, 'dbname=shop', 'INSERT INTO orders VALUES (1)'), '', 'the new leader accepts writes');
+
+done_testing();
