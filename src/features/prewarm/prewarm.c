@@ -56,9 +56,11 @@
 /*
  * Interval at which a leader that writes no other WAL still sends the list of its cached pages,
  * since read-only clients can change what is cached.  Applies only once the likely next leader has
- * received a first list.
+ * received a first list.  With very many files the interval is extended, so that these lists use at
+ * most 1/5000 of one CPU.
  */
 #define PAGES_IDLE_INTERVAL_US	UINT64CONST(3600000000)
+#define IDLE_SCAN_CPU_DIVISOR	5000
 
 /*
  * If the leader has no more than this much data cached, a switchover does not wait for the next
@@ -141,6 +143,15 @@ pages_are_due(uint64 now, uint64 logged_at)
 	return pgq_keep_warm && now >= logged_at + Max(pause, rate_limit_interval_us(end, size));
 }
 
+/* Return the interval between two lists of cached pages on a leader that writes no other WAL. */
+static uint64
+idle_pages_interval_us(void)
+{
+	uint64		took = pg_atomic_read_u32(&pgq_prewarm->scan_duration_us);
+
+	return Max(PAGES_IDLE_INTERVAL_US, took * IDLE_SCAN_CPU_DIVISOR);
+}
+
 /*
  * Return false if the standby most likely to become the next leader has not yet processed a list of
  * our cached pages.  That happens if it has just started, or has only just become the likely
@@ -183,7 +194,7 @@ pgq_prewarm_tick(const QuorumView *view)
 	tasks = (counters_are_due(now, counters_at) ? PGQ_PREWARM_LOG_COUNTERS : 0) |
 		(pages_are_due(now, pages_at) ? PGQ_PREWARM_LOG_PAGES : 0);
 	if ((tasks & PGQ_PREWARM_LOG_PAGES) != 0 && successor_has_page_list(view) &&
-		now < unconditional_at + PAGES_IDLE_INTERVAL_US)
+		now < unconditional_at + idle_pages_interval_us())
 		tasks |= PGQ_PREWARM_ONLY_IF_WRITTEN;
 	job.arg = Int32GetDatum(tasks);
 	if (tasks == 0 || !pgq_bgworker_start(&job, &process))
