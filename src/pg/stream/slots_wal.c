@@ -17,10 +17,12 @@
 #include "replication/walreceiver.h"
 #include "storage/lwlock.h"
 #include "storage/spin.h"
+#include "utils/timestamp.h"
 
 #include "base/compat.h"
 #include "base/history.h"
 #include "base/slot_name.h"
+#include "core/quorum_members.h"
 #include "follow.h"
 #include "slots.h"
 #include "wal/wal_space.h"
@@ -38,6 +40,7 @@ typedef struct Said
 	bool		lost;
 } Said;
 
+static bool is_away(const QuorumMemberView *member);
 static bool streams_elsewhere(const QuorumMemberView *member);
 static void limit_by_setting(PgqSlotWal *wal, XLogRecPtr end);
 static void limit_by_disk(PgqSlotWal *wal);
@@ -90,11 +93,24 @@ pgq_slots_wal(const QuorumMemberView *member, PgqSlotWal *wal)
 		limit_by_setting(wal, end);
 
 	/* O2: the slot of a member that is there moves on, and one that restarts is back soon */
-	if (!active && !member->heard && member->heard_ago_us > AWAY_US)
+	if (!active && is_away(member))
 		limit_by_disk(wal);
 	if (wal->limited && (!active || wal->low) && !streams_elsewhere(member))
 		wal->seconds = pgq_wal_secs_to_write(wal->left);
 	wal->low = wal->low || (wal->by_disk && wal->seconds < LOW_SECONDS);
+}
+
+/*
+ * Return true if the member has been silent for AWAY_US.  If this server has never heard from it,
+ * it is either still joining, or has been silent since this server started.
+ */
+static bool
+is_away(const QuorumMemberView *member)
+{
+	if (member->heard_ago_us != QUORUM_NEVER)
+		return !member->heard && member->heard_ago_us > AWAY_US;
+	return !member->heard && quorum_member_joined(&member->member) &&
+		GetCurrentTimestamp() - PgStartTime > AWAY_US;
 }
 
 /* From another member of its site: that one keeps what it needs. */
