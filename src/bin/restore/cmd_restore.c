@@ -516,6 +516,10 @@ run_restore(Restore *restore)
 		return refuse_exit("a restore has already begun in \"%s\"",
 						   "For a dry run, restore the backup into another directory.",
 						   setup->server.directory);
+	if (access(restore_path(restore, "PG_VERSION"), F_OK) != 0 && errno == ENOENT)
+		return refuse_exit("there is no backup in \"%s\"",
+						   "Let your backup tool restore one there first, or name its command with --command.",
+						   setup->server.directory);
 	find_config_directory(&setup->server);
 	if (setup->server.config_directory == NULL)
 		conf_create_missing_files(setup->server.directory);
