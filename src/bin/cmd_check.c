@@ -11,6 +11,7 @@
 
 #include "bin/base/check_output.h"
 #include "bin/host/member_files.h"
+#include "http/http_reason_texts.h"
 
 #define CHECK_TIMEOUT_MS	30000	/* it resolves the names of hosts */
 
@@ -77,6 +78,11 @@ check_members(const Survey *survey, CheckCounts *report)
 		if (!m->reachable)
 			FAIL(report, "%s is unreachable: %s - start it%s", m->name, reason,
 				 survey->leader != NULL ? ", or remove it" : "");
+		else if (m->cut_off)
+			FAIL(report, "%s is unreachable for the leader: %s - check the network and its quorum port",
+				 m->name, reason);
+		else if (m == survey->leader && m->problem != NULL)
+			FAIL(report, "%s", m->problem);
 		else if (m->endpoint == NULL && member_has_old_password(m))
 			NOT_TESTED("%s replays its WAL late, and does not have the present password of the members "
 					   "yet: name another role with -U", m->name);
@@ -92,6 +98,8 @@ check_members(const Survey *survey, CheckCounts *report)
 				 !is_true(member_reported_field(m, "electable")))
 			FAIL(report, "%s could not take over: %s", m->name,
 				 member_reported_field(m, "reason") ? member_reported_field(m, "reason") : "no reason known");
+		else if (m->problem != NULL)
+			FAIL(report, "%s", m->problem);
 		else if (m->endpoint != NULL && m != survey->leader)
 			OK("%s streams, %s bytes behind", m->name,
 			   member_reported_field(m, "lag_bytes") ? member_reported_field(m, "lag_bytes") : "?");
@@ -102,9 +110,19 @@ check_members(const Survey *survey, CheckCounts *report)
 static void
 report_no_leader(const Survey *survey, CheckCounts *report)
 {
-	FAIL(report, "there is no leader");
+	FAIL(report, "there is no leader%s", survey->isolated ? " that can be reached from here" : "");
 	for (int i = survey->member_problems; i < survey->problem_count; i++)
 		print_check_result("", "%s", survey->problems[i]);
+}
+
+/* Report the problems that "status" shows if no other test has found anything. */
+static void
+check_verdict(const Survey *survey, CheckCounts *report)
+{
+	if (survey->code != EXIT_DEGRADED || report->failures + report->warnings > 0)
+		return;
+	for (int i = 0; i < survey->problem_count; i++)
+		WARN(report, "%s", survey->problems[i]);
 }
 
 /* ---- each node -------------------------------------------------------------------------- */
@@ -424,11 +442,18 @@ cmd_check(int argc, char **argv)
 	const Option options[] = {COMMON_OPTIONS(&common), END_OF_OPTIONS};
 
 	read_options(argc, argv, options, help, 0);
-	survey = survey_collect_or_exit(&common);
+	survey = survey_collect_settled(&common);
+	survey_exit_if_unreachable(survey);
+	if (survey->removed != NULL)
+		FAIL(&report, "this member, %s, " PGQ_REMOVED_TEXT " - stop its server, or join it again",
+			 survey->removed);
+	if (survey->removed != NULL && survey->leader == NULL)
+		return (print_check_summary(&report), EXIT_NO_LEADER);
 	if (survey->leader == NULL)
 		report_no_leader(survey, &report);
 	check_members(survey, &report);
 	check_nodes(survey, &report);
+	check_verdict(survey, &report);
 	check_streams_from_here(survey);
 	return survey->leader != NULL ? print_check_summary(&report) :
 		(print_check_summary(&report), EXIT_NO_LEADER);

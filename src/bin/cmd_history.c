@@ -147,12 +147,18 @@ collect_events(const Survey *survey, double since, Event **events, bool *missing
 static int
 show_history(const CommonOptions *common, const char *since_text, bool json)
 {
-	Survey	   *survey = survey_collect_or_exit(common);
+	Survey	   *survey = spec_check_local_server(common) ?
+		survey_collect_from_any_member(common) : NULL;
 	Event	   *events;
 	int			count;
 	double		since;
 	bool		missing = false;
 
+	if (json && (survey == NULL || survey->reference == NULL))
+		print_events(NULL, 0, json);
+	if (survey == NULL)
+		return EXIT_UNREACHABLE;
+	survey_exit_if_unreachable(survey);
 	if (!parse_time_argument(survey->reference->conn, since_text, survey->spec->timeout_ms, &since))
 		return EXIT_USAGE;
 	count = collect_events(survey, since, &events, &missing);

@@ -16,9 +16,9 @@
 #include "bin/base/command.h"
 #include "bin/base/token.h"
 #include "bin/host/member_files.h"
+#include "http/http_reason_texts.h"
 
 #define WATCH_UNREAD 100		/* nobody reads what is printed */
-#define IDLE_MS 3000			/* a standby that restarts streams again by then */
 #define BAR_CELLS 10
 #define COLUMNS 11
 #define ZONE_COLUMN 3			/* left out when no member has a zone, … */
@@ -245,10 +245,14 @@ print_survey(const Survey *survey)
 	time_t		now = time(NULL);
 
 	strftime(clock, sizeof(clock), "%Y-%m-%d %H:%M:%S", localtime(&now));
+	if (survey->removed != NULL)
+		printf(" %sthis member, %s, " PGQ_REMOVED_TEXT "%s\n", terminal_colour_escape(COLOUR_BAD),
+			   survey->removed, terminal_colour_escape(COLOUR_PLAIN));
 	printf(" %s%s%s: %s%sterm %s, %d voters, %d elect a leader   %s\n\n",
 		   terminal_colour_escape(survey->code == EXIT_FINE ? COLOUR_GOOD :
 								  survey->code == EXIT_DEGRADED ? COLOUR_WARNING : COLOUR_BAD),
-		   verdict(survey), terminal_colour_escape(COLOUR_PLAIN),
+		   survey->leader == NULL && (survey->isolated || survey->removed != NULL) ?
+		   "no leader is reachable from here" : verdict(survey), terminal_colour_escape(COLOUR_PLAIN),
 		   survey->leader ? psprintf("leader %s", survey->leader->name) : "", survey->leader ? ", " : "",
 		   survey->term ? survey->term : "?",
 		   survey->voters, survey->quorum, clock);
@@ -336,14 +340,17 @@ json_member(const Member *member)
 static void
 print_json(const Survey *survey)
 {
+	const PGresult *status = survey->reference != NULL ? survey->reference->results[0] : NULL;
+
 	printf("{\"status\": \"%s\", \"exit_code\": %d", verdict(survey), (int) survey->code);
 	json_field("leader", survey->leader ? survey->leader->name : NULL, true);
 	json_field("term", survey->term, false);
 	json_field("paused_until", survey->paused_until, true);
-	json_field("survives", result_field(survey->reference->results[0], 0, "survives"), true);
-	json_field("fatal_zone", result_field(survey->reference->results[0], 0, "fatal_zone"), true);
-	json_field("next_leader", result_field(survey->reference->results[0], 0, "next_leader"), true);
-	json_field("next_lacks", result_field(survey->reference->results[0], 0, "next_lacks"), true);
+	json_field("survives", result_field(status, 0, "survives"), true);
+	json_field("fatal_zone", result_field(status, 0, "fatal_zone"), true);
+	json_field("next_leader", result_field(status, 0, "next_leader"), true);
+	json_field("next_lacks", result_field(status, 0, "next_lacks"), true);
+	json_field("removed", survey->removed, true);
 	printf(", \"voters\": %d, \"quorum\": %d, \"members\": [", survey->voters, survey->quorum);
 	for (int i = 0; i < survey->count; i++)
 	{
@@ -377,23 +384,15 @@ print_json(const Survey *survey)
 static Survey *
 take_survey(const CommonOptions *common, int64 *idle_since)
 {
-	Survey	   *first = survey_collect(common);
-	Survey	   *survey = first;
-	int64		since = monotonic_ms();
+	Survey	   *survey;
+	int64		since;
 
-	while (idle_since == NULL && survey->not_streaming != NULL &&
-		   monotonic_ms() - since < IDLE_MS && !interrupted())
-	{
-		pg_usleep(200 * 1000);
-		if (survey != first)
-			survey_free(survey);
-		survey = survey_repeat(first);
-	}
-	if (idle_since != NULL && *idle_since != 0)
-		since = *idle_since;
-	if (idle_since != NULL)
-		*idle_since = survey->not_streaming != NULL ? since : 0;
-	if (survey->not_streaming != NULL && monotonic_ms() - since >= IDLE_MS)
+	if (idle_since == NULL)
+		return survey_collect_settled(common);
+	survey = survey_collect_from_any_member(common);
+	since = *idle_since != 0 ? *idle_since : monotonic_ms();
+	*idle_since = survey->not_streaming != NULL ? since : 0;
+	if (monotonic_ms() - since >= SURVEY_SETTLE_MS)
 		survey_flag_not_streaming(survey);
 	return survey;
 }
@@ -401,9 +400,18 @@ take_survey(const CommonOptions *common, int64 *idle_since)
 static int
 show(const CommonOptions *common, bool json, int64 *idle_since)
 {
-	Survey	   *survey = take_survey(common, idle_since);
-	ExitCode	code = survey->code;
+	static const Survey no_answer = {.code = EXIT_UNREACHABLE};
+	Survey	   *survey;
+	ExitCode	code;
 
+	if (!spec_check_local_server(common))
+	{
+		if (json)
+			print_json(&no_answer);
+		return EXIT_UNREACHABLE;
+	}
+	survey = take_survey(common, idle_since);
+	code = survey->code;
 	if (interrupted())
 		code = EXIT_INTERRUPTED;
 	else if (json)

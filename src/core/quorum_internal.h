@@ -385,6 +385,11 @@ extern void quorum_stop_tick(QuorumNode *node, QuorumUpdate *update);
 /* Could somebody else lead now, be it with the vote of this node? */
 extern bool quorum_can_be_replaced(const QuorumNode *node);
 
+/* ---- quorum_leader_report.c --------------------------------------------- */
+
+extern void quorum_leader_report_send(QuorumNode *node, QuorumUpdate *update);
+extern void quorum_leader_report_receive(QuorumNode *node, const QuorumMessage *message);
+
 /* ---- quorum_leader.c ---------------------------------------------------- */
 
 extern void quorum_become_leader(QuorumNode *node, QuorumUpdate *update);

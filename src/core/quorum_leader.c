@@ -373,7 +373,10 @@ quorum_leader_tick(QuorumNode *node, QuorumUpdate *update)
 	if (node->leading.promoted && quorum_membership_restamped(node))
 		serve_what_is_held(node, update);
 	if (node->now.mono >= node->leading.heartbeat_at)
+	{
+		quorum_leader_report_send(node, update);
 		broadcast_heartbeat(node, update);
+	}
 }
 
 QuorumTime

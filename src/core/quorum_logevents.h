@@ -31,7 +31,7 @@ typedef enum QuorumNoteType
 	QUORUM_NOTE_MEMBER_LEARNER,	/* peer was changed from voter to learner */
 	QUORUM_NOTE_MEMBER_MOVED,	/* the address of peer changed */
 	QUORUM_NOTE_MEMBERS_CHANGED,	/* this node adopted a newer member set */
-	QUORUM_NOTE_HAND_OVER,		/* commits were stopped for a handover to peer */
+	QUORUM_NOTE_HAND_OVER,		/* a handover to peer began; why is a QuorumHandoverCause */
 	QUORUM_NOTE_HAND_OVER_FAILED,	/* the handover failed, and commits are accepted again */
 	QUORUM_NOTE_LEFT_OUT,		/* commits no longer wait for peer, and it cannot be elected */
 	QUORUM_NOTE_TAKEN_IN,		/* peer has caught up and counts toward commits again */

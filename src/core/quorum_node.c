@@ -142,6 +142,7 @@ on_message(QuorumNode *node, QuorumUpdate *update, const QuorumMessage *message)
 	{
 		case QUORUM_MSG_STATUS:
 			on_status(node, message);
+			quorum_leader_report_receive(node, message);
 			break;
 		case QUORUM_MSG_PRE_VOTE_REQUEST:
 			if (message->proposed_term == 0)
@@ -458,6 +459,8 @@ quorum_view(const QuorumNode *node, QuorumView *view)
 	quorum_view_state(node, view);
 	quorum_failover_forecast(node, &view->outlook);
 	quorum_estimate_loss(node, &view->loss);
+	if (node->now.mono < node->following.report_until)
+		quorum_text_copy(view->leader_report, node->following.report, QUORUM_REASON_SIZE);
 	view->member_count = node->hard.members.count;
 	for (int i = 0; i < view->member_count; i++)
 		view_member(node, i, &view->sync, &view->members[i]);

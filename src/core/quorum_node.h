@@ -41,7 +41,7 @@ typedef struct QuorumPeer
 	QuorumDegradation lacks;	/* as it says; what only its leader knows, as that one said last */
 	uint16_t	refused_by;		/* those that it could not follow: a bit for each place in set_id */
 	QuorumNodeId ordered;		/* leader: an operator there wants that one to lead; 0 = no order */
-	char		reason[QUORUM_REASON_SIZE]; /* why it gets no WAL, as it says */
+	char		reason[QUORUM_REASON_SIZE]; /* its QuorumFacts.reason */
 	QuorumTerm	stream_term;
 	QuorumLsn	stream_flush;
 	QuorumTime	acked_sent;		/* leader: own boot clock when the newest heartbeat left that it
@@ -118,6 +118,8 @@ typedef struct QuorumFollowing
 	QuorumDegradation lacks;	/* what this node lacks, as the leader last told everybody */
 	QuorumTime	shown_at;		/* see QuorumView */
 	QuorumLsn	shown_lsn;
+	char		report[QUORUM_REASON_SIZE]; /* the leader's QuorumFacts.reason */
+	QuorumTime	report_until;	/* mono: it expires then, unless it is repeated */
 } QuorumFollowing;
 
 /* On the way to a leader, be it another node or this one; over when there is one. */
@@ -142,6 +144,7 @@ typedef struct QuorumLeading
 	QuorumLsn	replay_lsn;		/* own replay position at opening_since, until the promotion */
 	QuorumTime	heartbeat_at;	/* mono: next heartbeat */
 	QuorumTime	heartbeat_sent; /* mono: last heartbeat */
+	QuorumTime	reported_at;	/* mono: facts.reason was last sent; 0 = it was empty */
 	bool		everybody;		/* the next one goes to all members: somebody waits for it */
 	QuorumTime	lease_until;	/* boot; 0 = none yet */
 	bool		promoted;

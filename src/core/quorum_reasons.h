@@ -44,6 +44,17 @@ typedef enum QuorumResignReason
 	QUORUM_RESIGN_ORDERED = 14	/* a switchover requested on another node failed (rule T9) */
 } QuorumResignReason;
 
+/* Why a leader starts a handover.  Recorded in its history; not part of the wire protocol. */
+typedef enum QuorumHandoverCause
+{
+	QUORUM_HANDOVER_REQUESTED = 0,	/* quorum.switchover() was called on the leader */
+	QUORUM_HANDOVER_REQUESTED_REMOTELY,	/* it was called on another member (rule T9) */
+	QUORUM_HANDOVER_PLANNED_STOP,	/* the server was asked to stop or restart (rule T5) */
+	QUORUM_HANDOVER_DISK_SPACE,	/* its disk is nearly full (rule G3) */
+	QUORUM_HANDOVER_PREFERRED,	/* failback to a preferred member (rule G6) */
+	QUORUM_HANDOVER_HEALTH		/* another member would serve clients better (rule G7) */
+} QuorumHandoverCause;
+
 /* Why the leader lease has its current duration (rule L7). */
 typedef enum QuorumLeaseReason
 {

@@ -130,6 +130,7 @@ start_switchover(QuorumNode *node, QuorumUpdate *update, int successor)
 
 	memset(&admin, 0, sizeof(admin));
 	admin.type = QUORUM_ADMIN_SWITCHOVER;
+	admin.cause = QUORUM_HANDOVER_REQUESTED_REMOTELY;
 	admin.limit_us = REMOTE_SWITCHOVER_TIMEOUT_US;
 	admin.keeps_slots = !is_server_hung(node);
 	memcpy(admin.name, node->hard.members.members[successor].name, sizeof(admin.name));

@@ -206,7 +206,8 @@ is_unfollowed_for_long(QuorumNode *node)
  * others could not follow (H272) leads only when the one that they could follow is not ready.
  */
 static void
-hand_over_by_itself(QuorumNode *node, QuorumUpdate *update, QuorumTime limit_us)
+hand_over_by_itself(QuorumNode *node, QuorumUpdate *update, QuorumHandoverCause cause,
+					QuorumTime limit_us)
 {
 	int			heir = node->facts.heir == QUORUM_NO_NODE ? -1 :
 		quorum_members_find(&node->hard.members, node->facts.heir);
@@ -214,6 +215,7 @@ hand_over_by_itself(QuorumNode *node, QuorumUpdate *update, QuorumTime limit_us)
 
 	memset(&admin, 0, sizeof(admin));
 	admin.type = QUORUM_ADMIN_SWITCHOVER;
+	admin.cause = cause;
 	admin.limit_us = limit_us;
 	if (heir >= 0)
 		memcpy(admin.name, node->hard.members.members[heir].name, sizeof(admin.name));
@@ -237,7 +239,7 @@ hand_over_for_space(QuorumNode *node, QuorumUpdate *update)
 {
 	if (!node->facts.space_low || node->now.mono < node->space_again_at || !is_free(node))
 		return;
-	hand_over_by_itself(node, update, QUORUM_SPACE_LIMIT_US);
+	hand_over_by_itself(node, update, QUORUM_HANDOVER_DISK_SPACE, QUORUM_SPACE_LIMIT_US);
 
 	/* a disk fills within seconds: one that nobody could take over from asks again soon */
 	node->space_again_at = node->now.mono + node->config.lease_us *
@@ -289,6 +291,7 @@ fails_clients(QuorumNode *node, QuorumUpdate *update)
 	node->leading.gave_way = true;
 	memset(&admin, 0, sizeof(admin));
 	admin.type = QUORUM_ADMIN_SWITCHOVER;
+	admin.cause = QUORUM_HANDOVER_HEALTH;
 	admin.limit_us = QUORUM_CLIENTS_LIMIT_US;
 	memcpy(admin.name, node->hard.members.members[better].name, sizeof(admin.name));
 	if (quorum_transfer_start(node, update, &admin) == QUORUM_REFUSAL_NONE)
@@ -385,7 +388,7 @@ quorum_stop_tick(QuorumNode *node, QuorumUpdate *update)
 			 ((is_replaced_now(node) && !quorum_transfer_loses_slots(node)) ||
 			  (node->now.mono >= node->stop_by - QUORUM_STOP_PATIENCE_US / 2 &&
 			   can_be_done_without(node))))
-		hand_over_by_itself(node, update, QUORUM_STOP_LIMIT_US);
+		hand_over_by_itself(node, update, QUORUM_HANDOVER_PLANNED_STOP, QUORUM_STOP_LIMIT_US);
 }
 
 bool

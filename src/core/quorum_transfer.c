@@ -161,7 +161,8 @@ quorum_transfer_start(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin 
 		(admin->limit_us / 2 < QUORUM_REST_US ? admin->limit_us / 2 : QUORUM_REST_US);
 	quorum_outcome_is_about(node, node->transfer.target);
 	node->leading.heartbeat_at = node->now.mono;
-	quorum_emit_note(update, QUORUM_NOTE_HAND_OVER, node->hard.term, node->transfer.target, 0);
+	quorum_emit_note(update, QUORUM_NOTE_HAND_OVER, node->hard.term, node->transfer.target,
+					 (int) admin->cause);
 	come_to_rest(node, update);
 	return QUORUM_REFUSAL_NONE;
 }

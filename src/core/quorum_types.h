@@ -244,8 +244,8 @@ typedef struct QuorumMessage
 								 * HEARTBEAT: to whom the leader hands over, 0 = it does not */
 	uint8_t		uuid[QUORUM_UUID_SIZE]; /* INVITE_REPLY: its incarnation */
 	bool		accepted;		/* INVITE_REPLY */
-	char		reason[QUORUM_REASON_SIZE];	/* INVITE_REPLY, when refused; ACK, STATUS: why it gets
-											 * no WAL */
+	char		reason[QUORUM_REASON_SIZE];	/* INVITE_REPLY, when refused; ACK, STATUS: see
+											 * QuorumFacts */
 
 	QuorumMemberSet members;	/* MEMBERS, INVITE */
 } QuorumMessage;
@@ -285,7 +285,9 @@ typedef struct QuorumFacts
 	bool		wal_unheld;		/* primary: the quorum lacks WAL, and has got none for a lease */
 	QuorumDegradation lacks;	/* what clients would miss with this server as their leader */
 	QuorumDegradation tested_for;	/* the leader's faults that "lacks" is up to date about (G9) */
-	char		reason[QUORUM_REASON_SIZE]; /* why a standby gets no WAL; empty: it does */
+	char		reason[QUORUM_REASON_SIZE]; /* only shown to people; may be empty.  Standby: why it
+											 * gets no WAL, or else its own problem.  Primary: a
+											 * problem that the other members cannot see */
 	int			refused_count;	/* members that this server could not follow, as it has tried */
 	QuorumNodeId refused_by[QUORUM_MAX_NODES];
 	bool		space_low;		/* too little room is left where the WAL or the state is written */
@@ -336,6 +338,7 @@ typedef struct QuorumAdmin
 	QuorumMemberKind kind;		/* ADD_MEMBER, CHANGE_KIND: what it shall be in the end */
 	uint16_t	quorum_port;	/* ADD_MEMBER, CHANGE_ADDRESS */
 	uint32_t	turn;			/* DEMOTE_CLUSTER, DECLINE_TURN, PROMOTE_CLUSTER */
+	QuorumHandoverCause cause;	/* SWITCHOVER */
 	bool		keeps_slots;	/* SWITCHOVER: not to a member that lacks logical slots (T8) */
 	QuorumTime	limit_us;		/* SWITCHOVER: back to service when the hand-over takes longer;
 								 * PAUSE: how long */
@@ -479,7 +482,7 @@ typedef struct QuorumMemberView
 	uint8_t		warm;			/* QuorumFacts.warm */
 	uint64_t	secret;			/* likewise; 0 = not told */
 	QuorumDegradation lacks;			/* as its leader has added it up (E14) */
-	char		reason[QUORUM_REASON_SIZE]; /* leader's view only: why it gets no WAL, as it says */
+	char		reason[QUORUM_REASON_SIZE]; /* leader's view only: its QuorumFacts.reason */
 	bool		answered;		/* it has said that it knows of no leader (F4) */
 	bool		in_sync_rule;
 } QuorumMemberView;
@@ -543,6 +546,7 @@ typedef struct QuorumView
 	QuorumTime	clock_offset;	/* from the boot clock to the time of the cluster (Q7) */
 	bool		electable;
 	char		not_electable[QUORUM_REASON_SIZE];	/* why not */
+	char		leader_report[QUORUM_REASON_SIZE];	/* follower: its leader's QuorumFacts.reason */
 	QuorumOutlook outlook;
 	QuorumLoss	loss;
 	QuorumTime	paused_until;	/* wall; 0 = not paused */

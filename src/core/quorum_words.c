@@ -66,6 +66,28 @@ quorum_resign_text(QuorumResignReason reason)
 	return "reason not known";
 }
 
+/* Return the reason for a handover, as shown in quorum.history and the server log. */
+const char *
+quorum_handover_text(QuorumHandoverCause cause)
+{
+	switch (cause)
+	{
+		case QUORUM_HANDOVER_REQUESTED:
+			return "a switchover was requested";
+		case QUORUM_HANDOVER_REQUESTED_REMOTELY:
+			return "a switchover was requested on another member";
+		case QUORUM_HANDOVER_PLANNED_STOP:
+			return "planned stop or restart";
+		case QUORUM_HANDOVER_DISK_SPACE:
+			return "the leader's disk is nearly full";
+		case QUORUM_HANDOVER_PREFERRED:
+			return "failback to the preferred leader";
+		case QUORUM_HANDOVER_HEALTH:
+			return "the leader cannot serve clients properly, and another member can";
+	}
+	return "reason not known";
+}
+
 const char *
 quorum_verdict_text(QuorumVerdict verdict)
 {

@@ -10,6 +10,7 @@
 extern const char *quorum_pace_text(QuorumLeaseReason reason);
 extern const char *quorum_loss_text(QuorumLossReason reason);
 extern const char *quorum_resign_text(QuorumResignReason reason);
+extern const char *quorum_handover_text(QuorumHandoverCause cause);
 extern const char *quorum_verdict_text(QuorumVerdict verdict);
 
 /* All of them, the gravest first, as far as there is room. */

@@ -138,12 +138,6 @@ typedef struct HttpSnapshot
 	char		restart_progress[QUORUM_REASON_SIZE];	/* progress of a rolling restart; empty =
 														 * none */
 
-	/*
-	 * "notice", worded to follow the node name, if that problem makes the cluster degraded;
-	 * otherwise empty
-	 */
-	char		problem_suffix[QUORUM_REASON_SIZE + 2];
-
 	/* why the likely next leader would be unusable for clients; empty = usable */
 	char		successor_problems[2 * QUORUM_REASON_SIZE];
 	const char *directory;		/* data directory; NULL = none */
@@ -300,6 +294,9 @@ extern bool http_health_needs_no_snapshot(const HttpRequest *request);
 
 extern void http_build_health_report(const HttpSnapshot *snapshot, const HttpLiveStatus *live,
 									 HttpHealthReport *report);
+
+extern bool http_member_lacks_stream(const HttpSnapshot *snapshot, const HttpLiveStatus *live,
+									 int index);
 
 extern bool http_member_is_reachable(const QuorumView *view, const QuorumMemberView *member);
 

@@ -13,6 +13,9 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "core/quorum_members.h"
+#include "http_reason_texts.h"
+
 static void add_problem(HttpHealthReport *report, const char *advice, const char *command,
 						const char *format,...) __attribute__((format(printf, 4, 5)));
 
@@ -32,35 +35,85 @@ add_problem(HttpHealthReport *report, const char *advice, const char *command,
 	report->problem_count++;
 	problem->advice = advice;
 	problem->command = command;
+	problem->member = NULL;
 	va_start(args, format);
 	(void) vsnprintf(problem->text, sizeof(problem->text), format, args);
 	va_end(args);
+}
+
+static bool
+starts_with(const char *text, const char *prefix)
+{
+	return strncmp(text, prefix, strlen(prefix)) == 0;
+}
+
+/*
+ * Return true if the reason in a member's own quorum.status degrades the cluster.  reason may be
+ * NULL.
+ *
+ * On a leader that accepts writes, every reason does unless it is known to be harmless, so a new
+ * kind of fault is never reported as healthy.  A standby has many reasons that are normal, or that
+ * check_member() covers already, so only the listed ones count.
+ */
+bool
+http_reason_is_problem(const char *reason, bool serving_leader)
+{
+	if (reason == NULL || reason[0] == '\0')
+		return false;
+	if (serving_leader)
+		return !starts_with(reason, PGQ_STANDBY_CLUSTER_TEXT) &&
+			!starts_with(reason, PGQ_ADDRESS_MISMATCH_TEXT) &&
+			!starts_with(reason, QUORUM_PAUSED_TEXT);
+	return starts_with(reason, PGQ_REPLAY_STALLED_TEXT) || starts_with(reason, PGQ_ARCHIVE_TEXT) ||
+		starts_with(reason, PGQ_DUPLICATE_ID_TEXT) || strcmp(reason, QUORUM_FULL_TEXT) == 0;
+}
+
+/* Report an unreachable member, with what else is known about it. */
+static void
+report_unreachable_member(const HttpMemberHealth *member, HttpHealthReport *report)
+{
+	const char *reason = member->unelectable_reason != NULL ? member->unelectable_reason : "";
+	const char *extra = starts_with(reason, PGQ_NOT_HEARD_TEXT) ?
+		reason + strlen(PGQ_NOT_HEARD_TEXT) :
+		starts_with(reason, "out of sync") ? "is out of sync" : NULL;
+
+	add_problem(report, member->cut_off ?
+				"It is running, but cut off from the leader. Check the network and its quorum port." :
+				"Start it, or repair the network between the members.", NULL, "%s is unreachable%s%s",
+				member->name, extra != NULL ? ", and " : "", extra != NULL ? extra : "");
 }
 
 /* Add the member's most serious problem, if it has any, to the report. */
 static void
 check_member(const HttpCluster *cluster, const HttpMemberHealth *member, HttpHealthReport *report)
 {
-	const char *extra = member->unelectable_reason != NULL ?
-		strstr(member->unelectable_reason, "has ") : NULL;
+	int			first = report->problem_count;
 
 	if (!member->reachable)
-		add_problem(report, "Start it, or repair the network between the members.", NULL, "%s is unreachable%s%s",
-					member->name, extra != NULL ? ", and " : "", extra != NULL ? extra : "");
+	{
+		report_unreachable_member(member, report);
+		return;
+	}
+	if (member->leader_report != NULL)
+		add_problem(report, NULL, NULL, "%s", member->leader_report);
 	else if (member->refuses)
 		add_problem(report, "Start it, if it stays so. Its server log says why.", NULL, "%s refuses connections", member->name);
 	else if (member->connect_error != NULL)
 		add_problem(report, "If clients get no answer either, let another member lead:", "switchover",
 					"%s leads, and does not answer here: %s", member->name, member->connect_error);
-	else if (member->not_streaming)
-		add_problem(report, member->reason != NULL ? NULL : "Its server log says why.", NULL,
-					"%s receives no WAL%s%s", member->name, member->reason != NULL ? ": " : "",
-					member->reason != NULL ? member->reason : "");
 	else if (member->votes && !member->leads && member->unelectable_reason != NULL &&
 			 cluster->paused == NULL)
 		add_problem(report, NULL, NULL, "%s could not take over: %s", member->name, member->unelectable_reason);
-	else if (member->problem_suffix != NULL)
-		add_problem(report, NULL, NULL, "%s%s", member->name, member->problem_suffix);
+	else if (member->not_streaming)
+		add_problem(report, member->reason != NULL ? NULL : "Its server log says why.", NULL,
+					"%s" HTTP_NO_WAL_TEXT "%s%s", member->name, member->reason != NULL ? ": " : "",
+					member->reason != NULL ? member->reason : "");
+	else if (http_reason_is_problem(member->own_reason, member->leads && cluster->serves))
+		add_problem(report, NULL, NULL, "%s%s %s", member->name,
+					starts_with(member->own_reason, PGQ_REPLAY_STALLED_TEXT) ? "" : ":",
+					member->own_reason);
+	if (report->problem_count > first)
+		report->problems[first].member = member->name;
 }
 
 /*
@@ -77,6 +130,10 @@ report_cluster_down(const HttpCluster *cluster, HttpHealthReport *report)
 		add_problem(report, NULL, NULL, "%d of %d voters %s reachable, %d are needed to elect a leader",
 					cluster->reachable, cluster->voters, cluster->reachable == 1 ? "is" : "are",
 					cluster->needed);
+	if (cluster->leader == NULL && cluster->isolated != NULL)
+		add_problem(report, "Run \"pg_quorum status\" on their hosts. If these are down and will not return, "
+					"see \"The majority is lost for good\" in the runbook.", NULL,
+					"%s may be cut off: the voters that it cannot reach could have a leader", cluster->isolated);
 }
 
 /*
@@ -88,6 +145,14 @@ http_classify_cluster_health(const HttpCluster *cluster, HttpHealthReport *repor
 {
 	memset(report, 0, offsetof(HttpHealthReport, problems));
 	report->leader = cluster->leader;
+	if (cluster->removed != NULL && cluster->leader == NULL)
+	{
+		/* What a removed member knows about the others is obsolete. */
+		report->health = HTTP_DOWN;
+		add_problem(report, "Ask one of the remaining members. Stop this server, or join it again.", NULL,
+					"%s " PGQ_REMOVED_TEXT, cluster->removed);
+		return;
+	}
 	if (cluster->paused != NULL)
 		add_problem(report, "This ends the pause:", "resume", "automatic failover is paused until %s",
 					cluster->paused);

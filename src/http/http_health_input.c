@@ -22,6 +22,40 @@ is_cascading_standby(const QuorumView *view, const QuorumMemberView *member)
 		member->stream_term == view->term;
 }
 
+/* Return the problem that the leader has reported for this member, or NULL. */
+static const char *
+find_leader_report(const QuorumView *view, const QuorumMemberView *member)
+{
+	const char *report = view->leader_report;
+	size_t		length = strlen(member->member.name);
+
+	return strncmp(report, member->member.name, length) == 0 &&
+		(report[length] == ' ' || report[length] == ':') ? report : NULL;
+}
+
+/*
+ * Return true if this node knows that the standby at the given index receives no WAL.  The leader
+ * knows that about every standby, and a standby about itself and from the leader's report.
+ */
+bool
+http_member_lacks_stream(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int index)
+{
+	const QuorumView *view = &snapshot->view;
+	const QuorumMemberView *member = &view->members[index];
+	const char *report = find_leader_report(view, member);
+
+	if (member->is_leader || member->member.kind == QUORUM_WITNESS)
+		return false;
+	if (live->serves)
+		return snapshot->members[index].walsender_state == NULL && !member->is_self &&
+			!is_cascading_standby(view, member);
+	if (member->is_self && snapshot->server.present && view->leader_serves &&
+		!snapshot->server.streams)
+		return true;
+	return report != NULL &&
+		strstr(report, HTTP_NO_WAL_TEXT) == report + strlen(member->member.name);
+}
+
 /*
  * Fill in the health information for the member at the given index.  *health must be zeroed by the
  * caller.
@@ -33,22 +67,21 @@ fill_member_health(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int
 	const QuorumView *view = &snapshot->view;
 	const QuorumMemberView *member = &view->members[index];
 	const HttpMemberStats *stats = &snapshot->members[index];
+	const char *own_reason = member->is_self ? snapshot->notice : member->reason;
 
 	health->name = member->member.name;
 	health->votes = member->member.kind != QUORUM_LEARNER;
 	health->leads = member->is_leader;
 	health->reachable = http_member_is_reachable(view, member);
-	health->not_streaming = live->serves && stats->walsender_state == NULL && !member->is_self &&
-		member->member.kind != QUORUM_WITNESS && !is_cascading_standby(view, member);
-	if (member->reason[0] != '\0')
-		health->reason = member->reason;
+	health->not_streaming = http_member_lacks_stream(snapshot, live, index);
+	health->leader_report = find_leader_report(view, member);
+	if (own_reason[0] != '\0')
+		health->reason = health->own_reason = own_reason;
 	if (member->member.kind == QUORUM_VOTER && !member->is_self)
 		health->unelectable_reason = stats->unelectable_reason[0] != '\0' ?
 			stats->unelectable_reason : quorum_member_unfit(member);
-	if (member->is_self && snapshot->problem_suffix[0] != '\0')
-		health->problem_suffix = snapshot->problem_suffix;
-	else if (member->member.kind == QUORUM_WITNESS && member->space_low)
-		health->problem_suffix = ": " QUORUM_FULL_TEXT;
+	if (member->member.kind == QUORUM_WITNESS && member->space_low)
+		health->own_reason = QUORUM_FULL_TEXT;
 }
 
 /*
@@ -96,6 +129,10 @@ http_build_health_report(const HttpSnapshot *snapshot, const HttpLiveStatus *liv
 	cluster.fatal_zone = view->outlook.fatal_zone[0] != '\0' ? view->outlook.fatal_zone : NULL;
 	if (view->leader == QUORUM_NO_NODE && snapshot->notice[0] != '\0')
 		cluster.no_leader_reason = snapshot->notice;
+	if (view->removed)
+		cluster.removed = snapshot->name;
+	if (view->paused_until == 0 && cluster.voters - cluster.reachable >= cluster.needed)
+		cluster.isolated = snapshot->name;
 	if (view->paused_until != 0)
 	{
 		http_buf_init(&text, paused, sizeof(paused) - 1);

@@ -16,6 +16,9 @@
 #define HTTP_PROBLEMS_MAX	(HTTP_MEMBERS_MAX + 8)
 #define HTTP_PROBLEM_SIZE	512
 
+/* Follows the name in the problem text of a standby that does not stream. */
+#define HTTP_NO_WAL_TEXT	" receives no WAL"
+
 /* What the caller knows about the health of one member. */
 typedef struct HttpMemberHealth
 {
@@ -29,8 +32,9 @@ typedef struct HttpMemberHealth
 								 * error */
 	const char *unelectable_reason;	/* NULL if it is electable or is not meant to be */
 	const char *reason;			/* if not_streaming: the reason that it reports; NULL = unknown */
-	const char *problem_suffix;	/* any other problem, worded to follow the member name; NULL =
-								 * none */
+	const char *own_reason;		/* the reason in its own quorum.status; NULL = none or unknown */
+	const char *leader_report;	/* its problem as the leader has worded it; NULL = none */
+	bool		cut_off;		/* it is unreachable for the leader, but responds to the caller */
 } HttpMemberHealth;
 
 typedef struct HttpCluster
@@ -45,6 +49,9 @@ typedef struct HttpCluster
 									 * usable */
 	const char *paused;			/* when the pause of automatic failover ends; NULL = not paused */
 	const char *no_leader_reason;	/* as reported by a member; NULL = unknown */
+	const char *removed;		/* the member asked, if it has been removed; else NULL */
+	const char *isolated;		/* the member asked, if the voters that it cannot reach could have
+								 * a leader; else NULL */
 	const char *fatal_zone;		/* availability zone whose loss the cluster is configured to survive
 								 * but currently would not; NULL = none */
 	int			count;
@@ -65,6 +72,7 @@ typedef struct HttpProblem
 	char		text[HTTP_PROBLEM_SIZE];
 	const char *advice;			/* suggested action; NULL = none is needed, or "text" implies it */
 	const char *command;		/* pg_quorum subcommand to suggest; NULL = none */
+	const char *member;			/* the reachable member that it concerns; NULL = none */
 } HttpProblem;
 
 typedef struct HttpHealthReport
@@ -76,6 +84,8 @@ typedef struct HttpHealthReport
 	int			problem_count;
 	HttpProblem problems[HTTP_PROBLEMS_MAX];
 } HttpHealthReport;
+
+extern bool http_reason_is_problem(const char *reason, bool serving_leader);
 
 extern void http_classify_cluster_health(const HttpCluster *cluster, HttpHealthReport *report);
 

@@ -243,7 +243,8 @@ add_member_object(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int 
 					member->is_leader ? "leader" : roles[role]);
 	add_string_field(body, "state", !reachable ? "stopped" : member->recovering ? "starting" :
 					 role == HTTP_NOT_READY ? "not ready" :
-					 member->is_leader || role == HTTP_WITNESS ? "running" : "streaming");
+					 member->is_leader || role == HTTP_WITNESS ||
+					 http_member_lacks_stream(snapshot, live, index) ? "running" : "streaming");
 	http_buf_append(body, ", ");
 	add_string_field(body, "host", member->member.host);
 	if (member->member.pg_port != 0)

@@ -13,6 +13,7 @@
 #include <string.h>
 
 #include "http.h"
+#include "http_reason_texts.h"
 
 /*
  * Table elements have explicit ARIA roles, because narrow screens lay them out as blocks, which
@@ -66,6 +67,11 @@ add_headline(const HttpSnapshot *snapshot, const HttpHealthReport *report, HttpB
 	static const char *const words[] = {"Healthy: ", "Degraded: ", "Down: ", ""};
 
 	http_buf_append(body, words[report->health]);
+	if (report->health == HTTP_DOWN && report->leader == NULL && snapshot->view.removed)
+	{
+		http_buf_append(body, "this member " PGQ_REMOVED_TEXT);
+		return;
+	}
 	http_buf_append_html(body, report->health == HTTP_STANDALONE ? snapshot->name :
 						 report->leader != NULL ? report->leader : "no leader");
 	if (report->health == HTTP_STANDALONE)
@@ -132,7 +138,7 @@ add_health_banner(const HttpSnapshot *snapshot, const HttpHealthReport *report, 
 	http_buf_printf(body, "<header class=\"%s\">\n<h1 aria-live=\"polite\">", health_css_classes[report->health]);
 	add_headline(snapshot, report, body);
 	http_buf_append(body, "</h1>\n");
-	if (snapshot->is_member)
+	if (snapshot->is_member && !snapshot->view.removed)
 		add_voter_summary(&snapshot->view.outlook, report->health != HTTP_DOWN,
 						  report->leader != NULL, body);
 	http_buf_append(body, "<ul>");
@@ -240,6 +246,7 @@ add_member_row(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int ind
 	bool		reachable = http_member_is_reachable(&snapshot->view, member);
 	const char *state = !reachable ? "unreachable" : member->diverged ? "needs a rewind" :
 		member->recovering ? "recovering" : member->member.left_out ? "out of sync" :
+		http_member_lacks_stream(snapshot, live, index) ? "waits" :
 		member->data_age_us > 0 ? "replays its WAL late" : states[role];
 
 	http_buf_append(body, "<tr role=\"row\"><th scope=\"row\" role=\"rowheader\">");
@@ -253,7 +260,8 @@ add_member_row(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int ind
 					kinds[member->member.kind]);
 	http_buf_printf(body, "<td role=\"cell\" data-name=\"State\"><div class=\"%s\">%s</div></td><td role=\"cell\" data-name=\"Behind\">",
 					!reachable || member->diverged ? "error" : role == HTTP_NOT_READY ||
-					member->member.left_out ? "warning" : "ok", state);
+					member->member.left_out ||
+					http_member_lacks_stream(snapshot, live, index) ? "warning" : "ok", state);
 	if (member->member.kind == QUORUM_WITNESS)
 		http_buf_append(body, "<div class=\"quiet\">has no data</div>");
 	else if (member->is_leader)

@@ -18,7 +18,6 @@
 typedef enum Clock
 {
 	LEAVES_CLOCK,
-	STARTS_CLOCK,
 	STARTS_CLOCK_IF_IDLE,		/* nobody was lost: first election */
 	STOPS_CLOCK
 } Clock;
@@ -49,7 +48,6 @@ static const struct
 	[QUORUM_NOTE_MEMBER_REMOVED] = {"member_removed", "%p left the member set", LEAVES_CLOCK},
 	[QUORUM_NOTE_MEMBER_LEARNER] = {"member_learner", "%p is a learner now", LEAVES_CLOCK},
 	[QUORUM_NOTE_MEMBER_MOVED] = {"member_moved", "%p has another address", LEAVES_CLOCK},
-	[QUORUM_NOTE_HAND_OVER] = {"hand_over", "handing term %t over to %p", STARTS_CLOCK},
 	[QUORUM_NOTE_HAND_OVER_FAILED] = {"hand_over_failed",
 	"%p did not take term %t over in time: this server stays the leader", LEAVES_CLOCK},
 	[QUORUM_NOTE_LEFT_OUT] = {"left_out",
@@ -129,7 +127,6 @@ tell_plain(const QuorumNote *note, const char *peer, PgqStory *story)
 	char	   *end = to + sizeof(story->text) - 1;
 
 	story->event = notes[note->type].event;
-	story->starts_clock = notes[note->type].clock == STARTS_CLOCK;
 	story->starts_clock_if_idle = notes[note->type].clock == STARTS_CLOCK_IF_IDLE;
 	story->stops_clock = notes[note->type].clock == STOPS_CLOCK;
 	for (const char *text = notes[note->type].text; *text != '\0' && to < end; text++)
@@ -157,6 +154,12 @@ pgq_story_tell(PgqStory *story, const QuorumNote *note, const QuorumMemberSet *m
 		case QUORUM_NOTE_STEPPED_DOWN:
 		case QUORUM_NOTE_RESIGNED:
 			tell_loss(note, peer, story);
+			return;
+		case QUORUM_NOTE_HAND_OVER:
+			strlcpy(story->detail, quorum_handover_text((QuorumHandoverCause) note->why),
+					sizeof(story->detail));
+			TELL("hand_over", "handing term %u over to %s: %.100s", note->term, peer, story->detail);
+			story->starts_clock = true;
 			return;
 		case QUORUM_NOTE_PAUSED:
 			tell_instant(members->paused_until, story->detail, sizeof(story->detail));

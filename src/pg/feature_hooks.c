@@ -224,3 +224,13 @@ pgq_features_member_is_restarting(const char *name)
 	pgq_restart_plan_get_status(&plan);
 	return strcmp(plan.member, name) == 0;
 }
+
+/*
+ * Write the health problem that this server reports to the other members, or an empty string, into
+ * "buffer" (QUORUM_REASON_SIZE bytes).  Called in the quorum worker.
+ */
+void
+pgq_features_describe_health(bool is_primary, char *buffer)
+{
+	strlcpy(buffer, pgq_health_log_problem_for_peers(is_primary), QUORUM_REASON_SIZE);
+}

@@ -48,4 +48,6 @@ extern uint64 pgq_features_delayed_data_age_us(void);
 extern bool pgq_features_rolling_restart_is_active(void);
 extern bool pgq_features_member_is_restarting(const char *name);
 
+extern void pgq_features_describe_health(bool is_primary, char *buffer);
+
 #endif							/* PGQ_FEATURE_HOOKS_H */

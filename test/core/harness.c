@@ -138,6 +138,8 @@ on_note(void *arg, const QuorumNote *note)
 
 	make_sure_of_room(host->noted_count, ROOM(host->noted));
 	host->noted[host->noted_count++] = *note;
+	if (note->type == QUORUM_NOTE_HAND_OVER)
+		host->handover_cause = note->why;
 	return record(host, 'N');
 }
 

@@ -45,6 +45,7 @@ typedef struct TestHost
 	int			acted_count;
 	QuorumNote	noted[64];
 	int			noted_count;
+	int			handover_cause; /* of the last handover, also in an earlier drive */
 	bool		vote_before_disk;	/* a vote left that the disk does not hold */
 } TestHost;
 

@@ -407,6 +407,11 @@ test_verdict(void)
 	test_claim(PAGE_HAS("class=\"degraded\"", "if a fails, b leads, and clients cannot work there: no file"),
 			   "a successor with which clients could not work makes it degraded");
 	snapshot.successor_problems[0] = '\0';
+	snprintf(snapshot.notice, sizeof(snapshot.notice), "a new kind of fault");
+	test_claim(PAGE_HAS("Degraded: a leads", "<strong>a: a new kind of fault"), "so does any reason of the leader");
+	snprintf(snapshot.notice, sizeof(snapshot.notice), "quorum.address is x, but the cluster looks for this node at y");
+	test_claim(PAGE_HAS("Healthy: a leads"), "... unless it is known to be harmless");
+	snapshot.notice[0] = '\0';
 	snapshot.directory = "/srv/pg";
 	snapshot.view.paused_until = INT64_C(1700000000) * 1000000;
 	test_claim(PAGE_HAS("paused until 2023-11-14 22:13:20 UTC", "<code>pg_quorum resume -D /srv/pg</code>"),
@@ -423,6 +428,8 @@ test_verdict(void)
 	test_claim(PAGE_HAS("Degraded: a leads", "2 of 3 voters are reachable, 0 may fail", "b is unreachable", "Start it",
 						"one more of the 2 reachable voters", "Problems", "bb is not") && strstr(answered, "a minute ago") == NULL,
 			   "who is missing is named, with what to do, once");
+	snapshot.view.members[1].member.left_out = true;
+	test_claim(PAGE_HAS("<strong>b is unreachable, and is out of sync</strong>"), "a lost server that is out of sync has not caught up");
 	live.serves = false;
 	test_claim(PAGE_HAS("class=\"down\"", "Down: a leads, but refuses clients"), "without a lease nobody serves");
 

@@ -121,6 +121,7 @@ sessions_hang(void)
 	others[3].lacks = QUORUM_DEGRADED_SPACE;
 	(void) leads_for(3);
 	test_claim(host.node.transfer.target == 3, "... one where they work is to take over");
+	test_claim(host.handover_cause == QUORUM_HANDOVER_HEALTH, "... and records the cause");
 	test_claim(!leads_for(5) && host.view.role == QUORUM_ROLE_LEADER,
 			   "... its gate is shut for that");
 	for (int i = 0; i < 10 && host.view.role == QUORUM_ROLE_LEADER; i++)

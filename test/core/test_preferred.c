@@ -77,6 +77,7 @@ main(void)
 	test_claim(!hands_over(), "... and its minute begins anew when it was away");
 	pass(4 * LEASE, 0);
 	test_claim(hands_over(), "after a minute its leader hands over");
+	test_claim(host.handover_cause == QUORUM_HANDOVER_PREFERRED, "... and records the cause");
 	took_back_at = host.disk.members.took_back_at;
 	test_claim(took_back_at > WALL, "that was written down before");
 

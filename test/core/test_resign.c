@@ -243,6 +243,7 @@ planned_stop(void)
 	serving_leader();
 	told_to_stop();
 	test_claim(hands_over() && !may_stop(), "a leader that is told to stop hands its term over first");
+	test_claim(host.handover_cause == QUORUM_HANDOVER_PLANNED_STOP, "... and records the cause");
 
 	serving_leader();
 	host.facts.heir = 3;
@@ -303,6 +304,7 @@ space_low(void)
 	(void) test_facts(&host);
 	test_claim(host.view.role == QUORUM_ROLE_LEADER && !host.view.gate_open &&
 			   host.node.transfer.target != QUORUM_NO_NODE, "G3: it hands over");
+	test_claim(host.handover_cause == QUORUM_HANDOVER_DISK_SPACE, "... and records the cause");
 
 	serving_leader();
 	ack_from(2, true, false, true);

@@ -11,7 +11,7 @@
 
 #include "core/quorum_members.h"
 #include "http/http_health_input.h"
-#include "net/shared_strings.h"
+#include "http/http_reason_texts.h"
 
 /*
  * Append a problem to the survey, unless the list is full.  The text is copied.  advice and command
@@ -56,24 +56,16 @@ is_unexpectedly_not_streaming(const Survey *survey, const Member *member)
 }
 
 /*
- * Return the problem that the member itself reports, formatted to follow its name in a message, or
- * NULL.  Only a few kinds of reason are passed on, those that affect the cluster's health.
+ * Return true if the member's server rejected our role, password or database.  That says nothing
+ * about its health, unlike any other error at login.
  */
-static const char *
-get_reported_problem(const Member *member)
+static bool
+rejects_only_us(const Member *member)
 {
-	const char *reason = member->endpoint != NULL ? member_status_field(member, "reason") : NULL;
+	const char *code = member->denied ? member->failed_endpoint->sqlstate : NULL;
 
-	if (member->reachable && member->reason != NULL &&
-		strcmp(member->reason, QUORUM_FULL_TEXT) == 0)
-		return ": " QUORUM_FULL_TEXT;
-	if (reason == NULL)
-		return NULL;
-	if (strncmp(reason, PGQ_REPLAY_STALLED_TEXT, strlen(PGQ_REPLAY_STALLED_TEXT)) == 0)
-		return psprintf(" %s", reason);
-	return strncmp(reason, PGQ_ARCHIVE_TEXT, strlen(PGQ_ARCHIVE_TEXT)) == 0 ||
-		strncmp(reason, PGQ_DUPLICATE_ID_TEXT, strlen(PGQ_DUPLICATE_ID_TEXT)) == 0 ?
-		psprintf(": %s", reason) : NULL;
+	return code != NULL && (code[0] == '\0' || strncmp(code, "28", 2) == 0 ||
+							strcmp(code, "42501") == 0 || strcmp(code, "3D000") == 0);
 }
 
 /*
@@ -88,15 +80,19 @@ fill_member_health(Survey *survey, const Member *member, HttpMemberHealth *info)
 	info->name = member->name;
 	info->votes = strcmp(member->kind, "learner") != 0;
 	info->leads = member == survey->leader;
-	info->reachable = member->reachable;
+	info->cut_off = member->cut_off;
+	info->reachable = member->reachable && !member->cut_off;
 	info->refuses = member->port_closed;
-	if (info->leads && member->endpoint == NULL && !member->denied)
+	if (info->leads && member->endpoint == NULL && !rejects_only_us(member))
 		info->connect_error = member->error != NULL ? member->error : "its port is not known";
 	if (!electable && strcmp(member->kind, "voter") == 0)
 		info->unelectable_reason = member_reported_field(member, "reason");
-	info->problem_suffix = get_reported_problem(member);
-	if (info->votes && member->reachable)
+	info->own_reason = strcmp(member->kind, "witness") == 0 ? member->reason :
+		member_status_field(member, "reason");
+	if (info->votes && info->reachable)
 		survey->voters_reachable++;
+	if (survey->leader != NULL && member->reachable && member->port_closed && electable)
+		survey->in_transition = true;
 	if (info->votes && electable && !info->leads && member->reachable && !member->port_closed)
 		survey->electable++;
 	if (!is_unexpectedly_not_streaming(survey, member))
@@ -193,9 +189,29 @@ advise_takeover(Survey *survey)
 }
 
 /*
+ * Return true if the voters that do not respond could have a leader among them.  A voter counts
+ * unless its host has refused our connection, or it is a witness that a responding member hears.
+ */
+static bool
+could_others_have_leader(const Survey *survey)
+{
+	int			votes = 0;
+
+	for (int i = 0; i < survey->count; i++)
+	{
+		const Member *member = &survey->members[i];
+
+		if (strcmp(member->kind, "learner") != 0 && member->endpoint == NULL && !member->port_closed &&
+			!(strcmp(member->kind, "witness") == 0 && member->reachable))
+			votes++;
+	}
+	return votes >= survey->quorum;
+}
+
+/*
  * Suggest forcing the responding voter with the most WAL to become the leader, and mention it if an
  * unreachable voter is known to have had more.  If no voter responds, suggest a site takeover
- * instead.
+ * instead.  Forcing is not suggested if another leader may be serving.
  */
 static void
 advise_force(Survey *survey)
@@ -220,6 +236,8 @@ advise_force(Survey *survey)
 		advise_takeover(survey);
 		return;
 	}
+	if (survey->isolated)
+		return;
 	if (lost != NULL && has_more_wal(lost, best))
 		text = psprintf("if they are lost for good, %s can lead without the commits behind %s (%s had "
 						"WAL to %s)", best->name, best->lsn ? best->lsn : "its WAL", lost->name,
@@ -275,6 +293,7 @@ survey_evaluate_health(Survey *survey)
 	memset(&cluster, 0, sizeof(cluster));
 	survey->problem_count = survey->voters_reachable = survey->electable = 0;
 	survey->not_streaming = NULL;
+	survey->in_transition = false;
 	survey->voters = cluster.voters = voters != NULL ? atoi(voters) : 0;
 	survey->quorum = cluster.needed = quorum != NULL ? atoi(quorum) : 0;
 	survey->term = result_field(status, 0, "term");
@@ -290,16 +309,26 @@ survey_evaluate_health(Survey *survey)
 		cluster.no_leader_reason = result_field(status, 0, "reason");
 	else
 		cluster.fatal_zone = result_field(survey->leader->reporter->results[0], 0, "fatal_zone");
+	survey->isolated = survey->leader == NULL && survey->removed == NULL &&
+		could_others_have_leader(survey);
+	cluster.isolated = survey->isolated ? result_field(status, 0, "node_name") : NULL;
+	cluster.removed = survey->removed;
 	fill_successor_health(survey, &cluster);
 	http_classify_cluster_health(&cluster, &verdict);
 	for (int i = 0; i < verdict.problem_count; i++)
+	{
+		for (int m = 0; m < survey->count; m++)
+			if (verdict.problems[i].member == survey->members[m].name)
+				survey->members[m].problem = pg_strdup(verdict.problems[i].text);
 		add_problem(survey, verdict.problems[i].text, verdict.problems[i].advice,
 					verdict.problems[i].command != NULL ?
 					psprintf("%s%s", verdict.problems[i].command, survey->spec->command_line_options) :
 					NULL);
+	}
 	survey->member_problems = verdict.member_problem_count;
 	note_standby_cluster(survey);
-	if (survey->leader == NULL && survey->voters_reachable < survey->quorum)
+	if (survey->leader == NULL && survey->removed == NULL &&
+		survey->voters_reachable < survey->quorum)
 		advise_force(survey);
 	survey->code = verdict.health == HTTP_HEALTHY ? EXIT_FINE :
 		verdict.health == HTTP_DEGRADED ? EXIT_DEGRADED : EXIT_NO_LEADER;

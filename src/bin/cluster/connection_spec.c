@@ -9,6 +9,8 @@
  */
 #include "bin/base/connect.h"
 
+#include <sys/stat.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "common/username.h"
@@ -235,6 +237,65 @@ spec_next_database(ConnSpec *spec)
 	return true;
 }
 
+/* Time for which a server that restarts in place may have no postmaster.pid. */
+#define RESTART_GAP_SECONDS	2
+
+/* Socket directory and port of the server named with -D.  Cached, since it may restart later. */
+static char *known_host;
+static char *known_port;
+
+static bool
+uses_data_directory(const CommonOptions *common)
+{
+	return common->token == NULL && common->directory != NULL && common->host == NULL &&
+		!(common->dbname != NULL && is_connection_string(common->dbname));
+}
+
+/*
+ * Return true if the member in this data directory may be restarting in place.  It has no
+ * postmaster.pid for a moment then, and removing that file has just modified the directory.
+ */
+static bool
+may_be_restarting(const char *directory)
+{
+	struct stat st;
+
+	return stat(directory, &st) == 0 &&
+		labs((long) (time(NULL) - st.st_mtime)) <= RESTART_GAP_SECONDS &&
+		access(psprintf("%s/pg_quorum/members", directory), F_OK) == 0;
+}
+
+/*
+ * If the options select the server in a data directory, find its address.  Returns false, after
+ * printing an error, if no server runs there or has run there during this command.
+ */
+bool
+spec_check_local_server(const CommonOptions *common)
+{
+	int64		give_up_at = monotonic_ms() + RESTART_GAP_SECONDS * 1000;
+	char	   *host;
+	char	   *port;
+
+	if (!uses_data_directory(common))
+		return true;
+	while (!server_address(common->directory, &host, &port))
+	{
+		if (known_host != NULL)
+			return true;
+		if (!may_be_restarting(common->directory) || monotonic_ms() >= give_up_at || interrupted())
+		{
+			pg_log_error("no server runs in \"%s\"", common->directory);
+			pg_log_error_hint("Start it, or name another member with -h, or the token of the cluster with --token.");
+			warn_if_disk_full(common->directory);
+			return false;
+		}
+		pg_usleep(50 * 1000);
+	}
+	known_host = host;
+	known_port = port;
+	return true;
+}
+
 /*
  * Set up the connection parameters for the server that runs in the data directory given with -D.
  * Without -U we use the replication role over TCP if possible, with the Unix socket as a fallback
@@ -244,9 +305,6 @@ static void
 spec_use_data_directory(ConnSpec *spec, const CommonOptions *common)
 {
 	LocalServer server = {.directory = common->directory};
-	static char *known_host;	/* remembered, because on a later call the server might be
-								 * restarting and have no postmaster.pid */
-	static char *known_port;
 	const char *mode;
 	bool		as_member;
 	char	   *address;
@@ -255,20 +313,10 @@ spec_use_data_directory(ConnSpec *spec, const CommonOptions *common)
 	char	   *port;
 	int			quorum_port;
 
-	if (server_address(common->directory, &host, &port))
-	{
-		known_host = host;
-		known_port = port;
-	}
+	if (!spec_check_local_server(common))
+		exit(EXIT_UNREACHABLE);
 	socket = host = known_host;
 	port = known_port;
-	if (host == NULL)
-	{
-		pg_log_error("no server runs in \"%s\"", common->directory);
-		pg_log_error_hint("Start it, or name another member with -h, or the token of the cluster with --token.");
-		warn_if_disk_full(common->directory);
-		exit(EXIT_UNREACHABLE);
-	}
 	find_config_directory(&server);
 	spec_set_option(spec, "port", port);
 	spec->databases = read_database_list(common->directory);
@@ -501,7 +549,7 @@ spec_create(const CommonOptions *common, Endpoints *endpoints)
 		spec->source = FROM_TOKEN;
 		spec_use_token(spec, token_read(common->token));
 	}
-	else if (common->directory != NULL && common->host == NULL && !is_conninfo)
+	else if (uses_data_directory(common))
 	{
 		spec->source = FROM_DIRECTORY;
 		spec_use_data_directory(spec, common);

@@ -12,6 +12,7 @@
 #include "survey.h"
 
 #include "bin/base/file_io.h"
+#include "http/http_reason_texts.h"
 
 /*
  * Query sent to every server.  It yields two results: the server's own status (one row), and its
@@ -62,6 +63,16 @@ endpoint_member_name(const Endpoint *e)
 	return is_member(e) ? endpoint_status_field(e, "node_name") : NULL;
 }
 
+/* Return true if the server reports that it has been removed from the cluster. */
+static bool
+is_removed(const Endpoint *e)
+{
+	const char *reason = endpoint_status_field(e, "reason");
+
+	return is_member(e) && !is_writable_leader(e) && reason != NULL &&
+		strstr(reason, PGQ_REMOVED_TEXT) != NULL;
+}
+
 /* Explain why a server that responded at a member's address is not that member. */
 static char *
 describe_unexpected_server(const Endpoint *e)
@@ -75,8 +86,9 @@ describe_unexpected_server(const Endpoint *e)
 }
 
 /*
- * Return the responding member with the highest term, preferring a leader that accepts writes.  Its
- * member list is the one that we use.  Returns NULL if no member responded.
+ * Return the responding member with the highest term.  Within a term we prefer a leader that
+ * accepts writes, then a member that is electable, then one that has not been removed.  Its member
+ * list is the one that we use.  Returns NULL if no member responded.
  */
 static const Endpoint *
 find_reference_endpoint(const Survey *survey)
@@ -92,7 +104,9 @@ find_reference_endpoint(const Survey *survey)
 
 		if (!is_member(e))
 			continue;
-		rank = (term != NULL ? atol(term) : 0) * 2 + is_writable_leader(e);
+		rank = (term != NULL ? atol(term) : 0) * 4 +
+			(is_writable_leader(e) ? 3 : is_true(endpoint_status_field(e, "electable")) ? 2 :
+			 !is_removed(e));
 		if (rank > best_rank)
 		{
 			best = e;
@@ -324,6 +338,36 @@ is_cascading_standby(const Member *member)
 }
 
 /*
+ * Return true if the responding member receives WAL.  pg_stat_wal_receiver shows "streaming" also
+ * while the walreceiver tries to reconnect.  The connection error is then both the member's reason
+ * and the reason why it is not counted.
+ */
+static bool
+is_streaming(const Member *member)
+{
+	const char *why_not = member_status_field(member, "why_not");
+
+	return status_field_equals(member, "stream", "streaming") &&
+		(why_not == NULL || !status_field_equals(member, "reason", why_not));
+}
+
+/*
+ * Correct the reason of a responding member that asks for voters to be started which we know to be
+ * running.  Either it is cut off from the leader, or it is a learner, which hears no voter while
+ * there is no leader.
+ */
+static void
+correct_missing_voters_reason(const Survey *survey, Member *member)
+{
+	if (member->reason == NULL || strstr(member->reason, "needed to elect a leader: start ") == NULL)
+		return;
+	if (member->cut_off)
+		member->reason = psprintf("cut off from the leader %s", endpoint_member_name(member->reporter));
+	else if (strcmp(member->kind, "learner") == 0 && member->endpoint != survey->reference)
+		member->reason = "it knows no leader";
+}
+
+/*
  * Fill in the member's WAL position, state and reason.  We use its own status if it responded, and
  * otherwise what another server reports about it.
  */
@@ -341,7 +385,7 @@ derive_member_state(Member *member)
 	}
 	member->reachable = true;
 	member->accepts_writes = is_writable_leader(member->endpoint);
-	member->streaming = status_field_equals(member, "stream", "streaming");
+	member->streaming = is_streaming(member);
 	/* The member's own WAL position is more recent than what the others have heard. */
 	if (find_member_row(member->endpoint, member->name) >= 0)
 	{
@@ -445,6 +489,33 @@ collect_members(Survey *survey)
 	}
 	if (survey->leader == NULL)
 		survey->leader = infer_leader_from_standbys(survey);
+	for (int i = 0; i < survey->count; i++)
+	{
+		Member	   *member = &survey->members[i];
+
+		member->cut_off = member->endpoint != NULL && is_writable_leader(member->reporter) &&
+			!is_true(member_reported_field(member, "reachable"));
+		correct_missing_voters_reason(survey, member);
+	}
+}
+
+/*
+ * Return the name of the member that the user asked if it has been removed, otherwise NULL.  Either
+ * it says so itself, or it was named with -D and the leader's member list lacks it.
+ */
+static const char *
+find_removed_member(const Survey *survey)
+{
+	if (is_removed(survey->reference))
+		return endpoint_member_name(survey->reference);
+	if (survey->spec->source == FROM_DIRECTORY && survey->leader != NULL)
+	{
+		const char *name = endpoint_member_name(&survey->endpoints.list[0]);
+
+		if (name != NULL && survey_find_member(survey, name) == NULL)
+			return name;
+	}
+	return NULL;
 }
 
 /*
@@ -498,8 +569,8 @@ query_via_local_socket(Survey *survey)
 }
 
 /*
- * If the server in the -D directory hangs, add the other members from the file pg_quorum/members
- * that it maintains.  Returns true if there are other endpoints to query.
+ * If the server in the -D directory has not responded, add the other members from the file
+ * pg_quorum/members that it maintains.  Returns true if there are new endpoints to query.
  *
  * The first line is the server itself.  We relabel its endpoint with that address, so that it is
  * not queried again under the name that the others use.
@@ -508,10 +579,11 @@ static bool
 add_endpoints_from_members_file(Survey *survey, const char *directory)
 {
 	Endpoint   *local = &survey->endpoints.list[0];
-	char	   *text = local->hangs && directory != NULL ?
+	char	   *text = local->error != NULL && directory != NULL ?
 		file_read_if_possible(psprintf("%s/pg_quorum/members", directory)) : NULL;
 	char	   *line;
 	bool		first = true;
+	int			before = survey->endpoints.count;
 
 	while (text != NULL && (line = strsep(&text, "\n")) != NULL)
 	{
@@ -529,7 +601,7 @@ add_endpoints_from_members_file(Survey *survey, const char *directory)
 			endpoints_add(&survey->endpoints, line, port);
 		first = false;
 	}
-	return survey->endpoints.count > 1;
+	return survey->endpoints.count > before;
 }
 
 /*
@@ -557,11 +629,14 @@ run_survey(Survey *survey, const char *directory)
 			endpoints_query(&survey->endpoints, survey->spec, status_sql);
 			survey->reference = find_reference_endpoint(survey);
 		}
-		if (survey->reference == NULL && round == 0 &&
+		if (survey->reference == NULL && round == 0 && survey->endpoints.list[0].hangs &&
 			add_endpoints_from_members_file(survey, directory))
 			continue;
 		if (survey->reference == NULL && round == 0 && !interrupted())
 			query_via_local_socket(survey);
+		if (survey->reference == NULL && round == 0 && survey->asks_peers &&
+			add_endpoints_from_members_file(survey, directory))
+			continue;
 		if (survey->reference == NULL || interrupted() || !add_discovered_endpoints(survey))
 			break;
 		if (round == 0)
@@ -570,6 +645,7 @@ run_survey(Survey *survey, const char *directory)
 	if (survey->reference == NULL)
 		return survey;
 	collect_members(survey);
+	survey->removed = find_removed_member(survey);
 	survey_evaluate_health(survey);
 	return survey;
 }
@@ -599,6 +675,47 @@ Survey *
 survey_collect(const CommonOptions *common)
 {
 	return survey_collect_with_hosts(common, NULL, NULL);
+}
+
+/*
+ * Survey the cluster like survey_collect(), for a subcommand that only reports.  If the server
+ * named with -D is running but does not respond, as while it restarts, the other members are
+ * queried.
+ */
+Survey *
+survey_collect_from_any_member(const CommonOptions *common)
+{
+	Survey	   *survey = pg_malloc0(sizeof(Survey));
+
+	survey->spec = spec_create(common, &survey->endpoints);
+	survey->asks_peers = true;
+	return run_survey(survey, survey->spec->source == FROM_DIRECTORY ? common->directory : NULL);
+}
+
+/*
+ * Survey the cluster like survey_collect_from_any_member().  While a standby does not stream or has
+ * just closed its port, repeat the survey for up to SURVEY_SETTLE_MS.  By then the standby is back,
+ * or the leader sees the same problem as we do.
+ */
+Survey *
+survey_collect_settled(const CommonOptions *common)
+{
+	Survey	   *survey = survey_collect_from_any_member(common);
+	int64		since = monotonic_ms();
+
+	while ((survey->not_streaming != NULL || survey->in_transition) &&
+		   monotonic_ms() - since < SURVEY_SETTLE_MS && !interrupted())
+	{
+		Survey	   *previous = survey;
+
+		pg_usleep(200 * 1000);
+		survey = survey_repeat(previous);
+		survey->spec_borrowed = previous->spec_borrowed;
+		previous->spec_borrowed = true;
+		survey_free(previous);
+	}
+	survey_flag_not_streaming(survey);
+	return survey;
 }
 
 /*

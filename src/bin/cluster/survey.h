@@ -11,6 +11,9 @@
 
 #define MEMBERS_MAX 32
 
+/* Time for a restarting standby to stream again, or for the leader to notice that it is gone. */
+#define SURVEY_SETTLE_MS 3000
+
 /*
  * One member in a survey.  The information comes from the member itself if it responds, and
  * otherwise from another member, its "reporter".
@@ -31,10 +34,12 @@ typedef struct Member
 	bool		accepts_writes;	/* the member reports that it is the leader and accepts commits */
 	bool		reachable;		/* it responds to us, or the server in "reporter" can reach it */
 	bool		port_closed;	/* our connection attempt got ECONNREFUSED */
+	bool		cut_off;		/* it responds to us, but the leader does not hear it */
 	bool		streaming;		/* it receives WAL, according to itself or the server in
 								 * "reporter" */
 	const char *state;			/* short human-readable state */
 	const char *reason;			/* description of its problem; NULL if none is known */
+	const char *problem;		/* its entry in Survey.problems if it is reachable; else NULL */
 	const char *lsn;
 	const char *timeline;
 } Member;
@@ -47,11 +52,16 @@ typedef struct Survey
 	bool		spec_borrowed;	/* spec belongs to another survey; do not free it */
 	bool		rotating_passwords;	/* the members' password is being changed: do not warn about
 									 * failed logins */
+	bool		asks_peers;		/* if the server named with -D does not respond, query the members
+								 * that it knew */
 	Member		members[MEMBERS_MAX];
 	int			count;
 	const Endpoint *reference;	/* server whose member list we use; NULL if no member responded */
 	const Member *leader;		/* leader that accepts writes, or NULL; inferred from a standby if
 								 * the leader itself did not respond */
+	const char *removed;		/* name of the member that was asked, if it has been removed */
+	bool		isolated;		/* we know no leader, but the voters out of reach could have one */
+	bool		in_transition;	/* a member's port is closed, but the leader has not noticed yet */
 	const char *term;
 	const char *paused_until;	/* end of the failover pause; NULL if not paused */
 	int			voters;
@@ -79,6 +89,10 @@ extern const char *survey_command_for_member_host(const Survey *survey, const Me
 
 extern Survey *survey_collect(const CommonOptions *common);
 
+extern Survey *survey_collect_from_any_member(const CommonOptions *common);
+
+extern Survey *survey_collect_settled(const CommonOptions *common);
+
 extern Survey *survey_collect_or_exit(const CommonOptions *common);
 
 extern Survey *survey_collect_with_hosts(const CommonOptions *common, const char *hosts,
@@ -90,6 +104,7 @@ extern void survey_free(Survey *survey);
 /* ---- unreachable.c -------------------------------------------------------- */
 
 extern void survey_report_unreachable(const Survey *survey);
+extern void survey_exit_if_unreachable(const Survey *survey);
 extern void survey_report_leaderless(const Survey *survey);
 
 extern bool report_unknown_member(const char *name);

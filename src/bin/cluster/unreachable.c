@@ -95,8 +95,8 @@ report_unknown_member(const char *name)
 /*
  * Exit if the user has interrupted, or with an error message if no member responded to the survey.
  */
-static void
-exit_if_unreachable(const Survey *survey)
+void
+survey_exit_if_unreachable(const Survey *survey)
 {
 	if (interrupted())
 		exit(EXIT_INTERRUPTED);
@@ -115,7 +115,7 @@ survey_collect_or_exit(const CommonOptions *common)
 {
 	Survey	   *survey = survey_collect(common);
 
-	exit_if_unreachable(survey);
+	survey_exit_if_unreachable(survey);
 	return survey;
 }
 
@@ -125,7 +125,7 @@ survey_collect_or_exit(const CommonOptions *common)
 void
 survey_report_leaderless(const Survey *survey)
 {
-	pg_log_error("there is no leader");
+	pg_log_error(survey->isolated ? "there is no leader that can be reached from here" : "there is no leader");
 	for (int i = 0; i < survey->problem_count; i++)
 		pg_log_error_detail("%s.", survey->problems[i]);
 	pg_log_error_hint("See \"%s\".", command_line_for_hint("status"));
@@ -178,6 +178,6 @@ survey_connect_leader_or_exit(Survey **survey, const CommonOptions *common, int 
 		survey_free(*survey);
 		pg_usleep(200 * 1000);
 	}
-	exit_if_unreachable(*survey);
+	survey_exit_if_unreachable(*survey);
 	return survey_leader_conn_or_exit(*survey);
 }

@@ -187,6 +187,10 @@ cmd_token(int argc, char **argv)
 	read_options(argc, argv, options, help, 0);
 	if (common.directory != NULL)
 		directory = common.directory;
+
+	/* Without this check, libpq's defaults could lead to another server on this host. */
+	if (common.port == NULL && common.dbname == NULL && !spec_check_local_server(&common))
+		return EXIT_UNREACHABLE;
 	common.directory = NULL;	/* connect as the invoking user, not as the replication role */
 	if (directory != NULL && common.host == NULL && common.dbname == NULL)
 		(void) server_address(directory, &common.host, &common.port);

@@ -12,7 +12,7 @@
 #include "utils/guc.h"
 
 #include "delayed.h"
-#include "net/shared_strings.h"
+#include "http/http_reason_texts.h"
 
 static const char *
 replay_delay_string(void)

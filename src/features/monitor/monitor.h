@@ -76,4 +76,6 @@ extern void pgq_monitor_collect_member_stats(HttpSnapshot *snapshot);
 
 extern void pgq_health_log_tick(const QuorumView *view);
 
+extern const char *pgq_health_log_problem_for_peers(bool is_primary);
+
 #endif							/* PGQ_MONITOR_H */

@@ -32,7 +32,6 @@
 #include "features/settings/settings.h"
 #include "http/http.h"
 #include "monitor.h"
-#include "net/shared_strings.h"
 #include "sql/sql.h"
 #include "stream/slots.h"
 #include "walarchive/walarchive.h"
@@ -66,7 +65,9 @@ collect_standby_status(HttpPostgresStatus *server, const QuorumView *view)
 	SpinLockAcquire(&WalRcv->mutex);
 	server->streams = WalRcv->pid != 0 && WalRcv->walRcvState == WALRCV_STREAMING;
 	SpinLockRelease(&WalRcv->mutex);
-	if (pgq_delayed_is_active())
+
+	/* A member's walreceiver is in WALRCV_STREAMING also while it fails to connect. */
+	if (pgq_delayed_is_active() || (server->streams && pgq_is_member()))
 	{
 		SpinLockAcquire(&pgq_shared->stream_mutex);
 		server->streams = pgq_shared->stream.connected;
@@ -369,12 +370,6 @@ collect_status_reasons(HttpSnapshot *snapshot)
 	strlcpy(snapshot->notice,
 			pgq_reason_for_node_status(snapshot->is_member ? &snapshot->view : NULL, buffer),
 			sizeof(snapshot->notice));
-	snapshot->problem_suffix[0] = '\0';
-	if (strncmp(snapshot->notice, PGQ_REPLAY_STALLED_TEXT, strlen(PGQ_REPLAY_STALLED_TEXT)) == 0)
-		snprintf(snapshot->problem_suffix, sizeof(snapshot->problem_suffix), " %s", snapshot->notice);
-	else if (strncmp(snapshot->notice, PGQ_ARCHIVE_TEXT, strlen(PGQ_ARCHIVE_TEXT)) == 0 ||
-			 strncmp(snapshot->notice, PGQ_DUPLICATE_ID_TEXT, strlen(PGQ_DUPLICATE_ID_TEXT)) == 0)
-		snprintf(snapshot->problem_suffix, sizeof(snapshot->problem_suffix), ": %s", snapshot->notice);
 	for (int i = 0; snapshot->is_member && i < snapshot->view.member_count; i++)
 	{
 		const char *reason = pgq_reason_not_electable(&snapshot->view, &snapshot->view.members[i],

@@ -15,7 +15,7 @@
 #include "check.h"
 #include "core/quorum_words.h"
 #include "health/health.h"
-#include "net/shared_strings.h"
+#include "http/http_reason_texts.h"
 #include "sql/sql.h"
 
 #define INSPECTION_WAIT_US		UINT64CONST(10000000)

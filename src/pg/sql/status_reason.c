@@ -21,7 +21,7 @@
 #include "core/quorum_words.h"
 #include "feature_hooks.h"
 #include "health/health.h"
-#include "net/shared_strings.h"
+#include "http/http_reason_texts.h"
 #include "stream/slots.h"
 #include "wal/wal_space.h"
 #include "walarchive/walarchive.h"
@@ -50,7 +50,7 @@ describe_address_mismatch(const QuorumView *view, char *buffer)
 		(strcmp(host, self->member.host) == 0 && port == self->member.quorum_port))
 		return;
 	snprintf(buffer, QUORUM_REASON_SIZE,
-			 "quorum.address is %.60s, but the cluster looks for this node at %.60s:%u",
+			 PGQ_ADDRESS_MISMATCH_TEXT " %.60s, but the cluster looks for this node at %.60s:%u",
 			 pgq_address, self->member.host, self->member.quorum_port);
 }
 
@@ -205,6 +205,8 @@ pgq_reason_for_node_status(const QuorumView *view, char *buffer)
 	if (buffer[0] != '\0' || view == NULL)
 		return buffer;
 
+	if (view->removed)
+		return "it " PGQ_REMOVED_TEXT;
 	describe_duplicated_member(view, buffer);
 	/* A wrong address explains why no leader is known, so report it before missing voters. */
 	if (buffer[0] == '\0' && view->leader == QUORUM_NO_NODE)
@@ -230,15 +232,17 @@ pgq_reason_for_node_status(const QuorumView *view, char *buffer)
 		describe_stalled_replay(buffer);
 	if (buffer[0] == '\0' && view->role == QUORUM_ROLE_LEADER && !view->gate_open)
 		describe_closed_gate(view, buffer);
-	if (buffer[0] == '\0' && view->role == QUORUM_ROLE_LEADER && view->standby_cluster)
-		strlcpy(buffer, PGQ_STANDBY_CLUSTER_TEXT, QUORUM_REASON_SIZE);
-	if (buffer[0] == '\0')
-		describe_address_mismatch(view, buffer);
 	self = quorum_view_find(view, view->node_id);
 	if (buffer[0] == '\0' && self != NULL)
 		pgq_health_describe_faults(self->lacks & QUORUM_DEGRADED_SEVERE, buffer);
+	if (buffer[0] == '\0' && view->role == QUORUM_ROLE_LEADER && view->standby_cluster)
+		strlcpy(buffer, PGQ_STANDBY_CLUSTER_TEXT, QUORUM_REASON_SIZE);
 	if (buffer[0] == '\0')
 		describe_archive_backlog(buffer);
+
+	/* This reason does not degrade the cluster, so it must not hide one that does. */
+	if (buffer[0] == '\0')
+		describe_address_mismatch(view, buffer);
 	return buffer;
 }
 
@@ -259,11 +263,11 @@ pgq_reason_not_electable(const QuorumView *view, const QuorumMemberView *member,
 	if (member->is_self)
 		return strcmp(view->not_electable, QUORUM_PAUSED_TEXT) == 0 ? buffer : view->not_electable;
 	if (!member->heard && has_different_secret(view, member))
-		return "not heard: has another secret";
+		return PGQ_NOT_HEARD_TEXT "has another secret";
 	if (member->member.kind == QUORUM_VOTER && !member->member.left_out && !member->heard &&
 		pgq_slots_deadline(member, when, sizeof(when)))
 	{
-		snprintf(buffer, QUORUM_REASON_SIZE, "not heard: has to be cloned %s", when);
+		snprintf(buffer, QUORUM_REASON_SIZE, PGQ_NOT_HEARD_TEXT "has to be cloned %s", when);
 		return buffer;
 	}
 	if (unfit != NULL)

@@ -17,6 +17,7 @@
 #include "base/guc.h"
 #include "base/shmem.h"
 #include "commit/ledger.h"
+#include "feature_hooks.h"
 #include "health/health.h"
 #include "wal/wal_write_block.h"
 #include "worker.h"
@@ -244,4 +245,6 @@ pgq_degradation_collect_facts(QuorumFacts *facts)
 	add_stream_probe_failures(facts);
 	if (facts->phase != QUORUM_PHASE_PRIMARY)
 		add_stream_error(facts);
+	if (facts->reason[0] == '\0')
+		pgq_features_describe_health(facts->phase == QUORUM_PHASE_PRIMARY, facts->reason);
 }

@@ -1,0 +1,44 @@
+/*
+ * http_reason_texts.h
+ *	  Status reasons that the health classification and the pg_quorum command recognize.
+ *
+ * The server produces these texts in quorum.status and quorum.members.  The command reads them from
+ * members of all releases, so they must not change.
+ */
+#ifndef PGQ_HTTP_REASON_TEXTS_H
+#define PGQ_HTTP_REASON_TEXTS_H
+
+/*
+ * Start of the status reason of a standby whose replay has stalled.  The duration in seconds
+ * follows.
+ */
+#define PGQ_REPLAY_STALLED_TEXT	"has replayed no WAL"
+
+/*
+ * Start of the status reason of a leader whose WAL archiving fails or lags.  The time at which the
+ * disk will be full follows.
+ */
+#define PGQ_ARCHIVE_TEXT	"the WAL archive"
+
+/*
+ * Start of the status reason of a member that has detected two servers with the same node ID.  The
+ * name of the duplicated member follows.
+ */
+#define PGQ_DUPLICATE_ID_TEXT	"two servers run as"
+
+/* Start of the status reason of a member that listens on another address than the others use. */
+#define PGQ_ADDRESS_MISMATCH_TEXT	"quorum.address is"
+
+/* Start of the reason in quorum.members for a silent member.  More about that member follows. */
+#define PGQ_NOT_HEARD_TEXT	"not heard: "
+
+/* End of the status reason of a member that knows that it is no longer in the member set. */
+#define PGQ_REMOVED_TEXT	"was removed from the cluster"
+
+/*
+ * Status reason of the leader of a standby cluster, which replicates from another cluster and
+ * rejects client writes.
+ */
+#define PGQ_STANDBY_CLUSTER_TEXT	"standby cluster: clients write to another cluster"
+
+#endif							/* PGQ_HTTP_REASON_TEXTS_H */

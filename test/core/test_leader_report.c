@@ -1,0 +1,102 @@
+/*
+ * test_leader_report.c
+ *	  The leader's description of a problem reaches the other members, and disappears again.
+ */
+#include "harness.h"
+
+#define PROBLEM "n1: the WAL archive fails"
+
+static TestHost host;
+
+/* Let the leader serve for the given time, and count its status messages with this text. */
+static int
+count_reports(QuorumTime time, const char *text)
+{
+	int			count = 0;
+
+	for (QuorumTime passed = 0; passed < time; passed += 50 * MS)
+	{
+		const QuorumMessage *status;
+
+		(void) test_tick_at(&host, host.now.mono + 50 * MS);
+		status = test_sent(&host, QUORUM_MSG_STATUS);
+		count += status != NULL && strcmp(status->reason, text) == 0;
+		for (QuorumNodeId id = 2; id <= 3; id++)
+		{
+			QuorumMessage ack = test_ack(&host, id, host.node.hard.term, host.facts.position.lsn);
+
+			ack.pg_port = 5432;
+			(void) test_message(&host, &ack);
+		}
+	}
+	return count;
+}
+
+static void
+test_leader(void)
+{
+	int			count;
+
+	test_lead(&host, 2000);
+	test_claim(count_reports(5000 * MS, "") == 0 && host.view.gate_open, "a healthy leader sends no report");
+	quorum_text_copy(host.facts.reason, PROBLEM, QUORUM_REASON_SIZE);
+	(void) test_facts(&host);
+	count = count_reports(10000 * MS, PROBLEM);
+	test_claim(count >= 5 && count <= 10, "a problem is repeated, at most once a second");
+	host.facts.reason[0] = '\0';
+	(void) test_facts(&host);
+	test_claim(count_reports(5000 * MS, "") == 1, "its end is sent once");
+}
+
+/* Deliver a heartbeat or a status message from a node that claims to lead term 2. */
+static void
+receive(QuorumMessageType type, QuorumNodeId from, bool gate_open, const char *text)
+{
+	QuorumMessage message = test_from(&host, from, type, 2);
+
+	message.role = QUORUM_ROLE_LEADER;
+	message.lease_us = LEASE;
+	message.gate_open = gate_open;
+	quorum_text_copy(message.reason, text, QUORUM_REASON_SIZE);
+	(void) test_message(&host, &message);
+}
+
+static bool
+shows(const char *text)
+{
+	static QuorumView view;
+
+	quorum_view(&host.node, &view);
+	return view.leader == 2 && strcmp(view.leader_report, text) == 0;
+}
+
+static void
+test_follower(void)
+{
+	test_host_init(&host, 3);
+	receive(QUORUM_MSG_HEARTBEAT, 2, false, "");
+	receive(QUORUM_MSG_STATUS, 2, false, "cannot follow n3");
+	test_claim(shows(""), "the text of a leader that does not serve yet is ignored");
+	receive(QUORUM_MSG_HEARTBEAT, 2, true, "");
+	receive(QUORUM_MSG_STATUS, 3, false, "cannot follow n2");
+	test_claim(shows(""), "... and so is that of another member");
+	receive(QUORUM_MSG_STATUS, 2, false, PROBLEM);
+	test_claim(shows(PROBLEM), "the report of the leader is shown");
+	receive(QUORUM_MSG_STATUS, 2, false, "");
+	test_claim(shows(""), "... until it is withdrawn");
+	receive(QUORUM_MSG_STATUS, 2, false, PROBLEM);
+	for (int i = 0; i < 10; i++)
+	{
+		(void) test_tick_at(&host, host.now.mono + LEASE / 4);
+		receive(QUORUM_MSG_HEARTBEAT, 2, true, "");
+	}
+	test_claim(shows(""), "... or no longer repeated");
+}
+
+int
+main(void)
+{
+	test_leader();
+	test_follower();
+	return test_done();
+}

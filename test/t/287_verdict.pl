@@ -1,0 +1,223 @@
+# "status", "check", the status page, its JSON and the metrics agree, whichever member is asked.
+# Every subcommand also ends properly without a cluster, with a starting one, and without a leader.
+
+use QuorumTest;
+use JSON::PP;
+use QuorumByCommand;
+use QuorumHttp;
+use QuorumProcesses;
+
+my $scratch = PostgreSQL::Test::Utils::tempdir('scratch');
+my %http = map { $_ => { http_port => PostgreSQL::Test::Cluster::get_free_port() } } 1 .. 3;
+my ($rc, $out, $err);
+
+sub on { my ($number, @arguments) = @_; return run_it('pg_quorum', @arguments, '-D', directory($number)); }
+sub page { return (http_get($http{ $_[0] }, '/status'))[1] // ''; }
+sub metric { return ((http_get($http{ $_[0] }, '/metrics'))[1] // '') =~ /^pg_quorum_cluster_health (\d)$/m ? $1 : -1; }
+sub pg_ctl { my ($number, @arguments) = @_; return run_it('pg_ctl', '-D', directory($number), '-l', directory($number) . '/server.log', @arguments); }
+sub wait_until_healthy { return wait_until('a healthy cluster', sub { !grep({ metric($_) != 0 } 1 .. 3) && (on(1, 'status'))[0] == 0 }); }
+
+# Wait until status, the page and the metric of each given member report the problem.
+sub all_report
+{
+	my ($what, $problem, @numbers) = @_;
+
+	for my $number (@numbers)
+	{
+		wait_until("$what: status on n$number", sub { (on($number, 'status'))[1] =~ /\A degraded: .*^ ! $problem/ms });
+		wait_until("$what: page of n$number", sub { page($number) =~ /<h1[^>]*>Degraded: .*<li><strong>$problem/s });
+		is(metric($number), 1, "$what: status, the page and the metric of n$number are degraded");
+	}
+	return;
+}
+
+# ---- every subcommand in every output format ---------------------------------------------------
+
+# These take the connection options.
+my @connecting = (
+	[qw(status)], [qw(status --json)], [qw(check)], [qw(history)], [qw(history --json)], [qw(token)],
+	(map { [ 'uri', "--format=$_" ] } qw(uri conninfo libpq psycopg sqlalchemy jdbc node postgresjs asyncpg pgbouncer)),
+	[qw(uri --format=haproxy --http-port=8008)], [qw(undo --list)], [qw(undo --table=public.t --before=1)],
+	[qw(watch --leader --once --wait=1)], [qw(watch --once --wait=1 key)], [qw(switchover)], [qw(remove n2 --yes)],
+	[qw(replace n2 --yes)], [qw(rejoin)], [qw(settings)], [qw(settings work_mem=8MB --yes)], [qw(hba list)],
+	[ 'hba', 'add', 'host all all 127.0.0.1/32 reject' ], [qw(restart)], [qw(restart --all --yes)], [qw(rotate --yes --wait=1)],
+	[qw(set n2 --zone=a)], [qw(survive server)], [qw(takeover --site=a)], [qw(pause)], [qw(resume)], [qw(force n2)],
+	[qw(drill --yes)], [qw(upgrade --lost)]);
+
+# Run all subcommands at once against the server with this number.  The exit code of "status" is given.
+sub run_all_subcommands
+{
+	my ($what, $number, $status_code) = @_;
+	my @where = ('-D', directory($number));
+	my @commands = (
+		(map { [ @$_, @where ] } @connecting),
+		(map { [ @$_, '-h', '127.0.0.1', '-p', $port{6}[0] ] } [qw(status --json)], [qw(history --json)]),
+		[ 'hold', @where, qw(--wait=1 name true) ], [ 'psql', @where, '-Xw', '-c', 'SELECT 1' ],
+		[ 'init', @where, "--address=127.0.0.1:$port{$number}[1]" ],
+		[ 'restore', @where, '--dry-run' ], [ 'witness', '-D', "$scratch/witness", '--status' ],
+		[ 'join', place(5), @settings, "\@$token" ]);
+	my %tried = map { $_->[0] => 1 } @commands;
+	my (@runs, @wrong);
+
+	is(join(' ', grep { !$tried{$_} } (run_it('pg_quorum', '--help'))[1] =~ /^  ([a-z]+) {2,}[a-z]/mg), '', "$what: every subcommand is tried");
+	for my $command (@commands)
+	{
+		my $run = { command => "@$command", out => '', err => '' };
+		$run->{harness} = IPC::Run::start([ 'pg_quorum', @$command ], '<', '/dev/null', '>', \$run->{out}, '2>', \$run->{err}, IPC::Run::timeout(120));
+		push @runs, $run;
+	}
+	for my $run (@runs)
+	{
+		# "join" would wait half a minute for a leader.  The other subcommands have ended by now.
+		$run->{harness}->signal('INT') if $run->{command} =~ /^join /;
+		my $ended = eval { $run->{harness}->finish; 1 };
+		$run->{harness}->kill_kill if !$ended;
+		my $result = $ended ? $run->{harness}->full_result(0) : -1;
+		my $code = $result >> 8;
+		my $json = $run->{command} =~ /--json/ ? eval { decode_json($run->{out}) } : 1;
+
+		# Exit code 4 would mean that the options above are wrong, and nothing was tested.
+		my $fault = !$ended ? 'does not end' : $result & 127 ? 'signal ' . ($result & 127) :
+		  $code > 3 && $code != 130 ? "exit code $code" : !$json ? 'invalid JSON' :
+		  $code != 0 && $code != 130 && $run->{out} . $run->{err} eq '' ? 'no message' :
+		  $run->{command} =~ /^(?:status|check) .*-D/ && $code != $status_code ? "exit code $code" :
+		  ref $json eq 'HASH' && $json->{exit_code} != $code ? 'another exit code in the JSON' : undef;
+		push @wrong, "$run->{command}: $fault\n$run->{err}" if defined $fault;
+	}
+	is(join("\n", @wrong), '', "$what: no signal, a documented exit code, valid JSON");
+	return;
+}
+
+# ---- a new cluster -----------------------------------------------------------------------------
+
+($rc, $out, $err) = run_it('pg_quorum', 'init', '--initdb', place(1), @settings, "--token-file=$token", "--http=127.0.0.1:$http{1}{http_port}",
+	'--set=archive_mode=on', "--set=archive_command=test ! -e $scratch/archive_fails");
+is($rc, 0, 'init') or BAIL_OUT($out . $err . log_of(1));
+for my $number (2, 3)
+{
+	($rc, $out, $err) = run_it('pg_quorum', 'join', place($number), @settings, "\@$token", "--http=127.0.0.1:$http{$number}{http_port}");
+	is($rc, 0, "n$number joins") or BAIL_OUT($out . $err);
+}
+wait_until_healthy();
+unlike(log_of(1), qr/is far behind/, 'a new member is not far behind');
+
+# ---- a problem that only the leader can see ----------------------------------------------------
+
+# The problem is reported when the disk would be full within a week, so keep writing WAL.
+append_to_file("$scratch/archive_fails", '');
+wait_until('the archive is a problem', sub {
+	ask(1, q{SELECT pg_logical_emit_message(false, 'test', ''), pg_switch_wal()}) if ask(1, 'SELECT count(*) < 20 FROM pg_ls_archive_statusdir()') eq 't';
+	return ask(1, 'SELECT reason FROM quorum.status') =~ /^the WAL archive fails/ });
+all_report('the archive fails', qr/n1: the WAL archive fails/, 1 .. 3);
+($rc, $out) = on(2, 'check');
+like("$rc $out", qr/^1 FAIL n1: the WAL archive fails/, '... check names it');
+like(ask(3, q{SELECT what FROM quorum.check() WHERE severity <> 'ok'}), qr/^n1: the WAL archive fails/m, '... and so does quorum.check() on a standby');
+unlink "$scratch/archive_fails";
+wait_until('the archive works', sub { ask(1, q{SELECT pg_logical_emit_message(false, 'test', ''), pg_switch_wal()}); metric(1) == 0 });
+wait_until_healthy();
+
+# ---- clients cannot write, and no other member would do better ---------------------------------
+
+sub set_read_only
+{
+	my ($value) = @_;
+	for my $number (3, 2, 1)
+	{
+		ask($number, "ALTER SYSTEM SET default_transaction_read_only = $value");
+		ask($number, 'SELECT pg_reload_conf()');
+	}
+	return;
+}
+
+set_read_only('on');
+all_report('read-only', qr/n1: [^\n]*default_transaction_read_only/, 1 .. 3);
+like((on(3, 'check'))[1], qr/^FAIL n1: .*default_transaction_read_only/m, '... check names it');
+set_read_only('off');
+wait_until_healthy();
+
+# ---- a standby that cannot stream --------------------------------------------------------------
+
+my $passfile = directory(3) . '/pg_quorum.pgpass';
+my $passwords = slurp_file($passfile);
+truncate $passfile, 0;
+ask(1, q{SELECT pg_terminate_backend(pid) FROM pg_stat_replication});
+all_report('no password', qr/n3 receives no WAL: cannot follow n1/, 1, 2);
+for my $number (1 .. 3)
+{
+	my $members = decode_json((http_get($http{$number}, '/cluster'))[1])->{members};
+	is($members->[2]{state}, 'running', "... /cluster on n$number does not show it as streaming");
+	like(page($number), qr{>n3<small>[^\n]*>waits<}, '... nor does the page');
+}
+like((on(1, 'status'))[1], qr/^ n3 +follower +voter +waits /m, '... nor does status');
+append_to_file($passfile, $passwords);
+wait_until_healthy();
+
+# ---- a member that the leader does not hear ----------------------------------------------------
+
+my $worker = ask(3, 'SELECT worker_pid FROM quorum.status');
+kill 'STOP', $worker;
+all_report('cut off', qr/n3 is unreachable/, 1, 2);
+like((on(3, 'status'))[1], qr/^ ! n3 is unreachable\n +It is running, but cut off from the leader/m, '... and status on its host says that it is cut off');
+kill 'CONT', $worker;
+wait_until_healthy();
+
+# ---- the reason for a handover, and status while the local server restarts ----------------------
+
+sub last_handover { return ask($_[0], q{SELECT detail FROM quorum.history WHERE event = 'hand_over' ORDER BY at DESC LIMIT 1}); }
+
+is((on(1, 'switchover', '--to=n2'))[0], 0, 'switchover');
+like((on(1, 'status'))[1], qr/\A \w+: leader n2/, 'status on the old leader works at once');
+wait_until_healthy();
+is(last_handover(1), 'a switchover was requested', 'the history has the reason');
+
+pg_ctl(2, 'stop', '-m', 'fast');
+leader(2);
+pg_ctl(2, 'start', '-o', '-c hot_standby=off');
+($rc, $out) = on(2, 'status');
+like($out, qr/\A \w+: leader n[13]/, 'status asks the other members if the local server accepts no connections');
+like((on(2, 'history'))[1], qr/ elected /, '... and so does history');
+pg_ctl(2, 'stop', '-m', 'fast');
+pg_ctl(2, 'start');
+wait_until_healthy();
+is(last_handover(2), 'planned stop or restart', 'a planned stop is recorded as such');
+
+# ---- no leader ---------------------------------------------------------------------------------
+
+my @silent = map { QuorumProcesses::of(QuorumProcesses::postmaster_of(directory($_))) } 1, 3;
+kill 'STOP', @silent;
+wait_until('n2 has lost its leader', sub { page(2) =~ /Down: no leader.*n2 may be cut off/s });
+($rc, $out) = on(2, 'status', '--timeout=2');
+like("$rc$out", qr/\A[2] no leader is reachable from here: .*^ ! n2 may be cut off/ms, 'a member that reaches no other one may be cut off');
+unlike($out, qr/pg_quorum force/, '... and does not advise force');
+kill_node($_) for 1, 3;
+like((on(2, 'status'))[1], qr/\A no leader: .*pg_quorum force n2/s, 'force is advised if the other servers are known to be down');
+run_all_subcommands('no leader', 2, 2);
+
+kill_node(2);
+pg_ctl(2, 'start', '-o', '-c hot_standby=off');
+run_all_subcommands('a starting cluster', 2, 3);
+kill_node(2);
+mkdir directory(4);
+run_all_subcommands('no cluster', 4, 3);
+like((on(4, 'token'))[2], qr/no server runs in/, 'token does not fall back to the default server');
+like((on(4, 'restore', '--dry-run'))[2], qr/there is no backup in/, 'restore recognizes an empty directory');
+is(join(' ', glob(directory(4) . '/*')), '', 'the directory is still empty');
+
+# ---- a removed member --------------------------------------------------------------------------
+
+pg_ctl($_, 'start') for 1 .. 3;
+wait_until_healthy();
+my $leader = leader();
+my $removed = $leader % 3 + 1;
+is((on($leader, 'remove', "n$removed", '--yes'))[0], 0, 'remove');
+wait_until('its page says so', sub { page($removed) =~ /<h1[^>]*>Down: this member was removed/ });
+like((on($removed, 'status'))[1], qr/\A this member, n$removed, was removed from the cluster\n degraded: leader n$leader/, 'a removed member says so in the first line');
+kill_node($_) for grep { $_ != $removed } 1 .. 3;
+for my $command ('status', 'check')
+{
+	($rc, $out) = on($removed, $command);
+	like("$rc $out", qr/\A[2] .*this member, n$removed, was removed from the cluster/, "$command says so also if no other member answers");
+	unlike($out, qr/force|lost for good/, '... and does not advise force');
+}
+
+done_testing();
