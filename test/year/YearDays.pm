@@ -12,6 +12,8 @@ package YearDays;
 use strict;
 use warnings;
 
+use YearTenant;
+
 my ($busy, $both) = (0.2, 0.15);    # of all days; of these
 
 # Of a hundred days on which somebody does something.
@@ -25,12 +27,15 @@ my %often = (
 # With what, and how much more often then.
 my %of_features = (released => {}, encrypted => { new_certificates => 4 }, late => { accident => 10, late_away => 3, readers => 3, payment => 3, rotate => 3 }, archive => { restore => 5, archive_away => 5, begun => 4, undone_by_backup => 1 },
 	pgbackrest => { restore => 4, archive_away => 3, begun => 2 }, witness => { witness_away => 5 }, site => { takeover => 4, site_away => 3 }, zones => {},
-	pool => { switchover => 5, any_name => 5 }, feed => { orders => 8, orders_meanwhile => 5 }, subscriber => { prices => 8 }, major => { next_release => 2 });
+	pool => { switchover => 5, any_name => 5 }, feed => { orders => 8, orders_meanwhile => 5 }, subscriber => { prices => 8 }, major => { next_release => 2 },
+	tenant => { tenant => 60 }, unattended => {});
+# With "unattended" these replace all others.  The switchovers give each member a turn as the leader.
+my %unattended = (tenant => 30, switchover => 1);
 # What one person types while another one does so, too. Who is refused types it again.
 my @at_once = qw(switchover setting restart_setting own_setting unset rule restart rotate reboot busy looks);
 my %at_once = (late => ['lost'], archive => ['from_archive'], pgbackrest => ['from_archive'], feed => ['orders'], pool => ['any_name']);
 # Each list: one of them, or none.
-my @choices = ([qw(released)], [qw(encrypted)], [qw(witness site zones)], [qw(late)], [qw(archive pgbackrest)], [qw(pool)], [qw(feed subscriber major)]);
+my @choices = ([qw(released)], [qw(encrypted)], [qw(witness site zones)], [qw(late)], [qw(archive pgbackrest)], [qw(pool)], [qw(feed subscriber major)], [qw(tenant)]);
 
 my %settings = (
 	work_mem => [ map { "${_}MB" } 5 .. 60 ], random_page_cost => [qw(1.1 1.5 2 3)], log_min_duration_statement => [qw(250ms 1s 5s)],
@@ -71,7 +76,8 @@ sub features
 	if (delete $with{any}) { $with{ one_of(@$_) } = 1 for grep { rand() < 0.35 } @choices }
 	my ($unknown) = grep { !$of_features{$_} } sort keys %with;
 	die "there is no \"$unknown\" to live a year with\n" if defined $unknown;
-	return grep { $with{$_} } map { @$_ } @choices;
+	$with{tenant} = 1 if $with{unattended};
+	return grep { $with{$_} } (map { @$_ } @choices), 'unattended';
 }
 
 sub draw
@@ -82,18 +88,19 @@ sub draw
 	@with = features(@with);
 	my %drawn = %often;
 	for my $more (map { $of_features{$_} } @with) { $drawn{$_} += $more->{$_} for keys %$more }
+	%drawn = %unattended if grep { $_ eq 'unattended' } @with;
 	my @names = map { my $name = $_; ($name) x $drawn{$name} } sort keys %drawn;
 	my @for_two = (@at_once, map { @{ $at_once{$_} // [] } } @with);
 
 	@later = ();
 	$year = { members => [qw(n1 n2 n3)], rules => [], set => [], made => 0, with => { map { $_ => 1 } @with } };
-	my @lines = ($year->{with}{released} ? 'cluster released' : 'cluster', map { __PACKAGE__->can("begin_$_")->() } @with);
+	my @lines = (join(' ', 'cluster', $year->{with}{released} ? 'released' : (), $year->{with}{tenant} ? 'disks' : ()), map { __PACKAGE__->can("begin_$_")->() } @with);
 	@last_line = scalar @lines;
 	for my $day (1 .. $days)
 	{
 		my @typed = map { $_->[1]->() } grep { $_->[0] <= $day } @later;
 		@later = grep { $_->[0] > $day } @later;
-		push @typed, may_lose_one() && rand() < $both ? two(@for_two) : __PACKAGE__->can(one_of(@names))->($day) if rand() < $busy;
+		push @typed, may_lose_one() && !$year->{with}{unattended} && rand() < $both ? two(@for_two) : __PACKAGE__->can(one_of(@names))->($day) if rand() < $busy;
 		if (@typed && "@typed" ne 'quiet') { push @lines, @typed }
 		elsif ($lines[-1] =~ /^quiet ?(\d*)$/) { $lines[-1] = 'quiet ' . (1 + ($1 || 1)) }
 		else { push @lines, 'quiet' }
@@ -141,7 +148,7 @@ sub unset
 	return setting() if $year->{away} && $needs_restart{$name};    # the restart would wait five minutes for who is away
 	$year->{set} = [ grep { $_ ne $name } @{ $year->{set} } ];
 	# Logical slots need it, and the product refuses.
-	return typed('settings', '--yes', $name eq 'wal_level' && grep({ $year->{with}{$_} } qw(subscriber major)) ? 'wal_level=logical' : "--reset=$name");
+	return typed('settings', '--yes', $name eq 'wal_level' && grep({ $year->{with}{$_} } qw(subscriber major tenant)) ? 'wal_level=logical' : "--reset=$name");
 }
 sub wrong_setting { return typed('settings', '--yes', "'" . one_of(grep { !$year->{with}{encrypted} || $_ ne 'ssl=on' } @wrong_settings) . "' # wrong") }
 
@@ -368,6 +375,21 @@ sub begin_zones
 {
 	$year->{zone} = { n1 => 'a', n2 => 'b', n3 => 'c' };
 	return ((map { "pg_quorum set -D n1 -U dba n$_ --zone=" . qw(a b c)[ $_ - 1 ] } 1 .. 3), 'pg_quorum survive -D n1 -U dba zone');
+}
+
+sub begin_tenant
+{
+	$year->{exposed} = rand() < 0.5;
+	return ('pg_quorum settings -D n1 -U dba --yes wal_level=logical', 'create_tenant', $year->{exposed} ? 'expose_postgres' : ());
+}
+sub begin_unattended { return }
+
+sub tenant
+{
+	my ($day) = @_;
+	my ($lines, $last) = YearTenant::draw($year);
+	unshift @later, [ in_some_days($day), sub { return $last } ] if $last;    # rotate() reads the last element
+	return @$lines;
 }
 
 # ---- what the application's people do --------------------------------------------------------------------------

@@ -38,7 +38,7 @@ sub run
 			defined(my $pid = fork()) or die "fork: $!\n";
 			if ($pid == 0)
 			{
-				$ENV{TMPDIR} = $directory;
+				@ENV{qw(TMPDIR YEAR_APART)} = ($directory, 1);
 				{ no warnings 'exec'; exec @apart, $command->($seed) }
 				print "unshare: $!\n";
 				POSIX::_exit(127);
@@ -55,6 +55,22 @@ sub run
 	}
 	rmdir $directory if $directory ne $parent;    # files of a finding stay
 	return ($found, $processor);
+}
+
+# Mount a file system of the given size for each server, and return their parent directory.  Must be called by a command of run(),
+# while it is still root: the mounts are in its private /dev/shm, and disappear with it.
+sub mount_disks
+{
+	my ($megabytes, @servers) = @_;
+	my $parent = '/dev/shm/disks';
+
+	for my $disk (map { "$parent/$_" } @servers)
+	{
+		File::Path::make_path($disk);
+		chmod 0755, $parent;
+		system('mount', '-t', 'tmpfs', '-o', "size=${megabytes}m,mode=1777", 'tmpfs', $disk) == 0 or die "could not mount $disk\n";
+	}
+	return $parent;
 }
 
 1;

@@ -14,6 +14,7 @@ use Time::HiRes qw(time);
 use YearHosts;
 use YearLeftovers;
 use YearPromises;
+use YearTenant;
 
 our $patience = 60;    # seconds until all are healthy again
 our $silence = 15;     # ... without a write that is acknowledged
@@ -28,7 +29,7 @@ sub look
 {
 	my ($line) = @_;
 	my $command = YearPromises::parse($line);
-	my %seen = (at => time(), healthy => $healthy, command => $command, written => -s 'writer', up => [ up() ]);
+	my %seen = (at => time(), healthy => $healthy, command => $command, written => -s 'writer', up => [ up() ], tenant => scalar YearTenant::snapshot($line));
 
 	($seen{next}) = said('status', (up())[0]) =~ /^ Next leader: (n\d)$/m if $healthy && $line =~ /^crash "\$\(leader\)"$/;
 	return \%seen if !$command;
@@ -43,12 +44,29 @@ sub judge
 	my ($line, $before, $done) = @_;
 
 	return [ 'it hangs', "$line\nhas not ended after $done->{seconds} s" ] if $done->{hangs};
+	return after_tenant($line, $before, $done) if $before->{tenant};
 	YearPromises::remember($line, $before->{command}, $done->{code});
 	my @ended = $line =~ /\b(?:stop|crash) \S+$/ ? () : ended(@{ $before->{up} });
 	return [ 'a server has ended by itself', "@ended\n$done->{said}" ] if @ended;
 	compare_next($before->{next}) if $before->{next};
 	return promised($line, $before, $done) // serves() // whole() if $line =~ /^quiet\b/;    # most days are like this
 	return promised($line, $before, $done) // serves() // paused($before, $done) // whole() // pages() // smooth($before, $done) // kept() // left($done) // (rand() < 0.2 && !leaves_restart($line) ? checked() : undef);
+}
+
+# After a tenant's action, and on the quiet days that follow it.  A disturbance explains other findings, so it is reported first.
+# The second comparison finds a disturbance that began while the cluster was recovering from the action.
+sub after_tenant
+{
+	my ($line, $before, $done) = @_;
+	my $finding = YearTenant::disturbance($before->{tenant});
+	if (!$finding)
+	{
+		my $other = promised($line, $before, $done) // serves() // whole();
+		$finding = YearTenant::disturbance($before->{tenant}) // $other;
+	}
+	YearTenant::drop_slot();
+	my @crashes = YearLeftovers::crashes();
+	return $finding // (@crashes ? [ 'a server has crashed by itself', join "\n", @crashes ] : undef);
 }
 
 # The leader has died during a change of settings. The next line restarts what waits for that.

@@ -40,7 +40,21 @@ sub lines
 	my $finding = finding("$directory/finding");
 	$finding //= { what => "the player ended with status $status", number => scalar @lines, line => '', text => '' } if $status != 0;
 	File::Path::remove_tree($directory) if !$finding;
+	copy_from_disks($directory) if $finding;
 	return $finding;
+}
+
+# Replace links to small disks with the data directories, because the disks disappear when the run ends.
+sub copy_from_disks
+{
+	my ($directory) = @_;
+	for my $link (grep { -l } glob("$directory/n[1-6]"))
+	{
+		my $target = "$directory/" . readlink $link;
+		unlink $link;
+		system('cp', '-a', $target, $link);
+	}
+	return;
 }
 
 # What it logs is shown as it comes, if somebody looks. Returns its exit status.

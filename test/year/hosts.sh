@@ -10,6 +10,8 @@
 . "${BASH_SOURCE[0]%/*}/apps.sh"
 # shellcheck source=test/year/major.sh
 . "${BASH_SOURCE[0]%/*}/major.sh"
+# shellcheck source=test/year/tenant.sh
+. "${BASH_SOURCE[0]%/*}/tenant.sh"
 # That password, hashed once instead of 4,096 times: each line of a year connects often.
 quick_password='SCRAM-SHA-256$1:YSB5ZWFyIG9mIGRheXMhIQ==$jGMCWFlgkYfDapeJ15nCsS2F9n56TMojLQjy1ILn0rA=:R8lAIq4FuIKxwLie6Bip7WhmVMFEPeZHIVAn7RDQw4w='
 read -ra ports <<<"${PORTS:-$(echo {23101..23122})}"
@@ -22,8 +24,9 @@ port() { echo "${ports[$((2 * $(number "$1") - 2))]}"; }
 quorum_port() { echo "${ports[$((2 * $(number "$1") - 1))]}"; }
 http_port() { echo "${ports[$((15 + ${1#n}))]}"; }
 
-# place n4: what init and join are told of a new server
+# place n4: what init and join are told of a new server.  If it has a disk of its own, its directory becomes a link to that disk.
 place() {
+	[ ! -d "disks/$1" ] || [ -e "$1" ] || { rm -rf "disks/$1"/* && mkdir -m 700 "disks/$1/data" && ln -s "disks/$1/data" "$1"; }
 	echo "-D $1 --name=$1 --address=127.0.0.1:$(quorum_port "$1") --port=$(port "$1") --set=unix_socket_directories=$SOCKETS" \
 		"--set=shared_buffers=16MB --set=max_wal_senders=12 --set=quorum.lease_duration=1000 --set=quorum.http_address=127.0.0.1:$(http_port "$1")"
 }
@@ -112,7 +115,7 @@ killed() {
 promoted() { pg_ctl -s -W -D "$1" promote; sleep 1; start "$1"; }
 
 # Its data come to another disk.
-moved() { stop "$1" && cp -a "$1" moving && rm -rf "$1" && mv moving "$1" && start "$1" && pg_quorum rejoin -D "$1" --yes; }
+moved() { local data; data=$(realpath "$1") && stop "$1" && cp -a "$data" moving && rm -rf "$data" && mv moving "$data" && start "$1" && pg_quorum rejoin -D "$1" --yes; }
 
 # quiet [DAYS]: nobody comes, and WAL and slots age. What the last days bring is what the others have brought.
 quiet() {
@@ -139,11 +142,12 @@ scrap() { ! runs "$1" || stop "$1"; rm -rf "$1"; }
 
 # again n2 n1 [copy]: it is removed by mistake, and added while its server runs, or with a new copy; the old data stay until all is well
 again() {
+	local old
 	pg_quorum remove "$1" -D "$2" -U dba --yes || return
 	if [ -z "${3:-}" ]; then
 		sql "$(leader)" "SELECT quorum.add_member('$1', '127.0.0.1:$(quorum_port "$1")')" >/dev/null
 	else
-		stop "$1" && join_from "$1" "$2" --overwrite && [ -s "$1.before-join/PG_VERSION" ] && rm -rf "$1.before-join"
+		stop "$1" && join_from "$1" "$2" --overwrite && old=$(realpath "$1").before-join && [ -s "$old/PG_VERSION" ] && rm -rf "$old"
 	fi
 }
 
@@ -251,9 +255,11 @@ by_uri() {
 }
 has_row() { [ "$(sql "$1" "SELECT count(*) FROM drill WHERE id = $2")" = 1 ]; }
 
-# cluster [released]: three voters, and a table for an application; the servers have the last release of pg_quorum
+# cluster [released] [disks]: three voters, and a table for an application.  With "released" the servers have the last release of
+# pg_quorum.  With "disks" they use the small file systems $YEAR_DISKS/n1, $YEAR_DISKS/n2 and so on, if that variable is set.
 cluster() {
-	[ -z "${1:-}" ] || programs_of_release || return
+	[[ " $* " != *' released '* ]] || programs_of_release || return
+	[[ " $* " != *' disks '* ]] || [ -z "${YEAR_DISKS:-}" ] || ln -s "$YEAR_DISKS" disks || return
 	# shellcheck disable=SC2046
 	pg_quorum init --initdb --wal-segsize=1 $(place n1) --token-file=token &&
 		sql n1 "CREATE ROLE dba SUPERUSER LOGIN PASSWORD '$quick_password'" "CREATE ROLE app LOGIN PASSWORD '$quick_password'" 'CREATE ROLE report LOGIN' \

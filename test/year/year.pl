@@ -44,15 +44,22 @@ sub keep
 	return system('cp', '-a', "$directory/.", $kept) == 0 ? $kept : $directory;
 }
 
+# A tenant's temporary files matter only on a small disk.  Mounting one needs root and a mount namespace.
+my $needs_disks = @given ? $given[0] =~ /^cluster.* disks\b/ : $option{with} =~ /\b(?:tenant|unattended|any)\b/;
+print "without root the servers get no small disks, so temporary files do not fill them\n" if $needs_disks && $> != 0;
+
 $| = 1;
-if ($option{jobs} > 1)
+if ($option{jobs} > 1 || $needs_disks && $> == 0 && !$ENV{YEAR_APART})
 {
 	my @same = map { defined $option{$_} ? ("--$_", $option{$_}) : () } qw(bindir writer days with lines);
 	my ($found, $processor) = YearJobs::run($option{jobs}, [ $seed .. $seed + $option{years} - 1 ],
-		sub { return ($^X, $0, @same, '--seed', $_[0], '--quiet', $option{shorten} ? () : '--no-shorten') });
+		sub { return ($^X, $0, @same, '--seed', $_[0], $option{jobs} > 1 || $option{quiet} ? '--quiet' : (), $option{shorten} ? () : '--no-shorten') });
 	printf "\n%d years, %d findings, %.0f s of a processor\n", $option{years}, $found, $processor;
 	exit($found > 0);
 }
+
+# n5 and n6 get none: a delayed standby keeps the WAL of the whole year, and n6 is a restored copy.
+$ENV{YEAR_DISKS} = YearJobs::mount_disks(800, map { "n$_" } 1 .. 4) if $needs_disks && $ENV{YEAR_APART};
 
 # What the servers need is out of sight for their user, where this clone is.
 my ($workspace) = QuorumNodes::open_workspace('year', grep { -e } dirname($FindBin::RealBin), $option{writer}, 'build/released');
@@ -86,5 +93,5 @@ for my $this ($seed .. $seed + $option{years} - 1)
 	print "\nlooking for the shortest list of days\n" if $play->{loud};
 	print "\n" . YearPlay::script($finding, $play->shortest($finding, @lines)) . "\n";
 }
-print "\n$option{years} years, $found findings\n" if !$option{quiet};
+print "\n$option{years} years, $found findings\n" if !$option{quiet} && !$ENV{YEAR_APART};
 exit($found > 0);
