@@ -21,6 +21,7 @@ typedef uint16_t QuorumDegradation;	/* mask of QUORUM_DEGRADED_* flags; 0 = no k
 #define QUORUM_DEGRADED_DAMAGE		0x0800	/* files of a database are missing or unreadable */
 #define QUORUM_DEGRADED_LIMIT		0x0400	/* the leader has reached a limit of PostgreSQL, such as
 											 * transaction ID wraparound or max_connections */
+#define QUORUM_DEGRADED_TABLESPACE	0x0100	/* the file system of a tablespace is nearly full */
 
 /*
  * First minor version of the message format that carries the degradation flags.  Members running an

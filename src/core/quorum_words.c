@@ -142,6 +142,7 @@ quorum_lacks_text(QuorumDegradation lacks, char *text, size_t size)
 		{QUORUM_DEGRADED_DATABASE, "its host lacks the locale of a database"},
 		{QUORUM_DEGRADED_DAMAGE, "files are missing or damaged"},
 		{QUORUM_DEGRADED_LIMIT, "it refuses logins or writes"},
+		{QUORUM_DEGRADED_TABLESPACE, "a tablespace is nearly full"},
 		{QUORUM_DEGRADED_SPACE, "its disk is nearly full"},
 		{QUORUM_DEGRADED_SETTINGS, "wal_level is lower than on the leader"},
 		{QUORUM_DEGRADED_SLOTS, "subscribers would not find their slots"},

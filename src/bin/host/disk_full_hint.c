@@ -101,7 +101,8 @@ is_disk_full(const char *path)
 {
 	struct statvfs space;
 
-	return statvfs(path, &space) == 0 && (uint64) space.f_bavail * space.f_frsize < FULL_DISK_BYTES;
+	return statvfs(path, &space) == 0 && space.f_blocks > 0 &&
+		(uint64) space.f_bavail * space.f_frsize < FULL_DISK_BYTES;
 }
 
 /*

@@ -543,7 +543,7 @@ check_free_space(Archive *archive)
 {
 	struct statvfs disk;
 
-	if (statvfs(psprintf("%s/pg_wal", archive->directory), &disk) != 0 ||
+	if (statvfs(psprintf("%s/pg_wal", archive->directory), &disk) != 0 || disk.f_blocks == 0 ||
 		(uint64) disk.f_bavail * disk.f_frsize >= MIN_FREE_SEGMENTS * archive->segment_size)
 		return true;
 	pg_log_error("the disk of \"%s\" is too small for the WAL since the backup", archive->directory);

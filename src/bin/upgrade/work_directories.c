@@ -188,7 +188,7 @@ upgrade_check_disk_and_memory(UpgradeEnv *env)
 	struct statvfs disk;
 
 	get_parent_directory(parent_dir);
-	if (row == NULL || statvfs(parent_dir, &disk) != 0)
+	if (row == NULL || statvfs(parent_dir, &disk) != 0 || disk.f_blocks == 0)
 		WARN(&env->report, "the room that a second copy needs could not be compared");
 	else
 	{

@@ -23,6 +23,7 @@
 #include "utils/memutils.h"
 
 #include "delayed.h"
+#include "redo/redo.h"
 
 typedef struct DeferredLock
 {
@@ -83,7 +84,7 @@ resolve_deferred_locks(TransactionId xid, bool acquire)
 	{
 		next = lock->next;
 		if (acquire)
-			StandbyAcquireAccessExclusiveLock(xid, lock->lock.dbOid, lock->lock.relOid);
+			pgq_redo_locks_acquire_relation(&lock->lock);
 		(void) hash_search(locks, &lock->lock, HASH_REMOVE, NULL);
 	}
 	if (holder != NULL)

@@ -397,6 +397,34 @@ pgq_get_xlog_ctl(void)
 #define pgq_has_lock(tag, mode)	LockHeldByMe((tag), (mode))
 #endif
 
+/* Return the number that the file names of a process's temporary relations contain. */
+#if PG_VERSION_NUM >= 170000
+#define pgq_proc_temp_relation_owner(proc)	((proc)->vxid.procNumber)
+#else
+#define pgq_proc_temp_relation_owner(proc)	((proc)->backendId)
+#endif
+
+/*
+ * Acquire a session-level lock, waiting for conflicting holders.  Returns LOCKACQUIRE_NOT_AVAIL if
+ * the lock table is full.  PostgreSQL 18 added the logLockFailure parameter.
+ */
+#if PG_VERSION_NUM >= 180000
+#define pgq_lock_acquire_unless_full(tag, mode) \
+	LockAcquireExtended((tag), (mode), true, false, false, NULL, false)
+#else
+#define pgq_lock_acquire_unless_full(tag, mode) \
+	LockAcquireExtended((tag), (mode), true, false, false, NULL)
+#endif
+
+/* Parameters and arguments of ExecutorCheckPerms_hook.  PostgreSQL 16 added the permission list. */
+#if PG_VERSION_NUM >= 160000
+#define PGQ_CHECK_PERMS_PARAMS	List *range_table, List *permissions, bool report
+#define PGQ_CHECK_PERMS_ARGS	range_table, permissions, report
+#else
+#define PGQ_CHECK_PERMS_PARAMS	List *range_table, bool report
+#define PGQ_CHECK_PERMS_ARGS	range_table, report
+#endif
+
 /*
  * Return true if the process is a client backend.  PostgreSQL 15 to 17 only flag the processes that
  * are not, 18 has isRegularBackend, and 19 records the backend type.

@@ -91,8 +91,21 @@ pgq_file_room(const char *path)
 {
 	struct statvfs space;
 
-	return statvfs(path, &space) != 0 ? PG_INT64_MAX :
+	return statvfs(path, &space) != 0 || space.f_blocks == 0 ? PG_INT64_MAX :
 		(int64) space.f_bavail * (int64) space.f_frsize;
+}
+
+/*
+ * Return the size in bytes of the path's file system, or PG_INT64_MAX if it is unknown.  ramfs and
+ * some FUSE file systems report zero blocks.
+ */
+int64
+pgq_file_system_size(const char *path)
+{
+	struct statvfs space;
+
+	return statvfs(path, &space) != 0 || space.f_blocks == 0 ? PG_INT64_MAX :
+		(int64) space.f_blocks * (int64) space.f_frsize;
 }
 
 bool

@@ -24,6 +24,8 @@ extern int64 pgq_file_size(const char *path);
 /* Return the free space in bytes on the path's file system, or PG_INT64_MAX if it is unknown. */
 extern int64 pgq_file_room(const char *path);
 
+extern int64 pgq_file_system_size(const char *path);
+
 /*
  * Replace a file atomically and durably, by writing a temporary file and renaming it (rule R1).  An
  * interrupted call may leave <path>.tmp<n> behind.  If the file cannot be renamed over, as with a

@@ -31,6 +31,7 @@
 #include "boot.h"
 #include "feature_hooks.h"
 #include "preflight/preflight.h"
+#include "redo/redo.h"
 #include "wal/logend.h"
 #include "wal/short_timeline.h"
 #include "wal/timeline.h"
@@ -292,6 +293,7 @@ guard_check(TimeLineID tli)
 	{
 		pgq_short_timeline_ensure_segments();
 		pgq_archive_rebuild_status_files();
+		pgq_redo_locks_prepare_promotion();
 		pgq_features_before_promote();
 		before_shmem_exit(let_clients_in, (Datum) 0);
 		return;

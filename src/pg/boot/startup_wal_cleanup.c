@@ -18,6 +18,7 @@
 #include "access/xlog_internal.h"
 #include "access/xlogreader.h"
 #include "miscadmin.h"
+#include "storage/fd.h"
 
 #include "base/files.h"
 #include "base/shmem.h"
@@ -79,6 +80,12 @@ is_checkpoint_readable(const ControlFileData *control)
 	return readable;
 }
 
+static bool
+has_space_to_start(void)
+{
+	return pgq_file_room(XLOGDIR) >= (int64) NEEDED_SEGMENTS * wal_segment_size;
+}
+
 /*
  * Remove the WAL segments before the last checkpoint if pg_wal has free space for fewer than
  * NEEDED_SEGMENTS.  Called in the postmaster of a member while no other server process is running.
@@ -90,7 +97,12 @@ pgq_remove_old_wal_if_disk_full(void)
 	XLogSegNo	redo;
 	int			removed;
 
-	if (pgq_file_room(XLOGDIR) >= (int64) NEEDED_SEGMENTS * wal_segment_size ||
+	if (has_space_to_start())
+		return;
+
+	/* Temporary files that crashed sessions have left behind go first (rule O7). */
+	RemovePgTempFiles();
+	if (has_space_to_start() ||
 		access(BACKUP_LABEL_FILE, F_OK) == 0 || !pgq_controlfile_read(DataDir, &control) ||
 		!is_checkpoint_readable(&control))
 		return;

@@ -9,6 +9,7 @@
 #define PGQ_REDO_H
 
 #include "access/xlogreader.h"
+#include "storage/lock.h"
 
 /* ---- redo_dbcopy_rewind.c ---------------------------------------------------- */
 
@@ -24,6 +25,14 @@ extern void pgq_redo_dbcopy_force_restartpoint(XLogReaderState *record);
 /* ---- redo_dropdb.c ---------------------------------------------------- */
 
 extern void pgq_redo_dropdb_release_synced_slots(XLogReaderState *record);
+
+/* ---- redo_locks.c ----------------------------------------------------- */
+
+extern void pgq_redo_locks_acquire_relation(const xl_standby_lock *lock);
+extern bool pgq_redo_locks_replay(XLogReaderState *record);
+extern bool pgq_redo_locks_acquire_for_dropdb(XLogReaderState *record, LOCKTAG *tag);
+extern void pgq_redo_locks_release(const LOCKTAG *tag);
+extern void pgq_redo_locks_prepare_promotion(void);
 
 /* ---- redo_tablespace.c ------------------------------------------------------ */
 

@@ -39,6 +39,7 @@
 															 * restart */
 #define CHECKPOINT_MIN_SEGMENTS	4	/* a checkpoint on the leader must free at least this many
 									 * segments */
+#define FUTILE_WARNING_DELAY_US	(3 * UINT64CONST(1000000))	/* the measure lags behind */
 /* minimum time between routine checkpoint requests on the leader */
 #define CHECKPOINT_INTERVAL_MIN_US	(10 * UINT64CONST(1000000))
 #define CHECKPOINT_INTERVAL_MAX_US	(300 * UINT64CONST(1000000))
@@ -56,13 +57,33 @@ typedef struct RetainingSlot
  */
 static XLogSegNo first_unarchived_segno = PG_UINT64_MAX;
 
-static void
-update_first_unarchived_segno(void)
+/* Oldest segment in pg_wal, as of the last check. */
+static XLogSegNo first_present_segno = PG_UINT64_MAX;
+
+/* The state at the last invalidation.  Reset when disk space is no longer low. */
+static struct
+{
+	XLogRecPtr	end_lsn;		/* InvalidXLogRecPtr if no slot has been invalidated */
+	XLogSegNo	first_segno;
+	int64		free_bytes;
+	uint64		futile_since;	/* when removal was first seen to free nothing; 0 = not yet */
+	bool		warned;
+}			last_invalidation;
+
+/*
+ * Update first_present_segno and first_unarchived_segno.  Returns false if a directory cannot be
+ * read, in which case nothing may be discarded.
+ */
+static bool
+read_wal_directories(void)
 {
 	bool		archiving = XLogArchivingActive() &&
 		(!RecoveryInProgress() || XLogArchivingAlways());
 
-	first_unarchived_segno = archiving ? pgq_archive_first_ready_segment() : PG_UINT64_MAX;
+	first_present_segno = pgq_wal_find_oldest_segment();
+	first_unarchived_segno = PG_UINT64_MAX;
+	return first_present_segno != PG_UINT64_MAX &&
+		(!archiving || pgq_archive_first_ready_segment(&first_unarchived_segno));
 }
 
 /* Return the valid replication slot with the oldest restart_lsn. */
@@ -124,10 +145,67 @@ first_needed_segment(const RetainingSlot *oldest)
 static int64
 reclaimable_wal_bytes(const RetainingSlot *oldest)
 {
-	XLogSegNo	first = pgq_wal_find_oldest_segment();
 	XLogSegNo	needed = first_needed_segment(oldest);
 
-	return first < needed ? (int64) (needed - first) * wal_segment_size : 0;
+	return first_present_segno < needed ?
+		(int64) (needed - first_present_segno) * wal_segment_size : 0;
+}
+
+/*
+ * Return true if invalidating this slot could free a worthwhile amount of space.  The slot must
+ * retain at least one segment that neither crash recovery nor wal_keep_size needs.
+ */
+static bool
+slot_retains_enough_wal(const RetainingSlot *retaining, const PgqWalSpace *space)
+{
+	XLogRecPtr	end = pgq_wal_end_lsn();
+	XLogRecPtr	needed = Min(GetRedoRecPtr(), end - Min(end, (uint64) wal_keep_size_mb * MB));
+
+	return retaining->restart_lsn != InvalidXLogRecPtr &&
+		retaining->restart_lsn / wal_segment_size < needed / wal_segment_size &&
+		(int64) (needed - retaining->restart_lsn) >= space->free_bytes / 4;
+}
+
+static void
+remember_invalidation(const PgqWalSpace *space)
+{
+	last_invalidation.end_lsn = pgq_wal_end_lsn();
+	last_invalidation.first_segno = first_present_segno;
+	last_invalidation.free_bytes = space->free_bytes;
+	last_invalidation.futile_since = 0;
+	last_invalidation.warned = false;
+}
+
+/*
+ * Return true if the WAL that was removed after the last invalidation has freed less than half of
+ * its size.  That happens if a file system snapshot still references it, and invalidating more
+ * slots would then gain nothing.  No such snapshot holds newer WAL, so the result becomes false
+ * again once enough WAL has been written.
+ */
+static bool
+is_discarding_futile(const PgqWalSpace *space)
+{
+	int64		written = (int64) (pgq_wal_end_lsn() - last_invalidation.end_lsn);
+	int64		removed = (int64) (first_present_segno - last_invalidation.first_segno) *
+		wal_segment_size;
+
+	if (last_invalidation.end_lsn == InvalidXLogRecPtr || removed <= 0 ||
+		space->free_bytes - last_invalidation.free_bytes + written >= removed / 2 ||
+		written >= Max(space->free_bytes / 4, (int64) CHECKPOINT_MIN_SEGMENTS * wal_segment_size))
+		return false;
+	if (last_invalidation.futile_since == 0)
+		last_invalidation.futile_since = pgq_now_mono();
+	if (!last_invalidation.warned &&
+		pgq_now_mono() - last_invalidation.futile_since >= FUTILE_WARNING_DELAY_US)
+	{
+		last_invalidation.warned = true;
+		ereport(WARNING,
+				(errmsg("quorum: removing WAL has not freed disk space"),
+				 errdetail("%d MB of WAL were removed, and %d MB are free. The remaining replication slots keep their WAL.",
+						   (int) (removed / MB), (int) (space->free_bytes / MB)),
+				 errhint("Remove file system snapshots that contain old WAL, or free disk space in another way.")));
+	}
+	return true;
 }
 
 /*
@@ -391,9 +469,11 @@ static void
 invalidate_slots_without_wal(void)
 {
 	static bool checked = false;
-	XLogSegNo	first = checked ? 0 : pgq_wal_find_oldest_segment();
+	XLogSegNo	first = checked ? PG_UINT64_MAX : pgq_wal_find_oldest_segment();
 
-	for (int i = 0; i < max_replication_slots && !checked; i++)
+	if (first == PG_UINT64_MAX)
+		return;					/* already done, or pg_wal cannot be read now */
+	for (int i = 0; i < max_replication_slots; i++)
 	{
 		RetainingSlot oldest = find_oldest_slot();
 		XLogSegNo	segment;
@@ -427,20 +507,20 @@ pgq_slots_enforce_disk_limit(const QuorumView *view)
 	pgq_wal_space_get(&space);
 	low_on_space = space.free_bytes < (view->role == QUORUM_ROLE_LEADER ? space.very_low_threshold :
 									   space.low_threshold);
-	if (low_on_space)
-		update_first_unarchived_segno();
+	if (!low_on_space)
+		last_invalidation.end_lsn = InvalidXLogRecPtr;
+	else if (!read_wal_directories())
+		return;
 	oldest = find_oldest_slot();
 	reclaimable = low_on_space ? reclaimable_wal_bytes(&oldest) : 0;
 	for (int i = 0; i < max_replication_slots && low_on_space; i++)
 	{
-		XLogRecPtr	redo = GetRedoRecPtr();
-
-		if (oldest.restart_lsn == InvalidXLogRecPtr || oldest.restart_lsn >= redo ||
-			(int64) (redo - oldest.restart_lsn) < space.free_bytes / 4 ||
-			archiver_needs_slot_wal(&oldest) ||
-			space.free_bytes + reclaimable >= invalidation_threshold(view, &oldest, &space))
+		if (!slot_retains_enough_wal(&oldest, &space) || archiver_needs_slot_wal(&oldest) ||
+			space.free_bytes + reclaimable >= invalidation_threshold(view, &oldest, &space) ||
+			is_discarding_futile(&space))
 			break;
 		invalidate_slot(&oldest);
+		remember_invalidation(&space);
 		log_slot_invalidation(view, &oldest, &space);
 		oldest = find_oldest_slot();
 		reclaimable = reclaimable_wal_bytes(&oldest);

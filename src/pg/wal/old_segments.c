@@ -52,7 +52,7 @@ pgq_wal_remove_segments_before(XLogSegNo keep_segno, PgqSegmentIsNeeded is_neede
 
 /*
  * Return the lowest segment number in pg_wal, on any timeline, or PG_UINT64_MAX if there is no
- * segment.
+ * segment or the directory cannot be read.
  */
 XLogSegNo
 pgq_wal_find_oldest_segment(void)
@@ -61,7 +61,9 @@ pgq_wal_find_oldest_segment(void)
 	struct dirent *entry;
 	XLogSegNo	first = PG_UINT64_MAX;
 
-	while (directory != NULL && (entry = readdir(directory)) != NULL)
+	if (directory == NULL)
+		return PG_UINT64_MAX;
+	while (errno = 0, (entry = readdir(directory)) != NULL)
 	{
 		TimeLineID	tli;
 		XLogSegNo	segment;
@@ -71,8 +73,9 @@ pgq_wal_find_oldest_segment(void)
 		XLogFromFileName(entry->d_name, &tli, &segment, wal_segment_size);
 		first = Min(first, segment);
 	}
-	if (directory != NULL)
-		closedir(directory);
+	if (errno != 0)
+		first = PG_UINT64_MAX;
+	closedir(directory);
 	return first;
 }
 

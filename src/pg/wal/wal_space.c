@@ -7,13 +7,10 @@
  * max_wal_size, because no WAL is removed before the next checkpoint.  On a small disk, each of
  * these terms is limited to a fraction of the disk size (rule O1).
  *
- * The quorum worker measures the rates and stores them in atomic variables, which any process may
- * read.
+ * The rates and the free space (see disk_pressure.c) are stored in atomic variables, which any
+ * process may read.
  */
 #include "postgres.h"
-
-#include <sys/stat.h>
-#include <sys/statvfs.h>
 
 #include "access/xlog.h"
 #include "access/xlog_internal.h"
@@ -37,6 +34,8 @@ typedef struct WalSpaceShared
 {
 	pg_atomic_uint64 peak_bytes_per_sec;	/* highest WAL rate of the last few minutes */
 	pg_atomic_uint64 mean_bytes_per_hour;	/* average over the last hour, or since server start */
+	pg_atomic_uint64 free_bytes;	/* see PgqWalSpace */
+	pg_atomic_uint64 disk_bytes;	/* size of the file system of pg_wal; 0 = not yet measured */
 	pg_atomic_uint32 disk_full;	/* WAL reception is suspended; survives walreceiver restarts */
 } WalSpaceShared;
 
@@ -105,15 +104,6 @@ pgq_wal_rate_update(void)
 	last_at = now;
 }
 
-static int64
-wal_disk_size_bytes(void)
-{
-	struct statvfs space;
-
-	return statvfs(XLOGDIR, &space) != 0 ? PG_INT64_MAX :
-		(int64) space.f_blocks * (int64) space.f_frsize;
-}
-
 /*
  * Estimate how many seconds it takes to write this much WAL at the last hour's average rate.
  * Returns PG_INT64_MAX if the rate is zero or unknown.
@@ -147,19 +137,18 @@ pgq_format_time_until(int64 seconds, char *buf, size_t size)
 }
 
 /*
- * Measure the free space on the file system of pg_wal, and compute the thresholds.  The peak WAL
- * rate is counted twice, because data files grow about as fast as the WAL, often on the same disk.
+ * Compute the thresholds for a file system of the given size, leaving free_bytes unchanged.  The
+ * peak WAL rate is counted twice, because data files grow about as fast as the WAL, often on the
+ * same disk.
  */
 void
-pgq_wal_space_get(PgqWalSpace *wal_space)
+pgq_wal_space_compute_thresholds(int64 disk_bytes, PgqWalSpace *wal_space)
 {
-	int64		max_step = wal_disk_size_bytes() / DISK_SIZE_DIVISOR;
+	int64		max_step = disk_bytes / DISK_SIZE_DIVISOR;
 	int64		step = Min((int64) max_wal_size_mb * MB, max_step);
 	int64		burst = (int64) pg_atomic_read_u64(&shared->peak_bytes_per_sec) * 2 * REACTION_SECS;
 	int64		base = (int64) pgq_min_free_space * MB;
 
-	wal_space->free_bytes = pgq_file_room(XLOGDIR);	/* removing WAL frees space on this file system
-													 * only */
 	wal_space->handover_threshold = base == 0 ? 0 : Max(base, Min(burst, max_step));
 	base = Min(wal_space->handover_threshold, max_step);
 	wal_space->critical_threshold = base + step / 2;
@@ -168,17 +157,54 @@ pgq_wal_space_get(PgqWalSpace *wal_space)
 }
 
 /*
+ * Publish a measurement of the file system of pg_wal.  PG_INT64_MAX stands for an unknown value.
+ * Called by disk_pressure.c.
+ */
+void
+pgq_wal_space_publish(int64 free_bytes, int64 disk_bytes)
+{
+	pg_atomic_write_u64(&shared->free_bytes, (uint64) free_bytes);
+	pg_write_barrier();
+	pg_atomic_write_u64(&shared->disk_bytes, (uint64) disk_bytes);
+}
+
+/*
+ * Return the last measurement of the file system of pg_wal, with its thresholds.  Before the first
+ * measurement, the free space is PG_INT64_MAX.  Does not access the file system.
+ */
+void
+pgq_wal_space_get(PgqWalSpace *wal_space)
+{
+	int64		disk_bytes = (int64) pg_atomic_read_u64(&shared->disk_bytes);
+
+	pg_read_barrier();
+	wal_space->free_bytes = disk_bytes == 0 ? PG_INT64_MAX :
+		(int64) pg_atomic_read_u64(&shared->free_bytes);
+	pgq_wal_space_compute_thresholds(disk_bytes == 0 ? PG_INT64_MAX : disk_bytes, wal_space);
+}
+
+/*
+ * Return how much space must be physically free for a standby to receive WAL.  Once the disk counts
+ * as full, twice as much is needed.
+ */
+int64
+pgq_wal_space_needed_to_receive(void)
+{
+	return Min(pgq_min_free_space, DISK_FULL_MB) * MB *
+		(pg_atomic_read_u32(&shared->disk_full) != 0 ? 2 : 1);
+}
+
+/*
  * Return true if there is too little free space in pg_wal or the data directory to receive more
- * WAL.  Once the disk counts as full, twice the limit must be free before this returns false again.
+ * WAL.  Space that sessions occupy does not count as free here, because a write would fail now.
  * Called by the process that receives WAL.
  */
 bool
 pgq_wal_disk_is_full(void)
 {
-	int64		limit = Min(pgq_min_free_space, DISK_FULL_MB) * MB;
-	bool		full = pg_atomic_read_u32(&shared->disk_full) != 0;
+	bool		full = Min(pgq_file_room(XLOGDIR), pgq_file_room(".")) <
+		pgq_wal_space_needed_to_receive();
 
-	full = Min(pgq_file_room(XLOGDIR), pgq_file_room(".")) < limit * (full ? 2 : 1);
 	pg_atomic_write_u32(&shared->disk_full, full);
 	return full;
 }

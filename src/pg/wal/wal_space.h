@@ -15,7 +15,8 @@
  */
 typedef struct PgqWalSpace
 {
-	int64		free_bytes;		/* on the file system of pg_wal */
+	int64		free_bytes;		/* on the file system of pg_wal, once all sessions have ended (rule
+								 * O7) */
 	int64		low_threshold;	/* standbys invalidate the slots of members that are down */
 	int64		very_low_threshold;	/* the leader also invalidates slots of members that are down;
 									 * standbys invalidate any slot */
@@ -26,7 +27,10 @@ typedef struct PgqWalSpace
 extern void pgq_wal_space_init(void);
 
 extern void pgq_wal_rate_update(void);
+extern void pgq_wal_space_compute_thresholds(int64 disk_bytes, PgqWalSpace *wal_space);
+extern void pgq_wal_space_publish(int64 free_bytes, int64 disk_bytes);
 extern void pgq_wal_space_get(PgqWalSpace *wal_space);
+extern int64 pgq_wal_space_needed_to_receive(void);
 
 extern int64 pgq_wal_secs_to_write(int64 bytes);
 

@@ -257,7 +257,7 @@ pgq_archive_gap_keep_lsn(void)
 		return PG_UINT64_MAX;
 	XLByteToSeg(archived.hole_from, first, wal_segment_size);
 	XLByteToSeg(archived.hole_to, hole_end, wal_segment_size);
-	first = Max(first, pgq_wal_find_oldest_segment());
+	first = Max(first, pgq_oldest_available_segment());
 
 	/* PostgreSQL would invalidate a slot that retains more than max_slot_wal_keep_size. */
 	if (first >= hole_end ||

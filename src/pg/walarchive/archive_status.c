@@ -183,16 +183,20 @@ pgq_archive_get_file_status(const char *name)
 }
 
 /*
- * Return the oldest segment that has a .ready file, or PG_UINT64_MAX if there is none.
+ * Set *segno to the oldest segment that has a .ready file, or to PG_UINT64_MAX if there is none.
+ * Returns false if the directory cannot be read; *segno then reflects the entries read so far.
  */
-XLogSegNo
-pgq_archive_first_ready_segment(void)
+bool
+pgq_archive_first_ready_segment(XLogSegNo *segno)
 {
 	DIR		   *directory = opendir(XLOGDIR "/archive_status");
 	struct dirent *entry;
-	XLogSegNo	first = PG_UINT64_MAX;
+	bool		complete;
 
-	while (directory != NULL && (entry = readdir(directory)) != NULL)
+	*segno = PG_UINT64_MAX;
+	if (directory == NULL)
+		return false;
+	while (errno = 0, (entry = readdir(directory)) != NULL)
 	{
 		char		name[MAXFNAMELEN];
 		TimeLineID	tli;
@@ -202,11 +206,11 @@ pgq_archive_first_ready_segment(void)
 		if (!IsXLogFileName(name) || strcmp(entry->d_name + XLOG_FNAME_LEN, ".ready") != 0)
 			continue;
 		XLogFromFileName(name, &tli, &segment, wal_segment_size);
-		first = Min(first, segment);
+		*segno = Min(*segno, segment);
 	}
-	if (directory != NULL)
-		closedir(directory);
-	return first;
+	complete = errno == 0;
+	closedir(directory);
+	return complete;
 }
 
 /*

@@ -83,7 +83,7 @@ typedef enum PgqArchiveStatus
 
 extern PgqArchiveStatus pgq_archive_get_file_status(const char *name);
 
-extern XLogSegNo pgq_archive_first_ready_segment(void);
+extern bool pgq_archive_first_ready_segment(XLogSegNo *segno);
 
 extern void pgq_archive_set_file_status(const char *name, PgqArchiveStatus status);
 

@@ -25,6 +25,7 @@
 #include "base/files.h"
 #include "commit/gate.h"
 #include "stream/segment_fetch.h"
+#include "wal/old_segments.h"
 #include "wal/timeline.h"
 #include "walarchive/walarchive.h"
 
@@ -311,9 +312,9 @@ oldest_unarchived_lsn(void)
 	XLogRecPtr	flushed = GetFlushRecPtr(NULL);
 	XLogSegNo	oldest;
 
-	XLByteToSeg(flushed, oldest, wal_segment_size);
-	oldest = Min(oldest, pgq_archive_first_ready_segment());
-	return oldest * wal_segment_size;
+	if (!pgq_archive_first_ready_segment(&oldest))
+		oldest = Min(oldest, pgq_oldest_available_segment());	/* assume that none is archived */
+	return Min(oldest, flushed / wal_segment_size) * wal_segment_size;
 }
 
 /*

@@ -97,6 +97,8 @@ collect_health_problems(const QuorumFacts *facts)
 		problems |= QUORUM_DEGRADED_LIMIT;
 	if (pg_atomic_read_u32(&pgq_health_shared->file_error) != 0)
 		problems |= QUORUM_DEGRADED_FILES;
+	if (pgq_tablespace_space_is_low())
+		problems |= QUORUM_DEGRADED_TABLESPACE;
 	if (facts->space_low)
 		problems |= QUORUM_DEGRADED_SPACE;
 	if (is_primary)

@@ -1,0 +1,23 @@
+/*
+ * lock_holders.h
+ *	  Find the session that holds the most heavyweight locks.
+ */
+#ifndef PGQ_LOCK_HOLDERS_H
+#define PGQ_LOCK_HOLDERS_H
+
+#include "postgres.h"
+
+/* The holders of the entries of the lock table.  Fast-path locks are included. */
+typedef struct PgqLockHolders
+{
+	int			total;			/* all locks that are held or awaited */
+	int			prepared;		/* those of prepared transactions */
+	pid_t		top_pid;		/* the session with the most locks; 0 if no session has any */
+	int			top_count;		/* its locks, including those of its parallel workers */
+} PgqLockHolders;
+
+extern PgqLockHolders pgq_lock_holders_count(void);
+extern bool pgq_lock_holders_has_hoarder(const PgqLockHolders *holders);
+extern void pgq_lock_holders_terminate_top(const PgqLockHolders *holders);
+
+#endif							/* PGQ_LOCK_HOLDERS_H */

@@ -1,0 +1,214 @@
+# A role without superuser rights cannot stop a member, move the leader or invalidate a slot by using up locks or disk space
+# (rules O7 and O8).  WAL is not discarded on the basis of missing or misleading figures.  A full tablespace moves the leader
+# only if another member has space.
+
+use QuorumTest;
+use QuorumPreload;
+
+# The file "free" in a data directory sets the free MB of a 200 MB disk; -1 stands for a file system without figures.  If a path
+# follows, the figure applies only while that file has contents.  "free_tablespace" does the same for tablespaces, which appear to
+# be on a device of their own.  While the file "unreadable" exists, the directory that it names cannot be opened.
+my $disk = QuorumPreload::library('free', <<'C');
+#define _GNU_SOURCE
+#include <dirent.h>
+#include <dlfcn.h>
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
+static int in_tablespace(const char *path) { return strncmp(path, "pg_tblspc/", 10) == 0; }
+int stat(const char *path, struct stat *status)
+{
+	int result = ((int (*)(const char *, struct stat *)) dlsym(RTLD_NEXT, "stat"))(path, status);
+	if (result == 0 && in_tablespace(path))
+		status->st_dev++;
+	return result;
+}
+int statvfs(const char *path, struct statvfs *space)
+{
+	int result = ((int (*)(const char *, struct statvfs *)) dlsym(RTLD_NEXT, "statvfs"))(path, space);
+	FILE *file = fopen(in_tablespace(path) ? "free_tablespace" : "free", "r");
+	char cause[256];
+	struct stat status;
+	long mb = 190;
+	if (file != NULL && fscanf(file, "%ld %255s", &mb, cause) == 2 && (stat(cause, &status) != 0 || status.st_size == 0))
+		mb = 190;
+	if (file != NULL)
+		fclose(file);
+	space->f_bavail = mb < 0 ? 0 : mb * 1024 * 1024 / space->f_frsize;
+	space->f_blocks = mb < 0 ? 0 : 200UL * 1024 * 1024 / space->f_frsize;
+	return result;
+}
+DIR *opendir(const char *path)
+{
+	FILE *file = strcmp(path, "pg_wal") == 0 || strstr(path, "pgsql_tmp") != NULL ? fopen("unreadable", "r") : NULL;
+	char name[256] = "";
+	if (file != NULL && (fscanf(file, "%255s", name) < 0) + fclose(file) == 0 && strcmp(name, path) == 0)
+	{
+		errno = EMFILE;
+		return NULL;
+	}
+	return ((DIR *(*)(const char *)) dlsym(RTLD_NEXT, "opendir"))(path);
+}
+C
+plan skip_all => 'gcc could not build the disk' if !defined $disk;
+
+# Depending on the WAL rate, the leader hands over below 8 to 20 MB, invalidates a slot below 18 to 30 MB, and stops unlogged
+# writes below 48 to 60 MB.
+$ENV{LD_PRELOAD} = $disk;
+my $cluster = QuorumCluster->new('session_resources', nodes => 3, conf => <<'CONF');
+quorum.min_free_space = 8MB
+wal_keep_size = 0
+max_prepared_transactions = 2
+allow_in_place_tablespaces = on
+log_min_messages = warning
+CONF
+my $leader = $cluster->leader;
+my ($standby, $other) = $cluster->followers;
+
+sub ask { my ($node, $sql) = @_; return $cluster->ask($node, $sql) // '' }
+sub comes { my ($sub) = @_; return $cluster->seen_within(30, $sub) }
+sub slot_is_lost { return ask($leader, "SELECT wal_status FROM pg_replication_slots WHERE slot_name = '$_[0]'") eq 'lost' }
+sub term { return ask($cluster->wait_for_leader, 'SELECT term FROM quorum.status') }
+sub is_low_on_space { return ask($_[0], q{SELECT string_agg(what, '; ') FROM quorum.check() WHERE topic = 'clients'}) =~ /its disk is nearly full/ }
+sub has_ended { my ($node, $pid) = @_; return comes(sub { ask($node, "SELECT count(*) FROM pg_stat_activity WHERE pid = $pid") eq '0' }) }
+
+sub set_file
+{
+	my ($node, $name, $contents) = @_;
+	my $path = $node->data_dir . "/$name";
+	return unlink $path if !defined $contents;
+	append_to_file("$path.new", $contents);
+	return rename "$path.new", $path;
+}
+
+# Return a session of the unprivileged role, and its PID.
+sub tenant
+{
+	my $session = $cluster->session($_[0]);
+	$session->ask('SET SESSION AUTHORIZATION tenant');
+	return ($session, $session->ask('SELECT pg_backend_pid()'));
+}
+
+sub create_lagging_slot
+{
+	$leader->safe_psql('postgres', "SELECT pg_create_physical_replication_slot('$_[0]', true)");
+	$leader->safe_psql('postgres', 'INSERT INTO t VALUES (1); SELECT pg_switch_wal()') for 1 .. $_[1];
+	$leader->safe_psql('postgres', 'CHECKPOINT');
+	return;
+}
+
+$leader->safe_psql('postgres', 'CREATE TABLE t (id int); CREATE ROLE tenant; GRANT ALL ON SCHEMA public TO tenant; CREATE DATABASE doomed');
+$cluster->wait_for_replay($_) for $standby, $other;
+my $term = term();
+
+# ---- locks on a standby ----
+
+my $fill_lock_table = 'SELECT count(pg_advisory_lock(i)) FROM generate_series(1, 10000000) i';
+my ($innocent, $innocent_pid) = tenant($standby);
+$innocent->ask('SELECT pg_advisory_lock(-1)');
+for my $case ([ 'a table lock', 'BEGIN; LOCK t; INSERT INTO t VALUES (0); COMMIT' ], [ 'DROP DATABASE', 'DROP DATABASE doomed' ])
+{
+	my ($hoarder, $pid) = tenant($standby);
+	my $from = $cluster->log_size($standby);
+	$hoarder->ask($fill_lock_table, 60);
+	$leader->safe_psql('postgres', $case->[1]);
+	ok(has_ended($standby, $pid), "a session that fills the lock table of a standby ends when replay needs $case->[0]");
+	$cluster->wait_for_replay($standby);
+	unlike($cluster->log_since($standby, $from), qr/startup process .* exited|continues without some locks/, '... and replay gets its lock');
+}
+is($innocent->ask('SELECT pg_backend_pid()'), $innocent_pid, 'a session with few locks continues');
+is(ask($standby, q{SELECT count(*) FROM pg_locks WHERE mode = 'AccessExclusiveLock'}), 0, 'replay has released its locks');
+undef $innocent;
+
+# ---- space that is freed when the session ends ----
+
+create_lagging_slot('reader', 5);
+my $rows = q{SELECT repeat('x', 1000) FROM generate_series(1, 36000)};
+for my $case (
+	[ 'a temporary file', "SET work_mem = '64kB'; DECLARE big CURSOR WITH HOLD FOR $rows" ],
+	[ 'a temporary table', "CREATE TEMP TABLE big AS $rows" ],
+	[ 'an uncommitted table', "BEGIN; CREATE TABLE big AS $rows" ])
+{
+	my ($session, $pid) = tenant($leader);
+	$session->ask($case->[1], 60);
+	my $file = $case->[0] =~ /file/ ? 'base/pgsql_tmp/' . ask($leader, 'SELECT name FROM pg_ls_tmpdir() ORDER BY size DESC LIMIT 1')
+	  : $session->ask(q{SELECT pg_relation_filepath('big')});
+	set_file($leader, 'unreadable', 'base/pgsql_tmp') if $case->[0] =~ /file/;
+	if ($case->[0] =~ /file/)
+	{
+		set_file($leader, 'free', "17 $file");
+		ok(!$cluster->seen_within(3, sub { slot_is_lost('reader') }), 'no slot is invalidated while the temporary files cannot be listed');
+		set_file($leader, 'unreadable', undef);
+	}
+	set_file($leader, 'free', "7 $file");
+	ok(has_ended($leader, $pid), "a session that fills the disk with $case->[0] ends");
+	ok(!slot_is_lost('reader'), "... and $case->[0] costs no slot");
+	is(term(), $term, '... and does not move the leader');
+	set_file($leader, 'free', undef);
+}
+
+# ---- unlogged data ----
+
+my ($writer) = tenant($leader);
+$writer->ask("CREATE UNLOGGED TABLE scratch (x) AS $rows", 60);
+$writer->send(q{INSERT INTO scratch SELECT pg_sleep(60)::text});
+set_file($leader, 'free', 45);
+ok($writer->finished(30), 'a statement that writes to a large unlogged table ends before any slot is invalidated');
+like($writer->error // '', qr/canceling statement|cannot write to unlogged/, '... with an error');
+like(($leader->psql('postgres', $_))[2], qr/cannot write to unlogged relations because free disk space is low/, "... and this is rejected: $_")
+  for q{INSERT INTO scratch VALUES ('x')}, q{COPY scratch FROM '/dev/null'}, 'CREATE UNLOGGED TABLE more (x int)';
+$leader->safe_psql('postgres', 'INSERT INTO t SELECT count(*) FROM scratch');
+$leader->safe_psql('postgres', 'TRUNCATE scratch');
+ok(comes(sub { defined $cluster->ask($leader, q{INSERT INTO scratch VALUES ('x')}) }), 'a small unlogged table is writable');
+undef $writer;
+
+# ---- missing and misleading figures ----
+
+set_file($_, 'free', -1) for $cluster->nodes;
+create_lagging_slot('second', 2);
+$cluster->wait_for_replay($standby);
+ok(!$cluster->seen_within(2, sub { slot_is_lost('reader') }), 'a file system without figures is not full');
+is(ask($leader, q{SELECT count(*) FROM quorum.check() WHERE topic = 'disk' AND severity <> 'ok'}), 0, '... for the check either');
+
+# The standbys are low on space too, so the leader cannot hand over.
+set_file($leader, 'unreadable', 'pg_wal');
+set_file($_, 'free', 15) for $standby, $other;
+$cluster->wait_until('the standby is low on space', sub { is_low_on_space($_) }) for $standby, $other;
+set_file($leader, 'free', 17);
+ok(!$cluster->seen_within(3, sub { slot_is_lost('reader') }), 'no slot is invalidated while pg_wal cannot be read');
+my $from = $cluster->log_size($leader);
+set_file($leader, 'unreadable', undef);
+ok(comes(sub { slot_is_lost('reader') }), 'a lasting lack of space invalidates the oldest slot');
+ok(comes(sub { slot_is_lost('second') || $cluster->log_since($leader, $from) =~ /removing WAL has not freed disk space/ }) && !slot_is_lost('second'),
+	'... but not the next one, if removing WAL has freed nothing');
+set_file($leader, 'free', undef);
+$cluster->wait_until('the leader has space', sub { !is_low_on_space($leader) });
+set_file($_, 'free', undef) for $standby, $other;
+$leader->safe_psql('postgres', q{SELECT pg_drop_replication_slot('reader'), pg_drop_replication_slot('second')});
+
+# ---- a full tablespace ----
+
+$leader->safe_psql('postgres', q{CREATE TABLESPACE archive LOCATION ''});
+$cluster->wait_for_replay($_) for $standby, $other;
+for my $node ($standby, $other, $leader)
+{
+	set_file($node, 'free_tablespace', 0);
+	ok(comes(sub { ask($node, 'SELECT reason FROM quorum.status') =~ /a tablespace is nearly full/ }), "the status of $node->{quorum_name} reports a full tablespace");
+}
+like($cluster->log_since($leader), qr/WARNING:  quorum: less than \d+ MB are free for the tablespace in "pg_tblspc/, 'so does the server log');
+like(ask($leader, q{SELECT string_agg(what, '; ') FROM quorum.check() WHERE severity = 'error'}), qr/tablespace "archive" is nearly full/, 'the check names it');
+ok(!$cluster->seen_within(3, sub { term() != $term }), 'the leader stays while it is full on all members');
+
+# The successor needs lock table entries for the prepared transaction.
+my ($hoarder, $hoarder_pid) = tenant($standby);
+$leader->safe_psql('postgres', q{BEGIN; INSERT INTO t VALUES (7); PREPARE TRANSACTION 'open'});
+$cluster->wait_for_replay($standby);
+$hoarder->ask($fill_lock_table, 60);
+$from = $cluster->log_size($standby);
+set_file($standby, 'free_tablespace', undef);
+ok($cluster->wait_for_leader(not => $leader) == $standby, 'it hands over to the member that has space there');
+unlike($cluster->log_since($standby, $from), qr/startup process .* exited/, '... which a session with a full lock table does not prevent');
+
+done_testing();
