@@ -122,6 +122,20 @@ is($innocent->ask('SELECT pg_backend_pid()'), $innocent_pid, 'a session with few
 is(ask($standby, q{SELECT count(*) FROM pg_locks WHERE mode = 'AccessExclusiveLock'}), 0, 'replay has released its locks');
 undef $innocent;
 
+# The lock table of a standby cannot be smaller than the leader's.  But its memory is divided between locks and their holders, and
+# locks that many sessions have shared leave too little for the former.
+my @sharers = map { (tenant($other))[0] } 1 .. 10;
+$_->ask('SELECT count(pg_advisory_lock_shared(i)) FROM generate_series(1, 1000) i', 60) for @sharers;
+$_->ask('SELECT pg_advisory_unlock_all()') for @sharers;
+@sharers = ();
+my $size = $cluster->log_size($other);
+my ($creator) = tenant($leader);
+$creator->ask(q{DO $$ BEGIN FOR i IN 1 .. 1000000 LOOP EXECUTE format('CREATE TABLE many%s ()', i); END LOOP; END $$}, 120);
+undef $creator;
+$leader->safe_psql('postgres', 'INSERT INTO t VALUES (0)');
+ok(comes(sub { ask($other, 'SELECT count(*) FROM t') eq '2' }), q{a standby survives a transaction whose locks do not fit into its lock table});
+like($cluster->log_since($other, $size), qr/WARNING:  quorum: replay continues without some locks/, '... and logs that');
+
 # ---- space that is freed when the session ends ----
 
 create_lagging_slot('reader', 5);

@@ -46,6 +46,9 @@
 #define CACHE_INTERVAL_US		(SECOND_US / 2)	/* stat_cache.c has no newer figures before this */
 #define CHECK_INTERVAL_MAX_US	SECOND_US
 
+#define WATCH_AHEAD_SECS		3
+#define UNLOGGED_MARGIN_BYTES	(1024 * MB)
+
 #define TERMINATE_AFTER_US		(3 * SECOND_US)	/* cancel for this long, then terminate */
 #define GIVE_UP_AFTER_US		(10 * SECOND_US)	/* then count the session's files as used */
 #define RELEASE_DELAY_US		(5 * SECOND_US)	/* a file system may take this long to report the
@@ -68,7 +71,7 @@ typedef struct FileSystem
 	int64		disk_bytes;
 	int64		available;		/* physically free at the last check */
 	int64		fall;			/* physically free space lost per second */
-	bool		watched;		/* near or below its limits, or will be in a second */
+	bool		watched;		/* near or below its limits, or will be soon */
 	uint64		checked_at;
 	uint64		scanned_at;		/* when the sessions' files were last measured */
 	int64		free_bytes;		/* free if all sessions ended; the measure for all decisions */
@@ -333,10 +336,10 @@ scan_sessions(FileSystem *fs, const PgqWalSpace *thresholds, uint64 now)
 	if (!usage->complete && fs->available >= reserved)
 		fs->free_bytes = Max(fs->free_bytes, previous);
 	if (reserved > 0)
-		stop_largest_sessions(fs, usage, held, reserved + Min(fs->fall, held),
+		stop_largest_sessions(fs, usage, held, reserved + Min(fs->fall / 2, held),
 							  fs->available < reserved / 2, now);
 	limit_unlogged_data(fs, usage, thresholds,
-						fs->free_bytes - Min(fs->fall, usage->unlogged_bytes), now);
+						fs->available + held - Min(fs->fall, usage->unlogged_bytes), now);
 	return usage->complete;
 }
 
@@ -402,6 +405,21 @@ fall_per_second(const FileSystem *fs, int64 available, uint64 now)
 	return (int64) ((double) (fs->available - available) * SECOND_US / (now - fs->checked_at));
 }
 
+/*
+ * Return true if a file system with this much free space may cross watch_threshold() before cached
+ * figures would show it.  Unlogged data is never given back, so while it is being written we assume
+ * a fast writer even if the free space has not fallen yet.
+ */
+static bool
+needs_watching(const FileSystem *fs, int64 available, uint64 now)
+{
+	int64		margin = fall_per_second(fs, available, now) * WATCH_AHEAD_SECS;
+
+	if (pgq_session_space_has_unlogged_writer())
+		margin = Max(margin, UNLOGGED_MARGIN_BYTES);
+	return available - margin < watch_threshold(fs);
+}
+
 /* Update the size and the free space of a file system, and decide whether to watch it. */
 static void
 read_free_space(FileSystem *fs, uint64 now)
@@ -411,13 +429,12 @@ read_free_space(FileSystem *fs, uint64 now)
 	int64		available = known ? (int64) (cached.f_bavail * cached.f_frsize) : PG_INT64_MAX;
 
 	fs->disk_bytes = known ? (int64) (cached.f_blocks * cached.f_frsize) : PG_INT64_MAX;
-	if (known &&
-		(fs->watched || available - fall_per_second(fs, available, now) < watch_threshold(fs)))
+	if (known && (fs->watched || needs_watching(fs, available, now)))
 		available = pgq_file_room(fs->path);
+	fs->watched = needs_watching(fs, available, now);
 	fs->fall = fall_per_second(fs, available, now);
 	fs->available = available;
 	fs->checked_at = now;
-	fs->watched = available - fs->fall < watch_threshold(fs);
 }
 
 /*

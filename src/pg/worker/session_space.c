@@ -146,6 +146,18 @@ pgq_session_space_on_xact(XactEvent event)
 	shared->backends[pgq_my_proc_number()].created_count = 0;
 }
 
+/* Return true if an open transaction has written to an unlogged relation. */
+bool
+pgq_session_space_has_unlogged_writer(void)
+{
+	for (int i = 0; i < MaxBackends; i++)
+	{
+		if (shared->backends[i].writes_unlogged)
+			return true;
+	}
+	return false;
+}
+
 /* Make backends reject, or accept again, statements that write to unlogged relations. */
 void
 pgq_session_space_reject_unlogged(bool reject)

@@ -32,6 +32,7 @@ typedef struct PgqSessionSpace
 extern void pgq_session_space_init(void);
 
 extern const PgqSessionSpace *pgq_session_space_measure(dev_t device, uint64 now);
+extern bool pgq_session_space_has_unlogged_writer(void);
 extern void pgq_session_space_reject_unlogged(bool reject);
 
 extern void pgq_session_space_on_statement(List *range_table);
