@@ -97,8 +97,9 @@ report_degradation(PgqReportFinding report, const QuorumMemberView *member, Quor
 {
 	char		description[2 * QUORUM_REASON_SIZE];
 	char		cause[QUORUM_REASON_SIZE] = "";
+	bool		is_limit = (flags & QUORUM_DEGRADED_SEVERE) == QUORUM_DEGRADED_LIMIT;
 	const char *detail = !member->is_leader ? "Members that lack less lead first." :
-		(flags & QUORUM_DEGRADED_SEVERE) == QUORUM_DEGRADED_LIMIT ? "Another leader would do no better." :
+		is_limit ? "Another leader would do no better." :
 		"Another member leads as soon as one is ready that does not lack it.";
 
 	quorum_lacks_text(flags, description, sizeof(description));
@@ -106,7 +107,7 @@ report_degradation(PgqReportFinding report, const QuorumMemberView *member, Quor
 		pgq_health_describe_cause(flags, cause);
 	report((flags & QUORUM_DEGRADED_SEVERE) != 0 && member->is_leader ? "error" : "warning",
 		   cause[0] != '\0' ? psprintf("Cause: %s. %s", cause, detail) : detail,
-		   "Its server log says more.",
+		   is_limit ? NULL : "Its server log says more.",
 		   member->is_leader ? "%s leads, and clients miss something: %s" :
 		   "clients would miss something if %s led: %s", member->member.name, description);
 }

@@ -442,6 +442,6 @@ maybe_restart_standby(void)
 	if (leader == NULL || leader->is_self || !RecoveryInProgress() || !probe.has_succeeded ||
 		(leader->lacks & QUORUM_DEGRADED_SESSIONS) != 0)
 		return;
-	if (probe.refusals >= RESTART_REFUSALS_MIN + 5 * (int) (view->node_id % 5))
+	if (probe.refusals >= RESTART_REFUSALS_MIN + 3 * (int) (view->node_id % 5))
 		pgq_request_restart(PGQ_RESTART_IMMEDIATE, "it refuses new sessions");
 }
