@@ -77,13 +77,16 @@ SKIP:
 		$leader->safe_psql('postgres', q{SELECT now() - max(at) > '7 s' FROM quorum.history WHERE event = 'gate_open'}) eq 't' });
 
 	my @traces = map { start_trace($_) } $leader, $standby, $delayed;
-	skip 'strace is missing or cannot attach to the quorum worker', 8 if @traces < 3;
+	skip 'strace is missing or cannot attach to the quorum worker', 9 if @traces < 3;
+	my $state = slurp_file($standby->data_dir . '/pg_quorum/state');
+	$leader->safe_psql('postgres', q{SELECT pg_logical_emit_message(true, 'test', repeat('x', 17000000))});
 	for (1 .. 2)
 	{
 		$lsn = write_and_checkpoint();
 		$standby->safe_psql('postgres', 'CHECKPOINT');
 		ok(slots_reach($session, $lsn), 'slots advance while the worker is traced');    # idle meanwhile
 	}
+	ok($cluster->seen_within(30, sub { slurp_file($standby->data_dir . '/pg_quorum/state') ne $state }), 'the standby saves its WAL position after 16 MB');
 	for my $trace (@traces)
 	{
 		$trace->{run}->signal('INT');
