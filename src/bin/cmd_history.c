@@ -154,11 +154,16 @@ show_history(const CommonOptions *common, const char *since_text, bool json)
 	double		since;
 	bool		missing = false;
 
-	if (json && (survey == NULL || survey->reference == NULL))
-		print_events(NULL, 0, json);
-	if (survey == NULL)
+	if (interrupted())
+		return EXIT_INTERRUPTED;
+	if (survey == NULL || survey->reference == NULL)
+	{
+		if (json)
+			print_events(NULL, 0, json);
+		if (survey != NULL)
+			survey_report_unreachable(survey);
 		return EXIT_UNREACHABLE;
-	survey_exit_if_unreachable(survey);
+	}
 	if (!parse_time_argument(survey->reference->conn, since_text, survey->spec->timeout_ms, &since))
 		return EXIT_USAGE;
 	count = collect_events(survey, since, &events, &missing);
