@@ -173,6 +173,9 @@ forced_cutover_run(UpgradeState *upgrade)
 	char	   *turn = sql_get_value(leader, "SELECT turn + 1 FROM quorum.get_turn() WHERE standby_cluster");
 	Endpoints	servers = {0};
 
+	/* Query this first, because the promotion may end our session. */
+	bool		has_upgrade_role = upgrade_role_exists(upgrade);
+
 	if (turn == NULL)
 		return refuse("PostgreSQL %d accepts writes already", NULL, version);
 	collect_lost_server_endpoints(upgrade, &servers);
@@ -195,7 +198,7 @@ forced_cutover_run(UpgradeState *upgrade)
 	 * promotion above, that cluster could still have come back and served the clients.
 	 */
 	(void) mark_copy_abandoned(upgrade);
-	if (upgrade_role_exists(upgrade))
+	if (has_upgrade_role)
 		printf("to remove what it has kept for the other release: %s\n", build_remove_command(upgrade));
 	return true;
 }
