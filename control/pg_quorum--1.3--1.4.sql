@@ -15,3 +15,147 @@
  */
 
 \echo Use "ALTER EXTENSION pg_quorum UPDATE TO '1.4'" to load this file. \quit
+
+-- Unlike the version of 1.3, this does not fail if a database is dropped while it runs.
+CREATE OR REPLACE FUNCTION quorum.check(
+	OUT severity text, OUT topic text, OUT what text, OUT detail text, OUT hint text)
+RETURNS SETOF record
+LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 30
+SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET quorum.read_consistency = local SET jit = off
+AS $$
+WITH role AS MATERIALIZED (
+	SELECT quorum.get_stream_role() AS name
+), others AS MATERIALIZED (
+	SELECT m.name, m.host, quorum.get_addresses(m.host) AS addresses
+	FROM quorum.get_members() m WHERE NOT m.is_self AND m.kind <> 'witness'
+), visits AS MATERIALIZED (
+	SELECT o.name, o.host, a.address, d.database, (
+		SELECT h.auth_method FROM pg_hba_file_rules h
+		WHERE h.error IS NULL AND h.type <> 'local'
+			AND (d.database = ANY (h.database) OR d.database <> 'replication' AND 'all' = ANY (h.database))
+			AND EXISTS (SELECT FROM unnest(h.user_name) u WHERE u IN ('all', r.name)
+				OR u LIKE '+%' AND EXISTS (SELECT FROM pg_roles g JOIN pg_roles s ON s.rolname = r.name
+					WHERE g.rolname = substr(u, 2) AND pg_has_role(s.oid, g.oid, 'MEMBER'))
+				OR u LIKE '/%' AND r.name ~ substr(u, 2))
+			AND CASE
+				WHEN h.netmask IS NOT NULL THEN family(a.address::inet) = family(h.address::inet)
+					AND (a.address::inet & h.netmask::inet) = (h.address::inet & h.netmask::inet)
+				ELSE h.address IN ('all', 'samehost', 'samenet', o.host)
+					OR h.address LIKE '.%' AND right(o.host, length(h.address)) = h.address END
+		ORDER BY coalesce((to_jsonb(h) ->> 'rule_number')::int, h.line_number) LIMIT 1) AS method
+	FROM others o CROSS JOIN role r CROSS JOIN LATERAL unnest(o.addresses) a(address)
+		CROSS JOIN (SELECT 'replication' UNION ALL
+			SELECT datname::text FROM pg_database WHERE datallowconn AND NOT datistemplate) d(database)
+	WHERE r.name IS NOT NULL
+), pending AS MATERIALIZED (
+	SELECT s.name, coalesce((SELECT f.setting FROM pg_file_settings f WHERE f.name = s.name ORDER BY f.seqno DESC LIMIT 1),
+		s.boot_val) AS setting
+	FROM pg_settings s WHERE s.pending_restart AND s.source <> 'override'
+), harmful AS MATERIALIZED (
+	SELECT name, setting FROM pending
+	WHERE CASE WHEN name = 'shared_preload_libraries' THEN setting !~ '(^|[,/" ])pg_quorum($|[," ])'
+		WHEN name = 'wal_level' THEN setting = 'minimal'
+		WHEN name IN ('max_wal_senders', 'max_replication_slots') THEN setting ~ '^[0-3]$'
+		WHEN name IN ('quorum.node_name', 'quorum.address') THEN setting = ''
+		WHEN starts_with(name, 'recovery_target') AND name NOT IN ('recovery_target_action', 'recovery_target_inclusive',
+			'recovery_target_timeline') THEN setting <> '' END
+)
+SELECT * FROM quorum.get_findings()
+UNION ALL
+SELECT 'error', 'settings', 'the next restart would take this node out of its cluster',
+	format('%s is "%s" in the configuration files.', name, setting),
+	CASE name WHEN 'shared_preload_libraries' THEN 'Add pg_quorum to that list, and reload, before the next restart.'
+		ELSE 'Change it back, and reload, before the next restart.' END
+FROM harmful
+UNION ALL
+SELECT 'error', 'libraries', format('the library "%s" is not installed on this host', substr(u.probin, 9)),
+	format('%s functions of database "%s" are in it.', u.functions, current_database()),
+	'Install here what the other members have.'
+FROM (SELECT probin, count(*) AS functions FROM pg_proc WHERE probin LIKE '$libdir/%' GROUP BY probin) u
+	CROSS JOIN (SELECT setting FROM pg_config WHERE name = 'PKGLIBDIR') c(directory)
+WHERE (pg_stat_file(c.directory || substr(u.probin, 8) || CASE WHEN u.probin LIKE '%.so' THEN '' ELSE '.so' END, true)).size IS NULL
+UNION ALL
+SELECT 'warning', 'versions', format('extension pg_quorum is of version %s, the library of %s',
+		installed_version, default_version),
+	NULL, 'When every member has the new library, run on the leader: ALTER EXTENSION pg_quorum UPDATE'
+FROM pg_available_extensions
+WHERE name = 'pg_quorum' AND installed_version <> default_version
+UNION ALL
+SELECT 'warning', 'settings', 'some settings are in force only after a restart',
+	string_agg(name, ', ' ORDER BY name),
+	coalesce((SELECT format('"pg_quorum restart -D %s --pending" restarts each member that has some.', current_setting('data_directory'))
+		FROM quorum.get_members() WHERE is_self AND NOT EXISTS (SELECT FROM quorum.get_late())), 'Restart this server.')
+FROM pending WHERE NOT EXISTS (SELECT FROM harmful)
+	-- PostgreSQL also marks a setting whose line is gone although that had the default.
+	AND name IN (SELECT string_to_table(quorum.get_restart_reason(), ', '))
+HAVING count(*) > 0
+UNION ALL
+SELECT 'warning', 'settings', format('line %s of "%s" cannot be used', sourceline, sourcefile),
+	error, 'Correct it, and reload.'
+FROM pg_file_settings WHERE error IS NOT NULL AND error <> 'setting could not be applied' AND sourceline > 0
+UNION ALL
+SELECT 'warning', 'access', format('line %s of pg_hba.conf cannot be used', line_number), error,
+	CASE WHEN type IS NULL THEN 'Correct it, and reload: until then the server uses the lines from before the last change.'
+		ELSE 'No connection matches it: turn on what it needs, or remove it.' END
+FROM pg_hba_file_rules WHERE error IS NOT NULL
+UNION ALL
+SELECT 'warning', 'collations', format('the collation of database "%s" has another version than when it was made', datname),
+	format('It was %s, it is %s.', datcollversion, pg_database_collation_actual_version(oid)),
+	format('Run in that database on the leader: REINDEX DATABASE %1$I; ALTER DATABASE %1$I REFRESH COLLATION VERSION; Use the same operating system on every member.',
+		datname)
+FROM pg_database
+-- has_database_privilege() returns NULL for a database that was dropped after our snapshot was taken.
+WHERE CASE WHEN has_database_privilege(oid, 'CONNECT') IS NOT NULL
+	THEN datcollversion <> pg_database_collation_actual_version(oid) END
+UNION ALL
+SELECT 'warning', 'slots', format('logical slot "%s" does not survive a change of the leader', slot_name),
+	'Its subscriber may also be sent commits that the next leader does not have.',
+	'On PostgreSQL 17 or later make it with failover = true, and set sync_replication_slots on every member.'
+FROM pg_replication_slots s
+WHERE slot_type = 'logical' AND NOT temporary AND NOT pg_is_in_recovery()
+	AND NOT coalesce((to_jsonb(s) ->> 'failover')::bool, false)
+UNION ALL
+SELECT 'warning', 'clocks', format('the clocks of this node and of its leader differ by %s s',
+		abs(round(extract(epoch FROM last_msg_receipt_time - last_msg_send_time)))),
+	NULL, 'Run a time service: now() jumps when the leader changes.'
+FROM pg_stat_wal_receiver
+WHERE abs(extract(epoch FROM last_msg_receipt_time - last_msg_send_time)) > 5
+UNION ALL
+SELECT 'warning', 'clocks', format('the clock of %s is ahead by at least %s s', application_name,
+		round(extract(epoch FROM reply_time - clock_timestamp()))),
+	NULL, 'Run a time service: now() jumps when the leader changes.'
+FROM pg_stat_replication WHERE reply_time > clock_timestamp() + interval '5 s'
+UNION ALL
+SELECT 'error', 'access', format('role "%s" cannot stream', r.name),
+	CASE WHEN s.oid IS NULL THEN 'There is no such role.' ELSE 'It lacks LOGIN, or REPLICATION.' END,
+	format('Run on the leader: %s ROLE %I LOGIN REPLICATION; Or name another role in quorum.conninfo.',
+		CASE WHEN s.oid IS NULL THEN 'CREATE' ELSE 'ALTER' END, r.name)
+FROM role r LEFT JOIN pg_roles s ON s.rolname = r.name
+WHERE r.name IS NOT NULL AND EXISTS (SELECT FROM others)
+	AND NOT coalesce(s.rolcanlogin AND (s.rolreplication OR s.rolsuper), false)
+UNION ALL
+SELECT 'warning', 'access', format('the host of %s is not known to this server', name),
+	host, 'Repair the name service: it is asked at every failover.'
+FROM others WHERE addresses IS NULL
+UNION ALL
+SELECT CASE WHEN coalesce(method, 'reject') <> 'reject' THEN 'ok' ELSE 'error' END, 'access',
+	CASE WHEN coalesce(method, 'reject') <> 'reject' THEN format('pg_hba.conf lets %s stream from here', v.name)
+		ELSE format('pg_hba.conf does not let %s stream from here', v.name) END,
+	format('Database %s, role "%s", address %s: %s.', database, r.name, address,
+		coalesce(method, 'no line fits')),
+	CASE WHEN coalesce(method, 'reject') = 'reject' THEN
+		format('Add as the first line of pg_hba.conf, and reload: host %s %s %s scram-sha-256', database, r.name,
+			address || CASE family(address::inet) WHEN 4 THEN '/32' ELSE '/128' END) END
+FROM visits v CROSS JOIN role r
+WHERE database = 'replication'
+UNION ALL
+SELECT 'warning', 'access',
+	format('pg_hba.conf does not let %s into any database, so it cannot rewind against this node', v.name),
+	format('Role "%s", address %s.', r.name, address),
+	format('Add as the first line of pg_hba.conf, and reload: host all %s %s scram-sha-256', r.name,
+		address || CASE family(address::inet) WHEN 4 THEN '/32' ELSE '/128' END)
+FROM visits v CROSS JOIN role r
+WHERE database <> 'replication'
+GROUP BY v.name, r.name, address
+HAVING bool_and(coalesce(method, 'reject') = 'reject')
+$$;
