@@ -167,7 +167,10 @@ my $reader = start_log_reader($other, "$temp/log_pipe", "$temp/slow");
 }
 $cluster->wait_for_followers(@voters);
 $cluster->wait_until('the member with the log pipe leads', sub {
-	$cluster->leader == $other or $cluster->ask($cluster->leader, "SELECT quorum.switchover('$other->{quorum_name}')", timeout => 20) && 0 });
+	return 1 if $cluster->leader == $other;
+	$cluster->ask($cluster->leader, "SELECT quorum.switchover('$other->{quorum_name}')", timeout => 20);
+	return 0;
+});
 $cluster->wait_for_followers(@voters);
 {
 	my $term = term();

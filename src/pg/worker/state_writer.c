@@ -111,10 +111,8 @@ pgq_state_writer_persist(const QuorumHardState *hard, bool may_defer)
 
 	latest.ack_floor = hard->ack_floor;
 
-	/*
-	 * A difference in padding only causes a synchronous write.
-	 * NOLINTNEXTLINE(bugprone-suspicious-memory-comparison)
-	 */
+	/* A difference in padding only causes a synchronous write. */
+	/* NOLINTNEXTLINE(bugprone-suspicious-memory-comparison) */
 	deferred = memcmp(&latest, hard, sizeof(latest)) == 0 && floor_advanced && may_defer;
 	memcpy(&latest, hard, sizeof(latest));
 	if (deferred && pgq_state_writer_tick())
