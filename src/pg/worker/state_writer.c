@@ -123,12 +123,12 @@ pgq_state_writer_persist(const QuorumHardState *hard, bool may_defer)
 
 /*
  * Main function of the background worker that writes the pending state, if it is still pending.
+ * Signals stay blocked: the default SIGTERM handler would exit in the middle of the write.
  */
 void
 pgq_state_writer_main(Datum arg)
 {
 	(void) arg;
-	BackgroundWorkerUnblockSignals();
 	LWLockAcquire(writer_lock(), LW_EXCLUSIVE);
 	if (shared->pending)
 		shared->failed = !pgq_state_write(&shared->hard);
