@@ -167,12 +167,22 @@ for my $case (
 
 my ($writer) = tenant($leader);
 $writer->ask("CREATE UNLOGGED TABLE scratch (x) AS $rows", 60);
+$leader->safe_psql('postgres', <<'SQL');
+CREATE TABLE parent (x int) PARTITION BY LIST (x);
+CREATE TABLE middle PARTITION OF parent DEFAULT PARTITION BY LIST (x);
+CREATE UNLOGGED TABLE leaf PARTITION OF middle DEFAULT;
+CREATE TABLE mixed (x int) PARTITION BY LIST (x);
+CREATE UNLOGGED TABLE mixed_unlogged PARTITION OF mixed FOR VALUES IN (1);
+CREATE TABLE mixed_logged PARTITION OF mixed FOR VALUES IN (2);
+SQL
 $writer->send(q{INSERT INTO scratch SELECT pg_sleep(60)::text});
 set_file($leader, 'free', 45);
 ok($writer->finished(30), 'a statement that writes to a large unlogged table ends before any slot is invalidated');
 like($writer->error // '', qr/canceling statement|cannot write to unlogged/, '... with an error');
 like(($leader->psql('postgres', $_))[2], qr/cannot write to unlogged relations because free disk space is low/, "... and this is rejected: $_")
-  for q{INSERT INTO scratch VALUES ('x')}, q{COPY scratch FROM '/dev/null'}, 'CREATE UNLOGGED TABLE more (x int)';
+  for q{INSERT INTO scratch VALUES ('x')}, q{COPY scratch FROM '/dev/null'}, 'CREATE UNLOGGED TABLE more (x int)',
+  'INSERT INTO parent VALUES (1)', q{COPY parent FROM '/dev/null'};
+is(ask($leader, 'INSERT INTO mixed VALUES (2) RETURNING x'), 2, 'a logged partition stays writable through its parent');
 $leader->safe_psql('postgres', 'INSERT INTO t SELECT count(*) FROM scratch');
 $leader->safe_psql('postgres', 'TRUNCATE scratch');
 ok(comes(sub { defined $cluster->ask($leader, q{INSERT INTO scratch VALUES ('x')}) }), 'a small unlogged table is writable');

@@ -18,13 +18,18 @@
 #include <dirent.h>
 #include <sys/stat.h>
 
+#include "access/htup_details.h"
+#include "access/relation.h"
 #include "common/file_utils.h"
 #include "common/relpath.h"
+#include "miscadmin.h"
 #include "nodes/parsenodes.h"
+#include "partitioning/partdesc.h"
 #include "storage/fd.h"
-#include "utils/lsyscache.h"
+#include "storage/lmgr.h"
 #include "utils/memutils.h"
 #include "utils/rel.h"
+#include "utils/syscache.h"
 
 #include "base/compat.h"
 #include "base/shmem.h"
@@ -84,6 +89,49 @@ begin_unlogged_write(void)
 	entry_in_use = true;
 }
 
+/* Unlike get_rel_persistence(), this accepts a relation that has just been dropped. */
+static bool
+is_unlogged(Oid relation_id)
+{
+	HeapTuple	tuple = SearchSysCache1(RELOID, ObjectIdGetDatum(relation_id));
+	bool		unlogged;
+
+	if (!HeapTupleIsValid(tuple))
+		return false;
+	unlogged = ((Form_pg_class) GETSTRUCT(tuple))->relpersistence == RELPERSISTENCE_UNLOGGED;
+	ReleaseSysCache(tuple);
+	return unlogged;
+}
+
+/*
+ * Return true if a partitioned table has partitions, and all of them are unlogged.  We cannot know
+ * to which partition a row will be routed, and writers of logged data must not be stopped.  For an
+ * ordinary partitioned table, this looks at the first partition only.
+ */
+static bool
+has_only_unlogged_partitions(Oid table_id)
+{
+	Relation	table;
+	PartitionDesc partitions;
+	bool		unlogged;
+
+	check_stack_depth();
+
+	/* The statement may never need a table further down, so do not wait for its lock. */
+	if (!ConditionalLockRelationOid(table_id, RowExclusiveLock))
+		return false;
+	table = try_relation_open(table_id, NoLock);
+	partitions = table != NULL ? RelationGetPartitionDesc(table, false) : NULL;
+	unlogged = partitions != NULL && partitions->nparts > 0;
+	for (int i = 0; unlogged && i < partitions->nparts; i++)
+		unlogged = partitions->is_leaf[i] ? is_unlogged(partitions->oids[i]) :
+			has_only_unlogged_partitions(partitions->oids[i]);
+	if (table != NULL)
+		relation_close(table, NoLock);
+	UnlockRelationOid(table_id, RowExclusiveLock);
+	return unlogged;
+}
+
 /*
  * Note whether a statement or COPY with this range table writes to an unlogged table.  Raises an
  * ERROR if such writes are currently rejected.
@@ -97,9 +145,11 @@ pgq_session_space_on_statement(List *range_table)
 	{
 		const RangeTblEntry *table = lfirst(cell);
 
-		if (table->rtekind == RTE_RELATION && table->rellockmode == RowExclusiveLock &&
-			table->relkind == RELKIND_RELATION &&
-			get_rel_persistence(table->relid) == RELPERSISTENCE_UNLOGGED)
+		if (table->rtekind != RTE_RELATION || table->rellockmode != RowExclusiveLock)
+			continue;
+		if (table->relkind == RELKIND_PARTITIONED_TABLE ?
+			has_only_unlogged_partitions(table->relid) :
+			table->relkind == RELKIND_RELATION && is_unlogged(table->relid))
 			begin_unlogged_write();
 	}
 }
@@ -139,7 +189,8 @@ void
 pgq_session_space_on_xact(XactEvent event)
 {
 	if (!entry_in_use ||
-		(event != XACT_EVENT_COMMIT && event != XACT_EVENT_ABORT && event != XACT_EVENT_PREPARE))
+		(event != XACT_EVENT_COMMIT && event != XACT_EVENT_ABORT && event != XACT_EVENT_PREPARE &&
+		 event != XACT_EVENT_PARALLEL_COMMIT && event != XACT_EVENT_PARALLEL_ABORT))
 		return;
 	entry_in_use = false;
 	shared->backends[pgq_my_proc_number()].writes_unlogged = false;
