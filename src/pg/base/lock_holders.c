@@ -37,22 +37,24 @@ PgqLockHolders
 pgq_lock_holders_count(void)
 {
 	LockData   *data = GetLockStatusData();
-	PgqLockHolders holders = {.total = data->nelements};
+	PgqLockHolders holders = {0};
 
 	qsort(data->locks, (size_t) data->nelements, sizeof(data->locks[0]), compare_locks_by_session);
 	for (int first = 0, next = 0; first < data->nelements; first = next)
 	{
 		int			pid = data->locks[first].leaderPid;
+		int			count = 0;
 
-		while (next < data->nelements && data->locks[next].leaderPid == pid)
-			next++;
+		for (; next < data->nelements && data->locks[next].leaderPid == pid; next++)
+			count += !data->locks[next].fastpath;
+		holders.total += count;
 		if (pid == 0)
-			holders.prepared = next - first;
-		else if (next - first > holders.top_count && pid != MyProcPid &&
+			holders.prepared = count;
+		else if ((holders.top_pid == 0 || count > holders.top_count) && pid != MyProcPid &&
 				 BackendPidGetProc(pid) != NULL)
 		{
 			holders.top_pid = pid;
-			holders.top_count = next - first;
+			holders.top_count = count;
 		}
 	}
 	pfree(data->locks);

@@ -7,7 +7,10 @@
 
 #include "postgres.h"
 
-/* The holders of the entries of the lock table.  Fast-path locks are included. */
+/*
+ * The holders of the entries of the lock table.  Fast-path locks need no entry and are not counted,
+ * but a session that has only those can be top_pid.
+ */
 typedef struct PgqLockHolders
 {
 	int			total;			/* all locks that are held or awaited */

@@ -55,11 +55,12 @@ acquire_evicting_sessions(const LOCKTAG *tag)
 		if (give_up_at == 0)
 			give_up_at = now + TERMINATE_TIMEOUT_US;
 		holders = pgq_lock_holders_count();
+
+		/* If the culprit released its locks just before we counted, top_pid is innocent. */
+		if (pgq_lock_acquire_unless_full(tag, AccessExclusiveLock) != LOCKACQUIRE_NOT_AVAIL)
+			return true;
 		if (holders.top_pid == 0 || now >= give_up_at)
 		{
-			/* The last session may have released its locks just before we counted. */
-			if (pgq_lock_acquire_unless_full(tag, AccessExclusiveLock) != LOCKACQUIRE_NOT_AVAIL)
-				return true;
 			recount_at = now + RECOUNT_INTERVAL_US;
 			return false;
 		}
