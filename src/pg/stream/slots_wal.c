@@ -145,7 +145,7 @@ limit_by_disk(PgqSlotWal *wal)
 
 	pgq_wal_space_get(&room);
 	left = room.free_bytes - (RecoveryInProgress() ? room.low_threshold : room.very_low_threshold);
-	if (wal->limited && wal->left <= left)
+	if (room.free_bytes == PG_INT64_MAX || (wal->limited && wal->left <= left))
 		return;
 	wal->limited = wal->by_disk = true;
 	wal->left = Max(left, 0);

@@ -112,8 +112,14 @@ int64
 pgq_wal_secs_to_write(int64 bytes)
 {
 	uint64		mean = pg_atomic_read_u64(&shared->mean_bytes_per_hour);
+	double		seconds;
 
-	return mean == 0 ? PG_INT64_MAX : (int64) (Max(bytes, 0) / ((double) mean / SECS_PER_HOUR));
+	if (mean == 0)
+		return PG_INT64_MAX;
+
+	/* "bytes" is close to PG_INT64_MAX if the free space is unknown. */
+	seconds = (double) Max(bytes, 0) / ((double) mean / SECS_PER_HOUR);
+	return seconds < (double) PG_INT64_MAX ? (int64) seconds : PG_INT64_MAX;
 }
 
 /*
