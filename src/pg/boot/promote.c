@@ -133,7 +133,7 @@ pgq_promote(QuorumTerm term, char *why)
  * The startup process acts on the request only at the end of replay, which may be much later.  The
  * guard would then have to restart the server, and the WAL would be replayed again.  If the startup
  * process has already taken the request, the promotion may have passed the guard and still needs
- * the placeholders.
+ * the placeholders.  The file does not tell, because pgq_promote() creates it again every second.
  */
 void
 pgq_promote_withdraw(void)
@@ -141,7 +141,7 @@ pgq_promote_withdraw(void)
 	TimeLineID	tli = 0;
 
 	if (pg_atomic_exchange_u64(&pgq_shared->elected_term, 0) == 0 || !RecoveryInProgress() ||
-		unlink(PROMOTE_SIGNAL_FILE) != 0)
+		unlink(PROMOTE_SIGNAL_FILE) != 0 || PromoteIsTriggered())
 		return;
 	ereport(LOG, (errmsg("quorum: withdrew the promotion request, because the term was lost")));
 	(void) GetXLogReplayRecPtr(&tli);
