@@ -412,7 +412,11 @@ finish_probe(ProbeResult result, uint64 now)
 		probe.next_at = now + RETRY_INTERVAL_US;
 	}
 	else if (result == RESULT_INCONCLUSIVE && !probe.has_succeeded)
+	{
+		/* Without hot standby no probe ever succeeds, so this result must end a series. */
+		probe.refusals = 0;
 		probe.next_at = now + RETRY_INTERVAL_US;
+	}
 	if (!was_failing && probe.refusals >= REFUSALS_MAX)
 		ereport(WARNING,
 				(errmsg("quorum: this server refuses new sessions: %s", probe.reason),
