@@ -6,7 +6,8 @@
  * for each database, so an idle server runs none.  A single database is inspected when a session
  * has had a storage error in it (see session_errors.c), or when the health probe misses its
  * directory.  All databases are inspected for quorum.check(), and on a standby whose leader reports
- * a damaged database (rule G9).  Damaged databases are inspected again until they are repaired.
+ * a damaged database (rule G9).  Damaged databases are inspected again until they are repaired,
+ * also after a restart.
  *
  * The quorum worker starts one coordinator at a time.  The coordinator reads the shared catalogs,
  * and starts a worker in each database in turn (see inspection_database.c).  Requests are atomic
@@ -32,8 +33,15 @@
 #include "utils/wait_event.h"
 
 #include "base/background_worker.h"
+#include "base/files.h"
 #include "core/quorum_words.h"
 #include "health.h"
+
+/*
+ * OIDs of the damaged databases.  A leader restarts when it hands over, and must not look healthy
+ * afterwards.  Base backups, rewinds and clones skip names that start with pgsql_tmp.
+ */
+#define DAMAGED_FILE	"pg_quorum/pgsql_tmp.damaged"
 
 #define SUSPECTS_MAX			16	/* with more suspects, all databases are inspected */
 #define DIRECTORIES_PER_PROBE	250 /* bounds the cost of a health probe */
@@ -194,6 +202,20 @@ pgq_health_describe_faults(QuorumDegradation faults, char *text)
 	}
 }
 
+/* On the first call, request an inspection of the databases in DAMAGED_FILE. */
+static void
+suspect_saved_databases(void)
+{
+	static bool done = false;
+	Oid			databases[PGQ_INSPECTION_PROBLEMS_MAX + 1];
+	ssize_t		length = done ? 0 : pgq_file_read(DAMAGED_FILE, (char *) databases,
+												  sizeof(databases));
+
+	done = true;
+	for (int i = 0; i < length / (ssize_t) sizeof(Oid); i++)
+		pgq_inspection_suspect(databases[i]);
+}
+
 /*
  * Start the coordinator if an inspection is due.  Called by the quorum worker; does not block.  A
  * delayed standby is not inspected, because it never becomes the leader.
@@ -207,10 +229,12 @@ pgq_inspection_tick(void)
 	static const PgqBgworkerSpec spec = {"pg_quorum inspection", "pgq_inspection_main",
 	BgWorkerStart_ConsistentState, true, 0};
 	uint32		ticket = pg_atomic_read_u32(&shared->full_requested);
-	bool		wanted = !pgq_inspection_is_complete(ticket) || pgq_inspection_found_damage() ||
+	bool		wanted;
+
+	suspect_saved_databases();
+	wanted = !pgq_inspection_is_complete(ticket) || pgq_inspection_found_damage() ||
 		pg_atomic_read_u32(&shared->has_suspects) != 0 ||
 		(pgq_health_host_problems() & QUORUM_DEGRADED_DATABASE) != 0;
-
 	if (!wanted || pgq_shared->is_delayed ||
 		(ticket == started_for && pgq_now_mono() - started_at < REPEAT_INTERVAL_US) ||
 		pgq_bgworker_is_running(&handle))
@@ -321,6 +345,24 @@ find_database(const List *databases, Oid oid)
 	return NULL;
 }
 
+/* Write DAMAGED_FILE, or remove it if nothing is damaged.  A failure only delays detection. */
+static void
+save_damaged_databases(const PgqInspectionResult *result)
+{
+	Oid			databases[PGQ_INSPECTION_PROBLEMS_MAX];
+	size_t		count = 0;
+
+	for (int i = 0; i < result->count; i++)
+	{
+		if (result->problems[i].is_damage)
+			databases[count++] = result->problems[i].database;
+	}
+	if (count > 0)
+		(void) pgq_file_try_replace(DAMAGED_FILE, (const char *) databases, count * sizeof(Oid));
+	else
+		(void) unlink(DAMAGED_FILE);
+}
+
 /*
  * Replace the stored problem of problem->database.  If the list is full, damage displaces a lesser
  * problem.  Logs a WARNING about new damage.
@@ -364,6 +406,8 @@ store_problem(PgqDatabaseProblem *problem)
 	shared->result = result;
 	pg_atomic_write_u32(&shared->found_damage, any_damage);
 	LWLockRelease(pgq_shared->lock);
+	if (problem->is_damage != was_damaged)
+		save_damaged_databases(&result);
 }
 
 /*
@@ -557,6 +601,10 @@ pgq_inspection_main(Datum arg)
 		if (is_full || list_member_oid(suspects, database->oid))
 			skipped += !inspect_database(database);
 	}
+
+	/* The files may have been restored while the server was stopped. */
+	if (!pgq_inspection_found_damage() && skipped == 0 && pgq_file_exists(DAMAGED_FILE))
+		(void) unlink(DAMAGED_FILE);
 	if (is_full)
 	{
 		LWLockAcquire(pgq_shared->lock, LW_EXCLUSIVE);
