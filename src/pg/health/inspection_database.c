@@ -51,12 +51,15 @@ typedef const char *(*RowInspector) (HeapTuple row, TupleDesc descriptor);
 
 static bool is_database_worker = false;
 
-/* Return the text column of a catalog row, or NULL if it is null. */
+/*
+ * Return the text column of a catalog row, or NULL if it is null.  This file avoids heap_getattr(),
+ * which in the headers of 15.20 calls a function that older minor versions do not have.
+ */
 static char *
 get_text_column(HeapTuple row, TupleDesc descriptor, int column)
 {
 	bool		null;
-	Datum		value = heap_getattr(row, column, descriptor, &null);
+	Datum		value = fastgetattr(row, column, descriptor, &null);
 
 	return null ? NULL : TextDatumGetCString(value);
 }
@@ -178,7 +181,7 @@ inspect_dictionary(HeapTuple row, TupleDesc descriptor)
 {
 	Form_pg_ts_dict dictionary = (Form_pg_ts_dict) GETSTRUCT(row);
 	bool		null;
-	Datum		text = heap_getattr(row, Anum_pg_ts_dict_dictinitoption, descriptor, &null);
+	Datum		text = fastgetattr(row, Anum_pg_ts_dict_dictinitoption, descriptor, &null);
 	List	   *options = null ? NIL : deserialize_deflist(text);
 
 	for (int i = 0; i < list_length(options); i++)
