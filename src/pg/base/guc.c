@@ -53,6 +53,7 @@ int			pgq_rollback_keep_age = 30 * 24 * 60;
 char	   *pgq_keep_slots = "";
 bool		pgq_keep_logical_slots = true;
 char	   *pgq_restore_command = "";
+char	   *pgq_clone_command = "";
 int			pgq_replay_delay = 0;
 char	   *pgq_http_address = "";
 bool		pgq_allow_drills = false;
@@ -140,6 +141,9 @@ static const Setting settings[] = {
 	{"quorum.restore_command", "Gets WAL that the leader has removed out of the archive.",
 		"As restore_command: %f is the name of the file, %p where it is to be put. Empty: a member that was away for too long copies all data again.",
 	PGC_SIGHUP, 0, &pgq_restore_command, NULL, NULL, 0, 0},
+	{"quorum.clone_command", "Restores a base backup when this member needs a new copy of the data.",
+		"%p is an empty target directory, %d a target directory with the old data for a delta restore. If the command is empty or fails, pg_basebackup makes the copy.",
+	PGC_SIGHUP, GUC_SUPERUSER_ONLY, &pgq_clone_command, NULL, NULL, 0, 0},
 	{"quorum.replay_delay", "A learner replays its WAL so much later than the leader wrote it.",
 		"It has all WAL at once. What was dropped or deleted meanwhile can be brought back from it. 0: no delay.",
 	PGC_POSTMASTER, GUC_UNIT_S, NULL, &pgq_replay_delay, NULL, 0, 24 * 24 * 3600},

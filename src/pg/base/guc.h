@@ -31,6 +31,7 @@ extern char *pgq_http_address;	/* quorum.http_address: host:port,host:port */
 extern bool pgq_allow_drills;	/* quorum.allow_drills */
 #define PGQ_SLOT_SEPARATORS ", \t\n"
 extern char *pgq_restore_command;	/* quorum.restore_command */
+extern char *pgq_clone_command; /* quorum.clone_command */
 extern int	pgq_replay_delay;	/* quorum.replay_delay, seconds; 0 = at once */
 
 /* Of walsenders and of slots: a cluster of three, and room for a base backup (H94). */

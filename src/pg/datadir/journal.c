@@ -81,6 +81,7 @@ void
 pgq_journal_remove(void)
 {
 	(void) unlink(JOURNAL_TEMP);
+	(void) unlink(PGQ_CLONE_COMMAND_MARKER);
 	if (unlink(JOURNAL_FILE) != 0 && errno != ENOENT)
 		ereport(LOG,
 				(errcode_for_file_access(),

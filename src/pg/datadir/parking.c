@@ -358,6 +358,7 @@ pgq_parking_clean(void)
 	(void) pgq_file_remove(PGQ_PARKED_WAL);
 	(void) pgq_file_remove(PGQ_PARKED_END);
 	(void) pgq_file_remove(PGQ_FETCHED_WAL);
+	(void) pgq_file_remove(PGQ_CLONE_COMMAND_DIR);
 	(void) pgq_file_remove(PGQ_DAMAGED_DATA);
 }
 

@@ -208,7 +208,7 @@ pgq_clone_undo(const PgqCloneLinks *linked)
 static bool
 has_room(void)
 {
-	int64		size = pgq_file_size(PGQ_DAMAGED_DATA);
+	int64		size = pgq_file_size(PGQ_DAMAGED_DATA) - pgq_file_size(PGQ_CLONE_COMMAND_DIR);
 
 	return pgq_file_room(PGQ_REJOIN_DIR) >= size + size / 5 && pgq_linked_has_room();
 }
@@ -223,7 +223,7 @@ is_full(const PgqCloneLinks *linked)
 
 /* A node that streams is worth more than old data, but nothing is worth more than the last ones. */
 static bool
-drop_old(PgqJournal *journal, char *why)
+drop_old(PgqJournal *journal, const PgqCloneLinks *linked, char *why)
 {
 	static PgqSource source;
 	PgqSourceInfo facts = {.require_quorum = true};
@@ -241,7 +241,10 @@ drop_old(PgqJournal *journal, char *why)
 			(errmsg("quorum: the old data are removed: there is no room for them and a copy")));
 	journal->phase = PGQ_REJOIN_NEEDS_CLONE;
 	if (pgq_journal_write(journal))
+	{
+		pgq_clone_command_reuse_old_data(linked);
 		return pgq_file_remove(PGQ_DAMAGED_DATA) && pgq_linked_drop();
+	}
 	journal->phase = phase;
 	return pgq_because(why, "the journal could not be written");
 }
@@ -264,11 +267,13 @@ pgq_clone(PgqJournal *journal, const QuorumHardState *hard, PgqCloneLinks *linke
 		!pgq_linked_arguments(linked, arguments, &count, why))
 		return false;
 	no_room = !has_room();
-	while (!no_room || drop_old(journal, why))
+	while (!no_room || drop_old(journal, linked, why))
 	{
 		bool		has_old = pgq_file_exists(PGQ_DAMAGED_DATA);
 		bool		no_space;
 
+		if (pgq_clone_command_run(journal, hard, linked))
+			return set_modes() && pgq_parking_sync();
 		if (copy(journal, hard->node_id, arguments, count, &no_space, why))
 			return true;
 		no_room = no_space && is_full(linked);

@@ -19,6 +19,7 @@
 #include "base/program.h"
 #include "base/shmem.h"
 #include "datadir/datadir.h"
+#include "wal/timeline.h"
 
 /* ---- clone.c ----------------------------------------------------------- */
 
@@ -65,6 +66,16 @@ extern bool pgq_clone(PgqJournal *journal, const QuorumHardState *hard, PgqClone
  */
 extern bool pgq_clone_undo(const PgqCloneLinks *linked);
 
+/* ---- clone_command.c, clone_verify.c ------------------------------------ */
+
+extern bool pgq_clone_command_run(const PgqJournal *journal, const QuorumHardState *hard,
+								  const PgqCloneLinks *linked);
+
+extern void pgq_clone_command_reuse_old_data(const PgqCloneLinks *linked);
+
+extern bool pgq_clone_verify_backup(const PgqJournal *journal, const QuorumHardState *hard,
+									const PgqCloneLinks *linked, char *why);
+
 /* ---- rewind.c ---------------------------------------------------------- */
 
 /* Progress and errors parsed from the output of pg_rewind. */
@@ -88,12 +99,29 @@ typedef struct PgqRewindResult
  */
 extern bool pgq_rewind_run(const PgqJournal *journal, PgqRewindResult *told);
 
+/* ---- rewind_common_wal.c ------------------------------------------------ */
+
+/*
+ * Placeholder setting in pg_rewind's session: the first WAL segment to copy, as the last 16 digits
+ * of its file name.  It lacks the reserved prefix "quorum", so that older leaders accept it.
+ */
+#define PGQ_REWIND_FIRST_SEGMENT_OPTION	"pg_quorum.rewind_first_segment"
+
+struct PgqSource;
+
+extern void pgq_rewind_exclude_common_wal(const PgqJournal *journal, struct PgqSource *source);
+
+extern void pgq_rewind_restore_common_wal(void);
+
 /* ---- rewind_wal_fetch.c ------------------------------------------------------ */
 
 extern bool pgq_rewind_fetch_missing_wal(const PgqJournal *journal, const QuorumHardState *hard,
 										 PgqRewindResult *result);
 
 extern void pgq_rewind_fetch_recovery_wal(const PgqJournal *journal, const QuorumHardState *hard);
+
+extern bool pgq_rewind_fetch_segment(const PgqJournal *journal, const QuorumHardState *hard,
+									 const PgqTimelines *history, XLogSegNo segno);
 
 /* ---- deputy.c ---------------------------------------------------------- */
 

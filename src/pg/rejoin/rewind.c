@@ -29,14 +29,20 @@ pgq_rewind_run(const PgqJournal *journal, PgqRewindResult *told)
 	const char *arguments[] = {"--no-ensure-shutdown", "--no-sync", "--progress",
 	"-D", PGQ_PARKED_DATA, "--source-server", source.conninfo.text, NULL};
 	TimestampTz start = GetCurrentTimestamp();
+	bool		succeeded;
 
 	pgq_rewind_patch_target_timeline();
 	if (!pgq_source_init(&source, journal->source_name, journal->source_host,
 						 journal->source_port))
+	{
 		strlcpy(told->error, source.conninfo_error, sizeof(told->error));
-	else if (pgq_source_run_program(&source, "pg_rewind", arguments, note_line, told) &&
-			 (told->nothing_to_do || pgq_rewind_restore_checkpoint_tli(journal->term)) &&
-			 pgq_parking_sync())
+		return false;
+	}
+	pgq_rewind_exclude_common_wal(journal, &source);
+	succeeded = pgq_source_run_program(&source, "pg_rewind", arguments, note_line, told);
+	pgq_rewind_restore_common_wal();
+	if (succeeded && (told->nothing_to_do || pgq_rewind_restore_checkpoint_tli(journal->term)) &&
+		pgq_parking_sync())
 	{
 		ereport(LOG,
 				(errmsg("quorum: pg_rewind took %.1f s",

@@ -6,7 +6,8 @@
  * file that only root can read, a socket, or lost+found in a tablespace would make every rewind
  * fail, possibly after the target was modified (hazard H250).  Server logs would be copied in vain,
  * because only PostgreSQL's own directories are moved back after a rewind (see parking.c).  So
- * would recycled WAL segments, up to min_wal_size.
+ * would recycled WAL segments, up to min_wal_size, and the WAL before the fork point, which the
+ * rejoining member already has (see rewind_common_wal.c).
  *
  * pg_rewind has no option to exclude files, so the leader's backend replaces its query with one
  * that lists only PostgreSQL's data.  If a future pg_rewind sends a different query, that query
@@ -40,6 +41,8 @@
 	" WHERE above.isdir AND CASE" \
 	" WHEN above.path = 'pg_wal' AND name ~ '^[0-9A-F]{24}$' AND NOT pg_is_in_recovery()" \
 	" THEN substr(name, 9) <= substr(pg_walfile_name(pg_current_wal_insert_lsn()), 9)" \
+	" AND substr(name, 9) >= coalesce(current_setting('" PGQ_REWIND_FIRST_SEGMENT_OPTION "', true), '')" \
+	" COLLATE \"C\"" \
 	" WHEN above.path = 'pg_wal' THEN name ~ '^([0-9A-F]{8}|archive_status$|summaries$)'" \
 	" WHEN above.path ~ '^pg_tblspc/[0-9]+$' THEN name = '" TABLESPACE_VERSION_DIRECTORY "'" \
 	" ELSE true END) " \

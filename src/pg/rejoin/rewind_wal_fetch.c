@@ -163,6 +163,19 @@ pgq_rewind_fetch_recovery_wal(const PgqJournal *journal, const QuorumHardState *
 /* ---- fetching one segment ---------------------------------------------------------------- */
 
 /*
+ * Fetch segment "segno" of the given history into the pg_wal of PGQ_PARKED_DATA, from a member or
+ * the archive.  Returns false if none has it.
+ */
+bool
+pgq_rewind_fetch_segment(const PgqJournal *journal, const QuorumHardState *hard,
+						 const PgqTimelines *history, XLogSegNo segno)
+{
+	SegmentSearch search = {.hard = hard, .leader = journal->source, .history = *history, .segno = segno};
+
+	return fetch_segment(&search);
+}
+
+/*
  * Make sure that segment search->segno is in the pg_wal of PGQ_PARKED_DATA, the data being rewound.
  * Tries the saved local WAL, the leader, the other members and the archive, in that order.  Returns
  * false if none has it.
