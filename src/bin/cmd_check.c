@@ -10,6 +10,7 @@
 #include <math.h>
 
 #include "bin/base/check_output.h"
+#include "bin/cluster/verify_checksums.h"
 #include "bin/host/member_files.h"
 #include "http/http_reason_texts.h"
 
@@ -62,7 +63,10 @@ static const char *const recovery_settings[] = {
 
 static const char help[] =
 "pg_quorum check: would a failover work now, who would win, what is wrong.\n\n"
-"Usage:\n  pg_quorum check [connection options]\n\n" COMMON_HELP
+"Usage:\n  pg_quorum check [--data [--max-rate=RATE]] [connection options]\n\n"
+"      --data             also verify the data checksums on every member\n"
+"      --max-rate=RATE    read at most RATE per second, such as 500k or 20M (default: 50M)\n\n"
+COMMON_HELP
 "\nExit codes: 0 all is well, 1 something is wrong, 2 no leader, 3 no answer.\n";
 
 /* ---- members ---------------------------------------------------------------------------- */
@@ -439,9 +443,18 @@ cmd_check(int argc, char **argv)
 	CommonOptions common = {0};
 	CheckCounts report = {0};
 	Survey	   *survey;
-	const Option options[] = {COMMON_OPTIONS(&common), END_OF_OPTIONS};
+	bool		data = false;
+	int			rate_kb = 0;
+	const Option options[] = {
+		COMMON_OPTIONS(&common),
+		FLAG("data", 0, &data),
+		CUSTOM_OPTION("max-rate", 0, option_set_verify_rate, &rate_kb),
+		END_OF_OPTIONS
+	};
 
 	read_options(argc, argv, options, help, 0);
+	if (rate_kb != 0 && !data)
+		return refuse_usage("check", "--max-rate needs --data", NULL);
 	survey = survey_collect_settled(&common);
 	survey_exit_if_unreachable(survey);
 	if (survey->removed != NULL)
@@ -455,6 +468,10 @@ cmd_check(int argc, char **argv)
 	check_nodes(survey, &report);
 	check_verdict(survey, &report);
 	check_streams_from_here(survey);
+	if (data)
+		verify_checksums(survey, rate_kb != 0 ? rate_kb : VERIFY_DEFAULT_RATE_KB, &report);
+	if (data && interrupted())
+		return EXIT_INTERRUPTED;
 	return survey->leader != NULL ? print_check_summary(&report) :
 		(print_check_summary(&report), EXIT_NO_LEADER);
 }

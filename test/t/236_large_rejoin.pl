@@ -1,0 +1,168 @@
+# Rejoining without copying everything from the leader: a rewind skips the common WAL, and
+# quorum.clone_command restores a backup with pgBackRest.  The same cluster serves for "check --data".
+
+use QuorumTest;
+use QuorumByCommand;
+
+plan skip_all => 'pgbackrest is not installed: BACKUP_TOOLS=1 test/install-deps.sh does it' if system('command -v pgbackrest >/dev/null') != 0;
+
+my $base = PostgreSQL::Test::Utils::tempdir();
+my $backrest = "pgbackrest --config=$base/pgbackrest.conf --stanza=main";
+my $delta = qq{$backrest --pg1-path="%d" --delta --log-level-console=detail restore};
+
+append_to_file("$base/pgbackrest.conf", <<"END");
+[global]
+repo1-path=$base/repo
+repo1-retention-full=9
+compress-type=lz4
+start-fast=y
+lock-path=$base/lock
+log-level-file=off
+log-level-console=error
+END
+
+sub must
+{
+	my ($rc, $out, $err) = run_it(@_);
+	die "@_: $out$err" if $rc != 0;
+	return $out;
+}
+
+sub backrest
+{
+	my ($node, $command) = @_;
+	return must('sh', '-c', "$backrest --pg1-path=" . directory($node) . " --pg1-port=$port{$node}[0] --pg1-socket-path=$sockets $command");
+}
+
+sub start { return must('pg_ctl', '-D', directory($_[0]), '-l', directory($_[0]) . '/server.log', '-W', 'start') }
+
+# Wait until the member has confirmed its rewind or clone, and has a new row of the leader.
+my $marker = 0;
+
+sub wait_for_rejoin
+{
+	my ($node, $offset) = @_;
+	wait_until("n$node to rejoin", sub { log_of($node, $offset) =~ /quorum: (cloned|rewound) and following/ });
+	$marker--;
+	ask(leader(), "INSERT INTO t VALUES ($marker)");
+	wait_until("n$node to stream", sub { ask($node, "SELECT count(*) FROM t WHERE id = $marker") });
+	return log_of($node, $offset);
+}
+
+# Start n1 with the given command and with data that needs a clone.  Returns the offset in its log.
+sub begin_clone
+{
+	my ($command) = @_;
+	$command =~ s/'/''/g;
+	ask(1, "ALTER SYSTEM SET quorum.clone_command = '$command'") // die 'cannot set the command';
+	kill_node(1);
+	must('pg_resetwal', '-f', directory(1));
+	my $offset = length log_of(1);
+	start(1);
+	return $offset;
+}
+
+sub clone_with { return wait_for_rejoin(1, begin_clone(@_)) }
+sub rows { return ask($_[0], 'SELECT count(*), sum(id) FROM t') }
+
+push @settings, '--set=wal_keep_size=1GB';
+must('pg_quorum', 'init', '--initdb', '--wal-segsize=1', place(1), @settings, '--allow=127.0.0.1/32', "--token-file=$token",
+	'--set=archive_mode=on', qq{--set=archive_command=$backrest --pg1-path="\$PWD" archive-push %p});
+backrest(1, 'stanza-create');
+must('pg_quorum', 'join', place($_), @settings, "\@$token") for 2, 3;
+ask(1, 'CREATE TABLE t AS SELECT generate_series(1, 10000) AS id; CREATE TABLE unchanged AS TABLE t');
+ask(1, 'VACUUM FREEZE unchanged');
+my $file = ask(1, q{SELECT pg_relation_filepath('unchanged')});
+
+# ---- a rewind keeps the common WAL and does not copy it ----
+
+ask(1, q{SELECT pg_logical_emit_message(true, 'x', repeat('x', 4000000))});
+my $common = ask(1, 'SELECT pg_walfile_name(pg_current_wal_lsn() - 2000000)');
+backrest(1, 'backup');
+ask(1, 'CHECKPOINT');
+ask(1, 'INSERT INTO t VALUES (0)');
+wait_until('standbys', sub { ask(1, q{SELECT count(*) = 2 FROM quorum.replication WHERE direction = 'to' AND counted}) eq 't' });
+kill 'STOP', split /\n/, ask(1, 'SELECT pid FROM pg_stat_replication');
+ask(1, q{SELECT pg_logical_emit_message(false, 'x', 'diverged'), pg_switch_wal()});
+kill_node(1);
+my $leader = leader(1);
+my $common_path = directory(1) . "/pg_wal/$common";
+utime(1000, 1000, $common_path) or die "$common_path: $!";
+my $offset = length log_of(1);
+start(1);
+like(wait_for_rejoin(1, $offset), qr/pg_rewind: need to copy/, 'the former leader is rewound');
+ok(-e directory($leader) . "/pg_wal/$common", 'the leader has a segment from before the fork point');
+is((stat $common_path)[9], 1000, 'the rewind neither copies nor removes that segment');
+is_deeply([ glob(directory(1) . '/pg_wal/xlogtemp.DS*') ], [], 'no link is left in pg_wal');
+
+# ---- a delta restore of a backup from an older timeline, interrupted once ----
+
+# The first run loses a table file and pg_control, and then hangs, like a restore that is half done.
+my $config = slurp_file(directory(1) . '/postgresql.conf');
+my $table = ask(1, q{SELECT pg_relation_filepath('t')});
+$offset = begin_clone("$delta && if mkdir $base/once; then rm %d/$table %d/global/pg_control; touch %d/PG_VERSION $base/hangs; sleep 300; fi");
+wait_until('the first restore', sub { -e "$base/hangs" });
+like(log_of(1, $offset), qr/\Q$file\E - exists and matches backup/, 'a delta restore reuses the old data');
+kill_node(1);
+$offset = length log_of(1);
+start(1);
+my $log = wait_for_rejoin(1, $offset);
+like($log, qr{restore file \S+/\Q$table\E \(}, 'after an interruption, the missing file is restored');
+unlike($log, qr/pg_basebackup/, 'the leader is not copied');
+is(rows(1), rows($leader), 'the member has all rows');
+is(ask(1, 'SHOW quorum.node_name'), 'n1', 'the member keeps its name');
+is(slurp_file(directory(1) . '/postgresql.conf'), $config, 'the member keeps its configuration');
+ok(!-e directory(1) . '/recovery.signal' && !-e directory(1) . '/pg_quorum/pgsql_tmp.rewind', 'nothing else is left of the restore');
+
+# ---- a backup of the current timeline, into a linked pg_wal ----
+
+backrest($leader, '--type=incr backup');
+must('pg_ctl', '-D', directory(1), 'stop');
+rename(directory(1) . '/pg_wal', "$base/wal") && symlink("$base/wal", directory(1) . '/pg_wal') or die "pg_wal: $!";
+start(1);
+wait_until('n1', sub { ask(1, 'SELECT 1') });
+unlike(clone_with($delta), qr/pg_basebackup/, 'the command is used for the next clone, too');
+is(readlink(directory(1) . '/pg_wal'), "$base/wal", 'pg_wal stays a link');
+
+# ---- failures ----
+
+for (
+	[ 'a command that fails', 'echo no repository; false', 'the command failed: no repository' ],
+	[ 'a command that restores nothing', 'true %d', 'no valid pg_control' ],
+	[ 'another cluster', 'initdb -N -D %p >/dev/null', 'belongs to another cluster' ],
+	[ 'a damaged page', "$delta >/dev/null && printf damage | dd of=%d/$file bs=1 seek=12000 conv=notrunc", "block 1 of \"$file\" in the backup is damaged" ],
+	[ 'damaged WAL', "$delta >/dev/null && cd %d && head -c 1M /dev/zero >pg_wal/\$(sed -n '1s/.*file \\(.*\\))/\\1/p' backup_label)", 'the WAL of the backup is damaged' ])
+{
+	my ($what, $command, $reason) = @$_;
+	like(clone_with($command), qr/WARNING:[^\n]*falling back to pg_basebackup\n[^\n]*\Q$reason\E/, "$what: warning, then pg_basebackup");
+}
+is(rows(1), rows($leader), 'the member has all rows after the fallback');
+
+# ---- check --data ----
+
+sub check_data { return run_it('pg_quorum', 'check', '-D', directory($leader), '--data', @_) }
+
+my ($rc, $out, $err) = check_data('--max-rate=1024M');
+is(scalar(() = $out =~ /^ok +n\d has no checksum failure in \d\d MB/mg), 3, 'check --data verifies every member') or diag($out, $err);
+like($err, qr/verifying n1: \d+ of \d\d MB \(\d+%\)/, 'it shows its progress');
+is((check_data('--max-rate=1k'))[0], 4, 'an invalid rate is rejected');
+
+my $slow = IPC::Run::start([ 'pg_quorum', 'check', '-D', directory($leader), '--data', '--max-rate=32k' ], '>', \$out, '2>', \$err);
+wait_until('a backup', sub { ask($leader, q{SELECT 1 FROM pg_stat_activity WHERE wait_event = 'BaseBackupThrottle' AND query ~ 'MAX_RATE 32\)'}) });
+$slow->signal('INT');
+$slow->finish;
+is($? >> 8, 130, 'the server reads at the given rate, and the check can be interrupted');
+
+my ($other) = grep { $_ != $leader } 2, 3;
+must('pg_ctl', '-D', directory($other), 'stop');
+must('pg_checksums', '--disable', '--no-sync', directory($other));
+start($other);
+wait_until("n$other", sub { ask($other, 'SELECT 1') });
+must(\'damage', 'dd', 'of=' . directory(1) . "/$file", 'bs=1', 'seek=12000', 'conv=notrunc');
+($rc, $out) = check_data('--max-rate=1024M');
+$out =~ s/\s+/ /g;
+like($out, qr/FAIL n1 has pages with wrong checksums.*\Q$file\E", block 1/, 'a damaged page is reported with its member, file and block');
+like($out, qr/WARN data checksums are off on n$other/, 'a member without checksums is reported');
+is($rc, 1, 'the exit code is 1');
+
+done_testing();
