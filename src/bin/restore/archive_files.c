@@ -228,6 +228,41 @@ is_valid_segment(Archive *archive, uint64 segment)
 }
 
 /*
+ * Return true if a fetched segment has a record header whose predecessor starts after "lsn".
+ *
+ * If "lsn" is the last readable record, this distinguishes damage from the end of a partial
+ * segment: a record after the unreadable one proves that the unreadable one was once complete.  The
+ * old contents of a recycled segment link to earlier positions.
+ */
+bool
+archive_segment_has_later_record(const Archive *archive, uint64 segment, uint64 lsn)
+{
+	const char *path = archive_work_path(archive, archive_segment_name(archive, 1, segment));
+	FILE	   *file = fopen(path, "r");
+	uint64		page_lsn = segment * archive->segment_size;
+	char		page[XLOG_BLCKSZ];
+	bool		found = false;
+
+	for (; file != NULL && !found && fread(page, sizeof(page), 1, file) == 1;
+		 page_lsn += XLOG_BLCKSZ)
+	{
+		for (size_t at = SizeOfXLogShortPHD; at + SizeOfXLogRecord <= XLOG_BLCKSZ && !found;
+			 at += MAXIMUM_ALIGNOF)
+		{
+			XLogRecord	record;
+
+			memcpy(&record, page + at, SizeOfXLogRecord);
+			found = record.xl_prev > lsn && record.xl_prev <= page_lsn + at - SizeOfXLogRecord &&
+				record.xl_prev % MAXIMUM_ALIGNOF == 0 && record.xl_tot_len >= SizeOfXLogRecord &&
+				memcmp(page + at + offsetof(XLogRecord, xl_rmid) + 1, "\0", 2) == 0;	/* padding */
+		}
+	}
+	if (file != NULL)
+		(void) fclose(file);
+	return found;
+}
+
+/*
  * Fetch a segment from the newest timeline that has it, as recovery does.  Returns false if it is
  * absent, or if it is invalid, which also sets archive->segment_invalid.
  *

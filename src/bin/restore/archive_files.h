@@ -41,6 +41,7 @@ typedef struct Archive
 	bool		consistency_known;	/* the target has been reached and found->consistent is final */
 	bool		failed;			/* a fatal error was logged, e.g.  restore_command cannot be run */
 	char		last_fetched[64];	/* last file that restore_command fetched successfully */
+	bool		records_after_damage;	/* the damaged segment has more records after the damage */
 	bool		segment_invalid;	/* the last segment requested exists but is not valid */
 	bool		segment_wrong_size;	/* the last segment requested has the wrong size, which makes
 									 * recovery fail with an error */
@@ -54,6 +55,8 @@ extern bool archive_read_timeline_history(Archive *archive);
 
 extern char *archive_segment_name(const Archive *archive, uint32 timeline, uint64 segment);
 extern uint64 archive_segment_number(const Archive *archive, const char *name);
+
+extern bool archive_segment_has_later_record(const Archive *archive, uint64 segment, uint64 lsn);
 
 extern bool archive_fetch_segment(Archive *archive, uint64 segment);
 

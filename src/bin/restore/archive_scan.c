@@ -179,23 +179,50 @@ process_waldump_line(Archive *archive, char *line)
  * LSN, or NO_SEGMENT.
  */
 static uint64
-segment_from_waldump_error(const Archive *archive)
+segment_from_waldump_error(const Archive *archive, const char *text)
 {
-	char	   *text = file_read(archive_work_path(archive, WALDUMP_ERROR_FILE));
 	uint64		segment = NO_SEGMENT;
 	uint32		high;
 	uint32		low;
 
-	/* Finding no record is not an error: a single record can span the whole batch. */
-	if (text == NULL || strstr(text, "could not find a valid record") != NULL)
-		return NO_SEGMENT;
-	for (char *c = text; *c != '\0'; c += Max(strspn(c, "0123456789ABCDEF"), 1))
+	for (const char *c = text; *c != '\0'; c += Max(strspn(c, "0123456789ABCDEF"), 1))
 	{
 		if (strspn(c, "0123456789ABCDEF") == XLOG_FNAME_LEN)
 			return archive_segment_number(archive, c);
 		if (sscanf(c, "%8X/%8X", &high, &low) == 2)
 			segment = ((uint64) high << 32 | low) / archive->segment_size;
 	}
+	return segment;
+}
+
+/*
+ * After pg_waldump has failed on a batch that starts at segment "first", return the segment in
+ * which the valid WAL ends, or NO_SEGMENT.  Sets archive->records_after_damage.
+ */
+static uint64
+locate_waldump_error(Archive *archive, uint64 first)
+{
+	char	   *text = file_read(archive_work_path(archive, WALDUMP_ERROR_FILE));
+	const char *position;
+	uint64		segment;
+	uint32		last_valid[2];
+
+	if (text == NULL)
+		return NO_SEGMENT;
+
+	/* Finding no record need not be an error: a single record can span the whole batch. */
+	if (strstr(text, "could not find a valid record") != NULL)
+	{
+		archive->records_after_damage =
+			archive_segment_has_later_record(archive, first, first * archive->segment_size);
+		return archive->records_after_damage ? first : NO_SEGMENT;
+	}
+	segment = segment_from_waldump_error(archive, text);
+	position = strstr(text, "error in WAL record at ");
+	archive->records_after_damage = segment != NO_SEGMENT && position != NULL &&
+		sscanf(position, "error in WAL record at %X/%X", &last_valid[0], &last_valid[1]) == 2 &&
+		archive_segment_has_later_record(archive, segment,
+										 (uint64) last_valid[0] << 32 | last_valid[1]);
 	return segment;
 }
 
@@ -236,14 +263,15 @@ run_waldump_on_batch(Archive *archive, uint64 first, uint64 last)
 	arguments[count++] = archive_segment_name(archive, 1, first);
 	arguments[count++] = archive_segment_name(archive, 1, last);
 	return hear_program(arguments, on_waldump_line, archive) ? NO_SEGMENT :
-		segment_from_waldump_error(archive);
+		locate_waldump_error(archive, first);
 }
 
 /*
  * Determine whether a segment that is absent or damaged is a gap or just the end of the archive,
  * and record a gap in archive->found.
  *
- * It is a gap if a later segment exists, or if a later timeline starts after it.
+ * It is a gap if the segment itself has later records, if a later segment exists, or if a later
+ * timeline starts after it.
  */
 static void
 probe_for_wal_after_gap(Archive *archive, uint64 segment, bool damaged)
@@ -254,7 +282,9 @@ probe_for_wal_after_gap(Archive *archive, uint64 segment, bool damaged)
 	int			index = archive->history_count - 1;
 	int			last = archive->history_index;
 
-	if (archive->segment_wrong_size)
+	if (archive->segment_wrong_size || (damaged && archive->records_after_damage) ||
+		(archive->segment_invalid &&
+		 archive_segment_has_later_record(archive, segment, segment * archive->segment_size)))
 		found->missing_count = 1;
 	else if (begins > segment)
 		found->missing_count = damaged ? 1 : (int) Min(begins - segment, INT_MAX);
