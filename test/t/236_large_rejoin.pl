@@ -121,7 +121,18 @@ must('pg_ctl', '-D', directory(1), 'stop');
 rename(directory(1) . '/pg_wal', "$base/wal") && symlink("$base/wal", directory(1) . '/pg_wal') or die "pg_wal: $!";
 start(1);
 wait_until('n1', sub { ask(1, 'SELECT 1') });
-unlike(clone_with($delta), qr/pg_basebackup/, 'the command is used for the next clone, too');
+
+# pgBackRest blocks on a FIFO in its repository, and a shutdown interrupts it there.
+my $stored = (glob "$base/repo/backup/main/*I/pg_data/global/pg_control*")[0];
+rename($stored, "$base/stored") or die "$stored: $!";
+must('mkfifo', $stored);
+$offset = begin_clone($delta);
+wait_until('a running restore', sub { log_of(1, $offset) =~ /exists and matches backup/ });
+must('pg_ctl', '-D', directory(1), 'stop');
+ok(-e directory(1) . '/pg_quorum/pgsql_tmp.rewind/restored/backup.manifest', 'a shutdown interrupts pgBackRest');
+rename("$base/stored", $stored) or die "$stored: $!";
+start(1);
+unlike(wait_for_rejoin(1, $offset), qr/pg_basebackup/, 'the next start completes the restore');
 is(readlink(directory(1) . '/pg_wal'), "$base/wal", 'pg_wal stays a link');
 
 # ---- failures ----
@@ -131,12 +142,33 @@ for (
 	[ 'a command that restores nothing', 'true %d', 'no valid pg_control' ],
 	[ 'another cluster', 'initdb -N -D %p >/dev/null', 'belongs to another cluster' ],
 	[ 'a damaged page', "$delta >/dev/null && printf damage | dd of=%d/$file bs=1 seek=12000 conv=notrunc", "block 1 of \"$file\" in the backup is damaged" ],
+	[ 'an abandoned timeline', "$delta >/dev/null && sed -i 's/file 0000000./file 00000001/' %d/backup_label", 'not on the timeline history' ],
 	[ 'damaged WAL', "$delta >/dev/null && cd %d && head -c 1M /dev/zero >pg_wal/\$(sed -n '1s/.*file \\(.*\\))/\\1/p' backup_label)", 'the WAL of the backup is damaged' ])
 {
 	my ($what, $command, $reason) = @$_;
-	like(clone_with($command), qr/WARNING:[^\n]*falling back to pg_basebackup\n[^\n]*\Q$reason\E/, "$what: warning, then pg_basebackup");
+	like(clone_with($command), qr/WARNING: +quorum: could not clone with quorum.clone_command, falling back to pg_basebackup\n[^\n]*\Q$reason\E/, "$what: warning, then pg_basebackup");
 }
 is(rows(1), rows($leader), 'the member has all rows after the fallback');
+
+# ---- the members no longer have the WAL since the backup ----
+
+ask($leader, 'INSERT INTO t VALUES (0); SELECT pg_switch_wal()');
+my $gap = ask($leader, 'INSERT INTO t VALUES (0) RETURNING pg_walfile_name(pg_current_wal_insert_lsn())');
+ask($leader, 'SELECT pg_switch_wal()');
+wait_until("$gap in the archive", sub { () = glob("$base/repo/archive/main/*/*/$gap-*") });
+ask($leader, 'INSERT INTO t VALUES (0); CHECKPOINT');
+for my $node (2, 3)
+{
+	wait_until("n$node to replay", sub { rows($node) eq rows($leader) });
+	ask($node, 'CHECKPOINT');
+	unlink grep { m{/([0-9A-F]{24})$} && $1 le $gap } glob(directory($node) . '/pg_wal/*');
+}
+my $get = qq{$backrest --pg1-path="\$PWD" archive-get %f "%p"};
+ask(1, "ALTER SYSTEM SET quorum.restore_command = '$get'");
+unlike(clone_with($delta), qr/pg_basebackup/, 'the WAL comes from the archive');
+is(rows(1), rows($leader), 'the member has all rows after replaying the archive');
+ask(1, "ALTER SYSTEM SET quorum.restore_command = 'test %f != $gap && $get'");
+like(clone_with($delta), qr/could not catch up from the backup/, 'a gap in the archive leads to pg_basebackup, not to an endless loop');
 
 # ---- check --data ----
 

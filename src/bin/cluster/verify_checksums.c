@@ -93,7 +93,7 @@ save_warning(void *arg, const PGresult *notice)
 		run->warnings[run->warning_count++] = pg_strdup(message);
 }
 
-/* Save the first line of "message" as the reason for the failure, unless there is one.  Returns false. */
+/* Save the first line of "message" as the error, unless there is one already.  Returns false. */
 static bool
 set_error(Verification *run, const char *message)
 {
@@ -224,7 +224,8 @@ verify_member(const Survey *survey, const Member *member, int rate_kb, CheckCoun
 		FAIL(report, "the checksums of %s could not be verified: %s - this needs a replication connection, "
 			 "as with -D on the host of a member", member->name,
 			 endpoint->error != NULL ? endpoint->error : "no response");
-	else if (PQntuples(endpoint->results[0]) != 1 || strcmp(PQgetvalue(endpoint->results[0], 0, 0), "on") != 0)
+	else if (PQntuples(endpoint->results[0]) != 1 ||
+			 strcmp(PQgetvalue(endpoint->results[0], 0, 0), "on") != 0)
 		WARN(report, "data checksums are off on %s, so its pages cannot be verified - stop it and run "
 			 "\"pg_checksums --enable\"", member->name);
 	else

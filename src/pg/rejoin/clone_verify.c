@@ -35,7 +35,7 @@
 
 #define PAGES_PER_PAUSE		16384	/* how often we check for a shutdown request */
 
-/* The backup under verification.  There is one static instance, because nftw() passes no argument. */
+/* The backup under verification.  It is static, because nftw() passes no argument. */
 typedef struct RestoredBackup
 {
 	const PgqJournal *journal;
@@ -69,10 +69,10 @@ static bool check_pages(const char *path, BlockNumber first_block);
 static void log_line(const char *line, void *arg);
 
 /*
- * Return true if PGQ_PARKED_DATA is a base backup from which this member can follow the leader named
- * in the journal.  Its pg_wal then holds exactly the WAL that makes it consistent, at the location
- * given in *linked.  Otherwise "why" (QUORUM_REASON_SIZE bytes) receives the reason, unless a file
- * operation failed, which is logged.  Nothing is flushed to disk.
+ * Return true if PGQ_PARKED_DATA is a base backup from which this member can follow the leader
+ * named in the journal.  Its pg_wal then holds exactly the WAL that makes it consistent, at the
+ * location given in *linked.  Otherwise "why" (QUORUM_REASON_SIZE bytes) receives the reason,
+ * unless a file operation failed, which is logged.  Nothing is flushed to disk.
  */
 bool
 pgq_clone_verify_backup(const PgqJournal *journal, const QuorumHardState *hard,
@@ -325,7 +325,8 @@ is_backup_end(XLogReaderState *reader)
  */
 static int
 read_wal_page(XLogReaderState *reader pg_attribute_unused(), XLogRecPtr page,
-			  int length pg_attribute_unused(), XLogRecPtr record pg_attribute_unused(), char *buffer)
+			  int length pg_attribute_unused(), XLogRecPtr record pg_attribute_unused(),
+			  char *buffer)
 {
 	XLogSegNo	segno = page / wal_segment_size;
 	char		name[MAXFNAMELEN];

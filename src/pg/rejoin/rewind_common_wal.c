@@ -87,8 +87,10 @@ pgq_rewind_restore_common_wal(void)
 			continue;
 
 		/* An interrupted copy from a leader that ignores our option may have truncated the file. */
-		if (fstatat(dirfd(dir), entry->d_name, &status, 0) == 0 && status.st_size == wal_segment_size)
-			(void) linkat(dirfd(dir), entry->d_name, dirfd(dir), entry->d_name + strlen(LINK_PREFIX), 0);
+		if (fstatat(dirfd(dir), entry->d_name, &status, 0) == 0 &&
+			status.st_size == wal_segment_size)
+			(void) linkat(dirfd(dir), entry->d_name,
+						  dirfd(dir), entry->d_name + strlen(LINK_PREFIX), 0);
 		(void) unlinkat(dirfd(dir), entry->d_name, 0);
 	}
 	if (dir != NULL)

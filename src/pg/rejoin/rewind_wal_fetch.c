@@ -170,7 +170,9 @@ bool
 pgq_rewind_fetch_segment(const PgqJournal *journal, const QuorumHardState *hard,
 						 const PgqTimelines *history, XLogSegNo segno)
 {
-	SegmentSearch search = {.hard = hard, .leader = journal->source, .history = *history, .segno = segno};
+	SegmentSearch search = {
+		.hard = hard, .leader = journal->source, .history = *history, .segno = segno
+	};
 
 	return fetch_segment(&search);
 }
