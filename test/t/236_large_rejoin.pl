@@ -3,6 +3,7 @@
 
 use QuorumTest;
 use QuorumByCommand;
+use QuorumPreload;
 
 plan skip_all => 'pgbackrest is not installed: BACKUP_TOOLS=1 test/install-deps.sh does it' if system('command -v pgbackrest >/dev/null') != 0;
 
@@ -134,6 +135,27 @@ rename("$base/stored", $stored) or die "$stored: $!";
 start(1);
 unlike(wait_for_rejoin(1, $offset), qr/pg_basebackup/, 'the next start completes the restore');
 is(readlink(directory(1) . '/pg_wal'), "$base/wal", 'pg_wal stays a link');
+
+# ---- no disk space for a second copy ----
+
+{
+	local $ENV{LD_PRELOAD} = QuorumPreload::library('full_disk', <<"C") // die 'cannot build the library';
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+int statvfs(const char *path, struct statvfs *space)
+{
+	int result = ((int (*)(const char *, struct statvfs *)) dlsym(RTLD_NEXT, "statvfs"))(path, space);
+	if (access("pg_quorum/pgsql_tmp.rewind/damaged", F_OK) == 0)
+		space->f_bavail = 0;
+	return result;
+}
+C
+	my $inode = (stat directory(1) . "/$file")[1];
+	unlike(clone_with($delta), qr/pg_basebackup/, 'the command also works without space for a copy');
+	is((stat directory(1) . "/$file")[1], $inode, 'it then works on the old files themselves');
+}
 
 # ---- failures ----
 

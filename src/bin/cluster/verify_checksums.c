@@ -114,7 +114,8 @@ await_input(Verification *run)
 		if (interrupted() || monotonic_ms() > deadline)
 			return set_error(run, "the server does not respond");
 	}
-	return (!interrupted() && PQconsumeInput(run->conn)) || set_error(run, PQerrorMessage(run->conn));
+	return (!interrupted() && PQconsumeInput(run->conn)) ||
+		set_error(run, PQerrorMessage(run->conn));
 }
 
 /* Show the progress messages of the COPY stream until it ends.  Returns false on failure. */
