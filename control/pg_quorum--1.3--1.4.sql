@@ -159,3 +159,10 @@ WHERE database <> 'replication'
 GROUP BY v.name, r.name, address
 HAVING bool_and(coalesce(method, 'reject') = 'reject')
 $$;
+
+CREATE FUNCTION quorum.clear_damage() RETURNS boolean
+LANGUAGE C VOLATILE PARALLEL UNSAFE
+AS 'MODULE_PATHNAME', 'pgq_clear_damage';
+COMMENT ON FUNCTION quorum.clear_damage() IS
+	'remove the evidence that this member is damaged; returns whether there was any';
+REVOKE ALL ON FUNCTION quorum.clear_damage() FROM PUBLIC;

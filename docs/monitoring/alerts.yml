@@ -106,6 +106,15 @@ groups:
           description: It has WAL that the leader does not have, and its rewind fails. "pg_quorum check" there says why.
           runbook_url: docs/runbook.md#quorummemberdiverged
 
+      - alert: QuorumMemberDamaged
+        expr: max by (job, member) (pg_quorum_member_damaged) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.member }} is damaged."
+          description: It has an invalid page or WAL record, lacks a file, or has another collation library. "pg_quorum check" names the cause and the repair, usually "pg_quorum rejoin --clone".
+          runbook_url: docs/runbook.md#quorummemberdamaged
+
       - alert: QuorumManyElections
         expr: sum by (job) (increase(pg_quorum_unplanned_elections_won_total[1h])) > 3
         labels: {severity: warning}

@@ -18,10 +18,19 @@ typedef uint16_t QuorumDegradation;	/* mask of QUORUM_DEGRADED_* flags; 0 = no k
 											 * would block */
 #define QUORUM_DEGRADED_FILES		0x2000	/* files cannot be created or written */
 #define QUORUM_DEGRADED_DATABASE	0x1000	/* the host lacks the locale of a database */
-#define QUORUM_DEGRADED_DAMAGE		0x0800	/* files of a database are missing or unreadable */
+#define QUORUM_DEGRADED_DAMAGE		0x0800	/* pages, WAL or files are invalid or missing (G10) */
 #define QUORUM_DEGRADED_LIMIT		0x0400	/* the leader has reached a limit of PostgreSQL, such as
 											 * transaction ID wraparound or max_connections */
+#define QUORUM_DEGRADED_COLLATION	0x0200	/* the host's collation library differs from the one
+											 * that built the indexes */
 #define QUORUM_DEGRADED_TABLESPACE	0x0100	/* the file system of a tablespace is nearly full */
+
+/* Flags that make a member a damaged one (rule G10). */
+#define QUORUM_DEGRADED_ANY_DAMAGE	(QUORUM_DEGRADED_DAMAGE | QUORUM_DEGRADED_COLLATION)
+
+/* Their descriptions, which the health classification searches for in a member's status reason. */
+#define QUORUM_DAMAGE_TEXT			"files are missing or damaged"
+#define QUORUM_COLLATION_TEXT		"its collation library does not match the indexes"
 
 /*
  * First minor version of the message format that carries the degradation flags.  Members running an

@@ -156,6 +156,7 @@ typedef struct QuorumLeading
 	QuorumTime	unfollowed_since;	/* mono: members hear us but do not stream; 0 = they do */
 	QuorumTime	failing_since;	/* mono: clients would miss less with another one; 0 = not */
 	bool		gave_way;		/* a hand-over to that one was tried */
+	QuorumTime	damage_retry_at;	/* mono: no handover because of damage before this (G10) */
 	bool		obeyed;			/* likewise, as another node has ordered (T9) */
 	bool		log_stuck;		/* ... and the log could not be held for it */
 	QuorumNodeId rewinding;		/* whose turn it is to rewind itself; 0 = nobody's */

@@ -15,6 +15,7 @@
  *	G7	clients miss with it what they would have with another one: it hands its term over
  *	G8	when leader after leader gives up like this, each waits longer than the last one
  *	G9	only a member that has tested itself for the leader's fault counts as a better one
+ *	G10	a damaged leader hands over to a sound member, but never resigns
  *	T5	its server was told to stop: it hands its term over first, if somebody can take it
  */
 #include <string.h>
@@ -37,6 +38,9 @@
 
 /* How long a hand-over may take because clients miss something here. */
 #define QUORUM_CLIENTS_LIMIT_US		3000000
+
+/* A handover because of damage interrupts commits, so a failed one is not repeated for a while. */
+#define QUORUM_DAMAGE_AGAIN_LEASES	60
 
 /*
  * A leader that was told to stop: how long it waits for members that have just started, and how
@@ -246,6 +250,13 @@ hand_over_for_space(QuorumNode *node, QuorumUpdate *update)
 		(node->transfer.target == QUORUM_NO_NODE ? 1 : QUORUM_SPACE_AGAIN_LEASES);
 }
 
+/* Return true if this leader has no fault except damage that a handover could cure. */
+static bool
+is_only_damaged(const QuorumNode *node)
+{
+	return (node->facts.lacks & QUORUM_DEGRADED_CURABLE & ~QUORUM_DEGRADED_ANY_DAMAGE) == 0;
+}
+
 /* G7: who is ready to lead, and has said that clients would miss less with it; -1 = nobody. */
 static int
 find_better(const QuorumNode *node)
@@ -253,6 +264,8 @@ find_better(const QuorumNode *node)
 	QuorumDegradation fewest = node->facts.lacks & QUORUM_DEGRADED_CURABLE;
 	int			better = -1;
 
+	if (node->facts.collation_unconfirmed)
+		fewest &= (QuorumDegradation) ~QUORUM_DEGRADED_COLLATION;
 	for (int i = 0; i < node->hard.members.count && fewest != 0; i++)
 	{
 		QuorumDegradation all = quorum_degradation_after_handover(node, i);
@@ -260,6 +273,8 @@ find_better(const QuorumNode *node)
 
 		if ((all & QUORUM_DEGRADED_UNTESTED) != 0)
 			continue;			/* G9 */
+		if (is_only_damaged(node) && (lacks & ~node->facts.lacks) != 0)
+			continue;			/* G10: one kind of damage is not traded for another */
 		if (lacks >= fewest || node->peers[i].minor < QUORUM_DEGRADATION_MIN_MINOR ||
 			!quorum_transfer_possible(node, i))
 			continue;
@@ -286,9 +301,18 @@ fails_clients(QuorumNode *node, QuorumUpdate *update)
 		node->leading.failing_since = node->now.mono;
 	if (node->now.mono - node->leading.failing_since < patience(node, node->config.lease_us))
 		return false;
-	if (node->leading.gave_way)
+	if (is_only_damaged(node))
+	{
+		/* G10: a handover restarts this server, and a damaged server may not start again. */
+		if (node->now.mono < node->leading.damage_retry_at || !can_be_done_without(node))
+			return false;
+		node->leading.damage_retry_at = node->now.mono +
+			QUORUM_DAMAGE_AGAIN_LEASES * node->config.lease_us;
+	}
+	else if (node->leading.gave_way)
 		return can_be_done_without(node);
-	node->leading.gave_way = true;
+	else
+		node->leading.gave_way = true;
 	memset(&admin, 0, sizeof(admin));
 	admin.type = QUORUM_ADMIN_SWITCHOVER;
 	admin.cause = QUORUM_HANDOVER_HEALTH;

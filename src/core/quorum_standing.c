@@ -191,6 +191,17 @@ quorum_stands_before(const QuorumCandidate *a, const QuorumCandidate *b)
 	return a->priority != b->priority ? a->priority > b->priority : a->id < b->id;
 }
 
+/* Return true if the member at this index is a voter with a better claim than "own". */
+static bool
+ranks_before(const QuorumNode *node, int index, const QuorumCandidate *own)
+{
+	QuorumCandidate other = quorum_candidate(node, index);
+
+	return other.id != own->id && quorum_members_is_in(&node->hard.members, other.id) &&
+		quorum_walpos_known(other.position) && !node->peers[index].recovering &&
+		quorum_stands_before(&other, own);
+}
+
 /* How many voters have a better claim?  This only orders the attempts; the votes decide. */
 static int
 own_rank(const QuorumNode *node)
@@ -200,14 +211,26 @@ own_rank(const QuorumNode *node)
 	int			rank = 0;
 
 	for (int i = 0; i < set->count; i++)
+		rank += ranks_before(node, i, &own);
+	return rank;
+}
+
+/* Return true if this node is damaged, and a voter that ranks before it is not. */
+static bool
+yields_to_sound_member(const QuorumNode *node)
+{
+	const QuorumMemberSet *set = &node->hard.members;
+	QuorumCandidate own = quorum_candidate(node, quorum_members_find(set, node->hard.node_id));
+
+	for (int i = 0; i < set->count; i++)
 	{
 		QuorumCandidate other = quorum_candidate(node, i);
 
-		rank += other.id != own.id && quorum_members_is_in(set, other.id) &&
-			quorum_walpos_known(other.position) && !node->peers[i].recovering &&
-			quorum_stands_before(&other, &own);
+		if ((own.lacks & ~other.lacks & QUORUM_DEGRADED_ANY_DAMAGE) != 0 &&
+			ranks_before(node, i, &own))
+			return true;
 	}
-	return rank;
+	return false;
 }
 
 static QuorumTime
@@ -238,6 +261,10 @@ quorum_plan_election(QuorumNode *node)
 	QuorumTime	step = rank_step(node);
 	int			rank = own_rank(node);
 	QuorumTime	from = node->now.mono > node->promise_until ? node->now.mono : node->promise_until;
+
+	/* G10: on a busy host, one step is too short to let the sound member win. */
+	if (yields_to_sound_member(node))
+		rank += (int) (node->config.lease_us / 2 / step);
 
 	/* A switchover names its successor; the others stand only if it does not come. */
 	if (node->following.successor != QUORUM_NO_NODE)

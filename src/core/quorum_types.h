@@ -285,6 +285,7 @@ typedef struct QuorumFacts
 	bool		wal_unheld;		/* primary: the quorum lacks WAL, and has got none for a lease */
 	QuorumDegradation lacks;	/* what clients would miss with this server as their leader */
 	QuorumDegradation tested_for;	/* the leader's faults that "lacks" is up to date about (G9) */
+	bool		collation_unconfirmed;	/* leader: its COLLATION flag may be outdated (G10) */
 	char		reason[QUORUM_REASON_SIZE]; /* only shown to people; may be empty.  Standby: why it
 											 * gets no WAL, or else its own problem.  Primary: a
 											 * problem that the other members cannot see */

@@ -35,6 +35,7 @@ add_problem(HttpHealthReport *report, const char *advice, const char *command,
 	report->problem_count++;
 	problem->advice = advice;
 	problem->command = command;
+	problem->member_command = NULL;
 	problem->member = NULL;
 	va_start(args, format);
 	(void) vsnprintf(problem->text, sizeof(problem->text), format, args);
@@ -65,7 +66,8 @@ http_reason_is_problem(const char *reason, bool serving_leader)
 			!starts_with(reason, PGQ_ADDRESS_MISMATCH_TEXT) &&
 			!starts_with(reason, QUORUM_PAUSED_TEXT);
 	return starts_with(reason, PGQ_REPLAY_STALLED_TEXT) || starts_with(reason, PGQ_ARCHIVE_TEXT) ||
-		starts_with(reason, PGQ_DUPLICATE_ID_TEXT) || strcmp(reason, QUORUM_FULL_TEXT) == 0;
+		starts_with(reason, PGQ_DUPLICATE_ID_TEXT) || strcmp(reason, QUORUM_FULL_TEXT) == 0 ||
+		starts_with(reason, QUORUM_DAMAGE_TEXT) || starts_with(reason, QUORUM_COLLATION_TEXT);
 }
 
 /* Report an unreachable member, with what else is known about it. */
@@ -81,6 +83,23 @@ report_unreachable_member(const HttpMemberHealth *member, HttpHealthReport *repo
 				"It is running, but cut off from the leader. Check the network and its quorum port." :
 				"Start it, or repair the network between the members.", NULL, "%s is unreachable%s%s",
 				member->name, extra != NULL ? ", and " : "", extra != NULL ? extra : "");
+}
+
+/* Add the command that ends the damage, if the problem of a member is one. */
+static void
+advise_on_damage(HttpProblem *problem)
+{
+	if (strstr(problem->text, ": " QUORUM_DAMAGE_TEXT) != NULL)
+	{
+		problem->advice = "If a file is missing, restore it. Otherwise, once another member leads, "
+			"run on the damaged member's host:";
+		problem->member_command = PGQ_RECLONE_COMMAND " -D DIRECTORY";
+	}
+	else if (strstr(problem->text, ": " QUORUM_COLLATION_TEXT) != NULL)
+	{
+		problem->advice = "Install the matching library, or rebuild the indexes. For the steps, run:";
+		problem->command = "check";
+	}
 }
 
 /* Add the member's most serious problem, if it has any, to the report. */
@@ -112,8 +131,10 @@ check_member(const HttpCluster *cluster, const HttpMemberHealth *member, HttpHea
 		add_problem(report, NULL, NULL, "%s%s %s", member->name,
 					starts_with(member->own_reason, PGQ_REPLAY_STALLED_TEXT) ? "" : ":",
 					member->own_reason);
-	if (report->problem_count > first)
-		report->problems[first].member = member->name;
+	if (report->problem_count == first)
+		return;
+	report->problems[first].member = member->name;
+	advise_on_damage(&report->problems[first]);
 }
 
 /*

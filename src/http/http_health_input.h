@@ -72,6 +72,8 @@ typedef struct HttpProblem
 	char		text[HTTP_PROBLEM_SIZE];
 	const char *advice;			/* suggested action; NULL = none is needed, or "text" implies it */
 	const char *command;		/* pg_quorum subcommand to suggest; NULL = none */
+	const char *member_command; /* complete subcommand for the host of "member", which must not get
+								 * the options of the member that was asked; NULL = none */
 	const char *member;			/* the reachable member that it concerns; NULL = none */
 } HttpProblem;
 

@@ -151,6 +151,8 @@ add_health_banner(const HttpSnapshot *snapshot, const HttpHealthReport *report, 
 		http_buf_append(body, "</strong>. ");
 		http_buf_append_html(body, problem->advice != NULL ? problem->advice : "");
 		add_suggested_command(snapshot, problem->command, body);
+		if (problem->member_command != NULL)
+			http_buf_printf(body, " <code>pg_quorum %s</code>", problem->member_command);
 		http_buf_append(body, "</li>\n");
 	}
 	if (snapshot->restart_progress[0] != '\0')

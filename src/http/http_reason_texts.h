@@ -8,6 +8,9 @@
 #ifndef PGQ_HTTP_REASON_TEXTS_H
 #define PGQ_HTTP_REASON_TEXTS_H
 
+/* Subcommand that replaces the data of a damaged member with a copy of a sound one. */
+#define PGQ_RECLONE_COMMAND	"rejoin --clone"
+
 /*
  * Start of the status reason of a standby whose replay has stalled.  The duration in seconds
  * follows.

@@ -186,8 +186,14 @@ the_best_one_stands_first(void)
 			   "with what stops clients it lets others try first, also with a longer log");
 	test_claim(stands_after(QUORUM_DEGRADED_DATABASE, QUORUM_DEGRADED_FOLLOWERS, 1100) == 0,
 			   "... unless they lack what is worse");
-	test_claim(stands_after(QUORUM_DEGRADED_SEVERE, 0, 900) < LEASE / 10 && host.view.electable,
-			   "no lack keeps it from standing in the end");
+	test_claim(stands_after(QUORUM_DEGRADED_SEVERE & ~QUORUM_DEGRADED_ANY_DAMAGE, 0, 900) <
+			   LEASE / 10 && host.view.electable, "no lack keeps it from standing in the end");
+	test_claim(stands_after(QUORUM_DEGRADED_DAMAGE, 0, 1000) > LEASE / 3,
+			   "G10: a damaged member leaves a sound one time to win");
+	test_claim(stands_after(QUORUM_DEGRADED_SEVERE, 0, 900) < LEASE && host.view.electable,
+			   "... but still stands");
+	test_claim(stands_after(QUORUM_DEGRADED_DAMAGE, QUORUM_DEGRADED_DAMAGE, 1100) < LEASE / 10,
+			   "... and does not wait long for another damaged one");
 }
 
 static void
@@ -301,6 +307,58 @@ no_member_would_do_better(void)
 	test_claim(!leads_for(2), "... until another one answers");
 }
 
+static void
+damaged_leader(void)
+{
+	serving_leader();
+	host.facts.lacks = others[2].lacks = others[3].lacks = QUORUM_DEGRADED_COLLATION;
+	(void) test_facts(&host);
+	test_claim(leads_for(30), "G10: damage that all members have moves no leader");
+	host.facts.collation_unconfirmed = true;
+	others[3].lacks = 0;
+	(void) test_facts(&host);
+	test_claim(leads_for(30), "G10: a collation mismatch that may have ended moves no leader");
+	host.facts.collation_unconfirmed = false;
+	others[3].lacks = QUORUM_DEGRADED_COLLATION;
+	they_answer();
+	host.facts.lacks = QUORUM_DEGRADED_DAMAGE;
+	(void) test_facts(&host);
+	test_claim(leads_for(30), "G10: one kind of damage is not traded for another");
+	host.facts.lacks |= QUORUM_DEGRADED_COLLATION;
+	(void) test_facts(&host);
+	(void) leads_for(3);
+	test_claim(host.node.transfer.target != QUORUM_NO_NODE, "... but less damage is better");
+
+	serving_leader();
+	host.facts.lacks = QUORUM_DEGRADED_DAMAGE;
+	(void) test_facts(&host);
+	(void) leads_for(3);
+	test_claim(host.node.transfer.target != QUORUM_NO_NODE, "a damaged leader begins a handover");
+	for (int i = 0; i < 40; i++)
+	{
+		(void) test_tick_at(&host, host.now.mono + LEASE / 2);
+		they_answer();
+	}
+	test_claim(host.view.role == QUORUM_ROLE_LEADER && host.view.gate_open,
+			   "G10: a damaged leader whose handover fails keeps serving");
+	test_claim(!leads_for(60) && host.node.transfer.target != QUORUM_NO_NODE,
+			   "... and tries again later");
+
+	serving_leader();
+	for (int i = 0; i < 40 && host.view.gate_open; i++)
+	{
+		QuorumMessage ack;
+
+		host.facts.lacks = i < 10 ? 0 : QUORUM_DEGRADED_DAMAGE;
+		(void) test_facts(&host);
+		(void) test_tick_at(&host, host.now.mono + LEASE / 2);
+		ack = test_ack(&host, 2, 2, others[2].flush);
+		ack.minor = QUORUM_DEGRADATION_MIN_MINOR;
+		(void) test_message(&host, &ack);
+	}
+	test_claim(host.view.gate_open, "G10: a damaged leader stays while the others need its vote");
+}
+
 int
 main(void)
 {
@@ -312,5 +370,6 @@ main(void)
 	tells_of_itself();
 	successor_is_tested_first();
 	no_member_would_do_better();
+	damaged_leader();
 	return test_done();
 }

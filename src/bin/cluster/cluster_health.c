@@ -323,7 +323,7 @@ survey_evaluate_health(Survey *survey)
 		add_problem(survey, verdict.problems[i].text, verdict.problems[i].advice,
 					verdict.problems[i].command != NULL ?
 					psprintf("%s%s", verdict.problems[i].command, survey->spec->command_line_options) :
-					NULL);
+					verdict.problems[i].member_command);
 	}
 	survey->member_problems = verdict.member_problem_count;
 	note_standby_cluster(survey);

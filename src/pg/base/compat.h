@@ -697,6 +697,13 @@ pgq_log_level_set_to_log(PgqLogLevel *value, void **extra, GucSource source, Pgq
 #endif
 }
 
+/* Verify a page without logging or counting a failure.  PostgreSQL 18 renamed the function. */
+#if PG_VERSION_NUM >= 180000
+#define pgq_page_is_verified(page, block)	PageIsVerified(page, block, 0, NULL)
+#else
+#define pgq_page_is_verified(page, block)	PageIsVerifiedExtended(page, block, 0)
+#endif
+
 /* Parameters of ExceptionalCondition().  PostgreSQL 16 removed the error type. */
 #if PG_VERSION_NUM >= 160000
 #define PGQ_EXCEPTIONAL_CONDITION_PARAMS	const char *condition, const char *file, int line

@@ -161,17 +161,19 @@ pgq_damage_record(PgqDamageKind kind, const char *detail)
 	char		temp[MAXPGPATH];
 
 	copy_printable(text, detail);
-	if (has_shared_memory())
-	{
-		copy_printable(shared->details[kind], text);
-		(void) pg_atomic_fetch_or_u32(&shared->kinds, PGQ_DAMAGE_BIT(kind));
-	}
 	if (!read_file(kind, previous) || strcmp(previous, text) != 0)
 	{
 		get_file_path(kind, path);
 		snprintf(temp, sizeof(temp), "%s.%d", path, MyProcPid);
 		if (pgq_file_replace_via(temp, path, text, strlen(text), true))
 			(void) sync_directory();
+	}
+
+	/* Do this last: other members read the file as soon as they hear of the damage. */
+	if (has_shared_memory())
+	{
+		copy_printable(shared->details[kind], text);
+		(void) pg_atomic_fetch_or_u32(&shared->kinds, PGQ_DAMAGE_BIT(kind));
 	}
 	errno = saved_errno;
 }

@@ -85,10 +85,32 @@ check_database_files(PgqReportFinding report, const QuorumMemberView *self)
 			   problem->is_damage ? "Logins or statements fail on this member." :
 			   "Statements that use this object fail on this member.",
 			   problem->is_damage && OidIsValid(problem->database) ?
-			   "Restore the file, or remove this member and let it join again with an empty data directory." :
+			   pgq_evidence_hint(PGQ_DAMAGE_DATABASE_FILE) :
 			   "Install it on this host, as on the other members.",
 			   "%s lacks a file: %s", self->member.name, problem->text);
 	}
+}
+
+/* Report this server's evidence of damage, except for files that check_database_files() names. */
+static void
+check_own_damage(PgqReportFinding report, const QuorumMemberView *self)
+{
+	char		detail[QUORUM_REASON_SIZE];
+
+	for (PgqDamageKind kind = 0; kind < PGQ_DAMAGE_KIND_COUNT; kind++)
+	{
+		if (pgq_damage_get(kind, detail) &&
+			(kind != PGQ_DAMAGE_DATABASE_FILE || !pgq_inspection_found_damage()))
+			report("error", "It leads only if no sound member can.", pgq_evidence_hint(kind),
+				   "%s is damaged (%s): %s", self->member.name, pgq_damage_kind_name(kind), detail);
+	}
+	LWLockAcquire(pgq_shared->lock, LW_SHARED);
+	strlcpy(detail, pgq_health_shared->outdated_index, sizeof(detail));
+	LWLockRelease(pgq_shared->lock);
+	if (detail[0] != '\0')
+		report("warning", "Queries that use the index may return wrong results on this member.",
+			   pgq_evidence_hint(PGQ_DAMAGE_COLLATION), "%s has another collation library: %s",
+			   self->member.name, detail);
 }
 
 /* Report that the voter serves clients in a degraded way as leader, or would do so. */
@@ -113,9 +135,9 @@ report_degradation(PgqReportFinding report, const QuorumMemberView *member, Quor
 }
 
 /*
- * Report, under the topic "clients", the files that this server lacks, and each voter that serves
- * clients in a degraded way as leader, or would do so.  Elections prefer other members, but choose
- * a degraded one if they must (rule E14).
+ * Report, under the topic "clients", damaged members, the files that this server lacks, and each
+ * voter that serves clients in a degraded way as leader, or would do so.  Elections prefer other
+ * members, but choose a degraded one if they must (rule E14).
  */
 void
 pgq_check_degraded_members(PgqReportFinding report, const QuorumView *view)
@@ -129,9 +151,15 @@ pgq_check_degraded_members(PgqReportFinding report, const QuorumView *view)
 
 		if (member->is_self && !pgq_shared->is_delayed)
 			check_database_files(report, member);
+		if (member->is_self)
+			check_own_damage(report, member);
+		else if (view->role == QUORUM_ROLE_LEADER && member->heard &&
+				 (member->lacks & QUORUM_DEGRADED_ANY_DAMAGE) != 0)
+			report("error", NULL, "Run the check on that member for the cause and the repair.",
+				   "%s reports that it is damaged", member->member.name);
 
-		/* Damage has been reported with its files, and an untested member has no known fault. */
-		flags &= ~(QUORUM_DEGRADED_DAMAGE | QUORUM_DEGRADED_UNTESTED);
+		/* Damage has been reported above, and an untested member has no known fault. */
+		flags &= ~(QUORUM_DEGRADED_ANY_DAMAGE | QUORUM_DEGRADED_UNTESTED);
 		if (flags != 0 && member->member.kind == QUORUM_VOTER)
 			report_degradation(report, member, flags);
 	}

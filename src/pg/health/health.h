@@ -5,6 +5,9 @@
 #ifndef PGQ_HEALTH_H
 #define PGQ_HEALTH_H
 
+#include "access/htup.h"
+
+#include "base/damage.h"
 #include "base/shmem.h"
 
 /* Limits of PostgreSQL that we learn of from the errors of sessions (see session_errors.c). */
@@ -35,7 +38,14 @@ typedef struct PgqHealthShared
 	pg_atomic_uint32 wal_level_too_low;	/* 1 if this standby's wal_level is lower than its
 										 * leader's */
 
+	pg_atomic_uint64 checksums_dismissed_at;	/* earlier checksum failures are no evidence
+												 * (TimestampTz) */
+	pg_atomic_uint32 startup_file_failed;	/* 1 if the last probe could not use a startup file */
+	pg_atomic_uint32 collation_mismatch_seen;	/* 1 if found since a full inspection began */
+
 	/* The following fields are protected by pgq_shared->lock. */
+	char		outdated_index[QUORUM_REASON_SIZE];	/* collation mismatch of an index that no
+													 * superuser owns; empty if none */
 	char		unusable_database[NAMEDATALEN];	/* database that cannot be opened on this host;
 												 * empty if none */
 	char		missing_locale[NAMEDATALEN];	/* the locale that it needs and this host lacks */
@@ -77,6 +87,34 @@ extern void pgq_health_examine_error(const ErrorData *edata);
 
 extern const char *pgq_health_reached_limit(void);
 
+/* ---- damage_evidence.c -------------------------------------------------- */
+
+extern void pgq_evidence_examine_message(const ErrorData *edata);
+
+extern void pgq_evidence_dismiss_checksum_failures(void);
+
+extern void pgq_evidence_check_statistics(Oid database);
+
+extern void pgq_evidence_test_page(const char *detail);
+
+extern void pgq_evidence_test_startup_files(void);
+
+extern void pgq_evidence_schedule_inspection(bool can_read_catalogs);
+
+extern void pgq_evidence_conclude_inspection(bool had_damage, bool is_complete);
+
+extern QuorumDegradation pgq_evidence_degradation(void);
+
+extern const char *pgq_evidence_hint(PgqDamageKind kind);
+
+/* ---- collation_version.c ------------------------------------------------ */
+
+extern void pgq_collation_begin_inspection(void);
+
+extern void pgq_collation_check_database(HeapTuple row);
+
+extern void pgq_collation_check_index(HeapTuple row);
+
 /* ---- inspection.c ------------------------------------------------------- */
 
 #define PGQ_INSPECTION_PROBLEMS_MAX	8
@@ -116,6 +154,8 @@ extern bool pgq_inspection_found_damage(void);
 extern void pgq_inspection_get_result(PgqInspectionResult *result);
 
 extern void pgq_inspection_submit(bool is_damage, const char *problem);
+
+extern void pgq_health_replace_unprintable(char *text);
 
 extern void pgq_health_describe_cause(QuorumDegradation faults, char *cause);
 

@@ -134,6 +134,7 @@ pgq_health_on_client_auth(void)
 		return;
 	ereport(DEBUG1, (errmsg_internal("quorum: this server lets its own worker in")));
 	test_file_creation();
+	pgq_evidence_test_startup_files();
 	pgq_inspection_sample_directories(pg_atomic_fetch_add_u32(&pgq_health_shared->probe_count, 1));
 	(void) pq_putmessage('Z', "I", 1);
 	(void) pq_flush();

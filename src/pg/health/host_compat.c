@@ -96,8 +96,8 @@ check_wal_level_against_leader(void)
 
 /*
  * Check wal_level and the locales of all databases that allow connections, and publish the results.
- * Logs a WARNING when it finds a new unusable database.  Must be called in a transaction; reads
- * only shared catalogs.
+ * Logs a WARNING when it finds a new unusable database, and records a wrong collation version as
+ * damage.  Must be called in a transaction; reads only shared catalogs.
  */
 void
 pgq_health_check_host_compat(void)
@@ -114,12 +114,15 @@ pgq_health_check_host_compat(void)
 	check_wal_level_against_leader();
 	catalog = table_open(DatabaseRelationId, AccessShareLock);
 	scan = table_beginscan_catalog(catalog, 0, NULL);
-	while (unusable[0] == '\0' && (tuple = heap_getnext(scan, ForwardScanDirection)) != NULL)
+	while ((tuple = heap_getnext(scan, ForwardScanDirection)) != NULL)
 	{
 		Form_pg_database database = (Form_pg_database) GETSTRUCT(tuple);
 
-		if (database->datallowconn && find_missing_locale(tuple, locale))
+		if (!database->datallowconn)
+			continue;
+		if (unusable[0] == '\0' && find_missing_locale(tuple, locale))
 			strlcpy(unusable, NameStr(database->datname), sizeof(unusable));
+		pgq_collation_check_database(tuple);
 	}
 	table_endscan(scan);
 	table_close(catalog, AccessShareLock);

@@ -5,9 +5,8 @@
  * An inspection verifies that this host has the files that a database needs.  It costs a process
  * for each database, so an idle server runs none.  A single database is inspected when a session
  * has had a storage error in it (see session_errors.c), or when the health probe misses its
- * directory.  All databases are inspected for quorum.check(), and on a standby whose leader reports
- * a damaged database (rule G9).  Damaged databases are inspected again until they are repaired,
- * also after a restart.
+ * directory.  All databases are inspected after the start, for quorum.check(), and on a standby
+ * whose leader reports damage (rule G9).  Damaged databases are inspected until they are repaired.
  *
  * The quorum worker starts one coordinator at a time.  The coordinator reads the shared catalogs,
  * and starts a worker in each database in turn (see inspection_database.c).  Requests are atomic
@@ -33,15 +32,8 @@
 #include "utils/wait_event.h"
 
 #include "base/background_worker.h"
-#include "base/files.h"
 #include "core/quorum_words.h"
 #include "health.h"
-
-/*
- * OIDs of the damaged databases.  A leader restarts when it hands over, and must not look healthy
- * afterwards.  Base backups, rewinds and clones skip names that start with pgsql_tmp.
- */
-#define DAMAGED_FILE	"pg_quorum/pgsql_tmp.damaged"
 
 #define SUSPECTS_MAX			16	/* with more suspects, all databases are inspected */
 #define DIRECTORIES_PER_PROBE	250 /* bounds the cost of a health probe */
@@ -148,9 +140,12 @@ pgq_inspection_get_result(PgqInspectionResult *result)
 	LWLockRelease(pgq_shared->lock);
 }
 
-/* Names are chosen by users, in any encoding, and end up in terminals and other databases. */
-static void
-replace_unprintable(char *text)
+/*
+ * Replace all but printable ASCII characters.  Names are chosen by users, in any encoding, and end
+ * up in terminals and other databases.
+ */
+void
+pgq_health_replace_unprintable(char *text)
 {
 	for (; *text != '\0'; text++)
 	{
@@ -169,17 +164,18 @@ pgq_health_describe_cause(QuorumDegradation faults, char *cause)
 	const char *limit = (faults & QUORUM_DEGRADED_LIMIT) != 0 ? pgq_health_reached_limit() : NULL;
 
 	strlcpy(cause, limit != NULL ? limit : "", QUORUM_REASON_SIZE);
-	LWLockAcquire(pgq_shared->lock, LW_SHARED);
-	for (int i = shared->result.count - 1; i >= 0 && (faults & QUORUM_DEGRADED_DAMAGE) != 0; i--)
+	for (PgqDamageKind kind = 0; kind < PGQ_DAMAGE_KIND_COUNT; kind++)
 	{
-		if (shared->result.problems[i].is_damage)
-			strlcpy(cause, shared->result.problems[i].text, QUORUM_REASON_SIZE);
+		if ((faults & QUORUM_DEGRADED_ANY_DAMAGE) != 0 && pgq_damage_get(kind, NULL) &&
+			pgq_damage_get(kind, cause))
+			break;
 	}
+	LWLockAcquire(pgq_shared->lock, LW_SHARED);
 	if ((faults & QUORUM_DEGRADED_DATABASE) != 0 && pgq_health_shared->unusable_database[0] != '\0')
 		snprintf(cause, QUORUM_REASON_SIZE, "database \"%s\" needs locale \"%s\"",
 				 pgq_health_shared->unusable_database, pgq_health_shared->missing_locale);
 	LWLockRelease(pgq_shared->lock);
-	replace_unprintable(cause);
+	pgq_health_replace_unprintable(cause);
 }
 
 /*
@@ -202,20 +198,6 @@ pgq_health_describe_faults(QuorumDegradation faults, char *text)
 	}
 }
 
-/* On the first call, request an inspection of the databases in DAMAGED_FILE. */
-static void
-suspect_saved_databases(void)
-{
-	static bool done = false;
-	Oid			databases[PGQ_INSPECTION_PROBLEMS_MAX + 1];
-	ssize_t		length = done ? 0 : pgq_file_read(DAMAGED_FILE, (char *) databases,
-												  sizeof(databases));
-
-	done = true;
-	for (int i = 0; i < length / (ssize_t) sizeof(Oid); i++)
-		pgq_inspection_suspect(databases[i]);
-}
-
 /*
  * Start the coordinator if an inspection is due.  Called by the quorum worker; does not block.  A
  * delayed standby is not inspected, because it never becomes the leader.
@@ -229,12 +211,10 @@ pgq_inspection_tick(void)
 	static const PgqBgworkerSpec spec = {"pg_quorum inspection", "pgq_inspection_main",
 	BgWorkerStart_ConsistentState, true, 0};
 	uint32		ticket = pg_atomic_read_u32(&shared->full_requested);
-	bool		wanted;
-
-	suspect_saved_databases();
-	wanted = !pgq_inspection_is_complete(ticket) || pgq_inspection_found_damage() ||
+	bool		wanted = !pgq_inspection_is_complete(ticket) || pgq_inspection_found_damage() ||
 		pg_atomic_read_u32(&shared->has_suspects) != 0 ||
 		(pgq_health_host_problems() & QUORUM_DEGRADED_DATABASE) != 0;
+
 	if (!wanted || pgq_shared->is_delayed ||
 		(ticket == started_for && pgq_now_mono() - started_at < REPEAT_INTERVAL_US) ||
 		pgq_bgworker_is_running(&handle))
@@ -297,7 +277,8 @@ database_file_path(const Database *database, const char *file)
 
 /*
  * Look for the directories of some databases, and request an inspection of those that are missing.
- * Successive values of "round" cover all databases.  Called by the health probe, in a transaction.
+ * Also look at their checksum failures.  Successive values of "round" cover all databases.  Called
+ * by the health probe, in a transaction.
  */
 void
 pgq_inspection_sample_directories(uint32 round)
@@ -311,7 +292,9 @@ pgq_inspection_sample_directories(uint32 round)
 
 		if (access(database_file_path(database, "pg_filenode.map"), R_OK) != 0)
 			pgq_inspection_suspect(database->oid);
+		pgq_evidence_check_statistics(database->oid);
 	}
+	pgq_evidence_check_statistics(InvalidOid);
 }
 
 /* ---- coordinator ---- */
@@ -345,44 +328,23 @@ find_database(const List *databases, Oid oid)
 	return NULL;
 }
 
-/* Write DAMAGED_FILE, or remove it if nothing is damaged.  A failure only delays detection. */
-static void
-save_damaged_databases(const PgqInspectionResult *result)
-{
-	Oid			databases[PGQ_INSPECTION_PROBLEMS_MAX];
-	size_t		count = 0;
-
-	for (int i = 0; i < result->count; i++)
-	{
-		if (result->problems[i].is_damage)
-			databases[count++] = result->problems[i].database;
-	}
-	if (count > 0)
-		(void) pgq_file_try_replace(DAMAGED_FILE, (const char *) databases, count * sizeof(Oid));
-	else
-		(void) unlink(DAMAGED_FILE);
-}
-
 /*
  * Replace the stored problem of problem->database.  If the list is full, damage displaces a lesser
- * problem.  Logs a WARNING about new damage.
+ * problem.
  */
 static void
 store_problem(PgqDatabaseProblem *problem)
 {
 	PgqInspectionResult result;
-	bool		was_damaged = false;
 	bool		any_damage = false;
 	int			kept = 0;
 
-	replace_unprintable(problem->text);
+	pgq_health_replace_unprintable(problem->text);
 	pgq_inspection_get_result(&result);
 	for (int i = 0; i < result.count; i++)
 	{
 		if (result.problems[i].database != problem->database)
 			result.problems[kept++] = result.problems[i];
-		else
-			was_damaged = result.problems[i].is_damage;
 	}
 	for (int i = 0; i < kept && kept == PGQ_INSPECTION_PROBLEMS_MAX && problem->is_damage; i++)
 	{
@@ -390,14 +352,7 @@ store_problem(PgqDatabaseProblem *problem)
 			result.problems[i] = result.problems[--kept];
 	}
 	if (problem->text[0] != '\0' && kept < PGQ_INSPECTION_PROBLEMS_MAX)
-	{
 		result.problems[kept++] = *problem;
-		if (problem->is_damage && !was_damaged)
-			ereport(WARNING,
-					(errmsg("quorum: files are missing or damaged on this server: %s", problem->text),
-					 errdetail("A leader in this state hands over to a member that has the files."),
-					 errhint("Restore the files, or remove this member and let it join again with an empty data directory.")));
-	}
 	result.count = kept;
 	for (int i = 0; i < kept; i++)
 		any_damage |= result.problems[i].is_damage;
@@ -406,8 +361,6 @@ store_problem(PgqDatabaseProblem *problem)
 	shared->result = result;
 	pg_atomic_write_u32(&shared->found_damage, any_damage);
 	LWLockRelease(pgq_shared->lock);
-	if (problem->is_damage != was_damaged)
-		save_damaged_databases(&result);
 }
 
 /*
@@ -576,6 +529,7 @@ pgq_inspection_main(Datum arg)
 	uint32		ticket = pg_atomic_read_u32(&shared->full_requested);
 	bool		is_full = !pgq_inspection_is_complete(ticket);
 	uint64		begin = pgq_now_mono();
+	bool		had_damage = pgq_inspection_found_damage();
 	int			skipped = 0;
 	List	   *databases;
 	List	   *suspects;
@@ -585,6 +539,8 @@ pgq_inspection_main(Datum arg)
 	BackgroundWorkerUnblockSignals();
 	pgq_bgworker_connect(NULL, InvalidOid);
 	(void) pg_atomic_exchange_u32(&shared->has_suspects, 0);
+	if (is_full)
+		pgq_collation_begin_inspection();
 	StartTransactionCommand();
 	(void) GetTransactionSnapshot();
 	pgq_health_check_host_compat();
@@ -601,10 +557,7 @@ pgq_inspection_main(Datum arg)
 		if (is_full || list_member_oid(suspects, database->oid))
 			skipped += !inspect_database(database);
 	}
-
-	/* The files may have been restored while the server was stopped. */
-	if (!pgq_inspection_found_damage() && skipped == 0 && pgq_file_exists(DAMAGED_FILE))
-		(void) unlink(DAMAGED_FILE);
+	pgq_evidence_conclude_inspection(had_damage, is_full && skipped == 0);
 	if (is_full)
 	{
 		LWLockAcquire(pgq_shared->lock, LW_EXCLUSIVE);

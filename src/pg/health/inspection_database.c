@@ -23,6 +23,7 @@
 #include "access/xact.h"
 #include "catalog/pg_collation.h"
 #include "catalog/pg_depend.h"
+#include "catalog/pg_index.h"
 #include "catalog/pg_language.h"
 #include "catalog/pg_proc.h"
 #include "catalog/pg_ts_dict.h"
@@ -102,6 +103,15 @@ inspect_relation(HeapTuple row, TupleDesc descriptor)
 						   NameStr(relation->relname));
 	UnlockRelationOid(relation->oid, AccessShareLock);
 	return problem;
+}
+
+/* RowInspector for pg_index.  A mismatch is recorded at once, and does not end the inspection. */
+static const char *
+inspect_index(HeapTuple row, TupleDesc descriptor)
+{
+	(void) descriptor;
+	pgq_collation_check_index(row);
+	return NULL;
 }
 
 /* Return true if the file exists, with or without DLSUFFIX.  The path may start with $libdir. */
@@ -256,6 +266,7 @@ connect_and_inspect(Oid database)
 		RowInspector inspect;
 	}			steps[] = {
 		{RelationRelationId, inspect_relation},
+		{IndexRelationId, inspect_index},
 		{ProcedureRelationId, inspect_function},
 		{TSDictionaryRelationId, inspect_dictionary},
 		{DependRelationId, inspect_used_collation}

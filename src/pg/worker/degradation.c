@@ -7,7 +7,7 @@
  * standby repeats its own tests before it offers to take over, so a fault that affects all members
  * causes no handover.
  *
- * Runs in the quorum worker.  Implements rules G2, G7, G9 and E14; see also hazard H293.
+ * Runs in the quorum worker.  Implements rules G2, G7, G9, G10 and E14; see also hazard H293.
  */
 #include "postgres.h"
 
@@ -45,7 +45,7 @@
 #define RETEST_MIN_US				UINT64CONST(4000000)
 
 /* Faults that are found by reading the catalogs (see inspection.c). */
-#define CATALOG_FAULTS	(QUORUM_DEGRADED_DATABASE | QUORUM_DEGRADED_DAMAGE)
+#define CATALOG_FAULTS	(QUORUM_DEGRADED_DATABASE | QUORUM_DEGRADED_ANY_DAMAGE)
 
 /*
  * Return true if the quorum lacks flushed WAL and has made no progress for REPLICATION_STALL_US
@@ -85,14 +85,12 @@ collect_health_problems(const QuorumFacts *facts)
 {
 	bool		is_primary = facts->phase == QUORUM_PHASE_PRIMARY;
 	uint64		timeout_us = is_primary ? LOG_BLOCKED_LEADER_US : LOG_BLOCKED_STANDBY_US;
-	QuorumDegradation problems = pgq_health_host_problems();
+	QuorumDegradation problems = pgq_health_host_problems() | pgq_evidence_degradation();
 
 	if (pgq_health_log_blocked_us() >= timeout_us || pgq_health_probe_is_unresponsive(is_primary))
 		problems |= QUORUM_DEGRADED_SESSIONS;
 	if (!is_primary && pgq_local_state_postmaster_is_slow())
 		problems |= QUORUM_DEGRADED_SESSIONS;
-	if (pgq_inspection_found_damage())
-		problems |= QUORUM_DEGRADED_DAMAGE;
 	if (is_primary && pgq_health_reached_limit() != NULL)
 		problems |= QUORUM_DEGRADED_LIMIT;
 	if (pg_atomic_read_u32(&pgq_health_shared->file_error) != 0)
@@ -159,18 +157,54 @@ test_for_leader_faults(const QuorumFacts *facts, QuorumDegradation faults)
 	if (added != 0 || cured != 0)
 		since = pgq_now_mono();
 	if ((faults & CATALOG_FAULTS) != 0)
-		tested = has_inspected_databases(facts, (added & CATALOG_FAULTS) != 0);
+		tested = has_inspected_databases(facts, (added & CATALOG_FAULTS) != 0 ||
+										 (cured & QUORUM_DEGRADED_ANY_DAMAGE) != 0);
+	if ((faults & QUORUM_DEGRADED_DAMAGE) != 0 &&
+		!pgq_leader_page_test_is_complete(((added | cured) & QUORUM_DEGRADED_DAMAGE) != 0))
+		tested = false;
 	if (!pgq_health_probe_has_run_since(since))
 	{
 		pgq_health_probe_request();
 		tested = false;
 	}
+
+	/* A test may have found damage after facts->lacks was collected. */
+	if ((pgq_evidence_degradation() & ~facts->lacks) != 0)
+		tested = false;
 	return tested && pgq_now_mono() - since >= RETEST_MIN_US ? faults : 0;
 }
 
 /*
+ * Return true if this leader has inspected its databases since a tested member last began to report
+ * matching collations.  A refresh of the versions cures all members, and a standby may notice it
+ * first.  That must not cause a handover (rule G10).
+ */
+static bool
+has_confirmed_collation_mismatch(const QuorumView *view, const QuorumFacts *facts)
+{
+	static uint32 previous = 0;
+	static uint32 ticket;
+	uint32		matching = 0;
+	bool		applies = view->role == QUORUM_ROLE_LEADER &&
+		(facts->lacks & QUORUM_DEGRADED_COLLATION) != 0;
+
+	for (int i = 0; i < view->member_count && applies; i++)
+	{
+		const QuorumMemberView *member = &view->members[i];
+
+		if (!member->is_self && member->heard && member->member.kind == QUORUM_VOTER &&
+			(member->lacks & (QUORUM_DEGRADED_COLLATION | QUORUM_DEGRADED_UNTESTED)) == 0)
+			matching |= UINT32_C(1) << i;
+	}
+	if ((matching & ~previous) != 0)
+		ticket = pgq_inspection_request_full();
+	previous = matching;
+	return matching != 0 && pgq_inspection_is_complete(ticket);
+}
+
+/*
  * Schedule the tests that faults of this server, its sessions or other members call for, and set
- * facts->tested_for.
+ * facts->tested_for and facts->collation_unconfirmed.
  *
  * The leader probes itself while a standby has no sessions, because that standby restarts unless
  * the leader reports the same fault.
@@ -195,6 +229,9 @@ schedule_tests(QuorumFacts *facts)
 		pg_atomic_exchange_u32(&pgq_health_shared->probe_wanted, 0) != 0)
 		pgq_health_probe_request();
 	facts->tested_for = test_for_leader_faults(facts, leader_faults);
+	facts->collation_unconfirmed = !has_confirmed_collation_mismatch(view, facts) ||
+		(pgq_evidence_degradation() & QUORUM_DEGRADED_COLLATION) == 0;
+	pgq_evidence_schedule_inspection(EnableHotStandby || facts->phase == QUORUM_PHASE_PRIMARY);
 	pgq_inspection_tick();
 }
 
@@ -228,6 +265,28 @@ add_stream_error(QuorumFacts *facts)
 	SpinLockRelease(&pgq_shared->stream_mutex);
 }
 
+/* Log each kind of evidence when it is recorded or loaded, and the end of all damage. */
+static void
+log_damage_changes(void)
+{
+	static uint32 logged = 0;
+	uint32		kinds = pgq_damage_kinds();
+
+	for (PgqDamageKind kind = 0; kind < PGQ_DAMAGE_KIND_COUNT; kind++)
+	{
+		char		detail[QUORUM_REASON_SIZE];
+
+		if ((kinds & ~logged & PGQ_DAMAGE_BIT(kind)) != 0 && pgq_damage_get(kind, detail))
+			ereport(WARNING,
+					(errmsg("quorum: this member is damaged: %s", detail),
+					 errdetail("It leads only if no sound member can."),
+					 errhint("%s", pgq_evidence_hint(kind))));
+	}
+	if (kinds == 0 && logged != 0)
+		ereport(LOG, (errmsg("quorum: this member is no longer damaged")));
+	logged = kinds;
+}
+
 /*
  * Add this server's health problems to the facts.  Call after pgq_local_state_collect_facts(),
  * whose results it uses.
@@ -243,6 +302,7 @@ pgq_degradation_collect_facts(QuorumFacts *facts)
 						DefaultXactReadOnly && !pgq_engine_view()->standby_cluster);
 	facts->wal_unheld = facts->phase == QUORUM_PHASE_PRIMARY && quorum_replication_is_stalled();
 	facts->lacks = collect_health_problems(facts);
+	log_damage_changes();
 	schedule_tests(facts);
 	add_stream_probe_failures(facts);
 	if (facts->phase != QUORUM_PHASE_PRIMARY)

@@ -1,0 +1,152 @@
+# Damage as a state of a member (G10): the kinds of evidence, where they are shown, how they end, and
+# which member leads.
+
+use QuorumTest;
+use QuorumAlerts;
+use QuorumHttp;
+
+my $cluster = QuorumCluster->new('damage', nodes => 3, conf => "log_min_messages = warning\nautovacuum = off");
+my $leader = $cluster->leader;
+my ($damaged, $sound) = $cluster->followers;
+my $term;
+
+sub on { my ($node, $sql) = @_; return $cluster->ask($node, $sql, timeout => 30) // '' }
+sub reason { my ($node) = @_; return on($node, 'SELECT reason FROM quorum.status') }
+sub findings { my ($node) = @_; return on($node, q{SELECT string_agg(concat_ws(' ', severity, what, hint), E'\n') FROM quorum.check() WHERE topic = 'clients'}) }
+sub note_term { $cluster->wait_for_followers; $leader = $cluster->leader; $term = on($leader, 'SELECT term FROM quorum.status'); return }
+sub leader_has_moved { return on($leader, 'SELECT term FROM quorum.status') ne $term }
+sub clear { my ($node) = @_; return on($node, 'SELECT quorum.clear_damage()') }
+
+sub output_of
+{
+	IPC::Run::run([@_], '<', \'', '>&', \my $output);
+	return $output;
+}
+
+sub as_tenant { my ($sql) = @_; return output_of('psql', '-XAtq', '-d', $leader->connstr('postgres') . ' user=tenant', '-c', $sql) }
+
+sub reason_becomes
+{
+	my ($node, $pattern, $what) = @_;
+	return ok($cluster->wait_until($what, sub { reason($node) =~ $pattern }), $what);
+}
+
+# Invert a byte in the middle of a block.  A second call repairs it.
+sub flip
+{
+	my ($node, $path, $block) = @_;
+	open(my $file, '+<:raw', $node->data_dir . "/$path") or die "$path: $!";
+	seek($file, $block * 8192 + 4000, 0) and read($file, my $byte, 1) or die "$path is too short";
+	seek($file, -1, 1) and print $file ~$byte;
+	close $file or die "$path: $!";
+	return;
+}
+
+on($leader, $_) for 'CREATE ROLE tenant LOGIN CREATEDB', 'GRANT ALL ON SCHEMA public TO tenant', 'GRANT pg_monitor TO tenant',
+  'CREATE TABLE t AS SELECT generate_series(1, 5000) n', 'CREATE INDEX ON t (n)', 'VACUUM (FREEZE) t', 'CHECKPOINT';
+my $table = on($leader, q{SELECT pg_relation_filepath('t')});
+my $page = "block 7 of relation $table is invalid";
+my $has_icu = on($leader, q{SELECT count(*) FROM pg_collation WHERE collname = 'en-x-icu'}) eq '1';
+$cluster->wait_for_replay($_) for $cluster->followers;
+on($_, 'CHECKPOINT') for $cluster->followers;
+note_term();
+
+# ---- what a role can do ----
+
+like(as_tenant(qq{DO \$\$ BEGIN RAISE 'invalid page in block 7 of relation $table' USING ERRCODE = 'XX001'; END \$\$}), qr/invalid page/, 'a role imitates the error');
+like(as_tenant('SELECT quorum.clear_damage()'), qr/permission denied/, 'a role cannot clear damage');
+if ($has_icu)
+{
+	as_tenant($_) for q{CREATE DATABASE own TEMPLATE template0 ENCODING 'UTF8' LOCALE_PROVIDER icu ICU_LOCALE 'en' COLLATION_VERSION '1'},
+	  q{CREATE COLLATION mine (PROVIDER = icu, LOCALE = 'en', VERSION = '1'); CREATE TABLE words (a text COLLATE mine UNIQUE)};
+	on($leader, q{CREATE COLLATION common (PROVIDER = icu, LOCALE = 'en', VERSION = '1')});
+	as_tenant('CREATE TABLE names (a text COLLATE common UNIQUE)');
+	like(findings($leader), qr/^warning \S+ has another collation library: index "names_a_key"[^\n]*$/, 'the outdated collation of its index is only a warning');
+	is(on($leader, q{SELECT datcollversion FROM pg_database WHERE datname = 'own'}), '1', '... and it has recorded a wrong version for its database');
+}
+is(reason($leader), '', 'a role cannot mark a member as damaged');
+on($leader, $_) for $has_icu ? ('DROP TABLE words, names', 'DROP DATABASE own') : ();
+
+# ---- a standby ----
+
+$damaged->append_conf('postgresql.conf', 'quorum.priority = 110');
+$damaged->stop;
+flip($damaged, $table, 7);
+flip($damaged, "${table}_vm", 0);
+$cluster->start($damaged);
+$cluster->wait_for_followers;
+my $size = $cluster->log_size($damaged);
+on($damaged, 'SET enable_seqscan = off; SELECT n FROM t WHERE n = 1');    # an index-only scan
+$cluster->wait_for_log($damaged, qr/_vm"?; zeroing out page/, $size);
+ok(!$cluster->seen_within(2, sub { reason($damaged) ne '' }), 'a page of the visibility map, which PostgreSQL rebuilds, is no evidence');
+on($damaged, 'SET ignore_checksum_failure = on; SELECT max(ctid) FROM t');
+reason_becomes($damaged, qr/^files are missing or damaged: pg_stat_database counts checksum failures/, 'an ignored checksum failure is evidence');
+is(clear($damaged), 't', 'an operator clears it');
+ok(!$cluster->seen_within(2, sub { reason($damaged) ne '' }), '... and the old count does not bring it back');
+
+$damaged->restart;
+$cluster->wait_for_followers;
+on($damaged, 'SELECT max(ctid) FROM t');
+is(reason($damaged), "files are missing or damaged: $page", 'a failed read is evidence');
+ok($cluster->wait_for_log($damaged, qr/WARNING: .*quorum: this member is damaged: $page/, $size), '... which is logged');
+$damaged->stop('immediate');
+$cluster->start($damaged);
+$cluster->wait_for_followers;
+is(reason($damaged), "files are missing or damaged: $page", '... and survives a restart');
+like(findings($damaged), qr/^error $damaged->{quorum_name} is damaged \(page\): $page Run "pg_quorum rejoin --clone"/, 'check names the page and the command');
+like(findings($leader), qr/^error $damaged->{quorum_name} reports that it is damaged/, '... and the leader knows of it');
+like(output_of('pg_quorum', 'status', '-D', $leader->data_dir), qr/degraded.*! $damaged->{quorum_name}: .*$page.*pg_quorum rejoin --clone -D DIRECTORY/s, 'so does status');
+http_open($cluster, $leader);
+ok($cluster->wait_until('the alert', sub { fires('QuorumMemberDamaged', { leader => (http_get($leader, '/metrics'))[1] }) }), 'the alert fires');
+
+$cluster->wait_for_replay($_) for $damaged, $sound;
+$cluster->kill_all($leader);
+ok($cluster->wait_until('the sound member', sub { on($sound, 'SELECT quorum.is_leader()') eq 't' }), 'E14: the sound member leads, in spite of its lower priority');
+$cluster->start($leader);
+note_term();
+
+# ---- a page that is invalid on all members ----
+
+flip($damaged, $table, 7);
+clear($damaged);
+flip($_, $table, 9) for $cluster->nodes;
+$page =~ s/7/9/;
+like(output_of('pg_basebackup', '-d', $leader->connstr('postgres'), qw(-t blackhole -X none -c fast)), qr/checksum verification failed/, 'a copy of the leader fails');
+reason_becomes($leader, qr/$page/, '... which is evidence');
+reason_becomes($_, qr/$page/, 'a standby verifies its own copy of that page') for $cluster->followers;
+ok(!$cluster->seen_within(6, \&leader_has_moved), 'G10: the leader stays');
+
+my ($repaired, $other) = $cluster->followers;
+flip($repaired, $table, 9);
+clear($repaired);
+is($cluster->wait_for_leader(not => $leader), $repaired, 'G10: a repaired member takes over');
+$cluster->wait_for_followers;
+like(reason($leader), qr/$page/, '... and the old leader is still damaged');
+flip($_, $table, 9), clear($_) for $leader, $other;
+note_term();
+
+# ---- files that the server needs to start ----
+
+my $data = $other->data_dir;
+rename "$data/pg_notify", "$data/away" or die "pg_notify: $!";
+clear($other);    # brings the next health probe forward
+reason_becomes($other, qr/could not access directory "pg_notify"/, 'a directory that the server needs to start is missing');
+rename "$data/away", "$data/pg_notify" or die "pg_notify: $!";
+reason_becomes($other, qr/^$/, '... and the damage ends when it is back');
+
+# ---- collation versions ----
+
+SKIP:
+{
+	skip 'PostgreSQL was built without ICU', 6 if !$has_icu;
+	on($leader, 'CREATE TABLE names (a text COLLATE common UNIQUE)');
+	like(findings($leader), qr/^error \S+ is damaged \(collation\): index "names_a_key" in database "postgres" needs version 1, .*REINDEX/m, 'an index was built with another library');
+	reason_becomes($_, qr/^its collation library does not match/, '... which the standbys find too') for $cluster->followers;
+	on($leader, $_) for 'REINDEX TABLE names', 'ALTER COLLATION common REFRESH VERSION';
+	ok($cluster->wait_until('the end', sub { !grep { reason($_) ne '' } $cluster->nodes }), 'a refresh ends the damage');
+	ok(!leader_has_moved(), '... and the leader has stayed');
+	on($leader, q{CREATE DATABASE old TEMPLATE template0 ENCODING 'UTF8' LOCALE_PROVIDER icu ICU_LOCALE 'en' COLLATION_VERSION '1'});
+	like(findings($leader), qr/^error \S+ is damaged \(collation\): database "old" needs version 1,/m, 'the default collation of a database counts too');
+}
+
+done_testing();
