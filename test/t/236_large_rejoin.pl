@@ -218,5 +218,6 @@ $out =~ s/\s+/ /g;
 like($out, qr/FAIL n1 has pages with wrong checksums.*\Q$file\E", block 1/, 'a damaged page is reported with its member, file and block');
 like($out, qr/WARN data checksums are off on n$other/, 'a member without checksums is reported');
 is($rc, 1, 'the exit code is 1');
+ok(wait_until('the damage', sub { (run_it('pg_quorum', 'status', '-D', directory($leader)))[1] =~ /n1\b[^\n]*damaged/ }), 'status then shows the member as damaged');
 
 done_testing();
