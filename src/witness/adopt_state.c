@@ -59,6 +59,37 @@ print_members(const QuorumHardState *hard)
 	}
 }
 
+static bool
+enter_own_directory(const char *directory)
+{
+	struct stat st;
+
+	if (chdir(directory) != 0 || stat(".", &st) != 0)
+		return refuse("could not go to directory \"%s\": %m", NULL, directory);
+	return st.st_uid == geteuid() ||
+		refuse("directory \"%s\" belongs to another user", "Run this as its owner.", directory);
+}
+
+/*
+ * Entry point for the option --members, which prints the same as --whose for a data directory whose
+ * state file is valid.  Returns an exit code.
+ */
+int
+print_members_main(const char *directory)
+{
+	static QuorumHardState hard;
+	char		reason[QUORUM_REASON_SIZE] = "it has no state file";
+
+	if (!enter_own_directory(directory))
+		return EXIT_DEGRADED;
+	if (pgq_state_read(&hard, reason) != PGQ_MEMBER)
+		return refuse_exit("the server in \"%s\" is not a member: %s",
+						   "If it was moved, run \"pg_quorum rejoin\" without --clone. Otherwise use \"pg_quorum replace --overwrite\".",
+						   directory, reason);
+	print_members(&hard);
+	return EXIT_FINE;
+}
+
 /*
  * Entry point for the options --whose ("adopt" is false) and --claim ("adopt" is true), which deal
  * with a data directory that was copied or moved.
@@ -72,13 +103,9 @@ adopt_state_main(const char *directory, bool adopt)
 {
 	static QuorumHardState hard;
 	char		reason[QUORUM_REASON_SIZE];
-	struct stat st;
 
-	if (chdir(directory) != 0 || stat(".", &st) != 0)
-		return refuse_exit("could not go to directory \"%s\": %m", NULL, directory);
-	if (st.st_uid != geteuid())
-		return refuse_exit("directory \"%s\" belongs to another user",
-						   "Run this as its owner.", directory);
+	if (!enter_own_directory(directory))
+		return EXIT_DEGRADED;
 	if (pgq_state_read(&hard, reason) == PGQ_MEMBER)
 		return refuse_exit("the server in \"%s\" is a member",
 						   psprintf("\"%s status\" shows whether it follows.", progname),

@@ -95,6 +95,8 @@ extern int	deputy_main(int count, char **arguments);
  */
 extern int	adopt_state_main(const char *directory, bool take);
 
+extern int	print_members_main(const char *directory);
+
 /* ---- witness_http.c ---------------------------------------------------------------- */
 
 /*

@@ -191,6 +191,8 @@ main(int argc, char **argv)
 		return deputy_main(argc - 2, argv + 2);
 	if (argc == 3 && (strcmp(argv[1], "--whose") == 0 || strcmp(argv[1], "--claim") == 0))
 		return adopt_state_main(argv[2], strcmp(argv[1], "--claim") == 0);
+	if (argc == 3 && strcmp(argv[1], "--members") == 0)
+		return print_members_main(argv[2]);
 	if (!parse(&witness, argc, argv))
 	{
 		pg_log_error_hint("Try \"pg_quorum witness --help\" for more information.");

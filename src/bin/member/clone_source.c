@@ -1,16 +1,31 @@
 /*
  * clone_source.c
- *	  Choose the member from which a new member is cloned.
+ *	  Choose the members from which a new member can be cloned.
  *
- * Normally that is the leader.  For a member at a remote site we prefer a standby that is already
- * at that site, so that the data crosses the slow link between sites only once.
+ * A sound standby at the new member's site comes first.  That spares the leader, and the data cross
+ * the slow link between sites only once.  The leader comes next, because what made the first copy
+ * fail may affect all standbys.  The other standbys follow.
  *
  * PostgreSQL rejects or aborts a base backup of a standby if the standby is promoted, or if the
- * leader has run with full_page_writes = off.  In that case cmd_join.c falls back on the leader.
+ * leader has run with full_page_writes = off.  cmd_join.c then tries the next member.
  */
 #include "join.h"
 
 #include "core/quorum_upstream.h"
+
+/* Return true if the member has recorded evidence of damage; see src/pg/base/damage.h. */
+static bool
+is_damaged(const Member *member)
+{
+	PGresult   *files = query(member->endpoint->conn,
+							  "SELECT FROM pg_catalog.pg_ls_dir('pg_quorum', true, false) AS name"
+							  " WHERE pg_catalog.starts_with(name, 'pgsql_tmp.damage.')", 0, NULL, 10000,
+							  NULL, NULL);
+	bool		damaged = files != NULL && PQntuples(files) > 0;
+
+	PQclear(files);
+	return damaged;
+}
 
 /* Return why this standby cannot be cloned, as text for the user, or NULL if it can. */
 static const char *
@@ -28,49 +43,79 @@ reason_unfit_as_source(const Survey *survey, const Member *member)
 		return "it replays its WAL later";
 	if (atoll(lag) > (long long) QUORUM_UPSTREAM_MAX_LAG_BYTES)
 		return psprintf("it is %lld MB behind", atoll(lag) / (1024 * 1024));
-	return NULL;
+	return is_damaged(member) ? "it is damaged" : NULL;
 }
 
-/*
- * Return true if the member is a standby at the new member's site, other than the new member itself
- * and the member being replaced.
- */
+/* Return true if the member is at the site that the new member will be at. */
 static bool
-is_candidate_at_same_site(const Join *join, const Survey *survey, const Member *member)
+is_at_same_site(const Join *join, const Survey *survey, const Member *member)
 {
 	const char *site = member_reported_field(member, "site");
+	const char *wanted = join->site != NULL ? join->site : member_reported_field(survey->leader, "site");
 
-	return member != survey->leader && site != NULL && strcmp(site, join->site) == 0 &&
-		strcmp(member->kind, "witness") != 0 && strcmp(member->name, join->clone.name) != 0 &&
+	return strcmp(site != NULL ? site : "", wanted != NULL ? wanted : "") == 0;
+}
+
+/* Return true if the member is a standby, other than the new member and the one being replaced. */
+static bool
+is_other_standby(const Join *join, const Survey *survey, const Member *member)
+{
+	return member != survey->leader && strcmp(member->kind, "witness") != 0 &&
+		strcmp(member->name, join->clone.name) != 0 &&
 		(join->replaces == NULL || strcmp(member->name, join->replaces) != 0);
 }
 
+static int64
+lag_bytes(const Member *member)
+{
+	return atoll(member_reported_field(member, "lag_bytes"));
+}
+
 /*
- * Return the member to clone.  At a remote site that is the usable standby there with the least
- * lag; otherwise it is the leader.  If the site has standbys but none is usable, prints the
+ * Append the usable standbys at the new member's site, or those at the other sites, in order of lag.
+ * Returns the new count.  If the new member's site has standbys but none is usable, prints the
  * reasons.
  */
-const Member *
-join_choose_clone_source(const Join *join, const Survey *survey)
+static int
+add_standbys(const Join *join, const Survey *survey, bool same_site, const Member **sources, int count)
 {
-	const Member *nearest = NULL;
 	const char *reasons[MEMBERS_MAX] = {0};
+	int			first = count;
 
-	if (join_is_at_leader_site(join, survey))
-		return survey->leader;
 	for (int i = 0; i < survey->count; i++)
 	{
 		const Member *member = &survey->members[i];
+		int			at = count;
 
-		if (!is_candidate_at_same_site(join, survey, member))
+		if (!is_other_standby(join, survey, member) || is_at_same_site(join, survey, member) != same_site)
 			continue;
 		reasons[i] = reason_unfit_as_source(survey, member);
-		if (reasons[i] == NULL && (nearest == NULL || atoll(member_reported_field(member, "lag_bytes")) <
-								   atoll(member_reported_field(nearest, "lag_bytes"))))
-			nearest = member;
+		if (reasons[i] != NULL)
+			continue;
+		for (; at > first && lag_bytes(sources[at - 1]) > lag_bytes(member); at--)
+			sources[at] = sources[at - 1];
+		sources[at] = member;
+		count++;
 	}
-	for (int i = 0; i < survey->count && nearest == NULL; i++)
+	for (int i = 0; i < survey->count && same_site && count == first; i++)
 		if (reasons[i] != NULL)
 			printf("%s cannot be copied: %s\n", survey->members[i].name, reasons[i]);
-	return nearest != NULL ? nearest : survey->leader;
+	return count;
+}
+
+/*
+ * Fill "sources" (MEMBERS_MAX entries) with the members to clone, best first, and return their
+ * number.  The leader is always among them.  It comes after the best standby at the new member's
+ * site, or last if it is damaged.
+ */
+int
+join_list_clone_sources(const Join *join, const Survey *survey, const Member **sources)
+{
+	int			nearby = add_standbys(join, survey, true, sources, 0);
+	int			count = add_standbys(join, survey, false, sources, nearby);
+	int			at = is_damaged(survey->leader) ? count : Min(nearby, 1);
+
+	memmove(&sources[at + 1], &sources[at], (count - at) * sizeof(*sources));
+	sources[at] = survey->leader;
+	return count + 1;
 }

@@ -213,38 +213,71 @@ clone_from_member(Join *join, const Member *source)
 	return false;
 }
 
+/* Clone the current leader.  A failed attempt may have taken long, so it is looked up again. */
+static bool
+clone_from_current_leader(Join *join)
+{
+	Survey	   *survey;
+	bool		copied;
+
+	(void) survey_connect_leader_or_exit(&survey, &join->common, 60);
+	copied = clone_from_member(join, survey->leader);
+	survey_free(survey);
+	return copied;
+}
+
 /*
- * Clone the best source member, unless the directory already holds a clone.  If cloning a standby
- * fails, fall back on the leader.  Returns false on failure.
+ * Clone a standby.  Unless the standby cascades WAL to a remote site, the new member will stream from
+ * the leader, which must retain the WAL that follows the copy.
+ */
+static bool
+clone_from_standby(Join *join, const Survey *survey, const Member *standby)
+{
+	bool		follows_leader = join_is_at_leader_site(join, survey);
+
+	if (follows_leader)
+		reserve_wal(survey->leader->endpoint->conn);
+	if (!target_dirs_map_from_standby(&join->clone, standby->endpoint->conn) ||
+		!clone_from_member(join, standby))
+		return false;
+	if (follows_leader)
+	{
+		join->clone.source_host = pg_strdup(survey->leader->host);
+		join->clone.source_port = pg_strdup(survey->leader->pg_port);
+	}
+	return true;
+}
+
+/*
+ * Try to clone each source in turn, unless the directory already holds a clone.  Returns false on
+ * failure.
  */
 static bool
 clone_from_best_source(Join *join, const Survey *survey)
 {
-	const Member *nearest = join->resumes ? NULL : join_choose_clone_source(join, survey);
 	const ForwardedOptions saved_options = join->clone.basebackup_options;
-	Survey	   *fresh_survey;
-	bool		copied;
+	const Member *sources[MEMBERS_MAX];
+	int			count;
 
 	if (join->resumes)
 	{
 		printf("continuing with the data in the directory\n");
 		return true;
 	}
-	if (nearest == survey->leader)
-		return clone_from_member(join, nearest);
-	if (target_dirs_map_from_standby(&join->clone, nearest->endpoint->conn) &&
-		clone_from_member(join, nearest))
-		return true;
-	if (interrupted() || join->clone.disk_full)
-		return false;
-	printf("%s could not be copied: the leader is copied instead\n", nearest->name);
-	join->clone.basebackup_options = saved_options;
-
-	/* The failed attempt may have taken long, so look up the current leader. */
-	(void) survey_connect_leader_or_exit(&fresh_survey, &join->common, 60);
-	copied = clone_from_member(join, fresh_survey->leader);
-	survey_free(fresh_survey);
-	return copied;
+	count = join_list_clone_sources(join, survey, sources);
+	for (int i = 0; i < count; i++)
+	{
+		if (i > 0)
+			printf("%s could not be copied: %s is copied instead\n", sources[i - 1]->name,
+				   sources[i] == survey->leader ? "the leader" : sources[i]->name);
+		join->clone.basebackup_options = saved_options;
+		if (sources[i] != survey->leader ? clone_from_standby(join, survey, sources[i]) :
+			i > 0 ? clone_from_current_leader(join) : clone_from_member(join, sources[i]))
+			return true;
+		if (interrupted() || join->clone.disk_full)
+			break;
+	}
+	return false;
 }
 
 /*

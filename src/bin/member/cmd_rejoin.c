@@ -10,11 +10,14 @@
  * this server, which then streams the WAL that it lacks.  Without a leader, the operator must
  * confirm that this is the member's newest data and that no other copy is running.  In both cases
  * we first query the reachable members for such a copy (rules F3, M8).
+ *
+ * The option --clone is implemented in reclone.c.
  */
 #include "bin/cluster/leader_connection.h"
 #include "bin/cluster/admin_call.h"
 #include "bin/host/local.h"
 #include "member_attributes.h"
+#include "reclone.h"
 
 #define RESTART_TIMEOUT_MS		60000
 
@@ -35,12 +38,15 @@ typedef struct StoredMembership
 static const char help[] =
 "pg_quorum rejoin: let a member in again whose data or operating system were moved.\n\n"
 "Usage:\n  pg_quorum rejoin [-D DIRECTORY] [OPTION]... [connection options]\n\n"
+"      --clone            replace the data of a damaged member with a copy of a sound one\n"
 "  -y, --yes              do not ask\n"
-"      --wait=SECONDS     how long it may take (default: 60)\n"
+"      --wait=SECONDS     how long it may take (default: 60; with --clone: a day)\n"
 "\nFor a server whose status is \"foreign copy\". If there is a leader, the server becomes a\n"
 "member again and receives what it lacks. If there is none, because the same happened on\n"
 "several hosts, run this on each of them: it asks whether these are the newest data of the\n"
 "member. As soon as a majority is back, a leader is elected.\n"
+"\nWith --clone, a leader hands over first, and a stopped server is started. The old data are\n"
+"kept until the copy has been verified, unless there is not enough disk space for both.\n"
 "Exit codes: 0 done, 1 refused or failed, 4 invalid options.\n\n"
 COMMON_HELP;
 
@@ -81,9 +87,9 @@ parse_membership_line(const char *line, void *arg)
 
 /*
  * Run pg_quorum_witness on the consensus state file of a data directory.  Mode "--whose" reads the
- * membership into *stored.  Mode "--claim" also marks the state as belonging to this directory and
- * host, so that the server stops treating it as a foreign copy.  Logs an error and returns false on
- * failure.
+ * membership of a foreign copy into *stored, and "--members" that of a valid member.  Mode "--claim"
+ * also marks the state as belonging to this directory and host, so that the server stops treating it
+ * as a foreign copy.  Logs an error and returns false on failure.
  */
 static bool
 run_witness_state_tool(const char *mode, const char *directory, StoredMembership *stored)
@@ -293,7 +299,8 @@ cmd_rejoin(int argc, char **argv)
 	StoredMembership stored = {0};
 	Survey	   *survey;
 	const Member *duplicate;
-	const Option options[] = {CHANGE_OPTIONS(&admin), END_OF_OPTIONS};
+	bool		clone = false;
+	const Option options[] = {CHANGE_OPTIONS(&admin), FLAG("clone", 0, &clone), END_OF_OPTIONS};
 
 	read_options(argc, argv, options, help, 0);
 	if (admin.common.directory == NULL)
@@ -302,8 +309,11 @@ cmd_rejoin(int argc, char **argv)
 		admin.common.directory = default_to_local_server(&admin.common)->directory;
 	if (admin.common.directory == NULL)
 		return refuse_usage("rejoin", "no data directory given", "Use -D.");
-	if (!run_witness_state_tool("--whose", admin.common.directory, &stored) || stored.name == NULL)
+	if (!run_witness_state_tool(clone ? "--members" : "--whose", admin.common.directory, &stored) ||
+		stored.name == NULL)
 		return EXIT_DEGRADED;
+	if (clone)
+		return reclone_member(&admin, stored.name, stored.hosts, stored.ports);
 	survey = survey_for_running_duplicate(&admin.common, &stored, &duplicate);
 	if (interrupted())
 		return EXIT_INTERRUPTED;

@@ -41,7 +41,7 @@ extern void join_show_warnings(const Join *join, const char *topic);
 
 extern bool join_is_at_leader_site(const Join *join, const Survey *survey);
 
-extern const Member *join_choose_clone_source(const Join *join, const Survey *survey);
+extern int	join_list_clone_sources(const Join *join, const Survey *survey, const Member **sources);
 
 extern bool join_has_same_address(const Join *join, const Member *member);
 extern bool member_is_pending_learner(const Member *member);

@@ -68,6 +68,11 @@ static const LogPattern patterns[] = {
 	{PGQ_LOG_EVENT_UNRECOVERABLE, STARTUP, FATAL, "could not locate required checkpoint record"},
 	{PGQ_LOG_EVENT_UNRECOVERABLE, STARTUP, FATAL, "could not find redo location"},
 	{PGQ_LOG_EVENT_UNRECOVERABLE, STARTUP, FATAL, "WAL ends before"},
+	{PGQ_LOG_EVENT_UNRECOVERABLE, STARTUP, FATAL, "could not locate a valid checkpoint record"},
+
+	/* ReadRecord() and XLogPageRead() pass on the messages of the WAL reader like this */
+	{PGQ_LOG_EVENT_INVALID_RECORD, STARTUP, LOG, "%s"},
+	{PGQ_LOG_EVENT_INVALID_RECORD, STARTUP, LOG, "unexpected timeline ID %u in"},
 
 	/* logged only with log_checkpoints, which is on by default */
 	{PGQ_LOG_EVENT_CHECKPOINT_START, CHECKPOINTER, LOG, "checkpoint starting:"},
@@ -82,6 +87,7 @@ static const LogPattern patterns[] = {
 static PgqLogWatcher watchers[PGQ_LOG_EVENT_COUNT];
 
 static bool is_current_process(LogProcess process);
+static bool is_damage_in_recovery(const ErrorData *edata);
 
 /*
  * Set the callback for an event, replacing any earlier one.  Call from _PG_init() in the
@@ -116,6 +122,28 @@ pgq_log_watch_dispatch(const ErrorData *edata)
 		watchers[pattern->event] (edata->message);
 		dispatching = false;
 	}
+	if (!dispatching && watchers[PGQ_LOG_EVENT_UNRECOVERABLE] != NULL && is_damage_in_recovery(edata))
+	{
+		dispatching = true;
+		watchers[PGQ_LOG_EVENT_UNRECOVERABLE] (edata->message);
+		dispatching = false;
+	}
+}
+
+/*
+ * Return true if this error ends recovery because of damaged data.  There are too many messages to
+ * list.  Redo routines report a page that does not match its record with elog(PANIC).  A full disk,
+ * a lack of memory and wrong permissions have other SQLSTATEs.
+ */
+static bool
+is_damage_in_recovery(const ErrorData *edata)
+{
+	if (edata->elevel < FATAL || !AmStartupProcess())
+		return false;
+	return edata->sqlerrcode == ERRCODE_DATA_CORRUPTED ||
+		(edata->sqlerrcode == ERRCODE_INTERNAL_ERROR && edata->elevel == PANIC) ||
+		(edata->funcname != NULL && strcmp(edata->funcname, "SlruReportIOError") == 0 &&
+		 (edata->sqlerrcode == ERRCODE_UNDEFINED_FILE || edata->sqlerrcode == ERRCODE_INTERNAL_ERROR));
 }
 
 static bool

@@ -26,7 +26,8 @@ typedef enum PgqLogEvent
 	PGQ_LOG_EVENT_NO_FREE_ORIGIN,	/* startup process: out of replication origin slots */
 	PGQ_LOG_EVENT_HIDDEN_WAL,	/* startup process: a segment of a newer timeline hides older WAL */
 	PGQ_LOG_EVENT_STREAM_ENDED,	/* walreceiver: the stream failed; the message has the reason */
-	PGQ_LOG_EVENT_UNRECOVERABLE,	/* startup process: recovery can never reach consistency */
+	PGQ_LOG_EVENT_UNRECOVERABLE,	/* startup process: recovery cannot continue with these data */
+	PGQ_LOG_EVENT_INVALID_RECORD,	/* startup process: the next WAL record is invalid */
 	PGQ_LOG_EVENT_CHECKPOINT_START,	/* checkpointer: checkpoint or restartpoint starting */
 	PGQ_LOG_EVENT_CHECKPOINT_END,	/* checkpointer: checkpoint or restartpoint complete */
 	PGQ_LOG_EVENT_COUNT

@@ -1,15 +1,16 @@
 /*
  * clone.c
- *	  A new copy of the leader's data, where a rewind cannot bring them back.
+ *	  A new copy of the cluster's data, where a rewind cannot bring them back.
  *
  * pg_basebackup does the copying and pg_verifybackup the checking.  The copy is made beside
  * the data directory's own files, in the place from which rewound data come back too, so it
  * takes effect at one moment (rejoin.c); a copy that was interrupted is begun anew.
  *
  * The old data may be the last that there are.  They are moved when there is a leader, come back
- * when it could not be copied, and are removed, for want of room, when it has answered once more.
+ * when it could not be copied, and are removed, for want of room, only when the source has read
+ * all of its files without an error and a majority has confirmed the leader.
  *
- * Rules: H72 (the copy is a recovering member, whatever the label says), H73, R9, W6.
+ * Rules: H72 (the copy is a recovering member, whatever the label says), H73, R9, W6, W10.
  */
 #include "postgres.h"
 
@@ -20,6 +21,7 @@
 #include "access/xlog.h"
 #include "common/file_perm.h"
 
+#include "base/damage.h"
 #include "base/files.h"
 #include "base/guc.h"
 #include "base/program.h"
@@ -46,9 +48,12 @@ typedef struct Told
 static bool has_other_data(const QuorumHardState *hard);
 static bool find_leader(PgqJournal *journal, const QuorumHardState *hard, QuorumTerm oldest,
 						PgqLinks *tablespaces, char *why);
+static void set_source(PgqJournal *journal, const QuorumMember *member);
 static bool clear_copy(const PgqCloneLinks *linked);
-static bool copy(const PgqJournal *journal, QuorumNodeId self, const char **arguments, int count,
-				 bool *no_space, char *why);
+static bool clone_member(PgqJournal *journal, const QuorumHardState *hard,
+						 const QuorumMember *member, PgqCloneLinks *linked, char *why);
+static bool copy(const PgqSource *source, const char **arguments, int count, bool *no_space,
+				 char *why);
 static bool set_modes(void);
 static int	set_mode(const char *path, const struct stat *status, int type, struct FTW *at);
 static void note_line(const char *line, void *arg);
@@ -58,7 +63,7 @@ pgq_clone_possible(char *why)
 {
 	char		path[MAXPGPATH];
 
-	if (!pgq_auto_clone)
+	if (!pgq_auto_clone && !pgq_clone_is_requested_by_operator())
 		strlcpy(why, "quorum.auto_clone is off", QUORUM_REASON_SIZE);
 	else if (!pgq_linked_possible(why))
 		return false;
@@ -119,6 +124,45 @@ pgq_clone_find_source(PgqJournal *journal, QuorumHardState *hard, char *why)
 	}
 }
 
+/*
+ * Return true if the state file lists another member with data.  Otherwise "why"
+ * (QUORUM_REASON_SIZE bytes) receives the reason.
+ */
+bool
+pgq_clone_has_other_data_member(char *why)
+{
+	static QuorumHardState hard;
+
+	return pgq_state_read(&hard, why) == PGQ_MEMBER &&
+		(has_other_data(&hard) || pgq_because(why, "no other member has data"));
+}
+
+/* Return true if a majority confirms the leader that the journal names. */
+static bool
+is_leader_confirmed(const PgqJournal *journal, char *why)
+{
+	static PgqSource leader;
+	PgqSourceInfo facts = {.require_quorum = true};
+
+	if (!pgq_source_init(&leader, journal->source_name, journal->source_host, journal->source_port))
+		return pgq_because(why, "%s", leader.conninfo_error);
+	return pgq_source_probe(&leader, &facts, why) != PGQ_SOURCE_NO_LEADER;
+}
+
+/*
+ * Return true if another member leads, a majority confirms it, and a sound member can be cloned.  The
+ * leader is recorded in *journal.  Otherwise "why" receives the reason.  Does not wait.
+ */
+bool
+pgq_clone_find_confirmed_source(PgqJournal *journal, const QuorumHardState *hard, char *why)
+{
+	PgqCloneSources sources;
+
+	strlcpy(why, "no other member has data", QUORUM_REASON_SIZE);
+	return find_leader(journal, hard, hard->term, NULL, why) && is_leader_confirmed(journal, why) &&
+		pgq_clone_list_sources(journal, hard, &sources, why);
+}
+
 static bool
 has_other_data(const QuorumHardState *hard)
 {
@@ -171,16 +215,22 @@ find_leader(PgqJournal *journal, const QuorumHardState *hard, QuorumTerm oldest,
 					 member->name, facts.term, hard->term);
 			continue;
 		}
-		journal->source = member->id;
 		journal->term = facts.term;
-		journal->source_port = member->pg_port;
-		strlcpy(journal->source_name, member->name, sizeof(journal->source_name));
-		strlcpy(journal->source_host, member->host, sizeof(journal->source_host));
+		set_source(journal, member);
 		return true;
 	}
 	if (older[0] != '\0')
 		strlcpy(why, older, QUORUM_REASON_SIZE);
 	return false;
+}
+
+static void
+set_source(PgqJournal *journal, const QuorumMember *member)
+{
+	journal->source = member->id;
+	journal->source_port = member->pg_port;
+	strlcpy(journal->source_name, member->name, sizeof(journal->source_name));
+	strlcpy(journal->source_host, member->host, sizeof(journal->source_host));
 }
 
 /* ---- the old data ------------------------------------------------------------- */
@@ -223,19 +273,19 @@ is_full(const PgqCloneLinks *linked)
 
 /* A node that streams is worth more than old data, but nothing is worth more than the last ones. */
 static bool
-drop_old(PgqJournal *journal, const PgqCloneLinks *linked, char *why)
+drop_old(PgqJournal *journal, const PgqSource *source, const PgqCloneLinks *linked, char *why)
 {
-	static PgqSource source;
-	PgqSourceInfo facts = {.require_quorum = true};
 	PgqRejoinPhase phase = journal->phase;
 
-	if (!pgq_source_init(&source, journal->source_name, journal->source_host,
-						 journal->source_port))
+	if (phase == PGQ_REJOIN_WANTS_CLONE)
 	{
-		strlcpy(why, source.conninfo_error, QUORUM_REASON_SIZE);
-		return false;
+		ereport(LOG,
+				(errmsg("quorum: checking that %s can read all of its data", source->name),
+				 errdetail("There is not enough free disk space for the old data and a copy.")));
+		if (!pgq_source_is_readable(source, why))
+			return false;
 	}
-	if (pgq_source_probe(&source, &facts, why) == PGQ_SOURCE_NO_LEADER)
+	if (!is_leader_confirmed(journal, why))
 		return false;
 	ereport(LOG,
 			(errmsg("quorum: the old data are removed: there is no room for them and a copy")));
@@ -254,27 +304,76 @@ drop_old(PgqJournal *journal, const PgqCloneLinks *linked, char *why)
 bool
 pgq_clone(PgqJournal *journal, const QuorumHardState *hard, PgqCloneLinks *linked, char *why)
 {
-	static const char *arguments[PGQ_LINKED_MAX + 16];
-	int			count = 0;
-	bool		no_room;
+	static PgqSource leader;
+	PgqCloneSources sources;
 
 	/* it may have lost its term since it was found */
-	if (!find_leader(journal, hard, journal->term, &linked->source_tablespaces, why))
+	if (!find_leader(journal, hard, journal->term, &linked->source_tablespaces, why) ||
+		!pgq_clone_list_sources(journal, hard, &sources, why))
 		return false;
 	strlcpy(why, "the data could not be moved aside", QUORUM_REASON_SIZE);
 	if ((pgq_parking_in_place() && !pgq_linked_remove_remnants()) || !pgq_parking_away() ||
-		!set_old_aside() || !clear_copy(linked) ||
-		!pgq_linked_arguments(linked, arguments, &count, why))
+		!set_old_aside() || !clear_copy(linked))
+		return false;
+
+	/* The leader then retains the WAL that follows the copy, whichever member is copied. */
+	if (pgq_source_init(&leader, journal->source_name, journal->source_host, journal->source_port))
+		pgq_source_drop_lost_slot(&leader, hard->node_id);
+	for (int i = 0; i < sources.count; i++)
+	{
+		if (clone_member(journal, hard, sources.members[i], linked, why))
+		{
+			set_source(journal, sources.members[i]);
+			return true;
+		}
+		if (!clear_copy(linked))
+			break;
+		if (i + 1 < sources.count)
+			ereport(LOG,
+					(errmsg("quorum: %s could not be copied, trying %s: %s", sources.members[i]->name,
+							sources.members[i + 1]->name, why)));
+	}
+	return false;
+}
+
+/* Copy one member into PGQ_PARKED_DATA.  The old data must have been set aside. */
+static bool
+clone_member(PgqJournal *journal, const QuorumHardState *hard, const QuorumMember *member,
+			 PgqCloneLinks *linked, char *why)
+{
+	static const char *arguments[PGQ_LINKED_MAX + 16];
+	static PgqSource source;
+	PgqSourceInfo facts = {.tablespaces = &linked->source_tablespaces};
+	bool		is_leader = member->id == journal->source;
+	int			count = 0;
+	bool		no_room;
+
+	if (!pgq_source_init(&source, member->name, member->host, member->pg_port))
+		return pgq_because(why, "%s", source.conninfo_error);
+	if (!is_leader)
+		pgq_source_allow_standby(&source);
+
+	/* Each member may have its tablespaces at other paths. */
+	if (pgq_source_probe(&source, &facts, why) == PGQ_SOURCE_NO_LEADER &&
+		(is_leader || !facts.is_standby))
+		return false;
+	if (!clear_copy(linked))
+		return pgq_because(why, "an unfinished copy could not be removed");
+	if (!pgq_linked_arguments(linked, arguments, &count, why))
 		return false;
 	no_room = !has_room();
-	while (!no_room || drop_old(journal, linked, why))
+	while (!no_room || drop_old(journal, &source, linked, why))
 	{
 		bool		has_old = pgq_file_exists(PGQ_DAMAGED_DATA);
 		bool		no_space;
 
-		if (pgq_clone_command_run(journal, hard, linked))
+		/* Recovery from a backup would have to replay the invalid WAL again. */
+		if (!pgq_damage_get(PGQ_DAMAGE_WAL, NULL) && pgq_clone_command_run(journal, hard, linked))
 			return set_modes() && pgq_parking_sync();
-		if (copy(journal, hard->node_id, arguments, count, &no_space, why))
+		ereport(LOG,
+				(errmsg("quorum: cloning %s (%u), %s of term %u", member->name, member->id,
+						is_leader ? "the leader" : "a standby", journal->term)));
+		if (copy(&source, arguments, count, &no_space, why))
 			return true;
 		no_room = no_space && is_full(linked);
 		if (!clear_copy(linked) || !no_room || !has_old)
@@ -290,31 +389,19 @@ clear_copy(const PgqCloneLinks *linked)
 }
 
 static bool
-copy(const PgqJournal *journal, QuorumNodeId self, const char **arguments, int count,
-	 bool *no_space, char *why)
+copy(const PgqSource *source, const char **arguments, int count, bool *no_space, char *why)
 {
-	static PgqSource source;
 	const char *verify[] = {"-q", PGQ_PARKED_DATA, NULL};
 	const char *fixed[] = {"-D", PGQ_PARKED_DATA, "-X", "stream", "-c", "fast", "-w", "-P", "-N",
-	"-n", "-l", "pg_quorum clone", "-d", source.conninfo.text, NULL};
+	"-n", "-l", "pg_quorum clone", "-d", source->conninfo.text, NULL};
 	Told		told = {.why = why};
 	char		path[MAXPGPATH];
 
-	ereport(LOG,
-			(errmsg("quorum: cloning %s (%u), the leader of term %u",
-					journal->source_name, journal->source, journal->term)));
 	*no_space = false;
 	memcpy(arguments + count, fixed, sizeof(fixed));
-	if (!pgq_source_init(&source, journal->source_name, journal->source_host,
-						 journal->source_port))
-	{
-		strlcpy(why, source.conninfo_error, QUORUM_REASON_SIZE);
-		return false;
-	}
 	strlcpy(why, "the copy could not be made", QUORUM_REASON_SIZE);
-	pgq_source_drop_lost_slot(&source, self);
 	told.program = "pg_basebackup";
-	if (!pgq_source_run_program(&source, told.program, arguments, note_line, &told))
+	if (!pgq_source_run_program(source, told.program, arguments, note_line, &told))
 	{
 		*no_space = told.no_space;
 		return false;

@@ -37,6 +37,7 @@
 #include "utils/varlena.h"
 
 #include "base/compat.h"
+#include "base/damage.h"
 #include "base/guc.h"
 #include "base/log_watch.h"
 #include "base/program.h"
@@ -63,7 +64,7 @@ static bool found_written_alone(PgqJournal *journal, QuorumHardState *hard);
 static void on_no_recovery(const char *message);
 static void carry_out(PgqJournal *journal, QuorumHardState *hard);
 static PgqRejoinPhase begin_anew(void);
-static PgqRejoinPhase examine(PgqJournal *journal);
+static PgqRejoinPhase examine(PgqJournal *journal, const QuorumHardState *hard);
 static PgqRejoinPhase park(PgqJournal *journal);
 static PgqRejoinPhase rewind_parked(PgqJournal *journal, QuorumHardState *hard,
 									bool interrupted);
@@ -94,6 +95,7 @@ pgq_rejoin_boot(void)
 
 	if (!pgq_journal_read(&journal))
 		refuse_to_start("the journal of a rewind is damaged");
+	pgq_log_watch_register(PGQ_LOG_EVENT_UNRECOVERABLE, on_no_recovery);
 	if (!found_written_alone(&journal, &hard) && !is_under_way(&journal))
 		return;
 
@@ -120,8 +122,6 @@ pgq_rejoin_boot(void)
 	carry_out(&journal, &hard);
 	pgq_deputy_stop();
 	pgq_program_unlock();
-	if (journal.phase == PGQ_REJOIN_PLACED)
-		pgq_log_watch_register(PGQ_LOG_EVENT_UNRECOVERABLE, on_no_recovery);
 }
 
 static bool
@@ -133,13 +133,19 @@ is_under_way(const PgqJournal *journal)
 
 /*
  * W5.  That it has lost what it acknowledged is durable first (S8).  What somebody wrote after a
- * rewind was asked for the rewind would not see.
+ * rewind was asked for the rewind would not see.  A clone that was requested for this start begins
+ * in the same way (W10).
  */
 static bool
 found_written_alone(PgqJournal *journal, QuorumHardState *hard)
 {
-	if (!pgq_journal_data_is_intact(journal) || !pgq_parking_in_place() ||
-		!pgq_written_alone(hard, journal))
+	bool		intact = pgq_journal_data_is_intact(journal);
+	bool		startable = journal->phase == PGQ_REJOIN_PLACED ||
+		(intact && journal->phase != PGQ_REJOIN_WANTS_CLONE);
+
+	if (!pgq_parking_in_place() ||
+		!((intact && pgq_written_alone(hard, journal)) ||
+		  (startable && pgq_clone_request_at_boot(hard, journal))))
 		return false;
 	hard->recovering = true;
 	hard->votes_by = (QuorumWalPos) {0, 0}; /* nobody knows what it has lost (W7) */
@@ -153,15 +159,22 @@ found_written_alone(PgqJournal *journal, QuorumHardState *hard)
 /*
  * Rewound data are consistent when the leader's log has been read to where it ended at the
  * time.  A leader that died right then may have taken the last of it along: its successor
- * cannot help, and no boot ever would.
+ * cannot help, and no boot ever would.  Other data may be the last that there are.
  */
 static void
 on_no_recovery(const char *message)
 {
+	static bool handled = false;	/* a message may match several patterns */
 	PgqJournal	journal;
 
-	if (!pgq_journal_read(&journal) || journal.phase != PGQ_REJOIN_PLACED)
+	if (handled || pgq_shared->boot_membership != PGQ_MEMBER || !pgq_journal_read(&journal))
 		return;
+	handled = true;
+	if (journal.phase != PGQ_REJOIN_PLACED)
+	{
+		pgq_clone_request_after_recovery_failure(message);
+		return;
+	}
 	journal.phase = PGQ_REJOIN_NEEDS_CLONE;
 	strlcpy(journal.reason, message, sizeof(journal.reason));
 	if (pgq_journal_write(&journal))
@@ -187,7 +200,7 @@ carry_out(PgqJournal *journal, QuorumHardState *hard)
 				next = begin_anew();
 				break;
 			case PGQ_REJOIN_REQUESTED:
-				next = examine(journal);
+				next = examine(journal, hard);
 				break;
 			case PGQ_REJOIN_REWINDING:
 				next = rewind_parked(journal, hard, interrupted);
@@ -284,6 +297,7 @@ needs_no_clone(PgqJournal *journal)
 		!pgq_fork_point_find(journal, source_history.data, why))
 		return false;
 	if (pgq_fork_point_wal_is_prefix(journal) &&
+		!pgq_clone_is_requested_by_operator() && !pgq_damage_get(PGQ_DAMAGE_WAL, NULL) &&
 		pgq_source_init(&source, journal->source_name, journal->source_host,
 						 journal->source_port) &&
 		pgq_source_has_segment(&source, pgq_fork_point_next_segment_tli(journal), journal->end.lsn))
@@ -302,6 +316,7 @@ do_without(PgqJournal *journal, PgqRejoinPhase phase, const char *why)
 
 	strlcpy(reason, journal->reason, sizeof(reason));
 	snprintf(needs, sizeof(needs), "needs a clone: %s; %s", reason, why);
+	pgq_clone_request_finish(why);
 	if (pgq_journal_has_unelected_writes(journal))
 		ereport(FATAL,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
@@ -319,9 +334,10 @@ do_without(PgqJournal *journal, PgqRejoinPhase phase, const char *why)
  * from a leader that is a copy itself.
  */
 static PgqRejoinPhase
-examine(PgqJournal *journal)
+examine(PgqJournal *journal, const QuorumHardState *hard)
 {
 	static PgqLinks tablespaces;
+	PgqCloneSources sources;
 	char		why[QUORUM_REASON_SIZE];
 	PgqRejoinPhase phase = PGQ_REJOIN_FAILED;
 	bool		asked;
@@ -337,6 +353,9 @@ examine(PgqJournal *journal)
 	else if (!pgq_fork_point_find(journal, source_history.data, why) ||
 			 !pgq_linked_fits(&tablespaces, why))
 		phase = PGQ_REJOIN_HOPELESS;
+	else if (pgq_clone_leader_is_damaged(journal) &&
+			 pgq_clone_list_sources(journal, hard, &sources, why))
+		snprintf(why, sizeof(why), "the leader %s is damaged", journal->source_name);	/* W10 */
 	else if (!pgq_source_accepts_rewind_connection(journal, why))
 		pgq_journal_record_unreachable(journal);
 	else
@@ -519,6 +538,11 @@ place(const PgqJournal *journal)
 		refuse_to_start("the rewound data could not be moved back");
 	if (journal->fork.tli != 0)
 		pgq_rollback_keep(journal);
+	if (journal->cloned)
+	{
+		(void) pgq_damage_clear_all();
+		pgq_clone_request_finish(NULL);
+	}
 
 	/* the server has read the file that was here when it began to start */
 	LocalProcessControlFile(true);

@@ -49,7 +49,7 @@ extern bool pgq_clone_find_source(PgqJournal *journal, QuorumHardState *hard, ch
 extern void pgq_clone_see_members(PgqJournal *journal, QuorumHardState *hard);
 
 /*
- * Make one attempt to clone the leader named in the journal: move the old data aside and put a
+ * Make one attempt to clone each sound member in turn: move the old data aside and put a
  * verified base backup into PGQ_PARKED_DATA.  The locations used outside the data directory are
  * recorded in *linked.  Returns false, with the reason in "why", on failure.
  *
@@ -65,6 +65,41 @@ extern bool pgq_clone(PgqJournal *journal, const QuorumHardState *hard, PgqClone
  * is empty.  The result is durable if true is returned, and the call can be repeated.
  */
 extern bool pgq_clone_undo(const PgqCloneLinks *linked);
+
+extern bool pgq_clone_has_other_data_member(char *why);
+
+extern bool pgq_clone_find_confirmed_source(PgqJournal *journal, const QuorumHardState *hard,
+											char *why);
+
+/* ---- clone_request.c --------------------------------------------------- */
+
+#define PGQ_CLONE_OPERATOR_REASON	"the operator has requested it"
+
+extern bool pgq_clone_is_requested_by_operator(void);
+
+extern void pgq_clone_request_finish(const char *failure);
+
+extern bool pgq_clone_request_running(char *why);
+
+extern void pgq_clone_request_poll(void);
+
+extern void pgq_clone_request_after_recovery_failure(const char *message);
+
+extern bool pgq_clone_request_at_boot(QuorumHardState *hard, PgqJournal *journal);
+
+/* ---- clone_sources.c --------------------------------------------------- */
+
+/* The members that can be cloned, best first. */
+typedef struct PgqCloneSources
+{
+	int			count;
+	const QuorumMember *members[QUORUM_MAX_NODES];
+} PgqCloneSources;
+
+extern bool pgq_clone_leader_is_damaged(const PgqJournal *journal);
+
+extern bool pgq_clone_list_sources(const PgqJournal *journal, const QuorumHardState *hard,
+								   PgqCloneSources *sources, char *why);
 
 /* ---- clone_command.c, clone_verify.c ------------------------------------ */
 
@@ -285,6 +320,7 @@ typedef struct PgqSource
 	char		name[QUORUM_NAME_SIZE];	/* name of the member */
 	PgqConninfo conninfo;		/* contains no secrets, because it is visible in ps */
 	PgqConninfoSecrets secrets;
+	bool		may_be_standby; /* set by pgq_source_allow_standby() */
 	char		conninfo_error[QUORUM_REASON_SIZE];	/* set if quorum.conninfo cannot be used */
 } PgqSource;
 
@@ -315,6 +351,13 @@ typedef struct PgqSourceInfo
 } PgqSourceInfo;
 
 extern bool pgq_source_init(PgqSource *source, const char *name, const char *host, uint16 port);
+
+extern void pgq_source_allow_standby(PgqSource *source);
+
+extern bool pgq_source_query(const PgqSource *source, const char *sql, const char *more,
+							 PgqProgramLineCallback line, void *arg);
+
+extern bool pgq_source_is_readable(const PgqSource *source, char *reason);
 
 extern bool pgq_source_run_program(const PgqSource *source, const char *program,
 								   const char *const *arguments, PgqProgramLineCallback line,

@@ -21,6 +21,7 @@
 #include "storage/ipc.h"
 #include "utils/timestamp.h"
 
+#include "base/damage.h"
 #include "base/files.h"
 #include "base/history.h"
 #include "base/program.h"
@@ -120,7 +121,12 @@ pgq_rejoin_request(const QuorumMember *source, QuorumTerm term, char *reason)
 	journal.phase = PGQ_REJOIN_REQUESTED;
 	journal.attempts = 1;
 	journal.requested_at = GetCurrentTimestamp();
-	if (leader_removed_needed_wal())
+	if (pgq_clone_is_requested_by_operator() && pg_atomic_read_u32(&pgq_shared->clone_requested) != 0)
+	{
+		journal.phase = PGQ_REJOIN_WANTS_CLONE;
+		strlcpy(journal.reason, PGQ_CLONE_OPERATOR_REASON, sizeof(journal.reason));
+	}
+	else if (leader_removed_needed_wal() || pg_atomic_read_u32(&pgq_shared->clone_requested) != 0)
 	{
 		if (!plan_clone_for_missing_wal(&journal, &last, term, reason))
 			return false;
@@ -143,7 +149,9 @@ pgq_rejoin_request(const QuorumMember *source, QuorumTerm term, char *reason)
 		return pgq_because(reason, "its journal could not be written");
 	}
 	requested = true;
-	pgq_request_restart(PGQ_RESTART_FAST, "the leader does not have all of its WAL, it has to be rewound");
+	pgq_request_restart(PGQ_RESTART_FAST, pg_atomic_read_u32(&pgq_shared->clone_requested) != 0 ?
+						"it has to be cloned" :
+						"the leader does not have all of its WAL, it has to be rewound");
 	return true;
 }
 
@@ -262,9 +270,9 @@ clone_retry_delay_ms(const PgqJournal *last)
 }
 
 /*
- * Turn *journal into a clone request because the leader has removed WAL that this member needs; the
- * local WAL has not diverged, so a rewind would not help.  Returns false, with "reason" set, if
- * cloning is not possible or the retry delay has not elapsed.
+ * Turn *journal into a clone request because WAL that this member needs has been removed or is
+ * damaged; the local WAL has not diverged, so a rewind would not help.  Returns false, with "reason"
+ * set, if cloning is not possible or the retry delay has not elapsed.
  */
 static bool
 plan_clone_for_missing_wal(PgqJournal *journal, const PgqJournal *last, QuorumTerm term,
@@ -283,8 +291,9 @@ plan_clone_for_missing_wal(PgqJournal *journal, const PgqJournal *last, QuorumTe
 		journal->unreachable_count = last->unreachable_count;
 	}
 	journal->phase = PGQ_REJOIN_WANTS_CLONE;
-	strlcpy(journal->reason, "its leader has removed the WAL that comes next",
-			sizeof(journal->reason));
+	if (leader_removed_needed_wal() || !pgq_damage_get(PGQ_DAMAGE_WAL, journal->reason))
+		strlcpy(journal->reason, "its leader has removed the WAL that comes next",
+				sizeof(journal->reason));
 	return true;
 }
 

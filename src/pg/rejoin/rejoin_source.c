@@ -104,6 +104,7 @@ static bool merge_user_service_entry(PgqConninfoSecrets *secrets);
 static bool append_service_section(const char *path, const char *service,
 								   PgqConninfoSecrets *secrets);
 static bool source_is_still_leader(const void *source);
+static bool source_responds(const void *source);
 static bool should_continue_receiving(const void *stream);
 static bool probe_via_database(const PgqSource *source, const char *dbname, PgqSourceInfo *info,
 							   char *reason);
@@ -152,6 +153,7 @@ pgq_source_init(PgqSource *source, const char *name, const char *host, uint16 po
 	char		number[16];
 
 	strlcpy(source->name, name, sizeof(source->name));
+	source->may_be_standby = false;
 	pgq_database_list_load(&databases, last_database);
 	pgq_conninfo_build_start(conninfo, &source->secrets);
 	if (source->secrets.service[0] != '\0')
@@ -256,9 +258,19 @@ append_service_section(const char *path, const char *service, PgqConninfoSecrets
 }
 
 /*
- * Run a client program that copies from the leader ("source"), passing each output line to the
- * callback.  The program is terminated if that server hangs or is no longer a leader.  Returns true
- * if the program succeeded.
+ * Let the programs that copy from this source accept a standby.  Call after pgq_source_init().
+ */
+void
+pgq_source_allow_standby(PgqSource *source)
+{
+	source->may_be_standby = true;
+	pgq_conninfo_add(&source->conninfo, "target_session_attrs", "any");
+}
+
+/*
+ * Run a client program that copies from "source", passing each output line to the callback.  The
+ * program is terminated if that server hangs, or is no longer a leader although it must be one.
+ * Returns true if the program succeeded.
  */
 bool
 pgq_source_run_program(const PgqSource *source, const char *program, const char *const *arguments,
@@ -266,7 +278,7 @@ pgq_source_run_program(const PgqSource *source, const char *program, const char 
 {
 	PgqProgramServer server = {
 		.secrets = &source->secrets,
-		.is_responsive = source_is_still_leader,
+		.is_responsive = source->may_be_standby ? source_responds : source_is_still_leader,
 		.arg = source
 	};
 
@@ -280,6 +292,15 @@ source_is_still_leader(const void *source)
 	char		reason[QUORUM_REASON_SIZE];
 
 	return pgq_source_probe(source, &info, reason) != PGQ_SOURCE_NO_LEADER;
+}
+
+static bool
+source_responds(const void *source)
+{
+	PgqSourceInfo info = {0};
+	char		reason[QUORUM_REASON_SIZE];
+
+	return pgq_source_probe(source, &info, reason) != PGQ_SOURCE_NO_LEADER || info.is_standby;
 }
 
 /*
@@ -520,12 +541,8 @@ static bool
 should_continue_receiving(const void *stream)
 {
 	const ReceiveContext *waiting = stream;
-	PgqSourceInfo info = {0};
-	char		reason[QUORUM_REASON_SIZE];
 
-	return pgq_now_mono() < waiting->until &&
-		(pgq_source_probe(waiting->source, &info, reason) != PGQ_SOURCE_NO_LEADER ||
-		 info.is_standby);
+	return pgq_now_mono() < waiting->until && source_responds(waiting->source);
 }
 
 /*
@@ -572,8 +589,8 @@ pgq_source_log_follow_failure(const PgqSource *source, const char *reason)
 }
 
 /*
- * Return true if the source's pg_wal still has the segment that contains this WAL position.
- * Returns false if the query fails.
+ * Return true if the source's pg_wal still has the segment that contains this WAL position, and the
+ * file is not truncated.  Returns false if the query fails.
  */
 bool
 pgq_source_has_segment(const PgqSource *source, TimeLineID tli, XLogRecPtr lsn)
@@ -585,8 +602,8 @@ pgq_source_has_segment(const PgqSource *source, TimeLineID tli, XLogRecPtr lsn)
 
 	XLByteToSeg(lsn, number, wal_segment_size);
 	XLogFileName(segment, tli, number, wal_segment_size);
-	snprintf(sql, sizeof(sql), "SELECT ((pg_stat_file('pg_wal/%s', true)).size IS NOT NULL)::int",
-			 segment);
+	snprintf(sql, sizeof(sql), "SELECT ((pg_stat_file('pg_wal/%s', true)).size = %d)::int",
+			 segment, wal_segment_size);
 	return query_single_value(source, sql, reason) && strcmp(reason, "1") == 0;
 }
 
@@ -608,6 +625,34 @@ pgq_source_drop_lost_slot(const PgqSource *source, QuorumNodeId id)
 		ereport(LOG,
 				(errmsg("quorum: the slot \"%s\" on the leader has lost its WAL and could not be dropped: %s",
 						slot_name, reason)));
+}
+
+/*
+ * Run "sql", and then "more" unless it is NULL, on a replication connection to a database of the
+ * source.  Each output line is passed to the callback.  Returns true on success.
+ */
+bool
+pgq_source_query(const PgqSource *source, const char *sql, const char *more,
+				 PgqProgramLineCallback line, void *arg)
+{
+	return run_psql(source, last_database, "database", sql, more, line, arg);
+}
+
+/*
+ * Have the source read all files of a base backup and verify their checksums, without sending them.
+ * Returns false, with "reason" set, if that fails.
+ *
+ * With "-X none" instead of "-X fetch", pg_basebackup would wait for WAL archiving.
+ */
+bool
+pgq_source_is_readable(const PgqSource *source, char *reason)
+{
+	const char *arguments[] = {"--target=blackhole", "-X", "fetch", "-c", "fast", "-w", "--no-manifest",
+	"-l", "pg_quorum read test", "-d", source->conninfo.text, NULL};
+	char		message[QUORUM_REASON_SIZE] = "";
+
+	return pgq_source_run_program(source, "pg_basebackup", arguments, save_first_line, message) ||
+		pgq_because(reason, "%s cannot read its data: %s", source->name, message);
 }
 
 /*

@@ -171,7 +171,7 @@ find_upstream(QuorumView *view, QuorumMember *upstream)
  * Called by the WAL receiver before it connects.
  *
  * Returns false if there is no leader, if this member is the leader, if the local WAL has diverged
- * from this term's leader, or if that leader recently lacked the WAL we need.
+ * from this term's leader, if that leader recently lacked the WAL we need, or if a clone is requested.
  */
 bool
 pgq_follow_choose_upstream(QuorumMember *upstream, QuorumTerm *term)
@@ -181,7 +181,7 @@ pgq_follow_choose_upstream(QuorumMember *upstream, QuorumTerm *term)
 	QuorumMember rechecked;
 	bool		chosen = true;
 
-	if (!find_upstream(&view, upstream))
+	if (pg_atomic_read_u32(&pgq_shared->clone_requested) != 0 || !find_upstream(&view, upstream))
 		return false;
 
 	SpinLockAcquire(&pgq_shared->stream_mutex);
@@ -275,6 +275,8 @@ pgq_follow_stop_reason(QuorumTerm term)
 
 	if (pg_atomic_read_u64(&pgq_shared->fence_term) > term)
 		return "a newer term has been promised";
+	if (pg_atomic_read_u32(&pgq_shared->clone_requested) != 0)
+		return "this member will be cloned";
 
 	SpinLockAcquire(&pgq_shared->stream_mutex);
 	leave = pgq_shared->stream.must_disconnect;

@@ -2,10 +2,10 @@
  * segment_fetch.c
  *	  Fetch a missing WAL segment from another member.
  *
- * There are two uses.  A recently cloned member has no WAL from before its clone.  If it is elected
+ * There are three uses.  A recently cloned member has no WAL from before its clone.  If it is elected
  * while archiving is behind, it fetches the unarchived segments from the other members, which
  * retain them (see archive_progress.c; rule B1).  And a delayed standby may need WAL that the
- * leader has removed but another member still has.
+ * leader has removed but another member still has.  wal_repair.c looks for a valid copy of a record.
  *
  * The segment is streamed through libpqwalreceiver into a temporary file, which is then renamed
  * into pg_wal.  The caller blocks during the transfer.
@@ -38,10 +38,19 @@
 /* Header of an XLogData message: 'w', start LSN, end of WAL, send time. */
 #define HEADER_SIZE		(1 + 3 * sizeof(uint64))
 
+typedef struct SegmentTransfer
+{
+	TimeLineID	tli;
+	XLogSegNo	segno;
+	int			fd;				/* file to write */
+	bool		partial;		/* stop at the end of the member's WAL instead of waiting for more */
+	int			received;		/* bytes written to the file; -1 until the member is connected */
+} SegmentTransfer;
+
 static bool fetch_segment_from_member(const QuorumMember *member, const char *name);
-static bool stream_segment_to_file(const QuorumMember *member, TimeLineID tli, XLogRecPtr begin,
-								   int fd);
-static bool receive_segment(WalReceiverConn *conn, XLogRecPtr begin, int fd);
+static void try_transfer(const QuorumMember *member, SegmentTransfer *transfer);
+static void stream_segment_to_file(const QuorumMember *member, SegmentTransfer *transfer);
+static void receive_segment(WalReceiverConn *conn, SegmentTransfer *transfer);
 
 /*
  * Fetch the named WAL segment from the first reachable member that has it.  Returns true once the
@@ -72,34 +81,64 @@ pgq_segment_fetch(const char *name, const char *purpose)
 }
 
 /*
- * Try to fetch the segment from one member.  libpqwalreceiver raises an ERROR if the segment is
- * unavailable; we catch it and return false, so that the caller can try the next member.
+ * Write as much of a segment to fd as the member has now.  Returns the number of bytes, or -1 if the
+ * member cannot be reached.  The contents are neither validated nor flushed.
  */
+int
+pgq_segment_fetch_available(const QuorumMember *member, TimeLineID tli, XLogSegNo segno, int fd)
+{
+	SegmentTransfer transfer = {tli, segno, fd, true, -1};
+
+	try_transfer(member, &transfer);
+	return transfer.received;
+}
+
+/* Try to fetch the complete segment from one member into pg_wal. */
 static bool
 fetch_segment_from_member(const QuorumMember *member, const char *name)
 {
+	SegmentTransfer transfer = {.received = -1};
+	char		path[MAXPGPATH];
+	bool		fetched;
+
+	transfer.fd = BasicOpenFile(FETCHED_FILE, O_WRONLY | O_CREAT | O_TRUNC | PG_BINARY);
+	if (transfer.fd < 0)
+		return false;
+	XLogFromFileName(name, &transfer.tli, &transfer.segno, wal_segment_size);
+	snprintf(path, sizeof(path), XLOGDIR "/%s", name);
+	try_transfer(member, &transfer);
+	fetched = transfer.received == wal_segment_size && fsync(transfer.fd) == 0 &&
+		rename(FETCHED_FILE, path) == 0 && pgq_directory_sync(XLOGDIR);
+	close(transfer.fd);
+	if (!fetched)
+		(void) unlink(FETCHED_FILE);
+	return fetched;
+}
+
+/*
+ * Run the transfer.  libpqwalreceiver raises an ERROR if the segment is unavailable; we catch it, so
+ * that the caller can try the next member.
+ */
+static void
+try_transfer(const QuorumMember *member, SegmentTransfer *transfer)
+{
 	MemoryContext caller_context = CurrentMemoryContext;
 	MemoryContext fetch_context = AllocSetContextCreate(caller_context, "pg_quorum fetch", ALLOCSET_DEFAULT_SIZES);
-	TimeLineID	tli;
-	XLogSegNo	segno;
-	char		path[MAXPGPATH];
-	volatile bool fetched = false;
-	int			fd = BasicOpenFile(FETCHED_FILE, O_WRONLY | O_CREAT | O_TRUNC | PG_BINARY);
 
-	XLogFromFileName(name, &tli, &segno, wal_segment_size);
-	snprintf(path, sizeof(path), XLOGDIR "/%s", name);
 	MemoryContextSwitchTo(fetch_context);
 	PG_TRY();
 	{
-		fetched = fd >= 0 && stream_segment_to_file(member, tli, segno * wal_segment_size, fd);
+		stream_segment_to_file(member, transfer);
 	}
 	PG_CATCH();
 	{
 		ErrorData  *error;
+		char		name[MAXFNAMELEN];
 
 		MemoryContextSwitchTo(fetch_context);
 		error = CopyErrorData();
 		FlushErrorState();
+		XLogFileName(name, transfer->tli, transfer->segno, wal_segment_size);
 		ereport(DEBUG1,
 				(errmsg("%s cannot send WAL segment \"%s\": %s", member->name, name,
 						error->message)));
@@ -107,22 +146,11 @@ fetch_segment_from_member(const QuorumMember *member, const char *name)
 	PG_END_TRY();
 	MemoryContextSwitchTo(caller_context);
 	MemoryContextDelete(fetch_context);
-
-	fetched = fetched && fsync(fd) == 0 && rename(FETCHED_FILE, path) == 0 &&
-		pgq_directory_sync(XLOGDIR);
-	if (fd >= 0)
-		close(fd);
-	if (!fetched)
-		(void) unlink(FETCHED_FILE);
-	return fetched;
 }
 
-/*
- * Connect to the member and stream the segment that starts at "begin" into fd.  Returns true if it
- * was received completely.  May raise an error.
- */
-static bool
-stream_segment_to_file(const QuorumMember *member, TimeLineID tli, XLogRecPtr begin, int fd)
+/* Connect to the member and stream the segment into the file.  May raise an error. */
+static void
+stream_segment_to_file(const QuorumMember *member, SegmentTransfer *transfer)
 {
 	const bool	replication = true;	/* PGQ_WALRCV_CONNECT_ARGS() refers to these variables by
 									 * name */
@@ -132,38 +160,39 @@ stream_segment_to_file(const QuorumMember *member, TimeLineID tli, XLogRecPtr be
 	char	   *error = NULL;
 	char	  **err = &error;
 	char	   *conninfo = pgq_follow_fetch_conninfo(member, err);
-	WalRcvStreamOptions options = {.logical = false, .startpoint = begin};
+	WalRcvStreamOptions options = {.logical = false,
+	.startpoint = transfer->segno * wal_segment_size};
 	WalReceiverConn *conn;
-	volatile bool complete = false;
 
 	(void) replication;
 	(void) must_use_password;
-	options.proto.physical.startpointTLI = tli;
+	options.proto.physical.startpointTLI = transfer->tli;
 	if (conninfo == NULL)
-		return false;
+		return;
 	conn = (WalReceiverFunctions->walrcv_connect) (PGQ_WALRCV_CONNECT_ARGS(conninfo));
 	if (conn == NULL)
-		return false;
+		return;
+	transfer->received = 0;
 	PG_TRY();
 	{
-		complete = walrcv_startstreaming(conn, &options) &&
-			receive_segment(conn, begin, fd);
+		if (walrcv_startstreaming(conn, &options))
+			receive_segment(conn, transfer);
 	}
 	PG_FINALLY();
 	{
 		walrcv_disconnect(conn);
 	}
 	PG_END_TRY();
-	return complete;
 }
 
 /*
- * Receive exactly one segment from the stream and write it to fd, ignoring any WAL after it.
- * Returns false on timeout, on a write error, or if the stream ends early or has a gap.
+ * Receive one segment from the stream and write it to the file, ignoring any WAL after it.  Stops
+ * early on timeout, on a write error, or if the stream ends or has a gap.
  */
-static bool
-receive_segment(WalReceiverConn *conn, XLogRecPtr begin, int fd)
+static void
+receive_segment(WalReceiverConn *conn, SegmentTransfer *transfer)
 {
+	XLogRecPtr	begin = transfer->segno * wal_segment_size;
 	XLogRecPtr	received_upto = begin;
 	XLogRecPtr	end = begin + wal_segment_size;
 
@@ -173,9 +202,10 @@ receive_segment(WalReceiverConn *conn, XLogRecPtr begin, int fd)
 		pgsocket	wait_fd = PGINVALID_SOCKET;
 		int			length = walrcv_receive(conn, &message, &wait_fd);
 		uint64		from;
+		uint64		wal_end;
 
 		if (length < 0)
-			return false;
+			return;
 		if (length == 0)
 		{
 			int			events = WaitLatchOrSocket(MyLatch, WL_SOCKET_READABLE | WL_LATCH_SET |
@@ -185,18 +215,21 @@ receive_segment(WalReceiverConn *conn, XLogRecPtr begin, int fd)
 			ResetLatch(MyLatch);
 			CHECK_FOR_INTERRUPTS();
 			if (events & WL_TIMEOUT)
-				return false;
+				return;
 			continue;
 		}
 		if (message[0] != 'w' || length <= (int) HEADER_SIZE)
 			continue;
 		memcpy(&from, message + 1, sizeof(from));
 		if (pg_ntoh64(from) != received_upto)
-			return false;
+			return;
 		length = Min((uint64) length - HEADER_SIZE, end - received_upto);
-		if (pwrite(fd, message + HEADER_SIZE, length, received_upto - begin) != length)
-			return false;
+		if (pwrite(transfer->fd, message + HEADER_SIZE, length, received_upto - begin) != length)
+			return;
 		received_upto += length;
+		transfer->received += length;
+		memcpy(&wal_end, message + 1 + sizeof(from), sizeof(wal_end));
+		if (transfer->partial && received_upto >= pg_ntoh64(wal_end))
+			return;
 	}
-	return true;
 }

@@ -7,6 +7,13 @@
 
 #include "postgres.h"
 
+#include "access/xlogdefs.h"
+
+#include "core/quorum_types.h"
+
+extern int	pgq_segment_fetch_available(const QuorumMember *member, TimeLineID tli, XLogSegNo segno,
+										int fd);
+
 extern bool pgq_segment_fetch(const char *name, const char *purpose);
 
 #endif							/* PGQ_SEGMENT_FETCH_H */

@@ -48,6 +48,7 @@
 #include "wal/consistent.h"
 #include "wal/timeline.h"
 #include "wal/walsync.h"
+#include "wal_repair.h"
 #include "walarchive/walarchive.h"
 
 #define PROMOTION_WAIT_MS	10000	/* for the leader to reach its timeline */
@@ -119,6 +120,7 @@ pgq_stream_init(void)
 		elog(ERROR, "libpqwalreceiver did not initialize correctly");
 
 	pgq_follow_init();
+	pgq_wal_repair_init();
 	real_functions = pgq_stream_archive_init(pgq_stream_conn_init(WalReceiverFunctions),
 											 &stream.history, &stream.term);
 	wrapped = *real_functions;
@@ -290,7 +292,13 @@ stream_receive(WalReceiverConn *conn, char **buffer, pgsocket *wait_fd)
 		return 0;
 	}
 	if (length > WAL_HEADER_SIZE && (*buffer)[0] == 'w')
-		stream_claim(reply_position(*buffer, WAL_START_OFFSET) + length - WAL_HEADER_SIZE);
+	{
+		XLogRecPtr	start = reply_position(*buffer, WAL_START_OFFSET);
+
+		pgq_wal_repair_patch_message(stream.term, start, *buffer + WAL_HEADER_SIZE,
+									 length - WAL_HEADER_SIZE);
+		stream_claim(start + length - WAL_HEADER_SIZE);
+	}
 	return length;
 }
 
@@ -482,6 +490,8 @@ stream_may_acknowledge(void)
 	if (pg_atomic_read_u32(&pgq_shared->rewind_begun) != 0) /* W2 */
 		return false;
 	if (!pgq_stream_gap_closed())	/* P5 */
+		return false;
+	if (pgq_wal_repair_is_pending())	/* W11 */
 		return false;
 	return pg_atomic_read_u64(&pgq_shared->fence_term) == stream.term;	/* S2 */
 }

@@ -37,6 +37,7 @@
 #include "stream.h"
 #include "wal/abort_contrecord.h"
 #include "wal/timeline.h"
+#include "wal_repair.h"
 
 static XLogRecPtr stream_start = InvalidXLogRecPtr; /* invalid = what is before it is whole */
 static XLogRecPtr gap_from = InvalidXLogRecPtr; /* invalid = there is none */
@@ -52,7 +53,7 @@ pgq_stream_gap_begin(void)
 	static bool counted = false;
 	XLogRecPtr	replayed = GetXLogReplayRecPtr(NULL);
 
-	if (counted)
+	if (counted || pgq_wal_repair_is_pending())
 		return;
 	counted = true;
 	if (GetWalRcvFlushRecPtr(NULL, NULL) <= replayed ||

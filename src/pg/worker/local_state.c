@@ -298,6 +298,9 @@ pgq_local_state_collect_facts(QuorumFacts *facts)
 {
 	PgqStreamReport report;
 
+	/* Like the fence, this stops acknowledgements, and must be read before the WAL positions. */
+	bool		clone_requested = pg_atomic_read_u32(&pgq_shared->clone_requested) != 0;
+
 	memset(facts, 0, sizeof(*facts));
 	facts->slots = pgq_failover_slots_cached_hash();
 
@@ -354,6 +357,8 @@ pgq_local_state_collect_facts(QuorumFacts *facts)
 	}
 	facts->log_damaged = pg_atomic_read_u32(&pgq_shared->wal_damaged) != 0;
 	facts->diverged = report.diverged_term != 0 && report.diverged_term == facts->fence_term;
+	if (clone_requested && facts->phase != QUORUM_PHASE_PRIMARY)
+		facts->diverged = true;
 
 	facts->newest_tli = get_newest_timeline_cached(facts, &report);
 	facts->promotable = is_promotable_cached(facts);

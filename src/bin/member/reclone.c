@@ -1,0 +1,172 @@
+/*
+ * reclone.c
+ *	  pg_quorum rejoin --clone: replace the data of a member with a copy of a sound member.
+ *
+ * The server makes the copy, and enforces the rules for it (see src/pg/rejoin/clone_request.c).
+ * This command moves the leadership away, writes the request file, and waits for the result.  It
+ * also works if it cannot connect to any server, because a damaged one may reject all sessions.
+ */
+#include "reclone.h"
+
+#include <unistd.h>
+
+#include "bin/base/file_io.h"
+#include "bin/host/local.h"
+#include "net/clone_request_file.h"
+
+#define DEFAULT_WAIT_SECONDS	(24 * 3600)
+#define STREAMING_WAIT_MS		30000
+#define POLL_MS					200
+#define STOPPED_POLLS			10	/* postmaster.pid is briefly missing in a restart in place */
+
+typedef struct Reclone
+{
+	const AdminOptions *admin;
+	LocalServer server;
+	const char *name;			/* name of the member */
+	const char *hosts;			/* addresses of the other members */
+	const char *ports;
+	const char *request_path;
+} Reclone;
+
+static bool
+is_server_running(const Reclone *reclone)
+{
+	char	   *host;
+	char	   *port;
+
+	return server_address(reclone->server.directory, &host, &port);
+}
+
+/* Wait a limited time until the member streams from another one.  Returns true if it does. */
+static bool
+wait_until_streaming(const Reclone *reclone)
+{
+	int64		deadline = monotonic_ms() + STREAMING_WAIT_MS;
+	bool		streaming = false;
+
+	while (!streaming && !interrupted() && monotonic_ms() < deadline)
+	{
+		Survey	   *survey = survey_collect_with_hosts(&reclone->admin->common, reclone->hosts,
+													   reclone->ports);
+		const Member *self = survey->reference != NULL ?
+			survey_find_member(survey, reclone->name) : NULL;
+
+		streaming = self != NULL && survey->leader != NULL && self != survey->leader && self->streaming;
+		survey_free(survey);
+		if (!streaming)
+			sleep_ms(POLL_MS);
+	}
+	return streaming;
+}
+
+/*
+ * Make sure that the cluster can do without the running member: ask if commits would have to wait for
+ * it, and hand over if it leads.  Logs an error and returns false on failure.
+ */
+static bool
+release_running_member(const Reclone *reclone)
+{
+	Survey	   *survey = survey_collect_with_hosts(&reclone->admin->common, reclone->hosts,
+												   reclone->ports);
+	const Member *self = survey->reference != NULL ? survey_find_member(survey, reclone->name) : NULL;
+
+	if (self == NULL)
+		return true;
+	if (survey->leader == NULL)
+		return refuse("the cluster has no leader",
+					  psprintf("Run \"%s\" to see why.", command_line_for_hint("status")));
+	if (!reclone->admin->yes && strcmp(self->kind, "voter") == 0 && self->reachable &&
+		survey->voters > 1 && survey->voters_reachable - 1 < survey->quorum &&
+		!ask_yes("The other voters are no majority, so commits will wait until the copy is complete. Continue?"))
+		return refuse("not confirmed, nothing was changed", NULL);
+	if (self != survey->leader)
+		return true;
+	if (admin_switchover(reclone->admin, 0) == NULL)
+		return refuse("member \"%s\" is the leader, and could not hand over",
+					  psprintf("Make another member the leader with \"%s\", then run the same command again.",
+							   command_line_for_hint("switchover")), reclone->name);
+
+	/* The former leader restarts as a standby.  It may be too damaged to stream. */
+	(void) wait_until_streaming(reclone);
+	return !interrupted();
+}
+
+/* Start the server, without waiting until the clone is complete and it accepts connections. */
+static void
+start_server(Reclone *reclone)
+{
+	char	   *address;
+	char	   *host;
+
+	find_config_directory(&reclone->server);
+	address = server_setting(&reclone->server, "quorum.address");
+	if (address != NULL)
+		(void) split_address(address, &host, &reclone->server.standby_port);
+	(void) server_start(&reclone->server);
+}
+
+/* Wait until the server has replaced the request with its result.  Returns true on success. */
+static bool
+wait_for_result(const Reclone *reclone)
+{
+	int			seconds = reclone->admin->seconds > 0 ? reclone->admin->seconds : DEFAULT_WAIT_SECONDS;
+	int64		deadline = monotonic_ms() + seconds * INT64CONST(1000);
+	int			stopped = 0;
+
+	while (!interrupted() && monotonic_ms() < deadline)
+	{
+		char	   *text = file_read_if_possible(reclone->request_path);
+		bool		done = text != NULL && strcmp(text, PGQ_CLONE_REQUEST_DONE) == 0;
+		bool		failed = text != NULL &&
+			strncmp(text, PGQ_CLONE_REQUEST_FAILED, strlen(PGQ_CLONE_REQUEST_FAILED)) == 0;
+
+		stopped = is_server_running(reclone) ? 0 : stopped + 1;
+		if (done || failed || stopped == STOPPED_POLLS)
+			(void) unlink(reclone->request_path);
+		if (done)
+			return true;
+		if (failed)
+			return refuse("member \"%s\" was not cloned: %s", "Its server log has the details.",
+						  reclone->name, text + strlen(PGQ_CLONE_REQUEST_FAILED));
+		if (text == NULL)
+			return refuse("the server has reported no result", "See its server log.");
+		if (stopped == STOPPED_POLLS)
+			return refuse("the server of member \"%s\" is not running",
+						  "See its server log. If it cannot read pg_control or its configuration, use \"pg_quorum replace --overwrite\".",
+						  reclone->name);
+		free(text);
+		sleep_ms(POLL_MS);
+	}
+	return refuse("the clone of member \"%s\" is not complete yet",
+				  "The request stays in effect. The server log shows the progress.", reclone->name);
+}
+
+/*
+ * Clone the member "name", whose data directory is admin->common.directory.  "hosts" and "ports" list
+ * the other members.  Returns the exit code.
+ */
+int
+reclone_member(const AdminOptions *admin, const char *name, const char *hosts, const char *ports)
+{
+	Reclone		reclone = {admin, {.directory = admin->common.directory}, name, hosts, ports,
+	psprintf("%s/" PGQ_CLONE_REQUEST_FILE, admin->common.directory)};
+	bool		running = is_server_running(&reclone);
+
+	if (hosts == NULL)
+		return refuse_exit("no other member has data that could be copied", "Restore a backup instead.");
+	if (running && !release_running_member(&reclone))
+		return interrupted() ? EXIT_INTERRUPTED : EXIT_DEGRADED;
+	file_write(reclone.request_path, running ? PGQ_CLONE_REQUEST_RUNNING : PGQ_CLONE_REQUEST_STOPPED);
+	printf("cloning %s; its server log shows the progress\n", name);
+	fflush(stdout);
+	if (running)
+		(void) server_reload(reclone.server.directory);
+	else
+		start_server(&reclone);
+	if (!wait_for_result(&reclone))
+		return interrupted() ? EXIT_INTERRUPTED : EXIT_DEGRADED;
+	printf("%s has been cloned%s\n", name,
+		   wait_until_streaming(&reclone) ? ", and streams again" : ", but does not stream yet");
+	return EXIT_FINE;
+}

@@ -1,0 +1,13 @@
+/*
+ * reclone.h
+ *	  pg_quorum rejoin --clone: replace the data of a member with a copy of a sound member.
+ */
+#ifndef PGQ_RECLONE_H
+#define PGQ_RECLONE_H
+
+#include "bin/cluster/admin_call.h"
+
+extern int	reclone_member(const AdminOptions *admin, const char *name, const char *hosts,
+						   const char *ports);
+
+#endif							/* PGQ_RECLONE_H */

@@ -1,0 +1,155 @@
+/*
+ * clone_sources.c
+ *	  Choose the members from which this member can be cloned (rule W10).
+ *
+ * A standby at this site comes first, to spare the leader, then the leader, then the standbys at
+ * other sites.  A standby qualifies if it replays the leader's timeline, so that its WAL is a prefix
+ * of the leader's, and if it is neither delayed, lagging nor damaged.
+ *
+ * Runs in the postmaster at startup.  There is no quorum worker then, and the extension may not be
+ * installed in the database that we connect to, so the queries use PostgreSQL's functions only.
+ */
+#include "postgres.h"
+
+#include "access/xlog.h"
+
+#include "base/damage.h"
+#include "base/files.h"
+#include "core/quorum_members.h"
+#include "core/quorum_upstream.h"
+#include "rejoin.h"
+
+/* Evidence that a copy of the member's data files would inherit, or fail on. */
+#define DATA_FILE_DAMAGE \
+	(PGQ_DAMAGE_BIT(PGQ_DAMAGE_PAGE) | PGQ_DAMAGE_BIT(PGQ_DAMAGE_COPY) | \
+	 PGQ_DAMAGE_BIT(PGQ_DAMAGE_DATABASE_FILE))
+#define ANY_DAMAGE	PG_UINT32_MAX
+
+#define STANDBY_SQL \
+	"SELECT 'replayed ' || pg_last_wal_replay_lsn() FROM pg_stat_wal_receiver" \
+	" WHERE pg_is_in_recovery() AND NOT EXISTS" \
+	" (SELECT FROM pg_settings WHERE name = 'quorum.replay_delay' AND setting <> '0')"
+
+typedef struct StandbyPosition
+{
+	uint64		system_identifier;
+	TimeLineID	tli;			/* timeline that it replays */
+	XLogRecPtr	replayed;		/* invalid if it is delayed or has no walreceiver */
+} StandbyPosition;
+
+/* Line callback for the output of STANDBY_SQL and IDENTIFY_SYSTEM. */
+static void
+parse_position_line(const char *line, void *arg)
+{
+	StandbyPosition *position = arg;
+	uint32		high;
+	uint32		low;
+
+	if (sscanf(line, "replayed %X/%X", &high, &low) == 2)
+		position->replayed = (uint64) high << 32 | low;
+	else
+		(void) sscanf(line, UINT64_FORMAT "|%u|", &position->system_identifier, &position->tli);
+}
+
+static void
+parse_damage_line(const char *line, void *arg)
+{
+	if (strcmp(line, "damaged") == 0)
+		*(bool *) arg = true;
+}
+
+/*
+ * Return true if the member has recorded one of these kinds of damage.  A member that cannot be
+ * queried counts as sound, because a clone is the remedy for missing privileges on pg_stat_file().
+ */
+static bool
+has_damage(const PgqSource *source, uint32 kinds)
+{
+	char		sql[1024] = "SELECT 'damaged' FROM unnest(ARRAY[NULL";
+	bool		damaged = false;
+
+	for (PgqDamageKind kind = 0; kind < PGQ_DAMAGE_KIND_COUNT; kind++)
+	{
+		size_t		length = strlen(sql);
+
+		if (kinds & PGQ_DAMAGE_BIT(kind))
+			snprintf(sql + length, sizeof(sql) - length, ", '%s'", pgq_damage_kind_name(kind));
+	}
+	strlcat(sql, "]) AS kind WHERE (pg_stat_file('" PGQ_DAMAGE_FILE_PREFIX "' || kind, true)).size"
+			" IS NOT NULL", sizeof(sql));
+	(void) pgq_source_query(source, sql, NULL, parse_damage_line, &damaged);
+	return damaged;
+}
+
+static bool
+is_usable_standby(const QuorumMember *member, QuorumTerm term)
+{
+	static PgqSource source;
+	StandbyPosition position = {0};
+
+	return pgq_source_init(&source, member->name, member->host, member->pg_port) &&
+		pgq_source_query(&source, STANDBY_SQL, "IDENTIFY_SYSTEM", parse_position_line, &position) &&
+		position.system_identifier == GetSystemIdentifier() && position.tli == term &&
+		position.replayed != InvalidXLogRecPtr &&
+		position.replayed + QUORUM_UPSTREAM_MAX_LAG_BYTES >= pgq_source_last_insert_lsn() &&
+		!has_damage(&source, ANY_DAMAGE);
+}
+
+/* Append the usable standbys at this member's site, or those at the other sites. */
+static void
+add_standbys(const PgqJournal *journal, const QuorumHardState *hard, bool same_site,
+			 PgqCloneSources *sources)
+{
+	int			self = quorum_members_find(&hard->members, hard->node_id);
+	const char *site = self >= 0 ? hard->members.members[self].site : "";
+
+	for (int i = 0; i < hard->members.count; i++)
+	{
+		const QuorumMember *member = &hard->members.members[i];
+
+		if (member->id != hard->node_id && member->id != journal->source &&
+			member->kind != QUORUM_WITNESS && member->pg_port != 0 &&
+			(strcmp(member->site, site) == 0) == same_site &&
+			is_usable_standby(member, journal->term))
+			sources->members[sources->count++] = member;
+	}
+}
+
+/*
+ * Return true if the leader named in the journal has recorded damage in its data files.
+ */
+bool
+pgq_clone_leader_is_damaged(const PgqJournal *journal)
+{
+	static PgqSource source;
+
+	return pgq_source_init(&source, journal->source_name, journal->source_host,
+						   journal->source_port) && has_damage(&source, DATA_FILE_DAMAGE);
+}
+
+/*
+ * List the members to clone, best first; the entries point into *hard.  The journal must name the
+ * leader, which the caller has just probed.  Returns false, with the reason in "why"
+ * (QUORUM_REASON_SIZE bytes), if there is none.
+ *
+ * A damaged leader is listed only if this member has no usable data.  Otherwise the clone might
+ * replace the last sound copy.
+ */
+bool
+pgq_clone_list_sources(const PgqJournal *journal, const QuorumHardState *hard,
+					   PgqCloneSources *sources, char *why)
+{
+	int			leader = quorum_members_find(&hard->members, journal->source);
+	bool		damaged = pgq_clone_leader_is_damaged(journal);
+
+	sources->count = 0;
+	add_standbys(journal, hard, true, sources);
+	if (leader >= 0 && !damaged)
+		sources->members[sources->count++] = &hard->members.members[leader];
+	add_standbys(journal, hard, false, sources);
+	if (leader >= 0 && damaged && journal->phase == PGQ_REJOIN_NEEDS_CLONE)
+		sources->members[sources->count++] = &hard->members.members[leader];
+	return sources->count > 0 ||
+		pgq_because(why, "the leader %s is damaged, and no sound standby can be copied",
+					journal->source_name);
+}

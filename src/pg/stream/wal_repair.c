@@ -1,0 +1,500 @@
+/*
+ * wal_repair.c
+ *	  Replace invalid WAL on a standby with a valid copy from another member or the archive.
+ *
+ * A walsender does not validate what it sends.  If a segment is damaged on the leader's disk,
+ * recovery on the standby rejects the record, requests it again, and receives the same bytes.
+ *
+ * The startup process counts such failures.  The quorum worker then starts a background worker,
+ * which reads the WAL from the replay position on from each source in turn, until one has valid
+ * records.  These go into a patch file, and are applied in two places (rule W11):
+ *
+ * - The background worker overwrites the WAL that has been received, because recovery does not wait
+ *   for a stream to deliver that again.  It writes nothing beyond, so the member's WAL position in
+ *   elections does not change.
+ * - The walreceiver overwrites the same range in the messages that it receives, because every stream
+ *   starts at the beginning of a segment.
+ *
+ * If no source has a valid record, the member is cloned, which skips the damaged WAL.
+ */
+#include "postgres.h"
+
+#include <fcntl.h>
+#include <unistd.h>
+
+#include "access/xlog.h"
+#include "access/xlog_internal.h"
+#include "access/xlogreader.h"
+#include "access/xlogrecovery.h"
+#include "miscadmin.h"
+#include "replication/walreceiver.h"
+#include "storage/fd.h"
+#include "storage/ipc.h"
+
+#include "base/background_worker.h"
+#include "base/damage.h"
+#include "base/log_watch.h"
+#include "base/program.h"
+#include "base/shmem.h"
+#include "follow.h"
+#include "rejoin/rejoin.h"
+#include "segment_fetch.h"
+#include "wal/timeline.h"
+#include "wal/walfiles.h"
+#include "wal_repair.h"
+#include "walarchive/walarchive.h"
+
+#define SEGMENT_FILE	PGQ_WALFILES_TEMP ".repair_segment"
+#define NEW_PATCH_FILE	PGQ_WALFILES_TEMP ".repair_new"
+#define PATCH_FILE		PGQ_WALFILES_TEMP ".repair"
+
+/* Recovery also reports an invalid record once or twice at the regular end of the WAL. */
+#define FAILURES_BEFORE_REPAIR	5
+
+#define SEARCHES_BEFORE_CLONE	3	/* a source may be unreachable briefly */
+#define SEARCH_PAUSE_MS			1000
+#define APPLY_TRIES				25
+#define APPLY_PAUSE_MS			200
+#define RETRY_US				(30 * UINT64CONST(1000000))
+
+#define DAMAGE_FORMAT	"the WAL record at %X/%X is invalid, and no valid copy was found"
+
+typedef struct RepairShared
+{
+	pg_atomic_uint64 stuck_lsn; /* replay position at which recovery fails repeatedly, or 0 */
+	pg_atomic_uint64 patch_end; /* end of the WAL in PATCH_FILE, or 0 */
+} RepairShared;
+
+/* First bytes of a patch file.  The WAL follows; see patch_offset(). */
+typedef struct PatchHeader
+{
+	QuorumTerm	term;			/* the WAL belongs to the history of this timeline */
+	XLogRecPtr	begin;
+	XLogRecPtr	end;
+} PatchHeader;
+
+/* State of reading the WAL of one source into NEW_PATCH_FILE. */
+typedef struct PatchBuilder
+{
+	const QuorumMember *member; /* NULL for the archive */
+	const PgqTimelines *history;
+	PatchHeader header;
+	int			patch_fd;
+	int			segment_fd;		/* SEGMENT_FILE, or -1 */
+	XLogSegNo	segno;			/* segment in SEGMENT_FILE; 0 if none */
+	int			segment_bytes;	/* how much of it the source has; -1 if it is unreachable */
+} PatchBuilder;
+
+static RepairShared *shared = NULL;
+
+static off_t
+patch_offset(const PatchHeader *header, XLogRecPtr lsn)
+{
+	return XLOG_BLCKSZ + lsn - (header->begin - XLogSegmentOffset(header->begin, wal_segment_size));
+}
+
+/* ---- in the startup process and the walreceiver ---- */
+
+/* Count how often recovery has rejected received WAL at the current replay position. */
+static void
+on_invalid_record(const char *message)
+{
+	static XLogRecPtr position = InvalidXLogRecPtr;
+	static uint64 failures = 0;
+	XLogRecPtr	replayed = GetXLogReplayRecPtr(NULL);
+
+	(void) message;
+	if (!pgq_is_member() || GetWalRcvFlushRecPtr(NULL, NULL) <= replayed)
+		return;
+	failures = replayed == position ? failures + 1 : 1;
+	position = replayed;
+	if (failures == FAILURES_BEFORE_REPAIR)
+		pg_atomic_write_u64(&shared->stuck_lsn, replayed);
+}
+
+/*
+ * Register the shared memory and the log watcher.  Called from _PG_init() in the postmaster.
+ */
+void
+pgq_wal_repair_init(void)
+{
+	static const PgqBlock block = {"pg_quorum WAL repair", &shared, sizeof(RepairShared), 0, NULL};
+
+	pgq_shmem_register_block(&block);
+	pgq_log_watch_register(PGQ_LOG_EVENT_INVALID_RECORD, on_invalid_record);
+}
+
+/*
+ * Return true while recovery is stuck at an invalid record that has not been replaced.  Cheap enough
+ * to call for every message.
+ */
+bool
+pgq_wal_repair_is_pending(void)
+{
+	XLogRecPtr	stuck = pg_atomic_read_u64(&shared->stuck_lsn);
+
+	return stuck != InvalidXLogRecPtr && stuck == GetXLogReplayRecPtr(NULL);
+}
+
+/*
+ * Overwrite the part of "wal" for which there is a patch.  "wal" was received from the leader of
+ * "term", and starts at "start".  Raises an error if the patch cannot be read.
+ */
+void
+pgq_wal_repair_patch_message(QuorumTerm term, XLogRecPtr start, char *wal, int length)
+{
+	PatchHeader header;
+	bool		complete = true;
+	int			fd;
+
+	if (start >= pg_atomic_read_u64(&shared->patch_end) ||
+		(fd = BasicOpenFile(PATCH_FILE, O_RDONLY | PG_BINARY)) < 0)
+		return;
+	if (pread(fd, &header, sizeof(header), 0) == sizeof(header) && header.term == term)
+	{
+		XLogRecPtr	begin = Max(start, header.begin);
+		XLogRecPtr	end = Min(start + length, header.end);
+
+		complete = begin >= end || pread(fd, wal + (begin - start), end - begin,
+										 patch_offset(&header, begin)) == (ssize_t) (end - begin);
+	}
+	close(fd);
+	if (!complete)
+		ereport(ERROR,
+				(errcode(ERRCODE_IO_ERROR),
+				 errmsg("quorum: could not read file \"%s\"", PATCH_FILE)));
+}
+
+/* ---- building a patch ---- */
+
+/* Fetch as much of a segment as the source has into SEGMENT_FILE. */
+static void
+load_segment(PatchBuilder *builder, XLogSegNo segno)
+{
+	const PgqTimelines *history = builder->history;
+
+	if (builder->segment_fd >= 0)
+		close(builder->segment_fd);
+	builder->segment_fd = -1;
+	builder->segno = segno;
+	builder->segment_bytes = 0;
+	if (builder->member != NULL)
+	{
+		builder->segment_fd = BasicOpenFile(SEGMENT_FILE, O_RDWR | O_CREAT | O_TRUNC | PG_BINARY);
+		builder->segment_bytes = builder->segment_fd < 0 ? -1 :
+			pgq_segment_fetch_available(builder->member,
+										pgq_timeline_of(history, (segno + 1) * wal_segment_size),
+										segno, builder->segment_fd);
+	}
+	else if (pgq_archive_restore_segment(history, segno, SEGMENT_FILE))
+	{
+		builder->segment_fd = BasicOpenFile(SEGMENT_FILE, O_RDONLY | PG_BINARY);
+		if (builder->segment_fd >= 0 &&
+			pgq_archive_validate_segment(history, segno, builder->segment_fd,
+										 builder->header.begin) == NULL)
+			builder->segment_bytes = wal_segment_size;
+	}
+}
+
+/*
+ * XLogReader callback that reads a page from the source, and copies it to the patch file.  Further
+ * segments are fetched only to complete the first record.
+ */
+static int
+read_source_page(XLogReaderState *reader, XLogRecPtr page, int wanted, XLogRecPtr record,
+				 char *buffer)
+{
+	PatchBuilder *builder = reader->private_data;
+	XLogSegNo	segno = page / wal_segment_size;
+	int			offset = XLogSegmentOffset(page, wal_segment_size);
+	int			length;
+
+	(void) record;
+	if (segno != builder->segno && builder->header.end == InvalidXLogRecPtr)
+		load_segment(builder, segno);
+	length = Min(XLOG_BLCKSZ, builder->segment_bytes - offset);
+	if (segno != builder->segno || length < wanted ||
+		pread(builder->segment_fd, buffer, length, offset) != length)
+		return XLREAD_FAIL;
+	if (pwrite(builder->patch_fd, buffer, length, patch_offset(&builder->header, page)) != length)
+		ereport(ERROR,
+				(errcode_for_file_access(),
+				 errmsg("quorum: could not write file \"%s\": %m", NEW_PATCH_FILE)));
+	return length;
+}
+
+/* Set header.end to the end of the source's valid records, if it has any. */
+static void
+read_valid_records(PatchBuilder *builder)
+{
+	XLogReaderState *reader = XLogReaderAllocate(wal_segment_size, NULL,
+												 XL_ROUTINE(.page_read = read_source_page), builder);
+	XLogRecPtr	first = builder->header.begin;
+	char	   *error;
+
+	if (reader == NULL)
+		ereport(ERROR, (errcode(ERRCODE_OUT_OF_MEMORY), errmsg("out of memory")));
+	if (first % XLOG_BLCKSZ == 0)
+		first += first % wal_segment_size == 0 ? SizeOfXLogLongPHD : SizeOfXLogShortPHD;
+	reader->system_identifier = GetSystemIdentifier();
+	XLogBeginRead(reader, first);
+	while (XLogReadRecord(reader, &error) != NULL &&
+		   pgq_timeline_has(builder->history, reader->latestPageTLI))
+		builder->header.end = reader->EndRecPtr;
+	XLogReaderFree(reader);
+}
+
+/*
+ * Try to build PATCH_FILE from a member, or from the archive if "member" is NULL.  *header gives the
+ * term and the first LSN, and receives the end.  Returns false if the source has no valid record
+ * there.  *reached is set to whether the source responded.
+ */
+static bool
+build_patch(const QuorumMember *member, const PgqTimelines *history, PatchHeader *header,
+			bool *reached)
+{
+	PatchBuilder builder = {member, history, *header, -1, -1, 0, 0};
+
+	builder.patch_fd = BasicOpenFile(NEW_PATCH_FILE, O_WRONLY | O_CREAT | O_TRUNC | PG_BINARY);
+	if (builder.patch_fd >= 0)
+		read_valid_records(&builder);
+	*header = builder.header;
+	*reached = builder.segment_bytes >= 0;
+
+	/* The reader skips the zeros after an XLOG_SWITCH record, so set the size explicitly. */
+	if (builder.patch_fd < 0 ||
+		(header->end != InvalidXLogRecPtr &&
+		 (ftruncate(builder.patch_fd, patch_offset(header, header->end)) != 0 ||
+		  pwrite(builder.patch_fd, header, sizeof(*header), 0) != sizeof(*header) ||
+		  rename(NEW_PATCH_FILE, PATCH_FILE) != 0)))
+		ereport(ERROR,
+				(errcode_for_file_access(),
+				 errmsg("quorum: could not write file \"%s\": %m", NEW_PATCH_FILE)));
+	close(builder.patch_fd);
+	if (builder.segment_fd >= 0)
+		close(builder.segment_fd);
+	(void) unlink(SEGMENT_FILE);
+	(void) unlink(NEW_PATCH_FILE);
+	return header->end != InvalidXLogRecPtr;
+}
+
+/*
+ * Build a patch from the other standbys or the archive.  Returns the name of the source, or NULL if
+ * none has a valid record.
+ */
+static const char *
+build_patch_without_leader(const QuorumView *view, const PgqTimelines *history, PatchHeader *header)
+{
+	bool		reached;
+
+	for (int i = 0; i < view->member_count; i++)
+	{
+		const QuorumMemberView *other = &view->members[i];
+
+		if (!other->is_self && other->member.id != view->leader && other->heard && !other->late &&
+			!other->diverged && other->member.kind != QUORUM_WITNESS &&
+			build_patch(&other->member, history, header, &reached))
+			return other->member.name;
+	}
+	return build_patch(NULL, history, header, &reached) ? "the archive" : NULL;
+}
+
+/* ---- applying a patch ---- */
+
+/* Durably overwrite the range from "begin" to "end", which lies in one segment file. */
+static void
+overwrite_in_segment(QuorumTerm term, TimeLineID tli, XLogRecPtr begin, XLogRecPtr end)
+{
+	char		path[MAXPGPATH];
+	char	   *wal = palloc(end - begin);
+	off_t		offset = XLogSegmentOffset(begin, wal_segment_size);
+	ssize_t		length = end - begin;
+	int			fd;
+
+	XLogFilePath(path, tli, begin / wal_segment_size, wal_segment_size);
+	fd = BasicOpenFile(path, O_RDWR | PG_BINARY);
+	if (fd >= 0 && pread(fd, wal, length, offset) == length)
+	{
+		pgq_wal_repair_patch_message(term, begin, wal, length);
+		if (pwrite(fd, wal, length, offset) != length || fsync(fd) != 0)
+			ereport(ERROR,
+					(errcode_for_file_access(),
+					 errmsg("quorum: could not write file \"%s\": %m", path)));
+	}
+	if (fd >= 0)
+		close(fd);
+	pfree(wal);
+}
+
+/* Apply the patch to the WAL that has been received, as far as it is in the leader's history. */
+static void
+overwrite_received_wal(const PatchHeader *header, const PgqTimelines *history)
+{
+	TimeLineID	tli;
+	XLogRecPtr	received = GetWalRcvFlushRecPtr(NULL, &tli);
+	XLogRecPtr	end = InvalidXLogRecPtr;
+	XLogRecPtr	next;
+
+	for (int i = 0; i < history->count; i++)
+	{
+		if (history->parts[i].tli == tli)
+			end = i + 1 < history->count ? Min(received, history->parts[i].end) : received;
+	}
+	end = Min(end, header->end);
+	for (XLogRecPtr begin = header->begin; begin < end; begin = next)
+	{
+		next = Min(end, begin - XLogSegmentOffset(begin, wal_segment_size) + wal_segment_size);
+		overwrite_in_segment(header->term, tli, begin, next);
+	}
+}
+
+/*
+ * Apply the patch until recovery continues.  One attempt may not suffice, because the walreceiver
+ * can still write a message that it received earlier.
+ */
+static void
+apply_patch(const PatchHeader *header, const PgqTimelines *history)
+{
+	uint64		stuck = header->begin;
+
+	pg_atomic_write_u64(&shared->patch_end, header->end);
+	for (int i = 0; i < APPLY_TRIES && GetXLogReplayRecPtr(NULL) == header->begin; i++)
+	{
+		overwrite_received_wal(header, history);
+		WakeupRecovery();
+		pgq_program_pause(APPLY_PAUSE_MS);
+	}
+
+	/* If recovery is still stuck, the cause is a different one, for which stream_gap.c restarts. */
+	(void) pg_atomic_compare_exchange_u64(&shared->stuck_lsn, &stuck, InvalidXLogRecPtr);
+}
+
+/* ---- the background worker ---- */
+
+static void
+request_clone(XLogRecPtr lsn)
+{
+	char		detail[QUORUM_REASON_SIZE];
+	char		why[QUORUM_REASON_SIZE];
+
+	snprintf(detail, sizeof(detail), DAMAGE_FORMAT, LSN_FORMAT_ARGS(lsn));
+	pgq_damage_record(PGQ_DAMAGE_WAL, detail);
+	if (pgq_clone_request_running(why))
+		ereport(LOG, (errmsg("quorum: needs a clone: %s", detail)));
+	else
+		ereport(WARNING,
+				(errcode(ERRCODE_DATA_CORRUPTED),
+				 errmsg("quorum: %s", detail),
+				 errdetail("This member is not cloned automatically: %s.", why),
+				 errhint("Run \"pg_quorum rejoin --clone -D %s\".", DataDir)));
+}
+
+/*
+ * Search all sources once for the record at "lsn", and apply a valid copy.  Returns false if the
+ * leader responded but no source has one.  Returns true if there is nothing more to try now.
+ */
+static bool
+try_repair(XLogRecPtr lsn)
+{
+	static QuorumView view;
+	static PgqTimelines history;
+	QuorumMember leader;
+	PatchHeader header = {.begin = lsn};
+	TimeLineID	tli;
+	const char *origin;
+	bool		reached;
+
+	if (GetXLogReplayRecPtr(&tli) != lsn || !pgq_shmem_copy_view(&view) ||
+		!pgq_follow_find_leader(&view, &leader) || !pgq_timeline_load(&history, view.term) ||
+		!pgq_timeline_contains(&history, tli, lsn))
+		return true;
+	header.term = view.term;
+	if (build_patch(&leader, &history, &header, &reached))
+		origin = leader.name;
+	else if ((origin = build_patch_without_leader(&view, &history, &header)) == NULL)
+		return !reached;
+	ereport(WARNING,
+			(errcode(ERRCODE_DATA_CORRUPTED),
+			 errmsg("quorum: replacing the invalid WAL record at %X/%X with a copy from %s",
+					LSN_FORMAT_ARGS(lsn), origin),
+			 origin != leader.name && reached ?
+			 errdetail("The leader %s has no valid copy of this record.", leader.name) : 0,
+			 errhint("Check the storage of %s, and the archived copy of this WAL.",
+					 origin != leader.name && reached ? leader.name : "this member")));
+	apply_patch(&header, &history);
+	return true;
+}
+
+/* Return true if the recorded evidence concerns a record that has been replayed since. */
+static bool
+is_evidence_obsolete(void)
+{
+	char		detail[QUORUM_REASON_SIZE];
+	uint32		high;
+	uint32		low;
+
+	return pgq_damage_get(PGQ_DAMAGE_WAL, detail) && sscanf(detail, DAMAGE_FORMAT, &high, &low) == 2 &&
+		GetXLogReplayRecPtr(NULL) > ((uint64) high << 32 | low);
+}
+
+/* Return true if there is a patch, and no stream will start in one of its segments again. */
+static bool
+is_patch_obsolete(void)
+{
+	XLogRecPtr	end = pg_atomic_read_u64(&shared->patch_end);
+
+	return end != InvalidXLogRecPtr &&
+		(!RecoveryInProgress() ||
+		 GetXLogReplayRecPtr(NULL) / wal_segment_size > (end - 1) / wal_segment_size);
+}
+
+/*
+ * Start the repair worker if there is work for it.  Called periodically by the quorum worker, and
+ * accesses no file.  Work that remains after a run is retried every RETRY_US.
+ */
+void
+pgq_wal_repair_tick(void)
+{
+	static BackgroundWorkerHandle *handle = NULL;
+	static XLogRecPtr last_stuck = InvalidXLogRecPtr;
+	static uint64 retry_at = 0;
+	PgqBgworkerSpec spec = {"pg_quorum WAL repair", "pgq_wal_repair_main",
+	BgWorkerStart_PostmasterStart, false, (Datum) 0};
+	XLogRecPtr	stuck = pg_atomic_read_u64(&shared->stuck_lsn);
+
+	if (!(pgq_wal_repair_is_pending() || is_evidence_obsolete() || is_patch_obsolete()) ||
+		(stuck == last_stuck && pgq_now_mono() < retry_at) || pgq_bgworker_is_running(&handle))
+		return;
+	last_stuck = stuck;
+	retry_at = pgq_now_mono() + RETRY_US;
+	(void) pgq_bgworker_start(&spec, &handle);
+}
+
+/*
+ * Main function of the repair worker.  Does not return.
+ */
+void
+pgq_wal_repair_main(Datum arg)
+{
+	XLogRecPtr	lsn = pg_atomic_read_u64(&shared->stuck_lsn);
+
+	(void) arg;
+	BackgroundWorkerUnblockSignals();
+	for (int searches = 1; pgq_wal_repair_is_pending() && !try_repair(lsn); searches++)
+	{
+		if (searches == SEARCHES_BEFORE_CLONE)
+		{
+			request_clone(lsn);
+			break;
+		}
+		pgq_program_pause(SEARCH_PAUSE_MS);
+	}
+	if (is_evidence_obsolete())
+		(void) pgq_damage_clear(PGQ_DAMAGE_WAL);
+	if (is_patch_obsolete())
+	{
+		pg_atomic_write_u64(&shared->patch_end, InvalidXLogRecPtr);
+		(void) unlink(PATCH_FILE);
+	}
+	proc_exit(0);
+}

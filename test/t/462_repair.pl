@@ -1,0 +1,175 @@
+# A damaged member is repaired from a sound one: invalid WAL is replaced, a clone tries one source after
+# the other, and the old data stay until a source is known to be readable (rules W10 and W11).
+
+use QuorumTest;
+use QuorumPreload;
+use QuorumRejoin;
+
+my $flags = PostgreSQL::Test::Utils::tempdir();
+my $cluster = QuorumCluster->new('repair', lease => 3000, initdb => ['--wal-segsize=4'],
+	conf => "log_min_messages = warning\nautovacuum = off\nwal_keep_size = 64MB\nwal_buffers = 64kB");
+my ($n1, $n2, $n3) = $cluster->nodes;
+
+$n1->safe_psql('postgres', 'CREATE TABLE t (id int, filler text); CREATE TABLE cold AS SELECT generate_series(1, 5000) AS id');
+$n1->safe_psql('postgres', 'VACUUM FREEZE cold');
+my $cold = $n1->safe_psql('postgres', "SELECT pg_relation_filepath('cold')");
+$cluster->wait_for_followers;
+
+# Invert some bytes of a file.  A second call restores them.
+sub flip
+{
+	my ($node, $file, $offset) = @_;
+
+	open(my $fh, '+<:raw', $node->data_dir . "/$file") or die "$file: $!";
+	seek($fh, $offset, 0);
+	read($fh, my $bytes, 64) == 64 or die "$file is too short";
+	seek($fh, $offset, 0);
+	print $fh ~$bytes;
+	close $fh or die "$file: $!";
+	return;
+}
+
+sub evidence { return $_[0]->data_dir . "/pg_quorum/pgsql_tmp.damage.$_[1]" }
+
+sub has_all_rows
+{
+	my ($node, $what) = @_;
+	my $sql = 'SELECT count(*), (SELECT sum(id) FROM cold) FROM t';
+
+	$cluster->wait_for_followers($node);
+	$cluster->wait_for_replay($node);
+	is($cluster->ask($node, $sql), $cluster->ask($cluster->leader, 'SELECT count(*) FROM t') . '|12502500', $what);
+	return;
+}
+
+# Returns the output and exit code of the command, and what the server logged meanwhile.
+sub reclone
+{
+	my ($node) = @_;
+	my $offset = $cluster->log_size($node);
+	my $output;
+
+	IPC::Run::run([ $node->installed_command('pg_quorum'), 'rejoin', '--clone', '--wait=120', '-D', $node->data_dir ],
+		'<', \undef, '>&', \$output);
+	return ($output . 'exit ' . ($? >> 8), $cluster->log_since($node, $offset));
+}
+
+# Stop n3, and damage WAL that it lacks on the given members, in the segment that is still being written.
+sub start_behind_damaged_wal
+{
+	my (@damaged) = @_;
+
+	$n3->stop;
+	$n1->safe_psql('postgres', 'INSERT INTO t VALUES (0); SELECT pg_switch_wal()');
+	$n1->safe_psql('postgres', "INSERT INTO t SELECT i, repeat('x', 200) FROM generate_series(1, 8000) i");
+	$n1->safe_psql('postgres', 'CHECKPOINT');
+	my $segment = $n1->safe_psql('postgres', 'SELECT pg_walfile_name(pg_current_wal_lsn())');
+	$cluster->wait_for_replay($n2);
+	flip($_, "pg_wal/$segment", 500_000) for @damaged;
+	my $offset = $cluster->log_size($n3);
+	$cluster->start($n3);
+	return ($offset, "pg_wal/$segment");
+}
+
+# ---- invalid WAL ----
+
+my ($offset, $segment) = start_behind_damaged_wal($n1);
+has_all_rows($n3, 'a standby gets past WAL that is damaged on the leader');
+my $log = $cluster->log_since($n3, $offset);
+like($log, qr/replacing the invalid WAL record at \S+ with a copy from n2/, '... with a copy from the other standby');
+unlike($log, qr/restarting in place/, '... and without a restart');
+my @bytes = map { substr(PostgreSQL::Test::Utils::slurp_file($_->data_dir . "/$segment"), 500_000, 64) } $n2, $n3;
+ok($bytes[0] eq $bytes[1], '... and keeps the valid copy');
+
+($offset) = start_behind_damaged_wal($n1, $n2);
+ok($cluster->wait_for_log($n3, qr/cloning n2 \(\d+\), a standby/, $offset), 'without a valid copy it clones, from a standby');
+has_all_rows($n3, '... and has all rows');
+ok(!-e evidence($n3, 'wal'), '... and is not damaged any more');
+
+$n3->append_conf('postgresql.conf', "quorum.auto_clone = off\nquorum.auto_rewind = off");
+($offset) = start_behind_damaged_wal($n1, $n2);
+ok($cluster->wait_for_log($n3, qr/HINT:  Run "pg_quorum rejoin --clone -D /, $offset), 'if it may not clone, it names the command');
+ok(-e evidence($n3, 'wal'), '... and is damaged');
+
+# ---- sources ----
+
+$n2->safe_psql('postgres', 'CHECKPOINT');
+flip($n2, $cold, 12_000);
+(my $output, $log) = reclone($n3);
+like($output, qr/n3 has been cloned, and streams again\nexit 0$/, 'the command clones a running member');
+like($log, qr/n2 could not be copied, trying n1: pg_basebackup: checksum error/, '... from the next source after a failure');
+has_all_rows($n3, '... which has all rows then');
+
+PostgreSQL::Test::Utils::append_to_file(evidence($_, 'page'), 'by the test') for $n1, $n2;
+($output, $log) = reclone($n3);
+like($output, qr/the leader n1 is damaged, and no sound standby can be copied.*exit 1$/s, 'members that are known to be damaged are not copied');
+has_all_rows($n3, '... and the member continues with its data');
+unlink evidence($n1, 'page');
+
+# ---- no room for the old data and a copy ----
+
+my $full_disk = QuorumPreload::library('full_at_boot', <<"C");
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <string.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+int statvfs(const char *path, struct statvfs *space)
+{
+	int result = ((int (*)(const char *, struct statvfs *)) dlsym(RTLD_NEXT, "statvfs"))(path, space);
+	if (strstr(path, "pgsql_tmp.rewind") != NULL && access("$flags/full", F_OK) == 0)
+		space->f_bavail = 0;
+	return result;
+}
+C
+BAIL_OUT('gcc could not build the library') if !defined $full_disk;
+$n3->stop;
+$n3->append_conf('postgresql.conf', "quorum.auto_clone = on\nquorum.auto_rewind = on");
+{
+	local $ENV{LD_PRELOAD} = $full_disk;
+	$cluster->start($n3);
+}
+$cluster->wait_for_followers($n3);
+PostgreSQL::Test::Utils::append_to_file("$flags/full", '');
+flip($n1, $cold, 12_000);
+($output, $log) = reclone($n3);
+like($output, qr/n1 cannot read its data: .*checksum.*exit 1$/s, 'a source is read before the old data are removed');
+unlike($log, qr/the old data are removed/, '... and they stay if that fails');
+has_all_rows($n3, '... with all rows');
+
+# ---- the leader, and a stopped member ----
+
+$cluster->let_lead($n3);
+$n2->stop;
+($output) = reclone($n2);
+$n2->_update_pid(1);
+like($output, qr/n2 has been cloned.*exit 0$/s, 'the command starts and clones a stopped member');
+($output, $log) = reclone($n1);
+like($log, qr/cloning n2/, '... which is a source again');
+has_all_rows($_, "$_->{quorum_name} has sound pages again") for $n1, $n2;
+($output, $log) = reclone($n3);
+like($output, qr/leads now instead of n3.*n3 has been cloned.*exit 0$/s, 'a leader hands over first');
+like($log, qr/can read all of its data.*the old data are removed/s, '... and removes its old data for a readable source');
+has_all_rows($n3, '... and has all rows');
+
+# ---- recovery cannot start ----
+
+my $lost = $cluster->leader;
+$cluster->wait_for_followers;
+$lost->safe_psql('postgres', 'CHECKPOINT; INSERT INTO t VALUES (0)');
+$cluster->kill_all($lost);
+unlink grep { m{/[0-9A-F]{24}$} } glob($lost->data_dir . '/pg_wal/*');
+my $leader = $cluster->wait_for_leader(not => $lost);
+my ($standby) = grep { $_ != $lost && $_ != $leader } $cluster->nodes;
+$standby->stop;
+$cluster->wait_until('the end of the leadership', sub { ($cluster->ask($leader, 'SELECT pg_is_in_recovery()') // '') eq 't' });
+$offset = $cluster->log_size($lost);
+$cluster->start_without_waiting($lost);
+ok($cluster->wait_for_log($lost, qr/waiting for a member to clone/, $offset), 'a member whose recovery cannot start waits for a leader');
+ok(!-e QuorumRejoin::journal($lost), '... and changes nothing meanwhile');
+ok(-e evidence($lost, 'recovery'), '... but is damaged');
+$cluster->start($standby);
+has_all_rows($lost, '... and is cloned when there is one');
+ok(!-e evidence($lost, 'recovery'), '... which removes the evidence');
+
+done_testing();
