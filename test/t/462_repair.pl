@@ -71,6 +71,11 @@ sub start_behind_damaged_wal
 	return ($offset, "pg_wal/$segment");
 }
 
+my $before_request = $cluster->log_size($n1);
+PostgreSQL::Test::Utils::append_to_file($n1->data_dir . '/pg_quorum/pgsql_tmp.clone_request', "running\n");
+$n1->reload;
+ok($cluster->wait_for_log($n1, qr/the requested clone is not possible: it is the leader/, $before_request), 'a leader refuses a request for a clone');
+
 # ---- invalid WAL ----
 
 my ($offset, $segment) = start_behind_damaged_wal($n1);

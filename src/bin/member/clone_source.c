@@ -51,7 +51,8 @@ static bool
 is_at_same_site(const Join *join, const Survey *survey, const Member *member)
 {
 	const char *site = member_reported_field(member, "site");
-	const char *wanted = join->site != NULL ? join->site : member_reported_field(survey->leader, "site");
+	const char *wanted = join->site != NULL ?
+		join->site : member_reported_field(survey->leader, "site");
 
 	return strcmp(site != NULL ? site : "", wanted != NULL ? wanted : "") == 0;
 }
@@ -72,12 +73,13 @@ lag_bytes(const Member *member)
 }
 
 /*
- * Append the usable standbys at the new member's site, or those at the other sites, in order of lag.
- * Returns the new count.  If the new member's site has standbys but none is usable, prints the
- * reasons.
+ * Append the usable standbys at the new member's site, or those at the other sites, in order of
+ * lag.  Returns the new count.  If the new member's site has standbys but none is usable, prints
+ * the reasons.
  */
 static int
-add_standbys(const Join *join, const Survey *survey, bool same_site, const Member **sources, int count)
+add_standbys(const Join *join, const Survey *survey, bool same_site, const Member **sources,
+			 int count)
 {
 	const char *reasons[MEMBERS_MAX] = {0};
 	int			first = count;
@@ -87,7 +89,8 @@ add_standbys(const Join *join, const Survey *survey, bool same_site, const Membe
 		const Member *member = &survey->members[i];
 		int			at = count;
 
-		if (!is_other_standby(join, survey, member) || is_at_same_site(join, survey, member) != same_site)
+		if (!is_other_standby(join, survey, member) ||
+			is_at_same_site(join, survey, member) != same_site)
 			continue;
 		reasons[i] = reason_unfit_as_source(survey, member);
 		if (reasons[i] != NULL)

@@ -227,8 +227,8 @@ clone_from_current_leader(Join *join)
 }
 
 /*
- * Clone a standby.  Unless the standby cascades WAL to a remote site, the new member will stream from
- * the leader, which must retain the WAL that follows the copy.
+ * Clone a standby.  Unless the standby cascades WAL to a remote site, the new member will stream
+ * from the leader, which must retain the WAL that follows the copy.
  */
 static bool
 clone_from_standby(Join *join, const Survey *survey, const Member *standby)

@@ -88,8 +88,8 @@ parse_membership_line(const char *line, void *arg)
 /*
  * Run pg_quorum_witness on the consensus state file of a data directory.  Mode "--whose" reads the
  * membership of a foreign copy into *stored, and "--members" that of a valid member.  Mode "--claim"
- * also marks the state as belonging to this directory and host, so that the server stops treating it
- * as a foreign copy.  Logs an error and returns false on failure.
+ * also marks the state as belonging to this directory and host, so that the server stops treating
+ * it as a foreign copy.  Logs an error and returns false on failure.
  */
 static bool
 run_witness_state_tool(const char *mode, const char *directory, StoredMembership *stored)

@@ -52,7 +52,8 @@ wait_until_streaming(const Reclone *reclone)
 		const Member *self = survey->reference != NULL ?
 			survey_find_member(survey, reclone->name) : NULL;
 
-		streaming = self != NULL && survey->leader != NULL && self != survey->leader && self->streaming;
+		streaming = self != NULL && survey->leader != NULL && self != survey->leader &&
+			self->streaming;
 		survey_free(survey);
 		if (!streaming)
 			sleep_ms(POLL_MS);
@@ -61,15 +62,16 @@ wait_until_streaming(const Reclone *reclone)
 }
 
 /*
- * Make sure that the cluster can do without the running member: ask if commits would have to wait for
- * it, and hand over if it leads.  Logs an error and returns false on failure.
+ * Make sure that the cluster can do without the running member: ask if commits would have to wait
+ * for it, and hand over if it leads.  Logs an error and returns false on failure.
  */
 static bool
 release_running_member(const Reclone *reclone)
 {
 	Survey	   *survey = survey_collect_with_hosts(&reclone->admin->common, reclone->hosts,
 												   reclone->ports);
-	const Member *self = survey->reference != NULL ? survey_find_member(survey, reclone->name) : NULL;
+	const Member *self = survey->reference != NULL ?
+		survey_find_member(survey, reclone->name) : NULL;
 
 	if (self == NULL)
 		return true;
@@ -110,7 +112,8 @@ start_server(Reclone *reclone)
 static bool
 wait_for_result(const Reclone *reclone)
 {
-	int			seconds = reclone->admin->seconds > 0 ? reclone->admin->seconds : DEFAULT_WAIT_SECONDS;
+	int			seconds = reclone->admin->seconds > 0 ?
+		reclone->admin->seconds : DEFAULT_WAIT_SECONDS;
 	int64		deadline = monotonic_ms() + seconds * INT64CONST(1000);
 	int			stopped = 0;
 
@@ -157,7 +160,8 @@ reclone_member(const AdminOptions *admin, const char *name, const char *hosts, c
 		return refuse_exit("no other member has data that could be copied", "Restore a backup instead.");
 	if (running && !release_running_member(&reclone))
 		return interrupted() ? EXIT_INTERRUPTED : EXIT_DEGRADED;
-	file_write(reclone.request_path, running ? PGQ_CLONE_REQUEST_RUNNING : PGQ_CLONE_REQUEST_STOPPED);
+	file_write(reclone.request_path,
+			   running ? PGQ_CLONE_REQUEST_RUNNING : PGQ_CLONE_REQUEST_STOPPED);
 	printf("cloning %s; its server log shows the progress\n", name);
 	fflush(stdout);
 	if (running)

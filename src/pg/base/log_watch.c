@@ -122,7 +122,8 @@ pgq_log_watch_dispatch(const ErrorData *edata)
 		watchers[pattern->event] (edata->message);
 		dispatching = false;
 	}
-	if (!dispatching && watchers[PGQ_LOG_EVENT_UNRECOVERABLE] != NULL && is_damage_in_recovery(edata))
+	if (!dispatching && watchers[PGQ_LOG_EVENT_UNRECOVERABLE] != NULL &&
+		is_damage_in_recovery(edata))
 	{
 		dispatching = true;
 		watchers[PGQ_LOG_EVENT_UNRECOVERABLE] (edata->message);
@@ -143,7 +144,8 @@ is_damage_in_recovery(const ErrorData *edata)
 	return edata->sqlerrcode == ERRCODE_DATA_CORRUPTED ||
 		(edata->sqlerrcode == ERRCODE_INTERNAL_ERROR && edata->elevel == PANIC) ||
 		(edata->funcname != NULL && strcmp(edata->funcname, "SlruReportIOError") == 0 &&
-		 (edata->sqlerrcode == ERRCODE_UNDEFINED_FILE || edata->sqlerrcode == ERRCODE_INTERNAL_ERROR));
+		 (edata->sqlerrcode == ERRCODE_UNDEFINED_FILE ||
+		  edata->sqlerrcode == ERRCODE_INTERNAL_ERROR));
 }
 
 static bool

@@ -150,8 +150,8 @@ is_leader_confirmed(const PgqJournal *journal, char *why)
 }
 
 /*
- * Return true if another member leads, a majority confirms it, and a sound member can be cloned.  The
- * leader is recorded in *journal.  Otherwise "why" receives the reason.  Does not wait.
+ * Return true if another member leads, a majority confirms it, and a sound member can be cloned.
+ * The leader is recorded in *journal.  Otherwise "why" receives the reason.  Does not wait.
  */
 bool
 pgq_clone_find_confirmed_source(PgqJournal *journal, const QuorumHardState *hard, char *why)

@@ -3,8 +3,8 @@
  *	  Choose the members from which this member can be cloned (rule W10).
  *
  * A standby at this site comes first, to spare the leader, then the leader, then the standbys at
- * other sites.  A standby qualifies if it replays the leader's timeline, so that its WAL is a prefix
- * of the leader's, and if it is neither delayed, lagging nor damaged.
+ * other sites.  A standby qualifies if it replays the leader's timeline, so that its WAL is a
+ * prefix of the leader's, and if it is neither delayed, lagging nor damaged.
  *
  * Runs in the postmaster at startup.  There is no quorum worker then, and the extension may not be
  * installed in the database that we connect to, so the queries use PostgreSQL's functions only.

@@ -121,7 +121,8 @@ pgq_rejoin_request(const QuorumMember *source, QuorumTerm term, char *reason)
 	journal.phase = PGQ_REJOIN_REQUESTED;
 	journal.attempts = 1;
 	journal.requested_at = GetCurrentTimestamp();
-	if (pgq_clone_is_requested_by_operator() && pg_atomic_read_u32(&pgq_shared->clone_requested) != 0)
+	if (pgq_clone_is_requested_by_operator() &&
+		pg_atomic_read_u32(&pgq_shared->clone_requested) != 0)
 	{
 		journal.phase = PGQ_REJOIN_WANTS_CLONE;
 		strlcpy(journal.reason, PGQ_CLONE_OPERATOR_REASON, sizeof(journal.reason));

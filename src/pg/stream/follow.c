@@ -171,7 +171,8 @@ find_upstream(QuorumView *view, QuorumMember *upstream)
  * Called by the WAL receiver before it connects.
  *
  * Returns false if there is no leader, if this member is the leader, if the local WAL has diverged
- * from this term's leader, if that leader recently lacked the WAL we need, or if a clone is requested.
+ * from this term's leader, if that leader recently lacked the WAL we need, or if a clone is
+ * requested.
  */
 bool
 pgq_follow_choose_upstream(QuorumMember *upstream, QuorumTerm *term)

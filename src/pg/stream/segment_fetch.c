@@ -2,10 +2,11 @@
  * segment_fetch.c
  *	  Fetch a missing WAL segment from another member.
  *
- * There are three uses.  A recently cloned member has no WAL from before its clone.  If it is elected
- * while archiving is behind, it fetches the unarchived segments from the other members, which
- * retain them (see archive_progress.c; rule B1).  And a delayed standby may need WAL that the
- * leader has removed but another member still has.  wal_repair.c looks for a valid copy of a record.
+ * There are three uses.  A recently cloned member has no WAL from before its clone.  If it is
+ * elected while archiving is behind, it fetches the unarchived segments from the other members,
+ * which retain them (see archive_progress.c; rule B1).  And a delayed standby may need WAL that the
+ * leader has removed but another member still has.  wal_repair.c looks for a valid copy of a
+ * record.
  *
  * The segment is streamed through libpqwalreceiver into a temporary file, which is then renamed
  * into pg_wal.  The caller blocks during the transfer.
@@ -43,7 +44,7 @@ typedef struct SegmentTransfer
 	TimeLineID	tli;
 	XLogSegNo	segno;
 	int			fd;				/* file to write */
-	bool		partial;		/* stop at the end of the member's WAL instead of waiting for more */
+	bool		partial;		/* stop at the end of the member's WAL */
 	int			received;		/* bytes written to the file; -1 until the member is connected */
 } SegmentTransfer;
 
@@ -81,8 +82,8 @@ pgq_segment_fetch(const char *name, const char *purpose)
 }
 
 /*
- * Write as much of a segment to fd as the member has now.  Returns the number of bytes, or -1 if the
- * member cannot be reached.  The contents are neither validated nor flushed.
+ * Write as much of a segment to fd as the member has now.  Returns the number of bytes, or -1 if
+ * the member cannot be reached.  The contents are neither validated nor flushed.
  */
 int
 pgq_segment_fetch_available(const QuorumMember *member, TimeLineID tli, XLogSegNo segno, int fd)
@@ -116,8 +117,8 @@ fetch_segment_from_member(const QuorumMember *member, const char *name)
 }
 
 /*
- * Run the transfer.  libpqwalreceiver raises an ERROR if the segment is unavailable; we catch it, so
- * that the caller can try the next member.
+ * Run the transfer.  libpqwalreceiver raises an ERROR if the segment is unavailable; we catch it,
+ * so that the caller can try the next member.
  */
 static void
 try_transfer(const QuorumMember *member, SegmentTransfer *transfer)

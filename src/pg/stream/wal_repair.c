@@ -12,8 +12,8 @@
  * - The background worker overwrites the WAL that has been received, because recovery does not wait
  *   for a stream to deliver that again.  It writes nothing beyond, so the member's WAL position in
  *   elections does not change.
- * - The walreceiver overwrites the same range in the messages that it receives, because every stream
- *   starts at the beginning of a segment.
+ * - The walreceiver overwrites the same range in the messages that it receives, because every
+ *   stream starts at the beginning of a segment.
  *
  * If no source has a valid record, the member is cloned, which skips the damaged WAL.
  */
@@ -125,8 +125,8 @@ pgq_wal_repair_init(void)
 }
 
 /*
- * Return true while recovery is stuck at an invalid record that has not been replaced.  Cheap enough
- * to call for every message.
+ * Return true while recovery is stuck at an invalid record that has not been replaced.  Cheap
+ * enough to call for every message.
  */
 bool
 pgq_wal_repair_is_pending(void)
@@ -228,7 +228,8 @@ static void
 read_valid_records(PatchBuilder *builder)
 {
 	XLogReaderState *reader = XLogReaderAllocate(wal_segment_size, NULL,
-												 XL_ROUTINE(.page_read = read_source_page), builder);
+												 XL_ROUTINE(.page_read = read_source_page),
+												 builder);
 	XLogRecPtr	first = builder->header.begin;
 	char	   *error;
 
@@ -433,7 +434,8 @@ is_evidence_obsolete(void)
 	uint32		high;
 	uint32		low;
 
-	return pgq_damage_get(PGQ_DAMAGE_WAL, detail) && sscanf(detail, DAMAGE_FORMAT, &high, &low) == 2 &&
+	return pgq_damage_get(PGQ_DAMAGE_WAL, detail) &&
+		sscanf(detail, DAMAGE_FORMAT, &high, &low) == 2 &&
 		GetXLogReplayRecPtr(NULL) > ((uint64) high << 32 | low);
 }
 

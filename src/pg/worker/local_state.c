@@ -290,6 +290,22 @@ can_cascade_wal(const QuorumFacts *facts)
 }
 
 /*
+ * Fill in the facts about the WAL stream.  A walreceiver that was told to disconnect no longer
+ * counts as streaming, even if it is still running.
+ */
+static void
+collect_stream_facts(QuorumFacts *facts, const PgqStreamReport *report)
+{
+	facts->streaming = report->connected && !report->must_disconnect &&
+		report->term == facts->fence_term;
+	if (facts->streaming && report->acking_term == report->term)
+	{
+		facts->stream_term = report->acking_term;
+		facts->stream_flush = report->acked_flush;
+	}
+}
+
+/*
  * Fill in *facts with the current state of the local server.  A memory barrier comes first, so that
  * the WAL position covers everything acknowledged before the caller raised the fence (rule S2).
  */
@@ -344,17 +360,7 @@ pgq_local_state_collect_facts(QuorumFacts *facts)
 		facts->consistent = true;
 	}
 
-	/*
-	 * A walreceiver that was told to disconnect no longer counts as streaming, even if it is still
-	 * running.
-	 */
-	facts->streaming = report.connected && !report.must_disconnect &&
-		report.term == facts->fence_term;
-	if (facts->streaming && report.acking_term == report.term)
-	{
-		facts->stream_term = report.acking_term;
-		facts->stream_flush = report.acked_flush;
-	}
+	collect_stream_facts(facts, &report);
 	facts->log_damaged = pg_atomic_read_u32(&pgq_shared->wal_damaged) != 0;
 	facts->diverged = report.diverged_term != 0 && report.diverged_term == facts->fence_term;
 	if (clone_requested && facts->phase != QUORUM_PHASE_PRIMARY)
