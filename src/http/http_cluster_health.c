@@ -36,7 +36,7 @@ add_problem(HttpHealthReport *report, const char *advice, const char *command,
 	problem->advice = advice;
 	problem->command = command;
 	problem->member_command = NULL;
-	problem->member = NULL;
+	problem->member = problem->absent = NULL;
 	va_start(args, format);
 	(void) vsnprintf(problem->text, sizeof(problem->text), format, args);
 	va_end(args);
@@ -111,6 +111,8 @@ check_member(const HttpCluster *cluster, const HttpMemberHealth *member, HttpHea
 	if (!member->reachable)
 	{
 		report_unreachable_member(member, report);
+		if (report->problem_count > first)
+			report->problems[first].absent = member->name;
 		return;
 	}
 	if (member->leader_report != NULL)

@@ -75,6 +75,7 @@ typedef struct HttpProblem
 	const char *member_command; /* complete subcommand for the host of "member", which must not get
 								 * the options of the member that was asked; NULL = none */
 	const char *member;			/* the reachable member that it concerns; NULL = none */
+	const char *absent;			/* the unreachable member that it concerns; NULL = none */
 } HttpProblem;
 
 typedef struct HttpHealthReport

@@ -13,6 +13,8 @@
 #include "http/http_health_input.h"
 #include "http/http_reason_texts.h"
 
+#define REPLACE_ADVICE	"save the output of \"pg_quorum token\" as \"token\" on its host, and run there:"
+
 /*
  * Append a problem to the survey, unless the list is full.  The text is copied.  advice and command
  * may be NULL.
@@ -265,6 +267,59 @@ note_standby_cluster(Survey *survey)
 					survey_command_for_member_host(survey, survey->leader, "upgrade --lost"));
 }
 
+/* ---- advice for a damaged member ---- */
+
+/* Return true if the server at the member's address responds, but cannot read its state file. */
+static bool
+has_unreadable_state(const Member *member)
+{
+	const Endpoint *e = member->failed_endpoint;
+	const char *membership = e != NULL && e->error == NULL ?
+		result_field(e->results[0], 0, "membership") : NULL;
+
+	return membership != NULL && strcmp(membership, "state unreadable") == 0;
+}
+
+/* Return the command that replaces the member with a new copy at the same address. */
+static const char *
+replace_command(const Member *member)
+{
+	const char *address = psprintf(strchr(member->host, ':') != NULL ? "[%s]:%s" : "%s:%s",
+								   member->host, member_reported_field(member, "quorum_port"));
+
+	return psprintf("replace %s -D DIRECTORY -p %s --address=%s --overwrite @token",
+					shell_quote_word(member->name), member->pg_port, shell_quote_word(address));
+}
+
+/*
+ * Add a problem of the classification to the survey.  "member" is the member that it concerns, or
+ * NULL.  A repair must name that member's directory, and not the one that the user gave us.
+ *
+ * A server that cannot read pg_control or its state file can neither report damage nor clone itself,
+ * so it has to be replaced.  That needs a leader.
+ */
+static void
+add_classified_problem(Survey *survey, const HttpProblem *problem, const Member *member)
+{
+	bool		can_replace = member != NULL && survey->leader != NULL && !member->reachable &&
+		strcmp(member->kind, "witness") != 0;
+
+	if (can_replace && has_unreadable_state(member))
+		add_problem(survey, problem->text, "It cannot read its state file. If that is damaged or lost, "
+					"stop the server, " REPLACE_ADVICE, replace_command(member));
+	else if (can_replace && member->port_closed)
+		add_problem(survey, problem->text, "Start it, or repair the network between the members.\n   "
+					"If damaged files prevent the start, " REPLACE_ADVICE, replace_command(member));
+	else if (problem->command == NULL)
+		add_problem(survey, problem->text, problem->advice, NULL);
+	else if (member != NULL && strcmp(problem->command, PGQ_RECLONE_COMMAND) == 0)
+		add_problem(survey, problem->text, problem->advice,
+					survey_command_for_member_host(survey, member, problem->command));
+	else
+		add_problem(survey, problem->text, problem->advice,
+					psprintf("%s%s", problem->command, survey->spec->command_line_options));
+}
+
 /* ---- overall health ---- */
 
 /* Remove the fractional seconds from a timestamp string, keeping the server's time zone suffix. */
@@ -317,13 +372,15 @@ survey_evaluate_health(Survey *survey)
 	http_classify_cluster_health(&cluster, &verdict);
 	for (int i = 0; i < verdict.problem_count; i++)
 	{
+		Member	   *member = NULL;
+
 		for (int m = 0; m < survey->count; m++)
-			if (verdict.problems[i].member == survey->members[m].name)
-				survey->members[m].problem = pg_strdup(verdict.problems[i].text);
-		add_problem(survey, verdict.problems[i].text, verdict.problems[i].advice,
-					verdict.problems[i].command != NULL ?
-					psprintf("%s%s", verdict.problems[i].command, survey->spec->command_line_options) :
-					verdict.problems[i].member_command);
+			if (verdict.problems[i].member == survey->members[m].name ||
+				verdict.problems[i].absent == survey->members[m].name)
+				member = &survey->members[m];
+		if (member != NULL && verdict.problems[i].member != NULL)
+			member->problem = pg_strdup(verdict.problems[i].text);
+		add_classified_problem(survey, &verdict.problems[i], member);
 	}
 	survey->member_problems = verdict.member_problem_count;
 	note_standby_cluster(survey);
