@@ -16,6 +16,8 @@
 #include "core/quorum_members.h"
 #include "http_reason_texts.h"
 
+#define CATALOG_ERROR_TEXT	"cannot read its catalogs"
+
 static void add_problem(HttpHealthReport *report, const char *advice, const char *command,
 						const char *format,...) __attribute__((format(printf, 4, 5)));
 
@@ -95,6 +97,12 @@ advise_on_damage(HttpProblem *problem)
 			"run on the damaged member's host:";
 		problem->member_command = PGQ_RECLONE_COMMAND " -D DIRECTORY";
 	}
+	else if (strstr(problem->text, " " CATALOG_ERROR_TEXT) != NULL)
+	{
+		problem->advice = "If its server log shows no other cause, its files are damaged. "
+			"Run on its host:";
+		problem->member_command = PGQ_RECLONE_COMMAND " -D DIRECTORY";
+	}
 	else if (strstr(problem->text, ": " QUORUM_COLLATION_TEXT) != NULL)
 	{
 		problem->advice = "Install the matching library, or rebuild the indexes. For the steps, run:";
@@ -119,6 +127,8 @@ check_member(const HttpCluster *cluster, const HttpMemberHealth *member, HttpHea
 		add_problem(report, NULL, NULL, "%s", member->leader_report);
 	else if (member->refuses)
 		add_problem(report, "Start it, if it stays so. Its server log says why.", NULL, "%s refuses connections", member->name);
+	else if (member->catalog_error != NULL)
+		add_problem(report, NULL, NULL, "%s " CATALOG_ERROR_TEXT ": %s", member->name, member->catalog_error);
 	else if (member->connect_error != NULL)
 		add_problem(report, "If clients get no answer either, let another member lead:", "switchover",
 					"%s leads, and does not answer here: %s", member->name, member->connect_error);

@@ -12,7 +12,7 @@ use List::Util qw(first min);
 use Time::HiRes qw(time usleep);
 
 my @FIXED_DRAWS = (1, 2, 3);
-my $SETTLE_SECONDS = 60;      # limit for the cluster to become healthy
+my $SETTLE_SECONDS = 40;      # limit for the cluster to become healthy
 my $PATIENCE_SECONDS = 15;    # how long a running server may be unreachable before it counts as unable to start
 
 my %FILES = (
@@ -355,7 +355,7 @@ sub run_draws
 			$is_known_limit);
 		next if !defined $detail || $is_known_limit;
 		diag($detail);
-		diag("---- n$_\n", substr(log_of($_), -min(6000, length log_of($_)))) for 1 .. 3;
+		diag("---- n$_\n", substr(log_of($_), -min(5000, length log_of($_)))) for 1 .. 3;
 	}
 	return;
 }

@@ -367,7 +367,12 @@ process_step_result(Endpoint *e, PGresult *result)
 							PQgetvalue(result, 0, 0));
 	else if (PQresultStatus(result) != expected && e->error == NULL &&
 			 e->step != STEP_READ_CONSISTENCY && e->step != STEP_SCHEMA_CHECK)
+	{
+		const char *sqlstate = PQresultErrorField(result, PG_DIAG_SQLSTATE);
+
 		e->error = pg_strdup(message != NULL ? message : "no answer");
+		strlcpy(e->query_sqlstate, sqlstate != NULL ? sqlstate : "", SQLSTATE_SIZE);
+	}
 	if (e->step == STEP_QUERY && e->result_count < RESULTS_MAX)
 		e->results[e->result_count++] = result;
 	else
@@ -384,6 +389,7 @@ prepare_step_retry(Endpoint *e)
 	while (e->result_count > 0)
 		PQclear(e->results[--e->result_count]);
 	e->error = NULL;
+	e->query_sqlstate[0] = '\0';
 	e->canceled = false;
 	e->cancel_count++;
 	e->step--;

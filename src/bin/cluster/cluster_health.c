@@ -71,6 +71,29 @@ rejects_only_us(const Member *member)
 }
 
 /*
+ * Return true if our session on the member failed in a way that suggests damaged catalogs.  Such a
+ * server cannot report its own state.  Another member has answered the same query, so a missing
+ * database or object counts too, unless the member may not have replayed its creation yet.
+ */
+static bool
+fails_on_catalogs(const Survey *survey, const Member *member)
+{
+	const Endpoint *e = member->failed_endpoint;
+	const char *code = e == NULL ? "" : e->sqlstate[0] != '\0' ? e->sqlstate : e->query_sqlstate;
+	const char *lag = member_reported_field(member, "lag_seconds");
+
+	if (strncmp(code, "XX", 2) == 0)
+		return true;
+	if (strcmp(code, "58P01") == 0)	/* also raised for a missing library */
+		return strstr(member->error, "base/") != NULL || strstr(member->error, "global/") != NULL;
+	if (strcmp(code, "3D000") != 0 && strcmp(code, "3F000") != 0 &&
+		(strncmp(code, "42", 2) != 0 || strcmp(code, "42501") == 0))
+		return false;
+	return member == survey->leader || (member->streaming && !member_is_delayed(member) &&
+										(lag == NULL || atof(lag) < 1));
+}
+
+/*
  * Fill in one member's input for the health classification, and update the survey's counts of
  * reachable voters and electable standbys.
  */
@@ -87,6 +110,8 @@ fill_member_health(Survey *survey, const Member *member, HttpMemberHealth *info)
 	info->refuses = member->port_closed;
 	if (info->leads && member->endpoint == NULL && !rejects_only_us(member))
 		info->connect_error = member->error != NULL ? member->error : "its port is not known";
+	if (fails_on_catalogs(survey, member))
+		info->catalog_error = member->error;
 	if (!electable && strcmp(member->kind, "voter") == 0)
 		info->unelectable_reason = member_reported_field(member, "reason");
 	info->own_reason = strcmp(member->kind, "witness") == 0 ? member->reason :
@@ -293,7 +318,7 @@ replace_command(const Member *member)
 
 /*
  * Add a problem of the classification to the survey.  "member" is the member that it concerns, or
- * NULL.  A repair must name that member's directory, and not the one that the user gave us.
+ * NULL.
  *
  * A server that cannot read pg_control or its state file can neither report damage nor clone itself,
  * so it has to be replaced.  That needs a leader.
@@ -311,10 +336,7 @@ add_classified_problem(Survey *survey, const HttpProblem *problem, const Member 
 		add_problem(survey, problem->text, "Start it, or repair the network between the members.\n   "
 					"If damaged files prevent the start, " REPLACE_ADVICE, replace_command(member));
 	else if (problem->command == NULL)
-		add_problem(survey, problem->text, problem->advice, NULL);
-	else if (member != NULL && strcmp(problem->command, PGQ_RECLONE_COMMAND) == 0)
-		add_problem(survey, problem->text, problem->advice,
-					survey_command_for_member_host(survey, member, problem->command));
+		add_problem(survey, problem->text, problem->advice, problem->member_command);
 	else
 		add_problem(survey, problem->text, problem->advice,
 					psprintf("%s%s", problem->command, survey->spec->command_line_options));

@@ -27,6 +27,7 @@ typedef struct Reclone
 	const char *hosts;			/* addresses of the other members */
 	const char *ports;
 	const char *request_path;
+	bool		was_stopped;	/* we have stopped the server */
 } Reclone;
 
 static bool
@@ -66,7 +67,7 @@ wait_until_streaming(const Reclone *reclone)
  * for it, and hand over if it leads.  Logs an error and returns false on failure.
  */
 static bool
-release_running_member(const Reclone *reclone)
+release_running_member(Reclone *reclone)
 {
 	Survey	   *survey = survey_collect_with_hosts(&reclone->admin->common, reclone->hosts,
 												   reclone->ports);
@@ -84,6 +85,15 @@ release_running_member(const Reclone *reclone)
 		return refuse("not confirmed, nothing was changed", NULL);
 	if (self != survey->leader)
 		return true;
+
+	/* A switchover needs a session on the leader.  A planned stop also hands over. */
+	if (self->endpoint == NULL && survey->electable > 0)
+	{
+		printf("stopping %s, which leads but accepts no session\n", reclone->name);
+		find_config_directory(&reclone->server);
+		reclone->was_stopped = server_stop(&reclone->server);
+		return reclone->was_stopped;
+	}
 	if (admin_switchover(reclone->admin, 0) == NULL)
 		return refuse("member \"%s\" is the leader, and could not hand over",
 					  psprintf("Make another member the leader with \"%s\", then run the same command again.",
@@ -153,13 +163,14 @@ int
 reclone_member(const AdminOptions *admin, const char *name, const char *hosts, const char *ports)
 {
 	Reclone		reclone = {admin, {.directory = admin->common.directory}, name, hosts, ports,
-	psprintf("%s/" PGQ_CLONE_REQUEST_FILE, admin->common.directory)};
+	psprintf("%s/" PGQ_CLONE_REQUEST_FILE, admin->common.directory), false};
 	bool		running = is_server_running(&reclone);
 
 	if (hosts == NULL)
 		return refuse_exit("no other member has data that could be copied", "Restore a backup instead.");
 	if (running && !release_running_member(&reclone))
 		return interrupted() ? EXIT_INTERRUPTED : EXIT_DEGRADED;
+	running = running && !reclone.was_stopped;
 	file_write(reclone.request_path,
 			   running ? PGQ_CLONE_REQUEST_RUNNING : PGQ_CLONE_REQUEST_STOPPED);
 	printf("cloning %s; its server log shows the progress\n", name);

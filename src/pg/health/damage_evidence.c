@@ -118,6 +118,17 @@ reports_invalid_page(const ErrorData *edata)
 }
 
 /*
+ * Return true if a login failed on the relation map of the shared catalogs.  The health probe cannot
+ * test that file, because its own login fails in the same way.
+ */
+static bool
+reports_unusable_shared_map(const ErrorData *edata)
+{
+	return edata->elevel == FATAL && !IsNormalProcessingMode() && is_raised_in(edata, "relmapper.c", "") &&
+		pgq_health_is_storage_error(edata) && strstr(edata->message, "global/") != NULL;
+}
+
+/*
  * Disregard the checksum failures that the statistics have counted so far.
  */
 void
@@ -148,6 +159,8 @@ pgq_evidence_examine_message(const ErrorData *edata)
 	}
 	else if (edata->sqlerrcode == ERRCODE_IO_ERROR && is_raised_in(edata, "basebackup.c", ""))
 		pgq_damage_record(PGQ_DAMAGE_COPY, edata->message);
+	else if (reports_unusable_shared_map(edata) && !pgq_damage_get(PGQ_DAMAGE_STARTUP_FILE, NULL))
+		pgq_damage_record(PGQ_DAMAGE_STARTUP_FILE, edata->message);
 	else if (is_raised_in(edata, "bufpage.c", "page verification failed"))
 		pg_atomic_write_u32(&pgq_health_shared->probe_wanted, 1);	/* it reads the statistics */
 }
