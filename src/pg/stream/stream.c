@@ -231,6 +231,7 @@ stream_startstreaming(WalReceiverConn *conn, const WalRcvStreamOptions *options)
 	own.slotname = slotname;
 	stream.tli = options->proto.physical.startpointTLI;
 	own.startpoint = pgq_stream_gap_start(&stream.history, stream.tli, options->startpoint);
+	pgq_wal_repair_extend_segment(stream.tli, own.startpoint);
 	stream.asking = true;
 	started = stream_start(conn, &own) == PGQ_STREAM_STARTED;
 	stream.asking = false;

@@ -20,6 +20,7 @@
 #include "postgres.h"
 
 #include <fcntl.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "access/xlog.h"
@@ -163,6 +164,30 @@ pgq_wal_repair_patch_message(QuorumTerm term, XLogRecPtr start, char *wal, int l
 		ereport(ERROR,
 				(errcode(ERRCODE_IO_ERROR),
 				 errmsg("quorum: could not read file \"%s\"", PATCH_FILE)));
+}
+
+/*
+ * Restore the size of the segment that contains "lsn", if its file has been truncated.  Called in the
+ * walreceiver before it streams that segment.  PostgreSQL would reuse the short file, and recovery
+ * could not read its last page.  Raises an error on failure.
+ */
+void
+pgq_wal_repair_extend_segment(TimeLineID tli, XLogRecPtr lsn)
+{
+	char		path[MAXPGPATH];
+	struct stat status;
+
+	XLogFilePath(path, tli, lsn / wal_segment_size, wal_segment_size);
+	if (stat(path, &status) != 0 || status.st_size >= wal_segment_size)
+		return;
+	if (truncate(path, wal_segment_size) != 0)
+		ereport(ERROR,
+				(errcode_for_file_access(),
+				 errmsg("quorum: could not extend file \"%s\": %m", path)));
+	ereport(WARNING,
+			(errcode(ERRCODE_DATA_CORRUPTED),
+			 errmsg("quorum: WAL segment \"%s\" was truncated, and is received again", path),
+			 errhint("Check the storage of this member.")));
 }
 
 /* ---- building a patch ---- */

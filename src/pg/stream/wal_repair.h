@@ -17,6 +17,8 @@ extern bool pgq_wal_repair_is_pending(void);
 
 extern void pgq_wal_repair_patch_message(QuorumTerm term, XLogRecPtr start, char *wal, int length);
 
+extern void pgq_wal_repair_extend_segment(TimeLineID tli, XLogRecPtr lsn);
+
 extern void pgq_wal_repair_tick(void);
 
 extern PGDLLEXPORT void pgq_wal_repair_main(Datum arg);
