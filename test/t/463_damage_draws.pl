@@ -316,6 +316,9 @@ sub run_draw
 		return @{ $draw->{commands} } ? 'repaired by ' . join(', ', @{ $draw->{commands} }) : 'healthy without a command';
 	}
 
+	# Recovery creates a missing relation file again, with pages of zeros.
+	$draw->{evades_checksums} = 1 if $draw->{is_relation} && $draw->{damage} eq 'removed' && -e directory($node) . "/$path";
+
 	# The damage was not detected.  Find out whether the other members still have all rows.
 	run_printed_command($draw, 'pg_quorum rejoin --clone -D DIRECTORY');
 	follow_status($draw);
