@@ -338,6 +338,17 @@ sub report
 	return ok($passed, $text);
 }
 
+# The first lines that a member has logged since the offset, without repetitions.
+sub log_excerpt
+{
+	my ($node, $offset) = @_;
+	my $log = log_of($node);
+	my %seen;
+	my @lines = grep { !$seen{s/^.*?\] //r}++ } split /^/, substr($log, length($log) < $offset ? 0 : $offset);
+
+	return join '', @lines[ 0 .. min($#lines, 80) ];
+}
+
 sub run_draws
 {
 	my (@seeds) = @_;
@@ -347,6 +358,7 @@ sub run_draws
 	{
 		create_cluster() if !$is_usable;
 		my $begin = time();
+		my %offsets = map { $_ => length log_of($_) } 1 .. 3;
 		my ($outcome, $detail) = eval { run_draw($draw) };
 		($outcome, $detail) = ('FAILED', $@) if !defined $outcome;
 		my $is_known_limit = $outcome =~ /^UNDETECTED/ && $draw->{evades_checksums};
@@ -358,7 +370,7 @@ sub run_draws
 			$is_known_limit);
 		next if !defined $detail || $is_known_limit;
 		diag($detail);
-		diag("---- n$_\n", substr(log_of($_), -min(5000, length log_of($_)))) for 1 .. 3;
+		diag("---- n$_\n", log_excerpt($_, $offsets{$_})) for 1 .. 3;
 	}
 	return;
 }
