@@ -19,6 +19,7 @@
  */
 #include "postgres.h"
 
+#include <ctype.h>
 #include <dirent.h>
 #include <fcntl.h>
 #include <limits.h>
@@ -37,7 +38,6 @@
 #define PARKED_STUB		PGQ_REJOIN_DIR "/global"
 #define PARKED_LINK		PGQ_REJOIN_DIR "/link"
 #define CONTROL_FILE	"pg_control"
-#define GLOBAL_MARK		"pg_filenode.map"	/* in every real global, not in our stub */
 
 #ifndef RENAME_EXCHANGE
 #define RENAME_EXCHANGE (1 << 1)
@@ -417,8 +417,14 @@ exchange(const char *a, const char *b)
 static bool
 has_data(const char *global)
 {
-	char		path[MAXPGPATH];
+	DIR		   *dir = opendir(global);
+	struct dirent *entry;
+	bool		found = false;
 
-	snprintf(path, sizeof(path), "%s/" GLOBAL_MARK, global);
-	return pgq_file_exists(path);
+	/* Our stub has no relation file.  Any single file may be missing on a damaged member. */
+	while (dir != NULL && !found && (entry = readdir(dir)) != NULL)
+		found = isdigit((unsigned char) entry->d_name[0]);
+	if (dir != NULL)
+		closedir(dir);
+	return found;
 }
