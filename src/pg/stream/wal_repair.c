@@ -38,6 +38,7 @@
 #include "base/program.h"
 #include "base/shmem.h"
 #include "follow.h"
+#include "preflight/preflight.h"
 #include "rejoin/rejoin.h"
 #include "segment_fetch.h"
 #include "wal/timeline.h"
@@ -391,7 +392,13 @@ apply_patch(const PatchHeader *header, const PgqTimelines *history)
 		pgq_program_pause(APPLY_PAUSE_MS);
 	}
 
-	/* If recovery is still stuck, the cause is a different one, for which stream_gap.c restarts. */
+	/*
+	 * If recovery still cannot read the record, more of the local file is damaged, such as a page
+	 * header.  Only after a restart does recovery wait until the segment has been streamed again.
+	 */
+	if (GetCurrentReplayRecPtr(NULL) == header->begin &&
+		GetRecoveryPauseState() == RECOVERY_NOT_PAUSED)
+		pgq_request_restart(PGQ_RESTART_IMMEDIATE, "a WAL segment is damaged, and must be received again");
 	(void) pg_atomic_compare_exchange_u64(&shared->stuck_lsn, &stuck, InvalidXLogRecPtr);
 }
 
