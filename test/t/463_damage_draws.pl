@@ -11,7 +11,9 @@ use File::Path qw(remove_tree);
 use List::Util qw(first min);
 use Time::HiRes qw(time usleep);
 
-my @FIXED_DRAWS = (1, 2, 3);
+# A truncated WAL segment, a missing pg_filenode.map and a damaged state file.
+my @FIXED_DRAWS = (26, 29, 23);
+
 my $SETTLE_SECONDS = 40;      # limit for the cluster to become healthy
 my $PATIENCE_SECONDS = 15;    # how long a running server may be unreachable before it counts as unable to start
 
@@ -363,6 +365,8 @@ sub run_draws
 		($outcome, $detail) = ('FAILED', $@) if !defined $outcome;
 		my $is_known_limit = $outcome =~ /^UNDETECTED/ && $draw->{evades_checksums};
 
+		like(log_of($draw->{node}), qr/was truncated, and is received again/, 'a truncated WAL segment is reported')
+		  if !$ENV{SEED} && $draw->{kind} eq 'wal';
 		$is_usable = $outcome !~ /FAILED|REPLICATED/;
 		report(!defined $detail,
 			sprintf('SEED=%d %s %s, %s %s: %s => %s (%.0f s%s)', @$draw{qw(seed server role kind file)}, $draw->{done} // 'not damaged',
