@@ -128,7 +128,8 @@ check_member(const HttpCluster *cluster, const HttpMemberHealth *member, HttpHea
 	else if (member->refuses)
 		add_problem(report, "Start it, if it stays so. Its server log says why.", NULL, "%s refuses connections", member->name);
 	else if (member->catalog_error != NULL)
-		add_problem(report, NULL, NULL, "%s " CATALOG_ERROR_TEXT ": %s", member->name, member->catalog_error);
+		add_problem(report, NULL, NULL, "%s " CATALOG_ERROR_TEXT ": %s", member->name,
+					member->catalog_error);
 	else if (member->connect_error != NULL)
 		add_problem(report, "If clients get no answer either, let another member lead:", "switchover",
 					"%s leads, and does not answer here: %s", member->name, member->connect_error);

@@ -30,7 +30,7 @@ typedef struct HttpMemberHealth
 	bool		not_streaming;	/* it should be receiving WAL but is not */
 	const char *connect_error;	/* leader only: why the caller cannot connect to it; NULL = no
 								 * error */
-	const char *catalog_error;	/* error of the caller's session that suggests damage; NULL = none */
+	const char *catalog_error;	/* a session error that suggests damage; NULL = none */
 	const char *unelectable_reason;	/* NULL if it is electable or is not meant to be */
 	const char *reason;			/* if not_streaming: the reason that it reports; NULL = unknown */
 	const char *own_reason;		/* the reason in its own quorum.status; NULL = none or unknown */

@@ -38,6 +38,7 @@
 #define PARKED_STUB		PGQ_REJOIN_DIR "/global"
 #define PARKED_LINK		PGQ_REJOIN_DIR "/link"
 #define CONTROL_FILE	"pg_control"
+#define GLOBAL_MARK		"pg_filenode.map"	/* in every real global, not in our stub */
 
 #ifndef RENAME_EXCHANGE
 #define RENAME_EXCHANGE (1 << 1)
@@ -417,11 +418,17 @@ exchange(const char *a, const char *b)
 static bool
 has_data(const char *global)
 {
-	DIR		   *dir = opendir(global);
+	char		path[MAXPGPATH];
+	DIR		   *dir;
 	struct dirent *entry;
 	bool		found = false;
 
-	/* Our stub has no relation file.  Any single file may be missing on a damaged member. */
+	snprintf(path, sizeof(path), "%s/" GLOBAL_MARK, global);
+	if (pgq_file_exists(path))
+		return true;
+
+	/* A damaged member may lack that file.  Our stub has no relation file either. */
+	dir = opendir(global);
 	while (dir != NULL && !found && (entry = readdir(dir)) != NULL)
 		found = isdigit((unsigned char) entry->d_name[0]);
 	if (dir != NULL)
