@@ -320,8 +320,8 @@ replace_command(const Member *member)
  * Add a problem of the classification to the survey.  "member" is the member that it concerns, or
  * NULL.
  *
- * A server that cannot read pg_control or its state file can neither report damage nor clone itself,
- * so it has to be replaced.  That needs a leader.
+ * A server that cannot read pg_control or its state file can neither report damage nor clone
+ * itself, so it has to be replaced.  That needs a leader.
  */
 static void
 add_classified_problem(Survey *survey, const HttpProblem *problem, const Member *member)

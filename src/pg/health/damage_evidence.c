@@ -118,8 +118,8 @@ reports_invalid_page(const ErrorData *edata)
 }
 
 /*
- * Return true if a login failed on the relation map of the shared catalogs.  The health probe cannot
- * test that file, because its own login fails in the same way.
+ * Return true if a login failed on the relation map of the shared catalogs.  The health probe
+ * cannot test that file, because its own login fails in the same way.
  */
 static bool
 reports_unusable_shared_map(const ErrorData *edata)
