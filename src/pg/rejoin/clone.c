@@ -21,7 +21,6 @@
 #include "access/xlog.h"
 #include "common/file_perm.h"
 
-#include "base/damage.h"
 #include "base/files.h"
 #include "base/guc.h"
 #include "base/program.h"
@@ -367,8 +366,7 @@ clone_member(PgqJournal *journal, const QuorumHardState *hard, const QuorumMembe
 		bool		has_old = pgq_file_exists(PGQ_DAMAGED_DATA);
 		bool		no_space;
 
-		/* Recovery from a backup would have to replay the invalid WAL again. */
-		if (!pgq_damage_get(PGQ_DAMAGE_WAL, NULL) && pgq_clone_command_run(journal, hard, linked))
+		if (pgq_clone_command_run(journal, hard, linked))
 			return set_modes() && pgq_parking_sync();
 		ereport(LOG,
 				(errmsg("quorum: cloning %s (%u), %s of term %u", member->name, member->id,

@@ -17,6 +17,7 @@
 #include "access/xlog.h"
 #include "miscadmin.h"
 
+#include "base/damage.h"
 #include "base/files.h"
 #include "base/guc.h"
 #include "rejoin.h"
@@ -93,6 +94,8 @@ is_usable(const PgqCloneLinks *linked, char *why)
 {
 	static PgqLinks ours;
 
+	if (pgq_damage_get(PGQ_DAMAGE_WAL, NULL))
+		return pgq_because(why, "recovery from a backup would have to replay the invalid WAL record");
 	if (pgq_file_exists(PGQ_CLONE_COMMAND_MARKER))
 		return pgq_because(why, "this member could not catch up from the backup that was restored last");
 	if (!pgq_linked_read_note(&ours))
