@@ -490,6 +490,8 @@ stream_may_acknowledge(void)
 		return false;
 	if (pg_atomic_read_u32(&pgq_shared->rewind_begun) != 0) /* W2 */
 		return false;
+	if (pg_atomic_read_u32(&pgq_shared->clone_requested) != 0)	/* W10 */
+		return false;
 	if (!pgq_stream_gap_closed())	/* P5 */
 		return false;
 	if (pgq_wal_repair_is_pending())	/* W11 */
