@@ -83,7 +83,8 @@ pgq_segment_fetch(const char *name, const char *purpose)
 
 /*
  * Write as much of a segment to fd as the member has now.  Returns the number of bytes, or -1 if
- * the member cannot be reached.  The contents are neither validated nor flushed.
+ * the member cannot be reached or fd cannot be written.
+ * The contents are neither validated nor flushed.
  */
 int
 pgq_segment_fetch_available(const QuorumMember *member, TimeLineID tli, XLogSegNo segno, int fd)
@@ -226,7 +227,10 @@ receive_segment(WalReceiverConn *conn, SegmentTransfer *transfer)
 			return;
 		length = Min((uint64) length - HEADER_SIZE, end - received_upto);
 		if (pwrite(transfer->fd, message + HEADER_SIZE, length, received_upto - begin) != length)
+		{
+			transfer->received = -1;	/* says nothing about the member's WAL */
 			return;
+		}
 		received_upto += length;
 		transfer->received += length;
 		memcpy(&wal_end, message + 1 + sizeof(from), sizeof(wal_end));
