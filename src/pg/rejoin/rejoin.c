@@ -140,13 +140,20 @@ static bool
 found_written_alone(PgqJournal *journal, QuorumHardState *hard)
 {
 	bool		intact = pgq_journal_data_is_intact(journal);
-	bool		startable = journal->phase == PGQ_REJOIN_PLACED ||
-		(intact && journal->phase != PGQ_REJOIN_WANTS_CLONE);
+	bool		placed = journal->phase == PGQ_REJOIN_PLACED;
+	bool		startable = placed || (intact && journal->phase != PGQ_REJOIN_WANTS_CLONE);
 
 	if (!pgq_parking_in_place() ||
 		!((intact && pgq_written_alone(hard, journal)) ||
 		  (startable && pgq_clone_request_at_boot(hard, journal))))
 		return false;
+
+	/* Leftovers of the previous clone would be taken for the old data of this one. */
+	if (placed)
+	{
+		pgq_linked_clean();
+		pgq_parking_clean();
+	}
 	hard->recovering = true;
 	hard->votes_by = (QuorumWalPos) {0, 0}; /* nobody knows what it has lost (W7) */
 	if (!pgq_state_write(hard))
