@@ -78,6 +78,9 @@ pgq_clone_is_requested_by_operator(void)
 void
 pgq_clone_request_finish(const char *failure)
 {
+	/* A failure of the new data is a first one, even if it has the same position and message. */
+	if (failure == NULL)
+		(void) unlink(LAST_FAILURE_FILE);
 	if (pgq_clone_is_requested_by_operator() &&
 		!write_request(failure != NULL ? PGQ_CLONE_REQUEST_FAILED : PGQ_CLONE_REQUEST_DONE,
 					   failure != NULL ? failure : ""))
