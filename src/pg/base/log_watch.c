@@ -134,18 +134,26 @@ pgq_log_watch_dispatch(const ErrorData *edata)
 /*
  * Return true if this error ends recovery because of damaged data.  There are too many messages to
  * list.  Redo routines report a page that does not match its record with elog(PANIC).  A full disk,
- * a lack of memory and wrong permissions have other SQLSTATEs.
+ * a lack of memory and wrong permissions have other SQLSTATEs.  An exceeded quota and other errno
+ * values have no SQLSTATE of their own, so we also exclude internal errors that report an errno.
  */
 static bool
 is_damage_in_recovery(const ErrorData *edata)
 {
+	const char *function = edata->funcname != NULL ? edata->funcname : "";
+	bool		internal = edata->sqlerrcode == ERRCODE_INTERNAL_ERROR;
+
 	if (edata->elevel < FATAL || !AmStartupProcess())
 		return false;
+
+	/* A copy would have the same directory, if allow_in_place_tablespaces is off only here. */
+	if (strcmp(function, "CheckTablespaceDirectory") == 0)
+		return false;
+	if (strcmp(function, "SlruReportIOError") == 0)
+		return edata->sqlerrcode == ERRCODE_UNDEFINED_FILE || (internal && edata->saved_errno == 0);
 	return edata->sqlerrcode == ERRCODE_DATA_CORRUPTED ||
-		(edata->sqlerrcode == ERRCODE_INTERNAL_ERROR && edata->elevel == PANIC) ||
-		(edata->funcname != NULL && strcmp(edata->funcname, "SlruReportIOError") == 0 &&
-		 (edata->sqlerrcode == ERRCODE_UNDEFINED_FILE ||
-		  edata->sqlerrcode == ERRCODE_INTERNAL_ERROR));
+		(internal && edata->elevel == PANIC && edata->message_id != NULL &&
+		 strstr(edata->message_id, "%m") == NULL);
 }
 
 static bool
