@@ -57,6 +57,10 @@ check_journal(const PgqJournal *journal)
 	fuzz_require(again->end.tli == journal->end.tli && again->end.lsn == journal->end.lsn);
 	fuzz_require(again->fork.tli == journal->fork.tli && again->fork.lsn == journal->fork.lsn);
 	fuzz_require(again->cloned == journal->cloned);
+	fuzz_require(again->repairs_at_boot == journal->repairs_at_boot);
+	fuzz_require(again->unusable_count == journal->unusable_count);
+	fuzz_require(memcmp(again->unusable_sources, journal->unusable_sources,
+						sizeof(journal->unusable_sources)) == 0);
 	fuzz_require(strcmp(again->reason, journal->reason) == 0);
 	free(again);
 }
@@ -105,6 +109,8 @@ fuzz_seed(int number, uint8_t *bytes)
 	journal.end = (QuorumWalPos) {4, fuzz_some(0, UINT64_MAX)};
 	journal.fork = (QuorumWalPos) {3, fuzz_some(0, UINT64_MAX)};
 	journal.cloned = number % 2 == 0;
+	journal.repairs_at_boot = number % 4 == 0;
+	journal.unusable_count = number % PGQ_UNUSABLE_CLONES_MAX;
 	memset(journal.reason, 'r', number == 1 ? sizeof(journal.reason) - 1 : (size_t) number);
 	fuzz_require(pgq_journal_write(&journal));
 	fd = open(JOURNAL_FILE, O_RDONLY);

@@ -104,6 +104,7 @@ flip($n2, $cold, 12_000);
 like($output, qr/n3 has been cloned, and streams again\nexit 0$/, 'the command clones a running member');
 like($log, qr/n2 could not be copied, trying n1: pg_basebackup: checksum error/, '... from the next source after a failure');
 has_all_rows($n3, '... which has all rows then');
+ok(!-e evidence($n3, 'wal'), '... and has no evidence of damage any more');
 
 PostgreSQL::Test::Utils::append_to_file(evidence($_, 'page'), 'by the test') for $n1, $n2;
 ($output, $log) = reclone($n3);
@@ -176,5 +177,125 @@ ok(-e evidence($lost, 'recovery'), '... but is damaged');
 $cluster->start($standby);
 has_all_rows($lost, '... and is cloned when there is one');
 ok(!-e evidence($lost, 'recovery'), '... which removes the evidence');
+
+# ---- a request that is pending during an election ----
+
+sub request_file { return $_[0]->data_dir . '/pg_quorum/pgsql_tmp.clone_request' }
+
+$cluster->wait_for_followers;
+my $former = $cluster->leader;
+($leader, $standby) = grep { $_ != $former } $cluster->nodes;
+$standby->stop;
+$former->safe_psql('postgres', 'INSERT INTO t VALUES (0)');
+$cluster->kill_all($former);
+$offset = $cluster->log_size($leader);
+PostgreSQL::Test::Utils::append_to_file(request_file($leader) . '.new', "running\n");
+rename(request_file($leader) . '.new', request_file($leader)) or die "rename: $!";
+$leader->reload;
+$cluster->start($standby);
+$cluster->wait_until('the result of the request', sub { PostgreSQL::Test::Utils::slurp_file(request_file($leader)) ne "running\n" });
+is(PostgreSQL::Test::Utils::slurp_file(request_file($leader)), "failed\nit has become the leader", 'a member that is elected drops its request for a clone');
+$cluster->wait_for_followers($standby);
+
+# ---- clones that fail before recovery, or in it ----
+
+my $bad_copies = QuorumPreload::library('bad_copies', <<"C");
+#define _GNU_SOURCE
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+__attribute__((constructor)) static void fail_copy(void)
+{
+	if (strcmp(program_invocation_short_name, "pg_basebackup") == 0 && access("$flags/no_copy", F_OK) == 0)
+		_exit(1);
+}
+__attribute__((destructor)) static void damage_verified_copy(void)
+{
+	FILE *file;
+	if (strcmp(program_invocation_short_name, "pg_verifybackup") == 0 &&
+		(file = fopen("pg_quorum/pgsql_tmp.rewind/data/pg_logical/replorigin_checkpoint", "w")) != NULL)
+	{
+		fputs("no magic number", file);
+		fclose(file);
+	}
+}
+C
+BAIL_OUT('gcc could not build the library') if !defined $bad_copies;
+
+# Start a server that will exit without accepting connections, and return what it has logged by then.
+sub run_until_exit
+{
+	my ($node, $last_message) = @_;
+	my $from = $cluster->log_size($node);
+
+	PostgreSQL::Test::Utils::system_or_bail('pg_ctl', '-W', '-s', '-D', $node->data_dir, '-l', $node->logfile, 'start');
+	$cluster->wait_for_log($node, $last_message, $from);
+	$cluster->wait_until('the exit of the server', sub { !-e $node->data_dir . '/postmaster.pid' });
+	return $cluster->log_since($node, $from);
+}
+
+{
+	local $ENV{LD_PRELOAD} = $bad_copies;
+	PostgreSQL::Test::Utils::append_to_file("$flags/no_copy", '');
+	unlink request_file($former);
+	PostgreSQL::Test::Utils::append_to_file(request_file($former), "stopped\n");
+	$offset = $cluster->log_size($former);
+	$cluster->start_without_waiting($former);
+	$cluster->wait_for_log($former, qr/Failure 1 of/, $offset);
+	$cluster->kill_all($former);
+	unlink request_file($former), "$flags/no_copy";
+	$former->append_conf('postgresql.conf', 'quorum.auto_clone = off');
+	$log = run_until_exit($former, qr/cannot be started/);
+	like($log, qr/HINT:  Remove the cause, then run "pg_quorum rejoin --clone/, 'a failed clone at startup names the command that repeats it');
+	unlike($log, qr/bootstrap|without pg_quorum/, '... and does not suggest a new cluster from the damaged data');
+
+	$former->append_conf('postgresql.conf', 'quorum.auto_clone = on');
+	$log = run_until_exit($former, qr/recovery has failed on 3 clones in a row/);
+	is(join(' ', $log =~ /quorum: cloning (n\d)/g), join(' ', map { $_->{quorum_name} } $standby, $leader, $standby),
+		'a clone on which recovery fails is repeated from the next source, three times in all');
+}
+($output) = reclone($former);
+$former->_update_pid(1);
+like($output, qr/has been cloned.*exit 0$/s, '... and the command clones it after that');
+has_all_rows($former, '... with all rows');
+
+# ---- join ----
+
+{
+	my $token = "$flags/token";
+	my @ports = map { PostgreSQL::Test::Cluster::get_free_port() } 1, 2;
+
+	$cluster->wait_for_followers;
+	PostgreSQL::Test::Utils::append_to_file($_, 'by the test') for evidence($standby, 'page'), evidence($former, 'page.123'), "$flags/no_copy";
+	PostgreSQL::Test::Utils::system_or_bail($leader->installed_command('pg_quorum'), 'token', '-D', $leader->data_dir, "--token-file=$token");
+	local $ENV{LD_PRELOAD} = $bad_copies;
+	IPC::Run::run([ $leader->installed_command('pg_quorum'), 'join', '-D', "$flags/n4", '--name=n4', "--address=127.0.0.1:$ports[0]",
+			"--port=$ports[1]", "\@$token" ], '<', \undef, '>&', \$output);
+	is(join(' ', $output =~ /^copying (n\d)/mg), join(' ', map { $_->{quorum_name} } $former, $leader),
+		'join skips a damaged standby, but not one with a leftover temporary file') or diag($output);
+	unlink evidence($standby, 'page'), evidence($former, 'page.123');
+}
+
+# ---- a diverged member whose leader is damaged ----
+
+my $diverged = $leader;
+my @writers = $cluster->write_alone($diverged, 'INSERT INTO t VALUES (-1)');
+$cluster->kill_all($diverged);
+$leader = $cluster->wait_for_leader(not => $diverged);
+($standby) = grep { $_ != $diverged && $_ != $leader } $cluster->nodes;
+$cluster->wait_for_followers($standby);
+
+# The leader does not read this file while it runs, so it does not hand over.
+PostgreSQL::Test::Utils::append_to_file(evidence($leader, 'page'), 'by the test');
+$offset = $cluster->log_size($diverged);
+{
+	local $ENV{LD_PRELOAD} = QuorumPreload::clock();
+	$cluster->start_without_waiting($diverged);
+}
+ok($cluster->wait_for_log($diverged, qr/not rewound: the leader n\d is damaged\n.*Attempt 3/, $offset), 'a diverged member is not rewound from a damaged leader');
+PostgreSQL::Test::Utils::append_to_file($diverged->data_dir . '/clock_is_ahead', '');    # skips the delay before the clone
+ok($cluster->wait_for_log($diverged, qr/cloning $standby->{quorum_name} \(\d+\), a standby/, $offset), '... but clones the sound standby');
+has_all_rows($diverged, '... and has all rows');
 
 done_testing();

@@ -13,14 +13,17 @@
 
 #include "core/quorum_upstream.h"
 
-/* Return true if the member has recorded evidence of damage; see src/pg/base/damage.h. */
+/*
+ * Return true if the member has recorded evidence of damage; see src/pg/base/damage.h.  A name with a
+ * further suffix is a temporary file, which a killed process may have left behind.
+ */
 static bool
 is_damaged(const Member *member)
 {
 	PGresult   *files = query(member->endpoint->conn,
 							  "SELECT FROM pg_catalog.pg_ls_dir('pg_quorum', true, false) AS name"
-							  " WHERE pg_catalog.starts_with(name, 'pgsql_tmp.damage.')", 0, NULL, 10000,
-							  NULL, NULL);
+							  " WHERE name OPERATOR(pg_catalog.~) '^pgsql_tmp[.]damage[.][^.]+$'",
+							  0, NULL, 10000, NULL, NULL);
 	bool		damaged = files != NULL && PQntuples(files) > 0;
 
 	PQclear(files);
@@ -118,7 +121,8 @@ join_list_clone_sources(const Join *join, const Survey *survey, const Member **s
 	int			count = add_standbys(join, survey, false, sources, nearby);
 	int			at = is_damaged(survey->leader) ? count : Min(nearby, 1);
 
-	memmove(&sources[at + 1], &sources[at], (count - at) * sizeof(*sources));
+	for (int i = count; i > at; i--)
+		sources[i] = sources[i - 1];
 	sources[at] = survey->leader;
 	return count + 1;
 }

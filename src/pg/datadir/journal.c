@@ -27,6 +27,8 @@
 #define JOURNAL_SIZE	2048
 #define CLONED_LINE		"cloned\n"
 #define UNASKED_LINE	"unasked %d\n"
+#define REPAIR_LINE		"repair\n"
+#define UNUSABLE_LINE	"unusable %u\n"
 
 static const char *const phase_names[] = {"none", "failed", "hopeless", "requested", "parking", "rewinding",
 "rewound", "placed", "wants-clone", "needs-clone"};
@@ -56,22 +58,27 @@ pgq_journal_write(const PgqJournal *journal)
 {
 	char		text[JOURNAL_SIZE];
 	char		unasked[32] = "";
+	char		unusable[32 * PGQ_UNUSABLE_CLONES_MAX] = "";
 	int			length;
 
 	if (journal->unreachable_count > 0)
 		snprintf(unasked, sizeof(unasked), UNASKED_LINE, journal->unreachable_count);
+	for (int i = 0; i < journal->unusable_count; i++)
+		snprintf(unusable + strlen(unusable), sizeof(unusable) - strlen(unusable), UNUSABLE_LINE,
+				 journal->unusable_sources[i]);
 	if (mkdir(PGQ_REJOIN_DIR, pg_dir_create_mode) == 0)
 		(void) fsync_fname_ext("pg_quorum", true, false, LOG);
 	length = snprintf(text, sizeof(text),
 					  JOURNAL_TITLE "\n"
 					  "phase %s\nterm %u\nsource %u %s %s %u\nattempts %d\nasked " INT64_FORMAT "\n"
-					  "end %u %X/%X\nfork %u %X/%X\n%s%sreason %s\n",
+					  "end %u %X/%X\nfork %u %X/%X\n%s%s%s%sreason %s\n",
 					  phase_names[journal->phase], journal->term,
 					  journal->source, journal->source_name, journal->source_host,
 					  journal->source_port, journal->attempts, journal->requested_at,
 					  journal->end.tli, LSN_FORMAT_ARGS(journal->end.lsn),
 					  journal->fork.tli, LSN_FORMAT_ARGS(journal->fork.lsn),
-					  journal->cloned ? CLONED_LINE : "", unasked, journal->reason);
+					  journal->cloned ? CLONED_LINE : "", unasked,
+					  journal->repairs_at_boot ? REPAIR_LINE : "", unusable, journal->reason);
 	length += snprintf(text + length, sizeof(text) - length, "checksum %08X\n",
 					   checksum(text, length));
 	return pgq_file_replace(JOURNAL_FILE, text, length);
@@ -129,6 +136,16 @@ parse(char *text, PgqJournal *journal)
 		rest += strlen(CLONED_LINE);
 	if (sscanf(rest, UNASKED_LINE "%n", &journal->unreachable_count, &used) == 1)
 		rest += used;
+	journal->repairs_at_boot = strncmp(rest, REPAIR_LINE, strlen(REPAIR_LINE)) == 0;
+	if (journal->repairs_at_boot)
+		rest += strlen(REPAIR_LINE);
+	while (journal->unusable_count < (int) lengthof(journal->unusable_sources) &&
+		   sscanf(rest, UNUSABLE_LINE "%n", &journal->unusable_sources[journal->unusable_count],
+				  &used) == 1)
+	{
+		journal->unusable_count++;
+		rest += used;
+	}
 	if (strncmp(rest, "reason", 6) != 0)
 		return false;
 	rest += 6;

@@ -126,7 +126,50 @@ pgq_clone_request_poll(void)
 	}
 }
 
+/*
+ * Drop a pending request if this member has been promoted meanwhile.  Otherwise it would be cloned
+ * whenever it next becomes a standby.  Called by the quorum worker; cheap if there is no request.
+ */
+void
+pgq_clone_request_drop_on_primary(void)
+{
+	if (pg_atomic_read_u32(&pgq_shared->clone_requested) == 0 || RecoveryInProgress())
+		return;
+	ereport(WARNING,
+			(errmsg("quorum: the requested clone is canceled, because this member has become the leader"),
+			 errhint(CLONE_HINT, DataDir)));
+	pgq_clone_request_finish("it has become the leader");
+	pg_atomic_write_u32(&pgq_shared->clone_requested, 0);
+}
+
 /* ---- before recovery starts ---- */
+
+/*
+ * Handle a failure of recovery on a clone that has not streamed yet.  Returns true if another clone
+ * should be made, and adds the source to the unusable ones in *journal.  Returns false, and reports
+ * the member as damaged, if too many clones have failed.  Called in the startup process.
+ */
+bool
+pgq_clone_retry_after_unusable_copy(PgqJournal *journal, const char *message)
+{
+	char		reason[QUORUM_REASON_SIZE];
+
+	if (journal->unusable_count < (int) lengthof(journal->unusable_sources))
+	{
+		journal->unusable_sources[journal->unusable_count++] = journal->source;
+		return true;
+	}
+	snprintf(reason, sizeof(reason), "recovery fails: %s", message);
+	pgq_damage_record(PGQ_DAMAGE_RECOVERY, reason);
+	ereport(LOG,
+			(errmsg("quorum: recovery has failed on %d clones in a row, so this member is not cloned again",
+					PGQ_UNUSABLE_CLONES_MAX),
+			 errdetail("The last clone was a copy of %s, and failed with: %s", journal->source_name,
+					   message),
+			 errhint("Check the storage of this host and run \"pg_quorum check --data\". Then run \"pg_quorum rejoin --clone -D %s\".",
+					 DataDir)));
+	return false;
+}
 
 /*
  * Handle an error that ends recovery and is caused by the data.  Called in the startup process.
@@ -223,6 +266,7 @@ pgq_clone_request_at_boot(QuorumHardState *hard, PgqJournal *journal)
 		return false;
 	}
 	clone.phase = PGQ_REJOIN_WANTS_CLONE;
+	clone.repairs_at_boot = true;
 	clone.attempts = 1;
 	clone.requested_at = GetCurrentTimestamp();
 	*journal = clone;

@@ -115,6 +115,22 @@ add_standbys(const PgqJournal *journal, const QuorumHardState *hard, bool same_s
 	}
 }
 
+/* Move the member to the end of the list, if it is listed. */
+static void
+move_to_end(PgqCloneSources *sources, QuorumNodeId id)
+{
+	for (int i = 0; i + 1 < sources->count; i++)
+	{
+		const QuorumMember *member = sources->members[i];
+
+		if (member->id == id)
+		{
+			sources->members[i] = sources->members[i + 1];
+			sources->members[i + 1] = member;
+		}
+	}
+}
+
 /*
  * Return true if the leader named in the journal has recorded damage in its data files.
  */
@@ -132,8 +148,8 @@ pgq_clone_leader_is_damaged(const PgqJournal *journal)
  * leader, which the caller has just probed.  Returns false, with the reason in "why"
  * (QUORUM_REASON_SIZE bytes), if there is none.
  *
- * A damaged leader is listed only if this member has no usable data.  Otherwise the clone might
- * replace the last sound copy.
+ * Members on whose copy recovery has failed come after the others.  A damaged leader comes last, and
+ * only if this member has no usable data.  Otherwise the clone might replace the last sound copy.
  */
 bool
 pgq_clone_list_sources(const PgqJournal *journal, const QuorumHardState *hard,
@@ -147,6 +163,8 @@ pgq_clone_list_sources(const PgqJournal *journal, const QuorumHardState *hard,
 	if (leader >= 0 && !damaged)
 		sources->members[sources->count++] = &hard->members.members[leader];
 	add_standbys(journal, hard, false, sources);
+	for (int i = 0; i < journal->unusable_count; i++)
+		move_to_end(sources, journal->unusable_sources[i]);
 	if (leader >= 0 && damaged && journal->phase == PGQ_REJOIN_NEEDS_CLONE)
 		sources->members[sources->count++] = &hard->members.members[leader];
 	return sources->count > 0 ||

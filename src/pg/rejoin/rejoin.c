@@ -143,8 +143,9 @@ found_written_alone(PgqJournal *journal, QuorumHardState *hard)
 	bool		placed = journal->phase == PGQ_REJOIN_PLACED;
 	bool		startable = placed || (intact && journal->phase != PGQ_REJOIN_WANTS_CLONE);
 
+	/* A former leader whose repair has begun is "recovering", and so would look written alone. */
 	if (!pgq_parking_in_place() ||
-		!((intact && pgq_written_alone(hard, journal)) ||
+		!((intact && !journal->repairs_at_boot && pgq_written_alone(hard, journal)) ||
 		  (startable && pgq_clone_request_at_boot(hard, journal))))
 		return false;
 
@@ -182,6 +183,8 @@ on_no_recovery(const char *message)
 		pgq_clone_request_after_recovery_failure(message);
 		return;
 	}
+	if (journal.cloned && !pgq_clone_retry_after_unusable_copy(&journal, message))
+		return;
 	journal.phase = PGQ_REJOIN_NEEDS_CLONE;
 	strlcpy(journal.reason, message, sizeof(journal.reason));
 	if (pgq_journal_write(&journal))
@@ -330,6 +333,12 @@ do_without(PgqJournal *journal, PgqRejoinPhase phase, const char *why)
 				 errmsg("quorum: this data directory cannot be started: %s", needs),
 				 errdetail(PGQ_WRITTEN_ALONE_DETAIL),
 				 errhint(PGQ_WRITTEN_ALONE_HINT)));
+	if (journal->repairs_at_boot)
+		ereport(FATAL,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("quorum: this data directory cannot be started: %s", needs),
+				 errdetail("The repair of this member has begun, and only a clone can complete it."),
+				 errhint("Remove the cause, then run \"pg_quorum rejoin --clone -D %s\".", DataDir)));
 	if (!pgq_journal_can_start_without_clone(journal))
 		refuse_to_start(needs);
 	return give_up(journal, phase, phase == PGQ_REJOIN_HOPELESS ? reason : why);

@@ -83,7 +83,11 @@ extern bool pgq_clone_request_running(char *why);
 
 extern void pgq_clone_request_poll(void);
 
+extern void pgq_clone_request_drop_on_primary(void);
+
 extern void pgq_clone_request_after_recovery_failure(const char *message);
+
+extern bool pgq_clone_retry_after_unusable_copy(PgqJournal *journal, const char *message);
 
 extern bool pgq_clone_request_at_boot(QuorumHardState *hard, PgqJournal *journal);
 
