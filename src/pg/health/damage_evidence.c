@@ -310,6 +310,12 @@ pgq_evidence_schedule_inspection(bool can_read_catalogs)
 		started_at = now;
 	if (!can_read_catalogs || now - started_at < FIRST_INSPECTION_US)
 		return;
+	if (requested_at == 0)
+	{
+		/* An inspection for another reason, such as quorum.check(), counts as the first one. */
+		pgq_inspection_get_result(&result);
+		requested_at = result.completed_at;
+	}
 	if (requested_at != 0)
 	{
 		if (!pgq_damage_get(PGQ_DAMAGE_COLLATION, NULL) &&
