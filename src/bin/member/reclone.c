@@ -16,6 +16,7 @@
 
 #define DEFAULT_WAIT_SECONDS	(24 * 3600)
 #define STREAMING_WAIT_MS		30000
+#define HANDOVER_WAIT_MS		10000
 #define POLL_MS					200
 #define STOPPED_POLLS			10	/* postmaster.pid is briefly missing in a restart in place */
 
@@ -41,9 +42,9 @@ is_server_running(const Reclone *reclone)
 
 /* Wait a limited time until the member streams from another one.  Returns true if it does. */
 static bool
-wait_until_streaming(const Reclone *reclone)
+wait_until_streaming(const Reclone *reclone, int limit_ms)
 {
-	int64		deadline = monotonic_ms() + STREAMING_WAIT_MS;
+	int64		deadline = monotonic_ms() + limit_ms;
 	bool		streaming = false;
 
 	while (!streaming && !interrupted() && monotonic_ms() < deadline)
@@ -83,8 +84,14 @@ release_running_member(Reclone *reclone)
 		survey->voters > 1 && survey->voters_reachable - 1 < survey->quorum &&
 		!ask_yes("The other voters are no majority, so commits will wait until the copy is complete. Continue?"))
 		return refuse("not confirmed, nothing was changed", NULL);
+
+	/* A damaged leader hands over automatically, and may not have restarted as a standby yet. */
 	if (self != survey->leader)
-		return true;
+	{
+		if (self->endpoint == NULL || !self->streaming)
+			(void) wait_until_streaming(reclone, HANDOVER_WAIT_MS);
+		return !interrupted();
+	}
 
 	/* A switchover needs a session on the leader.  A planned stop also hands over. */
 	if (self->endpoint == NULL && survey->electable > 0)
@@ -94,13 +101,14 @@ release_running_member(Reclone *reclone)
 		reclone->was_stopped = server_stop(&reclone->server);
 		return reclone->was_stopped;
 	}
-	if (admin_switchover(reclone->admin, 0) == NULL)
+	if (admin_switchover(reclone->admin, 0) == NULL &&
+		!wait_until_streaming(reclone, HANDOVER_WAIT_MS))
 		return refuse("member \"%s\" is the leader, and could not hand over",
 					  psprintf("Make another member the leader with \"%s\", then run the same command again.",
 							   command_line_for_hint("switchover")), reclone->name);
 
 	/* The former leader restarts as a standby.  It may be too damaged to stream. */
-	(void) wait_until_streaming(reclone);
+	(void) wait_until_streaming(reclone, STREAMING_WAIT_MS);
 	return !interrupted();
 }
 
@@ -182,6 +190,7 @@ reclone_member(const AdminOptions *admin, const char *name, const char *hosts, c
 	if (!wait_for_result(&reclone))
 		return interrupted() ? EXIT_INTERRUPTED : EXIT_DEGRADED;
 	printf("%s has been cloned%s\n", name,
-		   wait_until_streaming(&reclone) ? ", and streams again" : ", but does not stream yet");
+		   wait_until_streaming(&reclone, STREAMING_WAIT_MS) ?
+		   ", and streams again" : ", but does not stream yet");
 	return EXIT_FINE;
 }
