@@ -195,6 +195,7 @@ $leader->reload;
 $cluster->start($standby);
 $cluster->wait_until('the result of the request', sub { PostgreSQL::Test::Utils::slurp_file(request_file($leader)) ne "running\n" });
 is(PostgreSQL::Test::Utils::slurp_file(request_file($leader)), "failed\nit has become the leader", 'a member that is elected drops its request for a clone');
+like($cluster->log_since($leader, $offset), qr/the requested clone is canceled, because this member has become the leader/, '... with a warning');
 $cluster->wait_for_followers($standby);
 
 # ---- clones that fail before recovery, or in it ----

@@ -148,8 +148,9 @@ pgq_clone_leader_is_damaged(const PgqJournal *journal)
  * leader, which the caller has just probed.  Returns false, with the reason in "why"
  * (QUORUM_REASON_SIZE bytes), if there is none.
  *
- * Members on whose copy recovery has failed come after the others.  A damaged leader comes last, and
- * only if this member has no usable data.  Otherwise the clone might replace the last sound copy.
+ * Members on whose copy recovery has failed come after the others.  A damaged leader comes last,
+ * and only if this member has no usable data.  Otherwise the clone might replace the last sound
+ * copy.
  */
 bool
 pgq_clone_list_sources(const PgqJournal *journal, const QuorumHardState *hard,
