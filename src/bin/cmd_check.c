@@ -87,7 +87,7 @@ check_members(const Survey *survey, CheckCounts *report)
 				 m->name, reason);
 		else if (m == survey->leader && m->problem != NULL)
 			FAIL(report, "%s", m->problem);
-		else if (m->endpoint == NULL && member_has_old_password(m))
+		else if (m->endpoint == NULL && member_is_delayed_and_rejects_password(m))
 			NOT_TESTED("%s replays its WAL late, and does not have the present password of the members "
 					   "yet: name another role with -U", m->name);
 		else if (m->endpoint == NULL && strcmp(m->kind, "witness") != 0)
@@ -99,14 +99,15 @@ check_members(const Survey *survey, CheckCounts *report)
 				 !(strcmp(m->kind, "learner") == 0 && strncmp(m->state, "streams", 7) == 0))
 			FAIL(report, "%s %s: %s", m->name, member_state_text(m), reason);
 		else if (m != survey->leader && strcmp(m->kind, "voter") == 0 &&
-				 !is_true(member_reported_field(m, "electable")))
+				 !is_true(member_get_members_view_column(m, "electable")))
 			FAIL(report, "%s could not take over: %s", m->name,
-				 member_reported_field(m, "reason") ? member_reported_field(m, "reason") : "no reason known");
+				 member_get_members_view_column(m, "reason") ? member_get_members_view_column(m, "reason") :
+				 "no reason known");
 		else if (m->problem != NULL)
 			FAIL(report, "%s", m->problem);
 		else if (m->endpoint != NULL && m != survey->leader)
 			OK("%s streams, %s bytes behind", m->name,
-			   member_reported_field(m, "lag_bytes") ? member_reported_field(m, "lag_bytes") : "?");
+			   member_get_members_view_column(m, "lag_bytes") ? member_get_members_view_column(m, "lag_bytes") : "?");
 	}
 }
 
@@ -412,14 +413,14 @@ check_streams_from_here(const Survey *survey)
 	for (size_t i = 0; i < lengthof(ways); i++)
 	{
 		if (ways[i] != NULL)
-			spec_set_option(ways[i], "replication", "true");
+			connspec_set_option(ways[i], "replication", "true");
 	}
 	for (int i = 0; i < survey->count; i++)
 	{
 		if (survey->members[i].endpoint != NULL && survey->members[i].pg_port != NULL)
 			endpoints_add(&endpoints, survey->members[i].host, survey->members[i].pg_port);
 	}
-	endpoints_query(&endpoints, survey->spec, "IDENTIFY_SYSTEM");
+	endpoints_connect_and_query_all(&endpoints, survey->spec, "IDENTIFY_SYSTEM");
 	for (int i = 0; i < endpoints.count && !interrupted(); i++)
 	{
 		const Endpoint *e = &endpoints.list[i];
@@ -433,7 +434,7 @@ check_streams_from_here(const Survey *survey)
 	for (size_t i = 0; i < lengthof(ways); i++)
 	{
 		if (ways[i] != NULL)
-			spec_set_option(ways[i], "replication", NULL);
+			connspec_set_option(ways[i], "replication", NULL);
 	}
 }
 

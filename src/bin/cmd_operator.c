@@ -107,7 +107,7 @@ resume_without_leader(const CommonOptions *common, const Survey *survey)
 		result = query(member->endpoint->conn, "SELECT quorum.resume()", 0, NULL, ANSWER_MS, NULL, NULL);
 		if (tells_of_leader(result))
 			return resume_on_leader(common, ANSWER_MS / 1000);
-		if (admin_check_result(member->endpoint->conn, result, &lost) == NULL)
+		if (admin_result_or_report_error(member->endpoint->conn, result, &lost) == NULL)
 			continue;
 		if (strcmp(member->kind, "voter") != 0)
 			continue;
@@ -251,8 +251,8 @@ force(const AdminOptions *admin, const Survey *survey)
 	if (survey->voters_reachable >= survey->quorum)
 		pg_log_warning("%d of %d voters are reachable, enough to elect a leader: see \"%s\" first",
 					   survey->voters_reachable, survey->voters, command_line_for_hint("check"));
-	session = admin_get_privileged_session(survey, chosen, "quorum.force(text, interval)",
-										   psprintf("force %s", chosen->name));
+	session = admin_get_conn_with_execute_privilege(survey, chosen, "quorum.force(text, interval)",
+													psprintf("force %s", chosen->name));
 	if (session == NULL)
 		return EXIT_DEGRADED;
 	tell_what_may_be_lost(survey, chosen);

@@ -15,7 +15,7 @@
  * code.
  */
 int
-cmd_pgbouncer(int argc, char **argv)
+cmd_pause_pgbouncers_until_stdin_eof(int argc, char **argv)
 {
 	char		byte;
 
@@ -23,11 +23,12 @@ cmd_pgbouncer(int argc, char **argv)
 		return refuse_usage("switchover", "a server runs \"%s %s\", for its setting quorum.pgbouncer",
 							NULL, progname, argv[0]);
 	argc = Min(argc, PGBOUNCERS_MAX + 1);
-	byte = pgbouncer_pause_all((const char *const *) argv + 1, argc - 1, NULL) ? 'y' : 'n';
+	byte = pgbouncer_pause_all_with_auto_resume((const char *const *) argv + 1, argc - 1, NULL) ?
+		'y' : 'n';
 	if (write(STDOUT_FILENO, &byte, 1) == 1)
 	{
 		while (!interrupted() && read(STDIN_FILENO, &byte, 1) > 0)
 			;
 	}
-	return pgbouncer_resume_all() ? EXIT_FINE : EXIT_DEGRADED;
+	return pgbouncer_resume_all_when_primary_up() ? EXIT_FINE : EXIT_DEGRADED;
 }

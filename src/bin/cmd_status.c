@@ -73,10 +73,10 @@ human_seconds(double seconds)
 static const char *
 role_text(const Member *member)
 {
-	const char *role = member_status_field(member, "role");
+	const char *role = member_get_status_view_column(member, "role");
 
 	if (member->endpoint == NULL)
-		role = member->reachable ? member_reported_field(member, "role") : NULL;
+		role = member->reachable ? member_get_members_view_column(member, "role") : NULL;
 	return role != NULL ? role : "-";
 }
 
@@ -84,14 +84,14 @@ role_text(const Member *member)
 static char *
 lag_text(const Member *member)
 {
-	const char *bytes = member_reported_field(member, "lag_bytes");
-	const char *seconds = member_reported_field(member, "lag_seconds");
+	const char *bytes = member_get_members_view_column(member, "lag_bytes");
+	const char *seconds = member_get_members_view_column(member, "lag_seconds");
 	char		bar[BAR_CELLS + 1];
 	int			cells;
 
 	if (strcmp(role_text(member), "leader") == 0 || strcmp(member->kind, "witness") == 0)
 		return pg_strdup("");
-	if (member_reported_field(member, "data_age") != NULL)
+	if (member_get_members_view_column(member, "data_age") != NULL)
 		return seconds != NULL ? psprintf("data of %s ago", human_seconds(atof(seconds))) : pg_strdup("?");
 	if (bytes == NULL)
 		return pg_strdup("?");
@@ -107,7 +107,7 @@ lag_text(const Member *member)
 static char *
 heard_text(const Member *member)
 {
-	const char *seconds = member_reported_field(member, "last_heard_seconds");
+	const char *seconds = member_get_members_view_column(member, "last_heard_seconds");
 
 	if (member->endpoint != NULL)
 		return pg_strdup("now");
@@ -125,12 +125,13 @@ static void
 add_member_row(Table *table, const Member *member)
 {
 	char	  **cell = table->cells[table->rows++];
-	const char *zone = member_reported_field(member, "zone");
-	const char *site = member_reported_field(member, "site");
+	const char *zone = member_get_members_view_column(member, "zone");
+	const char *site = member_get_members_view_column(member, "site");
 
 	cell[0] = psprintf("%s%s", member->name, is_silent(member) ? "*" : "");
 	cell[1] = pg_strdup(strcmp(role_text(member), "pre_candidate") == 0 ? "candidate" : role_text(member));
-	cell[2] = psprintf("%s%s", member->kind, is_true(member_reported_field(member, "preferred")) ? ", preferred" : "");
+	cell[2] = psprintf("%s%s", member->kind,
+					   is_true(member_get_members_view_column(member, "preferred")) ? ", preferred" : "");
 	cell[ZONE_COLUMN] = pg_strdup(zone != NULL ? zone : "-");
 	cell[SITE_COLUMN] = pg_strdup(site != NULL ? site : "-");
 	cell[5] = member_state_text(member);
@@ -307,7 +308,7 @@ json_member(const Member *member)
 {
 	printf("{\"name\": ");
 	json_string(member->name);
-	json_field("node_id", member_reported_field(member, "node_id"), false);
+	json_field("node_id", member_get_members_view_column(member, "node_id"), false);
 	json_field("kind", member->kind, true);
 	json_field("role", strcmp(role_text(member), "-") == 0 ? NULL : role_text(member), true);
 	/* programs know the word of the releases before */
@@ -319,21 +320,21 @@ json_member(const Member *member)
 			   result_field(member->reporter->results[0], 0, "node_name"), true);
 	json_field("host", member->host, true);
 	json_field("port", member->pg_port, false);
-	json_field("quorum_port", member_reported_field(member, "quorum_port"), false);
-	json_field("version", member_status_field(member, "version"), true);
+	json_field("quorum_port", member_get_members_view_column(member, "quorum_port"), false);
+	json_field("version", member_get_status_view_column(member, "version"), true);
 	json_field("timeline", member->timeline, false);
 	json_field("lsn", member->lsn, true);
-	json_field("lag_bytes", member_reported_field(member, "lag_bytes"), false);
-	json_field("lag_seconds", member_reported_field(member, "lag_seconds"), false);
-	json_field("last_heard_seconds", member_reported_field(member, "last_heard_seconds"), false);
-	json_field("priority", member_reported_field(member, "priority"), false);
-	json_bool("in_sync_rule", member_reported_field(member, "in_sync_rule"));
-	json_bool("left_out", member_reported_field(member, "left_out"));
-	json_bool("electable", member_reported_field(member, "electable"));
+	json_field("lag_bytes", member_get_members_view_column(member, "lag_bytes"), false);
+	json_field("lag_seconds", member_get_members_view_column(member, "lag_seconds"), false);
+	json_field("last_heard_seconds", member_get_members_view_column(member, "last_heard_seconds"), false);
+	json_field("priority", member_get_members_view_column(member, "priority"), false);
+	json_bool("in_sync_rule", member_get_members_view_column(member, "in_sync_rule"));
+	json_bool("left_out", member_get_members_view_column(member, "left_out"));
+	json_bool("electable", member_get_members_view_column(member, "electable"));
 	json_field("reason", member->reason, true);
-	json_field("zone", member_reported_field(member, "zone"), true);
-	json_bool("preferred", member_reported_field(member, "preferred"));
-	json_field("site", member_reported_field(member, "site"), true);
+	json_field("zone", member_get_members_view_column(member, "zone"), true);
+	json_bool("preferred", member_get_members_view_column(member, "preferred"));
+	json_field("site", member_get_members_view_column(member, "site"), true);
 	printf("}");
 }
 
@@ -393,7 +394,7 @@ take_survey(const CommonOptions *common, int64 *idle_since)
 	since = *idle_since != 0 ? *idle_since : monotonic_ms();
 	*idle_since = survey->not_streaming != NULL ? since : 0;
 	if (monotonic_ms() - since >= SURVEY_SETTLE_MS)
-		survey_flag_not_streaming(survey);
+		survey_reevaluate_requiring_streaming(survey);
 	return survey;
 }
 
@@ -421,7 +422,7 @@ show(const CommonOptions *common, bool json, int64 *idle_since)
 	else
 		print_survey(survey);
 	if (!json)
-		warn_if_disk_full(common->directory);
+		warn_if_down_with_full_disk(common->directory);
 	survey_free(survey);
 	return code;
 }
@@ -459,7 +460,7 @@ watch(CommonOptions *common, bool json, int seconds)
 		pg_fatal("out of memory");
 	if (common->token != NULL)
 		common->token = token_encode(token_read(common->token));
-	share_prompted_password();
+	alloc_shared_password_prompt_buffer();
 	while (!interrupted())
 	{
 		if (!json && isatty(STDOUT_FILENO))

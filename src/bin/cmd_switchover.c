@@ -54,7 +54,7 @@ ask_leader(PGconn *leader, const char *name, const char *to, int seconds, bool *
 
 		if (seconds > 0 || !awaits_checkpoint(result) || interrupted() ||
 			monotonic_ms() >= give_up_at)
-			return admin_check_result(leader, result, lost);
+			return admin_result_or_report_error(leader, result, lost);
 		PQclear(result);
 		if (!told)
 			pg_log_info("\"%s\" writes a checkpoint first, and serves its clients meanwhile", name);
@@ -71,7 +71,7 @@ find_new_leader(const Survey *survey, const char *old)
 	for (int i = 0; i < survey->count; i++)
 	{
 		const Member *member = &survey->members[i];
-		const char *role = member_status_field(member, "role");
+		const char *role = member_get_status_view_column(member, "role");
 
 		if (strcmp(member->name, old) != 0 && role != NULL && strcmp(role, "leader") == 0 &&
 			(leader == NULL || member->accepts_writes))
@@ -95,7 +95,7 @@ wait_for_new_leader(const Survey *known, const char *old, int seconds)
 
 	while (!serves && !interrupted() && time(NULL) <= give_up_at)
 	{
-		Survey	   *survey = survey_repeat(known);
+		Survey	   *survey = survey_recollect_from_known_servers(known);
 		const Member *leader = find_new_leader(survey, old);
 
 		found = leader != NULL ? pg_strdup(leader->name) : NULL;
@@ -151,7 +151,8 @@ stop_poolers(const AdminOptions *admin, PGconn *leader)
 
 	/* who may not set that, or cannot yet, has them stopped twice, which does no harm */
 	PQclear(query(leader, "SET quorum.pgbouncer = ''", 0, NULL, CHECKPOINT_S * 1000, NULL, NULL));
-	return !interrupted() && pgbouncer_pause_all(admin->pause, admin->pause_count, leader);
+	return !interrupted() &&
+		pgbouncer_pause_all_with_auto_resume(admin->pause, admin->pause_count, leader);
 }
 
 /* The member through which a leader can be asked that answers nobody here; NULL = none. */
@@ -220,7 +221,7 @@ admin_switchover(const AdminOptions *admin, int seconds)
 		new = change_silent_leader(admin, survey, carrier, seconds);
 	else if (stop_poolers(admin, leader))
 		new = change_leader(admin, survey, leader, seconds);
-	if (!pgbouncer_resume_all() || new == NULL)
+	if (!pgbouncer_resume_all_when_primary_up() || new == NULL)
 		return NULL;
 	INSTR_TIME_SET_CURRENT(end);
 	INSTR_TIME_SUBTRACT(end, begin);

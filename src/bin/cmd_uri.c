@@ -131,9 +131,9 @@ print_other(const Survey *survey, const UriOptions *wanted)
 	PQExpBuffer text = createPQExpBuffer();
 
 	target.count = order(survey, wanted, target.members);
-	target.check_database = spec_get_option(survey->spec, "dbname");
+	target.check_database = connspec_get_option(survey->spec, "dbname");
 	target.proxy_supported = survey_members_support_proxy(survey);
-	(void) uri_format(text, wanted->format, &target);
+	(void) uri_append_in_named_format(text, wanted->format, &target);
 	puts(text->data);
 	destroyPQExpBuffer(text);
 }
@@ -146,10 +146,10 @@ print_it(const CommonOptions *common, UriOptions *wanted)
 	if (survey->leader == NULL)
 		pg_log_warning("there is no leader at the moment; the string names all members");
 	if (wanted->database == NULL)
-		wanted->database = spec_get_option(survey->spec, "dbname");
+		wanted->database = connspec_get_option(survey->spec, "dbname");
 	if (strcmp(wanted->format, "conninfo") == 0)
 		print_conninfo(survey, wanted);
-	else if (uri_format(NULL, wanted->format, NULL))
+	else if (uri_append_in_named_format(NULL, wanted->format, NULL))
 		print_other(survey, wanted);
 	else
 		print_uri(survey, wanted);
@@ -176,7 +176,7 @@ cmd_uri(int argc, char **argv)
 
 	read_options(argc, argv, options, help, 0);
 	if (strcmp(wanted.format, "uri") != 0 && strcmp(wanted.format, "conninfo") != 0 &&
-		strcmp(wanted.format, "jdbc") != 0 && !uri_format(NULL, wanted.format, NULL))
+		strcmp(wanted.format, "jdbc") != 0 && !uri_append_in_named_format(NULL, wanted.format, NULL))
 	{
 		PQExpBuffer names = createPQExpBuffer();
 

@@ -197,10 +197,10 @@ cmd_watch(int argc, char **argv)
 	watched.key = argv[optind];
 	if (!watched.once)
 		wait_for_local_server(common.directory);
-	spec = spec_create(&common, NULL);
+	spec = connspec_create_from_options(&common, NULL);
 	while (!done && !interrupted() && !has_leader_wait_expired(&watched))
 	{
-		PGconn	   *conn = leader ? connect_to_highest_term_member(spec, leader_sql) :
+		PGconn	   *conn = leader ? connect_to_member_knowing_newest_leader(spec, leader_sql) :
 			connect_to_primary(spec);
 
 		done = conn != NULL && (leader ? watch_leader : watch_config_key) (conn, spec, &watched);

@@ -53,7 +53,7 @@ static const Subcommand subcommands[] = {
 	{"resume", cmd_resume, "turn it on again"},
 	{"force", cmd_force, "make a member the leader without a majority: data may be lost"},
 	{"drill", cmd_drill, "rehearse failovers on this cluster, and measure them"},
-	{"pgbouncer", cmd_pgbouncer, NULL},
+	{"pgbouncer", cmd_pause_pgbouncers_until_stdin_eof, NULL},
 };
 
 static void
@@ -129,7 +129,8 @@ run(int argc, char **argv)
 
 	for (size_t i = 0; i < lengthof(as_owner); i++)
 	{
-		int			code = strcmp(argv[0], as_owner[i]) == 0 ? privileges_drop(argc, argv) : -1;
+		int			code = strcmp(argv[0], as_owner[i]) == 0 ?
+			fork_as_datadir_owner_if_root(argc, argv) : -1;
 
 		if (code >= 0)
 			return code;
@@ -154,7 +155,7 @@ main(int argc, char **argv)
 	progname = get_progname(argv[0]);
 	program_path = find_my_exec(argv[0], path) == 0 ? path : argv[0];
 	setvbuf(stdout, NULL, _IOLBF, 0);
-	terminal_sanitize_output();
+	terminal_install_control_char_filter();
 
 	if (argc < 2)
 		return refuse_usage(NULL, "no subcommand given", NULL);

@@ -65,7 +65,7 @@ abs_difference(QuorumTime a, QuorumTime b)
  * closer to the current cluster time.
  */
 void
-quorum_clock_compute_median(QuorumNode *node)
+quorum_clock_set_cluster_time_to_median(QuorumNode *node)
 {
 	QuorumTime	offsets[QUORUM_MAX_NODES];
 	int			count = 0;
@@ -104,7 +104,7 @@ quorum_clock_compute_median(QuorumNode *node)
 
 /*
  * Update a follower's cluster time and data freshness from a heartbeat.  Must be called after
- * quorum_loss_record_heartbeat(), which estimates when the heartbeat was sent.
+ * quorum_loss_sample_leader_wal_position(), which estimates when the heartbeat was sent.
  */
 void
 quorum_clock_on_heartbeat(QuorumNode *node, const QuorumMessage *beat)

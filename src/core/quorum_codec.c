@@ -14,7 +14,7 @@
  * sets b->failed and, when decoding, zeroes the data.
  */
 void
-quorum_codec_bytes(QuorumCodec *b, void *data, size_t length)
+quorum_codec_put_or_get_bytes(QuorumCodec *b, void *data, size_t length)
 {
 	if (b->failed || b->size - b->used < length)
 	{
@@ -85,12 +85,12 @@ bounded_strlen(const char *text, size_t limit)
  * the string is too long or contains a zero byte.
  */
 void
-quorum_codec_string(QuorumCodec *b, char *text, size_t limit)
+quorum_codec_put_or_get_string(QuorumCodec *b, char *text, size_t limit)
 {
 	size_t		length = b->encoding ? bounded_strlen(text, limit - 1) : 0;
 
 	QUORUM_RANGE(b, length, 2, 0, limit - 1);
-	quorum_codec_bytes(b, text, length);
+	quorum_codec_put_or_get_bytes(b, text, length);
 	if (b->encoding)
 		return;
 	memset(text + length, 0, limit - length);

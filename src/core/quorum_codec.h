@@ -22,8 +22,8 @@ typedef struct QuorumCodec
 	int			minor;			/* minor format version of the input */
 } QuorumCodec;
 
-extern void quorum_codec_bytes(QuorumCodec *b, void *data, size_t length);
-extern void quorum_codec_string(QuorumCodec *b, char *text, size_t limit);
+extern void quorum_codec_put_or_get_bytes(QuorumCodec *b, void *data, size_t length);
+extern void quorum_codec_put_or_get_string(QuorumCodec *b, char *text, size_t limit);
 
 extern void quorum_codec_put_uint(QuorumCodec *b, uint64_t value, int width);
 

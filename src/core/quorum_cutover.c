@@ -44,7 +44,7 @@ quorum_clients_may_commit(const QuorumNode *node)
  * in node->outcome.
  */
 QuorumRefusal
-quorum_check_member_versions(QuorumNode *node)
+quorum_check_members_support_new_fields(QuorumNode *node)
 {
 	for (int i = 0; i < node->hard.members.count; i++)
 	{
@@ -83,7 +83,7 @@ check_cutover_request(QuorumNode *node, const QuorumAdmin *admin)
 	 * Check member versions only before the first cutover.  No old release can join after that, and
 	 * a member that is down in the middle of a cutover must not block it.
 	 */
-	return set->turn != 0 ? QUORUM_REFUSAL_NONE : quorum_check_member_versions(node);
+	return set->turn != 0 ? QUORUM_REFUSAL_NONE : quorum_check_members_support_new_fields(node);
 }
 
 /*
@@ -124,10 +124,10 @@ publish_cutover(QuorumNode *node, QuorumUpdate *update, bool standby_cluster,
 /*
  * Handle a DEMOTE_CLUSTER, DECLINE_TURN or PROMOTE_CLUSTER request on the leader.  A standby
  * cluster publishes the change at once.  A cluster that accepts writes first drains its sessions;
- * see quorum_cutover_tick().  The result is reported in node->outcome.
+ * see quorum_cutover_advance_demotion().  The result is reported in node->outcome.
  */
 void
-quorum_cutover_request(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin *admin)
+quorum_cutover_handle_request(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin *admin)
 {
 	QuorumRefusal refusal;
 
@@ -155,7 +155,7 @@ quorum_cutover_request(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin
  * set with the new status.
  */
 void
-quorum_cutover_tick(QuorumNode *node, QuorumUpdate *update)
+quorum_cutover_advance_demotion(QuorumNode *node, QuorumUpdate *update)
 {
 	uint32_t	cutover_number = node->leading.gives_turn;
 
@@ -171,11 +171,11 @@ quorum_cutover_tick(QuorumNode *node, QuorumUpdate *update)
 }
 
 /*
- * Return the monotonic time at which quorum_cutover_tick() is due, or QUORUM_NEVER if no demotion
- * is pending.
+ * Return the monotonic time at which quorum_cutover_advance_demotion() is due, or QUORUM_NEVER if
+ * no demotion is pending.
  */
 QuorumTime
-quorum_cutover_deadline(const QuorumNode *node)
+quorum_cutover_demotion_deadline(const QuorumNode *node)
 {
 	return node->leading.gives_turn == 0 ? QUORUM_NEVER : node->now.mono + CUTOVER_DRAIN_POLL_US;
 }

@@ -17,7 +17,7 @@ _Static_assert(QUORUM_MAX_NODES <= 16, "refused_by has a bit for each member");
  * for index i in this node's member set.
  */
 uint16_t
-quorum_unfollowable_members_mask(const QuorumNode *node)
+quorum_cannot_stream_from_mask(const QuorumNode *node)
 {
 	uint16_t	refused = 0;
 
@@ -96,7 +96,7 @@ quorum_own_degradation(const QuorumNode *node)
  * a follower returns what it last received.
  */
 QuorumDegradation
-quorum_member_degradation(const QuorumNode *node, int index)
+quorum_member_health_problem_flags(const QuorumNode *node, int index)
 {
 	const QuorumPeer *peer = &node->peers[index];
 
@@ -124,13 +124,13 @@ quorum_member_degradation(const QuorumNode *node, int index)
  * QUORUM_DEGRADED_FOLLOWERS is cleared.
  */
 QuorumDegradation
-quorum_degradation_after_handover(const QuorumNode *node, int index)
+quorum_health_problems_after_handover(const QuorumNode *node, int index)
 {
-	QuorumDegradation degradation = quorum_member_degradation(node, index);
+	QuorumDegradation degradation = quorum_member_health_problem_flags(node, index);
 	QuorumSyncRule rule;
 
 	quorum_members_sync_rule(&node->hard.members, node->peers[index].id, &rule);
-	if (rule.need <= 1 && (quorum_unfollowable_members_mask(node) & (1 << index)) == 0)
+	if (rule.need <= 1 && (quorum_cannot_stream_from_mask(node) & (1 << index)) == 0)
 		degradation &= (QuorumDegradation) ~QUORUM_DEGRADED_FOLLOWERS;
 	return degradation;
 }

@@ -29,8 +29,8 @@ typedef uint16_t QuorumDegradation;	/* mask of QUORUM_DEGRADED_* flags; 0 = no k
 #define QUORUM_DEGRADED_ANY_DAMAGE	(QUORUM_DEGRADED_DAMAGE | QUORUM_DEGRADED_COLLATION)
 
 /* Their descriptions, which the health classification searches for in a member's status reason. */
-#define QUORUM_DAMAGE_TEXT			"files are missing or damaged"
-#define QUORUM_COLLATION_TEXT		"its collation library does not match the indexes"
+#define QUORUM_DAMAGE_TEXT		"files are missing or damaged"
+#define QUORUM_COLLATION_TEXT	"its collation library does not match the indexes"
 
 /*
  * First minor version of the message format that carries the degradation flags.  Members running an

@@ -79,7 +79,7 @@ quorum_emit_ack(QuorumNode *node, QuorumUpdate *update, QuorumMessageType type, 
 	ack->sent_at = sent_at;
 	if (type == QUORUM_MSG_HEARTBEAT_ACK)
 		quorum_clock_fill_ack(node, ack);
-	quorum_lease_fill_message(node, ack);
+	quorum_lease_put_backoff_and_duration(node, ack);
 	ack->priority = node->config.priority;
 	ack->pg_port = node->config.pg_port;
 	ack->recovering = node->hard.recovering;
@@ -98,7 +98,7 @@ quorum_emit_ack(QuorumNode *node, QuorumUpdate *update, QuorumMessageType type, 
 	ack->warm = node->facts.warm;
 	ack->secret = node->facts.secret;
 	ack->lacks = quorum_own_degradation(node);
-	ack->refused_by = quorum_unfollowable_members_mask(node);
+	ack->refused_by = quorum_cannot_stream_from_mask(node);
 	quorum_text_copy(ack->reason, node->facts.reason, QUORUM_REASON_SIZE);
 	if (node->leader == to && node->order.term == node->hard.term)
 		ack->ordered = node->order.successor;

@@ -132,7 +132,7 @@ accept_leader(QuorumNode *node, QuorumUpdate *update, const QuorumMessage *beat)
 
 	remember_promise(node, beat->lease_us);
 	node->following.gate_open = beat->gate_open;
-	quorum_lease_adopt_duration(node, beat->lease_us);
+	quorum_lease_remember_leader_duration(node, beat->lease_us);
 	node->following.rewind_granted = beat->rewind_granted;
 	node->following.leads_next = beat->node_id == node->hard.node_id;
 	if (beat->quorum_lsn > node->quorum_lsn)
@@ -141,7 +141,7 @@ accept_leader(QuorumNode *node, QuorumUpdate *update, const QuorumMessage *beat)
 	node->bound_at = node->now.mono;
 	node->following.slots = beat->slots;
 	take_gossip(node, update, beat);
-	quorum_loss_record_heartbeat(node, beat);
+	quorum_loss_sample_leader_wal_position(node, beat);
 	quorum_clock_on_heartbeat(node, beat);
 }
 
@@ -200,9 +200,9 @@ quorum_on_resign(QuorumNode *node, QuorumUpdate *update, const QuorumMessage *me
 		return;
 	}
 	if (message->resign == QUORUM_RESIGN_LAPSED)
-		quorum_lease_start_backoff(node);
+		quorum_lease_backoff_to_max_duration(node);
 	if (message->failed_leaders > 0 || message->resign == QUORUM_RESIGN_UNFOLLOWED)
-		quorum_count_leader_failure(node, message->failed_leaders - 1);
+		quorum_record_unusable_leader_resigned(node, message->failed_leaders - 1);
 	node->resigned_term = message->term;
 	node->following.successor = message->node_id;
 	handed_over = message->resign == QUORUM_RESIGN_HANDED_OVER && message->failed_leaders == 0;

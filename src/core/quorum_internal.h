@@ -25,23 +25,23 @@ extern QuorumTime quorum_heartbeat_interval(const QuorumNode *node);
 /* Leader: it sends a heartbeat; a member has answered one. */
 extern void quorum_lease_adapt_on_heartbeat(QuorumNode *node);
 extern void quorum_lease_record_heartbeat_sent(const QuorumNode *node, QuorumPeer *peer);
-extern void quorum_lease_record_ack(QuorumNode *node, QuorumPeer *peer, QuorumTime sent_at);
+extern void quorum_lease_adapt_to_ack_delay(QuorumNode *node, QuorumPeer *peer, QuorumTime sent_at);
 
 /* Leader: this member has answered in time for a while. */
-extern bool quorum_peer_is_responsive(const QuorumNode *node, const QuorumPeer *peer);
+extern bool quorum_peer_has_acked_for_full_lease(const QuorumNode *node, const QuorumPeer *peer);
 
 /* Follower: its leader asks for this; the next one begins with it. */
-extern void quorum_lease_adopt_duration(QuorumNode *node, QuorumTime lease_us);
+extern void quorum_lease_remember_leader_duration(QuorumNode *node, QuorumTime lease_us);
 
 /* Was it replaced although it had only paused?  Asked before heard_at is set. */
-extern void quorum_lease_detect_false_failover(QuorumNode *node, const QuorumPeer *peer);
+extern void quorum_lease_backoff_if_false_failover(QuorumNode *node, const QuorumPeer *peer);
 
 /* Follower: its leader lives, and has lost its lease. */
-extern void quorum_lease_start_backoff(QuorumNode *node);
+extern void quorum_lease_backoff_to_max_duration(QuorumNode *node);
 
 /* Any message that has these fields tells what this node remembers; who has restarted learns it. */
-extern void quorum_lease_fill_message(const QuorumNode *node, QuorumMessage *message);
-extern void quorum_lease_learn_from_message(QuorumNode *node, const QuorumMessage *message);
+extern void quorum_lease_put_backoff_and_duration(const QuorumNode *node, QuorumMessage *message);
+extern void quorum_lease_adopt_backoff_and_duration(QuorumNode *node, const QuorumMessage *message);
 
 /* ---- quorum_clock.c: what time it is, and of when the data of a follower are ---- */
 
@@ -54,18 +54,18 @@ extern void quorum_clock_on_ack(const QuorumNode *node, QuorumPeer *peer,
 								const QuorumMessage *ack);
 
 /* On a leader, with each heartbeat. */
-extern void quorum_clock_compute_median(QuorumNode *node);
+extern void quorum_clock_set_cluster_time_to_median(QuorumNode *node);
 
 extern void quorum_clock_on_heartbeat(QuorumNode *node, const QuorumMessage *beat);
 
 /* ---- quorum_degradation.c: what clients would miss with a member as their leader ---- */
 
 extern QuorumDegradation quorum_own_degradation(const QuorumNode *node);
-extern QuorumDegradation quorum_member_degradation(const QuorumNode *node, int index);
-extern QuorumDegradation quorum_degradation_after_handover(const QuorumNode *node, int index);
+extern QuorumDegradation quorum_member_health_problem_flags(const QuorumNode *node, int index);
+extern QuorumDegradation quorum_health_problems_after_handover(const QuorumNode *node, int index);
 
 /* Whom this node could not follow, as its answers say it. */
-extern uint16_t quorum_unfollowable_members_mask(const QuorumNode *node);
+extern uint16_t quorum_cannot_stream_from_mask(const QuorumNode *node);
 
 /* ---- quorum_removed.c --------------------------------------------------- */
 
@@ -228,14 +228,14 @@ extern void quorum_rewind_heard(QuorumNode *node, const QuorumMessage *ack);
 extern QuorumWalPos quorum_voting_position(const QuorumNode *node);
 
 /* Has the log lost something, or is it whole again? */
-extern void quorum_wal_loss_on_facts(QuorumNode *node);
+extern void quorum_update_recovering_and_ack_floor(QuorumNode *node);
 
 /* From before it loses the first byte, what is about to lose WAL is marked. */
-extern void quorum_rewind_if_granted(QuorumNode *node, QuorumUpdate *update);
+extern void quorum_request_rewind_if_permitted(QuorumNode *node, QuorumUpdate *update);
 
 /* ---- quorum_loss_estimate.c: how far this node is behind its leader -------------- */
 
-extern void quorum_loss_record_heartbeat(QuorumNode *node, const QuorumMessage *beat);
+extern void quorum_loss_sample_leader_wal_position(QuorumNode *node, const QuorumMessage *beat);
 extern void quorum_estimate_loss(const QuorumNode *node, QuorumLoss *loss);
 
 /* ---- quorum_forecast.c: what would become of the cluster without its leader ---- */
@@ -255,8 +255,8 @@ extern void quorum_close_gate(QuorumNode *node, QuorumUpdate *update);
  * G8: a leader gave up because it failed its clients, though it had its lease, as so many before it
  * had done; within minutes.
  */
-extern void quorum_count_leader_failure(QuorumNode *node, int before);
-extern bool quorum_has_recent_leader_failure(const QuorumNode *node);
+extern void quorum_record_unusable_leader_resigned(QuorumNode *node, int before);
+extern bool quorum_unusable_leader_resigned_recently(const QuorumNode *node);
 
 /* Give up leadership; resign != 0 tells the others. */
 extern void quorum_step_down(QuorumNode *node, QuorumUpdate *update, QuorumLossReason why,
@@ -294,11 +294,11 @@ extern const char *quorum_site_of_self(const QuorumNode *node);
 extern bool quorum_site_is_remote_member(const QuorumNode *node, const QuorumMember *member);
 
 /* Are voters with data of two sites?  Then a takeover is under way, or was cut short. */
-extern bool quorum_site_has_mixed_voters(const QuorumNode *node);
+extern bool quorum_has_voters_at_other_site(const QuorumNode *node);
 
 /* The next set with that site for a member; empty: the site of the voters. */
-extern QuorumRefusal quorum_site_assign(QuorumNode *node, QuorumMemberSet *next, int index,
-										const char *site);
+extern QuorumRefusal quorum_site_move_member_or_rename_site(QuorumNode *node, QuorumMemberSet *next,
+															int index, const char *site);
 
 /* ---- quorum_membership.c: how a change of the set goes on --------------- */
 
@@ -345,34 +345,34 @@ extern QuorumTime quorum_leave_deadline(const QuorumNode *node);
 /* ---- quorum_remote_switchover.c: a switchover that an operator orders on another node
  * than the leader ---- */
 
-extern void quorum_remote_switchover_request(QuorumNode *node, QuorumUpdate *update,
-											 const QuorumAdmin *admin);
-extern void quorum_remote_switchover_tick(QuorumNode *node);
+extern void quorum_remote_switchover_forward_request(QuorumNode *node, QuorumUpdate *update,
+													 const QuorumAdmin *admin);
+extern void quorum_remote_switchover_finish_or_expire(QuorumNode *node);
 extern QuorumTime quorum_remote_switchover_deadline(const QuorumNode *node);
 
 /* Leader: true when it has given its term up for that. */
-extern bool quorum_remote_switchover_execute(QuorumNode *node, QuorumUpdate *update);
+extern bool quorum_remote_switchover_hand_over_or_resign(QuorumNode *node, QuorumUpdate *update);
 
 /* ---- quorum_cutover.c: two clusters that follow each other ------------------ */
 
 extern bool quorum_clients_may_commit(const QuorumNode *node);
 
-extern void quorum_cutover_request(QuorumNode *node, QuorumUpdate *update,
-								   const QuorumAdmin *admin);
-extern void quorum_cutover_tick(QuorumNode *node, QuorumUpdate *update);
-extern QuorumTime quorum_cutover_deadline(const QuorumNode *node);
+extern void quorum_cutover_handle_request(QuorumNode *node, QuorumUpdate *update,
+										  const QuorumAdmin *admin);
+extern void quorum_cutover_advance_demotion(QuorumNode *node, QuorumUpdate *update);
+extern QuorumTime quorum_cutover_demotion_deadline(const QuorumNode *node);
 
 /* Why the set cannot say yet what members of earlier releases would drop (Z3). */
-extern QuorumRefusal quorum_check_member_versions(QuorumNode *node);
+extern QuorumRefusal quorum_check_members_support_new_fields(QuorumNode *node);
 
 /* ---- quorum_placement.c: zones and preferred members, as an operator wants them ---- */
 
-extern void quorum_placement_request(QuorumNode *node, QuorumUpdate *update,
-									 const QuorumAdmin *admin);
+extern void quorum_placement_handle_request(QuorumNode *node, QuorumUpdate *update,
+											const QuorumAdmin *admin);
 
 /* ---- quorum_preferred.c: a preferred member takes the leadership back ---- */
 
-extern void quorum_preferred_tick(QuorumNode *node, QuorumUpdate *update);
+extern void quorum_fail_back_to_preferred_if_ready(QuorumNode *node, QuorumUpdate *update);
 
 /* ---- quorum_resign.c ---------------------------------------------------- */
 
@@ -434,11 +434,11 @@ extern void quorum_force_leadership(QuorumNode *node, QuorumUpdate *update, bool
 
 /* ---- quorum_takeover.c: does a leader live, when a site is to take over? -- */
 
-extern void quorum_takeover_request(QuorumNode *node, const QuorumAdmin *admin);
+extern void quorum_takeover_start_querying_voters(QuorumNode *node, const QuorumAdmin *admin);
 extern void quorum_takeover_reply_to_query(QuorumNode *node, QuorumUpdate *update,
 										   const QuorumMessage *question);
 extern void quorum_takeover_on_reply(QuorumNode *node, const QuorumMessage *answer);
-extern void quorum_takeover_tick(QuorumNode *node, QuorumUpdate *update);
+extern void quorum_takeover_force_leadership_if_ready(QuorumNode *node, QuorumUpdate *update);
 extern QuorumTime quorum_takeover_deadline(const QuorumNode *node);
 
 /* ---- quorum_operator.c: requests ---------------------------------------- */

@@ -25,7 +25,7 @@ send_heartbeat(QuorumNode *node, QuorumUpdate *update, QuorumPeer *receiver)
 
 	quorum_lease_record_heartbeat_sent(node, receiver);
 	beat->sent_at = node->now.boot;
-	quorum_lease_fill_message(node, beat);
+	quorum_lease_put_backoff_and_duration(node, beat);
 	beat->gate_open = node->leading.gate_open;
 	beat->rewind_granted = quorum_rewind_grant(node, to);
 	beat->quorum_lsn = node->quorum_lsn;
@@ -51,7 +51,7 @@ send_heartbeat(QuorumNode *node, QuorumUpdate *update, QuorumPeer *receiver)
 		gossip->deputy = peer->deputy;
 		gossip->source = peer->source;
 		gossip->passes_on = peer->passes_on;
-		gossip->lacks = quorum_member_degradation(node, i);
+		gossip->lacks = quorum_member_health_problem_flags(node, i);
 		gossip->data_age_us = peer->data_age_us;
 		gossip->heard_ago_us = peer->heard_at != 0 ? node->now.mono - peer->heard_at :
 			QUORUM_NEVER;
@@ -83,7 +83,7 @@ is_calm(const QuorumNode *node)
 		const QuorumPeer *peer = &node->peers[i];
 
 		if (peer->id != node->hard.node_id &&
-			(!quorum_peer_is_responsive(node, peer) || peer->asked_at != 0))
+			(!quorum_peer_has_acked_for_full_lease(node, peer) || peer->asked_at != 0))
 			return false;
 	}
 	return true;
@@ -130,7 +130,7 @@ broadcast_heartbeat(QuorumNode *node, QuorumUpdate *update)
 {
 	bool		calm = is_calm(node);
 
-	quorum_clock_compute_median(node);
+	quorum_clock_set_cluster_time_to_median(node);
 	quorum_lease_adapt_on_heartbeat(node);
 	if (calm)
 		send_in_turn(node, update);
@@ -208,7 +208,7 @@ quorum_on_heartbeat_ack(QuorumNode *node, QuorumUpdate *update, const QuorumMess
 	{
 		QuorumTime	until = quorum_lease_end(message->sent_at, message->lease_us);
 
-		quorum_lease_record_ack(node, peer, message->sent_at);
+		quorum_lease_adapt_to_ack_delay(node, peer, message->sent_at);
 		if (until > peer->acked_until)
 			peer->acked_until = until;
 		if (message->sent_at > peer->acked_sent)
@@ -367,8 +367,8 @@ quorum_leader_tick(QuorumNode *node, QuorumUpdate *update)
 		return;
 	}
 	quorum_syncset_tick(node, update);
-	quorum_cutover_tick(node, update);
-	quorum_preferred_tick(node, update);
+	quorum_cutover_advance_demotion(node, update);
+	quorum_fail_back_to_preferred_if_ready(node, update);
 	quorum_membership_tick(node, update);
 	if (node->leading.promoted && quorum_membership_restamped(node))
 		serve_what_is_held(node, update);
@@ -397,7 +397,7 @@ quorum_leader_deadline(const QuorumNode *node)
 		deadline = quorum_syncset_deadline(node);
 	if (quorum_transfer_deadline(node) < deadline)
 		deadline = quorum_transfer_deadline(node);
-	if (quorum_cutover_deadline(node) < deadline)
-		deadline = quorum_cutover_deadline(node);
+	if (quorum_cutover_demotion_deadline(node) < deadline)
+		deadline = quorum_cutover_demotion_deadline(node);
 	return deadline;
 }

@@ -97,7 +97,7 @@ quorum_heartbeat_interval(const QuorumNode *node)
  * from a stall acknowledges a backlog of old heartbeats, whose delays are no longer representative.
  */
 bool
-quorum_peer_is_responsive(const QuorumNode *node, const QuorumPeer *peer)
+quorum_peer_has_acked_for_full_lease(const QuorumNode *node, const QuorumPeer *peer)
 {
 	return peer->in_touch_since != 0 &&
 		node->now.mono - peer->in_touch_since >= node->config.lease_us;
@@ -122,7 +122,7 @@ pending_ack_delay(const QuorumNode *node)
 		const QuorumPeer *peer = &node->peers[i];
 		QuorumTime	since = peer->asked_at != 0 ? peer->asked_at : node->now.boot;
 
-		if (quorum_peer_is_responsive(node, peer) &&
+		if (quorum_peer_has_acked_for_full_lease(node, peer) &&
 			quorum_members_votes(&node->hard.members, peer->id) &&
 			node->now.boot - since < node->config.lease_us)
 			sent_times[count++] = (uint64_t) since;
@@ -217,7 +217,7 @@ quorum_lease_record_heartbeat_sent(const QuorumNode *node, QuorumPeer *peer)
  * adjust the lease duration to the delay.
  */
 void
-quorum_lease_record_ack(QuorumNode *node, QuorumPeer *peer, QuorumTime sent_at)
+quorum_lease_adapt_to_ack_delay(QuorumNode *node, QuorumPeer *peer, QuorumTime sent_at)
 {
 	QuorumTime	last = peer->beat_at;
 	QuorumTime	delay = node->now.boot - sent_at;
@@ -243,7 +243,7 @@ quorum_lease_record_ack(QuorumNode *node, QuorumPeer *peer, QuorumTime sent_at)
  * leader always requests the maximum.
  */
 void
-quorum_lease_adopt_duration(QuorumNode *node, QuorumTime lease_us)
+quorum_lease_remember_leader_duration(QuorumNode *node, QuorumTime lease_us)
 {
 	if (node->following.gate_open)
 		node->pace.length = lease_us < node->config.lease_us ? lease_us : node->config.lease_us;
@@ -257,7 +257,7 @@ quorum_lease_adopt_duration(QuorumNode *node, QuorumTime lease_us)
  * Must be called before the peer's heard_at and term are updated from the message.
  */
 void
-quorum_lease_detect_false_failover(QuorumNode *node, const QuorumPeer *peer)
+quorum_lease_backoff_if_false_failover(QuorumNode *node, const QuorumPeer *peer)
 {
 	if (peer->silent && peer->term < node->hard.term &&
 		node->now.mono - peer->heard_at < node->config.lease_us)
@@ -269,7 +269,7 @@ quorum_lease_detect_false_failover(QuorumNode *node, const QuorumPeer *peer)
  * is alive but has resigned because its lease expired.
  */
 void
-quorum_lease_start_backoff(QuorumNode *node)
+quorum_lease_backoff_to_max_duration(QuorumNode *node)
 {
 	node->pace.careful_until = node->now.wall + LEASE_BACKOFF_US;
 }
@@ -280,7 +280,7 @@ quorum_lease_start_backoff(QuorumNode *node)
  * so this is how a restarted member relearns them.
  */
 void
-quorum_lease_fill_message(const QuorumNode *node, QuorumMessage *message)
+quorum_lease_put_backoff_and_duration(const QuorumNode *node, QuorumMessage *message)
 {
 	if (message->type == QUORUM_MSG_HEARTBEAT)
 		message->lease_us = quorum_lease_duration(node);
@@ -295,7 +295,7 @@ quorum_lease_fill_message(const QuorumNode *node, QuorumMessage *message)
  * have none yet.
  */
 void
-quorum_lease_learn_from_message(QuorumNode *node, const QuorumMessage *message)
+quorum_lease_adopt_backoff_and_duration(QuorumNode *node, const QuorumMessage *message)
 {
 	if (is_valid_backoff_end(node, message->careful_until) &&
 		(message->careful_until > node->pace.careful_until || !is_backoff_active(node)))

@@ -77,7 +77,7 @@ estimate_send_time(QuorumTrail *trail, const QuorumMessage *beat, QuorumTime now
  * Called on followers.
  */
 void
-quorum_loss_record_heartbeat(QuorumNode *node, const QuorumMessage *beat)
+quorum_loss_sample_leader_wal_position(QuorumNode *node, const QuorumMessage *beat)
 {
 	QuorumTrail *trail = &node->trail;
 	int			reached;

@@ -266,7 +266,7 @@ static bool
 fits_zones(QuorumNode *node, const QuorumMemberSet *next, QuorumNodeId id)
 {
 	QuorumNodeId about;
-	QuorumRefusal why = quorum_zones_check_change(&node->hard.members, next, &about);
+	QuorumRefusal why = quorum_zones_check_change_keeps_survival(&node->hard.members, next, &about);
 
 	if (why != QUORUM_REFUSAL_NONE)
 		tell_no_vote(node, id, why, about);
@@ -338,7 +338,7 @@ propose_change(QuorumNode *node, QuorumUpdate *update)
 		}
 		if (member->kind == QUORUM_LEARNER && member->becomes == QUORUM_WITNESS &&
 			quorum_members_room_for_witness(&node->hard.members) &&
-			!quorum_site_has_mixed_voters(node) && quorum_peer_is_here(node, peer))
+			!quorum_has_voters_at_other_site(node) && quorum_peer_is_here(node, peer))
 		{
 			next = node->hard.members;
 			next.members[i].kind = QUORUM_WITNESS;

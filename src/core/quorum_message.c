@@ -109,13 +109,13 @@ one_member(QuorumCodec *b, QuorumMember *member)
 	QUORUM_BOOL(&block, member->left_out);
 	QUORUM_NUMBER(&block, member->quorum_port, 2);
 	QUORUM_NUMBER(&block, member->pg_port, 2);
-	quorum_codec_bytes(&block, member->uuid, QUORUM_UUID_SIZE);
-	quorum_codec_string(&block, member->name, QUORUM_NAME_SIZE);
-	quorum_codec_string(&block, member->host, QUORUM_HOST_SIZE);
+	quorum_codec_put_or_get_bytes(&block, member->uuid, QUORUM_UUID_SIZE);
+	quorum_codec_put_or_get_string(&block, member->name, QUORUM_NAME_SIZE);
+	quorum_codec_put_or_get_string(&block, member->host, QUORUM_HOST_SIZE);
 	if (since(&block, 2))
 	{
-		quorum_codec_string(&block, member->zone, QUORUM_ZONE_SIZE);
-		quorum_codec_string(&block, member->site, QUORUM_ZONE_SIZE);
+		quorum_codec_put_or_get_string(&block, member->zone, QUORUM_ZONE_SIZE);
+		quorum_codec_put_or_get_string(&block, member->site, QUORUM_ZONE_SIZE);
 		QUORUM_BOOL(&block, member->preferred);
 	}
 	block_end(b, &block);
@@ -194,7 +194,7 @@ site_bound(QuorumCodec *b, QuorumSiteBound *bound)
 	{
 		QuorumCodec block = block_begin(b);
 
-		quorum_codec_string(&block, bound->sites[i].site, QUORUM_SITE_SIZE);
+		quorum_codec_put_or_get_string(&block, bound->sites[i].site, QUORUM_SITE_SIZE);
 		QUORUM_TIME(&block, bound->sites[i].lag_us);
 		QUORUM_TIME(&block, bound->sites[i].given_up_at);
 		block_end(b, &block);
@@ -251,7 +251,7 @@ acknowledgement(QuorumCodec *b, QuorumMessage *message)
 		QUORUM_TIME(b, message->wall);
 		QUORUM_NUMBER(b, message->ordered, 4);
 		QUORUM_NUMBER(b, message->secret, 8);
-		quorum_codec_string(b, message->reason, QUORUM_REASON_SIZE);
+		quorum_codec_put_or_get_string(b, message->reason, QUORUM_REASON_SIZE);
 	}
 }
 
@@ -307,7 +307,7 @@ body(QuorumCodec *b, QuorumMessage *message)
 			members(b, &message->members);
 			break;
 		case QUORUM_MSG_INVITE:
-			quorum_codec_bytes(b, message->cluster_id, QUORUM_UUID_SIZE);
+			quorum_codec_put_or_get_bytes(b, message->cluster_id, QUORUM_UUID_SIZE);
 			QUORUM_NUMBER(b, message->system_identifier, 8);
 			QUORUM_NUMBER(b, message->node_id, 4);
 			members(b, &message->members);
@@ -315,8 +315,8 @@ body(QuorumCodec *b, QuorumMessage *message)
 		case QUORUM_MSG_INVITE_REPLY:
 			QUORUM_BOOL(b, message->accepted);
 			QUORUM_NUMBER(b, message->pg_port, 2);
-			quorum_codec_bytes(b, message->uuid, QUORUM_UUID_SIZE);
-			quorum_codec_string(b, message->reason, QUORUM_REASON_SIZE);
+			quorum_codec_put_or_get_bytes(b, message->uuid, QUORUM_UUID_SIZE);
+			quorum_codec_put_or_get_string(b, message->reason, QUORUM_REASON_SIZE);
 			break;
 	}
 }
@@ -418,10 +418,10 @@ quorum_message_other_major(const uint8_t *bytes, size_t size, int *major)
 static void
 hard_state(QuorumCodec *b, QuorumHardState *hard)
 {
-	quorum_codec_bytes(b, hard->cluster_id, QUORUM_UUID_SIZE);
+	quorum_codec_put_or_get_bytes(b, hard->cluster_id, QUORUM_UUID_SIZE);
 	QUORUM_NUMBER(b, hard->system_identifier, 8);
 	QUORUM_RANGE(b, hard->node_id, 4, 1, UINT32_MAX);
-	quorum_codec_bytes(b, hard->uuid, QUORUM_UUID_SIZE);
+	quorum_codec_put_or_get_bytes(b, hard->uuid, QUORUM_UUID_SIZE);
 	QUORUM_NUMBER(b, hard->term, 4);
 	QUORUM_NUMBER(b, hard->vote, 4);
 	QUORUM_BOOL(b, hard->recovering);

@@ -72,7 +72,7 @@ on_facts(QuorumNode *node, QuorumUpdate *update, const QuorumFacts *facts)
 
 	node->facts = *facts;
 	node->facts_known = true;
-	quorum_wal_loss_on_facts(node);
+	quorum_update_recovering_and_ack_floor(node);
 	quorum_follower_facts(node, update);
 	quorum_leader_facts(node, update);
 	quorum_membership_facts(node);
@@ -91,7 +91,7 @@ on_facts(QuorumNode *node, QuorumUpdate *update, const QuorumFacts *facts)
 			quorum_emit_note(update, QUORUM_NOTE_FOLLOWING, node->hard.term, node->leader, 0);
 		node->following_noted = node->hard.term;
 	}
-	quorum_rewind_if_granted(node, update);
+	quorum_request_rewind_if_permitted(node, update);
 	if (facts->diverged && !node->diverged_noted)
 	{
 		quorum_emit_note(update, QUORUM_NOTE_DIVERGED, node->hard.term, node->leader, 0);
@@ -164,7 +164,7 @@ on_message(QuorumNode *node, QuorumUpdate *update, const QuorumMessage *message)
 			break;
 		case QUORUM_MSG_HEARTBEAT:
 			quorum_on_heartbeat(node, update, message);
-			quorum_rewind_if_granted(node, update);
+			quorum_request_rewind_if_permitted(node, update);
 			break;
 		case QUORUM_MSG_HEARTBEAT_ACK:
 			quorum_on_heartbeat_ack(node, update, message);
@@ -301,10 +301,10 @@ quorum_step(QuorumNode *node, const QuorumEvent *event, QuorumUpdate *update)
 		if (!update->facts_wanted && !node->closed)
 		{
 			quorum_leader_tick(node, update);
-			quorum_takeover_tick(node, update);
+			quorum_takeover_force_leadership_if_ready(node, update);
 			quorum_election_tick(node, update);
 			quorum_stop_tick(node, update);
-			quorum_remote_switchover_tick(node);
+			quorum_remote_switchover_finish_or_expire(node);
 			quorum_leave_primary(node, update);
 		}
 		quorum_pause_tick(node, update);
@@ -353,7 +353,7 @@ view_member(const QuorumNode *node, int index, const QuorumSyncRule *rule,
 	memset(view, 0, sizeof(*view));
 	view->member = node->hard.members.members[index];
 	view->is_leader = node->leader == view->member.id;
-	view->lacks = quorum_member_degradation(node, index);
+	view->lacks = quorum_member_health_problem_flags(node, index);
 	for (int i = 0; i < rule->count; i++)
 		view->in_sync_rule = view->in_sync_rule || rule->ids[i] == view->member.id;
 	if (view->member.id == node->hard.node_id)

@@ -142,7 +142,8 @@ lose_vote(QuorumNode *node, int index, const QuorumMemberSet *next)
 {
 	QuorumNodeId about = QUORUM_NO_NODE;
 	QuorumRefusal why = quorum_peer_is_here(node, &node->peers[index]) ?
-		quorum_zones_check_change(&node->hard.members, next, &about) : QUORUM_REFUSAL_NONE;
+		quorum_zones_check_change_keeps_survival(&node->hard.members, next,
+												 &about) : QUORUM_REFUSAL_NONE;
 
 	if (leaves_too_few_whole(node, next))
 		why = QUORUM_REFUSAL_TOO_FEW_INTACT;
@@ -438,21 +439,21 @@ quorum_on_admin(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin *admin
 			quorum_force_leadership(node, update, false);
 			break;
 		case QUORUM_ADMIN_TAKE_OVER:
-			quorum_takeover_request(node, admin);
+			quorum_takeover_start_querying_voters(node, admin);
 			break;
 		case QUORUM_ADMIN_DEMOTE_CLUSTER:
 		case QUORUM_ADMIN_DECLINE_TURN:
 		case QUORUM_ADMIN_PROMOTE_CLUSTER:
-			quorum_cutover_request(node, update, admin);
+			quorum_cutover_handle_request(node, update, admin);
 			break;
 		case QUORUM_ADMIN_SET_ZONE:
 		case QUORUM_ADMIN_SET_SITE:
 		case QUORUM_ADMIN_PREFER:
 		case QUORUM_ADMIN_SURVIVE_ZONE:
-			quorum_placement_request(node, update, admin);
+			quorum_placement_handle_request(node, update, admin);
 			break;
 		case QUORUM_ADMIN_ORDER:
-			quorum_remote_switchover_request(node, update, admin);
+			quorum_remote_switchover_forward_request(node, update, admin);
 			break;
 	}
 }

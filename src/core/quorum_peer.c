@@ -100,8 +100,8 @@ quorum_peer_heard(QuorumNode *node, const QuorumMessage *message)
 
 	if (peer == NULL)
 		return;
-	quorum_lease_detect_false_failover(node, peer);
-	quorum_lease_learn_from_message(node, message);
+	quorum_lease_backoff_if_false_failover(node, peer);
+	quorum_lease_adopt_backoff_and_duration(node, message);
 	peer->heard_at = node->now.mono;
 	peer->gone = false;
 	peer->returns = false;

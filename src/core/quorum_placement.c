@@ -20,7 +20,7 @@ set_zone(QuorumNode *node, QuorumMemberSet *next, int index, const char *zone)
 	QuorumRefusal refusal;
 
 	quorum_text_copy(next->members[index].zone, zone, QUORUM_ZONE_SIZE);
-	refusal = quorum_zones_check_change(&node->hard.members, next, &culprit);
+	refusal = quorum_zones_check_change_keeps_survival(&node->hard.members, next, &culprit);
 	if (refusal != QUORUM_REFUSAL_NONE)
 		node->outcome.in_the_way = culprit;
 	return refusal;
@@ -65,7 +65,7 @@ set_zone_survival(QuorumNode *node, QuorumMemberSet *next, bool on)
  * member set.  The result is reported in node->outcome.
  */
 void
-quorum_placement_request(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin *admin)
+quorum_placement_handle_request(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin *admin)
 {
 	QuorumMemberSet next = node->hard.members;
 	int			index = quorum_members_find_name(&next, admin->name);
@@ -82,11 +82,11 @@ quorum_placement_request(QuorumNode *node, QuorumUpdate *update, const QuorumAdm
 	else if (index >= 0 && admin->type == QUORUM_ADMIN_SET_ZONE)
 		refusal = set_zone(node, &next, index, admin->zone);
 	else if (index >= 0 && admin->type == QUORUM_ADMIN_SET_SITE)
-		refusal = quorum_site_assign(node, &next, index, admin->zone);
+		refusal = quorum_site_move_member_or_rename_site(node, &next, index, admin->zone);
 	else if (index >= 0)
 		refusal = set_preferred(node, &next, index, admin->on);
 	if (refusal == QUORUM_REFUSAL_NONE && quorum_members_older_forget(&next))
-		refusal = quorum_check_member_versions(node);
+		refusal = quorum_check_members_support_new_fields(node);
 	if (refusal != QUORUM_REFUSAL_NONE)
 		quorum_outcome_failed(node, refusal);
 	else

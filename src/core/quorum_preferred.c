@@ -29,7 +29,7 @@ can_fail_back_now(const QuorumNode *node)
 		node->change.step == QUORUM_CHANGE_NONE && !quorum_outcome_awaited(node) &&
 		!quorum_paused(node) && !node->facts.occupied && !node->facts.stopping &&
 		node->leading.gives_turn == 0 && !node->hard.members.standby_cluster &&
-		!quorum_site_has_mixed_voters(node);
+		!quorum_has_voters_at_other_site(node);
 }
 
 /*
@@ -61,7 +61,7 @@ find_preferred_successor(const QuorumNode *node)
 	for (int i = 0; i < set->count; i++)
 	{
 		if (set->members[i].preferred && quorum_transfer_possible(node, i) &&
-			quorum_degradation_after_handover(node, i) <=
+			quorum_health_problems_after_handover(node, i) <=
 			(node->facts.lacks & ~QUORUM_DEGRADED_LIMIT) &&
 			(successor < 0 || node->peers[i].priority > node->peers[successor].priority))
 			successor = i;
@@ -90,7 +90,7 @@ start_switchover(QuorumNode *node, QuorumUpdate *update, int index)
  * failbacks happen.  A later call starts the switchover once that set is stored.
  */
 void
-quorum_preferred_tick(QuorumNode *node, QuorumUpdate *update)
+quorum_fail_back_to_preferred_if_ready(QuorumNode *node, QuorumUpdate *update)
 {
 	QuorumLeading *leading = &node->leading;
 	const QuorumMemberSet *set = &node->hard.members;

@@ -39,7 +39,8 @@ check_switchover_target(const QuorumNode *node, int index)
  * leader in an acknowledgement.  The result is reported in node->outcome.
  */
 void
-quorum_remote_switchover_request(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin *admin)
+quorum_remote_switchover_forward_request(QuorumNode *node, QuorumUpdate *update,
+										 const QuorumAdmin *admin)
 {
 	int			index = quorum_members_find_name(&node->hard.members, admin->name);
 	QuorumRefusal refusal = check_switchover_target(node, index);
@@ -62,7 +63,7 @@ quorum_remote_switchover_request(QuorumNode *node, QuorumUpdate *update, const Q
  * counts as success, even if it is not the requested member.
  */
 void
-quorum_remote_switchover_tick(QuorumNode *node)
+quorum_remote_switchover_finish_or_expire(QuorumNode *node)
 {
 	if (node->order.successor == QUORUM_NO_NODE)
 		return;
@@ -144,7 +145,7 @@ start_switchover(QuorumNode *node, QuorumUpdate *update, int successor)
  * elect a leader, it resigns.  Returns true if this node has resigned.
  */
 bool
-quorum_remote_switchover_execute(QuorumNode *node, QuorumUpdate *update)
+quorum_remote_switchover_hand_over_or_resign(QuorumNode *node, QuorumUpdate *update)
 {
 	int			successor = find_requested_successor(node);
 	QuorumOutlook forecast;

@@ -190,7 +190,7 @@ quorum_can_be_replaced(const QuorumNode *node)
 static QuorumTime
 patience(const QuorumNode *node, QuorumTime first)
 {
-	return quorum_has_recent_leader_failure(node) ? first << node->failed_leaders : first;
+	return quorum_unusable_leader_resigned_recently(node) ? first << node->failed_leaders : first;
 }
 
 /* G2, over time. */
@@ -268,7 +268,7 @@ find_better(const QuorumNode *node)
 		fewest &= (QuorumDegradation) ~QUORUM_DEGRADED_COLLATION;
 	for (int i = 0; i < node->hard.members.count && fewest != 0; i++)
 	{
-		QuorumDegradation all = quorum_degradation_after_handover(node, i);
+		QuorumDegradation all = quorum_health_problems_after_handover(node, i);
 		QuorumDegradation lacks = all & QUORUM_DEGRADED_CURABLE;
 
 		if ((all & QUORUM_DEGRADED_UNTESTED) != 0)
@@ -431,7 +431,7 @@ quorum_resign_tick(QuorumNode *node, QuorumUpdate *update)
 		quorum_step_down(node, update, QUORUM_LOSS_HIGHER_TERM, 0);
 		return true;
 	}
-	if (quorum_remote_switchover_execute(node, update))
+	if (quorum_remote_switchover_hand_over_or_resign(node, update))
 		return true;
 	if ((!node->leading.gate_open && node->leading.opened) || quorum_paused(node))
 	{

@@ -49,7 +49,7 @@ quorum_site_is_remote_member(const QuorumNode *node, const QuorumMember *member)
  * site takeover is in progress or was interrupted.
  */
 bool
-quorum_site_has_mixed_voters(const QuorumNode *node)
+quorum_has_voters_at_other_site(const QuorumNode *node)
 {
 	bool		mixed = false;
 
@@ -119,7 +119,8 @@ rename_site(QuorumNode *node, QuorumMemberSet *next, const char *before, const c
  * reason for refusing after recording the conflicting member in node->outcome.
  */
 QuorumRefusal
-quorum_site_assign(QuorumNode *node, QuorumMemberSet *next, int index, const char *site)
+quorum_site_move_member_or_rename_site(QuorumNode *node, QuorumMemberSet *next, int index,
+									   const char *site)
 {
 	QuorumMember *member = &next->members[index];
 

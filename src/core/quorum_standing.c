@@ -164,11 +164,11 @@ quorum_candidate(const QuorumNode *node, int index)
 
 	if (peer->id != node->hard.node_id)
 		return (QuorumCandidate) {peer->id, peer->priority, peer->position,
-			quorum_member_degradation(node, index)};
+			quorum_member_health_problem_flags(node, index)};
 	return (QuorumCandidate) {peer->id, node->config.priority,
 		quorum_walpos_known(node->following.gossip_position) ?
 		node->following.gossip_position : node->facts.position,
-							  quorum_member_degradation(node, index)};
+							  quorum_member_health_problem_flags(node, index)};
 }
 
 bool

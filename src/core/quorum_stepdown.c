@@ -75,7 +75,7 @@ quorum_close_gate(QuorumNode *node, QuorumUpdate *update)
  * could not work with it (rule G8).
  */
 bool
-quorum_has_recent_leader_failure(const QuorumNode *node)
+quorum_unusable_leader_resigned_recently(const QuorumNode *node)
 {
 	return node->failed_leaders > 0 && node->now.mono - node->failed_at < LEADER_FAILURE_WINDOW_US;
 }
@@ -88,9 +88,9 @@ quorum_has_recent_leader_failure(const QuorumNode *node)
  * if it exceeds our own count, since a server restarts after resigning and loses its count.
  */
 void
-quorum_count_leader_failure(QuorumNode *node, int prior_failures)
+quorum_record_unusable_leader_resigned(QuorumNode *node, int prior_failures)
 {
-	if (!quorum_has_recent_leader_failure(node))
+	if (!quorum_unusable_leader_resigned_recently(node))
 		node->failed_leaders = 0;
 	if (node->failed_leaders < prior_failures)
 		node->failed_leaders = prior_failures;
@@ -144,7 +144,7 @@ quorum_step_down(QuorumNode *node, QuorumUpdate *update, QuorumLossReason reason
 	node->promise_until = 0;
 	quorum_outcome_failed(node, QUORUM_REFUSAL_LEADS_NO_MORE);
 	if (failed)
-		quorum_count_leader_failure(node, 0);
+		quorum_record_unusable_leader_resigned(node, 0);
 	if (resign != 0)
 	{
 		quorum_emit_note(update, QUORUM_NOTE_RESIGNED, node->hard.term, QUORUM_NO_NODE,

@@ -51,11 +51,12 @@ fail_takeover(QuorumNode *node, QuorumRefusal refusal, QuorumNodeId culprit)
 }
 
 /*
- * Handle a TAKE_OVER request by starting to query the voters; see quorum_takeover_tick().  If
- * admin->on is false, the request is a dry run.  The result is reported in node->outcome.
+ * Handle a TAKE_OVER request by starting to query the voters; see
+ * quorum_takeover_force_leadership_if_ready().  If admin->on is false, the request is a dry run.
+ * The result is reported in node->outcome.
  */
 void
-quorum_takeover_request(QuorumNode *node, const QuorumAdmin *admin)
+quorum_takeover_start_querying_voters(QuorumNode *node, const QuorumAdmin *admin)
 {
 	QuorumRefusal refusal = check_takeover_allowed(node);
 
@@ -141,7 +142,7 @@ query_pending_voters(QuorumNode *node, QuorumUpdate *update)
  * hold a regular election.
  */
 void
-quorum_takeover_tick(QuorumNode *node, QuorumUpdate *update)
+quorum_takeover_force_leadership_if_ready(QuorumNode *node, QuorumUpdate *update)
 {
 	QuorumRefusal refusal;
 
@@ -163,8 +164,8 @@ quorum_takeover_tick(QuorumNode *node, QuorumUpdate *update)
 }
 
 /*
- * Return the monotonic time at which quorum_takeover_tick() is due, or QUORUM_NEVER if no takeover
- * is pending.
+ * Return the monotonic time at which quorum_takeover_force_leadership_if_ready() is due, or
+ * QUORUM_NEVER if no takeover is pending.
  */
 QuorumTime
 quorum_takeover_deadline(const QuorumNode *node)

@@ -68,8 +68,10 @@ is_better_target(const QuorumNode *node, int index, int than)
 	const QuorumPeer *a = &node->peers[index];
 	const QuorumPeer *b = &node->peers[than];
 
-	if (quorum_member_degradation(node, index) != quorum_member_degradation(node, than))
-		return quorum_member_degradation(node, index) < quorum_member_degradation(node, than);
+	if (quorum_member_health_problem_flags(node, index) !=
+		quorum_member_health_problem_flags(node, than))
+		return quorum_member_health_problem_flags(node, index) <
+			quorum_member_health_problem_flags(node, than);
 	return a->priority != b->priority ? a->priority > b->priority :
 		a->stream_flush > b->stream_flush;
 }
@@ -97,7 +99,8 @@ quorum_transfer_loses_slots(const QuorumNode *node)
 {
 	int			best = best_target(node);
 
-	return best >= 0 && (quorum_member_degradation(node, best) & QUORUM_DEGRADED_SLOTS) != 0;
+	return best >= 0 &&
+		(quorum_member_health_problem_flags(node, best) & QUORUM_DEGRADED_SLOTS) != 0;
 }
 
 static void
@@ -146,7 +149,7 @@ quorum_transfer_start(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin 
 			QUORUM_REFUSAL_NO_MEMBER;
 	why = not_ready(node, index);
 	if (why == QUORUM_REFUSAL_NONE && admin->keeps_slots &&
-		(quorum_member_degradation(node, index) & QUORUM_DEGRADED_SLOTS) != 0)
+		(quorum_member_health_problem_flags(node, index) & QUORUM_DEGRADED_SLOTS) != 0)
 		why = QUORUM_REFUSAL_TARGET_SLOTS;
 	if (why != QUORUM_REFUSAL_NONE)
 	{

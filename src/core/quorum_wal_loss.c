@@ -181,7 +181,7 @@ cancel_unstarted_rewind(QuorumNode *node)
  * refreshed from the local server.
  */
 void
-quorum_wal_loss_on_facts(QuorumNode *node)
+quorum_update_recovering_and_ack_floor(QuorumNode *node)
 {
 	cancel_unstarted_rewind(node);
 	update_recovering_state(node);
@@ -193,7 +193,7 @@ quorum_wal_loss_on_facts(QuorumNode *node)
  * WAL.
  */
 void
-quorum_rewind_if_granted(QuorumNode *node, QuorumUpdate *update)
+quorum_request_rewind_if_permitted(QuorumNode *node, QuorumUpdate *update)
 {
 	if (!node->facts_known || !node->facts.diverged || !node->config.auto_rewind ||
 		node->role != QUORUM_ROLE_FOLLOWER || node->leader == QUORUM_NO_NODE ||

@@ -14,7 +14,7 @@
  * Initialize an empty map.  Lookups return "since" for LSNs that no sample covers.
  */
 void
-quorum_walage_init(QuorumWalAge *map, QuorumTime since)
+quorum_lsn_time_map_init(QuorumWalAge *map, QuorumTime since)
 {
 	map->since = since;
 	map->min_interval = 0;
@@ -39,7 +39,7 @@ halve_samples(QuorumWalAge *map)
  * previous one is less than min_interval after the sample before it.
  */
 void
-quorum_walage_add_sample(QuorumWalAge *map, QuorumTime at, QuorumLsn end)
+quorum_lsn_time_map_add_sample(QuorumWalAge *map, QuorumTime at, QuorumLsn end)
 {
 	int			last = map->count - 1;
 
@@ -74,7 +74,7 @@ find_sample_by_lsn(const QuorumWalAge *map, QuorumLsn lsn)
  * commits.
  */
 QuorumTime
-quorum_walage_time_at_lsn(const QuorumWalAge *map, QuorumLsn lsn)
+quorum_lsn_time_map_time_at_lsn(const QuorumWalAge *map, QuorumLsn lsn)
 {
 	int			i = find_sample_by_lsn(map, lsn);
 
@@ -86,7 +86,7 @@ quorum_walage_time_at_lsn(const QuorumWalAge *map, QuorumLsn lsn)
  * afterwards return the map's initial time.
  */
 void
-quorum_walage_discard_before(QuorumWalAge *map, QuorumLsn lsn)
+quorum_lsn_time_map_discard_before(QuorumWalAge *map, QuorumLsn lsn)
 {
 	int			first = find_sample_by_lsn(map, lsn);
 

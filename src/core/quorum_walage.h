@@ -22,12 +22,12 @@ typedef struct QuorumWalAge
 	}			samples[QUORUM_WALAGE_MAX_SAMPLES];
 } QuorumWalAge;
 
-extern void quorum_walage_init(QuorumWalAge *map, QuorumTime since);
+extern void quorum_lsn_time_map_init(QuorumWalAge *map, QuorumTime since);
 
-extern void quorum_walage_add_sample(QuorumWalAge *map, QuorumTime at, QuorumLsn end);
+extern void quorum_lsn_time_map_add_sample(QuorumWalAge *map, QuorumTime at, QuorumLsn end);
 
-extern QuorumTime quorum_walage_time_at_lsn(const QuorumWalAge *map, QuorumLsn lsn);
+extern QuorumTime quorum_lsn_time_map_time_at_lsn(const QuorumWalAge *map, QuorumLsn lsn);
 
-extern void quorum_walage_discard_before(QuorumWalAge *map, QuorumLsn lsn);
+extern void quorum_lsn_time_map_discard_before(QuorumWalAge *map, QuorumLsn lsn);
 
 #endif							/* QUORUM_WALAGE_H */

@@ -66,8 +66,8 @@ quorum_zones_check_survival(const QuorumMemberSet *set, QuorumNodeId *culprit)
  * violates the condition.
  */
 QuorumRefusal
-quorum_zones_check_change(const QuorumMemberSet *current, const QuorumMemberSet *next,
-						  QuorumNodeId *culprit)
+quorum_zones_check_change_keeps_survival(const QuorumMemberSet *current,
+										 const QuorumMemberSet *next, QuorumNodeId *culprit)
 {
 	QuorumNodeId before;
 	QuorumRefusal refusal;

@@ -11,7 +11,8 @@ extern int	quorum_zone_count_votes(const QuorumMemberSet *set, const char *zone)
 
 extern QuorumRefusal quorum_zones_check_survival(const QuorumMemberSet *set, QuorumNodeId *culprit);
 
-extern QuorumRefusal quorum_zones_check_change(const QuorumMemberSet *current,
-											   const QuorumMemberSet *next, QuorumNodeId *culprit);
+extern QuorumRefusal quorum_zones_check_change_keeps_survival(const QuorumMemberSet *current,
+															  const QuorumMemberSet *next,
+															  QuorumNodeId *culprit);
 
 #endif							/* QUORUM_ZONES_H */

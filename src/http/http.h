@@ -174,9 +174,9 @@ extern void http_buf_append_bytes(HttpBuffer *buf, const char *data, size_t leng
 extern void http_buf_printf(HttpBuffer *buf, const char *format,...)
 			__attribute__((format(printf, 2, 3)));
 
-extern void http_buf_append_json(HttpBuffer *buf, const char *value);
-extern void http_buf_append_label(HttpBuffer *buf, const char *value);
-extern void http_buf_append_html(HttpBuffer *buf, const char *value);
+extern void http_buf_append_json_escaped(HttpBuffer *buf, const char *value);
+extern void http_buf_append_prometheus_escaped(HttpBuffer *buf, const char *value);
+extern void http_buf_append_html_escaped(HttpBuffer *buf, const char *value);
 
 extern void http_buf_append_timestamp(HttpBuffer *buf, int64_t wall_us, int digits);
 
@@ -312,9 +312,10 @@ typedef struct HttpFailover
 	int64_t		length_us;		/* time from the first event to the last */
 } HttpFailover;
 
-extern int	http_find_failovers(const HttpSnapshot *snapshot, HttpFailover *failovers, int limit);
+extern int	http_find_recent_leader_changes(const HttpSnapshot *snapshot, HttpFailover *failovers,
+											int limit);
 
-extern bool http_is_failover_event(const HttpEvent *event);
+extern bool http_is_leader_change_event(const HttpEvent *event);
 
 /* ---- http_json.c -------------------------------------------------------- */
 

@@ -144,7 +144,7 @@ escape_html(unsigned char c, char *buffer)
  * Append a value escaped for use inside a JSON string.  The caller adds the quotes.
  */
 void
-http_buf_append_json(HttpBuffer *buf, const char *value)
+http_buf_append_json_escaped(HttpBuffer *buf, const char *value)
 {
 	append_escaped(buf, value, escape_json);
 }
@@ -153,7 +153,7 @@ http_buf_append_json(HttpBuffer *buf, const char *value)
  * Append a value escaped for use as a Prometheus label value.  The caller adds the quotes.
  */
 void
-http_buf_append_label(HttpBuffer *buf, const char *value)
+http_buf_append_prometheus_escaped(HttpBuffer *buf, const char *value)
 {
 	append_escaped(buf, value, escape_label);
 }
@@ -162,7 +162,7 @@ http_buf_append_label(HttpBuffer *buf, const char *value)
  * Append a value escaped for use in HTML text or a quoted attribute.
  */
 void
-http_buf_append_html(HttpBuffer *buf, const char *value)
+http_buf_append_html_escaped(HttpBuffer *buf, const char *value)
 {
 	append_escaped(buf, value, escape_html);
 }

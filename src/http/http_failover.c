@@ -49,7 +49,7 @@ find_failover_step(const HttpEvent *event)
  * Return true if the history event is of a type that belongs to a change of leader.
  */
 bool
-http_is_failover_event(const HttpEvent *event)
+http_is_leader_change_event(const HttpEvent *event)
 {
 	return find_failover_step(event) >= 0;
 }
@@ -59,7 +59,7 @@ http_is_failover_event(const HttpEvent *event)
  * and return their number.  Switchovers are included, but failed handovers are not.
  */
 int
-http_find_failovers(const HttpSnapshot *snapshot, HttpFailover *failovers, int limit)
+http_find_recent_leader_changes(const HttpSnapshot *snapshot, HttpFailover *failovers, int limit)
 {
 	int			first = -1;
 	int			count = 0;

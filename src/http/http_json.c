@@ -22,7 +22,7 @@ static void
 add_string_field(HttpBuffer *body, const char *name, const char *value)
 {
 	http_buf_printf(body, "\"%s\": \"", name);
-	http_buf_append_json(body, value);
+	http_buf_append_json_escaped(body, value);
 	http_buf_append(body, "\"");
 }
 

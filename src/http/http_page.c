@@ -5,7 +5,7 @@
  * The page shows the cluster's health, its problems, its members and the recent changes of leader.
  * It consists of plain tables and lists and is readable without JavaScript; the script (page.js)
  * only reloads it.  Every string that comes from the cluster must be added with
- * http_buf_append_html().
+ * http_buf_append_html_escaped().
  */
 #include "http_page.h"
 
@@ -72,8 +72,8 @@ add_headline(const HttpSnapshot *snapshot, const HttpHealthReport *report, HttpB
 		http_buf_append(body, "this member " PGQ_REMOVED_TEXT);
 		return;
 	}
-	http_buf_append_html(body, report->health == HTTP_STANDALONE ? snapshot->name :
-						 report->leader != NULL ? report->leader : "no leader");
+	http_buf_append_html_escaped(body, report->health == HTTP_STANDALONE ? snapshot->name :
+								 report->leader != NULL ? report->leader : "no leader");
 	if (report->health == HTTP_STANDALONE)
 		http_buf_append(body, snapshot->membership == NULL ||
 						strcmp(snapshot->membership, "none") == 0 ?
@@ -114,7 +114,7 @@ add_suggested_command(const HttpSnapshot *snapshot, const char *command, HttpBuf
 	if (snapshot->directory != NULL)
 	{
 		http_buf_append(body, " -D ");
-		http_buf_append_html(body, snapshot->directory);
+		http_buf_append_html_escaped(body, snapshot->directory);
 	}
 	http_buf_append(body, "</code>");
 }
@@ -147,9 +147,9 @@ add_health_banner(const HttpSnapshot *snapshot, const HttpHealthReport *report, 
 		const HttpProblem *problem = &report->problems[i];
 
 		http_buf_append(body, "<li><strong>");
-		http_buf_append_html(body, problem->text);
+		http_buf_append_html_escaped(body, problem->text);
 		http_buf_append(body, "</strong>. ");
-		http_buf_append_html(body, problem->advice != NULL ? problem->advice : "");
+		http_buf_append_html_escaped(body, problem->advice != NULL ? problem->advice : "");
 		add_suggested_command(snapshot, problem->command, body);
 		if (problem->member_command != NULL)
 			http_buf_printf(body, " <code>pg_quorum %s</code>", problem->member_command);
@@ -158,22 +158,22 @@ add_health_banner(const HttpSnapshot *snapshot, const HttpHealthReport *report, 
 	if (snapshot->restart_progress[0] != '\0')
 	{
 		http_buf_append(body, "<li>Rolling restart: ");
-		http_buf_append_html(body, snapshot->restart_progress);
+		http_buf_append_html_escaped(body, snapshot->restart_progress);
 		http_buf_append(body, "</li>\n");
 	}
 	if (snapshot->notice[0] != '\0' && !report_contains_text(report, snapshot->notice))
 	{
 		http_buf_append(body, "<li>");
-		http_buf_append_html(body, snapshot->name);
+		http_buf_append_html_escaped(body, snapshot->name);
 		http_buf_append(body, ": ");
-		http_buf_append_html(body, snapshot->notice);
+		http_buf_append_html_escaped(body, snapshot->notice);
 		http_buf_append(body, "</li>\n");
 	}
 	http_buf_append(body, "</ul>\n<p class=\"quiet\">");
 	if (snapshot->is_member)
 		http_buf_printf(body, "Term %" PRIu32 ", ", snapshot->view.term);
 	http_buf_append(body, "as ");
-	http_buf_append_html(body, snapshot->name);
+	http_buf_append_html_escaped(body, snapshot->name);
 	http_buf_append(body, " sees it at ");
 	http_buf_append_timestamp(body, snapshot->taken_at, 0);
 	http_buf_append(body, " UTC</p>\n</header>\n");
@@ -252,9 +252,9 @@ add_member_row(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int ind
 		member->data_age_us > 0 ? "replays its WAL late" : states[role];
 
 	http_buf_append(body, "<tr role=\"row\"><th scope=\"row\" role=\"rowheader\">");
-	http_buf_append_html(body, member->member.name);
+	http_buf_append_html_escaped(body, member->member.name);
 	http_buf_append(body, "<small>");
-	http_buf_append_html(body, member->member.host);
+	http_buf_append_html_escaped(body, member->member.host);
 	if (member->member.pg_port != 0)
 		http_buf_printf(body, ":%d", member->member.pg_port);
 	http_buf_printf(body, "</small></th><td role=\"cell\" data-name=\"Role\"><div>%s</div></td>",
@@ -287,7 +287,7 @@ add_members_section(const HttpSnapshot *snapshot, const HttpLiveStatus *live, Ht
 		http_buf_append(body, "<p>A silent leader is replaced after ");
 		add_duration(body, snapshot->view.lease_us);
 		http_buf_append(body, ": ");
-		http_buf_append_html(body, snapshot->lease_reason);
+		http_buf_append_html_escaped(body, snapshot->lease_reason);
 		http_buf_append(body, ".</p>\n");
 	}
 	http_buf_append(body, "</section>\n");
@@ -346,7 +346,7 @@ add_failover_phases(const HttpSnapshot *snapshot, const HttpFailover *failover, 
 			const HttpEvent *event = &snapshot->events[i];
 			int64_t		took = event->at > before ? event->at - before : 0;
 
-			if (!http_is_failover_event(event))
+			if (!http_is_leader_change_event(event))
 				continue;
 			if (pass == 0)
 				http_buf_printf(body, "<i class=\"c%d\" style=\"flex-grow:%" PRId64 "\"></i>",
@@ -354,7 +354,7 @@ add_failover_phases(const HttpSnapshot *snapshot, const HttpFailover *failover, 
 			else
 			{
 				http_buf_printf(body, "<li class=\"c%d\">", colour);
-				http_buf_append_html(body, describe_event(event->event));
+				http_buf_append_html_escaped(body, describe_event(event->event));
 				http_buf_append(body, " <span class=\"quiet\">");
 				add_duration(body, took);
 				http_buf_append(body, "</span></li>");
@@ -378,7 +378,7 @@ add_failover(const HttpSnapshot *snapshot, const HttpFailover *failover, HttpBuf
 	const HttpEvent *last = &snapshot->events[failover->last];
 
 	http_buf_append(body, "<div class=\"failover\">\n<p><strong>");
-	http_buf_append_html(body, failover->took_over ? snapshot->name : last->node);
+	http_buf_append_html_escaped(body, failover->took_over ? snapshot->name : last->node);
 	if (failover->took_over)
 	{
 		http_buf_append(body, "</strong> accepted writes ");
@@ -390,18 +390,18 @@ add_failover(const HttpSnapshot *snapshot, const HttpFailover *failover, HttpBuf
 	http_buf_printf(body, " <span class=\"quiet\">in term %" PRIu32 ", ", last->term);
 	http_buf_append_timestamp(body, first->at, 3);
 	http_buf_append(body, " UTC</span></p>\n<p class=\"quiet\">");
-	http_buf_append_html(body, snapshot->name);
+	http_buf_append_html_escaped(body, snapshot->name);
 	http_buf_append(body, " ");
-	http_buf_append_html(body, describe_event(first->event));
+	http_buf_append_html_escaped(body, describe_event(first->event));
 	if (first->node[0] != '\0')
 	{
 		http_buf_append(body, " ");
-		http_buf_append_html(body, first->node);
+		http_buf_append_html_escaped(body, first->node);
 	}
 	if (first->detail[0] != '\0')
 	{
 		http_buf_append(body, ": ");
-		http_buf_append_html(body, first->detail);
+		http_buf_append_html_escaped(body, first->detail);
 	}
 	http_buf_append(body, "</p>\n");
 	add_failover_phases(snapshot, failover, body);
@@ -412,7 +412,7 @@ static void
 add_failovers_section(const HttpSnapshot *snapshot, HttpBuffer *body)
 {
 	HttpFailover failovers[FAILOVERS_SHOWN];
-	int			count = http_find_failovers(snapshot, failovers, FAILOVERS_SHOWN);
+	int			count = http_find_recent_leader_changes(snapshot, failovers, FAILOVERS_SHOWN);
 
 	http_buf_append(body, "<section aria-labelledby=\"changes\">\n<h2 id=\"changes\">Last changes of the leader</h2>\n");
 	if (count == 0)
@@ -467,13 +467,13 @@ add_finding_rows(const HttpSnapshot *snapshot, const HttpHealthReport *report, c
 			continue;
 		count++;
 		http_buf_printf(body, "<tr role=\"row\"><th scope=\"row\" role=\"rowheader\" class=\"%s\">%s</th><td role=\"cell\"><div>", severity, severity);
-		http_buf_append_html(body, finding->what);
+		http_buf_append_html_escaped(body, finding->what);
 		if (finding->detail[0] != '\0' || finding->hint[0] != '\0')
 		{
 			http_buf_append(body, "<br><span class=\"quiet\">");
-			http_buf_append_html(body, finding->detail);
+			http_buf_append_html_escaped(body, finding->detail);
 			http_buf_append(body, " ");
-			http_buf_append_html(body, finding->hint);
+			http_buf_append_html_escaped(body, finding->hint);
 			http_buf_append(body, "</span>");
 		}
 		http_buf_append(body, "</div></td></tr>\n");

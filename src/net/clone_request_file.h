@@ -14,7 +14,7 @@
 
 /* Requests of the operator.  A running server reads the file when it reloads its configuration. */
 #define PGQ_CLONE_REQUEST_RUNNING	"running\n"
-#define PGQ_CLONE_REQUEST_STOPPED	"stopped\n" /* clone before recovery starts */
+#define PGQ_CLONE_REQUEST_STOPPED	"stopped\n"	/* clone before recovery starts */
 
 /* Request of the server itself, after its recovery has failed twice. */
 #define PGQ_CLONE_REQUEST_RECOVERY	"recovery\n"

@@ -155,7 +155,7 @@ read_state(QuorumHardState *hard, bool any_instance, char *why)
 	/* a crash may have come in between, or have taken the mark with it */
 	mark_previous();
 	if (!any_instance && written.machine == here.machine)
-		pgq_host_id_save(here.machine);
+		pgq_host_id_save_hardware_ids(here.machine);
 	return PGQ_MEMBER;
 }
 
@@ -207,7 +207,7 @@ pgq_state_write(const QuorumHardState *hard)
 		return false;
 	mark_previous();
 	keep_reserve();
-	pgq_host_id_save(machine_hash());
+	pgq_host_id_save_hardware_ids(machine_hash());
 	return true;
 }
 
@@ -326,13 +326,13 @@ file_identity(QuorumCodec *b, FileIdentity *identity)
 static void
 envelope(QuorumCodec *b, char *magic, uint32 *version, Binding *binding)
 {
-	quorum_codec_bytes(b, magic, 8);
+	quorum_codec_put_or_get_bytes(b, magic, 8);
 	QUORUM_NUMBER(b, *version, 4);
 	file_identity(b, &binding->data_directory);
 	file_identity(b, &binding->state_directory);
 	file_identity(b, &binding->state_file);
 	QUORUM_NUMBER(b, binding->machine, 8);
-	quorum_codec_string(b, binding->path, sizeof(binding->path));
+	quorum_codec_put_or_get_string(b, binding->path, sizeof(binding->path));
 }
 
 static pg_crc32c
@@ -357,7 +357,7 @@ seal_envelope(uint8 *bytes, Binding *binding, const QuorumHardState *hard)
 
 	envelope(&b, magic, &version, binding);
 	quorum_codec_put_uint(&b, length, 4);
-	quorum_codec_bytes(&b, payload, length);
+	quorum_codec_put_or_get_bytes(&b, payload, length);
 	quorum_codec_put_uint(&b, checksum(&b), 4);
 	return b.failed ? 0 : b.used;
 }

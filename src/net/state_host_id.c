@@ -79,7 +79,7 @@ static bool known_and_different(uint64 a, uint64 b);
  * none.  Does nothing on repeated calls with the same hash.  Write errors are ignored.
  */
 void
-pgq_host_id_save(uint64 machine)
+pgq_host_id_save_hardware_ids(uint64 machine)
 {
 	static bool saved = false;
 	static uint64 saved_machine;

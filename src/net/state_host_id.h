@@ -7,7 +7,7 @@
 
 #include "host.h"
 
-extern void pgq_host_id_save(uint64 machine);
+extern void pgq_host_id_save_hardware_ids(uint64 machine);
 
 extern bool pgq_host_id_is_same_hardware(uint64 machine);
 

@@ -499,7 +499,7 @@ pgq_transport_set_members(const PgqIdentity *identity, const QuorumMemberSet *me
 		}
 	/* a new member has a directory for its state now */
 	if (identity->member && !pgq_transport->identity.member)
-		pgq_retired_keys_update(&pgq_transport->secrets, &pgq_transport->former);
+		pgq_update_removed_member_keys(&pgq_transport->secrets, &pgq_transport->former);
 	pgq_transport->identity = *identity;
 	pgq_transport->next_node_id = members->next_node_id;
 	pgq_transport->set_id = members->id;

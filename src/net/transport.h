@@ -81,7 +81,7 @@ extern int	pgq_transport_addresses(QuorumNodeId peer, char *text, size_t size);
 extern bool pgq_transport_is_stranger(QuorumNodeId peer);
 
 /* For some seconds two servers have said that they are this member, or this node is one of them. */
-extern bool pgq_transport_has_duplicate_id(QuorumNodeId id);
+extern bool pgq_transport_saw_duplicate_id_recently(QuorumNodeId id);
 
 /* Try both ports of a peer with fresh connections; dead() is called if both refuse. */
 extern void pgq_transport_probe(QuorumNodeId peer);

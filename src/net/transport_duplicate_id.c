@@ -23,10 +23,10 @@
 
 #include "transport_log.h"
 
-#define IN_FLIGHT_GRACE_US		(1000 * 1000)	/* time for a dead host's last frames to arrive,
-												 * even through a proxy */
-#define SILENCE_TIMEOUT_US		(2500 * 1000)	/* assume that a member has restarted if its old
-												 * connections are silent this long */
+#define IN_FLIGHT_GRACE_US	(1000 * 1000)	/* time for a dead host's last frames to arrive, even
+											 * through a proxy */
+#define SILENCE_TIMEOUT_US	(2500 * 1000)	/* assume that a member has restarted if its old
+											 * connections are silent this long */
 /*
  * reconnect to test a connection that is silent this long; standbys normally send each other
  * nothing
@@ -172,8 +172,8 @@ check_new_incarnation(PgqBoot *boot, uint64 nonce, const char *from, uint64 now)
  * the question is still open and the peer should retry shortly.
  */
 PgqVerdict
-pgq_duplicate_id_check(const PgqIdentity *identity, const PgqSocket *sock, const char *from,
-					   uint64 now)
+pgq_handshake_check_duplicate_node_id(const PgqIdentity *identity, const PgqSocket *sock,
+									  const char *from, uint64 now)
 {
 	PgqBoot    *boot = identity->member ? pgq_boot_find(identity->node_id) : NULL;
 	uint64		nonce = identity->boot_nonce;
@@ -199,7 +199,7 @@ pgq_duplicate_id_check(const PgqIdentity *identity, const PgqSocket *sock, const
  * our own node ID, return true if a peer rejected us as a duplicate within that time.
  */
 bool
-pgq_transport_has_duplicate_id(QuorumNodeId id)
+pgq_transport_saw_duplicate_id_recently(QuorumNodeId id)
 {
 	const PgqBoot *boot = pgq_boot_find(id);
 	uint64		at = id == pgq_transport->identity.node_id ? pgq_transport->refused_as_twin :

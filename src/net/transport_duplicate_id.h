@@ -7,7 +7,8 @@
 
 #include "transport_peers.h"
 
-extern PgqVerdict pgq_duplicate_id_check(const PgqIdentity *identity, const PgqSocket *sock,
-										 const char *from, uint64 now);
+extern PgqVerdict pgq_handshake_check_duplicate_node_id(const PgqIdentity *identity,
+														const PgqSocket *sock, const char *from,
+														uint64 now);
 
 #endif							/* PGQ_TRANSPORT_DUPLICATE_ID_H */

@@ -105,7 +105,7 @@ judge(const PgqHello *hello, const PgqLink *link, uint64 now)
 	if (pgq_boot_is_obsolete(hello->who.node_id, hello->who.boot_nonce, now))
 		return PGQ_VERDICT_OBSOLETE;
 	pgq_address_text(&link->from, from, sizeof(from));
-	return pgq_duplicate_id_check(&hello->who, &link->sock, from, now);
+	return pgq_handshake_check_duplicate_node_id(&hello->who, &link->sock, from, now);
 }
 
 static void
@@ -282,8 +282,8 @@ pgq_take_welcome(PgqPeer *peer, uint64 now, const char **why)
 	/* it was on its way when its sender restarted, and is no second restart */
 	if (welcome.who.member &&
 		(pgq_boot_is_obsolete(welcome.who.node_id, welcome.who.boot_nonce, now) ||
-		 pgq_duplicate_id_check(&welcome.who, &link->sock, peer->member.host,
-								now) != PGQ_VERDICT_ACCEPTED))
+		 pgq_handshake_check_duplicate_node_id(&welcome.who, &link->sock, peer->member.host,
+											   now) != PGQ_VERDICT_ACCEPTED))
 		return false;
 	link->who = welcome.who;
 	return true;

@@ -95,7 +95,7 @@ extern PgqTransport *pgq_transport;
 extern PgqPeer *pgq_peer_find(QuorumNodeId id);
 
 /* Adds the keys of the secrets in front of the former ones, and those noted on disk behind them. */
-extern void pgq_retired_keys_update(const PgqSecrets *now, PgqSecrets *former);
+extern void pgq_update_removed_member_keys(const PgqSecrets *now, PgqSecrets *former);
 
 /* Dial it at the next turn, and after a failure again with the shortest pause. */
 extern void pgq_peer_dial_now(PgqPeer *peer, uint64 now);

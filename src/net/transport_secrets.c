@@ -53,7 +53,7 @@ pgq_transport_reload_secret(const char *secret_file, PgqReport *report)
 	if (good)
 	{
 		pgq_transport->secrets = secrets;
-		pgq_retired_keys_update(&secrets, &pgq_transport->former);
+		pgq_update_removed_member_keys(&secrets, &pgq_transport->former);
 		compute_fingerprints();
 	}
 	explicit_bzero(&secrets, sizeof(secrets));
@@ -147,7 +147,7 @@ write_retired_keys(const PgqSecrets *keys)
  * those on disk.  Keys that do not fit are dropped.  A write failure is only logged.
  */
 void
-pgq_retired_keys_update(const PgqSecrets *current, PgqSecrets *retired)
+pgq_update_removed_member_keys(const PgqSecrets *current, PgqSecrets *retired)
 {
 	PgqSecrets	keys = {0};
 	PgqSecrets	on_disk = {0};

@@ -20,11 +20,11 @@
 
 /* The features' periodic functions, which the quorum worker calls about once a second. */
 static void (*const tick_functions[]) (const QuorumView *view) = {
-	pgq_delayed_tick,
-	pgq_rolling_restart_tick,
-	pgq_prewarm_tick,
-	pgq_outcome_tick,
-	pgq_health_log_tick,
+	pgq_delayed_supervise_receiver_and_replay,
+	pgq_rolling_check_fallback_and_launch_worker,
+	pgq_prewarm_launch_wal_logger_if_due,
+	pgq_log_running_xacts_once_per_term,
+	pgq_log_cluster_health_if_changed,
 };
 
 /* The features' contributions to quorum.check(), by topic. */
@@ -33,12 +33,12 @@ static const struct
 	const char *topic;
 	void		(*check) (PgqReportFinding found, const QuorumView *view);
 }			check_functions[] = {
-	{"failover", pgq_check_prewarm},
-	{"sites", pgq_check_sites},
+	{"failover", pgq_check_successor_prewarm_percent},
+	{"sites", pgq_check_remote_site_lag},
 	{"settings", pgq_settings_check_drift},
-	{"settings", pgq_check_proxy_capacity},
+	{"settings", pgq_check_proxy_leader_max_connections},
 	{"replay", pgq_check_delayed_standby},
-	{"leases", pgq_check_leases},
+	{"leases", pgq_check_app_lease_count_near_limit},
 };
 
 /*
@@ -67,7 +67,7 @@ pgq_features_publish_view(const QuorumView *view)
 void
 pgq_features_publish_cluster_id(const uint8 *cluster_id)
 {
-	pgq_position_set_cluster_id(cluster_id);
+	pgq_position_token_set_cluster_id(cluster_id);
 }
 
 /*
@@ -75,9 +75,9 @@ pgq_features_publish_cluster_id(const uint8 *cluster_id)
  * worker just before WAL writes are blocked.
  */
 void
-pgq_features_before_handover(void)
+pgq_features_write_wal_before_handover(void)
 {
-	pgq_prewarm_log_final_counters();
+	pgq_prewarm_wal_log_final_vacuum_stats();
 }
 
 /*
@@ -86,7 +86,7 @@ pgq_features_before_handover(void)
 void
 pgq_features_before_promote(void)
 {
-	pgq_clock_save_recovered_bound();
+	pgq_clock_save_replayed_upper_bound();
 }
 
 /*
@@ -96,7 +96,7 @@ pgq_features_before_promote(void)
 uint8
 pgq_features_prewarm_level(void)
 {
-	return pgq_prewarm_poll_level();
+	return pgq_prewarm_start_loader_and_get_level();
 }
 
 /*
@@ -109,7 +109,7 @@ pgq_features_prewarm_level(void)
 void
 pgq_features_prepare_switchover(const char *successor, uint64 deadline)
 {
-	pgq_prewarm_before_switchover(successor, deadline);
+	pgq_prewarm_switchover_target_and_wait(successor, deadline);
 }
 
 /*
@@ -147,7 +147,7 @@ pgq_features_validate_broadcast(const char *payload)
 void
 pgq_features_apply_broadcast(const char *payload, const char *previous_payload, const char *source)
 {
-	pgq_settings_apply(payload, previous_payload, source);
+	pgq_settings_apply_broadcast_to_files(payload, previous_payload, source);
 }
 
 /*
@@ -155,9 +155,9 @@ pgq_features_apply_broadcast(const char *payload, const char *previous_payload, 
  * the transaction of quorum.bootstrap().
  */
 void
-pgq_features_after_bootstrap(void)
+pgq_features_after_restored_bootstrap(void)
 {
-	pgq_settings_override_after_restore();
+	pgq_settings_keep_local_archive_and_pooler();
 }
 
 /*
@@ -165,9 +165,9 @@ pgq_features_after_bootstrap(void)
  * postmaster after shared memory is created.
  */
 void
-pgq_features_load_broadcast(const List *items)
+pgq_features_init_shmem_from_broadcast(const List *items)
 {
-	pgq_restart_plan_init_shared(items);
+	pgq_restart_plan_load_from_broadcast(items);
 }
 
 /*
@@ -187,9 +187,9 @@ pgq_features_run_checks(const char *topic, PgqReportFinding report, const Quorum
  * Write a description of a delayed standby's replay state into "buffer" (QUORUM_REASON_SIZE bytes).
  */
 void
-pgq_features_describe_delay(char *buffer)
+pgq_features_describe_delayed_replay(char *buffer)
 {
-	pgq_delayed_describe(buffer);
+	pgq_delayed_describe_replay_state(buffer);
 }
 
 /*

@@ -20,7 +20,7 @@ extern void pgq_features_tick(const QuorumView *view);
 extern void pgq_features_publish_view(const QuorumView *view);
 extern void pgq_features_publish_cluster_id(const uint8 *cluster_id);
 
-extern void pgq_features_before_handover(void);
+extern void pgq_features_write_wal_before_handover(void);
 
 extern void pgq_features_before_promote(void);
 
@@ -35,14 +35,14 @@ extern void pgq_features_validate_broadcast(const char *payload);
 extern void pgq_features_apply_broadcast(const char *payload, const char *previous_payload,
 										 const char *source);
 
-extern void pgq_features_after_bootstrap(void);
+extern void pgq_features_after_restored_bootstrap(void);
 
-extern void pgq_features_load_broadcast(const List *items);
+extern void pgq_features_init_shmem_from_broadcast(const List *items);
 
 extern void pgq_features_run_checks(const char *topic, PgqReportFinding report,
 									const QuorumView *view);
 
-extern void pgq_features_describe_delay(char *buffer);
+extern void pgq_features_describe_delayed_replay(char *buffer);
 extern uint64 pgq_features_delayed_data_age_us(void);
 
 extern bool pgq_features_rolling_restart_is_active(void);

@@ -95,7 +95,7 @@ libpq_env_restore(void)
  * starts does not inherit them.  PGPORT is preserved, because it is the server's default port.
  */
 void
-libpq_env_clear(void)
+libpq_env_unset_permanently(void)
 {
 	libpq_env_hide();
 	for (int i = 0; i < hidden_count; i++)

@@ -9,6 +9,6 @@ extern void libpq_env_hide(void);
 extern void libpq_env_hide_variable(const char *name);
 extern bool libpq_env_has_hidden(void);
 extern void libpq_env_restore(void);
-extern void libpq_env_clear(void);
+extern void libpq_env_unset_permanently(void);
 
 #endif							/* PGQ_LIBPQ_ENV_H */

@@ -374,7 +374,7 @@ open_port(const PgqIdentity *identity)
 		if (!said)
 			pgq_host_log(&report);
 		said = true;
-		witness_http_tick();
+		witness_http_mark_alive_and_respawn();
 		(void) poll(NULL, 0, RETRY_MS);
 	}
 	return true;
@@ -423,14 +423,14 @@ int
 witness_node_wait(void)
 {
 	static QuorumTime look_at = 0;
-	QuorumTime	deadline = Min(witness_status_deadline(), witness_http_deadline());
+	QuorumTime	deadline = Min(witness_status_deadline(), witness_http_restart_deadline());
 	QuorumTime	now;
 	int			seen;
 
 	if (running)
 		deadline = Min(deadline, quorum_next_deadline(&node));
 	seen = pgq_transport_wait(Min(deadline, look_at));
-	witness_http_tick();
+	witness_http_mark_alive_and_respawn();
 	now = (QuorumTime) pgq_now_mono();
 	if (running && now >= Min(quorum_next_deadline(&node), look_at))
 	{

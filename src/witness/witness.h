@@ -108,8 +108,8 @@ extern void witness_http_publish_status(const char *kind, const char *name, cons
 										const QuorumView *view);
 
 /* It is started again when it has ended: step at the deadline, and when a child has ended. */
-extern void witness_http_tick(void);
-extern QuorumTime witness_http_deadline(void);
+extern void witness_http_mark_alive_and_respawn(void);
+extern QuorumTime witness_http_restart_deadline(void);
 
 /* ---- witness_host.c ---------------------------------------------------------------- */
 

@@ -185,7 +185,7 @@ witness_status_print(void)
 		printf("running: no\n");
 		return EXIT_UNREACHABLE;
 	}
-	text = file_read(STATUS_FILE);
+	text = file_read_text_if_exists(STATUS_FILE);
 	printf("running: yes\n%s%s", text != NULL ? text : "",
 		   witness_disk_is_full() ? "disk: full\n" : "");
 	return text != NULL && strstr(text, "\nleader: ") != NULL &&

@@ -134,7 +134,7 @@ witness_http_set_addresses(const char *wanted)
  * running or disabled.
  */
 QuorumTime
-witness_http_deadline(void)
+witness_http_restart_deadline(void)
 {
 	return addresses[0] != '\0' &&
 		http_pid < 0 ? (QuorumTime) started_at + RESTART_DELAY_US : QUORUM_NEVER;
@@ -145,7 +145,7 @@ witness_http_deadline(void)
  * every iteration of the main loop.
  */
 void
-witness_http_tick(void)
+witness_http_mark_alive_and_respawn(void)
 {
 	__atomic_store_n(&shared_status->last_loop_at, pgq_now_mono(), __ATOMIC_RELAXED);
 	if (http_pid >= 0 && waitpid(http_pid, NULL, WNOHANG) == http_pid)
@@ -154,7 +154,7 @@ witness_http_tick(void)
 		http_pid = -1;
 		pgq_say("the process of the HTTP port has ended: starting another");
 	}
-	if ((QuorumTime) pgq_now_mono() >= witness_http_deadline())
+	if ((QuorumTime) pgq_now_mono() >= witness_http_restart_deadline())
 		start_http_process();
 }
 
@@ -207,8 +207,8 @@ log_message(const char *text)
 }
 
 /*
- * Fork the HTTP process, unless HTTP is disabled.  If that fails, witness_http_tick() retries after
- * RESTART_DELAY_US.
+ * Fork the HTTP process, unless HTTP is disabled.  If that fails,
+ * witness_http_mark_alive_and_respawn() retries after RESTART_DELAY_US.
  */
 static void
 start_http_process(void)

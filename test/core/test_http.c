@@ -488,11 +488,11 @@ test_failovers(void)
 		snapshot.events[i].at = i * 1000;
 	}
 	snapshot.event_count = 12;
-	test_claim(http_find_failovers(&snapshot, found, 4) == 2 && found[1].first == 1 && found[1].last == 5 &&
+	test_claim(http_find_recent_leader_changes(&snapshot, found, 4) == 2 && found[1].first == 1 && found[1].last == 5 &&
 			   found[1].took_over && found[1].length_us == 4000 && found[0].first == 8 &&
 			   found[0].last == 10 && !found[0].took_over,
 			   "a change of the leader goes from its loss to a leader that serves");
-	test_claim(http_find_failovers(&snapshot, found, 1) == 1 && found[0].first == 8, "the newest come first");
+	test_claim(http_find_recent_leader_changes(&snapshot, found, 1) == 1 && found[0].first == 8, "the newest come first");
 }
 
 int

@@ -124,7 +124,7 @@ pgq_relnames_on_class_update(XLogReaderState *record, Oid database, BlockNumber 
 
 /* Each change of a table is one of its own. */
 bool
-pgq_relnames_is_rewrite(const xl_xact_parsed_commit *commit, const PgqRelFileLocator *files)
+pgq_relnames_is_rewrite_not_drop(const xl_xact_parsed_commit *commit, const PgqRelFileLocator *files)
 {
 	(void) commit;
 	(void) files;

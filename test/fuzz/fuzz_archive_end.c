@@ -26,7 +26,7 @@ interrupted(void)
 
 /* Nothing is on a disk. */
 char *
-file_read(const char *path)
+file_read_text_if_exists(const char *path)
 {
 	(void) path;
 	return NULL;

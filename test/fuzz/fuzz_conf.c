@@ -34,14 +34,14 @@ take_buffer(void)
 static char *file;				/* the one that is there; NULL = none */
 
 char *
-file_read(const char *path)
+file_read_text_if_exists(const char *path)
 {
 	(void) path;
 	return file != NULL ? pg_strdup(file) : NULL;
 }
 
 void
-file_write(const char *path, const char *text)
+file_write_durably_or_exit(const char *path, const char *text)
 {
 	(void) path;
 	file = pg_strdup(text);
@@ -50,7 +50,7 @@ file_write(const char *path, const char *text)
 void
 file_write_secret(const char *path, const char *text)
 {
-	file_write(path, text);
+	file_write_durably_or_exit(path, text);
 }
 
 /* ---- as the server reads them ----------------------------------------------------------------- */
@@ -131,7 +131,7 @@ names_it(const char *line, const char *setting)
 static void
 check_without(const char *text, const char *const *names)
 {
-	const char *kept = conf_remove_settings(text, names);
+	const char *kept = conf_text_without_settings(text, names);
 
 	for (const char *line = text; *line != '\0'; line = next_line(line))
 	{

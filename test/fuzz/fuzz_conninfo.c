@@ -22,7 +22,7 @@ bool		process_shared_preload_libraries_in_progress;
 
 /* The usual one: none were noted. */
 void
-pgq_database_list_load(PgqDatabaseList *databases, const char *preferred)
+pgq_database_list_load_candidates(PgqDatabaseList *databases, const char *preferred)
 {
 	(void) preferred;
 	databases->count = 1;
@@ -137,7 +137,7 @@ check_source(const char *text)
 	char		value[PGQ_CONNINFO_VALUE_SIZE];
 
 	pgq_conninfo = unconstify(char *, text);
-	if (!pgq_source_init(&source, "n2", "10.0.0.1", 5432))
+	if (!pgq_rejoin_peer_init_conninfo(&source, "n2", "10.0.0.1", 5432))
 		return;
 	options = PQconninfoParse(source.conninfo.text, &error);
 	PQfreemem(error);

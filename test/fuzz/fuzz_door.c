@@ -51,7 +51,7 @@ answer_to(const uint8_t *bytes, size_t size, size_t parts, int rest)
 }
 
 void
-pgq_lock_table_request_report(void)
+pgq_launch_worker_to_log_top_lock_holder(void)
 {
 }
 

@@ -14,12 +14,12 @@ static size_t
 check_round_trip(const PgqRelationCounters *counters, const PgqRelationCounters *before)
 {
 	unsigned char *packed = malloc(PGQ_VARINT_COUNTERS_MAX_BYTES);
-	size_t		length = pgq_varint_encode_counters(packed, counters, before);
+	size_t		length = pgq_vacuum_stats_encode_relation(packed, counters, before);
 	const unsigned char *next = packed;
 	PgqRelationCounters again = *before;
 
 	fuzz_require(length <= PGQ_VARINT_COUNTERS_MAX_BYTES);
-	fuzz_require(pgq_varint_decode_counters(&next, packed + length, &again));
+	fuzz_require(pgq_vacuum_stats_decode_relation(&next, packed + length, &again));
 	fuzz_require(next == packed + length);
 	fuzz_require(memcmp(&again, counters, sizeof(again)) == 0);
 	free(packed);
@@ -34,10 +34,10 @@ fuzz_one(const uint8_t *bytes, size_t size)
 	PgqRelationCounters now = {0};
 	PgqRelationCounters before = {0};
 
-	while (next < bytes + size && pgq_varint_decode_counters(&next, bytes + size, &now))
+	while (next < bytes + size && pgq_vacuum_stats_decode_relation(&next, bytes + size, &now))
 	{
 		fuzz_require(next <= bytes + size);
-		fuzz_require(now.object != 0 && pgq_varint_compare_relations(&before, &now) < 0);
+		fuzz_require(now.object != 0 && pgq_vacuum_stats_compare_relation_oids(&before, &now) < 0);
 		fuzz_require(check_round_trip(&now, &before) <= (size_t) (next - begin));
 		before = now;
 		begin = next;
@@ -63,7 +63,7 @@ fuzz_seed(int number, uint8_t *bytes)
 		now.object = (next_database ? 0 : before.object) + (uint32) fuzz_some(1, 70000);
 		for (int field = 0; field < PGQ_COUNTERS_FIELDS; field++)
 			now.values[field] = fuzz_some(0, 2) == 0 ? fuzz_some(0, UINT64_MAX) >> fuzz_some(0, 63) : 0;
-		size += pgq_varint_encode_counters(bytes + size, &now, &before);
+		size += pgq_vacuum_stats_encode_relation(bytes + size, &now, &before);
 		before = now;
 	}
 	return size;

@@ -54,14 +54,14 @@ fuzz_one(const uint8_t *bytes, size_t size)
 		fuzz_enter_directory();
 	entered = true;
 	fuzz_write_file(FILE_NAME, bytes, size);
-	pgq_passfile_read(ROLE, &first);
+	pgq_passfile_read_role_passwords(ROLE, &first);
 	fuzz_require(first.count >= 0 && first.count <= 2);
 	/* a text with a 0 in it is no password file */
 	if (first.count == 0 || memchr(bytes, '\0', size) != NULL)
 		return false;
 	length = others(before);
-	fuzz_require(pgq_passfile_write(ROLE, &first));
-	pgq_passfile_read(ROLE, &second);
+	fuzz_require(pgq_passfile_replace_role_passwords(ROLE, &first));
+	pgq_passfile_read_role_passwords(ROLE, &second);
 	fuzz_require(second.count == first.count);
 	for (int i = 0; i < first.count; i++)
 		fuzz_require(strcmp(first.text[i], second.text[i]) == 0);

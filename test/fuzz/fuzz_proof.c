@@ -13,14 +13,14 @@ bool		am_walsender;
 int			MyProcPid;
 
 void
-pgq_walsender_check_admission(const struct Port *port)
+pgq_walsender_reject_if_only_reserved_left(const struct Port *port)
 {
 	(void) port;
 }
 
 /* Whoever has proved who it is may be sent WAL early. */
 void
-pgq_early_send_install_hooks(QuorumNodeId member)
+pgq_early_send_wrap_pq_comm_methods(QuorumNodeId member)
 {
 	(void) member;
 }

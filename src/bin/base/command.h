@@ -118,7 +118,7 @@ extern int	cmd_set(int argc, char **argv);
 extern int	cmd_survive(int argc, char **argv);
 extern int	cmd_takeover(int argc, char **argv);
 
-extern int	join_replacing_member(const char *old, int argc, char **argv);
+extern int	cmd_join_optionally_replacing_member(const char *old, int argc, char **argv);
 extern int	cmd_remove(int argc, char **argv);
 extern int	cmd_replace(int argc, char **argv);
 extern int	cmd_rejoin(int argc, char **argv);
@@ -130,7 +130,7 @@ extern int	cmd_restart(int argc, char **argv);
 extern int	cmd_rotate(int argc, char **argv);
 extern int	cmd_hba(int argc, char **argv);
 extern int	cmd_psql(int argc, char **argv);
-extern int	cmd_pgbouncer(int argc, char **argv);
+extern int	cmd_pause_pgbouncers_until_stdin_eof(int argc, char **argv);
 extern int	cmd_hold(int argc, char **argv);
 extern int	cmd_watch(int argc, char **argv);
 extern int	cmd_upgrade(int argc, char **argv);
@@ -206,31 +206,31 @@ typedef struct ForwardedOptions
 	int			count;
 } ForwardedOptions;
 
-extern bool option_forward(const Option *option, char *value);
-extern bool option_forward_path(const Option *option, char *value);
-extern bool option_forward_compression(const Option *option, char *value);
+extern bool option_append_to_forwarded(const Option *option, char *value);
+extern bool option_append_path_to_forwarded(const Option *option, char *value);
+extern bool option_forward_as_server_compression(const Option *option, char *value);
 
 #define INITDB_OPTIONS(passed) \
-	CUSTOM_OPTION("encoding", 0, option_forward, passed), \
-	CUSTOM_OPTION("locale", 0, option_forward, passed), \
-	CUSTOM_OPTION("lc-collate", 0, option_forward, passed), \
-	CUSTOM_OPTION("lc-ctype", 0, option_forward, passed), \
-	CUSTOM_OPTION("lc-messages", 0, option_forward, passed), \
-	CUSTOM_OPTION("lc-monetary", 0, option_forward, passed), \
-	CUSTOM_OPTION("lc-numeric", 0, option_forward, passed), \
-	CUSTOM_OPTION("lc-time", 0, option_forward, passed), \
-	CUSTOM_OPTION("locale-provider", 0, option_forward, passed), \
-	CUSTOM_OPTION("icu-locale", 0, option_forward, passed), \
-	CUSTOM_OPTION("icu-rules", 0, option_forward, passed), \
-	CUSTOM_OPTION("builtin-locale", 0, option_forward, passed), \
-	CUSTOM_OPTION("text-search-config", 0, option_forward, passed), \
-	CUSTOM_OPTION("wal-segsize", 0, option_forward, passed), \
-	{"allow-group-access", 0, no_argument, option_forward, passed}, \
-	CUSTOM_OPTION("waldir", 0, option_forward_path, passed)
+	CUSTOM_OPTION("encoding", 0, option_append_to_forwarded, passed), \
+	CUSTOM_OPTION("locale", 0, option_append_to_forwarded, passed), \
+	CUSTOM_OPTION("lc-collate", 0, option_append_to_forwarded, passed), \
+	CUSTOM_OPTION("lc-ctype", 0, option_append_to_forwarded, passed), \
+	CUSTOM_OPTION("lc-messages", 0, option_append_to_forwarded, passed), \
+	CUSTOM_OPTION("lc-monetary", 0, option_append_to_forwarded, passed), \
+	CUSTOM_OPTION("lc-numeric", 0, option_append_to_forwarded, passed), \
+	CUSTOM_OPTION("lc-time", 0, option_append_to_forwarded, passed), \
+	CUSTOM_OPTION("locale-provider", 0, option_append_to_forwarded, passed), \
+	CUSTOM_OPTION("icu-locale", 0, option_append_to_forwarded, passed), \
+	CUSTOM_OPTION("icu-rules", 0, option_append_to_forwarded, passed), \
+	CUSTOM_OPTION("builtin-locale", 0, option_append_to_forwarded, passed), \
+	CUSTOM_OPTION("text-search-config", 0, option_append_to_forwarded, passed), \
+	CUSTOM_OPTION("wal-segsize", 0, option_append_to_forwarded, passed), \
+	{"allow-group-access", 0, no_argument, option_append_to_forwarded, passed}, \
+	CUSTOM_OPTION("waldir", 0, option_append_path_to_forwarded, passed)
 
 #define BASEBACKUP_OPTIONS(passed) \
-	CUSTOM_OPTION("max-rate", 0, option_forward, passed), \
-	CUSTOM_OPTION("compress", 0, option_forward_compression, passed)
+	CUSTOM_OPTION("max-rate", 0, option_append_to_forwarded, passed), \
+	CUSTOM_OPTION("compress", 0, option_forward_as_server_compression, passed)
 
 /* ---- terminal.c ----------------------------------------------------------- */
 
@@ -244,7 +244,7 @@ extern int	terminal_width(void);
 extern const char *terminal_colour_escape(const char *colour);
 extern void terminal_print_wrapped(int indent, const char *text);
 
-extern void terminal_sanitize_output(void);
+extern void terminal_install_control_char_filter(void);
 
 extern void terminal_clear(void);
 

@@ -4,7 +4,8 @@
  *
  * A frozen server still accepts TCP connections but never responds, so this file uses only libpq's
  * non-blocking functions.  Each Endpoint goes through the steps listed in ConnectStep, driven by a
- * single poll() loop.  All subcommands that query the cluster connect through endpoints_query().
+ * single poll() loop.  All subcommands that query the cluster connect through
+ * endpoints_connect_and_query_all().
  */
 #include "connect.h"
 
@@ -50,7 +51,7 @@ boottime_us(void)
  * keywords are ignored.
  */
 void
-spec_set_option(ConnSpec *spec, const char *keyword, const char *value)
+connspec_set_option(ConnSpec *spec, const char *keyword, const char *value)
 {
 	for (PQconninfoOption *o = spec->options; o->keyword != NULL; o++)
 	{
@@ -63,7 +64,7 @@ spec_set_option(ConnSpec *spec, const char *keyword, const char *value)
  * Return the value of a libpq connection option, or NULL if it is unset or empty.
  */
 const char *
-spec_get_option(const ConnSpec *spec, const char *keyword)
+connspec_get_option(const ConnSpec *spec, const char *keyword)
 {
 	for (PQconninfoOption *o = spec->options; o->keyword != NULL; o++)
 	{
@@ -433,7 +434,7 @@ static bool
 retry_as_walsender(Endpoint *e, const ConnSpec *spec)
 {
 	if (strcmp(e->sqlstate, "53300") != 0 || e->use_walsender ||
-		spec_get_option(spec, "replication") != NULL)
+		connspec_get_option(spec, "replication") != NULL)
 		return false;
 	PQfinish(e->conn);
 	e->no_slots_error = e->error;
@@ -471,7 +472,7 @@ static short
 advance_endpoint(Endpoint *e, const ConnSpec *spec, const char *sql)
 {
 	PostgresPollingStatusType status;
-	const char *replication = spec_get_option(spec, "replication");
+	const char *replication = connspec_get_option(spec, "replication");
 
 	if (e->step != STEP_CONNECT)
 	{
@@ -583,7 +584,7 @@ static char *prompted_password;	/* in shared memory; "" until entered, NULL unti
  * that a password entered in one child process is available to the others.
  */
 void
-share_prompted_password(void)
+alloc_shared_password_prompt_buffer(void)
 {
 	prompted_password =
 		mmap(NULL, PASSWORD_SIZE, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
@@ -596,7 +597,7 @@ static const char *
 prompt_password_once(const char *user)
 {
 	if (prompted_password == NULL)
-		share_prompted_password();
+		alloc_shared_password_prompt_buffer();
 	if (prompted_password[0] == '\0')
 	{
 		char	   *answer = ask_text(psprintf("Password for %s: ", user), false);
@@ -658,14 +659,14 @@ retry_denied_with_fallback(Endpoints *endpoints, const ConnSpec *fallback, const
  * password that we do not have and stdin is a terminal, we prompt once and retry.
  */
 void
-endpoints_query(Endpoints *endpoints, ConnSpec *spec, const char *sql)
+endpoints_connect_and_query_all(Endpoints *endpoints, ConnSpec *spec, const char *sql)
 {
 	bool		again = false;
 
 	connect_and_query_all(endpoints, spec, sql);
 	if (spec->fallback != NULL && !interrupted())
 		retry_denied_with_fallback(endpoints, spec->fallback, sql);
-	if (spec->asked_password || spec_get_option(spec, "password") != NULL || !isatty(STDIN_FILENO))
+	if (spec->asked_password || connspec_get_option(spec, "password") != NULL || !isatty(STDIN_FILENO))
 		return;
 	for (int i = 0; i < endpoints->count; i++)
 	{
@@ -674,7 +675,7 @@ endpoints_query(Endpoints *endpoints, ConnSpec *spec, const char *sql)
 		if (e->error == NULL || e->conn == NULL || !PQconnectionNeedsPassword(e->conn))
 			continue;
 		if (!spec->asked_password)
-			spec_set_option(spec, "password", prompt_password_once(PQuser(e->conn)));
+			connspec_set_option(spec, "password", prompt_password_once(PQuser(e->conn)));
 		spec->asked_password = again = true;
 		reset_endpoint(e);
 	}
@@ -687,7 +688,7 @@ endpoints_query(Endpoints *endpoints, ConnSpec *spec, const char *sql)
  * queried again.
  */
 void
-endpoints_reset(Endpoints *endpoints)
+endpoints_disconnect_keep_hosts(Endpoints *endpoints)
 {
 	for (int i = 0; i < endpoints->count; i++)
 		reset_endpoint(&endpoints->list[i]);
@@ -697,7 +698,7 @@ endpoints_reset(Endpoints *endpoints)
  * Close all connections, free their results and empty the list.
  */
 void
-endpoints_close(Endpoints *endpoints)
+endpoints_disconnect_and_clear(Endpoints *endpoints)
 {
 	for (int i = 0; i < endpoints->count; i++)
 	{

@@ -70,7 +70,7 @@ file_read_normalized(const char *path)
  * Exits on any other failure, or if the file contains a NUL byte.
  */
 char *
-file_read(const char *path)
+file_read_text_if_exists(const char *path)
 {
 	StringInfoData text;
 
@@ -182,7 +182,7 @@ try_replace_atomically(const char *path, const char *text, const struct stat *at
  * access.
  */
 void
-file_write(const char *path, const char *text)
+file_write_durably_or_exit(const char *path, const char *text)
 {
 	struct stat st;
 	char	   *real = resolve_path_and_attributes(path, &st);

@@ -7,12 +7,12 @@
 
 #include "command.h"
 
-extern char *file_read(const char *path);
+extern char *file_read_text_if_exists(const char *path);
 extern char *file_read_if_possible(const char *path);
 extern char *normalize_text_input(const char *bytes, size_t length);
 extern char *file_read_normalized(const char *path);
 
-extern void file_write(const char *path, const char *text);
+extern void file_write_durably_or_exit(const char *path, const char *text);
 
 extern void file_write_secret(const char *path, const char *text);
 

@@ -152,7 +152,7 @@ read_options(int argc, char **argv, const Option *options, const char *help, int
  * passed on to initdb or pg_basebackup.  Exits if the list is full.
  */
 bool
-option_forward(const Option *option, char *value)
+option_append_to_forwarded(const Option *option, char *value)
 {
 	ForwardedOptions *forwarded = option->target;
 
@@ -168,9 +168,9 @@ option_forward(const Option *option, char *value)
  * an absolute path, as the receiving program requires.
  */
 bool
-option_forward_path(const Option *option, char *value)
+option_append_path_to_forwarded(const Option *option, char *value)
 {
-	return option_forward(option, absolute_path(value));
+	return option_append_to_forwarded(option, absolute_path(value));
 }
 
 /*
@@ -178,7 +178,8 @@ option_forward_path(const Option *option, char *value)
  * backup in plain format, so only the transfer can be compressed.
  */
 bool
-option_forward_compression(const Option *option, char *value)
+option_forward_as_server_compression(const Option *option, char *value)
 {
-	return option_forward(option, strncmp(value, "server-", 7) == 0 ? value : psprintf("server-%s", value));
+	return option_append_to_forwarded(option,
+									  strncmp(value, "server-", 7) == 0 ? value : psprintf("server-%s", value));
 }

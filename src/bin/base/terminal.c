@@ -183,7 +183,7 @@ open_sanitizing_stream(FILE *stream, Terminal *terminal, int mode)
  * Called once at the start of main().
  */
 void
-terminal_sanitize_output(void)
+terminal_install_control_char_filter(void)
 {
 	static Terminal out = {STDOUT_FILENO, false, 0};
 	static Terminal err = {STDERR_FILENO, true, 0};

@@ -253,7 +253,7 @@ watchdog_main(int deadline_pipe, int status_pipe, char **command, WatchdogDeadli
  * *watchdog.  Exits if the processes cannot be created.
  */
 void
-watchdog_start_command(Watchdog *watchdog, char **command, WatchdogDeadline deadline)
+supervised_command_start(Watchdog *watchdog, char **command, WatchdogDeadline deadline)
 {
 	int			deadline_pipe[2];
 	int			status_pipe[2];
@@ -285,7 +285,7 @@ watchdog_start_command(Watchdog *watchdog, char **command, WatchdogDeadline dead
  * Replace the command's deadline.  A deadline in the past terminates the command immediately.
  */
 void
-watchdog_set_deadline(Watchdog *watchdog, WatchdogDeadline deadline)
+supervised_command_set_kill_deadline(Watchdog *watchdog, WatchdogDeadline deadline)
 {
 	watchdog->deadline = deadline;
 	(void) !write(watchdog->deadline_fd, &deadline, sizeof(deadline));
@@ -296,7 +296,7 @@ watchdog_set_deadline(Watchdog *watchdog, WatchdogDeadline deadline)
  * died.  A signal ends the wait early.
  */
 bool
-watchdog_wait_for_exit(const Watchdog *watchdog, int timeout_ms)
+supervised_command_kill_if_overdue_and_wait(const Watchdog *watchdog, int timeout_ms)
 {
 	struct pollfd fd = {watchdog->status_fd, POLLIN, 0};
 
@@ -314,7 +314,7 @@ watchdog_wait_for_exit(const Watchdog *watchdog, int timeout_ms)
  * command's exit code, or 128 plus the signal number if a signal terminated it.
  */
 int
-watchdog_kill_and_reap(Watchdog *watchdog)
+supervised_command_kill_and_reap(Watchdog *watchdog)
 {
 	int			status = SIGKILL;
 
@@ -322,7 +322,7 @@ watchdog_kill_and_reap(Watchdog *watchdog)
 	 * Without a status from the watchdog, kill the process group ourselves.  If the watchdog was
 	 * killed, the kernel has killed only the command, not the rest of its group.
 	 */
-	if (!watchdog_wait_for_exit(watchdog, 0) ||
+	if (!supervised_command_kill_if_overdue_and_wait(watchdog, 0) ||
 		read(watchdog->status_fd, &status, sizeof(status)) != sizeof(status))
 	{
 		(void) kill(-watchdog->command_pid, SIGKILL);

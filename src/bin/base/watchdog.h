@@ -25,12 +25,12 @@ typedef struct Watchdog
 	bool		has_terminal;	/* the command is the terminal's foreground process group */
 } Watchdog;
 
-extern void watchdog_start_command(Watchdog *watchdog, char **command, WatchdogDeadline deadline);
+extern void supervised_command_start(Watchdog *watchdog, char **command, WatchdogDeadline deadline);
 
-extern void watchdog_set_deadline(Watchdog *watchdog, WatchdogDeadline deadline);
+extern void supervised_command_set_kill_deadline(Watchdog *watchdog, WatchdogDeadline deadline);
 
-extern bool watchdog_wait_for_exit(const Watchdog *watchdog, int timeout_ms);
+extern bool supervised_command_kill_if_overdue_and_wait(const Watchdog *watchdog, int timeout_ms);
 
-extern int	watchdog_kill_and_reap(Watchdog *watchdog);
+extern int	supervised_command_kill_and_reap(Watchdog *watchdog);
 
 #endif							/* PGQ_WATCHDOG_H */

@@ -28,7 +28,8 @@ PGresult *
 admin_call_function(PGconn *conn, const char *sql, int count, const char *const *values,
 					int timeout_ms, bool *lost)
 {
-	return admin_check_result(conn, query(conn, sql, count, values, timeout_ms, NULL, NULL), lost);
+	return admin_result_or_report_error(conn, query(conn, sql, count, values, timeout_ms, NULL,
+													NULL), lost);
 }
 
 /*
@@ -39,8 +40,8 @@ admin_call_function(PGconn *conn, const char *sql, int count, const char *const 
  * NULL after printing an error with a hint to run "command" on the member's host.
  */
 PGconn *
-admin_get_privileged_session(const Survey *survey, const Member *member, const char *function,
-							 const char *command)
+admin_get_conn_with_execute_privilege(const Survey *survey, const Member *member,
+									  const char *function, const char *command)
 {
 	const ConnSpec *spec = survey->spec;
 	const char *privilege_sql = psprintf("SELECT pg_catalog.has_function_privilege('%s', 'EXECUTE') AS may", function);
@@ -51,14 +52,15 @@ admin_get_privileged_session(const Survey *survey, const Member *member, const c
 
 	if (result != NULL && is_true(result_field(result, 0, "may")))
 		return member->endpoint->conn;
-	if (member->endpoint == &survey->endpoints.list[0] && spec_add_socket_endpoint(spec, socket))
-		endpoints_query(socket, spec->fallback, privilege_sql);
+	if (member->endpoint == &survey->endpoints.list[0] &&
+		connspec_add_fallback_socket_endpoint(spec, socket))
+		endpoints_connect_and_query_all(socket, spec->fallback, privilege_sql);
 	if (socket->count > 0 && owner->error == NULL &&
 		is_true(result_field(owner->results[0], 0, "may")))
 		return owner->conn;
 	pg_log_error("role \"%s\" may not do that", PQuser(member->endpoint->conn));
 	pg_log_error_hint("On the host of \"%s\", as the owner of its server: %s %s", member->name, progname,
-					  survey_command_for_member_host(survey, member, command));
+					  survey_format_command_with_datadir(survey, member, command));
 	return NULL;
 }
 
@@ -68,7 +70,7 @@ admin_get_privileged_session(const Survey *survey, const Member *member, const c
  * or permission was denied.  *lost is set to true if the connection was lost.
  */
 PGresult *
-admin_check_result(PGconn *conn, PGresult *result, bool *lost)
+admin_result_or_report_error(PGconn *conn, PGresult *result, bool *lost)
 {
 	*lost = PQstatus(conn) == CONNECTION_BAD;
 	if (result == NULL || *lost)

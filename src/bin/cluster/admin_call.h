@@ -12,9 +12,10 @@
 
 #define PGBOUNCERS_MAX 16
 
-extern bool pgbouncer_pause_all(const char *const *consoles, int count, PGconn *leader);
+extern bool pgbouncer_pause_all_with_auto_resume(const char *const *consoles, int count,
+												 PGconn *leader);
 
-extern bool pgbouncer_resume_all(void);
+extern bool pgbouncer_resume_all_when_primary_up(void);
 
 /* ---- admin_call.c ------------------------------------------------------------ */
 
@@ -50,10 +51,10 @@ extern const char *admin_require_member_argument(int argc, char **argv);
 extern PGresult *admin_call_function(PGconn *conn, const char *sql, int count,
 									 const char *const *values, int timeout_ms, bool *lost);
 
-extern PGconn *admin_get_privileged_session(const Survey *survey, const Member *member,
-											const char *function, const char *command);
+extern PGconn *admin_get_conn_with_execute_privilege(const Survey *survey, const Member *member,
+													 const char *function, const char *command);
 
-extern PGresult *admin_check_result(PGconn *conn, PGresult *result, bool *lost);
+extern PGresult *admin_result_or_report_error(PGconn *conn, PGresult *result, bool *lost);
 
 /*
  * Perform a switchover, wait until the new leader accepts writes, and print how long it took.

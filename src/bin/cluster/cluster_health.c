@@ -39,7 +39,7 @@ add_problem(Survey *survey, const char *text, const char *advice, const char *co
 static bool
 is_streaming_state_known(const Survey *survey, const Member *member)
 {
-	const char *upstream = member_reported_field(member, "upstream");
+	const char *upstream = member_get_members_view_column(member, "upstream");
 
 	return member->endpoint != NULL ||
 		(survey->leader != NULL && member->reporter == survey->leader->endpoint &&
@@ -53,7 +53,7 @@ is_unexpectedly_not_streaming(const Survey *survey, const Member *member)
 	if (survey->leader == NULL || member == survey->leader || member->streaming ||
 		!member->reachable || member->port_closed || strcmp(member->kind, "witness") == 0)
 		return false;
-	return strcmp(member->kind, "voter") == 0 ? is_true(member_reported_field(member, "electable")) :
+	return strcmp(member->kind, "voter") == 0 ? is_true(member_get_members_view_column(member, "electable")) :
 		is_streaming_state_known(survey, member);
 }
 
@@ -80,7 +80,7 @@ fails_on_catalogs(const Survey *survey, const Member *member)
 {
 	const Endpoint *e = member->failed_endpoint;
 	const char *code = e == NULL ? "" : e->sqlstate[0] != '\0' ? e->sqlstate : e->query_sqlstate;
-	const char *lag = member_reported_field(member, "lag_seconds");
+	const char *lag = member_get_members_view_column(member, "lag_seconds");
 
 	if (strncmp(code, "XX", 2) == 0)
 		return true;
@@ -100,7 +100,7 @@ fails_on_catalogs(const Survey *survey, const Member *member)
 static void
 fill_member_health(Survey *survey, const Member *member, HttpMemberHealth *info)
 {
-	bool		electable = is_true(member_reported_field(member, "electable"));
+	bool		electable = is_true(member_get_members_view_column(member, "electable"));
 
 	info->name = member->name;
 	info->votes = strcmp(member->kind, "learner") != 0;
@@ -113,9 +113,9 @@ fill_member_health(Survey *survey, const Member *member, HttpMemberHealth *info)
 	if (fails_on_catalogs(survey, member))
 		info->catalog_error = member->error;
 	if (!electable && strcmp(member->kind, "voter") == 0)
-		info->unelectable_reason = member_reported_field(member, "reason");
+		info->unelectable_reason = member_get_members_view_column(member, "reason");
 	info->own_reason = strcmp(member->kind, "witness") == 0 ? member->reason :
-		member_status_field(member, "reason");
+		member_get_status_view_column(member, "reason");
 	if (info->votes && info->reachable)
 		survey->voters_reachable++;
 	if (survey->leader != NULL && member->reachable && member->port_closed && electable)
@@ -175,7 +175,7 @@ has_more_wal(const Member *one, const Member *other)
  * privilege to read data_directory, the placeholder DIRECTORY is used.
  */
 const char *
-survey_command_for_member_host(const Survey *survey, const Member *member, const char *command)
+survey_format_command_with_datadir(const Survey *survey, const Member *member, const char *command)
 {
 	PGresult   *result = member->endpoint == NULL ? NULL :
 		query(member->endpoint->conn, "SELECT setting FROM pg_catalog.pg_settings"
@@ -199,18 +199,18 @@ advise_takeover(Survey *survey)
 
 	for (int i = 0; i < survey->count; i++)
 		if (strcmp(survey->members[i].kind, "voter") == 0)
-			voter_site = member_reported_field(&survey->members[i], "site");
+			voter_site = member_get_members_view_column(&survey->members[i], "site");
 	for (int i = 0; i < survey->count && voter_site != NULL; i++)
 	{
 		const Member *member = &survey->members[i];
-		const char *site = member_reported_field(member, "site");
+		const char *site = member_get_members_view_column(member, "site");
 
 		if (member->endpoint == NULL || strcmp(member->kind, "learner") != 0 || site == NULL ||
 			strcmp(site, voter_site) == 0 || member_query_is_delayed(survey, member))
 			continue;
 		add_problem(survey, psprintf("if site %s is lost, site %s can take over", voter_site, site),
 					psprintf("On the host of %s:", member->name),
-					survey_command_for_member_host(survey, member, psprintf("takeover --site=%s", site)));
+					survey_format_command_with_datadir(survey, member, psprintf("takeover --site=%s", site)));
 		return;
 	}
 }
@@ -273,7 +273,7 @@ advise_force(Survey *survey)
 		text = psprintf("if they are lost for good, %s can lead without the commits that only they have",
 						best->name);
 	add_problem(survey, text, psprintf("On the host of %s:", best->name),
-				survey_command_for_member_host(survey, best, psprintf("force %s", best->name)));
+				survey_format_command_with_datadir(survey, best, psprintf("force %s", best->name)));
 }
 
 /*
@@ -289,7 +289,7 @@ note_standby_cluster(Survey *survey)
 		strncmp(reason, PGQ_STANDBY_CLUSTER_TEXT, strlen(PGQ_STANDBY_CLUSTER_TEXT)) == 0)
 		add_problem(survey, "clients cannot write here: they write to another cluster, which this one follows",
 					psprintf("If all servers of that one are lost for good, on the host of %s:", survey->leader->name),
-					survey_command_for_member_host(survey, survey->leader, "upgrade --lost"));
+					survey_format_command_with_datadir(survey, survey->leader, "upgrade --lost"));
 }
 
 /* ---- advice for a damaged member ---- */
@@ -310,7 +310,7 @@ static const char *
 replace_command(const Member *member)
 {
 	const char *address = psprintf(strchr(member->host, ':') != NULL ? "[%s]:%s" : "%s:%s",
-								   member->host, member_reported_field(member, "quorum_port"));
+								   member->host, member_get_members_view_column(member, "quorum_port"));
 
 	return psprintf("replace %s -D DIRECTORY -p %s --address=%s --overwrite @token",
 					shell_quote_word(member->name), member->pg_port, shell_quote_word(address));
@@ -419,7 +419,7 @@ survey_evaluate_health(Survey *survey)
  * standby has not streamed for several seconds, since it then provides no redundancy.
  */
 void
-survey_flag_not_streaming(Survey *survey)
+survey_reevaluate_requiring_streaming(Survey *survey)
 {
 	if (survey->not_streaming == NULL || survey->leader == NULL)
 		return;

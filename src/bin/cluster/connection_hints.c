@@ -75,8 +75,8 @@ hint_for_sqlstate(const ConnSpec *spec, const Endpoint *e, const char *role, con
 const char *
 endpoint_error_hint(const ConnSpec *spec, const Endpoint *e)
 {
-	const char *role = spec_get_option(spec, "user");
-	const char *dbname = spec_get_option(spec, "dbname");
+	const char *role = connspec_get_option(spec, "user");
+	const char *dbname = connspec_get_option(spec, "dbname");
 
 	if (role == NULL)
 		role = e->conn != NULL && PQuser(e->conn) != NULL ? PQuser(e->conn) : "of this user";

@@ -78,7 +78,7 @@ spec_merge_conninfo(ConnSpec *spec, const char *conninfo, bool from_command_line
 			pg_log_error_hint("Use ~/.pgpass, PGPASSFILE or PGPASSWORD, or wait to be asked.");
 			exit(EXIT_USAGE);
 		}
-		spec_set_option(spec, o->keyword, o->val);
+		connspec_set_option(spec, o->keyword, o->val);
 	}
 	PQconninfoFree(given);
 }
@@ -100,7 +100,7 @@ spec_ignore_environment(ConnSpec *spec)
 	for (PQconninfoOption *o = defaults; o->keyword != NULL; o++)
 	{
 		if (strcmp(o->keyword, "port") != 0 && strcmp(o->keyword, "dbname") != 0)
-			spec_set_option(spec, o->keyword, o->val);
+			connspec_set_option(spec, o->keyword, o->val);
 	}
 	PQconninfoFree(defaults);
 	spec->as_member = true;
@@ -115,15 +115,15 @@ spec_use_token(ConnSpec *spec, const Token *token)
 	{
 		spec_merge_conninfo(spec, token->conninfo, false);
 		/* The passfile path is relative to a member's data directory, so it is useless here. */
-		spec_set_option(spec, "passfile", NULL);
+		connspec_set_option(spec, "passfile", NULL);
 	}
-	spec_set_option(spec, "host", token->hosts);
-	spec_set_option(spec, "hostaddr", NULL);
-	spec_set_option(spec, "port", token->ports);
-	spec_set_option(spec, "dbname", token->dbname);
-	spec_set_option(spec, "user", token->user);
+	connspec_set_option(spec, "host", token->hosts);
+	connspec_set_option(spec, "hostaddr", NULL);
+	connspec_set_option(spec, "port", token->ports);
+	connspec_set_option(spec, "dbname", token->dbname);
+	connspec_set_option(spec, "user", token->user);
 	if (token->password != NULL)
-		spec_set_option(spec, "password", token->password);
+		connspec_set_option(spec, "password", token->password);
 }
 
 /*
@@ -164,13 +164,13 @@ spec_use_replication_role(ConnSpec *spec, const LocalServer *server)
 	{
 		if (o->val != NULL && strcmp(o->keyword, "dbname") != 0 && strcmp(o->keyword, "port") != 0 &&
 			is_option_safe_to_use(o))
-			spec_set_option(spec, o->keyword, resolve_option_path(server->directory, o));
+			connspec_set_option(spec, o->keyword, resolve_option_path(server->directory, o));
 	}
 	PQconninfoFree(options);
 	if (known)
-		spec_set_option(spec, "user", REPLICATION_ROLE);
+		connspec_set_option(spec, "user", REPLICATION_ROLE);
 	if (password != NULL)
-		spec_set_option(spec, "password", password);
+		connspec_set_option(spec, "password", password);
 	return known;
 }
 
@@ -213,7 +213,7 @@ spec_prepare_tcp_host(ConnSpec *spec, const LocalServer *server)
 	{
 		if (o->val != NULL && (strcmp(o->keyword, "sslmode") == 0 ||
 							   strcmp(o->keyword, "sslrootcert") == 0))
-			spec_set_option(spec, o->keyword, resolve_option_path(server->directory, o));
+			connspec_set_option(spec, o->keyword, resolve_option_path(server->directory, o));
 	}
 	PQconninfoFree(options);
 	return address != NULL && split_address(address, &host, &quorum_port) ? host :
@@ -225,15 +225,15 @@ spec_prepare_tcp_host(ConnSpec *spec, const LocalServer *server)
  * no candidates remain.
  */
 bool
-spec_next_database(ConnSpec *spec)
+connspec_advance_to_next_database(ConnSpec *spec)
 {
 	char	   *name = spec->databases != NULL ? strsep(&spec->databases, "\n") : NULL;
 
 	if (name == NULL || name[0] == '\0')
 		return false;
-	spec_set_option(spec, "dbname", name);
+	connspec_set_option(spec, "dbname", name);
 	if (spec->fallback != NULL)
-		spec_set_option(spec->fallback, "dbname", name);
+		connspec_set_option(spec->fallback, "dbname", name);
 	return true;
 }
 
@@ -286,7 +286,7 @@ spec_check_local_server(const CommonOptions *common)
 		{
 			pg_log_error("no server runs in \"%s\"", common->directory);
 			pg_log_error_hint("Start it, or name another member with -h, or the token of the cluster with --token.");
-			warn_if_disk_full(common->directory);
+			warn_if_down_with_full_disk(common->directory);
 			return false;
 		}
 		pg_usleep(50 * 1000);
@@ -318,15 +318,15 @@ spec_use_data_directory(ConnSpec *spec, const CommonOptions *common)
 	socket = host = known_host;
 	port = known_port;
 	find_config_directory(&server);
-	spec_set_option(spec, "port", port);
+	connspec_set_option(spec, "port", port);
 	spec->databases = read_database_list(common->directory);
 	as_member = common->username == NULL && spec_use_replication_role(spec, &server);
 	if (as_member || getenv("PGDATABASE") == NULL)
-		(void) spec_next_database(spec);
+		(void) connspec_advance_to_next_database(spec);
 	if (as_member)
 	{
 		host = server_tcp_host(common->directory);
-		mode = spec_get_option(spec, "sslmode");
+		mode = connspec_get_option(spec, "sslmode");
 		/* The server's certificate is issued for the host name that the other members use. */
 		if (mode != NULL && strcmp(mode, "verify-full") == 0 &&
 			(address = server_setting(&server, "quorum.address")) != NULL)
@@ -338,11 +338,12 @@ spec_use_data_directory(ConnSpec *spec, const CommonOptions *common)
 			host = spec_prepare_tcp_host(spec, &server);
 		socket = NULL;
 	}
-	spec_set_option(spec, "host", host);
-	spec_set_option(spec, "hostaddr", NULL);
+	connspec_set_option(spec, "host", host);
+	connspec_set_option(spec, "hostaddr", NULL);
 	if (socket != NULL)
-		spec->fallback = spec_create(&(CommonOptions) {.host = socket, .port = port,
-								.dbname = pg_strdup(spec_get_option(spec, "dbname"))}, NULL);
+		spec->fallback =
+			connspec_create_from_options(&(CommonOptions) {.host = socket, .port = port,
+								.dbname = pg_strdup(connspec_get_option(spec, "dbname"))}, NULL);
 }
 
 /* Return true if the spec names a role other than the operating system user. */
@@ -350,7 +351,7 @@ static bool
 has_explicit_role(const ConnSpec *spec)
 {
 	char	   *error;
-	const char *user = spec_get_option(spec, "user");
+	const char *user = connspec_get_option(spec, "user");
 	const char *os_user = get_user_name(&error);
 
 	return user != NULL && os_user != NULL && strcmp(user, os_user) != 0;
@@ -365,7 +366,7 @@ has_explicit_role(const ConnSpec *spec)
  * has a fallback, names a role, or comes from a token or -D.
  */
 void
-spec_find_fallback_role(ConnSpec *spec, PGconn *conn)
+connspec_add_replication_role_fallback(ConnSpec *spec, PGconn *conn)
 {
 	PGresult   *rows;
 	const char *directory;
@@ -377,7 +378,9 @@ spec_find_fallback_role(ConnSpec *spec, PGconn *conn)
 	directory = rows != NULL && PQntuples(rows) == 1 ? result_field(rows, 0, "setting") : NULL;
 	if (directory != NULL && access(psprintf("%s/" PASSWORD_FILE, directory), R_OK) == 0 &&
 		server_is_local(conn, directory))
-		spec->fallback = spec_create(&(CommonOptions) {.directory = pg_strdup(directory)}, NULL);
+		spec->fallback =
+			connspec_create_from_options(&(CommonOptions) {.directory = pg_strdup(directory)},
+										 NULL);
 	PQclear(rows);
 }
 
@@ -386,12 +389,12 @@ spec_find_fallback_role(ConnSpec *spec, PGconn *conn)
  * connect.  Returns false unless the spec was built from -D and has such a fallback.
  */
 bool
-spec_add_socket_endpoint(const ConnSpec *spec, Endpoints *endpoints)
+connspec_add_fallback_socket_endpoint(const ConnSpec *spec, Endpoints *endpoints)
 {
 	if (spec->source != FROM_DIRECTORY || spec->fallback == NULL)
 		return false;
-	endpoints_add(endpoints, spec_get_option(spec->fallback, "host"),
-				  spec_get_option(spec->fallback, "port"));
+	endpoints_add(endpoints, connspec_get_option(spec->fallback, "host"),
+				  connspec_get_option(spec->fallback, "port"));
 	return true;
 }
 
@@ -411,11 +414,11 @@ spec_use_pgdata_env(ConnSpec *spec)
 		access(psprintf("%s/postmaster.pid", directory), R_OK) != 0 ||
 		!server_address(directory, &host, &port))
 		return;
-	spec_set_option(spec, "host", host);
-	spec_set_option(spec, "port", port);
+	connspec_set_option(spec, "host", host);
+	connspec_set_option(spec, "port", port);
 	spec->databases = read_database_list(directory);
 	if (getenv("PGDATABASE") == NULL)
-		(void) spec_next_database(spec);
+		(void) connspec_advance_to_next_database(spec);
 }
 
 /* Return the number of items in a comma-separated list.  NULL or an empty string counts as one. */
@@ -505,8 +508,11 @@ format_connection_options(const CommonOptions *common)
 	return text->data;
 }
 
-static const char *user_connection_options;	/* connection options as the user gave them, for hints;
-											 * set by the first spec_create() call */
+/*
+ * connection options as the user gave them, for hints; set by the first
+ * connspec_create_from_options() call
+ */
+static const char *user_connection_options;
 
 /*
  * Return a pg_quorum command line for a hint: the subcommand followed by the user's connection
@@ -527,7 +533,7 @@ command_line_for_hint(const char *subcommand)
  * endpoints is not NULL, the resulting hosts and ports are added to it.
  */
 ConnSpec *
-spec_create(const CommonOptions *common, Endpoints *endpoints)
+connspec_create_from_options(const CommonOptions *common, Endpoints *endpoints)
 {
 	ConnSpec   *spec = pg_malloc0(sizeof(ConnSpec));
 	bool		is_conninfo = common->dbname != NULL && is_connection_string(common->dbname);
@@ -543,7 +549,7 @@ spec_create(const CommonOptions *common, Endpoints *endpoints)
 	spec->timeout_ms = (common->timeout > 0 ? common->timeout : DEFAULT_TIMEOUT_SECONDS) * 1000;
 	/* libpq would default to the role's name, which is rarely the database with the extension. */
 	if (getenv("PGDATABASE") == NULL)
-		spec_set_option(spec, "dbname", "postgres");
+		connspec_set_option(spec, "dbname", "postgres");
 	if (common->token != NULL)
 	{
 		spec->source = FROM_TOKEN;
@@ -559,24 +565,24 @@ spec_create(const CommonOptions *common, Endpoints *endpoints)
 	if (is_conninfo)
 		spec_merge_conninfo(spec, common->dbname, true);
 	else if (common->dbname != NULL)
-		spec_set_option(spec, "dbname", common->dbname);
+		connspec_set_option(spec, "dbname", common->dbname);
 	if (common->host != NULL)
 	{
-		spec_set_option(spec, "host", common->host);
-		spec_set_option(spec, "hostaddr", NULL);
+		connspec_set_option(spec, "host", common->host);
+		connspec_set_option(spec, "hostaddr", NULL);
 	}
 	if (common->port != NULL && common->token == NULL)
-		spec_set_option(spec, "port", common->port);
+		connspec_set_option(spec, "port", common->port);
 	if (common->username != NULL)
-		spec_set_option(spec, "user", common->username);
-	spec_set_option(spec, "target_session_attrs", "any");
-	spec_set_option(spec, "fallback_application_name", "pg_quorum");
+		connspec_set_option(spec, "user", common->username);
+	connspec_set_option(spec, "target_session_attrs", "any");
+	connspec_set_option(spec, "fallback_application_name", "pg_quorum");
 	if (endpoints != NULL)
 	{
-		const char *hosts = spec_get_option(spec, spec_get_option(spec, "host") ? "host" : "hostaddr");
+		const char *hosts = connspec_get_option(spec, connspec_get_option(spec, "host") ? "host" : "hostaddr");
 
-		warn_if_port_count_differs(hosts, spec_get_option(spec, "port"));
-		endpoints_add(endpoints, hosts, spec_get_option(spec, "port"));
+		warn_if_port_count_differs(hosts, connspec_get_option(spec, "port"));
+		endpoints_add(endpoints, hosts, connspec_get_option(spec, "port"));
 	}
 	return spec;
 }

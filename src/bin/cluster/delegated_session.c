@@ -144,9 +144,9 @@ connect_with_options(const char *conninfo, const char *options)
  * Connect with the given startup options, which take precedence over PGOPTIONS.  The caller must
  * check PQstatus().
  *
- * If conninfo was registered with delegated_session_init(), also present a fresh proof from the
- * local server that we are its superuser.  We then retry for up to PROOF_TIMEOUT_MS while the
- * leader rejects the proof.
+ * If conninfo was registered with delegated_auth_register_and_connect(), also present a fresh proof
+ * from the local server that we are its superuser.  We then retry for up to PROOF_TIMEOUT_MS while
+ * the leader rejects the proof.
  */
 PGconn *
 delegated_session_connect(const char *conninfo, const char *options)
@@ -184,8 +184,8 @@ delegated_session_connect(const char *conninfo, const char *options)
  * server issues no proof or the connection to the leader fails.
  */
 PGconn *
-delegated_session_init(const CommonOptions *common, char *conninfo, const char *password,
-					   char *server)
+delegated_auth_register_and_connect(const CommonOptions *common, char *conninfo,
+									const char *password, char *server)
 {
 	const char *options = getenv("PGOPTIONS");
 	Delegation *delegation = delegations;
@@ -276,7 +276,7 @@ change_hba_rule_on_leader(const Delegation *delegation, const char *sql, char **
 {
 	char	   *before = swap_env_variable("PGOPTIONS", "-c quorum.write_in_standby=on");
 	int			code;
-	PGconn	   *leader = leader_connect(&delegation->common, &code);
+	PGconn	   *leader = leader_connect_for_admin_functions(&delegation->common, &code);
 	char	   *client_address = *rule != NULL || leader == NULL ? NULL :
 		query_value(leader, "SELECT pg_catalog.inet_client_addr()::pg_catalog.text", 0, NULL, RULE_CHANGE_TIMEOUT_MS);
 	const char *values[1];
@@ -404,7 +404,7 @@ add_temporary_hba_rule(const Delegation *delegation)
  * caller must check PQstatus().
  */
 PGconn *
-delegated_session_connect_database(const char *conninfo, const char *options)
+delegated_session_connect_adding_hba_rule(const char *conninfo, const char *options)
 {
 	const Delegation *delegation = find_delegation(conninfo);
 	PGconn	   *conn = delegated_session_connect(conninfo, options);
@@ -428,9 +428,9 @@ delegated_session_connect_database(const char *conninfo, const char *options)
  * untrusted owner.  "run" executes the program, and its result is returned.
  *
  * For the duration of the call, PGOPTIONS is set to SAFE_SESSION_OPTIONS plus "options".  If an
- * argument contains a connection string registered with delegated_session_init(), the environment
- * also gets the replication role's password and a proof that we are a superuser of the local
- * server.
+ * argument contains a connection string registered with delegated_auth_register_and_connect(), the
+ * environment also gets the replication role's password and a proof that we are a superuser of the
+ * local server.
  */
 bool
 run_client_with_safe_options(const char *const *arguments, const char *options,

@@ -114,7 +114,7 @@ query_and_choose_server(Endpoints *endpoints, ConnSpec *spec, const char *sql,
 	Endpoint   *chosen;
 	PGconn	   *conn = NULL;
 
-	endpoints_query(endpoints, spec, sql);
+	endpoints_connect_and_query_all(endpoints, spec, sql);
 	chosen = choose(endpoints);
 	if (chosen != NULL)
 	{
@@ -143,18 +143,18 @@ find_server(ConnSpec *spec, const char *sql, ChooseEndpointFn choose, const char
 	Endpoints  *endpoints = pg_malloc0(sizeof(Endpoints));
 	PGconn	   *conn;
 
-	endpoints_add(endpoints, spec_get_option(spec, spec_get_option(spec, "host") ? "host" : "hostaddr"),
-				  spec_get_option(spec, "port"));
+	endpoints_add(endpoints, connspec_get_option(spec, connspec_get_option(spec, "host") ? "host" : "hostaddr"),
+				  connspec_get_option(spec, "port"));
 	conn = query_and_choose_server(endpoints, spec, sql, choose);
 	if (conn == NULL && known_hosts != NULL)
 	{
-		endpoints_close(endpoints);
+		endpoints_disconnect_and_clear(endpoints);
 		endpoints_add(endpoints, known_hosts, known_ports);
 		conn = query_and_choose_server(endpoints, spec, sql, choose);
 	}
 	if (conn == NULL)
 		warn_no_server_found(endpoints, message, server_detail);
-	endpoints_close(endpoints);
+	endpoints_disconnect_and_clear(endpoints);
 	free(endpoints);
 	return conn;
 }
@@ -218,7 +218,7 @@ choose_highest_term(Endpoints *endpoints)
  * a rate-limited warning, if no member knows a leader.
  */
 PGconn *
-connect_to_highest_term_member(ConnSpec *spec, const char *leader_sql)
+connect_to_member_knowing_newest_leader(ConnSpec *spec, const char *leader_sql)
 {
 	return find_server(spec, leader_sql, choose_highest_term, "no server knows a leader now",
 					   "it knows none");

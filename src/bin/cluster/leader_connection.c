@@ -153,8 +153,8 @@ append_named_hosts(PQExpBuffer text, const ConnSpec *spec)
 
 	for (size_t i = 0; i < lengthof(keywords); i++)
 	{
-		if (spec_get_option(spec, keywords[i]) != NULL)
-			append_conninfo_keyword(text, keywords[i], spec_get_option(spec, keywords[i]));
+		if (connspec_get_option(spec, keywords[i]) != NULL)
+			append_conninfo_keyword(text, keywords[i], connspec_get_option(spec, keywords[i]));
 	}
 }
 
@@ -175,7 +175,10 @@ check_leader_discoverable(const Survey *survey)
 	return false;
 }
 
-/* Session opened by try_delegated_login(), kept so that leader_connect() can reuse it. */
+/*
+ * Session opened by try_delegated_login(), kept so that leader_connect_for_admin_functions() can
+ * reuse it.
+ */
 static PGconn *delegated_conn = NULL;
 
 /*
@@ -194,12 +197,12 @@ try_delegated_login(PQExpBuffer text, const Survey *survey, const CommonOptions 
 	PQExpBuffer server = createPQExpBuffer();
 
 	PQfinish(conn);
-	if (accepted || spec->fallback == NULL || spec_get_option(spec, "user") == NULL ||
+	if (accepted || spec->fallback == NULL || connspec_get_option(spec, "user") == NULL ||
 		survey->leader->pg_port == NULL)
 		return accepted;
-	append_conninfo_keyword(server, "host", spec_get_option(spec->fallback, "host"));
-	append_conninfo_keyword(server, "port", spec_get_option(spec->fallback, "port"));
-	append_conninfo_keyword(server, "dbname", spec_get_option(spec->fallback, "dbname"));
+	append_conninfo_keyword(server, "host", connspec_get_option(spec->fallback, "host"));
+	append_conninfo_keyword(server, "port", connspec_get_option(spec->fallback, "port"));
+	append_conninfo_keyword(server, "dbname", connspec_get_option(spec->fallback, "dbname"));
 	append_conninfo_keyword(server, "connect_timeout", "3");
 	if (common->username != NULL)
 		append_conninfo_keyword(server, "user", common->username);
@@ -207,10 +210,11 @@ try_delegated_login(PQExpBuffer text, const Survey *survey, const CommonOptions 
 	append_conninfo_keyword(leader, "port", survey->leader->pg_port);
 	append_conninfo_keyword(leader, "hostaddr", "");
 	append_other_options(leader, spec, true);
-	append_conninfo_keyword(leader, "dbname", spec_get_option(spec, "dbname"));
+	append_conninfo_keyword(leader, "dbname", connspec_get_option(spec, "dbname"));
 	PQfinish(delegated_conn);
 	delegated_conn =
-		delegated_session_init(common, leader->data, spec_get_option(spec, "password"), server->data);
+		delegated_auth_register_and_connect(common, leader->data, connspec_get_option(spec, "password"),
+											server->data);
 	if (delegated_conn == NULL)
 		return false;
 	resetPQExpBuffer(text);
@@ -235,8 +239,8 @@ warn_if_leader_rejects_role(const char *conninfo, const Survey *survey)
 					   survey->leader->name, PQuser(conn));
 		pg_log_warning_hint("Run this on the host of \"%s\", or name a role that has a password with -U. "
 							"\"-U %s\" needs none here: it can look at the cluster and change its leader.",
-							survey->leader->name, spec_get_option(survey->spec, "user") ?
-							spec_get_option(survey->spec, "user") : REPLICATION_ROLE);
+							survey->leader->name, connspec_get_option(survey->spec, "user") ?
+							connspec_get_option(survey->spec, "user") : REPLICATION_ROLE);
 	}
 	PQfinish(conn);
 }
@@ -270,7 +274,7 @@ static void
 append_no_proxy_option(PQExpBuffer text, const Survey *survey)
 {
 	const char *user_options = survey->spec->source == FROM_OPTIONS ?
-		spec_get_option(survey->spec, "options") :
+		connspec_get_option(survey->spec, "options") :
 		getenv("PGOPTIONS");
 
 	if (survey_members_support_proxy(survey))
@@ -305,9 +309,10 @@ build_conninfo(const CommonOptions *common, const char *standby, bool allow_dele
 	*code = interrupted() ? EXIT_INTERRUPTED : survey->code;
 	if (interrupted() || !check_leader_discoverable(survey))
 		return NULL;
-	as_member = survey->spec->source != FROM_OPTIONS && spec_get_option(survey->spec, "user") != NULL &&
+	as_member = survey->spec->source != FROM_OPTIONS &&
+		connspec_get_option(survey->spec, "user") != NULL &&
 		(common->username == NULL ? survey->spec->source == FROM_TOKEN :
-		 strcmp(common->username, spec_get_option(survey->spec, "user")) == 0);
+		 strcmp(common->username, connspec_get_option(survey->spec, "user")) == 0);
 	if (standby != NULL)
 		append_single_host(text, survey, survey_find_member(survey, standby), common);
 	else if (survey->leader != NULL)
@@ -322,10 +327,10 @@ build_conninfo(const CommonOptions *common, const char *standby, bool allow_dele
 	if (common->username != NULL)
 		append_conninfo_keyword(text, "user", common->username);
 	append_conninfo_keyword(text, "dbname",
-							database != NULL ? database : spec_get_option(survey->spec, "dbname"));
-	if (spec_get_option(survey->spec, "password") != NULL &&
+							database != NULL ? database : connspec_get_option(survey->spec, "dbname"));
+	if (connspec_get_option(survey->spec, "password") != NULL &&
 		(as_member || survey->spec->source == FROM_OPTIONS))
-		setenv("PGPASSWORD", spec_get_option(survey->spec, "password"), 1);
+		setenv("PGPASSWORD", connspec_get_option(survey->spec, "password"), 1);
 	may_need_password = survey->spec->source == FROM_DIRECTORY && !as_member;
 	if (may_need_password && standby == NULL && allow_delegation && survey->leader != NULL &&
 		try_delegated_login(text, survey, common))
@@ -335,7 +340,7 @@ build_conninfo(const CommonOptions *common, const char *standby, bool allow_dele
 															 * PGPASSWORD */
 	else if (may_need_password && survey->leader != NULL && standby == NULL)
 		warn_if_leader_rejects_role(text->data, survey);
-	endpoints_close(&survey->endpoints);
+	endpoints_disconnect_and_clear(&survey->endpoints);
 	return text->data;
 }
 
@@ -348,7 +353,7 @@ build_conninfo(const CommonOptions *common, const char *standby, bool allow_dele
  * reach the other members.
  */
 const CommonOptions *
-default_to_local_server(const CommonOptions *common)
+options_with_local_datadir_default(const CommonOptions *common)
 {
 	static const char *const variables[] = {"PGHOST", "PGHOSTADDR", "PGSERVICE", "PGUSER"};
 	static CommonOptions local;	/* cached result */
@@ -405,7 +410,8 @@ leader_conninfo(const CommonOptions *common, int *code)
 char *
 leader_admin_conninfo(const CommonOptions *common, int *code)
 {
-	char	   *conninfo = build_conninfo(default_to_local_server(common), NULL, true, code);
+	char	   *conninfo =
+		build_conninfo(options_with_local_datadir_default(common), NULL, true, code);
 
 	PQfinish(delegated_conn);
 	delegated_conn = NULL;
@@ -417,7 +423,7 @@ leader_admin_conninfo(const CommonOptions *common, int *code)
  * prints an error and returns NULL with the exit code in *code.
  */
 char *
-standby_conninfo(const CommonOptions *common, const char *name, int *code)
+build_named_member_conninfo(const CommonOptions *common, const char *name, int *code)
 {
 	return build_conninfo(common, name, false, code);
 }
@@ -514,9 +520,10 @@ prepare_admin_session(PGconn *conn, int *code)
  * *code.
  */
 PGconn *
-leader_connect(const CommonOptions *common, int *code)
+leader_connect_for_admin_functions(const CommonOptions *common, int *code)
 {
-	const char *conninfo = build_conninfo(default_to_local_server(common), NULL, true, code);
+	const char *conninfo =
+		build_conninfo(options_with_local_datadir_default(common), NULL, true, code);
 	PGconn	   *conn = delegated_conn;
 
 	delegated_conn = NULL;
@@ -587,7 +594,7 @@ leader_connect_database_with_options(const char *conninfo, const char *database,
 
 	appendPQExpBufferStr(text, conninfo);
 	append_conninfo_keyword(text, "dbname", database);
-	conn = delegated_session_connect_database(text->data, psprintf(SAFE_SESSION_OPTIONS "%s %s",
+	conn = delegated_session_connect_adding_hba_rule(text->data, psprintf(SAFE_SESSION_OPTIONS "%s %s",
 													   get_role_startup_option(conninfo), options));
 	destroyPQExpBuffer(text);
 	if (PQstatus(conn) == CONNECTION_OK)

@@ -13,13 +13,13 @@ extern char *leader_conninfo(const CommonOptions *common, int *code);
 
 extern char *leader_admin_conninfo(const CommonOptions *common, int *code);
 
-extern const CommonOptions *default_to_local_server(const CommonOptions *common);
+extern const CommonOptions *options_with_local_datadir_default(const CommonOptions *common);
 
-extern char *standby_conninfo(const CommonOptions *common, const char *name, int *code);
+extern char *build_named_member_conninfo(const CommonOptions *common, const char *name, int *code);
 
 extern bool role_needs_tcp_connection(const CommonOptions *common);
 
-extern PGconn *leader_connect(const CommonOptions *common, int *code);
+extern PGconn *leader_connect_for_admin_functions(const CommonOptions *common, int *code);
 
 extern const char *query_is_standby_cluster(PGconn *conn);
 

@@ -432,7 +432,7 @@ check_pause_result(PGconn *console, unsigned char number)
  * regardless of the others.
  */
 bool
-pgbouncer_pause_all(const char *const *conninfos, int count, PGconn *leader)
+pgbouncer_pause_all_with_auto_resume(const char *const *conninfos, int count, PGconn *leader)
 {
 	static PGconn *opened[PGBOUNCERS_MAX];	/* left open until exit, as PAUSE may still be
 											 * running */
@@ -475,7 +475,7 @@ pgbouncer_pause_all(const char *const *conninfos, int count, PGconn *leader)
  * Without this call, they are resumed when this program exits or after MAX_PAUSE_MS.
  */
 bool
-pgbouncer_resume_all(void)
+pgbouncer_resume_all_when_primary_up(void)
 {
 	int			status = 0;
 

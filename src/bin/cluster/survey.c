@@ -201,7 +201,7 @@ choose_reporter(const Survey *survey, Member *member)
  * not exist.
  */
 const char *
-member_reported_field(const Member *member, const char *column)
+member_get_members_view_column(const Member *member, const char *column)
 {
 	return result_field(member->reporter->results[1], member->row, column);
 }
@@ -211,7 +211,7 @@ member_reported_field(const Member *member, const char *column)
  * the value is null or the column does not exist.
  */
 const char *
-member_status_field(const Member *member, const char *column)
+member_get_status_view_column(const Member *member, const char *column)
 {
 	return endpoint_status_field(member->endpoint, column);
 }
@@ -240,9 +240,9 @@ member_query_is_delayed(const Survey *survey, const Member *member)
 bool
 member_is_delayed(const Member *member)
 {
-	const char *reason = member_status_field(member, "reason");
+	const char *reason = member_get_status_view_column(member, "reason");
 
-	return member_reported_field(member, "data_age") != NULL ||
+	return member_get_members_view_column(member, "data_age") != NULL ||
 		(reason != NULL && strncmp(reason, "replays its WAL ", 16) == 0);
 }
 
@@ -251,7 +251,7 @@ member_is_delayed(const Member *member)
  * password of the replication role only after replaying the change, hours later.
  */
 bool
-member_has_old_password(const Member *member)
+member_is_delayed_and_rejects_password(const Member *member)
 {
 	return member->denied && member->reachable && member_is_delayed(member) &&
 		strstr(member->error, "password authentication failed") != NULL;
@@ -283,7 +283,7 @@ member_state_text(const Member *member)
 static bool
 status_field_equals(const Member *member, const char *column, const char *value)
 {
-	const char *found = member_status_field(member, column);
+	const char *found = member_get_status_view_column(member, column);
 
 	return found != NULL && strcmp(found, value) == 0;
 }
@@ -295,13 +295,13 @@ status_field_equals(const Member *member, const char *column, const char *value)
 static void
 derive_state_from_reporter(Member *member)
 {
-	const char *role = member_reported_field(member, "role");
+	const char *role = member_get_members_view_column(member, "role");
 
-	member->reachable = is_true(member_reported_field(member, "reachable"));
-	member->reason = member_reported_field(member, "reason");
+	member->reachable = is_true(member_get_members_view_column(member, "reachable"));
+	member->reason = member_get_members_view_column(member, "reason");
 	member->port_closed = member->error != NULL &&
 		strncmp(member->error, strerror(ECONNREFUSED), strlen(strerror(ECONNREFUSED))) == 0;
-	member->streaming = is_true(member_reported_field(member, "streamed_to"));
+	member->streaming = is_true(member_get_members_view_column(member, "streamed_to"));
 
 	/*
 	 * If the server refused our connection, believe that over what the other members report.  They
@@ -318,7 +318,7 @@ derive_state_from_reporter(Member *member)
 		member->state = "leads";
 	else
 		member->state = member->streaming && member_is_delayed(member) ? "replays late" : "runs";
-	if (member_has_old_password(member))
+	if (member_is_delayed_and_rejects_password(member))
 		member->reason = "not asked: it learns the present password of the members when it replays the change";
 	else if (member->reachable && !member->port_closed && member->error != NULL)
 		member->reason = psprintf("not asked: %s", member->error);
@@ -331,10 +331,10 @@ derive_state_from_reporter(Member *member)
 static bool
 is_cascading_standby(const Member *member)
 {
-	const char *upstream = member_reported_field(member, "upstream");
+	const char *upstream = member_get_members_view_column(member, "upstream");
 
 	return upstream != NULL && strcmp(member->kind, "learner") == 0 &&
-		strcmp(upstream, member_status_field(member, "leader")) != 0;
+		strcmp(upstream, member_get_status_view_column(member, "leader")) != 0;
 }
 
 /*
@@ -345,7 +345,7 @@ is_cascading_standby(const Member *member)
 static bool
 is_streaming(const Member *member)
 {
-	const char *why_not = member_status_field(member, "why_not");
+	const char *why_not = member_get_status_view_column(member, "why_not");
 
 	return status_field_equals(member, "stream", "streaming") &&
 		(why_not == NULL || !status_field_equals(member, "reason", why_not));
@@ -376,8 +376,8 @@ derive_member_state(Member *member)
 {
 	const char *why_not;
 
-	member->timeline = member_reported_field(member, "timeline");
-	member->lsn = member_reported_field(member, "flush_lsn");
+	member->timeline = member_get_members_view_column(member, "timeline");
+	member->lsn = member_get_members_view_column(member, "flush_lsn");
 	if (member->endpoint == NULL)
 	{
 		derive_state_from_reporter(member);
@@ -394,10 +394,10 @@ derive_member_state(Member *member)
 		member->timeline = result_field(member->endpoint->results[1], row, "timeline");
 		member->lsn = result_field(member->endpoint->results[1], row, "flush_lsn");
 	}
-	member->reason = member_status_field(member, "reason");
+	member->reason = member_get_status_view_column(member, "reason");
 	if (member->accepts_writes)
 		member->state = "serves";
-	else if (is_true(member_status_field(member, "needs_rewind")))
+	else if (is_true(member_get_status_view_column(member, "needs_rewind")))
 		member->state = "needs rewind";
 	else if (status_field_equals(member, "role", "leader"))
 		member->state = "takes over";
@@ -410,22 +410,22 @@ derive_member_state(Member *member)
 	 * Also require a known leader, since the WAL stream may not have noticed yet that the leader is
 	 * gone.
 	 */
-	else if (member->streaming && member_status_field(member, "leader") != NULL &&
+	else if (member->streaming && member_get_status_view_column(member, "leader") != NULL &&
 			 member_is_delayed(member))
 		member->state = "replays late";
-	else if (member->streaming && member_status_field(member, "leader") != NULL)
+	else if (member->streaming && member_get_status_view_column(member, "leader") != NULL)
 		member->state = is_cascading_standby(member) ?
-			psprintf("streams from %s", member_reported_field(member, "upstream")) :
-			is_true(member_status_field(member, "counted")) ? "streams" : "streams, not counted";
+			psprintf("streams from %s", member_get_members_view_column(member, "upstream")) :
+			is_true(member_get_status_view_column(member, "counted")) ? "streams" : "streams, not counted";
 	else
 		member->state = "waits";
-	if (is_true(member_reported_field(member, "left_out")))
+	if (is_true(member_get_members_view_column(member, "left_out")))
 		member->state = psprintf("%s, left out", member->state);
 	why_not = member->streaming &&
-		member_is_delayed(member) ? NULL : member_status_field(member, "why_not");
+		member_is_delayed(member) ? NULL : member_get_status_view_column(member, "why_not");
 	if (member->accepts_writes || status_field_equals(member, "role", "leader"))
 		why_not = NULL;
-	else if (member_status_field(member, "leader") == NULL)
+	else if (member_get_status_view_column(member, "leader") == NULL)
 		why_not = member->reason == NULL ? "it knows no leader" : NULL;
 	if (why_not != NULL && member->reason != NULL && strcmp(why_not, member->reason) != 0)
 		member->reason = psprintf("%s; %s", member->reason, why_not);
@@ -444,11 +444,12 @@ infer_leader_from_standbys(const Survey *survey)
 	for (int i = 0; i < survey->count; i++)
 	{
 		const Member *follower = &survey->members[i];
-		const char *name = member_status_field(follower, "leader");
+		const char *name = member_get_status_view_column(follower, "leader");
 		const Member *leader = name != NULL ? survey_find_member(survey, name) : NULL;
 
 		if (leader != NULL && leader->endpoint == NULL && leader->reachable &&
-			status_field_equals(follower, "stream", "streaming") && is_true(member_status_field(follower, "counted")))
+			status_field_equals(follower, "stream", "streaming") &&
+			is_true(member_get_status_view_column(follower, "counted")))
 			return leader;
 	}
 	return NULL;
@@ -494,7 +495,7 @@ collect_members(Survey *survey)
 		Member	   *member = &survey->members[i];
 
 		member->cut_off = member->endpoint != NULL && is_writable_leader(member->reporter) &&
-			!is_true(member_reported_field(member, "reachable"));
+			!is_true(member_get_members_view_column(member, "reachable"));
 		correct_missing_voters_reason(survey, member);
 	}
 }
@@ -558,9 +559,9 @@ query_via_local_socket(Survey *survey)
 {
 	const Endpoint *refused = &survey->endpoints.list[0];
 
-	if (!spec_add_socket_endpoint(survey->spec, &survey->endpoints))
+	if (!connspec_add_fallback_socket_endpoint(survey->spec, &survey->endpoints))
 		return;
-	endpoints_query(&survey->endpoints, survey->spec->fallback, status_sql);
+	endpoints_connect_and_query_all(&survey->endpoints, survey->spec->fallback, status_sql);
 	survey->reference = find_reference_endpoint(survey);
 	if (survey->reference == NULL || refused->error == NULL || survey->rotating_passwords)
 		return;
@@ -620,13 +621,13 @@ run_survey(Survey *survey, const char *directory)
 	 */
 	for (int round = 0; round < 3; round++)
 	{
-		endpoints_query(&survey->endpoints, survey->spec, status_sql);
+		endpoints_connect_and_query_all(&survey->endpoints, survey->spec, status_sql);
 		survey->reference = find_reference_endpoint(survey);
 		while (should_try_next_database(survey) && !interrupted() &&
-			   spec_next_database(survey->spec))
+			   connspec_advance_to_next_database(survey->spec))
 		{
-			endpoints_reset(&survey->endpoints);
-			endpoints_query(&survey->endpoints, survey->spec, status_sql);
+			endpoints_disconnect_keep_hosts(&survey->endpoints);
+			endpoints_connect_and_query_all(&survey->endpoints, survey->spec, status_sql);
 			survey->reference = find_reference_endpoint(survey);
 		}
 		if (survey->reference == NULL && round == 0 && survey->endpoints.list[0].hangs &&
@@ -640,7 +641,7 @@ run_survey(Survey *survey, const char *directory)
 		if (survey->reference == NULL || interrupted() || !add_discovered_endpoints(survey))
 			break;
 		if (round == 0)
-			spec_find_fallback_role(survey->spec, survey->reference->conn);
+			connspec_add_replication_role_fallback(survey->spec, survey->reference->conn);
 	}
 	if (survey->reference == NULL)
 		return survey;
@@ -659,7 +660,7 @@ survey_collect_with_hosts(const CommonOptions *common, const char *hosts, const 
 {
 	Survey	   *survey = pg_malloc0(sizeof(Survey));
 
-	survey->spec = spec_create(common, &survey->endpoints);
+	survey->spec = connspec_create_from_options(common, &survey->endpoints);
 	survey->rotating_passwords = common->rotating_passwords;
 	if (hosts != NULL)
 		endpoints_add(&survey->endpoints, hosts, ports);
@@ -687,7 +688,7 @@ survey_collect_from_any_member(const CommonOptions *common)
 {
 	Survey	   *survey = pg_malloc0(sizeof(Survey));
 
-	survey->spec = spec_create(common, &survey->endpoints);
+	survey->spec = connspec_create_from_options(common, &survey->endpoints);
 	survey->asks_peers = true;
 	return run_survey(survey, survey->spec->source == FROM_DIRECTORY ? common->directory : NULL);
 }
@@ -709,12 +710,12 @@ survey_collect_settled(const CommonOptions *common)
 		Survey	   *previous = survey;
 
 		pg_usleep(200 * 1000);
-		survey = survey_repeat(previous);
+		survey = survey_recollect_from_known_servers(previous);
 		survey->spec_borrowed = previous->spec_borrowed;
 		previous->spec_borrowed = true;
 		survey_free(previous);
 	}
-	survey_flag_not_streaming(survey);
+	survey_reevaluate_requiring_streaming(survey);
 	return survey;
 }
 
@@ -724,7 +725,7 @@ survey_collect_settled(const CommonOptions *common)
  * which must not be freed before it.
  */
 Survey *
-survey_repeat(const Survey *previous)
+survey_recollect_from_known_servers(const Survey *previous)
 {
 	Survey	   *survey = pg_malloc0(sizeof(Survey));
 
@@ -742,7 +743,7 @@ survey_repeat(const Survey *previous)
 void
 survey_free(Survey *survey)
 {
-	endpoints_close(&survey->endpoints);
+	endpoints_disconnect_and_clear(&survey->endpoints);
 	if (!survey->spec_borrowed)
 	{
 		PQconninfoFree(survey->spec->options);

@@ -82,10 +82,10 @@ typedef struct Survey
 
 extern void survey_evaluate_health(Survey *survey);
 
-extern void survey_flag_not_streaming(Survey *survey);
+extern void survey_reevaluate_requiring_streaming(Survey *survey);
 
-extern const char *survey_command_for_member_host(const Survey *survey, const Member *member,
-												  const char *command);
+extern const char *survey_format_command_with_datadir(const Survey *survey, const Member *member,
+													  const char *command);
 
 extern Survey *survey_collect(const CommonOptions *common);
 
@@ -98,7 +98,7 @@ extern Survey *survey_collect_or_exit(const CommonOptions *common);
 extern Survey *survey_collect_with_hosts(const CommonOptions *common, const char *hosts,
 										 const char *ports);
 
-extern Survey *survey_repeat(const Survey *previous);
+extern Survey *survey_recollect_from_known_servers(const Survey *previous);
 extern void survey_free(Survey *survey);
 
 /* ---- unreachable.c -------------------------------------------------------- */
@@ -120,14 +120,14 @@ extern const Member *survey_find_member(const Survey *survey, const char *name);
 
 extern bool survey_members_support_proxy(const Survey *survey);
 
-extern const char *member_reported_field(const Member *member, const char *column);
-extern const char *member_status_field(const Member *member, const char *column);
+extern const char *member_get_members_view_column(const Member *member, const char *column);
+extern const char *member_get_status_view_column(const Member *member, const char *column);
 
 extern bool member_query_is_delayed(const Survey *survey, const Member *member);
 
 extern bool member_is_delayed(const Member *member);
 
-extern bool member_has_old_password(const Member *member);
+extern bool member_is_delayed_and_rejects_password(const Member *member);
 
 extern char *member_state_text(const Member *member);
 
@@ -135,7 +135,7 @@ extern char *member_state_text(const Member *member);
 
 extern PGconn *connect_to_primary(ConnSpec *spec);
 
-extern PGconn *connect_to_highest_term_member(ConnSpec *spec, const char *leader_sql);
+extern PGconn *connect_to_member_knowing_newest_leader(ConnSpec *spec, const char *leader_sql);
 
 extern void sleep_ms(int ms);
 

@@ -51,7 +51,7 @@ hint_for_unreachable_cluster(const Survey *survey)
 		if (e->result_count > 0 && (has_sqlstate(e->results[0], "42P01") ||
 									has_sqlstate(e->results[0], "3F000")))
 			return psprintf("The extension is not in database \"%s\": name the one where it is "
-							"with -d, or run \"%s init\".", spec_get_option(survey->spec, "dbname"),
+							"with -d, or run \"%s init\".", connspec_get_option(survey->spec, "dbname"),
 							progname);
 		if (e->error == NULL)
 			return hint_for_non_member(survey, e);

@@ -73,7 +73,7 @@ shuffle_standbys(UriTarget *target)
  * reordered.
  */
 bool
-uri_format(PQExpBuffer text, const char *format, UriTarget *target)
+uri_append_in_named_format(PQExpBuffer text, const char *format, UriTarget *target)
 {
 	for (size_t i = 0; i < lengthof(formats); i++)
 	{

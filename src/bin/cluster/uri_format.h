@@ -22,7 +22,7 @@ typedef struct UriTarget
 	int			http_port;		/* HTTP port, the same on all members; 0 if none */
 } UriTarget;
 
-extern bool uri_format(PQExpBuffer text, const char *format, UriTarget *target);
+extern bool uri_append_in_named_format(PQExpBuffer text, const char *format, UriTarget *target);
 
 extern void uri_append_format_names(PQExpBuffer text);
 

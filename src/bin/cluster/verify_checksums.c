@@ -16,13 +16,13 @@
 
 #include "port/pg_bswap.h"
 
-#define RATE_MIN_KB			32	/* the limits of MAX_RATE in BASE_BACKUP */
-#define RATE_MAX_KB			(1024 * 1024)
-#define SILENCE_MAX_MS		(30 * 60 * 1000)	/* the initial checkpoint reports no progress */
-#define POLL_MS				200
-#define LOG_PROGRESS_MS		60000	/* interval of progress lines if stderr is not a terminal */
-#define WARNINGS_MAX		20	/* most warnings shown for one member */
-#define DATA_CORRUPTED		"XX001"
+#define RATE_MIN_KB		32	/* the limits of MAX_RATE in BASE_BACKUP */
+#define RATE_MAX_KB		(1024 * 1024)
+#define SILENCE_MAX_MS	(30 * 60 * 1000)	/* the initial checkpoint reports no progress */
+#define POLL_MS			200
+#define LOG_PROGRESS_MS	60000	/* interval of progress lines if stderr is not a terminal */
+#define WARNINGS_MAX	20	/* most warnings shown for one member */
+#define DATA_CORRUPTED	"XX001"
 
 #define BACKUP_COMMAND \
 	"BASE_BACKUP (LABEL 'pg_quorum check', TARGET 'blackhole', PROGRESS, CHECKPOINT 'fast'," \
@@ -219,7 +219,7 @@ verify_member(const Survey *survey, const Member *member, int rate_kb, CheckCoun
 	}
 	fflush(stdout);
 	endpoints_add(&endpoints, member->host, member->pg_port);
-	endpoints_query(&endpoints, survey->spec, "SHOW data_checksums");
+	endpoints_connect_and_query_all(&endpoints, survey->spec, "SHOW data_checksums");
 	run.conn = endpoint->conn;
 	if (endpoint->error != NULL || endpoint->result_count == 0)
 		FAIL(report, "the checksums of %s could not be verified: %s - this needs a replication connection, "
@@ -235,15 +235,15 @@ verify_member(const Survey *survey, const Member *member, int rate_kb, CheckCoun
 		if (!interrupted())
 			report_outcome(&run, report);
 	}
-	endpoints_close(&endpoints);
+	endpoints_disconnect_and_clear(&endpoints);
 }
 
 static void
 set_replication_option(ConnSpec *spec, const char *value)
 {
-	spec_set_option(spec, "replication", value);
+	connspec_set_option(spec, "replication", value);
 	if (spec->fallback != NULL)
-		spec_set_option(spec->fallback, "replication", value);
+		connspec_set_option(spec->fallback, "replication", value);
 }
 
 /*

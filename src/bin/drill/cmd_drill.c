@@ -444,7 +444,7 @@ drop_drill_schema(const Survey *initial_survey)
 
 	while (!done && !interrupted() && monotonic_ms() < deadline)
 	{
-		Survey	   *survey = survey_repeat(initial_survey);
+		Survey	   *survey = survey_recollect_from_known_servers(initial_survey);
 
 		done = survey->leader != NULL && survey->leader->endpoint != NULL &&
 			run_statements(survey->leader->endpoint->conn, drop_schema_statements);
@@ -474,7 +474,7 @@ clean_up_after_drill(Drill *drill, bool done)
 	if (was_interrupted)
 		fprintf(stderr, "interrupted: waiting until every member is healthy\n");
 	if (!done)
-		done = drill_wait_until_healthy(drill);
+		done = drill_restart_victim_and_await_health(drill);
 	done &= drop_drill_schema(drill->initial_survey);
 	CancelRequested |= was_interrupted;
 	return done;
@@ -497,7 +497,8 @@ run_drill(const Options *options, const Survey *survey, int report)
 		return EXIT_DEGRADED;
 	for (int i = 0; i < count && done; i++)
 	{
-		done = drill_run_round(&drill, options->faults[i % options->fault_count], &rounds[i]);
+		done = drill_inject_fault_and_measure(&drill, options->faults[i % options->fault_count],
+											  &rounds[i]);
 		if (done)
 			print_round(&rounds[i], i + 1, count);
 	}

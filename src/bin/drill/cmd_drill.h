@@ -85,7 +85,7 @@ typedef struct DrillVictim
 	int			shmid;			/* ID of its System V shared memory segment */
 } DrillVictim;
 
-extern void drill_victim_inspect(DrillVictim *victim, const Member *leader);
+extern void drill_victim_detect_restart_method(DrillVictim *victim, const Member *leader);
 
 extern void drill_victim_try_restart(DrillVictim *victim, bool reachable_by_peers);
 
@@ -130,9 +130,9 @@ typedef struct Drill
 	int64		table_rows;		/* rows in the table after the previous round */
 } Drill;
 
-extern bool drill_run_round(Drill *drill, DrillFault fault, DrillRound *round);
+extern bool drill_inject_fault_and_measure(Drill *drill, DrillFault fault, DrillRound *round);
 
-extern bool drill_wait_until_healthy(Drill *drill);
+extern bool drill_restart_victim_and_await_health(Drill *drill);
 
 /* ---- drill_report.c ---- */
 

@@ -251,7 +251,8 @@ append_members_table(PQExpBuffer page, const Survey *survey)
 		append_table_cell(page, "Kind", member->kind);
 		append_table_cell(page, "Host", member->host);
 		append_table_cell(page, "PostgreSQL",
-						  member->endpoint != NULL ? member_status_field(member, "version") : "none");
+						  member->endpoint != NULL ? member_get_status_view_column(member, "version") :
+						  "none");
 		appendPQExpBufferStr(page, "</tr>\n");
 	}
 	appendPQExpBufferStr(page, TABLE_END "</section>\n");

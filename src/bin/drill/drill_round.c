@@ -155,13 +155,13 @@ report_cluster_unhealthy(const Survey *survey, int seconds)
  * have passed.
  */
 bool
-drill_wait_until_healthy(Drill *drill)
+drill_restart_victim_and_await_health(Drill *drill)
 {
 	int64		deadline = drill_now_us() + drill->wait_seconds * INT64CONST(1000000);
 
 	while (!interrupted())
 	{
-		Survey	   *survey = survey_repeat(drill->initial_survey);
+		Survey	   *survey = survey_recollect_from_known_servers(drill->initial_survey);
 		const Member *old = drill->victim.name != NULL ?
 			survey_find_member(survey, drill->victim.name) : NULL;
 		bool		healthy = cluster_has_recovered(survey, drill->victim.name);
@@ -328,7 +328,7 @@ static bool
 evaluate_round(Drill *drill, DrillRound *round, int64 fault_at)
 {
 	const DrillLog *log = drill->writer.log;
-	Survey	   *survey = survey_repeat(drill->initial_survey);
+	Survey	   *survey = survey_recollect_from_known_servers(drill->initial_survey);
 	bool		done = false;
 
 	if (survey->leader == NULL || survey->leader->endpoint == NULL)
@@ -362,9 +362,9 @@ evaluate_round(Drill *drill, DrillRound *round, int64 fault_at)
  * error.
  */
 bool
-drill_run_round(Drill *drill, DrillFault fault, DrillRound *round)
+drill_inject_fault_and_measure(Drill *drill, DrillFault fault, DrillRound *round)
 {
-	Survey	   *survey = survey_repeat(drill->initial_survey);
+	Survey	   *survey = survey_recollect_from_known_servers(drill->initial_survey);
 	struct timeval now;
 	int64		fault_at;
 	bool		done;
@@ -378,7 +378,7 @@ drill_run_round(Drill *drill, DrillFault fault, DrillRound *round)
 	}
 	round->fault = fault;
 	round->old_leader = pg_strdup(survey->leader->name);
-	drill_victim_inspect(&drill->victim, survey->leader);
+	drill_victim_detect_restart_method(&drill->victim, survey->leader);
 	drill_writer_start(&drill->writer, survey, drill->next_id);
 	done = wait_for_warmup_rows(drill->writer.log);
 	gettimeofday(&now, NULL);
@@ -391,7 +391,7 @@ drill_run_round(Drill *drill, DrillFault fault, DrillRound *round)
 		int			host = log->acks[first_ack_from_new_leader(log, fault_at)].member_index;
 
 		round->new_leader = pg_strdup(drill->initial_survey->members[host].name);
-		done = drill_wait_until_healthy(drill);
+		done = drill_restart_victim_and_await_health(drill);
 		round->recovery_us = drill_now_us() - fault_at;
 		sleep_ms(TRAILING_WRITES_MS);
 	}

@@ -82,7 +82,7 @@ unit_restarts_automatically(const char *unit)
  * permission to start it.
  */
 void
-drill_victim_inspect(DrillVictim *victim, const Member *leader)
+drill_victim_detect_restart_method(DrillVictim *victim, const Member *leader)
 {
 	PGconn	   *conn = leader->endpoint->conn;
 	PGresult   *result = query_checked(conn, "SELECT pg_catalog.current_setting('data_directory')", 0,

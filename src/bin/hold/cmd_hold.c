@@ -245,7 +245,7 @@ start_command(Hold *hold, Watchdog *watchdog, char **command)
 {
 	setenv("QUORUM_NAME", hold->name, 1);
 	setenv("QUORUM_TOKEN", hold->token, 1);
-	watchdog_start_command(watchdog, command, compute_command_deadline(hold));
+	supervised_command_start(watchdog, command, compute_command_deadline(hold));
 	command_group = watchdog->command_pid;
 	(void) signal(SIGINT, forward_signal);
 	(void) signal(SIGTERM, forward_signal);
@@ -271,7 +271,9 @@ run_command_while_renewing(Hold *hold, char **command, bool *lease_expired)
 	{
 		uint64		now = boottime_us();
 		uint64		wait_ms = lost ? WATCHDOG_POLL_MS : now < next ? (next - now) / 1000 + 1 : 0;
-		bool		ended = watchdog_wait_for_exit(&watchdog, (int) Min(wait_ms, WATCHDOG_POLL_MS));
+		bool		ended =
+			supervised_command_kill_if_overdue_and_wait(&watchdog,
+														(int) Min(wait_ms, WATCHDOG_POLL_MS));
 
 		now = boottime_us();
 		*lease_expired = *lease_expired || now >= watchdog.deadline.term_at;
@@ -282,14 +284,14 @@ run_command_while_renewing(Hold *hold, char **command, bool *lease_expired)
 		next = now + RETRY_MS * 1000;
 		if (renew_lease(hold, &lost))
 		{
-			watchdog_set_deadline(&watchdog, compute_command_deadline(hold));
+			supervised_command_set_kill_deadline(&watchdog, compute_command_deadline(hold));
 			next = hold->lease_start_us + renew_interval_us;
 		}
 		else if (lost)
-			watchdog_set_deadline(&watchdog, (WatchdogDeadline) {0, 0});
+			supervised_command_set_kill_deadline(&watchdog, (WatchdogDeadline) {0, 0});
 	}
 	command_group = 0;
-	return watchdog_kill_and_reap(&watchdog);
+	return supervised_command_kill_and_reap(&watchdog);
 }
 
 /*
@@ -382,7 +384,7 @@ cmd_hold(int argc, char **argv)
 		return refuse_usage("hold", hold.name == NULL ? "no name given" : "no command given", NULL);
 	if (hold.wait != 0)
 		wait_for_local_server(common.directory);
-	hold.spec = spec_create(&common, NULL);
+	hold.spec = connspec_create_from_options(&common, NULL);
 	hold.spec->timeout_ms = Min(hold.spec->timeout_ms, Max(hold.ttl * 1000 / 5, 200));
 	hold.holder = build_holder_name();
 	return hold_and_run(&hold, argv + optind);

@@ -42,7 +42,7 @@ line_value(const char *line, const char *name)
 static char *
 value_in(const char *path, const char *name)
 {
-	char	   *text = file_read(path);
+	char	   *text = file_read_text_if_exists(path);
 	char	   *line;
 	char	   *value = NULL;
 

@@ -111,7 +111,7 @@ is_disk_full(const char *path)
  * "directory" is NULL.
  */
 void
-warn_if_disk_full(const char *directory)
+warn_if_down_with_full_disk(const char *directory)
 {
 	bool		wal_is_full = directory != NULL && is_disk_full(psprintf("%s/pg_wal", directory));
 	char	   *command;

@@ -256,7 +256,7 @@ run_ctlcluster(const LocalServer *server, const char *action)
 static bool
 run_ctl(const LocalServer *server, const char *action)
 {
-	char	   *log = log_prepare_startup_file(server);
+	char	   *log = log_prepare_pg_ctl_log_path(server);
 	const char *ctl = server->bindir != NULL ? psprintf("%s/pg_ctl", server->bindir) :
 		program("pg_ctl");
 	const char *arguments[] = {ctl, action, "-D", server->directory, "-l", log,
@@ -283,7 +283,7 @@ tell_of_unit(const char *unit)
 bool
 server_start(const LocalServer *server)
 {
-	const char *unit = systemd_unit_for_server_start(server);
+	const char *unit = systemd_unit_of_debian_cluster(server);
 
 	if (server->config_directory == NULL)
 		return run_ctl(server, "start");
@@ -320,7 +320,7 @@ server_stop(const LocalServer *server)
 char *
 pid_file_line(const char *directory, int number)
 {
-	char	   *text = file_read(psprintf("%s/postmaster.pid", directory));
+	char	   *text = file_read_text_if_exists(psprintf("%s/postmaster.pid", directory));
 	char	   *line = NULL;
 
 	for (int i = 0; i < number && text != NULL; i++)

@@ -71,7 +71,7 @@ extern bool server_stop(const LocalServer *server);
 
 extern char *systemd_unit_of_running_server(const LocalServer *server);
 
-extern char *systemd_unit_for_server_start(const LocalServer *server);
+extern char *systemd_unit_of_debian_cluster(const LocalServer *server);
 extern bool systemd_control_unit(const char *action, const char *unit);
 
 /* Return line "number" (from 1) of postmaster.pid, or NULL if the file or line does not exist. */
@@ -127,8 +127,8 @@ extern char *config_system_value(const char *directory, const char *name);
 
 /* ---- privileges.c ------------------------------------------------------- */
 
-extern int	privileges_drop(int argc, char **argv);
-extern bool privileged_systemctl(const char *action, const char *unit);
-extern bool privileged_write_token(const char *path, const char *text);
+extern int	fork_as_datadir_owner_if_root(int argc, char **argv);
+extern bool root_helper_run_systemctl(const char *action, const char *unit);
+extern bool write_token_to_preopened_file(const char *path, const char *text);
 
 #endif							/* PGQ_LOCAL_H */

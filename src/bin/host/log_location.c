@@ -27,7 +27,7 @@ is_directory(const char *log)
  * necessary, and exits if that fails.
  */
 char *
-log_prepare_startup_file(const LocalServer *server)
+log_prepare_pg_ctl_log_path(const LocalServer *server)
 {
 	/* start.log receives the messages written before the logging collector has started. */
 	if (is_directory(server->log))

@@ -34,7 +34,7 @@ settings_add(Settings *settings, const char *name, const char *value)
  * malformed.
  */
 void
-settings_parse(Settings *settings, const char *assignment)
+settings_add_from_assignment(Settings *settings, const char *assignment)
 {
 	const char *equals = strchr(assignment, '=');
 
@@ -58,7 +58,7 @@ settings_parse(Settings *settings, const char *assignment)
 bool
 option_add_setting(const Option *option, char *value)
 {
-	settings_parse(option->target, value);
+	settings_add_from_assignment(option->target, value);
 	return true;
 }
 
@@ -106,7 +106,7 @@ line_sets_parameter(const char *line, const char *name)
  * a NULL-terminated array.
  */
 char *
-conf_remove_settings(const char *text, const char *const *names)
+conf_text_without_settings(const char *text, const char *const *names)
 {
 	PQExpBuffer kept = createPQExpBuffer();
 
@@ -158,16 +158,16 @@ conf_update_file(const char *path, const char *const *drop, const Settings *sett
 {
 	const char *names[lengthof(settings->names) + 1];
 	PQExpBuffer text = createPQExpBuffer();
-	char	   *old = file_read(path);
+	char	   *old = file_read_text_if_exists(path);
 
 	if (drop != NULL && old != NULL)
-		old = conf_remove_settings(old, drop);
+		old = conf_text_without_settings(old, drop);
 	memcpy(names, settings->names, sizeof(settings->names));
 	names[settings->count] = NULL;
 	if (old != NULL)
-		appendPQExpBufferStr(text, conf_remove_settings(old, names));
+		appendPQExpBufferStr(text, conf_text_without_settings(old, names));
 	conf_append_settings(text, settings);
-	file_write(path, text->data);
+	file_write_durably_or_exit(path, text->data);
 	destroyPQExpBuffer(text);
 }
 
@@ -183,11 +183,11 @@ conf_create_missing_files(const char *directory)
 	char	   *ident = psprintf("%s/pg_ident.conf", directory);
 
 	if (access(conf, F_OK) != 0)
-		file_write(conf, "# the settings of this node are in postgresql.auto.conf\n");
+		file_write_durably_or_exit(conf, "# the settings of this node are in postgresql.auto.conf\n");
 	if (access(ident, F_OK) != 0)
-		file_write(ident, "");
+		file_write_durably_or_exit(ident, "");
 	if (access(hba, F_OK) != 0)
-		file_write(hba, "local all all peer\nlocal replication all peer\n");
+		file_write_durably_or_exit(hba, "local all all peer\nlocal replication all peer\n");
 }
 
 /* ---- secrets ---- */
@@ -252,7 +252,7 @@ passfile_unescape_field(const char *written)
 char *
 passfile_read_password(const char *directory, const char *user)
 {
-	char	   *text = file_read(psprintf("%s/" PASSWORD_FILE, directory));
+	char	   *text = file_read_text_if_exists(psprintf("%s/" PASSWORD_FILE, directory));
 	char	   *start = psprintf("*:*:*:%s:", passfile_escape_field(user));
 	char	   *line;
 
@@ -304,7 +304,7 @@ is_loopback(const char *host)
  * replaced.
  */
 const char *
-needed_listen_addresses(const char *host, const char *current)
+listen_addresses_override_for_host(const char *host, const char *current)
 {
 	if (current[0] != '\0' && (is_loopback(host) || strcmp(current, "localhost") != 0))
 		return NULL;
@@ -349,7 +349,7 @@ append_exact_match_regex(PQExpBuffer text, const char *name)
 char *
 read_database_list(const char *directory)
 {
-	char	   *names = file_read(psprintf("%s/pg_quorum/databases", directory));
+	char	   *names = file_read_text_if_exists(psprintf("%s/pg_quorum/databases", directory));
 	PQExpBuffer list = createPQExpBuffer();
 	char	   *name;
 
@@ -417,7 +417,7 @@ bool
 hba_allow_members(const char *path, const char *user, const char *dbname,
 				  const char *const *networks, int count)
 {
-	char	   *old = file_read(path);
+	char	   *old = file_read_text_if_exists(path);
 	PQExpBuffer text = createPQExpBuffer();
 
 	for (int i = 0; i < 2 * count; i++)
@@ -439,7 +439,7 @@ hba_allow_members(const char *path, const char *user, const char *dbname,
 	{
 		/* Put the new rules at the top, because the first matching rule wins. */
 		appendPQExpBufferStr(text, old != NULL ? old : "");
-		file_write(path, text->data);
+		file_write_durably_or_exit(path, text->data);
 		destroyPQExpBuffer(text);
 		return true;
 	}
@@ -453,20 +453,20 @@ hba_allow_members(const char *path, const char *user, const char *dbname,
  * "local all all peer" covers that case.
  */
 void
-hba_allow_owner(const char *directory, const char *role)
+hba_add_peer_map_for_os_user(const char *directory, const char *role)
 {
 	const char *owner = get_user_name_or_exit(progname);
 	char	   *hba = psprintf("%s/pg_hba.conf", directory);
 	char	   *ident = psprintf("%s/pg_ident.conf", directory);
 	char	   *map = psprintf("pg_quorum %s %s\n", hba_quote_name(owner), hba_quote_name(role));
-	char	   *old = file_read(ident);
+	char	   *old = file_read_text_if_exists(ident);
 
 	if (strcmp(owner, role) == 0 || contains_whole_lines(old, map))
 		return;
-	file_write(ident, psprintf("%s%s", map, old != NULL ? old : ""));
-	old = file_read(hba);
-	file_write(hba, psprintf("# the owner of this server is its superuser\n"
-							 "local all %s peer map=pg_quorum\n"
-							 "local replication %s peer map=pg_quorum\n%s", hba_quote_name(role),
-							 hba_quote_name(role), old != NULL ? old : ""));
+	file_write_durably_or_exit(ident, psprintf("%s%s", map, old != NULL ? old : ""));
+	old = file_read_text_if_exists(hba);
+	file_write_durably_or_exit(hba, psprintf("# the owner of this server is its superuser\n"
+											 "local all %s peer map=pg_quorum\n"
+											 "local replication %s peer map=pg_quorum\n%s", hba_quote_name(role),
+											 hba_quote_name(role), old != NULL ? old : ""));
 }

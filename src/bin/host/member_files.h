@@ -31,13 +31,13 @@ typedef struct Settings
 } Settings;
 
 extern void settings_add(Settings *settings, const char *name, const char *value);
-extern void settings_parse(Settings *settings, const char *assignment);
+extern void settings_add_from_assignment(Settings *settings, const char *assignment);
 extern bool option_add_setting(const Option *option, char *value);
 extern bool option_set_http_address(const Option *option, char *value);
 
 extern bool check_no_newline(const char *what, const char *value);
 
-extern char *conf_remove_settings(const char *text, const char *const *names);
+extern char *conf_text_without_settings(const char *text, const char *const *names);
 extern void conf_append_settings(PQExpBuffer text, const Settings *settings);
 extern void conf_update_file(const char *path, const char *const *drop, const Settings *settings);
 
@@ -46,7 +46,7 @@ extern void conf_create_missing_files(const char *directory);
 extern char *random_hex(int bytes);
 extern bool directory_is_empty(const char *path);
 
-extern const char *needed_listen_addresses(const char *host, const char *current);
+extern const char *listen_addresses_override_for_host(const char *host, const char *current);
 
 extern char *passfile_read_password(const char *directory, const char *user);
 extern void passfile_write(const char *directory, const char *user, const char *password);
@@ -56,16 +56,16 @@ extern char *read_database_list(const char *directory);
 extern bool hba_allow_members(const char *path, const char *user, const char *dbname,
 							  const char *const *networks, int count);
 
-extern void hba_allow_owner(const char *directory, const char *role);
+extern void hba_add_peer_map_for_os_user(const char *directory, const char *role);
 
 /* ---- log_location.c ------------------------------------------------------------- */
 
-extern char *log_prepare_startup_file(const LocalServer *server);
+extern char *log_prepare_pg_ctl_log_path(const LocalServer *server);
 
 extern void log_add_collector_settings(const LocalServer *server, Settings *settings);
 
 /* ---- disk_full_hint.c --------------------------------------------------------- */
 
-extern void warn_if_disk_full(const char *directory);
+extern void warn_if_down_with_full_disk(const char *directory);
 
 #endif							/* PGQ_MEMBER_FILES_H */

@@ -275,7 +275,7 @@ switch_to_user(const struct passwd *owner)
  * code.
  */
 int
-privileges_drop(int argc, char **argv)
+fork_as_datadir_owner_if_root(int argc, char **argv)
 {
 	const char *directory = find_option_value(argc, argv, "pgdata", 'D');
 	const char *token_file = find_option_value(argc, argv, "token-file", '\0');
@@ -337,7 +337,7 @@ send_root_request(const char *verb, const char *argument)
  * Returns false if that fails or the command was not started by root.
  */
 bool
-privileged_systemctl(const char *action, const char *unit)
+root_helper_run_systemctl(const char *action, const char *unit)
 {
 	return send_root_request(psprintf("%s ", action), unit);
 }
@@ -348,7 +348,7 @@ privileged_systemctl(const char *action, const char *unit)
  * write fails.
  */
 bool
-privileged_write_token(const char *path, const char *text)
+write_token_to_preopened_file(const char *path, const char *text)
 {
 	size_t		length = strlen(text);
 

@@ -16,7 +16,7 @@
  * fails.
  */
 bool
-check_role_has_no_grantees(PGconn *conn, const char *role)
+check_role_granted_only_to_superusers(PGconn *conn, const char *role)
 {
 	char	   *sql = psprintf("SELECT pg_catalog.string_agg(DISTINCT pg_catalog.quote_ident(m.rolname), ', ')"
 							   " FROM pg_catalog.pg_auth_members a"

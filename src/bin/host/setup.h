@@ -53,7 +53,7 @@ extern void setup_secrets(const Setup *setup);
 extern bool setup_takes_writes(PGconn *conn);
 
 /* role_grantees.c: false, with a message, when roles that are no superusers may use it. */
-extern bool check_role_has_no_grantees(PGconn *conn, const char *role);
+extern bool check_role_granted_only_to_superusers(PGconn *conn, const char *role);
 
 /* Role, extension, bootstrap; false with a message. */
 extern bool setup_finish(const Setup *setup, PGconn *conn);

@@ -103,7 +103,7 @@ systemd_unit_of_running_server(const LocalServer *server)
  * not a Debian cluster under /etc/postgresql, or the host does not run systemd.
  */
 char *
-systemd_unit_for_server_start(const LocalServer *server)
+systemd_unit_of_debian_cluster(const LocalServer *server)
 {
 	if (server->config_directory == NULL || getenv("PG_CLUSTER_CONF_ROOT") != NULL ||
 		access("/run/systemd/system", F_OK) != 0)
@@ -120,5 +120,5 @@ systemd_control_unit(const char *action, const char *unit)
 {
 	const char *arguments[] = {SYSTEMCTL, "--no-ask-password", action, unit, NULL};
 
-	return privileged_systemctl(action, unit) || ask_program(arguments, NULL);
+	return root_helper_run_systemctl(action, unit) || ask_program(arguments, NULL);
 }

@@ -92,10 +92,10 @@ path_in_data_directory(const Clone *clone, const char *name)
 static void
 write_join_marker(const Clone *clone)
 {
-	char	   *copied = file_read(path_in_data_directory(clone, AUTO_CONF));
+	char	   *copied = file_read_text_if_exists(path_in_data_directory(clone, AUTO_CONF));
 
-	file_write(path_in_data_directory(clone, PGQ_JOIN_MARKER_FILE),
-			   psprintf("%s\n%s", clone->name, copied != NULL ? copied : ""));
+	file_write_durably_or_exit(path_in_data_directory(clone, PGQ_JOIN_MARKER_FILE),
+							   psprintf("%s\n%s", clone->name, copied != NULL ? copied : ""));
 }
 
 /*
@@ -105,7 +105,8 @@ write_join_marker(const Clone *clone)
 static char *
 read_settings_from_marker(const Clone *clone)
 {
-	char	   *marker = file_read(path_in_data_directory(clone, PGQ_JOIN_MARKER_FILE));
+	char	   *marker =
+		file_read_text_if_exists(path_in_data_directory(clone, PGQ_JOIN_MARKER_FILE));
 	char	   *name = marker != NULL ? strsep(&marker, "\n") : NULL;
 
 	return name != NULL && strcmp(name, clone->name) == 0 ? marker : NULL;
@@ -276,7 +277,7 @@ run_pg_basebackup(Clone *clone, const Token *token)
 	PQExpBuffer secrets = createPQExpBuffer();
 	const char *arguments[FORWARDED_OPTIONS_MAX + 16] = {program("pg_basebackup"), "-d",
 		build_source_conninfo(clone, token, NULL, secrets), "-D", clone->server.directory, "-X",
-	"stream", "-c", "fast", "--progress", "--no-password", "--label", clone_create_lock_file(clone)};
+	"stream", "-c", "fast", "--progress", "--no-password", "--label", clone_lock_and_make_backup_label(clone)};
 	int			count = 13;
 	bool		copied;
 
@@ -332,12 +333,13 @@ static bool
 write_auto_conf(const Clone *clone, const Token *token)
 {
 	static const char *const restore_command[] = {"restore_command", NULL};
-	char	   *before = file_read(path_in_data_directory(clone, AUTO_CONF));
+	char	   *before = file_read_text_if_exists(path_in_data_directory(clone, AUTO_CONF));
 	Settings	settings = clone->leader_settings;
 	Settings	none = {0};
 	const char *listen = "";
 
-	file_write(path_in_data_directory(clone, AUTO_CONF), read_settings_from_marker(clone));
+	file_write_durably_or_exit(path_in_data_directory(clone, AUTO_CONF),
+							   read_settings_from_marker(clone));
 	conf_update_file(path_in_data_directory(clone, AUTO_CONF), node_local_settings, &none);
 
 	/*
@@ -348,7 +350,7 @@ write_auto_conf(const Clone *clone, const Token *token)
 		conf_update_file(path_in_data_directory(clone, AUTO_CONF), restore_command, &none);
 	if (clone->server.config_directory != NULL)
 		listen = server_setting(&clone->server, "listen_addresses");
-	listen = needed_listen_addresses(clone->host, listen != NULL ? listen : "localhost");
+	listen = listen_addresses_override_for_host(clone->host, listen != NULL ? listen : "localhost");
 	if (listen != NULL)
 		settings_add(&settings, "listen_addresses", listen);
 	settings_add(&settings, "port", psprintf("%d", clone->pg_port));
@@ -363,7 +365,7 @@ write_auto_conf(const Clone *clone, const Token *token)
 		settings_add(&settings, clone->extra.names[i], clone->extra.values[i]);
 	conf_update_file(path_in_data_directory(clone, AUTO_CONF), NULL, &settings);
 	return before == NULL ||
-		strcmp(before, file_read(path_in_data_directory(clone, AUTO_CONF))) != 0;
+		strcmp(before, file_read_text_if_exists(path_in_data_directory(clone, AUTO_CONF))) != 0;
 }
 
 /*
@@ -395,16 +397,16 @@ write_hba_and_missing_config(const Clone *clone, const Token *token)
  * that the copy is complete.  On failure, removes the partial copy and returns false.
  */
 bool
-clone_take_base_backup(Clone *clone, const Token *token)
+clone_create_standby_from_base_backup(Clone *clone, const Token *token)
 {
 	if (!run_pg_basebackup(clone, token))
 	{
-		(void) clone_clean_up_interrupted(clone);
-		target_dirs_remove_partial(clone);
+		(void) clone_kill_and_remove_interrupted_backup(clone);
+		target_dirs_delete_all_contents(clone);
 		return false;
 	}
 	remove_source_member_files(clone);
-	file_write(path_in_data_directory(clone, "standby.signal"), "");
+	file_write_durably_or_exit(path_in_data_directory(clone, "standby.signal"), "");
 	write_join_marker(clone);
 	clone_remove_lock_file(clone);
 	return true;
@@ -470,7 +472,7 @@ clone_adopt_restored_backup(const Clone *clone, PGconn *leader)
 		return false;
 	remove_source_member_files(clone);
 	(void) unlink(path_in_data_directory(clone, "recovery.signal"));
-	file_write(path_in_data_directory(clone, "standby.signal"), "");
+	file_write_durably_or_exit(path_in_data_directory(clone, "standby.signal"), "");
 	write_join_marker(clone);
 	return true;
 }
@@ -481,10 +483,10 @@ clone_adopt_restored_backup(const Clone *clone, PGconn *leader)
  * changed, so that a running server needs a restart.
  */
 bool
-clone_configure(const Clone *clone, const Token *token)
+clone_write_config_and_credentials(const Clone *clone, const Token *token)
 {
 	char	   *secret = psprintf("%s\n", token->secret);
-	char	   *before = file_read(path_in_data_directory(clone, SECRET_FILE));
+	char	   *before = file_read_text_if_exists(path_in_data_directory(clone, SECRET_FILE));
 	bool		changed = write_auto_conf(clone, token) || before == NULL ||
 		strcmp(before, secret) != 0;
 

@@ -55,9 +55,9 @@ extern bool clone_has_join_marker(const Clone *clone);
 
 extern bool clone_adopt_restored_backup(const Clone *clone, PGconn *leader);
 
-extern bool clone_take_base_backup(Clone *clone, const Token *token);
+extern bool clone_create_standby_from_base_backup(Clone *clone, const Token *token);
 
-extern bool clone_configure(const Clone *clone, const Token *token);
+extern bool clone_write_config_and_credentials(const Clone *clone, const Token *token);
 extern void clone_remove_join_marker(const Clone *clone);
 
 extern bool clone_read_leader_settings(Clone *clone, PGconn *leader);

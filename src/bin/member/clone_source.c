@@ -34,13 +34,13 @@ is_damaged(const Member *member)
 static const char *
 reason_unfit_as_source(const Survey *survey, const Member *member)
 {
-	const char *lag = member_reported_field(member, "lag_bytes");
+	const char *lag = member_get_members_view_column(member, "lag_bytes");
 
 	if (member->endpoint == NULL)
 		return member->error != NULL ? member->error : "it does not answer";
-	if (is_true(member_status_field(member, "needs_rewind")))
+	if (is_true(member_get_status_view_column(member, "needs_rewind")))
 		return "it needs a rewind";
-	if (!member->streaming || member_status_field(member, "leader") == NULL || lag == NULL)
+	if (!member->streaming || member_get_status_view_column(member, "leader") == NULL || lag == NULL)
 		return member->reason != NULL ? member->reason : "it does not stream";
 	if (member_query_is_delayed(survey, member))
 		return "it replays its WAL later";
@@ -53,9 +53,9 @@ reason_unfit_as_source(const Survey *survey, const Member *member)
 static bool
 is_at_same_site(const Join *join, const Survey *survey, const Member *member)
 {
-	const char *site = member_reported_field(member, "site");
+	const char *site = member_get_members_view_column(member, "site");
 	const char *wanted = join->site != NULL ?
-		join->site : member_reported_field(survey->leader, "site");
+		join->site : member_get_members_view_column(survey->leader, "site");
 
 	return strcmp(site != NULL ? site : "", wanted != NULL ? wanted : "") == 0;
 }
@@ -72,7 +72,7 @@ is_other_standby(const Join *join, const Survey *survey, const Member *member)
 static int64
 lag_bytes(const Member *member)
 {
-	return atoll(member_reported_field(member, "lag_bytes"));
+	return atoll(member_get_members_view_column(member, "lag_bytes"));
 }
 
 /*

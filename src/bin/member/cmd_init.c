@@ -86,7 +86,7 @@ run_initdb(const Setup *setup)
 	printf("making a new server in %s\n", setup->server.directory);
 	if (!run_program(arguments, NULL, NULL))
 		return false;
-	file_write(mark_of(setup), "");
+	file_write_durably_or_exit(mark_of(setup), "");
 	return true;
 }
 
@@ -175,9 +175,9 @@ connect_to(const Setup *setup, const CommonOptions *given)
 		wait_for_start(setup->server.directory);
 	if (common.timeout == 0)
 		common.timeout = 30;
-	endpoints_close(&endpoints);	/* it was restarted */
-	spec = spec_create(&common, &endpoints);
-	endpoints_query(&endpoints, spec, "SELECT 1");
+	endpoints_disconnect_and_clear(&endpoints);	/* it was restarted */
+	spec = connspec_create_from_options(&common, &endpoints);
+	endpoints_connect_and_query_all(&endpoints, spec, "SELECT 1");
 	if (interrupted())
 		exit(EXIT_INTERRUPTED);
 	if (endpoints.list[0].error != NULL)
@@ -373,7 +373,7 @@ init(Setup *setup, CommonOptions *common, bool initdb)
 		if (common->username == NULL)
 			common->username = pg_strdup(get_user_name_or_exit(progname));
 		setup->superuser = common->username;
-		libpq_env_clear();
+		libpq_env_unset_permanently();
 		if (!make_directory(setup, common))
 			return interrupted() ? EXIT_INTERRUPTED : EXIT_DEGRADED;
 		common->host = common->port = NULL;

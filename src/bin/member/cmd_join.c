@@ -139,7 +139,7 @@ print_attribute_retry_hint(const Join *join)
 {
 	const MemberAttributes remaining =
 		{.kind = "learner", .zone = join->attributes.zone, .preferred = join->attributes.preferred};
-	const char *set_command = member_attributes_set_command(&remaining, join->clone.name);
+	const char *set_command = member_attributes_format_set_command(&remaining, join->clone.name);
 
 	if (!join->replaced_removed)
 		return;
@@ -206,7 +206,7 @@ clone_from_member(Join *join, const Member *source)
 	printf("copying %s (%s:%s) to %s\n", source->name, clone->source_host, clone->source_port,
 		   clone->server.directory);
 	reserve_wal(source->endpoint->conn);
-	if (clone_take_base_backup(clone, join->token))
+	if (clone_create_standby_from_base_backup(clone, join->token))
 		return true;
 	if (interrupted())
 		printf("interrupted: nothing is left of the copy\n");
@@ -237,7 +237,7 @@ clone_from_standby(Join *join, const Survey *survey, const Member *standby)
 
 	if (follows_leader)
 		reserve_wal(survey->leader->endpoint->conn);
-	if (!target_dirs_map_from_standby(&join->clone, standby->endpoint->conn) ||
+	if (!target_dirs_add_standby_tablespace_maps(&join->clone, standby->endpoint->conn) ||
 		!clone_from_member(join, standby))
 		return false;
 	if (follows_leader)
@@ -289,7 +289,7 @@ configure_new_member(Join *join, const Survey *survey)
 {
 	const Member *same = survey_find_member(survey, join->clone.name);
 
-	if (join->resumes && same != NULL && !member_is_pending_learner(same))
+	if (join->resumes && same != NULL && !member_is_unresponsive_learner(same))
 		return true;
 	join->clone.networks = join->networks;
 	join->clone.network_count = join->network_count;
@@ -302,7 +302,7 @@ configure_new_member(Join *join, const Survey *survey)
 		join->networks[join->network_count++] = survey->members[i].host;
 	join->networks[join->network_count++] = join->clone.host;
 	join->clone.member_count = join->network_count - join->clone.network_count;
-	join->config_changed = clone_configure(&join->clone, join->token);
+	join->config_changed = clone_write_config_and_credentials(&join->clone, join->token);
 	return true;
 }
 
@@ -383,7 +383,7 @@ is_pending_at_own_address(const Join *join)
 {
 	Survey	   *survey = survey_collect(&join->common);
 	const Member *member = survey_find_member(survey, join->clone.name);
-	bool		invited = member != NULL && member_is_pending_learner(member) &&
+	bool		invited = member != NULL && member_is_unresponsive_learner(member) &&
 		join_has_same_address(join, member);
 
 	survey_free(survey);
@@ -416,8 +416,8 @@ add_member_on_leader(const Join *join, const Survey *survey, PGconn *leader)
 		strcmp(member_attributes_get(survey, same).kind, join->kind) != 0)
 		return true;
 	/* An earlier run registered the member with a different address.  Remove that entry first. */
-	if (same != NULL && member_is_pending_learner(same) && !join_has_same_address(join, same) &&
-		!remove_member(leader, same->name))
+	if (same != NULL && member_is_unresponsive_learner(same) &&
+		!join_has_same_address(join, same) && !remove_member(leader, same->name))
 		return false;
 	printf("adding it as %s \"%s\"\n", join->kind, join->clone.name);
 	result = change_membership_with_retry(leader, "SELECT quorum.add_member($1, $2, $3, $4::interval)", 4, values,
@@ -501,9 +501,10 @@ check_and_clone(Join *join, const Survey *survey, PGconn *leader)
 	return clone_read_leader_settings(&join->clone, leader) &&
 		join_check_preconditions(join, survey, leader) &&
 		(join->resumes || target_dirs_read_leader_layout(&join->clone, leader)) &&
-		target_dirs_check(&join->clone, join->overwrite) &&
+		target_dirs_clean_up_and_check_usable(&join->clone, join->overwrite) &&
 		confirm_replaced_member_removal(join, survey) &&
-		target_dirs_prepare(&join->clone) && remove_replaced_member(join, survey, leader) &&
+		target_dirs_move_aside_nonempty(&join->clone) &&
+		remove_replaced_member(join, survey, leader) &&
 		clone_from_best_source(join, survey);
 }
 
@@ -551,9 +552,9 @@ run_join(Join *join)
 	printf("\"%s\" is a %s now\n", join->clone.name, join->kind);
 	fflush(stdout);
 	if (join->delayed)
-		join_show_warnings(join, "replay");
+		join_log_check_warnings_for_topic(join, "replay");
 	if (join->clone.restored)
-		join_show_warnings(join, "settings");
+		join_log_check_warnings_for_topic(join, "settings");
 	return EXIT_FINE;
 }
 
@@ -669,7 +670,7 @@ option_add_tablespace_mapping(const Option *option, char *value)
 	Clone	   *clone = option->target;
 	const Option forwarded = {.name = option->name, .target = &clone->basebackup_options};
 
-	return option_forward(&forwarded, value) && target_dirs_add_mapping(clone, value);
+	return option_append_to_forwarded(&forwarded, value) && target_dirs_add_mapping(clone, value);
 }
 
 /*
@@ -678,7 +679,7 @@ option_add_tablespace_mapping(const Option *option, char *value)
 int
 cmd_join(int argc, char **argv)
 {
-	return join_replacing_member(NULL, argc, argv);
+	return cmd_join_optionally_replacing_member(NULL, argc, argv);
 }
 
 /*
@@ -686,7 +687,7 @@ cmd_join(int argc, char **argv)
  * that is NULL.  Also used by "pg_quorum replace".  Returns the exit code.
  */
 int
-join_replacing_member(const char *old, int argc, char **argv)
+cmd_join_optionally_replacing_member(const char *old, int argc, char **argv)
 {
 	Join		join = {.wait_seconds = DEFAULT_JOIN_SECONDS, .replaces = old};
 	Clone	   *clone = &join.clone;

@@ -97,7 +97,7 @@ cmd_replace(int argc, char **argv)
 		/* The name of the old member goes, the rest is for join. */
 		admin.argument = argv[1];
 		argv[1] = argv[0];
-		return join_replacing_member(admin.argument, argc - 1, argv + 1);
+		return cmd_join_optionally_replacing_member(admin.argument, argc - 1, argv + 1);
 	}
 	read_options(argc, argv, options, replace_help, 1);
 	admin.argument = admin_require_member_argument(argc, argv);

@@ -164,9 +164,9 @@ remove_and_readd_member(const AdminOptions *admin, const Survey *survey,
 	 */
 	added = change_membership_with_retry(leader, "SELECT quorum.add_member($1, $2, $3, $4::interval)", 4, values,
 										 seconds, NULL);
-	if (admin_check_result(leader, added, &lost) == NULL)
+	if (admin_result_or_report_error(leader, added, &lost) == NULL)
 	{
-		const char *set_command = member_attributes_set_command(&attributes, values[0]);
+		const char *set_command = member_attributes_format_set_command(&attributes, values[0]);
 
 		pg_log_error_hint(set_command != NULL ? "Run the same command again, then \"%s\"." :
 						  "Run the same command again.", set_command);
@@ -174,7 +174,7 @@ remove_and_readd_member(const AdminOptions *admin, const Survey *survey,
 	}
 	if (!member_attributes_apply(&attributes, values[0], leader, seconds))
 	{
-		pg_log_error_hint("It is a member again. Run \"%s\".", member_attributes_set_command(&attributes, values[0]));
+		pg_log_error_hint("It is a member again. Run \"%s\".", member_attributes_format_set_command(&attributes, values[0]));
 		return EXIT_DEGRADED;
 	}
 	printf("%s is a member again\n", values[0]);
@@ -306,7 +306,7 @@ cmd_rejoin(int argc, char **argv)
 	if (admin.common.directory == NULL)
 		admin.common.directory = getenv("PGDATA");
 	if (admin.common.directory == NULL)
-		admin.common.directory = default_to_local_server(&admin.common)->directory;
+		admin.common.directory = options_with_local_datadir_default(&admin.common)->directory;
 	if (admin.common.directory == NULL)
 		return refuse_usage("rejoin", "no data directory given", "Use -D.");
 	if (!run_witness_state_tool(clone ? "--members" : "--whose", admin.common.directory, &stored) ||

@@ -67,7 +67,7 @@ fill_token_secrets(Token *token, PGconn *conn, const char *directory)
 		directory = result_field(rows, 0, "d");
 	if (file[0] != '/')
 		file = psprintf("%s/%s", directory, file);
-	token->secret = server_is_local(conn, directory) ? file_read(file) : NULL;
+	token->secret = server_is_local(conn, directory) ? file_read_text_if_exists(file) : NULL;
 
 	/*
 	 * A token cannot carry UTF-16, so convert such a secret file.  Members accept the secret in
@@ -152,7 +152,7 @@ print_join_line(PGconn *conn, const char *directory, const char *token_file)
 	if (token_file != NULL)
 	{
 		text = psprintf("%s\n", text);
-		if (!privileged_write_token(token_file, text))
+		if (!write_token_to_preopened_file(token_file, text))
 			file_write_secret(token_file, text);
 		printf("Copy the file \"%s\" to another host. There, as the user that will own the server:\n\n"
 			   "  %s join -D DIRECTORY%s --address=ITS_ADDRESS @%s\n\n", token_file, progname,
@@ -194,8 +194,8 @@ cmd_token(int argc, char **argv)
 	common.directory = NULL;	/* connect as the invoking user, not as the replication role */
 	if (directory != NULL && common.host == NULL && common.dbname == NULL)
 		(void) server_address(directory, &common.host, &common.port);
-	spec = spec_create(&common, &endpoints);
-	endpoints_query(&endpoints, spec, "SELECT 1");
+	spec = connspec_create_from_options(&common, &endpoints);
+	endpoints_connect_and_query_all(&endpoints, spec, "SELECT 1");
 	if (endpoints.list[0].error != NULL)
 	{
 		pg_log_error("could not connect to %s: %s", endpoint_name(&endpoints.list[0]),

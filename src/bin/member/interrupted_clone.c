@@ -44,7 +44,7 @@ lock_file_path(const Clone *clone)
  * to that backup.  Exits if another process holds the lock; failure to create the file is ignored.
  */
 const char *
-clone_create_lock_file(const Clone *clone)
+clone_lock_and_make_backup_label(const Clone *clone)
 {
 	const char *label = psprintf("pg_quorum %s %ld %d", clone->name, (long) time(NULL),
 								 (int) getpid());
@@ -214,7 +214,7 @@ contains_only_interrupted_clone(const Clone *clone, const char *label)
  * remove its files.  Logs an error and returns false if another run is still copying there.
  */
 bool
-clone_clean_up_interrupted(const Clone *clone)
+clone_kill_and_remove_interrupted_backup(const Clone *clone)
 {
 	char	   *name = lock_file_path(clone);
 	int			file = open(name, O_RDWR | O_CLOEXEC | O_NOFOLLOW);
@@ -241,10 +241,10 @@ clone_clean_up_interrupted(const Clone *clone)
 		close(file);
 		return false;
 	}
-	text = file_read(name);
+	text = file_read_text_if_exists(name);
 	label = text != NULL ? strsep(&text, "\n") : NULL;
 	if (label != NULL && label[0] != '\0' && contains_only_interrupted_clone(clone, label))
-		target_dirs_remove_partial(clone);
+		target_dirs_delete_all_contents(clone);
 	(void) unlink(name);
 	close(file);
 	return true;

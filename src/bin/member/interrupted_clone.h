@@ -7,10 +7,10 @@
 
 #include "basebackup.h"
 
-extern const char *clone_create_lock_file(const Clone *clone);
+extern const char *clone_lock_and_make_backup_label(const Clone *clone);
 
 extern void clone_remove_lock_file(const Clone *clone);
 
-extern bool clone_clean_up_interrupted(const Clone *clone);
+extern bool clone_kill_and_remove_interrupted_backup(const Clone *clone);
 
 #endif							/* PGQ_INTERRUPTED_CLONE_H */

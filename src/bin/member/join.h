@@ -37,13 +37,13 @@ typedef struct Join
 
 extern bool join_check_preconditions(const Join *join, const Survey *survey, PGconn *leader);
 
-extern void join_show_warnings(const Join *join, const char *topic);
+extern void join_log_check_warnings_for_topic(const Join *join, const char *topic);
 
 extern bool join_is_at_leader_site(const Join *join, const Survey *survey);
 
 extern int	join_list_clone_sources(const Join *join, const Survey *survey, const Member **sources);
 
 extern bool join_has_same_address(const Join *join, const Member *member);
-extern bool member_is_pending_learner(const Member *member);
+extern bool member_is_unresponsive_learner(const Member *member);
 
 #endif							/* PGQ_JOIN_H */

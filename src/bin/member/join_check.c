@@ -80,7 +80,7 @@ bool
 join_has_same_address(const Join *join, const Member *member)
 {
 	return strcmp(member->host, join->clone.host) == 0 &&
-		atoi(member_reported_field(member, "quorum_port")) == join->quorum_port;
+		atoi(member_get_members_view_column(member, "quorum_port")) == join->quorum_port;
 }
 
 /*
@@ -88,7 +88,7 @@ join_has_same_address(const Join *join, const Member *member)
  * join leaves such an entry if the new server never responded.
  */
 bool
-member_is_pending_learner(const Member *member)
+member_is_unresponsive_learner(const Member *member)
 {
 	return !member->reachable && strcmp(member->kind, "learner") == 0;
 }
@@ -142,8 +142,8 @@ check_versions_name_and_address(const Join *join, const Survey *survey, PGconn *
 	 * it.  If we have that run's clone, the entry must have our address or be a learner that has
 	 * never responded.  Without the clone, it must meet both conditions.
 	 */
-	if (join->resumes ? join_has_same_address(join, same) || member_is_pending_learner(same) :
-		join_has_same_address(join, same) && member_is_pending_learner(same))
+	if (join->resumes ? join_has_same_address(join, same) || member_is_unresponsive_learner(same) :
+		join_has_same_address(join, same) && member_is_unresponsive_learner(same))
 		return true;
 	return refuse("a member named \"%s\" exists already",
 				  psprintf("Choose another name with --name, or write \"%s replace %s\" instead of \"%s join\".", progname,
@@ -182,23 +182,24 @@ check_walsenders_and_slots(const Join *join, const Survey *survey, PGconn *leade
 		pg_log_error("max_wal_senders or max_replication_slots is too small for another member");
 		pg_log_error_detail("They are %d and %d on the leader.", max_walsenders, slots);
 		pg_log_error_hint("On the leader: %s %s", progname,
-						  survey_command_for_member_host(survey, survey->leader,
-														 psprintf("settings max_wal_senders=%d max_replication_slots=%d", members + 5, members + 5)));
+						  survey_format_command_with_datadir(survey, survey->leader,
+															 psprintf("settings max_wal_senders=%d max_replication_slots=%d", members + 5,
+																	  members + 5)));
 		return false;
 	}
 	if (slots_used >= slots &&
 		(join->replaces == NULL || survey_find_member(survey, join->replaces) == NULL))
 		return refuse("all %d replication slots of the leader are taken, a copy needs one",
 					  psprintf("Drop a slot that nobody needs, or on the leader: %s %s", progname,
-							   survey_command_for_member_host(survey, survey->leader,
-															  psprintf("settings max_replication_slots=%d", slots + 5))),
+							   survey_format_command_with_datadir(survey, survey->leader,
+																  psprintf("settings max_replication_slots=%d", slots + 5))),
 					  slots);
 	if (max_walsenders - walsenders_used >= 2)
 		return true;
 	return refuse("%d of %d streams of the leader are taken, a copy needs two",
 				  psprintf("Wait until other copies and backups have ended, or on the leader: %s %s", progname,
-						   survey_command_for_member_host(survey, survey->leader,
-														  psprintf("settings max_wal_senders=%d", max_walsenders + 5))),
+						   survey_format_command_with_datadir(survey, survey->leader,
+															  psprintf("settings max_wal_senders=%d", max_walsenders + 5))),
 				  walsenders_used, max_walsenders);
 }
 
@@ -210,7 +211,7 @@ static bool
 check_quorum_port_reachable(const Survey *survey)
 {
 	const char *host = survey->leader->host;
-	int			port = atoi(member_reported_field(survey->leader, "quorum_port"));
+	int			port = atoi(member_get_members_view_column(survey->leader, "quorum_port"));
 	const char *reason = port_refuses(host, port, survey->spec->timeout_ms);
 
 	if (reason == NULL)
@@ -227,7 +228,7 @@ check_quorum_port_reachable(const Survey *survey)
 bool
 join_is_at_leader_site(const Join *join, const Survey *survey)
 {
-	const char *leader_site = member_reported_field(survey->leader, "site");
+	const char *leader_site = member_get_members_view_column(survey->leader, "site");
 
 	return join->site == NULL || (leader_site != NULL && strcmp(leader_site, join->site) == 0);
 }
@@ -241,14 +242,15 @@ check_site(const Join *join, const Survey *survey)
 {
 	if (join_is_at_leader_site(join, survey))
 		return true;
-	if (member_reported_field(survey->leader, "site") == NULL)
+	if (member_get_members_view_column(survey->leader, "site") == NULL)
 		return refuse("the site of the voters has no name yet",
 					  psprintf("Name it first, on the leader: %s %s", progname,
-							   survey_command_for_member_host(survey, survey->leader,
-															  psprintf("set %s --site=SITE", survey->leader->name))));
+							   survey_format_command_with_datadir(survey, survey->leader,
+																  psprintf("set %s --site=SITE",
+																		   survey->leader->name))));
 	if (strcmp(join->kind, "voter") != 0)
 		return true;
-	pg_log_error("all voters are at site \"%s\"", member_reported_field(survey->leader, "site"));
+	pg_log_error("all voters are at site \"%s\"", member_get_members_view_column(survey->leader, "site"));
 	pg_log_error_hint("Leave out --kind: the member becomes a learner of its site.");
 	return false;
 }
@@ -280,7 +282,7 @@ join_check_preconditions(const Join *join, const Survey *survey, PGconn *leader)
  * backup starts with settings that might be outdated.
  */
 void
-join_show_warnings(const Join *join, const char *topic)
+join_log_check_warnings_for_topic(const Join *join, const char *topic)
 {
 	Survey	   *survey = survey_collect(&join->common);
 	const Member *member = survey_find_member(survey, join->clone.name);

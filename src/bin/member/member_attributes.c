@@ -26,7 +26,7 @@ strdup_or_null(const char *text)
 static bool
 is_future_voter(const Survey *survey, const Member *member)
 {
-	const char *values[] = {member_reported_field(member, "node_id")};
+	const char *values[] = {member_get_members_view_column(member, "node_id")};
 	PGresult   *result = query(survey->leader->endpoint->conn, "SELECT becomes = 'voter' AS votes"
 							   " FROM quorum.get_learners() WHERE node_id = $1::int4", 1, values,
 							   survey->spec->timeout_ms, NULL, NULL);
@@ -44,8 +44,9 @@ is_future_voter(const Survey *survey, const Member *member)
 MemberAttributes
 member_attributes_get(const Survey *survey, const Member *member)
 {
-	MemberAttributes attributes = {"voter", strdup_or_null(member_reported_field(member, "site")),
-	strdup_or_null(member_reported_field(member, "zone")), is_true(member_reported_field(member, "preferred"))};
+	MemberAttributes attributes = {"voter", strdup_or_null(member_get_members_view_column(member, "site")),
+	strdup_or_null(member_get_members_view_column(member, "zone")),
+								   is_true(member_get_members_view_column(member, "preferred"))};
 
 	if (strcmp(member->kind, "learner") == 0 && !is_future_voter(survey, member))
 		attributes.kind = "learner";
@@ -59,7 +60,7 @@ member_attributes_get(const Survey *survey, const Member *member)
 MemberAttributes
 member_attributes_normalize(const Survey *survey, MemberAttributes attributes)
 {
-	const char *leader_site = member_reported_field(survey->leader, "site");
+	const char *leader_site = member_get_members_view_column(survey->leader, "site");
 
 	if (attributes.kind == NULL)
 		attributes.kind = "voter";
@@ -153,7 +154,7 @@ member_attributes_apply(const MemberAttributes *attributes, const char *name, PG
  * Returns NULL if there is nothing to set.
  */
 char *
-member_attributes_set_command(const MemberAttributes *attributes, const char *name)
+member_attributes_format_set_command(const MemberAttributes *attributes, const char *name)
 {
 	PQExpBuffer text = createPQExpBuffer();
 	size_t		length_without_options;

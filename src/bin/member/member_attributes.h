@@ -25,7 +25,8 @@ extern const char *member_attributes_initial_kind(const MemberAttributes *attrib
 extern bool member_attributes_apply(const MemberAttributes *attributes, const char *name,
 									PGconn *leader, int seconds);
 
-extern char *member_attributes_set_command(const MemberAttributes *attributes, const char *name);
+extern char *member_attributes_format_set_command(const MemberAttributes *attributes,
+												  const char *name);
 
 extern PGresult *change_membership_with_retry(PGconn *leader, const char *sql, int count,
 											  const char *const *values, int seconds,

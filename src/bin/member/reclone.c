@@ -179,8 +179,8 @@ reclone_member(const AdminOptions *admin, const char *name, const char *hosts, c
 	if (running && !release_running_member(&reclone))
 		return interrupted() ? EXIT_INTERRUPTED : EXIT_DEGRADED;
 	running = running && !reclone.was_stopped;
-	file_write(reclone.request_path,
-			   running ? PGQ_CLONE_REQUEST_RUNNING : PGQ_CLONE_REQUEST_STOPPED);
+	file_write_durably_or_exit(reclone.request_path,
+							   running ? PGQ_CLONE_REQUEST_RUNNING : PGQ_CLONE_REQUEST_STOPPED);
 	printf("cloning %s; its server log shows the progress\n", name);
 	fflush(stdout);
 	if (running)

@@ -195,7 +195,7 @@ target_dirs_read_leader_layout(Clone *clone, PGconn *leader)
  * and returns false on failure.
  */
 bool
-target_dirs_map_from_standby(Clone *clone, PGconn *member)
+target_dirs_add_standby_tablespace_maps(Clone *clone, PGconn *member)
 {
 	PGresult   *rows = query_tablespace_locations(member);
 	int			count = rows != NULL ? PQntuples(rows) : 0;
@@ -316,10 +316,10 @@ check_tablespace_not_in_use(const char *path, const char *directory)
  * creates links at startup.
  */
 bool
-target_dirs_check_tablespace_links(const char *directory)
+target_dirs_check_tablespaces_not_in_use(const char *directory)
 {
 	char	   *links = psprintf("%s/pg_tblspc", directory);
-	char	   *map = file_read(psprintf("%s/tablespace_map", directory));
+	char	   *map = file_read_text_if_exists(psprintf("%s/tablespace_map", directory));
 	DIR		   *dir = opendir(links);
 	struct dirent *entry;
 	char	   *line;
@@ -360,7 +360,7 @@ can_create_directory(const char *directory)
 static bool
 backup_has_tablespace(const char *directory, uint32 oid)
 {
-	char	   *map = file_read(psprintf("%s/tablespace_map", directory));
+	char	   *map = file_read_text_if_exists(psprintf("%s/tablespace_map", directory));
 	char	   *line = psprintf("%u ", oid);
 	struct stat status;
 
@@ -480,11 +480,12 @@ target_dirs_check_owner(const Clone *clone, bool overwrite)
 
 /*
  * Check that the data, tablespace and WAL directories can receive a base backup, after removing the
- * remains of an interrupted one.  A non-empty directory requires "overwrite"; target_dirs_prepare()
- * then sets it aside.  Logs an error and returns false on failure.
+ * remains of an interrupted one.  A non-empty directory requires "overwrite";
+ * target_dirs_move_aside_nonempty() then sets it aside.  Logs an error and returns false on
+ * failure.
  */
 bool
-target_dirs_check(Clone *clone, bool overwrite)
+target_dirs_clean_up_and_check_usable(Clone *clone, bool overwrite)
 {
 	const char *directory = clone->server.directory;
 	char	   *host;
@@ -492,7 +493,7 @@ target_dirs_check(Clone *clone, bool overwrite)
 
 	if (clone_has_join_marker(clone))
 		return true;
-	if (!clone_clean_up_interrupted(clone))
+	if (!clone_kill_and_remove_interrupted_backup(clone))
 		return false;
 	if (!directory_is_empty(directory))
 	{
@@ -596,11 +597,11 @@ set_aside_external_directory(const char *directory, const char *old_data)
 
 /*
  * Rename each non-empty data, tablespace or WAL directory of the new member to NAME.before-join,
- * and create an empty one in its place.  Call target_dirs_check() first.  Does nothing if a
- * complete clone is already there.  Exits on failure, otherwise returns true.
+ * and create an empty one in its place.  Call target_dirs_clean_up_and_check_usable() first.  Does
+ * nothing if a complete clone is already there.  Exits on failure, otherwise returns true.
  */
 bool
-target_dirs_prepare(const Clone *clone)
+target_dirs_move_aside_nonempty(const Clone *clone)
 {
 	char	   *directory = realpath_or_copy(clone->server.directory);
 	char	   *kept = set_aside_path(directory);
@@ -641,7 +642,7 @@ remove_directory_contents(const char *directory)
  * They were empty before the backup, so we remove everything in them.
  */
 void
-target_dirs_remove_partial(const Clone *clone)
+target_dirs_delete_all_contents(const Clone *clone)
 {
 	remove_directory_contents(clone->server.directory);
 	for (int i = 0; i < clone->tablespace_count; i++)

@@ -13,18 +13,18 @@ extern bool target_dirs_add_mapping(Clone *clone, const char *mapping);
 
 extern const char *format_tablespace_mapping(const char *old_path, const char *new_path);
 
-extern bool target_dirs_map_from_standby(Clone *clone, PGconn *member);
+extern bool target_dirs_add_standby_tablespace_maps(Clone *clone, PGconn *member);
 
 extern bool target_dirs_check_owner(const Clone *clone, bool overwrite);
 
-extern bool target_dirs_check(Clone *clone, bool overwrite);
-extern bool target_dirs_prepare(const Clone *clone);
+extern bool target_dirs_clean_up_and_check_usable(Clone *clone, bool overwrite);
+extern bool target_dirs_move_aside_nonempty(const Clone *clone);
 
-extern bool target_dirs_check_tablespace_links(const char *directory);
+extern bool target_dirs_check_tablespaces_not_in_use(const char *directory);
 
 extern bool target_dirs_check_new_tablespace(const char *directory, uint32 oid, const char *path);
 
-extern void target_dirs_remove_partial(const Clone *clone);
+extern void target_dirs_delete_all_contents(const Clone *clone);
 extern void remove_directory_contents(const char *directory);
 
 #endif							/* PGQ_TARGET_DIRECTORIES_H */

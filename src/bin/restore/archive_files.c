@@ -150,7 +150,7 @@ archive_read_timeline_history(Archive *archive)
 	if (timeline == 0)
 		return refuse("timeline %s is not in the archive", NULL, archive->target->timeline);
 	if (!archive->failed && archive_fetch_file(archive, psprintf("%08X.history", timeline), "history"))
-		text = file_read(psprintf("%s/" WORK_DIRECTORY "/history", archive->directory));
+		text = file_read_text_if_exists(psprintf("%s/" WORK_DIRECTORY "/history", archive->directory));
 	parts[0] = (HistoryEntry) {timeline, 0};
 	archive->history_count = 1;
 	while (text != NULL && (line = strsep(&text, "\n")) != NULL &&
@@ -296,7 +296,8 @@ archive_fetch_segment(Archive *archive, uint64 segment)
 bool
 archive_check_reachable(Archive *archive)
 {
-	char	   *noted = file_read(psprintf("%s/" LAST_SEGMENT_FILE, archive->directory));
+	char	   *noted =
+		file_read_text_if_exists(psprintf("%s/" LAST_SEGMENT_FILE, archive->directory));
 	ArchiveScanResult *found = archive->found;
 
 	if (archive->last_fetched[0] == '\0' && noted != NULL)

@@ -202,7 +202,7 @@ segment_from_waldump_error(const Archive *archive, const char *text)
 static uint64
 locate_waldump_error(Archive *archive, uint64 first)
 {
-	char	   *text = file_read(archive_work_path(archive, WALDUMP_ERROR_FILE));
+	char	   *text = file_read_text_if_exists(archive_work_path(archive, WALDUMP_ERROR_FILE));
 	const char *position;
 	uint64		segment;
 	uint32		last_valid[2];
@@ -462,8 +462,9 @@ remove_scan_files(const Archive *archive)
  * restore_command cannot be run or the target timeline is unsuitable.
  */
 bool
-archive_scan_to_target(const char *directory, const char *restore_command, const BackupInfo *backup,
-					   const RecoveryTarget *target, ArchiveScanResult *found)
+archive_predict_recovery_end(const char *directory, const char *restore_command,
+							 const BackupInfo *backup, const RecoveryTarget *target,
+							 ArchiveScanResult *found)
 {
 	static Archive archive;
 	uint64		first = backup->start_lsn / backup->segment_size;
@@ -490,16 +491,16 @@ archive_scan_to_target(const char *directory, const char *restore_command, const
 
 /*
  * Check whether the point where a recovery without a target ran out of WAL is really the end of the
- * archive.  Fills in *found; fails like archive_scan_to_target().
+ * archive.  Fills in *found; fails like archive_predict_recovery_end().
  *
  * "name" is the segment that restore_command could not fetch, or NULL to check the first segment
  * that the backup needs.  If already_replayed is true, "name" was fetched and recovery ended in or
  * after it.  The scan starts only a few segments earlier, which is enough to find the last commit.
  */
 bool
-archive_scan_end(const char *directory, const char *restore_command, const BackupInfo *backup,
-				 const RecoveryTarget *target, const char *name, bool already_replayed,
-				 ArchiveScanResult *found)
+archive_verify_end_of_wal(const char *directory, const char *restore_command,
+						  const BackupInfo *backup, const RecoveryTarget *target, const char *name,
+						  bool already_replayed, ArchiveScanResult *found)
 {
 	static Archive archive;
 	uint64		first = backup->start_lsn / backup->segment_size;

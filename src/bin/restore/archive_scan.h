@@ -109,8 +109,8 @@ typedef struct ArchiveScanResult
 								 * there */
 	bool		unreachable;	/* restore_command now fails for a file that it fetched before */
 	bool		nothing_fetched;	/* restore_command has never fetched a file */
-	bool		segment_available;	/* archive_scan_end(): the requested segment is in the archive
-									 * now */
+	bool		segment_available;	/* archive_verify_end_of_wal(): the requested segment is in the
+									 * archive now */
 
 	/*
 	 * LSN of the last commit that follows the stop point although its timestamp is before the
@@ -127,9 +127,9 @@ typedef struct ArchiveScanResult
 	int			new_tablespace_count;
 } ArchiveScanResult;
 
-extern bool archive_scan_to_target(const char *directory, const char *restore_command,
-								   const BackupInfo *backup, const RecoveryTarget *target,
-								   ArchiveScanResult *found);
+extern bool archive_predict_recovery_end(const char *directory, const char *restore_command,
+										 const BackupInfo *backup, const RecoveryTarget *target,
+										 ArchiveScanResult *found);
 
 /*
  * File in the data directory that holds the name of the last segment that restore_command fetched
@@ -137,9 +137,10 @@ extern bool archive_scan_to_target(const char *directory, const char *restore_co
  */
 #define LAST_SEGMENT_FILE "pg_quorum.segment"
 
-extern bool archive_scan_end(const char *directory, const char *restore_command,
-							 const BackupInfo *backup, const RecoveryTarget *target,
-							 const char *name, bool already_replayed, ArchiveScanResult *found);
+extern bool archive_verify_end_of_wal(const char *directory, const char *restore_command,
+									  const BackupInfo *backup, const RecoveryTarget *target,
+									  const char *name, bool already_replayed,
+									  ArchiveScanResult *found);
 
 extern bool archive_copy_to_pg_wal(const char *directory, const char *restore_command,
 								   const BackupInfo *backup, ArchiveScanResult *found);

@@ -70,7 +70,7 @@ backup_read_info(BackupInfo *backup, const char *directory, bool recovery_starte
 	bool		intact;
 	ControlFileData *control = access(psprintf("%s/global/pg_control", directory), R_OK) == 0 ?
 		get_controlfile(directory, &intact) : NULL;
-	char	   *label = file_read(psprintf("%s/backup_label", directory));
+	char	   *label = file_read_text_if_exists(psprintf("%s/backup_label", directory));
 	time_t		checkpoint;
 
 	if (control == NULL || (label == NULL && !recovery_started))

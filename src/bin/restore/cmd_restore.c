@@ -190,7 +190,7 @@ print_scan_result(const Restore *restore, const ArchiveScanResult *found)
 		   found->segments == 1 ? "" : "s", LSN_FORMAT_ARGS(found->end_lsn), found->timeline);
 	printf("commits    %s%s\n", found->last_commit_time[0] != '\0' ? "up to " : "none behind the backup",
 		   found->last_commit_time);
-	restore_print_excluded_commits(found);
+	restore_print_excluded_commit_hints(found);
 	restore_print_archive_problems(restore, found);
 }
 
@@ -235,8 +235,8 @@ check_archive_up_to_target(Restore *restore, const BackupInfo *backup)
 	ArchiveScanResult found;
 
 	printf("backup     of %s, timeline %u\n", backup->started_at, backup->timeline);
-	if (!archive_scan_to_target(restore->setup.server.directory, restore->restore_command, backup,
-								&restore->target, &found))
+	if (!archive_predict_recovery_end(restore->setup.server.directory, restore->restore_command,
+									  backup, &restore->target, &found))
 		return interrupted() ? EXIT_INTERRUPTED : EXIT_DEGRADED;
 	print_scan_result(restore, &found);
 	if (restore->target.kind != TARGET_NONE)
@@ -262,12 +262,12 @@ check_first_segment_available(const Restore *restore, const BackupInfo *backup)
 	ArchiveScanResult found;
 
 	printf("backup     of %s, timeline %u\n", backup->started_at, backup->timeline);
-	if (!archive_scan_end(restore->setup.server.directory, restore->restore_command, backup,
-						  &restore->target, NULL, false, &found))
+	if (!archive_verify_end_of_wal(restore->setup.server.directory, restore->restore_command,
+								   backup, &restore->target, NULL, false, &found))
 		return interrupted() ? EXIT_INTERRUPTED : EXIT_DEGRADED;
 	if (found.segment_available)
 	{
-		restore_print_excluded_commits(&found);
+		restore_print_excluded_commit_hints(&found);
 		return EXIT_FINE;
 	}
 	print_scan_result(restore, &found);
@@ -292,21 +292,21 @@ configure_for_recovery(Restore *restore)
 	restore_path(restore, "standby.signal"), restore_path(restore, SECRET_FILE), NULL};
 	const char *directory = restore->setup.server.config_directory;
 	const char *listened = restore_get_effective_setting(restore, "listen_addresses");
-	const char *listen = restore_fix_listen_addresses(listened, restore->setup.host);
+	const char *listen = restore_get_corrected_listen_addresses(listened, restore->setup.host);
 
 	restore->original_logical_workers = restore_get_original_setting(restore, LOGICAL_WORKERS_GUC);
 	restore_write_marker(restore);
 	(void) run_program(clean, NULL, NULL);
 	settings_add(&settings, "restore_command", restore->target.kind != TARGET_NONE ?
 				 restore->restore_command :
-				 restore_build_waiting_command(restore->restore_command));
+				 restore_wrap_command_to_pause_at_wal_gap(restore->restore_command));
 	settings_add(&settings, "recovery_target_action", "promote");
 	settings_add(&settings, "hot_standby", "off");
 	settings_add(&settings, LOGICAL_WORKERS_GUC, "0");
 	target_add_settings(&restore->target, &settings);
 	if (restore->common.port != NULL)
 		settings_add(&settings, "port", restore->common.port);
-	restore_isolate_from_old_cluster(restore, &settings);
+	restore_apply_no_archive_settings(restore, &settings);
 	if (listen != NULL)
 	{
 		settings_add(&settings, "listen_addresses", listen);
@@ -316,7 +316,7 @@ configure_for_recovery(Restore *restore)
 	conf_update_file(restore_path(restore, AUTO_CONF), old_replication_settings, &settings);
 	conf_create_missing_files(directory != NULL ? directory : restore->setup.server.directory);
 	setup_secrets(&restore->setup);
-	file_write(restore_path(restore, "recovery.signal"), "");
+	file_write_durably_or_exit(restore_path(restore, "recovery.signal"), "");
 }
 
 /*
@@ -334,7 +334,7 @@ restart_without_recovery_settings(Restore *restore)
 	const Settings own = restore_setting_overrides(restore);
 	Settings	settings = {0};
 
-	restore_remove_overridden_settings(restore, &own);
+	restore_remove_overridden_broadcast_items(restore, &own);
 	if (setup->name != NULL)
 		settings_add(&settings, "quorum.node_name", setup->name);
 	if (setup->host != NULL)
@@ -344,7 +344,7 @@ restart_without_recovery_settings(Restore *restore)
 				default_quorum_port(atoi(restore_get_effective_setting(restore, "port")));
 		settings_add(&settings, "quorum.address", format_address(setup->host, setup->quorum_port));
 	}
-	restore_isolate_from_old_cluster(restore, &settings);
+	restore_apply_no_archive_settings(restore, &settings);
 	conf_update_file(restore_path(restore, AUTO_CONF), recovery_only_settings, &settings);
 	if (strcmp(restore_get_configured_setting(restore, LOGICAL_WORKERS_GUC), workers) != 0)
 	{
@@ -368,7 +368,7 @@ check_backup_and_archive(Restore *restore)
 	int			code;
 
 	if (!backup_read_info(&backup, restore->setup.server.directory, restore->marker != NULL) ||
-		!target_dirs_check_tablespace_links(restore->setup.server.directory) ||
+		!target_dirs_check_tablespaces_not_in_use(restore->setup.server.directory) ||
 		!restore_resolve_target_time(restore))
 		return interrupted() ? EXIT_INTERRUPTED : EXIT_DEGRADED;
 	if (strtoul(restore->target.timeline, NULL, 0) == backup.current_timeline)
@@ -412,7 +412,7 @@ recover_to_primary(Restore *restore)
 	}
 	if (!runs)
 		configure_for_recovery(restore);
-	return restore_run_recovery(restore) ? EXIT_FINE :
+	return restore_start_and_recover_to_primary(restore) ? EXIT_FINE :
 		interrupted() ? EXIT_INTERRUPTED : EXIT_DEGRADED;
 }
 
@@ -454,7 +454,7 @@ disable_archiving_on_resume(const Restore *restore)
 	if (server_address(restore->setup.server.directory, &host, &port) &&
 		!server_stop(&restore->setup.server))
 		return false;
-	restore_isolate_from_old_cluster(restore, &settings);
+	restore_apply_no_archive_settings(restore, &settings);
 	conf_update_file(restore_path(restore, AUTO_CONF), NULL, &settings);
 	return true;
 }
@@ -495,13 +495,13 @@ run_restore(Restore *restore)
 	char	   *port;
 	int			code;
 
-	restore->marker = file_read(restore_path(restore, RESTORE_MARKER_FILE));
+	restore->marker = file_read_text_if_exists(restore_path(restore, RESTORE_MARKER_FILE));
 	if (restore->marker == NULL && !check_backup_command_finished(restore))
 		return EXIT_DEGRADED;
 	if (restore->marker == NULL && restore->backup_command != NULL && !run_backup_command(restore))
 		return EXIT_DEGRADED;
-	libpq_env_clear();			/* only now, because the backup tool might need the PG* environment
-								 * variables */
+	libpq_env_unset_permanently();	/* only now, because the backup tool might need the PG*
+									 * environment variables */
 	if (restore->marker == NULL && server_address(setup->server.directory, &host, &port))
 		return refuse_exit("a server runs in \"%s\"",
 						   psprintf("\"%s init\" makes a cluster of a server that runs.", progname),

@@ -58,7 +58,7 @@ restore_confirm_replacing_cluster(const Restore *restore)
  * to "settings", which the caller must write.
  */
 void
-restore_isolate_from_old_cluster(const Restore *restore, Settings *settings)
+restore_apply_no_archive_settings(const Restore *restore, Settings *settings)
 {
 	static const char *const of_old_cluster[] = {"quorum.pgbouncer", NULL};
 	const Settings none = {0};
@@ -86,7 +86,8 @@ connect_to_restored_server(const Restore *restore, const char *database)
 	common.timeout = 30;
 	if (common.dbname == NULL)
 		common.dbname = pg_strdup(database);
-	endpoints_query(endpoints, spec_create(&common, endpoints), "SELECT 1");
+	endpoints_connect_and_query_all(endpoints, connspec_create_from_options(&common, endpoints),
+									"SELECT 1");
 	return &endpoints->list[0];
 }
 

@@ -58,13 +58,13 @@ extern void restore_write_marker(const Restore *restore);
 
 /* ---- run_recovery.c ---------------------------------------------------------- */
 
-extern bool restore_run_recovery(const Restore *restore);
+extern bool restore_start_and_recover_to_primary(const Restore *restore);
 
-extern char *restore_build_waiting_command(const char *from);
+extern char *restore_wrap_command_to_pause_at_wal_gap(const char *from);
 
 extern void restore_print_archive_problems(const Restore *restore, const ArchiveScanResult *found);
 
-extern void restore_print_excluded_commits(const ArchiveScanResult *found);
+extern void restore_print_excluded_commit_hints(const ArchiveScanResult *found);
 
 extern bool restore_confirm_ambiguous_time(const Restore *restore, const ArchiveScanResult *found);
 
@@ -72,7 +72,7 @@ extern bool restore_confirm_missing_wal(const Restore *restore, const ArchiveSca
 
 /* ---- restored_config.c ------------------------------------------------------ */
 
-extern char *restore_fix_listen_addresses(const char *configured, const char *host);
+extern char *restore_get_corrected_listen_addresses(const char *configured, const char *host);
 
 /* ---- isolate.c ----------------------------------------------------------- */
 
@@ -91,7 +91,7 @@ extern bool restore_server_accepts_writes(const Restore *restore);
 
 extern Settings restore_setting_overrides(const Restore *restore);
 
-extern void restore_isolate_from_old_cluster(const Restore *restore, Settings *settings);
+extern void restore_apply_no_archive_settings(const Restore *restore, Settings *settings);
 extern bool restore_disable_or_confirm_subscriptions(const Restore *restore);
 
 extern bool restore_override_cluster_settings(const Restore *restore);
@@ -100,6 +100,7 @@ extern bool restore_override_cluster_settings(const Restore *restore);
 
 extern bool restore_find_extension_database(Restore *restore);
 
-extern void restore_remove_overridden_settings(const Restore *restore, const Settings *overrides);
+extern void restore_remove_overridden_broadcast_items(const Restore *restore,
+													  const Settings *overrides);
 
 #endif							/* PGQ_RESTORE_H */

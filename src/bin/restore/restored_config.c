@@ -54,9 +54,9 @@ is_overridden_entry(const char *line, const Settings *overrides)
  * not apply them.  Must be called before the server becomes a member.
  */
 void
-restore_remove_overridden_settings(const Restore *restore, const Settings *overrides)
+restore_remove_overridden_broadcast_items(const Restore *restore, const Settings *overrides)
 {
-	char	   *payload = file_read(restore_path(restore, BROADCAST_FILE));
+	char	   *payload = file_read_text_if_exists(restore_path(restore, BROADCAST_FILE));
 	PQExpBuffer kept = createPQExpBuffer();
 	size_t		length = payload != NULL ? strlen(payload) : 0;
 	char	   *line;
@@ -67,7 +67,7 @@ restore_remove_overridden_settings(const Restore *restore, const Settings *overr
 			appendPQExpBuffer(kept, "%s%s", line, payload != NULL ? "\n" : "");
 	}
 	if (kept->len < length)
-		file_write(restore_path(restore, BROADCAST_FILE), kept->data);
+		file_write_durably_or_exit(restore_path(restore, BROADCAST_FILE), kept->data);
 	destroyPQExpBuffer(kept);
 }
 
@@ -85,7 +85,7 @@ restore_find_extension_database(Restore *restore)
 	static const char sql[] =
 		"SELECT datname FROM pg_catalog.pg_database WHERE datallowconn AND (oid = $1::pg_catalog.oid OR $2 = '')"
 		" ORDER BY oid = $1::pg_catalog.oid DESC, datname = 'postgres' DESC, datistemplate, oid LIMIT 1";
-	char	   *payload = file_read(restore_path(restore, BROADCAST_FILE));
+	char	   *payload = file_read_text_if_exists(restore_path(restore, BROADCAST_FILE));
 	char	   *entry = payload != NULL ? strstr(payload, DATABASE_ENTRY) : NULL;
 	const char *given = restore->common.dbname;
 	unsigned long oid = entry != NULL ? strtoul(entry + strlen(DATABASE_ENTRY), NULL, 10) : 0;
@@ -145,7 +145,7 @@ append_to_list(PQExpBuffer list, const char *name)
  * would remain.
  */
 char *
-restore_fix_listen_addresses(const char *configured, const char *host)
+restore_get_corrected_listen_addresses(const char *configured, const char *host)
 {
 	PQExpBuffer kept = createPQExpBuffer();
 	bool		missing = false;

@@ -57,7 +57,7 @@
  * Used for a recovery without a target.
  */
 char *
-restore_build_waiting_command(const char *from)
+restore_wrap_command_to_pause_at_wal_gap(const char *from)
 {
 	PQExpBuffer text = createPQExpBuffer();
 
@@ -137,7 +137,7 @@ restore_print_archive_problems(const Restore *restore, const ArchiveScanResult *
  * that an earlier restore branched off from, and those affected by clock skew between leaders.
  */
 void
-restore_print_excluded_commits(const ArchiveScanResult *found)
+restore_print_excluded_commit_hints(const ArchiveScanResult *found)
 {
 	if (found->bypassed_timeline != 0)
 		printf("timeline   an earlier restore ended %s. What came later is on --timeline=%u\n",
@@ -208,8 +208,8 @@ check_end_of_archive(const Restore *restore, const char *name, bool already_repl
 	ArchiveScanResult found;
 
 	if (!backup_read_info(&backup, restore->setup.server.directory, true) ||
-		!archive_scan_end(restore->setup.server.directory, restore->restore_command, &backup,
-						  &restore->target, name, already_replayed, &found))
+		!archive_verify_end_of_wal(restore->setup.server.directory, restore->restore_command,
+								   &backup, &restore->target, name, already_replayed, &found))
 		return false;
 	if (found.segment_available)
 		return true;
@@ -232,7 +232,7 @@ check_end_of_archive(const Restore *restore, const char *name, bool already_repl
 static char *
 read_wal_name_from_file(const Restore *restore, const char *file)
 {
-	char	   *name = file_read(restore_path(restore, file));
+	char	   *name = file_read_text_if_exists(restore_path(restore, file));
 
 	if (name != NULL)
 		name[strcspn(name, "\n")] = '\0';
@@ -367,7 +367,7 @@ wait_for_primary(const Restore *restore, pid_t *starter)
  * that the operator did not accept.
  */
 bool
-restore_run_recovery(const Restore *restore)
+restore_start_and_recover_to_primary(const Restore *restore)
 {
 	const char *directory = restore->setup.server.directory;
 	pid_t		starter = 0;
@@ -376,7 +376,8 @@ restore_run_recovery(const Restore *restore)
 	char	   *port;
 
 	printf("recovering%s%s\n", restore->target_description[0] != '\0' ? " to " : "", restore->target_description);
-	file_write(restore_path(restore, RESTORE_PID_FILE), psprintf("%d\n", (int) getpid()));
+	file_write_durably_or_exit(restore_path(restore, RESTORE_PID_FILE),
+							   psprintf("%d\n", (int) getpid()));
 	if (!server_address(directory, &host, &port))
 		starter = start_server_in_background(restore);
 	done = wait_for_primary(restore, &starter);

@@ -52,7 +52,7 @@ restore_add_set_option(Restore *restore, const char *assignment)
 {
 	Settings	one = {0};
 
-	settings_parse(&one, assignment);
+	settings_add_from_assignment(&one, assignment);
 	settings_add(is_recovery_target_setting(one.names[0]) ? &restore->requested_target :
 				 &restore->setup.extra,
 				 one.names[0], one.values[0]);
@@ -198,6 +198,6 @@ restore_write_marker(const Restore *restore)
 						  restore_get_original_setting(restore, recovery_target_settings[i]));
 	appendPQExpBuffer(text, "restore_command=%s\n" LOGICAL_WORKERS_GUC "=%s\n", restore->restore_command,
 					  restore->original_logical_workers);
-	file_write(restore_path(restore, RESTORE_MARKER_FILE), text->data);
+	file_write_durably_or_exit(restore_path(restore, RESTORE_MARKER_FILE), text->data);
 	destroyPQExpBuffer(text);
 }

@@ -24,7 +24,7 @@ typedef struct MemberValues
 	bool		delayed[MEMBERS_MAX];
 } MemberValues;
 
-/* The queries with which member_values_collect() fills a MemberValues. */
+/* The queries with which member_settings_poll_until_converged() fills a MemberValues. */
 typedef struct MemberValuesQuery
 {
 	const char *table_sql;		/* for normal members: reads the member's own tables */
@@ -32,19 +32,24 @@ typedef struct MemberValuesQuery
 								 * (name, member, value)", which the caller supplies */
 } MemberValuesQuery;
 
-extern void member_values_collect(const Survey *survey, const MemberValuesQuery *queries,
-								  int wait_ms, MemberValues *states);
+extern void member_settings_poll_until_converged(const Survey *survey,
+												 const MemberValuesQuery *queries, int wait_ms,
+												 MemberValues *states);
 
-extern bool member_values_warn_missing(const Survey *survey, const MemberValues *states);
+extern bool member_settings_warn_silent_or_lagging(const Survey *survey,
+												   const MemberValues *states);
 
-extern const PGresult *member_values_reference_rows(const Survey *survey,
-													const MemberValues *states);
+extern const PGresult *member_settings_reference_rows(const Survey *survey,
+													  const MemberValues *states);
 
-extern char *member_values_names_in_state(const Survey *survey, const MemberValues *states,
-										  const PGresult *rows, int row, const char *state);
+extern char *member_settings_list_members_in_state(const Survey *survey, const MemberValues *states,
+												   const PGresult *rows, int row,
+												   const char *state);
 
-extern const char *member_values_find_state(const Survey *survey, const MemberValues *states,
-											const PGresult *rows, int row, const char *prefix);
+extern const char *member_settings_find_state_by_prefix(const Survey *survey,
+														const MemberValues *states,
+														const PGresult *rows, int row,
+														const char *prefix);
 
 extern bool validate_on_members(const Survey *survey, const char *only, const char *sql, int count,
 								const char *const *values);
@@ -64,8 +69,8 @@ extern bool restart_add_pending_members(RestartRequest *restart, const Survey *s
 extern int	restart_start_and_wait(const CommonOptions *common, const Survey *survey,
 								   const RestartRequest *restart);
 
-extern int	restart_pending_and_recheck(const CommonOptions *common, const Survey *survey,
-										const RestartRequest *restart);
+extern int	restart_requested_then_still_pending(const CommonOptions *common, const Survey *survey,
+												 const RestartRequest *restart);
 
 extern int	restart_show_progress(const Survey *survey, bool wait_for_end);
 

@@ -34,7 +34,7 @@ COMMON_HELP
 static int
 print_rules(const Survey *survey, const MemberValues *states)
 {
-	const PGresult *rows = member_values_reference_rows(survey, states);
+	const PGresult *rows = member_settings_reference_rows(survey, states);
 	bool		everywhere = true;
 
 	if (rows == NULL)
@@ -43,8 +43,8 @@ print_rules(const Survey *survey, const MemberValues *states)
 		puts("members have no access rules in common");
 	for (int i = 0; i < PQntuples(rows); i++)
 	{
-		const char *differs = member_values_names_in_state(survey, states, rows, i, "differs");
-		const char *behind = member_values_names_in_state(survey, states, rows, i, "behind");
+		const char *differs = member_settings_list_members_in_state(survey, states, rows, i, "differs");
+		const char *behind = member_settings_list_members_in_state(survey, states, rows, i, "behind");
 
 		printf(" %s", result_field(rows, i, "value"));
 		if (differs != NULL)
@@ -54,19 +54,19 @@ print_rules(const Survey *survey, const MemberValues *states)
 		puts("");
 		everywhere &= differs == NULL;
 	}
-	everywhere &= member_values_warn_missing(survey, states);
+	everywhere &= member_settings_warn_silent_or_lagging(survey, states);
 	return everywhere ? EXIT_FINE : EXIT_DEGRADED;
 }
 
 static void
 print_members_with_rule(const Survey *survey, const MemberValues *states, const char *rule)
 {
-	const PGresult *rows = member_values_reference_rows(survey, states);
+	const PGresult *rows = member_settings_reference_rows(survey, states);
 
 	for (int i = 0; rows != NULL && i < PQntuples(rows); i++)
 	{
 		const char *members = strcmp(result_field(rows, i, "value"), rule) == 0 ?
-			member_values_names_in_state(survey, states, rows, i, "applied") : NULL;
+			member_settings_list_members_in_state(survey, states, rows, i, "applied") : NULL;
 
 		if (members != NULL)
 			printf("added on %s\n", members);
@@ -92,7 +92,7 @@ run_hba_action(const CommonOptions *common, const char *action, const char *rule
 	{
 		if (adds && !validate_on_members(survey, NULL, "SELECT quorum.hba_try($1)", 1, values))
 			return EXIT_DEGRADED;
-		leader = leader_connect(common, &code);
+		leader = leader_connect_for_admin_functions(common, &code);
 		if (leader == NULL)
 			return code;
 		result = leader_execute_change(leader, adds ? "SELECT quorum.hba_add($1)" : "SELECT quorum.hba_remove($1)",
@@ -102,7 +102,8 @@ run_hba_action(const CommonOptions *common, const char *action, const char *rule
 		PQclear(result);
 		PQfinish(leader);
 	}
-	member_values_collect(survey, &rules_query, rule != NULL ? APPLY_TIMEOUT_MS : 0, &states);
+	member_settings_poll_until_converged(survey, &rules_query, rule != NULL ? APPLY_TIMEOUT_MS : 0,
+										 &states);
 	code = print_rules(survey, &states);
 	if (adds && rule != NULL)
 		print_members_with_rule(survey, &states, rule);

@@ -41,7 +41,7 @@ static int
 stop_rolling_restart(const CommonOptions *common, const Survey *survey)
 {
 	int			code = EXIT_DEGRADED;
-	PGconn	   *leader = leader_connect(common, &code);
+	PGconn	   *leader = leader_connect_for_admin_functions(common, &code);
 	PGresult   *result;
 
 	if (leader == NULL)
@@ -111,7 +111,7 @@ update_old_release(const CommonOptions *common, const Survey *survey, bool yes, 
 	puts("The members run an older release. Each one leads once, as that restarts it.");
 	if (!yes && !ask_yes("Go on?"))
 		return EXIT_DEGRADED;
-	code = restart_voters_by_switchover(common, survey);
+	code = restart_outdated_voters_by_switchover(common, survey);
 	return code == EXIT_FINE ?
 		update_extension_unless_kept(common, survey, RESTART_ALL, keep_extension) : code;
 }
@@ -146,7 +146,7 @@ run_restart_command(const CommonOptions *common, RestartMode mode, RestartReques
 	}
 	if (!yes && !confirm_restart(restart))
 		return EXIT_DEGRADED;
-	code = mode == RESTART_PENDING ? restart_pending_and_recheck(common, survey, restart) :
+	code = mode == RESTART_PENDING ? restart_requested_then_still_pending(common, survey, restart) :
 		restart_start_and_wait(common, survey, restart);
 	return code == EXIT_FINE ?
 		update_extension_unless_kept(common, survey, mode, keep_extension) : code;

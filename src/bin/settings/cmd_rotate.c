@@ -97,7 +97,8 @@ query_leader_flush_lsn(const Survey *survey)
 static bool
 delayed_standby_received_step(const Member *member, uint64 end)
 {
-	return end != 0 && member_has_old_password(member) && parse_lsn(member->lsn) >= end;
+	return end != 0 && member_is_delayed_and_rejects_password(member) &&
+		parse_lsn(member->lsn) >= end;
 }
 
 /*
@@ -229,7 +230,7 @@ start_step_on_leader(const CommonOptions *common, int step, int timeout_ms)
 {
 	const char *values[] = {psprintf("%d", step)};
 	int			code = EXIT_DEGRADED;
-	PGconn	   *leader = leader_connect(common, &code);
+	PGconn	   *leader = leader_connect_for_admin_functions(common, &code);
 	PGresult   *result;
 
 	if (leader == NULL)

@@ -88,11 +88,11 @@ print_setting_row(const Survey *survey, const MemberValues *states, const PGresu
 {
 	const char *name = result_field(rows, row, "name");
 	const char *member = result_field(rows, row, "member");
-	const char *restart = member_values_names_in_state(survey, states, rows, row, "needs restart");
-	const char *differs = member_values_names_in_state(survey, states, rows, row, "differs");
-	const char *behind = member_values_names_in_state(survey, states, rows, row, "behind");
-	const char *keeps = member_values_find_state(survey, states, rows, row, "keeps ");
-	const char *replays = member_values_find_state(survey, states, rows, row, "replays with ");
+	const char *restart = member_settings_list_members_in_state(survey, states, rows, row, "needs restart");
+	const char *differs = member_settings_list_members_in_state(survey, states, rows, row, "differs");
+	const char *behind = member_settings_list_members_in_state(survey, states, rows, row, "behind");
+	const char *keeps = member_settings_find_state_by_prefix(survey, states, rows, row, "keeps ");
+	const char *replays = member_settings_find_state_by_prefix(survey, states, rows, row, "replays with ");
 	char	   *setting = psprintf("%s = %s", name, result_field(rows, row, "value"));
 
 	printf(" %-*s  %-12s", width, setting, member != NULL ? member : "all");
@@ -104,11 +104,11 @@ print_setting_row(const Survey *survey, const MemberValues *states, const PGresu
 		printf("%s not yet on %s", restart != NULL || differs != NULL ? ";" : "", behind);
 	if (keeps != NULL)
 		printf(" %s on %s, as members manage it", keeps + strlen("keeps "),
-			   member_values_names_in_state(survey, states, rows, row, keeps));
+			   member_settings_list_members_in_state(survey, states, rows, row, keeps));
 	if (replays != NULL)
 		printf("%s %s on %s, for its old WAL", restart != NULL || differs != NULL || behind != NULL ? ";" : "",
 			   replays + strlen("replays with "),
-			   member_values_names_in_state(survey, states, rows, row, replays));
+			   member_settings_list_members_in_state(survey, states, rows, row, replays));
 	puts("");
 	return differs == NULL && (restart == NULL || !restarted);
 }
@@ -122,7 +122,7 @@ print_drift_hint(const Survey *survey, const MemberValues *states, const PGresul
 {
 	const char *name = result_field(rows, row, "name");
 	const char *member = result_field(rows, row, "member");
-	const char *differs = member_values_names_in_state(survey, states, rows, row, "differs");
+	const char *differs = member_settings_list_members_in_state(survey, states, rows, row, "differs");
 	const char *value;
 
 	if (differs == NULL)
@@ -144,7 +144,7 @@ print_drift_hint(const Survey *survey, const MemberValues *states, const PGresul
 static int
 print_settings(const Survey *survey, const MemberValues *states, bool restarted)
 {
-	const PGresult *rows = member_values_reference_rows(survey, states);
+	const PGresult *rows = member_settings_reference_rows(survey, states);
 	bool		everywhere = true;
 	int			width = 0;
 
@@ -160,7 +160,7 @@ print_settings(const Survey *survey, const MemberValues *states, bool restarted)
 		everywhere &= print_setting_row(survey, states, rows, i, width, restarted);
 	for (int i = 0; i < PQntuples(rows); i++)
 		print_drift_hint(survey, states, rows, i);
-	everywhere &= member_values_warn_missing(survey, states);
+	everywhere &= member_settings_warn_silent_or_lagging(survey, states);
 	return everywhere ? EXIT_FINE : EXIT_DEGRADED;
 }
 
@@ -313,7 +313,8 @@ restart_pending_members(const CommonOptions *common, Survey *survey)
 	puts("Restarting what waits for it:");
 	if (!restart_add_pending_members(&restart, survey))
 		return EXIT_DEGRADED;
-	return restart.count > 0 ? restart_pending_and_recheck(common, survey, &restart) : EXIT_FINE;
+	return restart.count > 0 ?
+		restart_requested_then_still_pending(common, survey, &restart) : EXIT_FINE;
 }
 
 /*
@@ -331,26 +332,26 @@ show_or_change_settings(const CommonOptions *common, Change *change)
 
 	if (!changes)
 	{
-		member_values_collect(survey, &settings_query, 0, &states);
+		member_settings_poll_until_converged(survey, &settings_query, 0, &states);
 		return print_settings(survey, &states, false);
 	}
 	change->restarts = change->restarts && change_needs_restart(survey, change);
 	if (!validate_change_on_members(survey, change) || !confirm_change(change))
 		return EXIT_DEGRADED;
-	leader = leader_connect(common, &code);
+	leader = leader_connect_for_admin_functions(common, &code);
 	if (leader == NULL)
 		return code;
 	if (!commit_change(leader, change, survey->spec->timeout_ms * 3))
 		return EXIT_DEGRADED;
 	PQfinish(leader);
-	member_values_collect(survey, &settings_query, APPLY_TIMEOUT_MS, &states);
+	member_settings_poll_until_converged(survey, &settings_query, APPLY_TIMEOUT_MS, &states);
 	if (change->restarts)
 	{
 		code = restart_pending_members(common, survey);
 		if (code != EXIT_FINE)
 			return code;
-		survey = survey_repeat(survey);
-		member_values_collect(survey, &settings_query, APPLY_TIMEOUT_MS, &states);
+		survey = survey_recollect_from_known_servers(survey);
+		member_settings_poll_until_converged(survey, &settings_query, APPLY_TIMEOUT_MS, &states);
 	}
 	return print_settings(survey, &states, change->restarts);
 }
@@ -389,11 +390,11 @@ cmd_settings(int argc, char **argv)
 	read_options(argc, argv, options, help, ANY_ARGUMENTS);
 	change.restarts = !no_restart;
 	while (optind < argc)
-		settings_parse(&change.settings, argv[optind++]);
+		settings_add_from_assignment(&change.settings, argv[optind++]);
 	if (change.member != NULL && change.settings.count + change.reset_count == 0)
 		return refuse_usage("settings", "nothing to change on \"%s\"", NULL, change.member);
 	if (own && (common.directory == NULL || change.settings.count + change.reset_count > 0))
 		return refuse_usage("settings", "--own needs the data directory with -D, and changes nothing else", NULL);
-	return own ? remove_cluster_config_locally(common.directory) :
+	return own ? remove_cluster_wide_config_from_datadir(common.directory) :
 		show_or_change_settings(&common, &change);
 }

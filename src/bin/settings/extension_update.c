@@ -122,7 +122,7 @@ wait_until_cluster_ready(bool (*ready) (const Survey *survey, const Survey *know
 
 	while (!interrupted())
 	{
-		Survey	   *survey = survey_repeat(previous);
+		Survey	   *survey = survey_recollect_from_known_servers(previous);
 
 		if (ready(survey, previous, monotonic_ms() - started_at))
 			return survey;
@@ -164,7 +164,7 @@ next_outdated_voter(const Survey *survey, const bool *restarted)
  * member still runs another version after its restart.
  */
 int
-restart_voters_by_switchover(const CommonOptions *common, const Survey *previous)
+restart_outdated_voters_by_switchover(const CommonOptions *common, const Survey *previous)
 {
 	bool		restarted[MEMBERS_MAX] = {false};	/* indexed like Survey.members, whose order is
 													 * stable */

@@ -9,7 +9,8 @@
 
 extern bool extension_lacks_rolling_restart(const Survey *survey);
 
-extern int	restart_voters_by_switchover(const CommonOptions *common, const Survey *survey);
+extern int	restart_outdated_voters_by_switchover(const CommonOptions *common,
+												  const Survey *survey);
 
 extern int	extension_update_all_databases(const CommonOptions *common, const Survey *survey,
 										   bool partial_restart);

@@ -42,8 +42,8 @@ static int
 remove_cluster_settings(const char *directory)
 {
 	const char *path = psprintf("%s/postgresql.auto.conf", directory);
-	char	   *written = file_read(psprintf("%s/pg_quorum/settings", directory));
-	char	   *rest = file_read(path);
+	char	   *written = file_read_text_if_exists(psprintf("%s/pg_quorum/settings", directory));
+	char	   *rest = file_read_text_if_exists(path);
 	PQExpBuffer text = createPQExpBuffer();
 	int			count = 0;
 	char	   *line;
@@ -65,7 +65,7 @@ remove_cluster_settings(const char *directory)
 			appendPQExpBufferStr(text, "shared_preload_libraries = 'pg_quorum'\n");
 	}
 	if (count > 0)
-		file_write(path, text->data);
+		file_write_durably_or_exit(path, text->data);
 	destroyPQExpBuffer(text);
 	return count;
 }
@@ -115,7 +115,7 @@ print_removed_rules(char *line)
 static int
 remove_cluster_hba_rules(const char *path)
 {
-	char	   *rest = path != NULL ? file_read(path) : NULL;
+	char	   *rest = path != NULL ? file_read_text_if_exists(path) : NULL;
 	PQExpBuffer text = createPQExpBuffer();
 	bool		inside = false;
 	int			count = 0;
@@ -137,7 +137,7 @@ remove_cluster_hba_rules(const char *path)
 		pg_log_warning("\"%s\" lacks the line \"%s\": all behind the common rules has gone, too", path,
 					   PGQ_HBA_END);
 	if (count > 0)
-		file_write(path, text->data);
+		file_write_durably_or_exit(path, text->data);
 	destroyPQExpBuffer(text);
 	return count;
 }
@@ -148,7 +148,7 @@ remove_cluster_hba_rules(const char *path)
  * code.
  */
 int
-remove_cluster_config_locally(const char *directory)
+remove_cluster_wide_config_from_datadir(const char *directory)
 {
 	LocalServer server = {.directory = directory};
 	char	   *rules;

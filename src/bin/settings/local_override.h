@@ -5,6 +5,6 @@
 #ifndef PGQ_LOCAL_OVERRIDE_H
 #define PGQ_LOCAL_OVERRIDE_H
 
-extern int	remove_cluster_config_locally(const char *directory);
+extern int	remove_cluster_wide_config_from_datadir(const char *directory);
 
 #endif							/* PGQ_LOCAL_OVERRIDE_H */

@@ -90,8 +90,8 @@ get_row_state(const PGresult *member_rows, const PGresult *rows, int row)
  * row "row" of "rows".  Returns NULL if there are none.
  */
 char *
-member_values_names_in_state(const Survey *survey, const MemberValues *states, const PGresult *rows,
-							 int row, const char *state)
+member_settings_list_members_in_state(const Survey *survey, const MemberValues *states,
+									  const PGresult *rows, int row, const char *state)
 {
 	PQExpBuffer list = createPQExpBuffer();
 
@@ -109,8 +109,8 @@ member_values_names_in_state(const Survey *survey, const MemberValues *states, c
  * in row "row" of "rows".  Returns NULL if there is none.
  */
 const char *
-member_values_find_state(const Survey *survey, const MemberValues *states, const PGresult *rows,
-						 int row, const char *prefix)
+member_settings_find_state_by_prefix(const Survey *survey, const MemberValues *states,
+									 const PGresult *rows, int row, const char *prefix)
 {
 	for (int i = 0; i < survey->count; i++)
 	{
@@ -147,9 +147,9 @@ find_reference_member(const Survey *survey, const MemberValues *states)
  * result.
  */
 bool
-member_values_warn_missing(const Survey *survey, const MemberValues *states)
+member_settings_warn_silent_or_lagging(const Survey *survey, const MemberValues *states)
 {
-	const PGresult *rows = member_values_reference_rows(survey, states);
+	const PGresult *rows = member_settings_reference_rows(survey, states);
 	bool		delayed_queried = rows != NULL && PQntuples(rows) > 0;
 	bool		replayed = true;
 
@@ -183,7 +183,7 @@ member_values_warn_missing(const Survey *survey, const MemberValues *states)
  * responding member that is not delayed.  Returns NULL if there is none.
  */
 const PGresult *
-member_values_reference_rows(const Survey *survey, const MemberValues *states)
+member_settings_reference_rows(const Survey *survey, const MemberValues *states)
 {
 	int			member = find_reference_member(survey, states);
 
@@ -236,8 +236,8 @@ query_delayed_standby(const Survey *survey, PGconn *conn, const char *state_sql,
  * REPLAY_TIMEOUT_MS longer.
  */
 void
-member_values_collect(const Survey *survey, const MemberValuesQuery *queries, int wait_ms,
-					  MemberValues *states)
+member_settings_poll_until_converged(const Survey *survey, const MemberValuesQuery *queries,
+									 int wait_ms, MemberValues *states)
 {
 	int64		deadline = monotonic_ms() + wait_ms;
 	PGconn	   *conns[MEMBERS_MAX];
@@ -259,7 +259,7 @@ member_values_collect(const Survey *survey, const MemberValuesQuery *queries, in
 
 		query_in_parallel(conns, survey->count, queries->table_sql, survey->spec->timeout_ms,
 						  states->rows, spans);
-		rows = member_values_reference_rows(survey, states);
+		rows = member_settings_reference_rows(survey, states);
 		for (int i = 0; i < survey->count && rows != NULL && PQntuples(rows) > 0; i++)
 		{
 			const Member *member = &survey->members[i];
@@ -274,7 +274,7 @@ member_values_collect(const Survey *survey, const MemberValuesQuery *queries, in
 		for (int i = 0; i < survey->count; i++)
 			all &= !reports_missing_wal(states->rows[i]);
 		for (int row = 0; rows != NULL && row < PQntuples(rows); row++)
-			all &= member_values_names_in_state(survey, states, rows, row, "differs") == NULL;
+			all &= member_settings_list_members_in_state(survey, states, rows, row, "differs") == NULL;
 		if (all || interrupted() ||
 			monotonic_ms() >= deadline + (behind != NULL && wait_ms > 0 ? REPLAY_TIMEOUT_MS : 0))
 			return;

@@ -162,7 +162,7 @@ restart_wait_for_running_plan(Survey **survey)
 		return EXIT_FINE;
 	puts("Another rolling restart is under way, and ends first:");
 	(void) restart_show_progress(*survey, true);
-	*survey = survey_repeat(*survey);
+	*survey = survey_recollect_from_known_servers(*survey);
 	return interrupted() ? EXIT_INTERRUPTED : EXIT_FINE;
 }
 
@@ -214,7 +214,7 @@ restart_show_progress(const Survey *survey, bool wait_for_end)
 			bool		ended = print_plan_progress(rows, before, &failed);
 
 			if (ended && wait_for_end)
-				print_leader_if_changed(survey, survey_repeat(survey));
+				print_leader_if_changed(survey, survey_recollect_from_known_servers(survey));
 			if (ended || !wait_for_end)
 				return failed ? EXIT_DEGRADED : EXIT_FINE;
 			if (is_plan_unstarted(rows) && monotonic_ms() - started_at > START_TIMEOUT_MS)
@@ -237,7 +237,7 @@ restart_show_progress(const Survey *survey, bool wait_for_end)
 		pg_usleep(POLL_INTERVAL_MS * 1000);
 		if (now != NULL)
 			survey_free(now);
-		now = survey_repeat(survey);
+		now = survey_recollect_from_known_servers(survey);
 	}
 	pg_log_warning("the restart continues: \"%s\" shows it, \"%s\" ends it",
 				   command_line_for_hint("restart"), command_line_for_hint("restart --stop"));
@@ -267,7 +267,7 @@ restart_start_and_wait(const CommonOptions *common, const Survey *survey,
 					   const RestartRequest *restart)
 {
 	int			code = EXIT_DEGRADED;
-	PGconn	   *leader = leader_connect(common, &code);
+	PGconn	   *leader = leader_connect_for_admin_functions(common, &code);
 	const char *values[] = {build_name_array_literal(restart),
 		restart->seconds > 0 ? psprintf("%d seconds", restart->seconds) : "5 minutes"};
 	PGresult   *result;
@@ -292,15 +292,15 @@ restart_start_and_wait(const CommonOptions *common, const Survey *survey,
  * limit, such as max_connections, as needing a restart.
  */
 int
-restart_pending_and_recheck(const CommonOptions *common, const Survey *survey,
-							const RestartRequest *restart)
+restart_requested_then_still_pending(const CommonOptions *common, const Survey *survey,
+									 const RestartRequest *restart)
 {
 	RestartRequest rest = {.count = 0,.seconds = restart->seconds};
 	int			code = restart_start_and_wait(common, survey, restart);
 
 	if (code != EXIT_FINE)
 		return code;
-	survey = survey_repeat(survey);
+	survey = survey_recollect_from_known_servers(survey);
 	if (!restart_add_pending_members(&rest, survey))
 		return EXIT_DEGRADED;
 	return rest.count > 0 ? restart_start_and_wait(common, survey, &rest) : EXIT_FINE;

@@ -34,7 +34,7 @@ COMMON_HELP;
 static bool
 is_data_member_at_site(const Member *member, const char *site)
 {
-	const char *own = member_reported_field(member, "site");
+	const char *own = member_get_members_view_column(member, "site");
 
 	return own != NULL && strcmp(own, site) == 0 && strcmp(member->kind, "witness") != 0;
 }
@@ -119,7 +119,7 @@ change_membership_step(const AdminOptions *admin, PGconn *leader, const char *sq
 
 		/* Retry on object_in_use: the leader may be making an automatic membership change. */
 		if (!has_sqlstate(result, "55006") || interrupted() || time(NULL) >= deadline)
-			return admin_check_result(leader, result, &lost) != NULL;
+			return admin_result_or_report_error(leader, result, &lost) != NULL;
 		PQclear(result);
 		pg_usleep(100 * 1000);
 	}
@@ -341,8 +341,8 @@ take_over_forced(const AdminOptions *admin, const Survey *survey)
 
 	if (next == NULL)
 		return EXIT_DEGRADED;
-	session = admin_get_privileged_session(survey, next, "quorum.takeover(text, interval)",
-										   psprintf("takeover --site=%s", admin->site));
+	session = admin_get_conn_with_execute_privilege(survey, next, "quorum.takeover(text, interval)",
+													psprintf("takeover --site=%s", admin->site));
 	if (session == NULL)
 		return EXIT_DEGRADED;
 	found = admin_call_function(session,

@@ -248,7 +248,7 @@ print_covered_range(const Undo *undo, PGconn *conn, bool nothing)
  * code, or UNDO_TRY_NEXT_STANDBY if the list might be missing recent changes.
  */
 int
-undo_list_accidents(const Undo *undo, PGconn *conn)
+undo_print_unreplayed_accidents(const Undo *undo, PGconn *conn)
 {
 	const char *values[] = {undo->rows};
 	PrintedLines printed = {.xid = "", .lines = ""};

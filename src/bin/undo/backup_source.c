@@ -170,10 +170,10 @@ write_backup_config(const Undo *undo, const char *restore_command, PGconn *leade
 	if (!copy_hot_standby_limits(&settings, leader))
 		return false;
 	conf_append_settings(text, &settings);
-	file_write(backup_path(undo, "postgresql.conf"), text->data);
-	file_write(backup_path(undo, "postgresql.auto.conf"), "");
-	file_write(backup_path(undo, "pg_hba.conf"), "local all all trust\n");
-	file_write(backup_path(undo, "pg_ident.conf"), "");
+	file_write_durably_or_exit(backup_path(undo, "postgresql.conf"), text->data);
+	file_write_durably_or_exit(backup_path(undo, "postgresql.auto.conf"), "");
+	file_write_durably_or_exit(backup_path(undo, "pg_hba.conf"), "local all all trust\n");
+	file_write_durably_or_exit(backup_path(undo, "pg_ident.conf"), "");
 	destroyPQExpBuffer(text);
 	return true;
 }
@@ -191,9 +191,9 @@ convert_to_undo_copy(const Undo *undo, const char *databases)
 	(void) run_program(clean, NULL, NULL);
 	if (mkdir(backup_path(undo, STATE_DIRECTORY), S_IRWXU) != 0)
 		pg_fatal("could not create directory \"%s\": %m", backup_path(undo, STATE_DIRECTORY));
-	file_write(backup_path(undo, STATE_DIRECTORY "/databases"), databases);
-	file_write(backup_path(undo, UNDO_MARKER_FILE), "");
-	file_write(backup_path(undo, "standby.signal"), "");
+	file_write_durably_or_exit(backup_path(undo, STATE_DIRECTORY "/databases"), databases);
+	file_write_durably_or_exit(backup_path(undo, UNDO_MARKER_FILE), "");
+	file_write_durably_or_exit(backup_path(undo, "standby.signal"), "");
 }
 
 /*
@@ -269,7 +269,7 @@ start_backup_server(Undo *undo, char *databases)
  * The caller must call undo_stop_backup_server() in either case.
  */
 PGconn *
-undo_start_backup_server(Undo *undo, PGconn *leader)
+undo_start_backup_as_delayed_standby(Undo *undo, PGconn *leader)
 {
 	static char sockets[] = "/tmp/pg_quorum-undo-XXXXXX";
 	bool		is_rerun = access(backup_path(undo, UNDO_MARKER_FILE), F_OK) == 0;
@@ -290,7 +290,7 @@ undo_start_backup_server(Undo *undo, PGconn *leader)
 		pg_log_error("a server runs in \"%s\"", undo->restored.directory);
 		return NULL;
 	}
-	if (!target_dirs_check_tablespace_links(undo->restored.directory))
+	if (!target_dirs_check_tablespaces_not_in_use(undo->restored.directory))
 		return NULL;
 	undo->restored.log = backup_path(undo, "server.log");
 	if (undo->restore_command == NULL && access(backup_path(undo, "postgresql.conf"), F_OK) == 0)

@@ -167,15 +167,16 @@ undo_from_standby(Undo *undo, const Member *standby)
 
 	undo->source_name = standby->name;
 	undo->extension_db = PQdb(standby->endpoint->conn);
-	undo->source_conninfo = standby_conninfo(&undo->common, standby->name, &code);
+	undo->source_conninfo = build_named_member_conninfo(&undo->common, standby->name, &code);
 	if (undo->source_conninfo == NULL)
 		return code;
 	if (undo->list)
-		return undo_list_accidents(undo, standby->endpoint->conn);
+		return undo_print_unreplayed_accidents(undo, standby->endpoint->conn);
 	undo->leader_conninfo = leader_conninfo(&undo->common, &code);
 	if (undo->leader_conninfo == NULL)
 		return code;
-	return check_restore_target(undo, standby) ? undo_restore_objects(undo) : EXIT_DEGRADED;
+	return check_restore_target(undo, standby) ?
+		undo_restore_objects_under_new_name(undo) : EXIT_DEGRADED;
 }
 
 /*
@@ -199,14 +200,15 @@ undo_from_backup(Undo *undo)
 		pg_log_error_hint("Name a server of that one with -h, instead of -D.");
 		return EXIT_DEGRADED;
 	}
-	standby = leader != NULL ? undo_start_backup_server(undo, leader) : NULL;
+	standby = leader != NULL ? undo_start_backup_as_delayed_standby(undo, leader) : NULL;
 	PQfinish(leader);
 	code = EXIT_DEGRADED;
 	if (standby != NULL)
 	{
 		undo->source_name = undo->restored.directory;
 		undo->extension_db = PQdb(standby);
-		code = undo->list ? undo_list_accidents(undo, standby) : undo_restore_objects(undo);
+		code = undo->list ? undo_print_unreplayed_accidents(undo, standby) :
+			undo_restore_objects_under_new_name(undo);
 		if (code == UNDO_TRY_NEXT_STANDBY)
 			code = EXIT_DEGRADED;
 	}
@@ -239,10 +241,10 @@ use_member_addresses(CommonOptions *common)
 	}
 	for (size_t i = 0; i < lengthof(kept); i++)
 	{
-		if (spec_get_option(survey->spec, kept[i][0]) != NULL)
-			setenv(kept[i][1], spec_get_option(survey->spec, kept[i][0]), 1);
+		if (connspec_get_option(survey->spec, kept[i][0]) != NULL)
+			setenv(kept[i][1], connspec_get_option(survey->spec, kept[i][0]), 1);
 	}
-	endpoints_close(&survey->endpoints);
+	endpoints_disconnect_and_clear(&survey->endpoints);
 	common->directory = NULL;
 	common->host = hosts->data;
 	common->port = ports->data;

@@ -148,11 +148,12 @@ bool
 undo_copy_rows(TableCopy *copy)
 {
 	const char *target[] = {copy->target};
-	char	   *rows = sql_exec_generated(copy->to, strip_domains_sql, 1, target, copy->to) &&
-		sql_exec_generated(copy->to, revoke_defaults_sql, 1, target, copy->to) &&
-		skip_publication_begin(copy) ?
+	char	   *rows =
+		sql_exec_statements_from_query(copy->to, strip_domains_sql, 1, target, copy->to) &&
+		sql_exec_statements_from_query(copy->to, revoke_defaults_sql, 1, target, copy->to) &&
+		set_table_unlogged_if_published(copy) ?
 		copy_from_all_sources(copy) : NULL;
-	bool		done = rows != NULL && skip_publication_end(copy);
+	bool		done = rows != NULL && set_published_table_logged_again(copy);
 
 	if (done)
 		printf("%s has %s rows\n", copy->target, rows);

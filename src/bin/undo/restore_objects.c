@@ -190,7 +190,8 @@ restore_table(TableCopy *copy, const char *name, const char *schema, const char 
 	 * Include the rows of inheritance children, except when restoring a schema, where each child is
 	 * restored as a separate table.
 	 */
-	done = undo_find_copy_sources(copy, oid, as != NULL || is_true(result_field(old, 0, "is_partitioned"))) &&
+	done = undo_find_columns_and_tables_to_copy(copy, oid,
+												as != NULL || is_true(result_field(old, 0, "is_partitioned"))) &&
 		create_target_table(copy, schema, oid) && undo_copy_rows(copy) &&
 		restore_owner(copy, result_field(old, 0, "owner")) && restore_table_extras(copy, oid);
 	PQclear(old);
@@ -614,7 +615,7 @@ undo_target_database(const Undo *undo)
  * is not in the WAL that this delayed standby has yet to replay.
  */
 int
-undo_restore_objects(const Undo *undo)
+undo_restore_objects_under_new_name(const Undo *undo)
 {
 	const char *database = undo_target_database(undo);
 	RestoreState state = {0};
@@ -625,7 +626,7 @@ undo_restore_objects(const Undo *undo)
 		connect_for_copy(undo->leader_conninfo, database) : NULL;
 	done = state.copy.to != NULL && stop_replay_and_restore(undo, &state, database);
 	if (done)
-		skip_publication_warn(&state.copy);
+		warn_if_restored_table_is_published(&state.copy);
 	PQfinish(state.copy.to);
 	PQfinish(state.copy.from);
 	PQfinish(state.control);

@@ -24,7 +24,7 @@ static const char publications_sql[] =
  * Prints an error and returns false on failure.
  */
 bool
-skip_publication_begin(TableCopy *copy)
+set_table_unlogged_if_published(TableCopy *copy)
 {
 	const char *values[] = {copy->target};
 	PGresult   *result = query_checked(copy->to, publications_sql, 1, values, STATEMENT_TIMEOUT_MS);
@@ -41,11 +41,11 @@ skip_publication_begin(TableCopy *copy)
 }
 
 /*
- * Make the table LOGGED again if skip_publication_begin() changed it.  Prints an error and returns
- * false on failure.
+ * Make the table LOGGED again if set_table_unlogged_if_published() changed it.  Prints an error and
+ * returns false on failure.
  */
 bool
-skip_publication_end(const TableCopy *copy)
+set_published_table_logged_again(const TableCopy *copy)
 {
 	PGresult   *result;
 
@@ -61,7 +61,7 @@ skip_publication_end(const TableCopy *copy)
  * neither the table nor its rows.
  */
 void
-skip_publication_warn(const TableCopy *copy)
+warn_if_restored_table_is_published(const TableCopy *copy)
 {
 	if (copy->publications == NULL)
 		return;

@@ -68,7 +68,7 @@ warn_data_omitted(const char *what, const PGresult *table)
  * Prints an error and returns false on failure.
  */
 bool
-undo_find_copy_sources(TableCopy *copy, const char *oid, bool recurse)
+undo_find_columns_and_tables_to_copy(TableCopy *copy, const char *oid, bool recurse)
 {
 	const char *values[] = {oid, recurse ? "true" : "false", NULL};
 	PGresult   *table = query_checked(copy->from, psprintf("%s%s", inheritance_cte_sql, columns_sql), 2,

@@ -43,9 +43,9 @@ typedef struct Undo
  */
 #define UNDO_TRY_NEXT_STANDBY	(-1)
 
-extern int	undo_list_accidents(const Undo *undo, PGconn *conn);
+extern int	undo_print_unreplayed_accidents(const Undo *undo, PGconn *conn);
 
-extern int	undo_restore_objects(const Undo *undo);
+extern int	undo_restore_objects_under_new_name(const Undo *undo);
 
 extern const char *undo_target_database(const Undo *undo);
 
@@ -63,15 +63,15 @@ typedef struct TableCopy
 								 * published table; NULL = none */
 } TableCopy;
 
-extern bool undo_find_copy_sources(TableCopy *copy, const char *oid, bool recurse);
+extern bool undo_find_columns_and_tables_to_copy(TableCopy *copy, const char *oid, bool recurse);
 
 extern bool undo_copy_rows(TableCopy *copy);
 
-extern bool skip_publication_begin(TableCopy *copy);
-extern bool skip_publication_end(const TableCopy *copy);
-extern void skip_publication_warn(const TableCopy *copy);
+extern bool set_table_unlogged_if_published(TableCopy *copy);
+extern bool set_published_table_logged_again(const TableCopy *copy);
+extern void warn_if_restored_table_is_published(const TableCopy *copy);
 
-extern PGconn *undo_start_backup_server(Undo *undo, PGconn *leader);
+extern PGconn *undo_start_backup_as_delayed_standby(Undo *undo, PGconn *leader);
 extern void undo_stop_backup_server(const Undo *undo);
 
 #endif							/* PGQ_UNDO_H */

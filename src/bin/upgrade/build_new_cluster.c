@@ -106,7 +106,7 @@ upgrade_create_work_dir(UpgradeState *upgrade)
 	if (mkdir(upgrade->work_dir, S_IRWXU) != 0 && errno != EEXIST)
 		pg_fatal("could not create directory \"%s\": %m", upgrade->work_dir);
 	if (!exists_in_directory(upgrade->work_dir, UPGRADE_MARKER_FILE))
-		file_write(path_join(upgrade->work_dir, UPGRADE_MARKER_FILE), "");
+		file_write_durably_or_exit(path_join(upgrade->work_dir, UPGRADE_MARKER_FILE), "");
 	create_socket_dir(upgrade);
 }
 
@@ -189,7 +189,7 @@ load_new_server_address(UpgradeState *upgrade)
  * member, or the user is not a superuser.
  */
 bool
-upgrade_init_state(UpgradeState *upgrade)
+upgrade_lock_and_init_state(UpgradeState *upgrade)
 {
 	CommonOptions lookup = upgrade->common;
 	char	   *superuser_setting;
@@ -248,7 +248,7 @@ upgrade_copy_is_started(const UpgradeState *upgrade)
 static void
 load_start_lsn(UpgradeState *upgrade, const char *directory)
 {
-	char	   *text = file_read(path_join(directory, UPGRADE_MARKER_FILE));
+	char	   *text = file_read_text_if_exists(path_join(directory, UPGRADE_MARKER_FILE));
 
 	upgrade->start_lsn = text != NULL && text[0] != '\0' && text[0] != '\n' ?
 		pnstrdup(text, strcspn(text, "\n")) : NULL;
@@ -272,17 +272,19 @@ reuse_or_create_slots(UpgradeState *upgrade)
 	if (exists_in_directory(upgrade->work_dir, RECOVERY_STARTED_FILE))
 	{
 		printf("the slots of an earlier run are gone: beginning again\n");
-		if (!physical_copy_remove(upgrade))
+		if (!physical_copy_remove_with_slot_and_workdir(upgrade))
 			return false;
 		upgrade_create_work_dir(upgrade);
-		if (!upgrade_role_create(upgrade) || !physical_copy_create(upgrade))
+		if (!upgrade_role_create_and_ensure_access(upgrade) ||
+			!physical_copy_create_slot_and_backup(upgrade))
 			return false;
 	}
 	/* Clear the old LSN first, so that a crash cannot leave it recorded together with new slots. */
-	file_write(path_join(upgrade->work_dir, UPGRADE_MARKER_FILE), "");
-	if (!publisher_create_slots(upgrade))
+	file_write_durably_or_exit(path_join(upgrade->work_dir, UPGRADE_MARKER_FILE), "");
+	if (!publisher_recreate_logical_slots(upgrade))
 		return false;
-	file_write(path_join(upgrade->work_dir, UPGRADE_MARKER_FILE), psprintf("%s\n", upgrade->start_lsn));
+	file_write_durably_or_exit(path_join(upgrade->work_dir, UPGRADE_MARKER_FILE),
+							   psprintf("%s\n", upgrade->start_lsn));
 	printf("the slots begin at %s\n", upgrade->start_lsn);
 	return true;
 }
@@ -319,20 +321,21 @@ static bool
 create_upgraded_copy(UpgradeState *upgrade)
 {
 	upgrade_create_work_dir(upgrade);
-	if (!upgrade_role_create(upgrade) || !publisher_create_publications(upgrade) ||
-		!physical_copy_create(upgrade) || !reuse_or_create_slots(upgrade))
+	if (!upgrade_role_create_and_ensure_access(upgrade) ||
+		!publisher_set_up_data_and_ddl_publishing(upgrade) ||
+		!physical_copy_create_slot_and_backup(upgrade) || !reuse_or_create_slots(upgrade))
 		return false;
 	if (!exists_in_directory(upgrade->work_dir, RECOVERY_DONE_FILE))
 	{
 		if (!exists_in_directory(upgrade->work_dir, RECOVERY_STARTED_FILE) &&
 			!check_copy_has_all_tablespaces(upgrade))
 			return false;
-		file_write(path_join(upgrade->work_dir, RECOVERY_STARTED_FILE), "");
-		if (!physical_copy_recover_to_start_lsn(upgrade))
+		file_write_durably_or_exit(path_join(upgrade->work_dir, RECOVERY_STARTED_FILE), "");
+		if (!physical_copy_recover_prepare_and_stop(upgrade))
 			return false;
-		file_write(path_join(upgrade->work_dir, RECOVERY_DONE_FILE), "");
+		file_write_durably_or_exit(path_join(upgrade->work_dir, RECOVERY_DONE_FILE), "");
 	}
-	return pg_upgrade_convert_copy(upgrade);
+	return create_new_datadir_with_pg_upgrade(upgrade);
 }
 
 /*
@@ -382,8 +385,8 @@ catch_up_and_sync_globals(const UpgradeState *upgrade)
 {
 	ClusterPair pair = {0};
 	bool		synced = new_cluster_catch_up_briefly(upgrade) &&
-		cluster_pair_connect(upgrade, &pair) &&
-		sync_global_objects(&pair.old, &pair.new, false);
+		cluster_pair_connect_switching_if_needed(upgrade, &pair) &&
+		sync_roles_and_global_privileges(&pair.old, &pair.new, false);
 
 	PQfinish(pair.old.leader);
 	PQfinish(pair.new.leader);
@@ -392,10 +395,10 @@ catch_up_and_sync_globals(const UpgradeState *upgrade)
 
 /*
  * Create the new cluster, or continue an earlier attempt, and wait until it has caught up with the
- * old cluster.  Returns an exit code.  upgrade_init_state() must have been called.
+ * old cluster.  Returns an exit code.  upgrade_lock_and_init_state() must have been called.
  */
 int
-upgrade_prepare_new_cluster(UpgradeState *upgrade)
+upgrade_copy_convert_and_subscribe(UpgradeState *upgrade)
 {
 	bool		done = true;
 
@@ -406,7 +409,8 @@ upgrade_prepare_new_cluster(UpgradeState *upgrade)
 		remove_old_version_files(upgrade);
 	if (done)
 		load_start_lsn(upgrade, upgrade->new_server.directory);
-	done = done && new_cluster_start(upgrade) && exclude_databases_missing_in_copy(upgrade);
+	done = done && new_cluster_start_and_bootstrap_demoted(upgrade) &&
+		exclude_databases_missing_in_copy(upgrade);
 	/*
 	 * If a cutover has already begun, the setup is complete.  This run only had to start the new
 	 * server, for example after a reboot.
@@ -415,7 +419,8 @@ upgrade_prepare_new_cluster(UpgradeState *upgrade)
 		return EXIT_FINE;
 	return report_result(upgrade, done && catch_up_and_sync_globals(upgrade) &&
 						 collations_reindex_if_icu_changed(upgrade) &&
-						 new_cluster_subscribe(upgrade) && new_cluster_finish_setup(upgrade) &&
+						 new_cluster_subscribe(upgrade) &&
+						 new_cluster_analyze_and_refresh_matviews(upgrade) &&
 						 for_each_database_pair(upgrade, table_sync_empty_unsynced) &&
 						 new_cluster_wait_for_catchup(upgrade) &&
 						 for_each_database_pair(upgrade, copy_unsynced_tables));
@@ -426,9 +431,10 @@ upgrade_prepare_new_cluster(UpgradeState *upgrade)
  * old cluster.  Returns an exit code.
  */
 int
-upgrade_remove_copy(UpgradeState *upgrade)
+upgrade_drop_new_server_slots_pubs_role(UpgradeState *upgrade)
 {
-	if (!stop_and_remove_new_server(upgrade) || !physical_copy_remove(upgrade) ||
+	if (!stop_and_remove_new_server(upgrade) ||
+		!physical_copy_remove_with_slot_and_workdir(upgrade) ||
 		!publisher_drop_upgrade_objects(upgrade) || !upgrade_role_drop(upgrade))
 		return report_result(upgrade, false);
 	printf("removed: the copy on PostgreSQL %d, and what the cluster kept for it\n",

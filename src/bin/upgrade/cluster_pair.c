@@ -67,7 +67,7 @@ connect_cluster(const CommonOptions *common, Cluster *cluster)
 	cluster->conninfo = leader_admin_conninfo(common, &code);
 	if (cluster->conninfo == NULL)
 		return false;
-	cluster->leader = leader_connect(common, &code);
+	cluster->leader = leader_connect_for_admin_functions(common, &code);
 	if (cluster->leader == NULL)
 		return false;
 	lookup.username = NULL;		/* survey the members with the replication role */
@@ -85,7 +85,7 @@ connect_cluster(const CommonOptions *common, Cluster *cluster)
  * an error if a cluster has no leader, or if both clusters accept writes.
  */
 bool
-cluster_pair_connect(const UpgradeState *upgrade, ClusterPair *pair)
+cluster_pair_connect_switching_if_needed(const UpgradeState *upgrade, ClusterPair *pair)
 {
 	CommonOptions common = upgrade->common;
 
@@ -97,7 +97,7 @@ cluster_pair_connect(const UpgradeState *upgrade, ClusterPair *pair)
 	pair->old.version = PQserverVersion(upgrade->env.leader) / 10000;
 	pair->new.version = upgrade->env.new_version;
 	return connect_cluster(&upgrade->common, &pair->old) &&
-		switchover_to_slot_owner(&common, pair->old.version) &&
+		switchover_to_member_with_upgrade_slots(&common, pair->old.version) &&
 		connect_cluster(&common, &pair->new) &&
 		(pair->old.is_standby_cluster || pair->new.is_standby_cluster ||
 		 refuse("both PostgreSQL %d and PostgreSQL %d accept writes",

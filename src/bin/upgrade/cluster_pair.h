@@ -27,7 +27,8 @@ typedef struct ClusterPair
 } ClusterPair;
 
 /* cluster_pair.c */
-extern bool cluster_pair_connect(const UpgradeState *upgrade, ClusterPair *pair);
+extern bool cluster_pair_connect_switching_if_needed(const UpgradeState *upgrade,
+													 ClusterPair *pair);
 
 extern PGconn *cluster_connect_database(const Cluster *cluster, const char *database);
 
@@ -36,7 +37,7 @@ extern bool cluster_revert_demotion(PGconn *leader, int64 turn);
 extern void cluster_pair_print_client_conninfo(const ClusterPair *pair);
 
 /* settings_diff.c */
-extern void report_cluster_differences(const Cluster *from, const Cluster *to);
+extern void report_cluster_config_differences(const Cluster *from, const Cluster *to);
 
 extern char *cluster_subscription_conninfo(const ClusterPair *pair, const Cluster *cluster,
 										   const char *database);
@@ -47,12 +48,12 @@ extern bool sync_sequences(PGconn *from, PGconn *to, bool source_is_authoritativ
 extern bool advance_sequences_past_rows(PGconn *conn);
 
 /*
- * Callback of run_job_in_parallel().  It processes the databases with the indexes first, first +
- * step, and so on, and returns false on failure.  It may run in a forked child, so it must open its
- * own connections.
+ * Callback of split_databases_across_processes().  It processes the databases with the indexes
+ * first, first + step, and so on, and returns false on failure.  It may run in a forked child, so
+ * it must open its own connections.
  */
 typedef bool (*ParallelJobFunc) (int first, int step, const void *job);
-extern bool run_job_in_parallel(int databases, ParallelJobFunc run, const void *job);
+extern bool split_databases_across_processes(int databases, ParallelJobFunc run, const void *job);
 
 /* slot_consumers.c */
 extern bool check_no_user_logical_slots(const Cluster *old, int version);

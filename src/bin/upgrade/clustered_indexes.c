@@ -33,7 +33,7 @@ sync_clustered_indexes(PGconn *from, PGconn *to)
 	{
 		values[0] = PQgetvalue(row, 0, 0);
 		values[1] = PQgetvalue(row, 0, 1);
-		done = sql_exec_generated(to, cluster_on_commands_sql, 2, values, to);
+		done = sql_exec_statements_from_query(to, cluster_on_commands_sql, 2, values, to);
 	}
 	PQclear(row);
 	return done;

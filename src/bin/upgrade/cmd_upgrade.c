@@ -77,7 +77,7 @@ typedef struct UpgradeOptions
 static bool
 connect_old_leader(UpgradeEnv *env, const CommonOptions *common, int *code)
 {
-	env->leader = leader_connect(common, code);
+	env->leader = leader_connect_for_admin_functions(common, code);
 	env->conninfo = env->leader != NULL ? leader_admin_conninfo(common, code) : NULL;
 	if (env->conninfo == NULL)
 		return false;
@@ -119,9 +119,9 @@ run_preflight_checks(UpgradeOptions *opts)
 	else
 	{
 		if (upgrade_find_new_bindir(env, opts->bindir))
-			upgrade_check_new_version(env);
+			upgrade_run_prechecks_with_new_binaries(env);
 		if (env->in_place)
-			upgrade_check_service(env);
+			upgrade_check_os_service_setup(env);
 		else
 		{
 			upgrade_check_disk_and_memory(env);
@@ -177,9 +177,9 @@ static bool
 refuse_if_copy_abandoned(const UpgradeState *upgrade)
 {
 	const char *directory = upgrade->new_server.directory;
-	const char *remove = psprintf("If one of its servers runs, stop it at once. Then type \"%s\".", build_remove_command(upgrade));
+	const char *remove = psprintf("If one of its servers runs, stop it at once. Then type \"%s\".", format_upgrade_remove_command_hint(upgrade));
 
-	if (find_abandoned_copy_location(upgrade) != NULL)
+	if (get_abandoned_cluster_comment(upgrade) != NULL)
 		return !refuse("the servers of the other release were given up with --lost, and must not start again",
 					   remove);
 	return exists_in_directory(directory, UPGRADE_MARKER_FILE) && !upgrade_role_exists(upgrade) &&
@@ -213,19 +213,19 @@ confirm_and_remove_copy(UpgradeOptions *opts)
 	bool		copy_is_local =
 		exists_in_directory(opts->upgrade.new_server.directory, UPGRADE_MARKER_FILE);
 	char	   *other = copy_is_local &&
-		find_abandoned_copy_location(&opts->upgrade) != NULL ? NULL :
+		get_abandoned_cluster_comment(&opts->upgrade) != NULL ? NULL :
 		find_other_copy_location(&opts->upgrade);
 
 	if (refuse_if_copy_is_active(&opts->upgrade))
 		return EXIT_DEGRADED;
 	if (!opts->yes &&
-		!ask_yes(other != NULL && find_abandoned_copy_location(&opts->upgrade) != NULL ?
+		!ask_yes(other != NULL && get_abandoned_cluster_comment(&opts->upgrade) != NULL ?
 				 "Remove what this cluster keeps for the other release?" : other != NULL ?
 				 psprintf("Remove what the cluster keeps for %s? That is of no use then.", other) :
 				 psprintf("Remove the copy in \"%s\", with everything that was written there?",
 						  opts->upgrade.new_server.directory)))
 		return EXIT_DEGRADED;
-	return upgrade_remove_copy(&opts->upgrade);
+	return upgrade_drop_new_server_slots_pubs_role(&opts->upgrade);
 }
 
 static bool
@@ -277,18 +277,18 @@ run_cutover_or_finish(const UpgradeOptions *opts)
 {
 	ClusterPair pair;
 
-	if (!cluster_pair_connect(&opts->upgrade, &pair))
+	if (!cluster_pair_connect_switching_if_needed(&opts->upgrade, &pair))
 		return exit_code_for(false);
 	if (opts->finish)
-		return exit_code_for(confirm(opts, "End the way back?") && cutover_finalize_upgrade(&pair));
+		return exit_code_for(confirm(opts, "End the way back?") && cutover_finalize_and_drop_replication(&pair));
 	if (opts->back && pair.old.is_standby_cluster)
-		report_cluster_differences(&pair.new, &pair.old);
+		report_cluster_config_differences(&pair.new, &pair.old);
 	if (opts->back)
 		return exit_code_for(confirm_cutover(opts, "Back", pair.old.version) &&
-							 cutover_run(&pair, false));
+							 cutover_switch_writes_to_cluster(&pair, false));
 	if (pair.new.is_standby_cluster)
 	{
-		report_cluster_differences(&pair.old, &pair.new);
+		report_cluster_config_differences(&pair.old, &pair.new);
 		cluster_pair_print_client_conninfo(&pair);
 	}
 	if (pair.new.is_standby_cluster && !opts->yes && !isatty(STDIN_FILENO))
@@ -298,7 +298,7 @@ run_cutover_or_finish(const UpgradeOptions *opts)
 	}
 	if (pair.new.is_standby_cluster && !confirm_cutover(opts, "Change", pair.new.version))
 		return EXIT_FINE;
-	if (!cutover_run(&pair, true))
+	if (!cutover_switch_writes_to_cluster(&pair, true))
 		return exit_code_for(false);
 	warn_if_no_systemd_unit(&opts->upgrade);
 	return EXIT_FINE;
@@ -352,7 +352,7 @@ reconnect_to_slot_owner(UpgradeOptions *opts, int *code)
 	UpgradeEnv *env = &opts->upgrade.env;
 
 	*code = EXIT_DEGRADED;
-	if (!switchover_to_slot_owner(&opts->upgrade.common, env->new_version))
+	if (!switchover_to_member_with_upgrade_slots(&opts->upgrade.common, env->new_version))
 		return false;
 	PQfinish(env->leader);
 	return connect_old_leader(env, &opts->upgrade.common, code);
@@ -488,10 +488,10 @@ dispatch_upgrade_action(UpgradeOptions *opts)
 	if (!opts->remove && copy_is_complete_and_running(upgrade) &&
 		!reconnect_to_slot_owner(opts, &code))
 		return code;
-	if (!upgrade_init_state(upgrade))
+	if (!upgrade_lock_and_init_state(upgrade))
 		return EXIT_DEGRADED;
 	if (opts->lost)
-		return exit_code_for(forced_cutover_run(upgrade));
+		return exit_code_for(force_cutover_from_lost_cluster(upgrade));
 	if (!opts->remove && refuse_if_copy_abandoned(upgrade))
 		return EXIT_DEGRADED;
 	if (!opts->remove && !upgraded_copy_exists(upgrade) && refuse_if_old_cluster_demoted(upgrade))
@@ -515,7 +515,7 @@ dispatch_upgrade_action(UpgradeOptions *opts)
 	if (upgrade_copy_is_started(upgrade) ? !upgrade_find_new_bindir(env, opts->bindir) :
 		!run_preflight_checks(opts))
 		return interrupted() ? EXIT_INTERRUPTED : print_check_summary(&env->report);
-	code = upgrade_prepare_new_cluster(upgrade);
+	code = upgrade_copy_convert_and_subscribe(upgrade);
 	return code == EXIT_FINE ? run_cutover_or_finish(opts) : code;
 }
 

@@ -58,7 +58,7 @@ reindex_icu_indexes(PGconn *conn)
 							 REINDEX_TIMEOUT_MS);
 	PQclear(rows);
 	return done && !interrupted() &&
-		sql_exec_generated(conn, refresh_version_commands_sql, 0, NULL, conn);
+		sql_exec_statements_from_query(conn, refresh_version_commands_sql, 0, NULL, conn);
 }
 
 /*
@@ -100,7 +100,7 @@ bool
 collations_reindex_if_icu_changed(const UpgradeState *upgrade)
 {
 	char	   *marker_path = path_join(upgrade->new_server.directory, UPGRADE_MARKER_FILE);
-	char	   *text = file_read(marker_path);
+	char	   *text = file_read_text_if_exists(marker_path);
 	PGconn	   *conn;
 	bool		done;
 
@@ -110,6 +110,6 @@ collations_reindex_if_icu_changed(const UpgradeState *upgrade)
 	done = conn != NULL && reindex_all_databases_if_needed(upgrade, conn);
 	PQfinish(conn);
 	if (done)
-		file_write(marker_path, psprintf("%s\nsorted\n", upgrade->start_lsn));
+		file_write_durably_or_exit(marker_path, psprintf("%s\nsorted\n", upgrade->start_lsn));
 	return done;
 }

@@ -100,8 +100,8 @@ for_each_database(const Cutover *cutover, DatabaseStep step)
 static bool
 for_each_database_parallel(const Cutover *cutover, DatabaseStep step)
 {
-	return run_job_in_parallel(cutover->pair->upgrade->database_count, run_step_in_databases,
-							   &(DatabaseJob) {cutover, step});
+	return split_databases_across_processes(cutover->pair->upgrade->database_count,
+											run_step_in_databases, &(DatabaseJob) {cutover, step});
 }
 
 /*
@@ -180,7 +180,7 @@ create_reverse_subscription(const Cutover *cutover, PGconn *from, PGconn *to)
 								   "'%s', '%s'%s)", slot, SLOT_PLUGIN(cutover->to->version),
 								   failover17)) == NULL)
 		return false;
-	return subscriber_protect_extension_tables(from) &&
+	return subscriber_ignore_extension_table_changes(from) &&
 		sql_exec(from, psprintf("CREATE SUBSCRIPTION " UPGRADE_NAME " CONNECTION %s PUBLICATION "
 								UPGRADE_NAME " WITH (create_slot = false, slot_name = '%s',"
 								" copy_data = false, enabled = false%s)",
@@ -251,8 +251,10 @@ drop_inactive_slot(PGconn *source, int subscriber_version)
 static bool
 reset_to_forward_replication(const Cutover *cutover, PGconn *from, PGconn *to)
 {
-	return triggers_transfer_enabled(to, from) && drop_upgrade_subscription(from) &&
-		drop_inactive_slot(to, cutover->from->version) && subscriber_pin_worker_role(to) &&
+	return triggers_enable_in_target_suspend_in_source(to, from) &&
+		drop_upgrade_subscription(from) &&
+		drop_inactive_slot(to, cutover->from->version) &&
+		subscriber_keep_apply_worker_superuser(to) &&
 		subscriber_set_apply_options(to, false) &&
 		sql_exec(to, "ALTER SUBSCRIPTION " UPGRADE_NAME " ENABLE");
 }
@@ -350,7 +352,7 @@ check_schemas_match(const Cutover *cutover, PGconn *from, PGconn *to)
 		if (strcmp(before, after) == 0)
 			break;
 	}
-	schema_diff_report(PQdb(from), &found);
+	schema_diff_log_first_difference(PQdb(from), &found);
 	return false;
 }
 
@@ -386,7 +388,7 @@ verify_and_sync_database(const Cutover *cutover, PGconn *from, PGconn *to)
 {
 	return check_no_generated_keys(cutover, from) && check_schemas_match(cutover, from, to) &&
 		sync_clustered_indexes(from, to) && sync_trigger_states(from, to) &&
-		table_sync_start(from, to) &&
+		table_sync_empty_and_start_initial_copy(from, to) &&
 		table_sync_wait(to, CATCHUP_TIMEOUT_MS) && sync_large_objects(from, to);
 }
 
@@ -411,7 +413,7 @@ reenable_subscription_after_lost(PGconn *follower, PGconn *source)
 								&found))
 		return false;
 	return found == NULL ||
-		(triggers_transfer_enabled(follower, source) && sql_exec(follower, "BEGIN") &&
+		(triggers_enable_in_target_suspend_in_source(follower, source) && sql_exec(follower, "BEGIN") &&
 		 sql_exec(follower, "ALTER SUBSCRIPTION " UPGRADE_NAME " ENABLE") &&
 		 sql_exec(follower, "COMMENT ON SUBSCRIPTION " UPGRADE_NAME " IS NULL") &&
 		 sql_exec(follower, "COMMIT"));
@@ -467,7 +469,7 @@ start_reverse_replication(const Cutover *cutover, PGconn *from, PGconn *to)
 	if (enabled)
 		return true;
 	if (!sync_sequences(from, to, !cutover->from->is_standby_cluster) ||
-		!sync_large_objects(from, to) || !triggers_transfer_enabled(from, to))
+		!sync_large_objects(from, to) || !triggers_enable_in_target_suspend_in_source(from, to))
 		return false;
 	/* Read the LSN only after the apply worker of the disabled subscription has exited. */
 	for (int i = 0; position == NULL && i < 1000 && !interrupted(); i++)
@@ -588,7 +590,7 @@ prepare_reverse_replication(const Cutover *cutover)
 {
 	return for_each_database(cutover, create_reverse_subscription) &&
 		for_each_database(cutover, wait_for_catchup) &&
-		sync_global_objects(cutover->from, cutover->to, true);
+		sync_roles_and_global_privileges(cutover->from, cutover->to, true);
 }
 
 /*
@@ -603,8 +605,9 @@ perform_cutover(Cutover *cutover)
 
 	if (!cutover->from->is_standby_cluster && (!check_no_prepared_xacts(cutover->from) ||
 											   !check_no_user_subscriptions(cutover->from) ||
-											   !sync_global_objects(cutover->from, cutover->to,
-																	false) ||
+											   !sync_roles_and_global_privileges(cutover->from,
+																				 cutover->to,
+																				 false) ||
 											   !for_each_database(cutover,
 															reset_replication_and_empty_unsynced) ||
 											   !for_each_database(cutover, wait_for_catchup) ||
@@ -631,7 +634,7 @@ perform_cutover(Cutover *cutover)
 		!for_each_database_parallel(cutover, catch_up_and_disable_subscription) ||
 		/* copy roles again: one might have lost privileges since the last time */
 		(!cutover->from->is_standby_cluster &&
-		 !sync_global_objects(cutover->from, cutover->to, false)) ||
+		 !sync_roles_and_global_privileges(cutover->from, cutover->to, false)) ||
 		!for_each_database_parallel(cutover, start_reverse_replication))
 	{
 		abort_cutover(cutover);
@@ -653,7 +656,7 @@ perform_cutover(Cutover *cutover)
  * it does so already, only finish the cleanup of the previous cutover.  Returns false on failure.
  */
 bool
-cutover_run(ClusterPair *pair, bool to_new_cluster)
+cutover_switch_writes_to_cluster(ClusterPair *pair, bool to_new_cluster)
 {
 	Cutover		cutover = {.pair = pair,.from = to_new_cluster ? &pair->old : &pair->new,
 	.to = to_new_cluster ? &pair->new : &pair->old};
@@ -706,7 +709,7 @@ remove_upgrade_objects(const ClusterPair *pair, const Cluster *cluster, int subs
  * cluster still has user-created logical slots, or if a step fails.
  */
 bool
-cutover_finalize_upgrade(ClusterPair *pair)
+cutover_finalize_and_drop_replication(ClusterPair *pair)
 {
 	Cutover		cutover = {.pair = pair,.from = &pair->old,.to = &pair->new};
 

@@ -26,14 +26,14 @@
 #define DISABLED_BY_LOST_COMMENT "disabled by --lost"
 
 /* cutover.c */
-extern bool cutover_run(ClusterPair *pair, bool to_new_cluster);
+extern bool cutover_switch_writes_to_cluster(ClusterPair *pair, bool to_new_cluster);
 
 extern bool drop_upgrade_subscription(PGconn *conn);
 
 /* forced_cutover.c */
-extern bool forced_cutover_run(UpgradeState *upgrade);
+extern bool force_cutover_from_lost_cluster(UpgradeState *upgrade);
 
 /* cutover.c */
-extern bool cutover_finalize_upgrade(ClusterPair *pair);
+extern bool cutover_finalize_and_drop_replication(ClusterPair *pair);
 
 #endif							/* PGQ_CUTOVER_H */

@@ -262,7 +262,7 @@ normalize_object(char *object)
 			appendPQExpBuffer(text, "%s\n", line);
 	}
 	if (in_query && text->len > 0)
-		appendPQExpBuffer(text, "its query (%016llx)\n", (unsigned long long) query_digest(query->data));
+		appendPQExpBuffer(text, "its query (%016llx)\n", (unsigned long long) hash_dumped_query_text(query->data));
 	destroyPQExpBuffer(query);
 
 	/*
@@ -287,7 +287,7 @@ compare_strings(const void *a, const void *b)
  * The input is modified.  The caller frees the array and its strings.
  */
 SchemaObjects
-dump_parse_objects(char *dump)
+dump_split_into_normalized_objects(char *dump)
 {
 	SchemaObjects objects = {0};
 	int			capacity = 0;

@@ -18,9 +18,9 @@ typedef struct SchemaObjects
 } SchemaObjects;
 
 /* dump_normalize.c */
-extern SchemaObjects dump_parse_objects(char *dump);
+extern SchemaObjects dump_split_into_normalized_objects(char *dump);
 
 /* query_digest.c */
-extern uint64 query_digest(const char *query);
+extern uint64 hash_dumped_query_text(const char *query);
 
 #endif							/* PGQ_DUMP_NORMALIZE_H */

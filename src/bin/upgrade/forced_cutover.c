@@ -118,8 +118,8 @@ for_each_subscribed_database(const UpgradeState *upgrade, bool (*step) (PGconn *
 static bool
 disable_and_mark_subscription(PGconn *conn)
 {
-	return sql_exec_generated(conn, "SELECT 'COMMENT ON SUBSCRIPTION " UPGRADE_NAME " IS ''" DISABLED_BY_LOST_COMMENT "''' "
-							  FROM_CURRENT_DB_SUBSCRIPTION " AND s.subenabled", 0, NULL, conn) &&
+	return sql_exec_statements_from_query(conn, "SELECT 'COMMENT ON SUBSCRIPTION " UPGRADE_NAME " IS ''" DISABLED_BY_LOST_COMMENT "''' "
+										  FROM_CURRENT_DB_SUBSCRIPTION " AND s.subenabled", 0, NULL, conn) &&
 		sql_exec(conn, "ALTER SUBSCRIPTION " UPGRADE_NAME " DISABLE");
 }
 
@@ -166,7 +166,7 @@ fix_sequences_and_triggers(PGconn *conn)
  * reachable, if the user does not confirm, or if a step fails.
  */
 bool
-forced_cutover_run(UpgradeState *upgrade)
+force_cutover_from_lost_cluster(UpgradeState *upgrade)
 {
 	PGconn	   *leader = upgrade->env.leader;
 	int			version = PQserverVersion(leader) / 10000;
@@ -197,9 +197,9 @@ forced_cutover_run(UpgradeState *upgrade)
 	 * Record that later runs must not start the other cluster's server.  We do this last: until the
 	 * promotion above, that cluster could still have come back and served the clients.
 	 */
-	(void) mark_copy_abandoned(upgrade);
+	(void) mark_other_cluster_abandoned(upgrade);
 	if (has_upgrade_role)
-		printf("to remove what it has kept for the other release: %s\n", build_remove_command(upgrade));
+		printf("to remove what it has kept for the other release: %s\n", format_upgrade_remove_command_hint(upgrade));
 	return true;
 }
 
@@ -215,7 +215,7 @@ forced_cutover_run(UpgradeState *upgrade)
  * returns NULL until the member has loaded its state.
  */
 bool
-stop_copy_if_diverged(const UpgradeState *upgrade)
+stop_new_server_if_both_writable(const UpgradeState *upgrade)
 {
 	char	   *host;
 	char	   *port;
@@ -238,8 +238,9 @@ stop_copy_if_diverged(const UpgradeState *upgrade)
 	(void) server_stop(&upgrade->new_server);
 	if (writes == NULL)
 		return refuse("the copy does not say whether clients have written to it", NULL);
-	return mark_copy_abandoned(upgrade) &&
+	return mark_other_cluster_abandoned(upgrade) &&
 		refuse("clients have written to the copy in \"%s\", and write to this cluster now",
 			   psprintf("Its server was stopped again, and must not start. If you need none of its rows, type \"%s\".",
-						build_remove_command(upgrade)), upgrade->new_server.directory);
+						format_upgrade_remove_command_hint(upgrade)),
+			   upgrade->new_server.directory);
 }

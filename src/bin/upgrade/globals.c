@@ -152,8 +152,9 @@ sync_renamed_objects(PGconn *from, PGconn *to, const char *statements, const cha
 		return false;
 	values[0] = PQgetvalue(rows, 0, 0);
 	values[1] = PQgetvalue(rows, 0, 1);
-	done = sql_exec_generated(to, psprintf(rename_commands_template, statements, catalog, column),
-							  2, values, to);
+	done = sql_exec_statements_from_query(to, psprintf(rename_commands_template, statements,
+													   catalog, column),
+										  2, values, to);
 	PQclear(rows);
 	return done;
 }
@@ -288,7 +289,7 @@ report_not_converged(const Cluster *to, const char *statement, bool caught_up)
  * owns nothing and can be dropped.  Otherwise such a role only loses its ability to log in.
  */
 bool
-sync_global_objects(const Cluster *from, const Cluster *to, bool caught_up)
+sync_roles_and_global_privileges(const Cluster *from, const Cluster *to, bool caught_up)
 {
 	const char *values[2 + FACT_ARRAY_COUNT] =
 		{psprintf("%d", from->version), psprintf("%d", to->version)};

@@ -23,7 +23,10 @@
 
 #define STATE_FILE			"pg_quorum.in_place"
 
-/* Created in the work directory once clear_old_member_state() has run on the new server. */
+/*
+ * Created in the work directory once delete_old_cluster_only_config_rows() has run on the new
+ * server.
+ */
 #define MEMBER_STATE_CLEARED_FILE	"forgotten"
 #define CONTROL_FILE				"global/pg_control"
 #define CONTROL_BYTES				8192
@@ -75,12 +78,13 @@ write_state_file(const UpgradeState *upgrade, const char *directory, int64 turn)
 {
 	const char *configuration = upgrade->env.old_server.config_directory;
 
-	file_write(path_join(directory, STATE_FILE),
-			   psprintf(INT64_FORMAT "\n%s\n%s\n%s\n%s\n%s\n%d\n%s\n%d\n%s\n", turn, upgrade->bootstrap_superuser,
-						upgrade->database, configuration != NULL ? configuration : "",
-						upgrade->member_name, upgrade->host, upgrade->quorum_port,
-						upgrade->socket_dir, upgrade->port,
-						upgrade->unit != NULL ? upgrade->unit : ""));
+	file_write_durably_or_exit(path_join(directory, STATE_FILE),
+							   psprintf(INT64_FORMAT "\n%s\n%s\n%s\n%s\n%s\n%d\n%s\n%d\n%s\n", turn, upgrade->bootstrap_superuser,
+										upgrade->database,
+										configuration != NULL ? configuration : "",
+										upgrade->member_name, upgrade->host, upgrade->quorum_port,
+										upgrade->socket_dir, upgrade->port,
+										upgrade->unit != NULL ? upgrade->unit : ""));
 }
 
 /*
@@ -90,7 +94,7 @@ write_state_file(const UpgradeState *upgrade, const char *directory, int64 turn)
 static int64
 read_state_file(UpgradeState *upgrade, const char *directory)
 {
-	char	   *text = file_read(path_join(directory, STATE_FILE));
+	char	   *text = file_read_text_if_exists(path_join(directory, STATE_FILE));
 	const char *lines[10] = {0};
 
 	for (size_t i = 0; i < lengthof(lines); i++)
@@ -209,9 +213,9 @@ write_old_server_config(const UpgradeState *upgrade)
 	if (PQserverVersion(upgrade->env.leader) >= 170000)
 		settings_add(&settings, "event_triggers", "off");	/* disable login triggers */
 	conf_append_settings(text, &settings);
-	file_write(path_join(upgrade->work_dir, "old.conf"), text->data);
-	file_write(path_join(upgrade->work_dir, "old_hba.conf"), "local all all trust\n");
-	file_write(path_join(upgrade->work_dir, "old_ident.conf"), "");
+	file_write_durably_or_exit(path_join(upgrade->work_dir, "old.conf"), text->data);
+	file_write_durably_or_exit(path_join(upgrade->work_dir, "old_hba.conf"), "local all all trust\n");
+	file_write_durably_or_exit(path_join(upgrade->work_dir, "old_ident.conf"), "");
 	destroyPQExpBuffer(text);
 }
 
@@ -539,12 +543,12 @@ bootstrap_and_allow_writes(const UpgradeState *upgrade)
 	PGconn	   *conn = new_cluster_connect(upgrade, upgrade->database);
 	bool		open = conn != NULL &&
 		(exists_in_directory(upgrade->work_dir, MEMBER_STATE_CLEARED_FILE) ||
-		 clear_old_member_state(conn));
+		 delete_old_cluster_only_config_rows(conn));
 
 	PQfinish(conn);
 	if (!open)
 		return false;
-	file_write(path_join(upgrade->work_dir, MEMBER_STATE_CLEARED_FILE), "");
+	file_write_durably_or_exit(path_join(upgrade->work_dir, MEMBER_STATE_CLEARED_FILE), "");
 	return new_cluster_bootstrap(upgrade) && new_server_clear_read_only(upgrade);
 }
 

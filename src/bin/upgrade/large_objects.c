@@ -55,7 +55,7 @@ copy_large_object_metadata(PGconn *from, PGconn *to, const char *id)
 		" UNION ALL SELECT pg_catalog.format('COMMENT ON LARGE OBJECT %s IS %L', $1::oid, c), 2"
 		" FROM pg_catalog.obj_description($1::oid, 'pg_largeobject') c WHERE c IS NOT NULL ORDER BY place";
 
-	return sql_exec_generated(from, sql, 1, &id, to);
+	return sql_exec_statements_from_query(from, sql, 1, &id, to);
 }
 
 static bool

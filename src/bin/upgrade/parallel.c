@@ -33,7 +33,7 @@ wait_for_child_success(pid_t child)
  * itself.  Waits for all children, and returns true if every call succeeded.
  */
 bool
-run_job_in_parallel(int databases, ParallelJobFunc run, const void *job)
+split_databases_across_processes(int databases, ParallelJobFunc run, const void *job)
 {
 	pid_t		parent = getpid();
 	pid_t		children[PARALLEL_PROCESSES_MAX];

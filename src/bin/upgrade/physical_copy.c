@@ -72,7 +72,7 @@ drop_copy_slot(PGconn *source)
  * Also creates a physical slot on that member.  Returns false on failure.
  */
 bool
-physical_copy_create(UpgradeState *upgrade)
+physical_copy_create_slot_and_backup(UpgradeState *upgrade)
 {
 	Clone	   *clone = &upgrade->clone;
 	PGconn	   *source;
@@ -84,15 +84,16 @@ physical_copy_create(UpgradeState *upgrade)
 	remove_directory_tree(clone->server.directory);	/* remove a partial copy left by a killed run */
 	ready = source != NULL && build_tablespace_mappings(upgrade, source) &&
 		drop_copy_slot(source) &&
-		clone_read_leader_settings(clone, upgrade->env.leader) && target_dirs_check(clone, false) &&
-		target_dirs_prepare(clone);
+		clone_read_leader_settings(clone, upgrade->env.leader) &&
+		target_dirs_clean_up_and_check_usable(clone, false) &&
+		target_dirs_move_aside_nonempty(clone);
 	PQfinish(source);
 	if (!ready)
 		return false;
 	clone->basebackup_options.arguments[clone->basebackup_options.count++] = "--create-slot";
 	clone->basebackup_options.arguments[clone->basebackup_options.count++] = "--slot=" UPGRADE_NAME;
 	printf("copying \"%s\" to %s\n", upgrade->local_member->name, clone->server.directory);
-	return clone_take_base_backup(clone, upgrade_role_build_token(upgrade));
+	return clone_create_standby_from_base_backup(clone, upgrade_role_build_token(upgrade));
 }
 
 /* ---- recovery to the start LSN ---- */
@@ -128,10 +129,10 @@ write_recovery_config(const UpgradeState *upgrade)
 	settings_add(&settings, "recovery_target_inclusive", "off");
 	settings_add(&settings, "recovery_target_action", "promote");
 	conf_append_settings(text, &settings);
-	file_write(path_join(directory, "postgresql.conf"), text->data);
-	file_write(path_join(directory, "postgresql.auto.conf"), "");
-	file_write(path_join(directory, "pg_hba.conf"), "local all all trust\n");
-	file_write(path_join(directory, "pg_ident.conf"), "");
+	file_write_durably_or_exit(path_join(directory, "postgresql.conf"), text->data);
+	file_write_durably_or_exit(path_join(directory, "postgresql.auto.conf"), "");
+	file_write_durably_or_exit(path_join(directory, "pg_hba.conf"), "local all all trust\n");
+	file_write_durably_or_exit(path_join(directory, "pg_ident.conf"), "");
 	destroyPQExpBuffer(text);
 }
 
@@ -304,7 +305,7 @@ run_generated_commands(PGconn *conn, const char *const *queries, size_t count)
  * changes to these tables.
  */
 bool
-clear_old_member_state(PGconn *conn)
+delete_old_cluster_only_config_rows(PGconn *conn)
 {
 	return sql_exec(conn, "SET session_replication_role = origin") &&
 		run_generated_commands(conn, clear_member_state_sql, lengthof(clear_member_state_sql)) &&
@@ -316,7 +317,7 @@ clear_old_member_state(PGconn *conn)
  * setting.  Returns false after logging an error on failure.
  */
 bool
-subscriber_pin_worker_role(PGconn *conn)
+subscriber_keep_apply_worker_superuser(PGconn *conn)
 {
 	return run_generated_commands(conn, pin_worker_role_sql, lengthof(pin_worker_role_sql));
 }
@@ -342,21 +343,22 @@ subscriber_set_apply_options(PGconn *conn, bool is_new)
 /*
  * Install triggers that discard replicated changes to the extension's tables.  Those changes
  * describe the publishing cluster's members and do not apply here.  Also calls
- * subscriber_pin_worker_role().  Returns false after logging an error on failure.
+ * subscriber_keep_apply_worker_superuser().  Returns false after logging an error on failure.
  */
 bool
-subscriber_protect_extension_tables(PGconn *conn)
+subscriber_ignore_extension_table_changes(PGconn *conn)
 {
-	return subscriber_pin_worker_role(conn) &&
+	return subscriber_keep_apply_worker_superuser(conn) &&
 		run_generated_commands(conn, skip_triggers_sql, lengthof(skip_triggers_sql));
 }
 
 static bool
 prepare_copied_database(PGconn *conn)
 {
-	return triggers_record_suspended(conn) &&
+	return triggers_record_before_suspending(conn) &&
 		run_generated_commands(conn, database_cleanup_sql, lengthof(database_cleanup_sql)) &&
-		clear_old_member_state(conn) && subscriber_protect_extension_tables(conn);
+		delete_old_cluster_only_config_rows(conn) &&
+		subscriber_ignore_extension_table_changes(conn);
 }
 
 /*
@@ -401,7 +403,7 @@ prepare_all_copied_databases(const UpgradeState *upgrade)
  * repeated.
  */
 bool
-physical_copy_recover_to_start_lsn(UpgradeState *upgrade)
+physical_copy_recover_prepare_and_stop(UpgradeState *upgrade)
 {
 	const LocalServer *server = &upgrade->clone.server;
 	char	   *host;
@@ -431,7 +433,7 @@ physical_copy_recover_to_start_lsn(UpgradeState *upgrade)
  * the whole work directory.  Returns false if stopping the server or dropping the slot fails.
  */
 bool
-physical_copy_remove(const UpgradeState *upgrade)
+physical_copy_remove_with_slot_and_workdir(const UpgradeState *upgrade)
 {
 	const LocalServer *server = &upgrade->clone.server;
 	char	   *host;

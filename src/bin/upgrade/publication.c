@@ -62,7 +62,7 @@ for_each_old_database(const UpgradeState *upgrade, bool (*step) (PGconn *conn))
 static bool
 publish_database(PGconn *conn)
 {
-	return replica_identity_set_full(conn) && ddl_replication_install(conn) &&
+	return replica_identity_enforce_full_if_keyless(conn) && ddl_replication_install(conn) &&
 		(sql_get_value(conn, "SELECT 1 FROM pg_catalog.pg_publication WHERE pubname = '"
 					   UPGRADE_NAME "'") != NULL ||
 		 sql_exec(conn, "CREATE PUBLICATION " UPGRADE_NAME " FOR ALL TABLES"));
@@ -73,7 +73,7 @@ publish_database(PGconn *conn)
  * the publication.  Existing objects are kept.  Returns false on failure.
  */
 bool
-publisher_create_publications(const UpgradeState *upgrade)
+publisher_set_up_data_and_ddl_publishing(const UpgradeState *upgrade)
 {
 	return for_each_old_database(upgrade, publish_database);
 }
@@ -137,7 +137,7 @@ drop_upgrade_slots(const UpgradeState *upgrade, const char *subscriber_version)
  * write a dummy record at the end.
  */
 bool
-publisher_create_slots(UpgradeState *upgrade)
+publisher_recreate_logical_slots(UpgradeState *upgrade)
 {
 	int			version = PQserverVersion(upgrade->env.leader) / 10000;
 
@@ -207,8 +207,8 @@ drop_upgrade_objects_in_database(PGconn *conn)
 		return untrusted != NULL;
 	return drop_upgrade_subscription(conn) &&
 		sql_exec(conn, "DROP PUBLICATION IF EXISTS " UPGRADE_NAME) && ddl_replication_uninstall(conn) &&
-		replica_identity_restore(conn) &&
-		sql_exec_generated(conn, reset_role_settings_sql, 0, NULL, conn);
+		replica_identity_restore_and_drop_schema(conn) &&
+		sql_exec_statements_from_query(conn, reset_role_settings_sql, 0, NULL, conn);
 }
 
 /*

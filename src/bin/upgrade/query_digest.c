@@ -174,7 +174,7 @@ token_affects_digest(SqlToken token)
  * printed by pg_dump.
  */
 uint64
-query_digest(const char *query)
+hash_dumped_query_text(const char *query)
 {
 	SqlToken	before = {TOKEN_END, "", 0};
 	uint64		digest = 0;

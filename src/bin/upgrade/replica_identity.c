@@ -132,7 +132,7 @@ install_identity_event_trigger(PGconn *conn)
  * failure.
  */
 bool
-replica_identity_set_full(PGconn *conn)
+replica_identity_enforce_full_if_keyless(PGconn *conn)
 {
 	PGresult   *rows = !install_identity_event_trigger(conn) ? NULL :
 		sql_get_rows(conn, "SELECT c.oid::pg_catalog.regclass, c.relreplident"
@@ -160,7 +160,7 @@ replica_identity_set_full(PGconn *conn)
  * the schema quorum_upgrade and the bookkeeping publications.  Returns false on failure.
  */
 bool
-replica_identity_restore(PGconn *conn)
+replica_identity_restore_and_drop_schema(PGconn *conn)
 {
 	if (!sql_exec(conn, "DROP EVENT TRIGGER IF EXISTS " UPGRADE_NAME) ||
 		!sql_exec(conn, "DROP FUNCTION IF EXISTS " UPGRADE_NAME ".give_identity(), "

@@ -30,8 +30,8 @@ append_conninfo_option(PQExpBuffer text, const char *keyword, const char *value)
 static void
 append_ssl_options(PQExpBuffer text, const UpgradeState *upgrade)
 {
-	append_conninfo_option(text, "sslmode", spec_get_option(upgrade->survey->spec, "sslmode"));
-	append_conninfo_option(text, "sslrootcert", spec_get_option(upgrade->survey->spec, "sslrootcert"));
+	append_conninfo_option(text, "sslmode", connspec_get_option(upgrade->survey->spec, "sslmode"));
+	append_conninfo_option(text, "sslrootcert", connspec_get_option(upgrade->survey->spec, "sslrootcert"));
 }
 
 static char *
@@ -206,7 +206,7 @@ create_or_update_role(const UpgradeState *upgrade)
 	char	   *verifier = PQencryptPasswordConn(leader, upgrade->password, UPGRADE_NAME,
 												 "scram-sha-256");
 
-	if (verifier == NULL || !check_role_has_no_grantees(leader, UPGRADE_NAME) ||
+	if (verifier == NULL || !check_role_granted_only_to_superusers(leader, UPGRADE_NAME) ||
 		!sql_exec(leader, psprintf("%s ROLE " UPGRADE_NAME " LOGIN REPLICATION BYPASSRLS PASSWORD '%s'",
 								   upgrade_role_exists(upgrade) ? "ALTER" : "CREATE", verifier)) ||
 		!sql_exec(leader, "GRANT pg_read_all_data TO " UPGRADE_NAME))
@@ -273,18 +273,19 @@ find_other_copy_location(const UpgradeState *upgrade)
  * This works in either cluster, because the new one inherits the role and its comment.
  */
 bool
-mark_copy_abandoned(const UpgradeState *upgrade)
+mark_other_cluster_abandoned(const UpgradeState *upgrade)
 {
-	return sql_exec_generated(upgrade->env.leader, "SELECT pg_catalog.format('COMMENT ON ROLE " UPGRADE_NAME " IS %L',"
-							  " place || '" ABANDONED_SUFFIX "') FROM " COPY_LOCATION_SQL " AS p (place)"
-							  " WHERE pg_catalog.strpos(place, '" ABANDONED_SUFFIX "') = 0", 0, NULL, upgrade->env.leader);
+	return sql_exec_statements_from_query(upgrade->env.leader, "SELECT pg_catalog.format('COMMENT ON ROLE " UPGRADE_NAME " IS %L',"
+										  " place || '" ABANDONED_SUFFIX "') FROM " COPY_LOCATION_SQL " AS p (place)"
+										  " WHERE pg_catalog.strpos(place, '" ABANDONED_SUFFIX "') = 0", 0, NULL, upgrade->env.leader);
 }
 
 /*
- * Return the COMMENT on the upgrade role if mark_copy_abandoned() has marked it, otherwise NULL.
+ * Return the COMMENT on the upgrade role if mark_other_cluster_abandoned() has marked it, otherwise
+ * NULL.
  */
 char *
-find_abandoned_copy_location(const UpgradeState *upgrade)
+get_abandoned_cluster_comment(const UpgradeState *upgrade)
 {
 	return sql_get_value(upgrade->env.leader, "SELECT place FROM " COPY_LOCATION_SQL " AS p (place)"
 						 " WHERE pg_catalog.strpos(place, '" ABANDONED_SUFFIX "') > 0");
@@ -300,7 +301,7 @@ find_abandoned_copy_location(const UpgradeState *upgrade)
  * cluster.
  */
 const char *
-build_remove_command(const UpgradeState *upgrade)
+format_upgrade_remove_command_hint(const UpgradeState *upgrade)
 {
 	const char *own = upgrade->env.old_server.directory;
 	const char *copy = sql_get_value(upgrade->env.leader, "SELECT pg_catalog.substring(" COPY_LOCATION_SQL ", '\"(.*)\" on the')");
@@ -438,7 +439,7 @@ ensure_role_can_connect(const UpgradeState *upgrade, const Member *member, const
  * connect to each database on the leader.  Returns false on failure.
  */
 bool
-upgrade_role_create(UpgradeState *upgrade)
+upgrade_role_create_and_ensure_access(UpgradeState *upgrade)
 {
 	upgrade->password = upgrade_role_read_password(upgrade);
 	if (upgrade->password == NULL)

@@ -368,13 +368,13 @@ copy_auth_config_files(const UpgradeState *upgrade, const char *directory)
 		char	   *text = path != NULL ? file_read_if_possible(path) : NULL;
 		char	   *source_dir = pg_strdup(path != NULL ? path : "");
 
-		file_write(path_join(directory, files[i]),
-				   text != NULL ? inline_cluster_hba_rules(text) : "");
+		file_write_durably_or_exit(path_join(directory, files[i]),
+								   text != NULL ? inline_cluster_hba_rules(text) : "");
 		get_parent_directory(source_dir);
 		if (text != NULL)
 			copy_referenced_files(source_dir, directory, text);
 	}
-	hba_allow_owner(directory, upgrade->bootstrap_superuser);
+	hba_add_peer_map_for_os_user(directory, upgrade->bootstrap_superuser);
 }
 
 /*
@@ -404,7 +404,7 @@ new_server_write_config(const UpgradeState *upgrade, const char *directory)
 	settings.count = 0;
 	settings_add(&settings, "port", psprintf("%d", upgrade->port));
 	if (!upgrade->env.in_place)
-		settings_add(&settings, "listen_addresses", needed_listen_addresses(upgrade->host, ""));
+		settings_add(&settings, "listen_addresses", listen_addresses_override_for_host(upgrade->host, ""));
 	if (host[0] == '/')
 		settings_add(&settings, "unix_socket_directories", host);
 	settings_add(&settings, "quorum.node_name", upgrade->member_name);
@@ -414,7 +414,7 @@ new_server_write_config(const UpgradeState *upgrade, const char *directory)
 	add_replication_settings(upgrade, &settings);
 	copy_certificate_settings(upgrade, directory, &settings);
 	conf_append_settings(text, &settings);
-	file_write(path_join(directory, "postgresql.auto.conf"), text->data);
+	file_write_durably_or_exit(path_join(directory, "postgresql.auto.conf"), text->data);
 	copy_auth_config_files(upgrade, directory);
 	setup_secrets(&(Setup) {.server.directory = directory});
 	if (!upgrade->env.in_place)
@@ -433,7 +433,7 @@ new_server_write_config(const UpgradeState *upgrade, const char *directory)
  * Returns false on failure; the call can be repeated.
  */
 bool
-pg_upgrade_convert_copy(UpgradeState *upgrade)
+create_new_datadir_with_pg_upgrade(UpgradeState *upgrade)
 {
 	char	   *directory = path_join(upgrade->work_dir, "new");
 	PGresult   *row = sql_get_rows(upgrade->env.leader, initdb_params_sql);
@@ -449,7 +449,8 @@ pg_upgrade_convert_copy(UpgradeState *upgrade)
 	PQclear(row);
 	if (!made)
 		return false;
-	file_write(path_join(directory, UPGRADE_MARKER_FILE), psprintf("%s\n", upgrade->start_lsn));
+	file_write_durably_or_exit(path_join(directory, UPGRADE_MARKER_FILE),
+							   psprintf("%s\n", upgrade->start_lsn));
 	rename_directory_durably(directory, upgrade->new_server.directory);
 	return true;
 }

@@ -32,12 +32,12 @@ dump_schema_objects(const ClusterPair *pair, const Cluster *cluster, const char 
 	arguments[3] = target->data;
 	file_write_secret(path, "");	/* keep it private: user mappings may contain passwords */
 	if (run_client_with_safe_options(arguments, options, run_program, NULL, NULL))
-		text = file_read(path);
+		text = file_read_text_if_exists(path);
 	(void) unlink(path);
 	destroyPQExpBuffer(target);
 	if (text == NULL)
 		return false;
-	*objects = dump_parse_objects(text);
+	*objects = dump_split_into_normalized_objects(text);
 	free(text);
 	return true;
 }
@@ -131,7 +131,7 @@ schema_diff_compute(const ClusterPair *pair, const char *database, SchemaObjects
  * the first line that differs.
  */
 void
-schema_diff_report(const char *database, const SchemaObjects *found)
+schema_diff_log_first_difference(const char *database, const SchemaObjects *found)
 {
 	const char *text = found->texts[0];
 	const char *other = found->count > 1 ? found->texts[1] : "";

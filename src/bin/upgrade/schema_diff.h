@@ -12,9 +12,10 @@
 extern bool schema_diff_compute(const ClusterPair *pair, const char *database,
 								SchemaObjects *found);
 
-extern void schema_diff_report(const char *database, const SchemaObjects *found);
+extern void schema_diff_log_first_difference(const char *database, const SchemaObjects *found);
 
 /* globals.c */
-extern bool sync_global_objects(const Cluster *from, const Cluster *to, bool caught_up);
+extern bool sync_roles_and_global_privileges(const Cluster *from, const Cluster *to,
+											 bool caught_up);
 
 #endif							/* PGQ_SCHEMA_DIFF_H */

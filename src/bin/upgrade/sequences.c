@@ -67,7 +67,7 @@ sync_sequences(PGconn *from, PGconn *to, bool source_is_authoritative)
 			values[v] = PQgetisnull(rows, 0, v) ? "{}" : PQgetvalue(rows, 0, v);
 		done = done && (source_is_authoritative ?
 						query_command(to, set_sequences_sql, 3, values, STATEMENT_TIMEOUT_MS) :
-						sql_exec_generated(to, advance_commands_sql, 3, values, to));
+						sql_exec_statements_from_query(to, advance_commands_sql, 3, values, to));
 		PQclear(rows);
 	}
 	PQclear(queries);

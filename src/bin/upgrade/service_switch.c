@@ -65,7 +65,7 @@ check_non_debian_service(UpgradeEnv *env)
  * On Debian, installing the new version may have created a cluster with the name that we need.
  */
 void
-upgrade_check_service(UpgradeEnv *env)
+upgrade_check_os_service_setup(UpgradeEnv *env)
 {
 	const char *name;
 	char	   *configuration;

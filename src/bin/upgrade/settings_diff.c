@@ -120,7 +120,7 @@ report_unreplicated_objects(const Cluster *from, const Cluster *to)
  * missing or different after a cutover from "from" to "to".
  */
 void
-report_cluster_differences(const Cluster *from, const Cluster *to)
+report_cluster_config_differences(const Cluster *from, const Cluster *to)
 {
 	report_unreplicated_objects(from, to);
 	report_differing_settings(from, to);

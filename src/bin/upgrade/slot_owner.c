@@ -34,7 +34,7 @@ count_upgrade_slots(const Member *member, int subscriber_version)
  * fails.
  */
 bool
-switchover_to_slot_owner(const CommonOptions *common, int subscriber_version)
+switchover_to_member_with_upgrade_slots(const CommonOptions *common, int subscriber_version)
 {
 	AdminOptions admin = {.common = *common};
 	Survey	   *survey;

@@ -200,7 +200,7 @@ isolate_test_server(const char *directory, const char *sockets)
 	settings_add(&settings, "log_destination", "stderr");
 	settings_add(&settings, "log_min_messages", "warning");
 	settings_add(&settings, "lc_messages", "C");
-	appendPQExpBufferStr(text, file_read(path));
+	appendPQExpBufferStr(text, file_read_text_if_exists(path));
 	conf_append_settings(text, &settings);
 	file_write_secret(path, text->data);
 	destroyPQExpBuffer(text);

@@ -163,7 +163,7 @@ wait_for_new_leader(const UpgradeState *upgrade)
  * bootstrapped cluster is demoted, so that it rejects clients' writes.  Returns false on failure.
  */
 bool
-new_cluster_start(UpgradeState *upgrade)
+new_cluster_start_and_bootstrap_demoted(UpgradeState *upgrade)
 {
 	char	   *host;
 	char	   *port;
@@ -176,8 +176,8 @@ new_cluster_start(UpgradeState *upgrade)
 		if (old_is_demoted == NULL)
 			return false;
 		/*
-		 * Start the server read-only, until stop_copy_if_diverged() has verified that it would not
-		 * accept writes alongside the old cluster.
+		 * Start the server read-only, until stop_new_server_if_both_writable() has verified that it
+		 * would not accept writes alongside the old cluster.
 		 */
 		if (!is_true(old_is_demoted))
 			settings_add(&settings, "default_transaction_read_only", "on");
@@ -186,7 +186,7 @@ new_cluster_start(UpgradeState *upgrade)
 		conf_update_file(path_join(upgrade->new_server.directory, "postgresql.auto.conf"), NULL, &settings);
 		printf("starting PostgreSQL %d on port %d\n", upgrade->env.new_version, upgrade->port);
 		if (!start_server_reporting_failure(&upgrade->new_server) ||
-			(!is_true(old_is_demoted) && !stop_copy_if_diverged(upgrade)))
+			(!is_true(old_is_demoted) && !stop_new_server_if_both_writable(upgrade)))
 			return false;
 	}
 	return (new_server_is_standby(upgrade) ? wait_for_new_leader(upgrade) :
@@ -313,7 +313,7 @@ new_cluster_subscribe(const UpgradeState *upgrade)
 		if (database->disallows_connections)
 			continue;
 		is_new = conn != NULL && sql_get_value(conn, sql) == NULL;
-		done = conn != NULL && subscriber_pin_worker_role(conn) &&
+		done = conn != NULL && subscriber_keep_apply_worker_superuser(conn) &&
 			(!is_new || create_subscription(upgrade, database, conn)) &&
 			subscriber_set_apply_options(conn, is_new);
 		PQfinish(conn);
@@ -441,10 +441,10 @@ new_cluster_analyze(const UpgradeState *upgrade)
  * this.  Returns false on failure.
  */
 bool
-new_cluster_finish_setup(const UpgradeState *upgrade)
+new_cluster_analyze_and_refresh_matviews(const UpgradeState *upgrade)
 {
 	char	   *marker_path = path_join(upgrade->new_server.directory, UPGRADE_MARKER_FILE);
-	char	   *text = file_read(marker_path);
+	char	   *text = file_read_text_if_exists(marker_path);
 
 	if (text != NULL && strstr(text, "\ncomplete\n") != NULL)
 		return true;
@@ -467,7 +467,7 @@ new_cluster_finish_setup(const UpgradeState *upgrade)
 		PQfinish(conn);
 	}
 	if (!interrupted())
-		file_write(marker_path, psprintf("%s\ncomplete\n", upgrade->start_lsn));
+		file_write_durably_or_exit(marker_path, psprintf("%s\ncomplete\n", upgrade->start_lsn));
 	return !interrupted();
 }
 
@@ -675,7 +675,8 @@ new_cluster_wait_for_catchup(const UpgradeState *upgrade)
 bool
 copy_unsynced_tables(PGconn *from, PGconn *to)
 {
-	return table_sync_start(from, to) && table_sync_wait(to, STATEMENT_TIMEOUT_MS) &&
+	return table_sync_empty_and_start_initial_copy(from, to) &&
+		table_sync_wait(to, STATEMENT_TIMEOUT_MS) &&
 		ddl_replication_truncate_queue(from);
 }
 

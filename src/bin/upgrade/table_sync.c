@@ -176,7 +176,7 @@ table_sync_empty_unsynced(PGconn *from, PGconn *to)
  * copying them.  Does not wait for the copy.  Returns false on failure.
  */
 bool
-table_sync_start(PGconn *from, PGconn *to)
+table_sync_empty_and_start_initial_copy(PGconn *from, PGconn *to)
 {
 	PGresult   *rows = find_unsynced_tables(from, to);
 	bool		done = rows != NULL;

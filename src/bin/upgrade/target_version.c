@@ -528,7 +528,7 @@ check_data_and_startup(UpgradeEnv *env, const char *directory, bool settings_acc
  * process.
  */
 void
-upgrade_check_new_version(UpgradeEnv *env)
+upgrade_run_prechecks_with_new_binaries(UpgradeEnv *env)
 {
 	const char *temp = getenv("TMPDIR");
 	char	   *directory = psprintf("%s/pg_quorum-XXXXXX", temp != NULL ? temp : "/tmp");

@@ -108,7 +108,8 @@ sync_trigger_states(PGconn *from, PGconn *to)
 
 	for (int i = 0; done && i < (int) lengthof(values); i++)
 		values[i] = PQgetvalue(row, 0, i);
-	done = done && sql_exec_generated(to, sync_state_commands_sql, lengthof(values), values, to);
+	done = done &&
+		sql_exec_statements_from_query(to, sync_state_commands_sql, lengthof(values), values, to);
 	PQclear(row);
 	return done;
 }
@@ -118,9 +119,9 @@ sync_trigger_states(PGconn *from, PGconn *to)
  * called before they are suspended.  Returns false on error.
  */
 bool
-triggers_record_suspended(PGconn *conn)
+triggers_record_before_suspending(PGconn *conn)
 {
-	return sql_exec_generated(conn, record_suspended_sql, 0, NULL, conn);
+	return sql_exec_statements_from_query(conn, record_suspended_sql, 0, NULL, conn);
 }
 
 /*
@@ -131,17 +132,17 @@ triggers_record_suspended(PGconn *conn)
  * clusters.
  */
 bool
-triggers_transfer_enabled(PGconn *from, PGconn *to)
+triggers_enable_in_target_suspend_in_source(PGconn *from, PGconn *to)
 {
 	PGresult   *rows = sql_get_rows(from, enable_disable_commands_sql);
 	bool		done = rows != NULL &&
-		(PQntuples(rows) == 0 || triggers_record_suspended(from));
+		(PQntuples(rows) == 0 || triggers_record_before_suspending(from));
 
 	for (int i = 0; done && i < PQntuples(rows); i++)
 		done = sql_exec(to, PQgetvalue(rows, i, 0)) &&
 			sql_exec(from, PQgetvalue(rows, i, 1));
 	PQclear(rows);
-	return done && sql_exec_generated(to, clear_suspended_sql, 0, NULL, to);
+	return done && sql_exec_statements_from_query(to, clear_suspended_sql, 0, NULL, to);
 }
 
 /*

@@ -80,14 +80,14 @@ extern PGconn *connect_superuser_local(const char *host, const char *port, const
 extern char *escape_identifier(PGconn *conn, const char *name);
 
 /* replication_access.c */
-extern bool upgrade_role_create(UpgradeState *upgrade);
+extern bool upgrade_role_create_and_ensure_access(UpgradeState *upgrade);
 extern char *upgrade_role_read_password(const UpgradeState *upgrade);
 extern bool upgrade_role_exists(const UpgradeState *upgrade);
 extern bool upgrade_role_drop(const UpgradeState *upgrade);
 extern char *find_other_copy_location(const UpgradeState *upgrade);
-extern bool mark_copy_abandoned(const UpgradeState *upgrade);
-extern char *find_abandoned_copy_location(const UpgradeState *upgrade);
-extern const char *build_remove_command(const UpgradeState *upgrade);
+extern bool mark_other_cluster_abandoned(const UpgradeState *upgrade);
+extern char *get_abandoned_cluster_comment(const UpgradeState *upgrade);
+extern const char *format_upgrade_remove_command_hint(const UpgradeState *upgrade);
 extern void append_member_hosts_and_ports(PQExpBuffer hosts, PQExpBuffer ports,
 										  const Survey *survey);
 extern char *upgrade_role_leader_conninfo(const UpgradeState *upgrade, const char *database,
@@ -97,8 +97,8 @@ extern PGconn *upgrade_role_connect_local(const UpgradeState *upgrade);
 extern Token *upgrade_role_build_token(const UpgradeState *upgrade);
 
 /* replica_identity.c */
-extern bool replica_identity_set_full(PGconn *conn);
-extern bool replica_identity_restore(PGconn *conn);
+extern bool replica_identity_enforce_full_if_keyless(PGconn *conn);
+extern bool replica_identity_restore_and_drop_schema(PGconn *conn);
 
 /* ddl_replication.c */
 extern bool ddl_replication_install(PGconn *conn);
@@ -112,12 +112,12 @@ extern bool collations_reindex_if_icu_changed(const UpgradeState *upgrade);
 /* table_sync.c */
 extern bool table_sync_check_all_subscribed(PGconn *from, PGconn *to);
 extern bool table_sync_empty_unsynced(PGconn *from, PGconn *to);
-extern bool table_sync_start(PGconn *from, PGconn *to);
+extern bool table_sync_empty_and_start_initial_copy(PGconn *from, PGconn *to);
 extern bool table_sync_wait(PGconn *to, int timeout_ms);
 
 /* triggers.c */
-extern bool triggers_record_suspended(PGconn *conn);
-extern bool triggers_transfer_enabled(PGconn *from, PGconn *to);
+extern bool triggers_record_before_suspending(PGconn *conn);
+extern bool triggers_enable_in_target_suspend_in_source(PGconn *from, PGconn *to);
 extern bool sync_trigger_states(PGconn *from, PGconn *to);
 extern bool triggers_enable_suspended(PGconn *conn);
 
@@ -129,9 +129,9 @@ extern bool sync_large_objects(PGconn *from, PGconn *to);
 
 /* publication.c */
 extern bool publisher_load_databases(UpgradeState *upgrade);
-extern bool publisher_create_publications(const UpgradeState *upgrade);
+extern bool publisher_set_up_data_and_ddl_publishing(const UpgradeState *upgrade);
 extern bool publisher_has_all_slots(const UpgradeState *upgrade, const char *max_lsn);
-extern bool publisher_create_slots(UpgradeState *upgrade);
+extern bool publisher_recreate_logical_slots(UpgradeState *upgrade);
 extern char *publisher_slot_name(const UpgradeState *upgrade, const Database *database);
 extern bool publisher_drop_upgrade_objects(const UpgradeState *upgrade);
 
@@ -143,23 +143,24 @@ extern bool publisher_drop_upgrade_objects(const UpgradeState *upgrade);
 #define SLOT_PLUGIN(release)	((release) >= 17 ? "pgoutput" : "pg_quorum")
 
 /* slot_owner.c */
-extern bool switchover_to_slot_owner(const CommonOptions *common, int subscriber_version);
+extern bool switchover_to_member_with_upgrade_slots(const CommonOptions *common,
+													int subscriber_version);
 extern void drop_upgrade_slots_on_standbys(const Survey *survey, int subscriber_version);
 
 /* physical_copy.c */
-extern bool physical_copy_create(UpgradeState *upgrade);
-extern bool physical_copy_recover_to_start_lsn(UpgradeState *upgrade);
-extern bool physical_copy_remove(const UpgradeState *upgrade);
+extern bool physical_copy_create_slot_and_backup(UpgradeState *upgrade);
+extern bool physical_copy_recover_prepare_and_stop(UpgradeState *upgrade);
+extern bool physical_copy_remove_with_slot_and_workdir(const UpgradeState *upgrade);
 
-extern bool subscriber_pin_worker_role(PGconn *conn);
+extern bool subscriber_keep_apply_worker_superuser(PGconn *conn);
 extern bool subscriber_set_apply_options(PGconn *conn, bool is_new);
 
-extern bool subscriber_protect_extension_tables(PGconn *conn);
+extern bool subscriber_ignore_extension_table_changes(PGconn *conn);
 
-extern bool clear_old_member_state(PGconn *conn);
+extern bool delete_old_cluster_only_config_rows(PGconn *conn);
 
 /* run_pg_upgrade.c */
-extern bool pg_upgrade_convert_copy(UpgradeState *upgrade);
+extern bool create_new_datadir_with_pg_upgrade(UpgradeState *upgrade);
 
 extern bool pg_upgrade_run_link_mode(const UpgradeState *upgrade, const char *old,
 									 const char *directory);
@@ -179,7 +180,7 @@ extern bool new_server_write_config(const UpgradeState *upgrade, const char *dir
 extern bool start_server_reporting_failure(const LocalServer *server);
 
 /* subscribe_new_cluster.c */
-extern bool new_cluster_start(UpgradeState *upgrade);
+extern bool new_cluster_start_and_bootstrap_demoted(UpgradeState *upgrade);
 extern bool new_cluster_bootstrap(const UpgradeState *upgrade);
 extern bool new_server_clear_read_only(const UpgradeState *upgrade);
 extern bool new_cluster_analyze(const UpgradeState *upgrade);
@@ -187,14 +188,14 @@ extern PGconn *new_cluster_connect(const UpgradeState *upgrade, const char *data
 extern bool exclude_databases_missing_in_copy(UpgradeState *upgrade);
 extern bool new_cluster_subscribe(const UpgradeState *upgrade);
 extern bool new_cluster_catch_up_briefly(const UpgradeState *upgrade);
-extern bool new_cluster_finish_setup(const UpgradeState *upgrade);
+extern bool new_cluster_analyze_and_refresh_matviews(const UpgradeState *upgrade);
 extern bool new_cluster_wait_for_catchup(const UpgradeState *upgrade);
 extern bool for_each_database_pair(const UpgradeState *upgrade,
 								   bool (*step) (PGconn *from, PGconn *to));
 extern bool copy_unsynced_tables(PGconn *from, PGconn *to);
 
 /* forced_cutover.c */
-extern bool stop_copy_if_diverged(const UpgradeState *upgrade);
+extern bool stop_new_server_if_both_writable(const UpgradeState *upgrade);
 
 /* extensions.c */
 extern void report_outdated_extensions(PGconn *conn);
@@ -238,9 +239,9 @@ extern void service_print_unit_instructions(const UpgradeState *upgrade);
 /* build_new_cluster.c */
 extern bool upgrade_acquire_lock(const UpgradeState *upgrade);
 extern void upgrade_create_work_dir(UpgradeState *upgrade);
-extern bool upgrade_init_state(UpgradeState *upgrade);
+extern bool upgrade_lock_and_init_state(UpgradeState *upgrade);
 extern bool upgrade_copy_is_started(const UpgradeState *upgrade);
-extern int	upgrade_prepare_new_cluster(UpgradeState *upgrade);
-extern int	upgrade_remove_copy(UpgradeState *upgrade);
+extern int	upgrade_copy_convert_and_subscribe(UpgradeState *upgrade);
+extern int	upgrade_drop_new_server_slots_pubs_role(UpgradeState *upgrade);
 
 #endif							/* PGQ_UPGRADE_H */

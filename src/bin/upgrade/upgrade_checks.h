@@ -120,7 +120,7 @@ extern void upgrade_check_databases(UpgradeEnv *env);
 
 /* target_version.c */
 extern bool upgrade_find_new_bindir(UpgradeEnv *env, const char *given);
-extern void upgrade_check_new_version(UpgradeEnv *env);
+extern void upgrade_run_prechecks_with_new_binaries(UpgradeEnv *env);
 
 /* Query whose single result row is the "row" argument of new_version_initdb(). */
 extern const char initdb_params_sql[];
@@ -136,7 +136,7 @@ extern void upgrade_check_server_starts(UpgradeEnv *env, const char *directory, 
 										const char *owner);
 
 /* service_switch.c */
-extern void upgrade_check_service(UpgradeEnv *env);
+extern void upgrade_check_os_service_setup(UpgradeEnv *env);
 
 /* work_directories.c */
 extern void upgrade_check_disk_and_memory(UpgradeEnv *env);

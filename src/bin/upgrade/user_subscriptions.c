@@ -80,7 +80,7 @@ user_subscriptions_save(const UpgradeState *upgrade, const char *directory)
 		PQfinish(conn);
 	}
 	if (saved && text->len > 0)
-		file_write(path_join(directory, SAVED_SUBSCRIPTIONS_FILE), text->data);
+		file_write_durably_or_exit(path_join(directory, SAVED_SUBSCRIPTIONS_FILE), text->data);
 	destroyPQExpBuffer(text);
 	return saved;
 }
@@ -151,7 +151,8 @@ restore_subscription(const UpgradeState *upgrade, const char *line)
 		query_command(conn, restore_tables_sql, 2, given, STATEMENT_TIMEOUT_MS);
 	given[1] = psprintf("%X/%X", (uint32) (lsn >> 32), (uint32) lsn);
 	done = done && query_command(conn, restore_origin_sql, 2, given, STATEMENT_TIMEOUT_MS) &&
-		(enabled != 't' || sql_exec_generated(conn, enable_command_sql, 1, given, conn)) &&
+		(enabled != 't' ||
+		 sql_exec_statements_from_query(conn, enable_command_sql, 1, given, conn)) &&
 		sql_exec(conn, "COMMIT");
 	PQfinish(conn);
 	return done;

@@ -202,7 +202,7 @@ get_holder_arg(FunctionCallInfo fcinfo, int arg)
 void
 pgq_app_lease_require_leader(void)
 {
-	if (pgq_is_member() && !RecoveryInProgress() && pgq_gate_may_serve())
+	if (pgq_is_member() && !RecoveryInProgress() && pgq_gate_is_open_with_valid_lease())
 		return;
 	pgq_require_leader(palloc(sizeof(QuorumView)));
 	ereport(ERROR,
@@ -274,12 +274,12 @@ try_to_acquire(PgqAppLeaseRow *row, int64 ttl_us, const char *holder, uint64 *ex
 		}
 		pgq_app_lease_remove_entry(&row->key);
 	}
-	pgq_app_lease_inherit_from_table(row);
+	pgq_app_lease_load_db_into_shmem_once(row);
 	next = row->key;
 	next.token = next_token(row);
-	pgq_app_lease_grant(&next, ttl_us);
+	pgq_app_lease_start_ttl_undo_on_abort(&next, ttl_us);
 	force_quorum_commit();
-	pgq_app_lease_row_write(row, next.token, ttl_us, holder);
+	pgq_app_lease_row_upsert_and_close(row, next.token, ttl_us, holder);
 	row->key = next;
 	return ACQUIRED;
 }
@@ -393,7 +393,7 @@ pgq_renew(PG_FUNCTION_ARGS)
 	pgq_app_lease_require_leader();
 	pgq_app_lease_row_init(&row, name);
 	row.key.token = token;
-	renewed = pgq_app_lease_try_extend(&row.key);
+	renewed = pgq_app_lease_try_extend_in_shmem(&row.key);
 	if (!renewed)
 	{
 		pgq_app_lease_row_lock_and_read(&row, ShareLock);
@@ -437,7 +437,7 @@ pgq_release(PG_FUNCTION_ARGS)
 	}
 	pgq_app_lease_release_at_commit(&row.key);
 	force_quorum_commit();
-	pgq_app_lease_row_write(&row, token, row.ttl_us, NULL);
+	pgq_app_lease_row_upsert_and_close(&row, token, row.ttl_us, NULL);
 	PG_RETURN_BOOL(true);
 }
 

@@ -18,7 +18,7 @@
 
 /* ---- check_leases.c ---------------------------------------------------- */
 
-extern void pgq_check_leases(PgqReportFinding found, const QuorumView *view);
+extern void pgq_check_app_lease_count_near_limit(PgqReportFinding found, const QuorumView *view);
 
 /* ---- app_lease.c ------------------------------------------------------------ */
 
@@ -32,7 +32,7 @@ extern void pgq_app_lease_require_leader(void);
 
 /* ---- app_lease_assert.c ----------------------------------------------------- */
 
-extern void pgq_app_lease_assert_on_xact(XactEvent event);
+extern void pgq_app_lease_recheck_asserted_at_commit(XactEvent event);
 
 /* ---- app_lease_shmem.c ----------------------------------------------------- */
 
@@ -59,13 +59,13 @@ extern uint64 pgq_app_lease_expiry_time(const PgqAppLeaseKey *key, int64 ttl_us)
 
 extern void pgq_app_lease_start_ttl(const PgqAppLeaseKey *key, int64 ttl_us, bool is_new);
 
-extern void pgq_app_lease_inherit(const PgqAppLeaseKey *key, int64 ttl_us);
-extern bool pgq_app_lease_is_db_inherited(Oid database);
-extern void pgq_app_lease_mark_db_inherited(Oid database);
+extern void pgq_app_lease_add_previous_leader_entry(const PgqAppLeaseKey *key, int64 ttl_us);
+extern bool pgq_app_lease_db_is_loaded_in_shmem(Oid database);
+extern void pgq_app_lease_mark_db_loaded_in_shmem(Oid database);
 
 extern int	pgq_app_lease_count_active(void);
 
-extern bool pgq_app_lease_try_extend(const PgqAppLeaseKey *key);
+extern bool pgq_app_lease_try_extend_in_shmem(const PgqAppLeaseKey *key);
 
 extern void pgq_app_lease_remove_entry(const PgqAppLeaseKey *key);
 
@@ -98,7 +98,7 @@ extern void pgq_app_lease_row_lock_and_read(PgqAppLeaseRow *row, LOCKMODE mode);
 
 extern bool pgq_app_lease_row_try_lock_and_read(PgqAppLeaseRow *row, LOCKMODE mode);
 
-extern void pgq_app_lease_inherit_from_table(const PgqAppLeaseRow *row);
+extern void pgq_app_lease_load_db_into_shmem_once(const PgqAppLeaseRow *row);
 
 extern int64 pgq_app_lease_max_replicated_token(const PgqAppLeaseRow *row);
 
@@ -108,14 +108,14 @@ extern void pgq_app_lease_row_close_keep_lock(PgqAppLeaseRow *row);
 
 extern bool pgq_app_lease_row_is_held_by(const PgqAppLeaseRow *row, int64 token);
 
-extern void pgq_app_lease_row_write(PgqAppLeaseRow *row, int64 token, int64 ttl_us,
-									const char *holder);
+extern void pgq_app_lease_row_upsert_and_close(PgqAppLeaseRow *row, int64 token, int64 ttl_us,
+											   const char *holder);
 
 /* ---- app_lease_shmem.c ------------------------------------------------------- */
 
-extern void pgq_app_lease_on_xact_end(XactEvent event);
+extern void pgq_app_lease_drop_freed_entries_at_xact_end(XactEvent event);
 
-extern void pgq_app_lease_grant(const PgqAppLeaseKey *key, int64 ttl_us);
+extern void pgq_app_lease_start_ttl_undo_on_abort(const PgqAppLeaseKey *key, int64 ttl_us);
 
 extern void pgq_app_lease_release_at_commit(const PgqAppLeaseKey *key);
 

@@ -63,7 +63,7 @@ verify_lease_held(const AssertedLease *lease, bool at_commit)
  * lease wait queue on abort.
  */
 void
-pgq_app_lease_assert_on_xact(XactEvent event)
+pgq_app_lease_recheck_asserted_at_commit(XactEvent event)
 {
 	ListCell   *cell;
 

@@ -254,7 +254,7 @@ pgq_app_lease_start_ttl(const PgqAppLeaseKey *key, int64 ttl_us, bool is_new)
  * nothing if the lease has expired or already has an entry, or if no entry is free.
  */
 void
-pgq_app_lease_inherit(const PgqAppLeaseKey *key, int64 ttl_us)
+pgq_app_lease_add_previous_leader_entry(const PgqAppLeaseKey *key, int64 ttl_us)
 {
 	uint64		until =
 		compute_expiry(pg_atomic_read_u64(&pgq_shared->gate_first_opened_at), ttl_us);
@@ -279,7 +279,7 @@ pgq_app_lease_inherit(const PgqAppLeaseKey *key, int64 ttl_us)
  * shared memory.
  */
 bool
-pgq_app_lease_is_db_inherited(Oid database)
+pgq_app_lease_db_is_loaded_in_shmem(Oid database)
 {
 	bool		has = false;
 
@@ -297,7 +297,7 @@ pgq_app_lease_is_db_inherited(Oid database)
  * that database still exists, the only cost is that its lease table will be scanned again.
  */
 void
-pgq_app_lease_mark_db_inherited(Oid database)
+pgq_app_lease_mark_db_loaded_in_shmem(Oid database)
 {
 	LWLockAcquire(shared->lock, LW_EXCLUSIVE);
 	shared->inherited[shared->inherited_count++ % DATABASES_MAX] = database;
@@ -331,7 +331,7 @@ pgq_app_lease_count_active(void)
  * has no entry; the caller must then lock the name and check the table.
  */
 bool
-pgq_app_lease_try_extend(const PgqAppLeaseKey *key)
+pgq_app_lease_try_extend_in_shmem(const PgqAppLeaseKey *key)
 {
 	uint64		now;
 	bool		extended = false;
@@ -492,7 +492,7 @@ static PendingChange *pending_changes = NULL;	/* changes of this transaction; in
  * must run only after the commit has been replicated to a quorum.
  */
 void
-pgq_app_lease_on_xact_end(XactEvent event)
+pgq_app_lease_drop_freed_entries_at_xact_end(XactEvent event)
 {
 	if (pending_changes == NULL || (event != XACT_EVENT_COMMIT && event != XACT_EVENT_ABORT))
 		return;
@@ -520,7 +520,7 @@ add_pending_change(const PgqAppLeaseKey *key, bool is_new)
  * if the transaction aborts.  Raises an error if too many leases are held.
  */
 void
-pgq_app_lease_grant(const PgqAppLeaseKey *key, int64 ttl_us)
+pgq_app_lease_start_ttl_undo_on_abort(const PgqAppLeaseKey *key, int64 ttl_us)
 {
 	add_pending_change(key, true);
 	pgq_app_lease_start_ttl(key, ttl_us, true);

@@ -214,12 +214,12 @@ pgq_app_lease_row_try_lock_and_read(PgqAppLeaseRow *row, LOCKMODE mode)
  * until its TTL expires.
  */
 void
-pgq_app_lease_inherit_from_table(const PgqAppLeaseRow *row)
+pgq_app_lease_load_db_into_shmem_once(const PgqAppLeaseRow *row)
 {
 	PgqAppLeaseRow other = {.table = row->table};
 	SysScanDesc scan;
 
-	if (pgq_app_lease_is_db_inherited(MyDatabaseId))
+	if (pgq_app_lease_db_is_loaded_in_shmem(MyDatabaseId))
 		return;
 	scan = systable_beginscan(row->table, InvalidOid, false, SnapshotSelf, 0, NULL);
 	while (HeapTupleIsValid(other.tuple = systable_getnext(scan)))
@@ -227,10 +227,10 @@ pgq_app_lease_inherit_from_table(const PgqAppLeaseRow *row)
 		CHECK_FOR_INTERRUPTS();
 		read_columns(&other);
 		if (other.held)
-			pgq_app_lease_inherit(&other.key, other.ttl_us);
+			pgq_app_lease_add_previous_leader_entry(&other.key, other.ttl_us);
 	}
 	systable_endscan(scan);
-	pgq_app_lease_mark_db_inherited(MyDatabaseId);
+	pgq_app_lease_mark_db_loaded_in_shmem(MyDatabaseId);
 }
 
 /*
@@ -274,7 +274,8 @@ pgq_app_lease_row_is_held_by(const PgqAppLeaseRow *row, int64 token)
  * transaction.
  */
 void
-pgq_app_lease_row_write(PgqAppLeaseRow *row, int64 token, int64 ttl_us, const char *holder)
+pgq_app_lease_row_upsert_and_close(PgqAppLeaseRow *row, int64 token, int64 ttl_us,
+								   const char *holder)
 {
 	Datum		values[COLUMNS];
 	bool		nulls[COLUMNS] = {false};

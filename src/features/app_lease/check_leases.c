@@ -13,7 +13,7 @@
  * tracks leases, so a standby reports nothing.
  */
 void
-pgq_check_leases(PgqReportFinding found, const QuorumView *view)
+pgq_check_app_lease_count_near_limit(PgqReportFinding found, const QuorumView *view)
 {
 	int			held = pgq_app_lease_count_active();
 

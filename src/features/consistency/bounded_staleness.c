@@ -56,7 +56,7 @@ record_xact_snapshot_age(void)
  * Transaction callback: clear the recorded snapshot age at commit or abort.
  */
 void
-pgq_staleness_on_xact(XactEvent event)
+pgq_staleness_reset_at_xact_end(XactEvent event)
 {
 	if (event == XACT_EVENT_COMMIT || event == XACT_EVENT_ABORT)
 		xact_snapshot.checked_at = 0;
@@ -144,7 +144,7 @@ max_age_applies(void)
  * the transaction snapshot.  Called from ExecutorStart_hook.
  */
 void
-pgq_staleness_before_query(QueryDesc *query)
+pgq_staleness_enforce_for_select(QueryDesc *query)
 {
 	/*
 	 * Skip queries that are not the portal's own.  A function used for partition pruning can run
@@ -217,10 +217,10 @@ enforce_max_age_for_utility(void)
  * if the data is too old.  Called from ProcessUtility_hook.
  *
  * Returns true for BEGIN, START TRANSACTION and SET.  The caller must then call
- * pgq_staleness_after_begin_or_set() after executing the command.
+ * pgq_staleness_wait_before_first_snapshot() after executing the command.
  */
 bool
-pgq_staleness_before_utility(const Node *stmt, ProcessUtilityContext context)
+pgq_staleness_enforce_for_utility(const Node *stmt, ProcessUtilityContext context)
 {
 	if (context != PROCESS_UTILITY_TOPLEVEL)
 		return false;
@@ -254,7 +254,7 @@ pgq_staleness_before_utility(const Node *stmt, ProcessUtilityContext context)
  * raise quorum.read_max_age before then.
  */
 void
-pgq_staleness_after_begin_or_set(void)
+pgq_staleness_wait_before_first_snapshot(void)
 {
 	uint64		now;
 

@@ -151,7 +151,7 @@ save_bound_to_file(uint64 bound)
  * contains the bound.
  */
 void
-pgq_clock_save_recovered_bound(void)
+pgq_clock_save_replayed_upper_bound(void)
 {
 	uint64		found = pg_atomic_read_u64(&shared->recovered_bound);
 
@@ -164,12 +164,12 @@ pgq_clock_save_recovered_bound(void)
  * Called in the startup process before the redo of each RM_XLOG_ID record.
  */
 void
-pgq_clock_before_redo(XLogReaderState *record)
+pgq_clock_save_bound_before_checkpoint_redo(XLogReaderState *record)
 {
 	uint8		info = XLogRecGetInfo(record) & ~XLR_INFO_MASK;
 
 	if (shared != NULL && (info == XLOG_CHECKPOINT_ONLINE || info == XLOG_CHECKPOINT_SHUTDOWN))
-		pgq_clock_save_recovered_bound();
+		pgq_clock_save_replayed_upper_bound();
 }
 
 /*
@@ -178,7 +178,7 @@ pgq_clock_before_redo(XLogReaderState *record)
  * Called in the startup process after the redo of each RM_XLOG_ID record.
  */
 void
-pgq_clock_after_redo(XLogReaderState *record)
+pgq_clock_redo_upper_bound_record(XLogReaderState *record)
 {
 	ClockRecord payload;
 
@@ -275,7 +275,7 @@ refresh_confirmed_bound(void)
 static bool
 is_serving_leader(void)
 {
-	return !RecoveryInProgress() && pgq_gate_may_serve();
+	return !RecoveryInProgress() && pgq_gate_is_open_with_valid_lease();
 }
 
 /* Raise an ERROR unless this server is the leader and may serve clients. */

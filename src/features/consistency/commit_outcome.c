@@ -69,7 +69,7 @@ pgq_transaction(PG_FUNCTION_ARGS)
 	(void) fcinfo;
 	if (!FullTransactionIdEquals(top, token_xid))
 	{
-		if (!pgq_position_prepare())
+		if (!pgq_position_token_prepare_to_format())
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 errmsg("this server is no member of a cluster")));
@@ -78,7 +78,7 @@ pgq_transaction(PG_FUNCTION_ARGS)
 		 * The record carries the current subtransaction's XID, so make sure that one is assigned.
 		 */
 		(void) GetCurrentTransactionId();
-		pgq_position_format(write_noop_record(), token);
+		pgq_position_token_format(write_noop_record(), token);
 		snprintf(token + strlen(token), 24, ":" UINT64_FORMAT, U64FromFullTransactionId(top));
 		token_xid = top;
 	}
@@ -102,7 +102,7 @@ wait_for_quorum_confirmation(void)
 	while (!pgq_ledger_satisfied(end))
 	{
 		pgq_fence_check_read();
-		if (!pgq_gate_may_serve() || pgq_now_mono() >= deadline)
+		if (!pgq_gate_is_open_with_valid_lease() || pgq_now_mono() >= deadline)
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 errmsg("no majority has confirmed the outcome of the transaction"),
@@ -162,7 +162,7 @@ pgq_outcome(PG_FUNCTION_ARGS)
 {
 	char	   *token = text_to_cstring(PG_GETARG_TEXT_PP(0));
 	PgqPosition position;
-	const char *rest = pgq_position_parse(token, &position);
+	const char *rest = pgq_position_token_parse(token, &position);
 	char	   *end = NULL;
 	uint64		id = rest != NULL && *rest == ':' ? strtoull(rest + 1, &end, 10) : 0;
 	Datum		status;
@@ -174,7 +174,7 @@ pgq_outcome(PG_FUNCTION_ARGS)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("this server is no member of a cluster")));
-	switch (pgq_position_get_status(&position))
+	switch (pgq_position_token_get_visibility(&position))
 	{
 		case PGQ_POSITION_OTHER_CLUSTER:
 			raise_invalid_token(token, "is of a transaction in another cluster");
@@ -198,7 +198,7 @@ pgq_outcome(PG_FUNCTION_ARGS)
 	 * wait_for_quorum_confirmation().  A standby that was promoted while it waited must then also
 	 * wait as a leader.
 	 */
-	if (!RecoveryInProgress() || !pgq_read_level_confirm(pgq_gate_may_serve) ||
+	if (!RecoveryInProgress() || !pgq_read_level_confirm(pgq_gate_is_open_with_valid_lease) ||
 		!RecoveryInProgress())
 		wait_for_quorum_confirmation();
 	PG_RETURN_DATUM(status);
@@ -213,7 +213,7 @@ pgq_outcome(PG_FUNCTION_ARGS)
  * can block on the disk, and the quorum worker must not block: it renews the leader lease.
  */
 void
-pgq_outcome_tick(const QuorumView *view)
+pgq_log_running_xacts_once_per_term(const QuorumView *view)
 {
 	static BackgroundWorkerHandle *process = NULL;
 	static QuorumTerm logged_term = 0;

@@ -46,23 +46,23 @@ typedef enum PgqPositionStatus
 	PGQ_POSITION_OTHER_CLUSTER	/* the token comes from another cluster */
 } PgqPositionStatus;
 
-extern void pgq_position_init(void);
+extern void pgq_position_token_register_shmem(void);
 
-extern void pgq_position_set_cluster_id(const uint8 *cluster_id);
+extern void pgq_position_token_set_cluster_id(const uint8 *cluster_id);
 
-extern bool pgq_position_prepare(void);
+extern bool pgq_position_token_prepare_to_format(void);
 
-extern void pgq_position_format(XLogRecPtr lsn, char *text);
+extern void pgq_position_token_format(XLogRecPtr lsn, char *text);
 
-extern const char *pgq_position_parse(const char *text, PgqPosition *position);
+extern const char *pgq_position_token_parse(const char *text, PgqPosition *position);
 
-extern PgqPositionStatus pgq_position_get_status(const PgqPosition *position);
+extern PgqPositionStatus pgq_position_token_get_visibility(const PgqPosition *position);
 
 /* ---- read_your_writes.c ------------------------------------------------------ */
 
 extern void pgq_read_your_writes_init(void);
 
-extern void pgq_read_your_writes_on_xact(XactEvent event);
+extern void pgq_position_token_update_at_commit(XactEvent event);
 
 /* ---- bounded_staleness.c --------------------------------------------------------- */
 
@@ -70,12 +70,12 @@ struct QueryDesc;
 
 extern void pgq_staleness_init(void);
 
-extern void pgq_staleness_before_query(struct QueryDesc *query) pg_attribute_hot;
+extern void pgq_staleness_enforce_for_select(struct QueryDesc *query) pg_attribute_hot;
 
-extern bool pgq_staleness_before_utility(const Node *stmt, ProcessUtilityContext context);
-extern void pgq_staleness_after_begin_or_set(void);
+extern bool pgq_staleness_enforce_for_utility(const Node *stmt, ProcessUtilityContext context);
+extern void pgq_staleness_wait_before_first_snapshot(void);
 
-extern void pgq_staleness_on_xact(XactEvent event) pg_attribute_hot;
+extern void pgq_staleness_reset_at_xact_end(XactEvent event) pg_attribute_hot;
 
 /* ---- cluster_clock.c --------------------------------------------------- */
 
@@ -84,14 +84,14 @@ extern void pgq_clock_init(void);
 extern void pgq_clock_publish_offset(const QuorumView *view);
 extern uint64 pgq_clock_get_offset(void);
 
-extern void pgq_clock_before_redo(XLogReaderState *record);
-extern void pgq_clock_after_redo(XLogReaderState *record);
+extern void pgq_clock_save_bound_before_checkpoint_redo(XLogReaderState *record);
+extern void pgq_clock_redo_upper_bound_record(XLogReaderState *record);
 
-extern void pgq_clock_save_recovered_bound(void);
+extern void pgq_clock_save_replayed_upper_bound(void);
 
 /* ---- commit_outcome.c --------------------------------------------------------- */
 
-extern void pgq_outcome_tick(const QuorumView *view);
+extern void pgq_log_running_xacts_once_per_term(const QuorumView *view);
 
 extern PGDLLEXPORT void pgq_log_running_xacts_main(Datum arg);
 

@@ -45,7 +45,7 @@ static uint64 local_timeline_tag = 0;
  * Register the shared memory for the cluster and timeline tags.  Called during _PG_init().
  */
 void
-pgq_position_init(void)
+pgq_position_token_register_shmem(void)
 {
 	static const PgqBlock block = {"pg_quorum position", &shared, sizeof(*shared), 0, NULL};
 
@@ -57,7 +57,7 @@ pgq_position_init(void)
  * values of quorum.position).  Called in the quorum worker.
  */
 void
-pgq_position_set_cluster_id(const uint8 *cluster_id)
+pgq_position_token_set_cluster_id(const uint8 *cluster_id)
 {
 	uint32		tag;
 
@@ -92,12 +92,12 @@ timeline_branch_hash(TimeLineID tli)
 }
 
 /*
- * Look up everything that pgq_position_format() needs except the LSN.  Call this on the leader
- * before the commit, while errors are still allowed.  Returns false if this server is not a cluster
- * member or the timeline history cannot be read.
+ * Look up everything that pgq_position_token_format() needs except the LSN.  Call this on the
+ * leader before the commit, while errors are still allowed.  Returns false if this server is not a
+ * cluster member or the timeline history cannot be read.
  */
 bool
-pgq_position_prepare(void)
+pgq_position_token_prepare_to_format(void)
 {
 	TimeLineID	tli = GetWALInsertionTimeLine();
 
@@ -117,11 +117,11 @@ pgq_position_prepare(void)
 
 /*
  * Write the token for an LSN on the current timeline into "text", which must have PGQ_POSITION_SIZE
- * bytes.  pgq_position_prepare() must have succeeded.  Never raises an error, so it is safe after a
- * commit.
+ * bytes.  pgq_position_token_prepare_to_format() must have succeeded.  Never raises an error, so it
+ * is safe after a commit.
  */
 void
-pgq_position_format(XLogRecPtr lsn, char *text)
+pgq_position_token_format(XLogRecPtr lsn, char *text)
 {
 	snprintf(text, PGQ_POSITION_SIZE, "%u:%X/%X:%08x%08x", (uint32) (local_timeline_tag >> 32),
 			 LSN_FORMAT_ARGS(lsn), pg_atomic_read_u32(&shared->cluster_tag),
@@ -133,7 +133,7 @@ pgq_position_format(XLogRecPtr lsn, char *text)
  * NULL if it is malformed.
  */
 const char *
-pgq_position_parse(const char *text, PgqPosition *position)
+pgq_position_token_parse(const char *text, PgqPosition *position)
 {
 	uint32		high;
 	uint32		low;
@@ -158,7 +158,7 @@ static bool
 is_history_confirmed(XLogRecPtr end)
 {
 	if (!RecoveryInProgress())
-		return pgq_gate_may_serve();
+		return pgq_gate_is_open_with_valid_lease();
 	if (pg_atomic_read_u64(&pgq_shared->quorum_lsn) >= end)
 		return true;
 	pg_atomic_write_u32(&pgq_shared->confirm_wanted, 1);
@@ -171,7 +171,7 @@ is_history_confirmed(XLogRecPtr end)
  * another cluster.  Does not wait; callers poll while the result is PGQ_POSITION_PENDING.
  */
 PgqPositionStatus
-pgq_position_get_status(const PgqPosition *position)
+pgq_position_token_get_visibility(const PgqPosition *position)
 {
 	uint32		cluster = pg_atomic_read_u32(&shared->cluster_tag);
 	TimeLineID	tli;

@@ -50,18 +50,18 @@ show_position(void)
  * pgq_fence_on_xact() for the same event.
  */
 void
-pgq_read_your_writes_on_xact(XactEvent event)
+pgq_position_token_update_at_commit(XactEvent event)
 {
 	if (event == XACT_EVENT_PRE_COMMIT)
 	{
 		report_this_commit = report_position && whereToSendOutput == DestRemote &&
 			!RecoveryInProgress() &&
-			pgq_fence_writes() && pgq_position_prepare();
+			pgq_fence_writes() && pgq_position_token_prepare_to_format();
 		if (report_this_commit)
 			SetConfigOption("quorum.position", "on", PGC_INTERNAL, PGC_S_OVERRIDE);
 	}
 	else if (event == XACT_EVENT_COMMIT && report_this_commit)
-		pgq_position_format(XactLastCommitEnd, last_commit_position);
+		pgq_position_token_format(XactLastCommitEnd, last_commit_position);
 }
 
 /* Set the error fields of a GUC check hook and return false.  detail and hint may be NULL. */
@@ -88,7 +88,8 @@ wait_for_position(const PgqPosition *wanted)
 	PgqPositionStatus status;
 
 	InvalidateCatalogSnapshot();
-	for (long poll_ms = 1; (status = pgq_position_get_status(wanted)) == PGQ_POSITION_PENDING &&
+	for (long poll_ms = 1;
+		 (status = pgq_position_token_get_visibility(wanted)) == PGQ_POSITION_PENDING &&
 		 pgq_now_mono() < deadline && !pgq_session_blocks_replay();
 		 poll_ms = Min(poll_ms + 1, POLL_MS_MAX))
 		pgq_latch_sleep(poll_ms);
@@ -111,7 +112,7 @@ check_read_after(char **value, void **extra pg_attribute_unused(), GucSource sou
 
 	if (**value == '\0')
 		return true;
-	rest = pgq_position_parse(*value, &wanted);
+	rest = pgq_position_token_parse(*value, &wanted);
 	if (rest == NULL || *rest != '\0')
 		return reject_guc_value(ERRCODE_INVALID_PARAMETER_VALUE,
 								psprintf("\"%s\" is no position in the WAL of a cluster", *value),
@@ -151,7 +152,7 @@ check_read_after(char **value, void **extra pg_attribute_unused(), GucSource sou
 void
 pgq_read_your_writes_init(void)
 {
-	pgq_position_init();
+	pgq_position_token_register_shmem();
 	DefineCustomBoolVariable("quorum.position", "Where the last commit of this session is in the WAL.",
 							 "Clients are told with the answer of each commit.",
 							 &position_guc_dummy, false, PGC_INTERNAL,

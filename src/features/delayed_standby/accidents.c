@@ -245,7 +245,7 @@ classify_dropped_files(const XactInfo *xact, const xl_xact_parsed_commit *commit
 	 * A deleted pg_type row usually means DROP TABLE.  But the transaction may have dropped a view
 	 * and only rewritten this table, so rule out a rewrite.
 	 */
-	if (xact->drops && !pgq_relnames_is_rewrite(commit, files))
+	if (xact->drops && !pgq_relnames_is_rewrite_not_drop(commit, files))
 		return "drop";
 	for (int i = 0; i < xact->tablespace_count && !xact->rewrites; i++)
 	{
@@ -641,7 +641,7 @@ pgq_accidents(PG_FUNCTION_ARGS)
 	 * Raise only a WARNING if this is not a delayed standby, because some monitoring tools call
 	 * every function that they can execute, on every member.
 	 */
-	if (!pgq_delayed_require_active(WARNING))
+	if (!pgq_delayed_check_is_delayed_standby(WARNING))
 		return (Datum) 0;
 	create_scan_tables(&scan);
 	pgq_relnames_reset();
@@ -655,6 +655,6 @@ pgq_accidents(PG_FUNCTION_ARGS)
 		pgq_delayed_reader_close(&wal);
 	}
 	PG_END_TRY();
-	pgq_accident_list_emit(fcinfo, scan.overflowed);
+	pgq_accident_list_return_as_srf_rows(fcinfo, scan.overflowed);
 	return (Datum) 0;
 }

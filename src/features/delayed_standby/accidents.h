@@ -14,7 +14,7 @@
 
 #include "base/compat.h"
 
-extern bool pgq_delayed_require_active(int elevel);
+extern bool pgq_delayed_check_is_delayed_standby(int elevel);
 
 /* ---- accidents_result.c ---------------------------------------------------- */
 
@@ -35,7 +35,7 @@ extern void pgq_accident_list_init(void);
 extern void pgq_accident_list_extend_range(TimestampTz xact_time, bool unreplayed);
 extern void pgq_accident_list_add(const PgqAccident *accident);
 
-extern void pgq_accident_list_emit(FunctionCallInfo out, bool overflowed);
+extern void pgq_accident_list_return_as_srf_rows(FunctionCallInfo out, bool overflowed);
 
 /* ---- pending_relnames.c ------------------------------------------------------ */
 
@@ -47,8 +47,8 @@ extern void pgq_relnames_on_class_insert(XLogReaderState *record, Oid database, 
 extern void pgq_relnames_on_class_update(XLogReaderState *record, Oid database, BlockNumber old,
 										 BlockNumber block, Oid relation);
 
-extern bool pgq_relnames_is_rewrite(const xl_xact_parsed_commit *commit,
-									const PgqRelFileLocator *files);
+extern bool pgq_relnames_is_rewrite_not_drop(const xl_xact_parsed_commit *commit,
+											 const PgqRelFileLocator *files);
 
 extern void pgq_relnames_on_abort(TransactionId xid);
 

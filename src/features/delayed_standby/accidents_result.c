@@ -84,7 +84,7 @@ pgq_accident_list_add(const PgqAccident *accident)
  * updated rows were counted.
  */
 void
-pgq_accident_list_emit(FunctionCallInfo out, bool overflowed)
+pgq_accident_list_return_as_srf_rows(FunctionCallInfo out, bool overflowed)
 {
 	for (int i = Max(accident_count - ROWS_MAX, 0); i < accident_count; i++)
 	{

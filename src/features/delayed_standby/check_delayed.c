@@ -25,7 +25,7 @@ replay_delay_string(void)
  * QUORUM_REASON_SIZE bytes.
  */
 void
-pgq_delayed_describe(char *buffer)
+pgq_delayed_describe_replay_state(char *buffer)
 {
 	int			stalled_s = pgq_delayed_replay_stalled_seconds();
 

@@ -34,8 +34,8 @@ typedef struct PgqDelayedShared
 	pg_atomic_uint64 replay_alive_at;	/* monotonic time when the startup process was last
 										 * active */
 
-	pg_atomic_uint64 waiting_lsn;	/* start of the record that pgq_delayed_before_redo() is holding
-									 * back; 0 = none */
+	pg_atomic_uint64 waiting_lsn;	/* start of the record that pgq_delayed_wait_before_redo() is
+									 * holding back; 0 = none */
 	pg_atomic_uint64 last_commit_time;	/* TimestampTz of the last replayed commit; 0 = none */
 	pg_atomic_uint64 data_age_us;	/* age of the replayed data; updated about once a second */
 
@@ -72,22 +72,22 @@ pgq_delayed_is_backup_copy(void)
 
 /* ---- check_delayed.c ------------------------------------------------------ */
 
-extern void pgq_delayed_describe(char *buffer);
+extern void pgq_delayed_describe_replay_state(char *buffer);
 
 extern void pgq_check_delayed_standby(PgqReportFinding found, const QuorumView *view);
 
 /* ---- delayed_locks.c ------------------------------------------------------ */
 
-extern bool pgq_delayed_defer_lock(XLogReaderState *record);
+extern bool pgq_delayed_defer_or_apply_standby_locks(XLogReaderState *record);
 
 /* ---- delayed_replay.c ------------------------------------------------------------ */
 
 extern void pgq_delayed_init(void);
 
-extern bool pgq_delayed_enable_at_boot(void);
+extern bool pgq_delayed_enable_at_boot_if_configured(void);
 
-extern bool pgq_delayed_before_redo(XLogReaderState *record);
-extern void pgq_delayed_after_redo(XLogReaderState *record);
+extern bool pgq_delayed_wait_before_redo(XLogReaderState *record);
+extern void pgq_delayed_record_progress_after_redo(XLogReaderState *record);
 
 extern bool pgq_delayed_suppress_log(const ErrorData *edata);
 
@@ -115,7 +115,7 @@ extern void pgq_delayed_apply_broadcasts(XLogRecPtr end);
 
 /* ---- delayed_receiver.c --------------------------------------------------------- */
 
-extern void pgq_delayed_tick(const QuorumView *view);
+extern void pgq_delayed_supervise_receiver_and_replay(const QuorumView *view);
 
 extern PGDLLEXPORT void pgq_delayed_receiver_main(Datum arg);
 
@@ -131,7 +131,7 @@ extern int	pgq_delayed_replay_stalled_seconds(void);
 
 /* ---- delayed_disk_limit.c --------------------------------------------------------- */
 
-extern void pgq_delayed_check_disk_space(void);
+extern void pgq_delayed_update_low_disk_flag(void);
 
 extern bool pgq_delayed_must_wait_for_space(XLogReaderState *record);
 extern void pgq_delayed_remember_checkpoint(XLogReaderState *record);
@@ -140,7 +140,7 @@ extern void pgq_delayed_remember_checkpoint(XLogReaderState *record);
 
 extern TimeLineID pgq_delayed_segment_tli(const PgqTimelines *history, XLogSegNo segno);
 
-extern XLogSegNo pgq_delayed_last_local_segment(const PgqTimelines *history);
+extern XLogSegNo pgq_delayed_last_contiguous_segment(const PgqTimelines *history);
 
 extern QuorumWalPos pgq_delayed_find_wal_end(void);
 
@@ -175,6 +175,6 @@ extern TimestampTz pgq_delayed_parse_xact_end(XLogReaderState *record, Transacti
 extern void pgq_delayed_get_subxacts(XLogReaderState *record, bool committed, int *count,
 									 TransactionId **subxacts);
 
-extern Oid	pgq_delayed_get_invalidated_db(XLogReaderState *record);
+extern Oid	pgq_delayed_get_db_being_dropped(XLogReaderState *record);
 
 #endif							/* PGQ_DELAYED_H */

@@ -36,12 +36,12 @@
  * flag is cleared only at 25% above the threshold, to avoid flapping.  Called in the quorum worker.
  */
 void
-pgq_delayed_check_disk_space(void)
+pgq_delayed_update_low_disk_flag(void)
 {
 	PgqWalSpace space;
 	bool		low_space = pg_atomic_read_u32(&pgq_delayed->low_disk_space) != 0;
 
-	pgq_wal_space_get(&space);
+	pgq_wal_get_free_space_and_thresholds(&space);
 	if (low_space && space.free_bytes >= space.low_threshold + space.low_threshold / 4)
 	{
 		pg_atomic_write_u32(&pgq_delayed->low_disk_space, 0);

@@ -141,7 +141,7 @@ discard_locks_older_than(TransactionId oldest)
  * Called in the startup process before each record is replayed.
  */
 bool
-pgq_delayed_defer_lock(XLogReaderState *record)
+pgq_delayed_defer_or_apply_standby_locks(XLogReaderState *record)
 {
 	uint8		info = XLogRecGetInfo(record) & ~XLR_INFO_MASK;
 

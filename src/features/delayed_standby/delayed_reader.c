@@ -176,7 +176,7 @@ get_inplace_database_row(XLogReaderState *record, PGAlignedBlock *page)
  * record is replayed, no session can connect to the database.
  */
 Oid
-pgq_delayed_get_invalidated_db(XLogReaderState *record)
+pgq_delayed_get_db_being_dropped(XLogReaderState *record)
 {
 	PGAlignedBlock page;
 	PgqRelFileLocator files;

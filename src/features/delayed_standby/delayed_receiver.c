@@ -20,8 +20,8 @@
  * from the archive (rule W9).  Archived segments are validated first, since they may belong to an
  * abandoned timeline (hazard V13).
  *
- * The stream state is reported in pgq_shared->stream, under stream_mutex.  pgq_delayed_tick() runs
- * in the quorum worker and starts this process.
+ * The stream state is reported in pgq_shared->stream, under stream_mutex.
+ * pgq_delayed_supervise_receiver_and_replay() runs in the quorum worker and starts this process.
  */
 #include "postgres.h"
 
@@ -185,7 +185,7 @@ discard_diverged_wal(void)
 	common = pgq_delayed_find_fork_point(&stream.history, &local, end);
 	pg_atomic_write_u64(&pgq_delayed->received_lsn, common.lsn);
 	pgq_delayed_discard_wal_after(&stream.history, common);
-	pgq_broadcast_lower_saved_lsn(common.lsn);
+	pgq_broadcast_clamp_saved_payload_lsn(common.lsn);
 	ereport(LOG,
 			(errmsg("quorum: removed WAL from %X/%X on, which the leader does not have",
 					LSN_FORMAT_ARGS(common.lsn)),
@@ -227,13 +227,13 @@ connect_to_leader(void)
 	pgq_follow_register_receiver(MyProcPid, MyLatch);
 	while (!pgq_follow_choose_upstream(&leader, &stream.term))
 		pgq_stream_sleep(1000);
-	text = pgq_follow_stream_conninfo(&leader, err);
+	text = pgq_conninfo_for_streaming_as_member(&leader, err);
 	if (text == NULL)
 		ereport(ERROR, (errmsg("could not connect to the leader: %s", reason)));
 	pgq_slot_name_for_node(pgq_shared->boot_node_id, appname);
-	pgq_stream_set_timeout(CONNECT_TIMEOUT_MS);
+	pgq_stream_set_terminate_timeout(CONNECT_TIMEOUT_MS);
 	stream.conn = (WalReceiverFunctions->walrcv_connect) (PGQ_WALRCV_CONNECT_ARGS(text));
-	pgq_stream_set_timeout(0);
+	pgq_stream_set_terminate_timeout(0);
 	if (stream.conn == NULL)
 	{
 		pgq_follow_report_connect_failure(&leader, reason, &refused_since);
@@ -257,7 +257,7 @@ wait_for_promotion(void)
 	TimeLineID *primary_tli = &tli;
 	WalReceiverConn *conn = stream.conn;
 
-	pgq_stream_set_timeout(PGQ_STREAM_COMMAND_MS);
+	pgq_stream_set_terminate_timeout(PGQ_STREAM_COMMAND_MS);
 	for (;;)
 	{
 		pfree((WalReceiverFunctions->walrcv_identify_system) (PGQ_WALRCV_IDENTIFY_ARGS()));
@@ -266,7 +266,7 @@ wait_for_promotion(void)
 		error_if_stream_must_end();
 		pgq_stream_sleep(PROMOTION_POLL_MS);
 	}
-	pgq_stream_set_timeout(0);
+	pgq_stream_set_terminate_timeout(0);
 }
 
 /*
@@ -282,7 +282,7 @@ fetch_timeline_histories(void)
 	TimeLineID	replayed;
 
 	(void) GetXLogReplayRecPtr(&replayed);
-	pgq_stream_set_timeout(PGQ_STREAM_COMMAND_MS);
+	pgq_stream_set_terminate_timeout(PGQ_STREAM_COMMAND_MS);
 	if (stream.term > 1)
 		(WalReceiverFunctions->walrcv_readtimelinehistoryfile) (stream.conn, stream.term, &name,
 																&content, &length);
@@ -299,7 +299,7 @@ fetch_timeline_histories(void)
 																&length);
 		writeTimeLineHistoryFile(tli, content, length);
 	}
-	pgq_stream_set_timeout(0);
+	pgq_stream_set_terminate_timeout(0);
 }
 
 /*
@@ -319,7 +319,7 @@ process_stream_message(const char *message, int length)
 		start = pg_ntoh64(start);
 		end.lsn = start + length - header;
 		end.tli = pgq_timeline_of(&stream.history, end.lsn);
-		if (!pgq_follow_claim_wal_position(end, stream.term))
+		if (!pgq_follow_record_wal_end_unless_fenced(end, stream.term))
 			error_if_stream_must_end();
 		wal_missing_since = 0;
 		pgq_delayed_write_wal(stream.tli, message + header, length - header, start);
@@ -387,9 +387,9 @@ stream_from_segment(XLogSegNo segno)
 	options.slotname = slot;
 	options.startpoint = stream.written;
 	options.proto.physical.startpointTLI = stream.tli;
-	pgq_stream_set_timeout(PGQ_STREAM_COMMAND_MS);
+	pgq_stream_set_terminate_timeout(PGQ_STREAM_COMMAND_MS);
 	started = (WalReceiverFunctions->walrcv_startstreaming) (stream.conn, &options);
-	pgq_stream_set_timeout(0);
+	pgq_stream_set_terminate_timeout(0);
 
 	pg_atomic_write_u64(&pgq_delayed->last_message_at, pgq_now_mono());
 	SpinLockAcquire(&pgq_shared->stream_mutex);
@@ -420,7 +420,7 @@ choose_start_segment(void)
 	XLogSegNo	received;
 
 	XLByteToSeg(pg_atomic_read_u64(&pgq_delayed->received_lsn), received, wal_segment_size);
-	return Max(received, pgq_delayed_last_local_segment(&stream.history));
+	return Max(received, pgq_delayed_last_contiguous_segment(&stream.history));
 }
 
 /*
@@ -487,7 +487,7 @@ handle_unavailable_wal(void)
 		pgq_now_mono() - wal_missing_since < pgq_replay_delay * UINT64CONST(1000000))
 		set_stream_reason("no member has the WAL that comes next: is cloned when quorum.replay_delay has passed");
 	else
-		pgq_follow_report_missing_wal();
+		pgq_follow_fall_back_on_missing_wal();
 	for (int i = 0; i < Min(MISSING_WAL_RETRY_S, pgq_replay_delay); i++)
 		pgq_stream_sleep(1000);
 }
@@ -535,7 +535,7 @@ cleanup_after_stream_error(MemoryContext context)
 	pgq_shared->stream.acking_term = 0;
 	SpinLockRelease(&pgq_shared->stream_mutex);
 	set_stream_reason(error->message);
-	pgq_stream_set_timeout(0);
+	pgq_stream_set_terminate_timeout(0);
 	if (stream.conn != NULL)
 		(WalReceiverFunctions->walrcv_disconnect) (stream.conn);
 	stream.conn = NULL;
@@ -562,7 +562,7 @@ pgq_delayed_receiver_main(Datum arg)
 	(void) arg;
 	pqsignal(SIGHUP, SignalHandlerForConfigReload);
 	pqsignal(SIGTERM, die);
-	pgq_stream_wait_init();
+	pgq_stream_register_terminate_timeout();
 	BackgroundWorkerUnblockSignals();
 	before_shmem_exit(on_receiver_exit, (Datum) 0);
 	while (pg_atomic_read_u32(&pgq_delayed->receiver_may_start) == 0)
@@ -572,7 +572,7 @@ pgq_delayed_receiver_main(Datum arg)
 	begin = pgq_delayed_find_wal_end();
 	if (begin.lsn != InvalidXLogRecPtr)
 	{
-		(void) pgq_follow_claim_wal_position(begin, PG_UINT32_MAX);
+		(void) pgq_follow_record_wal_end_unless_fenced(begin, PG_UINT32_MAX);
 		publish_received_lsn(begin.tli, begin.lsn);
 	}
 	pg_atomic_write_u32(&pgq_shared->local_wal_read, 1);
@@ -629,7 +629,7 @@ compute_data_age_us(void)
  * Called once a second in the quorum worker.  Does nothing on other servers.
  */
 void
-pgq_delayed_tick(const QuorumView *view)
+pgq_delayed_supervise_receiver_and_replay(const QuorumView *view)
 {
 	static const PgqBgworkerSpec job = {"pg_quorum late", "pgq_delayed_receiver_main",
 	BgWorkerStart_ConsistentState, false, 0};
@@ -638,7 +638,7 @@ pgq_delayed_tick(const QuorumView *view)
 	if (!pgq_delayed_is_active())
 		return;
 	pg_atomic_write_u64(&pgq_delayed->data_age_us, (uint64) compute_data_age_us());
-	pgq_delayed_check_disk_space();
+	pgq_delayed_update_low_disk_flag();
 	pgq_delayed_kill_stalled_receiver();
 	pgq_delayed_save_stop_point();
 	pgq_delayed_wake_replay();
@@ -713,7 +713,8 @@ fetch_missing_wal(const PgqTimelines *history, QuorumTerm term, XLogSegNo from)
 
 	while (pgq_follow_stop_reason(term) == NULL && !pgq_wal_disk_is_full() &&
 		   pgq_archive_segment_name(history, segno, leader_wal_end(), name) &&
-		   (pgq_segment_fetch(name, "this late member") || fetch_from_archive(history, segno, name)))
+		   (pgq_fetch_wal_segment_from_any_member(name, "this late member") ||
+			fetch_from_archive(history, segno, name)))
 	{
 		segno++;
 		pgq_stream_sleep(0);

@@ -5,8 +5,8 @@
  * The delay itself is PostgreSQL's recovery_min_apply_delay, which we adjust after every record.
  * PostgreSQL waits before a commit record counts as replayed, so a restart also resumes before that
  * commit.  WAL arrives through a separate process (delayed_receiver.c), and recovery only reads
- * files.  hooks.c wraps every redo function with pgq_delayed_before_redo() and
- * pgq_delayed_after_redo().
+ * files.  hooks.c wraps every redo function with pgq_delayed_wait_before_redo() and
+ * pgq_delayed_record_progress_after_redo().
  *
  * Recovery never reaches the end of the WAL, where PostgreSQL would poll for more ten times a
  * second: the last record is held back until another one has arrived.
@@ -91,7 +91,7 @@ pgq_delayed_init(void)
  * stopped as early as possible.
  */
 bool
-pgq_delayed_enable_at_boot(void)
+pgq_delayed_enable_at_boot_if_configured(void)
 {
 	static QuorumHardState hard;
 	char		reason[QUORUM_REASON_SIZE];
@@ -276,7 +276,7 @@ is_database_or_tablespace_drop(XLogReaderState *record)
 {
 	uint8		info = XLogRecGetInfo(record) & ~XLR_INFO_MASK;
 
-	return pgq_delayed_get_invalidated_db(record) != InvalidOid ||
+	return pgq_delayed_get_db_being_dropped(record) != InvalidOid ||
 		(XLogRecGetRmid(record) == RM_DBASE_ID && info == XLOG_DBASE_DROP) ||
 		(XLogRecGetRmid(record) == RM_TBLSPC_ID && info == XLOG_TBLSPC_DROP);
 }
@@ -390,7 +390,7 @@ extend_max_standby_delay(void)
  * record; never waits before hot standby is active.
  */
 bool
-pgq_delayed_before_redo(XLogReaderState *record)
+pgq_delayed_wait_before_redo(XLogReaderState *record)
 {
 	static bool initialized = false;
 	TimestampTz end = 0;
@@ -412,7 +412,7 @@ pgq_delayed_before_redo(XLogReaderState *record)
 	}
 	pg_atomic_write_u64(&pgq_delayed->waiting_lsn, 0);
 	extend_max_standby_delay();
-	return !pgq_delayed_defer_lock(record);
+	return !pgq_delayed_defer_or_apply_standby_locks(record);
 }
 
 /*
@@ -420,7 +420,7 @@ pgq_delayed_before_redo(XLogReaderState *record)
  * process after each record, including skipped ones.
  */
 void
-pgq_delayed_after_redo(XLogReaderState *record)
+pgq_delayed_record_progress_after_redo(XLogReaderState *record)
 {
 	TransactionId xid;
 	bool		committed = false;

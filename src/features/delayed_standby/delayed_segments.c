@@ -71,7 +71,7 @@ segment_has_wal(const PgqTimelines *history, XLogSegNo segno)
  * be incomplete.  If no such file exists, returns the segment of the replay LSN.
  */
 XLogSegNo
-pgq_delayed_last_local_segment(const PgqTimelines *history)
+pgq_delayed_last_contiguous_segment(const PgqTimelines *history)
 {
 	XLogSegNo	first;
 	XLogSegNo	segno;
@@ -97,7 +97,7 @@ pgq_delayed_find_wal_end(void)
 
 	if (!pgq_timeline_load(&history, pgq_walfiles_newest(true)))
 		return (QuorumWalPos) {0, InvalidXLogRecPtr};
-	last = pgq_delayed_last_local_segment(&history);
+	last = pgq_delayed_last_contiguous_segment(&history);
 	if (pgq_delayed_reader_open(&wal, Max(end.lsn, (last > 0 ? last - 1 : 0) * wal_segment_size),
 								(last + 1) * wal_segment_size))
 	{

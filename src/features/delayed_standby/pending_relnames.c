@@ -385,7 +385,8 @@ find_successor_filenode(Oid database, Oid files)
  * commit, meaning that the relation itself was not dropped.
  */
 bool
-pgq_relnames_is_rewrite(const xl_xact_parsed_commit *commit, const PgqRelFileLocator *files)
+pgq_relnames_is_rewrite_not_drop(const xl_xact_parsed_commit *commit,
+								 const PgqRelFileLocator *files)
 {
 	Oid			newest =
 		find_successor_filenode(pgq_locator_database(files), pgq_locator_relnumber(files));

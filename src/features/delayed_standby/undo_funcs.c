@@ -37,7 +37,7 @@ PG_FUNCTION_INFO_V1(pgq_stop_replay);
  * message at elevel and return false.
  */
 bool
-pgq_delayed_require_active(int elevel)
+pgq_delayed_check_is_delayed_standby(int elevel)
 {
 	if (pgq_delayed_is_active() && pg_atomic_read_u64(&pgq_delayed->received_lsn) != 0)
 		return true;
@@ -93,7 +93,7 @@ typedef struct DatabaseDrops
 static void
 track_database_drop(DatabaseDrops *drops, XLogReaderState *record)
 {
-	Oid			database_id = pgq_delayed_get_invalidated_db(record);
+	Oid			database_id = pgq_delayed_get_db_being_dropped(record);
 
 	if (database_id != InvalidOid)
 	{
@@ -251,7 +251,7 @@ pgq_undo_point(PG_FUNCTION_ARGS)
 	TimestampTz replayed;
 	XLogRecPtr	point;
 
-	(void) pgq_delayed_require_active(ERROR);
+	(void) pgq_delayed_check_is_delayed_standby(ERROR);
 	if (PG_ARGISNULL(0) == PG_ARGISNULL(1))
 		ereport(ERROR,
 				(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
@@ -309,7 +309,7 @@ pgq_stop_replay(PG_FUNCTION_ARGS)
 	XLogRecPtr	lsn = PG_GETARG_LSN(0);
 	uint32		owner_pid = 0;
 
-	(void) pgq_delayed_require_active(ERROR);
+	(void) pgq_delayed_check_is_delayed_standby(ERROR);
 	if (session_owns_stop_point() && pg_atomic_read_u64(&pgq_delayed->stop_lsn) == lsn)
 	{
 		if (GetRecoveryPauseState() != RECOVERY_NOT_PAUSED)

@@ -211,10 +211,10 @@ connect_to_database(PgqCheckResults *result, int failures)
 		result->database = (int) settings_database_oid();
 	if (result->database == 0)
 	{
-		pgq_database_list_load(&databases, "");
+		pgq_database_list_load_candidates(&databases, "");
 		name = databases.names[(failures - 1) % databases.count];
 	}
-	pgq_bgworker_connect(name, (Oid) result->database);
+	pgq_bgworker_connect_db_as_superuser(name, (Oid) result->database);
 }
 
 /*

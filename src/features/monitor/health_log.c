@@ -122,7 +122,7 @@ log_stable_change(const HttpHealthReport *report)
  * also log changes of the cluster's health.  The quorum worker calls this once a second.
  */
 void
-pgq_health_log_tick(const QuorumView *view)
+pgq_log_cluster_health_if_changed(const QuorumView *view)
 {
 	static HttpHealthReport report;
 	char		buffer[QUORUM_REASON_SIZE];

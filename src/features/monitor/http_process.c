@@ -79,8 +79,9 @@ pgq_http_process_start(const char *addresses, const PgqHttpShared *shared, int *
  * HTTP callback: read from shared memory whether this server is a leader that accepts writes, how
  * long its leader lease remains valid, and whether the quorum worker is alive.
  *
- * We cannot call pgq_gate_may_serve() for the first of these.  Its PostmasterIsAlive() test relies
- * on the postmaster death signal, which this process does not receive.
+ * We cannot call pgq_gate_is_open_with_valid_lease() for the first of these.  Its
+ * PostmasterIsAlive() test relies on the postmaster death signal, which this process does not
+ * receive.
  */
 static void
 get_live_status(HttpLiveStatus *live)

@@ -74,7 +74,7 @@ extern void pgq_monitor_collect_member_stats(HttpSnapshot *snapshot);
 
 /* ---- health_log.c ------------------------------------------------------------ */
 
-extern void pgq_health_log_tick(const QuorumView *view);
+extern void pgq_log_cluster_health_if_changed(const QuorumView *view);
 
 extern const char *pgq_health_log_problem_for_peers(bool is_primary);
 

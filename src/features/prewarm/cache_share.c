@@ -64,7 +64,7 @@ total_buffer_miss_bytes(void)
  * that the leader sends.
  */
 uint64
-pgq_prewarm_reserve_for_sessions(uint64 memory)
+pgq_prewarm_bytes_to_leave_for_sessions(uint64 memory)
 {
 	uint64		total = total_buffer_miss_bytes();
 	uint64		before = pg_atomic_exchange_u64(&pgq_prewarm->session_bytes_total, total);

@@ -13,7 +13,7 @@
  * percentage.  Called by quorum.check() for topic "failover".
  */
 void
-pgq_check_prewarm(PgqReportFinding found, const QuorumView *view)
+pgq_check_successor_prewarm_percent(PgqReportFinding found, const QuorumView *view)
 {
 	const QuorumMemberView *successor = quorum_view_find(view, view->outlook.heir);
 	int			percent = successor == NULL ? -1 : pgq_prewarm_level_to_percent(successor->warm);

@@ -19,7 +19,7 @@
  * if it is not a non-empty regular file or cannot be opened or mapped.
  */
 bool
-pgq_residency_open(PgqFileResidency *residency, const char *path)
+pgq_page_cache_map_open(PgqFileResidency *residency, const char *path)
 {
 	static long page = 0;
 	struct stat st;
@@ -46,7 +46,7 @@ pgq_residency_open(PgqFileResidency *residency, const char *path)
 		if (map != MAP_FAILED && residency->cached != NULL)
 			return true;
 	}
-	pgq_residency_close(residency);
+	pgq_page_cache_map_close(residency);
 	return false;
 }
 
@@ -62,7 +62,7 @@ pages_in_chunk(const PgqFileResidency *residency, int chunk)
  * Return the bytes of memory that a chunk occupies when it is fully cached.
  */
 int
-pgq_residency_chunk_bytes(const PgqFileResidency *residency, int chunk)
+pgq_page_cache_map_chunk_size(const PgqFileResidency *residency, int chunk)
 {
 	return pages_in_chunk(residency, chunk) * (PGQ_CHUNK_SIZE / residency->pages_per_chunk);
 }
@@ -71,7 +71,7 @@ pgq_residency_chunk_bytes(const PgqFileResidency *residency, int chunk)
  * Return the percentage of a chunk's pages that were cached when the file was opened.
  */
 int
-pgq_residency_cached_percent(const PgqFileResidency *residency, int chunk)
+pgq_page_cache_map_chunk_cached_percent(const PgqFileResidency *residency, int chunk)
 {
 	int			count = pages_in_chunk(residency, chunk);
 	int			cached = 0;
@@ -85,7 +85,7 @@ pgq_residency_cached_percent(const PgqFileResidency *residency, int chunk)
  * Close the file and free its residency map.
  */
 void
-pgq_residency_close(PgqFileResidency *residency)
+pgq_page_cache_map_close(PgqFileResidency *residency)
 {
 	free(residency->cached);
 	close(residency->fd);

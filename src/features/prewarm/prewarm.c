@@ -171,7 +171,7 @@ successor_has_page_list(const QuorumView *view)
  * worker.
  */
 void
-pgq_prewarm_tick(const QuorumView *view)
+pgq_prewarm_launch_wal_logger_if_due(const QuorumView *view)
 {
 	static BackgroundWorkerHandle *process = NULL;
 	static uint64 counters_at = 0;
@@ -217,10 +217,10 @@ is_counters_record_small(void)
  * writing WAL.
  */
 void
-pgq_prewarm_log_final_counters(void)
+pgq_prewarm_wal_log_final_vacuum_stats(void)
 {
 	if (!RecoveryInProgress() && is_counters_record_small())
-		pgq_vacuum_stats_log(true);
+		pgq_vacuum_stats_wal_log(true);
 }
 
 /*
@@ -229,7 +229,7 @@ pgq_prewarm_log_final_counters(void)
  * sent a new list.  Called in the quorum worker.
  */
 uint8
-pgq_prewarm_poll_level(void)
+pgq_prewarm_start_loader_and_get_level(void)
 {
 	pgq_prewarm_start_loader_if_needed();
 	return (uint8) pg_atomic_read_u32(&pgq_prewarm->level);
@@ -286,7 +286,7 @@ has_finished_prewarm(const QuorumMemberView *member, XLogRecPtr list)
  * meanwhile.
  */
 void
-pgq_prewarm_before_switchover(const char *successor, uint64 deadline)
+pgq_prewarm_switchover_target_and_wait(const char *successor, uint64 deadline)
 {
 	QuorumView *view = palloc(sizeof(QuorumView));
 	uint64		began = pgq_now_mono();
@@ -297,13 +297,14 @@ pgq_prewarm_before_switchover(const char *successor, uint64 deadline)
 	uint64		bytes;
 
 	if (!is_counters_record_small())
-		pgq_vacuum_stats_log(true);
+		pgq_vacuum_stats_wal_log(true);
 	if (warm_up_timeout_ms == 0 || !pgq_shmem_copy_view(view) ||
 		(member = find_successor(view, successor)) == NULL)
 		return;
 	successor = pstrdup(member->member.name);
-	list = pgq_prewarm_log_pages(member->member.id, began + (until - began) / SCAN_TIME_DIVISOR,
-								 &bytes);
+	list = pgq_prewarm_wal_log_cached_page_list(member->member.id,
+												began + (until - began) / SCAN_TIME_DIVISOR,
+												&bytes);
 	CHECK_FOR_INTERRUPTS();
 	while (bytes > NO_WAIT_BELOW_BYTES && !has_finished_prewarm(member, list))
 	{

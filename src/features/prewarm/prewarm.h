@@ -54,11 +54,11 @@ extern bool pgq_keep_warm;
 
 extern void pgq_prewarm_init(void);
 
-extern void pgq_prewarm_tick(const QuorumView *view);
+extern void pgq_prewarm_launch_wal_logger_if_due(const QuorumView *view);
 
-extern void pgq_prewarm_log_final_counters(void);
+extern void pgq_prewarm_wal_log_final_vacuum_stats(void);
 
-extern void pgq_prewarm_before_switchover(const char *successor, uint64 deadline);
+extern void pgq_prewarm_switchover_target_and_wait(const char *successor, uint64 deadline);
 
 /*
  * A standby's prewarm level (QuorumFacts.warm) tells how much of the data cached on the leader it
@@ -67,13 +67,13 @@ extern void pgq_prewarm_before_switchover(const char *successor, uint64 deadline
  */
 #define PGQ_PREWARM_LOADING	0x80
 
-extern uint8 pgq_prewarm_poll_level(void);
+extern uint8 pgq_prewarm_start_loader_and_get_level(void);
 
 extern int	pgq_prewarm_level_to_percent(uint8 level);
 
 /* ---- check_prewarm.c ------------------------------------------------------ */
 
-extern void pgq_check_prewarm(PgqReportFinding found, const QuorumView *view);
+extern void pgq_check_successor_prewarm_percent(PgqReportFinding found, const QuorumView *view);
 
 /* Task flags, passed as the argument of the prewarm background worker. */
 #define PGQ_PREWARM_LOG_COUNTERS	1
@@ -100,7 +100,7 @@ extern void pgq_prewarm_redo(XLogReaderState *record);
 
 /* ---- vacuum_stats.c -------------------------------------------------------- */
 
-extern void pgq_vacuum_stats_log(bool force);
+extern void pgq_vacuum_stats_wal_log(bool force);
 
 extern void pgq_vacuum_stats_redo(const char *data, uint32 length);
 
@@ -120,12 +120,12 @@ typedef struct PgqFileResidency
 	unsigned char *cached;		/* mincore() result: bit 0 is set for each cached page */
 } PgqFileResidency;
 
-extern bool pgq_residency_open(PgqFileResidency *residency, const char *path);
+extern bool pgq_page_cache_map_open(PgqFileResidency *residency, const char *path);
 
-extern int	pgq_residency_chunk_bytes(const PgqFileResidency *residency, int chunk);
-extern int	pgq_residency_cached_percent(const PgqFileResidency *residency, int chunk);
+extern int	pgq_page_cache_map_chunk_size(const PgqFileResidency *residency, int chunk);
+extern int	pgq_page_cache_map_chunk_cached_percent(const PgqFileResidency *residency, int chunk);
 
-extern void pgq_residency_close(PgqFileResidency *residency);
+extern void pgq_page_cache_map_close(PgqFileResidency *residency);
 
 /* ---- memory_limit.c ---------------------------------------------------------- */
 
@@ -135,7 +135,7 @@ extern int64 pgq_memory_available_for_cache(void);
 
 /* ---- cache_share.c ----------------------------------------------------- */
 
-extern uint64 pgq_prewarm_reserve_for_sessions(uint64 memory);
+extern uint64 pgq_prewarm_bytes_to_leave_for_sessions(uint64 memory);
 
 /* ---- prewarm_scan.c ----------------------------------------------------------- */
 
@@ -146,7 +146,8 @@ extern uint64 pgq_prewarm_reserve_for_sessions(uint64 memory);
  */
 #define PGQ_PAGE_LIST_MAX_BYTES	(2 * 1024 * 1024)
 
-extern XLogRecPtr pgq_prewarm_log_pages(uint32 target_id, uint64 deadline, uint64 *bytes);
+extern XLogRecPtr pgq_prewarm_wal_log_cached_page_list(uint32 target_id, uint64 deadline,
+													   uint64 *bytes);
 
 /* ---- prewarm_load.c ------------------------------------------------------------ */
 
@@ -154,6 +155,6 @@ extern void pgq_prewarm_load_pages(void);
 
 extern void pgq_prewarm_start_loader_if_needed(void);
 
-extern void pgq_prewarm_redo_pages(const char *data, uint32 length);
+extern void pgq_prewarm_redo_save_page_list(const char *data, uint32 length);
 
 #endif							/* PGQ_PREWARM_H */

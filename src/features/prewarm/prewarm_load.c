@@ -179,8 +179,8 @@ read_chunk_throttled(LoadState *state, const PgqFileResidency *residency, int i)
 static void
 process_chunk(LoadState *state, const PgqFileResidency *residency, int i)
 {
-	bool		cached = pgq_residency_cached_percent(residency, i) == 100;
-	uint64		size = pgq_residency_chunk_bytes(residency, i);
+	bool		cached = pgq_page_cache_map_chunk_cached_percent(residency, i) == 100;
+	uint64		size = pgq_page_cache_map_chunk_size(residency, i);
 
 	if (state->pass == PASS_COUNT)
 	{
@@ -211,7 +211,7 @@ process_file_entry(LoadState *state, const char *path, const unsigned char **nex
 				   const unsigned char *end)
 {
 	PgqFileResidency residency;
-	bool		is_open = pgq_residency_open(&residency, path);
+	bool		is_open = pgq_page_cache_map_open(&residency, path);
 	uint64		at = 0;
 	uint64		gap;
 	uint64		count;
@@ -230,7 +230,7 @@ process_file_entry(LoadState *state, const char *path, const unsigned char **nex
 		at += count;
 	}
 	if (is_open)
-		pgq_residency_close(&residency);
+		pgq_page_cache_map_close(&residency);
 }
 
 /*
@@ -274,7 +274,7 @@ load_page_list(const unsigned char *list, size_t length)
 	uint64		memory = pgq_memory_available_for_cache();
 
 	state.budget = memory - (is_leader_or_about_to_be() ? memory / LEADER_RESERVE_DIVISOR :
-							 pgq_prewarm_reserve_for_sessions(memory));
+							 pgq_prewarm_bytes_to_leave_for_sessions(memory));
 	process_page_list(&state, list, list + length);
 	if (state.missing > 0)
 		run_read_pass(&state, PASS_READ_MISSING, list, length);
@@ -366,7 +366,7 @@ is_eligible_to_lead(const QuorumView *view)
  * Called in the startup process, by a caller that catches errors.
  */
 void
-pgq_prewarm_redo_pages(const char *data, uint32 length)
+pgq_prewarm_redo_save_page_list(const char *data, uint32 length)
 {
 	static QuorumView view;
 	const unsigned char *next = (const unsigned char *) data;

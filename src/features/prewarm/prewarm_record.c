@@ -69,7 +69,7 @@ redo_payload(void *argument)
 			pgq_vacuum_stats_redo(payload->data, payload->length);
 			break;
 		case PGQ_PREWARM_RECORD_PAGES:
-			pgq_prewarm_redo_pages(payload->data, payload->length);
+			pgq_prewarm_redo_save_page_list(payload->data, payload->length);
 			break;
 	}
 }

@@ -218,15 +218,16 @@ scan_file(PageScan *scan, const char *path, ChunkTag chunk)
 	PgqFileResidency residency;
 	char	   *tiers;
 
-	if (!pgq_residency_open(&residency, path))
+	if (!pgq_page_cache_map_open(&residency, path))
 		return;
 	tiers = palloc(residency.chunk_count);
 	for (int i = 0; i < residency.chunk_count; i++, chunk.chunk++)
-		tiers[i] = (char) classify_chunk(scan, chunk, pgq_residency_cached_percent(&residency, i));
+		tiers[i] = (char) classify_chunk(scan, chunk,
+										 pgq_page_cache_map_chunk_cached_percent(&residency, i));
 	append_chunk_runs(scan, TIER_HOT, path, tiers, residency.chunk_count);
 	append_chunk_runs(scan, TIER_WARM, path, tiers, residency.chunk_count);
 	pfree(tiers);
-	pgq_residency_close(&residency);
+	pgq_page_cache_map_close(&residency);
 }
 
 /*
@@ -308,7 +309,7 @@ scan_tablespaces(PageScan *scan)
  * kB.
  */
 XLogRecPtr
-pgq_prewarm_log_pages(uint32 target_id, uint64 deadline, uint64 *bytes)
+pgq_prewarm_wal_log_cached_page_list(uint32 target_id, uint64 deadline, uint64 *bytes)
 {
 	MemoryContext scratch = AllocSetContextCreate(TopMemoryContext, "pages for the WAL",
 												  ALLOCSET_DEFAULT_SIZES);

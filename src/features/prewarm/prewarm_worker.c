@@ -48,11 +48,11 @@ pgq_prewarm_main(Datum arg)
 		if ((tasks & PGQ_PREWARM_LOG_COUNTERS) != 0 &&
 			(pg_atomic_read_u64(&pgq_prewarm->counters_end) <= GetRedoRecPtr() ||
 			 has_important_wal_since(&pgq_prewarm->counters_end)))
-			pgq_vacuum_stats_log(false);
+			pgq_vacuum_stats_wal_log(false);
 		if ((tasks & PGQ_PREWARM_LOG_PAGES) != 0 &&
 			((tasks & PGQ_PREWARM_ONLY_IF_WRITTEN) == 0 ||
 			 has_important_wal_since(&pgq_prewarm->pages_end)))
-			(void) pgq_prewarm_log_pages(0, PG_UINT64_MAX, &bytes);
+			(void) pgq_prewarm_wal_log_cached_page_list(0, PG_UINT64_MAX, &bytes);
 	}
 	proc_exit(0);
 }

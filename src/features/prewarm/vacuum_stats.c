@@ -88,7 +88,7 @@ stats_field_ptr(PgStat_StatTabEntry *entry, int i)
 static int
 compare_by_relation(const void *a, const void *b)
 {
-	return pgq_varint_compare_relations(a, b);
+	return pgq_vacuum_stats_compare_relation_oids(a, b);
 }
 
 /* Copy the replicated fields of a shared statistics entry into *counters. */
@@ -144,7 +144,7 @@ collect_relation_counters(int *count)
  * checkpoint's redo LSN.  With "force", it is written regardless and flushed.
  */
 void
-pgq_vacuum_stats_log(bool force)
+pgq_vacuum_stats_wal_log(bool force)
 {
 	static const PgqRelationCounters none = {0};
 	MemoryContext scratch = AllocSetContextCreate(TopMemoryContext, "counters for the WAL",
@@ -160,8 +160,8 @@ pgq_vacuum_stats_log(bool force)
 	{
 		enlargeStringInfo(&payload, PGQ_VARINT_COUNTERS_MAX_BYTES);
 		payload.len +=
-			pgq_varint_encode_counters((unsigned char *) payload.data + payload.len, &all[i],
-									   i > 0 ? &all[i - 1] : &none);
+			pgq_vacuum_stats_encode_relation((unsigned char *) payload.data + payload.len, &all[i],
+											 i > 0 ? &all[i - 1] : &none);
 	}
 	hash = hash_bytes_extended((unsigned char *) payload.data, payload.len, 0);
 	if (payload.len > 0 && (force || hash != pg_atomic_read_u64(&pgq_prewarm->counters_hash) ||
@@ -300,7 +300,7 @@ decode_relation_keys(const unsigned char *next, const unsigned char *end, Relati
 	keys->count = 0;
 	while (next < end)
 	{
-		if (!pgq_varint_decode_counters(&next, end, &counters))
+		if (!pgq_vacuum_stats_decode_relation(&next, end, &counters))
 			ereport(ERROR,
 					(errcode(ERRCODE_DATA_CORRUPTED),
 					 errmsg("the record is damaged")));
@@ -372,6 +372,6 @@ pgq_vacuum_stats_redo(const char *data, uint32 length)
 	decode_relation_keys(next, end, &keys[!current]);
 	current = !current;
 	drop_unlisted_entries(&keys[!current], &keys[current]);
-	while (next < end && pgq_varint_decode_counters(&next, end, &counters))
+	while (next < end && pgq_vacuum_stats_decode_relation(&next, end, &counters))
 		merge_into_shared_stats(&counters);
 }

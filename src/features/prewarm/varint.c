@@ -54,7 +54,8 @@ pgq_varint_decode(const unsigned char **next, const unsigned char *end, uint64 *
  * counters must be encoded.
  */
 int
-pgq_varint_compare_relations(const PgqRelationCounters *one, const PgqRelationCounters *other)
+pgq_vacuum_stats_compare_relation_oids(const PgqRelationCounters *one,
+									   const PgqRelationCounters *other)
 {
 	if (one->database != other->database)
 		return one->database < other->database ? -1 : 1;
@@ -65,12 +66,12 @@ pgq_varint_compare_relations(const PgqRelationCounters *one, const PgqRelationCo
  * Encode the counters of a relation into "to", which must have room for
  * PGQ_VARINT_COUNTERS_MAX_BYTES.  Returns the number of bytes written.
  *
- * Relations must be encoded in the order of pgq_varint_compare_relations().  "previous" is the
+ * Relations must be encoded in the order of pgq_vacuum_stats_compare_relation_oids().  "previous" is the
  * relation encoded last, or all zeros for the first.
  */
 size_t
-pgq_varint_encode_counters(unsigned char *to, const PgqRelationCounters *counters,
-						   const PgqRelationCounters *previous)
+pgq_vacuum_stats_encode_relation(unsigned char *to, const PgqRelationCounters *counters,
+								 const PgqRelationCounters *previous)
 {
 	bool		same = previous->database == counters->database;
 	size_t		length = 0;
@@ -99,8 +100,8 @@ pgq_varint_encode_counters(unsigned char *to, const PgqRelationCounters *counter
  * malformed.
  */
 bool
-pgq_varint_decode_counters(const unsigned char **next, const unsigned char *end,
-						   PgqRelationCounters *counters)
+pgq_vacuum_stats_decode_relation(const unsigned char **next, const unsigned char *end,
+								 PgqRelationCounters *counters)
 {
 	uint64		distance;
 	uint64		database;

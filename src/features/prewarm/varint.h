@@ -27,13 +27,14 @@ extern size_t pgq_varint_encode(unsigned char *to, uint64 value);
 
 extern bool pgq_varint_decode(const unsigned char **next, const unsigned char *end, uint64 *value);
 
-extern size_t pgq_varint_encode_counters(unsigned char *to, const PgqRelationCounters *counters,
-										 const PgqRelationCounters *previous);
+extern size_t pgq_vacuum_stats_encode_relation(unsigned char *to,
+											   const PgqRelationCounters *counters,
+											   const PgqRelationCounters *previous);
 
-extern bool pgq_varint_decode_counters(const unsigned char **next, const unsigned char *end,
-									   PgqRelationCounters *counters);
+extern bool pgq_vacuum_stats_decode_relation(const unsigned char **next, const unsigned char *end,
+											 PgqRelationCounters *counters);
 
-extern int	pgq_varint_compare_relations(const PgqRelationCounters *one,
-										 const PgqRelationCounters *other);
+extern int	pgq_vacuum_stats_compare_relation_oids(const PgqRelationCounters *one,
+												   const PgqRelationCounters *other);
 
 #endif							/* PGQ_VARINT_H */

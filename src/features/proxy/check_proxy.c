@@ -22,7 +22,7 @@
  * this standby.  Called by quorum.check() for topic "settings".
  */
 void
-pgq_check_proxy_capacity(PgqReportFinding found, const QuorumView *view)
+pgq_check_proxy_leader_max_connections(PgqReportFinding found, const QuorumView *view)
 {
 	ControlFileData control;
 

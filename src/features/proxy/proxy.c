@@ -134,7 +134,7 @@ pgq_proxy_init(void)
  * Called from ClientAuthentication_hook after a successful login.
  */
 void
-pgq_proxy_on_client_auth(const Port *port, bool forwarded)
+pgq_proxy_record_client_auth_method(const Port *port, bool forwarded)
 {
 	in_startup_xact = true;
 	is_forwarded_here = forwarded;
@@ -170,7 +170,7 @@ session_belongs_elsewhere(void)
  * refuses it.
  */
 bool
-pgq_proxy_any_standby_ok(void)
+pgq_proxy_session_requested_standby(void)
 {
 	return connect_to == TO_STANDBY;
 }
@@ -187,7 +187,7 @@ pgq_proxy_any_standby_ok(void)
  * restart, is terminated at its next commit.
  */
 void
-pgq_proxy_on_xact(XactEvent event)
+pgq_proxy_forward_or_recheck_on_xact(XactEvent event)
 {
 	if (is_forwarded_here && (event == XACT_EVENT_PRE_COMMIT || event == XACT_EVENT_ABORT))
 		pgq_proxy_arm_peer_check();
@@ -200,7 +200,7 @@ pgq_proxy_on_xact(XactEvent event)
 				 errhint("Reconnect.")));
 	in_startup_xact = false;
 	if ((connect_to != TO_HERE || is_forwarded_here) && pgq_is_member() && !pgq_proxy_role_exists())
-		pgq_proxy_ensure_role(MyDatabaseId);
+		pgq_proxy_launch_role_repair_if_needed(MyDatabaseId);
 	if (is_forwarded_here)
 		pgq_proxy_recheck_accepted_session();
 	else if (session_belongs_elsewhere() && pgq_is_member() && may_forward_session())
@@ -268,7 +268,7 @@ is_restarting(void)
  * that hangs or has lost its host never closes the connection.
  */
 bool
-pgq_proxy_is_target_outdated(void)
+pgq_proxy_should_abandon_target(void)
 {
 	QuorumNodeId leader;
 
@@ -348,7 +348,8 @@ try_forward_to(const QuorumMember *target, char **reason)
 
 	if (conn != NULL &&
 		build_ticket_message(&message, target, PQparameterStatus(conn, PGQ_PROXY_CHALLENGE_PARAM)))
-		pgq_proxy_run_session(conn, psprintf("%s:%u", target->host, target->pg_port), &message, reason);
+		pgq_proxy_send_ticket_and_relay(conn, psprintf("%s:%u", target->host, target->pg_port), &message,
+										reason);
 	PQfinish(conn);
 }
 
@@ -428,7 +429,7 @@ retry_standby_for_role(void)
 
 	if (connect_to == TO_LEADER || retries_left-- <= 0)
 		return;
-	pgq_proxy_ensure_role(MyDatabaseId);
+	pgq_proxy_launch_role_repair_if_needed(MyDatabaseId);
 	tried_count--;
 }
 
@@ -441,9 +442,9 @@ build_target_conninfo(const QuorumMember *target, int password_index, char **rea
 {
 	static PgqConninfo conninfo;
 	PgqPasswords passwords;
-	char	   *text = pgq_follow_session_conninfo(target, MyProcPort->database_name,
-												   pgq_encrypt_string(PGQ_PROXY_APPLICATION_NAME),
-												   reason);
+	char	   *text = pgq_conninfo_for_member_sql_session(target, MyProcPort->database_name,
+													 pgq_encrypt_string(PGQ_PROXY_APPLICATION_NAME),
+														   reason);
 
 	if (text == NULL)
 		return NULL;
@@ -454,7 +455,7 @@ build_target_conninfo(const QuorumMember *target, int password_index, char **rea
 															 * and handles only TLS */
 	pgq_conninfo_add(&conninfo, "tcp_user_timeout", "0");	/* proxy_keepalive.c detects a lost host
 															 * instead */
-	pgq_proxy_get_role_passwords(&passwords);
+	pgq_proxy_derive_role_passwords(&passwords);
 	if (passwords.count > 0)
 		pgq_conninfo_add(&conninfo, "password", passwords.text[password_index % passwords.count]);
 	explicit_bzero(&passwords, sizeof(passwords));
@@ -475,7 +476,7 @@ connect_with_timeout(const char *conninfo)
 	PGconn	   *conn = PQconnectStart(conninfo);
 
 	(void) PQsetErrorVerbosity(conn, PQERRORS_VERBOSE);
-	return pgq_remote_complete_connect(conn, until, pgq_proxy_is_target_outdated);
+	return pgq_remote_complete_connect(conn, until, pgq_proxy_should_abandon_target);
 }
 
 /*
@@ -526,7 +527,7 @@ build_ticket_message(StringInfo message, const QuorumMember *target, const char 
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
 	self = pgq_shared->view.node_id;
 	LWLockRelease(pgq_shared->lock);
-	context = pgq_proxy_ticket_context(self, target->id, challenge);
+	context = pgq_proxy_ticket_connection_binding(self, target->id, challenge);
 	if (context == NULL)
 		return false;
 	if (port->raddr.addr.ss_family != AF_UNIX)

@@ -35,13 +35,13 @@ struct pg_conn;
 
 extern void pgq_proxy_init(void);
 
-extern void pgq_proxy_on_client_auth(const struct Port *port, bool forwarded);
+extern void pgq_proxy_record_client_auth_method(const struct Port *port, bool forwarded);
 
-extern bool pgq_proxy_is_target_outdated(void);
+extern bool pgq_proxy_should_abandon_target(void);
 
-extern bool pgq_proxy_any_standby_ok(void);
+extern bool pgq_proxy_session_requested_standby(void);
 
-extern void pgq_proxy_on_xact(XactEvent event);
+extern void pgq_proxy_forward_or_recheck_on_xact(XactEvent event);
 
 /* ---- proxy_routing.c ------------------------------------------------------------------------- */
 
@@ -50,8 +50,8 @@ extern bool pgq_proxy_choose_standby(const QuorumView *view, const QuorumNodeId 
 
 /* ---- proxy_io.c -------------------------------------------------------------------------- */
 
-extern void pgq_proxy_run_session(struct pg_conn *conn, const char *target,
-								  const StringInfoData *message, char **reason);
+extern void pgq_proxy_send_ticket_and_relay(struct pg_conn *conn, const char *target,
+											const StringInfoData *message, char **reason);
 
 /* ---- proxy_keepalive.c ----------------------------------------------------------------------- */
 
@@ -79,7 +79,7 @@ extern void pgq_proxy_forward_cancel(int server, const PgqProxyCancelKey *key);
 
 /* ---- check_proxy.c -------------------------------------------------------------------------- */
 
-extern void pgq_check_proxy_capacity(PgqReportFinding found, const QuorumView *view);
+extern void pgq_check_proxy_leader_max_connections(PgqReportFinding found, const QuorumView *view);
 
 /* ---- proxy_ticket.c ------------------------------------------------------------------------ */
 
@@ -92,7 +92,7 @@ typedef enum PgqTicketField
 	PGQ_TICKET_FROM,			/* node ID of the proxy */
 	PGQ_TICKET_PID,				/* PID of the backend on the proxy */
 	PGQ_TICKET_CONTEXT,			/* makes the ticket valid for only one connection; see
-								 * pgq_proxy_ticket_context() */
+								 * pgq_proxy_ticket_connection_binding() */
 	PGQ_TICKET_ROLE,
 	PGQ_TICKET_PASSWORD,		/* see pgq_proxy_password_fingerprint(); empty = not to be
 								 * checked */
@@ -126,7 +126,8 @@ extern bool pgq_proxy_accept_session(struct Port *port);
 
 extern void pgq_proxy_recheck_accepted_session(void);
 
-extern char *pgq_proxy_ticket_context(QuorumNodeId from, QuorumNodeId to, const char *challenge);
+extern char *pgq_proxy_ticket_connection_binding(QuorumNodeId from, QuorumNodeId to,
+												 const char *challenge);
 
 extern char *pgq_proxy_password_fingerprint(const char *role);
 
@@ -142,10 +143,10 @@ extern void pgq_proxy_role_init(void);
 
 extern bool pgq_proxy_role_exists(void);
 
-extern void pgq_proxy_get_role_passwords(PgqPasswords *passwords);
+extern void pgq_proxy_derive_role_passwords(PgqPasswords *passwords);
 
-extern void pgq_proxy_on_auth_failure(const struct Port *port);
-extern void pgq_proxy_ensure_role(Oid database);
+extern void pgq_proxy_repair_role_on_auth_failure(const struct Port *port);
+extern void pgq_proxy_launch_role_repair_if_needed(Oid database);
 
 extern PGDLLEXPORT void pgq_proxy_role_main(Datum database);
 

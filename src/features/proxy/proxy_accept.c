@@ -55,7 +55,7 @@
  * Reject the forwarded session with a FATAL error.  The detail goes only to the server log.
  */
 pg_noreturn static void
-reject_session(const char *detail)
+pgq_proxy_reject_forwarded_session(const char *detail)
 {
 	ereport(FATAL,
 			(errcode(ERRCODE_INVALID_AUTHORIZATION_SPECIFICATION),
@@ -107,7 +107,7 @@ get_boot_nonce(QuorumNodeId id)
  * database name.  Returns NULL if a boot nonce is not known yet.
  */
 char *
-pgq_proxy_ticket_context(QuorumNodeId from, QuorumNodeId to, const char *challenge)
+pgq_proxy_ticket_connection_binding(QuorumNodeId from, QuorumNodeId to, const char *challenge)
 {
 	uint64		nonces[2] = {get_boot_nonce(from), get_boot_nonce(to)};
 
@@ -159,7 +159,7 @@ send_challenge(char *challenge)
 	uint8		key[PGQ_CANCEL_KEY_MAX];
 
 	if (!pg_strong_random(random, sizeof(random)))
-		reject_session("There are no random numbers.");
+		pgq_proxy_reject_forwarded_session("There are no random numbers.");
 	challenge[hex_encode((const char *) random, sizeof(random), challenge)] = '\0';
 	pq_beginmessage(&message, 'R');
 	pq_sendint32(&message, 0);
@@ -193,12 +193,12 @@ receive_ticket(PgqTicket *ticket)
 	if (type == EOF || type == 'X')
 		proc_exit(0);			/* the proxy lost its client or chose another server */
 	if (type != PGQ_PROXY_TICKET_MSG || pq_getmessage(&message, PGQ_PROXY_TICKET_MAX_BYTES) != 0)
-		reject_session("It sent no ticket.");
+		pgq_proxy_reject_forwarded_session("It sent no ticket.");
 	text = pgq_decrypt_string(message.data);
 	if (text == NULL)
-		reject_session("Its ticket was made without the secret of the cluster.");
+		pgq_proxy_reject_forwarded_session("Its ticket was made without the secret of the cluster.");
 	if (!pgq_proxy_ticket_parse(text, ticket))
-		reject_session("Its ticket has another form than those of this release.");
+		pgq_proxy_reject_forwarded_session("Its ticket has another form than those of this release.");
 }
 
 /*
@@ -212,13 +212,13 @@ validate_ticket(const PgqTicket *ticket, const char *challenge, const char *repl
 	const char *name = ticket->field[PGQ_TICKET_ROLE];
 	const char *password = ticket->field[PGQ_TICKET_PASSWORD];
 	QuorumNodeId from = (QuorumNodeId) strtoul(ticket->field[PGQ_TICKET_FROM], NULL, 10);
-	const char *context = pgq_proxy_ticket_context(from, local_node_id(), challenge);
+	const char *context = pgq_proxy_ticket_connection_binding(from, local_node_id(), challenge);
 	Oid			role = get_role_oid(name, true);
 
 	if (context == NULL || strcmp(context, ticket->field[PGQ_TICKET_CONTEXT]) != 0)
-		reject_session("Its ticket was made for another connection.");
+		pgq_proxy_reject_forwarded_session("Its ticket was made for another connection.");
 	if (strlen(name) >= NAMEDATALEN || strlen(replaced) != NAMEDATALEN - 1)
-		reject_session("The name of its role is too long.");	/* it must fit in place (rule J5) */
+		pgq_proxy_reject_forwarded_session("The name of its role is too long.");	/* it must fit in place (rule J5) */
 	if (OidIsValid(role) && pgq_role_is_privileged(role))	/* never accept a privileged role (rule
 															 * J6) */
 		ereport(FATAL,
@@ -256,7 +256,7 @@ set_client_address(Port *port, char *host, char *service)
 		struct addrinfo *found = NULL;
 
 		if (pg_getaddrinfo_all(host, service, &hints, &found) != 0 || found == NULL)
-			reject_session("The address of its client cannot be read.");
+			pgq_proxy_reject_forwarded_session("The address of its client cannot be read.");
 		memcpy(&port->raddr.addr, found->ai_addr, found->ai_addrlen);
 		port->raddr.salen = found->ai_addrlen;
 		pg_freeaddrinfo_all(hints.ai_family, found);
@@ -385,8 +385,12 @@ pgq_proxy_accept_session(Port *port)
 
 	if (strcmp(port->user_name, PGQ_PROXY_ROLE) != 0 || !pgq_is_member())
 		return false;
-	pgq_session_wait_for_gate();	/* During a failover, wait until this new leader accepts writes,
-									 * instead of making the proxy retry (rule J1).  */
+
+	/*
+	 * During a failover, wait until this new leader accepts writes, instead of making the proxy
+	 * retry (rule J1).
+	 */
+	pgq_session_wait_while_becoming_leader();
 	log_connections = GetConfigOption("log_connections", false, false);
 	strlcpy(member, port->remote_host, sizeof(member));
 	send_challenge(challenge);
@@ -420,13 +424,13 @@ pgq_proxy_recheck_accepted_session(void)
 	 * sessions must never be forwarded (rule J6).
 	 */
 	if (superuser_arg(GetSessionUserId()))
-		reject_session("Its role is a superuser now.");
+		pgq_proxy_reject_forwarded_session("Its role is a superuser now.");
 
 	/*
 	 * If we have lost the leadership, reject the session so that the proxy tries the new leader
 	 * (rule J2).  This does not apply in recovery, because then the proxy asked for a standby.
 	 */
-	if (!RecoveryInProgress() && !pgq_gate_may_serve())
+	if (!RecoveryInProgress() && !pgq_gate_is_open_with_valid_lease())
 		ereport(FATAL,
 				(errcode(ERRCODE_CANNOT_CONNECT_NOW),
 				 errmsg("this server does not lead its cluster any more")));

@@ -302,7 +302,8 @@ is_retryable_error(const char *fields, uint32 size)
 	{
 		if (*at == 'C')
 			return end - at > 5 && (strncmp(at + 1, "57P0", 4) == 0 ||
-									(strncmp(at + 1, "53300", 5) == 0 && pgq_proxy_any_standby_ok()));
+									(strncmp(at + 1, "53300", 5) == 0 &&
+									 pgq_proxy_session_requested_standby()));
 	}
 	return false;
 }
@@ -388,7 +389,7 @@ start_remote_session(PGconn *conn, const StringInfoData *message, StringInfo res
 		CHECK_FOR_INTERRUPTS();
 		if (!pq_check_connection())
 			proc_exit(0);
-		if (pgq_proxy_is_target_outdated())
+		if (pgq_proxy_should_abandon_target())
 			return STARTUP_RETRY;
 	}
 	return state == STARTUP_INCOMPLETE ? STARTUP_RETRY : state;
@@ -401,8 +402,8 @@ start_remote_session(PGconn *conn, const StringInfoData *message, StringInfo res
  *
  * CHECK_FOR_INTERRUPTS() must never act on a cancel itself: it would raise an ERROR, which ends the
  * session outside PostgreSQL's main loop.  Clearing QueryCancelPending is not enough, since a
- * second request may arrive while we forward the first.  pgq_proxy_run_session() therefore calls
- * HOLD_CANCEL_INTERRUPTS().
+ * second request may arrive while we forward the first.  pgq_proxy_send_ticket_and_relay()
+ * therefore calls HOLD_CANCEL_INTERRUPTS().
  */
 static void
 process_proxy_interrupts(PGconn *conn)
@@ -457,7 +458,7 @@ create_wait_set(PGconn *conn, bool with_client)
  * Terminate or the server's last message was already an error.
  */
 pg_noreturn static void
-exit_on_server_loss(void)
+pgq_proxy_exit_after_server_loss(void)
 {
 	if (is_session_idle() && !client_gone && client.type != 'X' && server.type != 'E')
 		ereport(FATAL,
@@ -479,7 +480,7 @@ forward_to_client(PGconn *conn)
 	int			n = server_read(conn, bytes, CHUNK_SIZE);
 
 	if (n < 0)
-		exit_on_server_loss();
+		pgq_proxy_exit_after_server_loss();
 	track_messages(&server, bytes, n);
 	client_write(conn, bytes, n);
 	return n == CHUNK_SIZE || (n > 0 && PQsslInUse(conn));
@@ -545,7 +546,7 @@ report_session_activity(const char *activity)
  * Copy data in both directions until either side disconnects, then exit.
  */
 pg_noreturn static void
-proxy_main_loop(PGconn *conn, const char *activity)
+pgq_proxy_relay_until_disconnect(PGconn *conn, const char *activity)
 {
 	WaitEventSet *both = create_wait_set(conn, true);
 	WaitEventSet *only_server = create_wait_set(conn, false);
@@ -576,8 +577,8 @@ proxy_main_loop(PGconn *conn, const char *activity)
 								 events, lengthof(events),
 								 is_session_idle() ? WAIT_EVENT_CLIENT_READ : PG_WAIT_EXTENSION);
 		if (count == 0 &&
-			(pgq_proxy_is_target_outdated() || pgq_proxy_is_peer_unreachable(PQsocket(conn))))
-			exit_on_server_loss();
+			(pgq_proxy_should_abandon_target() || pgq_proxy_is_peer_unreachable(PQsocket(conn))))
+			pgq_proxy_exit_after_server_loss();
 		for (int i = 0; i < count; i++)
 		{
 			if (events[i].events & WL_LATCH_SET)
@@ -598,8 +599,8 @@ proxy_main_loop(PGconn *conn, const char *activity)
  * nothing, and *reason is set.
  */
 void
-pgq_proxy_run_session(PGconn *conn, const char *target, const StringInfoData *message,
-					  char **reason)
+pgq_proxy_send_ticket_and_relay(PGconn *conn, const char *target, const StringInfoData *message,
+								char **reason)
 {
 	StringInfoData received;
 	StringInfoData response;
@@ -635,5 +636,5 @@ pgq_proxy_run_session(PGconn *conn, const char *target, const StringInfoData *me
 	AbortOutOfAnyTransaction();
 	MemoryContextSwitchTo(TopMemoryContext);
 	set_ps_display(activity);
-	proxy_main_loop(conn, activity);
+	pgq_proxy_relay_until_disconnect(conn, activity);
 }

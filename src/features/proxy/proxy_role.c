@@ -83,13 +83,13 @@ pgq_proxy_role_exists(void)
  * result after use.
  */
 void
-pgq_proxy_get_role_passwords(PgqPasswords *passwords)
+pgq_proxy_derive_role_passwords(PgqPasswords *passwords)
 {
 	char		user[PGQ_CONNINFO_VALUE_SIZE];
 	char		password[PGQ_PASSWORD_SIZE];
 
 	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", user, sizeof(user));
-	pgq_passfile_read(user, passwords);
+	pgq_passfile_read_role_passwords(user, passwords);
 	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "password", password, sizeof(password));
 	if (password[0] != '\0')
 	{
@@ -138,11 +138,11 @@ is_login_from_member(const Port *port)
  * creating or repairing the role so that a retry succeeds.  Called from ClientAuthentication_hook.
  */
 void
-pgq_proxy_on_auth_failure(const Port *port)
+pgq_proxy_repair_role_on_auth_failure(const Port *port)
 {
 	if (strcmp(port->user_name, PGQ_PROXY_ROLE) == 0 && pgq_is_member() &&
 		is_login_from_member(port))
-		pgq_proxy_ensure_role(get_database_oid(port->database_name, true));
+		pgq_proxy_launch_role_repair_if_needed(get_database_oid(port->database_name, true));
 }
 
 /*
@@ -165,17 +165,17 @@ try_claim_role_update(void)
  * it.  Does nothing unless this server is a leader that accepts clients.
  */
 void
-pgq_proxy_ensure_role(Oid database)
+pgq_proxy_launch_role_repair_if_needed(Oid database)
 {
 	static BackgroundWorkerHandle *process = NULL;
 	PgqBgworkerSpec job = {"pg_quorum role", "pgq_proxy_role_main", BgWorkerStart_RecoveryFinished, true,
 	ObjectIdGetDatum(database)};
 	PgqPasswords passwords;
 
-	if (RecoveryInProgress() || !pgq_gate_may_serve() || !OidIsValid(database) ||
+	if (RecoveryInProgress() || !pgq_gate_is_open_with_valid_lease() || !OidIsValid(database) ||
 		pgq_bgworker_is_running(&process))
 		return;
-	pgq_proxy_get_role_passwords(&passwords);
+	pgq_proxy_derive_role_passwords(&passwords);
 	if (!is_role_up_to_date(&passwords) && try_claim_role_update() &&
 		!pgq_bgworker_start(&job, &process))
 		ereport(LOG,
@@ -211,14 +211,14 @@ pgq_proxy_role_main(Datum database)
 	 */
 	pqsignal(SIGTERM, die);
 	BackgroundWorkerUnblockSignals();
-	pgq_bgworker_connect(NULL, DatumGetObjectId(database));
+	pgq_bgworker_connect_db_as_superuser(NULL, DatumGetObjectId(database));
 	SetConfigOption("default_transaction_read_only", "off", PGC_SUSET, PGC_S_OVERRIDE);
 	SetCurrentStatementStartTimestamp();
 	StartTransactionCommand();
 	(void) SPI_connect();
 	LockSharedObject(AuthIdRelationId, InvalidOid, 0, ExclusiveLock);
 	PushActiveSnapshot(GetTransactionSnapshot());
-	pgq_proxy_get_role_passwords(&passwords);
+	pgq_proxy_derive_role_passwords(&passwords);
 	if (!is_role_up_to_date(&passwords))
 	{
 		const char *verifier = passwords.count == 0 ? "NULL" :

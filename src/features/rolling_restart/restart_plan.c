@@ -247,7 +247,7 @@ choose_members(RollingPlan *plan, ArrayType *names)
  * step but before that step was marked done.
  */
 void
-pgq_rolling_replan_for_new_leader(const QuorumView *view)
+pgq_rolling_replan_if_lowering_limits(const QuorumView *view)
 {
 	static const char unfinished[] = "state IN ('waiting', 'restarting')";
 	static const char sql[] =
@@ -276,7 +276,7 @@ pgq_rolling_replan_for_new_leader(const QuorumView *view)
 		SPI_OK_DELETE)
 		elog(ERROR, "could not change quorum.restart_steps");
 	build_plan_steps(&plan);
-	pgq_broadcast_begin_change();
+	pgq_broadcast_mark_xact_changes_config();
 	ereport(LOG,
 			(errmsg("quorum: the rolling restart is planned again for this leader")));
 }
@@ -314,7 +314,7 @@ pgq_restart(PG_FUNCTION_ARGS)
 		elog(ERROR, "could not change quorum.restart_steps");
 	build_plan_steps(&plan);
 	(void) SPI_finish();
-	pgq_broadcast_begin_change();
+	pgq_broadcast_mark_xact_changes_config();
 	PG_RETURN_VOID();
 }
 
@@ -342,7 +342,7 @@ pgq_restart_stop(PG_FUNCTION_ARGS)
 	count = (int64) SPI_processed;
 	(void) SPI_finish();
 	if (count > 0)
-		pgq_broadcast_begin_change();
+		pgq_broadcast_mark_xact_changes_config();
 	PG_RETURN_INT64(count);
 }
 

@@ -9,9 +9,9 @@
  * restart.  If a member fails with its new settings, the plan stops and the cluster-wide settings
  * are reverted.
  *
- * The quorum worker starts this worker from pgq_rolling_restart_tick().  Even without a plan, it is
- * started once after this server becomes the leader, to repeat the last broadcast record for
- * members that missed it (broadcast/broadcast_record.c).
+ * The quorum worker starts this worker from pgq_rolling_check_fallback_and_launch_worker().  Even
+ * without a plan, it is started once after this server becomes the leader, to repeat the last
+ * broadcast record for members that missed it (broadcast/broadcast_record.c).
  *
  * See restart_plan.c for how a plan is built, and settings/restart_step.c for how a standby
  * executes its step.  The plan summary in shared memory is protected by pgq_shared->lock.
@@ -185,7 +185,7 @@ update_step_state(const Step *step, const char *state, const char *boot_nonce, c
 	if (SPI_execute_with_args(update, 4, types, values, nulls, false, 0) != SPI_OK_UPDATE ||
 		(strcmp(state, "failed") == 0 && SPI_execute(cancel, false, 0) != SPI_OK_UPDATE))
 		elog(ERROR, "could not change quorum.restart_steps");
-	pgq_broadcast_begin_change();
+	pgq_broadcast_mark_xact_changes_config();
 	commit_spi_transaction();
 	if (strcmp(state, "failed") == 0)
 		ereport(WARNING,
@@ -233,7 +233,7 @@ revert_pending_settings(void)
 	int			count = 0;
 
 	begin_spi_transaction();
-	pgq_broadcast_begin_change();
+	pgq_broadcast_mark_xact_changes_config();
 	for (const ConfigVariable *setting = pgq_config_list_pending_restart(); setting != NULL;
 		 setting = setting->next)
 	{
@@ -274,7 +274,7 @@ append_restart_step(const Step *step)
 	values[1] = Int32GetDatum(step->timeout_s);
 	if (SPI_execute_with_args(insert, 2, types, values, NULL, false, 0) != SPI_OK_INSERT)
 		elog(ERROR, "could not change quorum.restart_steps");
-	pgq_broadcast_begin_change();
+	pgq_broadcast_mark_xact_changes_config();
 	commit_spi_transaction();
 }
 
@@ -296,7 +296,7 @@ requeue_skipped_step(const char *member)
 
 	if (SPI_execute_with_args(update, 1, types, values, NULL, false, 0) != SPI_OK_UPDATE)
 		elog(ERROR, "could not change quorum.restart_steps");
-	pgq_broadcast_begin_change();
+	pgq_broadcast_mark_xact_changes_config();
 }
 
 /*
@@ -402,7 +402,7 @@ get_restart_blocker(const QuorumMemberView *member)
 	if (reason != NULL && pgq_now_mono() - checked_at < RETRY_INTERVAL_US)
 		return reason;
 	begin_spi_transaction();
-	reason = pgq_member_restart_blocker(&member->member, member->late);
+	reason = pgq_member_describe_running_backup_or_undo(&member->member, member->late);
 	commit_spi_transaction();
 	checked_at = pgq_now_mono();
 	return reason;
@@ -507,11 +507,11 @@ restart_leader(Step *step, const QuorumView *view, const QuorumMemberView *self)
 		wait_or_fail(step, reason);
 		return;
 	}
-	if (!pgq_fallback_arm_for_step(&restart))
+	if (!pgq_fallback_save_settings_for_restart_step(&restart))
 		return;
 	if (only_voter)
 	{
-		while (!pgq_listener_drain_poll())
+		while (!pgq_listener_drain_advance_and_check_done())
 			;
 		pgq_request_restart(PGQ_RESTART_FAST, "its turn in a rolling restart has come");
 	}
@@ -537,7 +537,7 @@ rebroadcast_step(Step *step)
 		return;
 	step->repeat_at = now + (now - step->since);
 	begin_spi_transaction();
-	pgq_broadcast_begin_change();
+	pgq_broadcast_mark_xact_changes_config();
 	commit_spi_transaction();
 }
 
@@ -611,8 +611,8 @@ pgq_rolling_restart_main(Datum arg)
 
 	pqsignal(SIGTERM, die);
 	BackgroundWorkerUnblockSignals();
-	pgq_bgworker_connect(NULL, DatumGetObjectId(arg));
-	pgq_broadcast_resend_last_payload();
+	pgq_bgworker_connect_db_as_superuser(NULL, DatumGetObjectId(arg));
+	pgq_broadcast_wal_log_last_payload_again();
 	if (!OidIsValid(DatumGetObjectId(arg)))
 		proc_exit(0);
 	context = AllocSetContextCreate(TopMemoryContext, "rolling restart", ALLOCSET_DEFAULT_SIZES);
@@ -629,7 +629,7 @@ pgq_rolling_restart_main(Datum arg)
 		{
 			adapted = true;
 			begin_spi_transaction();
-			pgq_rolling_replan_for_new_leader(&view);
+			pgq_rolling_replan_if_lowering_limits(&view);
 			commit_spi_transaction();
 			continue;
 		}
@@ -687,7 +687,7 @@ is_rebroadcast_due(void)
  *   broadcast WAL record must be repeated.
  */
 void
-pgq_rolling_restart_tick(const QuorumView *view)
+pgq_rolling_check_fallback_and_launch_worker(const QuorumView *view)
 {
 	static BackgroundWorkerHandle *runner = NULL;
 	PgqBgworkerSpec job = {"pg_quorum restarts", "pgq_rolling_restart_main", BgWorkerStart_RecoveryFinished, true, 0};
@@ -695,7 +695,8 @@ pgq_rolling_restart_tick(const QuorumView *view)
 	uint32		database;
 	char		problem[QUORUM_REASON_SIZE];
 
-	pgq_fallback_tick(is_local_server_healthy(view), view->leader != QUORUM_NO_NODE);
+	pgq_fallback_disarm_or_revert_and_restart(is_local_server_healthy(view),
+											  view->leader != QUORUM_NO_NODE);
 	pgq_restart_plan_get_status(&plan);
 	database = plan.database;
 	if (database == 0 && pgq_fallback_is_lowering_limits() && view->role == QUORUM_ROLE_FOLLOWER &&

@@ -18,7 +18,7 @@
 
 /* ---- restart_plan.c ------------------------------------------------------------ */
 
-extern void pgq_rolling_replan_for_new_leader(const QuorumView *view);
+extern void pgq_rolling_replan_if_lowering_limits(const QuorumView *view);
 
 /* ---- restart_member_checks.c ---------------------------------------------------- */
 
@@ -38,6 +38,6 @@ extern PGDLLEXPORT void pgq_rolling_restart_main(Datum arg);
 
 /* ---- restart_worker.c ------------------------------------------------------ */
 
-extern void pgq_rolling_restart_tick(const QuorumView *view);
+extern void pgq_rolling_check_fallback_and_launch_worker(const QuorumView *view);
 
 #endif							/* PGQ_ROLLING_RESTART_H */

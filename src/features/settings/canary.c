@@ -220,8 +220,9 @@ static CanaryResult
 test_change_on_member(const QuorumMember *member, const char *payload, char *reason)
 {
 	char	   *conninfo_error;
-	char	   *conninfo = pgq_follow_session_conninfo(member, get_database_name(MyDatabaseId),
-													   "pg_quorum trial", &conninfo_error);
+	char	   *conninfo =
+		pgq_conninfo_for_member_sql_session(member, get_database_name(MyDatabaseId),
+											"pg_quorum trial", &conninfo_error);
 	PGconn	   *conn = conninfo != NULL ?
 		connect_with_either_password(conninfo, pgq_now_mono() + RESPONSE_TIMEOUT_US) : NULL;
 	volatile CanaryResult outcome = CANARY_NOT_TESTED;
@@ -248,8 +249,9 @@ bool
 pgq_canary_member_accepts_clients(const QuorumMember *member, char *reason)
 {
 	char	   *conninfo_error;
-	char	   *conninfo = pgq_follow_session_conninfo(member, get_database_name(MyDatabaseId),
-													   "pg_quorum trial", &conninfo_error);
+	char	   *conninfo =
+		pgq_conninfo_for_member_sql_session(member, get_database_name(MyDatabaseId),
+											"pg_quorum trial", &conninfo_error);
 
 	return conninfo != NULL && can_connect_as_client(conninfo, "0", reason);
 }
@@ -281,8 +283,9 @@ static const char *
 first_matching_check_reason(const QuorumMember *member, const MemberCheck *checks, int count)
 {
 	char	   *conninfo_error;
-	char	   *conninfo = pgq_follow_session_conninfo(member, get_database_name(MyDatabaseId),
-													   "pg_quorum trial", &conninfo_error);
+	char	   *conninfo =
+		pgq_conninfo_for_member_sql_session(member, get_database_name(MyDatabaseId),
+											"pg_quorum trial", &conninfo_error);
 	PGconn	   *conn = conninfo != NULL ?
 		connect_with_either_password(conninfo, pgq_now_mono() + RESPONSE_TIMEOUT_US) : NULL;
 	const char *volatile reason = NULL;
@@ -309,7 +312,7 @@ first_matching_check_reason(const QuorumMember *member, const MemberCheck *check
  * NULL if there is none or the member is unreachable.  Must be called in a transaction.
  */
 const char *
-pgq_member_restart_blocker(const QuorumMember *member, bool delayed)
+pgq_member_describe_running_backup_or_undo(const QuorumMember *member, bool delayed)
 {
 	static const MemberCheck checks[] = {
 		{BACKUP_RUNNING_SQL, "a base backup is made of it"},
@@ -392,9 +395,9 @@ validate_change_on_leader(const List *all)
 
 	if (!pgq_preflight_check_config(NULL, problem))
 		return;
-	changes = pgq_settings_compute_changes(all, &written);
+	changes = pgq_settings_compute_auto_conf_changes(all, &written);
 	if (changes != NIL)
-		pgq_settings_validate(changes);
+		pgq_settings_require_startable_with_changes(changes);
 }
 
 /*

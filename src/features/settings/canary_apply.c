@@ -102,7 +102,7 @@ pgq_canary_revert(void)
 	if (pgq_broadcast_find_item(before, ITEM_RULES_CHANGED) != NULL)
 		(void) pgq_hba_file_write_rules(before, NIL);
 	if (old_secrets != NULL)
-		pgq_rotation_restore_files(old_secrets);
+		pgq_rotation_restore_credential_files(old_secrets);
 	(void) pgq_file_remove(ROLLBACK_FILE);
 	(void) kill(PostmasterPid, SIGHUP);
 }
@@ -141,7 +141,7 @@ wait_for_previous_rotation_step(const char *payload)
 	uint64		deadline = pgq_now_mono() + ROTATION_WAIT_US;
 
 	while (rotation != NULL &&
-		   (int) pgq_rotation_local_step(rotation->value) + 1 < atoi(rotation->value))
+		   (int) pgq_rotation_get_step_in_effect(rotation->value) + 1 < atoi(rotation->value))
 	{
 		if (pgq_now_mono() > deadline)
 			ereport(ERROR,
@@ -181,13 +181,14 @@ apply_canary_change(const char *payload)
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("this server could not start with its files as they are"),
 				 errdetail("%s.", problem)));
-	changes = pgq_settings_compute_changes(all, &written);
-	pgq_settings_validate(changes);
+	changes = pgq_settings_compute_auto_conf_changes(all, &written);
+	pgq_settings_require_startable_with_changes(changes);
 	rules = !pgq_hba_rules_equal(all, written) &&
 		!pgq_hba_rules_equal(all, pgq_broadcast_last_items());
 	if (rules)
-		pgq_hba_validate_rules(all);
-	if (rotation != NULL && (int) pgq_rotation_local_step(rotation->value) >= atoi(rotation->value))
+		pgq_hba_validate_file_with_rules(all);
+	if (rotation != NULL &&
+		(int) pgq_rotation_get_step_in_effect(rotation->value) >= atoi(rotation->value))
 		rotation = NULL;
 	if (changes == NIL && rotation == NULL && !rules)
 		return false;
@@ -210,7 +211,7 @@ apply_canary_change(const char *payload)
 		pgq_settings_write_auto_conf(changes);
 	if (rules)
 		(void) pgq_hba_file_write_rules(all, written);
-	if (rotation != NULL && pgq_rotation_write_files(rotation->value))
+	if (rotation != NULL && pgq_rotation_write_secret_and_passfile(rotation->value))
 		canary_rotation = MemoryContextStrdup(TopMemoryContext, rotation->value);
 	(void) kill(PostmasterPid, SIGHUP);
 	return true;
@@ -225,7 +226,7 @@ verify_secrets_and_revert(void)
 {
 	char		problem[QUORUM_REASON_SIZE] = "";
 	bool		works = canary_rotation == NULL ||
-		pgq_rotation_verify_step(canary_rotation, problem);
+		pgq_rotation_wait_and_verify_step(canary_rotation, problem);
 
 	revert_session_change(0, (Datum) 0);
 	if (!works)

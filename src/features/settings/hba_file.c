@@ -120,7 +120,7 @@ pgq_hba_validate_rule(const char *rule)
  * cluster-wide rules by those in "settings", a list of PgqBroadcastItem.
  */
 void
-pgq_hba_validate_rules(const List *settings)
+pgq_hba_validate_file_with_rules(const List *settings)
 {
 	char	   *path = resolve_hba_path();
 

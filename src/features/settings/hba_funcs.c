@@ -39,7 +39,7 @@ modify_hba_rules_table(const char *sql, const char *rule)
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("only a superuser may change the access rules of all members")));
 	pgq_require_leader(&view);
-	pgq_broadcast_begin_change();
+	pgq_broadcast_mark_xact_changes_config();
 	(void) SPI_connect();
 	if (SPI_execute("LOCK TABLE quorum.setting_values, quorum.hba_rules IN SHARE ROW EXCLUSIVE MODE",
 					false, 0) != SPI_OK_UTILITY ||
@@ -98,7 +98,7 @@ pgq_hba_remove(PG_FUNCTION_ARGS)
 Datum
 pgq_hba_try(PG_FUNCTION_ARGS)
 {
-	pgq_settings_require_test_privilege();
+	pgq_require_superuser_or_replication();
 	pgq_hba_validate_rule(pgq_text_arg(fcinfo, 0, "rule"));
 	PG_RETURN_VOID();
 }

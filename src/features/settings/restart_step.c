@@ -42,7 +42,7 @@ init_shared_state(void)
  * postmaster.
  */
 void
-pgq_restart_plan_init(void)
+pgq_restart_plan_register_shmem(void)
 {
 	static const PgqBlock block = {BLOCK_NAME, &shared, sizeof(*shared), 0, init_shared_state};
 
@@ -95,7 +95,7 @@ parse_restart_plan(const List *all, PgqRestartPlanStatus *plan)
  * Called in the postmaster after it creates shared memory, so no lock is taken.
  */
 void
-pgq_restart_plan_init_shared(const List *all)
+pgq_restart_plan_load_from_broadcast(const List *all)
 {
 	parse_restart_plan(all, &shared->plan);
 }
@@ -129,9 +129,9 @@ restart_for_step(const PgqRestartStep *step)
 		ereport(WARNING,
 				(errmsg("quorum: this server does not restart, though it is its turn"),
 				 errdetail("It could not start again: %s.", problem)));
-	else if (pgq_fallback_arm_for_step(step))
+	else if (pgq_fallback_save_settings_for_restart_step(step))
 	{
-		while (!pgq_listener_drain_poll())
+		while (!pgq_listener_drain_advance_and_check_done())
 			;
 		pgq_request_restart(PGQ_RESTART_FAST, "its turn in a rolling restart has come");
 	}
@@ -168,7 +168,7 @@ is_streaming_from_leader(void)
  * rolling_restart/restart_worker.c.
  */
 void
-pgq_restart_step_apply(const List *all, const char *member)
+pgq_restart_step_publish_and_restart_if_ours(const List *all, const char *member)
 {
 	const PgqBroadcastItem *item = find_restart_step(all, member);
 	PgqRestartStep step = {0};

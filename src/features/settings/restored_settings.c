@@ -39,7 +39,7 @@ static const char *const statements[] = {
  * does not choose the values.
  */
 void
-pgq_settings_override_after_restore(void)
+pgq_settings_keep_local_archive_and_pooler(void)
 {
 	Oid			schema = get_namespace_oid("quorum", true);
 	Oid			user;

@@ -185,7 +185,7 @@ update_password_file(const Rotation *rotation)
 	char		role[PGQ_CONNINFO_VALUE_SIZE];
 
 	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", role, sizeof(role));
-	pgq_passfile_read(role, &current);
+	pgq_passfile_read_role_passwords(role, &current);
 	current.count = Min(current.count, (int) lengthof(lines));
 	if (rotation->password[0] == '\0')
 		return false;
@@ -198,7 +198,7 @@ update_password_file(const Rotation *rotation)
 		return false;
 	for (int i = 0; i < Min(next.count, (int) lengthof(wanted)); i++)
 		strlcpy(next.text[i], wanted[i], sizeof(next.text[i]));
-	if (!pgq_passfile_write(role, &next))
+	if (!pgq_passfile_replace_role_passwords(role, &next))
 		ereport(ERROR,
 				(errcode_for_file_access(),
 				 errmsg("could not write file \"%s\"", next.path)));
@@ -213,7 +213,7 @@ update_password_file(const Rotation *rotation)
  * value cannot be decrypted or a file cannot be written.
  */
 bool
-pgq_rotation_write_files(const char *value)
+pgq_rotation_write_secret_and_passfile(const char *value)
 {
 	Rotation	rotation;
 	bool		changed;
@@ -235,7 +235,7 @@ pgq_rotation_write_files(const char *value)
  * with a witness: the first two steps then look the same.
  */
 PgqRotationStep
-pgq_rotation_local_step(const char *value)
+pgq_rotation_get_step_in_effect(const char *value)
 {
 	PgqSecrets	secrets;
 	char	   *lines[PGQ_MAX_SECRETS];
@@ -251,7 +251,7 @@ pgq_rotation_local_step(const char *value)
 										 * until the next reload */
 	count = copy_secret_lines(&secrets, lines);
 	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", role, sizeof(role));
-	pgq_passfile_read(role, &passwords);
+	pgq_passfile_read_role_passwords(role, &passwords);
 	passwords.count = Min(passwords.count, (int) lengthof(found));
 	for (int step = rotation.step; step > PGQ_ROTATION_NONE; step--)
 	{
@@ -287,13 +287,14 @@ pgq_rotation_local_step(const char *value)
  * before it commits the step.
  */
 bool
-pgq_rotation_apply(const List *all)
+pgq_rotation_apply_step_from_broadcast(const List *all)
 {
 	const PgqBroadcastItem *line = pgq_broadcast_find_item(all, PGQ_ITEM_SECRETS);
 
-	return line != NULL && (pgq_rotation_write_files(line->value) ||
+	return line != NULL && (pgq_rotation_write_secret_and_passfile(line->value) ||
 							(MyProcPid != PostmasterPid &&
-							 (int) pgq_rotation_local_step(line->value) != atoi(line->value)));
+							 (int) pgq_rotation_get_step_in_effect(line->value) !=
+							 atoi(line->value)));
 }
 
 /* ---- support for canary tests (canary_apply.c) ---- */
@@ -314,8 +315,8 @@ read_file_or_empty(const char *path)
 
 /*
  * Return an encrypted backup of the secret file and the password file, for
- * pgq_rotation_restore_files().  The plaintext is the length of the secret file, a newline, and the
- * contents of both files.
+ * pgq_rotation_restore_credential_files().  The plaintext is the length of the secret file, a
+ * newline, and the contents of both files.
  */
 char *
 pgq_rotation_backup_files(void)
@@ -349,7 +350,7 @@ restore_file_contents(const char *path, const char *text, size_t length)
  * cannot be written.
  */
 void
-pgq_rotation_restore_files(const char *backup)
+pgq_rotation_restore_credential_files(const char *backup)
 {
 	char		path[MAXPGPATH];
 	const char *text = pgq_decrypt_string(backup);
@@ -383,7 +384,7 @@ static bool
 can_connect_to_leader(char *problem)
 {
 	char	   *conninfo = RecoveryInProgress() ?
-		pgq_follow_leader_repl_conninfo("pg_quorum trial") : NULL;
+		pgq_conninfo_for_leader_replication("pg_quorum trial") : NULL;
 	PGconn	   *conn;
 	bool		connected;
 
@@ -403,11 +404,11 @@ can_connect_to_leader(char *problem)
  * problem (QUORUM_REASON_SIZE bytes).
  */
 bool
-pgq_rotation_verify_step(const char *value, char *problem)
+pgq_rotation_wait_and_verify_step(const char *value, char *problem)
 {
 	uint64		deadline = pgq_now_mono() + VERIFY_TIMEOUT_US;
 
-	while ((int) pgq_rotation_local_step(value) < atoi(value))
+	while ((int) pgq_rotation_get_step_in_effect(value) < atoi(value))
 	{
 		if (pgq_now_mono() > deadline)
 			return pgq_because(problem, "The server does not take them from its files.");

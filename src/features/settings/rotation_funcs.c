@@ -66,7 +66,7 @@ generate_credentials(const QuorumView *view, const char *role)
 		if (view->members[i].member.kind == QUORUM_WITNESS)
 			secret = "";
 	}
-	pgq_passfile_read(role, &passwords);
+	pgq_passfile_read_role_passwords(role, &passwords);
 	if (secret[0] == '\0' && passwords.path[0] == '\0')
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
@@ -107,7 +107,7 @@ set_role_passwords_from_file(const char *role)
 {
 	PgqPasswords passwords;
 
-	pgq_passfile_read(role, &passwords);
+	pgq_passfile_read_role_passwords(role, &passwords);
 	if (passwords.count == 0)
 		return;
 	set_role_password(role, passwords.text[0]);
@@ -145,7 +145,7 @@ replace_lost_password(const char *value, const char *role, const QuorumView *vie
 {
 	PgqPasswords passwords;
 
-	pgq_passfile_read(role, &passwords);
+	pgq_passfile_read_role_passwords(role, &passwords);
 	if (passwords.path[0] == '\0' || passwords.count > 0)
 		return;
 	for (int i = 0; i < view->member_count; i++)
@@ -162,7 +162,7 @@ replace_lost_password(const char *value, const char *role, const QuorumView *vie
 						   passwords.path, role),
 				 errhint("Copy the file from another member, or start that one first.")));
 	}
-	(void) pgq_rotation_write_files(value);
+	(void) pgq_rotation_write_secret_and_passfile(value);
 	set_role_passwords_from_file(role);
 }
 
@@ -196,7 +196,7 @@ execute_rotation_step(int step, char *value, const QuorumView *view)
 	else if (step == PGQ_ROTATION_NEW_IN_USE)
 	{
 		value = psprintf("%d%s", step, strchr(value, ' '));
-		(void) pgq_rotation_write_files(value);
+		(void) pgq_rotation_write_secret_and_passfile(value);
 		set_role_passwords_from_file(role);
 		modify_rotation_table(update, value);
 	}
@@ -250,7 +250,7 @@ pgq_rotate(PG_FUNCTION_ARGS)
 				 errhint("\"pg_quorum rotate\" takes the steps in their order.")));
 	execute_rotation_step(step, value, &view);
 	(void) SPI_finish();
-	pgq_broadcast_begin_change();
+	pgq_broadcast_mark_xact_changes_config();
 	PG_RETURN_VOID();
 }
 
@@ -267,5 +267,5 @@ pgq_rotation_step(PG_FUNCTION_ARGS)
 	(void) fcinfo;
 	if (line == NULL)
 		PG_RETURN_NULL();
-	PG_RETURN_INT32(pgq_rotation_local_step(line->value));
+	PG_RETURN_INT32(pgq_rotation_get_step_in_effect(line->value));
 }

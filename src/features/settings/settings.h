@@ -31,9 +31,10 @@ extern void pgq_proxy_derive_password(char *password);
 
 extern List *pgq_settings_for_member(const List *all, const char *member);
 
-extern void pgq_settings_apply(const char *payload, const char *prev_payload, const char *source);
+extern void pgq_settings_apply_broadcast_to_files(const char *payload, const char *prev_payload,
+												  const char *source);
 
-extern List *pgq_settings_compute_changes(const List *all, List **written);
+extern List *pgq_settings_compute_auto_conf_changes(const List *all, List **written);
 
 extern void pgq_settings_write_auto_conf(const List *changes);
 
@@ -41,7 +42,7 @@ extern void pgq_settings_serialize(StringInfo buf, const List *items, bool rules
 
 /* ---- restored_settings.c --------------------------------------------------------- */
 
-extern void pgq_settings_override_after_restore(void);
+extern void pgq_settings_keep_local_archive_and_pooler(void);
 
 /* ---- check_settings_drift.c ---------------------------------------------------- */
 
@@ -53,7 +54,8 @@ extern void pgq_canary_test_change(const char *payload);
 
 extern bool pgq_canary_member_accepts_clients(const QuorumMember *member, char *reason);
 
-extern const char *pgq_member_restart_blocker(const QuorumMember *member, bool delayed);
+extern const char *pgq_member_describe_running_backup_or_undo(const QuorumMember *member,
+															  bool delayed);
 
 extern bool pgq_member_has_pending_restart(const QuorumMember *member);
 
@@ -61,7 +63,7 @@ extern bool pgq_member_has_pending_restart(const QuorumMember *member);
 
 extern void pgq_hba_validate_rule(const char *rule);
 
-extern void pgq_hba_validate_rules(const List *settings);
+extern void pgq_hba_validate_file_with_rules(const List *settings);
 
 extern bool pgq_hba_file_write_rules(const List *settings, const List *written);
 
@@ -84,18 +86,18 @@ typedef enum PgqRotationStep
 	PGQ_ROTATION_OLD_REVOKED	/* only the new credentials are accepted */
 } PgqRotationStep;
 
-extern bool pgq_rotation_write_files(const char *value);
+extern bool pgq_rotation_write_secret_and_passfile(const char *value);
 
-extern bool pgq_rotation_apply(const List *all);
+extern bool pgq_rotation_apply_step_from_broadcast(const List *all);
 
 extern bool pgq_rotation_can_decrypt(const char *value);
 
-extern PgqRotationStep pgq_rotation_local_step(const char *value);
+extern PgqRotationStep pgq_rotation_get_step_in_effect(const char *value);
 
 extern char *pgq_rotation_backup_files(void);
-extern void pgq_rotation_restore_files(const char *backup);
+extern void pgq_rotation_restore_credential_files(const char *backup);
 
-extern bool pgq_rotation_verify_step(const char *value, char *problem);
+extern bool pgq_rotation_wait_and_verify_step(const char *value, char *problem);
 
 /* ---- encrypt.c ---------------------------------------------------------- */
 
@@ -105,9 +107,9 @@ extern char *pgq_decrypt_string(const char *encrypted);
 
 /* ---- settings_validate.c ----------------------------------------------------------- */
 
-extern void pgq_settings_validate(const List *changes);
+extern void pgq_settings_require_startable_with_changes(const List *changes);
 
-extern void pgq_settings_require_test_privilege(void);
+extern void pgq_require_superuser_or_replication(void);
 
 /* ---- canary_apply.c ---------------------------------------------------------- */
 
@@ -124,13 +126,13 @@ typedef struct PgqRestartPlanStatus
 	char		member[QUORUM_NAME_SIZE];	/* member that is restarting now; empty if none */
 } PgqRestartPlanStatus;
 
-extern void pgq_restart_plan_init(void);
+extern void pgq_restart_plan_register_shmem(void);
 
-extern void pgq_restart_plan_init_shared(const List *all);
+extern void pgq_restart_plan_load_from_broadcast(const List *all);
 
 extern void pgq_restart_plan_get_status(PgqRestartPlanStatus *plan);
 extern void pgq_restart_plan_set_status(const PgqRestartPlanStatus *plan);
 
-extern void pgq_restart_step_apply(const List *all, const char *member);
+extern void pgq_restart_step_publish_and_restart_if_ours(const List *all, const char *member);
 
 #endif							/* PGQ_SETTINGS_H */

@@ -71,7 +71,8 @@ static bool try_lock_auto_conf(void);
  * instead of an error.  If AutoFileLock is not free within about a second, nothing is applied.
  */
 void
-pgq_settings_apply(const char *payload, const char *prev_payload, const char *source)
+pgq_settings_apply_broadcast_to_files(const char *payload, const char *prev_payload,
+									  const char *source)
 {
 	MemoryContext caller = CurrentMemoryContext;
 	MemoryContext scratch = AllocSetContextCreate(TopMemoryContext, "common settings",
@@ -235,7 +236,7 @@ revert_canary_change(ApplyState *work)
 static void
 apply_secrets(ApplyState *work)
 {
-	if (pgq_rotation_apply(work->all))
+	if (pgq_rotation_apply_step_from_broadcast(work->all))
 		request_config_reload("secrets");
 }
 
@@ -259,9 +260,9 @@ apply_setting_changes(ApplyState *work)
 	 * configuration, so a bad value written now would go unnoticed until it prevents the next
 	 * start.
 	 */
-	pgq_settings_validate(work->changes);
+	pgq_settings_require_startable_with_changes(work->changes);
 	pgq_settings_write_auto_conf(work->changes);
-	pgq_fallback_arm_for_next_start();
+	pgq_fallback_save_settings_for_next_start();
 	request_config_reload("settings");
 }
 
@@ -270,7 +271,7 @@ static void
 validate_current_config(ApplyState *work)
 {
 	(void) work;
-	pgq_settings_validate(NIL);
+	pgq_settings_require_startable_with_changes(NIL);
 }
 
 /* Compute the changes needed in postgresql.auto.conf.  Raises an error if that file is corrupt. */
@@ -374,7 +375,7 @@ apply_payload(const char *payload, const char *prev_payload, const char *source)
 						   work.written, true);
 	pgq_settings_serialize(&written, apply_valid_settings(work), false);
 	(void) pgq_file_replace(APPLIED_SETTINGS_FILE, written.data, written.len);
-	pgq_restart_step_apply(all, member);
+	pgq_restart_step_publish_and_restart_if_ours(all, member);
 }
 
 /*
@@ -386,7 +387,7 @@ apply_payload(const char *payload, const char *prev_payload, const char *source)
  * change fail.
  */
 List *
-pgq_settings_compute_changes(const List *all, List **written)
+pgq_settings_compute_auto_conf_changes(const List *all, List **written)
 {
 	const char *member = GetConfigOption("quorum.node_name", false, false);
 	const ConfigVariable *file = pgq_config_read_auto_file();

@@ -245,8 +245,8 @@ pgq_settings_set(PG_FUNCTION_ARGS)
 	if (setting.value != NULL &&
 		(setting.member[0] == '\0' ||
 		 strcmp(setting.member, GetConfigOption("quorum.node_name", false, false)) == 0))
-		pgq_settings_validate(list_make1(&setting));
-	pgq_broadcast_begin_change();
+		pgq_settings_require_startable_with_changes(list_make1(&setting));
+	pgq_broadcast_mark_xact_changes_config();
 	store_setting_row(&setting);
 	PG_RETURN_VOID();
 }
@@ -274,7 +274,7 @@ pgq_skip_loaded(PG_FUNCTION_ARGS)
 				(errcode(ERRCODE_E_R_I_E_TRIGGER_PROTOCOL_VIOLATED),
 				 errmsg("quorum.skip_loaded() is for triggers of this extension only")));
 	is_update = TRIGGER_FIRED_BY_UPDATE(trigger->tg_event);
-	if (pgq_broadcast_has_pending_change() ||
+	if (pgq_broadcast_xact_changes_config() ||
 		(!IsLogicalWorker() && (TRIGGER_FIRED_BY_DELETE(trigger->tg_event) ||
 								trigger->tg_trigger->tgenabled == TRIGGER_FIRES_ON_REPLICA)))
 		PG_RETURN_POINTER(is_update ? trigger->tg_newtuple : trigger->tg_trigtuple);
@@ -358,7 +358,7 @@ pgq_settings_try_all(PG_FUNCTION_ARGS)
 	bool	   *nulls[2];
 	int			counts[2];
 
-	pgq_settings_require_test_privilege();
+	pgq_require_superuser_or_replication();
 	for (int i = 0; i < 2; i++)
 		deconstruct_array(PG_GETARG_ARRAYTYPE_P(i), TEXTOID, -1, false, TYPALIGN_INT, &columns[i],
 						  &nulls[i], &counts[i]);
@@ -378,7 +378,7 @@ pgq_settings_try_all(PG_FUNCTION_ARGS)
 		settings = lappend(settings, setting);
 	}
 	if (settings != NIL)
-		pgq_settings_validate(settings);
+		pgq_settings_require_startable_with_changes(settings);
 	else if (!pgq_preflight_can_start(problem))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),

@@ -39,7 +39,7 @@ validate_setting_value(const PgqBroadcastItem *setting)
  * members of pg_monitor must not see.
  */
 void
-pgq_settings_require_test_privilege(void)
+pgq_require_superuser_or_replication(void)
 {
 	if (!superuser() && !has_rolreplication(GetUserId()))
 		ereport(ERROR,
@@ -52,7 +52,7 @@ pgq_settings_require_test_privilege(void)
  * made to postgresql.auto.conf.  A NULL value stands for removing the line.  Nothing is modified.
  */
 void
-pgq_settings_validate(const List *changes)
+pgq_settings_require_startable_with_changes(const List *changes)
 {
 	ConfigVariable *first = NULL;
 	char		problem[QUORUM_REASON_SIZE];

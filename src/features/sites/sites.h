@@ -9,6 +9,6 @@
 
 /* ---- sites_view.c ----------------------------------------------------- */
 
-extern void pgq_check_sites(PgqReportFinding found, const QuorumView *view);
+extern void pgq_check_remote_site_lag(PgqReportFinding found, const QuorumView *view);
 
 #endif							/* PGQ_SITES_H */

@@ -124,7 +124,7 @@ pgq_get_sites(PG_FUNCTION_ARGS)
  * limits the data loss.  Reports nothing unless this is the leader and the setting is in effect.
  */
 void
-pgq_check_sites(PgqReportFinding found, const QuorumView *view)
+pgq_check_remote_site_lag(PgqReportFinding found, const QuorumView *view)
 {
 	const QuorumSiteBound *bound = &view->bound;
 

@@ -55,13 +55,13 @@ typedef struct PgqDdlCommand
 	const char *followup_sql;	/* SQL to run if the command succeeds, or NULL */
 } PgqDdlCommand;
 
-extern void pgq_ddl_before_utility(PgqDdlCommand *command, const PlannedStmt *stmt,
-								   const char *text,
-								   ProcessUtilityContext context) pg_attribute_hot;
-extern void pgq_ddl_after_utility(const PgqDdlCommand *command) pg_attribute_hot;
+extern void pgq_ddl_capture_begin_command(PgqDdlCommand *command, const PlannedStmt *stmt,
+										  const char *text,
+										  ProcessUtilityContext context) pg_attribute_hot;
+extern void pgq_ddl_capture_end_command(const PgqDdlCommand *command) pg_attribute_hot;
 
 /* keyless_tables.c */
-extern void pgq_keyless_before_set_unlogged(PgqDdlCommand *command) pg_attribute_hot;
+extern void pgq_keyless_unpublish_before_set_unlogged(PgqDdlCommand *command) pg_attribute_hot;
 extern void pgq_ddl_run_followup_sql(const PgqDdlCommand *command) pg_attribute_hot;
 
 /* ddl_capture.c */
@@ -74,7 +74,7 @@ extern const CreateTableAsStmt *pgq_ddl_get_explain_analyze_ctas(const Node *stm
 extern char *pgq_ddl_explain_ctas_followup_sql(const CreateTableAsStmt *stmt);
 
 /* ddl_partition.c */
-extern char *pgq_ddl_detach_constraint_sql(const Node *stmt, Oid *owner);
+extern char *pgq_ddl_constraint_sql_for_concurrent_detach(const Node *stmt, Oid *owner);
 
 /* ddl_timestamp.c */
 extern void pgq_ddl_set_start_timestamps(TimestampTz transaction, TimestampTz statement);

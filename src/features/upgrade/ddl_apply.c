@@ -185,7 +185,7 @@ apply_command_as_role(const char *role, Datum settings, const char *text)
 	PG_TRY();
 	{
 		Oid			owner = id;
-		const char *constraint = pgq_ddl_detach_constraint_sql(parsed, &owner);
+		const char *constraint = pgq_ddl_constraint_sql_for_concurrent_detach(parsed, &owner);
 
 		if (constraint != NULL)
 		{

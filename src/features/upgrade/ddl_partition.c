@@ -56,7 +56,7 @@ needs_partition_constraint(Relation parent, Relation partition)
  * privilege to alter the partition.
  */
 char *
-pgq_ddl_detach_constraint_sql(const Node *stmt, Oid *owner)
+pgq_ddl_constraint_sql_for_concurrent_detach(const Node *stmt, Oid *owner)
 {
 	const AlterTableStmt *alter = (const AlterTableStmt *) stmt;
 	const AlterTableCmd *command;

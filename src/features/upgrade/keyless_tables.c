@@ -131,7 +131,7 @@ user_owns_relation(Oid relation)
  * identity.
  */
 void
-pgq_keyless_before_set_unlogged(PgqDdlCommand *command)
+pgq_keyless_unpublish_before_set_unlogged(PgqDdlCommand *command)
 {
 	const Node *stmt = command->stmt->utilityStmt;
 	Oid			relation;

@@ -14,24 +14,24 @@ struct Port;
 
 /* ---- protect_password.c ------------------------------------------------- */
 
-extern void pgq_password_check_change(const char *role, const char *new_password,
-									  PasswordType type);
+extern void pgq_reject_mismatched_replication_password(const char *role, const char *new_password,
+													   PasswordType type);
 
 extern char *pgq_password_get_verifier(const char *role);
 
-extern void pgq_password_on_client_auth(struct Port *port);
+extern void pgq_reject_stale_password_on_delayed_standby(struct Port *port);
 
-extern bool pgq_password_differs_from_catalog(char *role, char *source);
+extern bool pgq_repl_password_differs_from_catalog(char *role, char *source);
 
 /* ---- protect_role.c ----------------------------------------------------- */
 
-extern void pgq_role_check_alter(Oid role);
-extern void pgq_role_check_drop(Oid role);
+extern void pgq_reject_breaking_replication_role(Oid role);
+extern void pgq_reject_dropping_replication_role(Oid role);
 
 /* ---- delegated_auth.c --------------------------------------------------- */
 
 extern void pgq_delegated_auth_init(void);
 
-extern void pgq_delegated_auth_on_client_auth(struct Port *port);
+extern void pgq_become_superuser_on_valid_owner_proof(struct Port *port);
 
 #endif							/* PGQ_AUTH_H */

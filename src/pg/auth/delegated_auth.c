@@ -138,7 +138,7 @@ set_superuser_role_at_startup(XactEvent event, void *arg)
  * ClientAuthentication_hook after successful authentication.
  */
 void
-pgq_delegated_auth_on_client_auth(struct Port *port)
+pgq_become_superuser_on_valid_owner_proof(struct Port *port)
 {
 	const char *proof = port->cmdline_options != NULL ?
 		strstr(port->cmdline_options, PROOF_SETTING "=") : NULL;

@@ -70,7 +70,8 @@ pgq_password_get_verifier(const char *role)
  * member connects with.  Called from check_password_hook.
  */
 void
-pgq_password_check_change(const char *role, const char *new_password, PasswordType type)
+pgq_reject_mismatched_replication_password(const char *role, const char *new_password,
+										   PasswordType type)
 {
 	char		user[PGQ_CONNINFO_VALUE_SIZE];
 	char		configured[PGQ_PASSWORD_SIZE];
@@ -101,7 +102,7 @@ pgq_password_check_change(const char *role, const char *new_password, PasswordTy
  * passwords, and the check is skipped.
  */
 void
-pgq_password_on_client_auth(struct Port *port)
+pgq_reject_stale_password_on_delayed_standby(struct Port *port)
 {
 	char		user[PGQ_CONNINFO_VALUE_SIZE];
 	PgqPasswords configured;
@@ -115,7 +116,7 @@ pgq_password_on_client_auth(struct Port *port)
 	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", user, sizeof(user));
 	if (strcmp(port->user_name, user) != 0)
 		return;
-	pgq_passfile_read(user, &configured);
+	pgq_passfile_read_role_passwords(user, &configured);
 	verifier = configured.count == 1 ? pgq_password_get_verifier(user) : NULL;
 	if (verifier != NULL &&
 		plain_crypt_verify(user, verifier, configured.text[0], &detail) != STATUS_OK)
@@ -134,7 +135,7 @@ pgq_password_on_client_auth(struct Port *port)
  * receives a description of where the password is configured.
  */
 bool
-pgq_password_differs_from_catalog(char *role, char *source)
+pgq_repl_password_differs_from_catalog(char *role, char *source)
 {
 	char		configured[PGQ_PASSWORD_SIZE];
 	PgqPasswords passwords;
@@ -152,7 +153,7 @@ pgq_password_differs_from_catalog(char *role, char *source)
 	 * During a rotation the password file holds two passwords, and either may match (see
 	 * passfile.c).
 	 */
-	pgq_passfile_read(role, &passwords);
+	pgq_passfile_read_role_passwords(role, &passwords);
 	return passwords.count < 2 ||
 		plain_crypt_verify(role, stored, passwords.text[1], &detail) != STATUS_OK;
 }
@@ -171,7 +172,7 @@ find_configured_password(const char *role, char *password, char *source)
 	pgq_conninfo_get_value(pgq_conninfo, "password", password, PGQ_PASSWORD_SIZE);
 	if (password[0] != '\0')
 		return true;
-	pgq_passfile_read(role, &passwords);
+	pgq_passfile_read_role_passwords(role, &passwords);
 	strlcpy(password, passwords.text[0], PGQ_PASSWORD_SIZE);
 	snprintf(source, MAXPGPATH + 16, "file \"%s\"", passwords.path);
 	return passwords.count > 0;

@@ -35,7 +35,7 @@ pg_noreturn static void reject_role_change(const char *user);
  * one.
  */
 void
-pgq_role_check_alter(Oid role)
+pgq_reject_breaking_replication_role(Oid role)
 {
 	char		user[PGQ_CONNINFO_VALUE_SIZE];
 	Relation	catalog;
@@ -59,7 +59,7 @@ pgq_role_check_alter(Oid role)
  * Raise an error if the role about to be dropped is the replication role.  Called for OAT_DROP.
  */
 void
-pgq_role_check_drop(Oid role)
+pgq_reject_dropping_replication_role(Oid role)
 {
 	char		user[PGQ_CONNINFO_VALUE_SIZE];
 

@@ -4,8 +4,9 @@
  *
  * A worker's session runs as a superuser in a database that may belong to an untrusted user.  That
  * owner can set session defaults with ALTER DATABASE ... SET, and can create objects with any name.
- * pgq_bgworker_connect() therefore overrides the settings that matter.  Deciding which functions
- * are safe to call in such a database is up to the caller (see monitor/check_worker.c).
+ * pgq_bgworker_connect_db_as_superuser() therefore overrides the settings that matter.  Deciding
+ * which functions are safe to call in such a database is up to the caller (see
+ * monitor/check_worker.c).
  */
 #include "postgres.h"
 
@@ -125,7 +126,7 @@ pgq_bgworker_is_running(BackgroundWorkerHandle **handle)
  * catalogs are accessible.  The process exits if it cannot connect.
  */
 void
-pgq_bgworker_connect(const char *database, Oid database_oid)
+pgq_bgworker_connect_db_as_superuser(const char *database, Oid database_oid)
 {
 	if (database != NULL)
 		BackgroundWorkerInitializeConnection(database, NULL, 0);

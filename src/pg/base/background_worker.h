@@ -25,6 +25,6 @@ extern bool pgq_bgworker_start(const PgqBgworkerSpec *spec, BackgroundWorkerHand
 
 extern bool pgq_bgworker_is_running(BackgroundWorkerHandle **handle);
 
-extern void pgq_bgworker_connect(const char *database, Oid database_oid);
+extern void pgq_bgworker_connect_db_as_superuser(const char *database, Oid database_oid);
 
 #endif							/* PGQ_BACKGROUND_WORKER_H */

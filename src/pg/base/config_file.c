@@ -206,7 +206,8 @@ pgq_config_prepend(const char *name, const char *value, ConfigVariable *next)
  * ignored, because it applies them only after PostgreSQL has checked the configured value.
  */
 const char *
-pgq_config_get_string(const ConfigVariable *settings, const char *name, const char *fallback)
+pgq_config_get_next_start_string(const ConfigVariable *settings, const char *name,
+								 const char *fallback)
 {
 	const struct config_generic *guc = pgq_find_setting(name);
 	const char *value;
@@ -218,29 +219,29 @@ pgq_config_get_string(const ConfigVariable *settings, const char *name, const ch
 }
 
 /*
- * Return an integer setting, in its base unit, as pgq_config_get_string() finds it.  Returns
- * "fallback" if it is unset or invalid.
+ * Return an integer setting, in its base unit, as pgq_config_get_next_start_string() finds it.
+ * Returns "fallback" if it is unset or invalid.
  */
 int
-pgq_config_get_int(const ConfigVariable *settings, const char *name, int fallback)
+pgq_config_get_next_start_int(const ConfigVariable *settings, const char *name, int fallback)
 {
 	const struct config_generic *guc = pgq_find_setting(name);
 	int			number;
 
-	return parse_int(pgq_config_get_string(settings, name, ""), &number,
+	return parse_int(pgq_config_get_next_start_string(settings, name, ""), &number,
 					 guc != NULL ? guc->flags : 0, NULL) ? number : fallback;
 }
 
 /*
- * Return a Boolean setting as pgq_config_get_string() finds it.  Returns "fallback" if it is unset
- * or invalid.
+ * Return a Boolean setting as pgq_config_get_next_start_string() finds it.  Returns "fallback" if
+ * it is unset or invalid.
  */
 bool
-pgq_config_get_bool(const ConfigVariable *settings, const char *name, bool fallback)
+pgq_config_get_next_start_bool(const ConfigVariable *settings, const char *name, bool fallback)
 {
 	bool		on;
 
-	return parse_bool(pgq_config_get_string(settings, name, ""), &on) ? on : fallback;
+	return parse_bool(pgq_config_get_next_start_string(settings, name, ""), &on) ? on : fallback;
 }
 
 /*

@@ -24,10 +24,12 @@ extern const char *pgq_config_find_value(const ConfigVariable *settings, const c
 
 extern bool pgq_config_values_equal(const char *name, const char *a, const char *b);
 
-extern const char *pgq_config_get_string(const ConfigVariable *settings, const char *name,
-										 const char *fallback);
-extern int	pgq_config_get_int(const ConfigVariable *settings, const char *name, int fallback);
-extern bool pgq_config_get_bool(const ConfigVariable *settings, const char *name, bool fallback);
+extern const char *pgq_config_get_next_start_string(const ConfigVariable *settings,
+													const char *name, const char *fallback);
+extern int	pgq_config_get_next_start_int(const ConfigVariable *settings, const char *name,
+										  int fallback);
+extern bool pgq_config_get_next_start_bool(const ConfigVariable *settings, const char *name,
+										   bool fallback);
 
 extern ConfigVariable *pgq_config_list_pending_restart(void);
 

@@ -36,7 +36,7 @@ static void add_database_name(PgqDatabaseList *databases, const char *name);
  * access.
  */
 void
-pgq_database_list_load(PgqDatabaseList *databases, const char *preferred)
+pgq_database_list_load_candidates(PgqDatabaseList *databases, const char *preferred)
 {
 	char		configured[PGQ_CONNINFO_VALUE_SIZE];
 	char		saved[DATABASE_LIST_FILE_SIZE];

@@ -15,7 +15,7 @@ typedef struct PgqDatabaseList
 	char		names[PGQ_DATABASES_MAX][NAMEDATALEN];
 } PgqDatabaseList;
 
-extern void pgq_database_list_load(PgqDatabaseList *databases, const char *preferred);
+extern void pgq_database_list_load_candidates(PgqDatabaseList *databases, const char *preferred);
 
 extern void pgq_database_list_save(void);
 

@@ -225,7 +225,7 @@ set_slot_sync_defaults(void)
  * exist only in memory.  Called in the postmaster.
  */
 void
-pgq_guc_override_managed(QuorumNodeId node_id)
+pgq_guc_override_replication_settings(QuorumNodeId node_id)
 {
 	char		slot[NAMEDATALEN];
 	char		conninfo[2 * NAMEDATALEN + 64];

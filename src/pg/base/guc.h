@@ -41,17 +41,17 @@ extern int	pgq_replay_delay;	/* quorum.replay_delay, seconds; 0 = at once */
 extern void pgq_guc_init(bool preloaded);
 
 /* From _PG_init of a member: what the extension manages itself, overridden in memory. */
-extern void pgq_guc_override_managed(QuorumNodeId node_id);
+extern void pgq_guc_override_replication_settings(QuorumNodeId node_id);
 
 /*
  * Are the settings fit for taking part?  When not, why says so to a person.  Usable in the
  * postmaster.
  */
-extern bool pgq_guc_check_current(PgqReport *why);
+extern bool pgq_guc_current_values_allow_membership(PgqReport *why);
 
 /* The same for all that the files say; NULL = what is in force. */
 struct ConfigVariable;
-extern bool pgq_guc_check_next_start(const struct ConfigVariable *next, PgqReport *why);
+extern bool pgq_guc_next_start_allows_membership(const struct ConfigVariable *next, PgqReport *why);
 
 /* quorum.lease_duration as it is written; auto: the longest. */
 extern int	pgq_guc_parse_lease_ms(const char *value);

@@ -37,9 +37,9 @@ static bool check_minor_version(PgqReport *report);
  * describe the first problem in *report.
  */
 bool
-pgq_guc_check_current(PgqReport *report)
+pgq_guc_current_values_allow_membership(PgqReport *report)
 {
-	return pgq_guc_check_next_start(NULL, report);
+	return pgq_guc_next_start_allows_membership(NULL, report);
 }
 
 /*
@@ -48,7 +48,7 @@ pgq_guc_check_current(PgqReport *report)
  * NULL, check the settings in effect.
  */
 bool
-pgq_guc_check_next_start(const ConfigVariable *next, PgqReport *report)
+pgq_guc_next_start_allows_membership(const ConfigVariable *next, PgqReport *report)
 {
 	memset(report, 0, sizeof(*report));
 	return check_minor_version(report) &&
@@ -92,9 +92,9 @@ check_minor_version(PgqReport *report)
 static bool
 check_name_and_address(const ConfigVariable *next, PgqReport *report)
 {
-	const char *name = pgq_config_get_string(next, "quorum.node_name", "");
-	const char *address = pgq_config_get_string(next, "quorum.address", "");
-	int			pg_port = pgq_config_get_int(next, "port", DEF_PGPORT);
+	const char *name = pgq_config_get_next_start_string(next, "quorum.node_name", "");
+	const char *address = pgq_config_get_next_start_string(next, "quorum.address", "");
+	int			pg_port = pgq_config_get_next_start_int(next, "port", DEF_PGPORT);
 	char		host[QUORUM_HOST_SIZE];
 	uint16		port;
 
@@ -131,7 +131,7 @@ check_secret_file(const ConfigVariable *next, PgqReport *report)
 {
 	PgqSecrets	secrets;
 	char		hint[PGQ_REPORT_SIZE];
-	bool		good = pgq_secrets_load(pgq_config_get_string(next, "quorum.secret_file", "pg_quorum.secret"),
+	bool		good = pgq_secrets_load(pgq_config_get_next_start_string(next, "quorum.secret_file", "pg_quorum.secret"),
 										&secrets, report);
 
 	explicit_bzero(&secrets, sizeof(secrets));
@@ -146,8 +146,8 @@ check_secret_file(const ConfigVariable *next, PgqReport *report)
 static bool
 check_heartbeat_interval(const ConfigVariable *next, PgqReport *report)
 {
-	int			heartbeat = pgq_config_get_int(next, "quorum.heartbeat_interval", 0);
-	int			lease = pgq_guc_parse_lease_ms(pgq_config_get_string(next, "quorum.lease_duration", "auto"));
+	int			heartbeat = pgq_config_get_next_start_int(next, "quorum.heartbeat_interval", 0);
+	int			lease = pgq_guc_parse_lease_ms(pgq_config_get_next_start_string(next, "quorum.lease_duration", "auto"));
 
 	if (heartbeat * 3 > lease)
 		return report_problem(report, "quorum.lease_duration is shorter than three heartbeats",
@@ -164,7 +164,7 @@ check_conninfo(const ConfigVariable *next, PgqReport *report)
 	const char *error;
 	const char *hint;
 
-	if (!pgq_conninfo_is_valid(pgq_config_get_string(next, "quorum.conninfo", ""), &error, &hint))
+	if (!pgq_conninfo_is_valid(pgq_config_get_next_start_string(next, "quorum.conninfo", ""), &error, &hint))
 		return report_problem(report, "quorum.conninfo cannot be used", hint, "%s", error);
 	return true;
 }
@@ -174,18 +174,18 @@ static bool
 check_durability_settings(const ConfigVariable *next, PgqReport *report)
 {
 	bool		hints = next == NULL ? XLogHintBitIsNeeded() :
-		pgq_config_get_bool(next, "wal_log_hints", false) ||
+		pgq_config_get_next_start_bool(next, "wal_log_hints", false) ||
 		strcmp(GetConfigOption("data_checksums", false, false), "off") != 0;
 
-	if (!pgq_config_get_bool(next, "fsync", true))
+	if (!pgq_config_get_next_start_bool(next, "fsync", true))
 		return report_problem(report, "fsync is off",
 							  "Set fsync = on, and restart.",
 							  "A node that lets others count on its WAL must have it on disk.");
-	if (!pgq_config_get_bool(next, "full_page_writes", true))
+	if (!pgq_config_get_next_start_bool(next, "full_page_writes", true))
 		return report_problem(report, "full_page_writes is off",
 							  "Set full_page_writes = on, and restart.",
 							  "A server that crashes must be able to repair torn pages.");
-	if (pgq_config_get_bool(next, "data_sync_retry", false))
+	if (pgq_config_get_next_start_bool(next, "data_sync_retry", false))
 		return report_problem(report, "data_sync_retry is on",
 							  "Set data_sync_retry = off, and restart.",
 							  "After a failed fsync the data on disk is not what the server believes.");
@@ -200,10 +200,10 @@ check_durability_settings(const ConfigVariable *next, PgqReport *report)
 static bool
 check_replication_settings(const ConfigVariable *next, PgqReport *report)
 {
-	int			senders = pgq_config_get_int(next, "max_wal_senders", 10);
-	int			slots = pgq_config_get_int(next, "max_replication_slots", 10);
+	int			senders = pgq_config_get_next_start_int(next, "max_wal_senders", 10);
+	int			slots = pgq_config_get_next_start_int(next, "max_replication_slots", 10);
 
-	if (pg_strcasecmp(pgq_config_get_string(next, "wal_level", "replica"), "minimal") == 0)
+	if (pg_strcasecmp(pgq_config_get_next_start_string(next, "wal_level", "replica"), "minimal") == 0)
 		return report_problem(report, "wal_level is too low",
 							  "Set wal_level = replica or logical, and restart.",
 							  "The WAL holds too little for a standby.");
@@ -231,7 +231,7 @@ check_no_recovery_target(const ConfigVariable *next, PgqReport *report)
 
 	for (size_t i = 0; i < lengthof(names); i++)
 	{
-		const char *value = pgq_config_get_string(next, names[i], "");
+		const char *value = pgq_config_get_next_start_string(next, names[i], "");
 
 		if (value[0] != '\0')
 			return report_problem(report, "a recovery target is set",

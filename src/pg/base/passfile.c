@@ -39,7 +39,7 @@ static const char *parse_next_field(const char *text, char *field);
  * passwords->count is 0 if the file is missing or has no matching line.
  */
 void
-pgq_passfile_read(const char *role, PgqPasswords *passwords)
+pgq_passfile_read_role_passwords(const char *role, PgqPasswords *passwords)
 {
 	char		line[PGQ_PASSWORD_SIZE];
 	char		password[PGQ_PASSWORD_SIZE];
@@ -154,7 +154,7 @@ append_password_lines(StringInfo text, const char *role, const PgqPasswords *pas
  * failure, logs a message and returns false.
  */
 bool
-pgq_passfile_write(const char *role, const PgqPasswords *passwords)
+pgq_passfile_replace_role_passwords(const char *role, const PgqPasswords *passwords)
 {
 	StringInfoData text;
 	char		line[PGQ_PASSWORD_SIZE];
@@ -221,13 +221,13 @@ pgq_passfile_swap_on_auth_error(const char *error)
 	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", role, sizeof(role));
 	if (!error_mentions_role(error, role))
 		return false;
-	pgq_passfile_read(role, &passwords);
+	pgq_passfile_read_role_passwords(role, &passwords);
 	if (passwords.count < 2)
 		return false;
 	strlcpy(first, passwords.text[0], sizeof(first));
 	strlcpy(passwords.text[0], passwords.text[1], sizeof(passwords.text[0]));
 	strlcpy(passwords.text[1], first, sizeof(passwords.text[1]));
-	changed = pgq_passfile_write(role, &passwords);
+	changed = pgq_passfile_replace_role_passwords(role, &passwords);
 	explicit_bzero(&passwords, sizeof(passwords));
 	explicit_bzero(first, sizeof(first));
 	return changed;

@@ -17,9 +17,9 @@ typedef struct PgqPasswords
 	char		text[2][PGQ_PASSWORD_SIZE];
 } PgqPasswords;
 
-extern void pgq_passfile_read(const char *role, PgqPasswords *passwords);
+extern void pgq_passfile_read_role_passwords(const char *role, PgqPasswords *passwords);
 
-extern bool pgq_passfile_write(const char *role, const PgqPasswords *passwords);
+extern bool pgq_passfile_replace_role_passwords(const char *role, const PgqPasswords *passwords);
 
 extern bool pgq_passfile_swap_on_auth_error(const char *error);
 

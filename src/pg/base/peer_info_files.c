@@ -87,7 +87,7 @@ apply_saved_positions(QuorumView *view, const char *saved)
  * heard from since this server started.
  */
 void
-pgq_peer_positions_load(QuorumView *view)
+pgq_peer_wal_positions_load_if_leaderless(QuorumView *view)
 {
 	char		saved[POSITIONS_SIZE];
 
@@ -101,7 +101,7 @@ pgq_peer_positions_load(QuorumView *view)
  * election.
  */
 void
-pgq_peer_positions_save(const QuorumView *view)
+pgq_peer_wal_positions_save_if_leaderless(const QuorumView *view)
 {
 	static QuorumView merged;
 	static bool may_exist = true;	/* on a frozen file system, unlink() blocks regardless */

@@ -9,9 +9,9 @@
 
 #include "core/quorum_types.h"
 
-extern void pgq_peer_positions_save(const QuorumView *view);
+extern void pgq_peer_wal_positions_save_if_leaderless(const QuorumView *view);
 
-extern void pgq_peer_positions_load(QuorumView *view);
+extern void pgq_peer_wal_positions_load_if_leaderless(QuorumView *view);
 
 extern void pgq_peer_addresses_save(const QuorumView *view);
 

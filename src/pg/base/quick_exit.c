@@ -39,7 +39,7 @@ exit_without_library_cleanup(int status, void *arg pg_attribute_unused())
  * Register the exit handler.  Called from _PG_init() in the postmaster; all children inherit it.
  */
 void
-pgq_quick_exit_init(void)
+pgq_install_exit_skipping_lib_cleanup(void)
 {
 #ifdef __GLIBC__
 	(void) on_exit(exit_without_library_cleanup, NULL);	/* unlike atexit(), this passes the exit

@@ -7,6 +7,6 @@
 
 #include "postgres.h"
 
-extern void pgq_quick_exit_init(void);
+extern void pgq_install_exit_skipping_lib_cleanup(void);
 
 #endif							/* PGQ_QUICK_EXIT_H */

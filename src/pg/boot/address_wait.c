@@ -34,7 +34,7 @@ static char *
 find_missing_address(void)
 {
 	return pgq_find_missing_listen_address(ListenAddresses, pgq_address,
-										   !pgq_fallback_covers_listen_addresses());
+										   !pgq_fallback_is_testing_listen_addresses());
 }
 
 /*

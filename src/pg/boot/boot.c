@@ -35,7 +35,7 @@ static bool check_member_settings(char *notice);
  * crash, before any child process exists.
  */
 void
-pgq_boot_shmem_startup(void)
+pgq_boot_load_state_and_prepare_datadir(void)
 {
 	if (pgq_walsync_missed())
 		pg_atomic_write_u32(&pgq_shared->wal_unsynced, 1);
@@ -60,8 +60,8 @@ publish_persistent_state(PgqShared *shared)
 	if (IsBinaryUpgrade)
 		return;
 	shared->boot_membership =
-		pgq_restored_detect_at_boot(pgq_state_read(&hard, shared->notice), &hard,
-									shared->notice);
+		pgq_restored_detect_and_adjust_membership(pgq_state_read(&hard, shared->notice), &hard,
+												  shared->notice);
 	if (shared->boot_membership != PGQ_MEMBER)
 		return;
 
@@ -76,7 +76,7 @@ publish_persistent_state(PgqShared *shared)
 	 * Repeat this at every crash restart, because the server may have become a member since the
 	 * postmaster started.
 	 */
-	pgq_guc_override_managed(hard.node_id);
+	pgq_guc_override_replication_settings(hard.node_id);
 	if (check_member_settings(shared->notice))
 		shared->boot_node_id = hard.node_id;
 	else
@@ -98,7 +98,7 @@ check_member_settings(char *notice)
 	if (recoveryTarget != RECOVERY_TARGET_UNSET || access(RECOVERY_SIGNAL_FILE, F_OK) == 0)
 		return pgq_because(notice,
 						   "a recovery target or recovery.signal is set on a member of a cluster");
-	if (pgq_guc_check_current(&report))
+	if (pgq_guc_current_values_allow_membership(&report))
 		return true;
 	strlcpy(notice, report.message, QUORUM_REASON_SIZE);
 	return false;

@@ -65,9 +65,9 @@
 #define DRAIN_TIMEOUT_US	UINT64CONST(5000000)
 
 /*
- * Time limit for one call of pgq_listener_drain_poll(), because the quorum worker has other work.
- * Between scans we sleep at least MIN_SLEEP_US, since scanning hundreds of processes takes CPU time
- * away from them.
+ * Time limit for one call of pgq_listener_drain_advance_and_check_done(), because the quorum worker
+ * has other work.  Between scans we sleep at least MIN_SLEEP_US, since scanning hundreds of
+ * processes takes CPU time away from them.
  */
 #define TIME_SLICE_US	UINT64CONST(10000)
 #define MIN_SLEEP_US	UINT64CONST(200)
@@ -113,7 +113,7 @@ is_listen_socket(int fd)
  * recorded to be left alone.
  */
 void
-pgq_listener_drain_init(void)
+pgq_listener_drain_install_handler_and_shmem(void)
 {
 	static const PgqBlock block = {"pg_quorum last call", &shared, offsetof(ListenerDrainShared, session_starting),
 	sizeof(bool), NULL};
@@ -215,7 +215,7 @@ handle_drain_signal(int signal pg_attribute_unused())
  * Return true once the postmaster has disabled its listen sockets.
  */
 bool
-pgq_listener_drain_has_started(void)
+pgq_listener_drain_sockets_are_disabled(void)
 {
 	return pg_atomic_read_u32(&shared->reply_count) != 0;
 }
@@ -397,7 +397,7 @@ is_restart_certain(void)
  * drain has already started or the server could not start again.
  */
 void
-pgq_listener_drain_start(void)
+pgq_listener_drain_request_socket_shutdown(void)
 {
 	static bool examined = false;
 
@@ -419,7 +419,7 @@ pgq_listener_drain_start(void)
  * could not start again, it returns true at once and leaves the listen sockets alone.
  */
 bool
-pgq_listener_drain_poll(void)
+pgq_listener_drain_advance_and_check_done(void)
 {
 	static uint64 started_at = 0;
 	static uint64 activity_at;

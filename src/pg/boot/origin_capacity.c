@@ -59,7 +59,7 @@ on_origin_slots_exhausted(const char *message)
 	LWLockReleaseAll();			/* this process will exit, but possibly only after a long wait */
 	if (!pgq_file_replace(CAPACITY_FILE, text, strlen(text)))
 		return;
-	pgq_stagger_restart();
+	pgq_wait_for_lower_id_voters_to_restart();
 	pgq_request_restart(PGQ_RESTART_IMMEDIATE, "the WAL has more replication origins than this server has places for");
 }
 
@@ -69,7 +69,7 @@ on_origin_slots_exhausted(const char *message)
  * rewind or clone.
  */
 void
-pgq_origin_capacity_init(void)
+pgq_raise_replication_origin_limit_if_needed(void)
 {
 	struct stat states;
 	int			needed = 0;

@@ -81,7 +81,7 @@ on_replay_stopped(const char *message)
 	(void) message;
 	if (!pgq_is_member() || !is_too_small())
 		return;
-	pgq_stagger_restart();
+	pgq_wait_for_lower_id_voters_to_restart();
 	pgq_request_restart(PGQ_RESTART_IMMEDIATE, "the WAL asks for larger settings");
 }
 

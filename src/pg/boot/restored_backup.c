@@ -75,7 +75,8 @@ static char *archive_config_string(void);
  * setting is overridden.
  */
 PgqMembership
-pgq_restored_detect_at_boot(PgqMembership membership, QuorumHardState *hard, char *reason)
+pgq_restored_detect_and_adjust_membership(PgqMembership membership, QuorumHardState *hard,
+										  char *reason)
 {
 	bool		label = access(BACKUP_LABEL_FILE, F_OK) == 0;
 

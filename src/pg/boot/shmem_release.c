@@ -43,7 +43,7 @@ static bool detach_sysv_segments(void);
  * postmaster simply frees the memory itself.
  */
 void
-pgq_shmem_release_async(void)
+pgq_fork_helper_to_free_shmem(void)
 {
 	int			ready_pipe[2];
 	int			exec_pipe[2];

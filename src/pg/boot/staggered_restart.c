@@ -58,7 +58,7 @@ other_voter_restarts_first(void)
  * standbys need as well.
  */
 void
-pgq_stagger_restart(void)
+pgq_wait_for_lower_id_voters_to_restart(void)
 {
 	uint64		until = pgq_now_mono() + (uint64) MAX_WAIT_US;
 

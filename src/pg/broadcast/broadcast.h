@@ -55,11 +55,11 @@ extern const PgqBroadcastItem *pgq_broadcast_find_item(const List *items, const 
 
 /* ---- broadcast_record.c ---------------------------------------------------------- */
 
-extern void pgq_broadcast_init(void);
+extern void pgq_broadcast_init_and_apply_saved_payload(void);
 
-extern void pgq_broadcast_shmem_startup(void);
+extern void pgq_broadcast_revert_canary_and_load_payload(void);
 
-extern void pgq_broadcast_on_xact(XactEvent event);
+extern void pgq_broadcast_wal_log_and_apply_at_commit(XactEvent event);
 
 extern void pgq_broadcast_redo(XLogReaderState *record);
 
@@ -69,14 +69,14 @@ extern void pgq_broadcast_redo(XLogReaderState *record);
  */
 #define PGQ_BROADCAST_MAGIC	"pgqsett"
 
-extern void pgq_broadcast_lower_saved_lsn(XLogRecPtr end);
+extern void pgq_broadcast_clamp_saved_payload_lsn(XLogRecPtr end);
 
-extern void pgq_broadcast_resend_last_payload(void);
+extern void pgq_broadcast_wal_log_last_payload_again(void);
 
-extern void pgq_broadcast_begin_change(void);
+extern void pgq_broadcast_mark_xact_changes_config(void);
 
 extern bool pgq_broadcast_table_is_trusted(const char *name);
-extern bool pgq_broadcast_has_pending_change(void);
+extern bool pgq_broadcast_xact_changes_config(void);
 
 /* ---- home_database.c -------------------------------------------------------- */
 

@@ -105,11 +105,11 @@ static void store_and_apply_payload(const char *payload, XLogRecPtr end);
  * the server.
  */
 void
-pgq_broadcast_shmem_startup(void)
+pgq_broadcast_revert_canary_and_load_payload(void)
 {
-	pgq_shared->boot_nonce = pgq_fallback_tag_boot_nonce(pgq_shared->boot_nonce);
+	pgq_shared->boot_nonce = pgq_fallback_tag_boot_nonce_if_reverted(pgq_shared->boot_nonce);
 	pgq_features_apply_broadcast(NULL, NULL, NULL);
-	pgq_features_load_broadcast(pgq_broadcast_last_items());
+	pgq_features_init_shmem_from_broadcast(pgq_broadcast_last_items());
 }
 
 /*
@@ -117,7 +117,7 @@ pgq_broadcast_shmem_startup(void)
  * PGQ_BROADCAST_FILE.  Called from _PG_init() in the postmaster, after any rewind or clone.
  */
 void
-pgq_broadcast_init(void)
+pgq_broadcast_init_and_apply_saved_payload(void)
 {
 	static const PgqBlock block =
 		{LOCK_NAME, &shmem_placeholder, sizeof(*shmem_placeholder), 0, NULL};
@@ -143,7 +143,7 @@ pgq_broadcast_init(void)
  * transaction also restores rows that are missing from the tables (see home_database.c).
  */
 void
-pgq_broadcast_begin_change(void)
+pgq_broadcast_mark_xact_changes_config(void)
 {
 	pgq_broadcast_require_home_database();
 	if (tables_changed)
@@ -153,10 +153,10 @@ pgq_broadcast_begin_change(void)
 }
 
 /*
- * Return true if the current transaction has called pgq_broadcast_begin_change().
+ * Return true if the current transaction has called pgq_broadcast_mark_xact_changes_config().
  */
 bool
-pgq_broadcast_has_pending_change(void)
+pgq_broadcast_xact_changes_config(void)
 {
 	return tables_changed;
 }
@@ -167,7 +167,7 @@ pgq_broadcast_has_pending_change(void)
  * PREPARE TRANSACTION is rejected for such a transaction.
  */
 void
-pgq_broadcast_on_xact(XactEvent event)
+pgq_broadcast_wal_log_and_apply_at_commit(XactEvent event)
 {
 	if (!tables_changed)
 		return;
@@ -394,7 +394,7 @@ store_and_apply_payload(const char *payload, XLogRecPtr end)
  * skip the leader's own broadcast records in that range.
  */
 void
-pgq_broadcast_lower_saved_lsn(XLogRecPtr end)
+pgq_broadcast_clamp_saved_payload_lsn(XLogRecPtr end)
 {
 	char	   *text = pgq_text_file_read(PGQ_BROADCAST_FILE);
 	XLogRecPtr	saved_end = 0;
@@ -415,7 +415,7 @@ pgq_broadcast_lower_saved_lsn(XLogRecPtr end)
  * the old configuration.
  */
 void
-pgq_broadcast_resend_last_payload(void)
+pgq_broadcast_wal_log_last_payload_again(void)
 {
 	const char *contents;
 

@@ -20,22 +20,24 @@ typedef void (*PgqReportFinding) (const char *severity, const char *detail, cons
 
 extern void pgq_check_archive(PgqReportFinding report);
 
-extern void pgq_check_idle_slots(PgqReportFinding report);
+extern void pgq_check_inactive_nonmember_slots(PgqReportFinding report);
 /* ---- check_certificates.c ---------------------------------------------- */
 
 extern void pgq_check_certificates(PgqReportFinding report);
 
 /* ---- check_members.c --------------------------------------------------- */
 
-extern void pgq_check_degraded_members(PgqReportFinding report, const QuorumView *view);
+extern void pgq_check_voters_degraded_as_leader(PgqReportFinding report, const QuorumView *view);
 
-extern void pgq_check_member_identities(PgqReportFinding report, const QuorumView *view);
+extern void pgq_check_duplicate_members_and_secrets(PgqReportFinding report,
+													const QuorumView *view);
 
 /* ---- check_logical.c --------------------------------------------- */
 
-extern void pgq_check_logical_slots(PgqReportFinding report, const QuorumView *view);
+extern void pgq_check_logical_slots_survive_failover(PgqReportFinding report,
+													 const QuorumView *view);
 
-extern void pgq_check_subscriptions(PgqReportFinding report);
+extern void pgq_check_subscription_workers_allowed(PgqReportFinding report);
 
 /* ---- check_history_files.c ------------------------------------------------- */
 

@@ -201,7 +201,7 @@ is_leftover_logical_slot(ReplicationSlot *slot)
  * slots are reported only if they remain from an earlier leadership or the disk will soon be full.
  */
 void
-pgq_check_idle_slots(PgqReportFinding report)
+pgq_check_inactive_nonmember_slots(PgqReportFinding report)
 {
 	XLogRecPtr	end = RecoveryInProgress() ? GetXLogReplayRecPtr(NULL) : GetFlushRecPtr(NULL);
 	XLogRecPtr	redo = GetRedoRecPtr();
@@ -214,10 +214,11 @@ pgq_check_idle_slots(PgqReportFinding report)
 	 * Estimate when free disk space falls to the level at which the WAL of such slots is discarded
 	 * (rule O2).
 	 */
-	pgq_wal_space_get(&space);
+	pgq_wal_get_free_space_and_thresholds(&space);
 	seconds =
-		pgq_wal_secs_to_write(space.free_bytes - (RecoveryInProgress() ? space.very_low_threshold :
-												  space.critical_threshold));
+		pgq_wal_estimate_secs_to_generate(space.free_bytes -
+										  (RecoveryInProgress() ? space.very_low_threshold :
+										   space.critical_threshold));
 	soon = pgq_format_time_until(seconds, when, sizeof(when));
 	for (int i = 0; i < max_replication_slots; i++)
 	{

@@ -39,7 +39,7 @@ check_preferred_member_has_slots(PgqReportFinding report, const QuorumView *view
 		if (member->member.preferred && member->is_self)
 			return;
 		if (member->member.preferred && lacking == NULL)
-			lacking = pgq_switchover_target_missing_slots(view, member->member.name);
+			lacking = pgq_switchover_find_target_if_all_lack_slots(view, member->member.name);
 	}
 	if (lacking != NULL)
 		report("warning", psprintf("It is preferred, and waits until no slot would be lost: there is no copy of %s there.",
@@ -53,7 +53,7 @@ check_preferred_member_has_slots(PgqReportFinding report, const QuorumView *view
  * failover.
  */
 void
-pgq_check_logical_slots(PgqReportFinding report, const QuorumView *view)
+pgq_check_logical_slots_survive_failover(PgqReportFinding report, const QuorumView *view)
 {
 	const QuorumMemberView *lacking;
 	const char *missing;
@@ -62,14 +62,14 @@ pgq_check_logical_slots(PgqReportFinding report, const QuorumView *view)
 		return;
 	if (view->slots == 0)
 	{
-		missing = pgq_slotsync_on_any_voter() ? NULL :
+		missing = pgq_slotsync_is_configured_on_any_voter() ? NULL :
 			pgq_failover_slots_missing_names(PGQ_SLOTS_SYNC_DISABLED);
 		if (missing != NULL)
 			report("warning", "After a change of the leader its subscriber has to copy its tables again.",
 				   PGQ_SLOTSYNC_HINT, "no standby copies logical replication slot %s", missing);
 		return;
 	}
-	lacking = pgq_switchover_target_missing_slots(view, "");
+	lacking = pgq_switchover_find_target_if_all_lack_slots(view, "");
 	missing = lacking != NULL ? pgq_failover_slots_missing_names(lacking->slots) : NULL;
 	if (missing == NULL)
 		report("ok", NULL, NULL, "a standby has every logical replication slot");
@@ -85,7 +85,7 @@ pgq_check_logical_slots(PgqReportFinding report, const QuorumView *view)
  * the leader.
  */
 void
-pgq_check_subscriptions(PgqReportFinding report)
+pgq_check_subscription_workers_allowed(PgqReportFinding report)
 {
 	Relation	catalog;
 	SysScanDesc scan;

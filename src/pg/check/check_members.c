@@ -18,8 +18,8 @@
 #include "http/http_reason_texts.h"
 #include "sql/sql.h"
 
-#define INSPECTION_WAIT_US		UINT64CONST(10000000)
-#define INSPECTION_POLL_MS		5
+#define INSPECTION_WAIT_US	UINT64CONST(10000000)
+#define INSPECTION_POLL_MS	5
 
 /* An inspection that takes longer than this is not repeated for every call of quorum.check(). */
 #define QUICK_INSPECTION_US		UINT64CONST(2000000)
@@ -140,13 +140,14 @@ report_degradation(PgqReportFinding report, const QuorumMemberView *member, Quor
  * members, but choose a degraded one if they must (rule E14).
  */
 void
-pgq_check_degraded_members(PgqReportFinding report, const QuorumView *view)
+pgq_check_voters_degraded_as_leader(PgqReportFinding report, const QuorumView *view)
 {
-	pgq_health_check_host_compat();
+	pgq_health_check_wal_level_and_locales();
 	for (int i = 0; i < view->member_count; i++)
 	{
 		const QuorumMemberView *member = &view->members[i];
-		QuorumDegradation flags = member->is_self ? member->lacks | pgq_health_host_problems() :
+		QuorumDegradation flags = member->is_self ?
+			member->lacks | pgq_health_wal_level_and_locale_problems() :
 			view->role == QUORUM_ROLE_LEADER ? member->lacks & QUORUM_DEGRADED_FOLLOWERS : 0;
 
 		if (member->is_self && !pgq_shared->is_delayed)
@@ -184,13 +185,13 @@ has_mismatched_secret(const QuorumView *view, int index)
  * different cluster secret.
  */
 void
-pgq_check_member_identities(PgqReportFinding report, const QuorumView *view)
+pgq_check_duplicate_members_and_secrets(PgqReportFinding report, const QuorumView *view)
 {
 	for (int i = 0; i < view->member_count; i++)
 	{
 		const char *name = view->members[i].member.name;
 
-		if (pgq_member_is_duplicated(view, &view->members[i]))
+		if (pgq_member_is_claimed_by_two_servers(view, &view->members[i]))
 			report("error", "One of them is a copy, maybe of the whole machine. The server log says where it is.",
 				   "Stop the copy. Then restart the other one if it is refused, too.",
 				   PGQ_DUPLICATE_ID_TEXT " %s", name);

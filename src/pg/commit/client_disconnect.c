@@ -89,7 +89,7 @@ pgq_was_primary_before_boot(void)
  * processing, at startup and after a crash.
  */
 void
-pgq_disconnect_shmem_startup(bool was_primary)
+pgq_misrouted_start_window_if_was_primary(bool was_primary)
 {
 	misrouted_until = was_primary ? pgq_now_mono() + MISROUTED_WINDOW_US : 0;
 }
@@ -131,7 +131,7 @@ static bool
 is_former_leader(void)
 {
 	return pgq_is_member() && pg_atomic_read_u32(&pgq_shared->gate_has_opened) != 0 &&
-		!pgq_gate_may_serve() && !RecoveryInProgress();
+		!pgq_gate_is_open_with_valid_lease() && !RecoveryInProgress();
 }
 
 /*
@@ -169,10 +169,10 @@ pgq_wait_for_first_gate_open(void)
 	uint64		until = pgq_now_mono() + GATE_TIMEOUT_US;
 	bool		opens;
 
-	if (pgq_gate_may_serve())
+	if (pgq_gate_is_open_with_valid_lease())
 		return true;
 	ConditionVariablePrepareToSleep(&pgq_shared->taking_over_cv);
-	while (!(opens = pgq_gate_may_serve()) &&
+	while (!(opens = pgq_gate_is_open_with_valid_lease()) &&
 		   pg_atomic_read_u32(&pgq_shared->gate_has_opened) == 0 && PostmasterIsAlive() &&
 		   pgq_now_mono() < until)
 		(void) ConditionVariableTimedSleep(&pgq_shared->taking_over_cv, GATE_POLL_MS,
@@ -210,7 +210,8 @@ sleep_before_admission_retry(uint64 since)
 /*
  * Delay or reject a new client connection around a leader change.  Called from
  * ClientAuthentication_hook.  Returns true if the client may have been routed to this former leader
- * by mistake; the caller must then pass the session's errors to pgq_misrouted_escalate_error().
+ * by mistake; the caller must then pass the session's errors to
+ * pgq_misrouted_make_read_only_error_fatal().
  *
  * A former leader remains a primary until it restarts, so the clients that it has just disconnected
  * would reconnect to it immediately.  They wait here while sessions are being drained, and are
@@ -224,7 +225,7 @@ sleep_before_admission_retry(uint64 since)
  * not try other addresses of the same name.
  */
 bool
-pgq_disconnect_on_client_auth(const struct Port *port, bool (*proxy_in_use) (void))
+pgq_delay_or_reject_login_on_leader_change(const struct Port *port, bool (*proxy_in_use) (void))
 {
 	bool		misrouted = may_be_misrouted(port);
 	uint64		since = pgq_now_mono();
@@ -260,7 +261,7 @@ pgq_disconnect_on_client_auth(const struct Port *port, bool (*proxy_in_use) (voi
  * caller_context is the memory context that was current before PG_TRY.
  */
 void
-pgq_misrouted_escalate_error(MemoryContext caller_context)
+pgq_misrouted_make_read_only_error_fatal(MemoryContext caller_context)
 {
 	if (geterrcode() != ERRCODE_READ_ONLY_SQL_TRANSACTION || !RecoveryInProgress())
 		return;

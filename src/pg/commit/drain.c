@@ -47,7 +47,10 @@
 #include "standby_cluster.h"
 #include "wal/wal_write_block.h"
 
-/* Each pgq_drain_tick() extends the drain by this much, as the next tick may be late. */
+/*
+ * Each pgq_drain_extend_and_kill_idle_sessions() extends the drain by this much, as the next tick
+ * may be late.
+ */
 #define DRAIN_EXTENSION_US			UINT64CONST(100000)
 
 /* How long a restart waits for terminated sessions to exit, and its polling interval. */
@@ -95,7 +98,7 @@ static void exempt_backend(pid_t pid);
  * terminated, or 0.
  */
 void
-pgq_drain_tick(pid_t outcome_waiter_pid)
+pgq_drain_extend_and_kill_idle_sessions(pid_t outcome_waiter_pid)
 {
 	int			exiting;
 	int			active;
@@ -124,7 +127,8 @@ pgq_drain_in_progress(void)
 static bool
 clients_can_fail_over(void)
 {
-	return pgq_listener_drain_has_started() || pg_atomic_read_u32(&pgq_shared->stepping_down) != 0;
+	return pgq_listener_drain_sockets_are_disabled() ||
+		pg_atomic_read_u32(&pgq_shared->stepping_down) != 0;
 }
 
 /*
@@ -132,7 +136,7 @@ clients_can_fail_over(void)
  * effect, terminates sessions that have become idle.  Called by the quorum worker.
  */
 bool
-pgq_drain_has_active_sessions(void)
+pgq_drain_kill_idle_and_check_any_active(void)
 {
 	int			exiting = 0;
 	int			active = 0;
@@ -151,7 +155,7 @@ pgq_drain_has_active_sessions(void)
  * Called by the quorum worker.  Does nothing on a standby, or when called again.
  */
 void
-pgq_drain_terminate_sessions(void)
+pgq_drain_disconnect_clients_before_restart(void)
 {
 	uint64		until = pgq_now_mono() + TERMINATE_TIMEOUT_US;
 	int			exiting;
@@ -356,7 +360,7 @@ pgq_drain_admit_session(void)
  * switchover is abandoned.
  */
 void
-pgq_drain_check_xact_start(void)
+pgq_drain_terminate_self_at_xact_start(void)
 {
 	pgq_drain_xact.admitted = true;
 	if (MyBackendType != B_BACKEND || !pgq_is_member())
@@ -408,13 +412,13 @@ wait_for_switchover_abort(void)
  * check to an empty query, which passes through no executor or utility hook.
  */
 void
-pgq_drain_xact_callback(XactEvent event)
+pgq_drain_update_grace_period_on_xact(XactEvent event)
 {
 	switch (event)
 	{
 		case XACT_EVENT_PRE_COMMIT:
 			if (!pgq_drain_xact.admitted && startup_xact_done)
-				pgq_drain_check_xact_start();
+				pgq_drain_terminate_self_at_xact_start();
 			break;
 		case XACT_EVENT_COMMIT:
 		case XACT_EVENT_PREPARE:

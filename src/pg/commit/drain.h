@@ -9,13 +9,13 @@
 
 #include "access/xact.h"
 
-extern void pgq_drain_tick(pid_t outcome_waiter_pid);
+extern void pgq_drain_extend_and_kill_idle_sessions(pid_t outcome_waiter_pid);
 
-extern bool pgq_drain_has_active_sessions(void);
+extern bool pgq_drain_kill_idle_and_check_any_active(void);
 
 extern bool pgq_drain_in_progress(void);
 
-extern void pgq_drain_terminate_sessions(void);
+extern void pgq_drain_disconnect_clients_before_restart(void);
 
 /*
  * Drain-related state of this backend's current transaction.  Private to drain.c and
@@ -23,7 +23,7 @@ extern void pgq_drain_terminate_sessions(void);
  */
 typedef struct PgqDrainXact
 {
-	bool		admitted;		/* pgq_drain_check_xact_start() has run */
+	bool		admitted;		/* pgq_drain_terminate_self_at_xact_start() has run */
 	bool		before_drain;	/* it started while no drain was in progress */
 	bool		grace_expired;	/* it started after the previous grace period had expired */
 	bool		did_work;		/* it did more than a pool's connection test does */
@@ -33,8 +33,8 @@ extern PgqDrainXact pgq_drain_xact;
 
 extern void pgq_drain_init(void);
 
-extern void pgq_drain_check_xact_start(void);
-extern void pgq_drain_xact_callback(XactEvent event) pg_attribute_hot;
+extern void pgq_drain_terminate_self_at_xact_start(void);
+extern void pgq_drain_update_grace_period_on_xact(XactEvent event) pg_attribute_hot;
 
 /*
  * Apply the drain check before each statement.  At the first statement of a transaction, the
@@ -45,7 +45,7 @@ static inline void
 pgq_drain_before_statement(bool does_work)
 {
 	if (!pgq_drain_xact.admitted)
-		pgq_drain_check_xact_start();
+		pgq_drain_terminate_self_at_xact_start();
 	if (does_work)
 		pgq_drain_xact.did_work = true;
 }

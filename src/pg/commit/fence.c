@@ -132,7 +132,7 @@ before_two_phase(const TransactionStmt *stmt, ProcessUtilityContext context)
 	arm();
 	commit_fence.two_phase = true;
 	pgq_commit_wait_begin(stmt->gid, postgresql_waits());
-	if (!pgq_gate_may_serve())
+	if (!pgq_gate_is_open_with_valid_lease())
 		refuse_commit(true);
 	if (pgq_standby_cluster_forbids_commit())
 		pgq_standby_cluster_reject_commit();
@@ -211,7 +211,7 @@ void
 pgq_fence_wait_early(void)
 {
 	pgq_site_lag_wait();
-	if (!pgq_gate_may_serve())
+	if (!pgq_gate_is_open_with_valid_lease())
 		refuse_commit(false);
 }
 
@@ -232,7 +232,7 @@ before_commit(void)
 
 	if (IsLogicalWorker() && applied_two_phase())
 		return;
-	pgq_sequence_pre_commit();
+	pgq_sequence_force_sync_commit_if_used();
 
 	if ((pgq_sequence_was_used() || TransactionIdIsValid(GetTopTransactionIdIfAny())) &&
 		pgq_standby_cluster_forbids_commit())
@@ -245,12 +245,13 @@ before_commit(void)
 	if (!commit_fence.local_commit)
 		pgq_site_lag_wait();
 	if (postgresql_waits())
-		pgq_group_commit_delay();	/* it takes time, so gate and lease are looked at behind it */
+		pgq_group_commit_join_and_wait();	/* it takes time, so gate and lease are looked at behind
+											 * it */
 	pgq_commit_wait_begin(NULL, postgresql_waits());
-	if (!pgq_gate_may_serve())
+	if (!pgq_gate_is_open_with_valid_lease())
 		refuse_commit(false);
 	if (postgresql_waits())
-		pgq_early_send_announce_commit();
+		pgq_early_send_wake_walsenders_for_commit();
 }
 
 /*
@@ -337,7 +338,7 @@ commit_over(void)
 		assign_synchronous_commit(synchronous_commit, NULL);
 	}
 	keep_level_of_subscription();
-	pgq_group_commit_end_xact();
+	pgq_group_commit_restore_commit_delay();
 	pgq_commit_wait_end();
 }
 

@@ -93,7 +93,8 @@ pgq_fence_check_read(void)
 {
 	if (!is_client() || pgq_read_level_is_local())
 		return;
-	if (!pgq_gate_may_serve() && !RecoveryInProgress() && !pgq_wait_for_first_gate_open())
+	if (!pgq_gate_is_open_with_valid_lease() && !RecoveryInProgress() &&
+		!pgq_wait_for_first_gate_open())
 		refuse("read");
 }
 
@@ -103,7 +104,7 @@ pgq_fence_confirm_read(void)
 {
 	pgq_fence_check_read();
 	if (is_client() && depth == 0 && pgq_read_level_waits() &&
-		!pgq_read_level_confirm(pgq_gate_may_serve))
+		!pgq_read_level_confirm(pgq_gate_is_open_with_valid_lease))
 		refuse("read");
 }
 
@@ -171,7 +172,7 @@ may_begin(const PlannedStmt *pstmt)
 {
 	if (!writes(pstmt) && pgq_shared != NULL && pgq_gate_is_open())
 		return true;
-	return pgq_gate_may_serve();
+	return pgq_gate_is_open_with_valid_lease();
 }
 
 /*
@@ -181,8 +182,8 @@ may_begin(const PlannedStmt *pstmt)
 void
 pgq_fence_judge_error(MemoryContext context, bool write)
 {
-	if (!is_client() || (!write && pgq_read_level_is_local()) || pgq_gate_may_serve() ||
-		RecoveryInProgress() ||
+	if (!is_client() || (!write && pgq_read_level_is_local()) ||
+		pgq_gate_is_open_with_valid_lease() || RecoveryInProgress() ||
 		ERRCODE_TO_CATEGORY(geterrcode()) == ERRCODE_OPERATOR_INTERVENTION)
 		return;
 	MemoryContextSwitchTo(context);
@@ -195,7 +196,8 @@ static void
 confirm_query(PlannedStmt *pstmt)
 {
 	if (is_client() && pstmt->commandType == CMD_SELECT &&
-		!pgq_fence_shows_only_status(pstmt) && !pgq_read_level_confirm(pgq_gate_may_serve))
+		!pgq_fence_shows_only_status(pstmt) &&
+		!pgq_read_level_confirm(pgq_gate_is_open_with_valid_lease))
 		refuse("read");
 }
 
@@ -214,7 +216,7 @@ may_show_status(PlannedStmt *pstmt)
 static void
 check_query(PlannedStmt *pstmt)
 {
-	if (!is_client() || pgq_gate_may_serve() || RecoveryInProgress())
+	if (!is_client() || pgq_gate_is_open_with_valid_lease() || RecoveryInProgress())
 		return;
 	if (!writes(pstmt) && (pgq_read_level_is_local() || may_show_status(pstmt)))
 		return;

@@ -26,7 +26,7 @@ static uint64 published_lease;	/* quorum worker only: last lease end it stored; 
  * The symbol is exported so that "make bench" can time it.
  */
 bool
-pgq_gate_may_serve(void)
+pgq_gate_is_open_with_valid_lease(void)
 {
 	if (!pgq_is_member())
 		return true;
@@ -36,7 +36,7 @@ pgq_gate_may_serve(void)
 }
 
 /*
- * Return a sentence for errdetail() that explains why pgq_gate_may_serve() is false.
+ * Return a sentence for errdetail() that explains why pgq_gate_is_open_with_valid_lease() is false.
  */
 const char *
 pgq_gate_refusal_reason(void)
@@ -121,7 +121,7 @@ pgq_gate_set_open(bool open)
  * other members' promises not to elect another leader.
  */
 void
-pgq_gate_renew_lease(uint64 lease_until, bool sole_voter)
+pgq_gate_publish_lease_expiry(uint64 lease_until, bool sole_voter)
 {
 	uint64		expected = published_lease;
 

@@ -9,7 +9,7 @@
 
 #include "base/shmem.h"
 
-extern PGDLLEXPORT bool pgq_gate_may_serve(void) pg_attribute_hot;
+extern PGDLLEXPORT bool pgq_gate_is_open_with_valid_lease(void) pg_attribute_hot;
 
 extern const char *pgq_gate_refusal_reason(void);
 
@@ -31,7 +31,7 @@ extern void pgq_gate_reset_published_lease(void);
 
 extern void pgq_gate_set_open(bool open);
 
-extern void pgq_gate_renew_lease(uint64 lease_until, bool sole_voter);
+extern void pgq_gate_publish_lease_expiry(uint64 lease_until, bool sole_voter);
 
 extern bool pgq_gate_lease_was_revoked(void);
 

@@ -253,7 +253,7 @@ set_commit_delay(void)
  * Processes interrupts, so it may raise an error.
  */
 void
-pgq_group_commit_delay(void)
+pgq_group_commit_join_and_wait(void)
 {
 	PgqGroupCommit *state = pgq_group_commit;
 	uint32		flush_us = pg_atomic_read_u32(&pgq_shared->early_send.flush_us);
@@ -314,7 +314,7 @@ pgq_group_commit_acknowledged(void)
  * commit or abort.
  */
 void
-pgq_group_commit_end_xact(void)
+pgq_group_commit_restore_commit_delay(void)
 {
 	if (!commit_delay_overridden)
 		return;

@@ -36,10 +36,10 @@ extern PgqGroupCommit *pgq_group_commit;
 
 extern void pgq_group_commit_init(void);
 
-extern void pgq_group_commit_delay(void);
+extern void pgq_group_commit_join_and_wait(void);
 
 extern void pgq_group_commit_acknowledged(void);
 
-extern void pgq_group_commit_end_xact(void);
+extern void pgq_group_commit_restore_commit_delay(void);
 
 #endif							/* PGQ_GROUP_COMMIT_H */

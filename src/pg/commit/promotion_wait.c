@@ -76,7 +76,7 @@ static void wait_for_gate(void);
  * because without a majority it would remain a candidate indefinitely.
  */
 void
-pgq_session_wait_publish_takeover(const QuorumView *view)
+pgq_session_wait_publish_becoming_leader(const QuorumView *view)
 {
 	static uint64 candidate_since = 0;
 	bool		is_candidate = view->role == QUORUM_ROLE_PRE_CANDIDATE ||
@@ -101,7 +101,7 @@ pgq_session_wait_publish_takeover(const QuorumView *view)
  * Called from ClientAuthentication_hook.
  */
 void
-pgq_session_wait_on_client_auth(void)
+pgq_session_wait_arm_for_startup_xact(void)
 {
 	in_startup_xact = true;
 }
@@ -111,14 +111,14 @@ pgq_session_wait_on_client_auth(void)
  * becoming the leader, or if a cutover between two clusters is in progress.
  */
 void
-pgq_session_wait_xact_callback(XactEvent event)
+pgq_session_wait_for_promotion_or_cutover(XactEvent event)
 {
 	if (!in_startup_xact || event != XACT_EVENT_PRE_COMMIT)
 		return;
 	in_startup_xact = false;
 	if (is_becoming_leader() && !is_admin_or_monitor_session())
 		wait_for_gate();
-	pgq_standby_cluster_on_session_start(is_admin_or_monitor_session);
+	pgq_standby_cluster_wait_and_set_read_only(is_admin_or_monitor_session);
 	pgq_health_record_session_start();
 }
 
@@ -127,7 +127,7 @@ pgq_session_wait_xact_callback(XactEvent event)
  * from this wait.
  */
 void
-pgq_session_wait_for_gate(void)
+pgq_session_wait_while_becoming_leader(void)
 {
 	if (is_becoming_leader())
 		wait_for_gate();

@@ -11,11 +11,11 @@
 
 #include "core/quorum_types.h"
 
-extern void pgq_session_wait_on_client_auth(void);
-extern void pgq_session_wait_xact_callback(XactEvent event) pg_attribute_hot;
+extern void pgq_session_wait_arm_for_startup_xact(void);
+extern void pgq_session_wait_for_promotion_or_cutover(XactEvent event) pg_attribute_hot;
 
-extern void pgq_session_wait_for_gate(void);
+extern void pgq_session_wait_while_becoming_leader(void);
 
-extern void pgq_session_wait_publish_takeover(const QuorumView *view);
+extern void pgq_session_wait_publish_becoming_leader(const QuorumView *view);
 
 #endif							/* PGQ_PROMOTION_WAIT_H */

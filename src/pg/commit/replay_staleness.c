@@ -61,7 +61,7 @@ pgq_read_age_init(void)
 static uint64
 data_time_at_lsn(TimeLineID tli, XLogRecPtr lsn)
 {
-	return (uint64) (tli == shared->tli ? quorum_walage_time_at_lsn(&shared->marks, lsn) :
+	return (uint64) (tli == shared->tli ? quorum_lsn_time_map_time_at_lsn(&shared->marks, lsn) :
 					 shared->marks.since);
 }
 
@@ -75,7 +75,7 @@ discard_old_term_samples(const QuorumView *view)
 	if (view->leader == QUORUM_NO_NODE || view->term == shared->tli)
 		return;
 	SpinLockAcquire(&shared->mutex);
-	quorum_walage_init(&shared->marks, 0);
+	quorum_lsn_time_map_init(&shared->marks, 0);
 	shared->tli = 0;
 	SpinLockRelease(&shared->mutex);
 }
@@ -101,7 +101,7 @@ pgq_read_age_publish(const QuorumView *view)
 	SpinLockAcquire(&shared->mutex);
 	if (shared->tli != view->term)
 	{
-		quorum_walage_init(&shared->marks, (QuorumTime) data_time_at_lsn(tli, replayed));
+		quorum_lsn_time_map_init(&shared->marks, (QuorumTime) data_time_at_lsn(tli, replayed));
 		shared->tli = view->term;
 	}
 	last = shared->marks.count - 1;
@@ -109,9 +109,9 @@ pgq_read_age_publish(const QuorumView *view)
 						 shared->marks.samples[last].end <= view->shown_lsn);
 	if (added)
 	{
-		quorum_walage_add_sample(&shared->marks, view->shown_at, view->shown_lsn);
+		quorum_lsn_time_map_add_sample(&shared->marks, view->shown_at, view->shown_lsn);
 		if (tli == shared->tli)
-			quorum_walage_discard_before(&shared->marks, replayed);
+			quorum_lsn_time_map_discard_before(&shared->marks, replayed);
 	}
 	SpinLockRelease(&shared->mutex);
 	if (added)
@@ -140,7 +140,7 @@ current_data_time(void)
  * age is unknown, for example because the leader has sent no sample since this server started.
  */
 bool
-pgq_read_age_get(uint64 *age_us)
+pgq_read_age_get_standby_staleness(uint64 *age_us)
 {
 	uint64		at = shared == NULL ? 0 : current_data_time();
 

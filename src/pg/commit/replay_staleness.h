@@ -13,7 +13,7 @@ extern void pgq_read_age_init(void);
 
 extern void pgq_read_age_publish(const QuorumView *view);
 
-extern bool pgq_read_age_get(uint64 *age_us);
+extern bool pgq_read_age_get_standby_staleness(uint64 *age_us);
 
 extern uint64 pgq_read_age_wait(uint64 min_data_time, uint64 deadline);
 

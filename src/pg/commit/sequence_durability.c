@@ -61,7 +61,7 @@ pgq_sequence_reset_used(void)
  * a record without data for a segment switch, which fails an assertion.
  */
 void
-pgq_sequence_pre_commit(void)
+pgq_sequence_force_sync_commit_if_used(void)
 {
 	if (!nextval_called || TransactionIdIsValid(GetTopTransactionIdIfAny()) ||
 		pgq_commit_level_is_async() || pgq_ledger_satisfied(GetXLogInsertRecPtr()))

@@ -80,7 +80,7 @@ pgq_site_lag_wait(void)
 	if (pgq_site_lag_is_within_limit())
 		return;
 	ConditionVariablePrepareToSleep(&shared->until_changed);
-	while (!pgq_site_lag_is_within_limit() && pgq_gate_may_serve())
+	while (!pgq_site_lag_is_within_limit() && pgq_gate_is_open_with_valid_lease())
 		(void) ConditionVariableTimedSleep(&shared->until_changed, GATE_POLL_MS,
 										   WAIT_EVENT_SYNC_REP);
 	ConditionVariableCancelSleep();
@@ -91,7 +91,7 @@ pgq_site_lag_wait(void)
  * backends.  PG_UINT64_MAX means no limit.  Called by the quorum worker.
  */
 void
-pgq_site_lag_publish_deadline(uint64 until)
+pgq_site_lag_allow_commits_until(uint64 until)
 {
 	if (pg_atomic_read_u64(&shared->until) == until)
 		return;

@@ -20,6 +20,6 @@ extern bool pgq_site_lag_is_within_limit(void) pg_attribute_hot;
 
 extern void pgq_site_lag_wait(void) pg_attribute_hot;
 
-extern void pgq_site_lag_publish_deadline(uint64 until);
+extern void pgq_site_lag_allow_commits_until(uint64 until);
 
 #endif							/* PGQ_SITE_LAG_H */

@@ -173,7 +173,7 @@ pgq_standby_cluster_disable_commits(void)
  * terminated.
  */
 void
-pgq_standby_cluster_publish(const QuorumView *view)
+pgq_standby_cluster_apply_role_from_view(const QuorumView *view)
 {
 	bool		was_standby = pg_atomic_exchange_u32(&pgq_shared->standby_cluster,
 										 view->standby_cluster) != 0;
@@ -304,7 +304,7 @@ pgq_standby_cluster_drain_writers(int64 timeout_us)
  * client.
  */
 void
-pgq_standby_cluster_on_session_start(bool (*is_exempt_from_wait) (void))
+pgq_standby_cluster_wait_and_set_read_only(bool (*is_exempt_from_wait) (void))
 {
 	pg_atomic_uint32 *my_pid_entry;
 

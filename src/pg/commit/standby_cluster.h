@@ -26,9 +26,9 @@ extern void pgq_standby_cluster_pause_new_sessions(void);
 
 extern void pgq_standby_cluster_resume_new_sessions(void);
 
-extern void pgq_standby_cluster_on_session_start(bool (*is_exempt_from_wait) (void));
+extern void pgq_standby_cluster_wait_and_set_read_only(bool (*is_exempt_from_wait) (void));
 
 extern void pgq_standby_cluster_disable_commits(void);
-extern void pgq_standby_cluster_publish(const QuorumView *view);
+extern void pgq_standby_cluster_apply_role_from_view(const QuorumView *view);
 
 #endif							/* PGQ_STANDBY_CLUSTER_H */

@@ -49,7 +49,7 @@ static bool describe_unreadable_path(const char *path, char *description);
  * none.
  */
 void
-pgq_find_backup_blocker(char *description)
+pgq_find_file_that_breaks_base_backup(char *description)
 {
 	description[0] = '\0';
 	(void) find_blocker_in_directory(".", true, description);

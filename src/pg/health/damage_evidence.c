@@ -35,8 +35,8 @@
 #define RELATION_PATH_SIZE	100
 
 /* A page that is being written may look invalid, so it is read several times. */
-#define PAGE_READS			5
-#define PAGE_REREAD_US		100000
+#define PAGE_READS		5
+#define PAGE_REREAD_US	100000
 
 #define FIRST_INSPECTION_US	UINT64CONST(5000000)	/* lets a start or promotion finish first */
 

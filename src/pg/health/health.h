@@ -67,15 +67,15 @@ extern uint64 pgq_health_log_blocked_us(void);
 
 extern bool pgq_health_is_probe_session(void);
 
-extern void pgq_health_on_client_auth(void);
+extern void pgq_health_test_disk_write_in_probe_session(void);
 
 extern void pgq_health_record_session_start(void);
 
 /* ---- host_compat.c ------------------------------------------------------ */
 
-extern void pgq_health_check_host_compat(void);
+extern void pgq_health_check_wal_level_and_locales(void);
 
-extern QuorumDegradation pgq_health_host_problems(void);
+extern QuorumDegradation pgq_health_wal_level_and_locale_problems(void);
 
 extern bool pgq_health_locale_is_missing(int category, const char *name);
 

@@ -128,7 +128,7 @@ test_file_creation(void)
  * Reading pg_database also uses the lock table and the shared statistics, as every login does.
  */
 void
-pgq_health_on_client_auth(void)
+pgq_health_test_disk_write_in_probe_session(void)
 {
 	if (pgq_health_shared == NULL || !pgq_health_is_probe_session())
 		return;

@@ -100,7 +100,7 @@ check_wal_level_against_leader(void)
  * damage.  Must be called in a transaction; reads only shared catalogs.
  */
 void
-pgq_health_check_host_compat(void)
+pgq_health_check_wal_level_and_locales(void)
 {
 	char		unusable[NAMEDATALEN] = "";
 	char		locale[NAMEDATALEN] = "";
@@ -141,10 +141,11 @@ pgq_health_check_host_compat(void)
 }
 
 /*
- * Return the results of the last pgq_health_check_host_compat() as QUORUM_DEGRADED_* flags.
+ * Return the results of the last pgq_health_check_wal_level_and_locales() as QUORUM_DEGRADED_*
+ * flags.
  */
 QuorumDegradation
-pgq_health_host_problems(void)
+pgq_health_wal_level_and_locale_problems(void)
 {
 	if (pgq_health_shared == NULL)
 		return 0;

@@ -36,7 +36,7 @@
 #include "health.h"
 
 #define SUSPECTS_MAX			16	/* with more suspects, all databases are inspected */
-#define DIRECTORIES_PER_PROBE	250 /* bounds the cost of a health probe */
+#define DIRECTORIES_PER_PROBE	250	/* bounds the cost of a health probe */
 
 #define REPEAT_INTERVAL_US		UINT64CONST(2000000)	/* between inspections of suspects */
 #define WORKER_SLOT_TIMEOUT_US	UINT64CONST(1000000)
@@ -213,7 +213,7 @@ pgq_inspection_tick(void)
 	uint32		ticket = pg_atomic_read_u32(&shared->full_requested);
 	bool		wanted = !pgq_inspection_is_complete(ticket) || pgq_inspection_found_damage() ||
 		pg_atomic_read_u32(&shared->has_suspects) != 0 ||
-		(pgq_health_host_problems() & QUORUM_DEGRADED_DATABASE) != 0;
+		(pgq_health_wal_level_and_locale_problems() & QUORUM_DEGRADED_DATABASE) != 0;
 
 	if (!wanted || pgq_shared->is_delayed ||
 		(ticket == started_for && pgq_now_mono() - started_at < REPEAT_INTERVAL_US) ||
@@ -537,13 +537,13 @@ pgq_inspection_main(Datum arg)
 	(void) arg;
 	pqsignal(SIGTERM, die);
 	BackgroundWorkerUnblockSignals();
-	pgq_bgworker_connect(NULL, InvalidOid);
+	pgq_bgworker_connect_db_as_superuser(NULL, InvalidOid);
 	(void) pg_atomic_exchange_u32(&shared->has_suspects, 0);
 	if (is_full)
 		pgq_collation_begin_inspection();
 	StartTransactionCommand();
 	(void) GetTransactionSnapshot();
-	pgq_health_check_host_compat();
+	pgq_health_check_wal_level_and_locales();
 	CommitTransactionCommand();
 
 	MemoryContextSwitchTo(TopMemoryContext);

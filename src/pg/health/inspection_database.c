@@ -272,9 +272,12 @@ connect_and_inspect(Oid database)
 		{DependRelationId, inspect_used_collation}
 	};
 
-	/* The first setting covers the login; pgq_bgworker_connect() resets it afterwards. */
+	/*
+	 * The first setting covers the login; pgq_bgworker_connect_db_as_superuser() resets it
+	 * afterwards.
+	 */
 	SetConfigOption("lock_timeout", LOCK_TIMEOUT_SETTING, PGC_SUSET, PGC_S_OVERRIDE);
-	pgq_bgworker_connect(NULL, database);
+	pgq_bgworker_connect_db_as_superuser(NULL, database);
 	SetConfigOption("lock_timeout", LOCK_TIMEOUT_SETTING, PGC_SUSET, PGC_S_OVERRIDE);
 	StartTransactionCommand();
 	(void) GetTransactionSnapshot();

@@ -25,8 +25,8 @@
 #include "health.h"
 
 /* How long a limit is reported after a session last hit it. */
-#define LIMIT_REPORT_US			UINT64CONST(10000000)
-#define MULTIXACT_REPORT_US		UINT64CONST(60000000)	/* few statements need a multixact */
+#define LIMIT_REPORT_US		UINT64CONST(10000000)
+#define MULTIXACT_REPORT_US	UINT64CONST(60000000)	/* few statements need a multixact */
 
 #define FORK_FAILURE_MESSAGE	"could not fork new process for connection"
 

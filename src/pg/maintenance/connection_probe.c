@@ -45,7 +45,7 @@ static void publish_probe_result(const PgqProbeResult *result);
  * Runs in the maintenance worker, because it can block.
  */
 void
-pgq_connection_probe_run(PgqProbeScope scope)
+pgq_connection_probe_members_and_publish(PgqProbeScope scope)
 {
 	static QuorumView view;
 	static PgqProbeResult result;
@@ -85,7 +85,7 @@ pgq_connection_probe_run(PgqProbeScope scope)
 		else if (result.best_first)
 			break;
 	}
-	pgq_find_backup_blocker(result.backup_blocker);
+	pgq_find_file_that_breaks_base_backup(result.backup_blocker);
 	publish_probe_result(&result);
 }
 
@@ -189,7 +189,7 @@ member_fails_probe(const QuorumMember *member, PgqProbeFailure *failure)
 	PgqSourceInfo facts;
 
 	failure->id = member->id;
-	if (!pgq_source_init(&source, member->name, member->host, member->pg_port))
+	if (!pgq_rejoin_peer_init_conninfo(&source, member->name, member->host, member->pg_port))
 	{
 		failure->stream_failed = true;
 		strlcpy(failure->reason, source.conninfo_error, sizeof(failure->reason));
@@ -200,10 +200,10 @@ member_fails_probe(const QuorumMember *member, PgqProbeFailure *failure)
 		if (tried > 0)
 			pgq_program_pause(RETRY_DELAY_MS);
 		memset(&facts, 0, sizeof(facts));
-		failure->stream_failed = !pgq_source_allows_replication(&source, failure->reason);
+		failure->stream_failed = !pgq_rejoin_peer_accepts_repl_connection(&source, failure->reason);
 		if (failure->stream_failed)
 			continue;
-		(void) pgq_source_probe(&source, &facts, failure->reason);
+		(void) pgq_rejoin_peer_query_leader_status(&source, &facts, failure->reason);
 		if (facts.may_rewind)
 			return false;
 		if (facts.is_standby || facts.term != 0)
@@ -232,9 +232,9 @@ pgq_connection_probe_rewind_source(void)
 		const QuorumMember *member = &view.members[i].member;
 
 		if (member->id == view.leader && member->id != view.node_id &&
-			pgq_source_init(&source, member->name, member->host, member->pg_port) &&
-			pgq_source_probe(&source, &facts, reason) != PGQ_SOURCE_NO_LEADER &&
-			pgq_source_accepts_connection(&source, reason))
+			pgq_rejoin_peer_init_conninfo(&source, member->name, member->host, member->pg_port) &&
+			pgq_rejoin_peer_query_leader_status(&source, &facts, reason) != PGQ_SOURCE_NO_LEADER &&
+			pgq_rejoin_peer_accepts_sql_connection(&source, reason))
 			pg_atomic_write_u32(&pgq_shared->rewind_source_term, facts.term);
 	}
 }
@@ -300,7 +300,7 @@ request_probe_and_wait(int task, PgqProbeResult *result)
 		pg_atomic_compare_exchange_u64(&pgq_shared->probe_requested_at, &requested_at, now))
 	{
 		requested_at = now;
-		if (!pgq_maintenance_start_worker(task, &handle))
+		if (!pgq_blocking_task_worker_start(task, &handle))
 			pg_atomic_write_u64(&pgq_shared->probe_requested_at, 0);
 	}
 	while (!copy_result_started_since(requested_at, result) &&
@@ -319,7 +319,7 @@ request_probe_and_wait(int task, PgqProbeResult *result)
  * if no probe has finished by then.  Called in a backend.
  */
 bool
-pgq_connection_probe_request(PgqProbeResult *result)
+pgq_connection_probe_request_some_and_wait(PgqProbeResult *result)
 {
 	return request_probe_and_wait(PGQ_TASK_PROBE_NEXT, result);
 }
@@ -332,7 +332,7 @@ pgq_connection_probe_request(PgqProbeResult *result)
  * once more.
  */
 bool
-pgq_connection_probe_request_all(PgqProbeResult *result)
+pgq_connection_probe_request_all_and_wait(PgqProbeResult *result)
 {
 	return request_probe_and_wait(PGQ_TASK_PROBE_ALL, result) &&
 		(result->probed_all ||

@@ -27,9 +27,9 @@
 #define PGQ_TASK_PROBE_ROTATING			64	/* periodic probe of a few members */
 #define PGQ_TASK_PROBE_BEST				128	/* find a usable successor before a planned stop */
 
-extern bool pgq_maintenance_start_worker(int tasks, BackgroundWorkerHandle **handle);
+extern bool pgq_blocking_task_worker_start(int tasks, BackgroundWorkerHandle **handle);
 
-extern void pgq_maintenance_tick(void);
+extern void pgq_blocking_task_worker_start_if_due(void);
 
 extern PGDLLEXPORT void pgq_maintenance_main(Datum arg);
 
@@ -47,12 +47,12 @@ typedef enum PgqProbeScope
 	PGQ_PROBE_SCOPE_BEST		/* from the best successor down, until one passes */
 } PgqProbeScope;
 
-extern void pgq_connection_probe_run(PgqProbeScope scope);
+extern void pgq_connection_probe_members_and_publish(PgqProbeScope scope);
 
 extern void pgq_connection_probe_rewind_source(void);
 
-extern bool pgq_connection_probe_request(PgqProbeResult *result);
+extern bool pgq_connection_probe_request_some_and_wait(PgqProbeResult *result);
 
-extern bool pgq_connection_probe_request_all(PgqProbeResult *result);
+extern bool pgq_connection_probe_request_all_and_wait(PgqProbeResult *result);
 
 #endif							/* PGQ_MAINTENANCE_H */

@@ -109,9 +109,9 @@ report_follow_problem_to_leader(void)
 	char		error[QUORUM_REASON_SIZE];
 
 	if (find_follow_problem(&leader, reason) &&
-		pgq_source_init(&source, leader.name, leader.host, leader.pg_port) &&
-		pgq_source_probe(&source, &facts, error) != PGQ_SOURCE_NO_LEADER)
-		pgq_source_log_follow_failure(&source, reason);
+		pgq_rejoin_peer_init_conninfo(&source, leader.name, leader.host, leader.pg_port) &&
+		pgq_rejoin_peer_query_leader_status(&source, &facts, error) != PGQ_SOURCE_NO_LEADER)
+		pgq_write_stream_failure_to_leader_log(&source, reason);
 }
 
 /* ---- scheduling and main function ---- */
@@ -134,7 +134,7 @@ static bool segment_check_is_due(void);
  * periodically by the quorum worker.
  */
 void
-pgq_maintenance_tick(void)
+pgq_blocking_task_worker_start_if_due(void)
 {
 	static BackgroundWorkerHandle *handle = NULL;
 	static bool lists_made = false;
@@ -146,8 +146,8 @@ pgq_maintenance_tick(void)
 		(probe_is_due() ? PGQ_TASK_ROLLBACK_LISTS | PGQ_TASK_PROBE_ROTATING : 0) |
 		(follow_report_is_due() ? PGQ_TASK_REPORT_TO_LEADER : 0) |
 		(segment_check_is_due() ? PGQ_TASK_SWITCH_SEGMENT : 0) |
-		(pgq_rejoin_should_probe_source() ? PGQ_TASK_PROBE_REWIND_SOURCE : 0);
-	if (tasks != 0 && pgq_maintenance_start_worker(tasks, &handle))
+		(pgq_rejoin_should_probe_leader() ? PGQ_TASK_PROBE_REWIND_SOURCE : 0);
+	if (tasks != 0 && pgq_blocking_task_worker_start(tasks, &handle))
 		lists_made = true;
 }
 
@@ -156,7 +156,7 @@ pgq_maintenance_tick(void)
  * slot is free.
  */
 bool
-pgq_maintenance_start_worker(int tasks, BackgroundWorkerHandle **handle)
+pgq_blocking_task_worker_start(int tasks, BackgroundWorkerHandle **handle)
 {
 	PgqBgworkerSpec spec = {"pg_quorum errand", "pgq_maintenance_main", BgWorkerStart_ConsistentState, true,
 	Int32GetDatum(tasks)};
@@ -237,11 +237,11 @@ pgq_maintenance_main(Datum arg)
 {
 	pqsignal(SIGTERM, SignalHandlerForShutdownRequest);
 	BackgroundWorkerUnblockSignals();
-	pgq_bgworker_connect(NULL, InvalidOid);
+	pgq_bgworker_connect_db_as_superuser(NULL, InvalidOid);
 	pgq_database_list_save();
 	StartTransactionCommand();
 	(void) GetTransactionSnapshot();
-	pgq_health_check_host_compat();
+	pgq_health_check_wal_level_and_locales();
 	CommitTransactionCommand();
 	pgq_server_log_rotate();
 	if (DatumGetInt32(arg) & PGQ_TASK_PROBE_REWIND_SOURCE)
@@ -251,18 +251,18 @@ pgq_maintenance_main(Datum arg)
 	if (DatumGetInt32(arg) & PGQ_TASK_SWITCH_SEGMENT)
 		switch_segment_if_many_timelines();
 	if (DatumGetInt32(arg) & PGQ_TASK_PROBE_BEST)
-		pgq_connection_probe_run(PGQ_PROBE_SCOPE_BEST);
+		pgq_connection_probe_members_and_publish(PGQ_PROBE_SCOPE_BEST);
 	else if (DatumGetInt32(arg) & PGQ_TASK_PROBE_ALL)
-		pgq_connection_probe_run(PGQ_PROBE_SCOPE_ALL);
+		pgq_connection_probe_members_and_publish(PGQ_PROBE_SCOPE_ALL);
 	else if (DatumGetInt32(arg) & PGQ_TASK_PROBE_NEXT)
-		pgq_connection_probe_run(PGQ_PROBE_SCOPE_NEXT);
+		pgq_connection_probe_members_and_publish(PGQ_PROBE_SCOPE_NEXT);
 	else if (DatumGetInt32(arg) & PGQ_TASK_PROBE_ROTATING)
-		pgq_connection_probe_run(PGQ_PROBE_SCOPE_ROTATING);
+		pgq_connection_probe_members_and_publish(PGQ_PROBE_SCOPE_ROTATING);
 	if (DatumGetInt32(arg) & PGQ_TASK_ROLLBACK_LISTS)
 		pgq_rollback_make_lists();
 
 	/* Do this last: there may be thousands of history files, and no process is waiting for it. */
 	if (pgq_is_member())
-		pgq_archive_trim_old_history_files();
+		pgq_archive_blank_out_old_history_files();
 	proc_exit(0);
 }

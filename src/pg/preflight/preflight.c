@@ -189,7 +189,7 @@ check_all_settings(const ConfigVariable *changes, char *problem)
 			!check_setting_value(setting, problem))
 			return false;
 	}
-	return pgq_preflight_check_requirements(settings, problem) &&
+	return pgq_preflight_check_setting_values(settings, problem) &&
 		pgq_preflight_check_libs_and_ssl(settings, problem);
 }
 

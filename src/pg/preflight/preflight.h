@@ -32,7 +32,7 @@ extern void pgq_request_restart(PgqRestartMode mode, const char *reason);
 
 extern void pgq_wait_until_restart_possible(const char *reason);
 
-extern bool pgq_crash_restart_is_pending(void);
+extern bool pgq_worker_must_force_crash_restart(void);
 
 extern void pgq_request_restart_discard_timelines(TimeLineID last_kept_tli, const char *reason);
 
@@ -49,17 +49,17 @@ typedef struct PgqRestartStep
 
 extern uint64 pgq_fallback_last_step_id(void);
 
-extern bool pgq_fallback_arm_for_step(const PgqRestartStep *step);
+extern bool pgq_fallback_save_settings_for_restart_step(const PgqRestartStep *step);
 
 extern bool pgq_fallback_record_step_done(const PgqRestartStep *step);
 
-extern void pgq_fallback_arm_for_next_start(void);
+extern void pgq_fallback_save_settings_for_next_start(void);
 
 extern bool pgq_fallback_record_step_skipped(const PgqRestartStep *step);
 
-extern void pgq_fallback_init(void);
+extern void pgq_fallback_begin_settings_trial_if_armed(void);
 
-extern bool pgq_fallback_covers_listen_addresses(void);
+extern bool pgq_fallback_is_testing_listen_addresses(void);
 
 extern bool pgq_fallback_is_lowering_limits(void);
 
@@ -69,17 +69,17 @@ extern bool pgq_fallback_is_lowering_limits(void);
  * nonce to 0xBACC, which is how the leader learns of the failure.
  */
 #define PGQ_NONCE_SHOWS_FALLBACK(nonce)		(((nonce) & UINT64CONST(0xFFFF)) == UINT64CONST(0xBACC))
-extern uint64 pgq_fallback_tag_boot_nonce(uint64 nonce);
+extern uint64 pgq_fallback_tag_boot_nonce_if_reverted(uint64 nonce);
 
-extern bool pgq_fallback_on_startup_failure(void);
+extern bool pgq_fallback_revert_on_startup_failure(void);
 
-extern void pgq_fallback_tick(bool healthy, bool has_leader);
+extern void pgq_fallback_disarm_or_revert_and_restart(bool healthy, bool has_leader);
 
 /* ---- individual checks used by preflight.c ----------------------------------------------- */
 
 extern bool pgq_preflight_check_binary(char *problem);
 
-extern bool pgq_preflight_check_requirements(const ConfigVariable *settings, char *problem);
+extern bool pgq_preflight_check_setting_values(const ConfigVariable *settings, char *problem);
 extern bool pgq_preflight_check_libs_and_ssl(const ConfigVariable *settings, char *problem);
 
 extern char *pgq_find_missing_listen_address(const char *listen_addresses, const char *own_address,

@@ -77,11 +77,11 @@ check_preload_libraries(const ConfigVariable *settings, char *problem)
 {
 	static const char *const lists[] = {"shared_preload_libraries", "session_preload_libraries",
 	"local_preload_libraries"};
-	const char *search_path = pgq_config_get_string(settings, "dynamic_library_path", "$libdir");
+	const char *search_path = pgq_config_get_next_start_string(settings, "dynamic_library_path", "$libdir");
 
 	for (size_t i = 0; i < lengthof(lists); i++)
 	{
-		char	   *list = pstrdup(pgq_config_get_string(settings, lists[i], ""));
+		char	   *list = pstrdup(pgq_config_get_next_start_string(settings, lists[i], ""));
 		List	   *names = NIL;
 		ListCell   *cell;
 
@@ -129,9 +129,9 @@ try_load_ssl_files(const ConfigVariable *settings)
 	for (size_t i = 0; i < lengthof(files); i++)
 	{
 		before[i] = *files[i].value;
-		*files[i].value = pstrdup(pgq_config_get_string(settings, files[i].name,
-														i == 0 ? "server.crt" :
-														i == 1 ? "server.key" : ""));
+		*files[i].value = pstrdup(pgq_config_get_next_start_string(settings, files[i].name,
+																   i == 0 ? "server.crt" :
+																   i == 1 ? "server.key" : ""));
 	}
 	usable = secure_initialize(false) == 0;
 	for (size_t i = 0; i < lengthof(files); i++)
@@ -151,8 +151,8 @@ check_ssl_files(const ConfigVariable *settings, char *problem)
 		!ssl_passphrase_command_supports_reload;
 	bool		on;
 
-	if (!parse_bool(pgq_config_get_string(settings, "ssl", "off"), &on) || !on || needs_passphrase ||
-		try_load_ssl_files(settings))
+	if (!parse_bool(pgq_config_get_next_start_string(settings, "ssl", "off"), &on) || !on ||
+		needs_passphrase || try_load_ssl_files(settings))
 		return true;
 	return pgq_because(problem, "ssl is on, and the certificate of this server or its key cannot be used");
 }

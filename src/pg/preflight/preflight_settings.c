@@ -53,7 +53,7 @@ static long read_proc_number(const char *path, const char *key);
  * receives the first problem.
  */
 bool
-pgq_preflight_check_requirements(const ConfigVariable *settings, char *problem)
+pgq_preflight_check_setting_values(const ConfigVariable *settings, char *problem)
 {
 	return check_membership_settings(settings, problem) &&
 		check_reserved_connections(settings, problem) && check_slot_settings(settings, problem) &&
@@ -71,13 +71,13 @@ pgq_preflight_check_requirements(const ConfigVariable *settings, char *problem)
 static bool
 check_membership_settings(const ConfigVariable *settings, char *problem)
 {
-	const char *libraries = pgq_config_get_string(settings, "shared_preload_libraries", "");
+	const char *libraries = pgq_config_get_next_start_string(settings, "shared_preload_libraries", "");
 	PgqReport	report;
 
 	if (strstr(libraries, "pg_quorum") == NULL)
 		return pgq_because(problem, "shared_preload_libraries is \"%.60s\", which would make it no member",
 						   libraries);
-	if (pgq_guc_check_next_start(settings, &report))
+	if (pgq_guc_next_start_allows_membership(settings, &report))
 		return true;
 	return pgq_because(problem, "%s", report.message);
 }
@@ -88,9 +88,9 @@ check_membership_settings(const ConfigVariable *settings, char *problem)
 static bool
 check_reserved_connections(const ConfigVariable *settings, char *problem)
 {
-	int			all = pgq_config_get_int(settings, "max_connections", 100);
-	int			reserved = pgq_config_get_int(settings, "superuser_reserved_connections", 3) +
-		pgq_config_get_int(settings, "reserved_connections", 0);
+	int			all = pgq_config_get_next_start_int(settings, "max_connections", 100);
+	int			reserved = pgq_config_get_next_start_int(settings, "superuser_reserved_connections", 3) +
+		pgq_config_get_next_start_int(settings, "reserved_connections", 0);
 
 	if (reserved < all)
 		return true;
@@ -104,10 +104,10 @@ check_reserved_connections(const ConfigVariable *settings, char *problem)
 static bool
 check_slot_settings(const ConfigVariable *settings, char *problem)
 {
-	const char *level = pgq_config_get_string(settings, "wal_level", "replica");
+	const char *level = pgq_config_get_next_start_string(settings, "wal_level", "replica");
 	bool		logical = pg_strcasecmp(level, "logical") == 0 ||
 		PGQ_LOGICAL_WAL_LEVEL <= WAL_LEVEL_REPLICA;
-	int			max_slots = pgq_config_get_int(settings, "max_replication_slots", 10);
+	int			max_slots = pgq_config_get_next_start_int(settings, "max_replication_slots", 10);
 	int			count = 0;
 	char		name[NAMEDATALEN] = "";
 
@@ -147,10 +147,10 @@ check_slot_settings(const ConfigVariable *settings, char *problem)
 static bool
 check_unix_socket_settings(const ConfigVariable *settings, char *problem)
 {
-	char	   *directory_list = pstrdup(pgq_config_get_string(settings, "unix_socket_directories",
+	char	   *directory_list = pstrdup(pgq_config_get_next_start_string(settings, "unix_socket_directories",
 										   DEFAULT_PGSOCKET_DIR));
-	const char *group = pgq_config_get_string(settings, "unix_socket_group", "");
-	int			mode = pgq_config_get_int(settings, "unix_socket_permissions", 0777);
+	const char *group = pgq_config_get_next_start_string(settings, "unix_socket_group", "");
+	int			mode = pgq_config_get_next_start_int(settings, "unix_socket_permissions", 0777);
 	List	   *directories = NIL;
 	ListCell   *cell;
 
@@ -178,9 +178,10 @@ check_unix_socket_settings(const ConfigVariable *settings, char *problem)
 static bool
 check_listen_addresses(const ConfigVariable *settings, char *problem)
 {
-	char	   *missing = pgq_find_missing_listen_address(pgq_config_get_string(settings, "listen_addresses", "localhost"),
-														  pgq_config_get_string(settings, "quorum.address", ""),
-														  false);
+	char	   *missing =
+		pgq_find_missing_listen_address(pgq_config_get_next_start_string(settings, "listen_addresses", "localhost"),
+										pgq_config_get_next_start_string(settings, "quorum.address", ""),
+										false);
 
 	if (missing == NULL)
 		return true;
@@ -265,13 +266,13 @@ is_local_address(const char *address, bool resolve_names)
 static bool
 check_log_file_writable(const ConfigVariable *settings, char *problem)
 {
-	const char *directory = pgq_config_get_string(settings, "log_directory", "log");
-	const char *pattern = pgq_config_get_string(settings, "log_filename", "");
+	const char *directory = pgq_config_get_next_start_string(settings, "log_directory", "log");
+	const char *pattern = pgq_config_get_next_start_string(settings, "log_filename", "");
 	char		path[MAXPGPATH];
 	char		name[MAXPGPATH];
 	pg_time_t	now = (pg_time_t) time(NULL);
 
-	if (!pgq_config_get_bool(settings, "logging_collector", false))
+	if (!pgq_config_get_next_start_bool(settings, "logging_collector", false))
 		return true;
 	strlcpy(path, directory, sizeof(path));
 	if (!pgq_file_exists(path))
@@ -314,12 +315,12 @@ extra_session_shmem_bytes(const ConfigVariable *settings)
 	};
 	double		now = MaxBackends + max_prepared_xacts;
 	double		next = now;
-	int			locks = pgq_config_get_int(settings, "max_locks_per_transaction", 64);
+	int			locks = pgq_config_get_next_start_int(settings, "max_locks_per_transaction", 64);
 
 	if (!crc_ok)
 		return 0;
 	for (int i = 0; i < (int) lengthof(parts); i++)
-		next += Max(pgq_config_get_int(settings, parts[i].name, 0), parts[i].needed) -
+		next += Max(pgq_config_get_next_start_int(settings, parts[i].name, 0), parts[i].needed) -
 			parts[i].now;
 	locks = Max(locks, control->max_locks_per_xact);
 	return next * PGQ_SHMEM_BYTES_PER_SESSION(locks) -
@@ -347,12 +348,13 @@ check_huge_pages_available(const ConfigVariable *settings, char *problem)
 	 * /proc/meminfo counts only pages of the default size, so we cannot check another
 	 * huge_page_size.
 	 */
-	if (!pgq_config_get_bool(settings, "huge_pages", false) || size <= 0 || now <= 0 ||
-		pgq_config_get_int(settings, "huge_page_size", 0) != 0)
+	if (!pgq_config_get_next_start_bool(settings, "huge_pages", false) || size <= 0 || now <= 0 ||
+		pgq_config_get_next_start_int(settings, "huge_page_size", 0) != 0)
 		return true;
 	if (read_proc_number("/proc/self/status", "HugetlbPages:") > 0)
 		available += now;
-	(void) parse_int(pgq_config_get_string(settings, "shared_buffers", ""), &buffers, GUC_UNIT_BLOCKS, NULL);
+	(void) parse_int(pgq_config_get_next_start_string(settings, "shared_buffers", ""), &buffers, GUC_UNIT_BLOCKS,
+					 NULL);
 	extra_bytes = ((double) buffers - NBuffers) * BLCKSZ +
 		extra_session_shmem_bytes(settings);
 	needed = now + (long) ceil(extra_bytes / size);

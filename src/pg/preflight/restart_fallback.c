@@ -149,7 +149,7 @@ pgq_fallback_last_step_id(void)
  * written.
  */
 bool
-pgq_fallback_arm_for_step(const PgqRestartStep *step)
+pgq_fallback_save_settings_for_restart_step(const PgqRestartStep *step)
 {
 	return write_fallback_file(step, FALLBACK_ARMED, pgq_config_list_pending_restart());
 }
@@ -173,7 +173,7 @@ pgq_fallback_record_step_done(const PgqRestartStep *step)
  * limit" as INT_MAX, because release 1.2 would read 0 as an immediate timeout.
  */
 void
-pgq_fallback_arm_for_next_start(void)
+pgq_fallback_save_settings_for_next_start(void)
 {
 	PgqRestartStep step = {.step_id = pgq_fallback_last_step_id(), .timeout_s = INT_MAX};
 	ConfigVariable *saved_settings = pgq_config_list_pending_restart();
@@ -205,7 +205,7 @@ pgq_fallback_record_step_skipped(const PgqRestartStep *step)
  * standby refuses values below the primary's.
  */
 void
-pgq_fallback_init(void)
+pgq_fallback_begin_settings_trial_if_armed(void)
 {
 	FallbackFile saved;
 
@@ -232,7 +232,7 @@ pgq_fallback_init(void)
  * tell (see PGQ_NONCE_SHOWS_FALLBACK()).
  */
 uint64
-pgq_fallback_tag_boot_nonce(uint64 nonce)
+pgq_fallback_tag_boot_nonce_if_reverted(uint64 nonce)
 {
 	return settings_reverted ? (nonce & ~UINT64CONST(0xFFFF)) | UINT64CONST(0xBACC) : nonce;
 }
@@ -242,7 +242,7 @@ pgq_fallback_tag_boot_nonce(uint64 nonce)
  * be reverted if the startup fails.
  */
 bool
-pgq_fallback_covers_listen_addresses(void)
+pgq_fallback_is_testing_listen_addresses(void)
 {
 	return testing_listen_addresses;
 }
@@ -347,7 +347,7 @@ reapply_new_settings(void)
  * used reverted settings, the new ones are restored and false is returned.
  */
 bool
-pgq_fallback_on_startup_failure(void)
+pgq_fallback_revert_on_startup_failure(void)
 {
 	if (settings_reverted)
 		reapply_new_settings();
@@ -430,7 +430,7 @@ has_replay_advanced(void)
  * Called by the quorum worker once a second.
  */
 void
-pgq_fallback_tick(bool healthy, bool has_leader)
+pgq_fallback_disarm_or_revert_and_restart(bool healthy, bool has_leader)
 {
 	static int	waited = 0;
 	static bool begun = false;

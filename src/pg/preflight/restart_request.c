@@ -41,7 +41,7 @@ static bool crash_restart_pending = false;
  * server.
  */
 bool
-pgq_crash_restart_is_pending(void)
+pgq_worker_must_force_crash_restart(void)
 {
 	return crash_restart_pending;
 }
@@ -83,7 +83,7 @@ pgq_wait_until_restart_possible(const char *reason)
 		uint64		recheck_at = pgq_now_mono() + RECHECK_INTERVAL_US;
 
 		pg_atomic_write_u32(&pgq_shared->replay_awaits_restart, 1);
-		pgq_shmem_set_notice(problem);
+		pgq_shmem_set_status_problem(problem);
 		if (strcmp(problem, last_problem) != 0)
 			ereport(WARNING,
 					(errmsg("quorum: this server replays no WAL until it can restart: %s", reason),

@@ -3,7 +3,8 @@
  *	  Declarations for WAL records that need extra handling during replay.
  *
  * These functions run in the startup process, before or after PostgreSQL's redo function for a
- * record.  The exception is pgq_redo_dbcopy_prepare_for_rewind(), which runs in the postmaster.
+ * record.  The exception is pgq_redo_dbcopy_record_dirs_before_rewind(), which runs in the
+ * postmaster.
  */
 #ifndef PGQ_REDO_H
 #define PGQ_REDO_H
@@ -15,7 +16,7 @@
 
 extern bool pgq_redo_dbcopy_should_skip(XLogReaderState *record);
 
-extern void pgq_redo_dbcopy_prepare_for_rewind(XLogRecPtr source_end);
+extern void pgq_redo_dbcopy_record_dirs_before_rewind(XLogRecPtr source_end);
 
 /* ---- redo_dbcopy.c ------------------------------------------------------- */
 
@@ -24,7 +25,7 @@ extern void pgq_redo_dbcopy_force_restartpoint(XLogReaderState *record);
 
 /* ---- redo_dropdb.c ---------------------------------------------------- */
 
-extern void pgq_redo_dropdb_release_synced_slots(XLogReaderState *record);
+extern void pgq_redo_dropdb_kill_synced_slot_holders(XLogReaderState *record);
 
 /* ---- redo_locks.c ----------------------------------------------------- */
 

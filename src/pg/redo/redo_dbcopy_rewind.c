@@ -58,7 +58,7 @@ static void record_database_paths(const char *directory);
  * still unmodified and in the data directory.
  */
 void
-pgq_redo_dbcopy_prepare_for_rewind(XLogRecPtr source_end)
+pgq_redo_dbcopy_record_dirs_before_rewind(XLogRecPtr source_end)
 {
 	DIR		   *tablespaces = opendir(PGQ_TABLESPACES);
 	struct dirent *entry;

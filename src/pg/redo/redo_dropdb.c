@@ -73,7 +73,7 @@ terminate_database_sessions(Oid database)
  * record.
  */
 void
-pgq_redo_dropdb_release_synced_slots(XLogReaderState *record)
+pgq_redo_dropdb_kill_synced_slot_holders(XLogReaderState *record)
 {
 	uint64		until = pgq_now_mono() + TERMINATE_TIMEOUT_US;
 	pid_t		signaled_pid = 0;

@@ -29,10 +29,11 @@
 #include "net/clock.h"
 #include "redo.h"
 
-#define POLL_US				10000
+#define POLL_US					10000
 #define TERMINATE_TIMEOUT_US	UINT64CONST(10000000)	/* total wait for sessions to exit */
-#define RECOUNT_INTERVAL_US	UINT64CONST(1000000)	/* after a failure, fail fast for this long */
-#define WARNING_INTERVAL_US	UINT64CONST(60000000)
+#define RECOUNT_INTERVAL_US		UINT64CONST(1000000)	/* after a failure, fail fast for this
+														 * long */
+#define WARNING_INTERVAL_US		UINT64CONST(60000000)
 
 /*
  * Acquire a session-level AccessExclusiveLock.  While the lock table is full, terminate the session

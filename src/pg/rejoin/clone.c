@@ -143,9 +143,10 @@ is_leader_confirmed(const PgqJournal *journal, char *why)
 	static PgqSource leader;
 	PgqSourceInfo facts = {.require_quorum = true};
 
-	if (!pgq_source_init(&leader, journal->source_name, journal->source_host, journal->source_port))
+	if (!pgq_rejoin_peer_init_conninfo(&leader, journal->source_name, journal->source_host,
+									   journal->source_port))
 		return pgq_because(why, "%s", leader.conninfo_error);
-	return pgq_source_probe(&leader, &facts, why) != PGQ_SOURCE_NO_LEADER;
+	return pgq_rejoin_peer_query_leader_status(&leader, &facts, why) != PGQ_SOURCE_NO_LEADER;
 }
 
 /*
@@ -194,12 +195,12 @@ find_leader(PgqJournal *journal, const QuorumHardState *hard, QuorumTerm oldest,
 
 		if (member->id == hard->node_id || member->pg_port == 0)
 			continue;
-		if (!pgq_source_init(&source, member->name, member->host, member->pg_port))
+		if (!pgq_rejoin_peer_init_conninfo(&source, member->name, member->host, member->pg_port))
 		{
 			strlcpy(why, source.conninfo_error, QUORUM_REASON_SIZE);
 			return false;
 		}
-		if (pgq_source_probe(&source, &facts, said) == PGQ_SOURCE_NO_LEADER)
+		if (pgq_rejoin_peer_query_leader_status(&source, &facts, said) == PGQ_SOURCE_NO_LEADER)
 		{
 			int			its = facts.is_standby ? 0 : member->id == journal->source ? 2 : 1;
 
@@ -316,8 +317,9 @@ pgq_clone(PgqJournal *journal, const QuorumHardState *hard, PgqCloneLinks *linke
 		return false;
 
 	/* The leader then retains the WAL that follows the copy, whichever member is copied. */
-	if (pgq_source_init(&leader, journal->source_name, journal->source_host, journal->source_port))
-		pgq_source_drop_lost_slot(&leader, hard->node_id);
+	if (pgq_rejoin_peer_init_conninfo(&leader, journal->source_name, journal->source_host,
+									  journal->source_port))
+		pgq_rejoin_peer_drop_slot_if_wal_lost(&leader, hard->node_id);
 	for (int i = 0; i < sources.count; i++)
 	{
 		if (clone_member(journal, hard, sources.members[i], linked, why))
@@ -347,13 +349,13 @@ clone_member(PgqJournal *journal, const QuorumHardState *hard, const QuorumMembe
 	int			count = 0;
 	bool		no_room;
 
-	if (!pgq_source_init(&source, member->name, member->host, member->pg_port))
+	if (!pgq_rejoin_peer_init_conninfo(&source, member->name, member->host, member->pg_port))
 		return pgq_because(why, "%s", source.conninfo_error);
 	if (!is_leader)
 		pgq_source_allow_standby(&source);
 
 	/* Each member may have its tablespaces at other paths. */
-	if (pgq_source_probe(&source, &facts, why) == PGQ_SOURCE_NO_LEADER &&
+	if (pgq_rejoin_peer_query_leader_status(&source, &facts, why) == PGQ_SOURCE_NO_LEADER &&
 		(is_leader || !facts.is_standby))
 		return false;
 	if (!clear_copy(linked))
@@ -399,7 +401,7 @@ copy(const PgqSource *source, const char **arguments, int count, bool *no_space,
 	memcpy(arguments + count, fixed, sizeof(fixed));
 	strlcpy(why, "the copy could not be made", QUORUM_REASON_SIZE);
 	told.program = "pg_basebackup";
-	if (!pgq_source_run_program(source, told.program, arguments, note_line, &told))
+	if (!pgq_rejoin_peer_run_copy_program(source, told.program, arguments, note_line, &told))
 	{
 		*no_space = told.no_space;
 		return false;

@@ -87,11 +87,12 @@ is_usable_standby(const QuorumMember *member, QuorumTerm term)
 	static PgqSource source;
 	StandbyPosition position = {0};
 
-	return pgq_source_init(&source, member->name, member->host, member->pg_port) &&
+	return pgq_rejoin_peer_init_conninfo(&source, member->name, member->host, member->pg_port) &&
 		pgq_source_query(&source, STANDBY_SQL, "IDENTIFY_SYSTEM", parse_position_line, &position) &&
 		position.system_identifier == GetSystemIdentifier() && position.tli == term &&
 		position.replayed != InvalidXLogRecPtr &&
-		position.replayed + QUORUM_UPSTREAM_MAX_LAG_BYTES >= pgq_source_last_insert_lsn() &&
+		position.replayed +
+		QUORUM_UPSTREAM_MAX_LAG_BYTES >= pgq_rejoin_peer_last_probed_insert_lsn() &&
 		!has_damage(&source, ANY_DAMAGE);
 }
 
@@ -139,8 +140,9 @@ pgq_clone_leader_is_damaged(const PgqJournal *journal)
 {
 	static PgqSource source;
 
-	return pgq_source_init(&source, journal->source_name, journal->source_host,
-						   journal->source_port) && has_damage(&source, DATA_FILE_DAMAGE);
+	return pgq_rejoin_peer_init_conninfo(&source, journal->source_name, journal->source_host,
+										 journal->source_port) &&
+		has_damage(&source, DATA_FILE_DAMAGE);
 }
 
 /*

@@ -83,7 +83,8 @@ pgq_clone_verify_backup(const PgqJournal *journal, const QuorumHardState *hard,
 	bool		valid;
 
 	backup = (RestoredBackup) {.journal = journal, .hard = hard, .why = why};
-	if (!pgq_source_init(&leader, journal->source_name, journal->source_host, journal->source_port))
+	if (!pgq_rejoin_peer_init_conninfo(&leader, journal->source_name, journal->source_host,
+									   journal->source_port))
 		return pgq_because(why, "%s", leader.conninfo_error);
 	valid = check_control_file() && read_backup_label() && check_directories() &&
 		check_manifest() && load_leader_history(&leader, &history_text) &&
@@ -92,7 +93,7 @@ pgq_clone_verify_backup(const PgqJournal *journal, const QuorumHardState *hard,
 		nftw(PGQ_PARKED_DATA "/global", check_file, 16, FTW_PHYS) == 0 &&
 		nftw(PGQ_PARKED_DATA "/base", check_file, 16, FTW_PHYS) == 0;
 	if (valid)
-		pgq_source_drop_lost_slot(&leader, hard->node_id);
+		pgq_rejoin_peer_drop_slot_if_wal_lost(&leader, hard->node_id);
 	free(backup.history.parts);
 	return valid;
 }
@@ -245,7 +246,7 @@ load_leader_history(const PgqSource *leader, StringInfo text)
 {
 	PgqSourceInfo info = {.history = text};
 	char		reason[QUORUM_REASON_SIZE];
-	PgqSourceStatus status = pgq_source_probe(leader, &info, reason);
+	PgqSourceStatus status = pgq_rejoin_peer_query_leader_status(leader, &info, reason);
 
 	if (status == PGQ_SOURCE_NO_LEADER || status == PGQ_SOURCE_QUERY_FAILED)
 		return pgq_because(backup.why, "%s", reason);
@@ -370,7 +371,7 @@ static bool
 check_later_wal(const PgqSource *leader)
 {
 	return pgq_restore_command[0] != '\0' ||
-		pgq_source_has_segment(leader, backup.tli, backup.end_lsn - 1) ||
+		pgq_rejoin_peer_has_wal_segment(leader, backup.tli, backup.end_lsn - 1) ||
 		pgq_because(backup.why, "%s no longer has the WAL since the backup, and quorum.restore_command is not set",
 					leader->name);
 }

@@ -15,7 +15,7 @@
  * longer than a leader lease.  The deputy is therefore started when the worker exits, and survives
  * the postmaster's exec.
  *
- * All functions except pgq_deputy_is_installed() run in the postmaster.
+ * All functions except pgq_stand_in_voter_is_installed() run in the postmaster.
  */
 #include "postgres.h"
 
@@ -57,7 +57,7 @@ static void make_state_file_durable(void);
  * when it decides whether to allow a rewind (rule W8).
  */
 bool
-pgq_deputy_is_installed(void)
+pgq_stand_in_voter_is_installed(void)
 {
 	char		path[MAXPGPATH];
 
@@ -70,13 +70,13 @@ pgq_deputy_is_installed(void)
  * at the next in-place restart.  Called from _PG_init() in the postmaster.
  */
 void
-pgq_deputy_init(void)
+pgq_stand_in_voter_stop_old_and_arm_next(void)
 {
 	const char *inherited_pid = getenv(DEPUTY_PID_ENV);
 
 	if (inherited_pid != NULL)
 		deputy_pid = atoi(inherited_pid);
-	pgq_deputy_stop();
+	pgq_stand_in_voter_stop();
 	on_proc_exit(stop_deputy_at_exit, 0);
 	pgq_log_watch_register(PGQ_LOG_EVENT_FAST_SHUTDOWN, on_shutdown_started);
 	pgq_log_watch_register(PGQ_LOG_EVENT_CHILD_EXITED, start_deputy_on_worker_exit);
@@ -109,7 +109,7 @@ start_deputy_on_worker_exit(const char *message)
 		return;
 	pg_atomic_write_u64(&pgq_shared->fence_term, PG_UINT32_MAX);
 	pg_memory_barrier();
-	pgq_deputy_start();
+	pgq_stand_in_voter_start();
 }
 
 /*
@@ -118,7 +118,7 @@ start_deputy_on_worker_exit(const char *message)
  * postmaster while there is no quorum worker.
  */
 void
-pgq_deputy_start(void)
+pgq_stand_in_voter_start(void)
 {
 	PgqReport	report;
 	char		path[MAXPGPATH];
@@ -140,7 +140,7 @@ pgq_deputy_start(void)
 	 * elections with them, so the deputy, which stands in for it, must not either.
 	 */
 	if (deputy_pid != 0 || !pgq_program_find(DEPUTY_PROGRAM, path) ||
-		!pgq_guc_check_current(&report))
+		!pgq_guc_current_values_allow_membership(&report))
 		return;
 	fflush(NULL);
 	deputy_pid = fork();
@@ -161,7 +161,7 @@ pgq_deputy_start(void)
  * the member's state file.
  */
 void
-pgq_deputy_stop(void)
+pgq_stand_in_voter_stop(void)
 {
 	pid_t		ended;
 	int			status = -1;	/* stays -1 if the postmaster has already reaped the deputy */
@@ -200,7 +200,7 @@ stop_deputy_at_exit(int code, Datum arg)
 	(void) code;
 	(void) arg;
 	if (MyProcPid == PostmasterPid)
-		pgq_deputy_stop();
+		pgq_stand_in_voter_stop();
 }
 
 /*

@@ -58,7 +58,7 @@ pgq_fork_point_find(PgqJournal *journal, const char *history_text, char *reason)
  * forever between streaming and rejoining.
  */
 bool
-pgq_fork_point_wal_is_prefix(const PgqJournal *journal)
+pgq_local_wal_is_prefix_of_leader_history(const PgqJournal *journal)
 {
 	QuorumWalPos needed = pgq_data_needed_log();
 

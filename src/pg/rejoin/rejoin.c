@@ -118,9 +118,9 @@ pgq_rejoin_boot(void)
 	if (!pgq_program_lock(PGQ_REJOIN_LOCK))
 		refuse_to_start("the lock of the rewind could not be taken");
 	if (journal.phase != PGQ_REJOIN_PLACED)
-		pgq_deputy_start();
+		pgq_stand_in_voter_start();
 	carry_out(&journal, &hard);
-	pgq_deputy_stop();
+	pgq_stand_in_voter_stop();
 	pgq_program_unlock();
 }
 
@@ -303,14 +303,15 @@ needs_no_clone(PgqJournal *journal)
 	static PgqSource source;
 	char		why[QUORUM_REASON_SIZE];
 
-	if (!pgq_source_wait_until_ready(journal, &source_history, NULL, NULL, why) ||
+	if (!pgq_rejoin_peer_wait_until_ready_leader(journal, &source_history, NULL, NULL, why) ||
 		!pgq_fork_point_find(journal, source_history.data, why))
 		return false;
-	if (pgq_fork_point_wal_is_prefix(journal) &&
+	if (pgq_local_wal_is_prefix_of_leader_history(journal) &&
 		!pgq_clone_is_requested_by_operator() && !pgq_damage_get(PGQ_DAMAGE_WAL, NULL) &&
-		pgq_source_init(&source, journal->source_name, journal->source_host,
-						 journal->source_port) &&
-		pgq_source_has_segment(&source, pgq_fork_point_next_segment_tli(journal), journal->end.lsn))
+		pgq_rejoin_peer_init_conninfo(&source, journal->source_name, journal->source_host,
+									   journal->source_port) &&
+		pgq_rejoin_peer_has_wal_segment(&source, pgq_fork_point_next_segment_tli(journal),
+										journal->end.lsn))
 		return true;
 	if (!pgq_parking_has_wal())
 		(void) pgq_parking_save(journal->fork.lsn, journal->end.lsn);
@@ -361,7 +362,8 @@ examine(PgqJournal *journal, const QuorumHardState *hard)
 	pgq_parking_clean();
 	if (!pgq_controlfile_is_clean_shutdown(DataDir))
 		strlcpy(why, "the server was not shut down cleanly", sizeof(why));
-	else if (!pgq_source_wait_until_ready(journal, &source_history, &tablespaces, &asked, why))
+	else if (!pgq_rejoin_peer_wait_until_ready_leader(journal, &source_history, &tablespaces,
+													  &asked, why))
 	{
 		if (!asked)
 			pgq_journal_record_unreachable(journal);
@@ -372,7 +374,7 @@ examine(PgqJournal *journal, const QuorumHardState *hard)
 	else if (pgq_clone_leader_is_damaged(journal) &&
 			 pgq_clone_list_sources(journal, hard, &sources, why))
 		snprintf(why, sizeof(why), "the leader %s is damaged", journal->source_name);	/* W10 */
-	else if (!pgq_source_accepts_rewind_connection(journal, why))
+	else if (!pgq_rejoin_peer_accepts_rewind_connection(journal, why))
 		pgq_journal_record_unreachable(journal);
 	else
 	{
@@ -403,7 +405,7 @@ park(PgqJournal *journal)
 		return give_up(journal, PGQ_REJOIN_FAILED, "its WAL could not be copied aside");
 	if (!pgq_parking_has_wal() && pgq_rollback_keep_size > 0)
 		pgq_parking_save_end(journal->fork.lsn, journal->end.lsn);
-	pgq_redo_dbcopy_prepare_for_rewind(pgq_source_last_insert_lsn());
+	pgq_redo_dbcopy_record_dirs_before_rewind(pgq_rejoin_peer_last_probed_insert_lsn());
 	enter(journal, PGQ_REJOIN_PARKING);
 	if (pgq_parking_away())
 		return PGQ_REJOIN_REWINDING;
@@ -451,7 +453,7 @@ rewind_parked(PgqJournal *journal, QuorumHardState *hard, bool interrupted)
 		enter(journal, PGQ_REJOIN_REWINDING);
 		interrupted = true;
 		if (told.disk_full ||
-			(!told.connected && !pgq_source_accepts_rewind_connection(journal, why)))
+			(!told.connected && !pgq_rejoin_peer_accepts_rewind_connection(journal, why)))
 			i--;				/* the wait goes on */
 		if (told.permanent_failure)
 			break;
@@ -506,7 +508,7 @@ wait_for_source(PgqJournal *journal, QuorumHardState *hard)
 				sizeof(journal->reason));
 		return false;
 	}
-	while (!pgq_source_wait_until_ready(journal, NULL, NULL, NULL, why))
+	while (!pgq_rejoin_peer_wait_until_ready_leader(journal, NULL, NULL, NULL, why))
 	{
 		if (someone_else_leads(journal, hard, journal->reason))
 			return false;
@@ -535,8 +537,8 @@ someone_else_leads(const PgqJournal *journal, const QuorumHardState *hard, char 
 		PgqSourceInfo facts = {0};
 
 		if (member->id == hard->node_id || member->pg_port == 0 ||
-			!pgq_source_init(&source, member->name, member->host, member->pg_port) ||
-			pgq_source_probe(&source, &facts, answer) == PGQ_SOURCE_NO_LEADER ||
+			!pgq_rejoin_peer_init_conninfo(&source, member->name, member->host, member->pg_port) ||
+			pgq_rejoin_peer_query_leader_status(&source, &facts, answer) == PGQ_SOURCE_NO_LEADER ||
 			facts.term <= journal->term)
 			continue;
 		snprintf(why, QUORUM_REASON_SIZE,
@@ -585,7 +587,7 @@ enter(PgqJournal *journal, PgqRejoinPhase phase)
 {
 	journal->phase = phase;
 	if (!is_under_way(journal))
-		pgq_deputy_stop();		/* the next boot would not wait for its lock */
+		pgq_stand_in_voter_stop();		/* the next boot would not wait for its lock */
 	if (!pgq_full_disk_retry_journal_write(journal))
 		refuse_to_start("the journal of the rewind could not be written");
 }

@@ -164,19 +164,19 @@ extern bool pgq_rewind_fetch_segment(const PgqJournal *journal, const QuorumHard
 
 /* ---- deputy.c ---------------------------------------------------------- */
 
-extern bool pgq_deputy_is_installed(void);
+extern bool pgq_stand_in_voter_is_installed(void);
 
-extern void pgq_deputy_init(void);
+extern void pgq_stand_in_voter_stop_old_and_arm_next(void);
 
-extern void pgq_deputy_start(void);
+extern void pgq_stand_in_voter_start(void);
 
-extern void pgq_deputy_stop(void);
+extern void pgq_stand_in_voter_stop(void);
 
 /* ---- fork_point.c ------------------------------------------------------ */
 
 extern bool pgq_fork_point_find(PgqJournal *journal, const char *history_text, char *reason);
 
-extern bool pgq_fork_point_wal_is_prefix(const PgqJournal *journal);
+extern bool pgq_local_wal_is_prefix_of_leader_history(const PgqJournal *journal);
 
 extern TimeLineID pgq_fork_point_next_segment_tli(const PgqJournal *journal);
 
@@ -202,19 +202,20 @@ extern void pgq_rejoin_boot(void);
 
 /* ---- rejoin_request.c --------------------------------------------------------- */
 
-extern bool pgq_rejoin_request(const QuorumMember *source, QuorumTerm term, char *reason);
+extern bool pgq_rejoin_restart_for_rewind_or_clone(const QuorumMember *source, QuorumTerm term,
+												   char *reason);
 
 extern bool pgq_rejoin_can_rewind(char *reason);
 
-extern bool pgq_rejoin_should_probe_source(void);
+extern bool pgq_rejoin_should_probe_leader(void);
 
 extern bool pgq_rejoin_is_requested(void);
 
 extern bool pgq_rejoin_awaits_verification(void);
 
-extern void pgq_rejoin_finish(QuorumTerm term);
+extern void pgq_rejoin_mark_success_and_clean_up(QuorumTerm term);
 
-extern void pgq_rejoin_record_history(void);
+extern void pgq_rejoin_write_pending_history_entry(void);
 
 /* ---- reserved_connection.c -------------------------------------------------------- */
 
@@ -328,7 +329,7 @@ typedef struct PgqSource
 	char		conninfo_error[QUORUM_REASON_SIZE];	/* set if quorum.conninfo cannot be used */
 } PgqSource;
 
-/* Result of pgq_source_probe(). */
+/* Result of pgq_rejoin_peer_query_leader_status(). */
 typedef enum PgqSourceStatus
 {
 	PGQ_SOURCE_NO_LEADER,		/* the member did not respond, or is a standby */
@@ -339,8 +340,9 @@ typedef enum PgqSourceStatus
 } PgqSourceStatus;
 
 /*
- * Input and output of pgq_source_probe(), which queries the source server of a rewind or clone.
- * Everything is fetched at once, because each query costs a psql process and a connection.
+ * Input and output of pgq_rejoin_peer_query_leader_status(), which queries the source server of a
+ * rewind or clone.  Everything is fetched at once, because each query costs a psql process and a
+ * connection.
  */
 typedef struct PgqSourceInfo
 {
@@ -354,7 +356,8 @@ typedef struct PgqSourceInfo
 	StringInfo	history;		/* if not NULL, receives its current timeline history file */
 } PgqSourceInfo;
 
-extern bool pgq_source_init(PgqSource *source, const char *name, const char *host, uint16 port);
+extern bool pgq_rejoin_peer_init_conninfo(PgqSource *source, const char *name, const char *host,
+										  uint16 port);
 
 extern void pgq_source_allow_standby(PgqSource *source);
 
@@ -363,31 +366,34 @@ extern bool pgq_source_query(const PgqSource *source, const char *sql, const cha
 
 extern bool pgq_source_is_readable(const PgqSource *source, char *reason);
 
-extern bool pgq_source_run_program(const PgqSource *source, const char *program,
-								   const char *const *arguments, PgqProgramLineCallback line,
-								   void *arg);
+extern bool pgq_rejoin_peer_run_copy_program(const PgqSource *source, const char *program,
+											 const char *const *arguments,
+											 PgqProgramLineCallback line, void *arg);
 
-extern PgqSourceStatus pgq_source_probe(const PgqSource *source, PgqSourceInfo *info, char *reason);
+extern PgqSourceStatus pgq_rejoin_peer_query_leader_status(const PgqSource *source,
+														   PgqSourceInfo *info, char *reason);
 
-extern bool pgq_source_wait_until_ready(const PgqJournal *journal, StringInfo history,
-										PgqLinks *tablespaces, bool *reached, char *reason);
+extern bool pgq_rejoin_peer_wait_until_ready_leader(const PgqJournal *journal, StringInfo history,
+													PgqLinks *tablespaces, bool *reached,
+													char *reason);
 
-extern XLogRecPtr pgq_source_last_insert_lsn(void);
+extern XLogRecPtr pgq_rejoin_peer_last_probed_insert_lsn(void);
 
-extern bool pgq_source_accepts_connection(const PgqSource *source, char *reason);
+extern bool pgq_rejoin_peer_accepts_sql_connection(const PgqSource *source, char *reason);
 
-extern bool pgq_source_accepts_rewind_connection(const PgqJournal *journal, char *reason);
+extern bool pgq_rejoin_peer_accepts_rewind_connection(const PgqJournal *journal, char *reason);
 
-extern bool pgq_source_fetch_segment(const PgqSource *source, const char *directory,
-									 const char *segment, bool *reached, char *reason);
+extern bool pgq_rejoin_peer_fetch_wal_segment(const PgqSource *source, const char *directory,
+											  const char *segment, bool *reached, char *reason);
 
-extern bool pgq_source_allows_replication(const PgqSource *source, char *reason);
+extern bool pgq_rejoin_peer_accepts_repl_connection(const PgqSource *source, char *reason);
 
-extern void pgq_source_log_follow_failure(const PgqSource *source, const char *reason);
+extern void pgq_write_stream_failure_to_leader_log(const PgqSource *source, const char *reason);
 
-extern bool pgq_source_has_segment(const PgqSource *source, TimeLineID tli, XLogRecPtr lsn);
+extern bool pgq_rejoin_peer_has_wal_segment(const PgqSource *source, TimeLineID tli,
+											XLogRecPtr lsn);
 
-extern void pgq_source_drop_lost_slot(const PgqSource *source, QuorumNodeId id);
+extern void pgq_rejoin_peer_drop_slot_if_wal_lost(const PgqSource *source, QuorumNodeId id);
 
 /* ---- written_alone.c --------------------------------------------------- */
 

@@ -98,7 +98,7 @@ journal_may_be_on_disk(const PgqJournal *journal)
  * is cheap.
  */
 bool
-pgq_rejoin_request(const QuorumMember *source, QuorumTerm term, char *reason)
+pgq_rejoin_restart_for_rewind_or_clone(const QuorumMember *source, QuorumTerm term, char *reason)
 {
 	PgqJournal	journal;
 	PgqJournal	last = {0};
@@ -243,7 +243,7 @@ unreachable_retry_delay_ms(const PgqJournal *last)
  * line to the leader's server log.
  */
 bool
-pgq_rejoin_should_probe_source(void)
+pgq_rejoin_should_probe_leader(void)
 {
 	static uint64 next = 0;
 	static uint64 pause = 0;
@@ -340,8 +340,8 @@ plan_retry_or_clone(PgqJournal *journal, const PgqJournal *last, char *reason)
 }
 
 /*
- * Return true if a rewind or clone is in place, but pgq_rejoin_finish() has not confirmed it yet.
- * Cheap once the result is false.
+ * Return true if a rewind or clone is in place, but pgq_rejoin_mark_success_and_clean_up() has not
+ * confirmed it yet.  Cheap once the result is false.
  */
 bool
 pgq_rejoin_awaits_verification(void)
@@ -370,7 +370,7 @@ pgq_rejoin_awaits_verification(void)
  * that recovery is consistent, or when the member has started to accept commits as the leader.
  */
 void
-pgq_rejoin_finish(QuorumTerm term)
+pgq_rejoin_mark_success_and_clean_up(QuorumTerm term)
 {
 	PgqJournal	journal;
 	long		seconds;
@@ -390,7 +390,7 @@ pgq_rejoin_finish(QuorumTerm term)
 			(errmsg("quorum: %s and %s in term %u, %.0f ms", history_event_name(&journal),
 					RecoveryInProgress() ? "following" : "leading", term, pending_history.ms)));
 	before_shmem_exit(write_history_at_exit, (Datum) 0);
-	pgq_rejoin_record_history();
+	pgq_rejoin_write_pending_history_entry();
 }
 
 static const char *
@@ -405,7 +405,7 @@ history_event_name(const PgqJournal *journal)
  * LIST_WAIT_US until the list of lost transactions is built.
  */
 void
-pgq_rejoin_record_history(void)
+pgq_rejoin_write_pending_history_entry(void)
 {
 	char		id[PGQ_ROLLBACK_ID_SIZE];
 

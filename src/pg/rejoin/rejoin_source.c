@@ -145,7 +145,7 @@ static XLogRecPtr last_insert_lsn = InvalidXLogRecPtr;
  * Returns false, with source->conninfo_error set, if quorum.conninfo cannot be used.
  */
 bool
-pgq_source_init(PgqSource *source, const char *name, const char *host, uint16 port)
+pgq_rejoin_peer_init_conninfo(PgqSource *source, const char *name, const char *host, uint16 port)
 {
 	static PgqDatabaseList databases;
 	PgqConninfo *conninfo = &source->conninfo;
@@ -154,7 +154,7 @@ pgq_source_init(PgqSource *source, const char *name, const char *host, uint16 po
 
 	strlcpy(source->name, name, sizeof(source->name));
 	source->may_be_standby = false;
-	pgq_database_list_load(&databases, last_database);
+	pgq_database_list_load_candidates(&databases, last_database);
 	pgq_conninfo_build_start(conninfo, &source->secrets);
 	if (source->secrets.service[0] != '\0')
 	{
@@ -258,7 +258,8 @@ append_service_section(const char *path, const char *service, PgqConninfoSecrets
 }
 
 /*
- * Let the programs that copy from this source accept a standby.  Call after pgq_source_init().
+ * Let the programs that copy from this source accept a standby.  Call after
+ * pgq_rejoin_peer_init_conninfo().
  */
 void
 pgq_source_allow_standby(PgqSource *source)
@@ -273,8 +274,9 @@ pgq_source_allow_standby(PgqSource *source)
  * Returns true if the program succeeded.
  */
 bool
-pgq_source_run_program(const PgqSource *source, const char *program, const char *const *arguments,
-					   PgqProgramLineCallback line, void *arg)
+pgq_rejoin_peer_run_copy_program(const PgqSource *source, const char *program,
+								 const char *const *arguments, PgqProgramLineCallback line,
+								 void *arg)
 {
 	PgqProgramServer server = {
 		.secrets = &source->secrets,
@@ -291,7 +293,7 @@ source_is_still_leader(const void *source)
 	PgqSourceInfo info = {0};
 	char		reason[QUORUM_REASON_SIZE];
 
-	return pgq_source_probe(source, &info, reason) != PGQ_SOURCE_NO_LEADER;
+	return pgq_rejoin_peer_query_leader_status(source, &info, reason) != PGQ_SOURCE_NO_LEADER;
 }
 
 static bool
@@ -300,7 +302,8 @@ source_responds(const void *source)
 	PgqSourceInfo info = {0};
 	char		reason[QUORUM_REASON_SIZE];
 
-	return pgq_source_probe(source, &info, reason) != PGQ_SOURCE_NO_LEADER || info.is_standby;
+	return pgq_rejoin_peer_query_leader_status(source, &info, reason) != PGQ_SOURCE_NO_LEADER ||
+		info.is_standby;
 }
 
 /*
@@ -314,7 +317,7 @@ source_responds(const void *source)
  * it soon restarts as a standby, which aborts any copy from it (hazard H70).
  */
 PgqSourceStatus
-pgq_source_probe(const PgqSource *source, PgqSourceInfo *info, char *reason)
+pgq_rejoin_peer_query_leader_status(const PgqSource *source, PgqSourceInfo *info, char *reason)
 {
 	static PgqDatabaseList databases;
 	const char *other = NULL;	/* first database that works, but lacks the privileges for
@@ -325,7 +328,7 @@ pgq_source_probe(const PgqSource *source, PgqSourceInfo *info, char *reason)
 	bool		query_failed = false;
 
 	reason[0] = '\0';
-	pgq_database_list_load(&databases, last_database);
+	pgq_database_list_load_candidates(&databases, last_database);
 	for (int i = 0; i < databases.count && pgq_now_mono() - started_at < DATABASE_SEARCH_US; i++)
 	{
 		if (probe_via_database(source, databases.names[i], info, message))
@@ -410,23 +413,23 @@ probe_via_database(const PgqSource *source, const char *dbname, PgqSourceInfo *i
  * *reached is set to whether it responded as a leader.  All three may be NULL.
  */
 bool
-pgq_source_wait_until_ready(const PgqJournal *journal, StringInfo history, PgqLinks *tablespaces,
-							bool *reached, char *reason)
+pgq_rejoin_peer_wait_until_ready_leader(const PgqJournal *journal, StringInfo history,
+										PgqLinks *tablespaces, bool *reached, char *reason)
 {
 	static PgqSource source;
 	PgqSourceInfo info = {.history = history, .tablespaces = tablespaces};
 	PgqSourceStatus answer;
 	int			failures = 0;
 
-	if (!pgq_source_init(&source, journal->source_name, journal->source_host,
-						 journal->source_port))
+	if (!pgq_rejoin_peer_init_conninfo(&source, journal->source_name, journal->source_host,
+									   journal->source_port))
 	{
 		strlcpy(reason, source.conninfo_error, QUORUM_REASON_SIZE);
 		return false;
 	}
 	for (int waited = 0; waited < READY_TIMEOUT_MS; waited += READY_POLL_MS)
 	{
-		answer = pgq_source_probe(&source, &info, reason);
+		answer = pgq_rejoin_peer_query_leader_status(&source, &info, reason);
 		if (reached != NULL)
 			*reached = answer != PGQ_SOURCE_NO_LEADER;
 		if (answer == PGQ_SOURCE_NO_LEADER || answer == PGQ_SOURCE_QUERY_FAILED)
@@ -449,21 +452,21 @@ pgq_source_wait_until_ready(const PgqJournal *journal, StringInfo history, PgqLi
  * Return the WAL insert LSN that a leader reported in the most recent probe.
  */
 XLogRecPtr
-pgq_source_last_insert_lsn(void)
+pgq_rejoin_peer_last_probed_insert_lsn(void)
 {
 	return last_insert_lsn;
 }
 
 /*
  * Return true if "source", the leader to rewind against, accepts an ordinary (non-replication)
- * connection, retrying for a few seconds; otherwise set "reason".  Call pgq_source_probe() first,
- * which selects the database.
+ * connection, retrying for a few seconds; otherwise set "reason".  Call
+ * pgq_rejoin_peer_query_leader_status() first, which selects the database.
  *
  * pg_rewind needs an ordinary connection, because a walsender cannot prepare statements.  After a
  * failover, clients may have taken all connection slots.
  */
 bool
-pgq_source_accepts_connection(const PgqSource *source, char *reason)
+pgq_rejoin_peer_accepts_sql_connection(const PgqSource *source, char *reason)
 {
 	char		message[QUORUM_REASON_SIZE];
 
@@ -484,12 +487,13 @@ pgq_source_accepts_connection(const PgqSource *source, char *reason)
  * rewind reports that error itself.
  */
 bool
-pgq_source_accepts_rewind_connection(const PgqJournal *journal, char *reason)
+pgq_rejoin_peer_accepts_rewind_connection(const PgqJournal *journal, char *reason)
 {
 	static PgqSource source;
 
-	return !pgq_source_init(&source, journal->source_name, journal->source_host,
-							journal->source_port) || pgq_source_accepts_connection(&source, reason);
+	return !pgq_rejoin_peer_init_conninfo(&source, journal->source_name, journal->source_host,
+										  journal->source_port) ||
+		pgq_rejoin_peer_accepts_sql_connection(&source, reason);
 }
 
 /*
@@ -501,8 +505,8 @@ pgq_source_accepts_rewind_connection(const PgqJournal *journal, char *reason)
  * resumes.
  */
 bool
-pgq_source_fetch_segment(const PgqSource *source, const char *directory, const char *segment,
-						 bool *reached, char *reason)
+pgq_rejoin_peer_fetch_wal_segment(const PgqSource *source, const char *directory,
+								  const char *segment, bool *reached, char *reason)
 {
 	static PgqConninfo conninfo;
 	ReceiveContext stream = {source, pgq_now_mono() + RECEIVE_TIMEOUT_US};
@@ -550,7 +554,7 @@ should_continue_receiving(const void *stream)
  * set "reason".
  */
 bool
-pgq_source_allows_replication(const PgqSource *source, char *reason)
+pgq_rejoin_peer_accepts_repl_connection(const PgqSource *source, char *reason)
 {
 	static PgqConninfo conninfo;
 	const char *arguments[] = {"-XAtqw", "-d", conninfo.text, "-c", "IDENTIFY_SYSTEM", NULL};
@@ -571,7 +575,7 @@ pgq_source_allows_replication(const PgqSource *source, char *reason)
  * database that we connect to.
  */
 void
-pgq_source_log_follow_failure(const PgqSource *source, const char *reason)
+pgq_write_stream_failure_to_leader_log(const PgqSource *source, const char *reason)
 {
 	char		text[QUORUM_REASON_SIZE];
 	char		error[QUORUM_REASON_SIZE] = "";
@@ -593,7 +597,7 @@ pgq_source_log_follow_failure(const PgqSource *source, const char *reason)
  * file is not truncated.  Returns false if the query fails.
  */
 bool
-pgq_source_has_segment(const PgqSource *source, TimeLineID tli, XLogRecPtr lsn)
+pgq_rejoin_peer_has_wal_segment(const PgqSource *source, TimeLineID tli, XLogRecPtr lsn)
 {
 	char		reason[QUORUM_REASON_SIZE] = "";
 	char		segment[MAXFNAMELEN];
@@ -612,7 +616,7 @@ pgq_source_has_segment(const PgqSource *source, TimeLineID tli, XLogRecPtr lsn)
  * The leader's quorum worker then recreates it.  A failure is only logged.
  */
 void
-pgq_source_drop_lost_slot(const PgqSource *source, QuorumNodeId id)
+pgq_rejoin_peer_drop_slot_if_wal_lost(const PgqSource *source, QuorumNodeId id)
 {
 	char		reason[QUORUM_REASON_SIZE] = "";
 	char		slot_name[NAMEDATALEN];
@@ -651,7 +655,7 @@ pgq_source_is_readable(const PgqSource *source, char *reason)
 	"-l", "pg_quorum read test", "-d", source->conninfo.text, NULL};
 	char		message[QUORUM_REASON_SIZE] = "";
 
-	return pgq_source_run_program(source, "pg_basebackup", arguments, save_first_line, message) ||
+	return pgq_rejoin_peer_run_copy_program(source, "pg_basebackup", arguments, save_first_line, message) ||
 		pgq_because(reason, "%s cannot read its data: %s", source->name, message);
 }
 

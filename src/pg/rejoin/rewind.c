@@ -32,14 +32,14 @@ pgq_rewind_run(const PgqJournal *journal, PgqRewindResult *told)
 	bool		succeeded;
 
 	pgq_rewind_patch_target_timeline();
-	if (!pgq_source_init(&source, journal->source_name, journal->source_host,
-						 journal->source_port))
+	if (!pgq_rejoin_peer_init_conninfo(&source, journal->source_name, journal->source_host,
+									   journal->source_port))
 	{
 		strlcpy(told->error, source.conninfo_error, sizeof(told->error));
 		return false;
 	}
 	pgq_rewind_exclude_common_wal(journal, &source);
-	succeeded = pgq_source_run_program(&source, "pg_rewind", arguments, note_line, told);
+	succeeded = pgq_rejoin_peer_run_copy_program(&source, "pg_rewind", arguments, note_line, told);
 	pgq_rewind_restore_common_wal();
 	if (succeeded && (told->nothing_to_do || pgq_rewind_restore_checkpoint_tli(journal->term)) &&
 		pgq_parking_sync())

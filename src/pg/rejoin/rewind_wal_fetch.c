@@ -225,9 +225,10 @@ fetch_from_member(SegmentSearch *search, const QuorumMember *member, XLogSegNo *
 	size_t		length = strlen(search->searched);
 	bool		reached = *missing_up_to >= search->segno;
 
-	if (!reached && pgq_source_init(&source, member->name, member->host, member->pg_port) &&
+	if (!reached &&
+		pgq_rejoin_peer_init_conninfo(&source, member->name, member->host, member->pg_port) &&
 		pgq_file_remove(PGQ_FETCHED_WAL) && pgq_directory_make(PGQ_FETCHED_WAL) &&
-		pgq_source_fetch_segment(&source, PGQ_FETCHED_WAL, search->name, &reached, reason))
+		pgq_rejoin_peer_fetch_wal_segment(&source, PGQ_FETCHED_WAL, search->name, &reached, reason))
 	{
 		snprintf(path, sizeof(path), PGQ_FETCHED_WAL "/%s", search->name);
 		if (verify_and_install_segment(search, path))

@@ -72,7 +72,7 @@ pgq_slotsync_is_configured(void)
  * others is then unknown.  Call on the leader.
  */
 bool
-pgq_slotsync_on_any_voter(void)
+pgq_slotsync_is_configured_on_any_voter(void)
 {
 	static QuorumView view;
 	bool		any = true;
@@ -120,7 +120,7 @@ pgq_failover_slots_hash(void)
 {
 	if (RecoveryInProgress())
 		return pgq_slotsync_is_configured() ? sum_failover_slot_hashes() : PGQ_SLOTS_SYNC_DISABLED;
-	if (wal_level < PGQ_LOGICAL_WAL_LEVEL || !pgq_slotsync_on_any_voter())
+	if (wal_level < PGQ_LOGICAL_WAL_LEVEL || !pgq_slotsync_is_configured_on_any_voter())
 		return 0;
 	return sum_failover_slot_hashes();
 }
@@ -217,7 +217,7 @@ enable_slot_failover(ReplicationSlot *slot)
  * PostgreSQL 17.  Called by the quorum worker on the leader.
  */
 void
-pgq_failover_slots_enable_all(void)
+pgq_enable_failover_on_all_logical_slots(void)
 {
 #ifdef PGQ_HAVE_SLOT_SYNC
 	for (int i = 0; i < max_replication_slots && pgq_keep_logical_slots; i++)
@@ -230,7 +230,7 @@ pgq_failover_slots_enable_all(void)
 		changed = enable_slot_failover(slot);
 		strlcpy(name, NameStr(slot->data.name), sizeof(name));
 		LWLockRelease(ReplicationSlotControlLock);
-		if (changed && pgq_slotsync_on_any_voter())
+		if (changed && pgq_slotsync_is_configured_on_any_voter())
 			ereport(LOG,
 					(errmsg("quorum: logical replication slot \"%s\" is kept on every member from now on",
 							name)));

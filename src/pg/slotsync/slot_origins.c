@@ -123,7 +123,7 @@ pgq_slot_was_created_on_standby(const char *name)
  * promotion.
  */
 void
-pgq_slot_origins_mark_new_slots(void)
+pgq_mark_new_slots_as_created_on_standby(void)
 {
 	const char *marker = pg_atomic_read_u32(boot_slots_marked) == 0 ?
 		LEADER_MARKER : STANDBY_MARKER;

@@ -12,7 +12,7 @@
 
 /* ---- slotsync_worker.c -------------------------------------------------- */
 
-extern void pgq_slotsync_init(WalReceiverFunctionsType *functions);
+extern void pgq_slotsync_install_walrcv_exec_wrapper(WalReceiverFunctionsType *functions);
 
 extern void pgq_slotsync_wait_for_leader(void);
 
@@ -22,11 +22,11 @@ extern void pgq_slotsync_terminate_worker(void);
 
 /* ---- slotsync_feedback.c ------------------------------------------------ */
 
-extern const char *pgq_slotsync_filter_feedback(const char *message, int length);
+extern const char *pgq_slotsync_strip_feedback_xmin_if_unwanted(const char *message, int length);
 
 /* ---- slotsync_enable.c -------------------------------------------------- */
 
-extern void pgq_slotsync_enable_init(void);
+extern void pgq_slotsync_register_shmem_and_log_hooks(void);
 
 extern void pgq_slotsync_enable_if_needed(bool wanted);
 
@@ -41,7 +41,7 @@ extern void pgq_slotsync_enable_if_needed(bool wanted);
 
 extern bool pgq_slotsync_is_configured(void);
 
-extern bool pgq_slotsync_on_any_voter(void);
+extern bool pgq_slotsync_is_configured_on_any_voter(void);
 
 extern uint64 pgq_failover_slots_hash(void);
 
@@ -49,13 +49,13 @@ extern uint64 pgq_failover_slots_cached_hash(void);
 
 extern const char *pgq_failover_slots_missing_names(uint64 member_hash);
 
-extern void pgq_failover_slots_enable_all(void);
+extern void pgq_enable_failover_on_all_logical_slots(void);
 
 /* ---- slot_origins.c ---------------------------------------------------- */
 
 extern void pgq_slot_origins_init(void);
 
-extern void pgq_slot_origins_mark_new_slots(void);
+extern void pgq_mark_new_slots_as_created_on_standby(void);
 
 extern bool pgq_slot_was_created_on_standby(const char *name);
 

@@ -79,7 +79,7 @@ on_config_reload(const char *message)
  * postmaster.
  */
 void
-pgq_slotsync_enable_init(void)
+pgq_slotsync_register_shmem_and_log_hooks(void)
 {
 	static const PgqBlock block = {"pg_quorum logical switch", &state, sizeof(*state), 0, init_shared_state};
 

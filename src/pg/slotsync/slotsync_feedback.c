@@ -31,7 +31,7 @@
  * standby do not hold back VACUUM on the leader, as with PostgreSQL's default.
  */
 const char *
-pgq_slotsync_filter_feedback(const char *message, int length)
+pgq_slotsync_strip_feedback_xmin_if_unwanted(const char *message, int length)
 {
 	static char changed[FEEDBACK_SIZE];
 
@@ -46,7 +46,7 @@ pgq_slotsync_filter_feedback(const char *message, int length)
 #else
 /* Before PostgreSQL 17 there is no slot synchronization: return the message unchanged. */
 const char *
-pgq_slotsync_filter_feedback(const char *message, int length)
+pgq_slotsync_strip_feedback_xmin_if_unwanted(const char *message, int length)
 {
 	(void) length;
 	return message;

@@ -597,13 +597,13 @@ slotsync_exec(WalReceiverConn *given_conn, const char *query, const int count, c
  * from _PG_init() in the postmaster.
  */
 void
-pgq_slotsync_init(WalReceiverFunctionsType *functions)
+pgq_slotsync_install_walrcv_exec_wrapper(WalReceiverFunctionsType *functions)
 {
 	static const PgqBlock block = {"pg_quorum logical", &shared, sizeof(SlotSyncShared), 0, NULL};
 	static WalReceiverFunctionsType before;
 
 	pgq_shmem_register_block(&block);
-	pgq_slotsync_enable_init();
+	pgq_slotsync_register_shmem_and_log_hooks();
 	before = *functions;
 	real_functions = &before;
 	functions->walrcv_exec = slotsync_exec;
@@ -656,7 +656,7 @@ pgq_slotsync_terminate_worker(void)
 
 /* Before PostgreSQL 17 there is no slot sync worker, so there is nothing to set up. */
 void
-pgq_slotsync_init(WalReceiverFunctionsType *functions)
+pgq_slotsync_install_walrcv_exec_wrapper(WalReceiverFunctionsType *functions)
 {
 	(void) functions;
 }

@@ -105,7 +105,7 @@ check_pgbouncer_setting(char **value, void **extra, GucSource source)
  * Define the setting quorum.pgbouncer.  Must be called before the "quorum" prefix is reserved.
  */
 void
-pgq_poolers_init(void)
+pgq_pgbouncer_define_guc(void)
 {
 	DefineCustomStringVariable("quorum.pgbouncer",
 							   "Admin consoles of the pgbouncers that wait while the leader changes as planned.",
@@ -136,7 +136,7 @@ wait_until_paused(int output)
  * cannot be paused, this only raises a warning.
  */
 void
-pgq_poolers_pause(void)
+pgq_pgbouncer_pause_all(void)
 {
 	const char *arguments[POOLERS_MAX + 2] = {SUBCOMMAND};
 	char	   *text = pstrdup(pgbouncer_conninfos);
@@ -148,7 +148,7 @@ pgq_poolers_pause(void)
 		count++;
 	if (count == 1)
 		return;
-	pgq_poolers_resume();
+	pgq_pgbouncer_request_resume();
 	if (pgq_program_send_off(PROGRAM, arguments, &helper_stdin, &output))
 	{
 		done = wait_until_paused(output);
@@ -166,7 +166,7 @@ pgq_poolers_pause(void)
  * happens implicitly when the calling process exits.
  */
 void
-pgq_poolers_resume(void)
+pgq_pgbouncer_request_resume(void)
 {
 	if (helper_stdin >= 0)
 		close(helper_stdin);
@@ -236,7 +236,7 @@ wait_for_pause_helper_exit(int code, Datum arg)
  * restart the postmaster then re-executes itself before our callback would wait.
  */
 void
-pgq_poolers_register_exit_wait(void)
+pgq_pgbouncer_register_helper_exit_wait(void)
 {
 	on_proc_exit(wait_for_pause_helper_exit, 0);
 }

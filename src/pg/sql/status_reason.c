@@ -91,7 +91,7 @@ has_different_secret(const QuorumView *view, const QuorumMemberView *member)
  * Return true if two servers claim to be this member.  "member" must point into view->members.
  */
 bool
-pgq_member_is_duplicated(const QuorumView *view, const QuorumMemberView *member)
+pgq_member_is_claimed_by_two_servers(const QuorumView *view, const QuorumMemberView *member)
 {
 	return (pg_atomic_read_u32(&pgq_shared->duplicate_id_mask) >> (member -
 																   view->members) & 1) != 0;
@@ -102,7 +102,7 @@ describe_duplicated_member(const QuorumView *view, char *buffer)
 {
 	for (int i = 0; i < view->member_count; i++)
 	{
-		if (pgq_member_is_duplicated(view, &view->members[i]))
+		if (pgq_member_is_claimed_by_two_servers(view, &view->members[i]))
 			snprintf(buffer, QUORUM_REASON_SIZE, PGQ_DUPLICATE_ID_TEXT " %s",
 					 view->members[i].member.name);
 	}
@@ -225,7 +225,7 @@ pgq_reason_for_node_status(const QuorumView *view, char *buffer)
 	if (buffer[0] == '\0')
 		pgq_health_describe_faults(pgq_evidence_degradation(), buffer);
 	if (buffer[0] == '\0' && pgq_shared->is_delayed)
-		pgq_features_describe_delay(buffer);
+		pgq_features_describe_delayed_replay(buffer);
 	else if (buffer[0] == '\0' && strcmp(view->not_electable, QUORUM_PAUSED_TEXT) == 0)
 		describe_pause(view, buffer);
 	else if (buffer[0] == '\0' && !view->electable)
@@ -282,7 +282,8 @@ pgq_reason_not_electable(const QuorumView *view, const QuorumMemberView *member,
  * commit quorum, or NULL if they do.  "state" is the state of its walsender.
  */
 const char *
-pgq_reason_not_counted(const QuorumView *view, const QuorumMemberView *member, const char *state)
+pgq_reason_not_in_commit_quorum(const QuorumView *view, const QuorumMemberView *member,
+								const char *state)
 {
 	if (view->role != QUORUM_ROLE_LEADER)
 		return "this node is not the leader";

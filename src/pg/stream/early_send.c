@@ -123,7 +123,7 @@ should_send_commit_early(void)
  * for commits that will wait for standbys.
  */
 void
-pgq_early_send_announce_commit(void)
+pgq_early_send_wake_walsenders_for_commit(void)
 {
 	PgqEarlySend *early = &pgq_shared->early_send;
 	uint64		record;
@@ -495,7 +495,7 @@ on_walsender_exit(int code, Datum arg)
  * authenticated as the given member, before it processes any command.
  */
 void
-pgq_early_send_install_hooks(QuorumNodeId id)
+pgq_early_send_wrap_pq_comm_methods(QuorumNodeId id)
 {
 	static PQcommMethods wrapped;
 

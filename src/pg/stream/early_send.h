@@ -11,8 +11,8 @@
 
 extern void pgq_early_send_init(void);
 
-extern void pgq_early_send_announce_commit(void) pg_attribute_hot;
+extern void pgq_early_send_wake_walsenders_for_commit(void) pg_attribute_hot;
 
-extern void pgq_early_send_install_hooks(QuorumNodeId member);
+extern void pgq_early_send_wrap_pq_comm_methods(QuorumNodeId member);
 
 #endif							/* PGQ_EARLY_SEND_H */

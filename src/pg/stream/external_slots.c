@@ -77,7 +77,7 @@ static void set_slot_restart_lsn(const char *name, XLogRecPtr lsn);
  * has a leader.  Called periodically by the quorum worker.
  */
 void
-pgq_external_slots_tick(const QuorumView *view)
+pgq_launch_slot_mirror_worker_if_needed(const QuorumView *view)
 {
 	static const PgqBgworkerSpec job = {"pg_quorum slots", "pgq_external_slots_main",
 	BgWorkerStart_PostmasterStart, false, 0};
@@ -139,7 +139,7 @@ sync_slots_from_leader(void)
 {
 	uint64		until = pgq_now_mono() + LEADER_TIMEOUT_MS * UINT64CONST(1000);
 	char	   *names = pstrdup(pgq_keep_slots);
-	char	   *conninfo = pgq_follow_leader_repl_conninfo("pg_quorum_slots");
+	char	   *conninfo = pgq_conninfo_for_leader_replication("pg_quorum_slots");
 	PGconn	   *conn;
 
 	if (conninfo == NULL)
@@ -233,7 +233,7 @@ sync_local_slot(const char *name, const LeaderSlot *remote)
 
 	if (local.in_use || (remote->exists && !remote->physical))
 		return;
-	pgq_wal_space_get(&space);
+	pgq_wal_get_free_space_and_thresholds(&space);
 	if (local.invalidated && space.free_bytes < space.low_threshold)
 		return;					/* invalidated to free disk space; leave it so (rule O2) */
 	if (local.exists &&

@@ -9,7 +9,7 @@
 
 #include "core/quorum_types.h"
 
-extern void pgq_external_slots_tick(const QuorumView *view);
+extern void pgq_launch_slot_mirror_worker_if_needed(const QuorumView *view);
 
 extern PGDLLEXPORT void pgq_external_slots_main(Datum arg);
 

@@ -56,7 +56,7 @@ static void on_stream_error(const char *message);
  * in the postmaster.
  */
 void
-pgq_follow_init(void)
+pgq_follow_register_error_log_hooks(void)
 {
 	pgq_log_watch_register(PGQ_LOG_EVENT_HIDDEN_WAL, on_hidden_wal_error);
 	pgq_log_watch_register(PGQ_LOG_EVENT_STREAM_ENDED, on_stream_error);
@@ -68,7 +68,7 @@ pgq_follow_init(void)
  * entered a newer term or accepted another leader.
  */
 void
-pgq_follow_notify_walreceiver(void)
+pgq_follow_stop_stale_stream_or_wake_walrcv(void)
 {
 	PgqStreamReport *report = &pgq_shared->stream;
 	uint64		fence = pg_atomic_read_u64(&pgq_shared->fence_term);
@@ -126,7 +126,7 @@ pgq_follow_notify_walreceiver(void)
  * postmaster ignores our request too; in that case we restart the server in place.
  */
 void
-pgq_follow_ensure_worker_running(void)
+pgq_follow_ensure_quorum_worker_running(void)
 {
 	static int	missing = 0;
 	static uint32 starts = 0;
@@ -252,7 +252,7 @@ pgq_follow_register_receiver(pid_t pid, Latch *latch)
  * account, or the WAL is not written.
  */
 bool
-pgq_follow_claim_wal_position(QuorumWalPos claim, QuorumTerm term)
+pgq_follow_record_wal_end_unless_fenced(QuorumWalPos claim, QuorumTerm term)
 {
 	PgqStreamReport *report = &pgq_shared->stream;
 	bool		fenced;
@@ -307,7 +307,7 @@ pgq_follow_report_connect_failure(const QuorumMember *upstream, const char *err,
 	report->in_libpq = false;
 	memcpy(report->reason, reason, sizeof(reason));
 	SpinLockRelease(&pgq_shared->stream_mutex);
-	if (!pgq_follow_is_leader(upstream->id))
+	if (!pgq_follow_id_is_leader_or_no_leader(upstream->id))
 		pgq_upstream_mark_failed(upstream->id, reason);
 	log_connect_failure_once(reason, failing_since);
 }
@@ -341,7 +341,7 @@ log_connect_failure_once(const char *reason, uint64 *failing_since)
  * WAL then.
  */
 bool
-pgq_follow_is_leader(QuorumNodeId id)
+pgq_follow_id_is_leader_or_no_leader(QuorumNodeId id)
 {
 	QuorumNodeId leader;
 
@@ -418,7 +418,7 @@ static void
 on_stream_error(const char *message)
 {
 	if (pgq_is_member() && pgq_follow_is_missing_wal_error(message))
-		pgq_follow_report_missing_wal();
+		pgq_follow_fall_back_on_missing_wal();
 }
 
 /*
@@ -452,14 +452,14 @@ pgq_follow_is_missing_wal_error(const char *message)
  * retries every MISSING_WAL_RETRY_US.
  */
 void
-pgq_follow_report_missing_wal(void)
+pgq_follow_fall_back_on_missing_wal(void)
 {
 	PgqStreamReport *report = &pgq_shared->stream;
 	char		clone_obstacle[QUORUM_REASON_SIZE] = "";
 	QuorumNodeId source = report->source;	/* no lock needed: only this process sets it */
 	bool		can_clone = pgq_auto_rewind && pgq_clone_possible(clone_obstacle);
 
-	if (!pgq_follow_is_leader(source))
+	if (!pgq_follow_id_is_leader_or_no_leader(source))
 	{
 		pgq_upstream_mark_failed(source, "it has removed the WAL that comes next");
 		return;					/* the leader may still have the WAL (hazard H280) */

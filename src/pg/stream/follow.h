@@ -11,19 +11,19 @@
 
 /* ---- follow.c ----------------------------------------------------------- */
 
-extern void pgq_follow_init(void);
+extern void pgq_follow_register_error_log_hooks(void);
 
-extern void pgq_follow_notify_walreceiver(void);
+extern void pgq_follow_stop_stale_stream_or_wake_walrcv(void);
 
-extern void pgq_follow_ensure_worker_running(void);
+extern void pgq_follow_ensure_quorum_worker_running(void);
 
 extern bool pgq_follow_choose_upstream(QuorumMember *upstream, QuorumTerm *term);
 
-extern bool pgq_follow_is_leader(QuorumNodeId id);
+extern bool pgq_follow_id_is_leader_or_no_leader(QuorumNodeId id);
 
 extern bool pgq_follow_find_leader(const QuorumView *view, QuorumMember *leader);
 
-extern bool pgq_follow_claim_wal_position(QuorumWalPos claim, QuorumTerm term);
+extern bool pgq_follow_record_wal_end_unless_fenced(QuorumWalPos claim, QuorumTerm term);
 
 extern const char *pgq_follow_stop_reason(QuorumTerm term);
 
@@ -31,7 +31,7 @@ extern void pgq_follow_register_receiver(pid_t pid, Latch *latch);
 
 extern bool pgq_follow_is_missing_wal_error(const char *message);
 
-extern void pgq_follow_report_missing_wal(void);
+extern void pgq_follow_fall_back_on_missing_wal(void);
 
 extern void pgq_follow_report_connect_failure(const QuorumMember *upstream, const char *err,
 											  uint64 *failing_since);
@@ -40,15 +40,15 @@ extern void pgq_follow_report_rejoin_blocked(QuorumTerm term, const char *reason
 
 /* ---- member_conninfo.c -------------------------------------------------- */
 
-extern char *pgq_follow_stream_conninfo(const QuorumMember *leader, char **error);
+extern char *pgq_conninfo_for_streaming_as_member(const QuorumMember *leader, char **error);
 
-extern char *pgq_follow_fetch_conninfo(const QuorumMember *member, char **error);
+extern char *pgq_conninfo_for_wal_fetch(const QuorumMember *member, char **error);
 
-extern char *pgq_follow_session_conninfo(const QuorumMember *member, const char *database,
-										 const char *appname, char **error);
+extern char *pgq_conninfo_for_member_sql_session(const QuorumMember *member, const char *database,
+												 const char *appname, char **error);
 
-extern char *pgq_follow_leader_db_conninfo(const char *appname);
+extern char *pgq_conninfo_for_leader_database(const char *appname);
 
-extern char *pgq_follow_leader_repl_conninfo(const char *appname);
+extern char *pgq_conninfo_for_leader_replication(const char *appname);
 
 #endif							/* PGQ_FOLLOW_H */

@@ -90,7 +90,7 @@ finish_conninfo(PgqConninfo *builder, const char *settings, char **error)
  * NULL and sets *error to a palloc'd reason.
  */
 char *
-pgq_follow_stream_conninfo(const QuorumMember *leader, char **error)
+pgq_conninfo_for_streaming_as_member(const QuorumMember *leader, char **error)
 {
 	char		proof[1 + PGQ_PROOF_SIZE] = " ";
 	char		name[NAMEDATALEN];
@@ -111,7 +111,7 @@ pgq_follow_stream_conninfo(const QuorumMember *leader, char **error)
  * *error.
  */
 char *
-pgq_follow_fetch_conninfo(const QuorumMember *member, char **error)
+pgq_conninfo_for_wal_fetch(const QuorumMember *member, char **error)
 {
 	return finish_conninfo(start_member_conninfo(member, "pg_quorum archive"), "", error);
 }
@@ -124,7 +124,7 @@ pgq_follow_fetch_conninfo(const QuorumMember *member, char **error)
  * checks the slot data that it receives against the local WAL.
  */
 char *
-pgq_follow_leader_db_conninfo(const char *appname)
+pgq_conninfo_for_leader_database(const char *appname)
 {
 	static QuorumView view;
 	QuorumMember leader;
@@ -149,8 +149,8 @@ pgq_follow_leader_db_conninfo(const char *appname)
  * READ COMMITTED is forced because a standby rejects serializable transactions (hazard H257).
  */
 char *
-pgq_follow_session_conninfo(const QuorumMember *member, const char *database, const char *appname,
-							char **error)
+pgq_conninfo_for_member_sql_session(const QuorumMember *member, const char *database,
+									const char *appname, char **error)
 {
 	PgqConninfo *builder = start_member_conninfo(member, appname);
 
@@ -164,7 +164,7 @@ pgq_follow_session_conninfo(const QuorumMember *member, const char *database, co
  * there is no leader or quorum.conninfo is unusable.
  */
 char *
-pgq_follow_leader_repl_conninfo(const char *appname)
+pgq_conninfo_for_leader_replication(const char *appname)
 {
 	static QuorumView view;
 	QuorumMember leader;

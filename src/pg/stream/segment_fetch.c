@@ -59,7 +59,7 @@ static void receive_segment(WalReceiverConn *conn, SegmentTransfer *transfer);
  * "purpose" is used in the log message only.
  */
 bool
-pgq_segment_fetch(const char *name, const char *purpose)
+pgq_fetch_wal_segment_from_any_member(const char *name, const char *purpose)
 {
 	static QuorumView view;
 
@@ -161,7 +161,7 @@ stream_segment_to_file(const QuorumMember *member, SegmentTransfer *transfer)
 	const char *appname = "pg_quorum archive";
 	char	   *error = NULL;
 	char	  **err = &error;
-	char	   *conninfo = pgq_follow_fetch_conninfo(member, err);
+	char	   *conninfo = pgq_conninfo_for_wal_fetch(member, err);
 	WalRcvStreamOptions options = {.logical = false,
 	.startpoint = transfer->segno * wal_segment_size};
 	WalReceiverConn *conn;

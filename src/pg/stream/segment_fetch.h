@@ -14,6 +14,6 @@
 extern int	pgq_segment_fetch_available(const QuorumMember *member, TimeLineID tli, XLogSegNo segno,
 										int fd);
 
-extern bool pgq_segment_fetch(const char *name, const char *purpose);
+extern bool pgq_fetch_wal_segment_from_any_member(const char *name, const char *purpose);
 
 #endif							/* PGQ_SEGMENT_FETCH_H */

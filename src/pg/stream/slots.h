@@ -64,7 +64,7 @@ extern void pgq_slots_give_rows_free(void);
 
 /* ---- slots_disk_limit.c ------------------------------------------------- */
 
-extern void pgq_slots_enforce_disk_limit(const QuorumView *view);
+extern void pgq_invalidate_slots_if_disk_low(const QuorumView *view);
 
 extern PGDLLEXPORT void pgq_slots_release_wal_main(Datum keep_segno);
 

@@ -493,7 +493,7 @@ invalidate_slots_without_wal(void)
  * updates the WAL rate estimate.  Called by the quorum worker once per second.
  */
 void
-pgq_slots_enforce_disk_limit(const QuorumView *view)
+pgq_invalidate_slots_if_disk_low(const QuorumView *view)
 {
 	PgqWalSpace space;
 	RetainingSlot oldest;
@@ -504,7 +504,7 @@ pgq_slots_enforce_disk_limit(const QuorumView *view)
 	if (view->phase == QUORUM_PHASE_STARTING || XLogRecPtrIsInvalid(GetRedoRecPtr()))
 		return;
 	invalidate_slots_without_wal();
-	pgq_wal_space_get(&space);
+	pgq_wal_get_free_space_and_thresholds(&space);
 	low_on_space = space.free_bytes < (view->role == QUORUM_ROLE_LEADER ? space.very_low_threshold :
 									   space.low_threshold);
 	if (!low_on_space)

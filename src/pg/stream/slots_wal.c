@@ -96,7 +96,7 @@ pgq_slots_wal(const QuorumMemberView *member, PgqSlotWal *wal)
 	if (!active && is_away(member))
 		limit_by_disk(wal);
 	if (wal->limited && (!active || wal->low) && !streams_elsewhere(member))
-		wal->seconds = pgq_wal_secs_to_write(wal->left);
+		wal->seconds = pgq_wal_estimate_secs_to_generate(wal->left);
 	wal->low = wal->low || (wal->by_disk && wal->seconds < LOW_SECONDS);
 }
 
@@ -118,7 +118,7 @@ static bool
 streams_elsewhere(const QuorumMemberView *member)
 {
 	return member->heard && member->source != QUORUM_NO_NODE &&
-		!pgq_follow_is_leader(member->source);
+		!pgq_follow_id_is_leader_or_no_leader(member->source);
 }
 
 /* As KeepLogSeg() counts. */
@@ -143,7 +143,7 @@ limit_by_disk(PgqSlotWal *wal)
 	PgqWalSpace room;
 	int64		left;
 
-	pgq_wal_space_get(&room);
+	pgq_wal_get_free_space_and_thresholds(&room);
 	left = room.free_bytes - (RecoveryInProgress() ? room.low_threshold : room.very_low_threshold);
 	if (room.free_bytes == PG_INT64_MAX || (wal->limited && wal->left <= left))
 		return;

@@ -119,9 +119,9 @@ pgq_stream_init(void)
 	if (WalReceiverFunctions == NULL)
 		elog(ERROR, "libpqwalreceiver did not initialize correctly");
 
-	pgq_follow_init();
+	pgq_follow_register_error_log_hooks();
 	pgq_wal_repair_init();
-	real_functions = pgq_stream_archive_init(pgq_stream_conn_init(WalReceiverFunctions),
+	real_functions = pgq_walrcv_wrap_archive(pgq_walrcv_wrap_reconnect(WalReceiverFunctions),
 											 &stream.history, &stream.term);
 	wrapped = *real_functions;
 	wrapped.walrcv_connect = stream_connect;
@@ -130,7 +130,7 @@ pgq_stream_init(void)
 	wrapped.walrcv_receive = stream_receive;
 	wrapped.walrcv_send = stream_send;
 	wrapped.walrcv_endstreaming = stream_endstreaming;
-	pgq_slotsync_init(&wrapped);
+	pgq_slotsync_install_walrcv_exec_wrapper(&wrapped);
 	pgq_slot_origins_init();
 	WalReceiverFunctions = &wrapped;
 }
@@ -144,7 +144,7 @@ stream_connect(PGQ_WALRCV_CONNECT_PARAMS)
 		char	   *to_leader;
 
 		pgq_slotsync_wait_for_leader();
-		to_leader = pgq_follow_leader_db_conninfo(appname);
+		to_leader = pgq_conninfo_for_leader_database(appname);
 		if (to_leader != NULL)
 			return (real_functions->walrcv_connect) (PGQ_WALRCV_CONNECT_ARGS(to_leader));
 		*err = pstrdup("no leader is known that this node could follow");
@@ -154,7 +154,7 @@ stream_connect(PGQ_WALRCV_CONNECT_PARAMS)
 		return (real_functions->walrcv_connect) (PGQ_WALRCV_CONNECT_ARGS(conninfo));
 
 	stream_begin();
-	return pgq_stream_conn_open(appname, &stream.source, &stream.term, err);
+	return pgq_stream_conn_await_leader_and_connect(appname, &stream.source, &stream.term, err);
 }
 
 /* An elected leader serves its old timeline until it is promoted: ask until it is. */
@@ -164,7 +164,8 @@ stream_identify_system(PGQ_WALRCV_IDENTIFY_PARAMS)
 	uint64		start = pgq_now_mono();
 	uint64		usual = start + PROMOTION_USUAL_MS * UINT64CONST(1000);
 	uint64		deadline = start + UINT64CONST(1000) *
-		(pgq_follow_is_leader(stream.source) ? PROMOTION_WAIT_MS : PASSED_ON_WAIT_MS);
+		(pgq_follow_id_is_leader_or_no_leader(stream.source) ? PROMOTION_WAIT_MS :
+		 PASSED_ON_WAIT_MS);
 	char		own_sysid[32];
 	char	   *sysid;
 
@@ -178,9 +179,9 @@ stream_identify_system(PGQ_WALRCV_IDENTIFY_PARAMS)
 	{
 		stream_leave_if_told();
 
-		pgq_stream_set_timeout(PGQ_STREAM_COMMAND_MS);
+		pgq_stream_set_terminate_timeout(PGQ_STREAM_COMMAND_MS);
 		sysid = (real_functions->walrcv_identify_system) (PGQ_WALRCV_IDENTIFY_ARGS());
-		pgq_stream_set_timeout(0);
+		pgq_stream_set_terminate_timeout(0);
 
 		/* the caller says what is wrong with a foreign system */
 		if (strcmp(sysid, own_sysid) != 0)
@@ -198,9 +199,9 @@ stream_identify_system(PGQ_WALRCV_IDENTIFY_PARAMS)
 
 	if (!stream.checked)
 	{
-		pgq_stream_set_timeout(PGQ_STREAM_COMMAND_MS);
+		pgq_stream_set_terminate_timeout(PGQ_STREAM_COMMAND_MS);
 		stream_check_history(conn);
-		pgq_stream_set_timeout(0);
+		pgq_stream_set_terminate_timeout(0);
 		stream.checked = true;
 	}
 	stream.asking = false;
@@ -211,8 +212,8 @@ stream_identify_system(PGQ_WALRCV_IDENTIFY_PARAMS)
 	pgq_walrcv_set_source_lsn_max();
 
 	/* the caller fetches missing history files next, which may hang as well */
-	pgq_archive_set_receiver_archiving(false);
-	pgq_stream_set_timeout(PGQ_STREAM_COMMAND_MS);
+	pgq_archive_set_walreceiver_archive_mode(false);
+	pgq_stream_set_terminate_timeout(PGQ_STREAM_COMMAND_MS);
 	return sysid;
 }
 
@@ -235,7 +236,7 @@ stream_startstreaming(WalReceiverConn *conn, const WalRcvStreamOptions *options)
 	stream.asking = true;
 	started = stream_start(conn, &own) == PGQ_STREAM_STARTED;
 	stream.asking = false;
-	pgq_archive_set_receiver_archiving(started);
+	pgq_archive_set_walreceiver_archive_mode(started);
 
 	SpinLockAcquire(&pgq_shared->stream_mutex);
 	pgq_shared->stream.tli = stream.tli;
@@ -285,7 +286,7 @@ stream_receive(WalReceiverConn *conn, char **buffer, pgsocket *wait_fd)
 		length = (real_functions->walrcv_receive) (conn, buffer, wait_fd);
 	}
 	else if ((why = pgq_follow_stop_reason(stream.term)) != NULL ||
-			 pgq_stream_conn_receive_or_lost(real_functions, conn, buffer, wait_fd, &length))
+			 pgq_stream_conn_receive_or_detect_loss(real_functions, conn, buffer, wait_fd, &length))
 	{
 		/* the caller flushes what it has, and comes back */
 		stream_part(why != NULL ? why : "it has closed the connection");
@@ -317,7 +318,9 @@ stream_send(WalReceiverConn *conn, const char *buffer, int nbytes)
 		return;
 	if (!stream.active || nbytes < 1 || buffer[0] != 'r')
 	{
-		(real_functions->walrcv_send) (conn, pgq_slotsync_filter_feedback(buffer, nbytes), nbytes);
+		(real_functions->walrcv_send) (conn,
+									   pgq_slotsync_strip_feedback_xmin_if_unwanted(buffer, nbytes),
+									   nbytes);
 		return;
 	}
 	if (nbytes < REPLY_POSITIONS_END || nbytes > REPLY_SIZE_MAX)
@@ -375,10 +378,10 @@ stream_endstreaming(WalReceiverConn *conn, TimeLineID *next_tli)
 	SpinLockAcquire(&pgq_shared->stream_mutex);
 	pgq_shared->stream.in_libpq = true;
 	SpinLockRelease(&pgq_shared->stream_mutex);
-	pgq_stream_set_timeout(PGQ_STREAM_COMMAND_MS);
+	pgq_stream_set_terminate_timeout(PGQ_STREAM_COMMAND_MS);
 	(real_functions->walrcv_endstreaming) (conn, next_tli);
-	pgq_archive_set_receiver_archiving(false);
-	pgq_stream_set_timeout(0);
+	pgq_archive_set_walreceiver_archive_mode(false);
+	pgq_stream_set_terminate_timeout(0);
 }
 
 /* ---- before the stream -------------------------------------------------- */
@@ -388,7 +391,7 @@ stream_begin(void)
 {
 	if (!stream.active)
 	{
-		pgq_stream_wait_init();
+		pgq_stream_register_terminate_timeout();
 		before_shmem_exit(stream_exit, (Datum) 0);
 		stream.active = true;
 	}
@@ -415,13 +418,13 @@ stream_exit(int code, Datum arg)
 {
 	(void) arg;
 
-	if (code != 0 && stream.asking && !pgq_follow_is_leader(stream.source) &&
+	if (code != 0 && stream.asking && !pgq_follow_id_is_leader_or_no_leader(stream.source) &&
 		pgq_follow_stop_reason(stream.term) == NULL)
 		pgq_upstream_mark_failed(stream.source, "it serves no stream");
 	stream_arrived();
 	pgq_follow_register_receiver(0, NULL);
 
-	if (pgq_stream_timed_out())
+	if (pgq_stream_terminate_timeout_fired())
 		ereport(LOG,
 				(errmsg("gave up on node %u, which did not answer in time", stream.source)));
 	pgq_shmem_wake_worker();
@@ -542,7 +545,7 @@ stream_claim(XLogRecPtr end)
 
 	if (!pgq_data_consistent() || !pgq_stream_gap_closed())
 		claim.tli = 0;			/* counts no more than an ack would */
-	if (!pgq_follow_claim_wal_position(claim, stream.term))
+	if (!pgq_follow_record_wal_end_unless_fenced(claim, stream.term))
 		stream_leave_if_told();
 	stream.claimed = end;
 }
@@ -602,13 +605,13 @@ stream_go_over(WalReceiverConn *conn)
 	XLogRecPtr *server_lsn pg_attribute_unused() = &lsn;
 	char	   *err;
 
-	if (pgq_stream_conn_open("", &stream.source, &stream.term, &err) == NULL)
+	if (pgq_stream_conn_await_leader_and_connect("", &stream.source, &stream.term, &err) == NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_CONNECTION_FAILURE),
 				 errmsg("could not connect to the primary server: %s", err)));
 	stream.checked = false;
 	pfree(stream_identify_system(PGQ_WALRCV_IDENTIFY_ARGS()));
-	pgq_stream_set_timeout(0);
+	pgq_stream_set_terminate_timeout(0);
 }
 
 static void

@@ -27,7 +27,7 @@ extern void pgq_stream_init(void);
 
 /* ---- stream_archive.c --------------------------------------------------- */
 
-extern const WalReceiverFunctionsType *pgq_stream_archive_init(const WalReceiverFunctionsType *real,
+extern const WalReceiverFunctionsType *pgq_walrcv_wrap_archive(const WalReceiverFunctionsType *real,
 															   const PgqTimelines *history,
 															   const QuorumTerm *term);
 
@@ -48,19 +48,20 @@ typedef enum PgqStreamStart
 	PGQ_STREAM_TRY_AGAIN
 } PgqStreamStart;
 
-extern const WalReceiverFunctionsType *pgq_stream_conn_init(const WalReceiverFunctionsType *real);
+extern const WalReceiverFunctionsType *pgq_walrcv_wrap_reconnect(const WalReceiverFunctionsType *real);
 
-extern WalReceiverConn *pgq_stream_conn_open(const char *appname, QuorumNodeId *source,
-											 QuorumTerm *term, char **err);
+extern WalReceiverConn *pgq_stream_conn_await_leader_and_connect(const char *appname,
+																 QuorumNodeId *source,
+																 QuorumTerm *term, char **err);
 
 extern PgqStreamStart pgq_stream_conn_start_streaming(const WalReceiverFunctionsType *functions,
 													  WalReceiverConn *conn,
 													  const WalRcvStreamOptions *options,
 													  bool last_attempt);
 
-extern bool pgq_stream_conn_receive_or_lost(const WalReceiverFunctionsType *functions,
-											WalReceiverConn *conn, char **buffer, pgsocket *wait_fd,
-											int *length);
+extern bool pgq_stream_conn_receive_or_detect_loss(const WalReceiverFunctionsType *functions,
+												   WalReceiverConn *conn, char **buffer,
+												   pgsocket *wait_fd, int *length);
 
 extern void pgq_stream_conn_close(void);
 

@@ -110,7 +110,7 @@ static int	switch_to_leader_stream(WalReceiverConn *conn, char **buffer, pgsocke
  * requests shared memory, so it must be called from _PG_init() in the postmaster.
  */
 const WalReceiverFunctionsType *
-pgq_stream_archive_init(const WalReceiverFunctionsType *real, const PgqTimelines *leader_history,
+pgq_walrcv_wrap_archive(const WalReceiverFunctionsType *real, const PgqTimelines *leader_history,
 						const QuorumTerm *term)
 {
 	static WalReceiverFunctionsType wrapped;
@@ -445,9 +445,9 @@ switch_to_leader_stream(WalReceiverConn *conn, char **buffer, pgsocket *wait_fd)
 				 errdetail_plural("It was %d segment.", "It was %d segments.", stream.segments,
 								  stream.segments)));
 	stream.options.startpoint = stream.next_lsn;
-	pgq_stream_set_timeout(START_TIMEOUT_MS);
+	pgq_stream_set_terminate_timeout(START_TIMEOUT_MS);
 	started = (real_functions->walrcv_startstreaming) (conn, &stream.options);
-	pgq_stream_set_timeout(0);
+	pgq_stream_set_terminate_timeout(0);
 	stream.from_archive = false;
 	stream.timeline_ended = !started;
 	return started ? (real_functions->walrcv_receive) (conn, buffer, wait_fd) : -1;

@@ -112,7 +112,7 @@ conn_disconnect(WalReceiverConn *conn)
  * Called from _PG_init() in the postmaster.
  */
 const WalReceiverFunctionsType *
-pgq_stream_conn_init(const WalReceiverFunctionsType *real)
+pgq_walrcv_wrap_reconnect(const WalReceiverFunctionsType *real)
 {
 	static WalReceiverFunctionsType wrapped;
 
@@ -151,7 +151,8 @@ pgq_stream_conn_close(void)
  * sets *err; the startup process will then start another walreceiver.
  */
 WalReceiverConn *
-pgq_stream_conn_open(const char *appname, QuorumNodeId *source, QuorumTerm *term, char **err)
+pgq_stream_conn_await_leader_and_connect(const char *appname, QuorumNodeId *source,
+										 QuorumTerm *term, char **err)
 {
 	uint64		deadline = pgq_now_mono() + LEADER_WAIT_MS * UINT64CONST(1000);
 	uint64		refused_at = 0;
@@ -172,13 +173,13 @@ pgq_stream_conn_open(const char *appname, QuorumNodeId *source, QuorumTerm *term
 		*source = leader.id;
 		pgq_stream_gap_begin();
 
-		conninfo = pgq_follow_stream_conninfo(&leader, err);
+		conninfo = pgq_conninfo_for_streaming_as_member(&leader, err);
 		if (conninfo == NULL)
 			return NULL;
 
-		pgq_stream_set_timeout(CONNECT_TIMEOUT_MS);
+		pgq_stream_set_terminate_timeout(CONNECT_TIMEOUT_MS);
 		conn = connect_once(appname, conninfo, err);
-		pgq_stream_set_timeout(0);
+		pgq_stream_set_terminate_timeout(0);
 		pfree(conninfo);
 		if (conn != NULL)
 		{
@@ -263,7 +264,7 @@ wait_for_leader(QuorumMember *leader, QuorumTerm *term, uint64 deadline)
 	{
 		if (pgq_now_mono() >= deadline)
 			return false;
-		pgq_follow_ensure_worker_running();
+		pgq_follow_ensure_quorum_worker_running();
 		pgq_walsync_make_durable();	/* a candidate's WAL must be on disk (assumption A4) */
 
 		/* The quorum worker sets our latch.  The timeout covers the case that it is not running. */
@@ -277,8 +278,9 @@ wait_for_leader(QuorumMember *leader, QuorumTerm *term, uint64 deadline)
  * error and return true.  Errors that the leader reports over an intact connection are rethrown.
  */
 bool
-pgq_stream_conn_receive_or_lost(const WalReceiverFunctionsType *functions, WalReceiverConn *conn,
-								char **buffer, pgsocket *wait_fd, int *length)
+pgq_stream_conn_receive_or_detect_loss(const WalReceiverFunctionsType *functions,
+									   WalReceiverConn *conn, char **buffer, pgsocket *wait_fd,
+									   int *length)
 {
 	MemoryContext context = CurrentMemoryContext;
 	volatile bool lost = false;
@@ -312,7 +314,7 @@ pgq_stream_conn_start_streaming(const WalReceiverFunctionsType *functions, WalRe
 	MemoryContext context = CurrentMemoryContext;
 	volatile PgqStreamStart result = PGQ_STREAM_TRY_AGAIN;
 
-	pgq_stream_set_timeout(PGQ_STREAM_COMMAND_MS);
+	pgq_stream_set_terminate_timeout(PGQ_STREAM_COMMAND_MS);
 	PG_TRY();
 	{
 		result = (functions->walrcv_startstreaming) (conn, options) ?
@@ -326,6 +328,6 @@ pgq_stream_conn_start_streaming(const WalReceiverFunctionsType *functions, WalRe
 		FlushErrorState();
 	}
 	PG_END_TRY();
-	pgq_stream_set_timeout(0);
+	pgq_stream_set_terminate_timeout(0);
 	return result;
 }

@@ -35,10 +35,10 @@ static volatile sig_atomic_t timed_out = false;
 static void on_timeout(void);
 
 /*
- * Register the timeout used by pgq_stream_set_timeout().  Call once per process.
+ * Register the timeout used by pgq_stream_set_terminate_timeout().  Call once per process.
  */
 void
-pgq_stream_wait_init(void)
+pgq_stream_register_terminate_timeout(void)
 {
 	InitializeTimeouts();
 	timeout_id = RegisterTimeout(USER_TIMEOUT, on_timeout);
@@ -119,7 +119,7 @@ pgq_stream_wait_for_disk_space(QuorumTerm term)
  * cancels the timeout.
  */
 void
-pgq_stream_set_timeout(int timeout_ms)
+pgq_stream_set_terminate_timeout(int timeout_ms)
 {
 	if (timeout_ms > 0)
 		enable_timeout_after(timeout_id, timeout_ms);
@@ -128,10 +128,10 @@ pgq_stream_set_timeout(int timeout_ms)
 }
 
 /*
- * Return true if the timeout set by pgq_stream_set_timeout() has fired.
+ * Return true if the timeout set by pgq_stream_set_terminate_timeout() has fired.
  */
 bool
-pgq_stream_timed_out(void)
+pgq_stream_terminate_timeout_fired(void)
 {
 	return timed_out;
 }

@@ -11,7 +11,7 @@
 
 #include "core/quorum_types.h"
 
-extern void pgq_stream_wait_init(void);
+extern void pgq_stream_register_terminate_timeout(void);
 
 extern void pgq_stream_sleep(long timeout_ms);
 
@@ -19,9 +19,9 @@ extern bool pgq_stream_has_disk_space(XLogRecPtr written);
 
 extern void pgq_stream_wait_for_disk_space(QuorumTerm term);
 
-extern void pgq_stream_set_timeout(int timeout_ms);
+extern void pgq_stream_set_terminate_timeout(int timeout_ms);
 
-extern bool pgq_stream_timed_out(void);
+extern bool pgq_stream_terminate_timeout_fired(void);
 
 extern pgsocket pgq_stream_always_readable_fd(void);
 

@@ -141,7 +141,7 @@ choose_connectable_target(const QuorumView *view, char *name)
 	const char *refused_name;
 
 	/* A probe that did not finish proves nothing, so let the switchover proceed. */
-	if (!switchover_check || !pgq_connection_probe_request_all(&probe))
+	if (!switchover_check || !pgq_connection_probe_request_all_and_wait(&probe))
 		return;
 	best = find_best_target(view, &probe, name, &refusal, &refused_name);
 	if (refusal == NULL)
@@ -168,7 +168,7 @@ choose_connectable_target(const QuorumView *view, char *name)
  * considered.  Call on the leader.
  */
 const QuorumMemberView *
-pgq_switchover_target_missing_slots(const QuorumView *view, const char *name)
+pgq_switchover_find_target_if_all_lack_slots(const QuorumView *view, const char *name)
 {
 	const QuorumMemberView *lacking = NULL;
 
@@ -216,7 +216,7 @@ pgq_switchover_wait_for_slots(const char *name, uint64 until)
 		 */
 		if (view.slots == pgq_failover_slots_hash())
 		{
-			lacking = pgq_switchover_target_missing_slots(&view, name);
+			lacking = pgq_switchover_find_target_if_all_lack_slots(&view, name);
 			if (lacking == NULL)
 				return true;
 			if (pgq_now_mono() >= until)
@@ -295,7 +295,7 @@ pgq_switchover_choose_target(const QuorumView *view, char *name)
  * Called by the quorum worker of a leader that is shutting down.
  */
 bool
-pgq_switchover_poll_target_probe(void)
+pgq_switchover_start_or_poll_target_probe(void)
 {
 	static uint64 requested_at = 0;
 	static bool launched = false;
@@ -305,7 +305,7 @@ pgq_switchover_poll_target_probe(void)
 	if (requested_at == 0)
 	{
 		requested_at = pgq_now_mono();
-		launched = switchover_check && pgq_maintenance_start_worker(PGQ_TASK_PROBE_BEST, &handle);
+		launched = switchover_check && pgq_blocking_task_worker_start(PGQ_TASK_PROBE_BEST, &handle);
 	}
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
 	finished = pgq_shared->probe_result.best_first &&
@@ -316,7 +316,8 @@ pgq_switchover_poll_target_probe(void)
 
 /*
  * Return the best successor that passed the connection probe, or QUORUM_NO_NODE to let the
- * consensus state machine choose.  Call after pgq_switchover_poll_target_probe() has returned true.
+ * consensus state machine choose.  Call after pgq_switchover_start_or_poll_target_probe() has
+ * returned true.
  *
  * A successor is named only if some probes failed and others did not.  If all failed, the fault is
  * on this server or common to all, so the choice makes no difference.

@@ -13,12 +13,12 @@ extern void pgq_switchover_check_init(void);
 
 extern void pgq_switchover_choose_target(const QuorumView *view, char *name);
 
-extern const QuorumMemberView *pgq_switchover_target_missing_slots(const QuorumView *view,
-																   const char *name);
+extern const QuorumMemberView *pgq_switchover_find_target_if_all_lack_slots(const QuorumView *view,
+																			const char *name);
 
 extern bool pgq_switchover_wait_for_slots(const char *name, uint64 until);
 
-extern bool pgq_switchover_poll_target_probe(void);
+extern bool pgq_switchover_start_or_poll_target_probe(void);
 
 extern QuorumNodeId pgq_switchover_best_probed_target(void);
 

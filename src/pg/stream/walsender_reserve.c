@@ -129,7 +129,7 @@ count_external_walsenders(const QuorumView *view, pid_t *last_pid)
  * during the authentication of a walsender that does not belong to a member.
  */
 void
-pgq_walsender_check_admission(const struct Port *port)
+pgq_walsender_reject_if_only_reserved_left(const struct Port *port)
 {
 	static QuorumView view;
 	pid_t		last_pid;
@@ -152,7 +152,7 @@ pgq_walsender_check_admission(const struct Port *port)
  * admission check concurrently.  Called periodically by the quorum worker.
  */
 void
-pgq_walsender_enforce_reserve(const QuorumView *view)
+pgq_walsender_terminate_excess_nonmember(const QuorumView *view)
 {
 	pid_t		last_pid = 0;
 

@@ -12,8 +12,8 @@
 struct Port;
 
 struct Port;
-extern void pgq_walsender_check_admission(const struct Port *port);
+extern void pgq_walsender_reject_if_only_reserved_left(const struct Port *port);
 
-extern void pgq_walsender_enforce_reserve(const QuorumView *view);
+extern void pgq_walsender_terminate_excess_nonmember(const QuorumView *view);
 
 #endif							/* PGQ_WALSENDER_RESERVE_H */

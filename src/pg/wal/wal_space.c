@@ -48,7 +48,7 @@ static void adjust_wal_recycle(const char *message);
  * postmaster.
  */
 void
-pgq_wal_space_init(void)
+pgq_wal_space_register_shmem_and_ckpt_hook(void)
 {
 	static const PgqBlock block = {"pg_quorum room", &shared, sizeof(WalSpaceShared), 0, NULL};
 
@@ -109,7 +109,7 @@ pgq_wal_rate_update(void)
  * Returns PG_INT64_MAX if the rate is zero or unknown.
  */
 int64
-pgq_wal_secs_to_write(int64 bytes)
+pgq_wal_estimate_secs_to_generate(int64 bytes)
 {
 	uint64		mean = pg_atomic_read_u64(&shared->mean_bytes_per_hour);
 	double		seconds;
@@ -179,7 +179,7 @@ pgq_wal_space_publish(int64 free_bytes, int64 disk_bytes)
  * measurement, the free space is PG_INT64_MAX.  Does not access the file system.
  */
 void
-pgq_wal_space_get(PgqWalSpace *wal_space)
+pgq_wal_get_free_space_and_thresholds(PgqWalSpace *wal_space)
 {
 	int64		disk_bytes = (int64) pg_atomic_read_u64(&shared->disk_bytes);
 
@@ -227,7 +227,7 @@ adjust_wal_recycle(const char *message)
 	PgqWalSpace wal_space;
 
 	(void) message;
-	pgq_wal_space_get(&wal_space);
+	pgq_wal_get_free_space_and_thresholds(&wal_space);
 	if (wal_space.free_bytes < wal_space.low_threshold && wal_recycle)
 	{
 		wal_recycle = false;

@@ -24,15 +24,15 @@ typedef struct PgqWalSpace
 	int64		handover_threshold;	/* the leader hands over to another member; 0 = never */
 } PgqWalSpace;
 
-extern void pgq_wal_space_init(void);
+extern void pgq_wal_space_register_shmem_and_ckpt_hook(void);
 
 extern void pgq_wal_rate_update(void);
 extern void pgq_wal_space_compute_thresholds(int64 disk_bytes, PgqWalSpace *wal_space);
 extern void pgq_wal_space_publish(int64 free_bytes, int64 disk_bytes);
-extern void pgq_wal_space_get(PgqWalSpace *wal_space);
+extern void pgq_wal_get_free_space_and_thresholds(PgqWalSpace *wal_space);
 extern int64 pgq_wal_space_needed_to_receive(void);
 
-extern int64 pgq_wal_secs_to_write(int64 bytes);
+extern int64 pgq_wal_estimate_secs_to_generate(int64 bytes);
 
 extern bool pgq_format_time_until(int64 seconds, char *buf, size_t size);
 

@@ -93,7 +93,7 @@ zero_rest_of_page(XLogRecPtr end)
  * worker.
  */
 bool
-pgq_wal_block_writes(void)
+pgq_wal_try_flush_and_block_writes(void)
 {
 	if (writes_blocked)
 		return true;
@@ -164,7 +164,7 @@ pgq_wal_try_begin_early_send(void)
 
 /*
  * Finish sending WAL ahead of its flush.  Records that WAL up to "end" has been sent, so that
- * pgq_wal_block_writes() will flush it.
+ * pgq_wal_try_flush_and_block_writes() will flush it.
  */
 void
 pgq_wal_end_early_send(XLogRecPtr end)

@@ -9,7 +9,7 @@
 
 #include "access/xlogdefs.h"
 
-extern bool pgq_wal_block_writes(void);
+extern bool pgq_wal_try_flush_and_block_writes(void);
 extern void pgq_wal_unblock_writes(void);
 extern bool pgq_wal_writes_are_blocked(void);
 

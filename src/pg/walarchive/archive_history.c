@@ -130,7 +130,7 @@ ancestor_history_length(const char *text, TimeLineID tli)
  * worker.
  */
 void
-pgq_archive_trim_old_history_files(void)
+pgq_archive_blank_out_old_history_files(void)
 {
 	TimeLineID	end = Min(oldest_timeline_with_wal(), last_archived_history_tli());
 	DIR		   *directory = AllocateDir(XLOGDIR);

@@ -114,7 +114,7 @@ pgq_archive_get_progress(PgqArchiveProgress *archived)
  * Store the archiving progress in shared memory and in the local file, without WAL-logging it.
  */
 void
-pgq_archive_set_progress(const PgqArchiveProgress *archived)
+pgq_archive_save_progress_locally(const PgqArchiveProgress *archived)
 {
 	SpinLockAcquire(&pgq_shared->archive_mutex);
 	pgq_shared->archive_progress = *archived;
@@ -154,7 +154,7 @@ pgq_archive_wal_log_progress(const PgqArchiveProgress *archived)
 	XLogSetRecordFlags(XLOG_MARK_UNIMPORTANT);
 	record.archived.record_lsn = XLogInsert(RM_XLOG_ID, XLOG_NOOP);
 	XLogFlush(record.archived.record_lsn);
-	pgq_archive_set_progress(&record.archived);
+	pgq_archive_save_progress_locally(&record.archived);
 }
 
 /*
@@ -195,7 +195,7 @@ has_space_to_retain_wal(const PgqArchiveProgress *archived)
 	PgqWalSpace space;
 	bool		has_space;
 
-	pgq_wal_space_get(&space);
+	pgq_wal_get_free_space_and_thresholds(&space);
 	has_space = space.free_bytes >= space.low_threshold;
 	if (had_space && !has_space && archived->lsn + wal_segment_size < GetRedoRecPtr())
 		ereport(LOG,
@@ -219,7 +219,7 @@ has_space_to_retain_wal(const PgqArchiveProgress *archived)
  *   archived.
  */
 XLogRecPtr
-pgq_archive_keep_lsn(void)
+pgq_archive_keep_lsn_for_unarchived_wal(void)
 {
 	PgqArchiveProgress archived;
 	uint64		max_silence_bytes = Max((uint64) SILENT_SEGMENTS * wal_segment_size,
@@ -244,7 +244,7 @@ pgq_archive_keep_lsn(void)
  * which does not run on a standby.
  */
 XLogRecPtr
-pgq_archive_gap_keep_lsn(void)
+pgq_archive_keep_lsn_for_archive_gap(void)
 {
 	PgqArchiveProgress archived;
 	XLogSegNo	first;
@@ -275,7 +275,7 @@ pgq_archive_gap_keep_lsn(void)
  * history files immediately, and the last segment of a timeline as if it were complete.
  */
 void
-pgq_archive_set_receiver_archiving(bool enable)
+pgq_archive_set_walreceiver_archive_mode(bool enable)
 {
 	static bool always = false;
 
@@ -308,7 +308,7 @@ pgq_archive_progress_redo(XLogReaderState *record)
 	 */
 	if (XLogArchivingAlways())
 		payload.archived.histories_tli = pgq_shared->archive_progress.histories_tli;
-	pgq_archive_set_progress(&payload.archived);
+	pgq_archive_save_progress_locally(&payload.archived);
 }
 
 /*
@@ -391,6 +391,6 @@ pgq_archive_secs_until_disk_full(void)
 	if (!XLogArchivingActive() || (RecoveryInProgress() && !XLogArchivingAlways()) ||
 		(!pgq_archive_is_failing() && !pgq_archive_is_behind()))
 		return PG_INT64_MAX;
-	pgq_wal_space_get(&space);
-	return pgq_wal_secs_to_write(space.free_bytes - space.handover_threshold);
+	pgq_wal_get_free_space_and_thresholds(&space);
+	return pgq_wal_estimate_secs_to_generate(space.free_bytes - space.handover_threshold);
 }

@@ -75,7 +75,7 @@ pgq_archive_rebuild_status_files(void)
 		}
 		archived.lsn = from;
 		archived.tli = history.parts[history.count - 1].tli;
-		pgq_archive_set_progress(&archived);
+		pgq_archive_save_progress_locally(&archived);
 	}
 	free(history.parts);
 

@@ -20,7 +20,7 @@ extern void pgq_archive_load_progress(void);
 
 extern void pgq_archive_get_progress(PgqArchiveProgress *archived);
 
-extern void pgq_archive_set_progress(const PgqArchiveProgress *archived);
+extern void pgq_archive_save_progress_locally(const PgqArchiveProgress *archived);
 
 extern void pgq_archive_set_history_progress(TimeLineID histories);
 
@@ -29,11 +29,11 @@ extern void pgq_archive_wal_log_progress(const PgqArchiveProgress *archived);
 extern XLogRecPtr pgq_archive_complete_upto(const PgqArchiveProgress *archived,
 											const PgqTimelines *history);
 
-extern XLogRecPtr pgq_archive_keep_lsn(void);
+extern XLogRecPtr pgq_archive_keep_lsn_for_unarchived_wal(void);
 
-extern XLogRecPtr pgq_archive_gap_keep_lsn(void);
+extern XLogRecPtr pgq_archive_keep_lsn_for_archive_gap(void);
 
-extern void pgq_archive_set_receiver_archiving(bool enable);
+extern void pgq_archive_set_walreceiver_archive_mode(bool enable);
 
 extern void pgq_archive_clear_last_segment_status(QuorumWalPos end);
 
@@ -67,7 +67,7 @@ extern bool pgq_archive_restore_segment(const PgqTimelines *history, XLogSegNo s
 
 extern bool pgq_archive_prepare_history_file(TimeLineID tli, TimeLineID leader_tli);
 
-extern void pgq_archive_trim_old_history_files(void);
+extern void pgq_archive_blank_out_old_history_files(void);
 
 /* ---- archive_status.c --------------------------------------------------- */
 

@@ -121,7 +121,7 @@ static bool give_up_on_refused_history(const char *name);
  * postmaster.
  */
 void
-pgq_archive_watch_register(void)
+pgq_archive_watch_register_bgworker(void)
 {
 	PgqBgworkerSpec spec = {"pg_quorum archive", "pgq_archive_watch_main",
 		XLogArchivingAlways() ? BgWorkerStart_ConsistentState : BgWorkerStart_RecoveryFinished,
@@ -421,7 +421,7 @@ repair_hole_segment(XLogRecPtr begin, uint64 *fetch_failed_at)
 		(now < watch.repair_progress_at + HOLE_RETENTION_US ? FETCH_FAST_INTERVAL_US :
 		 FETCH_SLOW_INTERVAL_US))
 	{
-		if (wal_file_exists(name) || pgq_segment_fetch(name, "the archive"))
+		if (wal_file_exists(name) || pgq_fetch_wal_segment_from_any_member(name, "the archive"))
 			pgq_archive_set_file_status(name, mark = PGQ_ARCHIVE_STATUS_READY);
 		else
 			*fetch_failed_at = now;

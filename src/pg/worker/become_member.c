@@ -40,7 +40,7 @@ set_bootstrap_error(PgqRequest *request, int sqlerrcode, const char *reason, con
  * Returns false, with sqlerrcode, reason and hint set in the request, if that is not possible.
  */
 bool
-pgq_join_start_bootstrap(PgqRequest *request)
+pgq_bootstrap_start_one_member_cluster(PgqRequest *request)
 {
 	static QuorumHardState hard;
 	QuorumMember *self = &hard.members.members[0];
@@ -52,7 +52,7 @@ pgq_join_start_bootstrap(PgqRequest *request)
 	if (RecoveryInProgress())
 		return set_bootstrap_error(request, ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE,
 								   "a standby cannot found a cluster", "Run it on the primary.");
-	if (!pgq_guc_check_current(&report))
+	if (!pgq_guc_current_values_allow_membership(&report))
 		return set_bootstrap_error(request, ERRCODE_INVALID_PARAMETER_VALUE, report.message,
 								   report.hint);
 
@@ -83,7 +83,7 @@ pgq_join_start_bootstrap(PgqRequest *request)
 	pgq_restored_remove_marker();
 	pg_atomic_write_u64(&pgq_shared->fence_term, hard.term);
 	pgq_engine_start(&hard, true);
-	pgq_shmem_set_notice("");
+	pgq_shmem_set_status_problem("");
 	return true;
 }
 
@@ -92,7 +92,7 @@ pgq_join_start_bootstrap(PgqRequest *request)
  * member and return true.  From then on, backends enforce the cluster's rules.
  */
 bool
-pgq_join_try_finish_bootstrap(void)
+pgq_bootstrap_finish_if_gate_open(void)
 {
 	if (!pgq_engine_running() || !pgq_engine_view()->gate_open)
 		return false;
@@ -117,7 +117,7 @@ find_invitation_problem(const QuorumMessage *invite, char *buffer)
 		return "the server is no copy of this cluster: its system identifier differs";
 	if (!RecoveryInProgress())
 		return "the server is not a standby";
-	if (!pgq_guc_check_current(&report))
+	if (!pgq_guc_current_values_allow_membership(&report))
 	{
 		strlcpy(buffer, report.message, QUORUM_REASON_SIZE);
 		return buffer;
@@ -205,7 +205,7 @@ pgq_join_handle_invitation(const QuorumMessage *invite)
  * member (rule F3), request an in-place restart.  Called about once a second.
  */
 void
-pgq_join_poll_operator_confirmation(void)
+pgq_join_restart_if_foreign_copy_confirmed(void)
 {
 	static QuorumHardState hard;
 	char		reason[QUORUM_REASON_SIZE];
@@ -217,7 +217,7 @@ pgq_join_poll_operator_confirmation(void)
 	if (!pgq_preflight_can_start(reason))
 	{
 		pgq_because(notice, "it takes part again after a restart, and could not start again: %s", reason);
-		pgq_shmem_set_notice(notice);
+		pgq_shmem_set_status_problem(notice);
 		return;
 	}
 	restart_requested = true;

@@ -85,7 +85,8 @@ collect_health_problems(const QuorumFacts *facts)
 {
 	bool		is_primary = facts->phase == QUORUM_PHASE_PRIMARY;
 	uint64		timeout_us = is_primary ? LOG_BLOCKED_LEADER_US : LOG_BLOCKED_STANDBY_US;
-	QuorumDegradation problems = pgq_health_host_problems() | pgq_evidence_degradation();
+	QuorumDegradation problems =
+		pgq_health_wal_level_and_locale_problems() | pgq_evidence_degradation();
 
 	if (pgq_health_log_blocked_us() >= timeout_us || pgq_health_probe_is_unresponsive(is_primary))
 		problems |= QUORUM_DEGRADED_SESSIONS;
@@ -292,7 +293,7 @@ log_damage_changes(void)
  * whose results it uses.
  */
 void
-pgq_degradation_collect_facts(QuorumFacts *facts)
+pgq_add_health_problems_to_facts(QuorumFacts *facts)
 {
 	if (pgq_health_shared == NULL)
 		return;

@@ -38,8 +38,8 @@
 #include "wal/wal_space.h"
 #include "worker.h"
 
-#define MB						((int64) 1024 * 1024)
-#define SECOND_US				UINT64CONST(1000000)
+#define MB			((int64) 1024 * 1024)
+#define SECOND_US	UINT64CONST(1000000)
 
 #define WRITE_BYTES_PER_US		4096	/* check before a writer of this speed fills the disk */
 #define CHECK_INTERVAL_MIN_US	(SECOND_US / 10)	/* for a file system that is low on space */

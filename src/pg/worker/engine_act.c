@@ -46,8 +46,8 @@ pgq_engine_act_last(void)
 		return;
 	demoted = false;
 	if (!disk_hangs && pgq_engine_view()->leader == QUORUM_NO_NODE)
-		pgq_peer_positions_save(pgq_engine_view());
-	pgq_drain_terminate_sessions();
+		pgq_peer_wal_positions_save_if_leaderless(pgq_engine_view());
+	pgq_drain_disconnect_clients_before_restart();
 	pgq_request_restart(PGQ_RESTART_IMMEDIATE,
 						"this node does not lead its cluster and must be a standby");
 }
@@ -62,7 +62,7 @@ pgq_engine_act(void *arg, const QuorumAction *action)
 	{
 		case QUORUM_ACTION_PROMOTE:
 			pgq_slotsync_terminate_worker();
-			pgq_slot_origins_mark_new_slots();
+			pgq_mark_new_slots_as_created_on_standby();
 			if (promotion_failed_term != action->term && !pgq_promote(action->term, why))
 			{
 				promotion_failed_term = action->term;
@@ -89,14 +89,15 @@ pgq_engine_act(void *arg, const QuorumAction *action)
 			rewind_against(node, action->peer, action->term);
 			break;
 		case QUORUM_ACTION_STOP:
-			pgq_planned_stop_release_signal();
+			pgq_planned_stop_resend_shutdown_signal();
 			break;
 		case QUORUM_ACTION_REST:
 			if (pgq_gate_is_open())
 				pgq_engine_note_requester();
 			else if (node->hard.term > action->term && !node->hard_dirty)
-				pgq_listener_drain_start();	/* the successor has the vote that it may wait for */
-			pgq_drain_tick(requester_pid);
+				pgq_listener_drain_request_socket_shutdown();	/* the successor has the vote that
+																 * it may wait for */
+			pgq_drain_extend_and_kill_idle_sessions(requester_pid);
 			break;
 	}
 	return true;
@@ -158,8 +159,8 @@ hand_over(QuorumTerm term)
 	}
 	if (now < stop_at && !answer_sent())
 		return;
-	pgq_drain_terminate_sessions();
-	if (pgq_listener_drain_poll())
+	pgq_drain_disconnect_clients_before_restart();
+	if (pgq_listener_drain_advance_and_check_done())
 		pgq_request_restart(PGQ_RESTART_IMMEDIATE, "it has handed its term over");
 }
 
@@ -179,7 +180,7 @@ rewind_against(const QuorumNode *node, QuorumNodeId leader, QuorumTerm term)
 		return;
 	tried = term;
 	again_at = now + REWIND_RETRY_US;
-	if (pgq_rejoin_request(&node->hard.members.members[index], term, why))
+	if (pgq_rejoin_restart_for_rewind_or_clone(&node->hard.members.members[index], term, why))
 		return;
 	pgq_follow_report_rejoin_blocked(term, why);
 	if (now < say_at && strcmp(said, why) == 0)

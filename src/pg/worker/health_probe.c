@@ -111,7 +111,7 @@ static void maybe_restart_standby(void);
  * worker, because the lookup can block on a directory service.
  */
 void
-pgq_health_probe_init(void)
+pgq_health_probe_look_up_os_user(void)
 {
 	struct passwd *owner = getpwuid(geteuid());
 
@@ -361,7 +361,7 @@ classify_error_response(const char *fields, size_t length)
 	 */
 	if (strncmp(sqlstate, "53", 2) == 0 && strcmp(file, "lock.c") == 0)
 	{
-		pgq_lock_table_request_report();
+		pgq_launch_worker_to_log_top_lock_holder();
 		return RESULT_INCONCLUSIVE;
 	}
 

@@ -65,7 +65,7 @@ pgq_leader_page_test_main(Datum arg)
 	(void) arg;
 	pqsignal(SIGTERM, die);
 	BackgroundWorkerUnblockSignals();
-	conninfo = pgq_follow_leader_db_conninfo("pg_quorum page test");
+	conninfo = pgq_conninfo_for_leader_database("pg_quorum page test");
 	if (conninfo == NULL)
 		proc_exit(0);
 	conn = pgq_remote_connect(conninfo, deadline);

@@ -26,7 +26,7 @@
  * when a session has failed because the lock table is full.
  */
 void
-pgq_lock_table_request_report(void)
+pgq_launch_worker_to_log_top_lock_holder(void)
 {
 	static BackgroundWorkerHandle *handle = NULL;
 	static uint64 started_at = 0;

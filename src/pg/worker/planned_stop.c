@@ -48,7 +48,7 @@ has_writing_transactions(void)
  * or timed out.
  */
 bool
-pgq_planned_stop_is_due(void)
+pgq_planned_stop_is_ready_for_handover(void)
 {
 	static uint64 since = 0;
 	uint32		signo = pg_atomic_read_u32(&pgq_shared->deferred_stop_signal);
@@ -60,7 +60,7 @@ pgq_planned_stop_is_due(void)
 		since = pgq_now_mono();
 		ereport(LOG, (errmsg("quorum: this server was told to stop")));
 	}
-	if (!pgq_switchover_poll_target_probe())
+	if (!pgq_switchover_start_or_poll_target_probe())
 		return false;
 	return signo != SIGTERM || !has_writing_transactions() ||
 		pgq_now_mono() - since > (uint64) pgq_lease_duration * 1000;
@@ -71,7 +71,7 @@ pgq_planned_stop_is_due(void)
  * Does nothing if there is no such signal or it has already been released.
  */
 void
-pgq_planned_stop_release_signal(void)
+pgq_planned_stop_resend_shutdown_signal(void)
 {
 	uint32		signo = pg_atomic_read_u32(&pgq_shared->deferred_stop_signal);
 

@@ -141,7 +141,7 @@ track_replay_stall(const QuorumFacts *facts)
  * to follow.
  */
 void
-pgq_replay_unblock(const QuorumFacts *facts, bool elected, bool leader_known)
+pgq_unblock_replay_for_leader_change(const QuorumFacts *facts, bool elected, bool leader_known)
 {
 	static uint64 blocked_since;
 	static uint64 stalled_since;

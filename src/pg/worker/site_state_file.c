@@ -27,7 +27,7 @@ static char saved_contents[SITE_STATE_FILE_SIZE] = "";
  * none.  Does nothing if the list is unchanged.
  */
 void
-pgq_site_state_save(const QuorumSiteBound *bound)
+pgq_site_state_save_given_up_sites(const QuorumSiteBound *bound)
 {
 	char		text[SITE_STATE_FILE_SIZE] = "";
 
@@ -53,7 +53,7 @@ pgq_site_state_save(const QuorumSiteBound *bound)
  * setting only their names and given_up_at.  A site name can be empty.
  */
 void
-pgq_site_state_load(QuorumSiteBound *bound)
+pgq_site_state_load_given_up_sites(QuorumSiteBound *bound)
 {
 	const char *line = saved_contents;
 	const char *name;

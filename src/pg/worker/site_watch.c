@@ -53,7 +53,7 @@ static uint64 watched_until = 0;	/* monotonic time at which we stopped watching;
 static SiteProgress progress[QUORUM_MAX_SITES];
 static bool is_watching = false;
 static bool forced = false;		/* an operator has forced this leader; see
-								 * pgq_site_watch_on_forced_leader() */
+								 * pgq_site_watch_record_forced_leadership() */
 static uint64 next_check_at = 0;	/* monotonic time */
 
 static void update_while_not_watching(const QuorumView *view, uint64 now);
@@ -69,7 +69,7 @@ static void log_site_restored(const QuorumView *view, const char *site, const ch
  * check is due.
  */
 void
-pgq_site_watch_tick(const QuorumView *view)
+pgq_site_watch_update_lag_and_commit_limit(const QuorumView *view)
 {
 	uint64		now = pgq_now_mono();
 	uint64		until = PG_UINT64_MAX;
@@ -77,7 +77,7 @@ pgq_site_watch_tick(const QuorumView *view)
 
 	if (bound_updated_at == 0)
 	{
-		pgq_site_state_load(&bound);
+		pgq_site_state_load_given_up_sites(&bound);
 		bound_updated_at = now;
 	}
 	if (view->role != QUORUM_ROLE_LEADER || view->phase != QUORUM_PHASE_PRIMARY ||
@@ -99,12 +99,12 @@ pgq_site_watch_tick(const QuorumView *view)
 	rebuild_site_list(view, now);
 	for (int i = 0; i < bound.count; i++)
 	{
-		quorum_walage_add_sample(&progress[i].clock, (QuorumTime) now, end);
+		quorum_lsn_time_map_add_sample(&progress[i].clock, (QuorumTime) now, end);
 		until = Min(until, update_site_and_get_deadline(i, now, view));
-		quorum_walage_discard_before(&progress[i].clock, progress[i].flushed);
+		quorum_lsn_time_map_discard_before(&progress[i].clock, progress[i].flushed);
 	}
-	pgq_site_lag_publish_deadline(until);
-	pgq_site_state_save(&bound);
+	pgq_site_lag_allow_commits_until(until);
+	pgq_site_state_save_given_up_sites(&bound);
 	next_check_at = now + (until < now ? CHECK_INTERVAL_MIN_US :
 						   Max(Min((uint64) bound.max_lag_us / 10, CHECK_INTERVAL_MAX_US),
 							   CHECK_INTERVAL_MIN_US));
@@ -125,7 +125,7 @@ pgq_site_watch_next_deadline(void)
  * the list until it has caught up.
  */
 void
-pgq_site_watch_on_forced_leader(void)
+pgq_site_watch_record_forced_leadership(void)
 {
 	forced = true;
 }
@@ -136,7 +136,7 @@ pgq_site_watch_on_forced_leader(void)
  * lag.
  */
 void
-pgq_site_watch_get_bound(QuorumSiteBound *result)
+pgq_site_watch_copy_lag_state(QuorumSiteBound *result)
 {
 	*result = bound;
 	for (int i = 0; i < result->count && !is_watching; i++)
@@ -159,7 +159,7 @@ update_while_not_watching(const QuorumView *view, uint64 now)
 	if (is_watching)
 		bound_updated_at = watched_until = now;
 	is_watching = false;
-	pgq_site_lag_publish_deadline(pgq_site_max_lag == 0 ? PG_UINT64_MAX : 0);
+	pgq_site_lag_allow_commits_until(pgq_site_max_lag == 0 ? PG_UINT64_MAX : 0);
 	if (received_at > watched_until)
 	{
 		bound = view->bound;
@@ -167,7 +167,7 @@ update_while_not_watching(const QuorumView *view, uint64 now)
 	}
 	else if (view->role == QUORUM_ROLE_LEADER && pgq_site_max_lag == 0)
 		memset(&bound, 0, sizeof(bound));
-	pgq_site_state_save(&bound);
+	pgq_site_state_save_given_up_sites(&bound);
 }
 
 /* Initialize the state of a site that has all commits acknowledged up to the time caught_up_to. */
@@ -175,7 +175,7 @@ static void
 init_site_progress(SiteProgress *site, uint64 now, uint64 caught_up_to)
 {
 	*site = (SiteProgress) {.progress_at = now};
-	quorum_walage_init(&site->clock, (QuorumTime) caught_up_to);
+	quorum_lsn_time_map_init(&site->clock, (QuorumTime) caught_up_to);
 }
 
 /*
@@ -333,7 +333,8 @@ update_site_and_get_deadline(int i, uint64 now, const QuorumView *view)
 {
 	QuorumSiteLag *site = &bound.sites[i];
 	XLogRecPtr	flushed = find_site_flush_lsn(view, site->site, &progress[i]);
-	uint64		caught_up_to = (uint64) quorum_walage_time_at_lsn(&progress[i].clock, flushed);
+	uint64		caught_up_to =
+		(uint64) quorum_lsn_time_map_time_at_lsn(&progress[i].clock, flushed);
 	uint64		max_lag = (uint64) bound.max_lag_us;
 	const char *reason;
 	bool		restarted;
